@@ -97,7 +97,7 @@ var layers = []struct{ pkg, may string }{
 	{"redisapi/internal/command", "redisapi/internal/keyspace redisapi/internal/resp"},
 	{"redisapi/internal/script", "ring internal/budget " +
 		"redisapi/internal/keyspace redisapi/internal/command redisapi/internal/resp"},
-	{"redisapi/internal/store", "hybrid ring redisapi/internal/keyspace"},
+	{"redisapi/internal/store", "hybrid ring redisapi/internal/keyspace redisapi/internal/resp"},
 
 	// Floor 5: the program.
 	{"internal/licenses", ""},

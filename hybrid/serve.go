@@ -17,10 +17,11 @@ import (
 
 // The kinds of messages that the engine writes itself. Packages ask, replica and members have their own.
 const (
-	kindRecall        = 'C'
-	kindThrottleReset = 'E'
-	kindPermit        = 'P'
-	kindRelease       = 'F'
+	kindRecall           = 'C'
+	kindThrottleReset    = 'E'
+	kindThrottlesCleared = 'K'
+	kindPermit           = 'P'
+	kindRelease          = 'F'
 )
 
 var (
@@ -53,6 +54,8 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 		answer = e.standing.Recalled(now, from, in)
 	case kindThrottleReset:
 		e.values.ForgetThrottle(in.View())
+	case kindThrottlesCleared:
+		e.values.receiveClear(in)
 	case replica.Kind:
 		answer = e.owner.Store.Receive(now, from, in, e.ownTime(from, now))
 	case replica.KindCopy:

@@ -151,12 +151,62 @@ func (v *Values) announceReset(key string) {
 	var w wire.Writer
 	w.Uint(kindThrottleReset)
 	w.String(key)
+	v.tellOthers(w.Bytes())
+	v.ForgetThrottle(key)
+}
+
+// announceClear is value.Config.Cleared.
+func (v *Values) announceClear(space, first, count int) {
+	var w wire.Writer
+	w.Uint(kindThrottlesCleared)
+	w.Uint(uint64(space))
+	w.Uint(uint64(first))
+	w.Uint(uint64(count))
+	v.tellOthers(w.Bytes())
+	v.forgetThrottlesIn(space, first, count)
+}
+
+// receiveClear takes in the message of announceClear.
+func (v *Values) receiveClear(in *wire.Reader) {
+	space := int(in.Uint() % Spaces)
+	first := int(in.Uint())
+	count := int(in.Uint())
+	if in.Err() == nil {
+		v.forgetThrottlesIn(space, first, count)
+	}
+}
+
+// ForgetThrottles is ForgetThrottle for all keys of a space. Call it when a Call has cleared that space.
+func (v *Values) ForgetThrottles(space int) {
+	first, count := v.partitions()
+	v.forgetThrottlesIn(space, first, count)
+}
+
+func (v *Values) forgetThrottlesIn(space, first, count int) {
+	l, ok := v.e.Lookup(ThrottleLimit)
+	if !ok || v.e.alone() {
+		return
+	}
+	cleared := func(key string) bool {
+		partition := v.partitionOfKey(key)
+		inRange := first <= partition && partition < first+count
+		return inRange && budget.ClearedWith(ThrottleLimit, key) == budget.ValueTableOf(space)
+	}
+	v.e.standing.DropKeys(ThrottleLimit, cleared)
+	for _, entry := range v.e.credit.Entries() {
+		if l.credit.Find(entry.Key) == entry && cleared(entry.Key) {
+			v.ForgetThrottle(entry.Key)
+		}
+	}
+}
+
+// tellOthers sends a message to all other members that may have credit.
+func (v *Values) tellOthers(msg []byte) {
 	for _, name := range v.e.members.Routes().Sharers {
 		if name == v.e.members.Self.Name {
-			v.ForgetThrottle(key)
 			continue
 		}
-		if err := v.e.cfg.Network.Send(name, w.Bytes()); err != nil {
+		if err := v.e.cfg.Network.Send(name, msg); err != nil {
 			v.e.stats.unsent.Add(1)
 		}
 	}

@@ -22,6 +22,9 @@ const MaxCallBytes = 2 << 20
 // Spaces is the number of spaces of values. The same key names another value in each of them.
 const Spaces = value.Spaces
 
+// CursorBits is how many bits a cursor of Records.Scan has if the values are spread.
+const CursorBits = value.HashBits
+
 type (
 	// Records gives one operation the values of one slot.
 	Records = value.Records
@@ -72,6 +75,7 @@ func (v *Values) init(e *Engine) {
 		BackUpNow:     v.backUpNow,
 		ThrottleInUse: v.throttleInUse,
 		ResetThrottle: v.resetThrottle,
+		Cleared:       v.announceClear,
 	}
 }
 
@@ -92,6 +96,20 @@ func (v *Values) Begin(r *Records, slot int) {
 
 // Spread says that the values lie on all members, by their slots. Otherwise all keys count as keys of slot 0.
 func (v *Values) Spread() bool { return v.e.cfg.SpreadValues }
+
+// Groups returns one slot of each group of keys that Records.Scan, Count and Clear cover at once.
+// Unless the values are spread, there is one group.
+func (v *Values) Groups() (slots []int) {
+	if !v.Spread() {
+		return []int{0}
+	}
+	for slot := range ring.Slots {
+		if slot == 0 || v.partitionOf(slot) != v.partitionOf(slot-1) {
+			slots = append(slots, slot)
+		}
+	}
+	return slots
+}
 
 // partitions returns the range of the partitions in which values and throttles lie.
 func (v *Values) partitions() (first, count int) {

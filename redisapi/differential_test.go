@@ -106,7 +106,8 @@ func sameReply(a, b resp.Reply, slack int64) bool {
 func TestEveryDataCommandIsCompared(t *testing.T) {
 	sent := map[string]bool{"time": true} // two clocks never agree
 	for seed := range uint64(10) {
-		for _, args := range slices.Concat(episode(seed, time.Now(), false, false)...) {
+		pipelines := append(episode(seed, time.Now(), false, false), databaseEpisode(seed, false))
+		for _, args := range slices.Concat(pipelines...) {
 			sent[strings.ToLower(args[0])] = true
 		}
 	}

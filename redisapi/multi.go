@@ -108,7 +108,7 @@ func (c *conn) execMixed() {
 }
 
 // execAtOwner runs the owner's commands of a queue as one transaction, and returns their replies.
-// It stops before a DEL or UNLINK that follows CL.THROTTLE, because that pair must keep its order.
+// It stops before a DEL, UNLINK or flush that follows CL.THROTTLE, because that pair must keep its order.
 func (c *conn) execAtOwner(queue []byte) (replies []byte) {
 	var commands []byte
 	count := 0
@@ -116,7 +116,8 @@ func (c *conn) execAtOwner(queue []byte) (replies []byte) {
 	for len(queue) > 0 {
 		args, n, _ := resp.Parse(queue, nil)
 		cmd := lookup(args[0])
-		if throttled && cmd.flags&deletes != 0 {
+		resets := cmd.flags&deletes != 0 || cmd.flushes()
+		if throttled && resets {
 			break
 		}
 		if cmd.atOwner != nil {

@@ -53,7 +53,7 @@ var idleRunners = sync.Pool{New: func() any { return new(runner) }}
 // handler returns the hybrid.Handler of the port.
 // Long runs queue up before they take the lock of their slot. So other requests wait for one of them at most.
 func (s *Server) handler() hybrid.Handler {
-	keys := store.New(s.values, s.program)
+	keys := store.New(s.values, s.program, s.cfg.NoFlush)
 	return func(slot int, request, reply []byte) ([]byte, bool) {
 		if len(request) > 0 && request[0]&optionLongRun != 0 {
 			s.longRuns <- struct{}{}

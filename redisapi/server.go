@@ -25,6 +25,8 @@ import (
 type Config struct {
 	// Strict lets the owner decide every CL.THROTTLE, so that the numbers in all replies are exact.
 	Strict bool
+	// NoFlush forbids FLUSHDB and FLUSHALL. Set it on every node: for a script, the owner's setting counts.
+	NoFlush bool
 	// Auth checks the passwords of clients. With nil, clients need no password but must be on this machine.
 	Auth Auth
 	// TLS, if not nil, is required of all clients.
@@ -41,7 +43,8 @@ type Auth func(password string) error
 type Server struct {
 	node    *jatah.Node
 	values  *hybrid.Values
-	spread  bool // the slots are spread over the nodes, as in Redis Cluster
+	spread  bool  // the slots are spread over the nodes, as in Redis Cluster
+	groups  []int // see hybrid.Values.Groups
 	cfg     Config
 	started time.Time
 	auth    atomic.Pointer[Auth]
@@ -84,6 +87,7 @@ func New(node *jatah.Node, cfg Config) *Server {
 		node:        node,
 		values:      engine.Values(),
 		spread:      engine.Values().Spread(),
+		groups:      engine.Values().Groups(),
 		cfg:         cfg,
 		started:     time.Now(),
 		scripts:     script.New(cfg.Logger, engine.Budget()),

@@ -34,6 +34,7 @@ const (
 	splits                       // may name keys of several slots, outside MULTI
 	deletes                      // resets the CL.THROTTLE of its keys
 	selects                      // changes the database
+	onAllKeys                    // see command.Command.AllKeys
 )
 
 // table has all commands by name. init fills it, because COMMAND and EXEC refer to it.
@@ -50,6 +51,11 @@ func init() {
 	table["select"].flags |= selects
 	table["select"].keys = nil // or COMMAND INFO would say that it has keys
 	table["select"].atEntry = (*conn).selectCommand
+	table["flushdb"].atEntry = (*conn).flushCommand
+	table["flushall"].atEntry = (*conn).flushCommand
+	table["dbsize"].atEntry = (*conn).dbsize
+	table["scan"].atEntry = (*conn).scan
+	table["keys"].atEntry = (*conn).listKeys
 	for _, cmd := range []*spec{
 		{name: "auth", arity: -2, flags: beforeAuth, atEntry: (*conn).authCommand},
 		{name: "hello", arity: -1, flags: beforeAuth, atEntry: (*conn).hello},
@@ -87,6 +93,9 @@ func storedSpec(cmd *command.Command) *spec {
 	s := &spec{name: cmd.Name, arity: cmd.Arity, firstKey: cmd.FirstKey, lastKey: cmd.LastKey, step: cmd.Step}
 	if cmd.Writes {
 		s.flags = writes
+	}
+	if cmd.AllKeys {
+		s.flags |= onAllKeys
 	}
 	s.keys = func(args [][]byte) ([][]byte, string) {
 		if text := cmd.Check(args); text != "" {
@@ -147,6 +156,9 @@ func (c *conn) dispatch(args [][]byte) {
 		c.pipeline.deletes = true
 	}
 	keys, text := cmd.check(args)
+	if text == "" {
+		text = c.refusalOnAllKeys(cmd)
+	}
 	switch {
 	case text != "":
 		c.reject(text)

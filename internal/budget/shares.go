@@ -2,6 +2,7 @@ package budget
 
 import (
 	"math"
+	"strconv"
 	"strings"
 	"sync/atomic"
 )
@@ -17,6 +18,32 @@ const (
 	ValueTable    = "\x00values" // the names of all tables of values begin like this
 	ThrottleTable = "(CL.THROTTLE)"
 )
+
+// Spaces is the number of spaces of values and throttles.
+const Spaces = 16
+
+var valueTables = func() (names [Spaces]string) {
+	names[0] = ValueTable
+	for space := 1; space < Spaces; space++ {
+		names[space] = ValueTable + strconv.Itoa(space)
+	}
+	return names
+}()
+
+// ValueTableOf returns the table of the values of a space.
+func ValueTableOf(space int) string { return valueTables[space] }
+
+// ClearedWith returns the table that a record is cleared with. For a throttle, that is the table of the values of its
+// space. Outside space 0, the key of a throttle begins with a zero byte and the space.
+func ClearedWith(table, key string) string {
+	switch {
+	case table != ThrottleTable:
+		return table
+	case len(key) > 1 && key[0] == 0:
+		return valueTables[key[1]%Spaces]
+	}
+	return ValueTable
+}
 
 // IsValueTable says whether a table holds values.
 func IsValueTable(table string) bool { return strings.HasPrefix(table, ValueTable) }

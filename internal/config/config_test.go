@@ -168,6 +168,7 @@ func TestEveryFieldHasAVariable(t *testing.T) {
 		"cluster.secret_file": "s", "cluster.insecure": "true", "cluster.sync_interval": "1s",
 		"cluster.ask_timeout": "1s", "cluster.expect": "1", "cluster.grace": "1s",
 		"redis": "127.0.0.1:4", "redis.mode": "strict", "redis.advertise": "a:5", "redis.cluster": "true",
+		"redis.flush": "false",
 		"tokens_file": "t", "insecure_admin": "true", "max_connections": "5", "max_connections_per_address": "5",
 		"tls.cert_file": "c", "tls.key_file": "k", "tls.client_ca_file": "a", "tls.client_auth": "request",
 		"tls.min_version":      "1.3",

@@ -7,6 +7,7 @@ type Redis struct {
 	Address   string // host:port to listen on; "": the port is off
 	Advertise string // host:port that cluster clients are sent to; "": Address
 	Strict    bool   // the owner decides every CL.THROTTLE
+	NoFlush   bool   // forbids FLUSHDB and FLUSHALL
 }
 
 func checkRedisAdvertise(s string) error {

@@ -17,6 +17,7 @@ func NeedRestart(started, next Config) (fields []string) {
 		{redisPath, started.Redis.Address == next.Redis.Address},
 		{redisModePath, started.Redis.Strict == next.Redis.Strict},
 		{redisAdvertisePath, started.Redis.Advertise == next.Redis.Advertise},
+		{"redis.flush", started.Redis.NoFlush == next.Redis.NoFlush},
 		{"redis.cluster", a.RedisCluster == b.RedisCluster},
 		{"node", a.Node == b.Node},
 		{"state_dir", a.StateDir == b.StateDir},

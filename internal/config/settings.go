@@ -58,6 +58,8 @@ type redisSettings struct {
 	Mode string `yaml:"mode" flag:"redis-mode" enum:"hybrid,strict" format:"redis_mode"`
 	// The address that cluster clients dial. The default is the address of the port.
 	Advertise string `yaml:"advertise" flag:"redis-advertise" format:"redis_advertise"`
+	// false forbids FLUSHDB and FLUSHALL. The default is true.
+	Flush *bool `yaml:"flush"`
 	// Spreads the keys over all nodes, as Redis Cluster does. It must be equal on all nodes, also if their port is off.
 	Cluster bool `yaml:"cluster" flag:"redis-cluster"`
 }
@@ -123,6 +125,7 @@ func (s *settings) config() Config {
 			Address:   s.Redis.Address,
 			Advertise: s.Redis.Advertise,
 			Strict:    s.Redis.Mode == "strict",
+			NoFlush:   s.Redis.Flush != nil && !*s.Redis.Flush,
 		},
 		Node: jatah.Config{
 			Node:         s.Node,

@@ -247,7 +247,7 @@ func TestFieldsThatNeedARestartAreNamed(t *testing.T) {
 	}
 	values := map[string]string{"cluster.join": "a", "cluster.secret": "MDEyMzQ1Njc4OWFiY2RlZg==",
 		"cluster.insecure": "true", "cluster.expect": "7", "log_refusals": "true", "redis.cluster": "true",
-		"max_keys": "7", "max_memory": "1.5GiB", "overflow": "shared", "redis.mode": "strict"}
+		"max_keys": "7", "max_memory": "1.5GiB", "overflow": "shared", "redis.mode": "strict", "redis.flush": "false"}
 	for _, f := range nodeFields {
 		// These fields change while the node runs.
 		if strings.HasPrefix(f.path, edgePath+".") || strings.HasPrefix(f.path, tlsPath+".") ||

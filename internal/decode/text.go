@@ -20,6 +20,10 @@ import (
 // of scalars takes any number of texts, and a scalar takes one.
 func (f *Field) Set(owner reflect.Value, texts ...string) error {
 	target := owner.FieldByIndex(f.Go.Index)
+	if target.Kind() == reflect.Pointer {
+		target.Set(reflect.New(target.Type().Elem()))
+		target = target.Elem()
+	}
 	if f.Kind != List {
 		return f.setScalar(target, texts[0])
 	}

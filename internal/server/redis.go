@@ -43,7 +43,7 @@ func (p *redisPort) start(node *jatah.Node, cfg config.Config, certs *certificat
 		secure = certs.config()
 	}
 	p.server = redisapi.New(node, redisapi.Config{
-		Strict: cfg.Redis.Strict, Auth: redisAuth(cfg.Tokens), TLS: secure, Logger: log,
+		Strict: cfg.Redis.Strict, NoFlush: cfg.Redis.NoFlush, Auth: redisAuth(cfg.Tokens), TLS: secure, Logger: log,
 	})
 	if p.ln != nil {
 		log.Info("answering Redis", "redis", p.ln.Addr().String(), "tls", certs != nil)

@@ -27,7 +27,9 @@ const (
 	deletionBytes = 64 // about the memory of one
 )
 
-func isDeletion(table string) bool { return table == deletedKeys || table == deletedTables }
+func isDeletion(table string) bool {
+	return table == deletedKeys || table == deletedTables || table == clearedSpaces
+}
 
 func deletionKey(table, key string) string {
 	if table == budget.ThrottleTable { // one deletion covers the value and the throttle of a key
@@ -56,6 +58,10 @@ func (s *Store) note(p *Partition, now int64, table, key string) {
 
 // putDeletion stores a deletion, unless the partition has a later one of the same key.
 func (s *Store) putDeletion(p *Partition, r *Record) {
+	if r.Table == clearedSpaces {
+		s.putMark(p, r)
+		return
+	}
 	var known Record
 	most := s.maxDeletions()
 	isKnown := p.Get(r.Table, r.Key, &known) && known.Updated >= r.Updated
@@ -99,7 +105,7 @@ func (p *Partition) deletedLater(r *Record) bool {
 		found := p.Has(table) && p.Get(table, deletionKey(r.Table, key), &deletion)
 		return found && deletion.Updated-ageError > r.Updated
 	}
-	return later(deletedKeys, r.Key) || later(deletedTables, "")
+	return later(deletedKeys, r.Key) || later(deletedTables, "") || p.clearedLater(r)
 }
 
 // recordID names a record.

@@ -15,6 +15,7 @@
 // roles.go says who sends what after a change of members, and how long backups are kept. stream.go sends.
 // receive.go receives. encoding.go has the bytes. file.go writes and reads state files. restore.go brings them to
 // the owners. history.go tells old files from new ones. deletion.go remembers what no file may bring back.
+// clearing.go empties a space of values.
 // scan.go reads the names of records. All times are nanoseconds of this node's clock.
 package replica
 
@@ -102,7 +103,8 @@ type Partition struct {
 	epoch  uint32 // see Write
 	writes uint64 // see Write
 
-	history history
+	history   history
+	clearings atomic.Uint32 // see Store.Clearings
 
 	role
 }
@@ -281,6 +283,9 @@ func (s *Store) Count(byTable map[string]int) (sum int) {
 func (s *Store) put(p *Partition, now int64, r, scratch *Record) {
 	if isDeletion(r.Table) {
 		s.putDeletion(p, r)
+		return
+	}
+	if p.merges() && p.clearedLater(r) {
 		return
 	}
 	if p.open {

@@ -276,11 +276,14 @@ func (t *Table) Forget(r *owner.Request) {
 }
 
 // Drop forgets all keys of a limit.
-func (t *Table) Drop(limit string) {
+func (t *Table) Drop(limit string) { t.DropKeys(limit, func(string) bool { return true }) }
+
+// DropKeys forgets the keys of a limit for which match is true.
+func (t *Table) DropKeys(limit string, match func(key string) bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for a := range t.accounts {
-		if a.policy.Limit == limit {
+		if a.policy.Limit == limit && match(a.key) {
 			t.drop(a)
 		}
 	}

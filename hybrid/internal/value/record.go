@@ -3,7 +3,6 @@ package value
 import (
 	"encoding/binary"
 	"math"
-	"strconv"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
@@ -11,21 +10,13 @@ import (
 )
 
 // Spaces is the number of spaces. The same key names another value in each of them.
-const Spaces = 16
+const Spaces = budget.Spaces
 
 // Table is the table of space 0 in a replica.Store. No limit can have this name.
 const Table = budget.ValueTable
 
-var tables = func() (names [Spaces]string) {
-	names[0] = Table
-	for space := 1; space < Spaces; space++ {
-		names[space] = Table + strconv.Itoa(space)
-	}
-	return names
-}()
-
 // TableOf returns the table of a space.
-func TableOf(space int) string { return tables[space] }
+func TableOf(space int) string { return budget.ValueTableOf(space) }
 
 // IsTable says whether a table holds values.
 func IsTable(table string) bool { return budget.IsValueTable(table) }

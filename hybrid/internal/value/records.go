@@ -3,6 +3,7 @@
 // Values are records in the same store as the keys of limits. So every node backs them up, hands them off, saves them
 // and lets them expire, also a node that runs no operation on them. record.go has their encoding.
 // An operation reads and changes the values of one slot through Records. partitions.go has its locks.
+// scan.go lists and counts the values of a space, and clear.go removes them.
 //
 // Times are nanoseconds of this node's clock, unless a comment says otherwise.
 package value
@@ -40,6 +41,8 @@ type Config struct {
 	ThrottleInUse func(key string) bool
 	// ResetThrottle makes the throttles forget the key.
 	ResetThrottle func(key string)
+	// Cleared makes all members forget the throttles of a space, in count partitions from first on.
+	Cleared func(space, first, count int)
 }
 
 // Records gives one operation the values of a range of partitions. The operation reads, and then commits once.
@@ -54,6 +57,9 @@ type Records struct {
 	epoch        uint32 // of this node as the owner; see replica.Partition.Write
 	moved        bool   // this node may not decide for a partition, or has not owned it without a break
 	buffer       []byte
+	lookedAt     int    // see LookedAt
+	cleared      []int  // the spaces of Clear
+	clearings    uint32 // see clearedMeanwhile
 
 	held [Partitions]*replica.Partition // during Commit: the touched partitions, from first on
 }
@@ -62,6 +68,7 @@ type Records struct {
 // It uses the memory of an earlier operation again.
 func Begin(r *Records, cfg *Config, first, count int) {
 	*r = Records{cfg: cfg, first: first, count: count, now: cfg.Now(), buffer: r.buffer}
+	r.clearings = cfg.Store.Clearings(first)
 }
 
 // Now is the time at which the operation began.
@@ -137,9 +144,10 @@ func (r *Records) writeAll(changes []Change) bool {
 	r.lockTouched()
 	defer r.unlockTouched()
 	leased := r.cfg.Store.Leased(r.cfg.Now()) // the operation may have taken long
-	if r.moved || !leased {
+	if r.moved || !leased || r.clearedMeanwhile() {
 		return false
 	}
+	r.clearHeld()
 	for i := range changes {
 		c := &changes[i]
 		r.write(r.held[r.partitionOf(c.Key)-r.first], c)
@@ -159,7 +167,9 @@ func (r *Records) write(p *replica.Partition, c *Change) {
 	}
 	c.version++
 	r.buffer = c.encode(r.buffer[:0], r.now)
-	p.Put(&replica.Record{Table: table, Key: c.Key, Updated: r.now, Expires: expires, Data: r.buffer}, true)
+	stored := replica.Record{Table: table, Key: c.Key, Updated: r.now, Expires: expires, Data: r.buffer}
+	stored.Rule = p.Generation(table)
+	p.Put(&stored, true)
 }
 
 // neededUntil returns when the store may drop a record that is written now.

@@ -18,7 +18,7 @@ const (
 //
 // All throttles are one limit, so the result must tell the spaces apart. It must also be short, because it travels in
 // single packets, and every node that has credit keeps it. So it is either the key itself, or has this form:
-// digestMark, the space in one byte, a {tag} of the slot, and the SHA-256 of the key.
+// digestMark, the space in one byte, a {tag} of the slot, and the SHA-256 of the key. budget.ClearedWith reads the space.
 func ThrottleKey(space int, key string) string {
 	looksLikeDigest := key != "" && key[0] == digestMark
 	if space == 0 && len(key) <= longestPlainKey && !looksLikeDigest {

@@ -23,6 +23,8 @@ type Command struct {
 	FirstKey, LastKey, Step int
 	// Writes says that the command may change a key.
 	Writes bool
+	// AllKeys says that the command names no key, but concerns all keys of a database.
+	AllKeys bool
 
 	run func(*call)
 }
@@ -62,6 +64,12 @@ var all = []*Command{
 	reads("pexpiretime", 2, ttl(unixMillis)),
 	{Name: "time", Arity: 1, run: tellTime},
 	{Name: "select", Arity: 2, run: selectDatabase},
+
+	{Name: "flushdb", Arity: -1, AllKeys: true, Writes: true, run: flushdb},
+	{Name: "flushall", Arity: -1, AllKeys: true, Writes: true, run: flushall},
+	{Name: "dbsize", Arity: 1, AllKeys: true, run: dbsize},
+	{Name: "scan", Arity: -2, AllKeys: true, run: scan},
+	{Name: "keys", Arity: 2, AllKeys: true, run: listKeys},
 
 	reads("hget", 3, hget),
 	reads("hmget", -3, hmget),

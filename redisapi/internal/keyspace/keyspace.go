@@ -44,7 +44,15 @@ type Tx interface {
 	Set(key string, v Value) bool
 	// Delete removes a key, and says whether it was there.
 	Delete(key string) bool
-	// Work adds up the sizes of the values that Get, Set and Delete have found, in bytes.
+	// Scan visits some keys of the database, and returns the cursor for the next call. A scan begins and ends with 0.
+	// It visits each key that exists all the time. count is a hint of how many keys are wanted.
+	// visit may keep the key, and must not use the transaction.
+	Scan(cursor uint64, count int, visit func(key string, kind byte)) (next uint64)
+	// Size counts the keys of the database.
+	Size() int
+	// Flush removes all keys of a database. It returns false, and changes nothing, if flushes are forbidden.
+	Flush(db int) bool
+	// Work adds up the sizes of the values that Get, Set and Delete have found, in bytes. Scan and Size add to it.
 	// The time and the memory of a transaction grow with this sum, so the caller must bound it.
 	Work() int
 	// Savepoint names the present state, and Rollback undoes all changes since then.

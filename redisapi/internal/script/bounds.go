@@ -171,3 +171,20 @@ func (t *meteredTx) Set(key string, v keyspace.Value) bool {
 	t.budget.steps += stepsPerWrite + len(v.Data)/bytesPerStep
 	return t.Tx.Set(key, v)
 }
+
+// workPerStep turns the work of Scan and Size into steps.
+const workPerStep = 16
+
+func (t *meteredTx) Scan(cursor uint64, count int, visit func(key string, kind byte)) uint64 {
+	before := t.Work()
+	next := t.Tx.Scan(cursor, count, visit)
+	t.budget.steps += (t.Work() - before) / workPerStep
+	return next
+}
+
+func (t *meteredTx) Size() int {
+	before := t.Work()
+	n := t.Tx.Size()
+	t.budget.steps += (t.Work() - before) / workPerStep
+	return n
+}

@@ -108,6 +108,9 @@ func (m *machine) checkCommand(cmd *command.Command, args [][]byte) (problem str
 	if cmd.Writes && m.readOnly {
 		return "ERR Write commands are not allowed from read-only scripts."
 	}
+	if cmd.AllKeys && m.tx.Slot() != keyspace.AnySlot {
+		return command.ErrSpread
+	}
 	for _, key := range cmd.Keys(args) {
 		m.spend(len(key) / 8)
 		if !m.mayUse(key) {

@@ -6,10 +6,12 @@
 package store
 
 import (
+	"bytes"
 	"sync"
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
+	"github.com/jatah-io/jatah/redisapi/internal/resp"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -21,22 +23,44 @@ type Program func(tx keyspace.Tx, request, reply []byte) []byte
 type Store struct {
 	values  *hybrid.Values
 	program Program
+	noFlush bool
 	// A transaction holds the lock of its slot, but no lock of the engine. So a slow script stops no limit or backup.
 	// If the values are not spread, all transactions have slot 0, and so one lock.
 	slots [ring.Slots]sync.Mutex
 }
 
-// New returns a store. Pass its Handle to values.Serve.
-func New(values *hybrid.Values, program Program) *Store {
-	return &Store{values: values, program: program}
+// New returns a store. Pass its Handle to values.Serve. noFlush forbids Tx.Flush.
+func New(values *hybrid.Values, program Program, noFlush bool) *Store {
+	return &Store{values: values, program: program, noFlush: noFlush}
 }
 
-// Handle is a hybrid.Handler. It runs the program in one transaction.
+// Handle is a hybrid.Handler. It runs the program in one transaction. After a flush it waits for the backup.
 func (s *Store) Handle(slot int, request, reply []byte) (answer []byte, committed bool) {
-	s.slots[slot].Lock()
-	defer s.slots[slot].Unlock()
 	t := transactions.Get().(*tx)
 	defer t.free()
+	t.noFlush = s.noFlush
+	answer, committed = s.run(t, slot, request, reply)
+	if !committed {
+		return nil, false
+	}
+	if safe := t.records.AwaitClear(); !safe {
+		answer = inDoubt(answer, len(reply))
+	}
+	return answer, true
+}
+
+// inDoubt replaces each RESP reply in answer[from:] with an error.
+func inDoubt(answer []byte, from int) []byte {
+	w := resp.Writer{Buf: bytes.Clone(answer[:from])}
+	for rest := answer[from:]; resp.ReplyLen(rest) > 0; rest = rest[resp.ReplyLen(rest):] {
+		w.Error("CLUSTERDOWN The backup did not confirm a flush. The command may have been carried out.")
+	}
+	return w.Buf
+}
+
+func (s *Store) run(t *tx, slot int, request, reply []byte) (answer []byte, committed bool) {
+	s.slots[slot].Lock()
+	defer s.slots[slot].Unlock()
 	t.slot = keyspace.AnySlot
 	if s.values.Spread() {
 		t.slot = slot

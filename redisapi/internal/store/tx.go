@@ -30,6 +30,9 @@ type tx struct {
 	savepoint int             // the last one, as a length of undo
 	work      int
 
+	noFlush bool
+	flushes [keyspace.Databases]int // how often each database was flushed
+
 	newKeys, newBytes int // that the transaction has reserved room for
 
 	arena   []byte          // see keep
@@ -48,6 +51,8 @@ type key struct {
 	position    int  // in tx.keys
 	saved       int  // the length of tx.undo after the key was last added to it; 0: the key is unchanged
 	room        int  // bytes that the key has room for; 0: it has no record
+	flushes     int  // of its database, when the key got its state
+	existed     bool // the stored value exists
 	hadNoExpiry bool // the stored value exists, and has no expiry
 }
 
@@ -86,6 +91,7 @@ func (t *tx) use(name string) *key {
 	if k == nil {
 		k = t.read(name)
 	}
+	t.applyFlush(k)
 	t.work += len(k.Data)
 	return k
 }
@@ -117,6 +123,7 @@ func (t *tx) read(name string) *key {
 	}
 	k.Record, k.room = t.records.Read(k.Space, k.Key, t.spare())
 	k.Data = t.claim(k.Data)
+	k.existed = k.Exists
 	k.hadNoExpiry = k.Exists && k.Expires == 0
 	return k
 }
@@ -203,7 +210,11 @@ func (t *tx) Savepoint() int {
 
 func (t *tx) Rollback(savepoint int) {
 	for _, k := range slices.Backward(t.undo[savepoint:]) {
-		t.keys[k.position] = k
+		if k.position == undoesFlush {
+			t.flushes[k.Space]--
+		} else {
+			t.keys[k.position] = k
+		}
 	}
 	t.undo = slices.Delete(t.undo, savepoint, len(t.undo))
 	t.savepoint = savepoint
@@ -212,9 +223,10 @@ func (t *tx) Rollback(savepoint int) {
 // commit stores the changes. It returns false, and stores nothing, if this node may not decide.
 func (t *tx) commit() bool {
 	for i := range t.keys {
-		if k := &t.keys[i]; k.saved > 0 {
+		if k := &t.keys[i]; t.changed(k) {
 			t.changes = append(t.changes, k.Change)
 		}
 	}
+	t.clearFlushed()
 	return t.records.Commit(t.changes)
 }

@@ -37,7 +37,7 @@ func compareWithAMap(t *testing.T) {
 				ok && (!same || string(got.Data) != string(want.Data)) {
 				t.Fatalf("key %s is %v, %v; want %v, %v", key, got, ok, want, found)
 			}
-			switch i := rng.IntN(len(points)); rng.IntN(8) {
+			switch i := rng.IntN(len(points)); rng.IntN(9) {
 			case 0:
 				points, twins = append(points, tx.Savepoint()), append(twins, maps.Clone(twin))
 			case 1:
@@ -47,6 +47,12 @@ func compareWithAMap(t *testing.T) {
 				if delete(twin, key); tx.Delete(key) != found {
 					t.Fatalf("deleting key %s does not say %v", key, found)
 				}
+			case 3:
+				if rng.IntN(8) == 0 {
+					tx.Flush(0)
+					clear(twin)
+				}
+				compareKeys(t, tx, twin)
 			default:
 				twin[key] = keyspace.Value{Kind: byte(rng.IntN(64)), Data: []byte(strings.Repeat(key, rng.IntN(300))),
 					Expires: []int64{0, now/ms - 2 + rng.Int64N(20), 1<<63 - 1}[rng.IntN(3)]}
@@ -54,11 +60,31 @@ func compareWithAMap(t *testing.T) {
 			}
 		}
 		return nil
-	})
+	}, false)
 	for range 1000 {
 		time.Sleep(time.Duration(rng.Int64N(3 * ms)))
 		if _, committed := s.Handle(0, nil, nil); !committed {
 			t.Fatal("a node alone has not committed")
 		}
+	}
+}
+
+func compareKeys(t *testing.T, tx keyspace.Tx, twin map[string]keyspace.Value) {
+	want, got := map[string]byte{}, map[string]byte{}
+	for key, v := range twin {
+		if v.Expires == 0 || v.Expires >= tx.Now()/int64(time.Millisecond) {
+			want[key] = v.Kind
+		}
+	}
+	visits := 0
+	visit := func(key string, kind byte) {
+		got[key] = kind
+		visits++
+	}
+	for cursor := tx.Scan(0, 3, visit); cursor != 0; {
+		cursor = tx.Scan(cursor, 3, visit)
+	}
+	if size := tx.Size(); !maps.Equal(got, want) || visits != len(want) || size != len(want) {
+		t.Fatalf("a scan finds %v in %d visits, and the size is %d; want %v", got, visits, size, want)
 	}
 }

@@ -3,6 +3,9 @@ package keyspacetest
 
 import (
 	"bytes"
+	"iter"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -56,12 +59,14 @@ func (tx *Tx) Now() int64 { return tx.Time }
 // Get returns a value that has not expired. As in Redis, a value still lives in the millisecond of its expiry.
 func (tx *Tx) Get(key string) (keyspace.Value, bool) {
 	v, found := tx.Values[tx.name(key)]
-	if v.Expires != 0 && v.Expires < tx.Time/1e6 {
+	if tx.expired(v) {
 		return keyspace.Value{}, false
 	}
 	tx.work += len(v.Data)
 	return v, found
 }
+
+func (tx *Tx) expired(v keyspace.Value) bool { return v.Expires != 0 && v.Expires < tx.Time/1e6 }
 
 // Work adds up the sizes of the values that were found.
 func (tx *Tx) Work() int { return tx.work }
@@ -90,6 +95,41 @@ func (tx *Tx) Delete(key string) bool {
 	tx.undo = append(tx.undo, change{key, old, found})
 	delete(tx.Values, key)
 	return found
+}
+
+// keysOf yields the keys of a database that have not expired, each with its name in Values.
+func (tx *Tx) keysOf(db int) iter.Seq2[string, string] {
+	return func(yield func(key, name string) bool) {
+		for _, name := range slices.Sorted(maps.Keys(tx.Values)) {
+			key, in := name, 0
+			if len(name) > 1 && name[0] == 0 {
+				key, in = name[2:], int(name[1])
+			}
+			if in == db && !tx.expired(tx.Values[name]) && !yield(key, name) {
+				return
+			}
+		}
+	}
+}
+
+// Scan visits all keys at once.
+func (tx *Tx) Scan(_ uint64, _ int, visit func(key string, kind byte)) uint64 {
+	for key, name := range tx.keysOf(tx.db) {
+		visit(key, tx.Values[name].Kind)
+	}
+	return 0
+}
+
+// Size counts the keys of the database.
+func (tx *Tx) Size() int { return len(maps.Collect(tx.keysOf(tx.db))) }
+
+// Flush removes all keys of a database.
+func (tx *Tx) Flush(db int) bool {
+	for _, name := range tx.keysOf(db) {
+		tx.undo = append(tx.undo, change{name, tx.Values[name], true})
+		delete(tx.Values, name)
+	}
+	return true
 }
 
 // Savepoint names the present state.
