@@ -246,7 +246,7 @@ func (e *Engine) closed() bool { return e.closedAt.Load() != 0 }
 // place returns the hash and the partition of a key. They are the same on every node.
 func (e *Engine) place(limit, key string) (hash uint64, partition int) {
 	if limit == ThrottleLimit || value.IsTable(limit) {
-		return ring.Hash(e.cfg.Ring.Seed, limit, key), e.values.partitionOfKey(key)
+		return ring.Hash(e.cfg.Ring.Seed, limit, key), e.values.partitionOfKey(value.HeadKey(limit, key))
 	}
 	if e.placesPrivately(limit) {
 		hash = keytable.HashOf(key).In(keytable.HashOf(limit))

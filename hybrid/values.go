@@ -34,6 +34,22 @@ type (
 	Change = value.Change
 )
 
+// A large value is a head and some parts, which live as long as the head.
+const (
+	// HasParts is the bit of Record.Tag that marks a head. The Data of a head begins with its generation, in 8 bytes of
+	// little-endian order.
+	HasParts = value.HasParts
+	// PartSpace is the space of all parts. PartKey gives its keys.
+	PartSpace = value.PartSpace
+	// PartExpires is the Record.Expires that a part must have.
+	PartExpires = value.PartExpires
+)
+
+// PartKey appends the key of a part to b. space and key name the head. The part lies in the slot of its head.
+func PartKey(b []byte, space int, key string, generation uint64, number uint32) []byte {
+	return value.PartKey(b, space, key, generation, number)
+}
+
 // Values runs opaque operations at the owners of their keys, against records of opaque bytes.
 // The engine backs these records up, hands them off and saves them like the keys of limits, with or without a Handler.
 //

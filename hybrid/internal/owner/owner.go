@@ -269,9 +269,9 @@ func (o *Owner) Look(now int64, r Request) (d Decision, at int64) {
 }
 
 // Expires returns until when a record is needed. That may be later than the record says, if its limit has changed.
-func (o *Owner) Expires(now int64, r *replica.Record) int64 {
+func (o *Owner) Expires(p *replica.Partition, now int64, r *replica.Record) int64 {
 	if value.IsTable(r.Table) {
-		return 0
+		return value.Expires(p, now, r)
 	}
 	if until := o.cellExpires(now, r); until != 0 {
 		return until

@@ -49,7 +49,7 @@ func (s *Store) copiesOf(p *Partition, e *encoder) (copies []Copy) {
 	e.Reset()
 	clear(e.tags)
 	p.Each(func(r *Record) {
-		if r.Expires > e.now || s.cfg.Contents.Expires(e.now, r) > e.now {
+		if r.Expires > e.now || s.cfg.Contents.Expires(p, e.now, r) > e.now {
 			e.record(r)
 		}
 	})

@@ -40,7 +40,8 @@ type Contents interface {
 	// Merge joins two records of one key. Merging the same record again must change nothing.
 	Merge(now int64, mine, theirs *Record) *Record
 	// Expires checks a record before its eviction. It returns until when the record is really needed.
-	Expires(now int64, r *Record) int64
+	// It may read other records of the partition.
+	Expires(p *Partition, now int64, r *Record) int64
 	// Costly says that Expires would take far longer for this record than for most.
 	Costly(r *Record) bool
 	// Flush writes the state that is kept outside the records into them. They stay complete until the lock is released.
@@ -161,6 +162,9 @@ func (p *Partition) ID() int { return p.id }
 // OwnedUnder says whether a table makes this node the owner. known is false if the role comes from another table.
 func (p *Partition) OwnedUnder(table TableID) (owned, known bool) { return p.owned, p.table == table }
 
+// HasAll says that no record is missing here, but for the owner's latest changes.
+func (p *Partition) HasAll() bool { return p.open || p.current }
+
 // Unlock ends the use of the partition.
 func (p *Partition) Unlock() { p.mu.Unlock() }
 
@@ -207,6 +211,7 @@ const maxCostly = 1000
 func (s *Store) sweep(now, before int64, maxRecords, partitions int) (evicted int, due int64) {
 	due = math.MaxInt64
 	costly := 0
+	var p *Partition
 	check := func(r *Record) int64 {
 		if s.cfg.Contents.Costly(r) {
 			costly++
@@ -214,12 +219,12 @@ func (s *Store) sweep(now, before int64, maxRecords, partitions int) (evicted in
 				return before + 1 // left for a later sweep
 			}
 		}
-		return s.cfg.Contents.Expires(now, r)
+		return s.cfg.Contents.Expires(p, now, r)
 	}
 	at := s.swept.Load() // a concurrent sweep must not make this one skip partitions
 	for n := 0; n < partitions && maxRecords > 0; n++ {
 		at++
-		p, _ := s.Lock(int(at%uint32(len(s.parts))), now)
+		p, _ = s.Lock(int(at%uint32(len(s.parts))), now)
 		looked, gone := p.Sweep(before, check)
 		due = min(due, p.Earliest())
 		p.Unlock()

@@ -21,11 +21,11 @@ func (s partitionSet) each(yield func(int) bool) {
 }
 
 // partitionOf returns the partition of a key that the operation covers.
-func (r *Records) partitionOf(key string) int {
+func (r *Records) partitionOf(space int, key string) int {
 	if r.count == 1 {
 		return r.first
 	}
-	return r.cfg.PartitionOf(key)
+	return r.cfg.PartitionOf(HeadKey(TableOf(space), key))
 }
 
 // touch makes Commit lock and check a partition.

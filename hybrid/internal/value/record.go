@@ -16,7 +16,12 @@ const Spaces = budget.Spaces
 const Table = budget.ValueTable
 
 // TableOf returns the table of a space.
-func TableOf(space int) string { return budget.ValueTableOf(space) }
+func TableOf(space int) string {
+	if space == PartSpace {
+		return partTable
+	}
+	return budget.ValueTableOf(space)
+}
 
 // IsTable says whether a table holds values.
 func IsTable(table string) bool { return budget.IsValueTable(table) }

@@ -77,7 +77,7 @@ func (r *Records) Now() int64 { return r.now }
 // Read returns the record of a key, and the bytes that it takes in the store. size is 0 if the store has no record.
 // The record's Data is a copy. It uses the capacity of spare if it fits there.
 func (r *Records) Read(space int, key string, spare []byte) (record Record, size int) {
-	p := r.lock(r.partitionOf(key))
+	p := r.lock(r.partitionOf(space, key))
 	defer p.Unlock()
 	var stored replica.Record
 	if !p.Get(TableOf(space), key, &stored) {
@@ -85,7 +85,7 @@ func (r *Records) Read(space int, key string, spare []byte) (record Record, size
 	}
 	record.decode(&stored, r.now)
 	record.Data = append(spare[:0], record.Data...)
-	if record.Exists && record.Expires == 0 {
+	if lasts := record.Expires == 0 || space == PartSpace; record.Exists && lasts {
 		record.keepUntil = r.now + outliveLasting
 	} else {
 		record.keepUntil = min(stored.Expires, r.now+outliveExpiring)
@@ -128,7 +128,7 @@ func (r *Records) Commit(changes []Change) bool {
 			r.cfg.ResetThrottle(ThrottleKey(c.Space, c.Key))
 		}
 		if c.Urgent && r.hasCopies() {
-			r.cfg.BackUpNow(r.partitionOf(c.Key), TableOf(c.Space), c.Key)
+			r.cfg.BackUpNow(r.partitionOf(c.Space, c.Key), TableOf(c.Space), c.Key)
 		}
 	}
 	return true
@@ -139,7 +139,7 @@ func (r *Records) hasCopies() bool { return r.epoch != 0 }
 
 func (r *Records) writeAll(changes []Change) bool {
 	for i := range changes {
-		r.touch(r.partitionOf(changes[i].Key))
+		r.touch(r.partitionOf(changes[i].Space, changes[i].Key))
 	}
 	r.lockTouched()
 	defer r.unlockTouched()
@@ -150,7 +150,7 @@ func (r *Records) writeAll(changes []Change) bool {
 	r.clearHeld()
 	for i := range changes {
 		c := &changes[i]
-		r.write(r.held[r.partitionOf(c.Key)-r.first], c)
+		r.write(r.held[r.partitionOf(c.Space, c.Key)-r.first], c)
 	}
 	return true
 }
@@ -161,6 +161,9 @@ func (r *Records) write(p *replica.Partition, c *Change) {
 		r.cfg.Store.NoteDeletion(p, r.now, table, c.Key)
 	}
 	expires := r.neededUntil(&c.Record)
+	if c.Space == PartSpace && c.Exists {
+		expires = nextCheck(r.now)
+	}
 	if expires <= r.now {
 		p.Delete(table, c.Key)
 		return

@@ -28,7 +28,7 @@ func scanHash(key string) uint64 { return ring.Hash(0, "scan", key) >> (64 - Has
 
 // CursorOf returns the place of a key in a scan. Scan visits the keys from its cursor up to, but without, the next one.
 func (r *Records) CursorOf(key string) uint64 {
-	return uint64(r.partitionOf(key)-r.first)<<HashBits | scanHash(key)
+	return uint64(r.partitionOf(0, key)-r.first)<<HashBits | scanHash(key)
 }
 
 // LookedAt counts the records that Scan and Count have looked at in this operation.

@@ -16,7 +16,10 @@ const (
 	sortedSet = 3
 )
 
+func kindOf(v keyspace.Value) byte { return v.Kind &^ keyspace.HasParts }
+
 const (
+	errDamaged   = "ERR the stored value is damaged: delete the key"
 	errSyntax    = "ERR syntax error"
 	errInteger   = "ERR value is not an integer or out of range"
 	errFloat     = "ERR value is not a valid float"
@@ -50,7 +53,9 @@ type call struct {
 
 	// Later calls use the memory of these fields again.
 	scratch    []byte
+	entries    []entry // see newEntries
 	collection collection
+	paged      paged
 }
 
 var calls = sync.Pool{New: func() any { return new(call) }}
@@ -72,7 +77,7 @@ func (c *call) getAny() (v keyspace.Value, found bool) {
 // get returns the key's value, which must be of the given kind. A missing key gives an empty value of that kind.
 func (c *call) get(kind byte) (v keyspace.Value, found bool) {
 	v, found = c.getAny()
-	c.failIf(found && v.Kind != kind, errWrongType)
+	c.failIf(found && kindOf(v) != kind, errWrongType)
 	if !found || c.failed() {
 		return keyspace.Value{Kind: kind}, false
 	}
@@ -84,6 +89,15 @@ func (c *call) set(v keyspace.Value) {
 		return
 	}
 	stored := c.tx.Set(c.key, v)
+	c.failIf(!stored, errMemory)
+}
+
+// setPart stores a part of the key's value. Without data the part is deleted.
+func (c *call) setPart(part keyspace.Part, data []byte) {
+	if c.failIf(len(data) > keyspace.MaxValue, errValueSize) {
+		return
+	}
+	stored := c.tx.SetPart(c.key, part, data)
 	c.failIf(!stored, errMemory)
 }
 

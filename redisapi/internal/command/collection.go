@@ -3,6 +3,7 @@ package command
 import (
 	"bytes"
 	"encoding/binary"
+	"math/bits"
 	"slices"
 
 	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
@@ -12,11 +13,10 @@ import (
 // An element has only a name.
 type entry struct{ name, value []byte }
 
-// collection is a hash, a list or a sorted set while one command works on it.
+// collection is a hash while one command works on it.
 //
-// Value.Data holds each name and each value after its length, which is a uvarint. A hash is in the order of
-// insertion, and a sorted set in the order of its ranks. Every command reads all entries, so its cost grows with the
-// size of the value. keyspace.MaxValue bounds that cost.
+// Value.Data holds the entries in the order of insertion: see appendEntries. Every command reads all entries, so its
+// cost grows with the size of the value. keyspace.MaxValue bounds that cost.
 type collection struct {
 	stored  keyspace.Value
 	entries []entry // they point into stored.Data and into the arguments
@@ -30,23 +30,62 @@ type direction bool
 
 const fromStart, fromEnd direction = false, true
 
-// load reads the key's collection. A missing key is an empty collection.
-func (c *call) load(kind byte) *collection {
-	v, _ := c.get(kind)
-	entries := c.collection.entries[:0]
-	for rest := v.Data; len(rest) > 0; {
+// ranks turns a range of positions, counted from this end of so many entries, into a range of ranks.
+func (dir direction) ranks(from, to, count int) (int, int) {
+	if dir == fromEnd {
+		return count - to, count - from
+	}
+	return from, to
+}
+
+// load reads the key's hash. A missing key is an empty hash.
+func (c *call) load() *collection {
+	v, _ := c.get(hash)
+	c.collection = collection{stored: v, entries: c.decodeOrFail(hash, v.Data)}
+	return &c.collection
+}
+
+// keptEntries bounds the entries for which a call keeps memory.
+const keptEntries = 1 << 15
+
+// newEntries returns an empty slice with room for n entries. It is good until the command ends.
+func (c *call) newEntries(n int) []entry {
+	if n > keptEntries {
+		return make([]entry, 0, n)
+	}
+	if n > cap(c.entries)-len(c.entries) {
+		c.entries = make([]entry, 0, min(2*(cap(c.entries)+n), keptEntries))
+	}
+	start := len(c.entries)
+	c.entries = c.entries[:start+n]
+	return c.entries[start : start : start+n]
+}
+
+// decode reads what appendEntries has written. The result has room for one more entry.
+func (c *call) decode(kind byte, data []byte) (entries []entry, ok bool) {
+	entries = c.entries[len(c.entries):]
+	room := cap(entries)
+	for len(data) > 0 {
 		var name, value []byte
-		name, rest = cutSized(rest)
-		value, rest = cutSized(rest)
+		name, data = cutSized(data)
+		value, data = cutSized(data)
 		badScore := kind == sortedSet && len(value) != scoreSize
 		if value == nil || badScore {
-			c.fail("ERR the stored value is damaged: delete the key")
-			break
+			return nil, false
 		}
 		entries = append(entries, entry{name, value})
 	}
-	c.collection = collection{stored: v, entries: entries}
-	return &c.collection
+	claimed := c.newEntries(len(entries) + 1)
+	if inPlace := len(entries) < room; inPlace {
+		return claimed[:len(entries)], true
+	}
+	return append(claimed, entries...), true
+}
+
+func (c *call) decodeOrFail(kind byte, data []byte) []entry {
+	entries, ok := c.decode(kind, data)
+	c.failIf(!ok, errDamaged)
+	return entries
 }
 
 // cutSized reads bytes after their length. It returns nil if data is too short.
@@ -62,13 +101,27 @@ func appendSized(data, text []byte) []byte {
 	return append(binary.AppendUvarint(data, uint64(len(text))), text...)
 }
 
-// store replaces the entries of the loaded collection, and keeps its expiry. Without entries the key is deleted.
-func (c *call) store(entries []entry) {
-	data := c.scratch[:0]
+// appendEntries writes each name and each value after its length, which is a uvarint.
+func appendEntries(data []byte, entries []entry) []byte {
 	for i := range entries {
 		data = appendSized(data, entries[i].name)
 		data = appendSized(data, entries[i].value)
 	}
+	return data
+}
+
+// sizeOf returns the bytes that appendEntries writes.
+func sizeOf(entries ...entry) (bytes int) {
+	sized := func(text []byte) int { return (bits.Len(uint(len(text))|1)+6)/7 + len(text) }
+	for i := range entries {
+		bytes += sized(entries[i].name) + sized(entries[i].value)
+	}
+	return bytes
+}
+
+// store replaces the entries of the loaded hash, and keeps its expiry. Without entries the key is deleted.
+func (c *call) store(entries []entry) {
+	data := appendEntries(c.scratch[:0], entries)
 	c.scratch = data
 	v := c.collection.stored
 	switch {
@@ -119,57 +172,9 @@ func (s *collection) put(name, value []byte) {
 	s.entries = append(s.entries, entry{name, value})
 }
 
-// span turns an inclusive range of positions into the bounds of a slice. Negative positions count from the end.
-func (s *collection) span(first, last int64) (from, to int) {
-	first = max(s.position(first), 0)
-	last = min(s.position(last), int64(len(s.entries)-1))
-	if first > last {
-		return 0, 0
-	}
-	return int(first), int(last) + 1
-}
-
-// position counts a negative i from the end.
-func (s *collection) position(i int64) int64 {
-	if i < 0 {
-		return i + int64(len(s.entries))
-	}
-	return i
-}
-
-// pop takes up to count entries from one end.
-func (s *collection) pop(count int64, dir direction) (taken, left []entry) {
-	n := int(min(count, int64(len(s.entries))))
-	if dir == fromStart {
-		return s.entries[:n], s.entries[n:]
-	}
-	cut := len(s.entries) - n
-	slices.Reverse(s.entries[cut:])
-	return s.entries[cut:], s.entries[:cut]
-}
-
 func (c *call) replyNames(entries []entry) {
 	c.w.Array(len(entries))
 	for _, e := range entries {
 		c.w.Bulk(e.name)
-	}
-}
-
-// HLEN, LLEN or ZCARD key
-func length(kind byte) func(*call) {
-	return func(c *call) { c.replyCount(len(c.load(kind).entries)) }
-}
-
-// HDEL or ZREM key name...
-func removeNamed(kind byte) func(*call) {
-	return func(c *call) {
-		names := make(map[string]bool)
-		for _, name := range c.rest {
-			names[view(name)] = true
-		}
-		entries := c.load(kind).entries
-		left := slices.DeleteFunc(entries, func(e entry) bool { return names[view(e.name)] })
-		c.store(left)
-		c.replyCount(len(entries) - len(left))
 	}
 }

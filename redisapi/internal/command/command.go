@@ -77,13 +77,13 @@ var all = []*Command{
 	reads("hkeys", 2, hkeys),
 	reads("hvals", 2, hvals),
 	reads("hexists", 3, hexists),
-	reads("hlen", 2, length(hash)),
+	reads("hlen", 2, hlen),
 	writes("hset", -4, hset),
 	writes("hmset", -4, hmset),
 	writes("hsetnx", 4, hsetnx),
 	writes("hincrby", 4, hincrby),
 	writes("hincrbyfloat", 4, hincrbyfloat),
-	writes("hdel", -3, removeNamed(hash)),
+	writes("hdel", -3, hdel),
 
 	reads("lindex", 3, lindex),
 	reads("lrange", 4, lrange),
@@ -109,7 +109,7 @@ var all = []*Command{
 	writes("zincrby", 4, zadd),
 	writes("zpopmin", -2, zpop(fromStart)),
 	writes("zpopmax", -2, zpop(fromEnd)),
-	writes("zrem", -3, removeNamed(sortedSet)),
+	writes("zrem", -3, zrem),
 	writes("zremrangebyrank", 4, zremrange(byRank)),
 	writes("zremrangebyscore", 4, zremrange(byScore)),
 }
@@ -195,21 +195,36 @@ func (cmd *Command) Keys(args [][]byte) (keys [][]byte) {
 // If the reply is an error, nothing has changed.
 func (cmd *Command) Run(tx keyspace.Tx, args [][]byte, w *resp.Writer) {
 	c := calls.Get().(*call)
-	c.arguments = arguments{command: cmd.Name, rest: args[1:]}
 	c.tx = tx
-	c.w = *w
-	c.replyStart = len(w.Buf)
-	if cmd.LastKey > 0 {
-		c.key = view(c.next())
+	c.attempt(cmd, args, w, cmd.run)
+	if c.err == errTorn {
+		c.attempt(cmd, args, w, (*call).repair)
+		if !c.failed() {
+			c.attempt(cmd, args, w, cmd.run)
+		}
 	}
-	savepoint := tx.Savepoint()
-	cmd.run(c)
-	c.checkReplySize()
 	if c.failed() {
-		tx.Rollback(savepoint)
 		w.Error(c.err)
 	} else {
 		w.Buf = c.w.Buf
 	}
+	c.paged.release()
 	calls.Put(c)
+}
+
+// attempt calls run with the arguments of a command. It undoes the changes if run fails.
+func (c *call) attempt(cmd *Command, args [][]byte, w *resp.Writer, run func(*call)) {
+	c.arguments = arguments{command: cmd.Name, rest: args[1:]}
+	c.w = *w
+	c.replyStart = len(w.Buf)
+	c.entries = c.entries[:0]
+	if cmd.LastKey > 0 {
+		c.key = view(c.next())
+	}
+	savepoint := c.tx.Savepoint()
+	run(c)
+	c.checkReplySize()
+	if c.failed() {
+		c.tx.Rollback(savepoint)
+	}
 }

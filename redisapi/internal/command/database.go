@@ -53,7 +53,7 @@ type search struct {
 }
 
 func (s *search) visit(key string, kind byte) {
-	otherKind := s.kind != nil && !strings.EqualFold(view(s.kind), kindNames[kind])
+	otherKind := s.kind != nil && !strings.EqualFold(view(s.kind), kindNames[kind&^keyspace.HasParts])
 	if otherKind || s.call.failed() {
 		return
 	}

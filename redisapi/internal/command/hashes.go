@@ -1,13 +1,16 @@
 package command
 
-import "strconv"
+import (
+	"slices"
+	"strconv"
+)
 
 // HGET key field
-func hget(c *call) { c.replyFound(c.load(hash).get(c.next())) }
+func hget(c *call) { c.replyFound(c.load().get(c.next())) }
 
 // HMGET key field...
 func hmget(c *call) {
-	s := c.load(hash)
+	s := c.load()
 	c.w.Array(len(c.rest))
 	for c.more() {
 		c.replyFound(s.get(c.next()))
@@ -16,7 +19,7 @@ func hmget(c *call) {
 
 // HGETALL key
 func hgetall(c *call) {
-	s := c.load(hash)
+	s := c.load()
 	c.w.Map(len(s.entries))
 	for _, e := range s.entries {
 		c.w.Bulk(e.name)
@@ -25,11 +28,11 @@ func hgetall(c *call) {
 }
 
 // HKEYS key
-func hkeys(c *call) { c.replyNames(c.load(hash).entries) }
+func hkeys(c *call) { c.replyNames(c.load().entries) }
 
 // HVALS key
 func hvals(c *call) {
-	s := c.load(hash)
+	s := c.load()
 	c.w.Array(len(s.entries))
 	for _, e := range s.entries {
 		c.w.Bulk(e.value)
@@ -38,7 +41,7 @@ func hvals(c *call) {
 
 // HEXISTS key field
 func hexists(c *call) {
-	_, found := c.load(hash).find(c.next())
+	_, found := c.load().find(c.next())
 	c.replyFlag(found)
 }
 
@@ -53,7 +56,7 @@ func hmset(c *call) {
 
 func (c *call) putFields() (added int) {
 	c.checkArity(len(c.rest)%2 == 0)
-	s := c.load(hash)
+	s := c.load()
 	before := len(s.entries)
 	for c.more() {
 		field := c.next()
@@ -65,7 +68,7 @@ func (c *call) putFields() (added int) {
 
 // HSETNX key field value
 func hsetnx(c *call) {
-	s := c.load(hash)
+	s := c.load()
 	field := c.next()
 	_, found := s.find(field)
 	if !found {
@@ -79,7 +82,7 @@ func hsetnx(c *call) {
 func hincrby(c *call) {
 	field := c.next()
 	n := c.nextInt()
-	s := c.load(hash)
+	s := c.load()
 	old := c.integer(orZero(s.get(field)), "ERR hash value is not an integer")
 	sum := c.sum(old, n)
 	s.put(field, strconv.AppendInt(nil, sum, 10))
@@ -92,10 +95,25 @@ func hincrbyfloat(c *call) {
 	field := c.next()
 	x := c.long(c.next(), errFloat)
 	c.failIf(x.IsInf(), "ERR value is NaN or Infinity")
-	s := c.load(hash)
+	s := c.load()
 	old := c.long(orZero(s.get(field)), "ERR hash value is not a float")
 	sum := c.sumOfLongs(old, x)
 	s.put(field, sum)
 	c.store(s.entries)
 	c.w.Bulk(sum)
+}
+
+// HLEN key
+func hlen(c *call) { c.replyCount(len(c.load().entries)) }
+
+// HDEL key field...
+func hdel(c *call) {
+	names := make(map[string]bool)
+	for _, name := range c.rest {
+		names[view(name)] = true
+	}
+	entries := c.load().entries
+	left := slices.DeleteFunc(entries, func(e entry) bool { return names[view(e.name)] })
+	c.store(left)
+	c.replyCount(len(entries) - len(left))
 }

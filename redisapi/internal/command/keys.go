@@ -183,9 +183,13 @@ func exists(c *call) {
 func rename(c *call) {
 	v, found := c.getAny()
 	c.failIf(!found, errNoKey)
-	c.delete()
-	c.key = view(c.next())
-	c.set(v)
+	if v.Kind&keyspace.HasParts != 0 {
+		c.open(kindOf(v)).rename(view(c.next()))
+	} else {
+		c.delete()
+		c.key = view(c.next())
+		c.set(v)
+	}
 	c.w.Status("OK")
 }
 
@@ -194,7 +198,7 @@ var kindNames = map[byte]string{keyspace.String: "string", hash: "hash", list: "
 // TYPE key
 func typeOf(c *call) {
 	if v, found := c.getAny(); found {
-		c.w.Status(kindNames[v.Kind])
+		c.w.Status(kindNames[kindOf(v)])
 	} else {
 		c.w.Status("none")
 	}

@@ -9,19 +9,16 @@ import (
 // LPUSH or RPUSH key element...
 func push(dir direction) func(*call) {
 	return func(c *call) {
-		s := c.load(list)
-		added := make([]entry, len(c.rest))
-		for i, element := range c.rest {
-			added[i].name = element
+		s := c.open(list)
+		for _, element := range c.rest {
+			var at place
+			if dir == fromEnd {
+				at = s.ranks.end()
+			}
+			s.ranks.insert(at, entry{name: element})
 		}
-		at := len(s.entries)
-		if dir == fromStart {
-			slices.Reverse(added)
-			at = 0
-		}
-		s.entries = slices.Insert(s.entries, at, added...)
-		c.store(s.entries)
-		c.replyCount(len(s.entries))
+		c.replyCount(s.ranks.count)
+		s.store()
 	}
 }
 
@@ -30,38 +27,39 @@ func pop(dir direction) func(*call) {
 	return func(c *call) {
 		c.checkArity(len(c.rest) <= 1)
 		count, hasCount := c.optionalCount()
-		s := c.load(list)
-		taken, left := s.pop(count, dir)
+		s := c.open(list)
+		missing := s.ranks.count == 0
+		taken := s.pop(count, dir)
 		switch {
-		case len(s.entries) == 0 && hasCount:
+		case missing && hasCount:
 			c.w.NullArray()
-		case len(s.entries) == 0:
+		case missing:
 			c.w.Null()
 		case hasCount:
 			c.replyNames(taken)
-		default:
+		case len(taken) > 0: // or else the command has failed
 			c.w.Bulk(taken[0].name)
 		}
-		c.store(left)
 	}
 }
 
-// nextElement takes a position, and returns the element there or nil.
+// nextElement takes a position, and returns the place of the element there.
 // Like Redis, it does not read the position if the list is missing.
-func (c *call) nextElement(s *collection) *entry {
-	if len(s.entries) == 0 {
-		return nil
+func (c *call) nextElement(q *sequence) (at place, found bool) {
+	if q.count == 0 {
+		return place{}, false
 	}
-	if i := s.position(c.nextInt()); 0 <= i && i < int64(len(s.entries)) {
-		return &s.entries[i]
+	if i := q.position(c.nextInt()); 0 <= i && i < int64(q.count) {
+		return q.placeOf(int(i)), true
 	}
-	return nil
+	return place{}, false
 }
 
 // LINDEX key position
 func lindex(c *call) {
-	if e := c.nextElement(c.load(list)); e != nil {
-		c.w.Bulk(e.name)
+	q := &c.open(list).ranks
+	if at, found := c.nextElement(q); found {
+		c.w.Bulk(q.at(at).name)
 	} else {
 		c.w.Null()
 	}
@@ -69,32 +67,40 @@ func lindex(c *call) {
 
 // LSET key position element
 func lset(c *call) {
-	s := c.load(list)
-	c.failIf(len(s.entries) == 0, errNoKey)
-	e := c.nextElement(s)
-	if c.failIf(e == nil, "ERR index out of range") {
+	s := c.open(list)
+	c.failIf(s.ranks.count == 0, errNoKey)
+	at, found := c.nextElement(&s.ranks)
+	if c.failIf(!found, "ERR index out of range") {
 		return
 	}
-	e.name = c.next()
-	c.store(s.entries)
+	s.ranks.replace(at, entry{name: c.next()})
+	s.store()
 	c.w.Status("OK")
 }
 
 // LRANGE key first last
-func lrange(c *call) { c.replyNames(c.listRange()) }
+func lrange(c *call) {
+	s, from, to := c.listRange()
+	c.replyNames(s.ranks.slice(from, to))
+}
 
 // LTRIM key first last
 func ltrim(c *call) {
-	c.store(c.listRange())
+	s, from, to := c.listRange()
+	if to-from < s.ranks.count {
+		s.removeRanks(to, s.ranks.count)
+		s.removeRanks(0, from)
+		s.store()
+	}
 	c.w.Status("OK")
 }
 
-func (c *call) listRange() []entry {
+func (c *call) listRange() (s *paged, from, to int) {
 	first := c.nextInt()
 	last := c.nextInt()
-	s := c.load(list)
-	from, to := s.span(first, last)
-	return s.entries[from:to]
+	s = c.open(list)
+	from, to = s.ranks.span(first, last)
+	return s, from, to
 }
 
 // LREM key count element
@@ -105,23 +111,44 @@ func lrem(c *call) {
 	element := c.next()
 	c.failIf(count == math.MinInt64,
 		"ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807")
-	entries := c.load(list).entries
-	if count < 0 {
+	most := max(count, -count)
+	if count == 0 {
+		most = math.MaxInt64
+	}
+	s := c.open(list)
+	q := &s.ranks
+	var removed int64
+	for n := 0; n < len(q.pages) && removed < most; n++ {
+		i := n
+		if count < 0 {
+			i = len(q.pages) - 1 - n
+		}
+		left := without(q.entries(i), element, most-removed, count < 0)
+		if gone := q.pages[i].count - len(left); gone > 0 {
+			removed += int64(gone)
+			q.setEntries(i, left, sizeOf(left...))
+		}
+	}
+	q.dropEmptyPages()
+	s.store()
+	c.w.Int(removed)
+}
+
+// without removes up to so many entries with a name, beginning at one end.
+func without(entries []entry, name []byte, most int64, dir direction) []entry {
+	if dir == fromEnd {
 		slices.Reverse(entries)
 	}
 	left := entries[:0]
-	var removed int64
 	for _, e := range entries {
-		mayRemove := count == 0 || removed < max(count, -count)
-		if mayRemove && bytes.Equal(e.name, element) {
-			removed++
+		if most > 0 && bytes.Equal(e.name, name) {
+			most--
 		} else {
 			left = append(left, e)
 		}
 	}
-	if count < 0 {
+	if dir == fromEnd {
 		slices.Reverse(left)
 	}
-	c.store(left)
-	c.w.Int(removed)
+	return left
 }

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"math"
-	"slices"
 )
 
 // scoreSize is the length of an entry's value in a sorted set: a float64 in little-endian order.
@@ -88,17 +87,20 @@ func (o *zaddOptions) keepsScore(old, wanted float64) bool {
 func zadd(c *call) {
 	o := zaddOptions{incr: c.command == "zincrby"}
 	o.read(&c.arguments)
-	s := c.load(sortedSet)
+	s := c.open(sortedSet)
 	count := 0 // of new members; with CH also of changed ones
 	applied := false
 	for i := range o.members {
+		if c.failed() {
+			return
+		}
 		m := &o.members[i]
-		value, found := s.get(m.name)
+		known, found := s.member(m.name)
 		if refuses(o.nx, o.xx, found) {
 			continue
 		}
 		if found {
-			old := decodeScore(value)
+			old := decodeScore(known.value)
 			if o.incr {
 				m.score += old
 				c.failIf(math.IsNaN(m.score), "ERR resulting score is not a number (NaN)")
@@ -109,14 +111,14 @@ func zadd(c *call) {
 			if o.ch && m.score != old {
 				count++
 			}
+			s.removeMember(known)
 		} else {
 			count++
 		}
-		s.put(m.name, encodeScore(m.score))
+		s.addMember(entry{m.name, encodeScore(m.score)})
 		applied = true
 	}
-	slices.SortFunc(s.entries, compareMembers) // takes linear time if the entries are almost sorted
-	c.store(s.entries)
+	s.store()
 	switch {
 	case !o.incr:
 		c.replyCount(count)
@@ -129,11 +131,24 @@ func zadd(c *call) {
 
 // ZSCORE key member
 func zscore(c *call) {
-	if value, found := c.load(sortedSet).get(c.next()); found {
-		c.w.Double(decodeScore(value))
+	if e, found := c.open(sortedSet).member(c.next()); found {
+		c.w.Double(decodeScore(e.value))
 	} else {
 		c.w.Null()
 	}
+}
+
+// ZREM key member...
+func zrem(c *call) {
+	s := c.open(sortedSet)
+	before := s.ranks.count
+	for c.more() {
+		if e, found := s.member(c.next()); found {
+			s.removeMember(e)
+		}
+	}
+	c.replyCount(before - s.ranks.count)
+	s.store()
 }
 
 // ZRANK or ZREVRANK key member [WITHSCORE]
@@ -143,15 +158,21 @@ func zrank(dir direction) func(*call) {
 		name := c.next()
 		withScore := c.accept("withscore")
 		c.failIf(c.more(), errSyntax)
-		s := c.load(sortedSet)
-		if dir == fromEnd {
-			slices.Reverse(s.entries)
+		s := c.open(sortedSet)
+		e, found := s.member(name)
+		rank := 0
+		if found {
+			at, _ := s.ranks.find(e, compareMembers)
+			rank = s.ranks.rankOf(at)
 		}
-		switch rank, found := s.find(name); {
+		if dir == fromEnd {
+			rank = s.ranks.count - 1 - rank
+		}
+		switch {
 		case found && withScore:
 			c.w.Array(2)
 			c.replyCount(rank)
-			c.w.Double(decodeScore(s.entries[rank].value))
+			c.w.Double(decodeScore(e.value))
 		case found:
 			c.replyCount(rank)
 		case withScore:
@@ -167,9 +188,7 @@ func zpop(dir direction) func(*call) {
 	return func(c *call) {
 		c.failIf(len(c.rest) > 1, errSyntax)
 		count, hasCount := c.optionalCount()
-		taken, left := c.load(sortedSet).pop(count, dir)
-		c.replyScored(taken, hasCount && c.w.RESP3)
-		c.store(left)
+		c.replyScored(c.open(sortedSet).pop(count, dir), hasCount && c.w.RESP3)
 	}
 }
 

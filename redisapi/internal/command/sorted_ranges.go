@@ -3,7 +3,6 @@ package command
 import (
 	"bytes"
 	"slices"
-	"sort"
 )
 
 // rangeKind says what the two ends of a range in a sorted set are.
@@ -23,11 +22,11 @@ type boundary func(entry) bool
 func endIsAbove(isLower, open bool) bool { return isLower != open }
 
 // scoreBoundary reads an end such as "5" or "-inf". "(5" leaves 5 out of the range.
-func (a *arguments) scoreBoundary(text []byte, isLower bool) boundary {
+func (a *arguments) scoreBoundary(text []byte, isLower bool) (sortKey float64, isAbove boundary) {
 	text, open := bytes.CutPrefix(text, []byte("("))
 	limit, _, ok := parseFloat(bytes.TrimLeft(text, " \t\r\n\v\f"))
 	a.failIf(!ok && len(text) > 0, "ERR min or max is not a float")
-	return func(e entry) bool {
+	return limit, func(e entry) bool {
 		score := decodeScore(e.value)
 		if score == limit {
 			return endIsAbove(isLower, open)
@@ -37,9 +36,9 @@ func (a *arguments) scoreBoundary(text []byte, isLower bool) boundary {
 }
 
 // nameBoundary reads an end such as "[a", "-" or "+". "(a" leaves a out of the range.
-func (a *arguments) nameBoundary(text []byte, isLower bool) boundary {
+func (a *arguments) nameBoundary(text []byte, isLower bool) (sortKey float64, isAbove boundary) {
 	if string(text) == "-" || string(text) == "+" {
-		return func(entry) bool { return text[0] == '-' }
+		return anyKey, func(entry) bool { return text[0] == '-' }
 	}
 	limit, open := bytes.CutPrefix(text, []byte("("))
 	if !open {
@@ -47,7 +46,7 @@ func (a *arguments) nameBoundary(text []byte, isLower bool) boundary {
 		limit, closed = bytes.CutPrefix(text, []byte("["))
 		a.failIf(!closed, "ERR min or max not valid string range item")
 	}
-	return func(e entry) bool {
+	return anyKey, func(e entry) bool {
 		order := bytes.Compare(e.name, limit)
 		if order == 0 {
 			return endIsAbove(isLower, open)
@@ -56,17 +55,15 @@ func (a *arguments) nameBoundary(text []byte, isLower bool) boundary {
 	}
 }
 
-// loadRange reads the sorted set. The range is entries[from:to]. With fromEnd, first names the upper end.
-func (c *call) loadRange(kind rangeKind, dir direction, first, last []byte) (entries []entry, from, to int) {
+// loadRange opens the sorted set. The range has the ranks from to to-1. With fromEnd, first names the upper end.
+func (c *call) loadRange(kind rangeKind, dir direction, first, last []byte) (s *paged, from, to int) {
 	if kind == byRank {
 		firstRank := c.integer(first, errInteger)
 		lastRank := c.integer(last, errInteger)
-		s := c.load(sortedSet)
-		from, to = s.span(firstRank, lastRank)
-		if dir == fromEnd {
-			from, to = len(s.entries)-to, len(s.entries)-from
-		}
-		return s.entries, from, to
+		s = c.open(sortedSet)
+		from, to = s.ranks.span(firstRank, lastRank)
+		from, to = dir.ranks(from, to, s.ranks.count)
+		return s, from, to
 	}
 	if dir == fromEnd {
 		first, last = last, first
@@ -75,12 +72,12 @@ func (c *call) loadRange(kind rangeKind, dir direction, first, last []byte) (ent
 	if kind == byName {
 		read = c.nameBoundary
 	}
-	lower := read(first, true)
-	upper := read(last, false)
-	entries = c.load(sortedSet).entries
-	from = sort.Search(len(entries), func(i int) bool { return lower(entries[i]) })
-	to = sort.Search(len(entries), func(i int) bool { return upper(entries[i]) })
-	return entries, from, max(from, to)
+	lowerKey, lower := read(first, true)
+	upperKey, upper := read(last, false)
+	s = c.open(sortedSet)
+	from = s.ranks.rankOf(s.ranks.search(lowerKey, lower))
+	to = s.ranks.rankOf(s.ranks.search(upperKey, upper))
+	return s, from, max(from, to)
 }
 
 // ZCOUNT key min max
@@ -92,9 +89,10 @@ func zcount(c *call) {
 // ZREMRANGEBYRANK or ZREMRANGEBYSCORE key first last
 func zremrange(kind rangeKind) func(*call) {
 	return func(c *call) {
-		entries, from, to := c.loadRange(kind, fromStart, c.next(), c.next())
+		s, from, to := c.loadRange(kind, fromStart, c.next(), c.next())
 		if from < to {
-			c.store(slices.Delete(entries, from, to))
+			s.removeRanks(from, to)
+			s.store()
 		}
 		c.replyCount(to - from)
 	}
@@ -131,16 +129,17 @@ func (o *zrangeOptions) read(a *arguments) {
 	a.failIf(o.kind == byName && o.withScores, errSyntax+", WITHSCORES not supported in combination with BYLEX")
 }
 
-func (o *zrangeOptions) limit(entries []entry) []entry {
+// limit returns the positions that LIMIT chooses among n entries.
+func (o *zrangeOptions) limit(n int) (from, to int) {
 	switch {
 	case o.kind == byRank:
-		return entries
-	case o.offset < 0 || o.offset > int64(len(entries)):
-		return nil
-	case o.count < 0 || o.count > int64(len(entries))-o.offset:
-		return entries[o.offset:]
+		return 0, n
+	case o.offset < 0 || o.offset > int64(n):
+		return 0, 0
+	case o.count < 0 || o.count > int64(n)-o.offset:
+		return int(o.offset), n
 	}
-	return entries[o.offset:][:o.count]
+	return int(o.offset), int(o.offset + o.count)
 }
 
 // ZRANGE key first last [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]
@@ -150,15 +149,17 @@ func zrange(kind rangeKind, dir direction) func(*call) {
 		last := c.next()
 		o := zrangeOptions{kind: kind, dir: dir, count: -1}
 		o.read(&c.arguments)
-		entries, from, to := c.loadRange(o.kind, o.dir, first, last)
-		entries = entries[from:to]
+		s, start, end := c.loadRange(o.kind, o.dir, first, last)
+		from, to := o.limit(end - start)
+		from, to = o.dir.ranks(from, to, end-start)
+		entries := s.ranks.slice(start+from, start+to)
 		if o.dir == fromEnd {
 			slices.Reverse(entries)
 		}
 		if o.withScores {
-			c.replyScored(o.limit(entries), c.w.RESP3)
+			c.replyScored(entries, c.w.RESP3)
 		} else {
-			c.replyNames(o.limit(entries))
+			c.replyNames(entries)
 		}
 	}
 }

@@ -16,9 +16,20 @@ const (
 
 // Value is what a key holds.
 type Value struct {
-	Kind    byte // String, or a number below 64 that package command chooses
+	Kind    byte // String, or a number below 32 that package command chooses; see also HasParts
 	Data    []byte
 	Expires int64 // Unix time in ms, after which the key is gone; 0: no expiry
+}
+
+// HasParts is a flag in Value.Kind. It says that the value is the head of some parts, which hold its further data.
+// The Data of a head begins with the generation of its parts, in 8 bytes of little-endian order.
+const HasParts = 32
+
+// Part names a part of a key's value. A part lives as long as the key has a head of that generation.
+// Nobody needs to delete the parts of a key that expires, or that is deleted or overwritten.
+type Part struct {
+	Generation uint64
+	Number     uint32
 }
 
 // String is the Kind of a value whose Data is the string itself. A counter is a string of decimal digits.
@@ -52,7 +63,13 @@ type Tx interface {
 	Size() int
 	// Flush removes all keys of a database. It returns false, and changes nothing, if flushes are forbidden.
 	Flush(db int) bool
-	// Work adds up the sizes of the values that Get, Set and Delete have found, in bytes. Scan and Size add to it.
+	// GetPart is Get for a part. The result is empty if the part is missing.
+	GetPart(key string, part Part) []byte
+	// SetPart is Set for a part. Without data it deletes the part.
+	// The backup gets a new part before the other changes, unless the backup lags behind.
+	SetPart(key string, part Part, data []byte) bool
+	// Work adds up the sizes of the values that Get, Set, Delete and GetPart have found, in bytes.
+	// Scan and Size add to it.
 	// The time and the memory of a transaction grow with this sum, so the caller must bound it.
 	Work() int
 	// Savepoint names the present state, and Rollback undoes all changes since then.

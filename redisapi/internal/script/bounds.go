@@ -166,8 +166,9 @@ func (t *meteredTx) Get(key string) (keyspace.Value, bool) {
 	return v, found
 }
 
+const stepsPerWrite = 50
+
 func (t *meteredTx) Set(key string, v keyspace.Value) bool {
-	const stepsPerWrite = 50
 	t.budget.steps += stepsPerWrite + len(v.Data)/bytesPerStep
 	return t.Tx.Set(key, v)
 }
@@ -187,4 +188,16 @@ func (t *meteredTx) Size() int {
 	n := t.Tx.Size()
 	t.budget.steps += (t.Work() - before) / workPerStep
 	return n
+}
+
+func (t *meteredTx) GetPart(key string, part keyspace.Part) []byte {
+	data := t.Tx.GetPart(key, part)
+	t.budget.steps += len(data) / (2 * bytesPerStep)
+	return data
+}
+
+// SetPart costs as little as GetPart, so that a script has the steps to repair the largest sorted set.
+func (t *meteredTx) SetPart(key string, part keyspace.Part, data []byte) bool {
+	t.budget.steps += stepsPerWrite + len(data)/(2*bytesPerStep)
+	return t.Tx.SetPart(key, part, data)
 }

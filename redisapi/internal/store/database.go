@@ -79,7 +79,7 @@ func (t *tx) Scan(cursor uint64, count int, visit func(key string, kind byte)) (
 	if t.flushes[t.db] == 0 {
 		before := t.records.LookedAt()
 		next = t.records.Scan(t.db, cursor, count, func(name string, kind byte) {
-			if k := t.find(name); k == nil || !t.changed(k) {
+			if k := t.find(t.db, name); k == nil || !t.changed(k) {
 				show(name, kind)
 			}
 		})

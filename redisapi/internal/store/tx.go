@@ -31,12 +31,13 @@ type tx struct {
 	work      int
 
 	noFlush bool
-	flushes [keyspace.Databases]int // how often each database was flushed
+	flushes [hybrid.PartSpace + 1]int // how often each database was flushed; parts go with their heads
 
 	newKeys, newBytes int // that the transaction has reserved room for
 
 	arena   []byte          // see keep
 	changes []hybrid.Change // for commit
+	partKey []byte          // see part
 }
 
 // keyName tells the keys of a transaction apart.
@@ -87,9 +88,9 @@ func (t *tx) keepString(s string) string {
 
 // use returns a key, and counts its value as work. The pointer is good until the next call.
 func (t *tx) use(name string) *key {
-	k := t.find(name)
+	k := t.find(t.db, name)
 	if k == nil {
-		k = t.read(name)
+		k = t.read(t.db, name)
 	}
 	t.applyFlush(k)
 	t.work += len(k.Data)
@@ -97,29 +98,29 @@ func (t *tx) use(name string) *key {
 }
 
 // find returns a key that the transaction has read, or nil.
-func (t *tx) find(name string) *key {
+func (t *tx) find(space int, name string) *key {
 	for i := range min(len(t.keys), fewKeys) {
-		if t.keys[i].Key == name && t.keys[i].Space == t.db {
+		if t.keys[i].Key == name && t.keys[i].Space == space {
 			return &t.keys[i]
 		}
 	}
-	if i, ok := t.index[keyName{t.db, name}]; ok {
+	if i, ok := t.index[keyName{space, name}]; ok {
 		return &t.keys[i]
 	}
 	return nil
 }
 
 // read adds a key to the transaction, with a copy of its record.
-func (t *tx) read(name string) *key {
+func (t *tx) read(space int, name string) *key {
 	t.keys = append(t.keys, key{position: len(t.keys)})
 	k := &t.keys[len(t.keys)-1]
-	k.Space = t.db
+	k.Space = space
 	k.Key = t.keepString(name)
 	if k.position == fewKeys {
 		t.index = map[keyName]int{}
 	}
 	if t.index != nil {
-		t.index[keyName{t.db, k.Key}] = k.position
+		t.index[keyName{space, k.Key}] = k.position
 	}
 	k.Record, k.room = t.records.Read(k.Space, k.Key, t.spare())
 	k.Data = t.claim(k.Data)

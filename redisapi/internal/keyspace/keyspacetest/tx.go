@@ -3,6 +3,7 @@ package keyspacetest
 
 import (
 	"bytes"
+	"fmt"
 	"iter"
 	"maps"
 	"slices"
@@ -105,6 +106,9 @@ func (tx *Tx) keysOf(db int) iter.Seq2[string, string] {
 			if len(name) > 1 && name[0] == 0 {
 				key, in = name[2:], int(name[1])
 			}
+			if strings.HasPrefix(key, partPrefix) {
+				continue
+			}
 			if in == db && !tx.expired(tx.Values[name]) && !yield(key, name) {
 				return
 			}
@@ -130,6 +134,26 @@ func (tx *Tx) Flush(db int) bool {
 		delete(tx.Values, name)
 	}
 	return true
+}
+
+// partKey names a part in Values. Parts stay there when their head is gone.
+func partKey(key string, part keyspace.Part) string { return fmt.Sprint(partPrefix, part, key) }
+
+const partPrefix = "\x01part "
+
+// GetPart returns the data of a part.
+func (tx *Tx) GetPart(key string, part keyspace.Part) []byte {
+	v, _ := tx.Get(partKey(key, part))
+	return v.Data
+}
+
+// SetPart stores a copy of the data, or deletes the part.
+func (tx *Tx) SetPart(key string, part keyspace.Part, data []byte) bool {
+	if len(data) == 0 {
+		tx.Delete(partKey(key, part))
+		return true
+	}
+	return tx.Set(partKey(key, part), keyspace.Value{Data: data})
 }
 
 // Savepoint names the present state.
