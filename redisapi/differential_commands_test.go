@@ -85,6 +85,7 @@ var oldGrammar = map[string]string{
 // generator makes the requests of one episode.
 type generator struct {
 	*rand.Rand
+	long   bool // see longGrammar
 	seed   uint64
 	old    bool
 	spread bool // each request keeps to one slot, and to database 0
@@ -113,6 +114,9 @@ func (g *generator) expand(words string) (args []string) {
 			if !found || !g.old {
 				rule, found = grammar[word]
 			}
+			if longRule, ok := longGrammar[word]; ok && g.long {
+				rule, found = longRule, true
+			}
 			if found {
 				args = append(args, g.expand(pick(g, strings.Split(rule, "|")...))...)
 			} else {
@@ -135,6 +139,11 @@ func (g *generator) word(word string) string {
 		return g.tag + g.family
 	case "lexKey": // BYLEX is defined only where all scores are equal.
 		return g.tag + "lex"
+	case "longName": // about eight fill a page
+		n := g.IntN(400)
+		return fmt.Sprint(n, strings.Repeat("x", 300+n))
+	case "hundreds":
+		return fmt.Sprint(g.IntN(200) - 40)
 	case "s":
 		return g.someTime(0, 1)
 	case "ms":
@@ -170,6 +179,9 @@ func (g *generator) command() []string {
 		return g.expand("select")
 	}
 	g.family = pick(g, families...)
+	if g.long && g.IntN(8) > 0 {
+		g.family = pick(g, "list", "zset", "zset")
+	}
 	args := g.expand(g.family)
 	switch i := 1 + g.IntN(len(args)-1); g.IntN(40) {
 	case 0:
@@ -258,6 +270,7 @@ func (g *generator) readAll() (commands [][]string) {
 func episode(seed uint64, start time.Time, old, spread bool) (pipelines [][][]string) {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), seed: seed, start: start, old: old, spread: spread}
 	g.hours = g.Perm(2000)
+	g.long = seed%9 == 8 && !old
 	for range 40 {
 		pipelines = append(pipelines, g.pipeline())
 	}
