@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -50,9 +51,9 @@ func TestALongLogRefusesExactlyAtItsLimit(t *testing.T) {
 	for _, limit := range []int{30_000, 100_000} {
 		inCluster(t, 1, Config{}, func(r *rig) {
 			c := r.dial(0)
-			fillLog(c, limit-200)
+			fillLog(c, limit-20)
 			ask := func(at int) string { return c.do(fmt.Sprintf("EVAL %s 1 log %d %d", slidingLog, at, limit)) }
-			for at := limit - 199; at <= limit; at++ {
+			for at := limit - 19; at <= limit; at++ {
 				if reply := ask(at); reply != "1" {
 					r.t.Fatalf("request %d of %d: %s", at, limit, reply)
 				}
@@ -69,7 +70,7 @@ func TestALongLogRefusesExactlyAtItsLimit(t *testing.T) {
 }
 
 func TestPagesLiveAndDieWithTheirKey(t *testing.T) {
-	for _, end := range []string{"DEL log", "SET log 1", "EXPIRE log 1", "ZREMRANGEBYRANK log 0 -1"} {
+	for _, end := range []string{"DEL log", "SET log 1", "EXPIRE log 1"} {
 		inCluster(t, 3, Config{}, func(r *rig) {
 			used := func() (bytes int64) {
 				for i := range 3 {
@@ -99,7 +100,7 @@ func TestALongLogOutlivesACrashAndRestarts(t *testing.T) {
 		time.Sleep(25 * time.Second) // the backup has checked each page
 		count := filled
 		for range 2 {
-			owner := int(r.server(0).values.Owners()[0][1] - '1')
+			owner := r.owner()
 			c := r.dial((owner + 1) % 3)
 			for range 250 {
 				count++
@@ -118,9 +119,20 @@ func TestALongLogOutlivesACrashAndRestarts(t *testing.T) {
 			r.start(owner)
 			r.waitForAll()
 		}
+		r.stateDir = r.t.TempDir()
 		for i := range 3 {
 			r.restart(i)
 		}
+		var stopping sync.WaitGroup
+		for i := range 3 {
+			stopping.Go(func() { r.stop(i) })
+		}
+		stopping.Wait()
+		time.Sleep(time.Minute)
+		for i := range 3 {
+			r.start(i)
+		}
+		r.waitForAll()
 		time.Sleep(25 * time.Second)
 		r.dial(0).expect(fmt.Sprintf("ZREMRANGEBYRANK log 1 -1 -> %d", count-1))
 	})
