@@ -272,3 +272,17 @@ func TestABusyThrottleGetsCreditAndReportsIt(t *testing.T) {
 	left := user{b, lb, "k"}.passes(99_150).Remaining
 	u.check(u.asked() < 50 && left <= 52, "%d asks, %d tokens left", u.asked(), left)
 }
+
+// The slots of one partition have different locks, so an operation may overlap a Clear.
+func TestClearVoidsWhatAnotherOperationHasRead(t *testing.T) {
+	e := New(Config{SpreadValues: true})
+	defer e.Close()
+	var reader, clearer Records
+	e.Values().Begin(&reader, 0)
+	e.Values().Begin(&clearer, 1)
+	reader.Read(0, "", nil)
+	clearer.Clear(0)
+	if !clearer.Commit(nil) || reader.Commit(nil) {
+		t.Error("only the Clear may commit")
+	}
+}

@@ -237,3 +237,19 @@ func TestManyKeysNeedScan(t *testing.T) {
 		c.expect("DBSIZE -> 2500\nKEYS s* -> []")
 	})
 }
+
+func TestFlushInALateStateFileSparesLaterKeys(t *testing.T) {
+	inCluster(t, 3, Config{}, func(r *rig) {
+		saved := r.t.TempDir()
+		r.replaceCluster(saved)
+		r.dial(0).expect("SET old 1 -> OK\nFLUSHDB -> OK\nSET saved 1 -> OK")
+		time.Sleep(time.Second)
+		r.replaceCluster(r.t.TempDir())
+		r.dial(0).expect("SET later 1 -> OK")
+		r.stateDir = saved
+		for i := range 3 {
+			r.restart(i)
+		}
+		r.dial(0).expect("MGET old saved later -> [nil 1 1]")
+	})
+}
