@@ -64,7 +64,7 @@ var layers = []struct{ pkg, may string }{
 	{"hybrid/internal/lease", "internal/wire"},
 	{"hybrid/internal/replica", blocks + " ring"},
 	{"hybrid/internal/near", blocks + " hybrid/internal/replica"},
-	{"hybrid/internal/value", blocks + " hybrid/internal/replica"},
+	{"hybrid/internal/value", blocks + " ring hybrid/internal/replica"},
 	{"hybrid/internal/owner", blocks + " bucket hybrid/internal/near hybrid/internal/replica hybrid/internal/value"},
 	{"hybrid/internal/members", blocks + " ring hybrid/internal/lease hybrid/internal/replica"},
 	{"hybrid/internal/credit", blocks + " hybrid/internal/owner"},

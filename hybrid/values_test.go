@@ -152,9 +152,12 @@ func TestCountersOutliveAFault(t *testing.T) {
 		{faultRolling, 0, 0}, {faultJoin, 0, 0}, {faultLeave, 0, 0}, {faultRumour, 0, 0},
 		{faultCrash, 12, 0}, {faultRestart, 12, 0}, {faultHost, 12, 200}, {faultPause, 12, 200},
 	} {
-		for seed := *firstSeed; seed < *firstSeed+2; seed++ {
+		for seed := *firstSeed; seed < *firstSeed+4; seed++ {
 			t.Run(fmt.Sprintf("%c/%d", row.fault, seed), func(t *testing.T) {
-				w := valueWorld(t, seed)
+				w := newWorld(t, seed, 4, slow(1), 1)
+				w.onBoot = serveCounters
+				w.cfg.SpreadValues = seed%2 == 0
+				w.start(3)
 				var sent, added [6]int64
 				failed := 0
 				w.every(10*ms, func() {

@@ -323,3 +323,37 @@ func TestNewsOfAnOlderTableOpensNothing(t *testing.T) {
 	c.stores["c"].Open(c.now, TableID{1, c.version - 1}, true, true, 0)
 	c.has("c", 0, "", false)
 }
+
+// No message gets an answer, as if a large hand-off were on its way.
+func TestNoConfirmationWaitsForThePartitionsApart(t *testing.T) {
+	const all, apart = 2 * window, 2*window - 1
+	sent := 0
+	s := New(Config{Partitions: all, Apart: apart, Budget: budget.New(0, 0), Contents: letters{}, Tick: tick,
+		Now: func() int64 { return hour }, MaxMessage: func() int { return packet }, Wake: func() {},
+		HeardAt: func(string) int64 { return 0 },
+		Send: func(string, []byte, func([]byte, error)) error {
+			sent++
+			return nil
+		}})
+	put := func(partition int) {
+		p, _ := s.Lock(partition, hour)
+		p.Put(&Record{Table: "t", Key: "k", Updated: hour, Expires: 2 * hour, Data: make([]byte, packet/2)}, true)
+		p.Unlock()
+		s.Confirm(partition, "t", "k", func() {})
+		s.Flush(hour)
+	}
+	never := func(int) bool { return false }
+	s.Adopt(hour, Change{Table: TableID{1, 1}, Self: Member{Name: "a"}, Founded: true,
+		Owner: func(int) Member { return Member{Name: "a"} }, Backup: func(int) Member { return Member{Name: "b"} },
+		Former: func(int) string { return "" }, Crashed: never, BackupCrashed: never})
+	for partition := all - apart; partition < all; partition++ {
+		put(partition)
+	}
+	if sent != window {
+		t.Fatalf("%d messages are on their way, want a full window", sent)
+	}
+	put(0)
+	if sent != window+1 {
+		t.Error("the first partition waits for the others")
+	}
+}

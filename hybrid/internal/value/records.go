@@ -100,7 +100,9 @@ func (r *Records) HasRoom(keys, bytes int) bool {
 
 // ThrottleInUse says whether a throttle has counted the key.
 func (r *Records) ThrottleInUse(space int, key string) bool {
-	return r.cfg.ThrottleInUse(ThrottleKey(space, key))
+	key = ThrottleKey(space, key)
+	r.lock(r.partitionOf(space, key)).Unlock() // the throttle may lie in another partition, which must be open too
+	return r.cfg.ThrottleInUse(key)
 }
 
 // Change is the new state of one key.

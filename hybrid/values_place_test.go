@@ -1,0 +1,59 @@
+package hybrid
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+func TestTheOneOwnerHasTheWholeShareForValues(t *testing.T) {
+	const memory, size = 16 << 20, 4000
+	w := newWorld(t, *firstSeed, 3, slow(1), 1)
+	w.onBoot = serveCounters
+	w.cfg.MaxMemory = memory
+	home, _, _ := w.start(3).around("k")
+	stored := 0
+	for home.do("fill", stored, size) == "true" {
+		stored++
+	}
+	if share := memory / 4; stored*size < share*2/3 || stored*size > share {
+		t.Errorf("the values take %d bytes of a share of %d", stored*size, share)
+	}
+}
+
+// Version 5 had the same records as version 6 with spread values, and no flag for that in its head.
+func TestValuesComeBackFromASnapshotOfVersion5(t *testing.T) {
+	const counters = 20
+	old := newWorld(t, *firstSeed+1, 1, slow(1), 1) // with the same seed, the clusters would have one history
+	old.onBoot = serveCounters
+	old.cfg.SpreadValues = true
+	n, wall := old.start(1).nodes[0], time.Now()
+	for i := range counters {
+		n.answers(1, "add", i, 100, 1000*sec)
+	}
+	var head wire.Writer
+	head.Uint(5)
+	head.Int(wall.UnixNano())
+	head.Uint(uint64(old.cfg.Ring.Partitions))
+	head.Uint(old.cfg.Ring.Seed)
+	head.Bool(false)
+	file := append(head.Bytes(), n.e.Snapshot(wall)[head.Len()+1:]...)
+
+	for _, spread := range []bool{false, true} {
+		t.Run(fmt.Sprint("spread ", spread), func(t *testing.T) {
+			w := newWorld(t, *firstSeed, 3, slow(1), 1)
+			w.onBoot = serveCounters
+			w.cfg.SpreadValues = spread
+			n := w.start(3).nodes[2]
+			if err := n.e.Restore(wall, file); err != nil {
+				t.Fatal(err)
+			}
+			w.sleep(sec)
+			for i := range counters {
+				n.answers(1, "get", i)
+			}
+		})
+	}
+}
