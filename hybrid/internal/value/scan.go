@@ -10,7 +10,8 @@ import (
 )
 
 // A scan goes through the partitions, and through each of them in the order of a hash of the keys. A cursor has the
-// partition in its upper bits, and the hash in the lower ones. So it stays good when a table grows or changes its owner.
+// partition in its upper bits, and the hash in the lower ones.
+// So it stays good when a table grows or changes its owner.
 // The store is not sorted by that hash, so each step reads a whole partition.
 
 const (

@@ -16,9 +16,11 @@ const (
 
 // ThrottleKey returns the key under which the throttles count a key of a space. Both keys are in the same slot.
 //
-// All throttles are one limit, so the result must tell the spaces apart. It must also be short, because it travels in
-// single packets, and every node that has credit keeps it. So it is either the key itself, or has this form:
-// digestMark, the space in one byte, a {tag} of the slot, and the SHA-256 of the key. budget.ClearedWith reads the space.
+// All throttles are one limit, so the result must tell the spaces apart.
+// It must also be short, because it travels in single packets, and every node that has credit keeps it.
+// So the result is either the key itself, or has this form:
+// digestMark, the space in one byte, a {tag} of the slot, and the SHA-256 of the key.
+// budget.ClearedWith reads the space.
 func ThrottleKey(space int, key string) string {
 	looksLikeDigest := key != "" && key[0] == digestMark
 	if space == 0 && len(key) <= longestPlainKey && !looksLikeDigest {
