@@ -11,7 +11,7 @@ import (
 
 // A scan goes through the partitions, and through each of them in the order of a hash of the keys. A cursor has the
 // partition in its upper bits, and the hash in the lower ones.
-// So it stays good when a table grows or changes its owner.
+// So it outlasts a rebuild and a change of the owner.
 // The store is not sorted by that hash, so each step reads a whole partition.
 
 const (

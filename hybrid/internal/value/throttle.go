@@ -20,6 +20,7 @@ const (
 // It must also be short, because it travels in single packets, and every node that has credit keeps it.
 // So the result is either the key itself, or has this form:
 // digestMark, the space in one byte, a {tag} of the slot, and the SHA-256 of the key.
+//
 // budget.ClearedWith reads the space.
 func ThrottleKey(space int, key string) string {
 	looksLikeDigest := key != "" && key[0] == digestMark
