@@ -58,7 +58,7 @@ func newCluster(dir, program string, size int, limits []string, disks bool) (*cl
 		c.lab = lab
 		dial = lab.Dial
 	} else {
-		free, err = proc.Addresses(3 * (size + 1))
+		free, err = proc.Addresses(4 * (size + 1))
 		if err != nil {
 			return nil, err
 		}
@@ -73,11 +73,13 @@ func newCluster(dir, program string, size int, limits []string, disks bool) (*cl
 			n.http = lab.Address(i+1, 1) + ":8080"
 			n.bind = lab.Address(i+1, 1) + ":7946"
 			n.spare = lab.Address(i+1, 2) + ":7946"
+			n.redis = "127.0.0.1:6379"
 			n.place = func(f func()) error { return lab.In(i+1, f) }
 		} else {
-			n.http = free[3*i]
-			n.bind = free[3*i+1]
-			n.spare = free[3*i+2]
+			n.http = free[4*i]
+			n.bind = free[4*i+1]
+			n.spare = free[4*i+2]
+			n.redis = free[4*i+3]
 		}
 		n.member = n.name
 		c.nodes = append(c.nodes, n)

@@ -17,6 +17,8 @@
 //   - No innocent user is refused. A node that cannot reach the owner must serve its share, and may refuse the rest
 //     (see run.ruling). Other users get at most their bound (see user.bound).
 //   - A key holds no more permits than its limit.
+//   - A counter of the Redis port is exact, except for what docs/reference/redis.md allows for a fault. Transactions
+//     are atomic (see counterVerdict.judge).
 //   - Nodes that no fault has touched answer without errors.
 //   - The cluster recovers within two minutes of every fault.
 //   - Nodes end only on SIGTERM, with code 0 and within 10 seconds. No log has a panic or a data race.

@@ -25,6 +25,7 @@ type node struct {
 	name              string
 	member            string // the name in the cluster; a replacement changes it, and swaps bind and spare
 	http, bind, spare string
+	redis             string // in the node's own network
 	dir               string // of its files
 	program           string
 	place             func(func()) error // runs a function in the node's network
@@ -132,6 +133,7 @@ func (n *node) writeConfig(join []string, secret string, limits []string, churn 
 	fmt.Fprintf(&b, "http: %s\nnode: %s\nstate_dir: %s\ninsecure_admin: true\n", n.http, n.member, n.state())
 	fmt.Fprintf(&b, "cluster:\n  bind: %s\n  join: [%s]\n  secret_file: %s\n  expect: %d\n", n.bind,
 		strings.Join(join, ", "), secret, expect)
+	fmt.Fprintf(&b, "redis: %s\n", n.redis)
 	b.WriteString("limits:\n")
 	for _, l := range limits {
 		fmt.Fprintf(&b, "  - %s\n", l)

@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jatah-io/jatah/bench/internal/servers"
@@ -41,6 +42,11 @@ type run struct {
 	mu      sync.Mutex
 	tally   tally
 	tooMuch int // keys with more excess than is promised
+
+	counters []*counter
+	// After a stop of all nodes, clients of the Redis port must wait until all nodes are back.
+	blackout atomic.Bool
+
 	// Only a soak uses these fields.
 	walk     *walk
 	plateaus []plateau
@@ -166,6 +172,7 @@ func (r *run) chaos(ctx context.Context) error {
 	var running sync.WaitGroup
 	running.Go(func() { r.load.run(loading) })
 	running.Go(func() { r.users(loading) })
+	running.Go(func() { r.count(loading) })
 	running.Go(func() { r.watch.run(loading, time.Second) })
 	running.Go(func() { r.reportDeaths(loading) })
 	pause(ctx, 3*time.Second)
@@ -246,6 +253,7 @@ func (r *run) step(ctx context.Context, s Step) error {
 		d.notes = append(d.notes, fmt.Sprintf(format, a...))
 	}}
 	r.load.faulty.Store(true)
+	r.blackout.Store(s.Kind == Blackout)
 	var flashes sync.WaitGroup
 	flash := func(when string) {
 		flashes.Go(func() {
@@ -273,6 +281,7 @@ func (r *run) step(ctx context.Context, s Step) error {
 	})
 	now := r.load.now()
 	d.recovery = now - over
+	r.blackout.Store(false)
 	flashes.Wait()
 	r.load.faulty.Store(false)
 	// A request that was sent earlier may still get its answer.
