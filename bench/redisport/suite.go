@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jatah-io/jatah/bench/report"
@@ -24,11 +25,13 @@ Redis has no CL.THROTTLE, so its rows show INCREX. Jatah sends each INCREX to th
 The peers of Jatah are:
 
 - *alone*: a node without a cluster.
-- *one of three*: all calls go to one node of three. That node does not own the busy key.
-- *cluster client*: redis-benchmark --cluster sends each key to its owner among three nodes. It runs three threads,
+- *the owner*: three nodes in the default mode. All calls go to the node that owns the keys.
+- *one of three*: the same nodes. All calls go to another node, which forwards them.
+- *one of three, cluster mode*: three nodes with redis.cluster. All calls go to one of them.
+- *cluster client*: with redis.cluster, redis-benchmark --cluster sends each key to its owner. It runs three threads,
   and rounds its time up to 0.25 s, so these rates are up to a seventh too low. *Redis Cluster* is three servers without
   replicas under the same client.
-- *all three*: three clients, one for each node, share the connections. The p99 is the worst of the three.
+- *all three*: the default mode. Three clients, one for each node, share the connections. The p99 is the worst one.
 - *1 core*: each node runs with GOMAXPROCS=1.`
 
 // script counts a request in a window, and returns the count and the time that is left.
@@ -70,18 +73,29 @@ func rows(t *targets) (all []*row) {
 	}
 	const throttle = ", CL.THROTTLE"
 	busy := []target{t.alone, t.oneOfThree, t.allThree}
-	many := []target{t.alone, t.oneOfThree, t.cluster}
-	add("busy key", "", "INCREX "+t.elsewhere+"i UBOUND 1000000 EX 1 ENX", slices.Insert(busy, 0, t.redis)...)
-	add("busy key", throttle, "CL.THROTTLE "+t.elsewhere+"t 999999 1000000 1", busy...)
+	many := []target{t.alone, t.owner, t.oneOfThree, t.spread, t.cluster}
+	add("busy key", "", "INCREX i UBOUND 1000000 EX 1 ENX", slices.Insert(busy, 0, t.redis)...)
+	add("busy key", throttle, "CL.THROTTLE t 999999 1000000 1", busy...)
 	add("100 000 keys", "", "INCREX {tag}i:__rand_int__ UBOUND 100 EX 60 ENX",
 		slices.Insert(many, 0, t.redis, t.redisCluster)...)
 	add("100 000 keys", throttle, "CL.THROTTLE {tag}t:__rand_int__ 99 100 60", many...)
 	add("script", "", "EVALSHA "+t.sha+" 1 {tag}s:__rand_int__ 1 60",
-		t.redis, t.aloneOnOneCore, t.alone, t.oneOfThree, t.clusterOnOneCore, t.cluster)
+		t.redis, t.aloneOnOneCore, t.alone, t.owner, t.oneOfThree, t.clusterOnOneCore, t.cluster)
 	return all
 }
 
-func run(ctx context.Context, o report.Options, emit func(report.Sample)) (err error) {
+func run(ctx context.Context, o report.Options, emit func(report.Sample)) error {
+	return runRows(ctx, o, emit, func(*row) bool { return false })
+}
+
+// Rates measures only INCREX on 100 000 keys with 50 connections, in both modes and beside Redis.
+func Rates(ctx context.Context, o report.Options, emit func(report.Sample)) error {
+	return runRows(ctx, o, emit, func(r *row) bool {
+		return r.connections == 1 || !strings.HasPrefix(r.command, "INCREX {tag}")
+	})
+}
+
+func runRows(ctx context.Context, o report.Options, emit func(report.Sample), skip func(*row) bool) (err error) {
 	var t targets
 	defer func() { err = errors.Join(err, t.stop()) }()
 	if err := t.startRedis(ctx, o.Dir); err != nil {
@@ -94,7 +108,7 @@ func run(ctx context.Context, o report.Options, emit func(report.Sample)) (err e
 	if err := t.startNodes(ctx, o.Dir); err != nil {
 		return err
 	}
-	all := rows(&t)
+	all := slices.DeleteFunc(rows(&t), skip)
 	turn := 500 * time.Millisecond
 	first := -1
 	if o.Short {

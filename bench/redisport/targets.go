@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"net"
 	"os/exec"
+	"slices"
 	"strings"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/jatah-io/jatah/bench/internal/servers"
 	"github.com/jatah-io/jatah/internal/testkit/proc"
-	"github.com/jatah-io/jatah/ring"
 )
 
 // target is a group of servers, and the way in which clients ask it.
@@ -24,14 +24,14 @@ type target struct {
 }
 
 type targets struct {
-	redis, redisCluster       target
-	alone, aloneOnOneCore     target
-	oneOfThree, allThree      target
-	cluster, clusterOnOneCore target
+	redis, redisCluster         target
+	alone, aloneOnOneCore       target
+	owner, oneOfThree, allThree target // in the default mode
+	spread                      target // one node of three, with redis.cluster
+	cluster, clusterOnOneCore   target
 
-	elsewhere string // a tag that the node of oneOfThree does not own
-	sha       string // of the script
-	groups    []*servers.Group
+	sha    string // of the script
+	groups []*servers.Group
 }
 
 func (t *targets) stop() (err error) {
@@ -84,8 +84,7 @@ func (t *targets) startRedisCluster(ctx context.Context, dir string) error {
 		return fmt.Errorf("creating a Redis Cluster: %w: %s", err, out)
 	}
 	t.redisCluster = target{name: "Redis Cluster", group: all, addrs: all.Redis[:1], cluster: true}
-	_, err = prepare(ctx, all)
-	return err
+	return prepare(ctx, all, true)
 }
 
 func (t *targets) startNodes(ctx context.Context, dir string) error {
@@ -93,8 +92,8 @@ func (t *targets) startNodes(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	var slots map[string]int // of the last group
-	oneCore := []string{"GOMAXPROCS=1"}
+	const oneCore = "GOMAXPROCS=1"
+	const spread = "JATAH_REDIS_CLUSTER=true"
 	for _, c := range []struct {
 		target *target
 		name   string
@@ -102,53 +101,50 @@ func (t *targets) startNodes(ctx context.Context, dir string) error {
 		env    []string
 	}{
 		{&t.alone, "alone", 1, nil},
-		{&t.aloneOnOneCore, "alone, 1 core", 1, oneCore},
-		{&t.clusterOnOneCore, "cluster client, 1 core", 3, oneCore},
-		{&t.cluster, "cluster client", 3, nil},
+		{&t.aloneOnOneCore, "alone, 1 core", 1, []string{oneCore}},
+		{&t.clusterOnOneCore, "cluster client, 1 core", 3, []string{spread, oneCore}},
+		{&t.cluster, "cluster client", 3, []string{spread}},
+		{&t.allThree, "all three", 3, nil},
 	} {
 		g, err := servers.NodesWith(ctx, dir, program, c.nodes, c.env)
 		if err != nil {
 			return err
 		}
 		t.groups = append(t.groups, g)
-		*c.target = target{name: c.name, group: g, addrs: g.Redis[:1], cluster: c.nodes > 1}
-		if slots, err = prepare(ctx, g); err != nil {
+		*c.target = target{name: c.name, group: g, addrs: g.Redis[:1], cluster: slices.Contains(c.env, spread)}
+		if err := prepare(ctx, g, c.target.cluster); err != nil {
 			return err
 		}
 	}
-	three := t.cluster.group
-	t.oneOfThree = target{name: "one of three", group: three, addrs: three.Redis[:1]}
-	t.allThree = target{name: "all three", group: three, addrs: three.Redis}
-	t.elsewhere = tagInSlot(slots[three.Redis[1]])
-	return nil
+	t.spread = target{name: "one of three, cluster mode", group: t.cluster.group, addrs: t.cluster.addrs}
+	three := t.allThree.group
+	t.allThree.addrs = three.Redis
+	owner, err := findOwner(ctx, three)
+	t.owner = target{name: "the owner", group: three, addrs: []string{three.Redis[owner]}}
+	t.oneOfThree = target{name: "one of three", group: three, addrs: []string{three.Redis[(owner+1)%3]}}
+	return err
 }
 
-// tagInSlot finds a hash tag whose keys lie in the slot.
-func tagInSlot(slot int) string {
-	for i := 0; ; i++ {
-		tag := fmt.Sprintf("{%d}", i)
-		if ring.Slot(tag) == slot {
-			return tag
-		}
-	}
-}
-
-// prepare loads the script, and waits until all servers own slots. It returns one slot for each address.
-func prepare(ctx context.Context, g *servers.Group) (slots map[string]int, err error) {
+// prepare loads the script. In cluster mode it waits until all servers own slots.
+func prepare(ctx context.Context, g *servers.Group, cluster bool) (err error) {
 	for i, addr := range g.Redis {
 		db := redis.NewClient(&redis.Options{Addr: addr})
 		err = errors.Join(err, g.Procs[i].WaitReady(ctx, func(ctx context.Context) error {
-			slots = map[string]int{}
-			ranges := db.ClusterSlots(ctx).Val() //nolint:staticcheck // the reply is simpler than that of ClusterShards
-			for _, r := range ranges {
-				slots[r.Nodes[0].Addr] = r.Start
-			}
-			if len(slots) != len(g.Redis) || !strings.Contains(db.ClusterInfo(ctx).Val(), "cluster_state:ok") {
-				return fmt.Errorf("the cluster is not ready: %d of %d servers own slots", len(slots), len(g.Redis))
+			if cluster && !allOwnSlots(ctx, db, len(g.Redis)) {
+				return errors.New("the cluster is not ready: not all servers own slots")
 			}
 			return db.ScriptLoad(ctx, script).Err()
 		}))
 		_ = db.Close()
 	}
-	return slots, err
+	return err
+}
+
+func allOwnSlots(ctx context.Context, db *redis.Client, servers int) bool {
+	owners := map[string]bool{}
+	ranges := db.ClusterSlots(ctx).Val() //nolint:staticcheck // the reply is simpler than that of ClusterShards
+	for _, r := range ranges {
+		owners[r.Nodes[0].Addr] = true
+	}
+	return len(owners) == servers && strings.Contains(db.ClusterInfo(ctx).Val(), "cluster_state:ok")
 }

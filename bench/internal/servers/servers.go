@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 
 	"github.com/redis/go-redis/v9"
@@ -27,6 +28,8 @@ type Group struct {
 	Bind  []string // of each, for traffic among them
 	Addr  string   // of a server that is alone
 	Note  string   // how it was started, for reports
+
+	specs []proc.Spec // of each node
 }
 
 // Stop ends all, the last first.
@@ -98,9 +101,10 @@ func NodesWith(ctx context.Context, dir, program string, n int, env []string, li
 		for _, l := range limits {
 			args = append(args, "--limit", l)
 		}
-		p, err := proc.Start(ctx, proc.Spec{
+		g.specs = append(g.specs, proc.Spec{
 			Name: fmt.Sprintf("node s%d", i+1), Program: program, Args: args, Dir: dir, Env: append(os.Environ(), env...),
 		})
+		p, err := proc.Start(ctx, g.specs[i])
 		if err != nil {
 			return nil, errors.Join(err, g.Stop())
 		}
@@ -112,6 +116,18 @@ func NodesWith(ctx context.Context, dir, program string, n int, env []string, li
 		}
 	}
 	return g, nil
+}
+
+// StartAgain starts node i, which has ended, and waits until it is ready.
+func (g *Group) StartAgain(ctx context.Context, i int) error {
+	spec := g.specs[i]
+	spec.Args = append(slices.Clone(spec.Args), "--join", g.Bind[(i+1)%len(g.Bind)])
+	p, err := proc.Start(ctx, spec)
+	if err != nil {
+		return err
+	}
+	g.Procs[i] = p
+	return p.WaitReady(ctx, nodeReady(g.HTTP[i], len(g.HTTP)))
 }
 
 // nodeReady asks whether a node is ready and counts as many members as there are.

@@ -1,0 +1,75 @@
+package redisport
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"regexp"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/jatah-io/jatah/bench/internal/servers"
+	jatah "github.com/jatah-io/jatah/client"
+)
+
+// settle waits until every node has a lease, a table with all members, and no hand-off.
+func settle(ctx context.Context, g *servers.Group) error {
+	for i, addr := range g.HTTP {
+		node, err := jatah.New(jatah.Config{Addrs: []string{addr}})
+		if err != nil {
+			return err
+		}
+		err = g.Procs[i].WaitReady(ctx, func(ctx context.Context) error {
+			view, err := node.Cluster(ctx)
+			settled := view.K == len(g.HTTP) && view.Lease > 0 && view.Handing == 0
+			if err == nil && !settled {
+				return fmt.Errorf("%s has a table of %d and %d hand-offs", addr, view.K, view.Handing)
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+var ownsKeys = regexp.MustCompile(`(?m)^jatah_redis_keys [1-9]`)
+
+// findOwner returns the index of the node that owns all keys in the default mode.
+func findOwner(ctx context.Context, g *servers.Group) (owner int, err error) {
+	if err := settle(ctx, g); err != nil {
+		return 0, err
+	}
+	db := redis.NewClient(&redis.Options{Addr: g.Redis[0]})
+	defer func() { _ = db.Close() }()
+	err = g.Procs[0].WaitReady(ctx, func(ctx context.Context) error {
+		if err := db.Set(ctx, "probe", 1, 0).Err(); err != nil {
+			return err
+		}
+		for i, addr := range g.HTTP {
+			metrics, err := readMetrics(ctx, addr)
+			if err != nil || ownsKeys.Match(metrics) {
+				owner = i
+				return err
+			}
+		}
+		return errors.New("no node owns a key")
+	})
+	return owner, err
+}
+
+func readMetrics(ctx context.Context, addr string) ([]byte, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/metrics", nil)
+	if err != nil {
+		return nil, err
+	}
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	return io.ReadAll(response.Body)
+}
