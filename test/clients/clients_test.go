@@ -1,17 +1,32 @@
 package clients
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
 	"net/http"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 )
 
 func TestUnmodifiedClients(t *testing.T) {
-	c := startCluster(t)
+	program := buildNode(t)
+	t.Run("default", func(t *testing.T) {
+		c := startCluster(t, program, false)
+		checkLibraries(t, c, startLibraries)
+	})
+	t.Run("cluster", func(t *testing.T) {
+		c := startCluster(t, program, true)
+		checkLibraries(t, c, startClusterLibraries)
+	})
+}
+
+func checkLibraries(t *testing.T, c *cluster, startAll func(t *testing.T, fronts []string) []*library) {
 	start := time.Now()
 	var forFaults []*library
-	for _, l := range startLibraries(t, c.fronts) {
+	for _, l := range startAll(t, c.fronts) {
 		if l.addresses != nil && !l.noFaults {
 			forFaults = append(forFaults, l)
 		}
@@ -19,13 +34,31 @@ func TestUnmodifiedClients(t *testing.T) {
 			if l.addresses == nil {
 				t.Skip("not installed")
 			}
-			for user := range 6 { // so that the keys have different owners
+			for user := range 6 { // so that the keys have different owners in cluster mode
 				l.checkAnswers(t, fmt.Sprint("calm", user), start)
 			}
 			l.checkWindowEnds(t)
+			if l.database != 0 {
+				l.checkDatabase(t, c)
+			}
 		})
 	}
+	if report := c.get(t, 0, "/v1/doctor"); bytes.Contains(report, []byte("Failed calls")) {
+		t.Errorf("a library has sent a command that the port lacks: %s", report)
+	}
 	t.Run("faults", func(t *testing.T) { checkFaults(t, c, forFaults) })
+}
+
+// checkDatabase looks for the library's keys in its own database, and in database 0.
+func (l *library) checkDatabase(t *testing.T, c *cluster) {
+	for _, database := range []int{0, l.database} {
+		port := redis.NewClient(&redis.Options{Addr: c.redis[0], DB: database})
+		keys, err := port.Keys(t.Context(), "*"+l.name+"*").Result()
+		check(t, errors.Join(err, port.Close()))
+		if found := len(keys) > 0; found != (database == l.database) {
+			t.Errorf("database %d has the keys %q", database, keys)
+		}
+	}
 }
 
 func (l *library) mustSend(t *testing.T, method, user string, window time.Duration) answer {

@@ -1,10 +1,11 @@
 package clients
 
 import (
-	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,7 +14,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/proc"
-	"github.com/redis/go-redis/v9"
 )
 
 const nodes = 3
@@ -22,6 +22,7 @@ const nodes = 3
 type cluster struct {
 	t                   *testing.T
 	program             string
+	spread              bool // sets redis.cluster
 	http, gossip, redis []string
 	processes           [nodes]*proc.Process
 
@@ -58,14 +59,19 @@ func run(t *testing.T, spec proc.Spec) *proc.Process {
 	return p
 }
 
-func startCluster(t *testing.T) *cluster {
-	free := freeAddresses(t, 3*nodes)
-	c := &cluster{t: t, http: free[:nodes], gossip: free[nodes : 2*nodes], redis: free[2*nodes:]}
-	c.program = filepath.Join(t.TempDir(), "jatah")
-	build := exec.Command("go", "-C", "../..", "build", "-o", c.program, "./cmd/jatah")
+func buildNode(t *testing.T) (program string) {
+	program = filepath.Join(t.TempDir(), "jatah")
+	build := exec.Command("go", "-C", "../..", "build", "-o", program, "./cmd/jatah")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
+	return program
+}
+
+func startCluster(t *testing.T, program string, spread bool) *cluster {
+	free := freeAddresses(t, 3*nodes)
+	c := &cluster{t: t, program: program, spread: spread,
+		http: free[:nodes], gossip: free[nodes : 2*nodes], redis: free[2*nodes:]}
 	for i := range nodes {
 		c.start(i)
 		front, err := net.Listen("tcp", "127.0.0.1:0")
@@ -80,32 +86,39 @@ func startCluster(t *testing.T) *cluster {
 
 func (c *cluster) start(i int) {
 	args := []string{"serve", "--node", fmt.Sprint("n", i), "--expect", fmt.Sprint(nodes),
-		"--http", c.http[i], "--bind", c.gossip[i], "--redis", c.redis[i]}
+		"--http", c.http[i], "--bind", c.gossip[i], "--redis", c.redis[i], fmt.Sprint("--redis-cluster=", c.spread)}
 	for _, address := range c.gossip {
 		args = append(args, "--join", address)
 	}
 	c.processes[i] = run(c.t, proc.Spec{Program: c.program, Args: args})
 }
 
-// waitForAll returns when every node is ready and knows that every node owns slots.
+// waitForAll returns when every node is ready and has a table of all nodes and no hand-off.
 func (c *cluster) waitForAll(t *testing.T) {
 	for i, p := range c.processes {
 		check(t, p.WaitReady(t.Context(), proc.HTTPReady("http://"+c.http[i]+"/readyz")))
 		c.ready[i].Store(true)
-		eventually(t, "all nodes own slots", func() bool { return countOwners(t.Context(), c.redis[i]) == nodes })
+		eventually(t, "the cluster has settled", func() bool {
+			var view struct {
+				K, Handing int
+				Lease      int `json:"lease_ms"`
+			}
+			check(t, json.Unmarshal(c.get(t, i, "/v1/cluster"), &view))
+			return view.K == nodes && view.Lease > 0 && view.Handing == 0
+		})
 	}
 }
 
-func countOwners(ctx context.Context, address string) int {
-	client := redis.NewClient(&redis.Options{Addr: address})
-	defer client.Close()
-	owners := 0
-	for _, shard := range client.ClusterShards(ctx).Val() {
-		if len(shard.Slots) > 0 {
-			owners++
-		}
+func (c *cluster) get(t *testing.T, node int, path string) []byte {
+	response, err := web.Get("http://" + c.http[node] + path)
+	check(t, err)
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	check(t, err)
+	if response.StatusCode != http.StatusOK {
+		t.Fatalf("%s: %s: %s", path, response.Status, body)
 	}
-	return owners
+	return body
 }
 
 func eventually(t *testing.T, what string, holds func() bool) {

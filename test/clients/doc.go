@@ -1,4 +1,5 @@
 // Package clients has only tests. They run unmodified rate limiters for Redis against three Jatah processes.
+// Clients for Redis Cluster get three processes of their own, with redis.cluster.
 //
 // Run them with ".ci/run tools clients", which installs the libraries. A plain go test leaves out the missing ones.
 //

@@ -21,6 +21,7 @@ type library struct {
 	name      string
 	addresses []string // of the application's processes; nil if the library is not installed
 
+	database    int
 	refills     bool // a token bucket: one request comes back after half of the window
 	noRemaining bool
 	noReset     bool
@@ -37,26 +38,44 @@ type answer struct {
 	retryAfter time.Duration
 }
 
-func startLibraries(t *testing.T, fronts []string) []*library {
+func startNode(t *testing.T, fronts []string) []string {
+	return startApp(t, fronts, "app.mjs", "node", "-e", "require.resolve('./testdata/node_modules/ioredis')")
+}
+
+func startPython(t *testing.T, fronts []string) []string {
 	const debianPython = "/usr/bin/python3"
+	return startApp(t, fronts, "app.py", debianPython, "-c", "import django_redis, limits, redis")
+}
+
+// startClusterLibraries starts the clients that need redis.cluster, and one that knows nothing of slots.
+func startClusterLibraries(t *testing.T, fronts []string) []*library {
 	golang := startGo(t, fronts)
-	node := startApp(t, fronts, "app.mjs", "node", "-e", "require.resolve('./testdata/node_modules/ioredis')")
-	python := startApp(t, fronts, "app.py", debianPython, "-c", "import limits, redis")
-	ruby := startApp(t, fronts, "app.rb", "ruby", "-e", "gem 'rack-attack'; gem 'redis'; gem 'webrick'")
 	return []*library{
 		{name: "go-redis", addresses: golang},
 		{name: "go-redis-cluster", addresses: golang},
+		{name: "flexible-ioredis-cluster", addresses: startNode(t, fronts)},
+		// redis-py 4.3 raises "cannot pickle" when it reloads the slots.
+		{name: "limits-cluster", addresses: startPython(t, fronts), noFaults: true},
+	}
+}
+
+func startLibraries(t *testing.T, fronts []string) []*library {
+	golang := startGo(t, fronts)
+	node := startNode(t, fronts)
+	python := startPython(t, fronts)
+	ruby := startApp(t, fronts, "app.rb", "ruby", "-e", "gem 'rack-attack'; gem 'redis'; gem 'webrick'")
+	return []*library{
+		{name: "go-redis", addresses: golang},
 		{name: "redis_rate", addresses: golang, refills: true},
 		{name: "express-ioredis", addresses: node},
 		{name: "express-node-redis", addresses: node},
 		{name: "flexible-ioredis", addresses: node},
-		{name: "flexible-ioredis-cluster", addresses: node},
 		{name: "flexible-node-redis", addresses: node},
 		{name: "fastify", addresses: node, noReset: true},
 		{name: "limits-fixed", addresses: python},
 		{name: "limits-moving", addresses: python},
-		// redis-py 4.3 raises "cannot pickle" when it reloads the slots.
-		{name: "limits-cluster", addresses: python, noFaults: true},
+		{name: "redis-py-pipeline", addresses: python},
+		{name: "django", addresses: python, database: 1},
 		{name: "rack-attack", addresses: ruby, piecemeal: true},
 		{name: "traefik", addresses: startTraefik(t, fronts), refills: true, noRemaining: true, noReset: true},
 	}

@@ -54,7 +54,7 @@ async function addFastify(path, seconds, redis) {
 for (const [node, address] of nodes.entries()) {
   const url = `redis://${address}`
   const ioredis = logErrors(new Redis(url))
-  const cluster = logErrors(new Cluster([url]))
+  const cluster = logErrors(new Cluster([url], { lazyConnect: true }))
   const nodeRedis = await logErrors(createClient({ url })).connect()
   for (const seconds of [1, 3600]) {
     const path = (library) => `/${library}/${node}/${seconds}`
