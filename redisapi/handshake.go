@@ -187,9 +187,6 @@ func (c *conn) ping(args [][]byte) {
 func (c *conn) selectCommand(args [][]byte) {
 	db, text := command.Database(args[1], c.server.spread)
 	if text != "" {
-		if c.server.spread { // some clients ignore the error, and then share database 0 with other applications
-			c.server.unsupported.Add(args[0])
-		}
 		c.fail(text)
 		return
 	}

@@ -151,7 +151,7 @@ func (c *conn) dispatch(args [][]byte) {
 		c.reject(errUnknown(args[0]))
 		return
 	}
-	c.server.unsupported.AddOption(args)
+	c.server.unsupported.AddOption(args, c.server.spread)
 	if cmd.flags&deletes != 0 {
 		c.pipeline.deletes = true
 	}

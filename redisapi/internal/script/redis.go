@@ -68,7 +68,7 @@ func (m *machine) command() resp.Reply {
 	if cmd == nil {
 		return m.withoutData(args)
 	}
-	m.unsupported.AddOption(args)
+	m.unsupported.AddOption(args, m.tx.Slot() != keyspace.AnySlot)
 	if problem := m.checkCommand(cmd, args); problem != "" {
 		return refusal(problem)
 	}
