@@ -70,7 +70,7 @@ func TestALongLogRefusesExactlyAtItsLimit(t *testing.T) {
 }
 
 func TestPagesLiveAndDieWithTheirKey(t *testing.T) {
-	for _, end := range []string{"DEL log", "SET log 1", "EXPIRE log 1"} {
+	for _, end := range []string{"FLUSHDB", "SET log 1", "EXPIRE log 1"} {
 		inCluster(t, 3, Config{}, func(r *rig) {
 			used := func() (bytes int64) {
 				for i := range 3 {
@@ -82,7 +82,7 @@ func TestPagesLiveAndDieWithTheirKey(t *testing.T) {
 			fillLog(c, 10_000)
 			c.expect("EXPIRE log 10 -> 1\nEXPIRE log 1000 -> 1")
 			time.Sleep(25 * time.Second)
-			c.expect("ZRANK log request-at-5000 -> 4999")
+			c.expect("ZRANK log request-at-5000 -> 4999\nDBSIZE -> 1\nSCAN 0 COUNT 1000 TYPE zset -> [0 [log]]")
 			full := used()
 			c.do(end)
 			time.Sleep(30 * time.Second)
