@@ -85,7 +85,8 @@ func (w *review) checkUnsupported() {
 			continue
 		}
 		if name == "CROSSSLOT" {
-			text = fmt.Sprintf("The Redis port refuses keys of several slots (CROSSSLOT). Failed calls: %d.", counts[name])
+			text = fmt.Sprintf("The Redis port refuses keys of several slots (CROSSSLOT). Failed calls: %d.",
+				counts[name])
 		}
 		w.problem("redis", nodes[name], text, adviceOnUnsupported(name))
 	}

@@ -70,9 +70,9 @@ func Million(ctx context.Context, dir string, keys int, out io.Writer) (err erro
 	}
 	defer func() { err = errors.Join(err, g.Stop()) }()
 	t := &trial{out: out, group: g, counters: make([]counter, keys)}
+	defer t.closePorts()
 	for i := range nodes {
 		port := redis.NewClient(&redis.Options{Addr: g.Redis[i], MaxRetries: -1, DialerRetries: 1, PoolSize: writers})
-		defer func() { _ = port.Close() }()
 		api, err := jatah.New(jatah.Config{Addrs: g.HTTP[i : i+1], Retry: jatah.Retry{Attempts: 1}})
 		if err != nil {
 			return err
@@ -90,6 +90,12 @@ func Million(ctx context.Context, dir string, keys int, out io.Writer) (err erro
 		return err
 	}
 	return t.phase(ctx, "crash of the owner", t.killOwner)
+}
+
+func (t *trial) closePorts() {
+	for _, port := range t.ports {
+		_ = port.Close()
+	}
 }
 
 func (t *trial) restartAll(ctx context.Context) error {
