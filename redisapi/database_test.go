@@ -164,6 +164,18 @@ func TestFlushResetsThrottlesButNoLimit(t *testing.T) {
 	})
 }
 
+func TestFlushAllResetsTheThrottlesOfEachDatabase(t *testing.T) {
+	inCluster(t, 3, Config{}, func(r *rig) {
+		c := r.dial(1)
+		for range 2 {
+			for _, db := range []string{"0", "7", "15"} {
+				c.expect("SELECT " + db + " -> OK\nINCR k -> 1\nCL.THROTTLE t 0 1 3600 -> [0...")
+			}
+			c.expect("FLUSHALL -> OK")
+		}
+	})
+}
+
 func TestFlushKeepsToItsDatabase(t *testing.T) {
 	inCluster(t, 3, Config{}, func(r *rig) {
 		const used = "SET k 1 -> OK\nCL.THROTTLE t 0 1 3600 -> [0...\n"

@@ -2,13 +2,14 @@ package replica
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
-// ClearSpace removes the values and throttles of one space from a partition. Older copies of them may still be in a
+// ClearSpaces removes the values and throttles of a space from a partition. Older copies of them may still be in a
 // former backup, in a node that is cut off, or in a state file. So the partition keeps a mark for the space.
 //
 // A mark is a deletion: it is backed up, handed over and saved. Its key is the table of the values, and its rule is a
@@ -29,21 +30,33 @@ func (p *Partition) markOf(table string, mark *Record) (found bool) {
 	return p.Has(clearedSpaces) && p.Get(clearedSpaces, table, mark)
 }
 
-// Clearings counts the calls of ClearSpace for a partition. It takes no lock.
+// Clearings counts the calls of ClearSpaces for a partition. It takes no lock.
 func (s *Store) Clearings(partition int) uint32 { return s.parts[partition].clearings.Load() }
 
-// ClearSpace removes a table of values, and the throttles of the same space. The caller has locked the partition,
-// and decides for it.
-func (s *Store) ClearSpace(p *Partition, now int64, table string) {
+// ClearSpaces removes tables of values, and the throttles of the same spaces. The caller has locked the partition,
+// and decides for it. It goes through the records once at most, however many tables there are.
+func (s *Store) ClearSpaces(p *Partition, now int64, tables []string) {
 	p.clearings.Add(1)
-	if p.Has(table) && p.to != nil { // the backup then need not look at each record
-		p.drops = append(p.drops, table)
+	for _, table := range tables {
+		if p.Has(table) && p.to != nil { // the backup then need not look at each record
+			p.drops = append(p.drops, table)
+		}
+		p.Drop(table)
 	}
-	p.Drop(table)
-	s.deleteInSpace(p, table, func(*Record) bool { return true })
+	if p.Has(budget.ThrottleTable) {
+		s.deleteIf(p, func(r *Record) bool {
+			return r.Table == budget.ThrottleTable && slices.Contains(tables, budget.ClearedWith(r.Table, r.Key))
+		})
+	}
 	if s.alone() {
 		return
 	}
+	for _, table := range tables {
+		p.markCleared(now, table)
+	}
+}
+
+func (p *Partition) markCleared(now int64, table string) {
 	// The clock orders the generations of two clusters that know nothing of each other.
 	last, _ := strconv.ParseInt(p.Generation(table), 16, 64) // 0 without a mark
 	generation := max(last+1, now/int64(time.Millisecond))
@@ -51,19 +64,16 @@ func (s *Store) ClearSpace(p *Partition, now int64, table string) {
 		Updated: now, Expires: now + deletionLife, Data: []byte(Tombstone)}, true)
 }
 
-// ConfirmClearing is Confirm for the last ClearSpace of a table.
+// ConfirmClearing is Confirm for the last ClearSpaces of a table.
 func (s *Store) ConfirmClearing(partition int, table string, done func()) {
 	s.Confirm(partition, clearedSpaces, table, done)
 }
 
-// deleteInSpace deletes the values of a table and the throttles of its space, if match is true for them.
-func (s *Store) deleteInSpace(p *Partition, table string, match func(*Record) bool) {
-	if !p.Has(table) && !p.Has(budget.ThrottleTable) {
-		return
-	}
+// deleteIf deletes the records for which match is true.
+func (s *Store) deleteIf(p *Partition, match func(*Record) bool) {
 	s.cfg.Contents.Flush(p)
 	p.Each(func(r *Record) {
-		if budget.ClearedWith(r.Table, r.Key) == table && match(r) {
+		if match(r) {
 			p.Delete(r.Table, r.Key)
 		}
 	})
@@ -75,7 +85,11 @@ func (s *Store) putMark(p *Partition, mark *Record) {
 	if mark.Rule <= p.Generation(mark.Key) {
 		return
 	}
-	s.deleteInSpace(p, mark.Key, func(r *Record) bool { return covers(mark, r, ageError) })
+	if p.Has(mark.Key) || p.Has(budget.ThrottleTable) {
+		s.deleteIf(p, func(r *Record) bool {
+			return budget.ClearedWith(r.Table, r.Key) == mark.Key && covers(mark, r, ageError)
+		})
+	}
 	p.Put(mark, true)
 }
 

@@ -18,10 +18,15 @@ func (r *Records) Clear(space int) {
 func (r *Records) clearedMeanwhile() bool { return r.cfg.Store.Clearings(r.first) != r.clearings }
 
 func (r *Records) clearHeld() {
+	if len(r.cleared) == 0 {
+		return
+	}
+	var tables []string
 	for _, space := range r.cleared {
-		for _, p := range r.held[:r.count] {
-			r.cfg.Store.ClearSpace(p, r.now, TableOf(space))
-		}
+		tables = append(tables, TableOf(space))
+	}
+	for _, p := range r.held[:r.count] {
+		r.cfg.Store.ClearSpaces(p, r.now, tables)
 	}
 }
 
