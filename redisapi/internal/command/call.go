@@ -26,7 +26,7 @@ const (
 	errNoKey     = "ERR no such key"
 	errWrongType = "WRONGTYPE Operation against a key holding the wrong kind of value"
 	errMemory    = "OOM command not allowed when used memory > 'max_memory': " +
-		"the Redis port may use half of it and of max_keys; raise them, or let keys expire sooner"
+		"the Redis port has used its share of it or of max_keys; raise them, or let keys expire sooner"
 )
 
 var (
