@@ -3,6 +3,7 @@ package clustertest
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -283,41 +284,23 @@ func TestPermitsReleasedElsewhere(t *testing.T) {
 	inBubble(t, 7, permits(3, 30*time.Second), 1, func(b *bubble) {
 		b.start(3)
 		b.weather(rough(0.05))
-		ctx := b.t.Context()
-		for round := range 10 {
-			h, o := b.hosts[round%3], b.hosts[(round+1)%3]
-			var p *jatah.Permit
-			b.within(10*time.Second, "a permit", func() bool {
-				var d jatah.Decision
-				if p, d = h.life.Load().lim.Acquire(ctx, "k", 5*time.Second); p == nil {
-					time.Sleep(50 * time.Millisecond)
-				}
-				return d.OK
-			})
-			if left, err := o.life.Load().lim.Renew(ctx, "k", p.ID, 20*time.Second); err != nil ||
-				left < 19*time.Second {
-				b.t.Errorf("renewed elsewhere: %v, %v", left, err)
+		// Lost packets can make an owner silent. A node then answers as well as it can, and tells the owner later.
+		const rounds = 12
+		judged := 0
+		for round := range rounds {
+			b.within(10*time.Second, "the owner to hear of earlier rounds", b.owesNothing)
+			before := b.unanswered()
+			faults := b.releaseElsewhere(b.hosts[round%3], b.hosts[(round+1)%3])
+			if b.unanswered() > before {
+				continue
 			}
-			if err := o.life.Load().lim.Release(ctx, "other", p.ID); !errors.Is(err, jatah.ErrPermit) {
-				b.t.Errorf("under another key: %v", err)
+			judged++
+			if faults != nil {
+				b.t.Error(faults)
 			}
-			var wg sync.WaitGroup
-			results := make([]error, 3)
-			for i, at := range b.hosts {
-				wg.Go(func() { results[i] = at.life.Load().lim.Release(ctx, "k", p.ID) })
-			}
-			wg.Wait()
-			done := 0
-			for _, err := range results {
-				if err == nil {
-					done++
-				} else if !errors.Is(err, jatah.ErrPermit) {
-					b.t.Errorf("release: %v", err)
-				}
-			}
-			if done != 1 {
-				b.t.Errorf("released at three nodes at once, %d of them did it", done)
-			}
+		}
+		if judged < rounds/2 {
+			b.t.Errorf("the owner has answered in only %d of %d rounds", judged, rounds)
 		}
 		b.weather(rough(0))
 		time.Sleep(5 * time.Second)
@@ -325,6 +308,61 @@ func TestPermitsReleasedElsewhere(t *testing.T) {
 			b.t.Errorf("in the end %d of 3 are free", len(got))
 		}
 	})
+}
+
+// unanswered counts the requests of all nodes that got no answer from an owner.
+func (b *bubble) unanswered() (n uint64) {
+	for _, h := range b.hosts {
+		stats := h.life.Load().node.Engine().Stats()
+		n += stats.TimedOut + stats.Silent
+	}
+	return n
+}
+
+// owesNothing says that no node has anything left to tell an owner.
+func (b *bubble) owesNothing() bool {
+	time.Sleep(50 * time.Millisecond)
+	return !slices.ContainsFunc(b.hosts, func(h *host) bool { return h.life.Load().node.Engine().Stats().Owing > 0 })
+}
+
+// releaseElsewhere acquires a permit at one host, renews it at another, and releases it at all hosts at once.
+// It returns what was wrong, given that the owner has answered each time.
+func (b *bubble) releaseElsewhere(giver, other *host) error {
+	ctx := b.t.Context()
+	var p *jatah.Permit
+	b.within(10*time.Second, "a permit", func() bool {
+		p, _ = giver.life.Load().lim.Acquire(ctx, "k", 5*time.Second)
+		if p == nil {
+			time.Sleep(50 * time.Millisecond)
+		}
+		return p != nil
+	})
+	var faults []error
+	left, err := other.life.Load().lim.Renew(ctx, "k", p.ID, 20*time.Second)
+	if err != nil || left < 19*time.Second {
+		faults = append(faults, fmt.Errorf("renewed elsewhere for %v: %w", left, err))
+	}
+	if err := other.life.Load().lim.Release(ctx, "other", p.ID); !errors.Is(err, jatah.ErrPermit) {
+		faults = append(faults, fmt.Errorf("under another key: %w", err))
+	}
+	var wg sync.WaitGroup
+	results := make([]error, len(b.hosts))
+	for i, at := range b.hosts {
+		wg.Go(func() { results[i] = at.life.Load().lim.Release(ctx, "k", p.ID) })
+	}
+	wg.Wait()
+	done := 0
+	for _, err := range results {
+		if err == nil {
+			done++
+		} else if !errors.Is(err, jatah.ErrPermit) {
+			faults = append(faults, fmt.Errorf("release: %w", err))
+		}
+	}
+	if done != 1 {
+		faults = append(faults, fmt.Errorf("released at three nodes at once, %d of them did it", done))
+	}
+	return errors.Join(faults...)
 }
 
 func TestPeekCountsPermitsAboveALoweredMax(t *testing.T) {
