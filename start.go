@@ -143,6 +143,7 @@ func (n *Node) openState() (err error) {
 func (n *Node) runState() {
 	if n.parts.State != nil {
 		n.parts.State.Run()
+		n.parts.Engine.Values().SaveWith(n.parts.State.Save)
 	}
 }
 

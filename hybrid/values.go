@@ -59,8 +59,9 @@ func PartKey(b []byte, space int, key string, generation uint64, number uint32) 
 type Values struct {
 	e         *Engine
 	records   value.Config
-	handler   atomic.Pointer[Handler] // nil before Serve
-	servedAt  int64                   // when Serve was called
+	handler   atomic.Pointer[Handler]      // nil before Serve
+	save      atomic.Pointer[func() error] // nil without a state file
+	servedAt  int64                        // when Serve was called
 	throttles throttles
 
 	backupGroups    atomic.Pointer[[]*backupGroup] // by partition; nil before the first member table
@@ -92,6 +93,7 @@ func (v *Values) init(e *Engine) {
 		ThrottleInUse: v.throttleInUse,
 		ResetThrottle: v.resetThrottle,
 		Cleared:       v.announceClear,
+		Save:          v.saveClear,
 	}
 }
 
@@ -99,6 +101,18 @@ func (v *Values) init(e *Engine) {
 func (v *Values) Serve(h Handler) {
 	v.servedAt = v.e.Now()
 	v.handler.Store(&h)
+}
+
+// SaveWith names the function that writes the node's state file. Records.AwaitClear calls it, perhaps concurrently.
+func (v *Values) SaveWith(save func() error) { v.save.Store(&save) }
+
+// saveClear is value.Config.Save. Spread values are cleared one partition at a time, which would take too many writes.
+func (v *Values) saveClear() error {
+	save := v.save.Load()
+	if save == nil || v.Spread() {
+		return nil
+	}
+	return (*save)()
 }
 
 // Begin prepares r for one operation on the keys of a slot. r may have served an earlier operation.

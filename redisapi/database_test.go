@@ -2,6 +2,7 @@ package redisapi
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -108,6 +109,26 @@ func TestLateStateFileDoesNotUndoAFlush(t *testing.T) {
 		}
 		r.dial(0).expect("KEYS * -> [old0]\nGET old0 -> new")
 	})
+}
+
+// A copy of the files at the moment of the reply is what a crash of all nodes would leave.
+func TestFlushOutlivesACrashOfAllNodes(t *testing.T) {
+	for _, nodes := range []int{1, 3} {
+		inCluster(t, nodes, Config{}, func(r *rig) {
+			r.replaceCluster(r.t.TempDir())
+			c := r.dial(0)
+			c.fill("old", 200)
+			c.expect("SELECT 1 -> OK\nSET other 1 -> OK\nSELECT 0 -> OK")
+			time.Sleep(11 * time.Second) // all nodes save the keys
+			c.expect("FLUSHDB -> OK")
+			crashed := r.t.TempDir()
+			if err := os.CopyFS(crashed, os.DirFS(r.stateDir)); err != nil {
+				r.t.Fatal(err)
+			}
+			r.replaceCluster(crashed)
+			r.dial(0).expect("DBSIZE -> 0\nSELECT 1 -> OK\nGET other -> 1")
+		})
+	}
 }
 
 // replaceCluster ends all nodes at once, and starts them with another folder for their state files.

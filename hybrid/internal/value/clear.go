@@ -30,8 +30,9 @@ func (r *Records) clearHeld() {
 	}
 }
 
-// AwaitClear tells the other nodes of the spaces that Commit has cleared, and waits until the backup knows of them.
-// It waits through a change of the backup. It returns false if that has taken too long: a crash may then undo Clear.
+// AwaitClear tells the other nodes of the spaces that Commit has cleared, and waits until the state file and the
+// backup know of them. It waits through a change of the backup. It returns false if that has taken too long, or if the
+// file cannot be written. A crash may then undo Clear.
 func (r *Records) AwaitClear() (safe bool) {
 	if len(r.cleared) == 0 {
 		return true
@@ -48,7 +49,7 @@ func (r *Records) AwaitClear() (safe bool) {
 		r.cfg.Cleared(space, r.first, r.count)
 	}
 	if !r.hasCopies() {
-		return true
+		return r.cfg.Save() == nil
 	}
 	for _, space := range r.cleared {
 		for i := range r.count {
@@ -58,7 +59,7 @@ func (r *Records) AwaitClear() (safe bool) {
 	r.cfg.Store.Flush(r.cfg.Now())
 	select {
 	case <-confirmed:
-		return true
+		return r.cfg.Save() == nil
 	case <-time.After(time.Duration(3 * r.cfg.Lease)):
 		return false
 	}

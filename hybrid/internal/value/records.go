@@ -43,6 +43,8 @@ type Config struct {
 	ResetThrottle func(key string)
 	// Cleared makes all members forget the throttles of a space, in count partitions from first on.
 	Cleared func(space, first, count int)
+	// Save writes this node's state file, if clearings must be in it.
+	Save func() error
 }
 
 // Records gives one operation the values of a range of partitions. The operation reads, and then commits once.

@@ -34,7 +34,7 @@ func New(values *hybrid.Values, program Program, noFlush bool) *Store {
 	return &Store{values: values, program: program, noFlush: noFlush}
 }
 
-// Handle is a hybrid.Handler. It runs the program in one transaction. After a flush it waits for the backup.
+// Handle is a hybrid.Handler. It runs the program in one transaction. After a flush it waits until that is safe.
 func (s *Store) Handle(slot int, request, reply []byte) (answer []byte, committed bool) {
 	t := transactions.Get().(*tx)
 	defer t.free()
@@ -53,7 +53,7 @@ func (s *Store) Handle(slot int, request, reply []byte) (answer []byte, committe
 func inDoubt(answer []byte, from int) []byte {
 	w := resp.Writer{Buf: bytes.Clone(answer[:from])}
 	for rest := answer[from:]; resp.ReplyLen(rest) > 0; rest = rest[resp.ReplyLen(rest):] {
-		w.Error("CLUSTERDOWN The backup did not confirm a flush. The command may have been carried out.")
+		w.Error("CLUSTERDOWN A flush has not reached the backup or the state file. A crash may undo it.")
 	}
 	return w.Buf
 }
