@@ -26,6 +26,9 @@ type twin struct {
 	owner   *simNode
 	process uint64  // of owner
 	lost    float64 // owners
+
+	cutOff     map[*Engine]bool // the nodes that have spent credit since they last reached the owner
+	unreported float64          // the most tokens that such nodes may have spent, over all cuts
 }
 
 func (w *world) rule(s Spec) *bucket.Rule {
@@ -38,7 +41,8 @@ func (w *world) rule(s Spec) *bucket.Rule {
 
 func (w *world) twin(key string) *twin {
 	if w.twins[key] == nil {
-		w.twins[key] = &twin{Key: w.judge.Key(key, w.rule(w.spec)), shares: map[*Engine]shareTwin{}}
+		w.twins[key] = &twin{Key: w.judge.Key(key, w.rule(w.spec)), shares: map[*Engine]shareTwin{},
+			cutOff: map[*Engine]bool{}}
 	}
 	return w.twins[key]
 }
@@ -68,6 +72,7 @@ func (n *simNode) offer(key string, cost int64) func(Decision) {
 			x.Admit(now, cost)
 			if x.all, x.used = append(x.all, a), x.used+cost; byOwner {
 				x.owned = append(x.owned, a)
+				x.noteCut(n)
 			} else if d.Source == SourceShare {
 				x.noteShare(n, key, cost)
 			}
@@ -78,6 +83,20 @@ func (n *simNode) offer(key string, cost int64) func(Decision) {
 		default:
 			x.Excuse(cost)
 		}
+	}
+}
+
+// noteCut notes a node that spends credit while it is cut off from the owner. The owner cannot hear of those tokens,
+// nor of those from just before the cut, and gives them to others. The guarantees allow the node's standing credit.
+func (x *twin) noteCut(n *simNode) {
+	if x.owner == nil || n.reaches(x.owner) {
+		delete(x.cutOff, n.e)
+		return
+	}
+	if !x.cutOff[n.e] {
+		credit, _ := n.w.spec.StandingCredit(len(n.e.members.Routes().Sharers))
+		x.cutOff[n.e] = true
+		x.unreported += float64(credit)
 	}
 }
 
@@ -150,11 +169,13 @@ func (x *twin) noteOwner(n *simNode, tenure uint32) {
 }
 
 // verifyFaults is verify with a bound for each cause. Owners may allow extra tokens beyond the limit, and perLoss more
-// for each lost owner: see watchOwners. By fallback, a node may add its share.
+// for each lost owner: see watchOwners. A node that is cut off may add its standing credit: see noteCut.
+// By fallback, a node may add its share.
 func (w *world) verifyFaults(extra, perLoss float64) {
 	w.t.Helper()
 	for key, x := range w.twins {
-		if got, most := judge.Excess(w.rule(w.spec), x.owned), extra+perLoss*x.lost; got > most+1e-6 {
+		most := extra + perLoss*x.lost + x.unreported
+		if got := judge.Excess(w.rule(w.spec), x.owned); got > most+1e-6 {
 			w.t.Errorf("owners allowed %.2f too much of %s, want at most %.2f with %v lost", got, key, most, x.lost)
 		}
 		if x.beyondShare > 1e-6 || w.spec.Fallback == FallbackWait && len(x.all) > len(x.owned) {
