@@ -34,7 +34,8 @@ func (o *overrideEntry) isBlock() bool { return o.plan == nil }
 
 // holds says that the override has an effect at a time.
 func (o *overrideEntry) holds(now int64) bool {
-	return now < o.end && (o.isBlock() || !o.plan.unfit.Load())
+	usable := o.isBlock() || !o.plan.unfit.Load()
+	return usable && now < o.end
 }
 
 // ruling is what the overrides of a key say at one time.
@@ -57,8 +58,11 @@ func (l *Limit) mayOverride() bool { return l.overrides.Load() != nil || l.plans
 
 // mayOverrideKey says that this key may have an override. It is cheaper than rulingAt.
 func (l *Limit) mayOverrideKey(key string, hash uint64) bool {
+	if l.overrides.Load().mayHave(key, hash) {
+		return true
+	}
 	plans := l.plans.Load()
-	return l.overrides.Load().mayHave(key, hash) || plans != nil && plans.overrides.mayHave(key, hash)
+	return plans != nil && plans.overrides.mayHave(key, hash)
 }
 
 // hashOf returns the hash by which an overrideTable finds a key. It is the same under all plans.

@@ -97,8 +97,9 @@ func areWholeParts(text string) bool {
 func (s *Spec) checkEffect(o *Override) error {
 	hasPlan, hasAmounts := o.Plan != "", o.hasAmounts()
 	_, planExists := s.Plans[o.Plan]
+	allowsSomething := hasPlan || hasAmounts
 	switch {
-	case o.Block && (hasPlan || hasAmounts):
+	case o.Block && allowsSomething:
 		return badOverride("block", "a block has neither a plan nor amounts; give only one of them")
 	case hasPlan && hasAmounts:
 		return badOverride("plan", "the override has a plan and amounts; give only one of them")

@@ -15,7 +15,8 @@ import (
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
-const overridesHelp = `Lists the blocks and overrides of LIMIT, or of all limits. "jatah block" and "jatah override" set them.
+const overridesHelp = `Lists the blocks and overrides of LIMIT, or of all limits.
+"jatah block" and "jatah override" set them.
 The list leaves out those that have ended, and those in the definition of a limit.`
 
 const removeHelp = `Removes a block or an override on all nodes. Name the key or the prefix as when it was set.

@@ -7,7 +7,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-const resetHelp = `Makes KEY full again under LIMIT, as if it was never used. Several arguments are the parts of one key.
+const resetHelp = `Makes KEY full again under LIMIT, as if it was never used.
+Several arguments are the parts of one key.
 A reset cannot be undone. It does not refill a parent of the limit, and does not end a block.
 The permits of a concurrency limit cannot be reset.`
 

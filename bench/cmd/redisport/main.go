@@ -12,6 +12,7 @@ import (
 	"log"
 	"os"
 	"os/signal"
+	"strings"
 
 	"github.com/jatah-io/jatah/bench/redisport"
 	"github.com/jatah-io/jatah/bench/report"
@@ -26,8 +27,8 @@ func main() {
 }
 
 func run(args []string, keys int) error {
-	known := len(args) == 1 && (args[0] == "rates" || args[0] == "million")
-	if !known {
+	command := strings.Join(args, " ")
+	if command != "rates" && command != "million" {
 		return errors.New("write rates or million, after the flags")
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)

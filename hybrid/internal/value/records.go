@@ -87,7 +87,8 @@ func (r *Records) Read(space int, key string, spare []byte) (record Record, size
 	}
 	record.decode(&stored, r.now)
 	record.Data = append(spare[:0], record.Data...)
-	if lasts := record.Expires == 0 || space == PartSpace; record.Exists && lasts {
+	hasNoExpiry := record.Expires == 0 || space == PartSpace
+	if record.Exists && hasNoExpiry {
 		record.keepUntil = r.now + outliveLasting
 	} else {
 		record.keepUntil = min(stored.Expires, r.now+outliveExpiring)
