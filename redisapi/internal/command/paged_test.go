@@ -301,6 +301,7 @@ func (s *sliding) request(commands string) (bytes int) {
 func TestALongLogIsChangedInPart(t *testing.T) {
 	s := newSliding(t, 100_000) // 3 MB in each sequence
 	for name, commands := range logRequests {
+		s.now = s.size // time that passed with the other log would expire many entries in one request
 		for range 300 {
 			work := s.Work()
 			if bytes := s.request(commands(s)); bytes > 80<<10 || s.Work()-work > 400<<10 {
