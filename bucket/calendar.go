@@ -11,8 +11,9 @@ import (
 // time zone. Days with a change of the clocks last 23 or 25 hours. They all start at the first
 // instant that has their date, which is not midnight where the clocks skip it.
 type calendar struct {
-	unit string
-	zone *time.Location
+	unit       string
+	zone       *time.Location
+	billingDay int // on which months begin, 1 to 31; a shorter month has it on its last day
 }
 
 // nominal is the Per of a rate that goes with a calendar unit, as ParseRate reads it.
@@ -89,11 +90,23 @@ func (c calendar) next(y int, m time.Month, d int) time.Time {
 		sinceMonday := (int(weekday) + 6) % 7
 		return midnight(y, m, d-sinceMonday+7, c.zone)
 	case "month":
-		return midnight(y, m+1, 1, c.zone)
+		if d >= c.billingDayOf(y, m) {
+			m++
+		}
+		return midnight(y, m, c.billingDayOf(y, m), c.zone)
 	case "year":
 		return midnight(y+1, 1, 1, c.zone)
 	}
 	return midnight(y, m, d+1, c.zone)
+}
+
+// billingDayOf returns the day on which a window begins in a month. m may be the 13th month.
+func (c calendar) billingDayOf(y int, m time.Month) int {
+	if c.billingDay <= 28 {
+		return c.billingDay
+	}
+	lastDay := time.Date(y, m+1, 0, 12, 0, 0, 0, time.UTC).Day()
+	return min(c.billingDay, lastDay)
 }
 
 // midnight returns the first instant whose local date is this date or later. time.Date is ambiguous where the clocks

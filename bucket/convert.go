@@ -9,6 +9,8 @@ package bucket
 // With keepUsed, the key has changed its plan. Then buckets keep what was used too: a larger burst gives the difference
 // at once, and a smaller one may leave a debt. That debt has no bound, or a key would gain by changing to and fro.
 // An added rate starts with the most that any rate has used.
+//
+// If the billing day changes, what was used counts until the new billing day comes next.
 func (r *Rule) Convert(s State, at int64, from *Rule, keepUsed bool) State {
 	at = s.clock(at)
 	if from.Reset(s, at) == 0 || r.spec.Max > 0 { // tokens are not permits

@@ -16,6 +16,12 @@ func compileFixed(s Spec, r Rate) (algorithm, error) {
 	if err != nil {
 		return nil, err
 	}
+	switch {
+	case s.BillingDay < 0 || s.BillingDay > 31:
+		return nil, specError("billing_day is %d; give a day of the month, from 1 to 31", s.BillingDay)
+	case s.BillingDay != 0 && s.Calendar != "month":
+		return nil, specError("billing_day needs the calendar month; set calendar to month, or leave billing_day out")
+	}
 	if s.Calendar == "" {
 		if s.Timezone != "" {
 			return nil, specError("timezone %q needs a calendar; set calendar to day, for example", s.Timezone)
@@ -33,7 +39,7 @@ func compileFixed(s Spec, r Rate) (algorithm, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &fixedWindow{q, windows{int64(per), &calendar{s.Calendar, zone}}}, nil
+	return &fixedWindow{q, windows{int64(per), &calendar{s.Calendar, zone, max(s.BillingDay, 1)}}}, nil
 }
 
 func (f *fixedWindow) share(k, rank int64) algorithm {

@@ -18,7 +18,7 @@ type field struct {
 // fields lists all fields but Algorithm and Rates.
 func (s *Spec) fields() []field {
 	return []field{
-		{"burst", &s.Burst}, {"calendar", &s.Calendar}, {"timezone", &s.Timezone},
+		{"burst", &s.Burst}, {"calendar", &s.Calendar}, {"timezone", &s.Timezone}, {"billing_day", &s.BillingDay},
 		{"queue", &s.Queue}, {"max_wait", &s.MaxWait},
 		{"burst_rate", &s.BurstRate}, {"burst_threshold", &s.BurstThreshold}, {"burst_time", &s.BurstTime},
 		{"max_log", &s.MaxLog}, {"max", &s.Max},
@@ -64,6 +64,9 @@ func (r *Rule) format() string {
 		if s.Burst == s.Rates[0].Count && s.Algorithm != "burst_average" {
 			s.Burst = 0 // the default
 		}
+	}
+	if s.BillingDay == 1 {
+		s.BillingDay = 0 // the default
 	}
 	if s.Algorithm != "token_bucket" {
 		words = append(words, "algorithm="+s.Algorithm)

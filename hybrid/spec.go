@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"cmp"
 	"maps"
 	"math"
 	"math/bits"
@@ -55,6 +56,9 @@ type Spec struct {
 	Calendar string
 	// Timezone is the zone of the Calendar, such as "Europe/Berlin". Default UTC.
 	Timezone string
+	// BillingDay is the day on which each window of the Calendar "month" begins, 1 to 31. In a month that has no such
+	// day, the window begins on the last day. Default 1.
+	BillingDay int
 
 	// Queue makes a LeakyBucket a queue in which this many tokens may wait. Decision.Delay says for how long.
 	Queue int64
@@ -90,12 +94,19 @@ type Spec struct {
 }
 
 // Plan has the amounts for one group of users. The fields mean the same as in [Spec]. All other settings come from
-// the limit.
+// the limit. A plan that has only a BillingDay has the limit's amounts.
 type Plan struct {
 	Rate  bucket.Rate
 	Rates []bucket.Rate
 	Burst int64
 	Max   int64
+
+	BillingDay int // 0: that of the limit
+}
+
+// hasAmounts reports whether a field other than BillingDay is set.
+func (p *Plan) hasAmounts() bool {
+	return p.Rate != (bucket.Rate{}) || p.Rates != nil || p.Burst != 0 || p.Max != 0
 }
 
 // Override gives one key, or all keys with a prefix, a fixed plan or their own amounts. With neither, the keys have
@@ -218,20 +229,26 @@ func (s Spec) PlanSpecs() map[string]Spec {
 
 // with returns the definition of one plan.
 func (s Spec) with(plan Plan) Spec {
-	s.Rate, s.Rates, s.Burst, s.Max = plan.Rate, plan.Rates, plan.Burst, plan.Max
+	if plan.hasAmounts() || plan.BillingDay == 0 {
+		s.Rate, s.Rates, s.Burst, s.Max = plan.Rate, plan.Rates, plan.Burst, plan.Max
+	}
+	s.BillingDay = cmp.Or(plan.BillingDay, s.BillingDay)
 	s.Plans, s.Overrides, s.Costs = nil, nil, nil
 	return s
 }
 
 // amounts returns the limit's own amounts.
-func (s *Spec) amounts() Plan { return Plan{Rate: s.Rate, Rates: s.Rates, Burst: s.Burst, Max: s.Max} }
+func (s *Spec) amounts() Plan {
+	return Plan{Rate: s.Rate, Rates: s.Rates, Burst: s.Burst, Max: s.Max, BillingDay: s.BillingDay}
+}
 
 func (o *Override) amounts() Plan {
 	return Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max}
 }
 
 func (o *Override) hasAmounts() bool {
-	return o.Rate != (bucket.Rate{}) || o.Rates != nil || o.Burst != 0 || o.Max != 0
+	amounts := o.amounts()
+	return amounts.hasAmounts()
 }
 
 // planName returns the name of the plan that holds for the keys of the override. "" is the limit itself.

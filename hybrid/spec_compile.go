@@ -23,7 +23,7 @@ func (s Spec) compile() (compiledSpec, error) {
 	rates := s.rates()
 	rule, err := bucket.Compile(bucket.Spec{
 		Algorithm: s.Algorithm, Rates: rates, Burst: s.Burst,
-		Calendar: s.Calendar, Timezone: s.Timezone,
+		Calendar: s.Calendar, Timezone: s.Timezone, BillingDay: s.BillingDay,
 		Queue: s.Queue, MaxWait: s.MaxWait,
 		BurstRate: s.BurstRate, BurstThreshold: s.BurstThreshold, BurstTime: s.BurstTime,
 		MaxLog: s.MaxLog, Max: s.Max,
@@ -75,6 +75,7 @@ func (s Spec) WithDefaults() Spec {
 
 func (s *Spec) planWithDefaults(plan Plan) Plan {
 	filled := s.with(plan).withOwnDefaults()
+	filled.BillingDay = plan.BillingDay // 0 goes on to mean the limit's day
 	return filled.amounts()
 }
 

@@ -107,7 +107,8 @@ func (s *Spec) fields() map[string]any {
 	return map[string]any{
 		"rate": &s.Rate, "rates": &s.Rates, "burst": &s.Burst, "algorithm": &s.Algorithm,
 		"mode": &s.Mode, "overshoot": &s.Overshoot, "fallback": &s.Fallback, "dry_run": &s.DryRun,
-		"calendar": &s.Calendar, "timezone": &s.Timezone, "queue": &s.Queue, "max_wait": &s.MaxWait,
+		"calendar": &s.Calendar, "timezone": &s.Timezone, "billing_day": &s.BillingDay,
+		"queue": &s.Queue, "max_wait": &s.MaxWait,
 		"burst_rate": &s.BurstRate, "burst_threshold": &s.BurstThreshold, "burst_time": &s.BurstTime,
 		"max_log": &s.MaxLog, "max": &s.Max, "ttl": &s.TTL, "parent": &s.Parent, "costs": &s.Costs,
 	}
