@@ -1,6 +1,7 @@
 package jatah
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -15,7 +16,10 @@ type Request struct {
 	Cost  int64  // in tokens; 0 only checks the key
 	Plan  string // a name in Limit.Plans; "": the limit's own amounts
 
-	// Limiter saves the look-up. If it is set, Limit and Plan are ignored. It must belong to the same node.
+	// Amounts replace those of the limit or plan, as in [Limiter.With]. The zero value replaces nothing.
+	Amounts Plan
+
+	// Limiter saves the look-up. If it is set, Limit, Plan and Amounts are ignored. It must belong to the same node.
 	Limiter *Limiter
 
 	// Refundable says that a part of the cost may be given back later. The take then uses no standing credit, as in
@@ -26,7 +30,7 @@ type Request struct {
 	SkipParents bool
 }
 
-// findLimit finds the limit and the plan of a request. With an unknown plan it returns the limit and the error.
+// findLimit finds the limit and the plan of a request. With a wrong plan or amounts it returns the limit too.
 func (n *Node) findLimit(r *Request) (*hybrid.Limit, error) {
 	if r.Limiter != nil {
 		return r.Limiter.limit, nil
@@ -35,7 +39,12 @@ func (n *Node) findLimit(r *Request) (*hybrid.Limit, error) {
 	if err != nil {
 		return nil, err
 	}
-	return planOf(limiter.limit, r.Plan)
+	plan, err := planOf(limiter.limit, r.Plan)
+	if err != nil || r.Amounts.IsZero() {
+		return plan, err
+	}
+	with, err := plan.With(r.Amounts, limiter.wrapPlan)
+	return cmp.Or(with, plan), err
 }
 
 // checked returns the limit of a request, or the Decision that says what is wrong with the request.

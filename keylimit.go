@@ -1,6 +1,7 @@
 package jatah
 
 import (
+	"cmp"
 	"sync"
 	"sync/atomic"
 
@@ -22,8 +23,9 @@ func (l *Limiter) LimitFor(key string) *KeyLimit {
 	plan := l.limit.For(key)
 	overridden := plan != l.limit
 	cached := l.cache.own.Load()
+	overrides := &cmp.Or(l.root, l).cache.overrides
 	if overridden {
-		found, _ := l.cache.overrides.Load(plan)
+		found, _ := overrides.Load(plan)
 		cached, _ = found.(*cachedKeyLimit)
 	}
 	spec := plan.Current()
@@ -33,7 +35,7 @@ func (l *Limiter) LimitFor(key string) *KeyLimit {
 	}
 	cached = &cachedKeyLimit{limit: newKeyLimit(*spec, plan.PlanName(), routes), spec: spec, costs: routes}
 	if overridden {
-		l.cache.overrides.Store(plan, cached)
+		overrides.Store(plan, cached)
 	} else {
 		l.cache.own.Store(cached)
 	}
@@ -42,10 +44,8 @@ func (l *Limiter) LimitFor(key string) *KeyLimit {
 
 // followOverrides makes waiters try again, and lets go of the plans of overrides that may be gone.
 func (l *Limiter) followOverrides() {
-	l.each(func(plan *Limiter) {
-		plan.cache.overrides.Clear()
-		plan.waiters.Redefined()
-	})
+	l.cache.overrides.Clear()
+	l.each(func(plan *Limiter) { plan.waiters.Redefined() })
 }
 
 func newKeyLimit(limit Limit, plan string, routes *costs.Table) *KeyLimit {
@@ -57,7 +57,7 @@ func newKeyLimit(limit Limit, plan string, routes *costs.Table) *KeyLimit {
 // keyLimitCache remembers the results of LimitFor. The zero value is ready to use.
 type keyLimitCache struct {
 	own       atomic.Pointer[cachedKeyLimit] // for keys without an override
-	overrides sync.Map                       // *hybrid.Limit to *cachedKeyLimit
+	overrides sync.Map                       // *hybrid.Limit to *cachedKeyLimit; plans use that of their limit
 }
 
 // cachedKeyLimit is a KeyLimit with the definition that it was made from.

@@ -25,6 +25,7 @@ type Limiter struct {
 	root    *Limiter // for a plan, the Limiter of its limit; otherwise nil
 	plans   lazymap.Map[*Limiter]
 	removed lazymap.Map[weak.Pointer[Limiter]] // the Limiters of removed plans, while callers have them
+	inWait  limiterSet                         // the Limiters of With, during their calls of Wait
 	now     func() int64                       // the engine's clock
 	waiters *waiting.Queues
 	cache   keyLimitCache
@@ -95,6 +96,10 @@ func (l *Limiter) take(ctx context.Context, d *Decision, key string, cost int64,
 // The other errors are ErrImpossible and those of Take. Wait never returns ErrUndecided: it tries again until an
 // owner answers or ctx ends. Each try counts as a decision in the node's counters.
 func (l *Limiter) Wait(ctx context.Context, key string, cost int64) (d Decision, err error) {
+	if l.hasAmounts() {
+		l.root.inWait.add(l)
+		defer l.root.inWait.remove(l)
+	}
 	var chain []hybrid.Receipt
 	d, err = l.waiters.Admit(ctx, key, cost, &chain)
 	if err == nil && d.Delay > 0 {

@@ -1,6 +1,7 @@
 package jatah
 
 import (
+	"cmp"
 	"fmt"
 	"weak"
 
@@ -29,12 +30,17 @@ func (l *Limiter) Plan(name string) (*Limiter, error) {
 		if limiter := removed.Value(); limiter != nil {
 			return limiter, false
 		}
-		return &Limiter{limit: plan, root: l, now: l.now, waiters: l.waiters.ForPlan(plan)}, false
+		return l.newPlan(plan), false
 	})
 	return limiter, nil
 }
 
-// each calls f for l and for the limiters of its plans.
+// newPlan makes the Limiter for a plan of l's limit.
+func (l *Limiter) newPlan(plan *hybrid.Limit) *Limiter {
+	return &Limiter{limit: plan, root: cmp.Or(l.root, l), now: l.now, waiters: l.waiters.ForPlan(plan)}
+}
+
+// each calls f for l, for the limiters of its plans, and for those of With that have waiters.
 func (l *Limiter) each(f func(*Limiter)) {
 	f(l)
 	for _, limiter := range l.plans.Range {
@@ -45,11 +51,14 @@ func (l *Limiter) each(f func(*Limiter)) {
 			f(limiter)
 		}
 	}
+	for _, limiter := range l.inWait.list() {
+		f(limiter)
+	}
 }
 
 // forgetRemoved lets go of the plans and overrides that the definition no longer has. The caller holds Node.defining.
 func (l *Limiter) forgetRemoved() {
-	l.each(func(limiter *Limiter) { limiter.cache.overrides.Clear() })
+	l.cache.overrides.Clear()
 	for name, limiter := range l.plans.Range {
 		if _, ok := l.limit.Current().Plans[name]; !ok {
 			l.removed.Writable().Store(name, weak.Make(limiter))

@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"cmp"
 	"context"
 	"strings"
 
@@ -62,7 +63,8 @@ func (e *Engine) serveForget(r *owner.Request) {
 
 // resetShare makes this node's share of a key full, after a reset at another node.
 func (e *Engine) resetShare(notice *owner.Request, now int64) {
-	l := e.find(notice.Policy.Limit, notice.Policy.Plan, notice.Key)
+	limit, key := notice.Policy.Limit, notice.Key
+	l := cmp.Or(e.find(limit, notice.Policy.Plan, key), e.find(limit, "", key)) // amounts may be unknown here
 	if l == nil {
 		return
 	}

@@ -36,7 +36,7 @@ func (e tooManyInline) Error() string { return "jatah: " + e.Plain() }
 
 // Plain is for package errtext.
 func (tooManyInline) Plain() string {
-	return fmt.Sprintf("requests have brought %d different limits in the last minute, "+
+	return fmt.Sprintf("requests have brought %d different limits or amounts in the last minute, "+
 		"or as many as an 8th of max_memory holds; use fewer different amounts, or define limits under names",
 		maxInline)
 }
@@ -45,19 +45,26 @@ func (tooManyInline) Plain() string {
 // Forgetting one loses nothing, because each record names its own rule.
 type inlineLimits struct {
 	// recent has the limits by the text of the request. Several texts may mean the same limit.
-	recent *xsync.Map[string, *recentLimit]
+	recent *xsync.Map[inlineKey, *recentLimit]
 	// alive has the limits by name.
 	// A forgotten limit lives on while a caller, credit, a debt or a permit points to it.
-	alive   *xsync.Map[string, weak.Pointer[Limit]]
+	alive   *xsync.Map[inlineKey, weak.Pointer[Limit]]
 	mu      sync.Mutex // one change of the maps at a time
 	bytes   int64      // that recent keeps in memory, at most
 	sweptAt int64
 	warned  bool // a refusal was logged since the last sweep
 }
 
+// inlineKey is a definition, or the name of the hidden plan for the amounts of a request: see amounts.go.
+type inlineKey struct {
+	of   *Limit // the limit of the amounts; nil for a definition
+	text string
+}
+
 // recentLimit keeps a limit that a request has brought along, until it was idle from one sweep to the next.
 type recentLimit struct {
 	limit *Limit
+	bytes int64 // its part of inlineLimits.bytes
 	idle  atomic.Bool
 }
 
@@ -72,21 +79,21 @@ func (r *recentLimit) use() *Limit {
 func inlineBytes(name string) int64 { return 2048 + 32*int64(len(name)) }
 
 func (i *inlineLimits) init() {
-	i.recent = xsync.NewMap[string, *recentLimit]()
-	i.alive = xsync.NewMap[string, weak.Pointer[Limit]]()
+	i.recent = xsync.NewMap[inlineKey, *recentLimit]()
+	i.alive = xsync.NewMap[inlineKey, weak.Pointer[Limit]]()
 }
 
-func (i *inlineLimits) find(name string) *Limit {
+func (i *inlineLimits) find(name inlineKey) *Limit {
 	p, _ := i.alive.Load(name)
 	return p.Value()
 }
 
-// Wrapper returns what the function wrap of DefineInline has made for the limit. It is nil for a named limit.
+// Wrapper returns what the function wrap of DefineInline or With has made. It is nil for any other handle.
 func (l *Limit) Wrapper() any { return l.handle }
 
 // FindInline returns the limit that DefineInline has lately returned for a text.
 func (e *Engine) FindInline(text string) (*Limit, bool) {
-	recent, ok := e.inline.recent.Load(text)
+	recent, ok := e.inline.recent.Load(inlineKey{text: text})
 	if !ok {
 		return nil, false
 	}
@@ -100,37 +107,49 @@ func (e *Engine) FindInline(text string) (*Limit, bool) {
 func (e *Engine) DefineInline(text string, s Spec, wrap func(*Limit) any) (*Limit, error) {
 	e.inline.mu.Lock()
 	defer e.inline.mu.Unlock()
-	size := inlineBytes(s.Name)
+	return e.keepInline(inlineKey{text: text}, inlineKey{text: s.Name}, func() (*Limit, error) {
+		return e.newInline(s, e.inlineCounts(), wrap)
+	})
+}
+
+// keepInline finds or creates the limit of a name, and keeps it for the next request that is written in the same way.
+// The caller holds e.inline.mu.
+func (e *Engine) keepInline(written, name inlineKey, create func() (*Limit, error)) (*Limit, error) {
+	size := inlineBytes(name.text)
 	full := e.inline.recent.Size() >= maxInline || e.inline.bytes+size > e.budget.ForInline()
-	l := e.inline.find(s.Name)
+	l := e.inline.find(name)
 	if l == nil {
 		if full {
-			e.warnInlineFull(s.Name)
+			e.warnInlineFull(name)
 			return nil, ErrTooManyInline
 		}
 		var err error
-		l, err = e.newInline(s, e.inlineCounts(), wrap)
+		l, err = create()
 		if err != nil {
 			return nil, err
 		}
-		e.inline.alive.Store(s.Name, weak.Make(l))
+		e.inline.alive.Store(name, weak.Make(l))
 		// A permit may keep the limit long after its last request, so the limit counts until it is really gone.
 		e.budget.Add(budget.Definitions, size)
 		runtime.AddCleanup(l, func(b *budget.Budget) { b.Add(budget.Definitions, -size) }, e.budget)
 	}
-	if _, known := e.inline.recent.Load(text); !known && !full {
-		e.inline.recent.Store(text, &recentLimit{limit: l})
+	if _, known := e.inline.recent.Load(written); !known && !full {
+		e.inline.recent.Store(written, &recentLimit{limit: l, bytes: size})
 		e.inline.bytes += size
 	}
 	return l, nil
 }
 
 // warnInlineFull logs the first refusal since the last sweep. The caller holds e.inline.mu.
-func (e *Engine) warnInlineFull(refused string) {
+func (e *Engine) warnInlineFull(name inlineKey) {
 	if e.inline.warned {
 		return
 	}
 	e.inline.warned = true
+	refused := name.text
+	if name.of != nil {
+		refused = "amounts for " + name.of.Current().Name
+	}
 	e.cfg.Logger.Warn("no room for new definitions in requests: find the caller that sends so many, "+
 		"or define limits under names", "definitions", e.inline.recent.Size(), "refused", refused)
 }
@@ -143,7 +162,7 @@ func (e *Engine) inlineCounts() *limitCounts {
 
 // PreviewInline is like DefineInline, but the engine keeps nothing of a limit that is new.
 func (e *Engine) PreviewInline(s Spec, wrap func(*Limit) any) (*Limit, error) {
-	if l := e.inline.find(s.Name); l != nil {
+	if l := e.inline.find(inlineKey{text: s.Name}); l != nil {
 		return l, nil
 	}
 	counts := new(limitCounts)
@@ -169,8 +188,8 @@ func (e *Engine) newInline(s Spec, counts *limitCounts, wrap func(*Limit) any) (
 func (e *Engine) InlineHandles() (limits []*Limit) {
 	e.inline.mu.Lock()
 	defer e.inline.mu.Unlock()
-	for _, p := range e.inline.alive.Range {
-		if l := p.Value(); l != nil {
+	for name, p := range e.inline.alive.Range {
+		if l := p.Value(); l != nil && name.of == nil {
 			limits = append(limits, l)
 		}
 	}
@@ -201,7 +220,7 @@ func (i *inlineLimits) sweep(now int64) {
 	for text, recent := range i.recent.Range {
 		if wasIdle := recent.idle.Swap(true); wasIdle {
 			i.recent.Delete(text)
-			i.bytes -= inlineBytes(recent.limit.Current().Name)
+			i.bytes -= recent.bytes
 		}
 	}
 	for name, p := range i.alive.Range {

@@ -14,8 +14,9 @@ import (
 // Get it from Engine.Define. It is safe for concurrent use.
 type Limit struct {
 	*family
-	def   atomic.Pointer[definition]
-	unfit atomic.Bool // a hidden plan that does not fit the definition of its limit; def may be nil
+	def    atomic.Pointer[definition]
+	unfit  atomic.Bool // a hidden plan that does not fit the definition of its limit; def may be nil
+	handle any         // see Wrapper
 }
 
 // family is what a limit and its plans share.
@@ -26,11 +27,12 @@ type family struct {
 	credit credit.Table
 	gone   atomic.Bool
 	stats  *limitCounts
-	handle any // see DefineInline
 	costs  atomic.Pointer[costs.Table]
 
 	overrides atomic.Pointer[overrideTable]    // that of runTime; nil while it is empty
 	runTime   atomic.Pointer[runTimeOverrides] // nil: none was ever set
+
+	hadAmounts atomic.Bool // a request has brought amounts: see With
 
 	onOverrides  atomic.Pointer[func()]
 	onTokensBack atomic.Pointer[func(key string)]
@@ -91,6 +93,7 @@ func (e *Engine) Define(s Spec) (*Limit, error) {
 	for name, plan := range l.hiddenPlans {
 		plan.define(name, &s)
 	}
+	l.redefineAmounts(&s)
 	l.easedAt.Store(e.Now())
 	e.limits.Store(s.Name, l)
 	return l, nil
@@ -110,8 +113,10 @@ func (e *Engine) changesStanding(s *Spec) bool {
 	return e.acceptedUnknown.Load() || e.owner.Store.Has(s.Name)
 }
 
-// mayHaveStanding says that nodes may get standing credit under the limit, one of its plans or an override.
-func (l *Limit) mayHaveStanding() bool { return l.hasHiddenPlans() || l.Current().anyStanding() }
+// mayHaveStanding says that nodes may get standing credit under the limit, or under any of its plans.
+func (l *Limit) mayHaveStanding() bool {
+	return l.hasHiddenPlans() || l.hadAmounts.Load() || l.Current().anyStanding()
+}
 
 func (e *Engine) newLimit(stats *limitCounts) *Limit {
 	l := &Limit{family: &family{e: e, stats: stats}}
@@ -155,7 +160,7 @@ func (e *Engine) Lookup(name string) (*Limit, bool) {
 	if l, ok := e.limits.Load(name); ok {
 		return l, true
 	}
-	l := e.inline.find(name)
+	l := e.inline.find(inlineKey{text: name})
 	return l, l != nil
 }
 
@@ -199,6 +204,10 @@ func (l *Limit) PlanName() string { return l.def.Load().Plan }
 
 // Plan returns the handle on one of the limit's plans. "" is the limit itself.
 func (l *Limit) Plan(name string) (*Limit, bool) {
+	if owner.IsAmounts(name) {
+		plan := l.e.inline.find(inlineKey{l.root, name})
+		return plan, plan != nil
+	}
 	if t := l.plans.Load(); t != nil {
 		plan := t.find(name)
 		return plan, plan != nil
@@ -217,6 +226,11 @@ func (e *Engine) find(limit, plan, key string) *Limit {
 	}
 	if l, ok := e.lookupPlan(limit, plan); ok {
 		return l.For(key)
+	}
+	if l, ok := e.Lookup(limit); ok && owner.IsAmounts(plan) { // an override also wins over amounts that are new here
+		if _, origin := l.AmountsOverrideFor(key); origin != NoOverride {
+			return l.For(key)
+		}
 	}
 	return nil
 }

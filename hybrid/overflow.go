@@ -50,7 +50,10 @@ func (o *Overflow) UnmarshalText(b []byte) (err error) {
 // sharedKey is the key that stands in for one without room. It is an ordinary key, stored beyond the bounds.
 func sharedKey(hash uint64, policy *owner.Policy) string {
 	key := sharedPrefix + strconv.Itoa(int(hash>>(64-sharedKeyBits)))
-	if policy.Plan != "" && policy.Limit != ThrottleLimit { // callers can make any number of plans of a throttle
+	switch {
+	case owner.IsAmounts(policy.Plan): // callers can make any number of these plans, and of those of a throttle
+		key += ":" + owner.AmountsPlan
+	case policy.Plan != "" && policy.Limit != ThrottleLimit:
 		key += ":" + policy.Plan
 	}
 	return key

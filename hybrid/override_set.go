@@ -52,7 +52,7 @@ func (o *Override) hiddenName() string {
 // NamedPlan returns the name in Spec.Plans that the name of a key's plan stands for.
 // The result is "" for the limit's own amounts, and for those of an override.
 func NamedPlan(name string) string {
-	name = strings.TrimPrefix(name, copyOfPlan)
+	name, _ = SplitPlanName(strings.TrimPrefix(name, copyOfPlan))
 	if IsOverridePlan(name) {
 		return ""
 	}

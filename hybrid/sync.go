@@ -106,6 +106,9 @@ func (e *Engine) accepts(theirs *owner.Policy) bool {
 	l, ok := e.lookupPlan(theirs.Limit, theirs.Plan)
 	if !ok { // this node decides by the policy that requests bring
 		e.acceptedUnknown.Store(true)
+		if l, ok := e.Lookup(theirs.Limit); ok && owner.IsAmounts(theirs.Plan) {
+			l.hadAmounts.Store(true)
+		}
 		return true
 	}
 	return l.def.Load().covers(theirs)

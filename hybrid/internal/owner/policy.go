@@ -42,6 +42,12 @@ const OverridePlan = "override:"
 // IsOverride says that a plan stands for an override which was set at run time.
 func IsOverride(plan string) bool { return strings.HasPrefix(plan, OverridePlan) }
 
+// AmountsPlan begins the name of each plan that stands for amounts which a request has brought.
+const AmountsPlan = "with:"
+
+// IsAmounts says that a plan stands for amounts which a request has brought.
+func IsAmounts(plan string) bool { return strings.HasPrefix(plan, AmountsPlan) }
+
 // NewPolicy returns the policy of a plan. The plan "" is the limit itself.
 func NewPolicy(limit, plan string, rule *bucket.Rule) Policy {
 	p := Policy{Limit: limit, Plan: plan, Rule: rule, Text: rule.String() + "\n" + plan,
