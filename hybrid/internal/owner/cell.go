@@ -264,6 +264,9 @@ func (k *key) fitsCell(d *Decision) bool {
 	if !k.policy.hasGCRA || k.policy.Confirmed() {
 		return false
 	}
+	if len(k.open) > 0 { // a cell would miss the end of a reservation
+		return false
+	}
 	// A cell cannot put its key on the list of near keys. So it must stop at the reserve, or the key must be listed.
 	stopsInTime := k.kept > 0 || k.listedUntil != 0
 	if k.hasStanding() && !stopsInTime {

@@ -1,6 +1,10 @@
 package owner
 
-import "github.com/jatah-io/jatah/bucket"
+import (
+	"slices"
+
+	"github.com/jatah-io/jatah/bucket"
+)
 
 // isUnder says that the key has this policy, and has missed none of its changes.
 func (k *key) isUnder(p *Policy) bool { return p == k.policy && p.Since <= k.record.Updated }
@@ -28,11 +32,12 @@ func (k *key) convert(to *Policy) {
 		k.state.Data = k.state.Data[:0]
 		k.permits = k.permits[:0]
 		k.grants = k.grants[:0]
+		k.forgetReservations()
 		k.marks = k.marks[:0]
 	case to.Permits: // held permits stay
 		k.marks = k.marks[:0]
 	default:
-		k.state = k.convertedState(from, to)
+		k.convertTokens(to)
 		k.markConversion(from.Rule, to.Rule, expected)
 	}
 	k.idle = 0
@@ -40,6 +45,19 @@ func (k *key) convert(to *Policy) {
 	k.changed = true
 	k.record.Updated = max(k.record.Updated, to.Since)
 	k.recallAll() // the new policy may allow less than nodes hold
+}
+
+// convertTokens brings the key's state and its open reservations under another policy.
+func (k *key) convertTokens(to *Policy) {
+	if len(k.open) == 0 {
+		k.state = k.convertedState(k.policy, to)
+		return
+	}
+	old := bucket.State{Updated: k.state.Updated, Data: slices.Clone(k.state.Data)}
+	converted := k.convertedState(k.policy, to) // it writes over k.state
+	k.state = old
+	k.convertHeld(to.Rule, converted)
+	k.state = converted
 }
 
 // convertedState returns the key's tokens under another policy. The old rate holds until the moment of the change.

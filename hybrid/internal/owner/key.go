@@ -38,6 +38,7 @@ type key struct {
 	grants        []grant   // see credit.go
 	noCreditUntil int64     // nobody gets credit before
 	refusedUntil  int64     // the key counts as overloaded before
+	reservations            // see reservation.go
 }
 
 var keys = sync.Pool{New: func() any { return new(key) }}
@@ -67,6 +68,7 @@ func (k *key) clear() {
 	k.marks = k.marks[:0]
 	k.grants = k.grants[:0]
 	k.noCreditUntil, k.refusedUntil = 0, 0
+	k.forgetReservations()
 }
 
 // forgetPast drops what only late charges and merges need.
@@ -87,7 +89,7 @@ func (k *key) after(d time.Duration) int64 { return k.now + int64(min(d, math.Ma
 
 // store writes the key back. It returns false if a new key finds no room.
 func (k *key) store(p *replica.Partition, limit, name string, reset time.Duration, force bool) bool {
-	expires := k.after(reset)
+	expires := max(k.after(reset), k.keptUntil)
 	hasMarks := k.keepMarks()
 	for i := range k.grants {
 		expires = max(expires, k.grants[i].ends)

@@ -128,10 +128,14 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 	if ok := other.decode(k.policy); !ok {
 		return newer
 	}
-	if k.resetAt > older.Updated { // a reset has undone all that the older record knows
+	ahead, _, related := other.aheadOf(k)
+	k.expire()
+	other.expire()
+	adopts := k.lacksReservationsOf(other, related)
+	undone := k.resetAt > older.Updated // a reset has undone all use that the older record knows
+	if undone && !adopts {
 		return newer
 	}
-	ahead, _, related := other.aheadOf(k)
 	if related && len(ahead) == 0 { // the older record is a copy of an earlier state
 		return newer
 	}
@@ -140,12 +144,21 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 		return older
 	}
 	other.convert(k.policy)
-	if k.missedReset(other) { // the state after the reset counts, plus what k has spent since
+	if undone {
+		other.dropHeld()
+	}
+	open := other.lift() // their tokens count only if k adopts them
+	switch {
+	case undone:
+	case k.missedReset(other): // the state after the reset counts, plus what k has spent since
 		k.state, other.state = other.state, k.state // two keys of the pool must never share the memory of a state
 		k.state = k.policy.Rule.Add(k.state, other.state, k.now, k.spentSince(other))
 		k.resetAt = other.resetAt
-	} else {
+	default:
 		k.addUse(other, older.Updated)
+	}
+	if adopts {
+		k.adoptReservations(other, open)
 	}
 	for _, v := range ahead {
 		k.setVersion(v)
@@ -160,10 +173,11 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 
 // missedReset says that other was reset, and that k was used afterwards without that knowledge.
 // Both must have all their entries, because only those tell the use after the reset.
+// They do not tell the use by reservations, so a key with reservations loses the reset instead.
 func (k *key) missedReset(other *key) bool {
 	complete := k.hasAllVersions() && len(other.versions) < maxVersions
 	laterReset := other.resetAt > k.resetAt+k.owner.cfg.Tick
-	return complete && laterReset && !k.policy.Permits
+	return complete && laterReset && !k.policy.Permits && !k.hasReservations()
 }
 
 // spentSince returns the tokens that only k has counted, without those of owners that ended before other's reset.
@@ -201,15 +215,17 @@ func (k *key) addUse(other *key, updated int64) {
 	}
 	// Where entries are missing, one record may include the other. A sum could refuse innocent users then.
 	// So the record with fewer tokens left counts.
-	if k.mayLackUseOf(other, ahead, related) && other.remaining() < k.remaining() {
+	if k.mayLackUseOf(other, ahead, related) && other.unreserved() > k.unreserved() {
+		open := k.lift()
 		k.state, other.state = other.state, k.state
+		k.putBack(open)
 	}
 }
 
 // addRelated adds the tokens that only other has counted, as the vectors tell them.
 func (k *key) addRelated(other *key, onlyInOther, countedTwice int64) {
 	if onlyInOther < 0 { // other has seen more refunds than takes
-		k.refund(-onlyInOther, 0, 0)
+		k.refundUnreserved(-onlyInOther)
 		return
 	}
 	k.state = k.policy.Rule.Add(k.state, other.state, k.now, max(0, onlyInOther-countedTwice))
@@ -219,7 +235,7 @@ func (k *key) addRelated(other *key, onlyInOther, countedTwice int64) {
 func (k *key) addUnrelated(other *key, countedTwice int64) {
 	if k.fullyComparable(other) || other.fullyComparable(k) {
 		k.state = k.policy.Rule.Add(k.state, other.state, k.now, math.MaxInt64)
-		k.refund(countedTwice, 0, 0)
+		k.refundUnreserved(countedTwice)
 	}
 }
 

@@ -12,6 +12,7 @@
 //   - grant: credit that one node has asked for. A recall asks for the rest back (credit.go).
 //   - uses: tokens that a node has spent on standing credit. A receipt says which are counted (standing.go).
 //   - reserve: the half of a key that the owner keeps back for unreported uses.
+//   - reservation: a take that the record lists until it is settled (reservation.go). held.go follows its tokens.
 //   - mark: a past refund, reset or change of the rate (mark.go). A later refund must know of it (refund.go).
 //   - version: what one owner has done to a record. merge.go joins the records of two owners by their versions.
 package owner
@@ -92,7 +93,7 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 	defer p.Unlock()
 	lacksRecords := p.LostAt() != 0
 	lost := lacksRecords && o.lost(p, now, r)
-	letsIn := r.Op == Take || r.Op == Acquire
+	letsIn := r.Op == Take || r.Op == Reserve || r.Op == Acquire
 	mayExceedLimit := lost && letsIn
 	if !decides || mayExceedLimit {
 		return nil
@@ -131,6 +132,9 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 		if o.refusals != nil {
 			o.trackRefusals(k.now, r, d)
 		}
+	}
+	if lacksRecords && o.settlesLostReservation(p, now, r, d) {
+		d.Status = Retry
 	}
 	noRoom := false
 	if k.changed {
@@ -189,6 +193,13 @@ func (o *Owner) undoesLostTake(p *replica.Partition, now int64, r *Request) bool
 	return takeIsLost && recent && o.cfg.Node.Outsiders() // the former owner may be among them
 }
 
+// settlesLostReservation says that a Settle must wait for a former owner, because only that one may know the seal.
+func (o *Owner) settlesLostReservation(p *replica.Partition, now int64, r *Request, d *Decision) bool {
+	unknown := r.Op == Settle && d.Status == Refused
+	recent := now < p.LostAt()+SettleWithin
+	return unknown && recent && o.cfg.Node.Outsiders()
+}
+
 // load returns the state of a key. A key has the plan of the last request that used it.
 func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 	k := o.newKey(now)
@@ -203,6 +214,9 @@ func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 	}
 	if len(k.grants) > 0 {
 		k.writeOff()
+	}
+	if k.hasReservations() {
+		k.expire()
 	}
 	if k.isUnder(r.Policy) {
 		return k
@@ -232,7 +246,7 @@ func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 // setsPlan says that a request uses its key, so that the key comes under the request's plan.
 func (r *Request) setsPlan() bool {
 	switch r.Op {
-	case Take, Check, Refund, Acquire:
+	case Take, Check, Refund, Reserve, Acquire:
 		return true
 	case Charge:
 		emptyDebt := r.At != 0 && r.N <= 0 // it only asks whether the owner is back
@@ -281,6 +295,9 @@ func (o *Owner) Expires(p *replica.Partition, now int64, r *replica.Record) int6
 	if !k.readCurrent(r) {
 		return 0
 	}
+	if k.hasReservations() {
+		return k.keptUntil
+	}
 	if reset := k.policy.Rule.Reset(k.state, now); reset > 0 {
 		return k.after(reset)
 	}
@@ -300,6 +317,7 @@ func (k *key) readCurrent(r *replica.Record) (ok bool) {
 		return false
 	}
 	k.writeOff()
+	k.expire()
 	current := k.owner.cfg.Policy(r.Table, k.policy.Plan, r.Key)
 	if current == nil { // this node does not define the limit, so the record's own policy holds
 		return true

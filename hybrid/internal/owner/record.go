@@ -8,10 +8,12 @@ import (
 )
 
 // The data of a record is a head of signed varints, and then the rule's own bytes or the permits.
+// Only the secrets, ids and seals of reservations, and the ends of expired ones, are words of 8 bytes instead.
 // Times count from Record.Updated, so the bytes mean the same on every node. State files have these bytes too.
 //
 // The head is tagBare alone, or else these parts in this order. A part in brackets may be missing.
 //
+//	[tagReserved keptUntil, and three lists with their lengths: secrets, open and expired reservations]
 //	[tagSurplus tokens since]
 //	[tagStretch]
 //	[tagUsed]
@@ -30,6 +32,7 @@ const (
 	tagSurplus  = -4
 	tagStretch  = -5 // each mark is written with its stretch
 	tagUsed     = -6 // each mark is written with its used tokens
+	tagReserved = -7
 
 	bareByte = -2*tagBare - 1 // tagBare as a varint
 )
@@ -50,7 +53,7 @@ type markFormat struct{ stretch, used bool }
 
 // encode appends the data of the key's record, as of k.now.
 func (k *key) encode(b []byte) []byte {
-	hasLists := len(k.grants)+len(k.marks)+len(k.versions)+len(k.receipts) > 0
+	hasLists := len(k.grants)+len(k.marks)+len(k.versions)+len(k.receipts)+len(k.secrets) > 0
 	hasTimes := k.fullAt != k.now || k.state.Updated != k.now
 	if hasLists || hasTimes {
 		b = k.encodeHead(b)
@@ -95,6 +98,9 @@ func (k *key) encodeHead(b []byte) []byte {
 
 // encodeTags appends the parts of the head that begin with a tag.
 func (k *key) encodeTags(b []byte, format markFormat) []byte {
+	if k.hasReservations() {
+		b = k.encodeReservations(b)
+	}
 	if k.surplus.tokens > 0 {
 		b = appendVarints(b, tagSurplus, k.surplus.tokens, k.surplus.since-k.now)
 	}
@@ -112,6 +118,24 @@ func (k *key) encodeTags(b []byte, format markFormat) []byte {
 		for _, x := range k.receipts {
 			b = appendVarints(b, int64(x.holder), int64(x.account), x.total, x.at-k.now)
 		}
+	}
+	return b
+}
+
+func (k *key) encodeReservations(b []byte) []byte {
+	le := binary.LittleEndian
+	b = appendVarints(b, tagReserved, k.keptUntil-k.now, int64(len(k.secrets)))
+	for _, secret := range k.secrets {
+		b = le.AppendUint64(b, secret)
+	}
+	b = appendVarints(b, int64(len(k.open)))
+	for _, x := range k.open {
+		b = le.AppendUint64(le.AppendUint64(b, x.id), x.seal)
+		b = appendVarints(b, x.estimate, x.estimate-x.held, x.at-k.now, x.until-k.now, x.end-k.now)
+	}
+	b = appendVarints(b, int64(len(k.expired)))
+	for _, x := range k.expired {
+		b = le.AppendUint64(le.AppendUint64(b, x.seal), uint64(x.end-k.now))
 	}
 	return b
 }
@@ -188,6 +212,10 @@ func (k *key) decodeHead(in *headReader) {
 func (k *key) decodeTags(in *headReader) (lengths, markFormat) {
 	var format markFormat
 	next := in.number()
+	if next == tagReserved {
+		k.decodeReservations(in)
+		next = in.number()
+	}
 	if next == tagSurplus {
 		k.surplus = surplus{tokens: max(0, in.number()), since: in.time()}
 		next = in.number()
@@ -214,6 +242,20 @@ func (k *key) decodeTags(in *headReader) (lengths, markFormat) {
 	return unpackLengths(next), format
 }
 
+func (k *key) decodeReservations(in *headReader) {
+	k.keptUntil = in.time()
+	for n := in.number(); n > 0 && !in.damaged; n-- {
+		k.secrets = append(k.secrets, in.word())
+	}
+	for n := in.number(); n > 0 && !in.damaged; n-- {
+		k.open = append(k.open, in.reservation())
+	}
+	for n := in.number(); n > 0 && !in.damaged; n-- {
+		k.expired = append(k.expired, expiredReservation{seal: in.word(), end: in.updated + int64(in.word())})
+	}
+	in.damaged = in.damaged || !k.hasReservations()
+}
+
 // headReader reads the varints of a head. A missing or malformed one is 0, and sets damaged.
 type headReader struct {
 	rest    []byte
@@ -229,6 +271,23 @@ func (in *headReader) number() int64 {
 	}
 	in.rest = in.rest[size:]
 	return n
+}
+
+func (in *headReader) word() uint64 {
+	if len(in.rest) < 8 {
+		in.damaged = true
+		return 0
+	}
+	n := binary.LittleEndian.Uint64(in.rest)
+	in.rest = in.rest[8:]
+	return n
+}
+
+func (in *headReader) reservation() reservation {
+	x := reservation{id: in.word(), seal: in.word(), estimate: max(0, in.number())}
+	x.held = x.estimate - min(max(0, in.number()), x.estimate)
+	x.at, x.until, x.end = in.time(), in.time(), in.time()
+	return x
 }
 
 func (in *headReader) time() int64 { return in.updated + in.number() }

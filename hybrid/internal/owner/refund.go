@@ -66,6 +66,9 @@ func (k *key) refund(n, at int64, reset time.Duration) {
 	k.spent -= k.remaining() - before
 	k.changed = true
 	k.markRefund(named, later, oldFullAt)
+	if len(k.open) > 0 && refillsInOrder(rule) {
+		k.moveUp(oldFullAt, func(x *reservation) bool { return named && x.at >= at })
+	}
 }
 
 // marksAfter returns the marks of what has happened since a take. The result is a part of k.marks, not a copy.

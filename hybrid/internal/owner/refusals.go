@@ -15,12 +15,13 @@ type refusals [16]int64
 // trackRefusals notes that another node was refused. The answer to a refund then says how long that refusal may last.
 func (o *Owner) trackRefusals(now int64, r *Request, d *Decision) {
 	until := &o.refusals[r.Partition][r.Hash>>60] // four bits for 16 slots
+	givesBack := r.Op == Refund || r.Op == Settle
 	switch {
 	case d.Status == Refused && r.From != o.cfg.Node.Process():
 		repeatedFor := int64(min(d.Wait, LongestPause))
 		margin := 2 * o.cfg.Tick
 		*until = max(*until, now+repeatedFor+margin)
-	case d.Status == OK && r.Op == Refund:
+	case d.Status == OK && givesBack:
 		d.Wait = time.Duration(max(0, *until-now))
 	}
 }

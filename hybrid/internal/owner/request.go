@@ -20,6 +20,8 @@ const (
 	Charge            // N tokens, there or not
 	Refund            // N tokens go back
 	Reset             // the key is full again
+	Reserve           // as Take, and the record lists the N tokens for the time TTL
+	Settle            // the reservation has cost N tokens; Refused if it is unknown
 	Acquire           // a permit for N ns, if one is free
 	Hold              // the same, free or not: its holder has it already
 	Renew             // the permit lives for N ns from now
@@ -48,6 +50,10 @@ type Request struct {
 	At    int64         // 0: neither
 	Reset time.Duration // Refund: Decision.ResetAfter of the take
 	Debt  bucket.State  // Charge: the key's state if nobody else had used it
+
+	Reservation uint64        // of Reserve and Settle: a random id, chosen by the node that reserves
+	TTL         time.Duration // of Reserve; at most MaxTTL
+	Seal        uint64        // of Settle: Decision.Seal of the Reserve
 
 	Permit uint64
 	Bound  bool // the permit ends with the process From
@@ -101,15 +107,15 @@ type Status uint8
 const (
 	Retry   Status = iota // not carried out; ask again in a moment
 	OK                    // carried out
-	Refused               // too few tokens, or no such permit
-	Full                  // no room for a new key
+	Refused               // too few tokens, or no such permit or reservation
+	Full                  // no room for a new key or reservation
 	Unknown               // never sent by an owner: the call failed, and may have been carried out
 )
 
 // Decision is the answer to a request. Amounts are tokens.
 //
-// With the status OK, Wait is the delay in a queue, or the life of a permit. After a Refund, Wait says for how long
-// other nodes may still repeat a refusal of the key.
+// With the status OK, Wait is the delay in a queue, or the life of a permit. After a Refund or a Settle, Wait says
+// for how long other nodes may still repeat a refusal of the key.
 type Decision struct {
 	Status      Status
 	Recall      bool          // the node must return its credit
@@ -122,9 +128,14 @@ type Decision struct {
 	ResetAfter  time.Duration
 
 	// Only a Peek sets these fields.
-	Plan    string
-	Burst   int64
-	Balance float64
+	Plan     string
+	Burst    int64
+	Balance  float64
+	Reserved int64 // the part of Used that open reservations hold
+
+	Seal     uint64 // of Reserve: Settle must bring it back
+	Ends     int64  // of Reserve: when the reservation expires, by the clock of the owner
+	Repeated bool   // the Reserve or the Settle was carried out before, and has changed nothing now
 
 	Body []byte // of Run only
 }
@@ -132,7 +143,10 @@ type Decision struct {
 // DecisionSize is about the most bytes that the Decision on r takes.
 func (r *Request) DecisionSize() int {
 	if r.Op == Peek {
-		return 130 + len(r.Key)
+		return 140 + len(r.Key)
+	}
+	if r.Op == Reserve {
+		return 60
 	}
 	return 40
 }
@@ -150,11 +164,12 @@ const (
 	flagUses
 )
 
-// The head of a decision has two flags, and the Status above them.
+// The head of a decision has three flags, and the Status above them.
 const (
 	flagRecall      = 1
 	flagUnconfirmed = 2
-	statusShift     = 2
+	flagRepeated    = 4
+	statusShift     = 3
 )
 
 func flag(bit uint64, set bool) uint64 {
@@ -187,6 +202,11 @@ func (r *Request) Write(w *wire.Writer, now int64) {
 	}
 	if r.Uses.Account != 0 {
 		r.Uses.Write(w, now)
+	}
+	if r.Op == Reserve || r.Op == Settle {
+		w.Uint(r.Reservation)
+		w.Int(int64(r.TTL))
+		w.Uint(r.Seal)
 	}
 	if r.Op == Run {
 		w.Blob(r.Body)
@@ -225,6 +245,11 @@ func (r *Request) Read(in *wire.Reader, sent int64) {
 	if flags&flagUses != 0 {
 		r.Uses.Read(in, sent)
 	}
+	if r.Op == Reserve || r.Op == Settle {
+		r.Reservation = in.Uint()
+		r.TTL = time.Duration(natural(in))
+		r.Seal = in.Uint()
+	}
 	if r.Op == Run {
 		r.Body = in.Blob()
 	}
@@ -235,7 +260,8 @@ func (r *Request) Read(in *wire.Reader, sent int64) {
 
 // Write appends the decision on a request for op.
 func (d *Decision) Write(w *wire.Writer, op Op) {
-	w.Uint(uint64(d.Status)<<statusShift | flag(flagRecall, d.Recall) | flag(flagUnconfirmed, d.Unconfirmed))
+	w.Uint(uint64(d.Status)<<statusShift | flag(flagRecall, d.Recall) | flag(flagUnconfirmed, d.Unconfirmed) |
+		flag(flagRepeated, d.Repeated))
 	for _, n := range [...]int64{d.Free, d.Used, d.Granted, int64(d.Wait), int64(d.Next), int64(d.ResetAfter)} {
 		w.Int(n)
 	}
@@ -243,6 +269,11 @@ func (d *Decision) Write(w *wire.Writer, op Op) {
 		w.String(d.Plan)
 		w.Int(d.Burst)
 		w.Float(d.Balance)
+		w.Int(d.Reserved)
+	}
+	if op == Reserve {
+		w.Uint(d.Seal)
+		w.Int(d.Ends)
 	}
 	if op == Run {
 		w.Blob(d.Body)
@@ -255,6 +286,7 @@ func (d *Decision) Read(in *wire.Reader, op Op) {
 	*d = Decision{Status: Status(head >> statusShift)}
 	d.Recall = head&flagRecall != 0
 	d.Unconfirmed = head&flagUnconfirmed != 0
+	d.Repeated = head&flagRepeated != 0
 	d.Free = in.Int()
 	d.Used = in.Int()
 	d.Granted = natural(in)
@@ -265,6 +297,11 @@ func (d *Decision) Read(in *wire.Reader, op Op) {
 		d.Plan = in.String()
 		d.Burst = in.Int()
 		d.Balance = in.Float()
+		d.Reserved = natural(in)
+	}
+	if op == Reserve {
+		d.Seal = in.Uint()
+		d.Ends = natural(in)
 	}
 	if op == Run {
 		d.Body = in.Blob()

@@ -127,10 +127,13 @@ func (k *key) keepBack(r *Request) (wait bool) {
 func (k *key) needsAllUses(r *Request) bool {
 	limit := k.policy.Rule.Limit()
 	switch r.Op {
-	case Take, Check:
+	case Take, Check, Reserve:
 		return r.N <= limit && k.available()-k.kept < r.N
 	case Charge:
 		return r.N > 0 && k.available()-k.kept < r.N
+	case Settle:
+		excess := k.excess(r)
+		return excess > 0 && k.available()-k.kept < excess
 	case Report:
 		return r.Credit.Want > 0 && k.available() < k.kept
 	}
@@ -141,7 +144,7 @@ func (k *key) needsAllUses(r *Request) bool {
 func (k *key) fillsUp(r *Request) bool {
 	unnamedRefund := r.Op == Refund && r.At == 0 // see the top of refund.go
 	if unnamedRefund {
-		return r.N > k.policy.Rule.Limit()-k.remaining()
+		return r.N > k.unreserved()
 	}
 	return r.Op == Reset
 }

@@ -11,6 +11,7 @@ func (k *key) reset() {
 		k.markReset(k.after(wait))
 	}
 	k.state.Data = k.state.Data[:0]
+	k.dropHeld()
 	k.resetAt = k.now
 	k.changed = true
 	k.surplus = surplus{}
@@ -31,11 +32,11 @@ type surplus struct {
 }
 
 // refundUnnamed refunds n tokens without naming their take. It keeps the surplus.
-func (k *key) refundUnnamed(n int64, reset time.Duration) {
+func (k *key) refundUnnamed(n int64) {
 	rule := k.policy.Rule
-	used := max(0, rule.Limit()-k.remaining())
+	used := max(0, k.unreserved())
 	extra := min(n, rule.Limit()) - used
-	k.refund(n, 0, reset)
+	k.refundUnreserved(n)
 	if extra <= 0 || !k.owner.saves {
 		return
 	}
@@ -56,7 +57,7 @@ func (k *key) passSurplus(to *key, updated, most int64) int64 {
 		return 0
 	}
 	before := to.remaining()
-	to.refund(n, 0, 0)
+	to.refundUnreserved(n)
 	given := to.remaining() - before
 	k.surplus.tokens -= given
 	return given

@@ -24,6 +24,9 @@ func (k *key) decideTokens(g *grant, r *Request, d *Decision) {
 		k.answerCredit(g, r, d)
 		k.describe(r, d)
 	}
+	if d.Status == Refused && len(k.open) > 0 {
+		d.Wait = k.waitWithExpiries(d.Wait, r.N)
+	}
 	d.Unconfirmed = hasStanding && k.listIfNear(r.Policy.Limit, r.Hash)
 }
 
@@ -57,21 +60,26 @@ func (k *key) decide(r *Request, d *Decision) {
 		}
 	case Refund:
 		if r.At == 0 {
-			k.refundUnnamed(r.N, r.Reset)
+			k.refundUnnamed(r.N)
 		} else {
 			k.refund(r.N, r.At, r.Reset)
 		}
 	case Reset:
 		k.reset()
+	case Reserve:
+		k.reserve(r, d)
+	case Settle:
+		k.settle(r, d)
 	}
 }
 
-// takeBesideCredit decides a Take or a Check. It gives away no token that a node may still spend as granted credit.
+// takeBesideCredit decides a Take, a Check or a Reserve. It gives away no token that a node may still spend as
+// granted credit.
 func (k *key) takeBesideCredit(r *Request, d *Decision) {
 	rule := k.policy.Rule
 	freeOfCost := r.N == 0 && k.remaining() >= 0 // it passes unless the key is in debt
 	if freeOfCost || k.available() >= r.N {
-		if r.Op == Take {
+		if r.Op != Check {
 			k.charge(r.N)
 			d.Wait = rule.Delay(k.state, k.now)
 		}
@@ -137,10 +145,12 @@ func (k *key) describeAs(r *Request, d *Decision, remaining int64, reset time.Du
 	d.Used = rule.Limit() - remaining
 	d.ResetAfter = reset
 	if d.Used > 0 && k.wantsNext(r) {
-		d.Next = rule.Wait(k.state, k.now, max(0, remaining)+1)
+		next := max(0, remaining) + 1
+		d.Next = k.waitWithExpiries(rule.Wait(k.state, k.now, next), next)
 	}
 	if r.Op == Peek {
 		d.Plan = k.policy.Plan
+		d.Reserved = k.reserved()
 		d.Burst = rule.Limit()
 		d.Balance = rule.Tokens(k.state, k.now)
 	}

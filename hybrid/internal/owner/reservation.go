@@ -1,0 +1,258 @@
+package owner
+
+import (
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/binary"
+	"math"
+	"slices"
+	"sort"
+	"time"
+)
+
+// A reservation is a take that the key's record lists until it is settled. It is open until its end, and expired for
+// an hour afterwards. This file keeps the lists. held.go has the tokens of the open reservations.
+//
+// A settled reservation leaves nothing behind. The answer to Reserve has a seal, which only a record with the same
+// secret can make. So a right seal that no list has belongs to a reservation that was settled before.
+//
+// No operation on reservations counts in the version vector. Its answer waits for the backup. So an operation that
+// only a former owner knows was never answered, and its caller repeats it.
+
+const (
+	// MaxTTL bounds the time for which a reservation is open.
+	MaxTTL = 24 * time.Hour
+	// LateCommit is how long after its end a reservation can still be settled. The owner cannot tell a later Settle from
+	// a repeated one, so the asking node must not send it.
+	LateCommit = time.Hour
+	// MaxOpen bounds the open reservations of one key.
+	MaxOpen = 1 << 12
+	// MaxReservations bounds the open and the expired reservations of one key together.
+	MaxReservations = 1 << 15
+
+	// keptAfterEnd has a margin for the clock of the asking node, and for the way of its message.
+	keptAfterEnd = int64(LateCommit + time.Minute)
+	// maxSecrets bounds the secrets of a record. Each merge of two unrelated records adds some.
+	maxSecrets = 4
+)
+
+// reservations is what a record knows of its reservations. Without secrets it knows nothing.
+type reservations struct {
+	secrets   []uint64 // the last one makes new seals
+	keptUntil int64    // all of this can go then
+	open      []reservation
+	expired   []expiredReservation
+}
+
+// reservation is an open reservation. The list is in the order of end.
+type reservation struct {
+	id, seal uint64
+	estimate int64 // the tokens that were charged
+	held     int64 // the most that can come back; a reset or a conversion may lower it
+	at       int64 // when the held tokens were charged
+	until    int64 // when they count no longer, even without a refund
+	end      int64
+}
+
+// expiredReservation waits for a late commit. Its tokens have come back.
+type expiredReservation struct {
+	seal uint64
+	end  int64
+}
+
+func (rs *reservations) forgetReservations() {
+	rs.secrets = rs.secrets[:0]
+	rs.keptUntil = 0
+	rs.open = rs.open[:0]
+	rs.expired = rs.expired[:0]
+}
+
+func (rs *reservations) hasReservations() bool { return len(rs.secrets) > 0 }
+
+func (rs *reservations) listed() int { return len(rs.open) + len(rs.expired) }
+
+// findOpen returns the place of an open reservation, or -1.
+func (rs *reservations) findOpen(seal uint64) int {
+	return slices.IndexFunc(rs.open, func(x reservation) bool { return x.seal == seal })
+}
+
+// findExpired returns the place of an expired reservation, or -1.
+func (rs *reservations) findExpired(seal uint64) int {
+	return slices.IndexFunc(rs.expired, func(x expiredReservation) bool { return x.seal == seal })
+}
+
+// find returns the seal and the end of the listed reservation with an id. The seal is 0 if there is none.
+func (rs *reservations) find(id uint64) (seal uint64, end int64) {
+	for _, secret := range rs.secrets {
+		seal = sealOf(secret, id)
+		if i := rs.findOpen(seal); i >= 0 {
+			return seal, rs.open[i].end
+		}
+		if i := rs.findExpired(seal); i >= 0 {
+			return seal, rs.expired[i].end
+		}
+	}
+	return 0, 0
+}
+
+// hasSealed says that this record has made a seal for an id.
+func (rs *reservations) hasSealed(id, seal uint64) bool {
+	return slices.ContainsFunc(rs.secrets, func(secret uint64) bool { return sealOf(secret, id) == seal })
+}
+
+func (rs *reservations) insert(x reservation) {
+	i := sort.Search(len(rs.open), func(i int) bool { return rs.open[i].end > x.end })
+	rs.open = slices.Insert(rs.open, i, x)
+	rs.keptUntil = max(rs.keptUntil, x.end+keptAfterEnd)
+}
+
+// sealOf is a keyed hash of an id. It is never 0.
+func sealOf(secret, id uint64) uint64 {
+	var b [16]byte
+	binary.LittleEndian.PutUint64(b[:], secret)
+	binary.LittleEndian.PutUint64(b[8:], id)
+	sum := sha256.Sum256(b[:])
+	return binary.LittleEndian.Uint64(sum[:]) | 1
+}
+
+func newSecret() uint64 {
+	var b [8]byte
+	_, _ = rand.Read(b[:]) // it never fails
+	return binary.LittleEndian.Uint64(b[:])
+}
+
+// reserve decides a Reserve.
+func (k *key) reserve(r *Request, d *Decision) {
+	d.Seal, d.Ends = k.find(r.Reservation)
+	if d.Seal != 0 {
+		d.Repeated = true
+		k.changed = true // the backup may lack the first attempt
+		return
+	}
+	if !k.hasRoomToReserve() {
+		d.Status = Full
+		return
+	}
+	defer k.keepOutOfVector(k.spent)
+	k.takeBesideCredit(r, d)
+	if d.Status != OK {
+		return
+	}
+	if !k.hasReservations() {
+		k.secrets = append(k.secrets, newSecret())
+	}
+	d.Seal = sealOf(k.secrets[len(k.secrets)-1], r.Reservation)
+	d.Ends = k.after(min(r.TTL, MaxTTL))
+	k.insert(reservation{id: r.Reservation, seal: d.Seal, estimate: r.N, held: r.N,
+		at: k.now, until: k.fullAgainAt(), end: d.Ends})
+	k.changed = true
+}
+
+// keepOutOfVector sets k.spent back to an earlier value. See the top of this file.
+func (k *key) keepOutOfVector(spent int64) { k.spent = spent }
+
+// hasRoomToReserve checks the bounds. The store does not, because it lets every known key grow.
+func (k *key) hasRoomToReserve() bool {
+	if b := k.owner.budget; b != nil && b.Bytes() >= b.MaxBytes() {
+		return false
+	}
+	return len(k.open) < MaxOpen && k.listed() < MaxReservations
+}
+
+// settle decides a Settle.
+func (k *key) settle(r *Request, d *Decision) {
+	defer k.keepOutOfVector(k.spent)
+	excess := k.excess(r)
+	if i := k.findOpen(r.Seal); i >= 0 {
+		x := k.open[i]
+		k.open = slices.Delete(k.open, i, i+1)
+		k.giveBack(x, x.held-r.N)
+	} else if i := k.findExpired(r.Seal); i >= 0 {
+		k.expired = slices.Delete(k.expired, i, i+1)
+	} else if k.hasSealed(r.Reservation, r.Seal) {
+		d.Repeated = true
+	} else {
+		d.Status = Refused
+		return
+	}
+	k.owner.Charged.Add(uint64(min(excess, math.MaxUint32)))
+	k.charge(excess)
+	k.changed = true // also after a repeat, because the backup may lack the first attempt
+}
+
+// excess returns the tokens that a Settle charges.
+func (k *key) excess(r *Request) int64 {
+	if i := k.findOpen(r.Seal); i >= 0 {
+		return max(0, r.N-k.open[i].estimate)
+	}
+	if k.findExpired(r.Seal) >= 0 {
+		return r.N
+	}
+	return 0
+}
+
+// expire ends the reservations whose time is over, each as of its own end. It forgets those that ended long ago.
+func (k *key) expire() {
+	now := k.now
+	defer k.keepOutOfVector(k.spent)
+	for len(k.open) > 0 && k.open[0].end <= now {
+		x := k.expireNext(k.record.Updated)
+		k.expired = append(k.expired, expiredReservation{seal: x.seal, end: x.end})
+		k.changed = true
+	}
+	k.now = now
+	k.expired = slices.DeleteFunc(k.expired, func(x expiredReservation) bool { return x.end+keptAfterEnd <= now })
+	if k.keptUntil <= now {
+		k.forgetReservations()
+	}
+}
+
+// expireNext takes the first open reservation off the list, and gives its tokens back.
+// It sets k.now to the end of that reservation, but not before the time earliest.
+func (k *key) expireNext(earliest int64) reservation {
+	x := k.open[0]
+	k.open = k.open[1:]
+	k.now = max(x.end, earliest, k.state.Updated)
+	k.giveBack(x, x.held)
+	return x
+}
+
+// waitWithExpiries shortens a wait for n tokens, if reservations expire before it is over.
+func (k *key) waitWithExpiries(wait time.Duration, n int64) time.Duration {
+	if len(k.open) == 0 || k.open[0].end >= k.after(wait) || n > k.policy.Rule.Limit() {
+		return wait
+	}
+	future := k.trial()
+	defer future.free()
+	future.charge(k.outstanding())
+	for len(future.open) > 0 && future.open[0].end < k.after(wait) {
+		future.expireNext(k.now)
+		fitsAt := future.after(k.policy.Rule.Wait(future.state, future.now, n))
+		if fitsAt < k.after(wait) {
+			wait = time.Duration(fitsAt - k.now)
+		}
+	}
+	return wait
+}
+
+// lacksReservationsOf says that other has reservations of another origin than those of k.
+// related is as in aheadOf. A related record has only older ones, or some that were never answered.
+func (k *key) lacksReservationsOf(other *key, related bool) bool {
+	sameOrigin := slices.ContainsFunc(other.secrets, func(s uint64) bool { return slices.Contains(k.secrets, s) })
+	fits := k.listed()+other.listed() <= 2*MaxReservations
+	return other.hasReservations() && !related && !sameOrigin && fits
+}
+
+// adoptReservations adds the reservations of another record. open is the result of other.lift.
+func (k *key) adoptReservations(other *key, open []reservation) {
+	has := map[uint64]bool{}
+	for _, x := range k.open {
+		has[x.id] = true
+	}
+	// If both have an id, the first attempt was not answered. The caller has the seal of the newer record.
+	k.putBack(slices.DeleteFunc(open, func(x reservation) bool { return has[x.id] }))
+	k.expired = append(k.expired, other.expired...)
+	k.keptUntil = max(k.keptUntil, other.keptUntil)
+	k.secrets = append(k.secrets, other.secrets...)
+	k.secrets = slices.Delete(k.secrets, 0, max(0, len(k.secrets)-maxSecrets))
+}
