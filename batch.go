@@ -9,7 +9,7 @@ import (
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
-// Request is one take of [Node.Batch] or [Node.TakeAll].
+// Request is one take of [Node.Batch], [Node.TakeAll] or [Node.Reserve].
 type Request struct {
 	Limit string // the name of the limit, or its definition: see Node.Resolve
 	Key   string // as in Limiter.Take
@@ -22,11 +22,11 @@ type Request struct {
 	// Limiter saves the look-up. If it is set, Limit, Plan and Amounts are ignored. It must belong to the same node.
 	Limiter *Limiter
 
-	// Refundable says that a part of the cost may be given back later. The take then uses no standing credit, as in
-	// [Limiter.Reserve]. Only [Node.TakeAll] looks at this field.
+	// Refundable says that a part of the cost may be given back by [Limiter.Settle]. The take then uses no standing
+	// credit. Only [Node.TakeAll] looks at this field.
 	Refundable bool
 	// SkipParents leaves the parents of the limit out, for a caller who lists them as requests of their own.
-	// The request's Receipt then settles no parent either. Only [Node.TakeAll] looks at this field.
+	// The request's Receipt then settles no parent either. [Node.Batch] ignores this field.
 	SkipParents bool
 }
 
@@ -117,8 +117,23 @@ type pendingTake struct {
 // Result.Err may be an error of [Node.Resolve] or of Take. To correct a cost later, pass [Result.Receipt] to
 // [Limiter.Settle].
 func (n *Node) TakeAll(ctx context.Context, reqs []Request) Result {
-	var rejected Result
-	takes := make([]hybrid.Take, len(reqs))
+	takes, rejected := n.takesOf(reqs)
+	if rejected.Err != nil {
+		return rejected
+	}
+	all := n.parts.Engine.BeginAll(takes)
+	result := resultOf(all.Finish(ctx))
+	result.takes, result.all = takes, all
+	return result
+}
+
+func resultOf(d hybrid.AllDecision) Result {
+	return Result{OK: d.OK, Violated: d.Violated, RetryAfter: d.RetryAfter, Decisions: d.Decisions, Err: d.Err}
+}
+
+// takesOf finds the limits of requests that are decided together. If one is wrong, rejected has an error.
+func (n *Node) takesOf(reqs []Request) (takes []hybrid.Take, rejected Result) {
+	takes = make([]hybrid.Take, len(reqs))
 	for i := range reqs {
 		r := &reqs[i]
 		l, d := n.checked(r)
@@ -131,13 +146,7 @@ func (n *Node) TakeAll(ctx context.Context, reqs []Request) Result {
 			takes[i].Purpose = hybrid.Refundable
 		}
 	}
-	if rejected.Err != nil {
-		return rejected
-	}
-	all := n.parts.Engine.BeginAll(takes)
-	d := all.Finish(ctx)
-	return Result{OK: d.OK, Violated: d.Violated, RetryAfter: d.RetryAfter, Decisions: d.Decisions, Err: d.Err,
-		takes: takes, all: all}
+	return takes, rejected
 }
 
 // reject records the Decision of a wrong request. The first one gives the Result its error.

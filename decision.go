@@ -30,7 +30,7 @@ const (
 	SourceAllow = hybrid.SourceAllow // FallbackAllow or Config.Overflow let the request pass unchecked
 )
 
-// Result is the answer of [Node.TakeAll].
+// Result is the answer of [Node.TakeAll] and of [Node.Reserve].
 type Result struct {
 	// OK says that all requests were charged. Otherwise none was.
 	OK bool
@@ -49,9 +49,9 @@ type Result struct {
 }
 
 // Receipt returns the receipt of the i-th request, for [Limiter.Settle]. If the Result is not OK, nothing was taken.
-// The receipt is then the zero value, which Settle refuses.
+// The receipt is then the zero value, which Settle refuses. So is the receipt of a reservation.
 func (r *Result) Receipt(i int) Receipt {
-	if !r.OK {
+	if !r.OK || r.all == nil {
 		return Receipt{}
 	}
 	take := &r.takes[i]

@@ -35,7 +35,7 @@
 // # What to call
 //
 //   - [Limiter.Take] allows or denies a request. [Limiter.Wait] blocks until it is allowed.
-//   - [Limiter.Reserve] takes an estimate, and settles the real cost later.
+//   - [Limiter.Reserve] holds an estimate, and settles the real cost later.
 //   - [Limiter.Acquire] bounds how many requests run at the same time.
 //   - [Node.TakeAll] charges several limits, all or none.
 //   - [Node.Publish] defines a limit on all nodes.

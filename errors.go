@@ -50,6 +50,13 @@ var (
 	// In mode Split, this node's share of the burst counts.
 	ErrImpossible = errs.ErrImpossible
 
+	// ErrUnknownReservation means that the id of a reservation is damaged or forged, or that the cluster has lost
+	// the key's record.
+	ErrUnknownReservation = hybrid.ErrUnknownReservation
+
+	// ErrReservationExpired means that a reservation has ended more than an hour ago. Its tokens have come back.
+	ErrReservationExpired = hybrid.ErrReservationExpired
+
 	// ErrPermit means that a permit is no longer held. It was released, it has expired, or its node has ended.
 	ErrPermit = hybrid.ErrPermit
 )

@@ -106,14 +106,14 @@ func ExampleLimiter_Reserve() {
 	defer node.Close()
 	tokens, _ := node.Lookup("tokens")
 
-	r, d := tokens.Reserve(ctx, "tenant:7", 4_000) // the most that this prompt can cost
+	r, d := tokens.Reserve(ctx, "tenant:7", 4_000, time.Minute) // the most that this prompt can cost
 	if !d.OK {
 		fmt.Println(d)
 		return
 	}
 	defer r.Cancel(ctx) // gives all back, unless Commit comes first
 	fmt.Println("during the call:", d.Remaining)
-	fmt.Println("after the call:", r.Commit(ctx, 1_200).Remaining)
+	fmt.Println("after the call:", r.Commit(ctx, 1_200).Decisions[0].Remaining)
 	// Output:
 	// during the call: 6000
 	// after the call: 8800

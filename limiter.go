@@ -18,9 +18,10 @@ import (
 //
 //   - [Limiter.Take] allows or denies a request at once.
 //   - [Limiter.Wait] blocks until the request is allowed.
-//   - [Limiter.Reserve] takes an estimate, and settles the real cost later.
+//   - [Limiter.Reserve] holds an estimate, and settles the real cost later.
 //   - [Limiter.Acquire] bounds how many requests run at the same time.
 type Limiter struct {
+	node    *Node
 	limit   *hybrid.Limit
 	root    *Limiter // for a plan, the Limiter of its limit; otherwise nil
 	plans   lazymap.Map[*Limiter]
@@ -33,7 +34,7 @@ type Limiter struct {
 
 func (n *Node) newLimiter(limit *hybrid.Limit) *Limiter {
 	now := n.parts.Engine.Now
-	l := &Limiter{limit: limit, now: now, waiters: waiting.New(limit, now, n.cfg.slack())}
+	l := &Limiter{node: n, limit: limit, now: now, waiters: waiting.New(limit, now, n.cfg.slack())}
 	limit.OnTokensBack(l.wake)
 	limit.OnOverridesChanged(l.followOverrides)
 	if n.parts.Leaving.Load() {
@@ -68,19 +69,11 @@ func (l *Limiter) Limit() Limit { return l.limit.Spec() }
 // Decision.Err is ErrInvalid for a bad key or a negative cost. It may also be ErrUndecided, ErrClosed, ErrOverflow,
 // the context's error, or ErrLimit if the Parent was removed.
 func (l *Limiter) Take(ctx context.Context, key string, cost int64) (d Decision) {
-	l.take(ctx, &d, key, cost, hybrid.Plain)
-	return d
-}
-
-// take writes the decision to d, which must be zero. To return it would cost a tenth of the time of a take.
-// hybrid.Limit.Begin tells the way of a take. The result has the receipts, unless it is nil.
-func (l *Limiter) take(ctx context.Context, d *Decision, key string, cost int64,
-	purpose hybrid.Purpose) *hybrid.Pending {
-	pending := l.limit.Begin(d, key, cost, purpose)
-	if pending != nil {
-		*d = l.limit.Finish(ctx, pending)
+	// Begin tells the way of a take. It writes to d, because to return a Decision would cost a tenth of the time.
+	if pending := l.limit.Begin(&d, key, cost, hybrid.Plain); pending != nil {
+		return l.limit.Finish(ctx, pending)
 	}
-	return pending
+	return d
 }
 
 // Wait is like [Limiter.Take], but blocks until the request is allowed. The error is nil exactly if the request may
@@ -156,17 +149,15 @@ func (l *Limiter) Peek(ctx context.Context, key string) (State, error) {
 // Decision describes the key afterwards, and OK means that the refund counts.
 //
 // Refund does not know when the tokens were taken, and frees no place in a queue while others wait. Use
-// [Limiter.Reserve] to undo one particular take.
+// [Limiter.Settle] to undo one particular take.
 func (l *Limiter) Refund(ctx context.Context, key string, n int64) Decision {
-	d, _ := l.correct(ctx, key, Decision{}, l.limit.Chain(key), hybrid.Correction{Refund: true, N: n})
-	return d
+	return l.correct(ctx, key, Decision{}, l.limit.Chain(key), hybrid.Correction{Refund: true, N: n})
 }
 
 // Charge takes n tokens from a key and its parents for work that is already done. The key may go into debt. A silent
 // owner is told later. The Decision describes the key afterwards, and OK means that the charge counts.
 func (l *Limiter) Charge(ctx context.Context, key string, n int64) Decision {
-	d, _ := l.correct(ctx, key, Decision{}, l.limit.Chain(key), hybrid.Correction{N: n})
-	return d
+	return l.correct(ctx, key, Decision{}, l.limit.Chain(key), hybrid.Correction{N: n})
 }
 
 // Reset makes a key full again, but not its parents. The owner first collects the uses that other nodes know.

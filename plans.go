@@ -37,7 +37,7 @@ func (l *Limiter) Plan(name string) (*Limiter, error) {
 
 // newPlan makes the Limiter for a plan of l's limit.
 func (l *Limiter) newPlan(plan *hybrid.Limit) *Limiter {
-	return &Limiter{limit: plan, root: cmp.Or(l.root, l), now: l.now, waiters: l.waiters.ForPlan(plan)}
+	return &Limiter{node: l.node, limit: plan, root: cmp.Or(l.root, l), now: l.now, waiters: l.waiters.ForPlan(plan)}
 }
 
 // each calls f for l, for the limiters of its plans, and for those of With that have waiters.

@@ -1,132 +1,162 @@
 package jatah
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"sync/atomic"
+	"slices"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
-// Reservation is a take whose real cost is known only later. Settle it once, with Commit or Cancel. If you never do,
-// the estimate stays charged, and nothing leaks. It is safe for concurrent use, and must not be copied.
+const (
+	// DefaultReservationTTL is the life of a reservation whose caller names none.
+	DefaultReservationTTL = 5 * time.Minute
+	// MaxReservationTTL is the longest life of a reservation.
+	MaxReservationTTL = hybrid.MaxReservationTTL
+)
+
+// Reservation holds tokens for work whose cost is known only later. The owners of its keys keep it, so any node can
+// settle it, and only the first Commit or Cancel counts. If nobody settles it, its tokens come back after its ttl.
+//
+// A Reservation may be copied, and is safe for concurrent use. The zero value holds nothing.
 type Reservation struct {
-	Key      string // the key that was charged; read only
-	Estimate int64  // the tokens that were taken; read only
-
-	l       *Limiter
-	d       Decision         // the decision of Reserve
-	chain   []hybrid.Receipt // under a parent, the limits that are not settled yet; otherwise nil
-	at      int64            // the time of d, by the engine's clock
-	settled atomic.Bool
+	node   *Node
+	ticket *hybrid.Ticket
 }
 
-// Reserve takes an estimated cost like [Limiter.Take]. The Reservation is nil if the Decision is not OK.
+// Settlement is the answer of [Reservation.Commit] and [Reservation.Cancel]. [hybrid.Settlement] describes the fields:
 //
-// Reserve uses no standing credit, so it usually waits for the key's owner.
+//	Decisions []Decision // one for each request: its key afterwards
+//	Repeated  bool       // the reservation was settled before, and this call has changed nothing
+//	Err       error      // why the reservation is not settled
+type Settlement = hybrid.Settlement
+
+// Reserve holds an estimated cost, in tokens, at a key and its parents. It denies like [Limiter.Take]. The Reservation
+// holds nothing unless the Decision is OK. A ttl of 0 means DefaultReservationTTL.
 //
-// Prefer a high estimate. Commit gives unused tokens back, but a low estimate leaves a debt that later requests must
-// wait for.
-func (l *Limiter) Reserve(ctx context.Context, key string, estimate int64) (*Reservation, Decision) {
-	return l.reserve(ctx, &Reservation{l: l, Key: key, Estimate: estimate})
+// Prefer a high estimate. Commit gives unused tokens back, but a low estimate leaves a debt.
+//
+// Reserve returns when the key's owner and its backup have the reservation. It uses neither credit nor the limit's
+// Fallback. It waits for a new owner, by default for about 1.5 s, and then fails with ErrUndecided. An owner that has
+// not answered may still hold the tokens until the ttl is over.
+//
+// The other errors are those of Take. ErrOverflow also means that the key has too many reservations. ErrInvalid also
+// means a ttl out of range, or a limit in mode Split.
+func (l *Limiter) Reserve(ctx context.Context, key string, estimate int64, ttl time.Duration) (Reservation, Decision) {
+	r, result := l.node.Reserve(ctx, ttl, []Request{{Limiter: l, Key: key, Cost: estimate}})
+	return r, result.Decisions[0]
 }
 
-// reserve is apart from Reserve, so that the compiler can keep the Reservation on the caller's stack.
-func (l *Limiter) reserve(ctx context.Context, r *Reservation) (*Reservation, Decision) {
-	pending := l.take(ctx, &r.d, r.Key, r.Estimate, hybrid.Refundable)
-	if !r.d.OK || r.d.Err != nil {
-		return nil, r.d
+// Reserve is [Limiter.Reserve] for several limits or keys. Like [Node.TakeAll], it holds all costs or none.
+// The list must not be empty.
+func (n *Node) Reserve(ctx context.Context, ttl time.Duration, reqs []Request) (Reservation, Result) {
+	if err := checkReservation(ttl, len(reqs)); err != nil {
+		return Reservation{}, Result{Err: err, Decisions: slices.Repeat([]Decision{{Err: err}}, len(reqs))}
 	}
-	if pending != nil {
-		r.chain = pending.Receipts()
+	takes, rejected := n.takesOf(reqs)
+	if rejected.Err != nil {
+		return Reservation{}, rejected
 	}
-	r.at = l.now()
-	return r, r.d
+	ticket, d := n.parts.Engine.Reserve(ctx, takes, cmp.Or(ttl, DefaultReservationTTL))
+	if ticket == nil {
+		return Reservation{}, resultOf(d)
+	}
+	return Reservation{node: n, ticket: ticket}, resultOf(d)
 }
 
-// Commit settles the reservation at the actual cost, in tokens. It works even if ctx has ended.
-//
-// A cost above the estimate is charged like [Limiter.Charge]. A cost below it gives the rest back, except for tokens
-// that have refilled, were reset or belong to a past window. A request that passed only by dry run changes nothing.
-// A request that passed by FallbackAllow pays only for the cost above its estimate. These rules apply to each parent by
-// itself.
-//
-// The Decision describes the key afterwards. If the estimate was right, it is the Decision of Reserve. Decision.Err is
-// ErrInvalid for a negative cost or a second Commit. After ErrOverflow or ErrClosed you may call Commit again. That
-// call settles only the limits that have failed.
-func (r *Reservation) Commit(ctx context.Context, actual int64) Decision {
-	if actual < 0 {
-		return r.l.bad(fmt.Errorf("%w: %d", errs.ErrNegativeCost, actual))
+func checkReservation(ttl time.Duration, requests int) error {
+	if ttl < 0 || ttl > MaxReservationTTL {
+		return fmt.Errorf("%w: %v; a reservation lives for at most %v", errs.ErrTTL, ttl, MaxReservationTTL)
 	}
-	if wasSettled := r.settled.Swap(true); wasSettled {
-		return r.l.bad(errs.ErrSettled)
+	if requests == 0 {
+		return fmt.Errorf("%w: a reservation needs at least one request", ErrInvalid)
 	}
-	if actual == r.Estimate {
-		return r.d
-	}
-	ctx = context.WithoutCancel(ctx) // a cancelled request must be settled too
-	c := hybrid.Correct(r.Estimate, actual, time.Duration(r.l.now()-r.at))
-	d, failed := r.l.correct(ctx, r.Key, r.d, r.chain, c)
-	if errors.Is(d.Err, ErrOverflow) || errors.Is(d.Err, ErrClosed) {
-		r.chain = failed
-		r.settled.Store(false)
-	}
-	return d
+	return nil
 }
 
-// Cancel is Commit with a cost of 0. After a Commit it changes nothing, so you can defer it.
-func (r *Reservation) Cancel(ctx context.Context) Decision { return r.Commit(ctx, 0) }
-
-// Receipt describes a take that has passed. [Result.Receipt] returns one.
-//
-// A caller may also fill one in from the Decision of a take. Such a receipt stands for the limit and all its present
-// parents. It may give fewer tokens back to them, because it lacks the state of each limit.
-type Receipt struct {
-	Key      string   // the key that was charged
-	Cost     int64    // the tokens that were taken
-	Decision Decision // the answer to the take
-
-	chain      []hybrid.Receipt // nil if the take has charged no parent
-	knowsChain bool             // false if a caller has filled the receipt in
+// Reservation returns the reservation of an id, which any node of the cluster may have made. It asks no owner.
+// The error is ErrUnknownReservation for a damaged id. Only Commit and Cancel find out that an id is forged.
+func (n *Node) Reservation(id string) (Reservation, error) {
+	ticket, err := hybrid.ParseTicket(id)
+	if err != nil {
+		return Reservation{}, err
+	}
+	return Reservation{node: n, ticket: ticket}, nil
 }
 
-// oldestTake bounds the age of a take. A larger age could overflow at the owner, and the take would seem new.
-const oldestTake = Never / 2
-
-// Settle corrects a take to its actual cost, in tokens, by the rules of [Reservation.Commit]. Use it for the takes of
-// [Node.TakeAll], or for a take that another process has made. l must be the Limiter of that take.
-// ago is the time since the receipt was made. A negative time counts as 0.
-//
-// Unlike Commit, Settle keeps no state, and trusts its caller. Call it at most once for each take, and only if the take
-// has passed. Otherwise the key gets back tokens that it has not paid. Settle may fail if ctx has ended, so a handler
-// passes [context.WithoutCancel] of the request's context.
-//
-// The Decision describes the key afterwards. Decision.Err is ErrInvalid for a bad key or a negative cost.
-func (l *Limiter) Settle(ctx context.Context, r Receipt, actual int64, ago time.Duration) Decision {
-	if least := min(r.Cost, actual); least < 0 {
-		return l.bad(fmt.Errorf("%w: %d", errs.ErrNegativeCost, least))
+// ID returns the text for [Node.Reservation], which is safe in a URL. It is "" for the zero value.
+// The id is not encrypted: whoever has it can read its keys, and can settle the reservation.
+func (r Reservation) ID() string {
+	if r.ticket == nil {
+		return ""
 	}
-	if !r.knowsChain {
-		r.chain = l.limit.Chain(r.Key)
-		hybrid.Attribute(r.chain, r.Decision)
-	}
-	ago = min(max(0, ago), oldestTake)
-	d, _ := l.correct(ctx, r.Key, r.Decision, r.chain, hybrid.Correct(r.Cost, actual, ago))
-	return d
+	return r.ticket.String()
 }
 
-// correct changes the cost of a take. chain describes a take under a parent. Without a chain, take describes it.
-// failed has the receipts of the chain that gave an error.
-func (l *Limiter) correct(ctx context.Context, key string, take Decision, chain []hybrid.Receipt,
-	c hybrid.Correction) (d Decision, failed []hybrid.Receipt) {
-	if err := hybrid.CheckKey(key); err != nil {
-		return l.bad(err), nil
+// Expires returns when the tokens come back, unless the reservation is settled before.
+func (r Reservation) Expires() time.Time {
+	if r.ticket == nil {
+		return time.Time{}
 	}
-	if chain == nil {
-		return c.Apply(ctx, hybrid.Receipt{Limit: l.limit, Key: key, Decision: take}), nil
+	return time.Unix(0, r.ticket.Ends)
+}
+
+// Requests returns what was reserved, without the parents. Each Cost is an estimate.
+func (r Reservation) Requests() (reqs []Request) {
+	if r.ticket == nil {
+		return nil
 	}
-	return c.ApplyAll(ctx, chain)
+	for _, take := range r.ticket.Takes {
+		reqs = append(reqs, Request{Limit: take.Limit, Key: take.Key, Cost: take.Cost, Plan: take.Plan})
+	}
+	return reqs
+}
+
+// Commit settles the reservation at its actual costs, in tokens: one for each request, in their order. It works even
+// if ctx has ended, and waits as long as Reserve does.
+//
+// A cost above the estimate is charged now, and may put the key into debt. A cost below it gives the rest back, except
+// for tokens that have refilled, were reset or belong to a past window. For an hour after the ttl, a commit still
+// charges its whole cost. A request that passed only by dry run changes nothing.
+//
+// After ErrUnreachable some keys may be settled, and others not. Call Commit again with the same costs: no key counts
+// them twice. The other errors are ErrUnknownReservation, ErrReservationExpired, ErrClosed, and ErrInvalid for wrong
+// costs.
+func (r Reservation) Commit(ctx context.Context, costs ...int64) Settlement {
+	if r.ticket == nil {
+		return Settlement{Err: fmt.Errorf("%w: nothing was reserved", ErrUnknownReservation)}
+	}
+	if len(costs) != len(r.ticket.Takes) {
+		return Settlement{Err: fmt.Errorf("%w: got %d, want %d", errs.ErrCosts, len(costs), len(r.ticket.Takes))}
+	}
+	if least := slices.Min(costs); least < 0 {
+		return Settlement{Err: fmt.Errorf("%w: %d", errs.ErrNegativeCost, least)}
+	}
+	limits := make([]*hybrid.Limit, len(costs))
+	for i, req := range r.Requests() {
+		l, err := r.node.reservedLimit(&req)
+		if err != nil {
+			return Settlement{Err: err}
+		}
+		limits[i] = l
+	}
+	return r.node.parts.Engine.Settle(context.WithoutCancel(ctx), r.ticket, limits, costs)
+}
+
+// Cancel is Commit with costs of 0. After a Commit that has succeeded it changes nothing, so you can defer it.
+func (r Reservation) Cancel(ctx context.Context) Settlement {
+	return r.Commit(ctx, make([]int64, len(r.Requests()))...)
+}
+
+// reservedLimit finds the limit of a reserved request. It needs no room for a definition, and the plan may be gone.
+func (n *Node) reservedLimit(r *Request) (*hybrid.Limit, error) {
+	limiter, err := n.Preview(r.Limit)
+	if err != nil {
+		return nil, fmt.Errorf("%w: this node has no limit %.80q", ErrUnknownReservation, r.Limit)
+	}
+	l, _ := planOf(limiter.limit, r.Plan)
+	return l, nil
 }

@@ -102,6 +102,10 @@ func (r *request) state(key string) State {
 	if st.Remaining == 0 {
 		st.RetryAfter = r.ruling.capWait(cmp.Or(d.Next, bucket.Never), r.limit.e.Now())
 	}
+	if !r.def.Permits {
+		st.Reserved = d.Reserved
+		st.Spent = max(0, d.Used-d.Reserved)
+	}
 	if r.def.Permits && d.Used > 0 {
 		st.Held = d.Used
 		st.ResetAfter = bucket.Never

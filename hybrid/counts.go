@@ -88,7 +88,8 @@ func (def *definition) excuses(err error) bool {
 	if !def.spec.DryRun {
 		return false
 	}
-	return err == nil || errors.Is(err, ErrUndecided) || errors.Is(err, ErrOverflow)
+	noOwner := errors.Is(err, ErrUndecided) || errors.Is(err, ErrUnreachable)
+	return err == nil || noOwner || errors.Is(err, ErrOverflow)
 }
 
 // countLockFree applies dry run to a decision that took no lock, and counts what only few decisions have.

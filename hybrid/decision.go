@@ -105,6 +105,8 @@ type State struct {
 	Balance     float64       // tokens at the owner; a negative balance is a debt
 	Burst       int64         // tokens of a full key
 	Outstanding int64         // granted credit that all nodes hold
+	Spent       int64         // tokens that are used, without Reserved; above Burst in a debt
+	Reserved    int64         // tokens that open reservations hold; Remaining lacks them
 	Held        int64         // permits in use, for a Concurrency limit
 	Credit      int64         // granted credit that this node holds
 	Remaining   int64         // whole tokens at the owner plus all granted credit; at least 0

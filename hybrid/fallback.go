@@ -32,6 +32,9 @@ func (r *request) fallBack(now int64) {
 	switch r.Op {
 	case owner.Take, owner.Acquire:
 		r.takeWithoutOwner(known, now)
+	case owner.Reserve:
+		r.fail(ErrUndecided)
+		r.result.Source = SourceDeny
 	case owner.Check:
 		r.result.RetryAfter = max(known.Wait(r.N, now), e.fallback.Wait(&r.Request, now))
 		r.result.OK = r.result.RetryAfter == 0

@@ -27,13 +27,17 @@ func (s *sentRequest) asPending() *Pending {
 // ask sends a copy of r to its owner. It returns nil if no owner is available.
 func (r *request) ask(now int64, then func(*request)) *sentRequest {
 	e := r.limit.e
-	worthAsking := r.def.Split || e.members.Available(r.to, now)
+	waitsLong := r.outlastsFailOver(now)
+	worthAsking := waitsLong || r.def.Split || e.members.Available(r.to, now)
 	if !worthAsking {
 		r.countIn(&e.stats.silent)
 		return nil
 	}
 	r.report(now)
 	s := r.copyToSend(then)
+	if waitsLong {
+		s.ask.Until = now + e.values.maxWait()
+	}
 	if started := e.asks.Start(&s.ask, now); !started {
 		r.countIn(&e.stats.silent)
 		return nil
@@ -76,7 +80,7 @@ func (r *request) repeatable() bool {
 // class says with which other requests this one may share a message.
 func (r *request) class() ask.Class {
 	switch {
-	case r.Policy.Confirmed():
+	case confirmed(&r.Request):
 		return ask.Confirmed
 	case r.background && !r.returning:
 		return ask.Background
@@ -201,6 +205,9 @@ func (s *sentRequest) correctLate(d *owner.Decision, now int64) {
 		next.Op = owner.Refund
 		next.At = s.ask.Decided
 		next.Reset = d.ResetAfter
+	case s.Op == owner.Reserve && d.Status == owner.OK: // if this fails too, the reservation expires
+		s.cancellation(d).start(now, func(*request) {})
+		return
 	case wantedPermit && mayBeCounted:
 		next.Op = owner.Hold // see Engine.payOne: it becomes a release unless the fallback has given the permit
 	case s.Op == owner.Release: // send it again in any case: its owner may have been replaced meanwhile

@@ -26,8 +26,8 @@ var (
 	ErrConcurrency = fmt.Errorf("%w: the limit counts permits; use Acquire and Release", ErrInvalid)
 	// ErrNotConcurrency says that a permit was asked of a limit that counts tokens.
 	ErrNotConcurrency = fmt.Errorf("%w: the limit gives no permits; use Take", ErrInvalid)
-	// ErrTTL says that a permit was asked for a time that its limit does not give.
-	ErrTTL = fmt.Errorf("%w: the time to live of a permit is out of range", ErrInvalid)
+	// ErrTTL says that a permit or a reservation was asked for a time that is not allowed.
+	ErrTTL = fmt.Errorf("%w: the time to live is out of range", ErrInvalid)
 )
 
 // DefaultTTL is the longest life of a permit that is not renewed, where a limit does not say.

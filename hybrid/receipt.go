@@ -112,28 +112,22 @@ func (c Correction) Apply(ctx context.Context, r Receipt) Decision {
 	return r.Limit.undo(ctx, r.Key, c.N, taken, r.Decision)
 }
 
-// ApplyAll corrects a take at all limits of its chain at the same time. failed has the receipts that gave an error.
+// ApplyAll corrects a take at all limits of its chain at the same time.
 // A parent that was removed, or is in dry run, has no part in the results.
-func (c Correction) ApplyAll(ctx context.Context, chain []Receipt) (d Decision, failed []Receipt) {
+func (c Correction) ApplyAll(ctx context.Context, chain []Receipt) Decision {
 	own, parents := chain[0], chain[1:]
 	above := make([]Decision, len(parents))
 	var wait sync.WaitGroup
 	for i, r := range parents {
 		wait.Go(func() { above[i] = c.Apply(ctx, r) })
 	}
-	d = c.Apply(ctx, own)
+	d := c.Apply(ctx, own)
 	wait.Wait()
-	if d.Err != nil {
-		failed = append(failed, own)
-	}
 	for i, r := range parents {
 		if r.Limit.gone.Load() || r.Limit.Current().DryRun || r.Decision.DryRun {
 			continue
 		}
 		d.under(above[i])
-		if above[i].Err != nil {
-			failed = append(failed, r)
-		}
 	}
-	return d, failed
+	return d
 }

@@ -49,7 +49,7 @@ func (r *request) init(l *Limit, key string, op owner.Op, n int64) bool {
 	r.ruling = ruling{plan: l, end: noEnd}
 	if l.mayOverride() {
 		var cost int64
-		if op == owner.Take {
+		if takesTokens(op) {
 			cost = n
 		}
 		r.ruling = l.rulingFor(key, r.Hash, cost, l.e.Now())
@@ -65,11 +65,13 @@ func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) 
 	r.result.Mode = def.spec.Mode
 	r.route(key)
 	needsTokens := op < owner.Acquire && op != owner.Peek
-	needsRate := op != owner.Peek && op != owner.Reset
-	letsIn := op == owner.Take || op == owner.Acquire
+	needsRate := op != owner.Peek && op != owner.Reset && op != owner.Settle
+	letsIn := takesTokens(op) || op == owner.Acquire
 	switch {
 	case def.Permits && needsTokens:
 		r.result.Err = fmt.Errorf("%w: %q", ErrConcurrency, def.Limit)
+	case def.spec.Mode == Split && ofReservation(op):
+		r.result.Err = fmt.Errorf("%w: %q", ErrSplit, def.Limit)
 	case n < 0:
 		r.result.Err = fmt.Errorf("%w: %d", ErrNegativeCost, n)
 	case l.gone.Load() || l.e.closed():
@@ -81,8 +83,9 @@ func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) 
 	case needsRate && def.spec.firstRate.Count == 0: // the limit denies everything
 		r.result.RetryAfter = bucket.Never
 	default:
-		takesNothing := n == 0 || n > def.spec.capacity
-		if op == owner.Take && takesNothing {
+		onlyChecks := op == owner.Take && n == 0
+		neverFits := takesTokens(op) && n > def.spec.capacity
+		if onlyChecks || neverFits {
 			r.Op = owner.Check
 		}
 		return true
@@ -126,7 +129,7 @@ func (r *request) here() bool {
 	if r.to != m.Self {
 		return false
 	}
-	waitsForBackup := r.Policy.Confirmed() && len(m.Routes().Sharers) != 1
+	waitsForBackup := confirmed(&r.Request) && len(m.Routes().Sharers) != 1
 	return !waitsForBackup
 }
 
@@ -323,12 +326,18 @@ func (r *request) learn(d *owner.Decision, sent, now int64) {
 	}
 }
 
+// takesTokens says that an operation takes tokens if they are there.
+func takesTokens(op owner.Op) bool { return op == owner.Take || op == owner.Reserve }
+
 // onlyReads says that an operation takes and gives nothing.
 func onlyReads(op owner.Op) bool { return op == owner.Peek || op == owner.Check }
 
 // conclude turns the owner's answer into the result.
 func (r *request) conclude(now int64) {
 	d := &r.answer
+	if r.Op == owner.Reserve && d.Status == owner.Refused {
+		r.noteRefusedReservation(now)
+	}
 	remaining := d.Free
 	if r.entry != nil {
 		remaining += r.entry.Left()
@@ -341,9 +350,9 @@ func (r *request) conclude(now int64) {
 	}
 	r.def.describe(&r.result, credit.Balance{Remaining: remaining, ResetAfter: d.ResetAfter})
 	switch {
-	case d.Status == owner.OK && r.Op == owner.Take:
+	case d.Status == owner.OK && takesTokens(r.Op):
 		r.result.Delay = d.Wait
-	case d.Status == owner.Refused && r.Op == owner.Take && r.entry != nil:
+	case d.Status == owner.Refused && takesTokens(r.Op) && r.entry != nil:
 		othersAsk := !r.def.Split && len(r.limit.e.members.Routes().Sharers) > 1
 		r.result.RetryAfter = r.entry.Refuse(&r.def.Policy, r.N, d, othersAsk, r.sent, now)
 	case d.Status == owner.Refused:
@@ -383,7 +392,7 @@ func (r *request) overflow(now int64) (moved bool) {
 		return false
 	}
 	choice := e.cfg.Overflow
-	if r.def.Permits || r.Force || r.Op == owner.Report {
+	if r.def.Permits || r.Force || r.Op == owner.Report || ofReservation(r.Op) {
 		choice = OverflowDeny
 	}
 	e.stats.overflowed[choice].Add(1)

@@ -159,12 +159,12 @@ func (e *Engine) serveAsk(now int64, r *owner.Request, d *owner.Decision) (waits
 		d.Status = owner.OK
 		return false
 	}
-	confirm := r.Policy.Confirmed()
+	confirm := confirmed(r)
 	backupIsSilent := confirm && e.owner.Store.Lag(r.Partition, now) > int64(e.cfg.AskTimeout)
 	if backupIsSilent { // answer without the backup, unless the limit forbids that
 		confirm = false
 		plainPeek := r.Op == owner.Peek && r.Credit.ID == 0
-		if r.Policy.NeedsBackup && !plainPeek {
+		if needsBackup(r) && !plainPeek {
 			return false // d says Retry
 		}
 	}
@@ -180,7 +180,8 @@ func (e *Engine) serveAsk(now int64, r *owner.Request, d *owner.Decision) (waits
 	if d.Status == owner.Refused && r.Policy.Plan != askedPlan {
 		e.capWaitAtOwner(r, d, now)
 	}
-	if r.Op == owner.Refund && d.Status == owner.OK { // a refusal that this node remembers may be wrong now
+	givesBack := r.Op == owner.Refund || r.Op == owner.Settle
+	if givesBack && d.Status == owner.OK { // a refusal that this node remembers may be wrong now
 		e.serveForget(r)
 	}
 	if confirm && concernsBackup(r, d) {

@@ -34,6 +34,8 @@ const (
 	// Refundable is for tokens that may be given back. Such a take uses no standing credit, because the refund needs to
 	// know from the owner when the tokens refill.
 	Refundable
+	// reserving is for the takes of Engine.Reserve. They use no credit, and have no fallback.
+	reserving
 )
 
 // Take decides a request of the given cost, in tokens, for one key. Cost 0 only checks the key.

@@ -93,25 +93,37 @@ func (e *Engine) TakeAll(ctx context.Context, takes []Take) AllDecision {
 
 // BeginAll starts a TakeAll. The same limit and key twice count as the sum.
 func (e *Engine) BeginAll(takes []Take) *All {
+	x := e.newAll(takes)
+	x.begin()
+	return x
+}
+
+// newAll finds the keys of a take-all, and takes nothing yet.
+func (e *Engine) newAll(takes []Take) *All {
 	x := &All{e: e, takes: len(takes), parts: make([]part, 0, len(takes)+1), done: make(chan struct{})}
 	index := map[limitKey]int{}
 	for i, t := range takes {
 		x.addChain(i, t, index)
 	}
 	if x.lostParent(takes) { // the child may have another parent by now, so begin again
-		return e.BeginAll(takes)
+		return e.newAll(takes)
 	}
 	for i := range x.parts {
 		x.order = append(x.order, &x.parts[i])
 	}
 	slices.SortFunc(x.order, func(a, b *part) int { return cmp.Compare(a.Hash, b.Hash) })
+	return x
+}
+
+// begin runs the first two steps.
+func (x *All) begin() {
+	e := x.e
 	x.findCredit(e.Now())
 	keys := x.ownKeys()
 	e.takingAll.each(keys, (*sync.Mutex).Lock)
 	defer e.takingAll.each(keys, (*sync.Mutex).Unlock)
 	x.precheck(e.Now())
 	x.askOwners()
-	return x
 }
 
 // lostParent says that a parent was removed while its part was added.
@@ -202,7 +214,11 @@ func (p *part) addCost(l *Limit, key string, t *Take) {
 	if p.limit != nil && !owner.IsOverride(p.limit.PlanName()) { // the first take of a key chooses the plan
 		l = p.limit
 	}
-	needsState := p.init(l, key, owner.Take, cost)
+	op := owner.Take
+	if t.Purpose == reserving {
+		op = owner.Reserve
+	}
+	needsState := p.init(l, key, op, cost)
 	p.decided = !needsState
 }
 
@@ -330,7 +346,7 @@ func (p *part) took(r *request) {
 	p.request = *r
 	p.result.Shared = r.shared
 	p.decided = true
-	p.taken = r.result.OK && r.Op == owner.Take && r.result.Source != SourceAllow
+	p.taken = r.result.OK && takesTokens(r.Op) && r.result.Source != SourceAllow
 }
 
 func (x *All) askOwners() {
@@ -367,6 +383,9 @@ func (x *All) refund(p *part, next func()) {
 	back.Reset = p.result.ResetAfter
 	back.answer = owner.Decision{}
 	back.underWay = false
+	if p.Op == owner.Reserve {
+		back = *p.cancellation(&p.answer)
+	}
 	p.result.Remaining = min(p.result.Remaining+p.N, p.def.spec.capacity)
 	p.result.Delay = 0
 	if canceled := x.cancelHere(&back); !canceled {

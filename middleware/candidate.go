@@ -163,7 +163,8 @@ func (c *candidate) ask(node *jatah.Node, key, plan string, cost, actual int64, 
 		l = of
 	}
 	ctx := context.Background() // the request may be over
-	r, d := l.Reserve(ctx, key, cost)
+	result := node.TakeAll(ctx, []jatah.Request{{Limiter: l, Key: key, Cost: cost, Refundable: true}})
+	d := result.Decisions[0]
 	if d.Err != nil {
 		c.missed.Add(1)
 		return
@@ -176,5 +177,7 @@ func (c *candidate) ask(node *jatah.Node, key, plan string, cost, actual int64, 
 		c.refused.Add(1)
 		return
 	}
-	r.Commit(ctx, actual)
+	if actual != cost {
+		l.Settle(ctx, result.Receipt(0), actual, 0)
+	}
 }

@@ -160,16 +160,13 @@ func (q *Request) price(cost Cost, l *jatah.Limiter) (int64, error) {
 // take takes the tokens of all uses, or none.
 func (v *Verdict) take(ctx context.Context) bool {
 	tokens := v.rule.tokens
-	switch {
-	case len(tokens) == 0:
+	if len(tokens) == 0 {
 		return true
-	case len(tokens) == 1 && !v.Takes[tokens[0]].hasParent(): // under a parent, only a take-all gives receipts
-		t := &v.Takes[tokens[0]]
-		if v.rule.Uses[tokens[0]].Counts != nil { // the answer may undo the take
-			_, t.Decision = t.limiter.Reserve(ctx, t.Key, t.Cost)
-		} else {
-			t.Decision = t.limiter.Take(ctx, t.Key, t.Cost)
-		}
+	}
+	// Only a take-all gives receipts under a parent, and makes a take that the answer may undo.
+	t := &v.Takes[tokens[0]]
+	if len(tokens) == 1 && !t.hasParent() && v.rule.Uses[tokens[0]].Counts == nil {
+		t.Decision = t.limiter.Take(ctx, t.Key, t.Cost)
 		return v.record(t)
 	}
 	reqs := make([]jatah.Request, len(tokens))

@@ -51,7 +51,7 @@ func resultUnknown(o Outcome, gone bool) bool {
 	return gone && aborted
 }
 
-// commit settles a take at the actual cost, like jatah.Reservation.Commit. It also works for a take-all.
+// commit settles a take at the actual cost.
 func (t *Taken) commit(ctx context.Context, actual int64, ago time.Duration) {
 	if actual == t.Cost {
 		return

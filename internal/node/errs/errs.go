@@ -29,7 +29,8 @@ var (
 	ErrKeyEmpty       = hybrid.ErrKeyEmpty
 	ErrKeyTooLong     = hybrid.ErrKeyTooLong
 	ErrUnknownPlan    = hybrid.ErrUnknownPlan
-	ErrSettled        = fmt.Errorf("%w: the reservation is settled", hybrid.ErrInvalid)
+	ErrCosts          = fmt.Errorf("%w: a commit needs one cost for each request", hybrid.ErrInvalid)
+	ErrSplit          = hybrid.ErrSplit
 	ErrUnknownNode    = fmt.Errorf("%w: unknown node", hybrid.ErrInvalid)
 	ErrCursor         = fmt.Errorf("%w: bad cursor", hybrid.ErrInvalid)
 	ErrAlive          = fmt.Errorf("%w: the member is alive", hybrid.ErrInvalid)

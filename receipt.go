@@ -1,0 +1,62 @@
+package jatah
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/node/errs"
+)
+
+// Receipt describes a take that has passed. [Result.Receipt] returns one.
+//
+// A caller may also fill one in from the Decision of a take. Such a receipt stands for the limit and all its present
+// parents. It may give fewer tokens back to them, because it lacks the state of each limit.
+type Receipt struct {
+	Key      string   // the key that was charged
+	Cost     int64    // the tokens that were taken
+	Decision Decision // the answer to the take
+
+	chain      []hybrid.Receipt // nil if the take has charged no parent
+	knowsChain bool             // false if a caller has filled the receipt in
+}
+
+// oldestTake bounds the age of a take. A larger age could overflow at the owner, and the take would seem new.
+const oldestTake = Never / 2
+
+// Settle corrects a plain take to its actual cost, in tokens. l must be the Limiter of that take.
+// ago is the time since the receipt was made. A negative time counts as 0.
+//
+// A higher cost is charged like [Limiter.Charge]. A lower cost gives the rest back, except for tokens that have
+// refilled, were reset or belong to a past window. A request that passed only by dry run changes nothing. A request
+// that passed by FallbackAllow pays only for a higher cost. These rules apply to each parent by itself.
+//
+// Unlike [Reservation.Commit], Settle keeps no state, and trusts its caller. Call it at most once for each take, and
+// only if the take has passed. Otherwise the key gets back tokens that it has not paid. Settle may fail if ctx has
+// ended, so a handler passes [context.WithoutCancel] of the request's context.
+//
+// The Decision describes the key afterwards. Decision.Err is ErrInvalid for a bad key or a negative cost.
+func (l *Limiter) Settle(ctx context.Context, r Receipt, actual int64, ago time.Duration) Decision {
+	if least := min(r.Cost, actual); least < 0 {
+		return l.bad(fmt.Errorf("%w: %d", errs.ErrNegativeCost, least))
+	}
+	if !r.knowsChain {
+		r.chain = l.limit.Chain(r.Key)
+		hybrid.Attribute(r.chain, r.Decision)
+	}
+	ago = min(max(0, ago), oldestTake)
+	return l.correct(ctx, r.Key, r.Decision, r.chain, hybrid.Correct(r.Cost, actual, ago))
+}
+
+// correct changes the cost of a take. chain describes a take under a parent. Without a chain, take describes it.
+func (l *Limiter) correct(ctx context.Context, key string, take Decision, chain []hybrid.Receipt,
+	c hybrid.Correction) Decision {
+	if err := hybrid.CheckKey(key); err != nil {
+		return l.bad(err)
+	}
+	if chain == nil {
+		return c.Apply(ctx, hybrid.Receipt{Limit: l.limit, Key: key, Decision: take})
+	}
+	return c.ApplyAll(ctx, chain)
+}
