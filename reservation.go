@@ -110,7 +110,8 @@ func (r Reservation) Requests() (reqs []Request) {
 		return nil
 	}
 	for _, take := range r.ticket.Takes {
-		reqs = append(reqs, Request{Limit: take.Limit, Key: take.Key, Cost: take.Cost, Plan: take.Plan})
+		plan, amounts := hybrid.SplitPlanName(take.Plan)
+		reqs = append(reqs, Request{Limit: take.Limit, Key: take.Key, Cost: take.Cost, Plan: plan, Amounts: amounts})
 	}
 	return reqs
 }

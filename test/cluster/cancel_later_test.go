@@ -28,7 +28,7 @@ func TestCancelFollowsAChangeOfTheRate(t *testing.T) {
 	} {
 		inAlone(t, func(node *jatah.Node) {
 			l := mustLimit(t, node, slow)
-			r, _ := l.Reserve(t.Context(), "k", 50)
+			r, _ := l.Reserve(t.Context(), "k", 50, 0)
 			if way != "plan" { // a change of plan may come in the same instant
 				time.Sleep(time.Millisecond)
 			}
@@ -37,7 +37,7 @@ func TestCancelFollowsAChangeOfTheRate(t *testing.T) {
 			faster.Take(t.Context(), "k", 79)
 			mustLimit(t, node, slow)
 			time.Sleep(time.Millisecond)
-			if d := r.Cancel(t.Context()); d.Remaining != 19 && d.Remaining != 20 {
+			if d := r.Cancel(t.Context()).Decisions[0]; d.Remaining != 19 && d.Remaining != 20 {
 				t.Errorf("after a faster %s: %v, want 20 left", way, d)
 			}
 		})
@@ -46,10 +46,10 @@ func TestCancelFollowsAChangeOfTheRate(t *testing.T) {
 
 func TestCancelGivesNothingBackThatHasRefilledUnderAnEarlierLimit(t *testing.T) {
 	inAlone(t, func(node *jatah.Node) {
-		r, _ := mustLimit(t, node, jatah.Limit{Rate: jatah.PerSecond(10)}).Reserve(t.Context(), "k", 10)
+		r, _ := mustLimit(t, node, jatah.Limit{Rate: jatah.PerSecond(10)}).Reserve(t.Context(), "k", 10, 0)
 		time.Sleep(time.Minute)
 		mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(10)}).Take(t.Context(), "k", 10)
-		if d := r.Cancel(t.Context()); d.Remaining != 0 {
+		if d := r.Cancel(t.Context()).Decisions[0]; d.Remaining != 0 {
 			t.Error(d)
 		}
 	})
@@ -59,12 +59,12 @@ func TestRefundAndCancelDoNotGiveTheSameTokensBack(t *testing.T) {
 	for _, pause := range []time.Duration{0, time.Millisecond} {
 		inAlone(t, func(node *jatah.Node) {
 			l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(10)})
-			r, _ := l.Reserve(t.Context(), "k", 10)
+			r, _ := l.Reserve(t.Context(), "k", 10, 0)
 			time.Sleep(pause)
 			l.Refund(t.Context(), "k", 4)
 			l.Take(t.Context(), "k", 4)
 			time.Sleep(time.Second)
-			if d := r.Cancel(t.Context()); d.Remaining != 6 {
+			if d := r.Cancel(t.Context()).Decisions[0]; d.Remaining != 6 {
 				t.Errorf("with a pause of %v: %v, want 6 left", pause, d)
 			}
 		})
@@ -75,18 +75,18 @@ func TestCancelKnowsOfAResetAfterTheKeyHasLostItsRoom(t *testing.T) {
 	for way, fill := range waysToFill {
 		withRoomFor(t, 1, func(node *jatah.Node) {
 			l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(10)})
-			before, _ := l.Reserve(t.Context(), "k", 10)
+			before := takeToCancel(t.Context(), l, "k", 10)
 			time.Sleep(time.Second)
 			fill(t, l)
-			other, _ := l.Reserve(t.Context(), "other", 1)
-			other.Cancel(t.Context())
+			other := takeToCancel(t.Context(), l, "other", 1)
+			other()
 			time.Sleep(time.Second)
-			after, _ := l.Reserve(t.Context(), "k", 10)
-			if d := before.Cancel(t.Context()); d.Remaining != 0 {
-				t.Errorf("%s: the older reservation gave %d tokens back", way, d.Remaining)
+			after := takeToCancel(t.Context(), l, "k", 10)
+			if d := before(); d.Remaining != 0 {
+				t.Errorf("%s: the older take gave %d tokens back", way, d.Remaining)
 			}
-			if d := after.Cancel(t.Context()); d.Remaining != 10 {
-				t.Errorf("%s: the newer reservation gave %d tokens back", way, d.Remaining)
+			if d := after(); d.Remaining != 10 {
+				t.Errorf("%s: the newer take gave %d tokens back", way, d.Remaining)
 			}
 		})
 	}
@@ -98,17 +98,17 @@ func TestCancelAfterManyRefundsGivesNothingBackThatHasRefilled(t *testing.T) {
 		t.Run(fmt.Sprint(refunds), func(t *testing.T) {
 			inAlone(t, func(node *jatah.Node) {
 				l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerSecond(1), Burst: 200})
-				first, _ := l.Reserve(t.Context(), "k", 40)
-				second, _ := l.Reserve(t.Context(), "k", 40)
+				first, _ := l.Reserve(t.Context(), "k", 40, 0)
+				second, _ := l.Reserve(t.Context(), "k", 40, 0)
 				first.Cancel(t.Context())
 				time.Sleep(50 * time.Second)
 				l.Take(t.Context(), "k", 100)
 				for range refunds {
-					r, _ := l.Reserve(t.Context(), "k", 2)
+					r, _ := l.Reserve(t.Context(), "k", 2, 0)
 					time.Sleep(time.Millisecond)
 					r.Commit(t.Context(), 1)
 				}
-				if d := second.Cancel(t.Context()); d.Remaining != int64(100-refunds) {
+				if d := second.Cancel(t.Context()).Decisions[0]; d.Remaining != int64(100-refunds) {
 					t.Errorf("%v, want %d left", d, 100-refunds)
 				}
 			})
@@ -119,10 +119,10 @@ func TestCancelAfterManyRefundsGivesNothingBackThatHasRefilled(t *testing.T) {
 func TestManyOpenReservationsOfAQuotaGetAllBack(t *testing.T) {
 	inAlone(t, func(node *jatah.Node) {
 		l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(1), Burst: 5000})
-		var open []*jatah.Reservation
+		var open []jatah.Reservation
 		for range 40 {
-			long, _ := l.Reserve(t.Context(), "k", 50)
-			short, _ := l.Reserve(t.Context(), "k", 5)
+			long, _ := l.Reserve(t.Context(), "k", 50, 0)
+			short, _ := l.Reserve(t.Context(), "k", 5, 0)
 			time.Sleep(time.Millisecond)
 			short.Commit(t.Context(), 1)
 			open = append(open, long)
@@ -142,11 +142,11 @@ func TestRefundAndCancelDoNotFillAFasterBucketTwice(t *testing.T) {
 		l := mustLimit(t, node, jatah.Limit{Rates: []jatah.Rate{jatah.PerHour(10), jatah.PerDay(100)}})
 		l.Take(t.Context(), "k", 10)
 		time.Sleep(time.Hour)
-		r, _ := l.Reserve(t.Context(), "k", 10)
+		r, _ := l.Reserve(t.Context(), "k", 10, 0)
 		l.Refund(t.Context(), "k", 4)
 		l.Take(t.Context(), "k", 4)
 		time.Sleep(time.Second)
-		if d := r.Cancel(t.Context()); d.Remaining > 6 {
+		if d := r.Cancel(t.Context()).Decisions[0]; d.Remaining > 6 {
 			t.Errorf("%v, want at most 6 left", d)
 		}
 	})

@@ -21,8 +21,8 @@ func reserving(t *testing.T) *jatah.Limiter {
 func TestASecondCancelGivesBackOnlyWhatHasNotRefilled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, ctx := reserving(t), t.Context()
-		first, _ := l.Reserve(ctx, "k", 40)
-		second, _ := l.Reserve(ctx, "k", 40)
+		first, _ := l.Reserve(ctx, "k", 40, 0)
+		second, _ := l.Reserve(ctx, "k", 40, 0)
 		first.Cancel(ctx)
 		time.Sleep(800 * time.Millisecond)
 		if d := l.Take(ctx, "k", 72); !d.OK {
@@ -40,10 +40,10 @@ func TestRandomCancelsKeepToTheLimit(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			l, ctx, start := reserving(t), t.Context(), time.Now()
 			rng := rand.New(rand.NewPCG(*firstSeed+i, 7))
-			var open []*jatah.Reservation
+			var open []jatah.Reservation
 			var kept []envelope.Admission
 			for range 6 {
-				if r, d := l.Reserve(ctx, "k", 1+rng.Int64N(30)); d.OK {
+				if r, d := l.Reserve(ctx, "k", 1+rng.Int64N(30), 0); d.OK {
 					open = append(open, r)
 				}
 			}

@@ -42,7 +42,7 @@ func TestErrorsComeWithoutAWait(t *testing.T) {
 			reqs := []jatah.Request{{Limit: "api", Key: key, Cost: cost}}
 			all := n.TakeAll(ctx, reqs)
 			waited, _ := api.Wait(ctx, key, cost)
-			_, reserved := api.Reserve(ctx, key, cost)
+			_, reserved := api.Reserve(ctx, key, cost, 0)
 			for call, d := range map[string]jatah.Decision{
 				"Take": api.Take(ctx, key, cost), "Wait": waited, "Reserve": reserved,
 				"Refund": api.Refund(ctx, key, cost), "Charge": api.Charge(ctx, key, cost),

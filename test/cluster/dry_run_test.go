@@ -25,9 +25,9 @@ func answersOf(node *jatah.Node, l *jatah.Limiter) (seen []string) {
 		seen = append(seen, fmt.Sprintf("after %v: %+v", time.Since(began), fields(d)))
 	}
 	for _, actual := range []int64{0, 2, 30} {
-		r, d := l.Reserve(ctx, "k", 5)
+		r, d := l.Reserve(ctx, "k", 5, 0)
 		see(d)
-		see(r.Commit(ctx, actual))
+		see(r.Commit(ctx, actual).Decisions[0])
 	}
 	see(l.Charge(ctx, "k", 10))
 	see(l.Refund(ctx, "k", 5))
@@ -66,10 +66,10 @@ func TestAChildInDryRunLeavesAllToItsParent(t *testing.T) {
 				parent := mustLimit(t, node, jatah.Limit{Name: "all", Rate: jatah.PerSecond(1), Burst: 200})
 				child.Parent = "all"
 				l := mustLimit(t, node, child)
-				r, _ := l.Reserve(context.Background(), "k", 100)
+				r, _ := l.Reserve(context.Background(), "k", 100, 0)
 				r.Cancel(context.Background())
 				wantLeft(t, parent, "all", 200)
-				r, _ = l.Reserve(context.Background(), "k", 100)
+				r, _ = l.Reserve(context.Background(), "k", 100, 0)
 				r.Commit(context.Background(), 190)
 				wantLeft(t, parent, "all", 10)
 				if d := l.Take(context.Background(), "k", 70); d.OK || d.DryRun || d.RetryAfter != time.Minute {

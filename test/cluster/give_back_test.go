@@ -31,15 +31,15 @@ func TestCancelGivesNothingBackThatHasComeBackAlready(t *testing.T) {
 		for _, algorithm := range []string{jatah.TokenBucket, jatah.FixedWindow, jatah.SlidingWindow} {
 			inAlone(t, func(node *jatah.Node) {
 				l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(10), Algorithm: algorithm})
-				before, _ := l.Reserve(t.Context(), "k", 10)
+				before, _ := l.Reserve(t.Context(), "k", 10, 0)
 				time.Sleep(time.Second)
 				fill(t, l)
 				time.Sleep(time.Minute) // the record of the full key must stay
-				after, _ := l.Reserve(t.Context(), "k", 10)
-				if d := before.Cancel(t.Context()); d.Remaining != 0 {
+				after, _ := l.Reserve(t.Context(), "k", 10, 0)
+				if d := before.Cancel(t.Context()).Decisions[0]; d.Remaining != 0 {
 					t.Errorf("%s, %s: the older reservation gave %d tokens back", algorithm, way, d.Remaining)
 				}
-				if d := after.Cancel(t.Context()); d.Remaining != 10 {
+				if d := after.Cancel(t.Context()).Decisions[0]; d.Remaining != 10 {
 					t.Errorf("%s, %s: the newer reservation gave %d tokens back", algorithm, way, d.Remaining)
 				}
 			})
@@ -110,7 +110,7 @@ func TestAParentInModeSplitSaysWhyACostNeverPasses(t *testing.T) {
 func TestCancelOfARequestThatHasDepartedFreesNoOtherPlace(t *testing.T) {
 	inAlone(t, func(node *jatah.Node) {
 		l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerSecond(1), Algorithm: jatah.LeakyBucket, Queue: 5})
-		first, _ := l.Reserve(t.Context(), "k", 1)
+		first, _ := l.Reserve(t.Context(), "k", 1, 0)
 		l.Take(t.Context(), "k", 1) // departs after 1 s
 		time.Sleep(1600 * time.Millisecond)
 		first.Cancel(t.Context())
@@ -155,8 +155,8 @@ func TestRefundAndCancelGiveNoTokenOfAWindowBackTwice(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inAlone(t, func(node *jatah.Node) {
 				ctx, l := t.Context(), mustLimit(t, node, limit)
-				first, _ := l.Reserve(ctx, "k", 5)
-				second, _ := l.Reserve(ctx, "k", 5)
+				first, _ := l.Reserve(ctx, "k", 5, 0)
+				second, _ := l.Reserve(ctx, "k", 5, 0)
 				time.Sleep(time.Second)
 				l.Refund(ctx, "k", 3)
 				time.Sleep(time.Second)

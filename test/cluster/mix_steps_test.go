@@ -127,9 +127,11 @@ func (m *mix) wait(at int) {
 	m.judgeTake(parts, span{taken, taken}, d)
 }
 
-// reserved is an open reservation.
+// reserved is a refundable take that is not settled yet.
 type reserved struct {
-	*jatah.Reservation
+	limiter *jatah.Limiter
+	receipt jatah.Receipt
+	at      time.Time
 	parts   []part
 	counted []part // the parts as the take has counted them
 	takes   []*entry
@@ -141,7 +143,10 @@ func (m *mix) reserve(at int) {
 	open := &reserved{parts: m.partsOf(at, r)}
 	var d jatah.Decision
 	counted, call := m.counted(open.parts, func(ctx context.Context) {
-		open.Reservation, d = m.limiter(at, r.Limit, r.Plan).Reserve(ctx, r.Key, r.Cost)
+		open.limiter = m.limiter(at, r.Limit, r.Plan)
+		result := m.nodes[at].TakeAll(ctx, []jatah.Request{
+			{Limiter: open.limiter, Key: r.Key, Cost: r.Cost, Refundable: true}})
+		open.receipt, open.at, d = result.Receipt(0), time.Now(), result.Decisions[0]
 	})
 	m.note("node %d: reserve %v: %v", at, r, d)
 	open.counted = counted
@@ -150,14 +155,15 @@ func (m *mix) reserve(at int) {
 	}
 }
 
-// settle commits or cancels a reservation.
+// settle corrects the cost of a refundable take.
 func (m *mix) settle(int) {
 	if len(m.reserved) == 0 {
 		return
 	}
 	open := oneOf(m.rng, m.reserved...)
 	m.reserved = slices.DeleteFunc(m.reserved, func(r *reserved) bool { return r == open })
-	actual := oneOf(m.rng, 0, m.rng.Int64N(2*open.Estimate+1))
+	estimate := open.receipt.Cost
+	actual := oneOf(m.rng, 0, m.rng.Int64N(2*estimate+1))
 	for i, p := range open.counted {
 		if m.deepInDebt(open.parts[i]) || m.mayHaveLostTrack(p, open.takes[i]) {
 			return
@@ -165,22 +171,20 @@ func (m *mix) settle(int) {
 	}
 	var d jatah.Decision
 	settle := func(ctx context.Context) {
-		if actual == 0 {
-			d = open.Cancel(ctx)
-		} else {
-			d = open.Commit(ctx, actual)
+		if actual != estimate {
+			d = open.limiter.Settle(ctx, open.receipt, actual, time.Since(open.at))
 		}
 	}
 	var call span
 	parts := open.parts
-	if actual > open.Estimate {
+	if actual > estimate {
 		parts, call = m.counted(parts, settle)
 	} else {
 		call = m.timed(settle)
 	}
-	m.note("node %d: commit %d of %v as %d, reserved at %v: %v", open.parts[0].at, open.Estimate, open.parts, actual,
+	m.note("node %d: commit %d of %v as %d, reserved at %v: %v", open.parts[0].at, estimate, open.parts, actual,
 		open.takes[0].begin, d)
-	if more := float64(actual - open.Estimate); more > 0 {
+	if more := float64(actual - estimate); more > 0 {
 		m.judgeCharge(parts, call, more, d)
 	} else if more < 0 {
 		m.judgeUndo(open, call, -more, d)

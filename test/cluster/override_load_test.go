@@ -164,7 +164,7 @@ func (c *onCall) drain(key string) (passed int) {
 
 // raise checks that a raise admits exactly its amount. A reservation from before is canceled under it.
 func (c *onCall) raise(key string) {
-	reservation, d := limiterAt(c.anyNode(), "daily").Reserve(c.t.Context(), key, 30)
+	reservation, d := limiterAt(c.anyNode(), "daily").Reserve(c.t.Context(), key, 30, 0)
 	if !d.OK {
 		c.t.Fatalf("%s: %v", key, d)
 	}

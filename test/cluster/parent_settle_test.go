@@ -24,15 +24,23 @@ func wantLeft(t *testing.T, l *jatah.Limiter, key string, want int64) {
 	}
 }
 
+// takeToCancel makes a plain take, and returns a function that settles it at a cost of 0.
+func takeToCancel(ctx context.Context, l *jatah.Limiter, key string, cost int64) func() jatah.Decision {
+	d, at := l.Take(ctx, key, cost), time.Now()
+	return func() jatah.Decision {
+		return l.Settle(ctx, jatah.Receipt{Key: key, Cost: cost, Decision: d}, 0, time.Since(at))
+	}
+}
+
 // waysToCancel take 20 tokens, and return a function that gives them back.
 var waysToCancel = map[string]func(context.Context, *jatah.Limiter, string) func(){
 	"reservation": func(ctx context.Context, l *jatah.Limiter, key string) func() {
-		r, _ := l.Reserve(ctx, key, 20)
+		r, _ := l.Reserve(ctx, key, 20, 0)
 		return func() { r.Cancel(ctx) }
 	},
 	"described take": func(ctx context.Context, l *jatah.Limiter, key string) func() {
-		d, at := l.Take(ctx, key, 20), time.Now()
-		return func() { l.Settle(ctx, jatah.Receipt{Key: key, Cost: 20, Decision: d}, 0, time.Since(at)) }
+		cancel := takeToCancel(ctx, l, key, 20)
+		return func() { cancel() }
 	},
 }
 
@@ -62,7 +70,7 @@ func TestCancelGivesNothingBackThatHasRefilledInAChain(t *testing.T) {
 func TestCancelGivesNothingBackThatHasRefilledAtAFasterRate(t *testing.T) {
 	inAlone(t, func(node *jatah.Node) {
 		l := mustLimit(t, node, jatah.Limit{Rates: []jatah.Rate{jatah.PerSecond(20), jatah.PerHour(1000)}, Burst: 100})
-		r, _ := l.Reserve(t.Context(), "k", 20)
+		r, _ := l.Reserve(t.Context(), "k", 20, 0)
 		time.Sleep(1200 * time.Millisecond)
 		passed := drain(l, "k")
 		r.Cancel(t.Context())
@@ -77,7 +85,7 @@ func TestCancelGivesEachLimitOfAChainWhatStillCounts(t *testing.T) {
 		parent := mustLimit(t, node, jatah.Limit{Name: "all", Rate: jatah.PerSecond(10), Burst: 100})
 		child := mustLimit(t, node, jatah.Limit{Rate: jatah.PerSecond(5), Burst: 100, Parent: "all"})
 		child.Take(t.Context(), "k", 10)
-		r, _ := child.Reserve(t.Context(), "k", 20)
+		r, _ := child.Reserve(t.Context(), "k", 20, 0)
 		time.Sleep(2 * time.Second) // the parent refills 10 of the 20 tokens, and the child none
 		child.Take(t.Context(), "k", 50)
 		r.Cancel(t.Context())
@@ -92,7 +100,7 @@ func TestAReservationSettlesWithTheParentThatItHasCharged(t *testing.T) {
 		second := mustLimit(t, node, jatah.Limit{Name: "second", Rate: jatah.PerDay(100)})
 		second.Take(t.Context(), "second", 50)
 		child := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(100), Parent: "first"})
-		r, _ := child.Reserve(t.Context(), "k", 20)
+		r, _ := child.Reserve(t.Context(), "k", 20, 0)
 		mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(100), Parent: "second"})
 		r.Cancel(t.Context())
 		wantLeft(t, first, "first", 100)
@@ -100,21 +108,19 @@ func TestAReservationSettlesWithTheParentThatItHasCharged(t *testing.T) {
 	})
 }
 
-func TestARepeatedCommitChargesNoLimitTwice(t *testing.T) {
+func TestAReservationKeepsTheRoomOfItsKeys(t *testing.T) {
 	inAloneWith(t, jatah.Config{MaxKeys: 2}, func(node *jatah.Node) {
 		parent := mustLimit(t, node, jatah.Limit{Name: "all", Rate: jatah.PerDay(100)})
 		child := mustLimit(t, node, jatah.Limit{Rate: jatah.PerSecond(100), Parent: "all"})
-		r, _ := child.Reserve(t.Context(), "k", 1)
+		r, _ := child.Reserve(t.Context(), "k", 1, 0)
 		time.Sleep(time.Second)
-		child.Take(t.Context(), "another", 1) // it gets the room of the first key
-		if d := r.Commit(t.Context(), 11); !errors.Is(d.Err, jatah.ErrOverflow) {
+		if _, d := child.Reserve(t.Context(), "another", 1, 0); !errors.Is(d.Err, jatah.ErrOverflow) {
 			t.Fatalf("%v, want no room", d)
 		}
-		time.Sleep(time.Second)
-		if d := r.Commit(t.Context(), 11); !d.OK {
-			t.Fatal(d)
+		if s := r.Commit(t.Context(), 11); s.Err != nil {
+			t.Fatal(s.Err)
 		}
-		wantLeft(t, parent, "all", 88)
+		wantLeft(t, parent, "all", 89)
 		wantLeft(t, child, "k", 90)
 	})
 }

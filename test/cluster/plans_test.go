@@ -179,17 +179,17 @@ func TestWaitersUnderAPlanAreWoken(t *testing.T) {
 func TestReservationsUnderAPlan(t *testing.T) {
 	alone(t, planned(), func(t *testing.T, n *jatah.Node, api *jatah.Limiter) {
 		pro := plan(t, api, "pro")
-		r, d := pro.Reserve(t.Context(), "u", 18)
-		if r == nil || d.Remaining != 2 {
+		r, d := pro.Reserve(t.Context(), "u", 18, 0)
+		if r.ID() == "" || d.Remaining != 2 {
 			t.Fatalf("%+v", d)
 		}
-		if none, d := api.Reserve(t.Context(), "u", 1); none != nil || d.OK {
+		if none, d := api.Reserve(t.Context(), "u", 1, 0); none.ID() != "" || d.OK {
 			t.Errorf("18 of 10 are used: %+v", d)
 		}
-		if d := r.Commit(t.Context(), 5); !d.OK || d.Remaining != 15 {
+		if d := r.Commit(t.Context(), 5).Decisions[0]; !d.OK || d.Remaining != 15 {
 			t.Errorf("13 of 18 come back: %+v", d)
 		}
-		if r, d := api.Reserve(t.Context(), "u", 5); r == nil || d.Remaining != 0 {
+		if r, d := api.Reserve(t.Context(), "u", 5, 0); r.ID() == "" || d.Remaining != 0 {
 			t.Errorf("5 of 10 are used: %+v", d)
 		}
 	})

@@ -26,48 +26,48 @@ func left(t *testing.T, l *jatah.Limiter) float64 {
 func TestReservationsAreSettledAtTheTrueCost(t *testing.T) {
 	for _, c := range []struct {
 		name   string
-		settle func(r *jatah.Reservation) jatah.Decision
+		settle func(r jatah.Reservation) jatah.Decision
 		want   float64
 	}{
-		{"less than the estimate", func(r *jatah.Reservation) jatah.Decision {
-			return r.Commit(context.Background(), 10)
+		{"less than the estimate", func(r jatah.Reservation) jatah.Decision {
+			return r.Commit(context.Background(), 10).Decisions[0]
 		}, 90},
-		{"the estimate", func(r *jatah.Reservation) jatah.Decision { return r.Commit(context.Background(), 40) }, 60},
-		{"more than the estimate", func(r *jatah.Reservation) jatah.Decision {
-			return r.Commit(context.Background(), 70)
+		{"the estimate", func(r jatah.Reservation) jatah.Decision { return r.Commit(context.Background(), 40).Decisions[0] }, 60},
+		{"more than the estimate", func(r jatah.Reservation) jatah.Decision {
+			return r.Commit(context.Background(), 70).Decisions[0]
 		}, 30},
-		{"more than there is", func(r *jatah.Reservation) jatah.Decision {
-			return r.Commit(context.Background(), 250)
+		{"more than there is", func(r jatah.Reservation) jatah.Decision {
+			return r.Commit(context.Background(), 250).Decisions[0]
 		}, -150},
-		{"nothing", func(r *jatah.Reservation) jatah.Decision { return r.Cancel(context.Background()) }, 100},
-		{"after the context's end", func(r *jatah.Reservation) jatah.Decision {
+		{"nothing", func(r jatah.Reservation) jatah.Decision { return r.Cancel(context.Background()).Decisions[0] }, 100},
+		{"after the context's end", func(r jatah.Reservation) jatah.Decision {
 			ctx, cancel := context.WithCancel(context.Background())
 			cancel()
-			return r.Commit(ctx, 10)
+			return r.Commit(ctx, 10).Decisions[0]
 		}, 90},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			alone(t, jatah.Limit{Name: "llm", Rate: jatah.PerDay(1), Burst: 100},
 				func(t *testing.T, _ *jatah.Node, l *jatah.Limiter) {
-					r, d := l.Reserve(t.Context(), "k", 40)
-					if r == nil || !d.OK || r.Estimate != 40 || r.Key != "k" {
+					r, d := l.Reserve(t.Context(), "k", 40, 0)
+					if r.ID() == "" || !d.OK {
 						t.Fatalf("%+v, %+v", r, d)
 					}
 					if got := left(t, l); got != 60 {
 						t.Errorf("%v tokens are left while it is open, want 60", got)
 					}
-					if d := r.Commit(t.Context(), -1); d.OK || !errors.Is(d.Err, errs.ErrNegativeCost) {
-						t.Errorf("a negative cost: %+v", d)
+					if s := r.Commit(t.Context(), -1); !errors.Is(s.Err, errs.ErrNegativeCost) {
+						t.Errorf("a negative cost: %+v", s)
 					}
 					if d := c.settle(r); !d.OK || d.Err != nil {
 						t.Errorf("%+v", d)
 					}
 					for range 2 {
-						if d := r.Commit(t.Context(), 1000); d.OK || !errors.Is(d.Err, errs.ErrSettled) {
-							t.Errorf("settled again: %+v", d)
+						if s := r.Commit(t.Context(), 1000); s.Err != nil || !s.Repeated {
+							t.Errorf("settled again: %+v", s)
 						}
-						if d := r.Cancel(t.Context()); d.OK || !errors.Is(d.Err, errs.ErrSettled) {
-							t.Errorf("cancelled after that: %+v", d)
+						if s := r.Cancel(t.Context()); s.Err != nil || !s.Repeated {
+							t.Errorf("cancelled after that: %+v", s)
 						}
 					}
 					if got := left(t, l); got != c.want {
@@ -82,12 +82,12 @@ func TestReservationsAreSettledAtTheTrueCost(t *testing.T) {
 func TestOnlyOneSettlesAReservation(t *testing.T) {
 	alone(t, jatah.Limit{Name: "llm", Rate: jatah.PerDay(1), Burst: 100},
 		func(t *testing.T, _ *jatah.Node, l *jatah.Limiter) {
-			r, _ := l.Reserve(t.Context(), "k", 40)
+			r, _ := l.Reserve(t.Context(), "k", 40, 0)
 			var settled atomic.Int32
 			var all sync.WaitGroup
 			for range 50 {
 				all.Go(func() {
-					if r.Commit(t.Context(), 10).OK {
+					if s := r.Commit(t.Context(), 10); s.Err == nil && !s.Repeated {
 						settled.Add(1)
 					}
 				})
@@ -99,22 +99,22 @@ func TestOnlyOneSettlesAReservation(t *testing.T) {
 		})
 }
 
-// A denied reservation is nil. An unsettled reservation stays charged.
+// A denied reservation holds nothing. An unsettled reservation gives its tokens back.
 func TestReservationsThatAreDeniedOrForgotten(t *testing.T) {
 	alone(t, jatah.Limit{Name: "llm", Rate: jatah.PerDay(1), Burst: 100},
 		func(t *testing.T, _ *jatah.Node, l *jatah.Limiter) {
-			if r, d := l.Reserve(t.Context(), "k", 60); r == nil || !d.OK {
+			if r, d := l.Reserve(t.Context(), "k", 60, 0); r.ID() == "" || !d.OK {
 				t.Fatalf("%+v", d)
 			}
-			if r, d := l.Reserve(t.Context(), "k", 60); r != nil || d.OK || d.RetryAfter == 0 || d.Err != nil {
+			if r, d := l.Reserve(t.Context(), "k", 60, 0); r.ID() != "" || d.OK || d.RetryAfter == 0 || d.Err != nil {
 				t.Errorf("a second that does not fit: %v, %+v", r, d)
 			}
-			if r, d := l.Reserve(t.Context(), "k", -1); r != nil || !errors.Is(d.Err, errs.ErrNegativeCost) {
+			if r, d := l.Reserve(t.Context(), "k", -1, 0); r.ID() != "" || !errors.Is(d.Err, errs.ErrNegativeCost) {
 				t.Errorf("a negative estimate: %v, %+v", r, d)
 			}
-			time.Sleep(time.Hour)
-			if got := left(t, l); got < 40 || got > 41 {
-				t.Errorf("%v tokens are left an hour later, want those 40 that were not reserved", got)
+			time.Sleep(jatah.DefaultReservationTTL + time.Second)
+			if got := left(t, l); got != 100 {
+				t.Errorf("%v tokens are left after the ttl, want all", got)
 			}
 		})
 }
@@ -124,11 +124,11 @@ func TestADryReservationGivesNothingBack(t *testing.T) {
 	alone(t, jatah.Limit{Name: "llm", Rate: jatah.PerDay(1), Burst: 100, DryRun: true},
 		func(t *testing.T, _ *jatah.Node, l *jatah.Limiter) {
 			l.Take(t.Context(), "k", 80)
-			r, d := l.Reserve(t.Context(), "k", 60)
-			if r == nil || !d.DryRun {
+			r, d := l.Reserve(t.Context(), "k", 60, 0)
+			if r.ID() == "" || !d.DryRun {
 				t.Fatalf("%+v", d)
 			}
-			if d := r.Commit(t.Context(), 10); !d.OK {
+			if d := r.Commit(t.Context(), 10).Decisions[0]; !d.OK {
 				t.Errorf("%+v", d)
 			}
 			if got := left(t, l); got != 20 {
@@ -141,7 +141,7 @@ func TestADryReservationGivesNothingBack(t *testing.T) {
 func TestCommitLetsWaitersPass(t *testing.T) {
 	alone(t, jatah.Limit{Name: "llm", Rate: jatah.PerDay(1), Burst: 100},
 		func(t *testing.T, _ *jatah.Node, l *jatah.Limiter) {
-			r, _ := l.Reserve(t.Context(), "k", 100)
+			r, _ := l.Reserve(t.Context(), "k", 100, 0)
 			time.AfterFunc(ms(700), func() { r.Commit(context.Background(), 50) })
 			visits := []visit{{cost: 20}, {arrive: ms(1), cost: 30}}
 			play(t, l, "k", visits)
@@ -153,15 +153,14 @@ func TestCommitLetsWaitersPass(t *testing.T) {
 		})
 }
 
-// A closed node leaves a reservation open: nothing was changed.
-func TestAReservationOutlivesAFailedCommit(t *testing.T) {
+func TestAReservationEndsWithItsLimit(t *testing.T) {
 	alone(t, jatah.Limit{Name: "llm", Rate: jatah.PerDay(1), Burst: 100},
 		func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
-			r, _ := l.Reserve(t.Context(), "k", 10)
+			r, _ := l.Reserve(t.Context(), "k", 10, 0)
 			n.RemoveLimit("llm")
 			for range 2 {
-				if d := r.Commit(t.Context(), 5); d.OK || !errors.Is(d.Err, jatah.ErrClosed) {
-					t.Errorf("%+v; want ErrClosed", d)
+				if s := r.Commit(t.Context(), 5); !errors.Is(s.Err, jatah.ErrUnknownReservation) {
+					t.Errorf("%+v; want ErrUnknownReservation", s)
 				}
 			}
 		})
@@ -176,12 +175,12 @@ func TestCommitInAClusterOutlivesTheContext(t *testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())
 		cancel()
 		for i := range 20 {
-			r, d := l.Reserve(context.Background(), b.keys[0], 3)
-			if r == nil {
+			r, d := l.Reserve(context.Background(), b.keys[0], 3, 0)
+			if r.ID() == "" {
 				b.problem("reservation %d: %+v", i, d)
 				return
 			}
-			if d := r.Commit(ctx, int64(1+i%2*4)); !d.OK || d.Err != nil {
+			if d := r.Commit(ctx, int64(1+i%2*4)).Decisions[0]; !d.OK || d.Err != nil {
 				b.problem("reservation %d: %+v", i, d)
 			}
 		}
@@ -200,13 +199,13 @@ func TestAReservationThatNoLongerCountsGivesNothingBack(t *testing.T) {
 				if under {
 					l = mustLimit(t, n, jatah.Limit{Rate: jatah.PerDay(100), Parent: "total"})
 				}
-				old, _ := l.Reserve(t.Context(), "k", 6)
+				old, _ := l.Reserve(t.Context(), "k", 6, 0)
 				time.Sleep(2 * time.Second)
-				fresh, _ := l.Reserve(t.Context(), "k", 6)
-				if d := old.Cancel(t.Context()); !d.OK || d.Remaining != 0 {
+				fresh, _ := l.Reserve(t.Context(), "k", 6, 0)
+				if d := old.Cancel(t.Context()).Decisions[0]; !d.OK || d.Remaining != 0 {
 					t.Errorf("%s, parent %v: the old one: %+v", algorithm, under, d)
 				}
-				if d := fresh.Cancel(t.Context()); !d.OK || d.Remaining != 6 {
+				if d := fresh.Cancel(t.Context()).Decisions[0]; !d.OK || d.Remaining != 6 {
 					t.Errorf("%s, parent %v: the fresh one: %+v", algorithm, under, d)
 				}
 			})

@@ -40,10 +40,10 @@ func TestALookUnderAnotherPlanStaysWithItsKey(t *testing.T) {
 func TestCancelReturnsTokensToTheSharedKeyThatPaid(t *testing.T) {
 	withSharedKeys(t, func(l *jatah.Limiter, crowdOut func()) {
 		crowdOut()
-		r, _ := l.Reserve(t.Context(), "u", 7)
+		cancel := takeToCancel(t.Context(), l, "u", 7)
 		time.Sleep(2 * time.Second)
 		l.Take(t.Context(), "u", 10) // the key has room of its own now
-		r.Cancel(t.Context())
+		cancel()
 		wantRemaining(t, l, "u", 0)
 
 		l.Reset(t.Context(), "u")
@@ -54,12 +54,12 @@ func TestCancelReturnsTokensToTheSharedKeyThatPaid(t *testing.T) {
 
 func TestCancelGivesNothingToASharedKeyThatHasNotPaid(t *testing.T) {
 	withSharedKeys(t, func(l *jatah.Limiter, crowdOut func()) {
-		r, _ := l.Reserve(t.Context(), "u", 7)
+		cancel := takeToCancel(t.Context(), l, "u", 7)
 		time.Sleep(time.Second)
 		l.Reset(t.Context(), "u")
 		crowdOut()
 		l.Take(t.Context(), "u", 10)
-		if d := r.Cancel(t.Context()); !d.OK {
+		if d := cancel(); !d.OK {
 			t.Error(d)
 		}
 		wantRemaining(t, l, "u", 0)

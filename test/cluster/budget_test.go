@@ -1,0 +1,371 @@
+package clustertest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+)
+
+// budgets is a cluster whose limit "budget" allows 1000 tokens a day. A bubble begins at midnight.
+type budgets struct {
+	*testnode.Cluster
+	t *testing.T
+}
+
+func withBudgets(t *testing.T, nodes int, f func(c budgets)) {
+	daily := func(name string, count int64) jatah.Limit {
+		return jatah.Limit{Name: name, Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(count)}
+	}
+	team, short := daily("team", 800), daily("short", 0)
+	team.Parent = "budget"
+	short.Rate = jatah.Per(1000, 10*time.Second)
+	limits := []jatah.Limit{daily("budget", 1000), daily("calls", 2), team, short}
+	synctest.Test(t, func(t *testing.T) {
+		c := budgets{testnode.StartCluster(t, nodes, jatah.Config{Limits: limits, Grace: 5 * time.Second}), t}
+		if err := c.Net.Set(fine); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second) // the backups are in place
+		f(c)
+	})
+}
+
+func (c budgets) reserve(node int, limit, key string, cost int64, ttl time.Duration) string {
+	c.t.Helper()
+	r, d := limiterAt(c.Node(node), limit).Reserve(context.Background(), key, cost, ttl)
+	if !d.OK {
+		c.t.Fatalf("reserve %d at node %d: %v", cost, node, d)
+	}
+	return r.ID()
+}
+
+func (c budgets) commit(node int, id string, costs ...int64) jatah.Settlement {
+	r, err := c.Node(node).Reservation(id)
+	if err != nil {
+		return jatah.Settlement{Err: err}
+	}
+	return r.Commit(context.Background(), costs...)
+}
+
+func (c budgets) mustCommit(node int, id string, repeated bool, costs ...int64) {
+	c.t.Helper()
+	if s := c.commit(node, id, costs...); s.Err != nil || s.Repeated != repeated {
+		c.t.Errorf("commit at node %d: %+v; want repeated: %v", node, s, repeated)
+	}
+}
+
+// want checks a key at all nodes.
+func (c budgets) want(limit, key string, spent, reserved int64) {
+	c.t.Helper()
+	for _, node := range c.Nodes() {
+		st, err := limiterAt(node, limit).Peek(context.Background(), key)
+		if err != nil || st.Spent != spent || st.Reserved != reserved || st.Remaining != max(0, st.Burst-spent-reserved) {
+			c.t.Errorf("%+v, %v; want %d spent and %d reserved", st, err, spent, reserved)
+		}
+	}
+}
+
+// owner returns the number of the node that owns the key "k" of the budget.
+func (c budgets) owner() (node int) {
+	c.t.Helper()
+	st, _ := limiterAt(c.Nodes()[0], "budget").Peek(context.Background(), "k")
+	if _, err := fmt.Sscanf(st.Owner, "n%d", &node); err != nil {
+		c.t.Fatal(err)
+	}
+	return node
+}
+
+func TestThreeOfFiveReservationsFitABudget(t *testing.T) {
+	withBudgets(t, 5, func(c budgets) {
+		var passed atomic.Int32
+		var all sync.WaitGroup
+		for _, node := range c.Nodes() {
+			all.Go(func() {
+				_, d := limiterAt(node, "budget").Reserve(context.Background(), "k", 300, time.Minute)
+				if d.OK {
+					passed.Add(1)
+				} else if d.Err != nil || d.RetryAfter > time.Minute || d.RetryAfter < 59*time.Second {
+					t.Errorf("%v; want to wait for the end of the others", d)
+				}
+			})
+		}
+		all.Wait()
+		if passed.Load() != 3 {
+			t.Errorf("%d have passed", passed.Load())
+		}
+		c.want("budget", "k", 0, 900)
+	})
+}
+
+func TestACommitAtAnotherNodeCountsTheTrueCost(t *testing.T) {
+	withBudgets(t, 3, func(c budgets) {
+		for _, row := range [][2]int64{{400, 150}, {400, 400}, {400, 1200}, {400, 0}, {0, 70}} {
+			key, estimate, cost := fmt.Sprint(row), row[0], row[1]
+			id := c.reserve(1, "budget", key, estimate, 0)
+			c.want("budget", key, 0, estimate)
+			c.mustCommit(2, id, false, cost)
+			c.want("budget", key, cost, 0)
+			if d := limiterAt(c.Node(3), "budget").Take(context.Background(), key, 100); d.OK != (cost < 1000) {
+				t.Errorf("after a cost of %d: %v", cost, d)
+			}
+		}
+	})
+}
+
+func TestALateCommitCountsOnce(t *testing.T) {
+	withBudgets(t, 3, func(c budgets) {
+		id := c.reserve(1, "budget", "k", 400, time.Second)
+		time.Sleep(2 * time.Second)
+		c.want("budget", "k", 0, 0)
+		c.mustCommit(2, id, false, 150)
+		c.mustCommit(3, id, true, 150)
+		c.want("budget", "k", 150, 0)
+	})
+}
+
+func TestACommitIsTooLateAnHourAfterTheTTL(t *testing.T) {
+	inAlone(t, func(node *jatah.Node) {
+		l := mustLimit(t, node, jatah.Limit{Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(1000)})
+		first, _ := l.Reserve(context.Background(), "k", 400, time.Minute)
+		second, _ := l.Reserve(context.Background(), "k", 400, time.Minute)
+		time.Sleep(time.Until(first.Expires()) + time.Hour - time.Millisecond)
+		if s := first.Commit(context.Background(), 10); s.Err != nil || s.Repeated {
+			t.Errorf("just in time: %+v", s)
+		}
+		time.Sleep(time.Millisecond)
+		if s := second.Commit(context.Background(), 20); !errors.Is(s.Err, jatah.ErrReservationExpired) {
+			t.Errorf("too late: %+v", s)
+		}
+		wantLeft(t, l, "k", 990)
+	})
+}
+
+// The owner dies in the instant of each answer, so the backup must have had the record before.
+func TestACommitCountsOnceAcrossCrashes(t *testing.T) {
+	for _, atOwner := range []bool{false, true} {
+		withBudgets(t, 4, func(c budgets) {
+			beforeACrash := func(call func(node int)) {
+				owner := c.owner()
+				if atOwner {
+					call(owner)
+				} else {
+					call(owner%4 + 1)
+				}
+				c.Crash(owner)
+				time.Sleep(5 * time.Second)
+				c.Restart(owner)
+				time.Sleep(3 * time.Second)
+			}
+			var id string
+			beforeACrash(func(node int) { id = c.reserve(node, "budget", "k", 400, 0) })
+			c.want("budget", "k", 0, 400)
+			beforeACrash(func(node int) { c.mustCommit(node, id, false, 450) })
+			for node := 1; node <= 3; node++ {
+				c.mustCommit(node, id, true, 450)
+			}
+			c.want("budget", "k", 450, 0)
+		})
+	}
+}
+
+func TestAReservationWaitsForTheNextOwner(t *testing.T) {
+	withBudgets(t, 3, func(c budgets) {
+		owner := c.owner()
+		c.Crash(owner)
+		c.reserve(owner%3+1, "budget", "k", 400, 0)
+		c.want("budget", "k", 0, 400)
+	})
+}
+
+func TestAReservationStaysInItsWindow(t *testing.T) {
+	withBudgets(t, 3, func(c budgets) {
+		committed := c.reserve(1, "short", "k", 400, time.Minute)
+		c.reserve(2, "short", "k", 600, 12*time.Second)
+		time.Sleep(10 * time.Second)
+		c.want("short", "k", 0, 0)
+		c.mustCommit(3, c.reserve(3, "short", "k", 1000, 0), false, 1000)
+		c.mustCommit(2, committed, false, 100)
+		time.Sleep(3 * time.Second) // the other one expires
+		c.want("short", "k", 1000, 0)
+	})
+}
+
+func TestAReservationHoldsAllItsLimitsOrNone(t *testing.T) {
+	withBudgets(t, 3, func(c budgets) {
+		reqs := []jatah.Request{{Limit: "calls", Key: "k", Cost: 2}, {Limit: "team", Key: "a", Cost: 100},
+			{Limit: "team", Key: "b", Cost: 200, Amounts: jatah.Plan{Rate: jatah.PerDay(300)}},
+			{Limit: "500/day", Key: "k", Cost: 50}}
+		r, result := c.Node(1).Reserve(context.Background(), 0, reqs)
+		if !result.OK {
+			t.Fatalf("%+v", result)
+		}
+		for node := 1; node <= 3; node++ {
+			if none, result := c.Node(node).Reserve(context.Background(), 0, reqs[:2]); none.ID() != "" ||
+				fmt.Sprint(result.Violated) != "[calls]" {
+				t.Errorf("%+v", result)
+			}
+		}
+		c.want("team", "a", 0, 100)
+		c.want("budget", "budget", 0, 300)
+		if s := c.commit(2, r.ID(), 1); !errors.Is(s.Err, jatah.ErrInvalid) {
+			t.Errorf("too few costs: %+v", s)
+		}
+		s := c.commit(2, r.ID(), 1, 10, 250, 5)
+		var remaining []int64
+		for _, d := range s.Decisions {
+			remaining = append(remaining, d.Remaining)
+		}
+		if s.Err != nil || fmt.Sprint(remaining) != "[1 740 50 495]" {
+			t.Errorf("%+v", s)
+		}
+		c.mustCommit(3, r.ID(), true, 1, 10, 250, 5)
+		c.want("budget", "budget", 260, 0)
+	})
+}
+
+func TestNoNodeRepeatsARefusalAfterACancel(t *testing.T) {
+	withBudgets(t, 3, func(c budgets) {
+		id := c.reserve(1, "budget", "k", 1000, 0)
+		for node := 1; node <= 3; node++ {
+			for range 5 {
+				limiterAt(c.Node(node), "budget").Reserve(context.Background(), "k", 300, 0)
+			}
+			if _, d := limiterAt(c.Node(node), "budget").Reserve(context.Background(), "k", 300, 0); d.OK || d.AsOf == 0 {
+				t.Errorf("node %d: %+v; want a refusal from its memory", node, d)
+			}
+		}
+		c.mustCommit(2, id, false, 0)
+		for node := 1; node <= 3; node++ {
+			c.reserve(node, "budget", "k", 300, 0)
+		}
+	})
+}
+
+// One of two nodes has no majority, so nothing is reserved until it founds a cluster of its own.
+func TestReservationsOfAPairOutliveOneNode(t *testing.T) {
+	for dead := 1; dead <= 2; dead++ {
+		withBudgets(t, 2, func(c budgets) {
+			id := c.reserve(dead, "budget", "k", 400, 0)
+			c.Crash(dead)
+			survivor := 3 - dead
+			began := time.Now()
+			_, d := limiterAt(c.Node(survivor), "budget").Reserve(context.Background(), "k", 100, time.Second)
+			if !d.OK && !errors.Is(d.Err, jatah.ErrUndecided) || time.Since(began) > 3*time.Second {
+				t.Errorf("%v after %v", d, time.Since(began))
+			}
+			time.Sleep(20 * time.Second)
+			c.mustCommit(survivor, id, false, 150)
+			c.reserve(survivor, "budget", "k", 100, 0)
+			c.want("budget", "k", 150, 100)
+		})
+	}
+}
+
+func TestANodeThatIsCutOffNeitherReservesNorSettles(t *testing.T) {
+	for node := 1; node <= 3; node++ {
+		withBudgets(t, 3, func(c budgets) {
+			id := c.reserve(node, "budget", "k", 400, 0)
+			c.Net.Isolate(testnode.Addr(node))
+			_, d := limiterAt(c.Node(node), "budget").Reserve(context.Background(), "k", 100, time.Second)
+			if d.OK || !errors.Is(d.Err, jatah.ErrUndecided) {
+				t.Errorf("reserve: %v", d)
+			}
+			if s := c.commit(node, id, 150); !errors.Is(s.Err, jatah.ErrUnreachable) {
+				t.Errorf("commit: %+v", s)
+			}
+			c.Net.Heal()
+			time.Sleep(15 * time.Second)
+			if s := c.commit(node, id, 150); s.Err != nil {
+				t.Errorf("commit after the cut: %+v", s)
+			}
+			c.want("budget", "k", 150, 0)
+		})
+	}
+}
+
+func TestAForgedReservationChangesNothing(t *testing.T) {
+	var foreign string
+	withBudgets(t, 1, func(c budgets) { foreign = c.reserve(1, "team", "k", 400, 0) })
+	withBudgets(t, 3, func(c budgets) {
+		id := c.reserve(1, "team", "k", 400, 0)
+		c.reserve(1, "team", "other", 100, 0)
+		bad := map[string]string{"empty": "", "cut": id[:len(id)-2], "of another cluster": foreign}
+		for name, forge := range map[string]func(*hybrid.Ticket){
+			"nonce":    func(t *hybrid.Ticket) { t.Nonce++ },
+			"seals":    func(t *hybrid.Ticket) { t.Seals = []uint64{1, 2} },
+			"key":      func(t *hybrid.Ticket) { t.Takes[0].Key = "other" },
+			"limit":    func(t *hybrid.Ticket) { t.Takes[0].Limit = "calls" },
+			"no limit": func(t *hybrid.Ticket) { t.Takes[0].Limit = "nothing" },
+			"plan":     func(t *hybrid.Ticket) { t.Takes[0].Plan = "pro" },
+			"estimate": func(t *hybrid.Ticket) { t.Takes[0].Cost = 500 },
+			"parent":   func(t *hybrid.Ticket) { t.Takes[0].Parents, t.Seals = nil, t.Seals[:1] },
+		} {
+			ticket, _ := hybrid.ParseTicket(id)
+			forge(ticket)
+			bad[name] = ticket.String()
+		}
+		for name, id := range bad {
+			if s := c.commit(2, id, 10); !errors.Is(s.Err, jatah.ErrUnknownReservation) {
+				t.Errorf("%s: %+v", name, s)
+			}
+		}
+		c.want("team", "k", 0, 400)
+		c.want("budget", "budget", 0, 500)
+		c.want("calls", "k", 0, 0)
+	})
+}
+
+func TestWrongReservations(t *testing.T) {
+	inAlone(t, func(node *jatah.Node) {
+		ctx, rate := context.Background(), jatah.PerDay(10)
+		l := mustLimit(t, node, jatah.Limit{Rate: rate})
+		split := mustLimit(t, node, jatah.Limit{Name: "split", Rate: rate, Mode: jatah.Split, DryRun: true})
+		permits := mustLimit(t, node, jatah.Limit{Name: "permits", Algorithm: jatah.Concurrency, Max: 1})
+		for i, row := range []struct {
+			l   *jatah.Limiter
+			ttl time.Duration
+		}{{l, -1}, {l, jatah.MaxReservationTTL + 1}, {split, 0}, {permits, 0}} {
+			if _, d := row.l.Reserve(ctx, "k", 1, row.ttl); d.OK || !errors.Is(d.Err, jatah.ErrInvalid) {
+				t.Errorf("row %d: %v", i, d)
+			}
+		}
+		if _, result := node.Reserve(ctx, 0, nil); !errors.Is(result.Err, jatah.ErrInvalid) {
+			t.Errorf("no request: %+v", result)
+		}
+		none, d := l.Reserve(ctx, "k", 11, 0)
+		if d.RetryAfter != jatah.Never || !errors.Is(none.Cancel(ctx).Err, jatah.ErrUnknownReservation) {
+			t.Errorf("above the burst: %v", d)
+		}
+	})
+}
+
+func TestAKeyThatMayTakeNothingIsStillSettled(t *testing.T) {
+	inAlone(t, func(node *jatah.Node) {
+		ctx := context.Background()
+		l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(100)})
+		first, _ := l.Reserve(ctx, "k", 40, 0)
+		second, _ := l.Reserve(ctx, "k", 40, 0)
+		if _, err := node.SetOverride(ctx, "api", jatah.Override{Key: "k", Block: true}); err != nil {
+			t.Fatal(err)
+		}
+		if _, d := l.Reserve(ctx, "k", 1, 0); d.OK || !d.Blocked {
+			t.Errorf("a blocked key: %v", d)
+		}
+		if s := first.Commit(ctx, 10); s.Err != nil || s.Decisions[0].Remaining != 50 {
+			t.Errorf("a blocked key: %+v", s)
+		}
+		mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(0)})
+		if s := second.Commit(ctx, 50); s.Err != nil || !s.Decisions[0].OK {
+			t.Errorf("a rate of 0: %+v", s)
+		}
+	})
+}
