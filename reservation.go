@@ -152,12 +152,18 @@ func (r Reservation) Cancel(ctx context.Context) Settlement {
 	return r.Commit(ctx, make([]int64, len(r.Requests()))...)
 }
 
-// reservedLimit finds the limit of a reserved request. It needs no room for a definition, and the plan may be gone.
+// reservedLimit finds the limit of a reserved request. It needs no room for a definition or for amounts.
+// If the plan is gone, or the amounts no longer fit, the limit's own amounts stand in.
 func (n *Node) reservedLimit(r *Request) (*hybrid.Limit, error) {
 	limiter, err := n.Preview(r.Limit)
 	if err != nil {
 		return nil, fmt.Errorf("%w: this node has no limit %.80q", ErrUnknownReservation, r.Limit)
 	}
-	l, _ := planOf(limiter.limit, r.Plan)
-	return l, nil
+	if plan, err := limiter.Plan(r.Plan); err == nil {
+		limiter = plan
+	}
+	if with, err := limiter.PreviewWith(r.Amounts); err == nil {
+		limiter = with
+	}
+	return limiter.limit, nil
 }

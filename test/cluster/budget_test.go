@@ -354,7 +354,7 @@ func TestAKeyThatMayTakeNothingIsStillSettled(t *testing.T) {
 		l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(100)})
 		first, _ := l.Reserve(ctx, "k", 40, 0)
 		second, _ := l.Reserve(ctx, "k", 40, 0)
-		if _, err := node.SetOverride(ctx, "api", jatah.Override{Key: "k", Block: true}); err != nil {
+		if err := node.SetOverride(ctx, "api", jatah.Override{Key: "k", Block: true}); err != nil {
 			t.Fatal(err)
 		}
 		if _, d := l.Reserve(ctx, "k", 1, 0); d.OK || !d.Blocked {
