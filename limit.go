@@ -95,9 +95,9 @@ const (
 //	go doc github.com/jatah-io/jatah/hybrid.Spec
 type Limit = hybrid.Spec
 
-// Plan has the Rate or Rates, and the Burst, for one group of users. It is an entry of Limit.Plans.
+// Plan has the Rate or Rates, the Burst and the BillingDay for one group of users. It is an entry of Limit.Plans.
 type Plan = hybrid.Plan
 
-// Override gives one Key, or all keys with a Prefix, a fixed Plan or their own Rate, Rates and Burst. It is an entry
-// of Limit.Overrides. [hybrid.Override] describes the fields.
+// Override gives one Key, or all keys with a Prefix, a fixed Plan or their own Rate, Rates, Burst and BillingDay.
+// It is an entry of Limit.Overrides. [hybrid.Override] describes the fields.
 type Override = hybrid.Override

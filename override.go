@@ -20,6 +20,7 @@ import (
 // from the program, from a file or from [Node.Publish]. The keys keep their use.
 //
 // An override replaces the one with the same Key or Prefix, and leaves all others alone. It wins over Limit.Overrides.
+// If it has no BillingDay and is no block, it takes over that of the override which it replaces.
 // It lasts until its Until or [Node.RemoveOverride], also through changes of the limit. With Config.StateDir, it
 // survives a stop of the whole cluster. [inspect.Node.Overrides] lists the overrides.
 //
@@ -63,7 +64,12 @@ func (n *Node) setOverrides(limit string, overrides []Override, by string) ([]st
 		if err := limiter.limit.Current().CheckOverride(o, now); err != nil {
 			return nil, err
 		}
-		byName[published.OverrideName(limit, o)] = &published.Override{Limit: limit, Override: o, By: by, At: now}
+		name := published.OverrideName(limit, o)
+		keepsDay := o.BillingDay == 0 && !o.Block && limiter.limit.Current().Calendar == "month"
+		if old := n.parts.Overrides.Get(name); keepsDay && old != nil && !old.Ended(now) {
+			o.BillingDay = old.BillingDay
+		}
+		byName[name] = &published.Override{Limit: limit, Override: o, By: by, At: now}
 	}
 	if err := n.checkOverrideMemory(byName); err != nil {
 		return nil, err
@@ -204,6 +210,7 @@ func overrideChange(action, limit string, o Override) inspect.Change {
 	}
 	add(o.Burst != 0, "burst %d", o.Burst)
 	add(o.Max != 0, "max %d", o.Max)
+	add(o.BillingDay != 0, "billing day %d", o.BillingDay)
 	add(!o.Until.IsZero(), "until %s", o.Until.UTC().Format(time.RFC3339))
 	add(o.Note != "", "note %q", o.Note)
 	return inspect.Change{Action: action, Limit: limit, Key: o.Key, Text: strings.Join(what, ", ")}

@@ -229,6 +229,9 @@ func summaryOf(l *Limit) string {
 	if l.Burst > 0 {
 		text += fmt.Sprintf(", burst %d", l.Burst)
 	}
+	if l.BillingDay > 0 {
+		text += fmt.Sprintf(", billing day %d", l.BillingDay)
+	}
 	if len(l.Plans) > 0 || len(l.Overrides) > 0 {
 		text += fmt.Sprintf(", plans: %d, overrides: %d", len(l.Plans), len(l.Overrides))
 	}

@@ -167,7 +167,7 @@ func TestCalendarWindows(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		w, start, end := calendar{c.unit, zone}, wall(t, c.start), wall(t, c.end)
+		w, start, end := calendar{c.unit, zone, 1}, wall(t, c.start), wall(t, c.end)
 		if got := w.end(wall(t, c.now)); got != end || w.end(start) != end || w.end(start-1) != start {
 			t.Errorf("%+v: ends at %v", c, time.Unix(0, got).UTC())
 		}
@@ -185,7 +185,7 @@ func TestCalendarWindowsCoverAllTime(t *testing.T) {
 		}
 		for _, unit := range []string{"hour", "day", "week", "month", "year"} {
 			length, _ := nominal(unit)
-			ws := windows{int64(length), &calendar{unit, zone}}
+			ws := windows{int64(length), &calendar{unit, zone, 1}}
 			for range 8 {
 				now := rnd.Int64N(100 * int64(year))
 				for range 10 {

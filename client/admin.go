@@ -26,6 +26,7 @@ type Limit struct {
 
 	Calendar       string `json:"calendar,omitempty"`
 	Timezone       string `json:"timezone,omitempty"`
+	BillingDay     int    `json:"billing_day,omitempty"`
 	Queue          int64  `json:"queue,omitempty"`
 	MaxWait        string `json:"max_wait,omitempty"`
 	BurstRate      string `json:"burst_rate,omitempty"`
@@ -47,6 +48,8 @@ type Plan struct {
 	Rates []string `json:"rates,omitempty"` // instead of Rate
 	Burst *int64   `json:"burst,omitempty"`
 	Max   int64    `json:"max,omitempty"` // permits, instead of rates, for a concurrency limit
+
+	BillingDay int `json:"billing_day,omitempty"` // on which a calendar month begins, 1 to 31; 0: unchanged
 }
 
 // Override gives a plan or own amounts to one key, or to all keys with a prefix. With neither, the limit's amounts

@@ -19,7 +19,7 @@ type (
 	// Set Limit, and one of Key and Prefix. Key is a string, a []string or a [Key]. A Prefix that is a string names the
 	// keys that begin with this text. A Prefix that is a list names the keys that begin with these parts. Lists come
 	// back as []any. Set one of PlanName, the amounts (Rate or Rates, Burst, Max) and Block. Until or For ("24h") gives
-	// the override an end. The node sets By, At and Unused.
+	// the override an end. BillingDay goes with a plan or amounts, or stands alone. The node sets By, At and Unused.
 	LiveOverride = bodies.LiveOverride
 	// OverrideSet has the Override as it was stored, and the one that it has Replaced, or nil.
 	OverrideSet = bodies.OverrideSet

@@ -14,7 +14,8 @@ func bodyOf(l jatah.Limit) bodies.Limit {
 		Name: l.Name, Algorithm: cmp.Or(l.Algorithm, jatah.TokenBucket), Burst: burstOf(l),
 		Mode: l.Mode.String(), Overshoot: l.Overshoot, Fallback: l.Fallback.String(), DryRun: l.DryRun,
 		Parent:   l.Parent,
-		Calendar: l.Calendar, Timezone: l.Timezone, Queue: l.Queue, MaxWait: spanOf(l.MaxWait),
+		Calendar: l.Calendar, Timezone: l.Timezone, BillingDay: l.BillingDay,
+		Queue: l.Queue, MaxWait: spanOf(l.MaxWait),
 		BurstRate: rateOf(l.BurstRate), BurstThreshold: rateOf(l.BurstThreshold), BurstTime: spanOf(l.BurstTime),
 		MaxLog: l.MaxLog,
 		Costs:  l.Costs,
@@ -49,6 +50,7 @@ func overridesOf(l jatah.Limit) (all []bodies.Override) {
 		if hasAmounts {
 			override.Plan = amountsOf(l, jatah.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max})
 		}
+		override.BillingDay = o.BillingDay
 		all = append(all, override)
 	}
 	return all
@@ -63,7 +65,7 @@ func amountsOf(l jatah.Limit, p jatah.Plan) bodies.Plan {
 	l.Plans = nil
 	l.Overrides = nil
 	b := bodyOf(l)
-	return bodies.Plan{Rate: b.Rate, Rates: b.Rates, Burst: b.Burst, Max: b.Max}
+	return bodies.Plan{Rate: b.Rate, Rates: b.Rates, Burst: b.Burst, Max: b.Max, BillingDay: p.BillingDay}
 }
 
 // hasBurst reports whether the limit's algorithm has a burst. Windows, queues and permits have none.

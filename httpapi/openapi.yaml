@@ -1050,6 +1050,7 @@ components:
           description: "`local` means the node's file, flags or program. PUT ignores the field."
         calendar: {type: string, enum: [hour, day, week, month, year]}
         timezone: {type: string, example: Europe/Berlin}
+        billing_day: {$ref: "#/components/schemas/BillingDay"}
         queue: {$ref: "#/components/schemas/Count"}
         max_wait: {$ref: "#/components/schemas/Duration"}
         burst_rate: {$ref: "#/components/schemas/Rate"}
@@ -1075,6 +1076,12 @@ components:
         rates: {$ref: "#/components/schemas/Rates"}
         burst: {$ref: "#/components/schemas/Count"}
         max: {type: integer, format: int64, minimum: 1, description: The permits of a concurrency limit.}
+        billing_day: {$ref: "#/components/schemas/BillingDay"}
+    BillingDay:
+      type: integer
+      minimum: 1
+      maximum: 31
+      description: The day on which each calendar month begins. A shorter month has it on its last day.
     Override:
       type: object
       description: An override has a key or a prefix. It has a plan, or amounts, or neither.
@@ -1086,9 +1093,12 @@ components:
         rates: {$ref: "#/components/schemas/Rates"}
         burst: {$ref: "#/components/schemas/Count"}
         max: {type: integer, format: int64, minimum: 1, description: The permits of a concurrency limit.}
+        billing_day: {$ref: "#/components/schemas/BillingDay"}
     LiveOverride:
       type: object
-      description: An override beside the definition. It has a key or a prefix, and a plan, amounts or a block.
+      description: >-
+        An override beside the definition. It has a key or a prefix, and a plan, amounts or a block.
+        A billing day goes with a plan or amounts, or stands alone.
       required: [limit]
       properties:
         limit: {type: string}
@@ -1103,6 +1113,7 @@ components:
         rates: {$ref: "#/components/schemas/Rates"}
         burst: {$ref: "#/components/schemas/Count"}
         max: {$ref: "#/components/schemas/Count"}
+        billing_day: {$ref: "#/components/schemas/BillingDay"}
         block: {type: boolean}
         until: {type: string, format: date-time, description: The end. Without it the override stays.}
         for: {type: string, writeOnly: true, example: 24h, description: "Instead of `until`: the time from now."}

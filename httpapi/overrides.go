@@ -23,7 +23,7 @@ const overridesPerPage = 1000
 // overrideBody writes an override as PUT reads it, and adds who has set it.
 func overrideBody(o inspect.Override) bodies.LiveOverride {
 	b := bodies.LiveOverride{
-		Limit: o.Limit, PlanName: o.Plan, Plan: bodies.Plan{Rate: rateOf(o.Rate), Max: o.Max},
+		Limit: o.Limit, PlanName: o.Plan, Plan: bodies.Plan{Rate: rateOf(o.Rate), Max: o.Max, BillingDay: o.BillingDay},
 		Block: o.Block, Until: o.Until.UTC(), Note: o.Note, By: o.By, At: o.At.UTC(), Unused: o.Unused,
 	}
 	for _, rate := range o.Rates {

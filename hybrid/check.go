@@ -177,6 +177,9 @@ func (s *Spec) validateOverrides() error {
 		case o.Plan != "" && !planExists:
 			return s.errorf("the override of key %q names plan %q, which does not exist", text, o.Plan)
 		}
+		if err := s.checkDay(&o); err != nil {
+			return s.errorf("the override for %q: %s", text, errtext.Plain(err))
+		}
 		seen[target{o.Key, o.Prefix}] = true
 	}
 	return nil

@@ -49,6 +49,7 @@ type definition struct {
 	ownSource   Source                         // of a decision that this node makes as the key's owner
 	givesCredit bool                           // owners may grant credit for busy keys
 	shares      atomic.Pointer[[]owner.Policy] // in mode Split, by rank
+	days        atomic.Pointer[dayCopies]      // see Limit.onDay
 }
 
 // planTable says which plan holds for a key. It never changes.
@@ -216,23 +217,18 @@ func (l *Limit) Plan(name string) (*Limit, bool) {
 }
 
 // find returns the handle that holds for a key under a named plan, or nil.
-// The hidden plan of an override is not the caller's choice, so it stands for the limit itself.
 func (e *Engine) find(limit, plan, key string) *Limit {
 	if limit == ThrottleLimit {
 		return e.values.findThrottle(plan)
 	}
-	if owner.IsOverride(plan) {
-		plan = ""
+	l, ok := e.Lookup(limit)
+	if ok {
+		l, ok = l.chosen(plan, key)
 	}
-	if l, ok := e.lookupPlan(limit, plan); ok {
-		return l.For(key)
+	if !ok {
+		return nil
 	}
-	if l, ok := e.Lookup(limit); ok && owner.IsAmounts(plan) { // an override also wins over amounts that are new here
-		if _, origin := l.AmountsOverrideFor(key); origin != NoOverride {
-			return l.For(key)
-		}
-	}
-	return nil
+	return l.For(key)
 }
 
 func (e *Engine) lookupPlan(limit, plan string) (*Limit, bool) {

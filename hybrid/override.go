@@ -27,15 +27,16 @@ type overrideEntry struct {
 	plan     *Limit // nil: a block
 	end      int64  // by the engine's clock
 	override *Override
-	index    int // in runTimeOverrides.ends, if it has an end; under Engine.defining
+	onlyDay  bool // it sets a billing day and nothing else; plan is the limit itself
+	index    int  // in runTimeOverrides.ends, if it has an end; under Engine.defining
 }
 
 func (o *overrideEntry) isBlock() bool { return o.plan == nil }
 
-// holds says that the override has an effect at a time.
+// holds says that the override blocks its keys at a time, or gives them amounts.
 func (o *overrideEntry) holds(now int64) bool {
 	usable := o.isBlock() || !o.plan.unfit.Load()
-	return usable && now < o.end
+	return usable && !o.onlyDay && now < o.end
 }
 
 // ruling is what the overrides of a key say at one time.
@@ -71,7 +72,7 @@ func (l *Limit) hashOf(key string) uint64 {
 	return hash
 }
 
-// rulingAt returns the ruling for a key at a time. It takes no lock and allocates nothing.
+// rulingAt returns the ruling for a key at a time. It takes no lock, and allocates only in Limit.onDay.
 func (l *Limit) rulingAt(key string, hash uint64, at int64) ruling {
 	r := ruling{plan: l, end: noEnd}
 	table := l.overrides.Load()
@@ -85,7 +86,7 @@ func (l *Limit) rulingAt(key string, hash uint64, at int64) ruling {
 	if amounts != nil {
 		r.plan, r.end = amounts.plan, amounts.end
 	}
-	return r
+	return l.withDay(r, amounts, key, hash, at)
 }
 
 // rulingFor is rulingAt for a take. If the cost can never pass under the present amounts, the ruling ends only when

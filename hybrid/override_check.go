@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"strings"
@@ -19,7 +20,7 @@ var ErrUnknownPlan = fmt.Errorf("%w: unknown plan", ErrInvalid)
 
 // OverrideError says what is wrong with an override. It wraps ErrInvalid, and for an unknown plan ErrUnknownPlan.
 type OverrideError struct {
-	Field  string // "key", "prefix", "plan", "rate", "rates", "burst", "max", "block", "until" or "note"
+	Field  string // "key", "prefix", "plan", "rate", "rates", "burst", "max", "billing_day", "block", "until" or "note"
 	Reason string // for people
 	class  error
 }
@@ -54,7 +55,7 @@ func (s Spec) CheckOverride(o Override, now time.Time) error {
 	case !utf8.ValidString(o.Note):
 		return badOverride("note", "the note is not valid UTF-8")
 	}
-	return s.checkEffect(&o)
+	return cmp.Or(s.checkDay(&o), s.checkEffect(&o))
 }
 
 // checkKeys says whether the override names any key.
@@ -108,6 +109,8 @@ func (s *Spec) checkEffect(o *Override) error {
 		return &OverrideError{Field: "plan", Reason: reason, class: ErrUnknownPlan}
 	case o.Block || hasPlan:
 		return nil
+	case o.onlySetsDay():
+		return s.checkDay(o)
 	case !hasAmounts:
 		return badOverride("rate", "the override changes nothing; give amounts, a plan or a block")
 	}

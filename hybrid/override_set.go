@@ -52,6 +52,7 @@ func (o *Override) hiddenName() string {
 // NamedPlan returns the name in Spec.Plans that the name of a key's plan stands for.
 // The result is "" for the limit's own amounts, and for those of an override.
 func NamedPlan(name string) string {
+	_, name = cutDay(name)
 	name, _ = SplitPlanName(strings.TrimPrefix(name, copyOfPlan))
 	if IsOverridePlan(name) {
 		return ""
@@ -183,12 +184,15 @@ func (c *overrideChange) newEntry(o *Override) *overrideEntry {
 	if ended || o.Key+o.Prefix == "" {
 		return nil
 	}
-	entry := &overrideEntry{end: noEnd, override: o}
+	entry := &overrideEntry{end: noEnd, override: o, onlyDay: o.onlySetsDay()}
 	if !o.Until.IsZero() && o.Until.Before(time.Unix(0, noEnd)) {
 		entry.end = o.Until.UnixNano()
 		heap.Push(&c.ends, entry)
 	}
-	if !o.Block {
+	switch {
+	case entry.onlyDay:
+		entry.plan = c.limit
+	case !o.Block:
 		entry.plan = c.usePlan(o)
 	}
 	return entry
@@ -212,7 +216,7 @@ func (c *overrideChange) release(entry *overrideEntry) {
 	if entry.end != noEnd {
 		heap.Remove(&c.ends, entry.index)
 	}
-	if entry.isBlock() {
+	if entry.isBlock() || entry.onlyDay {
 		return
 	}
 	name := entry.override.hiddenName()
@@ -225,14 +229,18 @@ func (c *overrideChange) release(entry *overrideEntry) {
 
 // put replaces the entry for the Key or Prefix of o. A nil entry removes it.
 func (c *overrideChange) put(o *Override, entry *overrideEntry) {
-	var before, after *Limit
+	type effect struct {
+		plan *Limit
+		day  int
+	}
+	var before, after effect
 	old := c.swap(o, entry)
 	if old != nil {
-		before = old.plan
+		before = effect{old.plan, old.override.BillingDay}
 		c.release(old)
 	}
 	if entry != nil {
-		after = entry.plan
+		after = effect{entry.plan, entry.override.BillingDay}
 	}
 	switch {
 	case before == after:

@@ -33,7 +33,7 @@ func (l *Limit) tableOf(overrides []Override, plans map[string]*Limit) *override
 	var prefixes *prefixTree
 	for i := range overrides {
 		o := &overrides[i]
-		entry := &overrideEntry{plan: plans[o.planName()], end: noEnd, override: o}
+		entry := &overrideEntry{plan: plans[o.planName()], end: noEnd, override: o, onlyDay: o.onlySetsDay()}
 		if o.Prefix != "" {
 			prefixes, _ = prefixes.with(o.Prefix, entry)
 		} else {

@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -43,7 +44,8 @@ type request struct {
 // init prepares a request. It returns false if the result is clear without any state.
 func (r *request) init(l *Limit, key string, op owner.Op, n int64) bool {
 	if owner.IsOverride(l.PlanName()) { // a receipt may outlive the override of its take
-		l = l.root
+		chosen, _ := l.chosen(l.PlanName(), key)
+		l = cmp.Or(chosen, l.root)
 	}
 	r.Hash, r.Partition = l.def.Load().place(key)
 	r.ruling = ruling{plan: l, end: noEnd}

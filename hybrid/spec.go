@@ -120,6 +120,10 @@ type Override struct {
 	Burst  int64
 	Max    int64
 
+	// BillingDay is the day on which the months of the keys begin: see [Spec]. With 0, the keys keep the day that they
+	// would have without this override. If the override has nothing else, they keep their amounts in the same way.
+	BillingDay int
+
 	// The fields below are for an override that is set at run time. They must be zero in Spec.Overrides.
 
 	Block bool      // instead of a plan or amounts: every request of the keys is refused
@@ -249,6 +253,11 @@ func (o *Override) amounts() Plan {
 func (o *Override) hasAmounts() bool {
 	amounts := o.amounts()
 	return amounts.hasAmounts()
+}
+
+// onlySetsDay says that the override leaves the amounts of its keys alone.
+func (o *Override) onlySetsDay() bool {
+	return o.BillingDay != 0 && o.Plan == "" && !o.hasAmounts() && !o.Block
 }
 
 // planName returns the name of the plan that holds for the keys of the override. "" is the limit itself.

@@ -107,9 +107,9 @@ func (k *look) peek(ctx context.Context, l *hybrid.Limit) {
 	case k.amountsBy != nil:
 		k.Plan = k.amountsBy.Plan
 	case hasRecord:
-		k.Plan = definedPlan(k.limit, state.Plan)
+		k.Plan = definedPlan(k.limit, hybrid.NamedPlan(state.Plan))
 	default:
-		k.Plan = definedPlan(k.limit, k.lastRefusals().Plan)
+		k.Plan = definedPlan(k.limit, hybrid.NamedPlan(k.lastRefusals().Plan))
 		k.planIsOld = k.Plan != ""
 	}
 	if plan, ok := l.Plan(k.Plan); ok {
@@ -123,6 +123,9 @@ func (k *look) peek(ctx context.Context, l *hybrid.Limit) {
 		k.Source = FromPlan
 	}
 	amounts := l.For(k.Key).Current()
+	if used := l.ForRecord(state.Plan, k.Key); hasRecord && used != nil { // it has the billing day of the last request
+		amounts = used.Current()
+	}
 	k.Amounts = amountsText(amounts)
 	k.Burst = amounts.Capacity()
 	k.state = state

@@ -137,6 +137,9 @@ func amountsText(s *hybrid.Spec) string {
 	if s.Burst > 0 {
 		amounts += fmt.Sprintf(", burst %d", s.Burst)
 	}
+	if s.BillingDay > 0 {
+		amounts += fmt.Sprintf(", billing day %d", s.BillingDay)
+	}
 	return amounts
 }
 

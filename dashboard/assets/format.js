@@ -91,9 +91,10 @@ export const partsOf = (key) => [key].flat();
 export const keyText = (key) => visible(partsOf(key).join(" / "));
 
 // amounts describes a plan, or the amounts of an override.
-export function amounts({ rate, rates, burst, max }) {
+export function amounts({ rate, rates, burst, max, billing_day: day }) {
 	if (max) return `${count(max)} ${max === 1 ? "permit" : "permits"} at once`;
-	return [...(rates || [rate]), burst && "burst " + count(burst)].filter(Boolean).join(", ");
+	const parts = [...(rates || [rate]), burst && "burst " + count(burst), day && "billing day " + day];
+	return parts.filter(Boolean).join(", ");
 }
 
 // options gives a select one option for each name, after an option with the value "".

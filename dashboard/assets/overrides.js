@@ -17,7 +17,7 @@ export function subject(o) {
 // effect says what an override gives to its keys.
 export function effect(o) {
 	if (o.block) return "blocked";
-	return o.plan ? "plan " + o.plan : amounts(o);
+	return [o.plan && "plan " + o.plan, amounts(o)].filter(Boolean).join(", ");
 }
 
 export class Overrides {

@@ -25,6 +25,9 @@ func describeLimit(l jatah.Limit) string {
 	if l.Calendar != "" {
 		add("calendar %s in %s", l.Calendar, cmp.Or(l.Timezone, "UTC"))
 	}
+	if l.BillingDay > 0 {
+		add("billing day %d", l.BillingDay)
+	}
 	if l.Queue > 0 {
 		add("queue %d", l.Queue)
 	}
@@ -75,6 +78,9 @@ func describeParts(l jatah.Limit) (lines []string) {
 		if l.Algorithm == jatah.Concurrency {
 			return fmt.Sprintf("at most %d at once", p.Max)
 		}
+		if p.Rate == (jatah.Rate{}) && len(p.Rates) == 0 {
+			return "the limit's own"
+		}
 		one := l
 		one.Rate = p.Rate
 		one.Rates = p.Rates
@@ -85,7 +91,7 @@ func describeParts(l jatah.Limit) (lines []string) {
 		return describeRates(one)
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.Plans)) {
-		lines = append(lines, "plan "+name+": "+amounts(l.Plans[name]))
+		lines = append(lines, "plan "+name+": "+amounts(l.Plans[name])+andBillingDay(l.Plans[name].BillingDay))
 	}
 	for _, o := range l.Overrides {
 		whom := fmt.Sprintf("key %q", o.Key)
@@ -98,13 +104,23 @@ func describeParts(l jatah.Limit) (lines []string) {
 			what = "plan " + o.Plan
 		case o.Rate != (jatah.Rate{}) || len(o.Rates) > 0 || o.Max > 0:
 			what = amounts(jatah.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max})
+		case o.BillingDay > 0:
+			what = "the same amounts"
 		}
-		lines = append(lines, whom+": "+what)
+		lines = append(lines, whom+": "+what+andBillingDay(o.BillingDay))
 	}
 	for _, route := range slices.Sorted(maps.Keys(l.Costs)) {
 		lines = append(lines, fmt.Sprintf("route %q: cost %d", route, l.Costs[route]))
 	}
 	return lines
+}
+
+// andBillingDay returns the words that follow amounts with a billing day, or "" for the day 0.
+func andBillingDay(day int) string {
+	if day == 0 {
+		return ""
+	}
+	return fmt.Sprintf(", billing day %d", day)
 }
 
 func rates(l jatah.Limit) []jatah.Rate {

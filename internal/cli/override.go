@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/netip"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -33,6 +34,7 @@ const blockExamples = `  jatah block api user:42 --for 1h --note "ticket 1234"
 
 const overrideHelp = `Gives KEY other amounts under LIMIT, on all nodes. Several arguments are the parts of one key.
 AMOUNTS are a rate and an optional burst. Leave them out if you give --plan or --max.
+With --billing-day alone, the key keeps its amounts. Without --billing-day, it keeps its billing day.
 
 The override wins over the limit's definition and the request's plan. The key keeps what it has used.
 The override replaces an earlier one of the key, also a block. "jatah overrides" lists and removes it.`
@@ -40,7 +42,11 @@ The override replaces an earlier one of the key, also a block. "jatah overrides"
 const overrideExamples = `  jatah override api user:42 500/min --for 1d --note "ticket 1234"
   jatah override api user:42 10/s+5000/h,burst=50
   jatah override api acme --prefix --plan pro
-  jatah override exports user:42 --max 10`
+  jatah override exports user:42 --max 10
+  jatah override tokens acme --billing-day 15`
+
+// looksLikeAmounts matches amounts, also with a mistake in them. An address such as 10.0.0.0/8 does not match.
+var looksLikeAmounts = regexp.MustCompile(`^\d[^/.:]*/|^\d*\.\d+/|^(rates?|burst)=`)
 
 // overrideFlags are the flags of block and override.
 type overrideFlags struct {
@@ -50,6 +56,7 @@ type overrideFlags struct {
 	note   string
 	plan   string
 	max    int64
+	day    int
 	asJSON bool
 }
 
@@ -92,6 +99,7 @@ func overrideCommand() *cobra.Command {
 	f.register(cmd)
 	cmd.Flags().StringVar(&f.plan, "plan", "", "the `name` of a plan of the limit, instead of AMOUNTS")
 	cmd.Flags().Int64Var(&f.max, "max", 0, "the `permits` under a concurrency limit, instead of AMOUNTS")
+	cmd.Flags().IntVar(&f.day, "billing-day", 0, "the `day` on which the key's calendar months begin, 1 to 31")
 	return cmd
 }
 
@@ -99,8 +107,13 @@ func (f *overrideFlags) runOverride(cmd *cobra.Command, args []string) error {
 	last := len(args) - 1
 	hasKeyBeforeLast := last >= 2
 	hasPlan, hasMax := cmd.Flags().Changed("plan"), cmd.Flags().Changed("max")
+	hasDay := cmd.Flags().Changed("billing-day")
 	amounts, err := parseAmounts(args[last])
+	// A mistake in the amounts must not turn them into a part of the key.
+	endsInAmounts := hasKeyBeforeLast && (err == nil || looksLikeAmounts.MatchString(args[last]))
 	switch {
+	case hasDay && (f.day < 1 || f.day > 31):
+		return usagef("--billing-day must be a day of the month, from 1 to 31")
 	case hasPlan && hasMax:
 		return usagef("--plan and --max are both set: give one of them")
 	case hasPlan && f.plan == "":
@@ -112,6 +125,8 @@ func (f *overrideFlags) runOverride(cmd *cobra.Command, args []string) error {
 			return usagef("%q are amounts: give only one of amounts, --plan and --max", args[last])
 		}
 		return f.put(cmd, args, bodies.LiveOverride{PlanName: f.plan, Plan: bodies.Plan{Max: f.max}})
+	case hasDay && !endsInAmounts:
+		return f.put(cmd, args, bodies.LiveOverride{})
 	case !hasKeyBeforeLast:
 		return usagef("needs LIMIT, KEY, and then amounts such as 500/min, or --plan, or --max")
 	case err != nil:
@@ -167,6 +182,7 @@ func (f *overrideFlags) put(cmd *cobra.Command, args []string, o bodies.LiveOver
 	}
 	t.setIn(&o)
 	o.Note = f.note
+	o.BillingDay = f.day
 	if f.lasts > 0 {
 		o.For = f.lasts.String()
 	}
@@ -268,11 +284,13 @@ func effectOf(o *bodies.LiveOverride) string {
 	case o.Block:
 		return "a block"
 	case o.PlanName != "":
-		return "the plan " + printable(o.PlanName)
+		return "the plan " + printable(o.PlanName) + andBillingDay(o.BillingDay)
 	case o.Max > 0:
 		return fmt.Sprintf("max %d", o.Max)
+	case amountsOf(o) == "":
+		return fmt.Sprintf("billing day %d", o.BillingDay)
 	}
-	return amountsOf(o)
+	return amountsOf(o) + andBillingDay(o.BillingDay)
 }
 
 // amountsOf is the reverse of parseAmounts.

@@ -96,8 +96,11 @@ func (t target) commandToRestore(cmd *cobra.Command, earlier *bodies.LiveOverrid
 		flags = append(flags, "--plan", earlier.PlanName)
 	case earlier.Max > 0:
 		flags = append(flags, "--max", strconv.FormatInt(earlier.Max, 10))
-	default:
+	case amountsOf(earlier) != "":
 		args = append(args, amountsOf(earlier))
+	}
+	if earlier != nil && earlier.BillingDay > 0 {
+		flags = append(flags, "--billing-day", strconv.Itoa(earlier.BillingDay))
 	}
 	if earlier != nil && !earlier.Until.IsZero() {
 		flags = append(flags, "--for", timeLeft(earlier.Until))

@@ -70,7 +70,7 @@ func (r Reader) Override(v decode.Value, now time.Time) (limit string, o jatah.O
 	root := doc.Root(v, "")
 	root.Decode(liveFields, &s)
 	o = jatah.Override{
-		Plan: s.Plan, Rate: s.Rate, Rates: s.Rates, Burst: s.Burst, Max: s.Max,
+		Plan: s.Plan, Rate: s.Rate, Rates: s.Rates, Burst: s.Burst, Max: s.Max, BillingDay: s.BillingDay,
 		Block: s.Block, Until: time.Time(s.Until), Note: s.Note,
 	}
 	if s.For > 0 {

@@ -62,6 +62,8 @@ type Amounts struct {
 	Burst int64 `yaml:"burst" min:"1" want:"a whole number of at least 1, such as 20"`
 	// For concurrency: the most permits of a key.
 	Max int64 `yaml:"max" min:"1" want:"a whole number of at least 1, such as 10 (for algorithm concurrency)"`
+	// For the calendar month: the day on which each window begins. A shorter month has it on its last day.
+	BillingDay int `yaml:"billing_day" min:"1" max:"31" want:"a day of the month from 1 to 31, such as 15"`
 }
 
 // Plan is a named set of amounts.
@@ -105,7 +107,7 @@ func (s *Spec) Limit() jatah.Limit {
 		Rate: s.Rate, Rates: s.Rates, Burst: s.Burst, Costs: s.Costs,
 		Mode: s.Mode, Overshoot: s.Overshoot, Fallback: s.Fallback, DryRun: s.DryRun,
 		Max: s.Max, TTL: s.TTL,
-		Calendar: s.Calendar, Timezone: s.Timezone,
+		Calendar: s.Calendar, Timezone: s.Timezone, BillingDay: s.BillingDay,
 		Queue: s.Queue, MaxWait: s.MaxWait,
 		BurstRate: s.BurstRate, BurstThreshold: s.BurstThreshold, BurstTime: s.BurstTime,
 		MaxLog: s.MaxLog,
@@ -114,12 +116,12 @@ func (s *Spec) Limit() jatah.Limit {
 		limit.Plans = make(map[string]jatah.Plan, len(s.Plans))
 	}
 	for name, p := range s.Plans {
-		limit.Plans[name] = jatah.Plan{Rate: p.Rate, Rates: p.Rates, Burst: p.Burst, Max: p.Max}
+		limit.Plans[name] = jatah.Plan{Rate: p.Rate, Rates: p.Rates, Burst: p.Burst, Max: p.Max, BillingDay: p.BillingDay}
 	}
 	for _, o := range s.Overrides {
 		limit.Overrides = append(limit.Overrides, jatah.Override{
 			Key: o.Key, Prefix: o.Prefix, Plan: o.Plan,
-			Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max,
+			Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max, BillingDay: o.BillingDay,
 		})
 	}
 	return limit

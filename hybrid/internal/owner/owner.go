@@ -19,6 +19,7 @@ package owner
 
 import (
 	"cmp"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -229,13 +230,17 @@ func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 	if k.policy.Plan != r.Policy.Plan && !hadOverride {
 		k.convert(o.cfg.Policy(r.Policy.Limit, k.policy.Plan, r.Key))
 	}
+	to := r.Policy
+	if r.Op == Peek && hadOverride && strings.HasPrefix(k.policy.Plan, DayPlan) { // a peek must not move the month
+		to = cmp.Or(o.cfg.Policy(r.Policy.Limit, k.policy.Plan, r.Key), k.policy)
+	}
 	samePlan := k.policy.Plan == r.Policy.Plan
 	otherKind := k.policy.Permits != r.Policy.Permits
 	if r.setsPlan() || samePlan || hadOverride || otherKind || k.hasLatestUse(r) {
-		k.convert(r.Policy)
+		k.convert(to)
 	}
 	// After an override, only the next use tells the plan of the key. A peek must not store its guess.
-	guessesPlan := r.Op == Peek && hadOverride && !IsOverride(r.Policy.Plan)
+	guessesPlan := r.Op == Peek && hadOverride && !IsOverride(to.Plan)
 	onlyLooks := r.Op == Check || guessesPlan
 	if onlyLooks && r.Credit.ID == 0 { // a mere look must not store the conversion
 		k.changed, k.recalls = false, nil

@@ -39,6 +39,9 @@ type Policy struct {
 // OverridePlan begins the name of each plan that stands for an override which was set at run time.
 const OverridePlan = "override:"
 
+// DayPlan begins the name of each plan that has the amounts of another plan, on another billing day.
+const DayPlan = OverridePlan + "day="
+
 // IsOverride says that a plan stands for an override which was set at run time.
 func IsOverride(plan string) bool { return strings.HasPrefix(plan, OverridePlan) }
 

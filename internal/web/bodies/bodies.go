@@ -30,6 +30,7 @@ type Limit struct {
 
 	Calendar       string `json:"calendar,omitempty"`
 	Timezone       string `json:"timezone,omitempty"`
+	BillingDay     int    `json:"billing_day,omitempty"`
 	Queue          int64  `json:"queue,omitempty"`
 	MaxWait        string `json:"max_wait,omitempty"`
 	BurstRate      string `json:"burst_rate,omitempty"`
@@ -54,6 +55,8 @@ type Plan struct {
 	Rates []string `json:"rates,omitempty"`
 	Burst *int64   `json:"burst,omitempty"`
 	Max   int64    `json:"max,omitempty"` // concurrency
+
+	BillingDay int `json:"billing_day,omitempty"`
 }
 
 // Override gives a plan or other amounts to some keys.
