@@ -58,6 +58,10 @@ func overridesOf(l jatah.Limit) (all []bodies.Override) {
 
 // amountsOf returns the amounts of the limit l under a plan, with the default burst of l's algorithm.
 func amountsOf(l jatah.Limit, p jatah.Plan) bodies.Plan {
+	onlySetsDay := p.BillingDay != 0 && p.Rate == (jatah.Rate{}) && len(p.Rates) == 0
+	if onlySetsDay {
+		return bodies.Plan{BillingDay: p.BillingDay}
+	}
 	l.Rate = p.Rate
 	l.Rates = p.Rates
 	l.Burst = p.Burst

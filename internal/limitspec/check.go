@@ -33,7 +33,8 @@ func hasRate(n decode.Node) bool { return n.Has("rate") || n.Has("rates") }
 
 // Check implements [decode.Checker].
 func (*Plan) Check(n decode.Node) {
-	if n.Valid() && !hasRate(n) && !n.Has("max") {
+	onlySetsDay := n.Has("billing_day") && !n.Has("burst")
+	if n.Valid() && !hasRate(n) && !n.Has("max") && !onlySetsDay {
 		n.ReportName(noRate + ", or `max: ` for algorithm concurrency")
 	}
 }
