@@ -3,10 +3,12 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
 	"os/exec"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -59,5 +61,33 @@ func TestTheListOfOverridesHasAllPages(t *testing.T) {
 	all, err := a.overrides(t.Context(), url.Values{"limit": {"api"}})
 	if err != nil || len(all) != 3 || all[2].Limit != "api" {
 		t.Errorf("%+v, %v", all, err)
+	}
+}
+
+func TestABillingDayGoesWithAmountsOrStandsAlone(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if body, _ := io.ReadAll(r.Body); len(body) > 0 {
+			fmt.Fprintf(w, `{"override":%s,"replaced":{"limit":"x","billing_day":9}}`, body)
+		}
+	}))
+	defer node.Close()
+	for args, want := range map[string]string{
+		"u --billing-day 15":            "now has billing day 15,",
+		"u 10.0.0.0/8 --billing-day 15": "now has billing day 15,",
+		"u 5/month --billing-day 15":    "now has 5/month, billing day 15,",
+		"u --plan pro --billing-day 15": "now has the plan pro, billing day 15,",
+		"u 5/month":                     "To undo: jatah override x u --billing-day 9",
+		"u 5/mnth --billing-day 15":     "the last argument must be amounts",
+		"u --billing-day 0":             "from 1 to 31",
+	} {
+		var out strings.Builder
+		root := newRoot()
+		root.SetOut(&out)
+		root.SetErr(io.Discard)
+		root.SetArgs(strings.Fields("override x " + args + " --addr " + node.URL))
+		err := root.Execute()
+		if got := fmt.Sprint(&out, err); !strings.Contains(got, want) {
+			t.Errorf("%s: %s", args, got)
+		}
 	}
 }

@@ -1,0 +1,194 @@
+package clustertest
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+)
+
+// The clock of a bubble starts on 1 January 2000, which is a leap year.
+func midnightOf(month time.Month, day int) time.Time {
+	return time.Date(2000, month, day, 0, 0, 0, 0, time.UTC)
+}
+
+func monthly(n int64) jatah.Rate { return jatah.Per(n, 30*24*time.Hour) }
+
+func billedOn(day int) jatah.Limit {
+	return jatah.Limit{Name: "tokens", Rate: monthly(1000), Algorithm: jatah.FixedWindow, Calendar: "month",
+		BillingDay: day, Plans: map[string]jatah.Plan{
+			"pro":  {Rate: monthly(5000), BillingDay: 20},
+			"big":  {Rate: monthly(9000)},
+			"late": {BillingDay: 25},
+		}}
+}
+
+// wantMonth checks what is left of a key, and when its month ends.
+func wantMonth(t *testing.T, what string, left int64, reset time.Duration, wantLeft int64, wantEnd time.Time) {
+	t.Helper()
+	if end := time.Now().Add(reset); left != wantLeft || end.Sub(wantEnd).Abs() > time.Second {
+		t.Errorf("%s: %d are left until %v, want %d until %v", what, left, end.UTC(), wantLeft, wantEnd)
+	}
+}
+
+// Each step has a new node, which reads the state file of the one before.
+func TestBillingDay31HasFebruarysLastDayAndThen31March(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := jatah.Config{Node: "n", StateDir: t.TempDir(), Limits: []jatah.Limit{billedOn(31)}}
+		for _, end := range []time.Time{midnightOf(1, 31), midnightOf(2, 29), midnightOf(3, 31), midnightOf(4, 30)} {
+			node := testnode.Start(t, cfg)
+			l, _ := node.Lookup("tokens")
+			d := l.Take(t.Context(), "u", 1000)
+			if !d.OK || d.ResetAfter != time.Until(end) {
+				t.Fatalf("the month until %v: %+v", end, d)
+			}
+			node.Close()
+			time.Sleep(time.Until(end) - time.Minute)
+
+			node = testnode.Start(t, cfg)
+			l, _ = node.Lookup("tokens")
+			time.Sleep(time.Until(end) - time.Millisecond)
+			if d := l.Take(t.Context(), "u", 1); d.OK || d.RetryAfter != time.Millisecond {
+				t.Fatalf("just before %v: %+v", end, d)
+			}
+			time.Sleep(time.Millisecond)
+			if state, err := l.Peek(t.Context(), "u"); err != nil || state.Remaining != 1000 {
+				t.Fatalf("at %v: %+v, %v", end, state, err)
+			}
+			node.Close()
+		}
+	})
+}
+
+func TestAKeyGetsItsAmountsAndItsBillingDayApart(t *testing.T) {
+	raise := jatah.Override{Rate: monthly(2000)}
+	cases := []struct {
+		plan     string
+		amounts  jatah.Plan // of the request
+		override jatah.Override
+		limit    int64
+		day      int
+	}{
+		{"", jatah.Plan{}, raise, 2000, 10},
+		{"pro", jatah.Plan{}, raise, 2000, 20},
+		{"late", jatah.Plan{}, raise, 2000, 25},
+		{"pro", jatah.Plan{Rate: monthly(7000)}, raise, 2000, 20},
+		{"pro", jatah.Plan{BillingDay: 7}, raise, 2000, 7},
+		{"", jatah.Plan{BillingDay: 7}, jatah.Override{Plan: "big"}, 9000, 7},
+		{"", jatah.Plan{BillingDay: 7}, jatah.Override{Plan: "pro"}, 5000, 20},
+		{"", jatah.Plan{}, jatah.Override{Plan: "pro", BillingDay: 3}, 5000, 3},
+		{"pro", jatah.Plan{}, jatah.Override{Rate: monthly(2000), BillingDay: 3}, 2000, 3},
+		{"", jatah.Plan{}, jatah.Override{BillingDay: 3}, 1000, 3},
+		{"pro", jatah.Plan{}, jatah.Override{BillingDay: 3}, 5000, 3},
+		{"", jatah.Plan{Rate: monthly(7000), BillingDay: 7}, jatah.Override{BillingDay: 3}, 7000, 3},
+	}
+	synctest.Test(t, func(t *testing.T) {
+		limit := billedOn(10)
+		for i, c := range cases {
+			c.override.Key = fmt.Sprint("defined", i)
+			limit.Overrides = append(limit.Overrides, c.override)
+		}
+		nodes := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}}).Nodes()
+		for i, c := range cases {
+			at := func(node *jatah.Node) *jatah.Limiter {
+				l, _ := node.Lookup("tokens")
+				l, _ = l.Plan(c.plan)
+				l, err := l.With(c.amounts)
+				if err != nil {
+					t.Fatal(err)
+				}
+				return l
+			}
+			keys := []string{fmt.Sprint("defined", i), fmt.Sprint("live", i)}
+			for _, key := range keys {
+				at(nodes[0]).Take(t.Context(), key, 100)
+			}
+			c.override.Key = keys[1]
+			if err := nodes[1].SetOverride(t.Context(), "tokens", c.override); err != nil {
+				t.Fatal(err)
+			}
+			for _, key := range keys {
+				left := c.limit - 100
+				for _, node := range nodes {
+					root, _ := node.Lookup("tokens")
+					state, _ := root.Peek(t.Context(), key) // it names no plan, and must not move the month
+					wantMonth(t, "a look at "+key, state.Remaining, state.ResetAfter, left, midnightOf(1, c.day))
+					left -= 10
+					d := at(node).Take(t.Context(), key, 10)
+					wantMonth(t, "a take of "+key, d.Remaining, d.ResetAfter, left, midnightOf(1, c.day))
+				}
+			}
+		}
+	})
+}
+
+func TestABillingDayChangesInTheMiddleOfAMonth(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(midnightOf(3, 12)))
+		cfg := jatah.Config{Node: "n", StateDir: t.TempDir()}
+		node := testnode.Start(t, cfg)
+		l := testnode.Limit(t, node, billedOn(1))
+		take := func(what string, left int64, end time.Time) {
+			t.Helper()
+			d := l.Take(t.Context(), "acme:u", 100)
+			wantMonth(t, what, d.Remaining, d.ResetAfter, left, end)
+		}
+		set := func(o jatah.Override) {
+			t.Helper()
+			if err := node.SetOverride(t.Context(), "tokens", o); err != nil {
+				t.Fatal(err)
+			}
+		}
+		take("day 1", 900, midnightOf(4, 1))
+		l = testnode.Limit(t, node, billedOn(15))
+		take("a new day of the limit", 800, midnightOf(3, 15))
+		set(jatah.Override{Prefix: "acme:", BillingDay: 5})
+		take("the day of a prefix", 700, midnightOf(4, 5))
+		set(jatah.Override{Key: "acme:u", Rate: monthly(2000)})
+		take("a raise under the prefix", 1600, midnightOf(4, 5))
+		set(jatah.Override{Key: "acme:u", Rate: monthly(2000), BillingDay: 31})
+		set(jatah.Override{Key: "acme:u", Rate: monthly(3000)})
+		take("a raise that replaces an override with a day", 2500, midnightOf(3, 31))
+
+		node.Close()
+		cfg.Limits = []jatah.Limit{billedOn(15)}
+		node = testnode.Start(t, cfg)
+		l, _ = node.Lookup("tokens")
+		take("after a restart", 2400, midnightOf(3, 31))
+
+		set(jatah.Override{Key: "acme:u", BillingDay: 30, Until: time.Now().Add(time.Minute)})
+		if d := l.Take(t.Context(), "acme:u", 1000); d.OK || d.RetryAfter != time.Minute {
+			t.Errorf("a wait must end with the override that gives the day: %+v", d)
+		}
+		time.Sleep(time.Minute)
+		take("after the end of the override", 300, midnightOf(4, 5))
+	})
+}
+
+func TestABadBillingDayIsAnError(t *testing.T) {
+	daily := jatah.Limit{Name: "daily", Rate: jatah.PerDay(10), Algorithm: jatah.FixedWindow, Calendar: "day"}
+	inPlan, inOverride := billedOn(1), daily
+	inPlan.Plans["pro"] = jatah.Plan{BillingDay: 32}
+	inOverride.Overrides = []jatah.Override{{Key: "u", BillingDay: 2}}
+	for _, limit := range []jatah.Limit{billedOn(32), billedOn(-1), inPlan, inOverride} {
+		if err := limit.Validate(); !errors.Is(err, jatah.ErrLimit) {
+			t.Errorf("%+v: %v", limit, err)
+		}
+	}
+	node := testnode.Start(t, jatah.Config{}, billedOn(1), daily)
+	for limit, overrides := range map[string][]jatah.Override{
+		"tokens": {{BillingDay: 32}, {BillingDay: -1, Plan: "pro"}, {BillingDay: 2, Block: true}},
+		"daily":  {{BillingDay: 2}, {BillingDay: 2, Rate: jatah.PerDay(20)}},
+	} {
+		for _, o := range overrides {
+			o.Key = "u"
+			if err := node.SetOverride(t.Context(), limit, o); !errors.Is(err, jatah.ErrInvalid) {
+				t.Errorf("%s, %+v: %v", limit, o, err)
+			}
+		}
+	}
+}
