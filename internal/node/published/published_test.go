@@ -119,10 +119,10 @@ func TestPublishedLimitsKeepTheirNames(t *testing.T) {
 		of   any
 		want string
 	}{
-		{jatah.Limit{}, "Name Rate Rates Burst Algorithm Mode Overshoot Fallback DryRun Calendar Timezone Queue " +
-			"MaxWait BurstRate BurstThreshold BurstTime Plans Overrides MaxLog Parent Costs Max TTL"},
-		{jatah.Plan{}, "Rate Rates Burst Max"},
-		{jatah.Override{}, "Key Prefix Plan Rate Rates Burst Max Block Until Note"},
+		{jatah.Limit{}, "Name Rate Rates Burst Algorithm Mode Overshoot Fallback DryRun Calendar Timezone " +
+			"BillingDay Queue MaxWait BurstRate BurstThreshold BurstTime Plans Overrides MaxLog Parent Costs Max TTL"},
+		{jatah.Plan{}, "Rate Rates Burst Max BillingDay"},
+		{jatah.Override{}, "Key Prefix Plan Rate Rates Burst Max BillingDay Block Until Note"},
 	} {
 		if got := strings.Join(names(c.of), " "); got != c.want {
 			t.Errorf("%T: %s", c.of, got)
