@@ -174,6 +174,20 @@ func TestALargeBatchIsSplit(t *testing.T) {
 	}
 }
 
+func TestRequestsBringAmounts(t *testing.T) {
+	l := cluster(t, client.Config{}, perMinute("api", 100, 20)).Limiter("api")
+	if d, err := l.With(client.Plan{Rate: "10/day"}).Take(t.Context(), key("k"), 9); err != nil || d.Remaining != 1 {
+		t.Errorf("%+v, %v", d, err)
+	}
+	upgraded := l.With(client.Plan{Rates: []string{"15/day", "30/week"}, Burst: new(int64(20))})
+	if st, err := upgraded.Peek(t.Context(), key("k")); err != nil || st.Remaining != 11 {
+		t.Errorf("%+v, %v", st, err)
+	}
+	if d, err := upgraded.Take(t.Context(), key("k"), 1); err != nil || d.Remaining != 10 {
+		t.Errorf("%+v, %v", d, err)
+	}
+}
+
 func TestPlansAndRoutes(t *testing.T) {
 	limit := perMinute("api", 100, 20)
 	limit.Plans = map[string]jatah.Plan{"pro": {Rate: jatah.Per(10, time.Second), Burst: 50}}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 	"time"
 
 	"github.com/jatah-io/jatah/internal/web/bodies"
@@ -16,6 +15,7 @@ import (
 type Limiter struct {
 	c           *Client
 	limit, plan string
+	amounts     Plan
 }
 
 // Limiter returns a handle for a limit without contacting a node. Its calls fail if the limit does not exist.
@@ -27,8 +27,14 @@ func (l Limiter) Plan(name string) Limiter {
 	return l
 }
 
+// With returns a Limiter whose requests bring these amounts; see Request.Amounts.
+func (l Limiter) With(amounts Plan) Limiter {
+	l.amounts = amounts
+	return l
+}
+
 func (l Limiter) request(key Key, cost int64) Request {
-	return Request{Limit: l.limit, Key: key, Cost: cost, Plan: l.plan}
+	return Request{Limit: l.limit, Key: key, Cost: cost, Plan: l.plan, Amounts: l.amounts}
 }
 
 // Take decides a request; see [Client.Take].
@@ -38,7 +44,7 @@ func (l Limiter) Take(ctx context.Context, key Key, cost int64) (Decision, error
 
 // TakeRoute is Take with the cost that the definition of the limit gives the route.
 func (l Limiter) TakeRoute(ctx context.Context, key Key, route string) (Decision, error) {
-	return l.c.Take(ctx, Request{Limit: l.limit, Key: key, Route: route, Plan: l.plan})
+	return l.c.Take(ctx, Request{Limit: l.limit, Key: key, Route: route, Plan: l.plan, Amounts: l.amounts})
 }
 
 // Refund returns tokens; see [Client.Refund].
@@ -58,15 +64,15 @@ func (l Limiter) Wait(ctx context.Context, key Key, cost int64) (Decision, error
 
 // Peek looks at a key; see [Client.Peek].
 func (l Limiter) Peek(ctx context.Context, key Key) (State, error) {
-	return l.c.Peek(ctx, Request{Limit: l.limit, Key: key, Plan: l.plan})
+	return l.c.Peek(ctx, l.request(key, 0))
 }
 
 // Reset makes a key full again; see [Client.Reset].
 func (l Limiter) Reset(ctx context.Context, key Key) error { return l.c.Reset(ctx, l.limit, key) }
 
-// Acquire takes a permit under the plan of l; see [Client.Acquire].
+// Acquire takes a permit under the plan and the amounts of l; see [Client.Acquire].
 func (l Limiter) Acquire(ctx context.Context, key Key, ttl time.Duration) (*Permit, Decision, error) {
-	return l.c.acquire(ctx, l.limit, l.plan, key, ttl)
+	return l.c.acquire(ctx, l.request(key, 0), ttl)
 }
 
 // Waiter adapts the limit for a [Transport].
@@ -170,10 +176,10 @@ type State struct {
 	Age        time.Duration // time since the owner sent this state
 }
 
-// Peek returns the exact state of a key and changes nothing. It uses only Limit, Key and Plan of the request.
+// Peek returns the exact state of a key and changes nothing. It ignores Cost and Route of the request.
 func (c *Client) Peek(ctx context.Context, r Request) (State, error) {
 	var b bodies.Peek
-	if err := c.get(ctx, "/v1/peek?"+keyQuery(r.Limit, r.Key, r.Plan), "the state of a key", &b); err != nil {
+	if err := c.get(ctx, "/v1/peek?"+r.query(), "the state of a key", &b); err != nil {
 		return State{}, err
 	}
 	state := State{
@@ -189,14 +195,7 @@ func (c *Client) Peek(ctx context.Context, r Request) (State, error) {
 
 // Reset makes a key full again.
 func (c *Client) Reset(ctx context.Context, limit string, key Key) error {
-	_, err := c.do(ctx, &call{method: http.MethodDelete, path: "/v1/keys?" + keyQuery(limit, key, ""), safe: true})
+	r := Request{Limit: limit, Key: key}
+	_, err := c.do(ctx, &call{method: http.MethodDelete, path: "/v1/keys?" + r.query(), safe: true})
 	return err
-}
-
-func keyQuery(limit string, key Key, plan string) string {
-	q := url.Values{"limit": {limit}, "key": key}
-	if plan != "" {
-		q.Set("plan", plan)
-	}
-	return q.Encode()
 }

@@ -32,16 +32,14 @@ type Permit struct {
 //
 // After ErrUncertain, a lost permit may stay held until it expires. To name a plan, use [Limiter.Plan].
 func (c *Client) Acquire(ctx context.Context, limit string, key Key, ttl time.Duration) (*Permit, Decision, error) {
-	return c.acquire(ctx, limit, "", key, ttl)
+	return c.acquire(ctx, Request{Limit: limit, Key: key}, ttl)
 }
 
-func (c *Client) acquire(
-	ctx context.Context, limit, plan string, key Key, ttl time.Duration,
-) (*Permit, Decision, error) {
+func (c *Client) acquire(ctx context.Context, r Request, ttl time.Duration) (*Permit, Decision, error) {
 	// Read the clock before sending, so that the expiry is never too late.
 	sent := time.Now()
 	a, err := c.do(ctx, &call{
-		method: http.MethodPost, path: "/v1/acquire", body: permitBody(limit, plan, key, "", ttl), denies: true,
+		method: http.MethodPost, path: "/v1/acquire", body: permitBody(&r, "", ttl), denies: true,
 	})
 	if err != nil {
 		return nil, Decision{}, err
@@ -50,25 +48,21 @@ func (c *Client) acquire(
 	if err != nil {
 		return nil, Decision{}, err
 	}
-	d := b.decision(key)
+	d := b.decision(r.Key)
 	if !d.Allowed {
 		return nil, d, nil
 	}
 	if b.Permit == "" {
 		return nil, Decision{}, unexpected(a.addr, "a permit", nil)
 	}
-	p := &Permit{c: c, limit: limit, key: key, id: b.Permit}
+	p := &Permit{c: c, limit: r.Limit, key: r.Key, id: b.Permit}
 	p.expires.Store(sent.Add(wait(&b.ExpiresInMS)).UnixNano())
 	return p, d, nil
 }
 
 // permitBody builds the body of a permit call. It rounds ttl up to milliseconds. The node rejects a negative ttl.
-func permitBody(limit, plan string, key Key, id string, ttl time.Duration) []byte {
-	b := appendLimitKey(nil, limit, key)
-	if plan != "" {
-		b = append(b, `,"plan":`...)
-		b = appendString(b, plan)
-	}
+func permitBody(r *Request, id string, ttl time.Duration) []byte {
+	b := appendAmounts(appendLimitKey(nil, r.Limit, r.Key), r)
 	if id != "" {
 		b = append(b, `,"permit":`...)
 		b = appendString(b, id)
@@ -125,7 +119,8 @@ func (c *Client) Renew(
 	ctx context.Context, limit string, key Key, id string, ttl time.Duration,
 ) (time.Duration, error) {
 	a, err := c.do(ctx, &call{
-		method: http.MethodPost, path: "/v1/acquire", body: permitBody(limit, "", key, id, ttl), safe: true,
+		method: http.MethodPost, path: "/v1/acquire", safe: true,
+		body: permitBody(&Request{Limit: limit, Key: key}, id, ttl),
 	})
 	if err != nil {
 		return 0, err
@@ -141,7 +136,8 @@ func (c *Client) Renew(
 // unless an earlier try of this call may have released it.
 func (c *Client) Release(ctx context.Context, limit string, key Key, id string) error {
 	_, err := c.do(ctx, &call{
-		method: http.MethodPost, path: "/v1/release", body: permitBody(limit, "", key, id, 0), safe: true,
+		method: http.MethodPost, path: "/v1/release", safe: true,
+		body:    permitBody(&Request{Limit: limit, Key: key}, id, 0),
 		already: ErrUnknownPermit,
 	})
 	return err

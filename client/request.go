@@ -3,6 +3,7 @@ package client
 import (
 	"encoding/json"
 	"fmt"
+	"net/url"
 	"strconv"
 )
 
@@ -17,6 +18,9 @@ type Request struct {
 	Cost  int64  // tokens; 0 only checks the key
 	Route string // takes the cost from the limit's definition; Cost must be 0 then
 	Plan  string // the key's plan; optional
+
+	// Amounts replace those of the limit or plan; optional. The key keeps what it has used.
+	Amounts Plan
 
 	take string // more JSON fields, which describe the take that a refund undoes
 }
@@ -35,11 +39,44 @@ func appendRequest(b []byte, r *Request) ([]byte, error) {
 		b = append(b, `,"route":`...)
 		b = appendString(b, r.Route)
 	}
+	b = appendAmounts(b, r)
+	return append(append(b, r.take...), '}'), nil
+}
+
+// appendAmounts writes the plan and the amounts of a request, as far as it has them.
+func appendAmounts(b []byte, r *Request) []byte {
 	if r.Plan != "" {
 		b = append(b, `,"plan":`...)
 		b = appendString(b, r.Plan)
 	}
-	return append(append(b, r.take...), '}'), nil
+	if r.Amounts.isZero() {
+		return b
+	}
+	object, _ := json.Marshal(r.Amounts) // strings and numbers cannot fail
+	return append(append(b, ','), object[1:len(object)-1]...)
+}
+
+func (p *Plan) isZero() bool {
+	return p.Rate == "" && len(p.Rates) == 0 && p.Burst == nil && p.Max == 0 && p.BillingDay == 0
+}
+
+// query writes the limit, key, plan and amounts of a request for a URL.
+func (r *Request) query() string {
+	q := url.Values{"limit": {r.Limit}, "key": r.Key, "rates": r.Amounts.Rates}
+	set := func(given bool, name string, value any) {
+		if given {
+			q.Set(name, fmt.Sprint(value))
+		}
+	}
+	a := &r.Amounts
+	set(r.Plan != "", "plan", r.Plan)
+	set(a.Rate != "", "rate", a.Rate)
+	set(a.Max != 0, "max", a.Max)
+	set(a.BillingDay != 0, "billing_day", a.BillingDay)
+	if a.Burst != nil {
+		q.Set("burst", strconv.FormatInt(*a.Burst, 10))
+	}
+	return q.Encode()
 }
 
 // appendLimitKey writes the beginning of an object.

@@ -24,8 +24,9 @@ func keyBody(parts []string) any {
 }
 
 // limiterAndKey reads ?limit=&key=&plan=; more than one key makes an array, as in a body.
-func (h *Handler) limiterAndKey(r *http.Request) (l *jatah.Limiter, parts []string, p *problem) {
-	query, p := readQuery(r, "limit", "key", "plan")
+// amounts are the fields of amounts that the call accepts.
+func (h *Handler) limiterAndKey(r *http.Request, amounts ...string) (l *jatah.Limiter, parts []string, p *problem) {
+	query, p := readQuery(r, append([]string{"limit", "key", "plan"}, amounts...)...)
 	if p != nil {
 		return nil, nil, p
 	}
@@ -51,12 +52,20 @@ func (h *Handler) limiterAndKey(r *http.Request) (l *jatah.Limiter, parts []stri
 			return nil, nil, p
 		}
 	}
+	brought, p := amountsOfQuery(query)
+	if p != nil {
+		return nil, nil, p
+	}
+	l, err = l.PreviewWith(brought)
+	if err != nil {
+		return nil, nil, amountsProblem(err, &brought, badQuery)
+	}
 	return l, parts, nil
 }
 
 // peek shows one key as its owner sees it, and changes nothing.
 func (h *Handler) peek(w http.ResponseWriter, r *http.Request) {
-	l, parts, p := h.limiterAndKey(r)
+	l, parts, p := h.limiterAndKey(r, amountFields...)
 	if p != nil {
 		writeProblem(w, p)
 		return

@@ -137,5 +137,6 @@ func (h *Handler) resolve(ctx context.Context, it, last *item) *problem {
 // sameLimitAs reports whether a take can reuse the limiter of the take before it. Most takes of a batch can.
 func (it *item) sameLimitAs(last *item) bool {
 	withoutPlans := len(it.plan) == 0 && len(last.plan) == 0
-	return withoutPlans && it.route == nil && bytes.Equal(it.limit, last.limit)
+	withoutAmounts := it.amounts.IsZero() && last.amounts.IsZero()
+	return withoutPlans && withoutAmounts && it.route == nil && bytes.Equal(it.limit, last.limit)
 }

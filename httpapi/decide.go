@@ -224,7 +224,7 @@ func refuse(w http.ResponseWriter, r *http.Request, p *problem) {
 	writeProblem(w, p)
 }
 
-// limiterOf finds the limit of a take under its plan, and the cost of its route.
+// limiterOf finds the limit of a take under its plan and amounts, and the cost of its route.
 func (h *Handler) limiterOf(ctx context.Context, t *take) (*jatah.Limiter, *problem) {
 	if p := h.outOfScope(ctx, t.limit); p != nil {
 		return nil, p
@@ -236,8 +236,15 @@ func (h *Handler) limiterOf(ctx context.Context, t *take) (*jatah.Limiter, *prob
 	if t.route != nil {
 		t.cost = l.Cost(string(t.route))
 	}
-	if len(t.plan) == 0 {
-		return l, nil
+	if len(t.plan) > 0 {
+		var p *problem
+		if l, p = underPlan(l, string(t.plan)); p != nil {
+			return nil, p
+		}
 	}
-	return underPlan(l, string(t.plan))
+	l, err := l.With(t.amounts)
+	if err != nil {
+		return nil, amountsProblem(err, &t.amounts, badField)
+	}
+	return l, nil
 }

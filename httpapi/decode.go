@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"math"
+	"math/bits"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,6 +28,8 @@ type take struct {
 	permit string
 	ttl    time.Duration
 
+	amounts jatah.Plan // instead of those of the limit or plan; zero: none
+
 	ago, resetAfter, delay time.Duration // of the take that a refund undoes
 }
 
@@ -37,6 +40,11 @@ const (
 	fieldCost
 	fieldRoute
 	fieldPlan
+	fieldRate
+	fieldRates
+	fieldBurst
+	fieldMax
+	fieldBillingDay
 	fieldPermit
 	fieldTTL
 	fieldTakes
@@ -46,8 +54,12 @@ const (
 )
 
 var fieldNames = []string{
-	"limit", "key", "cost", "route", "plan", "permit", "ttl_ms", "takes", "ago_ms", "reset_after_ms", "delay_ms",
+	"limit", "key", "cost", "route", "plan", "rate", "rates", "burst", "max", "billing_day",
+	"permit", "ttl_ms", "takes", "ago_ms", "reset_after_ms", "delay_ms",
 }
+
+// tokenAmounts are the fields that give a limit of tokens other amounts.
+const tokenAmounts = fieldRate | fieldRates | fieldBurst | fieldBillingDay
 
 // shape says which fields the body of a call may have, as bits and in the words of an error.
 type shape struct {
@@ -58,12 +70,13 @@ type shape struct {
 const takeExample = `{"limit":"...","key":"..."}`
 
 var (
-	takeShape = &shape{fieldLimit | fieldKey | fieldCost | fieldRoute | fieldPlan,
-		"the fields are limit, key and cost, or route instead of cost, and plan", takeExample}
+	takeShape = &shape{fieldLimit | fieldKey | fieldCost | fieldRoute | fieldPlan | tokenAmounts,
+		"the fields are limit, key and cost, or route instead of cost, and plan, rate, rates, burst and billing_day",
+		takeExample}
 	refundShape = &shape{takeShape.fields | fieldAgo | fieldResetAfter | fieldDelay,
 		takeShape.hint + "; ago_ms, reset_after_ms and delay_ms describe the take", takeExample}
-	acquireShape = &shape{fieldLimit | fieldKey | fieldPlan | fieldPermit | fieldTTL,
-		"the fields are limit, key, plan, ttl_ms and permit", takeExample}
+	acquireShape = &shape{fieldLimit | fieldKey | fieldPlan | fieldMax | fieldPermit | fieldTTL,
+		"the fields are limit, key, plan, max, ttl_ms and permit", takeExample}
 	releaseShape = &shape{fieldLimit | fieldKey | fieldPermit, "the fields are limit, key and permit", takeExample}
 	batchShape   = &shape{fieldTakes, "the only field is takes", `{"takes":[` + takeExample + `]}`}
 )
@@ -146,6 +159,8 @@ func (s *scanner) take(t *take, of *shape) {
 			t.route = s.text("route", "route must be a string, as in the costs of the limit.")
 		case fieldPlan:
 			t.plan = s.text("plan", "plan must be a string, the name of one of the plans of the limit.")
+		case fieldRate, fieldRates, fieldBurst, fieldMax, fieldBillingDay:
+			s.amount(&t.amounts, fieldNames[bits.TrailingZeros(uint(field))])
 		case fieldPermit:
 			const must = "permit must be the string that /v1/acquire gave."
 			t.permit = string(s.text("permit", must))

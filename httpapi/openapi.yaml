@@ -283,6 +283,11 @@ paths:
         - $ref: "#/components/parameters/Limit"
         - $ref: "#/components/parameters/Key"
         - $ref: "#/components/parameters/Plan"
+        - {name: rate, in: query, description: Show the key under this rate., schema: {type: string}}
+        - {name: rates, in: query, description: Instead of `rate`., schema: {type: array, items: {type: string}}}
+        - {name: burst, in: query, description: As in a take., schema: {type: integer, format: int64, minimum: 1}}
+        - {name: max, in: query, description: As in an acquire., schema: {type: integer, format: int64, minimum: 1}}
+        - {name: billing_day, in: query, description: As in a take., schema: {type: integer, minimum: 1, maximum: 31}}
       responses:
         "200":
           description: The state of the key. The call has changed nothing.
@@ -902,6 +907,9 @@ components:
 
     Take:
       type: object
+      description: |
+        `rate` or `rates`, `burst` and `billing_day` replace the amounts of the named limit or of its plan.
+        The key keeps what it has used.
       additionalProperties: false
       required: [limit, key]
       properties:
@@ -910,6 +918,10 @@ components:
         cost: {$ref: "#/components/schemas/Cost"}
         route: {$ref: "#/components/schemas/Route"}
         plan: {type: string}
+        rate: {$ref: "#/components/schemas/Rate"}
+        rates: {$ref: "#/components/schemas/Rates"}
+        burst: {type: integer, format: int64, minimum: 1}
+        billing_day: {type: integer, minimum: 1, maximum: 31}
     Refund:
       type: object
       description: |
@@ -923,6 +935,10 @@ components:
         cost: {$ref: "#/components/schemas/Cost"}
         route: {$ref: "#/components/schemas/Route"}
         plan: {type: string}
+        rate: {$ref: "#/components/schemas/Rate"}
+        rates: {$ref: "#/components/schemas/Rates"}
+        burst: {type: integer, format: int64, minimum: 1}
+        billing_day: {type: integer, minimum: 1, maximum: 31}
         ago_ms: {$ref: "#/components/schemas/Millis"}
         reset_after_ms: {$ref: "#/components/schemas/Millis"}
         delay_ms: {$ref: "#/components/schemas/Millis"}
@@ -934,6 +950,7 @@ components:
         limit: {$ref: "#/components/schemas/LimitName"}
         key: {$ref: "#/components/schemas/Key"}
         plan: {type: string, description: The key's plan. A renewal needs none.}
+        max: {type: integer, format: int64, minimum: 1, description: Replaces the `max` of the limit or plan.}
         ttl_ms: {type: integer, format: int64, minimum: 1, description: The limit's `ttl` is the default and maximum.}
         permit: {type: string, minLength: 1, description: The permit to renew.}
     Release:
@@ -1186,7 +1203,7 @@ components:
         key: {$ref: "#/components/schemas/Key"}
         algorithm: {type: string, description: Empty if the node does not have the limit.}
         amounts: {type: string, description: "For people, such as `500/min, burst 100`."}
-        source: {type: string, enum: [limit, plan, definition_override, override]}
+        source: {type: string, enum: [limit, plan, request, definition_override, override]}
         plan: {type: string}
         override: {$ref: "#/components/schemas/LiveOverride"}
         blocked: {type: boolean}

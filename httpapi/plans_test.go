@@ -129,7 +129,7 @@ func TestUnknownPlansAreRefusedAndTakeNothing(t *testing.T) {
 	wantProblem(t, a.take(`{"limit":"api","key":"u","plan":null}`), 400, "bad-field", "plan", "must be a string")
 	wantProblem(t, a.take(`{"plan":"big","limit":"api","key":"u","plan":"big"}`), 400, "bad-field", "plan",
 		"appears twice")
-	wantProblem(t, a.take(`{"limit":"api","key":"u","plam":"big"}`), 400, "bad-field", "plam", "and plan.")
+	wantProblem(t, a.take(`{"limit":"api","key":"u","plam":"big"}`), 400, "bad-field", "plam", "and plan, rate,")
 	if got := a.remaining("api", "u"); got != 4 {
 		t.Errorf("remaining %d, want 4", got)
 	}

@@ -27,7 +27,7 @@ func (h *Handler) decideAll(ctx context.Context, s *scratch, deny int) (a answer
 		if it.bad != nil {
 			return a, inItem(i, it.bad)
 		}
-		asks[i] = jatah.Request{Limit: it.text.Name, Key: it.key, Cost: it.cost, Plan: string(it.plan)}
+		asks[i] = jatah.Request{Limiter: it.limiter, Key: it.key, Cost: it.cost}
 	}
 	began := h.now()
 	r := h.node.TakeAll(ctx, asks)

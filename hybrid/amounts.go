@@ -106,7 +106,7 @@ func (l *Limit) With(amounts Plan, wrap func(*Limit) any) (*Limit, error) {
 		_, err := l.root.Current().withAmounts(key.text)
 		return nil, err
 	}
-	return e.keepInline(key, key, func() (*Limit, error) {
+	return e.keepInline(l.Current().Name, key, key, func() (*Limit, error) {
 		l.hadAmounts.Store(true)
 		return l.newAmounts(key.text, wrap)
 	})
@@ -134,7 +134,7 @@ func (l *Limit) amountsKey(amounts Plan) (inlineKey, error) {
 	}
 	plan, earlier := SplitPlanName(l.PlanName())
 	amounts = amounts.over(earlier)
-	return inlineKey{l.root, amountsName(plan, &amounts)}, nil
+	return inlineKey{l.serial, amountsName(plan, &amounts)}, nil
 }
 
 func (l *Limit) newAmounts(name string, wrap func(*Limit) any) (*Limit, error) {
@@ -155,9 +155,10 @@ func (s *Spec) withAmounts(name string) (Spec, error) {
 	if !named {
 		own = s.amounts()
 	}
-	base, changed := s.with(own), s.with(amounts.over(own))
+	base := s.with(own)
+	changed := base.with(amounts.over(base.amounts()))
 	if err := changed.validateOwn(); err != nil {
-		return base, badAmounts("the amounts do not fit limit %q: %s", s.Name, errtext.Plain(err))
+		return base, badAmounts("they do not fit limit %q: %s", s.Name, errtext.Plain(err))
 	}
 	before, _ := base.compile() // both have been checked
 	after, _ := changed.compile()
@@ -174,7 +175,7 @@ func (l *Limit) redefineAmounts(s *Spec) {
 		return
 	}
 	for key, p := range l.e.inline.alive.Range {
-		if plan := p.Value(); plan != nil && key.of == l {
+		if plan := p.Value(); plan != nil && key.of == l.serial {
 			spec, err := s.withAmounts(key.text)
 			plan.define(key.text, spec)
 			plan.unfit.Store(err != nil)

@@ -109,6 +109,7 @@ type Engine struct {
 
 	limits    *xsync.Map[string, *Limit]
 	inline    inlineLimits
+	serials   atomic.Uint64 // the last family.serial
 	defining  sync.Mutex
 	removed   []removal // under defining
 	resets    shareResets

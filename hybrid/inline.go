@@ -57,7 +57,7 @@ type inlineLimits struct {
 
 // inlineKey is a definition, or the name of the hidden plan for the amounts of a request: see amounts.go.
 type inlineKey struct {
-	of   *Limit // the limit of the amounts; nil for a definition
+	of   uint64 // family.serial of the limit of the amounts; 0 for a definition. A pointer would make look-ups allocate
 	text string
 }
 
@@ -107,20 +107,20 @@ func (e *Engine) FindInline(text string) (*Limit, bool) {
 func (e *Engine) DefineInline(text string, s Spec, wrap func(*Limit) any) (*Limit, error) {
 	e.inline.mu.Lock()
 	defer e.inline.mu.Unlock()
-	return e.keepInline(inlineKey{text: text}, inlineKey{text: s.Name}, func() (*Limit, error) {
+	return e.keepInline(s.Name, inlineKey{text: text}, inlineKey{text: s.Name}, func() (*Limit, error) {
 		return e.newInline(s, e.inlineCounts(), wrap)
 	})
 }
 
 // keepInline finds or creates the limit of a name, and keeps it for the next request that is written in the same way.
-// The caller holds e.inline.mu.
-func (e *Engine) keepInline(written, name inlineKey, create func() (*Limit, error)) (*Limit, error) {
+// limit is for the log. The caller holds e.inline.mu.
+func (e *Engine) keepInline(limit string, written, name inlineKey, create func() (*Limit, error)) (*Limit, error) {
 	size := inlineBytes(name.text)
 	full := e.inline.recent.Size() >= maxInline || e.inline.bytes+size > e.budget.ForInline()
 	l := e.inline.find(name)
 	if l == nil {
 		if full {
-			e.warnInlineFull(name)
+			e.warnInlineFull(limit)
 			return nil, ErrTooManyInline
 		}
 		var err error
@@ -141,15 +141,11 @@ func (e *Engine) keepInline(written, name inlineKey, create func() (*Limit, erro
 }
 
 // warnInlineFull logs the first refusal since the last sweep. The caller holds e.inline.mu.
-func (e *Engine) warnInlineFull(name inlineKey) {
+func (e *Engine) warnInlineFull(refused string) {
 	if e.inline.warned {
 		return
 	}
 	e.inline.warned = true
-	refused := name.text
-	if name.of != nil {
-		refused = "amounts for " + name.of.Current().Name
-	}
 	e.cfg.Logger.Warn("no room for new definitions in requests: find the caller that sends so many, "+
 		"or define limits under names", "definitions", e.inline.recent.Size(), "refused", refused)
 }
@@ -189,7 +185,7 @@ func (e *Engine) InlineHandles() (limits []*Limit) {
 	e.inline.mu.Lock()
 	defer e.inline.mu.Unlock()
 	for name, p := range e.inline.alive.Range {
-		if l := p.Value(); l != nil && name.of == nil {
+		if l := p.Value(); l != nil && name.of == 0 {
 			limits = append(limits, l)
 		}
 	}

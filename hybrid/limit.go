@@ -23,6 +23,7 @@ type Limit struct {
 type family struct {
 	e      *Engine
 	root   *Limit
+	serial uint64                    // from 1; a limit that is removed and defined again has another one
 	plans  atomic.Pointer[planTable] // nil: neither plans nor overrides
 	credit credit.Table
 	gone   atomic.Bool
@@ -120,7 +121,7 @@ func (l *Limit) mayHaveStanding() bool {
 }
 
 func (e *Engine) newLimit(stats *limitCounts) *Limit {
-	l := &Limit{family: &family{e: e, stats: stats}}
+	l := &Limit{family: &family{e: e, serial: e.serials.Add(1), stats: stats}}
 	l.root = l
 	l.credit.Count = l.countLocal
 	l.credit.CountBlocked = l.countBlocked
@@ -206,7 +207,7 @@ func (l *Limit) PlanName() string { return l.def.Load().Plan }
 // Plan returns the handle on one of the limit's plans. "" is the limit itself.
 func (l *Limit) Plan(name string) (*Limit, bool) {
 	if owner.IsAmounts(name) {
-		plan := l.e.inline.find(inlineKey{l.root, name})
+		plan := l.e.inline.find(inlineKey{l.serial, name})
 		return plan, plan != nil
 	}
 	if t := l.plans.Load(); t != nil {

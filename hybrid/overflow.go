@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"cmp"
 	"math"
 	"strconv"
 	"strings"
@@ -82,6 +83,9 @@ func (e *Engine) onSharedKey(o *owner.Owner, r *owner.Request, now int64) bool {
 	}
 	look := *r
 	look.Op = owner.Peek // under the plan of the request, a key that is in use may seem to be full
+	if owner.IsAmounts(r.Policy.Plan) {
+		look.Policy = cmp.Or(e.policyFor(r.Policy.Limit, "", r.Key), r.Policy)
+	}
 	_, at := o.Look(now, look)
 	return at == 0
 }

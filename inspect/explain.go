@@ -68,6 +68,7 @@ type Explanations struct {
 const (
 	FromLimit              = "limit"
 	FromPlan               = "plan"
+	FromRequest            = "request" // see jatah.Limiter.With
 	FromDefinitionOverride = "definition_override"
 	FromOverride           = "override"
 )

@@ -22,7 +22,7 @@ type look struct {
 
 	limit         *hybrid.Spec // nil: this node does not have the limit
 	state         hybrid.State
-	planIsOld     bool      // the key is full, and Plan is that of its last refusal
+	planIsOld     bool      // the key is full, and its amounts are those of its last refusal
 	amountsBy     *Override // of the definition or of SetOverride; nil: none
 	ownWait       time.Duration
 	blockWait     time.Duration
@@ -107,20 +107,14 @@ func (k *look) peek(ctx context.Context, l *hybrid.Limit) {
 	case k.amountsBy != nil:
 		k.Plan = k.amountsBy.Plan
 	case hasRecord:
-		k.Plan = definedPlan(k.limit, hybrid.NamedPlan(state.Plan))
+		l = k.choosePlan(l, state.Plan)
 	default:
-		k.Plan = definedPlan(k.limit, hybrid.NamedPlan(k.lastRefusals().Plan))
-		k.planIsOld = k.Plan != ""
-	}
-	if plan, ok := l.Plan(k.Plan); ok {
-		l = plan
+		l = k.choosePlan(l, k.lastRefusals().Plan)
+		k.planIsOld = k.Source != FromLimit
 	}
 	if k.planIsOld && !k.Silent {
 		state, err = l.Peek(ctx, k.Key)
 		k.Silent = err != nil
-	}
-	if k.amountsBy == nil && k.Plan != "" {
-		k.Source = FromPlan
 	}
 	amounts := l.For(k.Key).Current()
 	if used := l.ForRecord(state.Plan, k.Key); hasRecord && used != nil { // it has the billing day of the last request
@@ -149,12 +143,26 @@ func (k *look) lastRefusals() *hybrid.Refusals {
 	return &k.refused
 }
 
-// definedPlan returns the name if callers can choose that plan, or else "".
-func definedPlan(limit *hybrid.Spec, name string) string {
-	if _, ok := limit.Plans[name]; ok {
-		return name
+// choosePlan returns the handle for the plan of a record or a refusal, as far as a caller can still choose it.
+// It sets Plan and Source.
+func (k *look) choosePlan(l *hybrid.Limit, name string) *hybrid.Limit {
+	_, amounts := hybrid.SplitPlanName(name)
+	name = hybrid.NamedPlan(name)
+	_, defined := k.limit.Plans[name]
+	if plan, ok := l.Plan(name); ok && defined {
+		l = plan
+		k.Plan = name
+		k.Source = FromPlan
 	}
-	return ""
+	if amounts.IsZero() {
+		return l
+	}
+	brought, err := l.PreviewWith(amounts, func(*hybrid.Limit) any { return nil })
+	if err != nil { // the limit has changed since
+		return l
+	}
+	k.Source = FromRequest
+	return brought
 }
 
 // peekAtParents finds the parent that holds the key back longest.

@@ -107,6 +107,10 @@ func (k *look) tellAmounts(t *text, now time.Time) {
 	case k.Source == FromDefinitionOverride:
 		t.addf("%s, from an override in the limit's definition%s%s.", amounts, scopeText(k.amountsBy),
 			planText(k.Plan))
+	case k.Source == FromRequest && k.planIsOld:
+		t.addf("%s, from the last request that was refused%s.", amounts, planText(k.Plan))
+	case k.Source == FromRequest:
+		t.addf("%s, from the last request%s. The limit itself has %s.", amounts, planText(k.Plan), amountsText(k.limit))
 	case k.planIsOld:
 		t.addf("%s, from the plan %s, which the key had at its last refusal.", amounts, k.Plan)
 	case k.Source == FromPlan:

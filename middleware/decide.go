@@ -114,6 +114,13 @@ func (v *Verdict) price() bool {
 		if u.Plan != nil {
 			t.selectPlan(u.Plan(v.request))
 		}
+		if u.Amounts != nil {
+			l, v.Err = t.limiter.With(u.Amounts(v.request))
+			if v.Err != nil {
+				return false
+			}
+			t.limiter = l
+		}
 		if slices.Contains(v.rule.permits, i) {
 			continue
 		}
@@ -172,7 +179,7 @@ func (v *Verdict) take(ctx context.Context) bool {
 	reqs := make([]jatah.Request, len(tokens))
 	for n, i := range tokens {
 		t := &v.Takes[i]
-		reqs[n] = jatah.Request{Limit: t.Name, Key: t.Key, Cost: t.Cost, Plan: t.Plan,
+		reqs[n] = jatah.Request{Limiter: t.limiter, Key: t.Key, Cost: t.Cost,
 			Refundable: v.rule.Uses[i].Counts != nil, SkipParents: v.rule.listsParents}
 	}
 	res := v.edge.node.TakeAll(ctx, reqs)

@@ -284,6 +284,25 @@ func TestPlansAndCostsOfPaths(t *testing.T) {
 	})
 }
 
+func TestARuleTakesAmountsFromTheRequest(t *testing.T) {
+	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerDay(1)}, {Name: "all", Rate: jatah.PerDay(100)}}
+	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
+		var amounts jatah.Plan
+		key := []middleware.Part{middleware.Header("Key")}
+		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Uses: []middleware.Use{
+			{Limit: "api", Key: key, Amounts: func(*middleware.Request) jatah.Plan { return amounts }},
+			{Limit: "all", Key: key},
+		}}}})
+		for _, c := range []struct{ burst, remaining int64 }{{5, 4}, {8, 6}} {
+			amounts.Burst = c.burst
+			v := decide(t, e, request("GET", "/", someone, "Key", "k"))
+			if !v.OK || v.Takes[0].Decision.Remaining != c.remaining {
+				t.Errorf("%+v: OK %v, %d left", c, v.OK, v.Takes[0].Decision.Remaining)
+			}
+		}
+	})
+}
+
 func TestKeysAreBounded(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(1)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {

@@ -33,6 +33,9 @@ type Use struct {
 	Limit string
 	// Plan optionally returns the client's plan. For "" or an unknown plan, the limit's own amounts apply.
 	Plan func(*Request) string
+	// Amounts optionally returns the client's own amounts, as for [jatah.Limiter.With]. The zero value changes nothing.
+	// An error of With becomes the error of the request's Verdict.
+	Amounts func(*Request) jatah.Plan
 	// Key lists the parts of the key, at least one. If a request lacks a part, the rule does not match.
 	Key []Part
 	// Cost is taken before the request is served. The default is the path's entry in Limit.Costs, or 1. A concurrency

@@ -93,6 +93,7 @@ func (q *Request) withParents(charges []charge) []charge {
 			}
 			c.use.Limit = name
 			c.use.Plan = nil
+			c.use.Amounts = nil
 			c.key = name // the key of a parent is its name
 			parent, ok := q.edge.node.Lookup(name)
 			if !ok {

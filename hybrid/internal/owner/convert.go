@@ -60,6 +60,22 @@ func (k *key) convertTokens(to *Policy) {
 	k.state = converted
 }
 
+// peekedUnderAmounts says that a request only asks how the key would stand under the other amounts that it brings.
+func (k *key) peekedUnderAmounts(r *Request) bool {
+	return r.Op == Peek && IsAmounts(r.Policy.Plan) && r.Policy.Plan != k.policy.Plan
+}
+
+// viewUnder returns a copy of the key under another plan, only to describe it. The key itself must stay as it is.
+// Otherwise a caller who may only look could refill it with a fast rate.
+func (k *key) viewUnder(p *Policy) *key {
+	view := *k
+	view.state.Data = slices.Clone(k.state.Data)
+	view.open = slices.Clone(k.open)
+	view.convertTokens(p)
+	view.policy = p
+	return &view
+}
+
 // convertedState returns the key's tokens under another policy. The old rate holds until the moment of the change.
 func (k *key) convertedState(from, to *Policy) bucket.State {
 	if from.Plan != to.Plan {

@@ -40,7 +40,11 @@ func (ps permits) without(i int) permits {
 
 // decidePermit carries out an operation on permits.
 func (k *key) decidePermit(r *Request, d *Decision) {
-	most := k.policy.Rule.Limit()
+	policy := k.policy
+	if k.peekedUnderAmounts(r) {
+		policy = r.Policy
+	}
+	most := policy.Rule.Limit()
 	now := k.now - k.fullAt // as permit.ends counts
 	p, found, last := k.takeOut(r.Permit)
 	ends := k.after(time.Duration(r.N)) - k.fullAt
@@ -65,7 +69,7 @@ func (k *key) decidePermit(r *Request, d *Decision) {
 	d.Used = int64(k.permits.len())
 	d.ResetAfter = time.Duration(max(0, last-now))
 	d.Free = most - d.Used
-	d.Plan = k.policy.Plan
+	d.Plan = policy.Plan
 	d.Burst = most
 	d.Balance = float64(most - d.Used)
 }

@@ -136,6 +136,9 @@ func (k *key) chargeDebt(r *Request) {
 
 // describe tells how the key stands after a request.
 func (k *key) describe(r *Request, d *Decision) {
+	if k.peekedUnderAmounts(r) {
+		k = k.viewUnder(r.Policy)
+	}
 	k.describeAs(r, d, k.remaining(), k.policy.Rule.Reset(k.state, k.now))
 }
 

@@ -18,7 +18,7 @@ type Explanation struct {
 	Key          any           `json:"key"`
 	Algorithm    string        `json:"algorithm"`
 	Amounts      string        `json:"amounts"`
-	Source       string        `json:"source"` // of the amounts: limit, plan, definition_override or override
+	Source       string        `json:"source"` // of the amounts: limit, plan, request, definition_override or override
 	Plan         string        `json:"plan,omitempty"`
 	Override     *LiveOverride `json:"override,omitempty"` // the block, or else the override that gives the amounts
 	Blocked      bool          `json:"blocked"`
