@@ -161,6 +161,10 @@ func (k *key) hasRoomToReserve() bool {
 
 // settle decides a Settle.
 func (k *key) settle(r *Request, d *Decision) {
+	if !k.hasSealed(r.Reservation, r.Seal) { // also if the seal is listed: it then belongs to another id
+		d.Status = Refused
+		return
+	}
 	defer k.keepOutOfVector(k.spent)
 	excess := k.excess(r)
 	if i := k.findOpen(r.Seal); i >= 0 {
@@ -169,11 +173,8 @@ func (k *key) settle(r *Request, d *Decision) {
 		k.giveBack(x, x.held-r.N)
 	} else if i := k.findExpired(r.Seal); i >= 0 {
 		k.expired = slices.Delete(k.expired, i, i+1)
-	} else if k.hasSealed(r.Reservation, r.Seal) {
-		d.Repeated = true
 	} else {
-		d.Status = Refused
-		return
+		d.Repeated = true
 	}
 	k.owner.Charged.Add(uint64(min(excess, math.MaxUint32)))
 	k.charge(excess)
