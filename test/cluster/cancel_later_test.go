@@ -9,7 +9,7 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// These tests cancel a reservation after something else has happened to its key.
+// These tests cancel a reservation or a plain take after something else has happened to its key.
 
 func TestCancelFollowsAChangeOfTheRate(t *testing.T) {
 	slow := jatah.Limit{Rate: jatah.PerDay(1), Burst: 100, Plans: map[string]jatah.Plan{
@@ -59,12 +59,12 @@ func TestRefundAndCancelDoNotGiveTheSameTokensBack(t *testing.T) {
 	for _, pause := range []time.Duration{0, time.Millisecond} {
 		inAlone(t, func(node *jatah.Node) {
 			l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(10)})
-			r, _ := l.Reserve(t.Context(), "k", 10, 0)
+			cancel := takeToCancel(t.Context(), l, "k", 10)
 			time.Sleep(pause)
 			l.Refund(t.Context(), "k", 4)
 			l.Take(t.Context(), "k", 4)
 			time.Sleep(time.Second)
-			if d := r.Cancel(t.Context()).Decisions[0]; d.Remaining != 6 {
+			if d := cancel(); d.Remaining != 6 {
 				t.Errorf("with a pause of %v: %v, want 6 left", pause, d)
 			}
 		})
@@ -142,11 +142,11 @@ func TestRefundAndCancelDoNotFillAFasterBucketTwice(t *testing.T) {
 		l := mustLimit(t, node, jatah.Limit{Rates: []jatah.Rate{jatah.PerHour(10), jatah.PerDay(100)}})
 		l.Take(t.Context(), "k", 10)
 		time.Sleep(time.Hour)
-		r, _ := l.Reserve(t.Context(), "k", 10, 0)
+		cancel := takeToCancel(t.Context(), l, "k", 10)
 		l.Refund(t.Context(), "k", 4)
 		l.Take(t.Context(), "k", 4)
 		time.Sleep(time.Second)
-		if d := r.Cancel(t.Context()).Decisions[0]; d.Remaining > 6 {
+		if d := cancel(); d.Remaining > 6 {
 			t.Errorf("%v, want at most 6 left", d)
 		}
 	})

@@ -31,16 +31,16 @@ func TestCancelGivesNothingBackThatHasComeBackAlready(t *testing.T) {
 		for _, algorithm := range []string{jatah.TokenBucket, jatah.FixedWindow, jatah.SlidingWindow} {
 			inAlone(t, func(node *jatah.Node) {
 				l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(10), Algorithm: algorithm})
-				before, _ := l.Reserve(t.Context(), "k", 10, 0)
+				before := takeToCancel(t.Context(), l, "k", 10)
 				time.Sleep(time.Second)
 				fill(t, l)
 				time.Sleep(time.Minute) // the record of the full key must stay
-				after, _ := l.Reserve(t.Context(), "k", 10, 0)
-				if d := before.Cancel(t.Context()).Decisions[0]; d.Remaining != 0 {
-					t.Errorf("%s, %s: the older reservation gave %d tokens back", algorithm, way, d.Remaining)
+				after := takeToCancel(t.Context(), l, "k", 10)
+				if d := before(); d.Remaining != 0 {
+					t.Errorf("%s, %s: the older take gave %d tokens back", algorithm, way, d.Remaining)
 				}
-				if d := after.Cancel(t.Context()).Decisions[0]; d.Remaining != 10 {
-					t.Errorf("%s, %s: the newer reservation gave %d tokens back", algorithm, way, d.Remaining)
+				if d := after(); d.Remaining != 10 {
+					t.Errorf("%s, %s: the newer take gave %d tokens back", algorithm, way, d.Remaining)
 				}
 			})
 		}
@@ -155,14 +155,14 @@ func TestRefundAndCancelGiveNoTokenOfAWindowBackTwice(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inAlone(t, func(node *jatah.Node) {
 				ctx, l := t.Context(), mustLimit(t, node, limit)
-				first, _ := l.Reserve(ctx, "k", 5, 0)
-				second, _ := l.Reserve(ctx, "k", 5, 0)
+				first := takeToCancel(ctx, l, "k", 5)
+				second := takeToCancel(ctx, l, "k", 5)
 				time.Sleep(time.Second)
 				l.Refund(ctx, "k", 3)
 				time.Sleep(time.Second)
 				l.Take(ctx, "k", 6)
-				second.Cancel(ctx)
-				first.Cancel(ctx)
+				second()
+				first()
 				wantRemaining(t, l, "k", 14)
 			})
 		})
