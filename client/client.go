@@ -178,7 +178,7 @@ func (c *Client) decide(ctx context.Context, path string, r Request) (Decision, 
 	return b.decision(r.Key), nil
 }
 
-// All is the result of [Client.TakeAll].
+// All is the result of [Client.TakeAll] and [Client.ReserveAll].
 type All struct {
 	Allowed   bool       // all are allowed and charged; otherwise none is charged
 	Violated  []string   // names of the limits known to refuse, each once
@@ -195,6 +195,11 @@ func (c *Client) TakeAll(ctx context.Context, rs []Request) (All, error) {
 	if err != nil {
 		return All{}, err
 	}
+	return readAll(a, rs)
+}
+
+// readAll decodes an answer that must be a decision about all of rs.
+func readAll(a answer, rs []Request) (All, error) {
 	const what = "a decision about all takes"
 	var b struct {
 		Allowed  bool

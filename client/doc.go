@@ -14,6 +14,7 @@
 //     uncertain try, the call stays with that node and stops before the node forgets the key. Behind a load balancer
 //     this needs sticky routing.
 //   - A call fails with [ErrDeadline] as soon as it cannot meet its deadline. It ends at once when its context ends.
+//   - A [Reservation] is settled once, however often it is committed. Commit and Cancel outlive their context.
 //   - Each caller in a shared request (see [Batch]) gets its own decision or error.
 //   - A [Transport] sends nothing for a paused key.
 //

@@ -57,6 +57,13 @@ func (l Limiter) Charge(ctx context.Context, key Key, cost int64) (Decision, err
 	return l.c.Charge(ctx, l.request(key, cost))
 }
 
+// Reserve holds an estimated cost; see [Client.Reserve].
+func (l Limiter) Reserve(
+	ctx context.Context, key Key, estimate int64, ttl time.Duration,
+) (Reservation, Decision, error) {
+	return l.c.Reserve(ctx, l.request(key, estimate), ttl)
+}
+
 // Wait waits until a request passes; see [Client.Wait].
 func (l Limiter) Wait(ctx context.Context, key Key, cost int64) (Decision, error) {
 	return l.c.Wait(ctx, l.request(key, cost))
@@ -169,7 +176,8 @@ type State struct {
 	Balance     float64 // tokens at the owner; negative when in debt
 	Outstanding int64   // granted credit, which nodes spend without asking
 	Credit      int64   // the part of Outstanding at the node that was asked
-	Held        int64   // permits in use, for a concurrency limit
+	Spent       int64   // tokens that are used, without Held; above Burst when in debt
+	Held        int64   // tokens of open reservations, or the permits in use for a concurrency limit
 
 	RetryAfter time.Duration // for a cost of 1; Never: no wait helps
 	ResetAfter time.Duration // until the key is full; Never if that is not known
@@ -185,10 +193,10 @@ func (c *Client) Peek(ctx context.Context, r Request) (State, error) {
 	state := State{
 		Limit: b.Limit, Key: r.Key, Plan: b.Plan, Owner: b.Owner, Mode: b.Mode,
 		Burst: b.Burst, Remaining: b.Remaining, Balance: b.Balance, Outstanding: b.Outstanding, Credit: b.Credit,
-		RetryAfter: wait(b.RetryAfterMS), ResetAfter: wait(b.ResetAfterMS), Age: wait(&b.AgeMS),
+		Held: b.Held, RetryAfter: wait(b.RetryAfterMS), ResetAfter: wait(b.ResetAfterMS), Age: wait(&b.AgeMS),
 	}
-	if b.Held != nil {
-		state.Held = *b.Held
+	if b.Spent != nil {
+		state.Spent = *b.Spent
 	}
 	return state, nil
 }

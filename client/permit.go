@@ -60,22 +60,27 @@ func (c *Client) acquire(ctx context.Context, r Request, ttl time.Duration) (*Pe
 	return p, d, nil
 }
 
-// permitBody builds the body of a permit call. It rounds ttl up to milliseconds. The node rejects a negative ttl.
+// permitBody builds the body of a permit call.
 func permitBody(r *Request, id string, ttl time.Duration) []byte {
 	b := appendAmounts(appendLimitKey(nil, r.Limit, r.Key), r)
 	if id != "" {
 		b = append(b, `,"permit":`...)
 		b = appendString(b, id)
 	}
-	if ttl != 0 {
-		ms := ttl / time.Millisecond
-		if ttl%time.Millisecond > 0 {
-			ms++
-		}
-		b = append(b, `,"ttl_ms":`...)
-		b = strconv.AppendInt(b, int64(ms), 10)
+	return append(appendTTL(b, ttl), '}')
+}
+
+// appendTTL writes the field ttl_ms, rounded up, unless ttl is 0. The node rejects a negative ttl.
+func appendTTL(b []byte, ttl time.Duration) []byte {
+	if ttl == 0 {
+		return b
 	}
-	return append(b, '}')
+	ms := ttl / time.Millisecond
+	if ttl%time.Millisecond > 0 {
+		ms++
+	}
+	b = append(b, `,"ttl_ms":`...)
+	return strconv.AppendInt(b, int64(ms), 10)
 }
 
 // ID names the permit at every node of the cluster.

@@ -44,6 +44,9 @@ var (
 	ErrUndecided       = errtext.New("client", "undecided")         // the node could not decide
 	ErrNotReady        = errtext.New("client", "not ready")
 	ErrConflict        = errtext.New("client", "conflict") // any 409, as for a limit from a file
+
+	ErrUnknownReservation = errtext.New("client", "unknown reservation") // the id is damaged, or of another cluster
+	ErrReservationExpired = errtext.New("client", "reservation expired") // more than an hour after its ttl
 )
 
 // errorf formats an error that begins with the name of this package.
@@ -56,6 +59,7 @@ var slugs = map[string]error{
 	"unknown-limit": ErrUnknownLimit, "unknown-plan": ErrUnknownPlan, "unknown-permit": ErrUnknownPermit,
 	"unknown-node": ErrUnknownNode, "undecided": ErrUndecided, "not-ready": ErrNotReady,
 	"unknown-override": ErrUnknownOverride, "precondition-failed": ErrChanged,
+	"unknown-reservation": ErrUnknownReservation, "reservation-expired": ErrReservationExpired,
 }
 
 const problemType = "urn:jatah:problem:"

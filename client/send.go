@@ -33,6 +33,7 @@ type call struct {
 	idempotencyKey string      // "": none
 	safe           bool        // the call may be repeated at any node
 	denies         bool        // 429 or 503 may be a decision
+	untilDeadline  bool        // the context's deadline bounds the tries, and Retry.Attempts does not
 	already        error       // the error that a repeat of a successful try gets, if any
 }
 
@@ -96,6 +97,7 @@ func (c *Client) withRetries(ctx context.Context, k *call, round func(at int, st
 		}
 		lost = lost || t.outcome == unknown
 		unsure = lost && !k.safe
+		wasLastTry := n+1 >= c.retry.Attempts && !k.untilDeadline
 		switch {
 		case t.outcome == done:
 			return fail(t, t.err)
@@ -104,7 +106,7 @@ func (c *Client) withRetries(ctx context.Context, k *call, round func(at int, st
 				t.err = errorf("%w; the last try: %w", ctx.Err(), t.err)
 			}
 			return fail(t, t.err)
-		case !k.mayRepeat(t), n+1 >= c.retry.Attempts:
+		case !k.mayRepeat(t), wasLastTry:
 			return fail(t, t.err)
 		case t.after > c.retry.MaxRetryAfter:
 			return fail(t, errtext.Errorf("%w for %v, which is longer than the client may wait: %w",

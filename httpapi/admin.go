@@ -79,12 +79,12 @@ func (h *Handler) peek(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, h.problemOf(err, l.Limit().Name))
 		return
 	}
-	var held *int64
+	spent, held := &st.Spent, st.Reserved
 	if l.Limit().Algorithm == jatah.Concurrency {
-		held = &st.Held
+		spent, held = nil, st.Held
 	}
 	writeJSON(w, bodies.Peek{
-		Held:  held,
+		Spent: spent, Held: held,
 		Limit: l.Limit().Name, Key: keyBody(parts), Plan: st.Plan, Owner: st.Owner, Mode: l.Limit().Mode.String(),
 		Burst: st.Burst, Remaining: st.Remaining, Balance: finite(st.Balance), Outstanding: st.Outstanding,
 		Credit:       st.Credit,

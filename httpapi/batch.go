@@ -5,6 +5,7 @@ import (
 	"context"
 	"net/http"
 	"strconv"
+	"time"
 
 	"github.com/jatah-io/jatah"
 )
@@ -36,7 +37,7 @@ func (h *Handler) answerBatch(r *http.Request, s *scratch) (p *problem) {
 	if p = readBody(r, s); p != nil {
 		return p
 	}
-	if p = h.readTakes(r.Context(), s); p != nil {
+	if _, p = h.readTakes(r.Context(), s, batchShape); p != nil {
 		return p
 	}
 	defer s.clearItems()
@@ -89,17 +90,17 @@ type item struct {
 }
 
 // readTakes reads {"takes":[...]} from s.in into s.items, with the limit of each. The problem is that of the whole
-// body.
-func (h *Handler) readTakes(ctx context.Context, s *scratch) *problem {
-	items, p := decodeBatch(s.in, s.items[:0], h.cfg.MaxBatch)
+// body. ttl is 0 unless the body has one.
+func (h *Handler) readTakes(ctx context.Context, s *scratch, of *shape) (ttl time.Duration, p *problem) {
+	items, ttl, p := decodeBatch(s.in, of, s.items[:0], h.cfg.MaxBatch)
 	if p != nil {
 		s.items = nil // the pool must not keep the keys that were read
-		return p
+		return 0, p
 	}
 	s.items = items
 	if p := exchangeOf(ctx).reserve(s.size()); p != nil {
 		s.items = nil
-		return p
+		return 0, p
 	}
 	var last *item // the last valid take
 	for i := range items {
@@ -111,7 +112,7 @@ func (h *Handler) readTakes(ctx context.Context, s *scratch) *problem {
 			last = it
 		}
 	}
-	return nil
+	return ttl, nil
 }
 
 // resolve sets the limiter and the text of a take. It reuses those of last if it can. last may be nil.

@@ -301,7 +301,8 @@ func TestPeekAndResetOfOneKey(t *testing.T) {
 		const key = "limit=api&key=a&key=b+c"
 		w := a.call("GET", "/v1/peek?"+key, "")
 		want := `{"limit":"api","key":["a","b c"],"owner":"` + a.node.Name() +
-			`","mode":"hybrid","burst":10,"remaining":6,"balance":6,"outstanding":0,"credit":0,"retry_after_ms":0,` +
+			`","mode":"hybrid","burst":10,"remaining":6,"balance":6,"outstanding":0,"credit":0,` +
+			`"spent":4,"held":0,"retry_after_ms":0,` +
 			`"reset_after_ms":4000,"age_ms":0}` + "\n"
 		if w.Code != 200 || w.Body.String() != want {
 			t.Errorf("got  %d %s\nwant %s", w.Code, w.Body, want)

@@ -9,7 +9,7 @@ import (
 
 // Decided describes a decided call, for a trace or an audit. It is valid only until [Config.Decided] returns.
 type Decided struct {
-	Call  string // take, take-all, batch, acquire, refund or charge
+	Call  string // take, take-all, batch, acquire, refund, charge, reserve, commit or cancel
 	Began time.Time
 	Takes []DecidedTake // without the bad takes of a batch
 }

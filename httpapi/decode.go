@@ -51,11 +51,13 @@ const (
 	fieldAgo
 	fieldResetAfter
 	fieldDelay
+	fieldReservation
+	fieldCosts
 )
 
 var fieldNames = []string{
 	"limit", "key", "cost", "route", "plan", "rate", "rates", "burst", "max", "billing_day",
-	"permit", "ttl_ms", "takes", "ago_ms", "reset_after_ms", "delay_ms",
+	"permit", "ttl_ms", "takes", "ago_ms", "reset_after_ms", "delay_ms", "reservation", "costs",
 }
 
 // tokenAmounts are the fields that give a limit of tokens other amounts.
@@ -79,6 +81,13 @@ var (
 		"the fields are limit, key, plan, max, ttl_ms and permit", takeExample}
 	releaseShape = &shape{fieldLimit | fieldKey | fieldPermit, "the fields are limit, key and permit", takeExample}
 	batchShape   = &shape{fieldTakes, "the only field is takes", `{"takes":[` + takeExample + `]}`}
+
+	reserveShape = &shape{takeShape.fields | fieldTTL,
+		takeShape.hint + ", and ttl_ms; for several limits they are takes and ttl_ms", takeExample}
+	reserveAllShape = &shape{fieldTakes | fieldTTL, "with takes, the only other field is ttl_ms", batchShape.example}
+	commitShape     = &shape{fieldReservation | fieldCost | fieldCosts, "the fields are reservation, and cost or costs",
+		`{"reservation":"...","cost":1}`}
+	cancelShape = &shape{fieldReservation, "the only field is reservation", `{"reservation":"..."}`}
 )
 
 // decodeTake reads a body about one key. It is strict: every field once, none unknown, nothing after the object.
@@ -90,9 +99,13 @@ func decodeTake(body []byte, of *shape) (t take, p *problem) {
 }
 
 // decodeBatch reads {"takes":[...]} and appends to items. A bad take spoils only its item, if the body is valid JSON.
-func decodeBatch(body []byte, items []item, most int) ([]item, *problem) {
+func decodeBatch(body []byte, of *shape, items []item, most int) (_ []item, ttl time.Duration, p *problem) {
 	s := scanner{b: body}
-	seen := s.object(batchShape, func(int) {
+	seen := s.object(of, func(field int) {
+		if field == fieldTTL {
+			ttl = s.ttl()
+			return
+		}
 		if !s.accept('[') {
 			s.fail(badField("takes", "takes must be an array, like %s.", batchShape.example))
 		}
@@ -105,14 +118,14 @@ func decodeBatch(body []byte, items []item, most int) ([]item, *problem) {
 			s.batchItem(&items[len(items)-1])
 		}
 	})
-	if seen == 0 {
+	if seen&fieldTakes == 0 {
 		s.fail(badField("takes", "takes is missing; send %s.", batchShape.example))
 	}
 	s.end()
 	if s.bad != nil {
-		return nil, cmp.Or(checkJSON(body), s.bad)
+		return nil, 0, cmp.Or(checkJSON(body), s.bad)
 	}
-	return items, nil
+	return items, ttl, nil
 }
 
 // batchItem reads one take of a batch. It moves a problem into the item, and goes on after that take.
@@ -168,8 +181,7 @@ func (s *scanner) take(t *take, of *shape) {
 				s.fail(badField("permit", must))
 			}
 		case fieldTTL:
-			t.ttl = s.millis("ttl_ms", 1,
-				"ttl_ms must be a whole number of milliseconds, at least 1; leave it out to use the ttl of the limit.")
+			t.ttl = s.ttl()
 		case fieldAgo:
 			t.ago = s.millis("ago_ms", 0, "ago_ms must be the whole milliseconds since the take.")
 		case fieldResetAfter:
@@ -186,6 +198,11 @@ func (s *scanner) take(t *take, of *shape) {
 	case seen&fieldCost != 0 && seen&fieldRoute != 0:
 		s.fail(badField("route", "cost and route are both set; send only one of them."))
 	}
+}
+
+func (s *scanner) ttl() time.Duration {
+	return s.millis("ttl_ms", 1,
+		"ttl_ms must be a whole number of milliseconds, at least 1; leave it out for the default.")
 }
 
 func (s *scanner) millis(field string, least int64, must string) time.Duration {

@@ -97,7 +97,7 @@ func explanationsOf(key string, all *inspect.Explanations) bodies.Explanations {
 			Limit: e.Limit, Key: keyBody(inspect.SplitKey(e.Key)), Algorithm: e.Algorithm,
 			Amounts: e.Amounts, Source: e.Source, Plan: e.Plan,
 			Blocked: e.Blocked, DryRun: e.DryRun, InUse: e.InUse, Silent: e.Silent,
-			Remaining: e.Remaining, Burst: e.Burst,
+			Remaining: e.Remaining, Burst: e.Burst, Spent: e.Spent, Held: e.Held,
 			RetryAfterMS: millis(e.RetryAfter), ResetAfterMS: millis(e.ResetAfter),
 			LastRefused: e.LastRefused.UTC(), Refusals: e.Refusals, Text: e.Text,
 		}

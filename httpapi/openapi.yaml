@@ -113,6 +113,68 @@ paths:
       responses:
         "200": {$ref: "#/components/responses/Decision"}
         default: {$ref: "#/components/responses/DenialOrProblem"}
+  /v1/reserve:
+    post:
+      operationId: reserve
+      summary: Hold an estimated cost
+      description: |
+        The body is one take, or `takes` for several limits, all or none. The answer is that of a take or a take-all.
+        If it is allowed, it has a `reservation`. The status is 503 while no owner of a key answers.
+      tags: [decisions]
+      x-role: take
+      parameters:
+        - $ref: "#/components/parameters/DenyStatus"
+        - $ref: "#/components/parameters/IdempotencyKey"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              oneOf:
+                - $ref: "#/components/schemas/Reserve"
+                - $ref: "#/components/schemas/ReserveAll"
+            example: {limit: tokens, key: u1, cost: 400, ttl_ms: 60000}
+      responses:
+        "200": {$ref: "#/components/responses/OneOrAll"}
+        "429": {$ref: "#/components/responses/OneOrAll"}
+        2XX: {$ref: "#/components/responses/OneOrAll"}
+        default:
+          description: A problem, or a denial with `deny_status`.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/OneOrAll"}
+            application/problem+json:
+              schema: {$ref: "#/components/schemas/Problem"}
+  /v1/commit:
+    post:
+      operationId: commit
+      summary: Settle a reservation at its actual cost
+      description: The call works at any node, and counts once however often it is repeated. Repeat it after a 503.
+      tags: [decisions]
+      x-role: take
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/Commit"}
+      responses:
+        "200": {$ref: "#/components/responses/OneOrAll"}
+        default: {$ref: "#/components/responses/Problem"}
+  /v1/cancel:
+    post:
+      operationId: cancel
+      summary: Settle a reservation at no cost
+      description: The call is a commit with costs of 0.
+      tags: [decisions]
+      x-role: take
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: {$ref: "#/components/schemas/Cancel"}
+      responses:
+        "200": {$ref: "#/components/responses/OneOrAll"}
+        default: {$ref: "#/components/responses/Problem"}
   /v1/acquire:
     post:
       operationId: acquire
@@ -820,6 +882,12 @@ components:
       content:
         application/json:
           schema: {$ref: "#/components/schemas/TakeAllResult"}
+    OneOrAll:
+      description: One decision, or a list of them for a call with `takes` or `costs`, or about several takes.
+      headers: *rateLimitHeaders
+      content:
+        application/json:
+          schema: {$ref: "#/components/schemas/OneOrAll"}
     Admission:
       description: The client's request may pass.
       headers: *rateLimitHeaders
@@ -887,6 +955,8 @@ components:
       type: string
       description: A route in the costs of the limit. It replaces `cost`.
     Count: {type: integer, format: int64, minimum: 0}
+    Spent: {type: integer, format: int64, minimum: 0, description: "The tokens that are used, without `held`."}
+    Held: {type: integer, format: int64, minimum: 0, description: "The tokens of open reservations, or the permits."}
     Millis: {type: integer, format: int64, minimum: 0, description: A time in milliseconds.}
     Wait:
       type: integer
@@ -942,6 +1012,57 @@ components:
         ago_ms: {$ref: "#/components/schemas/Millis"}
         reset_after_ms: {$ref: "#/components/schemas/Millis"}
         delay_ms: {$ref: "#/components/schemas/Millis"}
+    Reserve:
+      type: object
+      additionalProperties: false
+      required: [limit, key]
+      properties:
+        limit: {$ref: "#/components/schemas/LimitName"}
+        key: {$ref: "#/components/schemas/Key"}
+        cost: {$ref: "#/components/schemas/Cost"}
+        route: {$ref: "#/components/schemas/Route"}
+        plan: {type: string}
+        rate: {$ref: "#/components/schemas/Rate"}
+        rates: {$ref: "#/components/schemas/Rates"}
+        burst: {type: integer, format: int64, minimum: 1}
+        billing_day: {type: integer, minimum: 1, maximum: 31}
+        ttl_ms: {$ref: "#/components/schemas/ReservationTTL"}
+    ReserveAll:
+      type: object
+      additionalProperties: false
+      required: [takes]
+      properties:
+        takes:
+          type: array
+          minItems: 1
+          items: {$ref: "#/components/schemas/Take"}
+        ttl_ms: {$ref: "#/components/schemas/ReservationTTL"}
+    ReservationTTL:
+      type: integer
+      format: int64
+      minimum: 1
+      maximum: 86400000
+      description: The tokens come back after this time, unless the reservation is settled. The default is 5 minutes.
+    Reservation: {type: string, minLength: 1, description: The id that reserve gives. It is valid at each node.}
+    Commit:
+      type: object
+      description: A commit has either `cost` or `costs`.
+      additionalProperties: false
+      required: [reservation]
+      properties:
+        reservation: {$ref: "#/components/schemas/Reservation"}
+        cost: {$ref: "#/components/schemas/Count"}
+        costs:
+          type: array
+          description: One cost for each take of the reservation, in their order.
+          minItems: 1
+          items: {$ref: "#/components/schemas/Count"}
+    Cancel:
+      type: object
+      additionalProperties: false
+      required: [reservation]
+      properties:
+        reservation: {$ref: "#/components/schemas/Reservation"}
     Acquire:
       type: object
       additionalProperties: false
@@ -989,7 +1110,9 @@ components:
         blocked: {type: boolean, description: An override blocks the key. The wait lasts until the block ends.}
         reason: {type: string, description: Why waiting will not help.}
         permit: {type: string, description: Only from acquire.}
+        reservation: {$ref: "#/components/schemas/Reservation"}
         expires_in_ms: {$ref: "#/components/schemas/Millis"}
+        repeated: {type: boolean, description: Only from commit and cancel. The reservation was settled before.}
     Renewal:
       type: object
       required: [limit, key, permit, expires_in_ms]
@@ -1007,6 +1130,13 @@ components:
         results:
           type: array
           items: {$ref: "#/components/schemas/Decision"}
+        reservation: {$ref: "#/components/schemas/Reservation"}
+        expires_in_ms: {$ref: "#/components/schemas/Millis"}
+        repeated: {type: boolean, description: Only from commit and cancel. The reservation was settled before.}
+    OneOrAll:
+      oneOf:
+        - $ref: "#/components/schemas/Decision"
+        - $ref: "#/components/schemas/TakeAllResult"
     BatchResult:
       type: object
       required: [results]
@@ -1025,8 +1155,8 @@ components:
     KeyState:
       type: object
       required:
-        [limit, key, owner, mode, burst, remaining, balance, outstanding, credit, retry_after_ms, reset_after_ms,
-         age_ms]
+        [limit, key, owner, mode, burst, remaining, balance, outstanding, credit, held, retry_after_ms,
+         reset_after_ms, age_ms]
       properties:
         limit: {$ref: "#/components/schemas/LimitName"}
         key: {$ref: "#/components/schemas/Key"}
@@ -1038,7 +1168,8 @@ components:
         balance: {type: number, description: The tokens at the owner. A debt is negative.}
         outstanding: {type: integer, format: int64, description: The tokens that nodes hold as granted credit.}
         credit: {type: integer, format: int64, description: This node's part of `outstanding`.}
-        held: {type: integer, format: int64, description: The permits that are held.}
+        spent: {$ref: "#/components/schemas/Spent"}
+        held: {$ref: "#/components/schemas/Held"}
         retry_after_ms: {$ref: "#/components/schemas/Wait"}
         reset_after_ms: {$ref: "#/components/schemas/Wait"}
         age_ms: {$ref: "#/components/schemas/Millis"}
@@ -1197,7 +1328,7 @@ components:
     Explanation:
       type: object
       required: [limit, key, algorithm, amounts, source, blocked, dry_run, in_use, silent, remaining, burst,
-        retry_after_ms, reset_after_ms, refusals, text]
+        spent, held, retry_after_ms, reset_after_ms, refusals, text]
       properties:
         limit: {$ref: "#/components/schemas/LimitName"}
         key: {$ref: "#/components/schemas/Key"}
@@ -1212,6 +1343,8 @@ components:
         silent: {type: boolean, description: "The owner did not answer, so what is left is not known."}
         remaining: {$ref: "#/components/schemas/Count"}
         burst: {$ref: "#/components/schemas/Count"}
+        spent: {$ref: "#/components/schemas/Spent"}
+        held: {$ref: "#/components/schemas/Held"}
         retry_after_ms: {$ref: "#/components/schemas/Wait"}
         reset_after_ms: {$ref: "#/components/schemas/Wait"}
         last_refused: {type: string, format: date-time}

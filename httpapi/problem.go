@@ -72,6 +72,9 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 	case errors.Is(err, errs.ErrNotConcurrency):
 		return badField("limit", "The limit %s gives no permits, since its algorithm is not concurrency; use /v1/take.",
 			quote(limit))
+	case errors.Is(err, errs.ErrSplit):
+		return badField("limit", "The limit %s or its parent has the mode split, which has no reservations; "+
+			"use the mode hybrid or strict.", quote(limit))
 	case errors.Is(err, errs.ErrTTL):
 		return badField("ttl_ms",
 			"ttl_ms must be more than 0 and at most the ttl of the limit. Leave it out to use that ttl, "+

@@ -13,33 +13,47 @@ import (
 
 // decideAll makes the decision about all takes in s.in together. The answer's body is s.out.
 func (h *Handler) decideAll(ctx context.Context, s *scratch, deny int) (a answer, p *problem) {
-	if p = h.readTakes(ctx, s); p != nil {
+	if _, p = h.readTakes(ctx, s, batchShape); p != nil {
 		return a, p
 	}
 	defer s.clearItems()
-	items := s.items
+	asks, p := requestsOf(s.items)
+	if p != nil {
+		return a, p
+	}
+	began := h.now()
+	r := h.node.TakeAll(ctx, asks)
+	h.reportItems(ctx, "take-all", began, s.items, r.Decisions)
+	if r.Err != nil {
+		return a, h.problemOfAll(r, s.items)
+	}
+	s.out = append(appendAll(s.out[:0], &r, s.items), "}\n"...)
+	return h.answerAll(ctx, s, &r, deny), nil
+}
+
+// requestsOf converts takes that are decided together. One bad take fails all.
+func requestsOf(items []item) ([]jatah.Request, *problem) {
 	if len(items) == 0 {
-		return a, badField("takes", "takes is empty; name at least one limit and key.")
+		return nil, badField("takes", "takes is empty; name at least one limit and key.")
 	}
 	asks := make([]jatah.Request, len(items))
 	for i := range items {
 		it := &items[i]
 		if it.bad != nil {
-			return a, inItem(i, it.bad)
+			return nil, inItem(i, it.bad)
 		}
 		asks[i] = jatah.Request{Limiter: it.limiter, Key: it.key, Cost: it.cost}
 	}
-	began := h.now()
-	r := h.node.TakeAll(ctx, asks)
-	h.reportItems(ctx, "take-all", began, items, r.Decisions)
-	if r.Err != nil {
-		return a, h.problemOfAll(r, items)
-	}
-	s.out = appendAll(s.out[:0], &r, items)
+	return asks, nil
+}
+
+// answerAll gives the body in s.out the status and the headers of r, which is the result of s.items.
+func (h *Handler) answerAll(ctx context.Context, s *scratch, r *jatah.Result, deny int) answer {
+	items := s.items
 	s.countAnswer(ctx)
-	i := tightest(&r, items)
+	i := tightest(r, items)
 	h.cfg.decisionHeads(&s.heads, items[i].text, &r.Decisions[i], len(s.out), time.Now)
-	a = answer{status: http.StatusOK, head: s.heads.Values(), body: s.out}
+	a := answer{status: http.StatusOK, head: s.heads.Values(), body: s.out}
 	if !r.OK {
 		all := make([]*jatah.Decision, len(r.Decisions))
 		for i := range r.Decisions {
@@ -51,9 +65,10 @@ func (h *Handler) decideAll(ctx context.Context, s *scratch, deny int) (a answer
 		}
 		a.status = denialStatus(deny, all...)
 	}
-	return a, nil
+	return a
 }
 
+// appendAll appends the answer of a take-all, and leaves the object open.
 func appendAll(b []byte, r *jatah.Result, items []item) []byte {
 	b = append(b, `{"allowed":`...)
 	b = strconv.AppendBool(b, r.OK)
@@ -71,7 +86,7 @@ func appendAll(b []byte, r *jatah.Result, items []item) []byte {
 		}
 		b = appendDecision(b, items[i].text, &r.Decisions[i], items[i].echo, items[i].cost)
 	}
-	return append(b, "]}\n"...)
+	return append(b, ']')
 }
 
 // tightest picks the decision for the headers: the longest refusal, or else the fewest tokens left.

@@ -87,6 +87,8 @@ type Explanation struct {
 	Silent     bool // the owner did not answer, so Remaining and the waits are not known
 	Remaining  int64
 	Burst      int64
+	Spent      int64 // tokens that are used, without Held
+	Held       int64 // tokens of open reservations, or permits
 	// RetryAfter is the wait for one token, with regard to blocks and parents. It may be jatah.Never.
 	RetryAfter  time.Duration
 	ResetAfter  time.Duration // until the key is full; may be jatah.Never

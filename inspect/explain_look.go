@@ -127,6 +127,8 @@ func (k *look) peek(ctx context.Context, l *hybrid.Limit) {
 		return
 	}
 	k.Remaining = state.Remaining
+	k.Spent = state.Spent
+	k.Held = state.Reserved + state.Held // a limit has only one of them
 	k.ResetAfter = state.ResetAfter
 	k.ownWait = state.RetryAfter
 	if k.lacksPermit() {

@@ -93,6 +93,9 @@ func (k *look) tellLeft(t *text) {
 	default:
 		t.addf("%d of %d are left. All are back in %s.", s.Remaining, s.Burst, spanText(s.ResetAfter))
 	}
+	if !k.Silent && k.state.Reserved > 0 {
+		t.addf("%d are spent, and open reservations hold %d.", k.Spent, k.Held)
+	}
 	if k.limit.Mode == hybrid.Split {
 		t.addf("In mode split each node counts its own share. This is the share of %s only.", k.state.Owner)
 	}

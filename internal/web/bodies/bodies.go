@@ -76,10 +76,11 @@ type Peek struct {
 	Mode         string  `json:"mode"`
 	Burst        int64   `json:"burst"`
 	Remaining    int64   `json:"remaining"`
-	Balance      float64 `json:"balance"`        // tokens at the owner; negative: debt
-	Outstanding  int64   `json:"outstanding"`    // tokens out as granted credit
-	Credit       int64   `json:"credit"`         // of these, with this node
-	Held         *int64  `json:"held,omitempty"` // permits, where the limit counts them
+	Balance      float64 `json:"balance"`         // tokens at the owner; negative: debt
+	Outstanding  int64   `json:"outstanding"`     // tokens out as granted credit
+	Credit       int64   `json:"credit"`          // of these, with this node
+	Spent        *int64  `json:"spent,omitempty"` // tokens that are used, without Held; nil for permits
+	Held         int64   `json:"held"`            // tokens of open reservations, or permits
 	RetryAfterMS *int64  `json:"retry_after_ms"`
 	ResetAfterMS *int64  `json:"reset_after_ms"`
 	AgeMS        int64   `json:"age_ms"` // since this node last heard of the balance

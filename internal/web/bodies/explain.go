@@ -27,6 +27,8 @@ type Explanation struct {
 	Silent       bool          `json:"silent"` // the owner did not answer, so Remaining and the waits are not known
 	Remaining    int64         `json:"remaining"`
 	Burst        int64         `json:"burst"`
+	Spent        int64         `json:"spent"`
+	Held         int64         `json:"held"`           // tokens of open reservations, or permits
 	RetryAfterMS *int64        `json:"retry_after_ms"` // with regard to blocks and parents
 	ResetAfterMS *int64        `json:"reset_after_ms"`
 	LastRefused  time.Time     `json:"last_refused,omitzero"`

@@ -1,0 +1,245 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
+)
+
+// reserve holds the costs of the take or the takes in s.in. The answer's body is s.out.
+func (h *Handler) reserve(ctx context.Context, s *scratch, deny int) (a answer, p *problem) {
+	defer s.clearItems()
+	ttl, asList, p := h.readReserve(ctx, s)
+	if p != nil {
+		return a, p
+	}
+	if ttl > jatah.MaxReservationTTL {
+		return a, badField("ttl_ms", "ttl_ms must be at most %d, which is 24 hours.",
+			jatah.MaxReservationTTL.Milliseconds())
+	}
+	ttl = cmp.Or(ttl, jatah.DefaultReservationTTL)
+	asks, p := requestsOf(s.items)
+	if p != nil {
+		return a, p
+	}
+	began := h.now()
+	reservation, r := h.node.Reserve(ctx, ttl, asks)
+	h.reportItems(ctx, "reserve", began, s.items, r.Decisions)
+	switch {
+	case r.Err != nil && asList:
+		return a, h.problemOfAll(r, s.items)
+	case r.Err != nil:
+		return a, h.problemOf(r.Err, s.items[0].text.Name)
+	}
+	s.out = appendUnclosed(s.out[:0], &r, s.items, asList)
+	if r.OK {
+		left := min(max(0, time.Until(reservation.Expires())), ttl)
+		s.out = appendJSON(append(s.out, `,"reservation":`...), reservation.ID())
+		s.out = strconv.AppendInt(append(s.out, `,"expires_in_ms":`...), left.Milliseconds(), 10)
+	}
+	s.out = append(s.out, "}\n"...)
+	return h.answerAll(ctx, s, &r, deny), nil
+}
+
+// readReserve reads the body of a reserve into s.items. asList says that the body has the form of a take-all.
+func (h *Handler) readReserve(ctx context.Context, s *scratch) (ttl time.Duration, asList bool, p *problem) {
+	t, p := decodeTake(s.in, reserveShape)
+	if p != nil && p.field == "takes" {
+		ttl, p = h.readTakes(ctx, s, reserveAllShape)
+		return ttl, true, p
+	}
+	if p != nil {
+		return 0, false, p
+	}
+	s.items = append(s.items[:0], item{take: t})
+	return t.ttl, false, h.resolve(ctx, &s.items[0], nil)
+}
+
+// appendUnclosed appends the answer of a take-all, or else of a take. It leaves the object open for more fields.
+func appendUnclosed(b []byte, r *jatah.Result, items []item, asList bool) []byte {
+	if asList {
+		return appendAll(b, r, items)
+	}
+	b = appendDecision(b, items[0].text, &r.Decisions[0], items[0].echo, items[0].cost)
+	return b[:len(b)-1]
+}
+
+// settling serves commit and cancel. They need no Idempotency-Key, because a reservation is settled only once.
+func (h *Handler) settling(call string, of *shape) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		s := h.singles.borrow()
+		defer h.singles.giveBack(s)
+		defer s.clearItems()
+		b, p := h.readSettle(r, s, of)
+		if p != nil {
+			refuse(w, r, p)
+			return
+		}
+		a, p := h.settle(r.Context(), call, s, b)
+		if p != nil {
+			writeProblem(w, p)
+			return
+		}
+		h.write(w, a)
+	}
+}
+
+func (h *Handler) readSettle(r *http.Request, s *scratch, of *shape) (b settleBody, p *problem) {
+	if _, p = readQuery(r); p != nil {
+		return b, p
+	}
+	if p = checkType(r.Header); p != nil {
+		return b, p
+	}
+	if p = readBody(r, s); p != nil {
+		return b, p
+	}
+	return decodeSettle(s.in, of, h.cfg.MaxBatch)
+}
+
+// settle commits a reservation. A body without costs cancels it. The answer's body is s.out.
+func (h *Handler) settle(ctx context.Context, call string, s *scratch, b settleBody) (a answer, p *problem) {
+	reservation, err := h.node.Reservation(b.reservation)
+	if err != nil {
+		return a, h.settleProblem(err, "")
+	}
+	requests := reservation.Requests()
+	if p = h.readReserved(ctx, s, requests); p != nil {
+		return a, p
+	}
+	if b.costs == nil {
+		b.costs = make([]int64, len(requests))
+	}
+	if len(b.costs) != len(requests) {
+		return a, badField("costs", "The reservation needs %d costs, not %d; send one in costs for each of its takes, "+
+			"in their order.", len(requests), len(b.costs))
+	}
+	began := h.now()
+	settled := reservation.Commit(ctx, b.costs...)
+	for i := range s.items {
+		s.items[i].cost = b.costs[i]
+	}
+	h.reportItems(ctx, call, began, s.items, settled.Decisions)
+	if settled.Err != nil {
+		return a, h.settleProblem(settled.Err, requests[0].Limit)
+	}
+	r := jatah.Result{OK: true, Decisions: settled.Decisions}
+	s.out = appendUnclosed(s.out[:0], &r, s.items, b.asList || len(requests) > 1)
+	if settled.Repeated {
+		s.out = append(s.out, `,"repeated":true`...)
+	}
+	s.out = append(s.out, "}\n"...)
+	return h.answerAll(ctx, s, &r, http.StatusOK), nil
+}
+
+// readReserved makes s.items of the requests of a reservation. The caller's token must be for all their limits.
+func (h *Handler) readReserved(ctx context.Context, s *scratch, requests []jatah.Request) *problem {
+	for _, r := range requests {
+		if p := h.outOfScope(ctx, []byte(r.Limit)); p != nil {
+			p.field = "reservation"
+			return p
+		}
+		l, err := h.node.Preview(r.Limit)
+		if err != nil {
+			return unknownReservation("This node does not have the limit " + quote(r.Limit) + " of the reservation.")
+		}
+		// A plan that is gone, or amounts that no longer fit, must not lose a commit. They only describe the answer.
+		if under, err := l.Plan(r.Plan); err == nil {
+			l = under
+		}
+		if with, err := l.PreviewWith(r.Amounts); err == nil {
+			l = with
+		}
+		echo, _ := json.Marshal(keyBody(inspect.SplitKey(r.Key))) // strings cannot fail
+		s.items = append(s.items, item{take: take{key: r.Key, echo: echo}, text: newLimitText(l.LimitFor(r.Key))})
+	}
+	return nil
+}
+
+// settleProblem is problemOf for a commit or a cancel.
+func (h *Handler) settleProblem(err error, limit string) *problem {
+	switch {
+	case errors.Is(err, jatah.ErrUnknownReservation):
+		return unknownReservation(
+			"There is no such reservation. Send the whole string that /v1/reserve gave, to the same cluster.")
+	case errors.Is(err, jatah.ErrReservationExpired):
+		return &problem{slug: "reservation-expired", status: http.StatusGone, field: "reservation",
+			detail: "The ttl of the reservation ended more than an hour ago. " +
+				"If its cost was never committed, send the cost to /v1/charge."}
+	case errors.Is(err, jatah.ErrUnreachable), errors.Is(err, jatah.ErrUndecided):
+		return undecided("The owner of the key did not answer; repeat the call at any node. It counts only once.")
+	}
+	return h.problemOf(err, limit)
+}
+
+func unknownReservation(detail string) *problem {
+	return &problem{slug: "unknown-reservation", status: http.StatusNotFound, field: "reservation", detail: detail}
+}
+
+// settleBody is the decoded body of a commit or a cancel.
+type settleBody struct {
+	reservation string
+	costs       []int64 // nil for a cancel
+	asList      bool    // the field was costs, not cost
+}
+
+// decodeSettle reads a commit or a cancel, as strictly as decodeTake. most bounds the number of costs.
+func decodeSettle(body []byte, of *shape, most int) (b settleBody, p *problem) {
+	const must = "reservation must be the string that /v1/reserve gave."
+	s := scanner{b: body}
+	seen := s.object(of, func(field int) {
+		switch field {
+		case fieldReservation:
+			b.reservation = string(s.text("reservation", must))
+		case fieldCost:
+			b.costs = []int64{s.actualCost("cost")}
+		case fieldCosts:
+			b.costs = s.costs(most)
+			b.asList = true
+		}
+	})
+	const both = fieldCost | fieldCosts
+	switch {
+	case b.reservation == "":
+		s.fail(badField("reservation", must))
+	case seen&both == both:
+		s.fail(badField("costs", "cost and costs are both set; send only one of them."))
+	case seen&both == 0 && of == commitShape:
+		s.fail(badField("cost", "cost is missing; send the actual cost, or use /v1/cancel."))
+	}
+	s.end()
+	return b, s.bad
+}
+
+// costs reads an array of 1 to most costs.
+func (s *scanner) costs(most int) (costs []int64) {
+	const must = "costs must be an array with one cost for each take of the reservation."
+	if !s.accept('[') || s.peek() == ']' {
+		s.fail(badField("costs", must))
+		return nil
+	}
+	for more := true; more; more = s.more(']') {
+		if len(costs) == most {
+			s.fail(badField("costs", must))
+		}
+		costs = append(costs, s.actualCost("costs"))
+	}
+	return costs
+}
+
+// actualCost reads one cost of a commit.
+func (s *scanner) actualCost(field string) int64 {
+	const must = "An actual cost must be a whole number from 0 to 9223372036854775807, written without quotes."
+	n, err := strconv.ParseInt(string(s.number(field, must)), 10, 64)
+	if err != nil || n < 0 {
+		s.fail(badField(field, must))
+	}
+	return n
+}

@@ -1,0 +1,329 @@
+package httpapi
+
+import (
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+	"github.com/jatah-io/jatah/internal/web/bodies"
+)
+
+// budgetLimits has a budget of 1000 a month. A bubble begins on 1 January 2000.
+var budgetLimits = []jatah.Limit{
+	{Name: "budget", Algorithm: jatah.FixedWindow, Rate: jatah.Per(1000, 30*24*time.Hour), Calendar: "month"},
+	{
+		Name: "billed", Algorithm: jatah.FixedWindow, Rate: jatah.Per(1000, 30*24*time.Hour), Calendar: "month",
+		BillingDay: 31,
+	},
+	{Name: "minute", Algorithm: jatah.FixedWindow, Rate: jatah.Per(1000, time.Minute)},
+	{Name: "api", Algorithm: jatah.FixedWindow, Rate: jatah.PerHour(2)},
+	{Name: "shares", Rate: jatah.PerHour(1000), Mode: jatah.Split},
+	{Name: "jobs", Algorithm: jatah.Concurrency, Max: 5},
+}
+
+// onThreeNodes runs a test in a bubble, with the APIs of the nodes n1 to n3.
+func onThreeNodes(t *testing.T, test func(t *testing.T, c *testnode.Cluster, at []*api)) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testnode.StartCluster(t, 3, jatah.Config{Limits: budgetLimits})
+		var at []*api
+		for _, node := range c.Nodes() {
+			at = append(at, &api{t: t, node: node, h: New(node, Config{Logger: slog.New(slog.DiscardHandler)})})
+		}
+		test(t, c, at)
+	})
+}
+
+// reserved is the answer of a reserve, a commit or a cancel.
+type reserved struct {
+	Allowed, Repeated bool
+	Key               any
+	Cost, Remaining   int64
+	Reservation       string
+	ExpiresInMS       int64 `json:"expires_in_ms"`
+	ResetAfterMS      int64 `json:"reset_after_ms"`
+	Violated          []string
+	Results           []reserved
+}
+
+func (a *api) post(status int, path, body string, head ...string) (r reserved) {
+	a.t.Helper()
+	w := a.call("POST", path, body, head...)
+	if w.Code != status || json.Unmarshal(w.Body.Bytes(), &r) != nil {
+		a.t.Fatalf("%s %s: %d %s, want %d", path, body, w.Code, w.Body, status)
+	}
+	return r
+}
+
+// reserve holds tokens of the key k for 30 s, and returns the id.
+func (a *api) reserve(limit string, cost int64) string {
+	a.t.Helper()
+	body := fmt.Sprintf(`{"limit":%q,"key":"k","cost":%d,"ttl_ms":30000}`, limit, cost)
+	return a.post(200, "/v1/reserve", body).Reservation
+}
+
+func commitBody(id string, cost int64) string {
+	return fmt.Sprintf(`{"reservation":%q,"cost":%d}`, id, cost)
+}
+
+func (a *api) commit(id string, cost int64) reserved {
+	a.t.Helper()
+	return a.post(200, "/v1/commit", commitBody(id, cost))
+}
+
+// wantUse checks the key k, and returns the index of its owner.
+func (a *api) wantUse(limit string, spent, held int64) (owner int) {
+	a.t.Helper()
+	w := a.call("GET", "/v1/peek?key=k&limit="+limit, "")
+	var got bodies.Peek
+	if w.Code != 200 || json.Unmarshal(w.Body.Bytes(), &got) != nil {
+		a.t.Fatalf("peek: %d %s", w.Code, w.Body)
+	}
+	if *got.Spent != spent || got.Held != held || got.Remaining != max(0, got.Burst-spent-held) {
+		a.t.Errorf("%s; want %d spent and %d held", w.Body, spent, held)
+	}
+	return slices.Index([]string{"n1", "n2", "n3"}, got.Owner)
+}
+
+func TestThreeOfFiveReservationsAtOncePass(t *testing.T) {
+	onThreeNodes(t, func(t *testing.T, _ *testnode.Cluster, at []*api) {
+		var passed atomic.Int64
+		var callers sync.WaitGroup
+		for i := range 5 {
+			callers.Go(func() {
+				w := at[i%3].call("POST", "/v1/reserve", `{"limit":"budget","key":"k","cost":300}`)
+				hasID := strings.Contains(w.Body.String(), `"reservation"`)
+				if w.Code == 200 && hasID {
+					passed.Add(1)
+				} else if w.Code != 429 || hasID || w.Header().Get("Retry-After") == "" {
+					t.Errorf("%d %v %s", w.Code, w.Header(), w.Body)
+				}
+			})
+		}
+		callers.Wait()
+		if passed.Load() != 3 {
+			t.Errorf("%d passed", passed.Load())
+		}
+		at[0].wantUse("budget", 0, 900)
+	})
+}
+
+func TestACommitBelowTheEstimateGivesTheRestBack(t *testing.T) {
+	onThreeNodes(t, func(t *testing.T, _ *testnode.Cluster, at []*api) {
+		r := at[0].post(200, "/v1/reserve", `{"limit":"budget","key":"k","cost":400}`)
+		if r.Remaining != 600 || r.ExpiresInMS > 300_000 || r.ExpiresInMS < 299_000 {
+			t.Errorf("reserve: %+v", r)
+		}
+		w := at[1].call("POST", "/v1/commit", commitBody(r.Reservation, 150))
+		const want = `{"allowed":true,"limit":"budget","key":"k","cost":150,"remaining":850,`
+		if !strings.HasPrefix(w.Body.String(), want) || w.Header().Get("X-RateLimit-Remaining") != "850" {
+			t.Errorf("commit: %v %s", w.Header(), w.Body)
+		}
+		at[2].reserve("budget", 50)
+		at[2].wantUse("budget", 150, 50)
+		explained := at[0].call("GET", "/v1/explain?key=k&limit=budget", "").Body.String()
+		for _, want := range []string{`"spent":150,"held":50`, "150 are spent, and open reservations hold 50."} {
+			if !strings.Contains(explained, want) {
+				t.Errorf("%s lacks %s", explained, want)
+			}
+		}
+	})
+}
+
+func TestACommitAboveTheBudgetLeavesADebt(t *testing.T) {
+	onThreeNodes(t, func(t *testing.T, _ *testnode.Cluster, at []*api) {
+		if r := at[1].commit(at[0].reserve("budget", 400), 1200); !r.Allowed || r.Remaining != 0 {
+			t.Errorf("%+v", r)
+		}
+		at[2].wantUse("budget", 1200, 0)
+		at[2].post(429, "/v1/reserve", `{"limit":"budget","key":"k"}`)
+	})
+}
+
+func TestAnUnsettledReservationEndsAndALateCommitCountsOnce(t *testing.T) {
+	onThreeNodes(t, func(t *testing.T, _ *testnode.Cluster, at []*api) {
+		id := at[0].reserve("budget", 400)
+		time.Sleep(29 * time.Second)
+		at[1].wantUse("budget", 0, 400)
+		time.Sleep(2 * time.Second)
+		at[1].wantUse("budget", 0, 0)
+		for i, a := range at {
+			if r := a.commit(id, 150); r.Remaining != 850 || r.Repeated != (i > 0) {
+				t.Errorf("commit %d: %+v", i, r)
+			}
+		}
+	})
+}
+
+func TestACommitAtThreeNodesCountsOnceThoughTheOwnerCrashes(t *testing.T) {
+	onThreeNodes(t, func(t *testing.T, c *testnode.Cluster, at []*api) {
+		id := at[0].reserve("budget", 400)
+		owner := at[0].wantUse("budget", 0, 400)
+		at[owner].commit(id, 150)
+		c.Crash(owner + 1)
+		for _, a := range slices.Delete(at, owner, owner+1) {
+			for tries := 0; tries < 30 && a.call("POST", "/v1/commit", commitBody(id, 150)).Code == 503; tries++ {
+				time.Sleep(time.Second)
+			}
+			if r := a.commit(id, 150); !r.Repeated {
+				t.Errorf("%+v", r)
+			}
+			a.wantUse("budget", 150, 0)
+		}
+	})
+}
+
+func TestAnOpenReservationNeitherBlocksNorCreditsTheNextWindow(t *testing.T) {
+	onThreeNodes(t, func(t *testing.T, _ *testnode.Cluster, at []*api) {
+		r := at[0].post(200, "/v1/reserve", `{"limit":"minute","key":"k","cost":400}`)
+		time.Sleep(time.Duration(r.ResetAfterMS)*time.Millisecond + time.Second)
+		at[1].wantUse("minute", 0, 0)
+		at[1].commit(at[1].reserve("minute", 1000), 1000)
+		at[2].commit(r.Reservation, 150)
+		at[2].wantUse("minute", 1000, 0)
+	})
+}
+
+func TestAReservationTellsTheNextBillingDay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, c := range []struct{ now, reset time.Time }{
+			{time.Date(2000, 2, 10, 0, 0, 0, 0, time.UTC), time.Date(2000, 2, 29, 0, 0, 0, 0, time.UTC)},
+			{time.Date(2000, 2, 29, 1, 0, 0, 0, time.UTC), time.Date(2000, 3, 31, 0, 0, 0, 0, time.UTC)},
+		} {
+			time.Sleep(time.Until(c.now)) // without nodes, whose heartbeats would make it slow
+			nodes := testnode.StartCluster(t, 3, jatah.Config{Limits: budgetLimits})
+			for i, node := range nodes.Nodes() {
+				a := &api{t: t, node: node, h: New(node, Config{})}
+				r := a.post(200, "/v1/reserve", `{"limit":"billed","key":"k"}`)
+				reset := time.Now().Add(time.Duration(r.ResetAfterMS) * time.Millisecond)
+				if reset.Sub(c.reset).Abs() > time.Second {
+					t.Errorf("at %v, node %d resets at %v, want %v", c.now, i+1, reset.UTC(), c.reset)
+				}
+			}
+			for i := range 3 {
+				<-nodes.Crash(i + 1)
+			}
+		}
+	})
+}
+
+func TestAReservationOfSeveralLimitsHoldsAllOrNone(t *testing.T) {
+	onThreeNodes(t, func(t *testing.T, _ *testnode.Cluster, at []*api) {
+		const both = `{"ttl_ms":30000,"takes":[{"limit":"api","key":"k"},{"limit":"budget","key":"k","cost":400}]}`
+		first := at[0].post(200, "/v1/reserve", both)
+		second := at[1].post(200, "/v1/reserve", both)
+		r := at[2].post(200, "/v1/commit", `{"costs":[1,150],"reservation":"`+first.Reservation+`"}`)
+		if len(r.Results) != 2 || r.Results[0].Remaining != 0 || r.Results[1].Remaining != 450 {
+			t.Errorf("commit: %+v", r)
+		}
+		r = at[2].post(429, "/v1/reserve", both)
+		if !slices.Equal(r.Violated, []string{"api"}) || r.Reservation != "" {
+			t.Errorf("the third request: %+v", r)
+		}
+		if r = at[0].post(200, "/v1/cancel", `{"reservation":"`+second.Reservation+`"}`); len(r.Results) != 2 {
+			t.Errorf("cancel: %+v", r)
+		}
+		time.Sleep(time.Second)
+		at[0].wantUse("api", 1, 0)
+		at[0].wantUse("budget", 150, 0)
+	})
+}
+
+func TestReservationsAre503WhileNoOwnerAnswers(t *testing.T) {
+	onThreeNodes(t, func(t *testing.T, c *testnode.Cluster, at []*api) {
+		id := at[2].reserve("budget", 400)
+		c.Net.Partition([]string{testnode.Addr(1), testnode.Addr(2)}, []string{testnode.Addr(3)})
+		time.Sleep(time.Second)
+		for _, w := range []*httptest.ResponseRecorder{
+			at[2].call("POST", "/v1/reserve?deny_status=200", `{"limit":"minute","key":"k"}`),
+			at[2].call("POST", "/v1/commit", commitBody(id, 150)),
+		} {
+			if w.Code != 503 || w.Header().Get("Retry-After") != "1" ||
+				!strings.Contains(w.Body.String(), "problem:undecided") {
+				t.Errorf("%d %v %s", w.Code, w.Header(), w.Body)
+			}
+		}
+		c.Net.Heal()
+		time.Sleep(10 * time.Second)
+		at[2].commit(id, 150)
+		at[0].wantUse("budget", 150, 0)
+	})
+}
+
+func TestBadInputAboutAReservationLosesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newAPI(t, Config{}, budgetLimits...)
+		id := a.reserve("budget", 400)
+		foreign := newAPI(t, Config{}, budgetLimits...).reserve("budget", 400)
+		forged := id[:20] + strings.ToUpper(id[20:])
+		const k = `"limit":"budget","key":"k"`
+		for _, c := range []struct {
+			call, body          string
+			status              int
+			slug, field, states string
+		}{
+			{"commit", `{ID,"cost":1,"costs":[1]}`, 400, "bad-field", "costs", "both"},
+			{"commit", `{ID,"costs":[1,2]}`, 400, "bad-field", "costs", "not 2"},
+			{"commit", `{ID,"costs":[]}`, 400, "bad-field", "costs", "each take"},
+			{"commit", `{ID,"costs":1}`, 400, "bad-field", "costs", "array"},
+			{"commit", `{ID,"costs":[-1]}`, 400, "bad-field", "costs", "from 0"},
+			{"commit", `{ID,"cost":-1}`, 400, "bad-field", "cost", "from 0"},
+			{"commit", `{ID,"cost":1.5}`, 400, "bad-field", "cost", "whole"},
+			{"commit", `{ID}`, 400, "bad-field", "cost", "missing"},
+			{"commit", `{"cost":1}`, 400, "bad-field", "reservation", "/v1/reserve"},
+			{"cancel", `{ID,"cost":1}`, 400, "bad-field", "cost", "only field"},
+			{"commit", commitBody("nonsense", 1), 404, "unknown-reservation", "reservation", "whole string"},
+			{"commit", commitBody(forged, 1), 404, "unknown-reservation", "reservation", "whole string"},
+			{"commit", commitBody(id[:len(id)-4], 1), 404, "unknown-reservation", "reservation", "whole string"},
+			{"commit", commitBody(foreign, 1), 404, "unknown-reservation", "reservation", "same cluster"},
+			{"reserve", `{` + k + `,"cost":-1}`, 400, "bad-field", "cost", "negative"},
+			{"reserve", `{` + k + `,"ttl_ms":0}`, 400, "bad-field", "ttl_ms", "at least 1"},
+			{"reserve", `{` + k + `,"ttl_ms":86400001}`, 400, "bad-field", "ttl_ms", "24 hours"},
+			{"reserve", `{"takes":[{` + k + `}],"ttl_ms":86400001}`, 400, "bad-field", "ttl_ms", "24 hours"},
+			{"reserve", `{"takes":[{` + k + `,"ttl_ms":1}]}`, 400, "bad-field", "takes[0].ttl_ms", "no field"},
+			{"reserve", `{` + k + `,"takes":[{` + k + `}]}`, 400, "bad-field", "limit", "with takes"},
+			{"reserve", `{"takes":[]}`, 400, "bad-field", "takes", "empty"},
+			{"reserve", `{"takes":[{` + k + `},{"limit":"x","key":"k"}]}`, 404, "unknown-limit", "takes[1].limit", "x"},
+			{"reserve", `{"limit":"jobs","key":"k"}`, 400, "bad-field", "limit", "permits"},
+			{"reserve", `{"limit":"shares","key":"k"}`, 400, "bad-field", "limit", "split"},
+		} {
+			body := strings.Replace(c.body, "{ID", `{"reservation":"`+id+`"`, 1)
+			wantProblem(t, a.call("POST", "/v1/"+c.call, body), c.status, c.slug, c.field, c.states)
+			a.wantUse("budget", 0, 400)
+		}
+		late := a.reserve("budget", 100)
+		time.Sleep(time.Hour)
+		a.commit(id, 150)
+		time.Sleep(time.Minute)
+		w := a.call("POST", "/v1/commit", commitBody(late, 100))
+		wantProblem(t, w, 410, "reservation-expired", "reservation", "/v1/charge")
+		a.wantUse("budget", 150, 0)
+	})
+}
+
+func TestATokenSettlesOnlyReservationsOfItsLimits(t *testing.T) {
+	a := newAPI(t, Config{Access: Access{Tokens: tokensFor(t)}}, budgetLimits...)
+	const both = `{"takes":[{"limit":"api","key":"k"},{"limit":"budget","key":"k"}]}`
+	w := a.call("POST", "/v1/reserve", both, TokenHeader, someToken)
+	wantProblem(t, w, 403, "forbidden", "takes[1].limit", "budget")
+	cancel := `{"reservation":"` + a.post(200, "/v1/reserve", both, TokenHeader, takeToken).Reservation + `"}`
+	w = a.call("POST", "/v1/cancel", cancel, TokenHeader, someToken)
+	wantProblem(t, w, 403, "forbidden", "reservation", "budget")
+	if a.post(200, "/v1/cancel", cancel, TokenHeader, takeToken).Repeated {
+		t.Error("the forbidden call has settled the reservation")
+	}
+	own := a.post(200, "/v1/reserve", `{"limit":"api","key":["acme","al"]}`, TokenHeader, someToken)
+	r := a.post(200, "/v1/commit", commitBody(own.Reservation, 1), TokenHeader, someToken)
+	if fmt.Sprint(r.Key) != "[acme al]" {
+		t.Errorf("%+v", r)
+	}
+}

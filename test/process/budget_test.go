@@ -1,0 +1,115 @@
+package process
+
+import (
+	"context"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/client"
+)
+
+// The numbers of the calls in TestABudgetHoldsThoughItsOwnerIsKilled.
+const (
+	budget         = 10_000
+	estimate       = 50
+	reservationTTL = 3 * time.Second
+)
+
+// spending adds up the answered commits. It is safe for concurrent use.
+type spending struct {
+	commits, refusals atomic.Int64
+	spent             atomic.Int64
+	short             atomic.Int64 // tokens above the estimates
+	late              atomic.Int64 // estimates that may have come back before their commit
+}
+
+// call reserves the estimate, and commits the cost. It calls work between the two.
+func (s *spending) call(ctx context.Context, l client.Limiter, key client.Key, cost int64, work func()) error {
+	for {
+		began := time.Now()
+		r, d, err := l.Reserve(ctx, key, estimate, reservationTTL)
+		switch {
+		case err != nil && ctx.Err() == nil: // a lost reservation ends after its ttl
+			time.Sleep(100 * time.Millisecond)
+			continue
+		case err != nil:
+			return err
+		case !d.Allowed:
+			s.refusals.Add(1)
+			return nil
+		}
+		work()
+		if _, err := r.Commit(ctx, cost); err != nil {
+			return err
+		}
+		s.commits.Add(1)
+		s.spent.Add(cost)
+		s.short.Add(max(0, cost-estimate))
+		if time.Since(began) >= reservationTTL {
+			s.late.Add(min(cost, estimate))
+		}
+		return nil
+	}
+}
+
+func TestABudgetHoldsThoughItsOwnerIsKilled(t *testing.T) {
+	besideOthers(t)
+	nodes := startCluster(t, 3, "--limit", "budget=10000/d,algorithm=anchored_window")
+	key := client.Key{nodes[0].keyOf("budget", "n1")}
+	pool := &http.Transport{MaxConnsPerHost: 64, MaxIdleConnsPerHost: 64, IdleConnTimeout: spareTime}
+	defer pool.CloseIdleConnections()
+	var limiters []client.Limiter
+	for range 30 { // each client begins at a random node
+		c, err := client.New(client.Config{
+			Addrs: []string{nodes[0].http, nodes[1].http, nodes[2].http}, HTTP: &http.Client{Transport: pool},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		limiters = append(limiters, c.Limiter("budget"))
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	defer cancel()
+	if _, d, err := limiters[0].Reserve(ctx, key, estimate, reservationTTL); !d.Allowed { // is never settled
+		t.Fatal(d, err)
+	}
+
+	var s spending
+	var admitted atomic.Int64
+	var calls sync.WaitGroup
+	for i := range 1000 {
+		calls.Go(func() {
+			err := s.call(ctx, limiters[i%len(limiters)], key, int64(5+i*31%76), func() {
+				if admitted.Add(1) == budget/estimate/2 {
+					nodes[0].kill()
+				}
+			})
+			if err != nil {
+				t.Errorf("call %d: %v", i, err)
+			}
+		})
+	}
+	calls.Wait()
+
+	var state client.State
+	wait(t, "nothing being held", func() bool {
+		var err error
+		state, err = limiters[0].Peek(t.Context(), key)
+		return err == nil && state.Held == 0
+	})
+	spent, short, late := s.spent.Load(), s.short.Load(), s.late.Load()
+	t.Logf("%d commits of %d tokens, %d refusals; the estimates fell short by %d, and %d came late",
+		s.commits.Load(), spent, s.refusals.Load(), short, late)
+	if state.Owner == "n1" {
+		t.Error("the owner was not killed")
+	}
+	if spent > budget+short+late {
+		t.Errorf("%d tokens were spent of a budget of %d", spent, budget)
+	}
+	if state.Spent != spent {
+		t.Errorf("the key has spent %d tokens, but the commits have %d", state.Spent, spent)
+	}
+}
