@@ -13,7 +13,7 @@ import (
 // No node needs to know the amounts beforehand. See docs/how-to/limit-in-the-request.md.
 //
 // Fields that are zero keep the values of l. But a new rate without a Burst has its default burst. An override wins
-// over the amounts, and also over their BillingDay.
+// over the amounts. The BillingDay stays, unless the override has one.
 //
 // With is cheap enough for each request, and the Limiter may be kept. If a later definition of the limit does not fit
 // the amounts, a kept Limiter uses those of its plan or limit.

@@ -52,7 +52,7 @@ func (o *Overflow) UnmarshalText(b []byte) (err error) {
 func sharedKey(hash uint64, policy *owner.Policy) string {
 	key := sharedPrefix + strconv.Itoa(int(hash>>(64-sharedKeyBits)))
 	switch {
-	case owner.IsAmounts(policy.Plan): // callers can make any number of these plans, and of those of a throttle
+	case owner.HasAmounts(policy.Plan): // callers can make any number of these plans, and of those of a throttle
 		key += ":" + owner.AmountsPlan
 	case policy.Plan != "" && policy.Limit != ThrottleLimit:
 		key += ":" + policy.Plan
@@ -83,7 +83,7 @@ func (e *Engine) onSharedKey(o *owner.Owner, r *owner.Request, now int64) bool {
 	}
 	look := *r
 	look.Op = owner.Peek // under the plan of the request, a key that is in use may seem to be full
-	if owner.IsAmounts(r.Policy.Plan) {
+	if owner.HasAmounts(r.Policy.Plan) {
 		look.Policy = cmp.Or(e.policyFor(r.Policy.Limit, "", r.Key), r.Policy)
 	}
 	_, at := o.Look(now, look)

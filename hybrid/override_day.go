@@ -120,7 +120,7 @@ func (o *overrideEntry) setsDay(now int64) bool {
 
 // chosen returns the handle that stands for the caller's choice, given the name of the plan that a key was under.
 // The amounts of an override are not that choice, so they stand for the limit itself, on the same billing day.
-// The result is false for an unknown plan, and for the amounts of a request if no override concerns the key.
+// The result is false for an unknown plan, and for amounts that are new here if no override concerns the key.
 func (l *Limit) chosen(name, key string) (*Limit, bool) {
 	day, name := cutDay(name)
 	if owner.IsOverride(name) {
@@ -134,8 +134,8 @@ func (l *Limit) chosen(name, key string) (*Limit, bool) {
 		plan, amounts := SplitPlanName(name)
 		return l.root.onDay(cmp.Or(day, amounts.BillingDay, root.Plans[plan].BillingDay, root.billingDay())), true
 	}
-	if !owner.IsAmounts(name) {
-		return l.Plan(name)
+	if plan, ok := l.Plan(name); ok || !owner.IsAmounts(name) {
+		return plan, ok
 	}
 	if day == 0 && l.daySetter(key, l.hashOf(key), l.e.Now()) == nil {
 		return nil, false

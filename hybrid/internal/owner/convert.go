@@ -62,7 +62,7 @@ func (k *key) convertTokens(to *Policy) {
 
 // peekedUnderAmounts says that a request only asks how the key would stand under the other amounts that it brings.
 func (k *key) peekedUnderAmounts(r *Request) bool {
-	return r.Op == Peek && IsAmounts(r.Policy.Plan) && r.Policy.Plan != k.policy.Plan
+	return r.Op == Peek && HasAmounts(r.Policy.Plan) && r.Policy.Plan != k.policy.Plan
 }
 
 // viewUnder returns a copy of the key under another plan, only to describe it. The key itself must stay as it is.

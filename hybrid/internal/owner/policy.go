@@ -51,6 +51,14 @@ const AmountsPlan = "with:"
 // IsAmounts says that a plan stands for amounts which a request has brought.
 func IsAmounts(plan string) bool { return strings.HasPrefix(plan, AmountsPlan) }
 
+// HasAmounts is like IsAmounts, but also true if an override has put the amounts on another billing day.
+func HasAmounts(plan string) bool {
+	if strings.HasPrefix(plan, DayPlan) {
+		_, plan, _ = strings.Cut(plan, ",")
+	}
+	return IsAmounts(plan)
+}
+
 // NewPolicy returns the policy of a plan. The plan "" is the limit itself.
 func NewPolicy(limit, plan string, rule *bucket.Rule) Policy {
 	p := Policy{Limit: limit, Plan: plan, Rule: rule, Text: rule.String() + "\n" + plan,
