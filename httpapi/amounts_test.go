@@ -1,0 +1,72 @@
+package httpapi
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/jatah-io/jatah"
+)
+
+func TestCallsAcceptAmounts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		month := jatah.Limit{Name: "month", Algorithm: jatah.FixedWindow, Calendar: "month", Rate: jatah.PerDay(9)}
+		month.Rate.Per *= 30
+		a := newAPI(t, Config{}, planned(), month, jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1})
+		const u, day = `{"limit":"api","key":"u",`, `"rate":"20000/day"`
+		for _, step := range []struct{ path, body, want, policy string }{
+			{"take", u + `"cost":9000,"rate":"10000/day"}`, `"key":"u","cost":9000,"remaining":1000,`, "q=10000;"},
+			{"peek?limit=api&key=u&rate=20000/day", "", `"burst":20000,"remaining":11000,`, ""},
+			{"peek?limit=api&key=u&rates=9500/day&rates=9100/h", "", `"remaining":100,`, ""},
+			{"peek?limit=api&key=u", "", `"burst":10000,"remaining":1000,`, ""},
+			{"charge", u + day + `,"cost":1000}`, `"remaining":10000,`, "q=20000;"},
+			{"refund", u + day + `,"cost":500}`, `"remaining":10500,`, "q=20000;"},
+			{"take-all", `{"takes":[` + u + day + `}]}`, `"remaining":10499,`, "q=20000;"},
+			{"batch", `{"takes":[` + u + day + `},{"limit":"api","key":"v"}]}`, `"v","cost":1,"remaining":3,`, ""},
+			{"batch", `{"takes":[{"limit":"api","key":"v"},` + u + day + `}]}`, `"remaining":10497,`, ""},
+			{"take", `{"limit":"api","key":"w","plan":"big","burst":50}`, `"plan":"big","cost":1,"remaining":49,`, "q=50;"},
+			{"take", `{"limit":"api","key":"y","rates":["7/s","30/h"]}`, `"remaining":6,`, "q=7;"},
+			{"take", `{"limit":"month","key":"u","billing_day":2}`, `"reset_after_ms":86400000,`, "q=9"},
+			{"acquire", `{"limit":"jobs","key":"u"}`, `"remaining":0,`, ""},
+			{"peek?limit=jobs&key=u&max=5", "", `"burst":5,"remaining":4,`, ""},
+			{"acquire", `{"limit":"jobs","key":"u","max":3}`, `"remaining":1,`, "q=3"},
+		} {
+			method := "POST"
+			if step.body == "" {
+				method = "GET"
+			}
+			w := a.call(method, "/v1/"+step.path, step.body)
+			body, policy := w.Body.String(), w.Header().Get("RateLimit-Policy")
+			if !strings.Contains(body, step.want) || !strings.Contains(policy, step.policy) {
+				t.Errorf("%+v: %s%s", step, body, policy)
+			}
+			if strings.Contains(body+policy, "with:") {
+				t.Errorf("%+v shows a hidden name: %s%s", step, body, policy)
+			}
+		}
+	})
+}
+
+func TestWrongAmountsAreRefusedAndTakeNothing(t *testing.T) {
+	a := newAPI(t, Config{}, planned())
+	for _, c := range []struct{ fields, field, says string }{
+		{`"rate":5`, "rate", "must be a string"},
+		{`"rate":"fast"`, "rate", "100/min"},
+		{`"rates":[]`, "rates", "1 to 8"},
+		{`"rates":"5/s"`, "rates", "1 to 8"},
+		{`"rates":[` + strings.Repeat(`"5/s",`, 8) + `"5/s"]`, "rates", "1 to 8"},
+		{`"rate":"5/s","rates":["5/s"]`, "rate", "both"},
+		{`"burst":0`, "burst", "at least 1"},
+		{`"burst":1.5`, "burst", "whole number"},
+		{`"billing_day":32`, "billing_day", "1 to 31"},
+		{`"billing_day":3`, "billing_day", `do not fit limit "api"`},
+		{`"max":3`, "max", "no field"},
+	} {
+		wantProblem(t, a.take(`{"limit":"api","key":"u",`+c.fields+`}`), 400, "bad-field", c.field, c.says)
+	}
+	wantProblem(t, a.call("GET", "/v1/peek?limit=api&key=u&burst=1&burst=2", ""), 400, "bad-query", "burst", "twice")
+	wantProblem(t, a.call("GET", "/v1/peek?limit=api&key=u&max=2", ""), 400, "bad-query", "max", "do not fit")
+	if got := a.remaining("api", "u"); got != 4 {
+		t.Errorf("remaining %d, want 4", got)
+	}
+}

@@ -1,0 +1,362 @@
+package clustertest
+
+import (
+	"errors"
+	"fmt"
+	"runtime"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+)
+
+// monthlyBudget is far smaller than the amounts of the tests, so a node that falls back to it is noticed.
+var monthlyBudget = jatah.Limit{Name: "tokens", Algorithm: jatah.FixedWindow, Calendar: "month", Rate: aMonth(10).Rate}
+
+func aMonth(tokens int64) jatah.Plan { return jatah.Plan{Rate: jatah.Per(tokens, 30*24*time.Hour)} }
+
+// withAmounts returns the Limiter of the limit "tokens" under some amounts.
+func withAmounts(t *testing.T, n *jatah.Node, amounts jatah.Plan) *jatah.Limiter {
+	t.Helper()
+	l, _ := n.Lookup("tokens")
+	l, err := l.With(amounts)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return l
+}
+
+// Only the first node ever sees the old amounts. So owners, backups and new processes know them from records alone.
+func TestAnUpgradeKeepsTheUse(t *testing.T) {
+	events := map[string]func(*testing.T, *testnode.Cluster){
+		"at another node": func(*testing.T, *testnode.Cluster) {},
+		"after a crash": func(_ *testing.T, c *testnode.Cluster) {
+			<-c.Crash(3)
+		},
+		"after a rolling restart": func(t *testing.T, c *testnode.Cluster) {
+			for i := 1; i <= 3; i++ {
+				c.Node(i).Close()
+				<-c.Crash(i)
+				c.Restart(i)
+				time.Sleep(5 * time.Second)
+			}
+		},
+	}
+	bucket := jatah.Limit{Name: "tokens", Rate: jatah.PerSecond(1000)} // by its own rate, a record would expire at once
+	for name, event := range events {
+		for _, limit := range []jatah.Limit{monthlyBudget, bucket} {
+			t.Run(name+"/"+limit.Algorithm, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}})
+					time.Sleep(5 * time.Second)
+					use9000(t, c.Node(1))
+					time.Sleep(time.Second)
+					event(t, c)
+					time.Sleep(15 * time.Second)
+					want11000(t, c.Node(2))
+				})
+			})
+		}
+	}
+}
+
+const customers = 20 // so that each of three nodes owns some
+
+func use9000(t *testing.T, n *jatah.Node) {
+	t.Helper()
+	for i := range customers {
+		if d := withAmounts(t, n, aMonth(10_000)).Take(t.Context(), fmt.Sprint(i), 9000); !d.OK || d.Remaining != 1000 {
+			t.Fatalf("customer %d: %+v", i, d)
+		}
+	}
+}
+
+func want11000(t *testing.T, n *jatah.Node) {
+	t.Helper()
+	upgraded := withAmounts(t, n, aMonth(20_000))
+	for i := range customers {
+		key := fmt.Sprint(i)
+		if s, err := upgraded.Peek(t.Context(), key); err != nil || s.Remaining != 11_000 || s.Burst != 20_000 {
+			t.Errorf("a look at customer %d: %+v, %v", i, s, err)
+		}
+		if d := upgraded.Take(t.Context(), key, 11_001); d.OK || d.Remaining != 11_000 {
+			t.Errorf("customer %d takes one too many: %+v", i, d)
+		}
+		if d := upgraded.Take(t.Context(), key, 11_000); !d.OK {
+			t.Errorf("customer %d takes the rest: %+v", i, d)
+		}
+	}
+}
+
+func TestAmountsOutliveAStateFile(t *testing.T) {
+	for _, limit := range []jatah.Limit{monthlyBudget, {Name: "tokens", Rate: jatah.PerSecond(1000)}} {
+		cfg := jatah.Config{StateDir: t.TempDir(), Limits: []jatah.Limit{limit}}
+		synctest.Test(t, func(t *testing.T) {
+			first := testnode.Start(t, cfg)
+			use9000(t, first)
+			if err := first.Close(); err != nil {
+				t.Fatal(err)
+			}
+			second := testnode.Start(t, cfg)
+			time.Sleep(90 * time.Second)
+			want11000(t, second)
+		})
+	}
+}
+
+func TestChangingAmountsGainsNothing(t *testing.T) {
+	for _, algorithm := range []string{jatah.TokenBucket, jatah.FixedWindow, jatah.SlidingWindow, jatah.SlidingLog} {
+		synctest.Test(t, func(t *testing.T) {
+			limit := jatah.Limit{Name: "tokens", Algorithm: algorithm, Rate: jatah.PerDay(1)}
+			c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}})
+			time.Sleep(5 * time.Second)
+			small := withAmounts(t, c.Node(1), jatah.Plan{Rate: jatah.PerDay(5)})
+			large := withAmounts(t, c.Node(2), jatah.Plan{Rate: jatah.PerDay(8)})
+			small.Take(t.Context(), "up", 5)
+			if d := large.Take(t.Context(), "up", 1); !d.OK || d.Remaining != 2 {
+				t.Errorf("%s: 5 were used, and the limit rose to 8: %+v", algorithm, d)
+			}
+			if d := small.Take(t.Context(), "up", 1); d.OK || d.Remaining != 0 {
+				t.Errorf("%s: 6 were used, and the limit fell to 5: %+v", algorithm, d)
+			}
+			passed := 0
+			for i := range 100 {
+				if d := []*jatah.Limiter{small, large}[i%2].Take(t.Context(), "to and fro", 1); d.OK {
+					passed++
+				}
+			}
+			if passed != 8 {
+				t.Errorf("%s: %d passed under 5 and 8 in turn, want 8", algorithm, passed)
+			}
+		})
+	}
+}
+
+// The fallback lets some pass while the node is cut off. The owner has never seen their amounts, and must count them.
+func TestTakesUnderAmountsCountAfterACut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{monthlyBudget}})
+		time.Sleep(5 * time.Second)
+		c.Net.Partition([]string{testnode.Addr(3)}, []string{testnode.Addr(1), testnode.Addr(2)})
+		time.Sleep(10 * time.Second)
+		for i := range customers {
+			d := withAmounts(t, c.Node(3), aMonth(9000)).Take(t.Context(), fmt.Sprint(i), 100)
+			if !d.OK || d.Source != jatah.SourceShare {
+				t.Fatalf("customer %d: %+v", i, d)
+			}
+		}
+		time.Sleep(65 * time.Second) // only the debts keep the amounts now
+		runtime.GC()
+		c.Net.Heal()
+		time.Sleep(20 * time.Second)
+		for i := range customers {
+			if s, err := withAmounts(t, c.Node(1), aMonth(500)).Peek(t.Context(), fmt.Sprint(i)); s.Remaining != 400 {
+				t.Errorf("customer %d: %+v, %v", i, s, err)
+			}
+		}
+	})
+}
+
+// A key that is too busy for standing credit gets granted credit, which nodes report and give back by its plan.
+func TestABusyKeyUnderAmountsStaysWithinThem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{monthlyBudget}})
+		time.Sleep(5 * time.Second)
+		passed := 0
+		for i := range 3000 {
+			amounts := aMonth(1000)
+			if i >= 600 {
+				amounts = aMonth(2000)
+			}
+			if d := withAmounts(t, c.Node(1+i%3), amounts).Take(t.Context(), "k", 1); d.OK {
+				passed++
+			}
+			time.Sleep(time.Millisecond)
+		}
+		if passed != 2000 {
+			t.Errorf("%d passed, want 2000", passed)
+		}
+	})
+}
+
+func TestLooksShowTheAmountsAndChangeNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limit := jatah.Limit{Name: "tokens", Rate: jatah.PerDay(1), Plans: map[string]jatah.Plan{"pro": aMonth(5)}}
+		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}})
+		time.Sleep(5 * time.Second)
+		r := jatah.Request{Limit: "tokens", Key: "ann", Cost: 6, Plan: "pro", Amounts: jatah.Plan{Burst: 9}}
+		if all := c.Node(1).TakeAll(t.Context(), []jatah.Request{r}); !all.OK {
+			t.Fatalf("%+v", all)
+		}
+		for _, n := range c.Nodes() {
+			l, _ := n.Lookup("tokens")
+			fast, _ := l.PreviewWith(jatah.Plan{Rate: jatah.PerSecond(100)})
+			if s, _ := fast.Peek(t.Context(), "ann"); s.Remaining != 94 || s.Plan != "" {
+				t.Errorf("under other amounts: %+v", s)
+			}
+			time.Sleep(time.Second)
+			if s, _ := l.Peek(t.Context(), "ann"); s.Remaining != 3 || s.Burst != 9 || s.Plan != "pro" {
+				t.Errorf("peek: %+v", s)
+			}
+			page, err := n.Inspect().Keys(t.Context(), inspect.KeysQuery{Limit: "tokens"})
+			if err != nil || len(page.Keys) != 1 || page.Keys[0].Burst != 9 || page.Keys[0].Plan != "pro" {
+				t.Errorf("keys: %+v, %v", page, err)
+			}
+			all, err := n.Inspect().Explain(t.Context(), inspect.ExplainQuery{Key: "ann"})
+			if err != nil || len(all.Explanations) != 1 {
+				t.Fatalf("explain: %+v, %v", all, err)
+			}
+			e := all.Explanations[0]
+			if e.Source != inspect.FromRequest || e.Amounts != "5/month, burst 9" || e.Plan != "pro" || e.Remaining != 3 {
+				t.Errorf("explain: %+v", e)
+			}
+		}
+	})
+}
+
+func TestAmountsFollowTheDefinitionAndYieldToOverrides(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limit := monthlyBudget
+		limit.Overrides = []jatah.Override{{Key: "vip", Rate: aMonth(70).Rate}, {Key: "late", BillingDay: 20}}
+		node := testnode.Start(t, jatah.Config{}, limit)
+		on15th := withAmounts(t, node, jatah.Plan{BillingDay: 15})
+		if d := on15th.Take(t.Context(), "k", 4); d.Remaining != 6 || d.ResetAfter != 14*24*time.Hour {
+			t.Errorf("on 1 January: %+v", d)
+		}
+		if d := withAmounts(t, node, aMonth(500)).Take(t.Context(), "vip", 1); d.Remaining != 69 {
+			t.Errorf("under an override: %+v", d)
+		}
+		withAmounts(t, node, aMonth(500)).Take(t.Context(), "late", 1)
+		if s, _ := withAmounts(t, node, aMonth(600)).Peek(t.Context(), "late"); s.Remaining != 599 {
+			t.Errorf("under an override of the day: %+v", s)
+		}
+		limit.Rate = aMonth(30).Rate
+		testnode.Limit(t, node, limit)
+		if d := on15th.Take(t.Context(), "k", 1); d.Remaining != 25 {
+			t.Errorf("after the limit rose: %+v", d)
+		}
+		l := testnode.Limit(t, node, jatah.Limit{Name: "tokens", Rate: jatah.PerDay(3)})
+		if _, err := l.With(jatah.Plan{BillingDay: 15}); !errors.Is(err, jatah.ErrInvalid) {
+			t.Errorf("a billing day without a calendar: %v", err)
+		}
+		if d := on15th.Take(t.Context(), "new", 1); d.Remaining != 2 {
+			t.Errorf("amounts that fit no more: %+v", d)
+		}
+	})
+}
+
+func TestARefundWakesAWaiterUnderAmounts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := withAmounts(t, testnode.Start(t, jatah.Config{}, monthlyBudget), aMonth(3))
+		l.Take(t.Context(), "k", 3)
+		var passed atomic.Bool
+		go func() {
+			d, _ := l.Wait(t.Context(), "k", 1)
+			passed.Store(d.OK)
+		}()
+		time.Sleep(time.Millisecond)
+		l.Refund(t.Context(), "k", 1)
+		time.Sleep(time.Millisecond)
+		synctest.Wait()
+		if !passed.Load() {
+			t.Error("the waiter sleeps on")
+		}
+	})
+}
+
+func TestWrongAmountsSayWhatToDo(t *testing.T) {
+	node := testnode.Start(t, jatah.Config{}, monthlyBudget, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1)})
+	for _, c := range []struct {
+		limit   string
+		amounts jatah.Plan
+		says    string
+	}{
+		{"api", jatah.Plan{Max: 3}, "max"},
+		{"api", jatah.Plan{Burst: -1}, "at least 1"},
+		{"api", jatah.Plan{BillingDay: 3}, "billing_day"},
+		{"api", jatah.Plan{Burst: 1e8}, "70 days"},
+		{"api", jatah.Plan{Rates: make([]jatah.Rate, 9)}, "at most 8"},
+		{"api", jatah.Plan{Rate: jatah.PerDay(1), Rates: []jatah.Rate{jatah.PerHour(1)}}, "both"},
+		{"tokens", jatah.Plan{BillingDay: 32}, "31"},
+		{"tokens", jatah.Plan{Burst: 3}, "burst"},
+		{"5/s", jatah.Plan{Burst: 3}, "name a limit"},
+	} {
+		d := node.Batch(t.Context(), []jatah.Request{{Limit: c.limit, Key: "k", Amounts: c.amounts}})[0]
+		if !errors.Is(d.Err, jatah.ErrInvalid) || !strings.Contains(d.Err.Error(), c.says) {
+			t.Errorf("%+v: %v", c, d.Err)
+		}
+	}
+}
+
+func TestAmountsAreBoundedAndIdleOnesMakeRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := testnode.Start(t, jatah.Config{}, monthlyBudget)
+		l, _ := node.Lookup("tokens")
+		for i := range 50_000 {
+			amounts := aMonth(int64(1000 + i%20))
+			amounts.BillingDay = 1 + i%31
+			if d := withAmounts(t, node, amounts).Take(t.Context(), fmt.Sprint(i), 1000); d.Remaining != int64(i%20) {
+				t.Fatalf("customer %d: %+v", i, d)
+			}
+		}
+		for i := 20*31 + 1; i <= 10_001; i++ {
+			if _, err := l.With(aMonth(int64(i))); errors.Is(err, jatah.ErrOverflow) != (i > 10_000) {
+				t.Fatalf("amounts %d: %v", i, err)
+			}
+		}
+		if _, err := node.Resolve("1/s"); !errors.Is(err, jatah.ErrOverflow) {
+			t.Errorf("definitions must share the bound: %v", err)
+		}
+		time.Sleep(61 * time.Second)
+		runtime.GC()
+		upgraded := aMonth(20_000)
+		upgraded.BillingDay = 2
+		if d := withAmounts(t, node, upgraded).Take(t.Context(), "1", 1); d.Remaining != 18_999 {
+			t.Errorf("after the node has forgotten the old amounts: %+v", d)
+		}
+	})
+}
+
+// Each of 40 users makes a request every 2 s, at one node after the other.
+func TestTakesUnderAmountsAreAsLocalAsUnderAPlan(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		amounts := jatah.Plan{Rate: jatah.PerMinute(100)}
+		limit := jatah.Limit{Name: "tokens", Rate: jatah.PerDay(1), Plans: map[string]jatah.Plan{"pro": amounts}}
+		nodes := testnode.StartCluster(t, 10, jatah.Config{Limits: []jatah.Limit{limit}}).Nodes()
+		time.Sleep(5 * time.Second)
+		const users, rounds, warmUp = 40, 12, 2
+		var local [2]int
+		for round := range rounds {
+			for user := range users {
+				ds := nodes[(user+round)%len(nodes)].Batch(t.Context(), []jatah.Request{
+					{Limit: "tokens", Key: fmt.Sprint("p", user), Cost: 1, Plan: "pro"},
+					{Limit: "tokens", Key: fmt.Sprint("a", user), Cost: 1, Amounts: amounts},
+				})
+				for i, d := range ds {
+					if round >= warmUp && d.OK && d.Source == jatah.SourceLocal {
+						local[i]++
+					}
+				}
+				time.Sleep(2 * time.Second / users)
+			}
+		}
+		const counted = users * (rounds - warmUp)
+		t.Logf("of %d takes, %d are local under a plan, and %d under amounts", counted, local[0], local[1])
+		if local[1] < local[0]-counted/10 || local[1] < counted/2 {
+			t.Error("too few are local under amounts")
+		}
+	})
+}
+
+func BenchmarkWith(b *testing.B) {
+	l, _ := testnode.Start(b, jatah.Config{}, monthlyBudget).Lookup("tokens")
+	amounts := aMonth(20_000)
+	for b.Loop() {
+		l.With(amounts)
+	}
+}
