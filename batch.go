@@ -117,11 +117,17 @@ type pendingTake struct {
 // Result.Err may be an error of [Node.Resolve] or of Take. To correct a cost later, pass [Result.Receipt] to
 // [Limiter.Settle].
 func (n *Node) TakeAll(ctx context.Context, reqs []Request) Result {
-	takes, rejected := n.takesOf(reqs)
+	return Idempotent{node: n}.TakeAll(ctx, reqs)
+}
+
+// takeAll is TakeAll under the name of a call.
+func (once Idempotent) takeAll(ctx context.Context, call string, reqs []Request) Result {
+	takes, rejected := once.node.takesOf(reqs)
 	if rejected.Err != nil {
 		return rejected
 	}
-	all := n.parts.Engine.BeginAll(takes)
+	once.mark(call, takes)
+	all := once.node.parts.Engine.BeginAll(takes)
 	result := resultOf(all.Finish(ctx))
 	result.takes, result.all = takes, all
 	return result

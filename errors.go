@@ -28,6 +28,9 @@ var (
 	// cost, an unknown plan, and Take on a Concurrency limit.
 	ErrInvalid = hybrid.ErrInvalid
 
+	// ErrKeyReused means that an idempotency key belongs to a request with other arguments. It is an ErrInvalid.
+	ErrKeyReused = hybrid.ErrKeyReused
+
 	// ErrClosed means that the node is closed, or that the limit was removed.
 	ErrClosed = hybrid.ErrClosed
 
@@ -40,7 +43,7 @@ var (
 	ErrUnreachable = hybrid.ErrUnreachable
 
 	// ErrOverflow means that there is no room for a new key (see Config.Overflow). It also means that
-	// Node.Resolve has seen too many different definitions.
+	// Node.Resolve has seen too many different definitions, or that there is no room for an idempotency key.
 	ErrOverflow = hybrid.ErrOverflow
 
 	// ErrDeadline means that the context of a Wait ends before the request can pass.

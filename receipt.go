@@ -38,6 +38,10 @@ const oldestTake = Never / 2
 //
 // The Decision describes the key afterwards. Decision.Err is ErrInvalid for a bad key or a negative cost.
 func (l *Limiter) Settle(ctx context.Context, r Receipt, actual int64, ago time.Duration) Decision {
+	return l.settle(ctx, r, actual, ago, nil)
+}
+
+func (l *Limiter) settle(ctx context.Context, r Receipt, actual int64, ago time.Duration, once *hybrid.Once) Decision {
 	if least := min(r.Cost, actual); least < 0 {
 		return l.bad(fmt.Errorf("%w: %d", errs.ErrNegativeCost, least))
 	}
@@ -45,8 +49,9 @@ func (l *Limiter) Settle(ctx context.Context, r Receipt, actual int64, ago time.
 		r.chain = l.limit.Chain(r.Key)
 		hybrid.Attribute(r.chain, r.Decision)
 	}
-	ago = min(max(0, ago), oldestTake)
-	return l.correct(ctx, r.Key, r.Decision, r.chain, hybrid.Correct(r.Cost, actual, ago))
+	c := hybrid.Correct(r.Cost, actual, min(max(0, ago), oldestTake))
+	c.Once = once
+	return l.correct(ctx, r.Key, r.Decision, r.chain, c)
 }
 
 // correct changes the cost of a take. chain describes a take under a parent. Without a chain, take describes it.

@@ -53,6 +53,12 @@ func (l *Limiter) Reserve(ctx context.Context, key string, estimate int64, ttl t
 // Reserve is [Limiter.Reserve] for several limits or keys. Like [Node.TakeAll], it holds all costs or none.
 // The list must not be empty.
 func (n *Node) Reserve(ctx context.Context, ttl time.Duration, reqs []Request) (Reservation, Result) {
+	return Idempotent{node: n}.Reserve(ctx, ttl, reqs)
+}
+
+// Reserve is [Node.Reserve]. A repeat gets the same Reservation, whatever its ttl says, even if that is settled by now.
+func (once Idempotent) Reserve(ctx context.Context, ttl time.Duration, reqs []Request) (Reservation, Result) {
+	n := once.node
 	if err := checkReservation(ttl, len(reqs)); err != nil {
 		return Reservation{}, Result{Err: err, Decisions: slices.Repeat([]Decision{{Err: err}}, len(reqs))}
 	}
@@ -60,6 +66,7 @@ func (n *Node) Reserve(ctx context.Context, ttl time.Duration, reqs []Request) (
 	if rejected.Err != nil {
 		return Reservation{}, rejected
 	}
+	once.mark("reserve", takes)
 	ticket, d := n.parts.Engine.Reserve(ctx, takes, cmp.Or(ttl, DefaultReservationTTL))
 	if ticket == nil {
 		return Reservation{}, resultOf(d)

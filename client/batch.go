@@ -21,8 +21,8 @@ const (
 // While fewer than Calls requests are under way, a take is sent at once and alone. Otherwise it joins the next request.
 // The node decides the takes in order and independently.
 //
-// Sharing saves requests under high load. A slow take delays the others in its request, and all takes if Calls is 1. A
-// shared take is not repeated if its answer is lost.
+// Sharing saves requests under high load. A slow take delays the others in its request, and all takes if Calls is 1.
+// A take with an Idempotency-Key is never shared.
 type Batch struct {
 	// Max is the most takes in one request, up to 1000. 0 turns sharing off.
 	Max int
@@ -78,10 +78,10 @@ func (b *batcher) take(ctx context.Context, r Request) (Decision, error) {
 	if err != nil {
 		return Decision{}, err
 	}
-	k := b.c.chargingCall("/v1/take", body)
-	t := b.c.withRetries(ctx, k, func(at int, stay bool) try {
-		if stay { // it was sent alone, and a repeat must be the same request
-			return b.c.round(ctx, k, at, stay)
+	k := b.c.chargingCall(ctx, "/v1/take", body)
+	t := b.c.withRetries(ctx, k, func(at int) try {
+		if k.idempotencyKey != "" { // a batch has no such keys
+			return b.c.round(ctx, k, at)
 		}
 		return b.round(ctx, k, at)
 	})
@@ -102,7 +102,7 @@ func (b *batcher) round(ctx context.Context, k *call, at int) try {
 		b.inFlight++
 		b.mu.Unlock()
 		defer b.finished()
-		return b.c.round(ctx, k, at, false)
+		return b.c.round(ctx, k, at)
 	}
 	it := &item{ctx: ctx, k: k, result: make(chan try, 1)}
 	b.waiting = append(b.waiting, it)
@@ -125,7 +125,7 @@ func (b *batcher) leave(it *item, at int) try {
 	default:
 	}
 	it.gone = true
-	t := try{outcome: unsent, at: at, shared: true, err: errorf("no answer: %w", it.ctx.Err())}
+	t := try{outcome: unsent, at: at, err: errorf("no answer: %w", it.ctx.Err())}
 	if f := it.request; f != nil {
 		t.outcome = unknown
 		f.left--
@@ -185,7 +185,7 @@ func (b *batcher) group() (group []*item) {
 
 func (b *batcher) sendAlone(it *item) {
 	defer b.finished()
-	it.result <- b.c.round(it.ctx, it.k, int(b.c.at.Load()), false)
+	it.result <- b.c.round(it.ctx, it.k, int(b.c.at.Load()))
 }
 
 func (b *batcher) sendGroup(ctx context.Context, f *sharedRequest, group []*item) {
@@ -196,8 +196,7 @@ func (b *batcher) sendGroup(ctx context.Context, f *sharedRequest, group []*item
 		bodies[i] = it.k.body
 	}
 	k := &call{method: http.MethodPost, path: "/v1/batch", body: joinTakes(bodies)}
-	t := b.c.round(ctx, k, int(b.c.at.Load()), false)
-	t.shared = true
+	t := b.c.round(ctx, k, int(b.c.at.Load()))
 	var results []json.RawMessage
 	if t.outcome == done && t.err == nil {
 		results, t.err = readResults(t.answer, len(group))

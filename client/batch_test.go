@@ -263,13 +263,13 @@ func TestFaultsOfSharedTakes(t *testing.T) {
 	}
 }
 
-// A take that was sent alone is repeated alone, with its key, though others are under way.
+// A take with a key is sent and repeated alone.
 func TestALoneTakeIsRepeatedAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
 		s := &script{steps: []http.HandlerFunc{cut, yes}}
 		l.serve("n1", s)
-		if _, err := take1(t.Context(), l.client(client.Config{Batch: client.Batch{Max: 10}}, "n1")); err != nil {
+		if _, err := take1(keyed(t.Context()), l.client(client.Config{Batch: client.Batch{Max: 10}}, "n1")); err != nil {
 			t.Error(err)
 		}
 		if got := s.requests(); len(got) != 2 || got[0].uri != "/v1/take" || got[0].repeat == "" ||

@@ -167,7 +167,7 @@ func (c *Client) decide(ctx context.Context, path string, r Request) (Decision, 
 	if err != nil {
 		return Decision{}, err
 	}
-	a, err := c.do(ctx, c.chargingCall(path, body))
+	a, err := c.do(ctx, c.chargingCall(ctx, path, body))
 	if err != nil {
 		return Decision{}, err
 	}
@@ -191,7 +191,7 @@ func (c *Client) TakeAll(ctx context.Context, rs []Request) (All, error) {
 	if err != nil {
 		return All{}, err
 	}
-	a, err := c.do(ctx, c.chargingCall("/v1/take-all", body))
+	a, err := c.do(ctx, c.chargingCall(ctx, "/v1/take-all", body))
 	if err != nil {
 		return All{}, err
 	}
@@ -222,10 +222,24 @@ func readAll(a answer, rs []Request) (All, error) {
 	return all, nil
 }
 
-// chargingCall returns a call that changes a key's tokens. It has an Idempotency-Key unless retries are off.
-func (c *Client) chargingCall(path string, body []byte) *call {
+type idempotencyKeyName struct{}
+
+// WithIdempotencyKey returns a context whose take, take-all, refund, charge or reserve has an Idempotency-Key of 1 to
+// 255 bytes. The call then counts once, even if you repeat it within a minute, from any process. Use the context for
+// one call of each kind. Wait ignores the key.
+//
+// A take with a key is repeated after a lost answer. It waits for the key's owner and its backup, and has no fallback.
+func WithIdempotencyKey(ctx context.Context, key string) context.Context {
+	return context.WithValue(ctx, idempotencyKeyName{}, key)
+}
+
+// chargingCall returns a call that changes a key's tokens. It has the Idempotency-Key of ctx. Without one it gets a
+// random key, unless retries are off. A take gets none, so that the node can decide it in its own memory.
+func (c *Client) chargingCall(ctx context.Context, path string, body []byte) *call {
 	k := &call{method: http.MethodPost, path: path, body: body, denies: true}
-	if c.retry.Attempts > 1 {
+	k.idempotencyKey, _ = ctx.Value(idempotencyKeyName{}).(string)
+	isTake := path == "/v1/take" || path == "/v1/take-all"
+	if k.idempotencyKey == "" && !isTake && c.retry.Attempts > 1 {
 		k.idempotencyKey = fmt.Sprintf("%016x%016x", rand.Uint64(), rand.Uint64())
 	}
 	return k

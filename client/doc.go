@@ -10,9 +10,8 @@
 // # Guarantees
 //
 //   - Different keys are counted separately, whatever bytes they hold.
-//   - A take, take-all, refund or charge is carried out at most once. All its tries carry one Idempotency-Key. After an
-//     uncertain try, the call stays with that node and stops before the node forgets the key. Behind a load balancer
-//     this needs sticky routing.
+//   - A take, take-all, refund or charge is carried out at most once. All tries of a refund or charge carry one
+//     Idempotency-Key. After an uncertain try, the call goes on at any node, and stops before the key is forgotten.
 //   - A call fails with [ErrDeadline] as soon as it cannot meet its deadline. It ends at once when its context ends.
 //   - A [Reservation] is settled once, however often it is committed. Commit and Cancel outlive their context.
 //   - Each caller in a shared request (see [Batch]) gets its own decision or error.
@@ -21,7 +20,9 @@
 // # Not guaranteed
 //
 //   - An Acquire whose answer is lost is not repeated. It may hold a permit until the permit expires.
-//   - A shared take whose answer is lost is not repeated. It fails with ErrUncertain.
+//   - A take whose answer is lost is not repeated, unless it has a key from [WithIdempotencyKey]. It fails with
+//     ErrUncertain.
+//   - Under a limit in mode split, a repeat at another node counts at that node too.
 //   - The client does not balance load. It starts with a random node and stays there while that node answers.
 //   - The client has no fallback. The caller decides what passes while no node answers.
 package client

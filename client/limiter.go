@@ -98,6 +98,7 @@ func (l Limiter) Waiter() Waiter {
 // ErrImpossible if waiting cannot help. Nothing was taken in these cases, or if ctx ends between two tries. If ctx ends
 // during a try, the error also wraps ErrUncertain.
 func (c *Client) Wait(ctx context.Context, r Request) (Decision, error) {
+	ctx = WithIdempotencyKey(ctx, "") // with a key, each try would get the first denial
 	for n := 0; ; n++ {
 		d, err := c.Take(ctx, r)
 		p, isProblem := errors.AsType[*Problem](err)

@@ -51,7 +51,7 @@ func TestNothingIsChargedTwiceAfterALongPause(t *testing.T) {
 				}
 				c := l.client(client.Config{Retry: retry}, "n1")
 				begin := time.Now()
-				_, err := c.Take(t.Context(), client.Request{Limit: "api", Key: key("a"), Cost: 1})
+				_, err := c.Take(keyed(t.Context()), client.Request{Limit: "api", Key: key("a"), Cost: 1})
 				lim, _ := n.Lookup("api")
 				s, _ := lim.Peek(t.Context(), "a")
 				if s.Balance < 999 || s.Balance >= 1000 || err == nil || !errors.Is(err, client.ErrUncertain) {

@@ -52,7 +52,7 @@ func (c *Client) ReserveAll(ctx context.Context, rs []Request, ttl time.Duration
 	}
 	unclosed := body[:len(body)-1]
 	body = append(appendTTL(unclosed, ttl), '}')
-	a, err := c.do(ctx, c.chargingCall("/v1/reserve", body))
+	a, err := c.do(ctx, c.chargingCall(ctx, "/v1/reserve", body))
 	if err != nil {
 		return Reservation{}, All{}, err
 	}

@@ -20,8 +20,8 @@ const (
 // Retry configures retries. The pause before try n+1 is random, up to min(Max, Base*2^(n-1)). A Retry-After is added to
 // that pause. Zero values mean the defaults.
 type Retry struct {
-	// Attempts is the most tries, including the first. The default is 4. With 1, calls carry no Idempotency-Key, so
-	// nodes need not remember their answers.
+	// Attempts is the most tries, including the first. The default is 4. With 1, the client makes up no
+	// Idempotency-Key, so nodes need not remember its calls.
 	Attempts int
 	// Base is the longest pause after the first failure. The default is 50 ms.
 	Base time.Duration

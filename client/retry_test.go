@@ -75,7 +75,7 @@ func TestWhatWasRefusedIsTriedAgain(t *testing.T) {
 				l := newLab(t)
 				s := &script{steps: c.steps}
 				l.serve("n1", s)
-				_, err := take1(t.Context(), l.client(client.Config{Retry: c.retry}, "n1"))
+				_, err := take1(keyed(t.Context()), l.client(client.Config{Retry: c.retry}, "n1"))
 				var p *client.Problem
 				if errors.Is(c.fails, errProblem) && !errors.As(err, &p) ||
 					!errors.Is(c.fails, errProblem) && !errors.Is(err, c.fails) {
@@ -84,8 +84,7 @@ func TestWhatWasRefusedIsTriedAgain(t *testing.T) {
 				got := s.requests()
 				pausesOf(t, got, c.want...)
 				for _, r := range got {
-					if r.repeat != got[0].repeat || (r.repeat == "") != (c.retry.Attempts == 1) ||
-						r.body != `{"limit":"api","key":"u1","cost":1}` {
+					if r.repeat != "k" || r.body != `{"limit":"api","key":"u1","cost":1}` {
 						t.Errorf("%+v after %+v", r, got[0])
 					}
 				}
@@ -93,6 +92,8 @@ func TestWhatWasRefusedIsTriedAgain(t *testing.T) {
 		})
 	}
 }
+
+func keyed(ctx context.Context) context.Context { return client.WithIdempotencyKey(ctx, "k") }
 
 var errProblem = errors.New("any problem")
 
@@ -115,13 +116,17 @@ func TestALostAnswerIsChargedOnce(t *testing.T) {
 		for i, call := range []func(context.Context, client.Key, int64) (client.Decision, error){api.Take,
 			api.Charge, api.Refund} {
 			lose = 1
-			if d, err := call(t.Context(), key("u"), 10); err != nil || !d.Allowed {
+			ctx := t.Context()
+			if i == 0 { // the other calls get a key from the client
+				ctx = keyed(ctx)
+			}
+			if d, err := call(ctx, key("u"), 10); err != nil || !d.Allowed {
 				t.Errorf("%d: %+v, %v", i, d, err)
 			}
 		}
 		lose = 2
-		if all, err := c.TakeAll(t.Context(), []client.Request{{Limit: "api", Key: key("u"), Cost: 5}}); err != nil ||
-			!all.Allowed || all.Decisions[0].Remaining != 85 {
+		all, err := c.TakeAll(keyed(t.Context()), []client.Request{{Limit: "api", Key: key("u"), Cost: 5}})
+		if err != nil || !all.Allowed || all.Decisions[0].Remaining != 85 {
 			t.Errorf("%+v, %v", all, err)
 		}
 		if st, err := api.Peek(t.Context(), key("u")); err != nil || st.Remaining != 85 {
@@ -137,8 +142,9 @@ func (d *deaf) Header() http.Header         { return d.head }
 func (d *deaf) WriteHeader(int)             {}
 func (d *deaf) Write(b []byte) (int, error) { return len(b), nil }
 
-func TestAnotherNodeIsAskedOnlyIfNothingWasSent(t *testing.T) {
+func TestAnotherNodeIsAskedOnlyIfThatCountsOnce(t *testing.T) {
 	charging := func(c *client.Client, ctx context.Context) error { _, err := take1(ctx, c); return err }
+	withKey := func(c *client.Client, ctx context.Context) error { return charging(c, keyed(ctx)) }
 	looking := func(c *client.Client, ctx context.Context) error { _, err := c.Limits(ctx); return err }
 	acquiring := func(c *client.Client, ctx context.Context) error {
 		_, _, err := c.Acquire(ctx, "api", key("u"), 0)
@@ -165,12 +171,14 @@ func TestAnotherNodeIsAskedOnlyIfNothingWasSent(t *testing.T) {
 			n2: []http.HandlerFunc{yes}, want1: 1, want2: 1},
 		{name: "take, both refused", call: charging, fails: true},
 		{name: "take, cut off", call: charging, n1: []http.HandlerFunc{cut, yes},
-			n2: []http.HandlerFunc{yes}, want1: 2},
-		{name: "take, cut off and gone", call: charging, n1: []http.HandlerFunc{cut}, n2: []http.HandlerFunc{yes},
-			want1: 1, goneDuring: true, fails: true, uncertain: true},
+			n2: []http.HandlerFunc{yes}, want1: 1, fails: true, uncertain: true},
+		{name: "with a key, cut off and gone", call: withKey, n1: []http.HandlerFunc{cut}, n2: []http.HandlerFunc{yes},
+			want1: 1, want2: 1, goneDuring: true},
+		{name: "with a key, undecided", call: withKey, n1: []http.HandlerFunc{problem(503, "undecided")},
+			n2: []http.HandlerFunc{yes}, want1: 1, want2: 1},
 		{name: "take, busy", call: charging, n1: []http.HandlerFunc{says(503, ""), yes},
 			n2: []http.HandlerFunc{yes}, want1: 2},
-		{name: "take, a refusal after a lost answer", call: charging,
+		{name: "with a key, a refusal after a lost answer", call: withKey,
 			n1: []http.HandlerFunc{cut, problem(404, "unknown-limit")}, want1: 2, fails: true, uncertain: true},
 		{name: "look, cut off", call: looking, n1: []http.HandlerFunc{cut}, n2: []http.HandlerFunc{list},
 			want1: 1, want2: 1},

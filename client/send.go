@@ -21,7 +21,7 @@ import (
 // maxAnswer bounds an answer, in bytes. Batches of long keys have the largest answers.
 const maxAnswer = 16 << 20
 
-// idempotencyWindow is how long the client relies on an Idempotency-Key. Nodes keep answers for a minute, and the last
+// idempotencyWindow is how long the client relies on an Idempotency-Key. Nodes keep it for a minute, and the last
 // try needs some time. A later retry could be carried out twice.
 const idempotencyWindow = 50 * time.Second
 
@@ -62,22 +62,21 @@ type try struct {
 	answer  answer
 	err     error         // nil if there is a result
 	after   time.Duration // the response's Retry-After, or 0
-	shared  bool          // sent with other calls, so it cannot be repeated
 }
 
 // do makes a call.
 func (c *Client) do(ctx context.Context, k *call) (answer, error) {
-	t := c.withRetries(ctx, k, func(at int, stay bool) try { return c.round(ctx, k, at, stay) })
+	t := c.withRetries(ctx, k, func(at int) try { return c.round(ctx, k, at) })
 	return t.answer, t.err
 }
 
 // withRetries calls round until there is an answer or no try is left. round starts at the address at and may move on to
 // others.
-func (c *Client) withRetries(ctx context.Context, k *call, round func(at int, stay bool) try) try {
+func (c *Client) withRetries(ctx context.Context, k *call, round func(at int) try) try {
 	at := int(c.at.Load())
 	begin := time.Now()
 	lost := false   // an answer was lost
-	unsure := false // the call may have been carried out, and only the same node would notice a repeat
+	unsure := false // the call may have been carried out, and only its Idempotency-Key makes a repeat safe
 	fail := func(t try, err error) try {
 		t.err = err
 		if unsure {
@@ -86,7 +85,7 @@ func (c *Client) withRetries(ctx context.Context, k *call, round func(at int, st
 		return t
 	}
 	for n := 0; ; n++ {
-		t := round(at, unsure)
+		t := round(at)
 		at = t.at
 		earlierTryWorked := lost && k.already != nil && errors.Is(t.err, k.already)
 		if t.outcome == done && earlierTryWorked {
@@ -121,7 +120,7 @@ func (c *Client) withRetries(ctx context.Context, k *call, round func(at int, st
 		if unsure && time.Since(begin) > idempotencyWindow {
 			return fail(t, t.err)
 		}
-		if k.safe {
+		if k.safe || unsure {
 			at = int(c.at.Load())
 		}
 	}
@@ -132,12 +131,11 @@ func (k *call) mayRepeat(t try) bool {
 	if k.safe || t.outcome != unknown {
 		return true
 	}
-	return k.idempotencyKey != "" && !t.shared
+	return k.idempotencyKey != ""
 }
 
-// round tries the addresses in turn until one is reached. With stay it tries only the first, which may have carried out
-// the call.
-func (c *Client) round(ctx context.Context, k *call, at int, stay bool) (t try) {
+// round tries the addresses in turn until one is reached.
+func (c *Client) round(ctx context.Context, k *call, at int) (t try) {
 	for range c.addrs {
 		if err := ctx.Err(); err != nil { // net/http would not say that nothing was sent
 			return try{outcome: unsent, at: at, err: errtext.In("client", err)}
@@ -147,10 +145,12 @@ func (c *Client) round(ctx context.Context, k *call, at int, stay bool) (t try) 
 			return t
 		}
 		next := at
-		if silent := t.answer.status == 0; silent || t.outcome == unsent || k.safe {
+		silent := t.answer.status == 0
+		repeatsElsewhere := t.outcome == unknown && k.idempotencyKey != ""
+		if silent || t.outcome == unsent || k.safe || repeatsElsewhere {
 			next = c.moveOn(at) // later calls benefit, even if this one has no time left
 		}
-		if stay || t.outcome == unknown || ctx.Err() != nil {
+		if t.outcome == unknown || ctx.Err() != nil {
 			return t
 		}
 		at = next
@@ -252,6 +252,8 @@ func (t *try) classify(k *call) {
 		t.outcome = refused
 	case http.StatusServiceUnavailable:
 		switch {
+		case p.noOwner() && k.idempotencyKey != "": // an owner keeps what it has counted, for the repeat
+			t.outcome = unknown
 		case p.Is(ErrNotReady), p.noOwner():
 			t.outcome = unsent
 		case p.Is(ErrUndecided):

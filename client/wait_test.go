@@ -63,15 +63,15 @@ func TestWaitOutlastsAFallback(t *testing.T) {
 			`"reset_after_ms":null,"mode":"hybrid","source":"deny"}`
 		s := &script{steps: []http.HandlerFunc{says(429, body), says(429, body), denied("700"), yes}}
 		l.serve("n1", s)
-		if d, err := l.client(client.Config{}, "n1").Limiter("api").Wait(t.Context(), key("u1"), 1); err != nil ||
+		if d, err := l.client(client.Config{}, "n1").Limiter("api").Wait(keyed(t.Context()), key("u1"), 1); err != nil ||
 			!d.Allowed {
 			t.Errorf("%+v, %v", d, err)
 		}
 		got := s.requests()
 		pausesOf(t, got, [2]time.Duration{0, 50 * ms}, [2]time.Duration{0, 100 * ms},
 			[2]time.Duration{700 * ms, 900 * ms})
-		if got[0].repeat == got[1].repeat {
-			t.Error("a new take has the Idempotency-Key of the last")
+		if got[0].repeat != "" {
+			t.Error("a take of Wait has an Idempotency-Key")
 		}
 	})
 }

@@ -1,15 +1,20 @@
 package httpapi
 
 import (
-	"bytes"
 	"context"
-	"hash/maphash"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/web/fields"
 )
+
+// answer is a whole response to a decision. body may belong to a pool.
+type answer struct {
+	status int
+	head   *fields.Values
+	body   []byte
+}
 
 // decider decides the request in s.in, and writes the answer's body to s.out. A denial has the status deny.
 type decider func(ctx context.Context, s *scratch, deny int) (answer, *problem)
@@ -44,17 +49,22 @@ func (h *Handler) answerTo(r *http.Request, decide decider, s *scratch) (a answe
 	if p = checkType(r.Header); p != nil {
 		return a, p
 	}
-	key, repeatable, p := repeatKey(r.Header)
+	key, p := repeatKey(r.Header)
 	if p != nil {
 		return a, p
 	}
 	if p = readBody(r, s); p != nil {
 		return a, p
 	}
-	if repeatable {
-		return h.decideOnce(r, key, decide, s, deny)
+	ctx, scope := r.Context(), ""
+	if key != "" {
+		ctx = context.WithoutCancel(ctx) // a client that hangs up is likely to repeat. The limiter bounds the time.
+		if token := tokenOf(ctx); token != nil {
+			scope = token.Name
+		}
 	}
-	return decide(r.Context(), s, deny)
+	s.once = h.node.Idempotent(scope, key)
+	return decide(ctx, s, deny)
 }
 
 // decide makes the decision that s.in asks for. The answer's body is s.out.
@@ -75,12 +85,12 @@ func (h *Handler) decide(ctx context.Context, call string, s *scratch, deny int)
 	began := h.now()
 	switch call {
 	case "take":
-		d = limiter.Take(ctx, t.key, t.cost)
+		d = s.once.Take(ctx, limiter, t.key, t.cost)
 	case "charge":
-		d = limiter.Charge(ctx, t.key, t.cost)
+		d = s.once.Charge(ctx, limiter, t.key, t.cost)
 	case "refund":
 		taken := jatah.Decision{ResetAfter: t.resetAfter, Delay: t.delay}
-		d = limiter.Settle(ctx, jatah.Receipt{Key: t.key, Cost: t.cost, Decision: taken}, 0, t.ago)
+		d = s.once.Settle(ctx, limiter, jatah.Receipt{Key: t.key, Cost: t.cost, Decision: taken}, 0, t.ago)
 	}
 	if h.cfg.Decided != nil {
 		h.reportDecided(ctx, call, began, DecidedTake{limiter.LimitFor(t.key).Name, t.key, t.cost, d})
@@ -127,75 +137,22 @@ func denialStatus(deny int, ds ...*jatah.Decision) int {
 	return deny
 }
 
-// decideOnce decides the first request with an Idempotency-Key, and gives the same answer to its repeats. It does not
-// remember problems, so a repeat after a problem is decided again.
-func (h *Handler) decideOnce(r *http.Request, key string, decide decider, s *scratch, deny int) (answer, *problem) {
-	id := repeatID{path: strings.Clone(r.URL.Path), key: key} // the path is a view of a request line of any length
-	if token := tokenOf(r.Context()); token != nil {
-		id.token = token.Name
-	}
-	digest := h.fingerprint(r.URL.RawQuery, s.in)
-	for {
-		e, action := h.repeats.begin(time.Since(h.start), id, digest)
-		switch action {
-		case lead:
-			return h.lead(r, e, decide, s, deny)
-		case conflict:
-			return answer{}, &problem{
-				slug: "idempotency-key-reused", status: http.StatusUnprocessableEntity, field: "Idempotency-Key",
-				detail: "This Idempotency-Key was used within the last minute with another body or query; " +
-					"use a new key for a new request.",
-			}
-		case crowded:
-			return answer{}, undecided(
-				"Too many requests with an Idempotency-Key are in flight; try again, or leave the header out.")
-		}
-		select {
-		case <-e.done:
-			if e.answer != nil {
-				return *e.answer, nil
-			}
-		case <-r.Context().Done():
-			return answer{}, h.problemOf(context.Cause(r.Context()), "")
-		}
-	}
-}
+// maxRepeatKey bounds an Idempotency-Key, in bytes.
+const maxRepeatKey = 255
 
-// lead decides for all requests with the same key.
-func (h *Handler) lead(r *http.Request, e *repeat, decide decider, s *scratch, deny int) (a answer, p *problem) {
-	var kept *answer
-	defer func() { // runs after a panic too, or the repeats would wait for ever
-		h.repeats.finish(time.Since(h.start), e, kept)
-		h.logEvictions()
-	}()
-	// A client that hangs up is likely to repeat. So finish the decision and remember it. The limiter bounds the time.
-	a, p = decide(context.WithoutCancel(r.Context()), s, deny)
-	if p == nil {
-		kept = &answer{status: a.status, head: a.head, body: bytes.Clone(a.body)}
+// repeatKey returns the Idempotency-Key of a request, or "" if it has none.
+func repeatKey(head http.Header) (string, *problem) {
+	keys := head["Idempotency-Key"]
+	if len(keys) == 0 {
+		return "", nil
 	}
-	return a, p
-}
-
-// logEvictions warns if answers were forgotten before their time.
-func (h *Handler) logEvictions() {
-	if h.repeats.evicted.Load() == 0 {
-		return
+	if len(keys) > 1 || keys[0] == "" || len(keys[0]) > maxRepeatKey {
+		p := badField("Idempotency-Key",
+			"Idempotency-Key must appear once and have 1 to %d bytes; use a random UUID for each request.", maxRepeatKey)
+		p.slug = "bad-idempotency-key"
+		return "", p
 	}
-	h.evictionLog.Do(func() {
-		answers := h.repeats.evicted.Swap(0)
-		h.cfg.Logger.Warn("stored answers were forgotten in less than a minute; "+
-			"raise the bounds for idempotency keys", "answers", answers)
-	})
-}
-
-// fingerprint tells requests apart; the seed is random, so nobody can make two alike.
-func (h *Handler) fingerprint(query string, body []byte) uint64 {
-	var m maphash.Hash
-	m.SetSeed(h.seed)
-	m.WriteString(query)
-	m.WriteByte(0) // not in a query: it would be escaped
-	m.Write(body)
-	return m.Sum64()
+	return keys[0], nil
 }
 
 // write sends an answer. Its header values are shared with the header map,

@@ -10,7 +10,7 @@
 // Begin with the table of routes in handler.go, and then read decide.go.
 //
 //   - Before a call: server.go and connections.go accept, access.go and tokens.go check the role, and memory.go counts.
-//   - A decision: request.go and decode.go read it, repeat.go knows repeats, decide.go decides, and render.go answers.
+//   - A decision: request.go and decode.go read it, decide.go decides, and render.go answers.
 //     batch.go, takeall.go, permits.go and forwardauth.go are the other ways to ask.
 //   - Calls for operators: admin.go, publish.go, cluster.go, top.go, doctor.go, edgestats.go, penalties.go
 //     and profiles.go.
@@ -22,8 +22,8 @@
 //   - Different keys are counted separately, whatever bytes they hold. A key never appears in a header or a label.
 //     It appears in the log only with Config.LogRefusals, or when an admin changes it.
 //   - Waits are rounded up, so a client that obeys them is never early. A denial never has Retry-After: 0.
-//   - A repeat with the same token and Idempotency-Key gets the first answer for a minute, and is not charged.
-//     Config.RepeatEntries and Config.RepeatBytes bound the remembered answers.
+//   - A repeat with the same token and Idempotency-Key gets the first decision for a minute, and is not charged.
+//     It may go to any node: see [jatah.Idempotent].
 //   - [MaxBody] bounds a body, Config.MaxBatch a batch, and [Listener] the connections.
 //   - The handler does not read the body of a caller without the needed role. It compares tokens in constant time,
 //     and never logs them.
@@ -33,6 +33,6 @@
 // # No guarantees
 //
 //   - Without tokens, everybody who reaches the address may take and read. See [Access].
-//   - Only the node that answered a request recognizes its repeats.
+//   - In mode split, only the node that answered a request recognizes its repeats.
 //   - A batch is not atomic. Its items are decided in order.
 package httpapi

@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"context"
-	"hash/maphash"
 	"log/slog"
 	"net/http"
 	"slices"
@@ -40,11 +39,6 @@ type Config struct {
 	// MaxBatch bounds the items of a batch or take-all. The default is 1000.
 	MaxBatch int
 
-	// RepeatEntries and RepeatBytes bound the answers that are kept for an Idempotency-Key. The defaults are 65536 and
-	// 32 MiB. Beyond them, the token that holds the most loses its oldest answers, and the log says so.
-	RepeatEntries int
-	RepeatBytes   int
-
 	// Edges returns the current rules of the program's middleware, for /v1/edge and /v1/penalties. Forward auth uses
 	// [Handler.SetEdge] instead. The function must be safe for concurrent use. It may be nil.
 	Edges func() []*middleware.Edge
@@ -70,11 +64,8 @@ type Handler struct {
 	mux     *http.ServeMux
 	singles scratchPool
 	batches scratchPool
-	repeats *repeats
 	refused *refusals.Log // nil: refusals are not logged
-	seed    maphash.Seed
-	start   time.Time // epoch of the times given to repeats
-	json    []string  // Content-Type, shared by all responses
+	json    []string      // Content-Type, shared by all responses
 	edge    atomic.Pointer[middleware.Edge]
 	texts   fields.Cache[limitText]
 	take    http.HandlerFunc
@@ -84,7 +75,6 @@ type Handler struct {
 
 	profiling    sync.Mutex     // held while a profile is taken and sent
 	untrustedLog rate.Sometimes // for the warning about untrusted proxies
-	evictionLog  rate.Sometimes // for the warning about forgotten answers
 }
 
 // New makes the handler for a node. The node must outlive it.
@@ -92,27 +82,17 @@ func New(node *jatah.Node, cfg Config) *Handler {
 	if cfg.MaxBatch <= 0 {
 		cfg.MaxBatch = 1000
 	}
-	if cfg.RepeatEntries <= 0 {
-		cfg.RepeatEntries = 65536
-	}
-	if cfg.RepeatBytes <= 0 {
-		cfg.RepeatBytes = 32 << 20
-	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
 	}
 	h := &Handler{
 		node: node, cfg: cfg, mux: http.NewServeMux(),
-		repeats: newRepeats(cfg.RepeatEntries, cfg.RepeatBytes),
-		seed:    maphash.MakeSeed(),
-		start:   time.Now(),
-		json:    []string{"application/json"},
+		json: []string{"application/json"},
 	}
 	if cfg.LogRefusals {
 		h.refused = refusals.New(cfg.Logger, 0)
 	}
 	h.untrustedLog.Interval = time.Minute
-	h.evictionLog.Interval = time.Minute
 	h.gate.refusalLog.Interval = time.Second
 	h.gate.log = cfg.Logger
 	h.SetAccess(cfg.Access)

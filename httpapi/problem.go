@@ -92,6 +92,15 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 		p := undecided("The request is undecided: this node reaches no owner of the key. Refuse it, or try again.")
 		p.reason = "no-owner"
 		return p
+	case errors.Is(err, jatah.ErrKeyReused):
+		return &problem{slug: "idempotency-key-reused", status: http.StatusUnprocessableEntity, field: "Idempotency-Key",
+			detail: "This Idempotency-Key was used within the last minute for another request with this limit and key; " +
+				"use a new key for a new request."}
+	case errors.Is(err, errs.ErrTooManyRepeats):
+		p := undecided("There is no room to remember another Idempotency-Key, so nothing was counted. " +
+			"Try again later, leave the header out, or raise max_memory.")
+		p.reason = "no-room-for-repeats"
+		return p
 	case errors.Is(err, jatah.ErrOverflow):
 		return undecided("The memory for keys is full and no key can be forgotten yet; raise max_keys or max_memory, " +
 			"or raise the rate so that keys refill sooner.")

@@ -30,7 +30,7 @@ func (h *Handler) reserve(ctx context.Context, s *scratch, deny int) (a answer, 
 		return a, p
 	}
 	began := h.now()
-	reservation, r := h.node.Reserve(ctx, ttl, asks)
+	reservation, r := s.once.Reserve(ctx, ttl, asks)
 	h.reportItems(ctx, "reserve", began, s.items, r.Decisions)
 	switch {
 	case r.Err != nil && asList:

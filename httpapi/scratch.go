@@ -12,6 +12,7 @@ import (
 type scratch struct {
 	in, out []byte
 	heads   fields.Set
+	once    jatah.Idempotent // the calls under the request's Idempotency-Key, if it has one
 
 	// For a batch or take-all.
 	items     []item

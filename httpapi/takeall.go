@@ -22,7 +22,7 @@ func (h *Handler) decideAll(ctx context.Context, s *scratch, deny int) (a answer
 		return a, p
 	}
 	began := h.now()
-	r := h.node.TakeAll(ctx, asks)
+	r := s.once.TakeAll(ctx, asks)
 	h.reportItems(ctx, "take-all", began, s.items, r.Decisions)
 	if r.Err != nil {
 		return a, h.problemOfAll(r, s.items)
@@ -115,8 +115,8 @@ func inItem(i int, p *problem) *problem {
 	q := *p
 	where := fmt.Sprintf("takes[%d]", i)
 	switch {
-	case q.status == http.StatusServiceUnavailable:
-		return p // the problem concerns the node
+	case q.status == http.StatusServiceUnavailable, q.field == "Idempotency-Key":
+		return p // the problem concerns the node, or the whole request
 	case q.field == "":
 		q.field = where
 	default:

@@ -153,6 +153,6 @@ func TestTakeAllIsRepeated(t *testing.T) {
 		a.remaining("api", "v") != 7 {
 		t.Errorf("%s%s%d left", first, again, a.remaining("api", "v"))
 	}
-	wantProblem(t, a.call("POST", "/v1/take-all", body+" ", "Idempotency-Key", "k"), 422, "idempotency-key-reused",
-		"Idempotency-Key", "")
+	wantProblem(t, a.call("POST", "/v1/take-all", strings.Replace(body, "3", "4", 1), "Idempotency-Key", "k"),
+		422, "idempotency-key-reused", "Idempotency-Key", "")
 }

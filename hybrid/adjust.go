@@ -11,12 +11,13 @@ import (
 
 // Refund gives n tokens back to a key, never above the burst. An owner that cannot be reached now is told later.
 func (l *Limit) Refund(ctx context.Context, key string, n int64) Decision {
-	return l.undo(ctx, key, n, bucket.Taken{}, Decision{})
+	return l.undo(ctx, key, n, bucket.Taken{}, Decision{}, nil)
 }
 
 // undo is Refund for the tokens of a known take. Tokens that no longer count against the key do not come back.
 // If the decision of the take is known, it says whether the key itself or a shared key has paid.
-func (l *Limit) undo(ctx context.Context, key string, n int64, taken bucket.Taken, take Decision) Decision {
+func (l *Limit) undo(ctx context.Context, key string, n int64, taken bucket.Taken, take Decision,
+	once *Once) Decision {
 	var r request
 	if !r.init(l, key, owner.Refund, n) {
 		return r.corrected()
@@ -26,6 +27,7 @@ func (l *Limit) undo(ctx context.Context, key string, n int64, taken bucket.Take
 	} else {
 		r.pinned = take.OK && l.e.cfg.Overflow == OverflowShared
 	}
+	r.setOnce(once)
 	if taken != (bucket.Taken{}) {
 		r.At = l.e.Now() - int64(taken.Ago)
 		r.Reset = taken.Reset
@@ -37,12 +39,17 @@ func (l *Limit) undo(ctx context.Context, key string, n int64, taken bucket.Take
 
 // Charge takes n tokens of a key after the fact, whether they are there or not. Otherwise it is like Refund.
 func (l *Limit) Charge(ctx context.Context, key string, n int64) Decision {
+	return l.charge(ctx, key, n, nil)
+}
+
+func (l *Limit) charge(ctx context.Context, key string, n int64, once *Once) Decision {
 	var r request
 	if !r.init(l, key, owner.Charge, n) {
 		return r.corrected()
 	}
+	r.setOnce(once)
 	done := r.run(ctx)
-	if done.result.OK {
+	if done.result.OK && !done.answer.Repeated {
 		l.catchUp()
 		l.stats.used.Note(key, min(n, maxBurst))
 	}

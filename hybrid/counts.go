@@ -117,6 +117,10 @@ func (r *request) count() {
 		}
 		d.Err = nil
 	}
+	countedBefore := r.Once != nil && r.answer.Repeated
+	if countedBefore && d.OK {
+		return
+	}
 	if r.waited {
 		c.waited.Add(1)
 	}

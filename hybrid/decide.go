@@ -13,7 +13,7 @@ func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (creditC
 	if r.Policy.Split {
 		o = e.split
 	}
-	shared := e.cfg.Overflow == OverflowShared && e.onSharedKey(o, r, now)
+	shared := e.cfg.Overflow == OverflowShared && r.Once == nil && e.onSharedKey(o, r, now)
 	if r.Force && e.lacksSharedRoom(r) {
 		unforced := *r
 		unforced.Force = false

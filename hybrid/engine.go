@@ -182,6 +182,7 @@ func (e *Engine) initOwners() {
 		Node:            e.members,
 		Policy:          e.shareFor,
 		Place:           e.place,
+		Memos:           new(owner.MemoRoom),
 		Tick:            tick,
 		CreditTTL:       cfg.ttl(),
 		RecallWait:      cfg.recallWait(),
@@ -246,6 +247,9 @@ func (e *Engine) closed() bool { return e.closedAt.Load() != 0 }
 
 // place returns the hash and the partition of a key. They are the same on every node.
 func (e *Engine) place(limit, key string) (hash uint64, partition int) {
+	if limit == budget.MemoTable {
+		return e.place(owner.KeyOfMemo(key))
+	}
 	if limit == ThrottleLimit || value.IsTable(limit) {
 		return ring.Hash(e.cfg.Ring.Seed, limit, key), e.values.partitionOfKey(value.HeadKey(limit, key))
 	}

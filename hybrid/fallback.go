@@ -27,6 +27,11 @@ func (r *request) fallBack(now int64) {
 		r.fail(ErrClosed)
 		return
 	}
+	if r.Once != nil {
+		r.fail(ErrUndecided)
+		r.result.Source = SourceDeny
+		return
+	}
 	known := r.known(now)
 	r.describeKnown(known, now)
 	switch r.Op {

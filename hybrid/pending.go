@@ -164,7 +164,7 @@ func (s *sentRequest) worthRepeating(outcome owner.Status) bool {
 		return false
 	}
 	if outcome == owner.Unknown {
-		return s.Op != owner.Refund // it may have been carried out, and a second refund would let too much in
+		return s.Op != owner.Refund || s.Once != nil // a second refund would let too much in
 	}
 	return outcome == owner.Retry
 }
@@ -189,6 +189,9 @@ func (s *sentRequest) TimedOut(now int64) {
 // correctLate corrects the owner's count after an outcome that nobody waits for any more.
 // The correction becomes a debt, which the engine sends to the owner in the background.
 func (s *sentRequest) correctLate(d *owner.Decision, now int64) {
+	if s.Once != nil { // the outcome stays, for a repeat
+		return
+	}
 	e := s.limit.e
 	next := s.Request
 	next.Force = true

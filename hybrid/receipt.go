@@ -87,6 +87,7 @@ type Correction struct {
 	Refund bool          // the tokens go back; otherwise they are charged
 	N      int64         // tokens
 	Ago    time.Duration // since the take returned
+	Once   *Once         // nil: the correction has no idempotency key
 }
 
 // Correct returns the correction from the cost that was taken to the actual one. Neither is negative.
@@ -104,12 +105,12 @@ func (c Correction) Apply(ctx context.Context, r Receipt) Decision {
 	case r.Decision.DryRun:
 		return r.Decision
 	case !c.Refund:
-		return r.Limit.Charge(ctx, r.Key, c.N)
+		return r.Limit.charge(ctx, r.Key, c.N, c.Once)
 	case r.Decision.Source == SourceAllow:
 		return r.Decision
 	}
 	taken := bucket.Taken{Ago: c.Ago + r.Age, Reset: r.Decision.ResetAfter}
-	return r.Limit.undo(ctx, r.Key, c.N, taken, r.Decision)
+	return r.Limit.undo(ctx, r.Key, c.N, taken, r.Decision, c.Once)
 }
 
 // ApplyAll corrects a take at all limits of its chain at the same time.

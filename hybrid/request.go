@@ -220,7 +220,7 @@ func (l *Limit) entryIfBusy(key string, hash uint64, busy int, now int64) *credi
 
 // noteAsk notes that credit has not served a take.
 func (r *request) noteAsk(busy int, now int64) {
-	if r.entry == nil {
+	if r.entry == nil && r.Once == nil {
 		r.entry = r.limit.entryIfBusy(r.Key, r.Hash, busy, now)
 	}
 	if r.entry != nil {
@@ -230,6 +230,9 @@ func (r *request) noteAsk(busy int, now int64) {
 
 // report adds what the owner must know of this node's credit.
 func (r *request) report(now int64) {
+	if r.Once != nil { // an owner reads nothing else of a repeat
+		return
+	}
 	e := r.limit.e
 	if !e.alone() && !r.def.Split {
 		r.Uses = e.standing.Report(&r.Request, now)
@@ -306,7 +309,8 @@ func (r *request) learn(d *owner.Decision, sent, now int64) {
 	if d.Status == owner.Full && r.entry != nil { // the owner has no record, so an earlier refusal is no longer true
 		r.entry.Invalidate(now)
 	}
-	if d.Status != owner.OK && d.Status != owner.Refused {
+	decided := d.Status == owner.OK || d.Status == owner.Refused
+	if !decided || r.Once != nil { // the answer to a repeat may be a minute old
 		return
 	}
 	if !e.alone() && !r.def.Split {
@@ -339,6 +343,10 @@ func (r *request) conclude(now int64) {
 	d := &r.answer
 	if r.Op == owner.Reserve && d.Status == owner.Refused {
 		r.noteRefusedReservation(now)
+	}
+	if err := memoError(d.Status); err != nil {
+		r.fail(err)
+		return
 	}
 	remaining := d.Free
 	if r.entry != nil {
@@ -395,6 +403,9 @@ func (r *request) overflow(now int64) (moved bool) {
 	}
 	choice := e.cfg.Overflow
 	if r.def.Permits || r.Force || r.Op == owner.Report || ofReservation(r.Op) {
+		choice = OverflowDeny
+	}
+	if r.Once != nil && choice == OverflowShared { // a repeat might find room, and count on another key
 		choice = OverflowDeny
 	}
 	e.stats.overflowed[choice].Add(1)

@@ -3,6 +3,7 @@ package hybrid
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
@@ -35,11 +36,19 @@ var (
 // ofReservation says that an operation makes or settles a reservation.
 func ofReservation(op owner.Op) bool { return op == owner.Reserve || op == owner.Settle }
 
+// countsOnce says that a request may be repeated at the next owner, and must not count twice then.
+func countsOnce(r *owner.Request) bool {
+	if r.Once != nil {
+		return !r.Policy.Split // a share has no backup
+	}
+	return ofReservation(r.Op)
+}
+
 // needsBackup says that the answer to a request never comes without the backup.
-func needsBackup(r *owner.Request) bool { return r.Policy.NeedsBackup || ofReservation(r.Op) }
+func needsBackup(r *owner.Request) bool { return r.Policy.NeedsBackup || countsOnce(r) }
 
 // confirmed says that the answer to a request waits until the backup has the record.
-func confirmed(r *owner.Request) bool { return r.Policy.Confirmed() || ofReservation(r.Op) }
+func confirmed(r *owner.Request) bool { return r.Policy.Confirmed() || countsOnce(r) }
 
 // Reserve holds the costs of all takes for ttl, or none. There is at least one take, and ttl is above 0 and at most
 // MaxReservationTTL. Reserve changes the Purpose of the takes. The ticket is nil unless the decision is OK.
@@ -49,6 +58,9 @@ func (e *Engine) Reserve(ctx context.Context, takes []Take, ttl time.Duration) (
 	}
 	x := e.newAll(takes)
 	t := &Ticket{Nonce: rand.Uint64(), Takes: x.ticketTakes(takes)}
+	if once := takes[0].Once; once != nil { // a repeat must give the same ticket
+		t.Nonce = binary.LittleEndian.Uint64(once.ID[:])
+	}
 	number := t.number()
 	for _, p := range x.order {
 		p.Reservation = number
@@ -100,7 +112,7 @@ func (r *request) cancellation(d *owner.Decision) *request {
 
 // noteRefusedReservation lets the key become busy, so that the node repeats the refusal. It asks for no credit.
 func (r *request) noteRefusedReservation(now int64) {
-	if r.entry == nil {
+	if r.entry == nil && r.Once == nil {
 		r.entry = r.limit.entryIfBusy(r.Key, r.Hash, busyElsewhere, now)
 	}
 	if r.entry != nil {
@@ -111,7 +123,7 @@ func (r *request) noteRefusedReservation(now int64) {
 // outlastsFailOver says that a request waits for the next owner, because no fallback can stand in for it.
 // In a long outage it does not: callers would pile up. A limit in dry run does not make its callers wait either.
 func (r *request) outlastsFailOver(now int64) bool {
-	if !ofReservation(r.Op) || r.def.spec.DryRun {
+	if !countsOnce(&r.Request) || r.def.spec.DryRun {
 		return false
 	}
 	e := r.limit.e

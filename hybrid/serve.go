@@ -208,7 +208,8 @@ func concernsBackup(r *owner.Request, d *owner.Decision) bool {
 	changed := d.Status == owner.OK && !onlyReads(r.Op)
 	releasedBefore := d.Status == owner.Refused && r.Op == owner.Release // the backup may lack the earlier attempt
 	granted := d.Granted > r.Credit.Granted
-	return changed || releasedBefore || granted
+	hasMemo := r.Once != nil && (d.Status == owner.OK || d.Status == owner.Refused)
+	return changed || releasedBefore || granted || hasMemo
 }
 
 // useOwnPolicy replaces the request's policy by this node's, if it defines a limit of the same kind.

@@ -25,6 +25,7 @@ type Take struct {
 	Cost    int64
 	Purpose Purpose // Plain or Refundable
 	Alone   bool    // the parents of Limit are not charged, because the caller lists them as takes of their own
+	Once    *Once   // nil, or the same for all takes of a call
 }
 
 // AllDecision is the answer to several requests that were decided together: all of them were charged, or none.
@@ -219,6 +220,7 @@ func (p *part) addCost(l *Limit, key string, t *Take) {
 		op = owner.Reserve
 	}
 	needsState := p.init(l, key, op, cost)
+	p.setOnce(t.Once)
 	p.decided = !needsState
 }
 
@@ -261,6 +263,7 @@ func (x *All) precheck(now int64) {
 		p := &x.parts[i]
 		switch {
 		case p.decided || p.covered:
+		case p.Once != nil: // only the owner knows whether this is a repeat
 		case p.here():
 			p.checkHere(now)
 		case p.neverFits():
@@ -325,6 +328,7 @@ func (x *All) arrived(next func()) {
 }
 
 // take starts the takes of the parts that pick chooses, until one is refused at once.
+// Under an idempotency key it starts them all, because an earlier attempt may have left any of them charged.
 func (x *All) take(pick func(*part) bool, next func()) {
 	if x.failed() {
 		return
@@ -335,7 +339,7 @@ func (x *All) take(pick func(*part) bool, next func()) {
 		}
 		r := p.request
 		waits := x.run(&r, p.took, next)
-		if !waits && p.refused() {
+		if !waits && p.refused() && p.Once == nil {
 			return
 		}
 	}
@@ -350,7 +354,8 @@ func (p *part) took(r *request) {
 }
 
 func (x *All) askOwners() {
-	x.take(func(p *part) bool { return !p.covered && !p.here() }, x.takeHere)
+	asksOwner := func(p *part) bool { return !p.covered && !p.here() }
+	x.take(func(p *part) bool { return asksOwner(p) || p.Once != nil }, x.takeHere)
 	x.arrived(x.takeHere)
 }
 
@@ -386,10 +391,20 @@ func (x *All) refund(p *part, next func()) {
 	if p.Op == owner.Reserve {
 		back = *p.cancellation(&p.answer)
 	}
+	back.Once = x.undoing(p.Once)
 	p.result.Remaining = min(p.result.Remaining+p.N, p.def.spec.capacity)
 	p.result.Delay = 0
 	if canceled := x.cancelHere(&back); !canceled {
-		x.run(&back, func(r *request) { p.result.ResetAfter = r.result.ResetAfter }, next)
+		x.run(&back, p.refunded, next)
+	}
+}
+
+// refunded stores the result of the part's refund. Under an idempotency key no debt makes up for a refund that has
+// failed. So the whole fails, and its caller repeats it.
+func (p *part) refunded(r *request) {
+	p.result.ResetAfter = r.result.ResetAfter
+	if r.Once != nil && r.result.Err != nil {
+		p.result = r.result
 	}
 }
 

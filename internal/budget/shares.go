@@ -19,6 +19,9 @@ const (
 	ThrottleTable = "(CL.THROTTLE)"
 )
 
+// MemoTable has what owners remember of requests with an idempotency key. Its records do not count as keys.
+const MemoTable = "\x00memos"
+
 // Spaces is the number of spaces of values and throttles.
 const Spaces = 16
 
@@ -132,6 +135,9 @@ func (b *Budget) ForDebts() int64 {
 	}
 	return b.share(32)
 }
+
+// ForMemos returns the bytes that the records of MemoTable may take at their owner. Their backups take as much again.
+func (b *Budget) ForMemos() int64 { return b.share(8) }
 
 // ForRefusals returns the bytes that the part Refusals may take, even if the budget is full.
 func (b *Budget) ForRefusals() int64 { return min(b.share(64), 32<<20) }

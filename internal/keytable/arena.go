@@ -115,6 +115,9 @@ func (c *contents) count(kind uint32, records, bytes int) {
 		kindBytes -= int(k.size)
 	}
 	c.liveKinds += kindBytes
+	if k.isMemo {
+		c.memos += records
+	}
 	if k.ofRedis {
 		c.redis.records += records
 		c.redis.bytes += bytes

@@ -19,6 +19,7 @@ type kind struct {
 	rank      int32  // among the kinds of its table, from 1
 	size      int32  // see sizeOfKind
 	ofRedis   bool
+	isMemo    bool // see budget.MemoTable
 }
 
 type name struct{ table, rule string }
@@ -95,7 +96,7 @@ func (d *dictionary) push(n unique.Handle[name]) uint32 {
 	}
 	size := sizeOfKind(table, n.Value().rule)
 	d.all = append(d.all, kind{name: n.Value(), shared: n, tableHash: HashOf(table), older: older,
-		rank: rank, size: int32(size), ofRedis: budget.OfValues(table)})
+		rank: rank, size: int32(size), ofRedis: budget.OfValues(table), isMemo: table == budget.MemoTable})
 	d.bytes += size
 	d.newest[table] = uint32(len(d.all))
 	return uint32(len(d.all) - 1)

@@ -50,6 +50,7 @@ type contents struct {
 	freeSlots int      // how many more slots may be used
 	kinds     dictionary
 	records   int
+	memos     int   // of the records; the budget does not count them as keys
 	liveBytes int   // of the arena, without holes
 	liveKinds int   // bytes of the kinds that have records
 	redis     usage // of the records of the Redis port
@@ -66,8 +67,8 @@ func New(b *budget.Budget, part budget.Part) *Table {
 func (t *Table) CountAs(part budget.Part) {
 	t.budget.Add(part, t.counted)
 	t.budget.Add(t.part, -t.counted)
-	t.budget.AddKeys(part, t.records)
-	t.budget.AddKeys(t.part, -t.records)
+	t.budget.AddKeys(part, t.keys())
+	t.budget.AddKeys(t.part, -t.keys())
 	t.countRedis(usage{})
 	t.part = part
 	t.settleRedis()
@@ -75,6 +76,9 @@ func (t *Table) CountAs(part budget.Part) {
 
 // Len returns the number of records.
 func (t *Table) Len() int { return t.records }
+
+// keys returns the number of records that the budget counts as keys.
+func (t *Table) keys() int { return t.records - t.memos }
 
 // Bytes returns the memory that the table takes.
 func (t *Table) Bytes() int64 { return t.counted }
@@ -131,6 +135,9 @@ func (t *Table) admit(r *Record, rule storedRule, known, force bool) bool {
 		return false
 	}
 	force = force || known // A record that only moves is never refused.
+	if r.Table == budget.MemoTable {
+		return t.makeRoom(r, rule, force)
+	}
 	if force {
 		t.budget.AddKeys(t.part, 1)
 	} else if !t.budget.TakeKey(t.part) {
@@ -163,8 +170,9 @@ func (t *Table) Delete(table, key string) {
 
 func (t *Table) remove(e entry) {
 	e.mark(deleted, true)
+	before := t.keys()
 	t.count(e.kind(), -1, -e.size())
-	t.budget.AddKeys(t.part, -1)
+	t.budget.AddKeys(t.part, t.keys()-before)
 	t.settleRedis()
 }
 
@@ -172,15 +180,16 @@ func (t *Table) remove(e entry) {
 func (t *Table) Drop(table string) {
 	t.kinds.drop(table, func(kind uint32) { // the entries of a kind without records are holes
 		k := &t.kinds.all[kind]
-		t.budget.AddKeys(t.part, -int(k.records))
+		before := t.keys()
 		t.count(kind, -int(k.records), -k.bytes)
+		t.budget.AddKeys(t.part, t.keys()-before)
 	})
 	t.settleRedis()
 }
 
 // Clear forgets all records and frees their memory. Tracking stays on or off.
 func (t *Table) Clear() {
-	t.budget.AddKeys(t.part, -t.records)
+	t.budget.AddKeys(t.part, -t.keys())
 	t.contents = contents{}
 	t.arenas++
 	t.view = Record{}

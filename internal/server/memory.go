@@ -18,9 +18,6 @@ func newPool(cfg config.Config, log *slog.Logger) *connections.Pool {
 		MaxMemory: cfg.Node.MaxMemory, Logger: log})
 }
 
-// repeatBytes derives the bound on the answers for an Idempotency-Key from max_memory. 0 means the default.
-func repeatBytes(maxMemory int64) int { return int(min(maxMemory/10, 32<<20)) }
-
 // limitMemory derives Go's soft memory limit from max_memory, unless GOMEMLIMIT is set. It adds a quarter for garbage,
 // and a fixed amount for everything but keys. A container needs 40 MiB more: for the program's code, and for what a
 // flood allocates during one collection.

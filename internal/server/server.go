@@ -211,7 +211,6 @@ func (s *server) newAPI(page http.Handler, reloads prometheus.Collector) *httpap
 		Logger:      s.Logger,
 		LogRefusals: s.Config.LogRefusals,
 		Access:      s.Config.Access(),
-		RepeatBytes: repeatBytes(s.Config.Node.MaxMemory),
 	})
 }
 

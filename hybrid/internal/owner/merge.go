@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/hybrid/internal/value"
+	"github.com/jatah-io/jatah/internal/budget"
 )
 
 // Two records of one key meet when a removed owner comes back, when a hand-off is late, or when state files are read.
@@ -114,6 +115,9 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 	if value.IsTable(theirs.Table) {
 		return value.Merge(mine, theirs)
 	}
+	if theirs.Table == budget.MemoTable {
+		return mergeMemos(mine, theirs)
+	}
 	newer, older := mine, theirs
 	if theirs.Updated > mine.Updated {
 		newer, older = theirs, mine
@@ -159,6 +163,9 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 	}
 	if adopts {
 		k.adoptReservations(other, open)
+	}
+	if related {
+		k.noteDropped(theirs, ahead)
 	}
 	for _, v := range ahead {
 		k.setVersion(v)

@@ -15,6 +15,7 @@
 //   - reservation: a take that the record lists until it is settled (reservation.go). held.go follows its tokens.
 //   - mark: a past refund, reset or change of the rate (mark.go). A later refund must know of it (refund.go).
 //   - version: what one owner has done to a record. merge.go joins the records of two owners by their versions.
+//   - memo: the decision on a request with an idempotency key, kept for its repeats (memo.go).
 package owner
 
 import (
@@ -49,6 +50,7 @@ type Config struct {
 	Policy     func(limit, plan, key string) *Policy // as this node defines them; nil if it does not
 	Place      func(limit, key string) (hash uint64, partition int)
 	Near       *near.List // nil: no other node has standing credit
+	Memos      *MemoRoom
 	Tick       int64
 	CreditTTL  int64 // how long a node may spend credit that was not renewed
 	RecallWait int64 // how long a request waits for recalled credit
@@ -71,12 +73,14 @@ type Owner struct {
 	refusals []refusals // by partition, under its lock; nil if no other node asks
 
 	evictedMarks evictedMarks
+	merges       []memoMerges // by partition, under its lock
 }
 
 // New returns an owner with an empty store.
 func New(cfg Config, store replica.Config) *Owner {
 	o := &Owner{cfg: cfg, budget: store.Budget, saves: store.Saves, now: store.Now}
 	o.cells.byPartition = make([]index.Index[Cell], store.Partitions)
+	o.merges = make([]memoMerges, store.Partitions)
 	o.evictedMarks.until = make([]int64, store.Partitions)
 	if store.Send != nil {
 		o.refusals = make([]refusals, store.Partitions)
@@ -105,6 +109,17 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 	if o.cfg.Near != nil && o.awaitsRestart(now, r) {
 		return nil
 	}
+	if r.Once != nil {
+		return o.decideOnce(p, now, r, d, lost)
+	}
+	k := o.carryOut(p, now, r, d, lost)
+	recalls = k.recalls
+	k.free()
+	return recalls
+}
+
+// carryOut applies a request to its key, and stores the key. lost is from Owner.lost. The caller must free the key.
+func (o *Owner) carryOut(p *replica.Partition, now int64, r *Request, d *Decision, lost bool) *key {
 	cell := o.findCell(r.Partition, r.Hash, r.Policy.Limit, r.Key)
 	if cell != nil {
 		now = o.freeze(p, cell)
@@ -134,8 +149,11 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 			o.trackRefusals(k.now, r, d)
 		}
 	}
-	if lacksRecords && o.settlesLostReservation(p, now, r, d) {
+	if p.LostAt() != 0 && o.settlesLostReservation(p, now, r, d) {
 		d.Status = Retry
+	}
+	if r.uncountedInMerge() {
+		k.spent = 0
 	}
 	noRoom := false
 	if k.changed {
@@ -147,9 +165,7 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 		*d = Decision{Status: Full}
 	}
 	o.updateCell(cell, k, r, d)
-	recalls = k.recalls
-	k.free()
-	return recalls
+	return k
 }
 
 // reportsCredit says that a request tells of granted credit, or of tokens that were spent on standing credit.
@@ -291,6 +307,9 @@ func (o *Owner) Look(now int64, r Request) (d Decision, at int64) {
 func (o *Owner) Expires(p *replica.Partition, now int64, r *replica.Record) int64 {
 	if value.IsTable(r.Table) {
 		return value.Expires(p, now, r)
+	}
+	if r.Table == budget.MemoTable {
+		return 0
 	}
 	if until := o.cellExpires(now, r); until != 0 {
 		return until

@@ -167,7 +167,7 @@ var parsed = xsync.NewMap[string, *Policy]()
 // Costly says that the rule of a record must be parsed before the record can be read.
 func (o *Owner) Costly(r *replica.Record) bool {
 	_, known := parsed.Load(r.Rule)
-	return !known && !value.IsTable(r.Table)
+	return !known && r.Rule != "" && !value.IsTable(r.Table)
 }
 
 // parse reads Policy.Text. The text does not say how much standing credit nodes get, so the policy assumes the most.

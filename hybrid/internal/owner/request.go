@@ -59,6 +59,8 @@ type Request struct {
 	Bound  bool // the permit ends with the process From
 
 	Body []byte // of Run
+
+	Once *Once // nil: the request has no idempotency key. Otherwise it has neither Credit nor Uses.
 }
 
 // Credit is what a node says of its credit for a key, in tokens.
@@ -105,11 +107,13 @@ type Status uint8
 
 // The outcomes.
 const (
-	Retry   Status = iota // not carried out; ask again in a moment
-	OK                    // carried out
-	Refused               // too few tokens, or no such permit or reservation
-	Full                  // no room for a new key or reservation
-	Unknown               // never sent by an owner: the call failed, and may have been carried out
+	Retry    Status = iota // not carried out; ask again in a moment
+	OK                     // carried out
+	Refused                // too few tokens, or no such permit or reservation
+	Full                   // no room for a new key or reservation
+	Conflict               // the memo of Request.Once belongs to another request
+	Crowded                // no room for the memo of Request.Once
+	Unknown                // never sent by an owner: the call failed, and may have been carried out
 )
 
 // Decision is the answer to a request. Amounts are tokens.
@@ -154,7 +158,7 @@ func (r *Request) DecisionSize() int {
 // opLimit is above every Op. The first number of a request is its Op plus its flags.
 const opLimit = 16
 
-// Flags of a request, above its Op. The last four say which fields follow.
+// Flags of a request, above its Op. Those from flagCredit on say which fields follow.
 const (
 	flagForce = opLimit << iota
 	flagBound
@@ -162,6 +166,7 @@ const (
 	flagAt
 	flagPermit
 	flagUses
+	flagOnce
 )
 
 // The head of a decision has three flags, and the Status above them.
@@ -182,7 +187,8 @@ func flag(bit uint64, set bool) uint64 {
 // Write appends the request without its Policy.
 func (r *Request) Write(w *wire.Writer, now int64) {
 	w.Uint(uint64(r.Op) | flag(flagForce, r.Force) | flag(flagBound, r.Bound) | flag(flagCredit, r.Credit.ID != 0) |
-		flag(flagAt, r.At != 0) | flag(flagPermit, r.Permit != 0) | flag(flagUses, r.Uses.Account != 0))
+		flag(flagAt, r.At != 0) | flag(flagPermit, r.Permit != 0) | flag(flagUses, r.Uses.Account != 0) |
+		flag(flagOnce, r.Once != nil))
 	w.String(r.Key)
 	w.Int(r.N)
 	if c := &r.Credit; c.ID != 0 {
@@ -207,6 +213,9 @@ func (r *Request) Write(w *wire.Writer, now int64) {
 		w.Uint(r.Reservation)
 		w.Int(int64(r.TTL))
 		w.Uint(r.Seal)
+	}
+	if r.Once != nil {
+		r.Once.write(w)
 	}
 	if r.Op == Run {
 		w.Blob(r.Body)
@@ -249,6 +258,9 @@ func (r *Request) Read(in *wire.Reader, sent int64) {
 		r.Reservation = in.Uint()
 		r.TTL = time.Duration(natural(in))
 		r.Seal = in.Uint()
+	}
+	if flags&flagOnce != 0 {
+		r.Once = readOnce(in)
 	}
 	if r.Op == Run {
 		r.Body = in.Blob()

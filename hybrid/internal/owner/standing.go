@@ -281,7 +281,7 @@ func (o *Owner) surveyRecords(now int64, p *replica.Partition, step int) (looked
 
 // Imported puts a record on the list of near keys, if it belongs there. The record's partition is locked.
 func (o *Owner) Imported(now int64, r *replica.Record) {
-	if value.IsTable(r.Table) || o.cfg.Near == nil {
+	if value.IsTable(r.Table) || replica.IsNote(r.Table) || o.cfg.Near == nil {
 		return
 	}
 	k := o.newKey(now)

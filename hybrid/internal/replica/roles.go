@@ -316,6 +316,7 @@ func (s *Store) sendAllTo(p *Partition, m Member) {
 	p.whole = true
 	p.refused = false
 	p.drops = nil
+	p.ties = ties{}
 	hasReceiver := m != Member{}
 	p.Track(hasReceiver)
 	if !hasReceiver {

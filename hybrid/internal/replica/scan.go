@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 
+	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/keytable"
 )
 
@@ -31,5 +32,5 @@ func (s *Store) Scan(ctx context.Context, partition int, f func(table, key strin
 	return false
 }
 
-// IsNote says that a table has the store's own notes of deletions, and no keys.
-func IsNote(table string) bool { return isDeletion(table) }
+// IsNote says that a table has notes of deletions or of requests, and no keys.
+func IsNote(table string) bool { return isDeletion(table) || table == budget.MemoTable }

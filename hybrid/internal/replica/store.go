@@ -16,7 +16,7 @@
 // receive.go receives. encoding.go has the bytes. file.go writes and reads state files. restore.go brings them to
 // the owners. history.go tells old files from new ones. deletion.go remembers what no file may bring back.
 // clearing.go empties a space of values.
-// scan.go reads the names of records. All times are nanoseconds of this node's clock.
+// tied.go keeps changes together. scan.go reads the names of records. All times are nanoseconds of this node's clock.
 package replica
 
 import (
@@ -48,6 +48,8 @@ type Contents interface {
 	Flush(p *Partition)
 	// Imported is told of each record that another member has changed in a partition for which this node decides.
 	Imported(now int64, r *Record)
+	// Merged is told of each record from elsewhere that a partition of this node has taken in. It may change records.
+	Merged(p *Partition, now int64, r *Record)
 }
 
 // Config is what a Store needs. A Store without Send owns all partitions for ever.
@@ -104,6 +106,7 @@ type Partition struct {
 	epoch  uint32 // see Write
 	writes uint64 // see Write
 
+	ties      ties // see tied.go
 	history   history
 	clearings atomic.Uint32 // see Store.Clearings
 
@@ -177,6 +180,9 @@ func (p *Partition) Write() (epoch uint32, serial uint64) {
 	p.writes++
 	return p.epoch, p.writes
 }
+
+// Epoch returns the epoch of Write.
+func (p *Partition) Epoch() uint32 { return p.epoch }
 
 // each calls f for every partition, under both locks.
 func (s *Store) each(f func(p *Partition)) {
@@ -275,7 +281,7 @@ func (s *Store) Count(byTable map[string]int) (sum int) {
 			return
 		}
 		p.Counts(func(table string, n int) {
-			if !isDeletion(table) {
+			if !IsNote(table) {
 				byTable[table] += n
 				sum += n
 			}
@@ -305,5 +311,8 @@ func (s *Store) put(p *Partition, now int64, r, scratch *Record) {
 	p.Put(r, true)
 	if p.open {
 		s.cfg.Contents.Imported(now, r)
+	}
+	if p.owned {
+		s.cfg.Contents.Merged(p, now, r)
 	}
 }

@@ -44,11 +44,12 @@ type flight struct {
 // section is the part of a message that concerns one partition.
 type section struct {
 	p       *Partition
-	waiters int  // how many of p.waiters have their records in it
-	drops   int  // how many of p.drops are in it
-	more    bool // not all changes fit
-	last    bool // the receiver has all records after it
-	refused bool // the receiver has taken only the records of the waiters
+	waiters int    // how many of p.waiters have their records in it
+	drops   int    // how many of p.drops are in it
+	tied    uint64 // see ties.untie
+	more    bool   // not all changes fit
+	last    bool   // the receiver has all records after it
+	refused bool   // the receiver has taken only the records of the waiters
 }
 
 // waiter waits until a second member has the record of a key.
@@ -179,7 +180,7 @@ func (p *Partition) bulky() bool {
 
 func (p *Partition) urgent() bool { return len(p.waiters) > 0 || p.handing }
 
-// packSection writes the dropped tables, then the records that somebody waits for, then all other changes.
+// packSection writes the dropped tables, the tied records, those that somebody waits for, and then all others.
 func (s *Store) packSection(p *Partition, f *flight) section {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -195,9 +196,13 @@ func (s *Store) packSection(p *Partition, f *flight) section {
 		e.String(table)
 		sec.drops++
 	}
+	sec.tied = p.writeTied(e)
 	var written []waiter
-	// write adds a record unless it was written for a waiter already. It returns false if the record does not fit.
+	// write adds a record unless it was written already. It returns false if the record does not fit.
 	write := func(r *Record) bool {
+		if p.isTied(r) {
+			return true
+		}
 		twice := slices.ContainsFunc(written, func(w waiter) bool { return w.key == r.Key && w.table == r.Table })
 		return twice || e.record(r)
 	}
@@ -285,6 +290,7 @@ func (s *Store) finishSection(sec section, ok bool) {
 	p.flight = nil
 	if ok {
 		s.confirm(p, sec.waiters)
+		p.ties.untie(sec.tied)
 		p.refused = sec.refused
 		p.drops = p.drops[sec.drops:]
 	}

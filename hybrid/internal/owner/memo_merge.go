@@ -1,0 +1,176 @@
+package owner
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/budget"
+)
+
+// Two owners may carry out the same request. Owner A charges a key, and is cut off before its backup B hears of that.
+// A never answers, so the caller repeats the request, and B charges too. When A comes back, the merge of the key's
+// records adds A's charge to B's.
+//
+// The two memos show this. The later one stays, and lists the earlier execution. As soon as the key's record includes
+// both executions, the owner gives the tokens of the earlier one back. The records may arrive in any order.
+//
+// A refund cannot be taken back exactly, because a key is never more than full. So a refund with a memo does not count
+// in the versions of its key, and no merge repeats it: see Request.uncountedInMerge. Nor does a reservation count.
+// So a merge drops such a request if only A has carried it out. Its memo must not be believed then: see wasDropped.
+
+// memoMerges is what the merges of one partition have left to do.
+type memoMerges struct {
+	waiting []string // the memos that count twice, and wait for the record of their key
+	dropped []droppedChanges
+}
+
+// droppedChanges are the changes of a key that only the older of two merged records had.
+type droppedChanges struct {
+	limit, key string
+	epoch      uint32
+	after      uint64 // the last serial that both records had
+	at         int64  // of the last change
+}
+
+// noteDropped notes the changes that k lacks. ahead is from aheadOf for the older record, whose name r has.
+func (k *key) noteDropped(r *replica.Record, ahead []version) {
+	const longestMemo = memoSlots * memoStep
+	_, partition := k.owner.cfg.Place(r.Table, r.Key)
+	list := &k.owner.merges[partition].dropped
+	for len(*list) > 0 && (*list)[0].at+longestMemo < k.now {
+		*list = (*list)[1:]
+	}
+	for _, v := range ahead {
+		x := droppedChanges{limit: strings.Clone(r.Table), key: strings.Clone(r.Key), epoch: v.epoch, at: v.at}
+		if i := k.version(v.epoch); i >= 0 {
+			x.after = k.versions[i].serial
+		}
+		*list = append(*list, x)
+	}
+}
+
+// wasDropped says that a merge has dropped the refund or the reservation that the memo of r tells of.
+func (o *Owner) wasDropped(m *memo, r *Request) bool {
+	uncounted := m.op == Refund || m.op == Reserve
+	if !uncounted || !m.holdsTokens() {
+		return false
+	}
+	return slices.ContainsFunc(o.merges[r.Partition].dropped, func(x droppedChanges) bool {
+		sameKey := x.limit == r.Policy.Limit && x.key == r.Key
+		return sameKey && x.epoch == m.last.epoch && m.last.serial > x.after
+	})
+}
+
+// uncountedInMerge says that the tokens of a request must not reach another owner's record through the versions.
+func (r *Request) uncountedInMerge() bool { return r.Once != nil && r.Op == Refund }
+
+// mergeMemos is Owner.Merge for memos.
+func mergeMemos(mine, theirs *replica.Record) *replica.Record {
+	var m, other memo
+	if ok := other.decode(theirs); !ok {
+		return mine
+	}
+	if ok := m.decode(mine); !ok {
+		return theirs
+	}
+	if other.follows(&m) {
+		m, other = other, m
+	}
+	if m.last.epoch == other.last.epoch || m.knows(other.last) {
+		return m.encode()
+	}
+	afterItsEnd := m.last.at >= other.expires
+	if m.digest == other.digest && !afterItsEnd {
+		m.noteEarlier(other.last)
+	}
+	return m.encode()
+}
+
+// follows says that m is the later one of two memos.
+func (m *memo) follows(other *memo) bool {
+	sameEnd := max(m.expires-other.expires, other.expires-m.expires) < memoSlack
+	switch {
+	case sameEnd && m.last.epoch == other.last.epoch:
+		return m.changes > other.changes
+	case m.knows(other.last):
+		return true
+	case other.knows(m.last):
+		return false
+	}
+	return m.last.at > other.last.at
+}
+
+// knows says that m lists an execution as an earlier one.
+func (m *memo) knows(x execution) bool {
+	return slices.ContainsFunc(m.earlier, func(known execution) bool {
+		return known.epoch == x.epoch && known.serial >= x.serial
+	})
+}
+
+func (m *memo) noteEarlier(x execution) {
+	m.earlier = append(m.earlier, x)
+	m.earlier = m.earlier[max(0, len(m.earlier)-maxVersions):]
+	m.changes++
+}
+
+// countsTwice says that the tokens of an earlier execution have not been given back.
+func (m *memo) countsTwice() bool {
+	return slices.ContainsFunc(m.earlier, func(x execution) bool { return x.spent > 0 })
+}
+
+// Merged gives back the tokens that two owners have counted for one request, if r was the last record missing for that.
+func (o *Owner) Merged(p *replica.Partition, now int64, r *replica.Record) {
+	waiting := &o.merges[p.ID()].waiting
+	if r.Table == budget.MemoTable {
+		name := strings.Clone(r.Key)
+		done := o.undoEarlier(p, now, name)
+		if !done && !slices.Contains(*waiting, name) {
+			*waiting = append(*waiting, name)
+		}
+		return
+	}
+	*waiting = slices.DeleteFunc(*waiting, func(name string) bool {
+		limit, key := KeyOfMemo(name)
+		if limit == r.Table && key == r.Key {
+			return o.undoEarlier(p, now, name)
+		}
+		return !p.Get(budget.MemoTable, name, new(replica.Record)) // the memo has ended
+	})
+}
+
+// undoEarlier gives back the tokens of the earlier executions in a memo. It returns false if it must be called again.
+func (o *Owner) undoEarlier(p *replica.Partition, now int64, name string) (done bool) {
+	m := memo{name: name}
+	if known := m.load(p, now); !known || !m.countsTwice() {
+		return true
+	}
+	limit, keyName := KeyOfMemo(name)
+	k := o.newKey(now)
+	defer k.free()
+	found := p.Get(limit, keyName, &k.record) && k.decode(nil)
+	if !found || k.policy.Permits || !k.includes(m.last) {
+		return false
+	}
+	undid := false
+	for i := range m.earlier {
+		if x := &m.earlier[i]; x.spent > 0 && k.includes(*x) {
+			k.refund(x.spent, x.at, x.reset)
+			x.spent = 0
+			undid = true
+		}
+	}
+	if undid {
+		k.store(p, limit, keyName, k.policy.Rule.Reset(k.state, k.now), true)
+		m.store(p)
+	}
+	return !m.countsTwice()
+}
+
+// includes says that the key's record has counted an execution.
+func (k *key) includes(x execution) bool {
+	if i := k.version(x.epoch); i >= 0 {
+		return k.versions[i].serial >= x.serial
+	}
+	return x.serial == 0 // its owner has not changed the key
+}

@@ -1,0 +1,93 @@
+package replica
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+)
+
+// Changed records travel one by one, so a crash may leave the backup with any part of them. Tied records are the
+// exception: each message of a partition has all of them, until the receiver has confirmed one of these messages.
+// So the receiver gets the changes of tied records all together, or not at all.
+
+// maxTiedBytes bounds the tied records of a partition, and so the size of a message.
+const maxTiedBytes = 64 << 10
+
+type recordName struct{ table, key string }
+
+type tie struct {
+	number uint64 // of the last call of Tie for the record
+	bytes  int
+}
+
+// ties has the tied records of a partition.
+type ties struct {
+	records map[recordName]tie
+	calls   uint64 // of Tie
+	bytes   int
+}
+
+// MayTie says that there is room for more tied records. Otherwise the receiver must confirm some first.
+func (p *Partition) MayTie() bool { return p.ties.bytes < maxTiedBytes }
+
+// Tie ties a record to the other tied records. Call it under the same lock as the change of the record.
+func (p *Partition) Tie(table, key string) {
+	var r Record
+	if p.to == nil || !p.Get(table, key, &r) {
+		return
+	}
+	t := &p.ties
+	if t.records == nil {
+		t.records = map[recordName]tie{}
+	}
+	name := recordName{r.Table, strings.Clone(key)}
+	size := len(r.Table) + len(r.Rule) + len(key) + len(r.Data)
+	t.calls++
+	t.bytes += size - t.records[name].bytes
+	t.records[name] = tie{number: t.calls, bytes: size}
+}
+
+// isTied says that writeTied writes a record.
+func (p *Partition) isTied(r *Record) bool {
+	_, tied := p.ties.records[recordName{r.Table, r.Key}]
+	return tied
+}
+
+// writeTied writes all tied records, whether they fit or not. It returns the number for untie.
+func (p *Partition) writeTied(e *encoder) (upTo uint64) {
+	room := e.room
+	e.room = math.MaxInt
+	for _, name := range p.ties.inOrder() {
+		var r Record
+		if found := p.Get(name.table, name.key, &r); found {
+			e.record(&r)
+		}
+	}
+	e.room = room
+	return p.ties.calls
+}
+
+// inOrder returns the names in the order of the calls. The order of a map would spoil the replay of a seeded test.
+func (t *ties) inOrder() []recordName {
+	if len(t.records) == 0 {
+		return nil
+	}
+	return slices.SortedFunc(maps.Keys(t.records), func(a, b recordName) int {
+		return cmp.Compare(t.records[a].number, t.records[b].number)
+	})
+}
+
+// untie ends the ties that the receiver has confirmed.
+func (t *ties) untie(upTo uint64) {
+	for name, x := range t.records {
+		if x.number <= upTo {
+			t.bytes -= x.bytes
+			delete(t.records, name)
+		}
+	}
+	if len(t.records) == 0 {
+		t.records = nil
+	}
+}

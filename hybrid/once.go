@@ -1,0 +1,87 @@
+package hybrid
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// A request with an idempotency key always goes to the owner of its key, which remembers it: see owner/memo.go.
+// It uses neither credit nor the fallback, and leaves no debt, because no other node would know of these.
+
+// RepeatWithin is for how long an idempotency key is remembered at least.
+const RepeatWithin = owner.MemoLife
+
+var (
+	// ErrKeyReused says that an idempotency key belongs to a request with other arguments.
+	ErrKeyReused = fmt.Errorf("%w: the idempotency key was used for another request; use a new key", ErrInvalid)
+	// ErrTooManyRepeats says that the owner has no room to remember another idempotency key of the scope.
+	ErrTooManyRepeats = fmt.Errorf("%w: no room to remember another idempotency key, so nothing was counted", ErrOverflow)
+)
+
+// Once is one attempt of a call that must count only once. All keys of the call share it.
+type Once = owner.Once
+
+// NewOnce begins an attempt. Attempts with the same scope, call and key count once. takes are the arguments.
+func NewOnce(scope, call, key string, takes []Take) *Once {
+	var id, arguments wire.Writer
+	id.String(scope)
+	o := &Once{Scope: digest(id.Bytes()), Attempt: rand.Uint64() | 1}
+	id.String(call)
+	id.String(key)
+	sum := sha256.Sum256(id.Bytes())
+	copy(o.ID[:], sum[:])
+	for _, t := range takes {
+		arguments.String(t.Limit.Current().Name)
+		arguments.String(t.Limit.PlanName())
+		arguments.String(t.Key)
+		arguments.Int(t.Cost)
+	}
+	o.Digest = digest(arguments.Bytes())
+	return o
+}
+
+func digest(b []byte) uint64 {
+	sum := sha256.Sum256(b)
+	return binary.LittleEndian.Uint64(sum[:])
+}
+
+// setOnce puts a request that has been prepared under an idempotency key. once may be nil.
+func (r *request) setOnce(once *Once) {
+	if once == nil {
+		return
+	}
+	r.Once = once
+	r.entry = nil
+	r.purpose = Refundable // no standing credit
+}
+
+// memoError returns the error for an owner's answer that concerns the idempotency key, or nil.
+func memoError(outcome owner.Status) error {
+	switch outcome {
+	case owner.Conflict:
+		return ErrKeyReused
+	case owner.Crowded:
+		return ErrTooManyRepeats
+	}
+	return nil
+}
+
+// undoing returns the Once for the undo of a part. once is that of its take, and may be nil.
+func (x *All) undoing(once *Once) *Once {
+	if once == nil {
+		return nil
+	}
+	undo := *once
+	undo.Undo = owner.UndoFailed
+	refusedByOwner := func(p *part) bool { return p.answer.Status == owner.Refused && !p.def.spec.DryRun }
+	if slices.ContainsFunc(x.order, refusedByOwner) {
+		undo.Undo = owner.UndoRefused
+	}
+	return &undo
+}

@@ -1,0 +1,80 @@
+package jatah
+
+import (
+	"context"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid"
+)
+
+// Idempotent makes calls that count only once, however often they are repeated, and at whichever nodes. Get it from
+// [Node.Idempotent]. It is a value, and is safe for concurrent use.
+//
+// The owner of each key remembers the decision for at least a minute, also a denial. A repeat within that time gets
+// the same decision, and changes nothing. Each call waits for the owner and its backup. It uses neither credit nor
+// the limit's Fallback. In mode Split, only the node that got the first call recognizes a repeat.
+//
+// Each method has the errors of the method that it is named after, and these:
+//
+//   - ErrUndecided: no owner has answered. The call may have counted. Repeat it.
+//   - ErrOverflow: the owner has no room to remember the call. It has not counted.
+//   - ErrKeyReused: the same method had this idempotency key for the same limit and key, with other arguments.
+type Idempotent struct {
+	node       *Node
+	scope, key string
+}
+
+// Idempotent returns the calls under an idempotency key, such as a random UUID. Each method has keys of its own, so a
+// take and its refund may share one. With an empty key, the methods are the ordinary calls.
+//
+// scope names the caller, and may be empty. Equal keys of different scopes are different keys. A scope that floods a
+// node with keys gets at most half of the room for them.
+func (n *Node) Idempotent(scope, key string) Idempotent { return Idempotent{n, scope, key} }
+
+// attempt begins an attempt of a call. It returns nil without a key.
+func (once Idempotent) attempt(call string, takes ...hybrid.Take) *hybrid.Once {
+	if once.key == "" {
+		return nil
+	}
+	return hybrid.NewOnce(once.scope, call, once.key, takes)
+}
+
+// mark begins an attempt of a call, and writes it to the takes.
+func (once Idempotent) mark(call string, takes []hybrid.Take) {
+	attempt := once.attempt(call, takes...)
+	for i := range takes {
+		takes[i].Once = attempt
+	}
+}
+
+// Take is [Limiter.Take]. l must belong to the same node, here and in the other methods.
+func (once Idempotent) Take(ctx context.Context, l *Limiter, key string, cost int64) Decision {
+	if once.key == "" {
+		return l.Take(ctx, key, cost)
+	}
+	return once.takeAll(ctx, "take", []Request{{Limiter: l, Key: key, Cost: cost}}).Decisions[0]
+}
+
+// TakeAll is [Node.TakeAll]. If a node fails in the middle of the call, some keys stay charged. A repeat then
+// completes the call, or gives their tokens back.
+func (once Idempotent) TakeAll(ctx context.Context, reqs []Request) Result {
+	return once.takeAll(ctx, "take-all", reqs)
+}
+
+// Charge is [Limiter.Charge].
+func (once Idempotent) Charge(ctx context.Context, l *Limiter, key string, n int64) Decision {
+	attempt := once.attempt("charge", hybrid.Take{Limit: l.limit, Key: key, Cost: n})
+	return l.correct(ctx, key, Decision{}, l.limit.Chain(key), hybrid.Correction{N: n, Once: attempt})
+}
+
+// Refund is [Limiter.Refund].
+func (once Idempotent) Refund(ctx context.Context, l *Limiter, key string, n int64) Decision {
+	attempt := once.attempt("refund", hybrid.Take{Limit: l.limit, Key: key, Cost: n})
+	return l.correct(ctx, key, Decision{}, l.limit.Chain(key), hybrid.Correction{Refund: true, N: n, Once: attempt})
+}
+
+// Settle is [Limiter.Settle]. A repeat may have another ago.
+func (once Idempotent) Settle(ctx context.Context, l *Limiter, r Receipt, actual int64, ago time.Duration) Decision {
+	attempt := once.attempt("settle", hybrid.Take{Limit: l.limit, Key: r.Key, Cost: r.Cost - actual})
+	return l.settle(ctx, r, actual, ago, attempt)
+}
