@@ -47,6 +47,12 @@ var mutants = []mutant{
 	{"a late record is merged", "internal/owner/merge.go",
 		"case k.policy.Permits:", "case true:\ncase k.policy.Permits:", "TestALateHandOffIsMerged"},
 
+	// Reservations.
+	{"a merge leaves reservations out", "internal/owner/reservation.go",
+		"{ k.spent = spent }", "{}", "TestAMergeRepeatsNoOperationOnReservations"},
+	{"held tokens follow a conversion", "internal/owner/convert.go",
+		"k.convertHeld(to.Rule, converted)", "", "TestACancelFollowsItsTokensIntoAnotherWindow"},
+
 	// Granted credit.
 	{"credit is reserved", "internal/owner/credit.go",
 		"k.remaining() - k.outstanding()", "k.remaining()", "TestCreditElsewhereIsReservedAndRecalled"},
@@ -153,10 +159,14 @@ func TestEachMutantFitsTheSource(t *testing.T) {
 }
 
 // goTest runs the mutant's test. Package lease has a world of its own, so it tests its own rules.
+// Package owner tests the rules of reservations.
 func (m mutant) goTest(option string) ([]byte, error) {
 	pkg := "."
 	if strings.HasPrefix(m.file, "internal/lease/") {
 		pkg = "./internal/lease"
+	}
+	if m.file == "internal/owner/reservation.go" || m.file == "internal/owner/convert.go" {
+		pkg = "./internal/owner"
 	}
 	return exec.Command("go", "test", "-vet=off", "-count=1", option, "-run=^"+m.test+"$", pkg).CombinedOutput()
 }

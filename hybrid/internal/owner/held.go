@@ -122,12 +122,14 @@ func (k *key) lift() []reservation {
 	slices.SortStableFunc(open, func(a, b reservation) int {
 		return cmp.Or(cmp.Compare(b.at, a.at), cmp.Compare(b.until, a.until))
 	})
-	exact := keepsTimes(k.policy.Rule)
+	rule := k.policy.Rule
+	exact := keepsTimes(rule)
 	for i, x := range open {
-		before := k.remaining()
+		before := rule.Tokens(k.state, k.now)
 		k.giveBack(x, x.held)
-		if !exact {
-			open[i].held = min(x.held, k.remaining()-before)
+		if !exact { // putBack charges what has come back, and never less
+			back := math.Ceil(rule.Tokens(k.state, k.now) - before)
+			open[i].held = min(x.held, int64(back))
 		}
 	}
 	slices.Reverse(open)

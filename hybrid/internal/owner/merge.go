@@ -242,7 +242,9 @@ func (k *key) addRelated(other *key, onlyInOther, countedTwice int64) {
 func (k *key) addUnrelated(other *key, countedTwice int64) {
 	if k.fullyComparable(other) || other.fullyComparable(k) {
 		k.state = k.policy.Rule.Add(k.state, other.state, k.now, math.MaxInt64)
-		k.refundUnreserved(countedTwice)
+		if countedTwice > 0 {
+			k.refundUnreserved(countedTwice)
+		}
 	}
 }
 

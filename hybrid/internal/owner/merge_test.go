@@ -150,6 +150,10 @@ func FuzzRecord(f *testing.F) {
 	}
 	for i, rule := range rules {
 		f.Add(uint8(i), good(newLife(f, rule)).Data)
+		if l := newLife(f, rule); !l.policy.Permits {
+			open := Request{Op: Reserve, Reservation: 1, N: 3, TTL: time.Hour}
+			f.Add(uint8(i), l.after(nil, Request{Op: Reserve, N: 2}, open).Data)
+		}
 	}
 	f.Fuzz(func(t *testing.T, rule uint8, data []byte) {
 		l := newLife(t, rules[int(rule)%len(rules)])

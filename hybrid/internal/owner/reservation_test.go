@@ -1,0 +1,465 @@
+package owner
+
+import (
+	"bytes"
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+const day = 24 * time.Hour
+
+func thousandPer(algorithm string, period time.Duration) bucket.Spec {
+	return bucket.Spec{Algorithm: algorithm, Rates: []bucket.Rate{bucket.Per(1000, period)}}
+}
+
+// budgets are rules of 1000 tokens, of which none comes back within some hours.
+var budgets = []bucket.Spec{
+	thousandPer("token_bucket", 365*day),
+	thousandPer("fixed_window", day),
+	thousandPer("anchored_window", day),
+	thousandPer("sliding_window", day),
+	thousandPer("sliding_log", day),
+}
+
+// desk is one owner of a key. Its time moves only when a test says so.
+type desk struct {
+	*life
+	o *Owner
+}
+
+type ticket struct{ id, seal uint64 }
+
+func newDesk(t testing.TB, s bucket.Spec) *desk {
+	l := newLife(t, s)
+	return &desk{life: l, o: l.owner()}
+}
+
+func forEachBudget(t *testing.T, test func(*desk)) {
+	for _, spec := range budgets {
+		t.Run(spec.Algorithm, func(t *testing.T) { test(newDesk(t, spec)) })
+	}
+}
+
+func (k *desk) pass(d time.Duration) { k.now += int64(d) }
+
+func (k *desk) do(r Request) (d Decision) {
+	policy := k.policy
+	r.Policy, r.Key = &policy, "k"
+	k.o.Decide(k.now, &r, &d)
+	return d
+}
+
+func (k *desk) used() int64 { return k.do(Request{Op: Peek}).Used }
+
+func (k *desk) reserve(id uint64, n int64, ttl time.Duration) ticket {
+	k.Helper()
+	d := k.do(Request{Op: Reserve, Reservation: id, N: n, TTL: ttl})
+	if d.Status != OK {
+		k.Fatalf("reservation %d: %+v", id, d)
+	}
+	return ticket{id, d.Seal}
+}
+
+func (k *desk) settle(x ticket, cost int64) Decision {
+	return k.do(Request{Op: Settle, Reservation: x.id, Seal: x.seal, N: cost})
+}
+
+func (k *desk) want(when string, used, reserved int64) {
+	k.Helper()
+	if d := k.do(Request{Op: Peek}); d.Used != used || d.Reserved != reserved {
+		k.Errorf("%s: %d are used and %d reserved, want %d and %d", when, d.Used, d.Reserved, used, reserved)
+	}
+}
+
+// changePlan brings the key under another plan.
+func (k *desk) changePlan(name string, s bucket.Spec) {
+	k.policy = NewPolicy("api", name, newLife(k.TB, s).policy.Rule)
+	k.do(Request{Op: Charge})
+}
+
+func (k *desk) record() *replica.Record {
+	p, _ := k.o.Store.Lock(0, k.now)
+	defer p.Unlock()
+	var r replica.Record
+	if !p.Get("api", "k", &r) {
+		return nil
+	}
+	r.Data = bytes.Clone(r.Data)
+	return &r
+}
+
+// next returns a later owner that has merged these records.
+func (k *desk) next(records ...*replica.Record) *desk {
+	k.pass(time.Second)
+	return &desk{life: k.life, o: k.owner(records...)}
+}
+
+func TestACommitCountsItsCostOnce(t *testing.T) {
+	for _, cost := range []int64{0, 150, 400, 1200} {
+		for _, pause := range []time.Duration{0, time.Second, time.Minute + LateCommit} {
+			forEachBudget(t, func(k *desk) {
+				x := k.reserve(1, 400, time.Minute)
+				if again := k.reserve(1, 400, time.Minute); again != x {
+					k.Errorf("a repeated Reserve has the seal %x, want %x", again.seal, x.seal)
+				}
+				k.want("reserved", 400, 400)
+				k.pass(pause)
+				if pause > time.Minute {
+					k.want("expired", 0, 0)
+				}
+				for attempt := range 3 {
+					if d := k.settle(x, cost); d.Status != OK || d.Repeated != (attempt > 0) {
+						k.Errorf("attempt %d: %+v", attempt, d)
+					}
+					k.want("committed", cost, 0)
+					k = k.next(k.record())
+				}
+			})
+		}
+	}
+}
+
+func TestARefusalWaitsForTheNextExpiries(t *testing.T) {
+	forEachBudget(t, func(k *desk) {
+		k.reserve(1, 300, 3*time.Minute)
+		k.reserve(2, 300, time.Minute)
+		k.reserve(3, 300, 2*time.Minute)
+		for n, wait := range map[int64]time.Duration{300: time.Minute, 600: 2 * time.Minute, 1001: bucket.Never} {
+			for _, op := range []Op{Take, Check, Reserve} {
+				if d := k.do(Request{Op: op, N: n, Reservation: 4}); d.Status != Refused || d.Wait != wait {
+					k.Errorf("operation %d for %d tokens: %+v, want a wait of %v", op, n, d, wait)
+				}
+			}
+		}
+		k.pass(time.Minute - 1)
+		k.want("just before the end", 900, 900)
+		k.pass(1)
+		k.reserve(4, 300, time.Minute)
+	})
+}
+
+func TestAnUnknownSealIsRefused(t *testing.T) {
+	k := newDesk(t, budgets[0])
+	if d := k.settle(ticket{1, 1}, 5); d.Status != Refused || k.record() != nil {
+		t.Errorf("without a record: %+v", d)
+	}
+	x := k.reserve(1, 400, time.Minute)
+	ofOtherRecord := k.next().reserve(1, 400, time.Minute)
+	for _, forged := range []ticket{{1, 0}, {1, x.seal + 2}, ofOtherRecord} {
+		if d := k.settle(forged, 5); d.Status != Refused {
+			t.Errorf("%x: %+v", forged, d)
+		}
+	}
+	k.want("after the forgeries", 400, 400)
+}
+
+func TestAReservationStaysInItsWindow(t *testing.T) {
+	k := newDesk(t, thousandPer("fixed_window", time.Hour))
+	k.pass(59 * time.Minute)
+	cancelled := k.reserve(1, 500, 5*time.Minute)
+	k.reserve(2, 500, 5*time.Minute)
+	k.pass(2 * time.Minute)
+	k.want("in the next window", 0, 0)
+	k.do(Request{Op: Take, N: 1000})
+	k.settle(cancelled, 0)
+	k.pass(10 * time.Minute)
+	k.want("after a cancel and an expiry", 1000, 0)
+}
+
+func TestACancelAfterAChangeOfPlan(t *testing.T) {
+	for _, from := range budgets {
+		forEachBudget(t, func(k *desk) {
+			to := k.policy.Rule.Spec()
+			k.changePlan("from", from)
+			k.do(Request{Op: Take, N: 100})
+			first := k.reserve(1, 400, MaxTTL)
+			second := k.reserve(2, 200, MaxTTL)
+			k.changePlan("to", to)
+			k.pass(time.Second)
+			k.settle(first, 0)
+			k.settle(second, 50)
+			k.want("from "+from.Algorithm, 150, 0)
+		})
+	}
+}
+
+func TestACancelFollowsItsTokensIntoAnotherWindow(t *testing.T) {
+	daily, hourly := thousandPer("fixed_window", day), thousandPer("fixed_window", time.Hour)
+	k := newDesk(t, daily)
+	early := k.reserve(1, 300, MaxTTL)
+	late := k.reserve(2, 400, MaxTTL)
+	k.pass(90 * time.Minute)
+	k.changePlan("hourly", hourly)
+	k.settle(early, 0)
+	k.want("in the hour that has taken the tokens over", 400, 400)
+	k.pass(time.Hour)
+	k.do(Request{Op: Take, N: 500})
+	k.changePlan("daily", daily)
+	k.settle(late, 0)
+	k.want("after that hour", 500, 0)
+}
+
+func TestAnUnnamedRefundLeavesHeldTokensAlone(t *testing.T) {
+	forEachBudget(t, func(k *desk) {
+		k.do(Request{Op: Take, N: 100})
+		x := k.reserve(1, 400, time.Hour)
+		k.do(Request{Op: Refund, N: 300})
+		k.want("refunded", 400, 400)
+		k.do(Request{Op: Take, N: 200})
+		k.settle(x, 0)
+		k.want("cancelled", 200, 0)
+	})
+}
+
+// A bucket with several rates goes by the marks. After an unnamed refund or a change of plan they tell too little.
+func TestABucketWithSeveralRatesNeverGivesTooMuchBack(t *testing.T) {
+	twoRates := bucket.Spec{Rates: []bucket.Rate{bucket.Per(1000, 365*day), bucket.Per(1500, 2*365*day)}}
+	for name, c := range map[string]struct {
+		between     func(*desk)
+		least, most int64
+	}{
+		"nothing":           {func(*desk) {}, 450, 450},
+		"an unnamed refund": {func(k *desk) { k.do(Request{Op: Refund, N: 300}) }, 350, 600},
+		"a change of plan":  {func(k *desk) { k.changePlan("other", twoRates) }, 450, 700},
+		"an expiry":         {func(k *desk) { k.pass(time.Hour) }, 450, 450},
+	} {
+		k := newDesk(t, twoRates)
+		k.do(Request{Op: Take, N: 100})
+		x := k.reserve(1, 400, time.Minute)
+		c.between(k)
+		k.do(Request{Op: Take, N: 200})
+		k.settle(x, 150)
+		if used := k.used(); used < c.least || used > c.most {
+			t.Errorf("after %s: %d are used, want %d to %d", name, used, c.least, c.most)
+		}
+	}
+}
+
+func TestCancelsInASlidingWindowAfterAnUnnamedRefund(t *testing.T) {
+	k := newDesk(t, thousandPer("sliding_window", time.Hour))
+	first := k.reserve(1, 300, MaxTTL)
+	second := k.reserve(2, 300, MaxTTL)
+	k.do(Request{Op: Refund, N: 300})
+	k.do(Request{Op: Take, N: 400})
+	k.pass(90 * time.Minute)
+	k.settle(first, 0)
+	k.settle(second, 0)
+	k.want("half of the take has faded", 200, 0)
+}
+
+// mergeBothWays runs a check on owners that have got two records in each order, and again.
+func (k *desk) mergeBothWays(a, b *replica.Record, check func(*desk)) {
+	for _, records := range [][]*replica.Record{{a, b}, {b, a}, {a, b, a, b}, {b, a, b, a}} {
+		check(k.next(records...))
+	}
+}
+
+func TestAMergeRepeatsNoOperationOnReservations(t *testing.T) {
+	for name, c := range map[string]struct {
+		atOld, atNew   int64 // the cost; -1: no commit
+		ttl            time.Duration
+		used, reserved int64 // without the plain takes
+	}{
+		"a commit at both":            {150, 150, time.Hour, 150, 0},
+		"an excess at both":           {600, 600, time.Hour, 600, 0},
+		"a cancel at both":            {0, 0, time.Hour, 0, 0},
+		"an expiry at both":           {-1, -1, time.Millisecond, 0, 0},
+		"a late commit at both":       {150, 150, time.Millisecond, 150, 0},
+		"a commit at the new one":     {-1, 150, time.Hour, 150, 0},
+		"an unanswered commit so far": {600, -1, time.Hour, 400, 400},
+	} {
+		forEachBudget(t, func(old *desk) {
+			old.do(Request{Op: Take, N: 200})
+			x := old.reserve(1, 400, c.ttl)
+			successor := old.next(old.record())
+			diverge := func(k *desk, cost int64) {
+				k.pass(time.Second)
+				k.do(Request{Op: Take, N: 10})
+				if cost >= 0 {
+					k.settle(x, cost)
+				}
+			}
+			old.reserve(2, 30, time.Hour) // never answered
+			diverge(old, c.atOld)
+			diverge(successor, c.atNew)
+			old.mergeBothWays(old.record(), successor.record(), func(k *desk) {
+				k.want(name, 220+c.used, c.reserved)
+				if d := k.settle(x, 150); d.Repeated != (c.atNew >= 0) {
+					k.Errorf("%s, one more commit: %+v", name, d)
+				}
+			})
+		})
+	}
+}
+
+func TestAMergeOfUnrelatedRecordsKeepsAllReservations(t *testing.T) {
+	forEachBudget(t, func(old *desk) {
+		settled := old.reserve(1, 100, time.Hour)
+		old.settle(settled, 50)
+		expired := old.reserve(2, 100, time.Millisecond)
+		open := old.reserve(3, 200, time.Hour)
+		old.reserve(4, 300, time.Hour) // never answered
+		successor := old.next()
+		repeated := successor.reserve(4, 300, time.Hour)
+		old.mergeBothWays(old.record(), successor.record(), func(k *desk) {
+			k.want("merged", 550, 500)
+			for _, x := range []ticket{settled, expired, open, repeated} {
+				if d := k.settle(x, 10); d.Status != OK || d.Repeated != (x == settled) {
+					k.Errorf("reservation %d: %+v", x.id, d)
+				}
+			}
+			k.want("settled", 80, 0)
+		})
+		successor.do(Request{Op: Reset})
+		old.mergeBothWays(old.record(), successor.record(), func(k *desk) {
+			k.settle(open, 210)
+			k.want("an excess after a reset", 10, 0)
+		})
+	})
+}
+
+func TestReservationsOfAKeyAreBounded(t *testing.T) {
+	k := newDesk(t, budgets[1])
+	k.reserve(1, 1, time.Minute)
+	fill := func(open, expired int) { // quicker than so many requests
+		p, _ := k.o.Store.Lock(0, k.now)
+		defer p.Unlock()
+		x := k.o.load(p, k.now, &Request{Policy: &k.policy, Key: "k"})
+		defer x.free()
+		for range open {
+			x.insert(reservation{at: k.now, until: k.now, end: k.now + int64(time.Minute)})
+		}
+		for range expired {
+			x.expired = append(x.expired, expiredReservation{end: k.now})
+		}
+		x.store(p, "api", "k", day, false)
+	}
+	wantFull := func() {
+		t.Helper()
+		before := k.used()
+		if d := k.do(Request{Op: Reserve, Reservation: 9, N: 1}); d.Status != Full || k.used() != before {
+			t.Errorf("got %+v, want no room and no charge", d)
+		}
+	}
+	fill(MaxOpen-2, 0)
+	k.reserve(2, 1, time.Minute)
+	wantFull()
+	k.pass(time.Minute)
+	fill(0, MaxReservations-MaxOpen-1)
+	k.reserve(3, 1, time.Minute)
+	wantFull()
+	k.pass(time.Duration(keptAfterEnd))
+	k.reserve(4, 1, time.Minute)
+}
+
+func TestReservationsCountAgainstTheMemory(t *testing.T) {
+	k := newDesk(t, thousandPer("fixed_window", time.Minute))
+	const most = 16 << 10
+	b := budget.New(0, most)
+	k.o = New(k.o.cfg, replica.Config{Partitions: 1, Budget: b})
+	first := k.reserve(0, 0, time.Hour)
+	n := uint64(1)
+	for k.do(Request{Op: Reserve, Reservation: n, TTL: time.Hour}).Status == OK {
+		n++
+	}
+	if n < 50 || n > most/16 {
+		t.Errorf("%d reservations fit into %d bytes", n, most)
+	}
+	k.pass(time.Hour + LateCommit)
+	k.o.Evict(k.now, 100)
+	if d := k.settle(first, 1); d.Status != OK || d.Repeated {
+		t.Errorf("a late commit without room, after an eviction: %+v", d)
+	}
+	k.pass(2 * time.Minute)
+	k.o.Evict(k.now, 100)
+	if k.record() != nil || b.Keys() != 0 {
+		t.Error("the record outlives its reservations")
+	}
+}
+
+func TestSettledReservationsTakeNoMemory(t *testing.T) {
+	k := newDesk(t, budgets[1])
+	for id := range uint64(1000) {
+		k.settle(k.reserve(id, 1, time.Minute), 1)
+	}
+	if n := len(k.record().Data); n > 64 {
+		t.Errorf("the record has %d bytes", n)
+	}
+}
+
+func TestAKeyWithOpenReservationsHasNoCell(t *testing.T) {
+	k := newDesk(t, thousandPer("token_bucket", day))
+	k.o.now = func() int64 { return k.now }
+	take := Request{Op: Take, N: 1, Counter: noCounter{}}
+	hasCell := func() bool {
+		k.do(take)
+		k.do(take)
+		return k.o.findCell(0, 0, "api", "k") != nil
+	}
+	before := hasCell()
+	x := k.reserve(1, 400, time.Minute)
+	during := hasCell()
+	k.pass(time.Minute)
+	if after := hasCell(); !before || during || !after {
+		t.Errorf("a cell before, during and after a reservation: %v, %v, %v", before, during, after)
+	}
+	if d := k.settle(x, 100); d.Repeated || d.Used != 106 {
+		t.Errorf("a late commit: %+v", d)
+	}
+}
+
+type noCounter struct{}
+
+func (noCounter) Count(string, int64, int64, int64) {}
+
+func TestReservationsSurviveTheirBytes(t *testing.T) {
+	l := newLife(t, budgets[0])
+	o := l.owner()
+	written, read := o.newKey(l.now), o.newKey(l.now)
+	written.policy = &l.policy
+	written.reservations = reservations{secrets: []uint64{1 << 63, 2}, keptUntil: l.now + 9,
+		open: []reservation{{id: 1<<64 - 1, seal: 3, estimate: 400, held: 7,
+			at: l.now - 5, until: l.now + 6, end: l.now + 8}},
+		expired: []expiredReservation{{seal: 5, end: l.now - 4}}}
+	read.record = replica.Record{Rule: l.policy.Text, Updated: l.now, Data: written.encode(nil)}
+	if ok := read.decode(nil); !ok || !reflect.DeepEqual(read.reservations, written.reservations) {
+		t.Errorf("read %+v, want %+v", read.reservations, written.reservations)
+	}
+
+	request := Request{Op: Reserve, Key: "k", N: 4, Reservation: 1 << 63, TTL: time.Minute, Seal: 7}
+	decision := Decision{Status: OK, Seal: 1<<64 - 1, Ends: l.now, Repeated: true}
+	var w wire.Writer
+	request.Write(&w, l.now)
+	decision.Write(&w, Reserve)
+	var in wire.Reader
+	in.Reset(w.Bytes())
+	var r Request
+	var d Decision
+	r.Read(&in, l.now)
+	d.Read(&in, Reserve)
+	if !reflect.DeepEqual(r, request) || !reflect.DeepEqual(d, decision) {
+		t.Errorf("read %+v and %+v", r, d)
+	}
+}
+
+func BenchmarkReserveAndSettleBeside1000Open(b *testing.B) {
+	for _, algorithm := range []string{"token_bucket", "fixed_window"} {
+		b.Run(algorithm, func(b *testing.B) {
+			k := newDesk(b, bucket.Spec{Algorithm: algorithm, Rates: []bucket.Rate{bucket.Per(1e9, 365*day)}})
+			for id := range uint64(1000) {
+				k.pass(time.Millisecond)
+				k.reserve(id, 50, 5*time.Minute)
+			}
+			for b.Loop() {
+				k.settle(k.reserve(1000, 50, 5*time.Minute), 5)
+			}
+			b.ReportMetric(float64(len(k.record().Data)), "B/record")
+		})
+	}
+}
