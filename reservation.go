@@ -51,7 +51,7 @@ func (l *Limiter) Reserve(ctx context.Context, key string, estimate int64, ttl t
 }
 
 // Reserve is [Limiter.Reserve] for several limits or keys. Like [Node.TakeAll], it holds all costs or none.
-// The list must not be empty.
+// The list has 1 to 1000 requests.
 func (n *Node) Reserve(ctx context.Context, ttl time.Duration, reqs []Request) (Reservation, Result) {
 	return Idempotent{node: n}.Reserve(ctx, ttl, reqs)
 }
@@ -78,8 +78,8 @@ func checkReservation(ttl time.Duration, requests int) error {
 	if ttl < 0 || ttl > MaxReservationTTL {
 		return fmt.Errorf("%w: %v; a reservation lives for at most %v", errs.ErrTTL, ttl, MaxReservationTTL)
 	}
-	if requests == 0 {
-		return fmt.Errorf("%w: a reservation needs at least one request", ErrInvalid)
+	if requests == 0 || requests > hybrid.MaxReservedTakes {
+		return fmt.Errorf("%w: a reservation has 1 to %d requests, not %d", ErrInvalid, hybrid.MaxReservedTakes, requests)
 	}
 	return nil
 }
@@ -131,8 +131,9 @@ func (r Reservation) Requests() (reqs []Request) {
 // charges its whole cost. A request that passed only by dry run changes nothing.
 //
 // After ErrUnreachable some keys may be settled, and others not. Call Commit again with the same costs: no key counts
-// them twice. The other errors are ErrUnknownReservation, ErrReservationExpired, ErrClosed, and ErrInvalid for wrong
-// costs.
+// them twice. A Cancel instead would drop the cost of the keys that are still open.
+//
+// The other errors are ErrUnknownReservation, ErrReservationExpired, ErrClosed, and ErrInvalid for wrong costs.
 func (r Reservation) Commit(ctx context.Context, costs ...int64) Settlement {
 	if r.ticket == nil {
 		return Settlement{Err: fmt.Errorf("%w: nothing was reserved", ErrUnknownReservation)}

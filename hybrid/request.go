@@ -419,6 +419,9 @@ func (r *request) overflow(now int64) (moved bool) {
 		r.result = Decision{OK: true, Mode: r.def.spec.Mode, Source: SourceAllow, MaxExcess: r.def.Overshoot}
 	default:
 		r.fail(ErrOverflow)
+		if r.Op == owner.Reserve {
+			r.result.Err = errNoRoomToReserve
+		}
 	}
 	return false
 }

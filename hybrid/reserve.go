@@ -17,8 +17,12 @@ import (
 // A reservation is a take-all whose keys list their tokens at their owners, until they are settled or expire.
 // An owner answers only when its backup has the record. It carries out each step once, so a node may always ask again.
 
-// MaxReservationTTL is the longest life of a reservation.
-const MaxReservationTTL = owner.MaxTTL
+const (
+	// MaxReservationTTL is the longest life of a reservation.
+	MaxReservationTTL = owner.MaxTTL
+	// MaxReservedTakes bounds the takes of one reservation, and so the work that a forged ticket can cause.
+	MaxReservedTakes = 1000
+)
 
 // Errors of reservations.
 var (
@@ -31,6 +35,9 @@ var (
 
 	errDamagedTicket = fmt.Errorf("%w: the id is damaged; pass it on unchanged", ErrUnknownReservation)
 	errNotAtOwner    = fmt.Errorf("%w: the owner of the key has not made it, or has lost it", ErrUnknownReservation)
+
+	errNoRoomToReserve = fmt.Errorf("%w, or the key has too many reservations; settle them, or raise max_memory",
+		ErrOverflow)
 )
 
 // ofReservation says that an operation makes or settles a reservation.
@@ -50,7 +57,7 @@ func needsBackup(r *owner.Request) bool { return r.Policy.NeedsBackup || countsO
 // confirmed says that the answer to a request waits until the backup has the record.
 func confirmed(r *owner.Request) bool { return r.Policy.Confirmed() || countsOnce(r) }
 
-// Reserve holds the costs of all takes for ttl, or none. There is at least one take, and ttl is above 0 and at most
+// Reserve holds the costs of all takes for ttl, or none. There are 1 to MaxReservedTakes takes, and ttl is within
 // MaxReservationTTL. Reserve changes the Purpose of the takes. The ticket is nil unless the decision is OK.
 func (e *Engine) Reserve(ctx context.Context, takes []Take, ttl time.Duration) (*Ticket, AllDecision) {
 	for i := range takes {
@@ -226,7 +233,9 @@ func (k *heldKey) settle(ctx context.Context, number uint64) {
 		k.result = Decision{Mode: r.def.spec.Mode, Err: errNotAtOwner}
 		return
 	}
-	r.clearRefusals(ctx)
+	if k.actual < k.estimate {
+		r.clearRefusals(ctx)
+	}
 	k.result = r.corrected()
 	k.repeated = r.answer.Repeated
 	if r.result.OK && !k.repeated && k.actual > k.estimate {

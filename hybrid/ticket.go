@@ -71,5 +71,5 @@ func (t *Ticket) valid() bool {
 		}
 		keys += 1 + len(take.Parents)
 	}
-	return keys > 0 && keys == len(t.Seals) && t.Ends > 0
+	return keys > 0 && keys == len(t.Seals) && len(t.Takes) <= MaxReservedTakes && t.Ends > 0
 }

@@ -147,6 +147,11 @@ var budgetFaults = []struct {
 		time.Sleep(time.Duration(b.rng.Int64N(int64(4 * time.Second))))
 		b.heal()
 	}},
+	{"cut in one direction", func(b *bubble, h *host) {
+		b.cut(h, oneOf(b.rng, b.others(h)...))
+		time.Sleep(4 * time.Second)
+		b.heal()
+	}},
 	{"loss", func(b *bubble, _ *host) {
 		b.weather(simnet.Conditions{Loss: 0.1, Duplicate: 0.05, DelayMax: 10 * time.Millisecond})
 		time.Sleep(3 * time.Second)
@@ -163,8 +168,12 @@ var budgetFaults = []struct {
 }
 
 func TestReservationsUnderFaultsMatchTheirTwin(t *testing.T) {
-	limit := jatah.Limit{Name: "budget", Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(twinBudget)}
+	algorithms := []string{jatah.FixedWindow, jatah.SlidingWindow, jatah.TokenBucket}
 	for seed := *firstSeed; seed < *firstSeed+*budgetSeeds; seed++ {
+		limit := jatah.Limit{Name: "budget", Algorithm: algorithms[seed%3], Rate: jatah.PerDay(twinBudget)}
+		if limit.Algorithm == jatah.TokenBucket { // no whole token refills during the test
+			limit.Rate, limit.Burst = jatah.PerDay(1), twinBudget
+		}
 		inBubble(t, seed, limit, 3, func(b *bubble) { b.playBudgets(3 + int((seed-1)%8)) })
 	}
 }

@@ -1,0 +1,124 @@
+package clustertest
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
+)
+
+func TestAForgedReservationChangesNothing(t *testing.T) {
+	var foreign string
+	withBudgets(t, 1, func(c budgets) { foreign = c.reserve(1, "team", "k", 400, 0) })
+	withBudgets(t, 3, func(c budgets) {
+		id := c.reserve(1, "team", "k", 400, 0)
+		c.reserve(1, "team", "other", 100, 0)
+		bad := map[string]string{"empty": "", "cut": id[:len(id)-2], "of another cluster": foreign}
+		for name, forge := range map[string]func(*hybrid.Ticket){
+			"nonce":    func(t *hybrid.Ticket) { t.Nonce++ },
+			"seals":    func(t *hybrid.Ticket) { t.Seals = []uint64{1, 2} },
+			"key":      func(t *hybrid.Ticket) { t.Takes[0].Key = "other" },
+			"limit":    func(t *hybrid.Ticket) { t.Takes[0].Limit = "calls" },
+			"no limit": func(t *hybrid.Ticket) { t.Takes[0].Limit = "nothing" },
+			"plan":     func(t *hybrid.Ticket) { t.Takes[0].Plan = "pro" },
+			"estimate": func(t *hybrid.Ticket) { t.Takes[0].Cost = 500 },
+			"parent":   func(t *hybrid.Ticket) { t.Takes[0].Parents, t.Seals = nil, t.Seals[:1] },
+		} {
+			ticket, _ := hybrid.ParseTicket(id)
+			forge(ticket)
+			bad[name] = ticket.String()
+		}
+		for name, id := range bad {
+			if s := c.commit(2, id, 10); !errors.Is(s.Err, jatah.ErrUnknownReservation) {
+				t.Errorf("%s: %+v", name, s)
+			}
+		}
+		c.want("team", "k", 0, 400)
+		c.want("budget", "budget", 0, 500)
+		c.want("calls", "k", 0, 0)
+	})
+}
+
+func TestResetAndRefundGiveNoReservedTokenBackTwice(t *testing.T) {
+	for _, algorithm := range []string{jatah.TokenBucket, jatah.FixedWindow, jatah.SlidingWindow} {
+		inAlone(t, func(node *jatah.Node) {
+			ctx := context.Background()
+			l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(10), Algorithm: algorithm})
+			before, _ := l.Reserve(ctx, "k", 10, 0)
+			l.Refund(ctx, "k", 4) // nothing is spent, so nothing comes back
+			wantLeft(t, l, "k", 0)
+			l.Reset(ctx, "k")
+			after, _ := l.Reserve(ctx, "k", 10, 0)
+			before.Cancel(ctx)
+			wantLeft(t, l, "k", 0)
+			after.Cancel(ctx)
+			wantLeft(t, l, "k", 10)
+		})
+	}
+}
+
+func TestWrongReservations(t *testing.T) {
+	inAlone(t, func(node *jatah.Node) {
+		ctx, rate := context.Background(), jatah.PerDay(10)
+		l := mustLimit(t, node, jatah.Limit{Rate: rate})
+		split := mustLimit(t, node, jatah.Limit{Name: "split", Rate: rate, Mode: jatah.Split, DryRun: true})
+		permits := mustLimit(t, node, jatah.Limit{Name: "permits", Algorithm: jatah.Concurrency, Max: 1})
+		for i, row := range []struct {
+			l   *jatah.Limiter
+			ttl time.Duration
+		}{{l, -1}, {l, jatah.MaxReservationTTL + 1}, {split, 0}, {permits, 0}} {
+			if _, d := row.l.Reserve(ctx, "k", 1, row.ttl); d.OK || !errors.Is(d.Err, jatah.ErrInvalid) {
+				t.Errorf("row %d: %v", i, d)
+			}
+		}
+		if _, result := node.Reserve(ctx, 0, nil); !errors.Is(result.Err, jatah.ErrInvalid) {
+			t.Errorf("no request: %+v", result)
+		}
+		none, d := l.Reserve(ctx, "k", 11, 0)
+		if d.RetryAfter != jatah.Never || !errors.Is(none.Cancel(ctx).Err, jatah.ErrUnknownReservation) {
+			t.Errorf("above the burst: %v", d)
+		}
+	})
+}
+
+func TestAKeyThatMayTakeNothingIsStillSettled(t *testing.T) {
+	inAlone(t, func(node *jatah.Node) {
+		ctx := context.Background()
+		l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(100)})
+		first, _ := l.Reserve(ctx, "k", 40, 0)
+		second, _ := l.Reserve(ctx, "k", 40, 0)
+		if err := node.SetOverride(ctx, "api", jatah.Override{Key: "k", Block: true}); err != nil {
+			t.Fatal(err)
+		}
+		if _, d := l.Reserve(ctx, "k", 1, 0); d.OK || !d.Blocked {
+			t.Errorf("a blocked key: %v", d)
+		}
+		if s := first.Commit(ctx, 10); s.Err != nil || s.Decisions[0].Remaining != 50 {
+			t.Errorf("a blocked key: %+v", s)
+		}
+		mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(0)})
+		if s := second.Commit(ctx, 50); s.Err != nil || !s.Decisions[0].OK {
+			t.Errorf("a rate of 0: %+v", s)
+		}
+	})
+}
+
+func TestOpenReservationsCountAgainstTheMemory(t *testing.T) {
+	for _, overflow := range []string{"allow", "shared"} {
+		inAloneWith(t, jatah.Config{MaxKeys: 1, Overflow: overflow}, func(node *jatah.Node) {
+			ctx := context.Background()
+			l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerSecond(10)})
+			r, _ := l.Reserve(ctx, "k", 1, 0)
+			time.Sleep(time.Minute) // the key is full again, but its record must stay
+			if _, d := l.Reserve(ctx, "other", 1, 0); d.OK || !errors.Is(d.Err, jatah.ErrOverflow) {
+				t.Errorf("overflow %s: %v", overflow, d)
+			}
+			if s := r.Commit(ctx, 5); s.Err != nil || s.Decisions[0].Remaining != 6 {
+				t.Errorf("overflow %s: %+v", overflow, s)
+			}
+		})
+	}
+}
