@@ -8,13 +8,19 @@ import (
 // TestNobodyInnocentIsRefused holds both promises for a crowd of users, under each kind of event and under mixes.
 func TestNobodyInnocentIsRefused(t *testing.T) {
 	const planned = "jlRJdx"
-	for _, events := range append(strings.Split(planned+"SrchNpabk", ""), "", planned, planned+"SrcNpab") {
+	rows := []string{"", planned, planned + "SrcNpab"}
+	if *longForm { // each event by itself
+		rows = append(rows, strings.Split(planned+"SrchNpabk", "")...)
+	}
+	for _, events := range rows {
 		eachSeed(t, events, func(t *testing.T, seed uint64) {
 			playCrowd(t, 3+int(seed%3), seed, events).verdict(strings.Trim(events, planned) == "")
 		})
 	}
 	eachSeed(t, "two nodes", func(t *testing.T, seed uint64) { playCrowd(t, 2, seed, "rNpS").verdict(false) })
-	eachSeed(t, "twenty nodes", func(t *testing.T, seed uint64) { playCrowd(t, 20, seed, "ND").verdict(false) })
+	if *longForm {
+		eachSeed(t, "twenty nodes", func(t *testing.T, seed uint64) { playCrowd(t, 20, seed, "ND").verdict(false) })
+	}
 }
 
 // verdict ends a test. exact says that there was no fault, so nothing may pass beyond the limit.

@@ -11,11 +11,13 @@ import (
 
 var schedules = flag.Uint64("schedules", 1, "random schedules for each row of the property tests")
 
+var longForm = flag.Bool("long", false, "run all rows of the slowest tests, as the step longer of .ci/run does")
+
 const allFaults = "pabschrjklR"
 
-// faultRows are each kind of fault by itself, and all of them. The short form has the last.
+// faultRows are each kind of fault by itself, and all of them. Without -long, there is only the last.
 func faultRows() []string {
-	if testing.Short() {
+	if !*longForm {
 		return []string{allFaults}
 	}
 	return []string{"", "p", "ab", "s", "ch", "r", "j", "k", "l", "R", "w", allFaults}

@@ -134,7 +134,11 @@ func TestWorkloads(t *testing.T) {
 	var b strings.Builder
 	fmt.Fprintf(&b, "\n%-46s %-15s %11s %8s %8s %8s %10s\n",
 		"", "", "utilization", "excess", "waited", "local", "msg/s/node")
-	for _, l := range workloads() {
+	for i, l := range workloads() {
+		inShortForm := i == 0 || l.local() > 0 // one saturated limit, and those with steady traffic
+		if !inShortForm && !*longForm && !*printTable {
+			continue
+		}
 		for _, c := range columns {
 			if c.phi > 0 && l.flash > 0 && !*printTable {
 				continue // it takes seconds, and TestOvershootOfAllNodesAtOnce shows the same

@@ -77,7 +77,7 @@ func TestCutsShorterThanGrace(t *testing.T) {
 }
 
 func TestPausesOfOwnerAndAsker(t *testing.T) {
-	besideOthers(t)
+	slowBesideOthers(t)
 	r := newRig(t, 3, kinds())
 	owner := r.rng.IntN(3)
 	asker := r.except(owner)[r.rng.IntN(2)]
@@ -181,7 +181,7 @@ func TestAKilledOwnerComesBackUnderItsName(t *testing.T) {
 
 // After grace, each side has the whole limit. When the cut heals, all nodes share one limit again.
 func TestASplitLongerThanGrace(t *testing.T) {
-	besideOthers(t)
+	slowBesideOthers(t)
 	const grace = 5 * time.Second
 	// The burst is small, so a doubled limit shows within seconds.
 	rules := []rule{{"strict-wait", 30, 15, "strict", "wait"}, {"hybrid-wait", 30, 15, "hybrid", "wait"},

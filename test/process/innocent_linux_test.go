@@ -160,7 +160,7 @@ func TestInnocentsWhenANodeIsKilledForGood(t *testing.T) {
 }
 
 func TestInnocentsWhenEachNodeIsReplacedUnderANewName(t *testing.T) {
-	besideOthers(t)
+	slowBesideOthers(t)
 	r := startRig(t, 3, 3, []rule{perUser})
 	c := r.crowd()
 	for i, m := range r.nodes {
@@ -173,7 +173,7 @@ func TestInnocentsWhenEachNodeIsReplacedUnderANewName(t *testing.T) {
 }
 
 func TestInnocentsWhenEachOfTwoNodesIsKilled(t *testing.T) {
-	besideOthers(t)
+	slowBesideOthers(t)
 	r := startRig(t, 2, 2, []rule{perUser})
 	c := r.crowd()
 	first := r.coordinator()

@@ -149,7 +149,7 @@ func TestInnocentsAtAColdStart(t *testing.T) {
 }
 
 func TestInnocentsWhenANodeStopsTenTimes(t *testing.T) {
-	besideOthers(t)
+	slowBesideOthers(t)
 	servers := startCluster(t, 3, slowLimits...)
 	logins(t, servers, 5, true)
 	newcomers(t, servers, func() {

@@ -98,6 +98,17 @@ func besideOthers(t *testing.T) {
 	t.Parallel()
 }
 
+var longForm = flag.Bool("long", false, "also run the slowest tests, as the step longer of .ci/run does")
+
+// slowBesideOthers is besideOthers for a test that runs only with -long. Add its name to the step longer of .ci/run.
+func slowBesideOthers(t *testing.T) {
+	t.Helper()
+	if !*longForm {
+		t.Skip("takes more than 10 s; run it with -long")
+	}
+	besideOthers(t)
+}
+
 func needProcesses(t *testing.T) {
 	t.Helper()
 	if testing.Short() {

@@ -106,7 +106,7 @@ func TestOneNodeAloneAdmitsItsThirdInSplitMode(t *testing.T) {
 }
 
 func TestDemoKeepsThePromiseAndLeavesNothingBehind(t *testing.T) {
-	besideOthers(t)
+	slowBesideOthers(t)
 	cmd := exec.Command(binary, "demo", "--duration", "8s", "--limit", "api=100/s,burst=100")
 	// The nodes of this demo are known by a mark in their environment.
 	mark := fmt.Sprintf("DEMO_TEST_MARK=%d-%d", os.Getpid(), time.Now().UnixNano())
