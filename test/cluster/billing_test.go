@@ -121,6 +121,13 @@ func TestAKeyGetsItsAmountsAndItsBillingDayApart(t *testing.T) {
 					d := at(node).Take(t.Context(), key, 10)
 					wantMonth(t, "a take of "+key, d.Remaining, d.ResetAfter, left, midnightOf(1, c.day))
 				}
+				held, _ := at(nodes[1]).Reserve(t.Context(), key, 400, 0)
+				elsewhere, err := nodes[2].Reservation(held.ID())
+				if err != nil {
+					t.Fatal(err)
+				}
+				d := elsewhere.Commit(t.Context(), 150).Decisions[0]
+				wantMonth(t, "a commit of "+key, d.Remaining, d.ResetAfter, left-150, midnightOf(1, c.day))
 			}
 		}
 	})
