@@ -43,7 +43,7 @@ var mutants = []mutant{
 	{"the backup gets the records", "internal/replica/roles.go",
 		"to = c.Backup(p.id)", "", "TestTheBackupKeepsBalancesThroughACrash"},
 	{"an answer waits for the backup", "serve.go",
-		"confirm := r.Policy.Confirmed()", "confirm := false", "TestAConfirmedTakeOutlivesItsOwner"},
+		"confirm := confirmed(r)", "confirm := false", "TestAConfirmedTakeOutlivesItsOwner"},
 	{"a late record is merged", "internal/owner/merge.go",
 		"case k.policy.Permits:", "case true:\ncase k.policy.Permits:", "TestALateHandOffIsMerged"},
 
