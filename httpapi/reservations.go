@@ -33,6 +33,9 @@ func (h *Handler) reserve(ctx context.Context, s *scratch, deny int) (a answer, 
 	reservation, r := s.once.Reserve(ctx, ttl, asks)
 	h.reportItems(ctx, "reserve", began, s.items, r.Decisions)
 	switch {
+	case errors.Is(r.Err, jatah.ErrOverflow):
+		return a, undecided("There is no room for the reservation: the key has too many, or the memory for keys is " +
+			"full. Settle reservations before their ttl ends, or raise max_keys or max_memory.")
 	case r.Err != nil && asList:
 		return a, h.problemOfAll(r, s.items)
 	case r.Err != nil:

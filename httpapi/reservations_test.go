@@ -327,3 +327,42 @@ func TestATokenSettlesOnlyReservationsOfItsLimits(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 }
+
+func TestACommitCountsWhateverHasBecomeOfTheKeysAmounts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newAPI(t, Config{})
+		const limit = `{"algorithm":"fixed_window","rate":"1000/h"`
+		put := func(path, body string) {
+			if w := a.call("PUT", path, body); w.Code/100 != 2 {
+				t.Fatalf("PUT %s: %d %s", path, w.Code, w.Body)
+			}
+		}
+		put("/v1/limits/budget", limit+`,"plans":{"gold":{"rate":"5000/h"}}}`)
+		own := a.post(200, "/v1/reserve", `{"limit":"budget","key":"own","cost":1500,"rate":"2000/h"}`)
+		w := a.call("POST", "/v1/commit", commitBody(own.Reservation, 1200))
+		if w.Header().Get("X-RateLimit-Limit") != "2000" || w.Header().Get("X-RateLimit-Remaining") != "800" {
+			t.Errorf("with amounts in the request: %v %s", w.Header(), w.Body)
+		}
+		inline := a.post(200, "/v1/reserve", `{"limit":"1000/d","key":"k","cost":400}`)
+		if r := a.commit(inline.Reservation, 150); r.Remaining != 850 {
+			t.Errorf("with a definition in the request: %+v", r)
+		}
+
+		gold := a.post(200, "/v1/reserve", `{"limit":"budget","key":"k","cost":400,"plan":"gold"}`)
+		put("/v1/limits/budget", limit+"}")
+		put("/v1/overrides", `{"limit":"budget","key":"k","block":true}`)
+		a.post(429, "/v1/reserve", `{"limit":"budget","key":"k"}`)
+		if r := a.commit(gold.Reservation, 150); !r.Allowed {
+			t.Errorf("blocked, and without its plan: %+v", r)
+		}
+		a.call("DELETE", "/v1/overrides?limit=budget&key=k", "")
+		a.wantUse("budget", 150, 0)
+	})
+}
+
+func TestADryRunGivesAReservationThatCanBeCommitted(t *testing.T) {
+	a := newAPI(t, Config{}, jatah.Limit{Name: "trial", Rate: jatah.PerHour(10), DryRun: true})
+	if r := a.commit(a.reserve("trial", 400), 150); !r.Allowed {
+		t.Errorf("%+v", r)
+	}
+}

@@ -94,18 +94,38 @@ func TestABudgetHoldsThoughItsOwnerIsKilled(t *testing.T) {
 	}
 	calls.Wait()
 
-	var state client.State
-	wait(t, "nothing being held", func() bool {
-		var err error
-		state, err = limiters[0].Peek(t.Context(), key)
-		return err == nil && state.Held == 0
-	})
+	settled := func() (state client.State) {
+		wait(t, "nothing being held", func() bool {
+			var err error
+			state, err = limiters[0].Peek(t.Context(), key)
+			return err == nil && state.Held == 0
+		})
+		s.check(t, state)
+		return state
+	}
+	settled()
+
+	// The tokens that have come back are there for later calls, and no more than those.
+	for s.spent.Load()+estimate <= budget {
+		if err := s.call(ctx, limiters[0], key, estimate, func() {}); err != nil {
+			t.Fatalf("after %d tokens: %v", s.spent.Load(), err)
+		}
+	}
+	passed := func() { t.Error("a call passed beyond the budget") }
+	if err := s.call(ctx, limiters[0], key, estimate, passed); err != nil {
+		t.Fatal(err)
+	}
+	if settled().Owner == "n1" {
+		t.Error("the owner was not killed")
+	}
+}
+
+// check compares the commits with the budget, and with a key that holds nothing.
+func (s *spending) check(t *testing.T, state client.State) {
+	t.Helper()
 	spent, short, late := s.spent.Load(), s.short.Load(), s.late.Load()
 	t.Logf("%d commits of %d tokens, %d refusals; the estimates fell short by %d, and %d came late",
 		s.commits.Load(), spent, s.refusals.Load(), short, late)
-	if state.Owner == "n1" {
-		t.Error("the owner was not killed")
-	}
 	if spent > budget+short+late {
 		t.Errorf("%d tokens were spent of a budget of %d", spent, budget)
 	}
