@@ -22,6 +22,15 @@ type Receipt struct {
 	knowsChain bool             // false if a caller has filled the receipt in
 }
 
+// TakeRefundable is [Limiter.Take] for tokens that [Limiter.Settle] may give back. It uses no standing credit, so it
+// usually waits for the key's owner. Unlike [Limiter.Reserve], it waits for no backup, and has the limit's Fallback.
+func (l *Limiter) TakeRefundable(ctx context.Context, key string, cost int64) (d Decision) {
+	if pending := l.limit.Begin(&d, key, cost, hybrid.Refundable); pending != nil {
+		return l.limit.Finish(ctx, pending)
+	}
+	return d
+}
+
 // oldestTake bounds the age of a take. A larger age could overflow at the owner, and the take would seem new.
 const oldestTake = Never / 2
 

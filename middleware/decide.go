@@ -170,10 +170,13 @@ func (v *Verdict) take(ctx context.Context) bool {
 	if len(tokens) == 0 {
 		return true
 	}
-	// Only a take-all gives receipts under a parent, and makes a take that the answer may undo.
 	t := &v.Takes[tokens[0]]
-	if len(tokens) == 1 && !t.hasParent() && v.rule.Uses[tokens[0]].Counts == nil {
-		t.Decision = t.limiter.Take(ctx, t.Key, t.Cost)
+	if len(tokens) == 1 && !t.hasParent() { // under a parent, only a take-all gives receipts
+		if v.rule.Uses[tokens[0]].Counts != nil { // the answer may undo the take
+			t.Decision = t.limiter.TakeRefundable(ctx, t.Key, t.Cost)
+		} else {
+			t.Decision = t.limiter.Take(ctx, t.Key, t.Cost)
+		}
 		return v.record(t)
 	}
 	reqs := make([]jatah.Request, len(tokens))
