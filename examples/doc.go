@@ -4,6 +4,7 @@
 //   - middleware: a shop with rules for visitors, customers, logins and exports.
 //   - frameworks: the middleware in gin, echo and chi.
 //   - clients: Python and Node programs that call the HTTP API.
+//   - gateway: budgets for a chat API with streamed answers, in Go and in Python.
 //   - handlers: a test of your own handler under a monthly quota, in virtual time.
 //   - faults: a test of your own limits while the network fails.
 //   - choosing: the same traffic under each algorithm, as pictures.

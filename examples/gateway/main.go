@@ -1,0 +1,76 @@
+// Command gateway holds each customer to a budget, in front of a chat API with streamed answers.
+//
+// docs/how-to/budgets.md explains it and lists the settings. gateway.py is the same program in Python.
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log"
+	"net/http"
+	"os"
+	"os/signal"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/jatah-io/jatah/client"
+)
+
+func main() {
+	g, err := configure()
+	if err == nil {
+		err = serve("127.0.0.1:"+cmp.Or(os.Getenv("PORT"), "8090"), g)
+	}
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func configure() (*gateway, error) {
+	g := &gateway{upstreamURL: os.Getenv("UPSTREAM_URL"), upstreamToken: os.Getenv("UPSTREAM_TOKEN")}
+	if g.upstreamURL == "" {
+		return nil, errors.New("set UPSTREAM_URL to the address of the chat API")
+	}
+	seconds, err := strconv.Atoi(cmp.Or(os.Getenv("ANSWER_SECONDS"), "180"))
+	if err != nil {
+		return nil, fmt.Errorf("ANSWER_SECONDS: %w", err)
+	}
+	g.answerTime = time.Duration(seconds) * time.Second
+
+	file, err := os.ReadFile(cmp.Or(os.Getenv("CUSTOMERS"), "customers.json"))
+	if err != nil {
+		return nil, err
+	}
+	if err := json.Unmarshal(file, &g.customers); err != nil {
+		return nil, fmt.Errorf("the file of customers: %w", err)
+	}
+	g.jatah, err = client.New(client.Config{
+		Addrs:   strings.Split(cmp.Or(os.Getenv("JATAH_URLS"), "http://127.0.0.1:8080"), ","),
+		Token:   os.Getenv("JATAH_TOKEN"),
+		Timeout: 3 * time.Second,
+		// The client repeats a call at another node. It has enough tries to go on until the call's context ends.
+		Retry: client.Retry{Attempts: 1000, Max: 500 * time.Millisecond},
+	})
+	return g, err
+}
+
+// serve answers requests until a signal comes. Then it waits until the running calls are settled.
+func serve(addr string, handler http.Handler) error {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	srv := &http.Server{Addr: addr, Handler: handler, ReadTimeout: 30 * time.Second}
+	failed := make(chan error, 1)
+	go func() { failed <- srv.ListenAndServe() }()
+	select {
+	case err := <-failed:
+		return err
+	case <-ctx.Done():
+		stop() // A second signal ends the process at once.
+		return srv.Shutdown(context.Background())
+	}
+}

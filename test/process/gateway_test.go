@@ -1,0 +1,184 @@
+package process
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// The gateways of examples/gateway run as processes, between three nodes and a fake chat API.
+
+const (
+	chatBudget   = 5000 // tokens a month of each customer
+	chatBytes    = 400
+	chatEstimate = chatBytes/4 + 1000
+	wordEvent    = `data: {"choices":[{"delta":{"content":"word"}}],"usage":null}` + "\n\n"
+	doneEvent    = "data: [DONE]\n\n"
+)
+
+func usageEvent(tokens int) string {
+	return fmt.Sprintf(`data: {"choices":[],"usage":{"total_tokens":%d}}`+"\n\n", tokens)
+}
+
+func TestGatewayRecipes(t *testing.T) {
+	besideOthers(t)
+	source, err := filepath.Abs("../../examples/gateway")
+	if err != nil {
+		t.Fatal(err)
+	}
+	nodes := startCluster(t, 3, "--config", filepath.Join(source, "jatah.yaml"))
+	t.Run("Go", func(t *testing.T) {
+		gateway := filepath.Join(t.TempDir(), "gateway.exe")
+		if out, err := exec.Command("go", "build", "-o", gateway, source).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		testGateway(t, nodes, gateway)
+	})
+	t.Run("Python", func(t *testing.T) {
+		if err := exec.Command("python3", "-c", "import sys; assert sys.version_info >= (3, 9)").Run(); err != nil {
+			t.Skipf("python3 is missing or older than 3.9: %v", err)
+		}
+		testGateway(t, nodes, "python3", filepath.Join(source, "gateway.py"))
+	})
+}
+
+func testGateway(t *testing.T, nodes []*server, command ...string) {
+	rig := newGatewayRig(t, nodes, command)
+	rig.start(t, 180)
+	for _, c := range []struct {
+		name   string
+		stream string // what the upstream sends
+		breaks bool   // the upstream then drops the connection
+		cost   int64
+	}{
+		{"usage below the estimate", wordEvent + usageEvent(70) + doneEvent, false, 70},
+		{"usage above the estimate", wordEvent + usageEvent(1500) + doneEvent, false, 1500},
+		{"error in the place of output", `data: {"error":{"message":"busy"}}` + "\n\n", false, 0},
+		{"break without usage", wordEvent, true, chatEstimate},
+		{"break after some usage", wordEvent + usageEvent(30) + wordEvent, true, 30},
+	} {
+		rig.run(t, c.name, func(t *testing.T) {
+			rig.upstream(func(w http.ResponseWriter, _ *http.Request) {
+				sendEvents(w, c.stream)
+				if c.breaks {
+					panic(http.ErrAbortHandler)
+				}
+			})
+			rig.wantAnswer(t, http.StatusOK, c.stream)
+			rig.wantSpent(t, c.cost)
+		})
+	}
+	rig.run(t, "upstream refuses", rig.upstreamRefuses)
+	rig.run(t, "upstream drops the call", rig.upstreamDrops)
+	rig.run(t, "budget used up", rig.budgetUsedUp)
+	rig.run(t, "answers of nodes get lost", rig.answersGetLost)
+	rig.run(t, "client hangs up", rig.clientHangsUp)
+	rig.run(t, "gateway is stopped", rig.gatewayIsStopped)
+	rig.start(t, 1)
+	rig.run(t, "endless answer after a hang-up", rig.endlessAnswer)
+}
+
+func (g *gatewayRig) upstreamRefuses(t *testing.T) {
+	g.upstream(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusInternalServerError) })
+	g.wantAnswer(t, http.StatusBadGateway, "the upstream failed\n")
+	g.wantSpent(t, 0)
+}
+
+func (g *gatewayRig) upstreamDrops(t *testing.T) {
+	g.upstream(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+	g.wantAnswer(t, http.StatusBadGateway, "the upstream failed\n")
+	g.wantSpent(t, 0)
+}
+
+// The refusal comes from the customer's own amount, and the wait from the customer's billing day.
+func (g *gatewayRig) budgetUsedUp(t *testing.T) {
+	const cost = chatBudget - chatEstimate + 1
+	g.upstream(func(w http.ResponseWriter, _ *http.Request) { sendEvents(w, usageEvent(cost)) })
+	g.wantAnswer(t, http.StatusOK, usageEvent(cost))
+	g.wantSpent(t, cost)
+
+	g.upstream(func(http.ResponseWriter, *http.Request) { t.Error("a refused call has reached the upstream") })
+	header := g.wantAnswer(t, http.StatusTooManyRequests, "over the limit: budget\n")
+	seconds, _ := strconv.Atoi(header.Get("Retry-After"))
+	end := time.Now().Add(time.Duration(seconds) * time.Second)
+	if end.Sub(g.billing).Abs() > time.Hour {
+		t.Errorf("Retry-After leads to %v, want %v", end, g.billing)
+	}
+	g.wantSpent(t, cost)
+}
+
+// The first try of each call gets 503. The second is carried out, but its answer is lost.
+func (g *gatewayRig) answersGetLost(t *testing.T) {
+	g.upstream(func(w http.ResponseWriter, _ *http.Request) { sendEvents(w, usageEvent(1500)) })
+	g.setFaults(true)
+	defer g.setFaults(false)
+	g.wantAnswer(t, http.StatusOK, usageEvent(1500))
+	g.wantSpent(t, 1500)
+	if asked := g.asked("/v1/commit"); len(asked) < 3 || asked[1] == asked[2] {
+		t.Errorf("the commit went to the nodes %v, want another node after the lost answer", asked)
+	}
+}
+
+// pausedAnswer makes the upstream send one word, and the rest after resume.
+func (g *gatewayRig) pausedAnswer() (resume func()) {
+	resumed := make(chan struct{})
+	g.upstream(func(w http.ResponseWriter, r *http.Request) {
+		sendEvents(w, wordEvent)
+		select {
+		case <-resumed:
+		case <-r.Context().Done():
+		}
+		for range 1000 { // so that writes to a client that has left do fail
+			sendEvents(w, wordEvent)
+		}
+		sendEvents(w, usageEvent(900)+doneEvent)
+	})
+	return func() { close(resumed) }
+}
+
+func (g *gatewayRig) clientHangsUp(t *testing.T) {
+	resume := g.pausedAnswer()
+	if !g.hangUpAfterAWord(t) {
+		t.Fatal("the first word has not arrived")
+	}
+	if state := g.budget(t); state.Held != chatEstimate || state.Spent != 0 {
+		t.Errorf("during the answer %d are held and %d spent, want %d and 0", state.Held, state.Spent, chatEstimate)
+	}
+	resume()
+	g.wantSpent(t, 900)
+}
+
+func (g *gatewayRig) gatewayIsStopped(t *testing.T) {
+	resume := g.pausedAnswer()
+	if !g.hangUpAfterAWord(t) {
+		t.Fatal("the first word has not arrived")
+	}
+	if err := g.process.Signal(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	wait(t, "the gateway closing its port", func() bool { return g.listening(t.Context()) != nil })
+	resume()
+	g.wantSpent(t, 900)
+}
+
+func (g *gatewayRig) endlessAnswer(t *testing.T) {
+	g.upstream(func(w http.ResponseWriter, r *http.Request) {
+		for tick := time.Tick(20 * time.Millisecond); r.Context().Err() == nil; <-tick {
+			sendEvents(w, wordEvent)
+		}
+	})
+	// On a busy machine the second may end before the first word. Such a call is free.
+	wait(t, "a first word", func() bool { return g.hangUpAfterAWord(t) })
+	g.wantSpent(t, chatEstimate)
+}
+
+func sendEvents(w http.ResponseWriter, events string) {
+	io.WriteString(w, events)
+	http.NewResponseController(w).Flush()
+}
