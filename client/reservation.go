@@ -81,7 +81,7 @@ func (r Reservation) ID() string { return r.id }
 // Unused tokens come back. A cost above the estimate counts in full, even if the key goes into debt.
 //
 // Commit ignores the end of ctx and Retry.Attempts, because the work is already done. It tries the nodes for up to 30
-// seconds. You may call it again after any error.
+// seconds. After an error, call Commit again with the same costs. A Cancel would drop the costs that have not arrived.
 //
 // A commit after the ttl still counts. An hour later the error is ErrReservationExpired. The error is
 // ErrUnknownReservation if the cluster does not know the id.

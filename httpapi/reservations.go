@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
 // reserve holds the costs of the take or the takes in s.in. The answer's body is s.out.
@@ -25,6 +27,9 @@ func (h *Handler) reserve(ctx context.Context, s *scratch, deny int) (a answer, 
 			jatah.MaxReservationTTL.Milliseconds())
 	}
 	ttl = cmp.Or(ttl, jatah.DefaultReservationTTL)
+	if len(s.items) > hybrid.MaxReservedTakes {
+		return a, badField("takes", "A reservation has at most %d takes; split it.", hybrid.MaxReservedTakes)
+	}
 	asks, p := requestsOf(s.items)
 	if p != nil {
 		return a, p
@@ -32,8 +37,9 @@ func (h *Handler) reserve(ctx context.Context, s *scratch, deny int) (a answer, 
 	began := h.now()
 	reservation, r := s.once.Reserve(ctx, ttl, asks)
 	h.reportItems(ctx, "reserve", began, s.items, r.Decisions)
+	lacksRoom := errors.Is(r.Err, jatah.ErrOverflow) && !errors.Is(r.Err, errs.ErrTooManyRepeats)
 	switch {
-	case errors.Is(r.Err, jatah.ErrOverflow):
+	case lacksRoom:
 		return a, undecided("There is no room for the reservation: the key has too many, or the memory for keys is " +
 			"full. Settle reservations before their ttl ends, or raise max_keys or max_memory.")
 	case r.Err != nil && asList:

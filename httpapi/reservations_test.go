@@ -139,6 +139,20 @@ func TestACommitBelowTheEstimateGivesTheRestBack(t *testing.T) {
 	})
 }
 
+func TestARepeatedReserveGetsTheSameReservation(t *testing.T) {
+	onThreeNodes(t, func(t *testing.T, _ *testnode.Cluster, at []*api) {
+		var ids []string
+		for _, a := range at {
+			r := a.post(200, "/v1/reserve", `{"limit":"budget","key":"k","cost":400}`, "Idempotency-Key", "one")
+			ids = append(ids, r.Reservation)
+		}
+		if len(slices.Compact(ids)) != 1 {
+			t.Errorf("the ids differ: %q", ids)
+		}
+		at[0].wantUse("budget", 0, 400)
+	})
+}
+
 func TestACommitAboveTheBudgetLeavesADebt(t *testing.T) {
 	onThreeNodes(t, func(t *testing.T, _ *testnode.Cluster, at []*api) {
 		if r := at[1].commit(at[0].reserve("budget", 400), 1200); !r.Allowed || r.Remaining != 0 {
@@ -261,11 +275,12 @@ func TestReservationsAre503WhileNoOwnerAnswers(t *testing.T) {
 
 func TestBadInputAboutAReservationLosesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newAPI(t, Config{}, budgetLimits...)
+		a := newAPI(t, Config{MaxBatch: 2000}, budgetLimits...)
 		id := a.reserve("budget", 400)
 		foreign := newAPI(t, Config{}, budgetLimits...).reserve("budget", 400)
 		forged := id[:20] + strings.ToUpper(id[20:])
 		const k = `"limit":"budget","key":"k"`
+		tooMany := `{"takes":[` + strings.Repeat(`{`+k+`},`, 1000) + `{` + k + `}]}`
 		for _, c := range []struct {
 			call, body          string
 			status              int
@@ -291,6 +306,7 @@ func TestBadInputAboutAReservationLosesNothing(t *testing.T) {
 			{"reserve", `{"takes":[{` + k + `}],"ttl_ms":86400001}`, 400, "bad-field", "ttl_ms", "24 hours"},
 			{"reserve", `{"takes":[{` + k + `,"ttl_ms":1}]}`, 400, "bad-field", "takes[0].ttl_ms", "no field"},
 			{"reserve", `{` + k + `,"takes":[{` + k + `}]}`, 400, "bad-field", "limit", "with takes"},
+			{"reserve", tooMany, 400, "bad-field", "takes", "1000"},
 			{"reserve", `{"takes":[]}`, 400, "bad-field", "takes", "empty"},
 			{"reserve", `{"takes":[{` + k + `},{"limit":"x","key":"k"}]}`, 404, "unknown-limit", "takes[1].limit", "x"},
 			{"reserve", `{"limit":"jobs","key":"k"}`, 400, "bad-field", "limit", "permits"},
