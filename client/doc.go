@@ -10,7 +10,7 @@
 // # Guarantees
 //
 //   - Different keys are counted separately, whatever bytes they hold.
-//   - A take, take-all, refund or charge is carried out at most once. All tries of a refund or charge carry one
+//   - A call that charges is carried out at most once. All tries of a refund, charge or reserve carry one
 //     Idempotency-Key. After an uncertain try, the call goes on at any node, and stops before the key is forgotten.
 //   - A call fails with [ErrDeadline] as soon as it cannot meet its deadline. It ends at once when its context ends.
 //   - A [Reservation] is settled once, however often it is committed. Commit and Cancel outlive their context.

@@ -766,7 +766,9 @@ components:
     IdempotencyKey:
       name: Idempotency-Key
       in: header
-      description: A repeat at the same node within a minute gets the first answer, and is not charged.
+      description: >-
+        A repeat within a minute, at any node, gets the first decision and changes nothing. The request waits for the
+        key's owner and its backup. It gets 503 if they are silent, or have no room to remember it.
       schema: {type: string, minLength: 1, maxLength: 255}
     Limit:
       name: limit
@@ -1501,7 +1503,11 @@ components:
         status: {type: integer}
         detail: {type: string, description: What to do. The text may change.}
         field: {type: string, description: The wrong field or parameter.}
-        reason: {type: string, description: "`no-owner` means that the request must not pass."}
+        reason:
+          type: string
+          description: >-
+            `no-owner` means that the request must not pass. `no-room-for-repeats` means that its Idempotency-Key
+            could not be remembered, and that nothing was counted.
         blocked: {type: boolean, description: Forward auth has refused a blocked key.}
         violated: {$ref: "#/components/schemas/Names"}
         retry_after_ms: {$ref: "#/components/schemas/Wait"}

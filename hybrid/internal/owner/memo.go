@@ -15,7 +15,7 @@ import (
 // A repeat finds the memo, gets that decision, and changes nothing. Memo and key are written under one lock, and are
 // tied (replica.Partition.Tie). So a backup has both the change and its memo, or neither.
 //
-// A refusal leaves a memo too. So all attempts of a take-all agree on whether it has passed, at whichever nodes they run.
+// A refusal leaves a memo too. So all attempts of a take-all agree on whether it has passed, at any node.
 
 const (
 	// MemoLife is how long a request is remembered at least.
@@ -138,7 +138,7 @@ func (o *Owner) openMemo(p *replica.Partition, now int64, r *Request, d *Decisio
 		}
 		d.Status = Crowded
 	case m.undone && m.attempt == once.Attempt: // a late message of an attempt that has ended
-	case m.undone, o.wasDropped(m, r):
+	case m.undone:
 		return m
 	case m.digest != once.Digest:
 		d.Status = Conflict

@@ -17,7 +17,10 @@ import (
 //
 // A refund cannot be taken back exactly, because a key is never more than full. So a refund with a memo does not count
 // in the versions of its key, and no merge repeats it: see Request.uncountedInMerge. Nor does a reservation count.
-// So a merge drops such a request if only A has carried it out. Its memo must not be believed then: see wasDropped.
+// So a merge drops such a request if only A has carried it out. Its memo must not be believed then: see undoDropped.
+
+// uncountedInMerge says that the tokens of a request must not reach another owner's record through the versions.
+func (r *Request) uncountedInMerge() bool { return r.Once != nil && r.Op == Refund }
 
 // memoMerges is what the merges of one partition have left to do.
 type memoMerges struct {
@@ -50,20 +53,45 @@ func (k *key) noteDropped(r *replica.Record, ahead []version) {
 	}
 }
 
-// wasDropped says that a merge has dropped the refund or the reservation that the memo of r tells of.
-func (o *Owner) wasDropped(m *memo, r *Request) bool {
-	uncounted := m.op == Refund || m.op == Reserve
-	if !uncounted || !m.holdsTokens() {
-		return false
+// undoDropped marks a memo as undone if a merge has dropped its refund or its reservation. A repeat carries it out.
+func (s *memoMerges) undoDropped(p *replica.Partition, now int64, name string) {
+	if len(s.dropped) == 0 {
+		return
 	}
-	return slices.ContainsFunc(o.merges[r.Partition].dropped, func(x droppedChanges) bool {
-		sameKey := x.limit == r.Policy.Limit && x.key == r.Key
-		return sameKey && x.epoch == m.last.epoch && m.last.serial > x.after
+	m := memo{name: name}
+	known := m.load(p, now)
+	uncounted := m.op == Refund || m.op == Reserve
+	if !known || !uncounted || !m.holdsTokens() {
+		return
+	}
+	limit, key := KeyOfMemo(name)
+	wasDropped := slices.ContainsFunc(s.dropped, func(x droppedChanges) bool {
+		return x.isOf(limit, key) && x.epoch == m.last.epoch && m.last.serial > x.after
 	})
+	if wasDropped {
+		m.undone = true
+		m.attempt = 0
+		m.store(p)
+	}
 }
 
-// uncountedInMerge says that the tokens of a request must not reach another owner's record through the versions.
-func (r *Request) uncountedInMerge() bool { return r.Once != nil && r.Op == Refund }
+func (x *droppedChanges) isOf(limit, key string) bool { return x.limit == limit && x.key == key }
+
+// memosOf returns the names of all memos of a key. It reads the whole partition.
+func memosOf(p *replica.Partition, limit, key string) (names []string) {
+	if !p.Has(budget.MemoTable) {
+		return nil
+	}
+	p.Each(func(r *replica.Record) {
+		if r.Table != budget.MemoTable {
+			return
+		}
+		if l, k := KeyOfMemo(r.Key); l == limit && k == key {
+			names = append(names, strings.Clone(r.Key))
+		}
+	})
+	return names
+}
 
 // mergeMemos is Owner.Merge for memos.
 func mergeMemos(mine, theirs *replica.Record) *replica.Record {
@@ -119,16 +147,23 @@ func (m *memo) countsTwice() bool {
 	return slices.ContainsFunc(m.earlier, func(x execution) bool { return x.spent > 0 })
 }
 
-// Merged gives back the tokens that two owners have counted for one request, if r was the last record missing for that.
+// Merged brings memos and keys into line after the arrival of a record.
 func (o *Owner) Merged(p *replica.Partition, now int64, r *replica.Record) {
-	waiting := &o.merges[p.ID()].waiting
+	s := &o.merges[p.ID()]
+	waiting := &s.waiting
 	if r.Table == budget.MemoTable {
 		name := strings.Clone(r.Key)
+		s.undoDropped(p, now, name)
 		done := o.undoEarlier(p, now, name)
 		if !done && !slices.Contains(*waiting, name) {
 			*waiting = append(*waiting, name)
 		}
 		return
+	}
+	if n := len(s.dropped); n > 0 && s.dropped[n-1].isOf(r.Table, r.Key) {
+		for _, name := range memosOf(p, r.Table, r.Key) {
+			s.undoDropped(p, now, name)
+		}
 	}
 	*waiting = slices.DeleteFunc(*waiting, func(name string) bool {
 		limit, key := KeyOfMemo(name)
@@ -144,6 +179,9 @@ func (o *Owner) undoEarlier(p *replica.Partition, now int64, name string) (done 
 	m := memo{name: name}
 	if known := m.load(p, now); !known || !m.countsTwice() {
 		return true
+	}
+	if !p.Owned() { // the owner gets both records, and must be the only one to give the tokens back
+		return false
 	}
 	limit, keyName := KeyOfMemo(name)
 	k := o.newKey(now)

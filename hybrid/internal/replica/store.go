@@ -48,7 +48,8 @@ type Contents interface {
 	Flush(p *Partition)
 	// Imported is told of each record that another member has changed in a partition for which this node decides.
 	Imported(now int64, r *Record)
-	// Merged is told of each record from elsewhere that a partition of this node has taken in. It may change records.
+	// Merged is told of each record from elsewhere that an owner, or a node that hands off, has taken in.
+	// It may change records.
 	Merged(p *Partition, now int64, r *Record)
 }
 
@@ -181,6 +182,9 @@ func (p *Partition) Write() (epoch uint32, serial uint64) {
 	return p.epoch, p.writes
 }
 
+// Owned says that this node is the owner, although it may not decide yet.
+func (p *Partition) Owned() bool { return p.owned }
+
 // Epoch returns the epoch of Write.
 func (p *Partition) Epoch() uint32 { return p.epoch }
 
@@ -312,7 +316,7 @@ func (s *Store) put(p *Partition, now int64, r, scratch *Record) {
 	if p.open {
 		s.cfg.Contents.Imported(now, r)
 	}
-	if p.owned {
+	if p.merges() {
 		s.cfg.Contents.Merged(p, now, r)
 	}
 }

@@ -1,0 +1,305 @@
+package clustertest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+)
+
+// keyedCall is a call under an idempotency key. It adds spent and reserved to the key "k" of the budget.
+type keyedCall struct {
+	name            string
+	spent, reserved int64
+	do              func(n *jatah.Node, once jatah.Idempotent) (jatah.Decision, string) // also a reservation's id
+}
+
+var keyedCalls = []keyedCall{
+	{"take", 7, 0, func(n *jatah.Node, once jatah.Idempotent) (jatah.Decision, string) {
+		return once.Take(context.Background(), limiterAt(n, "budget"), "k", 7), ""
+	}},
+	{"charge", 5, 0, func(n *jatah.Node, once jatah.Idempotent) (jatah.Decision, string) {
+		return once.Charge(context.Background(), limiterAt(n, "budget"), "k", 5), ""
+	}},
+	{"refund", -3, 0, func(n *jatah.Node, once jatah.Idempotent) (jatah.Decision, string) {
+		return once.Refund(context.Background(), limiterAt(n, "budget"), "k", 3), ""
+	}},
+	{"take-all", 2, 0, func(n *jatah.Node, once jatah.Idempotent) (jatah.Decision, string) {
+		r := once.TakeAll(context.Background(),
+			[]jatah.Request{{Limit: "budget", Key: "k", Cost: 2}, {Limit: "team", Key: "t", Cost: 1}})
+		r.Decisions[0].Err = r.Err
+		return r.Decisions[0], ""
+	}},
+	{"reserve", 0, 4, func(n *jatah.Node, once jatah.Idempotent) (jatah.Decision, string) {
+		held, r := once.Reserve(context.Background(), time.Hour, []jatah.Request{{Limit: "budget", Key: "k", Cost: 4}})
+		return r.Decisions[0], held.ID()
+	}},
+}
+
+func (k keyedCall) at(n *jatah.Node, key string) (jatah.Decision, string) {
+	return k.do(n, n.Idempotent("", key))
+}
+
+// use charges the key "k", and waits until the backup has that.
+func (c budgets) use(node int, tokens int64) {
+	c.t.Helper()
+	d := limiterAt(c.Node(node), "budget").Charge(context.Background(), "k", tokens)
+	if !d.OK || d.Source == jatah.SourceShare {
+		c.t.Fatalf("charge at node %d: %+v", node, d)
+	}
+	time.Sleep(300 * time.Millisecond)
+}
+
+func forKeyedCalls(t *testing.T, f func(c budgets, call keyedCall)) {
+	for _, call := range keyedCalls {
+		t.Run(call.name, func(t *testing.T) {
+			withBudgets(t, 3, func(c budgets) {
+				c.use(1, 100)
+				f(c, call)
+			})
+		})
+	}
+}
+
+func TestRepeatsAtAllNodesCountOnceAlsoAfterACrash(t *testing.T) {
+	forKeyedCalls(t, func(c budgets, call keyedCall) {
+		var answers sync.Map
+		repeat := func(n *jatah.Node) {
+			d, id := call.at(n, "a")
+			if !d.OK || d.Err != nil {
+				c.t.Errorf("%+v", d)
+			}
+			answer := fmt.Sprint(d.Remaining, d.ResetAfter, id)
+			if first, _ := answers.LoadOrStore("first", answer); first != answer {
+				c.t.Errorf("%s after %s", answer, first)
+			}
+		}
+		var all sync.WaitGroup
+		for _, n := range c.Nodes() {
+			all.Go(func() { repeat(n) })
+		}
+		all.Wait()
+		c.Crash(c.owner()) // before the next tick
+		time.Sleep(5 * time.Second)
+		for _, n := range c.Nodes() {
+			repeat(n)
+		}
+		c.want("budget", "k", 100+call.spent, call.reserved)
+	})
+}
+
+// The owner carries a call out, and is cut off before anybody hears of it. It comes back with its records.
+func TestAnUnansweredCallOfAFormerOwnerCountsOnce(t *testing.T) {
+	for _, repeated := range []string{"before its return", "after its return"} {
+		t.Run(repeated, func(t *testing.T) {
+			t.Parallel()
+			forKeyedCalls(t, func(c budgets, call keyedCall) {
+				old := c.owner()
+				other := old%3 + 1
+				c.Net.Isolate(testnode.Addr(old))
+				if d, _ := call.at(c.Node(old), "a"); !errors.Is(d.Err, jatah.ErrUndecided) {
+					c.t.Fatalf("without a backup: %+v", d)
+				}
+				time.Sleep(5 * time.Second)
+				c.use(other, 10)
+				if repeated == "before its return" {
+					call.at(c.Node(other), "a")
+				}
+				c.Net.Heal()
+				time.Sleep(8 * time.Second)
+				for _, n := range c.Nodes() {
+					if d, _ := call.at(n, "a"); !d.OK || d.Err != nil {
+						c.t.Errorf("%+v", d)
+					}
+				}
+				c.want("budget", "k", 110+call.spent, call.reserved)
+			})
+		})
+	}
+}
+
+func TestARefusedTakeAllIsGivenBackByItsRepeat(t *testing.T) {
+	withBudgets(t, 3, func(c budgets) {
+		ctx, holder := context.Background(), c.owner()
+		ownerOf := func(key string) string {
+			st, _ := limiterAt(c.Node(1), "calls").Peek(ctx, key)
+			return st.Owner
+		}
+		// The first attempt runs at the node that neither owns "k", nor the key that refuses.
+		first, refuser := holder%3+1, (holder+1)%3+1
+		key := "full"
+		for ownerOf(key) != fmt.Sprint("n", refuser) {
+			key += "+"
+		}
+		limiterAt(c.Node(1), "calls").Charge(ctx, key, 2)
+		time.Sleep(time.Second)
+		reqs := []jatah.Request{{Limit: "budget", Key: "k", Cost: 30}, {Limit: "calls", Key: key, Cost: 1}}
+		for _, to := range []int{holder, refuser} {
+			c.Net.Cut(testnode.Addr(to), testnode.Addr(first))
+		}
+		go c.Node(first).Idempotent("", "a").TakeAll(ctx, reqs)
+		time.Sleep(20 * time.Millisecond)
+		c.Crash(first)
+		time.Sleep(5 * time.Second)
+		c.want("budget", "k", 30, 0)
+
+		limiterAt(c.Node(holder), "calls").Reset(ctx, key) // the first refusal holds nevertheless
+		for _, n := range append(c.Nodes(), c.Nodes()...) {
+			if r := n.Idempotent("", "a").TakeAll(ctx, reqs); r.OK || r.Err != nil || len(r.Violated) != 1 {
+				t.Errorf("%+v", r)
+			}
+			c.want("budget", "k", 0, 0)
+		}
+	})
+}
+
+func TestAnIdempotencyKeyOfOtherArgumentsCountsNothing(t *testing.T) {
+	withBudgets(t, 3, func(c budgets) {
+		takeAll := func(node int, second string) jatah.Result {
+			return c.Node(node).Idempotent("", "a").TakeAll(context.Background(),
+				[]jatah.Request{{Limit: "budget", Key: "k", Cost: 30}, {Limit: "budget", Key: second, Cost: 1}})
+		}
+		takeAll(1, "x")
+		if r := takeAll(2, "y"); !errors.Is(r.Err, jatah.ErrKeyReused) {
+			t.Errorf("%+v", r)
+		}
+		c.want("budget", "k", 30, 0)
+		c.want("budget", "y", 0, 0)
+	})
+}
+
+// Callers repeat each call at random nodes until it is decided, while packets are lost and one node is cut off or dies.
+func TestRepeatsCountOnceUnderSeededFaults(t *testing.T) {
+	for seed := *firstSeed; seed < *firstSeed+3; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			withBudgets(t, 3, func(c budgets) { repeatUnderFaults(c, seed) })
+		})
+	}
+}
+
+func repeatUnderFaults(c budgets, seed uint64) {
+	c.use(1, 300)
+	random := rand.New(rand.NewPCG(seed, 0))
+	victim := c.owner()
+	if random.IntN(3) == 0 {
+		victim = 1 + random.IntN(3)
+	}
+	lossy := simnet.Conditions{Loss: 0.03, Duplicate: 0.03, DelayMin: time.Millisecond, DelayMax: 8 * time.Millisecond}
+	if err := c.Net.Set(lossy); err != nil {
+		c.t.Fatal(err)
+	}
+	spent, reserved := int64(300), int64(0)
+	var all sync.WaitGroup
+	for i := range 100 {
+		call := keyedCalls[random.IntN(len(keyedCalls))]
+		spent += call.spent
+		reserved += call.reserved
+		own := rand.New(rand.NewPCG(seed, uint64(i+1)))
+		all.Go(func() {
+			time.Sleep(time.Duration(own.Int64N(int64(400 * time.Millisecond))))
+			for decided, tries := 0, 0; decided < 2 && tries < 40; tries++ {
+				if d, _ := call.at(c.Node(1+own.IntN(3)), fmt.Sprint(i)); d.OK && d.Err == nil {
+					decided++
+				}
+				time.Sleep(time.Duration(own.Int64N(int64(2 * time.Second))))
+			}
+		})
+	}
+	time.Sleep(100*time.Millisecond + time.Duration(random.Int64N(int64(200*time.Millisecond))))
+	if seed%3 == 0 {
+		c.Crash(victim)
+	} else {
+		c.Net.Isolate(testnode.Addr(victim))
+		time.Sleep(time.Duration(random.Int64N(int64(6 * time.Second))))
+		c.Net.Reconnect(testnode.Addr(victim))
+	}
+	all.Wait()
+	if err := c.Net.Set(fine); err != nil {
+		c.t.Fatal(err)
+	}
+	time.Sleep(10 * time.Second)
+	c.want("budget", "k", spent, reserved)
+}
+
+func TestAFloodOfIdempotencyKeysLeavesRoomForOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limit := jatah.Limit{Name: "budget", Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(1e6)}
+		cfg := jatah.Config{Limits: []jatah.Limit{limit}, MaxMemory: 8 << 20, MaxKeys: 100}
+		c := budgets{testnode.StartCluster(t, 3, cfg), t}
+		time.Sleep(time.Second)
+		take := func(node int, scope string, id int) jatah.Decision {
+			n := c.Node(node)
+			return n.Idempotent(scope, fmt.Sprint(id)).Take(context.Background(), limiterAt(n, "budget"), "k", 1)
+		}
+		owner := c.owner()
+		memory := func() int64 { return c.Node(owner).Inspect().Stats().Memory.Used }
+		before := memory()
+		passed := 0
+		for passed < 20_000 && take(owner, "flood", passed).OK {
+			passed++
+		}
+		if d := take(1, "flood", passed); !errors.Is(d.Err, errs.ErrTooManyRepeats) || passed < 1000 {
+			t.Fatalf("after %d takes: %+v", passed, d)
+		}
+		if grown := memory() - before; grown < cfg.MaxMemory/32 || grown > cfg.MaxMemory/8 {
+			t.Errorf("%d takes have taken %d bytes", passed, grown)
+		}
+		if d := take(2, "quiet", 0); !d.OK {
+			t.Errorf("another scope: %+v", d)
+		}
+		for i := range 50 {
+			if d := limiterAt(c.Node(3), "budget").Take(context.Background(), fmt.Sprint(i), 1); !d.OK {
+				t.Errorf("a new key without an idempotency key: %+v", d)
+			}
+		}
+		time.Sleep(55 * time.Second)
+		if d := take(3, "flood", 0); !d.OK || d.Remaining != 1e6-1 {
+			t.Errorf("the first of the flood: %+v", d)
+		}
+		c.want("budget", "k", int64(passed)+1, 0)
+
+		time.Sleep(30 * time.Second)
+		if grown := memory() - before; grown > cfg.MaxMemory/64 {
+			t.Errorf("%d bytes stay", grown)
+		}
+		if d := take(1, "flood", passed); !d.OK {
+			t.Errorf("afterwards: %+v", d)
+		}
+	})
+}
+
+// Standing credit is out when a take with an idempotency key asks for the last tokens.
+func TestKeyedTakesBesideCreditKeepTheLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limit := jatah.Limit{Name: "api", Algorithm: jatah.FixedWindow, Rate: jatah.PerMinute(200)}
+		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}})
+		time.Sleep(time.Second)
+		passed := 0
+		for i := range 300 {
+			n, key := c.Node(1+i%3), ""
+			if i%2 == 0 {
+				key = fmt.Sprint(i)
+			}
+			d := n.Idempotent("", key).Take(context.Background(), limiterAt(n, "api"), "k", 1)
+			if d.Err != nil {
+				t.Fatalf("take %d: %v", i, d)
+			}
+			if d.OK {
+				passed++
+			}
+			time.Sleep(10 * time.Millisecond)
+		}
+		if passed != 200 {
+			t.Errorf("%d have passed, want 200", passed)
+		}
+	})
+}
