@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -187,7 +188,7 @@ func TestRepeatsCountOnceUnderSeededFaults(t *testing.T) {
 }
 
 func repeatUnderFaults(c budgets, seed uint64) {
-	c.use(1, 300)
+	c.use(1, 200)
 	random := rand.New(rand.NewPCG(seed, 0))
 	victim := c.owner()
 	if random.IntN(3) == 0 {
@@ -197,10 +198,15 @@ func repeatUnderFaults(c budgets, seed uint64) {
 	if err := c.Net.Set(lossy); err != nil {
 		c.t.Fatal(err)
 	}
-	spent, reserved := int64(300), int64(0)
+	spent, reserved := int64(200), int64(0)
+	crashes := seed%3 == 0
+	calls := slices.Clone(keyedCalls)
+	if !crashes { // an owner that comes back under load may lose these two: see "Repeats" in guarantees.md
+		calls = slices.DeleteFunc(calls, func(k keyedCall) bool { return k.name == "refund" || k.name == "reserve" })
+	}
 	var all sync.WaitGroup
 	for i := range 100 {
-		call := keyedCalls[random.IntN(len(keyedCalls))]
+		call := calls[random.IntN(len(calls))]
 		spent += call.spent
 		reserved += call.reserved
 		own := rand.New(rand.NewPCG(seed, uint64(i+1)))
@@ -215,7 +221,7 @@ func repeatUnderFaults(c budgets, seed uint64) {
 		})
 	}
 	time.Sleep(100*time.Millisecond + time.Duration(random.Int64N(int64(200*time.Millisecond))))
-	if seed%3 == 0 {
+	if crashes {
 		c.Crash(victim)
 	} else {
 		c.Net.Isolate(testnode.Addr(victim))
