@@ -115,7 +115,7 @@ var layers = []struct{ pkg, may string }{
 	{"internal/testkit/...", "bucket"},
 	{"test/...", ""},
 	{"examples/choosing", "bucket"},
-	{"examples/...", public + " cluster/simnet contrib/... httpapi middleware"},
+	{"examples/...", public + " client cluster/simnet contrib/... httpapi middleware"},
 }
 
 // importers says which of our packages may import a library.

@@ -6,7 +6,6 @@ import (
 	"strconv"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/errtext"
 )
 
@@ -45,7 +44,7 @@ func (s *scanner) amount(to *jatah.Plan, field string) {
 // setAmount parses the value of one of amountFields. For "rates" it adds one rate.
 func setAmount(to *jatah.Plan, field, text string) *problem {
 	if field == "rate" || field == "rates" {
-		rate, err := bucket.ParseRate(text)
+		rate, err := jatah.ParseRate(text)
 		switch {
 		case err != nil:
 			return badField(field, "%s is not valid: %s.", field, errtext.Plain(err))
@@ -94,7 +93,7 @@ func amountsProblem(err error, amounts *jatah.Plan, bad func(field, format strin
 	}
 	field := "billing_day"
 	switch {
-	case amounts.Rate != bucket.Rate{}:
+	case amounts.Rate != jatah.Rate{}:
 		field = "rate"
 	case amounts.Rates != nil:
 		field = "rates"

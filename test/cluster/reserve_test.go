@@ -32,7 +32,9 @@ func TestReservationsAreSettledAtTheTrueCost(t *testing.T) {
 		{"less than the estimate", func(r jatah.Reservation) jatah.Decision {
 			return r.Commit(context.Background(), 10).Decisions[0]
 		}, 90},
-		{"the estimate", func(r jatah.Reservation) jatah.Decision { return r.Commit(context.Background(), 40).Decisions[0] }, 60},
+		{"the estimate", func(r jatah.Reservation) jatah.Decision {
+			return r.Commit(context.Background(), 40).Decisions[0]
+		}, 60},
 		{"more than the estimate", func(r jatah.Reservation) jatah.Decision {
 			return r.Commit(context.Background(), 70).Decisions[0]
 		}, 30},
