@@ -56,7 +56,7 @@ func (n *Node) Reserve(ctx context.Context, ttl time.Duration, reqs []Request) (
 	return Idempotent{node: n}.Reserve(ctx, ttl, reqs)
 }
 
-// Reserve is [Node.Reserve]. A repeat gets the same Reservation, whatever its ttl says, even if that is settled by now.
+// Reserve is [Node.Reserve]. A repeat gets the same Reservation, also with another ttl, or after a Commit.
 func (once Idempotent) Reserve(ctx context.Context, ttl time.Duration, reqs []Request) (Reservation, Result) {
 	n := once.node
 	if err := checkReservation(ttl, len(reqs)); err != nil {

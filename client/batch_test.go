@@ -269,7 +269,8 @@ func TestALoneTakeIsRepeatedAlone(t *testing.T) {
 		l := newLab(t)
 		s := &script{steps: []http.HandlerFunc{cut, yes}}
 		l.serve("n1", s)
-		if _, err := take1(keyed(t.Context()), l.client(client.Config{Batch: client.Batch{Max: 10}}, "n1")); err != nil {
+		c := l.client(client.Config{Batch: client.Batch{Max: 10}}, "n1")
+		if _, err := take1(keyed(t.Context()), c); err != nil {
 			t.Error(err)
 		}
 		if got := s.requests(); len(got) != 2 || got[0].uri != "/v1/take" || got[0].repeat == "" ||

@@ -148,7 +148,8 @@ func repeatKey(head http.Header) (string, *problem) {
 	}
 	if len(keys) > 1 || keys[0] == "" || len(keys[0]) > maxRepeatKey {
 		p := badField("Idempotency-Key",
-			"Idempotency-Key must appear once and have 1 to %d bytes; use a random UUID for each request.", maxRepeatKey)
+			"Idempotency-Key must appear once and have 1 to %d bytes; use a random UUID for each request.",
+			maxRepeatKey)
 		p.slug = "bad-idempotency-key"
 		return "", p
 	}

@@ -93,9 +93,10 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 		p.reason = "no-owner"
 		return p
 	case errors.Is(err, jatah.ErrKeyReused):
-		return &problem{slug: "idempotency-key-reused", status: http.StatusUnprocessableEntity, field: "Idempotency-Key",
-			detail: "This Idempotency-Key was used within the last minute for another request with this limit and key; " +
-				"use a new key for a new request."}
+		return &problem{slug: "idempotency-key-reused", status: http.StatusUnprocessableEntity,
+			field: "Idempotency-Key",
+			detail: "This Idempotency-Key was used within the last minute for another request " +
+				"with this limit and key; use a new key for a new request."}
 	case errors.Is(err, errs.ErrTooManyRepeats):
 		p := undecided("There is no room to remember another Idempotency-Key, so nothing was counted. " +
 			"Try again later, leave the header out, or raise max_memory.")

@@ -21,7 +21,7 @@ var (
 	// ErrKeyReused says that an idempotency key belongs to a request with other arguments.
 	ErrKeyReused = fmt.Errorf("%w: the idempotency key was used for another request; use a new key", ErrInvalid)
 	// ErrTooManyRepeats says that the owner has no room to remember another idempotency key of the scope.
-	ErrTooManyRepeats = fmt.Errorf("%w: no room to remember another idempotency key, so nothing was counted", ErrOverflow)
+	ErrTooManyRepeats = fmt.Errorf("%w: no room for another idempotency key, so nothing was counted", ErrOverflow)
 )
 
 // Once is one attempt of a call that must count only once. All keys of the call share it.

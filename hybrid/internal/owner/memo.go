@@ -228,7 +228,8 @@ func (m *memo) encode() *replica.Record {
 		w.Int(x.at - m.last.at)
 		w.Int(int64(x.reset))
 	}
-	return &replica.Record{Table: budget.MemoTable, Key: m.name, Updated: m.last.at, Expires: m.expires, Data: w.Bytes()}
+	return &replica.Record{Table: budget.MemoTable, Key: m.name, Updated: m.last.at, Expires: m.expires,
+		Data: w.Bytes()}
 }
 
 // decode unpacks a record. It returns false, and leaves m as it is, if the record is damaged.

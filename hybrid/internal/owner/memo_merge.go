@@ -120,6 +120,9 @@ func (m *memo) follows(other *memo) bool {
 	sameEnd := max(m.expires-other.expires, other.expires-m.expires) < memoSlack
 	switch {
 	case sameEnd && m.last.epoch == other.last.epoch:
+		if m.changes == other.changes { // two nodes have changed it. A mere repeat does not outweigh an undo.
+			return m.undone
+		}
 		return m.changes > other.changes
 	case m.knows(other.last):
 		return true
