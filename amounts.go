@@ -44,7 +44,7 @@ func (l *Limiter) PreviewWith(amounts Plan) (*Limiter, error) {
 	return limiterOf(plan), nil
 }
 
-// wrapPlan is Node.wrapInline for the amounts of a request.
+// wrapPlan makes the Limiter that the engine keeps with the amounts of a request. limiterOf returns it.
 func (l *Limiter) wrapPlan(plan *hybrid.Limit) any { return l.newPlan(plan) }
 
 // hasAmounts reports whether l comes from With.

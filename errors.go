@@ -39,11 +39,11 @@ var (
 	// not ready gives it with every fallback except FallbackAllow.
 	ErrUndecided = hybrid.ErrUndecided
 
-	// ErrUnreachable means that the key's owner did not answer a call such as Peek or Reset in time.
+	// ErrUnreachable means that the key's owner did not answer a call such as Peek, Reset or Commit in time.
 	ErrUnreachable = hybrid.ErrUnreachable
 
-	// ErrOverflow means that there is no room for a new key (see Config.Overflow). It also means that
-	// Node.Resolve has seen too many different definitions, or that there is no room for an idempotency key.
+	// ErrOverflow means that there is no room for a new key (see Config.Overflow). It also means no room for
+	// another definition of Node.Resolve, other amounts of Limiter.With, a reservation, or an idempotency key.
 	ErrOverflow = hybrid.ErrOverflow
 
 	// ErrDeadline means that the context of a Wait ends before the request can pass.

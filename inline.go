@@ -69,5 +69,5 @@ func parseInline(text string) (Limit, error) {
 // limit lives. The engine cannot name its type.
 func (n *Node) wrapInline(inline *hybrid.Limit) any { return n.newLimiter(inline) }
 
-// limiterOf returns the result of wrapInline.
+// limiterOf returns the result of wrapInline or of wrapPlan.
 func limiterOf(inline *hybrid.Limit) *Limiter { return inline.Wrapper().(*Limiter) }

@@ -66,7 +66,9 @@ func (n *Node) setOverrides(limit string, overrides []Override, by string) ([]st
 		}
 		name := published.OverrideName(limit, o)
 		keepsDay := o.BillingDay == 0 && !o.Block && limiter.limit.Current().Calendar == "month"
-		if old := n.parts.Overrides.Get(name); keepsDay && old != nil && !old.Ended(now) {
+		old := n.parts.Overrides.Get(name)
+		replaces := old != nil && !old.Ended(now)
+		if keepsDay && replaces {
 			o.BillingDay = old.BillingDay
 		}
 		byName[name] = &published.Override{Limit: limit, Override: o, By: by, At: now}

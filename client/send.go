@@ -145,9 +145,9 @@ func (c *Client) round(ctx context.Context, k *call, at int) (t try) {
 			return t
 		}
 		next := at
-		silent := t.answer.status == 0
+		unusable := t.answer.status == 0 || t.outcome == unsent
 		repeatsElsewhere := t.outcome == unknown && k.idempotencyKey != ""
-		if silent || t.outcome == unsent || k.safe || repeatsElsewhere {
+		if unusable || k.safe || repeatsElsewhere {
 			next = c.moveOn(at) // later calls benefit, even if this one has no time left
 		}
 		if t.outcome == unknown || ctx.Err() != nil {

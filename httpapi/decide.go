@@ -195,10 +195,11 @@ func (h *Handler) limiterOf(ctx context.Context, t *take) (*jatah.Limiter, *prob
 		t.cost = l.Cost(string(t.route))
 	}
 	if len(t.plan) > 0 {
-		var p *problem
-		if l, p = underPlan(l, string(t.plan)); p != nil {
+		plan, p := underPlan(l, string(t.plan))
+		if p != nil {
 			return nil, p
 		}
+		l = plan
 	}
 	l, err := l.With(t.amounts)
 	if err != nil {

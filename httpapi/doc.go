@@ -10,8 +10,8 @@
 // Begin with the table of routes in handler.go, and then read decide.go.
 //
 //   - Before a call: server.go and connections.go accept, access.go and tokens.go check the role, and memory.go counts.
-//   - A decision: request.go and decode.go read it, decide.go decides, and render.go answers.
-//     batch.go, takeall.go, permits.go and forwardauth.go are the other ways to ask.
+//   - A decision: request.go, decode.go and amounts.go read it, decide.go decides, and render.go answers.
+//     batch.go, takeall.go, reservations.go, permits.go and forwardauth.go are the other ways to ask.
 //   - Calls for operators: admin.go, publish.go, cluster.go, top.go, doctor.go, edgestats.go, penalties.go
 //     and profiles.go.
 //   - problem.go has the errors. The bodies that the client shares are in internal/web/bodies.

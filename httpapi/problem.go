@@ -97,7 +97,7 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 			field: "Idempotency-Key",
 			detail: "This Idempotency-Key was used within the last minute for another request " +
 				"with this limit and key; use a new key for a new request."}
-	case errors.Is(err, errs.ErrTooManyRepeats):
+	case errors.Is(err, errs.ErrNoMemoRoom):
 		p := undecided("There is no room to remember another Idempotency-Key, so nothing was counted. " +
 			"Try again later, leave the header out, or raise max_memory.")
 		p.reason = "no-room-for-repeats"

@@ -27,11 +27,6 @@ func badAmounts(format string, args ...any) error {
 	return errtext.With(fmt.Errorf("%w: %s", ErrAmounts, reason), reason)
 }
 
-// IsZero reports whether no field is set.
-func (p *Plan) IsZero() bool { return !p.hasRate() && p.Burst == 0 && p.Max == 0 && p.BillingDay == 0 }
-
-func (p *Plan) hasRate() bool { return p.Rate != (bucket.Rate{}) || len(p.Rates) > 0 }
-
 // over returns p with what it lacks from base. A burst belongs to its rate, so a new rate does not get that of base.
 func (p *Plan) over(base Plan) Plan {
 	if p.hasRate() {
@@ -103,7 +98,7 @@ func (l *Limit) With(amounts Plan, wrap func(*Limit) any) (*Limit, error) {
 	e.defining.Lock() // until the plan is listed, so that it misses no change of the limit
 	defer e.defining.Unlock()
 	if known := e.inline.find(key); known != nil && known.unfit.Load() {
-		_, err := l.root.Current().withAmounts(key.text)
+		_, err := l.root.Current().withAmounts(key.text) // only to tell why they no longer fit
 		return nil, err
 	}
 	return e.keepInline(l.Current().Name, key, key, func() (*Limit, error) {

@@ -13,7 +13,8 @@ func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (creditC
 	if r.Policy.Split {
 		o = e.split
 	}
-	shared := e.cfg.Overflow == OverflowShared && r.Once == nil && e.onSharedKey(o, r, now)
+	mayShare := e.cfg.Overflow == OverflowShared && r.Once == nil // see request.overflow
+	shared := mayShare && e.onSharedKey(o, r, now)
 	if r.Force && e.lacksSharedRoom(r) {
 		unforced := *r
 		unforced.Force = false

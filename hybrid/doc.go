@@ -15,10 +15,12 @@
 //   - take.go: a take. adjust.go: a refund, a charge, a reset and a peek. permit.go, permit_held.go: permits.
 //   - takeall.go, takeall_result.go: several takes as one. parent.go and receipt.go: limits under a parent.
 //   - reserve.go: a reservation, from its making to its settling. ticket.go: its id.
+//   - once.go: requests that count once, however often they are repeated.
 //   - request.go: an operation that needs the owner. pending.go: the wait for an owner on another node.
 //   - serve.go: the messages of other nodes. decide.go: this node decides as the owner.
 //   - fallback.go: a decision without the owner. debt.go: the owner is told of it later.
 //   - forget.go: the nodes forget their refusals after a reset or a refund.
+//   - amounts.go: the amounts that a request brings. override_day.go: the billing day of a key.
 //   - decision.go and types.go: what callers get.
 //
 // The work between requests:

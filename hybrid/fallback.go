@@ -28,8 +28,7 @@ func (r *request) fallBack(now int64) {
 		return
 	}
 	if r.Once != nil {
-		r.fail(ErrUndecided)
-		r.result.Source = SourceDeny
+		r.failUndecided()
 		return
 	}
 	known := r.known(now)
@@ -38,8 +37,7 @@ func (r *request) fallBack(now int64) {
 	case owner.Take, owner.Acquire:
 		r.takeWithoutOwner(known, now)
 	case owner.Reserve:
-		r.fail(ErrUndecided)
-		r.result.Source = SourceDeny
+		r.failUndecided()
 	case owner.Check:
 		r.result.RetryAfter = max(known.Wait(r.N, now), e.fallback.Wait(&r.Request, now))
 		r.result.OK = r.result.RetryAfter == 0
@@ -48,6 +46,12 @@ func (r *request) fallBack(now int64) {
 	default:
 		r.failUnreachable(known, now)
 	}
+}
+
+// failUndecided ends a request that must count only once. No other node would know of a decision by the fallback.
+func (r *request) failUndecided() {
+	r.fail(ErrUndecided)
+	r.result.Source = SourceDeny
 }
 
 // tellLater accepts a charge, a refund or a release, and keeps it as a debt for the owner.

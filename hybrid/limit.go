@@ -223,9 +223,10 @@ func (e *Engine) find(limit, plan, key string) *Limit {
 		return e.values.findThrottle(plan)
 	}
 	l, ok := e.Lookup(limit)
-	if ok {
-		l, ok = l.chosen(plan, key)
+	if !ok {
+		return nil
 	}
+	l, ok = l.chosen(plan, key)
 	if !ok {
 		return nil
 	}

@@ -14,14 +14,11 @@ import (
 // A request with an idempotency key always goes to the owner of its key, which remembers it: see owner/memo.go.
 // It uses neither credit nor the fallback, and leaves no debt, because no other node would know of these.
 
-// RepeatWithin is for how long an idempotency key is remembered at least.
-const RepeatWithin = owner.MemoLife
-
 var (
 	// ErrKeyReused says that an idempotency key belongs to a request with other arguments.
 	ErrKeyReused = fmt.Errorf("%w: the idempotency key was used for another request; use a new key", ErrInvalid)
-	// ErrTooManyRepeats says that the owner has no room to remember another idempotency key of the scope.
-	ErrTooManyRepeats = fmt.Errorf("%w: no room for another idempotency key, so nothing was counted", ErrOverflow)
+	// ErrNoMemoRoom says that the owner has no room to remember another idempotency key of the scope.
+	ErrNoMemoRoom = fmt.Errorf("%w: no room for another idempotency key, so nothing was counted", ErrOverflow)
 )
 
 // Once is one attempt of a call that must count only once. All keys of the call share it.
@@ -61,13 +58,38 @@ func (r *request) setOnce(once *Once) {
 	r.purpose = Refundable // no standing credit
 }
 
+// countsOnce says that a request may be repeated at the next owner, and must not count twice then.
+// That holds under an idempotency key, and for the steps of a reservation.
+func countsOnce(r *owner.Request) bool {
+	if r.Once != nil {
+		return !r.Policy.Split // a share has no backup
+	}
+	return ofReservation(r.Op)
+}
+
+// needsBackup says that the answer to a request never comes without the backup.
+func needsBackup(r *owner.Request) bool { return r.Policy.NeedsBackup || countsOnce(r) }
+
+// confirmed says that the answer to a request waits until the backup has the record.
+func confirmed(r *owner.Request) bool { return r.Policy.Confirmed() || countsOnce(r) }
+
+// outlastsFailOver says that a request waits for the next owner, because no fallback can stand in for it.
+// In a long outage it does not: callers would pile up. A limit in dry run does not make its callers wait either.
+func (r *request) outlastsFailOver(now int64) bool {
+	if !countsOnce(&r.Request) || r.def.spec.DryRun {
+		return false
+	}
+	e := r.limit.e
+	return e.alone() || e.members.WithoutLease(now) <= e.values.maxWait()
+}
+
 // memoError returns the error for an owner's answer that concerns the idempotency key, or nil.
 func memoError(outcome owner.Status) error {
 	switch outcome {
 	case owner.Conflict:
 		return ErrKeyReused
 	case owner.Crowded:
-		return ErrTooManyRepeats
+		return ErrNoMemoRoom
 	}
 	return nil
 }

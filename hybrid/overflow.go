@@ -52,9 +52,9 @@ func (o *Overflow) UnmarshalText(b []byte) (err error) {
 func sharedKey(hash uint64, policy *owner.Policy) string {
 	key := sharedPrefix + strconv.Itoa(int(hash>>(64-sharedKeyBits)))
 	switch {
-	case owner.HasAmounts(policy.Plan): // callers can make any number of these plans, and of those of a throttle
+	case owner.HasAmounts(policy.Plan): // callers can make any number of these plans
 		key += ":" + owner.AmountsPlan
-	case policy.Plan != "" && policy.Limit != ThrottleLimit:
+	case policy.Plan != "" && policy.Limit != ThrottleLimit: // and of the plans of a throttle
 		key += ":" + policy.Plan
 	}
 	return key

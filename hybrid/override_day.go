@@ -17,6 +17,8 @@ import (
 // dayCopies has the copies of one plan, by billing day. They are made at their first use.
 type dayCopies [31]atomic.Pointer[Limit]
 
+func isDayOfMonth(day int) bool { return day >= 1 && day <= len(dayCopies{}) }
+
 // billingDay returns the day on which the months of a definition begin, or 0 if it has no calendar months.
 func (s *Spec) billingDay() int {
 	if s.Calendar != "month" {
@@ -25,11 +27,12 @@ func (s *Spec) billingDay() int {
 	return max(s.BillingDay, 1)
 }
 
-// onDay returns the plan with the same amounts whose months begin on a day. It returns l if there is no such day.
+// onDay returns the plan with the same amounts whose months begin on a day. It returns l if l has that day
+// or no calendar months, or if there is no such day.
 func (l *Limit) onDay(day int) *Limit {
 	def := l.def.Load()
 	own := def.spec.billingDay()
-	if own == 0 || own == day || day < 1 || day > len(dayCopies{}) {
+	if own == 0 || own == day || !isDayOfMonth(day) {
 		return l
 	}
 	if def.days.Load() == nil {
@@ -53,7 +56,7 @@ func cutDay(name string) (day int, plan string) {
 	}
 	digits, plan, _ := strings.Cut(rest, ",")
 	day, _ = strconv.Atoi(digits)
-	if day < 1 || day > 31 {
+	if !isDayOfMonth(day) {
 		return 0, name
 	}
 	return day, plan
@@ -66,7 +69,8 @@ func (l *Limit) withDay(r ruling, amounts *overrideEntry, key string, hash uint6
 	if day == 0 {
 		return r
 	}
-	switch setter := l.daySetter(key, hash, at); {
+	setter := l.daySetter(key, hash, at)
+	switch {
 	case setter != nil:
 		day = setter.override.BillingDay
 		r.end = min(r.end, setter.end)
@@ -129,7 +133,7 @@ func (l *Limit) chosen(name, key string) (*Limit, bool) {
 	if day == 0 && !owner.IsAmounts(name) {
 		return l.Plan(name)
 	}
-	if _, origin := l.AmountsOverrideFor(key); origin != NoOverride {
+	if _, origin := l.AmountsOverrideFor(key); origin != NoOverride { // of the choice, only the day has an effect
 		root := l.root.Current()
 		plan, amounts := SplitPlanName(name)
 		return l.root.onDay(cmp.Or(day, amounts.BillingDay, root.Plans[plan].BillingDay, root.billingDay())), true
@@ -137,7 +141,9 @@ func (l *Limit) chosen(name, key string) (*Limit, bool) {
 	if plan, ok := l.Plan(name); ok || !owner.IsAmounts(name) {
 		return plan, ok
 	}
-	if day == 0 && l.daySetter(key, l.hashOf(key), l.e.Now()) == nil {
+	// This node does not keep these amounts. It makes a handle for them only if an override moves the key's month.
+	dayIsOverridden := day != 0 || l.daySetter(key, l.hashOf(key), l.e.Now()) != nil
+	if !dayIsOverridden {
 		return nil, false
 	}
 	plan, err := l.newAmounts(name, func(*Limit) any { return nil })
@@ -154,7 +160,7 @@ func (s *Spec) checkDay(o *Override) error {
 		return nil
 	case o.Block:
 		return badOverride("block", "a block has no billing day; give only one of them")
-	case o.BillingDay < 1 || o.BillingDay > 31:
+	case !isDayOfMonth(o.BillingDay):
 		return badOverride("billing_day", "the billing day is %d; give a day of the month, from 1 to 31", o.BillingDay)
 	case s.billingDay() == 0:
 		return badOverride("billing_day", "a billing day needs a limit with the calendar month, and %q is none", s.Name)

@@ -164,7 +164,9 @@ func (s *sentRequest) worthRepeating(outcome owner.Status) bool {
 		return false
 	}
 	if outcome == owner.Unknown {
-		return s.Op != owner.Refund || s.Once != nil // a second refund would let too much in
+		// The request may have been carried out, and a second refund would let too much in.
+		mayRefundTwice := s.Op == owner.Refund && s.Once == nil
+		return !mayRefundTwice
 	}
 	return outcome == owner.Retry
 }

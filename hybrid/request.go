@@ -402,10 +402,9 @@ func (r *request) overflow(now int64) (moved bool) {
 		return false
 	}
 	choice := e.cfg.Overflow
-	if r.def.Permits || r.Force || r.Op == owner.Report || ofReservation(r.Op) {
-		choice = OverflowDeny
-	}
-	if r.Once != nil && choice == OverflowShared { // a repeat might find room, and count on another key
+	needsOwnKey := r.def.Permits || r.Force || r.Op == owner.Report || ofReservation(r.Op)
+	mayCountTwice := r.Once != nil && choice == OverflowShared // a repeat might find room, and count on another key
+	if needsOwnKey || mayCountTwice {
 		choice = OverflowDeny
 	}
 	e.stats.overflowed[choice].Add(1)

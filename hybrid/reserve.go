@@ -43,20 +43,6 @@ var (
 // ofReservation says that an operation makes or settles a reservation.
 func ofReservation(op owner.Op) bool { return op == owner.Reserve || op == owner.Settle }
 
-// countsOnce says that a request may be repeated at the next owner, and must not count twice then.
-func countsOnce(r *owner.Request) bool {
-	if r.Once != nil {
-		return !r.Policy.Split // a share has no backup
-	}
-	return ofReservation(r.Op)
-}
-
-// needsBackup says that the answer to a request never comes without the backup.
-func needsBackup(r *owner.Request) bool { return r.Policy.NeedsBackup || countsOnce(r) }
-
-// confirmed says that the answer to a request waits until the backup has the record.
-func confirmed(r *owner.Request) bool { return r.Policy.Confirmed() || countsOnce(r) }
-
 // Reserve holds the costs of all takes for ttl, or none. There are 1 to MaxReservedTakes takes, and ttl is within
 // MaxReservationTTL. Reserve changes the Purpose of the takes. The ticket is nil unless the decision is OK.
 func (e *Engine) Reserve(ctx context.Context, takes []Take, ttl time.Duration) (*Ticket, AllDecision) {
@@ -125,16 +111,6 @@ func (r *request) noteRefusedReservation(now int64) {
 	if r.entry != nil {
 		r.entry.Missed(&r.def.Policy, 0, now)
 	}
-}
-
-// outlastsFailOver says that a request waits for the next owner, because no fallback can stand in for it.
-// In a long outage it does not: callers would pile up. A limit in dry run does not make its callers wait either.
-func (r *request) outlastsFailOver(now int64) bool {
-	if !countsOnce(&r.Request) || r.def.spec.DryRun {
-		return false
-	}
-	e := r.limit.e
-	return e.alone() || e.members.WithoutLease(now) <= e.values.maxWait()
 }
 
 // Settlement is the answer to a commit or a cancel.

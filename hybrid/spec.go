@@ -104,6 +104,14 @@ type Plan struct {
 	BillingDay int // 0: that of the limit
 }
 
+// IsZero reports whether no field is set.
+func (p *Plan) IsZero() bool { return !p.hasRate() && p.Burst == 0 && p.Max == 0 && p.BillingDay == 0 }
+
+func (p *Plan) hasRate() bool { return p.Rate != (bucket.Rate{}) || len(p.Rates) > 0 }
+
+// onlySetsDay says that the plan has the amounts of its limit.
+func (p *Plan) onlySetsDay() bool { return p.BillingDay != 0 && !p.hasAmounts() }
+
 // hasAmounts reports whether a field other than BillingDay is set.
 func (p *Plan) hasAmounts() bool {
 	return p.Rate != (bucket.Rate{}) || p.Rates != nil || p.Burst != 0 || p.Max != 0
@@ -233,7 +241,7 @@ func (s Spec) PlanSpecs() map[string]Spec {
 
 // with returns the definition of one plan.
 func (s Spec) with(plan Plan) Spec {
-	if plan.hasAmounts() || plan.BillingDay == 0 {
+	if !plan.onlySetsDay() {
 		s.Rate, s.Rates, s.Burst, s.Max = plan.Rate, plan.Rates, plan.Burst, plan.Max
 	}
 	s.BillingDay = cmp.Or(plan.BillingDay, s.BillingDay)

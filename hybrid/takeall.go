@@ -354,9 +354,16 @@ func (p *part) took(r *request) {
 }
 
 func (x *All) askOwners() {
-	asksOwner := func(p *part) bool { return !p.covered && !p.here() }
-	x.take(func(p *part) bool { return asksOwner(p) || p.Once != nil }, x.takeHere)
+	x.take((*part).startsWithOwners, x.takeHere)
 	x.arrived(x.takeHere)
+}
+
+// startsWithOwners says that askOwners takes a part. Under an idempotency key it takes all parts: see All.take.
+func (p *part) startsWithOwners() bool {
+	if p.Once != nil {
+		return true
+	}
+	return !p.covered && !p.here()
 }
 
 func (x *All) takeHere() {

@@ -163,6 +163,7 @@ func (c *candidate) ask(node *jatah.Node, key, plan string, cost, actual int64, 
 		l = of
 	}
 	ctx := context.Background() // the request may be over
+	// Under a parent, only a take-all gives receipts.
 	result := node.TakeAll(ctx, []jatah.Request{{Limiter: l, Key: key, Cost: cost, Refundable: true}})
 	d := result.Decisions[0]
 	if d.Err != nil {

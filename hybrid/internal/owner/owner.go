@@ -247,7 +247,8 @@ func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 		k.convert(o.cfg.Policy(r.Policy.Limit, k.policy.Plan, r.Key))
 	}
 	to := r.Policy
-	if r.Op == Peek && hadOverride && strings.HasPrefix(k.policy.Plan, DayPlan) { // a peek must not move the month
+	hadOwnDay := strings.HasPrefix(k.policy.Plan, DayPlan)
+	if r.Op == Peek && hadOwnDay { // a peek must not move the month
 		to = cmp.Or(o.cfg.Policy(r.Policy.Limit, k.policy.Plan, r.Key), k.policy)
 	}
 	samePlan := k.policy.Plan == r.Policy.Plan
