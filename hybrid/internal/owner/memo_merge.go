@@ -36,7 +36,7 @@ type droppedChanges struct {
 	at         int64  // of the last change
 }
 
-// noteDropped notes the changes that k lacks. ahead is from aheadOf for the older record, whose name r has.
+// noteDropped notes the changes that k lacks. ahead is from aheadOf for the older record. r names the key.
 func (k *key) noteDropped(r *replica.Record, ahead []version) {
 	const longestMemo = memoSlots * memoStep
 	_, partition := k.owner.cfg.Place(r.Table, r.Key)
@@ -76,6 +76,11 @@ func (s *memoMerges) undoDropped(p *replica.Partition, now int64, name string) {
 }
 
 func (x *droppedChanges) isOf(limit, key string) bool { return x.limit == limit && x.key == key }
+
+// lastDroppedFrom says that the last merge which has dropped changes was of this key.
+func (s *memoMerges) lastDroppedFrom(limit, key string) bool {
+	return len(s.dropped) > 0 && s.dropped[len(s.dropped)-1].isOf(limit, key)
+}
 
 // memosOf returns the names of all memos of a key. It reads the whole partition.
 func memosOf(p *replica.Partition, limit, key string) (names []string) {
@@ -153,22 +158,21 @@ func (m *memo) countsTwice() bool {
 // Merged brings memos and keys into line after the arrival of a record.
 func (o *Owner) Merged(p *replica.Partition, now int64, r *replica.Record) {
 	s := &o.merges[p.ID()]
-	waiting := &s.waiting
 	if r.Table == budget.MemoTable {
 		name := strings.Clone(r.Key)
 		s.undoDropped(p, now, name)
 		done := o.undoEarlier(p, now, name)
-		if !done && !slices.Contains(*waiting, name) {
-			*waiting = append(*waiting, name)
+		if !done && !slices.Contains(s.waiting, name) {
+			s.waiting = append(s.waiting, name)
 		}
 		return
 	}
-	if n := len(s.dropped); n > 0 && s.dropped[n-1].isOf(r.Table, r.Key) {
+	if s.lastDroppedFrom(r.Table, r.Key) {
 		for _, name := range memosOf(p, r.Table, r.Key) {
 			s.undoDropped(p, now, name)
 		}
 	}
-	*waiting = slices.DeleteFunc(*waiting, func(name string) bool {
+	s.waiting = slices.DeleteFunc(s.waiting, func(name string) bool {
 		limit, key := KeyOfMemo(name)
 		if limit == r.Table && key == r.Key {
 			return o.undoEarlier(p, now, name)

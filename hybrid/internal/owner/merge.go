@@ -147,23 +147,7 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 	if related && len(newerAhead) == 0 { // the older record only looks older, because ages are not exact
 		return older
 	}
-	other.convert(k.policy)
-	if undone {
-		other.dropHeld()
-	}
-	open := other.lift() // their tokens count only if k adopts them
-	switch {
-	case undone:
-	case k.missedReset(other): // the state after the reset counts, plus what k has spent since
-		k.state, other.state = other.state, k.state // two keys of the pool must never share the memory of a state
-		k.state = k.policy.Rule.Add(k.state, other.state, k.now, k.spentSince(other))
-		k.resetAt = other.resetAt
-	default:
-		k.addUse(other, older.Updated)
-	}
-	if adopts {
-		k.adoptReservations(other, open)
-	}
+	k.join(other, older.Updated, undone, adopts)
 	if related {
 		k.noteDropped(theirs, ahead)
 	}
@@ -176,6 +160,28 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 	merged.Data = k.encode(nil)
 	merged.Expires = max(mine.Expires, theirs.Expires) // Owner.Expires corrects it
 	return &merged
+}
+
+// join adds the use of an older record to k. undone says that a reset of k has undone that use. adopts says that k
+// takes the reservations of the older record too.
+func (k *key) join(other *key, updated int64, undone, adopts bool) {
+	other.convert(k.policy)
+	if undone {
+		other.dropHeld()
+	}
+	open := other.lift() // their tokens count only if k adopts them
+	switch {
+	case undone: // none of its use counts
+	case k.missedReset(other): // the state after the reset counts, plus what k has spent since
+		k.state, other.state = other.state, k.state // two keys of the pool must never share the memory of a state
+		k.state = k.policy.Rule.Add(k.state, other.state, k.now, k.spentSince(other))
+		k.resetAt = other.resetAt
+	default:
+		k.addUse(other, updated)
+	}
+	if adopts {
+		k.adoptReservations(other, open)
+	}
 }
 
 // missedReset says that other was reset, and that k was used afterwards without that knowledge.
