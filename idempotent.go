@@ -2,6 +2,7 @@ package jatah
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid"
@@ -17,7 +18,8 @@ import (
 // Each method has the errors of the method that it is named after, and these:
 //
 //   - ErrUndecided: no owner has answered. The call may have counted. Repeat it.
-//   - ErrOverflow: the owner has no room to remember the call. It has not counted.
+//   - ErrOverflow: the owner has no room to remember the call. It has not counted. But a charge or a refund under a
+//     parent may have counted in a part of the chain. A repeat completes it.
 //   - ErrKeyReused: the same method had this idempotency key for the same limit and key, with other arguments.
 type Idempotent struct {
 	node       *Node
@@ -39,6 +41,14 @@ func (once Idempotent) attempt(call string, takes ...hybrid.Take) *hybrid.Once {
 	return hybrid.NewOnce(once.scope, call, once.key, takes)
 }
 
+// callOn names a call on one key. Several keys share a parent, and its owner must tell their calls apart.
+func (once Idempotent) callOn(call string, l *Limiter, key string) string {
+	if once.key == "" {
+		return call // an ordinary call must not allocate
+	}
+	return fmt.Sprintf("%s %q %s", call, l.limit.Current().Name, key)
+}
+
 // mark begins an attempt of a call, and writes it to the takes.
 func (once Idempotent) mark(call string, takes []hybrid.Take) {
 	attempt := once.attempt(call, takes...)
@@ -52,7 +62,7 @@ func (once Idempotent) Take(ctx context.Context, l *Limiter, key string, cost in
 	if once.key == "" {
 		return l.Take(ctx, key, cost)
 	}
-	return once.takeAll(ctx, "take", []Request{{Limiter: l, Key: key, Cost: cost}}).Decisions[0]
+	return once.takeAll(ctx, once.callOn("take", l, key), []Request{{Limiter: l, Key: key, Cost: cost}}).Decisions[0]
 }
 
 // TakeAll is [Node.TakeAll]. If a node fails in the middle of the call, some keys stay charged. A repeat then
@@ -63,18 +73,19 @@ func (once Idempotent) TakeAll(ctx context.Context, reqs []Request) Result {
 
 // Charge is [Limiter.Charge].
 func (once Idempotent) Charge(ctx context.Context, l *Limiter, key string, n int64) Decision {
-	attempt := once.attempt("charge", hybrid.Take{Limit: l.limit, Key: key, Cost: n})
+	attempt := once.attempt(once.callOn("charge", l, key), hybrid.Take{Limit: l.limit, Key: key, Cost: n})
 	return l.correct(ctx, key, Decision{}, l.limit.Chain(key), hybrid.Correction{N: n, Once: attempt})
 }
 
 // Refund is [Limiter.Refund].
 func (once Idempotent) Refund(ctx context.Context, l *Limiter, key string, n int64) Decision {
-	attempt := once.attempt("refund", hybrid.Take{Limit: l.limit, Key: key, Cost: n})
+	attempt := once.attempt(once.callOn("refund", l, key), hybrid.Take{Limit: l.limit, Key: key, Cost: n})
 	return l.correct(ctx, key, Decision{}, l.limit.Chain(key), hybrid.Correction{Refund: true, N: n, Once: attempt})
 }
 
 // Settle is [Limiter.Settle]. A repeat may have another ago.
 func (once Idempotent) Settle(ctx context.Context, l *Limiter, r Receipt, actual int64, ago time.Duration) Decision {
-	attempt := once.attempt("settle", hybrid.Take{Limit: l.limit, Key: r.Key, Cost: r.Cost - actual})
+	call := once.callOn("settle", l, r.Key)
+	attempt := once.attempt(call, hybrid.Take{Limit: l.limit, Key: r.Key, Cost: r.Cost - actual})
 	return l.settle(ctx, r, actual, ago, attempt)
 }

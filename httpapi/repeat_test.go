@@ -132,3 +132,26 @@ func TestIdempotencyKeysBelongToTheirToken(t *testing.T) {
 	}
 	take(takeToken, "same", "u", 99) // has survived the flood
 }
+
+func TestKeysOfOneParentMayShareAnIdempotencyKey(t *testing.T) {
+	for call, change := range map[string]int64{"take": -2, "charge": -2, "refund": 2} {
+		synctest.Test(t, func(t *testing.T) {
+			child := perMinute("api", 10, 10)
+			child.Parent = "all"
+			a := newAPI(t, Config{}, perMinute("all", 100, 100), child)
+			for _, key := range []string{"u", "v"} {
+				a.take(fmt.Sprintf(`{"limit":"api","key":%q,"cost":5}`, key))
+			}
+			for _, key := range []string{"u", "v", "u", "v"} {
+				body := fmt.Sprintf(`{"limit":"api","key":%q,"cost":2}`, key)
+				w := a.call("POST", "/v1/"+call, body, "Idempotency-Key", "k")
+				if got := a.remaining("api", key); w.Code != 200 || got != 5+change {
+					t.Errorf("%s of %s: status %d and %d left, want 200 and %d", call, key, w.Code, got, 5+change)
+				}
+			}
+			if got := a.remaining("all", "all"); got != 90+2*change {
+				t.Errorf("%s: the parent has %d left, want %d", call, got, 90+2*change)
+			}
+		})
+	}
+}
