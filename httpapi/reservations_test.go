@@ -139,6 +139,22 @@ func TestACommitBelowTheEstimateGivesTheRestBack(t *testing.T) {
 	})
 }
 
+func TestExplainNamesADebt(t *testing.T) {
+	onThreeNodes(t, func(t *testing.T, _ *testnode.Cluster, at []*api) {
+		for _, row := range []struct {
+			cost   int
+			inDebt bool
+		}{{1000, false}, {200, true}} {
+			at[0].post(200, "/v1/charge", fmt.Sprintf(`{"limit":"budget","key":"k","cost":%d}`, row.cost))
+			explained := at[0].call("GET", "/v1/explain?key=k&limit=budget", "").Body.String()
+			namesDebt := strings.Contains(explained, "The key is in debt")
+			if namesDebt != row.inDebt || namesDebt && !strings.Contains(explained, "in debt by 200.") {
+				t.Errorf("after a charge of %d: %s", row.cost, explained)
+			}
+		}
+	})
+}
+
 func TestARepeatedReserveGetsTheSameReservation(t *testing.T) {
 	onThreeNodes(t, func(t *testing.T, _ *testnode.Cluster, at []*api) {
 		var ids []string

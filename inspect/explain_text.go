@@ -96,6 +96,9 @@ func (k *look) tellLeft(t *text) {
 	if !k.Silent && k.state.Reserved > 0 {
 		t.addf("%d are spent, and open reservations hold %d.", k.Spent, k.Held)
 	}
+	if debt := k.state.Spent + k.state.Reserved - k.state.Burst; !k.Silent && debt > 0 {
+		t.addf("The key is in debt by %d.", debt)
+	}
 	if k.limit.Mode == hybrid.Split {
 		t.addf("In mode split each node counts its own share. This is the share of %s only.", k.state.Owner)
 	}
