@@ -99,7 +99,8 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 				"with this limit and key; use a new key for a new request."}
 	case errors.Is(err, errs.ErrNoMemoRoom):
 		p := undecided("There is no room to remember another Idempotency-Key, so nothing was counted. " +
-			"Try again later, leave the header out, or raise max_memory.")
+			"Only a charge or a refund under a parent may have counted in part. " +
+			"Try again later with the same key, or raise max_memory.")
 		p.reason = "no-room-for-repeats"
 		return p
 	case errors.Is(err, jatah.ErrOverflow):
