@@ -171,7 +171,9 @@ func (l *ledger) wantNewerPartLost() {
 	l.wantCommit(l.oldCommitted, 100, repeatedOK)
 	l.wantCommit(l.newlyCommitted, 30, counted) // It is open again.
 	l.wantCommit(l.oldOpen, 5, counted)
-	l.wantCommit(l.newOpen, 7, repeatedOK) // The owner cannot tell a lost reservation from a settled one.
+	l.wantCommit(l.newOpen, 7, forgotten)
+	l.wantCommit(l.reserve(ledgerKey, 9), 0, counted)
+	l.wantCommit(l.newOpen, 7, forgotten)
 	l.want(savedSpent+30+5, 40)
 }
 
@@ -204,6 +206,14 @@ func TestABudgetWithoutOwnerAndBackup(t *testing.T) {
 			l.want(savedSpent+20, savedHeld)
 			l.wantCommit(l.oldOpen, 5, counted)
 		})
+	})
+}
+
+func TestABudgetWhenANodeAloneIsKilled(t *testing.T) {
+	withLedger(t, 1, true, func(l *ledger) {
+		l.kill(l.b.hosts...)
+		l.b.startAll(0)
+		l.wantNewerPartLost()
 	})
 }
 

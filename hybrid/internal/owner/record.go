@@ -125,8 +125,8 @@ func (k *key) encodeTags(b []byte, format markFormat) []byte {
 func (k *key) encodeReservations(b []byte) []byte {
 	le := binary.LittleEndian
 	b = appendVarints(b, tagReserved, k.keptUntil-k.now, int64(len(k.secrets)))
-	for _, secret := range k.secrets {
-		b = le.AppendUint64(b, secret)
+	for _, s := range k.secrets {
+		b = appendVarints(le.AppendUint64(b, s.key), int64(s.made))
 	}
 	b = appendVarints(b, int64(len(k.open)))
 	for _, x := range k.open {
@@ -245,7 +245,7 @@ func (k *key) decodeTags(in *headReader) (lengths, markFormat) {
 func (k *key) decodeReservations(in *headReader) {
 	k.keptUntil = in.time()
 	for n := in.number(); n > 0 && !in.damaged; n-- {
-		k.secrets = append(k.secrets, in.word())
+		k.secrets = append(k.secrets, secret{key: in.word(), made: uint64(in.number())})
 	}
 	for n := in.number(); n > 0 && !in.damaged; n-- {
 		k.open = append(k.open, in.reservation())

@@ -1,9 +1,6 @@
 package owner
 
 import (
-	"crypto/rand"
-	"crypto/sha256"
-	"encoding/binary"
 	"math"
 	"slices"
 	"sort"
@@ -14,7 +11,7 @@ import (
 // an hour afterwards. This file keeps the lists. held.go has the tokens of the open reservations.
 //
 // A settled reservation leaves nothing behind. The answer to Reserve has a seal, which only a record with the same
-// secret can make. So a right seal that no list has belongs to a reservation that was settled before.
+// secret can make. So a right seal that no list has belongs to a reservation that was settled before (seal.go).
 //
 // No operation on reservations counts in the version vector. Its answer waits for the backup. So an operation that
 // only a former owner knows was never answered, and its caller repeats it.
@@ -32,13 +29,11 @@ const (
 
 	// keptAfterEnd has a margin for the clock of the asking node, and for the way of its message.
 	keptAfterEnd = int64(LateCommit + time.Minute)
-	// maxSecrets bounds the secrets of a record. Each merge of two unrelated records adds some.
-	maxSecrets = 4
 )
 
 // reservations is what a record knows of its reservations. Without secrets it knows nothing.
 type reservations struct {
-	secrets   []uint64 // the last one makes new seals
+	secrets   []secret // the last one makes new seals
 	keptUntil int64    // all of this can go then
 	open      []reservation
 	expired   []expiredReservation
@@ -83,42 +78,26 @@ func (rs *reservations) findExpired(seal uint64) int {
 
 // find returns the seal and the end of the listed reservation with an id. The seal is 0 if there is none.
 func (rs *reservations) find(id uint64) (seal uint64, end int64) {
-	for _, secret := range rs.secrets {
-		seal = sealOf(secret, id)
-		if i := rs.findOpen(seal); i >= 0 {
-			return seal, rs.open[i].end
+	for _, x := range rs.open {
+		if x.id == id {
+			return x.seal, x.end
 		}
-		if i := rs.findExpired(seal); i >= 0 {
-			return seal, rs.expired[i].end
+	}
+	for _, s := range rs.secrets {
+		first := s.firstSeal(id)
+		for _, x := range rs.expired {
+			if x.seal-first < s.made {
+				return x.seal, x.end
+			}
 		}
 	}
 	return 0, 0
-}
-
-// hasSealed says that this record has made a seal for an id.
-func (rs *reservations) hasSealed(id, seal uint64) bool {
-	return slices.ContainsFunc(rs.secrets, func(secret uint64) bool { return sealOf(secret, id) == seal })
 }
 
 func (rs *reservations) insert(x reservation) {
 	i := sort.Search(len(rs.open), func(i int) bool { return rs.open[i].end > x.end })
 	rs.open = slices.Insert(rs.open, i, x)
 	rs.keptUntil = max(rs.keptUntil, x.end+keptAfterEnd)
-}
-
-// sealOf is a keyed hash of an id. It is never 0.
-func sealOf(secret, id uint64) uint64 {
-	var b [16]byte
-	binary.LittleEndian.PutUint64(b[:], secret)
-	binary.LittleEndian.PutUint64(b[8:], id)
-	sum := sha256.Sum256(b[:])
-	return binary.LittleEndian.Uint64(sum[:]) | 1
-}
-
-func newSecret() uint64 {
-	var b [8]byte
-	_, _ = rand.Read(b[:]) // it never fails
-	return binary.LittleEndian.Uint64(b[:])
 }
 
 // reserve decides a Reserve.
@@ -138,10 +117,7 @@ func (k *key) reserve(r *Request, d *Decision) {
 	if d.Status != OK {
 		return
 	}
-	if !k.hasReservations() {
-		k.secrets = append(k.secrets, newSecret())
-	}
-	d.Seal = sealOf(k.secrets[len(k.secrets)-1], r.Reservation)
+	d.Seal = k.newSeal(r.Reservation)
 	d.Ends = k.after(min(r.TTL, MaxTTL))
 	k.insert(reservation{id: r.Reservation, seal: d.Seal, estimate: r.N, held: r.N,
 		at: k.now, until: k.fullAgainAt(), end: d.Ends})
@@ -239,7 +215,7 @@ func (k *key) waitWithExpiries(wait time.Duration, n int64) time.Duration {
 // lacksReservationsOf says that other has reservations of another origin than those of k.
 // related is as in aheadOf. A related record has only older ones, or some that were never answered.
 func (k *key) lacksReservationsOf(other *key, related bool) bool {
-	sameOrigin := slices.ContainsFunc(other.secrets, func(s uint64) bool { return slices.Contains(k.secrets, s) })
+	sameOrigin := slices.ContainsFunc(other.secrets, k.hasSecret)
 	fits := k.listed()+other.listed() <= 2*MaxReservations
 	return other.hasReservations() && !related && !sameOrigin && fits
 }
@@ -254,6 +230,5 @@ func (k *key) adoptReservations(other *key, open []reservation) {
 	k.putBack(slices.DeleteFunc(open, func(x reservation) bool { return has[x.id] }))
 	k.expired = append(k.expired, other.expired...)
 	k.keptUntil = max(k.keptUntil, other.keptUntil)
-	k.secrets = append(k.secrets, other.secrets...)
-	k.secrets = slices.Delete(k.secrets, 0, max(0, len(k.secrets)-maxSecrets))
+	k.addSecrets(other.secrets...)
 }

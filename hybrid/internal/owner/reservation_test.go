@@ -159,6 +159,33 @@ func TestAnUnknownSealIsRefused(t *testing.T) {
 	k.want("after the forgeries", 400, 400)
 }
 
+func TestAStateFileDoesNotKnowLaterReservations(t *testing.T) {
+	k := newDesk(t, budgets[1])
+	open := k.reserve(1, 100, time.Hour)
+	for range 2 * maxSecrets {
+		settled := k.reserve(2, 1, time.Hour)
+		k.settle(settled, 0)
+		var lost []ticket
+		for id := range uint64(2) { // the second file has a secret that has made no seal
+			file := k.record()
+			lost = append(lost, k.reserve(3+id, 1, time.Hour))
+			k.o.FromFile(file)
+			k = k.next(file)
+		}
+		k.settle(k.reserve(5, 1, time.Hour), 0)
+		for _, x := range lost {
+			if d := k.settle(x, 1); d.Status != Refused {
+				t.Fatalf("a lost reservation: %+v", d)
+			}
+		}
+		if d := k.settle(settled, 1); d.Status != OK || !d.Repeated {
+			t.Fatalf("a settled reservation: %+v", d)
+		}
+	}
+	k.settle(open, 30)
+	k.want("after a commit that has outlived its secret", 30, 0)
+}
+
 func TestAReservationStaysInItsWindow(t *testing.T) {
 	k := newDesk(t, thousandPer("fixed_window", time.Hour))
 	k.pass(59 * time.Minute)
@@ -423,7 +450,7 @@ func TestReservationsSurviveTheirBytes(t *testing.T) {
 	o := l.owner()
 	written, read := o.newKey(l.now), o.newKey(l.now)
 	written.policy = &l.policy
-	written.reservations = reservations{secrets: []uint64{1 << 63, 2}, keptUntil: l.now + 9,
+	written.reservations = reservations{secrets: []secret{{1 << 63, 7}, {2, 0}}, keptUntil: l.now + 9,
 		open: []reservation{{id: 1<<64 - 1, seal: 3, estimate: 400, held: 7,
 			at: l.now - 5, until: l.now + 6, end: l.now + 8}},
 		expired: []expiredReservation{{seal: 5, end: l.now - 4}}}

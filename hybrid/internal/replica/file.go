@@ -188,6 +188,7 @@ func (s *Store) Restore(now int64, partition int, r *Record) {
 	p, _ := s.Lock(partition, now)
 	defer p.Unlock()
 	if !p.deletedLater(r) {
+		s.cfg.Contents.FromFile(r)
 		s.put(p, now, r, new(Record))
 	}
 }

@@ -324,6 +324,7 @@ func (s *Store) merge(p *Partition, now int64, c *Copy) {
 		if replaces {
 			p.Delete(r.Table, r.Key)
 		}
+		s.cfg.Contents.FromFile(r)
 		s.put(p, now, r, &scratch)
 	})
 	for gone := range outdated { // a tombstone removes the key at the backup too

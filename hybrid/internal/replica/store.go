@@ -46,6 +46,8 @@ type Contents interface {
 	Costly(r *Record) bool
 	// Flush writes the state that is kept outside the records into them. They stay complete until the lock is released.
 	Flush(p *Partition)
+	// FromFile may replace the data of a record from a state file, before the store takes it in.
+	FromFile(r *Record)
 	// Imported is told of each record that another member has changed in a partition for which this node decides.
 	Imported(now int64, r *Record)
 	// Merged is told of each record from elsewhere that an owner, or a node that hands off, has taken in.
