@@ -166,13 +166,24 @@ func (e *events) keepNewest(tokens int64) {
 
 // cut drops the tokens from lo up to hi. The newest token has the number 0.
 func (e *events) cut(lo, hi int64) {
-	rest := events{marks: e.marks[:0]}
-	for i := range e.len() {
-		first, end := e.from(i+1), e.from(i)
-		dropped := max(min(end, hi)-max(first, lo), 0)
-		rest.push(e.age(i), end-first-dropped)
+	hi = min(hi, e.from(0))
+	if hi <= lo {
+		return
 	}
-	*e = rest
+	// The events from first up to end go. The two beside them may lose a part of their tokens.
+	first := sort.Search(e.len(), func(i int) bool { return e.from(i) <= hi })
+	end := sort.Search(e.len(), func(i int) bool { return e.from(i+1) < lo })
+	le := binary.LittleEndian
+	for b := e.marks[:first*markSize]; len(b) >= markSize; b = b[markSize:] {
+		le.PutUint64(b[8:], le.Uint64(b[8:])+uint64(hi-lo))
+	}
+	if end < first { // all dropped tokens were inside one event
+		return
+	}
+	if end < e.len() {
+		le.PutUint64(e.marks[end*markSize+8:], e.now.sum-uint64(lo))
+	}
+	e.marks = append(e.marks[:first*markSize], e.marks[end*markSize:]...)
 }
 
 // refund drops n tokens, starting at the event nearest to the take. If there are fewer, it drops the newest n.
