@@ -47,7 +47,7 @@ func (k *key) giveBack(x reservation, n int64) {
 		refilledAt := max(x.until, min(x.until+rounding, x.at+refillTime)) // a rounding error must not cost a token
 		k.state = rule.Refund(k.state, k.now, n, k.takeThatRefillsAt(refilledAt, refillTime))
 		k.markRefund(true, k.marksAfter(pastTake{n: n, at: x.at, reset: reset}), oldFullAt)
-		k.moveUp(oldFullAt, func(y *reservation) bool { return y.until >= x.until })
+		k.moveUp(oldFullAt, x.until, math.MinInt64)
 	case keepsTimes(rule):
 		k.state = rule.Refund(k.state, k.now, n, bucket.Taken{Ago: k.age(x.at), Reset: reset})
 	default:
@@ -56,12 +56,14 @@ func (k *key) giveBack(x reservation, n int64) {
 }
 
 // moveUp follows a refund in a bucket. The reservations behind the refunded tokens refill sooner.
+// Those are the ones whose until and at are not before the given times.
 // Without the refund, the key would be full at the time oldFullAt.
-func (k *key) moveUp(oldFullAt int64, isBehind func(*reservation) bool) {
+func (k *key) moveUp(oldFullAt, until, at int64) {
 	fullAt := k.fullAgainAt()
-	for i := range k.open {
-		x := &k.open[i]
-		if isBehind(x) {
+	open := k.open
+	for i := range open {
+		x := &open[i]
+		if x.until >= until && x.at >= at {
 			x.until -= oldFullAt - fullAt
 		}
 		x.until = min(x.until, fullAt)
@@ -151,8 +153,10 @@ func (k *key) putBack(open []reservation) {
 			k.state = rule.Charge(k.state, k.now, x.held)
 			x.at, x.until = k.now, k.fullAgainAt()
 		}
-		k.insert(x)
+		k.open = append(k.open, x)
+		k.keptUntil = max(k.keptUntil, x.end+keptAfterEnd)
 	}
+	slices.SortStableFunc(k.open, func(a, b reservation) int { return cmp.Compare(a.end, b.end) })
 	k.state = rule.Add(k.state, held, k.now, math.MaxInt64)
 }
 

@@ -67,7 +67,10 @@ func (k *key) refund(n, at int64, reset time.Duration) {
 	k.changed = true
 	k.markRefund(named, later, oldFullAt)
 	if len(k.open) > 0 && refillsInOrder(rule) {
-		k.moveUp(oldFullAt, func(x *reservation) bool { return named && x.at >= at })
+		if !named { // it has taken the newest tokens, so nothing is behind them
+			at = math.MaxInt64
+		}
+		k.moveUp(oldFullAt, math.MinInt64, at)
 	}
 }
 

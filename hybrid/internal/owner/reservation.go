@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sort"
 	"time"
+
+	"github.com/jatah-io/jatah/bucket"
 )
 
 // A reservation is a take that the key's record lists until it is settled. It is open until its end, and expired for
@@ -29,6 +31,8 @@ const (
 
 	// keptAfterEnd has a margin for the clock of the asking node, and for the way of its message.
 	keptAfterEnd = int64(LateCommit + time.Minute)
+	// maxTriedExpiries bounds the work for the wait of a refusal. Each expiry may touch all other reservations.
+	maxTriedExpiries = 16
 )
 
 // reservations is what a record knows of its reservations. Without secrets it knows nothing.
@@ -202,7 +206,10 @@ func (k *key) waitWithExpiries(wait time.Duration, n int64) time.Duration {
 	future := k.trial()
 	defer future.free()
 	future.charge(k.outstanding())
-	for len(future.open) > 0 && future.open[0].end < k.after(wait) {
+	for step := 0; len(future.open) > 0 && future.open[0].end < k.after(wait); step++ {
+		if step == maxTriedExpiries {
+			return min(wait, time.Duration(future.earliestFit(n)-k.now))
+		}
 		future.expireNext(k.now)
 		fitsAt := future.after(k.policy.Rule.Wait(future.state, future.now, n))
 		if fitsAt < k.after(wait) {
@@ -210,6 +217,26 @@ func (k *key) waitWithExpiries(wait time.Duration, n int64) time.Duration {
 		}
 	}
 	return wait
+}
+
+// earliestFit returns when n tokens fit, if each open reservation gives all that it holds back at its end.
+// The time is too early if some of these tokens have refilled by then. A caller is then refused once more.
+func (k *key) earliestFit(n int64) int64 {
+	rule := k.policy.Rule
+	fitsAfter := func(expiries int) int64 {
+		var held int64
+		for _, x := range k.open[:expiries] {
+			held += min(x.held, math.MaxInt64-held)
+		}
+		state := bucket.State{Updated: k.state.Updated, Data: slices.Clone(k.state.Data)}
+		state = rule.Refund(state, k.now, held, bucket.Taken{})
+		return k.after(rule.Wait(state, k.now, n))
+	}
+	i := sort.Search(len(k.open), func(i int) bool { return fitsAfter(i+1) <= k.open[i].end })
+	if i == len(k.open) {
+		return fitsAfter(i)
+	}
+	return min(fitsAfter(i), k.open[i].end)
 }
 
 // lacksReservationsOf says that other has reservations of another origin than those of k.

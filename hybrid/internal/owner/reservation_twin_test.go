@@ -1,6 +1,7 @@
 package owner
 
 import (
+	flags "flag"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -8,6 +9,8 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 )
+
+var twinSeeds = flags.Uint64("twin-seeds", 4, "how many random histories each rule goes through beside its twin")
 
 // The twin's limit is 1000 tokens in a period. All its times are whole steps, in which a bucket refills one token.
 const (
@@ -196,7 +199,7 @@ func TestReservationsMatchAPlainTwin(t *testing.T) {
 		{Algorithm: "sliding_window", Rates: rates},
 		{Algorithm: "sliding_log", Rates: rates},
 	} {
-		for seed := range uint64(4) {
+		for seed := range *twinSeeds {
 			r := twinRun{desk: newDesk(t, spec), rnd: rand.New(rand.NewPCG(seed, 0)), refunds: seed%2 == 1}
 			r.twin = twin{algorithm: spec.Algorithm, now: r.now}
 			for step := range 1000 {

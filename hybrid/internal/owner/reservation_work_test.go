@@ -1,0 +1,64 @@
+package owner
+
+import (
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+)
+
+// crowdedDesk has a key whose tokens are all held, by reservations of one token. They end a millisecond apart.
+func crowdedDesk(t testing.TB, algorithm string, open int64) *desk {
+	k := newDesk(t, bucket.Spec{Algorithm: algorithm, Rates: []bucket.Rate{bucket.Per(open, 365*day)}})
+	k.reserve(0, 1, time.Minute)
+	p, _ := k.o.Store.Lock(0, k.now)
+	defer p.Unlock()
+	x := k.o.load(p, k.now, &Request{Policy: &k.policy, Key: "k"})
+	defer x.free()
+	for id := range uint64(open - 1) { // quicker than so many requests
+		k.pass(time.Millisecond)
+		x.now = k.now
+		x.reserve(&Request{Op: Reserve, Reservation: id + 1, N: 1, TTL: time.Minute}, &Decision{Status: OK})
+	}
+	x.store(p, "api", "k", day, false)
+	return k
+}
+
+func TestARefusalWaitsForManyExpiries(t *testing.T) {
+	const open = 20 * maxTriedExpiries
+	for _, spec := range budgets {
+		for _, n := range []int64{maxTriedExpiries, maxTriedExpiries + 1, open / 2, open - 1} {
+			k := crowdedDesk(t, spec.Algorithm, open)
+			wait := k.do(Request{Op: Take, N: n}).Wait
+			k.pass(wait - 1)
+			before := k.do(Request{Op: Check, N: n}).Status
+			k.pass(time.Millisecond + 1) // in a bucket, the oldest token has refilled in part
+			after := k.do(Request{Op: Check, N: n}).Status
+			if before != Refused || after != OK {
+				t.Errorf("%s, %d tokens: %v before a wait of %v, and %v after it", spec.Algorithm, n, before, wait, after)
+			}
+		}
+	}
+}
+
+func BenchmarkAKeyWithTheMostOpenReservations(b *testing.B) {
+	for _, algorithm := range []string{"token_bucket", "fixed_window", "sliding_log"} {
+		k := crowdedDesk(b, algorithm, MaxOpen)
+		for name, r := range map[string]Request{
+			"refusal": {Op: Take, N: MaxOpen}, "look": {Op: Peek}, "refund": {Op: Refund, N: 1},
+		} {
+			b.Run(algorithm+"/"+name, func(b *testing.B) {
+				for b.Loop() {
+					k.do(r)
+				}
+			})
+		}
+		b.Run(algorithm+"/expiry", func(b *testing.B) {
+			for b.Loop() {
+				x := k.o.newKey(k.now + int64(time.Hour))
+				x.readCurrent(k.record())
+				x.free()
+			}
+		})
+	}
+}
