@@ -128,7 +128,8 @@ func (r Reservation) Requests() (reqs []Request) {
 //
 // A cost above the estimate is charged now, and may put the key into debt. A cost below it gives the rest back, except
 // for tokens that have refilled, were reset or belong to a past window. For an hour after the ttl, a commit still
-// charges its whole cost. A request that passed only by dry run changes nothing.
+// charges its whole cost. A request that passed only by dry run changes nothing. It is unknown once the
+// dry run has ended.
 //
 // After ErrUnreachable some keys may be settled, and others not. Call Commit again with the same costs: no key counts
 // them twice. A Cancel instead would drop the cost of the keys that are still open.

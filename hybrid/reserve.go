@@ -35,6 +35,7 @@ var (
 
 	errDamagedTicket = fmt.Errorf("%w: the id is damaged; pass it on unchanged", ErrUnknownReservation)
 	errNotAtOwner    = fmt.Errorf("%w: the owner of the key has not made it, or has lost it", ErrUnknownReservation)
+	errNoSeal        = fmt.Errorf("%w: it holds nothing, and the limit is not in dry run", ErrUnknownReservation)
 
 	errNoRoomToReserve = fmt.Errorf("%w, or the key has too many reservations; settle them, or raise max_memory",
 		ErrOverflow)
@@ -193,10 +194,16 @@ func (e *Engine) heldKeys(t *Ticket, limits []*Limit, costs []int64) (keys []*he
 	return keys, chains
 }
 
-// settle settles the reservation of this number at the owner of the key. A key that holds nothing passes by dry run.
+// settle settles the reservation of this number at the owner of the key.
+// Only a dry run leaves a key without a seal. No owner can check that, so the limit must still be in dry run.
 func (k *heldKey) settle(ctx context.Context, number uint64) {
-	if k.seal == 0 || k.limit == nil {
+	holdsNothing := k.limit == nil || k.seal == 0 && k.limit.Current().DryRun
+	if holdsNothing {
 		k.result = Decision{OK: true, DryRun: true}
+		return
+	}
+	if k.seal == 0 {
+		k.result = Decision{Mode: k.limit.Current().Mode, Err: errNoSeal}
 		return
 	}
 	r := new(request)

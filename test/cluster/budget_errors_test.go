@@ -20,6 +20,7 @@ func TestAForgedReservationChangesNothing(t *testing.T) {
 		for name, forge := range map[string]func(*hybrid.Ticket){
 			"nonce":    func(t *hybrid.Ticket) { t.Nonce++ },
 			"seals":    func(t *hybrid.Ticket) { t.Seals = []uint64{1, 2} },
+			"no seals": func(t *hybrid.Ticket) { t.Seals = []uint64{0, 0} },
 			"key":      func(t *hybrid.Ticket) { t.Takes[0].Key = "other" },
 			"limit":    func(t *hybrid.Ticket) { t.Takes[0].Limit = "calls" },
 			"no limit": func(t *hybrid.Ticket) { t.Takes[0].Limit = "nothing" },
@@ -39,6 +40,22 @@ func TestAForgedReservationChangesNothing(t *testing.T) {
 		c.want("team", "k", 0, 400)
 		c.want("budget", "budget", 0, 500)
 		c.want("calls", "k", 0, 0)
+	})
+}
+
+func TestAReservationWithoutASealNeedsADryRun(t *testing.T) {
+	inAlone(t, func(node *jatah.Node) {
+		ctx := context.Background()
+		l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(10), DryRun: true})
+		r, _ := l.Reserve(ctx, "k", 11, 0)
+		if s := r.Commit(ctx, 5); s.Err != nil {
+			t.Errorf("in dry run: %+v", s)
+		}
+		mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(10)})
+		if s := r.Commit(ctx, 5); !errors.Is(s.Err, jatah.ErrUnknownReservation) {
+			t.Errorf("after the dry run: %+v", s)
+		}
+		wantLeft(t, l, "k", 10)
 	})
 }
 
