@@ -174,12 +174,16 @@ func TestReservationsUnderFaultsMatchTheirTwin(t *testing.T) {
 		if limit.Algorithm == jatah.TokenBucket { // no whole token refills during the test
 			limit.Rate, limit.Burst = jatah.PerDay(1), twinBudget
 		}
+		if seed%2 == 0 {
+			limit.Parent = "all"
+		}
 		inBubble(t, seed, limit, 3, func(b *bubble) { b.playBudgets(3 + int((seed-1)%8)) })
 	}
 }
 
 func (b *bubble) playBudgets(nodes int) {
-	b.tune = func(cfg *jatah.Config) { cfg.Limits = []jatah.Limit{b.limit} }
+	parent := jatah.Limit{Name: "all", Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(10 * twinBudget)}
+	b.tune = func(cfg *jatah.Config) { cfg.Limits = []jatah.Limit{parent, b.limit} }
 	b.start(nodes)
 	var stop atomic.Bool
 	var callers sync.WaitGroup
@@ -207,10 +211,19 @@ func (b *bubble) playBudgets(nodes int) {
 	stop.Store(true)
 	callers.Wait()
 	time.Sleep(twinTTL + time.Second)
+	var sum int64
 	for _, w := range twins {
-		st, err := b.anyLife(b.rng).lim.Peek(context.Background(), w.key)
-		if err != nil || st.Spent != w.spent || st.Reserved != 0 || w.spent == 0 {
-			b.problem("%+v, %v; want %d spent and nothing reserved", st, err, w.spent)
-		}
+		b.wantSpent(b.limit.Name, w.key, w.spent)
+		sum += w.spent
+	}
+	if b.limit.Parent != "" {
+		b.wantSpent(parent.Name, parent.Name, sum)
+	}
+}
+
+func (b *bubble) wantSpent(limit, key string, spent int64) {
+	st, err := limiterAt(b.anyLife(b.rng).node, limit).Peek(context.Background(), key)
+	if err != nil || st.Spent != spent || st.Reserved != 0 || spent == 0 {
+		b.problem("%+v, %v; want %d spent and nothing reserved", st, err, spent)
 	}
 }
