@@ -122,11 +122,16 @@ func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
 	// replyIfLast is called for each confirmation, and once more at the end of this function.
 	// That is one call more than unconfirmed counts, so only the last call brings it below zero.
 	var unconfirmed atomic.Int32
+	var void atomic.Bool
 	replyIfLast := func() {
-		if unconfirmed.Add(-1) < 0 {
-			reply(w.Bytes())
-			writers.Put(w)
+		if unconfirmed.Add(-1) >= 0 {
+			return
 		}
+		if void.Load() { // an empty reply is like a lost one, so the node asks again
+			w.Reset()
+		}
+		reply(w.Bytes())
+		writers.Put(w)
 	}
 	ask.Read(in, w, e.members, now, func(r *owner.Request, d *owner.Decision, sent int64) {
 		stale := now-sent > int64(e.cfg.AskTimeout)+e.members.Patience()
@@ -139,16 +144,34 @@ func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
 				e.values.serve(r, d)
 			}
 		default:
-			if waitsForBackup := e.serveAsk(now, r, d); waitsForBackup {
-				unconfirmed.Add(1)
-				store.Confirm(r.Partition, r.Policy.Limit, strings.Clone(r.Key), replyIfLast)
+			mayBeDropped := e.watchOwnership(r)
+			if waitsForBackup := e.serveAsk(now, r, d); !waitsForBackup {
+				return
 			}
+			unconfirmed.Add(1)
+			store.Confirm(r.Partition, r.Policy.Limit, strings.Clone(r.Key), func() {
+				if mayBeDropped() {
+					void.Store(true)
+				}
+				replyIfLast()
+			})
 		}
 	})
 	if unconfirmed.Load() > 0 {
 		store.Flush(now)
 	}
 	replyIfLast()
+}
+
+// watchOwnership returns a function that says whether another owner may drop what this node does for a request.
+// A hand-off confirms a record too. But the next owner may have decided meanwhile, and then merges the record.
+func (e *Engine) watchOwnership(r *owner.Request) (mayBeDropped func() bool) {
+	if !r.DroppedByMerge() {
+		return func() bool { return false }
+	}
+	_, partition := e.place(r.Policy.Limit, r.Key)
+	epoch := e.owner.Store.OwnEpoch(partition)
+	return func() bool { return e.owner.Store.OwnEpoch(partition) != epoch }
 }
 
 // serveAsk decides one request of a message. It returns true if the answer must wait until the backup has the record.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -128,6 +127,28 @@ func TestAnUnansweredCallOfAFormerOwnerCountsOnce(t *testing.T) {
 	}
 }
 
+// The owner is cut off while a commit waits for the backup. The cut ends around the time when another node takes over.
+func TestAnAnsweredCommitOutlivesTheReturnOfItsOwner(t *testing.T) {
+	for cut := 400 * time.Millisecond; cut <= 1600*time.Millisecond; cut += 400 * time.Millisecond {
+		withBudgets(t, 3, func(c budgets) {
+			ctx, old := context.Background(), c.owner()
+			held, _ := limiterAt(c.Node(old), "budget").Reserve(ctx, "k", 400, time.Hour)
+			c.Net.Isolate(testnode.Addr(old))
+			time.AfterFunc(cut, c.Net.Heal)
+			var other sync.WaitGroup
+			other.Go(func() { limiterAt(c.Node(old%3+1), "budget").Reserve(ctx, "k", 10, time.Hour) })
+			for tries := 0; held.Commit(ctx, 150).Err != nil && tries < 20; tries++ {
+				time.Sleep(time.Second)
+			}
+			other.Wait()
+			time.Sleep(8 * time.Second)
+			if st, err := limiterAt(c.Node(old), "budget").Peek(ctx, "k"); err != nil || st.Spent != 150 {
+				t.Errorf("after a cut of %v: %+v, %v; want 150 spent", cut, st, err)
+			}
+		})
+	}
+}
+
 func TestARefusedTakeAllIsGivenBackByItsRepeat(t *testing.T) {
 	withBudgets(t, 3, func(c budgets) {
 		ctx, holder := context.Background(), c.owner()
@@ -200,13 +221,9 @@ func repeatUnderFaults(c budgets, seed uint64) {
 	}
 	spent, reserved := int64(200), int64(0)
 	crashes := seed%3 == 0
-	calls := slices.Clone(keyedCalls)
-	if !crashes { // an owner that comes back under load may lose these two: see "Repeats" in guarantees.md
-		calls = slices.DeleteFunc(calls, func(k keyedCall) bool { return k.name == "refund" || k.name == "reserve" })
-	}
 	var all sync.WaitGroup
 	for i := range 100 {
-		call := calls[random.IntN(len(calls))]
+		call := keyedCalls[random.IntN(len(keyedCalls))]
 		spent += call.spent
 		reserved += call.reserved
 		own := rand.New(rand.NewPCG(seed, uint64(i+1)))

@@ -123,6 +123,10 @@ func (o *Owner) openMemo(p *replica.Partition, now int64, r *Request, d *Decisio
 	}
 	m := &memo{name: memoName(r)}
 	known := m.load(p, now)
+	if known && o.wasDropped(p, now, m) {
+		m.undone = true
+		m.attempt = 0
+	}
 	once := r.Once
 	switch {
 	case once.Undo != 0:

@@ -17,85 +17,31 @@ import (
 //
 // A refund cannot be taken back exactly, because a key is never more than full. So a refund with a memo does not count
 // in the versions of its key, and no merge repeats it: see Request.uncountedInMerge. Nor does a reservation count.
-// So a merge drops such a request if only A has carried it out. Its memo must not be believed then: see undoDropped.
+// So a merge drops such a request if only A has carried it out. Its memo must not be believed then: see Owner.wasDropped.
 
 // uncountedInMerge says that the tokens of a request must not reach another owner's record through the versions.
 func (r *Request) uncountedInMerge() bool { return r.Once != nil && r.Op == Refund }
 
-// memoMerges is what the merges of one partition have left to do.
-type memoMerges struct {
-	waiting []string // the memos that count twice, and wait for the record of their key
-	dropped []droppedChanges
+// DroppedByMerge says that a request is lost if only a former owner has carried it out.
+func (r *Request) DroppedByMerge() bool {
+	return r.Op == Reserve || r.Op == Settle || r.uncountedInMerge()
 }
 
-// droppedChanges are the changes of a key that only the older of two merged records had.
-type droppedChanges struct {
-	limit, key string
-	epoch      uint32
-	after      uint64 // the last serial that both records had
-	at         int64  // of the last change
-}
-
-// noteDropped notes the changes that k lacks. ahead is from aheadOf for the older record. r names the key.
-func (k *key) noteDropped(r *replica.Record, ahead []version) {
-	const longestMemo = memoSlots * memoStep
-	_, partition := k.owner.cfg.Place(r.Table, r.Key)
-	list := &k.owner.merges[partition].dropped
-	for len(*list) > 0 && (*list)[0].at+longestMemo < k.now {
-		*list = (*list)[1:]
-	}
-	for _, v := range ahead {
-		x := droppedChanges{limit: strings.Clone(r.Table), key: strings.Clone(r.Key), epoch: v.epoch, at: v.at}
-		if i := k.version(v.epoch); i >= 0 {
-			x.after = k.versions[i].serial
-		}
-		*list = append(*list, x)
-	}
-}
-
-// undoDropped marks a memo as undone if a merge has dropped its refund or its reservation. A repeat carries it out.
-func (s *memoMerges) undoDropped(p *replica.Partition, now int64, name string) {
-	if len(s.dropped) == 0 {
-		return
-	}
-	m := memo{name: name}
-	known := m.load(p, now)
+// wasDropped says that the key's record lacks the refund or the reservation of a memo. A repeat must carry it out.
+func (o *Owner) wasDropped(p *replica.Partition, now int64, m *memo) bool {
 	uncounted := m.op == Refund || m.op == Reserve
-	if !known || !uncounted || !m.holdsTokens() {
-		return
+	if !uncounted || !m.holdsTokens() {
+		return false
 	}
-	limit, key := KeyOfMemo(name)
-	wasDropped := slices.ContainsFunc(s.dropped, func(x droppedChanges) bool {
-		return x.isOf(limit, key) && x.epoch == m.last.epoch && m.last.serial > x.after
-	})
-	if wasDropped {
-		m.undone = true
-		m.attempt = 0
-		m.store(p)
+	k := o.newKey(now)
+	defer k.free()
+	limit, name := KeyOfMemo(m.name)
+	found := p.Get(limit, name, &k.record) && k.decode(nil)
+	i := k.version(m.last.epoch)
+	if !found || i < 0 { // the record may have ended since
+		return false
 	}
-}
-
-func (x *droppedChanges) isOf(limit, key string) bool { return x.limit == limit && x.key == key }
-
-// lastDroppedFrom says that the last merge which has dropped changes was of this key.
-func (s *memoMerges) lastDroppedFrom(limit, key string) bool {
-	return len(s.dropped) > 0 && s.dropped[len(s.dropped)-1].isOf(limit, key)
-}
-
-// memosOf returns the names of all memos of a key. It reads the whole partition.
-func memosOf(p *replica.Partition, limit, key string) (names []string) {
-	if !p.Has(budget.MemoTable) {
-		return nil
-	}
-	p.Each(func(r *replica.Record) {
-		if r.Table != budget.MemoTable {
-			return
-		}
-		if l, k := KeyOfMemo(r.Key); l == limit && k == key {
-			names = append(names, strings.Clone(r.Key))
-		}
-	})
-	return names
+	return m.last.serial > k.versions[i].whole()
 }
 
 // mergeMemos is Owner.Merge for memos.
@@ -157,22 +103,16 @@ func (m *memo) countsTwice() bool {
 
 // Merged brings memos and keys into line after the arrival of a record.
 func (o *Owner) Merged(p *replica.Partition, now int64, r *replica.Record) {
-	s := &o.merges[p.ID()]
+	waiting := &o.countTwice[p.ID()]
 	if r.Table == budget.MemoTable {
 		name := strings.Clone(r.Key)
-		s.undoDropped(p, now, name)
 		done := o.undoEarlier(p, now, name)
-		if !done && !slices.Contains(s.waiting, name) {
-			s.waiting = append(s.waiting, name)
+		if !done && !slices.Contains(*waiting, name) {
+			*waiting = append(*waiting, name)
 		}
 		return
 	}
-	if s.lastDroppedFrom(r.Table, r.Key) {
-		for _, name := range memosOf(p, r.Table, r.Key) {
-			s.undoDropped(p, now, name)
-		}
-	}
-	s.waiting = slices.DeleteFunc(s.waiting, func(name string) bool {
+	*waiting = slices.DeleteFunc(*waiting, func(name string) bool {
 		limit, key := KeyOfMemo(name)
 		if limit == r.Table && key == r.Key {
 			return o.undoEarlier(p, now, name)

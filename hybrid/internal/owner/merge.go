@@ -27,7 +27,13 @@ type version struct {
 	spent  int64  // tokens
 	first  int64  // the time of the first change
 	at     int64  // of the last change
+
+	// dropped is how many of the last serials came by a merge. That brings only their spent tokens: see DroppedByMerge.
+	dropped uint64
 }
+
+// whole returns the serial up to which the record has all that the owner has done.
+func (v version) whole() uint64 { return v.serial - v.dropped }
 
 // maxVersions bounds the size of a record. The oldest entry goes first.
 const maxVersions = 7
@@ -35,6 +41,14 @@ const maxVersions = 7
 // version returns the place of an owner's entry in the vector, or -1.
 func (k *key) version(epoch uint32) int {
 	return slices.IndexFunc(k.versions, func(v version) bool { return v.epoch == epoch })
+}
+
+// wholeOf is version.whole for an owner. It is 0 if the vector lacks that owner.
+func (k *key) wholeOf(epoch uint32) uint64 {
+	if i := k.version(epoch); i >= 0 {
+		return k.versions[i].whole()
+	}
+	return 0
 }
 
 // noteChange notes a change in the vector.
@@ -148,10 +162,10 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 		return older
 	}
 	k.join(other, older.Updated, undone, adopts)
-	if related {
-		k.noteDropped(theirs, ahead)
-	}
 	for _, v := range ahead {
+		if related {
+			v.dropped = v.serial - k.wholeOf(v.epoch)
+		}
 		k.setVersion(v)
 	}
 	merged := *newer

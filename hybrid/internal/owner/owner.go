@@ -73,14 +73,14 @@ type Owner struct {
 	refusals []refusals // by partition, under its lock; nil if no other node asks
 
 	evictedMarks evictedMarks
-	merges       []memoMerges // by partition, under its lock
+	countTwice   [][]string // memos that wait for the record of their key; by partition, under its lock
 }
 
 // New returns an owner with an empty store.
 func New(cfg Config, store replica.Config) *Owner {
 	o := &Owner{cfg: cfg, budget: store.Budget, saves: store.Saves, now: store.Now}
 	o.cells.byPartition = make([]index.Index[Cell], store.Partitions)
-	o.merges = make([]memoMerges, store.Partitions)
+	o.countTwice = make([][]string, store.Partitions)
 	o.evictedMarks.until = make([]int64, store.Partitions)
 	if store.Send != nil {
 		o.refusals = make([]refusals, store.Partitions)

@@ -17,6 +17,7 @@ import (
 //	[tagSurplus tokens since]
 //	[tagStretch]
 //	[tagUsed]
+//	[tagDropped]
 //	[tagReset resetAt]
 //	[tagStanding maxIdle-idle n, and n receipts]
 //	lengths fullAt state.Updated
@@ -33,6 +34,7 @@ const (
 	tagStretch  = -5 // each mark is written with its stretch
 	tagUsed     = -6 // each mark is written with its used tokens
 	tagReserved = -7
+	tagDropped  = -8 // each version is written with its dropped serials
 
 	bareByte = -2*tagBare - 1 // tagBare as a varint
 )
@@ -48,8 +50,8 @@ func unpackLengths(n int64) lengths {
 	return lengths{versions: n % versionBase, marks: n / versionBase % markBase, grants: n / versionBase / markBase}
 }
 
-// markFormat says which optional fields all marks of a record have.
-type markFormat struct{ stretch, used bool }
+// listFormat says which optional fields all marks and versions of a record have.
+type listFormat struct{ stretch, used, dropped bool }
 
 // encode appends the data of the key's record, as of k.now.
 func (k *key) encode(b []byte) []byte {
@@ -74,15 +76,19 @@ func appendVarints(b []byte, numbers ...int64) []byte {
 }
 
 func (k *key) encodeHead(b []byte) []byte {
-	format := markFormat{
+	format := listFormat{
 		stretch: slices.ContainsFunc(k.marks, func(m mark) bool { return m.stretch != 0 }),
 		used:    slices.ContainsFunc(k.marks, func(m mark) bool { return m.used != nil }),
+		dropped: slices.ContainsFunc(k.versions, func(v version) bool { return v.dropped != 0 }),
 	}
 	b = k.encodeTags(b, format)
 	n := lengths{versions: int64(len(k.versions)), marks: int64(len(k.marks)), grants: int64(len(k.grants))}
 	b = appendVarints(b, n.pack(), k.fullAt-k.now, k.state.Updated-k.now)
 	for _, v := range k.versions {
 		b = appendVarints(b, int64(v.epoch), int64(v.serial), v.spent, v.first-k.now, v.at-k.now)
+		if format.dropped {
+			b = appendVarints(b, int64(v.dropped))
+		}
 	}
 	for i := range k.marks {
 		b = k.marks[i].encode(b, format, k.now)
@@ -97,7 +103,7 @@ func (k *key) encodeHead(b []byte) []byte {
 }
 
 // encodeTags appends the parts of the head that begin with a tag.
-func (k *key) encodeTags(b []byte, format markFormat) []byte {
+func (k *key) encodeTags(b []byte, format listFormat) []byte {
 	if k.hasReservations() {
 		b = k.encodeReservations(b)
 	}
@@ -109,6 +115,9 @@ func (k *key) encodeTags(b []byte, format markFormat) []byte {
 	}
 	if format.used {
 		b = appendVarints(b, tagUsed)
+	}
+	if format.dropped {
+		b = appendVarints(b, tagDropped)
 	}
 	if k.resetAt != 0 {
 		b = appendVarints(b, tagReset, k.resetAt-k.now)
@@ -140,7 +149,7 @@ func (k *key) encodeReservations(b []byte) []byte {
 	return b
 }
 
-func (m *mark) encode(b []byte, format markFormat, now int64) []byte {
+func (m *mark) encode(b []byte, format listFormat, now int64) []byte {
 	b = appendVarints(b, m.at-now, m.refilledAt-now, m.until-now)
 	if format.stretch { // with the bytes reversed, round numbers are short, as in gob
 		b = appendVarints(b, int64(bits.ReverseBytes64(math.Float64bits(m.stretch))))
@@ -194,7 +203,7 @@ func (k *key) decodeHead(in *headReader) {
 	k.fullAt = in.time()
 	k.state.Updated = in.time()
 	for range n.versions {
-		k.versions = append(k.versions, in.version())
+		k.versions = append(k.versions, in.version(format))
 	}
 	for range n.marks {
 		k.marks = append(k.marks, in.mark(format))
@@ -209,8 +218,8 @@ func (k *key) decodeHead(in *headReader) {
 }
 
 // decodeTags reads what encodeTags wrote, and the lengths after it.
-func (k *key) decodeTags(in *headReader) (lengths, markFormat) {
-	var format markFormat
+func (k *key) decodeTags(in *headReader) (lengths, listFormat) {
+	var format listFormat
 	next := in.number()
 	if next == tagReserved {
 		k.decodeReservations(in)
@@ -226,6 +235,10 @@ func (k *key) decodeTags(in *headReader) (lengths, markFormat) {
 	}
 	if next == tagUsed {
 		format.used = true
+		next = in.number()
+	}
+	if next == tagDropped {
+		format.dropped = true
 		next = in.number()
 	}
 	if next == tagReset {
@@ -296,12 +309,16 @@ func (in *headReader) receipt() receipt {
 	return receipt{holder: uint64(in.number()), account: uint64(in.number()), total: in.number(), at: in.time()}
 }
 
-func (in *headReader) version() version {
-	return version{epoch: uint32(in.number()), serial: uint64(in.number()), spent: in.number(),
+func (in *headReader) version(format listFormat) version {
+	v := version{epoch: uint32(in.number()), serial: uint64(in.number()), spent: in.number(),
 		first: in.time(), at: in.time()}
+	if format.dropped {
+		v.dropped = uint64(in.number())
+	}
+	return v
 }
 
-func (in *headReader) mark(format markFormat) mark {
+func (in *headReader) mark(format listFormat) mark {
 	m := mark{at: in.time(), refilledAt: in.time(), until: in.time()}
 	if format.stretch {
 		m.stretch = math.Float64frombits(bits.ReverseBytes64(uint64(in.number())))

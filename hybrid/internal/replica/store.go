@@ -190,6 +190,16 @@ func (p *Partition) Owned() bool { return p.owned }
 // Epoch returns the epoch of Write.
 func (p *Partition) Epoch() uint32 { return p.epoch }
 
+// OwnEpoch returns the epoch of a partition that this node owns, and 0 for any other.
+func (s *Store) OwnEpoch(partition int) uint32 {
+	p, _ := s.Lock(partition, 0)
+	defer p.Unlock()
+	if !p.owned {
+		return 0
+	}
+	return p.epoch
+}
+
 // each calls f for every partition, under both locks.
 func (s *Store) each(f func(p *Partition)) {
 	s.mu.Lock()
