@@ -65,7 +65,7 @@ func TestNoProtocolInCommonIsSaid(t *testing.T) {
 		far := n1.meta
 		far.Protocol, far.extra.Protocol = 2, 3
 		err := n1.meta.checkSettings(&far)
-		const want = "protocol ... 11 here ... 2 to 3 there ... upgrade"
+		const want = "protocol ... 12 here ... 2 to 3 there ... upgrade"
 		if !errors.Is(err, ErrMismatch) || !facts.In(err.Error(), want) {
 			t.Errorf("%v", err)
 		}
@@ -73,7 +73,7 @@ func TestNoProtocolInCommonIsSaid(t *testing.T) {
 		cfg = w.config("n2")
 		cfg.oldest, cfg.newest = 2, 3
 		if _, err := w.try(2, cfg); !errors.Is(err, ErrMismatch) ||
-			!facts.In(err.Error(), "protocol ... 2 to 3 here ... 11 there") {
+			!facts.In(err.Error(), "protocol ... 2 to 3 here ... 12 there") {
 			t.Errorf("start: %v", err)
 		}
 		time.Sleep(time.Second)

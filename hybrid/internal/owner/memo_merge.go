@@ -17,7 +17,7 @@ import (
 //
 // A refund cannot be taken back exactly, because a key is never more than full. So a refund with a memo does not count
 // in the versions of its key, and no merge repeats it: see Request.uncountedInMerge. Nor does a reservation count.
-// So a merge drops such a request if only A has carried it out. Its memo must not be believed then: see Owner.wasDropped.
+// So a merge drops such a request if only A has carried it out. Its memo must not be believed then: see wasDropped.
 
 // uncountedInMerge says that the tokens of a request must not reach another owner's record through the versions.
 func (r *Request) uncountedInMerge() bool { return r.Once != nil && r.Op == Refund }
