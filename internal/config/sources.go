@@ -10,6 +10,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+
+	"github.com/jatah-io/jatah/internal/yamltree"
 )
 
 // Sources is a snapshot of the configuration files, with the environment and the flags. [Read] makes it. It is not safe
@@ -296,7 +298,7 @@ func (s *Sources) Emptied() error {
 	if s.main == nil {
 		return nil
 	}
-	for line := range bytes.Lines(bytes.TrimPrefix(s.main.Data, []byte(byteOrderMark))) {
+	for line := range bytes.Lines(bytes.TrimPrefix(s.main.Data, []byte(yamltree.ByteOrderMark))) {
 		line, _, _ = bytes.Cut(line, []byte("#"))
 		if !slices.Contains([]string{"", "---", "...", "{}", "null", "~"}, string(bytes.TrimSpace(line))) {
 			return nil

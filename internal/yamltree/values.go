@@ -1,4 +1,4 @@
-package config
+package yamltree
 
 import (
 	"github.com/goccy/go-yaml/ast"
@@ -12,7 +12,7 @@ import (
 const (
 	valueSize = 8
 	// maxAliased bounds what all aliases of a file stand for. So they cause no more work than a large file does.
-	maxAliased = maxFile
+	maxAliased = 4 << 20
 )
 
 // converter turns a syntax tree into values. It resolves aliases and merge keys.
@@ -21,7 +21,7 @@ type converter struct {
 	anchors  map[string]anchor
 	expanded int      // the size of all values so far
 	aliased  int      // the part of expanded that comes from aliases
-	problem  *Problem // the first mistake; after it, the values mean nothing
+	mistake  *Mistake // the first mistake; after it, the values mean nothing
 }
 
 // anchor is a value with a name, as in &name.
@@ -30,12 +30,9 @@ type anchor struct {
 	size  int
 }
 
-// placeOf returns the place of a value that a converter has made.
-func placeOf(v decode.Value) place { return *v.At.(*place) }
-
 func (c *converter) fail(at ast.Node, text string) {
-	if c.problem == nil {
-		c.problem = new(nodePlace(c.file, at).problem("", text))
+	if c.mistake == nil {
+		c.mistake = &Mistake{nodePlace(c.file, at), text}
 	}
 }
 
