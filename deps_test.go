@@ -51,6 +51,7 @@ var layers = []struct{ pkg, may string }{
 	{"internal/topk", ""},
 	{"internal/wire", ""},
 	{"internal/words", ""},
+	{"internal/yamltree", "internal/decode"},
 
 	// Floor 2: cluster carries bytes and hybrid decides. Neither knows the other.
 	{"cluster", "ring cluster/internal/... internal/connections internal/errtext internal/wire"},
@@ -90,6 +91,7 @@ var layers = []struct{ pkg, may string }{
 	{"internal/limitspec", node + " bucket internal/decode"},
 	{"httpapi", node + " middleware internal/web/... internal/connections internal/decode internal/limitspec " +
 		"hybrid internal/node/keys"},
+	{"envoyapi/rules", ". bucket internal/decode internal/yamltree"},
 	{"redisapi", node + " bucket hybrid ring internal/connections redisapi/internal/..."},
 	{"redisapi/internal/keyspace/...", ""},
 	{"redisapi/internal/socket", "internal/connections"},
@@ -101,7 +103,8 @@ var layers = []struct{ pkg, may string }{
 
 	// Floor 5: the program.
 	{"internal/licenses", ""},
-	{"internal/config", node + " cluster httpapi middleware/... internal/decode internal/limitspec"},
+	{"internal/config", node + " cluster httpapi middleware/... internal/decode internal/limitspec " +
+		"envoyapi/rules internal/yamltree"},
 	{"internal/server", node + " cluster contrib/prometheus dashboard httpapi middleware redisapi " +
 		"internal/config internal/connections"},
 	{"internal/doctor", ". cluster internal/config internal/openfiles internal/server internal/web/bodies"},
@@ -122,7 +125,7 @@ var layers = []struct{ pkg, may string }{
 var importers = map[string]string{
 	"github.com/buraksezer/consistent": "ring",
 	"github.com/getkin/...":            "", // for tests only
-	"github.com/goccy/go-yaml/...":     "internal/cli internal/config",
+	"github.com/goccy/go-yaml/...":     "internal/cli internal/yamltree",
 	"github.com/hashicorp/memberlist":  ". cluster/...",
 	"github.com/prometheus/...":        "contrib/prometheus internal/server examples/...",
 	"github.com/spf13/...":             "internal/cli",

@@ -1,0 +1,106 @@
+package rules
+
+import (
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/jatah-io/jatah"
+)
+
+// Prefix begins the name of each limit of a Set.
+const Prefix = "envoy:"
+
+const (
+	maxName    = 64 // characters in the name of a limit
+	hashDigits = 12
+)
+
+// unfit matches what a limit's name cannot have, and the characters that separate the parts of our names.
+var unfit = regexp.MustCompile(`[^a-zA-Z0-9_/-]`)
+
+// limitName returns a different name for each domain, path of keys, unit and mode. If the plain name would be too
+// long or could be misread, it has a hash.
+func limitName(domain string, entries []Entry, unit Unit, shadow bool) string {
+	parts := []string{domain}
+	for _, entry := range entries {
+		parts = append(parts, entry.Key)
+	}
+	plain := make([]string, len(parts))
+	for i, part := range parts {
+		plain[i] = unfit.ReplaceAllString(part, "_")
+	}
+	name := Prefix + plain[0]
+	if len(entries) > 0 {
+		name += ":" + strings.Join(plain[1:], ".")
+	}
+	end := ":" + unit.String()
+	if shadow {
+		end += ":shadow"
+	}
+	if slices.Equal(plain, parts) && len(name)+len(end) <= maxName {
+		return name + end
+	}
+	end = "::" + hashOf(jatah.Key(parts...))[:hashDigits] + end
+	return name[:min(len(name), maxName-len(end))] + end
+}
+
+// defineLimits gives each window its limit. A limit has the rate of its most general rule, which most keys have.
+func (s *Set) defineLimits() {
+	general := map[string]*Rule{}
+	for _, r := range s.rules {
+		if r.Kind != Window {
+			continue
+		}
+		r.Limit = limitName(r.Domain, r.Entries, r.Unit, r.Shadow)
+		if best := general[r.Limit]; best == nil || narrowness(r) < narrowness(best) {
+			general[r.Limit] = r
+		}
+		if !r.Shadow {
+			s.domains[r.Domain].paths.add(r.Entries).limits[r.Unit] = r.Limit
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(general)) {
+		r := general[name]
+		s.limits = append(s.limits, window(name, r.Rate(), r.Shadow))
+	}
+	for _, domain := range slices.Sorted(maps.Keys(s.domains)) {
+		for unit := Second; unit <= Week; unit++ {
+			name := limitName(domain, nil, unit, false)
+			s.domains[domain].paths.limits[unit] = name
+			s.limits = append(s.limits, window(name, Rate{1, unit}.Jatah(), false)) // each request brings its count
+		}
+	}
+}
+
+func window(name string, rate jatah.Rate, dryRun bool) jatah.Limit {
+	return jatah.Limit{Name: name, Rate: rate, Algorithm: jatah.FixedWindow, DryRun: dryRun}
+}
+
+// narrowness is 0 for a rule that fits all values. A wildcard adds 1, and an exact value adds 2.
+func narrowness(r *Rule) (n int) {
+	for _, entry := range r.Entries {
+		switch {
+		case strings.HasSuffix(entry.Value, "*"):
+			n++
+		case entry.Value != "":
+			n += 2
+		}
+	}
+	return n
+}
+
+// add returns the node for the keys of the entries, and makes it if need be.
+func (p *path) add(entries []Entry) *path {
+	for _, entry := range entries {
+		if p.next == nil {
+			p.next = map[string]*path{}
+		}
+		if p.next[entry.Key] == nil {
+			p.next[entry.Key] = &path{}
+		}
+		p = p.next[entry.Key]
+	}
+	return p
+}

@@ -1,0 +1,156 @@
+package rules
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"slices"
+	"strings"
+
+	"github.com/jatah-io/jatah"
+)
+
+// domain has the rules of one domain.
+type domain struct {
+	root  descriptor
+	paths path
+}
+
+// descriptor is a node of a domain's tree.
+type descriptor struct {
+	place     Place
+	id        string // "key" or "key_value"; envoyproxy/ratelimit compares this text, not the key and the value
+	shared    bool   // share_threshold
+	rule      *Rule  // nil without a rate_limit
+	children  map[string]*descriptor
+	wildcards []*descriptor // the children whose id ends in *, in the order of the files
+}
+
+// path is a node in the tree of a domain's keys, without values. The root has the domain's limits for any entries.
+type path struct {
+	limits [Week + 1]string // for each unit, the limit that is not in dry run; "": none
+	next   map[string]*path
+}
+
+// usualEntries is how many entries Match can handle on the stack.
+const usualEntries = 8
+
+// Match finds the limit of a descriptor. own is the descriptor's own rate, or nil. It wins over every rule, but only
+// in a domain that a file has.
+//
+// For each entry an exact value wins, then the first wildcard that fits, then the key without a value. Match never
+// goes back to try another branch. Only a rule at the last entry applies. The time grows with the number of
+// wildcards, but not with the number of exact values.
+func (s *Set) Match(domain string, entries []Entry, own *Rate) Match {
+	if s == nil {
+		return Match{}
+	}
+	d := s.domains[domain]
+	switch {
+	case d == nil:
+		return Match{}
+	case own != nil:
+		return d.matchOwn(entries, *own)
+	}
+	return d.matchRule(entries)
+}
+
+func (d *domain) matchRule(entries []Entry) Match {
+	values := make([]string, 0, usualEntries)
+	at := &d.root
+	for _, entry := range entries {
+		at = at.child(entry)
+		if at == nil {
+			return Match{}
+		}
+		if at.shared {
+			entry.Value = strings.TrimPrefix(at.id, entry.Key+"_")
+		}
+		values = append(values, entry.Value)
+	}
+	if at.rule == nil {
+		return Match{}
+	}
+	m := at.rule.Match
+	switch {
+	case m.Kind == Unlimited:
+	case slices.EqualFunc(entries, at.rule.Entries, sameKey):
+		m.Key = keyOf(values)
+	default:
+		// The entry user=id fits a rule for the key user_id. It must not use up the count of user_id=id.
+		m.Key = keyWithNames(entries, values)
+		if m.Kind == Window {
+			m.Limit = d.paths.limits[m.Unit]
+		}
+	}
+	return m
+}
+
+func sameKey(a, b Entry) bool { return a.Key == b.Key }
+
+// child returns the descriptor for an entry, or nil.
+func (d *descriptor) child(entry Entry) *descriptor {
+	id := make([]byte, 0, 256)
+	id = append(id, entry.Key...)
+	id = append(id, '_')
+	id = append(id, entry.Value...)
+	if exact := d.children[string(id)]; exact != nil {
+		return exact
+	}
+	for _, wildcard := range d.wildcards {
+		prefix := wildcard.id[:len(wildcard.id)-1]
+		if len(id) >= len(prefix) && string(id[:len(prefix)]) == prefix {
+			return wildcard
+		}
+	}
+	return d.children[entry.Key]
+}
+
+// matchOwn prefers the limit of the rules with the same keys. So the entries have one count, with or without own.
+func (d *domain) matchOwn(entries []Entry, own Rate) Match {
+	if !own.Unit.Valid() {
+		return Match{Kind: BadUnit}
+	}
+	values := make([]string, 0, usualEntries)
+	at := &d.paths
+	for _, entry := range entries {
+		values = append(values, entry.Value)
+		if at != nil {
+			at = at.next[entry.Key]
+		}
+	}
+	m := Match{Kind: Window, Count: own.Count, Unit: own.Unit}
+	if at != nil && at.limits[own.Unit] != "" {
+		m.Limit = at.limits[own.Unit]
+		m.Key = keyOf(values)
+		return m
+	}
+	m.Limit = d.paths.limits[own.Unit]
+	m.Key = keyWithNames(entries, values)
+	return m
+}
+
+func keyWithNames(entries []Entry, values []string) string {
+	parts := make([]string, 0, 2*usualEntries)
+	for i, entry := range entries {
+		parts = append(parts, entry.Key, values[i])
+	}
+	return keyOf(parts)
+}
+
+// keyOf joins parts into a valid key. jatah.Key never returns what KeyPrefix makes of one plain part, so the
+// substitutes for an empty or long key cannot be the keys of other parts.
+func keyOf(parts []string) string {
+	key := jatah.Key(parts...)
+	switch {
+	case key == "":
+		return jatah.KeyPrefix("")
+	case len(key) > jatah.MaxKey:
+		return jatah.KeyPrefix("sha256:" + hashOf(key))
+	}
+	return key
+}
+
+func hashOf(text string) string {
+	sum := sha256.Sum256([]byte(text))
+	return hex.EncodeToString(sum[:])
+}
