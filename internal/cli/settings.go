@@ -10,9 +10,11 @@ import (
 
 // switches has the help texts of the flags without a value.
 var switches = map[string]string{
-	"cluster.insecure": "allow a cluster port beyond loopback without a secret",
-	"insecure_admin":   "without tokens_file, open admin calls to everybody",
-	"log_refusals":     "log refused keys, at most one line a second for each limit",
+	"cluster.insecure":  "allow a cluster port beyond loopback without a secret",
+	"envoy.all_or_none": "charge no descriptor of Envoy's call if one of them is over its limit",
+	"envoy.headers":     "tell Envoy to add RateLimit headers to its responses",
+	"insecure_admin":    "without tokens_file, open admin calls to everybody",
+	"log_refusals":      "log refused keys, at most one line a second for each limit",
 }
 
 // purposes has the help texts of the flags whose field describes only the form of a value.

@@ -16,7 +16,10 @@ type Listener struct{ Field, Address string }
 
 // Listeners returns the addresses that the node listens on.
 func (c *Config) Listeners() (listeners []Listener) {
-	for _, l := range []Listener{{"http", c.HTTP}, {bindPath, c.Node.Bind}, {redisPath, c.Redis.Address}} {
+	all := []Listener{
+		{"http", c.HTTP}, {bindPath, c.Node.Bind}, {redisPath, c.Redis.Address}, {envoyPath, c.Envoy.Listen},
+	}
+	for _, l := range all {
 		if l.Address != "" {
 			listeners = append(listeners, l)
 		}

@@ -18,6 +18,8 @@ type Config struct {
 	HTTP string
 	// Redis describes the Redis port.
 	Redis Redis
+	// Envoy describes the port for Envoy, and its rules.
+	Envoy Envoy
 	// Node configures the embedded node. If no field of the section cluster is set, Bind is empty and the node runs
 	// alone.
 	Node jatah.Config
@@ -39,7 +41,7 @@ type Config struct {
 	MaxConnections, MaxConnectionsPerAddress int
 	// Warnings describe settings that are valid but risky.
 	Warnings []string
-	// Limits are in the order of their first definition.
+	// Limits are in the order of their first definition. The limits of Envoy.Rules come last.
 	Limits []jatah.Limit
 	// Edge is nil if no field of it is set.
 	Edge *Edge
@@ -58,7 +60,7 @@ type Setting struct {
 	Value string // lists: separated by commas
 }
 
-// Merge is [Read] without I/O. It reads neither the secret file nor limits_dir, and gives the node no default name. doc
+// Merge is [Read] without I/O. It reads no file that the settings name, and gives the node no default name. doc
 // may be nil.
 func Merge(doc *Document, environ []string, flags []Setting) (Config, error) {
 	return merge(doc, environ, flags).finish()

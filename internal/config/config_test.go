@@ -169,6 +169,7 @@ func TestEveryFieldHasAVariable(t *testing.T) {
 		"cluster.ask_timeout": "1s", "cluster.expect": "1", "cluster.grace": "1s",
 		"redis": "127.0.0.1:4", "redis.mode": "strict", "redis.advertise": "a:5", "redis.cluster": "true",
 		"redis.flush": "false",
+		"envoy":       "127.0.0.1:5", "envoy.config": "a,b", "envoy.all_or_none": "true", "envoy.headers": "true",
 		"tokens_file": "t", "insecure_admin": "true", "max_connections": "5", "max_connections_per_address": "5",
 		"tls.cert_file": "c", "tls.key_file": "k", "tls.client_ca_file": "a", "tls.client_auth": "request",
 		"tls.min_version":      "1.3",

@@ -24,6 +24,9 @@ const (
 	redisModePath      = "redis.mode"
 	redisAdvertisePath = "redis.advertise"
 
+	envoyPath       = "envoy"
+	envoyConfigPath = "envoy.config"
+
 	tlsPath        = "tls"
 	certPath       = "tls.cert_file"
 	keyPath        = "tls.key_file"

@@ -32,6 +32,9 @@ func formats() map[string]decode.Format {
 		"redis_advertise": {Check: checkRedisAdvertise,
 			Want: "the address that Redis cluster clients dial, such as n1.example:6379"},
 
+		"envoy":        {Check: checkListen, Want: "an address for Envoy's rate limit calls, such as 127.0.0.1:8081"},
+		"envoy_config": {Check: checkEnvoyPath, Want: "files of envoyproxy/ratelimit, or directories with such files"},
+
 		"join":   {Check: checkJoin},
 		"expect": {Want: "the number of nodes the cluster is meant to have, such as 3"},
 		"advertise": {Check: checkAdvertise,

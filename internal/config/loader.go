@@ -123,6 +123,7 @@ func (l *loader) finish() (Config, error) {
 	l.checkSecrets()
 	l.checkTLS()
 	l.checkRedis()
+	l.checkEnvoy()
 	l.checkTokenVariables()
 	l.checkParents()
 	l.checkEdge()
@@ -141,10 +142,17 @@ func (l *loader) resolvePaths() {
 	paths[limitsDirPath] = &l.cfg.LimitsDir
 	paths[secretFilePath] = &l.cfg.SecretFile
 	for field, path := range paths {
-		at := l.at[field]
-		relative := *path != "" && !filepath.IsAbs(*path)
-		if at.layer == inFile && relative {
-			*path = filepath.Join(filepath.Dir(at.source), *path)
-		}
+		l.resolvePath(field, path)
+	}
+	for i := range l.cfg.Envoy.Config {
+		l.resolvePath(envoyConfigPath, &l.cfg.Envoy.Config[i])
+	}
+}
+
+func (l *loader) resolvePath(field string, path *string) {
+	at := l.at[field]
+	relative := *path != "" && !filepath.IsAbs(*path)
+	if at.layer == inFile && relative {
+		*path = filepath.Join(filepath.Dir(at.source), *path)
 	}
 }

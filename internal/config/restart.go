@@ -19,6 +19,9 @@ func NeedRestart(started, next Config) (fields []string) {
 		{redisAdvertisePath, started.Redis.Advertise == next.Redis.Advertise},
 		{"redis.flush", started.Redis.NoFlush == next.Redis.NoFlush},
 		{"redis.cluster", a.RedisCluster == b.RedisCluster},
+		{envoyPath, started.Envoy.Listen == next.Envoy.Listen},
+		{"envoy.all_or_none", started.Envoy.AllOrNone == next.Envoy.AllOrNone},
+		{"envoy.headers", started.Envoy.Headers == next.Envoy.Headers},
 		{"node", a.Node == b.Node},
 		{"state_dir", a.StateDir == b.StateDir},
 		{"max_connections", started.MaxConnections == next.MaxConnections},
@@ -52,11 +55,14 @@ func NeedRestart(started, next Config) (fields []string) {
 // the ports differ, no protection ends. held names the fields that wait for the restart.
 func Reloaded(running, next Config) (applied Config, held []string) {
 	sameTLS := (running.TLS == nil) == (next.TLS == nil)
-	if sameTLS && running.HTTP == next.HTTP && running.Redis.Address == next.Redis.Address {
+	samePorts := running.HTTP == next.HTTP && running.Redis.Address == next.Redis.Address &&
+		running.Envoy.Listen == next.Envoy.Listen
+	if sameTLS && samePorts {
 		return next, nil
 	}
 	next.HTTP = running.HTTP
 	next.Redis = running.Redis
+	next.Envoy.Listen = running.Envoy.Listen
 	if running.Tokens != nil && next.Tokens == nil {
 		next.Tokens = running.Tokens
 		held = append(held, tokensFilePath)

@@ -33,6 +33,8 @@ type settings struct {
 	Overflow string `yaml:"overflow" flag:"overflow" enum:"deny,allow,shared" format:"overflow"`
 	// The Redis port: its address, or a section. The port is off by default.
 	Redis redisSettings `yaml:"redis"`
+	// Envoy's rate limit service. The port is off by default.
+	Envoy envoySettings `yaml:"envoy"`
 	// A file with the tokens of callers.
 	TokensFile string `yaml:"tokens_file" flag:"tokens-file" want:"the name of a file with the tokens of callers"`
 	// Without tokens, opens admin calls to everybody.
@@ -43,7 +45,7 @@ type settings struct {
 	PerAddress int `yaml:"max_connections_per_address" flag:"max-connections-per-address" max:"1000000" format:"per_ip"`
 	// The cluster. A node runs alone unless one of these fields is set.
 	Cluster clusterSettings `yaml:"cluster"`
-	// TLS for the HTTP API and the Redis port.
+	// TLS for the HTTP API, the Redis port and the port for Envoy.
 	TLS tlsSettings `yaml:"tls"`
 	// The limits that this node knows by name.
 	Limits []limitspec.Spec `yaml:"limits" noun:"a limit" format:"limits"`
@@ -62,6 +64,17 @@ type redisSettings struct {
 	Flush *bool `yaml:"flush"`
 	// Spreads the keys over all nodes, as Redis Cluster does. It must be equal on all nodes, also if their port is off.
 	Cluster bool `yaml:"cluster" flag:"redis-cluster"`
+}
+
+type envoySettings struct {
+	// The address of the gRPC port. Beyond loopback, it needs tokens_file or client certificates.
+	Listen string `yaml:"listen,short" flag:"envoy" format:"envoy"`
+	// Files in the format of envoyproxy/ratelimit, or directories of such *.yaml or *.yml files.
+	Config []string `yaml:"config" flag:"envoy-config" format:"envoy_config"`
+	// Charges no descriptor of a call if one of them is over its limit.
+	AllOrNone bool `yaml:"all_or_none" flag:"envoy-all-or-none"`
+	// Tells Envoy to add RateLimit headers to its responses.
+	Headers bool `yaml:"headers" flag:"envoy-headers"`
 }
 
 // clusterSettings has no flag for a secret, because every user of the machine can read flags.
@@ -115,6 +128,9 @@ func (*clusterSettings) Advice(unknown string) string { return adviseOnSection(u
 func (*redisSettings) Advice(unknown string) string { return adviseOnSection(unknown) }
 
 // Advice implements [decode.Adviser].
+func (*envoySettings) Advice(unknown string) string { return adviseOnSection(unknown) }
+
+// Advice implements [decode.Adviser].
 func (*tlsSettings) Advice(unknown string) string { return adviseOnSection(unknown) }
 
 // config converts the settings. It leaves out the limits, the secrets and the edge, which depend on the layers.
@@ -126,6 +142,12 @@ func (s *settings) config() Config {
 			Advertise: s.Redis.Advertise,
 			Strict:    s.Redis.Mode == "strict",
 			NoFlush:   s.Redis.Flush != nil && !*s.Redis.Flush,
+		},
+		Envoy: Envoy{
+			Listen:    s.Envoy.Listen,
+			Config:    s.Envoy.Config,
+			AllOrNone: s.Envoy.AllOrNone,
+			Headers:   s.Envoy.Headers,
 		},
 		Node: jatah.Config{
 			Node:         s.Node,

@@ -30,7 +30,8 @@ type Sources struct {
 	secret     []byte // its content, unless it can be read only once
 	secretErr  error
 
-	limitsDir   limitsDir
+	limitsDir   yamlFiles
+	envoyFiles  []yamlFiles               // one for each path of envoy.config
 	credentials map[string]credentialFile // by path
 
 	limitAt map[string]place // as Config found them
@@ -54,7 +55,7 @@ func Read(path string, environ []string, flags []Setting) *Sources {
 	}
 	s.findFiles()
 	s.readNamedFiles()
-	if s.limitsDir.path == "" && len(s.credentials) == 0 {
+	if s.limitsDir.path == "" && len(s.envoyFiles) == 0 && len(s.credentials) == 0 {
 		return s
 	}
 	for range maxSnapshots {
@@ -112,7 +113,11 @@ func (s *Sources) readMain() {
 func (s *Sources) findFiles() {
 	l := merge(s.main, s.environ, s.flags)
 	l.resolvePaths()
-	s.limitsDir = limitsDir{path: l.cfg.LimitsDir, at: l.at[limitsDirPath]}
+	s.limitsDir = yamlFiles{path: l.cfg.LimitsDir, at: l.at[limitsDirPath]}
+	s.envoyFiles = nil
+	for _, path := range l.cfg.Envoy.Config {
+		s.envoyFiles = append(s.envoyFiles, yamlFiles{path: path, at: l.at[envoyConfigPath]})
+	}
 	s.secretFile = l.cfg.SecretFile
 	s.credentials = map[string]credentialFile{}
 	for _, path := range l.cfg.credentialFiles() {
@@ -123,12 +128,21 @@ func (s *Sources) findFiles() {
 // readNamedFiles reads the files that findFiles has found. It changes nothing that an earlier snapshot shares.
 func (s *Sources) readNamedFiles() {
 	s.secret, s.secretErr = s.snapshotSecret()
-	s.limitsDir = readLimitsDir(s.limitsDir.path, s.limitsDir.at, s.path)
+	s.limitsDir = readYAMLDir(limitsDirPath, s.limitsDir.path, s.limitsDir.at, s.path)
+	s.envoyFiles = slices.Clone(s.envoyFiles)
+	for i, old := range s.envoyFiles {
+		s.envoyFiles[i] = readYAMLPath(envoyConfigPath, old.path, old.at, s.path)
+	}
 	credentials := make(map[string]credentialFile, len(s.credentials))
 	for path := range s.credentials {
 		credentials[path] = readCredentialFile(path)
 	}
 	s.credentials = credentials
+}
+
+// allYAMLFiles returns limits_dir and the paths of envoy.config.
+func (s *Sources) allYAMLFiles() []yamlFiles {
+	return append([]yamlFiles{s.limitsDir}, s.envoyFiles...)
 }
 
 // snapshotSecret reads the secret file. It leaves a stream to secretContent.
@@ -170,6 +184,7 @@ func (s *Sources) Config() (Config, error) {
 	}
 	l := merge(s.main, s.environ, s.flags, s.limitsDir.files...)
 	l.problems = append(l.problems, s.limitsDir.problems...)
+	l.readEnvoyRules(s.envoyFiles)
 	s.limitAt = l.limitAt
 	s.fieldAt = l.at
 	l.resolvePaths()
@@ -230,12 +245,14 @@ func (s *Sources) Fingerprint() [sha256.Size]byte {
 	if s.secretErr != nil {
 		add([]byte(s.secretErr.Error()))
 	}
-	for _, d := range s.limitsDir.files {
-		add([]byte(d.Name))
-		add(d.Data)
-	}
-	for _, p := range s.limitsDir.problems {
-		add([]byte(p.Error()))
+	for _, group := range s.allYAMLFiles() {
+		for _, d := range group.files {
+			add([]byte(d.Name))
+			add(d.Data)
+		}
+		for _, p := range group.problems {
+			add([]byte(p.Error()))
+		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.credentials)) {
 		add([]byte(name))
@@ -251,7 +268,10 @@ func (s *Sources) Fingerprint() [sha256.Size]byte {
 // Starved returns an error if a file could not be read for lack of file descriptors or memory. Such a snapshot says
 // nothing about the files.
 func (s *Sources) Starved() error {
-	errs := []error{s.mainErr, s.secretErr, s.limitsDir.starved}
+	errs := []error{s.mainErr, s.secretErr}
+	for _, group := range s.allYAMLFiles() {
+		errs = append(errs, group.starved)
+	}
 	for _, name := range slices.Sorted(maps.Keys(s.credentials)) {
 		errs = append(errs, s.credentials[name].err)
 	}
@@ -269,7 +289,7 @@ func (s *Sources) secretMayChange() bool {
 	return s.secretFile != "" && s.secretFile != s.streams.secretPath && !isStream(s.secretFile)
 }
 
-// Paths returns the files and the directory that a reload reads again. They need not exist.
+// Paths returns the files and the directories that a reload reads again. They need not exist.
 func (s *Sources) Paths() (paths []string) {
 	if s.mainMayChange() {
 		paths = append(paths, s.path)
@@ -281,6 +301,10 @@ func (s *Sources) Paths() (paths []string) {
 		paths = append(paths, s.limitsDir.path)
 	}
 	paths = append(paths, slices.Sorted(maps.Keys(s.credentials))...)
+	for _, group := range s.envoyFiles {
+		paths = append(paths, group.path)
+		paths = append(paths, group.entries...)
+	}
 	return append(paths, s.limitsDir.entries...)
 }
 

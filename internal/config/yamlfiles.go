@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// limitsDir is a snapshot of limits_dir.
-type limitsDir struct {
+// yamlFiles is a snapshot of limits_dir, or of one path of envoy.config.
+type yamlFiles struct {
 	path string // "": there is no limits_dir
 	at   place  // where the path was set
 
@@ -20,17 +20,17 @@ type limitsDir struct {
 	starved  error      // a lack of resources that kept a file from being read
 }
 
-// readLimitsDir follows links, skips hidden names, and reads a file with two names once. A mounted config map needs
+// readYAMLDir follows links, skips hidden names, and reads a file with two names once. A mounted config map needs
 // that: limits.yaml links to ..data/limits.yaml, and ..data links to a hidden directory. The configuration file is
 // skipped too.
-func readLimitsDir(path string, at place, configFile string) limitsDir {
-	dir := limitsDir{path: path, at: at}
+func readYAMLDir(field, path string, at place, configFile string) yamlFiles {
+	dir := yamlFiles{path: path, at: at}
 	if path == "" {
 		return dir
 	}
 	entries, err := os.ReadDir(path)
 	if err != nil {
-		dir.cannotRead(at, limitsDirPath, err, "make the directory, or remove the setting")
+		dir.cannotRead(at, field, err, "make the directory, or remove the setting")
 		return dir
 	}
 	var seen []os.FileInfo
@@ -38,7 +38,7 @@ func readLimitsDir(path string, at place, configFile string) limitsDir {
 		seen = append(seen, info)
 	}
 	for _, entry := range entries {
-		if !isLimitsFile(entry.Name()) {
+		if !isYAMLFile(entry.Name()) {
 			continue
 		}
 		file := filepath.Join(path, entry.Name())
@@ -63,14 +63,29 @@ func readLimitsDir(path string, at place, configFile string) limitsDir {
 	return dir
 }
 
-// isLimitsFile reports whether a file of limits_dir is read. This excludes the backup and swap files of editors.
-func isLimitsFile(name string) bool {
+// readYAMLPath reads one file of any name, or a directory.
+func readYAMLPath(field, path string, at place, configFile string) yamlFiles {
+	if info, err := os.Stat(path); err == nil && info.IsDir() {
+		return readYAMLDir(field, path, at, configFile)
+	}
+	one := yamlFiles{path: path, at: at}
+	data, err := readFile(path)
+	if err != nil {
+		one.cannotRead(at, field, err, "name a file or a directory that exists")
+		return one
+	}
+	one.files = []Document{{Name: path, Data: data}}
+	return one
+}
+
+// isYAMLFile reports whether a file of a directory is read. This excludes the backup and swap files of editors.
+func isYAMLFile(name string) bool {
 	ext := filepath.Ext(name)
 	isYAML := ext == ".yaml" || ext == ".yml"
 	return isYAML && !strings.HasPrefix(name, ".")
 }
 
-func (d *limitsDir) cannotRead(at place, field string, err error, remedy string) {
+func (d *yamlFiles) cannotRead(at place, field string, err error, remedy string) {
 	if isOutOfResources(err) {
 		d.starved = err
 	}
