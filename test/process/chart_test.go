@@ -1,6 +1,7 @@
 package process
 
 import (
+	"cmp"
 	"flag"
 	"os"
 	"os/exec"
@@ -135,4 +136,57 @@ func TestTheChartTakesOddNames(t *testing.T) {
 			}
 		}
 	}
+}
+
+// The chart must open the port at each layer, and hand the nodes rules that they accept.
+func TestTheChartOpensTheEnvoyPort(t *testing.T) {
+	besideOthers(t)
+	render := func(setting string) string {
+		return helmTemplate(t, "jatah", "../../deploy/helm/jatah",
+			"--values", "../../deploy/envoy/istio-jatah-values.yaml", "--set", "config.envoy.all_or_none=true",
+			"--set-file", `envoy.files.shop\.yaml=../../deploy/envoy/ratelimit.yaml`, "--set", setting)
+	}
+	rendered := render("envoy.enabled=true")
+	for _, want := range []string{
+		"{name: grpc-envoy, port: 8081, targetPort: grpc-envoy, protocol: TCP, appProtocol: grpc}",
+		"{port: 8081, protocol: TCP}",
+		"{name: grpc-envoy, containerPort: 8081, protocol: TCP}",
+		"{name: envoy, mountPath: /etc/jatah-envoy, readOnly: true}",
+		`configMap: {name: "jatah-envoy"}`,
+	} {
+		if !strings.Contains(rendered, want) {
+			t.Errorf("the manifests lack %s", want)
+		}
+	}
+	checksum := regexp.MustCompile(`checksum/config: .*`)
+	if checksum.FindString(rendered) != checksum.FindString(render(`envoy.files.more\.yaml=domain: more`)) {
+		t.Error("a change of the rules restarts the pods")
+	}
+
+	dir := t.TempDir()
+	mounts := strings.NewReplacer("/etc/jatah-envoy", dir)
+	files := map[string]map[string]string{}
+	var environ []string
+	for doc := range strings.SplitSeq(rendered, "\n---\n") {
+		var o object
+		if err := yaml.Unmarshal([]byte(doc), &o); err != nil {
+			t.Fatal(err)
+		}
+		if o.Kind == "ConfigMap" {
+			files[o.Metadata.Name] = o.Data
+		}
+		for _, c := range o.Spec.Template.Spec.Containers {
+			for _, e := range c.Env {
+				environ = append(environ, e.Name+"="+mounts.Replace(cmp.Or(e.Value, "10.0.0.7")))
+			}
+		}
+	}
+	rules := files["jatah-envoy"]["shop.yaml"]
+	if !strings.Contains(rules, "domain: shop") {
+		t.Errorf("the ConfigMap has the rules %q", rules)
+	}
+	if err := os.WriteFile(filepath.Join(dir, "shop.yaml"), []byte(rules), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	accepted(t, "jatah.yaml", files["jatah"]["jatah.yaml"], environ)
 }

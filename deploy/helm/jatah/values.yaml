@@ -49,6 +49,15 @@ redis:
   mode: hybrid # or strict
   cluster: false # true spreads the keys over all pods. To change it, stop all pods first.
 
+# Envoy's rate limit service, port 8081 of the service: docs/reference/envoy.md. It needs tokens.
+# The chart sets envoy.listen and envoy.config. Put the other settings of the port under config.envoy.
+envoy:
+  enabled: false
+  # The rule files, by name. Changed files apply a minute or two after the upgrade, without a restart. For example:
+  #   --set-file 'envoy.files.shop\.yaml=ratelimit.yaml'
+  files: {}
+  existingConfigMap: "" # in place of files: a ConfigMap that holds them, such as that of envoyproxy/ratelimit
+
 persistence:
   enabled: true # Counts survive a stop of all pods.
   size: 1Gi

@@ -29,6 +29,13 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | 
 {{- end -}}
 {{- end }}
 
+{{- define "jatah.envoyConfigMap" -}}
+{{- if eq (empty .Values.envoy.files) (empty .Values.envoy.existingConfigMap) -}}
+{{- fail "the Envoy port needs its rules: set either envoy.files or envoy.existingConfigMap" -}}
+{{- end -}}
+{{- .Values.envoy.existingConfigMap | default (printf "%s-envoy" (include "jatah.fullname" .)) -}}
+{{- end }}
+
 {{- define "jatah.expect" -}}
 {{- if ge (int .Values.expect) 0 }}{{ int .Values.expect }}{{ else if eq (int .Values.replicas) 2 }}0{{ else }}{{ int .Values.replicas }}{{ end -}}
 {{- end }}

@@ -38,6 +38,9 @@ spec:
         {{- if $.Values.redis.enabled }}
         - {port: 6379, protocol: TCP}
         {{- end }}
+        {{- if $.Values.envoy.enabled }}
+        - {port: 8081, protocol: TCP}
+        {{- end }}
     {{- end }}
   egress:
     - to:

@@ -34,3 +34,6 @@ spec:
     {{- if .Values.redis.enabled }}
     - {name: redis, port: 6379, targetPort: redis, protocol: TCP}
     {{- end }}
+    {{- if .Values.envoy.enabled }}
+    - {name: grpc-envoy, port: 8081, targetPort: grpc-envoy, protocol: TCP, appProtocol: grpc}
+    {{- end }}

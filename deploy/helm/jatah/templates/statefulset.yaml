@@ -105,6 +105,11 @@ spec:
             - {name: JATAH_REDIS, value: "0.0.0.0:6379"}
             - {name: JATAH_REDIS_MODE, value: {{ .Values.redis.mode }}}
             {{- end }}
+            {{- if .Values.envoy.enabled }}
+            {{- $_ := required "the Envoy port needs tokens: set tokens.secretName" .Values.tokens.secretName }}
+            - {name: JATAH_ENVOY, value: "0.0.0.0:8081"}
+            - {name: JATAH_ENVOY_CONFIG, value: /etc/jatah-envoy}
+            {{- end }}
             {{- with .Values.maxMemory }}
             - {name: JATAH_MAX_MEMORY, value: {{ . | quote }}}
             {{- end }}
@@ -118,6 +123,9 @@ spec:
             - {name: http, containerPort: 8080, protocol: TCP}
             {{- if .Values.redis.enabled }}
             - {name: redis, containerPort: 6379, protocol: TCP}
+            {{- end }}
+            {{- if .Values.envoy.enabled }}
+            - {name: grpc-envoy, containerPort: 8081, protocol: TCP}
             {{- end }}
             - {name: cluster-tcp, containerPort: 7946, protocol: TCP}
             - {name: cluster-udp, containerPort: 7946, protocol: UDP}
@@ -156,6 +164,9 @@ spec:
             {{- if .Values.tokens.secretName }}
             - {name: tokens, mountPath: /etc/jatah-tokens, readOnly: true}
             {{- end }}
+            {{- if .Values.envoy.enabled }}
+            - {name: envoy, mountPath: /etc/jatah-envoy, readOnly: true}
+            {{- end }}
       volumes:
         - name: config
           configMap: {name: {{ include "jatah.fullname" . }}}
@@ -168,6 +179,10 @@ spec:
         {{- if .Values.tokens.secretName }}
         - name: tokens
           secret: {secretName: {{ .Values.tokens.secretName | quote }}, defaultMode: 0440}
+        {{- end }}
+        {{- if .Values.envoy.enabled }}
+        - name: envoy
+          configMap: {name: {{ include "jatah.envoyConfigMap" . | quote }}}
         {{- end }}
   {{- if .Values.persistence.enabled }}
   volumeClaimTemplates:
