@@ -1,0 +1,10 @@
+# Values of Jatah's chart for istio.yaml. See docs/how-to/proxies/envoy-rate-limit.md.
+existingSecret: jatah
+tokens: {secretName: jatah-tokens}
+envoy: {enabled: true}
+podLabels:
+  sidecar.istio.io/inject: "false" # The nodes must reach each other without a proxy.
+networkPolicy:
+  from:
+    - podSelector: {}
+    - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: istio-system}}
