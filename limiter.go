@@ -54,6 +54,13 @@ func Key(parts ...string) string { return keys.Join(parts...) }
 // KeyPrefix("acme") matches Key("acme", "bob"). It matches neither Key("acme2", "bob") nor Key("acme").
 func KeyPrefix(parts ...string) string { return keys.Prefix(parts...) }
 
+// DecideBy returns a context for a caller who needs an answer by a certain time. A call with this context waits for
+// owners until that time at most. Then it ends as after Config.AskTimeout: the limit's Fallback decides a take, and the
+// owner hears of a charge or a refund later. A deadline of the context would end the call with an error instead.
+//
+// DecideBy never makes a call wait longer, and does not bound how long [Limiter.Wait] waits for tokens.
+func DecideBy(ctx context.Context, at time.Time) context.Context { return hybrid.DecideBy(ctx, at) }
+
 // Limit returns the current definition, with its defaults.
 func (l *Limiter) Limit() Limit { return l.limit.Spec() }
 
@@ -64,7 +71,7 @@ func (l *Limiter) Limit() Limit { return l.limit.Spec() }
 // without a Parent, such a take of a key in recent use takes no lock and allocates nothing.
 //
 // Take does not wait for tokens. It may wait for the key's owner, normally up to Config.AskTimeout, and never beyond
-// the end of ctx.
+// the end of ctx. [DecideBy] shortens the wait.
 //
 // Decision.Err is ErrInvalid for a bad key or a negative cost. It may also be ErrUndecided, ErrClosed, ErrOverflow,
 // the context's error, or ErrLimit if the Parent was removed.

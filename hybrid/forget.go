@@ -112,9 +112,12 @@ func (e *Engine) tellAll(ctx context.Context, notice *owner.Request, now int64) 
 			acks = append(acks, ack)
 		}
 	}
+	late := overdue(ctx)
 	for _, ack := range acks {
 		select {
 		case <-ack:
+		case <-late:
+			return
 		case <-ctx.Done():
 			return
 		}

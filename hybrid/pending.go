@@ -96,6 +96,9 @@ func (s *sentRequest) wait(ctx context.Context) *request {
 	select {
 	case r := <-s.done:
 		return r
+	case <-overdue(ctx):
+		s.TimedOut(s.limit.e.Now())
+		return <-s.done
 	case <-ctx.Done():
 	}
 	if first := s.claimEnd(); !first { // the result is on its way
@@ -171,7 +174,8 @@ func (s *sentRequest) worthRepeating(outcome owner.Status) bool {
 	return outcome == owner.Retry
 }
 
-// TimedOut lets the fallback decide, although the owner may still carry the request out. Package ask calls it.
+// TimedOut lets the fallback decide, although the owner may still carry the request out.
+// Package ask calls it, and so does a caller whose time of DecideBy has come. Only the first call counts.
 func (s *sentRequest) TimedOut(now int64) {
 	// A debt that timed out would be sent again, and might be paid twice. So it goes on waiting for its answer.
 	keepsWaiting := s.background && !s.repeatable()

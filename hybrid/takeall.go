@@ -51,6 +51,7 @@ type All struct {
 	links   []link
 	missing atomic.Int32 // results that the present step still waits for: see arrived
 	state   atomic.Int32
+	sent    sentList
 	done    chan struct{}
 	pending Pending
 }
@@ -311,6 +312,7 @@ func (x *All) run(r *request, result func(*request), next func()) (waits bool) {
 	onCredit := r.takeStanding(now) || r.takeGranted(now)
 	if !onCredit {
 		if sent := r.start(now, then); sent != nil {
+			x.sent.add(sent, now)
 			return true
 		}
 	}

@@ -16,6 +16,9 @@ func (x *All) Finish(ctx context.Context) AllDecision {
 	}
 	select {
 	case <-x.done:
+	case <-overdue(ctx):
+		x.sent.timeOut(x.e.Now())
+		<-x.done
 	case <-ctx.Done():
 		if x.state.CompareAndSwap(running, abandoned) {
 			x.e.stats.canceled.Add(1)

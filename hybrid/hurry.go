@@ -1,0 +1,65 @@
+package hybrid
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// decideBy is a context with the time at which its requests stop waiting for owners. It needs no timer until one waits.
+type decideBy struct {
+	context.Context
+	at time.Time
+}
+
+type decideByKey struct{}
+
+func (c *decideBy) Value(key any) any {
+	if key == (decideByKey{}) {
+		return c
+	}
+	return c.Context.Value(key)
+}
+
+// DecideBy returns a context whose requests wait for owners only until at. Then they end as after Config.AskTimeout.
+func DecideBy(ctx context.Context, at time.Time) context.Context { return &decideBy{ctx, at} }
+
+// overdue returns a channel that gets one value at the time of DecideBy. Without such a time it is nil.
+func overdue(ctx context.Context) <-chan time.Time {
+	by, ok := ctx.Value(decideByKey{}).(*decideBy)
+	if !ok {
+		return nil
+	}
+	return time.After(time.Until(by.at))
+}
+
+// sentList has the requests that a take-all has sent to owners, so that its caller can time them out.
+type sentList struct {
+	mu       sync.Mutex
+	requests []*sentRequest
+	late     bool // timeOut was called
+}
+
+// add lists a request. After timeOut it times the request out at once.
+func (l *sentList) add(s *sentRequest, now int64) {
+	l.mu.Lock()
+	late := l.late
+	if !late {
+		l.requests = append(l.requests, s)
+	}
+	l.mu.Unlock()
+	if late {
+		s.TimedOut(now)
+	}
+}
+
+// timeOut times out all requests that still wait. Their results may start the next step, which calls add.
+func (l *sentList) timeOut(now int64) {
+	l.mu.Lock()
+	l.late = true
+	requests := l.requests
+	l.mu.Unlock()
+	for _, s := range requests {
+		s.TimedOut(now)
+	}
+}
