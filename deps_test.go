@@ -92,6 +92,7 @@ var layers = []struct{ pkg, may string }{
 	{"httpapi", node + " middleware internal/web/... internal/connections internal/decode internal/limitspec " +
 		"hybrid internal/node/keys"},
 	{"envoyapi/rules", ". bucket internal/decode internal/yamltree"},
+	{"envoyapi", public + " envoyapi/rules internal/connections"},
 	{"redisapi", node + " bucket hybrid ring internal/connections redisapi/internal/..."},
 	{"redisapi/internal/keyspace/...", ""},
 	{"redisapi/internal/socket", "internal/connections"},
@@ -124,6 +125,8 @@ var layers = []struct{ pkg, may string }{
 // importers says which of our packages may import a library.
 var importers = map[string]string{
 	"github.com/buraksezer/consistent": "ring",
+	"github.com/envoyproxy/...":        "envoyapi",
+	"google.golang.org/grpc/...":       "envoyapi",
 	"github.com/getkin/...":            "", // for tests only
 	"github.com/goccy/go-yaml/...":     "internal/cli internal/yamltree",
 	"github.com/hashicorp/memberlist":  ". cluster/...",
@@ -136,6 +139,9 @@ var importers = map[string]string{
 
 // withoutIO are the packages that must not need package net, so that tests can give them time and messages.
 const withoutIO = "bucket ring hybrid/... internal/testkit/envelope internal/testkit/judge"
+
+// withGRPC are the packages that may link gRPC: Envoy's service and the program. A program that embeds a node does not.
+const withGRPC = "envoyapi internal/server internal/doctor internal/cli cmd/..."
 
 // goPackage has the fields that we need from go list -json.
 type goPackage struct {
@@ -221,6 +227,9 @@ func TestImportsGoOneWay(t *testing.T) {
 		}
 		if matches(withoutIO, name) && slices.Contains(p.Deps, "net") {
 			t.Errorf("%q needs package net, but must do no I/O", name)
+		}
+		if !matches(withGRPC, name) && slices.Contains(p.Deps, "google.golang.org/grpc") {
+			t.Errorf("%q links gRPC, but only %q may", name, withGRPC)
 		}
 		if name != testNode && slices.Contains(p.Deps, "testing") {
 			t.Errorf("%q needs package testing, which does not belong in a program", name)
