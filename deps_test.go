@@ -106,7 +106,7 @@ var layers = []struct{ pkg, may string }{
 	{"internal/licenses", ""},
 	{"internal/config", node + " cluster httpapi middleware/... internal/decode internal/limitspec " +
 		"envoyapi/rules internal/yamltree"},
-	{"internal/server", node + " cluster contrib/prometheus dashboard httpapi middleware redisapi " +
+	{"internal/server", node + " cluster contrib/prometheus dashboard envoyapi httpapi middleware redisapi " +
 		"internal/config internal/connections"},
 	{"internal/doctor", ". cluster internal/config internal/openfiles internal/server internal/web/bodies"},
 	{"internal/demo", ". bucket internal/testkit/..."},

@@ -6,11 +6,14 @@
 //  1. service.go finds the limit and the key of each descriptor.
 //  2. decide.go takes the hits, and charges those that count although they were refused.
 //  3. answer.go writes the statuses and the headers.
+//
+// server.go has the port, with its connections, tokens and health.
 package envoyapi
 
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"log/slog"
 	"math"
 	"sync/atomic"
@@ -26,6 +29,9 @@ import (
 	"github.com/jatah-io/jatah/envoyapi/rules"
 )
 
+// The bounds of a call: its descriptors, and the entries of each.
+const maxDescriptors, maxEntries = 64, 32
+
 // Config has the settings of a [Server].
 type Config struct {
 	// Rules say what limit a descriptor has. The node must define [rules.Set.Limits]. With nil, nothing is limited.
@@ -36,6 +42,11 @@ type Config struct {
 	// Headers makes Envoy add RateLimit-Limit, RateLimit-Remaining and RateLimit-Reset to its response. They describe
 	// the limit that has refused, or else the one with the smallest remainder.
 	Headers bool
+	// Auth checks the tokens of calls to [Server.Serve]. With nil, a client needs no token. It must then be on this
+	// machine, or show a certificate that TLS has verified.
+	Auth Auth
+	// TLS, if not nil, is required of all clients of [Server.Serve].
+	TLS *tls.Config
 	// Logger gets the warnings. Default [slog.Default].
 	Logger *slog.Logger
 }
@@ -46,6 +57,7 @@ type Server struct {
 	cfg     Config
 	rules   atomic.Pointer[ruleSet]
 	charged chargedKeys
+	port    port
 }
 
 // ruleSet has the rules, and the Limiters for their counts. It keeps these Limiters, so that the own limits of
@@ -66,6 +78,7 @@ func New(node *jatah.Node, cfg Config) *Server {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.Default())
 	s := &Server{node: node, cfg: cfg}
 	s.SetRules(cfg.Rules)
+	s.SetAuth(cfg.Auth)
 	return s
 }
 
@@ -104,8 +117,10 @@ func (s *Server) ShouldRateLimit(ctx context.Context, req *rlsv3.RateLimitReques
 		return nil, status.Error(codes.InvalidArgument, "the call has no domain: set one in Envoy's rate limit filter")
 	case len(req.GetDescriptors()) == 0:
 		return nil, status.Error(codes.InvalidArgument, "the call has no descriptors: send at least one")
+	case len(req.GetDescriptors()) > maxDescriptors:
+		return nil, status.Errorf(codes.InvalidArgument, "the call has too many descriptors: send at most %d", maxDescriptors)
 	}
-	descriptors, err := s.read(req)
+	descriptors, err := s.read(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -133,7 +148,7 @@ type descriptor struct {
 }
 
 // read finds the limit of each descriptor. It charges nothing, so a wrong call has no effect.
-func (s *Server) read(req *rlsv3.RateLimitRequest) ([]descriptor, error) {
+func (s *Server) read(ctx context.Context, req *rlsv3.RateLimitRequest) ([]descriptor, error) {
 	current := s.rules.Load()
 	all := make([]descriptor, len(req.GetDescriptors()))
 	for i, sent := range req.GetDescriptors() {
@@ -154,6 +169,9 @@ func (s *Server) read(req *rlsv3.RateLimitRequest) ([]descriptor, error) {
 		if !counts || replaced[d.Name] {
 			continue
 		}
+		if err := checkScope(ctx, d.Limit); err != nil {
+			return nil, err
+		}
 		limiter, err := s.limiterOf(current, d)
 		if err != nil {
 			return nil, err
@@ -165,6 +183,9 @@ func (s *Server) read(req *rlsv3.RateLimitRequest) ([]descriptor, error) {
 }
 
 func (d *descriptor) match(set *rules.Set, domain string, sent *commonv3.RateLimitDescriptor) error {
+	if len(sent.GetEntries()) > maxEntries {
+		return status.Errorf(codes.InvalidArgument, "a descriptor has too many entries: send at most %d", maxEntries)
+	}
 	var own *rules.Rate
 	if limit := sent.GetLimit(); limit != nil {
 		own = &rules.Rate{Count: limit.GetRequestsPerUnit(), Unit: rules.Unit(limit.GetUnit())}

@@ -227,3 +227,19 @@ func (t *Tokens) MayTakeAny(presented string) error {
 	}
 	return nil
 }
+
+// Taker returns the name of a token that has the role take. covers says whether the token is for a limit. It is nil
+// if the token is for all limits. The Envoy port checks tokens with Taker. The name is empty for an unknown token.
+// The error says what is wrong, and does not contain the token.
+func (t *Tokens) Taker(presented string) (name string, covers func(limit string) bool, err error) {
+	switch token := t.find(presented); {
+	case token == nil:
+		return "", nil, errors.New("this node knows no such token: send one that is in its tokens_file")
+	case !token.Roles.may(RoleTake):
+		return token.Name, nil, fmt.Errorf("the token %q lacks the role take", token.Name)
+	case len(token.Limits) > 0:
+		return token.Name, token.covers, nil
+	default:
+		return token.Name, nil, nil
+	}
+}

@@ -74,6 +74,9 @@ func check(ctx context.Context, w io.Writer, path string, flags settings) error 
 func describeConfig(w io.Writer, sources *config.Sources, cfg config.Config) error {
 	fmt.Fprintf(w, "node %s, HTTP on %s, %s\n", cfg.Node.Node, cfg.HTTP, describeCluster(cfg))
 	describeRedis(w, cfg.Redis)
+	if cfg.Envoy.Listen != "" {
+		fmt.Fprintf(w, "Envoy port on %s\n", cfg.Envoy.Listen)
+	}
 	describeAccess(w, cfg)
 	if files := sources.LimitFiles(); cfg.LimitsDir != "" {
 		fmt.Fprintf(w, "limits also from %s: %s\n", cfg.LimitsDir, cmp.Or(strings.Join(files, ", "), "no files yet"))

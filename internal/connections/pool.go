@@ -44,12 +44,13 @@ type Port int
 const (
 	HTTP Port = iota
 	Redis
+	Envoy
 	Cluster
 	ports
 )
 
 // String returns the name of the port in logs.
-func (p Port) String() string { return [ports]string{"http", "redis", "cluster"}[p] }
+func (p Port) String() string { return [ports]string{"http", "redis", "envoy", "cluster"}[p] }
 
 // Config has the bounds of a Pool. The zero value gives the defaults.
 type Config struct {
@@ -223,7 +224,7 @@ func (p *Pool) admit(c *Conn) bool {
 	}
 	if c.port != Cluster && p.clients() >= p.maxConns {
 		p.stats.EvictedForCount++
-		p.evict(p.largest(Redis, func(u *usage) int64 { return u.conns }, addressConnsStep), "max_connections")
+		p.evict(p.largest(Envoy, func(u *usage) int64 { return u.conns }, addressConnsStep), "max_connections")
 	}
 	p.makeRoom(Base)
 	p.join(c)

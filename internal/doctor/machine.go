@@ -29,6 +29,9 @@ func Machine(ctx context.Context, cfg *config.Config) (all []Finding) {
 	if cfg.Redis.Address != "" {
 		all = append(all, portFindings("tcp", cfg.Redis.Address, "redis")...)
 	}
+	if cfg.Envoy.Listen != "" {
+		all = append(all, portFindings("tcp", cfg.Envoy.Listen, "listen under envoy")...)
+	}
 	if cfg.Node.Bind == "" {
 		return all
 	}

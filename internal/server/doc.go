@@ -1,6 +1,7 @@
 // Package server runs the node of `jatah serve`.
 //
-// [Run] opens the HTTP port and the Redis port, joins the cluster, reloads the configuration, and stops gracefully.
+// [Run] opens the ports for HTTP, Redis and Envoy, joins the cluster, reloads the configuration, and stops
+// gracefully.
 // The package knows no flags: internal/cli reads the command line, and internal/config reads the files.
 //
 // server.go tells the start and the stop. reload.go polls the files, and applies their changes.

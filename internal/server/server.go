@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -91,6 +92,7 @@ type server struct {
 	httpAddr   string
 	httpFailed chan error
 	redis      *redisPort
+	envoy      *envoyPort
 	node       *jatah.Node
 	api        *httpapi.Handler
 }
@@ -109,6 +111,10 @@ func (s *server) run(ctx context.Context) error {
 		return err
 	}
 	defer s.redis.close()
+	if s.envoy, err = listenEnvoy(s.Config.Envoy, s.pool); err != nil {
+		return err
+	}
+	defer s.envoy.close()
 
 	s.node, err = startNode(connections.NewContext(ctx, s.pool), s.nodeConfig())
 	switch {
@@ -119,6 +125,7 @@ func (s *server) run(ctx context.Context) error {
 		return err
 	}
 	s.redis.start(s.node, s.Config, s.certs, s.Logger)
+	s.envoy.start(s.node, s.Config, s.certs, s.Logger)
 	limitMemory(s.Config.Node.MaxMemory, s.Logger)
 
 	background, cancel := context.WithCancel(ctx)
@@ -220,7 +227,8 @@ func (s *server) reloadParts(edge *edgePart) []part {
 	if s.certs != nil {
 		parts = append(parts, s.certs.prepare)
 	}
-	return append(parts, edge.prepare, changeAccess(s.api, s.Logger), s.redis.prepare, changeSecrets(s.node, s.Logger))
+	return append(parts, edge.prepare, changeAccess(s.api, s.Logger), s.redis.prepare, s.envoy.prepare,
+		changeSecrets(s.node, s.Logger))
 }
 
 // wait returns when the node has ended, for whatever reason.
@@ -245,16 +253,19 @@ func (s *server) wait(ctx context.Context) error {
 func (s *server) stop() {
 	s.Logger.Info("stopping: /readyz says 503")
 	s.gate.leave()
+	s.envoy.server.Leave()
 	s.http.SetKeepAlivesEnabled(false)
 	time.Sleep(noticeTime)
 
 	drain, cancel := context.WithTimeout(context.Background(), drainTime)
 	defer cancel()
-	redisDrained := make(chan error)
-	go func() { redisDrained <- s.redis.server.Shutdown(drain) }()
+	var redisErr, envoyErr error
+	var draining sync.WaitGroup
+	draining.Go(func() { redisErr = s.redis.server.Shutdown(drain) })
+	draining.Go(func() { envoyErr = s.envoy.server.Shutdown(drain) })
 	httpErr := s.http.Shutdown(drain)
-	redisErr := <-redisDrained
-	if err := errors.Join(httpErr, redisErr); err != nil {
+	draining.Wait()
+	if err := errors.Join(httpErr, redisErr, envoyErr); err != nil {
 		s.Logger.Warn("requests were cut off", "after", drainTime, "error", err)
 		s.http.Close()
 	}
