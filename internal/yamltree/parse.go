@@ -80,7 +80,8 @@ func parseBodies(name string, data []byte) ([]ast.Node, *Mistake) {
 	}
 	var bodies []ast.Node
 	for _, doc := range parsed.Docs {
-		if doc.Body != nil {
+		_, directive := doc.Body.(*ast.DirectiveNode) // such as %YAML 1.1
+		if doc.Body != nil && !directive {
 			bodies = append(bodies, doc.Body)
 		}
 	}
