@@ -63,7 +63,11 @@ func (s *Set) defineLimits() {
 	}
 	for _, name := range slices.Sorted(maps.Keys(general)) {
 		r := general[name]
-		s.limits = append(s.limits, window(name, r.Rate(), r.Shadow))
+		rate := r.Rate()
+		if r.Unit == Year {
+			rate.Count = max(rate.Count, 1) // Limiter.With refuses so long a window on a limit that counts nothing
+		}
+		s.limits = append(s.limits, window(name, rate, r.Shadow))
 	}
 	for _, domain := range slices.Sorted(maps.Keys(s.domains)) {
 		for unit := Second; unit <= Week; unit++ {
