@@ -111,7 +111,7 @@ var layers = []struct{ pkg, may string }{
 	{"internal/doctor", ". cluster internal/config internal/openfiles internal/server internal/web/bodies"},
 	{"internal/demo", ". bucket internal/testkit/..."},
 	{"internal/cli", node + " bucket client cluster middleware internal/config internal/decode internal/demo " +
-		"internal/doctor internal/licenses internal/server internal/web/bodies"},
+		"envoyapi/rules internal/doctor internal/licenses internal/server internal/web/bodies"},
 	{"cmd/...", "internal/cli"},
 
 	// Apart: tools for tests, tests, and examples. Examples use only what any program can use.
