@@ -65,6 +65,8 @@ type Config struct {
 	//   - The limit has FallbackWait, and the member table has just changed: three sync intervals but at least 0.3 s,
 	//     or up to 20 timeouts while records are handed over.
 	//   - This process stood still: the wait begins again, once.
+	//
+	// [DecideBy] shortens the wait of one call.
 	AskTimeout time.Duration
 	// Settle bounds a new owner's wait for the former owner's keys. The wait ends when no key has arrived for this
 	// long. Default 2 s.

@@ -53,6 +53,7 @@
 //   - [Limiter.HighestCost] finds the cost of a path that a client has written.
 //   - [Result.Receipt] and [Limiter.Settle] correct the costs of a TakeAll after the work is done.
 //   - [Node.AppendBatch] and Request.Limiter decide many requests without allocating.
+//   - [DecideBy] lets the fallback decide before the deadline of your caller.
 //   - [Limiter.AcquireDetached], [Limiter.Renew] and [Limiter.Release] hold permits for other processes.
 //   - [Node.Topics] asks all members your own questions. [Node.Engine] is for servers of other protocols.
 //

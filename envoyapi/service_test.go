@@ -3,7 +3,6 @@ package envoyapi_test
 import (
 	"context"
 	"fmt"
-	"math"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -33,6 +32,7 @@ descriptors:
   - {key: user, value: vip1, rate_limit: {unit: minute, requests_per_unit: 30}}
   - {key: user, value: root}
   - {key: ip, rate_limit: {unit: minute, requests_per_unit: 100}}
+  - {key: wide, rate_limit: {unit: second, requests_per_unit: 1000000000}}
   - {key: shut, rate_limit: {unit: hour, requests_per_unit: 0}}
   - {key: free, rate_limit: {unlimited: true, replaces: [{name: users}]}}
   - {key: shadow, shadow_mode: true, rate_limit: {unit: minute, requests_per_unit: 2}}
@@ -329,12 +329,11 @@ func TestOwnLimitsCannotCrowdOutTheRules(t *testing.T) {
 
 func TestDescriptorsAreKeysLikeOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const limit = "envoy:shop:user:minute"
+		const limit = userLimit
 		ctx := t.Context()
 		set, cfg := shop(t)
-		c := testnode.StartCluster(t, 3, cfg)
+		c := startAtMinute(t, 3, cfg)
 		s := envoyapi.New(c.Node(1), envoyapi.Config{Rules: set, Headers: true})
-		sleepToNextMinute()
 		answerTo(t, s, "user=alice+7 user=vip1 shadow=alice+3 own=alice@5")
 		time.Sleep(time.Second)
 
@@ -377,7 +376,7 @@ func TestDescriptorsAreKeysLikeOthers(t *testing.T) {
 
 func BenchmarkShouldRateLimit(b *testing.B) {
 	for name, words := range map[string]string{
-		"allowed": fmt.Sprint("own=a@", uint32(math.MaxUint32)),
+		"allowed": "wide=a",
 		"refused": "user=a",
 	} {
 		b.Run(name, func(b *testing.B) {
