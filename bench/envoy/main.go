@@ -45,7 +45,7 @@ func compare(ctx context.Context, rounds int, phase time.Duration, rate int) err
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }()
 	s := setup{programs: dir, dir: dir}
 	if err := errors.Join(build(ctx, dir), s.writeRules(loadRules)); err != nil {
 		return err
