@@ -252,8 +252,8 @@ func (s *server) wait(ctx context.Context) error {
 // stop tells the balancers, lets running requests finish, and leaves.
 func (s *server) stop() {
 	s.Logger.Info("stopping: /readyz says 503")
-	s.gate.leave()
 	s.envoy.server.Leave()
+	s.gate.leave()
 	s.http.SetKeepAlivesEnabled(false)
 	time.Sleep(noticeTime)
 

@@ -8,6 +8,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -25,7 +26,8 @@ type assault struct {
 func (s *siege) flood(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
-	for _, all := range [][]assault{s.httpAssaults(), s.tlsAssaults(), s.redisAssaults(), s.clusterAssaults()} {
+	byPort := [][]assault{s.httpAssaults(), s.tlsAssaults(), s.redisAssaults(), s.envoyAssaults(), s.clusterAssaults()}
+	for _, all := range byPort {
 		for _, a := range all {
 			payload := []byte(a.payload)
 			for range a.conns {
@@ -97,6 +99,22 @@ func (s *siege) httpAssaults() []assault {
 	}
 }
 
+// The kinds and flags of HTTP/2 frames.
+const (
+	dataFrame, headersFrame, settingsFrame, pingFrame = 0, 1, 4, 6
+	endStream, endHeaders                             = 1, 4
+)
+
+var h2Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + h2Frame(settingsFrame, 0, 0, "")
+
+func h2Frame(kind, flags byte, stream int, payload string) string {
+	head := endian.BigEndian.AppendUint32(nil, uint32(len(payload))<<8|uint32(kind))
+	return string(endian.BigEndian.AppendUint32(append(head, flags), uint32(stream))) + payload
+}
+
+// h2Literal is a short string in HPACK.
+func h2Literal(text string) string { return string([]byte{byte(len(text))}) + text }
+
 func (s *siege) tlsAssaults() []assault {
 	if s.secure == nil {
 		return nil
@@ -104,28 +122,56 @@ func (s *siege) tlsAssaults() []assault {
 	record := func(text string) string { return "\x16\x03\x01\x3e\x80" + text + strings.Repeat("x", 16000-len(text)) }
 	hello := record("\x01\x00\xff\xff") + record("") + record("") + record("") // most of a ClientHello of 64 KiB
 
-	const data, headers, settings, ping, endHeaders = 0, 1, 4, 6, 4
-	frame := func(kind, flags byte, stream int, payload string) string {
-		head := endian.BigEndian.AppendUint32(nil, uint32(len(payload))<<8|uint32(kind))
-		return string(endian.BigEndian.AppendUint32(append(head, flags), uint32(stream))) + payload
-	}
-	literal := func(text string) string { return string([]byte{byte(len(text))}) + text }
-	preface := "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(settings, 0, 0, "")
 	// In HPACK, one byte names a whole field of the static table: POST, https, and a thousand times accept-encoding.
-	block := "\x83\x87\x04" + literal("/v1/batch") + "\x01" + literal("x") +
-		"\x00" + literal("jatah-token") + literal(attackerToken) + strings.Repeat("\x90", 1000)
-	streams := preface
+	block := "\x83\x87\x04" + h2Literal("/v1/batch") + "\x01" + h2Literal("x") +
+		"\x00" + h2Literal("jatah-token") + h2Literal(attackerToken) + strings.Repeat("\x90", 1000)
+	streams := h2Preface
 	for stream := 1; stream < 256; stream += 2 {
-		streams += frame(headers, endHeaders, stream, block) + frame(data, 0, stream, strings.Repeat(" ", 400))
+		streams += h2Frame(headersFrame, endHeaders, stream, block) + h2Frame(dataFrame, 0, stream, strings.Repeat(" ", 400))
 	}
 	api := s.nodes[0].http
 	return []assault{
 		{300, api, "", hello},
 		{300, s.redis, "", hello},
+		{300, s.envoy, "", hello},
 		{60, api, "h2", streams},
-		{200, api, "h2", preface + frame(headers, 0, 1, block)},
-		{200, api, "h2", preface + "\x0f\xff\xff\x00\x00\x00\x00\x00\x01"}, // announces a frame of 1 MiB
-		{10, api, "h2", preface + strings.Repeat(frame(ping, 0, 0, "12345678"), 20_000)},
+		{200, api, "h2", h2Preface + h2Frame(headersFrame, 0, 1, block)},
+		{200, api, "h2", h2Preface + "\x0f\xff\xff\x00\x00\x00\x00\x00\x01"}, // announces a frame of 1 MiB
+		{10, api, "h2", h2Preface + strings.Repeat(h2Frame(pingFrame, 0, 0, "12345678"), 20_000)},
+	}
+}
+
+func (s *siege) envoyAssaults() []assault {
+	field := func(name, value string) string { return "\x00" + h2Literal(name) + h2Literal(value) }
+	block := "\x83\x86" + field(":path", "/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit") +
+		field(":authority", "x") + field("content-type", "application/grpc") +
+		field("authorization", "Bearer "+attackerToken) + strings.Repeat("\x90", 100)
+	// calls opens n streams. Each sends a message, but for its last missing bytes.
+	calls := func(n int, message string, missing int) string {
+		body := "\x00" + string(endian.BigEndian.AppendUint32(nil, uint32(len(message)+missing))) + message
+		var all strings.Builder
+		for stream := 1; stream < 2*n; stream += 2 {
+			all.WriteString(h2Frame(headersFrame, endHeaders, stream, block))
+			for part := range slices.Chunk([]byte(body), 16<<10) {
+				all.WriteString(h2Frame(dataFrame, 0, stream, string(part)))
+			}
+			if missing == 0 {
+				all.WriteString(h2Frame(dataFrame, endStream, stream, ""))
+			}
+		}
+		return all.String()
+	}
+	const domain, emptyDescriptor = "\x0a\x01d", "\x12\x00"
+	noWindow := h2Frame(settingsFrame, 0, 0, "\x00\x04\x00\x00\x00\x00") // so that no answer can be sent
+	with := func(conns int, payload string) assault { return assault{conns, s.envoy, "h2", h2Preface + payload} }
+	return []assault{
+		{500, s.envoy, "", ""},
+		with(300, ""),
+		with(60, calls(256, "", 1)),
+		with(30, calls(256, strings.Repeat("x", 60_000), 1)),
+		with(20, calls(50, domain+strings.Repeat(emptyDescriptor, 30_000), 0)),
+		with(60, noWindow+calls(256, domain+strings.Repeat(emptyDescriptor, 250), 0)),
+		with(10, strings.Repeat(h2Frame(pingFrame, 0, 0, "12345678"), 20_000)),
 	}
 }
 

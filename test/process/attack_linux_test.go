@@ -74,6 +74,7 @@ type siege struct {
 
 	nodes []*server
 	redis string
+	envoy string
 }
 
 // chartValue returns the number of MiB that a pattern finds in the values of the Helm chart.
@@ -102,8 +103,10 @@ func (s *siege) start(t *testing.T) {
 		return path
 	}
 	file("secret", "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=")
+	file("rules.yaml", "domain: d\ndescriptors: [{key: k, rate_limit: {unit: day, requests_per_unit: 1}}]\n")
 	settings := fmt.Sprintf("max_memory: %dMiB\n", chartValue(t, `(?m)^maxMemory: (\d+)MiB`)) +
 		"http: 127.0.0.1:0\nredis: 127.0.0.1:0\ncluster: {secret_file: secret}\n" +
+		"envoy: {listen: 127.0.0.1:0, config: [rules.yaml]}\n" +
 		"limits: [{name: quiet, rate: 1/day, burst: 10000}, {name: api, rate: 1/day}]\n"
 	if s.tokens {
 		file("tokens", "tokens: [{name: attacker, role: admin, token: "+attackerToken+"}, "+
@@ -128,6 +131,7 @@ func (s *siege) start(t *testing.T) {
 		node.waitLog("ready")
 	}
 	s.redis = s.nodes[0].waitLog("answering Redis")["redis"].(string)
+	s.envoy = s.nodes[0].waitLog("answering Envoy")["envoy"].(string)
 }
 
 // client returns an HTTP client on a loopback address.

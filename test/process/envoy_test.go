@@ -1,0 +1,248 @@
+package process
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	commonv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
+	rlsv3 "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+
+	"github.com/jatah-io/jatah/internal/testkit/testca"
+)
+
+// envoyClient calls the Envoy port of one node.
+type envoyClient struct {
+	conn  *grpc.ClientConn
+	token string
+}
+
+func (s *server) dialEnvoy(creds credentials.TransportCredentials) envoyClient {
+	s.t.Helper()
+	address, _ := s.waitLog("answering Envoy")["envoy"].(string)
+	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(creds))
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.t.Cleanup(func() { conn.Close() })
+	return envoyClient{conn: conn}
+}
+
+// shopCall has one descriptor of the domain shop.
+func shopCall(key, value string) *rlsv3.RateLimitRequest {
+	descriptor := &commonv3.RateLimitDescriptor{Entries: []*commonv3.RateLimitDescriptor_Entry{{Key: key, Value: value}}}
+	return &rlsv3.RateLimitRequest{Domain: "shop", Descriptors: []*commonv3.RateLimitDescriptor{descriptor}}
+}
+
+func (c envoyClient) hit(key, value string, opts ...grpc.CallOption) (*rlsv3.RateLimitResponse, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	if c.token != "" {
+		ctx = metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+c.token)
+	}
+	return rlsv3.NewRateLimitServiceClient(c.conn).ShouldRateLimit(ctx, shopCall(key, value), opts...)
+}
+
+// health is UNKNOWN without an answer.
+func (c envoyClient) health() healthv1.HealthCheckResponse_ServingStatus {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	answer, _ := healthv1.NewHealthClient(c.conn).Check(ctx, &healthv1.HealthCheckRequest{})
+	return answer.GetStatus()
+}
+
+// envoyFiles is the folder of a node's configuration.
+type envoyFiles struct {
+	t   *testing.T
+	dir string
+}
+
+func (f envoyFiles) write(name, content string) string {
+	path := filepath.Join(f.dir, name)
+	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+		f.t.Fatal(err)
+	}
+	return path
+}
+
+// rules gives each user and each team a count. The window is a year, so that it does not end during a test.
+func (f envoyFiles) rules(count int) {
+	limit := fmt.Sprintf("rate_limit: {unit: year, requests_per_unit: %d}", count)
+	f.write("rules.yaml", "domain: shop\ndescriptors:\n- {key: user, "+limit+"}\n- {key: team, "+limit+"}\n")
+}
+
+func (f envoyFiles) config(more string) string {
+	return f.write("jatah.yaml", "envoy: {listen: 127.0.0.1:0, config: [rules.yaml]}\n"+more)
+}
+
+func TestEnvoyPortWithTLSTokensAndReloads(t *testing.T) {
+	besideOthers(t)
+	ca := testca.New(t, t.TempDir(), "ca.pem")
+	ca.Sign("n1", time.Now().Add(time.Hour))
+	const tail = "-0123456789abcdef0123456789"
+	files := envoyFiles{t, ca.Dir}
+	files.rules(5)
+	files.write("tokens", "tokens: [{name: a, role: take, token: app"+tail+"}, {name: b, role: read, token: reader"+tail+
+		"}, {name: c, role: take, token: scoped"+tail+", limits: ['envoy:shop:team:*']}]")
+	s := launch(t, "--http", "127.0.0.1:0", "--config",
+		files.config("tokens_file: tokens\ntls: {cert_file: n1.pem, key_file: n1-key.pem}\n"))
+	s.waitLog("ready")
+	secure := credentials.NewTLS(&tls.Config{RootCAs: ca.Pool()})
+	c := s.dialEnvoy(secure)
+	if got := c.health(); got != healthv1.HealthCheckResponse_SERVING {
+		t.Errorf("health without a token: %v", got)
+	}
+	if _, err := s.dialEnvoy(insecure.NewCredentials()).hit("user", "alice"); status.Code(err) != codes.Unavailable {
+		t.Errorf("without TLS: %v", err)
+	}
+	expect := func(token, key string, code codes.Code, left uint32) (certificate int64) {
+		t.Helper()
+		var node peer.Peer
+		c.token = token
+		answer, err := c.hit(key, "alice", grpc.Peer(&node))
+		if status.Code(err) != code || err == nil && answer.GetStatuses()[0].GetLimitRemaining() != left {
+			t.Fatalf("%s with %q: %v, %v; want %v and %d left", key, token, answer, err, code, left)
+		}
+		return node.AuthInfo.(credentials.TLSInfo).State.PeerCertificates[0].SerialNumber.Int64()
+	}
+	expect("", "user", codes.Unauthenticated, 0)
+	expect("wrong"+tail, "user", codes.Unauthenticated, 0)
+	expect("reader"+tail, "user", codes.PermissionDenied, 0)
+	expect("scoped"+tail, "user", codes.PermissionDenied, 0)
+	expect("scoped"+tail, "team", codes.OK, 4)
+	expect("app"+tail, "user", codes.OK, 4)
+
+	files.write("rules.yaml", "domain: shop\ndescriptors: [{key: user, rate_limit: {unit: fortnight}}]\n")
+	s.signal(syscall.SIGHUP)
+	s.waitLog("configuration refused")
+	oldCertificate := expect("app"+tail, "user", codes.OK, 3)
+
+	ca.Sign("n1", time.Now().Add(2*time.Hour))
+	files.write("tokens", "tokens: [{name: a, role: take, token: new"+tail+"}]")
+	files.rules(8)
+	s.signal(syscall.SIGHUP)
+	s.waitLog("configuration reloaded")
+	expect("app"+tail, "user", codes.Unauthenticated, 0)
+	expect("new"+tail, "user", codes.OK, 5) // two were used before the reload
+	c = s.dialEnvoy(secure)
+	if expect("new"+tail, "user", codes.OK, 4) == oldCertificate {
+		t.Error("a new connection got the old certificate")
+	}
+	terminate(t, s)
+	if strings.Contains(s.text(), tail) {
+		t.Error("the log shows a token")
+	}
+}
+
+// A node is healthy only from when it can decide until it is told to stop. It answers the calls that have begun.
+func TestEnvoyHealthFollowsTheNode(t *testing.T) {
+	besideOthers(t)
+	files := envoyFiles{t, t.TempDir()}
+	files.rules(1_000_000)
+	config, binds := files.config(""), lastingPorts(t, 2)
+	start := func(i int) *server {
+		return startServer(t, "--config", config, "--expect", "2", "--node", fmt.Sprint("n", i), "--bind", binds[i],
+			"--join", binds[0])
+	}
+	first := start(0)
+	c := first.dialEnvoy(insecure.NewCredentials())
+	if got := c.health(); got != healthv1.HealthCheckResponse_NOT_SERVING {
+		t.Errorf("without a majority: %v", got)
+	}
+	start(1)
+	wait(t, "health", func() bool { return c.health() == healthv1.HealthCheckResponse_SERVING })
+
+	call, err := c.conn.NewStream(t.Context(), &grpc.StreamDesc{}, rlsv3.RateLimitService_ShouldRateLimit_FullMethodName)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.health() // the node has seen the call when this returns
+	first.signal(syscall.SIGTERM)
+	wait(t, "the end of readiness", func() bool { return first.status("/readyz") != http.StatusOK })
+	if got := c.health(); got == healthv1.HealthCheckResponse_SERVING {
+		t.Errorf("while the node leaves: %v", got)
+	}
+	wait(t, "the port being closed", func() bool { return c.health() == healthv1.HealthCheckResponse_UNKNOWN })
+	var answer rlsv3.RateLimitResponse
+	err = errors.Join(call.SendMsg(shopCall("user", "alice")), call.RecvMsg(&answer))
+	if err != nil || answer.GetOverallCode() != rlsv3.RateLimitResponse_OK {
+		t.Errorf("the call that had begun: %v, %v", &answer, err)
+	}
+	if code := first.exitCode(); code != 0 || first.findLog("requests were cut off") != nil {
+		t.Errorf("the stop was not graceful: exit code %d", code)
+	}
+}
+
+// Callers at all three nodes use up one key, and the node that owns the key is killed on the way.
+func TestEnvoyCallsWhileANodeIsKilled(t *testing.T) {
+	besideOthers(t)
+	const limit, callers = 1800, 6
+	files := envoyFiles{t, t.TempDir()}
+	files.rules(limit)
+	// With a long timeout, a busy machine does not make the fallback decide.
+	nodes := startCluster(t, 3, "--config", files.config(""), "--ask-timeout", "2s")
+	user := nodes[0].keyOf("envoy:shop:user:year", "n1")
+	var clients []envoyClient
+	for _, s := range nodes {
+		clients = append(clients, s.dialEnvoy(insecure.NewCredentials()))
+	}
+
+	const before, during, after = 120, 20, 450 // calls of each caller
+	var admitted, refused, unanswered atomic.Int64
+	load := func(calls int) {
+		var running sync.WaitGroup
+		for i := range callers {
+			node := i % len(nodes)
+			running.Go(func() {
+				for range calls {
+					switch answer, err := clients[node].hit("user", user); {
+					case err != nil && node == 0:
+						unanswered.Add(1)
+						return
+					case err != nil:
+						t.Errorf("n%d: %v", node+1, err)
+					case answer.GetOverallCode() != rlsv3.RateLimitResponse_OK:
+						refused.Add(1)
+					case admitted.Add(1) == callers*(before+during/2):
+						nodes[0].kill()
+					}
+				}
+			})
+		}
+		running.Wait()
+	}
+	load(before)
+	time.Sleep(time.Second) // the owner copies its counts ten times a second
+	load(during)
+	if n := refused.Load(); n > 0 {
+		t.Errorf("%d calls within the limit were refused", n)
+	}
+	for _, s := range nodes[1:] {
+		s.waitTable(2)
+	}
+	load(after)
+	// Only the calls around the kill can be lost with the owner. A call without an answer may have been charged.
+	got, lost := admitted.Load(), unanswered.Load()
+	t.Logf("%d admitted, %d refused, %d unanswered", got, refused.Load(), lost)
+	if got > limit+callers*during || got+lost < limit {
+		t.Errorf("that does not fit a limit of %d", limit)
+	}
+}
