@@ -80,7 +80,8 @@ func bearerToken(authorization []string) (token string, ok bool) {
 func checkScope(ctx context.Context, limit string) error {
 	covers, restricted := ctx.Value(scopeKey{}).(func(string) bool)
 	if restricted && !covers(limit) {
-		return status.Errorf(codes.PermissionDenied, "this token is not for the limit %q: add it to the token's limits", limit)
+		return status.Errorf(codes.PermissionDenied,
+			"this token is not for the limit %q: add it to the token's limits", limit)
 	}
 	return nil
 }

@@ -28,7 +28,7 @@ const (
 
 	// greetingTime is for the handshakes of TLS and HTTP/2.
 	greetingTime = 5 * time.Second
-	// lastGreetingTime replaces greetingTime in a shutdown. gRPC tells no client to go before all handshakes have ended.
+	// lastGreetingTime replaces greetingTime in a shutdown. gRPC sends no GOAWAY before all handshakes have ended.
 	lastGreetingTime = 250 * time.Millisecond
 	// slowCall is how long a client may take to send a call and to read the answer. It may get up to twice as long.
 	slowCall = 15 * time.Second
@@ -103,8 +103,12 @@ func (s *Server) options() []grpc.ServerOption {
 		grpc.MaxHeaderListSize(maxHeaders),
 		grpc.MaxRecvMsgSize(maxMessage),
 		grpc.ConnectionTimeout(greetingTime),
-		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: idleTime, Time: pingAfter, Timeout: pingTime}),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPingInterval, PermitWithoutStream: true}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{
+			MaxConnectionIdle: idleTime, Time: pingAfter, Timeout: pingTime,
+		}),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{
+			MinTime: minPingInterval, PermitWithoutStream: true,
+		}),
 
 		// With fixed windows, gRPC sends no pings to measure the bandwidth.
 		grpc.StaticStreamWindowSize(maxMessage),
@@ -116,7 +120,9 @@ func (s *Server) options() []grpc.ServerOption {
 }
 
 // survive turns a panic into the error of one call, as net/http does. gRPC would let it end the process.
-func (s *Server) survive(ctx context.Context, req any, _ *grpc.UnaryServerInfo, h grpc.UnaryHandler) (_ any, err error) {
+func (s *Server) survive(
+	ctx context.Context, req any, _ *grpc.UnaryServerInfo, h grpc.UnaryHandler,
+) (_ any, err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
 			s.node.Engine().Recovered("a call of Envoy", cause)

@@ -118,7 +118,8 @@ func (s *Server) ShouldRateLimit(ctx context.Context, req *rlsv3.RateLimitReques
 	case len(req.GetDescriptors()) == 0:
 		return nil, status.Error(codes.InvalidArgument, "the call has no descriptors: send at least one")
 	case len(req.GetDescriptors()) > maxDescriptors:
-		return nil, status.Errorf(codes.InvalidArgument, "the call has too many descriptors: send at most %d", maxDescriptors)
+		return nil, status.Errorf(codes.InvalidArgument,
+			"the call has too many descriptors: send at most %d", maxDescriptors)
 	}
 	descriptors, err := s.read(ctx, req)
 	if err != nil {
