@@ -30,7 +30,7 @@ func (s *Server) admit(ctx context.Context, call *tap.Info) (context.Context, er
 		return ctx, nil
 	}
 	from, _ := peer.FromContext(ctx)
-	c := from.AuthInfo.(*conn) //nolint:errcheck // handshaker returns no others
+	c := from.AuthInfo.(*conn) // handshaker returns no others
 	covers, err := s.identify(c, call.Header["authorization"])
 	if err != nil {
 		s.warn("a call at the Envoy port was refused", "peer", from.Addr.String(), "error", err)

@@ -174,7 +174,7 @@ func (c *conn) secure(cfg *tls.Config) error {
 type handshaker struct{ server *Server }
 
 func (h handshaker) ServerHandshake(nc net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	c := nc.(*conn) //nolint:errcheck // listener makes no others
+	c := nc.(*conn) // listener makes no others
 	c.pooled.AddFixed(connBytes)
 	if h.server.cfg.TLS == nil {
 		return c, c, nil

@@ -23,7 +23,8 @@ func (h health) Check(_ context.Context, req *healthv1.HealthCheckRequest) (*hea
 	default:
 		return nil, status.Error(codes.NotFound, "this port has no such service: ask with an empty name")
 	}
-	if h.server.port.leaving.Load() || h.server.node.Ready() != nil {
+	ready := h.server.node.Ready() == nil
+	if !ready || h.server.port.leaving.Load() {
 		return &healthv1.HealthCheckResponse{Status: healthv1.HealthCheckResponse_NOT_SERVING}, nil
 	}
 	return &healthv1.HealthCheckResponse{Status: healthv1.HealthCheckResponse_SERVING}, nil
