@@ -46,6 +46,19 @@ func limitName(domain string, entries []Entry, unit Unit, shadow bool) string {
 	return name[:min(len(name), maxName-len(end))] + end
 }
 
+// domainLimit matches what limitName returns without entries.
+var domainLimit = regexp.MustCompile(`^(` + Prefix + `[^:]+(?:::[0-9a-f]+)?:)([a-z]+)$`)
+
+// CutDomainLimit reports whether name has the form of a domain's limit for one unit, such as "envoy:shop:minute".
+// prefix is the name without the unit.
+func CutDomainLimit(name string) (prefix string, ok bool) {
+	parts := domainLimit.FindStringSubmatch(name)
+	if parts == nil || !parseUnit(parts[2]).Valid() {
+		return "", false
+	}
+	return parts[1], true
+}
+
 // defineLimits gives each window its limit. A limit has the rate of its most general rule, which most keys have.
 func (s *Set) defineLimits() {
 	general := map[string]*Rule{}

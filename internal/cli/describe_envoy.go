@@ -3,10 +3,27 @@ package cli
 import (
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/jatah-io/jatah/envoyapi/rules"
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
+
+// foldEnvoyLimits takes out the limits that each of Envoy's domains has for each unit, because their rates mean
+// nothing. folded has their names without the unit, such as "envoy:shop:".
+func foldEnvoyLimits(all []bodies.Limit) (rest []bodies.Limit, folded []string) {
+	for _, l := range all {
+		prefix, ofDomain := rules.CutDomainLimit(l.Name)
+		switch {
+		case !ofDomain || !strings.HasPrefix(l.Rate, "1/"):
+			rest = append(rest, l)
+		case !slices.Contains(folded, prefix):
+			folded = append(folded, prefix)
+		}
+	}
+	return rest, folded
+}
 
 // describeEnvoyRules prints one line for each rule, with the limit that counts it.
 func describeEnvoyRules(w io.Writer, set *rules.Set) {

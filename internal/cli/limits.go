@@ -132,6 +132,7 @@ func readDefinition(file string) (body []byte, name string, err error) {
 func printLimits(w io.Writer, all []bodies.Limit) {
 	tab := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tab, "NAME\tRATE\tBURST\tALGORITHM\tPARENT\tDEFINED BY")
+	all, folded := foldEnvoyLimits(all)
 	for _, l := range all {
 		rate := l.Rate
 		if len(l.Rates) > 0 {
@@ -151,4 +152,7 @@ func printLimits(w io.Writer, all []bodies.Limit) {
 		fmt.Fprintf(tab, "%s\t%s\t%s\t%s\t%s\t%s\n", l.Name, rate, burst, l.Algorithm, cmp.Or(l.Parent, "-"), by)
 	}
 	tab.Flush()
+	for _, prefix := range folded {
+		fmt.Fprintf(w, "Not listed: %sUNIT, for descriptors of Envoy that bring their own rate.\n", prefix)
+	}
 }
