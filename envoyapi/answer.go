@@ -47,7 +47,8 @@ func (c call) answer(all []descriptor) *rlsv3.RateLimitResponse {
 			p.status.Code = rlsv3.RateLimitResponse_OVER_LIMIT
 			response.OverallCode = rlsv3.RateLimitResponse_OVER_LIMIT
 		}
-		if d.refuses() || tightest == nil || p.status.LimitRemaining < tightest.status.LimitRemaining {
+		hasLeast := tightest == nil || p.status.LimitRemaining < tightest.status.LimitRemaining
+		if d.refuses() || hasLeast {
 			tightest = p
 		}
 	}
@@ -159,7 +160,8 @@ func (p *statusParts) headers() []*corev3.HeaderValue {
 		{Key: "RateLimit-Remaining", Value: strconv.FormatInt(int64(p.status.LimitRemaining), 10)},
 		{Key: "RateLimit-Reset", Value: strconv.FormatInt(p.reset.Seconds, 10)},
 	}
-	if p.reset.Seconds == 0 && p.status.DurationUntilReset == nil { // a block without an end
+	blockedForever := p.reset.Seconds == 0 && p.status.DurationUntilReset == nil
+	if blockedForever {
 		return headers[:2]
 	}
 	return headers

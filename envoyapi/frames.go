@@ -68,7 +68,10 @@ func (c *calls) end(stream uint32) {
 }
 
 // greeted reports whether the client's first frame has arrived. It ends the handshake of HTTP/2.
-func (c *calls) greeted() bool { return c.in.begun > 1 || c.in.begun == 1 && c.in.skip == 0 }
+func (c *calls) greeted() bool {
+	firstIsWhole := c.in.begun == 1 && c.in.skip == 0
+	return firstIsWhole || c.in.begun > 1
+}
 
 // anyOpenSinceLastLook reports whether a call was open already when this method ran last.
 func (c *calls) anyOpenSinceLastLook() bool {

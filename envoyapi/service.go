@@ -4,10 +4,10 @@
 // A call goes through three steps:
 //
 //  1. service.go finds the limit and the key of each descriptor.
-//  2. decide.go takes the hits, and charges those that count although they were refused.
+//  2. decide.go takes the hits. charge.go charges those that count although they were refused.
 //  3. answer.go writes the statuses and the headers.
 //
-// server.go has the port, with its connections, tokens and health.
+// server.go has the port. Its parts are conn.go, frames.go, auth.go and health.go.
 package envoyapi
 
 import (
@@ -93,7 +93,10 @@ func (s *Server) SetRules(set *rules.Set) {
 		key := amounts{limit, rule.Rate()}
 		if limit.Limit().Rate == key.rate {
 			next.limiters[key] = limit
-		} else if with, err := limit.With(jatah.Plan{Rate: key.rate}); err == nil { // otherwise each call tries again
+			continue
+		}
+		with, err := limit.With(jatah.Plan{Rate: key.rate})
+		if err == nil { // otherwise each call tries again
 			next.limiters[key] = with
 		}
 	}

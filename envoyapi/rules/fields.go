@@ -101,7 +101,8 @@ func (g group) count(name string) uint32 {
 		return 0
 	}
 	n, err := strconv.ParseInt(strings.ReplaceAll(v.Text, "_", ""), 0, 64)
-	if v.Shape != decode.Whole || err != nil || n < 0 || n > math.MaxUint32 {
+	inRange := err == nil && n >= 0 && n <= math.MaxUint32
+	if v.Shape != decode.Whole || !inRange {
 		g.parser.fail(v, "%s is %s: write a whole number from 0 to 4294967295", name, v.Describe())
 		return 0
 	}

@@ -39,7 +39,8 @@ func limitName(domain string, entries []Entry, unit Unit, shadow bool) string {
 	if shadow {
 		end += ":shadow"
 	}
-	if slices.Equal(plain, parts) && len(name)+len(end) <= maxName {
+	unchanged := slices.Equal(plain, parts)
+	if unchanged && len(name)+len(end) <= maxName {
 		return name + end
 	}
 	end = "::" + hashOf(jatah.Key(parts...))[:hashDigits] + end
@@ -82,6 +83,10 @@ func (s *Set) defineLimits() {
 		}
 		s.limits = append(s.limits, window(name, rate, r.Shadow))
 	}
+}
+
+// defineDomainLimits gives each domain a limit for each unit, for descriptors that fit the limit of no rule.
+func (s *Set) defineDomainLimits() {
 	for _, domain := range slices.Sorted(maps.Keys(s.domains)) {
 		for unit := Second; unit <= Week; unit++ {
 			name := limitName(domain, nil, unit, false)

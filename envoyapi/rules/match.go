@@ -129,6 +129,7 @@ func (d *domain) matchOwn(entries []Entry, own Rate) Match {
 	return m
 }
 
+// keyWithNames returns a key with the keys and the values of the entries, for a limit whose name lacks the keys.
 func keyWithNames(entries []Entry, values []string) string {
 	parts := make([]string, 0, 2*usualEntries)
 	for i, entry := range entries {

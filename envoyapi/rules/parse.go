@@ -40,6 +40,7 @@ func Parse(files ...File) (*Set, error) {
 		return nil, p.problems
 	}
 	p.set.defineLimits()
+	p.set.defineDomainLimits()
 	return p.set, nil
 }
 
@@ -154,9 +155,9 @@ func (p *parser) readRateLimit(v decode.Value, m *Match) {
 	unit := parseUnit(g.text("unit"))
 	count := g.count("requests_per_unit")
 	unlimited := g.flag("unlimited")
-	hasRate := !g.lacks("unit") || !g.lacks("requests_per_unit")
+	hasAmounts := unlimited || !g.lacks("unit") || !g.lacks("requests_per_unit")
 	switch {
-	case m.Limit != "" && (unlimited || hasRate):
+	case m.Limit != "" && hasAmounts:
 		p.fail(v, "limit names a limit that has its own rate: remove unit, requests_per_unit and unlimited")
 	case m.Limit != "":
 		m.Kind = Named

@@ -84,7 +84,7 @@ func describeConfig(w io.Writer, sources *config.Sources, cfg config.Config) err
 	if len(cfg.Limits) == 0 && cfg.Redis.Address == "" {
 		fmt.Fprintln(w, "no limits: each take must bring its own definition, such as 100/min,burst=20")
 	}
-	fromRules := len(cfg.Envoy.Rules.Limits())
+	fromRules := len(cfg.Envoy.Rules.Limits()) // these come last, and describeEnvoyRules shows them
 	for _, l := range cfg.Limits[:len(cfg.Limits)-fromRules] {
 		fmt.Fprintf(w, "limit %s: %s\n", l.Name, describeLimit(l))
 		for _, line := range describeParts(l) {

@@ -11,7 +11,7 @@ import (
 // switches has the help texts of the flags without a value.
 var switches = map[string]string{
 	"cluster.insecure":  "allow a cluster port beyond loopback without a secret",
-	"envoy.all_or_none": "charge no descriptor of Envoy's call if one of them is over its limit",
+	"envoy.all_or_none": "if one descriptor of Envoy's call refuses, do not charge those with room",
 	"envoy.headers":     "tell Envoy to add RateLimit headers to its responses",
 	"insecure_admin":    "without tokens_file, open admin calls to everybody",
 	"log_refusals":      "log refused keys, at most one line a second for each limit",

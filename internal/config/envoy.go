@@ -14,7 +14,7 @@ import (
 type Envoy struct {
 	Listen    string     // host:port to listen on; "": the port is off
 	Config    []string   // the files and directories of the rules
-	AllOrNone bool       // no descriptor of a call is charged if one is over its limit
+	AllOrNone bool       // a descriptor with room is not charged if another one of the call refuses
 	Headers   bool       // answers have headers for Envoy's response
 	Rules     *rules.Set // what [Read] has found in Config; nil without Config. Its limits are in Config.Limits
 }
@@ -46,7 +46,7 @@ func (l *loader) checkEnvoy() {
 	}
 }
 
-// readEnvoyRules adds the limits of the rules. Call it after all other limits are known.
+// readEnvoyRules adds the limits of the rules, after all others. Call it when all other limits are known.
 func (l *loader) readEnvoyRules(paths []yamlFiles) {
 	if len(paths) == 0 {
 		return
