@@ -71,7 +71,7 @@ type envoySettings struct {
 	Listen string `yaml:"listen,short" flag:"envoy" format:"envoy"`
 	// Files in the format of envoyproxy/ratelimit, or directories of such *.yaml or *.yml files.
 	Config []string `yaml:"config" flag:"envoy-config" format:"envoy_config"`
-	// Charges no descriptor of a call if one of them is over its limit.
+	// If one descriptor of a call refuses, those with room are not charged.
 	AllOrNone bool `yaml:"all_or_none" flag:"envoy-all-or-none"`
 	// Tells Envoy to add RateLimit headers to its responses.
 	Headers bool `yaml:"headers" flag:"envoy-headers"`
