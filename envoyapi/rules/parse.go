@@ -21,6 +21,7 @@ type Problem struct {
 // Problems is the error of Parse. It has all mistakes of all files.
 type Problems []Problem
 
+// Error returns one line for each mistake, with its place.
 func (ps Problems) Error() string {
 	lines := make([]string, len(ps))
 	for i, p := range ps {

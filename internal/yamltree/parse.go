@@ -22,6 +22,7 @@ type Place struct {
 	Line, Column int
 }
 
+// String returns file:line:column.
 func (p Place) String() string { return fmt.Sprintf("%s:%d:%d", p.File, p.Line, p.Column) }
 
 // PlaceOf returns the place of a value that comes from Parse.
