@@ -159,9 +159,10 @@ func (s *service) startJatah(ctx context.Context, nodes int, more string) error 
 		if err := os.WriteFile(file, []byte(text+more), 0o644); err != nil {
 			return err
 		}
-		args := []string{"serve", "--config", file, "--node", fmt.Sprint("n", i), "--http", web[i], "--redis", redis[i]}
+		args := []string{"serve", "--config", file, "--node", fmt.Sprint("n", i),
+			"--http", web[i], "--bind", gossip[i], "--redis", redis[i]}
 		if nodes > 1 {
-			args = append(args, "--expect", fmt.Sprint(nodes), "--bind", gossip[i], "--join", strings.Join(gossip, ","))
+			args = append(args, "--expect", fmt.Sprint(nodes), "--join", strings.Join(gossip, ","))
 		}
 		if err := s.run(ctx, proc.Spec{Program: filepath.Join(s.programs, "jatah"), Args: args}); err != nil {
 			return err
