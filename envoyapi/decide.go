@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	rlsv3 "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -18,7 +19,7 @@ import (
 type call struct {
 	server   *Server
 	began    time.Time
-	answerBy time.Time // zero: the call has no deadline
+	answerBy time.Time // all waiting ends then
 }
 
 // advisory says that the descriptor never refuses the call.
@@ -38,7 +39,7 @@ func (d *descriptor) request() jatah.Request {
 }
 
 // decide gives each descriptor with a limit its decision.
-func (c call) decide(ctx context.Context, all []descriptor) error {
+func (c call) decide(ctx context.Context, all []descriptor) {
 	if c.server.cfg.AllOrNone {
 		c.takeAllOrNone(ctx, all)
 		c.correct(ctx, all)
@@ -51,7 +52,33 @@ func (c call) decide(ctx context.Context, all []descriptor) error {
 		}
 	}
 	c.waitInQueues(ctx, all)
-	return failure(all)
+}
+
+// decideRemoved follows a reload during the call. A descriptor whose limit was removed has taken nothing, and is
+// decided again under the new rules.
+func (c call) decideRemoved(ctx context.Context, req *rlsv3.RateLimitRequest, all []descriptor) error {
+	var removed []int
+	for i := range all {
+		if errors.Is(all[i].decision.Err, jatah.ErrClosed) {
+			removed = append(removed, i)
+		}
+	}
+	if len(removed) == 0 {
+		return nil
+	}
+	fresh, _, err := c.server.read(ctx, req)
+	if err != nil {
+		return err
+	}
+	again := make([]descriptor, len(removed))
+	for n, i := range removed {
+		again[n] = fresh[i]
+	}
+	c.decide(ctx, again)
+	for n, i := range removed {
+		all[i] = again[n]
+	}
+	return nil
 }
 
 // distinct returns how many descriptors come before the first one that repeats a key. A repeat must find the key as the
@@ -189,7 +216,7 @@ func (c call) waitInQueues(ctx context.Context, all []descriptor) {
 		d := &all[i]
 		if d.receipt != nil && !d.advisory() {
 			delay := d.decision.Delay
-			if !c.answerBy.IsZero() && delay > time.Until(c.answerBy) {
+			if delay > time.Until(c.answerBy) {
 				d.decision.OK = false
 				d.decision.RetryAfter = delay
 			}

@@ -318,3 +318,17 @@ func BenchmarkPort(b *testing.B) {
 		}
 	})
 }
+
+func TestAReloadBetweenTheRuleAndItsLimitFailsNoCall(t *testing.T) {
+	onPort(t, func(t *testing.T, r portRig) {
+		reloadAndAllow := func(limit string) bool { // a call checks its scope just before it looks the limit up
+			r.SetRules(nil)
+			r.node.RemoveLimit(limit)
+			return true
+		}
+		answer, err := r.ShouldRateLimit(context.WithValue(t.Context(), scopeKey{}, reloadAndAllow), portCall)
+		if answer.GetOverallCode() != rlsv3.RateLimitResponse_OK {
+			t.Errorf("%v, %v", answer, err)
+		}
+	})
+}

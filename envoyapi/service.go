@@ -32,6 +32,9 @@ import (
 // The bounds of a call: its descriptors, and the entries of each.
 const maxDescriptors, maxEntries = 64, 32
 
+// maxCallTime replaces a later deadline, or none. It is below slowCall, so a long queue cannot end a connection.
+const maxCallTime = 10 * time.Second
+
 // Config has the settings of a [Server].
 type Config struct {
 	// Rules say what limit a descriptor has. The node must define [rules.Set.Limits]. With nil, nothing is limited.
@@ -82,7 +85,8 @@ func New(node *jatah.Node, cfg Config) *Server {
 	return s
 }
 
-// SetRules replaces Config.Rules for the next call. Define the limits of the new rules first. Keys keep their use.
+// SetRules replaces Config.Rules for the next call. Keys keep their use.
+// Define the limits of the new rules before, and remove those of the old rules afterwards. Then no call fails.
 func (s *Server) SetRules(set *rules.Set) {
 	next := &ruleSet{set: set, limiters: map[amounts]*jatah.Limiter{}}
 	for _, rule := range set.Rules() {
@@ -108,8 +112,8 @@ func (s *Server) Register(server grpc.ServiceRegistrar) {
 	rlsv3.RegisterRateLimitServiceServer(server, s)
 }
 
-// ShouldRateLimit decides one call. If ctx has a deadline, the call waits for owners during three quarters of its time.
-// Then the fallback of each limit decides.
+// ShouldRateLimit decides one call. It waits for owners and in queues during three quarters of the time that ctx has,
+// and for at most 7.5 s. Then the fallback of each limit decides, and a queue refuses.
 //
 // The error is a gRPC status. Its code is InvalidArgument for a wrong call, and FailedPrecondition if the node lacks a
 // limit of the rules. It is ResourceExhausted if there is no room for the own limit of a descriptor. It is Unavailable
@@ -124,16 +128,25 @@ func (s *Server) ShouldRateLimit(ctx context.Context, req *rlsv3.RateLimitReques
 		return nil, status.Errorf(codes.InvalidArgument,
 			"the call has too many descriptors: send at most %d", maxDescriptors)
 	}
-	descriptors, err := s.read(ctx, req)
+	c := call{server: s, began: time.Now()}
+	callTime := maxCallTime
+	if deadline, ok := ctx.Deadline(); ok {
+		callTime = min(callTime, deadline.Sub(c.began))
+	}
+	c.answerBy = c.began.Add(callTime - callTime/4) // the rest is for the way back
+	ctx = jatah.DecideBy(ctx, c.answerBy)
+
+	descriptors, used, err := s.read(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	c := call{server: s, began: time.Now()}
-	if deadline, ok := ctx.Deadline(); ok {
-		c.answerBy = deadline.Add(-deadline.Sub(c.began) / 4) // the rest is for the way back
-		ctx = jatah.DecideBy(ctx, c.answerBy)
+	c.decide(ctx, descriptors)
+	if reloaded := s.rules.Load() != used; reloaded {
+		if err := c.decideRemoved(ctx, req, descriptors); err != nil {
+			return nil, err
+		}
 	}
-	if err := c.decide(ctx, descriptors); err != nil {
+	if err := failure(descriptors); err != nil {
 		return nil, err
 	}
 	return c.answer(descriptors), nil
@@ -151,9 +164,19 @@ type descriptor struct {
 	receipt  *jatah.Receipt // of a take that has to wait in a queue
 }
 
-// read finds the limit of each descriptor. It charges nothing, so a wrong call has no effect.
-func (s *Server) read(ctx context.Context, req *rlsv3.RateLimitRequest) ([]descriptor, error) {
-	current := s.rules.Load()
+// read finds the limit of each descriptor, and returns the rules that it has used. It charges nothing, so a wrong call
+// has no effect. A reload may remove a limit meanwhile. Then read begins again with the new rules.
+func (s *Server) read(ctx context.Context, req *rlsv3.RateLimitRequest) ([]descriptor, *ruleSet, error) {
+	for {
+		current := s.rules.Load()
+		all, err := s.readUnder(ctx, current, req)
+		if err == nil || s.rules.Load() == current {
+			return all, current, err
+		}
+	}
+}
+
+func (s *Server) readUnder(ctx context.Context, current *ruleSet, req *rlsv3.RateLimitRequest) ([]descriptor, error) {
 	all := make([]descriptor, len(req.GetDescriptors()))
 	for i, sent := range req.GetDescriptors() {
 		d := &all[i]

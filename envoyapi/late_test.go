@@ -1,0 +1,77 @@
+package envoyapi_test
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	rlsv3 "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/envoyapi"
+	"github.com/jatah-io/jatah/envoyapi/rules"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+)
+
+// slowDown delays the messages from the first node to the second.
+func slowDown(t *testing.T, c *testnode.Cluster, delay time.Duration) {
+	t.Helper()
+	slow := simnet.Conditions{DelayMin: delay, DelayMax: delay}
+	if err := c.Net.SetLink(testnode.Addr(1), testnode.Addr(2), slow); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestACallSurvivesAReloadThatRenamesItsLimit(t *testing.T) {
+	const file = `
+domain: shop
+descriptors:
+  - {key: user, rate_limit: {unit: hour, requests_per_unit: 900}}
+  - {key: ip, rate_limit: {unit: minute, requests_per_unit: 100}}
+`
+	next, err := rules.Parse(rules.File{Name: "shop.yaml", Data: []byte(file)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, allOrNone := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c, s := startShop(t, envoyapi.Config{AllOrNone: allOrNone})
+			ip := "ip=" + ownedBy(t, c.Node(1), "envoy:shop:ip:minute")
+			user := "user=" + ownedBy(t, c.Node(2), userLimit)
+			slowDown(t, c, 30*time.Millisecond)
+			answer := make(chan string)
+			go func() { answer <- answerTo(t, s, ip+" "+user+"+3") }()
+			synctest.Wait() // the call waits for the owner
+
+			for _, limit := range next.Limits() {
+				if _, err := c.Node(1).Limit(limit); err != nil {
+					t.Error(err)
+				}
+			}
+			s.SetRules(next)
+			c.Node(1).RemoveLimit(userLimit)
+			if got := <-answer; strings.Count(got, "OK") != 2 || !strings.Contains(got, "900/HOUR") {
+				t.Errorf("all or none %t: %s", allOrNone, got)
+			}
+			time.Sleep(time.Second)
+			wantAnswer(t, s, ip+"+0", "OK 99 of 100/MINUTE 59s")
+		})
+	}
+}
+
+func TestACallWithoutADeadlineDoesNotWaitLongInAQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		set, _ := shop(t)
+		queue := jatah.Limit{Name: "queue", Algorithm: jatah.LeakyBucket, Rate: jatah.PerMinute(1), Queue: 5}
+		s := envoyapi.New(testnode.Start(t, jatah.Config{Limits: []jatah.Limit{queue}}), envoyapi.Config{Rules: set})
+		answerTo(t, s, "queue=a")
+		began := time.Now()
+		response, err := s.ShouldRateLimit(context.WithoutCancel(t.Context()), callOf("queue=a"))
+		if took := time.Since(began); took > 0 || response.GetOverallCode() != rlsv3.RateLimitResponse_OVER_LIMIT {
+			t.Errorf("%v, %v after %v", response, err, took)
+		}
+	})
+}
