@@ -167,6 +167,15 @@ func (l *Limiter) Charge(ctx context.Context, key string, n int64) Decision {
 	return l.correct(ctx, key, Decision{}, l.limit.Chain(key), hybrid.Correction{N: n})
 }
 
+// ChargeNow is like [Limiter.Charge], but a slow owner drops the tokens if they would no longer count when they arrive.
+// So a charge at the end of a fixed window does not close the next window. ChargeNow does not charge the parents.
+func (l *Limiter) ChargeNow(ctx context.Context, key string, n int64) Decision {
+	if err := hybrid.CheckKey(key); err != nil {
+		return l.bad(err)
+	}
+	return l.limit.ChargeNow(ctx, key, n)
+}
+
 // Reset makes a key full again, but not its parents. The owner first collects the uses that other nodes know.
 // The error is ErrUnreachable if the owner does not answer in time.
 //

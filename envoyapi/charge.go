@@ -40,8 +40,12 @@ func (c call) countsRefusal(d *descriptor) bool {
 }
 
 func (c call) charge(ctx context.Context, d *descriptor) {
-	charged := d.limiter.Charge(ctx, d.Key, d.hits)
-	if d.Kind == rules.Window && charged.OK && charged.Source != jatah.SourceLocal {
+	if d.Kind == rules.Named {
+		d.limiter.Charge(ctx, d.Key, d.hits)
+		return
+	}
+	charged := d.limiter.ChargeNow(ctx, d.Key, d.hits)
+	if charged.OK && charged.Source != jatah.SourceLocal {
 		c.server.charged.add(d, c.began)
 	}
 }

@@ -25,6 +25,20 @@ func slowDown(t *testing.T, c *testnode.Cluster, delay time.Duration) {
 	}
 }
 
+func TestASlowOwnerGetsNoChargeInTheNextWindow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, s := startShop(t, envoyapi.Config{})
+		user := "user=" + ownedBy(t, c.Node(2), userLimit)
+		time.Sleep(time.Until(time.Now().Truncate(time.Minute).Add(time.Minute - 100*time.Millisecond)))
+		slowDown(t, c, 200*time.Millisecond)
+		wantAnswer(t, s, user+"+11", "OVER_LIMIT 0 of 10/MINUTE 1s")
+		time.Sleep(300 * time.Millisecond)
+		c.Net.UnsetLink(testnode.Addr(1), testnode.Addr(2))
+		time.Sleep(time.Second)
+		wantAnswer(t, s, user+"+10", "OK 0 of 10/MINUTE 59s")
+	})
+}
+
 func TestACallSurvivesAReloadThatRenamesItsLimit(t *testing.T) {
 	const file = `
 domain: shop

@@ -48,6 +48,20 @@ func (l *Limit) charge(ctx context.Context, key string, n int64, once *Once) Dec
 		return r.corrected()
 	}
 	r.setOnce(once)
+	return l.runCharge(ctx, &r, key, n)
+}
+
+// ChargeNow is Charge for tokens that expire on their way. The owner drops them if they no longer count on arrival.
+func (l *Limit) ChargeNow(ctx context.Context, key string, n int64) Decision {
+	var r request
+	if !r.init(l, key, owner.Charge, n) {
+		return r.corrected()
+	}
+	r.Date(l.e.Now())
+	return l.runCharge(ctx, &r, key, n)
+}
+
+func (l *Limit) runCharge(ctx context.Context, r *request, key string, n int64) Decision {
 	done := r.run(ctx)
 	if done.result.OK && !done.answer.Repeated {
 		l.catchUp()

@@ -105,6 +105,9 @@ func (owing *debt) add(n, now int64) {
 
 // Owe keeps a charge, a refund or news of a permit for the key's owner. It returns false if there is no room.
 func (t *Table) Owe(r owner.Request, now int64) bool {
+	if r.Expired(now) {
+		return true
+	}
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
 	owing := t.debt(p, &r, now)

@@ -48,7 +48,7 @@ type Request struct {
 
 	// A Refund may name the take that it undoes. A Charge may be a debt, which began at that time.
 	At    int64         // 0: neither
-	Reset time.Duration // Refund: Decision.ResetAfter of the take
+	Reset time.Duration // Refund: Decision.ResetAfter of the take. Charge: see Date
 	Debt  bucket.State  // Charge: the key's state if nobody else had used it
 
 	Reservation uint64        // of Reserve and Settle: a random id, chosen by the node that reserves

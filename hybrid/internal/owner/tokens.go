@@ -3,6 +3,8 @@ package owner
 import (
 	"math"
 	"time"
+
+	"github.com/jatah-io/jatah/bucket"
 )
 
 // decideTokens carries out an operation on tokens, and describes the key. g is the grant of the node that asks.
@@ -52,8 +54,11 @@ func (k *key) decide(r *Request, d *Decision) {
 	case Take, Check:
 		k.takeBesideCredit(r, d)
 	case Charge:
+		if r.Expired(k.now) {
+			return
+		}
 		k.owner.Charged.Add(uint64(min(r.N, math.MaxUint32)))
-		if r.At == 0 {
+		if r.At == 0 || r.dated() {
 			k.charge(r.N)
 		} else if r.N > 0 {
 			k.chargeDebt(r)
@@ -113,6 +118,21 @@ func (k *key) charge(n int64) {
 	k.spent += min(n, maxSpent)
 	k.changed = true
 }
+
+// Date makes a charge expire when its tokens, taken now from a full key, would no longer count.
+func (r *Request) Date(now int64) {
+	r.Debt = r.Policy.Rule.Charge(bucket.State{}, now, r.N)
+	r.Reset = r.Policy.Rule.Reset(r.Debt, now)
+	if r.dated() {
+		r.At = now
+	}
+}
+
+// dated says that Date was called. A debt has no Reset.
+func (r *Request) dated() bool { return r.Op == Charge && r.Reset > 0 }
+
+// Expired says that the request is a dated charge whose time is over.
+func (r *Request) Expired(now int64) bool { return r.dated() && r.Policy.Rule.Reset(r.Debt, now) == 0 }
 
 // chargeDebt counts what a node has let in without the owner. Tokens that would have refilled by now are left out.
 // Otherwise a user within the limit would pay for a long outage all at once, and be refused.
