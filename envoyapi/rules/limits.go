@@ -54,7 +54,7 @@ var domainLimit = regexp.MustCompile(`^(` + Prefix + `[^:]+(?:::[0-9a-f]+)?:)([a
 // prefix is the name without the unit.
 func CutDomainLimit(name string) (prefix string, ok bool) {
 	parts := domainLimit.FindStringSubmatch(name)
-	if parts == nil || !parseUnit(parts[2]).Valid() {
+	if len(parts) < 3 || !parseUnit(parts[2]).Valid() {
 		return "", false
 	}
 	return parts[1], true
