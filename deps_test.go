@@ -83,11 +83,12 @@ var layers = []struct{ pkg, may string }{
 	{"client", "internal/errtext internal/web/bodies"},
 	{"internal/web/bodies", ""},
 	{"internal/web/problems", ""},
+	{"internal/web/uplot", ""},
 	{"internal/web/...", public},
 	{"middleware/clientip", ""},
 	{"middleware", public + " " + middlewareHelpers},
 	{"contrib/prometheus", public + " middleware"},
-	{"dashboard", public + " internal/web/problems"},
+	{"dashboard", public + " internal/web/problems internal/web/uplot"},
 	{"internal/limitspec", node + " bucket internal/decode"},
 	{"httpapi", node + " middleware internal/web/... internal/connections internal/decode internal/limitspec " +
 		"hybrid internal/node/keys"},

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/web/problems"
+	"github.com/jatah-io/jatah/internal/web/uplot"
 )
 
 //go:embed assets
@@ -76,7 +77,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) { h.mux.Serv
 func readAssets() map[string]asset {
 	kinds := map[string]string{".html": "text/html; charset=utf-8", ".css": "text/css; charset=utf-8",
 		".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml", ".txt": "text/plain; charset=utf-8"}
-	all := map[string]asset{}
+	bodies := map[string][]byte{"uplot.js": []byte(uplot.Script), "uplot.css": []byte(uplot.Style),
+		"uplot-license.txt": []byte(uplot.License)}
 	files, err := fs.ReadDir(embedded, "assets")
 	if err != nil {
 		panic(err) // Embedded files are always readable.
@@ -86,9 +88,13 @@ func readAssets() map[string]asset {
 		if err != nil {
 			panic(err)
 		}
+		bodies[f.Name()] = body
+	}
+	all := map[string]asset{}
+	for name, body := range bodies {
 		sum := sha256.Sum256(body)
 		tag := `"` + base64.RawURLEncoding.EncodeToString(sum[:12]) + `"`
-		all[f.Name()] = asset{kind: kinds[path.Ext(f.Name())], tag: tag, body: body}
+		all[name] = asset{kind: kinds[path.Ext(name)], tag: tag, body: body}
 	}
 	return all
 }

@@ -28,7 +28,7 @@ var licenseFile = regexp.MustCompile(`(?i)^((un)?licen[cs]e|copying|copyright|no
 func TestTextIsUpToDate(t *testing.T) {
 	files := map[string]string{ // by title
 		"Jatah":                   repository + "/LICENSE",
-		"uPlot, in the dashboard": repository + "/dashboard/assets/uplot-license.txt",
+		"uPlot, in the dashboard": repository + "/internal/web/uplot/uplot-license.txt",
 	}
 	for _, system := range []string{"linux", "darwin", "windows"} {
 		findFiles(t, system, files)
