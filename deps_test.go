@@ -104,6 +104,7 @@ var layers = []struct{ pkg, may string }{
 	{"redisapi/internal/store", "hybrid ring redisapi/internal/keyspace redisapi/internal/resp"},
 
 	// Floor 5: the program.
+	{"internal/accesslog", ""},
 	{"internal/licenses", ""},
 	{"internal/config", node + " cluster httpapi middleware/... internal/decode internal/limitspec " +
 		"envoyapi/rules internal/yamltree"},

@@ -1,0 +1,172 @@
+package accesslog
+
+import (
+	"bufio"
+	"bytes"
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"time"
+)
+
+const (
+	bufferSize = 64 << 10
+	maxLine    = 1 << 20 // bytes. A longer line is unreadable.
+	maxShown   = 300     // bytes of an unreadable line
+	patience   = 1000    // lines of a source before its format counts as unknown
+	batch      = 64      // entries that a source gives in one turn
+	lookahead  = 9       // entries that judge the time of the entry before them
+)
+
+// file reads the entries of one source in the order of its lines.
+type file struct {
+	name   string
+	in     *bufio.Reader
+	parser *parser
+	line   int64 // the number of the last line
+	known  bool  // a line was readable
+	first  Line  // the first unreadable line
+	ended  bool
+
+	queue []*Entry
+	clock int64     // the earliest time in the queue. One time in the future must not hold the source back.
+	last  time.Time // of the last entry that was no stray
+}
+
+func open(s Source, p *parser) (*file, error) {
+	f := &file{name: s.Name, in: bufio.NewReaderSize(s.Reader, bufferSize), parser: p}
+	magic, err := f.in.Peek(2)
+	if err != nil && !errors.Is(err, io.EOF) {
+		return nil, fmt.Errorf("read %s: %w", s.Name, err)
+	}
+	if string(magic) == "\x1f\x8b" {
+		plain, err := gzip.NewReader(f.in)
+		if err != nil {
+			return nil, fmt.Errorf("read %s: %w", s.Name, err)
+		}
+		f.in = bufio.NewReaderSize(plain, bufferSize)
+	}
+	return f, f.fill()
+}
+
+func (f *file) done() bool { return len(f.queue) == 0 }
+
+// feed moves one batch into the window.
+func (f *file) feed(w *window) error {
+	n := min(batch, len(f.queue))
+	for i, e := range f.queue[:n] {
+		if stray(e.Time, f.last, f.queue[i+1:]) {
+			f.parser.summary.TooLate++
+			continue
+		}
+		f.last = e.Time
+		if err := w.add(e); err != nil {
+			return err
+		}
+	}
+	f.queue = slices.Delete(f.queue, 0, n)
+	return f.fill()
+}
+
+// stray reports whether the time t cannot be true between the time before it and the entries after it.
+// A pause of the server is no such case: the lines after the pause agree with each other.
+func stray(t, before time.Time, after []*Entry) bool {
+	const (
+		slack   = time.Hour
+		farAway = 30 * 24 * time.Hour // for the first and last lines, which have neighbors on one side only
+	)
+	hasBefore := !before.IsZero()
+	if hasBefore && (t.Unix() == before.Unix() || t.Sub(before).Abs() <= slack) {
+		return false
+	}
+	if len(after) < 3 {
+		return hasBefore && t.Sub(before).Abs() > farAway
+	}
+	next := medianTime(after[:min(lookahead, len(after))])
+	if t.Sub(next) > slack {
+		return true
+	}
+	if !hasBefore {
+		return next.Sub(t) > farAway
+	}
+	return t.Before(before) && next.Sub(t) > slack
+}
+
+func medianTime(entries []*Entry) time.Time {
+	sorted := slices.Clone(entries)
+	slices.SortFunc(sorted, func(a, b *Entry) int { return a.Time.Compare(b.Time) })
+	return sorted[len(sorted)/2].Time
+}
+
+// fill reads lines until the queue holds a batch and the entries that judge it.
+func (f *file) fill() error {
+	for !f.ended && len(f.queue) < batch+lookahead {
+		line, err := f.readLine()
+		f.ended = errors.Is(err, io.EOF)
+		if err != nil && !f.ended {
+			return fmt.Errorf("read %s after line %d: %w", f.name, f.line, err)
+		}
+		f.take(line)
+		onlyUnreadable := !f.known && f.first.Line > 0
+		if onlyUnreadable && (f.ended || f.line-f.first.Line >= patience) {
+			return fmt.Errorf("%s: %w. Line %d is %q. The known formats are the combined and common formats "+
+				"of nginx and Apache, and the JSON lines of Caddy and Traefik, each plain or with gzip",
+				f.name, ErrUnknownFormat, f.first.Line, f.first.Text)
+		}
+	}
+	f.clock = math.MaxInt64
+	for _, e := range f.queue {
+		f.clock = min(f.clock, e.Time.UnixNano())
+	}
+	return nil
+}
+
+// readLine returns the next line. It drops the end of a line that is longer than maxLine.
+func (f *file) readLine() ([]byte, error) {
+	line, err := f.in.ReadSlice('\n')
+	if !errors.Is(err, bufio.ErrBufferFull) {
+		return line, err
+	}
+	long := slices.Clone(line)
+	for errors.Is(err, bufio.ErrBufferFull) {
+		line, err = f.in.ReadSlice('\n')
+		if len(long) <= maxLine {
+			long = append(long, line...)
+		}
+	}
+	return long, err
+}
+
+// take counts a line, and queues its entry.
+func (f *file) take(line []byte) {
+	f.line++
+	tooLong := len(line) > maxLine
+	if f.line == 1 {
+		line = bytes.TrimPrefix(line, []byte("\xef\xbb\xbf")) // a byte order mark
+	}
+	line = bytes.TrimSpace(line)
+	if len(line) == 0 {
+		return
+	}
+	summary := &f.parser.summary
+	summary.Lines++
+	var e *Entry
+	if !tooLong {
+		e = f.parser.parse(line)
+	}
+	if e != nil {
+		f.known = true
+		f.queue = append(f.queue, e)
+		return
+	}
+	if f.first.Line == 0 {
+		f.first = Line{Name: f.name, Line: f.line, Text: string(line[:min(len(line), maxShown)])}
+	}
+	if summary.Unreadable == 0 {
+		summary.FirstUnreadable = f.first
+	}
+	summary.Unreadable++
+}
