@@ -1,0 +1,157 @@
+package advise
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+)
+
+const (
+	mostRefused = 5   // users that a trial names
+	maxSpans    = 200 // of a timeline, and of the course of a bucket
+)
+
+// trial is a Trial while it is counted.
+type trial struct {
+	Trial
+	rule   *bucket.Rule
+	top    []refusedUser
+	shared []refusedUser // the most refused of those with many accounts
+}
+
+type refusedUser struct {
+	User
+	key         string // as in the spool
+	first, last int64  // times of requests
+}
+
+func moreRefusedFirst(a, b refusedUser) int {
+	return cmp.Or(cmp.Compare(b.Refused, a.Refused), cmp.Compare(a.key, b.key))
+}
+
+// player is one user during the replay. It has a bucket for each trial.
+type player struct {
+	profile
+	buckets []playerBucket
+}
+
+type playerBucket struct {
+	state   bucket.State
+	refused int64
+}
+
+// replay decides every request under every rule.
+func (a *analysis) replay(rules []*bucket.Rule) error {
+	slots := divide(a.From.UnixNano(), a.To.UnixNano())
+	for _, rule := range rules {
+		t := &trial{rule: rule, Trial: Trial{Limit: rule.String(), PerMinute: 60 * rule.PerSecond(), Burst: rule.Limit()}}
+		for i := range slots.count {
+			t.Timeline = append(t.Timeline, Slot{At: time.Unix(0, slots.begin(i)).In(a.From.Location())})
+		}
+		a.trials = append(a.trials, t)
+	}
+	a.trials[0].Limit = a.Proposal.Limit
+
+	play := func(p *player, e *event) {
+		if p.buckets == nil {
+			p.buckets = make([]playerBucket, len(a.trials))
+		}
+		p.add(e)
+		for i, t := range a.trials {
+			slot := &t.Timeline[slots.index(e.at)]
+			slot.Requests++
+			outcome, _ := t.rule.Take(&p.buckets[i].state, e.at, 1)
+			if !outcome.OK {
+				slot.Refused++
+				p.buckets[i].refused++
+			}
+		}
+	}
+	if err := eachUser(a.spool, play, a.countRefusals); err != nil {
+		return err
+	}
+
+	for _, t := range a.trials {
+		for _, u := range t.top {
+			course, err := a.course(t.rule, u)
+			if err != nil {
+				return err
+			}
+			u.Bucket = course
+			t.MostRefused = append(t.MostRefused, u.User)
+		}
+		a.Trials = append(a.Trials, t.Trial)
+	}
+	return nil
+}
+
+func (a *analysis) countRefusals(key string, p *player) {
+	for i, t := range a.trials {
+		refused := p.buckets[i].refused
+		if refused == 0 {
+			continue
+		}
+		u := refusedUser{key: key, first: p.first, last: p.last, User: User{Key: printable(key),
+			Kind: p.kind(a.heavyRate), Requests: p.requests, Refused: refused, Accounts: len(p.accounts)}}
+		t.Requests += refused
+		t.Users++
+		t.top = keepTop(t.top, u, mostRefused, moreRefusedFirst)
+		if u.Kind == "" {
+			t.NormalUsers++
+		}
+		if u.Kind == Shared {
+			t.shared = keepTop(t.shared, u, 1, moreRefusedFirst)
+		}
+	}
+}
+
+// course replays one user again, and returns the lowest level of the bucket in each span of time.
+func (a *analysis) course(rule *bucket.Rule, u refusedUser) ([]Point, error) {
+	spans := divide(u.first, u.last)
+	var points []Point
+	var state bucket.State
+	err := a.spool.read(a.spool.partOf([]byte(u.key)), func(e *event) error {
+		if string(e.key) != u.key {
+			return nil
+		}
+		for len(points) <= spans.index(e.at) {
+			at := spans.begin(len(points))
+			points = append(points, Point{At: time.Unix(0, at).In(a.From.Location()), Tokens: rule.Tokens(state, at)})
+		}
+		point := &points[len(points)-1]
+		outcome, _ := rule.Take(&state, e.at, 1)
+		if !outcome.OK {
+			point.Refused++
+		}
+		point.Tokens = min(point.Tokens, rule.Tokens(state, e.at))
+		return nil
+	})
+	return points, err
+}
+
+// spans divide a time into at most maxSpans equal spans. Times are nanoseconds.
+type spans struct {
+	start, length int64
+	count         int
+}
+
+// divide returns spans of a round length that hold the times from first to last.
+func divide(first, last int64) spans {
+	// The span of the first time begins before it, and so may cost one more.
+	least := time.Duration(last/(maxSpans-1)-first/(maxSpans-1)) + 1
+	length := least.Truncate(24*time.Hour) + 24*time.Hour
+	for _, seconds := range []time.Duration{1, 2, 5, 10, 30, 60, 120, 300, 600, 1800, 3600, 3 * 3600, 6 * 3600} {
+		if seconds*time.Second >= least {
+			length = seconds * time.Second
+			break
+		}
+	}
+	s := spans{start: first - first%int64(length), length: int64(length)}
+	s.count = s.index(last) + 1
+	return s
+}
+
+func (s spans) index(at int64) int { return int((at - s.start) / s.length) }
+
+func (s spans) begin(i int) int64 { return s.start + int64(i)*s.length }
