@@ -106,7 +106,7 @@ var layers = []struct{ pkg, may string }{
 	// Floor 5: the program.
 	{"internal/accesslog", ""},
 	{"internal/licenses", ""},
-	{"internal/advise", "bucket dashboard middleware/clientip internal/accesslog"},
+	{"internal/advise", "bucket middleware/clientip internal/accesslog internal/web/uplot"},
 	{"internal/config", node + " cluster httpapi middleware/... internal/decode internal/limitspec " +
 		"envoyapi/rules internal/yamltree"},
 	{"internal/server", node + " cluster contrib/prometheus dashboard envoyapi httpapi middleware redisapi " +
