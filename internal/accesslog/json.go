@@ -12,6 +12,7 @@ import (
 func (p *parser) parseJSON(line []byte, r *record) bool {
 	var took time.Duration
 	var ts []byte
+	var hasSize bool
 	o := object{rest: line}
 	for o.next() {
 		switch string(o.name) {
@@ -19,12 +20,13 @@ func (p *parser) parseJSON(line []byte, r *record) bool {
 			readCaddyRequest(o.value, r)
 		case "ts":
 			ts = o.value
+		case "size":
+			hasSize = true
 		case "duration":
 			took = seconds(o.value)
 		case "user_id", "ClientUsername":
 			r.account = text(o.value)
 		case "status", "DownstreamStatus":
-			r.format = "Caddy"
 			r.status = max(number(o.value), 0)
 		case "ClientHost":
 			r.address = text(o.value)
@@ -52,12 +54,13 @@ func (p *parser) parseJSON(line []byte, r *record) bool {
 		r.address, _, _ = cut(r.address, ',')
 		return true
 	}
+	r.format = "Caddy"
 	readCaddyTime(ts, r)
 	if !r.coarse {
 		r.time = r.time.Add(-took)
 	}
 	// Caddy logs a failed request twice. The line of its error log has no "size".
-	return r.format == "Caddy" && bytes.Contains(line, []byte(`"size"`))
+	return hasSize
 }
 
 func readCaddyRequest(request []byte, r *record) {
