@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"hash/fnv"
+	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
@@ -52,11 +53,8 @@ func (in *intake) add(entry *accesslog.Entry) error {
 	}
 	if in.requests == 0 {
 		in.from = entry.Time
-		in.to = entry.Time
 	}
-	if entry.Time.After(in.to) {
-		in.to = entry.Time
-	}
+	in.to = entry.Time
 	in.requests++
 	if entry.Coarse {
 		in.coarse++
@@ -64,24 +62,23 @@ func (in *intake) add(entry *accesslog.Entry) error {
 
 	// A log shows the name that a client has claimed, also if the password was wrong.
 	account := entry.Account
-	if entry.Status == 401 {
+	if entry.Status == http.StatusUnauthorized {
 		account = ""
 	}
 	e := &in.event
-	e.at = in.to.UnixNano() // time never goes back, even for a line that came too late to be sorted
+	e.at = entry.Time.UnixNano()
 	e.key = append(e.key[:0], shorten(in.keyOf(entry, account))...)
 	e.account = hashAccount(account)
 	e.failed = e.failed[:0]
 	if isClientError(entry.Status) {
-		path, _, _ := strings.Cut(entry.Path, "?")
-		e.failed = append(e.failed, shorten(path)...)
+		e.failed = append(e.failed, shorten(entry.Path)...)
 	}
 	return in.spool.add(in.spool.partOf(e.key), e)
 }
 
 // isClientError leaves out 429, which says only that the site has a limit already, and 499, nginx's closed connection.
 func isClientError(status int) bool {
-	return status >= 400 && status < 429
+	return status >= http.StatusBadRequest && status < http.StatusTooManyRequests
 }
 
 func (in *intake) keyOf(entry *accesslog.Entry, account string) string {

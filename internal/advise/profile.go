@@ -13,7 +13,7 @@ const (
 
 	manyFailures = 20 // on one path, if they are at least half of the user's requests
 
-	steadyMinutes = 30  // in a row, each with a request
+	steadyMinutes = 20  // in a row, each with a request
 	steadyShare   = 0.5 // of the busiest minute, which the average of those minutes must reach
 
 	heavyFactor = 5 // times the rate at the 95th percentile

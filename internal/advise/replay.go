@@ -47,7 +47,7 @@ func (a *analysis) replay(rules []*bucket.Rule) error {
 	for _, rule := range rules {
 		t := &trial{rule: rule, Trial: Trial{Limit: rule.String(), PerMinute: 60 * rule.PerSecond(), Burst: rule.Limit()}}
 		for i := range slots.count {
-			t.Timeline = append(t.Timeline, Slot{At: time.Unix(0, slots.begin(i)).In(a.From.Location())})
+			t.Timeline = append(t.Timeline, Slot{At: time.Unix(0, slots.begin(i)).UTC()})
 		}
 		a.trials = append(a.trials, t)
 	}
@@ -117,7 +117,7 @@ func (a *analysis) course(rule *bucket.Rule, u refusedUser) ([]Point, error) {
 		}
 		for len(points) <= spans.index(e.at) {
 			at := spans.begin(len(points))
-			points = append(points, Point{At: time.Unix(0, at).In(a.From.Location()), Tokens: rule.Tokens(state, at)})
+			points = append(points, Point{At: time.Unix(0, at).UTC(), Tokens: rule.Tokens(state, at)})
 		}
 		point := &points[len(points)-1]
 		outcome, _ := rule.Take(&state, e.at, 1)

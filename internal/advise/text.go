@@ -33,7 +33,7 @@ func (r *Report) writeLog(w io.Writer) {
 		fmt.Fprintf(w, " to %s", printable(r.Path))
 	}
 	fmt.Fprintf(w, " of %s by %s, in %s from %s.\n", count(r.Users, "user"), printable(r.Key),
-		durationText(r.To.Sub(r.From)), r.From.Format("2006-01-02 15:04 -0700"))
+		durationText(r.To.Sub(r.From)), r.From.Format("2006-01-02 15:04 MST"))
 	if r.Keyless > 0 {
 		fmt.Fprintf(w, "%s had no %s, and counted by address.\n", count(r.Keyless, "request"), printable(r.Key))
 	}
@@ -43,7 +43,8 @@ func (r *Report) writeLog(w io.Writer) {
 			printable(first.Name), first.Line, printable(first.Text))
 	}
 	if r.Summary.TooLate > 0 {
-		fmt.Fprintf(w, "%s came too far out of order to be sorted.\n", count(r.Summary.TooLate, "line"))
+		fmt.Fprintf(w, "Left out for being far out of order: %s. Give rotated logs as arguments, not through one pipe.\n",
+			count(r.Summary.TooLate, "line"))
 	}
 }
 

@@ -1,0 +1,150 @@
+package advise
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/sitelog"
+)
+
+// logLine is a request in the combined format of nginx, with X-Forwarded-For at the end.
+type logLine struct {
+	address, account, path, forwarded string
+	second                            int
+}
+
+func logOf(n int, line func(i int) logLine) (log []byte) {
+	orDash := func(text string) string {
+		if text == "" {
+			return "-"
+		}
+		return text
+	}
+	for i := range n {
+		l := line(i)
+		at := sitelog.Start.Add(time.Duration(l.second) * time.Second).Format("02/Jan/2006:15:04:05 -0700")
+		log = fmt.Appendf(log, `%s - %s [%s] "GET /%s HTTP/1.1" 200 5 "-" "curl" "%s"`+"\n",
+			l.address, orDash(l.account), at, l.path, orDash(l.forwarded))
+	}
+	return log
+}
+
+func textOf(t *testing.T, r *Report) string {
+	t.Helper()
+	var text strings.Builder
+	if err := r.WriteText(&text); err != nil {
+		t.Fatal(err)
+	}
+	return text.String()
+}
+
+func TestEachWarningComesOnlyWhereItFits(t *testing.T) {
+	// from gives 200 requests in 200 minutes.
+	from := func(network string, addresses int, forwarded string) []byte {
+		return logOf(200, func(i int) logLine {
+			return logLine{address: fmt.Sprint(network, i%addresses), forwarded: forwarded, second: 60 * i}
+		})
+	}
+	bursts := logOf(2000, func(i int) logLine { return logLine{address: fmt.Sprint("192.0.2.", i/10), second: i / 10 * 60} })
+	for _, c := range []struct {
+		name    string
+		log     []byte
+		options Options
+		want    string
+	}{
+		{"plain", from("192.0.2.", 200, ""), Options{}, ""},
+		{"private clients", from("10.0.0.", 200, ""), Options{}, ""},
+		{"private proxies", from("10.0.0.", 2, ""), Options{}, "a few private addresses"},
+		{"CDN", from("162.158.1.", 200, ""), Options{}, "networks of a CDN"},
+		{"forwarded", from("192.0.2.", 200, "198.51.100.1"), Options{}, "X-Forwarded-For names another client"},
+		{"few users", from("192.0.2.", 50, ""), Options{}, "little data: 50 users"},
+		{"one robot", from("192.0.2.", 1, ""), Options{}, "Every user stands out"},
+		{"no accounts", from("192.0.2.", 200, ""), Options{Key: ByAccount}, "all count by address"},
+		{"slow limit", bursts, Options{Limits: rulesOf(t, "5/min")}, ""},
+		{"fast limit", bursts, Options{Limits: rulesOf(t, "5/s")}, "whole seconds"},
+	} {
+		got := strings.Join(adviceFor(t, c.log, c.options).Warnings, "\n")
+		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+			t.Errorf("%s: warnings %q, want %q", c.name, got, c.want)
+		}
+	}
+}
+
+func TestAShortFloodStaysOutOfTheProposal(t *testing.T) {
+	log := logOf(1250, func(i int) logLine {
+		if i < 1000 {
+			return logLine{address: "198.51.100.1"}
+		}
+		return logLine{address: fmt.Sprint("192.0.2.", i/5-200), second: i / 5}
+	})
+	r := adviceFor(t, log, Options{})
+	if r.Proposal.Limit != "5/min,burst=6" || r.Proposal.Recovery != 72 || kindsOf(r)["198.51.100.1"] != Heavy {
+		t.Errorf("proposal %+v, outliers %v", r.Proposal, r.Outliers)
+	}
+}
+
+func TestKeysAreThoseOfTheMiddleware(t *testing.T) {
+	addresses := []string{"2001:db8::1", "2001:db8::2", "2001:db8:0:1::1", "192.0.2.1", "::ffff:192.0.2.1"}
+	r := adviceFor(t, logOf(len(addresses), func(i int) logLine { return logLine{address: addresses[i]} }),
+		Options{Limits: rulesOf(t, "1/min")})
+	refused := r.Trials[1].MostRefused
+	if r.Users != 3 || len(refused) != 2 || refused[0].Key != "192.0.2.1" || refused[1].Key != "2001:db8::/64" {
+		t.Errorf("%d users, refused %v", r.Users, refused)
+	}
+}
+
+func TestPathChoosesAPartOfTheSite(t *testing.T) {
+	log := logOf(9, func(i int) logLine { return logLine{address: "192.0.2.1", path: fmt.Sprint(i%3, "/x")} })
+	if r := adviceFor(t, log, Options{Path: "/1/"}); r.Requests != 3 {
+		t.Errorf("%d requests, want 3", r.Requests)
+	}
+	if _, err := Run(sourcesOf(log), Options{Path: "/4/"}); !errors.Is(err, ErrNoRequests) {
+		t.Errorf("error %v, want ErrNoRequests", err)
+	}
+}
+
+func TestHostileKeysAreEscapedAndStayApart(t *testing.T) {
+	log := logOf(4, func(i int) logLine {
+		return logLine{address: "192.0.2.1", account: fmt.Sprint("\x1b[2J\xff\u202e", strings.Repeat("x", 500), i%2)}
+	})
+	r := adviceFor(t, append(log, "\x1b[2J\n"...), Options{Key: ByAccount, Limits: rulesOf(t, "1/min")})
+	text := textOf(t, r)
+	if r.Users != 2 || strings.ContainsAny(text, "\x1b\xff\u202e") || !strings.Contains(text, `access.log:5: \x1b[2J`) {
+		t.Errorf("%d users, want 2, in the text\n%q", r.Users, text)
+	}
+}
+
+func TestEveryRateAlgorithmIsReplayed(t *testing.T) {
+	log := logOf(30, func(int) logLine { return logLine{address: "192.0.2.1"} })
+	for limit, refused := range map[string]int64{
+		"0/s":                                 30,
+		"100/s+10/h":                          20,
+		"10/min,algorithm=sliding_window":     20,
+		"10/s,algorithm=leaky_bucket,queue=5": 24, // one passes at once, and five wait
+	} {
+		r := adviceFor(t, log, Options{Limits: rulesOf(t, limit)})
+		if _, err := json.Marshal(r); err != nil || r.Trials[1].Requests != refused {
+			t.Errorf("%s refuses %d, want %d; error %v", limit, r.Trials[1].Requests, refused, err)
+		}
+	}
+	_, err := Run(sourcesOf(log), Options{Limits: rulesOf(t, "algorithm=concurrency,max=3")})
+	if !errors.Is(err, ErrNoRate) {
+		t.Errorf("error %v, want ErrNoRate", err)
+	}
+}
+
+func TestTheTextFitsOneScreen(t *testing.T) {
+	text := textOf(t, adviceFor(t, generate(t, sitelog.Options{People: 150}), Options{}))
+	for _, want := range []string{"35 accounts share it", "2400 requests failed on /login", "a steady 300 a minute"} {
+		if !strings.Contains(text, want) {
+			t.Errorf("the text lacks %q", want)
+		}
+	}
+	if strings.Count(text, "\n") > 30 {
+		t.Errorf("the text is too long:\n%s", text)
+	}
+}
