@@ -21,7 +21,6 @@ type plot struct {
 	Y     [][]float64 `json:"y"`    // for each series
 	XUnit string      `json:"xUnit"`
 	YUnit string      `json:"yUnit"`
-	Top   int64       `json:"top"` // the y axis reaches at least this
 	Marks []mark      `json:"marks"`
 }
 
@@ -56,7 +55,7 @@ func (r *Report) distributions() []chart {
 		rates.Marks = append(rates.Marks, mark{name, t.PerMinute})
 		peaks.Marks = append(peaks.Marks, mark{name, float64(t.Burst)})
 	}
-	const text = "99%% of users send at most %s in a %s. A line is the %s of a limit.%s"
+	const text = "99%% of all users send at most %s in a %s. A line is the %s of a limit.%s"
 	return []chart{
 		{"Users by rate", fmt.Sprintf(text, count(r.Rates.P99, "request"), "minute", "rate",
 			" The burst lets a user pass it for a short time."), rates},
@@ -113,20 +112,28 @@ func (r *Report) refusalsChart(slots []Slot) *chart {
 }
 
 func bucketChart(u User, burst int64) chart {
-	var times, tokens, refused []float64
+	width := time.Second
+	if len(u.Bucket) > 1 {
+		width = u.Bucket[1].At.Sub(u.Bucket[0].At)
+	}
+	// The chart begins before the first request, to show the fall from a full bucket.
+	lead := width * time.Duration(1+len(u.Bucket)/20)
+	times := []float64{unixSeconds(u.Bucket[0].At.Add(-lead))}
+	tokens := []float64{float64(burst)}
+	refused := []float64{0}
 	for _, p := range u.Bucket {
 		times = append(times, unixSeconds(p.At))
 		tokens = append(tokens, math.Round(p.Tokens*100)/100)
 		refused = append(refused, float64(p.Refused))
 	}
-	width := time.Second
-	if len(u.Bucket) > 1 {
-		width = u.Bucket[1].At.Sub(u.Bucket[0].At)
-	}
 	times = append(times, times[len(times)-1]+width.Seconds())
-	text := fmt.Sprintf("Refused %d of %s (%s). Kind: %s.", u.Refused, count(u.Requests, "request"),
-		share(u.Refused, u.Requests), kindWords[u.Kind])
-	return chart{u.Key, text, plot{Kind: "bucket", X: times, Y: [][]float64{tokens, refused}, Top: burst,
+	who := "A normal user."
+	if u.Kind != "" {
+		who = "Stands out: " + kindWords[u.Kind] + "."
+	}
+	text := fmt.Sprintf("Refused %d of %s (%s). %s", u.Refused, count(u.Requests, "request"),
+		share(u.Refused, u.Requests), who)
+	return chart{u.Key, text, plot{Kind: "bucket", X: times, Y: [][]float64{tokens, refused},
 		XUnit: "time (UTC)", YUnit: "tokens left"}}
 }
 

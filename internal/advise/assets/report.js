@@ -54,11 +54,11 @@ function drawMarks(u, marks) {
 	ctx.restore();
 }
 
-// powersOfTen returns the ticks of a log axis.
-function powersOfTen(u, axis, min, max) {
+// logTicks returns the ticks of a log axis: 1, 3, 10, 30 and so on, or only powers of ten on a long axis.
+function logTicks(u, axis, min, max) {
 	const ticks = [];
-	for (let v = 1; v <= max; v *= 10) ticks.push(v);
-	return ticks;
+	for (let v = 1; v <= max; v *= 10) ticks.push(v, 3 * v);
+	return ticks.filter((v, i) => v <= max && (max < 3000 || i % 2 === 0));
 }
 
 // clock writes the ticks of a time axis in UTC. The first tick of each day also has the date.
@@ -82,7 +82,7 @@ function options(plot) {
 		grid: { stroke: colour("grid"), width: 1 }, ticks: { show: false }, size: 40,
 		values: (u, ticks) => ticks.map(compact), ...more,
 	});
-	const top = Math.max(1, plot.top, ...plot.y[0]);
+	const top = Math.max(1, ...plot.y[0]);
 	const common = {
 		legend: { show: false }, cursor: { show: false }, padding: [10 + 16 * marks.length, 24, 0, 0],
 		hooks: { draw: [(u) => drawMarks(u, marks)] },
@@ -90,7 +90,7 @@ function options(plot) {
 	if (plot.kind === "users") {
 		const right = 1.5 * Math.max(10, plot.x.at(-1), ...marks.map((m) => m.at));
 		const left = Math.min(0.5, ...marks.map((m) => m.at / 1.5));
-		const log = { splits: powersOfTen, filter: (u, ticks) => ticks };
+		const log = { splits: logTicks, filter: (u, ticks) => ticks };
 		return {
 			...common, height: 240 + 16 * marks.length,
 			scales: {
@@ -103,14 +103,15 @@ function options(plot) {
 	}
 	const level = {
 		paths: uPlot.paths.stepped({ align: 1 }), stroke: colour("allowed"), fill: colour("allowed-fill"),
-		width: 1.25, points: { show: false },
+		width: 1.5, points: { show: false },
 	};
 	const refusals = bars("refused-fill", { fullHeight: true });
+	const bottom = plot.kind === "bucket" ? -0.04 * top : 0; // The line of an empty bucket stays in sight.
 	const whole = (u, ticks) => ticks.map((v) => (Number.isInteger(v) ? compact(v) : ""));
 	return {
 		...common, height: plot.kind === "bucket" ? 180 : 240,
 		tzDate: (seconds) => uPlot.tzDate(new Date(seconds * 1000), "UTC"),
-		scales: { x: { range: () => [plot.x[0], plot.x.at(-1)] }, y: { range: [0, 1.05 * top] } },
+		scales: { x: { range: () => [plot.x[0], plot.x.at(-1)] }, y: { range: [bottom, 1.05 * top] } },
 		axes: [
 			axis(plot.xUnit, { values: clock, space: spaceOfTicks, size: 36 }),
 			axis(plot.yUnit, { values: whole, space: 24 }),
