@@ -134,6 +134,13 @@ func (d *demand) add(e *event, perMinute int64) {
 	d.profile.add(e)
 }
 
+const proposalYAML = `limits:
+  - name: site
+    rate: %s
+    burst: %d
+    dry_run: true
+`
+
 // propose names the outliers, and finds the burst that the other users need at the normal rate.
 func (a *analysis) propose() (*bucket.Rule, error) {
 	perMinute := roundUp(a.normalRate)
@@ -160,14 +167,15 @@ func (a *analysis) propose() (*bucket.Rule, error) {
 	needed := bursts.percentile(999)
 	burst := roundUp(needed + (needed+4)/5) // a fifth more, because the next day will differ
 	rate := bucket.Per(perMinute, time.Minute)
+	reason := fmt.Sprintf("99%% of normal users stay within %s a minute, and 99.9%% need a burst of at most %d.",
+		count(a.normalRate, "request"), needed)
 	a.Proposal = Proposal{
 		Limit:     fmt.Sprintf("%s,burst=%d", rate, burst),
-		YAML:      fmt.Sprintf("limits:\n  - name: site\n    rate: %s\n    burst: %d\n    dry_run: true\n", rate, burst),
+		YAML:      fmt.Sprintf(proposalYAML, rate, burst),
 		PerMinute: perMinute,
 		Burst:     burst,
 		Recovery:  bucket.Recovery(burst, rate).Seconds(),
-		Reason: fmt.Sprintf("99%% of normal users stay within %d requests a minute, and 99.9%% need a burst of at most %d.",
-			a.normalRate, needed),
+		Reason:    reason,
 	}
 	return bucket.Compile(bucket.Spec{Rates: []bucket.Rate{rate}, Burst: burst})
 }

@@ -73,7 +73,8 @@ func TestTheAdviceFindsTheKnownUsers(t *testing.T) {
 }
 
 func judgeByAddress(t *testing.T, r *Report, people int) {
-	want := map[string]Kind{sitelog.OfficeAddress: Shared, sitelog.RobotAddress: Steady, sitelog.GuesserAddress: Failing}
+	want := map[string]Kind{sitelog.OfficeAddress: Shared, sitelog.RobotAddress: Steady,
+		sitelog.GuesserAddress: Failing}
 	if got := kindsOf(r); !maps.Equal(got, want) {
 		t.Errorf("outliers by address: %v, want %v", got, want)
 	}

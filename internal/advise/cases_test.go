@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	"github.com/jatah-io/jatah/internal/testkit/sitelog"
 )
@@ -49,7 +50,10 @@ func TestEachWarningComesOnlyWhereItFits(t *testing.T) {
 			return logLine{address: fmt.Sprint(network, i%addresses), forwarded: forwarded, second: 60 * i}
 		})
 	}
-	bursts := logOf(2000, func(i int) logLine { return logLine{address: fmt.Sprint("192.0.2.", i/10), second: i / 10 * 60} })
+	bursts := logOf(2000, func(i int) logLine {
+		return logLine{address: fmt.Sprint("192.0.2.", i/10), second: i / 10 * 60}
+	})
+	reader := logOf(40, func(int) logLine { return logLine{address: "198.51.100.1"} })
 	for _, c := range []struct {
 		name    string
 		log     []byte
@@ -64,6 +68,7 @@ func TestEachWarningComesOnlyWhereItFits(t *testing.T) {
 		{"few users", from("192.0.2.", 50, ""), Options{}, "little data: 50 users"},
 		{"one robot", from("192.0.2.", 1, ""), Options{}, "Every user stands out"},
 		{"no accounts", from("192.0.2.", 200, ""), Options{Key: ByAccount}, "all count by address"},
+		{"scanners", append(reader, from("192.0.2.", 200, "")...), Options{}, "pull the proposal down"},
 		{"slow limit", bursts, Options{Limits: rulesOf(t, "5/min")}, ""},
 		{"fast limit", bursts, Options{Limits: rulesOf(t, "5/s")}, "whole seconds"},
 	} {
@@ -113,7 +118,8 @@ func TestHostileKeysAreEscapedAndStayApart(t *testing.T) {
 	})
 	r := adviceFor(t, append(log, "\x1b[2J\n"...), Options{Key: ByAccount, Limits: rulesOf(t, "1/min")})
 	text := textOf(t, r)
-	if r.Users != 2 || strings.ContainsAny(text, "\x1b\xff\u202e") || !strings.Contains(text, `access.log:5: \x1b[2J`) {
+	escaped := utf8.ValidString(text) && !strings.ContainsAny(text, "\x1b\u202e")
+	if r.Users != 2 || !escaped || !strings.Contains(text, `access.log:5: \x1b[2J`) {
 		t.Errorf("%d users, want 2, in the text\n%q", r.Users, text)
 	}
 }

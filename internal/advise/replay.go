@@ -45,7 +45,8 @@ type playerBucket struct {
 func (a *analysis) replay(rules []*bucket.Rule) error {
 	slots := divide(a.From.UnixNano(), a.To.UnixNano())
 	for _, rule := range rules {
-		t := &trial{rule: rule, Trial: Trial{Limit: rule.String(), PerMinute: 60 * rule.PerSecond(), Burst: rule.Limit()}}
+		t := &trial{rule: rule}
+		t.Trial = Trial{Limit: rule.String(), PerMinute: 60 * rule.PerSecond(), Burst: rule.Limit()}
 		for i := range slots.count {
 			t.Timeline = append(t.Timeline, Slot{At: time.Unix(0, slots.begin(i)).UTC()})
 		}

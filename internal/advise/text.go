@@ -43,7 +43,7 @@ func (r *Report) writeLog(w io.Writer) {
 			printable(first.Name), first.Line, printable(first.Text))
 	}
 	if r.Summary.TooLate > 0 {
-		fmt.Fprintf(w, "Left out for being far out of order: %s. Give rotated logs as arguments, not through one pipe.\n",
+		fmt.Fprintf(w, "Left out as far out of order: %s. Give rotated logs as arguments, not in one pipe.\n",
 			count(r.Summary.TooLate, "line"))
 	}
 }
@@ -83,7 +83,8 @@ func (r *Report) writeTrials(w io.Writer) {
 			continue
 		}
 		fmt.Fprintf(w, "\n%s would have refused %s (%.2f%%) of %s, %d of them normal:\n", t.Limit,
-			count(t.Requests, "request"), 100*float64(t.Requests)/float64(r.Requests), count(t.Users, "user"), t.NormalUsers)
+			count(t.Requests, "request"), 100*float64(t.Requests)/float64(r.Requests), count(t.Users, "user"),
+			t.NormalUsers)
 		for _, u := range t.MostRefused {
 			fmt.Fprintf(w, "  %s\t%d of %d\t%s\n", u.Key, u.Refused, u.Requests, kindWords[u.Kind])
 		}

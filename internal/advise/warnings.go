@@ -13,7 +13,8 @@ const (
 )
 
 func (a *analysis) warnings(in *intake) []string {
-	all := []string{in.proxyWarning(), in.keylessWarning(), a.sharedWarning(), a.sizeWarning(), a.coarseWarning(in)}
+	all := []string{in.proxyWarning(), in.keylessWarning(), a.sharedWarning(), a.sizeWarning(), a.idleWarning(),
+		a.coarseWarning(in)}
 	if a.noneNormal {
 		all = append(all, "Every user stands out, so the proposal rests on the outliers.")
 	}
@@ -40,7 +41,7 @@ func (in *intake) keylessWarning() string {
 	if in.keyless < in.requests {
 		return ""
 	}
-	return fmt.Sprintf("No request has a value for --key %s, so all count by address. Check the name and the log's format.",
+	return fmt.Sprintf("No request has a value for --key %s, so all count by address. Check the log's format.",
 		printable(in.Key))
 }
 
@@ -60,8 +61,17 @@ func (a *analysis) sizeWarning() string {
 	if a.Users >= enoughUsers && length >= enoughTime {
 		return ""
 	}
-	return fmt.Sprintf("This is little data: %s in %s. Use a log with %d users or more, and a whole busy day.",
-		count(a.Users, "user"), durationText(length), enoughUsers)
+	return fmt.Sprintf("This is little data: %s in %s. A whole busy day gives better advice.",
+		count(a.Users, "user"), durationText(length))
+}
+
+// idleWarning covers a site whose real users are so few among its visitors that they look like outliers.
+func (a *analysis) idleWarning() string {
+	if a.Rates.P95 > 2 || a.Trials[0].Users == 0 {
+		return ""
+	}
+	return "Nearly all users send only a request or two, like scanners, and pull the proposal down. " +
+		"Look at who is refused, and try --path or --key account."
 }
 
 // coarseWarning names a limit for which it matters when within a second the requests came. That is so if one second
