@@ -114,14 +114,14 @@ var layers = []struct{ pkg, may string }{
 	{"internal/doctor", ". cluster internal/config internal/openfiles internal/server internal/web/bodies"},
 	{"internal/demo", ". bucket internal/testkit/..."},
 	{"internal/cli", node + " bucket client cluster middleware internal/config internal/decode internal/demo " +
-		"envoyapi/rules internal/doctor internal/licenses internal/server internal/web/bodies"},
+		"envoyapi/rules internal/doctor internal/licenses internal/server internal/web/bodies " +
+		"internal/accesslog internal/advise"},
 	{"cmd/...", "internal/cli"},
 
 	// Apart: tools for tests, tests, and examples. Examples use only what any program can use.
 	{testNode, ". cluster/simnet"},
 	{"internal/testkit/...", "bucket"},
 	{"test/...", ""},
-	{"examples/choosing", "bucket"},
 	{"examples/...", public + " client cluster/simnet contrib/... httpapi middleware"},
 }
 

@@ -34,45 +34,15 @@ func BurstRequests(burst int64, rate, arrivals Rate) int64 {
 
 // Recovery is how long an empty bucket takes to be full if nothing comes: b / r. Never if the rate is 0 and the
 // burst is not.
-func Recovery(burst int64, rate Rate) time.Duration { return RetryAfter(burst, 0, rate) }
-
-// RetryAfter returns the wait until a bucket can pay a cost: (cost - tokens) / r, and at least 0. Negative tokens are a
-// debt. The caller must check the burst, because a cost above the burst never passes.
-func RetryAfter(cost, held int64, rate Rate) time.Duration {
-	gap := new(big.Rat).SetInt(new(big.Int).Sub(big.NewInt(cost), big.NewInt(held)))
+func Recovery(burst int64, rate Rate) time.Duration {
 	r := perNano(rate)
 	switch {
-	case gap.Sign() <= 0:
+	case burst <= 0:
 		return 0
-	case r.Sign() <= 0:
+	case r.Sign() == 0:
 		return Never
 	}
-	return duration(gap.Quo(gap, r), true)
-}
-
-// BurstNeeded returns the smallest burst that serves n requests of one token. The requests come evenly, the first at
-// once and the last after d. The result is n - r*d, rounded up and at least 1. It is 0 if n is 0 or less.
-func BurstNeeded(n int64, d time.Duration, rate Rate) int64 {
-	if n <= 0 {
-		return 0
-	}
-	need := perNano(rate)
-	need.Mul(need, big.NewRat(int64(max(d, 0)), 1))
-	need.Sub(tokens(n), need)
-	return max(whole(need, true), 1)
-}
-
-// AverageBurst returns how long an idle key of burst_average can burst under full load: T = threshold * time /
-// burst_rate. The algorithm rounds T up to slices of time/16, but this function does not. A burst rate of 0 gives
-// Never.
-func AverageBurst(threshold, burstRate Rate, burstTime time.Duration) time.Duration {
-	r := perNano(burstRate)
-	if r.Sign() <= 0 {
-		return Never
-	}
-	t := perNano(threshold)
-	t.Mul(t, big.NewRat(int64(max(burstTime, 0)), 1))
-	return duration(t.Quo(t, r), true)
+	return duration(r.Quo(tokens(burst), r), true)
 }
 
 func perNano(r Rate) *big.Rat {

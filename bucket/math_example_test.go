@@ -20,16 +20,6 @@ func ExampleBurstDuration() {
 	// 10s
 }
 
-func ExampleBurstNeeded() {
-	fmt.Println(bucket.BurstNeeded(50, time.Second, bucket.Per(10, time.Second)))
-	// Output: 40
-}
-
-func ExampleAverageBurst() {
-	fmt.Println(bucket.AverageBurst(bucket.Per(1, time.Second), bucket.Per(8, time.Second), 16*time.Second))
-	// Output: 2s
-}
-
 func TestMathSaysNeverAndForEver(t *testing.T) {
 	r := bucket.Per(10, time.Second)
 	if d := bucket.BurstDuration(100, r, r); d != bucket.Never {
@@ -40,11 +30,5 @@ func TestMathSaysNeverAndForEver(t *testing.T) {
 	}
 	if d := bucket.Recovery(100, bucket.Rate{}); d != bucket.Never {
 		t.Errorf("without refill a bucket is full after %v", d)
-	}
-	if d := bucket.RetryAfter(5, -5, r); d != time.Second {
-		t.Errorf("a cost of 5 at a debt of 5 passes after %v, want 1s", d)
-	}
-	if d := bucket.RetryAfter(5, 5, r); d != 0 {
-		t.Errorf("a cost that is covered passes after %v", d)
 	}
 }

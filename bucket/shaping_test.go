@@ -180,9 +180,6 @@ func TestABurstByAverageLastsAsTheFormulaSays(t *testing.T) {
 			t.Errorf("second %d: %d, want %d", i, n, want)
 		}
 	}
-	if d := AverageBurst(s.BurstThreshold, s.BurstRate, s.BurstTime); d != 2*time.Second {
-		t.Errorf("the formula says %v", d)
-	}
 	// Idle for burst_time it bursts again.
 	m.now = t0 + 40*second
 	reset := m.reset()

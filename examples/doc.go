@@ -7,5 +7,4 @@
 //   - gateway: budgets for a chat API with streamed answers, in Go and in Python.
 //   - handlers: a test of your own handler under a monthly quota, in virtual time.
 //   - faults: a test of your own limits while the network fails.
-//   - choosing: the same traffic under each algorithm, as pictures.
 package examples

@@ -2,7 +2,7 @@
 //
 //	jatah serve --limit api=100/min,burst=20
 //	jatah take api user:42
-//	jatah math --burst 100 --rate 10/s --arrivals 50/s
+//	jatah advise access.log
 //	jatah demo
 //
 // The exit code is 0 for success, 1 for a failure, 2 for wrong usage, and 3 if take was denied.

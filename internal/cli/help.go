@@ -44,8 +44,11 @@ func commandNames(parent *cobra.Command) (names []string) {
 }
 
 func unknownCommand(parent *cobra.Command, name string) error {
-	if name == "unblock" { // the nearest word would suggest the opposite
+	switch name {
+	case "unblock": // the nearest word would suggest the opposite
 		return usagef("there is no command %q: `jatah overrides remove LIMIT KEY` ends a block", name)
+	case "math":
+		return usagef("there is no command %q: use `jatah advise --limit 10/s,burst=100 --arrivals 50/s`", name)
 	}
 	return usagef("there is no command %q%s", name, didYouMean(name, commandNames(parent)))
 }

@@ -113,7 +113,7 @@ func newRoot() *cobra.Command {
 		limitsCommand(), doctorCommand(), healthCommand(),
 		blockCommand(), overrideCommand(), overridesCommand(), resetCommand(),
 		forgetCommand(), keyCommand(),
-		mathCommand(), demoCommand(), versionCommand(), completionCommand(),
+		adviseCommand(), demoCommand(), versionCommand(), completionCommand(),
 	)
 	return root
 }

@@ -13,8 +13,7 @@ import (
 func TestABurstIsWhatAFullKeyServes(t *testing.T) {
 	node := testnode.Start(t, jatah.Config{})
 	rate := jatah.PerHour(1)
-	need := bucket.BurstNeeded(30, 0, rate)
-	limit, err := node.Limit(jatah.Limit{Name: "api", Rate: rate, Burst: need})
+	limit, err := node.Limit(jatah.Limit{Name: "api", Rate: rate, Burst: 30})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -23,10 +22,10 @@ func TestABurstIsWhatAFullKeyServes(t *testing.T) {
 		served++
 	}
 	if served != 30 {
-		t.Errorf("a burst of %d serves %d at once, want 30", need, served)
+		t.Errorf("a burst of 30 serves %d at once", served)
 	}
 	d := limit.Take(t.Context(), "k", 7)
-	if want := bucket.RetryAfter(7, 0, rate); d.RetryAfter > want || d.RetryAfter < want-time.Minute {
+	if want := bucket.Recovery(7, rate); d.RetryAfter > want || d.RetryAfter < want-time.Minute {
 		t.Errorf("a cost of 7 may come back in %v, the formula says %v", d.RetryAfter, want)
 	}
 }
