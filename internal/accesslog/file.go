@@ -49,7 +49,8 @@ func open(s Source, p *parser) (*file, error) {
 		}
 		f.in = bufio.NewReaderSize(plain, bufferSize)
 	}
-	return f, f.fill()
+	err = f.fill()
+	return f, err
 }
 
 func (f *file) done() bool { return len(f.queue) == 0 }
