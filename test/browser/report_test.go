@@ -106,7 +106,7 @@ func requests(account string, start time.Time, n int, step time.Duration) string
 
 func TestReport(t *testing.T) {
 	var log strings.Builder
-	if _, err := sitelog.Write(&log, sitelog.Options{Seed: 1}); err != nil {
+	if _, err := sitelog.Write(&log, sitelog.Options{Seed: 1, People: 400}); err != nil {
 		t.Fatal(err)
 	}
 	x, report := openReport(t, log.String(), advise.ByAddress, "20/min,burst=10", 1100, "light")
