@@ -56,7 +56,7 @@ func adviseCommand() *cobra.Command {
 		RunE:  f.run,
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&f.key, "key", advise.ByAddress, "`what` a user is: address, account, or a field of a JSON log")
+	flags.StringVar(&f.key, "key", advise.ByAddress, "`what` a user is: address, account, or a field of the log")
 	flags.StringVar(&f.path, "path", "", "count only requests whose path has this `prefix`, such as /api/")
 	flags.StringArrayVar(&f.limits, "limit", nil, "a `definition` to try, such as 100/min,burst=20; repeatable")
 	flags.StringVar(&f.html, "html", "", "also write a report with charts to this `file`")
