@@ -50,19 +50,19 @@ type Options struct {
 
 // Summary counts what Read has seen. Lines minus Unreadable minus TooLate is the number of entries.
 type Summary struct {
-	Lines      int64 // without empty lines
-	Unreadable int64
+	Lines      int64 `json:"lines"` // without empty lines
+	Unreadable int64 `json:"unreadable"`
 	// TooLate counts requests that were left out because their time is far from that of the lines around them.
-	TooLate         int64
-	FirstUnreadable Line
-	Formats         []string // of "combined", "common", "Caddy" and "Traefik"
+	TooLate         int64    `json:"too_late"`
+	FirstUnreadable Line     `json:"first_unreadable,omitzero"`
+	Formats         []string `json:"formats"` // of "combined", "common", "Caddy" and "Traefik"
 }
 
 // Line is a line of a source. The first has the number 1. Text is cut after 300 bytes.
 type Line struct {
-	Name string
-	Line int64
-	Text string
+	Name string `json:"name"`
+	Line int64  `json:"line"`
+	Text string `json:"text"`
 }
 
 // Read calls each for every request of the sources, in the order of time. The sources may come in any order, and may

@@ -89,7 +89,8 @@ func readClient(head []byte, r *record) (host []byte, ok bool) {
 		r.account = rest
 	}
 	// A line with a prefix, as from syslog, must not pass with the first word of the prefix as its address.
-	return host, ok && (host != nil || string(ident) == "-" || bytes.IndexByte(rest, ' ') < 0)
+	noPrefix := host != nil || string(ident) == "-" || bytes.IndexByte(rest, ' ') < 0
+	return host, ok && noPrefix
 }
 
 // readRequest reads "GET /path HTTP/1.1". Anything else, such as a TLS handshake, leaves method and target empty.

@@ -80,7 +80,7 @@ func stray(t, before time.Time, after []*Entry) bool {
 		farAway = 30 * 24 * time.Hour // for the first and last lines, which have neighbors on one side only
 	)
 	hasBefore := !before.IsZero()
-	if hasBefore && (t.Unix() == before.Unix() || t.Sub(before).Abs() <= slack) {
+	if hasBefore && t.Sub(before).Abs() <= slack {
 		return false
 	}
 	if len(after) < 3 {
@@ -112,7 +112,8 @@ func (f *file) fill() error {
 		}
 		f.take(line)
 		onlyUnreadable := !f.known && f.first.Line > 0
-		if onlyUnreadable && (f.ended || f.line-f.first.Line >= patience) {
+		seenEnough := f.ended || f.line-f.first.Line >= patience
+		if onlyUnreadable && seenEnough {
 			return fmt.Errorf("%s: %w. Line %d is %q. The known formats are the combined and common formats "+
 				"of nginx and Apache, and the JSON lines of Caddy and Traefik, each plain or with gzip",
 				f.name, ErrUnknownFormat, f.first.Line, f.first.Text)

@@ -151,7 +151,8 @@ func (o *object) next() bool {
 // find returns the text at a path that begins with the name of the current member, or nil.
 func (o *object) find(path string) []byte {
 	n := len(o.name)
-	fits := n == len(path) || n < len(path) && path[n] == '.'
+	beforeDot := n < len(path) && path[n] == '.'
+	fits := n == len(path) || beforeDot
 	if !fits || !bytes.EqualFold(o.name, []byte(path[:n])) {
 		return nil
 	}
