@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"path"
+	"regexp"
 	"slices"
 	"time"
 
@@ -135,11 +137,24 @@ func (d *demand) add(e *event, perMinute int64) {
 }
 
 const proposalYAML = `limits:
-  - name: site
+  - name: %s
     rate: %s
     burst: %d
     dry_run: true
 `
+
+var plainWord = regexp.MustCompile(`^[a-z]{1,30}$`)
+
+// limitName keeps the limit for a part of the site apart from that for the whole site.
+func limitName(prefix string) string {
+	switch word := path.Base(prefix); {
+	case prefix == "" || prefix == "/":
+		return "site"
+	case plainWord.MatchString(word):
+		return word
+	}
+	return "path"
+}
 
 // propose names the outliers, and finds the burst that the other users need at the normal rate.
 func (a *analysis) propose() (*bucket.Rule, error) {
@@ -171,7 +186,7 @@ func (a *analysis) propose() (*bucket.Rule, error) {
 		count(a.normalRate, "request"), needed)
 	a.Proposal = Proposal{
 		Limit:     fmt.Sprintf("%s,burst=%d", rate, burst),
-		YAML:      fmt.Sprintf(proposalYAML, rate, burst),
+		YAML:      fmt.Sprintf(proposalYAML, limitName(a.Path), rate, burst),
 		PerMinute: perMinute,
 		Burst:     burst,
 		Recovery:  bucket.Recovery(burst, rate).Seconds(),

@@ -1,6 +1,7 @@
 package advise
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -54,6 +55,11 @@ func TestEachWarningComesOnlyWhereItFits(t *testing.T) {
 		return logLine{address: fmt.Sprint("192.0.2.", i/10), second: i / 10 * 60}
 	})
 	reader := logOf(40, func(int) logLine { return logLine{address: "198.51.100.1"} })
+	guesser := bytes.ReplaceAll(reader, []byte(" 200 "), []byte(" 401 "))
+	// 20 programs send 10 requests a minute each, for half an hour.
+	programs := logOf(6000, func(i int) logLine {
+		return logLine{address: fmt.Sprint("198.51.100.", i%20), second: i / 20 * 6}
+	})
 	for _, c := range []struct {
 		name    string
 		log     []byte
@@ -69,6 +75,8 @@ func TestEachWarningComesOnlyWhereItFits(t *testing.T) {
 		{"one robot", from("192.0.2.", 1, ""), Options{}, "Every user stands out"},
 		{"no accounts", from("192.0.2.", 200, ""), Options{Key: ByAccount}, "all count by address"},
 		{"scanners", append(reader, from("192.0.2.", 200, "")...), Options{}, "pull the proposal down"},
+		{"a guesser at the login", append(guesser, from("192.0.2.", 200, "")...), Options{}, ""},
+		{"programs", append(programs, from("192.0.2.", 100, "")...), Options{}, "refuses 20 of 120 users"},
 		{"slow limit", bursts, Options{Limits: rulesOf(t, "5/min")}, ""},
 		{"fast limit", bursts, Options{Limits: rulesOf(t, "5/s")}, "whole seconds"},
 	} {
@@ -109,6 +117,16 @@ func TestPathChoosesAPartOfTheSite(t *testing.T) {
 	}
 	if _, err := Run(sourcesOf(log), Options{Path: "/4/"}); !errors.Is(err, ErrNoRequests) {
 		t.Errorf("error %v, want ErrNoRequests", err)
+	}
+}
+
+func TestTheProposalForAPathHasItsOwnName(t *testing.T) {
+	log := logOf(1, func(int) logLine { return logLine{address: "192.0.2.1", path: "login/#1"} })
+	for prefix, name := range map[string]string{"": "site", "/": "site", "/login/": "login", "/login/#": "path"} {
+		text := textOf(t, adviceFor(t, log, Options{Path: prefix}))
+		if !strings.Contains(text, "--limit "+name+"=") || !strings.Contains(text, "name: "+name+"\n") {
+			t.Errorf("path %q: the limit is not called %s in\n%s", prefix, name, text)
+		}
 	}
 }
 

@@ -20,7 +20,7 @@ const keylessPrefix = "address "
 // fewProxies is the most private addresses that look like proxies. More look like clients in a private network.
 const fewProxies = 16
 
-// cdnNetworks are the largest published networks of Cloudflare and Fastly. They serve only for a warning.
+// cdnNetworks are some of the published networks of Cloudflare and Fastly. They serve only for a warning.
 var cdnNetworks = []netip.Prefix{
 	netip.MustParsePrefix("104.16.0.0/13"), netip.MustParsePrefix("108.162.192.0/18"),
 	netip.MustParsePrefix("141.101.64.0/18"), netip.MustParsePrefix("162.158.0.0/15"),
@@ -78,7 +78,7 @@ func (in *intake) add(entry *accesslog.Entry) error {
 
 // isClientError leaves out 429, which says only that the site has a limit already, and 499, nginx's closed connection.
 func isClientError(status int) bool {
-	return status >= http.StatusBadRequest && status < http.StatusTooManyRequests
+	return status/100 == 4 && status != http.StatusTooManyRequests && status != 499
 }
 
 func (in *intake) keyOf(entry *accesslog.Entry, account string) string {

@@ -18,6 +18,8 @@ type trial struct {
 	rule   *bucket.Rule
 	top    []refusedUser
 	shared []refusedUser // the most refused of those with many accounts
+
+	innocent int64 // refused users who neither guess nor share a key
 }
 
 type refusedUser struct {
@@ -100,6 +102,9 @@ func (a *analysis) countRefusals(key string, p *player) {
 		t.top = keepTop(t.top, u, mostRefused, moreRefusedFirst)
 		if u.Kind == "" {
 			t.NormalUsers++
+		}
+		if u.Kind != Shared && u.Kind != Failing {
+			t.innocent++
 		}
 		if u.Kind == Shared {
 			t.shared = keepTop(t.shared, u, 1, moreRefusedFirst)

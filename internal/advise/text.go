@@ -71,7 +71,7 @@ func (r *Report) writeUsers(w io.Writer) {
 
 func (r *Report) writeProposal(w io.Writer) {
 	p := r.Proposal
-	fmt.Fprintf(w, "\nProposal: --limit site=%s\n  %s\n", p.Limit, p.Reason)
+	fmt.Fprintf(w, "\nProposal: --limit %s=%s\n  %s\n", limitName(r.Path), p.Limit, p.Reason)
 	fmt.Fprintf(w, "  An empty bucket is full again after %s. To try it without refusing anybody:\n\n%s",
 		durationText(time.Duration(p.Recovery*float64(time.Second))), p.YAML)
 }

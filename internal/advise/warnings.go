@@ -14,10 +14,7 @@ const (
 
 func (a *analysis) warnings(in *intake) []string {
 	all := []string{in.proxyWarning(), in.keylessWarning(), a.sharedWarning(), a.sizeWarning(), a.idleWarning(),
-		a.coarseWarning(in)}
-	if a.noneNormal {
-		all = append(all, "Every user stands out, so the proposal rests on the outliers.")
-	}
+		a.coarseWarning(in), a.outlierWarning()}
 	return slices.DeleteFunc(all, func(warning string) bool { return warning == "" })
 }
 
@@ -67,11 +64,25 @@ func (a *analysis) sizeWarning() string {
 
 // idleWarning covers a site whose real users are so few among its visitors that they look like outliers.
 func (a *analysis) idleWarning() string {
-	if a.Rates.P95 > 2 || a.Trials[0].Users == 0 {
+	if a.Rates.P95 > 2 || a.trials[0].innocent == 0 {
 		return ""
 	}
 	return "Nearly all users send only a request or two, like scanners, and pull the proposal down. " +
 		"Look at who is refused, and try --path or --key account."
+}
+
+// outlierWarning covers a site whose customers are programs, which look like robots.
+func (a *analysis) outlierWarning() string {
+	proposal := a.trials[0]
+	refused := proposal.Users - proposal.NormalUsers
+	switch {
+	case a.noneNormal:
+		return "Every user stands out, so the proposal rests on the outliers."
+	case 10*refused > a.Users:
+		return fmt.Sprintf("The proposal refuses %d of %d users as outliers. "+
+			"If they are your customers, it is too low: try a higher --limit.", refused, a.Users)
+	}
+	return ""
 }
 
 // coarseWarning names a limit for which it matters when within a second the requests came. That is so if one second

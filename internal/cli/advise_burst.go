@@ -63,7 +63,11 @@ func (b burst) print(w io.Writer) {
 		fmt.Fprintf(w, "  the burst lasts\tfor ever\t%s does not empty the bucket\n", b.arrivals)
 	default:
 		fmt.Fprintf(w, "  the burst lasts\t%s\t%d / (%s - %s)\n", roundedTime(b.lasts), size, b.arrivals, b.rate)
-		fmt.Fprintf(w, "  it serves\t%d requests\t%s * %s\n", b.serves, b.arrivals, roundedTime(b.lasts))
+		noun := "requests"
+		if b.serves == 1 {
+			noun = "request"
+		}
+		fmt.Fprintf(w, "  it serves\t%d %s\t%s * %s\n", b.serves, noun, b.arrivals, roundedTime(b.lasts))
 	}
 	fmt.Fprintf(w, "  it recovers in\t%s\t%d / (%s)\n", roundedTime(b.recovery), size, b.rate)
 }
@@ -74,6 +78,8 @@ func roundedTime(d time.Duration) string {
 		return "more than 292 years"
 	case d > time.Second:
 		return d.Round(time.Millisecond).String()
+	case d > time.Millisecond:
+		return d.Round(time.Microsecond).String()
 	}
 	return d.String()
 }
