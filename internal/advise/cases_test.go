@@ -100,6 +100,16 @@ func TestAShortFloodStaysOutOfTheProposal(t *testing.T) {
 	}
 }
 
+func TestATypoADayIsNoGuessing(t *testing.T) {
+	for pause, want := range map[int]Kind{24 * 3600: "", 600: Failing} {
+		log := logOf(100, func(i int) logLine { return logLine{address: "192.0.2.1", path: "login", second: i * pause} })
+		log = bytes.ReplaceAll(log, []byte(" 200 "), []byte(" 401 "))
+		if got := kindsOf(adviceFor(t, log, Options{}))["192.0.2.1"]; got != want {
+			t.Errorf("a failure every %d s: %q, want %q", pause, got, want)
+		}
+	}
+}
+
 func TestKeysAreThoseOfTheMiddleware(t *testing.T) {
 	addresses := []string{"2001:db8::1", "2001:db8::2", "2001:db8:0:1::1", "192.0.2.1", "::ffff:192.0.2.1"}
 	r := adviceFor(t, logOf(len(addresses), func(i int) logLine { return logLine{address: addresses[i]} }),

@@ -11,7 +11,7 @@ const (
 	manyAccounts = 5   // a family or a tester has fewer
 	maxAccounts  = 100 // counting stops here
 
-	manyFailures = 20 // on one path, if they are at least half of the user's requests
+	manyFailures = 20 // within a day; those on one path must be at least half of the user's requests
 
 	steadyMinutes = 20  // in a row, each with a request
 	steadyShare   = 0.5 // of the busiest minute, which the average of those minutes must reach
@@ -36,6 +36,9 @@ type profile struct {
 	failedPath string
 	votes      int64
 	failures   int64 // on failedPath, since it leads the vote
+
+	// A person mistypes a password now and then. In a long log that adds up, so the failures of one day count.
+	failedDay, failedThatDay, mostFailedInADay int64
 }
 
 type second struct{ at, requests int64 }
@@ -56,6 +59,7 @@ func (p *profile) add(e *event) {
 	}
 	if len(e.failed) > 0 {
 		p.countFailure(e.failed)
+		p.countFailedDay(e.at / int64(24*time.Hour))
 	}
 }
 
@@ -99,12 +103,21 @@ func (p *profile) countFailure(path []byte) {
 	}
 }
 
+func (p *profile) countFailedDay(day int64) {
+	if day != p.failedDay {
+		p.failedDay = day
+		p.failedThatDay = 0
+	}
+	p.failedThatDay++
+	p.mostFailedInADay = max(p.mostFailedInADay, p.failedThatDay)
+}
+
 // kind says how the user stands out, or "" if the user is normal. A rate above heavyRate is heavy.
 func (p *profile) kind(heavyRate int64) Kind {
 	switch {
 	case len(p.accounts) >= manyAccounts:
 		return Shared
-	case p.failures >= manyFailures && 2*p.failures >= p.requests:
+	case p.mostFailedInADay >= manyFailures && 2*p.failures >= p.requests:
 		return Failing
 	case p.longest.minutes >= steadyMinutes && p.longest.perMinute() >= steadyShare*float64(p.rate):
 		return Steady
