@@ -114,7 +114,8 @@ func (d *descriptor) shownRate() jatah.Rate {
 			smallest = rate
 		}
 		explainsWait := d.over() && d.longestWait(rate) >= d.decision.RetryAfter
-		if explainsWait && (refusing.Per == 0 || rate.Per < refusing.Per) {
+		shortestSoFar := refusing.Per == 0 || rate.Per < refusing.Per
+		if explainsWait && shortestSoFar {
 			refusing = rate
 		}
 	}

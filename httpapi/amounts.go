@@ -56,8 +56,9 @@ func setAmount(to *jatah.Plan, field, text string) *problem {
 		return nil
 	}
 	n, err := strconv.ParseInt(text, 10, 64)
+	isDayOfMonth := n >= 1 && n <= 31
 	switch {
-	case field == "billing_day" && (n < 1 || n > 31):
+	case field == "billing_day" && !isDayOfMonth:
 		return badField(field, "billing_day must be a day of the month, from 1 to 31, not %s.", quote(text))
 	case err != nil || n < 1:
 		return badField(field, "%s must be a whole number, at least 1, not %s.", field, quote(text))

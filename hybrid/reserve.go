@@ -197,8 +197,9 @@ func (e *Engine) heldKeys(t *Ticket, limits []*Limit, costs []int64) (keys []*he
 // settle settles the reservation of this number at the owner of the key.
 // Only a dry run leaves a key without a seal. No owner can check that, so the limit must still be in dry run.
 func (k *heldKey) settle(ctx context.Context, number uint64) {
-	holdsNothing := k.limit == nil || k.seal == 0 && k.limit.Current().DryRun
-	if holdsNothing {
+	removed := k.limit == nil
+	passedByDryRun := !removed && k.seal == 0 && k.limit.Current().DryRun
+	if removed || passedByDryRun {
 		k.result = Decision{OK: true, DryRun: true}
 		return
 	}

@@ -111,8 +111,9 @@ func (f *overrideFlags) runOverride(cmd *cobra.Command, args []string) error {
 	amounts, err := parseAmounts(args[last])
 	// A mistake in the amounts must not turn them into a part of the key.
 	endsInAmounts := hasKeyBeforeLast && (err == nil || looksLikeAmounts.MatchString(args[last]))
+	isDayOfMonth := f.day >= 1 && f.day <= 31
 	switch {
-	case hasDay && (f.day < 1 || f.day > 31):
+	case hasDay && !isDayOfMonth:
 		return usagef("--billing-day must be a day of the month, from 1 to 31")
 	case hasPlan && hasMax:
 		return usagef("--plan and --max are both set: give one of them")
