@@ -46,7 +46,7 @@ func TestTheImageIsPinnedAndHasLicences(t *testing.T) {
 const releaseSandbox = `
 mkdir -p bin db/index internal/licenses
 cp -r "$REPOSITORY/.ci" .
-ln -s "$REPOSITORY/dashboard" .
+ln -s "$REPOSITORY/internal/web" internal
 touch LICENSE db/index/db.json internal/licenses/licenses.txt
 cat >bin/go <<'END'
 #!/bin/sh
