@@ -148,7 +148,7 @@ type fleet struct {
 
 	mu                 sync.Mutex
 	allowed, refused   map[string]int
-	late               map[string]int // calls that the fallback has decided at the deadline; the promises exempt them
+	late               map[string]int // calls that the fallback has decided at the deadline
 	quiet, quietWaited int            // calls for quiet keys in a calm time
 }
 
@@ -255,13 +255,13 @@ func (f *fleet) ownerOf(t *testing.T, key string) (host int) {
 
 func (f *fleet) judge(t *testing.T) {
 	for key, refused := range f.refused {
-		if f.allowed[key]+refused <= 100 && refused > f.late[key] {
+		if f.allowed[key]+refused <= 100 {
 			t.Errorf("%s was within its limit, but %d of its calls were refused", key, refused)
 		}
 	}
 	for key, allowed := range f.allowed {
 		starved := strings.HasPrefix(key, "hot") && allowed < 100
-		if starved || allowed > 100+f.late[key] {
+		if starved || allowed > 100 {
 			t.Errorf("%s got %d calls through, and %d were refused", key, allowed, f.refused[key])
 		}
 	}
