@@ -114,7 +114,8 @@ func (p *pipeline) delaysThrottle(slot int, key string) bool {
 	hash := hashOf(key)
 	for i := range p.gaps {
 		g := &p.gaps[i]
-		if g.slot == slot && (g.call != nil || g.keyHash == hash) {
+		mayTouchKey := g.call != nil || g.keyHash == hash
+		if g.slot == slot && mayTouchKey {
 			return true
 		}
 	}
