@@ -31,6 +31,8 @@ type Peer struct {
 	sent     atomic.Int64 // the peer's clock in its last heartbeat
 	offset   atomic.Int64 // the own clock less the peer's
 	echoed   atomic.Int64 // the newest own time that the peer has echoed
+	arrived  atomic.Int64 // when the heartbeat of sent came. It is written before sent, and read after it.
+	trip     roundTrip
 }
 
 // Heard notes an answer of the peer.
@@ -99,6 +101,7 @@ func (m *Members) Tick(now int64, leaving bool) {
 		w.Int(now)
 		w.Int(p.sent.Load())
 		w.Bool(m.Self.unleased.Load())
+		w.Int(now - p.arrived.Load())
 		p.missed.Add(1)
 		m.sendHeartbeat(p, w.Bytes(), now)
 	}
@@ -150,6 +153,7 @@ func (m *Members) Receive(now int64, r *wire.Reader) {
 	sent := r.Int()
 	echo := r.Int()
 	unleased := r.Bool()
+	held := r.Int() // for how long the peer had the echo
 	if r.Err() != nil || p == nil || p == m.Self {
 		return
 	}
@@ -157,11 +161,13 @@ func (m *Members) Receive(now int64, r *wire.Reader) {
 		return
 	}
 	p.offset.Store(p.nextOffset(sent, echo, now))
+	p.arrived.Store(now)
 	p.sent.Store(sent)
 	newcomer := now-p.listedAt.Load() < m.Patience() // its first lease is on the way
 	p.unleased.Store(unleased && !newcomer)
 	if echo > p.echoed.Load() && echo <= now {
 		p.echoed.Store(echo)
+		p.trip.add(now-echo-held, now)
 		p.Heard(now)
 	}
 }
