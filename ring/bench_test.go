@@ -18,16 +18,11 @@ func BenchmarkNew(b *testing.B) {
 	}
 }
 
-// BenchmarkNewWithOwnBackups adds the backups of one member's partitions: what a node needs per view.
-func BenchmarkNewWithOwnBackups(b *testing.B) {
-	members := names("node", 100)
+// BenchmarkNewWithBackups adds the backups of all partitions: what a node needs for each member table.
+func BenchmarkNewWithBackups(b *testing.B) {
+	members := names("node", 300)
 	for b.Loop() {
-		r := mustNew(b, Config{}, members...)
-		for p := range r.Partitions() {
-			if owner, _ := r.Owner(p); owner == "node1" {
-				r.Backup(p)
-			}
-		}
+		placeAll(b, members)
 	}
 }
 

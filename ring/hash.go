@@ -6,12 +6,10 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// seeded is the hash that the library places members and partitions with.
-type seeded uint64
-
-func (s seeded) Sum64(b []byte) uint64 {
+// hashBytes is the hash that places members and partitions on the circle.
+func hashBytes(seed uint64, b []byte) uint64 {
 	var d xxhash.Digest
-	d.ResetWithSeed(uint64(s))
+	d.ResetWithSeed(seed)
 	_, _ = d.Write(b)
 	return d.Sum64()
 }

@@ -5,11 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-
-	"github.com/buraksezer/consistent"
 )
 
-// DefaultPartitions is the default of Config.Partitions. It is a prime. With 100 members, each still has 2 to 4.
+// DefaultPartitions is the default of Config.Partitions. It is a prime. With 100 members, none has more than 4.
 const DefaultPartitions = 271
 
 // maxPartitions keeps a mistyped setting from eating the memory of every node.
@@ -64,7 +62,8 @@ func (c Config) Validate() error {
 type Ring struct {
 	cfg     Config
 	members []string // sorted, distinct
-	owner   []int32  // by partition: index into members; empty without members
+	circle  circle
+	owner   []int32 // by partition: index into members; empty without members
 
 	// Backups cost another table per owner, and most callers want those of one owner only
 	// (their own node), so they are found at the first question. backupOnce[m] guards backup[p]
@@ -88,41 +87,12 @@ func New(cfg Config, members []string) (*Ring, error) {
 	}
 	r := &Ring{cfg: cfg, members: sorted}
 	if len(sorted) > 0 {
-		r.owner = assign(cfg, sorted, -1)
+		r.circle = newCircle(cfg, sorted)
+		r.owner = r.circle.assign()
 		r.backupOnce = make([]sync.Once, len(sorted))
 		r.backup = make([]int32, cfg.Partitions)
 	}
 	return r, nil
-}
-
-// point is a member as the library sees it, with its index so that the answer needs no search.
-type point struct {
-	name  string
-	index int32
-}
-
-func (p point) String() string { return p.name }
-
-// assign gives the owner of each partition, as an index into members, in the ring of all
-// members but the one at index skip. There must be one left.
-func assign(cfg Config, members []string, skip int) []int32 {
-	points := make([]consistent.Member, 0, len(members))
-	for i, name := range members {
-		if i != skip {
-			points = append(points, point{name, int32(i)})
-		}
-	}
-	c := consistent.New(points, consistent.Config{
-		Hasher:            seeded(cfg.Seed),
-		PartitionCount:    cfg.Partitions,
-		ReplicationFactor: Replication,
-		Load:              Load,
-	})
-	table := make([]int32, cfg.Partitions)
-	for p := range table {
-		table[p] = c.GetPartitionOwner(p).(point).index
-	}
-	return table
 }
 
 // Partitions is the number of partitions.
@@ -147,15 +117,15 @@ func (r *Ring) Owner(p int) (string, bool) {
 
 // Backup is the member that would own partition p if its owner left: Owner(p) of a ring of
 // the other members. It is false when there is no other member or no such partition.
-// The first question about any partition of an owner builds a table, which takes as long
-// as New; later ones are look-ups.
+// The first question about any partition of an owner builds a table, in one pass over the partitions.
+// Later ones are look-ups.
 func (r *Ring) Backup(p int) (string, bool) {
 	if p < 0 || p >= len(r.owner) || len(r.members) < 2 {
 		return "", false
 	}
 	owner := r.owner[p]
 	r.backupOnce[owner].Do(func() {
-		for q, next := range assign(r.cfg, r.members, int(owner)) {
+		for q, next := range r.circle.assign(owner) {
 			if r.owner[q] == owner {
 				r.backup[q] = next
 			}

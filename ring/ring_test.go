@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -310,5 +311,25 @@ func TestARingHasManyReaders(t *testing.T) {
 	all.Wait()
 	for _, r := range rings {
 		check(t, r)
+	}
+}
+
+// placeAll makes a ring, and asks for all its backups.
+func placeAll(t testing.TB, members []string) {
+	r := mustNew(t, Config{}, members...)
+	for p := range r.Partitions() {
+		r.Backup(p)
+	}
+}
+
+// A node renews no lease while it places the partitions. A circle for each owner would allocate 15 MB or more.
+func TestAllBackupsShareOneCircle(t *testing.T) {
+	members := names("node", 300)
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	placeAll(t, members)
+	runtime.ReadMemStats(&after)
+	if allocated := after.TotalAlloc - before.TotalAlloc; allocated > 4<<20 {
+		t.Errorf("placing 300 members has allocated %d bytes", allocated)
 	}
 }
