@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"strings"
 	"time"
+	"unicode"
 
 	"github.com/hashicorp/memberlist"
 
@@ -22,6 +24,10 @@ const MinMemory = 8 << 20
 type Config struct {
 	// Node is this node's name, unique in the cluster. Default: the host's name.
 	Node string
+	// Zone names the nodes that may fail together with this one: an availability zone, a rack or a host. It has at most
+	// 64 bytes and no spaces. A key's backup is then in another zone than its owner, and the voters are spread over the
+	// zones. So a cluster in three or more zones survives the loss of one. Default: the node is a zone of its own.
+	Zone string
 
 	// Limits are defined before the node joins, so it knows them when it takes over keys. Node.Lookup finds them. The
 	// Parent of a limit must be in the list too. The order does not matter.
@@ -159,6 +165,9 @@ func (c Config) validate() error {
 		return fmt.Errorf("%w: Secret and Secrets are both set; put Secret first in Secrets, and leave Secret empty",
 			ErrConfig)
 	}
+	if err := checkZone(c.Zone); err != nil {
+		return err
+	}
 	if c.Expect < 0 || c.MaxKeys < 0 {
 		return fmt.Errorf("%w: Expect and MaxKeys must not be negative", ErrConfig)
 	}
@@ -168,6 +177,18 @@ func (c Config) validate() error {
 	}
 	if _, err := hybrid.ParseOverflow(c.Overflow); err != nil {
 		return fmt.Errorf("%w: Overflow %q does not exist; use deny, allow or shared", ErrConfig, c.Overflow)
+	}
+	return nil
+}
+
+// maxZone is the longest Config.Zone, in bytes. A label of Kubernetes has at most 63.
+const maxZone = 64
+
+func checkZone(zone string) error {
+	invisible := func(r rune) bool { return unicode.IsSpace(r) || !unicode.IsGraphic(r) }
+	if len(zone) > maxZone || strings.ContainsFunc(zone, invisible) {
+		return fmt.Errorf("%w: Zone is %.40q; write at most %d bytes without spaces, such as eu-west-1a",
+			ErrConfig, zone, maxZone)
 	}
 	return nil
 }
@@ -202,7 +223,7 @@ func (c Config) secrets() [][]byte {
 func (c Config) hybrid(net hybrid.Network, r ring.Config, maxMessage int) hybrid.Config {
 	overflow, _ := hybrid.ParseOverflow(c.Overflow) // validate has checked it
 	return hybrid.Config{
-		Node: c.Node, Network: net, Ring: r, SpreadValues: c.RedisCluster, MaxMessage: maxMessage,
+		Node: c.Node, Zone: c.Zone, Network: net, Ring: r, SpreadValues: c.RedisCluster, MaxMessage: maxMessage,
 		Tick: c.SyncInterval, AskTimeout: c.AskTimeout,
 		Settle: c.Settle, Grace: engineGrace(c.Grace), Expect: c.Expect,
 		MaxKeys: c.MaxKeys, MaxMemory: c.MaxMemory, Overflow: overflow,

@@ -41,6 +41,7 @@ type (
 // Config is an engine's configuration. Zero fields mean the defaults named beside them.
 type Config struct {
 	Node       string  // this member's name
+	Zone       string  // where it runs; backups and voters are spread over the zones; "": a zone of its own
 	Network    Network // nil: a node alone, which owns all keys
 	Ring       ring.Config
 	Tick       time.Duration // sync interval; 100 ms
@@ -157,6 +158,7 @@ func (e *Engine) initMembers() {
 	cfg := &e.cfg
 	e.members = members.New(members.Config{
 		Node:       cfg.Node,
+		Zone:       cfg.Zone,
 		Process:    rand.Uint64()>>24 | 1, // 40 bits, and never 0
 		Network:    cfg.Network,
 		Ring:       cfg.Ring,

@@ -166,7 +166,7 @@ func TestEveryFieldHasAVariable(t *testing.T) {
 		"cluster.advertise": "127.0.0.1:3", "cluster.join": "a", "cluster.secret": "MDEyMzQ1Njc4OWFiY2RlZg==",
 		"cluster.secrets":     "MDEyMzQ1Njc4OWFiY2RlZg==",
 		"cluster.secret_file": "s", "cluster.insecure": "true", "cluster.sync_interval": "1s",
-		"cluster.ask_timeout": "1s", "cluster.expect": "1", "cluster.grace": "1s",
+		"cluster.ask_timeout": "1s", "cluster.expect": "1", "cluster.grace": "1s", "cluster.zone": "a",
 		"redis": "127.0.0.1:4", "redis.mode": "strict", "redis.advertise": "a:5", "redis.cluster": "true",
 		"redis.flush": "false",
 		"envoy":       "127.0.0.1:5", "envoy.config": "a,b", "envoy.all_or_none": "true", "envoy.headers": "true",

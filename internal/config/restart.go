@@ -35,6 +35,7 @@ func NeedRestart(started, next Config) (fields []string) {
 		{bindPath, a.Bind == b.Bind},
 		{advertisePath, a.Advertise == b.Advertise},
 		{"cluster.join", slices.Equal(a.Join, b.Join)},
+		{"cluster.zone", a.Zone == b.Zone},
 		{secretPath, (len(a.Secrets) == 0) == (len(b.Secrets) == 0)}, // new secrets need no restart
 		{"cluster.insecure", a.Insecure == b.Insecure},
 		{"cluster.sync_interval", a.SyncInterval == b.SyncInterval},

@@ -87,6 +87,8 @@ type clusterSettings struct {
 	Advertise string `yaml:"advertise" flag:"advertise" format:"advertise"`
 	// Other nodes: host:port, host or dns+srv://name.
 	Join []string `yaml:"join" flag:"join" format:"join" want:"addresses of other nodes, such as 10.0.0.6:7946"`
+	// The zone or rack of this node. The backup of a key is in another zone than its owner.
+	Zone string `yaml:"zone" flag:"zone" format:"short_name" want:"the zone or rack of this node, such as eu-west-1a"`
 	// 16, 24 or 32 bytes in base64, from "jatah key new".
 	Secret secret `yaml:"secret,secret" want:"16, 24 or 32 bytes in base64"`
 	// Up to 8 secrets. The first encrypts, and all decrypt.
@@ -160,6 +162,7 @@ func (s *settings) config() Config {
 			Bind:         s.Cluster.Bind,
 			Advertise:    s.Cluster.Advertise,
 			Join:         s.Cluster.Join,
+			Zone:         s.Cluster.Zone,
 			Insecure:     s.Cluster.Insecure,
 			SyncInterval: s.Cluster.Sync,
 			AskTimeout:   s.Cluster.AskTimeout,

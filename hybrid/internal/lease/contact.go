@@ -84,7 +84,7 @@ func (m *Member) probe(p Peer) {
 // describe returns what this process tells of itself.
 func (m *Member) describe(kind uint64) message {
 	m.seq++
-	msg := message{kind: kind, seq: m.seq, clock: m.now, leaving: m.leaveAt != 0, moving: m.moving}
+	msg := message{kind: kind, seq: m.seq, clock: m.now, zone: m.self.Zone, leaving: m.leaveAt != 0, moving: m.moving}
 	st := m.known
 	if st == nil {
 		msg.started = m.cfg.Started
@@ -237,6 +237,7 @@ func (c *contact) note(msg *message, fresh bool, now int64) {
 	if c.isNewer(msg) {
 		c.last = *msg
 		c.last.body = nil
+		c.Zone = msg.zone
 	}
 }
 

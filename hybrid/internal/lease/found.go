@@ -112,6 +112,7 @@ func (m *Member) beginAnew() {
 		former = m.known.Members
 	}
 	self := newEntry(m.self.Peer, m.self.incarnation+1)
+	self.Zone = m.cfg.Zone
 	m.membership = membership{self: self, beganAt: m.now, clusterSeenAt: m.now, former: former}
 	m.status.Voters = nil
 }

@@ -10,6 +10,7 @@ import (
 // Config is what a Member needs. Its functions must not call the Member.
 type Config struct {
 	Self    Peer
+	Zone    string        // see Entry
 	Started int64         // Unix ns; orders founders and clusters
 	Tick    time.Duration // a lease lasts five ticks; less than 100 ms counts as 100 ms
 	Expect  int           // only more than half of so many processes found a cluster
@@ -114,6 +115,7 @@ func New(cfg Config, now int64) *Member {
 		contacts:   make(map[Peer]*contact),
 		membership: membership{self: newEntry(cfg.Self, 0), beganAt: origin, clusterSeenAt: origin},
 	}
+	m.self.Zone = cfg.Zone
 	m.rng = rand.New(rand.NewPCG(cfg.Self.Process, m.self.id))
 	m.turn = m.rng.IntN(1 << 16)
 	return m

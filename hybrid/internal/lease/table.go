@@ -16,7 +16,8 @@ type Peer struct {
 // Entry is a member in a table.
 type Entry struct {
 	Peer
-	Leaving bool // the member owns nothing any more
+	Zone    string // the members of one zone may fail together; "": the member is a zone of its own
+	Leaving bool   // the member owns nothing any more
 
 	incarnation uint64 // how often the process had begun anew
 	id          uint64 // for Raft; it follows from Peer and life

@@ -27,6 +27,7 @@ type message struct {
 
 	seq         uint64 // orders the messages of a process
 	clock, echo int64  // the sender's clock, and the last clock that it has heard from the receiver
+	zone        string // of the sender
 
 	coordinates bool // the sender is the coordinator
 	givesLeases bool // the sender's cluster gives leases
@@ -140,12 +141,14 @@ func (w *codec) message(n *message) {
 	numbers(w, &n.seq, &n.founder, &n.index, &n.version, &n.acked, &n.term, &n.lead.Process)
 	numbers(w, &n.clock, &n.echo, &n.started, &n.lease)
 	w.name(&n.lead.Name)
+	w.name(&n.zone)
 }
 
 func (w *codec) entry(e *Entry) {
 	w.name(&e.Name)
 	numbers(w, &e.Process, &e.incarnation)
 	w.flags(&e.Leaving)
+	w.name(&e.Zone)
 	if w.reading {
 		e.id = newEntry(e.Peer, e.incarnation).id
 	}

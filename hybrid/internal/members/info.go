@@ -27,6 +27,7 @@ type Info struct {
 // MemberInfo is one member as this node sees it.
 type MemberInfo struct {
 	Name       string
+	Zone       string // by the member table; "": it names none, or is not in the table
 	Present    bool
 	Lost       bool // gossip no longer sees it, or it is known to have ended
 	Left       bool // in good order
@@ -63,6 +64,7 @@ func (m *Members) Info(now, longest int64) Info {
 			Leased: i.Lease > 0}
 		if j := slices.IndexFunc(table, func(e lease.Entry) bool { return e.Name == name }); j >= 0 {
 			x.InTable, x.Leaving = true, table[j].Leaving
+			x.Zone = table[j].Zone
 		}
 		if p != m.Self {
 			x.Silent = m.silent(p, now)

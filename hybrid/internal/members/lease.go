@@ -18,6 +18,7 @@ func (m *Members) SetView(v View) {
 	if m.member == nil && !m.closed {
 		now := m.cfg.Now()
 		m.member = lease.New(lease.Config{Self: m.self(), Started: now, Tick: m.cfg.Tick, Expect: m.cfg.Expect,
+			Zone:      m.cfg.Zone,
 			Send:      func(to string, msg []byte) { _ = m.cfg.Network.SendUrgent(to, msg) }, // lease repeats it
 			Probe:     func(p lease.Peer) { m.suspects = append(m.suspects, p) },
 			Recovered: m.cfg.Recovered,

@@ -49,7 +49,7 @@ type Network interface {
 
 // Config is what Members needs. See hybrid.Config for the settings.
 type Config struct {
-	Node                string
+	Node, Zone          string
 	Process             uint64 // of a node alone
 	Network             Network
 	Ring                ring.Config
