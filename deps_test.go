@@ -17,7 +17,7 @@ import (
 const module = "github.com/jatah-io/jatah"
 
 // blocks are the building blocks that the parts of hybrid share.
-const blocks = "internal/budget internal/keytable internal/wire hybrid/internal/index"
+const blocks = "internal/budget internal/keytable internal/roundtrip internal/wire hybrid/internal/index"
 
 // engine is what a node is made of.
 const engine = "bucket ring cluster cluster/askall hybrid internal/errtext"
@@ -47,6 +47,7 @@ var layers = []struct{ pkg, may string }{
 	{"internal/errtext", ""},
 	{"internal/keytable", "internal/budget internal/words"},
 	{"internal/openfiles", ""},
+	{"internal/roundtrip", ""},
 	{"internal/spelling", ""},
 	{"internal/topk", ""},
 	{"internal/wire", ""},
@@ -54,7 +55,7 @@ var layers = []struct{ pkg, may string }{
 	{"internal/yamltree", "internal/decode"},
 
 	// Floor 2: cluster carries bytes and hybrid decides. Neither knows the other.
-	{"cluster", "ring cluster/internal/... internal/connections internal/errtext internal/wire"},
+	{"cluster", "ring cluster/internal/... internal/connections internal/errtext internal/roundtrip internal/wire"},
 	{"cluster/askall", "cluster"},
 	{"cluster/internal/seal", ""},
 	{"cluster/internal/transport", "cluster/internal/seal internal/connections internal/openfiles"},

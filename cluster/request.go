@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"sync"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/roundtrip"
 )
 
 // A request is carried out at most once by way of slots, as in the sessions of NFS 4.1 (RFC 8881, 2.10.6).
@@ -34,7 +36,7 @@ const MaxTransfer = 16 << 20
 const (
 	// maxSlots is how many requests to one process may wait for their answers.
 	maxSlots = 4096
-	// minResend and maxResend bound the time before a request is sent again. Profile WAN waits longer.
+	// minResend and maxResend bound the time before an overdue request is sent again. Profile WAN waits longer.
 	minResend = 5 * time.Millisecond
 	maxResend = 100 * time.Millisecond
 	// requestTimeout is how long a request is repeated, and so how long its answer may be needed.
@@ -43,12 +45,14 @@ const (
 
 // calls are the requests to one process that wait for their answers.
 type calls struct {
-	mu    sync.Mutex
-	slots []*call       // nil: free
-	free  []int         // a stack, so that the next request frees the last answer
-	rtt   time.Duration // average round trip; 0: none yet
-	timer *time.Timer   // wakes resendLoop; nil while that does not run
-	due   time.Time     // of the timer. An answer leaves the timer alone, so most requests never touch it
+	mu      sync.Mutex
+	slots   []*call        // nil: free
+	free    []int          // a stack, so that the next request frees the last answer
+	path    roundtrip.Path // of the network alone
+	delay   time.Duration  // by how much an answer takes longer than path, on average; 0: none has come yet
+	firstAt time.Time      // the zero of the clock of path
+	timer   *time.Timer    // wakes resendLoop; nil while that does not run
+	due     time.Time      // of the timer. An answer leaves the timer alone, so most requests never touch it
 }
 
 type call struct {
@@ -293,21 +297,37 @@ func (c *Cluster) reasonToGiveUp(p *peer, r *call) error {
 
 // resendAfter is the time before the first repeat of a request. Called with calls.mu held.
 func (p *peer) resendAfter() time.Duration {
-	if p.calls.rtt == 0 {
-		return p.firstResend
-	}
-	return min(max(4*p.calls.rtt, minResend), max(maxResend, p.firstResend))
+	path := time.Duration(p.calls.path.Load())
+	return path + path/4 + p.slack()
 }
 
-// measure averages the round trip as TCP does (Jacobson, 1988). Called with calls.mu held.
+// slack is for how long an answer may be overdue. Called with calls.mu held.
+func (p *peer) slack() time.Duration {
+	if p.calls.delay == 0 {
+		return p.firstResend
+	}
+	return min(max(4*p.calls.delay, minResend), max(maxResend, p.firstResend))
+}
+
+// measure takes in the time of an answer. It averages the delay as TCP does the round trip (Jacobson, 1988).
+// Called with calls.mu held.
 func (p *peer) measure(r *call) {
-	rtt := max(time.Since(r.began), 1)
+	s := &p.calls
+	if s.delay == 0 { // a first answer may be late for many reasons, so the path begins at nothing and has to rise
+		s.firstAt = r.began
+		s.path.Add(0, 0)
+	}
+	took := time.Since(r.began)
+	if r.kind == kindRequest { // the handler of a call may take long
+		s.path.Add(int64(took), int64(r.began.Sub(s.firstAt)+took))
+	}
+	delay := max(took-time.Duration(s.path.Load()), 1)
 	if r.resent {
 		// A packet was lost, or the round trip has grown. A little more than the average suits both cases.
-		rtt = min(rtt, p.resendAfter()/3)
+		delay = min(delay, p.slack()/3)
 	}
-	if p.calls.rtt == 0 {
-		p.calls.rtt = rtt
+	if s.delay == 0 {
+		s.delay = delay
 	}
-	p.calls.rtt += (rtt - p.calls.rtt) / 8
+	s.delay += (delay - s.delay) / 8
 }

@@ -45,7 +45,7 @@ type Config struct {
 	Network    Network // nil: a node alone, which owns all keys
 	Ring       ring.Config
 	Tick       time.Duration // sync interval; 100 ms
-	AskTimeout time.Duration // how long to wait for an owner, see Limit.Take; 50 ms
+	AskTimeout time.Duration // the least wait for an owner, see Limit.Take; 50 ms
 	Settle     time.Duration // longest wait for a hand-off that makes no progress; 2 s
 	Grace      time.Duration // how long nodes without a majority wait to found a cluster; 60 s; negative: for ever
 	Expect     int           // if not 0, a cluster is founded only by more than half as many nodes
@@ -88,7 +88,7 @@ func (c *Config) ttl() int64 { return int64(max(5*c.Tick, time.Second/2)) }
 // standingLease is how long a node may use standing credit without an answer of the owner, in ns: 2 s by default.
 func (c *Config) standingLease() int64 { return 4 * c.ttl() }
 
-// recallWait is how long a request waits for recalled credit, in ns.
+// recallWait is the least time for which a request waits for recalled credit, in ns.
 func (c *Config) recallWait() int64 { return int64(c.AskTimeout) / 2 }
 
 // Engine decides for one node. It is safe for concurrent use, and must not be copied.
@@ -179,7 +179,9 @@ func (e *Engine) initMembers() {
 // initOwners makes the parts that decide for the keys of this node.
 func (e *Engine) initOwners() {
 	cfg, tick := &e.cfg, int64(e.cfg.Tick)
-	e.near = near.New(near.Config{Lease: cfg.standingLease(), Tick: tick, RecallWait: cfg.recallWait()})
+	farthest := &e.members.Farthest
+	e.near = near.New(near.Config{Lease: cfg.standingLease(), Tick: tick, RecallWait: cfg.recallWait(),
+		Farthest: farthest})
 	decide := owner.Config{
 		Node:            e.members,
 		Policy:          e.shareFor,
@@ -188,6 +190,7 @@ func (e *Engine) initOwners() {
 		Tick:            tick,
 		CreditTTL:       cfg.ttl(),
 		RecallWait:      cfg.recallWait(),
+		Farthest:        farthest,
 		RoomForThrottle: e.values.roomForThrottle,
 	}
 	store := replica.Config{
@@ -221,13 +224,14 @@ func (e *Engine) initAskers() {
 		Partitions: cfg.partitions(),
 		Tick:       tick,
 		Lease:      cfg.standingLease(),
+		Farthest:   &e.members.Farthest,
 		Budget:     e.budget,
 		Now:        e.loops.now,
 		MaxMessage: e.messageSize,
 		Send:       e.callMember,
 		Wake:       e.loops.wake,
 	})
-	e.credit = credit.NewCache(credit.Config{Tick: tick, TTL: cfg.ttl(), Budget: e.budget})
+	e.credit = credit.NewCache(credit.Config{Tick: tick, TTL: cfg.ttl(), Budget: e.budget, Farthest: &e.members.Farthest})
 	e.asks = ask.New(ask.Config{
 		Members:    e.members,
 		Timeout:    int64(cfg.AskTimeout),
@@ -242,6 +246,9 @@ func (e *Engine) initAskers() {
 
 // Budget returns the account of this node's memory.
 func (e *Engine) Budget() *budget.Budget { return e.budget }
+
+// answerWait is how long to wait for a member that answers at once, as a backup does, in ns.
+func (e *Engine) answerWait() int64 { return e.members.Farthest.Wait(int64(e.cfg.AskTimeout)) }
 
 func (e *Engine) alone() bool { return e.cfg.Network == nil }
 
@@ -320,8 +327,8 @@ func (e *Engine) Left() bool {
 		return false
 	}
 	settled := e.asks.Waiting() == 0 && e.fallback.Debts() == 0 && e.standing.Settled()
-	patience := max(e.cfg.AskTimeout, 3*e.cfg.Tick)
-	return settled || now > e.closedAt.Load()+int64(patience)
+	patience := max(e.asks.Wait(nil), 3*int64(e.cfg.Tick))
+	return settled || now > e.closedAt.Load()+patience
 }
 
 // Close ends the loops, and the requests that wait. Call Leave first to hand the keys over.

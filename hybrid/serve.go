@@ -134,7 +134,7 @@ func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
 		writers.Put(w)
 	}
 	ask.Read(in, w, e.members, now, func(r *owner.Request, d *owner.Decision, sent int64) {
-		stale := now-sent > int64(e.cfg.AskTimeout)+e.members.Patience()
+		stale := now-sent > e.answerWait()+e.members.Patience()
 		switch {
 		case stale:
 			// The request has hung in a cut or a pause. Its node asks again if it still wants an answer.
@@ -183,7 +183,7 @@ func (e *Engine) serveAsk(now int64, r *owner.Request, d *owner.Decision) (waits
 		return false
 	}
 	confirm := confirmed(r)
-	backupIsSilent := confirm && e.owner.Store.Lag(r.Partition, now) > int64(e.cfg.AskTimeout)
+	backupIsSilent := confirm && e.owner.Store.Lag(r.Partition, now) > e.answerWait()
 	if backupIsSilent { // answer without the backup, unless the limit forbids that
 		confirm = false
 		plainPeek := r.Op == owner.Peek && r.Credit.ID == 0

@@ -28,6 +28,7 @@ func (e *Engine) tick(now int64) {
 	e.tickCredit(now)
 	e.tickPermits(now)
 	if !e.alone() {
+		e.members.FindFarthest(now)
 		e.tickStanding(now)
 		e.members.Tick(now, e.leaving.Load())
 		e.owner.Store.Tick(now)

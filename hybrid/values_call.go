@@ -62,7 +62,10 @@ func (c *Call) Wait() {
 
 // maxWait is how long a call waits for an owner, in nanoseconds.
 // No fallback can stand in for a value, so a call must outlast a fail-over.
-func (v *Values) maxWait() int64 { return 2*v.e.cfg.ttl() + 10*int64(v.e.cfg.AskTimeout) }
+// That takes about ten round trips: an election, a new table, and the hand-off.
+func (v *Values) maxWait() int64 {
+	return 2*v.e.cfg.ttl() + 10*max(int64(v.e.cfg.AskTimeout), v.e.members.Farthest.Load())
+}
 
 // pendingCall is a call that waits for the owner of its slot.
 type pendingCall struct {

@@ -93,12 +93,16 @@ func (c *Client) Waiting() int {
 	return len(c.waiting)
 }
 
+// Wait returns how long an ask waits for a node: Config.Timeout, or longer if members are far apart. to may be nil.
+func (c *Client) Wait(to *members.Peer) int64 { return c.cfg.Members.Wait(to, c.cfg.Timeout) }
+
 // Start sends an ask. It returns false, and calls nothing, if no owner is available.
 func (c *Client) Start(a *Ask, now int64) bool {
 	a.Began = now
-	a.deadline = cmp.Or(a.Until, now+c.cfg.Timeout)
+	wait := c.Wait(cmp.Or(a.To, c.owner(a)))
+	a.deadline = cmp.Or(a.Until, now+wait)
 	if a.Class == Confirmed {
-		a.deadline += c.cfg.Timeout // for the way to the backup
+		a.deadline += wait // for the way to the backup
 	}
 	c.mu.Lock()
 	if waits := c.enqueue(a, now); !waits {
@@ -289,7 +293,9 @@ func (c *Client) mayHearOf(a *Ask) bool {
 
 // worthWaiting says that an ask stays beyond its timeout.
 func (c *Client) worthWaiting(a *Ask, now int64) bool {
-	if now >= a.Began+busyTimeouts*c.cfg.Timeout {
+	wait := c.Wait(a.lane.to)
+	distance := wait - c.cfg.Timeout // it counts once, because it does not make a backlog longer
+	if now >= a.Began+busyTimeouts*c.cfg.Timeout+distance {
 		return false
 	}
 	if a.Lasting && a.inFlight && a.lane.to == c.owner(a) {
@@ -303,7 +309,7 @@ func (c *Client) worthWaiting(a *Ask, now int64) bool {
 	if !a.inBacklog || a.tries > 0 {
 		return false
 	}
-	ownerMakesProgress := now < a.lane.answeredAt+c.cfg.Timeout
+	ownerMakesProgress := now < a.lane.answeredAt+wait
 	return a.Patient || ownerMakesProgress
 }
 

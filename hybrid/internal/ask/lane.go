@@ -97,7 +97,7 @@ func (c *Client) pack(calls []*call, l *lane, now int64) []*call {
 // gathers says that the queued asks of a lane wait for more asks, or for an answer.
 func (c *Client) gathers(l *lane, now int64) bool {
 	if l.ordered { // packets may overtake each other, so one large message goes at a time, unless it takes long
-		return len(l.calls) > 0 && now < l.sentAt+c.cfg.Timeout/4
+		return len(l.calls) > 0 && now < l.sentAt+c.Wait(l.to)/4
 	}
 	enoughCalls := len(l.calls) >= eagerCalls
 	packetHasRoom := len(l.queue) < fullPacket

@@ -36,7 +36,7 @@ func (e *Entry) Refuse(policy *owner.Policy, n int64, d *owner.Decision, pace bo
 	}
 	r := &refusal{cost: n, remaining: max(0, d.Free), step: math.Float64frombits(e.step.Load()),
 		at: now, stale: now + e.cfg.Tick, fitsAt: now + int64(d.Wait), fullAt: now + int64(d.ResetAfter)}
-	refusedAgain := now < e.refusedAt+2*e.cfg.Tick
+	refusedAgain := now < e.refusedAt+2*e.cfg.Tick+e.cfg.Farthest.Load()
 	if pace && refusedAgain {
 		r.pacedUntil = now + int64(min(float64(e.cfg.Tick), longestPause(policy)))
 	}
@@ -84,7 +84,7 @@ func (e *Entry) Refused(n, now int64) (time.Duration, Balance) {
 	if r == nil || n <= r.remaining {
 		return 0, Balance{}
 	}
-	if now >= r.stale && r.claimRenewal(now, e.cfg.Tick) {
+	if now >= r.stale && r.claimRenewal(now, e.cfg.Tick/4+e.cfg.Farthest.Load()) {
 		return 0, Balance{}
 	}
 	if !r.knowsWaitOf(n) {
@@ -105,9 +105,9 @@ func (e *Entry) Refused(n, now int64) (time.Duration, Balance) {
 }
 
 // claimRenewal says whether a request that finds the refusal stale must ask the owner. In a flood only the first one
-// does. The others are refused while that request is under way, for a quarter of a tick at most.
-func (r *refusal) claimRenewal(now, tick int64) bool {
-	return now >= r.stale+tick/4 || !r.renewing.Swap(true)
+// does. The others are refused while that request is under way, for the time of patience at most.
+func (r *refusal) claimRenewal(now, patience int64) bool {
+	return now >= r.stale+patience || !r.renewing.Swap(true)
 }
 
 // knowsWaitOf says that the refusal tells how long n tokens must wait. In a window only the owner knows the wait of

@@ -20,6 +20,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/keytable"
+	"github.com/jatah-io/jatah/internal/roundtrip"
 )
 
 // maxEntries bounds the work of a tick. Further busy keys ask their owners.
@@ -27,9 +28,10 @@ const maxEntries = 1 << 16
 
 // Config is what a Cache needs.
 type Config struct {
-	Tick   int64
-	TTL    int64 // of credit, from the request that brought or renewed it
-	Budget *budget.Budget
+	Tick     int64
+	TTL      int64 // of credit, from the request that brought or renewed it
+	Budget   *budget.Budget
+	Farthest *roundtrip.Farthest
 }
 
 // Cache has the entries of all limits of a node. It is safe for concurrent use.

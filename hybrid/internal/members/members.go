@@ -16,6 +16,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/lease"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/roundtrip"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -71,8 +72,9 @@ type Config struct {
 type Members struct {
 	Store    *replica.Store // set it before the first call
 	Self     *Peer
-	Lapses   atomic.Uint64 // of the lease
-	MovingAt atomic.Int64  // when some member last had records to hand over
+	Lapses   atomic.Uint64      // of the lease
+	MovingAt atomic.Int64       // when some member last had records to hand over
+	Farthest roundtrip.Farthest // see FindFarthest
 
 	cfg      Config
 	routes   atomic.Pointer[Routes]

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/roundtrip"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -32,7 +33,7 @@ type Peer struct {
 	offset   atomic.Int64 // the own clock less the peer's
 	echoed   atomic.Int64 // the newest own time that the peer has echoed
 	arrived  atomic.Int64 // when the heartbeat of sent came. It is written before sent, and read after it.
-	trip     roundTrip
+	trip     roundtrip.Path
 }
 
 // Heard notes an answer of the peer.
@@ -70,7 +71,10 @@ func (p *Peer) OwnTime(sent, now int64) int64 {
 func (p *Peer) ClockKnown() bool { return p != nil && p.sent.Load() != 0 }
 
 // Patience is for how long a node may be quiet. A short tick does not shorten the pauses of a busy processor.
-func (m *Members) Patience() int64 { return silentTicks * int64(max(m.cfg.Tick, 100*time.Millisecond)) }
+func (m *Members) Patience() int64 {
+	tick := int64(max(m.cfg.Tick, 100*time.Millisecond))
+	return tick + m.Farthest.Wait((silentTicks-1)*tick)
+}
 
 // silent says that a peer has not answered for a while, although this node has been sending.
 func (m *Members) silent(p *Peer, now int64) bool {
@@ -167,7 +171,7 @@ func (m *Members) Receive(now int64, r *wire.Reader) {
 	p.unleased.Store(unleased && !newcomer)
 	if echo > p.echoed.Load() && echo <= now {
 		p.echoed.Store(echo)
-		p.trip.add(now-echo-held, now)
+		p.trip.Add(now-echo-held, now)
 		p.Heard(now)
 	}
 }

@@ -23,7 +23,10 @@ type holder struct {
 }
 
 // leaseEnd is when a lease that begins now has ended for the owner. The last uses need a tick or two to arrive.
-func (l *List) leaseEnd(now int64) int64 { return now + l.cfg.Lease + 2*l.cfg.Tick }
+// From a far member, a lost packet takes longer than that.
+func (l *List) leaseEnd(now int64) int64 {
+	return now + l.cfg.Lease + l.cfg.Farthest.Wait(2*l.cfg.Tick)
+}
 
 // SetTable restarts the list for a new member table.
 // Each member may have spent standing credit from a former owner. That holds for this node too.
@@ -75,8 +78,9 @@ func (l *List) Renew(now int64, table replica.TableID, process uint64, cursor Po
 }
 
 // Await says whether a request for a key of the partition has to wait until holders have heard of a position.
-// It makes their recalls due. A holder that has not answered within Config.RecallWait is not waited for.
+// It makes their recalls due. A holder that has not answered in time is not waited for.
 func (l *List) Await(now int64, position Position, partition int) (wait bool) {
+	patience := l.cfg.Farthest.Wait(l.cfg.RecallWait)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, h := range l.holders {
@@ -91,7 +95,7 @@ func (l *List) Await(now int64, position Position, partition int) (wait bool) {
 			h.due = true
 			l.recallDue.Store(true)
 		}
-		wait = wait || now < h.recalledAt+l.cfg.RecallWait
+		wait = wait || now < h.recalledAt+patience
 	}
 	return wait
 }

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/roundtrip"
 )
 
 const (
@@ -41,7 +42,8 @@ type Position uint64
 type Config struct {
 	Lease      int64 // how long a node may use standing credit after it has sent a sync that was answered
 	Tick       int64
-	RecallWait int64 // how long the owner waits for the answer to a recall
+	RecallWait int64 // the least time for which the owner waits for the answer to a recall
+	Farthest   *roundtrip.Farthest
 }
 
 // List is the keys of one owner that are near their limits. It is safe for concurrent use.

@@ -30,6 +30,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/value"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/keytable"
+	"github.com/jatah-io/jatah/internal/roundtrip"
 )
 
 // Node is what an owner asks its node, under the lock of a partition.
@@ -53,7 +54,8 @@ type Config struct {
 	Memos      *MemoRoom
 	Tick       int64
 	CreditTTL  int64 // how long a node may spend credit that was not renewed
-	RecallWait int64 // how long a request waits for recalled credit
+	RecallWait int64 // the least time for which a request waits for recalled credit
+	Farthest   *roundtrip.Farthest
 
 	// RoomForThrottle says whether the throttles have room for a new key. It runs under the lock of the partition.
 	RoomForThrottle func(partition, bytes int, now int64) bool

@@ -19,7 +19,7 @@ func (o *Owner) trackRefusals(now int64, r *Request, d *Decision) {
 	switch {
 	case d.Status == Refused && r.From != o.cfg.Node.Process():
 		repeatedFor := int64(min(d.Wait, LongestPause))
-		margin := 2 * o.cfg.Tick
+		margin := 2 * (o.cfg.Tick + o.cfg.Farthest.Load())
 		*until = max(*until, now+repeatedFor+margin)
 	case d.Status == OK && givesBack:
 		d.Wait = time.Duration(max(0, *until-now))

@@ -115,13 +115,17 @@ func (k *key) keepBack(r *Request) (wait bool) {
 	}
 	list := k.owner.cfg.Near
 	var position near.Position
-	position, k.listedUntil = list.Add(k.now, r.Policy.Limit, r.Hash, k.now+2*k.owner.cfg.Tick)
+	position, k.listedUntil = list.Add(k.now, r.Policy.Limit, r.Hash, k.now+k.owner.leastListing())
 	if list.Await(k.now, position, r.Partition) {
 		return r.Op != Report // a report brings the uses that others wait for
 	}
 	k.kept = 0 // no node has unreported uses or standing credit any more
 	return false
 }
+
+// leastListing is the least time for which a key stays on the list of near keys. A request that waits for a recall must
+// come back within that time. Otherwise it would list the key anew, and wait for another recall.
+func (o *Owner) leastListing() int64 { return o.cfg.Farthest.Wait(2 * o.cfg.Tick) }
 
 // needsAllUses says that the outcome of a request depends on uses that other nodes have not reported yet.
 func (k *key) needsAllUses(r *Request) bool {
@@ -160,7 +164,7 @@ func (k *key) listIfNear(limit string, hash uint64) (isNear bool) {
 	if k.outstanding() > 0 {
 		until += 2 * cfg.CreditTTL // granted credit may be spent later
 	}
-	_, k.listedUntil = cfg.Near.Add(k.now, limit, hash, max(until, k.now+2*cfg.Tick))
+	_, k.listedUntil = cfg.Near.Add(k.now, limit, hash, max(until, k.now+k.owner.leastListing()))
 	return true
 }
 

@@ -62,7 +62,7 @@ func (l *link) want(policy *owner.Policy, now int64) {
 // renewalDue says that the lease is about to end, although the link was in use a moment ago.
 func (l *link) renewalDue(now int64) bool {
 	cfg, until := &l.table.cfg, l.until.Load()
-	ending := now < until && until <= now+2*cfg.Tick
+	ending := now < until && until <= now+cfg.Tick+cfg.Farthest.Wait(cfg.Tick)
 	return ending && l.inFlight == 0 && now < l.usedAt+keepLeases*cfg.Lease
 }
 

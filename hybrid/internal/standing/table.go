@@ -30,6 +30,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/roundtrip"
 )
 
 const (
@@ -48,6 +49,7 @@ type Config struct {
 	Tick       int64
 	Lease      int64 // from the sending of a sync that was answered
 	Budget     *budget.Budget
+	Farthest   *roundtrip.Farthest
 	Now        func() int64
 	MaxMessage func() int                                                                    // bytes of a packet
 	Send       func(to replica.Member, msg []byte, done func(reply []byte, err error)) error // see ReadSync

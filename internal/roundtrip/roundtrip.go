@@ -1,0 +1,87 @@
+// Package roundtrip measures how far other nodes are, so that the waits for their answers can follow.
+//
+// A round trip is the time of a message to a node and back, on the path alone. Queues, stalls and lost packets do not
+// count, because a wait that grew with them would hide a fault. All times are nanoseconds.
+package roundtrip
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// Max is the longest round trip that waits follow. A node that answers more slowly counts as failing.
+	Max = int64(400 * time.Millisecond)
+	// A round trip rises only after riseSamples longer samples in a row, which span riseTime.
+	// A stall of either node spoils the samples of one moment, however long it lasts.
+	riseSamples = 4
+	riseTime    = int64(time.Second)
+	// riseNotable is the least rise that is worth more samples.
+	riseNotable = int64(5 * time.Millisecond)
+)
+
+// Path is the round trip to one node: the least of the recent samples, as min_rtt in BBR (Cardwell et al., 2016).
+// It falls with the first shorter sample. It rises within 2 s, if samples come four times a second or more.
+// The zero value has no sample. A Path is safe for concurrent use, and must not be copied.
+type Path struct {
+	value   atomic.Int64 // 0: no sample yet
+	settled atomic.Bool
+
+	mu     sync.Mutex
+	longer int   // samples in a row that were longer than value
+	least  int64 // of these samples
+	since  int64 // when the first of them came
+}
+
+// Add takes in the time between a message and its answer.
+func (p *Path) Add(sample, now int64) {
+	sample = min(max(sample, 1), Max)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	value := p.value.Load()
+	if value == 0 || sample <= value {
+		p.value.Store(sample)
+		p.settled.Store(value != 0) // a first sample may have met a stall
+		p.longer = 0
+		return
+	}
+	if p.longer == 0 {
+		p.least = sample
+		p.since = now
+	}
+	p.longer++
+	p.least = min(p.least, sample)
+	lasting := p.longer >= riseSamples && now-p.since >= riseTime
+	if lasting {
+		value = p.least
+		p.value.Store(value)
+		p.longer = 0
+	}
+	p.settled.Store(sample < value+max(riseNotable, value/4))
+}
+
+// Load returns the round trip, up to Max. It is 0 before the first sample.
+func (p *Path) Load() int64 { return p.value.Load() }
+
+// Settled says that there are two samples or more, and that the last one was not much longer than the round trip.
+func (p *Path) Settled() bool { return p.settled.Load() }
+
+// Farthest is the longest round trip to any member of the cluster. One goroutine stores it, and all may read it.
+// The zero value and nil stand for a cluster without distances.
+type Farthest struct{ value atomic.Int64 }
+
+// Store sets the round trip.
+func (f *Farthest) Store(roundTrip int64) { f.value.Store(roundTrip) }
+
+// Load returns the round trip.
+func (f *Farthest) Load() int64 {
+	if f == nil {
+		return 0
+	}
+	return f.value.Load()
+}
+
+// Wait returns how long to wait for a member that answers at once. The result is least or more.
+// Three round trips leave time to miss one packet, and to repeat it.
+func (f *Farthest) Wait(least int64) int64 { return max(least, 3*f.Load()) }
