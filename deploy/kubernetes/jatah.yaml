@@ -33,7 +33,7 @@ spec:
               app.kubernetes.io/name: "jatah"
               app.kubernetes.io/instance: "jatah"
       ports: [{port: 7946, protocol: TCP}, {port: 7946, protocol: UDP}]
-    # This rule allows DNS. On OpenShift, change the port to 5353. For a DNS cache on the host, use an ipBlock.
+    # This rule allows DNS. For a DNS cache on the host, add a policy with an ipBlock.
     - to: [{namespaceSelector: {}}]
       ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
 ---
@@ -48,10 +48,23 @@ metadata:
     app.kubernetes.io/version: "0.1.0"
 spec:
   maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow # A pod that never gets ready must not hold up the drain of its machine.
   selector:
     matchLabels:
       app.kubernetes.io/name: "jatah"
       app.kubernetes.io/instance: "jatah"
+---
+# Source: jatah/templates/serviceaccount.yaml
+# The nodes never call the API of Kubernetes. So the account has no role, and the pods get no token.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: "jatah"
+  labels:
+    app.kubernetes.io/name: "jatah"
+    app.kubernetes.io/instance: "jatah"
+    app.kubernetes.io/version: "0.1.0"
+automountServiceAccountToken: false
 ---
 # Source: jatah/templates/configmap.yaml
 apiVersion: v1
@@ -139,23 +152,16 @@ spec:
         checksum/config: "a6b62e5e70fb8eff187f4586b62c63a1de4790c17432171be2a0d192a763ea2e"
     spec:
       enableServiceLinks: false # The node needs none of a service's variables, such as JATAH_PORT.
+      serviceAccountName: "jatah"
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 25
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+        runAsNonRoot: true
+        seccompProfile:
+          type: RuntimeDefault
       topologySpreadConstraints:
-        - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels:
-              app.kubernetes.io/name: "jatah"
-              app.kubernetes.io/instance: "jatah"
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
           whenUnsatisfiable: ScheduleAnyway
@@ -163,6 +169,17 @@ spec:
             matchLabels:
               app.kubernetes.io/name: "jatah"
               app.kubernetes.io/instance: "jatah"
+      affinity:
+        # A second spread constraint would not do: the scheduler ignores both on machines without a zone.
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    app.kubernetes.io/name: "jatah"
+                    app.kubernetes.io/instance: "jatah"
       containers:
         - name: jatah
           image: "jatah:0.1.0"
@@ -175,6 +192,7 @@ spec:
             - {name: JATAH_CLUSTER_ADVERTISE, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - {name: JATAH_CLUSTER_JOIN, value: "jatah-peers:7946"}
             - {name: JATAH_CLUSTER_EXPECT, value: "3"}
+            - {name: JATAH_CLUSTER_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
             - {name: JATAH_CLUSTER_SECRET_FILE, value: "/etc/jatah-secret/secret"}
             - {name: JATAH_STATE_DIR, value: /var/lib/jatah}
             - {name: JATAH_MAX_MEMORY, value: "80MiB"}

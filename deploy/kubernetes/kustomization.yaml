@@ -6,10 +6,11 @@
 #
 # jatah.yaml is rendered from the Helm chart. Put your limits into its ConfigMap, in your own copy or with a patch.
 # JATAH_CLUSTER_EXPECT must equal the number of replicas.
+# On OpenShift, delete fsGroup, and change the port of DNS in the NetworkPolicy to 5353.
 #
 # sidecar.yaml is an alternative that runs a node in each pod of your application.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [jatah.yaml]
-images: # Build your image with: docker build -f deploy/Dockerfile -t NAME .
-  - {name: jatah, newName: jatah, newTag: latest}
+images: # Set newName to the image in your registry: see docs/how-to/deploy.md.
+  - {name: jatah, newName: jatah, newTag: 0.1.0}

@@ -55,15 +55,18 @@ spec:
       enableServiceLinks: false # The node would warn of a service's variables, such as JATAH_PORT.
       terminationGracePeriodSeconds: 45 # the application's preStop and end, then 10 seconds for the node
       securityContext:
-        fsGroup: 65532
+        fsGroup: 65532 # lets the node read its Secret. On OpenShift, delete this line.
       initContainers:
         - name: jatah
-          image: jatah
+          image: jatah:0.1.0
           restartPolicy: Always # runs beside the application, and ends after it
           args: [serve, --config, /etc/jatah/jatah.yaml, --log-format, json]
           env:
             - {name: JATAH_NODE, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: JATAH_CLUSTER_ADVERTISE, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            # Kubernetes 1.35 and later copy this label from the machine. Without it the node has no zone.
+            - name: JATAH_CLUSTER_ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             # This bound keeps a flood of keys within the memory limit: see docs/how-to/bound-memory.md.
             - {name: JATAH_MAX_MEMORY, value: 32MiB}
             - {name: GOMEMLIMIT, value: 152MiB} # The rest is for the program's code, and for bursts.
@@ -89,8 +92,6 @@ spec:
             limits: {memory: 192Mi}
           securityContext:
             runAsNonRoot: true
-            runAsUser: 65532
-            runAsGroup: 65532
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}

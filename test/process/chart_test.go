@@ -40,7 +40,7 @@ func helmTemplate(t *testing.T, args ...string) string {
 
 func TestManifestsFollowTheChart(t *testing.T) {
 	besideOthers(t)
-	rendered := helmTemplate(t, "jatah", "../../deploy/helm/jatah", "--set", "existingSecret=jatah")
+	rendered := helmTemplate(t, "jatah", chartDir, "--set", "existingSecret=jatah")
 	// Helm does not manage these objects. Its versions also differ in the empty lines that they print.
 	unwanted := regexp.MustCompile(`(?m)^ *(app\.kubernetes\.io/managed-by: .*|helm\.sh/chart: .*)?\n`)
 	want := renderedHeader + strings.TrimPrefix(unwanted.ReplaceAllString(rendered, ""), "---\n")
@@ -100,8 +100,8 @@ func TestTheChartIsADependency(t *testing.T) {
 	for _, o := range renderShop(t, "shop", ourChart+`, {name: jatah, version: "*", alias: Log_Ins}`, values) {
 		seen[[2]any{o["kind"], nameOf(o)}] = true
 	}
-	if len(seen) != 12 || !seen[[2]any{"Service", "shop-jatah"}] || !seen[[2]any{"Service", "log-ins-shop-jatah"}] {
-		t.Errorf("want six objects for each of two clusters: %v", seen)
+	if len(seen) != 14 || !seen[[2]any{"Service", "shop-jatah"}] || !seen[[2]any{"Service", "log-ins-shop-jatah"}] {
+		t.Errorf("want seven objects for each of two clusters: %v", seen)
 	}
 }
 
@@ -114,6 +114,8 @@ const numbersAsNames = `jatah:
   tokens: {secretName: "4711", key: "4711"}
   persistence: {storageClass: "4711"}
   priorityClassName: "4711"
+  zone: "4711"
+  serviceAccount: {create: false, name: "4711"}
   serviceMonitor: {enabled: true, tokenSecret: {name: "4711", key: "4711"}}
 `
 
@@ -125,6 +127,7 @@ func TestTheChartTakesOddNames(t *testing.T) {
 		"4711":                         numbersAsNames,
 		"v1.2":                         `jatah: {existingSecret: "4711"}`,
 		strings.Repeat("1.", 26) + "1": `jatah: {existingSecret: s}`,
+		strings.Repeat("a", 53):        `jatah: {existingSecret: s, nameOverride: ` + strings.Repeat("b", 40) + `}`,
 	} {
 		for _, o := range renderShop(t, release, ourChart, values) {
 			if !serviceName.MatchString(nameOf(o)) {
@@ -142,7 +145,7 @@ func TestTheChartTakesOddNames(t *testing.T) {
 func TestTheChartOpensTheEnvoyPort(t *testing.T) {
 	besideOthers(t)
 	render := func(setting string) string {
-		return helmTemplate(t, "jatah", "../../deploy/helm/jatah",
+		return helmTemplate(t, "jatah", chartDir,
 			"--values", "../../deploy/envoy/istio-jatah-values.yaml", "--set", "config.envoy.all_or_none=true",
 			"--set-file", `envoy.files.shop\.yaml=../../deploy/envoy/ratelimit.yaml`, "--set", setting)
 	}

@@ -1,14 +1,18 @@
 # The number of nodes. Run at least three to survive a dead host.
 replicas: 3
 
+# Objects are named RELEASE-jatah. Choose other names before the first install: volumes follow the name.
+nameOverride: "" # in place of "jatah", also in the label app.kubernetes.io/name
+fullnameOverride: "" # in place of the whole name
+
 image:
-  repository: jatah # Build your image with: docker build -f deploy/Dockerfile -t NAME .
-  tag: "" # default: the version of the chart's application
+  repository: jatah # README.md says how the image gets into your registry.
+  tag: "" # default: appVersion of Chart.yaml
   pullPolicy: IfNotPresent
   pullSecrets: [] # names
 
 # The content of jatah.yaml: see docs/reference/configuration.md. The chart sets http, node, state_dir, max_memory, tls
-# and tokens_file. Under cluster it sets bind, join, advertise, expect and secret_file.
+# and tokens_file. Under cluster it sets bind, join, advertise, expect, zone and secret_file.
 # Helm checks the names and types of the fields. "jatah check" checks more.
 # Changed limits apply a minute or two after the upgrade. Other changes restart the pods one by one.
 config:
@@ -22,6 +26,11 @@ config:
 
 # A new cluster needs more than half of this many nodes. -1: replicas, unless that is 2. 0: any number.
 expect: -1
+
+# The field of the pod that names its zone. Kubernetes 1.35 and later copy this label from the pod's machine.
+# A pod without the label has no zone. See "Zones" in README.md.
+zoneFieldPath: metadata.labels['topology.kubernetes.io/zone']
+zone: "" # One zone for all pods, in place of that field.
 
 # The Secret that encrypts the traffic between nodes, and the key in it. Create it first:
 #   kubectl create secret generic jatah --from-literal=secret="$(openssl rand -base64 32)"
@@ -95,12 +104,27 @@ prometheusRule: # the groups of deploy/prometheus-rules.yaml
 logFormat: json
 logLevel: info
 
+serviceAccount:
+  create: true
+  name: "" # default: the name of the other objects, or "default" without create
+  annotations: {}
+
+# The image names a user that is not root, and any other user id works too.
+# Without an fsGroup here, the chart adds 65532. On OpenShift it adds none.
+podSecurityContext:
+  runAsNonRoot: true
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+
 extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
 podAnnotations: {}
 podLabels: {}
 nodeSelector: {}
 tolerations: []
-affinity: {}
+affinity: {} # Without a podAntiAffinity here, the pods prefer different machines.
 priorityClassName: ""
-topologySpreadConstraints: [] # default: over machines and zones, as far as possible
+topologySpreadConstraints: # A constraint without a labelSelector counts the pods of this release.
+  - {topologyKey: topology.kubernetes.io/zone, maxSkew: 1, whenUnsatisfiable: ScheduleAnyway}
 preStopSeconds: 5 # how long a pod still decides while its address leaves the endpoints

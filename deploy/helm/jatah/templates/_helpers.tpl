@@ -1,14 +1,51 @@
 {{/* The chart's name, or its alias in a parent chart. Two aliases are two clusters. */}}
 {{- define "jatah.name" -}}
-{{- .Chart.Name | lower | replace "_" "-" -}}
+{{- .Values.nameOverride | default .Chart.Name | lower | replace "_" "-" -}}
 {{- end }}
 
-{{/* The name of a Service must begin with a letter and have no dot. The name of a release need not. */}}
+{{/*
+The name of a Service must begin with a letter and have no dot. The name of a release need not.
+50 characters leave room for the suffixes that a StatefulSet adds.
+*/}}
 {{- define "jatah.fullname" -}}
+{{- $app := .Values.nameOverride | default "jatah" -}}
 {{- $name := .Release.Name | replace "." "-" -}}
-{{- if ne .Chart.Name "jatah" }}{{ $name = printf "%s-%s" (include "jatah.name" .) $name }}{{ end -}}
-{{- if regexMatch "^[0-9]" $name }}{{ $name = printf "jatah-%s" $name }}{{ end -}}
-{{- if contains "jatah" $name }}{{ $name | trunc 50 | trimAll "-" }}{{ else }}{{ $name | trunc 44 | trimSuffix "-" }}-jatah{{ end -}}
+{{- $byAlias := ne (include "jatah.name" .) $app -}}
+{{- if $byAlias }}{{ $name = printf "%s-%s" (include "jatah.name" .) $name }}{{ end -}}
+{{- if regexMatch "^[0-9]" $name }}{{ $name = printf "%s-%s" $app $name }}{{ end -}}
+{{- if .Values.fullnameOverride -}}
+{{- .Values.fullnameOverride -}}
+{{- else if contains $app $name -}}
+{{- $name | trunc 50 | trimAll "-" -}}
+{{- else -}}
+{{- $name | trunc (int (sub 49 (len $app))) | trimSuffix "-" }}-{{ $app -}}
+{{- end -}}
+{{- end }}
+
+{{/* The alerts need "jatah" in the name of the job, and one job for each cluster. */}}
+{{- define "jatah.job" -}}
+{{- $job := printf "%s/%s" .Release.Namespace (include "jatah.fullname" .) -}}
+{{- $job }}{{ if not (contains "jatah" $job) }}/jatah{{ end -}}
+{{- end }}
+
+{{- define "jatah.serviceAccountName" -}}
+{{- .Values.serviceAccount.name | default (ternary (include "jatah.fullname" .) "default" .Values.serviceAccount.create) -}}
+{{- end }}
+
+{{/* Not empty on OpenShift. */}}
+{{- define "jatah.openShift" -}}
+{{- if .Capabilities.APIVersions.Has "security.openshift.io/v1" }}true{{ end -}}
+{{- end }}
+
+{{/*
+The node reads its Secrets and writes its volume as a member of fsGroup, whatever its user id is.
+OpenShift chooses that group itself, and refuses a pod that names another.
+*/}}
+{{- define "jatah.podSecurityContext" -}}
+{{- $context := deepCopy .Values.podSecurityContext -}}
+{{- $groupIsChosen := or (hasKey $context "fsGroup") (include "jatah.openShift" .) -}}
+{{- if not $groupIsChosen }}{{ $_ := set $context "fsGroup" 65532 }}{{ end -}}
+{{- toYaml $context -}}
 {{- end }}
 
 {{- define "jatah.selector" -}}

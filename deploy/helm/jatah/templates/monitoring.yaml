@@ -31,8 +31,8 @@ spec:
       authorization:
         credentials: {name: {{ . | quote }}, key: {{ $.Values.serviceMonitor.tokenSecret.key | quote }}}
       {{- end }}
-      relabelings: # Alerts need "jatah" in the name of the job, and one job for each cluster.
-        - {targetLabel: job, replacement: "{{ .Release.Namespace }}/{{ include "jatah.fullname" . }}"}
+      relabelings:
+        - {targetLabel: job, replacement: {{ include "jatah.job" . | quote }}}
 {{- end }}
 {{- if .Values.prometheusRule.enabled }}
 ---

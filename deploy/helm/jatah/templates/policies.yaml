@@ -7,6 +7,7 @@ metadata:
     {{- include "jatah.labels" . | nindent 4 }}
 spec:
   maxUnavailable: {{ .Values.podDisruptionBudget.maxUnavailable }}
+  unhealthyPodEvictionPolicy: AlwaysAllow # A pod that never gets ready must not hold up the drain of its machine.
   selector:
     matchLabels:
       {{- include "jatah.selector" . | nindent 6 }}
@@ -48,7 +49,8 @@ spec:
             matchLabels:
               {{- include "jatah.selector" . | nindent 14 }}
       ports: [{port: 7946, protocol: TCP}, {port: 7946, protocol: UDP}]
-    # This rule allows DNS. On OpenShift, change the port to 5353. For a DNS cache on the host, use an ipBlock.
+    # This rule allows DNS. For a DNS cache on the host, add a policy with an ipBlock.
+    {{- $dns := ternary 53 5353 (empty (include "jatah.openShift" .)) }}
     - to: [{namespaceSelector: {}}]
-      ports: [{port: 53, protocol: UDP}, {port: 53, protocol: TCP}]
+      ports: [{port: {{ $dns }}, protocol: UDP}, {port: {{ $dns }}, protocol: TCP}]
 {{- end }}

@@ -27,6 +27,7 @@ spec:
         {{- end }}
     spec:
       enableServiceLinks: false # The node needs none of a service's variables, such as JATAH_PORT.
+      serviceAccountName: {{ include "jatah.serviceAccountName" . | quote }}
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: {{ add .Values.preStopSeconds 20 }}
       {{- with .Values.image.pullSecrets }}
@@ -39,25 +40,18 @@ spec:
       priorityClassName: {{ . | quote }}
       {{- end }}
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
+        {{- include "jatah.podSecurityContext" . | nindent 8 }}
+      {{- with .Values.topologySpreadConstraints }}
       topologySpreadConstraints:
-        {{- if .Values.topologySpreadConstraints }}
-        {{- toYaml .Values.topologySpreadConstraints | nindent 8 }}
-        {{- else }}
-        {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
-        - maxSkew: 1
-          topologyKey: {{ . }}
-          whenUnsatisfiable: ScheduleAnyway
+        {{- range . }}
+        - {{ toYaml . | indent 10 | trim }}
+          {{- if not .labelSelector }}
           labelSelector:
             matchLabels:
               {{- include "jatah.selector" $ | nindent 14 }}
+          {{- end }}
         {{- end }}
-        {{- end }}
+      {{- end }}
       {{- with .Values.nodeSelector }}
       nodeSelector:
         {{- toYaml . | nindent 8 }}
@@ -66,10 +60,21 @@ spec:
       tolerations:
         {{- toYaml . | nindent 8 }}
       {{- end }}
-      {{- with .Values.affinity }}
       affinity:
+        {{- with .Values.affinity }}
         {{- toYaml . | nindent 8 }}
-      {{- end }}
+        {{- end }}
+        {{- if not (hasKey .Values.affinity "podAntiAffinity") }}
+        # A second spread constraint would not do: the scheduler ignores both on machines without a zone.
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    {{- include "jatah.selector" . | nindent 20 }}
+        {{- end }}
       containers:
         - name: jatah
           image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
@@ -82,6 +87,11 @@ spec:
             - {name: JATAH_CLUSTER_ADVERTISE, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - {name: JATAH_CLUSTER_JOIN, value: "{{ include "jatah.fullname" . }}-peers:7946"}
             - {name: JATAH_CLUSTER_EXPECT, value: {{ include "jatah.expect" . | quote }}}
+            {{- if .Values.zone }}
+            - {name: JATAH_CLUSTER_ZONE, value: {{ .Values.zone | quote }}}
+            {{- else if .Values.zoneFieldPath }}
+            - {name: JATAH_CLUSTER_ZONE, valueFrom: {fieldRef: {fieldPath: {{ .Values.zoneFieldPath | quote }}}}}
+            {{- end }}
             - {name: JATAH_CLUSTER_SECRET_FILE, value: "/etc/jatah-secret/{{ .Values.secretKey }}"}
             {{- if .Values.persistence.enabled }}
             - {name: JATAH_STATE_DIR, value: /var/lib/jatah}
@@ -167,6 +177,9 @@ spec:
             {{- if .Values.envoy.enabled }}
             - {name: envoy, mountPath: /etc/jatah-envoy, readOnly: true}
             {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         - name: config
           configMap: {name: {{ include "jatah.fullname" . }}}
@@ -183,6 +196,9 @@ spec:
         {{- if .Values.envoy.enabled }}
         - name: envoy
           configMap: {name: {{ include "jatah.envoyConfigMap" . | quote }}}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
   {{- if .Values.persistence.enabled }}
   volumeClaimTemplates:

@@ -1,0 +1,181 @@
+package process
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/goccy/go-yaml"
+)
+
+const (
+	chartDir  = "../../deploy/helm/jatah"
+	podSpec   = "StatefulSet.spec.template.spec."
+	nodeSpec  = podSpec + "containers.jatah."
+	zoneValue = nodeSpec + "env.JATAH_CLUSTER_ZONE."
+)
+
+// renderFields renders the release "shop". It returns the text of each field by its path, which begins with the kind
+// of the object. An item of a list goes by its name, or else by its index. Of each kind, the last object counts.
+func renderFields(t *testing.T, args ...string) map[string]string {
+	t.Helper()
+	fields := map[string]string{}
+	rendered := helmTemplate(t, append([]string{"shop", chartDir, "--namespace", "prod"}, args...)...)
+	for doc := range strings.SplitSeq(rendered, "\n---\n") {
+		var o map[string]any
+		if err := yaml.Unmarshal([]byte(doc), &o); err != nil {
+			t.Fatalf("%v in %s", err, doc)
+		}
+		flatten(fields, fmt.Sprint(o["kind"]), o)
+	}
+	return fields
+}
+
+func flatten(fields map[string]string, path string, value any) {
+	switch v := value.(type) {
+	case map[string]any:
+		for key, item := range v {
+			flatten(fields, path+"."+key, item)
+		}
+	case []any:
+		for i, item := range v {
+			object, _ := item.(map[string]any)
+			name, named := object["name"]
+			if !named {
+				name = i
+			}
+			flatten(fields, fmt.Sprint(path, ".", name), item)
+		}
+	default:
+		fields[path] = fmt.Sprint(v)
+	}
+}
+
+// chartCases has the arguments of Helm, and the fields that they must give. An empty text stands for no such field.
+var chartCases = []struct {
+	name, args string
+	want       map[string]string
+}{
+	{"defaults", "--set existingSecret=s", map[string]string{
+		"ServiceAccount.metadata.name":                      "shop-jatah",
+		podSpec + "serviceAccountName":                      "shop-jatah",
+		podSpec + "automountServiceAccountToken":            "false",
+		podSpec + "securityContext.runAsNonRoot":            "true",
+		podSpec + "securityContext.runAsUser":               "",
+		podSpec + "securityContext.runAsGroup":              "",
+		podSpec + "securityContext.fsGroup":                 "65532",
+		zoneValue + "valueFrom.fieldRef.fieldPath":          "metadata.labels['topology.kubernetes.io/zone']",
+		podSpec + "topologySpreadConstraints.0.topologyKey": "topology.kubernetes.io/zone",
+		// A machine that lacks the label of one constraint counts for none.
+		podSpec + "topologySpreadConstraints.1.topologyKey": "",
+		ownAntiAffinity: "kubernetes.io/hostname",
+		"NetworkPolicy.spec.egress.1.ports.0.port": "53",
+	}},
+	{"OpenShift", "--set existingSecret=s --api-versions security.openshift.io/v1", map[string]string{
+		podSpec + "securityContext.runAsNonRoot":   "true",
+		podSpec + "securityContext.fsGroup":        "",
+		"NetworkPolicy.spec.egress.1.ports.0.port": "5353",
+	}},
+	{"all parts", "--values " + chartDir + "/ci/all-values.yaml", map[string]string{
+		"StatefulSet.metadata.name":                "limits",
+		"StatefulSet.spec.serviceName":             "limits-peers",
+		nodeSpec + "env.JATAH_CLUSTER_JOIN.value":  "limits-peers:7946",
+		zoneValue + "value":                        "eu-1a",
+		zoneValue + "valueFrom.fieldRef.fieldPath": "",
+		podSpec + "securityContext.runAsUser":      "4000",
+		podSpec + "securityContext.fsGroup":        "5000",
+		podSpec + "volumes.limits.configMap.name":  "more-limits",
+		nodeSpec + "volumeMounts.limits.mountPath": "/etc/jatah-limits",
+		nodeSpec + "env.JATAH_LIMITS_DIR.value":    "/etc/jatah-limits",
+		ownAntiAffinity:                            "kubernetes.io/hostname",
+		podSpec + "topologySpreadConstraints.0.labelSelector.matchLabels.app.kubernetes.io/instance": "shop",
+		"ServiceAccount.metadata.annotations.example.com/team":                                       "shop",
+		// The alerts look for "jatah" in the job.
+		"ServiceMonitor.spec.endpoints.0.relabelings.0.replacement": "prod/limits/jatah",
+	}},
+	{"own choices", "--set existingSecret=s,nameOverride=limiter,serviceAccount.create=false,zoneFieldPath= " +
+		"--set-json affinity.podAntiAffinity={}", map[string]string{
+		"StatefulSet.metadata.name":                    "shop-limiter",
+		"Service.spec.selector.app.kubernetes.io/name": "limiter",
+		"ServiceAccount.kind":                          "",
+		podSpec + "serviceAccountName":                 "default",
+		zoneValue + "name":                             "",
+		ownAntiAffinity:                                "",
+	}},
+}
+
+const ownAntiAffinity = podSpec +
+	"affinity.podAntiAffinity.preferredDuringSchedulingIgnoredDuringExecution.0.podAffinityTerm.topologyKey"
+
+func TestTheChartFollowsItsValues(t *testing.T) {
+	besideOthers(t)
+	for _, c := range chartCases {
+		t.Run(c.name, func(t *testing.T) {
+			got := renderFields(t, strings.Fields(c.args)...)
+			for path, want := range c.want {
+				if got[path] != want {
+					t.Errorf("%s is %q, want %q", path, got[path], want)
+				}
+			}
+		})
+	}
+}
+
+func textOf(t *testing.T, path string) string {
+	t.Helper()
+	b, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(b)
+}
+
+func TestTheChartsPageListsEveryValue(t *testing.T) {
+	var values map[string]any
+	if err := yaml.Unmarshal([]byte(textOf(t, chartDir+"/values.yaml")), &values); err != nil {
+		t.Fatal(err)
+	}
+	page := textOf(t, chartDir+"/README.md")
+	for name := range values {
+		if !strings.Contains(page, "`"+name+"`") {
+			t.Errorf("README.md of the chart lacks %s", name)
+		}
+	}
+}
+
+// A reader who follows the guide must push the image that the chart and the manifests pull.
+func TestAllNameTheSameTagOfTheImage(t *testing.T) {
+	var chart struct {
+		AppVersion string `yaml:"appVersion"`
+	}
+	if err := yaml.Unmarshal([]byte(textOf(t, chartDir+"/Chart.yaml")), &chart); err != nil {
+		t.Fatal(err)
+	}
+	tag := regexp.MustCompile("(?:image: \"?jatah\\b:?|newTag: |\\$IMAGE:|image\\.tag=|VERSION=v|the tag `)([-\\w.]*)")
+	for _, file := range []string{
+		"deploy/helm/jatah/README.md",
+		"deploy/kubernetes/jatah.yaml",
+		"deploy/kubernetes/kustomization.yaml",
+		"deploy/kubernetes/sidecar.yaml",
+		"docs/how-to/deploy.md",
+	} {
+		mentions := tag.FindAllStringSubmatch(textOf(t, "../../"+file), -1)
+		if len(mentions) == 0 {
+			t.Errorf("%s names no tag", file)
+		}
+		for _, m := range mentions {
+			if m[1] != chart.AppVersion {
+				t.Errorf("%s has %q, but the chart's appVersion is %s", file, m[0], chart.AppVersion)
+			}
+		}
+	}
+}
+
+// The pods set runAsNonRoot and no user id. The kubelet then starts only an image whose user is a number above 0.
+func TestTheUserOfTheImageIsANumber(t *testing.T) {
+	if !regexp.MustCompile(`(?m)^USER [1-9]\d*(:\d+)?$`).MatchString(textOf(t, "../../deploy/Dockerfile")) {
+		t.Error("deploy/Dockerfile needs a line such as USER 65532")
+	}
+}
