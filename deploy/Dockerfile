@@ -3,9 +3,15 @@
 #   docker build -f deploy/Dockerfile --build-arg VERSION=v0.1.0 -t jatah .
 #   docker run --rm --read-only -p 127.0.0.1:8080:8080 jatah serve --http 0.0.0.0:8080 --limit api=100/min,burst=20
 
+# Where the program comes from: "compiled" from the source, or "released" if goreleaser has built it already.
+ARG PROGRAM=compiled
+
 # The digest decides, not the tag. docs/how-to/release.md says how to update it.
 FROM --platform=$BUILDPLATFORM \
-    golang:1.26.8@sha256:6c2a5538f964f1c82f97ad14988bf05de100d922d159d0e398b54c7b0ca0c6c9 AS build
+    golang:1.26.8@sha256:6c2a5538f964f1c82f97ad14988bf05de100d922d159d0e398b54c7b0ca0c6c9 AS base
+RUN mkdir -p /out/state
+
+FROM base AS compiled
 WORKDIR /src
 # Modules first: they change less often than the rest, and their layer is kept.
 COPY go.mod go.sum ./
@@ -18,16 +24,20 @@ ARG TARGETOS TARGETARCH
 RUN CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH \
     go build -trimpath -buildvcs=false \
     -ldflags "-s -w -X github.com/jatah-io/jatah/internal/cli.stamped=$VERSION" -o /out/jatah ./cmd/jatah
-RUN mkdir -p /out/state
+
+FROM scratch AS released
+COPY jatah /out/jatah
+
+FROM $PROGRAM AS program
 
 FROM scratch
 # Only commands such as `jatah take --addr https://...` use these certificates. Time zones are in the program.
-COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
-COPY --from=build /out/jatah /jatah
+COPY --from=base /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
+COPY --from=program /out/jatah /jatah
 COPY LICENSE internal/licenses/licenses.txt /licenses/
-COPY --from=build /usr/share/doc/ca-certificates/copyright /licenses/ca-certificates.txt
+COPY --from=base /usr/share/doc/ca-certificates/copyright /licenses/ca-certificates.txt
 # A volume that is made new takes over owner and mode of this directory.
-COPY --from=build --chown=65532:65532 /out/state /var/lib/jatah
+COPY --from=base --chown=65532:65532 /out/state /var/lib/jatah
 USER 65532:65532
 # For state_dir; nothing else is written, so that the container can be run with --read-only.
 VOLUME /var/lib/jatah

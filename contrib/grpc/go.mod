@@ -3,7 +3,7 @@ module github.com/jatah-io/jatah/contrib/grpc
 go 1.26.0
 
 require (
-	github.com/jatah-io/jatah v0.0.0
+	github.com/jatah-io/jatah v0.1.0
 	google.golang.org/genproto/googleapis/rpc v0.0.0-20260817212433-ac3dfec99bb1
 	google.golang.org/grpc v1.85.0
 	google.golang.org/protobuf v1.36.12
@@ -31,4 +31,5 @@ require (
 	golang.org/x/text v0.42.0 // indirect
 )
 
+// Only builds in this repository follow this line. Users get the version that is required above.
 replace github.com/jatah-io/jatah => ../..

@@ -3,7 +3,7 @@ module github.com/jatah-io/jatah/contrib/otel
 go 1.26.0
 
 require (
-	github.com/jatah-io/jatah v0.0.0
+	github.com/jatah-io/jatah v0.1.0
 	go.opentelemetry.io/otel v1.47.0
 	go.opentelemetry.io/otel/metric v1.47.0
 	go.opentelemetry.io/otel/sdk v1.47.0
@@ -39,4 +39,5 @@ require (
 	google.golang.org/protobuf v1.36.12 // indirect
 )
 
+// Only builds in this repository follow this line. Users get the version that is required above.
 replace github.com/jatah-io/jatah => ../..

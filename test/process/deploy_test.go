@@ -215,7 +215,8 @@ func TestTheUnitIsAccepted(t *testing.T) {
 		t.Fatal(err)
 	}
 	unit := filepath.Join(t.TempDir(), "jatah.service")
-	if err := os.WriteFile(unit, bytes.ReplaceAll(b, []byte("/usr/local/bin/jatah"), []byte(self)), 0o644); err != nil {
+	b = bytes.ReplaceAll(b, []byte("ExecStart=jatah "), []byte("ExecStart="+self+" "))
+	if err := os.WriteFile(unit, b, 0o644); err != nil {
 		t.Fatal(err)
 	}
 	if out, err := exec.Command(analyze, "verify", unit).CombinedOutput(); err != nil || len(bytes.TrimSpace(out)) > 0 {

@@ -1,0 +1,84 @@
+package release
+
+import (
+	"flag"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+const (
+	root   = "../.."
+	module = "github.com/jatah-io/jatah"
+)
+
+var tag = flag.String("tag", "", "the tag that is being released, such as v0.1.0")
+
+func read(t *testing.T, path ...string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(path...))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// find returns the first group of a pattern in a file of the repository.
+func find(t *testing.T, path, pattern string) string {
+	t.Helper()
+	match := regexp.MustCompile(pattern).FindStringSubmatch(read(t, root, path))
+	if match == nil {
+		t.Fatalf("%s has no match of %s", path, pattern)
+	}
+	return match[1]
+}
+
+// version returns the version that the chart names, without "v".
+func version(t *testing.T) string {
+	t.Helper()
+	return find(t, "deploy/helm/jatah/Chart.yaml", `(?m)^appVersion: "?([^"\s]+)`)
+}
+
+// nestedModules returns the folders of the nested modules that users import.
+func nestedModules(t *testing.T) []string {
+	t.Helper()
+	files, err := filepath.Glob(root + "/contrib/*/go.mod")
+	if err != nil || len(files) == 0 {
+		t.Fatalf("found no nested module: %v", err)
+	}
+	var folders []string
+	for _, file := range files {
+		folders = append(folders, "contrib/"+filepath.Base(filepath.Dir(file)))
+	}
+	return folders
+}
+
+// A release begins with this test, and passes its tag.
+func TestAllFilesNameOneVersion(t *testing.T) {
+	want := "v" + version(t)
+	for _, folder := range nestedModules(t) {
+		if got := find(t, folder+"/go.mod", module+` (v\S+)`); got != want {
+			t.Errorf("%s/go.mod requires %s, but the chart's appVersion is %s; name one version", folder, got, want)
+		}
+	}
+	if *tag == "" {
+		return
+	}
+	if *tag != want {
+		t.Errorf("the tag is %s, but the files name %s; see docs/how-to/release.md", *tag, want)
+	}
+	heading := find(t, "CHANGELOG.md", `(?m)^## (\S+)`)
+	if strings.TrimPrefix(heading, "v") != version(t) {
+		t.Errorf("the first section of CHANGELOG.md is %q; name it %s", heading, version(t))
+	}
+}
+
+func TestTheWorkflowUsesTheGoreleaserThatIsTested(t *testing.T) {
+	tested := find(t, ".ci/run", `readonly goreleaser=(\S+)`)
+	used := find(t, ".github/workflows/release.yml", ` version: v(\S+)`)
+	if used != tested {
+		t.Errorf("release.yml uses goreleaser %s, but .ci/run tests %s", used, tested)
+	}
+}

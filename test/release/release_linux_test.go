@@ -1,0 +1,134 @@
+package release
+
+import (
+	"debug/elf"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// The images need a Docker engine, and the bill of materials needs a tool that takes long to compile.
+// Other steps of .ci/run do what the hooks of "before" do.
+const skips = "--skip=docker,sbom,before"
+
+func TestASnapshot(t *testing.T) {
+	repository, _ := copyRepository(t)
+	// The tag of a nested module is the nearest, and must not be taken for a version.
+	repository.run(t, `git tag v1.2.3 && git commit -q --allow-empty -m next && git tag contrib/grpc/v1.2.4
+		git commit -q --allow-empty -m last
+		goreleaser release --snapshot `+skips)
+	const stamp = "jatah v1.2.3-SNAPSHOT-"
+	dist := shell{dir: filepath.Join(repository.dir, "dist")}
+
+	t.Run("checksums", func(t *testing.T) {
+		dist.expect(t, "sha256sum --check SHA256SUMS", ".tar.gz: OK", ".deb: OK", ".rpm: OK", ".apk: OK")
+	})
+	t.Run("archive", func(t *testing.T) {
+		dist.expect(t, "mkdir archive && tar -xvf *.tar.gz -C archive", "LICENSE", "licenses.txt")
+		dist.expect(t, "archive/jatah version", stamp)
+		checkStatic(t, dist.dir+"/archive/jatah")
+	})
+	t.Run("deb", func(t *testing.T) {
+		dist.run(t, "mkdir layers")
+		dist.expect(t, "unshare --mount --net --pid --fork bash -eu -o pipefail <<'END'\n"+useThePackage+"END",
+			stamp, "secret: 600", "first take: 200", "kept by the upgrade", "removed")
+	})
+	t.Run("example", func(t *testing.T) {
+		// check tries the addresses, and this machine lacks those of the example.
+		dist.run(t, `dpkg-deb --extract *.deb deb && deb/usr/bin/jatah key new >secret
+			export JATAH_CLUSTER_SECRET_FILE=secret
+			deb/usr/bin/jatah check --http 127.0.0.1:8080 --bind 0.0.0.0:7946 deb/usr/share/jatah/example.yaml`)
+	})
+}
+
+// useThePackage installs, runs, upgrades and removes the package. All changes go to layers over the machine's folders.
+// The script stands in for systemd: it runs the unit's command with the unit's variables.
+const useThePackage = `
+mount -t tmpfs tmpfs layers
+for dir in etc usr var; do
+	mkdir layers/$dir layers/$dir.work
+	mount -t overlay overlay -o lowerdir=/$dir,upperdir=layers/$dir,workdir=layers/$dir.work /$dir
+done
+mount -t tmpfs tmpfs /run
+ip link set lo up
+
+dpkg --install *.deb
+/usr/bin/jatah version
+stat -c 'secret: %a' /etc/jatah/secret
+
+unit=/usr/lib/systemd/system/jatah.service
+variables=$(sed -n 's|%d|/etc/jatah|; s|%S|/var/lib|; s/^Environment=//p' $unit)
+mkdir -p /var/lib/jatah
+timeout 60 env PATH=/usr/bin $variables $(sed -n 's/^ExecStart=//p' $unit) &
+until /usr/bin/jatah health; do kill -0 $! && sleep 0.1 || exit 1; done
+curl -sS --noproxy '*' -o /dev/null -w 'first take: %{http_code}\n' 127.0.0.1:8080/v1/take \
+	-H 'Content-Type: application/json' -d '{"limit": "api", "key": "alice"}'
+kill $!
+wait $!
+
+echo '# changed' >>/etc/jatah/jatah.yaml
+before=$(cat /etc/jatah/*)
+dpkg --install *.deb
+[[ $(cat /etc/jatah/*) == "$before" ]] && echo 'kept by the upgrade'
+
+dpkg --remove jatah
+[[ ! -e /usr/bin/jatah && -e /etc/jatah/secret ]] && echo removed
+`
+
+func checkStatic(t *testing.T, path string) {
+	t.Helper()
+	program, err := elf.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = program.Close() }()
+	libraries, err := program.ImportedLibraries()
+	if err != nil || len(libraries) > 0 {
+		t.Errorf("the program is not static: it needs %q, %v", libraries, err)
+	}
+}
+
+func TestAReleaseStopsAtAFailedCheck(t *testing.T) {
+	repository, _ := copyRepository(t)
+	for _, c := range []struct{ tag, reason string }{
+		{"v99.0.0", "the tag is v99.0.0, but the files name"},
+		{"v" + version(t), "NOT CHECKED"},
+	} {
+		repository.run(t, "git commit -q --allow-empty -m next && git tag "+c.tag)
+		out, err := repository.try(t, "GOVULNDB=file:///absent goreleaser release --clean --skip=docker,sbom")
+		if err == nil || !strings.Contains(out, c.reason) {
+			t.Errorf("%s: %v, want a failure with %q\n%s", c.tag, err, c.reason, out)
+		}
+	}
+	if tags := repository.run(t, "git ls-remote --tags origin"); tags != "" {
+		t.Errorf("published: %s", tags)
+	}
+}
+
+func TestUsersCanFetchARelease(t *testing.T) {
+	repository, remote := copyRepository(t)
+	released := "v" + version(t)
+	repository.run(t, fmt.Sprintf("git tag %s && git push -q origin %[1]s", released))
+	repository.run(t, "goreleaser release "+skips+",nfpm")
+
+	// The user has a module cache of their own, so that the machine's never holds a false release.
+	// Other modules come from the machine's cache, which go.sum has checked.
+	proxies := strings.Fields(repository.run(t, "go env GOMODCACHE GOPROXY"))
+	user := shell{dir: t.TempDir(), env: []string{
+		"GOMODCACHE=" + t.TempDir(), "GOBIN=" + t.TempDir(), "GOWORK=off", "GOSUMDB=off", "GOPRIVATE=" + module,
+		"GOPROXY=file://" + proxies[0] + "/cache/download," + proxies[1],
+		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url.file://" + remote + ".insteadOf",
+		"GIT_CONFIG_VALUE_0=https://" + module,
+		// With the settings of the release, Go need not compile the other modules again.
+		"CGO_ENABLED=0", "GOFLAGS=" + strings.TrimSpace(repository.run(t, "go env GOFLAGS")) + " -trimpath -modcacherw",
+	}}
+	user.expect(t, fmt.Sprintf(`go install %s/cmd/jatah@%s && "$GOBIN/jatah" version`, module, released),
+		"jatah "+released)
+	for _, folder := range nestedModules(t) {
+		nested := module + "/" + folder
+		user.dir = t.TempDir()
+		user.run(t, fmt.Sprintf("go mod init hello && go get %s@%s && go build %[1]s", nested, released))
+		user.expect(t, "go list -m "+module, module+" "+released)
+	}
+}
