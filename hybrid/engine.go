@@ -174,6 +174,9 @@ func (e *Engine) initMembers() {
 		OnTable:    e.onTable,
 		Recovered:  func(cause any) { e.Recovered("the election of the coordinator", cause) },
 	})
+	if !e.alone() {
+		cfg.Network = e.members.Network()
+	}
 }
 
 // initOwners makes the parts that decide for the keys of this node.

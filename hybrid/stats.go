@@ -127,7 +127,7 @@ func (e *Engine) counters() Counters {
 // Health is how a node stands as a member. It is cheap enough to be read each second.
 type Health struct {
 	Counters
-	Silent      []string // members that have not answered for three ticks
+	Silent      []string // members that have not answered three heartbeats in a row
 	Coordinator string   // "": none is known
 	Table       uint64   // version of the member table; 0: none
 	Members     []string // of that table

@@ -7,17 +7,6 @@ import (
 	"github.com/jatah-io/jatah/ring"
 )
 
-// A node at rest sends one packet per tick to each other member, beside those for leases.
-func TestMessagesAtRest(t *testing.T) {
-	for _, nodes := range []int{3, 10, 30} {
-		w := quiet(t, nodes, 0, slow(1))
-		w.sleep(50 * tick)
-		if want := 50 * nodes * (nodes - 1); w.messages < want*98/100 || w.messages > want*102/100 {
-			t.Errorf("%d nodes sent %d messages in 50 ticks, want about %d", nodes, w.messages, want)
-		}
-	}
-}
-
 func onDefaultRing(b *testing.B, nodes int, s Spec) *world {
 	w := newWorld(b, 1, nodes, s, 0)
 	w.cfg.Ring = ring.Config{}

@@ -36,8 +36,8 @@ type MemberInfo struct {
 	Leaving    bool          // it hands its keys over
 	Leased     bool          // it is in the table, answers, and has not said that its lease is over
 	Partitions int           // that it owns by this node's table
-	Silent     bool          // has not answered for three ticks
-	HeardAgo   time.Duration // since it last answered
+	Silent     bool          // has not answered three heartbeats in a row
+	HeardAgo   time.Duration // since it last answered. An idle member is asked only in turn.
 }
 
 // Info describes the members and the lease. longest is the length of a whole lease.

@@ -1,7 +1,8 @@
 // Package members tells the rest of the engine who owns a partition, and whether that owner answers.
 //
 // It runs package lease (lease.go), places the partitions under each new member table (placement.go), gives the store
-// its roles (table.go), and exchanges heartbeats with the other nodes (peer.go).
+// its roles (table.go), and exchanges heartbeats with the other nodes (heartbeat.go).
+// peer.go has what they show of each node.
 // All times are nanoseconds of this node's clock.
 //
 // A peer is any process that gossip or the table names. A member is a peer in the table. Only members own partitions.
@@ -80,6 +81,7 @@ type Members struct {
 	routes   atomic.Pointer[Routes]
 	leaseEnd atomic.Int64 // when the last lease ends or ended
 	ready    chan struct{}
+	turn     int // the place in Routes.others of the last heartbeat in turn. Only Tick uses it.
 
 	soleOwner atomic.Bool // see Last. Unlike the routes, it is set before the store has the table.
 
@@ -106,6 +108,7 @@ type Routes struct {
 	grace   time.Duration
 	peers   map[string]*Peer // the members, and the living nodes that may become members
 	alive   map[uint64]*Peer // the same by process
+	others  []*Peer          // the same without this node, by name. They begin after this node, so that turns differ by node.
 }
 
 // New returns the part of a node that has met nobody yet. Without a network, the node owns all partitions.

@@ -1,21 +1,18 @@
 package members
 
 import (
-	"maps"
-	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/jatah-io/jatah/internal/roundtrip"
-	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// Kind is the first field of a heartbeat.
-const Kind = 'H'
-
-// silentTicks is after how many ticks without an answer requests stop waiting for a node.
-// This node counts its own ticks, so its own pause does not make a peer look silent.
+// silentTicks is after how many unanswered heartbeats requests stop waiting for a node.
+// So neither a pause of this node nor a time without heartbeats makes a peer look silent.
 const silentTicks = 3
+
+// driftDivisor says how far two clocks may drift apart: by a thousandth of the time that passes.
+const driftDivisor = 1000
 
 // Peer is one process of a node, perhaps this one. It is safe for concurrent use.
 type Peer struct {
@@ -23,7 +20,7 @@ type Peer struct {
 	Paying atomic.Int32 // debts that are on their way to the peer
 	Dead   atomic.Bool  // the process was removed from the table on a proof of death
 
-	missed   atomic.Int32 // own ticks since heardAt
+	missed   atomic.Int32 // heartbeats that were sent since heardAt
 	heardAt  atomic.Int64 // the last proof that both directions work
 	listedAt atomic.Int64 // see welcome
 	unleased atomic.Bool  // the peer says that it has no lease
@@ -34,6 +31,11 @@ type Peer struct {
 	echoed   atomic.Int64 // the newest own time that the peer has echoed
 	arrived  atomic.Int64 // when the heartbeat of sent came. It is written before sent, and read after it.
 	trip     roundtrip.Path
+
+	used         atomic.Bool  // the engine has sent the peer a message since the last tick
+	usedUntil    atomic.Int64 // see usedPatiences
+	doubtedAt    atomic.Int64 // the peer is watched until it has echoed this time or a later one
+	excusedUntil atomic.Int64 // the peer was idle, so no answer could come before this time
 }
 
 // Heard notes an answer of the peer.
@@ -41,6 +43,9 @@ func (p *Peer) Heard(now int64) {
 	p.heardAt.Store(now)
 	p.missed.Store(0)
 }
+
+// quietFor returns for how long answers have been missing. Idle time does not count, and the result may be negative.
+func (p *Peer) quietFor(now int64) int64 { return now - max(p.heardAt.Load(), p.excusedUntil.Load()) }
 
 // HeardAt returns when a node last answered, or 0.
 func (m *Members) HeardAt(name string) int64 {
@@ -51,7 +56,9 @@ func (m *Members) HeardAt(name string) int64 {
 }
 
 // welcome gives a new member some ticks to answer and to get its lease.
+// It also asks for an echo at once: the peer's clock is unknown, or may have stood still.
 func (p *Peer) welcome(now int64) {
+	p.doubtedAt.Store(now)
 	p.Heard(now)
 	p.listedAt.Store(now)
 	p.unleased.Store(false)
@@ -63,7 +70,8 @@ func (p *Peer) OwnTime(sent, now int64) int64 {
 	if !p.ClockKnown() {
 		return now
 	}
-	return min(now, sent+p.offset.Load())
+	drift := max(0, sent-p.sent.Load()) / driftDivisor // the last heartbeat of an idle peer may be many seconds old
+	return min(now, sent+p.offset.Load()+drift)
 }
 
 // ClockKnown says that a heartbeat of the peer has arrived. Until then OwnTime cannot tell the age of a message.
@@ -78,7 +86,7 @@ func (m *Members) Patience() int64 {
 
 // silent says that a peer has not answered for a while, although this node has been sending.
 func (m *Members) silent(p *Peer, now int64) bool {
-	if p == m.Self || now-p.heardAt.Load() < m.Patience() {
+	if p == m.Self || p.quietFor(now) < m.Patience() {
 		return false
 	}
 	return p.missed.Load() >= silentTicks || m.Peer(p.Name) != p // a removed peer gets no heartbeats that it could miss
@@ -87,48 +95,6 @@ func (m *Members) silent(p *Peer, now int64) bool {
 // Available says that it is worth waiting for an owner: there is one, it answers, and it has a lease.
 func (m *Members) Available(p *Peer, now int64) bool {
 	return p != nil && !p.unleased.Load() && !m.silent(p, now)
-}
-
-// Tick sends a heartbeat to each node. leaving keeps the log quiet about the end of the lease.
-func (m *Members) Tick(now int64, leaving bool) {
-	m.tickSelf(now, leaving)
-	peers := m.Routes().peers
-	var w wire.Writer
-	for _, name := range slices.Sorted(maps.Keys(peers)) {
-		p := peers[name]
-		if p == m.Self {
-			continue
-		}
-		w.Reset()
-		w.Uint(Kind)
-		w.Uint(m.Process())
-		w.Int(now)
-		w.Int(p.sent.Load())
-		w.Bool(m.Self.unleased.Load())
-		w.Int(now - p.arrived.Load())
-		p.missed.Add(1)
-		m.sendHeartbeat(p, w.Bytes(), now)
-	}
-}
-
-// sendHeartbeat sends one way while the peer answers. Otherwise it sends a request, one at a time.
-// A request is repeated, so a few lost packets do not make the peer silent.
-func (m *Members) sendHeartbeat(p *Peer, msg []byte, now int64) {
-	overdue := now-p.heardAt.Load() >= int64(m.cfg.Tick)*3/2
-	probes := overdue && p.probing.CompareAndSwap(false, true)
-	if !probes {
-		_ = m.cfg.Network.Send(p.Name, msg) // the next tick sends another
-		return
-	}
-	done := func(_ []byte, err error) {
-		p.probing.Store(false)
-		if err == nil {
-			p.Heard(m.cfg.Now())
-		}
-	}
-	if err := m.cfg.Network.Request(p.Name, msg, done); err != nil {
-		done(nil, err)
-	}
 }
 
 // tickSelf notices a lease that stays away for more than a moment, and its return.
@@ -151,31 +117,6 @@ func (m *Members) tickSelf(now int64, leaving bool) {
 	}
 }
 
-// Receive takes in a heartbeat, of which the kind has been read.
-func (m *Members) Receive(now int64, r *wire.Reader) {
-	p := m.Running(r.Uint())
-	sent := r.Int()
-	echo := r.Int()
-	unleased := r.Bool()
-	held := r.Int() // for how long the peer had the echo
-	if r.Err() != nil || p == nil || p == m.Self {
-		return
-	}
-	if sent <= p.sent.Load() { // a later heartbeat has overtaken this one
-		return
-	}
-	p.offset.Store(p.nextOffset(sent, echo, now))
-	p.arrived.Store(now)
-	p.sent.Store(sent)
-	newcomer := now-p.listedAt.Load() < m.Patience() // its first lease is on the way
-	p.unleased.Store(unleased && !newcomer)
-	if echo > p.echoed.Load() && echo <= now {
-		p.echoed.Store(echo)
-		p.trip.Add(now-echo-held, now)
-		p.Heard(now)
-	}
-}
-
 // nextOffset estimates the own clock less the peer's, from a heartbeat that left at the time sent of the peer's clock.
 // By the own clock, the heartbeat left between echo and now. That gives the least and the most that the offset can be.
 func (p *Peer) nextOffset(sent, echo, now int64) int64 {
@@ -185,6 +126,6 @@ func (p *Peer) nextOffset(sent, echo, now int64) int64 {
 		return most
 	}
 	// The heartbeat may have hung on its way. So within these bounds, the offset grows only as clocks can drift.
-	drift := (sent - last) / 1000
+	drift := (sent - last) / driftDivisor
 	return min(most, max(least, p.offset.Load()+drift))
 }

@@ -2,6 +2,7 @@ package members
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/jatah-io/jatah/hybrid/internal/lease"
@@ -40,6 +41,11 @@ func (m *Members) adopt(old *lease.Table, now int64) {
 		m.Peer(e.Name).admitted.Store(true)
 		if !c.Stayed || !has(old, e.Peer) {
 			m.Peer(e.Name).welcome(now)
+		}
+	}
+	for _, name := range t.Lapsed {
+		if p := m.Peer(name); p != nil { // gossip needs seconds more, and operators should see the silence now
+			p.doubtedAt.Store(now)
 		}
 	}
 	m.cfg.Log.Debug("new member table", "version", t.Version, "members", len(t.Members),
@@ -148,6 +154,7 @@ func (m *Members) publish(r Routes) {
 	if !slices.Contains(r.Sharers, m.cfg.Node) {
 		r.Sharers = append(r.Sharers, m.cfg.Node)
 	}
+	r.others = r.peersAfter(m.cfg.Node)
 	r.Owners = make([]*Peer, len(r.Owners))
 	if m.placement != nil {
 		for i := range r.Owners {
@@ -155,4 +162,15 @@ func (m *Members) publish(r Routes) {
 		}
 	}
 	m.routes.Store(&r)
+}
+
+// peersAfter returns the peers that follow a name in sorted order, and then those that precede it.
+func (r *Routes) peersAfter(name string) []*Peer {
+	names := slices.Sorted(maps.Keys(r.peers))
+	own, _ := slices.BinarySearch(names, name)
+	peers := make([]*Peer, 0, len(names))
+	for _, other := range slices.Concat(names[own+1:], names[:own]) {
+		peers = append(peers, r.peers[other])
+	}
+	return peers
 }

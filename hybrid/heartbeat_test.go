@@ -1,0 +1,168 @@
+package hybrid
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/members"
+)
+
+// idleFleet is a cluster in which a turn of heartbeats takes 3 s. The asker and the owner of the key do not coordinate,
+// so a cut between them costs no lease.
+func idleFleet(t *testing.T) (w *world, asker, home *simNode, key string) {
+	w = newWorld(t, *firstSeed, 31, slow(100).in(Strict, FallbackShare), 20).start(31)
+	w.sleep(2 * sec)
+	coordinator := w.named(w.nodes[0].e.Info().Coordinator)
+	key = w.keys[slices.IndexFunc(w.keys, func(key string) bool { return w.owner(key) != coordinator })]
+	home = w.owner(key)
+	others := w.others(key)
+	asker = others[slices.IndexFunc(others, func(n *simNode) bool { return n != coordinator })]
+	return w, asker, home, key
+}
+
+// sees returns what a node says of another.
+func (n *simNode) sees(o *simNode) MemberInfo {
+	all := n.e.Info().Members
+	return all[slices.IndexFunc(all, func(m MemberInfo) bool { return m.Name == o.name })]
+}
+
+// heartbeatsIn counts the heartbeats of the next ticks between two nodes, in both directions.
+func (w *world) heartbeatsIn(ticks int64, a, b *simNode) (count int64) {
+	w.lose = func(from, to *simNode, kind byte) bool {
+		forth, back := from == a && to == b, from == b && to == a
+		if kind == members.Kind && (forth || back) {
+			count++
+		}
+		return false
+	}
+	w.sleep(ticks * tick)
+	w.lose = nil
+	return count
+}
+
+// Up to five nodes send each other a heartbeat in each tick. In a larger cluster, each sends one and answers one.
+func TestMessagesAtRest(t *testing.T) {
+	for nodes, perTick := range map[int]int{3: 2, 5: 4, 6: 2, 10: 2, 40: 2} {
+		w := quiet(t, nodes, 0, slow(1))
+		w.sleep(3 * sec)
+		w.messages = 0
+		w.sleep(50 * tick)
+		if want := 50 * nodes * perTick; w.messages < want*95/100 || w.messages > want*105/100 {
+			t.Errorf("%d nodes sent %d messages in 50 ticks, want about %d", nodes, w.messages, want)
+		}
+	}
+}
+
+func TestAnIdlePeerIsNotSilent(t *testing.T) {
+	w, asker, _, _ := idleFleet(t)
+	var longest time.Duration
+	for range 200 {
+		w.sleep(tick / 3)
+		for _, m := range asker.e.Info().Members {
+			longest = max(longest, m.HeardAgo)
+			if m.Silent || !m.Leased {
+				t.Fatalf("an idle member looks ill: %+v", m)
+			}
+		}
+	}
+	if longest < time.Second || longest > 3100*time.Millisecond {
+		t.Errorf("the longest time without an answer was %v, want up to one turn", longest)
+	}
+}
+
+func TestAPeerInUseGetsAHeartbeatInEachTick(t *testing.T) {
+	w, asker, home, key := idleFleet(t)
+	asker.user(key).passes(1)
+	if got := w.heartbeatsIn(10, asker, home); got < 18 || got > 24 {
+		t.Errorf("%d heartbeats and answers in the 10 ticks after an ask, want about 20", got)
+	}
+	w.sleep(3 * sec)
+	if got := w.heartbeatsIn(30, asker, home); got > 4 {
+		t.Errorf("%d heartbeats and answers in an idle turn, want at most 4", got)
+	}
+}
+
+// The owner keeps its lease, so only heartbeats can show the cut.
+func TestAsksStopWaitingForAnIdlePeerThatIsCutOff(t *testing.T) {
+	w, asker, home, key := idleFleet(t)
+	w.until(4*sec, "a long pause of heartbeats", func() bool { return asker.sees(home).HeardAgo > time.Second })
+	w.sever(asker, home)
+	began := w.now
+	asker.user(key).passes(1)
+	if waited := time.Duration(w.now - began); waited > asker.e.cfg.AskTimeout+5*time.Millisecond {
+		t.Errorf("the first ask has waited %v", waited)
+	}
+	w.sleep(3 * tick)
+	began = w.now
+	asker.user(key).passes(1)
+	if w.now != began {
+		t.Errorf("a later ask has waited %v", time.Duration(w.now-began))
+	}
+
+	w.sleep(10 * sec) // the peer is no longer in use
+	if !asker.sees(home).Silent {
+		t.Error("the peer is no longer silent")
+	}
+	w.mend()
+	w.sleep(2 * tick)
+	if asker.sees(home).Silent {
+		t.Error("the peer is still silent")
+	}
+}
+
+func TestACutBetweenIdlePeersShowsWithinATurn(t *testing.T) {
+	w, asker, home, _ := idleFleet(t)
+	w.sever(asker, home)
+	w.until(34*tick, "silence", func() bool { return asker.sees(home).Silent && home.sees(asker).Silent })
+}
+
+// Gossip says nothing here. The member table tells each node whom to check.
+func TestAllNodesSeeADeadIdlePeerWithinASecondAndAHalf(t *testing.T) {
+	w, _, home, _ := idleFleet(t)
+	w.isolate(home)
+	w.sleep(15 * tick)
+	for _, n := range w.nodes {
+		if n != home && !n.sees(home).Silent {
+			t.Errorf("%s sees %+v", n.name, n.sees(home))
+		}
+	}
+}
+
+// Nobody asks a peer without a lease. So it must stay watched, or requests would avoid it until its next turn.
+func TestAnIdlePeerIsUsedAsSoonAsItsLeaseIsBack(t *testing.T) {
+	w, asker, _, _ := idleFleet(t)
+	for _, n := range w.nodes {
+		n.leaseDelay = 600 * ms // no answer of a coordinator comes in time
+	}
+	w.sleep(4 * sec)
+	unleased := func(m MemberInfo) bool { return !m.Leased }
+	if !slices.ContainsFunc(asker.e.Info().Members, func(m MemberInfo) bool { return m.Name != asker.name && !m.Leased }) {
+		t.Fatal("all peers seem to have a lease")
+	}
+	for _, n := range w.nodes {
+		n.leaseDelay = 0
+	}
+	w.until(10*sec, "leases", func() bool {
+		return !slices.ContainsFunc(w.nodes, func(n *simNode) bool { return n.e.Info().Lease == 0 })
+	})
+	w.sleep(3 * tick)
+	if slices.ContainsFunc(asker.e.Info().Members, unleased) {
+		t.Errorf("%s has missed a lease: %+v", asker.name, asker.e.Info().Members)
+	}
+}
+
+func TestANewPeerIsMeasuredAtOnce(t *testing.T) {
+	w := quiet(t, 30, 1, slow(1))
+	newcomer := w.nodes[30]
+	w.revive(newcomer)
+	w.until(5*sec, "the join", func() bool { return newcomer.e.members.Started() })
+	w.sleep(5 * tick)
+	for _, n := range w.nodes[:30] {
+		for _, p := range []*members.Peer{n.e.members.Peer(newcomer.name), newcomer.e.members.Peer(n.name)} {
+			if !p.ClockKnown() || p.RoundTrip() == 0 {
+				t.Errorf("%s and the newcomer have not exchanged heartbeats", n.name)
+			}
+		}
+	}
+}

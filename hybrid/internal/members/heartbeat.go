@@ -1,0 +1,143 @@
+package members
+
+import "github.com/jatah-io/jatah/internal/wire"
+
+// A heartbeat tells a peer this node's clock, and whether this node has a lease. It also echoes the peer's last
+// heartbeat. The echo proves that both directions work, and gives the round trip.
+//
+// A node watches the peers that it uses, and sends them a heartbeat in each tick. All other peers are idle. One idle
+// peer gets a heartbeat in each tick, in turn. So the traffic of an idle node does not grow with the cluster.
+// A node answers the heartbeat of a peer that it does not watch, because that peer would get no echo otherwise.
+
+// Kind is the first field of a heartbeat.
+const Kind = 'H'
+
+const (
+	// fewPeers is up to how many peers a node watches them all. That costs little more than turns and answers do.
+	fewPeers = 4
+	// usedPatiences is for how many times Patience a peer stays in use after a message to it: about 2 s.
+	// A backup must hear its owner for more than a second after the last change: see replica.Config.HeardAt.
+	usedPatiences = 7
+)
+
+// Network returns Config.Network in a form that notes which peers are in use. The engine must send through it.
+func (m *Members) Network() Network { return watchedNetwork{Network: m.cfg.Network, m: m} }
+
+type watchedNetwork struct {
+	Network
+	m *Members
+}
+
+func (n watchedNetwork) Send(to string, msg []byte) error {
+	n.m.use(to)
+	return n.Network.Send(to, msg)
+}
+
+func (n watchedNetwork) Request(to string, msg []byte, done func([]byte, error)) error {
+	n.m.use(to)
+	return n.Network.Request(to, msg, done)
+}
+
+// use notes a message to a node. It reads no clock, and writes at most once a tick.
+func (m *Members) use(name string) {
+	if p := m.Peer(name); p != nil && !p.used.Load() {
+		p.used.Store(true)
+	}
+}
+
+// watches says that a peer gets a heartbeat in each tick.
+func (m *Members) watches(p *Peer, now int64) bool {
+	inUse := now < p.usedUntil.Load()
+	inDoubt := p.echoed.Load() < p.doubtedAt.Load()
+	awaitsLease := p.unleased.Load() // nobody uses such a peer, so only a heartbeat shows that its lease is back
+	return inUse || inDoubt || awaitsLease || p.Measuring() || len(m.Routes().others) <= fewPeers
+}
+
+// Tick sends the heartbeats that are due. leaving keeps the log quiet about the end of the lease.
+// Call it from one goroutine at a time.
+func (m *Members) Tick(now int64, leaving bool) {
+	m.tickSelf(now, leaving)
+	others := m.Routes().others
+	m.turn = (m.turn + 1) % max(1, len(others))
+	var w wire.Writer
+	for i, p := range others {
+		if used := p.used.Swap(false); used {
+			p.usedUntil.Store(now + usedPatiences*m.Patience())
+		}
+		awaited := p.missed.Load() > 0
+		overdue := p.quietFor(now) >= int64(m.cfg.Tick)*3/2
+		hasTurn := i == m.turn
+		switch {
+		case m.watches(p, now) || hasTurn:
+		case !awaited:
+			p.excusedUntil.Store(now + p.RoundTrip())
+			continue
+		case !overdue: // the answer of a far peer is still on its way
+			continue
+		}
+		p.missed.Add(1)
+		m.writeHeartbeat(&w, p, now, false)
+		m.sendHeartbeat(p, w.Bytes(), overdue)
+	}
+}
+
+func (m *Members) writeHeartbeat(w *wire.Writer, p *Peer, now int64, isAnswer bool) {
+	w.Reset()
+	w.Uint(Kind)
+	w.Uint(m.Process())
+	w.Int(now)
+	w.Int(p.sent.Load())
+	w.Bool(m.Self.unleased.Load())
+	w.Int(now - p.arrived.Load())
+	w.Bool(isAnswer)
+}
+
+// sendHeartbeat sends one way while the peer answers. If an answer is overdue, it sends a request, one at a time.
+// A request is repeated, so a few lost packets do not make the peer silent.
+func (m *Members) sendHeartbeat(p *Peer, msg []byte, overdue bool) {
+	probes := overdue && p.probing.CompareAndSwap(false, true)
+	if !probes {
+		_ = m.cfg.Network.Send(p.Name, msg) // another follows unless it is answered
+		return
+	}
+	done := func(_ []byte, err error) {
+		p.probing.Store(false)
+		if err == nil {
+			p.Heard(m.cfg.Now())
+		}
+	}
+	if err := m.cfg.Network.Request(p.Name, msg, done); err != nil {
+		done(nil, err)
+	}
+}
+
+// Receive takes in a heartbeat, of which the kind has been read.
+func (m *Members) Receive(now int64, r *wire.Reader) {
+	p := m.Running(r.Uint())
+	sent := r.Int()
+	echo := r.Int()
+	unleased := r.Bool()
+	held := r.Int() // for how long the peer had the echo
+	isAnswer := r.Bool()
+	if r.Err() != nil || p == nil || p == m.Self {
+		return
+	}
+	if sent <= p.sent.Load() { // a later heartbeat has overtaken this one
+		return
+	}
+	p.offset.Store(p.nextOffset(sent, echo, now))
+	p.arrived.Store(now)
+	p.sent.Store(sent)
+	newcomer := now-p.listedAt.Load() < m.Patience() // its first lease is on the way
+	p.unleased.Store(unleased && !newcomer)
+	if echo > p.echoed.Load() && echo <= now {
+		p.echoed.Store(echo)
+		p.trip.Add(now-echo-held, now)
+		p.Heard(now)
+	}
+	if !isAnswer && !m.watches(p, now) {
+		var w wire.Writer
+		m.writeHeartbeat(&w, p, now, true)
+		_ = m.cfg.Network.Send(p.Name, w.Bytes()) // the peer asks again
+	}
+}
