@@ -144,6 +144,28 @@ func TestAnOldFileUndoesNoLaterChange(t *testing.T) {
 	}
 }
 
+// The new owner drops the keys as soon as it has the old records. In about half of the worlds, its tombstones reach
+// the former owner before the reply to the hand-off does.
+func TestTombstonesOvertakeTheEndOfAHandOff(t *testing.T) {
+	for seed := range uint64(8) {
+		w, saved := newWorld(t, *firstSeed+seed, 3, slow(100), 12), files{}
+		w.cfg.Saves, w.onBoot = true, saved.restorer(w)
+		n := w.start(3).nodes[0]
+		n.takeEach(40)
+		w.sleep(3 * sec)
+		saved.write(w.nodes[2])
+		oldFileStories["its disk was full, and it starts first"](w, saved, func() {
+			laterChanges["removed limit"].change(n.user(""))
+			w.sleep(3 * sec)
+		})
+		w.nodes[1].kill()
+		w.reviveAll()
+		for _, key := range w.keys {
+			n.user(key).has(100)
+		}
+	}
+}
+
 // Each node stops with another table. One file is lost, and the nodes start in every order.
 func TestFilesOfASlowStopAddUp(t *testing.T) {
 	for lost := range 3 {

@@ -318,6 +318,11 @@ func (s *Store) put(p *Partition, now int64, r, scratch *Record) {
 	if p.open {
 		s.cfg.Contents.Flush(p)
 	}
+	// A tombstone can meet a hand-off, at either end. Its sender has seen the record here, so a merge would undo it.
+	if p.current && !p.open && string(r.Data) == Tombstone {
+		p.Put(r, true)
+		return
+	}
 	if p.merges() && p.Get(r.Table, r.Key, scratch) {
 		r = s.cfg.Contents.Merge(now, scratch, r)
 		if r == scratch { // the record brings nothing new
