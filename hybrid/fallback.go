@@ -31,7 +31,7 @@ func (r *request) fallBack(now int64) {
 		r.failUndecided()
 		return
 	}
-	known := r.known(now)
+	known := r.known(e.asks.Unanswered(&r.Request, r.to), now)
 	r.describeKnown(known, now)
 	switch r.Op {
 	case owner.Take, owner.Acquire:
@@ -141,9 +141,13 @@ func (e *Engine) sharers(now int64) int {
 
 // known returns the last balance that this node knows of the key, less the credit that it has spent since.
 // The newest of three sources counts: the fallback's table, a record of the key here, or the standing account.
-func (r *request) known(now int64) fallback.Balance {
+// The balance leaves out the unanswered tokens, so that no request is counted against itself.
+func (r *request) known(unanswered owner.Unanswered, now int64) fallback.Balance {
 	e := r.limit.e
-	b := e.fallback.Balance(&r.Request, now)
+	heard := e.fallback.Balance(&r.Request, now)
+	b := heard
+	account := e.standing.Known(&r.Request, now)
+	spent := account.Spent
 	if d, at := e.owner.Look(now, r.Request); at > b.At {
 		if r.def.Permits {
 			d.Used -= e.permits.count(r)
@@ -152,18 +156,30 @@ func (r *request) known(now int64) fallback.Balance {
 		b.Free = b.Rule.Limit() - max(0, d.Used)
 		b.Next = d.Next
 		b.ResetAfter = d.ResetAfter
+		if at >= account.SpentAt { // the record may have the uses of a sync whose reply is lost
+			spent = account.Unsent
+		}
 	}
-	account := e.standing.Known(&r.Request, now)
+	mayHaveCounted := unanswered.In(b.At)
 	stillRefills := now < account.At+int64(account.ResetAfter)
 	if account.At > b.At && stillRefills {
 		b.At = account.At
 		b.Free = account.Free
 		b.Next = 0
 		b.ResetAfter = account.ResetAfter
+		spent = account.Spent
+		mayHaveCounted = unanswered.In(b.At + int64(e.cfg.AskTimeout)) // a sync is answered later than it is sent
 	}
-	if account.Spent > 0 {
+	if mayHaveCounted > 0 {
+		most := b.Rule.Limit()
+		if heard.At != 0 && heard.At < unanswered.Since { // the key had no more than this before
+			most = heard.Remaining(b.At)
+		}
+		b.Free = max(b.Free, min(b.Free+mayHaveCounted, most))
+	}
+	if spent > 0 {
 		b.At = cmp.Or(b.At, account.SpentAt)
-		b.Free -= account.Spent
+		b.Free -= spent
 	}
 	if r.entry != nil && b.At != 0 {
 		b.Free -= r.entry.Unreported()

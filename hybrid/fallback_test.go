@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/ask"
 )
 
 // outage is a cluster of three in which the owner of "k" has fallen silent, but keeps its lease.
@@ -189,5 +191,25 @@ func TestAShortTickDoesNotShortenTheAskTimeout(t *testing.T) {
 	w.after(60*ms, w.mend)
 	if d := n.ask("k", 1); !d.OK {
 		t.Errorf("%+v", d)
+	}
+}
+
+// The owner carries each take out, and its answers are lost. The backup's copy of the record has the takes.
+func TestATakeIsNotCountedAgainstItself(t *testing.T) {
+	for _, costs := range [][]int64{{666}, {100, 100}} {
+		w := newWorld(t, *firstSeed, 3, slow(1000), 1)
+		w.cfg.AskTimeout = 150 * time.Millisecond // the copy arrives meanwhile
+		o, backup, _ := w.start(3).roles("k")
+		o.charge("k", 1000-668)
+		w.sleep(2 * tick)
+		w.lose = func(from, _ *simNode, kind byte) bool { return from == o && kind == ask.Kind }
+		for i, cost := range costs {
+			if d := backup.ask("k", cost); !d.OK {
+				t.Errorf("take %d of %v, with 668 left: %+v", i, costs, d)
+			}
+		}
+		w.mend()
+		w.sleep(sec)
+		w.verifyQuotas()
 	}
 }

@@ -281,7 +281,7 @@ func (r *request) neverFits() bool { return r.Op == owner.Check && r.N > r.def.s
 
 // refuseForEver refuses a take that never fits, without asking the owner.
 func (r *request) refuseForEver(now int64) {
-	r.describeKnown(r.known(now), now)
+	r.describeKnown(r.known(owner.Unanswered{}, now), now)
 	r.result.RetryAfter = bucket.Never
 }
 

@@ -292,7 +292,7 @@ func (p *part) checkHere(now int64) {
 
 // checkLastRefusal refuses the part if the owner's last refusal still holds.
 func (p *part) checkLastRefusal(now int64) {
-	p.describeKnown(p.known(now), now)
+	p.describeKnown(p.known(owner.Unanswered{}, now), now)
 	if p.hasCurrentEntry() {
 		p.result.RetryAfter, _ = p.entry.Refused(p.N, now)
 	}

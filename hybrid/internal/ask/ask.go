@@ -331,6 +331,34 @@ func (c *Client) Overdue(p *members.Peer) bool {
 	return slices.ContainsFunc(c.lanes, func(l *lane) bool { return l.to == p && l.overdue > 0 })
 }
 
+// Unanswered returns the tokens of a request's key that are on their way to a node, or whose answer is.
+func (c *Client) Unanswered(r *owner.Request, to *members.Peer) (u owner.Unanswered) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, l := range c.lanes {
+		if l.to != to {
+			continue
+		}
+		for _, x := range l.calls {
+			for _, a := range x.asks {
+				if a.charges(r) {
+					u.Tokens += min(a.Request.N, r.Policy.Rule.Limit()-u.Tokens)
+					u.Since = min(cmp.Or(u.Since, a.Sent), a.Sent)
+				}
+			}
+		}
+	}
+	return u
+}
+
+// charges says that the ask uses tokens of the key of r.
+func (a *Ask) charges(r *owner.Request) bool {
+	own := a.Request
+	sameKey := own.Hash == r.Hash && own.Key == r.Key && own.Policy.Limit == r.Policy.Limit
+	usesTokens := own.Op == owner.Take || own.Op == owner.Charge
+	return sameKey && usesTokens && own.N > 0
+}
+
 // Close times out all asks, and takes no new ones.
 func (c *Client) Close(now int64) {
 	c.mu.Lock()

@@ -72,6 +72,21 @@ type Credit struct {
 	Want                    int64 // how much the node would like to hold
 }
 
+// Unanswered is the tokens of a key that a node has sent to the owner, in takes and debts without an answer so far.
+// The owner may have counted them. A balance that reaches the node another way then lacks them already.
+type Unanswered struct {
+	Tokens int64
+	Since  int64 // when the first of them left
+}
+
+// In returns the tokens that a balance of the given time may have counted.
+func (u Unanswered) In(balanceAt int64) int64 {
+	if balanceAt < u.Since {
+		return 0
+	}
+	return u.Tokens
+}
+
 // Uses is what a node has spent of a key on standing credit, in tokens.
 // The counters only grow, so a report may be lost, late or repeated.
 type Uses struct {

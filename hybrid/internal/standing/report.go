@@ -43,6 +43,7 @@ type Known struct {
 	ResetAfter time.Duration
 	Spent      int64 // tokens of this node that Free does not have; 0 once they have refilled
 	SpentAt    int64
+	Unsent     int64 // the part of Spent of which no owner can have heard
 }
 
 // Known returns what the account of a request's key knows. Without an account, all numbers are 0.
@@ -59,6 +60,7 @@ func (t *Table) Known(r *owner.Request, now int64) Known {
 	refilledAt := spentAt + int64(a.policy.Rule.ResetAfter(0, spentAt, spent))
 	if now < refilledAt {
 		known.Spent, known.SpentAt = spent, spentAt
+		known.Unsent = min(spent, max(0, a.total()-a.sent))
 	}
 	return known
 }
