@@ -49,7 +49,7 @@ func (l *sentList) add(s *sentRequest, now int64) {
 	}
 	l.mu.Unlock()
 	if late {
-		s.TimedOut(now)
+		s.giveUp(now)
 	}
 }
 
@@ -60,6 +60,6 @@ func (l *sentList) timeOut(now int64) {
 	requests := l.requests
 	l.mu.Unlock()
 	for _, s := range requests {
-		s.TimedOut(now)
+		s.giveUp(now)
 	}
 }

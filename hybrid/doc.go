@@ -19,6 +19,7 @@
 //   - request.go: an operation that needs the owner. pending.go: the wait for an owner on another node.
 //   - serve.go: the messages of other nodes. decide.go: this node decides as the owner.
 //   - fallback.go: a decision without the owner. debt.go: the owner is told of it later.
+//     standin.go: another node decides in a short outage.
 //   - forget.go: the nodes forget their refusals after a reset or a refund.
 //   - amounts.go: the amounts that a request brings. override_day.go: the billing day of a key.
 //   - decision.go and types.go: what callers get.

@@ -59,6 +59,9 @@ func (r *request) tellLater(now int64) {
 	e := r.limit.e
 	r.result.OK = true
 	r.result.Source = SourceShare
+	if r.standIn == nil { // else All.refund has told it
+		r.tellStandIn(r.findStandIn(now), now)
+	}
 	if r.underWay { // the owner may still answer, and correctLate sees to the rest then
 		return
 	}
@@ -103,14 +106,19 @@ func (r *request) takeWithoutOwner(known fallback.Balance, now int64) {
 	}
 }
 
-// takeFromShare decides by this node's share of the limit. What it lets in is a debt.
+// takeFromShare decides by this node's share of the limit, or follows a stand-in. What it lets in is a debt.
 func (r *request) takeFromShare(known fallback.Balance, now int64) {
 	e, d := r.limit.e, &r.result
 	nodes := e.sharers(now)
-	if r.def.Permits {
+	switch {
+	case r.def.Permits:
 		share := (r.def.spec.capacity + int64(nodes) - 1) / int64(nodes) // rounded up
 		r.answer = e.permits.share(r, min(share, known.Free))
-	} else {
+	case r.standIn != nil:
+		if kept := e.withRoom(func() bool { return e.fallback.Follow(&r.Request, &r.answer, known, nodes, now) }); !kept {
+			r.answer = owner.Decision{Status: owner.Full}
+		}
+	default:
 		e.withRoom(func() bool {
 			r.answer = e.fallback.Take(&r.Request, known, nodes, now)
 			return r.answer.Status != owner.Full
@@ -168,7 +176,7 @@ func (r *request) known(unanswered owner.Unanswered, now int64) fallback.Balance
 		b.Next = 0
 		b.ResetAfter = account.ResetAfter
 		spent = account.Spent
-		mayHaveCounted = unanswered.In(b.At + int64(e.cfg.AskTimeout)) // a sync is answered later than it is sent
+		mayHaveCounted = unanswered.In(b.At + e.answerWait()) // a sync is answered later than it is sent
 	}
 	if mayHaveCounted > 0 {
 		most := b.Rule.Limit()

@@ -7,9 +7,13 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/ask"
+	"github.com/jatah-io/jatah/hybrid/internal/fallback"
 )
 
-// outage is a cluster of three in which the owner of "k" has fallen silent, but keeps its lease.
+// longOutage is a time after which the nodes have noticed an outage, and ask no stand-in any more.
+const longOutage = int64(fallback.StandInFor) + 5*tick
+
+// outage is a cluster of three in which the owner of "k" has been silent for longOutage, but keeps its lease.
 // The returned node has no backup of the key. It has used so many tokens of it before, in a row.
 func outage(t testing.TB, s Spec, used int) (*world, *simNode) {
 	w := quiet(t, 3, 0, s)
@@ -17,7 +21,7 @@ func outage(t testing.TB, s Spec, used int) (*world, *simNode) {
 	expect(t, "passed before the outage", []int{n.takes("k", used)}, used)
 	w.sleep(2 * tick)
 	w.mute(o)
-	w.sleep(5 * tick)
+	w.sleep(longOutage)
 	return w, n
 }
 

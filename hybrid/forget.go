@@ -55,6 +55,7 @@ func (e *Engine) serveForget(r *owner.Request) {
 		e.resetShare(r, now)
 	case r.N == 0: // the key is full now, so the fallback must not refuse by an old balance
 		e.fallback.Heard(r, &owner.Decision{}, false, now)
+		e.fallback.DropPool(r)
 	}
 	if l, ok := e.Lookup(r.Policy.Limit); ok {
 		l.forget(r.Key, e.Now())

@@ -3,20 +3,25 @@ package hybrid
 import (
 	"context"
 	"strings"
-	"sync/atomic"
+	"sync"
 
 	"github.com/jatah-io/jatah/hybrid/internal/ask"
+	"github.com/jatah-io/jatah/hybrid/internal/members"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
 
-// sentRequest is a request that waits for an owner. The answer, the timeout and the caller's context race to end it.
+// sentRequest is a request that waits for an owner. The answer, a stand-in, the timeout and the caller's context race
+// to end it.
 type sentRequest struct {
 	request
 	ask     ask.Ask
-	ended   atomic.Bool
 	then    func(*request) // gets the result; if nil, done gets it
 	done    chan *request
 	pending Pending
+
+	mu       sync.Mutex
+	ended    bool // somebody has claimed the end, and may change request
+	passedOn bool // a stand-in was asked after the owner
 }
 
 func (s *sentRequest) asPending() *Pending {
@@ -35,6 +40,7 @@ func (r *request) ask(now int64, then func(*request)) *sentRequest {
 	}
 	r.report(now)
 	s := r.copyToSend(then)
+	s.began = now
 	if waitsLong {
 		s.ask.Until = now + e.values.maxWait()
 	}
@@ -89,7 +95,19 @@ func (r *request) class() ask.Class {
 }
 
 // claimEnd returns true for the first caller. Only that caller delivers a result.
-func (s *sentRequest) claimEnd() bool { return !s.ended.Swap(true) }
+func (s *sentRequest) claimEnd() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	first := !s.ended
+	s.ended = true
+	return first
+}
+
+func (s *sentRequest) hasEnded() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.ended
+}
 
 // wait returns the request with its result.
 func (s *sentRequest) wait(ctx context.Context) *request {
@@ -97,7 +115,7 @@ func (s *sentRequest) wait(ctx context.Context) *request {
 	case r := <-s.done:
 		return r
 	case <-overdue(ctx):
-		s.TimedOut(s.limit.e.Now())
+		s.giveUp(s.limit.e.Now())
 		return <-s.done
 	case <-ctx.Done():
 	}
@@ -136,6 +154,12 @@ func (s *sentRequest) Answered(d *owner.Decision, now int64) {
 			return
 		}
 	}
+	undecided := d.Status == owner.Retry || d.Status == owner.Unknown
+	if undecided {
+		if waits := s.passToStandIn(now); waits {
+			return
+		}
+	}
 	if first := s.claimEnd(); !first {
 		s.correctLate(d, now)
 		return
@@ -149,7 +173,7 @@ func (s *sentRequest) Answered(d *owner.Decision, now int64) {
 	}
 	switch {
 	case onCredit: // takeGranted has written the result
-	case d.Status == owner.Retry || d.Status == owner.Unknown:
+	case undecided:
 		r.countIn(&e.stats.timedOut)
 		r.fallBack(now)
 	default:
@@ -163,20 +187,27 @@ func (s *sentRequest) Answered(d *owner.Decision, now int64) {
 
 // worthRepeating says that an attempt has decided nothing, and that the request still waits.
 func (s *sentRequest) worthRepeating(outcome owner.Status) bool {
-	if s.ended.Load() {
-		return false
-	}
 	if outcome == owner.Unknown {
 		// The request may have been carried out, and a second refund would let too much in.
 		mayRefundTwice := s.Op == owner.Refund && s.Once == nil
-		return !mayRefundTwice
+		return !mayRefundTwice && !s.hasEnded()
 	}
-	return outcome == owner.Retry
+	return outcome == owner.Retry && !s.hasEnded()
 }
 
-// TimedOut lets the fallback decide, although the owner may still carry the request out.
-// Package ask calls it, and so does a caller whose time of DecideBy has come. Only the first call counts.
+// TimedOut turns to a stand-in or the fallback, although the owner may still carry the request out.
+// Package ask calls it.
 func (s *sentRequest) TimedOut(now int64) {
+	if waits := s.passToStandIn(now); !waits {
+		s.giveUp(now)
+	}
+}
+
+// giveUp lets the fallback decide at once. A caller whose time of DecideBy has come calls it too.
+func (s *sentRequest) giveUp(now int64) { s.endWithoutOwner(nil, &owner.Decision{}, now) }
+
+// endWithoutOwner ends a request with the decision of a stand-in, or without one. Only the first call counts.
+func (s *sentRequest) endWithoutOwner(standIn *members.Peer, d *owner.Decision, now int64) {
 	// A debt that timed out would be sent again, and might be paid twice. So it goes on waiting for its answer.
 	keepsWaiting := s.background && !s.repeatable()
 	if keepsWaiting {
@@ -186,7 +217,10 @@ func (s *sentRequest) TimedOut(now int64) {
 		return
 	}
 	r := s.request // Answered may read the original meanwhile
-	r.countIn(&r.limit.e.stats.timedOut)
+	if r.began != 0 {
+		r.countIn(&r.limit.e.stats.timedOut)
+	}
+	r.standIn, r.answer = standIn, *d
 	r.underWay = !r.repeatable()
 	r.fallBack(now)
 	s.end(&r, now)

@@ -24,6 +24,7 @@ type request struct {
 	limit      *Limit
 	def        *definition
 	to         *members.Peer // who decides; nil: nobody yet
+	standIn    *members.Peer // who has decided in its place; nil: nobody
 	entry      *credit.Entry // nil: the key is not busy
 	onStanding bool          // it has passed on standing credit
 	purpose    Purpose       // of a take
@@ -36,6 +37,7 @@ type request struct {
 	shared     bool          // it has moved to a shared key
 	pinned     bool          // a refund whose take is known to be counted on the key itself
 	answer     owner.Decision
+	began      int64 // when the owner was first asked; 0: never
 	sent       int64 // when the owner was asked for the answer
 	at         int64 // when the answer was decided
 	result     Decision
@@ -165,6 +167,9 @@ func (r *request) start(now int64, then func(*request)) *sentRequest {
 			r.refuseForEver(now)
 		default:
 			if sent := r.ask(now, then); sent != nil {
+				return sent
+			}
+			if sent := r.askStandIn(now, then); sent != nil {
 				return sent
 			}
 			r.fallBack(now)
@@ -389,6 +394,8 @@ func (r *request) finish(d *Decision) {
 func (r *request) moveToSharedKey() {
 	r.locate(sharedKey(r.Hash, &r.def.Policy))
 	r.Force = true
+	r.standIn = nil
+	r.began = 0
 	r.Credit = owner.Credit{}
 	r.shared = true
 }

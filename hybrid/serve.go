@@ -182,6 +182,10 @@ func (e *Engine) serveAsk(now int64, r *owner.Request, d *owner.Decision) (waits
 		d.Status = owner.OK
 		return false
 	}
+	if r.StandIn {
+		e.serveAsStandIn(now, r, d)
+		return false
+	}
 	confirm := confirmed(r)
 	backupIsSilent := confirm && e.owner.Store.Lag(r.Partition, now) > e.answerWait()
 	if backupIsSilent { // answer without the backup, unless the limit forbids that

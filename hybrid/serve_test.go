@@ -87,7 +87,7 @@ func TestBacklogAtAnOwner(t *testing.T) {
 		"wait":        {FallbackWait, 3000, false, true, 150 * ms, sec},
 		"deny":        {FallbackDeny, 3000, false, true, 150 * ms, sec},
 		"too slow":    {FallbackWait, 60_000, false, false, sec, sec + 10*ms},
-		"dead, share": {FallbackShare, 6000, true, false, 0, tick},
+		"dead, share": {FallbackShare, 6000, true, false, 0, 20*ms + tick}, // two timeouts from the death
 		"dead, wait":  {FallbackWait, 6000, true, false, 0, 4 * tick},
 	} {
 		t.Run(name, func(t *testing.T) {

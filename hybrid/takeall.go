@@ -403,6 +403,9 @@ func (x *All) refund(p *part, next func()) {
 	back.Once = x.undoing(p.Once)
 	p.result.Remaining = min(p.result.Remaining+p.N, p.def.spec.capacity)
 	p.result.Delay = 0
+	if p.owed {
+		back.tellStandIn(p.standIn, x.e.Now())
+	}
 	if canceled := x.cancelHere(&back); !canceled {
 		x.run(&back, p.refunded, next)
 	}

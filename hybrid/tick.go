@@ -32,6 +32,7 @@ func (e *Engine) tick(now int64) {
 		e.tickStanding(now)
 		e.members.Tick(now, e.leaving.Load())
 		e.owner.Store.Tick(now)
+		e.noteOutages(now)
 		e.payDebts(now)
 	}
 	e.tickLimits(now)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/fallback"
 	"github.com/jatah-io/jatah/internal/testkit/judge"
 )
 
@@ -20,7 +21,8 @@ type twin struct {
 	all, owned  []judge.Admission // owned: by an owner or on credit, not by fallback
 	used        int64             // tokens
 	shares      map[*Engine]shareTwin
-	beyondShare float64 // the most that a node has let in beyond its share
+	beyondShare float64                         // the most that a node has let in beyond its share
+	pools       map[*Engine][][]judge.Admission // what each stand-in has let in, outage by outage
 
 	tenures []uint32 // of the owners so far
 	owner   *simNode
@@ -42,7 +44,7 @@ func (w *world) rule(s Spec) *bucket.Rule {
 func (w *world) twin(key string) *twin {
 	if w.twins[key] == nil {
 		w.twins[key] = &twin{Key: w.judge.Key(key, w.rule(w.spec)), shares: map[*Engine]shareTwin{},
-			cutOff: map[*Engine]bool{}}
+			pools: map[*Engine][][]judge.Admission{}, cutOff: map[*Engine]bool{}}
 	}
 	return w.twins[key]
 }
@@ -73,6 +75,8 @@ func (n *simNode) offer(key string, cost int64) func(Decision) {
 			if x.all, x.used = append(x.all, a), x.used+cost; byOwner {
 				x.owned = append(x.owned, a)
 				x.noteCut(n)
+			} else if n.standIn != "" {
+				x.notePool(w.named(n.standIn), a)
 			} else if d.Source == SourceShare {
 				x.noteShare(n, key, cost)
 			}
@@ -98,6 +102,28 @@ func (x *twin) noteCut(n *simNode) {
 		x.cutOff[n.e] = true
 		x.unreported += float64(credit)
 	}
+}
+
+// notePool notes what a stand-in has let in. It must keep the whole limit, until it was idle for a whole outage.
+func (x *twin) notePool(standIn *simNode, a judge.Admission) {
+	pools := x.pools[standIn.e]
+	if len(pools) == 0 || a.Asked > lastOf(lastOf(pools)).Answered+int64(fallback.StandInFor) {
+		pools = append(pools, nil)
+	}
+	pools[len(pools)-1] = append(lastOf(pools), a)
+	x.pools[standIn.e] = pools
+}
+
+func lastOf[T any](list []T) T { return list[len(list)-1] }
+
+// beyondPool returns the most that a stand-in has let in beyond the limit.
+func (x *twin) beyondPool(rule *bucket.Rule) (worst float64) {
+	for _, pools := range x.pools {
+		for _, pool := range pools {
+			worst = max(worst, judge.Excess(rule, pool))
+		}
+	}
+	return worst
 }
 
 // shareTwin is what one node has let in by fallback since an owner last answered it.
@@ -170,7 +196,7 @@ func (x *twin) noteOwner(n *simNode, tenure uint32) {
 
 // verifyFaults is verify with a bound for each cause. Owners may allow extra tokens beyond the limit, and perLoss more
 // for each lost owner: see watchOwners. A node that is cut off may add its standing credit: see noteCut.
-// By fallback, a node may add its share.
+// By fallback, a node may add its share, and a stand-in its pool.
 func (w *world) verifyFaults(extra, perLoss float64) {
 	w.t.Helper()
 	for key, x := range w.twins {
@@ -180,6 +206,9 @@ func (w *world) verifyFaults(extra, perLoss float64) {
 		}
 		if x.beyondShare > 1e-6 || w.spec.Fallback == FallbackWait && len(x.all) > len(x.owned) {
 			w.t.Errorf("a node let in %.2f of %s beyond its share", x.beyondShare, key)
+		}
+		if got := x.beyondPool(w.rule(w.spec)); got > 1e-6 {
+			w.t.Errorf("a stand-in let in %.2f of %s beyond the limit", got, key)
 		}
 	}
 	if w.judge.Refused > 0 {

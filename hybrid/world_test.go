@@ -267,6 +267,7 @@ type simNode struct {
 	skew          int64            // its clock is so far ahead
 	leaseDelay    int64            // of the lease packets to this node
 	answeredAt    map[string]int64 // when each node last answered an ask
+	standIn       string           // who has stood in for the decision that begin is delivering
 	pollAt        int64            // by the engine's clock; 0: no poll is due
 }
 
@@ -372,7 +373,11 @@ func (n *simNode) begin(l *Limit, key string, cost int64, then func(Decision)) {
 		sent := p.single
 		sent.then = func(r *request) {
 			r.count()
+			if r.standIn != nil {
+				n.standIn = r.standIn.Name
+			}
 			then(r.result)
+			n.standIn = ""
 		}
 		if len(sent.done) > 0 { // this node has answered itself
 			sent.then(<-sent.done)

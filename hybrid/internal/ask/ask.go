@@ -104,6 +104,9 @@ func (c *Client) Start(a *Ask, now int64) bool {
 	if a.Class == Confirmed {
 		a.deadline += wait // for the way to the backup
 	}
+	if a.Class == StandIn {
+		a.deadline -= wait / 5 // so the waits for owner and stand-in stay below two timeouts
+	}
 	c.mu.Lock()
 	if waits := c.enqueue(a, now); !waits {
 		c.mu.Unlock()
@@ -295,7 +298,7 @@ func (c *Client) mayHearOf(a *Ask) bool {
 func (c *Client) worthWaiting(a *Ask, now int64) bool {
 	wait := c.Wait(a.lane.to)
 	distance := wait - c.cfg.Timeout // it counts once, because it does not make a backlog longer
-	if now >= a.Began+busyTimeouts*c.cfg.Timeout+distance {
+	if a.Class == StandIn || now >= a.Began+busyTimeouts*c.cfg.Timeout+distance {
 		return false
 	}
 	if a.Lasting && a.inFlight && a.lane.to == c.owner(a) {
@@ -356,7 +359,7 @@ func (a *Ask) charges(r *owner.Request) bool {
 	own := a.Request
 	sameKey := own.Hash == r.Hash && own.Key == r.Key && own.Policy.Limit == r.Policy.Limit
 	usesTokens := own.Op == owner.Take || own.Op == owner.Charge
-	return sameKey && usesTokens && own.N > 0
+	return sameKey && usesTokens && own.N > 0 && !own.StandIn
 }
 
 // Close times out all asks, and takes no new ones.

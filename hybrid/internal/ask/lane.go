@@ -27,6 +27,7 @@ const (
 	Background                // reports and debts: nobody waits for them
 	Programs                  // operations on values
 	SlowPrograms              // those that are known to run long
+	StandIn                   // for a stand-in; they get one short wait
 )
 
 const (

@@ -56,11 +56,7 @@ func (t *Table) Heard(r *owner.Request, d *owner.Decision, busy bool, now int64)
 	}
 	halfUsed := d.Used > r.Policy.Rule.Limit()/2
 	matters := halfUsed || busy
-	if d.Used <= 0 || !matters || !t.budget.RoomForBalance() {
-		p.balances.Delete(r.Policy.Limit, r.Key)
-		return
-	}
-	if budget.OfValues(r.Policy.Limit) && !t.budget.RoomForValues(budget.Credit, 0, 0) {
+	if d.Used <= 0 || !matters || !t.roomForHint(r) {
 		p.balances.Delete(r.Policy.Limit, r.Key)
 		return
 	}
@@ -69,6 +65,14 @@ func (t *Table) Heard(r *owner.Request, d *owner.Decision, busy bool, now int64)
 	binary.LittleEndian.PutUint64(data[8:], uint64(d.Next))
 	p.balances.Put(&keytable.Record{Table: r.Policy.Limit, Key: r.Key, Rule: r.Policy.Text,
 		Updated: now, Expires: now + int64(min(d.ResetAfter, math.MaxInt64/2)), Data: data[:]}, false)
+}
+
+// roomForHint says that there is room for a balance or a pool. The fallback can do without them.
+func (t *Table) roomForHint(r *owner.Request) bool {
+	if budget.OfValues(r.Policy.Limit) && !t.budget.RoomForValues(budget.Credit, 0, 0) {
+		return false
+	}
+	return t.budget.RoomForBalance()
 }
 
 // Balance returns what the node knows of a request's key.
@@ -88,12 +92,14 @@ func (t *Table) Balance(r *owner.Request, now int64) Balance {
 	return b
 }
 
-// Evict forgets the balances of keys that are full by now. It stops when it has looked at about most.
+// Evict forgets the balances of keys that are full by now, and idle pools.
+// It stops when it has looked at about most.
 func (t *Table) Evict(now int64, most int) {
 	for n := 0; n < len(t.parts) && most > 0; n++ {
 		p := t.lock(int(t.turn.Add(1) % uint32(len(t.parts))))
-		looked, _ := p.balances.Sweep(now, nil)
+		balances, _ := p.balances.Sweep(now, nil)
+		pools, _ := p.pools.Sweep(now, nil)
 		p.mu.Unlock()
-		most -= looked
+		most -= balances + pools
 	}
 }

@@ -158,17 +158,23 @@ func (owing *debt) cancel(r *owner.Request, unused bool, now int64) bool {
 	if owing == nil || owing.tokens < r.N {
 		return false
 	}
-	var taken bucket.Taken
-	if r.At != 0 {
-		taken = bucket.Taken{Ago: time.Duration(max(0, now-r.At)), Reset: r.Reset}
-	}
+	taken := takenBy(r, now)
 	owing.tokens -= r.N
 	owing.state = owing.policy.Rule.Refund(owing.state, now, r.N, taken)
 	if s := &owing.share; unused && s.rule != nil {
 		s.state = s.rule.Refund(s.state, now, r.N, taken)
 		s.taken -= r.N
+		s.refusal = Balance{}
 	}
 	return true
+}
+
+// takenBy describes the take that a refund undoes.
+func takenBy(r *owner.Request, now int64) bucket.Taken {
+	if r.At == 0 {
+		return bucket.Taken{}
+	}
+	return bucket.Taken{Ago: time.Duration(max(0, now-r.At)), Reset: r.Reset}
 }
 
 // Wait returns how long the tokens of r must be waited for because of this node's debt alone.

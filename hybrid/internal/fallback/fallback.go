@@ -1,8 +1,8 @@
 // Package fallback decides for keys whose owners do not answer, and keeps what these owners must hear later.
 //
 // For each such key the node has a small bucket of its own, its share. Tokens taken from the share are a debt
-// (debt.go). The share starts from the last balance that the node knows (balance.go). Times are nanoseconds of this
-// node's clock.
+// (debt.go). The share starts from the last balance that the node knows (balance.go). In a short outage, a
+// stand-in decides from a pool instead (standin.go). Times are nanoseconds of this node's clock.
 package fallback
 
 import (
@@ -31,8 +31,11 @@ type Table struct {
 type partition struct {
 	mu       sync.Mutex
 	balances *keytable.Table
+	pools    *keytable.Table // of the keys for which this node stands in
 	debts    map[name]*debt
 	due      []*debt // to be paid, the oldest first
+
+	outageSince atomic.Int64 // 0: there is no outage; see NoteOwner
 }
 
 // name identifies a key among those of all limits.
@@ -45,6 +48,7 @@ func New(partitions int, b *budget.Budget) *Table {
 	t := &Table{budget: b, parts: make([]partition, partitions)}
 	for i := range t.parts {
 		t.parts[i].balances = keytable.New(b, budget.Credit)
+		t.parts[i].pools = keytable.New(b, budget.Credit)
 	}
 	return t
 }
@@ -62,6 +66,31 @@ type share struct {
 	state bucket.State
 	first int64 // the most that the first request may cost
 	taken int64 // tokens since the share began
+
+	refusal Balance // the last one by a stand-in
+}
+
+// Refuses says that the key cannot have the tokens of a take, by what this node knows. Nobody need be asked then.
+func (t *Table) Refuses(r *owner.Request, b Balance, now int64) bool {
+	p := t.lock(r.Partition)
+	defer p.mu.Unlock()
+	return p.debts[nameOf(r)].refusal(r, b, now).Wait > 0
+}
+
+// refusal returns the refusal that follows from a balance and the debt, or from a stand-in's last refusal.
+// Its Wait is 0 if there is none. The debt may be nil.
+func (owing *debt) refusal(r *owner.Request, b Balance, now int64) owner.Decision {
+	unpaid := owing.unpaid()
+	if owing != nil && owing.share.repeatsRefusal(r, now) {
+		b, unpaid = owing.share.refusal, 0 // the pool has counted the debt
+	}
+	return owner.Decision{Status: owner.Refused, Wait: b.Wait(r.N+unpaid, now), Free: b.Free - unpaid,
+		ResetAfter: b.Reset(now)}
+}
+
+func (s *share) repeatsRefusal(r *owner.Request, now int64) bool {
+	recent := now < s.refusal.At+int64(repeatRefusal)
+	return recent && s.refusal.Rule == r.Policy.Rule && s.refusal.Wait(r.N, now) > 0
 }
 
 // Take decides a take from one k-th of the limit. A request that costs more may pass too: see admits.
@@ -69,9 +98,8 @@ func (t *Table) Take(r *owner.Request, b Balance, k int, now int64) (d owner.Dec
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
 	owing := p.debts[nameOf(r)]
-	if wait := b.Wait(r.N+owing.unpaid(), now); wait > 0 {
-		free := b.Free - owing.unpaid()
-		return owner.Decision{Status: owner.Refused, Wait: wait, Free: free, ResetAfter: b.Reset(now)}
+	if refusal := owing.refusal(r, b, now); refusal.Wait > 0 {
+		return refusal
 	}
 	owing = t.debt(p, r, now)
 	if owing == nil {
@@ -129,11 +157,12 @@ func (s *share) convert(whole *bucket.Rule, k int, keepUsed bool, now int64) {
 	s.rule, s.k = to, k
 }
 
-// Drop forgets the balances and the debts of a limit.
+// Drop forgets the balances, the pools and the debts of a limit.
 func (t *Table) Drop(limit string) {
 	for i := range t.parts {
 		p := t.lock(i)
 		p.balances.Drop(limit)
+		p.pools.Drop(limit)
 		for _, owing := range p.due {
 			if owing.policy.Limit == limit {
 				owing.tokens = 0

@@ -101,6 +101,7 @@ type Members struct {
 // Routes is what requests need to know of the cluster. It never changes, so they read it without a lock.
 type Routes struct {
 	Owners  []*Peer  // by partition; nil before the first table
+	Backups []*Peer  // likewise; nil for a partition without a backup
 	Sharers []string // the members of the table, and this node
 	Since   int64    // when the table came
 
@@ -116,6 +117,7 @@ func New(cfg Config) *Members {
 	m := &Members{cfg: cfg, Self: &Peer{Name: cfg.Node}, ready: make(chan struct{})}
 	r := &Routes{Owners: make([]*Peer, cfg.Partitions), Sharers: []string{cfg.Node}, process: cfg.Process,
 		grace: cfg.Grace, peers: map[string]*Peer{cfg.Node: m.Self}, alive: map[uint64]*Peer{cfg.Process: m.Self}}
+	r.Backups = make([]*Peer, cfg.Partitions)
 	if cfg.Network == nil {
 		r.Owners = slices.Repeat([]*Peer{m.Self}, len(r.Owners))
 		close(m.ready)
@@ -140,6 +142,19 @@ func (m *Members) Alive(process uint64) bool { return m.Running(process) != nil 
 func (m *Members) Outsiders() bool {
 	r := m.Routes()
 	return len(r.peers) > len(r.Sharers)
+}
+
+// Answers says that a node is not silent. It may lack a lease. p may be nil.
+func (m *Members) Answers(p *Peer, now int64) bool { return p != nil && !m.silent(p, now) }
+
+// HearsOthers says that some other node has answered lately.
+func (m *Members) HearsOthers(now int64) bool {
+	for _, p := range m.Routes().peers {
+		if p != m.Self && now-p.heardAt.Load() < m.Patience() {
+			return true
+		}
+	}
+	return false
 }
 
 // Last says that all other members leave, and that no node is about to join.

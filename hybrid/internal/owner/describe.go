@@ -1,6 +1,9 @@
 package owner
 
 import (
+	"slices"
+
+	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/keytable"
 )
@@ -33,6 +36,20 @@ func (o *Owner) Describe(now int64, limit, key string) (d Decision, decides bool
 	}
 	d.Plan = k.policy.Plan
 	return d, true
+}
+
+// State returns a copy of a key's tokens under the request's policy, even from a backup or without a lease.
+// at is the time of the record's last change, or 0.
+func (o *Owner) State(now int64, r Request) (s bucket.State, at int64) {
+	p, _ := o.Store.Lock(r.Partition, now)
+	defer p.Unlock()
+	if c := o.findCell(r.Partition, r.Hash, r.Policy.Limit, r.Key); c != nil {
+		o.fold(p, c, c.tat.Load(), o.now())
+	}
+	r.Op = Check
+	k := o.load(p, now, &r)
+	defer k.free()
+	return bucket.State{Updated: k.state.Updated, Data: slices.Clone(k.state.Data)}, k.record.Updated
 }
 
 // policyOfRecord returns the policy under which a key was stored, or nil.

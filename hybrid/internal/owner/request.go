@@ -60,6 +60,9 @@ type Request struct {
 
 	Body []byte // of Run
 
+	StandIn    bool       // the request is for the pool of a stand-in, and changes no record
+	Unanswered Unanswered // for a stand-in
+
 	Once *Once // nil: the request has no idempotency key. Otherwise it has neither Credit nor Uses.
 }
 
@@ -182,6 +185,7 @@ const (
 	flagPermit
 	flagUses
 	flagOnce
+	flagStandIn
 )
 
 // The head of a decision has three flags, and the Status above them.
@@ -203,7 +207,7 @@ func flag(bit uint64, set bool) uint64 {
 func (r *Request) Write(w *wire.Writer, now int64) {
 	w.Uint(uint64(r.Op) | flag(flagForce, r.Force) | flag(flagBound, r.Bound) | flag(flagCredit, r.Credit.ID != 0) |
 		flag(flagAt, r.At != 0) | flag(flagPermit, r.Permit != 0) | flag(flagUses, r.Uses.Account != 0) |
-		flag(flagOnce, r.Once != nil))
+		flag(flagOnce, r.Once != nil) | flag(flagStandIn, r.StandIn))
 	w.String(r.Key)
 	w.Int(r.N)
 	if c := &r.Credit; c.ID != 0 {
@@ -234,6 +238,10 @@ func (r *Request) Write(w *wire.Writer, now int64) {
 	}
 	if r.Op == Run {
 		w.Blob(r.Body)
+	}
+	if r.StandIn {
+		w.Int(r.Unanswered.Tokens)
+		w.Int(max(0, now-r.Unanswered.Since))
 	}
 }
 
@@ -279,6 +287,11 @@ func (r *Request) Read(in *wire.Reader, sent int64) {
 	}
 	if r.Op == Run {
 		r.Body = in.Blob()
+	}
+	if flags&flagStandIn != 0 {
+		r.StandIn = true
+		r.Unanswered.Tokens = natural(in)
+		r.Unanswered.Since = sent - natural(in)
 	}
 	if r.Op >= numOps {
 		in.Fail(errRange)

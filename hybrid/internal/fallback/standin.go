@@ -1,0 +1,135 @@
+package fallback
+
+import (
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/keytable"
+)
+
+const (
+	// StandInFor is for how long after the start of an outage a node asks a stand-in. Later its share decides.
+	// A cut may leave a stand-in and the owner on different sides, and both must not serve the whole rate for long.
+	StandInFor = 3 * time.Second
+	// keepPool is how long a stand-in keeps an idle pool. It must outlast the outage as each node sees it.
+	// Otherwise a key would get a second pool from the same old record.
+	keepPool = StandInFor + 2*time.Second
+	// repeatRefusal is how long a node repeats the refusal of a stand-in, so that a flood stays local.
+	repeatRefusal = 100 * time.Millisecond
+)
+
+// The side of the node that asks.
+
+// NoteOwner tells whether the owner of a partition is available. Call it in each tick.
+// An outage lasts until the owner is available and has got all debts of the partition.
+func (t *Table) NoteOwner(partition int, available bool, now int64) {
+	since := &t.parts[partition].outageSince
+	if available && !t.owes(partition) {
+		since.Store(0)
+	} else {
+		since.CompareAndSwap(0, now)
+	}
+}
+
+func (t *Table) owes(partition int) bool {
+	if t.Debts() == 0 {
+		return false
+	}
+	p := t.lock(partition)
+	defer p.mu.Unlock()
+	return len(p.debts) > 0
+}
+
+// OutageIsShort says that a stand-in may still decide for a partition.
+func (t *Table) OutageIsShort(partition int, now int64) bool {
+	since := t.parts[partition].outageSince.Load()
+	return since == 0 || now < since+int64(StandInFor)
+}
+
+// Follow takes in the decision of a stand-in. What it has let in is a debt. Follow returns false if there is no room.
+//
+// The pool stands for the shares of all nodes. So the share pays as much as it has, and keeps no more than the pool.
+func (t *Table) Follow(r *owner.Request, d *owner.Decision, b Balance, k int, now int64) bool {
+	p := t.lock(r.Partition)
+	defer p.mu.Unlock()
+	owing := t.debt(p, r, now)
+	if owing == nil {
+		return false
+	}
+	s := owing.shareOf(b, k, now)
+	has := max(0, s.rule.Remaining(s.state, now))
+	keeps := has
+	if d.Status == owner.OK {
+		owing.add(r.N, now)
+		s.taken += r.N
+		keeps -= r.N
+	} else {
+		s.refusal = Balance{Rule: owing.policy.Rule, At: now, Free: d.Free, Next: d.Next, ResetAfter: d.ResetAfter}
+	}
+	keeps = max(0, min(keeps, d.Free))
+	s.state = s.rule.Charge(s.state, now, has-keeps)
+	s.first = min(s.first, d.Free)
+	return true
+}
+
+// The side of the stand-in.
+
+// StandIn carries out a take, a charge or a refund on the pool of a key. The pool is a bucket under the whole limit.
+// It begins as a copy of record, which is the state of the key as this node has it. StandIn may write over record.
+// The status is Retry if the pool cannot decide.
+//
+// Debts reach the record sooner or later, so to add the two would count tokens twice. The emptier one decides instead.
+func (t *Table) StandIn(r *owner.Request, record bucket.State, now int64) (d owner.Decision) {
+	p := t.lock(r.Partition)
+	defer p.mu.Unlock()
+	rule, pool := r.Policy.Rule, record
+	var stored keytable.Record
+	if p.pools.Get(r.Policy.Limit, r.Key, &stored) && now < stored.Expires {
+		if stored.Rule != r.Policy.Text {
+			return d
+		}
+		pool = bucket.State{Updated: stored.Updated, Data: slices.Clone(stored.Data)}
+		ahead := int64(rule.Tokens(pool, now) - rule.Tokens(record, now))
+		pool = rule.Charge(pool, now, ahead)
+	} else if !t.roomForPool(r) {
+		return d
+	}
+
+	d.Status = owner.OK
+	switch r.Op {
+	case owner.Take:
+		out, _ := rule.Take(&pool, now, r.N)
+		d.Wait = out.Wait
+		if !out.OK {
+			d.Status = owner.Refused
+		}
+	case owner.Charge:
+		pool = rule.Charge(pool, now, r.N)
+	case owner.Refund:
+		pool = rule.Refund(pool, now, r.N, takenBy(r, now))
+	}
+	d.Free = rule.Remaining(pool, now)
+	d.Next = rule.Wait(pool, now, min(max(0, d.Free)+1, rule.Limit()))
+	d.ResetAfter = rule.Reset(pool, now)
+
+	kept := p.pools.Put(&keytable.Record{Table: r.Policy.Limit, Key: r.Key, Rule: r.Policy.Text,
+		Updated: pool.Updated, Expires: now + int64(min(d.ResetAfter, keepPool)), Data: pool.Data}, false)
+	if !kept {
+		return owner.Decision{}
+	}
+	return d
+}
+
+// roomForPool says that a request may begin a pool. A refund has nothing to give back to a pool that does not exist.
+func (t *Table) roomForPool(r *owner.Request) bool {
+	return r.Op != owner.Refund && t.roomForHint(r)
+}
+
+// DropPool forgets the pool of a key that is full again.
+func (t *Table) DropPool(r *owner.Request) {
+	p := t.lock(r.Partition)
+	defer p.mu.Unlock()
+	p.pools.Delete(r.Policy.Limit, r.Key)
+}

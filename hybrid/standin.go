@@ -1,0 +1,149 @@
+package hybrid
+
+import (
+	"strings"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/ask"
+	"github.com/jatah-io/jatah/hybrid/internal/members"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+)
+
+// A share is 1/K of a key, and a user may send a whole burst to one node. So in the first seconds of an outage, the
+// nodes pool their shares at a stand-in: the owner if it answers but may not decide, or else the backup.
+// The stand-in only says yes or no. The node that asks owes the tokens, as if its share had let them in.
+
+// standInAsk is a request on its way to a stand-in.
+type standInAsk struct {
+	request owner.Request
+	ask     ask.Ask
+	take    *sentRequest // that waits for the answer; nil: nobody waits
+}
+
+// noteOutages tells the fallback which owners are available.
+func (e *Engine) noteOutages(now int64) {
+	for partition, o := range e.members.Routes().Owners {
+		e.fallback.NoteOwner(partition, e.members.Available(o, now), now)
+	}
+}
+
+// findStandIn returns the node that stands in for the owner of the key, or nil.
+func (r *request) findStandIn(now int64) *members.Peer {
+	e, m := r.limit.e, r.limit.e.members
+	hasShares := r.def.spec.Fallback == FallbackShare && !r.def.Split && !r.def.Permits
+	if !hasShares || e.alone() || !m.Started() || !e.fallback.OutageIsShort(r.Partition, now) {
+		return nil
+	}
+	routes := m.Routes()
+	standIn := routes.Owners[r.Partition]
+	if !m.Answers(standIn, now) || r.wentUnanswered(standIn, now) {
+		standIn = routes.Backups[r.Partition]
+	}
+	cutOff := standIn == m.Self && !m.HearsOthers(now) // the others have an owner or a stand-in of their own
+	if cutOff || !m.Answers(standIn, now) {
+		return nil
+	}
+	return standIn
+}
+
+// wentUnanswered says that the request has waited for a node, which said nothing in the second half of that time.
+func (r *request) wentUnanswered(p *members.Peer, now int64) bool {
+	m := r.limit.e.members
+	waitedFor := r.began != 0 && p == r.to && p != m.Self && m.Available(p, now)
+	return waitedFor && m.HeardAt(p.Name) < r.began+(now-r.began)/2
+}
+
+// takeForStandIn returns the ask of a take that its owner has not decided. It returns nil if no stand-in is needed.
+func (r *request) takeForStandIn(now int64) *standInAsk {
+	e := r.limit.e
+	if r.Op != owner.Take || r.Once != nil || e.closed() {
+		return nil
+	}
+	standIn := r.findStandIn(now)
+	if standIn == nil {
+		return nil
+	}
+	unanswered := e.asks.Unanswered(&r.Request, r.to)
+	if e.fallback.Refuses(&r.Request, r.known(unanswered, now), now) {
+		return nil
+	}
+	return r.copyForStandIn(standIn, unanswered)
+}
+
+// tellStandIn passes a refund or a charge on to the pool of the key. Nobody waits for the answer.
+func (r *request) tellStandIn(standIn *members.Peer, now int64) {
+	if standIn == nil {
+		return
+	}
+	asks := r.limit.e.asks
+	q := r.copyForStandIn(standIn, asks.Unanswered(&r.Request, r.to))
+	asks.Start(&q.ask, now)
+}
+
+func (r *request) copyForStandIn(standIn *members.Peer, unanswered owner.Unanswered) *standInAsk {
+	unanswered.Since -= standIn.RoundTrip() // the stand-in reads this node's times late by up to that much
+	q := &standInAsk{request: owner.Request{StandIn: true, Policy: r.Policy, Key: strings.Clone(r.Key),
+		Partition: r.Partition, Op: r.Op, N: r.N, At: r.At, Reset: r.Reset, Unanswered: unanswered}}
+	q.ask = ask.Ask{Request: &q.request, Caller: q, Class: ask.StandIn, To: standIn}
+	return q
+}
+
+// askStandIn is request.ask for a take whose owner is not available. It returns nil if no stand-in is asked.
+func (r *request) askStandIn(now int64, then func(*request)) *sentRequest {
+	q := r.takeForStandIn(now)
+	if q == nil {
+		return nil
+	}
+	s := r.copyToSend(then)
+	q.start(s, now)
+	return s
+}
+
+// passToStandIn says whether a take goes on waiting, for a stand-in. The owner's answer still counts if it comes first.
+func (s *sentRequest) passToStandIn(now int64) (waits bool) {
+	var q *standInAsk
+	s.mu.Lock()
+	if !s.ended && !s.passedOn {
+		q = s.takeForStandIn(now)
+		s.passedOn = q != nil
+	}
+	waits = s.passedOn && !s.ended
+	s.mu.Unlock()
+	if q != nil {
+		q.start(s, now)
+	}
+	return waits
+}
+
+func (q *standInAsk) start(take *sentRequest, now int64) {
+	q.take = take
+	if started := take.limit.e.asks.Start(&q.ask, now); !started {
+		take.giveUp(now)
+	}
+}
+
+// Answered ends the take. Package ask calls it.
+func (q *standInAsk) Answered(d *owner.Decision, now int64) {
+	switch {
+	case q.take == nil:
+	case d.Status == owner.OK || d.Status == owner.Refused:
+		q.take.endWithoutOwner(q.ask.To, d, now)
+	default:
+		q.take.giveUp(now)
+	}
+}
+
+// TimedOut lets the share decide. Package ask calls it.
+func (q *standInAsk) TimedOut(now int64) { q.Answered(&owner.Decision{}, now) }
+
+// serveAsStandIn decides a request from the pool of its key. It changes no record.
+func (e *Engine) serveAsStandIn(now int64, r *owner.Request, d *owner.Decision) {
+	e.useOwnPolicy(r, now)
+	onTokens := r.Op == owner.Take || r.Op == owner.Charge || r.Op == owner.Refund
+	if !onTokens || r.Policy.Permits || r.N == 0 {
+		return
+	}
+	record, at := e.owner.State(now, *r)
+	record = r.Policy.Rule.Refund(record, now, r.Unanswered.In(at), bucket.Taken{})
+	*d = e.fallback.StandIn(r, record, now)
+}
