@@ -191,8 +191,8 @@ func (c *Cluster) checkAddress(fresh []netip.AddrPort) {
 func (c *Cluster) move(to netip.AddrPort) {
 	old := c.addr.Swap(&to)
 	c.setMeta(func(m *meta) {
-		m.extra.Moves++
-		m.extra.Addr = to.String()
+		m.Moves++
+		m.Addr = to.String()
 		c.speedUpSearch()
 	})
 	if c.ready.Load() {
@@ -204,8 +204,8 @@ func (c *Cluster) move(to netip.AddrPort) {
 // noteMove takes a process's new address from its metadata, unless a later address is known. A proof of death from the
 // old address no longer counts. Called with mu held.
 func (c *Cluster) noteMove(name string, t *processInfo, m *meta) {
-	to, _ := netip.ParseAddrPort(m.extra.Addr)
-	if m.extra.Moves <= t.moves || !to.IsValid() {
+	to, _ := netip.ParseAddrPort(m.Addr)
+	if m.Moves <= t.moves || !to.IsValid() {
 		return
 	}
 	wire := wireName(name, t.proc)
@@ -213,7 +213,7 @@ func (c *Cluster) noteMove(name string, t *processInfo, m *meta) {
 		c.log.Info("cluster: a member has a new address", "node", name, "was", t.addr(), "address", to)
 	}
 	t.at.Store(&to)
-	t.moves = m.extra.Moves
+	t.moves = m.Moves
 	t.since = time.Now()
 	t.died = time.Time{}
 	c.transport.AddRedirect(wire, to)

@@ -2,9 +2,10 @@ package cluster
 
 import (
 	"context"
-	"encoding/binary"
 	"math/rand/v2"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // antiEntropyEvery is how often a node compares views with some member. Jitter adds up to half of it.
@@ -49,8 +50,12 @@ func (c *Cluster) compareDigests() {
 	p := all[rand.IntN(len(all))]
 	ctx, cancel := context.WithTimeout(c.ctx, controlTimeout)
 	defer cancel()
-	theirs, err := c.sendControl(ctx, p, control{Op: opDigest})
-	same := err == nil && len(theirs) == 8 && binary.BigEndian.Uint64(theirs) == c.digest()
+	answer, err := c.sendControl(ctx, p, control{Op: opDigest})
+	var theirs digestAnswer
+	if err == nil {
+		err = wire.Unmarshal(answer, &theirs)
+	}
+	same := err == nil && theirs.Digest == c.digest()
 	if !same && c.ctx.Err() == nil { // no answer: it may not know us
 		_ = c.pushPull(p.addr())
 	}

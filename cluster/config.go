@@ -27,7 +27,7 @@ const DefaultPort = 7946
 
 // Protocol is the version of the messages between nodes. This build speaks only this version. A later build may speak
 // several. Two nodes can join if they have a version in common: see Member.Protocol.
-const Protocol = 12
+const Protocol = 13
 
 const delegateProtocol = 2
 

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -19,10 +18,10 @@ const (
 	opLeave  op = iota + 1 // the sender leaves in good order
 	opForget               // forget the lost member Name, process Proc
 	opMeta                 // the sender's metadata is Data now
-	opDigest               // the answer is the digest of all living processes the receiver knows
-	opPing                 // ping the process with wire name Name at Addr; the answer is one byte, 1 for alive
+	opDigest               // the answer is a digestAnswer
+	opPing                 // ping the process with wire name Name at Addr; the answer is a pingAnswer
 	opPush                 // Data has records of the register
-	opPull                 // Data has the sums of the sender's register; the answer has the sums of shards
+	opPull                 // Data has the sums of the sender's register; the answer is a pullAnswer
 	opEcho                 // Proc is answerInPacket or answerOverStream; Data is padding
 	opFetch                // Data is a pageQuery; the answer is a page of the register
 )
@@ -35,6 +34,11 @@ type control struct {
 	Proc uint64
 	Data []byte
 }
+
+// digestAnswer has the digest of all living processes that a node knows.
+type digestAnswer struct{ Digest uint64 }
+
+type pingAnswer struct{ Alive bool }
 
 // sendControl sends a control message to one process and waits for the answer.
 func (c *Cluster) sendControl(ctx context.Context, p *peer, m control) ([]byte, error) {
@@ -124,15 +128,13 @@ func (c *Cluster) handleControl(from *peer, b []byte) ([]byte, error) {
 	case opMeta:
 		return nil, c.takeMeta(from, m.Data)
 	case opDigest:
-		return binary.BigEndian.AppendUint64(nil, c.digest()), nil
+		return wire.Marshal(digestAnswer{c.digest()}), nil
 	case opPing:
 		if _, err := netip.ParseAddrPort(m.Addr); err != nil {
 			return nil, fmt.Errorf("%w: control: address %q", wire.ErrMalformed, m.Addr)
 		}
-		if c.ping(m.Name, m.Addr) {
-			return []byte{1}, nil
-		}
-		return []byte{0}, nil
+		alive := c.ping(m.Name, m.Addr)
+		return wire.Marshal(pingAnswer{alive}), nil
 	case opPush:
 		c.takeRecords(from, m.Data)
 		return nil, nil
@@ -146,7 +148,7 @@ func (c *Cluster) handleControl(from *peer, b []byte) ([]byte, error) {
 		}
 		return make([]byte, c.space), nil // too large for a packet
 	}
-	return nil, fmt.Errorf("%w: control: operation %d", wire.ErrMalformed, m.Op)
+	return nil, fmt.Errorf("control: operation %d is %w", m.Op, wire.ErrNotSupported)
 }
 
 // takeMeta applies the metadata that a process has sent directly.

@@ -18,35 +18,35 @@ import (
 
 // seedDiffers reports that two processes cannot share a view: their seeds differ, or one has no seed yet.
 func (m *meta) seedDiffers(o *meta) bool {
-	return m.Seed != o.Seed || m.extra.SeedPending || o.extra.SeedPending
+	return m.Seed != o.Seed || m.SeedPending || o.SeedPending
 }
 
 // yields reports whether this side must stop when two clusters with different seeds meet.
 func (m *meta) yields(o *meta) bool {
-	if m.extra.AlwaysAlone != o.extra.AlwaysAlone {
-		return m.extra.AlwaysAlone
+	if m.AlwaysAlone != o.AlwaysAlone {
+		return m.AlwaysAlone
 	}
-	return cmp.Or(cmp.Compare(m.extra.SeedCreated, o.extra.SeedCreated), cmp.Compare(m.Seed, o.Seed)) > 0
+	return cmp.Or(cmp.Compare(m.SeedCreated, o.SeedCreated), cmp.Compare(m.Seed, o.Seed)) > 0
 }
 
 // decideSeed takes the seed of the processes that this one has met, or makes a new seed.
 func (c *Cluster) decideSeed() {
 	c.mu.Lock()
-	seeking := c.meta.extra.SeedPending
+	seeking := c.meta.SeedPending
 	c.mu.Unlock()
 	if !seeking {
 		return
 	}
 	made := hashSeed(c.cfg.Secrets[0], c.cfg.ClusterName)
 	c.setMeta(func(m *meta) {
-		m.extra.SeedPending = false
+		m.SeedPending = false
 		if found := c.prevailingSeed(); found != nil {
 			m.Seed = found.Seed
-			m.extra.SeedCreated = found.extra.SeedCreated
+			m.SeedCreated = found.SeedCreated
 		} else {
 			m.Seed = made
-			m.extra.SeedCreated = uint64(max(1, time.Now().UnixMilli()))
-			m.extra.AlwaysAlone = true
+			m.SeedCreated = uint64(max(1, time.Now().UnixMilli()))
+			m.AlwaysAlone = true
 		}
 		c.cfg.Ring.Seed = m.Seed
 	})
@@ -55,7 +55,7 @@ func (c *Cluster) decideSeed() {
 // prevailingSeed returns the metadata of the peer to whose seed all others yield, or nil. Called with mu held.
 func (c *Cluster) prevailingSeed() (found *meta) {
 	for _, p := range c.peers {
-		if p.left || p.meta.extra.SeedPending {
+		if p.left || p.meta.SeedPending {
 			continue
 		}
 		if found == nil || found.yields(&p.meta) {
@@ -86,9 +86,9 @@ func (e *HashSeedError) Unwrap() error { return ErrMismatch }
 // into the log. Called with mu held.
 func (c *Cluster) checkSeed(name, addr string, theirs *meta) error {
 	ours := &c.meta
-	theirsUndecided := theirs.extra.SeedPending && theirs.State == joining
+	theirsUndecided := theirs.SeedPending && theirs.State == joining
 	switch {
-	case ours.extra.SeedPending, theirsUndecided, theirs.Seed == ours.Seed:
+	case ours.SeedPending, theirsUndecided, theirs.Seed == ours.Seed:
 		return nil
 	case !c.cfg.SecretSeed || !ours.yields(theirs):
 		return fmt.Errorf("%w: hash seed differs, because the two clusters started separately",
@@ -112,17 +112,17 @@ func (c *Cluster) checkSeed(name, addr string, theirs *meta) error {
 
 // markMet records that this process has met another member. Called with mu held.
 func (c *Cluster) markMet() {
-	if c.meta.extra.AlwaysAlone {
-		c.spawn(func() { c.setMeta(func(m *meta) { m.extra.AlwaysAlone = false }) })
+	if c.meta.AlwaysAlone {
+		c.spawn(func() { c.setMeta(func(m *meta) { m.AlwaysAlone = false }) })
 	}
 }
 
 // adoptSeedAge adopts an earlier creation time of the same seed from another process.
 // All holders of a seed so agree on its age, and they yield together or not at all. Called with mu held.
 func (c *Cluster) adoptSeedAge(theirs *meta) {
-	born := theirs.extra.SeedCreated
-	if !c.cfg.SecretSeed || theirs.seedDiffers(&c.meta) || born >= c.meta.extra.SeedCreated {
+	born := theirs.SeedCreated
+	if !c.cfg.SecretSeed || theirs.seedDiffers(&c.meta) || born >= c.meta.SeedCreated {
 		return
 	}
-	c.spawn(func() { c.setMeta(func(m *meta) { m.extra.SeedCreated = min(m.extra.SeedCreated, born) }) })
+	c.spawn(func() { c.setMeta(func(m *meta) { m.SeedCreated = min(m.SeedCreated, born) }) })
 }

@@ -53,7 +53,7 @@ func TestNobodyGivesUpForADeadProcess(t *testing.T) {
 		}
 		// The node does stop for a living process of the older cluster.
 		again := w.start(1, w.apart("n1", nil, a, b))
-		again.setMeta(func(m *meta) { m.extra.SeedCreated = 1 })
+		again.setMeta(func(m *meta) { m.SeedCreated = 1 })
 		other := w.start(4, w.apart("n4", []string{at(1)}, a, b))
 		w.within(time.Minute, "two others", func() bool { return alive("n1 n4", again, other) })
 		_ = again.pushPull(n2.Addr())
@@ -73,7 +73,7 @@ func TestNoClusterGivesUpForALonelyNode(t *testing.T) {
 		w.within(time.Minute, "five members", func() bool { return alive("n1 n2 n3 n4 n5", ns...) })
 		w.net.Isolate(at(6))
 		lonely := w.start(6, w.apart("n6", []string{at(1)}, b, a))
-		lonely.setMeta(func(m *meta) { m.extra.SeedCreated = 1 })
+		lonely.setMeta(func(m *meta) { m.SeedCreated = 1 })
 		time.Sleep(10 * time.Second)
 		w.net.Heal()
 		w.within(30*time.Second, "the lonely one gives up", func() bool { return gone(lonely) != nil })

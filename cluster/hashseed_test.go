@@ -68,9 +68,9 @@ func TestSeedsOfAllWhoBeginTogetherAreTheSame(t *testing.T) {
 		w.within(time.Minute, "four members", func() bool { return alive("n1 n2 n3 n4", ns...) })
 		for _, n := range ns {
 			n.Cluster.mu.Lock()
-			sameAge := n.meta.extra.SeedCreated == ns[0].meta.extra.SeedCreated
+			sameAge := n.meta.SeedCreated == ns[0].meta.SeedCreated
 			if n.meta.Seed != hashSeed(secret('a', 16), "jatah") || !sameAge {
-				t.Errorf("%s: %x of %d", n.cfg.Name, n.meta.Seed, n.meta.extra.SeedCreated)
+				t.Errorf("%s: %x of %d", n.cfg.Name, n.meta.Seed, n.meta.SeedCreated)
 			}
 			n.Cluster.mu.Unlock()
 		}
@@ -79,7 +79,7 @@ func TestSeedsOfAllWhoBeginTogetherAreTheSame(t *testing.T) {
 
 func TestWithoutASecretTheSeedIsZero(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
-		if n := w.start(1, w.seeded("n1")); n.meta.Seed != 0 || n.meta.extra.SeedPending {
+		if n := w.start(1, w.seeded("n1")); n.meta.Seed != 0 || n.meta.SeedPending {
 			t.Errorf("%+v", n.meta)
 		}
 		cfg := w.seeded("n2", secret('a', 16))

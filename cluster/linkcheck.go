@@ -48,9 +48,9 @@ func (c *Cluster) CheckLink(ctx context.Context, to string) (Reach, error) {
 
 // fullEchoPadding is the padding with which an echo request just fits a packet.
 func (c *Cluster) fullEchoPadding() int {
-	const some = 300 // Lengths from 256 to 65535 have the same encoded size.
-	b := wire.Marshal(&control{Op: opEcho, Data: make([]byte, some)})
-	return c.space - frameOverhead - (len(b) - some)
+	room := c.space - frameOverhead
+	b := wire.Marshal(&control{Op: opEcho, Data: make([]byte, room)})
+	return room - (len(b) - room)
 }
 
 // echo sends one padded request. It asks for the answer in a packet first, and then over a stream.

@@ -34,7 +34,7 @@ const (
 	leaving // in good order; out of all views
 )
 
-// metaVersion and the fields of meta stay as they are, so that builds of any protocol can name their mismatch.
+// metaVersion and the existing fields of meta stay as they are, so that builds of any protocol can name their mismatch.
 const metaVersion = 1
 
 // meta is the metadata that a process spreads by gossip. memberlist allows 512 bytes.
@@ -56,14 +56,7 @@ type meta struct {
 	Settle      time.Duration
 	Grace       time.Duration
 
-	Spare bool // unused; keeps the layout that older versions read
-
-	extra metaExtra
-}
-
-// metaExtra follows meta. A later version may add fields at its end.
-type metaExtra struct {
-	Protocol    uint8  // the newest version that the process speaks
+	Newest      uint8  // the newest version that the process speaks
 	SeedCreated uint64 // when the hash seed was made, in Unix ms; 0: not from a secret
 	SeedPending bool   // the process is joining and has no hash seed yet
 	Secrets     string // fingerprints of the accepted secrets, the one in use first
@@ -85,23 +78,20 @@ func newMeta(c Config, inc Incarnation, now time.Time) meta {
 		Partitions: c.Ring.Partitions, Seed: c.Ring.Seed, Load: ring.Load, Replication: ring.Replication,
 		Sync: c.SyncInterval, Settle: c.Settle, Grace: c.Grace,
 	}
-	m.extra.Protocol = cmp.Or(c.newest, Protocol)
-	m.extra.SeedPending = c.SecretSeed && len(c.Secrets) > 0
-	m.extra.Secrets = fingerprints(c.Secrets)
-	m.extra.Redis = c.Redis
-	m.extra.RedisCluster = c.RedisCluster
+	m.Newest = cmp.Or(c.newest, Protocol)
+	m.SeedPending = c.SecretSeed && len(c.Secrets) > 0
+	m.Secrets = fingerprints(c.Secrets)
+	m.Redis = c.Redis
+	m.RedisCluster = c.RedisCluster
 	return m
 }
 
 // encode fits into memberlist's bound, because Config bounds all texts.
-func (m *meta) encode() []byte { return append(wire.Marshal(m), wire.Marshal(&m.extra)...) }
+func (m *meta) encode() []byte { return wire.Marshal(m) }
 
 // decodeMeta reads the metadata of the process that memberlist knows by a wire name. It also gives the node's name.
 func decodeMeta(known string, b []byte) (name string, m meta, err error) {
-	if wire.Unmarshal(b, &m, &m.extra) != nil {
-		m = meta{} // a build of another protocol may have other extras
-		err = wire.Unmarshal(b, &m)
-	}
+	err = wire.Unmarshal(b, &m)
 	name = known[:max(0, strings.LastIndexByte(known, '/'))]
 	switch {
 	case err != nil, len(b) > memberlist.MetaMaxSize, m.Format != metaVersion:
@@ -127,7 +117,7 @@ func (m *meta) checkSettings(o *meta) error {
 		{"load", m.Load, o.Load},
 		{"replication", m.Replication, o.Replication},
 		{"sync interval", m.Sync, o.Sync},
-		{"redis.cluster", m.extra.RedisCluster, o.extra.RedisCluster},
+		{"redis.cluster", m.RedisCluster, o.RedisCluster},
 	} {
 		if f.ours != f.theirs {
 			return fmt.Errorf("%w: %s is %v here and %v there, set the same value on all nodes",
@@ -155,13 +145,13 @@ func (m *meta) outranks(o *meta) bool {
 func (m *meta) member(name, addr string, to *meta) Member {
 	return Member{
 		Name: name, Addr: addr, Incarnation: m.Incarnation,
-		HTTP: m.HTTP, Redis: m.extra.Redis, Version: m.Version, Protocol: m.commonProtocol(to),
-		Settle: m.Settle, Grace: m.Grace, secrets: m.extra.Secrets,
+		HTTP: m.HTTP, Redis: m.Redis, Version: m.Version, Protocol: m.commonProtocol(to),
+		Settle: m.Settle, Grace: m.Grace, secrets: m.Secrets,
 	}
 }
 
 // newest is the highest protocol that a process speaks.
-func (m *meta) newest() uint8 { return max(m.Protocol, m.extra.Protocol) }
+func (m *meta) newest() uint8 { return max(m.Protocol, m.Newest) }
 
 // commonProtocol returns the newest protocol that two processes share, or 0.
 func (m *meta) commonProtocol(o *meta) uint8 {

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/wire"
 )
 
 const (
@@ -94,8 +96,12 @@ func (c *Cluster) answersPing(ctx context.Context, r *peer) bool {
 	defer cancel()
 	for _, h := range helpers {
 		ok := c.spawn(func() {
-			got, err := c.sendControl(wait, h, ask)
-			results <- err == nil && len(got) == 1 && got[0] == 1
+			answer, err := c.sendControl(wait, h, ask)
+			var got pingAnswer
+			if err == nil {
+				err = wire.Unmarshal(answer, &got)
+			}
+			results <- err == nil && got.Alive
 		})
 		if !ok {
 			results <- false

@@ -102,8 +102,8 @@ func TestMetaFitsMemberlist(t *testing.T) {
 	m := meta{Claim: 1 << 63, Started: 1 << 62}
 	n := newMeta(c, 1<<63, time.Unix(0, 0))
 	n.Claim, n.Started = m.Claim, m.Started
-	n.extra.Moves, n.extra.Addr = 1<<31, "[fd00:1111:2222:3333:4444:5555:6666:7777]:17946"
-	n.extra.SeedCreated, n.extra.Secrets = 1<<62, strings.Repeat("s", MaxSecrets*fingerprintSize)
+	n.Moves, n.Addr = 1<<31, "[fd00:1111:2222:3333:4444:5555:6666:7777]:17946"
+	n.SeedCreated, n.Secrets = 1<<62, strings.Repeat("s", MaxSecrets*fingerprintSize)
 	n.Sync, n.Settle = Never, Never
 	b := n.encode()
 	if len(b) > 512 {

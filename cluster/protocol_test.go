@@ -9,14 +9,13 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/facts"
-	"github.com/jatah-io/jatah/internal/wire"
 )
 
 func TestWhichProtocolTwoSpeak(t *testing.T) {
 	of := func(oldest, newest uint8) *meta {
 		m := &meta{Protocol: oldest}
 		if newest > oldest {
-			m.extra.Protocol = newest
+			m.Newest = newest
 		}
 		return m
 	}
@@ -33,29 +32,6 @@ func TestWhichProtocolTwoSpeak(t *testing.T) {
 	}
 }
 
-func TestMetadataOfNewerVersions(t *testing.T) {
-	cfg := Config{Secrets: [][]byte{secret('a', 16)}, SecretSeed: true, Register: NewRegister(nil)}
-	m := newMeta(cfg, 7<<24, time.Unix(1, 0))
-	m.extra.SeedCreated = 1 << 40
-	b := m.encode()
-	array := wire.Marshal(&m)
-	for more := range 5 {
-		future := bytes.Clone(b)
-		future[len(array)] += byte(more)
-		for range more {
-			future = append(future, 0x92, 1, 0xa1, 'x')
-		}
-		if _, got, err := decodeMeta(wireName("n1", 7), future); err != nil || got != m {
-			t.Errorf("%d more fields: %+v, %v", more, got, err)
-		}
-	}
-	for cut := len(array) + 2; cut < len(b); cut++ {
-		if _, got, err := decodeMeta(wireName("n1", 7), b[:cut]); err != nil || got.extra != (metaExtra{}) {
-			t.Errorf("cut to %d: %+v, %v", cut, got.extra, err)
-		}
-	}
-}
-
 func TestNoProtocolInCommonIsSaid(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		var log lockedBuffer
@@ -63,9 +39,9 @@ func TestNoProtocolInCommonIsSaid(t *testing.T) {
 		cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
 		n1 := w.start(1, cfg)
 		far := n1.meta
-		far.Protocol, far.extra.Protocol = 2, 3
+		far.Protocol, far.Newest = 2, 3
 		err := n1.meta.checkSettings(&far)
-		const want = "protocol ... 12 here ... 2 to 3 there ... upgrade"
+		const want = "protocol ... 13 here ... 2 to 3 there ... upgrade"
 		if !errors.Is(err, ErrMismatch) || !facts.In(err.Error(), want) {
 			t.Errorf("%v", err)
 		}
@@ -73,7 +49,7 @@ func TestNoProtocolInCommonIsSaid(t *testing.T) {
 		cfg = w.config("n2")
 		cfg.oldest, cfg.newest = 2, 3
 		if _, err := w.try(2, cfg); !errors.Is(err, ErrMismatch) ||
-			!facts.In(err.Error(), "protocol ... 2 to 3 here ... 12 there") {
+			!facts.In(err.Error(), "protocol ... 2 to 3 here ... 13 there") {
 			t.Errorf("start: %v", err)
 		}
 		time.Sleep(time.Second)

@@ -19,14 +19,21 @@ type record struct {
 	Expires         int64 // Unix seconds; 0: never
 	Hides           bool  // it has replaced a record that would outlast it, so it must leave a tombstone
 
+	// Later goes on to other nodes and to the disk. A node that had got the record without it would never ask again.
+	Later wire.Unknown
+
 	shard int // shardOf(Name)
 	index int // of a tombstone in its recordHeap; guarded by Register.mu
 }
 
 func (w *record) live() bool { return w != nil && !w.Gone }
 
+// maxLater bounds the bytes of the fields that later versions may add to a record.
+const maxLater = 64
+
 func (w *record) valid() bool {
-	return w.Name != "" && len(w.Name) <= maxName && w.Version > 0 && len(w.Value) <= MaxValue
+	fits := len(w.Name) <= maxName && len(w.Value) <= MaxValue && len(w.Later) <= maxLater
+	return w.Name != "" && w.Version > 0 && fits
 }
 
 func (w *record) compare(o *record) int {
@@ -82,14 +89,14 @@ func (h *recordHeap) Pop() any {
 	return w
 }
 
-// recordOverhead is the most bytes that an encoded record has beside its name and value.
-const recordOverhead = 40
+// recordOverhead is the most bytes that an encoded record has beside Name, Value and Later.
+const recordOverhead = 44
 
 // firstPage returns the first records that fit into pageSize bytes. One record always fits.
 func firstPage(list []*record) []*record {
 	size := 0
 	for i, w := range list {
-		size += len(w.Name) + len(w.Value) + recordOverhead
+		size += len(w.Name) + len(w.Value) + len(w.Later) + recordOverhead
 		if size > pageSize {
 			return list[:i]
 		}
@@ -102,7 +109,7 @@ func encodeRecords(list []*record) []byte {
 	var out wire.Writer
 	out.Array(len(list))
 	for _, w := range list {
-		out.Array(7) // the fields of a record
+		group := out.Begin()
 		out.String(w.Name)
 		out.Uint(w.Version)
 		out.Uint(w.Origin)
@@ -110,6 +117,8 @@ func encodeRecords(list []*record) []byte {
 		out.Blob(w.Value)
 		out.Int(w.Expires)
 		out.Bool(w.Hides)
+		out.Raw(w.Later)
+		out.End(group)
 	}
 	return out.Bytes()
 }
@@ -117,32 +126,11 @@ func encodeRecords(list []*record) []byte {
 // decodeRecords reads and checks the result of encodeRecords.
 func decodeRecords(b []byte) ([]record, error) {
 	var list []record
-	err := wire.Unmarshal(b, &list)
-	if err != nil {
-		list, err = decodeOldRecords(b)
-	}
-	if err != nil {
+	if err := wire.Unmarshal(b, &list); err != nil {
 		return nil, err
 	}
 	if i := slices.IndexFunc(list, func(w record) bool { return !w.valid() }); i >= 0 {
 		return nil, fmt.Errorf("%w: record %d of the register", wire.ErrMalformed, i)
-	}
-	return list, nil
-}
-
-// decodeOldRecords reads the records of the previous format of state files. They never expire.
-func decodeOldRecords(b []byte) (list []record, err error) {
-	var old []struct {
-		Name            string
-		Version, Origin uint64
-		Gone            bool
-		Value           []byte
-	}
-	if err := wire.Unmarshal(b, &old); err != nil {
-		return nil, err
-	}
-	for _, w := range old {
-		list = append(list, record{Name: w.Name, Version: w.Version, Origin: w.Origin, Gone: w.Gone, Value: w.Value})
 	}
 	return list, nil
 }

@@ -8,8 +8,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/jatah-io/jatah/internal/wire"
 )
 
 func restore(t *testing.T, r *Register, files ...[]byte) {
@@ -88,14 +86,6 @@ func TestBulkNamesHaveBoundsOfTheirOwn(t *testing.T) {
 	}
 	if content(r) != "limit=v" || r.record("removed") == nil {
 		t.Errorf("%q, and the tombstone is %v", content(r), r.record("removed"))
-	}
-}
-
-func TestRecordsOfThePreviousFormatAreRead(t *testing.T) {
-	r := NewRegister(nil)
-	restore(t, r, wire.Marshal([][]any{{"a", 1, 2, false, []byte("v")}, {"b", 2, 2, true, []byte{}}}))
-	if content(r) != "a=v" || len(r.plain.tombstones) != 1 {
-		t.Errorf("%q", content(r))
 	}
 }
 

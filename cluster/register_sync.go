@@ -40,6 +40,9 @@ type shardSum struct {
 	Sum   uint64
 }
 
+// pullAnswer has the shards of the groups that differ.
+type pullAnswer struct{ Sums []shardSum }
+
 // pageQuery asks for the records of some shards, in the order of shard and name.
 type pageQuery struct {
 	Shards []int
@@ -134,15 +137,17 @@ func (c *Cluster) pull(from []*peer, n int) {
 }
 
 // askSums is the first step of a pull.
-func (c *Cluster) askSums(ctx context.Context, p *peer) (sums []shardSum, err error) {
+func (c *Cluster) askSums(ctx context.Context, p *peer) ([]shardSum, error) {
 	ctx, cancel := context.WithTimeout(ctx, pullTimeout)
 	defer cancel()
-	answer, err := c.sendControl(ctx, p, control{Op: opPull, Data: wire.Marshal(c.cfg.Register.digest())})
+	ours := c.cfg.Register.digest()
+	answer, err := c.sendControl(ctx, p, control{Op: opPull, Data: wire.Marshal(ours[:])})
 	if err != nil {
 		return nil, err
 	}
-	err = wire.Unmarshal(answer, &sums)
-	return sums, err
+	var got pullAnswer
+	err = wire.Unmarshal(answer, &got)
+	return got.Sums, err
 }
 
 func (c *Cluster) answerPull(question []byte) ([]byte, error) {
@@ -153,7 +158,7 @@ func (c *Cluster) answerPull(question []byte) ([]byte, error) {
 	if len(theirs) != groups {
 		return nil, fmt.Errorf("%w: %d sums of the register", wire.ErrMalformed, len(theirs))
 	}
-	return wire.Marshal(c.cfg.Register.sumsOfOtherGroups(theirs)), nil
+	return wire.Marshal(pullAnswer{c.cfg.Register.sumsOfOtherGroups(theirs)}), nil
 }
 
 // fetch is the second step of a pull. After a failure, a later pull gets the rest.

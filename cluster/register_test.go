@@ -142,7 +142,7 @@ func TestRegisterOrderOfArrival(t *testing.T) {
 			}
 			all = append(all, records(w)...)
 			if len(all) > 0 && rng.IntN(3) == 0 {
-				writers[rng.IntN(len(writers))].Restore(wire.Marshal(all[rng.IntN(len(all)):]))
+				writers[rng.IntN(len(writers))].Restore(encodeRecords(all[rng.IntN(len(all)):]))
 			}
 		}
 		var first *Register
@@ -151,8 +151,8 @@ func TestRegisterOrderOfArrival(t *testing.T) {
 			rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 			for rest := all; len(rest) > 0; {
 				n := 1 + rng.IntN(len(rest))
-				r.Restore(wire.Marshal(rest[:n]))
-				r.Restore(wire.Marshal(rest[:rng.IntN(n)]))
+				r.Restore(encodeRecords(rest[:n]))
+				r.Restore(encodeRecords(rest[:rng.IntN(n)]))
 				rest = rest[n:]
 			}
 			if first == nil {
@@ -234,7 +234,8 @@ func FuzzRegisterMessages(f *testing.F) {
 	_ = r.Put("b", nil)
 	r.Delete("b")
 	f.Add(r.Encode())
-	f.Add(wire.Marshal(r.digest()))
+	digest := r.digest()
+	f.Add(wire.Marshal(digest[:]))
 	for _, v := range []any{&control{Op: opMeta, Name: "n", Addr: "a", Proc: 1 << 60, Data: []byte("d")},
 		&sharedState{Lost: []sharedLost{{Name: "n2", Addr: "10.0.0.2:1", Incarnation: 1 << 30, Claim: 2, Age: time.Hour,
 			Left: true}}, Forgotten: []sharedName{{"n3", 7}}}} {
@@ -296,8 +297,8 @@ func TestTheHighestVersionIsNoEnd(t *testing.T) {
 		}
 		put(t, b, "forged", fmt.Sprint("c", i))
 		for range 2 {
-			a.Restore(wire.Marshal(records(b)))
-			b.Restore(wire.Marshal(records(a)))
+			a.Restore(encodeRecords(records(b)))
+			b.Restore(encodeRecords(records(a)))
 		}
 		if content(a) != content(b) || a.digest() != b.digest() {
 			t.Fatalf("%s and %s", content(a), content(b))

@@ -109,7 +109,7 @@ func (c *Cluster) SetSecrets(secrets [][]byte) error {
 	if err := useKeys(c.keyring, secrets); err != nil {
 		return fmt.Errorf("%w: secrets: %w", ErrConfig, err)
 	}
-	c.setMeta(func(m *meta) { m.extra.Secrets = fingerprints(secrets) })
+	c.setMeta(func(m *meta) { m.Secrets = fingerprints(secrets) })
 	return nil
 }
 

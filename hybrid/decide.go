@@ -68,14 +68,14 @@ func (e *Engine) recallGrant(now int64, r *owner.Request, recall owner.Recall) (
 }
 
 func (e *Engine) sendGrantRecall(holder *members.Peer, r *owner.Request, recall owner.Recall) {
-	var w wire.Writer
-	w.Uint(kindRecall)
-	w.String(r.Policy.Limit)
-	w.String(r.Key)
-	w.Uint(recall.Holder)
-	w.Uint(recall.ID)
-	w.Int(recall.Granted)
-	if err := e.cfg.Network.Send(holder.Name, w.Bytes()); err != nil {
+	msg := notice(kindRecall, func(w *wire.Writer) {
+		w.String(r.Policy.Limit)
+		w.String(r.Key)
+		w.Uint(recall.Holder)
+		w.Uint(recall.ID)
+		w.Int(recall.Granted)
+	})
+	if err := e.cfg.Network.Send(holder.Name, msg); err != nil {
 		e.stats.unsent.Add(1)
 	}
 }

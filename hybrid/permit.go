@@ -233,22 +233,22 @@ func (e *Engine) tellGiver(giver *members.Peer, permit uint64, now int64, life t
 		e.permits.update(e.budget, permit, now, int64(life))
 		return
 	}
-	var w wire.Writer
-	w.Uint(kindPermit)
-	w.Uint(permit)
-	w.Int(int64(life))
-	_ = e.cfg.Network.Request(giver.Name, w.Bytes(), func([]byte, error) {}) // or else the permit expires there
+	msg := notice(kindPermit, func(w *wire.Writer) {
+		w.Uint(permit)
+		w.Int(int64(life))
+	})
+	_ = e.cfg.Network.Request(giver.Name, msg, func([]byte, error) {}) // or else the permit expires there
 }
 
 // releaseAtGiver passes on a release that no owner has taken. The fallback may have given the permit, and then its
 // node is still to tell the owner of it.
 func (e *Engine) releaseAtGiver(giver *members.Peer, limit, key string, permit uint64) {
-	var w wire.Writer
-	w.Uint(kindRelease)
-	w.String(limit)
-	w.String(key)
-	w.Uint(permit)
-	_ = e.cfg.Network.Request(giver.Name, w.Bytes(), func([]byte, error) {}) // or else the permit expires
+	msg := notice(kindRelease, func(w *wire.Writer) {
+		w.String(limit)
+		w.String(key)
+		w.Uint(permit)
+	})
+	_ = e.cfg.Network.Request(giver.Name, msg, func([]byte, error) {}) // or else the permit expires
 }
 
 // releasedElsewhere is the other side of releaseAtGiver.

@@ -1,7 +1,6 @@
 package hybrid
 
 import (
-	"errors"
 	"slices"
 	"strings"
 	"sync"
@@ -52,10 +51,6 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 		answer = e.serveSync(now, in)
 	case standing.KindRecall:
 		answer = e.standing.Recalled(now, from, in)
-	case kindThrottleReset:
-		e.values.ForgetThrottle(in.View())
-	case kindThrottlesCleared:
-		e.values.receiveClear(in)
 	case replica.Kind:
 		answer = e.owner.Store.Receive(now, from, in, e.ownTime(from, now))
 	case replica.KindCopy:
@@ -64,6 +59,30 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 		e.split.Store.ReceiveDeletions(in, e.ownTime(from, now), e.started)
 	case members.Kind:
 		e.members.Receive(now, in)
+	case kindThrottleReset, kindThrottlesCleared, kindRecall, kindPermit, kindRelease:
+		e.receiveNotice(now, kind, in)
+	default:
+		answer = []byte(wire.NotSupported)
+		e.cfg.Logger.Debug("message of a later version ignored", "from", from, "kind", kind)
+	}
+	if in.Err() != nil {
+		e.stats.malformed.Add(1)
+		e.cfg.Logger.Debug("message dropped", "from", from, "err", in.Err())
+	}
+	repliesItself := kind == ask.Kind || kind == ask.KindPrograms
+	if !repliesItself {
+		reply(answer)
+	}
+}
+
+// receiveNotice takes in a message that needs no answer. Its kind has been read.
+func (e *Engine) receiveNotice(now int64, kind uint64, in *wire.Reader) {
+	defer in.End(in.Begin())
+	switch kind {
+	case kindThrottleReset:
+		e.values.ForgetThrottle(in.View())
+	case kindThrottlesCleared:
+		e.values.receiveClear(in)
 	case kindRecall:
 		limit, key := in.View(), in.View()
 		e.recalled(now, limit, key, owner.Recall{Holder: in.Uint(), ID: in.Uint(), Granted: in.Int()})
@@ -73,16 +92,6 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 	case kindRelease:
 		limit, key := in.View(), in.View()
 		e.releasedElsewhere(limit, key, in.Uint())
-	default:
-		in.Fail(errors.New("jatah: unknown kind of message"))
-	}
-	if in.Err() != nil {
-		e.stats.malformed.Add(1)
-		e.cfg.Logger.Debug("message dropped", "from", from, "err", in.Err())
-	}
-	repliesItself := kind == ask.Kind || kind == ask.KindPrograms
-	if !repliesItself {
-		reply(answer)
 	}
 }
 

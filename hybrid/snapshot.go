@@ -16,13 +16,9 @@ import (
 // ErrSnapshot is wrapped by every error about bytes that are not a snapshot.
 var ErrSnapshot = errors.New("jatah: not a snapshot")
 
-const (
-	snapshotVersion = 6
-	// spreadVersion always had its values spread.
-	spreadVersion = 5
-	// flatVersion had neither partitions nor histories.
-	flatVersion = 4
-)
+// A snapshot is its version, a group with its time and placement, and the copies of two stores. A reader ignores what
+// follows them. The version changes only if an older build must not read the snapshot.
+const snapshotVersion = 7
 
 // placement is what decides the partition of a key.
 type placement struct {
@@ -43,11 +39,13 @@ func (e *Engine) WriteSnapshot(to io.Writer, wall time.Time) error {
 	e.foldCells(now)
 	var w wire.Writer
 	w.Uint(snapshotVersion)
+	head := w.Begin()
 	w.Int(wall.UnixNano())
 	w.Uint(placement.partitions)
 	w.Uint(placement.seed)
 	w.Bool(placement.private)
 	w.Bool(placement.spread)
+	w.End(head)
 	if _, err := to.Write(w.Bytes()); err != nil {
 		return err
 	}
@@ -64,27 +62,18 @@ func (e *Engine) Restore(wall time.Time, snapshot []byte) error {
 	var in wire.Reader
 	in.Reset(snapshot)
 	now := e.Now()
-	version := in.Uint()
-	writtenAt := in.Int()
-	age := max(0, wall.UnixNano()-writtenAt)
-	at := max(0, now-age) // of the snapshot, by the engine's clock
-	var saved placement
-	var owned, shares []replica.Copy
-	switch version {
-	case snapshotVersion, spreadVersion:
-		saved = placement{partitions: in.Uint(), seed: in.Uint(), private: in.Bool(), spread: true}
-		if version == snapshotVersion {
-			saved.spread = in.Bool()
-		}
-		partitions := int(min(saved.partitions, math.MaxInt32))
-		owned = replica.ReadCopies(&in, at, partitions)
-		shares = replica.ReadCopies(&in, at, partitions)
-	case flatVersion:
-		owned = replica.ReadRecords(&in, at)
-		shares = replica.ReadRecords(&in, at)
-	default:
+	if version := in.Uint(); version != snapshotVersion {
 		in.Fail(fmt.Errorf("version %d, this node understands %d", version, snapshotVersion))
 	}
+	head := in.Begin()
+	writtenAt := in.Int()
+	saved := placement{partitions: in.Uint(), seed: in.Uint(), private: in.Bool(), spread: in.Bool()}
+	in.End(head)
+	age := max(0, wall.UnixNano()-writtenAt)
+	at := max(0, now-age) // of the snapshot, by the engine's clock
+	partitions := int(min(saved.partitions, math.MaxInt32))
+	owned := replica.ReadCopies(&in, at, partitions)
+	shares := replica.ReadCopies(&in, at, partitions)
 	if in.Err() != nil {
 		return fmt.Errorf("%w: %w", ErrSnapshot, in.Err())
 	}

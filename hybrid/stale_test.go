@@ -2,7 +2,6 @@ package hybrid
 
 import (
 	"fmt"
-	"os"
 	"testing"
 	"time"
 )
@@ -190,20 +189,6 @@ func TestFilesOfASlowStopAddUp(t *testing.T) {
 			})
 		}
 	}
-}
-
-func TestAFileOfThePreviousFormatIsRead(t *testing.T) {
-	file, err := os.ReadFile("testdata/snapshot4")
-	if err != nil {
-		t.Fatal(err)
-	}
-	w := newWorld(t, *firstSeed, 3, slow(100), 0)
-	w.onBoot = func(e *Engine) {
-		if err := e.Restore(time.Unix(0, worldEpoch), file); err != nil {
-			t.Fatal(err)
-		}
-	}
-	w.start(3).nodes[0].user("k").has(40)
 }
 
 // Six nodes leave one after the other. All keys would not fit into one node.

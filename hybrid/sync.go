@@ -44,6 +44,10 @@ func (e *Engine) countUses(now int64, in *wire.Reader, needsAge bool,
 	}
 	var d owner.Decision
 	return standing.ReadSync(in, ownTime, func(r *owner.Request) {
+		if r.Policy == nil {
+			counted(r, &owner.Decision{Status: owner.Unsupported})
+			return
+		}
 		if needsAge && !e.knowsClockOf(r.From) {
 			counted(r, &owner.Decision{Status: owner.Retry})
 			return
@@ -93,7 +97,7 @@ func (e *Engine) serveSync(now int64, in *wire.Reader) []byte {
 
 // accepts says that this node keeps enough tokens back for another node's standing credit under their policy.
 func (e *Engine) accepts(theirs *owner.Policy) bool {
-	if !theirs.Standing || e.near.Suspended(theirs.Limit) {
+	if theirs == nil || !theirs.Standing || e.near.Suspended(theirs.Limit) {
 		return false
 	}
 	if theirs.Limit == ThrottleLimit {

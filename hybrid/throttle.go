@@ -148,21 +148,21 @@ func (v *Values) resetThrottle(key string) {
 
 // announceReset makes every member call ForgetThrottle.
 func (v *Values) announceReset(key string) {
-	var w wire.Writer
-	w.Uint(kindThrottleReset)
-	w.String(key)
-	v.tellOthers(w.Bytes())
+	msg := notice(kindThrottleReset, func(w *wire.Writer) {
+		w.String(key)
+	})
+	v.tellOthers(msg)
 	v.ForgetThrottle(key)
 }
 
 // announceClear is value.Config.Cleared.
 func (v *Values) announceClear(space, first, count int) {
-	var w wire.Writer
-	w.Uint(kindThrottlesCleared)
-	w.Uint(uint64(space))
-	w.Uint(uint64(first))
-	w.Uint(uint64(count))
-	v.tellOthers(w.Bytes())
+	msg := notice(kindThrottlesCleared, func(w *wire.Writer) {
+		w.Uint(uint64(space))
+		w.Uint(uint64(first))
+		w.Uint(uint64(count))
+	})
+	v.tellOthers(msg)
 	v.forgetThrottlesIn(space, first, count)
 }
 

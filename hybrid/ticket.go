@@ -33,14 +33,27 @@ const ticketVersion = 1
 var ticketEncoding = base64.RawURLEncoding.Strict()
 
 // number is the name of the reservation at its owners. It is never 0.
+// All versions must find the same number. So it names its fields, and a new one may count only if it is not zero.
 func (t *Ticket) number() uint64 {
-	sum := sha256.Sum256(wire.Marshal(&Ticket{Nonce: t.Nonce, Takes: t.Takes}))
+	var w wire.Writer
+	w.Uint(t.Nonce)
+	for _, take := range t.Takes {
+		w.String(take.Limit)
+		w.String(take.Plan)
+		w.String(take.Key)
+		w.Int(take.Cost)
+		w.Raw(wire.Marshal(take.Parents))
+	}
+	sum := sha256.Sum256(w.Bytes())
 	return binary.BigEndian.Uint64(sum[:]) | 1
 }
 
 // String returns the ticket as text that is safe in a URL.
-func (t *Ticket) String() string {
-	b := append([]byte{ticketVersion}, wire.Marshal(t)...)
+func (t *Ticket) String() string { return ticketText(wire.Marshal(t)) }
+
+// ticketText adds the version and the checksum to the fields of a ticket.
+func ticketText(fields []byte) string {
+	b := append([]byte{ticketVersion}, fields...)
 	b = binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b))
 	return ticketEncoding.EncodeToString(b)
 }
@@ -51,12 +64,13 @@ func ParseTicket(text string) (*Ticket, error) {
 	if err != nil || len(b) <= crc32.Size {
 		return nil, errDamagedTicket
 	}
-	t := new(Ticket)
-	err = wire.Unmarshal(b[1:], t)
-	if err != nil || !t.valid() {
+	fields := b[1 : len(b)-crc32.Size]
+	if ticketText(fields) != text { // this checks the version and the checksum
 		return nil, errDamagedTicket
 	}
-	if t.String() != text { // this checks the version and the checksum
+	t := new(Ticket)
+	err = wire.Unmarshal(fields, t)
+	if err != nil || !t.valid() {
 		return nil, errDamagedTicket
 	}
 	return t, nil

@@ -47,7 +47,7 @@ func FuzzParseTicket(f *testing.F) {
 			for _, take := range ticket.Takes {
 				keys += 1 + len(take.Parents)
 			}
-			if ticket.String() != text || keys == 0 || keys != len(ticket.Seals) {
+			if keys == 0 || keys != len(ticket.Seals) {
 				t.Fatalf("%q was read as %+v", text, ticket)
 			}
 		}

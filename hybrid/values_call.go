@@ -80,6 +80,7 @@ func (v *Values) send(c *Call) {
 	e := v.e
 	now := e.Now()
 	body := encoded(func(w *wire.Writer) {
+		defer w.End(w.Begin())
 		w.Uint(uint64(c.Slot))
 		w.Blob(c.Request)
 	})
@@ -132,6 +133,7 @@ func (v *Values) serve(r *owner.Request, d *owner.Decision) {
 	var slot uint64
 	var request []byte
 	ok := decoded(r.Body, func(in *wire.Reader) {
+		defer in.End(in.Begin())
 		slot = in.Uint()
 		request = in.Blob()
 	})
@@ -149,6 +151,15 @@ func encoded(write func(*wire.Writer)) []byte {
 	w.Reset()
 	write(w)
 	return bytes.Clone(w.Bytes())
+}
+
+// notice returns a message for receiveNotice: its kind, and the group of fields that write writes.
+func notice(kind uint64, write func(*wire.Writer)) []byte {
+	return encoded(func(w *wire.Writer) {
+		w.Uint(kind)
+		defer w.End(w.Begin())
+		write(w)
+	})
 }
 
 // decoded lets read read a message, and says whether the message was well-formed.

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"testing"
 	"time"
-
-	"github.com/jatah-io/jatah/internal/wire"
 )
 
 func TestTheOneOwnerHasTheWholeShareForValues(t *testing.T) {
@@ -23,8 +21,7 @@ func TestTheOneOwnerHasTheWholeShareForValues(t *testing.T) {
 	}
 }
 
-// Version 5 had the same records as version 6 with spread values, and no flag for that in its head.
-func TestValuesComeBackFromASnapshotOfVersion5(t *testing.T) {
+func TestSpreadValuesComeBackFromASnapshot(t *testing.T) {
 	const counters = 20
 	old := newWorld(t, *firstSeed+1, 1, slow(1), 1) // with the same seed, the clusters would have one history
 	old.onBoot = serveCounters
@@ -33,13 +30,7 @@ func TestValuesComeBackFromASnapshotOfVersion5(t *testing.T) {
 	for i := range counters {
 		n.answers(1, "add", i, 100, 1000*sec)
 	}
-	var head wire.Writer
-	head.Uint(5)
-	head.Int(wall.UnixNano())
-	head.Uint(uint64(old.cfg.Ring.Partitions))
-	head.Uint(old.cfg.Ring.Seed)
-	head.Bool(false)
-	file := append(head.Bytes(), n.e.Snapshot(wall)[head.Len()+1:]...)
+	file := n.e.Snapshot(wall)
 
 	for _, spread := range []bool{false, true} {
 		t.Run(fmt.Sprint("spread ", spread), func(t *testing.T) {

@@ -82,16 +82,18 @@ func quoteKey(key string) string {
 // changeEvent is the event of a change, as it travels to the other members.
 type changeEvent struct{ Kind, Text string }
 
+type changesQuestion struct{ Changes []changeEvent }
+
 // answerChanges takes the changes of another member into the events.
 func (n *Node) answerChanges(_ context.Context, from string, question []byte) ([]byte, error) {
 	if from == n.parts.Name {
 		return nil, nil // NoteChange has noted them
 	}
-	var changes []changeEvent
-	if err := wire.Unmarshal(question, &changes); err != nil {
+	var q changesQuestion
+	if err := wire.Unmarshal(question, &q); err != nil {
 		return nil, err
 	}
-	for _, e := range changes {
+	for _, e := range q.Changes {
 		n.events.noteChange(from, e)
 	}
 	return nil, nil
@@ -117,7 +119,7 @@ func (s *changeSender) send(topics *askall.Topics, e changeEvent) {
 func (s *changeSender) run(topics *askall.Topics) {
 	for changes := s.next(); changes != nil; changes = s.next() {
 		ctx, cancel := context.WithTimeout(context.Background(), changesTime)
-		topics.AskAll(ctx, changesTopic, wire.Marshal(&changes))
+		topics.AskAll(ctx, changesTopic, wire.Marshal(changesQuestion{changes}))
 		cancel()
 	}
 }

@@ -107,6 +107,8 @@ func (n *Node) answerRefusals(_ context.Context, _ string, question []byte) ([]b
 	return wire.Marshal(&a), nil
 }
 
+type adoptQuestion struct{ Refusals []hybrid.Refusals }
+
 // handOverRefusals passes this node's refusals to another member, as far as the time allows.
 // Keys with many refusals go first.
 func (n *Node) handOverRefusals(ctx context.Context) {
@@ -123,7 +125,8 @@ func (n *Node) handOverRefusals(ctx context.Context) {
 	slices.SortFunc(all, func(a, b hybrid.Refusals) int { return cmp.Compare(b.Count, a.Count) })
 	for len(all) > 0 {
 		count := fitQuestion(all)
-		if _, err := n.parts.Topics.Ask(ctx, members[heir].Name, adoptTopic, wire.Marshal(all[:count])); err != nil {
+		question := wire.Marshal(adoptQuestion{all[:count]})
+		if _, err := n.parts.Topics.Ask(ctx, members[heir].Name, adoptTopic, question); err != nil {
 			return // a second try could count them twice
 		}
 		all = all[count:]
@@ -144,10 +147,10 @@ func fitQuestion(all []hybrid.Refusals) int {
 }
 
 func (n *Node) adoptRefusals(_ context.Context, _ string, question []byte) ([]byte, error) {
-	var refusals []hybrid.Refusals
-	if err := wire.Unmarshal(question, &refusals); err != nil {
+	var q adoptQuestion
+	if err := wire.Unmarshal(question, &q); err != nil {
 		return nil, fmt.Errorf("the refusals cannot be read: %w", err)
 	}
-	n.parts.Engine.AdoptRefusals(refusals)
+	n.parts.Engine.AdoptRefusals(q.Refusals)
 	return nil, nil
 }

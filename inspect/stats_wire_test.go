@@ -59,10 +59,10 @@ func TestStatsOfOtherVersions(t *testing.T) {
 		Omitted int
 		Ask     wireAsk
 		Gauges  []uint64
-		More    map[string][]string
+		More    []string
 	}
 	l := flat{a.Ready, a.K, a.Limits, a.Omitted, a.Ask, append(a.Gauges[:len(a.Gauges):len(a.Gauges)], 1, 2, 3),
-		map[string][]string{"x": {"y"}}}
+		[]string{"x", "y"}}
 	l.Limits[0].Counts = append(l.Limits[0].Counts, 5, 6)
 	if got, err := readStats("n2", wire.Marshal(&l)); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("later: %v\ngot  %+v\nwant %+v", err, got, want)

@@ -176,7 +176,7 @@ func TestTopMessagesOfALaterVersion(t *testing.T) {
 	type counts struct {
 		Span, Sample, Floor int64
 		Keys                []count
-		More                map[string][]string
+		More                []string
 	}
 	type limit struct {
 		Name          string
@@ -188,7 +188,7 @@ func TestTopMessagesOfALaterVersion(t *testing.T) {
 		More   []limit
 	}
 	c := counts{Span: 1e9, Sample: 1, Keys: []count{{"a", 3, 2, 1}, {"b", 2, 0, 1}},
-		More: map[string][]string{"x": {"y", "z"}, "y": nil}}
+		More: []string{"x", "y"}}
 	l := limit{Name: "api", Used: c, Refused: c, More: []byte("more")}
 	b := wire.Marshal(&answer{Limits: []limit{l}, More: []limit{l}})
 	known := topk.Summary{Span: 1e9, Sample: 1,

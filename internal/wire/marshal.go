@@ -2,81 +2,127 @@ package wire
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
+	"io"
 	"reflect"
 
 	"github.com/vmihailenco/msgpack/v5"
 	"github.com/vmihailenco/msgpack/v5/msgpcode"
 )
 
-// Marshal encodes a message that is not hot. A struct becomes the array of its exported fields, so a later version may
+// Unknown has the fields that a later version has added to a struct. A struct needs it as its last exported field only
+// if a node passes the struct on, and these fields must arrive.
+type Unknown []byte
+
+var unknownType = reflect.TypeFor[Unknown]()
+
+// Marshal encodes a message that is not hot. A struct becomes the group of its exported fields, so a later version may
 // add fields at its end. A field with the tag `msgpack:"-"` is left out.
 // v must consist of structs, slices, strings, numbers and booleans.
 func Marshal(v any) []byte {
 	var w Writer
-	e := w.encoder()
-	e.UseArrayEncodedStructs(true)
-	e.UseCompactInts(true)
-	if err := e.Encode(v); err != nil {
-		panic(err) // the type is wrong, whatever the value
-	}
+	w.value(reflect.Indirect(reflect.ValueOf(v)))
 	return w.Bytes()
 }
 
-// Unmarshal reads what Marshal wrote into the zero values that the pointers point to, one after the other.
-// It copies all bytes, and skips the fields that a later version has added.
-func Unmarshal(b []byte, pointers ...any) error {
-	var r Reader
-	r.Reset(b)
-	for _, p := range pointers {
-		r.value(reflect.ValueOf(p).Elem())
-	}
-	return r.Err()
-}
-
-// value walks structs and slices itself. The library would refuse added fields, and believe any length.
-func (r *Reader) value(v reflect.Value) {
+func (w *Writer) value(v reflect.Value) {
 	switch kind := v.Kind(); {
-	case r.err != nil:
+	case v.Type() == unknownType:
+		w.Raw(v.Bytes())
 	case kind == reflect.Struct:
-		r.fields(v)
+		group := w.Begin()
+		eachField(v, w.value)
+		w.End(group)
 	case kind == reflect.String:
-		v.SetString(r.String())
-	case kind == reflect.Slice && v.Type().Elem().Kind() == reflect.Uint8:
-		v.SetBytes(bytes.Clone(r.Blob()))
+		w.String(v.String())
+	case isBytes(v):
+		w.Blob(v.Bytes())
 	case kind == reflect.Slice:
-		n := r.Array()
-		for i := 0; i < n && r.err == nil; i++ {
-			v.Grow(1) // one at a time, because n may be a lie
-			v.SetLen(i + 1)
-			r.value(v.Index(i))
+		w.Array(v.Len())
+		for i := range v.Len() {
+			w.value(v.Index(i))
 		}
+	case v.CanInt():
+		w.Int(v.Int())
+	case v.CanUint():
+		w.Uint(v.Uint())
+	case v.CanFloat():
+		w.Float(v.Float())
+	case kind == reflect.Bool:
+		w.Bool(v.Bool())
 	default:
-		r.malformed(r.dec.DecodeValue(v))
+		panic(fmt.Sprintf("wire: a message cannot have a %v", v.Type())) // the type is wrong, whatever the value
 	}
 }
 
-// fields reads a struct, and skips the fields that a later version has added.
-func (r *Reader) fields(v reflect.Value) {
-	unread := r.Array()
+func isBytes(v reflect.Value) bool {
+	return v.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Uint8
+}
+
+// eachField calls f for the fields of a struct that travel.
+func eachField(v reflect.Value, f func(reflect.Value)) {
 	for i := range v.NumField() {
 		field := v.Type().Field(i)
 		if field.IsExported() && field.Tag.Get("msgpack") != "-" {
-			unread--
-			r.value(v.Field(i))
+			f(v.Field(i))
 		}
 	}
-	if unread < 0 {
-		r.malformed(fmt.Errorf("%v lacks %d fields", v.Type(), -unread))
+}
+
+// Unmarshal reads what Marshal wrote into the zero value that pointer points to. It copies all bytes. It skips the
+// fields that a later version has added. Those that an earlier version lacks stay zero.
+func Unmarshal(b []byte, pointer any) error {
+	var r Reader
+	r.Reset(b)
+	r.value(reflect.ValueOf(pointer).Elem())
+	return r.Err()
+}
+
+func (r *Reader) value(v reflect.Value) {
+	switch kind := v.Kind(); {
+	case r.err != nil:
+	case v.Type() == unknownType:
+		v.SetBytes(append([]byte(nil), r.unread()...))
+	case kind == reflect.Struct:
+		outer := r.Begin()
+		eachField(v, r.value)
+		r.End(outer)
+	case kind == reflect.String:
+		v.SetString(r.String())
+	case isBytes(v):
+		v.SetBytes(bytes.Clone(r.Blob()))
+	case kind == reflect.Slice:
+		r.list(v)
+	case v.CanInt():
+		v.SetInt(r.Int())
+	case v.CanUint():
+		v.SetUint(r.Uint())
+	case v.CanFloat():
+		v.SetFloat(r.Float())
+	default:
+		v.SetBool(r.Bool())
 	}
-	r.skip(unread)
+}
+
+// list grows a slice one item at a time, because its length may be a lie.
+func (r *Reader) list(v reflect.Value) {
+	for i := range r.Array() {
+		if !r.More() {
+			r.malformed(io.ErrUnexpectedEOF)
+			return
+		}
+		v.Grow(1)
+		v.SetLen(i + 1)
+		r.value(v.Index(i))
+	}
 }
 
 // skip passes over n values. It needs no stack, however deep they are.
 func (r *Reader) skip(n int) {
 	for ; n > 0 && r.err == nil; n-- {
 		switch c := read(r, (*msgpack.Decoder).PeekCode); {
+		case !r.More():
+			r.malformed(io.ErrUnexpectedEOF)
 		case msgpcode.IsFixedArray(c), c == msgpcode.Array16, c == msgpcode.Array32:
 			n += r.Array()
 		case msgpcode.IsFixedMap(c), c == msgpcode.Map16, c == msgpcode.Map32:
@@ -98,13 +144,10 @@ func (w *Writer) Named(v any) error {
 	return e.Encode(v)
 }
 
-// Named reads what Writer.Named wrote, which must end the input. A field that v lacks is an error.
+// Named reads what Writer.Named wrote. A field that v lacks is an error.
 func (r *Reader) Named(v any) {
-	rest := r.all[len(r.all)-r.src.Len():]
+	rest := r.unread()
 	r.skip(1) // this pass proves all lengths
-	if r.More() {
-		r.malformed(errors.New("bytes after the end"))
-	}
 	if r.err == nil {
 		d := msgpack.NewDecoder(bytes.NewReader(rest))
 		d.DisallowUnknownFields(true)

@@ -2,6 +2,13 @@
 //
 // It wraps the encoder and the decoder of vmihailenco/msgpack. Writing cannot fail. A Reader keeps its first error, so
 // the caller checks once, at the end. A Reader believes no length that exceeds its input, so any bytes are safe.
+//
+// # Adding fields
+//
+// Fields have no names: their place says what they are. They stand in groups, which know their length. See
+// [Writer.Begin]. Each message, each item of a list and each struct of [Marshal] is such a group. So one rule lets two
+// versions read each other: a new field goes to the end of its group, and zero means what the version before it did.
+// The older reader skips the field. The newer reader gets zero from the older writer.
 package wire
 
 import (
@@ -92,18 +99,27 @@ func (w *Writer) Raw(b []byte) { w.buf = append(w.buf, b...) }
 // no input, and a Reader that is used again allocates only in String. Not safe for concurrent use. Do not copy a Reader
 // between Reset and the last read.
 type Reader struct {
-	all []byte
-	src bytes.Reader
-	dec msgpack.Decoder
-	err error
+	all     []byte // what src reads: the input, or a part of it
+	src     bytes.Reader
+	dec     msgpack.Decoder
+	err     error
+	inGroup bool
 }
 
 // Reset begins to read b, and forgets the error.
 func (r *Reader) Reset(b []byte) {
-	r.all, r.err = b, nil
-	r.src.Reset(b)
+	r.err = nil
+	r.inGroup = false
+	r.use(b)
 	r.dec.Reset(&r.src)
 }
+
+func (r *Reader) use(b []byte) {
+	r.all = b
+	r.src.Reset(b)
+}
+
+func (r *Reader) unread() []byte { return r.all[len(r.all)-r.src.Len():] }
 
 // More says that bytes are left and no error has occurred.
 func (r *Reader) More() bool { return r.src.Len() > 0 }
@@ -127,7 +143,9 @@ func (r *Reader) malformed(err error) {
 
 func read[T any](r *Reader, decode func(*msgpack.Decoder) (T, error)) (zero T) {
 	if !r.More() {
-		r.malformed(io.ErrUnexpectedEOF)
+		if !r.inGroup {
+			r.malformed(io.ErrUnexpectedEOF)
+		}
 		return zero
 	}
 	v, err := decode(&r.dec)

@@ -120,8 +120,10 @@ func (c *Client) write(l *lane, now int64) *call {
 	} else {
 		w.Uint(Kind)
 	}
+	head := w.Begin()
 	w.Uint(c.cfg.Members.Process())
 	w.Int(now)
+	w.End(head)
 	x := &call{lane: l, msg: w, asks: make([]*Ask, 0, min(len(l.queue), 2*fullPacket))}
 	policies := make([]*owner.Policy, 0, 8)
 	room := c.cfg.MaxMessage()
@@ -159,11 +161,15 @@ func (c *Client) write(l *lane, now int64) *call {
 // The request is valid only during that call. Read appends the decisions to reply.
 func Read(in *wire.Reader, reply *wire.Writer, m *members.Members, now int64,
 	decide func(r *owner.Request, d *owner.Decision, sent int64)) {
+	head := in.Begin()
 	from := in.Uint()
 	peer := m.Running(from)
 	ageKnown := peer == m.Self || peer.ClockKnown()
 	sent := peer.OwnTime(in.Int(), now)
+	in.End(head)
+	replyHead := reply.Begin()
 	reply.Int(now)
+	reply.End(replyHead)
 	policies := make([]*owner.Policy, 0, 8)
 	var r owner.Request
 	var d owner.Decision
@@ -185,7 +191,11 @@ func Read(in *wire.Reader, reply *wire.Writer, m *members.Members, now int64,
 		if !ageKnown { // the uses may be of a window that is long over. A sync will bring them.
 			r.Uses = owner.Uses{}
 		}
-		decide(&r, &d, sent)
+		if r.Supported() {
+			decide(&r, &d, sent)
+		} else {
+			d.Status = owner.Unsupported
+		}
 		d.Unconfirmed = d.Unconfirmed || !ageKnown
 		d.Write(reply, r.Op)
 	}
@@ -243,7 +253,9 @@ func (c *Client) deliver(x *call, reply []byte, failure owner.Status, now int64)
 	l := x.lane
 	in := readers.Get().(*wire.Reader)
 	in.Reset(reply)
+	head := in.Begin()
 	decided := in.Int()
+	in.End(head)
 	if len(reply) > 0 && l.to != c.cfg.Members.Self {
 		decided = l.to.OwnTime(decided, now)
 		l.to.Heard(now)

@@ -78,6 +78,16 @@ func (w *codec) require(ok bool) bool {
 	return !w.bad()
 }
 
+// group begins a group of fields, and returns the function that ends it.
+func (w *codec) group() (end func()) {
+	if w.reading {
+		outer := w.in.Begin()
+		return func() { w.in.End(outer) }
+	}
+	start := w.out.Begin()
+	return func() { w.out.End(start) }
+}
+
 func numbers[T int | int64 | uint64](w *codec, fields ...*T) {
 	for _, f := range fields {
 		if w.reading {
@@ -131,6 +141,7 @@ func list[T any](w *codec, items *[]T, each func(*T)) {
 }
 
 func (w *codec) message(n *message) {
+	defer w.group()()
 	numbers(w, &n.kind, &n.process, &n.incarnation, &n.to, &n.cluster)
 	w.bytes(&n.body)
 	if n.kind == kindRaft {
@@ -145,6 +156,7 @@ func (w *codec) message(n *message) {
 }
 
 func (w *codec) entry(e *Entry) {
+	defer w.group()()
 	w.name(&e.Name)
 	numbers(w, &e.Process, &e.incarnation)
 	w.flags(&e.Leaving)
@@ -178,6 +190,7 @@ func (w *codec) delta(entries *[]Entry, members []Entry) {
 }
 
 func (w *codec) state(st *state) {
+	defer w.group()()
 	numbers(w, &st.Cluster, &st.Version, &st.index)
 	numbers(w, &st.founded)
 	list(w, &st.Members, w.entry)

@@ -31,8 +31,9 @@ func (n *News) After(cursor Position) (changes []Change, ok bool) {
 	return n.Changes[len(n.Changes)-int(n.End-cursor):], true
 }
 
-// Write appends the news.
+// Write appends the news. The changes are many and small, so they are no groups. A new field needs a second list.
 func (n *News) Write(w *wire.Writer) {
+	defer w.End(w.Begin())
 	w.Uint(uint64(n.End))
 	w.Bool(n.Whole)
 	w.Array(len(n.Changes))
@@ -46,6 +47,7 @@ func (n *News) Write(w *wire.Writer) {
 
 // Read reads what Write wrote.
 func (n *News) Read(in *wire.Reader) {
+	defer in.End(in.Begin())
 	*n = News{End: Position(in.Uint()), Whole: in.Bool()}
 	for range in.Array() {
 		c := Change{Hash: in.Uint(), Near: true}

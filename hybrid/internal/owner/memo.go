@@ -47,6 +47,7 @@ const (
 )
 
 func (o *Once) write(w *wire.Writer) {
+	defer w.End(w.Begin())
 	w.Blob(o.ID[:])
 	for _, n := range [...]uint64{o.Scope, o.Digest, o.Attempt, uint64(o.Undo)} {
 		w.Uint(n)
@@ -54,6 +55,7 @@ func (o *Once) write(w *wire.Writer) {
 }
 
 func readOnce(in *wire.Reader) *Once {
+	defer in.End(in.Begin())
 	o := new(Once)
 	copy(o.ID[:], in.Blob())
 	o.Scope = in.Uint()
@@ -220,17 +222,21 @@ func (m *memo) tie(p *replica.Partition) {
 // encode returns the record of the memo. Times count from Record.Updated, so they mean the same on every node.
 func (m *memo) encode() *replica.Record {
 	var w wire.Writer
+	head := w.Begin()
 	for _, n := range [...]uint64{m.changes, m.digest, m.attempt, uint64(m.op)} {
 		w.Uint(n)
 	}
 	w.Bool(m.undone)
+	w.End(head)
 	m.decision.Write(&w, m.op)
 	for _, x := range slices.Concat([]execution{m.last}, m.earlier) {
+		group := w.Begin()
 		w.Uint(uint64(x.epoch))
 		w.Uint(x.serial)
 		w.Int(x.spent)
 		w.Int(x.at - m.last.at)
 		w.Int(int64(x.reset))
+		w.End(group)
 	}
 	return &replica.Record{Table: budget.MemoTable, Key: m.name, Updated: m.last.at, Expires: m.expires,
 		Data: w.Bytes()}
@@ -240,10 +246,13 @@ func (m *memo) encode() *replica.Record {
 func (m *memo) decode(r *replica.Record) bool {
 	var in wire.Reader
 	in.Reset(r.Data)
+	head := in.Begin()
 	read := memo{name: r.Key, expires: r.Expires, changes: in.Uint(), digest: in.Uint(), attempt: in.Uint(),
 		op: Op(in.Uint()), undone: in.Bool()}
+	in.End(head)
 	read.decision.Read(&in, read.op)
 	next := func() execution {
+		defer in.End(in.Begin())
 		return execution{epoch: uint32(in.Uint()), serial: in.Uint(), spent: in.Int(), at: r.Updated + in.Int(),
 			reset: time.Duration(in.Int())}
 	}

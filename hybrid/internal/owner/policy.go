@@ -133,6 +133,7 @@ func (p *Policy) Confirmed() bool {
 
 // Write appends the policy.
 func (p *Policy) Write(w *wire.Writer) {
+	defer w.End(w.Begin())
 	w.String(p.Limit)
 	w.String(p.Text)
 	w.Bool(p.NeedsBackup)
@@ -141,12 +142,12 @@ func (p *Policy) Write(w *wire.Writer) {
 	w.Int(p.Overshoot)
 }
 
-// ReadPolicy reads what Write wrote.
+// ReadPolicy reads what Write wrote. It returns nil if this version does not know the rule.
 func ReadPolicy(in *wire.Reader) *Policy {
+	defer in.End(in.Begin())
 	limit := in.String()
 	known, err := parse(in.View())
 	if err != nil {
-		in.Fail(err)
 		return nil
 	}
 	p := *known

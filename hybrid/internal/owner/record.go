@@ -20,12 +20,16 @@ import (
 //	[tagDropped]
 //	[tagReset resetAt]
 //	[tagStanding maxIdle-idle n, and n receipts]
+//	[any number of: a tag from tagLater down, n, and n bytes]
 //	lengths fullAt state.Updated
 //	versions
 //	marks
 //	[noCreditUntil refusedUntil, and the grants]
 //
 // Tags are negative and lengths is not, so a reader can tell them apart.
+//
+// A later version puts its new fields under tagLater or a lower tag. This version skips them. They stay in a record
+// that it only stores and passes on, and are gone when it changes the key.
 const (
 	tagBare     = -1 // all numbers are 0, as those of a node alone usually are
 	tagStanding = -2
@@ -35,6 +39,7 @@ const (
 	tagUsed     = -6 // each mark is written with its used tokens
 	tagReserved = -7
 	tagDropped  = -8 // each version is written with its dropped serials
+	tagLater    = -9
 
 	bareByte = -2*tagBare - 1 // tagBare as a varint
 )
@@ -252,6 +257,10 @@ func (k *key) decodeTags(in *headReader) (lengths, listFormat) {
 		}
 		next = in.number()
 	}
+	for next <= tagLater {
+		in.skip(in.number())
+		next = in.number()
+	}
 	return unpackLengths(next), format
 }
 
@@ -284,6 +293,14 @@ func (in *headReader) number() int64 {
 	}
 	in.rest = in.rest[size:]
 	return n
+}
+
+func (in *headReader) skip(n int64) {
+	if n < 0 || n > int64(len(in.rest)) {
+		in.damaged = true
+		return
+	}
+	in.rest = in.rest[n:]
 }
 
 func (in *headReader) word() uint64 {

@@ -108,6 +108,7 @@ type Uses struct {
 
 // Write appends the uses.
 func (u *Uses) Write(w *wire.Writer, now int64) {
+	defer w.End(w.Begin())
 	w.Uint(u.Account)
 	w.Int(u.Total)
 	w.Int(u.Confirmed)
@@ -116,6 +117,7 @@ func (u *Uses) Write(w *wire.Writer, now int64) {
 
 // Read reads what Write wrote at the time sent.
 func (u *Uses) Read(in *wire.Reader, sent int64) {
+	defer in.End(in.Begin())
 	*u = Uses{Account: in.Uint(), Total: natural(in), Confirmed: natural(in), Sent: sent}
 	u.RefilledAt = max(0, sent+min(in.Int(), int64(longestRefill)))
 }
@@ -125,13 +127,14 @@ type Status uint8
 
 // The outcomes.
 const (
-	Retry    Status = iota // not carried out; ask again in a moment
-	OK                     // carried out
-	Refused                // too few tokens, or no such permit or reservation
-	Full                   // no room for a new key or reservation
-	Conflict               // the memo of Request.Once belongs to another request
-	Crowded                // no room for the memo of Request.Once
-	Unknown                // never sent by an owner: the call failed, and may have been carried out
+	Retry       Status = iota // not carried out; ask again in a moment
+	OK                        // carried out
+	Refused                   // too few tokens, or no such permit or reservation
+	Full                      // no room for a new key or reservation
+	Conflict                  // the memo of Request.Once belongs to another request
+	Crowded                   // no room for the memo of Request.Once
+	Unsupported               // not carried out: the owner is too old for the operation or the rule. Read makes it a Retry.
+	Unknown                   // never sent by an owner: the call failed, and may have been carried out
 )
 
 // Decision is the answer to a request. Amounts are tokens.
@@ -173,12 +176,9 @@ func (r *Request) DecisionSize() int {
 	return 40
 }
 
-// opLimit is above every Op. The first number of a request is its Op plus its flags.
-const opLimit = 16
-
-// Flags of a request, above its Op. Those from flagCredit on say which fields follow.
+// Flags of a request. Those from flagCredit on say which fields follow. The fields of a new flag go to the end.
 const (
-	flagForce = opLimit << iota
+	flagForce = 1 << iota
 	flagBound
 	flagCredit
 	flagAt
@@ -205,16 +205,20 @@ func flag(bit uint64, set bool) uint64 {
 
 // Write appends the request without its Policy.
 func (r *Request) Write(w *wire.Writer, now int64) {
-	w.Uint(uint64(r.Op) | flag(flagForce, r.Force) | flag(flagBound, r.Bound) | flag(flagCredit, r.Credit.ID != 0) |
+	defer w.End(w.Begin())
+	w.Uint(uint64(r.Op))
+	w.Uint(flag(flagForce, r.Force) | flag(flagBound, r.Bound) | flag(flagCredit, r.Credit.ID != 0) |
 		flag(flagAt, r.At != 0) | flag(flagPermit, r.Permit != 0) | flag(flagUses, r.Uses.Account != 0) |
 		flag(flagOnce, r.Once != nil) | flag(flagStandIn, r.StandIn))
 	w.String(r.Key)
 	w.Int(r.N)
 	if c := &r.Credit; c.ID != 0 {
+		credit := w.Begin()
 		w.Uint(c.ID)
 		for _, n := range [...]int64{c.Granted, c.Used, c.Returned, c.Counted, c.Want} {
 			w.Int(n)
 		}
+		w.End(credit)
 	}
 	if r.At != 0 {
 		w.Int(max(0, now-r.At))
@@ -258,13 +262,17 @@ func natural(in *wire.Reader) int64 {
 
 // Read reads what Write wrote at the time sent. The request then points into the message.
 func (r *Request) Read(in *wire.Reader, sent int64) {
+	defer in.End(in.Begin())
+	op := Op(min(in.Uint(), uint64(numOps)))
 	flags := in.Uint()
-	*r = Request{Op: Op(flags % opLimit), Force: flags&flagForce != 0, Bound: flags&flagBound != 0}
+	*r = Request{Op: op, Force: flags&flagForce != 0, Bound: flags&flagBound != 0}
 	r.Key = in.View()
 	r.N = natural(in)
 	if flags&flagCredit != 0 {
+		credit := in.Begin()
 		r.Credit = Credit{ID: in.Uint(), Granted: natural(in), Used: natural(in), Returned: natural(in),
 			Counted: natural(in), Want: natural(in)}
+		in.End(credit)
 	}
 	if flags&flagAt != 0 {
 		r.At = max(1, sent-natural(in))
@@ -293,13 +301,14 @@ func (r *Request) Read(in *wire.Reader, sent int64) {
 		r.Unanswered.Tokens = natural(in)
 		r.Unanswered.Since = sent - natural(in)
 	}
-	if r.Op >= numOps {
-		in.Fail(errRange)
-	}
 }
+
+// Supported says that this version knows the operation and the rule of a request that it has read.
+func (r *Request) Supported() bool { return r.Op < numOps && r.Policy != nil }
 
 // Write appends the decision on a request for op.
 func (d *Decision) Write(w *wire.Writer, op Op) {
+	defer w.End(w.Begin())
 	w.Uint(uint64(d.Status)<<statusShift | flag(flagRecall, d.Recall) | flag(flagUnconfirmed, d.Unconfirmed) |
 		flag(flagRepeated, d.Repeated))
 	for _, n := range [...]int64{d.Free, d.Used, d.Granted, int64(d.Wait), int64(d.Next), int64(d.ResetAfter)} {
@@ -320,10 +329,11 @@ func (d *Decision) Write(w *wire.Writer, op Op) {
 	}
 }
 
-// Read reads what Write wrote. Bad bytes give the status Unknown.
+// Read reads what Write wrote. Bad bytes give the status Unknown, and so does a status of a later version.
 func (d *Decision) Read(in *wire.Reader, op Op) {
+	defer in.End(in.Begin())
 	head := in.Uint()
-	*d = Decision{Status: Status(head >> statusShift)}
+	*d = Decision{Status: Status(min(head>>statusShift, uint64(Unknown)))}
 	d.Recall = head&flagRecall != 0
 	d.Unconfirmed = head&flagUnconfirmed != 0
 	d.Repeated = head&flagRepeated != 0
@@ -346,7 +356,10 @@ func (d *Decision) Read(in *wire.Reader, op Op) {
 	if op == Run {
 		d.Body = in.Blob()
 	}
-	if in.Err() != nil || d.Status > Unknown {
+	switch {
+	case in.Err() != nil || d.Status == Unknown:
 		*d = Decision{Status: Unknown}
+	case d.Status == Unsupported: // the key may get a newer owner soon
+		*d = Decision{Status: Retry}
 	}
 }

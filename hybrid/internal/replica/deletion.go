@@ -152,7 +152,9 @@ func (s *Store) applyDeletions(c *Copy, before int64) {
 func (s *Store) Deletions(now int64, first int) (msg []byte, next int) {
 	var w wire.Writer
 	w.Uint(KindDeletions)
+	head := w.Begin()
 	w.Int(now)
+	w.End(head)
 	empty := w.Len()
 	for next = first; next < len(s.parts) && w.Len() < bulkBytes; next++ {
 		e := newUnboundedEncoder(now)
@@ -180,7 +182,10 @@ func (s *Store) Deletions(now int64, first int) (msg []byte, next int) {
 // ReceiveDeletions takes in a message of Deletions, like Receive. The store must have no network.
 // The deletions concern only the records that were last changed before the time before.
 func (s *Store) ReceiveDeletions(in *wire.Reader, ownTime func(int64) int64, before int64) {
-	copies := ReadCopies(in, ownTime(in.Int()), len(s.parts))
+	head := in.Begin()
+	sent := ownTime(in.Int())
+	in.End(head)
+	copies := ReadCopies(in, sent, len(s.parts))
 	if in.Err() != nil {
 		return
 	}

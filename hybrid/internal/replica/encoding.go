@@ -11,7 +11,7 @@ import (
 // Kind is the first field of a message for Store.Receive.
 const Kind = 'R'
 
-// Messages are rows of items. Each item begins with a tag.
+// A message is a header and a row of items. Each item is a group that begins with a tag.
 const (
 	tagPartition = iota // the number of the partition that the next items belong to
 	tagEnd              // the receiver has all records of the partition now
@@ -52,17 +52,32 @@ func (e *encoder) full() bool { return e.Len() >= e.room }
 
 func writeHeader(w *wire.Writer, kind uint64, now int64, t TableID) {
 	w.Uint(kind)
+	defer w.End(w.Begin())
 	w.Int(now)
 	w.Uint(t.Cluster)
 	w.Uint(t.Version)
 }
 
+// readHeader reads what writeHeader wrote after the kind. sent is a time of the sender's clock.
+func readHeader(in *wire.Reader) (sent int64, t TableID) {
+	defer in.End(in.Begin())
+	return in.Int(), TableID{in.Uint(), in.Uint()}
+}
+
 func (e *encoder) partition(id int) {
+	defer e.End(e.Begin())
 	e.Uint(tagPartition)
 	e.Int(int64(id))
 }
 
-// These stand in the place of a partition's number.
+func (e *encoder) drop(table string) {
+	defer e.End(e.Begin())
+	e.Uint(tagPartition)
+	e.Int(drop)
+	e.String(table)
+}
+
+// These stand in the place of a partition's number. A later version may use lower numbers for new items.
 const (
 	offer = -1 // the receiver may refuse the further items of the partition
 	drop  = -2 // the name of a table follows, whose records in the partition are gone
@@ -71,6 +86,7 @@ const (
 // end writes a tagEnd if it fits. It always fits into a message that has nothing else.
 func (e *encoder) end(newest bool, lostAt int64, h history, first bool) bool {
 	start := e.Len()
+	item := e.Begin()
 	e.Uint(tagEnd)
 	e.Bool(newest)
 	if lostAt != 0 && lostAt != unknown {
@@ -78,6 +94,7 @@ func (e *encoder) end(newest bool, lostAt int64, h history, first bool) bool {
 	}
 	e.Int(lostAt)
 	h.write(&e.Writer, e.now)
+	e.End(item)
 	return first || e.fits(start)
 }
 
@@ -99,6 +116,7 @@ func (e *encoder) record(r *Record) bool {
 		tag = tagRecord + uint64(len(e.tags))
 		e.tags[names{r.Table, r.Rule}] = tag
 	}
+	item := e.Begin()
 	e.Uint(tag)
 	if !known {
 		e.String(r.Table)
@@ -108,6 +126,7 @@ func (e *encoder) record(r *Record) bool {
 	e.Int(e.now - r.Updated)
 	e.Int(min(r.Expires-r.Updated, maxAge))
 	e.Blob(r.Data)
+	e.End(item)
 	return first || e.fits(start)
 }
 

@@ -68,6 +68,7 @@ func (c *Copy) write(w *wire.Writer, now int64) {
 
 // writeHead appends all of the copy but its records.
 func (c *Copy) writeHead(w *wire.Writer, now int64) {
+	defer w.End(w.Begin())
 	w.Uint(uint64(c.partition))
 	w.Int(now - c.at)
 	c.history.write(w, now)
@@ -75,6 +76,7 @@ func (c *Copy) writeHead(w *wire.Writer, now int64) {
 
 // readHead reads what writeHead wrote at the time at.
 func readHead(in *wire.Reader, at int64, partitions int) Copy {
+	defer in.End(in.Begin())
 	partition := in.Uint()
 	if partition >= uint64(partitions) {
 		in.Fail(errNoPartition)
@@ -97,25 +99,17 @@ func ReadCopies(in *wire.Reader, at int64, partitions int) (copies []Copy) {
 	return copies
 }
 
-// ReadRecords is ReadCopies for the previous format, which has the records of all partitions in one row.
-func ReadRecords(in *wire.Reader, at int64) []Copy {
-	c := Copy{at: at, records: in.Blob()}
-	if err := c.check(); err != nil {
-		in.Fail(err)
-	}
-	return []Copy{c}
-}
-
 // each calls f for each record, up to the first error.
 func (c *Copy) each(f func(*Record)) error {
 	d := decoder{Reader: new(wire.Reader), at: c.at}
 	var r Record
 	d.Reset(c.records)
 	for d.More() {
-		if !d.record(d.Uint(), &r) {
-			break
+		item := d.Begin()
+		if d.record(d.Uint(), &r) {
+			f(&r)
 		}
-		f(&r)
+		d.End(item)
 	}
 	return d.Err()
 }

@@ -140,12 +140,14 @@ func (h history) knows(other history) func(*Record) bool {
 func (h history) write(w *wire.Writer, now int64) {
 	w.Uint(uint64(len(h)))
 	for _, s := range h {
+		group := w.Begin()
 		w.Uint(s.cluster)
 		w.Uint(s.from)
 		w.Uint(s.to.version)
 		w.Int(s.to.clock)
 		w.Int(now - s.since)
 		w.Int(now - s.until)
+		w.End(group)
 	}
 }
 
@@ -158,8 +160,10 @@ func readHistory(in *wire.Reader, at int64) history {
 	}
 	h := make(history, n)
 	for i := range h {
+		group := in.Begin()
 		h[i] = span{cluster: in.Uint(), from: in.Uint(), to: position{in.Uint(), in.Int()},
 			since: at - max(0, in.Int()), until: at - max(0, in.Int())}
+		in.End(group)
 	}
 	return h
 }

@@ -6,36 +6,69 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// The replies to a message, in msgpack: true and false. The numbers of refused partitions follow a true.
-const taken, notTaken = "\xc3", "\xc2"
+// verdict is the first field of a reply.
+type verdict uint64
+
+const (
+	notTaken verdict = iota
+	taken
+	nothingNew // only for a fragment of a copy
+	noRoom     // likewise
+)
+
+// reply returns a reply with the numbers of the refused partitions.
+func (v verdict) reply(refused ...int) []byte {
+	var w wire.Writer
+	group := w.Begin()
+	w.Uint(uint64(v))
+	w.Array(len(refused))
+	for _, id := range refused {
+		w.Int(int64(id))
+	}
+	w.End(group)
+	return w.Bytes()
+}
+
+// readReply reads what verdict.reply wrote. Bad bytes count as notTaken.
+func readReply(reply []byte) (v verdict, refused []int) {
+	var in wire.Reader
+	in.Reset(reply)
+	defer in.End(in.Begin())
+	v = verdict(in.Uint())
+	for range in.Array() {
+		refused = append(refused, int(in.Int()))
+	}
+	if in.Err() != nil {
+		return notTaken, nil
+	}
+	return v, refused
+}
 
 // Receive takes in a message, of which the kind has been read. ownTime converts a time of the sender's clock.
 // Records are taken only from a member with the same table, so both sides agree on their roles.
 func (s *Store) Receive(now int64, from string, r *wire.Reader, ownTime func(int64) int64) (reply []byte) {
-	sent := r.Int()
-	x := receiver{s: s, now: now, from: from, in: decoder{Reader: r, at: ownTime(sent)}}
-	x.table = TableID{r.Uint(), r.Uint()}
+	sent, table := readHeader(r)
+	x := receiver{s: s, now: now, from: from, table: table, in: decoder{Reader: r, at: ownTime(sent)}}
 	x.sent = position{x.table.Version, sent}
-	x.answer.Bool(true)
 	agreed := x.table != TableID{}
 	for agreed && r.More() && r.Err() == nil {
 		agreed = x.item()
 	}
 	if !agreed || r.Err() != nil {
-		return []byte(notTaken)
+		return notTaken.reply()
 	}
-	return x.answer.Bytes()
+	return taken.reply(x.refusals...)
 }
 
 // receiver reads the items of one message.
 type receiver struct {
-	s      *Store
-	now    int64
-	from   string
-	table  TableID // of the sender
-	sent   position
-	in     decoder
-	answer wire.Writer
+	s        *Store
+	now      int64
+	from     string
+	table    TableID // of the sender
+	sent     position
+	in       decoder
+	refusals []int // the partitions that this node does not take
 
 	p               *Partition // that the next items belong to
 	refused         bool       // this node does not take the further items of p
@@ -46,6 +79,7 @@ var errNoPartition = errors.New("replica: no such partition")
 
 // item takes in the next item. It returns false if the item's partition has its role from another table.
 func (x *receiver) item() (agreed bool) {
+	defer x.in.End(x.in.Begin())
 	tag := x.in.Uint()
 	switch {
 	case tag == tagPartition:
@@ -86,9 +120,11 @@ func (x *receiver) partitionItem(id int64) (agreed bool) {
 	case x.p != nil && id == offer:
 		agreed = x.withRole(func() { x.refused = x.s.refuses(x.p) })
 		if x.refused {
-			x.answer.Int(int64(x.p.id))
+			x.refusals = append(x.refusals, x.p.id)
 		}
 		return agreed
+	case id < drop: // an item of a later version
+		return true
 	}
 	x.in.Fail(errNoPartition)
 	return true

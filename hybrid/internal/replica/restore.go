@@ -145,12 +145,6 @@ func (s *Store) MoveCopies(now int64) (next int64) {
 	return next
 }
 
-// The replies to a fragment of a copy, besides taken and notTaken.
-const (
-	nothingNew = "\x01"
-	noRoom     = "\x02"
-)
-
 // packCopy returns a function that sends the next fragment of a copy. Call that function without the lock.
 func (s *Store) packCopy(p *Partition, r *restored, now int64) func() {
 	size := 0 // an empty fragment asks first: the owner may have the records, no room, or another table
@@ -167,14 +161,17 @@ func (s *Store) packCopy(p *Partition, r *restored, now int64) func() {
 		var w wire.Writer
 		writeHeader(&w, KindCopy, now, table)
 		r.writeHead(&w, now)
+		group := w.Begin()
 		w.Uint(uint64(offset))
 		w.Uint(uint64(len(r.records)))
 		w.Blob(fragment)
+		w.End(group)
 		done := func(reply []byte, err error) {
 			if err != nil {
 				reply = nil
 			}
-			s.finishFragment(r, len(fragment), string(reply))
+			v, _ := readReply(reply)
+			s.finishFragment(r, len(fragment), v)
 		}
 		if err := s.cfg.Send(to, w.Bytes(), done); err != nil {
 			done(nil, err)
@@ -182,8 +179,8 @@ func (s *Store) packCopy(p *Partition, r *restored, now int64) func() {
 	}
 }
 
-// finishFragment takes in the reply to a fragment. The reply is empty if the call has failed.
-func (s *Store) finishFragment(r *restored, size int, reply string) {
+// finishFragment takes in the reply to a fragment. The reply is notTaken if the call has failed.
+func (s *Store) finishFragment(r *restored, size int, reply verdict) {
 	now := s.cfg.Now()
 	defer s.cfg.Wake()
 	s.mu.Lock()
@@ -215,9 +212,9 @@ func (s *Store) finishFragment(r *restored, size int, reply string) {
 
 // ReceiveCopy takes in a fragment of a copy, like Receive.
 func (s *Store) ReceiveCopy(now int64, from string, in *wire.Reader, ownTime func(int64) int64) (reply []byte) {
-	at := ownTime(in.Int())
-	table := TableID{in.Uint(), in.Uint()}
-	c := readHead(in, at, len(s.parts))
+	sent, table := readHeader(in)
+	c := readHead(in, ownTime(sent), len(s.parts))
+	defer in.End(in.Begin())
 	offset := in.Uint()
 	size := in.Uint()
 	fragment := in.Blob()
@@ -235,25 +232,25 @@ func (s *Store) ReceiveCopy(now int64, from string, in *wire.Reader, ownTime fun
 	inOrder := offset == uint64(len(c.records))
 	switch {
 	case in.Err() != nil || !isOwner || !inOrder:
-		return []byte(notTaken)
+		return notTaken.reply()
 	case p.history.includes(c.history):
-		return []byte(nothingNew)
+		return nothingNew.reply()
 	case s.cfg.Ending() || s.beyondBound(s.cfg.Budget.Part(budget.Owned)):
-		return []byte(noRoom)
+		return noRoom.reply()
 	}
 	c.records = append(c.records, fragment...)
 	s.movedAt = now
 	if uint64(len(c.records)) < size {
 		s.arriving[id] = c.records
-		return []byte(taken)
+		return taken.reply()
 	}
 	if err := c.check(); err != nil {
 		in.Fail(err)
-		return []byte(notTaken)
+		return notTaken.reply()
 	}
 	s.keep(p, c, now)
 	s.cfg.Wake()
-	return []byte(taken)
+	return taken.reply()
 }
 
 // mergeCopy merges the first copy of a partition. It holds s.mu only briefly, because the lease may wait for that lock.

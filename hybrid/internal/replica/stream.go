@@ -3,8 +3,6 @@ package replica
 import (
 	"slices"
 	"time"
-
-	"github.com/jatah-io/jatah/internal/wire"
 )
 
 const (
@@ -192,8 +190,7 @@ func (s *Store) packSection(p *Partition, f *flight) section {
 			sec.more = true
 			return sec
 		}
-		e.partition(drop)
-		e.String(table)
+		e.drop(table)
 		sec.drops++
 	}
 	sec.tied = p.writeTied(e)
@@ -234,18 +231,11 @@ func (s *Store) packSection(p *Partition, f *flight) section {
 
 // readReply says whether the receiver has taken the message, and marks the sections that it has refused.
 func (f *flight) readReply(reply []byte) bool {
-	var in wire.Reader
-	in.Reset(reply)
-	ok := in.Bool()
-	for ok && in.More() && in.Err() == nil {
-		id := in.Int()
-		for i := range f.sections {
-			if int64(f.sections[i].p.id) == id {
-				f.sections[i].refused = true
-			}
-		}
+	v, refused := readReply(reply)
+	for i := range f.sections {
+		f.sections[i].refused = slices.Contains(refused, f.sections[i].p.id)
 	}
-	return ok && in.Err() == nil
+	return v == taken
 }
 
 // finish takes in what became of a message, and sends the next ones.

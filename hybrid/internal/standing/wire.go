@@ -19,6 +19,7 @@ const (
 )
 
 // newPolicy begins an item of a sync that names a policy. Any other item begins with the number of its policy.
+// A later version may use lower numbers for new items, each with one group.
 const newPolicy = -1
 
 var (
@@ -47,10 +48,12 @@ func newFlight(r *routes, l *link, now int64) *flight {
 	w := writers.Get().(*wire.Writer)
 	w.Reset()
 	w.Uint(KindSync)
+	head := w.Begin()
 	w.Uint(r.process)
 	w.Int(now)
 	writeTable(w, r.table)
 	w.Uint(uint64(l.cursor))
+	w.End(head)
 	return &flight{routes: r, link: l, sent: now, msg: w}
 }
 
@@ -96,16 +99,18 @@ type Sync struct {
 	From   uint64 // the process
 	Table  replica.TableID
 	Cursor near.Position
-	Policy []*owner.Policy // under which the node wants standing credit
+	Policy []*owner.Policy // under which the node wants standing credit; nil: this version does not know the rule
 }
 
 // ReadSync reads a sync of which the kind has been read. It calls count for the uses of each key. The request is good
-// during that call. ownTime converts a time of the sender's clock.
+// during that call, and its Policy may be nil. ownTime converts a time of the sender's clock.
 func ReadSync(in *wire.Reader, ownTime func(process uint64, at int64) int64, count func(*owner.Request)) Sync {
+	head := in.Begin()
 	s := Sync{From: in.Uint()}
 	sent := ownTime(s.From, in.Int())
 	s.Table = readTable(in)
 	s.Cursor = near.Position(in.Uint())
+	in.End(head)
 	var r owner.Request
 	for in.More() {
 		number := in.Int()
@@ -113,7 +118,11 @@ func ReadSync(in *wire.Reader, ownTime func(process uint64, at int64) int64, cou
 			s.Policy = append(s.Policy, owner.ReadPolicy(in))
 			continue
 		}
-		if number < 0 || number >= int64(len(s.Policy)) {
+		if number < newPolicy {
+			in.End(in.Begin())
+			continue
+		}
+		if number >= int64(len(s.Policy)) {
 			in.Fail(errors.New("standing: uses without policy"))
 			break
 		}
@@ -144,10 +153,13 @@ type Count struct {
 // Write appends the reply.
 func (r *Reply) Write(w *wire.Writer) {
 	for _, c := range r.Counts {
+		count := w.Begin()
 		w.Bool(c.OK)
 		w.Int(c.Used)
 		w.Int(int64(c.ResetAfter))
+		w.End(count)
 	}
+	defer w.End(w.Begin())
 	for _, accepted := range r.Accepted {
 		w.Bool(accepted)
 	}
@@ -161,24 +173,30 @@ func readReply(reply []byte, f *flight) (r Reply, ok bool) {
 	in.Reset(reply)
 	r.Counts = make([]Count, len(f.uses))
 	for i := range r.Counts {
+		count := in.Begin()
 		r.Counts[i] = Count{OK: in.Bool(), Used: in.Int(), ResetAfter: time.Duration(max(0, in.Int()))}
+		in.End(count)
 	}
+	rest := in.Begin()
 	for range f.policies {
 		r.Accepted = append(r.Accepted, in.Bool())
 	}
 	r.Leased = in.Bool()
 	r.News.Read(in)
+	in.End(rest)
 	return r, in.Err() == nil
 }
 
 // WriteRecall writes a message for Table.Recalled.
 func WriteRecall(w *wire.Writer, r *near.Recall) {
 	w.Uint(KindRecall)
+	defer w.End(w.Begin())
 	writeTable(w, r.Table)
 	r.News.Write(w)
 }
 
 func readRecall(in *wire.Reader) (table replica.TableID, news near.News) {
+	defer in.End(in.Begin())
 	table = readTable(in)
 	news.Read(in)
 	return table, news

@@ -42,7 +42,7 @@ const (
 const (
 	tagMask     = 1<<6 - 1
 	flagDeleted = 1 << 6
-	flagGrants  = 1 << 7 // only in older state files: see skipGrants
+	flagLater   = 1 << 7 // a length and that many bytes precede the data: the new fields of a later version
 
 	noExpiry = -1 // as the life
 )
@@ -109,8 +109,8 @@ func (r *Record) decode(stored *replica.Record, now int64) {
 		updated := stored.Updated / ms
 		r.Expires = updated + min(life, math.MaxInt64-updated)
 	}
-	if head&flagGrants != 0 {
-		in.skipGrants()
+	if head&flagLater != 0 {
+		in.skip(in.next())
 	}
 	r.Data = in.rest
 	deleted := head&flagDeleted != 0
@@ -136,16 +136,12 @@ func (in *varints) next() int64 {
 	return n
 }
 
-// skipGrants skips the credit that earlier versions gave for a value: a bound, a time, and a list of grants.
-func (in *varints) skipGrants() {
-	const numbersInGrant = 4
-	in.next()
-	in.next()
-	for grants := in.next(); grants > 0 && !in.damaged; grants-- {
-		for range numbersInGrant {
-			in.next()
-		}
+func (in *varints) skip(n int64) {
+	if n < 0 || n > int64(len(in.rest)) {
+		in.damaged = true
+		return
 	}
+	in.rest = in.rest[n:]
 }
 
 // Merge chooses between two records of one value: the later change counts. Values cannot be added up as tokens can.

@@ -10,12 +10,12 @@ const now = int64(1e18)
 
 // These bytes are in state files, so their meaning must not change.
 var storedRecords = map[string]Record{
-	"\x02\x06\x14abc":                      {Exists: true, Tag: 2, Data: []byte("abc"), Expires: now/ms + 10, version: 3},
-	"\x00\x02\x017":                        {Exists: true, Data: []byte("7"), version: 1},
-	"\x40\x04":                             {version: 2},
-	"\x80\x02\x01\x0a\x00\x02\x02\x02\x02": {version: 1}, // cut off
+	"\x02\x06\x14abc":    {Exists: true, Tag: 2, Data: []byte("abc"), Expires: now/ms + 10, version: 3},
+	"\x00\x02\x017":      {Exists: true, Data: []byte("7"), version: 1},
+	"\x40\x04":           {version: 2},
+	"\x80\x02\x01\x06ne": {version: 1}, // cut off
 
-	"\x80\x02\x01\x0a\x00\x02\x02\x02\x02\x027": {Exists: true, Data: []byte("7"), version: 1}, // with one grant
+	"\x80\x02\x01\x06new7": {Exists: true, Data: []byte("7"), version: 1}, // with fields of a later version
 }
 
 func TestRecordsOfStateFiles(t *testing.T) {

@@ -1,7 +1,6 @@
 package published_test
 
 import (
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
@@ -15,9 +14,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/node/errs"
-	"github.com/jatah-io/jatah/internal/node/published"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
-	"github.com/jatah-io/jatah/internal/wire"
 )
 
 var api = jatah.Limit{Name: "api", Rate: jatah.PerDay(10), Mode: jatah.Strict,
@@ -333,18 +330,4 @@ func TestANodeHasTheOverridesBeforeItIsAMember(t *testing.T) {
 			t.Errorf("it is a member after %d bytes", sent)
 		}
 	})
-}
-
-func TestAFileOfThePreviousVersionIsRead(t *testing.T) {
-	value, _ := published.Encode(api)
-	file := []byte(`{"format":"jatah limits","version":2,"node":"n1","cluster":"jatah"}` + "\n")
-	file = append(file, wire.Marshal([][]any{{"api", 1, 1, false, value}})...)
-	sum := sha256.Sum256(file)
-	dir := t.TempDir()
-	if err := os.WriteFile(dir+"/n1.limits", append(file, sum[:]...), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if !alone(t, jatah.Config{StateDir: dir}).Inspect().Published("api") {
-		t.Error("the published limit is lost")
-	}
 }

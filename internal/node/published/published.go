@@ -10,9 +10,10 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// version numbers the format: the msgpack array [version, limit]. The limit is a map of its non-zero fields by name. A
-// limit with an unknown field is unreadable, because its meaning may depend on that field. An override has the same
-// format.
+// version numbers the format: a group of the version and the limit. The limit is a map of its non-zero fields by name.
+// So an older build reads each limit that does not use a newer field. A limit with an unknown field is unreadable,
+// because its meaning may depend on that field. What an older build may ignore goes after the map.
+// An override has the same format.
 const version = 1
 
 // ErrUnreadable means that a limit is damaged, or comes from another version.
@@ -33,23 +34,23 @@ func Decode(value []byte) (hybrid.Spec, error) {
 
 func encode(v any) ([]byte, error) {
 	var w wire.Writer
-	w.Array(2)
+	group := w.Begin()
 	w.Int(version)
 	if err := w.Named(v); err != nil {
 		return nil, err
 	}
+	w.End(group)
 	return w.Bytes(), nil
 }
 
 func decode(value []byte, v any) error {
 	var r wire.Reader
 	r.Reset(value)
-	if r.Array() != 2 {
-		r.Fail(wire.ErrMalformed)
-	}
+	outer := r.Begin()
 	if format := r.Int(); format != version {
 		r.Fail(fmt.Errorf("its format is %d, this version reads %d", format, version))
 	}
 	r.Named(v)
+	r.End(outer)
 	return r.Err()
 }

@@ -129,7 +129,7 @@ func TestPublishedLimitsKeepTheirNames(t *testing.T) {
 		}
 	}
 	b, err := published.Encode(jatah.Limit{Name: "api", Rate: jatah.PerMinute(5), Mode: jatah.Strict})
-	if want := "\x92\x01\x83\xa4Name\xa3api\xa4Rate\xc4\x055/min\xa4Mode\xc4\x06strict"; err != nil ||
+	if want := "\xc1\x24\x01\x83\xa4Name\xa3api\xa4Rate\xc4\x055/min\xa4Mode\xc4\x06strict"; err != nil ||
 		string(b) != want {
 		t.Errorf("%v: %q, want %q", err, b, want)
 	}
@@ -138,10 +138,10 @@ func TestPublishedLimitsKeepTheirNames(t *testing.T) {
 func TestPublishedLimitsOfOtherVersions(t *testing.T) {
 	encode := func(v ...any) []byte {
 		var b bytes.Buffer
-		if err := msgpack.NewEncoder(&b).Encode(v); err != nil {
+		if err := msgpack.NewEncoder(&b).EncodeMulti(v...); err != nil {
 			t.Fatal(err)
 		}
-		return b.Bytes()
+		return append([]byte{0xc1, byte(b.Len())}, b.Bytes()...) // a group
 	}
 	for _, c := range []struct {
 		value []byte
@@ -151,8 +151,7 @@ func TestPublishedLimitsOfOtherVersions(t *testing.T) {
 		{encode(1, map[string]any{"Name": "a", "Colour": "red"}), "Colour"},
 		{encode(1, map[string]any{"Name": "a", "Mode": "loose"}), "loose"},
 		{encode(1), "malformed"},
-		{append(encode(1, map[string]any{}), 0), "malformed"},
-		{[]byte{0x92, 1, 0x81, 0xa5, 'R', 'a', 't', 'e', 's', 0xdd, 0xff, 0xff, 0xff, 0xff}, "malformed"},
+		{[]byte{0xc1, 13, 1, 0x81, 0xa5, 'R', 'a', 't', 'e', 's', 0xdd, 0xff, 0xff, 0xff, 0xff}, "malformed"},
 		{nil, "malformed"},
 	} {
 		if l, err := published.Decode(c.value); !errors.Is(err, published.ErrUnreadable) ||
@@ -167,7 +166,7 @@ func FuzzDecodePublishedLimit(f *testing.F) {
 		Plans: map[string]jatah.Plan{"p": {Burst: 1}}, Costs: map[string]int64{"/": 2},
 		Overrides: []jatah.Override{{Key: "k"}}})
 	f.Add(b)
-	f.Add(slices.Repeat([]byte{0x91}, 60000))
+	f.Add(append([]byte{0xc1, 0xe1, 0xd4, 3, 1}, slices.Repeat([]byte{0x91}, 60000)...))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		l, err := published.Decode(b)
 		if err != nil {

@@ -24,7 +24,7 @@ import (
 
 const (
 	limitsFormat  = "jatah limits"
-	limitsVersion = 3 // 2 had no frames, and is still read
+	limitsVersion = 4
 	frameHeader   = 8
 	smallSnapshot = 16 << 10 // bytes; a smaller file is cheap to replace, and gets no frames
 )
@@ -39,9 +39,6 @@ func (d *Dir) limitsHeader() stateHeader {
 
 // loadLimits reads a file into the register.
 func (d *Dir) loadLimits(path string, want stateHeader) error {
-	if peekHeader(path).Version == limitsVersion-1 {
-		want.Version--
-	}
 	const consequence = "the node gets the published limits and the overrides from other members"
 	return d.read(path, want, consequence, func(snapshot, frames []byte) error {
 		if err := d.cfg.Register.Restore(snapshot); err != nil {

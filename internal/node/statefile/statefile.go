@@ -75,7 +75,7 @@ type Dir struct {
 
 const (
 	stateFormat     = "jatah state"
-	stateVersion    = 2 // 1 had token buckets only
+	stateVersion    = 3
 	stateInterval   = 5 * time.Second
 	stateWarnEvery  = time.Minute
 	stateHeaderSize = 4096 // at most
