@@ -42,6 +42,8 @@ var mutants = []mutant{
 		"now < s.leaseEnd.Load()", "true", "TestAnOwnerWithoutALeaseDecidesNothing"},
 	{"the backup gets the records", "internal/replica/roles.go",
 		"to = c.Backup(p.id)", "", "TestTheBackupKeepsBalancesThroughACrash"},
+	{"the crash of a former owner starts a hand-off", "internal/replica/lineage.go",
+		"c.anyCrashed(l.followed) ||", "", "TestRecordsOutliveAnOwnerThatIsReplacedBeforeItIsRemoved"},
 	{"an answer waits for the backup", "serve.go",
 		"confirm := confirmed(r)", "confirm := false", "TestAConfirmedTakeOutlivesItsOwner"},
 	{"a late record is merged", "internal/owner/merge.go",
@@ -159,11 +161,14 @@ func TestEachMutantFitsTheSource(t *testing.T) {
 }
 
 // goTest runs the mutant's test. Package lease has a world of its own, so it tests its own rules.
-// Package owner tests the rules of reservations.
+// Package owner tests the rules of reservations, and package replica those of a lineage.
 func (m mutant) goTest(option string) ([]byte, error) {
 	pkg := "."
 	if strings.HasPrefix(m.file, "internal/lease/") {
 		pkg = "./internal/lease"
+	}
+	if m.file == "internal/replica/lineage.go" {
+		pkg = "./internal/replica"
 	}
 	if m.file == "internal/owner/reservation.go" || m.file == "internal/owner/convert.go" {
 		pkg = "./internal/owner"

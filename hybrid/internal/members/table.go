@@ -82,15 +82,16 @@ func (m *Members) describeChange(old *lease.Table, oldPlacement *placement) repl
 			staying[e.Name] = e.Name
 		}
 	}
-	crashed := map[string]bool{}
 	for _, e := range entries(old) {
-		crashed[e.Name] = wentWithoutHandOff(t, e)
+		if wentWithoutHandOff(t, e) {
+			c.Crashes = append(c.Crashes, e.Name)
+		}
 	}
 	c.Owner = func(p int) replica.Member { return members[m.placement.owner(p)] }
 	c.Backup = func(p int) replica.Member { return members[m.placement.backup(p)] }
 	c.Former = func(p int) string { return staying[previous.owner(p)] }
-	c.Crashed = func(p int) bool { return old != nil && crashed[oldPlacement.owner(p)] }
-	c.BackupCrashed = func(p int) bool { return old != nil && crashed[oldPlacement.backup(p)] }
+	c.Crashed = func(p int) bool { return old != nil && slices.Contains(c.Crashes, oldPlacement.owner(p)) }
+	c.BackupCrashed = func(p int) bool { return old != nil && slices.Contains(c.Crashes, oldPlacement.backup(p)) }
 	return c
 }
 

@@ -40,6 +40,7 @@ type Change struct {
 	Former        func(partition int) string // the owner by the table before, if that one is still a member
 	Crashed       func(partition int) bool   // the last owner that this node knew went without a hand-off
 	BackupCrashed func(partition int) bool   // the same of its backup
+	Crashes       []string                   // all members of this node's last table that went without a hand-off
 }
 
 // role is what this node has to do for a partition.
@@ -51,6 +52,7 @@ type role struct {
 	backup    bool // this node gets the owner's changes
 	current   bool // the records here are as new as the owner's last copies
 	idleTicks int  // since the records here were last needed
+	lineage   lineage
 
 	// A new owner waits for two things.
 	former  string // this member may still decide
@@ -105,7 +107,10 @@ func (p *Partition) changeRole(was *role, c *Change) {
 	// What this node does with the records of another owner.
 	holdsRecords := was.owned || p.lostAt != unknown || p.Len() > 0
 	holdsForOwner := holdsRecords && !p.owned
-	ownerMayLackRecords := was.merges() || c.Crashed(p.id)
+	if holdsRecords {
+		p.lineage = was.lineageAfter(c)
+	}
+	ownerMayLackRecords := was.merges() || c.Crashed(p.id) || p.lineage.ownerCrashed(c)
 	p.backup = holdsForOwner && c.Backup(p.id) == c.Self
 	p.handing = holdsForOwner && ownerMayLackRecords
 
@@ -113,9 +118,9 @@ func (p *Partition) changeRole(was *role, c *Change) {
 	getsChanges := p.owned || p.backup
 	p.current = was.current && c.Stayed && getsChanges
 	p.newest = was.hasNewestAfter(c)
-	lostChanges := holdsRecords && was.losesLaterChanges(c)
-	if was.missedChanges(c) || lostChanges {
+	if was.missedChanges(c) || p.lineage.lostChanges() {
 		p.lostAt = unknown
+		p.lineage.missedCrashed = false // lostAt keeps that, until another member brings complete records
 	}
 }
 
@@ -137,17 +142,6 @@ func (r *role) hasNewestAfter(c *Change) bool {
 
 // missedChanges says that this node was no member for a while, so the owner sent its changes to another backup.
 func (r *role) missedChanges(c *Change) bool { return !c.Stayed && !c.Founded && !r.merges() }
-
-// losesLaterChanges says that this node is a former backup, and that a crash has taken the changes since then.
-// Its records are complete only together with the changes that the next backup got.
-func (r *role) losesLaterChanges(c *Change) bool {
-	upToDate := r.owned || r.current || r.handsOffNewest()
-	if upToDate {
-		return false
-	}
-	receiverCrashed := r.handing && c.Crashed(r.id)
-	return receiverCrashed || c.BackupCrashed(r.id)
-}
 
 // beginRole starts the work of a new role: the owner sends to the backup, and a node that hands off sends to the owner.
 func (s *Store) beginRole(p *Partition, was *role, now int64, c *Change) {
@@ -269,6 +263,7 @@ func (s *Store) gotAll(p *Partition, from string, newest bool, lostAt int64, h h
 	p.lostAt = min(p.lostAt, lostAt)
 	if !p.owned {
 		p.current = true
+		p.lineage = lineage{}
 		return
 	}
 	if from == p.former {
@@ -296,6 +291,7 @@ func (s *Store) Tick(now int64) {
 		if p.idleTicks == keepBackupTicks {
 			p.Clear()
 			p.lostAt, p.history = unknown, nil
+			p.lineage = lineage{}
 		}
 		late := p.handing && now > p.since+lateHandOff
 		if late && !p.late {

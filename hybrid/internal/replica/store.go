@@ -15,7 +15,7 @@
 // roles.go says who sends what after a change of members, and how long backups are kept. stream.go sends.
 // receive.go receives. encoding.go has the bytes. file.go writes and reads state files. restore.go brings them to
 // the owners. history.go tells old files from new ones. deletion.go remembers what no file may bring back.
-// clearing.go empties a space of values.
+// clearing.go empties a space of values. lineage.go remembers the former owners whose crash concerns a node.
 // tied.go keeps changes together. scan.go reads the names of records. All times are nanoseconds of this node's clock.
 package replica
 

@@ -1,0 +1,60 @@
+package replica
+
+import "slices"
+
+// maxLineage bounds each list of a lineage. Records outlive so many owners only at a backup that has no room.
+const maxLineage = 8
+
+// lineage names the owners that a partition has had since this node last got all its records.
+//
+// The last owner is not enough. A table may take a partition from an owner that is dead, and only a later table removes
+// that owner. This happens when a node joins just after a crash, or when the nodes of a zone are removed one after
+// another. The new owner then gets no hand-off, and needs the records of the former backup.
+type lineage struct {
+	followed []string // this node has got their changes
+	missed   []string // they have sent their changes to another backup
+
+	missedCrashed bool // one of missed has crashed
+	backupCrashed bool // so has a backup of one of them
+}
+
+// lineageAfter returns the lineage of a node that had this role until the change.
+func (r *role) lineageAfter(c *Change) lineage {
+	l := r.lineage
+	switch {
+	case r.owned && r.current:
+		return lineage{}
+	case r.owned: // it has waited for the former owners, and has decided nothing
+	case r.current || r.handsOffNewest():
+		l.followed = withOwner(l.followed, r.owner.Name)
+	default:
+		l.missed = withOwner(l.missed, r.owner.Name)
+		l.backupCrashed = l.backupCrashed || c.BackupCrashed(r.id)
+		receiverCrashed := r.handing && c.Crashed(r.id) // it may have had no backup yet
+		l.backupCrashed = l.backupCrashed || receiverCrashed
+	}
+	l.missedCrashed = l.missedCrashed || c.anyCrashed(l.missed)
+	return l
+}
+
+func withOwner(owners []string, name string) []string {
+	if slices.Contains(owners, name) {
+		return owners
+	}
+	if len(owners) == maxLineage {
+		owners = owners[1:]
+	}
+	return append(slices.Clip(owners), name)
+}
+
+// ownerCrashed says that the change removes one of the owners without a hand-off.
+func (l *lineage) ownerCrashed(c *Change) bool {
+	return c.anyCrashed(l.followed) || c.anyCrashed(l.missed)
+}
+
+// lostChanges says that crashes have taken both copies of changes that this node has missed.
+func (l *lineage) lostChanges() bool { return l.missedCrashed && l.backupCrashed }
+
+func (c *Change) anyCrashed(names []string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return slices.Contains(c.Crashes, name) })
+}
