@@ -126,7 +126,7 @@ func (m *Member) candidates() []Entry {
 	return slices.Concat(voters, others, late)
 }
 
-// changeVoters lets an odd number of members vote, and hands over the leadership of a coordinator that leaves.
+// changeVoters spreads the voters over the zones, and hands over the leadership of a coordinator that leaves.
 // It reports whether it called the library.
 func (m *Member) changeVoters(r review) bool {
 	l, st := m.leadership, m.known
@@ -139,18 +139,18 @@ func (m *Member) changeVoters(r review) bool {
 	needsSuccessor := m.isLeaving() && len(want) > 1
 	switch {
 	case !needsSuccessor:
-		want = want[:voterCount(len(want))]
+		want = chooseVoters(want)
 	case st.votes(want[1]): // the best candidate votes already, so it can take over
 		m.drive(func() { m.voter.TransferLeader(want[1].id) })
 		return true
 	default: // the successor must be a voter first, and the voters must be odd without this member
-		want = want[:1+voterCount(len(want)-1)]
+		want = append(want[:1], chooseVoters(want[1:])...)
 	}
 	add := missing(want, st.voters, raftpb.ConfChangeAddNode)
 	remove := missing(st.voters, want, raftpb.ConfChangeRemoveNode)
 	if len(add)+len(remove) == 0 {
-		enoughVoters := len(want) == voterCount(len(st.Members))
-		if enoughVoters && !m.isLeaving() { // no need to look again until the state changes or a removal is due
+		best := quotaOf(st.Members).metBy(want) // or else a member that is late now may make them better
+		if best && !m.isLeaving() {             // no need to look again until the state changes or a removal is due
 			l.balanced = st
 		}
 		return false
@@ -161,9 +161,6 @@ func (m *Member) changeVoters(r review) bool {
 	m.drive(func() { _ = m.voter.ProposeConfChange(&raftpb.ConfChangeV2{Changes: append(add, remove...)}) })
 	return true
 }
-
-// voterCount returns how many of n candidates should vote: the largest odd number up to n and maxVoters.
-func voterCount(n int) int { return min(n-1+n%2, maxVoters) }
 
 // missing returns a change for each of the entries that others lacks.
 func missing(entries, others []Entry, kind raftpb.ConfChangeType) (changes []*raftpb.ConfChangeSingle) {

@@ -16,7 +16,7 @@
 //
 // member.go has the calls, and contact.go the questions and answers. voter.go runs Raft. coordinator.go gives leases,
 // and changes.go proposes tables and voters. found.go founds and joins clusters, and quorum.go gives them up.
-// table.go has the table, and wire.go the messages.
+// table.go has the table, and wire.go the messages. zones.go spreads the voters over the zones.
 //
 // # Leases
 //
@@ -46,8 +46,9 @@
 // A table of one member comes only when that member is the only voter. Nobody can remove that member, so it needs no
 // lease until it acknowledges another table.
 //
-// An odd number of members vote, up to 51. Voters are added only when all members have the present table. So a member
-// with a lease knows all who may vote.
+// An odd number of members vote, up to 51. They are spread over the zones, and fewer vote if only then no zone holds
+// half of them. Voters are added only when all members have the present table. So a member with a lease knows all who
+// may vote.
 //
 // A leaving member stays in the table, marked, until it has handed over its keys and its vote.
 // The coordinator marks it after 0.1 s, together with all members that have asked meanwhile.

@@ -37,10 +37,11 @@ type Table struct {
 	Before           []Entry  // the Members of Version-1; empty in a cluster's first table
 	Lapsed           []string // those of Before that were removed although they may be alive
 
-	seniority []int // the places of all Members, in the order in which they joined
+	seniority []int // the places of all Members, in the order of Seniority
 }
 
 // Seniority returns the names of the members in the order in which they joined. Those of one table are sorted.
+// There is one exception: of the members that stay, the second is from another zone than the first, if any is.
 func (t *Table) Seniority() []string {
 	names := make([]string, len(t.seniority))
 	for i, place := range t.seniority {
@@ -62,7 +63,7 @@ func (t *Table) seniorityAfter(members []Entry) []int {
 			places = append(places, place)
 		}
 	}
-	return places
+	return secondFromAnotherZone(places, members)
 }
 
 func byName(a, b Entry) int { return strings.Compare(a.Name, b.Name) }

@@ -141,7 +141,9 @@ func (w *world) clock(p *process) int64 { return p.skew + int64(float64(w.now)*p
 func (w *world) leased(p *process) bool { return p.Status().Until > w.clock(p) }
 
 // start starts a process. Without a name it gets a new one.
-func (w *world) start(name string) *process {
+func (w *world) start(name string) *process { return w.startIn(name, "") }
+
+func (w *world) startIn(name, zone string) *process {
 	if name == "" {
 		name = fmt.Sprint("n", len(w.all)+1)
 	}
@@ -150,7 +152,7 @@ func (w *world) start(name string) *process {
 		skew: int64(w.upTo(time.Hour)), rate: 1 + 0.009*w.rng.Float64(), seen: make(map[*process]time.Duration),
 	}
 	p.Member = New(Config{
-		Self: p.Peer, Started: int64(w.now), Tick: w.tick, Expect: w.expect,
+		Self: p.Peer, Zone: zone, Started: int64(w.now), Tick: w.tick, Expect: w.expect,
 		Send:      func(to string, msg []byte) { w.send(p, p.routes[to], msg) },
 		Probe:     func(q Peer) { w.probe(p, q) },
 		Recovered: func(any) { p.panics++ },
