@@ -146,6 +146,7 @@ type Cluster struct {
 // Member is one node in a [Cluster].
 type Member struct {
 	Name, Addr, HTTP, Version string
+	Zone                      string // empty if it names none, or is not in the member table
 	State                     string // alive, failed or left
 	Incarnation               string
 	Self                      bool          // the node that answered
@@ -177,7 +178,7 @@ func (v *Cluster) UnmarshalJSON(data []byte) error {
 		v.Members[i] = Member{
 			Name: m.Name, Addr: m.Addr, HTTP: m.HTTP, Version: m.Version, State: m.State, Incarnation: m.Incarnation,
 			Self: m.Self, Since: m.Since, Partitions: m.Partitions, Silent: m.Silent,
-			InTable: m.InTable, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased,
+			Zone: m.Zone, InTable: m.InTable, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased,
 			Heard: wait(&m.HeardMS), Protocol: m.Protocol, Secrets: m.Secrets,
 		}
 	}

@@ -72,6 +72,7 @@ type member struct {
 	Addr       string    `json:"addr"`
 	HTTP       string    `json:"http"`
 	Version    string    `json:"version"`
+	Zone       string    `json:"zone,omitempty"`
 	Partitions int       `json:"partitions"`
 	InTable    bool      `json:"in_table"`
 	Voter      bool      `json:"voter"`
@@ -191,7 +192,7 @@ func (f *feed) quantileMS(q float64) *float64 {
 
 func (h *Handler) member(f *feed, m *inspect.MemberInfo, v view, who *answers) member {
 	x := member{Name: m.Name, State: m.State, Self: m.Self, Silent: m.Silent, Addr: m.Addr, HTTP: m.HTTP,
-		Version: m.Version, Partitions: m.Partitions,
+		Version: m.Version, Zone: m.Zone, Partitions: m.Partitions,
 		InTable: m.InTable, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased, HeardMS: millis(m.Heard)}
 	if !m.Since.IsZero() {
 		x.Since = m.Since.UnixMilli()

@@ -27,7 +27,7 @@ func clusterOf(in inspect.Info) bodies.Cluster {
 	for i, m := range in.Members {
 		c.Members[i] = bodies.Member{
 			Name: m.Name, Addr: m.Addr, HTTP: m.HTTP, Redis: m.Redis, Version: m.Version,
-			State: m.State, Incarnation: m.Incarnation, Self: m.Self,
+			Zone: m.Zone, State: m.State, Incarnation: m.Incarnation, Self: m.Self,
 			Partitions: m.Partitions, InTable: m.InTable, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased,
 			Silent: m.Silent, HeardMS: ceilDiv(m.Heard, time.Millisecond), Protocol: m.Protocol, Secrets: m.Secrets,
 			Since: m.Since.UTC().Truncate(time.Second),

@@ -364,12 +364,12 @@ func TestClusterOfLostMembers(t *testing.T) {
 		Coordinator: "n1", Table: 7, Lease: 1500 * time.Microsecond,
 		Members: []inspect.MemberInfo{{Name: "n2", Addr: "10.0.0.2:7946", State: inspect.Failed, Incarnation: "0a",
 			Since: failed, Partitions: 3,
-			InTable: true, Voter: true, Silent: true, Heard: time.Second}},
+			Zone: "a", InTable: true, Voter: true, Silent: true, Heard: time.Second}},
 	}))
 	want := `{"node":"n1","ready":false,"reason":"leaving","k":2,"coordinator":"n1","table":7,"lease_ms":2,` +
 		`"partitions":271,"settle_ms":2000,"grace_ms":null,"handing":0,"members":[` +
-		`{"name":"n2","addr":"10.0.0.2:7946","http":"","version":"","state":"failed","incarnation":"0a","self":false,` +
-		`"since":"2026-01-02T03:04:05Z","partitions":3,` +
+		`{"name":"n2","addr":"10.0.0.2:7946","http":"","version":"","zone":"a","state":"failed","incarnation":"0a",` +
+		`"self":false,"since":"2026-01-02T03:04:05Z","partitions":3,` +
 		`"in_table":true,"voter":true,"leaving":false,"leased":false,"silent":true,"heard_ms":1000}]}`
 	if err != nil || string(got) != want {
 		t.Errorf("%v\n got %s\nwant %s", err, got, want)

@@ -1301,6 +1301,7 @@ components:
         http: {type: string}
         redis: {type: string}
         version: {type: string}
+        zone: {type: string, description: Missing if the member names no zone or is not in the table.}
         state: {type: string, enum: [alive, failed, left]}
         incarnation: {type: string}
         self: {type: boolean}

@@ -41,6 +41,7 @@ type Info struct {
 type MemberInfo struct {
 	Name, Addr           string
 	HTTP, Redis, Version string // as in the member's jatah.Config
+	Zone                 string // by the member table; "": it names none, or is not in the table
 	State                string // Alive, Failed or Left
 	Incarnation          string // hexadecimal; a new one for each start of the process
 	Self                 bool
@@ -86,6 +87,7 @@ func (n *Node) Info() Info {
 func (n *Node) member(v *cluster.View, m hybrid.MemberInfo) MemberInfo {
 	x := MemberInfo{Name: m.Name, State: Alive, Self: m.Name == n.parts.Name, Partitions: m.Partitions, Silent: m.Silent,
 		Heard: m.HeardAgo, InTable: m.InTable, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased}
+	x.Zone = m.Zone
 	if c, ok := v.Member(m.Name); ok {
 		x.Addr = c.Addr
 		x.HTTP = c.HTTP

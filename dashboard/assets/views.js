@@ -146,7 +146,7 @@ export function members(f) {
 			const at = (selector) => tr.querySelector(selector);
 			put(at("th .name"), m.name);
 			put(at("th .tag"), m.self ? "this node" : "");
-			put(at("th .sub"), [m.http || m.addr, m.version].filter(Boolean).join(" · "));
+			put(at("th .sub"), [m.zone, m.http || m.addr, m.version].filter(Boolean).join(" · "));
 			const [word, kind] = states[state(m)] || [m.state, "off"];
 			put(at(".chip"), word);
 			at(".chip").className = "chip " + kind;

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"text/tabwriter"
 	"time"
 
@@ -64,11 +65,19 @@ func printCluster(w io.Writer, v client.Cluster) {
 	}
 	fmt.Fprintf(w, "as %s sees it (%s): %s, grace %s\n\n", v.Node, state, tableOf(v), grace)
 	tab := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(tab, "NODE\tSTATE\tCLUSTER\tHTTP\tPARTITIONS\tROLE\tLEASE\tVERSION")
+	hasZones := slices.ContainsFunc(v.Members, func(m client.Member) bool { return m.Zone != "" })
+	first := "NODE"
+	if hasZones {
+		first += "\tZONE"
+	}
+	fmt.Fprintln(tab, first+"\tSTATE\tCLUSTER\tHTTP\tPARTITIONS\tROLE\tLEASE\tVERSION")
 	for _, m := range v.Members {
 		name := m.Name
 		if m.Self {
 			name += " *"
+		}
+		if hasZones {
+			name += "\t" + cmp.Or(m.Zone, "-")
 		}
 		state := m.State
 		if !m.Since.IsZero() && m.State != "alive" {

@@ -109,6 +109,7 @@ type Member struct {
 	HTTP        string    `json:"http"`
 	Redis       string    `json:"redis,omitempty"`
 	Version     string    `json:"version"`
+	Zone        string    `json:"zone,omitempty"`
 	State       string    `json:"state"`
 	Incarnation string    `json:"incarnation"`
 	Self        bool      `json:"self"`

@@ -1,0 +1,55 @@
+package inspect
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// checkZones looks at the zones of the members in the asker's table. It says nothing if no member names a zone.
+func (w *review) checkZones() {
+	members, voters := map[string][]string{}, map[string]int{}
+	allVoters := 0
+	for _, m := range w.info.Members {
+		if !m.InTable {
+			continue
+		}
+		members[m.Zone] = append(members[m.Zone], m.Name)
+		if m.Voter {
+			voters[m.Zone]++
+			allVoters++
+		}
+	}
+	without := members[""]
+	delete(members, "")
+	if len(members) == 0 || w.info.K < 2 {
+		return
+	}
+	if len(without) > 0 {
+		w.problem("zones", without,
+			fmt.Sprintf("No zone is set for %s, but other nodes have one. "+
+				"So a key's owner and its backup may be in the same zone.", list(without)),
+			"Set cluster.zone on every node.")
+		return
+	}
+	for _, zone := range slices.Sorted(maps.Keys(members)) {
+		switch {
+		case len(members) == 1:
+			w.note("zones", members[zone],
+				fmt.Sprintf("All nodes are in the zone %s. Its loss would take every key with its backup.", zone),
+				"Spread the nodes over three zones, if you have them.")
+		case voters[zone] > 0 && 2*voters[zone] >= allVoters:
+			w.note("zones", members[zone],
+				fmt.Sprintf("The zone %s has %d of %s. Without it, the other nodes have no majority, "+
+					"and fallback decides until grace is over.", zone, voters[zone], countVoters(allVoters)),
+				"Run nodes in at least three zones.")
+		}
+	}
+}
+
+func countVoters(n int) string {
+	if n == 1 {
+		return "1 voter"
+	}
+	return fmt.Sprintf("%d voters", n)
+}

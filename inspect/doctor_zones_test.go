@@ -1,0 +1,44 @@
+package inspect
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"unicode"
+
+	"github.com/jatah-io/jatah/internal/testkit/facts"
+)
+
+func TestFindingsOfZones(t *testing.T) {
+	for _, c := range []struct {
+		zones string // a letter for each member, a capital for a voter; x names no zone
+		note  bool
+		want  string // "": nothing is found
+	}{
+		{zones: "XXX"},
+		{zones: "A"},
+		{zones: "ABC"},
+		{zones: "AaaaBC"},
+		{zones: "AAA", note: true, want: "All nodes ... zone a"},
+		{zones: "ABXx", want: "n3 and n4 ... cluster.zone"},
+		{zones: "ABBa", note: true, want: "zone b ... 2 of 3 voters ... three zones"},
+		{zones: "Ab", note: true, want: "zone a ... 1 of 1 voter."},
+	} {
+		w := review{info: Info{K: len(c.zones), Members: []MemberInfo{{Name: "gone", State: Failed}}}}
+		for i, letter := range c.zones {
+			w.info.Members = append(w.info.Members, MemberInfo{Name: fmt.Sprint("n", i+1), InTable: true,
+				Zone: strings.Trim(strings.ToLower(string(letter)), "x"), Voter: unicode.IsUpper(letter)})
+		}
+		w.checkZones()
+		if c.want == "" && len(w.out) == 0 {
+			continue
+		}
+		if c.want == "" || len(w.out) != 1 {
+			t.Errorf("%s: %+v", c.zones, w.out)
+			continue
+		}
+		if f := w.out[0]; f.Note != c.note || !facts.In(f.Problem+" "+f.Advice, c.want) {
+			t.Errorf("%s: %+v", c.zones, f)
+		}
+	}
+}
