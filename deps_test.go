@@ -17,7 +17,7 @@ import (
 const module = "github.com/jatah-io/jatah"
 
 // blocks are the building blocks that the parts of hybrid share.
-const blocks = "internal/budget internal/keytable internal/roundtrip internal/wire hybrid/internal/index"
+const blocks = "internal/budget internal/keytable internal/lazymap internal/roundtrip internal/wire hybrid/internal/index"
 
 // engine is what a node is made of.
 const engine = "bucket ring cluster cluster/askall hybrid internal/errtext"
@@ -46,6 +46,7 @@ var layers = []struct{ pkg, may string }{
 	{"internal/decode", "bucket internal/errtext internal/words"},
 	{"internal/errtext", ""},
 	{"internal/keytable", "internal/budget internal/words"},
+	{"internal/lazymap", ""},
 	{"internal/openfiles", ""},
 	{"internal/roundtrip", ""},
 	{"internal/spelling", ""},
@@ -56,9 +57,9 @@ var layers = []struct{ pkg, may string }{
 
 	// Floor 2: cluster carries bytes and hybrid decides. Neither knows the other.
 	{"cluster", "ring cluster/internal/... internal/connections internal/errtext internal/roundtrip internal/wire"},
-	{"cluster/askall", "cluster"},
+	{"cluster/askall", "cluster internal/lazymap"},
 	{"cluster/internal/seal", ""},
-	{"cluster/internal/transport", "cluster/internal/seal internal/connections internal/openfiles"},
+	{"cluster/internal/transport", "cluster/internal/seal internal/connections internal/lazymap internal/openfiles"},
 	{"cluster/simnet", ""},
 	{"hybrid", blocks + " hybrid/internal/... bucket ring internal/costs internal/errtext internal/topk internal/words"},
 	{"hybrid/internal/index", ""},
@@ -76,9 +77,10 @@ var layers = []struct{ pkg, may string }{
 	{"hybrid/internal/ask", blocks + " hybrid/internal/members hybrid/internal/owner"},
 
 	// Floor 3: the node.
-	{"internal/node/...", engine + " internal/wire"},
+	{"internal/node/...", engine + " internal/lazymap internal/wire"},
 	{"inspect", engine + " internal/node/... internal/topk internal/wire internal/words"},
-	{".", engine + " inspect internal/node/... internal/budget internal/costs internal/wire internal/words"},
+	{".", engine + " inspect internal/node/... internal/budget internal/costs internal/lazymap " +
+		"internal/wire internal/words"},
 
 	// Floor 4: the ways to a node. The middleware and its helpers use only the public API.
 	{"client", "internal/errtext internal/web/bodies"},

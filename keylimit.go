@@ -2,11 +2,11 @@ package jatah
 
 import (
 	"cmp"
-	"sync"
 	"sync/atomic"
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/costs"
+	"github.com/jatah-io/jatah/internal/lazymap"
 )
 
 // KeyLimit is a limit as it applies to one key. Callers share it, and must not change it.
@@ -25,8 +25,7 @@ func (l *Limiter) LimitFor(key string) *KeyLimit {
 	cached := l.cache.own.Load()
 	overrides := &cmp.Or(l.root, l).cache.overrides
 	if overridden {
-		found, _ := overrides.Load(plan)
-		cached, _ = found.(*cachedKeyLimit)
+		cached, _ = overrides.Load(plan.PlanName())
 	}
 	spec := plan.Current()
 	routes := l.limit.Costs()
@@ -35,7 +34,7 @@ func (l *Limiter) LimitFor(key string) *KeyLimit {
 	}
 	cached = &cachedKeyLimit{limit: newKeyLimit(*spec, plan.PlanName(), routes), spec: spec, costs: routes}
 	if overridden {
-		overrides.Store(plan, cached)
+		overrides.Store(plan.PlanName(), cached)
 	} else {
 		l.cache.own.Store(cached)
 	}
@@ -56,8 +55,8 @@ func newKeyLimit(limit Limit, plan string, routes *costs.Table) *KeyLimit {
 
 // keyLimitCache remembers the results of LimitFor. The zero value is ready to use.
 type keyLimitCache struct {
-	own       atomic.Pointer[cachedKeyLimit] // for keys without an override
-	overrides sync.Map                       // *hybrid.Limit to *cachedKeyLimit; plans use that of their limit
+	own       atomic.Pointer[cachedKeyLimit]       // for keys without an override
+	overrides lazymap.Map[string, *cachedKeyLimit] // by the name of the hidden plan; plans use that of their limit
 }
 
 // cachedKeyLimit is a KeyLimit with the definition that it was made from.

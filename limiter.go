@@ -6,8 +6,8 @@ import (
 	"weak"
 
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/node/keys"
-	"github.com/jatah-io/jatah/internal/node/lazymap"
 	"github.com/jatah-io/jatah/internal/node/waiting"
 )
 
@@ -24,10 +24,10 @@ type Limiter struct {
 	node    *Node
 	limit   *hybrid.Limit
 	root    *Limiter // for a plan, the Limiter of its limit; otherwise nil
-	plans   lazymap.Map[*Limiter]
-	removed lazymap.Map[weak.Pointer[Limiter]] // the Limiters of removed plans, while callers have them
-	inWait  limiterSet                         // the Limiters of With, during their calls of Wait
-	now     func() int64                       // the engine's clock
+	plans   lazymap.Map[string, *Limiter]
+	removed lazymap.Map[string, weak.Pointer[Limiter]] // the Limiters of removed plans, while callers have them
+	inWait  limiterSet                                 // the Limiters of With, during their calls of Wait
+	now     func() int64                               // the engine's clock
 	waiters *waiting.Queues
 	cache   keyLimitCache
 }

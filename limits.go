@@ -107,7 +107,7 @@ func (n *Node) removeOwn(name string) bool {
 func (n *Node) remove(name string) {
 	n.parts.Engine.Remove(name)
 	delete(n.own, name)
-	if limiter, ok := n.limiters.LoadAndDelete(name); ok {
+	if limiter, ok := n.limiters.Delete(name); ok {
 		limiter.endWaits()
 	}
 }

@@ -6,12 +6,11 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/puzpuzpuz/xsync/v4"
-
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/cluster/askall"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
@@ -30,7 +29,7 @@ type Node struct {
 	cancelProbes context.CancelFunc // ends the engine's probes of silent members
 
 	defining sync.Mutex // allows one change of limits at a time, and guards own and catalog
-	limiters *xsync.Map[string, *Limiter]
+	limiters lazymap.Map[string, *Limiter]
 	own      map[string]bool // the limits that Config.Limits, Limit and SetLimits have defined
 	catalog  *catalog
 }

@@ -25,12 +25,12 @@ func (l *Limiter) Plan(name string) (*Limiter, error) {
 	if limiter, ok := l.plans.Load(name); ok {
 		return limiter, nil
 	}
-	limiter, _ := l.plans.Writable().LoadOrCompute(name, func() (*Limiter, bool) {
+	limiter, _ := l.plans.LoadOrCompute(name, func() *Limiter {
 		removed, _ := l.removed.Load(name) // a plan that comes back keeps its Limiter
 		if limiter := removed.Value(); limiter != nil {
-			return limiter, false
+			return limiter
 		}
-		return l.newPlan(plan), false
+		return l.newPlan(plan)
 	})
 	return limiter, nil
 }
@@ -61,13 +61,13 @@ func (l *Limiter) forgetRemoved() {
 	l.cache.overrides.Clear()
 	for name, limiter := range l.plans.Range {
 		if _, ok := l.limit.Current().Plans[name]; !ok {
-			l.removed.Writable().Store(name, weak.Make(limiter))
-			l.plans.Writable().Delete(name)
+			l.removed.Store(name, weak.Make(limiter))
+			l.plans.Delete(name)
 		}
 	}
 	for name, removed := range l.removed.Range {
 		if removed.Value() == nil {
-			l.removed.Writable().Delete(name)
+			l.removed.Delete(name)
 		}
 	}
 }

@@ -5,8 +5,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/puzpuzpuz/xsync/v4"
-
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/cluster/askall"
 	"github.com/jatah-io/jatah/hybrid"
@@ -62,7 +60,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 }
 
 func newNode(cfg Config) *Node {
-	n := &Node{cfg: cfg, done: make(chan struct{}), limiters: xsync.NewMap[string, *Limiter](), own: map[string]bool{}}
+	n := &Node{cfg: cfg, done: make(chan struct{}), own: map[string]bool{}}
 	n.catalog = newCatalog(n)
 	n.parts = &node.Parts{
 		Name: cfg.Node, HTTP: cfg.HTTP, Redis: cfg.Redis, Version: cfg.Version, Logger: cfg.Logger,

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log"
 	"log/slog"
+	"net"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -56,7 +57,7 @@ type Cluster struct {
 	cfg         Config
 	events      Events
 	log         *slog.Logger
-	ml          *memberlist.Memberlist
+	ml          gossiper
 	transport   *transport.Transport
 	sealer      *seal.Sealer
 	keyring     *memberlist.Keyring            // memberlist's; nil without secrets
@@ -243,6 +244,18 @@ func (c *Cluster) startMemberlist(logger *log.Logger) (err error) {
 		return fmt.Errorf("jatah: %w", err)
 	}
 	return nil
+}
+
+// gossiper is a *memberlist.Memberlist. A field of that type would make each package that can reach a Cluster compile
+// the generic B-tree of memberlist again.
+type gossiper interface {
+	Join(addresses []string) (int, error)
+	Leave(timeout time.Duration) error
+	LocalNode() *memberlist.Node
+	Ping(node string, addr net.Addr) (time.Duration, error)
+	SendReliable(to *memberlist.Node, message []byte) error
+	Shutdown() error
+	UpdateNode(timeout time.Duration) error
 }
 
 // Addr is the address this node advertises. It can change: see Config.Advertise.

@@ -8,8 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/puzpuzpuz/xsync/v4"
-
 	"github.com/jatah-io/jatah/hybrid/internal/ask"
 	"github.com/jatah-io/jatah/hybrid/internal/credit"
 	"github.com/jatah-io/jatah/hybrid/internal/fallback"
@@ -22,6 +20,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/value"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/keytable"
+	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -108,7 +107,7 @@ type Engine struct {
 	values   Values
 	started  int64 // older records come from state files
 
-	limits    *xsync.Map[string, *Limit]
+	limits    lazymap.Map[string, *Limit]
 	inline    inlineLimits
 	serials   atomic.Uint64 // the last family.serial
 	defining  sync.Mutex
@@ -140,12 +139,10 @@ func newEngine(cfg Config, loops driver) *Engine {
 		cfg:     cfg,
 		loops:   loops,
 		started: loops.now(),
-		limits:  xsync.NewMap[string, *Limit](),
 		budget:  budget.New(int64(cfg.MaxKeys), cfg.MaxMemory),
 	}
 	e.refused = refused.New(e.budget)
 	e.stats.init()
-	e.inline.init()
 	e.Fit(cfg.MaxMessage)
 	e.initMembers()
 	e.initOwners()

@@ -68,7 +68,7 @@ func (e *Engine) nextDue(now int64) int64 {
 	}
 	expires := min(e.firstExpiry(e.owner.Store, now), e.firstExpiry(e.split.Store, now))
 	due := min(expires, math.MaxInt64-keepFull) + keepFull
-	if e.inline.recent.Size() > 0 || e.values.throttles.plans.Size() > 0 {
+	if e.inline.recent.Len() > 0 || e.values.throttles.plans.Len() > 0 {
 		due = min(due, e.inline.sweptAt+inlineSweep)
 	}
 	for _, l := range e.limits.Range {

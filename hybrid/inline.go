@@ -8,11 +8,10 @@ import (
 	"time"
 	"weak"
 
-	"github.com/puzpuzpuz/xsync/v4"
-
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/costs"
+	"github.com/jatah-io/jatah/internal/lazymap"
 )
 
 // InlineLimits is the name under which statistics count all limits of DefineInline. No other limit can have it.
@@ -45,10 +44,10 @@ func (tooManyInline) Plain() string {
 // Forgetting one loses nothing, because each record names its own rule.
 type inlineLimits struct {
 	// recent has the limits by the text of the request. Several texts may mean the same limit.
-	recent *xsync.Map[inlineKey, *recentLimit]
+	recent lazymap.Map[inlineKey, *recentLimit]
 	// alive has the limits by name.
 	// A forgotten limit lives on while a caller, credit, a debt or a permit points to it.
-	alive   *xsync.Map[inlineKey, weak.Pointer[Limit]]
+	alive   lazymap.Map[inlineKey, weak.Pointer[Limit]]
 	mu      sync.Mutex // one change of the maps at a time
 	bytes   int64      // that recent keeps in memory, at most
 	sweptAt int64
@@ -77,11 +76,6 @@ func (r *recentLimit) use() *Limit {
 
 // inlineBytes is about what an inline limit takes, with its wrapper. A long name stands for many rates or costs.
 func inlineBytes(name string) int64 { return 2048 + 32*int64(len(name)) }
-
-func (i *inlineLimits) init() {
-	i.recent = xsync.NewMap[inlineKey, *recentLimit]()
-	i.alive = xsync.NewMap[inlineKey, weak.Pointer[Limit]]()
-}
 
 func (i *inlineLimits) find(name inlineKey) *Limit {
 	p, _ := i.alive.Load(name)
@@ -116,7 +110,7 @@ func (e *Engine) DefineInline(text string, s Spec, wrap func(*Limit) any) (*Limi
 // limit is for the log. The caller holds e.inline.mu.
 func (e *Engine) keepInline(limit string, written, name inlineKey, create func() (*Limit, error)) (*Limit, error) {
 	size := inlineBytes(name.text)
-	full := e.inline.recent.Size() >= maxInline || e.inline.bytes+size > e.budget.ForInline()
+	full := e.inline.recent.Len() >= maxInline || e.inline.bytes+size > e.budget.ForInline()
 	l := e.inline.find(name)
 	if l == nil {
 		if full {
@@ -147,7 +141,7 @@ func (e *Engine) warnInlineFull(refused string) {
 	}
 	e.inline.warned = true
 	e.cfg.Logger.Warn("no room for new definitions in requests: find the caller that sends so many, "+
-		"or define limits under names", "definitions", e.inline.recent.Size(), "refused", refused)
+		"or define limits under names", "definitions", e.inline.recent.Len(), "refused", refused)
 }
 
 // inlineCounts returns the counters that all inline limits share. Otherwise each would add series to the metrics.

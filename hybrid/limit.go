@@ -265,7 +265,7 @@ const removalSpreads = int64(5 * time.Second)
 func (e *Engine) Remove(name string) bool {
 	e.defining.Lock()
 	defer e.defining.Unlock()
-	l, ok := e.limits.LoadAndDelete(name)
+	l, ok := e.limits.Delete(name)
 	if !ok {
 		return false
 	}

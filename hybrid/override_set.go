@@ -8,9 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/puzpuzpuz/xsync/v4"
-
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/lazymap"
 )
 
 // An override that is set at run time puts its keys under a hidden plan. So all that follows from a change of plan
@@ -28,7 +27,7 @@ const maxEndsPerTick = 5000
 // runTimeOverrides is what a limit needs to change its overrides. Only holders of Engine.defining write to it.
 type runTimeOverrides struct {
 	table    overrideTable
-	plans    *xsync.Map[string, *hiddenPlan] // by name
+	plans    lazymap.Map[string, *hiddenPlan] // by name
 	ends     endHeap
 	firstEnd atomic.Int64 // of ends
 	search   prefixSearch // it has its own lock
@@ -138,7 +137,7 @@ func (l *Limit) hiddenPlan(name string) *Limit {
 // hasHiddenPlans says that some keys may have other amounts than the definition knows of.
 func (l *Limit) hasHiddenPlans() bool {
 	all := l.runTime.Load()
-	return all != nil && all.plans.Size() > 0
+	return all != nil && all.plans.Len() > 0
 }
 
 // define compiles a hidden plan under a definition of its limit.
@@ -171,7 +170,7 @@ type overrideChange struct {
 // beginChange starts a change. The caller holds Engine.defining until it has published the change.
 func (l *Limit) beginChange() *overrideChange {
 	if l.runTime.Load() == nil {
-		l.runTime.Store(&runTimeOverrides{plans: xsync.NewMap[string, *hiddenPlan]()})
+		l.runTime.Store(&runTimeOverrides{})
 	}
 	all := l.runTime.Load()
 	return &overrideChange{runTimeOverrides: all, limit: l.root, keys: map[string]*overrideEntry{},

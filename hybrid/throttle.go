@@ -7,12 +7,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/puzpuzpuz/xsync/v4"
-
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/value"
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -29,7 +28,7 @@ const throttleBytes = 1536
 type throttles struct {
 	once  sync.Once
 	limit *Limit
-	plans *xsync.Map[throttle, *recentLimit]
+	plans lazymap.Map[throttle, *recentLimit]
 }
 
 type throttle struct {
@@ -65,7 +64,7 @@ func (v *Values) Throttle(burst, count int64, period time.Duration, strict bool)
 	all.once.Do(func() { all.limit, _ = v.e.Define(s) }) // s has been checked
 	l := &Limit{family: all.limit.family}
 	l.define(fmt.Sprintf("%d %d %d %d", burst, count, period, t.mode), s)
-	cacheFull := int64(all.plans.Size())*throttleBytes >= v.e.budget.ForThrottles()
+	cacheFull := int64(all.plans.Len())*throttleBytes >= v.e.budget.ForThrottles()
 	if cacheFull {
 		l.def.Load().Transient = true
 		return l, nil

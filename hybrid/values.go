@@ -6,8 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/puzpuzpuz/xsync/v4"
-
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/value"
 	"github.com/jatah-io/jatah/ring"
@@ -80,7 +78,6 @@ func (e *Engine) Values() *Values { return &e.values }
 
 func (v *Values) init(e *Engine) {
 	v.e = e
-	v.throttles.plans = xsync.NewMap[throttle, *recentLimit]()
 	v.records = value.Config{
 		Store:         e.owner.Store,
 		Now:           e.Now,

@@ -10,9 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/puzpuzpuz/xsync/v4"
-
 	"github.com/jatah-io/jatah/cluster"
+	"github.com/jatah-io/jatah/internal/lazymap"
 )
 
 // Bounds of questions that are put to all members.
@@ -65,12 +64,12 @@ type Topics struct {
 	self    string
 	leaving func() bool
 	cluster *cluster.Cluster // nil: the node runs alone
-	byName  *xsync.Map[string, *topic]
+	byName  lazymap.Map[string, *topic]
 }
 
 // New returns the topics of the node called self. The node stops answering itself when leaving returns true.
 func New(self string, leaving func() bool) *Topics {
-	return &Topics{self: self, leaving: leaving, byName: xsync.NewMap[string, *topic]()}
+	return &Topics{self: self, leaving: leaving}
 }
 
 // Connect makes questions go to the members of c. Call it before the first question.

@@ -18,6 +18,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster/internal/seal"
 	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/internal/lazymap"
 )
 
 // streamTimeout bounds the life of a stream we dialled. memberlist sets no deadline when it
@@ -38,8 +39,8 @@ type Transport struct {
 	packets   chan *memberlist.Packet       // memberlist's packets, if sockets is nil
 	streams   chan net.Conn                 // memberlist's streams
 	routers   sync.WaitGroup
-	advertise netip.AddrPort // at the start
-	moved     sync.Map       // wire name to "host:port", for processes with a new address
+	advertise netip.AddrPort              // at the start
+	moved     lazymap.Map[string, string] // wire name to "host:port", for processes with a new address
 
 	ctx    context.Context // ended by Shutdown
 	cancel context.CancelFunc
@@ -174,7 +175,7 @@ func (t *Transport) RemoveRedirect(name string) { t.moved.Delete(name) }
 // redirect gives the present address of a process.
 func (t *Transport) redirect(to memberlist.Address) memberlist.Address {
 	if addr, ok := t.moved.Load(to.Name); ok {
-		to.Addr = addr.(string)
+		to.Addr = addr
 	}
 	return to
 }

@@ -62,7 +62,7 @@ func (qs *Queues) lockQueue(key string) *queue {
 	for {
 		q, ok := qs.byKey.Load(key)
 		if !ok {
-			q, _ = qs.byKey.Writable().LoadOrStore(key, &queue{queues: qs, key: key})
+			q, _ = qs.byKey.LoadOrStore(key, &queue{queues: qs, key: key})
 		}
 		q.mu.Lock()
 		if !q.deleted {
@@ -182,7 +182,7 @@ func (q *queue) leave(w *waiter) {
 func (q *queue) deleteIfEmpty() {
 	if q.head == nil {
 		q.deleted = true
-		q.queues.byKey.Writable().Delete(q.key)
+		q.queues.byKey.Delete(q.key)
 	}
 }
 

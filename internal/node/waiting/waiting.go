@@ -13,8 +13,8 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/node/errs"
-	"github.com/jatah-io/jatah/internal/node/lazymap"
 )
 
 const (
@@ -33,7 +33,7 @@ type Queues struct {
 	now    func() int64  // the engine's clock, in ns
 	slack  int64         // see New; in ns
 	closed chan struct{} // closed by Close; plans share it with their limit
-	byKey  lazymap.Map[*queue]
+	byKey  lazymap.Map[string, *queue]
 }
 
 // New returns empty queues. now is the engine's clock. slack is the most by which a denial may overstate the wait.
