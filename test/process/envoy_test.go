@@ -26,6 +26,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/testkit/testca"
 )
 
@@ -230,7 +231,8 @@ func TestEnvoyCallsWhileANodeIsKilled(t *testing.T) {
 		running.Wait()
 	}
 	load(before)
-	time.Sleep(time.Second) // the owner copies its counts ten times a second
+	nodes[0].backUp("envoy:shop:user:year", user, admitted.Load())
+	admitted.Add(1)
 	load(during)
 	if n := refused.Load(); n > 0 {
 		t.Errorf("%d calls within the limit were refused", n)
@@ -244,5 +246,20 @@ func TestEnvoyCallsWhileANodeIsKilled(t *testing.T) {
 	t.Logf("%d admitted, %d refused, %d unanswered", got, refused.Load(), lost)
 	if got > limit+callers*during || got+lost < limit {
 		t.Errorf("that does not fit a limit of %d", limit)
+	}
+}
+
+// backUp returns when the backup of a key knows that the given tokens are spent. That takes one more token.
+func (s *server) backUp(limit, key string, spent int64) {
+	s.t.Helper()
+	limiter := s.client().Limiter(limit)
+	wait(s.t, "the reports of all nodes", func() bool {
+		state, err := limiter.Peek(s.t.Context(), client.Key{key})
+		return err == nil && state.Spent == spent
+	})
+	// The owner answers a take with an idempotency key only when its backup has the record.
+	ctx := client.WithIdempotencyKey(s.t.Context(), "backup")
+	if d, err := limiter.Take(ctx, client.Key{key}, 1); err != nil || !d.Allowed {
+		s.t.Fatalf("a take that waits for the backup: %+v, %v", d, err)
 	}
 }
