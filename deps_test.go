@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -31,7 +32,7 @@ const public = ". inspect"
 // middlewareHelpers are the packages that the middleware may use beside the public API.
 const middlewareHelpers = "middleware/clientip internal/web/... internal/spelling"
 
-// testNode starts nodes for tests. It is the only package that may need package testing.
+// testNode starts nodes for tests.
 const testNode = "internal/testkit/testnode"
 
 // layers is the whole architecture: each package, and which of ours it may import. The first row that matches counts.
@@ -148,6 +149,9 @@ const withoutIO = "bucket ring hybrid/... internal/testkit/envelope internal/tes
 // withGRPC are the packages that may link gRPC: Envoy's service and the program. A program that embeds a node does not.
 const withGRPC = "envoyapi internal/server internal/doctor internal/cli cmd/..."
 
+// withTesting are the packages that may need package testing.
+const withTesting = testNode + " internal/testkit/longer"
+
 // goPackage has the fields that we need from go list -json.
 type goPackage struct {
 	ImportPath, Dir, ForTest string
@@ -161,19 +165,21 @@ type goPackage struct {
 	}
 }
 
-// listPackages returns our packages and the module of everything that they and their tests need.
-//
-// The list is made for Linux wherever the test runs: boot_linux.go is the only user of its dependency.
-func listPackages(t *testing.T) (mine []goPackage, all map[string]goPackage) {
-	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "go", "list", "-deps", "-test",
+// goList lists the packages for Linux wherever the test runs: boot_linux.go is the only user of its dependency.
+var goList = sync.OnceValues(func() ([]byte, error) {
+	cmd := exec.Command("go", "list", "-deps", "-test",
 		"-json=ImportPath,Dir,ForTest,DepOnly,Imports,Deps,TestImports,XTestImports,Module", "./...")
 	cmd.Env = append(os.Environ(), "GOOS=linux", "CGO_ENABLED=0", "GOWORK=off")
-	var problems strings.Builder
-	cmd.Stderr = &problems
-	out, err := cmd.Output()
+	cmd.Stderr = os.Stderr
+	return cmd.Output()
+})
+
+// listPackages returns our packages and the module of everything that they and their tests need.
+func listPackages(t *testing.T) (mine []goPackage, all map[string]goPackage) {
+	t.Helper()
+	out, err := goList()
 	if err != nil {
-		t.Fatalf("go list: %v\n%s", err, problems.String())
+		t.Fatalf("go list: %v", err)
 	}
 	all = make(map[string]goPackage)
 	for dec := json.NewDecoder(strings.NewReader(string(out))); ; {
@@ -236,7 +242,7 @@ func TestImportsGoOneWay(t *testing.T) {
 		if !matches(withGRPC, name) && slices.Contains(p.Deps, "google.golang.org/grpc") {
 			t.Errorf("%q links gRPC, but only %q may", name, withGRPC)
 		}
-		if name != testNode && slices.Contains(p.Deps, "testing") {
+		if !matches(withTesting, name) && slices.Contains(p.Deps, "testing") {
 			t.Errorf("%q needs package testing, which does not belong in a program", name)
 		}
 	}

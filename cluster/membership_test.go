@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 func TestNodesFindEachOther(t *testing.T) {
@@ -79,6 +80,7 @@ func (w *world) set(c simnet.Conditions) {
 func TestSplitHealsByItself(t *testing.T) {
 	for _, split := range []time.Duration{20 * time.Second, 120 * time.Second, 2 * time.Hour} {
 		t.Run(split.String(), func(t *testing.T) {
+			longer.Unless(t, split < time.Hour)
 			inBubble(t, func(t *testing.T, w *world) {
 				n1, n2, n3 := w.three()
 				w.net.Partition([]string{at(1), at(2)}, []string{at(3)})

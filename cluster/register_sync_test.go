@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 var spreadSeed = flag.Uint64("spread-seed", 0, "seed of the random schedules of registers; 0: a new one")
@@ -165,6 +166,9 @@ func TestRegisterThroughAThird(t *testing.T) {
 // their state from disk. After a quiet time, all registers are equal and hold the last write that had time to spread.
 func TestRegistersAgreeAfterRandomSchedules(t *testing.T) {
 	for round := range 12 {
+		if round == 3 && !longer.On() {
+			break
+		}
 		seed := *spreadSeed
 		if seed == 0 {
 			seed = rand.Uint64()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // again is a node that restarts after each HashSeedError, as the program does.
@@ -72,6 +73,7 @@ func TestAllWhoBeginTogetherEndTogether(t *testing.T) {
 	for _, size := range []int{3, 5} {
 		for seed := range uint64(12) {
 			t.Run(fmt.Sprintf("%d nodes, seed %d", size, seed), func(t *testing.T) {
+				longer.Unless(t, seed < 3)
 				inBubble(t, func(t *testing.T, w *world) { beginTogether(t, w, size, seed) })
 			})
 		}

@@ -3,13 +3,15 @@ package hybrid
 import (
 	"strings"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // TestNobodyInnocentIsRefused holds both promises for a crowd of users, under each kind of event and under mixes.
 func TestNobodyInnocentIsRefused(t *testing.T) {
 	const planned = "jlRJdx"
 	rows := []string{"", planned, planned + "SrcNpab"}
-	if *longForm { // each event by itself
+	if longer.On() { // each event by itself
 		rows = append(rows, strings.Split(planned+"SrchNpabk", "")...)
 	}
 	for _, events := range rows {
@@ -18,7 +20,7 @@ func TestNobodyInnocentIsRefused(t *testing.T) {
 		})
 	}
 	eachSeed(t, "two nodes", func(t *testing.T, seed uint64) { playCrowd(t, 2, seed, "rNpS").verdict(false) })
-	if *longForm {
+	if longer.On() {
 		eachSeed(t, "twenty nodes", func(t *testing.T, seed uint64) { playCrowd(t, 20, seed, "ND").verdict(false) })
 	}
 }

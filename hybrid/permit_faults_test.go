@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 func permitSpec(most int64, ttl time.Duration) Spec {
@@ -70,7 +72,7 @@ func (j *jobs) count() {
 
 // No fault lets more permits be held than there are, and none leaks: their time to live outlasts the test.
 func TestPermitsUnderFaults(t *testing.T) {
-	for i, faults := range faultRows() {
+	for i, faults := range faultRows(longer.On()) {
 		eachSeed(t, faults, func(t *testing.T, seed uint64) {
 			c := []struct {
 				most, keys int

@@ -7,17 +7,17 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 var schedules = flag.Uint64("schedules", 1, "random schedules for each row of the property tests")
 
-var longForm = flag.Bool("long", false, "run all rows of the slowest tests, as the step longer of .ci/run does")
-
 const allFaults = "pabschrjklR"
 
 // faultRows are each kind of fault by itself, and all of them. Without -long, there is only the last.
-func faultRows() []string {
-	if !*longForm {
+func faultRows(long bool) []string {
+	if !long {
 		return []string{allFaults}
 	}
 	return []string{"", "p", "ab", "s", "ch", "r", "j", "k", "l", "R", "w", allFaults}
@@ -111,7 +111,7 @@ func (s schedule) perLoss(rate float64) float64 {
 // share, a lost owner adds what its backup lacked, and each node adds at most its share.
 func TestNothingAboveTheLimit(t *testing.T) {
 	for j, f := range []Fallback{FallbackWait, FallbackShare} {
-		for i, faults := range faultRows() {
+		for i, faults := range faultRows(longer.On()) {
 			eachSeed(t, f.String()+","+faults, func(t *testing.T, seed uint64) {
 				variant(seed+uint64(i+5*j), faults, f).play(t, seed, 0)
 			})
@@ -120,6 +120,7 @@ func TestNothingAboveTheLimit(t *testing.T) {
 }
 
 func TestExcessOfOvershoot(t *testing.T) {
+	longer.Only(t)
 	for i, faults := range []string{"", "a", "jl"} {
 		eachSeed(t, faults, func(t *testing.T, seed uint64) {
 			s := variant((seed+uint64(i))%4, faults, FallbackWait)
@@ -131,6 +132,7 @@ func TestExcessOfOvershoot(t *testing.T) {
 
 // After grace each side of a partition has the whole limit, here for three times 15 s. Grace for ever keeps one limit.
 func TestLongPartition(t *testing.T) {
+	longer.Only(t)
 	eachSeed(t, "grace", func(t *testing.T, seed uint64) {
 		s := variant(seed+2, string(faultLong), FallbackWait)
 		s.play(t, seed, 3*15*float64(s.spec.Rate.Count))
@@ -158,6 +160,7 @@ func TestNoRuleLetsMoreThrough(t *testing.T) {
 	for i, rule := range fastRules {
 		for j, f := range []Fallback{FallbackWait, FallbackShare} {
 			eachSeed(t, fmt.Sprint(f, ",", i), func(t *testing.T, seed uint64) {
+				longer.Unless(t, i%3 == j)
 				v := int(seed) + i + 5*j
 				schedule{spec: ruledBy(rule).in(Mode(v/4%2), f), loss: 0.05, flash: f == FallbackShare || v%2 == 0,
 					faults: []string{"pab", "schr", "jlR", allFaults}[v%4]}.play(t, seed, 0)
@@ -201,6 +204,7 @@ func TestDailyQuotasUnderOverlappingFaults(t *testing.T) {
 
 // Nodes are cut off just when others come back. A record remembers only its last owners, so some use may be lost.
 func TestRemovalsDuringMergesChargeNothingTwice(t *testing.T) {
+	longer.Only(t)
 	for i := range uint64(4) {
 		eachSeed(t, fmt.Sprint(i), func(t *testing.T, seed uint64) {
 			w, on := newWorld(t, 4*seed+i, 5, slow(2000), 10), true

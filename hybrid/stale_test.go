@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // files are the state files of a world's nodes, by name.
@@ -109,6 +111,7 @@ var oldFileStories = map[string]func(w *world, saved files, change func()){
 const maxRestarts = 17
 
 func TestAnOldFileUndoesNoLaterChange(t *testing.T) {
+	longer.Only(t)
 	for storyName, story := range oldFileStories {
 		for changeName, c := range laterChanges {
 			t.Run(storyName+"/"+changeName, func(t *testing.T) {

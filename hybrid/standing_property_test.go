@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // ordinaryRules are limits as people have them. All have standing credit.
@@ -121,6 +123,7 @@ func TestRushesDuringChangesOfTheLimit(t *testing.T) {
 func TestRushesUnderFaults(t *testing.T) {
 	for _, fault := range []string{"loss", "p", "a", "b", "s", "c", "h", "r"} {
 		eachRush(t, fault, 2, func(t *testing.T, seed uint64, rule string) {
+			longer.Unless(t, fault == "loss" || fault == "c")
 			w, nodes := rushWorld(t, seed, rule, 3)
 			w.watchOwners(true)
 			w.sleep(2*sec - w.uniform(tick/4))

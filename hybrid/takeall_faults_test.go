@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // storm sends take-alls of random keys to random nodes, until the given time.
@@ -47,6 +49,7 @@ func (n *simNode) finish(x *All, then func(AllDecision)) {
 func TestTakeAllUnderFaults(t *testing.T) {
 	for i, faults := range []string{"c", "r", "p", "s", "pascrjl"} {
 		eachSeed(t, faults, func(t *testing.T, seed uint64) {
+			longer.Unless(t, len(faults) > 1)
 			v := int(seed) + i
 			s := schedule{spec: testSpec(20, 40).in(Mode(v/2%2), Fallback(v%2)), loss: 0.02, faults: faults}
 			w := newWorld(t, seed, 5, s.spec, 4).start(4)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/value"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -154,6 +155,7 @@ func TestCountersOutliveAFault(t *testing.T) {
 	} {
 		for seed := *firstSeed; seed < *firstSeed+4; seed++ {
 			t.Run(fmt.Sprintf("%c/%d", row.fault, seed), func(t *testing.T) {
+				longer.Unless(t, seed == *firstSeed)
 				w := newWorld(t, seed, 4, slow(1), 1)
 				w.onBoot = serveCounters
 				w.cfg.SpreadValues = seed%2 == 0

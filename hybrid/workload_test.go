@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 var printTable = flag.Bool("table", false, "TestWorkloads prints its table for every mode")
@@ -135,8 +136,8 @@ func TestWorkloads(t *testing.T) {
 	fmt.Fprintf(&b, "\n%-46s %-15s %11s %8s %8s %8s %10s\n",
 		"", "", "utilization", "excess", "waited", "local", "msg/s/node")
 	for i, l := range workloads() {
-		inShortForm := i == 0 || l.local() > 0 // one saturated limit, and those with steady traffic
-		if !inShortForm && !*longForm && !*printTable {
+		inShortForm := i == 0 // one saturated limit
+		if !inShortForm && !longer.On() && !*printTable {
 			continue
 		}
 		for _, c := range columns {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 )
@@ -156,6 +157,7 @@ func TestTheClientThatHoldsMostIsEvicted(t *testing.T) {
 }
 
 func TestUnreadRepliesCount(t *testing.T) {
+	longer.Only(t)
 	inCluster(t, 3, Config{}, func(r *rig) {
 		pool := r.smallPool(0)
 		quiet := r.dial(0)

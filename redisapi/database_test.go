@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -92,6 +93,7 @@ func TestKeysWrittenRightAfterAFlushSurvive(t *testing.T) {
 
 // The new cluster has never seen the old keys, so only the mark of the flush can keep them out.
 func TestLateStateFileDoesNotUndoAFlush(t *testing.T) {
+	longer.Only(t)
 	inBothModes(t, 3, Config{}, func(r *rig) {
 		r.stateDir = r.t.TempDir()
 		for i := range 3 {

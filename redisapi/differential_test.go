@@ -21,7 +21,7 @@ import (
 
 var (
 	firstSeed = flag.Uint64("seed", 0, "the seed of the first episode of TestAgreesWithRedis")
-	episodes  = flag.Uint64("episodes", 15, "the number of episodes of TestAgreesWithRedis")
+	episodes  = flag.Uint64("episodes", 5, "the number of episodes of TestAgreesWithRedis")
 )
 
 // recording is an episode with the replies of a real Redis.

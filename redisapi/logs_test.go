@@ -8,6 +8,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // longGrammar replaces rules in the episodes whose lists and sorted sets have many pages.
@@ -48,6 +50,7 @@ func fillLog(c *client, n int) {
 }
 
 func TestALongLogRefusesExactlyAtItsLimit(t *testing.T) {
+	longer.Only(t)
 	for _, limit := range []int{30_000, 100_000} {
 		inCluster(t, 1, Config{}, func(r *rig) {
 			c := r.dial(0)
@@ -70,6 +73,7 @@ func TestALongLogRefusesExactlyAtItsLimit(t *testing.T) {
 }
 
 func TestPagesLiveAndDieWithTheirKey(t *testing.T) {
+	longer.Only(t)
 	for _, end := range []string{"FLUSHDB", "SET log 1", "EXPIRE log 1"} {
 		inCluster(t, 3, Config{}, func(r *rig) {
 			used := func() (bytes int64) {
@@ -94,6 +98,7 @@ func TestPagesLiveAndDieWithTheirKey(t *testing.T) {
 }
 
 func TestALongLogOutlivesACrashAndRestarts(t *testing.T) {
+	longer.Only(t)
 	inCluster(t, 3, Config{}, func(r *rig) {
 		const filled, inOneTick = 5000, 100
 		fillLog(r.dial(0), filled)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // chaos is a network whose hosts send, dial, crash and come back while it changes at random.
@@ -145,6 +146,7 @@ func (c *chaos) disturb(r *rand.Rand) {
 }
 
 func TestChaos(t *testing.T) {
+	longer.Only(t)
 	seed := uint64(time.Now().UnixNano())
 	for round := range uint64(3) {
 		t.Logf("seed %d", seed+round)

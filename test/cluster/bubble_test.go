@@ -23,7 +23,7 @@ import (
 // first is the scheduler's choice, so they assert invariants and never traces.
 
 var (
-	schedules = flag.Int("schedules", 3, "random fault schedules of the bubble tests")
+	schedules = flag.Int("schedules", 1, "random fault schedules of the bubble tests")
 	firstSeed = flag.Uint64("seed", 1, "first seed of the bubble tests")
 )
 

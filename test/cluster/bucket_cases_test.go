@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // step is a group of requests at one moment, with the expected answers. Waits are exact, except for network delay.
@@ -21,6 +22,7 @@ type step struct {
 
 // The same requests get the same answers from a node alone, from a cluster of one, and from a cluster of three.
 func TestBucketsOnEveryKindOfNode(t *testing.T) {
+	longer.Only(t)
 	const never = jatah.Never
 	cases := map[string]struct {
 		limit jatah.Limit

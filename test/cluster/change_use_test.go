@@ -13,11 +13,13 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // All nodes publish, remove and define limits at once, under load, loss, partitions and restarts. Nothing panics or
 // leaks, every waiter gets an answer, and in the end all nodes have the same limits.
 func TestChangesInUseOnAllNodesAtOnce(t *testing.T) {
+	longer.Only(t)
 	for i := range max(1, *schedules/8) {
 		seed := *firstSeed + uint64(i)
 		publishing(t, seed, 3, func(b *bubble) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // eventually asks until a request passes or the time is over.
@@ -151,6 +152,7 @@ func TestRollingRestartForgetsNothing(t *testing.T) {
 	for _, fb := range fallbacks {
 		modes(t, func(t *testing.T, mode jatah.Mode) {
 			t.Run(fb.String(), func(t *testing.T) {
+				longer.Unless(t, mode == jatah.Hybrid)
 				limit := jatah.Limit{Name: "api", Rate: jatah.PerHour(100), Burst: 100, Mode: mode, Fallback: fb}
 				inBubble(t, 1, limit, 30, func(b *bubble) {
 					b.start(3)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // underLoad plays faults on n nodes and three spare hosts, and checks both promises. Steady users stay within limits
@@ -71,6 +72,7 @@ func eitherRole(t *testing.T, n int, story func(b *bubble, victim *host)) {
 }
 
 func TestEachOfThreeIsReplacedUnderANewName(t *testing.T) {
+	longer.Only(t)
 	for name, end := range map[string]func(*host){"killed": (*host).crash, "dead host": (*host).die} {
 		t.Run(name, func(t *testing.T) {
 			underLoad(t, 3, 3, func(b *bubble) {
@@ -121,6 +123,7 @@ func TestTheHostOfOneOfTwoDies(t *testing.T) {
 
 // A newcomer gets a place on the side of the majority. On the other side it founds no second cluster.
 func TestJoinsDuringACut(t *testing.T) {
+	longer.Only(t)
 	eitherRole(t, 3, func(b *bubble, victim *host) {
 		lucky, unlucky := b.hosts[3], b.hosts[4]
 		majority := append(b.others(victim), lucky)
@@ -146,6 +149,7 @@ func TestOneWayAndNonTransitiveCuts(t *testing.T) {
 		"both ways to one": func(b *bubble, v, _, y *host) { b.cut(v, y); b.cut(y, v) },
 	} {
 		t.Run(name, func(t *testing.T) {
+			longer.Unless(t, name == "deaf")
 			eitherRole(t, 3, func(b *bubble, victim *host) {
 				cut(b, victim, b.others(victim)[0], b.others(victim)[1])
 				time.Sleep(4 * time.Second)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // The ways in which a service defines its limits.
@@ -157,6 +158,7 @@ func TestNobodyInnocentIsRefused(t *testing.T) {
 		seed := *firstSeed + i
 		way, planned := []string{onSome, inConfig, afterOpen, afterStart, published}[seed%5], seed%3 != 0
 		t.Run(fmt.Sprintf("seed %d, limits %s", seed, way), func(t *testing.T) {
+			longer.Unless(t, i < 2)
 			inService(t, seed, way, limits, func(s *service) {
 				s.send(4*time.Millisecond, true)
 				for range 5 {

@@ -17,7 +17,7 @@ import (
 // A seed draws nodes, limits with a mix of features, and a schedule of calls (mix_steps_test.go). The judge
 // (mix_judge_test.go) compares each answer with a twin (twin_test.go). The network has no faults and no delay.
 
-var mixes = flag.Int("mixes", 50, "seeds of TestFeaturesAreRightTogether")
+var mixes = flag.Int("mixes", 20, "seeds of TestFeaturesAreRightTogether")
 
 func TestFeaturesAreRightTogether(t *testing.T) {
 	for i := range uint64(*mixes) {

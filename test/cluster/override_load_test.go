@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -200,6 +201,7 @@ func (c *onCall) restart(host int, crash bool) {
 }
 
 func TestOverridesKeepThePromisesUnderLoad(t *testing.T) {
+	longer.Only(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startOnCall(t)
 		ctx, stop := context.WithCancel(t.Context())

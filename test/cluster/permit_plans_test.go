@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -201,6 +202,7 @@ func (c exporters) override(o jatah.Override) {
 }
 
 func TestARaiseOfPermitsEndsAndLeavesThemHeld(t *testing.T) {
+	longer.Only(t)
 	for plan, o := range map[string]jatah.Override{"": {Key: "k", Max: 10}, "pro": {Prefix: "k", Plan: "pro"}} {
 		for _, mode := range []jatah.Mode{jatah.Hybrid, jatah.Split} {
 			synctest.Test(t, func(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // For rules other than a token bucket, the oracle is one bucket.State that is charged with all allowed requests.
@@ -97,6 +98,7 @@ func TestEveryRuleIsKeptAndUsedUpOnThreeNodes(t *testing.T) {
 		for i, mode := range []jatah.Mode{jatah.Hybrid, jatah.Strict, jatah.Split} {
 			limit.Name, limit.Mode = "api", mode
 			t.Run(ruleName(limit)+"/"+mode.String(), func(t *testing.T) {
+				longer.Unless(t, mode == jatah.Hybrid)
 				inBubble(t, 1, limit, 1, func(b *bubble) {
 					if limit.Calendar != "" { // the load meets the end of an hour
 						time.Sleep(time.Hour - 11*time.Second)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // localShare returns the part of the decisions that were made in local memory. A light load runs longer, because
@@ -38,6 +39,7 @@ func TestSteadyTrafficIsDecidedLocally(t *testing.T) {
 		{"40 per second at half", jatah.Limit{Name: "api", Rate: jatah.PerSecond(40), Burst: 50}, 20, 0.90},
 	} {
 		t.Run(x.name, func(t *testing.T) {
+			longer.Unless(t, x.offered < 100)
 			inBubble(t, 1, x.limit, 1, func(b *bubble) {
 				b.start(10)
 				got := b.localShare(x.offered)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -42,6 +43,7 @@ func TestEveryRuleOutlivesTheCluster(t *testing.T) {
 				name += ", all together"
 			}
 			t.Run(name, func(t *testing.T) {
+				longer.Unless(t, mode == jatah.Hybrid && together)
 				stateful(t, limit, 1, func(b *bubble, dir string) {
 					b.start(3)
 					half(b.t, b, mode, true)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // stateful is a bubble whose nodes keep their state, each in a directory of its own.
@@ -131,6 +132,7 @@ func TestQuotaOutlivesTheCluster(t *testing.T) {
 		t.Run(how.name, func(t *testing.T) {
 			t.Parallel()
 			allModes(t, func(t *testing.T, limit jatah.Limit) {
+				longer.Unless(t, limit.Mode == jatah.Hybrid && how.apart == 0)
 				if limit.Mode == jatah.Strict {
 					limit.Fallback = jatah.FallbackWait
 				}
@@ -178,6 +180,7 @@ func TestLateStateFilesAreChargedOnce(t *testing.T) {
 			limit := jatah.Limit{Name: "api", Algorithm: algorithm, Rate: daily.Rate, Mode: jatah.Strict,
 				Fallback: jatah.FallbackWait}
 			t.Run(name+", "+algorithm, func(t *testing.T) {
+				longer.Unless(t, algorithm == jatah.TokenBucket && name == "power cut")
 				stateful(t, limit, 12, func(b *bubble, dir string) {
 					b.start(3)
 					b.use(20)
@@ -223,6 +226,7 @@ func TestPowerCutForgetsOneInterval(t *testing.T) {
 
 // A quota refills while no node runs.
 func TestStoppedClusterRefills(t *testing.T) {
+	longer.Only(t)
 	allModes(t, func(t *testing.T, limit jatah.Limit) {
 		stateful(t, limit, 2, func(b *bubble, dir string) {
 			b.start(3)
@@ -242,6 +246,7 @@ func TestStoppedClusterRefills(t *testing.T) {
 
 // A state file counts only once. A rolling restart or a late node neither restores an old balance nor charges twice.
 func TestOldStateStaysInThePast(t *testing.T) {
+	longer.Only(t)
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		limit := daily
 		limit.Mode = mode

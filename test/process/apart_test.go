@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // A node without seeds and with another first secret starts its own cluster. When the older cluster finds it, the node
@@ -35,6 +37,7 @@ func TestANodeThatBeganApartJoinsTheOthers(t *testing.T) {
 
 // A node that restarts within its process uses the reloaded secrets. The others would refuse its original ones.
 func TestANodeThatStartsAgainHasWhatItWasGivenSince(t *testing.T) {
+	longer.Only(t)
 	besideOthers(t)
 	dir := t.TempDir()
 	a, b, c := newSecret(), newSecret(), newSecret()

@@ -5,9 +5,12 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 func TestALossOfThirtyPercentKeepsTheLimit(t *testing.T) {
+	longer.Only(t)
 	besideOthers(t)
 	r := newRig(t, 3, []rule{{"strict", 50, 100, "strict", "wait"}, {"hybrid", 50, 100, "hybrid", "wait"}})
 	var keys []string
@@ -38,6 +41,7 @@ func TestALossOfThirtyPercentKeepsTheLimit(t *testing.T) {
 // A cut in one direction between owner and asker, then in the other; then the
 // owner apart from the others until they count it as failed.
 func TestCutsShorterThanGrace(t *testing.T) {
+	longer.Only(t)
 	besideOthers(t)
 	r := newRig(t, 3, kinds())
 	owner := r.rng.IntN(3)
@@ -77,7 +81,8 @@ func TestCutsShorterThanGrace(t *testing.T) {
 }
 
 func TestPausesOfOwnerAndAsker(t *testing.T) {
-	slowBesideOthers(t)
+	longer.Only(t)
+	besideOthers(t)
 	r := newRig(t, 3, kinds())
 	owner := r.rng.IntN(3)
 	asker := r.except(owner)[r.rng.IntN(2)]
@@ -181,7 +186,8 @@ func TestAKilledOwnerComesBackUnderItsName(t *testing.T) {
 
 // After grace, each side has the whole limit. When the cut heals, all nodes share one limit again.
 func TestASplitLongerThanGrace(t *testing.T) {
-	slowBesideOthers(t)
+	longer.Only(t)
+	besideOthers(t)
 	const grace = 5 * time.Second
 	// The burst is small, so a doubled limit shows within seconds.
 	rules := []rule{{"strict-wait", 30, 15, "strict", "wait"}, {"hybrid-wait", 30, 15, "hybrid", "wait"},

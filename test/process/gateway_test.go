@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // The gateways of examples/gateway run as processes, between three nodes and a fake chat API.
@@ -27,6 +29,7 @@ func usageEvent(tokens int) string {
 }
 
 func TestGatewayRecipes(t *testing.T) {
+	longer.Only(t)
 	besideOthers(t)
 	source, err := filepath.Abs("../../examples/gateway")
 	if err != nil {
@@ -35,7 +38,8 @@ func TestGatewayRecipes(t *testing.T) {
 	nodes := startCluster(t, 3, "--config", filepath.Join(source, "jatah.yaml"))
 	t.Run("Go", func(t *testing.T) {
 		gateway := filepath.Join(t.TempDir(), "gateway.exe")
-		if out, err := exec.Command("go", "build", "-o", gateway, source).CombinedOutput(); err != nil {
+		build := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", gateway, source)
+		if out, err := build.CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
 		testGateway(t, nodes, gateway)

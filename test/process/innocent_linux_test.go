@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/testkit/judge"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // perUser is the limit of a crowd. It has the default mode and the default fallback.
@@ -160,7 +161,8 @@ func TestInnocentsWhenANodeIsKilledForGood(t *testing.T) {
 }
 
 func TestInnocentsWhenEachNodeIsReplacedUnderANewName(t *testing.T) {
-	slowBesideOthers(t)
+	longer.Only(t)
+	besideOthers(t)
 	r := startRig(t, 3, 3, []rule{perUser})
 	c := r.crowd()
 	for i, m := range r.nodes {
@@ -173,7 +175,8 @@ func TestInnocentsWhenEachNodeIsReplacedUnderANewName(t *testing.T) {
 }
 
 func TestInnocentsWhenEachOfTwoNodesIsKilled(t *testing.T) {
-	slowBesideOthers(t)
+	longer.Only(t)
+	besideOthers(t)
 	r := startRig(t, 2, 2, []rule{perUser})
 	c := r.crowd()
 	first := r.coordinator()

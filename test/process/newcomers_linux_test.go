@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // slowLimits hardly refill during a test, so a key that starts empty is refused. Each allows five requests or more.
@@ -149,7 +150,8 @@ func TestInnocentsAtAColdStart(t *testing.T) {
 }
 
 func TestInnocentsWhenANodeStopsTenTimes(t *testing.T) {
-	slowBesideOthers(t)
+	longer.Only(t)
+	besideOthers(t)
 	servers := startCluster(t, 3, slowLimits...)
 	logins(t, servers, 5, true)
 	newcomers(t, servers, func() {
@@ -179,6 +181,7 @@ func TestInnocentsWhenANodeStopsTenTimes(t *testing.T) {
 
 // Three clients ask for 60 000 new keys. Meanwhile 20 known users ask another limit, and a greedy user a third.
 func TestInnocentsInAFloodOfNewKeys(t *testing.T) {
+	longer.Only(t)
 	needProcesses(t) // alone: the flood takes all that the machine has
 	servers := startCluster(t, 3, "--limit", "daily=1000/d", "--limit", "wide=1000000/s", "--limit", perUser.flag())
 	known, stop := keepAsking(t, servers, "wide", func(n int64) string { return fmt.Sprint("known-", n%20) })

@@ -78,7 +78,7 @@ func buildAndRun(m *testing.M) int {
 	if runtime.GOOS == "windows" {
 		binary += ".exe"
 	}
-	build := exec.Command("go", "build", "-o", binary, "../../cmd/jatah")
+	build := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", binary, "../../cmd/jatah")
 	build.Stdout, build.Stderr = os.Stderr, os.Stderr
 	if err := build.Run(); err != nil {
 		fmt.Fprintln(os.Stderr, "building the program:", err)
@@ -96,17 +96,6 @@ func besideOthers(t *testing.T) {
 	t.Helper()
 	needProcesses(t)
 	t.Parallel()
-}
-
-var longForm = flag.Bool("long", false, "also run the slowest tests, as the step longer of .ci/run does")
-
-// slowBesideOthers is besideOthers for a test that runs only with -long. Add its name to the step longer of .ci/run.
-func slowBesideOthers(t *testing.T) {
-	t.Helper()
-	if !*longForm {
-		t.Skip("takes more than 10 s; run it with -long")
-	}
-	besideOthers(t)
 }
 
 func needProcesses(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
@@ -210,6 +211,7 @@ func (c *onCall) refuseBadInput() {
 
 // A block and a raise work at all nodes, whichever node has got them. They outlive all kinds of restarts.
 func TestBlocksAndRaisesOnCall(t *testing.T) {
+	longer.Only(t)
 	besideOthers(t)
 	c := &onCall{t: t, dir: t.TempDir(), binds: lastingPorts(t, 3)}
 	if err := os.WriteFile(filepath.Join(c.dir, "jatah.yaml"), []byte(onCallLimits), 0o600); err != nil {

@@ -16,6 +16,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // These tests run real proxies with the files of deploy/. Each proxy asks three nodes.
@@ -227,6 +229,7 @@ func startNodesBehindProxy(t *testing.T) []*server {
 }
 
 func TestProxiesRefuseAtTheEdge(t *testing.T) {
+	longer.Only(t)
 	besideOthers(t)
 	for _, p := range proxies {
 		t.Run(p.name, func(t *testing.T) {

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // metric is the sum of the series of a metric that begin so.
@@ -41,6 +43,7 @@ func (s *server) metric(t *testing.T, series string) (sum float64) {
 // A flood for a refused key does not reach the owner. A node repeats a denial for one sync interval, or for a quarter
 // of the refill time if that is shorter.
 func TestAFloodOfRefusalsHardlyAsksTheOwner(t *testing.T) {
+	longer.Only(t)
 	needProcesses(t) // alone: the flood takes all that the machine has
 	const flooders, length = 16, time.Second
 	nodes := startCluster(t, 2, "--limit", "hybrid=20/s,burst=20", "--limit", "strict=20/s,burst=20,mode=strict",

@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 func (s *server) get(path string) string {
@@ -47,6 +48,7 @@ const (
 // A bad file changes nothing, and the log names the place. A good file applies without a restart, however it is
 // replaced. Keys keep their usage.
 func TestNewConfigurationsCountWithoutARestart(t *testing.T) {
+	longer.Only(t)
 	besideOthers(t)
 	for _, way := range []struct {
 		name  string
@@ -259,6 +261,7 @@ func TestSIGHUPEndsANodeWithoutFiles(t *testing.T) {
 }
 
 func TestTheRulesOfTheEdgeAreReloaded(t *testing.T) {
+	longer.Only(t)
 	besideOthers(t)
 	file := filepath.Join(t.TempDir(), "jatah.yaml")
 	write := func(edge string) {

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 func TestServeAnswersAndEndsWith0OnSIGTERM(t *testing.T) {
@@ -98,6 +100,7 @@ func TestThreeNodesTogetherAdmitOneLimit(t *testing.T) {
 }
 
 func TestOneNodeAloneAdmitsItsThirdInSplitMode(t *testing.T) {
+	longer.Only(t)
 	besideOthers(t)
 	servers := startCluster(t, 3, "--limit", "api=60/s,burst=300,mode=split")
 	var f flood
@@ -106,7 +109,8 @@ func TestOneNodeAloneAdmitsItsThirdInSplitMode(t *testing.T) {
 }
 
 func TestDemoKeepsThePromiseAndLeavesNothingBehind(t *testing.T) {
-	slowBesideOthers(t)
+	longer.Only(t)
+	besideOthers(t)
 	cmd := exec.Command(binary, "demo", "--duration", "8s", "--limit", "api=100/s,burst=100")
 	// The nodes of this demo are known by a mark in their environment.
 	mark := fmt.Sprintf("DEMO_TEST_MARK=%d-%d", os.Getpid(), time.Now().UnixNano())

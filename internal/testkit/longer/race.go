@@ -1,0 +1,5 @@
+//go:build race
+
+package longer
+
+const race = true
