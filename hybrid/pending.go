@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/jatah-io/jatah/hybrid/internal/ask"
 	"github.com/jatah-io/jatah/hybrid/internal/members"
@@ -18,6 +19,7 @@ type sentRequest struct {
 	then    func(*request) // gets the result; if nil, done gets it
 	done    chan *request
 	pending Pending
+	refused atomic.Bool // it has ended, and has not passed
 
 	mu       sync.Mutex
 	ended    bool // somebody has claimed the end, and may change request
@@ -122,6 +124,7 @@ func (s *sentRequest) wait(ctx context.Context) *request {
 	if first := s.claimEnd(); !first { // the result is on its way
 		return <-s.done
 	}
+	s.refused.Store(true)
 	s.limit.e.stats.canceled.Add(1)
 	d := Decision{Mode: s.def.spec.Mode, Source: SourceDeny, Err: ctx.Err()}
 	return &request{limit: s.limit, def: s.def, ruling: s.ruling, result: d}
@@ -140,6 +143,7 @@ func (s *sentRequest) end(r *request, now int64) {
 			return
 		}
 	}
+	s.refused.Store(!r.result.OK)
 	deliver(r)
 }
 

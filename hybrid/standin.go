@@ -13,8 +13,13 @@ import (
 // nodes pool their shares at a stand-in: the owner if it answers but may not decide, or else the backup.
 // The stand-in only says yes or no. The node that asks owes the tokens, as if its share had let them in.
 
+// declined is the answer of a new owner that cannot stand in, because it lacks the records. The backup is asked next.
+// After a join, that is usually the former owner.
+const declined = owner.Full
+
 // standInAsk is a request on its way to a stand-in.
 type standInAsk struct {
+	e       *Engine
 	request owner.Request
 	ask     ask.Ask
 	take    *sentRequest // that waits for the answer; nil: nobody waits
@@ -75,16 +80,15 @@ func (r *request) tellStandIn(standIn *members.Peer, now int64) {
 	if standIn == nil {
 		return
 	}
-	asks := r.limit.e.asks
-	q := r.copyForStandIn(standIn, asks.Unanswered(&r.Request, r.to))
-	asks.Start(&q.ask, now)
+	unanswered := r.limit.e.asks.Unanswered(&r.Request, r.to)
+	r.copyForStandIn(standIn, unanswered).start(nil, now)
 }
 
 func (r *request) copyForStandIn(standIn *members.Peer, unanswered owner.Unanswered) *standInAsk {
 	unanswered.Since -= standIn.RoundTrip() // the stand-in reads this node's times late by up to that much
-	q := &standInAsk{request: owner.Request{StandIn: true, Policy: r.Policy, Key: strings.Clone(r.Key),
+	q := &standInAsk{e: r.limit.e, request: owner.Request{StandIn: true, Policy: r.Policy, Key: strings.Clone(r.Key),
 		Partition: r.Partition, Op: r.Op, N: r.N, At: r.At, Reset: r.Reset, Unanswered: unanswered}}
-	q.ask = ask.Ask{Request: &q.request, Caller: q, Class: ask.StandIn, To: standIn}
+	q.ask.To = standIn
 	return q
 }
 
@@ -115,26 +119,53 @@ func (s *sentRequest) passToStandIn(now int64) (waits bool) {
 	return waits
 }
 
+// start sends the ask. take may be nil.
 func (q *standInAsk) start(take *sentRequest, now int64) {
 	q.take = take
-	if started := take.limit.e.asks.Start(&q.ask, now); !started {
-		take.giveUp(now)
+	q.ask = ask.Ask{Request: &q.request, Caller: q, Class: ask.StandIn, To: q.ask.To}
+	if started := q.e.asks.Start(&q.ask, now); !started {
+		q.TimedOut(now)
 	}
 }
 
-// Answered ends the take. Package ask calls it.
+// Answered ends the take, unless the stand-in has declined. Package ask calls it.
 func (q *standInAsk) Answered(d *owner.Decision, now int64) {
-	switch {
-	case q.take == nil:
-	case d.Status == owner.OK || d.Status == owner.Refused:
+	if q.take == nil {
+		return
+	}
+	switch d.Status {
+	case owner.OK, owner.Refused:
+		if q.take.refused.Load() && d.Status == owner.OK { // the answer is too late, and the tokens are not used
+			q.resend(owner.Refund, q.ask.To, nil, now)
+		}
 		q.take.endWithoutOwner(q.ask.To, d, now)
+	case declined:
+		m := q.e.members
+		backup := m.Routes().Backups[q.request.Partition]
+		if backup != q.ask.To && m.Answers(backup, now) && !q.take.hasEnded() {
+			q.resend(owner.Take, backup, q.take, now)
+			return
+		}
+		q.take.giveUp(now)
 	default:
 		q.take.giveUp(now)
 	}
 }
 
 // TimedOut lets the share decide. Package ask calls it.
-func (q *standInAsk) TimedOut(now int64) { q.Answered(&owner.Decision{}, now) }
+func (q *standInAsk) TimedOut(now int64) {
+	if q.take != nil {
+		q.take.giveUp(now)
+	}
+}
+
+// resend starts another ask for the same tokens.
+func (q *standInAsk) resend(op owner.Op, to *members.Peer, take *sentRequest, now int64) {
+	next := &standInAsk{e: q.e, request: q.request}
+	next.request.Op = op
+	next.ask.To = to
+	next.start(take, now)
+}
 
 // serveAsStandIn decides a request from the pool of its key. It changes no record.
 func (e *Engine) serveAsStandIn(now int64, r *owner.Request, d *owner.Decision) {
@@ -143,7 +174,11 @@ func (e *Engine) serveAsStandIn(now int64, r *owner.Request, d *owner.Decision) 
 	if !onTokens || r.Policy.Permits || r.N == 0 {
 		return
 	}
-	record, at := e.owner.State(now, *r)
+	record, at, complete := e.owner.State(now, *r)
+	if !complete && e.members.Routes().Owners[r.Partition] == e.members.Self {
+		d.Status = declined
+		return
+	}
 	record = r.Policy.Rule.Refund(record, now, r.Unanswered.In(at), bucket.Taken{})
 	*d = e.fallback.StandIn(r, record, now)
 }

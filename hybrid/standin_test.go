@@ -1,0 +1,156 @@
+package hybrid
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/ask"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+)
+
+// stall is a cluster of five in which the owner of "k" has just fallen silent. The key has used so many tokens there.
+func stall(t testing.TB, s Spec, used int64) (w *world, backup, third *simNode) {
+	w = quiet(t, 5, 0, s)
+	o, backup, third := w.roles("k")
+	o.charge("k", used)
+	w.sleep(2 * tick)
+	w.mute(o)
+	return w, backup, third
+}
+
+// burst sends so many takes at once, and returns how many have passed.
+func (n *simNode) burst(key string, takes int) (passed int) {
+	for range takes {
+		n.take(key, 1, func(d Decision) {
+			takes--
+			if d.OK {
+				passed++
+			}
+		})
+	}
+	n.w.until(sec, "all decisions", func() bool { return takes == 0 })
+	return passed
+}
+
+// One node gets more than its share, and all nodes together no more than the balance. No share follows the pool.
+func TestTheNodesPoolTheirShares(t *testing.T) {
+	eachQuota(t, func(t *testing.T, s Spec) {
+		w, backup, third := stall(t, s, 30)
+		expect(t, "passed at two nodes", []int{third.burst("k", 40), backup.burst("k", 40)}, 40, 20)
+		for _, wait := range []int64{0, longOutage} {
+			w.sleep(wait)
+			for _, n := range w.others("k") {
+				expect(t, "passed later at "+n.name, []int{n.takes("k", 10)}, 0)
+			}
+		}
+		if w.slowest > 100*ms {
+			t.Errorf("a decision took %v", time.Duration(w.slowest))
+		}
+		w.mend()
+		w.sleep(sec)
+		w.verifyQuotas()
+	})
+}
+
+// Between the stalls, the debts reach the backup's record, and the owner lets more in. The pool is still there.
+func TestRepeatedStallsCountNoTokenTwice(t *testing.T) {
+	w, _, third := stall(t, slow(90), 0)
+	o := w.owner("k")
+	for range 2 {
+		expect(t, "passed in a stall", []int{third.burst("k", 25)}, 25)
+		w.mend()
+		w.sleep(sec / 2)
+		o.takes("k", 5)
+		w.sleep(2 * tick)
+		w.mute(o)
+	}
+	expect(t, "passed in the last stall", []int{third.burst("k", 90)}, 30)
+}
+
+func TestAFloodDoesNotReachTheStandIn(t *testing.T) {
+	w, backup, third := stall(t, slow(90), 0)
+	backup.burst("k", 90)
+	w.sleep(5 * tick)
+	before := w.waited
+	expect(t, "passed", []int{third.paced("k", 500, ms)}, 0)
+	if asked := w.waited - before; asked > 6 {
+		t.Errorf("%d of 500 requests in half a second have waited", asked)
+	}
+}
+
+func TestTheShareDecidesIfTheStandInIsSilentToo(t *testing.T) {
+	w, _, third := stall(t, slow(90), 0)
+	w.mute(third)
+	expect(t, "passed", []int{third.burst("k", 90)}, 18)
+	if w.slowest > 100*ms {
+		t.Errorf("a decision took %v", time.Duration(w.slowest))
+	}
+}
+
+func TestANodeThatHearsNobodyDoesNotStandIn(t *testing.T) {
+	w, backup, _ := stall(t, slow(90), 0)
+	w.isolate(backup)
+	w.sleep(5 * tick)
+	expect(t, "passed", []int{backup.burst("k", 90)}, 18)
+}
+
+// Neither a refused take-all nor a refund leaves tokens in the pool.
+func TestThePoolGetsTokensBack(t *testing.T) {
+	w, _, third := stall(t, slow(90), 0)
+	w.sleep(5 * tick)
+	u := third.user("k")
+	elsewhere := u.under("empty", slow(10))
+	for i := 0; u.ownerOf("empty", elsewhere.key) == u.name || u.ownerOf("empty", elsewhere.key) == w.owner("k").name; i++ {
+		elsewhere.key = fmt.Sprint(i)
+	}
+	elsewhere.passes(10)
+	all := third.e.TakeAll(third.ctx(), []Take{u.wants(50), elsewhere.wants(1)})
+	u.check(!all.OK && all.Decisions[0].Source == SourceShare, "%+v", all)
+	u.passes(50)
+	u.refund(50)
+	u.passes(90)
+	u.refused(1)
+}
+
+// The stand-in says yes, but only after the share has refused.
+func TestALateYesOfAStandInCostsNothing(t *testing.T) {
+	w, backup, third := stall(t, slow(90), 0)
+	third.ask("k", 1)
+	muted := w.lose
+	w.lose = func(from, to *simNode, kind byte) bool {
+		return muted(from, to, kind) || from == backup && kind == ask.Kind
+	}
+	if d := third.ask("k", 80); d.OK {
+		t.Fatalf("the share has let 80 in: %+v", d)
+	}
+	w.lose = muted
+	w.sleep(2 * tick)
+	expect(t, "passed afterwards", []int{third.burst("k", 90)}, 89)
+}
+
+// A node has joined, and its records do not arrive. It must not take the keys for full.
+func TestANewOwnerWithoutRecordsDoesNotStandIn(t *testing.T) {
+	w := newWorld(t, *firstSeed, 4, slow(90), 40)
+	w.cfg.Ring.Partitions = 31
+	w.start(3)
+	for _, key := range w.keys {
+		w.owner(key).charge(key, 40)
+	}
+	w.sleep(2 * tick)
+	w.lose = func(_, _ *simNode, kind byte) bool { return kind == replica.Kind }
+	joiner := w.nodes[3]
+	w.revive(joiner)
+	var moved string
+	w.until(3*sec, "a key that moves", func() bool {
+		for _, key := range w.keys {
+			if w.owner(key) == joiner {
+				moved = key
+			}
+		}
+		return moved != ""
+	})
+	w.sleep(2 * tick)
+	_, _, third := w.roles(moved)
+	expect(t, "passed", []int{third.burst(moved, 90)}, 50)
+}
