@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"sync"
+	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/envelope"
 )
@@ -44,15 +45,20 @@ func (t *tally) add(u *user) {
 // bound is the excess that a user may get. Owners have what rule.promise gives for each event in the user's life.
 // Standing credit adds what event.unheard gives.
 // Each node has what it admitted from its share, up to max(cost, ceil(b/K)) + r·t/K in each outage.
+// If an event may have taken an owner away, each stand-in adds up to b + r·t in the first seconds of an outage.
 func (u *user) bound(events []event, nodes int) (tokens float64) {
 	b := u.shares[0].burst
 	k := float64(fewest(nodes))
 	if u.request.Plan != "" {
 		b *= 2
 	}
+	var pools float64
 	for _, e := range events {
 		if !u.meets(e.from, e.to) {
 			continue
+		}
+		if traitOf(e.kind).loses {
+			pools += envelope.StandIns * (b + u.shares[0].rate*envelope.StandInFor.Seconds())
 		}
 		tokens += rule{burst: int64(b)}.promise(e, min(u.uncopied(e), b), nodes)
 		if u.standing {
@@ -60,6 +66,7 @@ func (u *user) bound(events []event, nodes int) (tokens float64) {
 		}
 	}
 	left := make(map[int]float64) // of the share of each node that is in an outage
+	began := make(map[int]time.Duration)
 	for _, a := range u.answers {
 		if a.Source != "share" {
 			delete(left, a.node)
@@ -72,10 +79,16 @@ func (u *user) bound(events []event, nodes int) (tokens float64) {
 		if _, inOutage := left[a.node]; !inOutage {
 			refilled := u.shares[0].rate * (u.to - a.from).Seconds() / k
 			left[a.node] = max(cost, math.Ceil(b/k)) + refilled
+			began[a.node] = a.to
 		}
 		covered := min(cost, left[a.node])
 		tokens += covered
 		left[a.node] -= covered
+		if a.from < began[a.node]+envelope.StandInFor {
+			pooled := min(cost-covered, pools)
+			tokens += pooled
+			pools -= pooled
+		}
 	}
 	return tokens
 }

@@ -44,6 +44,8 @@ func TestTheVerdictOnUsers(t *testing.T) {
 		{"a restart allows no excess", 10, Restart, []request{full, {2, yes, "owner"}}, "excess of 2 "},
 		{"a share may be too much", 10, Clock, []request{full, first}, ""},
 		{"more than a share", 10, Clock, []request{full, first, {300, yes, "share"}}, "excess of 400"},
+		{"two stand-ins", 10, Loss, []request{full, full, first, {quota, yes, "share"}, {quota, yes, "share"}}, ""},
+		{"more than two stand-ins", 10, Loss, []request{full, full, first, {3 * quota, yes, "share"}}, "excess of"},
 		{"a crash forgets the last moment", 10, Kill, []request{full, full}, ""},
 		{"a crash forgets no more than b", 10, Kill, []request{full, full, {2, yes, "owner"}}, "excess of 1002"},
 	} {

@@ -102,11 +102,11 @@ func TestCrashedOwnerLeavesWhatIsLeft(t *testing.T) {
 	})
 }
 
-// An owner hangs for less than its lease, while the other two nodes get 200 requests each. They spend their shares of
-// 100 tokens and report that source. The owner charges these tokens when it is back.
+// An owner hangs for less than its lease, while the other two nodes get 200 requests each. Their pooled shares are
+// the 98 tokens that the key has left, and they report that source. The owner charges these tokens when it is back.
 func TestSilentOwnerIsReplacedByShares(t *testing.T) {
-	for fb, max := range map[jatah.Fallback]int64{jatah.FallbackShare: 34, jatah.FallbackWait: 0, jatah.FallbackDeny: 0,
-		jatah.FallbackAllow: 200} {
+	for fb, want := range map[jatah.Fallback][2]int64{jatah.FallbackShare: {98, 0}, jatah.FallbackWait: {},
+		jatah.FallbackDeny: {}, jatah.FallbackAllow: {200, 200}} {
 		modes(t, func(t *testing.T, mode jatah.Mode) {
 			t.Run(fb.String(), func(t *testing.T) {
 				inBubble(t, 1, slow(100, mode, fb), 1, func(b *bubble) {
@@ -122,11 +122,9 @@ func TestSilentOwnerIsReplacedByShares(t *testing.T) {
 					time.Sleep(320 * time.Millisecond)
 					var sources []jatah.Source
 					b.notable = func(_ *host, _ string, d jatah.Decision) { sources = append(sources, d.Source) }
-					for _, h := range others {
-						got := h.takes(key, 200)
-						if got > max || fb == jatah.FallbackShare && got < 32 ||
-							fb == jatah.FallbackAllow && got != 200 {
-							t.Errorf("%s admits %d, want at most %d", h.name, got, max)
+					for i, h := range others {
+						if got := h.takes(key, 200); got != want[i] {
+							t.Errorf("%s admits %d, want %d", h.name, got, want[i])
 						}
 						counted := h.node().Inspect().Stats().Undecided
 						for _, c := range h.node().Inspect().Stats().Limits[0].Decisions {

@@ -10,6 +10,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/envelope"
 	"github.com/jatah-io/jatah/internal/testkit/judge"
 )
 
@@ -21,8 +22,9 @@ type meter struct {
 	admissions []judge.Admission
 	admitted   int64
 
-	owners *meter  // the same without the tokens of fallback share
-	shares float64 // the excess that fallback share may add: see allowShare
+	owners   *meter        // the same without the tokens of fallback share
+	shares   float64       // the excess that fallback share may add: see allowShare
+	pooledAt time.Duration // the last admission that a stand-in may have decided; 0: none
 }
 
 func (m *meter) admit(took time.Duration, cost int64) {
@@ -161,13 +163,29 @@ func (b *bubble) allowShare(l *life, key string) {
 	if !ok || k < last.k {
 		m.shares += math.Ceil(float64(b.most()) / k)
 	}
-	b.spells[spell{l, key}] = shared{b.now(), k}
+	if !ok {
+		last.began = b.now()
+	}
+	if b.now() < last.began+envelope.StandInFor {
+		b.allowPools(m)
+	}
+	b.spells[spell{l, key}] = shared{last.began, b.now(), k}
 }
 
-// shared is the last admission of a spell.
+// allowPools adds what the formula allows the stand-ins of a key: b when an outage begins, and then r.
+func (b *bubble) allowPools(m *meter) {
+	tokens := float64(b.most())
+	if gap := b.now() - m.pooledAt; m.pooledAt != 0 && gap < envelope.StandInFor {
+		tokens = perSecond(b.limit) * gap.Seconds()
+	}
+	m.shares += envelope.StandIns * tokens
+	m.pooledAt = b.now()
+}
+
+// shared is the first and the last admission of a spell.
 type shared struct {
-	at time.Duration
-	k  float64
+	began, at time.Duration
+	k         float64
 }
 
 // checkExcess checks the first promise for all keys. forgotten is the number of tokens that lost owners may have

@@ -1,27 +1,31 @@
 package envelope
 
 import (
+	"math"
 	"testing"
 	"time"
 )
 
+// A share is 4 tokens, and each stand-in has 10.
 func TestEachNodeHasOneShareInEachOutage(t *testing.T) {
 	var k Key
-	take := func(node string, n int, want float64) {
+	take := func(node string, at time.Duration, n int, want float64) {
 		t.Helper()
 		for range n {
-			k.Add(node, Admission{}, true, true)
+			k.Add(node, Admission{at, at}, true, true)
 		}
-		if got := k.BeyondShares(10, 10, 3).Tokens; got != want {
+		if got := k.BeyondShares(9, 10, 3).Tokens; math.Abs(got-want) > 1e-6 {
 			t.Errorf("after %d more at %s: an excess of %v, want %v", n, node, got, want)
 		}
 	}
-	take("a", 4, 0)
-	take("b", 4, 0)
+	take("a", 0, 24, 0)
+	take("b", 0, 4, 0)
 	k.Add("a", Admission{}, false, false) // the owner answers
-	take("a", 4, 0)
+	take("a", 0, 4, 0)
 	k.Add("b", Admission{}, false, true)
-	take("b", 1, 1)
+	take("b", 0, 1, 1)
+	take("a", StandInFor, 4, 1)
+	take("a", StandInFor, 2, 2)
 }
 
 func TestUncopiedIsWhatOwnersAdmittedAroundTheLoss(t *testing.T) {

@@ -1,0 +1,130 @@
+package clustertest
+
+import (
+	"flag"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+	"github.com/jatah-io/jatah/ring"
+)
+
+var stallSizes = flag.Bool("stall-sizes", false, "let a host stall in clusters of 2 to 30 nodes")
+
+// pageLimits all let a page load of 10 requests pass every 2 s.
+var pageLimits = []jatah.Limit{
+	{Name: "bucket", Rate: jatah.PerSecond(10), Burst: 20},
+	{Name: "strict", Rate: jatah.PerSecond(10), Burst: 20, Mode: jatah.Strict},
+	{Name: "window", Rate: jatah.PerSecond(20), Algorithm: jatah.FixedWindow},
+	{Name: "child", Rate: jatah.PerSecond(10), Burst: 20, Parent: "parent"},
+}
+
+const (
+	stallQuota = 100
+	pageGap    = 2 * time.Second
+)
+
+// One host stalls again and again, for up to a second. The other nodes refuse no page load, and decide within 100 ms.
+// A greedy user of a quota gets little more than the quota, and is charged all of it.
+func TestAStallingHostRefusesNobody(t *testing.T) {
+	sizes, stalls := []int{5}, []time.Duration{200, 1000}
+	if *stallSizes {
+		sizes, stalls = []int{2, 3, 5, 9, 30}, []time.Duration{100, 300, 450, 550, 700, 1000}
+	}
+	for _, size := range sizes {
+		for _, coordinator := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%d nodes, coordinator %v", size, coordinator), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) { playStalls(t, size, coordinator, stalls) })
+			})
+		}
+	}
+}
+
+func playStalls(t *testing.T, size int, coordinator bool, stalls []time.Duration) {
+	c := testnode.StartCluster(t, size, jatah.Config{Limits: append(slices.Clone(pageLimits),
+		jatah.Limit{Name: "parent", Rate: jatah.PerSecond(1000)},
+		jatah.Limit{Name: "quota", Rate: jatah.Per(stallQuota, 365*24*time.Hour)})})
+	c.Net.Set(simnet.Conditions{DelayMin: 250 * time.Microsecond, DelayMax: 500 * time.Microsecond})
+	var names []string
+	for _, n := range c.Nodes() {
+		names = append(names, n.Name())
+	}
+	placed, err := ring.New(c.Node(1).Engine().Ring(), names)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for round, stall := range stalls {
+		time.Sleep(pageGap)
+		nodes := c.Nodes()
+		leader := nodes[0].Inspect().Info().Coordinator
+		i := slices.IndexFunc(nodes, func(n *jatah.Node) bool { return (n.Name() == leader) == coordinator })
+		slow := nodes[i].Name()
+		others := slices.Delete(nodes, i, i+1)
+		stall *= time.Millisecond
+		greedy := keyOwnedBy(placed, "quota", fmt.Sprint("greedy", round), slow)
+
+		var users sync.WaitGroup
+		var passed atomic.Int64
+		for at := time.Duration(0); at < stall+time.Second; at += 40 * time.Millisecond {
+			n := others[int(at/(40*time.Millisecond))%len(others)]
+			users.Go(func() {
+				time.Sleep(at)
+				for _, l := range pageLimits {
+					key := fmt.Sprint(round, "-", at)
+					loadPage(t, &users, n, l.Name, key)
+					loadPage(t, &users, n, l.Name, keyOwnedBy(placed, l.Name, key, slow))
+				}
+				quota, _ := n.Lookup("quota")
+				for range 30 {
+					if quota.Take(t.Context(), greedy, 1).OK {
+						passed.Add(1)
+					}
+				}
+			})
+		}
+		c.Net.Pause(testnode.Addr(i + 1))
+		time.Sleep(stall)
+		c.Net.Resume(testnode.Addr(i + 1))
+		users.Wait()
+
+		time.Sleep(time.Second)
+		quota, _ := others[0].Lookup("quota")
+		st, err := quota.Peek(t.Context(), greedy)
+		t.Logf("stall of %v: %d of a quota of %d passed", stall, passed.Load(), stallQuota)
+		if got := passed.Load(); err != nil || st.Spent != got || got < stallQuota || got > 2*stallQuota {
+			t.Errorf("stall of %v: %d of a quota of %d passed, and %d are charged (%v)", stall, got, stallQuota,
+				st.Spent, err)
+		}
+	}
+}
+
+// keyOwnedBy returns a key that begins with prefix, and that the ring gives to a node.
+func keyOwnedBy(r *ring.Ring, limit, prefix, node string) string {
+	for i := 0; ; i++ {
+		key := fmt.Sprint(prefix, "-", i)
+		if owner, _ := r.Owner(r.Partition(r.Hash(limit, key))); owner == node {
+			return key
+		}
+	}
+}
+
+// loadPage sends ten requests of one user at once.
+func loadPage(t *testing.T, users *sync.WaitGroup, n *jatah.Node, limit, key string) {
+	l, _ := n.Lookup(limit)
+	for range 10 {
+		users.Go(func() {
+			began := time.Now()
+			d := l.Take(t.Context(), key, 1)
+			if took := time.Since(began); !d.OK || took > 100*time.Millisecond {
+				t.Errorf("%s of %s at %s: %v, by %v after %v", key, limit, n.Name(), d, d.Source, took)
+			}
+		})
+	}
+}
