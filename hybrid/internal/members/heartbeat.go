@@ -20,6 +20,32 @@ const (
 	usedPatiences = 7
 )
 
+type heartbeat struct {
+	process    uint64 // of the sender
+	sent, echo int64  // the sender's clock, and the receiver's clock in its last heartbeat
+	unleased   bool
+	held       int64 // for how long the sender had the echo
+	isAnswer   bool
+}
+
+func (h *heartbeat) write(w *wire.Writer) {
+	w.Uint(Kind)
+	defer w.End(w.Begin())
+	w.Uint(h.process)
+	w.Int(h.sent)
+	w.Int(h.echo)
+	w.Bool(h.unleased)
+	w.Int(h.held)
+	w.Bool(h.isAnswer)
+}
+
+// readHeartbeat reads what heartbeat.write wrote after the kind.
+func readHeartbeat(r *wire.Reader) heartbeat {
+	defer r.End(r.Begin())
+	return heartbeat{process: r.Uint(), sent: r.Int(), echo: r.Int(), unleased: r.Bool(), held: r.Int(),
+		isAnswer: r.Bool()}
+}
+
 // Network returns Config.Network in a form that notes which peers are in use. The engine must send through it.
 func (m *Members) Network() Network { return watchedNetwork{Network: m.cfg.Network, m: m} }
 
@@ -83,13 +109,9 @@ func (m *Members) Tick(now int64, leaving bool) {
 
 func (m *Members) writeHeartbeat(w *wire.Writer, p *Peer, now int64, isAnswer bool) {
 	w.Reset()
-	w.Uint(Kind)
-	w.Uint(m.Process())
-	w.Int(now)
-	w.Int(p.sent.Load())
-	w.Bool(m.Self.unleased.Load())
-	w.Int(now - p.arrived.Load())
-	w.Bool(isAnswer)
+	h := heartbeat{process: m.Process(), sent: now, echo: p.sent.Load(), unleased: m.Self.unleased.Load(),
+		held: now - p.arrived.Load(), isAnswer: isAnswer}
+	h.write(w)
 }
 
 // sendHeartbeat sends one way while the peer answers. If an answer is overdue, it sends a request, one at a time.
@@ -113,29 +135,25 @@ func (m *Members) sendHeartbeat(p *Peer, msg []byte, overdue bool) {
 
 // Receive takes in a heartbeat, of which the kind has been read.
 func (m *Members) Receive(now int64, r *wire.Reader) {
-	p := m.Running(r.Uint())
-	sent := r.Int()
-	echo := r.Int()
-	unleased := r.Bool()
-	held := r.Int() // for how long the peer had the echo
-	isAnswer := r.Bool()
+	h := readHeartbeat(r)
+	p := m.Running(h.process)
 	if r.Err() != nil || p == nil || p == m.Self {
 		return
 	}
-	if sent <= p.sent.Load() { // a later heartbeat has overtaken this one
+	if h.sent <= p.sent.Load() { // a later heartbeat has overtaken this one
 		return
 	}
-	p.offset.Store(p.nextOffset(sent, echo, now))
+	p.offset.Store(p.nextOffset(h.sent, h.echo, now))
 	p.arrived.Store(now)
-	p.sent.Store(sent)
+	p.sent.Store(h.sent)
 	newcomer := now-p.listedAt.Load() < m.Patience() // its first lease is on the way
-	p.unleased.Store(unleased && !newcomer)
-	if echo > p.echoed.Load() && echo <= now {
-		p.echoed.Store(echo)
-		p.trip.Add(now-echo-held, now)
+	p.unleased.Store(h.unleased && !newcomer)
+	if h.echo > p.echoed.Load() && h.echo <= now {
+		p.echoed.Store(h.echo)
+		p.trip.Add(now-h.echo-h.held, now)
 		p.Heard(now)
 	}
-	if !isAnswer && !m.watches(p, now) {
+	if !h.isAnswer && !m.watches(p, now) {
 		var w wire.Writer
 		m.writeHeartbeat(&w, p, now, true)
 		_ = m.cfg.Network.Send(p.Name, w.Bytes()) // the peer asks again
