@@ -124,6 +124,7 @@ var layers = []struct{ pkg, may string }{
 
 	// Apart: tools for tests, tests, and examples. Examples use only what any program can use.
 	{testNode, ". cluster/simnet"},
+	{"internal/testkit/kept", "internal/wire"},
 	{"internal/testkit/...", "bucket"},
 	{"test/...", ""},
 	{"examples/...", public + " client cluster/simnet contrib/... httpapi middleware"},

@@ -132,6 +132,9 @@ func (n *simNode) deliver(to *simNode, process uint64, kind byte, msg []byte, re
 	if w.onPacket != nil {
 		w.onPacket(msg)
 	}
+	if w.rewrite != nil {
+		msg = w.rewrite(kind, msg)
+	}
 	if !to.alive || w.cut[[2]int{n.id, to.id}] || w.loss > 0 && w.rng.Float64() < w.loss {
 		return
 	}

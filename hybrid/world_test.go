@@ -42,7 +42,8 @@ type world struct {
 	loss  float64
 	lose  func(from, to *simNode, kind byte) bool // loses more packets, but none of leases; may be nil
 
-	onPacket func([]byte) // sees each packet that leaves; may be nil
+	onPacket func([]byte)                       // sees each packet that leaves; may be nil
+	rewrite  func(kind byte, msg []byte) []byte // changes each packet on its way; may be nil
 
 	// Set these before start.
 	cfg    Config        // of each engine

@@ -1,0 +1,86 @@
+package cluster
+
+import (
+	"bytes"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/cluster/internal/seal"
+	"github.com/jatah-io/jatah/internal/testkit/kept"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+func TestKeptBytesOfMembers(t *testing.T) {
+	m := meta{Format: metaVersion, State: leaving, Incarnation: 7 << 24, Claim: 3, Started: 4, Protocol: 13,
+		HTTP: "a:1", Version: "v0.1.0", Partitions: 271, Seed: 5, Load: 1.25, Replication: 20, Sync: 6, Settle: 7,
+		Grace: 8, Newest: 14, SeedCreated: 9, SeedPending: true, Secrets: "prints", Moves: 10, Addr: "b:2",
+		Redis: "c:3", RedisCluster: true}
+	kept.Both(t, "meta", m.encode(), m, func(b []byte) (meta, error) {
+		_, got, err := decodeMeta("n1/0000000007", b)
+		return got, err
+	})
+	kept.Value(t, "shared-state", sharedState{
+		Lost:      []sharedLost{{Name: "n2", Addr: "a:1", Incarnation: 1, Claim: 2, Age: time.Hour, Left: true}},
+		Forgotten: []sharedName{{Name: "n3", Proc: 3}},
+	})
+	kept.Value(t, "control", control{Op: opPing, Name: "n2", Addr: "a:1", Proc: 1 << 39, Data: []byte("data")})
+	kept.Value(t, "control-operations", []op{opLeave, opForget, opMeta, opDigest, opPing, opPush, opPull, opEcho, opFetch})
+	kept.Value(t, "digest-answer", digestAnswer{Digest: 1 << 60})
+	kept.Value(t, "ping-answer", pingAnswer{Alive: true})
+}
+
+func TestKeptBytesOfPackets(t *testing.T) {
+	kept.Value(t, "frame-kinds", []kind{kindMsg, kindUrgent, kindRequest, kindCall, kindControl, kindAnswer, kindError,
+		kindPoll, kindAck, kindFragment})
+	p := newPacket(1<<40, 2<<40, frame{kindRequest, firstID, []byte("first")})
+	frame{kindAck, firstID + 1, nil}.write(&p.Writer)
+	kept.Written(t, "packet", p.Bytes())
+
+	for name, secrets := range map[string][][]byte{"datagram": nil, "datagram-sealed": {secret('a', 32)}} {
+		sealer, err := seal.New("jatah", secrets)
+		if err != nil {
+			t.Fatal(err)
+		}
+		now := sealer.Seal(append(make([]byte, sealer.HeaderSize()), "a packet"...))
+		if got, ok := sealer.Open(kept.Bytes(t, name, now)); !ok || string(got) != "a packet" {
+			t.Errorf("%s of the previous release: %q, %v", name, got, ok)
+		}
+	}
+}
+
+var keptRecords = []record{
+	{Name: "api", Version: 1, Origin: 2, Value: []byte("value"), Expires: 1 << 40, Hides: true},
+	{Name: "old", Version: 3, Origin: 4, Gone: true},
+}
+
+func TestKeptBytesOfTheRegister(t *testing.T) {
+	now := encodeRecords([]*record{&keptRecords[0], &keptRecords[1]})
+	kept.Both(t, "records", now, keptRecords, func(b []byte) ([]record, error) {
+		list, err := decodeRecords(b)
+		for i := range list {
+			list[i].Later = nil
+		}
+		return list, err
+	})
+	kept.Value(t, "record-sums", []uint64{keptRecords[0].hash(), uint64(shardOf("api")), groups, perGroup})
+	kept.Value(t, "pull-answer", pullAnswer{Sums: []shardSum{{Shard: 1, Sum: 2}}})
+	kept.Value(t, "page-query", pageQuery{Shards: []int{1, 2}, After: "api"})
+	kept.Value(t, "page", page{Records: []byte("records"), Last: "api"})
+}
+
+func TestTheRegisterPassesOnTheFieldsOfALaterVersion(t *testing.T) {
+	later := kept.Later(encodeRecords([]*record{&keptRecords[0]}))
+	r := NewRegister(nil)
+	restore(t, r, later)
+	if got := r.Encode(); !bytes.Equal(got, later) {
+		t.Errorf("%+q goes on as %+q", later, got)
+	}
+}
+
+func TestAnUnknownOperationIsNotSupported(t *testing.T) {
+	_, err := new(Cluster).handleControl(nil, wire.Marshal(control{Op: 200}))
+	if !errors.Is(err, wire.ErrNotSupported) {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,48 @@
+package lease
+
+import (
+	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/kept"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+func TestKeptBytesOfMessages(t *testing.T) {
+	for name, sample := range map[string]message{
+		"question": {kind: kindQuestion, process: 2, incarnation: 3, to: 4, seq: 5, clock: 6, echo: 7, zone: "a",
+			leaving: true, moving: true, reached: true, started: 8, founder: 9},
+		"answer": {kind: kindAnswer, process: 1, cluster: 3, body: []byte("state"), coordinates: true, moving: true,
+			adopted: true, index: 4, version: 5, acked: 6, term: 7, lead: Peer{"n1", 8}, lease: 9},
+		"answer-other-flags": {kind: kindAnswer, givesLeases: true, adopted: true, reached: true},
+		"raft":               {kind: kindRaft, process: 1, incarnation: 2, to: 4, cluster: 5, body: []byte("raft")},
+	} {
+		var w codec
+		kept.Both(t, name, w.encodeMessage(&sample), sample, func(b []byte) (got message, err error) {
+			if !w.decodeMessage(b, &got) {
+				err = wire.ErrMalformed
+			}
+			return got, err
+		})
+	}
+}
+
+// A state is also an entry of Raft's log, and its snapshot.
+func TestKeptBytesOfAState(t *testing.T) {
+	n1, n2, gone := newEntry(Peer{"n1", 11}, 1), newEntry(Peer{"n2", 12}, 2), newEntry(Peer{"n3", 13}, 0)
+	n1.Zone = "a"
+	n2.Leaving = true
+	table := &Table{Cluster: 5, Version: 6, Members: []Entry{n1, n2}, Before: []Entry{n1, gone},
+		Lapsed: []string{"n3"}, seniority: []int{1, 0}}
+	want := state{Table: table, founded: 7, index: 8, voters: []Entry{n1}, outgoing: []Entry{n2, gone}}
+	var w codec
+	kept.Both(t, "state", w.encodeState(want).encoded, want, func(b []byte) (state, error) {
+		got := w.decodeState(b, 5)
+		if got == nil {
+			return state{}, wire.ErrMalformed
+		}
+		got.encoded = nil
+		return *got, nil
+	})
+	kept.Value(t, "raft-id", n1.id)
+	kept.Written(t, "raft-context", encodeTime(1e18))
+}

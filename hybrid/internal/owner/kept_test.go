@@ -1,0 +1,131 @@
+package owner
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/testkit/kept"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+const keptNow = 1000
+
+func TestKeptBytesOfRequests(t *testing.T) {
+	kept.Value(t, "operations", []Op{Take, Check, Peek, Report, Charge, Refund, Reset, Reserve, Settle, Acquire, Hold,
+		Renew, Release, Run, Forget})
+	for name, r := range map[string]Request{
+		"take": {Op: Take, Key: "k", N: 1,
+			Credit: Credit{ID: 2, Granted: 3, Used: 4, Returned: 5, Counted: 6, Want: 7}},
+		"report": {Op: Report, Key: "k",
+			Uses: Uses{Account: 1, Total: 2, Confirmed: 3, RefilledAt: 1004, Sent: keptNow}},
+		"charge": {Op: Charge, Key: "k", N: 1, Force: true, At: 998, Reset: 3,
+			Debt: bucket.State{Updated: 996, Data: []byte("debt")}},
+		"settle": {Op: Settle, Key: "k", N: 1, Reservation: 2, TTL: 3, Seal: 4,
+			Once: &Once{ID: [16]byte{5}, Scope: 6, Digest: 7, Attempt: 8, Undo: UndoRefused}},
+		"acquire":  {Op: Acquire, Key: "k", N: 1, Permit: 2, Bound: true},
+		"renew":    {Op: Renew, Key: "k", N: 1, Permit: 2},
+		"run":      {Op: Run, Body: []byte("body")},
+		"stand-in": {Op: Take, Key: "k", N: 1, StandIn: true, Unanswered: Unanswered{Tokens: 2, Since: 997}},
+	} {
+		write := func(w *wire.Writer) { r.Write(w, keptNow) }
+		kept.Fields(t, "request-"+name, r, write, func(in *wire.Reader) (got Request) {
+			got.Read(in, keptNow)
+			return got
+		})
+	}
+}
+
+func TestKeptBytesOfDecisions(t *testing.T) {
+	kept.Value(t, "statuses", []Status{Retry, OK, Refused, Full, Conflict, Crowded, Unsupported})
+	for name, c := range map[string]struct {
+		op Op
+		d  Decision
+	}{
+		"take": {Take, Decision{Status: Refused, Recall: true, Free: -1, Used: 2, Granted: 3, Wait: 4, Next: 5,
+			ResetAfter: 6}},
+		"peek":    {Peek, Decision{Status: OK, Unconfirmed: true, Plan: "pro", Burst: 1, Balance: 2.5, Reserved: 3}},
+		"reserve": {Reserve, Decision{Status: OK, Repeated: true, Seal: 1, Ends: 2}},
+		"run":     {Run, Decision{Status: OK, Body: []byte("body")}},
+	} {
+		write := func(w *wire.Writer) { c.d.Write(w, c.op) }
+		kept.Fields(t, "decision-"+name, c.d, write, func(in *wire.Reader) (got Decision) {
+			got.Read(in, c.op)
+			return got
+		})
+	}
+}
+
+func TestKeptBytesOfPolicies(t *testing.T) {
+	type sent struct {
+		limit, plan, text            string
+		needsBackup, split, standing bool
+		overshoot                    int64
+	}
+	of := func(p *Policy) sent {
+		if p == nil {
+			return sent{}
+		}
+		return sent{p.Limit, p.Plan, p.Text, p.NeedsBackup, p.Split, p.Standing, p.Overshoot}
+	}
+	read := func(in *wire.Reader) sent { return of(ReadPolicy(in)) }
+	p := NewPolicy("api", "pro", newLife(t, tenASecond).policy.Rule)
+	p.Standing = true
+	p.Overshoot = 1
+	kept.Fields(t, "policy", of(&p), p.Write, read)
+	p.NeedsBackup = true
+	kept.Fields(t, "policy-with-backup", of(&p), p.Write, read)
+}
+
+func TestKeptBytesOfAMemo(t *testing.T) {
+	r := &Request{Policy: &Policy{Limit: "api"}, Key: "k", Once: &Once{ID: [16]byte{1}}}
+	kept.Value(t, "memo-name", memoName(r))
+	m := memo{changes: 1, digest: 2, attempt: 3, undone: true, op: Charge, decision: Decision{Status: OK, Free: 5},
+		last:    execution{epoch: 6, serial: 7, spent: 8, at: keptNow, reset: 9},
+		earlier: []execution{{epoch: 10, serial: 11, spent: 12, at: 987, reset: 14}}}
+	kept.Both(t, "memo", m.encode().Data, m, func(b []byte) (got memo, err error) {
+		if !got.decode(&replica.Record{Updated: keptNow, Data: b}) {
+			err = wire.ErrMalformed
+		}
+		return got, err
+	})
+}
+
+// keyWithAllParts has a record with each part of a head.
+func keyWithAllParts(policy *Policy) key {
+	return key{now: keptNow, policy: policy, state: bucket.State{Updated: 999, Data: []byte("state")},
+		fullAt: 998, idle: 3, resetAt: 996, surplus: surplus{tokens: 5, since: 994},
+		versions: []version{{epoch: 7, serial: 8, spent: 9, first: 990, at: 989, dropped: 2}},
+		receipts: []receipt{{holder: 12, account: 13, total: 14, at: 985}},
+		marks:    []mark{{at: 984, refilledAt: 1017, until: 1018, stretch: 1.5, used: []int64{19, 20}}},
+		grants: []grant{{holder: 21, id: 22, granted: 23, used: 24, returned: 25, recounted: 26, ends: 1027,
+			state: recalled, recalledAt: 972}},
+		noCreditUntil: 1029, refusedUntil: 1030,
+		reservations: reservations{secrets: []secret{{key: 31, made: 32}}, keptUntil: 1033,
+			open:    []reservation{{id: 34, seal: 35, estimate: 37, held: 36, at: 962, until: 1039, end: 1040}},
+			expired: []expiredReservation{{seal: 41, end: 958}}},
+	}
+}
+
+func decodeKey(policy *Policy, data []byte) (k key, err error) {
+	k.idle = maxIdle
+	k.record = replica.Record{Rule: policy.Text, Updated: keptNow, Data: data}
+	if !k.decode(policy) {
+		err = wire.ErrMalformed
+	}
+	k.record = replica.Record{}
+	return k, err
+}
+
+func TestKeptBytesOfARecord(t *testing.T) {
+	policy := &newLife(t, tenASecond).policy
+	k := keyWithAllParts(policy)
+	kept.Both(t, "record", k.encode(nil), k, func(b []byte) (key, error) { return decodeKey(policy, b) })
+
+	tags := k.encodeTags(nil, listFormat{stretch: true, used: true, dropped: true})
+	laterParts := appendVarints(nil, tagLater, 2, -1, -2, tagLater-5, 0)
+	kept.Read(t, "record", k.encode(nil), k, func(b []byte) (key, error) {
+		return decodeKey(policy, bytes.Join([][]byte{b[:len(tags)], b[len(tags):]}, laterParts))
+	})
+}

@@ -1,0 +1,92 @@
+package replica
+
+import (
+	"bytes"
+	"slices"
+	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/kept"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+var keptHistory = history{{cluster: 1, from: 2, to: position{3, 4}, since: hour - 6, until: hour - 5}}
+
+// keptRecord is a record as trio.put writes it.
+func keptRecord(key string) *Record {
+	return &Record{Table: "sets", Key: key, Rule: "letters", Updated: hour, Expires: 2 * hour, Data: []byte("x")}
+}
+
+func TestKeptBytesOfChanges(t *testing.T) {
+	e := newUnboundedEncoder(hour + 7)
+	writeHeader(&e.Writer, Kind, hour+7, TableID{1, 1})
+	e.partition(0)
+	e.drop("old")
+	e.record(keptRecord("0"))
+	e.partition(offer)
+	e.record(keptRecord("3"))
+	e.end(true, hour-8, keptHistory, true)
+	kept.Written(t, "changes", e.Bytes())
+
+	old := kept.Bytes(t, "changes", e.Bytes())
+	newItem := wire.Marshal(struct{ Tag, ID, More int }{tagPartition, drop - 1, 9})
+	for _, msg := range [][]byte{old, kept.Later(old), slices.Concat(old, newItem)} {
+		c := newTrio(t)
+		var in wire.Reader
+		in.Reset(msg[1:])
+		reply := c.stores["b"].Receive(hour+7, "a", &in, func(sent int64) int64 { return sent })
+		if v, _ := readReply(reply); v != taken {
+			t.Errorf("%+q is not taken: %v", msg, in.Err())
+		}
+		c.has("b", 2, "x", false)
+	}
+}
+
+func TestKeptBytesOfReplies(t *testing.T) {
+	kept.Value(t, "verdicts", []verdict{notTaken, taken, nothingNew, noRoom})
+	kept.Both(t, "reply", taken.reply(5, 6), []int{int(taken), 5, 6}, func(b []byte) ([]int, error) {
+		v, refused := readReply(b)
+		return append([]int{int(v)}, refused...), nil
+	})
+}
+
+func TestKeptBytesOfCopies(t *testing.T) {
+	e := newUnboundedEncoder(hour)
+	e.record(keptRecord("2"))
+	c := Copy{partition: 2, history: keptHistory, at: hour, records: e.Bytes()}
+	write := func(w *wire.Writer) {
+		c.write(w, hour+7)
+		w.Bool(false)
+	}
+	type unpacked struct {
+		Copy
+		all []Record
+	}
+	want := unpacked{Copy{partition: 2, history: keptHistory, at: hour}, []Record{*keptRecord("2")}}
+	kept.Fields(t, "copies", want, write, func(in *wire.Reader) (got unpacked) {
+		for _, got.Copy = range ReadCopies(in, hour+7, partitions) {
+			in.Fail(got.each(func(r *Record) { got.all = append(got.all, *r) }))
+		}
+		got.records = nil
+		return got
+	})
+
+	s := newTrio(t).stores["b"]
+	s.cfg.Send = func(_ string, msg []byte, _ func([]byte, error)) error {
+		kept.Written(t, "fragment", bytes.Clone(msg))
+		return nil
+	}
+	s.packCopy(&s.parts[2], &restored{Copy: c, wanted: true}, hour+7)()
+}
+
+func TestKeptBytesOfDeletions(t *testing.T) {
+	s := newTrio(t).stores["a"]
+	s.cfg.Saves = true
+	p, _ := s.Lock(1, hour)
+	s.NoteDeletion(p, hour, "sets", "k")
+	p.Unlock()
+	msg, _ := s.Deletions(hour+7, 0)
+	if len(msg) == 0 {
+		t.Fatal("there are no deletions")
+	}
+	kept.Written(t, "deletions", msg)
+}

@@ -1,0 +1,205 @@
+package hybrid
+
+import (
+	"bytes"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/ask"
+	"github.com/jatah-io/jatah/hybrid/internal/members"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/hybrid/internal/standing"
+	"github.com/jatah-io/jatah/internal/testkit/kept"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+func TestKeptBytesOfNotices(t *testing.T) {
+	kept.Value(t, "kinds", []int{ask.Kind, ask.KindPrograms, standing.KindSync, standing.KindRecall, replica.Kind,
+		replica.KindCopy, replica.KindDeletions, members.Kind})
+	home, a, _ := threeUsers(t, slow(5))
+	e, peer := home.e, home.e.members.Peer(a.name)
+	r := &owner.Request{Policy: &owner.Policy{Limit: "api"}, Key: "k"}
+	var last []byte
+	home.w.onPacket = func(msg []byte) { last = bytes.Clone(msg) }
+	e.sendGrantRecall(peer, r, owner.Recall{Holder: 1, ID: 2, Granted: 3})
+	kept.Written(t, "recall", last)
+	e.tellGiver(peer, 1, e.Now(), 2)
+	kept.Written(t, "permit", last)
+	e.releaseAtGiver(peer, "api", "k", 1)
+	kept.Written(t, "release", last)
+	e.values.announceReset("k")
+	kept.Written(t, "throttle-reset", last)
+	e.values.announceClear(1, 2, 3)
+	kept.Written(t, "throttles-cleared", last)
+}
+
+// asksOf writes a message as an ask.Client of process 77 does.
+func asksOf(now int64, requests ...owner.Request) []byte {
+	var w wire.Writer
+	w.Uint(ask.Kind)
+	w.Raw(wire.Marshal(struct{ Process, Now int64 }{77, now}))
+	for _, r := range requests {
+		w.Int(-1)
+		r.Policy.Write(&w)
+		r.Write(&w, now)
+	}
+	return w.Bytes()
+}
+
+func TestKeptBytesOfAsks(t *testing.T) {
+	u := loneUser(t, slow(5), Config{})
+	policy := &u.l.def.Load().Policy
+	now := asksOf(1000, owner.Request{Policy: policy, Key: "a", N: 1}, owner.Request{Policy: policy, Key: "b", N: 2})
+	want := []string{"77 api a 1", "77 api b 2"}
+	var reply wire.Writer
+	kept.Both(t, "asks", now, want, func(b []byte) (got []string, err error) {
+		var in wire.Reader
+		in.Reset(b[1:])
+		reply.Reset()
+		ask.Read(&in, &reply, u.e.members, 2000, func(r *owner.Request, d *owner.Decision, _ int64) {
+			got = append(got, fmt.Sprintf("%d %s %s %d", r.From, r.Policy.Limit, r.Key, r.N))
+			*d = owner.Decision{Status: owner.OK, Free: r.N}
+		})
+		return got, in.Err()
+	})
+	kept.Written(t, "decisions", reply.Bytes())
+}
+
+func TestKeptBytesOfACall(t *testing.T) {
+	v := loneUser(t, slow(5), Config{}).e.Values()
+	v.Serve(func(slot int, request, _ []byte) ([]byte, bool) {
+		return fmt.Appendf(nil, "%d %s", slot, request), true
+	})
+	now := wire.Marshal(struct {
+		Slot    int
+		Request []byte
+	}{7, []byte("GET")})
+	kept.Read(t, "call", now, "7 GET", func(b []byte) (string, error) {
+		var d owner.Decision
+		v.serve(&owner.Request{Body: b}, &d)
+		return string(d.Body), nil
+	})
+}
+
+// Callers hold tickets and idempotency keys during an upgrade.
+func TestKeptBytesOfWhatCallersHold(t *testing.T) {
+	ticket := someTicket()
+	kept.Both(t, "ticket", wire.Marshal(ticket), ticket, func(b []byte) (*Ticket, error) {
+		return ParseTicket(ticketText(b))
+	})
+	kept.Value(t, "ticket-text", ticketText([]byte("fields")))
+	kept.Value(t, "ticket-number", ticket.number())
+
+	once := NewOnce("scope", "take", "key", []Take{loneUser(t, slow(5), Config{}).wants(2)})
+	kept.Value(t, "once", fmt.Sprintf("%x %x %x", once.ID, once.Scope, once.Digest))
+}
+
+func (u user) serve(msg []byte) (reply []byte) {
+	u.e.Serve("later", msg, func(b []byte) { reply = bytes.Clone(b) })
+	u.check(u.e.stats.malformed.Load() == 0, "%+q counts as malformed", msg)
+	return reply
+}
+
+func TestAnUnknownMessageIsNotSupported(t *testing.T) {
+	u := loneUser(t, slow(5), Config{})
+	reply := u.serve(notice('z', func(w *wire.Writer) { w.Int(1) }))
+	u.check(string(reply) == wire.NotSupported, "the reply is %+q", reply)
+}
+
+func TestUnknownAsksLeaveTheOthersOfTheirMessageAlone(t *testing.T) {
+	u := loneUser(t, slow(5), Config{})
+	known := &u.l.def.Load().Policy
+	unknown := &owner.Policy{Limit: "api", Text: "1/s,algorithm=later\n"}
+	var in wire.Reader
+	in.Reset(u.serve(asksOf(u.e.Now(),
+		owner.Request{Policy: known, Key: u.key, N: 1, Op: 200},
+		owner.Request{Policy: unknown, Key: u.key, N: 1},
+		owner.Request{Policy: known, Key: u.key, N: 2})))
+	in.End(in.Begin()) // the time
+	for _, want := range []owner.Status{owner.Retry, owner.Retry, owner.OK} {
+		var d owner.Decision
+		d.Read(&in, owner.Take)
+		u.check(d.Status == want, "%+v, want the status %d", d, want)
+	}
+	u.has(3)
+}
+
+func TestAnUnknownRuleLeavesTheRestOfASyncAlone(t *testing.T) {
+	u := loneUser(t, slow(5), Config{})
+	var w wire.Writer
+	w.Uint(standing.KindSync)
+	w.Raw(wire.Marshal(struct{ Process, Now int64 }{int64(u.e.members.Process()), u.e.Now()}))
+	for i, policy := range []*owner.Policy{{Limit: "api", Text: "1/s,algorithm=later\n"}, &u.l.def.Load().Policy} {
+		w.Int(-1)
+		policy.Write(&w)
+		w.Int(int64(i))
+		w.String(u.key)
+		uses := owner.Uses{Account: uint64(1 + i), Total: 2, RefilledAt: u.e.Now() + 2*int64(policy.Interval)}
+		uses.Write(&w, u.e.Now())
+	}
+	u.serve(w.Bytes())
+	u.has(3)
+}
+
+// laterWorld is a world in which each message has got more fields on its way. It notes the kinds that were sent.
+func laterWorld(t *testing.T, s Spec, kinds map[byte]bool) *world {
+	w := newWorld(t, *firstSeed, 3, s, 1)
+	w.onBoot = serveCounters
+	w.rewrite = func(kind byte, msg []byte) []byte {
+		later := kept.Later(msg)
+		if len(msg) > 0 && len(later) == len(msg) {
+			t.Fatalf("%+q cannot gain fields", msg)
+		}
+		kinds[kind] = true
+		return later
+	}
+	t.Cleanup(func() {
+		for _, n := range w.nodes {
+			if dropped := n.e.stats.malformed.Load(); dropped > 0 {
+				t.Errorf("%s has dropped %d messages", n.name, dropped)
+			}
+		}
+	})
+	return w.start(3)
+}
+
+func TestNodesWorkWithTheMessagesOfALaterVersion(t *testing.T) {
+	kinds := map[byte]bool{}
+	for _, s := range []Spec{lending(), yearly("token_bucket", 900), limitOf("fixed_window", 900, 90*time.Second)} {
+		w := laterWorld(t, s, kinds).lease()
+		home, a, b := w.owner("k").user("k"), w.others("k")[0].user("k"), w.others("k")[1].user("k")
+		for range 100 {
+			a.passes(1)
+		}
+		home.passes(799) // this needs all credit back
+		b.refused(2)
+		w.sleep(sec)
+		home.kill()
+		w.sleep(10 * sec)
+		b.has(1)
+	}
+
+	w := laterWorld(t, slow(100), kinds)
+	for i, n := range w.nodes {
+		n.answers(i+1, "add", "k", 100, 1000*sec)
+	}
+	saved := loneUser(t, slow(100), Config{})
+	saved.passes(60)
+	wall := time.Unix(0, saved.e.Now())
+	for _, n := range w.others("k") {
+		if err := n.e.Restore(wall, kept.Later(saved.e.Snapshot(wall))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	w.sleep(sec)
+	w.nodes[0].user("k").has(40)
+
+	for _, kind := range []byte{ask.Kind, ask.KindPrograms, standing.KindSync, standing.KindRecall,
+		replica.Kind, replica.KindCopy, members.Kind, kindRecall, kindLease} {
+		if !kinds[kind] {
+			t.Errorf("no message of the kind %q was sent", kind)
+		}
+	}
+}

@@ -1,0 +1,64 @@
+package inspect
+
+import (
+	"encoding/json"
+	"testing"
+
+	"github.com/jatah-io/jatah/cluster"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/testkit/kept"
+	"github.com/jatah-io/jatah/internal/topk"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+func TestKeptBytesOfQuestionsAndAnswers(t *testing.T) {
+	kept.Value(t, "topics",
+		[]string{statsTopic, topTopic, refusalsTopic, adoptTopic, changesTopic, scanTopic, doctorTopic})
+
+	used := topk.Summary{Span: 1, Sample: 2, Floor: 3, Items: []topk.Item{{Key: "k", Count: 4, Error: 5}}}
+	kept.Value(t, "top-question", topQuestion{Limit: "api"})
+	kept.Value(t, "top-answer", topAnswer{Limits: []topLimit{{Name: "api", Used: used}}})
+
+	refusals := []hybrid.Refusals{
+		{Limit: "api", Key: "k", DryRun: true, Plan: "pro", Cause: 1, Count: 2, First: 3, Last: 4},
+	}
+	kept.Value(t, "refusals-question", ExplainQuery{Key: "k", Limit: "api"})
+	kept.Value(t, "refusals-answer", refusalsAnswer{Refusals: refusals, More: true,
+		Gaps: []hybrid.RefusalGap{{Group: "g", Until: 5}}, Since: 6})
+	kept.Value(t, "adopt-question", adoptQuestion{Refusals: refusals})
+
+	kept.Value(t, "changes-question", changesQuestion{Changes: []changeEvent{{Kind: "limit", Text: "changed"}}})
+
+	name := hybrid.KeyName{Limit: "api", Key: "k"}
+	kept.Value(t, "scan-question", scanQuestion{Limit: "api", Text: "part", Whole: true, After: name, Count: 1})
+	kept.Value(t, "scan-answer", hybrid.Scanned{Last: name, Owned: []int{4, 5},
+		Keys: []hybrid.ScannedKey{{Name: name, Plan: "pro", Used: 1, Burst: 2, ResetAfter: 3, Share: true}}})
+}
+
+// The lists of counters may grow, so only the reader is checked.
+func TestKeptBytesOfStats(t *testing.T) {
+	want := someStats()
+	kept.Read(t, "stats-answer", wire.Marshal(wireOf(&want)), want, func(b []byte) (NodeStats, error) {
+		return readStats("n2", b)
+	})
+}
+
+func TestKeptBytesOfACheckup(t *testing.T) {
+	want := &checkup{Version: "v0.1.0", Addr: "a:1", Protocol: 13, Members: []string{"n1"},
+		Limits: map[string]string{"api": "digest"}, Settings: map[string]string{"grace": "1s"},
+		Links: []link{{To: "n2", Addr: "b:2", Reach: cluster.Reach{Packet: true, Full: true, Stream: true, RoundTrip: 1},
+			Heard: 2, Silent: 3}},
+		TableStatus: &tableStatus{Coordinator: "n1", Table: 1, Members: []string{"n1"}, Leased: true, Lapses: 2,
+			Uptime: 3},
+		Wall: 4, Took: 5, Step: 6, PacketSize: 7, BufferWanted: 8, BufferGiven: 9,
+		BufferDrops: 10, Files: 11, FilesMax: 12, MemoryUsed: 13, MemoryMax: 14, MemoryGo: 15, Asks: 16,
+		AsksTimedOut: 17, StateFailures: 18}
+	now, err := json.Marshal(want)
+	if err != nil {
+		t.Fatal(err)
+	}
+	kept.Read(t, "checkup", now, want, readCheckup)
+	kept.Read(t, "checkup", now, want, func(b []byte) (*checkup, error) {
+		return readCheckup(append([]byte(`{"Later":[1],`), b[1:]...))
+	})
+}

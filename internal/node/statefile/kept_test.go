@@ -1,0 +1,28 @@
+package statefile
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/kept"
+)
+
+// Whole files are kept in package redisapi, where they can have values too.
+func TestKeptBytesOfAFrame(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "n1.limits")
+	if err := os.WriteFile(path, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := appendFrame(path, []byte("a change")); err != nil {
+		t.Fatal(err)
+	}
+	now, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	kept.Both(t, "frame", now, "a change", func(b []byte) (string, error) {
+		content, _, _ := cutFrame(b)
+		return string(content), nil
+	})
+}

@@ -1,0 +1,117 @@
+// Package kept tests messages and files against the bytes that the version before has written.
+//
+// The bytes lie in testdata/kept of each package, as quoted lines. The names of the tests begin with TestKeptBytes.
+// With KEEP_BYTES=new in the environment, they write the files that are missing. With KEEP_BYTES=all, they replace all.
+// CONTRIBUTING.md says when that is right.
+package kept
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// advice ends each failure.
+const advice = `Nodes of the previous release write and read the kept bytes, so do not replace them.
+Leave the existing fields as they are, and add new ones at the end of their group. Test a new field with a new sample.
+See "Add a field" in CONTRIBUTING.md.`
+
+// Written checks that an encoder still writes the kept bytes of a name. It may have added fields to their groups.
+func Written(t testing.TB, name string, now []byte) {
+	t.Helper()
+	if old := Bytes(t, name, now); !extends(now, old) {
+		t.Errorf("%s is written in another way now\nnow  %+q\nkept %+q\n%s", name, now, old, advice)
+	}
+}
+
+// Read checks that a decoder finds want in the kept bytes of a name, also after [Later] has added fields to them.
+// now is what this version writes for want.
+func Read[T any](t testing.TB, name string, now []byte, want T, decode func([]byte) (T, error)) {
+	t.Helper()
+	old := Bytes(t, name, now)
+	for i, b := range [][]byte{old, Later(old)} {
+		if got, err := decode(b); err != nil || !reflect.DeepEqual(got, want) {
+			variant := [...]string{"", " with added fields"}[i]
+			t.Errorf("%s%s is read in another way now: %v\ngot  %+v\nwant %+v\n%s", name, variant, err, got, want,
+				advice)
+		}
+	}
+}
+
+// Both is [Written] and [Read].
+func Both[T any](t testing.TB, name string, now []byte, want T, decode func([]byte) (T, error)) {
+	t.Helper()
+	Written(t, name, now)
+	Read(t, name, now, want, decode)
+}
+
+// Value is [Both] for a message of [wire.Marshal].
+func Value[T any](t testing.TB, name string, sample T) {
+	t.Helper()
+	Both(t, name, wire.Marshal(sample), sample, func(b []byte) (got T, err error) {
+		err = wire.Unmarshal(b, &got)
+		return got, err
+	})
+}
+
+// Fields is [Both] for a message with functions of its own.
+func Fields[T any](t testing.TB, name string, want T, write func(*wire.Writer), read func(*wire.Reader) T) {
+	t.Helper()
+	var w wire.Writer
+	write(&w)
+	Both(t, name, w.Bytes(), want, func(b []byte) (T, error) {
+		var in wire.Reader
+		in.Reset(b)
+		got := read(&in)
+		return got, in.Err()
+	})
+}
+
+// Bytes returns the kept bytes of a name. now is what this version writes. Only KEEP_BYTES makes use of it.
+func Bytes(t testing.TB, name string, now []byte) (old []byte) {
+	t.Helper()
+	path := filepath.Join("testdata", "kept", name)
+	text, err := os.ReadFile(path)
+	missing := errors.Is(err, fs.ErrNotExist)
+	mode := os.Getenv("KEEP_BYTES")
+	addsIt := missing && mode == "new"
+	if addsIt || mode == "all" {
+		save(t, path, now)
+		return slices.Clone(now)
+	}
+	if err != nil {
+		t.Fatalf("%v; for a new sample, run this test once with KEEP_BYTES=new", err)
+	}
+	for line := range strings.Lines(string(text)) {
+		part, err := strconv.Unquote(strings.TrimSpace(line))
+		if err != nil {
+			t.Fatalf("%s: %s: %v", path, line, err)
+		}
+		old = append(old, part...)
+	}
+	return old
+}
+
+func save(t testing.TB, path string, b []byte) {
+	t.Helper()
+	const bytesInLine = 48
+	var text []byte
+	for part := range slices.Chunk(b, bytesInLine) {
+		text = fmt.Appendf(text, "%+q\n", part)
+	}
+	if err := os.MkdirAll(filepath.Dir(path), 0o750); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(path, text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
