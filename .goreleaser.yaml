@@ -68,13 +68,13 @@ dockers:
     dockerfile: deploy/Dockerfile
     extra_files: [LICENSE, internal/licenses/licenses.txt]
     # With provenance, buildx would push a list of images, which cannot be part of the list below.
-    build_flag_templates: [--platform=linux/amd64, --build-arg=PROGRAM=released, --provenance=false]
+    build_flag_templates: [--platform=linux/amd64, --target=released, --provenance=false]
   - goarch: arm64
     image_templates: ["{{ .Env.IMAGE }}:{{ .Version }}-arm64"]
     use: buildx
     dockerfile: deploy/Dockerfile
     extra_files: [LICENSE, internal/licenses/licenses.txt]
-    build_flag_templates: [--platform=linux/arm64, --build-arg=PROGRAM=released, --provenance=false]
+    build_flag_templates: [--platform=linux/arm64, --target=released, --provenance=false]
 
 docker_manifests:
   - name_template: "{{ .Env.IMAGE }}:{{ .Version }}"

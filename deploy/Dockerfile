@@ -3,15 +3,12 @@
 #   docker build -f deploy/Dockerfile --build-arg VERSION=v0.1.0 -t jatah .
 #   docker run --rm --read-only -p 127.0.0.1:8080:8080 jatah serve --http 0.0.0.0:8080 --limit api=100/min,burst=20
 
-# Where the program comes from: "compiled" from the source, or "released" if goreleaser has built it already.
-ARG PROGRAM=compiled
-
 # The digest decides, not the tag. docs/how-to/release.md says how to update it.
 FROM --platform=$BUILDPLATFORM \
     golang:1.26.8@sha256:6c2a5538f964f1c82f97ad14988bf05de100d922d159d0e398b54c7b0ca0c6c9 AS base
 RUN mkdir -p /out/state
 
-FROM base AS compiled
+FROM base AS build
 WORKDIR /src
 # Modules first: they change less often than the rest, and their layer is kept.
 COPY go.mod go.sum ./
@@ -25,15 +22,10 @@ RUN CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH \
     go build -trimpath -buildvcs=false \
     -ldflags "-s -w -X github.com/jatah-io/jatah/internal/cli.stamped=$VERSION" -o /out/jatah ./cmd/jatah
 
-FROM scratch AS released
-COPY jatah /out/jatah
-
-FROM $PROGRAM AS program
-
-FROM scratch
+# All of the image but the program.
+FROM scratch AS runtime
 # Only commands such as `jatah take --addr https://...` use these certificates. Time zones are in the program.
 COPY --from=base /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
-COPY --from=program /out/jatah /jatah
 COPY LICENSE internal/licenses/licenses.txt /licenses/
 COPY --from=base /usr/share/doc/ca-certificates/copyright /licenses/ca-certificates.txt
 # A volume that is made new takes over owner and mode of this directory.
@@ -49,3 +41,11 @@ STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=10s --timeout=3s --start-period=20s --retries=3 CMD ["/jatah", "health"]
 ENTRYPOINT ["/jatah"]
 CMD ["serve", "--config", "/etc/jatah/jatah.yaml"]
+
+# goreleaser builds this target, with the same program as in the archives of the release.
+FROM runtime AS released
+COPY jatah /jatah
+
+# The last stage is the default.
+FROM runtime
+COPY --from=build /out/jatah /jatah

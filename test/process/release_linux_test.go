@@ -27,7 +27,7 @@ func TestTheImageIsPinnedAndHasLicences(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	pinned := regexp.MustCompile(`^FROM (scratch|base|\$PROGRAM)\s|@sha256:[0-9a-f]{64}\s`)
+	pinned := regexp.MustCompile(`^FROM (scratch|base|runtime)\s|@sha256:[0-9a-f]{64}\s`)
 	unwrapped := strings.ReplaceAll(string(text), "\\\n", "")
 	for line := range strings.Lines(unwrapped) {
 		if strings.HasPrefix(line, "FROM") && !pinned.MatchString(line) {
