@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -124,6 +125,7 @@ func TestRegisterBounds(t *testing.T) {
 
 // Writes give the same result in any order, in any grouping, and when they arrive twice.
 func TestRegisterOrderOfArrival(t *testing.T) {
+	longer.Only(t)
 	seed := rand.Uint64()
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 200 {

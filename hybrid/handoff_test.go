@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // changes befall a usedWorld of three nodes. x owns the first key.
@@ -94,6 +95,7 @@ func keepsBalances(t testing.TB, s Spec, change func(*world, *simNode)) {
 }
 
 func TestChangesOfOwnerKeepEveryBalance(t *testing.T) {
+	longer.Only(t)
 	for name, change := range changes {
 		t.Run(name, func(t *testing.T) {
 			eachQuota(t, func(t *testing.T, s Spec) { keepsBalances(t, s, change) })

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // useAll takes 40 tokens of each key, and gives it a value.
@@ -53,6 +55,7 @@ var lateFileStories = map[string]func(w *world, saved files){
 }
 
 func TestAChangeHoldsForUseThatArrivesLater(t *testing.T) {
+	longer.Only(t)
 	for storyName, story := range lateFileStories {
 		for changeName, c := range laterChanges {
 			for _, lost := range []string{"", "n0"} {

@@ -9,6 +9,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/testkit/judge"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // verifyEmpty checks that the living nodes keep nothing of any key.
@@ -25,6 +26,7 @@ func (w *world) verifyEmpty() {
 
 // More keys come than there is room for. No key gets more than its limit for that, and the room comes back.
 func TestCrowdedWorlds(t *testing.T) {
+	longer.Only(t)
 	for policy := range numOverflows {
 		eachSeed(t, policy.String(), func(t *testing.T, seed uint64) {
 			w := newWorld(t, seed, 4, testSpec(1, 5).in(Hybrid, FallbackWait), 150)
@@ -67,6 +69,7 @@ func (n *simNode) takeCrowded(key string) {
 
 // Limits of several kinds are changed, removed and made anew, under faults and a bound on memory.
 func TestAllMemoryComesBack(t *testing.T) {
+	longer.Only(t)
 	for nodes := 1; nodes <= 3; nodes++ {
 		eachSeed(t, fmt.Sprint(nodes), func(t *testing.T, seed uint64) {
 			specs := []Spec{testSpec(1, 8), testSpec(1, 5).in(Hybrid, FallbackWait),

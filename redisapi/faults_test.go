@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -117,6 +118,7 @@ func TestKillLosesAtMostTheLastTick(t *testing.T) {
 }
 
 func TestRollingRestartLosesNothing(t *testing.T) {
+	longer.Only(t)
 	inBothModes(t, 3, Config{}, func(r *rig) {
 		underLoad(r, 0, func() {
 			for i := range 3 {

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // counter is a memberlist delegate that counts the user messages it gets.
@@ -89,6 +90,7 @@ func TestNoMessageIsLostWithoutFaults(t *testing.T) {
 // TestTwentyNodesTwoMinutes is the measure of speed: 228 000 messages in two virtual minutes.
 // It asserts nothing about real time; go test -v shows it.
 func TestTwentyNodesTwoMinutes(t *testing.T) {
+	longer.Only(t)
 	if testing.Short() {
 		t.Skip("some 10 s of work")
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -33,6 +34,7 @@ func withAmounts(t *testing.T, n *jatah.Node, amounts jatah.Plan) *jatah.Limiter
 
 // Only the first node ever sees the old amounts. So owners, backups and new processes know them from records alone.
 func TestAnUpgradeKeepsTheUse(t *testing.T) {
+	longer.Only(t)
 	events := map[string]func(*testing.T, *testnode.Cluster){
 		"at another node": func(*testing.T, *testnode.Cluster) {},
 		"after a crash": func(_ *testing.T, c *testnode.Cluster) {
@@ -294,6 +296,7 @@ func TestWrongAmountsSayWhatToDo(t *testing.T) {
 }
 
 func TestAmountsAreBoundedAndIdleOnesMakeRoom(t *testing.T) {
+	longer.Only(t)
 	synctest.Test(t, func(t *testing.T) {
 		node := testnode.Start(t, jatah.Config{}, monthlyBudget)
 		l, _ := node.Lookup("tokens")
@@ -324,6 +327,7 @@ func TestAmountsAreBoundedAndIdleOnesMakeRoom(t *testing.T) {
 
 // Each of 40 users makes a request every 2 s, at one node after the other.
 func TestTakesUnderAmountsAreAsLocalAsUnderAPlan(t *testing.T) {
+	longer.Only(t)
 	synctest.Test(t, func(t *testing.T) {
 		amounts := jatah.Plan{Rate: jatah.PerMinute(100)}
 		limit := jatah.Limit{Name: "tokens", Rate: jatah.PerDay(1), Plans: map[string]jatah.Plan{"pro": amounts}}

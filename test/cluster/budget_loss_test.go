@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // These tests hold the table "What a failure can lose" of docs/how-to/budgets.md.
@@ -218,6 +219,7 @@ func TestABudgetWhenANodeAloneIsKilled(t *testing.T) {
 }
 
 func TestABudgetWhenAllNodesEnd(t *testing.T) {
+	longer.Only(t)
 	together := func(l *ledger) { l.b.stopAll(true) }
 	inTurn := func(l *ledger) { l.b.stopAll(false) }
 	killed := func(l *ledger) { l.kill(l.b.hosts...) }

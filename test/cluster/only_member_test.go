@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // decisions adds up a node's counters of a limit.
@@ -36,6 +37,7 @@ func loneSeed(b *bubble) {
 // Other nodes join and leave a single member under load. The limit holds, used tokens stay used, and free tokens are
 // given. Every decision is counted once.
 func TestCompanyComesAndGoesWhileTakesGoOn(t *testing.T) {
+	longer.Only(t)
 	for _, fb := range []jatah.Fallback{jatah.FallbackShare, jatah.FallbackWait} {
 		t.Run(fb.String(), func(t *testing.T) {
 			limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(50), Burst: 40, Fallback: fb}

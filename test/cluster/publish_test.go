@@ -13,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // publishing is a bubble of nodes whose own limit does not matter.
@@ -275,6 +276,7 @@ func TestPublishUnderLoss(t *testing.T) {
 
 // Random definitions, changes and removals on all nodes under faults: after a quiet time all nodes use the same limits.
 func TestPublishRandomSchedules(t *testing.T) {
+	longer.Only(t)
 	for i := range max(1, *schedules/3) {
 		seed := *firstSeed + uint64(i)
 		publishing(t, seed, 4, func(b *bubble) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -112,6 +113,7 @@ func TestTakeAllsThatContendAreChargedWholeOrNotAtAll(t *testing.T) {
 // The owner of one key is killed half-way. The promised bound holds. The other keys are charged only for allowed
 // requests. All keys refill after the owner is back.
 func TestTakeAllsOutliveAnOwner(t *testing.T) {
+	longer.Only(t)
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		for _, fb := range []jatah.Fallback{jatah.FallbackWait, jatah.FallbackShare} {
 			for i := range count(1)/6 + 1 {

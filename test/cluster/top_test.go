@@ -11,6 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 func topOf(t *testing.T, n *jatah.Node, limit string, keys int) inspect.Top {
@@ -77,6 +78,7 @@ func TestTopAlone(t *testing.T) {
 // Keys are used unevenly at several nodes. Every node reports the same counts within the stated errors, and names a
 // dead member as missing.
 func TestTopOfACluster(t *testing.T) {
+	longer.Only(t)
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 3))

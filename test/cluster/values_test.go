@@ -16,6 +16,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -190,6 +191,7 @@ func TestValuesMoveOnlyWhenTheirOwnerStops(t *testing.T) {
 }
 
 func TestTheBackupOfTheValuesLacksOneTickAtMost(t *testing.T) {
+	longer.Only(t)
 	const callsInATick = 11
 	t.Run("crash", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
@@ -226,6 +228,7 @@ func TestTheBackupOfTheValuesLacksOneTickAtMost(t *testing.T) {
 
 // Owner and backup leave together, so all values must travel while nobody may change them.
 func TestCallsWaitForALongHandOff(t *testing.T) {
+	longer.Only(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startValueCluster(t, 4, 2000)
 		const delay = 20 * time.Millisecond

@@ -1,6 +1,6 @@
 // Package pages has only tests. They check the pages, the comments and the length of Go lines.
 //
-//	go test ./test/pages                    # all checks that start no server
+//	go test ./test/pages -long              # all checks that start no server; -long compiles the Go snippets
 //	go test ./test/pages -run /metrics.md   # one page
 //	go test ./test/pages -shell             # also run the commands; needs Linux, root, curl and openssl
 //

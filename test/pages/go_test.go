@@ -15,6 +15,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // standard lists the standard packages that a snippet may use without an import.
@@ -110,6 +112,7 @@ func (c compiler) check(source string, whole bool) error {
 }
 
 func TestGoSnippetsCompile(t *testing.T) {
+	longer.Only(t)
 	needProgram(t, "go")
 	c := newCompiler(t)
 	for _, wrong := range []string{"limiter.Take(key)\n", "jatah.Missing()\n", "package main\nimport \"os\"\n"} {

@@ -14,6 +14,8 @@ import (
 	"testing"
 
 	"github.com/goccy/go-yaml"
+
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 const shopOrigin = "https://shop.example"
@@ -186,6 +188,7 @@ func TestCloudBalancerRecipes(t *testing.T) {
 
 // The settings are those of docs/how-to/client-address.md. 127.0.0.9 is the balancer.
 func TestProxiesBehindABalancer(t *testing.T) {
+	longer.Only(t)
 	besideOthers(t)
 	changes := map[string][]string{
 		"nginx":   {"$remote_addr", "$proxy_add_x_forwarded_for"},

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // These tests put the recipes of deploy/ in front of what sites really have.
@@ -120,6 +122,7 @@ func getRequest(target, head string) string {
 }
 
 func TestProxiesHarmNoSite(t *testing.T) {
+	longer.Only(t)
 	besideOthers(t)
 	changes := map[string][]string{
 		"nginx": {

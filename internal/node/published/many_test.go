@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -26,6 +27,7 @@ func traffic(c *testnode.Cluster, f func()) uint64 {
 }
 
 func TestManyOverridesCostLittleTraffic(t *testing.T) {
+	longer.Only(t)
 	synctest.Test(t, func(t *testing.T) {
 		const seconds = 10
 		idle := func() { time.Sleep(seconds * time.Second) }
@@ -104,6 +106,7 @@ func TestSingleChangesRarelyReplaceTheFile(t *testing.T) {
 }
 
 func TestTheEstimateOfMemoryHolds(t *testing.T) {
+	longer.Only(t)
 	heap := func() int {
 		var m runtime.MemStats
 		runtime.GC()
