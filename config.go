@@ -67,6 +67,7 @@ type Config struct {
 	// A decision waits longer in these cases:
 	//
 	//   - The backup must confirm, as with FallbackWait and permits: twice AskTimeout.
+	//   - The limit has FallbackShare, and another node stands in for the owner: 4/5 of AskTimeout more.
 	//   - The owner works through a backlog: up to 20 times AskTimeout.
 	//   - The limit has FallbackWait, and the member table has just changed: three sync intervals but at least 0.3 s,
 	//     or up to 20 timeouts while records are handed over.

@@ -25,7 +25,7 @@ type Source = hybrid.Source
 const (
 	SourceLocal = hybrid.SourceLocal // this node decided in its memory; in mode Hybrid also as the key's owner
 	SourceOwner = hybrid.SourceOwner // the key's owner decided this request
-	SourceShare = hybrid.SourceShare // the owner is silent, and FallbackShare decided
+	SourceShare = hybrid.SourceShare // the owner is silent, and FallbackShare decided, here or at a stand-in
 	SourceDeny  = hybrid.SourceDeny  // the owner is silent, and FallbackDeny or FallbackWait refused
 	SourceAllow = hybrid.SourceAllow // FallbackAllow or Config.Overflow let the request pass unchecked
 )

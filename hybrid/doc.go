@@ -54,7 +54,7 @@
 //   - owner: a key at its owner. It applies a rule of package bucket, keeps the cells, and grants credit.
 //   - value: records of opaque bytes at their owner. [Values] runs operations on them.
 //   - replica: the records of keys, and their way to the backup, the next owner and the state file.
-//   - fallback: this node's share of a key while the owner is silent, and the debt.
+//   - fallback: this node's share of a key while the owner is silent, the debt, and the pools of a stand-in.
 //   - members: who owns a partition, and whether that node answers.
 //   - lease: the member table and the right to decide.
 //

@@ -59,7 +59,7 @@ type Source uint8
 const (
 	SourceLocal Source = iota // in local memory: credit, a repeated denial, or this node's own key or share
 	SourceOwner               // by another node as the owner; in a cluster in mode Strict, by any owner
-	SourceShare               // fallback: from the node's own bucket; owed to the owner
+	SourceShare               // fallback: from the node's own bucket or a stand-in's; owed to the owner
 	SourceDeny                // fallback: deny
 	SourceAllow               // fallback: allow, or no room for the key with OverflowAllow
 	numSources

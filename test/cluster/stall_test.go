@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/envelope"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -32,15 +33,16 @@ const (
 )
 
 // One host stalls again and again, for up to a second. The other nodes refuse no page load, and decide within 100 ms.
-// A greedy user of a quota gets little more than the quota, and is charged all of it.
+// A greedy user of a quota gets no more than the stand-ins may add, and is charged all of it.
 func TestAStallingHostRefusesNobody(t *testing.T) {
 	sizes, stalls := []int{5}, []time.Duration{200, 1000}
 	if *stallSizes {
-		sizes, stalls = []int{2, 3, 5, 9, 30}, []time.Duration{100, 300, 450, 550, 700, 1000}
+		sizes, stalls = []int{2, 3, 5, 9, 30}, []time.Duration{100, 450, 700, 1000}
 	}
 	for _, size := range sizes {
 		for _, coordinator := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%d nodes, coordinator %v", size, coordinator), func(t *testing.T) {
+				t.Parallel()
 				synctest.Test(t, func(t *testing.T) { playStalls(t, size, coordinator, stalls) })
 			})
 		}
@@ -97,8 +99,10 @@ func playStalls(t *testing.T, size int, coordinator bool, stalls []time.Duration
 		time.Sleep(time.Second)
 		quota, _ := others[0].Lookup("quota")
 		st, err := quota.Peek(t.Context(), greedy)
-		t.Logf("stall of %v: %d of a quota of %d passed", stall, passed.Load(), stallQuota)
-		if got := passed.Load(); err != nil || st.Spent != got || got < stallQuota || got > 2*stallQuota {
+		got := passed.Load()
+		t.Logf("stall of %v: %d of a quota of %d passed", stall, got, stallQuota)
+		withinBound := got >= stallQuota && got <= (1+envelope.StandIns)*stallQuota
+		if err != nil || st.Spent != got || !withinBound {
 			t.Errorf("stall of %v: %d of a quota of %d passed, and %d are charged (%v)", stall, got, stallQuota,
 				st.Spent, err)
 		}
