@@ -2,6 +2,7 @@ package hybrid
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -101,7 +102,8 @@ func TestThePoolGetsTokensBack(t *testing.T) {
 	w.sleep(5 * tick)
 	u := third.user("k")
 	elsewhere := u.under("empty", slow(10))
-	for i := 0; u.ownerOf("empty", elsewhere.key) == u.name || u.ownerOf("empty", elsewhere.key) == w.owner("k").name; i++ {
+	unfit := []string{u.name, w.owner("k").name} // another node must refuse, after the stand-in was asked
+	for i := 0; slices.Contains(unfit, u.ownerOf("empty", elsewhere.key)); i++ {
 		elsewhere.key = fmt.Sprint(i)
 	}
 	elsewhere.passes(10)
