@@ -14,6 +14,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -188,9 +189,10 @@ var zoneFaults = []struct {
 
 func TestNoKeyIsLostWithAZone(t *testing.T) {
 	for layout := range strings.SplitSeq(*zoneLayouts, ",") {
-		for _, fault := range zoneFaults {
+		for i, fault := range zoneFaults {
 			for seed := *firstSeed; seed < *firstSeed+*zoneSeeds; seed++ {
 				t.Run(fmt.Sprintf("%s/%s/%d", layout, fault.name, seed), func(t *testing.T) {
+					longer.Unless(t, i < 4)
 					synctest.Test(t, func(t *testing.T) {
 						z := startZoned(t, seed, layout)
 						fault.do(z, z.hostsOf("a"))

@@ -2,17 +2,20 @@ package members
 
 import (
 	"slices"
-	"sync"
 
 	"github.com/jatah-io/jatah/hybrid/internal/lease"
 	"github.com/jatah-io/jatah/ring"
 )
 
+// maxZoneRings is the number of zones up to which each gets a ring of the others. A ring is costly in a large cluster.
+const maxZoneRings = 6
+
 // placement gives each partition its owner and its backup under one member table.
 //
 // The ring places its own partitions. Their backup is the member that would own them without the owner's whole zone.
 // So it takes over when that zone fails, and stays the same while the members of that zone come and go.
-// If a zone has only one member, or has all of them, the backup is the member that would take over from the owner.
+// With one zone, or with many, the backup is the ring's own. If that one shares one of many zones with the owner, a
+// member of another zone replaces it.
 //
 // All partitions behind those of the ring go to the first member by seniority, and their backup is the second.
 // So a join never moves them, and they move only to the member that has a copy.
@@ -20,33 +23,31 @@ type placement struct {
 	ring    *ring.Ring
 	seniors []string // the members of the ring, in the order of lease.Table.Seniority
 
-	// By member: the ring without its zone, which is built at first use. It is nil where the ring's own backup serves.
-	otherZones map[string]func() *ring.Ring
+	zones   map[string]string     // by member; it lacks those that name none
+	without map[string]*ring.Ring // by zone: the ring of all other members; see maxZoneRings
 }
 
 // placementOf places the partitions on the members that do not leave. seniority is that of a lease.Table.
 func (m *Members) placementOf(members []lease.Entry, seniority []string) *placement {
+	p := &placement{zones: map[string]string{}, without: map[string]*ring.Ring{}}
 	var names []string
-	zones := map[string][]string{}
+	sizes := map[string]int{}
 	for _, e := range members {
-		if !e.Leaving {
-			names = append(names, e.Name)
-			zones[e.Zone] = append(zones[e.Zone], e.Name)
-		}
-	}
-	r := m.ringOf(names)
-	seniors := slices.DeleteFunc(seniority, func(name string) bool { return !r.Has(name) })
-	p := &placement{ring: r, seniors: seniors, otherZones: map[string]func() *ring.Ring{}}
-	for zone, inside := range zones {
-		if zone == "" || len(inside) == 1 || len(inside) == len(names) {
+		if e.Leaving {
 			continue
 		}
-		without := sync.OnceValue(func() *ring.Ring {
-			isInside := func(name string) bool { return slices.Contains(inside, name) }
-			return m.ringOf(slices.DeleteFunc(r.Members(), isInside))
-		})
-		for _, name := range inside {
-			p.otherZones[name] = without
+		names = append(names, e.Name)
+		if e.Zone != "" {
+			p.zones[e.Name] = e.Zone
+			sizes[e.Zone]++
+		}
+	}
+	p.ring = m.ringOf(names)
+	p.seniors = slices.DeleteFunc(seniority, func(name string) bool { return !p.ring.Has(name) })
+	for zone, size := range sizes {
+		if size < len(names) && len(sizes) <= maxZoneRings {
+			inZone := func(name string) bool { return p.zones[name] == zone }
+			p.without[zone] = m.ringOf(slices.DeleteFunc(p.ring.Members(), inZone))
 		}
 	}
 	return p
@@ -76,12 +77,21 @@ func (p *placement) backup(partition int) string {
 	if partition >= p.ring.Partitions() {
 		return p.senior(1)
 	}
-	if without := p.otherZones[p.owner(partition)]; without != nil {
-		name, _ := without().Owner(partition)
+	zone := p.zones[p.owner(partition)]
+	if others := p.without[zone]; others != nil {
+		name, _ := others.Owner(partition)
 		return name
 	}
 	name, _ := p.ring.Backup(partition)
-	return name
+	if zone == "" || p.zones[name] != zone {
+		return name
+	}
+	for i := range p.seniors {
+		if other := p.seniors[(partition+i)%len(p.seniors)]; p.zones[other] != zone {
+			return other
+		}
+	}
+	return name // all members are in this zone
 }
 
 func (p *placement) senior(rank int) string {

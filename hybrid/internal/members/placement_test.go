@@ -19,10 +19,16 @@ func inZones(zones string) (members []lease.Entry) {
 	return members
 }
 
-func place(members []lease.Entry) *placement { return new(Members).placementOf(members, nil) }
+func place(members []lease.Entry) *placement {
+	var seniority []string
+	for _, e := range members {
+		seniority = append(seniority, e.Name)
+	}
+	return new(Members).placementOf(members, seniority)
+}
 
-func TestWithoutSeveralZonesTheRingChoosesTheBackup(t *testing.T) {
-	for _, zones := range []string{"-", "-----", "aaaaa", "abcde"} {
+func TestTheRingChoosesTheBackupWhereZonesDoNotMatter(t *testing.T) {
+	for _, zones := range []string{"-", "-----", "aaaaa", "abcdefg"} {
 		p := place(inZones(zones))
 		for i := range ring.DefaultPartitions {
 			if want, _ := p.ring.Backup(i); p.backup(i) != want {
@@ -45,6 +51,15 @@ func TestTheBackupTakesOverWhenTheZoneOfTheOwnerIsLost(t *testing.T) {
 			if owner[0] == 'a' && after.owner(i) != backup {
 				t.Fatalf("%s: partition %d goes to %s, but its backup is %s", zones, i, after.owner(i), backup)
 			}
+		}
+	}
+}
+
+func TestTheBackupIsInAnotherOfManyZones(t *testing.T) {
+	p := place(inZones("aaaaaabbbcdefg"))
+	for i := range ring.DefaultPartitions {
+		if owner, backup := p.owner(i), p.backup(i); owner[0] == backup[0] {
+			t.Fatalf("partition %d is at %s and %s", i, owner, backup)
 		}
 	}
 }
