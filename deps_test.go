@@ -18,7 +18,8 @@ import (
 const module = "github.com/jatah-io/jatah"
 
 // blocks are the building blocks that the parts of hybrid share.
-const blocks = "internal/budget internal/keytable internal/lazymap internal/roundtrip internal/wire hybrid/internal/index"
+const blocks = "internal/budget internal/keytable internal/lazymap internal/roundtrip " +
+	"internal/wire hybrid/internal/index"
 
 // engine is what a node is made of.
 const engine = "bucket ring cluster cluster/askall hybrid internal/errtext"
