@@ -150,6 +150,9 @@ type fleet struct {
 	allowed, refused   map[string]int
 	late               map[string]int // calls that the fallback has decided at the deadline
 	quiet, quietWaited int            // calls for quiet keys in a calm time
+
+	rolling              atomic.Bool // the rolling restart is under way
+	rolled, rolledWaited int         // calls for quiet keys meanwhile
 }
 
 // traffic sends 100 calls a second until the end. Half are for 500 quiet keys. Three hot keys get the others, and
@@ -182,6 +185,10 @@ func (f *fleet) traffic(t *testing.T, end time.Time) {
 			if calm && strings.HasPrefix(key, "quiet") {
 				f.quiet++
 				f.quietWaited += time.Now().Compare(began)
+			}
+			if f.rolling.Load() && strings.HasPrefix(key, "quiet") {
+				f.rolled++
+				f.rolledWaited += time.Now().Compare(began)
 			}
 			switch {
 			case strings.HasPrefix(got, "OK"):
@@ -223,6 +230,7 @@ func TestAFleetKeepsThePromisesThroughACrashAndARollingRestart(t *testing.T) {
 		time.Sleep(8 * time.Second)
 		f.Restart(victim)
 		serve(victim)
+		f.rolling.Store(true)
 		for host := 1; host <= *fleetSize; host++ {
 			drain(host)
 			if err := f.Node(host).Close(); err != nil {
@@ -232,6 +240,7 @@ func TestAFleetKeepsThePromisesThroughACrashAndARollingRestart(t *testing.T) {
 			serve(host)
 			time.Sleep(time.Second)
 		}
+		f.rolling.Store(false)
 		traffic.Wait()
 		f.judge(t)
 	})
@@ -266,7 +275,11 @@ func (f *fleet) judge(t *testing.T) {
 		}
 	}
 	t.Logf("%d of %d calm calls for quiet keys waited; late calls: %v", f.quietWaited, f.quiet, f.late)
+	t.Logf("%d of %d calls for quiet keys waited in the rolling restart", f.rolledWaited, f.rolled)
 	if f.quietWaited > f.quiet/8 {
 		t.Error("too many calls waited for an owner")
+	}
+	if f.rolledWaited > f.rolled/3 {
+		t.Error("too many calls waited in the rolling restart")
 	}
 }

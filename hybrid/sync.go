@@ -19,7 +19,7 @@ const surveyStep = 4000
 // onTable ends all standing credit that this node has or gives, because the members have changed.
 func (e *Engine) onTable(now int64, c *replica.Change, members []replica.Member) {
 	e.near.SetTable(now, c.Table, members)
-	e.standing.SetTable(c, len(members))
+	e.standing.SetTable(now, c, len(members))
 	e.values.setTable(c)
 	e.resets.setTable(c, members)
 }

@@ -25,6 +25,8 @@ type link struct {
 	restarted near.Position     // of the last whole list: the owner has accepted no policy before that
 	accepted  map[policyID]bool // the owner has the same definition
 	wanted    []*owner.Policy   // the next sync asks the owner to accept them
+	recent    []*owner.Policy   // the last policies that were wanted, also under former tables
+	resumeBy  int64             // see resume
 	wantedAt  int64             // when want last hurried a sync
 	revokedAt int64             // when the owner last refused a lease
 	usedAt    int64             // when standing credit was last spent or missed
@@ -49,8 +51,12 @@ func newLink(t *Table, m replica.Member) *link {
 
 // want makes the next sync ask for a lease under a policy. Once in a tick, that sync leaves at once.
 func (l *link) want(policy *owner.Policy, now int64) {
-	if len(l.wanted) < maxWanted && !slices.Contains(l.wanted, policy) {
-		l.wanted = append(l.wanted, policy)
+	l.addWanted(policy)
+	if !slices.Contains(l.recent, policy) {
+		if len(l.recent) == maxWanted {
+			l.recent = slices.Delete(l.recent, 0, 1)
+		}
+		l.recent = append(l.recent, policy)
 	}
 	usable := l.accepted[idOf(policy)] && now < l.until.Load()
 	if !usable && now >= l.wantedAt+l.table.cfg.Tick {
@@ -59,11 +65,43 @@ func (l *link) want(policy *owner.Policy, now int64) {
 	}
 }
 
+func (l *link) addWanted(policy *owner.Policy) {
+	if len(l.wanted) < maxWanted && !slices.Contains(l.wanted, policy) {
+		l.wanted = append(l.wanted, policy)
+	}
+}
+
+// inUse says that standing credit was spent or missed a moment ago.
+func (l *link) inUse(now int64) bool { return now < l.usedAt+keepLeases*l.table.cfg.Lease }
+
+// succeed lets a new link go on from the link to the same owner under the former table.
+func (l *link) succeed(old *link, now int64) {
+	if old.inUse(now) {
+		l.usedAt = old.usedAt
+		l.recent = old.recent
+		l.resumeBy = now + l.table.cfg.Lease
+	}
+}
+
+// resume asks for the credit that a change of the table has ended, before a request misses it. Otherwise the first
+// request for each owner and limit would wait. The owner accepts only when it has the table and its list is complete.
+// So resume asks again in each tick, for the time of one lease at most.
+func (l *link) resume(now int64) {
+	if now >= l.resumeBy || l.inFlight > 0 {
+		return
+	}
+	for _, policy := range l.recent {
+		if !l.accepted[idOf(policy)] {
+			l.addWanted(policy)
+		}
+	}
+}
+
 // renewalDue says that the lease is about to end, although the link was in use a moment ago.
 func (l *link) renewalDue(now int64) bool {
 	cfg, until := &l.table.cfg, l.until.Load()
 	ending := now < until && until <= now+cfg.Tick+cfg.Farthest.Wait(cfg.Tick)
-	return ending && l.inFlight == 0 && now < l.usedAt+keepLeases*cfg.Lease
+	return ending && l.inFlight == 0 && l.inUse(now)
 }
 
 func (l *link) closeAll() {

@@ -29,6 +29,7 @@ func (t *Table) hurry(l *link) {
 
 // Tick sends each owner the uses of its keys. A quiet link sends nothing.
 func (t *Table) Tick(now int64) {
+	t.resume(now)
 	t.sync(now, everyLink)
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -38,6 +39,18 @@ func (t *Table) Tick(now int64) {
 	t.ticks++
 	if t.ticks%sweepTicks == 0 || t.bytes > maxBytes/2 {
 		t.sweep(now)
+	}
+}
+
+// resume asks for the standing credit that the last change of the member table has ended.
+func (t *Table) resume(now int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.stopped {
+		return
+	}
+	for _, l := range t.routes.Load().links {
+		l.resume(now)
 	}
 }
 

@@ -69,7 +69,7 @@ func (t *Table) sweep(now int64) {
 
 // SetTable ends all standing credit, because the members have changed. Unconfirmed uses go to the new owners.
 // nodes is the number of members.
-func (t *Table) SetTable(c *replica.Change, nodes int) {
+func (t *Table) SetTable(now int64, c *replica.Change, nodes int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	next := &routes{table: c.Table, process: c.Self.Process, nodes: nodes, byPartition: make([]*link, t.cfg.Partitions)}
@@ -81,6 +81,11 @@ func (t *Table) SetTable(c *replica.Change, nodes int) {
 			next.links = append(next.links, links[m])
 		}
 		next.byPartition[p] = links[m]
+	}
+	for _, old := range t.routes.Load().links {
+		if l := links[old.owner]; l != nil {
+			l.succeed(old, now)
+		}
 	}
 	var unconfirmed []*Account
 	for a := range t.accounts {
