@@ -43,6 +43,7 @@ func (w *review) findings() []Finding {
 	w.checkAddresses()
 	w.checkTables()
 	w.checkLeases()
+	w.checkDistance()
 	w.checkViews()
 	for _, from := range w.names() {
 		for _, l := range w.reports[from].Links {

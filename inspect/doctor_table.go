@@ -15,12 +15,15 @@ type tableStatus struct {
 	Leased      bool
 	Lapses      uint64 // of its lease, during Uptime
 	Uptime      time.Duration
+	Farthest    time.Duration // the longest round trip to another member
+	Tick        time.Duration // the sync interval; 0: the default
 }
 
 func (n *Node) tableStatus() *tableStatus {
 	s := n.parts.Engine.Health()
 	return &tableStatus{Coordinator: s.Coordinator, Table: s.Table, Members: slices.Sorted(slices.Values(s.Members)),
-		Leased: s.Leased, Lapses: s.LeaseLapses, Uptime: time.Since(n.began)}
+		Leased: s.Leased, Lapses: s.LeaseLapses, Uptime: time.Since(n.began),
+		Farthest: n.parts.Engine.Info().Farthest, Tick: n.parts.SyncInterval}
 }
 
 // checkSize looks at the number of members in the asker's table.
@@ -115,5 +118,33 @@ func (w *review) checkLeases() {
 		w.problem("coordinator", leaderless, fmt.Sprintf("No coordinator is known to %s.", list(leaderless)),
 			"A coordinator needs a majority of the voters. Start the missing nodes, or repair the network. "+
 				"If a node is gone for good, run: jatah forget NODE.")
+	}
+}
+
+// farApart is the round trip from which members count as being in different regions.
+const farApart = 20 * time.Millisecond
+
+// checkDistance looks at the longest round trip in the cluster.
+func (w *review) checkDistance() {
+	var name string
+	var worst tableStatus
+	for _, member := range w.names() {
+		if s := w.reports[member].TableStatus; s != nil && s.Farthest > worst.Farthest {
+			name, worst = member, *s
+		}
+	}
+	trip := worst.Farthest.Round(time.Millisecond)
+	seen := fmt.Sprintf("The round trip from %s to its farthest member takes %v.", name, trip)
+	// A lease lasts five ticks. Its renewal takes two round trips and a tick, and a packet may be lost.
+	longest := max(worst.Tick, 100*time.Millisecond) * 8 / 5
+	switch {
+	case trip > longest:
+		const step = 50 * time.Millisecond
+		enough := (trip*5/8 + step).Truncate(step)
+		w.problem("distance", []string{name}, seen+" Leases end before they are renewed, and the fallback decides then.",
+			fmt.Sprintf("Set cluster.sync_interval to %v on all nodes, or run one cluster in each region.", enough))
+	case trip >= farApart:
+		w.note("distance", []string{name}, seen+" A decision near a limit can wait several times as long.",
+			"Run one cluster in each region, unless the regions must share their limits.")
 	}
 }

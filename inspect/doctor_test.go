@@ -64,6 +64,16 @@ func TestFindingsOfANode(t *testing.T) {
 			c.MemoryUsed = 490 << 20
 		}, "memory", false, "490 MiB ... 500 MiB"},
 		{"asks", func(_ *review, c *checkup) { c.Asks, c.AsksTimedOut = 2000, 300 }, "asks", true, "300 of 2000"},
+		{"next zone", func(_ *review, c *checkup) { c.TableStatus.Farthest = 3 * time.Millisecond }, "", false, ""},
+		{"another region", func(_ *review, c *checkup) {
+			c.TableStatus.Farthest = 140 * time.Millisecond
+		}, "distance", true, "n2 ... 140ms"},
+		{"too far for leases", func(_ *review, c *checkup) {
+			c.TableStatus.Farthest = 300 * time.Millisecond
+		}, "distance", false, "n2 ... 300ms ... Leases"},
+		{"far, with longer leases", func(_ *review, c *checkup) {
+			c.TableStatus.Farthest, c.TableStatus.Tick = 300*time.Millisecond, 200*time.Millisecond
+		}, "distance", true, "n2 ... 300ms"},
 		{"few asks", func(_ *review, c *checkup) { c.Asks, c.AsksTimedOut = 20, 15 }, "", false, ""},
 		{"state", func(_ *review, c *checkup) {
 			c.StateFailures = 3

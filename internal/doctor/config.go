@@ -105,7 +105,7 @@ func clusterFindings(cfg *config.Config) (all []Finding) {
 				n.Grace))
 	}
 	if n.AskTimeout > longAsk {
-		all = append(all, Problemf("ask_timeout", "Leave ask_timeout at 50ms, or set it to a few round trips.",
+		all = append(all, Problemf("ask_timeout", "Leave ask_timeout at 50ms: the wait follows the round trip.",
 			"ask_timeout is %v: requests wait that long when an owner does not answer.", n.AskTimeout))
 	}
 	if n.Expect > 0 && len(n.Join) > n.Expect {

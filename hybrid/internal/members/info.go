@@ -16,6 +16,7 @@ type Info struct {
 	Coordinator string        // "": none is known
 	Table       uint64        // version of the member table; 0: none
 	Lease       time.Duration // what is left of this node's lease; 0: it has none
+	Farthest    time.Duration // the longest round trip to a member that answers
 	Settle      time.Duration
 	Grace       time.Duration // negative: for ever
 	Partitions  int           // of the ring. Here and in Owned, the partitions that are only for values do not count.
@@ -52,6 +53,7 @@ func (m *Members) Info(now, longest int64) Info {
 	i := Info{Node: m.cfg.Node, Process: r.process, K: max(1, len(table)), Grace: r.grace, Settle: m.settle(),
 		Partitions: m.cfg.Ring.Partitions, Owned: owns[m.Self], Handing: m.progress.Handing,
 		Coordinator: m.status.Coordinator, Lease: time.Duration(max(0, min(m.status.Until-now, longest)))}
+	i.Farthest = time.Duration(m.Farthest.Load())
 	if table != nil {
 		i.Table = m.status.Table.Version
 	}
