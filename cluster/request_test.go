@@ -200,3 +200,31 @@ func BenchmarkRequest(b *testing.B) {
 		})
 	}
 }
+
+func TestRequestsToAFarMemberAreRepeatedOnlyWhenLate(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		const trip = 140 * time.Millisecond
+		n1, _, _ := w.three()
+		if err := w.net.SetLink(at(1), at(2), simnet.Conditions{DelayMin: trip, DelayMax: trip}); err != nil {
+			t.Fatal(err)
+		}
+		resendsOf := func(requests int) int64 {
+			before := n1.Stats().Resends
+			for range requests {
+				<-n1.request("n2", "echo")
+			}
+			return n1.Stats().Resends - before
+		}
+		resendsOf(30) // the node learns the distance
+		if resends := resendsOf(10); resends != 0 {
+			t.Errorf("%d repeats without a loss", resends)
+		}
+		w.net.Cut(at(1), at(2))
+		done := n1.request("n2", "echo")
+		time.Sleep(trip / 4)
+		w.net.Heal()
+		if r := <-done; r.err != nil || r.took < 2*trip || r.took > 3*trip {
+			t.Errorf("after one loss: %+v, want two to three round trips", r)
+		}
+	})
+}

@@ -1,0 +1,40 @@
+package roundtrip
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+const ms = int64(time.Millisecond)
+
+func TestPath(t *testing.T) {
+	times := func(n int, sample int64) []int64 { return slices.Repeat([]int64{sample}, n) }
+	for _, c := range []struct {
+		name    string
+		every   int64   // ms between two samples
+		samples []int64 // ms
+		want    int64   // ms
+		settled bool
+	}{
+		{"no sample", 100, nil, 0, false},
+		{"one sample", 100, []int64{140}, 140, false},
+		{"a fall counts at once", 100, []int64{140, 140, 1}, 1, true},
+		{"jitter", 100, []int64{140, 150, 165}, 140, true},
+		{"a stall", 1000, []int64{1, 1, 900, 90}, 1, false},
+		{"stalls with good samples between them", 500, []int64{1, 300, 300, 300, 1, 300, 300, 300}, 1, false},
+		{"a backlog of less than a second", 1, append(times(2, 1), times(900, 200)...), 1, false},
+		{"a lasting rise", 100, append(times(2, 1), times(11, 140)...), 140, true},
+		{"a rise after jitter", 100, append([]int64{1, 1, 2}, times(21, 140)...), 140, true},
+		{"the least sample of a rise counts", 500, []int64{1, 150, 140, 390, 145}, 140, true},
+		{"the bound", 100, times(2, 5000), Max / ms, true},
+	} {
+		var p Path
+		for i, sample := range c.samples {
+			p.Add(sample*ms, int64(i)*c.every*ms)
+		}
+		if p.Load() != c.want*ms || p.Settled() != c.settled {
+			t.Errorf("%s: %v, settled %t; want %d ms, %t", c.name, time.Duration(p.Load()), p.Settled(), c.want, c.settled)
+		}
+	}
+}

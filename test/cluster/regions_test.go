@@ -1,0 +1,161 @@
+package clustertest
+
+import (
+	"flag"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+)
+
+var allDistances = flag.Bool("distances", false, "play all distances of TestRegionsKeepThePromises")
+
+// regions is a cluster in which each node is far from all others.
+type regions struct {
+	*testnode.Cluster
+	t *testing.T
+}
+
+const regionCount = 3
+
+var regionLimits = []jatah.Limit{
+	{Name: "pages", Rate: jatah.PerSecond(10), Burst: 20},
+	{Name: "daily", Rate: jatah.PerDay(40)},
+	{Name: "busy", Rate: jatah.PerSecond(100), Burst: 200},
+	{Name: "exact", Rate: jatah.PerDay(40), Fallback: jatah.FallbackWait},
+	{Name: "strict", Rate: jatah.PerDay(40), Mode: jatah.Strict, Fallback: jatah.FallbackDeny},
+}
+
+func startRegions(t *testing.T, interval time.Duration) regions {
+	return regions{testnode.StartCluster(t, regionCount, jatah.Config{SyncInterval: interval, Limits: regionLimits}), t}
+}
+
+// setDistance sets the time of a packet between two nodes, and lets the nodes measure it.
+func (r regions) setDistance(oneWay time.Duration, loss float64) {
+	if err := r.Net.Set(simnet.Conditions{DelayMin: oneWay, DelayMax: oneWay + oneWay/10, Loss: loss}); err != nil {
+		r.t.Fatal(err)
+	}
+	time.Sleep(3 * time.Second)
+}
+
+func (r regions) limiter(host int, limit string) *jatah.Limiter {
+	l, _ := r.Node(host).Lookup(limit)
+	return l
+}
+
+// admitted sends n requests, one after each gap, to the hosts in turn. No request may end in the fallback.
+func (r regions) admitted(limit, key string, n int, gap time.Duration, hosts ...int) int64 {
+	var requests sync.WaitGroup
+	var ok, fellBack atomic.Int64
+	for i := range n {
+		requests.Go(func() {
+			d := r.limiter(hosts[i%len(hosts)], limit).Take(r.t.Context(), key, 1)
+			if d.OK {
+				ok.Add(1)
+			}
+			if d.Err != nil || (d.Source != jatah.SourceLocal && d.Source != jatah.SourceOwner) {
+				fellBack.Add(1)
+			}
+		})
+		time.Sleep(gap)
+	}
+	requests.Wait()
+	if fellBack.Load() > 0 {
+		r.t.Errorf("%s of %s: %d of %d requests went to the fallback", key, limit, fellBack.Load(), n)
+	}
+	return ok.Load()
+}
+
+// play lets some users of each kind call at the same time.
+func (r regions) play() {
+	var users sync.WaitGroup
+	want := func(what string, got, least, most int64) {
+		if got < least || got > most {
+			r.t.Errorf("%s: %d requests passed, want %d to %d", what, got, least, most)
+		}
+	}
+	for i := range 6 {
+		key, home := fmt.Sprint("user", i), 1+i%regionCount
+		users.Go(func() {
+			want("a page load that takes the whole burst", r.admitted("pages", key, 20, 0, home), 20, 20)
+		})
+		users.Go(func() {
+			// All nodes hold standing credit when the owner comes to the second half.
+			want("a quota", r.admitted("daily", key, 60, 25*time.Millisecond, 1, 2, 3), 40, 40)
+			if err := r.limiter(home, "daily").Reset(r.t.Context(), key); err != nil {
+				r.t.Error(err)
+			}
+			want("a quota after a reset", r.admitted("daily", key, 60, 0, 1, 2, 3), 40, 40)
+		})
+		users.Go(func() { want("a quota that waits for its backup", r.admitted("exact", key, 50, 0, 1, 2, 3), 40, 40) })
+	}
+	users.Go(func() { want("a busy key", r.admitted("busy", "within", 360, 11*time.Millisecond, 1, 2, 3), 360, 360) })
+	users.Go(func() {
+		began := time.Now()
+		got := r.admitted("busy", "flood", 2000, 2*time.Millisecond, 1, 2, 3)
+		want("a flood", got, 500, 200+int64(100*time.Since(began).Seconds()))
+	})
+	users.Wait()
+}
+
+func TestRegionsKeepThePromises(t *testing.T) {
+	const ms = time.Millisecond
+	cases := []struct{ oneWay, interval time.Duration }{{70 * ms, 0}, {5 * ms, 0}, {20 * ms, 0}, {150 * ms, 250 * ms}}
+	if !*allDistances {
+		cases = cases[:1]
+	}
+	for _, c := range cases {
+		t.Run(c.oneWay.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := startRegions(t, c.interval)
+				r.setDistance(c.oneWay, 0)
+				r.play()
+			})
+		})
+	}
+}
+
+// waitForStalledOwner returns how long a request at n1 waits for n2 when that has just stalled.
+func (r regions) waitForStalledOwner() time.Duration {
+	l := r.limiter(1, "strict")
+	for i := range 100 {
+		state, err := l.Peek(r.t.Context(), fmt.Sprint("key", i))
+		if err != nil || state.Owner != "n2" {
+			continue
+		}
+		r.Net.Pause(testnode.Addr(2))
+		began := time.Now()
+		l.Take(r.t.Context(), state.Key, 1)
+		waited := time.Since(began)
+		time.Sleep(300*time.Millisecond - waited)
+		r.Net.Resume(testnode.Addr(2))
+		time.Sleep(300 * time.Millisecond)
+		return waited
+	}
+	r.t.Fatal("n2 owns no key")
+	return 0
+}
+
+func TestTheWaitFollowsTheDistanceButNoStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const ms = time.Millisecond
+		r := startRegions(t, 0)
+		for _, step := range []struct{ oneWay, least, most time.Duration }{
+			{2 * ms, 50 * ms, 55 * ms}, {15 * ms, 210 * ms, 240 * ms}, {ms, 50 * ms, 55 * ms},
+		} {
+			r.setDistance(step.oneWay, 0)
+			for stall := range 4 {
+				if waited := r.waitForStalledOwner(); waited < step.least || waited > step.most {
+					t.Errorf("%v one way, after %d stalls: waited %v, want %v to %v",
+						step.oneWay, stall, waited, step.least, step.most)
+				}
+			}
+		}
+	})
+}
