@@ -61,7 +61,14 @@ func (e *Engine) recalled(now int64, limit, key string, recall owner.Recall) boo
 	if !ok || recall.Holder != e.members.Process() {
 		return false
 	}
-	return e.giveBack(l.credit.Find(key), recall, now)
+	entry := l.credit.Find(key)
+	if entry == nil {
+		return false
+	}
+	if repeated := entry.Repeats(recall, now); repeated {
+		return false
+	}
+	return e.giveBack(entry, recall, now)
 }
 
 // returnCredit gives back all credit. The node asks for none from now on.

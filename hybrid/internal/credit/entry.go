@@ -48,6 +48,8 @@ type Entry struct {
 	renewedAt         int64                          // when the last request left that renewed the credit
 	usedAt            int64
 	refusedAt         int64
+	recall            owner.Recall // the last one: see Repeats
+	recalledAt        int64
 	invalidatedAt     int64 // see Invalidate
 	cost              int64 // of the last request that went to the owner
 	demand, peak      int64 // tokens asked for in this tick, and the fading maximum of earlier ticks
@@ -220,6 +222,19 @@ func (e *Entry) giveUp(granted int64) {
 	e.granted += more
 	e.returned += more
 	e.drain()
+}
+
+// Repeats notes a recall, and says that the report for the same recall may still be on its way.
+// An owner repeats its recall for each request that waits. From a far owner, thousands can come in one round trip.
+func (e *Entry) Repeats(r owner.Recall, now int64) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if r == e.recall && now < e.recalledAt+e.cfg.Farthest.Load() {
+		return true
+	}
+	e.recall = r
+	e.recalledAt = now
+	return false
 }
 
 // Return gives up the credit. The next report tells the owner. The zero Recall stands for this node's own wish.
