@@ -1,7 +1,6 @@
 package clustertest
 
 import (
-	"flag"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -11,10 +10,9 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
-
-var allDistances = flag.Bool("distances", false, "play all distances of TestRegionsKeepThePromises")
 
 // regions is a cluster in which each node is far from all others.
 type regions struct {
@@ -37,8 +35,8 @@ func startRegions(t *testing.T, interval time.Duration) regions {
 }
 
 // setDistance sets the time of a packet between two nodes, and lets the nodes measure it.
-func (r regions) setDistance(oneWay time.Duration, loss float64) {
-	if err := r.Net.Set(simnet.Conditions{DelayMin: oneWay, DelayMax: oneWay + oneWay/10, Loss: loss}); err != nil {
+func (r regions) setDistance(oneWay time.Duration) {
+	if err := r.Net.Set(simnet.Conditions{DelayMin: oneWay, DelayMax: oneWay + oneWay/10}); err != nil {
 		r.t.Fatal(err)
 	}
 	time.Sleep(3 * time.Second)
@@ -107,14 +105,14 @@ func (r regions) play() {
 func TestRegionsKeepThePromises(t *testing.T) {
 	const ms = time.Millisecond
 	cases := []struct{ oneWay, interval time.Duration }{{70 * ms, 0}, {5 * ms, 0}, {20 * ms, 0}, {150 * ms, 250 * ms}}
-	if !*allDistances {
+	if !longer.On() {
 		cases = cases[:1]
 	}
 	for _, c := range cases {
 		t.Run(c.oneWay.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := startRegions(t, c.interval)
-				r.setDistance(c.oneWay, 0)
+				r.setDistance(c.oneWay)
 				r.play()
 			})
 		})
@@ -149,7 +147,7 @@ func TestTheWaitFollowsTheDistanceButNoStall(t *testing.T) {
 		for _, step := range []struct{ oneWay, least, most time.Duration }{
 			{2 * ms, 50 * ms, 55 * ms}, {15 * ms, 210 * ms, 240 * ms}, {ms, 50 * ms, 55 * ms},
 		} {
-			r.setDistance(step.oneWay, 0)
+			r.setDistance(step.oneWay)
 			for stall := range 4 {
 				if waited := r.waitForStalledOwner(); waited < step.least || waited > step.most {
 					t.Errorf("%v one way, after %d stalls: waited %v, want %v to %v",
