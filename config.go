@@ -66,8 +66,9 @@ type Config struct {
 	// AskTimeout is how long a decision waits for an owner before the fallback decides. Default 50 ms.
 	// A decision waits longer in these cases:
 	//
-	//   - The backup must confirm, as with FallbackWait and permits: twice AskTimeout.
 	//   - The limit has FallbackShare, and another node stands in for the owner: 4/5 of AskTimeout more.
+	//   - Members are far apart: up to seven times the longest round trip, which each node measures.
+	//   - The backup must confirm, as with FallbackWait and permits: twice as long.
 	//   - The owner works through a backlog: up to 20 times AskTimeout.
 	//   - The limit has FallbackWait, and the member table has just changed: three sync intervals but at least 0.3 s,
 	//     or up to 20 timeouts while records are handed over.

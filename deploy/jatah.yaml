@@ -23,7 +23,7 @@ cluster:
   join: [10.0.0.1:7946, 10.0.0.2:7946, 10.0.0.3:7946]
   secret_file: /etc/jatah/secret # (umask 077; jatah key new > /etc/jatah/secret); change it with: jatah key rotate
   sync_interval: 100ms
-  ask_timeout: 50ms           # how long a decision waits for an owner; new keys wait longer for a busy one
+  ask_timeout: 50ms           # the least wait for an owner; a far or busy owner gets longer
   expect: 3                   # it takes two nodes to found a cluster, so a cut never makes a second one
   grace: 60s                  # nodes without a majority wait so long before they try to found a cluster
 

@@ -226,8 +226,7 @@ tests:
           - exp_labels: {job: jatah, instance: a, severity: warning}
             exp_annotations:
               summary: 'More than 5 % of the requests from a to owners are not answered in time.'
-              description: "Packets are lost, an owner is overloaded, or ask_timeout is shorter than the round trip:
-                compare it with jatah_ask_seconds."
+              description: "Packets are lost, or an owner is overloaded or stalls. Run jatah doctor."
   # The disk is full from 5m to 8m.
   - interval: 1m
     input_series:

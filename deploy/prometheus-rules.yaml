@@ -119,8 +119,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'More than 5 % of the requests from {{ $labels.instance }} to owners are not answered in time.'
-          description: 'Packets are lost, an owner is overloaded, or ask_timeout is shorter than the round trip: compare
-            it with jatah_ask_seconds.'
+          description: 'Packets are lost, or an owner is overloaded or stalls. Run jatah doctor.'
       - alert: JatahStateWritesFail
         expr: increase(jatah_state_writes_total{result="failed"}[5m]) > 0
         for: 1m

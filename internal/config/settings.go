@@ -99,7 +99,7 @@ type clusterSettings struct {
 	Insecure bool `yaml:"insecure" flag:"insecure"`
 	// The time between reports to owners. It must be equal on all nodes. The default is 100ms.
 	Sync time.Duration `yaml:"sync_interval" flag:"sync-interval" min:"10ms" max:"1m" want:"a duration such as 100ms"`
-	// How long a decision waits for an owner. The default is 50ms.
+	// The least wait for an owner. It grows with the round trip. The default is 50ms.
 	AskTimeout time.Duration `yaml:"ask_timeout" flag:"ask-timeout" min:"1ms" want:"a duration such as 50ms"`
 	// The planned number of nodes. A new cluster needs more than half of them.
 	Expect int `yaml:"expect" flag:"expect" max:"100000" format:"expect"`
