@@ -211,7 +211,7 @@ func (e *Engine) initOwners() {
 	decide.Policy = e.policyFor
 	if !e.alone() {
 		decide.Near = e.near
-		store.Send = cfg.Network.Request
+		store.Send = e.members.SendRecords
 	}
 	e.owner = owner.New(decide, store)
 	e.members.Store = e.owner.Store

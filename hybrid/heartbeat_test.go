@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/members"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
 )
 
 // idleFleet is a cluster in which a turn of heartbeats takes 3 s. The asker and the owner of the key do not coordinate,
@@ -73,13 +74,34 @@ func TestAnIdlePeerIsNotSilent(t *testing.T) {
 
 func TestAPeerInUseGetsAHeartbeatInEachTick(t *testing.T) {
 	w, asker, home, key := idleFleet(t)
-	asker.user(key).passes(1)
-	if got := w.heartbeatsIn(10, asker, home); got < 18 || got > 24 {
-		t.Errorf("%d heartbeats and answers in the 10 ticks after an ask, want about 20", got)
+	var got int64
+	for range 5 {
+		asker.user(key).passes(1)
+		got += w.heartbeatsIn(2, asker, home)
 	}
-	w.sleep(3 * sec)
+	if got < 18 || got > 24 {
+		t.Errorf("%d heartbeats and answers in 10 ticks with asks, want about 20", got)
+	}
+	w.sleep(2 * sec)
 	if got := w.heartbeatsIn(30, asker, home); got > 4 {
 		t.Errorf("%d heartbeats and answers in an idle turn, want at most 4", got)
+	}
+}
+
+// The backup's state file covers the time up to a second before it last heard the owner.
+func TestABackupHearsItsOwnerAfterTheLastChange(t *testing.T) {
+	w, _, home, key := idleFleet(t)
+	var backup *simNode
+	w.lose = func(from, to *simNode, kind byte) bool {
+		if from == home && kind == replica.Kind {
+			backup = to
+		}
+		return false
+	}
+	home.user(key).passes(1)
+	w.sleep(2 * tick)
+	if got := w.heartbeatsIn(12, home, backup); got < 22 {
+		t.Errorf("%d heartbeats and answers in the 12 ticks after a change, want about 24", got)
 	}
 }
 

@@ -15,9 +15,9 @@ const Kind = 'H'
 const (
 	// fewPeers is up to how many peers a node watches them all. That costs little more than turns and answers do.
 	fewPeers = 4
-	// usedPatiences is for how many times Patience a peer stays in use after a message to it: about 2 s.
-	// A backup must hear its owner for more than a second after the last change: see replica.Config.HeardAt.
-	usedPatiences = 7
+	// A peer stays in use for Patience after a message to it. After records, it stays so many times as long, because
+	// a backup must hear its owner for more than a second after the last change: see copyLag in package replica.
+	recordPatiences = 5
 )
 
 type heartbeat struct {
@@ -64,10 +64,30 @@ func (n watchedNetwork) Request(to string, msg []byte, done func([]byte, error))
 	return n.Network.Request(to, msg, done)
 }
 
+// SendRecords is Network.Request for backups and hand-offs.
+func (m *Members) SendRecords(to string, msg []byte, done func([]byte, error)) error {
+	if p := m.Peer(to); p != nil {
+		p.gotRecords.Store(true)
+	}
+	return m.cfg.Network.Request(to, msg, done)
+}
+
 // use notes a message to a node. It reads no clock, and writes at most once a tick.
 func (m *Members) use(name string) {
 	if p := m.Peer(name); p != nil && !p.used.Load() {
 		p.used.Store(true)
+	}
+}
+
+// prolongUse takes in the messages that went to the peer since the last tick.
+func (p *Peer) prolongUse(now, patience int64) {
+	used := p.used.Swap(false)
+	gotRecords := p.gotRecords.Swap(false)
+	switch {
+	case gotRecords:
+		p.usedUntil.Store(now + recordPatiences*patience)
+	case used:
+		p.usedUntil.Store(max(p.usedUntil.Load(), now+patience))
 	}
 }
 
@@ -87,9 +107,7 @@ func (m *Members) Tick(now int64, leaving bool) {
 	m.turn = (m.turn + 1) % max(1, len(others))
 	var w wire.Writer
 	for i, p := range others {
-		if used := p.used.Swap(false); used {
-			p.usedUntil.Store(now + usedPatiences*m.Patience())
-		}
+		p.prolongUse(now, m.Patience())
 		awaited := p.missed.Load() > 0
 		overdue := p.quietFor(now) >= int64(m.cfg.Tick)*3/2
 		hasTurn := i == m.turn

@@ -33,7 +33,8 @@ type Peer struct {
 	trip     roundtrip.Path
 
 	used         atomic.Bool  // the engine has sent the peer a message since the last tick
-	usedUntil    atomic.Int64 // see usedPatiences
+	gotRecords   atomic.Bool  // likewise for records
+	usedUntil    atomic.Int64 // see recordPatiences
 	doubtedAt    atomic.Int64 // the peer is watched until it has echoed this time or a later one
 	excusedUntil atomic.Int64 // the peer was idle, so no answer could come before this time
 }
