@@ -39,6 +39,7 @@ func (w *review) names() []string { return slices.Sorted(maps.Keys(w.reports)) }
 func (w *review) findings() []Finding {
 	w.checkMembers()
 	w.checkSize()
+	w.checkLargeCluster()
 	w.checkZones()
 	w.checkAddresses()
 	w.checkTables()

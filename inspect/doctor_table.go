@@ -46,6 +46,26 @@ func (w *review) checkSize() {
 	}
 }
 
+// manyNodes is the size above which partitions spread unevenly, and few limits have standing credit.
+const manyNodes = 100
+
+// checkLargeCluster says what to expect of a cluster with many nodes.
+func (w *review) checkLargeCluster() {
+	if w.info.K <= manyNodes {
+		return
+	}
+	withoutKeys := 0
+	for _, m := range w.info.Members {
+		if m.InTable && m.Partitions == 0 {
+			withoutKeys++
+		}
+	}
+	w.note("many_nodes", nil,
+		fmt.Sprintf("The cluster has %d nodes, and %d of them own no keys. These still decide requests. "+
+			"Without overshoot, standing credit needs a burst of %d or more.", w.info.K, withoutKeys, 2*(w.info.K-1)),
+		"If many decisions wait, give each service a cluster of its own, or call a few nodes that run as servers.")
+}
+
 // checkAddresses looks for living members that announce the same address.
 func (w *review) checkAddresses() {
 	at := map[string][]string{}
