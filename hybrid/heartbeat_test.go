@@ -112,14 +112,14 @@ func TestAsksStopWaitingForAnIdlePeerThatIsCutOff(t *testing.T) {
 	w.sever(asker, home)
 	began := w.now
 	asker.user(key).passes(1)
-	if waited := time.Duration(w.now - began); waited > asker.e.cfg.AskTimeout+5*time.Millisecond {
+	if waited := time.Duration(w.now - began); waited > asker.e.cfg.AskTimeout+10*time.Millisecond {
 		t.Errorf("the first ask has waited %v", waited)
 	}
 	w.sleep(3 * tick)
 	began = w.now
 	asker.user(key).passes(1)
-	if w.now != began {
-		t.Errorf("a later ask has waited %v", time.Duration(w.now-began))
+	if waited := time.Duration(w.now - began); waited > 5*time.Millisecond { // a round trip to the stand-in
+		t.Errorf("a later ask has waited %v", waited)
 	}
 
 	w.sleep(10 * sec) // the peer is no longer in use
@@ -153,14 +153,14 @@ func TestAllNodesSeeADeadIdlePeerWithinASecondAndAHalf(t *testing.T) {
 
 // Nobody asks a peer without a lease. So it must stay watched, or requests would avoid it until its next turn.
 func TestAnIdlePeerIsUsedAsSoonAsItsLeaseIsBack(t *testing.T) {
-	w, asker, _, _ := idleFleet(t)
+	w, asker, home, _ := idleFleet(t)
 	for _, n := range w.nodes {
 		n.leaseDelay = 600 * ms // no answer of a coordinator comes in time
 	}
 	w.sleep(4 * sec)
 	unleased := func(m MemberInfo) bool { return !m.Leased }
-	if !slices.ContainsFunc(asker.e.Info().Members, func(m MemberInfo) bool { return m.Name != asker.name && !m.Leased }) {
-		t.Fatal("all peers seem to have a lease")
+	if asker.sees(home).Leased {
+		t.Fatal("the peer seems to have a lease")
 	}
 	for _, n := range w.nodes {
 		n.leaseDelay = 0

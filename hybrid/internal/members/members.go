@@ -109,7 +109,7 @@ type Routes struct {
 	grace   time.Duration
 	peers   map[string]*Peer // the members, and the living nodes that may become members
 	alive   map[uint64]*Peer // the same by process
-	others  []*Peer          // the same without this node, by name. They begin after this node, so that turns differ by node.
+	others  []*Peer          // the other nodes by name, beginning after this one, so that turns differ by node
 }
 
 // New returns the part of a node that has met nobody yet. Without a network, the node owns all partitions.
