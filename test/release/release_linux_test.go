@@ -60,8 +60,11 @@ stat -c 'secret: %a' /etc/jatah/secret
 unit=/usr/lib/systemd/system/jatah.service
 variables=$(sed -n 's|%d|/etc/jatah|; s|%S|/var/lib|; s/^Environment=//p' $unit)
 mkdir -p /var/lib/jatah
-timeout 60 env PATH=/usr/bin $variables $(sed -n 's/^ExecStart=//p' $unit) &
-until /usr/bin/jatah health; do kill -0 $! && sleep 0.1 || exit 1; done
+env PATH=/usr/bin $variables $(sed -n 's/^ExecStart=//p' $unit) &
+for _ in {1..600}; do
+	/usr/bin/jatah health && break
+	sleep 0.1
+done
 curl -sS --noproxy '*' -o /dev/null -w 'first take: %{http_code}\n' 127.0.0.1:8080/v1/take \
 	-H 'Content-Type: application/json' -d '{"limit": "api", "key": "alice"}'
 kill $!
