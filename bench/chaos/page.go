@@ -40,7 +40,7 @@ func (r *run) write(m report.Meta) (page string, err error) {
 	if r.o.Soak > 0 {
 		what = "soak"
 	}
-	stem := m.Stem() + "-" + what
+	stem := fmt.Sprintf("%s-%s-%d", m.Stem(), what, r.o.Seed)
 	dir := filepath.Join(r.o.Out, stem)
 	if err := os.RemoveAll(dir); err != nil {
 		return "", err

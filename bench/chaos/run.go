@@ -117,6 +117,7 @@ func (r *run) prepare(dir, program string) error {
 			permits, maxPermits, permitTTL),
 		fmt.Sprintf("{name: %s, rate: 10/s, burst: 5}", floodLimit),
 		fmt.Sprintf("{name: %s, rate: 20/d, burst: %d}", keptLimit, keptBurst),
+		fmt.Sprintf("{name: %s, rate: 100/min}", onceLimit),
 	}
 	for _, l := range r.rules {
 		lines = append(lines, l.definition())

@@ -33,6 +33,10 @@ const (
 	flatFloor = 15 // goroutines or files of all nodes: what the connections of clients make
 )
 
+// mostWrong is the part of the keys whose use may be wrong at the end. A crash loses the takes of its last 0.1 s, and
+// the answers to the batch that is under way. That is under 0.1 % of a million keys for each crash.
+const mostWrong = 0.01
+
 // resources are the metrics that must stay flat in a soak.
 var resources = []struct {
 	metric, name string
@@ -46,6 +50,7 @@ var resources = []struct {
 }
 
 // soak loads the cluster with many keys and restarts its nodes, one after the other, until the time is over.
+// One node runs from the beginning to the end, because a restart hides a slow leak.
 func (r *run) soak(ctx context.Context) error {
 	if err := r.c.start(ctx); err != nil {
 		return err
@@ -75,10 +80,13 @@ func (r *run) soak(ctx context.Context) error {
 	return failed
 }
 
+// turn returns how many nodes a soak restarts.
+func (r *run) turn() int { return r.o.Nodes - 1 }
+
 // restarts repeats three steps: use all keys, take samples, restart the next node.
 func (r *run) restarts(ctx context.Context, end time.Duration) error {
 	rng := rand.New(rand.NewPCG(r.o.Seed, 2))
-	order := rng.Perm(r.o.Nodes)
+	order := rng.Perm(r.turn())
 	after := "the start"
 	for n := 1; ; n++ {
 		allKeysUsed := r.walk.walked.Load() + int64(r.o.Keys)
@@ -100,7 +108,7 @@ func (r *run) restarts(ctx context.Context, end time.Duration) error {
 		if r.load.now() > end {
 			return nil
 		}
-		victim := order[(n-1)%r.o.Nodes]
+		victim := order[(n-1)%r.turn()]
 		s := Step{Number: n, Nodes: []int{victim}, For: time.Duration(rng.IntN(5000)) * time.Millisecond}
 		// A node stops in the same way in each turn. A leave and a kill leave different memory behind.
 		s.Kind = Kill
@@ -189,16 +197,20 @@ func (r *run) soakBody(w *strings.Builder, dir, stem string) error {
 	fmt.Fprintf(w, "\n%d keys were looked at in the end: %d had more tokens than their use leaves, by at most %d; "+
 		"%d had less; %d could not be told.\n",
 		r.lost.asked, r.lost.more, r.lost.most, r.lost.less, r.lost.unknown)
+	if wrong := r.lost.more + r.lost.less + r.lost.unknown; float64(wrong) > mostWrong*float64(r.lost.asked) {
+		r.brokenf("%d of %d keys do not show their use", wrong, r.lost.asked)
+	}
 	return r.body(w, dir, stem)
 }
 
 // judgeFlat compares the first plateaus after warm-up with the last.
 func (r *run) judgeFlat(w io.Writer) {
-	fmt.Fprintf(w, "\n%d nodes, %d keys, %d rounds of all keys, %d restarts and crashes, each node in its turn.\n",
-		r.o.Nodes, r.o.Keys, r.walk.passes.Load(), len(r.steps))
+	fmt.Fprintf(w, "\n%d nodes, %d keys that stay, %d rounds of these keys, and %d keys that came once.\n",
+		r.o.Nodes, r.o.Keys, r.walk.passes.Load(), r.walk.once)
+	fmt.Fprintf(w, "%d restarts and crashes. One node ran all the time.\n", len(r.steps))
 	fmt.Fprintf(w, "\n## Memory\n\nA plateau is sampled when every key has been asked for since the last node came "+
 		"back, so that every node knows again what it is to know: medians over %v, summed over the "+
-		"nodes. A turn is one restart of every node, in the same order and manner as the turn before. "+
+		"nodes. A turn is one restart of each other node, in the same order and manner as the turn before. "+
 		"Warm-up is the first turn. Growth is from the mean of the second turn to the mean of the last; "+
 		"more than %.0f %% is a failure, "+
 		"of goroutines and files only if it is also more than %d.\n\n", restTime, 100*flat, flatFloor)
@@ -209,7 +221,7 @@ func (r *run) judgeFlat(w io.Writer) {
 	fmt.Fprint(w, " busy keys | records |\n|---|---|---|---|---|---|---|---|\n")
 	for i, p := range r.plateaus {
 		warm := ""
-		if i < r.o.Nodes {
+		if i < r.turn() {
 			warm = " (warm-up)"
 		}
 		fmt.Fprintf(w, "| %.0f – %.0f s | %s%s |", p.from.Seconds(), p.to.Seconds(), p.after, warm)
@@ -218,9 +230,9 @@ func (r *run) judgeFlat(w io.Writer) {
 		}
 		fmt.Fprintf(w, " %.0f | %.0f |\n", p.values[mBusy], p.values[mRecords])
 	}
-	warm := r.plateaus[min(r.o.Nodes, len(r.plateaus)):]
+	warm := r.plateaus[min(r.turn(), len(r.plateaus)):]
 	fmt.Fprintln(w)
-	n := r.o.Nodes
+	n := r.turn()
 	if len(warm) < 2*n {
 		fmt.Fprintf(w, "%d plateaus after warm-up are too few to judge growth; it takes two turns, %d.\n",
 			len(warm), 2*n)

@@ -10,6 +10,7 @@ import (
 )
 
 // walk takes from one key after the other, round after round, so that all stay in memory.
+// It also takes from new keys, which never come again.
 // Only the goroutine of run may use took while run lasts.
 type walk struct {
 	load   *load
@@ -17,14 +18,17 @@ type walk struct {
 	took   []uint16 // tokens of each key that were certainly admitted
 	passes atomic.Int64
 	walked atomic.Int64 // takes in all; any len(took) of them in a row are of all keys
+	once   int          // new keys so far
 }
 
-// walkBatch is how many takes are in a request.
-const walkBatch = 500
+// A request has walkBatch takes from keys that stay, and onceBatch takes from new keys.
+const (
+	walkBatch = 400
+	onceBatch = 100
+)
 
 // run visits the given number of keys a second until ctx ends. The first round is twice as fast.
 func (w *walk) run(ctx context.Context, perSecond float64) {
-	requests := make([]client.Request, walkBatch)
 	for ctx.Err() == nil {
 		begin := time.Now()
 		sent := 0
@@ -34,10 +38,7 @@ func (w *walk) run(ctx context.Context, perSecond float64) {
 		}
 		for first := 0; first < len(w.took) && ctx.Err() == nil; first += walkBatch {
 			n := min(walkBatch, len(w.took)-first)
-			for i := range n {
-				requests[i] = client.Request{Limit: keptLimit, Key: walkKey(first + i), Cost: 1}
-			}
-			w.batch(ctx, first, requests[:n])
+			w.batch(ctx, first, n)
 			sent += n
 			w.walked.Add(int64(n))
 			due := begin.Add(time.Duration(float64(sent) / (perSecond * speed) * float64(time.Second)))
@@ -52,21 +53,30 @@ func (w *walk) run(ctx context.Context, perSecond float64) {
 
 func walkKey(i int) client.Key { return client.Key{fmt.Sprintf("user-%08d", i)} }
 
-// batch always asks the same node for these keys. It skips them while that node is down.
-func (w *walk) batch(ctx context.Context, first int, requests []client.Request) {
+// batch takes from count keys that stay, and from some new ones. It always asks the same node for the same keys.
+// It skips them while that node is down.
+func (w *walk) batch(ctx context.Context, first, count int) {
 	n := w.nodes[first/walkBatch%len(w.nodes)]
 	if n.running() == nil || n.troubled.Load() > 0 {
 		return
+	}
+	requests := make([]client.Request, 0, count+onceBatch)
+	for i := range count {
+		requests = append(requests, client.Request{Limit: keptLimit, Key: walkKey(first + i), Cost: 1})
+	}
+	for range onceBatch {
+		requests = append(requests, client.Request{Limit: onceLimit, Key: walkKey(w.once), Cost: 1})
+		w.once++
 	}
 	sent := w.load.now()
 	for i, r := range n.ask.Batch(ctx, requests) {
 		switch {
 		case r.Err != nil:
 			w.load.failed(ctx, n, false, r.Err)
-		case r.Allowed:
+		case r.Allowed && i < count:
 			w.took[first+i]++
 		}
 	}
 	w.load.decisions.Add(int64(len(requests)))
-	w.load.took(fmt.Sprintf("batch of %d keys", walkBatch), w.load.now()-sent)
+	w.load.took(fmt.Sprintf("batch of %d keys", walkBatch+onceBatch), w.load.now()-sent)
 }

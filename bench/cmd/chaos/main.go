@@ -5,8 +5,8 @@
 //	go run ./cmd/chaos -duration 60s -quick
 //	go run ./cmd/chaos -soak 60m
 //
-// The report is <o>/<date>-<commit>-chaos.md, or -soak.md. If a promise was broken, the program keeps the logs of the
-// nodes and ends with code 1. Progress goes to standard error. bench/README.md lists the checks.
+// The report is <o>/<date>-<commit>-chaos-<seed>.md, or -soak-<seed>.md. If a promise was broken, the program keeps the
+// logs of the nodes and ends with code 1. Progress goes to standard error. bench/README.md lists the checks.
 package main
 
 import (
