@@ -133,16 +133,17 @@ var layers = []struct{ pkg, may string }{
 
 // importers says which of our packages may import a library.
 var importers = map[string]string{
-	"github.com/envoyproxy/...":       "envoyapi",
-	"google.golang.org/grpc/...":      "envoyapi",
-	"github.com/getkin/...":           "", // for tests only
-	"github.com/goccy/go-yaml/...":    "internal/cli internal/yamltree",
-	"github.com/hashicorp/memberlist": ". cluster/...",
-	"github.com/prometheus/...":       "contrib/prometheus internal/server examples/...",
-	"github.com/spf13/...":            "internal/cli",
-	"github.com/yuin/gopher-lua/...":  "redisapi/internal/script",
-	"go.etcd.io/raft/...":             "hybrid/internal/lease",
-	"math/rand":                       "", // use math/rand/v2
+	"github.com/buraksezer/consistent": "ring",
+	"github.com/envoyproxy/...":        "envoyapi",
+	"google.golang.org/grpc/...":       "envoyapi",
+	"github.com/getkin/...":            "", // for tests only
+	"github.com/goccy/go-yaml/...":     "internal/cli internal/yamltree",
+	"github.com/hashicorp/memberlist":  ". cluster/...",
+	"github.com/prometheus/...":        "contrib/prometheus internal/server examples/...",
+	"github.com/spf13/...":             "internal/cli",
+	"github.com/yuin/gopher-lua/...":   "redisapi/internal/script",
+	"go.etcd.io/raft/...":              "hybrid/internal/lease",
+	"math/rand":                        "", // use math/rand/v2
 }
 
 // withoutIO are the packages that must not need package net, so that tests can give them time and messages.

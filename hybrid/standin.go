@@ -42,7 +42,7 @@ func (r *request) findStandIn(now int64) *members.Peer {
 	routes := m.Routes()
 	standIn := routes.Owners[r.Partition]
 	if !m.Answers(standIn, now) || r.wentUnanswered(standIn, now) {
-		standIn = routes.Backups[r.Partition]
+		standIn = routes.Backup(r.Partition)
 	}
 	cutOff := standIn == m.Self && !m.HearsOthers(now) // the others have an owner or a stand-in of their own
 	if cutOff || !m.Answers(standIn, now) {
@@ -141,7 +141,7 @@ func (q *standInAsk) Answered(d *owner.Decision, now int64) {
 		q.take.endWithoutOwner(q.ask.To, d, now)
 	case declined:
 		m := q.e.members
-		backup := m.Routes().Backups[q.request.Partition]
+		backup := m.Routes().Backup(q.request.Partition)
 		if backup != q.ask.To && m.Answers(backup, now) && !q.take.hasEnded() {
 			q.resend(owner.Take, backup, q.take, now)
 			return

@@ -36,9 +36,10 @@
 //
 // # Algorithm
 //
-// Consistent hashing with bounded loads (Mirrokni, Thorup, Zadimoghaddam, 2016).
-// Each member has Replication points on a circle of 64-bit hashes. A partition goes to the first point at or after its
-// own hash whose member is below the bound. Partitions are placed in the order of their numbers, so the outcome
+// Consistent hashing with bounded loads (Mirrokni, Thorup, Zadimoghaddam, 2016), as in
+// github.com/buraksezer/consistent: each member has Replication points on a circle of
+// 64-bit hashes; a partition goes to the first point at or after its own hash whose member
+// is below the bound. Partitions are placed in the order of their numbers, so the outcome
 // depends on nothing but the set. The hash is xxhash64 with a seed.
 //
 // Ranks use rendezvous hashing (Thaler, Ravishankar, 1998): each member's score for a

@@ -6,10 +6,12 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// hashBytes is the hash that places members and partitions on the circle.
-func hashBytes(seed uint64, b []byte) uint64 {
+// seeded is the hash that the library places members and partitions with.
+type seeded uint64
+
+func (s seeded) Sum64(b []byte) uint64 {
 	var d xxhash.Digest
-	d.ResetWithSeed(seed)
+	d.ResetWithSeed(uint64(s))
 	_, _ = d.Write(b)
 	return d.Sum64()
 }

@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+
+	"github.com/buraksezer/consistent"
 )
 
-// DefaultPartitions is the default of Config.Partitions. It is a prime. With 100 members, none has more than 4.
+// DefaultPartitions is the default of Config.Partitions. It is a prime. With 100 members, each still has 2 to 4.
 const DefaultPartitions = 271
 
 // maxPartitions keeps a mistyped setting from eating the memory of every node.
@@ -62,15 +64,16 @@ func (c Config) Validate() error {
 type Ring struct {
 	cfg     Config
 	members []string // sorted, distinct
-	circle  circle
-	owner   []int32 // by partition: index into members; empty without members
+	owner   []int32  // by partition: index into members; empty without members
 
-	// Backups cost another table per owner, and most callers want those of one owner only
-	// (their own node), so they are found at the first question. backupOnce[m] guards backup[p]
-	// for the partitions p that m owns, and no others.
-	backupOnce []sync.Once
-	backup     []int32
+	// The backups of an owner's partitions are found at the first question about one of them.
+	mu     sync.Mutex
+	circle *consistent.Consistent // has all members while mu is free
+	backup []int32                // by partition: index into members, or notFound
 }
+
+// notFound stands for a backup that nobody has asked for.
+const notFound = -1
 
 // New builds the ring of these members. Order and repetitions do not matter. An empty list gives a valid ring without
 // owners. The slice is not kept.
@@ -86,13 +89,49 @@ func New(cfg Config, members []string) (*Ring, error) {
 		return nil, fmt.Errorf("%w: empty name, give each node a name of its own", ErrMember)
 	}
 	r := &Ring{cfg: cfg, members: sorted}
-	if len(sorted) > 0 {
-		r.circle = newCircle(cfg, sorted)
-		r.owner = r.circle.assign()
-		r.backupOnce = make([]sync.Once, len(sorted))
-		r.backup = make([]int32, cfg.Partitions)
+	if len(sorted) == 0 {
+		return r, nil
 	}
+	points := make([]consistent.Member, len(sorted))
+	for i := range points {
+		points[i] = r.point(int32(i))
+	}
+	r.circle = consistent.New(points, consistent.Config{
+		Hasher:            seeded(cfg.Seed),
+		PartitionCount:    cfg.Partitions,
+		ReplicationFactor: Replication,
+		Load:              Load,
+	})
+	r.owner = make([]int32, cfg.Partitions)
+	for p := range r.owner {
+		r.owner[p] = r.ownerOnCircle(p)
+	}
+	r.backup = slices.Repeat([]int32{notFound}, cfg.Partitions)
 	return r, nil
+}
+
+// point is a member as the library sees it, with its index so that the answer needs no search.
+type point struct {
+	name  string
+	index int32
+}
+
+func (p point) String() string { return p.name }
+
+func (r *Ring) point(member int32) point { return point{r.members[member], member} }
+
+func (r *Ring) ownerOnCircle(p int) int32 { return r.circle.GetPartitionOwner(p).(point).index }
+
+// findBackups finds the backups of one owner's partitions. It takes the owner off the circle for a moment.
+// A new circle would cost far more, because the library sorts all points after each member.
+func (r *Ring) findBackups(owner int32) {
+	r.circle.Remove(r.members[owner])
+	for p := range r.owner {
+		if r.owner[p] == owner {
+			r.backup[p] = r.ownerOnCircle(p)
+		}
+	}
+	r.circle.Add(r.point(owner))
 }
 
 // Partitions is the number of partitions.
@@ -117,20 +156,16 @@ func (r *Ring) Owner(p int) (string, bool) {
 
 // Backup is the member that would own partition p if its owner left: Owner(p) of a ring of
 // the other members. It is false when there is no other member or no such partition.
-// The first question about any partition of an owner builds a table, in one pass over the partitions.
-// Later ones are look-ups.
+// The first question about any partition of an owner places all partitions anew. Later ones are look-ups.
 func (r *Ring) Backup(p int) (string, bool) {
 	if p < 0 || p >= len(r.owner) || len(r.members) < 2 {
 		return "", false
 	}
-	owner := r.owner[p]
-	r.backupOnce[owner].Do(func() {
-		for q, next := range r.circle.assign(owner) {
-			if r.owner[q] == owner {
-				r.backup[q] = next
-			}
-		}
-	})
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.backup[p] == notFound {
+		r.findBackups(r.owner[p])
+	}
 	return r.members[r.backup[p]], true
 }
 

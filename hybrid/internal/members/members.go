@@ -101,9 +101,10 @@ type Members struct {
 // Routes is what requests need to know of the cluster. It never changes, so they read it without a lock.
 type Routes struct {
 	Owners  []*Peer  // by partition; nil before the first table
-	Backups []*Peer  // likewise; nil for a partition without a backup
 	Sharers []string // the members of the table, and this node
 	Since   int64    // when the table came
+
+	placement *placement // nil before the first table
 
 	process uint64
 	grace   time.Duration
@@ -112,12 +113,19 @@ type Routes struct {
 	others  []*Peer          // the other nodes by name, beginning after this one, so that turns differ by node
 }
 
+// Backup returns the backup of a partition, or nil. It may take a lock, so it is not for ordinary decisions.
+func (r *Routes) Backup(partition int) *Peer {
+	if r.placement == nil {
+		return nil
+	}
+	return r.peers[r.placement.backup(partition)]
+}
+
 // New returns the part of a node that has met nobody yet. Without a network, the node owns all partitions.
 func New(cfg Config) *Members {
 	m := &Members{cfg: cfg, Self: &Peer{Name: cfg.Node}, ready: make(chan struct{})}
 	r := &Routes{Owners: make([]*Peer, cfg.Partitions), Sharers: []string{cfg.Node}, process: cfg.Process,
 		grace: cfg.Grace, peers: map[string]*Peer{cfg.Node: m.Self}, alive: map[uint64]*Peer{cfg.Process: m.Self}}
-	r.Backups = make([]*Peer, cfg.Partitions)
 	if cfg.Network == nil {
 		r.Owners = slices.Repeat([]*Peer{m.Self}, len(r.Owners))
 		close(m.ready)

@@ -157,11 +157,10 @@ func (m *Members) publish(r Routes) {
 	}
 	r.others = r.peersAfter(m.cfg.Node)
 	r.Owners = make([]*Peer, len(r.Owners))
-	r.Backups = make([]*Peer, len(r.Owners))
+	r.placement = m.placement
 	if m.placement != nil {
 		for i := range r.Owners {
 			r.Owners[i] = r.peers[m.placement.owner(i)]
-			r.Backups[i] = r.peers[m.placement.backup(i)]
 		}
 	}
 	m.routes.Store(&r)
