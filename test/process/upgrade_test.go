@@ -1,0 +1,272 @@
+package process
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
+)
+
+// buildPrevious builds the program from the commit in testdata/previous-commit.
+func buildPrevious(t *testing.T) (program string) {
+	text, err := os.ReadFile("testdata/previous-commit")
+	if err != nil {
+		t.Fatal(err)
+	}
+	commit := strings.TrimSpace(string(text))
+	shallow, err := exec.Command("git", "rev-parse", "--is-shallow-repository").Output()
+	if err != nil || strings.TrimSpace(string(shallow)) != "false" {
+		t.Skipf("the previous build needs git, and a clone with the whole history that has the commit %s", commit)
+	}
+	dir := t.TempDir()
+	run := func(in, name string, args ...string) {
+		cmd := exec.Command(name, args...)
+		cmd.Dir = in
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("building the commit of testdata/previous-commit: %v: %v\n%s", cmd, err, out)
+		}
+	}
+	run("../..", "git", "archive", "-o", filepath.Join(dir, "source.tar"), commit)
+	run(dir, "tar", "-xf", "source.tar")
+	run(dir, "go", "build", "-buildvcs=false", "-o", "previous", "./cmd/jatah")
+	return filepath.Join(dir, "previous")
+}
+
+const (
+	quotaKeys  = 30
+	quotaBurst = 30_000
+)
+
+// upgradeRig is three nodes with state files behind a load balancer, and what their users have been told.
+type upgradeRig struct {
+	*testing.T
+	dir   string
+	binds []string
+	nodes [3]upgradeNode
+
+	used     [quotaKeys]atomic.Int64 // tokens of the limit "quota"
+	counted  atomic.Int64            // by INCR
+	requests atomic.Int64
+}
+
+type upgradeNode struct {
+	serving sync.RWMutex // locked while the node is out of the load balancer
+	*server
+	api     *client.Client
+	redis   net.Conn
+	replies *bufio.Reader
+}
+
+// start runs a program as node i, without waiting until it is ready.
+func (u *upgradeRig) start(i int, program string) {
+	name, n := fmt.Sprint("n", i+1), &u.nodes[i]
+	n.server = launchCommand(u.T, exec.Command(program, "serve", "--log-format", "json", "--node", name,
+		"--bind", u.binds[i], "--join", strings.Join(u.binds, ","), "--expect", "3", "--http", "127.0.0.1:0",
+		"--redis", "127.0.0.1:0", "--state-dir", filepath.Join(u.dir, name),
+		"--limit", fmt.Sprint("quota=1/d,burst=", quotaBurst), "--limit", "api=10000/s"))
+	n.http, _ = n.waitLog("answering HTTP")["http"].(string)
+	redis, _ := n.waitLog("answering Redis")["redis"].(string)
+	var err error
+	n.api, err = client.New(client.Config{Addrs: []string{n.http}, HTTP: http.DefaultClient})
+	u.must(err)
+	n.redis, err = net.Dial("tcp", redis)
+	u.must(err)
+	n.replies = bufio.NewReader(n.redis)
+}
+
+func (u *upgradeRig) must(err error) {
+	u.Helper()
+	if err != nil {
+		u.Fatal(err)
+	}
+}
+
+func (u *upgradeRig) startAll(program string) {
+	for i := range u.nodes {
+		u.start(i, program)
+	}
+	for i := range u.nodes {
+		u.nodes[i].waitReady()
+		u.nodes[i].waitTable(len(u.nodes))
+	}
+}
+
+var droppedAsMalformed = regexp.MustCompile(`jatah_packets_dropped_total\{reason="malformed"\} (\d+)`)
+
+// stop ends node i. It must have understood all messages and files.
+func (u *upgradeRig) stop(i int) {
+	n := &u.nodes[i]
+	response, err := http.Get("http://" + n.http + "/metrics")
+	u.must(err)
+	metrics, err := io.ReadAll(response.Body)
+	u.must(errors.Join(err, response.Body.Close(), n.redis.Close()))
+	if dropped := droppedAsMalformed.FindSubmatch(metrics); dropped == nil || string(dropped[1]) != "0" {
+		u.Errorf("n%d has dropped malformed messages: %q", i+1, dropped)
+	}
+	http.DefaultClient.CloseIdleConnections()
+	terminate(u.T, n.server)
+	if entry := n.findLog("the state file cannot be used"); entry != nil {
+		u.Errorf("n%d: %v", i+1, entry)
+	}
+}
+
+// add adds to a counter of the Redis port. One goroutine at a time may call it for a node.
+func (n *upgradeNode) add(amount int) (sum int64, err error) {
+	fmt.Fprintf(n.redis, "INCRBY counter %d\r\n", amount)
+	reply, err := n.replies.ReadString('\n')
+	if _, scanErr := fmt.Sscanf(reply, ":%d", &sum); scanErr != nil {
+		return 0, errors.Join(err, fmt.Errorf("INCRBY answers %q", reply))
+	}
+	return sum, nil
+}
+
+// use sends the requests of one user to a node. All are within their limits.
+func (u *upgradeRig) use(n *upgradeNode, user int) error {
+	n.serving.RLock()
+	defer n.serving.RUnlock()
+	for _, limit := range []string{"quota", "api"} {
+		if d, err := n.ask(http.DefaultClient, limit, fmt.Sprint("user-", user)); err != nil || !d.Allowed {
+			return errors.Join(err, fmt.Errorf("%s refuses user %d: %+v", limit, user, d))
+		}
+	}
+	u.used[user].Add(1)
+	if _, err := n.add(1); err != nil {
+		return err
+	}
+	u.counted.Add(1)
+	u.requests.Add(1)
+	return nil
+}
+
+// load uses all nodes until stop is called.
+func (u *upgradeRig) load() (stop func()) {
+	var stopped atomic.Bool
+	var users sync.WaitGroup
+	for i := range u.nodes {
+		users.Go(func() {
+			for user := i; !stopped.Load(); user++ {
+				if err := u.use(&u.nodes[i], user%quotaKeys); err != nil {
+					u.Errorf("at n%d: %v", i+1, err)
+					return
+				}
+				time.Sleep(5 * time.Millisecond)
+			}
+		})
+	}
+	return func() {
+		stopped.Store(true)
+		users.Wait()
+	}
+}
+
+// replace restarts node i with another program.
+func (u *upgradeRig) replace(i int, program string) {
+	n := &u.nodes[i]
+	n.serving.Lock()
+	defer n.serving.Unlock()
+	u.stop(i)
+	u.start(i, program)
+	n.waitReady()
+	n.waitTable(len(u.nodes))
+}
+
+// roll replaces one node after the other under load. Each mix of builds serves some hundred requests.
+func (u *upgradeRig) roll(program string) {
+	stop := u.load()
+	defer stop()
+	serve := func() {
+		enough := u.requests.Load() + 10*quotaKeys
+		wait(u.T, "requests", func() bool { return u.requests.Load() >= enough || u.Failed() })
+	}
+	serve()
+	for i := range u.nodes {
+		u.replace(i, program)
+		serve()
+	}
+}
+
+// has waits until each node says that a key has so many tokens. A debt may still be on its way.
+func (u *upgradeRig) has(limit, key string, want int64) {
+	u.Helper()
+	for i := range u.nodes {
+		var state client.State
+		var err error
+		for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+			state, err = u.nodes[i].api.Peek(u.Context(), client.Request{Limit: limit, Key: client.Key{key}})
+			if err == nil && state.Remaining == want {
+				break
+			}
+		}
+		if err != nil || state.Remaining != want {
+			u.Fatalf("%s of %s has %d tokens at n%d, want %d: %v", key, limit, state.Remaining, i+1, want, err)
+		}
+	}
+}
+
+// survives makes a limit, an override and a reservation, and checks all state after a change.
+func (u *upgradeRig) survives(name string, change func()) {
+	u.Log(name)
+	ctx, api := u.Context(), u.nodes[0].api
+	_, err := api.PutLimit(ctx, client.Limit{Name: name, Rate: "10/d"})
+	u.must(err)
+	override := client.LiveOverride{Limit: name, Key: "vip"}
+	override.Rate = "50/d"
+	_, err = api.SetOverride(ctx, override)
+	u.must(err)
+	held, _, err := api.Reserve(ctx, client.Request{Limit: name, Key: client.Key{"job"}, Cost: 8}, time.Hour)
+	u.must(err)
+
+	change()
+
+	u.has(name, "vip", 50)
+	u.has(name, "job", 2)
+	_, err = u.nodes[1].api.Reservation(held.ID()).Commit(ctx, 3)
+	u.must(err)
+	u.has(name, "job", 7)
+	for user := range u.used {
+		u.has("quota", fmt.Sprint("user-", user), quotaBurst-u.used[user].Load())
+	}
+	if sum, err := u.nodes[2].add(0); err != nil || sum != u.counted.Load() {
+		u.Fatalf("the Redis counter is %d, want %d: %v", sum, u.counted.Load(), err)
+	}
+}
+
+func TestAnUpgradeAndItsRollbackLoseNothing(t *testing.T) {
+	longer.Only(t)
+	needProcesses(t)
+	previous := buildPrevious(t)
+	u := &upgradeRig{T: t, dir: t.TempDir(), binds: lastingPorts(t, 3)}
+	stopAll := func() {
+		for i := range u.nodes {
+			u.stop(i)
+		}
+	}
+	u.startAll(previous)
+	u.survives("upgrade", func() { u.roll(binary) })
+	u.survives("rollback", func() { u.roll(previous) })
+	// In a roll, the nodes hand their keys over. Only a stop of all shows that the builds read each other's files.
+	u.survives("upgrade-by-files", func() {
+		stopAll()
+		u.startAll(binary)
+	})
+	u.survives("rollback-by-files", func() {
+		stopAll()
+		u.startAll(previous)
+	})
+	stopAll()
+	t.Logf("%d requests to each limit and to the Redis port", u.requests.Load())
+}
