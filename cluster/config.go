@@ -25,8 +25,9 @@ const Never = time.Duration(math.MaxInt64)
 // DefaultPort is used where an address of Bind or Join has no port.
 const DefaultPort = 7946
 
-// Protocol is the version of the messages between nodes. This build speaks only this version. A later build may speak
-// several. Two nodes can join if they have a version in common: see Member.Protocol.
+// Protocol is the version of the messages between nodes. This build speaks only this version. New fields and new kinds
+// of messages do not change it. A later build may speak several. Two nodes can join if they have a version in common:
+// see Member.Protocol.
 const Protocol = 13
 
 const delegateProtocol = 2

@@ -25,6 +25,6 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # the step apidiff compares with the last release
+          fetch-depth: 0 # apidiff and the test of upgrades need earlier commits
           persist-credentials: false
       - run: .ci/run
