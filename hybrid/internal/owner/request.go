@@ -133,7 +133,7 @@ const (
 	Full                      // no room for a new key or reservation
 	Conflict                  // the memo of Request.Once belongs to another request
 	Crowded                   // no room for the memo of Request.Once
-	Unsupported               // not carried out: the owner is too old for the operation or the rule. Read makes it a Retry.
+	Unsupported               // the owner does not know the operation or the rule; Read makes it a Retry
 	Unknown                   // never sent by an owner: the call failed, and may have been carried out
 )
 
