@@ -87,7 +87,7 @@ var mutants = []mutant{
 	{"unconfirmed uses are bounded", "internal/owner/policy.go",
 		"/int64(nodes-1)", "/int64(max(1, nodes-2))", "TestUnconfirmedUsesAreBounded"},
 	{"a quiet link stops renewing", "internal/standing/link.go",
-		" && now < l.usedAt+keepLeases*cfg.Lease", "", "TestAQuietLinkRenewsForAWhileAndThenSendsNothing"},
+		" && l.inUse(now)", "", "TestAQuietLinkRenewsForAWhileAndThenSendsNothing"},
 	{"a near key is listed", "internal/owner/standing.go",
 		"!k.hasStanding() || k.available() >= k.policy.reserve()", "true", "TestAConfirmationDoesNotRenewANearKey"},
 	{"an answer does not confirm a near key", "internal/standing/report.go",
