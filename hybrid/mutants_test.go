@@ -76,6 +76,8 @@ var mutants = []mutant{
 		"now < stored.Expires", "false", "TestTheNodesPoolTheirShares"},
 	{"a stand-in serves only briefly", "internal/fallback/standin.go",
 		"since == 0 ||", "true ||", "TestAShareRefills"},
+	{"a take is not counted against itself", "internal/owner/request.go",
+		"balanceAt < u.Since", "true", "TestATakeIsNotCountedAgainstItself"},
 	{"a debt is paid", "debt.go",
 		"if obsolete {", "if obsolete || true {", "TestAGreedyKeyPaysItsDebt"},
 	{"a debt refills", "internal/owner/tokens.go",

@@ -109,8 +109,10 @@ func TestThePoolGetsTokensBack(t *testing.T) {
 	elsewhere.passes(10)
 	all := third.e.TakeAll(third.ctx(), []Take{u.wants(50), elsewhere.wants(1)})
 	u.check(!all.OK && all.Decisions[0].Source == SourceShare, "%+v", all)
+	w.sleep(roundTrip) // nobody waits until the stand-in has the tokens back
 	u.passes(50)
 	u.refund(50)
+	w.sleep(roundTrip)
 	u.passes(90)
 	u.refused(1)
 }
