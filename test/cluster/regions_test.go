@@ -2,6 +2,7 @@ package clustertest
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -102,6 +104,15 @@ func (r regions) play() {
 	users.Wait()
 }
 
+// wantDistanceNoted checks whether the doctor has a note on the distance.
+func (r regions) wantDistanceNoted(want bool) {
+	d, err := r.Node(1).Inspect().Doctor(r.t.Context())
+	noted := slices.ContainsFunc(d.Findings, func(f inspect.Finding) bool { return f.Check == "distance" && f.Note })
+	if err != nil || noted != want {
+		r.t.Errorf("the doctor finds %+v, %v; want a note on the distance: %t", d.Findings, err, want)
+	}
+}
+
 func TestRegionsKeepThePromises(t *testing.T) {
 	const ms = time.Millisecond
 	cases := []struct{ oneWay, interval time.Duration }{{70 * ms, 0}, {5 * ms, 0}, {20 * ms, 0}, {150 * ms, 250 * ms}}
@@ -114,6 +125,7 @@ func TestRegionsKeepThePromises(t *testing.T) {
 				r := startRegions(t, c.interval)
 				r.setDistance(c.oneWay)
 				r.play()
+				r.wantDistanceNoted(c.oneWay >= 10*ms)
 			})
 		})
 	}
