@@ -81,7 +81,8 @@ func TestVerdictCountsBothPromisesInEachPhase(t *testing.T) {
 		want     string
 	}{
 		"a share":           {share, at(5*second, 4, byFallback), true, "beyond the limit 0 4 0"},
-		"more than a share": {share, at(5*second, 7, byFallback), false, "beyond the limit 0 7 0"},
+		"two stand-ins too": {share, at(5*second, 25, byFallback), true, "beyond the limit 0 25 0"},
+		"more than these":   {share, at(5*second, 27, byFallback), false, "beyond the limit 0 27 0"},
 		"wait has no share": {wait, at(second, 4, byFallback), false, "beyond the limit 4 0 0"},
 		"allow":             {allow, at(5*second, 15, byFallback), true, "not judged"},
 		"confirmed":         {wait, at(5*second, 2, record{}), false, "ada got 2 more than promised"},
