@@ -27,4 +27,6 @@ jobs:
         with:
           fetch-depth: 0 # apidiff and the test of upgrades need earlier commits
           persist-credentials: false
+      # The runner's user owns the checkout. Git would refuse it to root, and the test of upgrades would be skipped.
+      - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run
