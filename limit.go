@@ -61,7 +61,7 @@ type Fallback = hybrid.Fallback
 
 // The fallbacks of a limit.
 const (
-	FallbackShare = hybrid.FallbackShare // allow this node's share of the limit, and charge it later; the default
+	FallbackShare = hybrid.FallbackShare // a stand-in or this node's share decides; charged later; the default
 	FallbackWait  = hybrid.FallbackWait  // fail with ErrUndecided until an owner answers
 	FallbackDeny  = hybrid.FallbackDeny  // deny every request
 	FallbackAllow = hybrid.FallbackAllow // allow every request

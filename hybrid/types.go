@@ -46,7 +46,7 @@ type Fallback uint8
 
 // The fallbacks of a limit.
 const (
-	FallbackShare Fallback = iota // a small bucket of the node's own; what it lets in is owed
+	FallbackShare Fallback = iota // a stand-in, or a small bucket of the node's own; what they let in is owed
 	FallbackWait                  // refuse with ErrUndecided
 	FallbackDeny                  // refuse
 	FallbackAllow                 // admit

@@ -8,7 +8,7 @@ const $ = (id) => document.getElementById(id);
 const meanings = {
 	local: "in the node's own memory",
 	owner: "by asking the node that has the key",
-	share: "by fallback, from a small reserve",
+	share: "by fallback, and counted later",
 	deny: "refused by fallback",
 	allow: "let through by fallback",
 };

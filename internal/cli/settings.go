@@ -25,7 +25,7 @@ var purposes = map[string]string{
 	"cluster.bind": "the address for UDP and TCP between nodes (in a cluster, default " + config.DefaultBind +
 		")",
 	"cluster.sync_interval": "the time between reports to owners; equal on all nodes (default 100ms)",
-	"cluster.ask_timeout":   "how long a decision waits for the owner of its key (default 50ms)",
+	"cluster.ask_timeout":   "the least wait for a key's owner; it grows with the round trip (default 50ms)",
 	"cluster.grace": "how long nodes without a majority wait before they start their own cluster, " +
 		"or never (default 60s)",
 	"tls.client_auth": "with --tls-client-ca: require a certificate, or only request one",
