@@ -19,6 +19,7 @@ overflow: deny                # what a new key gets when that is full: deny, all
 
 cluster:
   name: jatah                 # nodes of other clusters are ignored
+  # zone: eu-west-1a          # backups then lie in another zone; set it on all nodes or on none
   bind: 10.0.0.1:7946         # UDP and TCP between the nodes
   join: [10.0.0.1:7946, 10.0.0.2:7946, 10.0.0.3:7946]
   secret_file: /etc/jatah/secret # (umask 077; jatah key new > /etc/jatah/secret); change it with: jatah key rotate
