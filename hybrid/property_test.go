@@ -186,7 +186,7 @@ func TestRulesAreUsedUp(t *testing.T) {
 }
 
 func TestDailyQuotasUnderOverlappingFaults(t *testing.T) {
-longer.Only(t)
+	longer.Only(t)
 	for i, s := range dayLimits()[4:8] {
 		eachSeed(t, s.Name, func(t *testing.T, seed uint64) {
 			w := newWorld(t, 4*seed+uint64(i), 5, s.in(Hybrid, FallbackWait), 8)

@@ -170,7 +170,7 @@ func TestTombstonesOvertakeTheEndOfAHandOff(t *testing.T) {
 
 // Each node stops with another table. One file is lost, and the nodes start in every order.
 func TestFilesOfASlowStopAddUp(t *testing.T) {
-longer.Only(t)
+	longer.Only(t)
 	for lost := range 3 {
 		for _, order := range [][]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}} {
 			t.Run(fmt.Sprint(lost, order), func(t *testing.T) {

@@ -85,7 +85,7 @@ func TestRushesKeepBothPromises(t *testing.T) {
 }
 
 func TestRushesDuringPlannedChanges(t *testing.T) {
-longer.Only(t)
+	longer.Only(t)
 	for _, change := range []rune{faultJoin, faultLeave, faultRolling} {
 		eachRush(t, string(change), 3, func(t *testing.T, seed uint64, rule string) {
 			w, nodes := rushWorld(t, seed, rule, 3)
@@ -99,7 +99,7 @@ longer.Only(t)
 
 // These limits are too slow for granted credit, whose last uses count under the new limit.
 func TestRushesDuringChangesOfTheLimit(t *testing.T) {
-longer.Only(t)
+	longer.Only(t)
 	for i, format := range []string{"%d/m", "%d/40s,algorithm=fixed_window", "%d/40s,algorithm=sliding_log",
 		"%d/40s+600/5m"} {
 		eachSeed(t, fmt.Sprint(i), func(t *testing.T, seed uint64) {

@@ -34,7 +34,7 @@ func (r *rig) nodeOf(key string) int {
 }
 
 func TestFlushStaysDone(t *testing.T) {
-longer.Only(t)
+	longer.Only(t)
 	faults := map[string]func(r *rig, owner int, flush func()){
 		"crash right after the reply": func(r *rig, owner int, flush func()) {
 			flush()

@@ -67,7 +67,7 @@ func (b *bubble) traffic(d time.Duration) (packets, bytes float64) {
 
 // Idle nodes exchange one packet each way per pair and tick, and the leases. Load does not multiply this traffic.
 func TestTrafficBetweenNodes(t *testing.T) {
-longer.Only(t)
+	longer.Only(t)
 	for _, n := range []int{3, 10} {
 		inBubble(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1000), Burst: 1000}, 10, func(b *bubble) {
 			b.start(n)

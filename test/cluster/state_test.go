@@ -202,7 +202,7 @@ func TestLateStateFilesAreChargedOnce(t *testing.T) {
 
 // A power cut forgets only the use since the last write.
 func TestPowerCutForgetsOneInterval(t *testing.T) {
-longer.Only(t)
+	longer.Only(t)
 	allModes(t, func(t *testing.T, limit jatah.Limit) {
 		if limit.Mode == jatah.Strict {
 			limit.Fallback = jatah.FallbackWait

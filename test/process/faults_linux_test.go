@@ -146,7 +146,7 @@ func TestPausesOfOwnerAndAsker(t *testing.T) {
 // The owner is killed and comes back under its name. In one case it was declared dead, and has another address. In the
 // other case no member has noticed, and it has the same address.
 func TestAKilledOwnerComesBackUnderItsName(t *testing.T) {
-longer.Only(t)
+	longer.Only(t)
 	besideOthers(t)
 	r := newRig(t, 3, kinds())
 	owner := r.rng.IntN(3)

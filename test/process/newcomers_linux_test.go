@@ -125,7 +125,7 @@ func logins(t *testing.T, servers []*server, tries int, want bool) {
 
 // Requests come from the first moment. They get 503 until the node is ready, and then the whole limit.
 func TestInnocentsAtAColdStart(t *testing.T) {
-longer.Only(t)
+	longer.Only(t)
 	besideOthers(t)
 	ports, begin := lastingPorts(t, 6), time.Now()
 	var servers []*server
