@@ -28,9 +28,10 @@ func buildPrevious(t *testing.T) (program string) {
 		t.Fatal(err)
 	}
 	commit := strings.TrimSpace(string(text))
-	shallow, err := exec.Command("git", "rev-parse", "--is-shallow-repository").Output()
-	if err != nil || strings.TrimSpace(string(shallow)) != "false" {
-		t.Skipf("the previous build needs git, and a clone with the whole history that has the commit %s", commit)
+	// A shallow clone or a copy of the source lacks the commit. The workflow on GitHub must not go without it.
+	hasCommit := exec.Command("git", "cat-file", "-e", commit).Run() == nil
+	if !hasCommit && os.Getenv("GITHUB_ACTIONS") == "" {
+		t.Skipf("the previous build needs git, and a clone whose history has the commit %s", commit)
 	}
 	dir := t.TempDir()
 	run := func(in, name string, args ...string) {
