@@ -66,6 +66,9 @@ func (r *Reader) End(outer Outer) {
 	}
 }
 
+// Unknown returns the fields of the group that have not been read, without a copy. Call it just before End.
+func (r *Reader) Unknown() Unknown { return r.unread() }
+
 // CutGroup returns the fields of the group with which b begins, and the bytes after it.
 func CutGroup(b []byte) (fields, rest []byte, ok bool) {
 	if len(b) == 0 || b[0] != GroupCode {

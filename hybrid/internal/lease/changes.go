@@ -97,7 +97,11 @@ func (m *Member) admit(members []Entry) []Entry {
 // isLeaving says that this member is Leaving, or that another process has its name in the table.
 func (m *Member) isLeaving() bool {
 	i, ok := search(m.known.Members, m.self.Name)
-	return ok && m.known.Members[i] != m.self
+	if !ok {
+		return false
+	}
+	e := m.known.Members[i] // another version may have written it, so its other fields may differ from m.self
+	return e.Leaving || e.id != m.self.id
 }
 
 // candidates returns the other members that may vote, the best first.

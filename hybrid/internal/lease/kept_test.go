@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"bytes"
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/testkit/kept"
@@ -40,9 +41,29 @@ func TestKeptBytesOfAState(t *testing.T) {
 		if got == nil {
 			return state{}, wire.ErrMalformed
 		}
+		if again := w.encodeState(*got).encoded; !bytes.Equal(again, b) {
+			t.Errorf("a voter reads %+q, and passes on %+q", b, again)
+		}
 		got.encoded = nil
+		got.later = ""
+		for _, entries := range [][]Entry{got.Members, got.Before, got.voters, got.outgoing} {
+			for i := range entries {
+				entries[i].later = ""
+			}
+		}
 		return *got, nil
 	})
 	kept.Value(t, "raft-id", n1.id)
 	kept.Written(t, "raft-context", encodeTime(1e18))
+}
+
+func TestAFieldOfALaterVersionDoesNotMakeAMemberLeave(t *testing.T) {
+	var m Member
+	m.self = newEntry(Peer{"n1", 11}, 0)
+	listed := m.self
+	listed.later = "\x00"
+	m.known = &state{Table: &Table{Members: []Entry{listed}}}
+	if m.isLeaving() {
+		t.Error("the member takes its own entry for that of another process")
+	}
 }

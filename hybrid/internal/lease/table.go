@@ -20,7 +20,8 @@ type Entry struct {
 	Leaving bool   // the member owns nothing any more
 
 	incarnation uint64 // how often the process had begun anew
-	id          uint64 // for Raft; it follows from Peer and life
+	id          uint64 // for Raft; it follows from Peer and incarnation
+	later       string // the fields of a later version; they stay with the member from table to table
 }
 
 func newEntry(p Peer, incarnation uint64) Entry {
@@ -38,6 +39,10 @@ type Table struct {
 	Lapsed           []string // those of Before that were removed although they may be alive
 
 	seniority []int // the places of all Members, in the order of Seniority
+
+	// later has the fields of a later version. A voter encodes each table anew, and must not drop them.
+	// Otherwise two members could get different tables of the same version.
+	later string
 }
 
 // Seniority returns the names of the members in the order in which they joined. Those of one table are sorted.

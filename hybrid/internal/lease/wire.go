@@ -129,6 +129,15 @@ func (w *codec) name(s *string) {
 	}
 }
 
+// later passes on the fields that a later version has added to a group. It must come last in the group.
+func (w *codec) later(fields *string) {
+	if w.reading {
+		*fields = string(w.in.Unknown())
+	} else {
+		w.out.Raw([]byte(*fields))
+	}
+}
+
 func list[T any](w *codec, items *[]T, each func(*T)) {
 	if !w.reading {
 		w.out.Array(len(*items))
@@ -161,6 +170,7 @@ func (w *codec) entry(e *Entry) {
 	numbers(w, &e.Process, &e.incarnation)
 	w.flags(&e.Leaving)
 	w.name(&e.Zone)
+	w.later(&e.later)
 	if w.reading {
 		e.id = newEntry(e.Peer, e.incarnation).id
 	}
@@ -199,6 +209,7 @@ func (w *codec) state(st *state) {
 	list(w, &st.seniority, func(place *int) { numbers(w, place) })
 	w.delta(&st.voters, st.Members)
 	w.delta(&st.outgoing, st.Members)
+	w.later(&st.later)
 }
 
 // encodeMessage returns the bytes of a message. The caller may keep them.
