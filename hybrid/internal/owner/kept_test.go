@@ -37,6 +37,20 @@ func TestKeptBytesOfRequests(t *testing.T) {
 	}
 }
 
+// An error would drop all other requests of the message.
+func TestALaterOperationMayHaveAnyFields(t *testing.T) {
+	var in wire.Reader
+	in.Reset(wire.Marshal(struct {
+		Op   Op
+		Text string
+	}{numOps + 1, "no flags"}))
+	r := Request{Policy: new(Policy)}
+	r.Read(&in, keptNow)
+	if in.Err() != nil || r.Op != numOps {
+		t.Errorf("read %+v: %v", r, in.Err())
+	}
+}
+
 func TestKeptBytesOfDecisions(t *testing.T) {
 	kept.Value(t, "statuses", []Status{Retry, OK, Refused, Full, Conflict, Crowded, Unsupported})
 	for name, c := range map[string]struct {

@@ -264,6 +264,10 @@ func natural(in *wire.Reader) int64 {
 func (r *Request) Read(in *wire.Reader, sent int64) {
 	defer in.End(in.Begin())
 	op := Op(min(in.Uint(), uint64(numOps)))
+	if op == numOps { // an operation of a later version, whose fields may be any
+		*r = Request{Op: op}
+		return
+	}
 	flags := in.Uint()
 	*r = Request{Op: op, Force: flags&flagForce != 0, Bound: flags&flagBound != 0}
 	r.Key = in.View()
