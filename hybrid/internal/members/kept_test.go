@@ -1,6 +1,8 @@
 package members
 
 import (
+	"fmt"
+	"hash/crc32"
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/testkit/kept"
@@ -13,4 +15,16 @@ func TestKeptBytesOfAHeartbeat(t *testing.T) {
 		in.Uint() // the kind
 		return readHeartbeat(in)
 	})
+}
+
+// Each node works out owners and backups by itself, so all versions must place alike.
+func TestKeptBytesOfPlacements(t *testing.T) {
+	for _, zones := range []string{"---", "aabbcc", "aa--", "aabcdef", "aaabbcdefg"} {
+		p := place(inZones(zones))
+		var names []byte
+		for i := range p.ring.Partitions() + 1 {
+			names = fmt.Append(names, p.owner(i), p.backup(i))
+		}
+		kept.Value(t, "placement-"+zones, crc32.ChecksumIEEE(names))
+	}
 }

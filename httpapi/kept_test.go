@@ -1,0 +1,28 @@
+package httpapi
+
+import (
+	"encoding/json"
+	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/kept"
+)
+
+// keepJSON checks that the kept JSON of a name still gives the sample.
+func keepJSON[T any](t *testing.T, name string, sample T) {
+	t.Helper()
+	now, err := json.Marshal(sample)
+	if err != nil {
+		t.Fatal(err)
+	}
+	kept.Read(t, name, now, sample, func(b []byte) (got T, err error) {
+		err = json.Unmarshal(b, &got)
+		return got, err
+	})
+}
+
+func TestKeptBytesOfPenalties(t *testing.T) {
+	kept.Value(t, "penalties-topic", penaltiesTopic)
+	keepJSON(t, "penalties-question", penaltyQuestion{Lift: true, Rule: "login", Key: []byte("k"), N: 1})
+	item := penaltyItem{Rule: "login", Key: []byte("k"), Left: 1, Level: 2, Refusals: 3}
+	keepJSON(t, "penalties-answer", penaltyAnswer{Lifted: true, Penalties: []penaltyItem{item}})
+}
