@@ -5,6 +5,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/ask"
+	"github.com/jatah-io/jatah/hybrid/internal/fallback"
 	"github.com/jatah-io/jatah/hybrid/internal/members"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
@@ -32,11 +33,17 @@ func (e *Engine) noteOutages(now int64) {
 	}
 }
 
+// outageIsShort says that a stand-in may still decide for a partition. An idle node may miss an owner only seconds
+// after a cut. So the loss of this node's lease begins an outage of all partitions.
+func (e *Engine) outageIsShort(partition int, now int64) bool {
+	return e.members.WithoutLease(now) < int64(fallback.StandInFor) && e.fallback.OutageIsShort(partition, now)
+}
+
 // findStandIn returns the node that stands in for the owner of the key, or nil.
 func (r *request) findStandIn(now int64) *members.Peer {
 	e, m := r.limit.e, r.limit.e.members
 	hasShares := r.def.spec.Fallback == FallbackShare && !r.def.Split && !r.def.Permits
-	if !hasShares || e.alone() || !m.Started() || !e.fallback.OutageIsShort(r.Partition, now) {
+	if !hasShares || e.alone() || !m.Started() || !e.outageIsShort(r.Partition, now) {
 		return nil
 	}
 	routes := m.Routes()
@@ -58,7 +65,8 @@ func (r *request) wentUnanswered(p *members.Peer, now int64) bool {
 	return waitedFor && m.HeardAt(p.Name) < r.began+(now-r.began)/2
 }
 
-// takeForStandIn returns the ask of a take that its owner has not decided. It returns nil if no stand-in is needed.
+// takeForStandIn returns the ask for a take that its owner has not decided.
+// It returns nil if there is no stand-in, or if this node knows that the take is refused.
 func (r *request) takeForStandIn(now int64) *standInAsk {
 	e := r.limit.e
 	if r.Op != owner.Take || r.Once != nil || e.closed() {
@@ -84,6 +92,7 @@ func (r *request) tellStandIn(standIn *members.Peer, now int64) {
 	r.copyForStandIn(standIn, unanswered).start(nil, now)
 }
 
+// copyForStandIn returns an ask with a copy of the request. The copy may outlive the call.
 func (r *request) copyForStandIn(standIn *members.Peer, unanswered owner.Unanswered) *standInAsk {
 	unanswered.Since -= standIn.RoundTrip() // the stand-in reads this node's times late by up to that much
 	q := &standInAsk{e: r.limit.e, request: owner.Request{StandIn: true, Policy: r.Policy, Key: strings.Clone(r.Key),
@@ -135,14 +144,16 @@ func (q *standInAsk) Answered(d *owner.Decision, now int64) {
 	}
 	switch d.Status {
 	case owner.OK, owner.Refused:
-		if q.take.refused.Load() && d.Status == owner.OK { // the answer is too late, and the tokens are not used
+		tokensAreUnused := d.Status == owner.OK && q.take.refused.Load() // the answer has come too late
+		if tokensAreUnused {
 			q.resend(owner.Refund, q.ask.To, nil, now)
 		}
 		q.take.endWithoutOwner(q.ask.To, d, now)
 	case declined:
 		m := q.e.members
 		backup := m.Routes().Backup(q.request.Partition)
-		if backup != q.ask.To && m.Answers(backup, now) && !q.take.hasEnded() {
+		backupMayStandIn := backup != q.ask.To && m.Answers(backup, now)
+		if backupMayStandIn && !q.take.hasEnded() {
 			q.resend(owner.Take, backup, q.take, now)
 			return
 		}
@@ -179,6 +190,7 @@ func (e *Engine) serveAsStandIn(now int64, r *owner.Request, d *owner.Decision) 
 		d.Status = declined
 		return
 	}
+	// The record may have counted this very request, if the owner's answer was lost.
 	record = r.Policy.Rule.Refund(record, now, r.Unanswered.In(at), bucket.Taken{})
-	*d = e.fallback.StandIn(r, record, now)
+	*d = e.fallback.StandIn(r, record, e.members.Turn(), now)
 }

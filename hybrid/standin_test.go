@@ -158,3 +158,41 @@ func TestANewOwnerWithoutRecordsDoesNotStandIn(t *testing.T) {
 	_, _, third := w.roles(moved)
 	expect(t, "passed", []int{third.burst(moved, 90)}, 50)
 }
+
+// expectOnlyShares fails if one of the nodes of an idleFleet lets in more than its share.
+func expectOnlyShares(t *testing.T, nodes []*simNode, key string) {
+	t.Helper()
+	const share = 4 // 100 tokens among 31 nodes
+	for _, n := range nodes {
+		if passed := n.burst(key, 3*share); passed > share {
+			t.Errorf("%s has let in %d, and its share is %d", n.name, passed, share)
+		}
+	}
+}
+
+// Idle nodes notice a silent owner one after the other. The last of them must still find the first pool.
+func TestAnOutageThatIsNoticedLateBringsNoSecondPool(t *testing.T) {
+	w, asker, home, key := idleFleet(t)
+	w.mute(home)
+	expect(t, "passed at first", []int{asker.burst(key, 100)}, 100)
+	w.sleep(5*sec + tick)
+	expectOnlyShares(t, w.others(key), key)
+}
+
+// The smaller side of a cut has the backup. Its nodes lose their leases, also those that do not miss the owner yet.
+func TestANodeLongWithoutLeaseAsksNoStandIn(t *testing.T) {
+	w, _, home, key := idleFleet(t)
+	_, backup, _ := w.roles(key)
+	coordinator := w.named(home.e.Info().Coordinator)
+	rest := slices.DeleteFunc(w.others(key), func(n *simNode) bool { return n == backup || n == coordinator })
+	side := append(rest[:10], backup)
+	for _, a := range side {
+		for _, b := range w.nodes {
+			if !slices.Contains(side, b) {
+				w.sever(a, b)
+			}
+		}
+	}
+	w.sleep(4 * sec)
+	expectOnlyShares(t, side, key)
+}

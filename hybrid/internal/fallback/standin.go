@@ -13,8 +13,8 @@ const (
 	// StandInFor is for how long after the start of an outage a node asks a stand-in. Later its share decides.
 	// A cut may leave a stand-in and the owner on different sides, and both must not serve the whole rate for long.
 	StandInFor = 3 * time.Second
-	// keepPool is how long a stand-in keeps an idle pool. It must outlast the outage as each node sees it.
-	// Otherwise a key would get a second pool from the same old record.
+	// keepPool is how long a stand-in keeps an idle pool, after the last node may have noticed the outage.
+	// The pool must outlast the outage as each node sees it. Otherwise the same old record would give a second pool.
 	keepPool = StandInFor + 2*time.Second
 	// repeatRefusal is how long a node repeats the refusal of a stand-in, so that a flood stays local.
 	repeatRefusal = 100 * time.Millisecond
@@ -78,21 +78,21 @@ func (t *Table) Follow(r *owner.Request, d *owner.Decision, b Balance, k int, no
 
 // StandIn carries out a take, a charge or a refund on the pool of a key. The pool is a bucket under the whole limit.
 // It begins as a copy of record, which is the state of the key as this node has it. StandIn may write over record.
-// The status is Retry if the pool cannot decide.
+// The status is Retry if the pool cannot decide. Other nodes may notice the outage up to noticeWithin later.
 //
 // Debts reach the record sooner or later, so to add the two would count tokens twice. The emptier one decides instead.
-func (t *Table) StandIn(r *owner.Request, record bucket.State, now int64) (d owner.Decision) {
+func (t *Table) StandIn(r *owner.Request, record bucket.State, noticeWithin, now int64) (d owner.Decision) {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
 	rule, pool := r.Policy.Rule, record
 	var stored keytable.Record
 	if p.pools.Get(r.Policy.Limit, r.Key, &stored) && now < stored.Expires {
-		if stored.Rule != r.Policy.Text {
+		if stored.Rule != r.Policy.Text { // the key has changed its plan, and must not get a pool for each
 			return d
 		}
 		pool = bucket.State{Updated: stored.Updated, Data: slices.Clone(stored.Data)}
-		ahead := int64(rule.Tokens(pool, now) - rule.Tokens(record, now))
-		pool = rule.Charge(pool, now, ahead)
+		beyondRecord := int64(rule.Tokens(pool, now) - rule.Tokens(record, now))
+		pool = rule.Charge(pool, now, beyondRecord) // a negative number charges nothing
 	} else if !t.roomForPool(r) {
 		return d
 	}
@@ -114,8 +114,9 @@ func (t *Table) StandIn(r *owner.Request, record bucket.State, now int64) (d own
 	d.Next = rule.Wait(pool, now, min(max(0, d.Free)+1, rule.Limit()))
 	d.ResetAfter = rule.Reset(pool, now)
 
+	keep := min(d.ResetAfter, keepPool+time.Duration(noticeWithin))
 	kept := p.pools.Put(&keytable.Record{Table: r.Policy.Limit, Key: r.Key, Rule: r.Policy.Text,
-		Updated: pool.Updated, Expires: now + int64(min(d.ResetAfter, keepPool)), Data: pool.Data}, false)
+		Updated: pool.Updated, Expires: now + int64(keep), Data: pool.Data}, false)
 	if !kept {
 		return owner.Decision{}
 	}

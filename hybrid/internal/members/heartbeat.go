@@ -99,6 +99,15 @@ func (m *Members) watches(p *Peer, now int64) bool {
 	return inUse || inDoubt || awaitsLease || p.Measuring() || len(m.Routes().others) <= fewPeers
 }
 
+// Turn returns the time between two heartbeats to an idle peer. It is 0 if this node watches all peers.
+func (m *Members) Turn() int64 {
+	peers := len(m.Routes().others)
+	if peers <= fewPeers {
+		return 0
+	}
+	return int64(peers) * int64(m.cfg.Tick)
+}
+
 // Tick sends the heartbeats that are due. leaving keeps the log quiet about the end of the lease.
 // Call it from one goroutine at a time.
 func (m *Members) Tick(now int64, leaving bool) {
