@@ -24,12 +24,17 @@ func (w *world) storm(perSecond, until int64) {
 		take := Take{Limit: n.limit, Key: w.keys[i], Cost: 1 + w.rng.Int64N(3)}
 		takes, twins = append(takes, take), append(twins, n.offer(take.Key, take.Cost))
 	}
-	n.finish(n.e.BeginAll(takes), func(all AllDecision) {
+	x := n.e.BeginAll(takes)
+	n.finish(x, func(all AllDecision) {
 		for i, d := range all.Decisions {
 			if all.Err != nil || d.OK && !all.OK { // this key is not to blame
 				d = Decision{Source: SourceDeny}
 			}
+			if standIn := x.parts[i].standIn; standIn != nil { // each take has one part
+				n.standIn = standIn.Name
+			}
 			twins[i](d)
+			n.standIn = ""
 		}
 	})
 	n.settle()
