@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 	"unicode"
+	"unicode/utf8"
 
 	"github.com/hashicorp/memberlist"
 
@@ -188,7 +189,8 @@ const maxZone = 64
 
 func checkZone(zone string) error {
 	invisible := func(r rune) bool { return unicode.IsSpace(r) || !unicode.IsGraphic(r) }
-	if len(zone) > maxZone || strings.ContainsFunc(zone, invisible) {
+	printable := utf8.ValidString(zone) && !strings.ContainsFunc(zone, invisible)
+	if len(zone) > maxZone || !printable {
 		return fmt.Errorf("%w: Zone is %.40q; write at most %d bytes without spaces, such as eu-west-1a",
 			ErrConfig, zone, maxZone)
 	}

@@ -5,6 +5,8 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -39,8 +41,9 @@ type zoned struct {
 	reservations [zoneKeys]string
 }
 
-func startZoned(t *testing.T, seed uint64, layout string) *zoned {
-	z := &zoned{Cluster: testnode.NewCluster(t, seed), t: t, rng: rand.New(rand.NewPCG(seed, 1))}
+// startZoned starts a node for each letter of the layout, which is its zone. A dash names no zone.
+func startZoned(t *testing.T, seed uint64, layout string, cfg jatah.Config) *zoned {
+	z := &zoned{Cluster: testnode.NewCluster(t, seed), t: t, cfg: cfg, rng: rand.New(rand.NewPCG(seed, 1))}
 	z.Net.Set(simnet.Conditions{DelayMin: 250 * time.Microsecond, DelayMax: 500 * time.Microsecond})
 	z.cfg.Limits = []jatah.Limit{
 		{Name: "plain", Rate: jatah.PerDay(100)},
@@ -75,8 +78,18 @@ func (z *zoned) add(zone string) *jatah.Node {
 	z.zones = append(z.zones, zone)
 	cfg := z.cfg
 	cfg.Node = fmt.Sprintf("%s-%08x", zone, z.rng.Uint32())
-	cfg.Zone = zone
+	cfg.Zone = strings.Trim(zone, "-")
 	return serveCounters(z.Open(len(z.zones), cfg))
+}
+
+// reopen starts a node that has ended again, under its name and in a zone. It does not wait for it.
+func (z *zoned) reopen(host int, zone string) *jatah.Node {
+	cfg := z.cfg
+	cfg.Node = z.Node(host).Inspect().Info().Node
+	cfg.Zone = zone
+	z.zones[host-1] = zone
+	<-z.Crash(host)
+	return serveCounters(z.Open(host, cfg))
 }
 
 // hostsOf returns the hosts of a zone.
@@ -194,7 +207,7 @@ func TestNoKeyIsLostWithAZone(t *testing.T) {
 				t.Run(fmt.Sprintf("%s/%s/%d", layout, fault.name, seed), func(t *testing.T) {
 					longer.Unless(t, i < 4)
 					synctest.Test(t, func(t *testing.T) {
-						z := startZoned(t, seed, layout)
+						z := startZoned(t, seed, layout, jatah.Config{})
 						fault.do(z, z.hostsOf("a"))
 						time.Sleep(1500 * time.Millisecond) // less than the wait for records that never come
 						z.check()
@@ -203,6 +216,61 @@ func TestNoKeyIsLostWithAZone(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestARollingRestartAddsZones(t *testing.T) {
+	longer.Only(t)
+	synctest.Test(t, func(t *testing.T) {
+		z := startZoned(t, *firstSeed, "------", jatah.Config{})
+		for i, zone := range strings.Split("abcabc", "") {
+			_ = z.Node(i + 1).Close()
+			testnode.WaitReady(t, z.reopen(i+1, zone))
+		}
+		time.Sleep(500 * time.Millisecond)
+		z.powerOff(z.hostsOf("a")...)
+		time.Sleep(1500 * time.Millisecond)
+		z.check()
+	})
+}
+
+// One of the two zones has the majority of the voters. The other one goes on after grace.
+func TestEitherOfTwoZonesHasAllKeys(t *testing.T) {
+	longer.Only(t)
+	const grace = 10 * time.Second // an idempotency key is remembered for longer
+	for _, lost := range []string{"a", "b"} {
+		synctest.Test(t, func(t *testing.T) {
+			z := startZoned(t, *firstSeed, "aabb", jatah.Config{Grace: grace})
+			z.powerOff(z.hostsOf(lost)...)
+			time.Sleep(2 * grace)
+			z.check()
+		})
+	}
+}
+
+func TestTheFilesOfTwoZonesHaveAllKeys(t *testing.T) {
+	longer.Only(t)
+	synctest.Test(t, func(t *testing.T) {
+		z := startZoned(t, *firstSeed, "aabbcc", jatah.Config{StateDir: t.TempDir(), Expect: 6})
+		for i := range z.zones {
+			z.Crash(i + 1)
+		}
+		for i := range z.zones {
+			<-z.Crash(i + 1) // the node has written its file
+		}
+		files, _ := filepath.Glob(filepath.Join(z.cfg.StateDir, "a-*.state"))
+		if len(files) != 2 {
+			t.Fatalf("the zone a has the files %v", files)
+		}
+		if err := errors.Join(os.Remove(files[0]), os.Remove(files[1])); err != nil {
+			t.Fatal(err)
+		}
+		for i, zone := range z.zones {
+			z.reopen(i+1, zone)
+		}
+		testnode.WaitReady(t, z.Nodes()...)
+		time.Sleep(3 * time.Second)
+		z.check()
+	})
 }
 
 func TestMembersShowTheirZones(t *testing.T) {
@@ -221,7 +289,7 @@ func TestMembersShowTheirZones(t *testing.T) {
 }
 
 func TestABadZoneIsRefused(t *testing.T) {
-	for _, zone := range []string{"eu west", "a\n", strings.Repeat("a", 65)} {
+	for _, zone := range []string{"eu west", "a\n", "a\xff", strings.Repeat("a", 65)} {
 		if _, err := jatah.Start(t.Context(), jatah.Config{Zone: zone}); !errors.Is(err, jatah.ErrConfig) {
 			t.Errorf("%q: %v", zone, err)
 		}
