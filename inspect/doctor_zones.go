@@ -33,12 +33,13 @@ func (w *review) checkZones() {
 		return
 	}
 	for _, zone := range slices.Sorted(maps.Keys(members)) {
+		hasHalfOfVotes := voters[zone] > 0 && 2*voters[zone] >= allVoters
 		switch {
 		case len(members) == 1:
 			w.note("zones", members[zone],
 				fmt.Sprintf("All nodes are in the zone %s. Its loss would take every key with its backup.", zone),
 				"Spread the nodes over three zones, if you have them.")
-		case voters[zone] > 0 && 2*voters[zone] >= allVoters:
+		case hasHalfOfVotes:
 			w.note("zones", members[zone],
 				fmt.Sprintf("The zone %s has %d of %s. Without it, the other nodes have no majority, "+
 					"and fallback decides until grace is over.", zone, voters[zone], countVoters(allVoters)),

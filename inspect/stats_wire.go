@@ -97,6 +97,7 @@ func gaugesOf(s *Stats) []*uint64 {
 }
 
 // levelsOf lists the numbers that may fall. On the wire they come before those of gaugesOf.
+// So this list must not grow: a new one would shift all counters for the previous release.
 func levelsOf(s *Stats) []*int {
 	return []*int{&s.Members, &s.MembersFailed, &s.TrackedKeys, &s.BusyKeys, &s.OwnedKeys, &s.LocalKeys}
 }

@@ -153,8 +153,9 @@ func (m *Member) changeVoters(r review) bool {
 	add := missing(want, st.voters, raftpb.ConfChangeAddNode)
 	remove := missing(st.voters, want, raftpb.ConfChangeRemoveNode)
 	if len(add)+len(remove) == 0 {
-		best := quotaOf(st.Members).metBy(want) // or else a member that is late now may make them better
-		if best && !m.isLeaving() {             // no need to look again until the state changes or a removal is due
+		// If the quota is not met, a member that is late now may become a voter later.
+		quotaMet := quotaOf(st.Members).metBy(want)
+		if quotaMet && !m.isLeaving() { // no need to look again until the state changes or a removal is due
 			l.balanced = st
 		}
 		return false

@@ -45,7 +45,8 @@ func (m *Members) placementOf(members []lease.Entry, seniority []string) *placem
 	p.ring = m.ringOf(names)
 	p.seniors = slices.DeleteFunc(seniority, func(name string) bool { return !p.ring.Has(name) })
 	for zone, size := range sizes {
-		if size < len(names) && len(sizes) <= maxZoneRings {
+		hasOthers := size < len(names)
+		if hasOthers && len(sizes) <= maxZoneRings {
 			inZone := func(name string) bool { return p.zones[name] == zone }
 			p.without[zone] = m.ringOf(slices.DeleteFunc(p.ring.Members(), inZone))
 		}
@@ -83,7 +84,8 @@ func (p *placement) backup(partition int) string {
 		return name
 	}
 	name, _ := p.ring.Backup(partition)
-	if zone == "" || p.zones[name] != zone {
+	sharesZone := zone != "" && p.zones[name] == zone
+	if !sharesZone {
 		return name
 	}
 	for i := range p.seniors {

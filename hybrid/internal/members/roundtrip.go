@@ -17,9 +17,9 @@ func (p *Peer) Measuring() bool { return !p.trip.Settled() }
 func (m *Members) FindFarthest(now int64) {
 	var longest int64
 	for _, p := range m.Routes().peers {
-		trip := p.RoundTrip()
-		if trip > longest && p.admitted.Load() && !m.silent(p, now) {
-			longest = trip
+		mayBeWaitedFor := p.admitted.Load() && !m.silent(p, now)
+		if mayBeWaitedFor {
+			longest = max(longest, p.RoundTrip())
 		}
 	}
 	m.Farthest.Store(longest)

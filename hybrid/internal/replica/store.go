@@ -319,7 +319,8 @@ func (s *Store) put(p *Partition, now int64, r, scratch *Record) {
 		s.cfg.Contents.Flush(p)
 	}
 	// A tombstone can meet a hand-off, at either end. Its sender has seen the record here, so a merge would undo it.
-	if p.current && !p.open && string(r.Data) == Tombstone {
+	onlyStores := p.current && !p.open // this node has the owner's last records, and decides nothing
+	if onlyStores && string(r.Data) == Tombstone {
 		p.Put(r, true)
 		return
 	}
