@@ -43,7 +43,8 @@ func (e *Engine) outageIsShort(partition int, now int64) bool {
 func (r *request) findStandIn(now int64) *members.Peer {
 	e, m := r.limit.e, r.limit.e.members
 	hasShares := r.def.spec.Fallback == FallbackShare && !r.def.Split && !r.def.Permits
-	if !hasShares || e.alone() || !m.Started() || !e.outageIsShort(r.Partition, now) {
+	inCluster := !e.alone() && m.Started()
+	if !hasShares || !inCluster || !e.outageIsShort(r.Partition, now) {
 		return nil
 	}
 	routes := m.Routes()
