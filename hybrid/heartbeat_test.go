@@ -32,7 +32,8 @@ func (n *simNode) sees(o *simNode) MemberInfo {
 func (w *world) heartbeatsIn(ticks int64, a, b *simNode) (count int64) {
 	w.lose = func(from, to *simNode, kind byte) bool {
 		forth, back := from == a && to == b, from == b && to == a
-		if kind == members.Kind && (forth || back) {
+		between := forth || back
+		if kind == members.Kind && between {
 			count++
 		}
 		return false

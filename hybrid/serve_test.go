@@ -48,7 +48,9 @@ func TestAsksShareMessagesThatFitAPacket(t *testing.T) {
 		seen := a.spy()
 		for i, u := range a.neighbours(200) {
 			a.take(u.key, s.Capacity()/2, func(Decision) {})
-			a.check(i > 0 || seen.asks == 1 && len(seen.sent[0]) < 110, "a lone ask has left as %q", seen.sent)
+			if i == 0 {
+				a.check(seen.asks == 1 && len(seen.sent[0]) < 110, "a lone ask has left as %q", seen.sent)
+			}
 		}
 		a.w.sleep(2 * roundTrip)
 		a.check(a.w.sources[SourceOwner] == 200 && seen.asks <= 12, "%v in %d messages", a.w.sources, seen.asks)

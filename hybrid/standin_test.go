@@ -123,7 +123,8 @@ func TestALateYesOfAStandInCostsNothing(t *testing.T) {
 	third.ask("k", 1)
 	muted := w.lose
 	w.lose = func(from, to *simNode, kind byte) bool {
-		return muted(from, to, kind) || from == backup && kind == ask.Kind
+		askOfBackup := from == backup && kind == ask.Kind
+		return muted(from, to, kind) || askOfBackup
 	}
 	if d := third.ask("k", 80); d.OK {
 		t.Fatalf("the share has let 80 in: %+v", d)

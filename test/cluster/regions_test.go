@@ -59,7 +59,8 @@ func (r regions) admitted(limit, key string, n int, gap time.Duration, hosts ...
 			if d.OK {
 				ok.Add(1)
 			}
-			if d.Err != nil || (d.Source != jatah.SourceLocal && d.Source != jatah.SourceOwner) {
+			byFallback := d.Source != jatah.SourceLocal && d.Source != jatah.SourceOwner
+			if d.Err != nil || byFallback {
 				fellBack.Add(1)
 			}
 		})
