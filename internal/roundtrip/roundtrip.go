@@ -25,7 +25,7 @@ const (
 // It falls with the first shorter sample. It rises within 2 s, if samples come four times a second or more.
 // The zero value has no sample. A Path is safe for concurrent use, and must not be copied.
 type Path struct {
-	value   atomic.Int64 // 0: no sample yet
+	value   atomic.Int64 // 0: too few samples yet
 	settled atomic.Bool
 
 	mu     sync.Mutex
@@ -40,9 +40,9 @@ func (p *Path) Add(sample, now int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	value := p.value.Load()
-	if value == 0 || sample <= value {
+	if sample <= value {
 		p.value.Store(sample)
-		p.settled.Store(value != 0) // a first sample may have met a stall
+		p.settled.Store(true)
 		p.longer = 0
 		return
 	}
@@ -52,8 +52,8 @@ func (p *Path) Add(sample, now int64) {
 	}
 	p.longer++
 	p.least = min(p.least, sample)
-	lasting := p.longer >= riseSamples && now-p.since >= riseTime
-	if lasting {
+	longEnough := value == 0 || now-p.since >= riseTime // a new node far away cannot wait a second for its first value
+	if p.longer >= riseSamples && longEnough {
 		value = p.least
 		p.value.Store(value)
 		p.longer = 0
@@ -61,10 +61,11 @@ func (p *Path) Add(sample, now int64) {
 	p.settled.Store(sample < value+max(riseNotable, value/4))
 }
 
-// Load returns the round trip, up to Max. It is 0 before the first sample.
+// Load returns the round trip, up to Max.
+// It is 0 before the fourth sample, because one slow packet must not count.
 func (p *Path) Load() int64 { return p.value.Load() }
 
-// Settled says that there are two samples or more, and that the last one was not much longer than the round trip.
+// Settled says that the last sample was not much longer than the round trip.
 func (p *Path) Settled() bool { return p.settled.Load() }
 
 // Farthest is the longest round trip to any member of the cluster. One goroutine stores it, and all may read it.

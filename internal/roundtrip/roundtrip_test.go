@@ -18,16 +18,17 @@ func TestPath(t *testing.T) {
 		settled bool
 	}{
 		{"no sample", 100, nil, 0, false},
-		{"one sample", 100, []int64{140}, 140, false},
-		{"a fall counts at once", 100, []int64{140, 140, 1}, 1, true},
-		{"jitter", 100, []int64{140, 150, 165}, 140, true},
-		{"a stall", 1000, []int64{1, 1, 900, 90}, 1, false},
-		{"stalls with good samples between them", 500, []int64{1, 300, 300, 300, 1, 300, 300, 300}, 1, false},
-		{"a backlog of less than a second", 1, append(times(2, 1), times(900, 200)...), 1, false},
-		{"a lasting rise", 100, append(times(2, 1), times(11, 140)...), 140, true},
-		{"a rise after jitter", 100, append([]int64{1, 1, 2}, times(21, 140)...), 140, true},
-		{"the least sample of a rise counts", 500, []int64{1, 150, 140, 390, 145}, 140, true},
-		{"the bound", 100, times(2, 5000), Max / ms, true},
+		{"slow first samples", 100, []int64{390, 200, 140}, 0, false},
+		{"the least of the first samples counts", 100, []int64{390, 200, 1, 2}, 1, true},
+		{"a fall counts at once", 100, append(times(4, 140), 1), 1, true},
+		{"jitter", 100, append(times(4, 140), 150, 165), 140, true},
+		{"a stall", 1000, append(times(4, 1), 900, 90), 1, false},
+		{"stalls with good samples between them", 500, append(times(4, 1), 300, 300, 300, 1, 300, 300, 300), 1, false},
+		{"a backlog of less than a second", 1, append(times(4, 1), times(900, 200)...), 1, false},
+		{"a lasting rise", 100, append(times(4, 1), times(11, 140)...), 140, true},
+		{"a rise after jitter", 100, append([]int64{1, 1, 1, 1, 2}, times(21, 140)...), 140, true},
+		{"the least sample of a rise counts", 500, append(times(4, 1), 150, 140, 390, 145), 140, true},
+		{"the bound", 100, times(4, 5000), Max / ms, true},
 	} {
 		var p Path
 		for i, sample := range c.samples {

@@ -1,7 +1,7 @@
 package members
 
 // RoundTrip returns the time of a message to the peer and back, up to roundtrip.Max.
-// It is 0 for this node, for nil, and before the first echo of a heartbeat.
+// It is 0 for this node, for nil, and before the first few echoes of heartbeats.
 func (p *Peer) RoundTrip() int64 {
 	if p == nil {
 		return 0
