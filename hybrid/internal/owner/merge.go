@@ -162,6 +162,7 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 		return older
 	}
 	k.join(other, older.Updated, undone, adopts)
+	k.addReceipts(other)
 	for _, v := range ahead {
 		if related {
 			v.dropped = v.serial - k.wholeOf(v.epoch)

@@ -170,3 +170,21 @@ func FuzzRecord(f *testing.F) {
 		}
 	})
 }
+
+// A report may hang in a cut. It then reaches an owner that has got the reported uses by a merge.
+func TestMergeKeepsReceipts(t *testing.T) {
+	for _, rule := range hundreds {
+		l := newLife(t, rule)
+		report := func() Request {
+			refilledAt := l.now + 10*int64(l.policy.Interval)
+			return Request{Op: Report, From: 7, Uses: Uses{Account: 1, Total: 10, Sent: l.now, RefilledAt: refilledAt}}
+		}
+		older := l.after(nil, report())
+		newer := l.after(nil, Request{N: 2})
+		o := l.owner(newer, older)
+		l.decide(o, report())
+		if d, _ := l.decide(o, Request{Op: Peek}); d.Used != 12 {
+			t.Errorf("%v: %d are used, want 12", l.policy.Rule, d.Used)
+		}
+	}
+}

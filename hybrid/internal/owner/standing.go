@@ -1,6 +1,7 @@
 package owner
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -39,6 +40,28 @@ func (k *key) unseen(r *Request) int64 {
 		}
 	}
 	return max(0, u.Total-counted)
+}
+
+// addReceipts takes the receipts of a record whose use k has got. Of two receipts of one node, the later one stays.
+// Without them, a report that has hung in a cut would count once more.
+func (k *key) addReceipts(other *key) {
+	for _, theirs := range other.receipts {
+		i := slices.IndexFunc(k.receipts, func(x receipt) bool { return x.holder == theirs.holder })
+		switch {
+		case i < 0:
+			k.receipts = append(k.receipts, theirs)
+		case theirs.laterThan(k.receipts[i]):
+			k.receipts[i] = theirs
+		}
+	}
+	slices.SortStableFunc(k.receipts, func(a, b receipt) int { return cmp.Compare(a.at, b.at) })
+}
+
+func (x receipt) laterThan(y receipt) bool {
+	if x.account != y.account {
+		return x.account > y.account
+	}
+	return x.total > y.total
 }
 
 // spentAt returns the time as of which the last n tokens of a request's uses count.
