@@ -100,7 +100,7 @@ var mutants = []mutant{
 	{"a lease ends", "internal/standing/account.go",
 		" && now < a.link.until.Load()", "", "TestStandingCreditEndsWithItsLease"},
 	{"a silent node is not waited for", "internal/near/holders.go",
-		"wait || now < h.recalledAt+patience", "true", "TestASilentNodeIsNotChargedAndItsLateUsesAreADebt"},
+		"wait || now < h.recalledAt+patience", "patience > 0", "TestASilentNodeIsNotChargedAndItsLateUsesAreADebt"},
 	{"the owner compares definitions", "sync.go",
 		" && def.Text == theirs.Text", "", "TestAnOwnerAcceptsOnlyItsOwnDefinition"},
 	{"a change of the limit restarts the list", "limit.go",
