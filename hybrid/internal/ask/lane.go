@@ -165,7 +165,7 @@ func Read(in *wire.Reader, reply *wire.Writer, m *members.Members, now int64,
 	from := in.Uint()
 	peer := m.Running(from)
 	ageKnown := peer == m.Self || peer.ClockKnown()
-	sent := peer.OwnTime(in.Int(), now)
+	sent := m.SentAt(from, in.Int(), now)
 	in.End(head)
 	replyHead := reply.Begin()
 	reply.Int(now)

@@ -111,6 +111,7 @@ type Routes struct {
 	peers   map[string]*Peer // the members, and the living nodes that may become members
 	alive   map[uint64]*Peer // the same by process
 	others  []*Peer          // the other nodes by name, beginning after this one, so that turns differ by node
+	gone    map[uint64]gone  // by process: the peers of the last minute that were dropped; see Members.SentAt
 }
 
 // Backup returns the backup of a partition, or nil. It may take a lock, so it is not for ordinary decisions.

@@ -137,6 +137,7 @@ func (m *Members) publish(r Routes) {
 		if p == nil {
 			p = &Peer{Name: name}
 			p.welcome(m.cfg.Now())
+			p.inheritClock(r.gone[process].peer)
 		}
 		r.peers[name], r.alive[process] = p, p
 	}
@@ -156,6 +157,7 @@ func (m *Members) publish(r Routes) {
 		r.Sharers = append(r.Sharers, m.cfg.Node)
 	}
 	r.others = r.peersAfter(m.cfg.Node)
+	r.noteGone(known, m.cfg.Now())
 	r.Owners = make([]*Peer, len(r.Owners))
 	r.placement = m.placement
 	if m.placement != nil {
