@@ -180,7 +180,8 @@ func (m *Members) Receive(now int64, r *wire.Reader) {
 		p.trip.Add(now-h.echo-h.held, now)
 		p.Heard(now)
 	}
-	if !h.isAnswer && !m.watches(p, now) {
+	needsEcho := !m.watches(p, now) || p.RoundTrip() == 0 // answers bring the first samples sooner
+	if !h.isAnswer && needsEcho {
 		var w wire.Writer
 		m.writeHeartbeat(&w, p, now, true)
 		_ = m.cfg.Network.Send(p.Name, w.Bytes()) // the peer asks again
