@@ -58,14 +58,14 @@ func (p *Path) Add(sample, now int64) {
 		p.value.Store(value)
 		p.longer = 0
 	}
-	p.settled.Store(sample < value+max(riseNotable, value/4))
+	p.settled.Store(value != 0 && sample < value+max(riseNotable, value/4))
 }
 
 // Load returns the round trip, up to Max.
 // It is 0 before the fourth sample, because one slow packet must not count.
 func (p *Path) Load() int64 { return p.value.Load() }
 
-// Settled says that the last sample was not much longer than the round trip.
+// Settled says that the round trip is known, and that the last sample was not much longer.
 func (p *Path) Settled() bool { return p.settled.Load() }
 
 // Farthest is the longest round trip to any member of the cluster. One goroutine stores it, and all may read it.

@@ -19,6 +19,7 @@ func TestPath(t *testing.T) {
 	}{
 		{"no sample", 100, nil, 0, false},
 		{"slow first samples", 100, []int64{390, 200, 140}, 0, false},
+		{"too few samples", 100, times(3, 1), 0, false},
 		{"the least of the first samples counts", 100, []int64{390, 200, 1, 2}, 1, true},
 		{"a fall counts at once", 100, append(times(4, 140), 1), 1, true},
 		{"jitter", 100, append(times(4, 140), 150, 165), 140, true},
