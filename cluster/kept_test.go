@@ -25,7 +25,8 @@ func TestKeptBytesOfMembers(t *testing.T) {
 		Forgotten: []sharedName{{Name: "n3", Proc: 3}},
 	})
 	kept.Value(t, "control", control{Op: opPing, Name: "n2", Addr: "a:1", Proc: 1 << 39, Data: []byte("data")})
-	kept.Value(t, "control-operations", []op{opLeave, opForget, opMeta, opDigest, opPing, opPush, opPull, opEcho, opFetch})
+	kept.Value(t, "control-operations",
+		[]op{opLeave, opForget, opMeta, opDigest, opPing, opPush, opPull, opEcho, opFetch})
 	kept.Value(t, "digest-answer", digestAnswer{Digest: 1 << 60})
 	kept.Value(t, "ping-answer", pingAnswer{Alive: true})
 }

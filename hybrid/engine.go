@@ -231,7 +231,8 @@ func (e *Engine) initAskers() {
 		Send:       e.callMember,
 		Wake:       e.loops.wake,
 	})
-	e.credit = credit.NewCache(credit.Config{Tick: tick, TTL: cfg.ttl(), Budget: e.budget, Farthest: &e.members.Farthest})
+	e.credit = credit.NewCache(credit.Config{Tick: tick, TTL: cfg.ttl(), Budget: e.budget,
+		Farthest: &e.members.Farthest})
 	e.asks = ask.New(ask.Config{
 		Members:    e.members,
 		Timeout:    int64(cfg.AskTimeout),

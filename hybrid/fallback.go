@@ -115,7 +115,8 @@ func (r *request) takeFromShare(known fallback.Balance, now int64) {
 		share := (r.def.spec.capacity + int64(nodes) - 1) / int64(nodes) // rounded up
 		r.answer = e.permits.share(r, min(share, known.Free))
 	case r.standIn != nil:
-		if kept := e.withRoom(func() bool { return e.fallback.Follow(&r.Request, &r.answer, known, nodes, now) }); !kept {
+		kept := e.withRoom(func() bool { return e.fallback.Follow(&r.Request, &r.answer, known, nodes, now) })
+		if !kept {
 			r.answer = owner.Decision{Status: owner.Full}
 		}
 	default:

@@ -36,7 +36,8 @@ func TestPath(t *testing.T) {
 			p.Add(sample*ms, int64(i)*c.every*ms)
 		}
 		if p.Load() != c.want*ms || p.Settled() != c.settled {
-			t.Errorf("%s: %v, settled %t; want %d ms, %t", c.name, time.Duration(p.Load()), p.Settled(), c.want, c.settled)
+			t.Errorf("%s: %v, settled %t; want %d ms, %t",
+				c.name, time.Duration(p.Load()), p.Settled(), c.want, c.settled)
 		}
 	}
 }

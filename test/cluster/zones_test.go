@@ -137,7 +137,8 @@ func (z *zoned) check() {
 		err := errors.Join(peekErr, repeat.Err, idErr, commit.Err, last.Err)
 		if err != nil || state.Remaining != 60 || !last.OK || last.Remaining != 0 {
 			report.Do(func() {
-				z.t.Errorf("key %d: plain has %d of 60 left, and the last take gives %+v: %v", i, state.Remaining, last, err)
+				z.t.Errorf("key %d: plain has %d of 60 left, and the last take gives %+v: %v",
+					i, state.Remaining, last, err)
 			})
 		}
 	})
