@@ -72,6 +72,7 @@ func (r *request) copyToSend(then func(*request)) *sentRequest {
 		Ordered: r.purpose == InOrder,
 		Heard:   r.entry.Heard(),
 		Patient: fallback == FallbackWait || fallback == FallbackDeny,
+		Pooled:  fallback == FallbackShare && r.Op == owner.Take,
 		Lasting: r.background && r.repeatable(),
 	}
 	if r.def.Split {
@@ -160,7 +161,7 @@ func (s *sentRequest) Answered(d *owner.Decision, now int64) {
 	}
 	undecided := d.Status == owner.Retry || d.Status == owner.Unknown
 	if undecided {
-		if waits := s.passToStandIn(now); waits {
+		if waits := s.passToStandIn(false, now); waits {
 			return
 		}
 	}
@@ -202,7 +203,7 @@ func (s *sentRequest) worthRepeating(outcome owner.Status) bool {
 // TimedOut turns to a stand-in or the fallback, although the owner may still carry the request out.
 // Package ask calls it.
 func (s *sentRequest) TimedOut(now int64) {
-	if waits := s.passToStandIn(now); !waits {
+	if waits := s.passToStandIn(true, now); !waits {
 		s.giveUp(now)
 	}
 }

@@ -59,11 +59,15 @@ func (r *request) findStandIn(now int64) *members.Peer {
 	return standIn
 }
 
-// wentUnanswered says that the request has waited for a node, which said nothing in the second half of that time.
+// wentUnanswered says that the request has waited for a node in vain. Either an attempt still lacks its answer, or the
+// node said nothing in the second half of that time.
 func (r *request) wentUnanswered(p *members.Peer, now int64) bool {
 	m := r.limit.e.members
 	waitedFor := r.began != 0 && p == r.to && p != m.Self && m.Available(p, now)
-	return waitedFor && m.HeardAt(p.Name) < r.began+(now-r.began)/2
+	if !waitedFor {
+		return false
+	}
+	return r.underWay || m.HeardAt(p.Name) < r.began+(now-r.began)/2
 }
 
 // takeForStandIn returns the ask for a take that its owner has not decided.
@@ -114,10 +118,12 @@ func (r *request) askStandIn(now int64, then func(*request)) *sentRequest {
 }
 
 // passToStandIn says whether a take goes on waiting, for a stand-in. The owner's answer still counts if it comes first.
-func (s *sentRequest) passToStandIn(now int64) (waits bool) {
+// underWay says that an attempt at the owner still lacks its answer.
+func (s *sentRequest) passToStandIn(underWay bool, now int64) (waits bool) {
 	var q *standInAsk
 	s.mu.Lock()
 	if !s.ended && !s.passedOn {
+		s.underWay = underWay
 		q = s.takeForStandIn(now)
 		s.passedOn = q != nil
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/ask"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 )
 
@@ -67,6 +68,46 @@ func TestRepeatedStallsCountNoTokenTwice(t *testing.T) {
 		w.mute(o)
 	}
 	expect(t, "passed in the last stall", []int{third.burst("k", 90)}, 30)
+}
+
+// The owner has let two takes in, but its answers are slow. Later it must stand in for a third take, as in a join.
+// Its pool begins with the record, so the first two takes must not count there a second time.
+func TestSlowAnswersCountNoTokenTwice(t *testing.T) {
+	for offset := int64(0); offset < tick; offset += 5 * ms { // the owner's heartbeat comes at any time of the wait
+		w := quiet(t, 5, 0, slow(90).in(Strict, FallbackShare))
+		w.sleep(offset)
+		for _, n := range w.others("k")[:2] {
+			n.askDelay = 60 * ms
+			n.take("k", 20, func(d Decision) {
+				if !d.OK {
+					t.Errorf("offset %v: a slow take was refused: %+v", time.Duration(offset), d)
+				}
+			})
+		}
+		w.sleep(tick)
+
+		o := w.owner("k")
+		var third request
+		third.init(o.limit, "k", owner.Take, 50)
+		o.e.serveAsStandIn(o.e.Now(), &third.Request, &third.answer)
+		if third.answer.Status != owner.OK {
+			t.Errorf("offset %v: the pool has %d tokens, not 50", time.Duration(offset), third.answer.Free)
+		}
+	}
+}
+
+// The owner's answer is late. The owner is heard meanwhile, so nobody else needs to decide.
+func TestATakeWaitsALittleLongerForAnOwnerThatIsHeard(t *testing.T) {
+	w := quiet(t, 5, 0, slow(90).in(Strict, FallbackShare))
+	o, backup, _ := w.roles("k")
+	heardAt := func() int64 { return backup.e.members.HeardAt(o.name) }
+	before := heardAt()
+	w.until(sec, "a heartbeat", func() bool { return heardAt() > before })
+	w.sleep(tick - 45*ms) // the next one comes just before the timeout
+	backup.askDelay = 60 * ms
+	if d := backup.ask("k", 1); d.Source != SourceOwner {
+		t.Errorf("the owner has not decided: %+v", d)
+	}
 }
 
 func TestAFloodDoesNotReachTheStandIn(t *testing.T) {

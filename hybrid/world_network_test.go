@@ -139,6 +139,9 @@ func (n *simNode) deliver(to *simNode, process uint64, kind byte, msg []byte, re
 		return
 	}
 	least := ms / 5
+	if kind == ask.Kind {
+		least += to.askDelay
+	}
 	if kind == kindLease {
 		least += to.leaseDelay
 	} else if w.lose != nil && w.lose(n, to, kind) {

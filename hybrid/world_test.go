@@ -267,6 +267,7 @@ type simNode struct {
 	left          map[uint64]bool  // the processes that it has seen leave
 	skew          int64            // its clock is so far ahead
 	leaseDelay    int64            // of the lease packets to this node
+	askDelay      int64            // likewise for asks and their answers
 	answeredAt    map[string]int64 // when each node last answered an ask
 	standIn       string           // who has stood in for the decision that begin is delivering
 	pollAt        int64            // by the engine's clock; 0: no poll is due

@@ -44,6 +44,7 @@ type Ask struct {
 	Heard   bool          // an owner has answered for the key before
 	Ordered bool          // of a batch: it should not overtake the asks before it
 	Patient bool          // a busy owner is worth waiting for, even while its answers pause
+	Pooled  bool          // a stand-in may decide it after the timeout; see answerIsNear
 	Lasting bool          // once sent, it waits for busyTimeouts, unless the owner changes or falls silent
 	Until   int64         // if set, the ask waits until then, also without an owner that answers; see afterHandOffs
 
@@ -57,6 +58,7 @@ type Ask struct {
 	lane      *lane
 	inFlight  bool // an attempt waits for its reply
 	inBacklog bool // it has found its owner busy
+	lastTry   bool // its time is over, and it only waits for the answer to the present attempt
 	prolonged bool // it has got more time once, because this node stood still
 }
 
@@ -105,7 +107,7 @@ func (c *Client) Start(a *Ask, now int64) bool {
 		a.deadline += wait // for the way to the backup
 	}
 	if a.Class == StandIn {
-		a.deadline -= wait / 5 // so the waits for owner and stand-in stay below two timeouts
+		a.deadline -= wait / 5 // so the waits for a silent owner and a silent stand-in stay below two timeouts
 	}
 	c.mu.Lock()
 	if waits := c.enqueue(a, now); !waits {
@@ -128,7 +130,7 @@ func (c *Client) Start(a *Ask, now int64) bool {
 func (c *Client) Again(a *Ask, now int64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if a.timedOut() || c.closed {
+	if a.timedOut() || a.lastTry || c.closed {
 		return false
 	}
 	c.Repeated.Add(1)
@@ -304,6 +306,10 @@ func (c *Client) worthWaiting(a *Ask, now int64) bool {
 	if a.Lasting && a.inFlight && a.lane.to == c.owner(a) {
 		return true
 	}
+	if a.Pooled && c.answerIsNear(a, wait, now) {
+		a.lastTry = true
+		return true
+	}
 	// A hand-off takes longer than an answer, and a limit that needs the backup has no fallback that lets in.
 	if a.Request.Policy.NeedsBackup && c.handOffLikely(a, now) {
 		return true
@@ -314,6 +320,14 @@ func (c *Client) worthWaiting(a *Ask, now int64) bool {
 	}
 	ownerMakesProgress := now < a.lane.answeredAt+wait
 	return a.Patient || ownerMakesProgress
+}
+
+// answerIsNear says that an attempt is under way to an owner that has just been heard. It gets half a wait more.
+// The owner may have counted the request already, and a stand-in would then count it a second time.
+func (c *Client) answerIsNear(a *Ask, wait, now int64) bool {
+	half := wait / 2
+	justHeard := now < c.cfg.Members.HeardAt(a.lane.to.Name)+half
+	return a.inFlight && justHeard && now < a.Began+wait+half
 }
 
 // handOffLikely says that the key of an ask may be on its way to a new owner.
