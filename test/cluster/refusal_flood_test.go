@@ -7,7 +7,12 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster/simnet"
 )
+
+// steady is a network whose packets all take the same time. Random delays are drawn in the order in which goroutines
+// run, so the number of asks would depend on the scheduler.
+var steady = simnet.Conditions{DelayMin: 450 * time.Microsecond, DelayMax: 450 * time.Microsecond}
 
 // A flood for a refused key does not reach the owner. A node repeats a denial for one sync interval, or for a quarter
 // of the refill time if that is shorter.
@@ -21,6 +26,7 @@ func TestAFloodOfRefusalsHardlyAsksTheOwner(t *testing.T) {
 	} {
 		t.Run(limit.Name, func(t *testing.T) {
 			inBubble(t, 1, limit, 0, func(b *bubble) {
+				b.weather(steady)
 				b.start(2)
 				flooded := b.hosts[0]
 				if b.owner("key") == flooded {
