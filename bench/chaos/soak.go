@@ -16,9 +16,16 @@ import (
 )
 
 const (
-	roundTime = 250 * time.Second // in which all keys are asked for once; the first time in half of it
+	roundTime = 250 * time.Second // in which all keys are asked for once; in half of it while records age
 	restTime  = 30 * time.Second  // for which a plateau is sampled
 )
+
+// deployments is after how many restarts of its owner a record has its full size. It has an entry for each of its last
+// seven owners: see maxVersions in package owner.
+const deployments = 6
+
+// warmUp is how many plateaus are not judged: that of fresh records, and that after the deployments.
+const warmUp = 2
 
 // plateau holds medians over restTime, summed over the nodes. It is measured after every key has been used again.
 type plateau struct {
@@ -83,50 +90,86 @@ func (r *run) soak(ctx context.Context) error {
 // turn returns how many nodes a soak restarts.
 func (r *run) turn() int { return r.o.Nodes - 1 }
 
-// restarts repeats three steps: use all keys, take samples, restart the next node.
+// restarts measures fresh records, and ages them. Then it repeats three steps until the time is over: use all keys,
+// take samples, restart the next node.
 func (r *run) restarts(ctx context.Context, end time.Duration) error {
+	r.walk.hurries.Store(true)
+	if inTime := r.awaitAllKeys(ctx, end); !inTime {
+		return ctx.Err()
+	}
+	r.rest(ctx, "the start")
+	if err := r.age(ctx, end); err != nil {
+		return err
+	}
+	r.walk.hurries.Store(false)
+
 	rng := rand.New(rand.NewPCG(r.o.Seed, 2))
 	order := rng.Perm(r.turn())
-	after := "the start"
-	for n := 1; ; n++ {
-		allKeysUsed := r.walk.walked.Load() + int64(r.o.Keys)
-		for r.walk.walked.Load() < allKeysUsed {
-			pause(ctx, time.Second)
-			if ctx.Err() != nil {
-				return ctx.Err()
-			}
-			if r.load.now() > end {
-				return nil
-			}
-		}
-		from := r.load.now()
-		pause(ctx, restTime)
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		r.rest(from, after)
+	after := fmt.Sprintf("%d deployments", deployments)
+	for n := 0; r.awaitAllKeys(ctx, end); n++ {
+		r.rest(ctx, after)
 		if r.load.now() > end {
-			return nil
+			break
 		}
-		victim := order[(n-1)%r.turn()]
-		s := Step{Number: n, Nodes: []int{victim}, For: time.Duration(rng.IntN(5000)) * time.Millisecond}
+		victim := order[n%r.turn()]
+		s := Step{Nodes: []int{victim}, For: time.Duration(rng.IntN(5000)) * time.Millisecond}
 		// A node stops in the same way in each turn. A leave and a kill leave different memory behind.
 		s.Kind = Kill
 		if victim%2 == 1 {
 			s.Kind = Restart
 		}
-		if last := len(r.steps) - 1; last >= 0 {
-			r.steps[last].until = from + restTime
-		}
+		s.Number = r.nextStep()
 		if err := r.step(ctx, s); err != nil {
 			return err
 		}
 		after = strings.Join(strings.Fields(s.String()), " ")
 	}
+	return ctx.Err()
 }
 
-// rest keeps the samples since the given moment.
-func (r *run) rest(from time.Duration, after string) {
+// age lets the records grow to their full size. It restarts the nodes of a turn, and uses all keys in between.
+func (r *run) age(ctx context.Context, end time.Duration) error {
+	for n := range deployments {
+		if n > 0 && !r.awaitAllKeys(ctx, end) {
+			return ctx.Err()
+		}
+		for node := range r.turn() {
+			s := Step{Number: r.nextStep(), Kind: Restart, Nodes: []int{node}}
+			if err := r.step(ctx, s); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// nextStep ends the quiet period of the last step, and returns the number of the next one.
+func (r *run) nextStep() int {
+	if last := len(r.steps) - 1; last >= 0 {
+		r.steps[last].until = r.load.now()
+	}
+	return len(r.steps) + 1
+}
+
+// awaitAllKeys waits until each key has been used once more. It returns false if the run ends first.
+func (r *run) awaitAllKeys(ctx context.Context, end time.Duration) bool {
+	allKeysUsed := r.walk.walked.Load() + int64(r.o.Keys)
+	for r.walk.walked.Load() < allKeysUsed {
+		pause(ctx, time.Second)
+		if ctx.Err() != nil || r.load.now() > end {
+			return false
+		}
+	}
+	return true
+}
+
+// rest waits for restTime, and keeps the samples of that time as a plateau.
+func (r *run) rest(ctx context.Context, after string) {
+	from := r.load.now()
+	pause(ctx, restTime)
+	if ctx.Err() != nil {
+		return
+	}
 	r.watch.mu.Lock()
 	defer r.watch.mu.Unlock()
 	p := plateau{from: from, to: r.load.now(), after: after, values: make(map[string]float64)}
@@ -211,7 +254,8 @@ func (r *run) judgeFlat(w io.Writer) {
 	fmt.Fprintf(w, "\n## Memory\n\nA plateau is sampled when every key has been asked for since the last node came "+
 		"back, so that every node knows again what it is to know: medians over %v, summed over the "+
 		"nodes. A turn is one restart of each other node, in the same order and manner as the turn before. "+
-		"Warm-up is the first turn. Growth is from the mean of the second turn to the mean of the last; "+
+		"A record has an entry for each of its last seven owners, so it grows with the first restarts. "+
+		"The warm-up brings it to that size. Growth is from the mean of the first turn to the mean of the last; "+
 		"more than %.0f %% is a failure, "+
 		"of goroutines and files only if it is also more than %d.\n\n", restTime, 100*flat, flatFloor)
 	fmt.Fprint(w, "| plateau | after |")
@@ -221,7 +265,7 @@ func (r *run) judgeFlat(w io.Writer) {
 	fmt.Fprint(w, " busy keys | records |\n|---|---|---|---|---|---|---|---|\n")
 	for i, p := range r.plateaus {
 		warm := ""
-		if i < r.turn() {
+		if i < warmUp {
 			warm = " (warm-up)"
 		}
 		fmt.Fprintf(w, "| %.0f – %.0f s | %s%s |", p.from.Seconds(), p.to.Seconds(), p.after, warm)
@@ -230,7 +274,7 @@ func (r *run) judgeFlat(w io.Writer) {
 		}
 		fmt.Fprintf(w, " %.0f | %.0f |\n", p.values[mBusy], p.values[mRecords])
 	}
-	warm := r.plateaus[min(r.turn(), len(r.plateaus)):]
+	warm := r.plateaus[min(warmUp, len(r.plateaus)):]
 	fmt.Fprintln(w)
 	n := r.turn()
 	if len(warm) < 2*n {

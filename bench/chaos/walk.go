@@ -19,6 +19,8 @@ type walk struct {
 	passes atomic.Int64
 	walked atomic.Int64 // takes in all; any len(took) of them in a row are of all keys
 	once   int          // new keys so far
+
+	hurries atomic.Bool // run is twice as fast
 }
 
 // A request has walkBatch takes from keys that stay, and onceBatch takes from new keys.
@@ -27,23 +29,21 @@ const (
 	onceBatch = 100
 )
 
-// run visits the given number of keys a second until ctx ends. The first round is twice as fast.
+// run visits the given number of keys a second until ctx ends.
 func (w *walk) run(ctx context.Context, perSecond float64) {
+	due := time.Now()
 	for ctx.Err() == nil {
-		begin := time.Now()
-		sent := 0
-		speed := 2.0
-		if w.passes.Load() > 0 {
-			speed = 1
-		}
 		for first := 0; first < len(w.took) && ctx.Err() == nil; first += walkBatch {
 			n := min(walkBatch, len(w.took)-first)
 			w.batch(ctx, first, n)
-			sent += n
 			w.walked.Add(int64(n))
-			due := begin.Add(time.Duration(float64(sent) / (perSecond * speed) * float64(time.Second)))
-			if late := time.Since(due); late > time.Second { // what could not be sent is not made up for
-				begin = begin.Add(late)
+			gap := time.Duration(float64(n) / perSecond * float64(time.Second))
+			if w.hurries.Load() {
+				gap /= 2
+			}
+			due = due.Add(gap)
+			if time.Since(due) > time.Second { // what could not be sent is not made up for
+				due = time.Now()
 			}
 			pause(ctx, time.Until(due))
 		}
