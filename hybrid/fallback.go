@@ -31,7 +31,7 @@ func (r *request) fallBack(now int64) {
 		r.failUndecided()
 		return
 	}
-	known := r.known(e.asks.Unanswered(&r.Request, r.to), now)
+	known := r.known(r.unanswered(), now)
 	r.describeKnown(known, now)
 	switch r.Op {
 	case owner.Take, owner.Acquire:
@@ -146,6 +146,11 @@ func (e *Engine) sharers(now int64) int {
 		return 1
 	}
 	return nodes
+}
+
+// unanswered returns the tokens of the key that its owner may have counted without this node's knowledge.
+func (r *request) unanswered() owner.Unanswered {
+	return r.limit.e.asks.Unanswered(&r.Request, cmp.Or(r.awaited, r.to))
 }
 
 // known returns the last balance that this node knows of the key, less the credit that it has spent since.

@@ -77,7 +77,7 @@ var mutants = []mutant{
 	{"a stand-in serves only briefly", "internal/fallback/standin.go",
 		"since == 0 ||", "true ||", "TestAShareRefills"},
 	{"an owner does not stand in for a take that it may have counted", "standin.go",
-		"r.underWay || m.HeardAt", "m.HeardAt", "TestSlowAnswersCountNoTokenTwice"},
+		"p == r.awaited", "false", "TestSlowAnswersCountNoTokenTwice"},
 	{"a take waits for an answer that is near", "internal/ask/ask.go",
 		"a.Pooled &&", "false &&", "TestATakeWaitsALittleLongerForAnOwnerThatIsHeard"},
 	{"a take is not counted against itself", "internal/owner/request.go",

@@ -161,7 +161,7 @@ func (s *sentRequest) Answered(d *owner.Decision, now int64) {
 	}
 	undecided := d.Status == owner.Retry || d.Status == owner.Unknown
 	if undecided {
-		if waits := s.passToStandIn(false, now); waits {
+		if waits := s.passToStandIn(nil, now); waits {
 			return
 		}
 	}
@@ -203,7 +203,7 @@ func (s *sentRequest) worthRepeating(outcome owner.Status) bool {
 // TimedOut turns to a stand-in or the fallback, although the owner may still carry the request out.
 // Package ask calls it.
 func (s *sentRequest) TimedOut(now int64) {
-	if waits := s.passToStandIn(true, now); !waits {
+	if waits := s.passToStandIn(s.ask.Awaited(), now); !waits {
 		s.giveUp(now)
 	}
 }

@@ -24,6 +24,7 @@ type request struct {
 	limit      *Limit
 	def        *definition
 	to         *members.Peer // who decides; nil: nobody yet
+	awaited    *members.Peer // who has not answered an attempt in time; another node than to, if the key has moved
 	standIn    *members.Peer // who has decided in its place; nil: nobody
 	entry      *credit.Entry // nil: the key is not busy
 	onStanding bool          // it has passed on standing credit
@@ -395,6 +396,7 @@ func (r *request) moveToSharedKey() {
 	r.locate(sharedKey(r.Hash, &r.def.Policy))
 	r.Force = true
 	r.standIn = nil
+	r.awaited = nil
 	r.began = 0
 	r.Credit = owner.Credit{}
 	r.shared = true

@@ -63,11 +63,14 @@ func (r *request) findStandIn(now int64) *members.Peer {
 // node said nothing in the second half of that time.
 func (r *request) wentUnanswered(p *members.Peer, now int64) bool {
 	m := r.limit.e.members
-	waitedFor := r.began != 0 && p == r.to && p != m.Self && m.Available(p, now)
-	if !waitedFor {
+	if p == m.Self || !m.Available(p, now) {
 		return false
 	}
-	return r.underWay || m.HeardAt(p.Name) < r.began+(now-r.began)/2
+	if p == r.awaited {
+		return true
+	}
+	waitedFor := r.began != 0 && p == r.to
+	return waitedFor && m.HeardAt(p.Name) < r.began+(now-r.began)/2
 }
 
 // takeForStandIn returns the ask for a take that its owner has not decided.
@@ -81,7 +84,7 @@ func (r *request) takeForStandIn(now int64) *standInAsk {
 	if standIn == nil {
 		return nil
 	}
-	unanswered := e.asks.Unanswered(&r.Request, r.to)
+	unanswered := r.unanswered()
 	if e.fallback.Refuses(&r.Request, r.known(unanswered, now), now) {
 		return nil
 	}
@@ -93,8 +96,7 @@ func (r *request) tellStandIn(standIn *members.Peer, now int64) {
 	if standIn == nil {
 		return
 	}
-	unanswered := r.limit.e.asks.Unanswered(&r.Request, r.to)
-	r.copyForStandIn(standIn, unanswered).start(nil, now)
+	r.copyForStandIn(standIn, r.unanswered()).start(nil, now)
 }
 
 // copyForStandIn returns an ask with a copy of the request. The copy may outlive the call.
@@ -118,12 +120,12 @@ func (r *request) askStandIn(now int64, then func(*request)) *sentRequest {
 }
 
 // passToStandIn says whether a take goes on waiting, for a stand-in. The owner's answer still counts if it comes first.
-// underWay says that an attempt at the owner still lacks its answer.
-func (s *sentRequest) passToStandIn(underWay bool, now int64) (waits bool) {
+// awaited is the node that has yet to answer an attempt, or nil.
+func (s *sentRequest) passToStandIn(awaited *members.Peer, now int64) (waits bool) {
 	var q *standInAsk
 	s.mu.Lock()
 	if !s.ended && !s.passedOn {
-		s.underWay = underWay
+		s.awaited = awaited
 		q = s.takeForStandIn(now)
 		s.passedOn = q != nil
 	}

@@ -85,13 +85,33 @@ func TestSlowAnswersCountNoTokenTwice(t *testing.T) {
 			})
 		}
 		w.sleep(tick)
+		w.expectInEachPool(fmt.Sprint("offset ", time.Duration(offset)), 50)
+	}
+}
 
+// An owner wakes from a pause, and begins a take before it hears that the key has moved. The new owner counts the
+// take, but its answer is slow.
+func TestATakeThatFollowsItsKeyCountsOnce(t *testing.T) {
+	for pause := 400 * ms; pause < 1500*ms; pause += 50 * ms {
+		w := quiet(t, 5, 0, slow(90).in(Strict, FallbackShare))
 		o := w.owner("k")
-		var third request
-		third.init(o.limit, "k", owner.Take, 50)
-		o.e.serveAsStandIn(o.e.Now(), &third.Request, &third.answer)
-		if third.answer.Status != owner.OK {
-			t.Errorf("offset %v: the pool has %d tokens, not 50", time.Duration(offset), third.answer.Free)
+		w.pause(pause, o)
+		o.askDelay = 100 * ms
+		o.take("k", 20, func(Decision) {})
+		w.sleep(3 * tick)
+		w.expectInEachPool(fmt.Sprint("pause ", time.Duration(pause)), 70)
+	}
+}
+
+// expectInEachPool fails if some node would refuse so many tokens of "k" as a stand-in.
+func (w *world) expectInEachPool(when string, tokens int64) {
+	w.t.Helper()
+	for _, n := range w.nodes {
+		var r request
+		r.init(n.limit, "k", owner.Take, tokens)
+		n.e.serveAsStandIn(n.e.Now(), &r.Request, &r.answer)
+		if r.answer.Status == owner.Refused {
+			w.t.Errorf("%s: the pool of %s has %d tokens, not %d", when, n.name, r.answer.Free, tokens)
 		}
 	}
 }

@@ -62,6 +62,9 @@ type Ask struct {
 	prolonged bool // it has got more time once, because this node stood still
 }
 
+// Awaited returns the node that has the attempt for which Caller.TimedOut was called.
+func (a *Ask) Awaited() *members.Peer { return a.lane.to }
+
 // Config is what a Client needs.
 type Config struct {
 	Members       *members.Members

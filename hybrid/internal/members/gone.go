@@ -43,6 +43,9 @@ func (p *Peer) inheritClock(former *Peer) {
 // When a cut ends, the requests that have hung in it may come before the process is seen again. They must not look new.
 func (m *Members) SentAt(process uint64, sent, now int64) int64 {
 	r := m.Routes()
+	if process == r.process { // the clock is the same, and a pause may lie between the two times
+		return min(sent, now)
+	}
 	p := r.alive[process]
 	if p == nil {
 		p = r.gone[process].peer

@@ -48,3 +48,12 @@ func TestMessagesThatHungInACutDoNotLookNew(t *testing.T) {
 		t.Errorf("%d peers are remembered after a minute", left)
 	}
 }
+
+// A node asks itself, and stands still before it reads the request. The times in the request must not move with that.
+func TestAnOwnMessageKeepsItsTime(t *testing.T) {
+	const sent, now = int64(time.Second), int64(2 * time.Second)
+	m := New(Config{Node: "a", Process: 1, Now: func() int64 { return now }})
+	if got := m.SentAt(m.Process(), sent, now); got != sent {
+		t.Errorf("a message of %v counts as one of %v", time.Duration(sent), time.Duration(got))
+	}
+}
