@@ -124,7 +124,7 @@ func TestATakeWaitsALittleLongerForAnOwnerThatIsHeard(t *testing.T) {
 	before := heardAt()
 	w.until(sec, "a heartbeat", func() bool { return heardAt() > before })
 	w.sleep(tick - 45*ms) // the next one comes just before the timeout
-	backup.askDelay = 60 * ms
+	backup.askDelay = 55 * ms
 	if d := backup.ask("k", 1); d.Source != SourceOwner {
 		t.Errorf("the owner has not decided: %+v", d)
 	}

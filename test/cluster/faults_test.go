@@ -222,7 +222,7 @@ func (b *bubble) longestDecision() time.Duration {
 		wait *= 20
 	}
 	if b.limit.Fallback == jatah.FallbackShare {
-		wait += wait * 4 / 5
+		wait *= 2
 	}
 	return wait + 5*time.Millisecond + 2400*time.Microsecond
 }

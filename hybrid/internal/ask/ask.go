@@ -110,7 +110,7 @@ func (c *Client) Start(a *Ask, now int64) bool {
 		a.deadline += wait // for the way to the backup
 	}
 	if a.Class == StandIn {
-		a.deadline -= wait / 5 // so the waits for a silent owner and a silent stand-in stay below two timeouts
+		a.deadline -= wait / 5 // so the waits for owner and stand-in stay within two timeouts: see answerIsNear
 	}
 	c.mu.Lock()
 	if waits := c.enqueue(a, now); !waits {
@@ -325,12 +325,11 @@ func (c *Client) worthWaiting(a *Ask, now int64) bool {
 	return a.Patient || ownerMakesProgress
 }
 
-// answerIsNear says that an attempt is under way to an owner that has just been heard. It gets half a wait more.
+// answerIsNear says that an attempt is under way to an owner that has just been heard. It gets a fifth of a wait more.
 // The owner may have counted the request already, and a stand-in would then count it a second time.
 func (c *Client) answerIsNear(a *Ask, wait, now int64) bool {
-	half := wait / 2
-	justHeard := now < c.cfg.Members.HeardAt(a.lane.to.Name)+half
-	return a.inFlight && justHeard && now < a.Began+wait+half
+	justHeard := now < c.cfg.Members.HeardAt(a.lane.to.Name)+wait/2
+	return a.inFlight && justHeard && now < a.Began+wait+wait/5
 }
 
 // handOffLikely says that the key of an ask may be on its way to a new owner.
