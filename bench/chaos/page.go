@@ -118,7 +118,9 @@ func (r *run) body(w *strings.Builder, dir, stem string) error {
 	fmt.Fprintf(w, "\nPermits: at most %d of %d were certainly held at once "+
 		"(at %.1f s; outside of halves, loss and blackout), %d taken, %d refused.\n",
 		held, maxPermits, at.Seconds(), r.load.held, r.load.denied)
-	fmt.Fprintf(w, "\n%s\n", r.judgeCounters())
+	if r.o.Soak == 0 { // a soak has no load for the Redis port
+		fmt.Fprintf(w, "\n%s\n", r.judgeCounters())
+	}
 	useTable(w, findings)
 	r.errorTable(w, wrong)
 	r.latencyTable(w)
