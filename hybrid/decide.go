@@ -21,6 +21,9 @@ func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (creditC
 		r = &unforced
 	}
 	recalls := o.Decide(now, r, d)
+	if d.Status == owner.Retry && r.NeedsOnlyItsRecord() {
+		o.Store.Fetch(now, r.Partition, r.Policy.Limit, r.Key)
+	}
 	if d.Status == owner.Full {
 		e.makeRoom(e.searchFor(r.Policy.Limit), func() bool {
 			recalls = o.Decide(e.Now(), r, d)

@@ -202,6 +202,7 @@ func (e *Engine) initOwners() {
 		MaxMessage: e.messageSize,
 		Wake:       e.loops.wake,
 		HeardAt:    e.members.HeardAt,
+		OwnTime:    e.ownTime,
 		Saves:      cfg.Saves && !e.alone(),
 		Ending:     func() bool { return e.leaving.Load() && e.members.Last() },
 	}

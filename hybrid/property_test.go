@@ -57,6 +57,8 @@ type schedule struct {
 	faults  string // kinds to draw from
 	flash   bool   // the greedy keys come only just after each fault, so they find full buckets
 	forever bool   // grace has no end
+
+	handOffDelay int64 // see world.handOffDelay
 }
 
 // variant is one of eight schedules. A small burst lets no slack hide anything. A large one meets more loss.
@@ -74,6 +76,7 @@ func (s schedule) play(t testing.TB, seed uint64, extra float64) {
 	w := newWorld(t, seed, 8, s.spec, 2)
 	nodes, rate, flashUntil := 3+w.rng.IntN(5), w.rule(s.spec).PerSecond(), int64(0)
 	t.Logf("%d nodes, %v, %v, loss %v, flash %v", nodes, w.rule(s.spec), s.spec.Mode, s.loss, s.flash)
+	w.handOffDelay = s.handOffDelay
 	if w.loss = s.loss; s.forever {
 		w.cfg.Grace = -1
 	}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/ask"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
-	"github.com/jatah-io/jatah/hybrid/internal/replica"
 )
 
 // stall is a cluster of five in which the owner of "k" has just fallen silent. The key has used so many tokens there.
@@ -204,7 +203,7 @@ func TestANewOwnerWithoutRecordsDoesNotStandIn(t *testing.T) {
 		w.owner(key).charge(key, 40)
 	}
 	w.sleep(2 * tick)
-	w.lose = func(_, _ *simNode, kind byte) bool { return kind == replica.Kind }
+	w.holdRecords()
 	joiner := w.nodes[3]
 	w.revive(joiner)
 	var moved string

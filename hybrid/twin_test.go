@@ -177,7 +177,7 @@ func (n *simNode) decides(key string) (tenure uint32, ok bool) {
 	p, ok := n.e.owner.Store.Lock(partition, n.e.Now())
 	defer p.Unlock()
 	tenure, _ = p.Write()
-	return tenure, ok
+	return tenure, ok || n.e.owner.Store.DecidesEarly(p, n.e.Now(), n.w.spec.Name, key, false)
 }
 
 // noteOwner counts the last owner as lost, unless it was able to hand over to n.

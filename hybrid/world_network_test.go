@@ -142,6 +142,10 @@ func (n *simNode) deliver(to *simNode, process uint64, kind byte, msg []byte, re
 	if kind == ask.Kind {
 		least += to.askDelay
 	}
+	hasRecords := kind == replica.Kind && msg[0] == kind // the reply has none
+	if hasRecords && w.handOffDelay > 0 && n.e.Info().Handing > 0 {
+		least += w.handOffDelay
+	}
 	if kind == kindLease {
 		least += to.leaseDelay
 	} else if w.lose != nil && w.lose(n, to, kind) {
@@ -174,9 +178,9 @@ func (w *world) mute(n *simNode) {
 	w.lose = func(from, to *simNode, _ byte) bool { return from == n || to == n }
 }
 
-// holdRecords loses all backups and hand-offs.
+// holdRecords loses all backups, hand-offs and fetches.
 func (w *world) holdRecords() {
-	w.lose = func(_, _ *simNode, kind byte) bool { return kind == replica.Kind }
+	w.lose = func(_, _ *simNode, kind byte) bool { return kind == replica.Kind || kind == replica.KindFetch }
 }
 
 // mend ends all cuts, and mute and holdRecords. Nobody is told.

@@ -42,6 +42,8 @@ type world struct {
 	loss  float64
 	lose  func(from, to *simNode, kind byte) bool // loses more packets, but none of leases; may be nil
 
+	handOffDelay int64 // of all records from a node that hands partitions off
+
 	onPacket func([]byte)                       // sees each packet that leaves; may be nil
 	rewrite  func(kind byte, msg []byte) []byte // changes each packet on its way; may be nil
 

@@ -23,6 +23,8 @@ const (
 	busyTimeouts = 20
 	// handOffWaits is how many times its own wait an ask with Until waits at most while records move.
 	handOffWaits = 20
+	// copyPatiences is for how many times Members.Patience a new backup may be busy with the copy of all records.
+	copyPatiences = 10
 	// pollEvery is the longest pause between two attempts, and between two looks at the deadlines.
 	pollEvery = int64(5 * time.Millisecond)
 )
@@ -332,13 +334,13 @@ func (c *Client) answerIsNear(a *Ask, wait, now int64) bool {
 	return a.inFlight && justHeard && now < a.Began+wait+wait/5
 }
 
-// handOffLikely says that the key of an ask may be on its way to a new owner.
+// handOffLikely says that the key of an ask may be on its way to a new owner or a new backup.
 func (c *Client) handOffLikely(a *Ask, now int64) bool {
 	m := c.cfg.Members
 	if !m.Started() {
 		return false
 	}
-	newTable := now < min(m.Routes().Since, a.Began)+m.Patience()
+	newTable := now < min(m.Routes().Since, a.Began)+copyPatiences*m.Patience()
 	recordsMove := now < m.MovingAt.Load()+m.Patience()/3
 	return newTable || recordsMove
 }

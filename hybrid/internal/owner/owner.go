@@ -98,6 +98,9 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 	*d = Decision{}
 	p, decides := o.Store.Lock(r.Partition, now)
 	defer p.Unlock()
+	if !decides && r.NeedsOnlyItsRecord() {
+		decides = o.Store.DecidesEarly(p, now, r.Policy.Limit, r.Key, r.Policy.Confirmed())
+	}
 	lacksRecords := p.LostAt() != 0
 	lost := lacksRecords && o.lost(p, now, r)
 	letsIn := r.Op == Take || r.Op == Reserve || r.Op == Acquire
@@ -166,9 +169,17 @@ func (o *Owner) carryOut(p *replica.Partition, now int64, r *Request, d *Decisio
 	if noRoom && !madeFull {
 		*d = Decision{Status: Full}
 	}
-	o.updateCell(cell, k, r, d)
+	if p.IsOpen() {
+		o.updateCell(cell, k, r, d)
+	} else if k.changed { // see Store.DecidesEarly
+		p.Tie(r.Policy.Limit, r.Key)
+	}
 	return k
 }
+
+// NeedsOnlyItsRecord says that the record of the key is enough to decide. A repeat needs its memo too, and a throttle
+// the marks of its partition.
+func (r *Request) NeedsOnlyItsRecord() bool { return r.Once == nil && !budget.OfValues(r.Policy.Limit) }
 
 // reportsCredit says that a request tells of granted credit, or of tokens that were spent on standing credit.
 func (r *Request) reportsCredit() bool { return r.Credit.ID != 0 || r.Uses.Total > 0 }

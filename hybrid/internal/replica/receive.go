@@ -100,7 +100,16 @@ func (x *receiver) item() (agreed bool) {
 		return true
 	}
 	// Records are stored without Store.mu, or the lease would wait for large messages.
-	return x.p.under(x.table, func() { x.s.put(x.p, x.now, &x.record, &x.scratch) })
+	return x.p.under(x.table, x.store)
+}
+
+// store takes in the record that was just read, unless it was fetched. The key may have changed since then.
+func (x *receiver) store() {
+	f := &x.p.fetches
+	if x.from == f.source && f.has(x.record.Table, x.record.Key) {
+		return
+	}
+	x.s.put(x.p, x.now, &x.record, &x.scratch)
 }
 
 // partitionItem takes in an item with tagPartition, like item. id is the number of a partition, offer or drop.

@@ -183,6 +183,7 @@ func (c *Change) epoch() uint32 {
 func (s *Store) takeOver(p *Partition, now int64, c *Change) {
 	p.CountAs(budget.Owned)
 	p.former = c.Former(p.id)
+	p.fetches = fetches{source: p.former}
 	p.waiting = !p.newest
 	p.since = now
 	p.epoch = c.epoch()
@@ -197,6 +198,9 @@ func (p *Partition) update() {
 	p.open = p.owned && p.handedOver() && !waitsForCopy
 	if p.owned {
 		p.current = !p.waiting
+	}
+	if p.open || !p.owned {
+		p.fetches = fetches{}
 	}
 	p.enqueue()
 }

@@ -16,7 +16,8 @@
 // receive.go receives. encoding.go has the bytes. file.go writes and reads state files. restore.go brings them to
 // the owners. history.go tells old files from new ones. deletion.go remembers what no file may bring back.
 // clearing.go empties a space of values. lineage.go remembers the former owners whose crash concerns a node.
-// tied.go keeps changes together. scan.go reads the names of records. All times are nanoseconds of this node's clock.
+// fetch.go brings single records ahead of a hand-off. tied.go keeps changes together. scan.go reads the names of
+// records. All times are nanoseconds of this node's clock.
 package replica
 
 import (
@@ -68,6 +69,9 @@ type Config struct {
 	Send       func(to string, msg []byte, done func(reply []byte, err error)) error // to the member's Store.Receive
 	Wake       func()                                                                // asks for Open and Flush
 
+	// OwnTime returns a function that converts the times of a member's clock to this node's clock.
+	OwnTime func(member string, now int64) func(int64) int64
+
 	HeardAt func(member string) int64 // when the member last answered
 	Ending  func() bool               // all members leave, so nobody needs this node to take more partitions
 	Saves   bool                      // nodes have state files
@@ -87,6 +91,7 @@ type Store struct {
 	leaseEnd atomic.Int64
 	swept    atomic.Uint32 // the partition at which eviction goes on
 	copies   atomic.Int64  // how many copies all partitions have in role.restored
+	fetching atomic.Int32  // fetches that wait for a reply
 
 	mu        sync.Mutex // guards the rest, and the role of each partition. Take it before the lock of a partition.
 	table     TableID
@@ -109,7 +114,8 @@ type Partition struct {
 	epoch  uint32 // see Write
 	writes uint64 // see Write
 
-	ties      ties // see tied.go
+	ties      ties    // see tied.go
+	fetches   fetches // see fetch.go
 	history   history
 	clearings atomic.Uint32 // see Store.Clearings
 
@@ -175,7 +181,12 @@ func (p *Partition) HasAll() bool { return p.open || p.current }
 func (p *Partition) Unlock() { p.mu.Unlock() }
 
 // LostAt returns when records were lost, because owner and backup failed together. 0 means that none are missing.
-func (p *Partition) LostAt() int64 { return p.lostAt }
+func (p *Partition) LostAt() int64 {
+	if p.fetches.inUse() { // this node decides only for the keys that it has fetched
+		return p.fetches.lostAt
+	}
+	return p.lostAt
+}
 
 // Write numbers a change. epoch names one node's time as the partition's owner, and serial grows within that time.
 // epoch is 0 in a store that no other node knows.
@@ -183,6 +194,9 @@ func (p *Partition) Write() (epoch uint32, serial uint64) {
 	p.writes++
 	return p.epoch, p.writes
 }
+
+// IsOpen says that this node is the owner, and waits for no records.
+func (p *Partition) IsOpen() bool { return p.open }
 
 // Owned says that this node is the owner, although it may not decide yet.
 func (p *Partition) Owned() bool { return p.owned }

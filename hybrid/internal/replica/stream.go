@@ -93,7 +93,8 @@ func (p *Partition) enqueue() {
 	}
 	hasNews := !p.toldAll || p.Unsent()
 	sendsRecords := p.complete() && hasNews
-	if len(p.waiters) > 0 || len(p.drops) > 0 || sendsRecords {
+	sendsFetched := p.fetches.inUse() && len(p.ties.records) > 0
+	if len(p.waiters) > 0 || len(p.drops) > 0 || sendsRecords || sendsFetched {
 		p.to.queue = append(p.to.queue, p)
 		p.queued = true
 	}
@@ -173,7 +174,8 @@ func (s *Store) pack(t *stream, now int64) *flight {
 func (p *Partition) bulky() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return !p.toldAll && !p.refused && len(p.waiters) == 0 && p.Bytes() >= bulkFrom
+	sendsAll := !p.toldAll && !p.refused && !p.fetches.inUse()
+	return sendsAll && len(p.waiters) == 0 && p.Bytes() >= bulkFrom
 }
 
 func (p *Partition) urgent() bool { return len(p.waiters) > 0 || p.handing }
@@ -211,6 +213,9 @@ func (s *Store) packSection(p *Partition, f *flight) section {
 		}
 		sec.waiters++
 		written = p.waiters[:sec.waiters]
+	}
+	if p.fetches.inUse() { // see the top of fetch.go
+		return sec
 	}
 	keptHere := p.owned || s.leaving // in memory, or in the state file
 	if p.whole && keptHere {

@@ -1,0 +1,102 @@
+package hybrid
+
+import (
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/longer"
+)
+
+// slowJoin lets a node join whose hand-off does not end. It returns a user whose key moves there, at a third node.
+// The key has used 40 tokens. The former owner is the key's backup afterwards.
+func slowJoin(t testing.TB, s Spec) user {
+	w := newWorld(t, *firstSeed, 4, s, 40)
+	w.cfg.Ring.Partitions = 31
+	w.cfg.Settle = time.Minute
+	w.start(3)
+	former := map[string]*simNode{}
+	for _, key := range w.keys {
+		former[key] = w.owner(key)
+		former[key].charge(key, 40)
+	}
+	w.sleep(2 * tick)
+	w.handOffDelay = 60 * sec
+	w.join()
+	for _, key := range w.keys {
+		if o, backup, third := w.roles(key); o == w.nodes[3] && backup == former[key] {
+			return third.user(key)
+		}
+	}
+	t.Fatal("no key moves to the newcomer")
+	return user{}
+}
+
+// endHandOff lets the records arrive.
+func (w *world) endHandOff() {
+	w.handOffDelay = 0
+	w.sleep(2 * sec)
+}
+
+// A hand-off of a million keys takes seconds. The new owner decides meanwhile, and counts exactly.
+func TestANewOwnerDecidesBeforeTheHandOffEnds(t *testing.T) {
+	test := func(t *testing.T, s Spec) {
+		u := slowJoin(t, s)
+		if d := u.ask(u.key, 30); !d.OK || d.Source != SourceOwner {
+			t.Errorf("the owner has not let the take in: %+v", d)
+		}
+		u.w.sleep(longOutage)
+		expect(t, "passed", []int{u.burst(u.key, 90)}, 20)
+		u.w.endHandOff()
+		u.w.verifyQuotas()
+	}
+	eachQuota(t, test)
+	t.Run("wait", func(t *testing.T) { test(t, slow(90).in(Strict, FallbackWait)) })
+}
+
+func TestACrashInAHandOffLosesNoFetchedKey(t *testing.T) {
+	u := slowJoin(t, slow(90))
+	u.ask(u.key, 30)
+	u.w.sleep(2 * tick)
+	u.w.nodes[3].kill()
+	u.w.endHandOff()
+	u.w.verifyQuotas()
+}
+
+// A new backup gets all records, and confirms late meanwhile. That must not end a request which has no fallback.
+func TestATakeWaitsForABusyNewBackup(t *testing.T) {
+	w := quiet(t, 4, 0, slow(90).in(Strict, FallbackWait))
+	_, backup, third := w.roles("k")
+	w.leave(backup, nil)
+	w.sleep(sec)
+	w.holdRecords()
+	w.after(3*tick, w.mend)
+	if d := third.ask("k", 1); !d.OK {
+		t.Errorf("the take has not passed: %+v", d)
+	}
+}
+
+func TestRushesDuringSlowHandOffs(t *testing.T) {
+	longer.Only(t)
+	for _, change := range []rune{faultJoin, faultLeave, faultRolling} {
+		eachRush(t, string(change), 1, func(t *testing.T, seed uint64, rule string) {
+			w, nodes := rushWorld(t, seed, rule, 3)
+			w.handOffDelay = 700 * ms
+			w.sleep(2*sec - w.uniform(tick/4)) // a rush is about to begin
+			w.strike(change, nodes)
+			w.sleep(12 * sec)
+			w.verify(0)
+		})
+	}
+}
+
+// Faults strike while hand-offs are under way. With fallback wait, no count may get lost.
+func TestNothingAboveTheLimitWithSlowHandOffs(t *testing.T) {
+	longer.Only(t)
+	for i, faults := range []string{"jlR", "chrjlR", allFaults} {
+		eachSeed(t, faults, func(t *testing.T, seed uint64) {
+			s := variant(seed+uint64(i), faults, FallbackWait)
+			s.handOffDelay = 700 * ms
+			s.play(t, seed, 0)
+		})
+	}
+}

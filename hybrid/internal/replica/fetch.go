@@ -1,0 +1,180 @@
+package replica
+
+import (
+	"slices"
+
+	"github.com/jatah-io/jatah/internal/keytable"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// A hand-off of many keys takes seconds, and a request cannot wait so long. So the new owner fetches the record of
+// each key that is asked for. The former owner answers only if it has stopped deciding, and has the newest records.
+// The same two facts open a whole partition, so the new owner may decide for that one key.
+//
+// The changes of fetched keys go to the backup as tied records. All other records wait until the partition is open.
+// The backup is often the former owner, which would hand them off once more.
+
+// KindFetch is the first field of a message for Store.ServeFetch.
+const KindFetch = 'G'
+
+const (
+	// maxFetched bounds the fetched keys of one partition. Further keys wait for the hand-off.
+	maxFetched = 4096
+	// fetchWindow is how many fetches may be on their way. Their replies fit into a socket buffer.
+	fetchWindow = 256
+)
+
+// fetches is what the owner of a closed partition has asked for. The zero value fetches nothing.
+type fetches struct {
+	source  string          // the former owner
+	arrived map[uint64]bool // by the hash of a key; false: its record is on the way
+	lostAt  int64           // of the source; see Partition.LostAt
+}
+
+func hashOf(table, key string) uint64 { return keytable.HashOf(key).In(keytable.HashOf(table)) }
+
+// inUse says that the owner decides for some keys of the closed partition, or is about to.
+func (f *fetches) inUse() bool { return len(f.arrived) > 0 }
+
+// has says that the source's record of a key has arrived, or that the source has none.
+func (f *fetches) has(table, key string) bool { return f.inUse() && f.arrived[hashOf(table, key)] }
+
+// DecidesEarly says that this node may decide for a key, although its partition is closed. The caller has locked the
+// partition, and must tie the record if it changes. confirmed says that no crash may lose the change.
+func (s *Store) DecidesEarly(p *Partition, now int64, table, key string, confirmed bool) bool {
+	if !p.fetches.has(table, key) || !s.Leased(now) || !p.MayTie() {
+		return false
+	}
+	// After a crash of this node, the next owner waits only for the source. So the source must have the change.
+	sourceIsBackup := p.to != nil && p.to.member.Name == p.fetches.source
+	return sourceIsBackup || !confirmed
+}
+
+// Fetch asks the former owner for the record of a key. It does nothing unless the partition waits for a hand-off.
+func (s *Store) Fetch(now int64, partition int, table, key string) {
+	p, _ := s.Lock(partition, now)
+	source, id, epoch := p.fetches.source, p.table, p.epoch
+	begun := s.beginFetch(p, table, key)
+	p.Unlock()
+	if !begun {
+		return
+	}
+	var w wire.Writer
+	writeHeader(&w, KindFetch, now, id)
+	group := w.Begin()
+	w.Uint(uint64(partition))
+	w.String(table)
+	w.String(key)
+	w.End(group)
+	hash := hashOf(table, key)
+	done := func(reply []byte, _ error) { s.finishFetch(p, epoch, hash, reply) }
+	if err := s.cfg.Send(source, w.Bytes(), done); err != nil {
+		done(nil, err)
+	}
+}
+
+// beginFetch notes that a record is on its way. It returns false if no fetch is needed, or if a bound is reached.
+func (s *Store) beginFetch(p *Partition, table, key string) bool {
+	f := &p.fetches
+	if f.source == "" || len(f.arrived) >= maxFetched || s.fetching.Load() >= fetchWindow {
+		return false
+	}
+	hash := hashOf(table, key)
+	if _, asked := f.arrived[hash]; asked {
+		return false
+	}
+	if f.arrived == nil {
+		f.arrived = map[uint64]bool{}
+	}
+	f.arrived[hash] = false
+	s.fetching.Add(1)
+	return true
+}
+
+// ServeFetch answers a message of Fetch, of which the kind has been read. The reply is empty if this node cannot tell.
+// Otherwise it has a header, an item with tagEnd, and the record if there is one.
+func (s *Store) ServeFetch(now int64, in *wire.Reader) (reply []byte) {
+	_, id := readHeader(in)
+	defer in.End(in.Begin())
+	partition, table, key := in.Uint(), in.View(), in.View()
+	if partition >= uint64(len(s.parts)) {
+		in.Fail(errNoPartition)
+	}
+	if in.Err() != nil {
+		return nil
+	}
+	p, _ := s.Lock(int(partition), now)
+	defer p.Unlock()
+	if p.table != id || !p.handsOffNewest() {
+		return nil
+	}
+	e := newUnboundedEncoder(now)
+	writeHeader(&e.Writer, KindFetch, now, id)
+	e.end(p.newest, p.lostAt, p.history, true)
+	var r Record
+	if p.Get(table, key, &r) {
+		e.record(&r)
+	}
+	return e.Bytes()
+}
+
+// fetched is the content of a reply of ServeFetch.
+type fetched struct {
+	table   TableID
+	lostAt  int64
+	history history
+	record  *Record // nil: the source has none
+}
+
+// readFetched reads a reply of ServeFetch. ok is false for any other bytes, and if the source may lack records.
+func readFetched(reply []byte, ownTime func(int64) int64) (f fetched, ok bool) {
+	in := decoder{Reader: new(wire.Reader)}
+	in.Reset(reply)
+	if in.Uint() != KindFetch {
+		return f, false
+	}
+	var sent int64
+	sent, f.table = readHeader(in.Reader)
+	in.at = ownTime(sent)
+	for in.More() && in.Err() == nil {
+		item := in.Begin()
+		switch tag := in.Uint(); {
+		case tag == tagEnd:
+			ok, f.lostAt = in.end()
+			f.history = readHistory(in.Reader, in.at)
+		case tag >= tagRecord:
+			f.record = new(Record)
+			in.record(tag, f.record)
+		}
+		in.End(item)
+	}
+	return f, ok && in.Err() == nil
+}
+
+// finishFetch takes in the reply to a fetch that began in an epoch. After a failure, the next request fetches again.
+func (s *Store) finishFetch(p *Partition, epoch uint32, hash uint64, reply []byte) {
+	s.fetching.Add(-1)
+	now := s.cfg.Now()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.epoch != epoch || !p.fetches.inUse() {
+		return
+	}
+	f, ok := readFetched(reply, s.cfg.OwnTime(p.fetches.source, now))
+	if !ok || f.table != p.table || p.hasCopyBeyond(f.history) {
+		delete(p.fetches.arrived, hash)
+		return
+	}
+	if f.record != nil {
+		s.put(p, now, f.record, new(Record))
+	}
+	p.fetches.arrived[hash] = true
+	p.fetches.lostAt = f.lostAt
+}
+
+// hasCopyBeyond says that a state file may have use that a member with this history does not know.
+func (p *Partition) hasCopyBeyond(h history) bool {
+	return slices.ContainsFunc(p.restored, func(r *restored) bool { return r.awaited() && !h.includes(r.history) })
+}

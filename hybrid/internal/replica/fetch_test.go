@@ -1,0 +1,108 @@
+package replica
+
+import (
+	"bytes"
+	"fmt"
+	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/kept"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// handOff is a trio in which c has just become the owner, and a its backup. The hand-off waits for trio.run.
+// Fetches are answered at once. The key "0" has a record.
+func handOff(t *testing.T) *trio {
+	c := newTrio(t)
+	c.put("a", 1, "x")
+	c.settle()
+	c.change("c", "a", "")
+	c.stores["c"].cfg.OwnTime = func(string, int64) func(int64) int64 { return func(sent int64) int64 { return sent } }
+	c.stores["c"].cfg.Send = func(to string, msg []byte, done func([]byte, error)) error {
+		if msg[0] == KindFetch {
+			done(c.serveFetch(to, msg), nil)
+		}
+		return nil
+	}
+	return c
+}
+
+func (c *trio) serveFetch(store string, msg []byte) (reply []byte) {
+	var in wire.Reader
+	in.Reset(msg[1:])
+	return c.stores[store].ServeFetch(c.now, &in)
+}
+
+// fetch lets c fetch a key of the first partition, and says whether c may decide for it then.
+func (c *trio) fetch(key string, confirmed bool) bool {
+	s := c.stores["c"]
+	s.Fetch(c.now, 0, "sets", key)
+	p, _ := s.Lock(0, c.now)
+	defer p.Unlock()
+	return s.DecidesEarly(p, c.now, "sets", key, confirmed)
+}
+
+func TestWhenANewOwnerDecidesEarly(t *testing.T) {
+	unknownFile := &restored{Copy: Copy{history: history{{cluster: 9, from: 1, to: position{1, 1}}}}}
+	for name, test := range map[string]struct {
+		change          func(former, next *Store)
+		confirmed, want bool
+	}{
+		"ordinary":              {func(_, _ *Store) {}, true, true},
+		"former has old table":  {func(a, _ *Store) { a.parts[0].table.Version-- }, false, false},
+		"former lacks changes":  {func(a, _ *Store) { a.parts[0].newest = false }, false, false},
+		"former has handed off": {func(a, _ *Store) { a.parts[0].handing = false }, false, false},
+		"no lease":              {func(_, c *Store) { c.SetLease(0) }, false, false},
+		"file with news":        {func(_, c *Store) { c.parts[0].restored = []*restored{unknownFile} }, false, false},
+		"other backup":          {func(_, c *Store) { c.sendAllTo(&c.parts[0], Member{Name: "b"}) }, false, true},
+		"other backup confirms": {func(_, c *Store) { c.sendAllTo(&c.parts[0], Member{Name: "b"}) }, true, false},
+	} {
+		for _, key := range []string{"0", "without a record"} {
+			c := handOff(t)
+			test.change(c.stores["a"], c.stores["c"])
+			if got := c.fetch(key, test.confirmed); got != test.want {
+				t.Errorf("%s, key %q: got %v, want %v", name, key, got, test.want)
+			}
+		}
+	}
+}
+
+// The new owner has released the last permit of a key, and forgotten it. Then the hand-off brings the old record.
+func TestAHandOffDoesNotBringAFetchedKeyBack(t *testing.T) {
+	c := handOff(t)
+	c.fetch("0", false)
+	p := &c.stores["c"].parts[0]
+	p.Delete("sets", "0")
+	for i := 0; i < 100 && !p.open; i++ {
+		c.run(1)
+	}
+	if back := p.Get("sets", "0", new(Record)); back || !p.open {
+		t.Errorf("the key is back: %v; the partition is open: %v", back, p.open)
+	}
+}
+
+func TestFetchedKeysHaveABound(t *testing.T) {
+	c := handOff(t)
+	for i := range maxFetched + 1 {
+		if got, want := c.fetch(fmt.Sprint(i), false), i < maxFetched; got != want {
+			t.Fatalf("key %d: got %v, want %v", i, got, want)
+		}
+	}
+}
+
+func TestKeptBytesOfAFetch(t *testing.T) {
+	c := handOff(t)
+	var request []byte
+	c.stores["c"].cfg.Send = func(_ string, msg []byte, _ func([]byte, error)) error {
+		request = bytes.Clone(msg)
+		return nil
+	}
+	c.fetch("0", false)
+	kept.Both(t, "fetch", request, true, func(b []byte) (bool, error) { return c.serveFetch("a", b) != nil, nil })
+	kept.Both(t, "fetched", c.serveFetch("a", request), *keptRecord("0"), func(b []byte) (Record, error) {
+		f, ok := readFetched(b, func(sent int64) int64 { return sent })
+		if !ok || f.record == nil {
+			return Record{}, fmt.Errorf("no record in %+q", b)
+		}
+		return *f.record, nil
+	})
+}
