@@ -69,7 +69,7 @@ func TestATakeWaitsForABusyNewBackup(t *testing.T) {
 	w.leave(backup, nil)
 	w.sleep(sec)
 	w.holdRecords()
-	w.after(3*tick, w.mend)
+	w.after(3*tick/2, w.mend)
 	if d := third.ask("k", 1); !d.OK {
 		t.Errorf("the take has not passed: %+v", d)
 	}

@@ -319,6 +319,9 @@ func (c *Client) worthWaiting(a *Ask, now int64) bool {
 	if a.Request.Policy.NeedsBackup && c.handOffLikely(a, now) {
 		return true
 	}
+	if a.Request.Policy.NeedsBackup && c.backupMayBeBusy(a, now) {
+		return true
+	}
 	a.inBacklog = a.inBacklog || a.lane.busy(a)
 	if !a.inBacklog || a.tries > 0 {
 		return false
@@ -334,15 +337,23 @@ func (c *Client) answerIsNear(a *Ask, wait, now int64) bool {
 	return a.inFlight && justHeard && now < a.Began+wait+wait/5
 }
 
-// handOffLikely says that the key of an ask may be on its way to a new owner or a new backup.
+// handOffLikely says that the key of an ask may be on its way to a new owner.
 func (c *Client) handOffLikely(a *Ask, now int64) bool {
 	m := c.cfg.Members
 	if !m.Started() {
 		return false
 	}
-	newTable := now < min(m.Routes().Since, a.Began)+copyPatiences*m.Patience()
+	newTable := now < min(m.Routes().Since, a.Began)+m.Patience()
 	recordsMove := now < m.MovingAt.Load()+m.Patience()/3
 	return newTable || recordsMove
+}
+
+// backupMayBeBusy says that a new backup may still be getting all records, and confirms late.
+// A single attempt gets less time than a lease. An older answer may come from an owner that was replaced meanwhile.
+func (c *Client) backupMayBeBusy(a *Ask, now int64) bool {
+	m := c.cfg.Members
+	recentTable := now < m.Routes().Since+copyPatiences*m.Patience()
+	return m.Started() && recentTable && now < a.Sent+m.Patience()
 }
 
 // Overdue says that a node may still answer asks whose time is over.
