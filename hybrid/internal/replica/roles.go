@@ -104,6 +104,9 @@ func (p *Partition) changeRole(was *role, c *Change) {
 	p.owned = owner == c.Self
 	p.former = "" // there is a new table only when all members have the last one
 
+	// The former owner may have been in another cluster meanwhile. Its next hand-off must skip nothing.
+	p.fetches.arrived = nil
+
 	// What this node does with the records of another owner.
 	holdsRecords := was.owned || p.lostAt != unknown || p.Len() > 0
 	holdsForOwner := holdsRecords && !p.owned
