@@ -87,6 +87,13 @@ func (k *key) mayHaveDropped(v version) bool {
 	return v.first <= k.versions[0].at+k.owner.cfg.Tick // v began before the oldest entry that is left
 }
 
+// lacksEndOf says that k may have dropped the entry of an owner that went on afterwards. So k may include the first
+// changes of v, but not the last ones. k must have a vector.
+func (k *key) lacksEndOf(v version) bool {
+	mayBeDropped := k.version(v.epoch) < 0 && k.mayHaveDropped(v)
+	return mayBeDropped && v.at > k.versions[0].at+k.owner.cfg.Tick
+}
+
 // hasAllVersions says that k has a vector, and has dropped no entry of it.
 func (k *key) hasAllVersions() bool { return len(k.versions) > 0 && len(k.versions) < maxVersions }
 
@@ -278,6 +285,9 @@ func (k *key) mayLackUseOf(other *key, ahead []version, related bool) bool {
 		return true
 	}
 	if k.hasAllVersions() { // so the vector of other is full, and it may have dropped entries that k never had
+		return true
+	}
+	if slices.ContainsFunc(other.versions, k.lacksEndOf) {
 		return true
 	}
 	// If even the oldest entry of other is news to k, the entries that other has dropped may be news too.

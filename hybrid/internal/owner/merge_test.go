@@ -2,6 +2,7 @@ package owner
 
 import (
 	"bytes"
+	"slices"
 	"testing"
 	"time"
 
@@ -79,13 +80,20 @@ func (l *life) after(record *replica.Record, requests ...Request) *replica.Recor
 		l.now += 200 * ms // vectors tell owners apart by time
 		o := l.owner(record)
 		l.decide(o, r)
-		p, _ := o.Store.Lock(0, l.now)
-		if record = new(replica.Record); !p.Get("api", "k", record) {
-			l.Fatalf("%+v has left no record", r)
-		}
-		record.Data = bytes.Clone(record.Data)
-		p.Unlock()
+		record = l.recordOf(o)
 	}
+	return record
+}
+
+// recordOf returns a copy of the record that an owner has.
+func (l *life) recordOf(o *Owner) *replica.Record {
+	p, _ := o.Store.Lock(0, l.now)
+	defer p.Unlock()
+	record := new(replica.Record)
+	if !p.Get("api", "k", record) {
+		l.Fatal("the owner has no record")
+	}
+	record.Data = bytes.Clone(record.Data)
 	return record
 }
 
@@ -128,6 +136,21 @@ func TestMergeCountsEachTokenOnce(t *testing.T) {
 		l.mergeTo("a fork, full vectors", 15+maxVersions, chain(full, 2), chain(full, 3))
 		l.mergeTo("two origins that fill the vector", 2+maxVersions, chain(nil, 3), chain(nil, maxVersions-1))
 	}
+}
+
+// A line of owners has dropped the entry of the first one. That owner has gone on meanwhile, and counted the most.
+func TestMergeKeepsTheUseOfADroppedOwnerThatWentOn(t *testing.T) {
+	l := newLife(t, hundreds[0])
+	one := Request{N: 1}
+	first := l.owner()
+	l.decide(first, one)
+	shared := l.after(l.recordOf(first), one)
+	first.Store.Restore(l.now, 0, shared)
+	line := l.after(shared, slices.Repeat([]Request{one}, maxVersions-2)...)
+	l.decide(first, Request{N: 50})
+	most := l.after(l.recordOf(first), one)
+	line = l.after(line, one)
+	l.mergeTo("the record with fewer tokens left", 53, line, most)
 }
 
 func TestMergeOfPermits(t *testing.T) {
