@@ -36,7 +36,8 @@ func (r *request) ask(now int64, then func(*request)) *sentRequest {
 	e := r.limit.e
 	waitsLong := r.outlastsFailOver(now)
 	worthAsking := waitsLong || r.def.Split || e.members.Available(r.to, now)
-	if !worthAsking {
+	waitedAlready := r.awaited != nil && r.awaited == r.to && r.pooled() // see All.noteSilentOwners
+	if !worthAsking || waitedAlready {
 		r.countIn(&e.stats.silent)
 		return nil
 	}
@@ -72,13 +73,18 @@ func (r *request) copyToSend(then func(*request)) *sentRequest {
 		Ordered: r.purpose == InOrder,
 		Heard:   r.entry.Heard(),
 		Patient: fallback == FallbackWait || fallback == FallbackDeny,
-		Pooled:  fallback == FallbackShare && r.Op == owner.Take,
+		Pooled:  r.pooled(),
 		Lasting: r.background && r.repeatable(),
 	}
 	if r.def.Split {
 		s.ask.To = r.to
 	}
 	return s
+}
+
+// pooled says that a stand-in may decide the request.
+func (r *request) pooled() bool {
+	return r.Op == owner.Take && r.Once == nil && r.def.spec.Fallback == FallbackShare
 }
 
 // repeatable says that the request may be carried out twice. So it need not wait for an owner that may be dead.

@@ -129,6 +129,21 @@ func TestATakeWaitsALittleLongerForAnOwnerThatIsHeard(t *testing.T) {
 	}
 }
 
+// Credit covers the second key of a take-all at first, and is gone when the wait for the first key ends.
+func TestATakeAllWaitsOnceForASilentOwner(t *testing.T) {
+	w := leasedWorld(t, 5, perMinute(100))
+	o, _, third := w.roles("k")
+	first := third.user("k")
+	second := first.neighbours(1)[0]
+	w.mute(o)
+	began := w.now
+	all := third.e.BeginAll([]Take{first.wants(60), second.wants(1)})
+	second.spendStanding()
+	if d := all.Finish(third.ctx()); !d.OK || w.now-began > 60*ms {
+		t.Errorf("after %v: %+v", time.Duration(w.now-began), d)
+	}
+}
+
 func TestAFloodDoesNotReachTheStandIn(t *testing.T) {
 	w, backup, third := stall(t, slow(90), 0)
 	backup.burst("k", 90)

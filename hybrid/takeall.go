@@ -368,7 +368,22 @@ func (p *part) startsWithOwners() bool {
 	return !p.covered && !p.here()
 }
 
+// noteSilentOwners tells the remaining parts which owners have not answered in time. They do not wait for those again.
+func (x *All) noteSilentOwners() {
+	for _, earlier := range x.order {
+		if earlier.awaited == nil || earlier.result.Source != SourceShare {
+			continue
+		}
+		for _, p := range x.order {
+			if !p.decided && p.to == earlier.awaited {
+				p.awaited = p.to
+			}
+		}
+	}
+}
+
 func (x *All) takeHere() {
+	x.noteSilentOwners()
 	x.take(func(*part) bool { return true }, x.undo)
 	x.arrived(x.undo)
 }
