@@ -77,16 +77,7 @@ func TestATakeWaitsForABusyNewBackup(t *testing.T) {
 
 func TestRushesDuringSlowHandOffs(t *testing.T) {
 	longer.Only(t)
-	for _, change := range []rune{faultJoin, faultLeave, faultRolling} {
-		eachRush(t, string(change), 1, func(t *testing.T, seed uint64, rule string) {
-			w, nodes := rushWorld(t, seed, rule, 3)
-			w.handOffDelay = 700 * ms
-			w.sleep(2*sec - w.uniform(tick/4)) // a rush is about to begin
-			w.strike(change, nodes)
-			w.sleep(12 * sec)
-			w.verify(0)
-		})
-	}
+	rushDuringPlannedChanges(t, 1, 700*ms)
 }
 
 // Faults strike while hand-offs are under way. With fallback wait, no count may get lost.

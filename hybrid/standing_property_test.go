@@ -86,9 +86,15 @@ func TestRushesKeepBothPromises(t *testing.T) {
 
 func TestRushesDuringPlannedChanges(t *testing.T) {
 	longer.Only(t)
+	rushDuringPlannedChanges(t, 3, 0)
+}
+
+// rushDuringPlannedChanges plays so many rushes for each kind of change. None may break a promise.
+func rushDuringPlannedChanges(t *testing.T, rushes int, handOffDelay int64) {
 	for _, change := range []rune{faultJoin, faultLeave, faultRolling} {
-		eachRush(t, string(change), 3, func(t *testing.T, seed uint64, rule string) {
+		eachRush(t, string(change), rushes, func(t *testing.T, seed uint64, rule string) {
 			w, nodes := rushWorld(t, seed, rule, 3)
+			w.handOffDelay = handOffDelay
 			w.sleep(2*sec - w.uniform(tick/4)) // a rush is about to begin
 			w.strike(change, nodes)
 			w.sleep(12 * sec)
