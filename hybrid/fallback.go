@@ -150,7 +150,13 @@ func (e *Engine) sharers(now int64) int {
 
 // unanswered returns the tokens of the key that its owner may have counted without this node's knowledge.
 func (r *request) unanswered() owner.Unanswered {
-	return r.limit.e.asks.Unanswered(&r.Request, cmp.Or(r.awaited, r.to))
+	u := r.limit.e.asks.Unanswered(&r.Request, cmp.Or(r.awaited, r.to))
+	// The answer may arrive on another goroutine just after the timeout. Its ask is then no longer on the way.
+	timedOut := r.Op == owner.Take && r.began != 0 && r.awaited != nil
+	if timedOut && u.Tokens < r.N {
+		return owner.Unanswered{Tokens: r.N, Since: r.began}
+	}
+	return u
 }
 
 // known returns the last balance that this node knows of the key, less the credit that it has spent since.

@@ -88,6 +88,8 @@ var mutants = []mutant{
 		"a.Pooled &&", "false &&", "TestATakeWaitsALittleLongerForAnOwnerThatIsHeard"},
 	{"a take is not counted against itself", "internal/owner/request.go",
 		"balanceAt < u.Since", "true", "TestATakeIsNotCountedAgainstItself"},
+	{"nor is a take whose answer comes with its timeout", "fallback.go",
+		"timedOut && u.Tokens", "false && timedOut && u.Tokens", "TestATimeoutThatOvertakesTheAnswerRefusesNobody"},
 	{"a debt is paid", "debt.go",
 		"if obsolete {", "if obsolete || true {", "TestAGreedyKeyPaysItsDebt"},
 	{"a debt refills", "internal/owner/tokens.go",
