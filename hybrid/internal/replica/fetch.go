@@ -108,6 +108,7 @@ func (s *Store) ServeFetch(now int64, in *wire.Reader) (reply []byte) {
 	if p.table != id || !p.handsOffNewest() {
 		return nil
 	}
+	p.fetched = true
 	e := newUnboundedEncoder(now)
 	writeHeader(&e.Writer, KindFetch, now, id)
 	e.end(p.newest, p.lostAt, p.history, true)

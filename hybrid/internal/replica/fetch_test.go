@@ -106,3 +106,40 @@ func TestKeptBytesOfAFetch(t *testing.T) {
 		return *f.record, nil
 	})
 }
+
+// The partitions move on to b before their hand-off to c has ended. b gets the records of a, but not yet those of c.
+// c may have decided for a key of the first partition, so b must wait there.
+func TestTheNextOwnerWaitsForEarlyDecisions(t *testing.T) {
+	c := handOff(t)
+	c.fetch("0", false)
+	c.change("b", "a", "")
+	c.run(100)
+	b, table := c.stores["b"], TableID{1, c.version}
+	if got := b.Open(c.now, table, true, false, hour); got.Closed != 1 || b.parts[0].open {
+		t.Errorf("%d partitions are closed, want only the first one", got.Closed)
+	}
+	b.Open(c.now, table, true, true, hour)
+	if p := &b.parts[0]; !p.open || p.LostAt() != 0 {
+		t.Errorf("after all hand-offs, open is %v, and records were lost at %d", p.open, p.LostAt())
+	}
+}
+
+// The former owner has counted in another cluster between two tables. Its next hand-off must not skip a fetched key.
+// The test looks as soon as the partition opens, because a repeated message would bring the record later.
+func TestANewTableForgetsTheFetchedKeys(t *testing.T) {
+	c := handOff(t)
+	if !c.fetch("0", false) {
+		t.Fatal("the key was not fetched")
+	}
+	c.put("a", 1, "xy")
+	c.change("c", "a", "")
+	p := &c.stores["c"].parts[0]
+	for i := 0; i < 100 && !p.open; i++ {
+		c.run(1)
+	}
+	var r Record
+	p.Get("sets", "0", &r)
+	if string(r.Data) != "xy" || !p.open {
+		t.Errorf("the key has %q, want \"xy\"; the partition is open: %v", r.Data, p.open)
+	}
+}

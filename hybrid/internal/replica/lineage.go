@@ -24,7 +24,7 @@ func (r *role) lineageAfter(c *Change) lineage {
 	switch {
 	case r.owned && r.current:
 		return lineage{}
-	case r.owned: // it has waited for the former owners, and has decided nothing
+	case r.owned: // it has waited for the former owners, and has decided only for fetched keys
 	case r.current || r.handsOffNewest():
 		l.followed = withOwner(l.followed, r.owner.Name)
 	default:

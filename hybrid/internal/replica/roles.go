@@ -61,6 +61,7 @@ type role struct {
 	// A node that is not the owner may have to hand its records off.
 	handing bool  // the owner may lack records that are here
 	newest  bool  // no member has newer records than those here
+	fetched bool  // the owner has fetched some of them, and may have changed those: see fetch.go
 	late    bool  // see lateHandOff
 	since   int64 // the start of the waiting or the handing
 
@@ -104,7 +105,8 @@ func (p *Partition) changeRole(was *role, c *Change) {
 	p.owned = owner == c.Self
 	p.former = "" // there is a new table only when all members have the last one
 
-	// The former owner may have been in another cluster meanwhile. Its next hand-off must skip nothing.
+	// The former owner may have been cut off, and have decided in a cluster of its own.
+	// So its next hand-off must skip nothing.
 	p.fetches.arrived = nil
 
 	// What this node does with the records of another owner.
@@ -121,6 +123,7 @@ func (p *Partition) changeRole(was *role, c *Change) {
 	getsChanges := p.owned || p.backup
 	p.current = was.current && c.Stayed && getsChanges
 	p.newest = was.hasNewestAfter(c)
+	p.fetched = was.fetched && owner == was.owner
 	if was.missedChanges(c) || p.lineage.lostChanges() {
 		p.lostAt = unknown
 		p.lineage.missedCrashed = false // lostAt keeps that, until another member brings complete records
@@ -136,7 +139,10 @@ func (r *role) hasNewestAfter(c *Change) bool {
 	if !c.Stayed { // a node that has missed a table knows nothing of the changes under it
 		return false
 	}
-	if r.handsOffNewest() {
+	// If the partition moves on, the node that has fetched records has newer ones of those keys, and none of the others.
+	// So nobody has the newest records, and the next owner waits for the end of all hand-offs.
+	overtaken := r.fetched && c.Owner(r.id) != r.owner
+	if r.handsOffNewest() && !overtaken {
 		return true
 	}
 	noOtherOwnerLives := r.owned || c.Crashed(r.id)
