@@ -64,12 +64,20 @@ func (n watchedNetwork) Request(to string, msg []byte, done func([]byte, error))
 	return n.Network.Request(to, msg, done)
 }
 
-// SendRecords is Network.Request for backups and hand-offs.
+// SendRecords is Network.Request for backups and hand-offs. An answer shows that the peer is alive.
+// That matters for a newcomer, which may be too busy with records to answer heartbeats in time.
 func (m *Members) SendRecords(to string, msg []byte, done func([]byte, error)) error {
-	if p := m.Peer(to); p != nil {
-		p.gotRecords.Store(true)
+	p := m.Peer(to)
+	if p == nil {
+		return m.cfg.Network.Request(to, msg, done)
 	}
-	return m.cfg.Network.Request(to, msg, done)
+	p.gotRecords.Store(true)
+	return m.cfg.Network.Request(to, msg, func(reply []byte, err error) {
+		if err == nil {
+			p.Heard(m.cfg.Now())
+		}
+		done(reply, err)
+	})
 }
 
 // use notes a message to a node. It reads no clock, and writes at most once a tick.
