@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/hybrid/internal/members"
 	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
@@ -75,6 +76,18 @@ func TestATakeWaitsForABusyNewBackup(t *testing.T) {
 	}
 }
 
+// The copies to the new backups begin only when the hand-offs end. That may be long after the table.
+func TestATakeWaitsForABusyBackupAfterALongHandOff(t *testing.T) {
+	u := slowJoin(t, slow(90).in(Strict, FallbackWait))
+	u.w.sleep(5 * sec)
+	u.w.endHandOff()
+	u.w.holdRecords()
+	u.w.after(3*tick/2, u.w.mend)
+	if d := u.ask(u.key, 1); !d.OK {
+		t.Errorf("the take has not passed: %+v", d)
+	}
+}
+
 func TestRushesDuringSlowHandOffs(t *testing.T) {
 	longer.Only(t)
 	rushDuringPlannedChanges(t, 1, 700*ms)
@@ -89,5 +102,18 @@ func TestNothingAboveTheLimitWithSlowHandOffs(t *testing.T) {
 			s.handOffDelay = 700 * ms
 			s.play(t, seed, 0)
 		})
+	}
+}
+
+// Large messages with records come over streams, and overtake the heartbeats in the queue of a busy newcomer.
+// Its answers to them show that it is alive.
+func TestANodeThatTakesRecordsIsNotSilent(t *testing.T) {
+	w := quiet(t, 4, 0, slow(90))
+	o, backup, _ := w.roles("k")
+	w.lose = func(_, to *simNode, kind byte) bool { return to == backup && kind == members.Kind }
+	w.every(tick, func() { o.take("k", 1, func(Decision) {}) })
+	w.sleep(sec)
+	if m := o.e.members; !m.Available(m.Peer(backup.name), o.e.Now()) {
+		t.Error("the owner takes its backup for silent")
 	}
 }

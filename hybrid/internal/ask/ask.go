@@ -352,8 +352,9 @@ func (c *Client) handOffLikely(a *Ask, now int64) bool {
 // A single attempt gets less time than a lease. An older answer may come from an owner that was replaced meanwhile.
 func (c *Client) backupMayBeBusy(a *Ask, now int64) bool {
 	m := c.cfg.Members
-	recentTable := now < m.Routes().Since+copyPatiences*m.Patience()
-	return m.Started() && recentTable && now < a.Sent+m.Patience()
+	copiesBegan := max(m.Routes().Since, m.MovingAt.Load()) // a new owner copies a partition when it has got all of it
+	mayCopy := now < copiesBegan+copyPatiences*m.Patience()
+	return m.Started() && mayCopy && now < a.Sent+m.Patience()
 }
 
 // Overdue says that a node may still answer asks whose time is over.
