@@ -139,8 +139,8 @@ func (r *role) hasNewestAfter(c *Change) bool {
 	if !c.Stayed { // a node that has missed a table knows nothing of the changes under it
 		return false
 	}
-	// If the partition moves on, the node that has fetched records has newer ones of those keys, and none of the others.
-	// So nobody has the newest records, and the next owner waits for the end of all hand-offs.
+	// After a fetch, the newest records are split between the owner and this node.
+	// If the partition moves on then, its next owner must wait for the end of all hand-offs.
 	overtaken := r.fetched && c.Owner(r.id) != r.owner
 	if r.handsOffNewest() && !overtaken {
 		return true
