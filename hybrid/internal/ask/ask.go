@@ -311,12 +311,11 @@ func (c *Client) worthWaiting(a *Ask, now int64) bool {
 	if a.Lasting && a.inFlight && a.lane.to == c.owner(a) {
 		return true
 	}
-	if a.Pooled && c.answerIsNear(a, wait, now) {
-		a.lastTry = true
+	if c.waitsForHandOff(a, now) {
 		return true
 	}
-	// A hand-off takes longer than an answer, and a limit that needs the backup has no fallback that lets in.
-	if a.Request.Policy.NeedsBackup && c.handOffLikely(a, now) {
+	if a.Pooled && c.answerIsNear(a, wait, now) {
+		a.lastTry = true
 		return true
 	}
 	if a.Request.Policy.NeedsBackup && c.backupMayBeBusy(a, now) {
@@ -337,15 +336,15 @@ func (c *Client) answerIsNear(a *Ask, wait, now int64) bool {
 	return a.inFlight && justHeard && now < a.Began+wait+wait/5
 }
 
-// handOffLikely says that the key of an ask may be on its way to a new owner.
-func (c *Client) handOffLikely(a *Ask, now int64) bool {
+// waitsForHandOff says that an ask stays because records may be moving. Its owner is then likely to be busy, and the
+// fallback would make an orderly change inexact. A limit that needs the backup has no fallback that lets in, so it
+// waits longer than the others.
+func (c *Client) waitsForHandOff(a *Ask, now int64) bool {
 	m := c.cfg.Members
-	if !m.Started() {
-		return false
+	if now < a.Began+m.Patience() {
+		return m.MayHandOff(now)
 	}
-	newTable := now < min(m.Routes().Since, a.Began)+m.Patience()
-	recordsMove := now < m.MovingAt.Load()+m.Patience()/3
-	return newTable || recordsMove
+	return a.Request.Policy.NeedsBackup && m.HandsOff(now)
 }
 
 // backupMayBeBusy says that a new backup may still be getting all records, and confirms late.

@@ -196,6 +196,18 @@ func (m *Members) Started() bool {
 	}
 }
 
+// HandsOff says that some member has had records to hand over a moment ago. It is false before the node is ready.
+func (m *Members) HandsOff(now int64) bool {
+	return m.Started() && now < m.MovingAt.Load()+m.Patience()/3
+}
+
+// MayHandOff is HandsOff, or a table so new that this node may not have heard of the hand-offs yet.
+// Members are busy then, and may answer late.
+func (m *Members) MayHandOff(now int64) bool {
+	newTable := m.Started() && now < m.Routes().Since+m.Patience()
+	return newTable || m.HandsOff(now)
+}
+
 // WithoutLease returns for how long this node has had no lease. It is 0 before the node is ready.
 func (m *Members) WithoutLease(now int64) int64 {
 	if !m.Started() {
