@@ -33,12 +33,12 @@ func Written(t testing.TB, name string, now []byte) {
 	}
 }
 
-// Read checks that a decoder finds want in the kept bytes of a name, also after [Later] has added fields to them.
-// now is what this version writes for want.
+// Read checks that a decoder finds want in the kept bytes of a name. now is what this version writes for want.
+// The decoder must also find want after [Later] has added fields to now.
 func Read[T any](t testing.TB, name string, now []byte, want T, decode func([]byte) (T, error)) {
 	t.Helper()
 	old := Bytes(t, name, now)
-	for i, b := range [][]byte{old, Later(old)} {
+	for i, b := range [][]byte{old, Later(now)} {
 		if got, err := decode(b); err != nil || !reflect.DeepEqual(got, want) {
 			variant := [...]string{"", " with added fields"}[i]
 			t.Errorf("%s%s is read in another way now: %v\ngot  %+v\nwant %+v\n%s", name, variant, err, got, want,
