@@ -248,7 +248,7 @@ func (e *Engine) Budget() *budget.Budget { return e.budget }
 // recallWait is how long an owner waits for recalled credit, in ns. It is half of what a request waits for the owner.
 func (e *Engine) recallWait(now int64) int64 {
 	wait := e.members.Farthest.Wait(int64(e.cfg.AskTimeout) / 2)
-	if e.members.MayHandOff(now) {
+	if e.members.RecordsMove(now) {
 		return max(wait, e.members.Patience()/2)
 	}
 	return wait

@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -155,4 +156,29 @@ func TestARecallWaitsForABusyNodeInAHandOff(t *testing.T) {
 	busy.paused = true
 	w.after(tick, func() { busy.paused = false })
 	expect(t, "passed in all", []int{spent + home.burst(key, 100)}, 100)
+}
+
+// The copy of a large partition to a new backup keeps both nodes busy. Their heartbeats tell the other nodes.
+func TestATakeWaitsForAnOwnerThatCopiesManyKeys(t *testing.T) {
+	w := quiet(t, 5, 0, slow(90))
+	o, backup, _ := w.roles("k")
+	_, partition := o.e.place("api", "k")
+	for i, keys := 0, 0; keys < 300; i++ {
+		key := fmt.Sprint("key-", i)
+		if _, p := o.e.place("api", key); p == partition {
+			o.charge(key, 1)
+			keys++
+		}
+	}
+	w.leave(backup, nil)
+	w.sleep(sec)
+	o, _, third := w.roles("k")
+	o.askDelay = 2 * tick
+	if d := third.ask("k", 1); d.Source != SourceOwner {
+		t.Errorf("the busy owner has not decided: %+v", d)
+	}
+	w.sleep(2 * sec)
+	if d := third.ask("k", 1); d.Source != SourceShare {
+		t.Errorf("the take has waited for an owner that is no longer busy: %+v", d)
+	}
 }

@@ -311,7 +311,7 @@ func (c *Client) worthWaiting(a *Ask, now int64) bool {
 	if a.Lasting && a.inFlight && a.lane.to == c.owner(a) {
 		return true
 	}
-	if c.waitsForHandOff(a, now) {
+	if c.waitsWhileRecordsMove(a, now) {
 		return true
 	}
 	if a.Pooled && c.answerIsNear(a, wait, now) {
@@ -336,15 +336,12 @@ func (c *Client) answerIsNear(a *Ask, wait, now int64) bool {
 	return a.inFlight && justHeard && now < a.Began+wait+wait/5
 }
 
-// waitsForHandOff says that an ask stays because records may be moving. Its owner is then likely to be busy, and the
-// fallback would make an orderly change inexact. A limit that needs the backup has no fallback that lets in, so it
-// waits longer than the others.
-func (c *Client) waitsForHandOff(a *Ask, now int64) bool {
+// waitsWhileRecordsMove says that an ask stays because members are busy with records. The fallback would make an
+// orderly change inexact. A limit that needs the backup has no fallback that lets in, so its asks stay longer.
+func (c *Client) waitsWhileRecordsMove(a *Ask, now int64) bool {
 	m := c.cfg.Members
-	if now < a.Began+m.Patience() {
-		return m.MayHandOff(now)
-	}
-	return a.Request.Policy.NeedsBackup && m.HandsOff(now)
+	hasTime := a.Request.Policy.NeedsBackup || now < a.Began+m.Patience()
+	return hasTime && m.RecordsMove(now)
 }
 
 // backupMayBeBusy says that a new backup may still be getting all records, and confirms late.

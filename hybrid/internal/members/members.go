@@ -74,7 +74,7 @@ type Members struct {
 	Store    *replica.Store // set it before the first call
 	Self     *Peer
 	Lapses   atomic.Uint64      // of the lease
-	MovingAt atomic.Int64       // when some member last had records to hand over
+	MovingAt atomic.Int64       // when some member last had records to hand over, or moved large partitions
 	Farthest roundtrip.Farthest // see FindFarthest
 
 	cfg      Config
@@ -196,16 +196,10 @@ func (m *Members) Started() bool {
 	}
 }
 
-// HandsOff says that some member has had records to hand over a moment ago. It is false before the node is ready.
-func (m *Members) HandsOff(now int64) bool {
-	return m.Started() && now < m.MovingAt.Load()+m.Patience()/3
-}
-
-// MayHandOff is HandsOff, or a table so new that this node may not have heard of the hand-offs yet.
-// Members are busy then, and may answer late.
-func (m *Members) MayHandOff(now int64) bool {
-	newTable := m.Started() && now < m.Routes().Since+m.Patience()
-	return newTable || m.HandsOff(now)
+// RecordsMove says that members may be busy with a new table, with hand-offs or with copies of large partitions.
+// They may answer late then. It is false before the node is ready.
+func (m *Members) RecordsMove(now int64) bool {
+	return m.Started() && now < max(m.Routes().Since, m.MovingAt.Load())+m.Patience()
 }
 
 // WithoutLease returns for how long this node has had no lease. It is 0 before the node is ready.
