@@ -152,7 +152,8 @@ func (e *Engine) sharers(now int64) int {
 func (r *request) unanswered() owner.Unanswered {
 	u := r.limit.e.asks.Unanswered(&r.Request, cmp.Or(r.awaited, r.to))
 	// The answer may arrive on another goroutine just after the timeout. Its ask is then no longer on the way.
-	timedOut := r.Op == owner.Take && r.began != 0 && r.awaited != nil
+	mayGetAnswer := r.awaited != nil || r.underWay
+	timedOut := r.Op == owner.Take && r.began != 0 && mayGetAnswer
 	if timedOut && u.Tokens < r.N {
 		return owner.Unanswered{Tokens: r.N, Since: r.began}
 	}

@@ -274,30 +274,39 @@ func TestANodeLongWithoutLeaseAsksNoStandIn(t *testing.T) {
 }
 
 // overtaken plays two goroutines of a node that wakes from a stall. One has taken in the balance of the owner's answer.
-// Before it can end the take, the other one ends it with the timeout.
-type overtaken struct{ take *sentRequest }
+// Before it can end the take, the other one ends it with a timeout.
+type overtaken struct {
+	take    *sentRequest
+	timeOut func(*sentRequest, int64)
+}
 
 func (o overtaken) TimedOut(int64) {}
 
 func (o overtaken) Answered(d *owner.Decision, now int64) {
 	o.take.learn(d, o.take.ask.Sent, now)
-	o.take.TimedOut(now)
+	o.timeOut(o.take, now)
 	o.take.Answered(d, now)
 }
 
 func TestATimeoutThatOvertakesTheAnswerRefusesNobody(t *testing.T) {
-	w := quiet(t, 5, 0, slow(90).in(Strict, FallbackShare))
-	_, _, third := w.roles("k")
-	third.askDelay = 70 * ms
-	var take request
-	var ended *request
-	take.init(third.limit, "k", owner.Take, 60)
-	sent := take.start(third.e.Now(), func(r *request) { ended = r })
-	sent.ask.Caller = overtaken{sent}
-	w.until(sec, "the decision", func() bool { return ended != nil })
-	if !ended.result.OK {
-		t.Errorf("the take was counted against itself: %+v", ended.result)
+	timeouts := map[string]func(*sentRequest, int64){
+		"AskTimeout": (*sentRequest).TimedOut,
+		"DecideBy":   (*sentRequest).giveUp,
 	}
-	w.sleep(sec)
-	expect(t, "tokens left", []int{third.takes("k", 90)}, 30)
+	for name, timeOut := range timeouts {
+		w := quiet(t, 5, 0, slow(90).in(Strict, FallbackShare))
+		_, _, third := w.roles("k")
+		third.askDelay = 70 * ms
+		var take request
+		var ended *request
+		take.init(third.limit, "k", owner.Take, 60)
+		sent := take.start(third.e.Now(), func(r *request) { ended = r })
+		sent.ask.Caller = overtaken{sent, timeOut}
+		w.until(sec, "the decision", func() bool { return ended != nil })
+		if !ended.result.OK {
+			t.Errorf("%s: the take was counted against itself: %+v", name, ended.result)
+		}
+		w.sleep(sec)
+		expect(t, name+": tokens left", []int{third.takes("k", 90)}, 30)
+	}
 }
