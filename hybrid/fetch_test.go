@@ -1,7 +1,6 @@
 package hybrid
 
 import (
-	"fmt"
 	"testing"
 	"time"
 
@@ -116,69 +115,5 @@ func TestANodeThatTakesRecordsIsNotSilent(t *testing.T) {
 	w.sleep(sec)
 	if m := o.e.members; !m.Available(m.Peer(backup.name), o.e.Now()) {
 		t.Error("the owner takes its backup for silent")
-	}
-}
-
-// Members are busy while records move. The fallback would be inexact, so a take waits longer for its owner.
-func TestATakeWaitsForABusyOwnerInAHandOff(t *testing.T) {
-	u := slowJoin(t, slow(90))
-	u.passes(1) // the owner fetches the record
-	u.w.sleep(sec)
-	o := u.w.owner(u.key)
-	o.askDelay = 2 * tick
-	d := u.ask(u.key, 1)
-	u.check(d.OK && d.Source == SourceOwner, "the owner has not decided in the hand-off: %+v", d)
-
-	o.askDelay = sec
-	began := u.w.now
-	d = u.ask(u.key, 1)
-	u.check(d.OK && u.w.now-began < 4*tick, "a take has waited %v: %+v", time.Duration(u.w.now-began), d)
-
-	u.w.endHandOff()
-	began = u.w.now
-	d = u.ask(u.key, 1)
-	u.check(d.OK && u.w.now-began <= tick, "after the hand-off, a take has waited %v", time.Duration(u.w.now-began))
-}
-
-// The owner also waits longer for a recall. Otherwise it would give out the standing credit of a busy node again.
-func TestARecallWaitsForABusyNodeInAHandOff(t *testing.T) {
-	w := slowJoin(t, perMinute(100)).w
-	newcomer := w.nodes[3]
-	key := "k"
-	for w.owner(key) == newcomer {
-		key += "k"
-	}
-	home := w.owner(key)
-	busy := w.others(key)[0].user(key)
-	busy.keepSyncing()
-	w.until(5*sec, "standing credit", busy.stands)
-	spent := busy.spendStanding()
-	busy.paused = true
-	w.after(tick, func() { busy.paused = false })
-	expect(t, "passed in all", []int{spent + home.burst(key, 100)}, 100)
-}
-
-// The copy of a large partition to a new backup keeps both nodes busy. Their heartbeats tell the other nodes.
-func TestATakeWaitsForAnOwnerThatCopiesManyKeys(t *testing.T) {
-	w := quiet(t, 5, 0, slow(90))
-	o, backup, _ := w.roles("k")
-	_, partition := o.e.place("api", "k")
-	for i, keys := 0, 0; keys < 300; i++ {
-		key := fmt.Sprint("key-", i)
-		if _, p := o.e.place("api", key); p == partition {
-			o.charge(key, 1)
-			keys++
-		}
-	}
-	w.leave(backup, nil)
-	w.sleep(sec)
-	o, _, third := w.roles("k")
-	o.askDelay = 2 * tick
-	if d := third.ask("k", 1); d.Source != SourceOwner {
-		t.Errorf("the busy owner has not decided: %+v", d)
-	}
-	w.sleep(2 * sec)
-	if d := third.ask("k", 1); d.Source != SourceShare {
-		t.Errorf("the take has waited for an owner that is no longer busy: %+v", d)
 	}
 }

@@ -311,11 +311,12 @@ func (c *Client) worthWaiting(a *Ask, now int64) bool {
 	if a.Lasting && a.inFlight && a.lane.to == c.owner(a) {
 		return true
 	}
-	if c.waitsWhileRecordsMove(a, now) {
-		return true
-	}
 	if a.Pooled && c.answerIsNear(a, wait, now) {
 		a.lastTry = true
+		return true
+	}
+	// A hand-off takes longer than an answer, and a limit that needs the backup has no fallback that lets in.
+	if a.Request.Policy.NeedsBackup && c.handOffLikely(a, now) {
 		return true
 	}
 	if a.Request.Policy.NeedsBackup && c.backupMayBeBusy(a, now) {
@@ -336,12 +337,15 @@ func (c *Client) answerIsNear(a *Ask, wait, now int64) bool {
 	return a.inFlight && justHeard && now < a.Began+wait+wait/5
 }
 
-// waitsWhileRecordsMove says that an ask stays because members are busy with records. The fallback would make an
-// orderly change inexact. A limit that needs the backup has no fallback that lets in, so its asks stay longer.
-func (c *Client) waitsWhileRecordsMove(a *Ask, now int64) bool {
+// handOffLikely says that the key of an ask may be on its way to a new owner.
+func (c *Client) handOffLikely(a *Ask, now int64) bool {
 	m := c.cfg.Members
-	hasTime := a.Request.Policy.NeedsBackup || now < a.Began+m.Patience()
-	return hasTime && m.RecordsMove(now)
+	if !m.Started() {
+		return false
+	}
+	newTable := now < min(m.Routes().Since, a.Began)+m.Patience()
+	recordsMove := now < m.MovingAt.Load()+m.Patience()/3
+	return newTable || recordsMove
 }
 
 // backupMayBeBusy says that a new backup may still be getting all records, and confirms late.

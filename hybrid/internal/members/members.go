@@ -74,7 +74,7 @@ type Members struct {
 	Store    *replica.Store // set it before the first call
 	Self     *Peer
 	Lapses   atomic.Uint64      // of the lease
-	MovingAt atomic.Int64       // when some member last had records to hand over, or moved large partitions
+	MovingAt atomic.Int64       // when some member last had records to hand over
 	Farthest roundtrip.Farthest // see FindFarthest
 
 	cfg      Config
@@ -194,12 +194,6 @@ func (m *Members) Started() bool {
 	default:
 		return false
 	}
-}
-
-// RecordsMove says that members may be busy with a new table, with hand-offs or with copies of large partitions.
-// They may answer late then. It is false before the node is ready.
-func (m *Members) RecordsMove(now int64) bool {
-	return m.Started() && now < max(m.Routes().Since, m.MovingAt.Load())+m.Patience()
 }
 
 // WithoutLease returns for how long this node has had no lease. It is 0 before the node is ready.

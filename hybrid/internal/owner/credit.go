@@ -168,7 +168,7 @@ func (k *key) recall(g *grant) (coming bool) {
 	if g.outstanding() == 0 {
 		return false
 	}
-	wait := k.owner.cfg.RecallWait(k.now)
+	wait := k.owner.cfg.Farthest.Wait(k.owner.cfg.RecallWait)
 	if g.state == held {
 		g.state = recalled
 		g.recalledAt = k.now

@@ -93,10 +93,7 @@ func (x *receiver) item() (agreed bool) {
 		if x.in.Err() != nil || x.refused {
 			return true
 		}
-		return x.withRole(func() {
-			x.s.gotAll(x.p, x.from, newest, lostAt, h)
-			x.s.noteWhole(x.p, x.now)
-		})
+		return x.withRole(func() { x.s.gotAll(x.p, x.from, newest, lostAt, h) })
 	}
 	valid := x.in.record(tag, &x.record)
 	if !valid || x.refused {
