@@ -87,9 +87,6 @@ func (c *Config) ttl() int64 { return int64(max(5*c.Tick, time.Second/2)) }
 // standingLease is how long a node may use standing credit without an answer of the owner, in ns: 2 s by default.
 func (c *Config) standingLease() int64 { return 4 * c.ttl() }
 
-// recallWait is the least time for which a request waits for recalled credit, in ns.
-func (c *Config) recallWait() int64 { return int64(c.AskTimeout) / 2 }
-
 // Engine decides for one node. It is safe for concurrent use, and must not be copied.
 type Engine struct {
 	cfg      Config
@@ -180,8 +177,7 @@ func (e *Engine) initMembers() {
 func (e *Engine) initOwners() {
 	cfg, tick := &e.cfg, int64(e.cfg.Tick)
 	farthest := &e.members.Farthest
-	e.near = near.New(near.Config{Lease: cfg.standingLease(), Tick: tick, RecallWait: cfg.recallWait(),
-		Farthest: farthest})
+	e.near = near.New(near.Config{Lease: cfg.standingLease(), Tick: tick, RecallWait: e.recallWait, Farthest: farthest})
 	decide := owner.Config{
 		Node:            e.members,
 		Policy:          e.shareFor,
@@ -189,7 +185,7 @@ func (e *Engine) initOwners() {
 		Memos:           new(owner.MemoRoom),
 		Tick:            tick,
 		CreditTTL:       cfg.ttl(),
-		RecallWait:      cfg.recallWait(),
+		RecallWait:      e.recallWait,
 		Farthest:        farthest,
 		RoomForThrottle: e.values.roomForThrottle,
 	}
@@ -248,6 +244,15 @@ func (e *Engine) initAskers() {
 
 // Budget returns the account of this node's memory.
 func (e *Engine) Budget() *budget.Budget { return e.budget }
+
+// recallWait is how long an owner waits for recalled credit, in ns. It is half of what a request waits for the owner.
+func (e *Engine) recallWait(now int64) int64 {
+	wait := e.members.Farthest.Wait(int64(e.cfg.AskTimeout) / 2)
+	if e.members.Busy(now) {
+		return max(wait, e.members.Patience()/2)
+	}
+	return wait
+}
 
 // answerWait is how long to wait for a member that answers at once, as a backup does, in ns.
 func (e *Engine) answerWait() int64 { return e.members.Farthest.Wait(int64(e.cfg.AskTimeout)) }

@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -115,5 +116,81 @@ func TestANodeThatTakesRecordsIsNotSilent(t *testing.T) {
 	w.sleep(sec)
 	if m := o.e.members; !m.Available(m.Peer(backup.name), o.e.Now()) {
 		t.Error("the owner takes its backup for silent")
+	}
+}
+
+// fillPartition gives the partition of a key so many keys that its move keeps a node busy.
+func (w *world) fillPartition(key string) {
+	o := w.owner(key)
+	_, partition := o.e.place("api", key)
+	for i, keys := 0, 0; keys < 300; i++ {
+		other := fmt.Sprint("key-", i)
+		if _, p := o.e.place("api", other); p == partition {
+			o.charge(other, 1)
+			keys++
+		}
+	}
+	w.sleep(2 * tick)
+}
+
+// busyWorld returns a cluster in which the large partition of the key "k" is copied to a new backup.
+func busyWorld(t *testing.T, s Spec) *world {
+	w := quiet(t, 5, 0, s)
+	w.fillPartition("k")
+	_, backup, _ := w.roles("k")
+	w.leave(backup, nil)
+	w.sleep(sec)
+	return w
+}
+
+// The copy of a large partition keeps both nodes busy, and their heartbeats tell the other nodes.
+// The fallback would be inexact, so a take waits longer for its owner.
+func TestATakeWaitsForAnOwnerThatCopiesManyKeys(t *testing.T) {
+	w := busyWorld(t, slow(90))
+	o, _, third := w.roles("k")
+	o.askDelay = 2 * tick
+	if d := third.ask("k", 1); d.Source != SourceOwner {
+		t.Errorf("the busy owner has not decided: %+v", d)
+	}
+
+	o.askDelay = sec
+	began := w.now
+	if d := third.ask("k", 1); !d.OK || w.now-began >= 4*tick {
+		t.Errorf("a take has waited %v: %+v", time.Duration(w.now-began), d)
+	}
+
+	w.sleep(3 * sec)
+	began = w.now
+	if d := third.ask("k", 1); !d.OK || w.now-began > tick {
+		t.Errorf("after the copy, a take has waited %v: %+v", time.Duration(w.now-began), d)
+	}
+}
+
+// The owner also waits longer for a recall. Otherwise it would give out the standing credit of a busy node again.
+func TestARecallWaitsWhileManyKeysAreCopied(t *testing.T) {
+	w := busyWorld(t, perMinute(100))
+	o, backup, _ := w.roles("k")
+	busy := backup.user("k")
+	busy.keepSyncing()
+	w.until(sec, "standing credit", busy.stands)
+	spent := busy.spendStanding()
+	busy.paused = true
+	w.after(tick, func() { busy.paused = false })
+	expect(t, "passed in all", []int{spent + o.burst("k", 100)}, 100)
+}
+
+// A crash may be a stall, which must not make requests wait. So the copies after it do not lengthen the wait.
+func TestATakeDoesNotWaitForTheCopiesAfterACrash(t *testing.T) {
+	w := quiet(t, 5, 0, slow(90))
+	w.fillPartition("k")
+	o, backup, _ := w.roles("k")
+	backup.kill()
+	w.until(5*sec, "a copy to the new backup", func() bool { return o.e.members.Store.MovesBulk(o.e.Now()) })
+	w.sleep(sec / 2)
+	_, _, third := w.roles("k")
+	o.askDelay = 2 * tick
+	began := w.now
+	if d := third.ask("k", 1); !d.OK || w.now-began > tick {
+		t.Errorf("a take has waited %v: %+v", time.Duration(w.now-began), d)
 	}
 }

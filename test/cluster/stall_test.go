@@ -71,6 +71,7 @@ func playStalls(t *testing.T, size int, coordinator bool, stalls []time.Duration
 		others := slices.Delete(nodes, i, i+1)
 		stall *= time.Millisecond
 		greedy := keyOwnedBy(placed, "quota", fmt.Sprint("greedy", round), slow)
+		fillPartition(t, placed, others[0], greedy)
 
 		var users sync.WaitGroup
 		var passed atomic.Int64
@@ -105,6 +106,20 @@ func playStalls(t *testing.T, size int, coordinator bool, stalls []time.Duration
 		if err != nil || st.Spent != got || !withinBound {
 			t.Errorf("stall of %v: %d of a quota of %d passed, and %d are charged (%v)", stall, got, stallQuota,
 				st.Spent, err)
+		}
+	}
+}
+
+// fillPartition adds many quotas to the partition of a key. Requests wait longer when such a partition moves in a
+// deployment. They must not when a stall moves it.
+func fillPartition(t *testing.T, r *ring.Ring, n *jatah.Node, key string) {
+	quota, _ := n.Lookup("quota")
+	partition := r.Partition(r.Hash("quota", key))
+	for i, keys := 0, 0; keys < 300; i++ {
+		other := fmt.Sprint(key, "-neighbor-", i)
+		if r.Partition(r.Hash("quota", other)) == partition {
+			quota.Take(t.Context(), other, 1)
+			keys++
 		}
 	}
 }

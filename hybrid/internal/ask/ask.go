@@ -311,6 +311,9 @@ func (c *Client) worthWaiting(a *Ask, now int64) bool {
 	if a.Lasting && a.inFlight && a.lane.to == c.owner(a) {
 		return true
 	}
+	if c.waitsForBusyMembers(a, now) {
+		return true
+	}
 	if a.Pooled && c.answerIsNear(a, wait, now) {
 		a.lastTry = true
 		return true
@@ -328,6 +331,13 @@ func (c *Client) worthWaiting(a *Ask, now int64) bool {
 	}
 	ownerMakesProgress := now < a.lane.answeredAt+wait
 	return a.Patient || ownerMakesProgress
+}
+
+// waitsForBusyMembers says that an ask stays because members move many keys.
+// The fallback would make a deployment inexact.
+func (c *Client) waitsForBusyMembers(a *Ask, now int64) bool {
+	m := c.cfg.Members
+	return m.Busy(now) && now < a.Began+m.Patience()
 }
 
 // answerIsNear says that an attempt is under way to an owner that has just been heard. It gets a fifth of a wait more.

@@ -26,6 +26,7 @@ type heartbeat struct {
 	unleased   bool
 	held       int64 // for how long the sender had the echo
 	isAnswer   bool
+	movesBulk  bool // see replica.Store.MovesBulk
 }
 
 func (h *heartbeat) write(w *wire.Writer) {
@@ -37,13 +38,14 @@ func (h *heartbeat) write(w *wire.Writer) {
 	w.Bool(h.unleased)
 	w.Int(h.held)
 	w.Bool(h.isAnswer)
+	w.Bool(h.movesBulk)
 }
 
 // readHeartbeat reads what heartbeat.write wrote after the kind.
 func readHeartbeat(r *wire.Reader) heartbeat {
 	defer r.End(r.Begin())
 	return heartbeat{process: r.Uint(), sent: r.Int(), echo: r.Int(), unleased: r.Bool(), held: r.Int(),
-		isAnswer: r.Bool()}
+		isAnswer: r.Bool(), movesBulk: r.Bool()}
 }
 
 // Network returns Config.Network in a form that notes which peers are in use. The engine must send through it.
@@ -145,7 +147,7 @@ func (m *Members) Tick(now int64, leaving bool) {
 func (m *Members) writeHeartbeat(w *wire.Writer, p *Peer, now int64, isAnswer bool) {
 	w.Reset()
 	h := heartbeat{process: m.Process(), sent: now, echo: p.sent.Load(), unleased: m.Self.unleased.Load(),
-		held: now - p.arrived.Load(), isAnswer: isAnswer}
+		held: now - p.arrived.Load(), isAnswer: isAnswer, movesBulk: m.Store.MovesBulk(now)}
 	h.write(w)
 }
 
@@ -181,6 +183,9 @@ func (m *Members) Receive(now int64, r *wire.Reader) {
 	p.offset.Store(p.nextOffset(h.sent, h.echo, now))
 	p.arrived.Store(now)
 	p.sent.Store(h.sent)
+	if h.movesBulk {
+		m.bulkAt.Store(now)
+	}
 	newcomer := now-p.listedAt.Load() < m.Patience() // its first lease is on the way
 	p.unleased.Store(h.unleased && !newcomer)
 	if h.echo > p.echoed.Load() && h.echo <= now {

@@ -10,11 +10,14 @@ import (
 )
 
 func TestKeptBytesOfAHeartbeat(t *testing.T) {
-	sample := heartbeat{process: 1, sent: 2, echo: 3, unleased: true, held: 4}
-	kept.Fields(t, "heartbeat", sample, sample.write, func(in *wire.Reader) heartbeat {
+	read := func(in *wire.Reader) heartbeat {
 		in.Uint() // the kind
 		return readHeartbeat(in)
-	})
+	}
+	sample := heartbeat{process: 1, sent: 2, echo: 3, unleased: true, held: 4}
+	kept.Fields(t, "heartbeat", sample, sample.write, read)
+	busy := heartbeat{process: 1, sent: 2, movesBulk: true}
+	kept.Fields(t, "heartbeat-moves-bulk", busy, busy.write, read)
 }
 
 // Each node works out owners and backups by itself, so all versions must place alike.

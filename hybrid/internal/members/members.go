@@ -69,6 +69,9 @@ type Config struct {
 	OnTable func(now int64, c *replica.Change, members []replica.Member)
 }
 
+// afterCrash is for how long the moves of partitions count as a result of a crash, in ns. See Members.Busy.
+const afterCrash = int64(5 * time.Second)
+
 // Members is one node's part in the cluster. It is safe for concurrent use.
 type Members struct {
 	Store    *replica.Store // set it before the first call
@@ -82,6 +85,9 @@ type Members struct {
 	leaseEnd atomic.Int64 // when the last lease ends or ended
 	ready    chan struct{}
 	turn     int // the place in Routes.others of the last heartbeat in turn. Only Tick uses it.
+
+	bulkAt  atomic.Int64 // when a heartbeat last said that its sender moves large partitions
+	crashAt atomic.Int64 // when a table last dropped a member that had not left in order; 0: never
 
 	soleOwner atomic.Bool // see Last. Unlike the routes, it is set before the store has the table.
 
@@ -194,6 +200,16 @@ func (m *Members) Started() bool {
 	default:
 		return false
 	}
+}
+
+// Busy says that members are moving large partitions after an orderly change, and may answer late.
+// It is false for a while after a crash, because a host that stalls must not make requests wait.
+func (m *Members) Busy(now int64) bool {
+	if at := m.crashAt.Load(); at != 0 && now < at+afterCrash {
+		return false
+	}
+	othersMove := now < m.bulkAt.Load()+m.Patience()
+	return m.Started() && (othersMove || m.Store.MovesBulk(now))
 }
 
 // WithoutLease returns for how long this node has had no lease. It is 0 before the node is ready.

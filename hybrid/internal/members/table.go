@@ -26,6 +26,9 @@ func (m *Members) adopt(old *lease.Table, now int64) {
 	m.placement = m.placementOf(t.Members, t.Seniority())
 	c := m.describeChange(old, oldPlacement)
 	m.noteDeaths(old, &c)
+	if len(c.Crashes) > 0 {
+		m.crashAt.Store(now)
+	}
 	var all []replica.Member
 	for _, e := range t.Members {
 		all = append(all, replica.Member(e.Peer))

@@ -80,7 +80,7 @@ func (l *List) Renew(now int64, table replica.TableID, process uint64, cursor Po
 // Await says whether a request for a key of the partition has to wait until holders have heard of a position.
 // It makes their recalls due. A holder that has not answered in time is not waited for.
 func (l *List) Await(now int64, position Position, partition int) (wait bool) {
-	patience := l.cfg.Farthest.Wait(l.cfg.RecallWait)
+	patience := l.cfg.RecallWait(now)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, h := range l.holders {

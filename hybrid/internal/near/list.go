@@ -42,7 +42,7 @@ type Position uint64
 type Config struct {
 	Lease      int64 // how long a node may use standing credit after it has sent a sync that was answered
 	Tick       int64
-	RecallWait int64 // the least time for which the owner waits for the answer to a recall
+	RecallWait func(now int64) int64 // how long the owner waits for the answer to a recall
 	Farthest   *roundtrip.Farthest
 }
 

@@ -168,7 +168,7 @@ func (k *key) recall(g *grant) (coming bool) {
 	if g.outstanding() == 0 {
 		return false
 	}
-	wait := k.owner.cfg.Farthest.Wait(k.owner.cfg.RecallWait)
+	wait := k.owner.cfg.RecallWait(k.now)
 	if g.state == held {
 		g.state = recalled
 		g.recalledAt = k.now

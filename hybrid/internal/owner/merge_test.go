@@ -49,7 +49,7 @@ func newLife(t testing.TB, s bucket.Spec) *life {
 func (l *life) owner(records ...*replica.Record) *Owner {
 	o := New(Config{Node: l, Policy: func(_, _, _ string) *Policy { return nil },
 		Place: func(_, _ string) (uint64, int) { return 0, 0 },
-		Tick:  100 * ms, CreditTTL: 500 * ms, RecallWait: 25 * ms},
+		Tick:  100 * ms, CreditTTL: 500 * ms, RecallWait: func(int64) int64 { return 25 * ms }},
 		replica.Config{Partitions: 1, Budget: budget.New(0, 0)})
 	l.tables++
 	self := replica.Member{Name: "self"}

@@ -53,8 +53,8 @@ type Config struct {
 	Near       *near.List // nil: no other node has standing credit
 	Memos      *MemoRoom
 	Tick       int64
-	CreditTTL  int64 // how long a node may spend credit that was not renewed
-	RecallWait int64 // the least time for which a request waits for recalled credit
+	CreditTTL  int64                 // how long a node may spend credit that was not renewed
+	RecallWait func(now int64) int64 // how long a request waits for recalled credit
 	Farthest   *roundtrip.Farthest
 
 	// RoomForThrottle says whether the throttles have room for a new key. It runs under the lock of the partition.

@@ -93,7 +93,10 @@ func (x *receiver) item() (agreed bool) {
 		if x.in.Err() != nil || x.refused {
 			return true
 		}
-		return x.withRole(func() { x.s.gotAll(x.p, x.from, newest, lostAt, h) })
+		return x.withRole(func() {
+			x.s.gotAll(x.p, x.from, newest, lostAt, h)
+			x.s.noteMove(x.p, x.now)
+		})
 	}
 	valid := x.in.record(tag, &x.record)
 	if !valid || x.refused {

@@ -272,6 +272,7 @@ func (s *Store) mergeCopy(p *Partition, now int64) {
 		s.dropCopies(p, func(other *restored) bool { return other == r })
 		p.toldAll = false // the backup needs the new history
 		s.Arrivals.Add(1)
+		s.noteMove(p, now)
 		s.movedAt = now
 	}
 	p.update()

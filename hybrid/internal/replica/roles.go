@@ -178,6 +178,9 @@ func (s *Store) beginRole(p *Partition, was *role, now int64, c *Change) {
 	if !ownedUntilNow || !sameReceiver {
 		s.sendAllTo(p, to)
 	}
+	if p.to != nil && p.whole {
+		s.noteMove(p, now)
+	}
 }
 
 // epoch names the time as an owner that begins with this change. It is a hash of process and table, and never 0.

@@ -86,12 +86,13 @@ type Store struct {
 	// Arrivals counts the whole partitions and the copies that this node has got. Their senders forget them soon.
 	Arrivals atomic.Uint64
 
-	cfg      Config
-	parts    []Partition
-	leaseEnd atomic.Int64
-	swept    atomic.Uint32 // the partition at which eviction goes on
-	copies   atomic.Int64  // how many copies all partitions have in role.restored
-	fetching atomic.Int32  // fetches that wait for a reply
+	cfg       Config
+	parts     []Partition
+	leaseEnd  atomic.Int64
+	swept     atomic.Uint32 // the partition at which eviction goes on
+	copies    atomic.Int64  // how many copies all partitions have in role.restored
+	fetching  atomic.Int32  // fetches that wait for a reply
+	busyUntil atomic.Int64  // see MovesBulk
 
 	mu        sync.Mutex // guards the rest, and the role of each partition. Take it before the lock of a partition.
 	table     TableID

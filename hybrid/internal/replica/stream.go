@@ -14,6 +14,8 @@ const (
 	bulkFrom   = 8 << 10
 	bulkBytes  = 256 << 10
 	bulkWindow = 2 // how many of them may be on their way to one member
+	// busyAfterBulk is how long a node stays busy after such a partition. It writes its state file, for example.
+	busyAfterBulk = int64(2 * time.Second)
 )
 
 // stream sends the records of some partitions to one member.
@@ -178,6 +180,16 @@ func (p *Partition) bulky() bool {
 	return sendsAll && len(p.waiters) == 0 && p.Bytes() >= bulkFrom
 }
 
+// noteMove notes that the move of a whole partition begins or ends at this node. The caller holds p.mu.
+func (s *Store) noteMove(p *Partition, now int64) {
+	if p.Bytes() >= bulkFrom {
+		s.busyUntil.Store(now + busyAfterBulk)
+	}
+}
+
+// MovesBulk says that this node is busy with large partitions that it sends or takes in. It takes no lock.
+func (s *Store) MovesBulk(now int64) bool { return now < s.busyUntil.Load() }
+
 func (p *Partition) urgent() bool { return len(p.waiters) > 0 || p.handing }
 
 // packSection writes the dropped tables, the tied records, those that somebody waits for, and then all others.
@@ -269,14 +281,14 @@ func (s *Store) finish(f *flight, ok bool) {
 		if f.table != s.table { // the receiver must hear again under the new table that it has all
 			sec.last = false
 		}
-		s.finishSection(sec, ok)
+		s.finishSection(sec, ok, now)
 	}
 	s.mu.Unlock()
 	s.Flush(now)
 }
 
 // finishSection takes in what became of one partition's part of a message, and ends a hand-off that is complete.
-func (s *Store) finishSection(sec section, ok bool) {
+func (s *Store) finishSection(sec section, ok bool, now int64) {
 	p := sec.p
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -291,6 +303,7 @@ func (s *Store) finishSection(sec section, ok bool) {
 	}
 	if stored && sec.last {
 		p.toldAll, p.whole = true, false
+		s.noteMove(p, now)
 	}
 	switch {
 	case p.refused && len(p.waiters) == 0: // the tick asks again
