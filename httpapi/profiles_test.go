@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 const gzipMagic = "\x1f\x8b" // the format of pprof begins with it
@@ -27,6 +29,7 @@ func TestOnlyAdminsGetProfiles(t *testing.T) {
 }
 
 func TestProfilesHaveTheFormatOfPprof(t *testing.T) {
+	longer.Only(t)
 	a := newAPI(t, Config{})
 	for target, prefix := range map[string]string{
 		"":                  "profile\nallocs\n",

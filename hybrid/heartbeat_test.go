@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/members"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // idleFleet is a cluster in which a turn of heartbeats takes 3 s. The asker and the owner of the key do not coordinate,
@@ -45,6 +46,7 @@ func (w *world) heartbeatsIn(ticks int64, a, b *simNode) (count int64) {
 
 // Up to five nodes send each other a heartbeat in each tick. In a larger cluster, each sends one and answers one.
 func TestMessagesAtRest(t *testing.T) {
+	longer.Only(t)
 	for nodes, perTick := range map[int]int{3: 2, 5: 4, 6: 2, 10: 2, 40: 2} {
 		w := quiet(t, nodes, 0, slow(1))
 		w.sleep(3 * sec)
@@ -154,6 +156,7 @@ func TestAllNodesSeeADeadIdlePeerWithinASecondAndAHalf(t *testing.T) {
 
 // Nobody asks a peer without a lease. So it must stay watched, or requests would avoid it until its next turn.
 func TestAnIdlePeerIsUsedAsSoonAsItsLeaseIsBack(t *testing.T) {
+	longer.Only(t)
 	w, asker, home, _ := idleFleet(t)
 	for _, n := range w.nodes {
 		n.leaseDelay = 600 * ms // no answer of a coordinator comes in time

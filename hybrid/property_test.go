@@ -174,6 +174,7 @@ func TestNoRuleLetsMoreThrough(t *testing.T) {
 
 // An overload is refused in memory for some milliseconds at a time. Averages and weighted windows lose by that.
 func TestRulesAreUsedUp(t *testing.T) {
+	longer.Only(t)
 	least := map[string]float64{"sliding_window": 0.95, "burst_average": 0.9}
 	for _, mode := range []Mode{Hybrid, Strict} {
 		for _, rule := range fastRules {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 func TestANodeAloneAgreesWithItsTwin(t *testing.T) {
@@ -146,6 +147,7 @@ func TestNewsLiftsARefusalWithinATick(t *testing.T) {
 }
 
 func TestSmallBurstsUseTheirRate(t *testing.T) {
+	longer.Only(t)
 	for _, c := range []struct {
 		rate, burst int64
 		least       float64

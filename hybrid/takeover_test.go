@@ -3,6 +3,8 @@ package hybrid
 import (
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 func TestTheBackupDecidesASecondAfterACrash(t *testing.T) {
@@ -159,6 +161,7 @@ func TestAPausedNodeDoesNotWaitForADeadOne(t *testing.T) {
 // All nodes flood new keys, while two of five are cut off for about one lease. With fallback wait, their answers leave
 // only after the cut. By then another owner has given the same tokens away, so nobody may spend the credit in them.
 func TestLateAnswersOfAFormerOwnerBringNoCredit(t *testing.T) {
+	longer.Only(t)
 	for _, seed := range []uint64{8, 121, *firstSeed} { // the first two have such answers
 		w := newWorld(t, seed, 5, testSpec(40, 80).in(Hybrid, FallbackWait), 4).start(5)
 		for _, key := range w.keys {

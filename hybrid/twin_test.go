@@ -13,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/fallback"
 	"github.com/jatah-io/jatah/internal/testkit/judge"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // twin is one exact bucket for a key of the world's limit. It sees each simNode.take.
@@ -236,6 +237,7 @@ func (w *world) verify(most float64) {
 }
 
 func TestAWorldReplaysFromItsSeed(t *testing.T) {
+	longer.Only(t)
 	play := func() string {
 		w := newWorld(t, *firstSeed, 5, testSpec(20, 20), 20).start(4)
 		w.loss = 0.1

@@ -207,6 +207,7 @@ func aloneWith(t testing.TB, cfg jatah.Config) *Server {
 }
 
 func TestOverTCP(t *testing.T) {
+	longer.Only(t)
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

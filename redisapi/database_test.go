@@ -74,6 +74,7 @@ func flushThrough(r *rig, fault func(r *rig, owner int, flush func())) {
 }
 
 func TestKeysWrittenRightAfterAFlushSurvive(t *testing.T) {
+	longer.Only(t)
 	inBothModes(t, 3, Config{Strict: true}, func(r *rig) {
 		owner := r.nodeOf("k0")
 		c := r.dial((owner + 1) % 3)
@@ -158,6 +159,7 @@ func TestFlushWithoutABackupIsNotOK(t *testing.T) {
 }
 
 func TestFlushResetsThrottlesButNoLimit(t *testing.T) {
+	longer.Only(t)
 	inBothModes(t, 3, Config{}, func(r *rig) {
 		native, err := r.server(0).node.Limit(jatah.Limit{Name: "native", Rate: jatah.PerDay(1)})
 		if err != nil || !native.Take(r.t.Context(), "k", 1).OK {

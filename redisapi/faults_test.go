@@ -108,6 +108,7 @@ func underLoad(r *rig, slack int, fault func()) {
 }
 
 func TestKillLosesAtMostTheLastTick(t *testing.T) {
+	longer.Only(t)
 	inBothModes(t, 3, Config{}, func(r *rig) {
 		const requestsInATick = int(100*time.Millisecond/pace) + 1
 		underLoad(r, requestsInATick, func() {

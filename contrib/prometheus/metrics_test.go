@@ -18,6 +18,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -135,6 +136,7 @@ func TestDecisionsThatWaitedAreCounted(t *testing.T) {
 }
 
 func TestSeriesDoNotGrowWithKeys(t *testing.T) {
+	longer.Only(t)
 	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerMinute(5), Burst: 5},
 		jatah.Limit{Name: "team/x:y", Rate: jatah.PerSecond(1)})
 	h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "v0")})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -299,6 +300,7 @@ func TestLongPartitionHealsAndCountsBothSides(t *testing.T) {
 
 // Nodes agree on the state of a key, even if they were started at different times.
 func TestNodesAgreeOnWaitsWithoutAgreeingOnTime(t *testing.T) {
+	longer.Only(t)
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		limit := jatah.Limit{Name: "api", Rate: jatah.PerMinute(1), Burst: 10, Mode: mode}
 		inBubble(t, 1, limit, 1, func(b *bubble) {

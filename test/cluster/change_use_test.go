@@ -158,6 +158,7 @@ func (b *bubble) useAny(ctx context.Context, rng *rand.Rand, n *jatah.Node) {
 
 // A node uses a limit right after publishing it, when the key's owner may not know it yet. The limit must hold.
 func TestNobodyGivesMoreWhileAnOwnerDoesNotKnowTheLimit(t *testing.T) {
+	longer.Only(t)
 	for i := range max(1, *schedules/4) {
 		seed := *firstSeed + uint64(i)
 		inBubble(t, seed, hourlyLimit("node", 10), 0, func(b *bubble) {

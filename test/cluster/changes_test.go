@@ -21,6 +21,7 @@ func (h *host) eventually(key string, limit time.Duration) (took time.Duration, 
 
 // A node that denies a key from memory learns within a tick that tokens are back, whichever node gave them back.
 func TestRefusedNodesHearOfTokensWithinATick(t *testing.T) {
+	longer.Only(t)
 	const limit = 100*time.Millisecond + 10*time.Millisecond
 	for _, since := range []time.Duration{10 * time.Millisecond, 500 * time.Millisecond, 5 * time.Second} {
 		modes(t, func(t *testing.T, mode jatah.Mode) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // Kinds of faults, one letter each, so that a schedule can be named.
@@ -268,6 +269,7 @@ func TestNothingAboveTheLimitWhateverHappens(t *testing.T) {
 // Lost, doubled, late and reordered packets alone make no owner let too much through.
 // Fallback share adds to it where an answer takes longer than AskTimeout.
 func TestBadWeatherAloneMisleadsNoOwner(t *testing.T) {
+	longer.Only(t)
 	for i := range (count(1) + 1) / 2 {
 		draw(*firstSeed+i, "").check(t)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -99,6 +100,7 @@ func TestRepeatsAtAllNodesCountOnceAlsoAfterACrash(t *testing.T) {
 
 // The owner carries a call out, and is cut off before anybody hears of it. It comes back with its records.
 func TestAnUnansweredCallOfAFormerOwnerCountsOnce(t *testing.T) {
+	longer.Only(t)
 	for _, repeated := range []string{"before its return", "after its return"} {
 		t.Run(repeated, func(t *testing.T) {
 			t.Parallel()
@@ -201,6 +203,7 @@ func TestAnIdempotencyKeyOfOtherArgumentsCountsNothing(t *testing.T) {
 
 // Callers repeat each call at random nodes until it is decided, while packets are lost and one node is cut off or dies.
 func TestRepeatsCountOnceUnderSeededFaults(t *testing.T) {
+	longer.Only(t)
 	for seed := *firstSeed; seed < *firstSeed+3; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			withBudgets(t, 3, func(c budgets) { repeatUnderFaults(c, seed) })
@@ -254,6 +257,7 @@ func repeatUnderFaults(c budgets, seed uint64) {
 }
 
 func TestAFloodOfIdempotencyKeysLeavesRoomForOthers(t *testing.T) {
+	longer.Only(t)
 	synctest.Test(t, func(t *testing.T) {
 		limit := jatah.Limit{Name: "budget", Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(1e6)}
 		cfg := jatah.Config{Limits: []jatah.Limit{limit}, MaxMemory: 8 << 20, MaxKeys: 100}

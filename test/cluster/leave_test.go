@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // leaveWithin closes the node and checks how long that takes.
@@ -21,6 +22,7 @@ const goodbye = 1500 * time.Millisecond
 
 // No owner answers a node that is saying goodbye. That node must not decide by fallback.
 func TestLeavingNodeHasNoShareWhileItSaysGoodbye(t *testing.T) {
+	longer.Only(t)
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		inBubble(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerSecond(200), Burst: 10, Mode: mode}, 2, func(b *bubble) {
 			b.start(3)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -30,6 +31,7 @@ func TestFeaturesAreRightTogether(t *testing.T) {
 
 // These seeds have found faults, and lie beyond the usual ones.
 func TestRareMixes(t *testing.T) {
+	longer.Only(t)
 	for name, seed := range map[string]uint64{
 		"a reset brings uses to an owner without room":         1472,
 		"a refund brings uses to an owner without room":        887,

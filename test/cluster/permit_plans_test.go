@@ -130,6 +130,7 @@ func TestPermitsUnderChangingPlansMatchAPlainTwin(t *testing.T) {
 }
 
 func TestPermitsAndTheirPlanSurviveACrashAndAHandOff(t *testing.T) {
+	longer.Only(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startExporters(t, 3, exports(jatah.Hybrid, 2))
 		held := map[string][]string{}
@@ -266,6 +267,7 @@ func TestABlockRefusesOnlyNewPermits(t *testing.T) {
 
 // The owner must hear of a release, although the override of that time has ended meanwhile.
 func TestALateReleaseOutlivesItsOverride(t *testing.T) {
+	longer.Only(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startExporters(t, 3, exports(jatah.Hybrid, 2))
 		c.override(jatah.Override{Key: "k", Max: 10})

@@ -196,6 +196,7 @@ func TestPublishDuringAPartition(t *testing.T) {
 // A node that joins later gets the published limits. Its old state brings no removed limit back. A stop of all nodes
 // loses nothing.
 func TestPublishedLimitsAndLateJoiners(t *testing.T) {
+	longer.Only(t)
 	dir := t.TempDir()
 	inBubble(t, 1, hourlyLimit("node", 10), 0, func(b *bubble) {
 		t := b.t

@@ -13,6 +13,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 func quota(perDay int64) []jatah.Limit {
@@ -103,6 +104,7 @@ func TestALoweredLimitTakesCreditBack(t *testing.T) {
 }
 
 func TestShortPausesLeaveNewUsersTheirQuota(t *testing.T) {
+	longer.Only(t)
 	limits := append(quota(1000), jatah.Limit{Name: "strict", Rate: jatah.PerDay(1000), Mode: jatah.Strict})
 	inService(t, 1, inConfig, limits, func(s *service) {
 		s.send(20*time.Millisecond, false)

@@ -153,6 +153,7 @@ func drawRule(seed uint64) schedule {
 
 // Every rule keeps both promises whatever happens to the members, and afterwards everything is as it was.
 func TestNoRuleLetsMoreThroughWhateverHappens(t *testing.T) {
+	longer.Only(t)
 	for i := range (count(1) + 2) / 3 {
 		drawRule(*firstSeed + i).check(t)
 	}

@@ -12,6 +12,7 @@ import (
 // A node without seeds and with another first secret starts its own cluster. When the older cluster finds it, the node
 // restarts within its process and joins.
 func TestANodeThatBeganApartJoinsTheOthers(t *testing.T) {
+	longer.Only(t)
 	besideOthers(t)
 	dir := t.TempDir()
 	a, b := newSecret(), newSecret()

@@ -153,6 +153,7 @@ func (c *crowd) judge(fault string) {
 
 // The victim is the coordinator, because its death costs most.
 func TestInnocentsWhenANodeIsKilledForGood(t *testing.T) {
+	longer.Only(t)
 	besideOthers(t)
 	r := startRig(t, 3, 3, []rule{perUser})
 	c := r.crowd()

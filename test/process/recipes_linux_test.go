@@ -78,6 +78,7 @@ func servesAPage(t *testing.T, f *front, from, allowedOrigin string) (a reply) {
 }
 
 func TestCORSRecipesForPagesWithCookies(t *testing.T) {
+	longer.Only(t)
 	besideOthers(t)
 	lines := func(language string) string { return recipeBlocks(t, "cors.md", language)[0] }
 	changes := map[string][]string{
