@@ -42,12 +42,18 @@ func TestLeavingNodeHasNoShareWhileItSaysGoodbye(t *testing.T) {
 
 // Several nodes close at once while they hold credit. The remaining nodes, or the state files, have every token.
 func TestCloseIsQuickAndLosesNothing(t *testing.T) {
+	// The coordinator can end before the others have its last change. Those that leave too then wait for a new one.
+	const election = time.Second
 	for _, c := range []struct{ leave, of int }{{1, 2}, {2, 2}, {2, 3}, {3, 3}, {4, 5}, {5, 5}} {
 		t.Run(fmt.Sprint(c.leave, " of ", c.of), func(t *testing.T) {
 			stateful(t, daily, 20, func(b *bubble, _ string) {
 				b.start(c.of)
 				b.use(30)
-				atOnce(b.hosts[:c.leave], func(h *host) { h.leaveWithin(goodbye) })
+				within := goodbye
+				if c.leave > 1 {
+					within += election
+				}
+				atOnce(b.hosts[:c.leave], func(h *host) { h.leaveWithin(within) })
 				if c.leave == c.of {
 					b.startAll(0)
 				}
