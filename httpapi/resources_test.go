@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -76,6 +77,7 @@ func TestHugeChargesDoNotFillTheMemoryForEver(t *testing.T) {
 }
 
 func TestManyLimitsStayCheap(t *testing.T) {
+	longer.Only(t)
 	heap := func() int64 {
 		var m runtime.MemStats
 		for range 3 {

@@ -110,6 +110,7 @@ func TestABackupHearsItsOwnerAfterTheLastChange(t *testing.T) {
 
 // The owner keeps its lease, so only heartbeats can show the cut.
 func TestAsksStopWaitingForAnIdlePeerThatIsCutOff(t *testing.T) {
+	longer.Only(t)
 	w, asker, home, key := idleFleet(t)
 	w.until(4*sec, "a long pause of heartbeats", func() bool { return asker.sees(home).HeardAgo > time.Second })
 	w.sever(asker, home)
@@ -137,6 +138,7 @@ func TestAsksStopWaitingForAnIdlePeerThatIsCutOff(t *testing.T) {
 }
 
 func TestACutBetweenIdlePeersShowsWithinATurn(t *testing.T) {
+	longer.Only(t)
 	w, asker, home, _ := idleFleet(t)
 	w.sever(asker, home)
 	w.until(34*tick, "silence", func() bool { return asker.sees(home).Silent && home.sees(asker).Silent })

@@ -37,6 +37,7 @@ func (c *crowd) verdict(exact bool) {
 }
 
 func TestUnusedKeysAreFullAfterFaults(t *testing.T) {
+	longer.Only(t)
 	for i, fault := range "pasrRw" {
 		eachSeed(t, string(fault), func(t *testing.T, seed uint64) {
 			w := newWorld(t, seed, 3, dayLimits()[(int(seed)+i)%8], 20).start(3)

@@ -192,6 +192,7 @@ func TestAFullNodeFallsBackForAKeyInUse(t *testing.T) {
 
 // A node remembers the balances of used-up keys for its fallback. They must not take the room of the records.
 func TestBalancesLeaveRoomForRecords(t *testing.T) {
+	longer.Only(t)
 	w := newWorld(t, *firstSeed, 3, slow(1), 20_000)
 	w.cfg.MaxMemory = 1 << 20
 	n := w.start(3).nodes[0]

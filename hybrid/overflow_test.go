@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"testing"
 
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 )
 
@@ -87,6 +88,7 @@ func TestLackOfRoomIsLoggedOnceAMinute(t *testing.T) {
 }
 
 func TestLogsDoNotOutgrowMaxMemory(t *testing.T) {
+	longer.Only(t)
 	const most = 1 << 20
 	first := loneUser(t, yearly("sliding_log", 100), Config{MaxMemory: most})
 	users := first.neighbours(2000)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/ask"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // spy stands between an engine and its network. It sees asks and news of permits.
@@ -78,6 +79,7 @@ func TestAsksBehindLostOnesLeaveSoon(t *testing.T) {
 
 // A node asks a slow owner for thousands of new keys at once.
 func TestBacklogAtAnOwner(t *testing.T) {
+	longer.Only(t)
 	const keys = 4000
 	for name, c := range map[string]struct {
 		fallback    Fallback

@@ -149,6 +149,7 @@ func TestAnOldFileUndoesNoLaterChange(t *testing.T) {
 // The new owner drops the keys as soon as it has the old records. In about half of the worlds, its tombstones reach
 // the former owner before the reply to the hand-off does.
 func TestTombstonesOvertakeTheEndOfAHandOff(t *testing.T) {
+	longer.Only(t)
 	for seed := range uint64(8) {
 		w, saved := newWorld(t, *firstSeed+seed, 3, slow(100), 12), files{}
 		w.cfg.Saves, w.onBoot = true, saved.restorer(w)

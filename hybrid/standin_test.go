@@ -8,6 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/ask"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // stall is a cluster of five in which the owner of "k" has just fallen silent. The key has used so many tokens there.
@@ -91,6 +92,7 @@ func TestSlowAnswersCountNoTokenTwice(t *testing.T) {
 // An owner wakes from a pause, and begins a take before it hears that the key has moved. The new owner counts the
 // take, but its answer is slow.
 func TestATakeThatFollowsItsKeyCountsOnce(t *testing.T) {
+	longer.Only(t)
 	for pause := 400 * ms; pause < 1500*ms; pause += 50 * ms {
 		w := quiet(t, 5, 0, slow(90).in(Strict, FallbackShare))
 		o := w.owner("k")

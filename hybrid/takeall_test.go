@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 func (u user) wants(cost int64) Take { return Take{Limit: u.l, Key: u.key, Cost: cost} }
@@ -64,6 +65,7 @@ func TestTakeAllOfOddRequests(t *testing.T) {
 
 // Take-alls of all nodes contend for the same keys. Each key is charged what those that passed wanted of it.
 func TestTakeAllIsNeverChargedInPart(t *testing.T) {
+	longer.Only(t)
 	for i := range uint64(6) {
 		s := lending()
 		s.Mode = []Mode{Hybrid, Strict}[i%2]

@@ -277,6 +277,7 @@ func TestManyKeysNeedScan(t *testing.T) {
 }
 
 func TestFlushInALateStateFileSparesLaterKeys(t *testing.T) {
+	longer.Only(t)
 	inCluster(t, 3, Config{}, func(r *rig) {
 		saved := r.t.TempDir()
 		r.replaceCluster(saved)

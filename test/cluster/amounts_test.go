@@ -141,6 +141,7 @@ func TestChangingAmountsGainsNothing(t *testing.T) {
 
 // The fallback lets some pass while the node is cut off. The owner has never seen their amounts, and must count them.
 func TestTakesUnderAmountsCountAfterACut(t *testing.T) {
+	longer.Only(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{monthlyBudget}})
 		time.Sleep(5 * time.Second)

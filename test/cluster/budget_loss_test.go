@@ -188,6 +188,7 @@ func TestABudgetLosesNothingWithOneNode(t *testing.T) {
 }
 
 func TestABudgetWithoutOwnerAndBackup(t *testing.T) {
+	longer.Only(t)
 	t.Run("no state files", func(t *testing.T) {
 		withLedger(t, 5, false, func(l *ledger) {
 			l.kill(l.ownerAndBackup()...)

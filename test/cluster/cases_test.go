@@ -262,6 +262,7 @@ func TestSecondProcessOfANameIsRefused(t *testing.T) {
 
 // A partition outlasts grace, so each side allows the whole limit. The use of both sides counts afterwards.
 func TestLongPartitionHealsAndCountsBothSides(t *testing.T) {
+	longer.Only(t)
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		limit := slow(10, mode, jatah.FallbackShare)
 		inBubble(t, 1, limit, 1, func(b *bubble) {

@@ -105,6 +105,7 @@ func TestRefundChargeAndResetThroughAnyNode(t *testing.T) {
 // Used tokens stay used when a definition changes. A lower burst cuts the balance, and a higher one adds nothing. A
 // new rate applies from the change on.
 func TestLimitChangesLiveOnAllNodes(t *testing.T) {
+	longer.Only(t)
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		inBubble(t, 1, slow(100, mode, jatah.FallbackShare), 3, func(b *bubble) {
 			b.start(3)

@@ -89,6 +89,7 @@ func TestEachOfThreeIsReplacedUnderANewName(t *testing.T) {
 }
 
 func TestOneOfTwoIsKilledAndComesBack(t *testing.T) {
+	longer.Only(t)
 	eitherRole(t, 2, func(b *bubble, victim *host) {
 		victim.crash()
 		b.leased(time.Second, b.up()...)
@@ -101,6 +102,7 @@ func TestOneOfTwoIsKilledAndComesBack(t *testing.T) {
 // The survivor cannot tell a dead host from a cut. It serves half the limit, and all of it after three seconds. Forget
 // makes it the owner.
 func TestTheHostOfOneOfTwoDies(t *testing.T) {
+	longer.Only(t)
 	eitherRole(t, 2, func(b *bubble, victim *host) {
 		left, coordinates := b.others(victim)[0], victim == b.coordinator()
 		victim.die()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // waysBack give the only token of a key back.
@@ -47,6 +48,7 @@ func TestNoNodeRepeatsARefusalAfterTokensCameBack(t *testing.T) {
 }
 
 func TestWaitersAtAllNodesHearThatTokensCameBack(t *testing.T) {
+	longer.Only(t)
 	forEachPair(t, func(b *bubble, l *jatah.Limiter, key string, giveBack func()) {
 		passed := make(chan error, 1)
 		go func() {

@@ -72,6 +72,7 @@ func forKeyedCalls(t *testing.T, f func(c budgets, call keyedCall)) {
 }
 
 func TestRepeatsAtAllNodesCountOnceAlsoAfterACrash(t *testing.T) {
+	longer.Only(t)
 	forKeyedCalls(t, func(c budgets, call keyedCall) {
 		var answers sync.Map
 		repeat := func(n *jatah.Node) {
@@ -131,6 +132,7 @@ func TestAnUnansweredCallOfAFormerOwnerCountsOnce(t *testing.T) {
 
 // The owner is cut off while a commit waits for the backup. The cut ends around the time when another node takes over.
 func TestAnAnsweredCommitOutlivesTheReturnOfItsOwner(t *testing.T) {
+	longer.Only(t)
 	for cut := 400 * time.Millisecond; cut <= 1600*time.Millisecond; cut += 400 * time.Millisecond {
 		withBudgets(t, 3, func(c budgets) {
 			ctx, old := context.Background(), c.owner()

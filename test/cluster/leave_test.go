@@ -42,6 +42,7 @@ func TestLeavingNodeHasNoShareWhileItSaysGoodbye(t *testing.T) {
 
 // Several nodes close at once while they hold credit. The remaining nodes, or the state files, have every token.
 func TestCloseIsQuickAndLosesNothing(t *testing.T) {
+	longer.Only(t)
 	// The coordinator can end before the others have its last change. Those that leave too then wait for a new one.
 	const election = time.Second
 	for _, c := range []struct{ leave, of int }{{1, 2}, {2, 2}, {2, 3}, {3, 3}, {4, 5}, {5, 5}} {
@@ -65,6 +66,7 @@ func TestCloseIsQuickAndLosesNothing(t *testing.T) {
 
 // Requests are on their way to owners when a node closes. Each is charged if and only if it passed.
 func TestCloseUnderLoadChargesWhatPassed(t *testing.T) {
+	longer.Only(t)
 	inBubble(t, *firstSeed, slow(10000, jatah.Hybrid, jatah.FallbackShare), 20, func(b *bubble) {
 		b.start(4)
 		b.generate()

@@ -240,6 +240,7 @@ func TestASmallOverrideKeepsTheSplitPermitsOfItsKey(t *testing.T) {
 }
 
 func TestABlockRefusesOnlyNewPermits(t *testing.T) {
+	longer.Only(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startExporters(t, 3, exports(jatah.Hybrid, 2))
 		ids := c.fill("pro", "k", 10)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // planned is a limit of 10 at once and 10 a second, twice that in plan pro, and 4 at once in plan free.
@@ -243,6 +244,7 @@ func TestPlansUnderAParent(t *testing.T) {
 
 // Peek at any node shows the plan of the key's last request. Reset fills the key by that plan.
 func TestALookTellsThePlanOfAKeyOnEveryNode(t *testing.T) {
+	longer.Only(t)
 	for _, rule := range []string{jatah.TokenBucket, jatah.FixedWindow} {
 		for _, mode := range []jatah.Mode{jatah.Hybrid, jatah.Strict} {
 			t.Run(rule+"/"+mode.String(), func(t *testing.T) {

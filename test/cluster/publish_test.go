@@ -63,6 +63,7 @@ func hourlyLimit(name string, burst int64) jatah.Limit {
 
 // All nodes use a limit when Publish returns, and share it. Used tokens stay used when another node changes it.
 func TestPublishReachesAllNodes(t *testing.T) {
+	longer.Only(t)
 	publishing(t, 1, 3, func(b *bubble) {
 		t := b.t
 		ctx := t.Context()
@@ -170,6 +171,7 @@ func TestPublishAtTheSameMoment(t *testing.T) {
 
 // Both sides of a partition publish, the same name and others: when it heals all agree.
 func TestPublishDuringAPartition(t *testing.T) {
+	longer.Only(t)
 	publishing(t, 1, 4, func(b *bubble) {
 		t := b.t
 		b.hosts[0].publish(hourlyLimit("api", 10))
@@ -232,6 +234,7 @@ func TestPublishedLimitsAndLateJoiners(t *testing.T) {
 // A node restarts before the others have noticed its crash. It must have all published limits when it is ready. Its
 // own changes must then win over the earlier ones.
 func TestARestartedNodeHasTheLimitsWhenItIsReady(t *testing.T) {
+	longer.Only(t)
 	for seed := range uint64(5) {
 		publishing(t, seed+1, 3, func(b *bubble) {
 			b.together(time.Minute, 3)

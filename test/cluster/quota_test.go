@@ -42,6 +42,7 @@ func TestLimitsDefinedAfterStartSurviveARollingDeployment(t *testing.T) {
 }
 
 func TestManyLimitsSurviveARollingRestart(t *testing.T) {
+	longer.Only(t)
 	var limits []jatah.Limit
 	for i := range 30 {
 		limits = append(limits, jatah.Limit{Name: fmt.Sprint("tenant-", i), Rate: jatah.PerDay(1000)})
@@ -59,6 +60,7 @@ func TestManyLimitsSurviveARollingRestart(t *testing.T) {
 
 // Four requests at different nodes use the whole budget. The fifth has to wait a quarter of a day.
 func TestLargeRequestsThatFitPassAtAnyNode(t *testing.T) {
+	longer.Only(t)
 	inService(t, 1, inConfig, quota(20000), func(s *service) {
 		for user := range 9 {
 			for i := range 5 {
@@ -91,6 +93,7 @@ func TestRestartsInGoodOrderCostNoQuota(t *testing.T) {
 }
 
 func TestALoweredLimitTakesCreditBack(t *testing.T) {
+	longer.Only(t)
 	inService(t, 1, inConfig, quota(100000), func(s *service) {
 		for range 60 {
 			s.visit("u", 3, 100)

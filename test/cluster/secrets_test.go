@@ -121,6 +121,7 @@ func TestPlacementDependsOnTheSecret(t *testing.T) {
 
 // A state file stays valid under another hash seed, because keys are placed when the file is read.
 func TestStateIsReadUnderAnotherSeed(t *testing.T) {
+	longer.Only(t)
 	dirs := map[string]string{}
 	for i := range 3 {
 		dirs[fmt.Sprint("n", i+1)] = t.TempDir()

@@ -165,6 +165,7 @@ func (c *valueCluster) wantOwner(want string) {
 }
 
 func TestValuesMoveOnlyWhenTheirOwnerStops(t *testing.T) {
+	longer.Only(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startValueCluster(t, 3, 0)
 		c.startClients()
@@ -249,6 +250,7 @@ func TestCallsWaitForALongHandOff(t *testing.T) {
 }
 
 func TestValuesOutliveAStopOfAllAndAChangeOfTheirPlacement(t *testing.T) {
+	longer.Only(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg := jatah.Config{StateDir: t.TempDir(), Expect: 3}
 		cfg.Join = []string{testnode.Addr(1), testnode.Addr(2), testnode.Addr(3)}
