@@ -99,7 +99,6 @@ type Config struct {
 	//
 	//   - "deny", the default: the request fails with ErrOverflow.
 	//   - "allow": the request passes with SourceAllow, and is not counted.
-	//   - "shared": a hash maps the key to one of 1024 shared keys of its limit.
 	//
 	// A Concurrency limit always denies.
 	Overflow string
@@ -179,7 +178,7 @@ func (c Config) validate() error {
 			ErrConfig, c.MaxMemory, MinMemory)
 	}
 	if _, err := hybrid.ParseOverflow(c.Overflow); err != nil {
-		return fmt.Errorf("%w: Overflow %q does not exist; use deny, allow or shared", ErrConfig, c.Overflow)
+		return fmt.Errorf("%w: Overflow %q does not exist; use deny or allow", ErrConfig, c.Overflow)
 	}
 	return nil
 }

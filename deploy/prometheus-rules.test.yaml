@@ -290,7 +290,7 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'jatah_pauses_total{job="jatah", instance="a"}', values: '0x5 1x30'}
-      - {series: 'jatah_overflow_decisions_total{job="jatah", instance="a", policy="shared"}', values: '0x5 7 20 30x30'}
+      - {series: 'jatah_overflow_decisions_total{job="jatah", instance="a", policy="allow"}', values: '0x5 7 20 30x30'}
       - {series: 'jatah_hand_offs_total{job="jatah", instance="a", result="lost"}', values: '0x5 1x30'}
       - {series: 'jatah_hand_offs_total{job="jatah", instance="a", result="sent"}', values: '0+9x30'}
     alert_rule_test:
@@ -313,10 +313,10 @@ tests:
       - alertname: JatahTableFull
         eval_time: 8m
         exp_alerts:
-          - exp_labels: {job: jatah, instance: a, policy: shared, severity: critical}
+          - exp_labels: {job: jatah, instance: a, policy: allow, severity: critical}
             exp_annotations:
               summary: 'a has no room for new keys.'
-              description: "Requests of new keys are decided by overflow: shared. Raise the bound on keys or memory, or
+              description: "Requests of new keys are decided by overflow: allow. Raise the bound on keys or memory, or
                 choose a key with fewer distinct values."
       - alertname: JatahTableFull
         eval_time: 30m

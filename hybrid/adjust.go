@@ -11,21 +11,14 @@ import (
 
 // Refund gives n tokens back to a key, never above the burst. An owner that cannot be reached now is told later.
 func (l *Limit) Refund(ctx context.Context, key string, n int64) Decision {
-	return l.undo(ctx, key, n, bucket.Taken{}, Decision{}, nil)
+	return l.undo(ctx, key, n, bucket.Taken{}, nil)
 }
 
 // undo is Refund for the tokens of a known take. Tokens that no longer count against the key do not come back.
-// If the decision of the take is known, it says whether the key itself or a shared key has paid.
-func (l *Limit) undo(ctx context.Context, key string, n int64, taken bucket.Taken, take Decision,
-	once *Once) Decision {
+func (l *Limit) undo(ctx context.Context, key string, n int64, taken bucket.Taken, once *Once) Decision {
 	var r request
 	if !r.init(l, key, owner.Refund, n) {
 		return r.corrected()
-	}
-	if take.Shared {
-		r.moveToSharedKey()
-	} else {
-		r.pinned = take.OK && l.e.cfg.Overflow == OverflowShared
 	}
 	r.setOnce(once)
 	if taken != (bucket.Taken{}) {

@@ -13,13 +13,6 @@ func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (creditC
 	if r.Policy.Split {
 		o = e.split
 	}
-	mayShare := e.cfg.Overflow == OverflowShared && r.Once == nil // see request.overflow
-	shared := mayShare && e.onSharedKey(o, r, now)
-	if r.Force && e.lacksSharedRoom(r) {
-		unforced := *r
-		unforced.Force = false
-		r = &unforced
-	}
 	recalls := o.Decide(now, r, d)
 	if d.Status == owner.Retry && r.NeedsOnlyItsRecord() {
 		o.Store.Fetch(now, r.Partition, r.Policy.Limit, r.Key)
@@ -35,8 +28,6 @@ func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (creditC
 	}
 	if d.Status == owner.Full {
 		e.overflow.lastAt.Store(now)
-	} else if shared && d.Status == owner.OK {
-		d.Status = owner.Full // the request goes on to the shared key
 	}
 	e.noteUse()
 	if !e.alone() {

@@ -15,9 +15,6 @@ type Decision struct {
 	OK bool
 	// DryRun says that OK is true only because the limit is in dry run. A parent in dry run does not set it.
 	DryRun bool
-	// Shared says that the key had no room, and that a shared key has decided the take: see Config.Overflow.
-	// A parent does not set it.
-	Shared bool
 	// Blocked says that a block has refused the request. RetryAfter is the time until no block holds for the key.
 	// In dry run, a blocked request passes, and Blocked is set too.
 	Blocked bool

@@ -51,7 +51,7 @@ func TestCrowdedWorlds(t *testing.T) {
 	}
 }
 
-// takeCrowded shows an admission to the twin of the key that it was counted on. That may be a shared key.
+// takeCrowded shows an admission to the twin of its key, unless the take passed uncounted.
 func (n *simNode) takeCrowded(key string) {
 	w, asked, r := n.w, worldEpoch+n.w.now, new(request)
 	r.init(n.limit, key, owner.Take, 1)

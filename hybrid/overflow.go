@@ -1,17 +1,13 @@
 package hybrid
 
 import (
-	"cmp"
 	"math"
-	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/budget"
-	"github.com/jatah-io/jatah/internal/words"
 )
 
 // Overflow says what a new key gets when all room is taken by keys that are not full. The zero value is OverflowDeny.
@@ -19,21 +15,20 @@ type Overflow uint8
 
 // The answers to a new key without room.
 const (
-	OverflowDeny   Overflow = iota // refused, with ErrOverflow
-	OverflowAllow                  // admitted, and not counted on any key
-	OverflowShared                 // decided on one of 1024 shared keys, chosen by a seeded hash
+	OverflowDeny  Overflow = iota // refused, with ErrOverflow
+	OverflowAllow                 // admitted, and not counted on any key
 	numOverflows
 )
 
 // Overflows is the number of different choices, for tables indexed by Overflow.
 const Overflows = int(numOverflows)
 
-var overflowNames = [...]string{OverflowDeny: "deny", OverflowAllow: "allow", OverflowShared: "shared"}
+var overflowNames = [...]string{OverflowDeny: "deny", OverflowAllow: "allow"}
 
 // String returns the name of the choice.
 func (o Overflow) String() string { return name(overflowNames[:], int(o)) }
 
-// ParseOverflow reads "deny", "allow" or "shared".
+// ParseOverflow reads "deny" or "allow".
 func ParseOverflow(s string) (Overflow, error) {
 	i, err := parse("overflow", overflowNames[:], s)
 	return Overflow(i), err
@@ -46,48 +41,6 @@ func (o Overflow) MarshalText() ([]byte, error) { return []byte(o.String()), nil
 func (o *Overflow) UnmarshalText(b []byte) (err error) {
 	*o, err = ParseOverflow(string(b))
 	return err
-}
-
-// sharedKey is the key that stands in for one without room. It is an ordinary key, stored beyond the bounds.
-func sharedKey(hash uint64, policy *owner.Policy) string {
-	key := sharedPrefix + strconv.Itoa(int(hash>>(64-sharedKeyBits)))
-	switch {
-	case owner.HasAmounts(policy.Plan): // callers can make any number of these plans
-		key += ":" + owner.AmountsPlan
-	case policy.Plan != "" && policy.Limit != ThrottleLimit: // and of the plans of a throttle
-		key += ":" + policy.Plan
-	}
-	return key
-}
-
-const (
-	sharedPrefix  = "\x00overflow:"
-	sharedKeyBits = 10 // 1024 keys
-)
-
-// lacksSharedRoom says that a new shared key must not be stored beyond the bounds.
-// Each inline limit has shared keys of its own, and callers can make any number of such limits.
-func (e *Engine) lacksSharedRoom(r *owner.Request) bool {
-	return strings.HasPrefix(r.Key, sharedPrefix) && words.MeantAsDefinition(r.Policy.Limit) && e.budget.Overdrawn()
-}
-
-// onSharedKey says that a refund or a peek belongs to a shared key, because the takes of its key go there.
-func (e *Engine) onSharedKey(o *owner.Owner, r *owner.Request, now int64) bool {
-	followsTakes := r.Op == owner.Refund || r.Op == owner.Peek
-	if !followsTakes || r.Force || r.Policy.Permits {
-		return false
-	}
-	overflows := e.overflow.lastAt.Load() != 0 && e.budget.Tight()
-	if !overflows {
-		return false
-	}
-	look := *r
-	look.Op = owner.Peek // under the plan of the request, a key that is in use may seem to be full
-	if owner.HasAmounts(r.Policy.Plan) {
-		look.Policy = cmp.Or(e.policyFor(r.Policy.Limit, "", r.Key), r.Policy)
-	}
-	_, at := o.Look(now, look)
-	return at == 0
 }
 
 // overflowState is what a node knows of its lack of room.

@@ -17,7 +17,6 @@ func TestOverflowPolicies(t *testing.T) {
 		w.cfg.MaxKeys, w.cfg.Overflow = 1, policy
 		for _, debtor := range []user{loneUser(t, w.spec, w.cfg), w.start(2).others("k")[0].user("k")} {
 			debtor.charge(5)
-			uses := map[string]int{}
 			for i, u := range debtor.neighbours(keys) {
 				var d Decision
 				if i%2 == 0 {
@@ -25,13 +24,9 @@ func TestOverflowPolicies(t *testing.T) {
 				} else {
 					d = u.e.TakeAll(u.ctx(), []Take{u.wants(1)}).Decisions[0]
 				}
-				hash, _ := u.e.place("api", u.key)
-				shared := sharedKey(hash, &u.l.def.Load().Policy)
-				uses[shared]++
 				u.check([]bool{
-					OverflowDeny:   !d.OK && errors.Is(d.Err, ErrOverflow) && d.RetryAfter == u.e.cfg.Tick,
-					OverflowAllow:  d.OK && d.Source == SourceAllow,
-					OverflowShared: d.Err == nil && d.OK == (uses[shared] <= 2),
+					OverflowDeny:  !d.OK && errors.Is(d.Err, ErrOverflow) && d.RetryAfter == u.e.cfg.Tick,
+					OverflowAllow: d.OK && d.Source == SourceAllow,
 				}[policy], "%v, key %d: %+v", policy, i, d)
 			}
 			debtor.has(-3)
@@ -39,16 +34,6 @@ func TestOverflowPolicies(t *testing.T) {
 				"%v: %+v", policy, debtor.e.Memory())
 		}
 	}
-}
-
-func TestRefundsAndPeeksFollowATakeToItsSharedKey(t *testing.T) {
-	first := loneUser(t, slow(5), Config{MaxKeys: 1, Overflow: OverflowShared})
-	first.try(1)
-	u := first.neighbours(1)[0]
-	u.try(3)
-	u.has(2)
-	u.limit.Refund(u.ctx(), u.key, 2)
-	u.has(4)
 }
 
 // No key is evicted before it is full, and a new key finds room whenever another one is full.

@@ -138,23 +138,17 @@ func (s *sentRequest) wait(ctx context.Context) *request {
 }
 
 // end delivers the result that r has. r is the request of s, or a copy of it.
-// If the owner had no room for the key, the request may go on to a shared key first.
 func (s *sentRequest) end(r *request, now int64) {
-	deliver := s.then
-	if deliver == nil {
-		deliver = s.deliver
-	}
 	if r.answer.Status == owner.Full {
-		if moved := r.overflow(now); moved {
-			r.startThen(now, deliver)
-			return
-		}
+		r.overflow(now)
 	}
 	s.refused.Store(!r.result.OK)
-	deliver(r)
+	if s.then != nil {
+		s.then(r)
+	} else {
+		s.done <- r
+	}
 }
-
-func (s *sentRequest) deliver(r *request) { s.done <- r }
 
 // Answered takes in the outcome of an attempt. Package ask calls it.
 func (s *sentRequest) Answered(d *owner.Decision, now int64) {

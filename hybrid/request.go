@@ -35,8 +35,6 @@ type request struct {
 	underWay   bool          // its time is over, but the owner may still answer
 	returning  bool          // it gives credit back, and the owner may be waiting for that
 	owed       bool          // the tokens are a debt
-	shared     bool          // it has moved to a shared key
-	pinned     bool          // a refund whose take is known to be counted on the key itself
 	answer     owner.Decision
 	began      int64 // when the owner was first asked; 0: never
 	sent       int64 // when the owner was asked for the answer
@@ -153,36 +151,28 @@ func (r *request) start(now int64, then func(*request)) *sentRequest {
 	if r.Op == owner.Take && !here {
 		r.noteAsk(busyElsewhere, now)
 	}
-	for { // a second pass is for the shared key, if the key itself finds no room
-		decided := false
-		if here {
-			decided = r.decideHere(now)
+	decided := here && r.decideHere(now)
+	switch {
+	case decided:
+		if r.Op == owner.Take && r.answer.Status == owner.Refused {
+			r.noteAsk(busyHere, now)
 		}
-		switch {
-		case decided:
-			if r.Op == owner.Take && r.answer.Status == owner.Refused {
-				r.noteAsk(busyHere, now)
-			}
-			r.conclude(now)
-		case !here && r.neverFits():
-			r.refuseForEver(now)
-		default:
-			if sent := r.ask(now, then); sent != nil {
-				return sent
-			}
-			if sent := r.askStandIn(now, then); sent != nil {
-				return sent
-			}
-			r.fallBack(now)
+		r.conclude(now)
+	case !here && r.neverFits():
+		r.refuseForEver(now)
+	default:
+		if sent := r.ask(now, then); sent != nil {
+			return sent
 		}
-		if r.answer.Status != owner.Full {
-			return nil
+		if sent := r.askStandIn(now, then); sent != nil {
+			return sent
 		}
-		if moved := r.overflow(now); !moved {
-			return nil
-		}
-		here = r.here() // the shared key may have another owner
+		r.fallBack(now)
 	}
+	if r.answer.Status == owner.Full {
+		r.overflow(now)
+	}
+	return nil
 }
 
 // startThen starts a request, and calls then with the result, at once or later.
@@ -388,48 +378,25 @@ func (r *request) finish(d *Decision) {
 	r.capWait()
 	r.count()
 	*d = r.result
-	d.Shared = r.shared
 }
 
-// moveToSharedKey turns the request into one for the key that stands in for its own.
-func (r *request) moveToSharedKey() {
-	r.locate(sharedKey(r.Hash, &r.def.Policy))
-	r.Force = true
-	r.standIn = nil
-	r.awaited = nil
-	r.began = 0
-	r.Credit = owner.Credit{}
-	r.shared = true
-}
-
-// overflow decides a request whose key has found no room. It returns true if r must start anew, on a shared key.
-func (r *request) overflow(now int64) (moved bool) {
+// overflow decides a request whose key could not be stored, because memory is full.
+func (r *request) overflow(now int64) {
 	e := r.limit.e
-	if r.pinned { // the key is full, and the tokens of a shared key belong to other takes
-		r.answer = owner.Decision{Status: owner.OK, Free: r.Policy.Rule.Limit()}
-		r.conclude(now)
-		return false
-	}
 	choice := e.cfg.Overflow
-	needsOwnKey := r.def.Permits || r.Force || r.Op == owner.Report || ofReservation(r.Op)
-	mayCountTwice := r.Once != nil && choice == OverflowShared // a repeat might find room, and count on another key
-	if needsOwnKey || mayCountTwice {
+	needsRecord := r.def.Permits || r.Force || r.Op == owner.Report || ofReservation(r.Op)
+	if needsRecord {
 		choice = OverflowDeny
 	}
 	e.stats.overflowed[choice].Add(1)
 	e.overflow.lastAt.Store(now)
 	r.answer.Status = owner.Retry // no longer Full, so that the overflow is handled only once
-	switch choice {
-	case OverflowShared:
-		r.moveToSharedKey()
-		return true
-	case OverflowAllow:
+	if choice == OverflowAllow {
 		r.result = Decision{OK: true, Mode: r.def.spec.Mode, Source: SourceAllow, MaxExcess: r.def.Overshoot}
-	default:
-		r.fail(ErrOverflow)
-		if r.Op == owner.Reserve {
-			r.result.Err = errNoRoomToReserve
-		}
+		return
 	}
-	return false
+	r.fail(ErrOverflow)
+	if r.Op == owner.Reserve {
+		r.result.Err = errNoRoomToReserve
+	}
 }

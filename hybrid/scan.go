@@ -127,7 +127,7 @@ func (f *firstNames) offer(table, key string) {
 	if tooLate || name.Compare(f.After) <= 0 || !f.Match(key) {
 		return
 	}
-	noKeyOfLimit := budget.OfValues(table) || replica.IsNote(table) || strings.HasPrefix(key, sharedPrefix)
+	noKeyOfLimit := budget.OfValues(table) || replica.IsNote(table)
 	if !noKeyOfLimit {
 		f.names = append(f.names, KeyName{table, strings.Clone(key)})
 	}

@@ -78,7 +78,7 @@ type part struct {
 // link says that a take needs a part. The links of one take follow each other, its own key first.
 type link struct {
 	take, part int
-	key        string // as the caller has named it; the part may move to a shared key
+	key        string
 }
 
 // advisory says that the result of the part has no effect on other parts, because its limit is in dry run.
@@ -350,7 +350,6 @@ func (x *All) take(pick func(*part) bool, next func()) {
 // took stores the result of the part's take.
 func (p *part) took(r *request) {
 	p.request = *r
-	p.result.Shared = r.shared
 	p.decided = true
 	p.taken = r.result.OK && takesTokens(r.Op) && r.result.Source != SourceAllow
 }

@@ -44,7 +44,7 @@ type Stats struct {
 }
 
 // MemoryStats describes the memory of this node's keys. A bound of 0 means none. Parts has the bytes by purpose.
-// Overflowed counts the requests that found no room, for the policies deny, allow and shared. Full says that a key
+// Overflowed counts the requests that found no room, for the policies deny and allow. Full says that a key
 // found no room in the last seconds.
 type MemoryStats = hybrid.Memory
 

@@ -45,6 +45,6 @@ func (d *memoryDescs) collect(ch chan<- prometheus.Metric, m *inspect.MemoryStat
 	gauge(d.full, oneIf(m.Full))
 	for policy, n := range m.Overflowed {
 		ch <- prometheus.MustNewConstMetric(d.overflowed, prometheus.CounterValue, float64(n),
-			[...]string{"deny", "allow", "shared"}[policy])
+			[...]string{"deny", "allow"}[policy])
 	}
 }

@@ -21,7 +21,7 @@ state_dir: /var/lib/jatah
 log_refusals: true
 max_keys: 5000000
 max_memory: 512MiB
-overflow: shared
+overflow: allow
 cluster:
   name: blue
   bind: 10.0.0.1:7946
@@ -52,7 +52,7 @@ func TestEveryFieldOfTheFileIsRead(t *testing.T) {
 	want := Config{
 		HTTP: "127.0.0.1:9090", LogRefusals: true,
 		Node: jatah.Config{
-			Node: "n1", StateDir: "/var/lib/jatah", MaxKeys: 5_000_000, MaxMemory: 512 << 20, Overflow: "shared",
+			Node: "n1", StateDir: "/var/lib/jatah", MaxKeys: 5_000_000, MaxMemory: 512 << 20, Overflow: "allow",
 			Cluster: "blue", Bind: "10.0.0.1:7946", Advertise: "192.0.2.1:7946",
 			Join:    []string{"10.0.0.2:7946", "dns+srv://_jatah._tcp.example"},
 			Secrets: [][]byte{[]byte("0123456789abcdef")}, SyncInterval: 200 * time.Millisecond,

@@ -25,7 +25,7 @@ func formats() map[string]decode.Format {
 		"limits_dir": {Want: "a directory with files of limits, such as /etc/jatah/limits.d"},
 		"limits":     {Want: "a list, each limit beginning with `- name: `"},
 		"max_keys":   {Want: "the most keys that this node owns, such as 1000000"},
-		"overflow":   {Want: "the answer to a new key when memory is full: deny, allow or shared"},
+		"overflow":   {Want: "the answer to a new key when memory is full: deny or allow"},
 
 		"redis":      {Check: checkListen, Want: "an address for clients of Redis, such as 127.0.0.1:6379"},
 		"redis_mode": {Want: "hybrid, or strict for exact numbers from CL.THROTTLE"},

@@ -30,7 +30,7 @@ type settings struct {
 	// The most memory for keys, such as 512MiB. It must be at least 8MiB.
 	MaxMemory memory `yaml:"max_memory" flag:"max-memory" want:"the most memory for keys, such as 512MiB"`
 	// The answer to a new key when there is no room for it. The default is deny.
-	Overflow string `yaml:"overflow" flag:"overflow" enum:"deny,allow,shared" format:"overflow"`
+	Overflow string `yaml:"overflow" flag:"overflow" enum:"deny,allow" format:"overflow"`
 	// The Redis port: its address, or a section. The port is off by default.
 	Redis redisSettings `yaml:"redis"`
 	// Envoy's rate limit service. The port is off by default.

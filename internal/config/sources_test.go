@@ -247,7 +247,7 @@ func TestFieldsThatNeedARestartAreNamed(t *testing.T) {
 	}
 	values := map[string]string{"cluster.join": "a", "cluster.secret": "MDEyMzQ1Njc4OWFiY2RlZg==",
 		"cluster.insecure": "true", "cluster.expect": "7", "log_refusals": "true", "redis.cluster": "true",
-		"max_keys": "7", "max_memory": "1.5GiB", "overflow": "shared", "redis.mode": "strict", "redis.flush": "false",
+		"max_keys": "7", "max_memory": "1.5GiB", "overflow": "allow", "redis.mode": "strict", "redis.flush": "false",
 		"envoy.all_or_none": "true", "envoy.headers": "true"}
 	for _, f := range nodeFields {
 		// These fields change while the node runs.

@@ -124,18 +124,16 @@ func TestAKeyThatMayTakeNothingIsStillSettled(t *testing.T) {
 }
 
 func TestOpenReservationsCountAgainstTheMemory(t *testing.T) {
-	for _, overflow := range []string{"allow", "shared"} {
-		inAloneWith(t, jatah.Config{MaxKeys: 1, Overflow: overflow}, func(node *jatah.Node) {
-			ctx := context.Background()
-			l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerSecond(10)})
-			r, _ := l.Reserve(ctx, "k", 1, 0)
-			time.Sleep(time.Minute) // the key is full again, but its record must stay
-			if _, d := l.Reserve(ctx, "other", 1, 0); d.OK || !errors.Is(d.Err, jatah.ErrOverflow) {
-				t.Errorf("overflow %s: %v", overflow, d)
-			}
-			if s := r.Commit(ctx, 5); s.Err != nil || s.Decisions[0].Remaining != 6 {
-				t.Errorf("overflow %s: %+v", overflow, s)
-			}
-		})
-	}
+	inAloneWith(t, jatah.Config{MaxKeys: 1, Overflow: "allow"}, func(node *jatah.Node) {
+		ctx := context.Background()
+		l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerSecond(10)})
+		r, _ := l.Reserve(ctx, "k", 1, 0)
+		time.Sleep(time.Minute) // the key is full again, but its record must stay
+		if _, d := l.Reserve(ctx, "other", 1, 0); d.OK || !errors.Is(d.Err, jatah.ErrOverflow) {
+			t.Errorf("a second key: %v", d)
+		}
+		if s := r.Commit(ctx, 5); s.Err != nil || s.Decisions[0].Remaining != 6 {
+			t.Errorf("commit: %+v", s)
+		}
+	})
 }

@@ -113,19 +113,6 @@ func TestDifferentThrottlesKeepToTheirShare(t *testing.T) {
 	})
 }
 
-func TestSharedKeysOfDefinitionsHaveABound(t *testing.T) {
-	cfg := jatah.Config{MaxKeys: 10, Overflow: "shared"}
-	withLoneNode(t, cfg, func(t *testing.T, node *jatah.Node, _ func() int64) {
-		for i := range 3000 {
-			l, _ := node.Resolve(fmt.Sprint(1+i%300, "/d"))
-			l.Take(t.Context(), fmt.Sprint(i), 1)
-		}
-		if keys := node.Engine().Memory().Keys; keys > 1100 {
-			t.Errorf("%d keys", keys)
-		}
-	})
-}
-
 func TestPublishedLimitsAndTheirTopKeysKeepToTheirShares(t *testing.T) {
 	cfg := jatah.Config{MaxMemory: jatah.MinMemory}
 	withLoneNode(t, cfg, func(t *testing.T, node *jatah.Node, grown func() int64) {

@@ -168,3 +168,10 @@ func TestRefundAndCancelGiveNoTokenOfAWindowBackTwice(t *testing.T) {
 		})
 	}
 }
+
+func wantRemaining(t *testing.T, l *jatah.Limiter, key string, want int64) {
+	t.Helper()
+	if st, err := l.Peek(t.Context(), key); err != nil || st.Remaining != want {
+		t.Errorf("%d tokens are left, error %v; want %d", st.Remaining, err, want)
+	}
+}

@@ -91,7 +91,7 @@ const memoryTick = 2 * time.Second
 func BenchmarkFlood(b *testing.B) {
 	keys := benchKeys(1 << 20)
 	for _, clustered := range []bool{false, true} {
-		for _, policy := range []string{"deny", "allow", "shared"} {
+		for _, policy := range []string{"deny", "allow"} {
 			name := "alone"
 			cfg := jatah.Config{Node: "n1", MaxKeys: 1000, Overflow: policy, Settle: 100 * time.Millisecond}
 			if clustered {

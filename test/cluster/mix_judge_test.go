@@ -105,9 +105,6 @@ func (m *mix) judgeAdmission(parts []part, call span, d jatah.Decision) {
 
 func (m *mix) judgeRefusal(parts []part, call span, d jatah.Decision) {
 	least, most := m.waits(parts, call)
-	if !isOneKey(parts) { // a take-all ends at its first refusal, so it may not get to a shared key
-		least, _ = m.waits(slices.DeleteFunc(slices.Clone(parts), part.isShared), call)
-	}
 	for _, p := range parts {
 		if p.wait(p.mostUsed(call.begin), p.cost, call.begin) > 0 && p.hasBackup {
 			p.refusedAt[p.at] = call.end
@@ -168,9 +165,8 @@ func (m *mix) followPlan(p part, call span) {
 // judgeBalances looks at the keys of a call. With several rates, the balance of a key is the lowest one.
 func (m *mix) judgeBalances(parts []part) {
 	for _, p := range parts {
-		hidden := p.isShared() && p.hasOwnPlan() // no caller can look under the plan of another key
 		counts := !p.limit.DryRun && !p.unchecked && len(p.history) > 0
-		if p.nth == 0 && counts && !hidden {
+		if p.nth == 0 && counts {
 			m.judgeBalance(p)
 		}
 	}
@@ -180,7 +176,8 @@ func (m *mix) judgeBalances(parts []part) {
 // The owner does not count credit for a key without room.
 func (m *mix) judgeBalance(p part) {
 	call := span{begin: m.now()}
-	st, isStored := m.peekStored(p)
+	st := m.peek(p)
+	isStored := st.ResetAfter > 0
 	call.end = m.now()
 	overflowed := m.overflow != "" && !isStored && m.mayLackRoom(p, []part{p}, call)
 	mayBeUnheard := p.latest().end >= call.begin-syncInterval || overflowed
@@ -227,11 +224,6 @@ func (m *mix) judgeUndo(open *reserved, call span, tokens float64, d jatah.Decis
 		m.book(p, call, undoes, tokens).take = take
 	}
 	m.judgeBalances(open.parts)
-	for _, p := range open.parts {
-		if m.overflow == "shared" {
-			m.judgeBalances([]part{m.storedAs(p, m.sharedKey(p))})
-		}
-	}
 }
 
 // mayHaveLostTrack says that the faster buckets of a key need not know any more which tokens of a take have refilled.

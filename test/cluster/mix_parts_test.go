@@ -39,16 +39,14 @@ type part struct {
 	*keyTwin
 	amounts
 	limit     *jatah.Limit
-	at        int    // the node that is called
-	key       string // as the caller names it
-	nth       int    // the place of the rate in the definition
+	at        int // the node that is called
+	key       string
+	nth       int // the place of the rate in the definition
 	cost      float64
 	unchecked bool // the key had no room, and the call has passed without a count
 }
 
-func (p part) String() string { return p.limit.Name + "/" + strings.TrimPrefix(p.id.key, "\x00") }
-
-func (p part) isShared() bool { return p.id.key != p.key }
+func (p part) String() string { return p.limit.Name + "/" + p.key }
 
 // hasOwnPlan says that an override gives the key amounts of its own.
 func (p part) hasOwnPlan() bool { return strings.HasPrefix(p.plan, "key:") }
@@ -125,7 +123,7 @@ func (m *mix) partsOf(at int, reqs ...jatah.Request) (parts []part) {
 				i := slices.IndexFunc(parts, func(p part) bool { return p.limit == l && p.key == r.Key && p.nth == nth })
 				if i < 0 {
 					i = len(parts)
-					parts = append(parts, m.storedAs(part{amounts: a, limit: l, at: at, key: r.Key, nth: nth}, r.Key))
+					parts = append(parts, m.withTwin(part{amounts: a, limit: l, at: at, key: r.Key, nth: nth}))
 				}
 				parts[i].cost += float64(r.Cost)
 			}
@@ -135,12 +133,11 @@ func (m *mix) partsOf(at int, reqs ...jatah.Request) (parts []part) {
 	return parts
 }
 
-// storedAs gives a part the twin and the amounts that it has under the name of a stored key.
-func (m *mix) storedAs(p part, name string) part {
-	id := twinID{keyID{p.limit.Name, name, -1}, p.nth}
-	p.amounts = amountsOf(p.limit, p.key, p.plan)[p.nth]
+// withTwin gives a part its twin, and in split mode its share.
+func (m *mix) withTwin(p part) part {
+	id := twinID{keyID{p.limit.Name, p.key, -1}, p.nth}
 	if m.isSplit(p.limit, p.key, p.plan) {
-		id.node, p.amounts = p.at, m.shareOf(p, name)
+		id.node, p.amounts = p.at, m.shareOf(p)
 	}
 	if p.keyTwin = m.twins[id]; p.keyTwin == nil {
 		p.keyTwin = &keyTwin{id: id.keyID, hasBackup: len(m.nodes) > 1 && id.node < 0,
@@ -163,14 +160,14 @@ func (m *mix) homeOf(id keyID) string {
 }
 
 // shareOf returns the amounts of one node in mode split. A bucket or a window is divided into whole tokens.
-func (m *mix) shareOf(p part, name string) amounts {
+func (m *mix) shareOf(p part) amounts {
 	k, share := float64(len(m.nodes)), p.amounts
 	share.rate /= k
 	if p.queue {
 		share.burst = p.burst / k
 		return share
 	}
-	rank := ring.Rank(m.ring.Members(), m.hosts[p.at].name, m.ring.Hash(p.limit.Name, name))
+	rank := ring.Rank(m.ring.Members(), m.hosts[p.at].name, m.ring.Hash(p.limit.Name, p.key))
 	share.burst = math.Floor((p.burst + k - 1 - float64(rank)) / k)
 	return share
 }

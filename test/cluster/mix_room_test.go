@@ -3,14 +3,12 @@ package clustertest
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math"
 	"slices"
 	"time"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/keytable"
 )
 
 // This file judges calls whose keys find no room. The twin does not predict which key that is. It learns that from the
@@ -65,27 +63,9 @@ func (m *mix) judgeError(parts []part, call span, err error) {
 	}
 }
 
-// overflows returns how many requests of a node have passed unchecked or gone to a shared key.
+// overflows returns how many requests of a node have passed unchecked.
 func (m *mix) overflows(at int) uint64 {
-	if m.overflow == "" {
-		return 0
-	}
-	n := m.nodes[at].Inspect().Stats().Memory.Overflowed
-	return n[hybrid.OverflowAllow] + n[hybrid.OverflowShared]
-}
-
-// peekStored looks at a key. isStored is false if the key is full, or if the look has gone to a shared key.
-func (m *mix) peekStored(p part) (st jatah.State, isStored bool) {
-	before := m.overflows(p.at)
-	st = m.peek(p)
-	return st, st.ResetAfter > 0 && m.overflows(p.at) == before
-}
-
-// leadsToSharedKey says that the looks and refunds of a key go to its shared key.
-func (m *mix) leadsToSharedKey(p part) bool {
-	before := m.overflows(p.at)
-	m.peek(p)
-	return m.overflows(p.at) > before
+	return m.nodes[at].Inspect().Stats().Memory.Overflowed[hybrid.OverflowAllow]
 }
 
 // counted makes a call, and returns its parts as the limiter has counted them.
@@ -102,7 +82,7 @@ func (m *mix) counted(parts []part, f func(context.Context)) ([]part, span) {
 		}
 		if !isOneKey(parts) {
 			m.keepRoom(p, call, p.cost) // the key may have had room in a refused take-all
-			if _, isStored := m.peekStored(p); isStored || !m.mayLackRoom(p, parts, call) {
+			if isStored := m.peek(p).ResetAfter > 0; isStored || !m.mayLackRoom(p, parts, call) {
 				continue
 			}
 		}
@@ -111,19 +91,7 @@ func (m *mix) counted(parts []part, f func(context.Context)) ([]part, span) {
 	if slices.Equal(counted, parts) {
 		m.fail("overflow although there is room for %v", parts)
 	}
-	return sumSameKeys(counted), call
-}
-
-// sumSameKeys joins the parts of a take-all that have met at one shared key.
-func sumSameKeys(parts []part) (sums []part) {
-	for _, p := range parts {
-		if i := slices.IndexFunc(sums, func(o part) bool { return o.keyTwin == p.keyTwin }); i >= 0 {
-			sums[i].cost += p.cost
-		} else {
-			sums = append(sums, p)
-		}
-	}
-	return sums
+	return counted, call
 }
 
 // withoutRoom returns the part that stands in for a key without room.
@@ -134,23 +102,7 @@ func (m *mix) withoutRoom(p part, parts []part, call span) part {
 	if p.nth == 0 {
 		m.note("%v has no room", p)
 	}
-	if m.overflow == "shared" {
-		return m.storedAs(p, m.sharedKey(p))
-	}
 	p.keyTwin = &keyTwin{id: p.id} // nobody reads this twin again
 	p.unchecked = true
 	return p
-}
-
-// sharedKey returns the name of one of 1024 shared keys. Each plan has its own.
-func (m *mix) sharedKey(p part) string {
-	hash := keytable.HashOf(p.key).In(keytable.HashOf(p.limit.Name))
-	if len(m.nodes) > 1 {
-		hash = m.ring.Hash(p.limit.Name, p.key)
-	}
-	name := fmt.Sprint("\x00overflow:", hash>>54)
-	if p.plan != "" {
-		name += ":" + p.plan
-	}
-	return name
 }

@@ -193,21 +193,12 @@ func (m *mix) settle(int) {
 
 // deepInDebt keeps the schedule away from the bound on debts, which the twin does not have.
 func (m *mix) deepInDebt(p part) bool {
-	used := p.mostUsed(m.now())
-	if m.overflow == "shared" {
-		used = max(used, m.storedAs(p, m.sharedKey(p)).mostUsed(m.now()))
-	}
-	return used+p.cost > 8*p.burst
+	return p.mostUsed(m.now())+p.cost > 8*p.burst
 }
 
 func (m *mix) refund(at int) {
 	r := m.request()
 	parts := m.partsOf(at, r)
-	for i, p := range parts {
-		if m.overflow == "shared" && m.leadsToSharedKey(p) {
-			parts[i] = m.storedAs(p, m.sharedKey(p))
-		}
-	}
 	var d jatah.Decision
 	call := m.timed(func(ctx context.Context) { d = m.limiter(at, r.Limit, r.Plan).Refund(ctx, r.Key, r.Cost) })
 	m.note("node %d: refund %v: %v", at, r, d)
@@ -265,7 +256,7 @@ type caller struct {
 	d     jatah.Decision
 }
 
-func (c caller) hadNoRoom() bool { return c.d.Source == jatah.SourceAllow || c.d.Shared }
+func (c caller) hadNoRoom() bool { return c.d.Source == jatah.SourceAllow }
 
 // crowd takes at the same time, mostly from new keys.
 func (m *mix) crowd(at int) {
@@ -290,23 +281,21 @@ func (m *mix) crowd(at int) {
 		}
 		all.Wait()
 	})
-	for ; len(callers) > 0; callers = callers[1:] {
-		slices.SortStableFunc(callers, func(a, b caller) int { return m.turnOf(a, call) - m.turnOf(b, call) })
-		m.judgeCaller(callers[0], call)
+	slices.SortStableFunc(callers, func(a, b caller) int { return a.turn() - b.turn() })
+	for _, c := range callers {
+		m.judgeCaller(c, call)
 	}
 }
 
-// turnOf orders the answers of a crowd. The takes that have used room or tokens explain the other answers.
-func (m *mix) turnOf(c caller, call span) int {
+// turn orders the answers of a crowd. The takes that have used room or tokens explain the other answers.
+func (c caller) turn() int {
 	switch {
 	case !c.d.OK:
-		return 3
-	case !c.hadNoRoom():
-		return 0
-	case m.mayLackRoom(c.parts[0], c.parts, call):
+		return 2
+	case c.hadNoRoom():
 		return 1
 	}
-	return 2 // the shared key of another caller may have taken the room
+	return 0
 }
 
 func (m *mix) judgeCaller(c caller, call span) {

@@ -65,8 +65,8 @@ var aheadOfUTC = map[string]time.Duration{"": 0, "Asia/Kolkata": 5*time.Hour + 3
 func drawFeatures(seed uint64) features {
 	rng := rand.New(rand.NewPCG(seed, 2))
 	f := features{windows: oneOf(rng, false, true), zone: oneOf(rng, "", "Asia/Kolkata"),
-		severalRates: oneOf(rng, false, true), overflow: oneOf(rng, "", "", "", "", "allow", "shared")}
-	f.atRunTime = oneOf(rng, false, true) && f.overflow != "shared" // the twin cannot name a hidden plan's shared keys
+		severalRates: oneOf(rng, false, true), overflow: oneOf(rng, "", "", "", "", "allow", "allow")}
+	f.atRunTime = oneOf(rng, false, true)
 	return f
 }
 
