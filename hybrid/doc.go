@@ -39,7 +39,7 @@
 //   - limit.go and plans.go: a limit in use. inline.go: limits in requests.
 //   - override.go: which override holds for a key. override_table.go finds it, and override_check.go validates it.
 //     override_set.go changes the overrides, and override_follow.go then looks at the keys concerned.
-//   - split.go, split_resets.go: mode Split.
+//   - split.go: mode Split.
 //   - values.go, values_call.go, values_room.go, throttle.go: values and throttles, for the Redis port.
 //
 // # The parts

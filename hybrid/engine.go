@@ -52,7 +52,7 @@ type Config struct {
 	MaxKeys    int           // keys that this node owns; 1 << 20, or no bound if MaxMemory is set
 	MaxMemory  int64         // bytes of keys and what is stored of them; 0: no bound
 	Overflow   Overflow      // what a new key gets when there is no room
-	Saves      bool          // nodes have state files, which hold keys without room and may arrive late
+	Saves      bool          // nodes have state files, which hold keys without room
 	Logger     *slog.Logger  // nil: discards
 
 	// SpreadValues places values and throttles on all members, by their slots. Otherwise one member owns them all.
@@ -102,14 +102,13 @@ type Engine struct {
 	refused  *refused.Memory
 	budget   *budget.Budget
 	values   Values
-	started  int64 // older records come from state files
+	started  int64
 
 	limits    lazymap.Map[string, *Limit]
 	inline    inlineLimits
 	serials   atomic.Uint64 // the last family.serial
 	defining  sync.Mutex
 	removed   []removal // under defining
-	resets    shareResets
 	takingAll keyLocks
 	permits   heldPermits
 	payments  payments

@@ -73,7 +73,6 @@ func (e *Engine) resetShare(notice *owner.Request, now int64) {
 	ok := r.init(l, strings.Clone(notice.Key), owner.Reset, 0)
 	if ok && r.def.Split {
 		r.start(now, func(*request) {})
-		e.noteShareReset(notice.Policy.Limit, notice.Key, now)
 	}
 }
 
@@ -87,9 +86,6 @@ func (r *request) clearRefusals(ctx context.Context) {
 	e := r.limit.e
 	now := e.Now()
 	r.limit.forget(r.Key, now)
-	if r.Op == owner.Reset && r.def.Split {
-		e.noteShareReset(r.def.Limit, r.Key, now)
-	}
 	mayBeRepeated := r.answer.Wait > 0 && !r.def.Split
 	concernsOthers := r.Op == owner.Reset || mayBeRepeated
 	if !concernsOthers || e.alone() {

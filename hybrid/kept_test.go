@@ -17,7 +17,7 @@ import (
 
 func TestKeptBytesOfNotices(t *testing.T) {
 	kept.Value(t, "kinds", []int{ask.Kind, ask.KindPrograms, standing.KindSync, standing.KindRecall, replica.Kind,
-		replica.KindCopy, replica.KindDeletions, members.Kind})
+		replica.KindCopy, members.Kind})
 	home, a, _ := threeUsers(t, slow(5))
 	e, peer := home.e, home.e.members.Peer(a.name)
 	r := &owner.Request{Policy: &owner.Policy{Limit: "api"}, Key: "k"}

@@ -277,9 +277,9 @@ func (e *Engine) Remove(name string) bool {
 	if l.def.Load().Permits {
 		e.permits.drop(e.budget, func(p *Permit) bool { return p.l.root == l })
 	}
-	e.owner.Store.Drop(e.Now(), name, 0)
+	e.owner.Store.Drop(name, 0)
 	if !e.alone() {
-		e.split.Store.Drop(e.Now(), name, 0)
+		e.split.Store.Drop(name, 0)
 		e.fallback.Drop(name)
 		e.standing.Drop(name)
 		e.removed = append(e.removed, removal{name, e.Now()})
@@ -314,7 +314,7 @@ func (e *Engine) dropRemoved(now int64) {
 			return
 		}
 		if _, definedAgain := e.Lookup(oldest.name); !definedAgain {
-			e.owner.Store.Drop(now, oldest.name, oldest.at)
+			e.owner.Store.Drop(oldest.name, oldest.at)
 		}
 		e.removed = e.removed[1:]
 	}

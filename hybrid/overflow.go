@@ -167,7 +167,7 @@ func (e *Engine) dropDryRuns() (dropped bool) {
 		o.Store.Count(keys)
 		for limit := range keys {
 			if s := e.specOf(limit); s != nil && s.DryRun && !s.permits() {
-				o.Store.Drop(e.Now(), limit, 0)
+				o.Store.Drop(limit, 0)
 				dropped = true
 				e.overflow.dryRunDropped.Store(true)
 				e.noteUse()

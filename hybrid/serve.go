@@ -57,8 +57,6 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 		answer = e.owner.Store.ReceiveCopy(now, from, in, e.ownTime(from, now))
 	case replica.KindFetch:
 		answer = e.owner.Store.ServeFetch(now, in)
-	case replica.KindDeletions:
-		e.split.Store.ReceiveDeletions(in, e.ownTime(from, now), e.started)
 	case members.Kind:
 		e.members.Receive(now, in)
 	case kindThrottleReset, kindThrottlesCleared, kindRecall, kindPermit, kindRelease:

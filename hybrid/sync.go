@@ -21,7 +21,6 @@ func (e *Engine) onTable(now int64, c *replica.Change, members []replica.Member)
 	e.near.SetTable(now, c.Table, members)
 	e.standing.SetTable(now, c, len(members))
 	e.values.setTable(c)
-	e.resets.setTable(c, members)
 }
 
 // callMember is Network.Request, also to this node itself.

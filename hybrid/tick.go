@@ -66,8 +66,7 @@ func (e *Engine) poll(now int64) int64 {
 	survey := e.survey(now)
 	e.payDebts(now)
 	asks := e.asks.Poll(now)
-	resets := e.sendShareResets(now)
-	return earliest(records, copies, survey, asks, resets)
+	return earliest(records, copies, survey, asks)
 }
 
 // earliest returns the earliest of some times. 0 means never.

@@ -34,7 +34,6 @@ func runCounter(r *Records, words []string) (answer any, changes []Change) {
 		return string(record.Data), nil
 	case "del":
 		c.Clear()
-		c.Deleted = true
 		c.ResetThrottle = r.ThrottleInUse(0, key)
 		return record.Exists || c.ResetThrottle, []Change{c}
 	case "fill":

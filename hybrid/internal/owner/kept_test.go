@@ -109,7 +109,7 @@ func TestKeptBytesOfAMemo(t *testing.T) {
 // keyWithAllParts has a record with each part of a head.
 func keyWithAllParts(policy *Policy) key {
 	return key{now: keptNow, policy: policy, state: bucket.State{Updated: 999, Data: []byte("state")},
-		fullAt: 998, idle: 3, resetAt: 996, surplus: surplus{tokens: 5, since: 994},
+		fullAt: 998, idle: 3, resetAt: 996,
 		versions: []version{{epoch: 7, serial: 8, spent: 9, first: 990, at: 989, dropped: 2}},
 		receipts: []receipt{{holder: 12, account: 13, total: 14, at: 985}},
 		marks:    []mark{{at: 984, refilledAt: 1017, until: 1018, stretch: 1.5, used: []int64{19, 20}}},

@@ -31,7 +31,6 @@ type key struct {
 	fullAt        int64     // when the key was last full
 	idle          int64     // for how long it was full before that, up to maxIdle
 	resetAt       int64     // of the last reset in a cluster; 0: none
-	surplus       surplus   // see surplus.go
 	versions      []version // see merge.go
 	receipts      []receipt // see standing.go
 	marks         []mark    // see mark.go
@@ -76,7 +75,6 @@ func (k *key) forgetPast() {
 	k.fullAt = k.now
 	k.idle = maxIdle
 	k.resetAt = 0
-	k.surplus = surplus{}
 }
 
 // hasRecord says that the key was read from a record.

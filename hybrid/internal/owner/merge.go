@@ -168,7 +168,7 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 	if related && len(newerAhead) == 0 { // the older record only looks older, because ages are not exact
 		return older
 	}
-	k.join(other, older.Updated, undone, adopts)
+	k.join(other, undone, adopts)
 	k.addReceipts(other)
 	for _, v := range ahead {
 		if related {
@@ -186,7 +186,7 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 
 // join adds the use of an older record to k. undone says that a reset of k has undone that use. adopts says that k
 // takes the reservations of the older record too.
-func (k *key) join(other *key, updated int64, undone, adopts bool) {
+func (k *key) join(other *key, undone, adopts bool) {
 	other.convert(k.policy)
 	if undone {
 		other.dropHeld()
@@ -199,7 +199,7 @@ func (k *key) join(other *key, updated int64, undone, adopts bool) {
 		k.state = k.policy.Rule.Add(k.state, other.state, k.now, k.spentSince(other))
 		k.resetAt = other.resetAt
 	default:
-		k.addUse(other, updated)
+		k.addUse(other)
 	}
 	if adopts {
 		k.adoptReservations(other, open)
@@ -230,8 +230,8 @@ func (k *key) spentSince(other *key) (spent int64) {
 	return max(0, spent)
 }
 
-// addUse adds the use that only other knows. updated is the time of other's last change.
-func (k *key) addUse(other *key, updated int64) {
+// addUse adds the use that only other knows.
+func (k *key) addUse(other *key) {
 	ahead, onlyInOther, related := other.aheadOf(k)
 	countedTwice := k.takeRecounted() + other.takeRecounted()
 	switch {
@@ -241,11 +241,8 @@ func (k *key) addUse(other *key, updated int64) {
 		}
 		return
 	case related:
-		// Refunds that found no use in k were meant for the use in other.
-		onlyInOther -= k.passSurplus(other, updated, onlyInOther)
 		k.addRelated(other, onlyInOther, countedTwice)
 	default:
-		k.passSurplus(other, updated, math.MaxInt64)
 		k.addUnrelated(other, countedTwice)
 	}
 	// Where entries are missing, one record may include the other. A sum could refuse innocent users then.

@@ -68,7 +68,6 @@ type Owner struct {
 	Restored atomic.Bool   // a state file was read
 	cfg      Config
 	budget   *budget.Budget
-	saves    bool // see replica.Config.Saves
 	now      func() int64
 	cells    cells
 	survey   survey
@@ -80,7 +79,7 @@ type Owner struct {
 
 // New returns an owner with an empty store.
 func New(cfg Config, store replica.Config) *Owner {
-	o := &Owner{cfg: cfg, budget: store.Budget, saves: store.Saves, now: store.Now}
+	o := &Owner{cfg: cfg, budget: store.Budget, now: store.Now}
 	o.cells.byPartition = make([]index.Index[Cell], store.Partitions)
 	o.countTwice = make([][]string, store.Partitions)
 	o.evictedMarks.until = make([]int64, store.Partitions)

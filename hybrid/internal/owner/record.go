@@ -14,7 +14,6 @@ import (
 // The head is tagBare alone, or else these parts in this order. A part in brackets may be missing.
 //
 //	[tagReserved keptUntil, and three lists with their lengths: secrets, open and expired reservations]
-//	[tagSurplus tokens since]
 //	[tagStretch]
 //	[tagUsed]
 //	[tagDropped]
@@ -34,7 +33,6 @@ const (
 	tagBare     = -1 // all numbers are 0, as those of a node alone usually are
 	tagStanding = -2
 	tagReset    = -3
-	tagSurplus  = -4
 	tagStretch  = -5 // each mark is written with its stretch
 	tagUsed     = -6 // each mark is written with its used tokens
 	tagReserved = -7
@@ -111,9 +109,6 @@ func (k *key) encodeHead(b []byte) []byte {
 func (k *key) encodeTags(b []byte, format listFormat) []byte {
 	if k.hasReservations() {
 		b = k.encodeReservations(b)
-	}
-	if k.surplus.tokens > 0 {
-		b = appendVarints(b, tagSurplus, k.surplus.tokens, k.surplus.since-k.now)
 	}
 	if format.stretch {
 		b = appendVarints(b, tagStretch)
@@ -228,10 +223,6 @@ func (k *key) decodeTags(in *headReader) (lengths, listFormat) {
 	next := in.number()
 	if next == tagReserved {
 		k.decodeReservations(in)
-		next = in.number()
-	}
-	if next == tagSurplus {
-		k.surplus = surplus{tokens: max(0, in.number()), since: in.time()}
 		next = in.number()
 	}
 	if next == tagStretch {

@@ -65,7 +65,7 @@ func (k *key) decide(r *Request, d *Decision) {
 		}
 	case Refund:
 		if r.At == 0 {
-			k.refundUnnamed(r.N)
+			k.refundUnreserved(r.N)
 		} else {
 			k.refund(r.N, r.At, r.Reset)
 		}
@@ -76,6 +76,17 @@ func (k *key) decide(r *Request, d *Decision) {
 	case Settle:
 		k.settle(r, d)
 	}
+}
+
+// reset makes the key full.
+func (k *key) reset() {
+	if wait := k.policy.Rule.Reset(k.state, k.now); wait > 0 {
+		k.markReset(k.after(wait))
+	}
+	k.state.Data = k.state.Data[:0]
+	k.dropHeld()
+	k.resetAt = k.now
+	k.changed = true
 }
 
 // takeBesideCredit decides a Take, a Check or a Reserve. It gives away no token that a node may still spend as

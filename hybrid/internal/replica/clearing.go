@@ -12,12 +12,15 @@ import (
 // ClearSpaces removes the values and throttles of a space from a partition. Older copies of them may still be in a
 // former backup, in a node that is cut off, or in a state file. So the partition keeps a mark for the space.
 //
-// A mark is a deletion: it is backed up, handed over and saved. Its key is the table of the values, and its rule is a
+// A mark is a record, so it is backed up, handed over and saved. Its key is the table of the values, and its rule is a
 // generation, which grows with each clearing. Each value has the generation under which it was written as its rule.
 // So a value from just before a clearing is told from one just after it, although ages are not exact.
 
 // clearedSpaces is the table of the marks. No limit can have this name.
 const clearedSpaces = "\x00cleared spaces"
+
+// markLife is how long a partition keeps a mark.
+const markLife = int64(366 * 24 * time.Hour)
 
 // Generation returns the rule for a new record in a table of values.
 func (p *Partition) Generation(table string) string {
@@ -61,7 +64,7 @@ func (p *Partition) markCleared(now int64, table string) {
 	last, _ := strconv.ParseInt(p.Generation(table), 16, 64) // 0 without a mark
 	generation := max(last+1, now/int64(time.Millisecond))
 	p.Put(&Record{Table: clearedSpaces, Key: table, Rule: fmt.Sprintf("%016x", generation),
-		Updated: now, Expires: now + deletionLife, Data: []byte(Tombstone)}, true)
+		Updated: now, Expires: now + markLife, Data: []byte(Tombstone)}, true)
 }
 
 // ConfirmClearing is Confirm for the last ClearSpaces of a table.
@@ -91,6 +94,15 @@ func (s *Store) putMark(p *Partition, mark *Record) {
 		})
 	}
 	p.Put(mark, true)
+}
+
+// takeMarks stores the marks of a copy. Call it before the other records of the copy are stored.
+func (s *Store) takeMarks(p *Partition, c *Copy) {
+	_ = c.each(func(r *Record) { // the copy was checked when it was read
+		if r.Table == clearedSpaces {
+			s.putMark(p, r)
+		}
+	})
 }
 
 // clearedLater says that the space of a record from elsewhere was cleared after the record's last change.

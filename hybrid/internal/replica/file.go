@@ -146,8 +146,8 @@ func (s *Store) RestoreRecords(now int64, copies []Copy, place func(*Record) int
 			h = history{{cluster: origin, since: 1, until: c.at}}
 		}
 		_ = c.each(func(r *Record) { // the copy was checked when it was read
-			i := c.partition % len(s.parts) // a deletion has no key to place, so it holds only if the partition fits
-			if !isDeletion(r.Table) {
+			i := c.partition % len(s.parts) // a mark has no key to place, so it holds only if the partition fits
+			if r.Table != clearedSpaces {
 				i = place(r)
 			}
 			if sorted[i] == nil {
@@ -165,12 +165,14 @@ func (s *Store) RestoreRecords(now int64, copies []Copy, place func(*Record) int
 }
 
 func (s *Store) restoreAlone(now int64, copies []Copy, place func(*Record) int) {
-	for i := range copies {
-		s.applyDeletions(&copies[i], now)
+	for _, c := range copies {
+		p, _ := s.Lock(c.partition%len(s.parts), now)
+		s.takeMarks(p, &c)
+		p.Unlock()
 	}
 	for _, c := range copies {
 		_ = c.each(func(r *Record) { // the copy was checked when it was read
-			if !isDeletion(r.Table) {
+			if r.Table != clearedSpaces {
 				s.Restore(now, place(r), r)
 			}
 		})
@@ -181,8 +183,6 @@ func (s *Store) restoreAlone(now int64, copies []Copy, place func(*Record) int) 
 func (s *Store) Restore(now int64, partition int, r *Record) {
 	p, _ := s.Lock(partition, now)
 	defer p.Unlock()
-	if !p.deletedLater(r) {
-		s.cfg.Contents.FromFile(r)
-		s.put(p, now, r, new(Record))
-	}
+	s.cfg.Contents.FromFile(r)
+	s.put(p, now, r, new(Record))
 }

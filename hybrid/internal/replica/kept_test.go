@@ -77,16 +77,3 @@ func TestKeptBytesOfCopies(t *testing.T) {
 	}
 	s.packCopy(&s.parts[2], &restored{Copy: c, wanted: true}, hour+7)()
 }
-
-func TestKeptBytesOfDeletions(t *testing.T) {
-	s := newTrio(t).stores["a"]
-	s.cfg.Saves = true
-	p, _ := s.Lock(1, hour)
-	s.NoteDeletion(p, hour, "sets", "k")
-	p.Unlock()
-	msg, _ := s.Deletions(hour+7, 0)
-	if len(msg) == 0 {
-		t.Fatal("there are no deletions")
-	}
-	kept.Written(t, "deletions", msg)
-}

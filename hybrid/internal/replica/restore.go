@@ -3,6 +3,7 @@ package replica
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/wire"
@@ -303,15 +304,20 @@ func (s *Store) nextCopy(p *Partition, now int64) *restored {
 //   - Neither has seen the other's record: the two are merged.
 func (s *Store) merge(p *Partition, now int64, c *Copy) {
 	s.cfg.Contents.Flush(p)
-	s.takeDeletions(p, c)
+	s.takeMarks(p, c)
 	seenHere := p.history.knows(c.history)
 	seenByCopy := c.history.knows(p.history)
 	// The loop takes each key of the copy out of outdated. The keys that are left there are gone.
-	outdated := p.find(func(r *Record) bool { return seenByCopy(r) || p.deletedLater(r) })
+	outdated := map[recordName]bool{}
+	p.Each(func(r *Record) {
+		if r.Table != clearedSpaces && seenByCopy(r) {
+			outdated[recordName{r.Table, strings.Clone(r.Key)}] = true
+		}
+	})
 	var scratch Record
 	_ = c.each(func(r *Record) { // the copy was checked when it was read
-		id := recordID{r.Table, r.Key}
-		if isDeletion(r.Table) || p.deletedLater(r) {
+		id := recordName{r.Table, r.Key}
+		if r.Table == clearedSpaces || p.clearedLater(r) {
 			return
 		}
 		replaces := outdated[id]

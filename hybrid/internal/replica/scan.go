@@ -32,5 +32,5 @@ func (s *Store) Scan(ctx context.Context, partition int, f func(table, key strin
 	return false
 }
 
-// IsNote says that a table has notes of deletions or of requests, and no keys.
-func IsNote(table string) bool { return isDeletion(table) || table == budget.MemoTable }
+// IsNote says that a table has the marks of cleared spaces or idempotency records, and no keys.
+func IsNote(table string) bool { return table == clearedSpaces || table == budget.MemoTable }

@@ -14,8 +14,8 @@
 //
 // roles.go says who sends what after a change of members, and how long backups are kept. stream.go sends.
 // receive.go receives. encoding.go has the bytes. file.go writes and reads state files. restore.go brings them to
-// the owners. history.go tells old files from new ones. deletion.go remembers what no file may bring back.
-// clearing.go empties a space of values. lineage.go remembers the former owners whose crash concerns a node.
+// the owners. history.go tells old files from new ones. clearing.go empties a space of values.
+// lineage.go remembers the former owners whose crash concerns a node.
 // fetch.go brings single records ahead of a hand-off. tied.go keeps changes together. scan.go reads the names of
 // records. All times are nanoseconds of this node's clock.
 package replica
@@ -275,15 +275,12 @@ func (s *Store) sweep(now, before int64, maxRecords, partitions int) (evicted in
 
 // Drop forgets the records of a table without looking at them. It skips the partitions that this node has owned
 // since before the time since. A backup waits for its owner, which may still use the table.
-func (s *Store) Drop(now int64, table string, since int64) {
+func (s *Store) Drop(table string, since int64) {
 	s.each(func(p *Partition) {
 		ownedBefore := p.owned && p.since < since
 		waitsForOwner := p.backup && p.current
 		if ownedBefore || waitsForOwner {
 			return
-		}
-		if p.owned {
-			s.note(p, now, deletedTables, deletionKey(table, ""))
 		}
 		if !p.Has(table) {
 			return
@@ -323,8 +320,8 @@ func (s *Store) Count(byTable map[string]int) (sum int) {
 
 // put takes in a record from elsewhere. It is stored beyond the bounds on memory, or its use would be forgotten.
 func (s *Store) put(p *Partition, now int64, r, scratch *Record) {
-	if isDeletion(r.Table) {
-		s.putDeletion(p, r)
+	if r.Table == clearedSpaces {
+		s.putMark(p, r)
 		return
 	}
 	if p.merges() && p.clearedLater(r) {

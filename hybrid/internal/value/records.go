@@ -115,7 +115,6 @@ type Change struct {
 	// Record must come from Records.Read of the same key, in the same operation.
 	Record
 
-	Deleted       bool // a state file that arrives late must not bring an earlier value back
 	Urgent        bool // the backup should get the change at once
 	ResetThrottle bool // the throttles forget the key too
 }
@@ -162,9 +161,6 @@ func (r *Records) writeAll(changes []Change) bool {
 
 func (r *Records) write(p *replica.Partition, c *Change) {
 	table := TableOf(c.Space)
-	if c.Deleted {
-		r.cfg.Store.NoteDeletion(p, r.now, table, c.Key)
-	}
 	expires := r.neededUntil(&c.Record)
 	if c.Space == PartSpace && c.Exists {
 		expires = nextCheck(r.now)

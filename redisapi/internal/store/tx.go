@@ -197,7 +197,6 @@ func (t *tx) Delete(name string) bool {
 	existed := k.Exists || hasThrottle
 	t.saveForUndo(k)
 	k.Clear()
-	k.Deleted = true // even if the key has no value here: a state file may have one
 	if hasThrottle {
 		k.ResetThrottle = true
 	}
