@@ -67,7 +67,7 @@ var layers = []struct{ pkg, may string }{
 	{"hybrid/internal/index", ""},
 	{"hybrid/internal/refused", "internal/budget"},
 	{"hybrid/internal/lease", "internal/wire"},
-	{"hybrid/internal/replica", blocks + " ring"},
+	{"hybrid/internal/replica", blocks},
 	{"hybrid/internal/near", blocks + " hybrid/internal/replica"},
 	{"hybrid/internal/value", blocks + " ring hybrid/internal/replica"},
 	{"hybrid/internal/owner", blocks + " bucket hybrid/internal/near hybrid/internal/replica hybrid/internal/value"},

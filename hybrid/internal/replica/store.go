@@ -15,9 +15,9 @@
 // roles.go says who sends what after a change of members, and how long backups are kept. stream.go sends.
 // receive.go receives. encoding.go has the bytes. file.go writes and reads state files. restore.go brings them to
 // the owners. history.go tells old files from new ones. clearing.go empties a space of values.
-// lineage.go remembers the former owners whose crash concerns a node.
-// fetch.go brings single records ahead of a hand-off. tied.go keeps changes together. scan.go reads the names of
-// records. All times are nanoseconds of this node's clock.
+// lineage.go remembers the former owners whose crash concerns a node. fetch.go brings single records ahead of a
+// hand-off. tied.go keeps changes together. scan.go reads the names of records.
+// All times are nanoseconds of this node's clock.
 package replica
 
 import (
