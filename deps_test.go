@@ -124,7 +124,7 @@ var layers = []struct{ pkg, may string }{
 	{"cmd/...", "internal/cli"},
 
 	// Apart: tools for tests, tests, and examples. Examples use only what any program can use.
-	{testNode, ". cluster/simnet"},
+	{testNode, ". cluster/simnet internal/node/errs"},
 	{"internal/testkit/kept", "internal/wire"},
 	{"internal/testkit/...", "bucket"},
 	{"test/...", ""},

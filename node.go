@@ -45,23 +45,32 @@ func (n *Node) Addr() string {
 	return n.parts.Cluster.Addr().String()
 }
 
-// Ready returns nil if the node can decide. Otherwise the error says why not. Use it for a readiness probe.
+// Ready returns nil if the node is ready. Otherwise the error says why not. Use it for a readiness probe.
+//
+// A node is ready when it can decide, and every partition of the cluster that can have a backup has a complete one.
+// So a rolling restart may then stop the next node. The node waits at most 60 s for the backups, and logs a warning if
+// they are still incomplete. It decides requests meanwhile. A ready node stays ready until it leaves or ends.
 func (n *Node) Ready() error { return n.parts.Ready() }
 
-// WaitReady blocks until a node from [Open] is ready. It fails if the node or ctx ends first. The error says why the
-// node is not ready, and wraps the context's error if there is one.
+// WaitReady blocks until [Node.Ready] returns nil. It fails if the node or ctx ends first. The error says why the node
+// is not ready, and wraps the context's error if there is one.
 func (n *Node) WaitReady(ctx context.Context) error {
-	for _, ready := range []<-chan struct{}{n.parts.Engine.Ready(), n.parts.Restored()} {
+	return n.await(ctx, n.Ready, n.parts.Engine.Ready(), n.parts.Restored(), n.parts.Replicated)
+}
+
+// await returns the result of check when all signals are closed, or when the node or ctx has ended.
+func (n *Node) await(ctx context.Context, check func() error, signals ...<-chan struct{}) error {
+	for _, signal := range signals {
 		select {
-		case <-ready:
+		case <-signal:
 		case <-n.done:
 		case <-ctx.Done():
-			if err := n.Ready(); err != nil {
+			if err := check(); err != nil {
 				return fmt.Errorf("%w: %w", err, ctx.Err())
 			}
 		}
 	}
-	return n.Ready()
+	return check()
 }
 
 // Done returns a channel that is closed when the node has ended. [Node.Err] then says why.

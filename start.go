@@ -17,10 +17,11 @@ import (
 // smallMessage is a size in bytes that fits into any packet. It is the bound until the cluster reports the real one.
 const smallMessage = 600
 
-// Start makes a node, joins its cluster, and returns when the node is ready to decide. ctx bounds only the start.
+// Start makes a node, joins its cluster, and returns when the node can decide. ctx bounds only the start.
 //
-// A node alone is ready at once. Joining a running cluster takes a moment. A new cluster needs about two seconds.
-// If most hosts of Config.Join are silent, Start waits for up to Config.Grace.
+// A node alone decides at once. Joining a running cluster takes a moment. A new cluster needs about two seconds.
+// If most hosts of Config.Join are silent, Start waits for up to Config.Grace. Unlike [Node.Ready], it does not wait
+// for backups.
 //
 // The error is ErrConfig, ErrLimit, an error of the network, or the context's error.
 func Start(ctx context.Context, cfg Config) (*Node, error) {
@@ -28,14 +29,14 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := n.WaitReady(ctx); err != nil {
+	if err := n.await(ctx, n.parts.CanDecide, n.parts.Engine.Ready(), n.parts.Restored()); err != nil {
 		_ = n.Close()
 		return nil, err
 	}
 	return n, nil
 }
 
-// Open is like [Start], but does not wait until the node is ready. Use it to answer health checks meanwhile. Requests
+// Open is like [Start], but does not wait until the node can decide. Use it to answer health checks meanwhile. Requests
 // may end with ErrUndecided until [Node.Ready] returns nil.
 func Open(ctx context.Context, cfg Config) (*Node, error) {
 	cfg, err := cfg.withDefaults()
@@ -54,6 +55,11 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	if cfg.alone() {
+		close(n.parts.Replicated)
+	} else {
+		go n.parts.AwaitBackups(n.done)
+	}
 	go n.watcher.Run()
 	go n.expireOverrides()
 	return n, nil
@@ -65,10 +71,11 @@ func newNode(cfg Config) *Node {
 	n.parts = &node.Parts{
 		Name: cfg.Node, HTTP: cfg.HTTP, Redis: cfg.Redis, Version: cfg.Version, Logger: cfg.Logger,
 		SyncInterval: cfg.SyncInterval, Settle: cfg.Settle, Grace: cfg.Grace, Expect: cfg.Expect,
-		Catalog: n.catalog,
+		Catalog: n.catalog, Replicated: make(chan struct{}),
 	}
 	n.parts.Topics = askall.New(cfg.Node, n.parts.Leaving.Load)
 	n.parts.Topics.Answer(swapTopic, n.answerSwap)
+	n.parts.AnswerBackups()
 	n.inspect, n.watcher = inspect.New(n.parts)
 	return n
 }

@@ -37,8 +37,8 @@ VOLUME /var/lib/jatah
 EXPOSE 8080/tcp 7946/tcp 7946/udp
 # A node hands over what it owns, and leaves, within 10 seconds: docker stop waits for as long.
 STOPSIGNAL SIGTERM
-# Not ready while it joins and while it leaves.
-HEALTHCHECK --interval=10s --timeout=3s --start-period=20s --retries=3 CMD ["/jatah", "health"]
+# Not ready while it joins, for up to 60 s more while backups are copied, and while it leaves.
+HEALTHCHECK --interval=10s --timeout=3s --start-period=80s --retries=3 CMD ["/jatah", "health"]
 ENTRYPOINT ["/jatah"]
 CMD ["serve", "--config", "/etc/jatah/jatah.yaml"]
 

@@ -190,6 +190,23 @@ tests:
               summary: 'a is not ready.'
               description: "GET /readyz says why: no seed answers (correct join), or too few nodes have met to found a
                 cluster (see expect)."
+  # The backups of a stay incomplete. Those of b catch up after a restart.
+  - interval: 1m
+    input_series:
+      - {series: 'jatah_partitions_under_replicated{job="jatah", instance="a"}', values: '0 12x20'}
+      - {series: 'jatah_partitions_under_replicated{job="jatah", instance="b"}', values: '0 90 4 0x20'}
+    alert_rule_test:
+      - alertname: JatahUnderReplicated
+        eval_time: 2m
+        exp_alerts: []
+      - alertname: JatahUnderReplicated
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {job: jatah, instance: a, severity: warning}
+            exp_annotations:
+              summary: 'a owns 12 partitions without a complete backup.'
+              description: 'If this node crashes, their keys are lost. A backup is unreachable, overloaded or out of
+                memory. Run jatah doctor, and stop no node meanwhile.'
   # Somebody sends two packets a second with another secret; a few others are stale.
   - interval: 1m
     input_series:

@@ -102,6 +102,14 @@ groups:
           summary: '{{ $labels.instance }} is not ready.'
           description: 'GET /readyz says why: no seed answers (correct join), or too few nodes have met to found a
             cluster (see expect).'
+      - alert: JatahUnderReplicated
+        expr: jatah_partitions_under_replicated > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} owns {{ $value }} partitions without a complete backup.'
+          description: 'If this node crashes, their keys are lost. A backup is unreachable, overloaded or out of memory.
+            Run jatah doctor, and stop no node meanwhile.'
       - alert: JatahPacketsDropped
         expr: sum by (job, instance, reason) (rate(jatah_packets_dropped_total[5m])) > 0.5
         for: 5m

@@ -629,8 +629,10 @@ paths:
   /readyz:
     get:
       operationId: getReadiness
-      summary: Tell whether the node can decide
-      description: The status is 503 while the node joins or leaves.
+      summary: Tell whether the node is ready
+      description: >-
+        The status is 503 while the node joins or leaves. After a join it stays 503 until the backups of the cluster are
+        complete, for at most 60 s. The node decides requests meanwhile.
       tags: [operations]
       security: []
       responses:

@@ -84,7 +84,7 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 			detail: "There is no such permit for this limit and key: it was released, or has expired, " +
 				"or the node that gave it is gone."}
 	case errors.Is(err, jatah.ErrClosed):
-		if _, err := h.node.Preview(limit); err != nil && h.node.Ready() == nil {
+		if _, err := h.node.Preview(limit); err != nil && errs.Decides(h.node.Ready()) {
 			return h.unknownLimit(limit) // removed since it was looked up
 		}
 		return undecided("This node is shutting down; ask another one.")

@@ -124,6 +124,9 @@ func (e *Engine) counters() Counters {
 		HandOffsLost: store.HandOffsLate.Load()}
 }
 
+// UnderReplicated counts the partitions that this node owns and whose backup is incomplete, those for values included.
+func (e *Engine) UnderReplicated() int { return e.owner.Store.UnderReplicated(e.Now()) }
+
 // Health is how a node stands as a member. It is cheap enough to be read each second.
 type Health struct {
 	Counters

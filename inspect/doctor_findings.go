@@ -43,6 +43,7 @@ func (w *review) findings() []Finding {
 	w.checkZones()
 	w.checkAddresses()
 	w.checkTables()
+	w.checkBackups()
 	w.checkLeases()
 	w.checkDistance()
 	w.checkViews()
@@ -73,7 +74,7 @@ func (w *review) gone(name string) bool {
 // checkMembers looks for members that have failed or did not answer.
 func (w *review) checkMembers() {
 	if !w.info.Ready {
-		w.problem("members", []string{w.asker}, fmt.Sprintf("%s is not ready to decide: %s.", w.asker, w.info.Reason),
+		w.problem("members", []string{w.asker}, fmt.Sprintf("%s is not ready: %s.", w.asker, w.info.Reason),
 			"Wait, and ask again; /readyz says 200 when the node is ready.")
 	}
 	for _, m := range w.info.Members {

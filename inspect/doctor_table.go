@@ -17,13 +17,16 @@ type tableStatus struct {
 	Uptime      time.Duration
 	Farthest    time.Duration // the longest round trip to another member
 	Tick        time.Duration // the sync interval; 0: the default
+
+	UnderReplicated int // see Info
 }
 
 func (n *Node) tableStatus() *tableStatus {
 	s := n.parts.Engine.Health()
 	return &tableStatus{Coordinator: s.Coordinator, Table: s.Table, Members: slices.Sorted(slices.Values(s.Members)),
 		Leased: s.Leased, Lapses: s.LeaseLapses, Uptime: time.Since(n.began),
-		Farthest: n.parts.Engine.Info().Farthest, Tick: n.parts.SyncInterval}
+		Farthest: n.parts.Engine.Info().Farthest, Tick: n.parts.SyncInterval,
+		UnderReplicated: n.parts.Engine.UnderReplicated()}
 }
 
 // checkSize looks at the number of members in the asker's table.
@@ -105,6 +108,19 @@ func (w *review) checkTables() {
 	}
 	if groups, text := grouped(tables); groups > 1 {
 		w.problem("table", slices.Sorted(maps.Keys(tables)), "The member tables differ: "+text+".", advice)
+	}
+}
+
+// checkBackups looks for members with under-replicated partitions.
+func (w *review) checkBackups() {
+	for _, name := range w.names() {
+		if s := w.reports[name].TableStatus; s != nil && s.UnderReplicated > 0 {
+			w.problem("backups", []string{name},
+				fmt.Sprintf("%s owns %s without a complete backup. If it crashes now, keys are lost.",
+					name, partitionsText(uint64(s.UnderReplicated))),
+				"This is normal for some seconds after a node joins or leaves; stop no other node meanwhile. "+
+					"If it lasts, look for a broken link, or for a node whose memory is full.")
+		}
 	}
 }
 

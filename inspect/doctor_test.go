@@ -96,6 +96,8 @@ func TestFindingsOfANode(t *testing.T) {
 			"coordinator", false, "n2"},
 		{"no lease", func(_ *review, c *checkup) { c.TableStatus.Leased = false },
 			"lease", false, "n2 ... no lease ... n1"},
+		{"backups", func(_ *review, c *checkup) { c.TableStatus.UnderReplicated = 7 },
+			"backups", false, "n2 ... 7 partitions ... backup"},
 		{"lapses", func(_ *review, c *checkup) { c.TableStatus.Lapses = 5 }, "lease", true, "5 times ... 1m0s"},
 		{"few lapses", func(_ *review, c *checkup) { c.TableStatus.Lapses = 4 }, "", false, ""},
 		{"rare lapses", func(_ *review, c *checkup) {

@@ -35,6 +35,10 @@ type Info struct {
 	Settle      time.Duration // how long a new owner waits for a stalled hand-off
 	Grace       time.Duration // see jatah.Config.Grace
 	Handing     int           // partitions that the node is handing over
+
+	// UnderReplicated counts the partitions that this node owns and whose backup has not got all records yet, or has
+	// stopped answering. It includes the partitions of the Redis port. It is 0 if no other member could be a backup.
+	UnderReplicated int
 }
 
 // MemberInfo is one member as this node sees it.
@@ -61,7 +65,8 @@ type MemberInfo struct {
 func (n *Node) Info() Info {
 	h := n.parts.Engine.Info()
 	i := Info{Node: n.parts.Name, Partitions: h.Partitions, K: h.K, Coordinator: h.Coordinator, Table: h.Table,
-		Lease: h.Lease, Settle: h.Settle, Grace: neverIfNegative(h.Grace), Handing: h.Handing}
+		Lease: h.Lease, Settle: h.Settle, Grace: neverIfNegative(h.Grace), Handing: h.Handing,
+		UnderReplicated: n.parts.Engine.UnderReplicated()}
 	if err := n.parts.Ready(); err != nil {
 		i.Reason = errtext.Plain(err)
 	} else {

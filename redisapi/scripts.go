@@ -33,7 +33,11 @@ func (s *Server) shareScripts() {
 		})
 	}
 	s.running.Go(func() {
-		_ = s.node.WaitReady(s.stopping) // a node that has stopped gets no answers
+		select {
+		case <-s.node.Engine().Ready(): // clients may come before the backups are complete
+		case <-s.stopping.Done():
+			return
+		}
 		for _, reply := range s.askAll(topicNames, nil) {
 			for name := range slices.Chunk(reply.Answer, script.SHALen) {
 				s.findScript(name)

@@ -17,7 +17,7 @@
 //	jatah.ask.duration  jatah.members  jatah.members.counted  jatah.members.silent  jatah.members.outside_table
 //	jatah.member_table.version  jatah.ready  jatah.leased  jatah.coordinator  jatah.coordinator.known
 //	jatah.lease.lapses  jatah.undecided  jatah.partitions.owned  jatah.hand_offs  jatah.debt  jatah.pauses
-//	jatah.panics
+//	jatah.panics  jatah.partitions.under_replicated
 //	jatah.network.packets  jatah.network.io  jatah.network.packets.dropped  jatah.table.entries
 //	jatah.table.evictions  jatah.table.overflows  jatah.syncs  jatah.sync.duration  jatah.state.writes
 //

@@ -233,6 +233,8 @@ func (i *instruments) ofMembers() observer {
 	known := i.gauge("jatah.coordinator.known", "1", "1: the node knows who the coordinator is.")
 	leased := i.gauge("jatah.leased", "1", "1: the node has a lease, so it decides for the keys that it owns.")
 	owned := i.sum("jatah.partitions.owned", "{partition}", "Partitions whose keys the node owns.")
+	underReplicated := i.sum("jatah.partitions.under_replicated", "{partition}",
+		"Partitions that the node owns and whose backup is incomplete or does not answer.")
 
 	return func(o metric.Observer, s *inspect.Stats, info *inspect.Info) {
 		var quiet, out float64
@@ -255,6 +257,7 @@ func (i *instruments) ofMembers() observer {
 		o.ObserveFloat64(known, oneIf(info.Coordinator != ""))
 		o.ObserveFloat64(leased, oneIf(info.Lease > 0))
 		o.ObserveInt64(owned, int64(own))
+		o.ObserveInt64(underReplicated, int64(info.UnderReplicated))
 	}
 }
 

@@ -368,6 +368,7 @@ func TestInstrumentsShowTheNode(t *testing.T) {
 		"jatah.table.entries{kind=bucket}":                       2,
 		"jatah.members{state=alive}":                             1,
 		"jatah.ready{}":                                          1,
+		"jatah.partitions.under_replicated{}":                    0,
 		"jatah.leased{}":                                         1,
 	} {
 		if v, ok := got[series]; !ok || v != want {

@@ -14,6 +14,7 @@ type memberDescs struct {
 	ready, counted, outside, silent, left *prometheus.Desc
 	table, coordinator, known, leased     *prometheus.Desc
 	partitions, owned, handing, age       *prometheus.Desc
+	underReplicated                       *prometheus.Desc
 }
 
 func newMemberDescs() memberDescs {
@@ -34,13 +35,15 @@ func newMemberDescs() memberDescs {
 		owned:       def("partitions_owned", "Partitions whose keys this node owns."),
 		handing:     def("hand_offs_in_flight", "Partitions that this node is handing over."),
 		age:         def("member_answer_age_seconds", "Time since a member last answered this node.", "member"),
+		underReplicated: def("partitions_under_replicated",
+			"Partitions that this node owns and whose backup is incomplete or does not answer."),
 	}
 }
 
 func (d *memberDescs) describe(ch chan<- *prometheus.Desc) {
 	for _, desc := range []*prometheus.Desc{
 		d.ready, d.counted, d.outside, d.silent, d.left, d.table, d.coordinator, d.known, d.leased,
-		d.partitions, d.owned, d.handing, d.age,
+		d.partitions, d.owned, d.handing, d.age, d.underReplicated,
 	} {
 		ch <- desc
 	}
@@ -72,6 +75,7 @@ func (d *memberDescs) collect(i inspect.Info, gauge func(desc *prometheus.Desc, 
 	gauge(d.partitions, float64(i.Partitions))
 	gauge(d.owned, owned)
 	gauge(d.handing, float64(i.Handing))
+	gauge(d.underReplicated, float64(i.UnderReplicated))
 }
 
 func oneIf(b bool) float64 {

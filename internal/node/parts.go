@@ -33,6 +33,9 @@ type Parts struct {
 
 	Overrides published.Overrides // those of SetOverride
 
+	Replicated chan struct{}         // closed when the node no longer waits for backups: see AwaitBackups
+	backupWait atomic.Pointer[error] // what it waits for until then
+
 	Leaving atomic.Bool           // set when the node begins to close
 	cause   atomic.Pointer[error] // the result of Err
 }
@@ -65,7 +68,7 @@ func (p *Parts) Err() error {
 	return nil
 }
 
-// Settled reports whether the node is ready, or has been ready before.
+// Settled reports whether the node has joined its cluster and got its keys. It stays true.
 func (p *Parts) Settled() bool { return isClosed(p.Engine.Ready()) }
 
 // Restored returns a channel that is closed when the state files that the node starts with are in use.
@@ -76,8 +79,17 @@ func (p *Parts) Restored() <-chan struct{} {
 	return p.State.Ready()
 }
 
-// Ready returns nil if the node can decide. Otherwise the error wraps errs.ErrNotReady, and says why not.
+// Ready returns nil if the node can decide, and no longer waits for backups. Otherwise the error wraps
+// errs.ErrNotReady, and says why not.
 func (p *Parts) Ready() error {
+	if err := p.CanDecide(); err != nil || isClosed(p.Replicated) {
+		return err
+	}
+	return p.whyNotReplicated()
+}
+
+// CanDecide is like Ready, but ignores the backups.
+func (p *Parts) CanDecide() error {
 	cause := p.Err()
 	switch {
 	case cause != nil && !errors.Is(cause, hybrid.ErrClosed):

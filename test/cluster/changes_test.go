@@ -8,6 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // eventually asks until a request passes or the time is over.
@@ -172,7 +173,7 @@ func TestRollingRestartForgetsNothing(t *testing.T) {
 						h.leave()
 						time.Sleep(500 * time.Millisecond)
 						h.open()
-						if err := h.node().WaitReady(context.Background()); err != nil {
+						if err := testnode.WaitDecides(context.Background(), h.node()); err != nil {
 							b.t.Fatal(err)
 						}
 						time.Sleep(2 * time.Second)

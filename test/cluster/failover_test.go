@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // underLoad plays faults on n nodes and three spare hosts, and checks both promises. Steady users stay within limits
@@ -135,7 +136,7 @@ func TestJoinsDuringACut(t *testing.T) {
 		b.leased(time.Second, majority...)
 		unlucky.open()
 		time.Sleep(8 * time.Second)
-		if victim.node().Inspect().Info().Lease > 0 || unlucky.node().Ready() == nil {
+		if victim.node().Inspect().Info().Lease > 0 || testnode.Decides(unlucky.node()) {
 			b.problem("the minority decides: %+v", unlucky.node().Inspect().Info())
 		}
 		b.heal()

@@ -10,6 +10,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // Kinds of faults, one letter each, so that a schedule can be named.
@@ -108,7 +109,7 @@ func (b *bubble) strike(kind rune) {
 			time.Sleep(some(100*time.Millisecond, 2*time.Second))
 			b.boot(h)
 			if b.rng.IntN(2) == 0 {
-				_ = h.node().WaitReady(b.t.Context())
+				_ = testnode.WaitDecides(b.t.Context(), h.node())
 			}
 		}
 	}

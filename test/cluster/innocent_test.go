@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // The ways in which a service defines its limits.
@@ -66,14 +67,14 @@ func (s *service) deploy(h *host) {
 	case afterOpen:
 		time.Sleep(20 * time.Millisecond) // the hand-offs come first
 	case afterStart:
-		_ = n.WaitReady(s.t.Context())
+		_ = testnode.WaitDecides(s.t.Context(), n)
 	}
 	if s.way != inConfig && s.way != published {
 		for _, l := range s.limits {
 			s.define(h, l.def)
 		}
 	}
-	_ = n.WaitReady(s.t.Context())
+	_ = testnode.WaitDecides(s.t.Context(), n)
 }
 
 func (s *service) define(h *host, l jatah.Limit) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // decisions adds up a node's counters of a limit.
@@ -202,7 +203,7 @@ func TestTheOnlyMemberIsClosedWhileTakesGoOn(t *testing.T) {
 		h.leave()
 		wg.Wait()
 		h.open()
-		if err := h.node().WaitReady(context.Background()); err != nil {
+		if err := testnode.WaitDecides(context.Background(), h.node()); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(3 * time.Second)

@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/envelope"
 	"github.com/jatah-io/jatah/internal/testkit/judge"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // The oracle of a bubble judges the first promise: never more than the limit. For the second one see users.
@@ -41,7 +42,7 @@ func (h *host) take(key string, cost int64) (d jatah.Decision) {
 	if l == nil || h.paused.Load() {
 		return d
 	}
-	begin, ready := b.now(), l.node.Ready() == nil
+	begin, ready := b.now(), testnode.Decides(l.node)
 	d = l.lim.Take(context.Background(), key, cost)
 	if errors.Is(d.Err, jatah.ErrUndecided) && ready && b.limit.Fallback != jatah.FallbackWait {
 		b.problem("%s is ready and leaves a request undecided", h.name)

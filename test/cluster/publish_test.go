@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // publishing is a bubble of nodes whose own limit does not matter.
@@ -245,7 +246,7 @@ func TestARestartedNodeHasTheLimitsWhenItIsReady(t *testing.T) {
 			time.Sleep(3 * time.Second)
 			h := b.hosts[2]
 			h.open()
-			if err := h.node().WaitReady(b.t.Context()); err != nil {
+			if err := testnode.WaitDecides(b.t.Context(), h.node()); err != nil {
 				b.t.Fatal(err)
 			}
 			if x, ok := h.node().Lookup("x"); !ok || x.Limit().Burst != 19 {

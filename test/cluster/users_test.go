@@ -13,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/testkit/judge"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // users send requests to a bubble's nodes, and a judge for each limit checks the answers.
@@ -126,7 +127,7 @@ func (u *users) take(h *host, l *judged, key, plan string, cost int64) (d jatah.
 			shares: map[*life]*ownShare{}}
 		l.users[key] = x
 	}
-	ready := at.node.Ready() == nil
+	ready := testnode.Decides(at.node)
 	if x.plan != plan && x.waiting == 0 && ready && !b.outOfReach(at.node, l.def.Name, key) {
 		clear(x.shares)
 		x.plan = plan
@@ -196,7 +197,7 @@ func (u *users) steady() {
 			go func() {
 				for ; !b.done.Load(); time.Sleep(gap) {
 					for _, j := range rng.Perm(len(hosts)) {
-						if at := hosts[j].life.Load(); at != nil && at.node.Ready() == nil {
+						if at := hosts[j].life.Load(); at != nil && testnode.Decides(at.node) {
 							go u.take(hosts[j], l, fmt.Sprint("steady-", i), "", 1)
 							break
 						}

@@ -16,6 +16,8 @@ const (
 	bulkWindow = 2 // how many of them may be on their way to one member
 	// busyAfterBulk is how long a node stays busy after such a partition. It writes its state file, for example.
 	busyAfterBulk = int64(2 * time.Second)
+	// maxLag is for how long a backup may owe an answer before it counts as incomplete.
+	maxLag = int64(2 * time.Second)
 )
 
 // stream sends the records of some partitions to one member.
@@ -82,10 +84,28 @@ func (s *Store) confirm(p *Partition, n int) {
 func (s *Store) Lag(partition int, now int64) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if t := s.parts[partition].to; t != nil && t.busyAt != 0 {
-		return now - t.busyAt
+	return s.parts[partition].to.lag(now)
+}
+
+// lag returns for how long the member has owed an answer. t may be nil.
+func (t *stream) lag(now int64) int64 {
+	if t == nil || t.busyAt == 0 {
+		return 0
 	}
-	return 0
+	return now - t.busyAt
+}
+
+// UnderReplicated counts the owned partitions whose backup has not got all records yet, or has stopped answering.
+// A partition that can have no backup does not count.
+func (s *Store) UnderReplicated(now int64) (n int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i := range s.parts {
+		if p := &s.parts[i]; p.owned && p.to != nil && (p.whole || p.to.lag(now) > maxLag) {
+			n++
+		}
+	}
+	return n
 }
 
 // enqueue lets the next Flush send the partition's news, if it has any.

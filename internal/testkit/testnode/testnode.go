@@ -11,12 +11,16 @@
 package testnode
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"log/slog"
 	"testing"
+	"time"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
 // Start returns a node that is ready and has the limits. A parent must stand before its children.
@@ -64,15 +68,35 @@ func Transport(tb testing.TB, net *simnet.Network, addr string) *simnet.Transpor
 	return transport
 }
 
-// WaitReady returns when all the nodes are ready.
+// WaitReady returns when all the nodes decide requests. Like jatah.Start, it does not wait for backups, so that a test
+// can inject its faults while they are copied.
 func WaitReady(tb testing.TB, nodes ...*jatah.Node) {
 	tb.Helper()
 	for _, node := range nodes {
-		if err := node.WaitReady(tb.Context()); err != nil {
+		if err := WaitDecides(tb.Context(), node); err != nil {
 			tb.Fatal(err)
 		}
 	}
 }
+
+// WaitDecides is like [WaitReady] for one node, but returns the error. Any goroutine may call it.
+func WaitDecides(ctx context.Context, node *jatah.Node) error {
+	select {
+	case <-node.Engine().Ready():
+	case <-node.Done():
+	case <-ctx.Done():
+	}
+	for !Decides(node) { // it may still read state files
+		if err := cmp.Or(node.Err(), ctx.Err()); err != nil {
+			return fmt.Errorf("%w: %w", node.Ready(), err)
+		}
+		time.Sleep(time.Millisecond)
+	}
+	return nil
+}
+
+// Decides reports whether a node is ready, or waits only for backups.
+func Decides(node *jatah.Node) bool { return errs.Decides(node.Ready()) }
 
 func quiet(cfg jatah.Config) jatah.Config {
 	if cfg.Logger == nil {

@@ -1,0 +1,111 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// A rolling restart stops the next node as soon as this one is ready. Any partition may have a new backup by then, also
+// between two other members, and it would lose the records that are not copied yet. So a node that has joined asks
+// all members for their under-replicated partitions, and becomes ready when there are none.
+
+const (
+	backupsTopic = "jatah.backups"
+	// maxBackupWait bounds the wait, because a backup that is full or unreachable must not block a deployment.
+	maxBackupWait = time.Minute
+	// backupPoll is the pause before a member is asked again, and backupTimeout the wait for its answer.
+	backupPoll    = 100 * time.Millisecond
+	backupTimeout = time.Second
+)
+
+// backupStatus is one member's answer on backupsTopic.
+type backupStatus struct {
+	Table           uint64 // the version of its member table
+	UnderReplicated int
+}
+
+// AnswerBackups lets other members ask for the state of this node's backups. Call it before the node joins.
+func (p *Parts) AnswerBackups() {
+	p.Topics.Answer(backupsTopic, func(context.Context, string, []byte) ([]byte, error) {
+		table := p.Engine.Info().Table // read first, so that the count is never of an older table
+		return wire.Marshal(&backupStatus{Table: table, UnderReplicated: p.Engine.UnderReplicated()}), nil
+	})
+}
+
+// AwaitBackups closes p.Replicated when the node has joined and no partition of the cluster is under-replicated, or
+// maxBackupWait after the join. It returns then, or when done is closed.
+func (p *Parts) AwaitBackups(done <-chan struct{}) {
+	for _, joined := range []<-chan struct{}{p.Engine.Ready(), p.Restored()} {
+		select {
+		case <-joined:
+		case <-done:
+			return
+		}
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), maxBackupWait)
+	defer cancel()
+	confirmed := map[string]uint64{}
+	for ctx.Err() == nil {
+		err := p.checkBackups(ctx, confirmed)
+		if err == nil {
+			close(p.Replicated)
+			return
+		}
+		if ctx.Err() == nil { // a question that the deadline has cut short says nothing about the member
+			p.backupWait.Store(&err)
+		}
+		select {
+		case <-time.After(backupPoll):
+		case <-ctx.Done():
+		case <-done:
+			return
+		}
+	}
+	p.Logger.Warn("ready without complete backups", "after", maxBackupWait, "reason", errs.Detail(p.whyNotReplicated()))
+	close(p.Replicated)
+}
+
+// whyNotReplicated says what AwaitBackups is waiting for.
+func (p *Parts) whyNotReplicated() error {
+	if why := p.backupWait.Load(); why != nil {
+		return errs.Explain(errs.ErrAwaitsBackups, "waiting for backups: %w", *why)
+	}
+	return errs.Explain(errs.ErrAwaitsBackups, "waiting for backups")
+}
+
+// checkBackups returns nil if all members have complete backups under this node's member table. It stops at the first
+// member that has not. confirmed holds, by member, the table under which it need not be asked again. So a large
+// cluster that starts at once sends about one question for each pair of members.
+func (p *Parts) checkBackups(ctx context.Context, confirmed map[string]uint64) error {
+	own := p.Engine.Health()
+	for _, member := range own.Members {
+		if confirmed[member] == own.Table {
+			continue
+		}
+		status, err := p.askBackups(ctx, member)
+		switch {
+		case err != nil:
+			return fmt.Errorf("%s does not answer", member)
+		case status.Table != own.Table:
+			return fmt.Errorf("%s has another member table", member)
+		case status.UnderReplicated > 0:
+			return fmt.Errorf("%s has %d under-replicated partitions", member, status.UnderReplicated)
+		}
+		confirmed[member] = own.Table
+	}
+	return nil
+}
+
+func (p *Parts) askBackups(ctx context.Context, member string) (status backupStatus, err error) {
+	ctx, cancel := context.WithTimeout(ctx, backupTimeout)
+	defer cancel()
+	answer, err := p.Topics.Ask(ctx, member, backupsTopic, nil)
+	if err == nil {
+		err = wire.Unmarshal(answer, &status)
+	}
+	return status, err
+}
