@@ -2,7 +2,6 @@ package distributed
 
 import (
 	"os/exec"
-	"strings"
 	"testing"
 
 	"github.com/jatah-io/jatah/bench/internal/servers"
@@ -13,7 +12,7 @@ import (
 func needs(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("starts Redis, gubernator and nodes; leave out -short to run it")
+		t.Skip("starts Redis and nodes; leave out -short to run it")
 	}
 	for _, program := range []string{servers.RedisProgram, "go"} {
 		if _, err := exec.LookPath(program); err != nil {
@@ -21,9 +20,6 @@ func needs(t *testing.T) {
 		}
 	}
 }
-
-// left says that a peer is left out of this build.
-func left(peer string) bool { return !withGubernator && strings.HasPrefix(peer, "gubernator") }
 
 // runShort runs a suite as CI does, and returns what it emitted.
 func runShort(t *testing.T, s report.Suite) report.Set {
@@ -40,16 +36,12 @@ func runShort(t *testing.T, s report.Suite) report.Set {
 var asked = []string{
 	"jatah strict", "jatah hybrid", "jatah split", "jatah HTTP strict", "jatah HTTP strict, batches of 100",
 	"jatah HTTP hybrid", "jatah HTTP hybrid, batches of 100",
-	"redis_rate", "redis INCR+EXPIRE", "redis token bucket", "gubernator", "gubernator no batching",
-	"gubernator GLOBAL",
+	"redis_rate", "redis INCR+EXPIRE", "redis token bucket",
 }
 
 func TestSpeedRunsInShortForm(t *testing.T) {
 	set := runShort(t, Speed())
 	for _, peer := range asked {
-		if left(peer) {
-			continue
-		}
 		for _, one := range []struct{ name, unit string }{
 			{"latency p50", "µs"}, {"latency p99", "µs"}, {"decisions callers=64", "decisions/s"},
 			{"processor time of a decision callers=64", "µs"},

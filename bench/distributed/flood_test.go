@@ -156,11 +156,7 @@ func TestFloodRunsInShortForm(t *testing.T) {
 	for _, peer := range []string{
 		"jatah strict", "jatah hybrid", "jatah split", "jatah HTTP hybrid", "redis_rate", "redis INCR+EXPIRE",
 		"redis token bucket",
-		"gubernator", "gubernator no batching", "gubernator GLOBAL",
 	} {
-		if left(peer) {
-			continue
-		}
 		got, ok := set.Median("flood", "admitted", "admitted/limit", peer)
 		excess, _ := set.Median("flood", "worst interval", "excess/burst", peer)
 		asked, _ := set.Median("flood", "asked", "asked/s", peer)

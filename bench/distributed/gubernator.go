@@ -1,66 +1,40 @@
-//go:build !nogubernator
-
 package distributed
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"time"
 
-	"github.com/gubernator-io/gubernator/v2"
-
+	"github.com/jatah-io/jatah/bench/internal/driver"
 	"github.com/jatah-io/jatah/bench/internal/servers"
 )
 
-// withGubernator says that gubernator is measured too.
-const withGubernator = true
-
 // gubernatorTargets asks a cluster with three behaviours; each client asks one process of it.
-func gubernatorTargets(ctx context.Context, g *servers.Group, r rule) ([]*target, error) {
-	var clients []gubernator.V1Client
+func gubernatorTargets(ctx context.Context, d driver.Gubernator, g *servers.Group, r rule) ([]*target, error) {
+	var clients []driver.Client
 	for _, addr := range g.GRPC {
-		c, err := gubernator.DialV1Server(addr, nil)
+		c, err := d.Dial(addr)
 		if err != nil {
 			return nil, fmt.Errorf("distributed: %w", err)
 		}
 		clients = append(clients, c)
 	}
 	var ts []*target
-	for _, b := range []struct {
-		name, note string
-		behavior   gubernator.Behavior
-	}{
-		{"gubernator", "token bucket, default behaviour (batching)", gubernator.Behavior_BATCHING},
-		{"gubernator no batching", "token bucket, behaviour NO_BATCHING", gubernator.Behavior_NO_BATCHING},
-		{"gubernator GLOBAL", "token bucket, behaviour GLOBAL", gubernator.Behavior_GLOBAL},
+	for _, b := range []struct{ name, note, behavior string }{
+		{"gubernator", "token bucket, default behaviour (batching)", "BATCHING"},
+		{"gubernator no batching", "token bucket, behaviour NO_BATCHING", "NO_BATCHING"},
+		{"gubernator GLOBAL", "token bucket, behaviour GLOBAL", "GLOBAL"},
 	} {
-		name := fmt.Sprintf("%s-%d", r.name, b.behavior)
-		ask := func(ctx context.Context, client int, key string) (*gubernator.RateLimitResp, error) {
-			res, err := clients[client].GetRateLimits(ctx,
-				&gubernator.GetRateLimitsReq{Requests: []*gubernator.RateLimitReq{{
-					Name: name, UniqueKey: key, Hits: 1, Limit: r.burst,
-					Duration: r.burst * r.per.Milliseconds() / r.rate,
-					Behavior: b.behavior,
-				}}})
-			if err != nil {
-				return nil, err
-			}
-			if len(res.Responses) != 1 {
-				return nil, fmt.Errorf("distributed: gubernator answers one request with %d responses",
-					len(res.Responses))
-			}
-			if text := res.Responses[0].Error; text != "" {
-				return nil, errors.New("distributed: gubernator: " + text)
-			}
-			return res.Responses[0], nil
+		limit := driver.Limit{
+			Name: r.name + "-" + b.behavior, Behavior: b.behavior,
+			Tokens: r.burst, Per: r.per * time.Duration(r.burst) / time.Duration(r.rate),
 		}
 		keys, err := firstKeys(ctx, func(key string) (bool, error) {
-			res, err := ask(ctx, 0, key)
+			res, err := clients[0].Prepare(limit, []string{key})(ctx)
 			if err != nil {
 				return false, err
 			}
-			owner := res.Metadata["owner"]
-			return owner != "" && owner != g.GRPC[0], nil
+			return res.Owner != "" && res.Owner != g.GRPC[0], nil
 		})
 		if err != nil {
 			return nil, err
@@ -69,11 +43,11 @@ func gubernatorTargets(ctx context.Context, g *servers.Group, r rule) ([]*target
 			name: b.name, note: b.note + "; " + g.Note + "; gRPC to a process that does not own the key",
 			clients: len(clients), batch: 1, keys: keys, procs: g.Procs,
 			take: func(ctx context.Context, client int, keys []string) (answer, error) {
-				res, err := ask(ctx, client, keys[0])
+				res, err := clients[client].Prepare(limit, keys)(ctx)
 				if err != nil {
 					return answer{}, err
 				}
-				return one(res.Status == gubernator.Status_UNDER_LIMIT), nil
+				return one(res.Allowed), nil
 			},
 		})
 	}

@@ -44,9 +44,6 @@ func TestAnInterruptLeavesNothingRunning(t *testing.T) {
 		t.Errorf("error %v, want %v", err, context.Canceled)
 	}
 	want := 4 // Redis, three nodes
-	if withGubernator {
-		want += 3
-	}
 	if ran != want {
 		t.Errorf("%d processes ran, want %d", ran, want)
 	}

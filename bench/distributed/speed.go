@@ -175,7 +175,7 @@ func peers(ctx context.Context, o report.Options, r rule, clients int, all *clea
 	} else if err != nil {
 		return nil, err
 	}
-	if !withGubernator {
+	if o.Gubernator == nil {
 		return ts, nil
 	}
 	program, err := servers.BuildHere(ctx, o.Dir, servers.GubernatorPackage)
@@ -187,7 +187,7 @@ func peers(ctx context.Context, o report.Options, r rule, clients int, all *clea
 		return nil, err
 	}
 	all.add(g.Stop)
-	more, err := gubernatorTargets(ctx, g, r)
+	more, err := gubernatorTargets(ctx, o.Gubernator, g, r)
 	return append(ts, more...), err
 }
 

@@ -22,8 +22,10 @@ var (
 
 const callsPerEpisode = 80
 
-// programs is the directory of jatah and ratelimit.
-var programs string
+var (
+	programs string // the directory of jatah and ratelimit
+	withPeer bool   // false if ratelimit cannot be downloaded
+)
 
 func TestMain(m *testing.M) {
 	if err := runTests(m); err != nil {
@@ -41,7 +43,7 @@ func runTests(m *testing.M) (err error) {
 		return err
 	}
 	defer os.RemoveAll(programs)
-	if err := build(context.Background(), programs); err != nil {
+	if withPeer, err = build(context.Background(), programs); err != nil {
 		return err
 	}
 	m.Run() // the test's program ends with this result when TestMain returns
@@ -67,7 +69,15 @@ func newService(t *testing.T, s setup) *service {
 	return started
 }
 
+func needPeer(t *testing.T) {
+	t.Helper()
+	if !withPeer {
+		t.Skip("envoyproxy/ratelimit cannot be downloaded")
+	}
+}
+
 func peerOnRedis(t *testing.T, s setup) *service {
+	needPeer(t)
 	peer := newService(t, s)
 	check(t, peer.startWithRedis(t.Context()))
 	return peer
@@ -84,6 +94,7 @@ func jatah(t *testing.T, s setup, nodes int) *service {
 
 // peerOnJatah is the recipe for Envoy Gateway: its own server keeps the counters at Jatah's Redis port.
 func peerOnJatah(t *testing.T, s setup) *service {
+	needPeer(t)
 	peer := newService(t, s)
 	check(t, peer.startRatelimit(t.Context(), jatah(t, s, 1).redis))
 	return peer

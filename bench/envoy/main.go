@@ -2,6 +2,7 @@
 // table. Run it in its own directory, on Linux, with redis-server in PATH.
 //
 // The tests of this module send the same calls to both servers, and compare the answers.
+// If envoyproxy/ratelimit cannot be downloaded, the command and the tests say so and run only Jatah.
 package main
 
 import (
@@ -47,7 +48,8 @@ func compare(ctx context.Context, rounds int, phase time.Duration, rate int) err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
 	s := setup{programs: dir, dir: dir}
-	if err := errors.Join(build(ctx, dir), s.writeRules(loadRules)); err != nil {
+	withPeer, err := build(ctx, dir)
+	if err := errors.Join(err, s.writeRules(loadRules)); err != nil {
 		return err
 	}
 	peer := &target{name: "envoyproxy/ratelimit and Redis", service: service{setup: s}}
@@ -56,13 +58,18 @@ func compare(ctx context.Context, rounds int, phase time.Duration, rate int) err
 	defer peer.stop()
 	defer one.stop()
 	defer three.stop()
-	// With this cache, the peer refuses a key that is over its limit without asking Redis.
-	const cache = "LOCAL_CACHE_SIZE_IN_BYTES=10000000"
-	err = errors.Join(peer.startWithRedis(ctx, cache), one.startJatah(ctx, 1, ""), three.startJatah(ctx, 3, ""))
-	if err != nil {
+	var targets []*target
+	if withPeer {
+		// With this cache, the peer denies a key that is over its limit without asking Redis.
+		if err := peer.startWithRedis(ctx, "LOCAL_CACHE_SIZE_IN_BYTES=10000000"); err != nil {
+			return err
+		}
+		targets = append(targets, peer)
+	}
+	if err := errors.Join(one.startJatah(ctx, 1, ""), three.startJatah(ctx, 3, "")); err != nil {
 		return err
 	}
-	targets := []*target{peer, one, three}
+	targets = append(targets, one, three)
 	for range rounds {
 		for _, t := range targets {
 			if err := t.turn(ctx, phase, rate); err != nil {

@@ -19,16 +19,30 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/proc"
 )
 
-// build puts the programs jatah and ratelimit into dir. Call it in the directory of this module.
-func build(ctx context.Context, dir string) error {
-	for _, args := range [][]string{
-		{"-C", "../..", "build", "-o", filepath.Join(dir, "jatah"), "./cmd/jatah"},
-		{"build", "-o", filepath.Join(dir, "ratelimit"), "github.com/envoyproxy/ratelimit/src/service_cmd"},
-	} {
-		out, err := exec.CommandContext(ctx, "go", args...).CombinedOutput()
-		if err != nil {
-			return fmt.Errorf("go %s: %w\n%s", strings.Join(args, " "), err, out)
-		}
+// build puts the program jatah into dir, and ratelimit too unless it cannot be downloaded. Call it in the directory
+// of this module.
+func build(ctx context.Context, dir string) (withPeer bool, err error) {
+	if err := goBuild(ctx, "../..", "./cmd/jatah", filepath.Join(dir, "jatah")); err != nil {
+		return false, err
+	}
+	const unavailable = 3 // the script's exit code after it has printed SKIPPED
+	download := exec.CommandContext(ctx, "../../.ci/download-peer", "ratelimit")
+	download.Stdout, download.Stderr = os.Stderr, os.Stderr
+	err = download.Run()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == unavailable {
+		return false, nil
+	}
+	if err != nil {
+		return false, fmt.Errorf("downloading envoyproxy/ratelimit: %w", err)
+	}
+	const peer = "github.com/envoyproxy/ratelimit/src/service_cmd"
+	return true, goBuild(ctx, "ratelimit", peer, filepath.Join(dir, "ratelimit"))
+}
+
+func goBuild(ctx context.Context, module, pkg, program string) error {
+	out, err := exec.CommandContext(ctx, "go", "-C", module, "build", "-o", program, pkg).CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("building %s: %w\n%s", pkg, err, out)
 	}
 	return nil
 }

@@ -47,7 +47,7 @@ func checkTake(set report.Set) []error {
 	return bad
 }
 
-// rivals are the peers that are neither ours nor the floor.
+// rivals are the peers that are neither ours nor the floor. A run may not have measured all of them.
 func rivals() []string {
 	var names []string
 	for _, p := range peers() {
@@ -55,5 +55,5 @@ func rivals() []string {
 			names = append(names, p.name)
 		}
 	}
-	return names
+	return append(names, gubernatorName)
 }

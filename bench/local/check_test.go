@@ -72,8 +72,8 @@ func TestCheckFindsOnlyWhatIsFarOff(t *testing.T) {
 }
 
 func TestRivalsAreNeitherOursNorTheFloor(t *testing.T) {
-	got := strings.Join(rivals(), " ")
-	if strings.Contains(got, "jatah") || strings.Contains(got, "floor") || len(rivals()) != len(peers())-4 {
+	got := strings.Join(rivals(), " ") // all but four of peers, and gubernator
+	if strings.Contains(got, "jatah") || strings.Contains(got, "floor") || len(rivals()) != len(peers())-4+1 {
 		t.Errorf("rivals: %s", got)
 	}
 }

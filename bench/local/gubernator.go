@@ -1,41 +1,27 @@
-//go:build !nogubernator
-
 package local
 
 import (
 	"context"
-	"io"
-	"time"
 
-	"github.com/gubernator-io/gubernator/v2"
-	"github.com/sirupsen/logrus"
-	"google.golang.org/grpc"
+	"github.com/jatah-io/jatah/bench/internal/driver"
+	"github.com/jatah-io/jatah/bench/report"
 )
 
-func gubernatorLibrary() []peer {
-	return []peer{{name: "gubernator", open: openGubernator,
-		note: "as a library: one instance that owns every key, `GetRateLimits` called directly, without gRPC; " +
-			"token bucket, its cache large enough for all keys; it makes messages for each request"}}
-}
+const gubernatorName = "gubernator"
 
-func openGubernator(ctx context.Context, q quota, keys int) (*subject, error) {
-	quiet := logrus.New()
-	quiet.SetOutput(io.Discard)
-	// The server never listens: it only is a thing that an instance registers with.
-	g, err := gubernator.NewV1Instance(gubernator.Config{
-		GRPCServers: []*grpc.Server{grpc.NewServer()}, CacheSize: max(2*keys, 50_000), Logger: quiet,
-	})
-	if err != nil {
-		return nil, err
+// peersOf returns the peers of a run, which include gubernator if the program links it.
+func peersOf(o report.Options) []peer {
+	if o.Gubernator == nil {
+		return peers()
 	}
-	g.SetPeers([]gubernator.PeerInfo{{GRPCAddress: "127.0.0.1:1051", IsOwner: true}})
-	return &subject{
-		close: func() { _ = g.Close() },
-		take: func(key string) bool {
-			answer, err := g.GetRateLimits(ctx, &gubernator.GetRateLimitsReq{Requests: []*gubernator.RateLimitReq{
-				{Name: "bench", UniqueKey: key, Hits: 1, Limit: q.tokens, Duration: int64(q.per / time.Millisecond)}}})
-			return err == nil && answer.Responses[0].Error == "" &&
-				answer.Responses[0].Status == gubernator.Status_UNDER_LIMIT
-		},
-	}, nil
+	open := func(ctx context.Context, q quota, keys int) (*subject, error) {
+		take, stop, err := o.Gubernator.Open(ctx, driver.Limit{Name: "bench", Tokens: q.tokens, Per: q.per}, keys)
+		if err != nil {
+			return nil, err
+		}
+		return &subject{take: take, close: stop}, nil
+	}
+	return append(peers(), peer{name: gubernatorName, open: open,
+		note: "as a library: one instance that owns every key, `GetRateLimits` called directly, without gRPC; " +
+			"token bucket, its cache large enough for all keys; it makes messages for each request"})
 }

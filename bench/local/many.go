@@ -26,7 +26,7 @@ func runKeys(ctx context.Context, o report.Options, emit func(report.Sample)) er
 			rounds = min(rounds, 3) // filling takes long
 		}
 		for round := range rounds {
-			for _, p := range peers() {
+			for _, p := range peersOf(o) {
 				if keys > 1_000_000 && !p.big {
 					continue
 				}

@@ -35,7 +35,7 @@ func runMemory(ctx context.Context, o report.Options, emit func(report.Sample)) 
 		}
 		for round := range rounds {
 			emitGC(keys, "nothing", emit)
-			for _, p := range peers() {
+			for _, p := range peersOf(o) {
 				if keys > 1_000_000 && !p.big {
 					continue
 				}

@@ -61,7 +61,7 @@ type subject struct {
 }
 
 func peers() []peer {
-	return append([]peer{
+	return []peer{
 		ours(baseline, jatah.Config{}, jatah.Limit{}, "`jatah.Start` with a zero Config: a node alone"),
 		ours("jatah fixed_window", jatah.Config{}, jatah.Limit{Algorithm: jatah.FixedWindow},
 			"a node alone, with 100 tokens in each window"),
@@ -88,7 +88,7 @@ func peers() []peer {
 		{name: "uber", blocks: true, open: openUber,
 			note: "a `ratelimit.Limiter` for each key in a `sync.Map`; it delays and never denies, " +
 				"so it has no denials to measure; never forgets a key"},
-	}, gubernatorLibrary()...)
+	}
 }
 
 // openFloor gives each key its tokens when it is made known. A take reads the clock, as each exact limiter must.

@@ -91,7 +91,7 @@ func runTake(ctx context.Context, o report.Options, emit func(report.Sample)) er
 			drawn[c.spread] = draw(g.keys, c.spread)
 		}
 		for round := range o.Rounds {
-			for _, p := range peers() {
+			for _, p := range peersOf(o) {
 				if g.limit == spent && p.blocks {
 					continue
 				}

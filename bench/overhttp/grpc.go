@@ -1,5 +1,3 @@
-//go:build !nogubernator
-
 package overhttp
 
 import (
@@ -9,36 +7,30 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gubernator-io/gubernator/v2"
-
+	"github.com/jatah-io/jatah/bench/internal/driver"
 	"github.com/jatah-io/jatah/bench/report"
 	"github.com/jatah-io/jatah/internal/testkit/proc"
 )
 
-// withGubernator says that gubernator is measured too.
-const withGubernator = true
-
 // rpc asks gubernator over gRPC, with as many callers as wrk has connections.
 type rpc struct {
-	client gubernator.V1Client
-	of     *proc.Process
-	asks   []*gubernator.GetRateLimitsReq
+	of    *proc.Process
+	calls []driver.Call
 }
 
-func newRPC(addr string, of *proc.Process, size, keys int) (*rpc, error) {
-	client, err := gubernator.DialV1Server(addr, nil)
+func newRPC(d driver.Gubernator, addr string, of *proc.Process, size, keys int) (*rpc, error) {
+	client, err := d.Dial(addr)
 	if err != nil {
 		return nil, fmt.Errorf("overhttp: %w", err)
 	}
-	r := &rpc{client: client, of: of}
+	limit := driver.Limit{Name: "api", Tokens: 1_000_000_000, Per: time.Second}
+	r := &rpc{of: of}
 	for at := 0; at < keys; at += size {
-		ask := new(gubernator.GetRateLimitsReq)
+		var batch []string
 		for i := range size {
-			ask.Requests = append(ask.Requests, &gubernator.RateLimitReq{
-				Name: "api", UniqueKey: keyName((at + i) % keys), Hits: 1, Limit: 1_000_000_000, Duration: 1000,
-			})
+			batch = append(batch, keyName((at+i)%keys))
 		}
-		r.asks = append(r.asks, ask)
+		r.calls = append(r.calls, client.Prepare(limit, batch))
 	}
 	return r, nil
 }
@@ -57,7 +49,7 @@ func (r *rpc) measure(ctx context.Context, length time.Duration) (measurement, e
 			unfinished := func() bool { return time.Since(start) < length || seen[i].Count() == 0 }
 			for at := i; failed[i] == nil && unfinished(); at++ {
 				asked := time.Now()
-				failed[i] = r.ask(ctx, r.asks[at%len(r.asks)])
+				failed[i] = expectAllowed(ctx, r.calls[at%len(r.calls)])
 				seen[i].Add(time.Since(asked))
 			}
 		})
@@ -77,20 +69,14 @@ func (r *rpc) measure(ctx context.Context, length time.Duration) (measurement, e
 		(after - before) / time.Duration(n)}, err
 }
 
-// ask fails if not all is allowed.
-func (r *rpc) ask(ctx context.Context, ask *gubernator.GetRateLimitsReq) error {
-	res, err := r.client.GetRateLimits(ctx, ask)
+// expectAllowed sends a request, and fails if a key is denied.
+func expectAllowed(ctx context.Context, call driver.Call) error {
+	res, err := call(ctx)
 	if err != nil {
-		return fmt.Errorf("overhttp: gubernator: %w", err)
+		return fmt.Errorf("overhttp: %w", err)
 	}
-	if len(res.Responses) != len(ask.Requests) {
-		return fmt.Errorf("overhttp: gubernator answers %d requests with %d responses",
-			len(ask.Requests), len(res.Responses))
-	}
-	for _, one := range res.Responses {
-		if one.Error != "" || one.Status != gubernator.Status_UNDER_LIMIT {
-			return fmt.Errorf("overhttp: gubernator answers %v %s", one.Status, one.Error)
-		}
+	if !res.Allowed {
+		return errors.New("overhttp: gubernator denied a request")
 	}
 	return nil
 }

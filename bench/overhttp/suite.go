@@ -116,7 +116,7 @@ func (t target) emit(m measurement, emit func(report.Sample)) {
 
 // start starts all servers, adds them to running and returns how to measure them.
 func start(ctx context.Context, o report.Options, running *[]*proc.Process) ([]target, error) {
-	o.Log("starting a node, gubernator and bare handlers")
+	o.Log("starting the servers")
 	program, err := servers.BuildNode(ctx, o.Dir)
 	if err != nil {
 		return nil, err
@@ -127,7 +127,7 @@ func start(ctx context.Context, o report.Options, running *[]*proc.Process) ([]t
 	}
 	*running = append(*running, node.Procs...)
 	var g *servers.Group
-	if withGubernator {
+	if o.Gubernator != nil {
 		if program, err = servers.BuildHere(ctx, o.Dir, servers.GubernatorPackage); err != nil {
 			return nil, err
 		}
@@ -154,7 +154,7 @@ func start(ctx context.Context, o report.Options, running *[]*proc.Process) ([]t
 			return nil, err
 		}
 		*running = append(*running, bare)
-		more, err := caseTargets(ctx, o.Dir, c.name, g, []endpoint{
+		more, err := caseTargets(ctx, o, c.name, g, []endpoint{
 			{bareName, "the answer of the node", addr, bare, ours},
 			{oursName, "jatah serve, alone; " + ours.path, node.HTTP[0], node.Procs[0], ours},
 		})
@@ -174,7 +174,9 @@ type endpoint struct {
 }
 
 // caseTargets returns the targets of one case: the endpoints, and then gubernator unless g is nil.
-func caseTargets(ctx context.Context, dir, name string, g *servers.Group, endpoints []endpoint) ([]target, error) {
+func caseTargets(
+	ctx context.Context, o report.Options, name string, g *servers.Group, endpoints []endpoint,
+) ([]target, error) {
 	size := endpoints[0].ask.size
 	if g != nil {
 		ask := gubernatorQuestions(size, keys)
@@ -185,7 +187,7 @@ func caseTargets(ctx context.Context, dir, name string, g *servers.Group, endpoi
 	}
 	var ts []target
 	for _, e := range endpoints {
-		file, err := writeScript(dir, fmt.Sprintf("%s-%d", filepath.Base(e.ask.path), size), e.ask.path, e.ask.bodies)
+		file, err := writeScript(o.Dir, fmt.Sprintf("%s-%d", filepath.Base(e.ask.path), size), e.ask.path, e.ask.bodies)
 		if err != nil {
 			return nil, err
 		}
@@ -197,7 +199,7 @@ func caseTargets(ctx context.Context, dir, name string, g *servers.Group, endpoi
 	if g == nil {
 		return ts, nil
 	}
-	rpc, err := newRPC(g.GRPC[0], g.Procs[0], size, keys)
+	rpc, err := newRPC(o.Gubernator, g.GRPC[0], g.Procs[0], size, keys)
 	if err != nil {
 		return nil, err
 	}

@@ -66,10 +66,7 @@ func TestSuiteRunsInShortForm(t *testing.T) {
 	}
 	set := report.Collect(samples)
 	for _, caseName := range []string{takeCase, batchCase} {
-		for _, peer := range []string{bareName, oursName, "gubernator HTTP", "gubernator gRPC"} {
-			if !withGubernator && strings.HasPrefix(peer, "gubernator") {
-				continue
-			}
+		for _, peer := range []string{bareName, oursName} {
 			perSecond, ok := set.Median("http", caseName, "decisions/s", peer)
 			cpu, _ := set.Median("http", caseName+timeCase, "µs", peer)
 			p99, _ := set.Median("http", caseName+", p99", "µs", peer)

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/jatah-io/jatah/bench/internal/driver"
 )
 
 // Suite is benchmarks that belong together.
@@ -31,6 +33,8 @@ type Options struct {
 	Rounds int                           // at least 1: how often each peer has its turn
 	Dir    string                        // an empty directory for scratch files, removed afterwards
 	Log    func(format string, a ...any) // progress, without newline; never nil
+	// Gubernator adds that peer to the suites that compare with it. It is nil outside the module bench/gubernator.
+	Gubernator driver.Gubernator
 }
 
 // Point is one point of a curve.

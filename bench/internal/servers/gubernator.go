@@ -10,8 +10,8 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/proc"
 )
 
-// GubernatorPackage is the program to build for Gubernator.
-const GubernatorPackage = "github.com/jatah-io/jatah/bench/cmd/gubernator"
+// GubernatorPackage is the program to build for Gubernator. It builds only inside the module bench/gubernator.
+const GubernatorPackage = "github.com/jatah-io/jatah/bench/gubernator/cmd/gubernator"
 
 // Gubernator starts the built program n times, as a cluster whose members know each other, all else at its defaults.
 func Gubernator(ctx context.Context, dir, program string, n int) (*Group, error) {

@@ -32,20 +32,6 @@ func stopped(t *testing.T, g *Group) {
 	}
 }
 
-func TestGubernator(t *testing.T) {
-	needs(t, "go")
-	dir := t.TempDir()
-	program, err := BuildHere(t.Context(), dir, GubernatorPackage)
-	if err != nil {
-		t.Fatal(err)
-	}
-	g, err := Gubernator(t.Context(), dir, program, 3)
-	if err != nil {
-		t.Fatal(err)
-	}
-	stopped(t, g)
-}
-
 func TestNodes(t *testing.T) {
 	needs(t, "go")
 	dir := t.TempDir()

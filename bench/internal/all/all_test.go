@@ -1,4 +1,4 @@
-package main
+package all
 
 import (
 	"bytes"
@@ -61,7 +61,7 @@ func TestRun(t *testing.T) {
 	} {
 		var stdout, stderr bytes.Buffer
 		dir := t.TempDir()
-		err := run(t.Context(), append([]string{"-o", dir}, c.args...), two(), &stdout, &stderr)
+		err := run(t.Context(), append([]string{"-o", dir}, c.args...), two(), nil, &stdout, &stderr)
 		if !errors.Is(err, c.want) || c.want == nil && err != nil {
 			t.Errorf("%q: error %v, want %v", c.args, err, c.want)
 		}
@@ -86,7 +86,7 @@ func TestNothingMeasuredIsAnError(t *testing.T) {
 	err := run(t.Context(), []string{"-o", t.TempDir()}, []report.Suite{{Name: "s", Run: func(context.Context,
 		report.Options, func(report.Sample)) error {
 		return boom
-	}}}, new(bytes.Buffer), new(bytes.Buffer))
+	}}}, nil, new(bytes.Buffer), new(bytes.Buffer))
 	if !errors.Is(err, boom) {
 		t.Errorf("%v, want the suite's error", err)
 	}

@@ -1,5 +1,3 @@
-//go:build !nogubernator
-
 // Command gubernator runs one gubernator process with a fixed list of members. The original program names each member
 // after its host, so it cannot form a cluster on one machine. The GUBER_ variables work as in the original.
 //

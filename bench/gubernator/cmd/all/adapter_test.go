@@ -1,0 +1,59 @@
+package main
+
+import (
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/bench/distributed"
+	"github.com/jatah-io/jatah/bench/internal/driver"
+	"github.com/jatah-io/jatah/bench/local"
+	"github.com/jatah-io/jatah/bench/overhttp"
+	"github.com/jatah-io/jatah/bench/report"
+)
+
+func TestLibraryAdmitsItsLimit(t *testing.T) {
+	const tokens = 100
+	take, stop, err := adapter{}.Open(t.Context(), driver.Limit{Name: "test", Tokens: tokens, Per: time.Hour}, 2)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stop()
+	for _, key := range []string{"a", "b"} {
+		for i := range 3 * tokens {
+			if got, want := take(key), i < tokens; got != want {
+				t.Fatalf("take %d of key %s: allowed = %t, want %t", i, key, got, want)
+			}
+		}
+	}
+}
+
+func TestSuitesMeasureGubernator(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts servers and needs wrk; leave out -short to run it")
+	}
+	behaviors := []string{"gubernator", "gubernator no batching", "gubernator GLOBAL"}
+	for _, c := range []struct {
+		suite      report.Suite
+		name, unit string
+		peers      []string
+	}{
+		{local.Suites()[0], "hot1/seq", "ns/op", []string{"gubernator"}},
+		{distributed.Speed(), "decisions callers=64", "decisions/s", behaviors},
+		{distributed.Flood(), "admitted", "admitted/limit", behaviors},
+		{overhttp.Suite(), "batch of 100", "decisions/s", []string{"gubernator HTTP", "gubernator gRPC"}},
+	} {
+		t.Run(c.suite.Name, func(t *testing.T) {
+			o := report.Options{Short: true, Rounds: 1, Dir: t.TempDir(), Log: t.Logf, Gubernator: adapter{}}
+			samples, err := report.RunSuites(t.Context(), []report.Suite{c.suite}, o)
+			if err != nil {
+				t.Fatal(err)
+			}
+			set := report.Collect(samples)
+			for _, peer := range c.peers {
+				if got, ok := set.Median(c.suite.Name, c.name, c.unit, peer); !ok || got <= 0 {
+					t.Errorf("%s, %s: %v %s, want a positive result", peer, c.name, got, c.unit)
+				}
+			}
+		})
+	}
+}
