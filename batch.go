@@ -22,9 +22,6 @@ type Request struct {
 	// Limiter saves the look-up. If it is set, Limit, Plan and Amounts are ignored. It must belong to the same node.
 	Limiter *Limiter
 
-	// Refundable says that a part of the cost may be given back by [Limiter.Settle]. The take then uses no standing
-	// credit. Only [Node.TakeAll] looks at this field.
-	Refundable bool
 	// SkipParents leaves the parents of the limit out, for a caller who lists them as requests of their own.
 	// The request's Receipt then settles no parent either. [Node.Batch] ignores this field.
 	SkipParents bool
@@ -148,9 +145,6 @@ func (n *Node) takesOf(reqs []Request) (takes []hybrid.Take, rejected Result) {
 			continue
 		}
 		takes[i] = hybrid.Take{Limit: l, Key: r.Key, Cost: r.Cost, Alone: r.SkipParents}
-		if r.Refundable {
-			takes[i].Purpose = hybrid.Refundable
-		}
 	}
 	return takes, rejected
 }

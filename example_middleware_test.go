@@ -30,7 +30,7 @@ func limitTraffic(node *jatah.Node, calls, bytes *jatah.Limiter, next http.Handl
 		user := r.Header.Get("User") // a real program takes the user from its authentication
 		result := node.TakeAll(r.Context(), []jatah.Request{
 			{Limiter: calls, Key: user, Cost: 1},
-			{Limiter: bytes, Key: user, Cost: estimate, Refundable: true},
+			{Limiter: bytes, Key: user, Cost: estimate},
 		})
 		if result.Err != nil {
 			http.Error(w, "the limits cannot be checked", http.StatusServiceUnavailable)

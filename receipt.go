@@ -22,14 +22,6 @@ type Receipt struct {
 	knowsChain bool             // false if a caller has filled the receipt in
 }
 
-// TakeRefundable is [Limiter.Take] for tokens that [Limiter.Settle] may give back. It uses no standing credit, so it
-// usually waits for the key's owner. Unlike [Limiter.Reserve], it waits for no backup, and has the limit's Fallback.
-func (l *Limiter) TakeRefundable(ctx context.Context, key string, cost int64) (d Decision) {
-	if pending := l.limit.Begin(&d, key, cost, hybrid.Refundable); pending != nil {
-		return l.limit.Finish(ctx, pending)
-	}
-	return d
-}
 
 // oldestTake bounds the age of a take. A larger age could overflow at the owner, and the take would seem new.
 const oldestTake = Never / 2
@@ -37,9 +29,10 @@ const oldestTake = Never / 2
 // Settle corrects a plain take to its actual cost, in tokens. l must be the Limiter of that take.
 // ago is the time since the receipt was made. A negative time counts as 0.
 //
-// A higher cost is charged like [Limiter.Charge]. A lower cost gives the rest back, except for tokens that have
-// refilled, were reset or belong to a past window. A request that passed only by dry run changes nothing. A request
-// that passed by FallbackAllow pays only for a higher cost. These rules apply to each parent by itself.
+// A higher cost is charged like [Limiter.Charge]. A lower cost returns the rest in full, capped at the burst, unless
+// the take's window has ended or the take is older than the time in which its bucket fills. A request that passed only
+// by dry run changes nothing. A request that passed by FallbackAllow pays only for a higher cost. These rules apply to
+// each parent by itself. Settle never changes the plan of the key.
 //
 // Unlike [Reservation.Commit], Settle keeps no state, and trusts its caller. Call it at most once for each take, and
 // only if the take has passed. Otherwise the key gets back tokens that it has not paid. Settle may fail if ctx has

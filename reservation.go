@@ -19,7 +19,7 @@ const (
 )
 
 // Reservation holds tokens for work whose cost is known only later. The owners of its keys keep it, so any node can
-// settle it, and only the first Commit or Cancel counts. If nobody settles it, its tokens come back after its ttl.
+// settle it, and only the first Commit counts. If nobody settles it, its tokens come back after its ttl.
 //
 // A Reservation may be copied, and is safe for concurrent use. The zero value holds nothing.
 type Reservation struct {
@@ -56,7 +56,8 @@ func (n *Node) Reserve(ctx context.Context, ttl time.Duration, reqs []Request) (
 	return Idempotent{node: n}.Reserve(ctx, ttl, reqs)
 }
 
-// Reserve is [Node.Reserve]. A repeat gets the same Reservation, also with another ttl, or after a Commit.
+// Reserve is [Node.Reserve]. A retry gets the same Reservation while that holds its tokens, also with another ttl.
+// After a Cancel or the ttl, a retry is decided anew. After a Commit, it fails with ErrKeyReused.
 func (once Idempotent) Reserve(ctx context.Context, ttl time.Duration, reqs []Request) (Reservation, Result) {
 	n := once.node
 	if err := checkReservation(ttl, len(reqs)); err != nil {
@@ -126,10 +127,9 @@ func (r Reservation) Requests() (reqs []Request) {
 // Commit settles the reservation at its actual costs, in tokens: one for each request, in their order. It works even
 // if ctx has ended, and waits as long as Reserve does.
 //
-// A cost above the estimate is charged now, and may put the key into debt. A cost below it gives the rest back, except
-// for tokens that have refilled, were reset or belong to a past window. For an hour after the ttl, a commit still
-// charges its whole cost. A request that passed only by dry run changes nothing. It is unknown once the
-// dry run has ended.
+// A cost above the estimate is charged now, and may put the key into debt. A cost below it returns the rest as
+// [Limiter.Settle] does. After a Cancel, and for an hour after the ttl, a commit still charges its whole cost, once.
+// A request that passed only by dry run changes nothing. It is unknown once the dry run has ended.
 //
 // After ErrUnreachable some keys may be settled, and others not. Call Commit again with the same costs: no key counts
 // them twice. A Cancel instead would drop the cost of the keys that are still open.

@@ -203,9 +203,9 @@ func (a *burstAverage) charge(s State, now, n int64) []byte {
 
 func (a *burstAverage) refund(s State, now, n int64, t Taken) []byte {
 	v := a.read(s, now)
-	// Nobody remembers the speeds since the take, so the faster one counts.
-	back := a.fast.refundable(s, now, n, t)
-	v.deficit = v.deficit.sub(back.scale(v.bucket.unit, a.fast.unit))
+	if !a.slow.tooOld(t) {
+		v.deficit = v.deficit.sub(v.bucket.units(n))
+	}
 	if i := a.slices.since(now, t); i < sliceCount {
 		v.used[i] = max(v.used[i]-n, 0)
 	}

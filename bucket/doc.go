@@ -25,6 +25,6 @@
 //   - A State does not say which Rule wrote it. Under another Rule it means nothing: use [Rule.Convert].
 //   - A conversion rounds towards denial. Between two algorithms it rounds to whole tokens.
 //   - A sliding_log with more than MaxLog events lets tokens count for too long.
-//   - A State does not remember single takes, so [Rule.Refund] estimates how much of a take has refilled.
-//     With several rates, with burst_average, or after other refunds, it may err by what has refilled since the take.
+//   - A State does not remember single takes, so [Rule.Refund] also returns tokens that have refilled meanwhile.
+//     A caller who times its refunds can get up to two bursts at once. The long-run rate stays exact.
 package bucket

@@ -86,24 +86,8 @@ func (m multiRate) charge(s State, now, n int64) []byte {
 	return m.rewrite(s, m, func(i int, part State) []byte { return m[i].charge(part, now, n) })
 }
 
-// refund passes t.Reset only to the slowest bucket, because that one is the last to be full.
-// A faster bucket must assume that the tokens of the take were the first to refill.
 func (m multiRate) refund(s State, now, n int64, t Taken) []byte {
-	return m.rewrite(s, m, func(i int, part State) []byte {
-		if m.hasSlower(m[i]) {
-			return m[i].refund(part, now, n, Taken{Ago: t.Ago})
-		}
-		return m[i].refund(part, now, n, t)
-	})
-}
-
-// hasSlower tells whether a is a bucket, and another bucket refills more slowly.
-func (m multiRate) hasSlower(a algorithm) bool {
-	b, ok := a.(*tokenBucket)
-	return ok && slices.ContainsFunc(m, func(other algorithm) bool {
-		o := other.(*tokenBucket)
-		return mul(o.speed, b.unit).less(mul(b.speed, o.unit))
-	})
+	return m.rewrite(s, m, func(i int, part State) []byte { return m[i].refund(part, now, n, t) })
 }
 
 func (m multiRate) add(s, other State, now, most int64) []byte {

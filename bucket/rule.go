@@ -243,32 +243,15 @@ func (r *Rule) Take(s *State, now, n int64) (o Outcome, wasNew bool) {
 	return Outcome{OK: true, Remaining: r.Remaining(*s, now), Wait: r.Delay(*s, now), Reset: r.Reset(*s, now)}, wasNew
 }
 
-// Refund gives back n tokens of a take, as far as they still count. Tokens of a window that is over do not come back,
-// nor do tokens that have refilled. If the take is unknown, the newest tokens come back.
+// Refund returns n tokens of a take in full, capped at the burst. Nothing returns once the take's window has ended, or
+// once the take is older than the time in which the bucket fills. Each rate decides that for itself. If the take is
+// unknown, the newest tokens return.
 //
 // A queue takes back only its last places, because the requests behind any other place keep their times.
 func (r *Rule) Refund(s State, now, n int64, t Taken) State {
 	now = s.clock(now)
 	t = Taken{max(t.Ago, 0), max(t.Reset, 0)}
 	return State{now, r.algorithm.refund(s, now, min(max(n, 0), maxAmount), t)}
-}
-
-// RefundEach is Refund with one number of tokens for each rate, in the order of Used.
-func (r *Rule) RefundEach(s State, now int64, n []int64, t Taken) State {
-	now = s.clock(now)
-	t = Taken{max(t.Ago, 0), max(t.Reset, 0)}
-	return State{now, r.rates.rewrite(s, r.rates, func(i int, part State) []byte {
-		return r.rates[i].refund(part, now, min(max(n[i], 0), maxAmount), t)
-	})}
-}
-
-// Used returns the tokens that each rate lacks to be full, rounded up.
-func (r *Rule) Used(s State, now int64) []int64 {
-	used := make([]int64, len(r.rates))
-	for i, a := range r.rates {
-		used[i] = capacity(a) - a.level(r.rates.part(s, i), s.clock(now)).whole
-	}
-	return used
 }
 
 // Add charges s with what still counts in another state of the same rule, rate by rate. It adds at most the newest

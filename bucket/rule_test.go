@@ -71,13 +71,42 @@ func TestAnEarlyRefundGivesAllAndALateOneNothing(t *testing.T) {
 	}
 }
 
-func TestOlderTokensRefillFirst(t *testing.T) {
+func TestARefundReturnsTokensThatHaveRefilled(t *testing.T) {
 	k := newKey(t, "10/10s")
-	k.charge(5)
 	cancel := k.reserve(4)
-	spend(k, t0+6*second, 7) // the 5 have refilled, and 1 of the 4
-	if cancel(); k.tokens() != 3 {
-		t.Errorf("%v tokens came back, want 3", k.tokens())
+	spend(k, t0+6*second, 7)
+	if cancel(); k.tokens() != 7 {
+		t.Errorf("the key has %v tokens, want 7", k.tokens())
+	}
+}
+
+func TestEachRateHasItsOwnAgeLimitForRefunds(t *testing.T) {
+	k := newKey(t, "10/s+20/24h")
+	cancel := k.reserve(10)
+	spend(k, t0+2*second, 10)
+	if cancel(); k.remaining() != 0 || k.wait(10) != time.Second {
+		t.Errorf("%d tokens are left and 10 fit in %v, want 0 and 1s", k.remaining(), k.wait(10))
+	}
+}
+
+// A caller takes all that it gets, holds it, and returns it while draining the bucket.
+func TestHeldRefundsAddAtMostOneBurst(t *testing.T) {
+	for _, hold := range []int64{1, 30, 59, 60, 61, 3600} {
+		k := newKey(t, "100/min")
+		var cancels []func()
+		for range hold {
+			cancels = append(cancels, k.reserve(k.remaining()))
+			k.now += second
+		}
+		var atOnce int64
+		for _, cancel := range append(cancels, func() {}) {
+			atOnce += k.remaining()
+			k.charge(k.remaining())
+			cancel()
+		}
+		if atOnce > 200 {
+			t.Errorf("after %d s of holding, %d tokens passed at once", hold, atOnce)
+		}
 	}
 }
 

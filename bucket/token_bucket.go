@@ -168,21 +168,19 @@ func (b *tokenBucket) take(s *State, now, n int64) (o Outcome, wasNew bool) {
 }
 
 func (b *tokenBucket) refund(s State, now, n int64, t Taken) []byte {
-	deficit := b.deficit(s, now)
-	back := b.refundable(s, now, n, t)
-	if b.queue && !b.lastInQueue(deficit, n, t) {
+	deficit, back := b.deficit(s, now), b.units(n)
+	switch {
+	case b.tooOld(t):
+		back = uint128{}
+	case b.queue && !b.lastInQueue(deficit, n, t):
 		back = back.min(deficit.sub(b.full)) // a debt is nobody's place
 	}
 	return writeDeficit(s.Data, deficit.sub(back))
 }
 
-// refundable returns how much of a take of n tokens still counted at s.Updated.
-// Tokens refill in the order in which they were taken, so the deficit before the take refills first.
-func (b *tokenBucket) refundable(s State, now, n int64, t Taken) uint128 {
-	then := b.refill(int64(t.Reset)).min(b.full).max(b.units(n))
-	since := b.refill(int64(t.Ago)).sub(b.refill(now - s.Updated))
-	return then.sub(since).min(b.units(n))
-}
+// tooOld says that the bucket could have filled since a take. Without this bound on refunds, a caller could hold
+// tokens for a day, and then return many bursts at once.
+func (b *tokenBucket) tooOld(t Taken) bool { return t.Ago > 0 && t.Ago >= b.memory() }
 
 func (b *tokenBucket) add(s, other State, now, most int64) []byte {
 	return writeDeficit(s.Data, b.deepen(b.deficit(s, now), b.deficit(other, now).min(b.units(most))))

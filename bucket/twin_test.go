@@ -130,10 +130,10 @@ func TestRulesAgreeWithTheirTwins(t *testing.T) {
 	}
 }
 
-// A key whose take was given back is like a key that never had the take. A bucket may have less, but never more.
+// In a window or a log, a key whose take was given back is like a key that never had the take.
 func TestARefundOnlyUndoesItsTake(t *testing.T) {
 	rnd := source()
-	for _, kind := range []string{"", fixed, sliding, logged} {
+	for _, kind := range []string{fixed, sliding, logged} {
 		for range 500 {
 			with, without := newKey(t, "10/min"+kind), newKey(t, "10/min"+kind)
 			traffic := func() {
@@ -149,8 +149,7 @@ func TestARefundOnlyUndoesItsTake(t *testing.T) {
 			cancel := with.reserve(rnd.Int64N(with.remaining() + 1))
 			traffic()
 			cancel()
-			if got, want := with.tokens(), without.tokens(); got > want ||
-				kind != "" && (got != want || with.reset() != without.reset()) {
+			if got, want := with.tokens(), without.tokens(); got != want || with.reset() != without.reset() {
 				t.Fatalf("%s: %v tokens and new in %v, want %v and %v", kind, got, with.reset(), want, without.reset())
 			}
 		}

@@ -14,7 +14,7 @@ func (l *Limit) Refund(ctx context.Context, key string, n int64) Decision {
 	return l.undo(ctx, key, n, bucket.Taken{}, nil)
 }
 
-// undo is Refund for the tokens of a known take. Tokens that no longer count against the key do not come back.
+// undo is Refund for the tokens of a known take. Nothing returns if the take is too old: see bucket.Rule.Refund.
 func (l *Limit) undo(ctx context.Context, key string, n int64, taken bucket.Taken, once *Once) Decision {
 	var r request
 	if !r.init(l, key, owner.Refund, n) {

@@ -52,8 +52,6 @@ var mutants = []mutant{
 	// Reservations.
 	{"a merge leaves reservations out", "internal/owner/reservation.go",
 		"{ k.spent = spent }", "{}", "TestAMergeRepeatsNoOperationOnReservations"},
-	{"held tokens follow a conversion", "internal/owner/convert.go",
-		"k.convertHeld(to.Rule, converted)", "", "TestACancelFollowsItsTokensIntoAnotherWindow"},
 
 	// Granted credit.
 	{"credit is reserved", "internal/owner/credit.go",
@@ -125,8 +123,8 @@ var mutants = []mutant{
 		"counted = max(counted, x.total)", "", "TestAHandOffCountsEachUseOnce"},
 	{"a reset recalls", "internal/owner/standing.go",
 		"return r.Op == Reset", "return false", "TestResetRefundAndChargeRecallFirst"},
-	{"a take-all cancels locally", "takeall.go",
-		"if r.onStanding {", "if false {", "TestARefusedTakeAllCancelsLocally"},
+	{"a take-all cancels locally", "request.go",
+		"if r.cancelUnsent(now) {", "if false {", "TestARefusedTakeAllCancelsLocally"},
 	{"no lease without room", "sync.go",
 		"if hasRoom && !e.budget.Tight() && ", "if _ = hasRoom; ", "TestAnOwnerWithoutRoomNeitherConfirmsNorRenews"},
 	{"the list is bounded", "internal/near/list.go",

@@ -15,8 +15,10 @@ import (
 // It uses neither credit nor the fallback, and leaves no debt, because no other node would know of these.
 
 var (
-	// ErrKeyReused says that an idempotency key belongs to a request with other arguments.
-	ErrKeyReused = fmt.Errorf("%w: the idempotency key was used for another request; use a new key", ErrInvalid)
+	// ErrKeyReused says that an idempotency key belongs to a request with other arguments, or to a reservation that is
+	// committed already.
+	ErrKeyReused = fmt.Errorf("%w: the idempotency key was used for another request, or its reservation is committed; "+
+		"use a new key", ErrInvalid)
 	// ErrNoMemoRoom says that the owner has no room to remember another idempotency key of the scope.
 	ErrNoMemoRoom = fmt.Errorf("%w: no room for another idempotency key, so nothing was counted", ErrOverflow)
 )
@@ -55,7 +57,6 @@ func (r *request) setOnce(once *Once) {
 	}
 	r.Once = once
 	r.entry = nil
-	r.purpose = Refundable // no standing credit
 }
 
 // countsOnce says that a request may be repeated at the next owner, and must not count twice then.

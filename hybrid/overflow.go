@@ -142,8 +142,8 @@ func (e *Engine) makeRoom(s *search, store func() bool) bool {
 // For an enforced limit, it drops the keys of dry runs before it gives up.
 func (e *Engine) evict(s *search, now int64) bool {
 	e.fallback.Evict(now, evictPerSearch)
-	owned, ownedDue := e.owner.Evict(now, evictPerSearch)
-	split, splitDue := e.split.Evict(now, evictPerSearch)
+	owned, ownedDue := e.owner.Store.Evict(now, evictPerSearch)
+	split, splitDue := e.split.Store.Evict(now, evictPerSearch)
 	if owned+split > 0 {
 		return true
 	}

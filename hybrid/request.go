@@ -27,7 +27,6 @@ type request struct {
 	awaited    *members.Peer // who has not answered an attempt in time; another node than to, if the key has moved
 	standIn    *members.Peer // who has decided in its place; nil: nobody
 	entry      *credit.Entry // nil: the key is not busy
-	onStanding bool          // it has passed on standing credit
 	purpose    Purpose       // of a take
 	ruling     ruling        // of the key's overrides, when the request began
 	background bool          // nobody waits for the result
@@ -147,6 +146,9 @@ func (r *request) run(ctx context.Context) *request {
 // start lets the owner of the key decide a request. It returns nil if r has its result.
 // Otherwise a copy of r waits for the owner, and the callback then gets it. With a nil callback, use sentRequest.wait.
 func (r *request) start(now int64, then func(*request)) *sentRequest {
+	if r.cancelUnsent(now) {
+		return nil
+	}
 	here := r.here()
 	if r.Op == owner.Take && !here {
 		r.noteAsk(busyElsewhere, now)
@@ -184,7 +186,7 @@ func (r *request) startThen(now int64, then func(*request)) {
 
 // mayUseStanding says that standing credit may serve a take of another node's key.
 func (r *request) mayUseStanding() bool {
-	return r.Op == owner.Take && r.def.Standing && r.purpose != Refundable && r.to != r.limit.e.members.Self
+	return r.Op == owner.Take && r.def.Standing && r.Once == nil && r.to != r.limit.e.members.Self
 }
 
 // takeStanding spends standing credit for a take that is counted later.
@@ -196,7 +198,20 @@ func (r *request) takeStanding(now int64) bool {
 	if ok {
 		r.result = Decision{OK: true}
 		r.at = now
-		r.onStanding = true
+		r.def.describe(&r.result, balance)
+	}
+	return ok
+}
+
+// cancelUnsent completes a refund without the owner, if this node has not reported that much usage of the key yet.
+func (r *request) cancelUnsent(now int64) bool {
+	if r.Op != owner.Refund || r.Once != nil || r.N == 0 {
+		return false
+	}
+	balance, ok := r.limit.e.standing.Cancel(&r.Request, now)
+	if ok {
+		r.answer = owner.Decision{Status: owner.OK}
+		r.result = Decision{OK: true}
 		r.def.describe(&r.result, balance)
 	}
 	return ok

@@ -119,8 +119,8 @@ type Settlement struct {
 	// Decisions has one entry for each request of the reservation. It describes the key afterwards, and is OK also if
 	// the key is in debt. Decisions is nil if no owner was asked because of Err.
 	Decisions []Decision
-	// Repeated says that the reservation was settled before, so this call has changed nothing. A call that had to ask
-	// a second owner may also see its own first attempt.
+	// Repeated says that this call has changed nothing: the reservation was committed before, or the call is a cancel
+	// of a reservation that had ended. A call that had to ask a second owner may also see its own first attempt.
 	Repeated bool
 	// Err says why the reservation is not settled at all its keys.
 	Err error

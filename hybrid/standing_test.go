@@ -317,14 +317,25 @@ func TestARefusedTakeAllCancelsLocally(t *testing.T) {
 	far.has(99)
 }
 
-func TestRefundableAndLargeTakesAsk(t *testing.T) {
+func TestLargeTakesAsk(t *testing.T) {
 	_, a, _ := leasedUsers(t, perMinute(100))
-	a.passesAtOnce(1)
-	var d Decision
-	p := a.l.Begin(&d, a.key, 1, Refundable)
-	a.check(p != nil && a.l.Finish(a.ctx(), p).Source == SourceOwner, "a refundable take does not ask")
 	a.check(a.passes(26).Source == SourceOwner, "a cost above the standing credit does not ask")
 	a.neighbours(1)[0].passesAtOnce(25)
+}
+
+func TestARefundFirstCancelsUnsentUsage(t *testing.T) {
+	_, a, _ := leasedUsers(t, ruledBy("100/min,algorithm=fixed_window"))
+	refund := func(n int64, d Decision, ago time.Duration) Decision {
+		return Correction{Refund: true, N: n, Ago: ago}.Apply(a.ctx(), Receipt{Limit: a.l, Key: a.key, Decision: d})
+	}
+	d := a.passesAtOnce(5)
+	asked := a.asked()
+	got := refund(3, d, 0)
+	a.check(got.OK && got.Remaining == 98 && a.asked() == asked, "the refund was not local: %+v", got)
+	refund(2, d, time.Minute) // of another window
+	a.has(98)
+	a.check(refund(2, d, 0).Source == SourceOwner, "reported usage was cancelled locally")
+	a.has(100)
 }
 
 func TestAnOwnerWithoutRoomNeitherConfirmsNorRenews(t *testing.T) {

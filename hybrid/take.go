@@ -31,9 +31,6 @@ const (
 	Plain Purpose = iota
 	// InOrder is for the takes of a batch. They reach an owner in their order, unless packets are lost.
 	InOrder
-	// Refundable is for tokens that may be given back. Such a take uses no standing credit, because the refund needs to
-	// know from the owner when the tokens refill.
-	Refundable
 	// reserving is for the takes of Engine.Reserve. They use no credit, and have no fallback.
 	reserving
 )
@@ -100,7 +97,7 @@ func (l *Limit) Begin(d *Decision, key string, cost int64, purpose Purpose) *Pen
 		}
 
 		// 5. For a key of another node, spend credit. The next tick tells the owner.
-		if def.takeOnCredit(d, key, hash, partition, cost, purpose, now) {
+		if def.takeOnCredit(d, key, hash, partition, cost, now) {
 			d.RetryAfter = ruled.capWait(d.RetryAfter, now)
 			def.countLockFree(d)
 			return nil
@@ -156,9 +153,8 @@ func (p *Pending) Receipts() []Receipt {
 }
 
 // takeOnCredit decides a take without the owner of its key, if it can. Only the opening of an account takes a lock.
-func (def *definition) takeOnCredit(d *Decision, key string, hash uint64, partition int, cost int64, purpose Purpose,
-	now int64) bool {
-	if !def.Standing || def.Transient || purpose == Refundable {
+func (def *definition) takeOnCredit(d *Decision, key string, hash uint64, partition int, cost, now int64) bool {
+	if !def.Standing || def.Transient {
 		return def.takeBusy(d, key, cost, now)
 	}
 	accounts := def.limit.e.standing

@@ -23,7 +23,7 @@ type Take struct {
 	Limit   *Limit
 	Key     string
 	Cost    int64
-	Purpose Purpose // Plain or Refundable
+	Purpose Purpose // Plain, except in Engine.Reserve
 	Alone   bool    // the parents of Limit are not charged, because the caller lists them as takes of their own
 	Once    *Once   // nil, or the same for all takes of a call
 }
@@ -209,9 +209,6 @@ func (p *part) addCost(l *Limit, key string, t *Take) {
 			return
 		}
 		cost += min(p.N, math.MaxInt64-cost) // the sum so far, without overflow
-	}
-	if t.Purpose == Refundable {
-		p.purpose = Refundable
 	}
 	if p.limit != nil && !owner.IsOverride(p.limit.PlanName()) { // the first take of a key chooses the plan
 		l = p.limit
@@ -418,11 +415,13 @@ func (x *All) refund(p *part, next func()) {
 	p.result.Remaining = min(p.result.Remaining+p.N, p.def.spec.capacity)
 	p.result.Delay = 0
 	if p.owed {
-		back.tellStandIn(p.standIn, x.e.Now())
+		now := x.e.Now()
+		back.tellStandIn(p.standIn, now)
+		if canceled := x.e.fallback.Cancel(&back.Request, true, now); canceled {
+			return
+		}
 	}
-	if canceled := x.cancelHere(&back); !canceled {
-		x.run(&back, p.refunded, next)
-	}
+	x.run(&back, p.refunded, next)
 }
 
 // refunded stores the result of the part's refund. Under an idempotency key no debt makes up for a refund that has
@@ -434,13 +433,3 @@ func (p *part) refunded(r *request) {
 	}
 }
 
-// cancelHere undoes a take that no owner has heard of yet, and says whether it could.
-func (x *All) cancelHere(r *request) bool {
-	if r.onStanding {
-		return x.e.standing.Cancel(&r.Request)
-	}
-	if r.owed {
-		return x.e.fallback.Cancel(&r.Request, true, x.e.Now())
-	}
-	return false
-}

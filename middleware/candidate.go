@@ -164,7 +164,7 @@ func (c *candidate) ask(node *jatah.Node, key, plan string, cost, actual int64, 
 	}
 	ctx := context.Background() // the request may be over
 	// Under a parent, only a take-all gives receipts.
-	result := node.TakeAll(ctx, []jatah.Request{{Limiter: l, Key: key, Cost: cost, Refundable: true}})
+	result := node.TakeAll(ctx, []jatah.Request{{Limiter: l, Key: key, Cost: cost}})
 	d := result.Decisions[0]
 	if d.Err != nil {
 		c.missed.Add(1)

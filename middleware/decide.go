@@ -172,18 +172,13 @@ func (v *Verdict) take(ctx context.Context) bool {
 	}
 	t := &v.Takes[tokens[0]]
 	if len(tokens) == 1 && !t.hasParent() { // under a parent, only a take-all gives receipts
-		if v.rule.Uses[tokens[0]].Counts != nil { // the answer may undo the take
-			t.Decision = t.limiter.TakeRefundable(ctx, t.Key, t.Cost)
-		} else {
-			t.Decision = t.limiter.Take(ctx, t.Key, t.Cost)
-		}
+		t.Decision = t.limiter.Take(ctx, t.Key, t.Cost)
 		return v.record(t)
 	}
 	reqs := make([]jatah.Request, len(tokens))
 	for n, i := range tokens {
 		t := &v.Takes[i]
-		reqs[n] = jatah.Request{Limiter: t.limiter, Key: t.Key, Cost: t.Cost,
-			Refundable: v.rule.Uses[i].Counts != nil, SkipParents: v.rule.listsParents}
+		reqs[n] = jatah.Request{Limiter: t.limiter, Key: t.Key, Cost: t.Cost, SkipParents: v.rule.listsParents}
 	}
 	res := v.edge.node.TakeAll(ctx, reqs)
 	for n, i := range tokens {

@@ -145,7 +145,7 @@ func (m *mix) reserve(at int) {
 	counted, call := m.counted(open.parts, func(ctx context.Context) {
 		open.limiter = m.limiter(at, r.Limit, r.Plan)
 		result := m.nodes[at].TakeAll(ctx, []jatah.Request{
-			{Limiter: open.limiter, Key: r.Key, Cost: r.Cost, Refundable: true}})
+			{Limiter: open.limiter, Key: r.Key, Cost: r.Cost}})
 		open.receipt, open.at, d = result.Receipt(0), time.Now(), result.Decisions[0]
 	})
 	m.note("node %d: reserve %v: %v", at, r, d)

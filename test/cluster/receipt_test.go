@@ -74,7 +74,7 @@ func TestAReceiptSettlesOnlyTheLimitsThatWereCharged(t *testing.T) {
 			child := mustLimit(t, node, slowBucket("child", "parent"))
 			parent.Take(t.Context(), "parent", 50)
 			result := node.TakeAll(t.Context(), []jatah.Request{
-				{Limiter: child, Key: "k", Cost: 20, Refundable: true, SkipParents: skipParents},
+				{Limiter: child, Key: "k", Cost: 20, SkipParents: skipParents},
 			})
 			child.Settle(t.Context(), result.Receipt(0), 5, 0)
 			wantLeft(t, child, "k", 95)

@@ -158,7 +158,7 @@ func (owing *debt) cancel(r *owner.Request, unused bool, now int64) bool {
 	if owing == nil || owing.tokens < r.N {
 		return false
 	}
-	taken := takenBy(r, now)
+	taken := r.Taken(now)
 	owing.tokens -= r.N
 	owing.state = owing.policy.Rule.Refund(owing.state, now, r.N, taken)
 	if s := &owing.share; unused && s.rule != nil {
@@ -169,13 +169,6 @@ func (owing *debt) cancel(r *owner.Request, unused bool, now int64) bool {
 	return true
 }
 
-// takenBy describes the take that a refund undoes.
-func takenBy(r *owner.Request, now int64) bucket.Taken {
-	if r.At == 0 {
-		return bucket.Taken{}
-	}
-	return bucket.Taken{Ago: time.Duration(max(0, now-r.At)), Reset: r.Reset}
-}
 
 // Wait returns how long the tokens of r must be waited for because of this node's debt alone.
 func (t *Table) Wait(r *owner.Request, now int64) time.Duration {

@@ -108,7 +108,7 @@ func (t *Table) StandIn(r *owner.Request, record bucket.State, noticeWithin, now
 	case owner.Charge:
 		pool = rule.Charge(pool, now, r.N)
 	case owner.Refund:
-		pool = rule.Refund(pool, now, r.N, takenBy(r, now))
+		pool = rule.Refund(pool, now, r.N, r.Taken(now))
 	}
 	d.Free = rule.Remaining(pool, now)
 	d.Next = rule.Wait(pool, now, min(max(0, d.Free)+1, rule.Limit()))

@@ -26,19 +26,15 @@ func (k *key) convert(to *Policy) {
 	if to.Text == from.Text {
 		return
 	}
-	expected := k.after(from.Rule.Reset(k.state, k.now))
 	switch {
 	case from.Permits != to.Permits: // tokens are not permits, so the key begins anew
 		k.state.Data = k.state.Data[:0]
 		k.permits = k.permits[:0]
 		k.grants = k.grants[:0]
 		k.forgetReservations()
-		k.marks = k.marks[:0]
 	case to.Permits: // held permits stay
-		k.marks = k.marks[:0]
 	default:
-		k.convertTokens(to)
-		k.markConversion(from.Rule, to.Rule, expected)
+		k.state = k.convertedState(from, to)
 	}
 	k.idle = 0
 	k.policy = to
@@ -47,18 +43,6 @@ func (k *key) convert(to *Policy) {
 	k.recallAll() // the new policy may allow less than nodes hold
 }
 
-// convertTokens brings the key's state and its open reservations under another policy.
-func (k *key) convertTokens(to *Policy) {
-	if len(k.open) == 0 {
-		k.state = k.convertedState(k.policy, to)
-		return
-	}
-	old := bucket.State{Updated: k.state.Updated, Data: slices.Clone(k.state.Data)}
-	converted := k.convertedState(k.policy, to) // it writes over k.state
-	k.state = old
-	k.convertHeld(to.Rule, converted)
-	k.state = converted
-}
 
 // peekedUnderAmounts says that a request only asks how the key would stand under the other amounts that it brings.
 func (k *key) peekedUnderAmounts(r *Request) bool {
@@ -70,8 +54,7 @@ func (k *key) peekedUnderAmounts(r *Request) bool {
 func (k *key) viewUnder(p *Policy) *key {
 	view := *k
 	view.state.Data = slices.Clone(k.state.Data)
-	view.open = slices.Clone(k.open)
-	view.convertTokens(p)
+	view.state = view.convertedState(k.policy, p)
 	view.policy = p
 	return &view
 }

@@ -96,7 +96,7 @@ func (k *key) report(r *Request) *grant {
 	k.changed = k.changed || g.rest() > 0
 	if g.state == writtenOff { // the whole rest was charged, so the part that the holder has not used comes back
 		counted := min(used, g.rest())
-		k.refund(g.rest()-counted, g.ends, 0)
+		k.refund(g.rest()-counted, taken(k.now, g.ends, 0))
 		used -= counted
 		g.state = recalled
 		g.recalledAt = k.now

@@ -112,13 +112,12 @@ func keyWithAllParts(policy *Policy) key {
 		fullAt: 998, idle: 3, resetAt: 996,
 		versions: []version{{epoch: 7, serial: 8, spent: 9, first: 990, at: 989, dropped: 2}},
 		receipts: []receipt{{holder: 12, account: 13, total: 14, at: 985}},
-		marks:    []mark{{at: 984, refilledAt: 1017, until: 1018, stretch: 1.5, used: []int64{19, 20}}},
 		grants: []grant{{holder: 21, id: 22, granted: 23, used: 24, returned: 25, recounted: 26, ends: 1027,
 			state: recalled, recalledAt: 972}},
 		noCreditUntil: 1029, refusedUntil: 1030,
 		reservations: reservations{secrets: []secret{{key: 31, made: 32}}, keptUntil: 1033,
-			open:    []reservation{{id: 34, seal: 35, estimate: 37, held: 36, at: 962, until: 1039, end: 1040}},
-			expired: []expiredReservation{{seal: 41, end: 958}}},
+			open:  []reservation{{id: 34, seal: 35, estimate: 37, at: 962, until: 1039, end: 1040}},
+			ended: []endedReservation{{seal: 41, end: 958}}},
 	}
 }
 
@@ -137,7 +136,7 @@ func TestKeptBytesOfARecord(t *testing.T) {
 	k := keyWithAllParts(policy)
 	kept.Both(t, "record", k.encode(nil), k, func(b []byte) (key, error) { return decodeKey(policy, b) })
 
-	tags := k.encodeTags(nil, listFormat{stretch: true, used: true, dropped: true})
+	tags := k.encodeTags(nil, true)
 	laterParts := appendVarints(nil, tagLater, 2, -1, -2, tagLater-5, 0)
 	kept.Read(t, "record", k.encode(nil), k, func(b []byte) (key, error) {
 		return decodeKey(policy, bytes.Join([][]byte{b[:len(tags)], b[len(tags):]}, laterParts))

@@ -33,7 +33,6 @@ type key struct {
 	resetAt       int64     // of the last reset in a cluster; 0: none
 	versions      []version // see merge.go
 	receipts      []receipt // see standing.go
-	marks         []mark    // see mark.go
 	grants        []grant   // see credit.go
 	noCreditUntil int64     // nobody gets credit before
 	refusedUntil  int64     // the key counts as overloaded before
@@ -64,7 +63,6 @@ func (k *key) clear() {
 	k.forgetPast()
 	k.versions = k.versions[:0]
 	k.receipts = k.receipts[:0]
-	k.marks = k.marks[:0]
 	k.grants = k.grants[:0]
 	k.noCreditUntil, k.refusedUntil = 0, 0
 	k.forgetReservations()
@@ -88,7 +86,6 @@ func (k *key) after(d time.Duration) int64 { return k.now + int64(min(d, math.Ma
 // store writes the key back. It returns false if a new key finds no room.
 func (k *key) store(p *replica.Partition, limit, name string, reset time.Duration, force bool) bool {
 	expires := max(k.after(reset), k.keptUntil)
-	hasMarks := k.keepMarks()
 	for i := range k.grants {
 		expires = max(expires, k.grants[i].ends)
 	}
@@ -106,12 +103,9 @@ func (k *key) store(p *replica.Partition, limit, name string, reset time.Duratio
 	for len(k.receipts) > 0 && k.now > k.receipts[0].at+SettleWithin {
 		k.receipts = slices.Delete(k.receipts, 0, 1)
 	}
-	if expires <= k.now && !hasMarks {
+	if expires <= k.now {
 		p.Delete(limit, name)
 		return true
-	}
-	if !k.hasRecord() {
-		k.restoreMarks(p.ID())
 	}
 	k.buffer = k.encode(k.buffer[:0])
 	if k.record.Rule == k.policy.Text {

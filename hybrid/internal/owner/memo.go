@@ -125,7 +125,11 @@ func (o *Owner) openMemo(p *replica.Partition, now int64, r *Request, d *Decisio
 	}
 	m := &memo{name: memoName(r)}
 	known := m.load(p, now)
-	if known && o.wasDropped(p, now, m) {
+	outcome := inForce
+	if known {
+		outcome = o.outcomeOf(p, now, m)
+	}
+	if outcome == reverted {
 		m.undone = true
 		m.attempt = 0
 	}
@@ -146,7 +150,7 @@ func (o *Owner) openMemo(p *replica.Partition, now int64, r *Request, d *Decisio
 	case m.undone && m.attempt == once.Attempt: // a late message of an attempt that has ended
 	case m.undone:
 		return m
-	case m.digest != once.Digest:
+	case m.digest != once.Digest || outcome == committed:
 		d.Status = Conflict
 	default:
 		*d = m.decision

@@ -17,7 +17,7 @@ import (
 //
 // A refund cannot be taken back exactly, because a key is never more than full. So a refund with a memo does not count
 // in the versions of its key, and no merge repeats it: see Request.uncountedInMerge. Nor does a reservation count.
-// So a merge drops such a request if only A has carried it out. Its memo must not be believed then: see wasDropped.
+// So a merge drops such a request if only A has carried it out. Its memo must not be believed then: see outcomeOf.
 
 // uncountedInMerge says that the tokens of a request must not reach another owner's record through the versions.
 func (r *Request) uncountedInMerge() bool { return r.Once != nil && r.Op == Refund }
@@ -27,21 +27,37 @@ func (r *Request) DroppedByMerge() bool {
 	return r.Op == Reserve || r.Op == Settle || r.uncountedInMerge()
 }
 
-// wasDropped says that the key's record lacks the refund or the reservation of a memo. A repeat must carry it out.
-func (o *Owner) wasDropped(p *replica.Partition, now int64, m *memo) bool {
+// outcome is what has become of the request of a memo since.
+type outcome uint8
+
+const (
+	inForce   outcome = iota // a retry gets the same decision
+	reverted                 // a merge has dropped it, or its reservation has ended: a retry is carried out anew
+	committed                // its reservation is committed: a retry can neither report that hold, nor count again
+)
+
+// outcomeOf looks up the refund or the reservation of a memo in the key's record.
+func (o *Owner) outcomeOf(p *replica.Partition, now int64, m *memo) outcome {
 	uncounted := m.op == Refund || m.op == Reserve
 	if !uncounted || !m.holdsTokens() {
-		return false
+		return inForce
 	}
 	k := o.newKey(now)
 	defer k.free()
 	limit, name := KeyOfMemo(m.name)
-	found := p.Get(limit, name, &k.record) && k.decode(nil)
-	i := k.version(m.last.epoch)
-	if !found || i < 0 { // the record may have ended since
-		return false
+	if p.Get(limit, name, &k.record) && k.decode(nil) {
+		k.expire()
 	}
-	return m.last.serial > k.versions[i].whole()
+	if i := k.version(m.last.epoch); i >= 0 && m.last.serial > k.versions[i].whole() {
+		return reverted
+	}
+	switch seal := m.decision.Seal; {
+	case m.op == Refund || k.findOpen(seal) >= 0:
+		return inForce
+	case k.findEnded(seal) >= 0 || !k.hasReservations():
+		return reverted
+	}
+	return committed
 }
 
 // mergeMemos is Owner.Merge for memos.
@@ -140,7 +156,7 @@ func (o *Owner) undoEarlier(p *replica.Partition, now int64, name string) (done 
 	undid := false
 	for i := range m.earlier {
 		if x := &m.earlier[i]; x.spent > 0 && k.includes(*x) {
-			k.refund(x.spent, x.at, x.reset)
+			k.refund(x.spent, taken(k.now, x.at, x.reset))
 			x.spent = 0
 			undid = true
 		}

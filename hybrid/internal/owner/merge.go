@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/hybrid/internal/value"
 	"github.com/jatah-io/jatah/internal/budget"
@@ -188,9 +189,6 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 // takes the reservations of the older record too.
 func (k *key) join(other *key, undone, adopts bool) {
 	other.convert(k.policy)
-	if undone {
-		other.dropHeld()
-	}
 	open := other.lift() // their tokens count only if k adopts them
 	switch {
 	case undone: // none of its use counts
@@ -257,7 +255,7 @@ func (k *key) addUse(other *key) {
 // addRelated adds the tokens that only other has counted, as the vectors tell them.
 func (k *key) addRelated(other *key, onlyInOther, countedTwice int64) {
 	if onlyInOther < 0 { // other has seen more refunds than takes
-		k.refundUnreserved(-onlyInOther)
+		k.refund(-onlyInOther, bucket.Taken{})
 		return
 	}
 	k.state = k.policy.Rule.Add(k.state, other.state, k.now, max(0, onlyInOther-countedTwice))
@@ -268,7 +266,7 @@ func (k *key) addUnrelated(other *key, countedTwice int64) {
 	if k.fullyComparable(other) || other.fullyComparable(k) {
 		k.state = k.policy.Rule.Add(k.state, other.state, k.now, math.MaxInt64)
 		if countedTwice > 0 {
-			k.refundUnreserved(countedTwice)
+			k.refund(countedTwice, bucket.Taken{})
 		}
 	}
 }

@@ -12,8 +12,7 @@
 //   - grant: credit that one node has asked for. A recall asks for the rest back (credit.go).
 //   - uses: tokens that a node has spent on standing credit. A receipt says which are counted (standing.go).
 //   - reserve: the half of a key that the owner keeps back for unreported uses.
-//   - reservation: a take that the record lists until it is settled (reservation.go). held.go follows its tokens.
-//   - mark: a past refund, reset or change of the rate (mark.go). A later refund must know of it (refund.go).
+//   - reservation: a take that the record lists until it is settled (reservation.go).
 //   - version: what one owner has done to a record. merge.go joins the records of two owners by their versions.
 //   - memo: the decision on a request with an idempotency key, kept for its repeats (memo.go).
 package owner
@@ -73,7 +72,6 @@ type Owner struct {
 	survey   survey
 	refusals []refusals // by partition, under its lock; nil if no other node asks
 
-	evictedMarks evictedMarks
 	countTwice   [][]string // memos that wait for the record of their key; by partition, under its lock
 }
 
@@ -82,7 +80,6 @@ func New(cfg Config, store replica.Config) *Owner {
 	o := &Owner{cfg: cfg, budget: store.Budget, now: store.Now}
 	o.cells.byPartition = make([]index.Index[Cell], store.Partitions)
 	o.countTwice = make([][]string, store.Partitions)
-	o.evictedMarks.until = make([]int64, store.Partitions)
 	if store.Send != nil {
 		o.refusals = make([]refusals, store.Partitions)
 	}
@@ -338,13 +335,7 @@ func (o *Owner) Expires(p *replica.Partition, now int64, r *replica.Record) int6
 	if reset := k.policy.Rule.Reset(k.state, now); reset > 0 {
 		return k.after(reset)
 	}
-	if hasMarks := k.keepMarks(); !hasMarks {
-		return 0
-	}
-	if handedOver := k.handOverMarks(); handedOver {
-		return 0
-	}
-	return now // the record of this full key stays, unless a new key needs the room
+	return 0
 }
 
 // readCurrent unpacks a record of tokens, under the policy that this node has for it now.

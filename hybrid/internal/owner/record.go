@@ -2,27 +2,22 @@ package owner
 
 import (
 	"encoding/binary"
-	"math"
-	"math/bits"
 	"slices"
 )
 
 // The data of a record is a head of signed varints, and then the rule's own bytes or the permits.
-// Only the secrets, ids and seals of reservations, and the ends of expired ones, are words of 8 bytes instead.
+// Only the secrets, ids and seals of reservations, and the expiry times of ended ones, are words of 8 bytes instead.
 // Times count from Record.Updated, so the bytes mean the same on every node. State files have these bytes too.
 //
 // The head is tagBare alone, or else these parts in this order. A part in brackets may be missing.
 //
-//	[tagReserved keptUntil, and three lists with their lengths: secrets, open and expired reservations]
-//	[tagStretch]
-//	[tagUsed]
+//	[tagReserved keptUntil, and three lists with their lengths: secrets, open and ended reservations]
 //	[tagDropped]
 //	[tagReset resetAt]
 //	[tagStanding maxIdle-idle n, and n receipts]
 //	[any number of: a tag from tagLater down, n, and n bytes]
 //	lengths fullAt state.Updated
 //	versions
-//	marks
 //	[noCreditUntil refusedUntil, and the grants]
 //
 // Tags are negative and lengths is not, so a reader can tell them apart.
@@ -33,32 +28,25 @@ const (
 	tagBare     = -1 // all numbers are 0, as those of a node alone usually are
 	tagStanding = -2
 	tagReset    = -3
-	tagStretch  = -5 // each mark is written with its stretch
-	tagUsed     = -6 // each mark is written with its used tokens
-	tagReserved = -7
-	tagDropped  = -8 // each version is written with its dropped serials
-	tagLater    = -9
+	tagReserved = -4
+	tagDropped  = -5 // each version is written with its dropped serials
+	tagLater    = -6
 
 	bareByte = -2*tagBare - 1 // tagBare as a varint
 )
 
-// lengths are the numbers of versions, marks and grants. They are packed into one varint, which is mostly one byte.
-type lengths struct{ versions, marks, grants int64 }
+// lengths are the numbers of versions and grants. They are packed into one varint, which is mostly one byte.
+type lengths struct{ versions, grants int64 }
 
-const versionBase, markBase = maxVersions + 1, maxMarks + 1
+const versionBase = maxVersions + 1
 
-func (l lengths) pack() int64 { return (l.grants*markBase+l.marks)*versionBase + l.versions }
+func (l lengths) pack() int64 { return l.grants*versionBase + l.versions }
 
-func unpackLengths(n int64) lengths {
-	return lengths{versions: n % versionBase, marks: n / versionBase % markBase, grants: n / versionBase / markBase}
-}
-
-// listFormat says which optional fields all marks and versions of a record have.
-type listFormat struct{ stretch, used, dropped bool }
+func unpackLengths(n int64) lengths { return lengths{versions: n % versionBase, grants: n / versionBase} }
 
 // encode appends the data of the key's record, as of k.now.
 func (k *key) encode(b []byte) []byte {
-	hasLists := len(k.grants)+len(k.marks)+len(k.versions)+len(k.receipts)+len(k.secrets) > 0
+	hasLists := len(k.grants)+len(k.versions)+len(k.receipts)+len(k.secrets) > 0
 	hasTimes := k.fullAt != k.now || k.state.Updated != k.now
 	if hasLists || hasTimes {
 		b = k.encodeHead(b)
@@ -79,22 +67,15 @@ func appendVarints(b []byte, numbers ...int64) []byte {
 }
 
 func (k *key) encodeHead(b []byte) []byte {
-	format := listFormat{
-		stretch: slices.ContainsFunc(k.marks, func(m mark) bool { return m.stretch != 0 }),
-		used:    slices.ContainsFunc(k.marks, func(m mark) bool { return m.used != nil }),
-		dropped: slices.ContainsFunc(k.versions, func(v version) bool { return v.dropped != 0 }),
-	}
-	b = k.encodeTags(b, format)
-	n := lengths{versions: int64(len(k.versions)), marks: int64(len(k.marks)), grants: int64(len(k.grants))}
+	dropped := slices.ContainsFunc(k.versions, func(v version) bool { return v.dropped != 0 })
+	b = k.encodeTags(b, dropped)
+	n := lengths{versions: int64(len(k.versions)), grants: int64(len(k.grants))}
 	b = appendVarints(b, n.pack(), k.fullAt-k.now, k.state.Updated-k.now)
 	for _, v := range k.versions {
 		b = appendVarints(b, int64(v.epoch), int64(v.serial), v.spent, v.first-k.now, v.at-k.now)
-		if format.dropped {
+		if dropped {
 			b = appendVarints(b, int64(v.dropped))
 		}
-	}
-	for i := range k.marks {
-		b = k.marks[i].encode(b, format, k.now)
 	}
 	if len(k.grants) > 0 {
 		b = appendVarints(b, max(0, k.noCreditUntil-k.now), max(0, k.refusedUntil-k.now))
@@ -106,17 +87,11 @@ func (k *key) encodeHead(b []byte) []byte {
 }
 
 // encodeTags appends the parts of the head that begin with a tag.
-func (k *key) encodeTags(b []byte, format listFormat) []byte {
+func (k *key) encodeTags(b []byte, dropped bool) []byte {
 	if k.hasReservations() {
 		b = k.encodeReservations(b)
 	}
-	if format.stretch {
-		b = appendVarints(b, tagStretch)
-	}
-	if format.used {
-		b = appendVarints(b, tagUsed)
-	}
-	if format.dropped {
+	if dropped {
 		b = appendVarints(b, tagDropped)
 	}
 	if k.resetAt != 0 {
@@ -140,23 +115,11 @@ func (k *key) encodeReservations(b []byte) []byte {
 	b = appendVarints(b, int64(len(k.open)))
 	for _, x := range k.open {
 		b = le.AppendUint64(le.AppendUint64(b, x.id), x.seal)
-		b = appendVarints(b, x.estimate, x.estimate-x.held, x.at-k.now, x.until-k.now, x.end-k.now)
+		b = appendVarints(b, x.estimate, x.at-k.now, x.until-k.now, x.end-k.now)
 	}
-	b = appendVarints(b, int64(len(k.expired)))
-	for _, x := range k.expired {
+	b = appendVarints(b, int64(len(k.ended)))
+	for _, x := range k.ended {
 		b = le.AppendUint64(le.AppendUint64(b, x.seal), uint64(x.end-k.now))
-	}
-	return b
-}
-
-func (m *mark) encode(b []byte, format listFormat, now int64) []byte {
-	b = appendVarints(b, m.at-now, m.refilledAt-now, m.until-now)
-	if format.stretch { // with the bytes reversed, round numbers are short, as in gob
-		b = appendVarints(b, int64(bits.ReverseBytes64(math.Float64bits(m.stretch))))
-	}
-	if format.used {
-		b = appendVarints(b, int64(len(m.used)))
-		b = appendVarints(b, m.used...)
 	}
 	return b
 }
@@ -199,14 +162,11 @@ func (k *key) decode(likely *Policy) (ok bool) {
 }
 
 func (k *key) decodeHead(in *headReader) {
-	n, format := k.decodeTags(in)
+	n, dropped := k.decodeTags(in)
 	k.fullAt = in.time()
 	k.state.Updated = in.time()
 	for range n.versions {
-		k.versions = append(k.versions, in.version(format))
-	}
-	for range n.marks {
-		k.marks = append(k.marks, in.mark(format))
+		k.versions = append(k.versions, in.version(dropped))
 	}
 	if n.grants > 0 {
 		k.noCreditUntil = in.time()
@@ -218,23 +178,14 @@ func (k *key) decodeHead(in *headReader) {
 }
 
 // decodeTags reads what encodeTags wrote, and the lengths after it.
-func (k *key) decodeTags(in *headReader) (lengths, listFormat) {
-	var format listFormat
+func (k *key) decodeTags(in *headReader) (n lengths, dropped bool) {
 	next := in.number()
 	if next == tagReserved {
 		k.decodeReservations(in)
 		next = in.number()
 	}
-	if next == tagStretch {
-		format.stretch = true
-		next = in.number()
-	}
-	if next == tagUsed {
-		format.used = true
-		next = in.number()
-	}
 	if next == tagDropped {
-		format.dropped = true
+		dropped = true
 		next = in.number()
 	}
 	if next == tagReset {
@@ -252,7 +203,7 @@ func (k *key) decodeTags(in *headReader) (lengths, listFormat) {
 		in.skip(in.number())
 		next = in.number()
 	}
-	return unpackLengths(next), format
+	return unpackLengths(next), dropped
 }
 
 func (k *key) decodeReservations(in *headReader) {
@@ -264,7 +215,7 @@ func (k *key) decodeReservations(in *headReader) {
 		k.open = append(k.open, in.reservation())
 	}
 	for n := in.number(); n > 0 && !in.damaged; n-- {
-		k.expired = append(k.expired, expiredReservation{seal: in.word(), end: in.updated + int64(in.word())})
+		k.ended = append(k.ended, endedReservation{seal: in.word(), end: in.updated + int64(in.word())})
 	}
 	in.damaged = in.damaged || !k.hasReservations()
 }
@@ -306,7 +257,6 @@ func (in *headReader) word() uint64 {
 
 func (in *headReader) reservation() reservation {
 	x := reservation{id: in.word(), seal: in.word(), estimate: max(0, in.number())}
-	x.held = x.estimate - min(max(0, in.number()), x.estimate)
 	x.at, x.until, x.end = in.time(), in.time(), in.time()
 	return x
 }
@@ -317,27 +267,15 @@ func (in *headReader) receipt() receipt {
 	return receipt{holder: uint64(in.number()), account: uint64(in.number()), total: in.number(), at: in.time()}
 }
 
-func (in *headReader) version(format listFormat) version {
+func (in *headReader) version(dropped bool) version {
 	v := version{epoch: uint32(in.number()), serial: uint64(in.number()), spent: in.number(),
 		first: in.time(), at: in.time()}
-	if format.dropped {
+	if dropped {
 		v.dropped = uint64(in.number())
 	}
 	return v
 }
 
-func (in *headReader) mark(format listFormat) mark {
-	m := mark{at: in.time(), refilledAt: in.time(), until: in.time()}
-	if format.stretch {
-		m.stretch = math.Float64frombits(bits.ReverseBytes64(uint64(in.number())))
-	}
-	if format.used {
-		for n := in.number(); n > 0 && !in.damaged; n-- {
-			m.used = append(m.used, in.number())
-		}
-	}
-	return m
-}
 
 func (in *headReader) grant() grant {
 	g := grant{

@@ -9,11 +9,12 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 )
 
-// A reservation is a take that the key's record lists until it is settled. It is open until its end, and expired for
-// an hour afterwards. This file keeps the lists. held.go has the tokens of the open reservations.
+// A reservation is a take that the key's record lists until it is committed. It is open while it holds its tokens.
+// A cancel or the end of its TTL returns them, and the reservation is then listed as ended, so that a late commit is
+// still charged. This file keeps the lists. held.go has the tokens of the open reservations.
 //
-// A settled reservation leaves nothing behind. The answer to Reserve has a seal, which only a record with the same
-// secret can make. So a right seal that no list has belongs to a reservation that was settled before (seal.go).
+// A committed reservation leaves nothing behind. The answer to Reserve has a seal, which only a record with the same
+// secret can make. So a right seal that no list has belongs to a reservation that was committed before (seal.go).
 //
 // No operation on reservations counts in the version vector. Its answer waits for the backup. So an operation that
 // only a former owner knows was never answered, and its caller repeats it.
@@ -26,8 +27,8 @@ const (
 	LateCommit = time.Hour
 	// MaxOpen bounds the open reservations of one key.
 	MaxOpen = 1 << 12
-	// MaxReservations bounds the open and the expired reservations of one key together.
-	MaxReservations = 1 << 15
+	// MaxEnded bounds the ended reservations of one key. The oldest goes first, and its late commit is not charged.
+	MaxEnded = MaxOpen
 
 	// keptAfterEnd has a margin for the clock of the asking node, and for the way of its message.
 	keptAfterEnd = int64(LateCommit + time.Minute)
@@ -40,21 +41,20 @@ type reservations struct {
 	secrets   []secret // the last one makes new seals
 	keptUntil int64    // all of this can go then
 	open      []reservation
-	expired   []expiredReservation
+	ended []endedReservation
 }
 
 // reservation is an open reservation. The list is in the order of end.
 type reservation struct {
 	id, seal uint64
 	estimate int64 // the tokens that were charged
-	held     int64 // the most that can come back; a reset or a conversion may lower it
-	at       int64 // when the held tokens were charged
-	until    int64 // when they count no longer, even without a refund
+	at       int64 // when they were charged
+	until    int64 // when the key was expected to be full after that
 	end      int64
 }
 
-// expiredReservation waits for a late commit. Its tokens have come back.
-type expiredReservation struct {
+// endedReservation was cancelled or has expired, and waits for a late commit. Its tokens have come back.
+type endedReservation struct {
 	seal uint64
 	end  int64
 }
@@ -63,40 +63,22 @@ func (rs *reservations) forgetReservations() {
 	rs.secrets = rs.secrets[:0]
 	rs.keptUntil = 0
 	rs.open = rs.open[:0]
-	rs.expired = rs.expired[:0]
+	rs.ended = rs.ended[:0]
 }
 
 func (rs *reservations) hasReservations() bool { return len(rs.secrets) > 0 }
 
-func (rs *reservations) listed() int { return len(rs.open) + len(rs.expired) }
 
 // findOpen returns the place of an open reservation, or -1.
 func (rs *reservations) findOpen(seal uint64) int {
 	return slices.IndexFunc(rs.open, func(x reservation) bool { return x.seal == seal })
 }
 
-// findExpired returns the place of an expired reservation, or -1.
-func (rs *reservations) findExpired(seal uint64) int {
-	return slices.IndexFunc(rs.expired, func(x expiredReservation) bool { return x.seal == seal })
+// findEnded returns the place of an ended reservation, or -1.
+func (rs *reservations) findEnded(seal uint64) int {
+	return slices.IndexFunc(rs.ended, func(x endedReservation) bool { return x.seal == seal })
 }
 
-// find returns the seal and the end of the listed reservation with an id. The seal is 0 if there is none.
-func (rs *reservations) find(id uint64) (seal uint64, end int64) {
-	for _, x := range rs.open {
-		if x.id == id {
-			return x.seal, x.end
-		}
-	}
-	for _, s := range rs.secrets {
-		first := s.firstSeal(id)
-		for _, x := range rs.expired {
-			if x.seal-first < s.made {
-				return x.seal, x.end
-			}
-		}
-	}
-	return 0, 0
-}
 
 func (rs *reservations) insert(x reservation) {
 	i := sort.Search(len(rs.open), func(i int) bool { return rs.open[i].end > x.end })
@@ -104,10 +86,16 @@ func (rs *reservations) insert(x reservation) {
 	rs.keptUntil = max(rs.keptUntil, x.end+keptAfterEnd)
 }
 
-// reserve decides a Reserve.
+// addEnded lists reservations whose tokens have come back.
+func (rs *reservations) addEnded(more ...endedReservation) {
+	rs.ended = append(rs.ended, more...)
+	rs.ended = rs.ended[max(0, len(rs.ended)-MaxEnded):]
+}
+
+// reserve decides a Reserve. A retry gets the reservation of the first attempt while that is open, and else a new one.
 func (k *key) reserve(r *Request, d *Decision) {
-	d.Seal, d.Ends = k.find(r.Reservation)
-	if d.Seal != 0 {
+	if i := slices.IndexFunc(k.open, func(x reservation) bool { return x.id == r.Reservation }); i >= 0 {
+		d.Seal, d.Ends = k.open[i].seal, k.open[i].end
 		d.Repeated = true
 		k.changed = true // the backup may lack the first attempt
 		return
@@ -123,8 +111,8 @@ func (k *key) reserve(r *Request, d *Decision) {
 	}
 	d.Seal = k.newSeal(r.Reservation)
 	d.Ends = k.after(min(r.TTL, MaxTTL))
-	k.insert(reservation{id: r.Reservation, seal: d.Seal, estimate: r.N, held: r.N,
-		at: k.now, until: k.fullAgainAt(), end: d.Ends})
+	k.insert(reservation{id: r.Reservation, seal: d.Seal, estimate: r.N,
+		at: k.now, until: k.after(k.policy.Rule.Reset(k.state, k.now)), end: d.Ends})
 	k.changed = true
 }
 
@@ -136,10 +124,10 @@ func (k *key) hasRoomToReserve() bool {
 	if b := k.owner.budget; b != nil && b.Bytes() >= b.MaxBytes() {
 		return false
 	}
-	return len(k.open) < MaxOpen && k.listed() < MaxReservations
+	return len(k.open) < MaxOpen
 }
 
-// settle decides a Settle.
+// settle decides a Settle. A cost of 0 is a cancel.
 func (k *key) settle(r *Request, d *Decision) {
 	if !k.hasSealed(r.Reservation, r.Seal) { // also if the seal is listed: it then belongs to another id
 		d.Status = Refused
@@ -150,9 +138,12 @@ func (k *key) settle(r *Request, d *Decision) {
 	if i := k.findOpen(r.Seal); i >= 0 {
 		x := k.open[i]
 		k.open = slices.Delete(k.open, i, i+1)
-		k.giveBack(x, x.held-r.N)
-	} else if i := k.findExpired(r.Seal); i >= 0 {
-		k.expired = slices.Delete(k.expired, i, i+1)
+		k.giveBack(x, x.estimate-r.N)
+		if r.N == 0 {
+			k.addEnded(endedReservation{seal: x.seal, end: x.end})
+		}
+	} else if i := k.findEnded(r.Seal); i >= 0 && r.N > 0 {
+		k.ended = slices.Delete(k.ended, i, i+1)
 	} else {
 		d.Repeated = true
 	}
@@ -166,7 +157,7 @@ func (k *key) excess(r *Request) int64 {
 	if i := k.findOpen(r.Seal); i >= 0 {
 		return max(0, r.N-k.open[i].estimate)
 	}
-	if k.findExpired(r.Seal) >= 0 {
+	if k.findEnded(r.Seal) >= 0 {
 		return r.N
 	}
 	return 0
@@ -178,11 +169,11 @@ func (k *key) expire() {
 	defer k.keepOutOfVector(k.spent)
 	for len(k.open) > 0 && k.open[0].end <= now {
 		x := k.expireNext(k.record.Updated)
-		k.expired = append(k.expired, expiredReservation{seal: x.seal, end: x.end})
+		k.addEnded(endedReservation{seal: x.seal, end: x.end})
 		k.changed = true
 	}
 	k.now = now
-	k.expired = slices.DeleteFunc(k.expired, func(x expiredReservation) bool { return x.end+keptAfterEnd <= now })
+	k.ended = slices.DeleteFunc(k.ended, func(x endedReservation) bool { return x.end+keptAfterEnd <= now })
 	if k.keptUntil <= now {
 		k.forgetReservations()
 	}
@@ -194,7 +185,7 @@ func (k *key) expireNext(earliest int64) reservation {
 	x := k.open[0]
 	k.open = k.open[1:]
 	k.now = max(x.end, earliest, k.state.Updated)
-	k.giveBack(x, x.held)
+	k.giveBack(x, x.estimate)
 	return x
 }
 
@@ -220,13 +211,13 @@ func (k *key) waitWithExpiries(wait time.Duration, n int64) time.Duration {
 }
 
 // earliestFit returns when n tokens fit, if each open reservation gives all that it holds back at its end.
-// The time is too early if some of these tokens have refilled by then. A caller is then refused once more.
+// The time is too early if some of these tokens are too old to return. A caller is then denied once more.
 func (k *key) earliestFit(n int64) int64 {
 	rule := k.policy.Rule
 	fitsAfter := func(expiries int) int64 {
 		var held int64
 		for _, x := range k.open[:expiries] {
-			held += min(x.held, math.MaxInt64-held)
+			held += min(x.estimate, math.MaxInt64-held)
 		}
 		state := bucket.State{Updated: k.state.Updated, Data: slices.Clone(k.state.Data)}
 		state = rule.Refund(state, k.now, held, bucket.Taken{})
@@ -243,7 +234,7 @@ func (k *key) earliestFit(n int64) int64 {
 // related is as in aheadOf. A related record has only older ones, or some that were never answered.
 func (k *key) lacksReservationsOf(other *key, related bool) bool {
 	sameOrigin := slices.ContainsFunc(other.secrets, k.hasSecret)
-	fits := k.listed()+other.listed() <= 2*MaxReservations
+	fits := len(k.open)+len(other.open) <= 2*MaxOpen
 	return other.hasReservations() && !related && !sameOrigin && fits
 }
 
@@ -255,7 +246,7 @@ func (k *key) adoptReservations(other *key, open []reservation) {
 	}
 	// If both have an id, the first attempt was not answered. The caller has the seal of the newer record.
 	k.putBack(slices.DeleteFunc(open, func(x reservation) bool { return has[x.id] }))
-	k.expired = append(k.expired, other.expired...)
+	k.addEnded(other.ended...)
 	k.keptUntil = max(k.keptUntil, other.keptUntil)
 	k.addSecrets(other.secrets...)
 }

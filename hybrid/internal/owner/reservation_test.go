@@ -77,12 +77,6 @@ func (k *desk) want(when string, used, reserved int64) {
 	}
 }
 
-// changePlan brings the key under another plan.
-func (k *desk) changePlan(name string, s bucket.Spec) {
-	k.policy = NewPolicy("api", name, newLife(k.TB, s).policy.Rule)
-	k.do(Request{Op: Charge})
-}
-
 func (k *desk) record() *replica.Record {
 	p, _ := k.o.Store.Lock(0, k.now)
 	defer p.Unlock()
@@ -113,8 +107,9 @@ func TestACommitCountsItsCostOnce(t *testing.T) {
 				if pause > time.Minute {
 					k.want("expired", 0, 0)
 				}
+				cancelsExpired := cost == 0 && pause > time.Minute
 				for attempt := range 3 {
-					if d := k.settle(x, cost); d.Status != OK || d.Repeated != (attempt > 0) {
+					if d := k.settle(x, cost); d.Status != OK || d.Repeated != (attempt > 0 || cancelsExpired) {
 						k.Errorf("attempt %d: %+v", attempt, d)
 					}
 					k.want("committed", cost, 0)
@@ -123,6 +118,32 @@ func TestACommitCountsItsCostOnce(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestACommitAfterACancelCountsOnce(t *testing.T) {
+	forEachBudget(t, func(k *desk) {
+		x := k.reserve(1, 400, time.Minute)
+		for i, step := range []struct {
+			cost, used int64
+			repeated   bool
+		}{{0, 0, false}, {0, 0, true}, {150, 150, false}, {150, 150, true}, {0, 150, true}} {
+			if d := k.settle(x, step.cost); d.Status != OK || d.Repeated != step.repeated || d.Used != step.used {
+				k.Errorf("step %d: %+v", i, d)
+			}
+			k = k.next(k.record())
+		}
+	})
+}
+
+func TestARetriedReserveAfterItsEndHoldsAnew(t *testing.T) {
+	forEachBudget(t, func(k *desk) {
+		first := k.reserve(1, 400, time.Minute)
+		k.pass(time.Minute)
+		if second := k.reserve(1, 400, time.Minute); second == first {
+			k.Error("the retry has got the seal of the expired reservation")
+		}
+		k.want("retried", 400, 400)
+	})
 }
 
 func TestARefusalWaitsForTheNextExpiries(t *testing.T) {
@@ -164,7 +185,7 @@ func TestAStateFileDoesNotKnowLaterReservations(t *testing.T) {
 	open := k.reserve(1, 100, time.Hour)
 	for range 2 * maxSecrets {
 		settled := k.reserve(2, 1, time.Hour)
-		k.settle(settled, 0)
+		k.settle(settled, 1)
 		var lost []ticket
 		for id := range uint64(2) { // the second file has a secret that has made no seal
 			file := k.record()
@@ -183,7 +204,7 @@ func TestAStateFileDoesNotKnowLaterReservations(t *testing.T) {
 		}
 	}
 	k.settle(open, 30)
-	k.want("after a commit that has outlived its secret", 30, 0)
+	k.want("after a commit that has outlived its secret", 30+2*maxSecrets, 0)
 }
 
 func TestAReservationStaysInItsWindow(t *testing.T) {
@@ -197,87 +218,6 @@ func TestAReservationStaysInItsWindow(t *testing.T) {
 	k.settle(cancelled, 0)
 	k.pass(10 * time.Minute)
 	k.want("after a cancel and an expiry", 1000, 0)
-}
-
-func TestACancelAfterAChangeOfPlan(t *testing.T) {
-	for _, from := range budgets {
-		forEachBudget(t, func(k *desk) {
-			to := k.policy.Rule.Spec()
-			k.changePlan("from", from)
-			k.do(Request{Op: Take, N: 100})
-			first := k.reserve(1, 400, MaxTTL)
-			second := k.reserve(2, 200, MaxTTL)
-			k.changePlan("to", to)
-			k.pass(time.Second)
-			k.settle(first, 0)
-			k.settle(second, 50)
-			k.want("from "+from.Algorithm, 150, 0)
-		})
-	}
-}
-
-func TestACancelFollowsItsTokensIntoAnotherWindow(t *testing.T) {
-	daily, hourly := thousandPer("fixed_window", day), thousandPer("fixed_window", time.Hour)
-	k := newDesk(t, daily)
-	early := k.reserve(1, 300, MaxTTL)
-	late := k.reserve(2, 400, MaxTTL)
-	k.pass(90 * time.Minute)
-	k.changePlan("hourly", hourly)
-	k.settle(early, 0)
-	k.want("in the hour that has taken the tokens over", 400, 400)
-	k.pass(time.Hour)
-	k.do(Request{Op: Take, N: 500})
-	k.changePlan("daily", daily)
-	k.settle(late, 0)
-	k.want("after that hour", 500, 0)
-}
-
-func TestAnUnnamedRefundLeavesHeldTokensAlone(t *testing.T) {
-	forEachBudget(t, func(k *desk) {
-		k.do(Request{Op: Take, N: 100})
-		x := k.reserve(1, 400, time.Hour)
-		k.do(Request{Op: Refund, N: 300})
-		k.want("refunded", 400, 400)
-		k.do(Request{Op: Take, N: 200})
-		k.settle(x, 0)
-		k.want("cancelled", 200, 0)
-	})
-}
-
-// A bucket with several rates goes by the marks. After an unnamed refund or a change of plan they tell too little.
-func TestABucketWithSeveralRatesNeverGivesTooMuchBack(t *testing.T) {
-	twoRates := bucket.Spec{Rates: []bucket.Rate{bucket.Per(1000, 365*day), bucket.Per(1500, 2*365*day)}}
-	for name, c := range map[string]struct {
-		between     func(*desk)
-		least, most int64
-	}{
-		"nothing":           {func(*desk) {}, 450, 450},
-		"an unnamed refund": {func(k *desk) { k.do(Request{Op: Refund, N: 300}) }, 350, 600},
-		"a change of plan":  {func(k *desk) { k.changePlan("other", twoRates) }, 450, 700},
-		"an expiry":         {func(k *desk) { k.pass(time.Hour) }, 450, 450},
-	} {
-		k := newDesk(t, twoRates)
-		k.do(Request{Op: Take, N: 100})
-		x := k.reserve(1, 400, time.Minute)
-		c.between(k)
-		k.do(Request{Op: Take, N: 200})
-		k.settle(x, 150)
-		if used := k.used(); used < c.least || used > c.most {
-			t.Errorf("after %s: %d are used, want %d to %d", name, used, c.least, c.most)
-		}
-	}
-}
-
-func TestCancelsInASlidingWindowAfterAnUnnamedRefund(t *testing.T) {
-	k := newDesk(t, thousandPer("sliding_window", time.Hour))
-	first := k.reserve(1, 300, MaxTTL)
-	second := k.reserve(2, 300, MaxTTL)
-	k.do(Request{Op: Refund, N: 300})
-	k.do(Request{Op: Take, N: 400})
-	k.pass(90 * time.Minute)
-	k.settle(first, 0)
-	k.settle(second, 0)
-	k.want("half of the take has faded", 200, 0)
 }
 
 // mergeBothWays runs a check on owners that have got two records in each order, and again.
@@ -317,7 +257,7 @@ func TestAMergeRepeatsNoOperationOnReservations(t *testing.T) {
 			diverge(successor, c.atNew)
 			old.mergeBothWays(old.record(), successor.record(), func(k *desk) {
 				k.want(name, 220+c.used, c.reserved)
-				if d := k.settle(x, 150); d.Repeated != (c.atNew >= 0) {
+				if d := k.settle(x, 150); d.Repeated != (c.atNew > 0) {
 					k.Errorf("%s, one more commit: %+v", name, d)
 				}
 			})
@@ -343,27 +283,19 @@ func TestAMergeOfUnrelatedRecordsKeepsAllReservations(t *testing.T) {
 			}
 			k.want("settled", 80, 0)
 		})
-		successor.do(Request{Op: Reset})
-		old.mergeBothWays(old.record(), successor.record(), func(k *desk) {
-			k.settle(open, 210)
-			k.want("an excess after a reset", 10, 0)
-		})
 	})
 }
 
 func TestReservationsOfAKeyAreBounded(t *testing.T) {
 	k := newDesk(t, budgets[1])
-	k.reserve(1, 1, time.Minute)
-	fill := func(open, expired int) { // quicker than so many requests
+	oldest := k.reserve(1, 1, time.Minute)
+	fill := func(open int) { // quicker than so many requests
 		p, _ := k.o.Store.Lock(0, k.now)
 		defer p.Unlock()
 		x := k.o.load(p, k.now, &Request{Policy: &k.policy, Key: "k"})
 		defer x.free()
 		for range open {
 			x.insert(reservation{at: k.now, until: k.now, end: k.now + int64(time.Minute)})
-		}
-		for range expired {
-			x.expired = append(x.expired, expiredReservation{end: k.now})
 		}
 		x.store(p, "api", "k", day, false)
 	}
@@ -374,15 +306,20 @@ func TestReservationsOfAKeyAreBounded(t *testing.T) {
 			t.Errorf("got %+v, want no room and no charge", d)
 		}
 	}
-	fill(MaxOpen-2, 0)
-	k.reserve(2, 1, time.Minute)
+	fill(MaxOpen - 2)
+	last := k.reserve(2, 1, time.Minute)
 	wantFull()
+
+	// All expire. The list of ended reservations is full then, and drops its oldest entry for one more.
 	k.pass(time.Minute)
-	fill(0, MaxReservations-MaxOpen-1)
-	k.reserve(3, 1, time.Minute)
-	wantFull()
-	k.pass(time.Duration(keptAfterEnd))
-	k.reserve(4, 1, time.Minute)
+	newest := k.reserve(3, 1, time.Minute)
+	k.settle(newest, 0)
+	if d := k.settle(oldest, 5); !d.Repeated {
+		t.Errorf("the oldest entry is still listed: %+v", d)
+	}
+	k.settle(last, 20)
+	k.settle(newest, 300)
+	k.want("after the late commits", 320, 0)
 }
 
 func TestReservationsCountAgainstTheMemory(t *testing.T) {
@@ -399,12 +336,12 @@ func TestReservationsCountAgainstTheMemory(t *testing.T) {
 		t.Errorf("%d reservations fit into %d bytes", n, most)
 	}
 	k.pass(time.Hour + LateCommit)
-	k.o.Evict(k.now, 100)
+	k.o.Store.Evict(k.now, 100)
 	if d := k.settle(first, 1); d.Status != OK || d.Repeated {
 		t.Errorf("a late commit without room, after an eviction: %+v", d)
 	}
 	k.pass(2 * time.Minute)
-	k.o.Evict(k.now, 100)
+	k.o.Store.Evict(k.now, 100)
 	if k.record() != nil || b.Keys() != 0 {
 		t.Error("the record outlives its reservations")
 	}
@@ -451,9 +388,9 @@ func TestReservationsSurviveTheirBytes(t *testing.T) {
 	written, read := o.newKey(l.now), o.newKey(l.now)
 	written.policy = &l.policy
 	written.reservations = reservations{secrets: []secret{{1 << 63, 7}, {2, 0}}, keptUntil: l.now + 9,
-		open: []reservation{{id: 1<<64 - 1, seal: 3, estimate: 400, held: 7,
+		open: []reservation{{id: 1<<64 - 1, seal: 3, estimate: 400,
 			at: l.now - 5, until: l.now + 6, end: l.now + 8}},
-		expired: []expiredReservation{{seal: 5, end: l.now - 4}}}
+		ended: []endedReservation{{seal: 5, end: l.now - 4}}}
 	read.record = replica.Record{Rule: l.policy.Text, Updated: l.now, Data: written.encode(nil)}
 	if ok := read.decode(nil); !ok || !reflect.DeepEqual(read.reservations, written.reservations) {
 		t.Errorf("read %+v, want %+v", read.reservations, written.reservations)

@@ -19,67 +19,50 @@ const (
 	twinStep   = twinPeriod / twinLimit
 )
 
-// twinUse is one charge. A settle or an expiry corrects it, as if the actual cost had been known from the start.
+// twinUse is one charge. A settle or an expiry lowers it.
 type twinUse struct {
-	at, tokens int64 // negative tokens are an unnamed refund in a bucket
-	queued     int64 // of a bucket: the tokens that have not refilled, if they refill in the order of the list
+	at, tokens int64
 	open       bool
 }
 
-// twin keeps all uses since the last reset, and works everything out from that list.
+// twin is the reference model. A window or a log sums its list of uses. A bucket needs only its deficit.
 type twin struct {
 	algorithm string
 	now       int64
 	uses      []*twinUse
+	deficit   int64
 }
 
 func (w *twin) charge(n int64) *twinUse {
-	u := &twinUse{at: w.now, tokens: n, queued: n}
+	u := &twinUse{at: w.now, tokens: n}
 	w.uses = append(w.uses, u)
+	w.deficit += n
 	return u
 }
 
-func (u *twinUse) lowerTo(n int64) {
-	u.queued = max(0, u.queued-max(0, u.tokens-n))
-	u.tokens = min(u.tokens, n)
+// lower returns all but n tokens of a use. A bucket gets them in full, unless the use is older than its fill time.
+func (w *twin) lower(u *twinUse, n int64) {
+	back := max(0, u.tokens-n)
+	if w.now-u.at < twinPeriod {
+		w.deficit = max(0, w.deficit-back)
+	}
+	u.tokens -= back
 	u.open = false
 }
 
 func (w *twin) advanceTo(now int64) {
-	refill := (now - w.now) / twinStep
-	for _, u := range w.uses {
-		n := min(u.queued, refill)
-		u.queued -= n
-		refill -= n
-	}
+	w.deficit = max(0, w.deficit-(now-w.now)/twinStep)
 	w.now = now
 }
 
-// refund takes away the newest tokens that no reservation holds.
-func (w *twin) refund(n int64) {
+func (w *twin) used() int64 {
 	if w.algorithm == "token_bucket" {
-		w.uses = append(w.uses, &twinUse{at: w.now, tokens: -n})
-		return
+		return w.deficit
 	}
-	for _, u := range slices.Backward(w.uses) {
-		if !u.open {
-			cut := min(n, u.tokens)
-			u.tokens -= cut
-			n -= cut
-		}
-	}
-}
-
-// used returns the least and the most that the owner may count. They differ only for a bucket.
-func (w *twin) used() (least, most int64) {
-	var current, previous, last int64
+	var current, previous int64
 	for _, u := range w.uses {
 		windowsAgo := w.now/twinPeriod - u.at/twinPeriod
 		switch {
-		case w.algorithm == "token_bucket":
-			least = max(0, max(0, least-(u.at-last)/twinStep)+u.tokens)
-			most += u.queued
-			last = u.at
 		case w.algorithm == "sliding_log":
 			if w.now-u.at < twinPeriod {
 				current += u.tokens
@@ -90,18 +73,14 @@ func (w *twin) used() (least, most int64) {
 			previous += u.tokens
 		}
 	}
-	if w.algorithm == "token_bucket" {
-		return max(0, least-(w.now-last)/twinStep), most
-	}
-	used := current + previous - previous*(w.now%twinPeriod)/twinPeriod
-	return used, used
+	return current + previous - previous*(w.now%twinPeriod)/twinPeriod
 }
 
 type twinReservation struct {
 	ticket
 	use           *twinUse
 	estimate, end int64
-	settled       bool
+	committed     bool
 }
 
 // twinRun sends the same random operations to an owner and to the twin.
@@ -110,7 +89,6 @@ type twinRun struct {
 	twin         twin
 	rnd          *rand.Rand
 	reservations []*twinReservation
-	refunds      bool // it also makes unnamed refunds
 }
 
 func (r *twinRun) wait(steps int64) {
@@ -119,7 +97,7 @@ func (r *twinRun) wait(steps int64) {
 	for _, x := range r.reservations {
 		if x.use.open && x.end <= to {
 			r.twin.advanceTo(x.end)
-			x.use.lowerTo(0)
+			r.twin.lower(x.use, 0)
 		}
 	}
 	r.twin.advanceTo(to)
@@ -132,18 +110,19 @@ func (r *twinRun) wait(steps int64) {
 func (r *twinRun) settleOne() {
 	x := r.reservations[r.rnd.IntN(len(r.reservations))]
 	cost := r.rnd.Int64N(x.estimate+10) * r.rnd.Int64N(2)
-	if d := r.settle(x.ticket, cost); d.Status != OK || d.Repeated != x.settled {
-		r.Fatalf("settled before: %v, but got %+v", x.settled, d)
+	changesNothing := x.committed || !x.use.open && cost == 0
+	if d := r.settle(x.ticket, cost); d.Status != OK || d.Repeated != changesNothing {
+		r.Fatalf("changes nothing: %v, but got %+v", changesNothing, d)
 	}
 	switch {
-	case x.settled:
+	case x.committed:
 	case x.use.open:
-		x.use.lowerTo(cost)
+		r.twin.lower(x.use, cost)
 		r.twin.charge(max(0, cost-x.estimate))
 	default:
 		r.twin.charge(cost)
 	}
-	x.settled = true
+	x.committed = x.committed || cost > 0
 }
 
 // admit takes or reserves. The answer must agree with the look before it.
@@ -167,16 +146,17 @@ func (r *twinRun) admit(op Op) {
 }
 
 func (r *twinRun) step() {
+	isBucket := r.twin.algorithm == "token_bucket" // in a window, a later cancel would return the tokens of other uses
 	switch dice := r.rnd.IntN(1000); {
-	case dice < 2:
-		r.do(Request{Op: Reset})
-		r.twin.uses = nil
-	case dice < 6:
+	case dice < 4:
 		r.wait(r.rnd.Int64N(1200))
-	case dice < 30 && r.refunds:
+	case dice < 6 && isBucket:
+		r.do(Request{Op: Reset})
+		r.twin.deficit = 0
+	case dice < 30 && isBucket:
 		n := r.rnd.Int64N(300)
 		r.do(Request{Op: Refund, N: n})
-		r.twin.refund(n)
+		r.twin.deficit = max(0, r.twin.deficit-n)
 	case dice < 250:
 		r.wait(r.rnd.Int64N(20))
 	case dice < 290:
@@ -188,8 +168,6 @@ func (r *twinRun) step() {
 	}
 }
 
-// Windows and logs must count exactly what the twin counts. A bucket must count at least what it would if it had known
-// each actual cost from the start, and at most the tokens that have not refilled in the order of their takes.
 func TestReservationsMatchAPlainTwin(t *testing.T) {
 	rates := []bucket.Rate{bucket.Per(twinLimit, time.Hour)}
 	for _, spec := range []bucket.Spec{
@@ -200,13 +178,12 @@ func TestReservationsMatchAPlainTwin(t *testing.T) {
 		{Algorithm: "sliding_log", Rates: rates},
 	} {
 		for seed := range *twinSeeds {
-			r := twinRun{desk: newDesk(t, spec), rnd: rand.New(rand.NewPCG(seed, 0)), refunds: seed%2 == 1}
+			r := twinRun{desk: newDesk(t, spec), rnd: rand.New(rand.NewPCG(seed, 0))}
 			r.twin = twin{algorithm: spec.Algorithm, now: r.now}
 			for step := range 1000 {
 				r.step()
-				least, most := r.twin.used()
-				if used := r.used(); used < least || used > most {
-					t.Fatalf("%v, seed %d, step %d: %d are used, want %d to %d", r.policy.Rule, seed, step, used, least, most)
+				if used, want := r.used(), r.twin.used(); used != want {
+					t.Fatalf("%v, seed %d, step %d: %d are used, want %d", r.policy.Rule, seed, step, used, want)
 				}
 			}
 		}

@@ -169,9 +169,9 @@ func (k *key) needsAllUses(r *Request) bool {
 
 // fillsUp says that a request gives back more than the owner has counted. So it also gives back unreported uses.
 func (k *key) fillsUp(r *Request) bool {
-	unnamedRefund := r.Op == Refund && r.At == 0 // see the top of refund.go
+	unnamedRefund := r.Op == Refund && r.At == 0
 	if unnamedRefund {
-		return r.N > k.unreserved()
+		return r.N > k.policy.Rule.Limit()-k.remaining()
 	}
 	return r.Op == Reset
 }

@@ -64,11 +64,7 @@ func (k *key) decide(r *Request, d *Decision) {
 			k.chargeDebt(r)
 		}
 	case Refund:
-		if r.At == 0 {
-			k.refundUnreserved(r.N)
-		} else {
-			k.refund(r.N, r.At, r.Reset)
-		}
+		k.refund(r.N, r.Taken(k.now))
 	case Reset:
 		k.reset()
 	case Reserve:
@@ -80,11 +76,7 @@ func (k *key) decide(r *Request, d *Decision) {
 
 // reset makes the key full.
 func (k *key) reset() {
-	if wait := k.policy.Rule.Reset(k.state, k.now); wait > 0 {
-		k.markReset(k.after(wait))
-	}
 	k.state.Data = k.state.Data[:0]
-	k.dropHeld()
 	k.resetAt = k.now
 	k.changed = true
 }
@@ -128,6 +120,27 @@ func (k *key) charge(n int64) {
 	k.state = k.policy.Rule.Charge(k.state, k.now, n)
 	k.spent += min(n, maxSpent)
 	k.changed = true
+}
+
+// refund returns n tokens of a take. The rule decides whether the take is too old for that.
+func (k *key) refund(n int64, take bucket.Taken) {
+	before := k.remaining()
+	k.state = k.policy.Rule.Refund(k.state, k.now, n, take)
+	k.spent -= k.remaining() - before
+	k.changed = true
+}
+
+// taken describes a take of the time at, after which the key needed the time reset to be full.
+func taken(now, at int64, reset time.Duration) bucket.Taken {
+	return bucket.Taken{Ago: time.Duration(max(0, now-at)), Reset: reset}
+}
+
+// Taken describes the take that a refund undoes. It is zero if the refund names no take.
+func (r *Request) Taken(now int64) bucket.Taken {
+	if r.At == 0 {
+		return bucket.Taken{}
+	}
+	return taken(now, r.At, r.Reset)
 }
 
 // Date makes a charge expire when its tokens, taken now from a full key, would no longer count.

@@ -21,6 +21,7 @@
 package standing
 
 import (
+	"cmp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -253,20 +254,24 @@ func (t *Table) drop(a *Account) {
 	t.cfg.Budget.Add(budget.Credit, -accountSize(a.key))
 }
 
-// Cancel undoes a Take, and says whether it could. It cannot once an owner may have heard of the tokens.
-func (t *Table) Cancel(r *owner.Request) bool {
+// Cancel carries out a refund by taking its tokens out of the unsent usage of the key, and describes the key afterwards.
+// It fails if there is too little of that, or if the take is too old to be part of it.
+func (t *Table) Cancel(r *owner.Request, now int64) (balance credit.Balance, ok bool) {
 	a := t.lockAccount(r)
 	if a == nil {
-		return false
+		return balance, false
 	}
 	defer t.mu.Unlock()
-	if unsent := a.total() - a.sent; unsent < r.N {
-		return false
+	rule, takenAt := a.policy.Rule, cmp.Or(r.At, now)
+	recent := now-takenAt < min(t.cfg.Tick, int64(rule.Memory()))
+	sameWindow := rule.WindowEnd(takenAt) == a.windowEnd.Load()
+	if unsent := a.total() - a.sent; unsent < r.N || !recent || !sameWindow {
+		return balance, false
 	}
 	a.used.Add(-r.N)
 	a.refilledAt.Add(-r.N * int64(a.policy.Interval))
 	a.counted -= r.N
-	return true
+	return a.balance(a.total(), now), true
 }
 
 // Forget drops the uses and the balance of a request's key, because the key was deleted.
