@@ -9,7 +9,8 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
 
-// Refund gives n tokens back to a key, never above the burst. An owner that cannot be reached now is told later.
+// Refund gives n tokens back to a key, never above the burst. An owner that is known to be unavailable is told later.
+// If the owner got the refund and has not answered in time, the error is ErrUnreachable.
 func (l *Limit) Refund(ctx context.Context, key string, n int64) Decision {
 	return l.undo(ctx, key, n, bucket.Taken{}, nil)
 }

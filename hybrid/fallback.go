@@ -2,6 +2,7 @@ package hybrid
 
 import (
 	"cmp"
+	"fmt"
 	"math"
 	"time"
 
@@ -13,6 +14,8 @@ import (
 // pairPatience is how long one of two members goes without a lease before it uses the whole limit.
 // It cannot tell a dead host from a cut, and hosts die more often than links.
 const pairPatience = int64(3 * time.Second)
+
+var errRefundUnknown = fmt.Errorf("%w; the refund may have been applied, so do not repeat it", ErrUnreachable)
 
 // fallBack decides a request without its owner.
 func (r *request) fallBack(now int64) {
@@ -55,6 +58,7 @@ func (r *request) failUndecided() {
 }
 
 // tellLater accepts a charge, a refund or a release, and keeps it as a debt for the owner.
+// A refund that the owner may have carried out is never sent again, so its caller gets an error instead.
 func (r *request) tellLater(now int64) {
 	e := r.limit.e
 	r.result.OK = true
@@ -62,10 +66,13 @@ func (r *request) tellLater(now int64) {
 	if r.standIn == nil { // else All.refund has told it
 		r.tellStandIn(r.findStandIn(now), now)
 	}
-	if r.underWay { // the owner may still answer, and correctLate sees to the rest then
+	outcomeUnknown := r.underWay || r.answer.Status == owner.Unknown
+	if r.Op == owner.Refund && outcomeUnknown {
+		r.result.OK = false
+		r.result.Err = errRefundUnknown
 		return
 	}
-	if !mustBeTold(r.Op, r.answer.Status) {
+	if r.underWay { // the owner may still answer, and correctLate sees to the rest then
 		return
 	}
 	if kept := e.withRoom(func() bool { return e.fallback.Owe(r.Request, now) }); !kept {

@@ -272,12 +272,12 @@ func (c *Client) deliver(x *call, reply []byte, failure owner.Status, now int64)
 	readers.Put(in)
 }
 
-// abandon ends a call to a dead owner. An owner answers first, and tells its backup later. So the next owner has not
-// counted an unanswered request, and a retry is safe. In the class Confirmed the backup hears first, and may have it.
+// abandon ends a call to a dead owner. The outcome is unknown: the backup may have a request whose reply was lost.
+// That is rare, so commands on values, which have no fallback, go on to the next owner rather than fail.
 func (c *Client) abandon(x *call) {
-	if x.lane.class == Confirmed {
-		c.finish(x, nil, owner.Unknown)
-	} else {
+	if x.lane.class == Programs || x.lane.class == SlowPrograms {
 		c.finish(x, nil, owner.Retry)
+	} else {
+		c.finish(x, nil, owner.Unknown)
 	}
 }
