@@ -136,7 +136,7 @@ func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
 		if unconfirmed.Add(-1) >= 0 {
 			return
 		}
-		if void.Load() { // an empty reply is like a lost one, so the node asks again
+		if void.Load() { // an empty reply is like a lost one. The message has only requests that are safe to repeat.
 			w.Reset()
 		}
 		reply(w.Bytes())

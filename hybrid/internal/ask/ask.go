@@ -185,7 +185,8 @@ func (c *Client) mayWaitFor(a *Ask, to *members.Peer, now int64) bool {
 // waiting, for another attempt. The result is false if the ask must end.
 func (c *Client) enqueue(a *Ask, now int64) bool {
 	to := cmp.Or(a.To, c.owner(a))
-	id := laneID{to: to, class: a.Class, ordered: a.Ordered, heard: a.Heard && !a.Ordered}
+	id := laneID{to: to, class: a.Class, ordered: a.Ordered, heard: a.Heard && !a.Ordered,
+		voidable: a.Request.DroppedByMerge()}
 	if c.closed || !c.mayWaitFor(a, to, now) {
 		a.retryAt = now + pollEvery
 		return a.Until != 0 && !c.closed

@@ -45,6 +45,10 @@ type laneID struct {
 	class   Class
 	ordered bool // see Ask.Ordered
 	heard   bool // see Ask.Heard. New keys come in floods, and busy keys must not wait behind them.
+
+	// voidable asks lose their whole reply if the partition of one of them moves before the backup has confirmed it.
+	// They are safe to repeat, but a take in the same message would be charged twice.
+	voidable bool
 }
 
 // lane is the asks of one class for one owner.
