@@ -187,7 +187,7 @@ func (q *standInAsk) resend(op owner.Op, to *members.Peer, take *sentRequest, no
 	next.start(take, now)
 }
 
-// serveAsStandIn decides a request from the pool of its key. It changes no record.
+// serveAsStandIn decides a request from the pool of its key.
 func (e *Engine) serveAsStandIn(now int64, r *owner.Request, d *owner.Decision) {
 	e.useOwnPolicy(r, now)
 	onTokens := r.Op == owner.Take || r.Op == owner.Charge || r.Op == owner.Refund
@@ -201,5 +201,9 @@ func (e *Engine) serveAsStandIn(now int64, r *owner.Request, d *owner.Decision) 
 	}
 	// The record may have counted this very request, if the owner's answer was lost.
 	record = r.Policy.Rule.Refund(record, now, r.Unanswered.In(at), bucket.Taken{})
-	*d = e.fallback.StandIn(r, record, e.members.Turn(), now)
+	var pool bucket.State
+	*d, pool = e.fallback.StandIn(r, record, e.members.Turn(), now)
+	if d.Status == owner.OK {
+		e.owner.EscrowActing(now, r, pool, now+int64(min(d.ResetAfter, fallback.StandInFor)))
+	}
 }

@@ -76,25 +76,28 @@ func (t *Table) Follow(r *owner.Request, d *owner.Decision, b Balance, k int, no
 
 // The side of the stand-in.
 
-// StandIn carries out a take, a charge or a refund on the pool of a key. The pool is a bucket under the whole limit.
-// It begins as a copy of record, which is the state of the key as this node has it. StandIn may write over record.
+// StandIn carries out a take, a charge or a refund on the pool of a key, and returns the pool as it is then.
+// The pool is a bucket under the whole limit. It begins as a copy of record, which is the state of the key as this
+// node has it. StandIn may write over record.
 // The status is Retry if the pool cannot decide. Other nodes may notice the outage up to noticeWithin later.
 //
 // Debts reach the record sooner or later, so to add the two would count tokens twice. The emptier one decides instead.
-func (t *Table) StandIn(r *owner.Request, record bucket.State, noticeWithin, now int64) (d owner.Decision) {
+func (t *Table) StandIn(r *owner.Request, record bucket.State, noticeWithin, now int64) (
+	d owner.Decision, pool bucket.State) {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
-	rule, pool := r.Policy.Rule, record
+	rule := r.Policy.Rule
+	pool = record
 	var stored keytable.Record
 	if p.pools.Get(r.Policy.Limit, r.Key, &stored) && now < stored.Expires {
 		if stored.Rule != r.Policy.Text { // the key has changed its plan, and must not get a pool for each
-			return d
+			return d, pool
 		}
 		pool = bucket.State{Updated: stored.Updated, Data: slices.Clone(stored.Data)}
 		beyondRecord := int64(rule.Tokens(pool, now) - rule.Tokens(record, now))
 		pool = rule.Charge(pool, now, beyondRecord) // a negative number charges nothing
 	} else if !t.roomForPool(r) {
-		return d
+		return d, pool
 	}
 
 	d.Status = owner.OK
@@ -118,9 +121,9 @@ func (t *Table) StandIn(r *owner.Request, record bucket.State, noticeWithin, now
 	kept := p.pools.Put(&keytable.Record{Table: r.Policy.Limit, Key: r.Key, Rule: r.Policy.Text,
 		Updated: pool.Updated, Expires: now + int64(keep), Data: pool.Data}, false)
 	if !kept {
-		return owner.Decision{}
+		return owner.Decision{}, pool
 	}
-	return d
+	return d, pool
 }
 
 // roomForPool says that a request may begin a pool. A refund has nothing to give back to a pool that does not exist.

@@ -67,7 +67,7 @@ func (k *key) available() int64 {
 func (k *key) writeOff() {
 	kept := k.grants[:0]
 	for _, g := range k.grants {
-		if k.now > g.ends && g.outstanding() > 0 {
+		if k.now > g.ends && g.outstanding() > 0 && g.holder != actingGrant {
 			g.state = writtenOff
 			k.state = k.policy.Rule.Charge(k.state, g.ends, g.rest())
 		}

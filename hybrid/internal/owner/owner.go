@@ -10,6 +10,7 @@
 //     convert.go brings it under a new policy. The key of a concurrency limit has permits instead (permit.go).
 //   - cell: a token bucket in recent use, as one number. It decides takes without a lock (cell.go).
 //   - grant: credit that one node has asked for. A recall asks for the rest back (credit.go).
+//     An acting owner keeps what it has admitted in a grant too (failover.go).
 //   - uses: tokens that a node has spent on standing credit. A receipt says which are counted (standing.go).
 //   - reserve: the half of a key that the owner keeps back for unreported uses.
 //   - reservation: a take that the record lists until it is settled (reservation.go).

@@ -60,7 +60,7 @@ type Request struct {
 
 	Body []byte // of Run
 
-	StandIn    bool       // the request is for the pool of a stand-in, and changes no record
+	StandIn    bool       // the request is for the pool of a stand-in
 	Unanswered Unanswered // for a stand-in
 
 	Once *Once // nil: the request has no idempotency key. Otherwise it has neither Credit nor Uses.

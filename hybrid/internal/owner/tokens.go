@@ -61,6 +61,7 @@ func (k *key) decide(r *Request, d *Decision) {
 		if r.At == 0 || r.dated() {
 			k.charge(r.N)
 		} else if r.N > 0 {
+			k.releaseActing(r.N)
 			k.chargeDebt(r)
 		}
 	case Refund:

@@ -1,0 +1,51 @@
+package owner
+
+import (
+	"slices"
+
+	"github.com/jatah-io/jatah/bucket"
+)
+
+// What an acting owner admits reaches the record later, as the debts of the nodes that asked. A new owner must not
+// admit the same tokens meanwhile. So the acting owner escrows them in its replica of the record, as a grant without a
+// holder. That replica becomes the record at a failover. If the owner is alive instead, its next copy overwrites it.
+
+// actingGrant is the holder of that grant. No process has this number.
+const actingGrant = 0
+
+// EscrowActing makes the record of a key hold back all tokens that the acting owner's pool lacks, until the debts
+// arrive or the time ends has come.
+func (o *Owner) EscrowActing(now int64, r *Request, pool bucket.State, ends int64) {
+	p, _ := o.Store.Lock(r.Partition, now)
+	defer p.Unlock()
+	if c := o.findCell(r.Partition, r.Hash, r.Policy.Limit, r.Key); c != nil { // a cell knows no grants
+		o.freeze(p, c)
+		o.removeCell(r.Partition, c)
+	}
+	k := o.newKey(now)
+	defer k.free()
+	if found := p.Get(r.Policy.Limit, r.Key, &k.record) && k.decode(r.Policy); found {
+		k.now = k.record.Updated // only an owner may make a record newer, because merges go by that time
+	} else {
+		k.policy = r.Policy
+	}
+	used := func(rule *bucket.Rule, s bucket.State) int64 { return rule.Limit() - rule.Remaining(s, now) }
+	tokens := max(0, used(r.Policy.Rule, pool)-used(k.policy.Rule, k.state))
+	k.grants = slices.DeleteFunc(k.grants, func(g grant) bool { return g.holder == actingGrant })
+	k.grants = append(k.grants, grant{holder: actingGrant, granted: tokens, ends: ends})
+	k.record.Table, k.record.Key, k.record.Rule = r.Policy.Limit, r.Key, k.policy.Text
+	k.record.Updated, k.record.Expires = k.now, max(k.record.Expires, ends)
+	k.record.Data = k.encode(nil)
+	if stored := p.Put(&k.record, false); stored && p.IsOpen() {
+		o.Imported(now, &k.record)
+	}
+}
+
+// releaseActing frees n tokens of that grant, because a debt has arrived.
+func (k *key) releaseActing(n int64) {
+	for i := range k.grants {
+		if g := &k.grants[i]; g.holder == actingGrant {
+			g.returned += min(n, g.rest())
+		}
+	}
+}
