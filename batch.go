@@ -83,7 +83,7 @@ func (n *Node) AppendBatch(ctx context.Context, ds []Decision, reqs []Request) [
 		case err != nil:
 			ds[index] = badDecision(l, err)
 		default:
-			if pending := l.Begin(&ds[index], r.Key, r.Cost, hybrid.InOrder); pending != nil {
+			if pending := l.Begin(ctx, &ds[index], r.Key, r.Cost, hybrid.InOrder); pending != nil {
 				waiting = append(waiting, pendingTake{index: index, limit: l, pending: pending})
 			}
 		}
@@ -124,7 +124,7 @@ func (once Idempotent) takeAll(ctx context.Context, call string, reqs []Request)
 		return rejected
 	}
 	once.mark(call, takes)
-	all := once.node.parts.Engine.BeginAll(takes)
+	all := once.node.parts.Engine.BeginAll(ctx, takes)
 	result := resultOf(all.Finish(ctx))
 	result.takes, result.all = takes, all
 	return result

@@ -56,7 +56,9 @@ func KeyPrefix(parts ...string) string { return keys.Prefix(parts...) }
 
 // DecideBy returns a context for a caller who needs an answer by a certain time. A call with this context waits for
 // owners until that time at most. Then it ends as after Config.AskTimeout: the limit's Fallback decides a take, and the
-// owner hears of a charge or a refund later. A deadline of the context would end the call with an error instead.
+// owner receives a charge later. A deadline of the context would end the call with an error instead.
+//
+// Under either kind of deadline, a take with FallbackShare gives the owner half of the time, and the backup the rest.
 //
 // DecideBy never makes a call wait longer, and does not bound how long [Limiter.Wait] waits for tokens.
 func DecideBy(ctx context.Context, at time.Time) context.Context { return hybrid.DecideBy(ctx, at) }
@@ -77,7 +79,7 @@ func (l *Limiter) Limit() Limit { return l.limit.Spec() }
 // the context's error, or ErrLimit if the Parent was removed.
 func (l *Limiter) Take(ctx context.Context, key string, cost int64) (d Decision) {
 	// Begin tells the way of a take. It writes to d, because to return a Decision would cost a tenth of the time.
-	if pending := l.limit.Begin(&d, key, cost, hybrid.Plain); pending != nil {
+	if pending := l.limit.Begin(ctx, &d, key, cost, hybrid.Plain); pending != nil {
 		return l.limit.Finish(ctx, pending)
 	}
 	return d

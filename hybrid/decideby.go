@@ -24,6 +24,21 @@ func (c *decideBy) Value(key any) any {
 // DecideBy returns a context whose requests wait for owners only until at. Then they end as after Config.AskTimeout.
 func DecideBy(ctx context.Context, at time.Time) context.Context { return &decideBy{ctx, at} }
 
+// deadlineOf returns when a caller stops waiting: at the deadline of ctx or the time of DecideBy. It is 0 for never.
+func (e *Engine) deadlineOf(ctx context.Context) int64 {
+	if e.alone() {
+		return 0
+	}
+	at, ok := ctx.Deadline()
+	if by, set := ctx.Value(decideByKey{}).(*decideBy); set && (!ok || by.at.Before(at)) {
+		at, ok = by.at, true
+	}
+	if !ok {
+		return 0
+	}
+	return e.Now() + int64(min(max(0, time.Until(at)), time.Hour)) // the bounds prevent an overflow
+}
+
 // overdue returns a channel that gets one value at the time of DecideBy. Without such a time it is nil.
 func overdue(ctx context.Context) <-chan time.Time {
 	by, ok := ctx.Value(decideByKey{}).(*decideBy)

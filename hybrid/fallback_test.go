@@ -35,7 +35,7 @@ func TestSilentOwner(t *testing.T) {
 		w, n := outage(t, slow(5).in(Hybrid, f), 0)
 		for range 20 {
 			var d Decision
-			p := n.limit.Begin(&d, "k", 1, Plain)
+			p := n.limit.Begin(context.Background(), &d, "k", 1, Plain)
 			if p != nil || want != (Decision{OK: d.OK, Source: d.Source, RetryAfter: d.RetryAfter, Err: d.Err}) {
 				t.Fatalf("%v: %+v", f, d)
 			}

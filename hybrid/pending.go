@@ -47,6 +47,9 @@ func (r *request) ask(now int64, then func(*request)) *sentRequest {
 	if waitsLong {
 		s.ask.Until = now + e.values.maxWait()
 	}
+	if r.deadline != 0 && r.pooled() && !r.def.Split { // the other half is for the acting owner
+		s.ask.Latest = now + (r.deadline-now)/2
+	}
 	if started := e.asks.Start(&s.ask, now); !started {
 		r.countIn(&e.stats.silent)
 		return nil

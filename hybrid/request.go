@@ -35,6 +35,7 @@ type request struct {
 	returning  bool          // it gives credit back, and the owner may be waiting for that
 	owed       bool          // the tokens are a debt
 	answer     owner.Decision
+	deadline int64 // when the caller of a take stops waiting; 0: never
 	began      int64 // when the owner was first asked; 0: never
 	sent       int64 // when the owner was asked for the answer
 	at         int64 // when the answer was decided

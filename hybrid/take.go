@@ -38,17 +38,18 @@ const (
 // Take decides a request of the given cost, in tokens, for one key. Cost 0 only checks the key.
 // It may wait for the owner, usually up to Config.AskTimeout.
 func (l *Limit) Take(ctx context.Context, key string, cost int64) (d Decision) {
-	if p := l.Begin(&d, key, cost, Plain); p != nil {
+	if p := l.Begin(ctx, &d, key, cost, Plain); p != nil {
 		return l.Finish(ctx, p)
 	}
 	return d
 }
 
 // Begin is the way of every take. It never waits for another node, so a caller can begin many takes at once.
-// Begin returns nil if it has written the decision to d, which must be zero. Otherwise pass the result to Finish.
+// Begin returns nil if it has written the decision to d, which must be zero. Otherwise pass the result to Finish,
+// with the same ctx. The owner gets half of the time that ctx leaves, so that an acting owner can still answer.
 //
 // An ordinary take ends at step 4 or 5, without a lock and without an allocation.
-func (l *Limit) Begin(d *Decision, key string, cost int64, purpose Purpose) *Pending {
+func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, purpose Purpose) *Pending {
 	// 1. Check the key. A throttle has the keys of the Redis port, which may be empty.
 	if err := CheckKey(key); err != nil && l.Current().Name != ThrottleLimit {
 		*d = Decision{Mode: l.Current().Mode, Err: err}
@@ -57,7 +58,7 @@ func (l *Limit) Begin(d *Decision, key string, cost int64, purpose Purpose) *Pen
 
 	// 2. Under a parent, all limits of the chain are charged, or none. That is a take-all.
 	if l.hasParent() {
-		all := l.e.BeginAll([]Take{{Limit: l, Key: key, Cost: cost, Purpose: purpose}})
+		all := l.e.BeginAll(ctx, []Take{{Limit: l, Key: key, Cost: cost, Purpose: purpose}})
 		return all.asPending()
 	}
 
@@ -110,6 +111,7 @@ func (l *Limit) Begin(d *Decision, key string, cost int64, purpose Purpose) *Pen
 	var r request
 	r.ruling = ruled
 	r.purpose = purpose
+	r.deadline = e.deadlineOf(ctx)
 	r.Hash, r.Partition = hash, partition
 	if r.initPlaced(def, key, owner.Take, cost) {
 		if sent := r.start(now, nil); sent != nil {

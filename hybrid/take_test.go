@@ -191,7 +191,7 @@ func TestACanceledTakeCostsNothing(t *testing.T) {
 func TestCloseEndsWhatWaits(t *testing.T) {
 	_, a, _ := threeUsers(t, lending())
 	a.borrow()
-	waiting := a.l.Begin(new(Decision), a.neighbours(1)[0].key, 1, Plain)
+	waiting := a.l.Begin(context.Background(), new(Decision), a.neighbours(1)[0].key, 1, Plain)
 	a.e.Close()
 	a.e.Close()
 	_, peek := a.l.Peek(a.ctx(), a.key)
@@ -212,7 +212,7 @@ func TestLocalDecisionsAllocateNothing(t *testing.T) {
 			if !ok || u.w.spec.Mode != Strict {
 				n := testing.AllocsPerRun(100, func() {
 					var d Decision
-					if p := u.l.Begin(&d, u.key, 1, Plain); p != nil || d.OK != ok {
+					if p := u.l.Begin(context.Background(), &d, u.key, 1, Plain); p != nil || d.OK != ok {
 						t.Fatalf("not decided locally as %v: %+v", ok, d)
 					}
 				})

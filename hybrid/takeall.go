@@ -90,12 +90,16 @@ func (p *part) refused() bool { return p.decided && !p.result.OK && !p.advisory(
 // TakeAll decides several requests together: all are charged or none, also when their keys have different owners.
 // The parents of a limit are part of it. It waits like [Limit.Take], for all owners at once.
 func (e *Engine) TakeAll(ctx context.Context, takes []Take) AllDecision {
-	return e.BeginAll(takes).Finish(ctx)
+	return e.BeginAll(ctx, takes).Finish(ctx)
 }
 
 // BeginAll starts a TakeAll. The same limit and key twice count as the sum.
-func (e *Engine) BeginAll(takes []Take) *All {
+func (e *Engine) BeginAll(ctx context.Context, takes []Take) *All {
 	x := e.newAll(takes)
+	deadline := e.deadlineOf(ctx)
+	for _, p := range x.order {
+		p.deadline = deadline
+	}
 	x.begin()
 	return x
 }

@@ -24,7 +24,7 @@ func (w *world) storm(perSecond, until int64) {
 		take := Take{Limit: n.limit, Key: w.keys[i], Cost: 1 + w.rng.Int64N(3)}
 		takes, twins = append(takes, take), append(twins, n.offer(take.Key, take.Cost))
 	}
-	x := n.e.BeginAll(takes)
+	x := n.e.BeginAll(context.Background(), takes)
 	n.finish(x, func(all AllDecision) {
 		for i, d := range all.Decisions {
 			if all.Err != nil || d.OK && !all.OK { // this key is not to blame

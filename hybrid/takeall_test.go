@@ -77,7 +77,7 @@ func TestTakeAllIsNeverChargedInPart(t *testing.T) {
 			for _, k := range w.rng.Perm(5)[:2+w.rng.IntN(2)] {
 				takes = append(takes, n.user(w.keys[k]).wants(1+w.rng.Int64N(3)))
 			}
-			begun[n.e.BeginAll(takes)] = takes
+			begun[n.e.BeginAll(context.Background(), takes)] = takes
 			n.settle()
 			w.sleep(w.uniform(2 * ms))
 		}

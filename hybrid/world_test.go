@@ -369,7 +369,7 @@ func (n *simNode) ownerOf(limit, key string) string {
 // begin is Limit.Take with a callback.
 func (n *simNode) begin(l *Limit, key string, cost int64, then func(Decision)) {
 	var d Decision
-	p := l.Begin(&d, key, cost, Plain)
+	p := l.Begin(context.Background(), &d, key, cost, Plain)
 	if p == nil {
 		then(d)
 	} else {

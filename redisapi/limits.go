@@ -79,7 +79,7 @@ func (c *conn) throttle(args [][]byte) {
 		d.RetryAfter = bucket.Never
 	} else {
 		c.server.values.WaitForStart()
-		if pending := limit.Begin(&d, key, t.quantity, hybrid.Plain); pending != nil {
+		if pending := limit.Begin(context.Background(), &d, key, t.quantity, hybrid.Plain); pending != nil {
 			g := gap{at: len(c.out.Buf), slot: slot, keyHash: hashOf(key), limit: limit, pending: pending, burst: t.burst}
 			p.gaps = append(p.gaps, g)
 			return

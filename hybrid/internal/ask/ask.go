@@ -49,6 +49,7 @@ type Ask struct {
 	Pooled  bool          // a stand-in may decide it after the timeout; see answerIsNear
 	Lasting bool          // once sent, it waits for busyTimeouts, unless the owner changes or falls silent
 	Until   int64         // if set, the ask waits until then, also without an owner that answers; see afterHandOffs
+	Latest  int64         // if set, the ask times out then at the latest, whatever else would prolong it
 
 	Began         int64 // when Start was called
 	Sent, Decided int64 // of the last attempt
@@ -125,7 +126,7 @@ func (c *Client) Start(a *Ask, now int64) bool {
 	if a.retryAt == 0 {
 		calls = c.pack(calls, a.lane, now)
 	}
-	c.pollBy(now + min(pollEvery, c.cfg.Timeout))
+	c.pollBy(min(now+min(pollEvery, c.cfg.Timeout), a.endsAt()))
 	c.mu.Unlock()
 	c.send(calls)
 	return true
@@ -170,6 +171,9 @@ func (c *Client) remove(a *Ask) {
 }
 
 func (a *Ask) timedOut() bool { return a.index < 0 }
+
+// endsAt returns when the ask times out, unless its deadline is prolonged.
+func (a *Ask) endsAt() int64 { return min(a.deadline, cmp.Or(a.Latest, a.deadline)) }
 
 // owner returns the present owner of an ask's key, or nil.
 func (c *Client) owner(a *Ask) *members.Peer {
@@ -218,7 +222,7 @@ func (c *Client) Poll(now int64) (next int64) {
 			a.prolonged = true
 		}
 		if waits := c.keepsWaiting(a, now); waits {
-			next = min(next, a.deadline, cmp.Or(a.retryAt, next))
+			next = min(next, a.endsAt(), cmp.Or(a.retryAt, next))
 			i++
 			continue
 		}
@@ -279,7 +283,7 @@ func (c *Client) keepsWaiting(a *Ask, now int64) bool {
 	}
 	inLane := a.retryAt == 0
 	switch {
-	case c.closed || now >= a.deadline:
+	case c.closed || now >= a.endsAt():
 		return false
 	case inLane && a.Until != 0 && c.mayHearOf(a):
 		return true

@@ -144,7 +144,7 @@ func (qs *Queues) Admit(ctx context.Context, key string, cost int64, chain *[]hy
 // begin asks the limiter without waiting for another node.
 func (qs *Queues) begin(ctx context.Context, key string, cost int64,
 	chain *[]hybrid.Receipt) (d hybrid.Decision, p *hybrid.Pending) {
-	p = qs.limit.Begin(&d, key, cost, hybrid.Plain)
+	p = qs.limit.Begin(ctx, &d, key, cost, hybrid.Plain)
 	if p == nil || !p.HasReceipts() {
 		return d, p
 	}
