@@ -1,6 +1,8 @@
 package hybrid
 
 import (
+	"time"
+
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -29,15 +31,23 @@ func (l *Limit) splits(s *compiledSpec) bool {
 }
 
 // followMembers defines anew the limits for which a new member table has changed the answer of splits.
-func (e *Engine) followMembers() {
+// It returns when it wants to be called again, or 0.
+func (e *Engine) followMembers(now int64) (next int64) {
 	since := e.members.Routes().Since
-	if before := e.followed.Swap(since); before == since {
-		return
+	if e.followed.Load() == since {
+		return 0
 	}
-	e.inline.mu.Lock()
+	// A large definition takes long, and the poll must go on expiring timeouts meanwhile.
+	retryAt := now + int64(time.Millisecond)
+	if !e.inline.mu.TryLock() {
+		return retryAt
+	}
 	defer e.inline.mu.Unlock()
-	e.defining.Lock()
+	if !e.defining.TryLock() {
+		return retryAt
+	}
 	defer e.defining.Unlock()
+	e.followed.Store(since)
 	for _, l := range e.limits.Range {
 		l.followMembers()
 		if t := l.plans.Load(); t != nil {
@@ -56,6 +66,7 @@ func (e *Engine) followMembers() {
 			l.followMembers()
 		}
 	}
+	return 0
 }
 
 func (l *Limit) followMembers() {

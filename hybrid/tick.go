@@ -60,13 +60,13 @@ func (e *Engine) noticePause(now int64) {
 func (e *Engine) poll(now int64) int64 {
 	copies := e.owner.Store.MoveCopies(now)
 	e.members.Poll()
-	e.followMembers()
+	limits := e.followMembers(now)
 	records := e.owner.Store.Flush(now)
 	e.standing.Poll(now)
 	survey := e.survey(now)
 	e.payDebts(now)
 	asks := e.asks.Poll(now)
-	return earliest(records, copies, survey, asks)
+	return earliest(records, copies, limits, survey, asks)
 }
 
 // earliest returns the earliest of some times. 0 means never.

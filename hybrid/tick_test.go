@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"context"
 	"fmt"
 	"testing"
 
@@ -61,5 +62,19 @@ func BenchmarkTickAtRest(b *testing.B) {
 			b.ReportMetric(float64(b.Elapsed())/float64(w.messages), "ns/packet")
 			b.ReportMetric(float64(w.messages)/float64(b.N*nodes), "packets/node")
 		})
+	}
+}
+
+// A large definition holds Engine.defining for long. Requests must time out meanwhile.
+func TestPollDoesNotWaitForADefinition(t *testing.T) {
+	w := quiet(t, 3, 0, slow(2).in(Split, FallbackShare))
+	n := w.nodes[0]
+	n.e.defining.Lock()
+	w.nodes[2].kill()
+	w.sleep(2 * sec) // one goroutine runs the whole world, so a poll that waits would never return
+	n.e.defining.Unlock()
+	w.sleep(tick)
+	if !n.limit.def.Load().Split {
+		t.Error("two nodes do not split a burst of 2")
 	}
 }
