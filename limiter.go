@@ -157,8 +157,8 @@ func (l *Limiter) Peek(ctx context.Context, key string) (State, error) {
 // Refund gives n tokens back to a key and its parents, never above the burst, and leaves the key's plan as it is. An
 // owner that is known to be unavailable is told later. The Decision describes the key afterwards.
 //
-// A refund is applied at most once. If the owner fails while the refund is on its way, Decision.Err is ErrUnreachable
-// and the outcome is unknown. To retry safely, make the refund through [Node.Idempotent].
+// A refund is applied at most once. If the owner does not answer it in time, Decision.Err is ErrUnreachable: the refund
+// will probably count, but may be lost. To retry safely, make the refund through [Node.Idempotent].
 //
 // Refund does not know when the tokens were taken, and frees no place in a queue while others wait. Use
 // [Limiter.Settle] to undo one particular take.

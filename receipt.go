@@ -22,7 +22,6 @@ type Receipt struct {
 	knowsChain bool             // false if a caller has filled the receipt in
 }
 
-
 // oldestTake bounds the age of a take. A larger age could overflow at the owner, and the take would seem new.
 const oldestTake = Never / 2
 

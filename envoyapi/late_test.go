@@ -2,7 +2,10 @@ package envoyapi_test
 
 import (
 	"context"
+	"fmt"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -88,4 +91,49 @@ func TestACallWithoutADeadlineDoesNotWaitLongInAQueue(t *testing.T) {
 			t.Errorf("%v, %v after %v", response, err, took)
 		}
 	})
+}
+
+// The key was exhausted seconds ago, and its backup knows that. Envoy's default timeout must leave time to ask the
+// backup. Otherwise each node would admit its share, which is at least one request of any cost.
+func TestACrashGivesAnExhaustedKeyNothing(t *testing.T) {
+	for _, c := range []struct {
+		nodes, count int
+		unit         string
+		hits         int
+	}{{10, 5, "hour", 1}, {10, 1000, "day", 1}, {10, 1000, "day", 1000}, {30, 1000, "day", 1000}} {
+		synctest.Test(t, func(t *testing.T) {
+			const file = "domain: shop\ndescriptors: [{key: user, rate_limit: {unit: %s, requests_per_unit: %d}}]"
+			set, err := rules.Parse(rules.File{Name: "shop.yaml", Data: fmt.Appendf(nil, file, c.unit, c.count)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			cluster := testnode.StartCluster(t, c.nodes, jatah.Config{Limits: set.Limits()})
+			cluster.Net.Set(simnet.Conditions{DelayMin: 250 * time.Microsecond, DelayMax: 500 * time.Microsecond})
+			var servers []*envoyapi.Server
+			for _, node := range cluster.Nodes() {
+				servers = append(servers, envoyapi.New(node, envoyapi.Config{Rules: set}))
+			}
+			passes := func(s *envoyapi.Server, key string, hits int) bool {
+				answer, _ := askAsEnvoy(t, s, callOf(fmt.Sprintf("user=%s+%d", key, hits)))
+				return answer.GetOverallCode() == rlsv3.RateLimitResponse_OK
+			}
+			key := ownedBy(t, cluster.Node(c.nodes), "envoy:shop:user:"+c.unit)
+			passes(servers[c.nodes-1], key, c.count)
+			time.Sleep(time.Second)
+			cluster.Crash(c.nodes)
+
+			var passed atomic.Int64
+			var calls sync.WaitGroup
+			for i := range 100 * (c.nodes - 1) {
+				calls.Go(func() {
+					if passes(servers[i%(c.nodes-1)], key, c.hits) {
+						passed.Add(int64(c.hits))
+					}
+				})
+			}
+			if calls.Wait(); passed.Load() > 0 {
+				t.Errorf("%+v: %d more tokens passed, want 0", c, passed.Load())
+			}
+		})
+	}
 }

@@ -96,7 +96,10 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 		return &problem{slug: "idempotency-key-reused", status: http.StatusUnprocessableEntity,
 			field: "Idempotency-Key",
 			detail: "This Idempotency-Key was used within the last minute for another request " +
-				"with this limit and key; use a new key for a new request."}
+				"with this limit and key, or for a reservation that is committed; use a new key for a new request."}
+	case errors.Is(err, jatah.ErrUnreachable):
+		return undecided("The owner of the key did not answer, so the call may or may not have been applied. " +
+			"Only a call with an Idempotency-Key is safe to retry.")
 	case errors.Is(err, errs.ErrNoMemoRoom):
 		p := undecided("There is no room to remember another Idempotency-Key, so nothing was counted. " +
 			"Only a charge or a refund under a parent may have counted in part. " +

@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"errors"
 	"math"
 	"testing"
 	"time"
@@ -164,4 +165,17 @@ func TestChargesAndRefundsOutliveTheOwnerThatTheyWereSentTo(t *testing.T) {
 	b.charge(5)
 	a.w.sleep(2 * sec)
 	a.has(65)
+}
+
+// The owner carries out a refund and copies the record to its backup, but the reply is lost. Then the owner dies.
+func TestARefundWhoseReplyIsLostCountsOnce(t *testing.T) {
+	home, a, _ := threeUsers(t, slow(100))
+	a.passes(50)
+	a.w.lose = func(from, to *simNode, kind byte) bool { return from == home.simNode && kind == ask.Kind }
+	d := a.l.Refund(a.ctx(), a.key, 20)
+	a.check(!d.OK && errors.Is(d.Err, ErrUnreachable), "a refund without an answer reports %+v", d)
+	a.w.sleep(2 * tick)
+	home.kill()
+	a.w.sleep(2 * sec)
+	a.has(70)
 }

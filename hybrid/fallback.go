@@ -15,7 +15,7 @@ import (
 // It cannot tell a dead host from a cut, and hosts die more often than links.
 const pairPatience = int64(3 * time.Second)
 
-var errRefundUnknown = fmt.Errorf("%w; the refund may have been applied, so do not repeat it", ErrUnreachable)
+var errRefundUnknown = fmt.Errorf("%w; the refund will probably count, so do not repeat it", ErrUnreachable)
 
 // fallBack decides a request without its owner.
 func (r *request) fallBack(now int64) {
@@ -58,7 +58,7 @@ func (r *request) failUndecided() {
 }
 
 // tellLater accepts a charge, a refund or a release, and keeps it as a debt for the owner.
-// A refund that the owner may have carried out is never sent again, so its caller gets an error instead.
+// A refund that the owner may have carried out can still get lost (see resendRefund), so its caller gets an error.
 func (r *request) tellLater(now int64) {
 	e := r.limit.e
 	r.result.OK = true

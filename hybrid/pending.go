@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"sync"
@@ -157,6 +158,9 @@ func (s *sentRequest) end(r *request, now int64) {
 func (s *sentRequest) Answered(d *owner.Decision, now int64) {
 	e := s.limit.e
 	s.learn(d, s.ask.Sent, now)
+	if s.Op == owner.Refund && d.Status == owner.Unknown {
+		s.resendRefund(now)
+	}
 	if s.worthRepeating(d.Status) {
 		if repeated := e.asks.Again(&s.ask, now); repeated {
 			return
@@ -191,6 +195,19 @@ func (s *sentRequest) Answered(d *owner.Decision, now int64) {
 		}
 	}
 	s.end(r, now)
+}
+
+// resendRefund passes a refund that got no answer on to the next owner, which drops it if its record may include it.
+func (s *sentRequest) resendRefund(now int64) {
+	e, former := s.limit.e, s.ask.Awaited()
+	if s.Once != nil || former == e.members.Routes().Owners[s.Partition] {
+		return
+	}
+	next := s.Request
+	next.Force = true
+	next.FirstSent = cmp.Or(s.FirstSent, s.ask.Sent-e.members.Farthest.Load()) // its age arrives a round trip too short
+	e.fallback.Owe(next, now)
+	e.loops.wake()
 }
 
 // worthRepeating says that an attempt has decided nothing, and that the request still waits.

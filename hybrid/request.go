@@ -35,7 +35,7 @@ type request struct {
 	returning  bool          // it gives credit back, and the owner may be waiting for that
 	owed       bool          // the tokens are a debt
 	answer     owner.Decision
-	deadline int64 // when the caller of a take stops waiting; 0: never
+	deadline   int64 // when the caller of a take stops waiting; 0: never
 	began      int64 // when the owner was first asked; 0: never
 	sent       int64 // when the owner was asked for the answer
 	at         int64 // when the answer was decided
@@ -206,7 +206,7 @@ func (r *request) takeStanding(now int64) bool {
 
 // cancelUnsent completes a refund without the owner, if this node has not reported that much usage of the key yet.
 func (r *request) cancelUnsent(now int64) bool {
-	if r.Op != owner.Refund || r.Once != nil || r.N == 0 {
+	if r.Op != owner.Refund || r.Once != nil || r.FirstSent != 0 {
 		return false
 	}
 	balance, ok := r.limit.e.standing.Cancel(&r.Request, now)

@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/ask"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // spy stands between an engine and its network. It sees asks and news of permits.
@@ -175,4 +177,30 @@ func FuzzReply(f *testing.F) {
 		d := a.try(2)
 		a.check(d.Remaining >= 0 && d.Remaining <= 900 && d.RetryAfter >= 0, "%+v", d)
 	})
+}
+
+// The owner voids a whole reply if the partition of a reservation moves. A take in it would be charged twice.
+func TestTakesShareNoMessageWithReservations(t *testing.T) {
+	_, a, _ := threeUsers(t, slow(100).in(Strict, FallbackWait))
+	seen := a.spy()
+	for i := range 10 { // the first two leave at once, and the others gather
+		a.take(a.key, 1, func(Decision) {})
+		var r request
+		r.init(a.l, a.key, owner.Reserve, 1)
+		r.Reservation, r.TTL = uint64(1+i), time.Minute
+		r.start(a.e.Now(), func(*request) {})
+	}
+	a.w.sleep(tick)
+	a.has(80)
+	for _, msg := range seen.sent {
+		var in wire.Reader
+		if in.Reset(msg); in.Uint() != ask.Kind {
+			continue
+		}
+		ops := map[owner.Op]int{}
+		ask.Read(&in, new(wire.Writer), a.e.members, a.e.Now(), func(r *owner.Request, _ *owner.Decision, _ int64) {
+			ops[r.Op]++
+		})
+		a.check(ops[owner.Take] == 0 || ops[owner.Reserve] == 0, "one message has these operations: %v", ops)
+	}
 }

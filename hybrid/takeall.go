@@ -436,4 +436,3 @@ func (p *part) refunded(r *request) {
 		p.result = r.result
 	}
 }
-

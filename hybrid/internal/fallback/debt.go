@@ -123,7 +123,7 @@ func (t *Table) Owe(r owner.Request, now int64) bool {
 	}
 	// The owner need not hear of a refund if the take is still in the debt.
 	takenSinceDebt := r.At == 0 || r.At >= owing.since
-	if r.Op == owner.Refund && takenSinceDebt {
+	if r.Op == owner.Refund && takenSinceDebt && r.FirstSent == 0 {
 		if canceled := owing.cancel(&r, true, now); canceled {
 			return true
 		}
@@ -168,7 +168,6 @@ func (owing *debt) cancel(r *owner.Request, unused bool, now int64) bool {
 	}
 	return true
 }
-
 
 // Wait returns how long the tokens of r must be waited for because of this node's debt alone.
 func (t *Table) Wait(r *owner.Request, now int64) time.Duration {

@@ -43,7 +43,6 @@ func (k *key) convert(to *Policy) {
 	k.recallAll() // the new policy may allow less than nodes hold
 }
 
-
 // peekedUnderAmounts says that a request only asks how the key would stand under the other amounts that it brings.
 func (k *key) peekedUnderAmounts(r *Request) bool {
 	return r.Op == Peek && HasAmounts(r.Policy.Plan) && r.Policy.Plan != k.policy.Plan

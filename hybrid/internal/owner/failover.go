@@ -49,3 +49,12 @@ func (k *key) releaseActing(n int64) {
 		}
 	}
 }
+
+// mayInclude says that a former owner may have carried out a refund that is sent again: that owner has changed the
+// record since the refund first left. epoch is that of the present owner.
+func (k *key) mayInclude(r *Request, epoch uint32) bool {
+	if r.FirstSent == 0 {
+		return false
+	}
+	return slices.ContainsFunc(k.versions, func(v version) bool { return v.epoch != epoch && v.at >= r.FirstSent })
+}

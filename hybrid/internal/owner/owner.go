@@ -73,7 +73,7 @@ type Owner struct {
 	survey   survey
 	refusals []refusals // by partition, under its lock; nil if no other node asks
 
-	countTwice   [][]string // memos that wait for the record of their key; by partition, under its lock
+	countTwice [][]string // memos that wait for the record of their key; by partition, under its lock
 }
 
 // New returns an owner with an empty store.
@@ -127,6 +127,9 @@ func (o *Owner) carryOut(p *replica.Partition, now int64, r *Request, d *Decisio
 		now = o.freeze(p, cell)
 	}
 	k := o.load(p, now, r)
+	if k.mayInclude(r, p.Epoch()) {
+		r.N = 0
+	}
 	if lost {
 		k.noCreditUntil = k.now + 1 // no credit either
 	}
@@ -268,21 +271,18 @@ func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 	}
 	// After an override, only the next use tells the plan of the key. A peek must not store its guess.
 	guessesPlan := r.Op == Peek && hadOverride && !IsOverride(to.Plan)
-	onlyLooks := r.Op == Check || guessesPlan
-	if onlyLooks && r.Credit.ID == 0 { // a mere look must not store the conversion
+	if guessesPlan && r.Credit.ID == 0 {
 		k.changed, k.recalls = false, nil
 	}
 	return k
 }
 
-// setsPlan says that a request uses its key, so that the key comes under the request's plan.
+// setsPlan says that the key comes under the request's plan. A correction or a debt may arrive after the key has
+// changed its plan, so neither does that.
 func (r *Request) setsPlan() bool {
 	switch r.Op {
-	case Take, Check, Refund, Reserve, Acquire:
+	case Take, Check, Reserve, Acquire:
 		return true
-	case Charge:
-		emptyDebt := r.At != 0 && r.N <= 0 // it only asks whether the owner is back
-		return !emptyDebt
 	}
 	return false
 }

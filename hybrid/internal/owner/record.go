@@ -42,7 +42,9 @@ const versionBase = maxVersions + 1
 
 func (l lengths) pack() int64 { return l.grants*versionBase + l.versions }
 
-func unpackLengths(n int64) lengths { return lengths{versions: n % versionBase, grants: n / versionBase} }
+func unpackLengths(n int64) lengths {
+	return lengths{versions: n % versionBase, grants: n / versionBase}
+}
 
 // encode appends the data of the key's record, as of k.now.
 func (k *key) encode(b []byte) []byte {
@@ -275,7 +277,6 @@ func (in *headReader) version(dropped bool) version {
 	}
 	return v
 }
-
 
 func (in *headReader) grant() grant {
 	g := grant{

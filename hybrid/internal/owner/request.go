@@ -51,6 +51,9 @@ type Request struct {
 	Reset time.Duration // Refund: Decision.ResetAfter of the take. Charge: see Date
 	Debt  bucket.State  // Charge: the key's state if nobody else had used it
 
+	// FirstSent is when a Refund left for a former owner that never answered. It is 0 in all other requests.
+	FirstSent int64
+
 	Reservation uint64        // of Reserve and Settle: a random id, chosen by the node that reserves
 	TTL         time.Duration // of Reserve; at most MaxTTL
 	Seal        uint64        // of Settle: Decision.Seal of the Reserve
@@ -186,6 +189,7 @@ const (
 	flagUses
 	flagOnce
 	flagStandIn
+	flagResent
 )
 
 // The head of a decision has three flags, and the Status above them.
@@ -209,7 +213,7 @@ func (r *Request) Write(w *wire.Writer, now int64) {
 	w.Uint(uint64(r.Op))
 	w.Uint(flag(flagForce, r.Force) | flag(flagBound, r.Bound) | flag(flagCredit, r.Credit.ID != 0) |
 		flag(flagAt, r.At != 0) | flag(flagPermit, r.Permit != 0) | flag(flagUses, r.Uses.Account != 0) |
-		flag(flagOnce, r.Once != nil) | flag(flagStandIn, r.StandIn))
+		flag(flagOnce, r.Once != nil) | flag(flagStandIn, r.StandIn) | flag(flagResent, r.FirstSent != 0))
 	w.String(r.Key)
 	w.Int(r.N)
 	if c := &r.Credit; c.ID != 0 {
@@ -246,6 +250,9 @@ func (r *Request) Write(w *wire.Writer, now int64) {
 	if r.StandIn {
 		w.Int(r.Unanswered.Tokens)
 		w.Int(max(0, now-r.Unanswered.Since))
+	}
+	if r.FirstSent != 0 {
+		w.Int(max(0, now-r.FirstSent))
 	}
 }
 
@@ -304,6 +311,9 @@ func (r *Request) Read(in *wire.Reader, sent int64) {
 		r.StandIn = true
 		r.Unanswered.Tokens = natural(in)
 		r.Unanswered.Since = sent - natural(in)
+	}
+	if flags&flagResent != 0 {
+		r.FirstSent = max(1, sent-natural(in))
 	}
 }
 

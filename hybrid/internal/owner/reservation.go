@@ -41,7 +41,7 @@ type reservations struct {
 	secrets   []secret // the last one makes new seals
 	keptUntil int64    // all of this can go then
 	open      []reservation
-	ended []endedReservation
+	ended     []endedReservation
 }
 
 // reservation is an open reservation. The list is in the order of end.
@@ -68,7 +68,6 @@ func (rs *reservations) forgetReservations() {
 
 func (rs *reservations) hasReservations() bool { return len(rs.secrets) > 0 }
 
-
 // findOpen returns the place of an open reservation, or -1.
 func (rs *reservations) findOpen(seal uint64) int {
 	return slices.IndexFunc(rs.open, func(x reservation) bool { return x.seal == seal })
@@ -78,7 +77,6 @@ func (rs *reservations) findOpen(seal uint64) int {
 func (rs *reservations) findEnded(seal uint64) int {
 	return slices.IndexFunc(rs.ended, func(x endedReservation) bool { return x.seal == seal })
 }
-
 
 func (rs *reservations) insert(x reservation) {
 	i := sort.Search(len(rs.open), func(i int) bool { return rs.open[i].end > x.end })

@@ -2,6 +2,7 @@ package owner
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
@@ -162,19 +163,23 @@ func (r *Request) Expired(now int64) bool { return r.dated() && r.Policy.Rule.Re
 // chargeDebt counts what a node has let in without the owner. Tokens that would have refilled by now are left out.
 // Otherwise a user within the limit would pay for a long outage all at once, and be refused.
 func (k *key) chargeDebt(r *Request) {
-	rule, before := k.policy.Rule, k.remaining()
+	rule, before, debt := k.policy.Rule, k.remaining(), r.Debt
+	if r.Policy.Text != k.policy.Text { // the key has another plan by now
+		debt.Data = slices.Clone(debt.Data)
+		debt = rule.Convert(debt, k.now, r.Policy.Rule, true)
+	}
 	if rule.Reset(k.state, k.now) == 0 {
 		k.noteFull(k.record.Expires, k.now)
 	}
 	// Refill can have gone unused only until the key was last full.
 	unused := time.Duration(max(0, k.fullAt-r.At)).Seconds() * rule.PerSecond()
 	due := float64(r.N) - unused
-	dueAtLeast := float64(rule.Limit() - rule.Remaining(r.Debt, k.now)) // if nobody else had used the key
+	dueAtLeast := float64(rule.Limit() - rule.Remaining(debt, k.now)) // if nobody else had used the key
 	if rule.Linear() && due >= dueAtLeast {
 		k.charge(r.N - int64(unused))
 		return
 	}
-	k.state = rule.Add(k.state, r.Debt, k.now, r.N)
+	k.state = rule.Add(k.state, debt, k.now, r.N)
 	k.spent += before - k.remaining()
 	k.changed = true
 }

@@ -1,0 +1,95 @@
+package clustertest
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+)
+
+var dailyBudget = jatah.Limit{Name: "api", Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(1000), Calendar: "day"}
+
+func wantTokensLeft(t *testing.T, l *jatah.Limiter, when string, want int64) {
+	t.Helper()
+	if s, err := l.Peek(t.Context(), "k"); err != nil || s.Remaining != want {
+		t.Errorf("%s: %d tokens are left (%v), want %d", when, s.Remaining, err, want)
+	}
+}
+
+// A timeout handler cancels a reservation, and the work finishes anyway. Its real cost must count.
+func TestACommitAfterACancelCharges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		api := testnode.Limit(t, testnode.Start(t, jatah.Config{}), dailyBudget)
+		r, _ := api.Reserve(t.Context(), "k", 400, time.Minute)
+		r.Cancel(t.Context())
+		first, retry := r.Commit(t.Context(), 150), r.Commit(t.Context(), 150)
+		if first.Err != nil || first.Repeated || !retry.Repeated {
+			t.Errorf("the commit gave %+v, and its retry %+v", first, retry)
+		}
+		wantTokensLeft(t, api, "after the commit", 850)
+	})
+}
+
+func TestARetriedReserveNeverReportsAnEndedHold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := lanCluster(t, 3, 0, dailyBudget)
+		api, _ := c.Node(1).Lookup("api")
+		reserve := func(node int) (jatah.Reservation, jatah.Result) {
+			reqs := []jatah.Request{{Limit: "api", Key: "k", Cost: 400}}
+			return c.Node(node).Idempotent("", "job-1").Reserve(t.Context(), 5*time.Second, reqs)
+		}
+		r, _ := reserve(1)
+		r.Cancel(t.Context())
+		reserve(2)
+		wantTokensLeft(t, api, "retried after a cancel", 600)
+		time.Sleep(6 * time.Second)
+		r, _ = reserve(3)
+		wantTokensLeft(t, api, "retried after the ttl", 600)
+		r.Commit(t.Context(), 150)
+		if _, result := reserve(1); !errors.Is(result.Err, jatah.ErrKeyReused) {
+			t.Errorf("retried after the commit: %+v", result)
+		}
+		wantTokensLeft(t, api, "retried after the commit", 850)
+	})
+}
+
+// A correction comes under the plan of its take. If it moved the key back to that plan, the key would refill at the
+// old rate, and a customer within the new limit would be denied.
+func TestALateCorrectionDoesNotUndoAnUpgrade(t *testing.T) {
+	limit := jatah.Limit{Name: "api", Rate: jatah.PerMinute(100),
+		Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerMinute(1000)}}}
+	for _, actual := range []int64{5, 15} {
+		synctest.Test(t, func(t *testing.T) {
+			free := testnode.Limit(t, testnode.Start(t, jatah.Config{}), limit)
+			pro, _ := free.Plan("pro")
+			d := free.Take(t.Context(), "k", 10)
+			time.Sleep(time.Second)
+			pro.Take(t.Context(), "k", 900)
+			free.Settle(t.Context(), jatah.Receipt{Key: "k", Cost: 10, Decision: d}, actual, time.Second)
+			time.Sleep(2 * time.Minute)
+			if d := pro.Take(t.Context(), "k", 1000); !d.OK {
+				t.Errorf("after a correction to %d and two idle minutes: %v", actual, d)
+			}
+		})
+	}
+}
+
+// A caller that checks first and charges afterwards makes no take with a cost. So the check must set the plan.
+func TestACheckSetsThePlanForTheCharges(t *testing.T) {
+	limit := jatah.Limit{Name: "api", Rate: jatah.PerMinute(100),
+		Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerMinute(1000)}}}
+	synctest.Test(t, func(t *testing.T) {
+		free := testnode.Limit(t, testnode.Start(t, jatah.Config{}), limit)
+		pro, _ := free.Plan("pro")
+		free.Take(t.Context(), "k", 50)
+		pro.Take(t.Context(), "k", 0)
+		pro.Charge(t.Context(), "k", 900)
+		time.Sleep(time.Minute)
+		if d := pro.Take(t.Context(), "k", 1000); !d.OK {
+			t.Errorf("after an idle minute: %v", d)
+		}
+	})
+}

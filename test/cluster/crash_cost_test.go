@@ -1,0 +1,148 @@
+package clustertest
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+)
+
+// lanCluster starts the nodes 1 to size, spread over so many zones, on a fast network. Node 1 is the leader.
+func lanCluster(t *testing.T, size, zones int, limit jatah.Limit) *testnode.Cluster {
+	c := testnode.NewCluster(t, 1)
+	c.Net.Set(simnet.Conditions{DelayMin: 250 * time.Microsecond, DelayMax: 500 * time.Microsecond})
+	for i := 1; i <= size; i++ {
+		cfg := jatah.Config{Limits: []jatah.Limit{limit}}
+		if i > 1 {
+			cfg.Join = []string{testnode.Addr(1)}
+		}
+		if zones > 0 {
+			cfg.Zone = fmt.Sprint("zone-", i%zones)
+		}
+		c.Start(i, cfg)
+	}
+	time.Sleep(2 * time.Second)
+	return c
+}
+
+// keysOwnedBy returns so many unused keys of the limit "api".
+func keysOwnedBy(t *testing.T, node *jatah.Node, count int) (keys []string) {
+	api, _ := node.Lookup("api")
+	for i := 0; len(keys) < count; i++ {
+		if s, _ := api.Peek(t.Context(), fmt.Sprint("k", i)); s.Owner == node.Name() {
+			keys = append(keys, s.Key)
+		}
+	}
+	return keys
+}
+
+// Each key begins to flood within the last tick of its owner, so the backup lacks its first burst. The acting owner
+// and the new owner together may then admit one more. With zones, the new owner is often not the backup.
+func TestOneKillCostsAtMostOneBurst(t *testing.T) {
+	const size, burst, allowance = 10, 100, 5
+	bucket := jatah.Limit{Name: "api", Rate: jatah.PerMinute(burst)}
+	window := jatah.Limit{Name: "api", Rate: jatah.PerDay(burst), Algorithm: jatah.FixedWindow}
+	for name, c := range map[string]struct {
+		limit         jatah.Limit
+		victim, zones int
+		most          int64
+	}{
+		"follower": {bucket, size, 0, 2*burst + allowance + 3},
+		"leader":   {bucket, 1, 0, 2*burst + allowance + 3},
+		"zones":    {bucket, size, 3, 2*burst + allowance + 3},
+		"window":   {window, size, 3, 2 * burst},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				cluster := lanCluster(t, size, c.zones, c.limit)
+				keys := keysOwnedBy(t, cluster.Node(c.victim), 12)
+				passed := make([]atomic.Int64, len(keys))
+				crashAt := time.Now().Add(200 * time.Millisecond)
+				var floods sync.WaitGroup
+				for k, key := range keys {
+					floods.Go(func() {
+						time.Sleep(time.Until(crashAt) - time.Duration(2+8*k)*time.Millisecond)
+						for range 60 {
+							for i := range burst {
+								api, _ := cluster.Node(2 + i%(size-2)).Lookup("api")
+								floods.Go(func() {
+									if api.Take(t.Context(), key, 1).OK {
+										passed[k].Add(1)
+									}
+								})
+							}
+							time.Sleep(25 * time.Millisecond)
+						}
+					})
+				}
+				time.Sleep(time.Until(crashAt))
+				cluster.Crash(c.victim)
+				floods.Wait()
+				for k := range keys {
+					if got := passed[k].Load(); got < burst || got > c.most {
+						t.Errorf("%d of %s passed in 1.5 s, want %d to %d", got, keys[k], burst, c.most)
+					}
+				}
+			})
+		})
+	}
+}
+
+// The owner has just died, and the caller has less time than the forward timeout. The backup must still decide: it
+// admits more than a share of a fresh key, and nothing of an exhausted one.
+func TestTheBackupDecidesWithinAShortDeadline(t *testing.T) {
+	const keys, quota, patience = 10, 1000, 15 * time.Millisecond
+	decideBy := func(ctx context.Context) context.Context { return jatah.DecideBy(ctx, time.Now().Add(patience)) }
+	for name, allowed := range map[string]func(context.Context, *jatah.Node, []jatah.Request) int{
+		"take with a deadline": func(ctx context.Context, n *jatah.Node, reqs []jatah.Request) int {
+			ctx, cancel := context.WithTimeout(ctx, patience)
+			defer cancel()
+			api, _ := n.Lookup("api")
+			d := api.Take(ctx, reqs[0].Key, reqs[0].Cost)
+			return len(reqs) * countAllowed(t, []jatah.Decision{d})
+		},
+		"batch": func(ctx context.Context, n *jatah.Node, reqs []jatah.Request) int {
+			return countAllowed(t, n.Batch(decideBy(ctx), reqs))
+		},
+		"take-all": func(ctx context.Context, n *jatah.Node, reqs []jatah.Request) int {
+			return countAllowed(t, n.TakeAll(decideBy(ctx), reqs).Decisions)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := lanCluster(t, 5, 0, jatah.Limit{Name: "api", Rate: jatah.PerDay(quota)})
+				var reqs []jatah.Request
+				for _, key := range keysOwnedBy(t, c.Node(5), keys) {
+					reqs = append(reqs, jatah.Request{Limit: "api", Key: key, Cost: quota / 4})
+				}
+				c.Node(5).Batch(t.Context(), reqs)
+				time.Sleep(time.Second)
+				c.Crash(5)
+				for i, want := range []int{keys, keys, keys, 0} {
+					if got := allowed(t.Context(), c.Node(1+i/3), reqs); got != want {
+						t.Errorf("call %d: %d keys passed, want %d", i, got, want)
+					}
+				}
+			})
+		})
+	}
+}
+
+func countAllowed(t *testing.T, decisions []jatah.Decision) (n int) {
+	for _, d := range decisions {
+		if d.Err != nil {
+			t.Error(d.Err)
+		}
+		if d.OK {
+			n++
+		}
+	}
+	return n
+}
