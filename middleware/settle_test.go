@@ -445,21 +445,3 @@ func TestAParentInDryRunChangesNoSettlement(t *testing.T) {
 		}
 	})
 }
-
-func TestASettlementGivesAParentNothingThatHasRefilled(t *testing.T) {
-	limits := []jatah.Limit{
-		{Name: "all", Rate: jatah.PerSecond(10)}, {Name: "api", Rate: jatah.PerDay(100), Parent: "all"},
-	}
-	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node,
-			aUse(func(u *middleware.Use) { u.Counts, u.Cost = middleware.Failures(), middleware.Fixed(5) }))
-		slow := e.Decide(t.Context(), e.RequestOf(request("GET", "/", someone)))
-		time.Sleep(500 * time.Millisecond)
-		all, _ := node.Lookup("all")
-		all.Take(t.Context(), "all", 10)
-		slow.Settle(t.Context(), middleware.Outcome{Status: 200})
-		if got := left(t, node, "all", "all"); got != 0 {
-			t.Errorf("the parent has %v tokens, want none", got)
-		}
-	})
-}

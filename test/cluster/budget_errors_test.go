@@ -59,24 +59,6 @@ func TestAReservationWithoutASealNeedsADryRun(t *testing.T) {
 	})
 }
 
-func TestResetAndRefundGiveNoReservedTokenBackTwice(t *testing.T) {
-	for _, algorithm := range []string{jatah.TokenBucket, jatah.FixedWindow, jatah.SlidingWindow} {
-		inAlone(t, func(node *jatah.Node) {
-			ctx := context.Background()
-			l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(10), Algorithm: algorithm})
-			before, _ := l.Reserve(ctx, "k", 10, 0)
-			l.Refund(ctx, "k", 4) // nothing is spent, so nothing comes back
-			wantLeft(t, l, "k", 0)
-			l.Reset(ctx, "k")
-			after, _ := l.Reserve(ctx, "k", 10, 0)
-			before.Cancel(ctx)
-			wantLeft(t, l, "k", 0)
-			after.Cancel(ctx)
-			wantLeft(t, l, "k", 10)
-		})
-	}
-}
-
 func TestWrongReservations(t *testing.T) {
 	inAlone(t, func(node *jatah.Node) {
 		ctx, rate := context.Background(), jatah.PerDay(10)

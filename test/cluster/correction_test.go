@@ -12,13 +12,6 @@ import (
 
 var dailyBudget = jatah.Limit{Name: "api", Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(1000), Calendar: "day"}
 
-func wantTokensLeft(t *testing.T, l *jatah.Limiter, when string, want int64) {
-	t.Helper()
-	if s, err := l.Peek(t.Context(), "k"); err != nil || s.Remaining != want {
-		t.Errorf("%s: %d tokens are left (%v), want %d", when, s.Remaining, err, want)
-	}
-}
-
 // A timeout handler cancels a reservation, and the work finishes anyway. Its real cost must count.
 func TestACommitAfterACancelCharges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -29,7 +22,7 @@ func TestACommitAfterACancelCharges(t *testing.T) {
 		if first.Err != nil || first.Repeated || !retry.Repeated {
 			t.Errorf("the commit gave %+v, and its retry %+v", first, retry)
 		}
-		wantTokensLeft(t, api, "after the commit", 850)
+		wantLeft(t, api, "k", 850)
 	})
 }
 
@@ -44,15 +37,15 @@ func TestARetriedReserveNeverReportsAnEndedHold(t *testing.T) {
 		r, _ := reserve(1)
 		r.Cancel(t.Context())
 		reserve(2)
-		wantTokensLeft(t, api, "retried after a cancel", 600)
+		wantLeft(t, api, "k", 600)
 		time.Sleep(6 * time.Second)
 		r, _ = reserve(3)
-		wantTokensLeft(t, api, "retried after the ttl", 600)
+		wantLeft(t, api, "k", 600)
 		r.Commit(t.Context(), 150)
 		if _, result := reserve(1); !errors.Is(result.Err, jatah.ErrKeyReused) {
 			t.Errorf("retried after the commit: %+v", result)
 		}
-		wantTokensLeft(t, api, "retried after the commit", 850)
+		wantLeft(t, api, "k", 850)
 	})
 }
 

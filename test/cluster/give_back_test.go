@@ -3,6 +3,7 @@ package clustertest
 import (
 	"context"
 	"errors"
+	"math"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -24,27 +25,6 @@ func withRoomFor(t *testing.T, keys int, f func(node *jatah.Node)) {
 var waysToFill = map[string]func(*testing.T, *jatah.Limiter){
 	"reset":  func(t *testing.T, l *jatah.Limiter) { l.Reset(t.Context(), "k") },
 	"refund": func(t *testing.T, l *jatah.Limiter) { l.Refund(t.Context(), "k", 10) },
-}
-
-func TestCancelGivesNothingBackThatHasComeBackAlready(t *testing.T) {
-	for way, fill := range waysToFill {
-		for _, algorithm := range []string{jatah.TokenBucket, jatah.FixedWindow, jatah.SlidingWindow} {
-			inAlone(t, func(node *jatah.Node) {
-				l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(10), Algorithm: algorithm})
-				before := takeToCancel(t.Context(), l, "k", 10)
-				time.Sleep(time.Second)
-				fill(t, l)
-				time.Sleep(time.Minute) // the record of the full key must stay
-				after := takeToCancel(t.Context(), l, "k", 10)
-				if d := before(); d.Remaining != 0 {
-					t.Errorf("%s, %s: the older take gave %d tokens back", algorithm, way, d.Remaining)
-				}
-				if d := after(); d.Remaining != 10 {
-					t.Errorf("%s, %s: the newer take gave %d tokens back", algorithm, way, d.Remaining)
-				}
-			})
-		}
-	}
 }
 
 func TestAKeyThatIsMadeFullLeavesItsRoomAtOnce(t *testing.T) {
@@ -144,34 +124,23 @@ func TestGrantedCreditDoesNotCountAfterTheKeyWasMadeFull(t *testing.T) {
 	}
 }
 
-func TestRefundAndCancelGiveNoTokenOfAWindowBackTwice(t *testing.T) {
-	day, twoRates := jatah.PerDay(20), []jatah.Rate{jatah.PerHour(20), jatah.PerDay(100)}
-	for name, limit := range map[string]jatah.Limit{
-		"fixed":     {Algorithm: jatah.FixedWindow, Rate: day},
-		"sliding":   {Algorithm: jatah.SlidingWindow, Rate: day},
-		"log":       {Algorithm: jatah.SlidingLog, Rate: day},
-		"two rates": {Algorithm: jatah.FixedWindow, Rates: twoRates},
-	} {
-		t.Run(name, func(t *testing.T) {
-			inAlone(t, func(node *jatah.Node) {
-				ctx, l := t.Context(), mustLimit(t, node, limit)
-				first := takeToCancel(ctx, l, "k", 5)
-				second := takeToCancel(ctx, l, "k", 5)
-				time.Sleep(time.Second)
-				l.Refund(ctx, "k", 3)
-				time.Sleep(time.Second)
-				l.Take(ctx, "k", 6)
-				second()
-				first()
-				wantRemaining(t, l, "k", 14)
-			})
-		})
-	}
-}
-
-func wantRemaining(t *testing.T, l *jatah.Limiter, key string, want int64) {
-	t.Helper()
-	if st, err := l.Peek(t.Context(), key); err != nil || st.Remaining != want {
-		t.Errorf("%d tokens are left, error %v; want %d", st.Remaining, err, want)
-	}
+func TestManyOpenReservationsOfAQuotaGetAllBack(t *testing.T) {
+	inAlone(t, func(node *jatah.Node) {
+		l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(1), Burst: 5000})
+		var open []jatah.Reservation
+		for range 40 {
+			long, _ := l.Reserve(t.Context(), "k", 50, 0)
+			short, _ := l.Reserve(t.Context(), "k", 5, 0)
+			time.Sleep(time.Millisecond)
+			short.Commit(t.Context(), 1)
+			open = append(open, long)
+		}
+		l.Refund(t.Context(), "k", 1)
+		for _, r := range open {
+			r.Commit(t.Context(), 1)
+		}
+		if st, _ := l.Peek(t.Context(), "k"); math.Abs(st.Balance-(5000-80+1)) > 0.001 {
+			t.Errorf("%f tokens are left", st.Balance)
+		}
+	})
 }

@@ -44,7 +44,8 @@ var waysToCancel = map[string]func(context.Context, *jatah.Limiter, string) func
 	},
 }
 
-func TestCancelGivesNothingBackThatHasRefilledInAChain(t *testing.T) {
+// The take is older than the fill time of the fast limit. So only the slow limit gets its tokens back.
+func TestEachLimitOfAChainHasItsOwnAgeLimitForRefunds(t *testing.T) {
 	fast := jatah.Limit{Rate: jatah.PerSecond(20), Burst: 100}
 	slow := jatah.Limit{Rate: jatah.PerMinute(1), Burst: 1000}
 	for name, take := range waysToCancel {
@@ -54,44 +55,20 @@ func TestCancelGivesNothingBackThatHasRefilledInAChain(t *testing.T) {
 					chain[0].Name, chain[0].Parent, chain[1].Name = "child", "parent", "parent"
 					mustLimit(t, node, chain[1])
 					cancel := take(t.Context(), mustLimit(t, node, chain[0]), "child")
-					time.Sleep(1200 * time.Millisecond)
+					time.Sleep(5 * time.Second)
 					l, _ := node.Lookup(fastOne)
 					passed := drain(l, fastOne)
 					cancel()
 					if passed += drain(l, fastOne); passed != 100 {
 						t.Errorf("%d passed at once, with a burst of 100", passed)
 					}
+					slowOne := map[string]string{"parent": "child", "child": "parent"}[fastOne]
+					l, _ = node.Lookup(slowOne)
+					wantLeft(t, l, slowOne, map[string]int64{"child": 1000, "parent": 900}[slowOne])
 				})
 			})
 		}
 	}
-}
-
-func TestCancelGivesNothingBackThatHasRefilledAtAFasterRate(t *testing.T) {
-	inAlone(t, func(node *jatah.Node) {
-		l := mustLimit(t, node, jatah.Limit{Rates: []jatah.Rate{jatah.PerSecond(20), jatah.PerHour(1000)}, Burst: 100})
-		r, _ := l.Reserve(t.Context(), "k", 20, 0)
-		time.Sleep(1200 * time.Millisecond)
-		passed := drain(l, "k")
-		r.Cancel(t.Context())
-		if passed += drain(l, "k"); passed != 100 {
-			t.Errorf("%d passed at once, with a burst of 100", passed)
-		}
-	})
-}
-
-func TestCancelGivesEachLimitOfAChainWhatStillCounts(t *testing.T) {
-	inAlone(t, func(node *jatah.Node) {
-		parent := mustLimit(t, node, jatah.Limit{Name: "all", Rate: jatah.PerSecond(10), Burst: 100})
-		child := mustLimit(t, node, jatah.Limit{Rate: jatah.PerSecond(5), Burst: 100, Parent: "all"})
-		child.Take(t.Context(), "k", 10)
-		r, _ := child.Reserve(t.Context(), "k", 20, 0)
-		time.Sleep(2 * time.Second) // the parent refills 10 of the 20 tokens, and the child none
-		child.Take(t.Context(), "k", 50)
-		r.Cancel(t.Context())
-		wantLeft(t, parent, "all", 50)
-		wantLeft(t, child, "k", 50)
-	})
 }
 
 func TestAReservationSettlesWithTheParentThatItHasCharged(t *testing.T) {

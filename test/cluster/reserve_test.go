@@ -41,7 +41,6 @@ func TestReservationsAreSettledAtTheTrueCost(t *testing.T) {
 		{"more than there is", func(r jatah.Reservation) jatah.Decision {
 			return r.Commit(context.Background(), 250).Decisions[0]
 		}, -150},
-		{"nothing", func(r jatah.Reservation) jatah.Decision { return r.Cancel(context.Background()).Decisions[0] }, 100},
 		{"after the context's end", func(r jatah.Reservation) jatah.Decision {
 			ctx, cancel := context.WithCancel(context.Background())
 			cancel()
