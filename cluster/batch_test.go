@@ -49,6 +49,7 @@ func (s *sent) write(w *packet) {
 	}
 	var r wire.Reader
 	r.Reset(encoded)
+	r.Uint() // the hop
 	r.Uint()
 	r.Uint()
 	for r.More() {

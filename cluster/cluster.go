@@ -144,6 +144,7 @@ func Start(ctx context.Context, cfg Config, ev Events) (*Cluster, error) {
 	c.spawn(c.antiEntropyLoop)
 	c.spawn(c.unknownSenderLoop)
 	c.spawn(c.addressLoop)
+	c.spawn(c.routeLoop)
 	c.catchUp(ctx) // writes since join were not pushed to this node
 	c.spawn(c.pullLoop)
 	return c, nil

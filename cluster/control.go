@@ -22,7 +22,6 @@ const (
 	opPing                 // ping the process with wire name Name at Addr; the answer is a pingAnswer
 	opPush                 // Data has records of the register
 	opPull                 // Data has the sums of the sender's register; the answer is a pullAnswer
-	opEcho                 // Proc is answerInPacket or answerOverStream; Data is padding
 	opFetch                // Data is a pageQuery; the answer is a page of the register
 )
 
@@ -142,11 +141,6 @@ func (c *Cluster) handleControl(from *peer, b []byte) ([]byte, error) {
 		return c.answerPull(m.Data)
 	case opFetch:
 		return c.answerFetch(m.Data)
-	case opEcho:
-		if m.Proc == answerInPacket {
-			return nil, nil
-		}
-		return make([]byte, c.space), nil // too large for a packet
 	}
 	return nil, fmt.Errorf("control: operation %d is %w", m.Op, wire.ErrNotSupported)
 }

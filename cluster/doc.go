@@ -34,7 +34,7 @@
 // How does a message reach a member?
 //
 //   - packet.go has the format and the dispatch. batch.go fills packets, urgent.go bypasses that queue, and
-//     fragment.go splits large messages.
+//     fragment.go splits large messages. relay.go routes around a failed link.
 //   - request.go repeats a request until it is answered, and serve.go carries it out at most once.
 //     control.go has the requests that this package sends for itself.
 //   - internal/seal encrypts datagrams with the keys of secrets.go. internal/transport has the sockets.
@@ -60,6 +60,7 @@
 //   - A packet is never larger than Config.PacketSize, and only members' packets that are meant
 //     for this process reach the handlers. A request is also taken from a process that joins or has just left.
 //   - A node that joins or leaves tells each member directly. Without loss, all views change within a few round trips.
+//   - If packets from one member to another stop arriving, a third member that reaches both relays them within seconds.
 //   - Nodes that lost each other try again for as long as they run.
 //   - A write to a [Register] reaches every member in one round trip. A member that was cut off gets the write within
 //     seconds of its return.

@@ -25,6 +25,7 @@ const (
 type message struct {
 	frame
 	fragmentable bool        // it may travel in fragments; true only for Request
+	direct       bool        // it must not be relayed; true only for CheckLink
 	streaming    atomic.Bool // a stream has it, or has had it a moment ago
 	streams      int         // completed streams; guarded by streaming
 }
@@ -32,6 +33,8 @@ type message struct {
 // transmit sends a message in a packet, in fragments, or over a stream in the background. A failure counts as a loss.
 func (c *Cluster) transmit(p *peer, m *message) {
 	switch {
+	case p.fits(m.body) && m.direct:
+		c.sendPacket(p, nil, newPacket(c.inc, p.inc, m.frame))
 	case p.fits(m.body):
 		_ = p.out.add(m.kind, m.id, m.body)
 	case m.fragmentable && len(m.body) <= maxFragmented:
@@ -59,9 +62,13 @@ func (c *Cluster) sendOverStream(p *peer, m *message) {
 	if !m.streaming.CompareAndSwap(false, true) {
 		return
 	}
+	relay := c.relayFor(p)
+	if m.direct {
+		relay = nil
+	}
 	c.spawn(func() {
 		pause := streamPause
-		if c.sendStream(p, newPacket(c.inc, p.inc, m.frame)) {
+		if c.sendStream(p, relay, newPacket(c.inc, p.inc, m.frame)) {
 			m.streams++
 			pause <<= min(m.streams, 4) // the bytes may still be on their way
 		}

@@ -26,14 +26,14 @@ func TestKeptBytesOfMembers(t *testing.T) {
 	})
 	kept.Value(t, "control", control{Op: opPing, Name: "n2", Addr: "a:1", Proc: 1 << 39, Data: []byte("data")})
 	kept.Value(t, "control-operations",
-		[]op{opLeave, opForget, opMeta, opDigest, opPing, opPush, opPull, opEcho, opFetch})
+		[]op{opLeave, opForget, opMeta, opDigest, opPing, opPush, opPull, opFetch})
 	kept.Value(t, "digest-answer", digestAnswer{Digest: 1 << 60})
 	kept.Value(t, "ping-answer", pingAnswer{Alive: true})
 }
 
 func TestKeptBytesOfPackets(t *testing.T) {
 	kept.Value(t, "frame-kinds", []kind{kindMsg, kindUrgent, kindRequest, kindCall, kindControl, kindAnswer, kindError,
-		kindPoll, kindAck, kindFragment})
+		kindPoll, kindAck, kindFragment, kindEcho, kindRelayPing, kindUseRelay, kindRelayPong})
 	p := newPacket(1<<40, 2<<40, frame{kindRequest, firstID, []byte("first")})
 	frame{kindAck, firstID + 1, nil}.write(&p.Writer)
 	kept.Written(t, "packet", p.Bytes())

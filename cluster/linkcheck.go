@@ -4,8 +4,6 @@ import (
 	"context"
 	"sync"
 	"time"
-
-	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // Reach says which kinds of traffic from this node arrive at a member. A kind counts only if the member's answer came
@@ -20,14 +18,14 @@ type Reach struct {
 // echoTimeout is how long an echo request waits for an answer in packets, and then again for one over a stream.
 const echoTimeout = 500 * time.Millisecond
 
-// The ways in which an echo request asks to be answered.
+// The ways in which an echo request asks to be answered. Its first byte is one of them, and the rest is padding.
 const (
 	answerInPacket = iota
 	answerOverStream
 )
 
-// CheckLink tests the link to a member with a small packet, a full packet and a stream. It asks for each answer in a
-// packet first, and then over a stream. So it can tell the two directions apart, and UDP from TCP. It repeats lost
+// CheckLink tests the direct link to a member with a small packet, a full packet and a stream. It asks for each answer
+// in a packet first, and then over a stream. So it can tell the two directions apart, and UDP from TCP. It repeats lost
 // packets and takes at most a second. Errors: ErrUnknownMember, ErrClosed.
 func (c *Cluster) CheckLink(ctx context.Context, to string) (Reach, error) {
 	p, err := c.peer(to)
@@ -36,8 +34,8 @@ func (c *Cluster) CheckLink(ctx context.Context, to string) (Reach, error) {
 	}
 	var r Reach
 	var wg sync.WaitGroup
-	wg.Go(func() { r.Packet, r.RoundTrip = c.echo(ctx, p, 0) })
-	wg.Go(func() { r.Full, _ = c.echo(ctx, p, c.fullEchoPadding()) })
+	wg.Go(func() { r.Packet, r.RoundTrip = c.echo(ctx, p, 1) })
+	wg.Go(func() { r.Full, _ = c.echo(ctx, p, c.MaxMessage()) })
 	wg.Go(func() { r.Stream, _ = c.echo(ctx, p, c.space) })
 	wg.Wait()
 	if c.ctx.Err() != nil {
@@ -46,19 +44,14 @@ func (c *Cluster) CheckLink(ctx context.Context, to string) (Reach, error) {
 	return r, nil
 }
 
-// fullEchoPadding is the padding with which an echo request just fits a packet.
-func (c *Cluster) fullEchoPadding() int {
-	room := c.space - frameOverhead
-	b := wire.Marshal(&control{Op: opEcho, Data: make([]byte, room)})
-	return room - (len(b) - room)
-}
-
-// echo sends one padded request. It asks for the answer in a packet first, and then over a stream.
-func (c *Cluster) echo(ctx context.Context, p *peer, padding int) (arrived bool, took time.Duration) {
-	for _, answer := range []uint64{answerInPacket, answerOverStream} {
+// echo sends one request of size bytes. It asks for the answer in a packet first, and then over a stream.
+func (c *Cluster) echo(ctx context.Context, p *peer, size int) (arrived bool, took time.Duration) {
+	for _, answer := range []byte{answerInPacket, answerOverStream} {
 		step, cancel := context.WithTimeout(ctx, echoTimeout)
 		begin := time.Now()
-		_, err := c.sendControl(step, p, control{Op: opEcho, Proc: answer, Data: make([]byte, padding)})
+		body := make([]byte, size)
+		body[0] = answer
+		_, err := c.roundTrip(step, p, kindEcho, body)
 		cancel()
 		if err == nil {
 			if answer == answerInPacket {
@@ -70,8 +63,16 @@ func (c *Cluster) echo(ctx context.Context, p *peer, padding int) (arrived bool,
 	return false, 0
 }
 
-// Heard returns how many packets have arrived from a member's process, not counting streams. It is 0 for an unknown
-// name.
+// answerEcho returns the answer to an echo request.
+func (c *Cluster) answerEcho(request []byte) []byte {
+	if len(request) > 0 && request[0] == answerOverStream {
+		return make([]byte, c.space) // too large for a packet
+	}
+	return nil
+}
+
+// Heard returns how many packets have arrived from a member's process, not counting streams and relayed packets.
+// It is 0 for an unknown name.
 func (c *Cluster) Heard(name string) uint64 {
 	if p := c.snap.Load().byName[name]; p != nil {
 		return p.heard.Load()

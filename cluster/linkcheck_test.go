@@ -8,7 +8,6 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // sieve is a transport that loses the packets that drop selects. Streams pass.
@@ -98,17 +97,6 @@ func TestCheckLinkTellsTheWaysApart(t *testing.T) {
 				}
 			})
 		})
-	}
-}
-
-// TestFullEchoFillsAPacket: one byte more would not fit.
-func TestFullEchoFillsAPacket(t *testing.T) {
-	for _, size := range []int{1000, 1400, 65000} {
-		c := &Cluster{space: size - 60}
-		b := wire.Marshal(&control{Op: opEcho, Data: make([]byte, c.fullEchoPadding())})
-		if len(b)+frameOverhead != c.space {
-			t.Errorf("packets of %d: a frame of %d bytes, want %d", size, len(b)+frameOverhead, c.space)
-		}
 	}
 }
 

@@ -100,6 +100,7 @@ func TestBigMessagesGoOverStreams(t *testing.T) {
 // A call survives a split that the caller does not notice, and still runs once.
 func TestCallRunsOnceAcrossASplit(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
+		w.noRelays = true
 		n1, n2, _ := w.three()
 		w.net.Cut(at(2), at(1)) // requests arrive, answers do not
 		done := make(chan error, 1)
@@ -112,6 +113,9 @@ func TestCallRunsOnceAcrossASplit(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		w.net.Heal()
 		err := <-done
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("the test shows nothing, because the call has ended with %v", err)
+		}
 		n2.mu.Lock()
 		defer n2.mu.Unlock()
 		if n2.executed["once"] != 1 {

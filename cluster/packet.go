@@ -3,38 +3,50 @@ package cluster
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// A packet is a row of msgpack values: the incarnations of the sender and of the receiver, and then kind, id and body
-// of each frame. A stream carries a packet with one frame. Frames of unknown kinds are counted and dropped.
+// A packet is a row of msgpack values: the hop, the incarnations of the sender and of the receiver, and then kind, id
+// and body of each frame. A stream carries a packet with one frame. Frames of unknown kinds are counted and dropped.
 
 // kind is the type of a frame.
 type kind uint8
 
 const (
-	kindMsg      kind = iota + 1 // to Events.Packet
-	kindUrgent                   // to Events.Urgent
-	kindRequest                  // to Events.Request; answered
-	kindCall                     // to Events.Call; answered
-	kindControl                  // to this package; answered
-	kindAnswer                   // has the id of its request
-	kindError                    // an answer whose body is the text of an error
-	kindPoll                     // asks again for the answer to a request that is larger than a packet
-	kindAck                      // the caller has the answer
-	kindFragment                 // a part of a request or an answer
+	kindMsg       kind = iota + 1 // to Events.Packet
+	kindUrgent                    // to Events.Urgent
+	kindRequest                   // to Events.Request; answered
+	kindCall                      // to Events.Call; answered
+	kindControl                   // to this package; answered
+	kindAnswer                    // has the id of its request
+	kindError                     // an answer whose body is the text of an error
+	kindPoll                      // asks again for the answer to a request that is larger than a packet
+	kindAck                       // the caller has the answer
+	kindFragment                  // a part of a request or an answer
+	kindEcho                      // a request of CheckLink; answered, and never relayed
+	kindRelayPing                 // tests a relay; answered with kindRelayPong
+	kindUseRelay                  // a kindRelayPing that also asks the receiver to send through that relay
+	kindRelayPong                 // shows that a relay works
 	kindEnd
 )
 
 const (
-	// headerOverhead is the most that the two incarnations take.
-	headerOverhead = 9 + 9
+	// headerOverhead is the most that the hop and the two incarnations take.
+	headerOverhead = 1 + 9 + 9
 	// frameOverhead is the most that kind, id and length add to a body in a datagram.
 	frameOverhead = 1 + 9 + 3
 	// firstID makes all ids take 9 bytes, so that CheckLink can fill a packet exactly.
 	firstID = 1 << 32
+	// maxStreams bounds the large urgent messages that are on their way to one member, and likewise the forwarded ones.
+	maxStreams = 4
 )
+
+// isRouteFrame says that relay.go sends and takes the frames of this kind.
+func (k kind) isRouteFrame() bool {
+	return k == kindRelayPing || k == kindUseRelay || k == kindRelayPong
+}
 
 type frame struct {
 	kind kind
@@ -71,15 +83,30 @@ var (
 func newPacket(from, to Incarnation, first frame) *packet {
 	w := packets.Get().(*packet)
 	w.Reset()
+	w.Uint(uint64(hopDirect))
 	w.Uint(from)
 	w.Uint(to)
 	first.write(&w.Writer)
 	return w
 }
 
-// sendPacket seals a packet, and writes it to the socket after a prefix. The packet must not be used afterwards.
-func (c *Cluster) sendPacket(p *peer, w *packet, prefix ...byte) {
+// setHop relies on msgpack, which writes a small number as that byte.
+func (w *packet) setHop(h hop) { w.Bytes()[0] = byte(h) }
+
+// sendPacket sends a datagram directly, and a copy through the relay unless that is nil.
+// The packet must not be used afterwards.
+func (c *Cluster) sendPacket(p, relay *peer, w *packet, prefix ...byte) {
 	defer packets.Put(w)
+	p.route.sent.Store(true)
+	c.writeDatagram(p, w, prefix...)
+	if relay != nil {
+		w.setHop(hopToRelay)
+		c.writeDatagram(relay, w, prefix...)
+	}
+}
+
+// writeDatagram seals a packet, and writes it to the socket after a prefix.
+func (c *Cluster) writeDatagram(p *peer, w *packet, prefix ...byte) {
 	head := len(prefix) + c.sealer.HeaderSize()
 	size := head + w.Len() + c.sealer.TrailerSize()
 	w.sealed = slices.Grow(w.sealed[:0], size)[:size]
@@ -94,8 +121,35 @@ func (c *Cluster) sendPacket(p *peer, w *packet, prefix ...byte) {
 	c.counters.bytesOut.Add(int64(w.Len()))
 }
 
-// sendStream sends a packet over a stream of its own, and says whether it was written. It blocks meanwhile.
-func (c *Cluster) sendStream(p *peer, w *packet) bool {
+// sendStream is writeStream through the relay, unless that is nil. It makes no direct attempt beside the relay,
+// because a dial over a failed link blocks for seconds.
+func (c *Cluster) sendStream(p, relay *peer, w *packet) bool {
+	if relay == nil {
+		return c.writeStream(p, w)
+	}
+	w.setHop(hopToRelay)
+	return c.writeStream(relay, w)
+}
+
+// spawnStream runs send in the background, unless running counts maxStreams already. Errors: ErrBusy, ErrClosed.
+func (c *Cluster) spawnStream(running *atomic.Int32, send func()) error {
+	if running.Add(1) > maxStreams {
+		running.Add(-1)
+		c.counters.dropBusy.Add(1)
+		return ErrBusy
+	}
+	started := c.spawn(func() {
+		defer running.Add(-1)
+		send()
+	})
+	if !started {
+		return ErrClosed
+	}
+	return nil
+}
+
+// writeStream sends a packet over a stream of its own, and says whether it was written. It blocks meanwhile.
+func (c *Cluster) writeStream(p *peer, w *packet) bool {
 	if err := c.ml.SendReliable(&p.node, w.Bytes()); err != nil {
 		c.counters.sendErrors.Add(1)
 		return false
@@ -117,13 +171,15 @@ func (c *Cluster) receiveDatagram(b []byte) {
 	}
 }
 
-// receive takes a packet. It returns the sender, or nil if it has dropped the packet. It does not block.
+// receive takes a packet. It returns the sender if the packet came from there directly, and was not dropped.
+// It does not block.
 func (c *Cluster) receive(b []byte) *peer {
 	c.counters.packetsIn.Add(1)
 	c.counters.bytesIn.Add(int64(len(b)))
 	r := readers.Get().(*wire.Reader)
 	defer readers.Put(r)
 	r.Reset(b)
+	via := hop(r.Uint())
 	sender := process(r.Uint())
 	receiver := r.Uint()
 	s := c.snap.Load()
@@ -136,6 +192,9 @@ func (c *Cluster) receive(b []byte) *peer {
 		c.counters.dropUnknown.Add(1)
 		c.noteUnknownSender(sender)
 		return nil
+	case via == hopToRelay:
+		c.forward(from, receiver, readFrame(r).kind, b)
+		return from
 	case receiver != c.inc:
 		c.counters.dropStale.Add(1)
 		return nil
@@ -146,11 +205,17 @@ func (c *Cluster) receive(b []byte) *peer {
 	}
 	for r.More() {
 		f := readFrame(r)
-		if r.Err() != nil {
+		switch {
+		case r.Err() != nil:
 			c.counters.dropMalformed.Add(1)
-		} else {
+		case !f.kind.isRouteFrame():
 			c.dispatch(from, holder, f)
+		case via == hopFromRelay:
+			c.takeRouteFrame(from, f)
 		}
+	}
+	if via == hopFromRelay {
+		return nil
 	}
 	return from
 }
@@ -174,7 +239,7 @@ func (c *Cluster) dispatch(from, holder *peer, f frame) {
 		if whole, ok := from.fragments.add(f); ok && whole.kind != kindFragment {
 			c.dispatch(from, holder, whole)
 		}
-	case f.kind == kindControl:
+	case f.kind == kindControl, f.kind == kindEcho:
 		c.serve(from, f)
 	case !c.ready.Load(), !accepted: // the kinds below are for members
 		c.counters.dropUnknown.Add(1)

@@ -23,8 +23,10 @@ type peer struct {
 
 	inc         Incarnation
 	firstResend time.Duration // the wait before a request is first repeated
-	heard       atomic.Uint64 // packets taken in, without streams
+	heard       atomic.Uint64 // datagrams that came directly
 	urgent      atomic.Int32  // streams of SendUrgent under way
+	forwarded   atomic.Int32  // streams of other processes that this node is relaying to it
+	route       route
 	out         *batcher
 	calls       calls
 	replies     replyCache
@@ -50,7 +52,7 @@ func (c *Cluster) newPeer(n *memberlist.Node, name string, m meta) *peer {
 	}
 	p.out = &batcher{
 		from: c.inc, to: p.inc, space: c.space, spawn: c.spawn,
-		write: func(w *packet) { c.sendPacket(p, w) },
+		write: func(w *packet) { c.sendPacket(p, c.relayFor(p), w) },
 		drop:  func() { c.counters.dropBusy.Add(1) },
 	}
 	return p

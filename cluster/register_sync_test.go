@@ -125,6 +125,7 @@ func TestAnnounceGivesUpWithItsContext(t *testing.T) {
 // acknowledges new writes again.
 func TestAnnounceAfterAnswersWereLost(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
+		w.noRelays = true
 		nodes, rs := w.registered(3)
 		w.net.Cut(at(3), at(1)) // it stays a member, since the second hears it
 		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
@@ -150,6 +151,7 @@ func TestAnnounceAfterAnswersWereLost(t *testing.T) {
 // A node that misses a write gets it through another member.
 func TestRegisterThroughAThird(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
+		w.noRelays = true
 		nodes, rs := w.registered(3)
 		w.net.Cut(at(1), at(3))
 		w.net.Cut(at(3), at(1))

@@ -119,6 +119,7 @@ func (c *Cluster) startRequest(p *peer, k kind, body []byte, done func([]byte, e
 	r.kind = k
 	r.body = bytes.Clone(body)
 	r.fragmentable = k == kindRequest
+	r.direct = k == kindEcho
 	if err := c.takeSlot(p, r); err != nil {
 		return 0, err
 	}

@@ -101,6 +101,8 @@ func (c *Cluster) handle(from *peer, k kind, body []byte) ([]byte, error) {
 	switch {
 	case k == kindControl:
 		return c.handleControl(from, body)
+	case k == kindEcho:
+		return c.answerEcho(body), nil
 	case k == kindCall && c.events.Call != nil:
 		return c.events.Call(c.ctx, from.name, body)
 	}
@@ -117,7 +119,9 @@ func (c *Cluster) reply(to *peer, asked kind, id uint64, body []byte, err error)
 		k = kindError
 		body = []byte(err.Error())
 	}
-	answer := &message{frame: frame{kind: k, id: id, body: bytes.Clone(body)}, fragmentable: asked == kindRequest}
+	answer := &message{frame: frame{kind: k, id: id, body: bytes.Clone(body)}}
+	answer.fragmentable = asked == kindRequest
+	answer.direct = asked == kindEcho
 	if to.replies.keep(id, answer) {
 		c.transmit(to, answer)
 	}

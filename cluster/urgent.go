@@ -6,9 +6,6 @@ import (
 	"github.com/jatah-io/jatah/cluster/internal/transport"
 )
 
-// urgentStreams bounds the large urgent messages that are on their way to one member.
-const urgentStreams = 4
-
 // SendUrgent sends a message to a member's Events.Urgent, in a packet of its own. The message does not wait behind
 // those of Send, here or there. It may be lost, doubled or reordered. A message that is too large for a packet goes
 // over a stream in the background. SendUrgent copies msg and never waits for the network.
@@ -23,20 +20,8 @@ func (c *Cluster) SendUrgent(to string, msg []byte) error {
 	}
 	w := newPacket(c.inc, p.inc, frame{kind: kindUrgent, body: msg})
 	if len(msg) < c.MaxMessage() {
-		c.sendPacket(p, w, transport.UrgentPrefix)
+		c.sendPacket(p, c.relayFor(p), w, transport.UrgentPrefix)
 		return nil
 	}
-	if p.urgent.Add(1) > urgentStreams {
-		p.urgent.Add(-1)
-		c.counters.dropBusy.Add(1)
-		return ErrBusy
-	}
-	started := c.spawn(func() {
-		defer p.urgent.Add(-1)
-		c.sendStream(p, w)
-	})
-	if !started {
-		return ErrClosed
-	}
-	return nil
+	return c.spawnStream(&p.urgent, func() { c.sendStream(p, c.relayFor(p), w) })
 }

@@ -48,8 +48,8 @@ func TestLargeUrgentMessagesAreBounded(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, _, _ := w.three()
 		w.net.Isolate(at(2))
-		for i := range urgentStreams + 1 {
-			if err := n1.SendUrgent("n2", make([]byte, 5000)); errors.Is(err, ErrBusy) != (i == urgentStreams) {
+		for i := range maxStreams + 1 {
+			if err := n1.SendUrgent("n2", make([]byte, 5000)); errors.Is(err, ErrBusy) != (i == maxStreams) {
 				t.Errorf("message %d: %v", i, err)
 			}
 		}

@@ -17,8 +17,9 @@ import (
 
 // world is a network in a bubble and the nodes on it.
 type world struct {
-	t   *testing.T
-	net *simnet.Network
+	t        *testing.T
+	net      *simnet.Network
+	noRelays bool // the nodes that start from now on reach no relay, so a cut link stays cut; needs no secrets
 }
 
 // inBubble runs a test in virtual time, and lets memberlist's last probes end.
@@ -65,6 +66,9 @@ func (w *world) try(i int, cfg Config) (*node, error) {
 		w.t.Fatal(err)
 	}
 	cfg.Transport = tr
+	if w.noRelays {
+		cfg.Transport = withoutRelays{tr}
+	}
 	n := &node{addr: at(i), executed: make(map[string]int)}
 	n.Cluster, err = Start(w.t.Context(), cfg, Events{
 		View: func(v *View) {

@@ -21,11 +21,11 @@ import (
 // packetSieve is a firewall between two nodes. It drops the packets that drop selects, and lets streams pass.
 type packetSieve struct {
 	*simnet.Transport
-	drop atomic.Pointer[func(to string, size int) bool] // nil: none
+	drop atomic.Pointer[func(to string, packet []byte) bool] // nil: none
 }
 
 func (s *packetSieve) WriteTo(b []byte, to string) (time.Time, error) {
-	if drop := s.drop.Load(); drop != nil && (*drop)(to, len(b)) {
+	if drop := s.drop.Load(); drop != nil && (*drop)(to, b) {
 		return time.Now(), nil
 	}
 	return s.Transport.WriteTo(b, to)
@@ -33,6 +33,12 @@ func (s *packetSieve) WriteTo(b []byte, to string) (time.Time, error) {
 
 func (s *packetSieve) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
 	return s.WriteTo(b, to.Addr)
+}
+
+// isForARelay reads the hop of an unencrypted packet. See package cluster and its package seal for the format.
+func isForARelay(packet []byte) bool {
+	const plain, checksumSize, hopToRelay = 0xb5, 4, 1
+	return packet[0] == plain && packet[2+int(packet[1])+checksumSize] == hopToRelay
 }
 
 // sieves puts a packetSieve between each node and the network.
@@ -138,11 +144,11 @@ func TestDoctorNamesTheWayThatIsClosed(t *testing.T) {
 		want  [2]string
 	}{
 		{"UDP from n1 to n2", func(b *bubble, s map[string]*packetSieve) {
-			drop := func(to string, _ int) bool { return to == b.hosts[1].addr }
+			drop := func(to string, _ []byte) bool { return to == b.hosts[1].addr }
 			s["n1"].drop.Store(&drop)
 		}, [2]string{"packets", "n1 ... n2 ... Open UDP from 10.0.0.1:7946 to 10.0.0.2:7946"}},
 		{"large packets from n2 to n1", func(b *bubble, s map[string]*packetSieve) {
-			drop := func(to string, size int) bool { return to == b.hosts[0].addr && size > 1372 }
+			drop := func(to string, packet []byte) bool { return to == b.hosts[0].addr && len(packet) > 1372 }
 			s["n2"].drop.Store(&drop)
 		}, [2]string{"full_packets", "1400 bytes ... n2 ... n1 ... MTU of 1448"}},
 		{"all from n1 to n2", func(b *bubble, _ map[string]*packetSieve) {
@@ -187,7 +193,7 @@ func TestDoctorNamesWhoGetsNoLease(t *testing.T) {
 		coordinator := b.hosts[0].node().Inspect().Info().Coordinator
 		others := slices.DeleteFunc(slices.Clone(b.hosts), func(h *host) bool { return h.name == coordinator })
 		deaf := others[0]
-		drop := func(to string, _ int) bool { return to == deaf.addr }
+		drop := func(to string, packet []byte) bool { return to == deaf.addr || isForARelay(packet) }
 		sieves[coordinator].drop.Store(&drop)
 		time.Sleep(2 * time.Second)
 		b.found(others[1].doctor(),

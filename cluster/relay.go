@@ -1,0 +1,171 @@
+package cluster
+
+import (
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+
+	"github.com/jatah-io/jatah/cluster/internal/transport"
+)
+
+// When the link from A to B fails, the two send their packets through a third member, the relay. Both do, because a
+// stream needs both directions. B drives the repair, because only B knows what arrives:
+//
+//  1. B has been sending to A for a second, and no packet has come directly from A. B pings A through a random member.
+//  2. A answers through that member, and directly. If the direct copy arrives, the link works. If neither arrives, A
+//     may be dead, and B tries another member at the next check.
+//  3. If only the relayed copy arrives, B uses that relay and asks A to use it. A answers as in step 2, so B repeats
+//     its request for as long as the link is down and the relay works.
+//  4. Both stop using the relay when the requests have stopped.
+//
+// Datagrams always take the direct link too. So a needless or failed relay loses none of them, and B notices when the
+// link is back. A relay keeps no state, and forwards only over its direct link, so packets cannot loop.
+
+const (
+	// routeCheckEvery is the time between two checks of the routes. A silent peer costs one ping in each check.
+	routeCheckEvery = 250 * time.Millisecond
+	// quietChecks is after how many checks without a direct packet a node looks for a relay.
+	quietChecks = 4
+	// relayChecks is for how many checks a request to use a relay holds. It outlasts the search for another relay.
+	relayChecks = 20
+)
+
+// hop says which part of its route a packet is on. It is the first byte of the packet.
+type hop uint8
+
+const (
+	hopDirect    hop = iota // from the sender to the receiver
+	hopToRelay              // from the sender to a relay
+	hopFromRelay            // from a relay to the receiver
+)
+
+// route is the state of both directions between this node and a peer. It names a relay by its process; 0 is none.
+type route struct {
+	relay     atomic.Uint64 // carries this node's packets to the peer. Only routeLoop changes it.
+	requested atomic.Uint64 // either end has asked for this relay since the last check
+	working   atomic.Uint64 // this relay has delivered a ping or an answer of the peer
+	sent      atomic.Bool   // a datagram has left for the peer since the last check
+
+	// Only routeLoop uses the fields below.
+	heard     uint64 // peer.heard at the last check
+	quiet     int    // checks at which a direct packet was due, since the last one came
+	remaining int    // checks until relay expires
+}
+
+// routeLoop checks the routes to all peers until Close.
+func (c *Cluster) routeLoop() {
+	for c.sleep(routeCheckEvery) {
+		s := c.snap.Load()
+		for _, p := range s.byProc {
+			c.checkInbound(s, p)
+			c.checkOutbound(s, p)
+		}
+	}
+}
+
+// checkInbound looks for a relay if the packets of a peer do not arrive, and asks the peer to use it.
+func (c *Cluster) checkInbound(s *snapshot, p *peer) {
+	r := &p.route
+	sent := r.sent.Swap(false)
+	if heard := p.heard.Load(); heard != r.heard {
+		r.heard, r.quiet = heard, 0
+		r.working.Store(0)
+		return
+	}
+	if sent || r.working.Load() != 0 { // an idle peer is not expected to send
+		r.quiet++
+	}
+	if r.quiet < quietChecks {
+		return
+	}
+	relay := s.byProc[r.working.Swap(0)]
+	if relay != nil && s.byName[relay.name] == relay { // a member that leaves is replaced while it still forwards
+		r.requested.Store(relay.proc)
+		c.sendRouteFrame(p, relay, kindUseRelay)
+	} else if relay = s.randomRelay(); relay != nil {
+		c.sendRouteFrame(p, relay, kindRelayPing)
+	}
+}
+
+// randomRelay returns a member whose packets arrive directly, or nil. Only routeLoop calls it.
+func (s *snapshot) randomRelay() *peer {
+	var candidates []*peer
+	for _, p := range s.byName {
+		if p.route.quiet < quietChecks {
+			candidates = append(candidates, p)
+		}
+	}
+	if len(candidates) == 0 {
+		return nil
+	}
+	return candidates[rand.IntN(len(candidates))]
+}
+
+// checkOutbound starts, renews or ends the use of a relay for the packets to a peer.
+func (c *Cluster) checkOutbound(s *snapshot, p *peer) {
+	r := &p.route
+	if relay := s.byProc[r.requested.Swap(0)]; relay != nil {
+		r.remaining = relayChecks
+		if r.relay.Swap(relay.proc) == 0 {
+			c.log.Warn("cluster: the link to a member has failed, so its packets are relayed; run jatah doctor",
+				"member", p.name, "address", p.addr(), "relay", relay.name)
+		}
+	} else if r.remaining > 0 {
+		r.remaining--
+		if r.remaining == 0 {
+			r.relay.Store(0)
+			c.log.Info("cluster: packets to a member are no longer relayed", "member", p.name)
+		}
+	}
+}
+
+// relayFor returns the relay for the packets to a peer, or nil.
+func (c *Cluster) relayFor(p *peer) *peer {
+	if proc := p.route.relay.Load(); proc != 0 {
+		return c.snap.Load().byProc[proc]
+	}
+	return nil
+}
+
+// sendRouteFrame sends a frame directly and through a relay. The frame's id tells the peer which relay that is.
+func (c *Cluster) sendRouteFrame(p, relay *peer, k kind) {
+	c.sendPacket(p, relay, newPacket(c.inc, p.inc, frame{kind: k, id: relay.proc}))
+}
+
+// takeRouteFrame acts on the relayed copy of a frame from sendRouteFrame. The direct copy only has to be heard.
+func (c *Cluster) takeRouteFrame(from *peer, f frame) {
+	relay := c.snap.Load().byProc[f.id]
+	if relay == nil || relay == from {
+		return
+	}
+	from.route.working.Store(relay.proc)
+	if f.kind == kindUseRelay {
+		from.route.requested.Store(relay.proc)
+	}
+	if f.kind != kindRelayPong {
+		c.sendRouteFrame(from, relay, kindRelayPong)
+	}
+}
+
+// forward passes another process's packet on to its receiver. first is the kind of its first frame. It does not block.
+func (c *Cluster) forward(from *peer, receiver Incarnation, first kind, b []byte) {
+	to := c.snap.Load().byProc[process(receiver)]
+	if to == nil || to == from {
+		c.counters.dropStale.Add(1)
+		return
+	}
+	w := packets.Get().(*packet)
+	w.Reset()
+	w.Raw(b)
+	w.setHop(hopFromRelay)
+	if len(b) > headerOverhead+c.space {
+		_ = c.spawnStream(&to.forwarded, func() { c.writeStream(to, w) }) // the sender repeats it
+		return
+	}
+	defer packets.Put(w)
+	if first == kindUrgent {
+		c.writeDatagram(to, w, transport.UrgentPrefix)
+	} else {
+		c.writeDatagram(to, w)
+	}
+}

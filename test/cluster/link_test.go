@@ -1,0 +1,171 @@
+package clustertest
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/longer"
+)
+
+// linkFault is a lasting failure of the link between two nodes.
+type linkFault struct {
+	zones   string // a letter for each node; a dash names no zone
+	from    string // "follower" or "leader"
+	to      string
+	both    bool // the opposite direction fails too
+	traffic bool // requests arrive at the time of the failure
+}
+
+func (f linkFault) String() string {
+	return fmt.Sprintf("%s/%s to %s/both=%v/traffic=%v", f.zones, f.from, f.to, f.both, f.traffic)
+}
+
+// linkFaults returns the failures of each kind of link, in clusters of 3, 5 and 10 nodes.
+func linkFaults() (all []linkFault) {
+	for _, ends := range [][2]string{{"follower", "follower"}, {"leader", "follower"}, {"follower", "leader"}} {
+		for _, both := range []bool{false, true} {
+			all = append(all,
+				linkFault{zones: "---", from: ends[0], to: ends[1], both: both},
+				linkFault{zones: "---", from: ends[0], to: ends[1], both: both, traffic: true},
+				linkFault{zones: "aabbc", from: ends[0], to: ends[1], both: both, traffic: both},
+				linkFault{zones: "----------", from: ends[0], to: ends[1], both: both, traffic: !both})
+		}
+	}
+	return all
+}
+
+// shortLinkFaults run without -long.
+var shortLinkFaults = []linkFault{
+	{zones: "---", from: "follower", to: "follower"},
+	{zones: "---", from: "leader", to: "follower", traffic: true},
+	{zones: "aabbc", from: "follower", to: "leader", both: true, traffic: true},
+}
+
+// One link fails for good. Within 10 s each node gets every decision from the owner again, and each owner has a backup.
+// The membership view then stays as it is, also when the link heals.
+func TestTheClusterRoutesAroundAFailedLink(t *testing.T) {
+	for _, f := range linkFaults() {
+		t.Run(f.String(), func(t *testing.T) {
+			longer.Unless(t, slices.Contains(shortLinkFaults, f))
+			inBubble(t, *firstSeed, jatah.Limit{Name: "api", Rate: jatah.PerSecond(10)}, 4, f.run)
+		})
+	}
+}
+
+func (f linkFault) run(b *bubble) {
+	from, to := f.start(b)
+	if f.traffic {
+		b.generate()
+		b.offer(100)
+	}
+	time.Sleep(2 * time.Second)
+	f.cut(b, from, to)
+	time.Sleep(10 * time.Second)
+	b.offer(0)
+	epoch := epochAt(from)
+	useEverywhere(b, "early")
+	if f.from == "leader" || f.to == "leader" { // a member loses its lease before the relay is in place
+		b.checkExcess(float64(b.limit.Burst))
+	} else {
+		b.checkExcess(float64(b.limit.Burst/2) / float64(len(f.zones)-1)) // one allowance
+	}
+
+	lasts := 15 * time.Second
+	if longer.On() && len(f.zones) == 3 { // larger clusters cost too much time
+		lasts = 3 * time.Minute
+	}
+	time.Sleep(lasts)
+	useEverywhere(b, "late")
+	b.heal()
+	time.Sleep(8 * time.Second) // the relay is out of use
+	useEverywhere(b, "healed")
+	for _, h := range b.up() {
+		if got := epochAt(h); got != epoch {
+			b.problem("%s has epoch %d, and had %d ten seconds after the failure", h.name, got, epoch)
+		}
+	}
+
+	// The usage during a second failure must reach the backups, or it is lost with its owner.
+	f.cut(b, from, to)
+	time.Sleep(10 * time.Second)
+	used := useEverywhere(b, "replicated")
+	time.Sleep(300 * time.Millisecond)
+	from.crash()
+	time.Sleep(3 * time.Second)
+	for i := range linkKeys {
+		for _, limit := range []string{"strict", "budget"} {
+			st, err := limiterAt(to.node(), limit).Peek(b.t.Context(), fmt.Sprint("replicated", i))
+			if err != nil || st.Remaining != st.Burst-used {
+				b.problem("after the crash: %+v, %v; want %d used", st, err, used)
+			}
+		}
+	}
+
+	from.open() // a node can join although the link is still down
+	b.together(15*time.Second, len(f.zones))
+	time.Sleep(5 * time.Second)
+	useEverywhere(b, "restarted")
+}
+
+// start starts the cluster, and returns the two ends of the link.
+func (f linkFault) start(b *bubble) (from, to *host) {
+	b.tune = func(c *jatah.Config) {
+		i := slices.IndexFunc(b.hosts, func(h *host) bool { return h.name == c.Node })
+		if f.zones[i] != '-' {
+			c.Zone = f.zones[i : i+1]
+		}
+		c.Limits = []jatah.Limit{
+			{Name: "strict", Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(1000), Mode: jatah.Strict},
+			{Name: "budget", Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(1000)},
+		}
+	}
+	b.start(len(f.zones))
+	leader := b.coordinator()
+	followers := b.others(leader)
+	from, to = followers[0], followers[len(followers)-1] // in different zones, so that backups cross the link
+	if f.from == "leader" {
+		from = leader
+	}
+	if f.to == "leader" {
+		to = leader
+	}
+	return from, to
+}
+
+func (f linkFault) cut(b *bubble, from, to *host) {
+	b.cut(from, to)
+	if f.both {
+		b.cut(to, from)
+	}
+}
+
+func epochAt(h *host) uint64 { return h.node().Inspect().Info().Table }
+
+// linkKeys is enough keys for some to have their owner and their backup at the ends of the link.
+const linkKeys = 100
+
+// useEverywhere makes a strict take and a reservation for each key at each node, which the owner must allow.
+// It returns the usage of each key.
+func useEverywhere(b *bubble, prefix string) int64 {
+	var all sync.WaitGroup
+	for _, h := range b.up() {
+		for i := range linkKeys {
+			all.Go(func() {
+				key := fmt.Sprint(prefix, i)
+				d := limiterAt(h.node(), "strict").Take(b.t.Context(), key, 1)
+				if !d.OK || d.Source == jatah.SourceShare {
+					b.problem("%s takes %s: %+v", h.name, key, d)
+				}
+				if _, d := limiterAt(h.node(), "budget").Reserve(b.t.Context(), key, 1, time.Hour); !d.OK {
+					b.problem("%s reserves %s: %+v", h.name, key, d)
+				}
+			})
+		}
+	}
+	all.Wait()
+	return int64(len(b.up()))
+}
