@@ -1000,7 +1000,7 @@ components:
       type: object
       description: |
         `ago_ms` is the time since the answer to the take. `reset_after_ms` and `delay_ms` come from that answer.
-        With these fields, only tokens that still count come back.
+        With these fields, nothing returns after the take's window or the bucket's fill time.
       additionalProperties: false
       required: [limit, key]
       properties:
@@ -1116,7 +1116,7 @@ components:
         permit: {type: string, description: Only from acquire.}
         reservation: {$ref: "#/components/schemas/Reservation"}
         expires_in_ms: {$ref: "#/components/schemas/Millis"}
-        repeated: {type: boolean, description: Only from commit and cancel. The reservation was settled before.}
+        repeated: {type: boolean, description: Only from commit and cancel. The call has changed nothing.}
     Renewal:
       type: object
       required: [limit, key, permit, expires_in_ms]
@@ -1136,7 +1136,7 @@ components:
           items: {$ref: "#/components/schemas/Decision"}
         reservation: {$ref: "#/components/schemas/Reservation"}
         expires_in_ms: {$ref: "#/components/schemas/Millis"}
-        repeated: {type: boolean, description: Only from commit and cancel. The reservation was settled before.}
+        repeated: {type: boolean, description: Only from commit and cancel. The call has changed nothing.}
     OneOrAll:
       oneOf:
         - $ref: "#/components/schemas/Decision"

@@ -56,6 +56,22 @@ func TestTheNodesPoolTheirShares(t *testing.T) {
 	})
 }
 
+// The debts are late, so only the escrow tells the new owner what has passed. They must then not count a second time.
+func TestANewOwnerHoldsBackWhatTheActingOwnerAdmitted(t *testing.T) {
+	eachQuota(t, func(t *testing.T, s Spec) {
+		w, backup, third := stall(t, s, 30)
+		o := w.owner("k")
+		expect(t, "passed at the acting owner", []int{third.burst("k", 40)}, 40)
+		w.lose = func(from, _ *simNode, kind byte) bool { return from == third && kind == ask.Kind }
+		o.kill()
+		w.sleep(sec)
+		expect(t, "passed at the new owner", []int{backup.takes("k", 90)}, 20)
+		w.mend()
+		w.sleep(sec)
+		expect(t, "counted after the debts", []int{int(w.counted("k")), int(w.peek("k").Outstanding)}, 90, 0)
+	})
+}
+
 // Between the stalls, the debts reach the backup's record, and the owner lets more in. The pool is still there.
 func TestRepeatedStallsCountNoTokenTwice(t *testing.T) {
 	w, _, third := stall(t, slow(90), 0)
