@@ -30,3 +30,4 @@ jobs:
       # The runner's user owns the checkout. Git would refuse it to root, and the test of upgrades would be skipped.
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run
+      - run: .ci/run gubernator
