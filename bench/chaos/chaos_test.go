@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/testkit/envelope"
 )
 
@@ -95,7 +96,7 @@ func TestPromises(t *testing.T) {
 		want  float64
 	}{
 		{"hybrid-wait", Kill, 0}, {"hybrid-wait", Isolate, 0}, {"hybrid-wait", Rolling, 0}, {"strict-wait", Halves, 0},
-		{"hybrid-wait", Pause, 100}, {"strict-wait", Pause, 0}, {"hybrid-share", Pause, 200},
+		{"hybrid-wait", Pause, 0}, {"strict-wait", Pause, 0}, {"hybrid-share", Pause, 200},
 		{"strict-wait", Blackout, 200},
 		{"hybrid-share", Kill, 7}, {"hybrid-share", Halves, 200}, {"hybrid-share", Join, 0},
 		{"split", Join, 200}, {"split", Isolate, 220},
@@ -151,6 +152,60 @@ func TestTheJudgeFindsExcess(t *testing.T) {
 		r.find(tr, []event{cut})
 		if (len(r.broken) > 0) != c.broken {
 			t.Errorf("%s: broken %v", c.name, r.broken)
+		}
+	}
+}
+
+// In each case, the owners and the fallback keep their own bounds. Only the total tells the cases apart.
+func TestTheTotalOfAKey(t *testing.T) {
+	const at = 10 * time.Second
+	for _, c := range []struct {
+		name             string
+		kind             Kind
+		stall            bool
+		owners, fallback int // tokens, of a burst of 100
+		broken           bool
+	}{
+		{"a crash costs one burst and one allowance", Kill, false, 112, 100, false},
+		{"three bursts for one crash", Kill, false, 200, 100, true},
+		{"a healthy node has no share", Kill, false, 112, 134, true},
+		{"a node in a stall has its share", Kill, true, 112, 134, false},
+		{"an isolated node has its share", Isolate, false, 112, 134, false},
+		{"an isolated node has no more", Isolate, false, 112, 137, true},
+		{"owner and backup are lost", Halves, false, 200, 134, false},
+		{"a slow owner counts as stalled", Clock, false, 100, 134, false},
+		{"a slow owner costs one burst", Clock, false, 100, 200, true},
+	} {
+		r := &run{o: Options{Log: func(string, ...any) {}, Nodes: 5}, load: newLoad(nil, nil)}
+		if c.stall {
+			r.load.stalls = []span{{at, at}}
+		}
+		tr := newTrack(rule{name: "s", mode: "hybrid", fallback: "share", rate: 1, burst: 100}, "k")
+		for source, tokens := range map[string]int{"owner": c.owners, "share": c.fallback} {
+			for range tokens {
+				tr.add(&node{name: source}, at, at, client.Decision{Allowed: true, Cost: 1, Source: source})
+			}
+		}
+		fault := event{from: at, to: 2 * at, injected: span{at, at}, kind: c.kind, step: 1, times: 1, nodes: []int{0}}
+		r.find(tr, []event{fault})
+		got := strings.Join(r.broken, "\n")
+		if (got != "") != c.broken || strings.Contains(got, "all nodes together") != c.broken {
+			t.Errorf("%s: broken %q", c.name, got)
+		}
+	}
+}
+
+func TestRefundsOfTakeAllsMayAddOneBurst(t *testing.T) {
+	for _, l := range ruleSet(100) {
+		var got, want float64
+		for _, a := range newTrack(l, "k").allowances(nil, 5) {
+			got += a.Tokens
+		}
+		if strings.HasPrefix(l.name, "all-") {
+			want = float64(l.burst)
+		}
+		if got != want {
+			t.Errorf("%s may exceed its limit by %.0f tokens without a fault, want %.0f", l.name, got, want)
 		}
 	}
 }

@@ -147,7 +147,7 @@ func (c *cluster) start(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := c.await(ctx, time.Minute, func() error { return c.healthy(ctx) }); err != nil {
+	if err := c.await(ctx, recoverTime, func() error { return c.healthy(ctx) }); err != nil {
 		return err
 	}
 	for _, n := range c.regular() {

@@ -14,6 +14,8 @@
 //   - In every interval, a track admits at most b + r·t plus the excess that its events allow (see promise and
 //     unheard). An admission counts only if the interval holds its request and its answer, so a reported excess is
 //     real.
+//   - Owners, acting owners and shares together stay within the sum of the rows of docs/reference/guarantees.md that
+//     apply (see run.rows).
 //   - No innocent user is refused. A node that cannot reach the owner must serve its share, and may refuse the rest
 //     (see run.ruling). Other users get at most their bound (see user.bound).
 //   - A key holds no more permits than its limit.

@@ -123,6 +123,13 @@ func (r *run) find(t *track, events []event) finding {
 		f.beyond = e
 		who = "a share"
 	}
+	if t.rule.fallback == "share" { // otherwise the owners have admitted everything
+		rows := r.rows(total{rate, burst, t.rule.hasStanding(), t.fallbacks}, events)
+		if e := envelope.WorstExcess(t.admitted, rate, burst, rows...); e.Tokens > f.beyond.Tokens {
+			f.beyond = e
+			who = "all nodes together"
+		}
+	}
 	if f.beyond.Tokens > tolerance {
 		r.tooMuch++
 		r.brokenf("limit %s, key %s: %s admitted %.1f tokens too many, from %.3f s to %.3f s (%s)",

@@ -22,11 +22,12 @@ type track struct {
 	rule rule
 	key  string
 
-	mu       sync.Mutex
-	admitted []envelope.Admission
-	parts    envelope.Key
-	refused  int
-	sources  map[string]int
+	mu        sync.Mutex
+	admitted  []envelope.Admission
+	parts     envelope.Key
+	fallbacks []answer // admitted by an acting owner or a share
+	refused   int
+	sources   map[string]int
 }
 
 func newTrack(r rule, key string) *track {
@@ -44,6 +45,9 @@ func (t *track) add(n *node, sent, done time.Duration, d client.Decision) {
 		t.admitted = append(t.admitted, envelope.Admission{Sent: sent, Done: done})
 	} else {
 		t.refused++
+	}
+	if d.Allowed && byShare {
+		t.fallbacks = append(t.fallbacks, answer{span{sent, done}, d, n.index})
 	}
 }
 

@@ -62,6 +62,7 @@ func (o Options) check() error {
 }
 
 // These waits are far longer than the nodes need, so that a busy machine does not fail a run.
+// recoverTime must exceed the 60 s for which /readyz may wait for backups.
 const (
 	recoverTime = 2 * time.Minute
 	changeTime  = 20 * time.Second

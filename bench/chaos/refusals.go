@@ -32,6 +32,8 @@ const (
 const (
 	// failOver is how long a cluster may take to replace an owner, or to take a member back. It promises about 1 s.
 	failOver = 2 * time.Second
+	// relayTime is how long a cluster may take to relay around a failed link.
+	relayTime = 10 * time.Second
 	// askTimeout is how long nodes wait for an owner.
 	askTimeout = 50 * time.Millisecond
 )
@@ -57,8 +59,9 @@ func (e event) separates(f refusal) bool {
 		return true
 	case Pause, Isolate, Halves: // the others have a new owner by now
 		return slices.Contains(e.nodes, f.node)
-	case OneWay, Corner: // a member that does not hear the coordinator keeps its keys, and decides nothing
-		return slices.Contains(e.nodes, f.node) || slices.Contains(e.nodes, f.owner)
+	case OneWay, Corner: // one link has failed, which may also be the one from the owner to its backup or the leader
+		atTheLink := slices.Contains(e.nodes, f.node) || slices.Contains(e.nodes, f.owner)
+		return atTheLink && f.from <= e.injected.to+relayTime
 	}
 	return false
 }
@@ -73,16 +76,22 @@ const (
 // ruling says whether a refusal counts.
 func (r *run) ruling(f refusal) string {
 	separates := func(d done) bool { return d.event.separates(f) }
-	stalled := func(s span) bool { return s.meets(f.from-r.load.pace, f.to+r.load.pace) }
 	switch {
 	case f.cause == wronged:
 		return counted
 	case slices.ContainsFunc(r.steps, separates):
 		return inFault
-	case slices.ContainsFunc(r.load.stalls, stalled):
+	case r.stalledAround(f.span):
 		return inAStall
 	}
 	return counted
+}
+
+// stalledAround reports whether the machine stalled during a request, or just before or after it.
+func (r *run) stalledAround(request span) bool {
+	return slices.ContainsFunc(r.load.stalls, func(s span) bool {
+		return s.meets(request.from-r.load.pace, request.to+r.load.pace)
+	})
 }
 
 // stalled returns the part of the run in which a stall would excuse a refusal.
@@ -121,11 +130,11 @@ func (s *share) refill(now time.Duration) {
 }
 
 // decided notes a decision from the share, and reports whether the node had to admit the request.
-// The first request may take the whole balance.
-func (s *share) decided(when span, cost float64, allowed bool) (due bool) {
+// A share is max(cost, b/K), so the first request may take the whole balance, except for the tokens that are held.
+func (s *share) decided(when span, cost, held float64, allowed bool) (due bool) {
 	s.refill(when.from)
 	fitsShare := cost+tolerance <= s.tokens-s.lost
-	fitsAsFirst := !s.used && s.lost == 0 && cost+tolerance <= s.known
+	fitsAsFirst := !s.used && s.lost == 0 && cost+tolerance <= s.known-held
 	due = fitsShare || fitsAsFirst
 	s.refill(when.to)
 	if allowed {

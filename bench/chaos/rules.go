@@ -2,6 +2,7 @@ package chaos
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -16,6 +17,7 @@ type rule struct {
 	offered                         float64 // how many times the rate is asked for, all nodes together
 	even                            bool    // the same at each node
 	with                            string  // taken together with this one, as take-all
+	refunded                        bool    // a denied take-all returns its tokens
 	judged                          bool    // its use in quiet periods is a promise
 }
 
@@ -30,8 +32,9 @@ func ruleSet(rate int64) []rule {
 		{name: "split", mode: "split", fallback: "wait", rate: rate, burst: b, offered: 2.5, even: true},
 		{name: "window", algorithm: "sliding_window", mode: "hybrid", fallback: "wait", rate: rate,
 			burst: 4 * rate, offered: 2.5},
-		{name: "all-a", mode: "hybrid", fallback: "wait", rate: rate, burst: b, offered: 2, with: "all-b"},
-		{name: "all-b", mode: "hybrid", fallback: "wait", rate: 2 * rate, burst: 2 * b},
+		{name: "all-a", mode: "hybrid", fallback: "wait", rate: rate, burst: b, offered: 2, with: "all-b",
+			refunded: true},
+		{name: "all-b", mode: "hybrid", fallback: "wait", rate: 2 * rate, burst: 2 * b, refunded: true},
 		{name: "light", mode: "hybrid", fallback: "wait", rate: rate, burst: b, offered: 0.2},
 	}
 }
@@ -94,7 +97,7 @@ func (e event) lost() span {
 //     the backup confirms each answer.
 //   - An owner and its backup lost together: b. With wait nothing more is admitted, because such a key is undecided
 //     until it has refilled. Only a stop of all nodes may forget that too.
-//   - A pause: b, for that and for the credit that the node held. With wait only that credit: r at most.
+//   - A pause: b, for that and for the credit that the node held. With wait nothing.
 //   - With split: b when K changes. The m nodes that are cut off for t seconds keep their parts: m·r·t/K more.
 func (r rule) promise(e event, uncopied float64, nodes int) float64 {
 	b := float64(r.burst)
@@ -109,8 +112,6 @@ func (r rule) promise(e event, uncopied float64, nodes int) float64 {
 		return b + cutOff*float64(r.rate)*(e.to-e.from).Seconds()/float64(nodes)
 	case r.mode == "split", pauseWithoutWait:
 		return float64(e.times) * b
-	case e.kind == Pause && r.mode == "hybrid":
-		return float64(e.times) * float64(r.rate)
 	case !t.loses, backupKnowsAll:
 		return 0
 	case e.losesBackups():
@@ -142,6 +143,9 @@ func (e event) unheard(burst int64, nodes int) float64 {
 
 // allowances are what the events allow the owners of a track.
 func (t *track) allowances(events []event, nodes int) (all []envelope.Allowance) {
+	if t.rule.refunded { // refunds can add one burst, with or without a fault
+		all = append(all, envelope.Allowance{To: math.MaxInt64, Tokens: float64(t.rule.burst)})
+	}
 	for _, e := range events {
 		uncopied := t.parts.Uncopied(e.lost().from, e.lost().to, float64(t.rule.burst))
 		n := t.rule.promise(e, uncopied, nodes)

@@ -64,7 +64,9 @@ type user struct {
 	shares   []share // by node
 	answers  []answer
 	refusals []refusal
-	beyond   bool // the user asked for more than the limit
+	// held are the tokens of requests whose answer from the owner may have been lost. The owner may have counted them.
+	held   float64
+	beyond bool // the user asked for more than the limit
 }
 
 // answer is a node's decision. The source "deny" stands for 503.
@@ -96,7 +98,8 @@ func (u *user) answered(now int64, a answer, owner int) {
 	case a.Source == "deny" && u.waits:
 		why = undecided
 	case a.Source == "share" && !u.waits:
-		if !s.decided(a.span, float64(a.Cost), a.Allowed) {
+		u.held += float64(a.Cost)
+		if !s.decided(a.span, float64(a.Cost), u.held, a.Allowed) {
 			why = beyondShare
 		}
 	default:
@@ -255,6 +258,7 @@ func (r *run) record(ctx context.Context, u *user, c call, d client.Decision, er
 	}
 	if err != nil { // the request may have been charged, so it stays pending for the judge
 		u.shares[n.index].lost += float64(u.request.Cost)
+		u.held += float64(u.request.Cost)
 		r.load.failed(ctx, n, c.troubled, err)
 		return
 	}

@@ -42,16 +42,37 @@ func (t *tally) add(u *user) {
 	}
 }
 
-// bound is the excess that a user may get. Owners have what rule.promise gives for each event in the user's life.
-// Standing credit adds what event.unheard gives.
+// burst is the largest burst that the user has had.
+func (u *user) burst() float64 {
+	if u.request.Plan != "" {
+		return 2 * u.shares[0].burst
+	}
+	return u.shares[0].burst
+}
+
+// totalBound is the sum of the rows of the guarantees that apply in the user's life.
+func (r *run) totalBound(u *user, events []event) (tokens float64) {
+	key := total{rate: u.shares[0].rate, burst: u.burst(), standing: u.standing}
+	for _, a := range u.answers {
+		if a.Allowed && a.Source == "share" {
+			key.fallbacks = append(key.fallbacks, a)
+		}
+	}
+	for _, row := range r.rows(key, events) {
+		if u.meets(row.From, row.To) {
+			tokens += row.Tokens
+		}
+	}
+	return tokens
+}
+
+// bound is the excess that the user's answers can explain.
+// Owners have what rule.promise gives for each event in the user's life. Standing credit adds what event.unheard gives.
 // Each node has what it admitted from its share, up to max(cost, ceil(b/K)) + r·t/K in each outage.
 // If an event may have taken an owner away, each stand-in adds up to b + r·t in the first seconds of an outage.
 func (u *user) bound(events []event, nodes int) (tokens float64) {
-	b := u.shares[0].burst
+	b := u.burst()
 	k := float64(fewest(nodes))
-	if u.request.Plan != "" {
-		b *= 2
-	}
 	var pools float64
 	for _, e := range events {
 		if !u.meets(e.from, e.to) {
@@ -121,7 +142,8 @@ func (r *run) neverTooMuch() string {
 	worst := 0.0
 	for _, u := range t.over {
 		worst = max(worst, u.verdict.Excess)
-		if bound := u.bound(events, r.o.Nodes); u.verdict.Excess > bound+tolerance {
+		bound := min(u.bound(events, r.o.Nodes), r.totalBound(u, events))
+		if u.verdict.Excess > bound+tolerance {
 			r.tooMuch++
 			r.brokenf("limit %s, key %s: an excess of %.0f tokens where %.0f are allowed (%s)%s",
 				u.request.Limit, u.request.Key, u.verdict.Excess, bound, r.around(u.from, u.to), u.trail(16))

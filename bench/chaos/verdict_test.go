@@ -17,6 +17,7 @@ func TestTheVerdictOnUsers(t *testing.T) {
 		source string
 	}
 	full, first, rest := request{quota, yes, "owner"}, request{100, yes, "share"}, request{101, no, "share"}
+	acting := request{quota, yes, "share"}
 	const refused = "refused: api 1"
 	for _, c := range []struct {
 		name     string // "wait" in it sets the fallback, and "stall" adds a stall
@@ -29,7 +30,10 @@ func TestTheVerdictOnUsers(t *testing.T) {
 		{"a remembered denial", 10, Clock, []request{{1, no, "local"}}, refused},
 		{"a token too many is refused", 10, Clock, []request{full, {1, no, "owner"}}, ""},
 		{"no fault excuses an owner", 10, Kill, []request{{1, no, "owner"}}, refused},
-		{"a first request may be dear", 10, Kill, []request{{900, no, "share"}}, refused},
+		{"a first request may be dear", 10, Kill, []request{{490, no, "share"}}, refused},
+		// Seed 2712 met this under 37 % packet loss. If only the owner's answer is lost, 332 tokens are not held.
+		{"333 of 665 under packet loss", 10, Loss, []request{{335, yes, "owner"}, {333, no, "share"}}, ""},
+		{"330 of 665 under packet loss", 10, Loss, []request{{335, yes, "owner"}, {330, no, "share"}}, refused},
 		{"within the share", 10, Kill, []request{first, {99, no, "share"}}, refused},
 		{"beyond the share", 10, Kill, []request{first, rest}, ""},
 		{"beyond the share in a restart", 10, Restart, []request{first, rest}, refused},
@@ -44,8 +48,10 @@ func TestTheVerdictOnUsers(t *testing.T) {
 		{"a restart allows no excess", 10, Restart, []request{full, {2, yes, "owner"}}, "excess of 2 "},
 		{"a share may be too much", 10, Clock, []request{full, first}, ""},
 		{"more than a share", 10, Clock, []request{full, first, {300, yes, "share"}}, "excess of 400"},
-		{"two stand-ins", 10, Loss, []request{full, full, first, {quota, yes, "share"}, {quota, yes, "share"}}, ""},
-		{"more than two stand-ins", 10, Loss, []request{full, full, first, {3 * quota, yes, "share"}}, "excess of"},
+		{"all rows add up", 10, Loss, []request{full, full, acting, acting}, ""},
+		{"more than all rows", 10, Loss, []request{full, full, first, acting, acting}, "excess of 3100"},
+		{"a crash costs one burst", 10, Kill, []request{full, acting}, ""},
+		{"three bursts for one crash", 10, Kill, []request{full, acting, full}, "excess of 2000"},
 		{"a crash forgets the last moment", 10, Kill, []request{full, full}, ""},
 		{"a crash forgets no more than b", 10, Kill, []request{full, full, {2, yes, "owner"}}, "excess of 1002"},
 	} {
@@ -59,6 +65,7 @@ func TestTheVerdictOnUsers(t *testing.T) {
 		for _, q := range c.requests {
 			if u.key.Send(now, q.cost); q.answer != lost {
 				d := client.Decision{Allowed: q.answer == yes, Cost: q.cost, Source: q.source}
+				d.Remaining = max(0, int64(u.key.Room(now))-q.cost)
 				u.answered(now, answer{Decision: d}, 0)
 			}
 		}
@@ -71,7 +78,7 @@ func TestTheVerdictOnUsers(t *testing.T) {
 	}
 }
 
-// Each fault lasts from second 10 to second 20.
+// Each fault lasts from second 10 to second 30.
 func TestWhomAFaultSeparates(t *testing.T) {
 	const owner, asked, other = 0, 1, 2
 	for _, c := range []struct {
@@ -80,12 +87,13 @@ func TestWhomAFaultSeparates(t *testing.T) {
 		want           bool
 	}{
 		{Kill, owner, 9, false}, {Kill, owner, 11, true}, {Kill, owner, 13, false},
-		{Isolate, owner, 15, false}, {Isolate, asked, 15, true}, {Isolate, asked, 23, false},
-		{Corner, owner, 15, true}, {Corner, other, 15, false},
+		{Isolate, owner, 15, false}, {Isolate, asked, 15, true}, {Isolate, asked, 25, true}, {Isolate, asked, 33, false},
+		{Corner, owner, 15, true}, {Corner, other, 15, false}, {Corner, owner, 21, false},
+		{OneWay, asked, 19, true}, {OneWay, asked, 21, false},
 		{Restart, owner, 11, false}, {Loss, other, 15, true},
 	} {
 		at := time.Duration(c.second) * time.Second
-		e := event{kind: c.kind, nodes: []int{c.victim}, over: 20 * time.Second}
+		e := event{kind: c.kind, nodes: []int{c.victim}, over: 30 * time.Second}
 		e.injected = span{10 * time.Second, 10 * time.Second}
 		if got := e.separates(refusal{span: span{at, at}, node: asked, owner: owner}); got != c.want {
 			t.Errorf("%+v: got %v", c, got)
