@@ -31,6 +31,9 @@ func (m *mix) book(p part, call span, v verb, tokens float64) *entry {
 		clear(p.refusedAt)
 	}
 	p.history = append(p.history, e)
+	if p.queue {
+		e.drained = call.end.Seconds() + p.timeFor(p.mostUsed(call.end), call.end)
+	}
 	m.keepRoom(p, call, 0)
 	return e
 }
@@ -69,15 +72,12 @@ func (m *mix) judgeTake(parts []part, call span, d jatah.Decision) (takes []*ent
 		m.judgeRefusal(enforced(parts), call, d)
 	}
 	for _, p := range parts {
-		switch {
-		case !d.OK:
+		if !d.OK {
 			m.followPlan(p, call)
 			m.keepRoom(p, call, p.cost) // a refused take-all takes tokens and gives them back
-		case p.cost == 0:
-			takes = append(takes, nil)
-		default:
-			takes = append(takes, m.book(p, call, spends, p.cost))
+			continue
 		}
+		takes = append(takes, m.book(p, call, spends, p.cost)) // even a cost of 0 sets the plan
 	}
 	return takes
 }
@@ -202,7 +202,7 @@ func (m *mix) judgeCharge(parts []part, call span, tokens float64, d jatah.Decis
 	if d.Err != nil {
 		m.judgeError(parts, call, d.Err)
 	}
-	for _, p := range parts {
+	for _, p := range m.underOwnPlans(parts, call) {
 		hadNoRoom := d.Err != nil && m.peek(p).ResetAfter == 0
 		if !hadNoRoom && p.burst > 0 {
 			m.book(p, call, spends, tokens)
@@ -211,24 +211,35 @@ func (m *mix) judgeCharge(parts []part, call span, tokens float64, d jatah.Decis
 	m.judgeBalances(parts)
 }
 
-// judgeUndo judges and books the refund of a reservation. The tokens go back to where they were counted.
-func (m *mix) judgeUndo(open *reserved, call span, tokens float64, d jatah.Decision) {
+// judgeRefund judges and books a refund. takes has the take that it corrects for each part, or nil.
+func (m *mix) judgeRefund(parts []part, takes []*entry, call span, tokens float64, d jatah.Decision) {
 	if d.Err != nil {
 		m.fail("unexpected error: %v", d.Err)
 	}
-	for i, p := range open.counted {
-		take := open.takes[i]
-		if !p.queue || p.isLast(take, call.begin) {
-			take.undone = tokens
-		}
-		m.book(p, call, undoes, tokens).take = take
+	for i, p := range m.underOwnPlans(parts, call) {
+		m.book(p, call, refunds, tokens).take = takes[i]
 	}
-	m.judgeBalances(open.parts)
+	m.judgeBalances(parts)
 }
 
-// mayHaveLostTrack says that the faster buckets of a key need not know any more which tokens of a take have refilled.
-func (m *mix) mayHaveLostTrack(p part, take *entry) bool {
-	return p.window == 0 && len(m.ratesOf(p)) > 1 && p.latest() != take
+// underOwnPlans returns the parts of a refund or a charge, which leave each key under the plan that it has.
+// Only a full key may have been evicted, and then starts under the plan of the request.
+func (m *mix) underOwnPlans(parts []part, call span) []part {
+	parts = slices.Clone(parts)
+	for i, p := range parts {
+		if len(p.history) == 0 || p.latest().plan == p.plan {
+			continue
+		}
+		if evicted := !m.inUse(p, call.end) && m.peek(p).Plan == p.plan; !evicted {
+			parts[i].amounts = p.latest().amounts
+		}
+	}
+	return parts
+}
+
+// inUse says that the key of a part is certainly not full.
+func (m *mix) inUse(p part, now time.Duration) bool {
+	return slices.ContainsFunc(m.ratesOf(p), func(t *keyTwin) bool { return t.leastUsed(now) >= tolerance })
 }
 
 // judgeCause judges a refusal for ever of a cost that is within the burst. The answer must name the cause.

@@ -48,8 +48,7 @@ func (m *mix) mayLackRoom(p part, parts []part, call span) bool {
 			keys[twin.id] = true
 		}
 	}
-	inUse := slices.ContainsFunc(m.ratesOf(p), func(t *keyTwin) bool { return t.leastUsed(call.end) >= tolerance })
-	isNew := !inUse || m.hasCredit(p.limit) // the owner hears of credit later
+	isNew := !m.inUse(p, call.end) || m.hasCredit(p.limit) // the owner hears of credit later
 	return isNew && m.maxKeys > 0 && len(keys) > m.maxKeys
 }
 

@@ -127,7 +127,7 @@ func (m *mix) wait(at int) {
 	m.judgeTake(parts, span{taken, taken}, d)
 }
 
-// reserved is a refundable take that is not settled yet.
+// reserved is a take whose cost is not settled yet.
 type reserved struct {
 	limiter *jatah.Limiter
 	receipt jatah.Receipt
@@ -155,7 +155,7 @@ func (m *mix) reserve(at int) {
 	}
 }
 
-// settle corrects the cost of a refundable take.
+// settle corrects the cost of a take.
 func (m *mix) settle(int) {
 	if len(m.reserved) == 0 {
 		return
@@ -164,10 +164,8 @@ func (m *mix) settle(int) {
 	m.reserved = slices.DeleteFunc(m.reserved, func(r *reserved) bool { return r == open })
 	estimate := open.receipt.Cost
 	actual := oneOf(m.rng, 0, m.rng.Int64N(2*estimate+1))
-	for i, p := range open.counted {
-		if m.deepInDebt(open.parts[i]) || m.mayHaveLostTrack(p, open.takes[i]) {
-			return
-		}
+	if slices.ContainsFunc(open.parts, m.deepInDebt) {
+		return
 	}
 	var d jatah.Decision
 	settle := func(ctx context.Context) {
@@ -187,13 +185,17 @@ func (m *mix) settle(int) {
 	if more := float64(actual - estimate); more > 0 {
 		m.judgeCharge(parts, call, more, d)
 	} else if more < 0 {
-		m.judgeUndo(open, call, -more, d)
+		m.judgeRefund(open.counted, open.takes, call, -more, d)
 	}
 }
 
 // deepInDebt keeps the schedule away from the bound on debts, which the twin does not have.
 func (m *mix) deepInDebt(p part) bool {
-	return p.mostUsed(m.now())+p.cost > 8*p.burst
+	burst := p.burst
+	if len(p.history) > 0 { // a charge may find the key under another plan
+		burst = min(burst, p.latest().burst)
+	}
+	return p.mostUsed(m.now())+p.cost > 8*burst
 }
 
 func (m *mix) refund(at int) {
@@ -202,13 +204,7 @@ func (m *mix) refund(at int) {
 	var d jatah.Decision
 	call := m.timed(func(ctx context.Context) { d = m.limiter(at, r.Limit, r.Plan).Refund(ctx, r.Key, r.Cost) })
 	m.note("node %d: refund %v: %v", at, r, d)
-	if d.Err != nil {
-		m.fail("unexpected error: %v", d.Err)
-	}
-	for _, p := range parts {
-		m.book(p, call, refunds, p.cost)
-	}
-	m.judgeBalances(parts)
+	m.judgeRefund(parts, make([]*entry, len(parts)), call, float64(r.Cost), d)
 }
 
 func (m *mix) charge(at int) {

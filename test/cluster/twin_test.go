@@ -10,7 +10,7 @@ import (
 // It shares no code with the limiter.
 //
 // The twin keeps the history of the key, and reads all of it for each question. It gives two answers, the least and the
-// most that the key may have used. They differ only after a call that took time, or after a refund of a reservation.
+// most that the key may have used. They differ only after a call that took time, or after a take from escrow.
 
 // amounts are the numbers of a bucket or a window. A queue of n places is a bucket of n+1 tokens.
 type amounts struct {
@@ -60,9 +60,8 @@ type span struct{ begin, end time.Duration }
 type verb int
 
 const (
-	spends  verb = iota // a take or a charge; with 0 tokens only a change of plan
-	refunds             // gives back the newest tokens
-	undoes              // gives back tokens of one take
+	spends verb = iota // a take or a charge; with 0 tokens only a change of plan
+	refunds
 	resets
 )
 
@@ -72,27 +71,23 @@ type entry struct {
 	amounts // the key has them from now on
 	verb    verb
 	tokens  float64
-	take    *entry        // undoes: the take
+	take    *entry        // refunds: the take that is corrected, if the caller names one
 	late    time.Duration // spends: the tokens may begin to refill that much later
-	undone  float64       // spends: tokens that a later entry has undone
+	drained float64       // spends: the time in seconds at which a queue is empty, if nobody else joins it
 }
 
 // history is all that has happened to a key.
 type history []*entry
 
-// leastUsed is the generous reading. Each call counts from its beginning, and undone tokens were never taken.
+// leastUsed is the generous reading. Each call counts from its beginning.
 // Whatever passes beyond this reading is above the limit.
 func (h history) leastUsed(now time.Duration) (used float64) {
 	for i, e := range h {
 		switch e.verb {
 		case spends:
-			used += e.tokens - e.undone
+			used += e.tokens
 		case refunds:
-			used -= e.refundable(used)
-		case undoes:
-			if e.queue {
-				used -= min(e.tokens, max(0, used-e.burst))
-			}
+			used -= e.refundable(used, e.begin)
 		case resets:
 			used = 0
 		}
@@ -118,16 +113,14 @@ func (h history) leastUsed(now time.Duration) (used float64) {
 func (h history) mostUsed(now time.Duration) float64 { return h.lots(now).sum() }
 
 // lots returns the tokens that have not refilled, the oldest first. Each call counts from its end. Tokens refill in the
-// order in which they were taken, and those that have refilled cannot be undone.
+// order in which they were taken.
 func (h history) lots(now time.Duration) (all lots) {
 	for i, e := range h {
 		switch e.verb {
 		case spends:
 			all = append(all, lot{e, e.tokens})
 		case refunds:
-			all.dropNewest(e.refundable(all.sum()))
-		case undoes:
-			all.undo(e)
+			all.dropNewest(e.refundable(all.sum(), e.end))
 		case resets:
 			all = nil
 		}
@@ -148,12 +141,33 @@ func (h history) lots(now time.Duration) (all lots) {
 	return all
 }
 
-// refundable returns what a refund gives back. While others wait in a queue, that is only a debt.
-func (e *entry) refundable(used float64) float64 {
-	if e.queue && used > e.tokens+tolerance {
+// refundable returns what a refund gives back to a key that has used so much: its tokens in full, capped at the burst.
+// A queue takes back only its last places, and a debt, which is nobody's place.
+func (e *entry) refundable(used float64, now time.Duration) float64 {
+	switch {
+	case e.take != nil && e.tooOld(e.take.begin, now):
+		return 0
+	case e.queue && !e.hasLastPlaces(used, now):
 		return min(e.tokens, max(0, used-e.burst))
 	}
 	return min(e.tokens, used)
+}
+
+// tooOld says that the window of a take has ended, or that the bucket could have filled since.
+func (a amounts) tooOld(taken, now time.Duration) bool {
+	if a.window > 0 {
+		return a.windowEnd(taken) <= now
+	}
+	return a.rate*(now-taken).Seconds() >= a.burst
+}
+
+// hasLastPlaces says that nobody waits behind the tokens of a refund.
+func (e *entry) hasLastPlaces(used float64, now time.Duration) bool {
+	if e.take == nil {
+		return used <= e.tokens+tolerance
+	}
+	behind := used - (e.take.drained-now.Seconds())*e.rate
+	return behind <= 0.5 // a later take has added at least a whole token
 }
 
 // lot is what has not refilled of one take.
@@ -208,22 +222,6 @@ func (all lots) dropNewest(n float64) {
 	for i := range slices.Backward(all) {
 		n = all[i].drop(n)
 	}
-}
-
-// undo gives back tokens of one take. A queue takes back only its last places.
-func (all lots) undo(e *entry) {
-	for i := range all {
-		mayLeave := !e.queue || i == len(all)-1
-		if all[i].take == e.take && mayLeave {
-			all[i].drop(e.tokens)
-		}
-	}
-}
-
-// isLast says that nobody has a place behind a take.
-func (h history) isLast(take *entry, now time.Duration) bool {
-	all := h.lots(now)
-	return len(all) > 0 && all[len(all)-1].take == take
 }
 
 func (h history) latest() *entry { return h[len(h)-1] }
