@@ -65,12 +65,14 @@ var layers = []struct{ pkg, may string }{
 	{"cluster/simnet", ""},
 	{"hybrid", blocks + " hybrid/internal/... bucket ring internal/costs internal/errtext internal/topk internal/words"},
 	{"hybrid/internal/index", ""},
-	{"hybrid/internal/refused", "internal/budget"},
+	{"hybrid/internal/quota", "bucket internal/wire"},
+	{"hybrid/internal/refused", "internal/budget hybrid/internal/quota"},
 	{"hybrid/internal/lease", "internal/wire"},
 	{"hybrid/internal/replica", blocks},
 	{"hybrid/internal/near", blocks + " hybrid/internal/replica"},
 	{"hybrid/internal/value", blocks + " ring hybrid/internal/replica"},
-	{"hybrid/internal/owner", blocks + " bucket hybrid/internal/near hybrid/internal/replica hybrid/internal/value"},
+	{"hybrid/internal/owner", blocks +
+		" bucket hybrid/internal/near hybrid/internal/quota hybrid/internal/replica hybrid/internal/value"},
 	{"hybrid/internal/members", blocks + " ring hybrid/internal/lease hybrid/internal/replica"},
 	{"hybrid/internal/credit", blocks + " hybrid/internal/owner"},
 	{"hybrid/internal/standing", blocks +

@@ -25,16 +25,16 @@ func (l *Limiter) LimitFor(key string) *KeyLimit {
 	cached := l.cache.own.Load()
 	overrides := &cmp.Or(l.root, l).cache.overrides
 	if overridden {
-		cached, _ = overrides.Load(plan.PlanName())
+		cached, _ = overrides.Load(plan.Quota())
 	}
 	spec := plan.Current()
 	routes := l.limit.Costs()
 	if cached != nil && cached.spec == spec && cached.costs == routes {
 		return cached.limit
 	}
-	cached = &cachedKeyLimit{limit: newKeyLimit(*spec, plan.PlanName(), routes), spec: spec, costs: routes}
+	cached = &cachedKeyLimit{limit: newKeyLimit(*spec, plan.Quota().Plan, routes), spec: spec, costs: routes}
 	if overridden {
-		overrides.Store(plan.PlanName(), cached)
+		overrides.Store(plan.Quota(), cached)
 	} else {
 		l.cache.own.Store(cached)
 	}
@@ -50,13 +50,13 @@ func (l *Limiter) followOverrides() {
 func newKeyLimit(limit Limit, plan string, routes *costs.Table) *KeyLimit {
 	limit.Plans, limit.Overrides = nil, nil
 	limit.Costs = routes.Map()
-	return &KeyLimit{Limit: limit, Plan: hybrid.NamedPlan(plan)}
+	return &KeyLimit{Limit: limit, Plan: plan}
 }
 
 // keyLimitCache remembers the results of LimitFor. The zero value is ready to use.
 type keyLimitCache struct {
-	own       atomic.Pointer[cachedKeyLimit]       // for keys without an override
-	overrides lazymap.Map[string, *cachedKeyLimit] // by the name of the hidden plan; plans use that of their limit
+	own       atomic.Pointer[cachedKeyLimit]             // for keys without an override
+	overrides lazymap.Map[hybrid.Quota, *cachedKeyLimit] // plans use that of their limit
 }
 
 // cachedKeyLimit is a KeyLimit with the definition that it was made from.

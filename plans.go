@@ -72,16 +72,10 @@ func (l *Limiter) forgetRemoved() {
 	}
 }
 
-// planOf finds a plan by the name that a caller gives. It does not find removed or hidden plans.
+// planOf finds a plan of the present definition.
 func planOf(l *hybrid.Limit, name string) (*hybrid.Limit, error) {
-	if name == "" {
-		return l, nil
+	if plan, ok := l.Plan(name); ok {
+		return plan, nil
 	}
-	s := l.Current()
-	if _, ok := s.Plans[name]; ok {
-		if p, ok := l.Plan(name); ok {
-			return p, nil
-		}
-	}
-	return l, fmt.Errorf("%w: limit %q has no plan %.80q", errs.ErrUnknownPlan, s.Name, name)
+	return l, fmt.Errorf("%w: limit %q has no plan %.80q", errs.ErrUnknownPlan, l.Current().Name, name)
 }

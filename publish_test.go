@@ -77,7 +77,7 @@ func TestPublishAlone(t *testing.T) {
 		if y := mustPublish(t, n, hourly("api", 8)); y != x {
 			t.Error("another handle")
 		}
-		used(6, true)
+		used(4, true)
 		if n.RemoveLimit("api") {
 			t.Error("RemoveLimit removed what was published")
 		}
@@ -85,7 +85,7 @@ func TestPublishAlone(t *testing.T) {
 		if _, err := n.Limit(hourly("api", 7)); err != nil {
 			t.Fatal(err)
 		}
-		used(6, false)
+		used(3, false)
 		if log.CountErrors(slog.LevelWarn, errs.ErrDefined) != 1 {
 			t.Errorf("nothing is said: %s", log)
 		}
@@ -97,11 +97,11 @@ func TestPublishAlone(t *testing.T) {
 				t.Errorf("%v", err)
 			}
 		}
-		used(6, false)
+		used(3, false)
 		if !n.RemoveLimit("api") {
 			t.Error("there was one")
 		}
-		used(6, true)
+		used(4, true)
 		if l := x.Limit(); l.Burst != 8 {
 			t.Errorf("burst %d", l.Burst)
 		}

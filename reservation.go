@@ -118,8 +118,8 @@ func (r Reservation) Requests() (reqs []Request) {
 		return nil
 	}
 	for _, take := range r.ticket.Takes {
-		plan, amounts := hybrid.SplitPlanName(take.Plan)
-		reqs = append(reqs, Request{Limit: take.Limit, Key: take.Key, Cost: take.Cost, Plan: plan, Amounts: amounts})
+		reqs = append(reqs, Request{Limit: take.Limit, Key: take.Key, Cost: take.Cost, Plan: take.Quota.Plan,
+			Amounts: hybrid.RequestedAmounts(take.Quota)})
 	}
 	return reqs
 }

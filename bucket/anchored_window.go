@@ -78,9 +78,3 @@ func (a *anchoredWindow) add(s, other State, now, most int64) []byte {
 	}
 	return a.write(s.Data, used, rest)
 }
-
-// adopt keeps what another rule has used, and when its window began.
-func (a *anchoredWindow) adopt(s State, now int64, from *anchoredWindow) []byte {
-	used, rest := from.read(s, now)
-	return a.write(s.Data, used, a.length-(from.length-rest))
-}

@@ -91,7 +91,7 @@ func checkMonth(t *testing.T, rule *Rule, days []dayStart, end int64) {
 	}
 }
 
-func TestAnotherBillingDayKeepsTheUseUntilItComes(t *testing.T) {
+func TestAnotherBillingDayKeepsTheUseUntilItsMonthEnds(t *testing.T) {
 	dates := walkDates(time.UTC, 2024, 2024)
 	days := []int{1, 2, 15, 28, 29, 30, 31}
 	for _, before := range days {
@@ -99,7 +99,7 @@ func TestAnotherBillingDayKeepsTheUseUntilItComes(t *testing.T) {
 			from, to := monthly(t, "", before), monthly(t, "", after)
 			for i, today := range dates[:100] {
 				next := i + 1
-				for !dates[next].begins(after) {
+				for !dates[next].begins(before) {
 					next++
 				}
 				now, end := today.at+second, dates[next].at
@@ -109,6 +109,17 @@ func TestAnotherBillingDayKeepsTheUseUntilItComes(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+func TestARefundFindsItsMonthUnderAnotherBillingDay(t *testing.T) {
+	from, to := monthly(t, "", 1), monthly(t, "", 15)
+	taken := wall(t, "2023-03-10T00:00:00Z")
+	s := from.Charge(State{}, taken, 400)
+	take := Taken{Ago: time.Minute, Reset: from.Reset(s, taken)}
+	now := taken + int64(take.Ago)
+	if got := to.Remaining(to.Refund(to.Convert(s, now, from, true), now, 100, take), now); got != 700 {
+		t.Errorf("%d are left, want 700", got)
 	}
 }
 

@@ -233,7 +233,6 @@ func (a *burstAverage) adopt(s State, now int64, from *burstAverage) []byte {
 	if v.bucket == from.fast {
 		next = a.fast
 	}
-	v.deficit = next.keepTokens(v.deficit, v.bucket)
-	v.bucket = next
+	v.switchTo(next)
 	return a.write(s.Data[:0], &v)
 }

@@ -1,72 +1,66 @@
 package bucket
 
-// Convert turns a state of the rule from into a state of r, as of the time at. A key that is as new stays so.
+import "slices"
+
+// Convert turns a state of the rule from into a state of r, as of the time at. Usage carries over.
 //
-// Without keepUsed, the limit has changed. Windows and logs keep what was used. Buckets keep their tokens, cut to a
-// lower burst, so a raised burst gives nothing at once. Another algorithm counts what was used as used just now, up to
-// its limit. Each of several rates goes on from the rate in the same place, and an added rate starts as new.
+// Between rules of the same shape, each token keeps its window and its age. Otherwise the usage counts as taken at the
+// time at. Each rate then continues from the rate with the same period, or else from the one with the most usage.
 //
-// With keepUsed, the key has changed its plan. Then buckets keep what was used too: a larger burst gives the difference
-// at once, and a smaller one may leave a debt. That debt has no bound, or a key would gain by changing to and fro.
-// An added rate starts with the most that any rate has used.
-//
-// If the billing day changes, what was used counts until the new billing day comes next.
-func (r *Rule) Convert(s State, at int64, from *Rule, keepUsed bool) State {
+// Without keepDebt, usage is capped at the new capacity, which suits a new definition of a limit. A key that may change
+// back must keep its debt, or it would gain tokens with each round trip. So does a share whose size changes.
+func (r *Rule) Convert(s State, at int64, from *Rule, keepDebt bool) State {
 	at = s.clock(at)
 	if from.Reset(s, at) == 0 || r.spec.Max > 0 { // tokens are not permits
 		return State{at, s.Data[:0]}
 	}
-	var most int64
-	if keepUsed {
-		for i, a := range from.rates {
-			most = max(most, used(a, from.rates.part(s, i), at))
-		}
-	}
+	keepDebt = keepDebt || r.k != from.k
+	sameShape := r.sameShape(from)
 	return State{at, r.rates.rewrite(s, from.rates, func(i int, part State) []byte {
-		if i >= len(from.rates) {
-			return r.rates[i].charge(State{at, part.Data[:0]}, at, most)
+		to := r.rates[i]
+		usage := from.usageFor(r.spec.Rates[i], s, at)
+		switch {
+		case !keepDebt && usage > capacity(to):
+			usage = capacity(to)
+		case sameShape:
+			return carry(part, at, from.rates[i], to)
 		}
-		return convert(part, at, from.rates[i], r.rates[i], keepUsed)
+		return to.charge(State{at, part.Data[:0]}, at, usage)
 	})}
 }
 
-// used returns the tokens that count, rounded up.
-func used(a algorithm, s State, now int64) int64 { return capacity(a) - a.level(s, now).whole }
+// sameShape reports whether two rules differ only in their counts, bursts and billing days.
+// The period of a single bucket only sets its speed, so it may differ too.
+func (r *Rule) sameShape(other *Rule) bool {
+	a, b := &r.spec, &other.spec
+	if a.Algorithm != b.Algorithm || a.Calendar != b.Calendar || a.Timezone != b.Timezone || a.BurstTime != b.BurstTime {
+		return false
+	}
+	samePeriod := func(x, y Rate) bool { return x.Per == y.Per }
+	return a.singleBucket() && b.singleBucket() || slices.EqualFunc(a.Rates, b.Rates, samePeriod)
+}
 
-// convert converts the state of one rate.
-func convert(s State, at int64, from, to algorithm, keepUsed bool) []byte {
+// usageFor returns the usage of the rate that has the period of x, or else the most usage of any rate.
+func (r *Rule) usageFor(x Rate, s State, now int64) (most int64) {
+	for i, own := range r.spec.Rates {
+		usage := capacity(r.rates[i]) - r.rates[i].level(r.rates.part(s, i), now).whole
+		if own.Per == x.Per {
+			return usage
+		}
+		most = max(most, usage)
+	}
+	return most
+}
+
+// carry returns the state of one rate for another rate of the same shape. Only buckets count in units that depend on
+// their rate. A window or a log keeps its Data, and with it the end of a month that began on another billing day.
+func carry(s State, at int64, from, to algorithm) []byte {
 	switch to := to.(type) {
 	case *tokenBucket:
-		old, same := from.(*tokenBucket)
-		keepUsed = keepUsed && !to.queue // a queue has no room for a debt
-		switch {
-		case same && keepUsed:
-			return writeDeficit(s.Data, old.deficit(s, at).scale(to.unit, old.unit))
-		case same:
-			return writeDeficit(s.Data, to.keepTokens(old.deficit(s, at), old))
-		case keepUsed:
-			return writeDeficit(s.Data, to.units(used(from, s, at)))
-		}
-	case *fixedWindow:
-		if old, same := from.(*fixedWindow); same {
-			return to.adopt(s, at, old)
-		}
-	case *anchoredWindow:
-		if old, same := from.(*anchoredWindow); same {
-			return to.adopt(s, at, old)
-		}
-	case *slidingWindow:
-		if old, same := from.(*slidingWindow); same && old.windows == to.windows {
-			return to.write(s.Data, old.read(s, at))
-		}
-	case *slidingLog:
-		if old, same := from.(*slidingLog); same {
-			return to.adopt(s, at, old)
-		}
+		old := from.(*tokenBucket)
+		return writeDeficit(s.Data, old.deficit(s, at).scale(to.unit, old.unit))
 	case *burstAverage:
-		if old, same := from.(*burstAverage); same && old.slices == to.slices {
-			return to.adopt(s, at, old)
-		}
+		return to.adopt(s, at, from.(*burstAverage))
 	}
-	return to.charge(State{at, s.Data[:0]}, at, min(used(from, s, at), capacity(to)))
+	return to.charge(s, at, 0)
 }

@@ -111,7 +111,9 @@ func (f *fixedWindow) refund(s State, now, n int64, t Taken) []byte {
 	used, end := f.read(s, now)
 	// A take that is over does not come back, even if Ago is a little short and points into the present window.
 	unknown := t.Ago == 0
-	inThisWindow := !unknown && !t.over() && f.windows.end(now-int64(t.Ago)) == end
+	// A month may have begun under another billing day. Then only the take knows when it ends.
+	knowsEnd := f.windows.calendar != nil && t.Reset > 0
+	inThisWindow := !t.over() && (knowsEnd || f.windows.end(now-int64(t.Ago)) == end)
 	if unknown || inThisWindow {
 		used = max(used-n, 0)
 	}
@@ -122,14 +124,4 @@ func (f *fixedWindow) add(s, other State, now, most int64) []byte {
 	used, end := f.read(s, now)
 	more, otherEnd := f.read(other, now)
 	return f.write(s.Data, now, deepen(used, min(more, most), f.most), max(end, otherEnd))
-}
-
-// adopt counts what another rule has used in the present window of this one.
-func (f *fixedWindow) adopt(s State, now int64, from *fixedWindow) []byte {
-	used, end := from.read(s, now)
-	sameWindow := f.windows.end(now) == from.windows.end(now) && f.windows.length == from.windows.length
-	if !sameWindow {
-		end = 0
-	}
-	return f.write(s.Data, now, used, end)
 }

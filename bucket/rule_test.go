@@ -4,6 +4,8 @@ import (
 	"math"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/errtext"
 )
 
 func TestWhatARuleSaysOfItself(t *testing.T) {
@@ -193,28 +195,81 @@ func TestConvert(t *testing.T) {
 		used, changed, moved int64 // then the tokens after a change of the limit, and of the plan
 	}{
 		{"10/min", "100/min", 0, 100, 100},
-		{"10/min", "100/min", 4, 6, 96},
-		{"10/min", "3/h", 4, 3, -1},
-		{"10/min", "7/s", 15, -5, -8},
-		{"100/min", "1/min", 200, -8, -199},
-		{"10/min", "10/min+5/h", 4, 5, 1},
-		{"10/min+5/h", "20/min", 4, 6, 16},
-		{"10/min", "3/min" + fixed, 4, 0, 0},
-		{"10/min" + fixed, "3/h" + fixed, 4, -1, -1},
-		{"10/min" + anchored, "3/h" + anchored, 4, -1, -1},
-		{"10/min" + sliding, "3/min" + sliding, 4, -1, -1},
+		{"10/min", "100/min", 4, 96, 96},
+		{"10/min", "3/h", 4, 0, -1},
+		{"100/min", "1/min", 200, 0, -199},
+		{"10/min", "10/min+5/h", 4, 1, 1},
+		{"10/min+5/h", "20/min", 4, 16, 16},
+		{"10/min+5/h", "10/min+3/h", 4, 0, -1},
+		{"10/min", "3/min" + fixed, 4, 0, -1},
+		{"10/min" + fixed, "3/min" + fixed, 4, 0, -1},
+		{"10/min" + fixed, "3/h" + fixed, 4, 0, -1},
+		{"10/min" + anchored, "3/min" + anchored, 4, 0, -1},
+		{"10/min" + sliding, "3/min" + sliding, 4, 0, -1},
 		{"10/min" + sliding, "20/h" + sliding, 4, 16, 16},
-		{"10/min" + logged, "3/h" + logged, 4, -1, -1},
+		{"10/min" + logged, "3/min" + logged, 4, 0, -1},
 		{"10/min" + logged, "3/min", 4, 0, -1},
 		{"10/min" + averaged, "1/s" + averaged, 4, 6, 6},
+		{"10/min", "10/min,shares=5,rank=0", 4, -2, -2},
 		{"10/min", "algorithm=concurrency,max=9", 4, 9, 9},
 	} {
-		for keepUsed, want := range map[bool]int64{false: c.changed, true: c.moved} {
+		for keepDebt, want := range map[bool]int64{false: c.changed, true: c.moved} {
 			k, to := newKey(t, c.from), newKey(t, c.to).rule
 			k.charge(c.used)
-			if got := to.Remaining(to.Convert(k.state, t0, k.rule, keepUsed), t0); got != want {
-				t.Errorf("%+v, keepUsed %v: %d", c, keepUsed, got)
+			if got := to.Remaining(to.Convert(k.state, t0, k.rule, keepDebt), t0); got != want {
+				t.Errorf("%+v, keepDebt %v: %d", c, keepDebt, got)
 			}
+		}
+	}
+}
+
+func TestConvertKeepsTheAgeOfUsageInTheSameShape(t *testing.T) {
+	for _, algorithm := range []string{fixed, anchored, sliding, logged} {
+		k, to := newKey(t, "10/min"+algorithm), newKey(t, "20/min"+algorithm).rule
+		k.charge(4)
+		k.now += 20 * second
+		want := k.reset()
+		if got := to.Reset(to.Convert(k.state, k.now, k.rule, false), k.now); got != want {
+			t.Errorf("%s: full in %v, want %v", to, got, want)
+		}
+	}
+}
+
+func TestConvertMatchesRatesByPeriod(t *testing.T) {
+	k, to := newKey(t, "10/s+30/d"), newKey(t, "40/d+20/s+50/h").rule
+	k.charge(10)
+	k.now += 5 * second
+	s := to.Convert(k.state, k.now, k.rule, false)
+	for i, want := range []int64{10, 0, 10} {
+		if got := to.usageFor(to.spec.Rates[i], s, k.now); got != want {
+			t.Errorf("%s has used %d, want %d", to.spec.Rates[i], got, want)
+		}
+	}
+}
+
+func TestWithRates(t *testing.T) {
+	for _, c := range []struct{ limit, rates, want string }{
+		{"10/s,burst=5", "7/d", "7/d"},
+		{"10/s,algorithm=leaky_bucket,queue=5", "7/d", "7/d,algorithm=leaky_bucket,queue=5"},
+		{"10/s", "7/s+9/h", "this limit has one rate; give one rate, or add the others to the limit itself"},
+		{"10/s+30/d,burst=5", "35/d", "10/s+35/d,burst=5"},
+		{"10/s+30/d,burst=5", "35/d+20/s", "20/s+35/d"},
+		{"10/s+30/d,burst=5", "0/h+5/s", "0/s+30/d"},
+		{"10/s+30/d", "5/s+6/s", "two rates are per s; keep one"},
+		{"10/s+30/d", "10/h", "this limit counts per second and per day; 10/h is 240/day"},
+		{"1000/d" + sliding, "10/h", "this limit counts per day; 10/h is 240/day"},
+		{"10/min" + fixed, "100/h", "this limit counts per minute; 100/h is about 1/minute"},
+		{"10/min" + logged, "5/d", "this limit counts per minute; 5/d is less than 1/minute"},
+	} {
+		s, err := newKey(t, c.limit).rule.Spec().WithRates(newKey(t, c.rates).rule.Spec().Rates)
+		var got string
+		if err != nil {
+			got = errtext.Plain(err)
+		} else if rule, err := Compile(s); err == nil {
+			got = rule.String()
+		}
+		if got != c.want {
+			t.Errorf("%s with %s: %q, want %q", c.limit, c.rates, got, c.want)
 		}
 	}
 }

@@ -222,13 +222,6 @@ func (l *slidingLog) add(s, other State, now, most int64) []byte {
 	return sum.write(s.Data)
 }
 
-// adopt goes on with the events that still count in another log.
-func (l *slidingLog) adopt(s State, now int64, from *slidingLog) []byte {
-	e := from.read(s, now)
-	l.coalesce(&e, l.maxEvents)
-	return e.write(s.Data)
-}
-
 // Shrink halves the state of a sliding_log, for a node that is out of memory. Usage then ages late, never early.
 // The states of other algorithms stay as they are.
 func (r *Rule) Shrink(s State) State {

@@ -24,7 +24,7 @@ type tokenBucket struct {
 
 func newTokenBucket(r Rate, burst int64) *tokenBucket {
 	if r.Count == 0 {
-		// Nothing would ever refill a charge, so none is counted. A converted key keeps its level.
+		// Nothing would ever refill a charge, so none is counted. A converted key keeps its usage.
 		const unit = 1e9
 		return &tokenBucket{unit: unit, full: mul(uint64(burst), unit)}
 	}
@@ -184,17 +184,4 @@ func (b *tokenBucket) tooOld(t Taken) bool { return t.Ago > 0 && t.Ago >= b.memo
 
 func (b *tokenBucket) add(s, other State, now, most int64) []byte {
 	return writeDeficit(s.Data, b.deepen(b.deficit(s, now), b.deficit(other, now).min(b.units(most))))
-}
-
-// keepTokens converts a deficit of another bucket so that the tokens stay, up to the burst. A debt stays too.
-func (b *tokenBucket) keepTokens(deficit uint128, from *tokenBucket) uint128 {
-	l := from.levelOf(deficit)
-	part, _ := mul(l.part, b.unit).div(l.unit)
-	debt := b.units(max(-l.whole, 0))
-	held := b.units(max(l.whole, 0))
-	deficit = b.full.add(debt).sub(held).sub(uint128{lo: uint64(part)})
-	if b.speed == 0 {
-		return deficit
-	}
-	return deficit.min(b.most)
 }

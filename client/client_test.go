@@ -179,7 +179,7 @@ func TestRequestsBringAmounts(t *testing.T) {
 	if d, err := l.With(client.Plan{Rate: "10/day"}).Take(t.Context(), key("k"), 9); err != nil || d.Remaining != 1 {
 		t.Errorf("%+v, %v", d, err)
 	}
-	upgraded := l.With(client.Plan{Rates: []string{"15/day", "30/week"}, Burst: new(int64(20))})
+	upgraded := l.With(client.Plan{Rates: []string{"15/day"}, Burst: new(int64(20))})
 	if st, err := upgraded.Peek(t.Context(), key("k")); err != nil || st.Remaining != 11 {
 		t.Errorf("%+v, %v", st, err)
 	}

@@ -33,7 +33,7 @@ limits:
     rate: 100/min
     burst: 20
     plans:                    # other amounts, for requests that name one
-      pro: {rates: [10/s, 100000/d], burst: 50} # burst: of the first rate
+      pro: {rate: 10/s, burst: 50}
     overrides:                # whatever a request names
       - {key: vip, plan: pro}
       - {prefix: "internal:", rate: 100/s}

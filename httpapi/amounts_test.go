@@ -12,20 +12,25 @@ func TestCallsAcceptAmounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		month := jatah.Limit{Name: "month", Algorithm: jatah.FixedWindow, Calendar: "month", Rate: jatah.PerDay(9)}
 		month.Rate.Per *= 30
-		a := newAPI(t, Config{}, planned(), month, jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1})
+		two := jatah.Limit{Name: "two", Rates: []jatah.Rate{jatah.PerSecond(5), jatah.PerHour(20)}}
+		a := newAPI(t, Config{}, planned(), month, two, jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1})
 		const u, day = `{"limit":"api","key":"u",`, `"rate":"20000/day"`
 		for _, step := range []struct{ path, body, want, policy string }{
 			{"take", u + `"cost":9000,"rate":"10000/day"}`, `"key":"u","cost":9000,"remaining":1000,`, "q=10000;"},
 			{"peek?limit=api&key=u&rate=20000/day", "", `"burst":20000,"remaining":11000,`, ""},
-			{"peek?limit=api&key=u&rates=9500/day&rates=9100/h", "", `"remaining":100,`, ""},
+			{"peek?limit=api&key=u&rates=9100/h", "", `"remaining":100,`, ""},
 			{"peek?limit=api&key=u", "", `"burst":10000,"remaining":1000,`, ""},
-			{"charge", u + day + `,"cost":1000}`, `"remaining":10000,`, "q=20000;"},
+			{"take", u + day + `,"cost":400}`, `"remaining":10600,`, "q=20000;"},
+			{"charge", u + day + `,"cost":600}`, `"remaining":10000,`, "q=20000;"},
 			{"refund", u + day + `,"cost":500}`, `"remaining":10500,`, "q=20000;"},
 			{"take-all", `{"takes":[` + u + day + `}]}`, `"remaining":10499,`, "q=20000;"},
 			{"batch", `{"takes":[` + u + day + `},{"limit":"api","key":"v"}]}`, `"v","cost":1,"remaining":3,`, ""},
 			{"batch", `{"takes":[{"limit":"api","key":"v"},` + u + day + `}]}`, `"remaining":10497,`, ""},
 			{"take", `{"limit":"api","key":"w","plan":"big","burst":50}`, `"plan":"big","cost":1,"remaining":49,`, "q=50;"},
-			{"take", `{"limit":"api","key":"y","rates":["7/s","30/h"]}`, `"remaining":6,`, "q=7;"},
+			{"take", `{"limit":"two","key":"y","rates":["30/h","7/s"]}`, `"remaining":6,`, "q=7;"},
+			{"peek?limit=two&key=y&rates=9/s&rates=4/h", "", `"remaining":3,`, ""},
+			{"take", `{"limit":"two","key":"y","rate":"3/h"}`, `"remaining":1,`, "q=3;"},
+			{"take", `{"limit":"two","key":"y","rate":"1/min"}`, "1/min is 60/hour", ""},
 			{"take", `{"limit":"month","key":"u","billing_day":2}`, `"reset_after_ms":86400000,`, "q=9"},
 			{"acquire", `{"limit":"jobs","key":"u"}`, `"remaining":0,`, ""},
 			{"peek?limit=jobs&key=u&max=5", "", `"burst":5,"remaining":4,`, ""},

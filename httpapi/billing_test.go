@@ -30,7 +30,7 @@ func TestBillingDay31InHeadersAndBodies(t *testing.T) {
 		}
 
 		a.want(201, "PUT /v1/overrides", `{"limit":"x","key":"u","billing_day":1}`, `"billing_day":1`)
-		a.want(429, "POST /v1/take", takeX, fmt.Sprintf(`"retry_after_ms":%d000,`, day-60))
+		a.want(429, "POST /v1/take", takeX, fmt.Sprintf(`"retry_after_ms":%d000,`, 31*day-60)) // the month keeps its end
 		a.want(200, "PUT /v1/overrides", `{"limit":"x","key":"u","rate":"2000/month"}`)
 		a.want(200, "GET /v1/explain?limit=x&key=u", "", "2000/month, billing day 1, from an override")
 		a.want(200, "POST /v1/take", `{"limit":"x","key":"w","plan":"late"}`)

@@ -8,8 +8,7 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// Keys keep their usage when their limit changes. A lower burst cuts the tokens, and a higher one adds none. Every
-// answer describes the current limit.
+// Keys keep their usage when their limit changes. Every answer describes the current limit.
 func TestAnswersSpeakOfTheChangedLimit(t *testing.T) {
 	for _, mode := range []jatah.Mode{jatah.Hybrid, jatah.Strict, jatah.Split} {
 		synctest.Test(t, func(t *testing.T) {
@@ -21,8 +20,8 @@ func TestAnswersSpeakOfTheChangedLimit(t *testing.T) {
 				remaining string
 			}{
 				{100, `"api";q=100;w=60`, "100", "99"},
-				{10, `"api";q=10;w=60`, "10", "9"},
-				{1000, `"api";q=1000;w=60`, "1000", "8"},
+				{10, `"api";q=10;w=60`, "10", "8"},
+				{1000, `"api";q=1000;w=60`, "1000", "997"},
 			} {
 				l := perMinute("api", step.burst, step.burst)
 				l.Mode = mode

@@ -46,7 +46,7 @@ func plansOf(l jatah.Limit) map[string]bodies.Plan {
 func overridesOf(l jatah.Limit) (all []bodies.Override) {
 	for _, o := range l.Overrides {
 		override := bodies.Override{Key: o.Key, Prefix: o.Prefix, PlanName: o.Plan}
-		hasAmounts := o.Rate != (jatah.Rate{}) || len(o.Rates) > 0 || o.Max > 0
+		hasAmounts := o.Rate != (jatah.Rate{}) || len(o.Rates) > 0 || o.Burst > 0 || o.Max > 0
 		if hasAmounts {
 			override.Plan = amountsOf(l, jatah.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max})
 		}
@@ -56,20 +56,18 @@ func overridesOf(l jatah.Limit) (all []bodies.Override) {
 	return all
 }
 
-// amountsOf returns the amounts of the limit l under a plan, with the default burst of l's algorithm.
+// amountsOf returns what a plan of the limit l sets. With the limit's only rate, it also sets the burst.
 func amountsOf(l jatah.Limit, p jatah.Plan) bodies.Plan {
-	onlySetsDay := p.BillingDay != 0 && p.Rate == (jatah.Rate{}) && len(p.Rates) == 0
-	if onlySetsDay {
-		return bodies.Plan{BillingDay: p.BillingDay}
+	b := bodies.Plan{Rate: rateOf(p.Rate), Max: p.Max, BillingDay: p.BillingDay}
+	for _, r := range p.Rates {
+		b.Rates = append(b.Rates, r.String())
 	}
-	l.Rate = p.Rate
-	l.Rates = p.Rates
-	l.Burst = p.Burst
-	l.Max = p.Max
-	l.Plans = nil
-	l.Overrides = nil
-	b := bodyOf(l)
-	return bodies.Plan{Rate: b.Rate, Rates: b.Rates, Burst: b.Burst, Max: b.Max, BillingDay: p.BillingDay}
+	setsOnlyRate := b.Rate != "" && len(l.Rates) == 0
+	if p.Burst != 0 || setsOnlyRate {
+		under, _ := l.Under(p) // the limit is valid
+		b.Burst = burstOf(under)
+	}
+	return b
 }
 
 // hasBurst reports whether the limit's algorithm has a burst. Windows, queues and permits have none.

@@ -983,7 +983,7 @@ components:
       type: object
       description: |
         `rate` or `rates`, `burst` and `billing_day` replace the amounts of the named limit or of its plan.
-        The key keeps what it has used.
+        They follow the rules of a `Plan`. The key keeps what it has used.
       additionalProperties: false
       required: [limit, key]
       properties:
@@ -1223,6 +1223,9 @@ components:
           items: {$ref: "#/components/schemas/Override"}
     Plan:
       type: object
+      description: >-
+        A rate replaces the limit's rate with the same period, and the other rates stay. Any other period is rejected,
+        unless the limit is a bucket with one rate. `burst` belongs to the limit's first rate.
       properties:
         rate: {$ref: "#/components/schemas/Rate"}
         rates: {$ref: "#/components/schemas/Rates"}

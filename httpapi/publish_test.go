@@ -30,7 +30,7 @@ func TestPutAndDeleteALimit(t *testing.T) {
 	}
 	a.take(`{"limit":"api","key":"u","cost":5}`)
 	put(200, "api", `{"name":"api","rate":"100/min","burst":18}`)
-	if got := a.remaining("api", "u"); got != 15 {
+	if got := a.remaining("api", "u"); got != 13 {
 		t.Errorf("%d remain; what was used was not kept", got)
 	}
 	put(201, "team/x:y", `{"rate":"5/s"}`)
@@ -70,7 +70,8 @@ func TestPutRefusesBadLimits(t *testing.T) {
 		{`{"rate":"1/s","algorithm":"fixd_window"}`, "bad-field", "algorithm", `did you mean "fixed_window"?`},
 		{`{"rate":"1/s","ttl":"5"}`, "bad-field", "ttl", "is not a duration"},
 		{`{"rate":"1/s","max":3}`, "bad-field", "max", ""},
-		{`{"rate":"1/s","plans":{"pro":{"burst":3}}}`, "bad-field", "plans.pro", "has no rate"},
+		{`{"rate":"1/s","plans":{"pro":{}}}`, "bad-field", "plans.pro", "has no rate"},
+		{`{"rates":["1/s","9/d"],"plans":{"pro":{"rate":"10/h"}}}`, "bad-field", "plans.pro", "10/h is 240/day"},
 		{`{"rate":"1/s","plans":{"pro":{"rate":"2/s","mode":"strict"}}}`, "bad-field", "plans.pro.mode",
 			"limit itself"},
 		{`{"rate":"1/s","plans":{"pro":{"rate":"2/s"}},"overrides":[{"key":"vip","plan":"por"}]}`, "bad-field",
@@ -116,7 +117,7 @@ func TestProblemsOfLimitsAreShort(t *testing.T) {
 	for name, c := range map[string]struct{ body, field, states string }{
 		"a long name": {`{"rate":"1/s","x` + long + `":1}`, "x" + strings.Repeat("é", 99) + "...",
 			"not a field ... name,"},
-		"a long plan": {`{"rate":"1/s","plans":{"` + long + `":{"burst":1}}}`,
+		"a long plan": {`{"rate":"1/s","plans":{"` + long + `":{}}}`,
 			"plans." + strings.Repeat("é", 97) + "...", "has no rate"},
 		"many mistakes": {`{"rate":"1/s",` + strings.Join(many, ",") + `}`, "field0", "And 19995 more."},
 		"a long value":  {`{"rate":"` + long + `"}`, "rate", "malformed rate"},
@@ -151,9 +152,11 @@ func TestPutOfWhatGetReturned(t *testing.T) {
 		{Algorithm: jatah.BurstAverage, Rate: jatah.PerSecond(2), BurstRate: jatah.PerSecond(8),
 			BurstThreshold: jatah.PerSecond(1), BurstTime: 16 * time.Second},
 		{Algorithm: jatah.Concurrency, Max: 3, TTL: 90 * time.Second},
+		{Rates: []jatah.Rate{jatah.PerSecond(10), jatah.PerHour(500)}, Burst: 4, Plans: map[string]jatah.Plan{
+			"hourly": {Rate: jatah.PerHour(9)}, "both": {Rates: []jatah.Rate{jatah.PerHour(9), jatah.PerSecond(1)}}}},
 		{Rate: jatah.PerHour(5), Costs: map[string]int64{"/a": 2, "/b/*": 0},
 			Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerHour(50), Burst: 7},
-				"two": {Rates: []jatah.Rate{jatah.PerSecond(1), jatah.PerHour(9)}}, "none": {Rate: jatah.PerHour(0)}},
+				"deep": {Burst: 9}, "none": {Rate: jatah.PerHour(0)}},
 			Overrides: []jatah.Override{
 				{Key: "vip", Plan: "pro"}, {Prefix: "in:", Rate: jatah.PerHour(6)}, {Key: "own"},
 			}},

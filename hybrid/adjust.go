@@ -87,25 +87,31 @@ func (l *Limit) Reset(ctx context.Context, key string) error {
 
 // Peek looks at a key at its owner. With ErrUnreachable, the State says what this node knew last.
 func (l *Limit) Peek(ctx context.Context, key string) (State, error) {
+	state, _, err := l.PeekQuota(ctx, key)
+	return state, err
+}
+
+// PeekQuota is like Peek, and also returns the quota of the key's last request.
+func (l *Limit) PeekQuota(ctx context.Context, key string) (State, Quota, error) {
 	r := new(request)
 	if r.init(l, key, owner.Peek, 0) {
 		r = r.run(ctx)
 	}
-	return r.state(key), r.result.Err
+	return r.state(key), r.answer.Quota, r.result.Err
 }
 
 // state describes the answer to a peek.
 func (r *request) state(key string) State {
 	d := &r.answer
-	st := State{Limit: r.def.Limit, Key: key, Mode: r.def.spec.Mode, Plan: r.def.Plan, Burst: r.def.spec.capacity,
-		Source: r.result.Source}
+	st := State{Limit: r.def.Limit, Key: key, Mode: r.def.spec.Mode, Plan: r.def.Quota.Plan,
+		Burst: r.def.spec.capacity, Source: r.result.Source}
 	if r.to != nil {
 		st.Owner = r.to.Name
 	}
 	if d.Status != owner.OK {
 		return st
 	}
-	st.Plan = d.Plan
+	st.Plan = d.Quota.Plan
 	if !r.def.Split {
 		st.Burst = d.Burst
 	}

@@ -16,6 +16,8 @@ import (
 // maxBurst leaves room for debts and sums in whole tokens that a float64 holds exactly.
 const maxBurst = 1 << 50
 
+const rateAndRates = "rate and rates are both given; write all of them in rates"
+
 var (
 	limitNamePattern = regexp.MustCompile(`^[A-Za-z0-9_.\-/:]{1,64}$`)
 	planNamePattern  = regexp.MustCompile(`^[A-Za-z0-9_.\-]{1,64}$`)
@@ -64,12 +66,23 @@ func (s Spec) validateSettings() error {
 		return err
 	}
 	largest := s.Capacity()
-	plans := s.PlanSpecs()
-	for _, name := range slices.Sorted(maps.Keys(plans)) {
-		if err := plans[name].validateOwn(); err != nil {
+	for _, name := range slices.Sorted(maps.Keys(s.Plans)) {
+		plan := s.Plans[name]
+		under, err := s.Under(plan)
+		if plan.IsZero() {
+			err = s.errorf("the plan changes nothing; give it a rate, or a max for the algorithm concurrency")
+		}
+		if err != nil {
 			return errtext.Errorf("%w (in plan %q)", err, name)
 		}
-		largest = max(largest, plans[name].Capacity())
+		largest = max(largest, under.Capacity())
+	}
+	for _, o := range s.Overrides {
+		under, err := s.Under(o.amounts())
+		if err != nil {
+			return errtext.Errorf("%w (in the override for %q)", err, cmp.Or(o.Key, o.Prefix))
+		}
+		largest = max(largest, under.Capacity())
 	}
 	if err := costs.Check(s.Costs, largest); err != nil {
 		return s.errorf("%w", err)
@@ -117,7 +130,7 @@ func (s *Spec) validateAmounts() error {
 		return s.errorf("a rate of 0 denies everything, so the burst of %d is never used; "+
 			"leave the burst out to deny all, or give a quota a slow rate such as %d/year", s.Burst, s.Burst)
 	case len(s.Rates) > 0 && s.Rate != (bucket.Rate{}):
-		return s.errorf("rate and rates are both given; write all of them in rates")
+		return s.errorf(rateAndRates)
 	case !s.isPlainBucket():
 		return nil
 	}

@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"cmp"
 	"errors"
 	"runtime/debug"
 	"sync/atomic"
@@ -43,22 +44,15 @@ func (c *limitCounts) init(now int64) { c.used, c.refused = topk.NewRecent(now),
 // countLocal adds the decisions that granted credit and repeated refusals have made for one key.
 func (l *Limit) countLocal(policy *owner.Policy, key string, allowed, tokens, denied int64) {
 	l.stats.countMany(SourceLocal, key, allowed, tokens, denied)
-	if denied == 0 {
-		return
+	if denied > 0 {
+		cmp.Or(l.variants.find(policy.Quota), l).def.Load().remember(key, denied, refused.ByAmounts)
 	}
-	if plan, ok := l.Plan(policy.Plan); ok {
-		l = plan
-	}
-	l.def.Load().remember(key, denied, refused.ByAmounts)
 }
 
 // countBlocked adds the refusals that definition.refuseBlocked has made for one key.
 func (l *Limit) countBlocked(policy *owner.Policy, key string, denied int64) {
 	l.stats.countMany(SourceLocal, key, 0, 0, denied)
-	if plan, ok := l.Plan(policy.Plan); ok {
-		l = plan
-	}
-	l.def.Load().remember(key, denied, refused.ByBlock)
+	cmp.Or(l.variants.find(policy.Quota), l).def.Load().remember(key, denied, refused.ByBlock)
 }
 
 // Count adds the decisions that a cell or standing credit has made for one key.

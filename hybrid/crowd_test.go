@@ -114,7 +114,7 @@ func (c *crowd) defineAfter(d int64, e *Engine, spec int) {
 func (c *crowd) rule(u *visitor) *bucket.Rule {
 	s := c.specs[u.spec]
 	if u.plan != "" {
-		s = s.with(s.Plans[u.plan])
+		s, _ = s.Under(s.Plans[u.plan])
 	}
 	return c.world.rule(s)
 }

@@ -63,7 +63,7 @@ func (e *Engine) payPartition(partition int, to *members.Peer, most int, now int
 
 // payOne sends one debt. then learns whether the debt is settled, or must be sent again.
 func (e *Engine) payOne(debt owner.Request, now int64, then func(done bool)) {
-	l := e.find(debt.Policy.Limit, debt.Policy.Plan, debt.Key)
+	l := e.findOrDefault(debt.Policy.Limit, debt.Policy.Quota, debt.Key)
 	obsolete := l == nil || l.def.Load().Permits != debt.Policy.Permits
 	if obsolete {
 		then(true)

@@ -21,7 +21,7 @@
 //   - fallback.go: a decision without the owner. debt.go: the owner is told of it later.
 //     standin.go: another node decides in a short outage.
 //   - forget.go: the nodes forget their refusals after a reset or a refund.
-//   - amounts.go: the amounts that a request brings. override_day.go: the billing day of a key.
+//   - override_day.go: the billing day of a key.
 //   - decision.go and types.go: what callers get.
 //
 // The work between requests:
@@ -36,7 +36,7 @@
 // Limits, and what else an engine stores:
 //
 //   - spec.go: a definition. check.go validates it, spec_compile.go makes its rule, and spec_text.go parses it.
-//   - limit.go and plans.go: a limit in use. inline.go: limits in requests.
+//   - limit.go: a limit in use. quota.go: its plans and other quotas. inline.go: limits in requests.
 //   - override.go: which override holds for a key. override_table.go finds it, and override_check.go validates it.
 //     override_set.go changes the overrides, and override_follow.go then looks at the keys concerned.
 //   - split.go: mode Split.
@@ -50,6 +50,7 @@
 //   - near: the owner's side of standing credit. It lists the keys near their limits, and knows who has heard of them.
 //   - credit: the tokens of busy keys that owners have granted to this node.
 //   - index: the table in which a take finds a cell or an account without a lock.
+//   - quota: the one type for plans, overrides, per-request quotas and billing days.
 //   - ask: requests on their way to an owner.
 //   - owner: a key at its owner. It applies a rule of package bucket, keeps the cells, and grants credit.
 //   - value: records of opaque bytes at their owner. [Values] runs operations on them.

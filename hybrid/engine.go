@@ -120,6 +120,7 @@ type Engine struct {
 
 	acceptedUnknown atomic.Bool // another node has got standing credit for a limit that is not defined here
 
+	restored   atomic.Bool  // a state file was read
 	followed   atomic.Int64 // members.Routes.Since at the last followMembers
 	maxMessage atomic.Int64
 	leaving    atomic.Bool

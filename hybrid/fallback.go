@@ -85,7 +85,7 @@ func (r *request) failUnreachable(known fallback.Balance, now int64) {
 	r.result.Err = ErrUnreachable
 	r.result.Source = SourceShare
 	burst := known.Rule.Limit()
-	r.answer = owner.Decision{Status: owner.OK, Plan: r.def.Plan, Burst: burst, Free: known.Free,
+	r.answer = owner.Decision{Status: owner.OK, Quota: r.def.Quota, Burst: burst, Free: known.Free,
 		Used: burst - known.Free, Balance: float64(known.Free), Next: known.Next, ResetAfter: known.Reset(now)}
 }
 

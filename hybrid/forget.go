@@ -1,7 +1,6 @@
 package hybrid
 
 import (
-	"cmp"
 	"context"
 	"strings"
 
@@ -65,7 +64,7 @@ func (e *Engine) serveForget(r *owner.Request) {
 // resetShare makes this node's share of a key full, after a reset at another node.
 func (e *Engine) resetShare(notice *owner.Request, now int64) {
 	limit, key := notice.Policy.Limit, notice.Key
-	l := cmp.Or(e.find(limit, notice.Policy.Plan, key), e.find(limit, "", key)) // amounts may be unknown here
+	l := e.findOrDefault(limit, notice.Policy.Quota, key)
 	if l == nil {
 		return
 	}

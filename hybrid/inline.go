@@ -54,10 +54,11 @@ type inlineLimits struct {
 	warned  bool // a refusal was logged since the last sweep
 }
 
-// inlineKey is a definition, or the name of the hidden plan for the amounts of a request: see amounts.go.
+// inlineKey is a definition, or the quota that a request brings for a named limit: see Limit.With.
 type inlineKey struct {
-	of   uint64 // family.serial of the limit of the amounts; 0 for a definition. A pointer would make look-ups allocate
-	text string
+	text  string // the definition
+	of    uint64 // family.serial of the quota's limit. A pointer would make look-ups allocate
+	quota Quota
 }
 
 // recentLimit keeps a limit that a request has brought along, until it was idle from one sweep to the next.
@@ -75,7 +76,14 @@ func (r *recentLimit) use() *Limit {
 }
 
 // inlineBytes is about what an inline limit takes, with its wrapper. A long name stands for many rates or costs.
-func inlineBytes(name string) int64 { return 2048 + 32*int64(len(name)) }
+func inlineBytes(name inlineKey) int64 {
+	const perQuota = 512 // its entry in variants
+	size := 2048 + 32*len(name.text)
+	if name.of != 0 {
+		size += perQuota + 32*(len(name.quota.Plan)+len(name.quota.Rates))
+	}
+	return int64(size)
+}
 
 func (i *inlineLimits) find(name inlineKey) *Limit {
 	p, _ := i.alive.Load(name)
@@ -109,7 +117,7 @@ func (e *Engine) DefineInline(text string, s Spec, wrap func(*Limit) any) (*Limi
 // keepInline finds or creates the limit of a name, and keeps it for the next request that is written in the same way.
 // limit is for the log. The caller holds e.inline.mu.
 func (e *Engine) keepInline(limit string, written, name inlineKey, create func() (*Limit, error)) (*Limit, error) {
-	size := inlineBytes(name.text)
+	size := inlineBytes(name)
 	full := e.inline.recent.Len() >= maxInline || e.inline.bytes+size > e.budget.ForInline()
 	l := e.inline.find(name)
 	if l == nil {
@@ -169,7 +177,7 @@ func (e *Engine) newInline(s Spec, counts *limitCounts, wrap func(*Limit) any) (
 	l := e.newLimit(counts)
 	l.costs.Store(costs.New(s.Costs))
 	s.Costs = nil
-	l.define("", s)
+	l.define(Quota{}, s)
 	l.handle = wrap(l)
 	return l, nil
 }

@@ -3,23 +3,23 @@ package hybrid
 import (
 	"sync/atomic"
 	"time"
-	"weak"
 
 	"github.com/jatah-io/jatah/hybrid/internal/credit"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/costs"
 )
 
-// Limit is a handle on one limit of an engine, or on one of its plans. It stays valid while the definition changes.
-// Get it from Engine.Define. It is safe for concurrent use.
+// Limit is a handle on one limit of an engine, or on one of its variants: see quota.go. It stays valid while the
+// definition changes. Get it from Engine.Define. It is safe for concurrent use.
 type Limit struct {
 	*family
 	def    atomic.Pointer[definition]
-	unfit  atomic.Bool // a hidden plan that does not fit the definition of its limit; def may be nil
-	handle any         // see Wrapper
+	days   atomic.Pointer[dayVariants] // see onDay
+	unfit  atomic.Bool                 // a variant whose quota does not fit the definition of its limit: see Spec.resolve
+	handle any                         // see Wrapper
 }
 
-// family is what a limit and its plans share.
+// family is what a limit and its variants share.
 type family struct {
 	e      *Engine
 	root   *Limit
@@ -33,14 +33,15 @@ type family struct {
 	overrides atomic.Pointer[overrideTable]    // that of runTime; nil while it is empty
 	runTime   atomic.Pointer[runTimeOverrides] // nil: none was ever set
 
-	hadAmounts atomic.Bool // a request has brought amounts: see With
+	variants    *variants   // allocated apart, so that their cleanups do not keep the family alive
+	hadVariants atomic.Bool // some node has used a quota that the definition does not list
 
 	onOverrides  atomic.Pointer[func()]
 	onTokensBack atomic.Pointer[func(key string)]
 	easedAt      atomic.Int64 // see ParentEasedSince
 }
 
-// definition is the compiled Spec of one plan. A change makes a new one, which ends all credit of the old one.
+// definition is the compiled Spec of one quota. A change makes a new one, which ends all credit of the old one.
 type definition struct {
 	owner.Policy
 	spec        compiledSpec
@@ -50,20 +51,16 @@ type definition struct {
 	ownSource   Source                         // of a decision that this node makes as the key's owner
 	givesCredit bool                           // owners may grant credit for busy keys
 	shares      atomic.Pointer[[]owner.Policy] // in mode Split, by rank
-	days        atomic.Pointer[dayCopies]      // see Limit.onDay
 }
 
-// planTable says which plan holds for a key. It never changes.
+// planTable has the plans and the overrides of a definition. It never changes.
 type planTable struct {
 	byName    map[string]*Limit
-	overrides *overrideTable // those of the definition; nil: none
-
-	gone []string                       // the plans in byName that the definition no longer has, the oldest first
-	held map[string]weak.Pointer[Limit] // older plans that are gone, while a caller has their handles
+	overrides *overrideTable // nil: none
 }
 
-// Define makes a limit, or changes the limit of the same name while it is in use. Used tokens stay used. The error
-// wraps ErrSpec.
+// Define makes a limit, or changes the limit of the same name while it is in use. Usage carries over, capped at
+// the new capacity. The error wraps ErrSpec.
 func (e *Engine) Define(s Spec) (*Limit, error) {
 	e.defining.Lock()
 	defer e.defining.Unlock()
@@ -88,17 +85,35 @@ func (e *Engine) Define(s Spec) (*Limit, error) {
 		defer e.loops.wake()
 		defer e.near.Restart()
 	}
-	l.define("", s)
-	if len(s.Plans) > 0 || len(s.Overrides) > 0 || l.plans.Load() != nil {
-		l.definePlans(s)
-	}
-	for name, plan := range l.hiddenPlans {
-		plan.define(name, &s)
-	}
-	l.redefineAmounts(&s)
+	l.define(Quota{}, s)
+	l.variants.each(func(variant *Limit) { variant.derive(variant.Quota()) })
+	l.plans.Store(l.newPlanTable(&s))
 	l.easedAt.Store(e.Now())
 	e.limits.Store(s.Name, l)
 	return l, nil
+}
+
+// newPlanTable returns the table for a definition, or nil if that has neither plans nor overrides.
+func (l *Limit) newPlanTable(s *Spec) *planTable {
+	if len(s.Plans) == 0 && len(s.Overrides) == 0 {
+		return nil
+	}
+	plans := make(map[string]*Limit, len(s.Plans))
+	for name := range s.Plans {
+		plans[name] = l.variant(Quota{Plan: name})
+	}
+	table := &overrideTable{}
+	var prefixes *prefixTree
+	for i := range s.Overrides {
+		o := &s.Overrides[i]
+		if o.Prefix != "" {
+			prefixes, _ = prefixes.with(o.Prefix, l.entryFor(o))
+		} else {
+			table.setKey(o.Key, l.hashOf(o.Key), l.entryFor(o))
+		}
+	}
+	table.prefixes.Store(prefixes)
+	return &planTable{byName: plans, overrides: table.orNil()}
 }
 
 // changesStanding says that the standing credit of other nodes may not fit a new definition.
@@ -117,24 +132,24 @@ func (e *Engine) changesStanding(s *Spec) bool {
 
 // mayHaveStanding says that nodes may get standing credit under the limit, or under any of its plans.
 func (l *Limit) mayHaveStanding() bool {
-	return l.hasHiddenPlans() || l.hadAmounts.Load() || l.Current().anyStanding()
+	return l.hadVariants.Load() || l.Current().anyStanding()
 }
 
 func (e *Engine) newLimit(stats *limitCounts) *Limit {
-	l := &Limit{family: &family{e: e, serial: e.serials.Add(1), stats: stats}}
+	l := &Limit{family: &family{e: e, serial: e.serials.Add(1), stats: stats, variants: new(variants)}}
 	l.root = l
 	l.credit.Count = l.countLocal
 	l.credit.CountBlocked = l.countBlocked
 	return l
 }
 
-func (l *Limit) define(plan string, spec Spec) {
+func (l *Limit) define(q Quota, spec Spec) {
 	s, _ := spec.compile() // the definition has been checked
 	if s.DryRun {
 		l.e.overflow.hadDryRun.Store(true)
 	}
 	rule := s.rule
-	d := &definition{Policy: owner.NewPolicy(s.Name, plan, rule), spec: s, limit: l}
+	d := &definition{Policy: owner.NewPolicy(s.Name, q, rule), spec: s, limit: l}
 	d.private = l.e.placesPrivately(s.Name)
 	if !l.e.alone() {
 		s.setStanding(&d.Policy)
@@ -201,52 +216,31 @@ func (l *Limit) Costs() *costs.Table { return l.costs.Load() }
 // Capacity is Spec.Capacity of the present definition.
 func (l *Limit) Capacity() int64 { return l.def.Load().spec.capacity }
 
-// PlanName is the name of the plan that this handle is for. "" is the limit itself.
-func (l *Limit) PlanName() string { return l.def.Load().Plan }
-
-// Plan returns the handle on one of the limit's plans. "" is the limit itself.
-func (l *Limit) Plan(name string) (*Limit, bool) {
-	if owner.IsAmounts(name) {
-		plan := l.e.inline.find(inlineKey{l.serial, name})
-		return plan, plan != nil
-	}
-	if t := l.plans.Load(); t != nil {
-		plan := t.find(name)
-		return plan, plan != nil
-	}
-	return l.root, name == ""
-}
-
-// find returns the handle that holds for a key under a named plan, or nil.
-func (e *Engine) find(limit, plan, key string) *Limit {
+// find returns the handle that applies to a key under a quota, or nil if this node lacks the limit or the quota.
+func (e *Engine) find(limit string, q Quota, key string) *Limit {
 	if limit == ThrottleLimit {
-		return e.values.findThrottle(plan)
+		return e.values.findThrottle(q)
 	}
-	l, ok := e.Lookup(limit)
-	if !ok {
-		return nil
+	if l, ok := e.Lookup(limit); ok {
+		return l.ForQuota(q, key)
 	}
-	l, ok = l.chosen(plan, key)
-	if !ok {
-		return nil
-	}
-	return l.For(key)
+	return nil
 }
 
-func (e *Engine) lookupPlan(limit, plan string) (*Limit, bool) {
-	l, ok := e.Lookup(limit)
-	if !ok {
-		return nil, false
+// findOrDefault is like find, but the limit's own quota stands in for an unknown one.
+func (e *Engine) findOrDefault(limit string, q Quota, key string) *Limit {
+	if l := e.find(limit, q, key); l != nil {
+		return l
 	}
-	return l.Plan(plan)
+	return e.find(limit, Quota{}, key)
 }
 
-// policyFor returns this node's policy for a key under a named plan, or nil.
-func (e *Engine) policyFor(limit, plan, key string) *owner.Policy {
-	if limit == ThrottleLimit { // its plans never change, so requests and records have the right policy
+// policyFor returns this node's policy for a key under a quota, or nil.
+func (e *Engine) policyFor(limit string, q Quota, key string) *owner.Policy {
+	if limit == ThrottleLimit { // its quotas never change, so requests and records have the right policy
 		return nil
 	}
-	if l := e.find(limit, plan, key); l != nil {
+	if l := e.find(limit, q, key); l != nil {
 		return &l.def.Load().Policy
 	}
 	return nil

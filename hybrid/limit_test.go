@@ -7,21 +7,19 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 )
 
-// A lower burst cuts the remaining tokens. A higher burst adds none. A debt stays.
+// Usage carries over, capped at the new capacity.
 func TestABucketChangesLive(t *testing.T) {
 	everywhere(t, slow(100), func(t *testing.T, u user) {
-		u.passes(1)
-		u.change(slow(10))
-		u.passes(1)
+		u.passes(30)
 		u.change(slow(1000))
-		u.has(9)
-		u.charge(21)
-		u.change(slow(5))
-		u.change(slow(500))
-		u.has(-12)
-		u.change(testSpec(1, 500))
+		u.has(970)
+		u.change(slow(40))
+		u.has(10)
+		u.change(slow(20))
+		u.has(0)
+		u.change(testSpec(1, 20))
 		u.w.sleep(2 * sec)
-		u.has(-10)
+		u.has(2)
 	})
 }
 
@@ -34,12 +32,12 @@ func TestAKeyOutlivesItsOldRate(t *testing.T) {
 	})
 }
 
-func TestAnIdleKeyGoesThroughEachChange(t *testing.T) {
+func TestAnIdleKeyRefillsAtTheNewRateFromTheChangeOn(t *testing.T) {
 	everywhere(t, slow(9), func(t *testing.T, u user) {
 		u.passes(9)
+		u.w.sleep(2 * sec)
 		u.change(testSpec(1, 9))
 		u.w.sleep(2 * sec)
-		u.change(slow(9))
 		u.has(2)
 	})
 }
@@ -48,10 +46,12 @@ func TestAWindowChangesLive(t *testing.T) {
 	for _, algorithm := range []string{"fixed_window", "sliding_window", "sliding_log"} {
 		everywhere(t, yearly(algorithm, 100), func(t *testing.T, u user) {
 			u.passes(50)
-			for _, count := range []int64{200, 20, 60, 100} {
+			for _, count := range []int64{200, 60, 100} {
 				u.change(yearly(algorithm, count))
 				u.has(float64(count - 50))
 			}
+			u.change(yearly(algorithm, 20))
+			u.has(0)
 		})
 	}
 }
@@ -154,7 +154,7 @@ func TestPlansChangeLive(t *testing.T) {
 		}
 		s.Plans = map[string]Plan{"pro": {Rate: s.Rate, Burst: 50}}
 		u.change(s)
-		pro.has(20)
+		pro.has(0)
 		u.change(slow(10))
 		u.check(pro.on("new").refused(11).RetryAfter == bucket.Never, "a plan that is gone keeps its amounts")
 	})
@@ -179,15 +179,16 @@ func TestAnOwnerDecidesForALimitThatItLacks(t *testing.T) {
 	a.w.sleep(2 * removalSpreads)
 	a.has(70)
 	a.define(slow(50))
-	a.has(50) // as if the owner had seen the change
+	a.has(30)
 	a.check(len(home.e.Specs())+len(home.e.Stats().Limits) == 0, "the owner shows the limit")
-	home.under("api", slow(50)).has(50)
+	home.under("api", slow(50)).has(30)
 }
 
 func TestADeploymentAddsAPlan(t *testing.T) {
 	s := withPlans("token_bucket")
 	for _, s.Fallback = range []Fallback{FallbackShare, FallbackWait} {
-		_, a, _ := threeUsers(t, s.with(s.amounts()))
+		withoutPlans, _ := s.Under(Plan{})
+		_, a, _ := threeUsers(t, withoutPlans)
 		a.under("api", s).as("pro").passes(120)
 		a.w.spec = s
 		a.w.roll(0, 3)

@@ -37,7 +37,7 @@ func NewOnce(scope, call, key string, takes []Take) *Once {
 	copy(o.ID[:], sum[:])
 	for _, t := range takes {
 		arguments.String(t.Limit.Current().Name)
-		arguments.String(t.Limit.PlanName())
+		arguments.String(t.Limit.Quota().Encode())
 		arguments.String(t.Key)
 		arguments.Int(t.Cost)
 	}

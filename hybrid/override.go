@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
 )
 
 // This file says which override holds for a key. override_set.go changes the overrides that are set at run time.
@@ -29,6 +30,19 @@ type overrideEntry struct {
 	override *Override
 	onlyDay  bool // it sets a billing day and nothing else; plan is the limit itself
 	index    int  // in runTimeOverrides.ends, if it has an end; under Engine.defining
+}
+
+// entryFor returns the entry for an override without an end. Overrides with equal quotas share one variant, and so its
+// standing credit. The billing day is not a part of that quota: see withDay.
+func (l *Limit) entryFor(o *Override) *overrideEntry {
+	entry := &overrideEntry{end: noEnd, override: o, onlyDay: o.onlySetsDay()}
+	switch {
+	case entry.onlyDay:
+		entry.plan = l.root
+	case !o.Block:
+		entry.plan = l.variant(newQuota(quota.Overridden, o.Plan, o.amounts()))
+	}
+	return entry
 }
 
 func (o *overrideEntry) isBlock() bool { return o.plan == nil }
@@ -72,7 +86,7 @@ func (l *Limit) hashOf(key string) uint64 {
 	return hash
 }
 
-// rulingAt returns the ruling for a key at a time. It takes no lock, and allocates only in Limit.onDay.
+// rulingAt returns the ruling for a key at a time. Only the first use of a billing day locks and allocates.
 func (l *Limit) rulingAt(key string, hash uint64, at int64) ruling {
 	r := ruling{plan: l, end: noEnd}
 	table := l.overrides.Load()

@@ -114,7 +114,7 @@ func (s *Spec) checkEffect(o *Override) error {
 	case !hasAmounts:
 		return badOverride("rate", "the override changes nothing; give amounts, a plan or a block")
 	}
-	if err := s.with(o.amounts()).validateOwn(); err != nil {
+	if _, err := s.Under(o.amounts()); err != nil {
 		return badOverride(s.amountsField(o), "the amounts do not fit limit %q: %s", s.Name, errtext.Plain(err))
 	}
 	return nil
@@ -124,11 +124,12 @@ func (s *Spec) checkEffect(o *Override) error {
 func (s *Spec) amountsField(o *Override) string {
 	withoutBurst := o.amounts()
 	withoutBurst.Burst = 0
+	_, errWithoutBurst := s.Under(withoutBurst)
 	hasTokens := o.Rate != (bucket.Rate{}) || o.Rates != nil || o.Burst != 0
 	switch {
 	case !hasTokens, o.Max != 0 && !s.permits():
 		return "max"
-	case s.with(withoutBurst).validateOwn() == nil:
+	case errWithoutBurst == nil:
 		return "burst"
 	case o.Rates != nil:
 		return "rates"

@@ -2,24 +2,10 @@ package hybrid
 
 import (
 	"container/heap"
-	"fmt"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
-
-	"github.com/jatah-io/jatah/hybrid/internal/owner"
-	"github.com/jatah-io/jatah/internal/lazymap"
 )
-
-// An override that is set at run time puts its keys under a hidden plan. So all that follows from a change of plan
-// follows here too: the key keeps its use, and cells, credit and refusals of the old plan no longer match.
-//
-// An override that names a plan has a hidden copy of that plan. Otherwise the record of a key could not tell the plan
-// of an ended override from one that the caller has chosen.
-
-// copyOfPlan begins the name of the hidden copy of a plan.
-const copyOfPlan = owner.OverridePlan + "plan="
 
 // maxEndsPerTick bounds the work of dropEnded. An override that has ended has no effect while it waits.
 const maxEndsPerTick = 5000
@@ -27,36 +13,9 @@ const maxEndsPerTick = 5000
 // runTimeOverrides is what a limit needs to change its overrides. Only holders of Engine.defining write to it.
 type runTimeOverrides struct {
 	table    overrideTable
-	plans    lazymap.Map[string, *hiddenPlan] // by name
 	ends     endHeap
 	firstEnd atomic.Int64 // of ends
 	search   prefixSearch // it has its own lock
-}
-
-// hiddenPlan is the plan of all overrides with the same amounts, or with the same Plan.
-type hiddenPlan struct {
-	handle *Limit
-	effect Override // any of these overrides
-	users  int
-}
-
-// hiddenName returns the name of an override's hidden plan. It is the same on every node.
-func (o *Override) hiddenName() string {
-	if o.Plan != "" {
-		return copyOfPlan + o.Plan
-	}
-	return fmt.Sprintf("%s%v%v,%d,%d", owner.OverridePlan, o.Rate, o.Rates, o.Burst, o.Max)
-}
-
-// NamedPlan returns the name in Spec.Plans that the name of a key's plan stands for.
-// The result is "" for the limit's own amounts, and for those of an override.
-func NamedPlan(name string) string {
-	_, name = cutDay(name)
-	name, _ = SplitPlanName(strings.TrimPrefix(name, copyOfPlan))
-	if IsOverridePlan(name) {
-		return ""
-	}
-	return name
 }
 
 // OnOverridesChanged sets the function that is told when overrides were set or removed, or have ended.
@@ -115,45 +74,6 @@ func (l *Limit) firstEnd() int64 {
 	return noEnd
 }
 
-// hiddenPlans yields the hidden plans of the overrides that were set at run time.
-func (l *Limit) hiddenPlans(yield func(string, *hiddenPlan) bool) {
-	if all := l.runTime.Load(); all != nil {
-		all.plans.Range(yield)
-	}
-}
-
-// hiddenPlan returns a hidden plan that is in effect, or nil.
-func (l *Limit) hiddenPlan(name string) *Limit {
-	all := l.runTime.Load()
-	if all == nil {
-		return nil
-	}
-	if plan, ok := all.plans.Load(name); ok && !plan.handle.unfit.Load() {
-		return plan.handle
-	}
-	return nil
-}
-
-// hasHiddenPlans says that some keys may have other amounts than the definition knows of.
-func (l *Limit) hasHiddenPlans() bool {
-	all := l.runTime.Load()
-	return all != nil && all.plans.Len() > 0
-}
-
-// define compiles a hidden plan under a definition of its limit.
-func (p *hiddenPlan) define(name string, s *Spec) {
-	if err := s.checkEffect(&p.effect); err != nil {
-		p.handle.unfit.Store(true)
-		return
-	}
-	amounts := p.effect.amounts()
-	if p.effect.Plan != "" {
-		amounts = s.Plans[p.effect.Plan]
-	}
-	p.handle.define(name, s.with(amounts))
-	p.handle.unfit.Store(false)
-}
-
 // overrideChange is one change of a limit's overrides. No decision sees a key between its removal and its new entry.
 type overrideChange struct {
 	*runTimeOverrides
@@ -183,47 +103,15 @@ func (c *overrideChange) newEntry(o *Override) *overrideEntry {
 	if ended || o.Key+o.Prefix == "" {
 		return nil
 	}
-	entry := &overrideEntry{end: noEnd, override: o, onlyDay: o.onlySetsDay()}
+	entry := c.limit.entryFor(o)
 	if !o.Until.IsZero() && o.Until.Before(time.Unix(0, noEnd)) {
 		entry.end = o.Until.UnixNano()
 		heap.Push(&c.ends, entry)
 	}
-	switch {
-	case entry.onlyDay:
-		entry.plan = c.limit
-	case !o.Block:
-		entry.plan = c.usePlan(o)
+	if !entry.isBlock() {
+		c.limit.hadVariants.Store(true)
 	}
 	return entry
-}
-
-// usePlan finds or makes the hidden plan of an override.
-func (c *overrideChange) usePlan(o *Override) *Limit {
-	name := o.hiddenName()
-	plan, ok := c.plans.Load(name)
-	if !ok {
-		plan = &hiddenPlan{handle: &Limit{family: c.limit.family}, effect: *o}
-		plan.define(name, c.limit.Current())
-		c.plans.Store(name, plan)
-	}
-	plan.users++
-	return plan.handle
-}
-
-// release frees what an entry has used.
-func (c *overrideChange) release(entry *overrideEntry) {
-	if entry.end != noEnd {
-		heap.Remove(&c.ends, entry.index)
-	}
-	if entry.isBlock() || entry.onlyDay {
-		return
-	}
-	name := entry.override.hiddenName()
-	plan, _ := c.plans.Load(name)
-	plan.users--
-	if plan.users == 0 {
-		c.plans.Delete(name)
-	}
 }
 
 // put replaces the entry for the Key or Prefix of o. A nil entry removes it.
@@ -236,7 +124,9 @@ func (c *overrideChange) put(o *Override, entry *overrideEntry) {
 	old := c.swap(o, entry)
 	if old != nil {
 		before = effect{old.plan, old.override.BillingDay}
-		c.release(old)
+		if old.end != noEnd {
+			heap.Remove(&c.ends, old.index)
+		}
 	}
 	if entry != nil {
 		after = effect{entry.plan, entry.override.BillingDay}

@@ -94,7 +94,7 @@ func TestOverridesAgreeWithAPlainList(t *testing.T) {
 			}
 		}
 		u.setOverrides(nil, twin)
-		isEmpty := u.l.overrides.Load() == nil && !u.l.hasHiddenPlans() && u.l.firstEnd() == noEnd
+		isEmpty := u.l.overrides.Load() == nil && u.l.firstEnd() == noEnd
 		u.check(isEmpty, "seed %d: something is left of the overrides", seed)
 	}
 }

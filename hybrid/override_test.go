@@ -142,7 +142,7 @@ func TestAPeekShowsNoOverrideThatHasEnded(t *testing.T) {
 			o.Key, o.Until = "k", u.in(sec)
 			u.override(o)
 			u.passes(40)
-			u.check(NamedPlan(u.has(460).Plan) == o.Plan, "the plan is not %q", o.Plan)
+			u.check(u.has(460).Plan == o.Plan, "the plan is not %q", o.Plan)
 			u.w.sleep(sec)
 			u.check(u.has(60).Plan == "", "the key has kept the plan")
 			u.as("mid").has(160)
@@ -173,7 +173,7 @@ func TestOverridesFollowTheDefinition(t *testing.T) {
 	u.change(withPro(300))
 	expect(t, "both again", capacities(), 300, 7)
 	u.setOverrides(nil, []Override{pro, burst})
-	u.check(!u.l.hasHiddenPlans() && u.l.overrides.Load() == nil, "something is left of the overrides")
+	u.check(u.l.overrides.Load() == nil, "something is left of the overrides")
 }
 
 func TestABlockChangesNothingButTheDecision(t *testing.T) {
@@ -302,7 +302,7 @@ func TestASleepingNodeDropsAnOverrideAtItsEnd(t *testing.T) {
 		time.Sleep(time.Nanosecond)
 		expect(t, "burst", []int{int(before), int(l.For("k").Capacity())}, 1, 10)
 		time.Sleep(time.Second)
-		if l.hasHiddenPlans() || l.overrides.Load() != nil {
+		if l.overrides.Load() != nil {
 			t.Error("the override is still in memory")
 		}
 	})
@@ -336,7 +336,8 @@ func TestCheckOverrideNamesTheBadField(t *testing.T) {
 		{s, Override{Key: "k", Plan: "pro", Rate: rate}, "plan"},
 		{s, Override{Key: "k", Plan: "gold"}, "plan"},
 		{s, Override{Key: "k"}, "rate"},
-		{s, Override{Key: "k", Burst: 3}, "rate"},
+		{s, Override{Key: "k", Burst: 3}, "burst"},
+		{s, Override{Key: "k", Rate: bucket.Per(5, time.Hour)}, "rate"},
 		{s, Override{Key: "k", Rate: rate, Burst: 3}, "burst"},
 		{s, Override{Key: "k", Max: 3}, "max"},
 		{permits, Override{Key: "k", Rate: rate}, "rate"},

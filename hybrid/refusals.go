@@ -36,7 +36,8 @@ func (e *Engine) Refusals(match func(*Refusals) bool) (found []Refusals, gaps []
 func (e *Engine) AdoptRefusals(list []Refusals) {
 	now := e.Now()
 	for _, r := range list {
-		validTexts := CheckKey(r.Key) == nil && len(r.Limit) <= maxInlineText && len(r.Plan) <= maxInlineText
+		quotaBytes := len(r.Quota.Plan) + len(r.Quota.Rates)
+		validTexts := CheckKey(r.Key) == nil && len(r.Limit) <= maxInlineText && quotaBytes <= maxInlineText
 		validTimes := r.First <= r.Last && r.Last > now-int64(refused.Keep)
 		if !validTexts || !validTimes || r.Count < 1 {
 			continue
@@ -58,7 +59,7 @@ func (def *definition) remember(key string, n int64, cause refused.Cause) {
 	}
 	l := def.limit
 	now := l.e.Now()
-	r := Refusals{Limit: def.Limit, Key: key, Plan: def.Plan, Cause: cause, Count: n, First: now, Last: now}
+	r := Refusals{Limit: def.Limit, Key: key, Quota: def.Quota, Cause: cause, Count: n, First: now, Last: now}
 	r.DryRun = def.spec.DryRun && cause != refused.ByParent
 	l.e.refused.Note(l.stats.name, &r)
 }

@@ -23,7 +23,7 @@ func (r *request) initReport(e *Engine, entry *credit.Entry) bool {
 	if policy == nil {
 		return false
 	}
-	r.limit = e.find(policy.Limit, policy.Plan, entry.Key)
+	r.limit = e.findOrDefault(policy.Limit, policy.Quota, entry.Key)
 	if r.limit == nil {
 		return false
 	}

@@ -1,7 +1,6 @@
 package hybrid
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 
@@ -9,6 +8,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/credit"
 	"github.com/jatah-io/jatah/hybrid/internal/members"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
 )
 
 // A key is busy after so many asks within a second. The node then keeps the owner's refusals, and asks for granted
@@ -44,9 +44,8 @@ type request struct {
 
 // init prepares a request. It returns false if the result is clear without any state.
 func (r *request) init(l *Limit, key string, op owner.Op, n int64) bool {
-	if owner.IsOverride(l.PlanName()) { // a receipt may outlive the override of its take
-		chosen, _ := l.chosen(l.PlanName(), key)
-		l = cmp.Or(chosen, l.root)
+	if q := &l.def.Load().Quota; q.Source == quota.Overridden { // a receipt may outlive the override of its take
+		l = l.chosen(*q)
 	}
 	r.Hash, r.Partition = l.def.Load().place(key)
 	r.ruling = ruling{plan: l, end: noEnd}

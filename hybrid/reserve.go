@@ -79,7 +79,7 @@ func (x *All) ticketTakes(takes []Take) []TicketTake {
 			continue
 		}
 		l := takes[k.take].Limit
-		list = append(list, TicketTake{Limit: l.Current().Name, Plan: l.PlanName(), Key: k.key, Cost: takes[k.take].Cost})
+		list = append(list, TicketTake{Limit: l.Current().Name, Quota: l.Quota(), Key: k.key, Cost: takes[k.take].Cost})
 	}
 	return list
 }

@@ -1,7 +1,6 @@
 package hybrid
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -92,8 +91,8 @@ func (e *Engine) describeKey(o *owner.Owner, name KeyName) (k ScannedKey, decide
 		return k, decides
 	}
 	k = ScannedKey{Name: name, Used: d.Used, Burst: d.Burst, ResetAfter: d.ResetAfter, Share: o == e.split}
-	k.Plan = NamedPlan(d.Plan)
-	l := cmp.Or(e.find(name.Limit, d.Plan, name.Key), e.find(name.Limit, "", name.Key))
+	k.Plan = d.Quota.Plan
+	l := e.findOrDefault(name.Limit, d.Quota, name.Key)
 	if l == nil {
 		return k, decides
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/ask"
 	"github.com/jatah-io/jatah/hybrid/internal/members"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/hybrid/internal/standing"
 	"github.com/jatah-io/jatah/internal/wire"
@@ -204,7 +205,7 @@ func (e *Engine) serveAsk(now int64, r *owner.Request, d *owner.Decision) (waits
 			return false // d says Retry
 		}
 	}
-	askedPlan := r.Policy.Plan
+	asked := r.Policy.Quota
 	e.useOwnPolicy(r, now)
 	for {
 		creditCameBack := e.decide(now, r, d)
@@ -213,7 +214,7 @@ func (e *Engine) serveAsk(now int64, r *owner.Request, d *owner.Decision) (waits
 			break
 		}
 	}
-	if d.Status == owner.Refused && r.Policy.Plan != askedPlan {
+	if d.Status == owner.Refused && r.Policy.Quota != asked {
 		e.capWaitAtOwner(r, d, now)
 	}
 	givesBack := r.Op == owner.Refund || r.Op == owner.Settle
@@ -250,12 +251,12 @@ func concernsBackup(r *owner.Request, d *owner.Decision) bool {
 
 // useOwnPolicy replaces the request's policy by this node's, if it defines a limit of the same kind.
 func (e *Engine) useOwnPolicy(r *owner.Request, now int64) {
-	own := e.policyFor(r.Policy.Limit, r.Policy.Plan, r.Key)
+	own := e.policyFor(r.Policy.Limit, r.Policy.Quota, r.Key)
 	sameKind := own != nil && own.Permits == r.Policy.Permits
 	if !sameKind || own.Split || r.Policy.Split {
 		return
 	}
-	if owner.IsOverride(r.Policy.Plan) && !owner.IsOverride(own.Plan) {
+	if r.Policy.Quota.Source == quota.Overridden && own.Quota.Source != quota.Overridden {
 		return // this node may not have heard of the override yet, and does not know which plan the caller has chosen
 	}
 	debtOfOtherRule := len(r.Debt.Data) > 0 && own.Text != r.Policy.Text

@@ -81,7 +81,7 @@ func (e *Engine) Restore(wall time.Time, snapshot []byte) error {
 		_, partition := e.place(r.Table, r.Key)
 		return partition
 	}
-	if first := !e.owner.Restored.Swap(true); first {
+	if first := !e.restored.Swap(true); first {
 		e.split.Store.RestoreRecords(now, shares, place, 0)
 	}
 	switch {

@@ -2,12 +2,12 @@ package hybrid
 
 import (
 	"cmp"
+	"iter"
 	"maps"
 	"math"
 	"math/bits"
 	"reflect"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
@@ -93,8 +93,12 @@ type Spec struct {
 	TTL time.Duration
 }
 
-// Plan has the amounts for one group of users. The fields mean the same as in [Spec]. All other settings come from
-// the limit. A plan that has only a BillingDay has the limit's amounts.
+// Plan has the counts and the burst for one group of users. The fields mean the same as in [Spec], and those that are
+// zero come from the limit. A plan cannot change the shape of its limit:
+//
+//   - A rate replaces the limit's rate with the same period, and the other rates stay. Any other period is an error.
+//   - A bucket with one rate accepts any one rate. Every limit accepts a rate of 0, which denies everything.
+//   - Burst belongs to the limit's first rate. If a plan replaces that rate, the default is the new count.
 type Plan struct {
 	Rate  bucket.Rate
 	Rates []bucket.Rate
@@ -105,20 +109,25 @@ type Plan struct {
 }
 
 // IsZero reports whether no field is set.
-func (p *Plan) IsZero() bool { return !p.hasRate() && p.Burst == 0 && p.Max == 0 && p.BillingDay == 0 }
+func (p *Plan) IsZero() bool { return !p.hasAmounts() && p.BillingDay == 0 }
 
-func (p *Plan) hasRate() bool { return p.Rate != (bucket.Rate{}) || len(p.Rates) > 0 }
-
-// onlySetsDay says that the plan has the amounts of its limit.
-func (p *Plan) onlySetsDay() bool { return p.BillingDay != 0 && !p.hasAmounts() }
+func (p *Plan) hasSingleRate() bool { return p.Rate != (bucket.Rate{}) }
 
 // hasAmounts reports whether a field other than BillingDay is set.
 func (p *Plan) hasAmounts() bool {
-	return p.Rate != (bucket.Rate{}) || p.Rates != nil || p.Burst != 0 || p.Max != 0
+	return p.hasSingleRate() || len(p.Rates) > 0 || p.Burst != 0 || p.Max != 0
 }
 
-// Override gives one key, or all keys with a prefix, a fixed plan or their own amounts. With neither, the keys have
-// the limit's amounts. A Key wins over a Prefix, and a longer prefix over a shorter one.
+// rates returns Rate or Rates as a list. The list is empty if neither is set.
+func (p *Plan) rates() []bucket.Rate {
+	if len(p.Rates) > 0 || !p.hasSingleRate() {
+		return p.Rates
+	}
+	return []bucket.Rate{p.Rate}
+}
+
+// Override gives one key, or all keys with a prefix, a fixed plan or a quota as in [Plan]. What it does not set
+// comes from the limit. A Key wins over a Prefix, and a longer prefix over a shorter one.
 type Override struct {
 	Key    string // exactly this key
 	Prefix string // instead of Key: all keys that begin with this text
@@ -224,29 +233,39 @@ func (s Spec) clone() Spec {
 	return s
 }
 
-// PlanSpecs returns a definition for each plan, by name. An override with its own amounts counts as a plan with the
-// name "key:KEY" or "prefix:PREFIX". The results have no plans, overrides or costs.
-func (s Spec) PlanSpecs() map[string]Spec {
-	specs := make(map[string]Spec, len(s.Plans))
-	for name, plan := range s.Plans {
-		specs[name] = s.with(plan)
+// Under returns the definition that applies under a plan. The result has no plans, overrides or costs.
+// The error wraps ErrSpec, and says why the plan does not fit the limit.
+func (s Spec) Under(plan Plan) (Spec, error) {
+	s.Plans, s.Overrides, s.Costs = nil, nil, nil
+	if plan.hasSingleRate() && len(plan.Rates) > 0 {
+		return s, s.errorf(rateAndRates)
 	}
-	for _, o := range s.Overrides {
-		if o.hasAmounts() {
-			specs[o.planName()] = s.with(o.amounts())
+	if rates := plan.rates(); len(rates) > 0 {
+		changed, err := bucket.Spec{Algorithm: s.Algorithm, Rates: s.rates(), Burst: s.Burst}.WithRates(rates)
+		if err != nil {
+			return s, s.errorf("%w", err)
 		}
+		s.Rate, s.Rates, s.Burst = bucket.Rate{}, changed.Rates, changed.Burst
 	}
-	return specs
+	s.Burst = cmp.Or(plan.Burst, s.Burst)
+	s.Max = cmp.Or(plan.Max, s.Max)
+	s.BillingDay = cmp.Or(plan.BillingDay, s.BillingDay)
+	return s.withOwnDefaults(), s.validateOwn()
 }
 
-// with returns the definition of one plan.
-func (s Spec) with(plan Plan) Spec {
-	if !plan.onlySetsDay() {
-		s.Rate, s.Rates, s.Burst, s.Max = plan.Rate, plan.Rates, plan.Burst, plan.Max
+// variantSpecs yields the definitions that apply under the plans and overrides of a valid limit.
+func (s *Spec) variantSpecs() iter.Seq[Spec] {
+	plans := slices.Collect(maps.Values(s.Plans))
+	for _, o := range s.Overrides {
+		plans = append(plans, o.amounts())
 	}
-	s.BillingDay = cmp.Or(plan.BillingDay, s.BillingDay)
-	s.Plans, s.Overrides, s.Costs = nil, nil, nil
-	return s
+	return func(yield func(Spec) bool) {
+		for _, plan := range plans {
+			if under, _ := s.Under(plan); !yield(under) {
+				return
+			}
+		}
+	}
 }
 
 // amounts returns the limit's own amounts.
@@ -267,17 +286,3 @@ func (o *Override) hasAmounts() bool {
 func (o *Override) onlySetsDay() bool {
 	return o.BillingDay != 0 && o.Plan == "" && !o.hasAmounts() && !o.Block
 }
-
-// planName returns the name of the plan that holds for the keys of the override. "" is the limit itself.
-func (o *Override) planName() string {
-	switch {
-	case !o.hasAmounts():
-		return o.Plan
-	case o.Prefix != "":
-		return "prefix:" + o.Prefix
-	}
-	return "key:" + o.Key
-}
-
-// IsOverridePlan reports whether a plan stands for the own amounts of an override. No caller can choose such a plan.
-func IsOverridePlan(name string) bool { return strings.Contains(name, ":") }

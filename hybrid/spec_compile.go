@@ -45,10 +45,8 @@ func (s Spec) compile() (compiledSpec, error) {
 
 // rates returns Rate or Rates as a list. The list is empty if neither is set.
 func (s *Spec) rates() []bucket.Rate {
-	if len(s.Rates) > 0 || s.Rate == (bucket.Rate{}) {
-		return s.Rates
-	}
-	return []bucket.Rate{s.Rate}
+	own := s.amounts()
+	return own.rates()
 }
 
 // WithDefaults returns a copy of a valid definition, with the defaults of the limit, its plans and its overrides.
@@ -73,10 +71,18 @@ func (s Spec) WithDefaults() Spec {
 	return s
 }
 
+// planWithDefaults does not copy what a plan inherits, so the plan goes on following its limit.
 func (s *Spec) planWithDefaults(plan Plan) Plan {
-	filled := s.with(plan).withOwnDefaults()
-	filled.BillingDay = plan.BillingDay // 0 goes on to mean the limit's day
-	return filled.amounts()
+	switch len(plan.Rates) {
+	case 0:
+		plan.Rates = nil
+	case 1:
+		plan.Rate, plan.Rates = plan.Rates[0], nil
+	}
+	if s.isPlainBucket() {
+		plan.Burst = cmp.Or(plan.Burst, plan.Rate.Count)
+	}
+	return plan
 }
 
 // withOwnDefaults fills in the defaults of all fields but Plans and Overrides. A single rate ends up in Rate.
@@ -111,7 +117,7 @@ func (s Spec) StandingCredit(nodes int) (tokens int64, eligible bool) {
 	if err != nil {
 		return 0, false
 	}
-	policy := owner.NewPolicy(s.Name, "", c.rule)
+	policy := owner.NewPolicy(s.Name, Quota{}, c.rule)
 	c.setStanding(&policy)
 	return policy.Allowance(nodes), policy.Standing
 }
@@ -121,7 +127,7 @@ func (s *Spec) anyStanding() bool {
 	if _, eligible := s.StandingCredit(0); eligible {
 		return true
 	}
-	for _, plan := range s.PlanSpecs() {
+	for plan := range s.variantSpecs() {
 		if _, eligible := plan.StandingCredit(0); eligible {
 			return true
 		}

@@ -24,7 +24,7 @@ func (l *Limit) splits(s *compiledSpec) bool {
 		return l.root.def.Load().Split
 	}
 	least := s.Max
-	for _, plan := range s.PlanSpecs() {
+	for plan := range s.variantSpecs() {
 		least = min(least, plan.Max)
 	}
 	return least >= nodes
@@ -50,19 +50,10 @@ func (e *Engine) followMembers(now int64) (next int64) {
 	e.followed.Store(since)
 	for _, l := range e.limits.Range {
 		l.followMembers()
-		if t := l.plans.Load(); t != nil {
-			for _, plan := range t.byName {
-				plan.followMembers()
-			}
-		}
-		for _, plan := range l.hiddenPlans {
-			if !plan.handle.unfit.Load() {
-				plan.handle.followMembers()
-			}
-		}
+		l.variants.each((*Limit).followMembers)
 	}
-	for _, p := range e.inline.alive.Range {
-		if l := p.Value(); l != nil {
+	for name, p := range e.inline.alive.Range {
+		if l := p.Value(); l != nil && name.of == 0 {
 			l.followMembers()
 		}
 	}
@@ -71,13 +62,13 @@ func (e *Engine) followMembers(now int64) (next int64) {
 
 func (l *Limit) followMembers() {
 	if def := l.def.Load(); def.Split != l.splits(&def.spec) {
-		l.define(def.Plan, def.spec.Spec)
+		l.define(def.Quota, def.spec.Spec)
 	}
 }
 
 // shareFor is policyFor for this node's share in mode Split.
-func (e *Engine) shareFor(limit, plan, key string) *owner.Policy {
-	if l := e.find(limit, plan, key); l != nil {
+func (e *Engine) shareFor(limit string, q Quota, key string) *owner.Policy {
+	if l := e.find(limit, q, key); l != nil {
 		hash, _ := e.place(limit, key)
 		return e.share(l.def.Load(), hash)
 	}

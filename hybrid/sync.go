@@ -6,6 +6,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/near"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/hybrid/internal/standing"
 	"github.com/jatah-io/jatah/internal/wire"
@@ -102,19 +103,19 @@ func (e *Engine) accepts(theirs *owner.Policy) bool {
 	if theirs.Limit == ThrottleLimit {
 		return !e.values.throttlesFull(e.Now())
 	}
-	if l, ok := e.Lookup(theirs.Limit); ok && owner.IsOverride(theirs.Plan) {
-		plan := l.hiddenPlan(theirs.Plan)
-		return plan != nil && plan.def.Load().covers(theirs)
-	}
-	l, ok := e.lookupPlan(theirs.Limit, theirs.Plan)
+	l, ok := e.Lookup(theirs.Limit)
 	if !ok { // this node decides by the policy that requests bring
 		e.acceptedUnknown.Store(true)
-		if l, ok := e.Lookup(theirs.Limit); ok && owner.IsAmounts(theirs.Plan) {
-			l.hadAmounts.Store(true)
-		}
 		return true
 	}
-	return l.def.Load().covers(theirs)
+	variant := l.chosen(theirs.Quota)
+	if theirs.Quota.Source == quota.Overridden { // this node may not have heard of the override yet
+		variant = l.variant(theirs.Quota)
+	}
+	if variant == nil || theirs.Quota.Source != quota.Defined {
+		l.hadVariants.Store(true)
+	}
+	return variant == nil || variant.def.Load().covers(theirs)
 }
 
 // covers says that this definition keeps back at least what another node's policy allows that node to spend.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/credit"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
 )
 
 // Take is one of several requests that are decided together. Cost is in tokens. A cost of 0 takes nothing, and is
@@ -214,7 +215,7 @@ func (p *part) addCost(l *Limit, key string, t *Take) {
 		}
 		cost += min(p.N, math.MaxInt64-cost) // the sum so far, without overflow
 	}
-	if p.limit != nil && !owner.IsOverride(p.limit.PlanName()) { // the first take of a key chooses the plan
+	if p.limit != nil && p.limit.Quota().Source != quota.Overridden { // the first take of a key chooses the plan
 		l = p.limit
 	}
 	op := owner.Take

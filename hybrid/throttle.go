@@ -1,14 +1,12 @@
 package hybrid
 
 import (
-	"fmt"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/internal/value"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/lazymap"
@@ -40,7 +38,7 @@ type throttle struct {
 // anyThrottle stands in requests whose outcome does not depend on any amounts.
 var anyThrottle = func() *owner.Policy {
 	rule, _ := bucket.Parse("1/s")
-	return new(owner.NewPolicy(ThrottleLimit, "", rule))
+	return new(owner.NewPolicy(ThrottleLimit, Quota{}, rule))
 }()
 
 // Throttle returns a token bucket that holds burst tokens, and gains count in each period. Its keys are at the owners
@@ -63,7 +61,7 @@ func (v *Values) Throttle(burst, count int64, period time.Duration, strict bool)
 	}
 	all.once.Do(func() { all.limit, _ = v.e.Define(s) }) // s has been checked
 	l := &Limit{family: all.limit.family}
-	l.define(fmt.Sprintf("%d %d %d %d", burst, count, period, t.mode), s)
+	l.define(Quota{Plan: t.mode.String(), Rates: quota.Pack(s.Rate), Burst: burst}, s)
 	cacheFull := int64(all.plans.Len())*throttleBytes >= v.e.budget.ForThrottles()
 	if cacheFull {
 		l.def.Load().Transient = true
@@ -86,19 +84,13 @@ func (all *throttles) sweep(b *budget.Budget) {
 	}
 }
 
-// findThrottle returns the throttle of a plan, or nil. The name of a plan has the four fields of its throttle.
-func (v *Values) findThrottle(plan string) *Limit {
-	next := func() int64 {
-		word, rest, _ := strings.Cut(plan, " ")
-		n, _ := strconv.ParseInt(word, 10, 64)
-		plan = rest
-		return n
+// findThrottle returns the throttle of a quota, or nil. The plan of a throttle is its mode.
+func (v *Values) findThrottle(q Quota) *Limit {
+	rates := q.Rates.List()
+	if len(rates) != 1 {
+		return nil
 	}
-	burst := next()
-	count := next()
-	period := time.Duration(next())
-	mode := Mode(next())
-	l, _ := v.Throttle(burst, count, period, mode == Strict)
+	l, _ := v.Throttle(q.Burst, rates[0].Count, rates[0].Per, q.Plan == Strict.String())
 	return l
 }
 

@@ -22,9 +22,10 @@ type Ticket struct {
 
 // TicketTake is one request of a reservation.
 type TicketTake struct {
-	Limit, Plan, Key string
-	Cost             int64    // the estimate
-	Parents          []string // the names of the limits above, the nearest first
+	Limit, Key string
+	Quota      Quota
+	Cost       int64    // the estimate
+	Parents    []string // the names of the limits above, the nearest first
 }
 
 // ticketVersion is the first byte of a ticket.
@@ -39,7 +40,7 @@ func (t *Ticket) number() uint64 {
 	w.Uint(t.Nonce)
 	for _, take := range t.Takes {
 		w.String(take.Limit)
-		w.String(take.Plan)
+		w.String(take.Quota.Encode())
 		w.String(take.Key)
 		w.Int(take.Cost)
 		w.Raw(wire.Marshal(take.Parents))

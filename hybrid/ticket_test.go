@@ -8,7 +8,7 @@ import (
 
 func someTicket() *Ticket {
 	return &Ticket{Nonce: 7, Ends: 1e18, Seals: []uint64{1, 2, 0}, Takes: []TicketTake{
-		{Limit: "tokens", Plan: "pro", Key: "acme\x00\xff", Cost: 400, Parents: []string{"all"}},
+		{Limit: "tokens", Quota: Quota{Plan: "pro"}, Key: "acme\x00\xff", Cost: 400, Parents: []string{"all"}},
 		{Limit: "10/min", Key: "k"},
 	}}
 }

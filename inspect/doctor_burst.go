@@ -12,8 +12,8 @@ import (
 
 // smallBurst is a limit, or one of its plans, whose burst is too small to give each node standing credit.
 type smallBurst struct {
-	spec hybrid.Spec // with the amounts of the plan
-	plan string      // "": the limit's own amounts
+	spec    hybrid.Spec // with the amounts of the plan
+	subject string      // such as "The plan pro of the limit"
 }
 
 // checkBursts looks for bursts that are too small for the number of nodes. It reads the asker's definitions.
@@ -44,28 +44,28 @@ func (w *review) checkBursts() {
 	}
 }
 
-// smallBursts checks the limit's own amounts, and then its plans by name.
+// smallBursts checks the limit's own quota, then its plans by name, and then its overrides.
 func smallBursts(limit hybrid.Spec, nodes int) (found []smallBurst) {
-	check := func(s hybrid.Spec, plan string) {
+	check := func(subject string, plan hybrid.Plan) {
+		s, _ := limit.Under(plan) // the limit is valid
 		if tokens, eligible := s.StandingCredit(nodes); eligible && tokens == 0 {
-			found = append(found, smallBurst{s, plan})
+			found = append(found, smallBurst{s, subject})
 		}
 	}
-	check(limit, "")
-	plans := limit.PlanSpecs()
-	for _, plan := range slices.Sorted(maps.Keys(plans)) {
-		check(plans[plan], plan)
+	check("The limit", hybrid.Plan{})
+	for _, name := range slices.Sorted(maps.Keys(limit.Plans)) {
+		check(fmt.Sprintf("The plan %s of the limit", name), limit.Plans[name])
+	}
+	for _, o := range limit.Overrides {
+		if own := (hybrid.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst}); !own.IsZero() {
+			check(fmt.Sprintf("The override for %.80q of the limit", cmp.Or(o.Key, o.Prefix)), own)
+		}
 	}
 	return found
 }
 
 func (b *smallBurst) problem(nodes int) string {
-	subject := "The limit " + b.spec.Name
-	if hybrid.IsOverridePlan(b.plan) {
-		subject = fmt.Sprintf("The override %.80q of the limit %s", b.plan, b.spec.Name)
-	} else if b.plan != "" {
-		subject = fmt.Sprintf("The plan %s of the limit %s", b.plan, b.spec.Name)
-	}
+	subject := b.subject + " " + b.spec.Name
 	return fmt.Sprintf("%s has a burst of %d, which is too small for %d nodes. "+
 		"The nodes get no standing credit, so most decisions wait for the key's owner.",
 		subject, b.spec.Capacity(), nodes)

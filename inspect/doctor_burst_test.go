@@ -60,7 +60,7 @@ func TestASmallBurstIsANoteWithNumbers(t *testing.T) {
 		{"leaky bucket", 10, withRule("leaky_bucket"), "burst to 18."},
 		{"two rates", 10, withRule("token_bucket", bucket.Per(12, 2*time.Minute)), "burst ... further rate ... 18."},
 		{"plan", 10, plans, "plan free ... api ... burst of 10"},
-		{"override", 10, override, `override "key:ada" ... api ... burst of 10`},
+		{"override", 10, override, `override for "ada" ... api ... burst of 10`},
 	} {
 		if err := c.spec.Validate(); err != nil {
 			t.Fatalf("%s: %v", c.name, err)

@@ -99,7 +99,7 @@ func (k *look) findOverrides(n *Node, l *hybrid.Limit) {
 // peek asks the owner of the key. A key in use has its plan in its record. A full key has no record, so the plan of
 // its last refusal is the best that is known.
 func (k *look) peek(ctx context.Context, l *hybrid.Limit) {
-	state, err := l.Peek(ctx, k.Key)
+	state, quota, err := l.PeekQuota(ctx, k.Key)
 	k.Silent = err != nil
 	hasRecord := !k.Silent && state.ResetAfter > 0
 	k.InUse = k.InUse || hasRecord
@@ -107,9 +107,9 @@ func (k *look) peek(ctx context.Context, l *hybrid.Limit) {
 	case k.amountsBy != nil:
 		k.Plan = k.amountsBy.Plan
 	case hasRecord:
-		l = k.choosePlan(l, state.Plan)
+		l = k.choosePlan(l, quota)
 	default:
-		l = k.choosePlan(l, k.lastRefusals().Plan)
+		l = k.choosePlan(l, k.lastRefusals().Quota)
 		k.planIsOld = k.Source != FromLimit
 	}
 	if k.planIsOld && !k.Silent {
@@ -117,7 +117,7 @@ func (k *look) peek(ctx context.Context, l *hybrid.Limit) {
 		k.Silent = err != nil
 	}
 	amounts := l.For(k.Key).Current()
-	if used := l.ForRecord(state.Plan, k.Key); hasRecord && used != nil { // it has the billing day of the last request
+	if used := l.ForQuota(quota, k.Key); hasRecord && used != nil { // it has the billing day of the last request
 		amounts = used.Current()
 	}
 	k.Amounts = amountsText(amounts)
@@ -147,13 +147,11 @@ func (k *look) lastRefusals() *hybrid.Refusals {
 
 // choosePlan returns the handle for the plan of a record or a refusal, as far as a caller can still choose it.
 // It sets Plan and Source.
-func (k *look) choosePlan(l *hybrid.Limit, name string) *hybrid.Limit {
-	_, amounts := hybrid.SplitPlanName(name)
-	name = hybrid.NamedPlan(name)
-	_, defined := k.limit.Plans[name]
-	if plan, ok := l.Plan(name); ok && defined {
+func (k *look) choosePlan(l *hybrid.Limit, q hybrid.Quota) *hybrid.Limit {
+	amounts := hybrid.RequestedAmounts(q)
+	if plan, ok := l.Plan(q.Plan); ok && q.Plan != "" {
 		l = plan
-		k.Plan = name
+		k.Plan = q.Plan
 		k.Source = FromPlan
 	}
 	if amounts.IsZero() {

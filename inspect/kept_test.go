@@ -20,7 +20,8 @@ func TestKeptBytesOfQuestionsAndAnswers(t *testing.T) {
 	kept.Value(t, "top-answer", topAnswer{Limits: []topLimit{{Name: "api", Used: used}}})
 
 	refusals := []hybrid.Refusals{
-		{Limit: "api", Key: "k", DryRun: true, Plan: "pro", Cause: 1, Count: 2, First: 3, Last: 4},
+		{Limit: "api", Key: "k", DryRun: true, Quota: hybrid.Quota{Plan: "pro"},
+			Cause: 1, Count: 2, First: 3, Last: 4},
 	}
 	kept.Value(t, "refusals-question", ExplainQuery{Key: "k", Limit: "api"})
 	kept.Value(t, "refusals-answer", refusalsAnswer{Refusals: refusals, More: true,

@@ -138,7 +138,7 @@ func fitQuestion(all []hybrid.Refusals) int {
 	const overhead = 64 // bytes of one entry without its texts, at most
 	bytes := overhead
 	for i, r := range all {
-		bytes += overhead + len(r.Limit) + len(r.Key) + len(r.Plan)
+		bytes += overhead + len(r.Limit) + len(r.Key) + len(r.Quota.Encode())
 		if bytes > askall.MaxQuestion {
 			return i
 		}

@@ -78,13 +78,10 @@ func describeParts(l jatah.Limit) (lines []string) {
 		if l.Algorithm == jatah.Concurrency {
 			return fmt.Sprintf("at most %d at once", p.Max)
 		}
-		if p.Rate == (jatah.Rate{}) && len(p.Rates) == 0 {
+		if p.Rate == (jatah.Rate{}) && len(p.Rates) == 0 && p.Burst == 0 {
 			return "the limit's own"
 		}
-		one := l
-		one.Rate = p.Rate
-		one.Rates = p.Rates
-		one.Burst = p.Burst
+		one, _ := l.Under(p) // the limit is valid
 		if burst, ok := burstOf(one); ok {
 			return fmt.Sprintf("%s, burst %d", describeRates(one), burst)
 		}
@@ -102,7 +99,7 @@ func describeParts(l jatah.Limit) (lines []string) {
 		switch {
 		case o.Plan != "":
 			what = "plan " + o.Plan
-		case o.Rate != (jatah.Rate{}) || len(o.Rates) > 0 || o.Max > 0:
+		case o.Rate != (jatah.Rate{}) || len(o.Rates) > 0 || o.Burst > 0 || o.Max > 0:
 			what = amounts(jatah.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max})
 		case o.BillingDay > 0:
 			what = "the same amounts"

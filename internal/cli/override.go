@@ -33,7 +33,8 @@ const blockExamples = `  jatah block api user:42 --for 1h --note "ticket 1234"
   jatah block api trial: --text-prefix  # all keys of one part that begin with trial:`
 
 const overrideHelp = `Gives KEY other amounts under LIMIT, on all nodes. Several arguments are the parts of one key.
-AMOUNTS are a rate and an optional burst. Leave them out if you give --plan or --max.
+AMOUNTS are rates, a burst, or both. Leave them out if you give --plan or --max.
+A rate replaces the limit's rate with the same period. Only a bucket with one rate accepts another period.
 With --billing-day alone, the key keeps its amounts. Without --billing-day, it keeps its billing day.
 
 The override wins over the limit's definition and the request's plan. The key keeps what it has used.
@@ -158,10 +159,10 @@ func parseAmounts(text string) (o bodies.LiveOverride, err error) {
 		}
 		o.Rates = append(o.Rates, option.Value)
 	}
-	switch len(o.Rates) {
-	case 0:
-		return o, fmt.Errorf("%q has no rate", text)
-	case 1:
+	switch {
+	case len(o.Rates) == 0 && o.Burst == nil:
+		return o, fmt.Errorf("%q has neither a rate nor a burst", text)
+	case len(o.Rates) == 1:
 		o.Rate = o.Rates[0]
 		o.Rates = nil
 	}
@@ -300,7 +301,7 @@ func amountsOf(o *bodies.LiveOverride) string {
 	if o.Burst != nil && *o.Burst > 0 {
 		text += fmt.Sprintf(",burst=%d", *o.Burst)
 	}
-	return text
+	return strings.TrimPrefix(text, ",")
 }
 
 func endOf(o *bodies.LiveOverride) string {

@@ -10,14 +10,14 @@ func TestPlansAndOverrides(t *testing.T) {
 	want := jatah.Limit{Name: "api", Rate: jatah.PerMinute(10), Burst: 10, Costs: map[string]int64{"/export": 60},
 		Plans: map[string]jatah.Plan{
 			"free": {Rate: jatah.PerDay(100), Burst: 20},
-			"pro":  {Rates: []jatah.Rate{jatah.PerSecond(100), jatah.PerDay(1000)}},
+			"pro":  {Rates: []jatah.Rate{jatah.PerSecond(100)}},
 		},
 		Overrides: []jatah.Override{{Key: "vip", Plan: "pro"}, {Prefix: "in:", Rate: jatah.PerSecond(100), Burst: 50},
-			{Key: "in:x"}, {Key: "y", Rates: []jatah.Rate{jatah.PerSecond(5), jatah.PerHour(90)}}}}
+			{Key: "in:x"}, {Key: "y", Rates: []jatah.Rate{jatah.PerSecond(5)}}}}
 	const inline = "limits: [{name: api, rate: 10/min, burst: 10, costs: {/export: 60}, " +
-		"plans: {free: {rate: 100/d, burst: 20}, pro: {rates: [100/s, 1000/d]}}, " +
+		"plans: {free: {rate: 100/d, burst: 20}, pro: {rates: [100/s]}}, " +
 		"overrides: [{key: vip, plan: pro}, {prefix: \"in:\", rate: 100/s, burst: 50}, {key: \"in:x\"}, " +
-		"{key: y, rates: [5/s, 90/h]}]}]\n"
+		"{key: y, rates: [5/s]}]}]\n"
 	const block = `
 limits:
   - overrides:
@@ -27,7 +27,7 @@ limits:
         rate: 100/s
         burst: 50
       - key: in:x
-      - {key: y, rates: [5/s, 90/h]}
+      - {key: y, rates: [5/s]}
     plans:
       free:
         burst: 20
@@ -35,7 +35,6 @@ limits:
       pro:
         rates:
           - 100/s
-          - 1000/d
     burst: 10
     rate: 10/min
     costs: {/export: 60}
@@ -63,7 +62,7 @@ func TestMistakesInPlansAreRefusedAtTheirPlace(t *testing.T) {
 		{"plans that are a list", "    plans: [pro]\n", []string{`f.yaml:5:12: limits[0].plans:`}},
 		{"overrides that are a group", "    overrides:\n      vip: {plan: pro}\n",
 			[]string{`f.yaml:6:7: limits[0].overrides:`}},
-		{"several at once", "    plans:\n      free:\n      pro: {burst: 5}\n      max: 10/s\n      low: {rate: 1/s, " +
+		{"several at once", "    plans:\n      free:\n      pro: {}\n      max: 10/s\n      low: {rate: 1/s, " +
 			"brust: 3}\n      high: {rate: fast}\n      odd: {rate: 1/s, mode: strict}\n", []string{
 			`f.yaml:6:12: limits[0].plans.free:`,
 			`f.yaml:7:7: limits[0].plans.pro:`,
@@ -82,6 +81,8 @@ func TestMistakesInPlansAreRefusedAtTheirPlace(t *testing.T) {
 			`f.yaml:7:7: limits[0].plans.b: `,
 			`f.yaml:9:9: limits[0].overrides[0]: `,
 		}},
+		{"more rates than the limit has", "    plans:\n      a: {rates: [1/s, 9/h]}\n",
+			[]string{`f.yaml:6:7: limits[0].plans.a: ... has one rate`}},
 		{"unknown plans", "    plans: {free: {rate: 1/s}, pro: {rate: x}}\n    overrides:\n" +
 			"      - {key: a, plan: fre}\n      - {key: b, plan: pro}\n      - {key: c, plan: enterprise}\n", []string{
 			`f.yaml:5:44: limits[0].plans.pro.rate: `,
@@ -96,7 +97,6 @@ func TestMistakesInPlansAreRefusedAtTheirPlace(t *testing.T) {
 			`f.yaml:7:9: limits[0].overrides[0]:`,
 			`f.yaml:8:18: limits[0].overrides[1].prefix:`,
 			`f.yaml:9:18: limits[0].overrides[2].plan:`,
-			`f.yaml:10:18: limits[0].overrides[3].burst:`,
 			`f.yaml:11:15: limits[0].overrides[4].key:`,
 			`f.yaml:12:10: limits[0].overrides[5].kee: ... did you mean "key"`,
 			`f.yaml:13:8: limits[0].overrides[6]:`,

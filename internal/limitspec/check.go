@@ -33,8 +33,7 @@ func hasRate(n decode.Node) bool { return n.Has("rate") || n.Has("rates") }
 
 // Check implements [decode.Checker].
 func (*Plan) Check(n decode.Node) {
-	onlySetsDay := n.Has("billing_day") && !n.Has("burst")
-	if n.Valid() && !hasRate(n) && !n.Has("max") && !onlySetsDay {
+	if n.Valid() && len(n.Members) == 0 {
 		n.ReportName(noRate + ", or `max: ` for algorithm concurrency")
 	}
 }
@@ -50,8 +49,6 @@ func (*Override) Check(n decode.Node) {
 		n.Field("prefix").ReportName("the override also has a key: keep one of the two, or write two overrides")
 	case n.Has("plan") && hasAmounts:
 		n.Field("plan").ReportName("the override also has its own amounts: keep the plan, or the amounts")
-	case n.Has("burst") && !hasRate(n):
-		n.Field("burst").ReportName("needs a rate beside it: add `rate: ` with a rate such as 100/min")
 	}
 }
 

@@ -283,7 +283,7 @@ func TestWrongAmountsSayWhatToDo(t *testing.T) {
 		{"api", jatah.Plan{Burst: -1}, "at least 1"},
 		{"api", jatah.Plan{BillingDay: 3}, "billing_day"},
 		{"api", jatah.Plan{Burst: 1e8}, "70 days"},
-		{"api", jatah.Plan{Rates: make([]jatah.Rate, 9)}, "at most 8"},
+		{"api", jatah.Plan{Rates: make([]jatah.Rate, 9)}, "has one rate"},
 		{"api", jatah.Plan{Rate: jatah.PerDay(1), Rates: []jatah.Rate{jatah.PerHour(1)}}, "both"},
 		{"tokens", jatah.Plan{BillingDay: 32}, "31"},
 		{"tokens", jatah.Plan{Burst: 3}, "burst"},

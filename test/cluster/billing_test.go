@@ -104,14 +104,12 @@ func TestAKeyGetsItsAmountsAndItsBillingDayApart(t *testing.T) {
 				return l
 			}
 			keys := []string{fmt.Sprint("defined", i), fmt.Sprint("live", i)}
-			for _, key := range keys {
-				at(nodes[0]).Take(t.Context(), key, 100)
-			}
 			c.override.Key = keys[1]
 			if err := nodes[1].SetOverride(t.Context(), "tokens", c.override); err != nil {
 				t.Fatal(err)
 			}
 			for _, key := range keys {
+				at(nodes[0]).Take(t.Context(), key, 100)
 				left := c.limit - 100
 				for _, node := range nodes {
 					root, _ := node.Lookup("tokens")
@@ -133,6 +131,7 @@ func TestAKeyGetsItsAmountsAndItsBillingDayApart(t *testing.T) {
 	})
 }
 
+// A month that has begun keeps its end. The next one ends on the billing day that the key has by then.
 func TestABillingDayChangesInTheMiddleOfAMonth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(midnightOf(3, 12)))
@@ -144,6 +143,13 @@ func TestABillingDayChangesInTheMiddleOfAMonth(t *testing.T) {
 			d := l.Take(t.Context(), "acme:u", 100)
 			wantMonth(t, what, d.Remaining, d.ResetAfter, left, end)
 		}
+		restartAt := func(at time.Time) {
+			node.Close()
+			time.Sleep(time.Until(at))
+			cfg.Limits = []jatah.Limit{billedOn(15)}
+			node = testnode.Start(t, cfg)
+			l, _ = node.Lookup("tokens")
+		}
 		set := func(o jatah.Override) {
 			t.Helper()
 			if err := node.SetOverride(t.Context(), "tokens", o); err != nil {
@@ -152,27 +158,27 @@ func TestABillingDayChangesInTheMiddleOfAMonth(t *testing.T) {
 		}
 		take("day 1", 900, midnightOf(4, 1))
 		l = testnode.Limit(t, node, billedOn(15))
-		take("a new day of the limit", 800, midnightOf(3, 15))
-		set(jatah.Override{Prefix: "acme:", BillingDay: 5})
-		take("the day of a prefix", 700, midnightOf(4, 5))
+		take("a new day of the limit", 800, midnightOf(4, 1))
+		restartAt(midnightOf(4, 1))
+		take("the month after that", 900, midnightOf(4, 15))
+		set(jatah.Override{Prefix: "acme:", BillingDay: 20})
+		take("the day of a prefix", 800, midnightOf(4, 15))
 		set(jatah.Override{Key: "acme:u", Rate: monthly(2000)})
-		take("a raise under the prefix", 1600, midnightOf(4, 5))
+		restartAt(midnightOf(4, 15))
+		take("a raise under the prefix", 1900, midnightOf(4, 20))
 		set(jatah.Override{Key: "acme:u", Rate: monthly(2000), BillingDay: 31})
 		set(jatah.Override{Key: "acme:u", Rate: monthly(3000)})
-		take("a raise that replaces an override with a day", 2500, midnightOf(3, 31))
+		restartAt(midnightOf(4, 20))
+		take("a raise that replaces an override with a day", 2900, midnightOf(4, 30))
+		restartAt(midnightOf(4, 21))
+		take("after a restart", 2800, midnightOf(4, 30))
 
-		node.Close()
-		cfg.Limits = []jatah.Limit{billedOn(15)}
-		node = testnode.Start(t, cfg)
-		l, _ = node.Lookup("tokens")
-		take("after a restart", 2400, midnightOf(3, 31))
-
-		set(jatah.Override{Key: "acme:u", BillingDay: 30, Until: time.Now().Add(time.Minute)})
+		set(jatah.Override{Key: "acme:u", BillingDay: 29, Until: time.Now().Add(time.Minute)})
 		if d := l.Take(t.Context(), "acme:u", 1000); d.OK || d.RetryAfter != time.Minute {
 			t.Errorf("a wait must end with the override that gives the day: %+v", d)
 		}
 		time.Sleep(time.Minute)
-		take("after the end of the override", 300, midnightOf(4, 5))
+		take("after the end of the override", 700, midnightOf(4, 30))
 	})
 }
 

@@ -24,7 +24,7 @@ func TestAForgedReservationChangesNothing(t *testing.T) {
 			"key":      func(t *hybrid.Ticket) { t.Takes[0].Key = "other" },
 			"limit":    func(t *hybrid.Ticket) { t.Takes[0].Limit = "calls" },
 			"no limit": func(t *hybrid.Ticket) { t.Takes[0].Limit = "nothing" },
-			"plan":     func(t *hybrid.Ticket) { t.Takes[0].Plan = "pro" },
+			"plan":     func(t *hybrid.Ticket) { t.Takes[0].Quota.Plan = "pro" },
 			"estimate": func(t *hybrid.Ticket) { t.Takes[0].Cost = 500 },
 			"parent":   func(t *hybrid.Ticket) { t.Takes[0].Parents, t.Seals = nil, t.Seals[:1] },
 		} {

@@ -130,12 +130,9 @@ func TestLimitsAreEqual(t *testing.T) {
 
 // A rate that was forgotten must not deny everybody.
 func TestAMissingRateIsAnError(t *testing.T) {
-	rate := jatah.PerSecond(1)
 	for _, l := range []jatah.Limit{
 		{Name: "api", Burst: 20},
 		{Name: "api", Algorithm: jatah.FixedWindow},
-		{Name: "api", Rate: rate, Plans: map[string]jatah.Plan{"pro": {Burst: 50}}},
-		{Name: "api", Rate: rate, Overrides: []jatah.Override{{Key: "vip", Burst: 50}}},
 	} {
 		if err := l.Validate(); !errors.Is(err, jatah.ErrLimit) || !facts.In(err.Error(), "rate ... missing") {
 			t.Errorf("%+v: %v", l, err)

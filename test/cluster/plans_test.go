@@ -3,13 +3,16 @@ package clustertest
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // planned is a limit of 10 at once and 10 a second, twice that in plan pro, and 4 at once in plan free.
@@ -187,8 +190,8 @@ func TestReservationsUnderAPlan(t *testing.T) {
 		if none, d := api.Reserve(t.Context(), "u", 1, 0); none.ID() != "" || d.OK {
 			t.Errorf("18 of 10 are used: %+v", d)
 		}
-		if d := r.Commit(t.Context(), 5).Decisions[0]; !d.OK || d.Remaining != 15 {
-			t.Errorf("13 of 18 come back: %+v", d)
+		if d := r.Commit(t.Context(), 5).Decisions[0]; !d.OK || d.Remaining != 5 {
+			t.Errorf("13 of 18 come back, and the key stays under the quota of its last take: %+v", d)
 		}
 		if r, d := api.Reserve(t.Context(), "u", 5, 0); r.ID() == "" || d.Remaining != 0 {
 			t.Errorf("5 of 10 are used: %+v", d)
@@ -298,30 +301,157 @@ func TestALookTellsThePlanOfAKeyOnEveryNode(t *testing.T) {
 	}
 }
 
-// A key moves back and forth between a plan with one rate and a plan with several, and keeps its use.
-func TestPlansOfOneRateAndOfSeveral(t *testing.T) {
-	l := jatah.Limit{Name: "api", Rate: jatah.PerMinute(10), Plans: map[string]jatah.Plan{
-		"free": {Rate: jatah.PerDay(100), Burst: 20},
-		"pro":  {Rates: []jatah.Rate{jatah.PerSecond(10), jatah.PerDay(100000)}, Burst: 50}}}
-	alone(t, l, func(t *testing.T, n *jatah.Node, api *jatah.Limiter) {
-		ctx, free, pro := t.Context(), plan(t, api, "free"), plan(t, api, "pro")
-		if d := free.Take(ctx, "up", 20); !d.OK || d.Remaining != 0 {
-			t.Errorf("20 of 20: %+v", d)
+// Switching to a plan with another window and back would refill the quota, so no way in accepts such a plan.
+func TestAPlanChangeDoesNotRefillAWindow(t *testing.T) {
+	const advice = "this limit counts per day; 10/h is 240/day"
+	for _, algorithm := range []string{jatah.FixedWindow, jatah.AnchoredWindow, jatah.SlidingWindow, jatah.SlidingLog} {
+		limit := jatah.Limit{Name: "q", Algorithm: algorithm, Rate: jatah.PerDay(1000)}
+		hourly := jatah.Plan{Rate: jatah.PerHour(10)}
+		override := jatah.Override{Key: "k", Rate: hourly.Rate}
+		withPlan, withOverride := limit, limit
+		withPlan.Plans = map[string]jatah.Plan{"free": hourly}
+		withOverride.Overrides = []jatah.Override{override}
+		alone(t, limit, func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
+			_, inRequest := l.With(hourly)
+			for way, err := range map[string]error{
+				"plan":             jatah.CheckLimits(withPlan),
+				"defined override": jatah.CheckLimits(withOverride),
+				"override":         n.SetOverride(t.Context(), "q", override),
+				"request":          inRequest,
+			} {
+				if err == nil || !strings.Contains(err.Error(), advice) {
+					t.Errorf("%s, %s: %v, want %q", algorithm, way, err, advice)
+				}
+			}
+		})
+	}
+}
+
+// A key has used its 30 for the day. An override that names one rate must leave the other rate, and all usage, alone.
+func TestAnOverrideOfOneRateKeepsTheOthers(t *testing.T) {
+	limit := jatah.Limit{Name: "q", Rates: []jatah.Rate{jatah.PerSecond(10), jatah.PerDay(30)}}
+	for _, c := range []struct {
+		rate  jatah.Rate
+		lasts time.Duration
+		want  int
+	}{{jatah.PerDay(35), time.Hour, 5}, {jatah.PerSecond(20), 2 * time.Second, 0}} {
+		alone(t, limit, func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
+			slowly := func() (passed int) {
+				for range 5 {
+					passed += drain(l, "k")
+					time.Sleep(time.Second)
+				}
+				return passed
+			}
+			slowly()
+			override := jatah.Override{Key: "k", Rate: c.rate, Until: time.Now().Add(c.lasts)}
+			if err := n.SetOverride(t.Context(), "q", override); err != nil {
+				t.Fatal(err)
+			}
+			if passed := slowly(); passed != c.want {
+				t.Errorf("override %v: %d more passed, want %d", c.rate, passed, c.want)
+			}
+		})
+	}
+}
+
+// A key switches between a quota of 40 and a smaller one, in every way and at every node. Only 40 tokens pass in all.
+func TestSwitchingQuotasNeverRefills(t *testing.T) {
+	large, small := jatah.PerDay(40), jatah.Plan{Rate: jatah.PerDay(5)}
+	several := []jatah.Rate{jatah.PerSecond(30), large}
+	cases := map[string]struct {
+		limit jatah.Limit
+		other jatah.Plan
+	}{
+		"token bucket":    {jatah.Limit{Rate: large}, jatah.Plan{Rate: jatah.PerHour(3)}},
+		"burst":           {jatah.Limit{Rate: large}, jatah.Plan{Burst: 3}},
+		"first rate":      {jatah.Limit{Rates: several}, jatah.Plan{Rate: jatah.PerSecond(99)}},
+		"second rate":     {jatah.Limit{Rates: several}, small},
+		"several windows": {jatah.Limit{Algorithm: jatah.SlidingWindow, Rates: several}, small},
+		"leaky bucket":    {jatah.Limit{Algorithm: jatah.LeakyBucket, Rate: large}, small},
+		"queue":           {jatah.Limit{Algorithm: jatah.LeakyBucket, Rate: large, MaxWait: 39 * 36 * time.Minute}, small},
+		"fixed window":    {jatah.Limit{Algorithm: jatah.FixedWindow, Rate: large}, small},
+		"deny all":        {jatah.Limit{Algorithm: jatah.FixedWindow, Rate: large}, jatah.Plan{Rate: jatah.PerSecond(0)}},
+		"anchored window": {jatah.Limit{Algorithm: jatah.AnchoredWindow, Rate: large}, small},
+		"sliding window":  {jatah.Limit{Algorithm: jatah.SlidingWindow, Rate: large}, small},
+		"sliding log":     {jatah.Limit{Algorithm: jatah.SlidingLog, Rate: large}, small},
+		"burst average": {jatah.Limit{Algorithm: jatah.BurstAverage, Rate: large, Burst: 40,
+			BurstRate: jatah.PerDay(80), BurstThreshold: large, BurstTime: time.Hour}, small},
+		"concurrency": {jatah.Limit{Algorithm: jatah.Concurrency, Max: 40, TTL: time.Hour}, jatah.Plan{Max: 5}},
+		"billing day": {jatah.Limit{Algorithm: jatah.FixedWindow, Rate: monthly(40), Calendar: "month"},
+			jatah.Plan{BillingDay: 2}},
+	}
+	var limits []jatah.Limit
+	for name, c := range cases {
+		c.limit.Name = strings.ReplaceAll(name, " ", "-")
+		c.limit.Plans = map[string]jatah.Plan{"other": c.other}
+		limits = append(limits, c.limit)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		nodes := testnode.StartCluster(t, 3, jatah.Config{Limits: limits}).Nodes()
+		for _, limit := range limits {
+			passed := map[string]int{}
+			for round := range 4 {
+				switchQuotas(t, nodes[round%len(nodes)], limit, passed)
+			}
+			for way, n := range passed {
+				if n != 40 {
+					t.Errorf("%s, %s: %d passed, want 40", limit.Name, way, n)
+				}
+			}
 		}
-		if d := pro.Take(ctx, "up", 0); d.Remaining != 30 {
-			t.Errorf("an upgrade leaves %d of 50, want 30", d.Remaining)
+	})
+}
+
+// switchQuotas drains one key for each way to the plan "other": under that quota, and then under the limit's own.
+func switchQuotas(t *testing.T, n *jatah.Node, limit jatah.Limit, passed map[string]int) {
+	t.Helper()
+	ctx, other := t.Context(), limit.Plans["other"]
+	own, _ := n.Lookup(limit.Name)
+	requested, err := own.With(other)
+	override := jatah.Override{Key: "override", Rate: other.Rate, Burst: other.Burst, Max: other.Max,
+		BillingDay: other.BillingDay}
+	if err := errors.Join(err, n.SetOverride(ctx, limit.Name, override)); err != nil {
+		t.Fatal(err)
+	}
+	ways := map[string]*jatah.Limiter{"plan": plan(t, own, "other"), "request": requested, "override": own}
+	for key, l := range ways {
+		passed[key] += exhaust(ctx, l, key)
+	}
+	time.Sleep(time.Second)
+	if err := n.RemoveOverride(ctx, limit.Name, override); err != nil {
+		t.Fatal(err)
+	}
+	for key := range ways {
+		passed[key] += exhaust(ctx, own, key)
+	}
+	time.Sleep(time.Second)
+}
+
+// exhaust is drain for tokens or permits.
+func exhaust(ctx context.Context, l *jatah.Limiter, key string) (passed int) {
+	if l.Limit().Algorithm != jatah.Concurrency {
+		return drain(l, key)
+	}
+	for {
+		if _, d := l.AcquireDetached(ctx, key, 0); !d.OK {
+			return passed
 		}
-		if d := pro.Take(ctx, "down", 45); !d.OK {
-			t.Errorf("45 of 50: %+v", d)
-		}
-		if d := free.Take(ctx, "down", 1); d.OK || d.RetryAfter != 26*24*time.Hour/100 {
-			t.Errorf("a downgrade waits %v, want the time of 26 at 100 a day, %v", d.RetryAfter, 26*24*time.Hour/100)
-		}
-		if d := pro.Take(ctx, "down", 6); d.OK {
-			t.Errorf("to and fro gives something: %+v", d)
-		}
-		if d := pro.Take(ctx, "down", 5); !d.OK || d.Remaining != 0 {
-			t.Errorf("5 of the 5 that are left: %+v", d)
+		passed++
+	}
+}
+
+// A month that is used up lasts until its end, even if another billing day comes earlier.
+func TestSwitchingBillingDaysNeverRefills(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(midnightOf(1, 25)) - time.Second)
+		l := testnode.Limit(t, testnode.Start(t, jatah.Config{}), billedOn(1))
+		late := plan(t, l, "late")
+		passed := drain(l, "k") + drain(late, "k")
+		time.Sleep(2 * time.Second)
+		passed += drain(late, "k") + drain(l, "k")
+		if passed != 1000 {
+			t.Errorf("%d passed in January, want 1000", passed)
 		}
 	})
 }

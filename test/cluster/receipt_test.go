@@ -120,8 +120,7 @@ func TestANodeKeepsItsOwnCopyOfADefinition(t *testing.T) {
 	}
 	want := definition()
 	want.Algorithm = jatah.TokenBucket
-	want.Plans["pro"] = jatah.Plan{Rate: jatah.PerSecond(9), Burst: 9}
-	want.Overrides[0].Burst = 7
+	want.Plans["pro"] = jatah.Plan{Rate: jatah.PerSecond(9)}
 	inAlone(t, func(node *jatah.Node) {
 		given := definition()
 		api := mustLimit(t, node, given)

@@ -192,7 +192,7 @@ func TestSetLimitsTakesParentsInAnyOrder(t *testing.T) {
 	})
 }
 
-// Used tokens count against a new definition from the next request on. They are not lost, and cause no debt.
+// Used tokens count against a new definition from the next request on. They are capped at its capacity.
 func TestUsedAmountsSurviveSetLimits(t *testing.T) {
 	type step struct {
 		at        time.Duration
@@ -212,8 +212,8 @@ func TestUsedAmountsSurviveSetLimits(t *testing.T) {
 		steps []step
 	}{
 		{"fixed window", window, []step{{10 * time.Second, 100, 40, true, 60, 0},
-			{20 * time.Second, 10, 1, false, 0, 40 * time.Second}, {30 * time.Second, 50, 1, true, 9, 0}}},
-		{"token bucket", bucket, []step{{0, 100, 1, true, 99, 0}, {0, 10, 1, true, 9, 0}, {0, 1000, 1, true, 8, 0}}},
+			{20 * time.Second, 10, 1, false, 0, 40 * time.Second}, {30 * time.Second, 50, 1, true, 39, 0}}},
+		{"token bucket", bucket, []step{{0, 100, 1, true, 99, 0}, {0, 10, 1, true, 8, 0}, {0, 999, 1, true, 996, 0}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

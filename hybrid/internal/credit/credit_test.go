@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
@@ -30,7 +31,7 @@ func newBusyKey(t *testing.T) *busyKey {
 	k.Entry = k.cache.Add(&Table{Count: func(_ *owner.Policy, _ string, allowed, tokens, denied int64) {
 		k.allowed, k.tokens, k.refused = k.allowed+allowed, k.tokens+tokens, k.refused+denied
 	}}, "k", start)
-	k.Missed(new(owner.NewPolicy("api", "", rule)), 1, start)
+	k.Missed(new(owner.NewPolicy("api", quota.Quota{}, rule)), 1, start)
 	return k
 }
 
@@ -127,7 +128,7 @@ func TestThePauseOfAFloodFitsTheRule(t *testing.T) {
 			t.Fatal(err)
 		}
 		k, refused := newBusyKey(t), &owner.Decision{Status: owner.Refused, Wait: time.Millisecond}
-		k.Missed(new(owner.NewPolicy("api", "", rule)), 1, start)
+		k.Missed(new(owner.NewPolicy("api", quota.Quota{}, rule)), 1, start)
 		first := k.Refuse(k.Policy(), 1, refused, true, start, start)
 		second := k.Refuse(k.Policy(), 1, refused, true, start, start)
 		if first != refused.Wait || second != c.want {

@@ -67,7 +67,7 @@ func (owing *debt) setPolicy(to *owner.Policy, now int64) {
 	owing.policy = to
 	owing.state = to.Rule.Convert(owing.state, now, from.Rule, true)
 	if owing.share.rule != nil {
-		owing.share.convert(to.Rule, owing.share.k, from.Plan != to.Plan, now)
+		owing.share.convert(to.Rule, owing.share.k, from.Quota != to.Quota, now)
 	}
 }
 

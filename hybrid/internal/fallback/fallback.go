@@ -150,10 +150,14 @@ func (owing *debt) shareOf(b Balance, k int, now int64) *share {
 	return s
 }
 
-// convert carries the share over to another limit or another number of nodes.
-func (s *share) convert(whole *bucket.Rule, k int, keepUsed bool, now int64) {
-	to := whole.Share(k, 0)
-	s.state = to.Convert(s.state, now, s.rule, keepUsed)
+// convert carries the share over to another limit or another number of nodes. A share gains nothing when there are
+// fewer nodes, because the others may have spent theirs.
+func (s *share) convert(whole *bucket.Rule, k int, keepDebt bool, now int64) {
+	to, left := whole.Share(k, 0), s.rule.Remaining(s.state, now)
+	s.state = to.Convert(s.state, now, s.rule, keepDebt)
+	if k < s.k {
+		s.state = to.Charge(s.state, now, to.Remaining(s.state, now)-left)
+	}
 	s.rule, s.k = to, k
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
@@ -23,7 +24,7 @@ func newSilentKey(t *testing.T) *silentKey {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &silentKey{New(1, budget.New(1, 0)), owner.NewPolicy("api", "", rule)}
+	return &silentKey{New(1, budget.New(1, 0)), owner.NewPolicy("api", quota.Quota{}, rule)}
 }
 
 func (k *silentKey) request(op owner.Op, n int64) *owner.Request {

@@ -203,7 +203,7 @@ func (o *Owner) fold(p *replica.Partition, c *Cell, tat uint64, now int64) (deci
 		k.writeOff() // the cell has these tokens already, but the record may still have their grants
 	}
 	k.policy = policy
-	if current := o.cfg.Policy(policy.Limit, policy.Plan, c.key); current != nil && current.Text != policy.Text {
+	if current := o.cfg.Policy(policy.Limit, policy.Quota, c.key); current != nil && current.Text != policy.Text {
 		// The limit has changed. The next request converts the record as of that moment.
 		k.now = min(k.now, max(current.Since, k.record.Updated, c.origin))
 	}

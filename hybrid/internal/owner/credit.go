@@ -136,7 +136,7 @@ func (k *key) answerCredit(g *grant, r *Request, d *Decision) {
 func (k *key) mayGrant(g *grant, r *Request) bool {
 	idle := r.Op == Report && r.Credit.Used == r.Credit.Counted && g.outstanding() > 0 // it does not use what it has
 	recalling := g.state != held || k.now < k.noCreditUntil
-	samePlan := k.policy.Plan == r.Policy.Plan
+	samePlan := k.policy.Quota == r.Policy.Quota
 	return samePlan && !idle && !recalling
 }
 

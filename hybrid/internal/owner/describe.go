@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/keytable"
 )
@@ -11,7 +12,7 @@ import (
 // Describe is a Peek that stores nothing and recalls no credit. It needs no definition of the limit.
 // Decision.Used is 0 for a key without a record. decides is false if this node does not decide for the key.
 func (o *Owner) Describe(now int64, limit, key string) (d Decision, decides bool) {
-	r := Request{Op: Peek, Key: key, Policy: o.cfg.Policy(limit, "", key)}
+	r := Request{Op: Peek, Key: key, Policy: o.cfg.Policy(limit, quota.Quota{}, key)}
 	r.Hash, r.Partition = o.cfg.Place(limit, key)
 	p, decides := o.Store.Lock(r.Partition, now)
 	defer p.Unlock()
@@ -34,7 +35,7 @@ func (o *Owner) Describe(now int64, limit, key string) (d Decision, decides bool
 	} else {
 		k.describe(&r, &d)
 	}
-	d.Plan = k.policy.Plan
+	d.Quota = k.policy.Quota
 	return d, true
 }
 

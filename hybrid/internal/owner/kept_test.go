@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/testkit/kept"
 	"github.com/jatah-io/jatah/internal/wire"
@@ -59,7 +60,8 @@ func TestKeptBytesOfDecisions(t *testing.T) {
 	}{
 		"take": {Take, Decision{Status: Refused, Recall: true, Free: -1, Used: 2, Granted: 3, Wait: 4, Next: 5,
 			ResetAfter: 6}},
-		"peek":    {Peek, Decision{Status: OK, Unconfirmed: true, Plan: "pro", Burst: 1, Balance: 2.5, Reserved: 3}},
+		"peek": {Peek, Decision{Status: OK, Unconfirmed: true, Quota: quota.Quota{Plan: "pro"}, Burst: 1,
+			Balance: 2.5, Reserved: 3}},
 		"reserve": {Reserve, Decision{Status: OK, Repeated: true, Seal: 1, Ends: 2}},
 		"run":     {Run, Decision{Status: OK, Body: []byte("body")}},
 	} {
@@ -81,10 +83,10 @@ func TestKeptBytesOfPolicies(t *testing.T) {
 		if p == nil {
 			return sent{}
 		}
-		return sent{p.Limit, p.Plan, p.Text, p.NeedsBackup, p.Split, p.Standing, p.Overshoot}
+		return sent{p.Limit, p.Quota.Plan, p.Text, p.NeedsBackup, p.Split, p.Standing, p.Overshoot}
 	}
 	read := func(in *wire.Reader) sent { return of(ReadPolicy(in)) }
-	p := NewPolicy("api", "pro", newLife(t, tenASecond).policy.Rule)
+	p := NewPolicy("api", quota.Quota{Plan: "pro"}, newLife(t, tenASecond).policy.Rule)
 	p.Standing = true
 	p.Overshoot = 1
 	kept.Fields(t, "policy", of(&p), p.Write, read)

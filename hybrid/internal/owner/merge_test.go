@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/budget"
 )
@@ -42,12 +43,12 @@ func newLife(t testing.TB, s bucket.Spec) *life {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &life{TB: t, policy: NewPolicy("api", "", rule), now: int64(480_000 * time.Hour)}
+	return &life{TB: t, policy: NewPolicy("api", quota.Quota{}, rule), now: int64(480_000 * time.Hour)}
 }
 
 // owner returns a new owner of the key, which has merged these records. Nil records are skipped.
 func (l *life) owner(records ...*replica.Record) *Owner {
-	o := New(Config{Node: l, Policy: func(_, _, _ string) *Policy { return nil },
+	o := New(Config{Node: l, Policy: func(string, quota.Quota, string) *Policy { return nil },
 		Place: func(_, _ string) (uint64, int) { return 0, 0 },
 		Tick:  100 * ms, CreditTTL: 500 * ms, RecallWait: func(int64) int64 { return 25 * ms }},
 		replica.Config{Partitions: 1, Budget: budget.New(0, 0)})

@@ -5,7 +5,7 @@
 //
 // # Words
 //
-//   - policy: the rule of one plan of a limit, and how a cluster treats it (policy.go).
+//   - policy: the rule of one quota of a limit, and how a cluster treats it (policy.go).
 //   - key: a record, unpacked for one request (key.go). record.go has its bytes, and tokens.go the operations on it.
 //     convert.go brings it under a new policy. The key of a concurrency limit has permits instead (permit.go).
 //   - cell: a token bucket in recent use, as one number. It decides takes without a lock (cell.go).
@@ -20,12 +20,12 @@ package owner
 
 import (
 	"cmp"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/index"
 	"github.com/jatah-io/jatah/hybrid/internal/near"
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/hybrid/internal/value"
 	"github.com/jatah-io/jatah/internal/budget"
@@ -48,7 +48,7 @@ type Node interface {
 // Config is what an Owner needs.
 type Config struct {
 	Node       Node
-	Policy     func(limit, plan, key string) *Policy // as this node defines them; nil if it does not
+	Policy     func(limit string, q quota.Quota, key string) *Policy // as this node defines them; nil if it does not
 	Place      func(limit, key string) (hash uint64, partition int)
 	Near       *near.List // nil: no other node has standing credit
 	Memos      *MemoRoom
@@ -65,7 +65,6 @@ type Config struct {
 type Owner struct {
 	Store    *replica.Store
 	Charged  atomic.Uint64 // tokens that were counted after they were spent
-	Restored atomic.Bool   // a state file was read
 	cfg      Config
 	budget   *budget.Budget
 	now      func() int64
@@ -248,29 +247,28 @@ func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 	if k.hasReservations() {
 		k.expire()
 	}
-	if k.isUnder(r.Policy) {
+	if k.policy == r.Policy {
 		return k
 	}
 	if former := r.Uses.Former; former != nil && former.Text == k.policy.Text {
 		return k // all uses from before a change of the limit count before that change
 	}
-	// A key does not keep the plan of an override. The request's policy says which override holds now, if any.
-	hadOverride := IsOverride(k.policy.Plan)
-	if k.policy.Plan != r.Policy.Plan && !hadOverride {
-		k.convert(o.cfg.Policy(r.Policy.Limit, k.policy.Plan, r.Key))
+	// A key does not keep the quota of an override. The request's policy says which override holds now, if any.
+	hadOverride := k.policy.Quota.Source == quota.Overridden
+	if k.policy.Quota != r.Policy.Quota && !hadOverride {
+		k.convert(o.cfg.Policy(r.Policy.Limit, k.policy.Quota, r.Key))
 	}
 	to := r.Policy
-	hadOwnDay := strings.HasPrefix(k.policy.Plan, DayPlan)
-	if r.Op == Peek && hadOwnDay { // a peek must not move the month
-		to = cmp.Or(o.cfg.Policy(r.Policy.Limit, k.policy.Plan, r.Key), k.policy)
+	if r.Op == Peek && hadOverride && k.policy.Quota.BillingDay != 0 { // a peek does not know the caller's billing day
+		to = cmp.Or(o.cfg.Policy(r.Policy.Limit, k.policy.Quota, r.Key), k.policy)
 	}
-	samePlan := k.policy.Plan == r.Policy.Plan
+	sameQuota := k.policy.Quota == r.Policy.Quota
 	otherKind := k.policy.Permits != r.Policy.Permits
-	if r.setsPlan() || samePlan || hadOverride || otherKind || k.hasLatestUse(r) {
+	if r.setsPlan() || sameQuota || hadOverride || otherKind || k.hasLatestUse(r) {
 		k.convert(to)
 	}
 	// After an override, only the next use tells the plan of the key. A peek must not store its guess.
-	guessesPlan := r.Op == Peek && hadOverride && !IsOverride(to.Plan)
+	guessesPlan := r.Op == Peek && hadOverride && to.Quota.Source != quota.Overridden
 	if guessesPlan && r.Credit.ID == 0 {
 		k.changed, k.recalls = false, nil
 	}
@@ -347,7 +345,7 @@ func (k *key) readCurrent(r *replica.Record) (ok bool) {
 	}
 	k.writeOff()
 	k.expire()
-	current := k.owner.cfg.Policy(r.Table, k.policy.Plan, r.Key)
+	current := k.owner.cfg.Policy(r.Table, k.policy.Quota, r.Key)
 	if current == nil { // this node does not define the limit, so the record's own policy holds
 		return true
 	}

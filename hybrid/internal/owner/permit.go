@@ -69,7 +69,7 @@ func (k *key) decidePermit(r *Request, d *Decision) {
 	d.Used = int64(k.permits.len())
 	d.ResetAfter = time.Duration(max(0, last-now))
 	d.Free = most - d.Used
-	d.Plan = policy.Plan
+	d.Quota = policy.Quota
 	d.Burst = most
 	d.Balance = float64(most - d.Used)
 }

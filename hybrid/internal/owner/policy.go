@@ -1,34 +1,35 @@
 package owner
 
 import (
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/puzpuzpuz/xsync/v4"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/hybrid/internal/value"
 	"github.com/jatah-io/jatah/internal/keytable"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// Policy is what an owner must know of one plan of a limit. It never changes.
+// Policy is what an owner must know of one quota of a limit. It never changes.
 // Requests carry their policy, so an owner can decide for a limit that its own program has not defined.
 type Policy struct {
-	Limit, Plan string
+	Limit       string
+	Quota       quota.Quota
 	Rule        *bucket.Rule
-	Text        string   // rule and plan, as records and messages name them
-	Permits     bool     // the limit counts permits, not tokens
-	NeedsBackup bool     // fallback wait: no answer is better than one that a crash could undo
-	Split       bool     // the rule is a node's own share
-	Standing    bool     // nodes may spend some tokens of each key without asking: see Allowance
-	Transient   bool     // made for one request; no cell, account or credit may keep them in memory
-	Overshoot   int64    // tokens of standing credit that the owner does not keep back
-	Since       int64    // when this policy replaced another on this node; 0: it is the first
-	earlier     []Policy // the last policies before this one, the oldest first
-	hadStanding bool     // an earlier policy was Standing
+	Text        string // rule and quota, as records and messages name them
+	Permits     bool   // the limit counts permits, not tokens
+	NeedsBackup bool   // fallback wait: no answer is better than one that a crash could undo
+	Split       bool   // the rule is a node's own share
+	Standing    bool   // nodes may spend some tokens of each key without asking: see Allowance
+	Transient   bool   // made for one request; no cell, account or credit may keep them in memory
+	Overshoot   int64  // tokens of standing credit that the owner does not keep back
+	Since       int64  // when this policy replaced another on this node; 0: it is the first
+	hadStanding bool   // an earlier policy was Standing
+	parsed      bool   // it comes from a message or a record, and not from a definition of this node
 
 	Interval time.Duration // see bucket.Rule.Interval
 	NameHash keytable.Hash // of Limit
@@ -36,62 +37,29 @@ type Policy struct {
 	hasGCRA  bool
 }
 
-// OverridePlan begins the name of each plan that stands for an override which was set at run time.
-const OverridePlan = "override:"
-
-// DayPlan begins the name of each plan that has the amounts of another plan, on another billing day.
-const DayPlan = OverridePlan + "day="
-
-// IsOverride says that a plan stands for an override which was set at run time.
-func IsOverride(plan string) bool { return strings.HasPrefix(plan, OverridePlan) }
-
-// AmountsPlan begins the name of each plan that stands for amounts which a request has brought.
-const AmountsPlan = "with:"
-
-// IsAmounts says that a plan stands for amounts which a request has brought.
-func IsAmounts(plan string) bool { return strings.HasPrefix(plan, AmountsPlan) }
-
-// HasAmounts is like IsAmounts, but also true if an override has put the amounts on another billing day.
-func HasAmounts(plan string) bool {
-	if strings.HasPrefix(plan, DayPlan) {
-		_, plan, _ = strings.Cut(plan, ",")
-	}
-	return IsAmounts(plan)
-}
-
-// NewPolicy returns the policy of a plan. The plan "" is the limit itself.
-func NewPolicy(limit, plan string, rule *bucket.Rule) Policy {
-	p := Policy{Limit: limit, Plan: plan, Rule: rule, Text: rule.String() + "\n" + plan,
+// NewPolicy returns the policy of one quota of a limit.
+func NewPolicy(limit string, q quota.Quota, rule *bucket.Rule) Policy {
+	p := Policy{Limit: limit, Quota: q, Rule: rule, Text: rule.String() + "\n" + q.Encode(),
 		Permits: rule.Spec().Algorithm == "concurrency", Interval: rule.Interval(), NameHash: keytable.HashOf(limit)}
 	p.gcra, p.hasGCRA = rule.GCRA()
 	return p
 }
 
-// Replace notes that p takes the place of old now. An idle key goes through the last changes when it is used again.
+// Replace notes that p takes the place of old now.
 func (p *Policy) Replace(old *Policy, now int64) {
-	const remembered = 8
 	p.hadStanding = old.Standing || old.hadStanding
+	p.Since = now
 	if p.Text == old.Text {
 		p.Rule = old.Rule
 		p.Since = old.Since
-		p.earlier = old.earlier
-		return
 	}
-	last := *old
-	last.earlier = nil
-	recent := old.earlier[max(0, len(old.earlier)-remembered):]
-	p.earlier = slices.Concat(recent, []Policy{last})
-	p.Since = now
 }
 
 // Share returns the policy of one of k nodes in mode split. since is when k came about.
 func (p *Policy) Share(k, rank int, since int64) Policy {
-	share := NewPolicy(p.Limit, p.Plan, p.Rule.Share(k, rank))
+	share := NewPolicy(p.Limit, p.Quota, p.Rule.Share(k, rank))
 	share.Split = true
 	share.Since = max(p.Since, since)
-	for i := range p.earlier {
-		share.earlier = append(share.earlier, p.earlier[i].Share(k, rank, 0))
-	}
 	return share
 }
 
@@ -176,15 +144,20 @@ func parse(text string) (*Policy, error) {
 	if p, ok := parsed.Load(text); ok {
 		return p, nil
 	}
-	words, plan, _ := strings.Cut(strings.Clone(text), "\n")
+	words, encoded, _ := strings.Cut(strings.Clone(text), "\n")
 	rule, err := bucket.Parse(words)
+	if err != nil {
+		return nil, err
+	}
+	q, err := quota.Decode(encoded)
 	if err != nil {
 		return nil, err
 	}
 	if parsed.Size() >= maxParsed {
 		parsed.Clear()
 	}
-	p := NewPolicy("", plan, rule)
+	p := NewPolicy("", q, rule)
+	p.parsed = true
 	p.Standing = AllowsStanding(rule)
 	p.Overshoot = rule.Limit()
 	parsed.Store(p.Text, &p)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -156,7 +157,7 @@ type Decision struct {
 	ResetAfter  time.Duration
 
 	// Only a Peek sets these fields.
-	Plan     string
+	Quota    quota.Quota
 	Burst    int64
 	Balance  float64
 	Reserved int64 // the part of Used that open reservations hold
@@ -329,7 +330,7 @@ func (d *Decision) Write(w *wire.Writer, op Op) {
 		w.Int(n)
 	}
 	if op == Peek {
-		w.String(d.Plan)
+		w.String(d.Quota.Encode())
 		w.Int(d.Burst)
 		w.Float(d.Balance)
 		w.Int(d.Reserved)
@@ -358,7 +359,7 @@ func (d *Decision) Read(in *wire.Reader, op Op) {
 	d.Next = time.Duration(natural(in))
 	d.ResetAfter = time.Duration(natural(in))
 	if op == Peek {
-		d.Plan = in.String()
+		d.Quota, _ = quota.Decode(in.View()) // it only describes the key
 		d.Burst = in.Int()
 		d.Balance = in.Float()
 		d.Reserved = natural(in)

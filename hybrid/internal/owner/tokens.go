@@ -202,7 +202,7 @@ func (k *key) describeAs(r *Request, d *Decision, remaining int64, reset time.Du
 		d.Next = k.waitWithExpiries(rule.Wait(k.state, k.now, next), next)
 	}
 	if r.Op == Peek {
-		d.Plan = k.policy.Plan
+		d.Quota = k.policy.Quota
 		d.Reserved = k.reserved()
 		d.Burst = rule.Limit()
 		d.Balance = rule.Tokens(k.state, k.now)

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
@@ -21,7 +22,7 @@ const Keep = 24 * time.Hour
 const (
 	shards = 8
 	// The bytes of an entry without its strings, of a group, and of an hour. They include the slots in maps and slices.
-	entryBytes, groupBytes, hourBytes = 384, 128, 64
+	entryBytes, groupBytes, hourBytes = 432, 128, 64
 	// maxBatch is how many entries go after one search for the largest group.
 	maxBatch = 16
 )
@@ -42,9 +43,9 @@ const (
 // Nodes send this struct to each other, so add new fields at its end.
 type Refusals struct {
 	Limit, Key  string
-	DryRun      bool   // the requests have passed all the same; such refusals are counted apart
-	Plan        string // of the last refusal
-	Cause       Cause  // of the last refusal
+	DryRun      bool        // the requests have passed all the same; such refusals are counted apart
+	Quota       quota.Quota // of the last refusal
+	Cause       Cause       // of the last refusal
 	Count       int64
 	First, Last int64
 }
@@ -55,7 +56,7 @@ func (r *Refusals) Add(more *Refusals) {
 	r.First = min(r.First, more.First)
 	if more.Last >= r.Last {
 		r.Last = more.Last
-		r.Plan = more.Plan
+		r.Quota = more.Quota
 		r.Cause = more.Cause
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/near"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/testkit/kept"
 	"github.com/jatah-io/jatah/internal/wire"
@@ -41,7 +42,7 @@ func TestKeptBytesOfASync(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	policy := owner.NewPolicy("api", "", rule)
+	policy := owner.NewPolicy("api", quota.Quota{}, rule)
 	f := newFlight(&routes{process: 1, table: someTable}, &link{cursor: 4}, 1000)
 	want := wholeSync{Sync: Sync{From: 1, Table: someTable, Cursor: 4}}
 	for _, key := range []string{"a", "b"} {

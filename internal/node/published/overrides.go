@@ -51,9 +51,9 @@ func (o *Override) ownMemory() int64 {
 	return int64(fixed + 2*texts + perRate*len(o.Rates)) // each text is kept encoded and decoded
 }
 
-// hiddenPlan returns an id for the plan that the engine makes for the override, and an estimate of its bytes.
-// Overrides of one limit share the plan if they have the same amounts, or the same Plan. A block has none.
-func (o *Override) hiddenPlan() (id string, memory int64) {
+// variant returns an id for the handle that the engine makes for the override, and an estimate of its bytes.
+// Overrides of one limit share the handle if they have the same amounts, or the same Plan. A block has none.
+func (o *Override) variant() (id string, memory int64) {
 	const fixed, perRate = 1408, 256
 	if o.Block {
 		return "", 0
@@ -62,12 +62,12 @@ func (o *Override) hiddenPlan() (id string, memory int64) {
 		int64(fixed + len(o.Limit) + len(o.Plan) + perRate*len(o.Rates))
 }
 
-// planUsers counts the overrides that use each hidden plan.
+// planUsers counts the overrides that use each quota.
 type planUsers map[string]int
 
 // add counts an override, and returns the bytes that it needs.
 func (users planUsers) add(o *Override) int64 {
-	id, planMemory := o.hiddenPlan()
+	id, planMemory := o.variant()
 	users[id]++
 	if users[id] > 1 {
 		return o.ownMemory()
@@ -77,7 +77,7 @@ func (users planUsers) add(o *Override) int64 {
 
 // remove undoes add, and returns the bytes that become free.
 func (users planUsers) remove(o *Override) int64 {
-	id, planMemory := o.hiddenPlan()
+	id, planMemory := o.variant()
 	users[id]--
 	if users[id] > 0 {
 		return o.ownMemory()
@@ -203,7 +203,7 @@ func (s *Overrides) Growth(byName map[string]*Override) (growth int64) {
 	users := planUsers{} // a copy of the counts that may change
 	for name, o := range byName {
 		for _, user := range []*Override{o, cmp.Or(s.byName[name], o)} {
-			id, _ := user.hiddenPlan()
+			id, _ := user.variant()
 			users[id] = s.users[id]
 		}
 	}

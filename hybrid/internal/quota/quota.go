@@ -1,0 +1,75 @@
+// Package quota identifies the counts and the burst that apply to a key under a limit.
+//
+// Plans, overrides, per-request quotas and billing days are all values of one type, Quota. It has only what differs
+// from the limit, so it keeps its meaning when the limit is redefined. Requests, records and reservation IDs carry it.
+package quota
+
+import (
+	"encoding/binary"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// Source says who has chosen a quota.
+type Source uint8
+
+// The sources of a quota.
+const (
+	Defined    Source = iota // the limit or one of its plans, which the caller has named
+	Requested                // the caller has sent the counts with the request
+	Overridden               // an override of the key has replaced the caller's choice
+)
+
+// Quota is comparable, and its zero value is the limit's own quota. A field that is zero comes from Plan, or else from
+// the limit. Nodes send this struct to each other, so add new fields at its end.
+type Quota struct {
+	Source     Source
+	Plan       string
+	Rates      Rates
+	Burst, Max int64
+	BillingDay int
+}
+
+// Encode returns the quota as bytes. They are empty for the zero value, which most records and requests have.
+func (q Quota) Encode() string {
+	if q == (Quota{}) {
+		return ""
+	}
+	return string(wire.Marshal(q))
+}
+
+// Decode reads what Encode has returned.
+func Decode(encoded string) (q Quota, err error) {
+	if encoded != "" {
+		err = wire.Unmarshal([]byte(encoded), &q)
+	}
+	return q, err
+}
+
+// Rates is a list of rates, packed into a string so that it can be compared and hashed.
+type Rates string
+
+// Pack returns a list of rates as Rates.
+func Pack(rates ...bucket.Rate) Rates {
+	packed := make([]byte, 0, 64)
+	for _, rate := range rates {
+		packed = binary.AppendUvarint(packed, uint64(rate.Count))
+		packed = binary.AppendUvarint(packed, uint64(rate.Per))
+	}
+	return Rates(packed)
+}
+
+// List is the reverse of Pack. It ignores a malformed rest.
+func (r Rates) List() (rates []bucket.Rate) {
+	for rest := []byte(r); ; {
+		count, n := binary.Uvarint(rest)
+		per, m := binary.Uvarint(rest[max(n, 0):])
+		if n <= 0 || m <= 0 {
+			return rates
+		}
+		rates = append(rates, bucket.Per(int64(count), time.Duration(per)))
+		rest = rest[n+m:]
+	}
+}
