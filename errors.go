@@ -39,7 +39,7 @@ var (
 	// not ready gives it with every fallback except FallbackAllow.
 	ErrUndecided = hybrid.ErrUndecided
 
-	// ErrUnreachable means that the key's owner did not answer a call such as Peek, Reset or Commit in time.
+	// ErrUnreachable means that the key's owner did not answer a call such as Peek, Refund or Commit in time.
 	ErrUnreachable = hybrid.ErrUnreachable
 
 	// ErrOverflow means that there is no room for a new key (see Config.Overflow). It also means no room for

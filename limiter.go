@@ -66,8 +66,8 @@ func DecideBy(ctx context.Context, at time.Time) context.Context { return hybrid
 // Limit returns the current definition, with its defaults.
 func (l *Limiter) Limit() Limit { return l.limit.Spec() }
 
-// Take takes cost tokens from a key, or denies the request and takes nothing. A cost of 0 only checks the key. The key
-// has 1 to 1024 bytes. If the limit has a Parent, Take charges both.
+// Take takes cost tokens from a key, or denies the request and takes nothing. A cost of 0 only checks the key, and
+// sets its plan like any take. The key has 1 to 1024 bytes. If the limit has a Parent, Take charges both.
 //
 // Under a limit with standing credit, a key that is far from its limit is decided in local memory. For a token bucket
 // without a Parent, such a take of a key in recent use takes no lock and allocates nothing.

@@ -30,7 +30,7 @@ type Reservation struct {
 // Settlement is the answer of [Reservation.Commit] and [Reservation.Cancel]. [hybrid.Settlement] describes the fields:
 //
 //	Decisions []Decision // one for each request: its key afterwards
-//	Repeated  bool       // the reservation was settled before, and this call has changed nothing
+//	Repeated  bool       // the reservation had ended, and this call has changed nothing
 //	Err       error      // why the reservation is not settled
 type Settlement = hybrid.Settlement
 
@@ -156,7 +156,8 @@ func (r Reservation) Commit(ctx context.Context, costs ...int64) Settlement {
 	return r.node.parts.Engine.Settle(context.WithoutCancel(ctx), r.ticket, limits, costs)
 }
 
-// Cancel is Commit with costs of 0. After a Commit that has succeeded it changes nothing, so you can defer it.
+// Cancel is Commit with costs of 0, which leaves room for one later Commit. After a Commit that has succeeded it
+// changes nothing, so you can defer it.
 func (r Reservation) Cancel(ctx context.Context) Settlement {
 	return r.Commit(ctx, make([]int64, len(r.Requests()))...)
 }

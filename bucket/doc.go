@@ -26,5 +26,5 @@
 //   - A conversion rounds towards denial. Between two algorithms it rounds to whole tokens.
 //   - A sliding_log with more than MaxLog events lets tokens count for too long.
 //   - A State does not remember single takes, so [Rule.Refund] also returns tokens that have refilled meanwhile.
-//     A caller who times its refunds can get up to two bursts at once. The long-run rate stays exact.
+//     That can add one burst, or more if refunded tokens are taken and held again. The long-run rate stays exact.
 package bucket

@@ -91,6 +91,31 @@ func TestEachRateHasItsOwnAgeLimitForRefunds(t *testing.T) {
 	}
 }
 
+// A caller renews its holds before they are too old, and so keeps all refill. It gets no more than the long-run rate.
+func TestRenewedHoldsSaveUpRefill(t *testing.T) {
+	const rounds = 10
+	k := newKey(t, "100/min")
+	var cancels []func()
+	for range rounds {
+		k.now += 30 * second
+		fresh := k.reserve(50)
+		for i, cancel := range cancels {
+			cancel()
+			cancels[i] = k.reserve(50)
+		}
+		cancels = append(cancels, fresh)
+	}
+	var atOnce int64
+	for _, cancel := range append(cancels, func() {}) {
+		atOnce += k.remaining()
+		k.charge(k.remaining())
+		cancel()
+	}
+	if want := int64(100 + 50*(rounds-1)); atOnce != want {
+		t.Errorf("%d tokens passed at once, want the burst and the refill since the first hold: %d", atOnce, want)
+	}
+}
+
 // A caller takes all that it gets, holds it, and returns it while draining the bucket.
 func TestHeldRefundsAddAtMostOneBurst(t *testing.T) {
 	for _, hold := range []int64{1, 30, 59, 60, 61, 3600} {

@@ -10,8 +10,8 @@ import (
 // settleFor bounds all tries of a commit or a cancel. A cluster replaces a crashed owner in much less time.
 const settleFor = 30 * time.Second
 
-// Reservation holds estimated costs until they are settled with Commit or Cancel. The first of these calls counts, and
-// later ones change nothing. It may be copied and is safe for concurrent use. The zero value holds nothing, and
+// Reservation holds estimated costs until they are settled with Commit or Cancel. The first Commit counts, also after
+// a Cancel. It may be copied and is safe for concurrent use. The zero value holds nothing, and
 // settling it does nothing.
 type Reservation struct {
 	c  *Client
@@ -21,7 +21,7 @@ type Reservation struct {
 // Settlement is the answer to a commit or a cancel.
 type Settlement struct {
 	Decisions []Decision // one for each request of the reservation; it describes the key afterwards
-	Repeated  bool       // the reservation was settled before, perhaps by an earlier try of this call
+	Repeated  bool       // the call has changed nothing, perhaps because an earlier try of it has counted
 }
 
 // Reserve holds the cost of a request as an estimate, if the key has the tokens. The Reservation is the zero value

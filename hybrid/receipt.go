@@ -52,7 +52,7 @@ func (l *Limit) Chain(key string) (chain []Receipt) {
 // Attribute fills in the receipts of Chain from the merged decision of the take, as far as that is certain.
 //
 // The merged ResetAfter and Delay are the longest of the chain. Such a time belongs to a limit if no other limit can
-// have caused it. The other limits assume that the tokens of the take were the first to refill.
+// have caused it. Only windows and queues need it: the others go by the age of the take.
 func Attribute(chain []Receipt, merged Decision) {
 	const rounding = time.Millisecond // of the HTTP API
 	var slow, queues []*Receipt
