@@ -134,8 +134,8 @@ func TestSplitFollowsTheMembers(t *testing.T) {
 	expect(t, "two nodes", []int{n.takes("k", 100), w.nodes[1].takes("k", 100)}, 30, 30)
 }
 
-// The answer to a take hangs until its tokens have refilled. To undo the take then would give them twice.
-func TestALateUndoGivesNothingBackThatHasRefilled(t *testing.T) {
+// The answer to a take hangs for longer than the bucket needs to fill. The take is then too old to be undone.
+func TestAnUndoAfterTheFillTimeReturnsNothing(t *testing.T) {
 	for i := range uint64(20) {
 		w := newWorld(t, *firstSeed+i, 3, testSpec(10, 10).in(Strict, FallbackWait), 1).start(3)
 		o, _, n := w.roles("k")
@@ -178,4 +178,20 @@ func TestARefundWhoseReplyIsLostCountsOnce(t *testing.T) {
 	home.kill()
 	a.w.sleep(2 * sec)
 	a.has(70)
+}
+
+// The owner carries out a refund, and is cut off before anybody hears of it. It comes back after the call has failed.
+func TestARefundThatComesBackWithItsOwnerCountsOnce(t *testing.T) {
+	home, a, _ := threeUsers(t, slow(100))
+	a.passes(90)
+	a.w.sleep(2 * tick)
+	a.w.cut[[2]int{home.id, a.id}] = true
+	a.w.holdRecords()
+	a.l.Refund(a.ctx(), a.key, 30)
+	a.w.isolate(home.simNode)
+	a.w.lose = nil
+	a.w.sleep(35 * sec)
+	a.w.mend()
+	a.w.sleep(10 * sec)
+	a.has(40)
 }

@@ -43,6 +43,9 @@ func (r *request) fallBack(now int64) {
 		r.failUndecided()
 	case owner.Check:
 		r.result.RetryAfter = max(known.Wait(r.N, now), e.fallback.Wait(&r.Request, now))
+		if r.standIn != nil {
+			r.result.RetryAfter = max(r.result.RetryAfter, r.answer.Wait)
+		}
 		r.result.OK = r.result.RetryAfter == 0
 	case owner.Charge, owner.Refund, owner.Release:
 		r.tellLater(now)

@@ -48,8 +48,9 @@ func (r *request) ask(now int64, then func(*request)) *sentRequest {
 	if waitsLong {
 		s.ask.Until = now + e.values.maxWait()
 	}
-	if r.deadline != 0 && r.pooled() && !r.def.Split { // the other half is for the acting owner
-		s.ask.Latest = now + (r.deadline-now)/2
+	if r.deadline != 0 && r.pooled() && !r.def.Split {
+		// The other half is for the acting owner. But a distant owner gets the time that its answer needs.
+		s.ask.Latest = now + max((r.deadline-now)/2, r.to.RoundTrip()*3/2)
 	}
 	if started := e.asks.Start(&s.ask, now); !started {
 		r.countIn(&e.stats.silent)
@@ -86,10 +87,13 @@ func (r *request) copyToSend(then func(*request)) *sentRequest {
 	return s
 }
 
-// pooled says that a stand-in may decide the request.
+// pooled says that a stand-in may decide the request: a take, also one of cost 0.
 func (r *request) pooled() bool {
-	return r.Op == owner.Take && r.Once == nil && r.def.spec.Fallback == FallbackShare
+	isTake := r.Op == owner.Take || r.checksOnly()
+	return isTake && r.Once == nil && r.def.spec.Fallback == FallbackShare
 }
+
+func (r *request) checksOnly() bool { return r.Op == owner.Check && r.N == 0 }
 
 // repeatable says that the request may be carried out twice. So it need not wait for an owner that may be dead.
 func (r *request) repeatable() bool {
@@ -197,12 +201,13 @@ func (s *sentRequest) Answered(d *owner.Decision, now int64) {
 	s.end(r, now)
 }
 
-// resendRefund passes a refund that got no answer on to the next owner, which drops it if its record may include it.
+// resendRefund passes a refund from a dead owner on to the next one, which drops it if its record may include it.
+// An owner that is only unreachable may come back with the refund, and the merge would then count it a second time.
 func (s *sentRequest) resendRefund(now int64) {
-	e, former := s.limit.e, s.ask.Awaited()
-	if s.Once != nil || former == e.members.Routes().Owners[s.Partition] {
+	if s.Once != nil || !s.ask.Awaited().Dead.Load() {
 		return
 	}
+	e := s.limit.e
 	next := s.Request
 	next.Force = true
 	next.FirstSent = cmp.Or(s.FirstSent, s.ask.Sent-e.members.Farthest.Load()) // its age arrives a round trip too short

@@ -101,6 +101,7 @@ func (r *request) cancellation(d *owner.Decision) *request {
 	back.Op = owner.Settle
 	back.N = 0
 	back.Seal = d.Seal
+	back.Rollback = true
 	return back
 }
 

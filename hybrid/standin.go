@@ -77,7 +77,7 @@ func (r *request) wentUnanswered(p *members.Peer, now int64) bool {
 // It returns nil if there is no stand-in, or if this node knows that the take is refused.
 func (r *request) takeForStandIn(now int64) *standInAsk {
 	e := r.limit.e
-	if r.Op != owner.Take || r.Once != nil || e.closed() {
+	if !r.pooled() || e.closed() {
 		return nil
 	}
 	standIn := r.findStandIn(now)
@@ -163,7 +163,7 @@ func (q *standInAsk) Answered(d *owner.Decision, now int64) {
 		backup := m.Routes().Backup(q.request.Partition)
 		backupMayStandIn := backup != q.ask.To && m.Answers(backup, now)
 		if backupMayStandIn && !q.take.hasEnded() {
-			q.resend(owner.Take, backup, q.take, now)
+			q.resend(q.request.Op, backup, q.take, now)
 			return
 		}
 		q.take.giveUp(now)
@@ -190,8 +190,8 @@ func (q *standInAsk) resend(op owner.Op, to *members.Peer, take *sentRequest, no
 // serveAsStandIn decides a request from the pool of its key.
 func (e *Engine) serveAsStandIn(now int64, r *owner.Request, d *owner.Decision) {
 	e.useOwnPolicy(r, now)
-	onTokens := r.Op == owner.Take || r.Op == owner.Charge || r.Op == owner.Refund
-	if !onTokens || r.Policy.Permits || r.N == 0 {
+	onTokens := r.Op == owner.Take || r.Op == owner.Check || r.Op == owner.Charge || r.Op == owner.Refund
+	if !onTokens || r.Policy.Permits {
 		return
 	}
 	record, at, complete := e.owner.State(now, *r)
@@ -203,7 +203,7 @@ func (e *Engine) serveAsStandIn(now int64, r *owner.Request, d *owner.Decision) 
 	record = r.Policy.Rule.Refund(record, now, r.Unanswered.In(at), bucket.Taken{})
 	var pool bucket.State
 	*d, pool = e.fallback.StandIn(r, record, e.members.Turn(), now)
-	if d.Status == owner.OK {
+	if d.Status == owner.OK && r.N > 0 {
 		e.owner.EscrowActing(now, r, pool, now+int64(min(d.ResetAfter, fallback.StandInFor)))
 	}
 }

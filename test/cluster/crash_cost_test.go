@@ -135,6 +135,55 @@ func TestTheBackupDecidesWithinAShortDeadline(t *testing.T) {
 	}
 }
 
+// The owner is healthy, and its answer needs more than half of the caller's time. The backup must not get ahead of it.
+func TestADistantOwnerKeepsItsTurnUnderAShortDeadline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := lanCluster(t, 2, 0, jatah.Limit{Name: "api", Rate: jatah.PerDay(1000)})
+		key := keysOwnedBy(t, c.Node(2), 1)[0]
+		c.Net.Set(simnet.Conditions{DelayMin: 6 * time.Millisecond, DelayMax: 6 * time.Millisecond})
+		time.Sleep(3 * time.Second)
+		api, _ := c.Node(1).Lookup("api")
+		ctx := jatah.DecideBy(t.Context(), time.Now().Add(20*time.Millisecond))
+		if d := api.Take(ctx, key, 1); d.Source != jatah.SourceOwner {
+			t.Errorf("decided by %v", d.Source)
+		}
+	})
+}
+
+func TestTheActingOwnerAnswersChecksAndKeepsAnUpgrade(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := lanCluster(t, 5, 0, jatah.Limit{Name: "api", Rate: jatah.PerMinute(100),
+			Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerMinute(1000)}}})
+		keys := keysOwnedBy(t, c.Node(5), 2)
+		inDebt, upgraded := keys[0], keys[1]
+		atOwner, _ := c.Node(5).Lookup("api")
+		atOwner.Charge(t.Context(), inDebt, 200)
+		atOwner.Take(t.Context(), upgraded, 50)
+		time.Sleep(time.Second)
+		c.Crash(5)
+
+		var checks sync.WaitGroup
+		for i := 1; i < 5; i++ {
+			api, _ := c.Node(i).Lookup("api")
+			checks.Go(func() {
+				if d := api.Take(t.Context(), inDebt, 0); d.OK {
+					t.Errorf("a check of a key in debt has passed at node %d", i)
+				}
+			})
+		}
+		api, _ := c.Node(2).Lookup("api")
+		pro, _ := api.Plan("pro")
+		if d := pro.Take(t.Context(), upgraded, 900); !d.OK || d.Source != jatah.SourceShare {
+			t.Errorf("during the failover: %v, by %v", d, d.Source)
+		}
+		checks.Wait()
+		time.Sleep(time.Minute + time.Second)
+		if d := pro.Take(t.Context(), upgraded, 1000); !d.OK {
+			t.Errorf("after an idle minute: %v", d)
+		}
+	})
+}
+
 func countAllowed(t *testing.T, decisions []jatah.Decision) (n int) {
 	for _, d := range decisions {
 		if d.Err != nil {

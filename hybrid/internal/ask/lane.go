@@ -277,7 +277,7 @@ func (c *Client) deliver(x *call, reply []byte, failure owner.Status, now int64)
 }
 
 // abandon ends a call to a dead owner. The outcome is unknown: the backup may have a request whose reply was lost.
-// That is rare, so commands on values, which have no fallback, go on to the next owner rather than fail.
+// That is rare. Commands on values would fail on an unknown outcome, so they count as not carried out.
 func (c *Client) abandon(x *call) {
 	if x.lane.class == Programs || x.lane.class == SlowPrograms {
 		c.finish(x, nil, owner.Retry)

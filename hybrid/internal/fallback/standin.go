@@ -76,7 +76,7 @@ func (t *Table) Follow(r *owner.Request, d *owner.Decision, b Balance, k int, no
 
 // The side of the stand-in.
 
-// StandIn carries out a take, a charge or a refund on the pool of a key, and returns the pool as it is then.
+// StandIn carries out a take, a check, a charge or a refund on the pool of a key, and returns the pool.
 // The pool is a bucket under the whole limit. It begins as a copy of record, which is the state of the key as this
 // node has it. StandIn may write over record.
 // The status is Retry if the pool cannot decide. Other nodes may notice the outage up to noticeWithin later.
@@ -106,6 +106,10 @@ func (t *Table) StandIn(r *owner.Request, record bucket.State, noticeWithin, now
 		out, _ := rule.Take(&pool, now, r.N)
 		d.Wait = out.Wait
 		if !out.OK {
+			d.Status = owner.Refused
+		}
+	case owner.Check:
+		if d.Wait = rule.Wait(pool, now, 0); d.Wait > 0 {
 			d.Status = owner.Refused
 		}
 	case owner.Charge:

@@ -26,6 +26,9 @@ func (o *Owner) EscrowActing(now int64, r *Request, pool bucket.State, ends int6
 	defer k.free()
 	if found := p.Get(r.Policy.Limit, r.Key, &k.record) && k.decode(r.Policy); found {
 		k.now = k.record.Updated // only an owner may make a record newer, because merges go by that time
+		if r.setsPlan() {        // its debt will not
+			k.convert(r.Policy)
+		}
 	} else {
 		k.policy = r.Policy
 	}

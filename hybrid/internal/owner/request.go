@@ -58,6 +58,7 @@ type Request struct {
 	Reservation uint64        // of Reserve and Settle: a random id, chosen by the node that reserves
 	TTL         time.Duration // of Reserve; at most MaxTTL
 	Seal        uint64        // of Settle: Decision.Seal of the Reserve
+	Rollback    bool          // of Settle: no caller has got the seal, so no late commit can follow
 
 	Permit uint64
 	Bound  bool // the permit ends with the process From
@@ -184,6 +185,7 @@ func (r *Request) DecisionSize() int {
 const (
 	flagForce = 1 << iota
 	flagBound
+	flagRollback
 	flagCredit
 	flagAt
 	flagPermit
@@ -214,7 +216,8 @@ func (r *Request) Write(w *wire.Writer, now int64) {
 	w.Uint(uint64(r.Op))
 	w.Uint(flag(flagForce, r.Force) | flag(flagBound, r.Bound) | flag(flagCredit, r.Credit.ID != 0) |
 		flag(flagAt, r.At != 0) | flag(flagPermit, r.Permit != 0) | flag(flagUses, r.Uses.Account != 0) |
-		flag(flagOnce, r.Once != nil) | flag(flagStandIn, r.StandIn) | flag(flagResent, r.FirstSent != 0))
+		flag(flagOnce, r.Once != nil) | flag(flagStandIn, r.StandIn) | flag(flagResent, r.FirstSent != 0) |
+		flag(flagRollback, r.Rollback))
 	w.String(r.Key)
 	w.Int(r.N)
 	if c := &r.Credit; c.ID != 0 {
@@ -277,7 +280,7 @@ func (r *Request) Read(in *wire.Reader, sent int64) {
 		return
 	}
 	flags := in.Uint()
-	*r = Request{Op: op, Force: flags&flagForce != 0, Bound: flags&flagBound != 0}
+	*r = Request{Op: op, Force: flags&flagForce != 0, Bound: flags&flagBound != 0, Rollback: flags&flagRollback != 0}
 	r.Key = in.View()
 	r.N = natural(in)
 	if flags&flagCredit != 0 {

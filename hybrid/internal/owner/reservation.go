@@ -137,7 +137,7 @@ func (k *key) settle(r *Request, d *Decision) {
 		x := k.open[i]
 		k.open = slices.Delete(k.open, i, i+1)
 		k.giveBack(x, x.estimate-r.N)
-		if r.N == 0 {
+		if r.N == 0 && !r.Rollback {
 			k.addEnded(endedReservation{seal: x.seal, end: x.end})
 		}
 	} else if i := k.findEnded(r.Seal); i >= 0 && r.N > 0 {

@@ -351,6 +351,7 @@ func TestSettledReservationsTakeNoMemory(t *testing.T) {
 	k := newDesk(t, budgets[1])
 	for id := range uint64(1000) {
 		k.settle(k.reserve(id, 1, time.Minute), 1)
+		k.do(Request{Op: Settle, Reservation: id, Seal: k.reserve(id, 0, time.Minute).seal, Rollback: true})
 	}
 	if n := len(k.record().Data); n > 64 {
 		t.Errorf("the record has %d bytes", n)

@@ -254,7 +254,7 @@ func (t *Table) drop(a *Account) {
 	t.cfg.Budget.Add(budget.Credit, -accountSize(a.key))
 }
 
-// Cancel carries out a refund by taking its tokens out of the unsent usage of the key, and describes the key afterwards.
+// Cancel carries out a refund by taking its tokens out of the key's unsent usage, and describes the key afterwards.
 // It fails if there is too little of that, or if the take is too old to be part of it.
 func (t *Table) Cancel(r *owner.Request, now int64) (balance credit.Balance, ok bool) {
 	a := t.lockAccount(r)
