@@ -28,7 +28,7 @@ const DefaultPort = 7946
 // Protocol is the version of the messages between nodes. This build speaks only this version. New fields and new kinds
 // of messages do not change it. A later build may speak several. Two nodes can join if they have a version in common:
 // see Member.Protocol.
-const Protocol = 13
+const Protocol = 14
 
 const delegateProtocol = 2
 

@@ -18,7 +18,7 @@ var ErrSnapshot = errors.New("jatah: not a snapshot")
 
 // A snapshot is its version, a group with its time and placement, and the copies of two stores. A reader ignores what
 // follows them. The version changes only if an older build must not read the snapshot.
-const snapshotVersion = 7
+const snapshotVersion = 8
 
 // placement is what decides the partition of a key.
 type placement struct {

@@ -29,7 +29,7 @@ type TicketTake struct {
 }
 
 // ticketVersion is the first byte of a ticket.
-const ticketVersion = 1
+const ticketVersion = 2
 
 var ticketEncoding = base64.RawURLEncoding.Strict()
 

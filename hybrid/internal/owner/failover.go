@@ -25,8 +25,9 @@ func (o *Owner) EscrowActing(now int64, r *Request, pool bucket.State, ends int6
 	k := o.newKey(now)
 	defer k.free()
 	if found := p.Get(r.Policy.Limit, r.Key, &k.record) && k.decode(r.Policy); found {
-		k.now = k.record.Updated // only an owner may make a record newer, because merges go by that time
-		if r.setsPlan() {        // its debt will not
+		// Only an owner may make a record newer, because merges go by that time.
+		k.now = k.record.Updated
+		if r.setsPlan() { // its debt will not
 			k.convert(r.Policy)
 		}
 	} else {

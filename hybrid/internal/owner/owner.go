@@ -229,7 +229,7 @@ func (o *Owner) settlesLostReservation(p *replica.Partition, now int64, r *Reque
 	return unknown && recent && o.cfg.Node.Outsiders()
 }
 
-// load returns the state of a key. A key has the plan of the last request that used it.
+// load returns the state of a key. A key has the plan of its last take.
 func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 	k := o.newKey(now)
 	hash := r.TableHash
