@@ -78,6 +78,9 @@ func (s Spec) validateSettings() error {
 		largest = max(largest, under.Capacity())
 	}
 	for _, o := range s.Overrides {
+		if !o.hasAmounts() {
+			continue
+		}
 		under, err := s.Under(o.amounts())
 		if err != nil {
 			return errtext.Errorf("%w (in the override for %q)", err, cmp.Or(o.Key, o.Prefix))

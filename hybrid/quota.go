@@ -40,7 +40,7 @@ func newQuota(source quota.Source, plan string, p Plan) Quota {
 
 // variants has the handles of a limit's quotas, for as long as anything else points to them.
 type variants struct {
-	mu      sync.Mutex // orders new variants and new definitions. No other lock is taken under it.
+	mu      sync.Mutex // orders new variants and new definitions. Its holder must not lock a partition.
 	byQuota lazymap.Map[Quota, weak.Pointer[Limit]]
 }
 

@@ -257,7 +257,9 @@ func (s Spec) Under(plan Plan) (Spec, error) {
 func (s *Spec) variantSpecs() iter.Seq[Spec] {
 	plans := slices.Collect(maps.Values(s.Plans))
 	for _, o := range s.Overrides {
-		plans = append(plans, o.amounts())
+		if o.hasAmounts() {
+			plans = append(plans, o.amounts())
+		}
 	}
 	return func(yield func(Spec) bool) {
 		for _, plan := range plans {
