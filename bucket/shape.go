@@ -43,7 +43,7 @@ func (s Spec) WithRates(rates []Rate) (Spec, error) {
 			return s, s.periodError(rate)
 		}
 		s.Rates[max(i, 0)].Count = rate.Count
-		if i <= 0 || rate.Count == 0 {
+		if i == 0 || rate.Count == 0 {
 			s.Burst = 0
 		}
 		if rate.Count == 0 {

@@ -59,32 +59,24 @@ func (s Spec) validateSettings() error {
 	if err := s.validateOwn(); err != nil {
 		return err
 	}
-	if err := s.validatePlanNames(); err != nil {
-		return err
-	}
-	if err := s.validateOverrides(); err != nil {
-		return err
-	}
-	largest := s.Capacity()
 	for _, name := range slices.Sorted(maps.Keys(s.Plans)) {
+		if !planNamePattern.MatchString(name) {
+			return s.errorf("the plan name %.80q must be 1 to 64 characters out of letters, digits and _.-", name)
+		}
 		plan := s.Plans[name]
-		under, err := s.Under(plan)
+		_, err := s.Under(plan)
 		if plan.IsZero() {
 			err = s.errorf("the plan changes nothing; give it a rate, or a max for the algorithm concurrency")
 		}
 		if err != nil {
 			return errtext.Errorf("%w (in plan %q)", err, name)
 		}
-		largest = max(largest, under.Capacity())
 	}
-	for _, o := range s.Overrides {
-		if !o.hasAmounts() {
-			continue
-		}
-		under, err := s.Under(o.amounts())
-		if err != nil {
-			return errtext.Errorf("%w (in the override for %q)", err, cmp.Or(o.Key, o.Prefix))
-		}
+	if err := s.validateOverrides(); err != nil {
+		return err
+	}
+	largest := s.Capacity()
+	for under := range s.variantSpecs() {
 		largest = max(largest, under.Capacity())
 	}
 	if err := costs.Check(s.Costs, largest); err != nil {
@@ -163,22 +155,12 @@ func (s *Spec) validateParent() error {
 	return nil
 }
 
-func (s *Spec) validatePlanNames() error {
-	for name := range s.Plans {
-		if !planNamePattern.MatchString(name) {
-			return s.errorf("the plan name %.80q must be 1 to 64 characters out of letters, digits and _.-", name)
-		}
-	}
-	return nil
-}
-
-// validateOverrides checks all fields of the overrides but their amounts.
+// validateOverrides checks the overrides of a definition. One that has only its keys gives them the limit's quota.
 func (s *Spec) validateOverrides() error {
 	type target struct{ key, prefix string }
 	seen := make(map[target]bool, len(s.Overrides))
 	for _, o := range s.Overrides {
 		hasKey, hasPrefix := o.Key != "", o.Prefix != ""
-		_, planExists := s.Plans[o.Plan]
 		text := cmp.Or(o.Key, o.Prefix)
 		switch {
 		case hasKey == hasPrefix:
@@ -188,12 +170,12 @@ func (s *Spec) validateOverrides() error {
 				"a definition has none of them, so use SetOverride", text)
 		case seen[target{o.Key, o.Prefix}]:
 			return s.errorf("two overrides for %q", text)
-		case o.Plan != "" && o.hasAmounts():
-			return s.errorf("the override for %q has a plan and amounts; give one of them", text)
-		case o.Plan != "" && !planExists:
-			return s.errorf("the override of key %q names plan %q, which does not exist", text, o.Plan)
 		}
-		if err := s.checkDay(&o); err != nil {
+		err := s.checkDay(&o)
+		if o.Plan != "" || o.hasAmounts() {
+			err = cmp.Or(err, s.checkEffect(&o))
+		}
+		if err != nil {
 			return s.errorf("the override for %q: %s", text, errtext.Plain(err))
 		}
 		seen[target{o.Key, o.Prefix}] = true

@@ -53,6 +53,14 @@ func (o *overrideEntry) holds(now int64) bool {
 	return usable && !o.onlyDay && now < o.end
 }
 
+// setsAmounts says that the override gives its keys amounts at a time.
+func (o *overrideEntry) setsAmounts(now int64) bool { return !o.isBlock() && o.holds(now) }
+
+// setsDay says that the override gives its keys a billing day at a time.
+func (o *overrideEntry) setsDay(now int64) bool {
+	return o.override.BillingDay != 0 && now < o.end && !o.plan.unfit.Load()
+}
+
 // ruling is what the overrides of a key say at one time.
 type ruling struct {
 	plan       *Limit        // see Limit.For
@@ -89,13 +97,10 @@ func (l *Limit) hashOf(key string) uint64 {
 // rulingAt returns the ruling for a key at a time. Only the first use of a billing day locks and allocates.
 func (l *Limit) rulingAt(key string, hash uint64, at int64) ruling {
 	r := ruling{plan: l, end: noEnd}
-	table := l.overrides.Load()
-	winner, amounts := table.find(key, hash, at)
-	if winner != nil && winner.isBlock() {
-		r.blockedFor = table.blockedFor(key, hash, winner, at)
-	}
-	if amounts == nil {
-		amounts = l.definedOverride(key, hash)
+	amounts, _ := l.findOverride(key, hash, at, (*overrideEntry).holds)
+	if amounts != nil && amounts.isBlock() {
+		r.blockedFor = l.overrides.Load().blockedFor(key, hash, amounts, at)
+		amounts, _ = l.findOverride(key, hash, at, (*overrideEntry).setsAmounts)
 	}
 	if amounts != nil {
 		r.plan, r.end = amounts.plan, amounts.end
@@ -126,20 +131,21 @@ func (l *Limit) fits(cost int64) bool {
 	return spec.firstRate.Count > 0 && cost <= spec.capacity
 }
 
-// definedOverride returns the override that the definition has for a key, or nil.
-func (l *Limit) definedOverride(key string, hash uint64) *overrideEntry {
-	t := l.plans.Load()
-	if t == nil {
-		return nil
+// findOverride returns the override of a key that passes a test, or nil. Those of the definition come last.
+func (l *Limit) findOverride(key string, hash uint64, at int64, passes overrideTest) (*overrideEntry, Origin) {
+	if o := l.overrides.Load().find(key, hash, at, passes); o != nil {
+		return o, AtRunTime
 	}
-	o, _ := t.overrides.find(key, hash, 0)
-	return o
+	if plans := l.plans.Load(); plans != nil {
+		return plans.overrides.find(key, hash, at, passes), InDefinition
+	}
+	return nil, NoOverride
 }
 
 // blockedFor returns the time until no block holds for a key. The block of a prefix may follow the present block.
 func (t *overrideTable) blockedFor(key string, hash uint64, block *overrideEntry, now int64) time.Duration {
 	for block.end != noEnd {
-		next, _ := t.find(key, hash, block.end)
+		next := t.find(key, hash, block.end, (*overrideEntry).holds)
 		if next == nil || !next.isBlock() {
 			return time.Duration(block.end - now)
 		}
@@ -171,22 +177,17 @@ func (l *Limit) BlockedFor(key string) time.Duration {
 
 // OverrideFor returns the override that holds for a key now. It may be a block. The caller must not change its Rates.
 func (l *Limit) OverrideFor(key string) (Override, Origin) {
-	winner, _ := l.overrides.Load().find(key, l.hashOf(key), l.e.Now())
-	return l.orDefined(winner, key)
+	return l.overrideFor(key, (*overrideEntry).holds)
 }
 
 // AmountsOverrideFor is OverrideFor without blocks. It returns the override from which the key has its amounts.
 func (l *Limit) AmountsOverrideFor(key string) (Override, Origin) {
-	_, amounts := l.overrides.Load().find(key, l.hashOf(key), l.e.Now())
-	return l.orDefined(amounts, key)
+	return l.overrideFor(key, (*overrideEntry).setsAmounts)
 }
 
-func (l *Limit) orDefined(atRunTime *overrideEntry, key string) (Override, Origin) {
-	if atRunTime != nil {
-		return *atRunTime.override, AtRunTime
-	}
-	if defined := l.definedOverride(key, l.hashOf(key)); defined != nil {
-		return *defined.override, InDefinition
+func (l *Limit) overrideFor(key string, passes overrideTest) (Override, Origin) {
+	if o, origin := l.findOverride(key, l.hashOf(key), l.e.Now(), passes); o != nil {
+		return *o.override, origin
 	}
 	return Override{}, NoOverride
 }

@@ -1,9 +1,6 @@
 package hybrid
 
-import (
-	"strings"
-	"sync/atomic"
-)
+import "sync/atomic"
 
 // A key gets its counts and its billing day apart. So an override that raises the counts leaves the key's month
 // alone, and an override that moves the month leaves the counts alone.
@@ -47,7 +44,7 @@ func (l *Limit) withDay(r ruling, amounts *overrideEntry, key string, hash uint6
 	if day == 0 {
 		return r
 	}
-	setter := l.daySetter(key, hash, at)
+	setter, _ := l.findOverride(key, hash, at, (*overrideEntry).setsDay)
 	switch {
 	case setter != nil:
 		day = setter.override.BillingDay
@@ -61,43 +58,6 @@ func (l *Limit) withDay(r ruling, amounts *overrideEntry, key string, hash uint6
 	}
 	r.plan = r.plan.onDay(day)
 	return r
-}
-
-// daySetter returns the override from which a key has its billing day, or nil.
-func (l *Limit) daySetter(key string, hash uint64, at int64) *overrideEntry {
-	setter := l.overrides.Load().findDay(key, hash, at)
-	if plans := l.plans.Load(); setter == nil && plans != nil {
-		return plans.overrides.findDay(key, hash, at)
-	}
-	return setter
-}
-
-// findDay returns the override that wins among those with a billing day, or nil. t may be nil.
-func (t *overrideTable) findDay(key string, hash uint64, now int64) (winner *overrideEntry) {
-	if t == nil {
-		return nil
-	}
-	if own := t.ofKey(key, hash); own.setsDay(now) {
-		return own
-	}
-	for node := t.prefixes.Load(); node != nil && strings.HasPrefix(key, node.label); node = node.child(key[0]) {
-		if node.entry.setsDay(now) {
-			winner = node.entry
-		}
-		key = key[len(node.label):]
-		if key == "" {
-			break
-		}
-	}
-	return winner
-}
-
-// setsDay says that the override gives its keys a billing day at a time. o may be nil.
-func (o *overrideEntry) setsDay(now int64) bool {
-	if o == nil || o.override.BillingDay == 0 {
-		return false
-	}
-	return now < o.end && !o.plan.unfit.Load()
 }
 
 // checkDay says whether the billing day of an override fits the limit.

@@ -15,24 +15,18 @@ type overrideTable struct {
 	prefixes atomic.Pointer[prefixTree]
 }
 
-// find returns what holds for a key at a time: the override that wins, and the one that wins if blocks are left out.
-// t may be nil.
-func (t *overrideTable) find(key string, hash uint64, now int64) (winner, amounts *overrideEntry) {
+// overrideTest says whether an override is of some kind at a time, such as [overrideEntry.holds].
+type overrideTest func(o *overrideEntry, now int64) bool
+
+// find returns the override of a key that wins among those which pass a test, or nil. t may be nil.
+func (t *overrideTable) find(key string, hash uint64, now int64, passes overrideTest) *overrideEntry {
 	if t == nil {
-		return nil, nil
+		return nil
 	}
-	own := t.ofKey(key, hash)
-	ownHolds := own != nil && own.holds(now)
-	if ownHolds && !own.isBlock() {
-		return own, own
+	if own := t.ofKey(key, hash); own != nil && passes(own, now) {
+		return own
 	}
-	if tree := t.prefixes.Load(); tree != nil {
-		winner, amounts = tree.find(key, now)
-	}
-	if ownHolds {
-		winner = own
-	}
-	return winner, amounts
+	return t.prefixes.Load().find(key, now, passes)
 }
 
 // mayHave is a quick test that most keys without an override fail. t may be nil.
@@ -92,13 +86,10 @@ type prefixTree struct {
 }
 
 // find is overrideTable.find for prefixes. The longer prefix wins.
-func (t *prefixTree) find(key string, now int64) (winner, amounts *overrideEntry) {
+func (t *prefixTree) find(key string, now int64, passes overrideTest) (winner *overrideEntry) {
 	for t != nil && strings.HasPrefix(key, t.label) {
-		if t.entry != nil && t.entry.holds(now) {
+		if t.entry != nil && passes(t.entry, now) {
 			winner = t.entry
-			if !winner.isBlock() {
-				amounts = winner
-			}
 		}
 		key = key[len(t.label):]
 		if key == "" {
@@ -106,14 +97,11 @@ func (t *prefixTree) find(key string, now int64) (winner, amounts *overrideEntry
 		}
 		t = t.child(key[0])
 	}
-	return winner, amounts
+	return winner
 }
 
 // matches says that the tree has a prefix of a key.
-func (t *prefixTree) matches(key string) bool {
-	winner, _ := t.find(key, 0)
-	return winner != nil
-}
+func (t *prefixTree) matches(key string) bool { return t.find(key, 0, (*overrideEntry).holds) != nil }
 
 // mayMatch looks only at the root. If it says false, no prefix matches the key.
 func (t *prefixTree) mayMatch(key string) bool {
