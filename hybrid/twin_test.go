@@ -25,6 +25,11 @@ type twin struct {
 	beyondShare float64                         // the most that a node has let in beyond its share
 	pools       map[*Engine][][]judge.Admission // what each stand-in has let in, outage by outage
 
+	unshared []judge.Admission // by an owner, on credit or by an acting owner
+	failures float64           // see noteFailure
+	failedAt int64             // the last sign of a failure
+	overlap  int64             // for how long two nodes have decided
+
 	tenures []uint32 // of the owners so far
 	owner   *simNode
 	process uint64  // of owner
@@ -74,7 +79,7 @@ func (n *simNode) offer(key string, cost int64) func(Decision) {
 		case d.OK:
 			x.Admit(now, cost)
 			if x.all, x.used = append(x.all, a), x.used+cost; byOwner {
-				x.owned = append(x.owned, a)
+				x.owned, x.unshared = append(x.owned, a), append(x.unshared, a)
 				x.noteCut(n)
 			} else if n.standIn != "" {
 				x.notePool(w.named(n.standIn), a)
@@ -113,6 +118,22 @@ func (x *twin) notePool(standIn *simNode, a judge.Admission) {
 	}
 	pools[len(pools)-1] = append(lastOf(pools), a)
 	x.pools[standIn.e] = pools
+	x.unshared = append(x.unshared, a)
+	lasted := x.noteFailure(a.Answered)
+	if o := x.owner; o != nil && o.alive && o.process == x.process && !o.paused {
+		x.overlap += lasted
+	}
+}
+
+// noteFailure notes a sign of a failure: an acting owner decides, or an owner is lost. Signs less than StandInFor apart
+// belong to one failure. It returns the time since the previous sign of the same failure.
+func (x *twin) noteFailure(now int64) (lasted int64) {
+	lasted, x.failedAt = now-x.failedAt, now
+	if lasted > int64(fallback.StandInFor) {
+		x.failures++
+		return 0
+	}
+	return lasted
 }
 
 func lastOf[T any](list []T) T { return list[len(list)-1] }
@@ -190,6 +211,7 @@ func (x *twin) noteOwner(n *simNode, tenure uint32) {
 		member := slices.Contains(n.e.members.Routes().Sharers, o.name) || o.e.leaving.Load()
 		if o == n || !member || !o.alive || o.process != x.process || o.paused || !o.reaches(n) {
 			x.lost++
+			x.noteFailure(worldEpoch + n.w.now)
 		}
 	}
 	x.tenures, x.owner, x.process = append(x.tenures, tenure), n, n.process
@@ -197,18 +219,26 @@ func (x *twin) noteOwner(n *simNode, tenure uint32) {
 
 // verifyFaults is verify with a bound for each cause. Owners may allow extra tokens beyond the limit, and perLoss more
 // for each lost owner: see watchOwners. A node that is cut off may add its standing credit: see noteCut.
-// By fallback, a node may add its share, and a stand-in its pool.
+// By fallback, a node may add its share, and a stand-in its pool. Owners and acting owners together may add only one
+// burst for each failure, and the rate while two nodes decide. With the shares, that is the total of guarantees.md.
 func (w *world) verifyFaults(extra, perLoss float64) {
 	w.t.Helper()
 	for key, x := range w.twins {
+		rule := w.rule(w.spec)
 		most := extra + perLoss*x.lost + x.unreported
-		if got := judge.Excess(w.rule(w.spec), x.owned); got > most+1e-6 {
+		if got := judge.Excess(rule, x.owned); got > most+1e-6 {
 			w.t.Errorf("owners allowed %.2f too much of %s, want at most %.2f with %v lost", got, key, most, x.lost)
+		}
+		failures := max(x.failures, x.lost)
+		total := extra + x.unreported + failures*float64(rule.Limit()) + rule.PerSecond()*float64(x.overlap)/float64(sec)
+		if got := judge.Excess(rule, x.unshared); got > total+1e-6 {
+			w.t.Errorf("owners and acting owners allowed %.2f too much of %s, want at most %.2f after %v failures",
+				got, key, total, failures)
 		}
 		if x.beyondShare > 1e-6 || w.spec.Fallback == FallbackWait && len(x.all) > len(x.owned) {
 			w.t.Errorf("a node let in %.2f of %s beyond its share", x.beyondShare, key)
 		}
-		if got := x.beyondPool(w.rule(w.spec)); got > 1e-6 {
+		if got := x.beyondPool(rule); got > 1e-6 {
 			w.t.Errorf("a stand-in let in %.2f of %s beyond the limit", got, key)
 		}
 	}
