@@ -268,3 +268,23 @@ func TestOneCrashLetsNothingThroughTwice(t *testing.T) {
 		})
 	}
 }
+
+// The owner dies with a burst that its backup lacks. The acting owner and the new owner share one more, although they
+// overlap while the new membership view spreads.
+func TestOneCrashCostsOneBurst(t *testing.T) {
+	eachSeed(t, "window", func(t *testing.T, seed uint64) {
+		for i := range uint64(4) {
+			nodes, s := 3+int(i), ruledBy("100/h,algorithm=sliding_log").in(Mode(i%2), FallbackShare)
+			w := newWorld(t, 8*seed+i, nodes, s, 1).start(nodes)
+			w.lease()
+			w.watchOwners(true)
+			w.sleep(tick + w.uniform(tick))
+			o := w.owner(w.keys[0])
+			o.takes(w.keys[0], 100)
+			o.kill()
+			w.load(2000, nodes, func() bool { return true })
+			w.sleep(sec)
+			w.verifyFaults(1, 100) // the acting owner assumes that a take which got no answer may have been counted
+		}
+	})
+}

@@ -40,9 +40,10 @@ func (o *Owner) Describe(now int64, limit, key string) (d Decision, decides bool
 }
 
 // State returns a copy of a key's tokens under the request's policy, even from a backup or without a lease.
+// If this node decides, its grants count as spent, so that it admits no token both as owner and as acting owner.
 // at is the time of the record's last change, or 0. complete says that this node has got the partition's records.
 func (o *Owner) State(now int64, r Request) (s bucket.State, at int64, complete bool) {
-	p, _ := o.Store.Lock(r.Partition, now)
+	p, decides := o.Store.Lock(r.Partition, now)
 	defer p.Unlock()
 	if c := o.findCell(r.Partition, r.Hash, r.Policy.Limit, r.Key); c != nil {
 		o.fold(p, c, c.tat.Load(), o.now())
@@ -50,7 +51,11 @@ func (o *Owner) State(now int64, r Request) (s bucket.State, at int64, complete 
 	r.Op = Check
 	k := o.load(p, now, &r)
 	defer k.free()
-	return bucket.State{Updated: k.state.Updated, Data: slices.Clone(k.state.Data)}, k.record.Updated, p.HasAll()
+	s = k.state
+	if decides {
+		s = k.withCreditSpent()
+	}
+	return bucket.State{Updated: s.Updated, Data: slices.Clone(s.Data)}, k.record.Updated, p.HasAll()
 }
 
 // policyOfRecord returns the policy under which a key was stored, or nil.

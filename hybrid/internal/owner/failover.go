@@ -16,7 +16,7 @@ const actingGrant = 0
 // EscrowActing makes the record of a key hold back all tokens that the acting owner's pool lacks, until the debts
 // arrive or the time ends has come.
 func (o *Owner) EscrowActing(now int64, r *Request, pool bucket.State, ends int64) {
-	p, _ := o.Store.Lock(r.Partition, now)
+	p, decides := o.Store.Lock(r.Partition, now)
 	defer p.Unlock()
 	if c := o.findCell(r.Partition, r.Hash, r.Policy.Limit, r.Key); c != nil { // a cell knows no grants
 		o.freeze(p, c)
@@ -35,7 +35,11 @@ func (o *Owner) EscrowActing(now int64, r *Request, pool bucket.State, ends int6
 	}
 	used := func(rule *bucket.Rule, s bucket.State) int64 { return rule.Limit() - rule.Remaining(s, now) }
 	tokens := max(0, used(r.Policy.Rule, pool)-used(k.policy.Rule, k.state))
+	outstanding := k.outstanding()
 	k.grants = slices.DeleteFunc(k.grants, func(g grant) bool { return g.holder == actingGrant })
+	if decides { // the pool includes all grants (see State), and only debts may release what is already escrowed
+		tokens = max(tokens, outstanding) - k.outstanding()
+	}
 	k.grants = append(k.grants, grant{holder: actingGrant, granted: tokens, ends: ends})
 	k.record.Table, k.record.Key, k.record.Rule = r.Policy.Limit, r.Key, k.policy.Text
 	k.record.Updated, k.record.Expires = k.now, max(k.record.Expires, ends)
