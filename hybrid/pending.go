@@ -275,6 +275,9 @@ func (s *sentRequest) correctLate(d *owner.Decision, now int64) {
 				return
 			}
 		}
+		if refilled := now-s.ask.Decided >= int64(d.ResetAfter); refilled { // a refund would return later usage
+			return
+		}
 		next.Op = owner.Refund
 		next.At = s.ask.Decided
 		next.Reset = d.ResetAfter
