@@ -57,6 +57,7 @@ type bubble struct {
 	calmAt   time.Duration                               // the last fail-over has ended by then
 	lossy    bool                                        // the weather loses packets
 	cuts     map[[2]string]bool                          // pairs of hosts with a cut in either direction
+	cutAt    time.Duration                               // of the last cut
 	paused   map[string]bool                             // names
 	notable  func(h *host, key string, d jatah.Decision) // sees decisions; may be nil
 }
@@ -247,6 +248,7 @@ func (b *bubble) cut(from, to *host) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.cuts[[2]string{from.name, to.name}], b.cuts[[2]string{to.name, from.name}] = true, true
+	b.cutAt = b.now()
 	b.net.Cut(from.addr, to.addr)
 	b.disturb()
 }

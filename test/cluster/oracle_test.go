@@ -26,6 +26,7 @@ type meter struct {
 	owners   *meter        // the same without the tokens of fallback share
 	shares   float64       // the excess that fallback share may add: see allowShare
 	pooledAt time.Duration // the last admission that a stand-in may have decided; 0: none
+	outages  float64       // in which an acting owner may have decided
 }
 
 func (m *meter) admit(took time.Duration, cost int64) {
@@ -173,13 +174,13 @@ func (b *bubble) allowShare(l *life, key string) {
 	b.spells[spell{l, key}] = shared{last.began, b.now(), k}
 }
 
-// allowPools adds what the formula allows the stand-ins of a key: b when an outage begins, and then r.
+// allowPools counts the outages of a key, and adds r while an acting owner may decide beside another node.
 func (b *bubble) allowPools(m *meter) {
-	tokens := float64(b.most())
 	if gap := b.now() - m.pooledAt; m.pooledAt != 0 && gap < envelope.StandInFor {
-		tokens = perSecond(b.limit) * gap.Seconds()
+		m.shares += perSecond(b.limit) * gap.Seconds()
+	} else {
+		m.outages++
 	}
-	m.shares += envelope.StandIns * tokens
 	m.pooledAt = b.now()
 }
 
@@ -190,19 +191,25 @@ type shared struct {
 }
 
 // checkExcess checks the first promise for all keys. forgotten is the number of tokens that lost owners may have
-// allowed after their last backup. The excess must not be more than that plus the shares of the fallback.
+// allowed after their last backup. Owners may add no more than that. Owners and acting owners together may add
+// one burst for each failure, and the shares of the fallback come on top.
 func (b *bubble) checkExcess(forgotten float64) {
 	b.t.Helper()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	most := forgotten + b.limit.Overshoot*float64(b.most()) + tolerance
+	burst := float64(b.most())
+	slack := b.limit.Overshoot*burst + tolerance
 	for key, m := range b.meters {
-		if m.owners.worst() > most || m.worst() > most+m.shares {
+		byOwners, total := forgotten+slack, max(forgotten, m.outages*burst)+m.shares+slack
+		if m.owners.worst() > byOwners || m.worst() > total {
 			b.t.Errorf("seed %d: %s: excess %.2f by owners and %.2f in all; promised are %.2f and %.2f",
-				b.seed, key, m.owners.worst(), m.worst(), most, most+m.shares)
+				b.seed, key, m.owners.worst(), m.worst(), byOwners, total)
 		}
 	}
 }
+
+// relayedAfter is the time within which a third node relays around a single failed link.
+const relayedAfter = 10 * time.Second
 
 // failOver is how long keys may be without an owner after a fault has begun or ended.
 const failOver = 1500 * time.Millisecond
@@ -215,7 +222,8 @@ func (b *bubble) outOfReach(n *jatah.Node, limit, key string) bool {
 	if b.lossy || b.now() < b.calmAt {
 		return true
 	}
-	if len(b.cuts)+len(b.paused) == 0 {
+	relayed := len(b.cuts) == 2 && len(b.up()) > 2 && b.now() >= b.cutAt+relayedAfter // a link has two entries
+	if (len(b.cuts) == 0 || relayed) && len(b.paused) == 0 {
 		return false
 	}
 	if n.Inspect().Info().Lease == 0 { // its table may be old

@@ -12,7 +12,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/internal/testkit/envelope"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -102,7 +101,7 @@ func playStalls(t *testing.T, size int, coordinator bool, stalls []time.Duration
 		st, err := quota.Peek(t.Context(), greedy)
 		got := passed.Load()
 		t.Logf("stall of %v: %d of a quota of %d passed", stall, got, stallQuota)
-		withinBound := got >= stallQuota && got <= (1+envelope.StandIns)*stallQuota
+		withinBound := got >= stallQuota && got <= 2*stallQuota
 		if err != nil || st.Spent != got || !withinBound {
 			t.Errorf("stall of %v: %d of a quota of %d passed, and %d are charged (%v)", stall, got, stallQuota,
 				st.Spent, err)

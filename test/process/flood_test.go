@@ -3,6 +3,7 @@ package process
 import (
 	"errors"
 	"fmt"
+	"math"
 	"net/http"
 	"strings"
 	"sync"
@@ -126,7 +127,7 @@ func spentAhead(d decision) int {
 // loss says between which moments a node was killed, stopped or cut off.
 type loss struct{ from, to time.Duration }
 
-// judgeExcess checks both bounds of an [envelope.Key]. Nobody knows when the machine paused a node, so each of
+// judgeExcess checks all bounds of an [envelope.Key]. Nobody knows when the machine paused a node, so each of
 // these pauses allows the burst.
 func (f *flood) judgeExcess(t *testing.T, fault string, l rule, nodes, pauses int, losses []loss) {
 	t.Helper()
@@ -141,7 +142,11 @@ func (f *flood) judgeExcess(t *testing.T, fault string, l rule, nodes, pauses in
 	}
 	rate, burst := float64(l.rate), float64(l.burst)
 	bound := 1 + float64(pauses)*burst
+	perFailure := burst + rate*envelope.StandInFor.Seconds() // two nodes may decide for that long
+	total := 1 + float64(pauses)*perFailure
+	var failures []envelope.Allowance
 	for _, lost := range losses {
+		failures = append(failures, envelope.Allowance{From: lost.from, To: math.MaxInt64, Tokens: perFailure})
 		if l.fallback != "wait" { // there the backup confirms each answer
 			bound += f.parts.Uncopied(lost.from, lost.to, burst)
 		}
@@ -151,6 +156,9 @@ func (f *flood) judgeExcess(t *testing.T, fault string, l rule, nodes, pauses in
 	}
 	if e := f.parts.BeyondShares(rate, burst, nodes-1); e.Tokens > 1 { // the table may lack one node
 		t.Errorf("%s, %s: a node admitted more than its share: %+v", fault, l.name, e)
+	}
+	if e := f.parts.BeyondTotal(rate, burst, nodes-1, failures...); e.Tokens > total {
+		t.Errorf("%s, %s: all nodes together admitted too much: %+v, want at most %.0f", fault, l.name, e, total)
 	}
 }
 

@@ -2,6 +2,7 @@ package envelope
 
 import (
 	"math"
+	"slices"
 	"time"
 )
 
@@ -10,6 +11,8 @@ import (
 //   - Owners keep to b + r*t. A new owner may admit again what a lost owner had not copied; see [Key.Uncopied].
 //   - A node that cannot ask the owner keeps to its share, ceil(b/K) + r*t/K; see [Key.BeyondShares].
 //   - In the first seconds of an outage, each stand-in keeps to b + r*t. Its decisions look like those of a share.
+//
+// The sum of the parts has a tighter bound than the sum of these bounds; see [Key.BeyondTotal].
 //
 // The zero value is ready. A Key is not safe for concurrent use.
 type Key struct {
@@ -75,6 +78,19 @@ func (k *Key) BeyondShares(rate, burst float64, members int) Excess {
 	}
 	pooledRate := StandIns*rate + float64(len(k.nodes))*shareRate
 	return worse(worst, WorstExcess(pooled, pooledRate, StandIns*burst, shares...))
+}
+
+// BeyondTotal returns the worst excess of all admissions together, over the limit, the shares and the given failures.
+// The allowance of a failure is one burst, plus r*t while two nodes decide.
+func (k *Key) BeyondTotal(rate, burst float64, members int, failures ...Allowance) Excess {
+	all, besides := slices.Clone(k.Owned), slices.Clone(failures)
+	for _, outage := range k.outages {
+		from, to := outage[0].Sent, outage[len(outage)-1].Done
+		share := math.Ceil(burst/float64(members)) + rate*(to-from).Seconds()/float64(members)
+		all = append(all, outage...)
+		besides = append(besides, Allowance{From: from, To: to, Tokens: min(share, float64(len(outage)))})
+	}
+	return WorstExcess(all, rate, burst, besides...)
 }
 
 func worse(a, b Excess) Excess {

@@ -28,6 +28,17 @@ func TestEachNodeHasOneShareInEachOutage(t *testing.T) {
 	take("a", StandInFor, 2, 2)
 }
 
+// The old owner, the acting owner and the new owner each admit a burst of 10. The table allows two, and a share of 4.
+func TestOneFailureAddsOneBurstInTotal(t *testing.T) {
+	var k Key
+	for i := range 30 {
+		k.Add("a", Admission{}, true, i/10 == 1)
+	}
+	if got := k.BeyondTotal(1, 10, 3, Allowance{Tokens: 10}).Tokens; got != 6 {
+		t.Errorf("an excess of %v, want 6", got)
+	}
+}
+
 func TestUncopiedIsWhatOwnersAdmittedAroundTheLoss(t *testing.T) {
 	var k Key
 	for at := time.Duration(0); at < 3*time.Second; at += 100 * time.Millisecond {
