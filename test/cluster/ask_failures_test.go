@@ -42,9 +42,9 @@ func TestQuestionsThatFailAreCountedByReason(t *testing.T) {
 		expect("with an owner", 0, 0, 0)
 
 		c.Net.Isolate(nodes[1].Addr())
-		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(time.Millisecond, cancel)
 		l.Take(ctx, key, 1)
-		cancel()
 		expect("when the context has ended", 0, 0, 1)
 		time.Sleep(100 * time.Millisecond) // the previous ask goes on without its caller
 		asked := nodes[0].Inspect().Stats().Ask.TimedOut
