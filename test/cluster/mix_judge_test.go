@@ -218,6 +218,7 @@ func (m *mix) judgeRefund(parts []part, takes []*entry, call span, tokens float6
 	}
 	for i, p := range m.underOwnPlans(parts, call) {
 		m.book(p, call, refunds, tokens).take = takes[i]
+		m.keepRoom(p, call, 0) // the take may be too old for a refund
 	}
 	m.judgeBalances(parts)
 }

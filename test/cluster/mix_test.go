@@ -1,6 +1,7 @@
 package clustertest
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -186,13 +187,13 @@ func (m *mix) drawLimit() jatah.Limit {
 	return l
 }
 
-// drawPlan returns amounts with as many rates as the limit has.
+// drawPlan returns a quota with the periods of the limit, once the limit has rates of its own.
 func (m *mix) drawPlan(l jatah.Limit) (p jatah.Plan) {
-	for range l.Rates {
-		p.Rates = append(p.Rates, m.drawRate(l))
+	for _, own := range l.Rates {
+		p.Rates = append(p.Rates, m.drawRate(l, own))
 	}
 	if l.Rates == nil {
-		p.Rate = m.drawRate(l)
+		p.Rate = m.drawRate(l, l.Rate)
 	}
 	if l.Algorithm == "" {
 		p.Burst = oneOf[int64](m.rng, 1, 2, 5, 10, 20, 100)
@@ -200,7 +201,7 @@ func (m *mix) drawPlan(l jatah.Limit) (p jatah.Plan) {
 	return p
 }
 
-func (m *mix) drawRate(l jatah.Limit) jatah.Rate {
+func (m *mix) drawRate(l jatah.Limit, own jatah.Rate) jatah.Rate {
 	if l.Algorithm != jatah.FixedWindow && l.Rates == nil {
 		return oneOf(m.rng, jatah.PerDay(1), jatah.PerMinute(1), jatah.PerSecond(2), jatah.PerSecond(7),
 			jatah.PerSecond(30), jatah.PerSecond(200))
@@ -209,7 +210,7 @@ func (m *mix) drawRate(l jatah.Limit) jatah.Rate {
 	if l.Calendar == "" {
 		per = oneOf(m.rng, 250*time.Millisecond, time.Second, time.Second, 3*time.Second, time.Minute, per)
 	}
-	return jatah.Per(oneOf[int64](m.rng, 1, 2, 5, 10, 20, 100), per)
+	return jatah.Per(oneOf[int64](m.rng, 1, 2, 5, 10, 20, 100), cmp.Or(own.Per, per))
 }
 
 // note adds a line to the trace, which a failure prints.
