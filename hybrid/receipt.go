@@ -25,7 +25,7 @@ func (x *All) Receipts(take int) (chain []Receipt) {
 			continue
 		}
 		p := &x.parts[k.part]
-		r := Receipt{Limit: p.limit, Key: k.key, Decision: p.result}
+		r := Receipt{Limit: p.limit, Key: p.Key, Decision: p.result}
 		if p.taken {
 			r.Age = time.Duration(max(0, now-p.at))
 		}

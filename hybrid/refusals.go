@@ -87,7 +87,8 @@ func (x *All) rememberParents() {
 			onlyLooks := x.parts[k.part].N == 0
 			done = onlyLooks || x.parts[k.part].refused()
 		} else if !done && x.parts[k.part].refused() {
-			x.parts[own.part].def.remember(own.key, 1, refused.ByParent)
+			p := &x.parts[own.part]
+			p.def.remember(p.Key, 1, refused.ByParent)
 			done = true
 		}
 	}

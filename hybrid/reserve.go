@@ -45,12 +45,9 @@ var (
 func ofReservation(op owner.Op) bool { return op == owner.Reserve || op == owner.Settle }
 
 // Reserve holds the costs of all takes for ttl, or none. There are 1 to MaxReservedTakes takes, and ttl is within
-// MaxReservationTTL. Reserve changes the Purpose of the takes. The ticket is nil unless the decision is OK.
+// MaxReservationTTL. The ticket is nil unless the decision is OK.
 func (e *Engine) Reserve(ctx context.Context, takes []Take, ttl time.Duration) (*Ticket, AllDecision) {
-	for i := range takes {
-		takes[i].Purpose = reserving
-	}
-	x := e.newAll(takes)
+	x := e.newAll(owner.Reserve, takes)
 	t := &Ticket{Nonce: rand.Uint64(), Takes: x.ticketTakes(takes)}
 	if once := takes[0].Once; once != nil { // a repeat must give the same ticket
 		t.Nonce = binary.LittleEndian.Uint64(once.ID[:])
@@ -74,12 +71,13 @@ func (e *Engine) Reserve(ctx context.Context, takes []Take, ttl time.Duration) (
 func (x *All) ticketTakes(takes []Take) []TicketTake {
 	var list []TicketTake
 	for _, k := range x.links {
+		key := x.parts[k.part].Key
 		if k.take < len(list) {
-			list[k.take].Parents = append(list[k.take].Parents, k.key) // the key of a parent is its name
+			list[k.take].Parents = append(list[k.take].Parents, key) // the key of a parent is its name
 			continue
 		}
 		l := takes[k.take].Limit
-		list = append(list, TicketTake{Limit: l.Current().Name, Quota: l.Quota(), Key: k.key, Cost: takes[k.take].Cost})
+		list = append(list, TicketTake{Limit: l.Current().Name, Quota: l.Quota(), Key: key, Cost: takes[k.take].Cost})
 	}
 	return list
 }

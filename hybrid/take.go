@@ -31,8 +31,6 @@ const (
 	Plain Purpose = iota
 	// InOrder is for the takes of a batch. They reach an owner in their order, unless packets are lost.
 	InOrder
-	// reserving is for the takes of Engine.Reserve. They use no credit, and have no fallback.
-	reserving
 )
 
 // Take decides a request of the given cost, in tokens, for one key. Cost 0 only checks the key.
@@ -58,7 +56,7 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 
 	// 2. Under a parent, all limits of the chain are charged, or none. That is a take-all.
 	if l.hasParent() {
-		all := l.e.BeginAll(ctx, []Take{{Limit: l, Key: key, Cost: cost, Purpose: purpose}})
+		all := l.e.BeginAll(ctx, []Take{{Limit: l, Key: key, Cost: cost}})
 		return all.asPending()
 	}
 

@@ -21,12 +21,11 @@ import (
 // Take is one of several requests that are decided together. Cost is in tokens. A cost of 0 takes nothing, and is
 // refused if the key is in debt.
 type Take struct {
-	Limit   *Limit
-	Key     string
-	Cost    int64
-	Purpose Purpose // Plain, except in Engine.Reserve
-	Alone   bool    // the parents of Limit are not charged, because the caller lists them as takes of their own
-	Once    *Once   // nil, or the same for all takes of a call
+	Limit *Limit
+	Key   string
+	Cost  int64
+	Alone bool  // the parents of Limit are not charged, because the caller lists them as takes of their own
+	Once  *Once // nil, or the same for all takes of a call
 }
 
 // AllDecision is the answer to several requests that were decided together: all of them were charged, or none.
@@ -79,7 +78,6 @@ type part struct {
 // link says that a take needs a part. The links of one take follow each other, its own key first.
 type link struct {
 	take, part int
-	key        string
 }
 
 // advisory says that the result of the part has no effect on other parts, because its limit is in dry run.
@@ -96,7 +94,7 @@ func (e *Engine) TakeAll(ctx context.Context, takes []Take) AllDecision {
 
 // BeginAll starts a TakeAll. The same limit and key twice count as the sum.
 func (e *Engine) BeginAll(ctx context.Context, takes []Take) *All {
-	x := e.newAll(takes)
+	x := e.newAll(owner.Take, takes)
 	deadline := e.deadlineOf(ctx)
 	for _, p := range x.order {
 		p.deadline = deadline
@@ -105,15 +103,15 @@ func (e *Engine) BeginAll(ctx context.Context, takes []Take) *All {
 	return x
 }
 
-// newAll finds the keys of a take-all, and takes nothing yet.
-func (e *Engine) newAll(takes []Take) *All {
+// newAll finds the keys of a take-all, and takes nothing yet. op is owner.Take or owner.Reserve.
+func (e *Engine) newAll(op owner.Op, takes []Take) *All {
 	x := &All{e: e, takes: len(takes), parts: make([]part, 0, len(takes)+1), done: make(chan struct{})}
 	index := map[limitKey]int{}
 	for i, t := range takes {
-		x.addChain(i, t, index)
+		x.addChain(op, i, t, index)
 	}
 	if x.lostParent(takes) { // the child may have another parent by now, so begin again
-		return e.newAll(takes)
+		return e.newAll(op, takes)
 	}
 	for i := range x.parts {
 		x.order = append(x.order, &x.parts[i])
@@ -171,12 +169,12 @@ func (x *All) ownKeys() (set uint64) {
 }
 
 // addChain adds a take on its limit and on the parents of that limit.
-func (x *All) addChain(take int, t Take, index map[limitKey]int) {
+func (x *All) addChain(op owner.Op, take int, t Take, index map[limitKey]int) {
 	l, key := t.Limit, strings.Clone(t.Key)
 	for depth := 0; ; depth++ {
 		p := x.link(take, limitKey{l.family, key}, index)
 		parent := l.Parent()
-		p.addCost(l, key, &t)
+		p.addCost(l, key, op, &t)
 		if parent != nil && parent.gone.Load() {
 			parent = l.Parent() // the limit may have got another parent just before
 		}
@@ -202,12 +200,12 @@ func (x *All) link(take int, k limitKey, index map[limitKey]int) *part {
 		x.parts = append(x.parts, part{})
 		index[k] = i
 	}
-	x.links = append(x.links, link{take: take, part: i, key: k.key})
+	x.links = append(x.links, link{take: take, part: i})
 	return &x.parts[i]
 }
 
 // addCost adds the cost of a take to the part. A negative cost replaces the sum, so that the part fails.
-func (p *part) addCost(l *Limit, key string, t *Take) {
+func (p *part) addCost(l *Limit, key string, op owner.Op, t *Take) {
 	cost := t.Cost
 	if cost >= 0 {
 		if p.result.Err != nil {
@@ -217,10 +215,6 @@ func (p *part) addCost(l *Limit, key string, t *Take) {
 	}
 	if p.limit != nil && p.limit.Quota().Source != quota.Overridden { // the first take of a key chooses the plan
 		l = p.limit
-	}
-	op := owner.Take
-	if t.Purpose == reserving {
-		op = owner.Reserve
 	}
 	needsState := p.init(l, key, op, cost)
 	p.setOnce(t.Once)

@@ -75,9 +75,6 @@ func (e *Entry) Invalidate(now int64) {
 	e.refusal.Store(nil)
 }
 
-// Refusing says that there may be a refusal. It saves reading the clock.
-func (e *Entry) Refusing() bool { return e.refusal.Load() != nil }
-
 // Refused returns how long n tokens must wait by the last refusal. 0 means that the owner must be asked.
 func (e *Entry) Refused(n, now int64) (time.Duration, Balance) {
 	r := e.refusal.Load()
