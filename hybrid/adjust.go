@@ -91,7 +91,7 @@ func (l *Limit) Peek(ctx context.Context, key string) (State, error) {
 	return state, err
 }
 
-// PeekQuota is like Peek, and also returns the quota of the key's last request.
+// PeekQuota is like Peek, and also returns the quota of the key's last take.
 func (l *Limit) PeekQuota(ctx context.Context, key string) (State, Quota, error) {
 	r := new(request)
 	if r.init(l, key, owner.Peek, 0) {

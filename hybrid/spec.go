@@ -73,7 +73,7 @@ type Spec struct {
 	BurstTime time.Duration
 
 	// Plans are other amounts for groups of users, such as "free" and "pro". Choose one with Limiter.Plan. A key has
-	// the plan of its last request. Used tokens stay used when the plan changes.
+	// the plan of its last take. Used tokens stay used when the plan changes.
 	Plans map[string]Plan
 	// Overrides give some keys other amounts, whatever plan the caller chooses.
 	Overrides []Override

@@ -32,7 +32,7 @@ const (
 
 	// keptAfterEnd has a margin for the clock of the asking node, and for the way of its message.
 	keptAfterEnd = int64(LateCommit + time.Minute)
-	// maxTriedExpiries bounds the work for the wait of a refusal. Each expiry may touch all other reservations.
+	// maxTriedExpiries bounds the work for the wait of a refusal.
 	maxTriedExpiries = 16
 )
 
