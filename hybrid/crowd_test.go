@@ -174,7 +174,7 @@ func (c *crowd) request(u *visitor, cost int64) {
 	u.sentAt, u.dearest = sent, max(dearest, cost)
 	u.Send(worldEpoch+sent, cost)
 	decided := func(d Decision) {
-		switch away := sent < max(c.away[owner], c.cutUntil); {
+		switch away := sent < c.faultsEnd(); { // a new owner may be waiting for the records of the node that is away
 		case d.OK:
 			if d.Source == SourceShare {
 				u.shared[n.e] += cost
@@ -212,13 +212,19 @@ func (c *crowd) beyondShare(u *visitor, e *Engine, cost int64) bool {
 	return used > 0 && float64(used+cost) > room/k
 }
 
-// stranded says that a cost fits only with credit that may lie at a node out of reach. The owner must count that credit
-// as used. It is about as much as the user's dearest request, or up to half the burst of a fast limit.
-func (c *crowd) stranded(u *visitor, cost, dearest int64) bool {
+// faultsEnd returns when all nodes are back. Until then, a request may get no answer and be left with its node's share.
+func (c *crowd) faultsEnd() int64 {
 	end := c.cutUntil
 	for _, until := range c.away {
 		end = max(end, until)
 	}
+	return end
+}
+
+// stranded says that a cost fits only with credit that may lie at a node out of reach. The owner must count that credit
+// as used. It is about as much as the user's dearest request, or up to half the burst of a fast limit.
+func (c *crowd) stranded(u *visitor, cost, dearest int64) bool {
+	end := c.faultsEnd()
 	if c.specs[u.spec].Rate.Per == time.Second {
 		end += sec // until it has refilled
 		dearest = max(dearest, c.specs[u.spec].Capacity()/2)

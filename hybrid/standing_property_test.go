@@ -111,6 +111,9 @@ func TestRushesDuringChangesOfTheLimit(t *testing.T) {
 		eachSeed(t, fmt.Sprint(i), func(t *testing.T, seed uint64) {
 			w, _ := rushWorld(t, 4*seed+uint64(i), fmt.Sprintf(format, 100), 2)
 			for _, tokens := range []int{300, 60, 200, 100} {
+				for _, key := range w.keys { // an idle key would skip the last definition, and the checker would not
+					w.peek(key)
+				}
 				w.sleep(3*sec - w.now%(4*tick) + w.uniform(tick)) // into a rush
 				// The judge could not tell under which limit an answer was decided that is on its way.
 				w.until(sec, "all answers", func() bool {
