@@ -28,7 +28,7 @@ func (s Spec) WithRates(rates []Rate) (Spec, error) {
 		return s, nil
 	}
 	if s.singleBucket() {
-		return s, specError("this limit has one rate; give one rate, or add the others to the limit itself")
+		return Spec{}, specError("this limit has one rate; give one rate, or add the others to the limit itself")
 	}
 	s.Rates = slices.Clone(s.Rates)
 	for n, rate := range rates {
@@ -36,11 +36,11 @@ func (s Spec) WithRates(rates []Rate) (Spec, error) {
 		i := slices.IndexFunc(s.Rates, samePeriod)
 		switch err := rate.Validate(); {
 		case err != nil:
-			return s, specError("rate %s: %w", rate, err)
+			return Spec{}, specError("rate %s: %w", rate, err)
 		case slices.ContainsFunc(rates[:n], samePeriod):
-			return s, specError("two rates are per %s; keep one", formatPer(rate.Per))
+			return Spec{}, specError("two rates are per %s; keep one", formatPer(rate.Per))
 		case i < 0 && rate.Count != 0:
-			return s, s.periodError(rate)
+			return Spec{}, s.periodError(rate)
 		}
 		s.Rates[max(i, 0)].Count = rate.Count
 		if i == 0 || rate.Count == 0 {

@@ -180,6 +180,7 @@ func (e *Engine) initOwners() {
 	e.near = near.New(near.Config{Lease: cfg.standingLease(), Tick: tick, RecallWait: e.recallWait, Farthest: farthest})
 	decide := owner.Config{
 		Node:            e.members,
+		Started:         e.started,
 		Policy:          e.shareFor,
 		Place:           e.place,
 		Memos:           new(owner.MemoRoom),

@@ -238,12 +238,12 @@ func (s Spec) clone() Spec {
 func (s Spec) Under(plan Plan) (Spec, error) {
 	s.Plans, s.Overrides, s.Costs = nil, nil, nil
 	if plan.hasSingleRate() && len(plan.Rates) > 0 {
-		return s, s.errorf(rateAndRates)
+		return Spec{}, s.errorf(rateAndRates)
 	}
 	if rates := plan.rates(); len(rates) > 0 {
 		changed, err := bucket.Spec{Algorithm: s.Algorithm, Rates: s.rates(), Burst: s.Burst}.WithRates(rates)
 		if err != nil {
-			return s, s.errorf("%w", err)
+			return Spec{}, s.errorf("%w", err)
 		}
 		s.Rate, s.Rates, s.Burst = bucket.Rate{}, changed.Rates, changed.Burst
 	}

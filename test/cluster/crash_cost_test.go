@@ -95,6 +95,56 @@ func TestOneKillCostsAtMostOneBurst(t *testing.T) {
 	}
 }
 
+// The acting owner admits a burst through nine nodes. Their debts must not each be paid by the same refill.
+func TestTheDebtsOfAFailoverShareTheRefill(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := lanCluster(t, 10, 0, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100), Mode: jatah.Strict})
+		key := keysOwnedBy(t, c.Node(10), 1)[0]
+		c.Crash(10)
+		began := time.Now()
+		flood := func() (passed int64) {
+			var admitted atomic.Int64
+			var takes sync.WaitGroup
+			for i := range 200 {
+				api, _ := c.Node(1 + i%9).Lookup("api")
+				takes.Go(func() {
+					if api.Take(t.Context(), key, 1).OK {
+						admitted.Add(1)
+					}
+				})
+			}
+			takes.Wait()
+			return admitted.Load()
+		}
+		passed := flood()
+		for c.Node(1).Inspect().Info().K == 10 {
+			time.Sleep(10 * time.Millisecond)
+		}
+		time.Sleep(20 * time.Millisecond)
+		passed += flood()
+		if most := 100 + int64(100*time.Since(began).Seconds()); passed < 100 || passed > most {
+			t.Errorf("%d tokens passed in %v, want 100 to %d", passed, time.Since(began), most)
+		}
+	})
+}
+
+// A deployment raises the rate. The key is idle until after that, and must have refilled at the new rate.
+func TestAnIdleKeyRefillsAtTheRateOfItsNewOwner(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := lanCluster(t, 1, 0, jatah.Limit{Name: "api", Rate: jatah.PerDay(10)})
+		api, _ := c.Node(1).Lookup("api")
+		api.Take(t.Context(), "k", 10)
+		raised := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10)}
+		next := c.Start(2, jatah.Config{Join: []string{testnode.Addr(1)}, Limits: []jatah.Limit{raised}})
+		c.Node(1).Close()
+		time.Sleep(2 * time.Second)
+		api, _ = next.Lookup("api")
+		if d := api.Take(t.Context(), "k", 10); !d.OK {
+			t.Error(d)
+		}
+	})
+}
+
 // The owner has just died, and the caller has less time than the forward timeout. The backup must still decide: it
 // admits more than a share of a fresh key, and nothing of an exhausted one.
 func TestTheBackupDecidesWithinAShortDeadline(t *testing.T) {

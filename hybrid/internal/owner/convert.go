@@ -53,8 +53,8 @@ func (k *key) viewUnder(p *Policy) *key {
 func (k *key) convertedState(from, to *Policy) bucket.State {
 	redefined := from.Quota == to.Quota && !to.parsed
 	at := k.now
-	if redefined && to.Since != 0 {
-		at = min(k.now, max(to.Since, k.record.Updated))
+	if redefined { // a node's first definition holds since its start
+		at = min(k.now, max(to.Since, k.owner.cfg.Started, k.record.Updated))
 	}
 	return to.Rule.Convert(k.state, at, from.Rule, !redefined)
 }

@@ -49,13 +49,16 @@ func (o *Owner) EscrowActing(now int64, r *Request, pool bucket.State, ends int6
 	}
 }
 
-// releaseActing frees n tokens of that grant, because a debt has arrived.
-func (k *key) releaseActing(n int64) {
+// releaseActing frees n tokens of that grant, because a debt has arrived. It returns the part of the grant that n is,
+// or 1 if there is none.
+func (k *key) releaseActing(n int64) (part float64) {
 	for i := range k.grants {
 		if g := &k.grants[i]; g.holder == actingGrant {
 			g.returned += min(n, g.rest())
+			return float64(n) / float64(max(n, g.granted))
 		}
 	}
+	return 1
 }
 
 // mayInclude says that a former owner may have carried out a refund that is sent again: that owner has changed the

@@ -52,6 +52,7 @@ type Config struct {
 	Place      func(limit, key string) (hash uint64, partition int)
 	Near       *near.List // nil: no other node has standing credit
 	Memos      *MemoRoom
+	Started    int64 // when the node started
 	Tick       int64
 	CreditTTL  int64                 // how long a node may spend credit that was not renewed
 	RecallWait func(now int64) int64 // how long a request waits for recalled credit

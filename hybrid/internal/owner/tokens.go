@@ -62,7 +62,6 @@ func (k *key) decide(r *Request, d *Decision) {
 		if r.At == 0 || r.dated() {
 			k.charge(r.N)
 		} else if r.N > 0 {
-			k.releaseActing(r.N)
 			k.chargeDebt(r)
 		}
 	case Refund:
@@ -171,8 +170,9 @@ func (k *key) chargeDebt(r *Request) {
 	if rule.Reset(k.state, k.now) == 0 {
 		k.noteFull(k.record.Expires, k.now)
 	}
-	// Refill can have gone unused only until the key was last full.
-	unused := time.Duration(max(0, k.fullAt-r.At)).Seconds() * rule.PerSecond()
+	// Refill can have gone unused only until the key was last full. The debts of one failover share it.
+	part := k.releaseActing(r.N)
+	unused := part * time.Duration(max(0, k.fullAt-r.At)).Seconds() * rule.PerSecond()
 	due := float64(r.N) - unused
 	dueAtLeast := float64(rule.Limit() - rule.Remaining(debt, k.now)) // if nobody else had used the key
 	if rule.Linear() && due >= dueAtLeast {
