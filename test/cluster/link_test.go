@@ -51,12 +51,17 @@ func TestTheClusterRoutesAroundAFailedLink(t *testing.T) {
 	for _, f := range linkFaults() {
 		t.Run(f.String(), func(t *testing.T) {
 			longer.Unless(t, slices.Contains(shortLinkFaults, f))
-			inBubble(t, *firstSeed, jatah.Limit{Name: "api", Rate: jatah.PerSecond(10)}, 4, f.run)
+			lasts := 15 * time.Second
+			if longer.On() && len(f.zones) == 3 { // larger clusters cost too much time
+				lasts = 3 * time.Minute
+			}
+			limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10)}
+			inBubble(t, *firstSeed, limit, 4, func(b *bubble) { f.run(b, lasts) })
 		})
 	}
 }
 
-func (f linkFault) run(b *bubble) {
+func (f linkFault) run(b *bubble, lasts time.Duration) {
 	from, to := f.start(b)
 	if f.traffic {
 		b.generate()
@@ -74,10 +79,6 @@ func (f linkFault) run(b *bubble) {
 		b.checkExcess(float64(b.limit.Burst/2) / float64(len(f.zones)-1)) // one allowance
 	}
 
-	lasts := 15 * time.Second
-	if longer.On() && len(f.zones) == 3 { // larger clusters cost too much time
-		lasts = 3 * time.Minute
-	}
 	time.Sleep(lasts)
 	useEverywhere(b, "late")
 	b.heal()
