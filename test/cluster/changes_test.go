@@ -103,8 +103,7 @@ func TestRefundChargeAndResetThroughAnyNode(t *testing.T) {
 	})
 }
 
-// Used tokens stay used when a definition changes. A lower burst cuts the balance, and a higher one adds nothing. A
-// new rate applies from the change on.
+// Usage carries over to a new definition, whether its burst is lower or higher. A new rate applies from the change on.
 func TestLimitChangesLiveOnAllNodes(t *testing.T) {
 	longer.Only(t)
 	modes(t, func(t *testing.T, mode jatah.Mode) {
@@ -139,10 +138,13 @@ func TestLimitChangesLiveOnAllNodes(t *testing.T) {
 			}
 			time.Sleep(time.Second) // the owner knows all use
 			change(jatah.PerDay(1), 10)
-			spend(10) // 99 were there, 10 remain
+			spend(9)
 			change(jatah.PerDay(1), 1000)
-			spend(0)
+			spend(990)
 			change(jatah.PerSecond(1000), 1000)
+			for i, key := range b.keys { // an idle key would skip this definition
+				b.hosts[i].takes(key, 1)
+			}
 			time.Sleep(2 * time.Second)
 			change(jatah.PerDay(1), 1000)
 			spend(1000)

@@ -100,8 +100,8 @@ func TestPublishReachesAllNodes(t *testing.T) {
 			}
 			time.Sleep(10 * time.Second)
 		}
-		if used < 55 || used > 61 { // 60 at first; the refill of a minute is less than one
-			t.Errorf("%d tokens of 60", used)
+		if used < 50 || used > 51 { // the first 40 count under the new burst; a minute refills about one
+			t.Errorf("%d tokens of 50", used)
 		}
 		if err := b.hosts[1].node().Unpublish(ctx, "api"); err != nil {
 			t.Fatal(err)
