@@ -1,0 +1,51 @@
+// Package scale sizes the tests. "go test ./..." runs every test at a small size, and CI runs them at a larger one.
+//
+// Two environment variables apply to all packages:
+//
+//   - JATAH_TEST_SCALE multiplies seeds and sizes. The default is 1.
+//   - JATAH_TEST_SEED is the first seed of each randomized test. The default is 1.
+package scale
+
+import (
+	"fmt"
+	"os"
+	"strconv"
+	"testing"
+)
+
+// Times returns n multiplied by the scale.
+func Times(n int) int { return n * int(setting("JATAH_TEST_SCALE")) }
+
+// Pick returns small at the default scale, and large at any other.
+func Pick[T any](small, large T) T {
+	if Times(1) > 1 {
+		return large
+	}
+	return small
+}
+
+// FirstSeed returns the seed of a test that needs only one.
+func FirstSeed() uint64 { return setting("JATAH_TEST_SEED") }
+
+// Seeds runs a subtest named "seed=N" for each of n consecutive seeds, multiplied by the scale.
+// To repeat one, set JATAH_TEST_SEED to N.
+func Seeds(t *testing.T, n int, test func(t *testing.T, seed uint64)) {
+	t.Helper()
+	first := FirstSeed()
+	for seed := first; seed < first+uint64(Times(n)); seed++ {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { test(t, seed) })
+	}
+}
+
+// setting reads a variable while a test runs, so that the cache of "go test" knows that the result depends on it.
+func setting(name string) uint64 {
+	text := os.Getenv(name)
+	if text == "" {
+		return 1
+	}
+	n, err := strconv.ParseUint(text, 10, 63)
+	if err != nil || n == 0 {
+		panic(fmt.Sprintf("%s is %q; want a positive integer", name, text))
+	}
+	return n
+}
