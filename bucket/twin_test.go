@@ -6,6 +6,8 @@ import (
 	"math/big"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func rat(n int64) *big.Rat         { return big.NewRat(n, 1) }
@@ -95,6 +97,7 @@ func (h history) remaining(s Spec, now int64) int64 {
 
 // Equal answers keep both promises: no more passes than the definition allows, and no less.
 func TestRulesAgreeWithTheirTwins(t *testing.T) {
+	scale.SkipUnderRace(t)
 	rnd := source()
 	rate := func() Rate { // up to numbers that need 128 bits
 		count := 1 + rnd.Int64N(4<<rnd.IntN(45))

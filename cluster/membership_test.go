@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func TestNodesFindEachOther(t *testing.T) {
@@ -78,6 +79,7 @@ func (w *world) set(c simnet.Conditions) {
 }
 
 func TestSplitHealsByItself(t *testing.T) {
+	scale.SkipUnderRace(t)
 	for _, split := range []time.Duration{20 * time.Second, 120 * time.Second, 2 * time.Hour} {
 		t.Run(split.String(), func(t *testing.T) {
 			longer.Unless(t, split < time.Hour)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 var spreadSeed = flag.Uint64("spread-seed", 0, "seed of the random schedules of registers; 0: a new one")
@@ -167,6 +168,7 @@ func TestRegisterThroughAThird(t *testing.T) {
 // All nodes write at random while messages are lost, doubled and delayed. Nodes are cut off, crash, and return with
 // their state from disk. After a quiet time, all registers are equal and hold the last write that had time to spread.
 func TestRegistersAgreeAfterRandomSchedules(t *testing.T) {
+	scale.SkipUnderRace(t)
 	for round := range 12 {
 		if round == 3 && !longer.On() {
 			break

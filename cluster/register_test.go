@@ -13,6 +13,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -68,6 +69,7 @@ func TestRegisterAlone(t *testing.T) {
 }
 
 func TestRegisterBounds(t *testing.T) {
+	scale.SkipUnderRace(t)
 	r := NewRegister(nil)
 	if err := r.Put("", nil); err == nil {
 		t.Error("a name that is empty was taken")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // again is a node that restarts after each HashSeedError, as the program does.
@@ -70,6 +71,7 @@ func (a *again) run(stop <-chan struct{}) {
 // Nodes have the same secrets in different orders, as during a change of secrets. They start together or in steps, with
 // packet loss and temporary cuts. They must end in one cluster with one hash seed, without endless restarts.
 func TestAllWhoBeginTogetherEndTogether(t *testing.T) {
+	scale.SkipUnderRace(t)
 	for _, size := range []int{3, 5} {
 		for seed := range uint64(12) {
 			t.Run(fmt.Sprintf("%d nodes, seed %d", size, seed), func(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 const (
@@ -350,9 +351,7 @@ func TestRefusalsAreLoggedOncePerSecondAndProfilesByName(t *testing.T) {
 }
 
 func TestATokenCostsNoMemoryPerTake(t *testing.T) {
-	if raceEnabled {
-		t.Skip("the race detector makes pools forget")
-	}
+	scale.SkipUnderRace(t)
 	a := newAPI(t, Config{Access: Access{Tokens: tokensFor(t)}}, bigLimit())
 	req := newAgain("/v1/take", benchBody)
 	req.r.Header.Set("Authorization", "Bearer "+takeToken)

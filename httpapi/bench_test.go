@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // reply is a ResponseWriter that keeps nothing but its header map, as net/http
@@ -50,9 +51,7 @@ const benchBody = `{"limit":"api","key":"user:12345","cost":1}`
 func bigLimit() jatah.Limit { return perSecond("api", 1_000_000_000, 1_000_000_000) }
 
 func TestTakeAllocatesLittle(t *testing.T) {
-	if raceEnabled {
-		t.Skip("the race detector makes pools forget")
-	}
+	scale.SkipUnderRace(t)
 	a := newAPI(t, Config{}, bigLimit())
 	req := newAgain("/v1/take", benchBody)
 	n := testing.AllocsPerRun(1000, func() {
@@ -68,9 +67,7 @@ func TestTakeAllocatesLittle(t *testing.T) {
 }
 
 func TestBatchAllocatesItsKeys(t *testing.T) {
-	if raceEnabled {
-		t.Skip("the race detector makes pools forget")
-	}
+	scale.SkipUnderRace(t)
 	a := newAPI(t, Config{}, bigLimit())
 	req := newAgain("/v1/batch", `{"takes":[`+strings.Repeat(benchBody+",", 99)+benchBody+`]}`)
 	if n := testing.AllocsPerRun(100, func() { req.serve(a.h) }); n > 102 {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // planned allows 4 a minute. The plan big allows 8, and slow allows 40 an hour with a burst of 2. The key vip has the
@@ -168,9 +169,7 @@ func TestPeekAndLimitsShowPlans(t *testing.T) {
 }
 
 func TestATakeUnderAPlanAllocatesLittle(t *testing.T) {
-	if raceEnabled {
-		t.Skip("the race detector makes pools forget")
-	}
+	scale.SkipUnderRace(t)
 	l := bigLimit()
 	l.Plans = map[string]jatah.Plan{"big": {Rate: l.Rate, Burst: l.Burst}}
 	a := newAPI(t, Config{}, l)

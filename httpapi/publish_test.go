@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func TestPutAndDeleteALimit(t *testing.T) {
@@ -108,6 +109,7 @@ func TestPutRefusesBadLimits(t *testing.T) {
 
 // A problem is short, whatever the names and the number of the mistakes.
 func TestProblemsOfLimitsAreShort(t *testing.T) {
+	scale.SkipUnderRace(t)
 	a := newAPI(t, Config{})
 	many := make([]string, 20_000)
 	for i := range many {

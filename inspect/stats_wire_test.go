@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/cluster/askall"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -155,6 +156,7 @@ func TestStatsTakeNoMoreRoomThanTheyHave(t *testing.T) {
 
 // An answer fits even with thousands of limits, and includes the limits in use.
 func TestStatsAreBounded(t *testing.T) {
+	scale.SkipUnderRace(t)
 	n := alone(t)
 	for i := range 6000 {
 		l, err := n.parts.Engine.Define(hybrid.Spec{Name: fmt.Sprintf("%s%05d", strings.Repeat("x", 59), i),

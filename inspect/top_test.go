@@ -17,6 +17,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/askall"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/topk"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -95,6 +96,7 @@ func TestTopAnswersThatCannotBe(t *testing.T) {
 
 // An answer fits even with thousands of limits and long keys.
 func TestTopAnswersAreBounded(t *testing.T) {
+	scale.SkipUnderRace(t)
 	n := alone(t)
 	ask := func(limit string) topAnswer {
 		t.Helper()

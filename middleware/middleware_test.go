@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
@@ -321,9 +322,7 @@ func TestTheOutcomeIsThatOfTheHandler(t *testing.T) {
 }
 
 func TestRefusingAllocatesNoMoreThanAdmitting(t *testing.T) {
-	if raceEnabled {
-		t.Skip("the race detector makes pools forget")
-	}
+	scale.SkipUnderRace(t)
 	allocs := map[string]float64{}
 	for _, m := range measured(t) {
 		w, r := newGet()

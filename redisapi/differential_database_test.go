@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 )
 
@@ -71,6 +72,7 @@ func sortKeys(r resp.Reply) {
 }
 
 func TestWholeDatabasesAgreeWithRedis(t *testing.T) {
+	scale.SkipUnderRace(t)
 	for name, spread := range modes {
 		t.Run(name, func(t *testing.T) { compareDatabases(t, spread) })
 	}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/proc"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/redisapi/internal/command"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 )
@@ -37,6 +38,7 @@ func (r recording) hello() [][]string { return [][]string{{"HELLO", fmt.Sprint(2
 // TestAgreesWithRedis sends random commands, transactions and scripts to a real Redis. Three nodes, asked in turn,
 // must then give the same replies.
 func TestAgreesWithRedis(t *testing.T) {
+	scale.SkipUnderRace(t)
 	for name, spread := range modes {
 		t.Run(name, func(t *testing.T) { compareWithRedis(t, spread) })
 	}

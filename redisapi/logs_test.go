@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // longGrammar replaces rules in the episodes whose lists and sorted sets have many pages.
@@ -50,6 +51,7 @@ func fillLog(c *client, n int) {
 }
 
 func TestALongLogRefusesExactlyAtItsLimit(t *testing.T) {
+	scale.SkipUnderRace(t)
 	longer.Only(t)
 	for _, limit := range []int{30_000, 100_000} {
 		inCluster(t, 1, Config{}, func(r *rig) {

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // encode returns the input of Hash, as its documentation describes it.
@@ -61,6 +63,7 @@ func TestTheHashIsFixed(t *testing.T) {
 }
 
 func TestKeysSpreadOverPartitions(t *testing.T) {
+	scale.SkipUnderRace(t)
 	r := mustNew(t, Config{}, "a")
 	counts := make([]int, r.Partitions())
 	const keys = 271 * 1000
@@ -136,6 +139,7 @@ func TestRanksAreAPermutationThatAllAgreeOn(t *testing.T) {
 }
 
 func TestEveryMemberHasEveryRankEquallyOften(t *testing.T) {
+	scale.SkipUnderRace(t)
 	members := []string{"node1", "node11", "node2", "node12", "node111"}
 	const keys = 50_000
 	for _, c := range []struct {

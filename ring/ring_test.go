@@ -11,6 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func mustNew(t testing.TB, cfg Config, members ...string) *Ring {
@@ -97,6 +99,7 @@ func TestMembersComeAndGo(t *testing.T) {
 }
 
 func TestMoreMembersThanPartitions(t *testing.T) {
+	scale.SkipUnderRace(t)
 	for _, c := range []struct{ partitions, members int }{{1, 1}, {1, 16}, {7, 16}, {7, 7}, {7, 8}, {3, 200}} {
 		r := mustNew(t, Config{Partitions: c.partitions}, names("n", c.members)...)
 		check(t, r)
@@ -176,6 +179,7 @@ func TestAWrongConfigurationIsAnError(t *testing.T) {
 }
 
 func TestOrderAndRepetitionDoNotMatter(t *testing.T) {
+	scale.SkipUnderRace(t)
 	rnd := random(t)
 	for range 80 {
 		cfg, members := randomRing(rnd)
@@ -199,6 +203,7 @@ func TestOrderAndRepetitionDoNotMatter(t *testing.T) {
 }
 
 func TestBackupIsTheOwnerOnceTheOwnerLeft(t *testing.T) {
+	scale.SkipUnderRace(t)
 	rnd := random(t)
 	for range 25 {
 		cfg, members := randomRing(rnd)
@@ -248,6 +253,7 @@ func TestTheSeedChangesTheTable(t *testing.T) {
 // TestOneMemberMoreMovesLittle measures what a join moves, in units of the newcomer's fair part. The
 // names are drawn from fixed seeds, so that the outcome is the same in each run.
 func TestOneMemberMoreMovesLittle(t *testing.T) {
+	scale.SkipUnderRace(t)
 	for _, c := range []struct {
 		members     int
 		sets        uint64
@@ -324,6 +330,7 @@ func placeAll(t testing.TB, members []string) {
 
 // A node renews no lease while it places the partitions. A circle for each owner would allocate over 100 MB.
 func TestAllBackupsShareOneCircle(t *testing.T) {
+	scale.SkipUnderRace(t)
 	members := names("node", 300)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)

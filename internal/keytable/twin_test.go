@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 type id struct{ table, key string }
@@ -25,6 +26,7 @@ type twin struct {
 }
 
 func TestTableAgreesWithAMap(t *testing.T) {
+	scale.SkipUnderRace(t)
 	for seed := range 24 {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			b := budget.New(int64(seed%2*100), int64(seed%3*20_000))

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 	"unsafe"
+
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // exact is the twin: every key has a counter.
@@ -38,6 +40,7 @@ func seeded(t *testing.T) *rand.Rand {
 
 // The bounds of every key contain its exact count, whether the sketch lists the key or not.
 func TestSketchBounds(t *testing.T) {
+	scale.SkipUnderRace(t)
 	rng := seeded(t)
 	for range 15 {
 		k, keys := 1+rng.IntN(300), 1+rng.IntN(5000)
@@ -74,6 +77,7 @@ func TestSketchBounds(t *testing.T) {
 
 // The bounds hold across two windows, and after a merge with other nodes' counts.
 func TestRecentBounds(t *testing.T) {
+	scale.SkipUnderRace(t)
 	rng := seeded(t)
 	const nodes = 3
 	for round := range 5 {
@@ -134,6 +138,7 @@ func TestRecentBounds(t *testing.T) {
 
 // Beyond the budget, small counts are right on average and large counts are exact.
 func TestRecentSamples(t *testing.T) {
+	scale.SkipUnderRace(t)
 	rng := seeded(t)
 	r, twin := NewRecent(0), exact{}
 	const ticks, each = 10, 50_000
@@ -174,6 +179,7 @@ func TestRecentSamples(t *testing.T) {
 
 // Counts fade after one minute and are gone after two.
 func TestRecentForgets(t *testing.T) {
+	scale.SkipUnderRace(t)
 	r := NewRecent(0)
 	r.Note("a", 100)
 	count := func(at time.Duration) int64 { s := r.Summary(int64(at)); return s.Find("a").Count }

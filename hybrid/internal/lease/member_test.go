@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func (w *world) version() uint64 { return w.coordinator().table.Version }
@@ -209,6 +211,7 @@ func TestElectionEndsWhenAllBeatTogether(t *testing.T) {
 }
 
 func TestMoreMembersThanVoters(t *testing.T) {
+	scale.SkipUnderRace(t)
 	skipIfLight(t)
 	w := newWorld(t, 1, setup{loss: 0.02})
 	for i := range maxVoters + 3 {

@@ -13,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -106,6 +107,7 @@ func TestSingleChangesRarelyReplaceTheFile(t *testing.T) {
 }
 
 func TestTheEstimateOfMemoryHolds(t *testing.T) {
+	scale.SkipUnderRace(t)
 	longer.Only(t)
 	heap := func() int {
 		var m runtime.MemStats

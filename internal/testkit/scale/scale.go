@@ -37,6 +37,15 @@ func Seeds(t *testing.T, n int, test func(t *testing.T, seed uint64)) {
 	}
 }
 
+// SkipUnderRace skips a test that gains nothing from the race detector: one that runs on a single goroutine, one that
+// counts allocations, or a long simulation of code that shorter tests also run.
+func SkipUnderRace(t testing.TB) {
+	t.Helper()
+	if Race {
+		t.Skip("not for the race detector")
+	}
+}
+
 // setting reads a variable while a test runs, so that the cache of "go test" knows that the result depends on it.
 func setting(name string) uint64 {
 	text := os.Getenv(name)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/keyspace/keyspacetest"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
@@ -95,6 +96,7 @@ type frozen struct{ keyspacetest.Tx }
 func (*frozen) Set(string, keyspace.Value) bool { return true }
 
 func TestCountersDoNotAllocate(t *testing.T) {
+	scale.SkipUnderRace(t)
 	tx := new(frozen)
 	expect(t, &tx.Tx, "SET k 1000", "+OK")
 	for _, line := range []string{"INCR k", "GET k", "INCREX k UBOUND 9999 EX 1 ENX", "EXPIRE k 1", "SET k 1 EX 1"} {
