@@ -113,6 +113,13 @@ func inBubble(t *testing.T, seed uint64, limit jatah.Limit, keys int, f func(b *
 // fine is a healthy local network.
 var fine = simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 700 * time.Microsecond}
 
+// rough is the worst weather that the guarantees are checked in.
+func rough(loss float64) simnet.Conditions {
+	return simnet.Conditions{Loss: loss, Duplicate: 0.05, DelayMin: 200 * time.Microsecond,
+		DelayMax: 1200 * time.Microsecond,
+		Straggle: 0.02, StraggleMax: 400 * time.Millisecond}
+}
+
 func (b *bubble) weather(c simnet.Conditions) {
 	b.t.Helper()
 	b.mu.Lock()
@@ -178,6 +185,13 @@ func (h *host) open() *life {
 		h.b.t.Fatal(err)
 	}
 	return l
+}
+
+// boot starts a process that is asked before it is ready.
+func (b *bubble) boot(h *host) {
+	if _, err := h.try(); err != nil {
+		b.problem("%s starts: %v", h.name, err)
+	}
 }
 
 func (h *host) try() (*life, error) {

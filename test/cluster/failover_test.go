@@ -29,7 +29,7 @@ func underLoad(t *testing.T, n, lost int, story func(b *bubble)) {
 		}
 		takeHalf := func() {
 			for i := range 20 {
-				quotas.take(b.up()[i%len(b.up())], quotas.limits[0], fmt.Sprint("u", i), "", 50)
+				quotas.take(b.up()[i%len(b.up())], quotas.limits[0], fmt.Sprint("u", i), 50)
 			}
 		}
 		b.start(n)

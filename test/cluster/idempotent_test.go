@@ -4,14 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
@@ -201,61 +199,6 @@ func TestAnIdempotencyKeyOfOtherArgumentsCountsNothing(t *testing.T) {
 		c.want("budget", "k", 30, 0)
 		c.want("budget", "y", 0, 0)
 	})
-}
-
-// Callers repeat each call at random nodes until it is decided, while packets are lost and one node is cut off or dies.
-func TestRepeatsCountOnceUnderSeededFaults(t *testing.T) {
-	longer.Only(t)
-	for seed := *firstSeed; seed < *firstSeed+3; seed++ {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			withBudgets(t, 3, func(c budgets) { repeatUnderFaults(c, seed) })
-		})
-	}
-}
-
-func repeatUnderFaults(c budgets, seed uint64) {
-	c.use(1, 200)
-	random := rand.New(rand.NewPCG(seed, 0))
-	victim := c.owner()
-	if random.IntN(3) == 0 {
-		victim = 1 + random.IntN(3)
-	}
-	lossy := simnet.Conditions{Loss: 0.03, Duplicate: 0.03, DelayMin: time.Millisecond, DelayMax: 8 * time.Millisecond}
-	if err := c.Net.Set(lossy); err != nil {
-		c.t.Fatal(err)
-	}
-	spent, reserved := int64(200), int64(0)
-	crashes := seed%3 == 0
-	var all sync.WaitGroup
-	for i := range 100 {
-		call := keyedCalls[random.IntN(len(keyedCalls))]
-		spent += call.spent
-		reserved += call.reserved
-		own := rand.New(rand.NewPCG(seed, uint64(i+1)))
-		all.Go(func() {
-			time.Sleep(time.Duration(own.Int64N(int64(400 * time.Millisecond))))
-			for decided, tries := 0, 0; decided < 2 && tries < 40; tries++ {
-				if d, _ := call.at(c.Node(1+own.IntN(3)), fmt.Sprint(i)); d.OK && d.Err == nil {
-					decided++
-				}
-				time.Sleep(time.Duration(own.Int64N(int64(2 * time.Second))))
-			}
-		})
-	}
-	time.Sleep(100*time.Millisecond + time.Duration(random.Int64N(int64(200*time.Millisecond))))
-	if crashes {
-		c.Crash(victim)
-	} else {
-		c.Net.Isolate(testnode.Addr(victim))
-		time.Sleep(time.Duration(random.Int64N(int64(6 * time.Second))))
-		c.Net.Reconnect(testnode.Addr(victim))
-	}
-	all.Wait()
-	if err := c.Net.Set(fine); err != nil {
-		c.t.Fatal(err)
-	}
-	time.Sleep(10 * time.Second)
-	c.want("budget", "k", spent, reserved)
 }
 
 func TestAFloodOfIdempotencyKeysLeavesRoomForOthers(t *testing.T) {

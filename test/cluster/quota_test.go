@@ -25,7 +25,7 @@ func (s *service) visit(prefix string, n int, cost int64) {
 	for _, l := range s.limits {
 		first := s.rng.IntN(3)
 		for i := range n {
-			s.take(s.hosts[(first+i)%3], l, fmt.Sprint(prefix, i), "", cost)
+			s.take(s.hosts[(first+i)%3], l, fmt.Sprint(prefix, i), cost)
 		}
 	}
 }
@@ -110,7 +110,7 @@ func TestShortPausesLeaveNewUsersTheirQuota(t *testing.T) {
 	longer.Only(t)
 	limits := append(quota(1000), jatah.Limit{Name: "strict", Rate: jatah.PerDay(1000), Mode: jatah.Strict})
 	inService(t, 1, inConfig, limits, func(s *service) {
-		s.send(20*time.Millisecond, false)
+		s.send(20 * time.Millisecond)
 		s.stutter(s.hosts[1], 10)
 		s.visit("late-", 100, 1000)
 		s.check(false)

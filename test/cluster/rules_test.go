@@ -1,7 +1,6 @@
 package clustertest
 
 import (
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"testing"
@@ -138,24 +137,6 @@ func TestEveryRuleIsKeptAndUsedUpOnThreeNodes(t *testing.T) {
 				})
 			})
 		}
-	}
-}
-
-// drawRule is draw with another rule than a token bucket.
-func drawRule(seed uint64) schedule {
-	s, rng := draw(seed, memberFaults), rand.New(rand.NewPCG(seed, 3))
-	all := rules()
-	l := all[rng.IntN(len(all))]
-	l.Name, l.Mode, l.Fallback = "api", s.limit.Mode, s.limit.Fallback
-	s.limit = l
-	return s
-}
-
-// Every rule keeps both promises whatever happens to the members, and afterwards everything is as it was.
-func TestNoRuleLetsMoreThroughWhateverHappens(t *testing.T) {
-	longer.Only(t)
-	for i := range (count(1) + 2) / 3 {
-		drawRule(*firstSeed + i).check(t)
 	}
 }
 

@@ -79,7 +79,7 @@ func (b *bubble) left(key string) int64 {
 // allowed requests, and its remaining tokens can be taken.
 func TestTakeAllsThatContendAreChargedWholeOrNotAtAll(t *testing.T) {
 	modes(t, func(t *testing.T, mode jatah.Mode) {
-		for i := range count(1)/4 + 1 {
+		for i := range uint64(*schedules)/4 + 1 {
 			seed := *firstSeed + i
 			inBubble(t, seed, slow(300, mode, jatah.FallbackShare), 6, func(b *bubble) {
 				b.start(3)
@@ -116,7 +116,7 @@ func TestTakeAllsOutliveAnOwner(t *testing.T) {
 	longer.Only(t)
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		for _, fb := range []jatah.Fallback{jatah.FallbackWait, jatah.FallbackShare} {
-			for i := range count(1)/6 + 1 {
+			for i := range uint64(*schedules)/6 + 1 {
 				seed := *firstSeed + i
 				limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(20), Burst: 60, Mode: mode, Fallback: fb}
 				inBubble(t, seed, limit, 5, func(b *bubble) {

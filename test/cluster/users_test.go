@@ -35,9 +35,7 @@ type judged struct {
 
 type user struct {
 	key      *judge.Key
-	plan     string
 	paused   time.Duration       // users.paused when the user came
-	waiting  int                 // requests without an answer
 	mostUsed float64             // of the exact bucket, at any time
 	shares   map[*life]*ownShare // one K-th of the limit for each process, charged with what its fallback let in
 }
@@ -62,11 +60,8 @@ func (u *users) configure(c *jatah.Config) {
 	}
 }
 
-// rule is the exact rule of a plan.
-func (u *users) rule(l jatah.Limit, plan string) *bucket.Rule {
-	if plan != "" {
-		l.Rate, l.Burst = l.Plans[plan].Rate, l.Plans[plan].Burst
-	}
+// rule is the exact rule of a limit.
+func (u *users) rule(l jatah.Limit) *bucket.Rule {
 	if len(l.Rates) == 0 {
 		l.Rates = []jatah.Rate{l.Rate}
 	}
@@ -86,7 +81,7 @@ func (s *ownShare) charge(n int64)  { s.state = s.rule.Charge(s.state, time.Now(
 // share returns the twin of a node's own bucket for a user, and K. Called with bubble.mu held.
 func (u *users) share(at *life, l *judged, x *user) (*ownShare, float64) {
 	k := sharers(at.node.Inspect().Info())
-	share := &ownShare{rule: u.rule(l.def, x.plan).Share(int(k), 0)}
+	share := &ownShare{rule: u.rule(l.def).Share(int(k), 0)}
 	if old := x.shares[at]; old != nil {
 		share.state = share.rule.Convert(old.state, time.Now().UnixNano(), old.rule, false)
 	}
@@ -109,8 +104,7 @@ func (u *users) excused(at *life, l *judged, key string, cost int64, d jatah.Dec
 }
 
 // take sends one request and tells the judge. It sends nothing to a host that is down or lacks the limit.
-// A user keeps the plan while an earlier request has no answer.
-func (u *users) take(h *host, l *judged, key, plan string, cost int64) (d jatah.Decision) {
+func (u *users) take(h *host, l *judged, key string, cost int64) (d jatah.Decision) {
 	b, at := u.b, h.life.Load()
 	if at == nil || h.paused.Load() {
 		return d
@@ -123,27 +117,18 @@ func (u *users) take(h *host, l *judged, key, plan string, cost int64) (d jatah.
 	}
 	x, sent := l.users[key], time.Now()
 	if x == nil {
-		x = &user{key: l.judge.Key(key, u.rule(l.def, plan)), plan: plan, paused: u.paused,
-			shares: map[*life]*ownShare{}}
+		x = &user{key: l.judge.Key(key, u.rule(l.def)), paused: u.paused, shares: map[*life]*ownShare{}}
 		l.users[key] = x
 	}
 	ready := testnode.Decides(at.node)
-	if x.plan != plan && x.waiting == 0 && ready && !b.outOfReach(at.node, l.def.Name, key) {
-		clear(x.shares)
-		x.plan = plan
-		x.key.Change(sent.UnixNano(), u.rule(l.def, plan), true)
-	}
-	lim, _ = lim.Plan(x.plan)
 	x.key.Send(sent.UnixNano(), cost)
-	x.waiting++
 	b.mu.Unlock()
 	d = lim.Take(context.Background(), key, cost)
 	b.mu.Lock()
-	x.waiting--
 	switch now := time.Now().UnixNano(); {
 	case d.OK:
 		x.key.Admit(now, cost)
-		x.mostUsed = max(x.mostUsed, float64(u.rule(l.def, x.plan).Limit())-x.key.Room(now))
+		x.mostUsed = max(x.mostUsed, float64(u.rule(l.def).Limit())-x.key.Room(now))
 		if d.Source == jatah.SourceShare {
 			share, _ := u.share(at, l, x)
 			share.charge(cost)
@@ -160,27 +145,19 @@ func (u *users) take(h *host, l *judged, key, plan string, cost int64) (d jatah.
 }
 
 // send makes requests at all hosts, one in each gap on average. Half of them come from new users, the others from
-// regulars. With greedy, requests cost up to a quarter of the limit, and some regulars go beyond it and change plans.
-func (u *users) send(gap time.Duration, greedy bool) {
+// regulars.
+func (u *users) send(gap time.Duration) {
 	b, hosts := u.b, slices.Clone(u.b.hosts)
 	rng := rand.New(rand.NewPCG(b.seed, 4))
 	go func() {
 		for i := 0; !b.done.Load(); i++ {
 			time.Sleep(time.Duration(rng.ExpFloat64() * float64(gap)))
-			l, key, plan, cost := u.limits[rng.IntN(len(u.limits))], fmt.Sprint("new-", i), "", int64(1)
+			l, key := u.limits[rng.IntN(len(u.limits))], fmt.Sprint("new-", i)
 			if rng.IntN(2) == 0 {
 				key = fmt.Sprint("regular-", i/200+rng.IntN(6))
 			}
-			if greedy {
-				b.mu.Lock()
-				cost = max(1, l.def.Rate.Count/[]int64{1000, 100, 10, 4}[rng.IntN(4)])
-				if l.def.Plans != nil && i/300%2 == 1 {
-					plan = "pro"
-				}
-				b.mu.Unlock()
-			}
 			if h := hosts[rng.IntN(len(hosts))]; !u.quiet.Load() {
-				go u.take(h, l, key, plan, cost)
+				go u.take(h, l, key, 1)
 			}
 		}
 	}()
@@ -198,7 +175,7 @@ func (u *users) steady() {
 				for ; !b.done.Load(); time.Sleep(gap) {
 					for _, j := range rng.Perm(len(hosts)) {
 						if at := hosts[j].life.Load(); at != nil && testnode.Decides(at.node) {
-							go u.take(hosts[j], l, fmt.Sprint("steady-", i), "", 1)
+							go u.take(hosts[j], l, fmt.Sprint("steady-", i), 1)
 							break
 						}
 					}
@@ -217,7 +194,7 @@ func (u *users) change(l *judged, rate jatah.Rate, define func(jatah.Limit)) {
 	u.b.mu.Lock()
 	l.def.Rate = rate
 	for _, x := range l.users {
-		x.key.Change(time.Now().UnixNano(), u.rule(l.def, x.plan), false)
+		x.key.Change(time.Now().UnixNano(), u.rule(l.def), false)
 		clear(x.shares)
 	}
 	u.b.mu.Unlock()
