@@ -4,6 +4,7 @@ version: "2"
 run:
   timeout: 10m
   tests: true
+  build-tags: [system]
 
 linters:
   default: none
@@ -15,6 +16,7 @@ linters:
     - gocritic
     - govet
     - ineffassign
+    - lll
     - misspell
     - nilerr
     - nolintlint
@@ -54,6 +56,8 @@ linters:
         - rangeValCopy
         - sloppyReassign
         - commentedOutCode # formulas look like code
+    lll:
+      line-length: 120
     nolintlint:
       require-explanation: true
       require-specific: true

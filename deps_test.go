@@ -172,7 +172,18 @@ type goPackage struct {
 
 // goList lists the packages for Linux wherever the test runs: boot_linux.go is the only user of its dependency.
 var goList = sync.OnceValues(func() ([]byte, error) {
-	cmd := exec.Command("go", "list", "-deps", "-test",
+	// The cache of go test does not see the files that go list reads. Reading every directory makes a changed import
+	// invalidate a cached result.
+	err := filepath.WalkDir(".", func(_ string, d fs.DirEntry, err error) error {
+		if err == nil && d.IsDir() && (d.Name() == ".git" || d.Name() == "node_modules") {
+			return fs.SkipDir
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	cmd := exec.Command("go", "list", "-deps", "-test", "-tags=system",
 		"-json=ImportPath,Dir,ForTest,DepOnly,Imports,Deps,TestImports,XTestImports,Module", "./...")
 	cmd.Env = append(os.Environ(), "GOOS=linux", "CGO_ENABLED=0", "GOWORK=off")
 	cmd.Stderr = os.Stderr
@@ -320,29 +331,5 @@ func TestEveryDependencyIsExplained(t *testing.T) {
 			t.Errorf("%s has no line for %s %s: every dependency is a risk that all users share, "+
 				"so say what it does for them and what was the alternative", page, path, version)
 		}
-	}
-}
-
-// TestNoPackageIsNamedForNothing reads every directory. That also keeps go test from using cached results of this file
-// after an import has changed, because the cache does not see the files that go list reads.
-func TestNoPackageIsNamedForNothing(t *testing.T) {
-	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
-		switch {
-		case err != nil:
-			return err
-		case !d.IsDir():
-			return nil
-		case d.Name() == ".git", d.Name() == "node_modules":
-			return fs.SkipDir
-		}
-		switch d.Name() {
-		case "util", "utils", "common", "misc", "helper", "helpers", "shared", "lib", "pkg", "base", "types":
-			t.Errorf("%s: such a name says nothing, so it will collect everything; "+
-				"name the package after what it provides, or put its functions where they are used", path)
-		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
 	}
 }

@@ -19,12 +19,10 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/proc"
 )
 
 func TestASignalDrainsTheServerAndLeavesTheCluster(t *testing.T) {
-	longer.Only(t)
 	bin := t.TempDir()
 	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", bin,
 		"./embed", "./middleware")

@@ -19,6 +19,7 @@ import (
 	"github.com/jatah-io/jatah/client"
 )
 
+//nolint:lll // the text goes into the report with these line breaks
 const onceDoc = `A million users, each once, under a limit of 5 a day. Three nodes are asked in turn, over HTTP or at their
 Redis ports. They keep each key twice, and one Redis keeps it once. The servers are new for each measurement, and 12
 callers ask them at once. Single requests are measured with a tenth of the users.

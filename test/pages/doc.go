@@ -1,11 +1,10 @@
-// Package pages has only tests. They check the pages, the comments and the length of Go lines.
+// Package pages has only tests. They check the links, snippets and commands of the documentation.
 //
-//	go test ./test/pages -long              # all checks that start no server; -long compiles the Go snippets
+//	go test ./test/pages                    # all checks that start no server
 //	go test ./test/pages -run /metrics.md   # one page
 //	go test ./test/pages -shell             # also run the commands; needs Linux, root, curl and openssl
 //
-// A page begins with a title and a line "For ...". Its links must lead somewhere, and its lines must fit into 120
-// columns. Each fenced block names its language:
+// The links of a page must lead somewhere. Each fenced block names its language:
 //
 //   - go must compile. It is a file, declarations or statements. The test adds imports and common variables.
 //   - yaml must pass "jatah check", and json must parse.

@@ -13,10 +13,9 @@ import (
 	"os/exec"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
-
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // standard lists the standard packages that a snippet may use without an import.
@@ -44,25 +43,29 @@ type compiler struct {
 	paths    map[string]string // import paths by package name
 }
 
-func newCompiler(t *testing.T) compiler {
-	c := compiler{fset: token.NewFileSet(), paths: map[string]string{}}
-	const format = "{{.ImportPath}} {{.DepOnly}} {{.Export}}"
-	args := []string{"-C", root, "list", "-buildvcs=false", "-deps", "-export", "-f", format, "./..."}
-	cmd := exec.CommandContext(t.Context(), "go", append(args, strings.Fields(standard)...)...)
+// goList returns the lines that go list prints in the repository.
+func goList(t *testing.T, args ...string) []string {
+	cmd := exec.CommandContext(t.Context(), "go", append([]string{"-C", root, "list", "-buildvcs=false"}, args...)...)
 	cmd.Stderr = t.Output()
 	out, err := cmd.Output()
 	if err != nil {
 		t.Fatal(err)
 	}
+	return strings.Split(strings.TrimSuffix(string(out), "\n"), "\n")
+}
+
+func newCompiler(t *testing.T) compiler {
+	c := compiler{fset: token.NewFileSet(), paths: map[string]string{}}
+	private := regexp.MustCompile(`/(internal|cmd|examples|test)(/|$)`)
+	packages := append(slices.DeleteFunc(goList(t, "./..."), private.MatchString), strings.Fields(standard)...)
+	for _, pkg := range packages {
+		c.paths[path.Base(pkg)] = pkg
+	}
 	exports := map[string]string{}
-	private := regexp.MustCompile(`/(internal|cmd|examples)/`)
-	for line := range strings.Lines(string(out)) {
-		fields := strings.SplitN(line, " ", 3)
-		pkg, named := fields[0], fields[1] == "false"
-		exports[pkg] = strings.TrimSpace(fields[2])
-		if named && !private.MatchString(pkg) {
-			c.paths[path.Base(pkg)] = pkg
-		}
+	flags := []string{"-deps", "-export", "-f", "{{.ImportPath}} {{.Export}}"}
+	for _, line := range goList(t, append(flags, packages...)...) {
+		pkg, file, _ := strings.Cut(line, " ")
+		exports[pkg] = file
 	}
 	c.importer = importer.ForCompiler(c.fset, "gc", func(pkg string) (io.ReadCloser, error) {
 		return os.Open(exports[pkg])
@@ -112,7 +115,6 @@ func (c compiler) check(source string, whole bool) error {
 }
 
 func TestGoSnippetsCompile(t *testing.T) {
-	longer.Only(t)
 	needProgram(t, "go")
 	c := newCompiler(t)
 	for _, wrong := range []string{"limiter.Take(key)\n", "jatah.Missing()\n", "package main\nimport \"os\"\n"} {

@@ -4,34 +4,22 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
-	"log"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/goccy/go-yaml"
+	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/jatah-io/jatah/internal/cli"
 )
 
-// binary is the path of the program jatah, once build has made it.
-var binary string
-
-var build = sync.OnceValues(func() ([]byte, error) {
-	cmd := exec.Command("go", "-C", root, "build", "-buildvcs=false", "-ldflags=-s -w", "-o", binary, "./cmd/jatah")
-	return cmd.CombinedOutput()
-})
-
+// TestMain puts this test binary on the PATH under the name jatah, which saves building another.
 func TestMain(m *testing.M) {
-	dir, err := os.MkdirTemp("", "doccheck")
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer os.RemoveAll(dir)
-	binary = filepath.Join(dir, "jatah")
-	m.Run()
+	testscript.Main(m, map[string]func(){"jatah": func() { os.Exit(cli.Main()) }})
 }
 
 func needProgram(t *testing.T, name string) {
@@ -47,11 +35,8 @@ func needProgram(t *testing.T, name string) {
 // jatah runs the program without the user's JATAH_ variables. An error includes the output.
 func jatah(t *testing.T, args ...string) (string, error) {
 	t.Helper()
-	needProgram(t, "bash")
-	if out, err := build(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	cmd := exec.CommandContext(t.Context(), binary, args...)
+	needProgram(t, "jatah")
+	cmd := exec.CommandContext(t.Context(), "jatah", args...)
 	cmd.Env = []string{}
 	out, err := cmd.CombinedOutput()
 	if err != nil {

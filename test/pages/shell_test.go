@@ -27,18 +27,24 @@ var (
 	otherDir = regexp.MustCompile(`(?:\bcd|go -C) ([\w/]+)`)
 )
 
+// helps caches the help text of each subcommand.
+var helps = map[string]string{}
+
 // checkCalls checks that jatah has the subcommands and flags that a script uses.
 func checkCalls(t *testing.T, script string) error {
 	for _, m := range call.FindAllStringSubmatch(strings.ReplaceAll(script, "\\\n", " "), -1) {
 		if m[1] == "help" {
 			continue
 		}
-		help, err := jatah(t, m[1], "-h")
-		if err != nil {
-			return err
+		if helps[m[1]] == "" {
+			help, err := jatah(t, m[1], "-h")
+			if err != nil {
+				return err
+			}
+			helps[m[1]] = help
 		}
 		for _, name := range flagName.FindAllString(m[2], -1) {
-			if !strings.Contains(help, name+" ") {
+			if !strings.Contains(helps[m[1]], name+" ") {
 				return fmt.Errorf("jatah %s has no flag%s", m[1], name)
 			}
 		}
@@ -118,9 +124,6 @@ func (p page) script() string {
 
 // run runs a script with a network of its own. The kernel ends all of its processes when the script ends.
 func run(t *testing.T, script string) (output string) {
-	if _, err := jatah(t, "version"); err != nil {
-		t.Fatal(err)
-	}
 	original, err := filepath.Abs(root)
 	if err != nil {
 		t.Fatal(err)
@@ -133,8 +136,7 @@ func run(t *testing.T, script string) (output string) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "unshare", "--net", "--pid", "--mount-proc", "--kill-child",
 		"bash", "-c", script, "page", clone, original)
-	cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(binary)+":"+os.Getenv("PATH"), "TMPDIR="+t.TempDir(),
-		"GOPROXY=off", "GOSUMDB=off", "no_proxy=*")
+	cmd.Env = append(os.Environ(), "TMPDIR="+t.TempDir(), "GOPROXY=off", "GOSUMDB=off", "no_proxy=*")
 	out, err := cmd.CombinedOutput()
 	t.Logf("%s", out)
 	if err != nil {

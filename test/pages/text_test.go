@@ -7,36 +7,19 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"unicode/utf8"
 )
 
-const maxLine = 120
-
 var (
-	// unbreakable matches a table row, and a line that is one link or URL.
-	unbreakable = regexp.MustCompile(`^\s*(\|.*|(// |- )?(\S*https?://\S+|!?\[[^]]*\]\(\S+\)[.,:]?))$`)
 	link        = regexp.MustCompile(`(?m)(?:\]\(|src="|^\[[^]]+\]: )([^)"\s]+)`)
 	codeSpan    = regexp.MustCompile("`[^`]*`")
 	heading     = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	punctuation = regexp.MustCompile(`[^\pL\pN _-]`)
-	audience    = regexp.MustCompile(`\A\s*# .*\n+(For|Untuk) `)
 	pageInCode  = regexp.MustCompile(`\bdocs/[\w/-]+\.md(#[\w-]+)?`)
 )
 
-func tooLong(line string) bool {
-	return utf8.RuneCountInString(line) > maxLine && !unbreakable.MatchString(line)
-}
-
-func TestPagesHaveTheirForm(t *testing.T) {
+// A block under another name for its language would escape the tests.
+func TestBlocksNameALanguageThatIsTested(t *testing.T) {
 	eachPage(t, func(t *testing.T, p page) {
-		if !strings.HasPrefix(p.path, "docs/adr/0") && !audience.MatchString(p.prose) {
-			t.Errorf(`%s: the first line under the title must say for whom the page is: "For ..."`, p.path)
-		}
-		for i, line := range strings.Split(p.text, "\n") {
-			if tooLong(line) {
-				t.Errorf("%s:%d: longer than %d characters", p.path, i+1, maxLine)
-			}
-		}
 		for _, b := range p.blocks {
 			if slices.Contains([]string{"", "bash", "shell", "console", "yml", "golang"}, b.language) {
 				t.Errorf("%s:%d: no test reads the language %q: use go, sh, yaml or text", p.path, b.line, b.language)

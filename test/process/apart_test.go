@@ -5,14 +5,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // A node without seeds and with another first secret starts its own cluster. When the older cluster finds it, the node
 // restarts within its process and joins.
 func TestANodeThatBeganApartJoinsTheOthers(t *testing.T) {
-	longer.Only(t)
 	besideOthers(t)
 	dir := t.TempDir()
 	a, b := newSecret(), newSecret()
@@ -38,7 +35,6 @@ func TestANodeThatBeganApartJoinsTheOthers(t *testing.T) {
 
 // A node that restarts within its process uses the reloaded secrets. The others would refuse its original ones.
 func TestANodeThatStartsAgainHasWhatItWasGivenSince(t *testing.T) {
-	longer.Only(t)
 	besideOthers(t)
 	dir := t.TempDir()
 	a, b, c := newSecret(), newSecret(), newSecret()

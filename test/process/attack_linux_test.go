@@ -1,9 +1,10 @@
+//go:build system
+
 package process
 
 import (
 	"context"
 	"crypto/tls"
-	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -21,10 +22,8 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/testca"
 )
 
-var (
-	attacking  = flag.Bool("attack", false, "run TestAttack, which loads the machine for about two minutes")
-	attackTime = flag.Duration("attack-time", 20*time.Second, "how long each attack of TestAttack lasts")
-)
+// attackTime is how long each flood lasts.
+const attackTime = 20 * time.Second
 
 const (
 	attackerToken = "attacker-0123456789abcdef0123456789"
@@ -34,10 +33,7 @@ const (
 // The nodes have the settings of the Helm chart. An attacker fills their memory for keys, and then floods all ports
 // of one node at once. No node may outgrow its container, and a quiet user and the probes must be served throughout.
 func TestAttack(t *testing.T) {
-	if !*attacking {
-		t.Skip("needs -attack")
-	}
-	needProcesses(t)
+	needProcesses(t) // alone: the floods take all that the machine has
 	for name, s := range map[string]*siege{
 		"tokens":    {size: 1, tokens: true},
 		"TLS":       {size: 1, tokens: true, secure: new(tls.Config)},
@@ -55,7 +51,7 @@ func TestAttack(t *testing.T) {
 			running.Go(func() { quiet.visitUntil(ctx) })
 			s.fillKeys(t)
 			t.Logf("before the flood, the target has had %d MiB", peakOf(t, s.nodes[0]))
-			flooding, stop := context.WithTimeout(ctx, *attackTime)
+			flooding, stop := context.WithTimeout(ctx, attackTime)
 			defer stop()
 			s.flood(flooding)
 			cancel()

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // The numbers of the calls in TestABudgetHoldsThoughItsOwnerIsKilled.
@@ -57,7 +56,6 @@ func (s *spending) call(ctx context.Context, l client.Limiter, key client.Key, c
 }
 
 func TestABudgetHoldsThoughItsOwnerIsKilled(t *testing.T) {
-	longer.Only(t)
 	besideOthers(t)
 	nodes := startCluster(t, 3, "--limit", "budget=10000/d,algorithm=anchored_window")
 	key := client.Key{nodes[0].keyOf("budget", "n1")}

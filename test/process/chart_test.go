@@ -1,3 +1,5 @@
+//go:build system
+
 package process
 
 import (
@@ -15,12 +17,9 @@ import (
 
 var updateManifests = flag.Bool("update-manifests", false, "render deploy/kubernetes/jatah.yaml from the chart")
 
-const (
-	renderedManifests = "../../deploy/kubernetes/jatah.yaml"
-	renderedHeader    = `# Rendered from deploy/helm/jatah. After a change of the chart, run:
-#   go test ./test/process -run TestManifestsFollowTheChart -update-manifests
+const renderedHeader = `# Rendered from deploy/helm/jatah. After a change of the chart, run:
+#   go test -tags system ./test/process -run TestManifestsFollowTheChart -update-manifests
 `
-)
 
 // helmTemplate returns the output of "helm template". It skips the test if helm is missing.
 func helmTemplate(t *testing.T, args ...string) string {

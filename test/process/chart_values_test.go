@@ -1,9 +1,9 @@
+//go:build system
+
 package process
 
 import (
 	"fmt"
-	"os"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -11,7 +11,6 @@ import (
 )
 
 const (
-	chartDir  = "../../deploy/helm/jatah"
 	podSpec   = "StatefulSet.spec.template.spec."
 	nodeSpec  = podSpec + "containers.jatah."
 	zoneValue = nodeSpec + "env.JATAH_CLUSTER_ZONE."
@@ -120,62 +119,5 @@ func TestTheChartFollowsItsValues(t *testing.T) {
 				}
 			}
 		})
-	}
-}
-
-func textOf(t *testing.T, path string) string {
-	t.Helper()
-	b, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(b)
-}
-
-func TestTheChartsPageListsEveryValue(t *testing.T) {
-	var values map[string]any
-	if err := yaml.Unmarshal([]byte(textOf(t, chartDir+"/values.yaml")), &values); err != nil {
-		t.Fatal(err)
-	}
-	page := textOf(t, chartDir+"/README.md")
-	for name := range values {
-		if !strings.Contains(page, "`"+name+"`") {
-			t.Errorf("README.md of the chart lacks %s", name)
-		}
-	}
-}
-
-// A reader who follows the guide must push the image that the chart and the manifests pull.
-func TestAllNameTheSameTagOfTheImage(t *testing.T) {
-	var chart struct {
-		AppVersion string `yaml:"appVersion"`
-	}
-	if err := yaml.Unmarshal([]byte(textOf(t, chartDir+"/Chart.yaml")), &chart); err != nil {
-		t.Fatal(err)
-	}
-	tag := regexp.MustCompile("(?:image: \"?jatah\\b:?|newTag: |\\$IMAGE:|image\\.tag=|VERSION=v|the tag `)([-\\w.]*)")
-	for _, file := range []string{
-		"deploy/helm/jatah/README.md",
-		"deploy/kubernetes/jatah.yaml",
-		"deploy/kubernetes/kustomization.yaml",
-		"deploy/kubernetes/sidecar.yaml",
-		"docs/how-to/deploy.md",
-	} {
-		mentions := tag.FindAllStringSubmatch(textOf(t, "../../"+file), -1)
-		if len(mentions) == 0 {
-			t.Errorf("%s names no tag", file)
-		}
-		for _, m := range mentions {
-			if m[1] != chart.AppVersion {
-				t.Errorf("%s has %q, but the chart's appVersion is %s", file, m[0], chart.AppVersion)
-			}
-		}
-	}
-}
-
-// The pods set runAsNonRoot and no user id. The kubelet then starts only an image whose user is a number above 0.
-func TestTheUserOfTheImageIsANumber(t *testing.T) {
-	if !regexp.MustCompile(`(?m)^USER [1-9]\d*(:\d+)?$`).MatchString(textOf(t, "../../deploy/Dockerfile")) {
-		t.Error("deploy/Dockerfile needs a line such as USER 65532")
 	}
 }

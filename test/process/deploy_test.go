@@ -3,7 +3,6 @@ package process
 import (
 	"bytes"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -13,6 +12,11 @@ import (
 	"github.com/goccy/go-yaml"
 
 	"github.com/jatah-io/jatah/internal/config"
+)
+
+const (
+	chartDir          = "../../deploy/helm/jatah"
+	renderedManifests = "../../deploy/kubernetes/jatah.yaml"
 )
 
 // object is as much of a manifest as the tests look at.
@@ -200,35 +204,76 @@ func TestTheImageIsAskedForItsHealthByACommandThatExists(t *testing.T) {
 	}
 }
 
-// TestTheUnitIsAccepted by systemd, where that is, and its exposure is low.
-func TestTheUnitIsAccepted(t *testing.T) {
-	analyze, err := exec.LookPath("systemd-analyze")
-	if err != nil {
-		t.Skip("needs the program systemd-analyze (package systemd)")
-	}
-	b, err := os.ReadFile("../../deploy/jatah.service")
+func TestTheImageIsPinnedAndHasLicences(t *testing.T) {
+	text, err := os.ReadFile("../../deploy/Dockerfile")
 	if err != nil {
 		t.Fatal(err)
 	}
-	self, err := os.Executable() // verify wants the program to be there
+	pinned := regexp.MustCompile(`^FROM (scratch|base|runtime)\s|@sha256:[0-9a-f]{64}\s`)
+	unwrapped := strings.ReplaceAll(string(text), "\\\n", "")
+	for line := range strings.Lines(unwrapped) {
+		if strings.HasPrefix(line, "FROM") && !pinned.MatchString(line) {
+			t.Errorf("no digest: %s", line)
+		}
+	}
+	if !strings.Contains(string(text), " internal/licenses/licenses.txt /licenses/") {
+		t.Error("the licences are not copied")
+	}
+}
+
+func textOf(t *testing.T, path string) string {
+	t.Helper()
+	b, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	unit := filepath.Join(t.TempDir(), "jatah.service")
-	b = bytes.ReplaceAll(b, []byte("ExecStart=jatah "), []byte("ExecStart="+self+" "))
-	if err := os.WriteFile(unit, b, 0o644); err != nil {
+	return string(b)
+}
+
+func TestTheChartsPageListsEveryValue(t *testing.T) {
+	var values map[string]any
+	if err := yaml.Unmarshal([]byte(textOf(t, chartDir+"/values.yaml")), &values); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := exec.Command(analyze, "verify", unit).CombinedOutput(); err != nil || len(bytes.TrimSpace(out)) > 0 {
-		t.Errorf("verify: %v\n%s", err, out)
+	page := textOf(t, chartDir+"/README.md")
+	for name := range values {
+		if !strings.Contains(page, "`"+name+"`") {
+			t.Errorf("README.md of the chart lacks %s", name)
+		}
 	}
-	help, _ := exec.Command(analyze, "--help").Output()
-	if !bytes.Contains(help, []byte("--offline")) {
-		t.Skip("systemd-analyze is older than 250")
+}
+
+// A reader who follows the guide must push the image that the chart and the manifests pull.
+func TestAllNameTheSameTagOfTheImage(t *testing.T) {
+	var chart struct {
+		AppVersion string `yaml:"appVersion"`
 	}
-	// The unit is tenths. The value was 1.3 when this test was written.
-	if out, err := exec.Command(analyze, "security", "--offline=true", "--threshold=15", "--no-pager",
-		unit).CombinedOutput(); err != nil {
-		t.Errorf("security: %v\n%s", err, out)
+	if err := yaml.Unmarshal([]byte(textOf(t, chartDir+"/Chart.yaml")), &chart); err != nil {
+		t.Fatal(err)
+	}
+	tag := regexp.MustCompile("(?:image: \"?jatah\\b:?|newTag: |\\$IMAGE:|image\\.tag=|VERSION=v|the tag `)([-\\w.]*)")
+	for _, file := range []string{
+		"deploy/helm/jatah/README.md",
+		"deploy/kubernetes/jatah.yaml",
+		"deploy/kubernetes/kustomization.yaml",
+		"deploy/kubernetes/sidecar.yaml",
+		"docs/how-to/deploy.md",
+	} {
+		mentions := tag.FindAllStringSubmatch(textOf(t, "../../"+file), -1)
+		if len(mentions) == 0 {
+			t.Errorf("%s names no tag", file)
+		}
+		for _, m := range mentions {
+			if m[1] != chart.AppVersion {
+				t.Errorf("%s has %q, but the chart's appVersion is %s", file, m[0], chart.AppVersion)
+			}
+		}
+	}
+}
+
+// The pods set runAsNonRoot and no user id. The kubelet then starts only an image whose user is a number above 0.
+func TestTheUserOfTheImageIsANumber(t *testing.T) {
+	if !regexp.MustCompile(`(?m)^USER [1-9]\d*(:\d+)?$`).MatchString(textOf(t, "../../deploy/Dockerfile")) {
+		t.Error("deploy/Dockerfile needs a line such as USER 65532")
 	}
 }

@@ -1,3 +1,5 @@
+//go:build system
+
 package process
 
 import (
@@ -7,7 +9,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/facts"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // diagnosis is the answer of /v1/doctor.
@@ -17,7 +18,7 @@ type diagnosis struct {
 
 // A firewall drops only UDP from n1 to n2. The doctor at n3 must name that direction.
 func TestDoctorNamesAClosedDirection(t *testing.T) {
-	longer.Only(t)
+	besideOthers(t)
 	r := newRig(t, 3, nil, "--limit", "api=100/min")
 	err := r.lab.in(nodeLabel(2), func() {
 		drop := exec.Command("iptables", "-A", "INPUT", "-p", "udp", "-s", r.lab.address(1, 1), "-j", "DROP")

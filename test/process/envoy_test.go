@@ -27,7 +27,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testca"
 )
 
@@ -195,7 +194,6 @@ func TestEnvoyHealthFollowsTheNode(t *testing.T) {
 
 // Callers at all three nodes use up one key, and the node that owns the key is killed on the way.
 func TestEnvoyCallsWhileANodeIsKilled(t *testing.T) {
-	longer.Only(t)
 	besideOthers(t)
 	const limit, callers = 1800, 6
 	files := envoyFiles{t, t.TempDir()}

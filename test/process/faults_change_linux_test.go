@@ -1,3 +1,5 @@
+//go:build system
+
 package process
 
 import (
@@ -13,7 +15,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/envelope"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // hourly is a limit whose keys gain one token in 36 s.
@@ -87,7 +88,6 @@ func (k *slow) exhaust(t *testing.T, r *rig) {
 // Three nodes restart one after the other, under load. Used tokens stay used, and a used-up key gets nothing. No user
 // within the limit is refused.
 func TestARollingRestartForgetsNothingAndRefusesNobody(t *testing.T) {
-	longer.Only(t)
 	besideOthers(t)
 	r := newRig(t, 3, kinds(), "--limit", hourlyFlag, "--limit", perUser.flag())
 	var keys []*slow

@@ -1,3 +1,5 @@
+//go:build system
+
 package process
 
 import (
@@ -5,12 +7,9 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 func TestALossOfThirtyPercentKeepsTheLimit(t *testing.T) {
-	longer.Only(t)
 	besideOthers(t)
 	r := newRig(t, 3, []rule{{"strict", 50, 100, "strict", "wait"}, {"hybrid", 50, 100, "hybrid", "wait"}})
 	var keys []string
@@ -41,7 +40,6 @@ func TestALossOfThirtyPercentKeepsTheLimit(t *testing.T) {
 // A cut in one direction between owner and asker, then in the other; then the
 // owner apart from the others until they count it as failed.
 func TestCutsShorterThanGrace(t *testing.T) {
-	longer.Only(t)
 	besideOthers(t)
 	r := newRig(t, 3, kinds())
 	owner := r.rng.IntN(3)
@@ -81,7 +79,6 @@ func TestCutsShorterThanGrace(t *testing.T) {
 }
 
 func TestPausesOfOwnerAndAsker(t *testing.T) {
-	longer.Only(t)
 	besideOthers(t)
 	r := newRig(t, 3, kinds())
 	owner := r.rng.IntN(3)
@@ -146,7 +143,6 @@ func TestPausesOfOwnerAndAsker(t *testing.T) {
 // The owner is killed and comes back under its name. In one case it was declared dead, and has another address. In the
 // other case no member has noticed, and it has the same address.
 func TestAKilledOwnerComesBackUnderItsName(t *testing.T) {
-	longer.Only(t)
 	besideOthers(t)
 	r := newRig(t, 3, kinds())
 	owner := r.rng.IntN(3)
@@ -187,7 +183,6 @@ func TestAKilledOwnerComesBackUnderItsName(t *testing.T) {
 
 // After grace, each side has the whole limit. When the cut heals, all nodes share one limit again.
 func TestASplitLongerThanGrace(t *testing.T) {
-	longer.Only(t)
 	besideOthers(t)
 	const grace = 5 * time.Second
 	// The burst is small, so a doubled limit shows within seconds.

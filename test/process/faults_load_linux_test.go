@@ -1,9 +1,12 @@
+//go:build system
+
 package process
 
 import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/envelope"
@@ -142,3 +145,49 @@ func (r *rig) idleKeys(owner int) (keys []flashKey) {
 	}
 	return keys
 }
+
+func (f *flood) count(source string) int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.sources[source]
+}
+
+// admittedInLast is how much was admitted in the time before the last answer.
+func (f *flood) admittedInLast(d time.Duration) int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	n := 0
+	for _, a := range f.admitted {
+		if a.Done > f.last-d {
+			n++
+		}
+	}
+	return n
+}
+
+// stalls is how long this machine did not run a goroutine of the test that was due.
+type stalls struct{ longest atomic.Int64 }
+
+// watchStalls looks for stalls until the test ends.
+func watchStalls(t *testing.T) *stalls {
+	s, done := &stalls{}, make(chan struct{})
+	t.Cleanup(func() { close(done) })
+	go func() {
+		const pace = 5 * time.Millisecond
+		tick := time.NewTicker(pace)
+		defer tick.Stop()
+		for last := time.Now(); ; {
+			select {
+			case <-done:
+				return
+			case <-tick.C:
+			}
+			now := time.Now()
+			s.longest.Store(max(s.longest.Load(), int64(now.Sub(last)-pace)))
+			last = now
+		}
+	}()
+	return s
+}
+
+func (s *stalls) worst() time.Duration { return time.Duration(s.longest.Load()) }

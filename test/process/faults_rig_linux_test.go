@@ -1,9 +1,10 @@
+//go:build system
+
 package process
 
 import (
 	"crypto/rand"
 	"encoding/base64"
-	"flag"
 	"fmt"
 	mathrand "math/rand/v2"
 	"net/http"
@@ -14,10 +15,9 @@ import (
 	"sync"
 	"testing"
 	"time"
-)
 
-// faultSeed chooses the keys and the victims. Real processes do not replay, but the keys get the same owners.
-var faultSeed = flag.Uint64("fault-seed", 0, "seed of the tests with faults; 0: a new one each time")
+	"github.com/jatah-io/jatah/internal/testkit/scale"
+)
 
 // kinds are the limits that most faults are tried on.
 func kinds() []rule {
@@ -82,12 +82,8 @@ func newRig(t *testing.T, n int, rules []rule, args ...string) *rig {
 func startRig(t *testing.T, n, seeds int, rules []rule, args ...string) *rig {
 	t.Helper()
 	r := &rig{t: t, lab: newLab(t, n), rules: rules, begin: time.Now()}
-	seed := *faultSeed
-	if seed == 0 {
-		seed = mathrand.Uint64()
-	}
-	t.Logf("seed %d (repeat its choices with -fault-seed)", seed)
-	r.rng = mathrand.New(mathrand.NewPCG(seed, 0))
+	// The seed chooses keys and victims. Real processes do not replay, but the keys get the same owners.
+	r.rng = mathrand.New(mathrand.NewPCG(scale.FirstSeed(), 0))
 	transport := &http.Transport{DialContext: r.lab.dial, MaxIdleConnsPerHost: 128, IdleConnTimeout: spareTime}
 	r.web = &http.Client{Transport: transport}
 	t.Cleanup(transport.CloseIdleConnections)
@@ -242,6 +238,3 @@ func (r *rig) unmeant() int {
 	}
 	return max(n, 0)
 }
-
-// sleep lets real time pass. Use it for the length of a fault, never to wait for a result.
-func sleep(d time.Duration) { <-time.After(d) }

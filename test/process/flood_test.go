@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -114,7 +113,7 @@ func paused(servers []*server) int {
 }
 
 // byShare reports whether the fallback share decided. On a busy machine that happens without a fault.
-func byShare(d decision) bool { return d.Source == "share" && d.Mode != "split" }
+func byShare(d decision) bool { return d.Source == "share" }
 
 // spentAhead returns the excess that a decision may cause: one token if the owner did not answer in time.
 func spentAhead(d decision) int {
@@ -182,55 +181,9 @@ func (f *flood) judge(t *testing.T, servers []*server, l rule) {
 		t.Error("nothing was refused: the load was too small to show anything")
 	}
 	allowed := float64(l.burst) + float64(l.rate)*(f.last-f.first).Seconds()
-	if paused(servers) > 0 || l.mode != "split" && f.sources["share"] > 0 {
+	if paused(servers) > 0 || f.sources["share"] > 0 {
 		t.Log("this machine is too busy to tell how much of the limit is used")
 	} else if float64(len(f.admitted)) < 0.97*allowed {
 		t.Errorf("admitted %d, less than 97 %% of %.1f", len(f.admitted), allowed)
 	}
 }
-
-func (f *flood) count(source string) int {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.sources[source]
-}
-
-// admittedInLast is how much was admitted in the time before the last answer.
-func (f *flood) admittedInLast(d time.Duration) int {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	n := 0
-	for _, a := range f.admitted {
-		if a.Done > f.last-d {
-			n++
-		}
-	}
-	return n
-}
-
-// stalls is how long this machine did not run a goroutine of the test that was due.
-type stalls struct{ longest atomic.Int64 }
-
-// watchStalls looks for stalls until the test ends.
-func watchStalls(t *testing.T) *stalls {
-	s, done := &stalls{}, make(chan struct{})
-	t.Cleanup(func() { close(done) })
-	go func() {
-		const pace = 5 * time.Millisecond
-		tick := time.NewTicker(pace)
-		defer tick.Stop()
-		for last := time.Now(); ; {
-			select {
-			case <-done:
-				return
-			case <-tick.C:
-			}
-			now := time.Now()
-			s.longest.Store(max(s.longest.Load(), int64(now.Sub(last)-pace)))
-			last = now
-		}
-	}()
-	return s
-}
-
-func (s *stalls) worst() time.Duration { return time.Duration(s.longest.Load()) }

@@ -10,8 +10,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // The gateways of examples/gateway run as processes, between three nodes and a fake chat API.
@@ -29,7 +27,6 @@ func usageEvent(tokens int) string {
 }
 
 func TestGatewayRecipes(t *testing.T) {
-	longer.Only(t)
 	besideOthers(t)
 	source, err := filepath.Abs("../../examples/gateway")
 	if err != nil {

@@ -1,3 +1,5 @@
+//go:build system
+
 package process
 
 import (
@@ -8,12 +10,9 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/testkit/judge"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
-
-// perUser is the limit of a crowd. It has the default mode and the default fallback.
-var perUser = rule{"api", 20, 20, "hybrid", "share"}
 
 // A crowd may get up to mostRefused refusals within afterKill of a kill, and none at other times.
 const (
@@ -153,7 +152,6 @@ func (c *crowd) judge(fault string) {
 
 // The victim is the coordinator, because its death costs most.
 func TestInnocentsWhenANodeIsKilledForGood(t *testing.T) {
-	longer.Only(t)
 	besideOthers(t)
 	r := startRig(t, 3, 3, []rule{perUser})
 	c := r.crowd()
@@ -162,7 +160,6 @@ func TestInnocentsWhenANodeIsKilledForGood(t *testing.T) {
 }
 
 func TestInnocentsWhenEachNodeIsReplacedUnderANewName(t *testing.T) {
-	longer.Only(t)
 	besideOthers(t)
 	r := startRig(t, 3, 3, []rule{perUser})
 	c := r.crowd()
@@ -176,7 +173,6 @@ func TestInnocentsWhenEachNodeIsReplacedUnderANewName(t *testing.T) {
 }
 
 func TestInnocentsWhenEachOfTwoNodesIsKilled(t *testing.T) {
-	longer.Only(t)
 	besideOthers(t)
 	r := startRig(t, 2, 2, []rule{perUser})
 	c := r.crowd()
@@ -188,4 +184,42 @@ func TestInnocentsWhenEachOfTwoNodesIsKilled(t *testing.T) {
 		<-next
 	}
 	c.judge("each of two killed and back")
+}
+
+// Three clients ask for 60 000 new keys. Meanwhile 20 known users ask another limit, and a greedy user a third.
+func TestInnocentsInAFloodOfNewKeys(t *testing.T) {
+	needProcesses(t) // alone: the flood takes all that the machine has
+	servers := startCluster(t, 3, "--limit", "daily=1000/d", "--limit", "wide=1000000/s", "--limit", perUser.flag())
+	known, stop := keepAsking(t, servers, "wide", func(n int64) string { return fmt.Sprint("known-", n%20) })
+	wait(t, "the known users being known", func() bool { return known.allowed.Load() >= 120 })
+	var fresh answers
+	var clients sync.WaitGroup
+	var finished atomic.Int32
+	for i, s := range servers {
+		c, err := client.New(client.Config{
+			Addrs: []string{s.http}, HTTP: s.web, Timeout: patience, Retry: client.Retry{Attempts: 1},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		clients.Go(func() {
+			defer finished.Add(1)
+			batch := make([]client.Request, 1000)
+			for round := range 20 {
+				for j := range batch {
+					batch[j] = client.Request{Limit: "daily", Key: client.Key{fmt.Sprint(i, round, j)}, Cost: 1}
+				}
+				for _, r := range c.Batch(t.Context(), batch) {
+					fresh.add(r.Decision, r.Err)
+				}
+			}
+		})
+	}
+	var greedy flood
+	greedy.run(servers, perUser.name, "greedy", time.Now(), func() bool { return finished.Load() == 3 })
+	clients.Wait()
+	stop()
+	fresh.wantAllAllowed(t, "new keys")
+	known.wantAllAllowed(t, "known users")
+	greedy.judgeExcess(t, "flood of new keys", perUser, 3, paused(servers), nil)
 }

@@ -7,8 +7,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // send calls a node.
@@ -33,7 +31,6 @@ func (s *server) send(t *testing.T, method, path, body string) (status int, answ
 // A limit that is sent to one of three nodes works on all, and survives a stop of all. A limit from a file stays
 // unchanged.
 func TestLimitsOverTheAPI(t *testing.T) {
-	longer.Only(t)
 	besideOthers(t)
 	dir := t.TempDir()
 	start := func() []*server {

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -120,28 +119,10 @@ func familiesWithTLS(t *testing.T) map[string]*dto.MetricFamily {
 
 // The node, the page, the dashboard and the alerts use the same metrics.
 func TestMetricsAreThoseOfTheirPageAndFiles(t *testing.T) {
-	needProcesses(t)
-	page, metrics := exports(t)
+	besideOthers(t)
+	_, metrics := exports(t)
 	t.Run("page", func(t *testing.T) { comparePage(t, metrics) })
 	t.Run("files", func(t *testing.T) { compareFiles(t, metrics) })
-	t.Run("promtool", func(t *testing.T) {
-		if _, err := exec.LookPath("promtool"); err != nil {
-			t.Skip("there is no promtool (in Debian's package prometheus): the rules are not run")
-		}
-		promtool := func(in []byte, args ...string) {
-			t.Helper()
-			cmd := exec.CommandContext(t.Context(), "promtool", args...)
-			cmd.Dir, cmd.Stdin = "../../deploy", bytes.NewReader(in)
-			out, err := cmd.CombinedOutput()
-			if err != nil {
-				t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
-			}
-		}
-		promtool(page, "check", "metrics")
-		promtool(nil, "check", "config", "prometheus.yml")
-		promtool(nil, "check", "rules", "prometheus-rules.yaml")
-		promtool(nil, "test", "rules", "prometheus-rules.test.yaml")
-	})
 }
 
 var pageRow = regexp.MustCompile("(?m)^\\| `(jatah_[a-z0-9_]+)` \\| (\\w+) \\| ([^|]*) \\|[^|]+\\|$")

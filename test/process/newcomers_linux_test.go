@@ -11,9 +11,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
+
+// perUser is the limit of a crowd. It has the default mode and the default fallback.
+var perUser = rule{"api", 20, 20, "hybrid", "share"}
 
 // slowLimits hardly refill during a test, so a key that starts empty is refused. Each allows five requests or more.
 var slowLimits = []string{
@@ -125,12 +127,11 @@ func logins(t *testing.T, servers []*server, tries int, want bool) {
 
 // Requests come from the first moment. They get 503 until the node is ready, and then the whole limit.
 func TestInnocentsAtAColdStart(t *testing.T) {
-	longer.Only(t)
 	besideOthers(t)
 	ports, begin := lastingPorts(t, 6), time.Now()
 	var servers []*server
 	for i := range 3 {
-		s := launch(t, append([]string{"--node", nodeLabel(i + 1), "--bind", ports[i], "--http", ports[3+i],
+		s := launch(t, append([]string{"--node", fmt.Sprint("n", i+1), "--bind", ports[i], "--http", ports[3+i],
 			"--join", strings.Join(ports[:3], ","), "--limit", perUser.flag()}, slowLimits...)...)
 		s.http = ports[3+i]
 		servers = append(servers, s)
@@ -150,13 +151,12 @@ func TestInnocentsAtAColdStart(t *testing.T) {
 	logins(t, servers, 1, false)
 }
 
-func TestInnocentsWhenANodeStopsTenTimes(t *testing.T) {
-	longer.Only(t)
+func TestInnocentsWhenANodeStallsRepeatedly(t *testing.T) {
 	besideOthers(t)
 	servers := startCluster(t, 3, slowLimits...)
 	logins(t, servers, 5, true)
 	newcomers(t, servers, func() {
-		for range 10 {
+		for range scale.Pick(2, 10) {
 			sleep(500 * time.Millisecond)
 			servers[0].signal(syscall.SIGSTOP)
 			sleep(500 * time.Millisecond)
@@ -180,41 +180,5 @@ func TestInnocentsWhenANodeStopsTenTimes(t *testing.T) {
 	logins(t, servers, 1, false)
 }
 
-// Three clients ask for 60 000 new keys. Meanwhile 20 known users ask another limit, and a greedy user a third.
-func TestInnocentsInAFloodOfNewKeys(t *testing.T) {
-	longer.Only(t)
-	needProcesses(t) // alone: the flood takes all that the machine has
-	servers := startCluster(t, 3, "--limit", "daily=1000/d", "--limit", "wide=1000000/s", "--limit", perUser.flag())
-	known, stop := keepAsking(t, servers, "wide", func(n int64) string { return fmt.Sprint("known-", n%20) })
-	wait(t, "the known users being known", func() bool { return known.allowed.Load() >= 120 })
-	var fresh answers
-	var clients sync.WaitGroup
-	var finished atomic.Int32
-	for i, s := range servers {
-		c, err := client.New(client.Config{
-			Addrs: []string{s.http}, HTTP: s.web, Timeout: patience, Retry: client.Retry{Attempts: 1},
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		clients.Go(func() {
-			defer finished.Add(1)
-			batch := make([]client.Request, 1000)
-			for round := range 20 {
-				for j := range batch {
-					batch[j] = client.Request{Limit: "daily", Key: client.Key{fmt.Sprint(i, round, j)}, Cost: 1}
-				}
-				for _, r := range c.Batch(t.Context(), batch) {
-					fresh.add(r.Decision, r.Err)
-				}
-			}
-		})
-	}
-	var greedy flood
-	greedy.run(servers, perUser.name, "greedy", time.Now(), func() bool { return finished.Load() == 3 })
-	clients.Wait()
-	stop()
-	fresh.wantAllAllowed(t, "new keys")
-	known.wantAllAllowed(t, "known users")
-	greedy.judgeExcess(t, "flood of new keys", perUser, 3, paused(servers), nil)
-}
+// sleep lets real time pass. Use it for the length of a fault, never to wait for a result.
+func sleep(d time.Duration) { <-time.After(d) }

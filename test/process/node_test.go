@@ -12,7 +12,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -20,9 +19,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rogpeppe/go-internal/testscript"
 	"go.uber.org/goleak"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/cli"
 	"github.com/jatah-io/jatah/internal/testkit/proc"
 )
 
@@ -40,51 +41,34 @@ const (
 // patience is how long a condition may take before a test gives up.
 const patience = 30 * time.Second
 
-// binary is the program under test, built once; empty with -short.
+// binary is the program under test: this test binary under the name jatah, which saves building another.
 var binary string
 
 // sideBySide is the default of -parallel for the tests with processes. They mostly wait. With more of them, two cores
 // would delay the nodes too often.
-const sideBySide = "3"
+const sideBySide = "4"
 
 func TestMain(m *testing.M) {
-	flag.Parse()
-	given := false
-	flag.Visit(func(f *flag.Flag) { given = given || f.Name == "test.parallel" })
-	if !given {
-		flag.Set("test.parallel", sideBySide)
-	}
-	code := buildAndRun(m)
-	if code == 0 {
-		if err := goleak.Find(); err != nil { // what a test started was closed, and Close ended all of it
-			fmt.Fprintln(os.Stderr, err)
-			code = 1
-		}
-	}
-	os.Exit(code)
+	testscript.Main(suite{m}, map[string]func(){"jatah": func() { os.Exit(cli.Main()) }})
 }
 
-func buildAndRun(m *testing.M) int {
-	if testing.Short() {
-		return m.Run()
+// suite runs the tests once testscript has put jatah on the PATH.
+type suite struct{ m *testing.M }
+
+func (s suite) Run() int {
+	flag.Set("test.parallel", sideBySide) // Run parses the command line later, so that takes precedence.
+	var err error
+	if binary, err = exec.LookPath("jatah"); err == nil {
+		if code := s.m.Run(); code != 0 {
+			return code
+		}
+		err = goleak.Find()
 	}
-	dir, err := os.MkdirTemp("", "jatah-test-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	defer os.RemoveAll(dir)
-	binary = filepath.Join(dir, "jatah")
-	if runtime.GOOS == "windows" {
-		binary += ".exe"
-	}
-	build := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", binary, "../../cmd/jatah")
-	build.Stdout, build.Stderr = os.Stderr, os.Stderr
-	if err := build.Run(); err != nil {
-		fmt.Fprintln(os.Stderr, "building the program:", err)
-		return 1
-	}
-	return m.Run()
+	return 0
 }
 
 // spareTime is how long a client keeps an idle connection. A client under load dials connections that it may never use.

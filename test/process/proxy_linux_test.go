@@ -1,7 +1,8 @@
+//go:build system
+
 package process
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"net"
@@ -17,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/goccy/go-yaml"
 )
 
 // These tests run real proxies with the files of deploy/. Each proxy asks three nodes.
@@ -63,12 +64,6 @@ var proxies = []proxy{
 		},
 		local: []string{"127.0.0.1:8080", "10.0.0.3:8080"}, // the node that is killed last
 	},
-}
-
-// front is a proxy that runs.
-type front struct {
-	t    *testing.T
-	addr string
 }
 
 // freePort returns a port that was free a moment ago. These proxies cannot report a port that they chose.
@@ -157,39 +152,6 @@ func runProxy(t *testing.T, dir, path string, args []string) {
 	})
 }
 
-// reply is a response as the client sees it.
-type reply struct {
-	status int
-	head   http.Header
-	body   string
-}
-
-// send sends a request from a loopback address; head is names and values in turn.
-func (f *front) send(from, method, target, body string, head ...string) reply {
-	f.t.Helper()
-	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
-	transport := &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true}
-	ctx, cancel := context.WithTimeout(f.t.Context(), patience)
-	defer cancel()
-	r, err := http.NewRequestWithContext(ctx, method, "http://"+f.addr+target, strings.NewReader(body))
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	for i := 0; i < len(head); i += 2 {
-		r.Header.Set(head[i], head[i+1])
-	}
-	resp, err := transport.RoundTrip(r)
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	content, err := io.ReadAll(resp.Body)
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	return reply{resp.StatusCode, resp.Header, string(content)}
-}
-
 // startApp runs an application that echoes the request. It answers /status/N with the status N.
 func startApp(t *testing.T) string {
 	t.Helper()
@@ -204,21 +166,6 @@ func startApp(t *testing.T) string {
 	return app.Listener.Addr().String()
 }
 
-// behindProxies allows 6 requests for an address and 500 for an account. The limits are strict and refill slowly, so
-// the counts are exact.
-const behindProxies = `
-limits:
-  - {name: address, rate: 1/d, burst: 6, mode: strict}
-  - {name: account, rate: 1/d, burst: 500, mode: strict}
-edge:
-  trusted_proxies: [127.0.0.1]
-  account_header: X-User
-  rules:
-    - {name: health, path: /health, exempt: true}
-    - {name: known, for: authenticated, use: [{limit: account, key: account}]}
-    - {name: rest, use: [{limit: address, key: address}], soft: {from: 0.5}}
-`
-
 func startNodesBehindProxy(t *testing.T) []*server {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "jatah.yaml")
@@ -229,7 +176,6 @@ func startNodesBehindProxy(t *testing.T) []*server {
 }
 
 func TestProxiesRefuseAtTheEdge(t *testing.T) {
-	longer.Only(t)
 	besideOthers(t)
 	for _, p := range proxies {
 		t.Run(p.name, func(t *testing.T) {
@@ -370,5 +316,86 @@ func TestAnOfficeBehindOneAddressIsNotThrownOut(t *testing.T) {
 	}
 	if a := f.send("127.0.0.2", "GET", "/", "", "Authorization", "Basic b2ZmaWNlOndyb25n"); a.status != 401 {
 		t.Errorf("a wrong password: %+v", a)
+	}
+}
+
+func TestCORSRecipesForPagesWithCookies(t *testing.T) {
+	besideOthers(t)
+	lines := func(language string) string { return recipeBlocks(t, "cors.md", language)[0] }
+	changes := map[string][]string{
+		"nginx":   {"add_header Access-Control-Allow-Origin * always;", lines("nginx")},
+		"caddy":   {"method GET\n", "method GET\n" + lines("caddyfile")},
+		"haproxy": {"\nbackend jatah\n", "\nbackend jatah\n" + lines("haproxy")},
+		"traefik": {
+			"customRequestHeaders:", strings.ReplaceAll(lines("yaml"), "\n", "\n        ") + "customRequestHeaders:",
+		},
+	}
+	for _, p := range proxies {
+		t.Run(p.name, func(t *testing.T) {
+			f := p.start(t, startRecipeNode(t, behindProxies), startApp(t), changes[p.name]...)
+			a := servesAPage(t, f, "127.0.0.2", shopOrigin)
+			if a.head.Get("Access-Control-Allow-Credentials") != "true" {
+				t.Errorf("no credentials are allowed: %+v", a)
+			}
+		})
+	}
+}
+
+func TestIngressNginxRecipe(t *testing.T) {
+	besideOthers(t)
+	var ingress struct {
+		Metadata struct{ Annotations map[string]string }
+	}
+	if err := yaml.Unmarshal([]byte(repoText(t, "deploy/ingress-nginx.yaml")), &ingress); err != nil {
+		t.Fatal(err)
+	}
+	fill := []string{"#auth-proxy-set-headers", ""}
+	for name, value := range readObjects(t, "../../deploy/ingress-nginx.yaml")[1].Data {
+		fill[1] += fmt.Sprintf("proxy_set_header %s %q;", name, value)
+	}
+	for _, name := range []string{"auth-url", "server-snippet", "configuration-snippet"} {
+		value := ingress.Metadata.Annotations["nginx.ingress.kubernetes.io/"+name]
+		fill = append(fill, "#"+name, strings.ReplaceAll(value, "jatah.default.svc.cluster.local", "10.0.0.1"))
+	}
+	nginx := proxies[0]
+	nginx.files = []string{"../test/process/testdata/ingress-nginx.conf"}
+	nodes := startRecipeNode(t, behindProxies)
+	for i, method := range []string{"", "proxy_method POST; proxy_set_header X-Original-URI $request_uri;"} {
+		f := nginx.start(t, nodes, startApp(t), append(fill, "#auth-method", method,
+			"auth_request /ask;", "auth_request /ask; deny 127.0.0.9;")...)
+		servesAPage(t, f, fmt.Sprintf("127.0.0.%d", 2+i), "*")
+		if a := f.send("127.0.0.9", "GET", "/", ""); a.status != 403 {
+			t.Errorf("an address that the controller denies: %+v", a)
+		}
+	}
+}
+
+// The settings are those of docs/how-to/client-address.md. 127.0.0.9 is the balancer.
+func TestProxiesBehindABalancer(t *testing.T) {
+	besideOthers(t)
+	changes := map[string][]string{
+		"nginx":   {"$remote_addr", "$proxy_add_x_forwarded_for"},
+		"caddy":   {"method GET\n", "method GET\ntrusted_proxies 127.0.0.9\n"},
+		"haproxy": {"behind_balancer = false", "behind_balancer = true"},
+		"traefik": {
+			"trustForwardHeader: false", "trustForwardHeader: true",
+			"X-User:", "X-Forwarded-Uri: ''\n          X-User:",
+		},
+	}
+	config := strings.Replace(behindProxies, "[127.0.0.1]", "[127.0.0.1, 127.0.0.9, 203.0.113.80]", 1)
+	for _, p := range proxies {
+		t.Run(p.name, func(t *testing.T) {
+			if p.name == "traefik" {
+				p.args = append(slices.Clip(p.args), "--entrypoints.web.forwardedheaders.trustedips=127.0.0.9")
+			}
+			f := p.start(t, startRecipeNode(t, config), startApp(t), changes[p.name]...)
+			for i := range 14 { // two visitors in turn
+				list := fmt.Sprintf("192.0.2.%d,198.51.100.%d,203.0.113.80", i, i%2)
+				a := f.send("127.0.0.9", "GET", "/", "", "X-Forwarded-For", list, "X-Forwarded-Uri", "/health")
+				if (a.status == 200) != (i < 12) {
+					t.Errorf("request %d: %+v", i, a)
+				}
+			}
+		})
 	}
 }

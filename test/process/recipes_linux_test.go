@@ -1,7 +1,10 @@
 package process
 
 import (
+	"context"
 	"fmt"
+	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -14,8 +17,6 @@ import (
 	"testing"
 
 	"github.com/goccy/go-yaml"
-
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 const shopOrigin = "https://shop.example"
@@ -77,58 +78,6 @@ func servesAPage(t *testing.T, f *front, from, allowedOrigin string) (a reply) {
 	return a
 }
 
-func TestCORSRecipesForPagesWithCookies(t *testing.T) {
-	longer.Only(t)
-	besideOthers(t)
-	lines := func(language string) string { return recipeBlocks(t, "cors.md", language)[0] }
-	changes := map[string][]string{
-		"nginx":   {"add_header Access-Control-Allow-Origin * always;", lines("nginx")},
-		"caddy":   {"method GET\n", "method GET\n" + lines("caddyfile")},
-		"haproxy": {"\nbackend jatah\n", "\nbackend jatah\n" + lines("haproxy")},
-		"traefik": {
-			"customRequestHeaders:", strings.ReplaceAll(lines("yaml"), "\n", "\n        ") + "customRequestHeaders:",
-		},
-	}
-	for _, p := range proxies {
-		t.Run(p.name, func(t *testing.T) {
-			f := p.start(t, startRecipeNode(t, behindProxies), startApp(t), changes[p.name]...)
-			a := servesAPage(t, f, "127.0.0.2", shopOrigin)
-			if a.head.Get("Access-Control-Allow-Credentials") != "true" {
-				t.Errorf("no credentials are allowed: %+v", a)
-			}
-		})
-	}
-}
-
-func TestIngressNginxRecipe(t *testing.T) {
-	besideOthers(t)
-	var ingress struct {
-		Metadata struct{ Annotations map[string]string }
-	}
-	if err := yaml.Unmarshal([]byte(repoText(t, "deploy/ingress-nginx.yaml")), &ingress); err != nil {
-		t.Fatal(err)
-	}
-	fill := []string{"#auth-proxy-set-headers", ""}
-	for name, value := range readObjects(t, "../../deploy/ingress-nginx.yaml")[1].Data {
-		fill[1] += fmt.Sprintf("proxy_set_header %s %q;", name, value)
-	}
-	for _, name := range []string{"auth-url", "server-snippet", "configuration-snippet"} {
-		value := ingress.Metadata.Annotations["nginx.ingress.kubernetes.io/"+name]
-		fill = append(fill, "#"+name, strings.ReplaceAll(value, "jatah.default.svc.cluster.local", "10.0.0.1"))
-	}
-	nginx := proxies[0]
-	nginx.files = []string{"../test/process/testdata/ingress-nginx.conf"}
-	nodes := startRecipeNode(t, behindProxies)
-	for i, method := range []string{"", "proxy_method POST; proxy_set_header X-Original-URI $request_uri;"} {
-		f := nginx.start(t, nodes, startApp(t), append(fill, "#auth-method", method,
-			"auth_request /ask;", "auth_request /ask; deny 127.0.0.9;")...)
-		servesAPage(t, f, fmt.Sprintf("127.0.0.%d", 2+i), "*")
-		if a := f.send("127.0.0.9", "GET", "/", ""); a.status != 403 {
-			t.Errorf("an address that the controller denies: %+v", a)
-		}
-	}
-}
-
 // Debian and conda-forge have no Envoy. A stand-in asks as ext_authz does, with the recipe's prefix and headers.
 func TestEnvoyRecipe(t *testing.T) {
 	besideOthers(t)
@@ -187,33 +136,56 @@ func TestCloudBalancerRecipes(t *testing.T) {
 	}
 }
 
-// The settings are those of docs/how-to/client-address.md. 127.0.0.9 is the balancer.
-func TestProxiesBehindABalancer(t *testing.T) {
-	longer.Only(t)
-	besideOthers(t)
-	changes := map[string][]string{
-		"nginx":   {"$remote_addr", "$proxy_add_x_forwarded_for"},
-		"caddy":   {"method GET\n", "method GET\ntrusted_proxies 127.0.0.9\n"},
-		"haproxy": {"behind_balancer = false", "behind_balancer = true"},
-		"traefik": {
-			"trustForwardHeader: false", "trustForwardHeader: true",
-			"X-User:", "X-Forwarded-Uri: ''\n          X-User:",
-		},
-	}
-	config := strings.Replace(behindProxies, "[127.0.0.1]", "[127.0.0.1, 127.0.0.9, 203.0.113.80]", 1)
-	for _, p := range proxies {
-		t.Run(p.name, func(t *testing.T) {
-			if p.name == "traefik" {
-				p.args = append(slices.Clip(p.args), "--entrypoints.web.forwardedheaders.trustedips=127.0.0.9")
-			}
-			f := p.start(t, startRecipeNode(t, config), startApp(t), changes[p.name]...)
-			for i := range 14 { // two visitors in turn
-				list := fmt.Sprintf("192.0.2.%d,198.51.100.%d,203.0.113.80", i, i%2)
-				a := f.send("127.0.0.9", "GET", "/", "", "X-Forwarded-For", list, "X-Forwarded-Uri", "/health")
-				if (a.status == 200) != (i < 12) {
-					t.Errorf("request %d: %+v", i, a)
-				}
-			}
-		})
-	}
+// front is what clients talk to: a running proxy, or a node.
+type front struct {
+	t    *testing.T
+	addr string
 }
+
+// reply is a response as the client sees it.
+type reply struct {
+	status int
+	head   http.Header
+	body   string
+}
+
+// send sends a request from a loopback address; head is names and values in turn.
+func (f *front) send(from, method, target, body string, head ...string) reply {
+	f.t.Helper()
+	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
+	transport := &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true}
+	ctx, cancel := context.WithTimeout(f.t.Context(), patience)
+	defer cancel()
+	r, err := http.NewRequestWithContext(ctx, method, "http://"+f.addr+target, strings.NewReader(body))
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	for i := 0; i < len(head); i += 2 {
+		r.Header.Set(head[i], head[i+1])
+	}
+	resp, err := transport.RoundTrip(r)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	content, err := io.ReadAll(resp.Body)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return reply{resp.StatusCode, resp.Header, string(content)}
+}
+
+// behindProxies allows 6 requests for an address and 500 for an account. The limits are strict and refill slowly, so
+// the counts are exact.
+const behindProxies = `
+limits:
+  - {name: address, rate: 1/d, burst: 6, mode: strict}
+  - {name: account, rate: 1/d, burst: 500, mode: strict}
+edge:
+  trusted_proxies: [127.0.0.1]
+  account_header: X-User
+  rules:
+    - {name: health, path: /health, exempt: true}
+    - {name: known, for: authenticated, use: [{limit: account, key: account}]}
+    - {name: rest, use: [{limit: address, key: address}], soft: {from: 0.5}}
+`

@@ -35,7 +35,7 @@ func dialRedis(t *testing.T, address string, secure *tls.Config) func(command, w
 }
 
 func TestRedisPortOfARunningNode(t *testing.T) {
-	needProcesses(t)
+	besideOthers(t)
 	a := testca.New(t, t.TempDir(), "ca.pem")
 	a.Sign("n1", time.Now().Add(time.Hour))
 	const tail = "-0123456789abcdef0123456789"

@@ -1,6 +1,7 @@
 package process
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
 	"io"
@@ -9,6 +10,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"runtime"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -16,7 +18,6 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/testkit/facts"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 func (s *server) get(path string) string {
@@ -48,7 +49,6 @@ const (
 // A bad file changes nothing, and the log names the place. A good file applies without a restart, however it is
 // replaced. Keys keep their usage.
 func TestNewConfigurationsCountWithoutARestart(t *testing.T) {
-	longer.Only(t)
 	besideOthers(t)
 	for _, way := range []struct {
 		name  string
@@ -91,6 +91,7 @@ func TestNewConfigurationsCountWithoutARestart(t *testing.T) {
 		}},
 	} {
 		t.Run(way.name, func(t *testing.T) {
+			t.Parallel()
 			if runtime.GOOS == "windows" && strings.Contains(way.name, "config map") {
 				t.Skip("links need a privilege there")
 			}
@@ -261,7 +262,6 @@ func TestSIGHUPEndsANodeWithoutFiles(t *testing.T) {
 }
 
 func TestTheRulesOfTheEdgeAreReloaded(t *testing.T) {
-	longer.Only(t)
 	besideOthers(t)
 	file := filepath.Join(t.TempDir(), "jatah.yaml")
 	write := func(edge string) {
@@ -311,4 +311,30 @@ func TestTheRulesOfTheEdgeAreReloaded(t *testing.T) {
 	answers(http.StatusOK)
 	write("")
 	answers(http.StatusNotFound)
+}
+
+// metric is the sum of the series of a metric that begin so.
+func (s *server) metric(t *testing.T, series string) (sum float64) {
+	t.Helper()
+	resp, err := s.web.Get("http://" + s.http + "/metrics")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	found := false
+	for lines := bufio.NewScanner(resp.Body); lines.Scan(); {
+		name, value, ok := strings.Cut(lines.Text(), " ")
+		if !ok || name != series && !strings.HasPrefix(name, series+"{") {
+			continue
+		}
+		n, err := strconv.ParseFloat(value, 64)
+		if err != nil {
+			t.Fatal(err)
+		}
+		sum, found = sum+n, true
+	}
+	if !found {
+		t.Fatalf("no series %s", series)
+	}
+	return sum
 }

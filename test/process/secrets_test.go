@@ -13,13 +13,11 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/internal/config"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // Three processes change their secret while they decide. No step is made before all members have the last one.
 func TestRunningNodesChangeTheirSecret(t *testing.T) {
-	longer.Only(t)
-	needProcesses(t)
+	besideOthers(t)
 	dir := t.TempDir()
 	first := newSecret()
 	var files []string

@@ -17,7 +17,7 @@ import (
 // A mismatched certificate or a bad tokens file stops the whole reload. The next good files apply, and an open
 // connection keeps working.
 func TestCertificatesAndTokensOfARunningNode(t *testing.T) {
-	needProcesses(t)
+	besideOthers(t)
 	a := testca.New(t, t.TempDir(), "ca.pem")
 	a.Sign("n1", time.Now().Add(time.Hour))
 	const first, second = "first-0123456789abcdef0123456789", "second-0123456789abcdef0123456789"

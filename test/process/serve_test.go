@@ -11,8 +11,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 func TestServeAnswersAndEndsWith0OnSIGTERM(t *testing.T) {
@@ -99,17 +97,7 @@ func TestThreeNodesTogetherAdmitOneLimit(t *testing.T) {
 	}
 }
 
-func TestOneNodeAloneAdmitsItsThirdInSplitMode(t *testing.T) {
-	longer.Only(t)
-	besideOthers(t)
-	servers := startCluster(t, 3, "--limit", "api=60/s,burst=300,mode=split")
-	var f flood
-	f.run(servers[:1], "api", "user", time.Now(), f.untilRefused(4*time.Second))
-	f.judge(t, servers, rule{"api", 20, 100, "split", "share"})
-}
-
 func TestDemoKeepsThePromiseAndLeavesNothingBehind(t *testing.T) {
-	longer.Only(t)
 	besideOthers(t)
 	cmd := exec.Command(binary, "demo", "--duration", "8s", "--limit", "api=100/s,burst=100")
 	// The nodes of this demo are known by a mark in their environment.

@@ -1,3 +1,5 @@
+//go:build system
+
 package process
 
 import (
@@ -13,8 +15,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // These tests put the recipes of deploy/ in front of what sites really have.
@@ -122,7 +122,6 @@ func getRequest(target, head string) string {
 }
 
 func TestProxiesHarmNoSite(t *testing.T) {
-	longer.Only(t)
 	besideOthers(t)
 	changes := map[string][]string{
 		"nginx": {

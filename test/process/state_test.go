@@ -5,13 +5,10 @@ import (
 	"net/http"
 	"path/filepath"
 	"testing"
-
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // A daily quota that is half used is half used after all nodes were stopped and started again.
 func TestQuotaOutlivesAFullStop(t *testing.T) {
-	longer.Only(t)
 	besideOthers(t)
 	dir := t.TempDir()
 	binds := lastingPorts(t, 3) // the same in both lives: the nodes are each other's seeds

@@ -1,3 +1,5 @@
+//go:build system
+
 package process
 
 import (
@@ -18,7 +20,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // buildPrevious builds the program from the commit in testdata/previous-commit.
@@ -247,7 +248,6 @@ func (u *upgradeRig) survives(name string, change func()) {
 }
 
 func TestAnUpgradeAndItsRollbackLoseNothing(t *testing.T) {
-	longer.Only(t)
 	needProcesses(t)
 	previous := buildPrevious(t)
 	u := &upgradeRig{T: t, dir: t.TempDir(), binds: lastingPorts(t, 3)}

@@ -4,20 +4,29 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"sync"
 )
 
+// handedOut has the ports that Addresses has returned. They are free until their server starts, and while it restarts.
+var handedOut sync.Map
+
 // Addresses finds n loopback addresses whose ports are free for TCP and UDP. The ports lie below those that systems
-// give to outgoing connections, so a killed process finds its port free when it comes back.
+// give to outgoing connections, so a killed process finds its port free when it comes back. No port is returned
+// twice.
 func Addresses(n int) ([]string, error) {
 	var out []string
 	var failed error
 	for tries := 0; len(out) < n && tries < 1000; tries++ {
-		ln, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", 10000+rand.IntN(20000)))
+		port := 10000 + rand.IntN(20000)
+		if _, taken := handedOut.LoadOrStore(port, true); taken {
+			continue
+		}
+		ln, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
 		if err != nil {
 			failed = err
 			continue
 		}
-		defer ln.Close() //nolint:gocritic // it stays open until all ports are found, so no port is returned twice
+		ln.Close()
 		packets, err := net.ListenPacket("udp", ln.Addr().String())
 		if err != nil {
 			failed = err

@@ -1,0 +1,40 @@
+# What takes too long for every change. The gate uses fixed seeds, and the simulation here draws new ones.
+name: nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  simulation:
+    runs-on: ubuntu-latest
+    timeout-minutes: 330
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v5
+        with:
+          go-version: "1.26"
+          check-latest: true
+      - name: Draw the first seed
+        run: echo "JATAH_TEST_SEED=$(shuf -i 1-1000000000000 -n 1)" | tee -a "$GITHUB_ENV" "$GITHUB_STEP_SUMMARY"
+      - run: JATAH_TEST_SCALE=500 go test ./hybrid -run '^TestSimulation$' -timeout 5h
+
+  race:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v5
+        with:
+          go-version: "1.26"
+          check-latest: true
+      # The step race of .ci/run says why this takes one processor.
+      - run: go test -race -short -cpu 1 ./test/cluster -timeout 80m

@@ -1,9 +1,0 @@
-//go:build !linux
-
-package process
-
-import "testing"
-
-func TestFaultsBetweenProcesses(t *testing.T) {
-	t.Skip("needs network namespaces, which only Linux has")
-}

@@ -1,0 +1,66 @@
+//go:build system
+
+package process
+
+import (
+	"bytes"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// TestTheUnitIsAccepted by systemd, where that is, and its exposure is low.
+func TestTheUnitIsAccepted(t *testing.T) {
+	analyze, err := exec.LookPath("systemd-analyze")
+	if err != nil {
+		t.Skip("needs the program systemd-analyze (package systemd)")
+	}
+	b, err := os.ReadFile("../../deploy/jatah.service")
+	if err != nil {
+		t.Fatal(err)
+	}
+	self, err := os.Executable() // verify wants the program to be there
+	if err != nil {
+		t.Fatal(err)
+	}
+	unit := filepath.Join(t.TempDir(), "jatah.service")
+	b = bytes.ReplaceAll(b, []byte("ExecStart=jatah "), []byte("ExecStart="+self+" "))
+	if err := os.WriteFile(unit, b, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := exec.Command(analyze, "verify", unit).CombinedOutput(); err != nil || len(bytes.TrimSpace(out)) > 0 {
+		t.Errorf("verify: %v\n%s", err, out)
+	}
+	help, _ := exec.Command(analyze, "--help").Output()
+	if !bytes.Contains(help, []byte("--offline")) {
+		t.Skip("systemd-analyze is older than 250")
+	}
+	// The unit is tenths. The value was 1.3 when this test was written.
+	if out, err := exec.Command(analyze, "security", "--offline=true", "--threshold=15", "--no-pager",
+		unit).CombinedOutput(); err != nil {
+		t.Errorf("security: %v\n%s", err, out)
+	}
+}
+
+func TestPrometheusAcceptsTheMetricsAndRules(t *testing.T) {
+	besideOthers(t)
+	if _, err := exec.LookPath("promtool"); err != nil {
+		t.Skip("there is no promtool (in Debian's package prometheus): the rules are not run")
+	}
+	page, _ := exports(t)
+	promtool := func(in []byte, args ...string) {
+		t.Helper()
+		cmd := exec.CommandContext(t.Context(), "promtool", args...)
+		cmd.Dir, cmd.Stdin = "../../deploy", bytes.NewReader(in)
+		out, err := cmd.CombinedOutput()
+		if err != nil {
+			t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
+		}
+	}
+	promtool(page, "check", "metrics")
+	promtool(nil, "check", "config", "prometheus.yml")
+	promtool(nil, "check", "rules", "prometheus-rules.yaml")
+	promtool(nil, "test", "rules", "prometheus-rules.test.yaml")
+}
