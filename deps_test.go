@@ -18,7 +18,7 @@ import (
 const module = "github.com/jatah-io/jatah"
 
 // blocks are the building blocks that the parts of hybrid share.
-const blocks = "internal/budget internal/keytable internal/lazymap internal/roundtrip " +
+const blocks = "internal/budget internal/invariant internal/keytable internal/lazymap internal/roundtrip " +
 	"internal/wire hybrid/internal/index"
 
 // engine is what a node is made of.
@@ -42,11 +42,12 @@ var layers = []struct{ pkg, may string }{
 	// Floor 1: building blocks. They know nothing of a node.
 	{"bucket", "internal/errtext"},
 	{"ring", ""},
-	{"internal/budget", ""},
+	{"internal/budget", "internal/invariant"},
 	{"internal/connections", "internal/openfiles"},
 	{"internal/costs", "internal/spelling"},
 	{"internal/decode", "bucket internal/errtext internal/words"},
 	{"internal/errtext", ""},
+	{"internal/invariant", ""},
 	{"internal/keytable", "internal/budget internal/words"},
 	{"internal/lazymap", ""},
 	{"internal/openfiles", ""},

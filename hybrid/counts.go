@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/refused"
+	"github.com/jatah-io/jatah/internal/invariant"
 	"github.com/jatah-io/jatah/internal/topk"
 )
 
@@ -170,6 +171,9 @@ func (l *Limit) tickStats(now int64) {
 // Recovered counts a panic that the node survives, and logs at most one a second.
 // Call it from the deferred function that has recovered, so that the stack shows the panic.
 func (e *Engine) Recovered(where string, cause any) {
+	if violation, ok := cause.(invariant.Violation); ok { // only in tests, which must fail
+		panic(violation)
+	}
 	e.stats.panics.Add(1)
 	second := e.Now() / int64(time.Second)
 	if before := e.stats.panicLoggedAt.Swap(second); before != second {

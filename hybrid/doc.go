@@ -32,6 +32,7 @@
 //   - overflow.go: eviction, and new keys without room. snapshot.go: the contents of the state file.
 //   - counts.go and durations.go count. stats.go reports the counts. scan.go lists keys.
 //     refusals.go remembers who was refused.
+//   - invariants.go: the audit that simulations run.
 //
 // Limits, and what else an engine stores:
 //

@@ -173,7 +173,7 @@ func TestAFullNodeFallsBackForAKeyInUse(t *testing.T) {
 	if !n.e.Memory().Full {
 		t.Fatal("the node has room")
 	}
-	n.e.budget.Add(budget.Credit, w.cfg.MaxMemory*9/8-n.e.budget.Bytes()) // as backups do
+	n.e.budget.Add(budget.Scripts, w.cfg.MaxMemory*9/8-n.e.budget.Bytes()) // as backups do, unaudited
 	var r request
 	r.init(n.limit, w.keys[0], owner.Take, 1)
 	r.fallBack(n.e.Now())

@@ -341,6 +341,7 @@ func TestARefundFirstCancelsUnsentUsage(t *testing.T) {
 func TestAnOwnerWithoutRoomNeitherConfirmsNorRenews(t *testing.T) {
 	home, a, _ := leasedUsers(t, perMinute(100))
 	all := int(home.e.budget.MaxKeys())
+	home.untilAudit = math.MaxInt64 // no table holds these keys
 	home.e.budget.AddKeys(budget.Records, all)
 	a.passesAtOnce(3)
 	a.w.sleep(3 * tick)

@@ -268,6 +268,7 @@ type simNode struct {
 	view          map[int]uint64   // the processes that it sees
 	left          map[uint64]bool  // the processes that it has seen leave
 	skew          int64            // its clock is so far ahead
+	untilAudit    int64            // steps
 	leaseDelay    int64            // of the lease packets to this node
 	askDelay      int64            // likewise for asks and their answers
 	answeredAt    map[string]int64 // when each node last answered an ask
@@ -320,6 +321,7 @@ func (n *simNode) enter(process uint64, f func()) {
 		n.after(20*ms+n.w.uniform(50*ms), f)
 	default:
 		f()
+		n.audit()
 		n.settle()
 	}
 }

@@ -8,6 +8,8 @@ package budget
 import (
 	"math"
 	"sync/atomic"
+
+	"github.com/jatah-io/jatah/internal/invariant"
 )
 
 // Part says what bytes are for.
@@ -72,9 +74,13 @@ func (b *Budget) Take(p Part, n int64) bool {
 
 // Add takes n bytes without asking. A negative n gives bytes back.
 func (b *Budget) Add(p Part, n int64) {
-	if b != nil && n != 0 {
-		b.bytes.Add(n)
-		b.parts[p].Add(n)
+	if b == nil || n == 0 {
+		return
+	}
+	b.bytes.Add(n)
+	bytes := b.parts[p].Add(n)
+	if invariant.Enabled && bytes < 0 {
+		invariant.Violated("the memory account %q has %d bytes after adding %d", p, bytes, n)
 	}
 }
 

@@ -214,9 +214,14 @@ func (t *Table) reserve(bytes int) bool {
 	return true
 }
 
+// allocated returns the bytes that the table holds.
+func (c *contents) allocated() int64 {
+	return int64(cap(c.arena) + 4*len(c.index) + 4*cap(c.changes.queue) + c.kinds.bytes)
+}
+
 // settle tells the budget what the table has allocated.
 func (t *Table) settle() {
-	bytes := int64(cap(t.arena) + 4*len(t.index) + 4*cap(t.changes.queue) + t.kinds.bytes)
+	bytes := t.allocated()
 	t.budget.Add(t.part, bytes-t.counted)
 	t.counted = bytes
 	t.settleRedis()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/lease"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/invariant"
 )
 
 // SetView takes in what gossip knows. It keeps v.
@@ -63,6 +64,9 @@ func (m *Members) follow(now int64) (ack bool) {
 	s, old := m.member.Status(), m.status
 	if has(s.Table, m.self()) && len(s.Table.Members) == 1 {
 		s.Until = math.MaxInt64 // nobody can remove the only member
+	}
+	if invariant.Enabled {
+		m.assertStatus(s, now)
 	}
 	m.status = s
 	if s.Coordinator != old.Coordinator && s.Coordinator != "" {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/invariant"
 )
 
 const (
@@ -124,7 +125,11 @@ func (k *key) answerCredit(g *grant, r *Request, d *Decision) {
 	if d.Status == OK && k.mayGrant(g, r) {
 		target := min(r.Credit.Want, k.mostCredit(g))
 		if target >= r.N { // less would not serve one request of this cost
-			g.granted += max(0, target-g.outstanding())
+			more := max(0, target-g.outstanding())
+			g.granted += more
+			if invariant.Enabled && more > 0 {
+				k.assertEscrowCovered("a grant", more)
+			}
 		}
 	}
 	d.Granted = g.granted

@@ -29,6 +29,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/hybrid/internal/value"
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/invariant"
 	"github.com/jatah-io/jatah/internal/keytable"
 	"github.com/jatah-io/jatah/internal/roundtrip"
 )
@@ -110,6 +111,9 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 	}
 	if o.cfg.Near != nil && o.awaitsRestart(now, r) {
 		return nil
+	}
+	if invariant.Enabled {
+		o.Store.AssertLeaseholder(p, now, r.Policy.Limit, r.Key)
 	}
 	if r.Once != nil {
 		return o.decideOnce(p, now, r, d, lost)

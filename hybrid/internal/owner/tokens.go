@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/invariant"
 )
 
 // decideTokens carries out an operation on tokens, and describes the key. g is the grant of the node that asks.
@@ -26,6 +27,9 @@ func (k *key) decideTokens(g *grant, r *Request, d *Decision) {
 		k.decide(r, d)
 		k.answerCredit(g, r, d)
 		k.describe(r, d)
+	}
+	if invariant.Enabled {
+		k.assertAdmission(r, d)
 	}
 	if d.Status == Refused && len(k.open) > 0 {
 		d.Wait = k.waitWithExpiries(d.Wait, r.N)

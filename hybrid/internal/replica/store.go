@@ -26,6 +26,7 @@ import (
 	"sync/atomic"
 
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/invariant"
 	"github.com/jatah-io/jatah/internal/keytable"
 )
 
@@ -115,6 +116,8 @@ type Partition struct {
 	epoch  uint32 // see Write
 	writes uint64 // see Write
 
+	leaseAtLock int64 // see AssertLeaseholder
+
 	ties      ties    // see tied.go
 	fetches   fetches // see fetch.go
 	history   history
@@ -158,6 +161,9 @@ func (s *Store) SetLease(until int64) { s.leaseEnd.Store(until) }
 func (s *Store) Lock(partition int, now int64) (p *Partition, decides bool) {
 	p = &s.parts[partition]
 	p.mu.Lock()
+	if invariant.Enabled {
+		p.leaseAtLock = s.leaseEnd.Load()
+	}
 	return p, p.open && s.Leased(now)
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/invariant"
 )
 
 // A record must outlive its older copies, or one of them could bring a deleted value back. These are the bounds on that
@@ -154,7 +155,11 @@ func (r *Records) writeAll(changes []Change) bool {
 	r.clearHeld()
 	for i := range changes {
 		c := &changes[i]
-		r.write(r.held[r.partitionOf(c.Space, c.Key)-r.first], c)
+		p := r.held[r.partitionOf(c.Space, c.Key)-r.first]
+		if invariant.Enabled {
+			r.cfg.Store.AssertLeaseholder(p, r.now, TableOf(c.Space), c.Key)
+		}
+		r.write(p, c)
 	}
 	return true
 }

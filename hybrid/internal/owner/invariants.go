@@ -1,0 +1,61 @@
+package owner
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/invariant"
+)
+
+// Escrow is what other nodes may spend without forwarding: their grants, and the reserve for their allowances. A charge,
+// a debt or a smaller quota can leave a key with fewer tokens than that, and the owner then recalls the escrow.
+// So the invariant is about the owner's own choices: it neither grants nor admits a token that is in escrow.
+
+// assertAdmission checks a decision on tokens.
+func (k *key) assertAdmission(r *Request, d *Decision) {
+	takes := (r.Op == Take || r.Op == Reserve) && r.N > 0
+	if !takes || d.Status != OK || d.Repeated {
+		return
+	}
+	// The reserve does not bind a request whose own policy has no allowances: see keepBack.
+	hasEscrow := k.outstanding() > 0 || k.kept > 0
+	if hasEscrow && (r.Policy.Standing || k.kept == 0) {
+		k.assertEscrowCovered("a take", r.N)
+	}
+}
+
+// assertEscrowCovered checks that the key still has the tokens that are in escrow.
+func (k *key) assertEscrowCovered(what string, n int64) {
+	if k.outstanding()+k.kept > k.remaining() {
+		invariant.Violated("after %s of %d, a key has %d tokens left for grants of %d and a reserve of %d",
+			what, n, k.remaining(), k.outstanding(), k.kept)
+	}
+}
+
+// Audit checks the cells, and adds them and the records to the recount.
+func (o *Owner) Audit(recount *budget.Recount) error {
+	for i := range o.cells.byPartition {
+		if o.cells.byPartition[i].Empty() {
+			continue
+		}
+		if err := o.auditCells(i, recount); err != nil {
+			return fmt.Errorf("partition %d: %w", i, err)
+		}
+	}
+	o.Store.Recount(recount)
+	return nil
+}
+
+// auditCells checks what Owner.Take relies on, because it looks only at the cell and the lease.
+func (o *Owner) auditCells(partition int, recount *budget.Recount) error {
+	p, _ := o.Store.Lock(partition, 0)
+	defer p.Unlock()
+	if !p.IsOpen() {
+		return errors.New("it is closed, but has cells")
+	}
+	for c := range o.cells.byPartition[partition].All {
+		recount.Add(budget.Credit, cellSize(c.key))
+	}
+	return nil
+}

@@ -1,0 +1,37 @@
+package hybrid
+
+import (
+	"errors"
+
+	"github.com/jatah-io/jatah/internal/budget"
+)
+
+// checkInvariants audits the whole state of the engine, in time proportional to its partitions and keys.
+// Nothing else may use the engine meanwhile, so it is for simulations. See "Invariants" in ARCHITECTURE.md.
+func (e *Engine) checkInvariants() error {
+	var recount budget.Recount
+	err := errors.Join(
+		e.members.Audit(e.Now()),
+		e.owner.Audit(&recount),
+		e.split.Audit(&recount),
+		e.standing.Audit(&recount),
+		e.credit.Audit(&recount),
+	)
+	if err != nil {
+		return err
+	}
+	e.fallback.Recount(&recount)
+	e.refused.Recount(&recount)
+	e.permits.recount(&recount)
+	// Scripts and overrides are held outside the engine, and definitions are released by the garbage collector.
+	return e.budget.Audit(&recount,
+		budget.Records, budget.Owned, budget.Backups, budget.Credit, budget.Permits, budget.Refusals)
+}
+
+func (h *heldPermits) recount(recount *budget.Recount) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, p := range h.byNumber {
+		recount.Add(budget.Permits, p.size())
+	}
+}

@@ -1,0 +1,31 @@
+package hybrid
+
+import (
+	"testing"
+
+	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/invariant"
+)
+
+// audit follows each step of a node, and fails the test if its engine violates an invariant. An audit walks all of the
+// engine's state, so the steps between two audits grow with that state, and the cost per step stays constant.
+func (n *simNode) audit() {
+	if n.untilAudit--; n.untilAudit > 0 || !invariant.Enabled {
+		return
+	}
+	n.untilAudit = 32 + 4*int64(len(n.e.members.Routes().Owners)) + n.e.budget.Bytes()/512
+	if err := n.e.checkInvariants(); err != nil {
+		n.w.t.Fatalf("invariant violated at %s after %d ms: %v", n.name, n.w.now/ms, err)
+	}
+}
+
+func TestTheAuditFindsALeak(t *testing.T) {
+	e := quiet(t, 3, 0, testSpec(10, 100)).lease().nodes[0].e
+	if err := e.checkInvariants(); err != nil {
+		t.Fatal(err)
+	}
+	e.budget.Add(budget.Credit, 1)
+	if e.checkInvariants() == nil {
+		t.Error("the audit misses a leaked byte")
+	}
+}
