@@ -18,8 +18,8 @@ import (
 // For example, owner A counts 5 tokens, and B takes over with that record. A is cut off and counts 2 more, and B counts
 // 3. The vectors are {A: 7} and {A: 5, B: 3}. If B's record is newer, it stays, and gets the 2 that only A knows.
 //
-// Two records are related if their vectors have an owner in common. A vector has a bound, and a node alone writes none.
-// So entries may be missing, and then the vectors do not tell everything: see mayLackUseOf.
+// Two records are related if their vectors have an owner in common. A vector has a bound, and neither a node alone nor
+// an acting owner writes one. So entries may be missing, and then the vectors do not tell everything: see mayLackUseOf.
 
 // version is what one owner has done to a record. See replica.Partition.Write.
 type version struct {
@@ -171,6 +171,9 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 	}
 	k.join(other, undone, adopts)
 	k.addReceipts(other)
+	if len(k.versions) == 0 { // k includes other's usage now, and later merges must not add that again
+		ahead = other.versions
+	}
 	for _, v := range ahead {
 		if related {
 			v.dropped = v.serial - k.wholeOf(v.epoch)

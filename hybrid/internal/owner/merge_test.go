@@ -154,6 +154,19 @@ func TestMergeKeepsTheUseOfADroppedOwnerThatWentOn(t *testing.T) {
 	l.mergeTo("the record with fewer tokens left", 53, line, most)
 }
 
+// An acting owner that has no replica of a key creates a record without a vector, which is newer than the real one.
+func TestMergeIntoARecordWithoutAVectorCountsEachTokenOnce(t *testing.T) {
+	for _, rule := range hundreds {
+		l := newLife(t, rule)
+		ten := l.after(nil, Request{N: 10})
+		l.now += ms
+		acting := l.owner()
+		acting.EscrowActing(l.now, &Request{Policy: &l.policy, Key: "k"}, bucket.State{}, l.now+ms)
+		merged := l.recordOf(l.owner(l.recordOf(acting), ten))
+		l.mergeTo("the record of the old owner again", 11, ten, l.after(merged, Request{N: 1}))
+	}
+}
+
 func TestMergeOfPermits(t *testing.T) {
 	l := newLife(t, fivePermits)
 	acquire := func(id uint64) Request { return Request{Op: Acquire, Permit: id, N: int64(time.Minute)} }
