@@ -9,7 +9,7 @@ import (
 )
 
 // Escrow is what other nodes may spend without forwarding: their grants, and the reserve for their allowances.
-// A charge, a debt or a smaller quota can leave a key with fewer tokens than that, and the owner then recalls the escrow.
+// A charge, a debt or a smaller quota can leave a key with fewer tokens than that, and the owner then recalls it.
 // So the invariant is about the owner's own choices: it neither grants nor admits a token that is in escrow.
 
 // assertAdmission checks a decision on tokens.
