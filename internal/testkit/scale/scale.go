@@ -24,6 +24,9 @@ func Pick[T any](small, large T) T {
 	return small
 }
 
+// Rows returns the first n rows of a table at the default scale, and all of them at any other.
+func Rows[T any](n int, rows ...T) []T { return Pick(rows[:n], rows) }
+
 // FirstSeed returns the seed of a test that needs only one.
 func FirstSeed() uint64 { return setting("JATAH_TEST_SEED") }
 
