@@ -9,7 +9,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -145,7 +144,6 @@ func TestADayIsThatOfItsTimeZone(t *testing.T) {
 
 // On 2000-03-26 the clocks of Berlin go forward, on 2000-10-29 back.
 func TestDaysWithAChangeOfTheClocksAreShorterAndLonger(t *testing.T) {
-	longer.Only(t)
 	inAloneFor(t, time.Hour, func(node *jatah.Node) {
 		berlin, err := time.LoadLocation("Europe/Berlin")
 		if err != nil {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -34,7 +34,6 @@ func withAmounts(t *testing.T, n *jatah.Node, amounts jatah.Plan) *jatah.Limiter
 
 // Only the first node ever sees the old amounts. So owners, backups and new processes know them from records alone.
 func TestAnUpgradeKeepsTheUse(t *testing.T) {
-	longer.Only(t)
 	events := map[string]func(*testing.T, *testnode.Cluster){
 		"at another node": func(*testing.T, *testnode.Cluster) {},
 		"after a crash": func(_ *testing.T, c *testnode.Cluster) {
@@ -51,7 +50,7 @@ func TestAnUpgradeKeepsTheUse(t *testing.T) {
 	}
 	bucket := jatah.Limit{Name: "tokens", Rate: jatah.PerSecond(1000)} // by its own rate, a record would expire at once
 	for name, event := range events {
-		for _, limit := range []jatah.Limit{monthlyBudget, bucket} {
+		for _, limit := range scale.Rows(1, bucket, monthlyBudget) {
 			t.Run(name+"/"+limit.Algorithm, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}})
@@ -141,7 +140,6 @@ func TestChangingAmountsGainsNothing(t *testing.T) {
 
 // The fallback lets some pass while the node is cut off. The owner has never seen their amounts, and must count them.
 func TestTakesUnderAmountsCountAfterACut(t *testing.T) {
-	longer.Only(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{monthlyBudget}})
 		time.Sleep(5 * time.Second)
@@ -297,11 +295,10 @@ func TestWrongAmountsSayWhatToDo(t *testing.T) {
 }
 
 func TestAmountsAreBoundedAndIdleOnesMakeRoom(t *testing.T) {
-	longer.Only(t)
 	synctest.Test(t, func(t *testing.T) {
 		node := testnode.Start(t, jatah.Config{}, monthlyBudget)
 		l, _ := node.Lookup("tokens")
-		for i := range 50_000 {
+		for i := range 11_000 { // more customers than the bound
 			amounts := aMonth(int64(1000 + i%20))
 			amounts.BillingDay = 1 + i%31
 			if d := withAmounts(t, node, amounts).Take(t.Context(), fmt.Sprint(i), 1000); d.Remaining != int64(i%20) {
@@ -328,11 +325,10 @@ func TestAmountsAreBoundedAndIdleOnesMakeRoom(t *testing.T) {
 
 // Each of 40 users makes a request every 2 s, at one node after the other.
 func TestTakesUnderAmountsAreAsLocalAsUnderAPlan(t *testing.T) {
-	longer.Only(t)
 	synctest.Test(t, func(t *testing.T) {
 		amounts := jatah.Plan{Rate: jatah.PerMinute(100)}
 		limit := jatah.Limit{Name: "tokens", Rate: jatah.PerDay(1), Plans: map[string]jatah.Plan{"pro": amounts}}
-		nodes := testnode.StartCluster(t, 10, jatah.Config{Limits: []jatah.Limit{limit}}).Nodes()
+		nodes := testnode.StartCluster(t, scale.Pick(4, 10), jatah.Config{Limits: []jatah.Limit{limit}}).Nodes()
 		time.Sleep(5 * time.Second)
 		const users, rounds, warmUp = 40, 12, 2
 		var local [2]int

@@ -1,7 +1,6 @@
 package clustertest
 
 import (
-	"flag"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -21,11 +20,9 @@ import (
 
 // These tests run clusters of real nodes in virtual time, on a network in memory. Which goroutine of a bubble runs
 // first is the scheduler's choice, so they assert invariants and never traces.
-
-var (
-	schedules = flag.Int("schedules", 1, "random fault schedules of the bubble tests")
-	firstSeed = flag.Uint64("seed", 1, "first seed of the bubble tests")
-)
+//
+// An idle node costs about 3 ms of CPU for each virtual second, which is most of the time that these tests take. So
+// keep sleeps short, and leave rows that vary little to a larger scale.
 
 // tolerance is for the oracle's own arithmetic, in tokens.
 const tolerance = 1e-6
@@ -411,30 +408,5 @@ func (b *bubble) generate() {
 				}
 			}
 		}()
-	}
-}
-
-// rest stops the load and the faults, and checks a few seconds later that the cluster has recovered. Every node must
-// report each key as full, or as not empty if debts are possible. A request for each key must pass.
-func (b *bubble) rest() {
-	b.t.Helper()
-	b.offer(0)
-	b.weather(fine)
-	time.Sleep(6*time.Second + time.Duration(b.excess()/perSecond(b.limit)*float64(time.Second))) // an excess is owed
-	least := b.most()
-	if b.limit.Fallback != jatah.FallbackWait || b.limit.Mode == jatah.Split {
-		least = 1
-	}
-	for _, key := range b.keys {
-		for _, h := range b.up() {
-			st, err := h.life.Load().lim.Peek(b.t.Context(), key)
-			if err != nil || st.Remaining < least {
-				b.problem("%s peeks at %s after a rest: %+v, %v; want at least %d tokens", h.name, key, st, err, least)
-			}
-		}
-		h := b.up()[b.rng.IntN(len(b.up()))]
-		if d := h.take(key, 1); !d.OK {
-			b.problem("%s refuses a request for %s after a rest: %+v", h.name, key, d)
-		}
 	}
 }

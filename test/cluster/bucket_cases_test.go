@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // step is a group of requests at one moment, with the expected answers. Waits are exact, except for network delay.
@@ -22,7 +22,6 @@ type step struct {
 
 // The same requests get the same answers from a node alone, from a cluster of one, and from a cluster of three.
 func TestBucketsOnEveryKindOfNode(t *testing.T) {
-	longer.Only(t)
 	const never = jatah.Never
 	cases := map[string]struct {
 		limit jatah.Limit
@@ -58,8 +57,8 @@ func TestBucketsOnEveryKindOfNode(t *testing.T) {
 			t.Run("no network", func(t *testing.T) {
 				inAlone(t, func(node *jatah.Node) { walk(t, mustLimit(t, node, c.limit), c.steps, 0) })
 			})
-			for _, nodes := range []int{1, 3} {
-				for _, mode := range []jatah.Mode{jatah.Hybrid, jatah.Strict} {
+			for _, nodes := range scale.Rows(1, 3, 1) {
+				for _, mode := range scale.Rows(1, jatah.Hybrid, jatah.Strict) {
 					t.Run(fmt.Sprint(nodes, " ", mode), func(t *testing.T) {
 						c.limit.Mode = mode
 						inBubble(t, 1, c.limit, 1, func(b *bubble) {

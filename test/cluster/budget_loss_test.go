@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // These tests hold the table "What a failure can lose" of docs/how-to/budgets.md.
@@ -188,7 +187,6 @@ func TestABudgetLosesNothingWithOneNode(t *testing.T) {
 }
 
 func TestABudgetWithoutOwnerAndBackup(t *testing.T) {
-	longer.Only(t)
 	t.Run("no state files", func(t *testing.T) {
 		withLedger(t, 5, false, func(l *ledger) {
 			l.kill(l.ownerAndBackup()...)
@@ -220,7 +218,6 @@ func TestABudgetWhenANodeAloneIsKilled(t *testing.T) {
 }
 
 func TestABudgetWhenAllNodesEnd(t *testing.T) {
-	longer.Only(t)
 	together := func(l *ledger) { l.b.stopAll(true) }
 	inTurn := func(l *ledger) { l.b.stopAll(false) }
 	killed := func(l *ledger) { l.kill(l.b.hosts...) }

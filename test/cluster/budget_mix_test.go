@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -34,8 +34,7 @@ func (c budgets) spendOne(rng *rand.Rand, node int) jatah.Decision {
 }
 
 func TestTakesAndReservationsShareAKeyAtTenNodes(t *testing.T) {
-	longer.Only(t)
-	for _, algorithm := range []string{jatah.TokenBucket, jatah.SlidingWindow} {
+	for _, algorithm := range scale.Rows(1, jatah.TokenBucket, jatah.SlidingWindow) {
 		limit := jatah.Limit{Name: "api", Algorithm: algorithm, Rate: jatah.PerMinute(100)}
 		withLimitAtNodes(t, 10, limit, func(c budgets) {
 			rng, start := rand.New(rand.NewPCG(1, 2)), time.Now()

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -151,7 +150,6 @@ func TestACommitIsTooLateAnHourAfterTheTTL(t *testing.T) {
 
 // The owner dies in the instant of each answer, so the backup must have had the record before.
 func TestACommitCountsOnceAcrossCrashes(t *testing.T) {
-	longer.Only(t)
 	for _, atOwner := range []bool{false, true} {
 		withBudgets(t, 4, func(c budgets) {
 			beforeACrash := func(call func(node int)) {
@@ -301,7 +299,6 @@ func TestReservationsOfAPairOutliveOneNode(t *testing.T) {
 }
 
 func TestANodeThatIsCutOffNeitherReservesNorSettles(t *testing.T) {
-	longer.Only(t)
 	for node := 1; node <= 3; node++ {
 		withBudgets(t, 3, func(c budgets) {
 			id := c.reserve(node, "budget", "k", 400, 0)

@@ -12,7 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -36,9 +36,9 @@ func (h *host) takes(key string, n int) (ok int64) {
 // fallbacks are the two fallbacks with a bounded excess.
 var fallbacks = []jatah.Fallback{jatah.FallbackShare, jatah.FallbackWait}
 
-// modes runs a test in a bubble for each mode that asks owners.
+// modes runs a test in hybrid mode, and at a larger scale also in strict mode.
 func modes(t *testing.T, f func(t *testing.T, mode jatah.Mode)) {
-	for _, mode := range []jatah.Mode{jatah.Hybrid, jatah.Strict} {
+	for _, mode := range scale.Rows(1, jatah.Hybrid, jatah.Strict) {
 		t.Run(mode.String(), func(t *testing.T) { f(t, mode) })
 	}
 }
@@ -262,7 +262,6 @@ func TestSecondProcessOfANameIsRefused(t *testing.T) {
 
 // A partition outlasts grace, so each side allows the whole limit. The use of both sides counts afterwards.
 func TestLongPartitionHealsAndCountsBothSides(t *testing.T) {
-	longer.Only(t)
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		limit := slow(10, mode, jatah.FallbackShare)
 		inBubble(t, 1, limit, 1, func(b *bubble) {
@@ -301,7 +300,6 @@ func TestLongPartitionHealsAndCountsBothSides(t *testing.T) {
 
 // Nodes agree on the state of a key, even if they were started at different times.
 func TestNodesAgreeOnWaitsWithoutAgreeingOnTime(t *testing.T) {
-	longer.Only(t)
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		limit := jatah.Limit{Name: "api", Rate: jatah.PerMinute(1), Burst: 10, Mode: mode}
 		inBubble(t, 1, limit, 1, func(b *bubble) {

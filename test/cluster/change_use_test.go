@@ -13,18 +13,17 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/node/errs"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // All nodes publish, remove and define limits at once, under load, loss, partitions and restarts. Nothing panics or
 // leaks, every waiter gets an answer, and in the end all nodes have the same limits.
 func TestChangesInUseOnAllNodesAtOnce(t *testing.T) {
-	longer.Only(t)
-	for i := range max(1, *schedules/8) {
-		seed := *firstSeed + uint64(i)
+	for i := range scale.Pick(1, 3) {
+		seed := scale.FirstSeed() + uint64(i)
 		publishing(t, seed, 3, func(b *bubble) {
 			rng := rand.New(rand.NewPCG(seed, 4))
-			for range 8 {
+			for range scale.Pick(4, 8) {
 				ctx, cancel := context.WithCancel(b.t.Context())
 				var all sync.WaitGroup
 				for _, h := range b.up() {
@@ -158,9 +157,8 @@ func (b *bubble) useAny(ctx context.Context, rng *rand.Rand, n *jatah.Node) {
 
 // A node uses a limit right after publishing it, when the key's owner may not know it yet. The limit must hold.
 func TestNobodyGivesMoreWhileAnOwnerDoesNotKnowTheLimit(t *testing.T) {
-	longer.Only(t)
-	for i := range max(1, *schedules/4) {
-		seed := *firstSeed + uint64(i)
+	for i := range scale.Pick(1, 3) {
+		seed := scale.FirstSeed() + uint64(i)
 		inBubble(t, seed, hourlyLimit("node", 10), 0, func(b *bubble) {
 			b.tune = func(c *jatah.Config) { c.AskTimeout = 200 * time.Millisecond } // two round trips of this weather
 			b.start(3)

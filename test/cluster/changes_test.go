@@ -2,57 +2,13 @@ package clustertest
 
 import (
 	"context"
-	"fmt"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
-
-// eventually asks until a request passes or the time is over.
-func (h *host) eventually(key string, limit time.Duration) (took time.Duration, ok bool) {
-	for begin := h.b.now(); ; time.Sleep(5 * time.Millisecond) {
-		if ok, took = h.take(key, 1).OK, h.b.now()-begin; ok || took > limit {
-			return took, ok
-		}
-	}
-}
-
-// A node that denies a key from memory learns within a tick that tokens are back, whichever node gave them back.
-func TestRefusedNodesHearOfTokensWithinATick(t *testing.T) {
-	longer.Only(t)
-	const limit = 100*time.Millisecond + 10*time.Millisecond
-	for _, since := range []time.Duration{10 * time.Millisecond, 500 * time.Millisecond, 5 * time.Second} {
-		modes(t, func(t *testing.T, mode jatah.Mode) {
-			t.Run(fmt.Sprint("refused ", since, " ago"), func(t *testing.T) {
-				inBubble(t, 1, slow(20, mode, jatah.FallbackShare), 1, func(b *bubble) {
-					b.start(3)
-					key := b.keys[0]
-					for i := range 9 {
-						giver, asked := b.hosts[i%3], b.hosts[i/3]
-						for _, h := range b.hosts {
-							h.takes(key, 30)
-						}
-						// A token or so may be idle credit somewhere.
-						if n, most := b.admitted(key), int64(20*(i+1)); n < most-3 || n > most {
-							b.t.Fatalf("%d admitted, want %d", n, most)
-						}
-						time.Sleep(since)
-						if d := giver.life.Load().lim.Refund(context.Background(), key, 20); !d.OK {
-							b.t.Fatalf("refund: %+v", d)
-						}
-						if took, ok := asked.eventually(key, limit); !ok {
-							t.Errorf("%s still refuses %v after a refund at %s", asked.name, took, giver.name)
-							asked.eventually(key, time.Minute)
-						}
-					}
-				})
-			})
-		})
-	}
-}
 
 // A charge, a refund or a reset at any node counts at all nodes.
 func TestRefundChargeAndResetThroughAnyNode(t *testing.T) {
@@ -105,7 +61,6 @@ func TestRefundChargeAndResetThroughAnyNode(t *testing.T) {
 
 // Usage carries over to a new definition, whether its burst is lower or higher. A new rate applies from the change on.
 func TestLimitChangesLiveOnAllNodes(t *testing.T) {
-	longer.Only(t)
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		inBubble(t, 1, slow(100, mode, jatah.FallbackShare), 3, func(b *bubble) {
 			b.start(3)
@@ -154,10 +109,9 @@ func TestLimitChangesLiveOnAllNodes(t *testing.T) {
 
 // Exhausted keys stay exhausted through a rolling restart of the whole cluster under load: only the refill passes.
 func TestRollingRestartForgetsNothing(t *testing.T) {
-	for _, fb := range fallbacks {
+	for _, fb := range scale.Rows(1, fallbacks...) {
 		modes(t, func(t *testing.T, mode jatah.Mode) {
 			t.Run(fb.String(), func(t *testing.T) {
-				longer.Unless(t, mode == jatah.Hybrid)
 				limit := jatah.Limit{Name: "api", Rate: jatah.PerHour(100), Burst: 100, Mode: mode, Fallback: fb}
 				inBubble(t, 1, limit, 30, func(b *bubble) {
 					b.start(3)

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -31,7 +30,6 @@ func withLoneNode(t *testing.T, cfg jatah.Config, test func(t *testing.T, node *
 }
 
 func TestRemovedPlansAndOverridesLeaveNothingBehind(t *testing.T) {
-	longer.Only(t)
 	withLoneNode(t, jatah.Config{}, func(t *testing.T, node *jatah.Node, grown func() int64) {
 		define := func(name string, rate int64) (limit, plan *jatah.Limiter) {
 			limit, err := node.Limit(jatah.Limit{Name: "api", Rate: jatah.PerHour(rate),

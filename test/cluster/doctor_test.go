@@ -14,7 +14,6 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -137,7 +136,6 @@ func TestDoctorAlone(t *testing.T) {
 
 // Every node can name the blocked direction, even a node at neither end.
 func TestDoctorNamesTheWayThatIsClosed(t *testing.T) {
-	longer.Only(t)
 	for _, c := range []struct {
 		name  string
 		fault func(b *bubble, sieves map[string]*packetSieve)

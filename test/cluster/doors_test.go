@@ -13,6 +13,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -75,7 +76,7 @@ func openDoors(t *testing.T, node *jatah.Node) map[string]door {
 
 // At each door, the first request of a key waits for nobody, and a rush at all nodes gets exactly the limit.
 func TestEveryDoorHasStandingCredit(t *testing.T) {
-	inBubble(t, *firstSeed, jatah.Limit{Name: "unused", Rate: jatah.PerSecond(1)}, 0, func(b *bubble) {
+	inBubble(t, scale.FirstSeed(), jatah.Limit{Name: "unused", Rate: jatah.PerSecond(1)}, 0, func(b *bubble) {
 		b.start(5)
 		var all []map[string]door
 		for _, h := range b.hosts {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -17,7 +17,7 @@ func underLoad(t *testing.T, n, lost int, story func(b *bubble)) {
 	t.Helper()
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(20)}
 	waits := jatah.Limit{Name: "waits", Rate: limit.Rate, Fallback: jatah.FallbackWait}
-	inBubble(t, *firstSeed, limit, 3, func(b *bubble) {
+	inBubble(t, scale.FirstSeed(), limit, 3, func(b *bubble) {
 		u := b.users(limit, waits)
 		quotas := b.users(jatah.Limit{Name: "quota", Rate: jatah.PerDay(100), Mode: jatah.Strict})
 		b.tune = func(c *jatah.Config) {
@@ -73,7 +73,6 @@ func eitherRole(t *testing.T, n int, story func(b *bubble, victim *host)) {
 }
 
 func TestEachOfThreeIsReplacedUnderANewName(t *testing.T) {
-	longer.Only(t)
 	for name, end := range map[string]func(*host){"killed": (*host).crash, "dead host": (*host).die} {
 		t.Run(name, func(t *testing.T) {
 			underLoad(t, 3, 3, func(b *bubble) {
@@ -90,7 +89,6 @@ func TestEachOfThreeIsReplacedUnderANewName(t *testing.T) {
 }
 
 func TestOneOfTwoIsKilledAndComesBack(t *testing.T) {
-	longer.Only(t)
 	eitherRole(t, 2, func(b *bubble, victim *host) {
 		victim.crash()
 		b.leased(time.Second, b.up()...)
@@ -103,7 +101,6 @@ func TestOneOfTwoIsKilledAndComesBack(t *testing.T) {
 // The survivor cannot tell a dead host from a cut. It serves half the limit, and all of it after three seconds. Forget
 // makes it the owner.
 func TestTheHostOfOneOfTwoDies(t *testing.T) {
-	longer.Only(t)
 	eitherRole(t, 2, func(b *bubble, victim *host) {
 		left, coordinates := b.others(victim)[0], victim == b.coordinator()
 		victim.die()
@@ -126,7 +123,6 @@ func TestTheHostOfOneOfTwoDies(t *testing.T) {
 
 // A newcomer gets a place on the side of the majority. On the other side it founds no second cluster.
 func TestJoinsDuringACut(t *testing.T) {
-	longer.Only(t)
 	eitherRole(t, 3, func(b *bubble, victim *host) {
 		lucky, unlucky := b.hosts[3], b.hosts[4]
 		majority := append(b.others(victim), lucky)
@@ -145,16 +141,16 @@ func TestJoinsDuringACut(t *testing.T) {
 }
 
 func TestOneWayAndNonTransitiveCuts(t *testing.T) {
-	for name, cut := range map[string]func(b *bubble, victim, second, third *host){
+	cuts := map[string]func(b *bubble, victim, second, third *host){
 		"deaf":             func(b *bubble, v, x, y *host) { b.cut(x, v); b.cut(y, v) },
 		"mute":             func(b *bubble, v, x, y *host) { b.cut(v, x); b.cut(v, y) },
 		"one way to one":   func(b *bubble, v, x, _ *host) { b.cut(v, x) },
 		"both ways to one": func(b *bubble, v, _, y *host) { b.cut(v, y); b.cut(y, v) },
-	} {
+	}
+	for _, name := range scale.Rows(1, "deaf", "mute", "one way to one", "both ways to one") {
 		t.Run(name, func(t *testing.T) {
-			longer.Unless(t, name == "deaf")
 			eitherRole(t, 3, func(b *bubble, victim *host) {
-				cut(b, victim, b.others(victim)[0], b.others(victim)[1])
+				cuts[name](b, victim, b.others(victim)[0], b.others(victim)[1])
 				time.Sleep(4 * time.Second)
 				leases := 0
 				for _, h := range b.up() {

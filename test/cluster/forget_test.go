@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // waysBack give the only token of a key back.
@@ -18,7 +18,7 @@ var waysBack = map[string]func(*jatah.Limiter, string){
 // forEachPair plays a story for each node that gives a token back, and each node that is refused before.
 func forEachPair(t *testing.T, story func(b *bubble, refused *jatah.Limiter, key string, giveBack func())) {
 	for name, back := range waysBack {
-		for _, mode := range []jatah.Mode{jatah.Hybrid, jatah.Strict} {
+		for _, mode := range scale.Rows(1, jatah.Hybrid, jatah.Strict) {
 			t.Run(name+"/"+mode.String(), func(t *testing.T) {
 				inBubble(t, 1, slow(1, mode, jatah.FallbackShare), 0, func(b *bubble) {
 					b.start(3)
@@ -48,7 +48,6 @@ func TestNoNodeRepeatsARefusalAfterTokensCameBack(t *testing.T) {
 }
 
 func TestWaitersAtAllNodesHearThatTokensCameBack(t *testing.T) {
-	longer.Only(t)
 	forEachPair(t, func(b *bubble, l *jatah.Limiter, key string, giveBack func()) {
 		passed := make(chan error, 1)
 		go func() {

@@ -11,7 +11,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/errs"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -70,7 +69,6 @@ func forKeyedCalls(t *testing.T, f func(c budgets, call keyedCall)) {
 }
 
 func TestRepeatsAtAllNodesCountOnceAlsoAfterACrash(t *testing.T) {
-	longer.Only(t)
 	forKeyedCalls(t, func(c budgets, call keyedCall) {
 		var answers sync.Map
 		repeat := func(n *jatah.Node) {
@@ -99,7 +97,6 @@ func TestRepeatsAtAllNodesCountOnceAlsoAfterACrash(t *testing.T) {
 
 // The owner carries a call out, and is cut off before anybody hears of it. It comes back with its records.
 func TestAnUnansweredCallOfAFormerOwnerCountsOnce(t *testing.T) {
-	longer.Only(t)
 	for _, repeated := range []string{"before its return", "after its return"} {
 		t.Run(repeated, func(t *testing.T) {
 			t.Parallel()
@@ -130,7 +127,6 @@ func TestAnUnansweredCallOfAFormerOwnerCountsOnce(t *testing.T) {
 
 // The owner is cut off while a commit waits for the backup. The cut ends around the time when another node takes over.
 func TestAnAnsweredCommitOutlivesTheReturnOfItsOwner(t *testing.T) {
-	longer.Only(t)
 	for cut := 400 * time.Millisecond; cut <= 1600*time.Millisecond; cut += 400 * time.Millisecond {
 		withBudgets(t, 3, func(c budgets) {
 			ctx, old := context.Background(), c.owner()
@@ -202,7 +198,6 @@ func TestAnIdempotencyKeyOfOtherArgumentsCountsNothing(t *testing.T) {
 }
 
 func TestAFloodOfIdempotencyKeysLeavesRoomForOthers(t *testing.T) {
-	longer.Only(t)
 	synctest.Test(t, func(t *testing.T) {
 		limit := jatah.Limit{Name: "budget", Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(1e6)}
 		cfg := jatah.Config{Limits: []jatah.Limit{limit}, MaxMemory: 8 << 20, MaxKeys: 100}

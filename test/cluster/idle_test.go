@@ -1,16 +1,14 @@
 package clustertest
 
 import (
-	"flag"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
-
-var idleNodes = flag.Int("idle-nodes", 14, "size of the cluster in TestAnIdleClusterIsQuiet")
 
 // packetsByNode returns how many packets each node has sent so far, in the order of the hosts.
 func packetsByNode(c *testnode.Cluster, size int) []uint64 {
@@ -27,7 +25,7 @@ func packetsByNode(c *testnode.Cluster, size int) []uint64 {
 func TestAnIdleClusterIsQuiet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const seconds = 4
-		size := *idleNodes
+		size := 9 + scale.Times(3)
 		c := testnode.StartCluster(t, size, jatah.Config{Profile: "lan"})
 		time.Sleep(5 * time.Second) // gossip repeats the joins for a while
 		before := packetsByNode(c, size)

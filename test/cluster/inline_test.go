@@ -13,7 +13,6 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/limitspec"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -85,7 +84,6 @@ func TestWrongDefinitionsSayWhatToDo(t *testing.T) {
 }
 
 func TestADefinitionHoldsOnAllNodesThroughIdleTimeAndACrash(t *testing.T) {
-	longer.Only(t)
 	inBubble(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1)}, 1, func(b *bubble) {
 		b.start(3)
 		texts := []string{"6/d", "6/24h,burst=6", "rate=6/day"}
@@ -111,7 +109,6 @@ func TestADefinitionHoldsOnAllNodesThroughIdleTimeAndACrash(t *testing.T) {
 }
 
 func TestDefinitionsAreBoundedAndIdleOnesMakeRoom(t *testing.T) {
-	longer.Only(t)
 	synctest.Test(t, func(t *testing.T) {
 		var log testlog.Log
 		node := testnode.Start(t, jatah.Config{Logger: log.Logger()})

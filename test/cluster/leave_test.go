@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // leaveWithin closes the node and checks how long that takes.
@@ -22,7 +22,6 @@ const goodbye = 1500 * time.Millisecond
 
 // No owner answers a node that is saying goodbye. That node must not decide by fallback.
 func TestLeavingNodeHasNoShareWhileItSaysGoodbye(t *testing.T) {
-	longer.Only(t)
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		inBubble(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerSecond(200), Burst: 10, Mode: mode}, 2, func(b *bubble) {
 			b.start(3)
@@ -42,10 +41,10 @@ func TestLeavingNodeHasNoShareWhileItSaysGoodbye(t *testing.T) {
 
 // Several nodes close at once while they hold credit. The remaining nodes, or the state files, have every token.
 func TestCloseIsQuickAndLosesNothing(t *testing.T) {
-	longer.Only(t)
 	// The coordinator can end before the others have its last change. Those that leave too then wait for a new one.
 	const election = time.Second
-	for _, c := range []struct{ leave, of int }{{1, 2}, {2, 2}, {2, 3}, {3, 3}, {4, 5}, {5, 5}} {
+	cases := []struct{ leave, of int }{{1, 2}, {2, 3}, {3, 3}, {2, 2}, {4, 5}, {5, 5}}
+	for _, c := range scale.Rows(3, cases...) {
 		t.Run(fmt.Sprint(c.leave, " of ", c.of), func(t *testing.T) {
 			stateful(t, daily, 20, func(b *bubble, _ string) {
 				b.start(c.of)
@@ -66,8 +65,7 @@ func TestCloseIsQuickAndLosesNothing(t *testing.T) {
 
 // Requests are on their way to owners when a node closes. Each is charged if and only if it passed.
 func TestCloseUnderLoadChargesWhatPassed(t *testing.T) {
-	longer.Only(t)
-	inBubble(t, *firstSeed, slow(10000, jatah.Hybrid, jatah.FallbackShare), 20, func(b *bubble) {
+	inBubble(t, scale.FirstSeed(), slow(10000, jatah.Hybrid, jatah.FallbackShare), 20, func(b *bubble) {
 		b.start(4)
 		b.generate()
 		for _, h := range b.hosts[:3] {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // linkFault is a lasting failure of the link between two nodes.
@@ -38,7 +38,7 @@ func linkFaults() (all []linkFault) {
 	return all
 }
 
-// shortLinkFaults run without -long.
+// shortLinkFaults stand for all at the default scale.
 var shortLinkFaults = []linkFault{
 	{zones: "---", from: "follower", to: "follower"},
 	{zones: "---", from: "leader", to: "follower", traffic: true},
@@ -48,15 +48,14 @@ var shortLinkFaults = []linkFault{
 // One link fails for good. Within 10 s each node gets every decision from the owner again, and each owner has a backup.
 // The membership view then stays as it is, also when the link heals.
 func TestTheClusterRoutesAroundAFailedLink(t *testing.T) {
-	for _, f := range linkFaults() {
+	for _, f := range scale.Pick(shortLinkFaults, linkFaults()) {
 		t.Run(f.String(), func(t *testing.T) {
-			longer.Unless(t, slices.Contains(shortLinkFaults, f))
 			lasts := 15 * time.Second
-			if longer.On() && len(f.zones) == 3 { // larger clusters cost too much time
-				lasts = 3 * time.Minute
+			if len(f.zones) == 3 { // larger clusters cost too much time
+				lasts = scale.Pick(lasts, 3*time.Minute)
 			}
 			limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10)}
-			inBubble(t, *firstSeed, limit, 4, func(b *bubble) { f.run(b, lasts) })
+			inBubble(t, scale.FirstSeed(), limit, 4, func(b *bubble) { f.run(b, lasts) })
 		})
 	}
 }

@@ -6,13 +6,12 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // The longest names and keys fit into messages. They are decided, reported, backed up and handed over like all others.
 func TestLongestNamesAndKeys(t *testing.T) {
-	longer.Only(t)
-	for _, mode := range []jatah.Mode{jatah.Hybrid, jatah.Strict} {
+	for _, mode := range scale.Rows(1, jatah.Hybrid, jatah.Strict) {
 		t.Run(mode.String(), func(t *testing.T) {
 			limit := jatah.Limit{Name: strings.Repeat("n", 64), Rate: jatah.PerHour(1), Burst: 100, Mode: mode}
 			inBubble(t, 1, limit, 0, func(b *bubble) {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -38,8 +38,7 @@ func loneSeed(b *bubble) {
 // Other nodes join and leave a single member under load. The limit holds, used tokens stay used, and free tokens are
 // given. Every decision is counted once.
 func TestCompanyComesAndGoesWhileTakesGoOn(t *testing.T) {
-	longer.Only(t)
-	for _, fb := range []jatah.Fallback{jatah.FallbackShare, jatah.FallbackWait} {
+	for _, fb := range scale.Rows(1, jatah.FallbackShare, jatah.FallbackWait) {
 		t.Run(fb.String(), func(t *testing.T) {
 			limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(50), Burst: 40, Fallback: fb}
 			inBubble(t, 1, limit, 20, func(b *bubble) {
@@ -69,7 +68,7 @@ func TestCompanyComesAndGoesWhileTakesGoOn(t *testing.T) {
 				}
 				b.generate()
 				b.offer(4000)
-				time.Sleep(5 * time.Second)
+				time.Sleep(2 * time.Second)
 				second := b.hosts[1]
 				second.open()
 				far, err := second.node().Limit(jatah.Limit{Name: "slow", Rate: jatah.PerHour(1), Burst: 100,
@@ -78,7 +77,7 @@ func TestCompanyComesAndGoesWhileTakesGoOn(t *testing.T) {
 					t.Fatal(err)
 				}
 				b.together(20*time.Second, 2)
-				time.Sleep(5 * time.Second)
+				time.Sleep(2 * time.Second)
 				for i := range 50 {
 					st, err := far.Peek(context.Background(), fmt.Sprint("s", i))
 					if err != nil || st.Remaining != int64(100-i) {
@@ -101,7 +100,7 @@ func TestCompanyComesAndGoesWhileTakesGoOn(t *testing.T) {
 				b.together(20*time.Second, 1)
 				from := b.admittedOfAll()
 				begin := b.now()
-				time.Sleep(10 * time.Second)
+				time.Sleep(scale.Pick(4*time.Second, 10*time.Second))
 				got, full := b.admittedOfAll()-from, int64((b.now()-begin).Seconds()*50*20)
 				if got < full*97/100 {
 					t.Errorf("alone again it admits %d of %d", got, full)

@@ -208,19 +208,6 @@ func (b *bubble) checkExcess(forgotten float64) {
 	}
 }
 
-// longestDecision is the ask timeout, plus 5 ms for the timer's resolution and a round trip. With fallback wait, a
-// request may wait for a hand-off for up to 20 timeouts. With fallback share, it may wait for a stand-in too.
-func (b *bubble) longestDecision() time.Duration {
-	wait := 50 * time.Millisecond
-	if b.limit.Fallback == jatah.FallbackWait {
-		wait *= 20
-	}
-	if b.limit.Fallback == jatah.FallbackShare {
-		wait *= 2
-	}
-	return wait + 5*time.Millisecond + 2400*time.Microsecond
-}
-
 // relayedAfter is the time within which a third node relays around a single failed link.
 const relayedAfter = 10 * time.Second
 

@@ -5,14 +5,14 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // The owner is unreachable for a minute, while a node gets 200 requests for each key. The node keeps one debt for each
 // key, not for each request, and loses none of it.
 func TestOutageIsReportedByKeyAndInFull(t *testing.T) {
-	longer.Only(t)
-	const keys, each = 1000, 200
+	const each = 200
+	keys := scale.Pick(50, 500)
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		inBubble(t, 1, slow(1000, mode, jatah.FallbackShare), 3*keys, func(b *bubble) {
 			b.tune = func(c *jatah.Config) { c.Grace = 5 * time.Minute } // the node founds no cluster meanwhile

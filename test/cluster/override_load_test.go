@@ -12,32 +12,44 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
-const (
-	onCallNodes = 10
-	// overrideSpreads is more time than an override needs to reach every node.
-	overrideSpreads = 2 * time.Second
-)
+// overrideSpreads is more time than an override needs to reach every node.
+const overrideSpreads = 2 * time.Second
 
 // onCall is a cluster under everyday load, whose operators set overrides all the time.
 type onCall struct {
 	t       *testing.T
 	cluster *testnode.Cluster
-	serving [onCallNodes]atomic.Pointer[jatah.Node] // nil: the load balancer leaves the host out
+	serving []atomic.Pointer[jatah.Node] // nil: the load balancer leaves the host out
 	running sync.WaitGroup
+	rng     *rand.Rand // safe for concurrent use
 
 	quiet, waited, refused atomic.Int64 // requests of keys that are far within their limit
 }
 
+type lockedSource struct {
+	mu  sync.Mutex
+	pcg *rand.PCG
+}
+
+func (s *lockedSource) Uint64() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.pcg.Uint64()
+}
+
 func startOnCall(t *testing.T) *onCall {
-	c := &onCall{t: t, cluster: testnode.StartCluster(t, onCallNodes, jatah.Config{})}
+	size := scale.Pick(4, 10)
+	c := &onCall{t: t, cluster: testnode.StartCluster(t, size, jatah.Config{}),
+		serving: make([]atomic.Pointer[jatah.Node], size),
+		rng:     rand.New(&lockedSource{pcg: rand.NewPCG(scale.FirstSeed(), 0)})}
 	if err := c.cluster.Net.Set(simnet.Conditions{DelayMin: time.Millisecond, DelayMax: time.Millisecond}); err != nil {
 		t.Fatal(err)
 	}
-	for i := range onCallNodes {
+	for i := range size {
 		c.serve(i, c.cluster.Node(i+1))
 	}
 	return c
@@ -53,7 +65,7 @@ func (c *onCall) serve(host int, node *jatah.Node) {
 
 func (c *onCall) anyNode() *jatah.Node {
 	for {
-		if node := c.serving[rand.IntN(onCallNodes)].Load(); node != nil {
+		if node := c.serving[c.rng.IntN(len(c.serving))].Load(); node != nil {
 			return node
 		}
 	}
@@ -70,7 +82,7 @@ func (c *onCall) repeat(ctx context.Context, perSecond float64, f func(*jatah.No
 		for ctx.Err() == nil {
 			node := c.anyNode()
 			c.running.Go(func() { f(node) })
-			time.Sleep(time.Duration(rand.ExpFloat64() / perSecond * float64(time.Second)))
+			time.Sleep(time.Duration(c.rng.ExpFloat64() / perSecond * float64(time.Second)))
 		}
 	})
 }
@@ -78,7 +90,7 @@ func (c *onCall) repeat(ctx context.Context, perSecond float64, f func(*jatah.No
 // traffic sends the requests of quiet keys, of hot keys, and of the keys that get overrides.
 func (c *onCall) traffic(ctx context.Context) {
 	c.repeat(ctx, 200, func(node *jatah.Node) {
-		api, user := limiterAt(node, "api"), rand.IntN(2000)
+		api, user := limiterAt(node, "api"), c.rng.IntN(2000)
 		if user%4 == 0 {
 			api, _ = api.Plan("pro")
 		}
@@ -94,10 +106,10 @@ func (c *onCall) traffic(ctx context.Context) {
 		}
 	})
 	c.repeat(ctx, 60, func(node *jatah.Node) {
-		limiterAt(node, "api").Take(c.t.Context(), fmt.Sprint("hot-", rand.IntN(3)), 1)
+		limiterAt(node, "api").Take(c.t.Context(), fmt.Sprint("hot-", c.rng.IntN(3)), 1)
 	})
 	c.repeat(ctx, 50, func(node *jatah.Node) {
-		limiterAt(node, "api").Take(c.t.Context(), fmt.Sprint("vip-", rand.IntN(200)), 1)
+		limiterAt(node, "api").Take(c.t.Context(), fmt.Sprint("vip-", c.rng.IntN(200)), 1)
 	})
 }
 
@@ -105,8 +117,8 @@ func (c *onCall) traffic(ctx context.Context) {
 func (c *onCall) churn(ctx context.Context, perSecond float64, target func() jatah.Override) {
 	c.repeat(ctx, perSecond, func(node *jatah.Node) {
 		o := target()
-		o.Until = time.Now().Add(time.Second + rand.N(5*time.Second))
-		switch rand.IntN(4) {
+		o.Until = time.Now().Add(time.Second + time.Duration(c.rng.Int64N(int64(5*time.Second))))
+		switch c.rng.IntN(4) {
 		case 0:
 			o.Block = true
 		case 1:
@@ -114,21 +126,21 @@ func (c *onCall) churn(ctx context.Context, perSecond float64, target func() jat
 		case 2:
 			o.Rate = jatah.PerMinute(5)
 		default:
-			o.Rate = jatah.PerMinute(200 + 100*rand.Int64N(5))
+			o.Rate = jatah.PerMinute(200 + 100*c.rng.Int64N(5))
 		}
 		_ = node.SetOverride(c.t.Context(), "api", o) // the node may be stopping
 	})
 }
 
-func anyKeyOverride() jatah.Override {
-	if rand.IntN(50) == 0 {
-		return jatah.Override{Key: fmt.Sprint("hot-", rand.IntN(3))}
+func (c *onCall) anyKeyOverride() jatah.Override {
+	if c.rng.IntN(50) == 0 {
+		return jatah.Override{Key: fmt.Sprint("hot-", c.rng.IntN(3))}
 	}
-	return jatah.Override{Key: fmt.Sprint("vip-", rand.IntN(200))}
+	return jatah.Override{Key: fmt.Sprint("vip-", c.rng.IntN(200))}
 }
 
-func anyPrefixOverride() jatah.Override {
-	return jatah.Override{Prefix: fmt.Sprint("vip-", rand.IntN(10))}
+func (c *onCall) anyPrefixOverride() jatah.Override {
+	return jatah.Override{Prefix: fmt.Sprint("vip-", c.rng.IntN(10))}
 }
 
 // measure returns the share of the quiet requests that wait while story runs. None of them may be refused.
@@ -153,7 +165,7 @@ func (c *onCall) set(limit string, o jatah.Override) {
 
 // drain takes tokens of the daily limit at any nodes until many takes have failed, and returns how many have passed.
 func (c *onCall) drain(key string) (passed int) {
-	for failed := 0; failed < 3*onCallNodes; {
+	for failed := 0; failed < 3*len(c.serving); {
 		if limiterAt(c.anyNode(), "daily").Take(c.t.Context(), key, 1).OK {
 			passed++
 		} else {
@@ -201,7 +213,6 @@ func (c *onCall) restart(host int, crash bool) {
 }
 
 func TestOverridesKeepThePromisesUnderLoad(t *testing.T) {
-	longer.Only(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startOnCall(t)
 		ctx, stop := context.WithCancel(t.Context())
@@ -212,12 +223,12 @@ func TestOverridesKeepThePromisesUnderLoad(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		usual := c.measure("without changes", func() { time.Sleep(5 * time.Second) })
 
-		c.churn(ctx, 50, anyKeyOverride)
+		c.churn(ctx, 50, c.anyKeyOverride)
 		withKeys := c.measure("overrides of keys", func() {
 			c.raise("first")
 			time.Sleep(4 * time.Second)
 		})
-		c.churn(ctx, 1, anyPrefixOverride)
+		c.churn(ctx, 1, c.anyPrefixOverride)
 		withPrefixes := c.measure("and of prefixes", func() {
 			c.raise("second")
 			time.Sleep(4 * time.Second)

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -130,7 +130,6 @@ func TestPermitsUnderChangingPlansMatchAPlainTwin(t *testing.T) {
 }
 
 func TestPermitsAndTheirPlanSurviveACrashAndAHandOff(t *testing.T) {
-	longer.Only(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startExporters(t, 3, exports(jatah.Hybrid, 2))
 		held := map[string][]string{}
@@ -139,7 +138,7 @@ func TestPermitsAndTheirPlanSurviveACrashAndAHandOff(t *testing.T) {
 			held[key] = c.fill("pro", key, 10)
 		}
 		c.Crash(3)
-		time.Sleep(30 * time.Second)
+		time.Sleep(10 * time.Second)
 		for key := range held {
 			c.wantState(key, "pro", 10, 10)
 			c.fill("free", key, 0)
@@ -203,9 +202,8 @@ func (c exporters) override(o jatah.Override) {
 }
 
 func TestARaiseOfPermitsEndsAndLeavesThemHeld(t *testing.T) {
-	longer.Only(t)
 	for plan, o := range map[string]jatah.Override{"": {Key: "k", Max: 10}, "pro": {Prefix: "k", Plan: "pro"}} {
-		for _, mode := range []jatah.Mode{jatah.Hybrid, jatah.Split} {
+		for _, mode := range scale.Rows(1, jatah.Hybrid, jatah.Split) {
 			synctest.Test(t, func(t *testing.T) {
 				c := startExporters(t, 3, exports(mode, 3))
 				ids := c.fill("free", "k", 3)
@@ -240,7 +238,6 @@ func TestASmallOverrideKeepsTheSplitPermitsOfItsKey(t *testing.T) {
 }
 
 func TestABlockRefusesOnlyNewPermits(t *testing.T) {
-	longer.Only(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startExporters(t, 3, exports(jatah.Hybrid, 2))
 		ids := c.fill("pro", "k", 10)
@@ -268,7 +265,6 @@ func TestABlockRefusesOnlyNewPermits(t *testing.T) {
 
 // The owner must hear of a release, although the override of that time has ended meanwhile.
 func TestALateReleaseOutlivesItsOverride(t *testing.T) {
-	longer.Only(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startExporters(t, 3, exports(jatah.Hybrid, 2))
 		c.override(jatah.Override{Key: "k", Max: 10})

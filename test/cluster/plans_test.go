@@ -11,7 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/errs"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -247,14 +247,13 @@ func TestPlansUnderAParent(t *testing.T) {
 
 // Peek at any node shows the plan of the key's last request. Reset fills the key by that plan.
 func TestALookTellsThePlanOfAKeyOnEveryNode(t *testing.T) {
-	longer.Only(t)
 	for _, rule := range []string{jatah.TokenBucket, jatah.FixedWindow} {
-		for _, mode := range []jatah.Mode{jatah.Hybrid, jatah.Strict} {
+		for _, mode := range scale.Rows(1, jatah.Hybrid, jatah.Strict) {
 			t.Run(rule+"/"+mode.String(), func(t *testing.T) {
 				limit := jatah.Limit{Name: "api", Rate: jatah.Per(20, 365*24*time.Hour), Algorithm: rule, Mode: mode,
 					Plans:     map[string]jatah.Plan{"pro": {Rate: jatah.Per(100, 365*24*time.Hour)}},
 					Overrides: []jatah.Override{{Key: "vip", Rate: jatah.Per(7, 365*24*time.Hour)}}}
-				inBubble(t, *firstSeed, limit, 3, func(b *bubble) {
+				inBubble(t, scale.FirstSeed(), limit, 3, func(b *bubble) {
 					b.limit.Burst = 0
 					b.start(3)
 					ctx, key := b.t.Context(), b.keys[0]

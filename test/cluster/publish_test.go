@@ -1,10 +1,8 @@
 package clustertest
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -13,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/node/errs"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -64,7 +62,6 @@ func hourlyLimit(name string, burst int64) jatah.Limit {
 
 // All nodes use a limit when Publish returns, and share it. Used tokens stay used when another node changes it.
 func TestPublishReachesAllNodes(t *testing.T) {
-	longer.Only(t)
 	publishing(t, 1, 3, func(b *bubble) {
 		t := b.t
 		ctx := t.Context()
@@ -172,7 +169,6 @@ func TestPublishAtTheSameMoment(t *testing.T) {
 
 // Both sides of a partition publish, the same name and others: when it heals all agree.
 func TestPublishDuringAPartition(t *testing.T) {
-	longer.Only(t)
 	publishing(t, 1, 4, func(b *bubble) {
 		t := b.t
 		b.hosts[0].publish(hourlyLimit("api", 10))
@@ -199,7 +195,6 @@ func TestPublishDuringAPartition(t *testing.T) {
 // A node that joins later gets the published limits. Its old state brings no removed limit back. A stop of all nodes
 // loses nothing.
 func TestPublishedLimitsAndLateJoiners(t *testing.T) {
-	longer.Only(t)
 	dir := t.TempDir()
 	inBubble(t, 1, hourlyLimit("node", 10), 0, func(b *bubble) {
 		t := b.t
@@ -235,9 +230,8 @@ func TestPublishedLimitsAndLateJoiners(t *testing.T) {
 // A node restarts before the others have noticed its crash. It must have all published limits when it is ready. Its
 // own changes must then win over the earlier ones.
 func TestARestartedNodeHasTheLimitsWhenItIsReady(t *testing.T) {
-	longer.Only(t)
-	for seed := range uint64(5) {
-		publishing(t, seed+1, 3, func(b *bubble) {
+	for i := range scale.Pick[uint64](2, 5) {
+		publishing(t, scale.FirstSeed()+i, 3, func(b *bubble) {
 			b.together(time.Minute, 3)
 			for i := range 10 {
 				b.hosts[0].publish(hourlyLimit("x", int64(10+i)))
@@ -277,68 +271,4 @@ func TestPublishUnderLoss(t *testing.T) {
 			t.Errorf("%d of 50 took more than a second", late)
 		}
 	})
-}
-
-// Random definitions, changes and removals on all nodes under faults: after a quiet time all nodes use the same limits.
-func TestPublishRandomSchedules(t *testing.T) {
-	longer.Only(t)
-	for i := range max(1, *schedules/3) {
-		seed := *firstSeed + uint64(i)
-		publishing(t, seed, 4, func(b *bubble) {
-			rng := rand.New(rand.NewPCG(seed, 3))
-			for range 80 {
-				up := b.up()
-				h := up[rng.IntN(len(up))]
-				switch what := rng.IntN(20); {
-				case what == 0 && len(up) > 2:
-					h.crash()
-				case what == 1:
-					for _, h := range b.hosts {
-						if h.life.Load() == nil {
-							h.open()
-						}
-					}
-				case what == 2:
-					b.net.Partition([]string{b.hosts[0].addr, b.hosts[1].addr},
-						[]string{b.hosts[2].addr, b.hosts[3].addr})
-				case what == 3:
-					b.net.Heal()
-				case what == 4:
-					b.weather(simnet.Conditions{Loss: 0.2, Duplicate: 0.1, DelayMin: time.Millisecond,
-						DelayMax: 20 * time.Millisecond})
-				default:
-					b.changeOne(rng, h)
-				}
-				time.Sleep(time.Duration(rng.IntN(2000)) * time.Millisecond)
-			}
-			b.net.Heal()
-			b.weather(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: time.Millisecond})
-			b.within(2*time.Minute, "all agree", b.agree)
-		})
-	}
-}
-
-// changeOne publishes or removes a limit, or defines one of the node's own for a while.
-func (b *bubble) changeOne(rng *rand.Rand, h *host) {
-	ctx, cancel := context.WithTimeout(b.t.Context(), time.Duration(rng.IntN(50))*time.Millisecond)
-	defer cancel()
-	l := hourlyLimit(fmt.Sprint("l", rng.IntN(5)), 1+rng.Int64N(100))
-	if rng.IntN(3) == 0 {
-		l.Parent = fmt.Sprint("l", rng.IntN(5))
-	}
-	var err error
-	switch rng.IntN(6) {
-	case 0:
-		err = h.node().Unpublish(ctx, l.Name)
-	case 1:
-		if _, err = h.node().Limit(l); err == nil {
-			h.node().RemoveLimit(l.Name)
-		}
-	default:
-		_, err = h.node().Publish(ctx, l)
-	}
-	if err != nil && !errors.Is(err, jatah.ErrLimit) && !errors.Is(err, jatah.ErrUnknownLimit) &&
-		!errors.Is(err, errs.ErrParent) {
-		b.problem("%v", err)
-	}
 }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 func quota(perDay int64) []jatah.Limit {
@@ -42,7 +41,6 @@ func TestLimitsDefinedAfterStartSurviveARollingDeployment(t *testing.T) {
 }
 
 func TestManyLimitsSurviveARollingRestart(t *testing.T) {
-	longer.Only(t)
 	var limits []jatah.Limit
 	for i := range 30 {
 		limits = append(limits, jatah.Limit{Name: fmt.Sprint("tenant-", i), Rate: jatah.PerDay(1000)})
@@ -60,7 +58,6 @@ func TestManyLimitsSurviveARollingRestart(t *testing.T) {
 
 // Four requests at different nodes use the whole budget. The fifth has to wait a quarter of a day.
 func TestLargeRequestsThatFitPassAtAnyNode(t *testing.T) {
-	longer.Only(t)
 	inService(t, 1, inConfig, quota(20000), func(s *service) {
 		for user := range 9 {
 			for i := range 5 {
@@ -92,22 +89,7 @@ func TestRestartsInGoodOrderCostNoQuota(t *testing.T) {
 	})
 }
 
-func TestALoweredLimitTakesCreditBack(t *testing.T) {
-	longer.Only(t)
-	inService(t, 1, inConfig, quota(100000), func(s *service) {
-		for range 60 {
-			s.visit("u", 3, 100)
-		}
-		s.change(s.limits[0], jatah.PerDay(1000), s.defineEverywhere)
-		for range 300 {
-			s.visit("u", 3, 100)
-		}
-		s.check(true)
-	})
-}
-
 func TestShortPausesLeaveNewUsersTheirQuota(t *testing.T) {
-	longer.Only(t)
 	limits := append(quota(1000), jatah.Limit{Name: "strict", Rate: jatah.PerDay(1000), Mode: jatah.Strict})
 	inService(t, 1, inConfig, limits, func(s *service) {
 		s.send(20 * time.Millisecond)

@@ -17,6 +17,7 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -96,7 +97,7 @@ func (b *syncBuffer) String() string {
 func TestReadinessWaitsForBackupsForAMinuteAtMost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const warning = "ready without complete backups"
-		c := testnode.NewCluster(t, *firstSeed)
+		c := testnode.NewCluster(t, scale.FirstSeed())
 		cfg := jatah.Config{Join: []string{testnode.Addr(1)}, Limits: []jatah.Limit{dailyQuota}}
 		owner := c.Start(1, cfg)
 		takeOnce(t, owner, 30_000)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // steady is a network whose packets all take the same time. Random delays are drawn in the order in which goroutines
@@ -20,7 +19,6 @@ var steady = simnet.Conditions{DelayMin: 450 * time.Microsecond, DelayMax: 450 *
 //
 // This needs virtual time. If a real process stands still for 25 ms, its denial is too old, and all clients ask.
 func TestAFloodOfRefusalsHardlyAsksTheOwner(t *testing.T) {
-	longer.Only(t)
 	const flooders, seconds, rate = 16, 3, 20
 	for _, limit := range []jatah.Limit{
 		{Name: "hybrid", Rate: jatah.PerSecond(rate)},

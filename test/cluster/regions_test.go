@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -117,10 +117,7 @@ func (r regions) wantDistanceNoted(want bool) {
 func TestRegionsKeepThePromises(t *testing.T) {
 	const ms = time.Millisecond
 	cases := []struct{ oneWay, interval time.Duration }{{70 * ms, 0}, {5 * ms, 0}, {20 * ms, 0}, {150 * ms, 250 * ms}}
-	if !longer.On() {
-		cases = cases[:1]
-	}
-	for _, c := range cases {
+	for _, c := range scale.Rows(1, cases...) {
 		t.Run(c.oneWay.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := startRegions(t, c.interval)

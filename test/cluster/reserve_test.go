@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // left returns the balance of a key, in tokens. A debt is negative.
@@ -170,7 +171,7 @@ func TestAReservationEndsWithItsLimit(t *testing.T) {
 // A reservation with a cancelled context is still settled at the key's owner.
 func TestCommitInAClusterOutlivesTheContext(t *testing.T) {
 	limit := jatah.Limit{Name: "llm", Rate: jatah.PerDay(1), Burst: 100}
-	inBubble(t, *firstSeed, limit, 1, func(b *bubble) {
+	inBubble(t, scale.FirstSeed(), limit, 1, func(b *bubble) {
 		b.start(3)
 		l := b.others(b.owner(b.keys[0]))[0].life.Load().lim
 		ctx, cancel := context.WithCancel(context.Background())

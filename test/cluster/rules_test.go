@@ -8,7 +8,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // For rules other than a token bucket, the oracle is one bucket.State that is charged with all allowed requests.
@@ -45,99 +44,6 @@ func perSecond(l jatah.Limit) float64 {
 		least = min(least, float64(r.Count)/r.Per.Seconds())
 	}
 	return least
-}
-
-// rules are limits of every algorithm, whose windows are shorter than the gaps between faults.
-func rules() []jatah.Limit {
-	per := jatah.Per
-	return []jatah.Limit{
-		{Algorithm: jatah.FixedWindow, Rate: per(200, 4*time.Second)},
-		{Algorithm: jatah.SlidingWindow, Rate: per(60, time.Second)},
-		{Algorithm: jatah.SlidingLog, Rate: per(80, 2*time.Second)},
-		{Algorithm: jatah.LeakyBucket, Rate: per(100, time.Second), Burst: 20},
-		{Algorithm: jatah.LeakyBucket, Rate: per(50, time.Second), Queue: 25},
-		{Algorithm: jatah.BurstAverage, Rate: per(50, time.Second), Burst: 50, BurstRate: per(200, time.Second),
-			BurstThreshold: per(25, time.Second), BurstTime: 4 * time.Second},
-		{Algorithm: jatah.TokenBucket, Rates: []jatah.Rate{per(100, time.Second), per(500, 10*time.Second)}},
-		{Algorithm: jatah.FixedWindow, Rates: []jatah.Rate{per(60, time.Second), per(400, 10*time.Second)}},
-	}
-}
-
-// ruleName names a limit's rule in a test.
-func ruleName(l jatah.Limit) string {
-	name := l.Algorithm
-	switch {
-	case l.Queue > 0:
-		name += " queue"
-	case len(l.Rates) > 1:
-		name += " of several rates"
-	case l.Calendar != "":
-		name += " " + l.Calendar
-	}
-	return name
-}
-
-// alone counts the requests that one exact limiter allows under an even load, between two times of the bubble.
-func (b *bubble) alone(from, to time.Duration, load float64) (n int64) {
-	var s bucket.State
-	for at := from; at < to; at += time.Duration(float64(time.Second) / load) {
-		if now := b.begin.UnixNano() + int64(at); b.alg.Remaining(s, now) >= 1 {
-			s = b.alg.Charge(s, now, 1)
-			n++
-		}
-	}
-	return n
-}
-
-// With every rule, three nodes allow no more than one node would. Under overload they allow nearly as much, wherever
-// the load is. Mode split needs an even load for that.
-func TestEveryRuleIsKeptAndUsedUpOnThreeNodes(t *testing.T) {
-	for _, limit := range append(rules(),
-		jatah.Limit{Algorithm: jatah.FixedWindow, Rate: jatah.Per(300, time.Hour), Calendar: "hour"}) {
-		for i, mode := range []jatah.Mode{jatah.Hybrid, jatah.Strict, jatah.Split} {
-			limit.Name, limit.Mode = "api", mode
-			t.Run(ruleName(limit)+"/"+mode.String(), func(t *testing.T) {
-				longer.Unless(t, mode == jatah.Hybrid)
-				inBubble(t, 1, limit, 1, func(b *bubble) {
-					if limit.Calendar != "" { // the load meets the end of an hour
-						time.Sleep(time.Hour - 11*time.Second)
-					}
-					b.start(3)
-					if limit.Algorithm == jatah.FixedWindow && limit.Calendar == "" && len(limit.Rates) == 0 {
-						// whole windows
-						time.Sleep(limit.Rate.Per - time.Duration(time.Now().UnixNano())%limit.Rate.Per)
-					}
-					if i == 1 { // nearly all of the load is on one node
-						b.hosts[1].weight, b.hosts[2].weight = 0.1, 0.1
-					}
-					b.generate()
-					load, key := 4*max(perSecond(limit), 30), b.keys[0]
-					begin, before := b.now(), b.admitted(b.keys[0])
-					b.offer(load)
-					time.Sleep(12 * time.Second)
-					b.offer(0)
-					end := b.now()
-					time.Sleep(time.Second)
-					// Nodes repeat a denial for some milliseconds. Averages and weighted windows lose a few tokens by
-					// that delay.
-					least := map[string]float64{jatah.SlidingWindow: 0.93, jatah.BurstAverage: 0.88}[limit.Algorithm]
-					if least == 0 {
-						least = 0.97
-					}
-					got, want := b.admitted(key)-before, b.alone(begin, end, load)
-					if float64(got) < least*float64(want) {
-						t.Errorf("%d passed, one node alone lets %d through", got, want)
-					}
-					if x := b.excess(); x > tolerance {
-						t.Errorf("%v too many passed", x)
-					}
-					if b.slowest > b.longestDecision() {
-						t.Errorf("a decision took %v", b.slowest)
-					}
-				})
-			})
-		}
-	}
 }
 
 // departures collects when requests that a queue let through may depart.

@@ -12,7 +12,6 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -36,7 +35,6 @@ func (b *bubble) calm(what string) {
 // Five nodes under load change their secret in three steps. No packet is dropped, no fallback decides, and both
 // promises hold.
 func TestSecretsChangeUnderLoad(t *testing.T) {
-	longer.Only(t)
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(50), Burst: 40}
 	inBubble(t, 1, limit, 20, func(b *bubble) {
 		old, next := secretOf('a'), secretOf('b')
@@ -121,7 +119,6 @@ func TestPlacementDependsOnTheSecret(t *testing.T) {
 
 // A state file stays valid under another hash seed, because keys are placed when the file is read.
 func TestStateIsReadUnderAnotherSeed(t *testing.T) {
-	longer.Only(t)
 	dirs := map[string]string{}
 	for i := range 3 {
 		dirs[fmt.Sprint("n", i+1)] = t.TempDir()

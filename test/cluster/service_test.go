@@ -73,10 +73,6 @@ func (s *service) define(h *host, l jatah.Limit) {
 	}
 }
 
-func (s *service) defineEverywhere(l jatah.Limit) {
-	atOnce(s.up(), func(h *host) { s.define(h, l) })
-}
-
 // roll replaces each instance in turn. The new one has the old name with the suffix.
 func (s *service) roll(suffix string) {
 	for _, h := range s.up() {

@@ -16,7 +16,6 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -320,7 +319,6 @@ func TestNoRequestFindsItsLimitMissingWhileTheSetChanges(t *testing.T) {
 
 // Three nodes change their sets at different times. Used tokens count under every definition.
 func TestSetLimitsOnAllNodesUnderLoad(t *testing.T) {
-	longer.Only(t)
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		inBubble(t, 3, slow(100, mode, jatah.FallbackShare), 2, func(b *bubble) {
 			b.start(3)

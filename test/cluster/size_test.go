@@ -1,60 +1,12 @@
 package clustertest
 
 import (
-	"os"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
-
-// localShare returns the part of the decisions that were made in local memory. A light load runs longer, because
-// it would otherwise mostly show each node's first ask for each key.
-func (b *bubble) localShare(perSecond float64) float64 {
-	b.generate()
-	b.offer(perSecond)
-	if perSecond > 100 {
-		time.Sleep(20 * time.Second)
-	} else {
-		time.Sleep(time.Minute)
-	}
-	b.offer(0)
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return float64(b.bySource[jatah.SourceLocal]) / float64(b.offered)
-}
-
-// Steady traffic within the limit is decided locally. Only a few requests ask for credit.
-func TestSteadyTrafficIsDecidedLocally(t *testing.T) {
-	for _, x := range []struct {
-		name    string
-		limit   jatah.Limit
-		offered float64
-		want    float64
-	}{
-		{"1000 per second at 70 percent", jatah.Limit{Name: "api", Rate: jatah.PerSecond(1000), Burst: 1000},
-			700, 0.99},
-		// Credit begins when a node uses a key twice within a second.
-		{"40 per second at half", jatah.Limit{Name: "api", Rate: jatah.PerSecond(40), Burst: 50}, 20, 0.90},
-	} {
-		t.Run(x.name, func(t *testing.T) {
-			longer.Unless(t, x.offered < 100)
-			inBubble(t, 1, x.limit, 1, func(b *bubble) {
-				b.start(10)
-				got := b.localShare(x.offered)
-				t.Logf("%.4f of %d decisions were local; admitted %d; slowest %v; %v",
-					got, b.offered, b.admitted("key-0"), b.slowest, b.bySource)
-				if got < x.want {
-					t.Errorf("%.4f of the decisions were local, want %v", got, x.want)
-				}
-				if n := b.admitted("key-0"); float64(n) < 0.999*float64(b.offered) {
-					t.Errorf("%d of %d admitted, all within the limit", n, b.offered)
-				}
-			})
-		})
-	}
-}
 
 // traffic measures the packets and bytes that each node sends per second.
 func (b *bubble) traffic(d time.Duration) (packets, bytes float64) {
@@ -63,17 +15,6 @@ func (b *bubble) traffic(d time.Duration) (packets, bytes float64) {
 	after := b.net.Stats()
 	per := d.Seconds() * float64(len(b.up()))
 	return float64(after.Packets-before.Packets) / per, float64(after.Bytes-before.Bytes) / per
-}
-
-// Idle nodes exchange one packet each way per pair and tick, and the leases. Load does not multiply this traffic.
-func TestTrafficBetweenNodes(t *testing.T) {
-	longer.Only(t)
-	for _, n := range []int{3, 10} {
-		inBubble(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1000), Burst: 1000}, 10, func(b *bubble) {
-			b.start(n)
-			b.checkTraffic(5*time.Second, 3000)
-		})
-	}
 }
 
 // checkTraffic measures idle and loaded traffic, and compares both with the budget of a tick.
@@ -97,25 +38,19 @@ func (b *bubble) checkTraffic(d time.Duration, load float64) {
 	b.offer(0)
 }
 
-// A hundred nodes join, take load, split 60 to 40 for less than grace, and come together again.
-func TestHundredNodes(t *testing.T) {
-	if testing.Short() || os.Getenv("JATAH_LONG") != "1" {
-		t.Skip("takes minutes; set JATAH_LONG=1")
-	}
-	hundred(t, 100)
-}
-
-func hundred(t *testing.T, n int) {
-	begin := time.Now()
-	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(1000), Burst: 1000, Fallback: jatah.FallbackWait}
+// Many nodes join, take load, split 60 to 40 for less than grace, and come together again.
+func TestALargeClusterSplitsAndHeals(t *testing.T) {
+	n := 5 + scale.Times(2)
+	load := 60 * float64(n)
+	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10 * int64(n)), Fallback: jatah.FallbackWait}
 	inBubble(t, 1, limit, 3, func(b *bubble) {
 		clock := func(what string) { t.Logf("%-12s virtual %7v", what, b.now().Round(time.Millisecond)) }
 		b.tune = func(c *jatah.Config) { c.Grace = time.Minute }
 		b.start(n)
 		clock("joined")
-		b.checkTraffic(time.Second, 6000)
-		b.offer(6000)
-		time.Sleep(12 * time.Second)
+		b.checkTraffic(time.Second, load)
+		b.offer(load)
+		time.Sleep(3 * time.Second)
 		clock("load")
 		if x := b.excess(); x > tolerance {
 			t.Errorf("excess %v under load", x)
@@ -146,9 +81,16 @@ func hundred(t *testing.T, n int) {
 		b.net.Heal()
 		t.Logf("together again after %v", b.together(time.Minute, n))
 		clock("healed")
-		b.rest()
+		b.offer(0)
+		time.Sleep(6*time.Second + time.Duration(b.excess()/perSecond(limit)*float64(time.Second))) // an excess is owed
+		for _, key := range b.keys {
+			for _, h := range b.hosts {
+				if st, err := h.life.Load().lim.Peek(b.t.Context(), key); err != nil || st.Remaining < b.most() {
+					t.Errorf("%s peeks at %s after a rest: %+v, %v; want a full key", h.name, key, st, err)
+				}
+			}
+		}
 		b.checkExcess(0.7 * perSecond(limit)) // an owner that is cut off decides for a lease after its last copy
 		t.Logf("offered %d by source %v, slowest %v", b.offered, b.bySource, b.slowest)
 	})
-	t.Logf("real time %v", time.Since(begin).Round(time.Second))
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // A limit leaves mode split and changes its algorithm at once, while keys are in use: the node goes on.
@@ -11,7 +12,7 @@ func TestLimitLeavesSplitWithAnotherAlgorithm(t *testing.T) {
 	first := slow(30, jatah.Split, jatah.FallbackShare)
 	first.Algorithm = jatah.FixedWindow
 	first.Rate, first.Burst = jatah.PerDay(30), 0
-	inBubble(t, *firstSeed, first, 1, func(b *bubble) {
+	inBubble(t, scale.FirstSeed(), first, 1, func(b *bubble) {
 		b.start(2)
 		l := b.hosts[0].life.Load()
 		if n := b.hosts[0].takes(b.keys[0], 5); n != 5 {

@@ -1,7 +1,6 @@
 package clustertest
 
 import (
-	"flag"
 	"fmt"
 	"slices"
 	"sync"
@@ -12,11 +11,10 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/ring"
 )
-
-var stallSizes = flag.Bool("stall-sizes", false, "let a host stall in clusters of 2 to 30 nodes")
 
 // pageLimits all let a page load of 10 requests pass every 2 s.
 var pageLimits = []jatah.Limit{
@@ -34,11 +32,8 @@ const (
 // One host stalls again and again, for up to a second. The other nodes refuse no page load, and decide within 100 ms.
 // A greedy user of a quota gets no more than the stand-ins may add, and is charged all of it.
 func TestAStallingHostRefusesNobody(t *testing.T) {
-	sizes, stalls := []int{5}, []time.Duration{200, 1000}
-	if *stallSizes {
-		sizes, stalls = []int{2, 3, 5, 9, 30}, []time.Duration{100, 450, 700, 1000}
-	}
-	for _, size := range sizes {
+	stalls := scale.Pick([]time.Duration{200, 1000}, []time.Duration{100, 450, 700, 1000})
+	for _, size := range scale.Rows(1, 5, 2, 3, 9, 30) {
 		for _, coordinator := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%d nodes, coordinator %v", size, coordinator), func(t *testing.T) {
 				t.Parallel()

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -29,7 +29,7 @@ func dailyRules(mode jatah.Mode) map[*jatah.Limit]int64 {
 // A half-used key stays half used, and keeps its plan, after an orderly stop of all nodes. All rules share one cluster
 // to save time.
 func TestEveryRuleOutlivesTheCluster(t *testing.T) {
-	for _, mode := range []jatah.Mode{jatah.Hybrid, jatah.Strict, jatah.Split} {
+	for _, mode := range scale.Rows(2, jatah.Hybrid, jatah.Split, jatah.Strict) {
 		for _, together := range []bool{false, true} {
 			if together && mode == jatah.Split {
 				continue // nobody hands anything over
@@ -43,7 +43,6 @@ func TestEveryRuleOutlivesTheCluster(t *testing.T) {
 				name += ", all together"
 			}
 			t.Run(name, func(t *testing.T) {
-				longer.Unless(t, mode == jatah.Hybrid && together)
 				stateful(t, limit, 1, func(b *bubble, dir string) {
 					b.start(3)
 					half(b.t, b, mode, true)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // stateful is a bubble whose nodes keep their state, each in a directory of its own.
@@ -104,8 +104,9 @@ func (b *bubble) drain(least, most int64) {
 
 var daily = jatah.Limit{Name: "api", Rate: jatah.Per(100, 24*time.Hour), Burst: 100}
 
+// allModes is like modes, and adds split mode at a larger scale.
 func allModes(t *testing.T, f func(t *testing.T, limit jatah.Limit)) {
-	for _, mode := range []jatah.Mode{jatah.Hybrid, jatah.Strict, jatah.Split} {
+	for _, mode := range scale.Rows(1, jatah.Hybrid, jatah.Strict, jatah.Split) {
 		t.Run(mode.String(), func(t *testing.T) {
 			limit := daily
 			limit.Mode = mode
@@ -116,23 +117,23 @@ func allModes(t *testing.T, f func(t *testing.T, limit jatah.Limit)) {
 
 // A half-used daily quota survives every way of stopping and starting the whole cluster.
 func TestQuotaOutlivesTheCluster(t *testing.T) {
-	for _, how := range []struct {
+	ways := []struct {
 		name     string
 		crash    bool
 		together bool
 		apart    time.Duration
 	}{
 		{name: "one after the other"},
-		{name: "one after the other, started apart", apart: 3 * time.Second},
-		{name: "all together", together: true},
 		{name: "all together, started apart", together: true, apart: 3 * time.Second},
 		{name: "power cut", crash: true},
+		{name: "one after the other, started apart", apart: 3 * time.Second},
+		{name: "all together", together: true},
 		{name: "power cut, started apart", crash: true, apart: 3 * time.Second},
-	} {
+	}
+	for _, how := range scale.Rows(3, ways...) {
 		t.Run(how.name, func(t *testing.T) {
 			t.Parallel()
 			allModes(t, func(t *testing.T, limit jatah.Limit) {
-				longer.Unless(t, limit.Mode == jatah.Hybrid && how.apart == 0)
 				if limit.Mode == jatah.Strict {
 					limit.Fallback = jatah.FallbackWait
 				}
@@ -176,11 +177,10 @@ func TestLateStateFilesAreChargedOnce(t *testing.T) {
 			b.stopAll(true)
 		},
 	} {
-		for _, algorithm := range []string{jatah.TokenBucket, jatah.FixedWindow} {
+		for _, algorithm := range scale.Rows(1, jatah.TokenBucket, jatah.FixedWindow) {
 			limit := jatah.Limit{Name: "api", Algorithm: algorithm, Rate: daily.Rate, Mode: jatah.Strict,
 				Fallback: jatah.FallbackWait}
 			t.Run(name+", "+algorithm, func(t *testing.T) {
-				longer.Unless(t, algorithm == jatah.TokenBucket && name == "power cut")
 				stateful(t, limit, 12, func(b *bubble, dir string) {
 					b.start(3)
 					b.use(20)
@@ -202,7 +202,6 @@ func TestLateStateFilesAreChargedOnce(t *testing.T) {
 
 // A power cut forgets only the use since the last write.
 func TestPowerCutForgetsOneInterval(t *testing.T) {
-	longer.Only(t)
 	allModes(t, func(t *testing.T, limit jatah.Limit) {
 		if limit.Mode == jatah.Strict {
 			limit.Fallback = jatah.FallbackWait
@@ -227,7 +226,6 @@ func TestPowerCutForgetsOneInterval(t *testing.T) {
 
 // A quota refills while no node runs.
 func TestStoppedClusterRefills(t *testing.T) {
-	longer.Only(t)
 	allModes(t, func(t *testing.T, limit jatah.Limit) {
 		stateful(t, limit, 2, func(b *bubble, dir string) {
 			b.start(3)
@@ -247,7 +245,6 @@ func TestStoppedClusterRefills(t *testing.T) {
 
 // A state file counts only once. A rolling restart or a late node neither restores an old balance nor charges twice.
 func TestOldStateStaysInThePast(t *testing.T) {
-	longer.Only(t)
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		limit := daily
 		limit.Mode = mode

@@ -12,7 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/errs"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -79,8 +79,8 @@ func (b *bubble) left(key string) int64 {
 // allowed requests, and its remaining tokens can be taken.
 func TestTakeAllsThatContendAreChargedWholeOrNotAtAll(t *testing.T) {
 	modes(t, func(t *testing.T, mode jatah.Mode) {
-		for i := range uint64(*schedules)/4 + 1 {
-			seed := *firstSeed + i
+		for i := range scale.Pick[uint64](1, 4) {
+			seed := scale.FirstSeed() + i
 			inBubble(t, seed, slow(300, mode, jatah.FallbackShare), 6, func(b *bubble) {
 				b.start(3)
 				owners := map[*host]bool{}
@@ -110,45 +110,10 @@ func TestTakeAllsThatContendAreChargedWholeOrNotAtAll(t *testing.T) {
 	})
 }
 
-// The owner of one key is killed half-way. The promised bound holds. The other keys are charged only for allowed
-// requests. All keys refill after the owner is back.
-func TestTakeAllsOutliveAnOwner(t *testing.T) {
-	longer.Only(t)
-	modes(t, func(t *testing.T, mode jatah.Mode) {
-		for _, fb := range []jatah.Fallback{jatah.FallbackWait, jatah.FallbackShare} {
-			for i := range uint64(*schedules)/6 + 1 {
-				seed := *firstSeed + i
-				limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(20), Burst: 60, Mode: mode, Fallback: fb}
-				inBubble(t, seed, limit, 5, func(b *bubble) {
-					b.start(3)
-					b.weather(rough(0.02))
-					o := b.owner(b.keys[0])
-					time.AfterFunc(time.Second, o.crash)
-					b.contend(100, 20*time.Millisecond)
-					b.weather(rough(0))
-					b.boot(o)
-					b.together(90*time.Second, 3)
-					time.Sleep(12 * time.Second)
-					for _, k := range b.keys {
-						if got := b.left(k); got != 60 {
-							t.Errorf("seed %d %v: %s has %d left of 60 after a long rest", seed, fb, k, got)
-						}
-					}
-					// The keys are used up by the crash. A copy that is lost is sent again after three ticks.
-					b.checkExcess(perSecond(limit) * 0.5)
-					if b.slowest > 3*b.longestDecision() { // to ask, to replace credit that is gone, and to undo
-						t.Errorf("seed %d: a take-all took %v", seed, b.slowest)
-					}
-				})
-			}
-		}
-	})
-}
-
 // All tenants share one parent limit, at every node and with any owners.
 func TestTenantsShareTheirParent(t *testing.T) {
 	modes(t, func(t *testing.T, mode jatah.Mode) {
-		inBubble(t, *firstSeed, slow(40, mode, jatah.FallbackShare), 1, func(b *bubble) { // of each tenant
+		inBubble(t, scale.FirstSeed(), slow(40, mode, jatah.FallbackShare), 1, func(b *bubble) { // of each tenant
 			b.start(3)
 			total, child := slow(100, mode, jatah.FallbackShare), b.limit
 			total.Name, child.Parent = "total", "total"

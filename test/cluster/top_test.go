@@ -11,7 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func topOf(t *testing.T, n *jatah.Node, limit string, keys int) inspect.Top {
@@ -78,8 +78,7 @@ func TestTopAlone(t *testing.T) {
 // Keys are used unevenly at several nodes. Every node reports the same counts within the stated errors, and names a
 // dead member as missing.
 func TestTopOfACluster(t *testing.T) {
-	longer.Only(t)
-	seed := rand.Uint64()
+	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 3))
 	inBubble(t, 34, jatah.Limit{Name: "api", Rate: jatah.PerSecond(40), Burst: 40}, 0, func(b *bubble) {
@@ -93,7 +92,7 @@ func TestTopOfACluster(t *testing.T) {
 			}
 		}
 		begin := b.now()
-		for b.now()-begin < 20*time.Second {
+		for b.now()-begin < scale.Pick(5*time.Second, 20*time.Second) {
 			for j, h := range b.hosts {
 				for i := range weights {
 					if rng.Float64() > weights[i][j] {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/jatah-io/jatah"
@@ -23,7 +22,6 @@ type users struct {
 	limits []*judged
 	// paused is the sum of all pauses. Tokens that are spent in a pause begin to refill when the owner hears of them.
 	paused time.Duration
-	quiet  atomic.Bool // send makes no requests
 }
 
 // judged is a limit with its judge.
@@ -156,9 +154,7 @@ func (u *users) send(gap time.Duration) {
 			if rng.IntN(2) == 0 {
 				key = fmt.Sprint("regular-", i/200+rng.IntN(6))
 			}
-			if h := hosts[rng.IntN(len(hosts))]; !u.quiet.Load() {
-				go u.take(h, l, key, 1)
-			}
+			go u.take(hosts[rng.IntN(len(hosts))], l, key, 1)
 		}
 	}()
 }
@@ -183,23 +179,6 @@ func (u *users) steady() {
 			}()
 		}
 	}
-}
-
-// change gives a limit another rate, and calls define to tell the nodes. No request is under way meanwhile, so the
-// judge knows which definition decided each request.
-func (u *users) change(l *judged, rate jatah.Rate, define func(jatah.Limit)) {
-	u.quiet.Store(true)
-	defer u.quiet.Store(false)
-	time.Sleep(l.judge.Lag) // owners hear of the last requests
-	u.b.mu.Lock()
-	l.def.Rate = rate
-	for _, x := range l.users {
-		x.key.Change(time.Now().UnixNano(), u.rule(l.def), false)
-		clear(x.shares)
-	}
-	u.b.mu.Unlock()
-	define(l.def)
-	time.Sleep(l.judge.Lag) // owners that have not defined the limit hear of the change
 }
 
 // check fails the test if an innocent user was refused or a wait was too long. If all changes were planned, any excess

@@ -3,7 +3,6 @@ package clustertest
 import (
 	"encoding/binary"
 	"errors"
-	"flag"
 	"fmt"
 	"slices"
 	"strconv"
@@ -16,12 +15,12 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/ring"
 )
 
-var idleCounters = flag.Int("counters", 5000, "idle counters in the tests of values")
+const idleCounters = 5000
 
 // counterCall adds to the counters from first to last in one operation. The reply is their least and their greatest.
 type counterCall struct{ First, Last, Add, Padding int32 }
@@ -89,7 +88,7 @@ type valueCluster struct {
 
 // startValueCluster starts the nodes one after the other, so n1 owns the values and n2 is their backup.
 func startValueCluster(t *testing.T, nodes int, padding int32) *valueCluster {
-	c := &valueCluster{Cluster: testnode.NewCluster(t, *firstSeed), t: t}
+	c := &valueCluster{Cluster: testnode.NewCluster(t, scale.FirstSeed()), t: t}
 	confirmed := jatah.Limit{Name: "native", Rate: jatah.PerSecond(1e6), Mode: jatah.Strict, Fallback: jatah.FallbackWait}
 	cfg := jatah.Config{Join: []string{testnode.Addr(1)}, Limits: []jatah.Limit{confirmed}, MaxMemory: 2 << 30}
 	for i := 1; i <= nodes; i++ {
@@ -97,7 +96,7 @@ func startValueCluster(t *testing.T, nodes int, padding int32) *valueCluster {
 		serveCounters(c.Start(i, cfg))
 	}
 	c.via.Store(c.Node(nodes))
-	for i := int32(0); i < int32(*idleCounters); i += 1000 {
+	for i := int32(0); i < idleCounters; i += 1000 {
 		if _, _, err := (counterCall{First: i, Last: i + 999, Add: 1, Padding: padding}).on(c.Node(1)); err != nil {
 			t.Fatal(err)
 		}
@@ -151,7 +150,7 @@ func (c *valueCluster) check(lost int64) {
 		c.t.Errorf("the busy counters are %d to %d after %d additions and %d unknown ones; %v",
 			least, most, c.added, c.unknown, err)
 	}
-	least, most, err = counterCall{Last: int32(*idleCounters) - 1}.on(c.via.Load())
+	least, most, err = counterCall{Last: idleCounters - 1}.on(c.via.Load())
 	if err != nil || least != 1 || most != 1 {
 		c.t.Errorf("the idle counters are %d to %d, want 1; %v", least, most, err)
 	}
@@ -165,7 +164,6 @@ func (c *valueCluster) wantOwner(want string) {
 }
 
 func TestValuesMoveOnlyWhenTheirOwnerStops(t *testing.T) {
-	longer.Only(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startValueCluster(t, 3, 0)
 		c.startClients()
@@ -192,7 +190,6 @@ func TestValuesMoveOnlyWhenTheirOwnerStops(t *testing.T) {
 }
 
 func TestTheBackupOfTheValuesLacksOneTickAtMost(t *testing.T) {
-	longer.Only(t)
 	const callsInATick = 11
 	t.Run("crash", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
@@ -229,7 +226,6 @@ func TestTheBackupOfTheValuesLacksOneTickAtMost(t *testing.T) {
 
 // Owner and backup leave together, so all values must travel while nobody may change them.
 func TestCallsWaitForALongHandOff(t *testing.T) {
-	longer.Only(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := startValueCluster(t, 4, 2000)
 		const delay = 20 * time.Millisecond
@@ -250,11 +246,10 @@ func TestCallsWaitForALongHandOff(t *testing.T) {
 }
 
 func TestValuesOutliveAStopOfAllAndAChangeOfTheirPlacement(t *testing.T) {
-	longer.Only(t)
 	synctest.Test(t, func(t *testing.T) {
 		cfg := jatah.Config{StateDir: t.TempDir(), Expect: 3}
 		cfg.Join = []string{testnode.Addr(1), testnode.Addr(2), testnode.Addr(3)}
-		c := testnode.NewCluster(t, *firstSeed)
+		c := testnode.NewCluster(t, scale.FirstSeed())
 		for round, spread := range []bool{true, false, false, true} {
 			cfg.RedisCluster = spread
 			for i := 1; i <= 3; i++ {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // Waiters pass in the order of their arrival at each node. Together they reach the rate and never exceed it.
@@ -17,7 +18,7 @@ func TestWaitersOfAClusterShareTheLimit(t *testing.T) {
 		t.Run(mode.String(), func(t *testing.T) {
 			t.Parallel()
 			limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(50), Burst: 15, Mode: mode}
-			inBubble(t, *firstSeed, limit, 1, func(b *bubble) {
+			inBubble(t, scale.FirstSeed(), limit, 1, func(b *bubble) {
 				b.start(3)
 				begin := b.now()
 				const each = 100
@@ -70,7 +71,7 @@ func TestWaitersOfAClusterShareTheLimit(t *testing.T) {
 // later, because denials can be a little old. A failed wait costs nothing, and all other waiters pass.
 func TestDeadlinesInACluster(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 10}
-	inBubble(t, *firstSeed, limit, 1, func(b *bubble) {
+	inBubble(t, scale.FirstSeed(), limit, 1, func(b *bubble) {
 		b.start(3)
 		begin := b.now()
 		var all sync.WaitGroup
@@ -118,7 +119,7 @@ func TestDeadlinesInACluster(t *testing.T) {
 // A denial by fallback ends no wait. The waiters pass when the owner answers again.
 func TestASilentOwnerRefusesNoDeadline(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(1), Burst: 10, Fallback: jatah.FallbackDeny}
-	inBubble(t, *firstSeed, limit, 1, func(b *bubble) {
+	inBubble(t, scale.FirstSeed(), limit, 1, func(b *bubble) {
 		b.start(3)
 		owner := b.owner(b.keys[0])
 		other := b.others(owner)[0]

@@ -12,11 +12,12 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // Ten thousand waiters take as much as the limit allows. Some give up, and none leaks.
 func TestTenThousandWaitersLeaveNothingBehind(t *testing.T) {
-	seed := *firstSeed
+	seed := scale.FirstSeed()
 	rng := rand.New(rand.NewPCG(seed, 7))
 	const keys, burst = 8, 50
 	alone(t, jatah.Limit{Name: "api", Rate: jatah.PerSecond(20), Burst: burst},
@@ -72,7 +73,7 @@ func TestTenThousandWaitersLeaveNothingBehind(t *testing.T) {
 
 // Many things happen at once to keys with waiters. Every waiter gets an answer, and no queue is left.
 func TestWaitersInAStorm(t *testing.T) {
-	seed := *firstSeed
+	seed := scale.FirstSeed()
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(200), Burst: 20}
 	alone(t, limit, func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
 		var all sync.WaitGroup

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -105,7 +106,7 @@ func twin(visits []visit, step time.Duration, burst int64) []time.Duration {
 // A hundred waiters with mixed costs pass in order, at the same nanosecond as in an exact bucket. An impossible
 // deadline fails at once.
 func TestWaitersPassAsAnExactTwinSays(t *testing.T) {
-	for seed := *firstSeed; seed < *firstSeed+6; seed++ {
+	for seed := scale.FirstSeed(); seed < scale.FirstSeed()+6; seed++ {
 		for _, kind := range []string{"patient", "deadlines", "cancels"} {
 			t.Run(fmt.Sprintf("%s/seed%d", kind, seed), func(t *testing.T) {
 				t.Parallel()

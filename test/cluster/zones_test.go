@@ -2,7 +2,6 @@ package clustertest
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -16,13 +15,8 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
-)
-
-var (
-	zoneSeeds   = flag.Uint64("zone-seeds", 1, "seeds of TestNoKeyIsLostWithAZone")
-	zoneLayouts = flag.String("zones", "aaabbc", "clusters of TestNoKeyIsLostWithAZone: a letter for each node's zone")
 )
 
 const (
@@ -202,27 +196,23 @@ var zoneFaults = []struct {
 }
 
 func TestNoKeyIsLostWithAZone(t *testing.T) {
-	for layout := range strings.SplitSeq(*zoneLayouts, ",") {
-		for i, fault := range zoneFaults {
-			for seed := *firstSeed; seed < *firstSeed+*zoneSeeds; seed++ {
-				t.Run(fmt.Sprintf("%s/%s/%d", layout, fault.name, seed), func(t *testing.T) {
-					longer.Unless(t, i < 4)
-					synctest.Test(t, func(t *testing.T) {
-						z := startZoned(t, seed, layout, jatah.Config{})
-						fault.do(z, z.hostsOf("a"))
-						time.Sleep(1500 * time.Millisecond) // less than the wait for records that never come
-						z.check()
-					})
+	for _, layout := range scale.Rows(1, "aaabbc", "bacaa", "cbacbacba", "aaabcdefg") {
+		for _, fault := range zoneFaults {
+			t.Run(layout+"/"+fault.name, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					z := startZoned(t, scale.FirstSeed(), layout, jatah.Config{})
+					fault.do(z, z.hostsOf("a"))
+					time.Sleep(1500 * time.Millisecond) // less than the wait for records that never come
+					z.check()
 				})
-			}
+			})
 		}
 	}
 }
 
 func TestARollingRestartAddsZones(t *testing.T) {
-	longer.Only(t)
 	synctest.Test(t, func(t *testing.T) {
-		z := startZoned(t, *firstSeed, "------", jatah.Config{})
+		z := startZoned(t, scale.FirstSeed(), "------", jatah.Config{})
 		for i, zone := range strings.Split("abcabc", "") {
 			_ = z.Node(i + 1).Close()
 			testnode.WaitReady(t, z.reopen(i+1, zone))
@@ -236,11 +226,10 @@ func TestARollingRestartAddsZones(t *testing.T) {
 
 // One of the two zones has the majority of the voters. The other one goes on after grace.
 func TestEitherOfTwoZonesHasAllKeys(t *testing.T) {
-	longer.Only(t)
 	const grace = 10 * time.Second // an idempotency key is remembered for longer
 	for _, lost := range []string{"a", "b"} {
 		synctest.Test(t, func(t *testing.T) {
-			z := startZoned(t, *firstSeed, "aabb", jatah.Config{Grace: grace})
+			z := startZoned(t, scale.FirstSeed(), "aabb", jatah.Config{Grace: grace})
 			z.powerOff(z.hostsOf(lost)...)
 			time.Sleep(2 * grace)
 			z.check()
@@ -249,9 +238,8 @@ func TestEitherOfTwoZonesHasAllKeys(t *testing.T) {
 }
 
 func TestTheFilesOfTwoZonesHaveAllKeys(t *testing.T) {
-	longer.Only(t)
 	synctest.Test(t, func(t *testing.T) {
-		z := startZoned(t, *firstSeed, "aabbcc", jatah.Config{StateDir: t.TempDir(), Expect: 6})
+		z := startZoned(t, scale.FirstSeed(), "aabbcc", jatah.Config{StateDir: t.TempDir(), Expect: 6})
 		for i := range z.zones {
 			z.Crash(i + 1)
 		}
