@@ -7,8 +7,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // In a transcript, # becomes a number that is new for each run.
@@ -227,7 +225,6 @@ func TestTransactionsOnALargeValueRunWholeOrNotAtAll(t *testing.T) {
 }
 
 func TestLargeRepliesToRequestsThatShareAPacket(t *testing.T) {
-	longer.Only(t)
 	inCluster(t, 2, Config{}, func(r *rig) {
 		r.dial(0).expect("SET a " + strings.Repeat("x", 500<<10) + " -> OK")
 		var clients sync.WaitGroup
@@ -243,7 +240,6 @@ func TestLargeRepliesToRequestsThatShareAPacket(t *testing.T) {
 }
 
 func TestDeletedAndExpiredKeysMakeRoom(t *testing.T) {
-	longer.Only(t)
 	inBothModes(t, 3, Config{}, func(r *rig) {
 		const room = 50
 		r.maxKeys = 2 * room

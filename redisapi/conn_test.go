@@ -15,7 +15,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/connections"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 )
@@ -157,7 +156,6 @@ func TestTheClientThatHoldsMostIsEvicted(t *testing.T) {
 }
 
 func TestUnreadRepliesCount(t *testing.T) {
-	longer.Only(t)
 	inCluster(t, 3, Config{}, func(r *rig) {
 		pool := r.smallPool(0)
 		quiet := r.dial(0)
@@ -207,7 +205,6 @@ func aloneWith(t testing.TB, cfg jatah.Config) *Server {
 }
 
 func TestOverTCP(t *testing.T) {
-	longer.Only(t)
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -34,7 +33,6 @@ func (r *rig) nodeOf(key string) int {
 }
 
 func TestFlushStaysDone(t *testing.T) {
-	longer.Only(t)
 	faults := map[string]func(r *rig, owner int, flush func()){
 		"crash right after the reply": func(r *rig, owner int, flush func()) {
 			flush()
@@ -74,7 +72,6 @@ func flushThrough(r *rig, fault func(r *rig, owner int, flush func())) {
 }
 
 func TestKeysWrittenRightAfterAFlushSurvive(t *testing.T) {
-	longer.Only(t)
 	inBothModes(t, 3, Config{Strict: true}, func(r *rig) {
 		owner := r.nodeOf("k0")
 		c := r.dial((owner + 1) % 3)
@@ -95,7 +92,6 @@ func TestKeysWrittenRightAfterAFlushSurvive(t *testing.T) {
 
 // The new cluster has never seen the old keys, so only the mark of the flush can keep them out.
 func TestLateStateFileDoesNotUndoAFlush(t *testing.T) {
-	longer.Only(t)
 	inBothModes(t, 3, Config{}, func(r *rig) {
 		r.stateDir = r.t.TempDir()
 		for i := range 3 {
@@ -159,7 +155,6 @@ func TestFlushWithoutABackupIsNotOK(t *testing.T) {
 }
 
 func TestFlushResetsThrottlesButNoLimit(t *testing.T) {
-	longer.Only(t)
 	inBothModes(t, 3, Config{}, func(r *rig) {
 		native, err := r.server(0).node.Limit(jatah.Limit{Name: "native", Rate: jatah.PerDay(1)})
 		if err != nil || !native.Take(r.t.Context(), "k", 1).OK {
@@ -277,7 +272,6 @@ func TestManyKeysNeedScan(t *testing.T) {
 }
 
 func TestFlushInALateStateFileSparesLaterKeys(t *testing.T) {
-	longer.Only(t)
 	inCluster(t, 3, Config{}, func(r *rig) {
 		saved := r.t.TempDir()
 		r.replaceCluster(saved)

@@ -79,9 +79,9 @@ func TestWholeDatabasesAgreeWithRedis(t *testing.T) {
 }
 
 func compareDatabases(t *testing.T, spread bool) {
-	commands := databaseEpisode(*firstSeed, spread)
-	for i := uint64(1); !spread && i < *episodes; i++ { // each command of a spread database takes many calls
-		commands = append(commands, databaseEpisode(*firstSeed+i, spread)...)
+	commands := databaseEpisode(scale.FirstSeed(), spread)
+	for i := uint64(1); !spread && i < episodes(); i++ { // each command of a spread database takes many calls
+		commands = append(commands, databaseEpisode(scale.FirstSeed()+i, spread)...)
 	}
 	want := exchange(t, startRedis(t), commands)
 	inClusterAt(t, time.Time{}, spread, 3, Config{}, func(r *rig) {

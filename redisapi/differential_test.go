@@ -3,7 +3,6 @@ package redisapi
 import (
 	"bytes"
 	"context"
-	"flag"
 	"fmt"
 	"net"
 	"os/exec"
@@ -20,10 +19,8 @@ import (
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 )
 
-var (
-	firstSeed = flag.Uint64("seed", 0, "the seed of the first episode of TestAgreesWithRedis")
-	episodes  = flag.Uint64("episodes", 5, "the number of episodes of TestAgreesWithRedis")
-)
+// episodes returns how many episodes are compared. It is even, for both versions of the protocol.
+func episodes() uint64 { return uint64(scale.Times(4)) }
 
 // recording is an episode with the replies of a real Redis.
 type recording struct {
@@ -52,8 +49,9 @@ func compareWithRedis(t *testing.T, spread bool) {
 	}
 	start := time.Now()
 	var recordings []recording
-	for i := range *episodes {
-		r := recording{seed: *firstSeed + i, pipelines: episode(*firstSeed+i, start, old, spread)}
+	for i := range episodes() {
+		seed := scale.FirstSeed() + i
+		r := recording{seed: seed, pipelines: episode(seed, start, old, spread)}
 		exchange(t, redis, r.hello())
 		for _, commands := range r.pipelines {
 			r.replies = append(r.replies, exchange(t, redis, commands))
@@ -85,7 +83,7 @@ func (r recording) replay(t *testing.T, nodes []net.Conn, skew func() time.Durat
 				slack = skew().Milliseconds() + 2
 			}
 			if !sameReply(got, want, slack) {
-				t.Errorf("-seed %d -episodes 1: %q\nJatah: %c %.300q\nRedis: %c %.300q",
+				t.Errorf("JATAH_TEST_SEED=%d: %q\nJatah: %c %.300q\nRedis: %c %.300q",
 					r.seed, sent, got.Type, show(got), want.Type, show(want))
 				return
 			}

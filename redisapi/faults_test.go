@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -108,7 +107,6 @@ func underLoad(r *rig, slack int, fault func()) {
 }
 
 func TestKillLosesAtMostTheLastTick(t *testing.T) {
-	longer.Only(t)
 	inBothModes(t, 3, Config{}, func(r *rig) {
 		const requestsInATick = int(100*time.Millisecond/pace) + 1
 		underLoad(r, requestsInATick, func() {
@@ -119,7 +117,6 @@ func TestKillLosesAtMostTheLastTick(t *testing.T) {
 }
 
 func TestRollingRestartLosesNothing(t *testing.T) {
-	longer.Only(t)
 	inBothModes(t, 3, Config{}, func(r *rig) {
 		underLoad(r, 0, func() {
 			for i := range 3 {

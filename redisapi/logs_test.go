@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -52,7 +51,6 @@ func fillLog(c *client, n int) {
 
 func TestALongLogRefusesExactlyAtItsLimit(t *testing.T) {
 	scale.SkipUnderRace(t)
-	longer.Only(t)
 	for _, limit := range []int{30_000, 100_000} {
 		inCluster(t, 1, Config{}, func(r *rig) {
 			c := r.dial(0)
@@ -75,7 +73,6 @@ func TestALongLogRefusesExactlyAtItsLimit(t *testing.T) {
 }
 
 func TestPagesLiveAndDieWithTheirKey(t *testing.T) {
-	longer.Only(t)
 	for _, end := range []string{"FLUSHDB", "SET log 1", "EXPIRE log 1"} {
 		inCluster(t, 3, Config{}, func(r *rig) {
 			used := func() (bytes int64) {
@@ -100,7 +97,6 @@ func TestPagesLiveAndDieWithTheirKey(t *testing.T) {
 }
 
 func TestALongLogOutlivesACrashAndRestarts(t *testing.T) {
-	longer.Only(t)
 	inCluster(t, 3, Config{}, func(r *rig) {
 		const filled, inOneTick = 5000, 100
 		fillLog(r.dial(0), filled)

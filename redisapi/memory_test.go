@@ -8,7 +8,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 const smallMemory = jatah.MinMemory
@@ -59,7 +58,6 @@ func (r *rig) newUsers(node int, prefix string, n int) (passed int) {
 }
 
 func TestAFullPortLeavesRoomForLimits(t *testing.T) {
-	longer.Only(t)
 	longKey := strings.Repeat("k", 1000)
 	largeValues := []string{setLarge(200_000), setLarge(10_000), setLarge(500)}
 	for name, c := range map[string]struct {
@@ -98,7 +96,6 @@ func TestAFullPortLeavesRoomForLimits(t *testing.T) {
 }
 
 func TestOwnersCannotOverfillOneBackup(t *testing.T) {
-	longer.Only(t)
 	inBoundedCluster(t, true, 5, 0, smallMemory, func(r *rig) {
 		backups := func() int64 { return r.memory(4).Parts["standby"] }
 		c, tags := r.dial(0), []int{}

@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 )
@@ -245,7 +244,6 @@ func TestLimitsDoNotWaitForARunningCommand(t *testing.T) {
 }
 
 func TestLongKeysOutliveRestartsAndACrash(t *testing.T) {
-	longer.Only(t)
 	long := strings.Repeat("k", keyspace.MaxKey-1)
 	inBothModes(t, 3, Config{}, func(r *rig) {
 		const burst = 100

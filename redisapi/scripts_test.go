@@ -9,8 +9,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // The scripts have no spaces, because client.send splits at spaces.
@@ -27,7 +25,6 @@ var withScripts = strings.NewReplacer(
 ).Replace
 
 func TestScriptCommands(t *testing.T) {
-	longer.Only(t)
 	inBothModes(t, 3, Config{}, func(r *rig) {
 		for i := range 3 { // one of them owns the key
 			r.dial(i).expect(withScripts(`

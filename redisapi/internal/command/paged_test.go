@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/keyspace/keyspacetest"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
@@ -300,7 +299,6 @@ func (s *sliding) request(commands string) (bytes int) {
 }
 
 func TestALongLogIsChangedInPart(t *testing.T) {
-	longer.Only(t)
 	s := newSliding(t, 100_000) // 3 MB in each sequence
 	for name, commands := range logRequests {
 		s.now = s.size // time that passed with the other log would expire many entries in one request

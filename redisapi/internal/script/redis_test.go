@@ -13,14 +13,11 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/internal/testkit/proc"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 )
 
-var (
-	record  = flag.Bool("record", false, "write the replies of redis-server to "+recorded)
-	seed    = flag.Uint64("seed", 1, "of the random scripts")
-	scripts = flag.Int("scripts", 1500, "number of random scripts")
-)
+var record = flag.Bool("record", false, "write the replies of redis-server to "+recorded)
 
 const recorded = "testdata/replies.txt"
 
@@ -73,9 +70,9 @@ func recordReplies(t *testing.T) {
 }
 
 func TestRandomScriptsAgreeWithRedis(t *testing.T) {
-	redis, r := startRedis(t), rand.New(rand.NewPCG(*seed, 0))
-	failed := 0
-	for range *scripts {
+	redis, r := startRedis(t), rand.New(rand.NewPCG(scale.FirstSeed(), 0))
+	scripts, failed := scale.Times(300), 0
+	for range scripts {
 		body := expand(r, "<script>", 0)
 		got, want := eval(newTx(), body), redis.eval(body)
 		if inOneLine(got) != inOneLine(want) {
@@ -85,7 +82,7 @@ func TestRandomScriptsAgreeWithRedis(t *testing.T) {
 			failed++
 		}
 	}
-	if failed > *scripts/4 {
+	if failed > scripts/4 {
 		t.Errorf("%d scripts ended in an error, so they compared little", failed)
 	}
 }
