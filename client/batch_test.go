@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // slow delays requests, and counts them by path and by takes.
@@ -43,7 +44,7 @@ func (s *slow) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // Under any load, every caller gets its own decision or error. A caller that leaves does not affect the others.
 func TestSharedTakesComeBackToTheirCallers(t *testing.T) {
-	seed := rand.Uint64()
+	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)
 	for _, calls := range []int{1, 3} {
 		synctest.Test(t, func(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -64,7 +65,7 @@ func (s *sent) write(w *packet) {
 // Many goroutines add frames of all sizes. Each accepted frame is written once and in its sender's order. No packet is
 // too large.
 func TestBatcherLosesNothing(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
+	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)
 	synctest.Test(t, func(t *testing.T) {
 		out := &sent{t: t, space: 300, delay: time.Microsecond}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -80,9 +79,8 @@ func (w *world) set(c simnet.Conditions) {
 
 func TestSplitHealsByItself(t *testing.T) {
 	scale.SkipUnderRace(t)
-	for _, split := range []time.Duration{20 * time.Second, 120 * time.Second, 2 * time.Hour} {
+	for _, split := range []time.Duration{20 * time.Second, scale.Pick(2*time.Minute, 2*time.Hour)} {
 		t.Run(split.String(), func(t *testing.T) {
-			longer.Unless(t, split < time.Hour)
 			inBubble(t, func(t *testing.T, w *world) {
 				n1, n2, n3 := w.three()
 				w.net.Partition([]string{at(1), at(2)}, []string{at(3)})
@@ -136,7 +134,6 @@ func TestNodeStartsAloneAndFindsTheSeedLater(t *testing.T) {
 
 // Sixteen nodes join and then leave. All views must agree after the changes.
 func TestManyJoinAndLeave(t *testing.T) {
-	longer.Only(t)
 	inBubble(t, func(t *testing.T, w *world) {
 		var nodes []*node
 		check := func(n int, when string) {

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func restore(t *testing.T, r *Register, files ...[]byte) {
@@ -93,7 +95,7 @@ func TestBulkNamesHaveBoundsOfTheirOwn(t *testing.T) {
 func TestRegisterKeepsTheNewestTombstonesInAnyOrder(t *testing.T) {
 	const extra = 5000
 	list := make([]record, maxBulkTombstones+extra)
-	for i, age := range rand.Perm(len(list)) {
+	for i, age := range rand.New(rand.NewPCG(scale.FirstSeed(), 0)).Perm(len(list)) {
 		list[i] = record{Name: fmt.Sprint(BulkPrefix, age), Version: uint64(len(list) - age), Gone: true}
 	}
 	r := NewRegister(nil)

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -12,11 +11,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
-
-var spreadSeed = flag.Uint64("spread-seed", 0, "seed of the random schedules of registers; 0: a new one")
 
 // registered starts n nodes with a register each.
 func (w *world) registered(n int) (nodes []*node, rs []*Register) {
@@ -169,23 +165,13 @@ func TestRegisterThroughAThird(t *testing.T) {
 // their state from disk. After a quiet time, all registers are equal and hold the last write that had time to spread.
 func TestRegistersAgreeAfterRandomSchedules(t *testing.T) {
 	scale.SkipUnderRace(t)
-	for round := range 12 {
-		if round == 3 && !longer.On() {
-			break
-		}
-		seed := *spreadSeed
-		if seed == 0 {
-			seed = rand.Uint64()
-		} else if round > 0 {
-			break
-		}
+	scale.Seeds(t, 1, func(t *testing.T, seed uint64) {
 		synctest.Test(t, func(t *testing.T) {
 			t.Cleanup(func() { time.Sleep(time.Minute) })
-			t.Logf("seed %d", seed)
 			w := &world{t: t, net: simnet.New(seed)}
 			randomSchedule(w, rand.New(rand.NewPCG(seed, 2)))
 		})
-	}
+	})
 }
 
 // sameProcesses reports that no view still has a former process. A restarted node asks for the register before the

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -127,8 +126,7 @@ func TestRegisterBounds(t *testing.T) {
 
 // Writes give the same result in any order, in any grouping, and when they arrive twice.
 func TestRegisterOrderOfArrival(t *testing.T) {
-	longer.Only(t)
-	seed := rand.Uint64()
+	seed := scale.FirstSeed()
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 200 {
 		writers := make([]*Register, 3)

@@ -11,8 +11,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
-
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 func TestFingerprintsNameSecrets(t *testing.T) {
@@ -114,7 +112,6 @@ func TestBadListsOfSecretsChangeNothing(t *testing.T) {
 // Five nodes go through the three steps of a change while they send packets and streams. No message is dropped or
 // repeated.
 func TestSecretsChangeWithoutAGap(t *testing.T) {
-	longer.Only(t)
 	inBubble(t, func(t *testing.T, w *world) {
 		old, next := secret('a', 16), secret('b', 32)
 		var ns []*node

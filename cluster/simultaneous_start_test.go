@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -73,9 +72,9 @@ func (a *again) run(stop <-chan struct{}) {
 func TestAllWhoBeginTogetherEndTogether(t *testing.T) {
 	scale.SkipUnderRace(t)
 	for _, size := range []int{3, 5} {
-		for seed := range uint64(12) {
+		for i := range scale.Pick[uint64](3, 12) {
+			seed := scale.FirstSeed() + i
 			t.Run(fmt.Sprintf("%d nodes, seed %d", size, seed), func(t *testing.T) {
-				longer.Unless(t, seed < 3)
 				inBubble(t, func(t *testing.T, w *world) { beginTogether(t, w, size, seed) })
 			})
 		}

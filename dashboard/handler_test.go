@@ -15,7 +15,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -290,7 +289,6 @@ func TestStreamOfACluster(t *testing.T) {
 
 // The server's request timeouts do not end a stream, and a stream does not delay the server's shutdown.
 func TestStreamOutlivesTheServersBounds(t *testing.T) {
-	longer.Only(t)
 	_, h := lone(t)
 	srv := &http.Server{Handler: h, ReadTimeout: time.Second, WriteTimeout: time.Second}
 	srv.RegisterOnShutdown(h.Close)

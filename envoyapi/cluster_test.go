@@ -1,7 +1,6 @@
 package envoyapi_test
 
 import (
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/envoyapi"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -139,8 +139,6 @@ func TestDescriptorsWaitForTheirOwnersTogether(t *testing.T) {
 	})
 }
 
-var fleetSize = flag.Int("fleet", 3, "the nodes of TestAFleetKeepsThePromises; the step longer of .ci/run has 10")
-
 // fleet is some nodes behind a balancer, under the rule of 100 a minute for each ip.
 type fleet struct {
 	*testnode.Cluster
@@ -171,7 +169,7 @@ func (f *fleet) traffic(t *testing.T, end time.Time) {
 		}
 		var s *envoyapi.Server
 		for s == nil {
-			s = f.servers[1+random.IntN(*fleetSize)].Load()
+			s = f.servers[1+random.IntN(len(f.servers)-1)].Load()
 		}
 		calls.Go(func() {
 			began := time.Now()
@@ -207,9 +205,10 @@ func TestAFleetKeepsThePromisesThroughACrashAndARollingRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		set, cfg := shop(t)
 		cfg.Limits = set.Limits()
+		size := scale.Pick(3, 10)
 		f := &fleet{
-			Cluster: startAtMinute(t, *fleetSize, cfg),
-			servers: make([]atomic.Pointer[envoyapi.Server], 1+*fleetSize),
+			Cluster: startAtMinute(t, size, cfg),
+			servers: make([]atomic.Pointer[envoyapi.Server], 1+size),
 			allowed: map[string]int{}, refused: map[string]int{}, late: map[string]int{},
 		}
 		serve := func(host int) { f.servers[host].Store(envoyapi.New(f.Node(host), envoyapi.Config{Rules: set})) }
@@ -217,7 +216,7 @@ func TestAFleetKeepsThePromisesThroughACrashAndARollingRestart(t *testing.T) {
 			f.servers[host].Store(nil)
 			time.Sleep(envoyWaits)
 		}
-		for host := 1; host <= *fleetSize; host++ {
+		for host := 1; host <= size; host++ {
 			serve(host)
 		}
 		var traffic sync.WaitGroup
@@ -231,7 +230,7 @@ func TestAFleetKeepsThePromisesThroughACrashAndARollingRestart(t *testing.T) {
 		f.Restart(victim)
 		serve(victim)
 		f.rolling.Store(true)
-		for host := 1; host <= *fleetSize; host++ {
+		for host := 1; host <= size; host++ {
 			drain(host)
 			if err := f.Node(host).Close(); err != nil {
 				t.Error(err)

@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -506,7 +505,6 @@ func TestAScopedTokenHearsOfItsLimitsOnly(t *testing.T) {
 
 // A look at a definition that the node does not know must not take one of the places for definitions.
 func TestALookLeavesNothingBehind(t *testing.T) {
-	longer.Only(t)
 	a := newAPI(t, Config{Access: Access{Tokens: tokensFor(t)}})
 	before := a.node.Engine().Stats()
 	for _, r := range a.h.routes() {

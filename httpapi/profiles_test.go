@@ -9,8 +9,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 const gzipMagic = "\x1f\x8b" // the format of pprof begins with it
@@ -29,7 +27,6 @@ func TestOnlyAdminsGetProfiles(t *testing.T) {
 }
 
 func TestProfilesHaveTheFormatOfPprof(t *testing.T) {
-	longer.Only(t)
 	a := newAPI(t, Config{})
 	for target, prefix := range map[string]string{
 		"":                  "profile\nallocs\n",

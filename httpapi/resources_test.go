@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -77,7 +76,6 @@ func TestHugeChargesDoNotFillTheMemoryForEver(t *testing.T) {
 }
 
 func TestManyLimitsStayCheap(t *testing.T) {
-	longer.Only(t)
 	heap := func() int64 {
 		var m runtime.MemStats
 		for range 3 {

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // told has the fields of the answer to one take.
@@ -121,7 +122,7 @@ func (c *client) several(path string, bad bool) {
 }
 
 func TestNoAnswerHasAnythingOfAnother(t *testing.T) {
-	seed := rand.Uint64()
+	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)
 	api, other := bigLimit(), bigLimit()
 	api.Plans = map[string]jatah.Plan{"big": {Rate: api.Rate, Burst: api.Burst}}

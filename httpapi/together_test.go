@@ -14,7 +14,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -91,7 +90,6 @@ func throughEdge(t *testing.T, node *jatah.Node, costs map[string]int64, limits 
 // If one of two limits refuses, the other is not charged. This holds over HTTP and at the edge, in either order, and
 // for 64 goroutines.
 func TestLimitsTogetherAreChargedWholeOrNotAtAll(t *testing.T) {
-	longer.Only(t)
 	minute := jatah.Limit{Name: "minute", Algorithm: jatah.FixedWindow, Rate: jatah.PerMinute(10)}
 	half := jatah.Limit{Name: "half-hour", Algorithm: jatah.FixedWindow, Rate: jatah.Per(30, 30*time.Minute)}
 	together := func(t *testing.T, atEdge bool, limits []string, f func(a *api, ask func() asked)) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/web/fields"
 )
 
@@ -108,7 +109,7 @@ func anyDecision(rng *rand.Rand) *jatah.Decision {
 }
 
 func TestPreparedAnswersAreThoseOfTheTwin(t *testing.T) {
-	seed := rand.Uint64()
+	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	echoes := []string{`"u1"`, `""`, `"\u0000é"`, "\"\xff\xe9\"", `["a", "b"]`, "[\n\"a\\\"\",\t\"\xc3\"]"}

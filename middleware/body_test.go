@@ -15,6 +15,7 @@ import (
 	"testing"
 	"testing/iotest"
 
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -35,7 +36,7 @@ func (b *tracked) Close() error { b.closed++; return nil }
 
 func TestTheHandlerGetsTheBodyAgain(t *testing.T) {
 	e := anEdge(t)
-	seed := rand.Uint64()
+	seed := scale.FirstSeed()
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 300 {
 		data := make([]byte, rng.IntN(200))

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func TestDropsAreExact(t *testing.T) {
@@ -27,7 +29,7 @@ func TestDropsAreExact(t *testing.T) {
 
 // The table is too small for the keys. A key within its allowance is still never dropped, and the heaviest key is.
 func TestDropsWithMoreKeysThanPlaces(t *testing.T) {
-	seed := rand.Uint64()
+	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	s, now, d := newDrops(), time.Now(), Drop{After: 20, Within: time.Minute}

@@ -6,6 +6,8 @@ import (
 	"reflect"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // compiled makes a pause as a rule has it.
@@ -136,8 +138,8 @@ func (w *twin) refuse(key string) int64 {
 }
 
 func TestPausesAreWhatATwinSays(t *testing.T) {
-	for range 40 {
-		seed := rand.Uint64()
+	for i := range uint64(scale.Times(40)) {
+		seed := scale.FirstSeed() + i
 		rng := rand.New(rand.NewPCG(seed, 0))
 		after, base := 1+rng.IntN(4), 1+rng.IntN(5)
 		most, forget := base+rng.IntN(40), 1+rng.IntN(60)
@@ -204,7 +206,7 @@ func TestPausesAreWhatATwinSays(t *testing.T) {
 
 // A flood of new keys must neither fill the memory nor evict paused keys.
 func TestAFloodOfKeysForgetsNoneThatIsPaused(t *testing.T) {
-	seed := rand.Uint64()
+	seed := scale.FirstSeed()
 	rng := rand.New(rand.NewPCG(seed, 0))
 	all := newPenalties(640) // 10 in each shard
 	p := compiled(t, Pause{After: 5, Base: time.Hour, Max: time.Hour, Forget: time.Hour})

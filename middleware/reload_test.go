@@ -10,12 +10,13 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/middleware"
 )
 
 // Limits and edges change while requests run. Nothing panics, and no permit stays held.
 func TestEverythingChangesWhileRequestsRun(t *testing.T) {
-	seed := rand.Uint64()
+	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)
 	permits := jatah.Limit{Name: "a", Algorithm: jatah.Concurrency, Max: 5, TTL: time.Second}
 	tokens := jatah.Limit{Name: "a", Rate: jatah.PerSecond(100)}

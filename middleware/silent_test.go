@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
@@ -18,7 +17,6 @@ import (
 // 200 requests each. Fallback share admits a third on each and answers 429. Deny and wait answer 503, which pauses or
 // drops no client. Nobody is kept waiting.
 func TestASilentOwnerIsNoReachedLimit(t *testing.T) {
-	longer.Only(t)
 	for _, c := range []struct {
 		fallback       jatah.Fallback
 		least, most    int // that pass at each node

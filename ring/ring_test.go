@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
@@ -71,7 +70,7 @@ func names(prefix string, n int) []string {
 
 // random makes a generator and prints its seed.
 func random(t testing.TB) *rand.Rand {
-	seed := uint64(time.Now().UnixNano())
+	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)
 	return rand.New(rand.NewPCG(seed, 0))
 }

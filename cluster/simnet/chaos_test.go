@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // chaos is a network whose hosts send, dial, crash and come back while it changes at random.
@@ -146,13 +146,10 @@ func (c *chaos) disturb(r *rand.Rand) {
 }
 
 func TestChaos(t *testing.T) {
-	longer.Only(t)
-	seed := uint64(time.Now().UnixNano())
-	for round := range uint64(3) {
-		t.Logf("seed %d", seed+round)
+	scale.Seeds(t, 1, func(t *testing.T, seed uint64) {
 		synctest.Test(t, func(t *testing.T) {
-			c := &chaos{t: t, n: simnet.New(seed + round), over: make(chan struct{})}
-			r := rand.New(rand.NewPCG(seed+round, 0))
+			c := &chaos{t: t, n: simnet.New(seed), over: make(chan struct{})}
+			r := rand.New(rand.NewPCG(seed, 0))
 			for i := range chaosHosts {
 				c.run(addr(i+1), r.Uint64())
 			}
@@ -175,5 +172,5 @@ func TestChaos(t *testing.T) {
 				t.Error("something is left in flight, or nothing ever arrived")
 			}
 		})
-	}
+	})
 }

@@ -6,10 +6,12 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func TestQueueGivesTheEarliestFirst(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
+	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)
 	r := rand.New(rand.NewPCG(seed, 0))
 	var q queue

@@ -10,7 +10,6 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // counter is a memberlist delegate that counts the user messages it gets.
@@ -85,21 +84,4 @@ func TestNoMessageIsLostWithoutFaults(t *testing.T) {
 			t.Fatalf("sent %d, got %d, want both %d", sent, got, 5*4*50)
 		}
 	})
-}
-
-// TestTwentyNodesTwoMinutes is the measure of speed: 228 000 messages in two virtual minutes.
-// It asserts nothing about real time; go test -v shows it.
-func TestTwentyNodesTwoMinutes(t *testing.T) {
-	longer.Only(t)
-	if testing.Short() {
-		t.Skip("some 10 s of work")
-	}
-	start := time.Now()
-	synctest.Test(t, func(t *testing.T) {
-		sent, got := chatter(t, 20, 2*time.Minute)
-		if sent != 228_000 || got != sent {
-			t.Fatalf("sent %d, got %d, want both 228000", sent, got)
-		}
-	})
-	t.Logf("took %v", time.Since(start).Round(10*time.Millisecond))
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
@@ -91,7 +90,6 @@ func TestWhatTheRulesOfTheEdgeDid(t *testing.T) {
 
 // Many different keys, addresses and paths add no series, and never appear in a label.
 func TestRequestsMakeNoSeries(t *testing.T) {
-	longer.Only(t)
 	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerHour(3)},
 		jatah.Limit{Name: "address", Rate: jatah.PerSecond(1000)})
 	e, err := middleware.New(

@@ -18,17 +18,12 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
-// many is the number of keys in a flood. It is smaller with -short, for the race detector.
-func many() int {
-	if testing.Short() {
-		return 10_000
-	}
-	return 100_000
-}
+// many returns the number of keys in a flood.
+func many() int { return scale.Times(2000) }
 
 // scrape reads all series of the API's /metrics; the value is by name and labels.
 func scrape(t testing.TB, h *httpapi.Handler) map[string]float64 {
@@ -136,7 +131,6 @@ func TestDecisionsThatWaitedAreCounted(t *testing.T) {
 }
 
 func TestSeriesDoNotGrowWithKeys(t *testing.T) {
-	longer.Only(t)
 	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerMinute(5), Burst: 5},
 		jatah.Limit{Name: "team/x:y", Rate: jatah.PerSecond(1)})
 	h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "v0")})

@@ -2,7 +2,6 @@ package advise
 
 import (
 	"bytes"
-	"flag"
 	"fmt"
 	"maps"
 	"reflect"
@@ -13,10 +12,9 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/accesslog"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/sitelog"
 )
-
-var seeds = flag.Int("seeds", 3, "how many generated logs to judge")
 
 func sourcesOf(log []byte) []accesslog.Source {
 	return []accesslog.Source{{Name: "access.log", Reader: bytes.NewReader(log)}}
@@ -62,8 +60,8 @@ func kindsOf(r *Report) map[string]Kind {
 
 func TestTheAdviceFindsTheKnownUsers(t *testing.T) {
 	formats := []sitelog.Format{sitelog.Combined, sitelog.Caddy, sitelog.Traefik}
-	for seed := range *seeds {
-		o := sitelog.Options{Seed: uint64(seed), People: 150 + seed/3%4*600, Format: formats[seed%3]}
+	for i := range scale.Pick(3, 12) {
+		o := sitelog.Options{Seed: scale.FirstSeed() + uint64(i), People: 150 + i/3*600, Format: formats[i%3]}
 		t.Run(fmt.Sprint(o), func(t *testing.T) {
 			log := generate(t, o)
 			judgeByAddress(t, adviceFor(t, log, Options{}), o.People)

@@ -33,7 +33,7 @@ func stream(rng *rand.Rand, skew float64, keys, n, most int, f func(key string, 
 }
 
 func seeded(t *testing.T) *rand.Rand {
-	seed := rand.Uint64()
+	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)
 	return rand.New(rand.NewPCG(seed, 1))
 }
@@ -207,10 +207,7 @@ func TestRecentForgets(t *testing.T) {
 // A million keys do not grow the sketch, and do not hide a heavy key.
 func TestFloodOfKeys(t *testing.T) {
 	r := NewRecent(0)
-	now, n := int64(0), 1_000_000
-	if testing.Short() {
-		n /= 5
-	}
+	now, n := int64(0), scale.Pick(200_000, 1_000_000)
 	for i := range n {
 		r.Note("key"+strconv.Itoa(i), 1)
 		if i%50 == 0 {

@@ -7,9 +7,9 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func TestParseProxies(t *testing.T) {
@@ -60,7 +60,7 @@ func TestParseProxiesSaysWhatToDo(t *testing.T) {
 
 // The set agrees with a linear search, also for nested, repeated and adjacent networks.
 func TestProxySetHoldsWhatItsNetworksHold(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
+	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	// Few different bits, so that networks and addresses meet often.

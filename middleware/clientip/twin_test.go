@@ -7,7 +7,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // This file has a slow, independent twin of the walk.
@@ -219,7 +220,7 @@ func FuzzForwarded(f *testing.F) {
 
 // Lines made of realistic pieces reach rare cases sooner than random bytes.
 func TestTheWalksAgreeWithTheirTwin(t *testing.T) {
-	seed := uint64(time.Now().UnixNano())
+	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	addrs := []string{"203.0.113.9", "10.1.1.1", "10.2.2.2", "[fd00::1]", "[2001:db8::7]", "2001:db8::7",
@@ -255,11 +256,7 @@ func TestTheWalksAgreeWithTheirTwin(t *testing.T) {
 		return s
 	}
 	xff, fwd := resolver(t, "", "10.0.0.0/8", "fd00::/8"), resolver(t, "Forwarded", "10.0.0.0/8", "fd00::/8")
-	rounds := 3000
-	if testing.Short() {
-		rounds = 300
-	}
-	for range rounds {
+	for range scale.Times(300) {
 		compareForwardedFor(t, xff, line(false), line(false))
 		plantForwardedFor(t, xff, line(false), line(false))
 		compareForwarded(t, fwd, line(true), line(true))

@@ -1,29 +1,17 @@
 package lease
 
 import (
-	"flag"
 	"fmt"
-	"runtime/debug"
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
-var seeds = flag.Uint64("lease.seeds", 2, "schedules of each kind; with -v the tests print the gaps")
-
-// skipIfLight skips a costly test in short runs. The race detector finds nothing in one goroutine.
-func skipIfLight(t *testing.T) {
-	info, ok := debug.ReadBuildInfo()
-	if testing.Short() || ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
-		t.Skip("too costly for -short and -race")
-	}
-}
-
 func eachSeed(t *testing.T, test func(t *testing.T, seed uint64)) {
-	skipIfLight(t)
-	for seed := range *seeds {
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { test(t, seed) })
-	}
+	scale.SkipUnderRace(t)
+	scale.Seeds(t, 1, test)
 }
 
 var faults = []struct {

@@ -3,6 +3,8 @@ package lease
 import (
 	"slices"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // Each schedule would have two deciders without the rule that it names. The mutants of package hybrid show that.
@@ -50,10 +52,10 @@ var needs = []struct {
 }
 
 func TestOneDecider(t *testing.T) {
-	skipIfLight(t)
+	scale.SkipUnderRace(t)
 	for _, need := range needs {
 		t.Run(need.name, func(t *testing.T) {
-			for seed := range max(*seeds, 4) {
+			for seed := range uint64(4) {
 				w := newWorld(t, seed, setup{nodes: need.nodes}).settle()
 				need.do(w)
 				w.run(3 * sec)

@@ -1,16 +1,14 @@
 package owner
 
 import (
-	flags "flag"
 	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
-
-var twinSeeds = flags.Uint64("twin-seeds", 4, "how many random histories each rule goes through beside its twin")
 
 // The twin's limit is 1000 tokens in a period. All its times are whole steps, in which a bucket refills one token.
 const (
@@ -177,7 +175,8 @@ func TestReservationsMatchAPlainTwin(t *testing.T) {
 		{Algorithm: "sliding_window", Rates: rates},
 		{Algorithm: "sliding_log", Rates: rates},
 	} {
-		for seed := range *twinSeeds {
+		for i := range uint64(scale.Times(4)) {
+			seed := scale.FirstSeed() + i
 			r := twinRun{desk: newDesk(t, spec), rnd: rand.New(rand.NewPCG(seed, 0))}
 			r.twin = twin{algorithm: spec.Algorithm, now: r.now}
 			for step := range 1000 {

@@ -1,7 +1,6 @@
 package published_test
 
 import (
-	"flag"
 	"fmt"
 	"os"
 	"runtime"
@@ -12,12 +11,12 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/budget"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
-var many = flag.Int("overrides", 10_000, "how many overrides the tests of many overrides set")
+// many is the number of overrides that the tests of this file set.
+const many = 10_000
 
 // traffic returns the bytes that all nodes send while f runs.
 func traffic(c *testnode.Cluster, f func()) uint64 {
@@ -28,16 +27,15 @@ func traffic(c *testnode.Cluster, f func()) uint64 {
 }
 
 func TestManyOverridesCostLittleTraffic(t *testing.T) {
-	longer.Only(t)
 	synctest.Test(t, func(t *testing.T) {
 		const seconds = 10
 		idle := func() { time.Sleep(seconds * time.Second) }
 		c := testnode.StartCluster(t, 3, withAPI(""))
 		idle()
 		without := traffic(c, idle)
-		set(t, c.Node(1), blocks(*many)...)
+		set(t, c.Node(1), blocks(many)...)
 		for _, n := range c.Nodes() {
-			if got := len(n.Inspect().Overrides("api")); got != *many {
+			if got := len(n.Inspect().Overrides("api")); got != many {
 				t.Errorf("%s has %d overrides when the call returns", n.Name(), got)
 			}
 		}
@@ -65,13 +63,13 @@ func TestManyOverridesCostLittleTraffic(t *testing.T) {
 		cfg := withAPI("")
 		cfg.Join = []string{testnode.Addr(1)}
 		join := traffic(c, func() {
-			if got := len(c.Open(4, cfg).Inspect().Overrides("api")); got != *many {
+			if got := len(c.Open(4, cfg).Inspect().Overrides("api")); got != many {
 				t.Errorf("a new node begins with %d overrides", got)
 			}
 			time.Sleep(2 * time.Second)
 		})
 		t.Logf("idle: %d bytes/s, and %d without overrides; a join: %d bytes", with/seconds, without/seconds, join)
-		if with > 2*without || join > uint64(*many)*200 {
+		if with > 2*without || join > many*200 {
 			t.Error("too much traffic")
 		}
 	})
@@ -81,10 +79,7 @@ func TestManyOverridesCostLittleTraffic(t *testing.T) {
 func TestSingleChangesRarelyReplaceTheFile(t *testing.T) {
 	dir := t.TempDir()
 	n := alone(t, withAPI(dir))
-	count := *many
-	if count <= 10_000 {
-		count = 500 // each change waits for the disk
-	}
+	const count = 500 // each change waits for the disk
 	var file os.FileInfo
 	var replaced int64
 	began := time.Now()
@@ -108,7 +103,6 @@ func TestSingleChangesRarelyReplaceTheFile(t *testing.T) {
 
 func TestTheEstimateOfMemoryHolds(t *testing.T) {
 	scale.SkipUnderRace(t)
-	longer.Only(t)
 	heap := func() int {
 		var m runtime.MemStats
 		runtime.GC()
@@ -123,14 +117,14 @@ func TestTheEstimateOfMemoryHolds(t *testing.T) {
 	} {
 		n := alone(t, withAPI(""))
 		before := heap()
-		list := make([]jatah.Override, *many)
+		list := make([]jatah.Override, many)
 		for i := range list {
 			list[i] = jatah.Override{Key: fmt.Sprint("customer-", i), Until: time.Now().Add(time.Hour)}
 			change(&list[i], int64(i))
 		}
 		set(t, n, list...)
-		each := (heap() - before) / *many
-		estimate := int(n.Engine().Budget().Part(budget.Overrides)) / *many
+		each := (heap() - before) / many
+		estimate := int(n.Engine().Budget().Part(budget.Overrides)) / many
 		t.Logf("%s: an override takes %d bytes; the estimate is %d", kind, each, estimate)
 		if estimate < each || estimate > each*3/2 {
 			t.Error("the estimate is too far off")

@@ -16,6 +16,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/published"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // filled sets v to a random value that is not zero. It fails for a new kind of field, so that somebody checks it.
@@ -90,7 +91,7 @@ func roundTrip(t *testing.T, seed uint64, l jatah.Limit) {
 
 // Every field of a definition reaches the others, by itself and with all others.
 func TestPublishedLimitsKeepAllFields(t *testing.T) {
-	seed := rand.Uint64()
+	seed := scale.FirstSeed()
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 200 {
 		var l jatah.Limit

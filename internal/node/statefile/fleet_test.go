@@ -18,7 +18,6 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/node/statefile"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -255,7 +254,6 @@ func TestNodesSaveTheKeysThatTheyTakeOver(t *testing.T) {
 
 // The files of a large cluster wait in the directory of one node. Most keys go to the other nodes.
 func TestANodeHoldsFewOrphansAtATime(t *testing.T) {
-	longer.Only(t)
 	inFleet(t, 5000, func(f *fleet) {
 		f.keyBytes = 1000
 		names := append(six[:6:6], "g", "h")

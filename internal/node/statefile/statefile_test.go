@@ -18,6 +18,7 @@ import (
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/statefile"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -229,7 +230,7 @@ func TestABadOrphanIsLogged(t *testing.T) {
 
 // Every cut and every flipped bit of a file is noticed.
 func TestDamagedStateIsNoticed(t *testing.T) {
-	good, seed := written(t, "n1"), uint64(time.Now().UnixNano())
+	good, seed := written(t, "n1"), scale.FirstSeed()
 	if _, err := statefile.Read(good); err != nil {
 		t.Fatal(err)
 	}

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 const ms = time.Millisecond
@@ -61,7 +63,7 @@ func TestNothingAdmittedIsNoExcess(t *testing.T) {
 }
 
 func TestWorstExcessIsThatOfAllIntervals(t *testing.T) {
-	seed := rand.Uint64()
+	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 300 {
@@ -92,7 +94,7 @@ func TestWorstExcessIsThatOfAllIntervals(t *testing.T) {
 }
 
 func TestAnAllowanceIsForIntervalsThatMeetIt(t *testing.T) {
-	seed := rand.Uint64()
+	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 300 {

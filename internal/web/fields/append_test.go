@@ -8,10 +8,11 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func TestFillSecondsAreExact(t *testing.T) {
-	seed := rand.Uint64()
+	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 20000 {
