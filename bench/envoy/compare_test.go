@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -13,11 +12,8 @@ import (
 
 	rls "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
 	"google.golang.org/protobuf/proto"
-)
 
-var (
-	firstSeed = flag.Uint64("seed", 1, "the seed of the first episode")
-	episodes  = flag.Uint64("episodes", 24, "how many random files to compare")
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 const callsPerEpisode = 80
@@ -121,9 +117,10 @@ func withinOneHour(t *testing.T, trace func() error) {
 }
 
 func TestRandomCallsGetThePeersAnswers(t *testing.T) {
+	firstSeed, episodes := scale.FirstSeed(), uint64(scale.Times(24))
 	var files []string
-	for i := range *episodes {
-		files = append(files, newEpisode(*firstSeed+i).file)
+	for i := range episodes {
+		files = append(files, newEpisode(firstSeed+i).file)
 	}
 	rivals := []struct {
 		name  string
@@ -131,8 +128,8 @@ func TestRandomCallsGetThePeersAnswers(t *testing.T) {
 		view  view
 		most  uint64 // episodes
 	}{
-		{"one node", func(t *testing.T, s setup) *service { return jatah(t, s, 1) }, wholeAnswer, *episodes},
-		{"three nodes", func(t *testing.T, s setup) *service { return jatah(t, s, 3) }, codes, *episodes},
+		{"one node", func(t *testing.T, s setup) *service { return jatah(t, s, 1) }, wholeAnswer, episodes},
+		{"three nodes", func(t *testing.T, s setup) *service { return jatah(t, s, 3) }, codes, episodes},
 		{"the peer on the Redis port", peerOnJatah, wholeAnswer, 4},
 	}
 	for _, rival := range rivals {
@@ -141,8 +138,8 @@ func TestRandomCallsGetThePeersAnswers(t *testing.T) {
 				s := newSetup(t, allOrNone, files...)
 				c := comparison{peer: peerOnRedis(t, s), rival: rival.start(t, s), view: rival.view}
 				c.leftOut = map[string]int{}
-				for i := range min(*episodes, rival.most) {
-					withinOneHour(t, func() error { return c.play(t.Context(), newEpisode(*firstSeed+i)) })
+				for i := range min(episodes, rival.most) {
+					withinOneHour(t, func() error { return c.play(t.Context(), newEpisode(firstSeed+i)) })
 				}
 				t.Logf("%d calls agree, of which %d are refused. Left out: %v", c.agreed, c.refused, c.leftOut)
 			})
