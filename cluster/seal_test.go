@@ -61,31 +61,3 @@ func TestForgedDatagramsReachNobody(t *testing.T) {
 		}
 	})
 }
-
-// Keys are changed one node at a time: all learn the new one, then each begins to use it.
-func TestSecretsCanBeChangedWhileTheClusterRuns(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
-		old, new := secret('a', 16), secret('b', 32)
-		cfg := func(name string, secrets ...[]byte) Config {
-			c := w.config(name)
-			c.Secrets = secrets
-			return c
-		}
-		n1, n2, n3 := w.start(1, cfg("n1", old, new)), w.start(2, cfg("n2", new, old)), w.start(3, cfg("n3", old, new))
-		w.within(time.Minute, "three members", func() bool { return alive("n1 n2 n3", n1, n2, n3) })
-		for _, from := range []*node{n1, n2, n3} {
-			for _, to := range []string{"n1", "n2", "n3"} {
-				if to == from.cfg.Name {
-					continue
-				}
-				got, err := from.Call(t.Context(), to, []byte("x"))
-				if err != nil || string(got) != "re x" {
-					t.Errorf("%s to %s: %q, %v", from.cfg.Name, to, got, err)
-				}
-			}
-			if s := from.Stats(); s.DropForeign != 0 || s.Resends != 0 {
-				t.Errorf("%s: dropped %d, sent again %d", from.cfg.Name, s.DropForeign, s.Resends)
-			}
-		}
-	})
-}

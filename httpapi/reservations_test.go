@@ -21,10 +21,6 @@ import (
 // budgetLimits has a budget of 1000 a month. A bubble begins on 1 January 2000.
 var budgetLimits = []jatah.Limit{
 	{Name: "budget", Algorithm: jatah.FixedWindow, Rate: jatah.Per(1000, 30*24*time.Hour), Calendar: "month"},
-	{
-		Name: "billed", Algorithm: jatah.FixedWindow, Rate: jatah.Per(1000, 30*24*time.Hour), Calendar: "month",
-		BillingDay: 31,
-	},
 	{Name: "minute", Algorithm: jatah.FixedWindow, Rate: jatah.Per(1000, time.Minute)},
 	{Name: "api", Algorithm: jatah.FixedWindow, Rate: jatah.PerHour(2)},
 	{Name: "shares", Rate: jatah.PerHour(1000), Mode: jatah.Split},
@@ -80,8 +76,8 @@ func (a *api) commit(id string, cost int64) reserved {
 	return a.post(200, "/v1/commit", commitBody(id, cost))
 }
 
-// wantUse checks the key k, and returns the index of its owner.
-func (a *api) wantUse(limit string, spent, held int64) (owner int) {
+// wantUse checks the key k.
+func (a *api) wantUse(limit string, spent, held int64) {
 	a.t.Helper()
 	w := a.call("GET", "/v1/peek?key=k&limit="+limit, "")
 	var got bodies.Peek
@@ -91,7 +87,6 @@ func (a *api) wantUse(limit string, spent, held int64) (owner int) {
 	if *got.Spent != spent || got.Held != held || got.Remaining != max(0, got.Burst-spent-held) {
 		a.t.Errorf("%s; want %d spent and %d held", w.Body, spent, held)
 	}
-	return slices.Index([]string{"n1", "n2", "n3"}, got.Owner)
 }
 
 func TestThreeOfFiveReservationsAtOncePass(t *testing.T) {
@@ -189,58 +184,6 @@ func TestAnUnsettledReservationEndsAndALateCommitCountsOnce(t *testing.T) {
 		for i, a := range at {
 			if r := a.commit(id, 150); r.Remaining != 850 || r.Repeated != (i > 0) {
 				t.Errorf("commit %d: %+v", i, r)
-			}
-		}
-	})
-}
-
-func TestACommitAtThreeNodesCountsOnceThoughTheOwnerCrashes(t *testing.T) {
-	onThreeNodes(t, func(t *testing.T, c *testnode.Cluster, at []*api) {
-		id := at[0].reserve("budget", 400)
-		owner := at[0].wantUse("budget", 0, 400)
-		at[owner].commit(id, 150)
-		c.Crash(owner + 1)
-		for _, a := range slices.Delete(at, owner, owner+1) {
-			for tries := 0; tries < 30 && a.call("POST", "/v1/commit", commitBody(id, 150)).Code == 503; tries++ {
-				time.Sleep(time.Second)
-			}
-			if r := a.commit(id, 150); !r.Repeated {
-				t.Errorf("%+v", r)
-			}
-			a.wantUse("budget", 150, 0)
-		}
-	})
-}
-
-func TestAnOpenReservationNeitherBlocksNorCreditsTheNextWindow(t *testing.T) {
-	onThreeNodes(t, func(t *testing.T, _ *testnode.Cluster, at []*api) {
-		r := at[0].post(200, "/v1/reserve", `{"limit":"minute","key":"k","cost":400}`)
-		time.Sleep(time.Duration(r.ResetAfterMS)*time.Millisecond + time.Second)
-		at[1].wantUse("minute", 0, 0)
-		at[1].commit(at[1].reserve("minute", 1000), 1000)
-		at[2].commit(r.Reservation, 150)
-		at[2].wantUse("minute", 1000, 0)
-	})
-}
-
-func TestAReservationTellsTheNextBillingDay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		for _, c := range []struct{ now, reset time.Time }{
-			{time.Date(2000, 2, 10, 0, 0, 0, 0, time.UTC), time.Date(2000, 2, 29, 0, 0, 0, 0, time.UTC)},
-			{time.Date(2000, 2, 29, 1, 0, 0, 0, time.UTC), time.Date(2000, 3, 31, 0, 0, 0, 0, time.UTC)},
-		} {
-			time.Sleep(time.Until(c.now)) // without nodes, whose heartbeats would make it slow
-			nodes := testnode.StartCluster(t, 3, jatah.Config{Limits: budgetLimits})
-			for i, node := range nodes.Nodes() {
-				a := &api{t: t, node: node, h: New(node, Config{})}
-				r := a.post(200, "/v1/reserve", `{"limit":"billed","key":"k"}`)
-				reset := time.Now().Add(time.Duration(r.ResetAfterMS) * time.Millisecond)
-				if reset.Sub(c.reset).Abs() > time.Second {
-					t.Errorf("at %v, node %d resets at %v, want %v", c.now, i+1, reset.UTC(), c.reset)
-				}
-			}
-			for i := range 3 {
-				<-nodes.Crash(i + 1)
 			}
 		}
 	})

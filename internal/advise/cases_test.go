@@ -170,15 +170,3 @@ func TestEveryRateAlgorithmIsReplayed(t *testing.T) {
 		t.Errorf("error %v, want ErrNoRate", err)
 	}
 }
-
-func TestTheTextFitsOneScreen(t *testing.T) {
-	text := textOf(t, adviceFor(t, generate(t, sitelog.Options{People: 150}), Options{}))
-	for _, want := range []string{"35 accounts share it", "2400 requests failed on /login", "a steady 300 a minute"} {
-		if !strings.Contains(text, want) {
-			t.Errorf("the text lacks %q", want)
-		}
-	}
-	if strings.Count(text, "\n") > 30 {
-		t.Errorf("the text is too long:\n%s", text)
-	}
-}

@@ -16,7 +16,7 @@ import (
 
 // An operator pastes the printed commands into a shell, and clients choose the keys in them.
 func TestAShellReadsQuotedWordsBack(t *testing.T) {
-	if _, err := exec.LookPath("bash"); err != nil || testing.Short() {
+	if _, err := exec.LookPath("bash"); err != nil {
 		t.Skip("needs bash")
 	}
 	for _, word := range []string{

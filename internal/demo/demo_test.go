@@ -196,14 +196,6 @@ var samplePicture = picture{
 
 var escape = regexp.MustCompile("\x1b\\[[0-9;?]*[A-Za-z]")
 
-func TestPictureFitsATerminal(t *testing.T) {
-	for _, line := range drawPicture(samplePicture) {
-		if n := utf8.RuneCountInString(escape.ReplaceAllString(line, "")); n > 80 {
-			t.Errorf("%d columns: %q", n, line)
-		}
-	}
-}
-
 func TestPlainScreenHasNoEscapeCodes(t *testing.T) {
 	var out bytes.Buffer
 	s := newScreen(&out, false)

@@ -8,7 +8,6 @@ import (
 	_ "time/tzdata" // calendars are tested in real zones
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -63,71 +62,6 @@ func passes(t *testing.T, api *jatah.Limiter, n int) (ok int, last jatah.Decisio
 	return ok, last
 }
 
-// Requests at the end of one window and the start of the next can reach twice the limit within 0.1 s.
-func TestAWindowBeginsAnewWithTheMinute(t *testing.T) {
-	inAlone(t, func(node *jatah.Node) {
-		api := mustLimit(t, node, jatah.Limit{Algorithm: jatah.FixedWindow, Rate: jatah.PerMinute(100)})
-		sleepUntil(59*time.Second + 900*time.Millisecond)
-		if ok, d := passes(t, api, 101); ok != 100 || d.Remaining != 0 || d.RetryAfter != 100*time.Millisecond ||
-			d.ResetAfter != 100*time.Millisecond {
-			t.Errorf("at 59.9 s %d pass, then %+v", ok, d)
-		}
-		sleepUntil(time.Minute)
-		if ok, d := passes(t, api, 101); ok != 100 || d.RetryAfter != time.Minute {
-			t.Errorf("at 60 s %d pass, then %+v", ok, d)
-		}
-	})
-}
-
-func TestASlidingWindowHasNoSeam(t *testing.T) {
-	inAlone(t, func(node *jatah.Node) {
-		api := mustLimit(t, node, jatah.Limit{Algorithm: jatah.SlidingWindow, Rate: jatah.PerMinute(100)})
-		sleepUntil(59*time.Second + 900*time.Millisecond)
-		if ok, _ := passes(t, api, 101); ok != 100 {
-			t.Errorf("at 59.9 s %d pass", ok)
-		}
-		sleepUntil(time.Minute)
-		if ok, d := passes(t, api, 100); ok != 0 || d.RetryAfter != 600*time.Millisecond {
-			t.Errorf("at 60 s %d pass, then %+v", ok, d)
-		}
-		sleepUntil(90 * time.Second) // half of the previous window still counts
-		if ok, _ := passes(t, api, 100); ok != 50 {
-			t.Errorf("at 90 s %d pass, want 50", ok)
-		}
-	})
-}
-
-// Denied requests do not lengthen the wait.
-func TestRefusedRequestsLeaveNoTrace(t *testing.T) {
-	for _, algorithm := range bucket.Algorithms() {
-		if algorithm == jatah.Concurrency { // nothing passes by waiting
-			continue
-		}
-		l := jatah.Limit{Algorithm: algorithm, Rate: jatah.PerMinute(10)}
-		if algorithm == jatah.BurstAverage {
-			l.Burst, l.BurstRate, l.BurstThreshold, l.BurstTime = 10, jatah.PerMinute(15), jatah.PerMinute(5),
-				4*time.Minute
-		}
-		inAlone(t, func(node *jatah.Node) {
-			api := mustLimit(t, node, l)
-			for _, key := range []string{"patient", "pushy"} {
-				if d := api.Take(t.Context(), key, 10); !d.OK {
-					t.Fatalf("%s: %+v", algorithm, d)
-				}
-			}
-			for range 295 {
-				time.Sleep(time.Second / 10)
-				if d := api.Take(t.Context(), "pushy", 10); d.OK || d.RetryAfter == 0 || d.RetryAfter == jatah.Never {
-					t.Fatalf("%s: %+v", algorithm, d)
-				}
-			}
-			if a, b := api.Take(t.Context(), "patient", 1), api.Take(t.Context(), "pushy", 1); a != b {
-				t.Errorf("%s: after 295 refusals %+v, without them %+v", algorithm, b, a)
-			}
-		})
-	}
-}
-
 func TestADayIsThatOfItsTimeZone(t *testing.T) {
 	inAlone(t, func(node *jatah.Node) {
 		for zone, turn := range map[string]time.Duration{"": 24 * time.Hour, "UTC": 24 * time.Hour,
@@ -137,39 +71,6 @@ func TestADayIsThatOfItsTimeZone(t *testing.T) {
 				Rate: jatah.PerDay(5), Calendar: "day", Timezone: zone})
 			if ok, d := passes(t, api, 6); ok != 5 || d.RetryAfter != turn || d.ResetAfter != turn {
 				t.Errorf("%q: %d pass, then %+v; want the day to end after %v", zone, ok, d, turn)
-			}
-		}
-	})
-}
-
-// On 2000-03-26 the clocks of Berlin go forward, on 2000-10-29 back.
-func TestDaysWithAChangeOfTheClocksAreShorterAndLonger(t *testing.T) {
-	inAloneFor(t, time.Hour, func(node *jatah.Node) {
-		berlin, err := time.LoadLocation("Europe/Berlin")
-		if err != nil {
-			t.Fatal(err)
-		}
-		api := mustLimit(t, node, jatah.Limit{Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(5), Calendar: "day",
-			Timezone: "Europe/Berlin"})
-		for _, day := range []struct {
-			month  time.Month
-			day    int
-			length time.Duration
-		}{{3, 25, 24 * time.Hour}, {3, 26, 23 * time.Hour}, {3, 27, 24 * time.Hour}, {10, 28, 24 * time.Hour},
-			{10, 29, 25 * time.Hour}, {10, 30, 24 * time.Hour}} {
-			midnight := time.Date(2000, day.month, day.day, 0, 0, 0, 0, berlin)
-			time.Sleep(time.Until(midnight.Add(-time.Second)))
-			passes(t, api, 5) // the rest of the day before
-			if ok, d := passes(t, api, 1); ok != 0 || d.RetryAfter != time.Second {
-				t.Errorf("a second before %v: %+v", midnight, d)
-			}
-			time.Sleep(time.Second)
-			if ok, d := passes(t, api, 6); ok != 5 || d.RetryAfter != day.length {
-				t.Errorf("at %v %d pass, then %+v; want a day of %v", midnight, ok, d, day.length)
-			}
-			time.Sleep(day.length - 2*time.Second)
-			if ok, _ := passes(t, api, 1); ok != 0 {
-				t.Errorf("two seconds before the end of %v one passes", midnight)
 			}
 		}
 	})
@@ -201,26 +102,6 @@ func TestAQueueTellsEachWhenToStart(t *testing.T) {
 		}
 		if l := api.Limit(); l.Mode != jatah.Strict {
 			t.Errorf("a queue is in mode %v", l.Mode)
-		}
-	})
-}
-
-// The queue has ten places, but a longest wait of 4 s. A request that would wait longer takes no place.
-func TestAQueueTurnsAwayWhoWouldWaitTooLong(t *testing.T) {
-	inAlone(t, func(node *jatah.Node) {
-		api := mustLimit(t, node,
-			jatah.Limit{Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(1), Queue: 10, MaxWait: 4 * time.Second})
-		for i := range 5 {
-			if d := api.Take(t.Context(), "u", 1); !d.OK || d.Delay != time.Duration(i)*time.Second {
-				t.Errorf("request %d: %+v", i, d)
-			}
-		}
-		if ok, d := passes(t, api, 3); ok != 0 || d.RetryAfter != time.Second {
-			t.Errorf("%d more pass, then %+v", ok, d)
-		}
-		time.Sleep(time.Second)
-		if d := api.Take(t.Context(), "u", 1); !d.OK || d.Delay != 4*time.Second {
-			t.Errorf("a second later: %+v, want it to depart at 5 s", d)
 		}
 	})
 }

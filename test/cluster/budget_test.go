@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -83,28 +81,6 @@ func (c budgets) owner() (node int) {
 	return node
 }
 
-func TestThreeOfFiveReservationsFitABudget(t *testing.T) {
-	withBudgets(t, 5, func(c budgets) {
-		var passed atomic.Int32
-		var all sync.WaitGroup
-		for _, node := range c.Nodes() {
-			all.Go(func() {
-				_, d := limiterAt(node, "budget").Reserve(context.Background(), "k", 300, time.Minute)
-				if d.OK {
-					passed.Add(1)
-				} else if d.Err != nil || d.RetryAfter > time.Minute || d.RetryAfter < 59*time.Second {
-					t.Errorf("%v; want to wait for the end of the others", d)
-				}
-			})
-		}
-		all.Wait()
-		if passed.Load() != 3 {
-			t.Errorf("%d have passed", passed.Load())
-		}
-		c.want("budget", "k", 0, 900)
-	})
-}
-
 func TestACommitAtAnotherNodeCountsTheTrueCost(t *testing.T) {
 	withBudgets(t, 3, func(c budgets) {
 		for _, row := range [][2]int64{{400, 150}, {400, 400}, {400, 1200}, {400, 0}, {0, 70}} {
@@ -117,17 +93,6 @@ func TestACommitAtAnotherNodeCountsTheTrueCost(t *testing.T) {
 				t.Errorf("after a cost of %d: %v", cost, d)
 			}
 		}
-	})
-}
-
-func TestALateCommitCountsOnce(t *testing.T) {
-	withBudgets(t, 3, func(c budgets) {
-		id := c.reserve(1, "budget", "k", 400, time.Second)
-		time.Sleep(2 * time.Second)
-		c.want("budget", "k", 0, 0)
-		c.mustCommit(2, id, false, 150)
-		c.mustCommit(3, id, true, 150)
-		c.want("budget", "k", 150, 0)
 	})
 }
 

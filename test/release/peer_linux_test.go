@@ -50,9 +50,6 @@ trap 'go clean -modcache' EXIT
 `
 
 func TestOnlyAFailedDownloadSkipsAPeer(t *testing.T) {
-	if testing.Short() {
-		t.Skip("runs the go command")
-	}
 	scripts, err := filepath.Abs(root + "/.ci")
 	if err != nil {
 		t.Fatal(err)

@@ -212,7 +212,6 @@ func TestElectionEndsWhenAllBeatTogether(t *testing.T) {
 
 func TestMoreMembersThanVoters(t *testing.T) {
 	scale.SkipUnderRace(t)
-	scale.SkipUnderRace(t)
 	w := newWorld(t, 1, setup{loss: 0.02})
 	for i := range maxVoters + 3 {
 		w.start("a-name-that-makes-the-table-large-" + string(rune('A'+i)))
