@@ -108,13 +108,8 @@ func (e *Engine) tellAll(ctx context.Context, notice *owner.Request, now int64) 
 			acks = append(acks, ack)
 		}
 	}
-	late := overdue(ctx)
 	for _, ack := range acks {
-		select {
-		case <-ack:
-		case <-late:
-			return
-		case <-ctx.Done():
+		if e.loops.await(ctx, ack) != waitDone {
 			return
 		}
 	}

@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"context"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,8 +20,21 @@ type driver interface {
 	resume()
 	// spawn runs a function that may block.
 	spawn(func())
+	// await blocks a caller until it has received from done, the time of DecideBy has come, or ctx has ended.
+	await(ctx context.Context, done <-chan struct{}) waitResult
+	// concurrently calls f for 0 to n-1, and returns when all calls have. n is at least 1, and f may block.
+	concurrently(n int, f func(i int))
 	close()
 }
+
+// waitResult says why driver.await has returned.
+type waitResult uint8
+
+const (
+	waitDone waitResult = iota
+	waitOverdue
+	waitCanceled
+)
 
 // loops is the driver for real time.
 type loops struct {
@@ -131,6 +145,26 @@ func (l *loops) spawn(f func()) {
 	if !l.closed {
 		l.running.Go(f)
 	}
+}
+
+func (*loops) await(ctx context.Context, done <-chan struct{}) waitResult {
+	select {
+	case <-done:
+		return waitDone
+	case <-overdue(ctx):
+		return waitOverdue
+	case <-ctx.Done():
+		return waitCanceled
+	}
+}
+
+func (*loops) concurrently(n int, f func(i int)) {
+	var others sync.WaitGroup
+	for i := 1; i < n; i++ {
+		others.Go(func() { f(i) })
+	}
+	f(0)
+	others.Wait()
 }
 
 func (l *loops) close() {

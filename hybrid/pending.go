@@ -17,8 +17,9 @@ import (
 type sentRequest struct {
 	request
 	ask     ask.Ask
-	then    func(*request) // gets the result; if nil, done gets it
-	done    chan *request
+	then    func(*request) // gets the result; if nil, outcome gets it and done is closed
+	outcome *request
+	done    chan struct{}
 	pending Pending
 	refused atomic.Bool // it has ended, and has not passed
 
@@ -68,7 +69,7 @@ func (r *request) copyToSend(then func(*request)) *sentRequest {
 		s.Key = strings.Clone(r.Key) // the caller's key may lie in a buffer
 	}
 	if then == nil {
-		s.done = make(chan *request, 1)
+		s.done = make(chan struct{})
 	}
 	fallback := r.def.spec.Fallback
 	s.ask = ask.Ask{
@@ -128,21 +129,21 @@ func (s *sentRequest) hasEnded() bool {
 
 // wait returns the request with its result.
 func (s *sentRequest) wait(ctx context.Context) *request {
-	select {
-	case r := <-s.done:
-		return r
-	case <-overdue(ctx):
-		s.giveUp(s.limit.e.Now())
-		return <-s.done
-	case <-ctx.Done():
+	e := s.limit.e
+	switch e.loops.await(ctx, s.done) {
+	case waitDone:
+	case waitOverdue:
+		s.giveUp(e.Now())
+	case waitCanceled:
+		if first := s.claimEnd(); first {
+			s.refused.Store(true)
+			e.stats.canceled.Add(1)
+			d := Decision{Mode: s.def.spec.Mode, Source: SourceDeny, Err: ctx.Err()}
+			return &request{limit: s.limit, def: s.def, ruling: s.ruling, result: d}
+		}
 	}
-	if first := s.claimEnd(); !first { // the result is on its way
-		return <-s.done
-	}
-	s.refused.Store(true)
-	s.limit.e.stats.canceled.Add(1)
-	d := Decision{Mode: s.def.spec.Mode, Source: SourceDeny, Err: ctx.Err()}
-	return &request{limit: s.limit, def: s.def, ruling: s.ruling, result: d}
+	<-s.done // whoever has claimed the end is about to deliver the result
+	return s.outcome
 }
 
 // end delivers the result that r has. r is the request of s, or a copy of it.
@@ -154,7 +155,8 @@ func (s *sentRequest) end(r *request, now int64) {
 	if s.then != nil {
 		s.then(r)
 	} else {
-		s.done <- r
+		s.outcome = r
+		close(s.done)
 	}
 }
 

@@ -2,7 +2,6 @@ package hybrid
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
@@ -116,15 +115,10 @@ func (c Correction) Apply(ctx context.Context, r Receipt) Decision {
 // ApplyAll corrects a take at all limits of its chain at the same time.
 // A parent that was removed, or is in dry run, has no part in the results.
 func (c Correction) ApplyAll(ctx context.Context, chain []Receipt) Decision {
-	own, parents := chain[0], chain[1:]
-	above := make([]Decision, len(parents))
-	var wait sync.WaitGroup
-	for i, r := range parents {
-		wait.Go(func() { above[i] = c.Apply(ctx, r) })
-	}
-	d := c.Apply(ctx, own)
-	wait.Wait()
-	for i, r := range parents {
+	results := make([]Decision, len(chain))
+	chain[0].Limit.e.loops.concurrently(len(chain), func(i int) { results[i] = c.Apply(ctx, chain[i]) })
+	d, above := results[0], results[1:]
+	for i, r := range chain[1:] {
 		if r.Limit.gone.Load() || r.Limit.Current().DryRun || r.Decision.DryRun {
 			continue
 		}

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"sync"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
@@ -144,12 +143,7 @@ func (e *Engine) Settle(ctx context.Context, t *Ticket, limits []*Limit, costs [
 	}
 	keys, chains := e.heldKeys(t, limits, costs)
 	number := t.number()
-	var wait sync.WaitGroup
-	for _, k := range keys[1:] {
-		wait.Go(func() { k.settle(ctx, number) })
-	}
-	keys[0].settle(ctx, number)
-	wait.Wait()
+	e.loops.concurrently(len(keys), func(i int) { keys[i].settle(ctx, number) })
 
 	var s Settlement
 	changed := false

@@ -14,12 +14,12 @@ func (x *All) Finish(ctx context.Context) AllDecision {
 		return x.result()
 	default:
 	}
-	select {
-	case <-x.done:
-	case <-overdue(ctx):
+	switch x.e.loops.await(ctx, x.done) {
+	case waitDone:
+	case waitOverdue:
 		x.sent.timeOut(x.e.Now())
 		<-x.done
-	case <-ctx.Done():
+	case waitCanceled:
 		if x.state.CompareAndSwap(running, abandoned) {
 			x.e.stats.canceled.Add(1)
 			gaveUp := []Decision{{Source: SourceDeny, Err: ctx.Err()}}

@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -29,18 +30,19 @@ const (
 // A world runs engines in virtual time, on one goroutine. Everything in it follows from its seed.
 // world_network_test.go has its network, world_faults_test.go its faults, and twin_test.go judges its decisions.
 type world struct {
-	t     testing.TB
-	rng   *rand.Rand
-	now   int64 // since worldEpoch
-	queue eventQueue
-	seq   int
-	nodes []*simNode
-	seeds int // the first nodes are the seeds of all
-	spec  Spec
-	keys  []string
-	cut   map[[2]int]bool // from, to
-	loss  float64
-	lose  func(from, to *simNode, kind byte) bool // loses more packets, but none of leases; may be nil
+	t       testing.TB
+	rng     *rand.Rand
+	now     int64 // since worldEpoch
+	queue   eventQueue
+	seq     int
+	instant int // events since the time has last moved
+	nodes   []*simNode
+	seeds   int // the first nodes are the seeds of all
+	spec    Spec
+	keys    []string
+	cut     map[[2]int]bool // from, to
+	loss    float64
+	lose    func(from, to *simNode, kind byte) bool // loses more packets, but none of leases; may be nil
 
 	handOffDelay int64 // of all records from a node that hands partitions off
 
@@ -178,6 +180,11 @@ func (w *world) every(d int64, f func()) {
 // step lets the next event happen.
 func (w *world) step() {
 	x := w.queue.pop()
+	if w.instant++; x.at > w.now {
+		w.instant = 0
+	} else if w.instant > 20_000 {
+		w.t.Fatalf("at %d ms the world is in a busy loop", w.now/ms)
+	}
 	w.now = x.at
 	x.do()
 }
@@ -258,7 +265,7 @@ func (w *world) load(perSecond float64, nodes int, on func() bool) {
 type simNode struct {
 	w             *world
 	id            int
-	name          string
+	name, zone    string
 	e             *Engine
 	driver        *simDriver
 	limit         *Limit
@@ -274,6 +281,7 @@ type simNode struct {
 	answeredAt    map[string]int64 // when each node last answered an ask
 	standIn       string           // who has stood in for the decision that begin is delivering
 	pollAt        int64            // by the engine's clock; 0: no poll is due
+	calls         []*call          // of clients that wait for this node
 }
 
 // simDriver runs nothing by itself. The test calls tick and poll.
@@ -289,13 +297,26 @@ func (d *simDriver) run(*Engine)    {}
 func (d *simDriver) resume()        {}
 func (d *simDriver) close()         {}
 
+func (d *simDriver) await(ctx context.Context, done <-chan struct{}) waitResult {
+	if c, ok := ctx.Value(callKey{}).(*call); ok {
+		return c.await(done)
+	}
+	return new(loops).await(ctx, done)
+}
+
+func (d *simDriver) concurrently(n int, f func(i int)) {
+	for i := range n {
+		f(i)
+	}
+}
+
 // boot begins a process.
 func (n *simNode) boot() {
 	w, cfg := n.w, n.w.cfg
 	n.skew, n.answeredAt = w.uniform(w.skew), map[string]int64{}
 	n.alive, n.paused, n.hostDown, n.process = true, false, false, 1+w.rng.Uint64N(1<<40-1)
 	n.view, n.left, n.pollAt = map[int]uint64{n.id: n.process}, map[uint64]bool{}, 0
-	cfg.Node, cfg.Network = n.name, n
+	cfg.Node, cfg.Zone, cfg.Network = n.name, cmp.Or(n.zone, cfg.Zone), n
 	n.driver = &simDriver{clock: func() int64 { return worldEpoch + w.now + n.skew }}
 	n.e = newEngine(cfg, n.driver)
 	if n.limit = n.define(w.spec); w.onBoot != nil {
@@ -330,6 +351,7 @@ func (n *simNode) repeat(d int64, f func() (next int64)) { n.after(d, func() { n
 
 // settle lets the engine poll if it has asked for that. Call it after each direct call of the engine.
 func (n *simNode) settle() {
+	n.resumeCalls()
 	if n.driver.woken.Swap(false) {
 		n.pollBy(n.e.Now())
 	}
@@ -385,8 +407,8 @@ func (n *simNode) begin(l *Limit, key string, cost int64, then func(Decision)) {
 			then(r.result)
 			n.standIn = ""
 		}
-		if len(sent.done) > 0 { // this node has answered itself
-			sent.then(<-sent.done)
+		if sent.outcome != nil { // this node has answered itself
+			sent.then(sent.outcome)
 		}
 	}
 	n.settle()
