@@ -14,6 +14,9 @@ import (
 // maxLater bounds the requests that wait for the owner of one key.
 const maxLater = 1 << 12
 
+// retryDelay is the pause after a payment that has failed. An owner without memory rejects each attempt at once.
+const retryDelay = 50 * time.Millisecond
+
 // debt is what the owner of one key has not heard yet. It is paid one request at a time, so the order is kept.
 type debt struct {
 	policy *owner.Policy
@@ -25,6 +28,8 @@ type debt struct {
 	since  int64           // when the first of them was let in
 	paying int64           // tokens on their way to the owner
 	later  []owner.Request // refunds, and news of permits; they are sent after the tokens
+
+	retryAt int64
 }
 
 // size estimates the memory of a debt, in bytes.
@@ -180,10 +185,10 @@ func (t *Table) Wait(r *owner.Request, now int64) time.Duration {
 }
 
 // Next returns the next request that the owner of a partition must get. The caller then calls Paid once.
-func (t *Table) Next(partition int) (r owner.Request, ok bool) {
+func (t *Table) Next(partition int, now int64) (r owner.Request, ok bool) {
 	p := t.lock(partition)
 	defer p.mu.Unlock()
-	if len(p.due) == 0 {
+	if len(p.due) == 0 || now < p.due[0].retryAt {
 		return r, false
 	}
 	owing := p.due[0]
@@ -203,12 +208,16 @@ func (t *Table) Next(partition int) (r owner.Request, ok bool) {
 	return r, true
 }
 
-// Paid ends a request of Next. If done is false, the request goes back into the debt, and Next returns it again.
+// Paid ends a request of Next. If done is false, the request goes back into the debt, and Next returns it again
+// after retryDelay.
 func (t *Table) Paid(r *owner.Request, done bool, now int64) {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
 	owing := p.debts[nameOf(r)]
 	owing.paying = 0
+	if !done {
+		owing.retryAt = now + int64(retryDelay)
+	}
 	switch {
 	case done && owing.tokens == 0 && len(owing.later) == 0:
 		delete(p.debts, nameOf(r))

@@ -61,7 +61,7 @@ func TestShareBeginsWithTheLastBalance(t *testing.T) {
 		d := owner.Decision{Used: c.used, Next: 2 * time.Minute, ResetAfter: time.Duration(c.used) * 2 * time.Minute}
 		k.Heard(k.request(owner.Take, 1), &d, c.busy, now)
 		got := k.drain(c.cost, now+int64(c.ago))
-		if debt, _ := k.Next(0); got != c.want || debt.N != got {
+		if debt, _ := k.Next(0, now); got != c.want || debt.N != got {
 			t.Errorf("%s: %d passed and %d are owed, want %d", name, got, debt.N, c.want)
 		}
 	}
@@ -81,11 +81,11 @@ func TestDebtsArePaidOnceAndInOrder(t *testing.T) {
 	}
 	var sent []int64
 	for i, done := range []bool{false, true, false, true} {
-		r, _ := k.Next(0)
+		r, _ := k.Next(0, now+int64(retryDelay))
 		if i == 0 {
 			k.Owe(*k.request(owner.Charge, 5), now)
 		}
-		if _, ok := k.Next(0); ok {
+		if _, ok := k.Next(0, now+int64(retryDelay)); ok {
 			t.Fatal("two payments of one key are under way")
 		}
 		if left := k.policy.Rule.Remaining(r.Debt, now); r.Op == owner.Charge && left != 30-r.N {
@@ -93,6 +93,9 @@ func TestDebtsArePaidOnceAndInOrder(t *testing.T) {
 		}
 		sent = append(sent, r.N)
 		k.Paid(&r, done, now)
+		if _, ok := k.Next(0, now); ok {
+			t.Fatal("a failed payment is repeated at once")
+		}
 	}
 	if !slices.Equal(sent, []int64{7, 12, 9, 9}) || k.Debts() != 0 || k.budget.Bytes() != 0 {
 		t.Errorf("the payments were %v; %d debts and %d bytes are left", sent, k.Debts(), k.budget.Bytes())
