@@ -168,7 +168,7 @@ func (o *Owner) carryOut(p *replica.Partition, now int64, r *Request, d *Decisio
 	if k.changed {
 		noRoom = !k.store(p, r.Policy.Limit, r.Key, d.ResetAfter, force)
 	}
-	givesBack := r.Op == Reset || r.Op == Refund
+	givesBack := r.Op == Reset || r.Op == Refund || r.Op == Release
 	madeFull := givesBack && d.ResetAfter == 0 // a key without a record is full too
 	if noRoom && !madeFull {
 		*d = Decision{Status: Full}
