@@ -1,0 +1,325 @@
+package hybrid
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/jatah-io/jatah/bucket"
+)
+
+// The checker is docs/reference/guarantees.md. It sees only what clients saw, and the list of incidents.
+// Quoted words in comments come from that page.
+
+// lag is how late usage may reach a backup, or a refund another node: "a tick" for each hop, and one to spare.
+const lag = 4 * tick
+
+// row is a situation in the table of bounds.
+type row uint8
+
+const (
+	planned    row = iota // "joins, leaves, rolling restarts"
+	oneFailure            // "one node or one zone crashes or stalls, or one link fails"
+	lossy                 // any request may be isolated, and any backup may trail, but no record is lost
+	bothLost              // "owner and backup are both lost", or "split brain that outlasts grace"
+)
+
+// incident is a fault or a planned change. It lasts until the cluster is healthy again.
+type incident struct {
+	name        string
+	row         row
+	from, until int64
+	failed      int              // nodes that may take escrow along
+	isolated    []*simNode       // in the row oneFailure; in the later rows, all are
+	nodes       int              // K: the fewest members that any node has seen
+	changes     map[*simNode]int // of each node's view
+	failovers   int              // in the later rows: changes of the membership view
+}
+
+func (f *incident) overlaps(from, until int64) bool {
+	return f.from-lag <= until && from <= f.until+lag
+}
+
+func (f *incident) isolates(n *simNode) bool { return f.row >= lossy || slices.Contains(f.isolated, n) }
+
+type opKind uint8
+
+const (
+	opTake   opKind = iota // also a reservation, and a permit
+	opRefund               // also the end of a reservation or a permit, and a reset
+	opCharge               // also a commit above the estimate
+)
+
+// operation is what a client knows of one call, with all its retries.
+type operation struct {
+	kind       opKind
+	what       string // for the trace
+	keys       []*simKey
+	node       *simNode
+	sent, done int64
+	tokens     int64
+	result     Decision
+	sources    map[*simKey]Source // of a take with several keys
+	hurried    bool               // its deadline is too short to wait for a handoff
+	unanswered bool               // an attempt got no answer from an owner
+	raised     bool               // by a plan, an override or a new definition
+	began      int64              // for the end of a reservation or a permit: when that was requested
+}
+
+// source says how the take of one key was decided.
+func (op *operation) source(k *simKey) Source {
+	if source, ok := op.sources[k]; ok {
+		return source
+	}
+	return op.result.Source
+}
+
+type violation struct {
+	op      *operation
+	key     *simKey
+	problem string
+}
+
+// check returns the earliest violation of the guarantees, or nil.
+func (s *simulation) check() (first *violation) {
+	report := func(op *operation, k *simKey, format string, args ...any) {
+		if first == nil || op.done < first.op.done {
+			first = &violation{op, k, fmt.Sprintf(format, args...)}
+		}
+	}
+	owedBy := map[*operation]int{}
+	for _, k := range s.keys {
+		for _, rule := range k.upper {
+			if op, extra := s.overAdmission(k, rule); op != nil {
+				report(op, k, "over-admission by %.2f tokens under %v", extra, rule)
+			}
+		}
+		for _, op := range s.owed(k) {
+			if owedBy[op]++; owedBy[op] == len(op.keys) {
+				report(op, op.keys[0], "false denial")
+			}
+		}
+		for _, op := range k.history {
+			if !s.mayEndSo(k, op) {
+				report(op, k, "a result that no fault explains")
+			}
+		}
+	}
+	return first
+}
+
+// admitsBy has the fallbacks that admit, and the source that they report.
+var admitsBy = map[Fallback]Source{FallbackShare: SourceShare, FallbackAllow: SourceAllow}
+
+// mayEndSo says whether an error or the fallback has a cause.
+func (s *simulation) mayEndSo(k *simKey, op *operation) bool {
+	d, grace := op.result, int64(s.cfg.Grace)
+	switch {
+	case d.Err == nil && op.source(k) <= SourceOwner, errors.Is(d.Err, errGaveUp):
+		return true
+	case s.has("full memory") && (errors.Is(d.Err, ErrOverflow) || op.source(k) == SourceAllow):
+		return true
+	case errors.Is(d.Err, ErrUndecided) && op.hurried && slices.ContainsFunc(op.keys, (*simKey).confirmed):
+		return true // under a flood, 20 ms can be too short for the way to the backup
+	case errors.Is(d.Err, ErrPermit) && s.during(oneFailure, op.began, op.began) != nil:
+		return true // a share has granted it, and the owner does not know it yet
+	case errors.Is(d.Err, ErrUnknownReservation), errors.Is(d.Err, ErrPermit):
+		return s.during(bothLost, op.began, op.done) != nil
+	case d.OK && op.kind == opTake && op.source(k) > SourceOwner && op.source(k) != admitsBy[k.limit.Fallback]:
+		return false
+	case slices.ContainsFunc(op.keys, waitsForLostRecords) && s.during(bothLost, op.sent-grace, op.done) != nil:
+		return true
+	}
+	return s.during(s.leastHarmful(op), op.sent, op.done) != nil
+}
+
+// waitsForLostRecords says that the owner admits nothing after it has lost the key's record, "for `grace` at most".
+func waitsForLostRecords(k *simKey) bool {
+	return k.limit.Fallback == FallbackWait || k.limit.permits()
+}
+
+// leastHarmful returns the first row in which an operation may go without its owner's answer.
+func (s *simulation) leastHarmful(op *operation) row {
+	if op.hurried {
+		return planned
+	}
+	return oneFailure
+}
+
+// during returns the last incident of at least the given row that overlaps an interval, or nil.
+func (s *simulation) during(least row, from, until int64) (last *incident) {
+	for _, f := range s.incidents {
+		if f.row >= least && f.overlaps(from, until) && (last == nil || f.until > last.until) {
+			last = f
+		}
+	}
+	return last
+}
+
+// overAdmission returns the first take that the optimistic ledger cannot cover, and the missing tokens.
+func (s *simulation) overAdmission(k *simKey, rule *bucket.Rule) (*operation, float64) {
+	var entries []entry
+	var admitted []*operation
+	for _, op := range k.history {
+		e := change(op.sent, op.done+s.skew, op.tokens)
+		certain := op.result.OK && op.result.Source <= SourceOwner
+		switch {
+		case op.kind == opTake && op.result.OK && op.source(k) != SourceAllow:
+			entries, admitted = append(entries, e), append(admitted, op)
+		case op.kind == opTake && (op.unanswered || len(op.keys) > 1) && rule.Linear():
+			// It may have been refunded: "denied take-alls and takes whose answer came too late". A bucket refills meanwhile.
+			entries = append(entries, change(e.from, e.from, e.tokens), change(e.from, s.effectiveBy(op), -e.tokens))
+		case op.kind == opRefund: // "Refunds return in full, capped at the burst"
+			entries = append(entries, change(e.from, s.effectiveBy(op), -e.tokens))
+		case op.kind == opCharge && certain && k.limit.Mode != Split: // there it weighs only on one share
+			entries = append(entries, change(e.from, e.until+lag, e.tokens))
+		}
+	}
+	for _, at := range k.limit.redefined { // usage "is capped at the new capacity"
+		entries = append(entries, change(at, at+lag, -rule.Limit()*(raise-1)/raise))
+	}
+	for _, f := range s.incidents {
+		if extra := s.extra(k, rule, f, entries, admitted); extra > 0 {
+			entries = append(entries, change(f.from-lag, f.until+lag+s.skew, -extra))
+		}
+	}
+	slices.SortStableFunc(admitted, func(a, b *operation) int { return cmp.Compare(a.done, b.done) })
+	l := newLedger(rule, true, entries)
+	for _, op := range admitted {
+		now := op.done + s.skew
+		burst := float64(rule.Limit()) * (1 + k.limit.Overshoot)
+		if k.varies() && !op.raised && !s.nearQuotaChange(k, op) {
+			burst /= raise
+		}
+		if extra := l.usage(now, now) - burst; extra > 1e-6 {
+			return op, extra
+		}
+	}
+	return nil, 0
+}
+
+// extra is the column "extra tokens admitted, at most", for one incident.
+func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []entry, admitted []*operation) int64 {
+	from, until, b := f.from-lag, f.until+s.skew, rule.Limit()
+	if k.limit.Mode == Split { // "A change of members can add one burst, and an isolated node keeps its share"
+		return int64(1+f.failovers) * new(account).drain(rule, from, until)
+	}
+	var shares int64
+	if k.limit.Fallback == FallbackShare {
+		shares = s.shares(k, rule, f, admitted)
+	}
+	switch {
+	case f.row == planned, k.confirmed() && f.row < bothLost: // "0 when one node or zone fails"
+		return shares
+	case f.row > oneFailure: // "the key starts full", and "each side enforces the whole limit"
+		return shares + int64(1+f.failovers)*new(account).drain(rule, from, until) + int64(f.failed)*k.allowance(f)
+	}
+	// A second decider works from the backup: "one burst, plus r·t", but not the "usage that reached the backup".
+	backup, _ := newLedger(rule, true, entries).at(from, from)
+	for _, e := range entries {
+		if e.tokens < 0 && e.from <= until && e.until > from {
+			backup.add(rule, from, max(-b, e.tokens))
+		}
+	}
+	return shares + backup.drain(rule, from, until) + int64(f.failed)*k.allowance(f)
+}
+
+// shares is "m · (max(cost, b/K) + r·t/K)", for the isolated nodes that have admitted by fallback.
+func (s *simulation) shares(k *simKey, rule *bucket.Rule, f *incident, admitted []*operation) (sum int64) {
+	used, dearest := map[*simNode]int64{}, int64(0)
+	for _, op := range admitted {
+		isolated := f.isolates(op.node) || op.hurried || k.limit.permits() // "has no acting owner"
+		if isolated && op.source(k) == SourceShare && f.overlaps(op.sent, op.done) {
+			used[op.node] += op.tokens
+			dearest = max(dearest, op.tokens)
+		}
+	}
+	share := rule.Share(f.nodes, 0)
+	for _, tokens := range used {
+		sum += min(tokens, new(account).drain(share, f.from, f.until+lag+s.skew)+max(0, dearest-share.Limit()))
+	}
+	return sum
+}
+
+// effectiveBy returns when an operation has certainly reached the key's record, if it ever does.
+func (s *simulation) effectiveBy(op *operation) int64 {
+	if f := s.during(planned, op.sent, op.done); f != nil {
+		return max(op.done, f.until) + lag + s.skew
+	}
+	return op.done + lag + s.skew
+}
+
+// owed is the column "requests within the limit". It returns the denied takes for which this key had the tokens.
+func (s *simulation) owed(k *simKey) (owed []*operation) {
+	l := newLedger(k.limit.lower, false, s.worstCase(k))
+	for _, op := range k.history { // by the time at which they were sent
+		if op.kind != opTake || op.result.OK || op.result.Err != nil || op.source(k) == SourceDeny {
+			continue
+		}
+		burst := float64(l.rule.Limit())
+		if k.varies() && op.raised && !s.nearQuotaChange(k, op) {
+			burst *= raise
+		}
+		tokens := burst - l.usage(op.sent-lag, op.done+s.skew)
+		if s.onlyShare(k, op) { // "up to the share at those nodes"
+			tokens = math.Floor(tokens/float64(s.mostNodes)) - float64(1+k.usedAt(op.node, op.done))
+		}
+		if tokens >= float64(op.tokens) {
+			owed = append(owed, op)
+		}
+	}
+	return owed
+}
+
+// nearQuotaChange says that the old quota or the new one may apply to a take. The owner learns of a change with the
+// key's next take.
+func (s *simulation) nearQuotaChange(k *simKey, op *operation) bool {
+	return slices.ContainsFunc(k.quotaChanges, func(at int64) bool {
+		next := slices.IndexFunc(k.history, func(o *operation) bool {
+			return o.kind == opTake && o.sent > at+lag && o.result.Err == nil
+		})
+		return at <= s.effectiveBy(op) && (next < 0 || op.sent <= s.effectiveBy(k.history[next]))
+	})
+}
+
+// onlyShare says that the node of a take had only its share to give.
+func (s *simulation) onlyShare(k *simKey, op *operation) bool {
+	isolated := func(f *incident) bool {
+		return f.overlaps(op.sent, op.done) && (f.isolates(op.node) || op.hurried || k.limit.permits())
+	}
+	return k.limit.Mode == Split || op.source(k) == SourceShare && slices.ContainsFunc(s.incidents, isolated)
+}
+
+// worstCase returns the entries of the pessimistic ledger.
+func (s *simulation) worstCase(k *simKey) (entries []entry) {
+	for _, op := range k.history {
+		e := change(op.sent, s.effectiveBy(op), op.tokens)
+		faulty := s.during(s.leastHarmful(op), op.sent, op.done) != nil
+		lost := op.unanswered && faulty // "Tokens stay held if their answer or their refund is lost"
+		switch {
+		case op.kind == opRefund:
+			mayBeLost := faulty || s.during(bothLost, 0, op.done+snapshotEvery) != nil
+			if op.result.OK && !mayBeLost && k.limit.refundsAreExact() {
+				entries = append(entries, change(e.from, e.until, -e.tokens))
+			}
+		case op.result.OK && lost:
+			entries = append(entries, e, e)
+		case op.result.OK || op.kind == opCharge:
+			entries = append(entries, e)
+		case op.unanswered || len(op.keys) > 1: // an owner may have allowed it, and then got a refund
+			e.undone = !faulty && !k.limit.queues()
+			entries = append(entries, e)
+		}
+	}
+	for _, at := range k.limit.redefined { // capped usage counts as taken at that time
+		entries = append(entries, change(at, at+lag, k.limit.lower.Limit()))
+	}
+	for _, f := range s.incidents {
+		if grant := k.largestGrant(); f.failed > 0 && grant > 0 { // "were granted to a failed node"
+			entries = append(entries, change(f.from-lag, f.until+lag, int64(f.failed)*grant))
+		}
+	}
+	return entries
+}

@@ -1,0 +1,147 @@
+package hybrid
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"slices"
+	"time"
+)
+
+// A client is a coroutine, so it can use the blocking methods of an engine. It runs only when an event resumes it.
+type client struct {
+	*simulation
+	resume func()
+	yield  func(struct{}) bool
+}
+
+var (
+	errGaveUp   = errors.New("the client has given up")
+	errNodeDied = errors.New("the node has died during the call")
+	errRunEnded = errors.New("the simulation has ended")
+)
+
+// spawn starts a client.
+func (s *simulation) spawn(f func(*client)) {
+	c := &client{simulation: s}
+	next, stop := iter.Pull(func(yield func(struct{}) bool) {
+		defer catch(errRunEnded, func() {})
+		c.yield = yield
+		f(c)
+	})
+	c.resume = func() {
+		if _, running := next(); !running {
+			delete(s.clients, c)
+		}
+	}
+	s.clients[c] = stop
+	s.after(0, c.resume)
+}
+
+// catch recovers from a panic with the given error, and calls then. Defer it.
+func catch(want error, then func()) {
+	switch got := recover(); got {
+	case nil:
+	case any(want):
+		then()
+	default:
+		panic(got)
+	}
+}
+
+func (c *client) suspend() {
+	if resumed := c.yield(struct{}{}); !resumed {
+		panic(errRunEnded)
+	}
+}
+
+func (c *client) sleep(d int64) {
+	c.after(d, c.resume)
+	c.suspend()
+}
+
+// call is the context of one call of a client at a node.
+type call struct {
+	context.Context
+	client  *client
+	node    *simNode
+	process uint64
+	endsAt  int64      // 0: never
+	ending  waitResult // what happens then
+	done    <-chan struct{}
+	result  waitResult
+}
+
+type callKey struct{}
+
+func (c *call) Value(key any) any {
+	if key == (callKey{}) {
+		return c
+	}
+	return c.Context.Value(key)
+}
+
+func (c *call) Err() error {
+	if c.result == waitCanceled {
+		return errGaveUp
+	}
+	return nil
+}
+
+// call runs f with a context that ends after a timeout, unless that is 0. It returns errNodeDied if f did not return.
+func (c *client) call(n *simNode, timeout int64, ending waitResult, f func(context.Context)) (err error) {
+	ctx := &call{Context: context.Background(), client: c, node: n, process: n.process, ending: ending}
+	if timeout > 0 {
+		ctx.endsAt = c.now + timeout
+		n.after(timeout, func() {})
+	}
+	if timeout > 0 && ending == waitOverdue {
+		ctx.Context = DecideBy(ctx.Context, time.Now().Add(time.Duration(timeout))) // the bubble's clock stands still
+	}
+	defer catch(errNodeDied, func() { err = errNodeDied })
+	f(ctx)
+	n.after(0, func() {}) // the node may want to poll, or have results for other calls
+	return nil
+}
+
+// await is driver.await.
+func (c *call) await(done <-chan struct{}) waitResult {
+	if c.done = done; !c.ready() {
+		c.node.calls = append(c.node.calls, c)
+		c.node.after(0, func() {})
+		c.client.suspend()
+	}
+	if c.died() {
+		panic(errNodeDied)
+	}
+	return c.result
+}
+
+func (c *call) died() bool { return !c.node.alive || c.node.process != c.process }
+
+// ready says that the call can go on, and sets its result.
+func (c *call) ready() bool {
+	select {
+	case <-c.done:
+		c.result = waitDone
+		return true
+	default:
+	}
+	if c.endsAt != 0 && c.client.now >= c.endsAt {
+		c.result = c.ending
+		return true
+	}
+	return c.died()
+}
+
+// resumeCalls lets the clients go on whose wait is over.
+func (n *simNode) resumeCalls() {
+	for i := 0; i < len(n.calls); {
+		if c := n.calls[i]; c.ready() {
+			n.calls = slices.Delete(n.calls, i, i+1)
+			c.client.resume()
+		} else {
+			i++
+		}
+	}
+}

@@ -1,0 +1,414 @@
+package hybrid
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/fallback"
+)
+
+// faults are the incidents that a seed can choose. Each function runs in a client, and returns when it has repaired
+// what it broke.
+var faults = map[string]func(*client){
+	"join":            (*client).join,
+	"leave":           (*client).leaveOne,
+	"rolling restart": (*client).rollingRestart,
+	"full stop":       (*client).fullStop,
+	"crash":           func(c *client) { c.crash("crash", c.victim()...) },
+	"zone crash":      func(c *client) { c.crash("zone crash", c.zoneOf(c.victim()[0])...) },
+	"several crashes": func(c *client) { c.crash("several crashes", c.some()...) },
+	"stall":           (*client).stall,
+	"link":            (*client).failLink,
+	"isolation":       func(c *client) { c.partition("isolation", c.victim(), 200*ms+c.uniform(7*sec)) },
+	"partition":       func(c *client) { c.partition("partition", c.some(), sec+c.uniform(7*sec)) },
+	"split brain":     func(c *client) { c.partition("split brain", c.some(), int64(c.cfg.Grace)+3*sec) },
+	"mesh":            (*client).failManyLinks,
+	"loss":            (*client).losePackets,
+	"rumour":          (*client).spreadRumour,
+}
+
+// recovery is how long a cluster may take to be healthy after a repair, beyond grace if it has lost its majority.
+const recovery = 10 * sec
+
+// open begins an incident that affects some nodes.
+func (c *client) open(name string, r row, affected ...*simNode) *incident {
+	running := c.alive()
+	f := &incident{name: name, row: r, from: c.now, until: math.MaxInt64 / 2, nodes: len(running),
+		changes: map[*simNode]int{}}
+	if r != planned {
+		f.failed, f.isolated = len(affected), affected
+	}
+	for _, n := range affected {
+		f.name += " " + n.name
+	}
+	oneZone := !slices.ContainsFunc(affected, func(n *simNode) bool { return !affected[0].sameZone(n) })
+	if r == oneFailure && (!oneZone || !c.keepsMajority(affected)) {
+		f.row = bothLost
+	}
+	for _, other := range c.incidents {
+		if other.overlaps(c.now, c.now) && max(r, other.row) > planned {
+			f.row, other.row = bothLost, bothLost
+			f.failed += other.failed
+		}
+	}
+	c.incidents = append(c.incidents, f)
+	c.floodNow()
+	return f
+}
+
+// keepsMajority says that the nodes without the given ones have a majority of the voters.
+func (c *client) keepsMajority(without []*simNode) bool {
+	voters, left := 0, 0
+	for _, m := range c.alive()[0].e.Info().Members {
+		if m.Voter {
+			if voters++; !slices.Contains(without, c.named(m.Name)) {
+				left++
+			}
+		}
+	}
+	return 2*left > voters && len(c.alive()) > 2
+}
+
+// close ends an incident when the cluster is healthy. That must be soon after the last repair.
+func (c *client) close(f *incident) {
+	c.repairing++
+	for c.repairedAt = c.now; c.unhealthy() != ""; c.sleep(tick) {
+		patience := recovery
+		if f.row == bothLost {
+			patience += int64(c.cfg.Grace)
+		}
+		if c.repairing < c.openIncidents() {
+			c.repairedAt = c.now
+		} else if c.now > c.repairedAt+patience {
+			c.t.Errorf("%v after the end of %s: %s", time.Duration(patience), f.name, c.unhealthy())
+			break
+		}
+	}
+	f.until = c.now
+	c.repairing--
+}
+
+func (s *simulation) openIncidents() (n int) {
+	for _, f := range s.incidents {
+		if f.until > s.now {
+			n++
+		}
+	}
+	return n
+}
+
+// unhealthy says why the running nodes are not one fully replicated cluster that owes nothing, or returns "".
+func (s *simulation) unhealthy() string {
+	running := s.alive()
+	for _, n := range running {
+		e := n.e
+		_, waitsForRoom := e.Restoring()
+		switch {
+		case !n.ready() && !waitsForRoom:
+			return n.name + " is not ready"
+		case len(e.members.Routes().Sharers) != len(running) || e.Info().Table != running[0].e.Info().Table:
+			return n.name + " has the view " + strings.Join(e.members.Routes().Sharers, " ")
+		case e.Info().Lease == 0:
+			return n.name + " has no lease"
+		case e.Info().Handing > 0 || e.UnderReplicated() > 0:
+			return n.name + " has under-replicated partitions"
+		case e.fallback.Debts() > 0:
+			return n.name + " has debts"
+		case slices.ContainsFunc(running, func(o *simNode) bool {
+			return !e.members.Available(e.members.Peer(o.name), e.Now())
+		}):
+			return n.name + " finds a member unresponsive"
+		}
+	}
+	return ""
+}
+
+// watch notes what the checker needs to know of the open incidents: K, and how often the view has changed.
+func (s *simulation) watch() {
+	for _, n := range s.alive() {
+		routes := n.e.members.Routes()
+		if routes.Since == 0 {
+			continue
+		}
+		view := strings.Join(routes.Sharers, " ")
+		s.mostNodes = max(s.mostNodes, len(routes.Sharers))
+		changed := s.views[n] != view
+		s.views[n] = view
+		for _, f := range s.incidents {
+			if f.until > s.now {
+				f.nodes = min(f.nodes, len(routes.Sharers))
+				if changed {
+					f.changes[n]++
+					f.failovers = max(f.failovers, f.changes[n])
+				}
+			}
+		}
+	}
+}
+
+func (n *simNode) sameZone(o *simNode) bool { return n == o || n.zone != "" && n.zone == o.zone }
+
+func (c *client) zoneOf(x *simNode) []*simNode {
+	return slices.DeleteFunc(c.alive(), func(n *simNode) bool { return !x.sameZone(n) })
+}
+
+// victim returns one running node. It is often the leader.
+func (c *client) victim() []*simNode {
+	n := pick(c.simulation, c.alive())
+	if leader := c.named(n.e.Info().Coordinator); leader != nil && leader.alive && c.oneIn(3) {
+		n = leader
+	}
+	return []*simNode{n}
+}
+
+// some returns one or more running nodes.
+func (c *client) some() []*simNode {
+	nodes := c.alive()
+	c.rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
+	return nodes[:1+c.rng.IntN(max(1, len(nodes)-1))]
+}
+
+// startNode starts a process, which gets its view from a member that it reaches.
+func (s *simulation) startNode(x *simNode) {
+	x.boot()
+	for _, o := range s.alive() {
+		if o != x && !o.paused && x.reaches(o) {
+			maps.Copy(x.view, o.view)
+		}
+	}
+	x.view[x.id] = x.process
+	s.configure(x)
+	x.push()
+	s.meet(x.id)
+}
+
+// stopNode lets a node leave in good order.
+func (c *client) stopNode(x *simNode) {
+	process := x.process
+	for x.paused {
+		c.sleep(tick)
+	}
+	if !x.alive || x.process != process || x.e.leaving.Load() {
+		return
+	}
+	x.enter(process, x.e.Leave)
+	for left, end := false, c.now+5*sec; !left && c.now < end || x.paused; c.sleep(5 * ms) {
+		if !x.alive || x.process != process {
+			return
+		}
+		left = !x.paused && x.e.Left()
+		x.after(0, func() {})
+	}
+	if !x.alive || x.process != process {
+		return
+	}
+	x.enter(process, x.e.Close)
+	c.save(x)
+	c.gossip(x.id, tick, func(n *simNode) {
+		if n.left[process] = true; n.view[x.id] == process {
+			delete(n.view, x.id)
+		}
+	})
+	c.killNode(x)
+}
+
+func (s *simulation) killNode(x *simNode) {
+	x.kill()
+	s.after(0, x.resumeCalls)
+}
+
+func (c *client) join() {
+	if i := slices.IndexFunc(c.nodes, func(n *simNode) bool { return !n.alive && !c.broken[n] }); i >= 0 {
+		f := c.open("join "+c.nodes[i].name, planned)
+		c.startNode(c.nodes[i])
+		c.close(f)
+	}
+}
+
+func (c *client) leaveOne() {
+	if len(c.alive()) > 2 {
+		x := c.victim()[0]
+		f := c.open("leave", planned, x)
+		c.stopNode(x)
+		c.close(f)
+	}
+}
+
+// rollingRestart restarts a few nodes, each when the one before is ready. A node alone needs a state file for that.
+func (c *client) rollingRestart() {
+	nodes := c.alive()
+	if len(nodes) == 1 && !c.has("state files") {
+		return
+	}
+	for _, x := range nodes[:min(3, len(nodes))] {
+		f := c.open("restart", planned, x)
+		c.stopNode(x)
+		if c.sleep(c.uniform(sec)); !x.alive && !c.broken[x] {
+			c.startNode(x)
+		}
+		c.close(f)
+	}
+}
+
+// fullStop stops all nodes in good order, and starts them from their state files. The load balancer holds all requests.
+func (c *client) fullStop() {
+	if !c.has("state files") {
+		return
+	}
+	nodes, running := c.alive(), 0
+	f := c.open("full stop", planned)
+	c.holding++
+	c.sleep(2 * tick)
+	for _, x := range nodes {
+		running++
+		c.spawn(func(c *client) { c.stopNode(x); running-- })
+	}
+	for running > 0 {
+		c.sleep(tick)
+	}
+	for _, x := range nodes {
+		if c.sleep(c.uniform(tick)); !x.alive && !c.broken[x] {
+			c.startNode(x)
+		}
+	}
+	c.close(f)
+	c.holding--
+}
+
+// crash kills processes or their hosts, and starts them again before or after the cluster has recovered.
+func (c *client) crash(name string, nodes ...*simNode) {
+	f, hostsDie := c.open(name, oneFailure, nodes...), c.oneIn(2)
+	for _, x := range nodes {
+		c.killNode(x)
+		x.hostDown, c.broken[x] = hostsDie, true
+	}
+	if f.row == oneFailure && c.oneIn(2) {
+		c.close(f)
+		c.sleep(2*lag + c.uniform(sec))
+		f = c.open("return after "+f.name, planned)
+	} else {
+		c.sleep(c.uniform(3 * sec))
+	}
+	for _, x := range nodes {
+		delete(c.broken, x)
+		c.startNode(x)
+		c.sleep(c.uniform(tick))
+	}
+	c.close(f)
+}
+
+func (c *client) stall() {
+	x := c.victim()[0]
+	f := c.open("stall", oneFailure, x)
+	x.paused = true
+	c.sleep(50*ms + c.uniform(pick(c.simulation, []int64{sec, 7 * sec})))
+	x.paused = false
+	c.sleep(tick)
+	c.close(f)
+}
+
+// block drops the packets on some links for a time. Each link is a pair of ids: from, to.
+func (c *client) block(links [][2]int, d int64) {
+	for _, link := range links {
+		c.blocks[link]++
+		c.cut[link] = true
+	}
+	c.sleep(d)
+	for _, link := range links {
+		if c.blocks[link]--; c.blocks[link] == 0 {
+			delete(c.cut, link)
+		}
+	}
+}
+
+// failLink breaks one link, in one direction or both. To the engine it works again when package cluster has found a
+// relay.
+func (c *client) failLink() {
+	nodes := append(c.victim(), pick(c.simulation, c.alive()))
+	if nodes[0] == nodes[1] {
+		return
+	}
+	f := c.open("link from "+nodes[0].name+" to", oneFailure, nodes[1])
+	f.failed, f.isolated = 2, nodes
+	links := [][2]int{{nodes[0].id, nodes[1].id}, {nodes[1].id, nodes[0].id}}
+	c.block(links[:1+c.rng.IntN(2)], 2*sec+c.uniform(sec))
+	c.close(f)
+}
+
+// failManyLinks is a partial partition that no relay mends.
+func (c *client) failManyLinks() {
+	var links [][2]int
+	nodes, part := c.alive(), pick(c.simulation, []float64{0.1, 0.3})
+	for _, from := range nodes {
+		for _, to := range nodes {
+			if from != to && c.rng.Float64() < part {
+				links = append(links, [2]int{from.id, to.id})
+			}
+		}
+	}
+	f := c.open("mesh", bothLost)
+	f.failed = len(nodes)
+	c.block(links, int64(fallback.StandInFor)+c.uniform(7*sec))
+	c.close(f)
+}
+
+func (c *client) partition(name string, side []*simNode, d int64) {
+	var links [][2]int
+	for _, in := range side {
+		for _, out := range c.nodes {
+			if !slices.Contains(side, out) {
+				links = append(links, [2]int{in.id, out.id}, [2]int{out.id, in.id})
+			}
+		}
+	}
+	f := c.open(name, oneFailure, side...)
+	if d > int64(c.cfg.Grace) {
+		f.row = bothLost
+	}
+	c.block(links, d)
+	c.close(f)
+}
+
+// losePackets loses, duplicates and reorders packets.
+func (c *client) losePackets() {
+	f := c.open("loss", lossy)
+	f.failed = len(c.alive())
+	c.loss = pick(c.simulation, []float64{0.02, 0.1, 0.3})
+	c.sleep(sec + c.uniform(6*sec))
+	c.loss = 0
+	c.sleep(400 * ms) // the slowest packet
+	c.close(f)
+}
+
+// spreadRumour lets gossip declare a node dead that runs and is reached.
+func (c *client) spreadRumour() {
+	x := c.victim()[0]
+	f := c.open("rumour about", oneFailure, x)
+	c.gossip(x.id, tick, func(n *simNode) {
+		if n != x {
+			delete(n.view, x.id)
+		}
+	})
+	c.sleep(sec)
+	c.close(f)
+}
+
+// probe is the failure detector of gossip at one node. It declares a member dead after some seconds of silence, and
+// finds it again within a second. Other members forward its probes, so only a cut in both directions is silence.
+func (s *simulation) probe(n *simNode, heardAt map[*simNode]int64, patience int64) {
+	for _, o := range s.nodes {
+		silent := !o.alive || o.paused || s.cut[[2]int{n.id, o.id}] && s.cut[[2]int{o.id, n.id}]
+		if _, known := heardAt[o]; !silent || !known {
+			heardAt[o] = s.now
+		}
+		if !silent && s.oneIn(2) {
+			n.view[o.id] = o.process
+		} else if s.now > heardAt[o]+patience {
+			delete(n.view, o.id)
+		}
+	}
+	n.push()
+}

@@ -1,0 +1,123 @@
+package hybrid
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+)
+
+// simRules are the limits from which a seed draws. A run is too short for those of an hour or more to refill, so the
+// checker sees each lost token there. The others refill and pass window edges many times.
+var simRules = []string{
+	"100/m", "100/10m", "20/s", "200/s,burst=10", "50/s,burst=300", "5/m",
+	"1000/d", "100/h", "100000/d",
+	"120/5s,algorithm=fixed_window", "100/d,algorithm=fixed_window", "300/d,algorithm=fixed_window,calendar=day",
+	"100/5s,algorithm=sliding_window", "100/d,algorithm=sliding_window",
+	"60/5s,algorithm=sliding_log", "100/d,algorithm=sliding_log",
+	"60/3s,algorithm=anchored_window", "100/d,algorithm=anchored_window",
+	"50/s,algorithm=leaky_bucket,burst=20", "20/s,algorithm=leaky_bucket,queue=19",
+	"20/s,algorithm=burst_average,burst=50,burst_rate=80/s,burst_threshold=10/s,burst_time=4s",
+}
+
+var simRulesWithSeveralRates = []string{"50/s+200/20s", "20/s+300/d", "60/2s+200/10s,algorithm=fixed_window"}
+
+// raise is the factor by which a plan, an override or a new definition multiplies all counts of a limit.
+const raise = 3
+
+// simLimit is a limit, and the rules by which the model follows its keys.
+type simLimit struct {
+	Spec
+	upper     []*bucket.Rule // one for each rate; each admits at least what the limit does
+	lower     *bucket.Rule   // admits at most that
+	parent    *simKey
+	redefined []int64 // when it was raised, lowered, raised again and so on
+}
+
+// drawLimit adds a limit with a random rule, mode and fallback.
+func (s *simulation) drawLimit(rules []string) *simLimit {
+	spec := ruledBy(pick(s, rules))
+	if s.has("modes") {
+		spec.Mode = pick(s, []Mode{Hybrid, Strict, Split})
+	}
+	if s.has("fallbacks") {
+		spec.Fallback = pick(s, []Fallback{FallbackShare, FallbackWait, FallbackDeny, FallbackAllow})
+	}
+	if _, hasAllowance := spec.StandingCredit(2); hasAllowance && s.has("overshoot") {
+		spec.Overshoot = 0.25
+	}
+	return s.addLimit(spec)
+}
+
+func (s *simulation) addLimit(spec Spec) *simLimit {
+	spec.Name = fmt.Sprint("limit-", len(s.limits))
+	l := &simLimit{Spec: spec}
+	l.upper, l.lower = s.bounds(spec)
+	s.limits = append(s.limits, l)
+	return l
+}
+
+// bounds returns simLimit.upper and lower. Most algorithms are their own bounds. The others are not monotonic: a take
+// that counts a moment earlier can leave fewer tokens later.
+func (s *simulation) bounds(spec Spec) (upper []*bucket.Rule, lower *bucket.Rule) {
+	bucketOf := func(rate bucket.Rate, burst int64) *bucket.Rule {
+		return s.rule(Spec{Name: spec.Name, Rate: rate, Burst: burst})
+	}
+	if spec.permits() {
+		permits := bucketOf(bucket.Per(1, 365*24*time.Hour), spec.Max)
+		return []*bucket.Rule{permits}, permits
+	}
+	rate := spec.rates()[0]
+	switch {
+	case spec.Algorithm == BurstAverage:
+		return []*bucket.Rule{bucketOf(spec.BurstRate, spec.Burst)}, bucketOf(rate, spec.Burst)
+	case spec.queues(): // it does not take every refund back
+		return []*bucket.Rule{bucketOf(rate, s.rule(spec).Limit())}, s.rule(spec)
+	case spec.Algorithm == AnchoredWindow && rate.Per < time.Hour:
+		log := s.rule(Spec{Name: spec.Name, Rate: rate, Algorithm: SlidingLog})
+		return []*bucket.Rule{bucketOf(rate, 2*rate.Count)}, log
+	}
+	for i, rate := range spec.rates() {
+		one := spec
+		if one.Rate, one.Rates = rate, nil; i > 0 {
+			one.Burst = 0
+		}
+		upper = append(upper, s.rule(one))
+	}
+	return upper, s.rule(spec)
+}
+
+// raisedQuota returns the limit's quota with all counts raised.
+func (l *simLimit) raisedQuota() (p Plan) {
+	for _, rate := range l.rates() {
+		p.Rates = append(p.Rates, bucket.Per(raise*rate.Count, rate.Per))
+	}
+	p.Burst = raise * l.Burst
+	return p
+}
+
+// definition returns what nodes define now.
+func (l *simLimit) definition() Spec {
+	if len(l.redefined)%2 == 0 {
+		return l.Spec
+	}
+	spec, _ := l.Under(l.raisedQuota())
+	return spec
+}
+
+// refundsAreExact says that the tokens of a refund certainly come back: the take is younger than b/r, and within its window.
+func (l *simLimit) refundsAreExact() bool {
+	return l.permits() || len(l.upper) == 1 && l.lower.Memory() >= time.Hour
+}
+
+func (l *simLimit) String() string {
+	text := fmt.Sprintf("%s: %v, %v, fallback %v", l.Name, l.lower, l.Mode, l.Fallback)
+	if l.permits() {
+		text = strings.Replace(text, l.lower.String(), fmt.Sprint(l.Max, " permits"), 1)
+	}
+	if l.Overshoot > 0 {
+		text += fmt.Sprint(", overshoot ", l.Overshoot)
+	}
+	return text
+}

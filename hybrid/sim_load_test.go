@@ -1,0 +1,493 @@
+package hybrid
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+)
+
+// simKey is one key of a limit, and how its user behaves.
+type simKey struct {
+	limit   *simLimit
+	name    string
+	upper   []*bucket.Rule // those of the limit, or of its raised quota if that may apply
+	style   string         // one of styles, or "" for plain takes
+	costs   []int64
+	hurried bool
+	home    *simNode // gets all requests while it serves; nil: any node does
+	with    *simKey  // the other key of a take-all
+
+	raised       bool
+	quotaChanges []int64
+	history      []*operation // by the time at which they were sent
+}
+
+// styles are the features that change what a user does with a key.
+var styles = []string{"refunds", "reservations", "retries", "take-all", "plans", "overrides", "resets", "impatience"}
+
+func (k *simKey) varies() bool {
+	return k.style == "plans" || k.style == "overrides" || k.style == "definitions"
+}
+
+// confirmed says that each admission waits for the backup.
+func (k *simKey) confirmed() bool {
+	return k.limit.Fallback == FallbackWait || k.limit.permits() || k.style == "reservations" || k.style == "retries"
+}
+
+// allowance returns the a of the guarantees.
+func (k *simKey) allowance(f *incident) int64 {
+	a, _ := k.limit.StandingCredit(max(2, f.nodes))
+	if k.varies() {
+		return raise * (a + 1)
+	}
+	return a
+}
+
+// largestGrant returns the most tokens that one node may hold as a grant: what refills in a second.
+func (k *simKey) largestGrant() int64 {
+	if k.limit.Mode != Hybrid || k.limit.permits() {
+		return 0
+	}
+	rule := k.upper[len(k.upper)-1]
+	return int64(rule.PerSecond() + 1e-9)
+}
+
+// usedAt returns the tokens that a node may have admitted until a time.
+func (k *simKey) usedAt(n *simNode, until int64) (tokens int64) {
+	for _, op := range k.history {
+		if op.node == n && op.kind != opRefund && op.sent <= until && (op.result.OK || op.unanswered) {
+			tokens += op.tokens
+		}
+	}
+	return tokens
+}
+
+func (s *simulation) addKey(l *simLimit, name, style string) *simKey {
+	k := &simKey{limit: l, name: name, style: style, upper: l.upper, costs: []int64{1}}
+	if l == s.redefined {
+		k.style, k.raised, k.quotaChanges = "definitions", len(l.redefined)%2 == 1, slices.Clone(l.redefined)
+	}
+	if k.varies() {
+		spec, _ := l.Under(l.raisedQuota())
+		k.upper, _ = s.bounds(spec)
+	}
+	s.keys = append(s.keys, k)
+	return k
+}
+
+// drawKey adds a key with a random limit and behaviour.
+func (s *simulation) drawKey() *simKey {
+	l := pick(s, s.offered)
+	style := pick(s, append(s.among(styles), ""))
+	if !l.supports(style) {
+		style = ""
+	}
+	k := s.addKey(l, fmt.Sprint("key-", len(s.keys)), style)
+	if b := l.Capacity(); s.has("large costs") && !l.permits() && s.oneIn(2) {
+		k.costs = []int64{1, 1 + s.rng.Int64N(min(b, 10)), max(1, b/int64(1+s.rng.IntN(6)))}
+	}
+	k.hurried = s.has("short deadlines") && s.oneIn(2)
+	if s.oneIn(4) {
+		k.home = pick(s, s.nodes)
+	}
+	if other := pick(s, s.keys); k.style == "take-all" && other.style == "" && other.limit.supports(k.style) {
+		if sharesParent := l.parent != nil && (other == l.parent || other.limit == l); !sharesParent {
+			k.with = other
+		}
+	}
+	return k
+}
+
+// supports says whether the keys of a limit can have a style.
+func (l *simLimit) supports(style string) bool {
+	switch style {
+	case "plans", "overrides", "definitions":
+		return !l.permits() && !l.queues() && l.Algorithm != BurstAverage && l.parent == nil
+	case "reservations", "retries":
+		return !l.permits() && l.Mode != Split && (l.parent == nil || l.parent.limit.Mode != Split)
+	}
+	return !l.permits()
+}
+
+// startLoad starts the users.
+func (s *simulation) startLoad() {
+	if s.has("little traffic") {
+		s.spawn(func(c *client) { c.arrivals(2 * sec) })
+		return
+	}
+	s.spawn(func(c *client) { c.arrivals(300 * ms) })
+	for range 1 + s.rng.IntN(4) {
+		k, speed := s.drawKey(), pick(s, []float64{0.5, 0.9, 3})
+		s.spawn(func(c *client) { c.steady(k, speed) })
+	}
+	if s.has("exhausted keys") {
+		for range 4 {
+			k := s.drawKey()
+			s.flood(k, 2, s.uniform(sec))
+			s.targets = append(s.targets, k)
+		}
+	}
+	if s.has("window edges") {
+		k := s.drawKey()
+		s.spawn(func(c *client) { c.atWindowEdges(k) })
+	}
+	if s.has("full memory") {
+		s.spawn((*client).fillMemory)
+	}
+}
+
+// arrivals brings new users, who each make a few requests.
+func (c *client) arrivals(every int64) {
+	for ; c.loaded; c.sleep(c.exponential(every)) {
+		k, at := c.drawKey(), int64(0)
+		for range 1 + c.rng.IntN(8) {
+			c.after(at, func() { c.request(k) })
+			at += c.exponential(pick(c.simulation, []int64{2 * ms, 100 * ms, 2 * sec}))
+		}
+	}
+}
+
+// steady sends requests at a multiple of the limit's rate, within what a run can afford.
+func (c *client) steady(k *simKey, speed float64) {
+	perSecond := min(max(2, speed*k.limit.lower.PerSecond()), 60)
+	for ; c.loaded; c.sleep(c.exponential(int64(float64(sec) / perSecond))) {
+		c.request(k)
+	}
+}
+
+// flood requests several bursts within a time.
+func (s *simulation) flood(k *simKey, bursts, within int64) {
+	const most = 150
+	tokens := bursts * k.limit.Capacity()
+	if tokens > most && !k.limit.permits() {
+		k.costs = []int64{tokens/most + 1}
+	}
+	for range min(most, tokens) {
+		s.after(s.uniform(within), func() { s.request(k) })
+	}
+}
+
+// floodNow is called at the moment of each fault.
+func (s *simulation) floodNow() {
+	if !s.has("floods") {
+		return
+	}
+	for _, k := range append([]*simKey{s.drawKey(), s.drawKey()}, s.targets...) {
+		s.flood(k, 3, pick(s, []int64{100 * ms, sec, 4 * sec}))
+	}
+}
+
+func (c *client) atWindowEdges(k *simKey) {
+	for period := min(5*sec, int64(k.limit.lower.Memory())); c.loaded; c.sleep(2 * tick) {
+		c.sleep(period*(1+sec/period) - (c.now+tick)%period)
+		c.flood(k, 2, 2*tick)
+	}
+}
+
+// fillMemory uses many keys once.
+func (c *client) fillMemory() {
+	for ; c.loaded; c.sleep(c.exponential(40 * ms)) {
+		c.request(c.addKey(pick(c.simulation, c.offered), fmt.Sprint("key-", len(c.keys)), ""))
+	}
+}
+
+// changeQuotas raises and lowers the quotas of random keys.
+func (c *client) changeQuotas() {
+	for ; c.loaded; c.sleep(c.exponential(300 * ms)) {
+		if l := c.redefined; l != nil && c.oneIn(20) {
+			l.redefined = append(l.redefined, c.now)
+			for _, k := range c.keys {
+				if k.limit == l && k.varies() {
+					k.raised, k.quotaChanges = !k.raised, append(k.quotaChanges, c.now)
+				}
+			}
+			c.tellAll(func(n *simNode) { n.define(l.definition()) })
+		}
+		candidates := slices.DeleteFunc(slices.Clone(c.keys), func(k *simKey) bool {
+			recent := len(k.history) > 0 && lastOf(k.history).sent > c.now-2*sec
+			return !recent || k.style != "plans" && k.style != "overrides"
+		})
+		if len(candidates) > 0 && c.oneIn(3) {
+			k := pick(c.simulation, candidates)
+			k.raised, k.quotaChanges = !k.raised, append(k.quotaChanges, c.now)
+			c.tellAll(func(n *simNode) { n.setOverride(k) })
+		}
+	}
+}
+
+// tellAll runs f at each node within two ticks, as the register of definitions would.
+func (s *simulation) tellAll(f func(*simNode)) {
+	for _, n := range s.alive() {
+		n.after(s.uniform(2*tick), func() { f(n) })
+	}
+}
+
+func (n *simNode) setOverride(k *simKey) {
+	if k.style != "overrides" {
+		return
+	}
+	quota := k.limit.raisedQuota()
+	override := []Override{{Key: k.name, Rates: quota.Rates, Burst: quota.Burst}}
+	if k.raised {
+		n.handle(k).SetOverrides(override, nil)
+	} else {
+		n.handle(k).SetOverrides(nil, override)
+	}
+}
+
+// handle returns the limit of a key, under the key's plan.
+func (n *simNode) handle(k *simKey) *Limit {
+	l, _ := n.e.Lookup(k.limit.Name)
+	if k.style == "plans" && k.raised {
+		l, _ = l.Plan("raised")
+	}
+	return l
+}
+
+// request starts a client for one request of a user, and all that follows from it.
+func (s *simulation) request(k *simKey) {
+	if !s.loaded {
+		return
+	}
+	s.spawn(func(c *client) {
+		switch cost := pick(s, k.costs); {
+		case k.limit.permits():
+			c.holdPermit(k)
+		case k.style == "reservations":
+			c.reserve(k, cost)
+		case k.style == "retries":
+			c.takeOnce(k, cost)
+		case k.style == "resets" && c.oneIn(30):
+			c.reset(k)
+		case k.style == "refunds":
+			c.takeAndCorrect(k, cost)
+		default:
+			c.take(k, cost)
+		}
+	})
+}
+
+// begin adds an operation to the histories of its keys, and to those of their parents.
+func (c *client) begin(kind opKind, what string, tokens int64, keys ...*simKey) *operation {
+	op := &operation{kind: kind, what: what, tokens: tokens, sent: c.now, done: c.now, raised: keys[0].raised}
+	for _, k := range keys {
+		for ; k != nil; k = k.limit.parent {
+			op.keys, k.history = append(op.keys, k), append(k.history, op)
+		}
+	}
+	return op
+}
+
+// attempt calls a node that serves, and writes the result to op.
+func (c *client) attempt(op *operation, f func(context.Context, *simNode) Decision) {
+	k := op.keys[0]
+	op.node = c.nodeFor(k)
+	timeout, ending := int64(0), waitOverdue
+	if op.kind == opTake && k.style == "impatience" && c.oneIn(3) {
+		timeout, ending = 1+c.uniform(2*ms), waitCanceled
+	} else if op.kind == opTake && k.hurried && c.loaded {
+		timeout, op.hurried = 20*ms, true
+	}
+	if err := c.call(op.node, timeout, ending, func(ctx context.Context) { op.result = f(ctx, op.node) }); err != nil {
+		op.result = Decision{Err: err}
+	}
+	byFallback := op.result.Source > SourceOwner && c.now > op.sent
+	op.done, op.unanswered = c.now, op.unanswered || op.result.Err != nil || byFallback
+}
+
+// retry repeats an attempt until an owner has answered. A few failures end it if giveUp is set.
+func (c *client) retry(op *operation, giveUp bool, f func(context.Context, *simNode) Decision) {
+	for tries := 1; ; tries++ {
+		c.attempt(op, f)
+		err := op.result.Err
+		if err == nil || errors.Is(err, ErrUnknownReservation) || errors.Is(err, ErrOverflow) || giveUp && tries == 3 {
+			return
+		}
+		c.sleep(int64(tries) * 100 * ms)
+	}
+}
+
+// nodeFor is the load balancer. It waits until some node is ready.
+func (c *client) nodeFor(k *simKey) *simNode {
+	for ; ; c.sleep(tick) {
+		if c.holding > 0 {
+			continue
+		}
+		if k.home != nil && k.home.ready() {
+			return k.home
+		}
+		for range 2 * len(c.nodes) {
+			if n := pick(c.simulation, c.nodes); n.ready() {
+				return n
+			}
+		}
+	}
+}
+
+func (n *simNode) ready() bool {
+	if !n.serves() || n.e.leaving.Load() {
+		return false
+	}
+	select {
+	case <-n.e.Ready():
+		moving, _ := n.e.Restoring()
+		return !moving
+	default:
+		return false
+	}
+}
+
+// take takes from a key, its parents and the other key of a take-all. It returns a receipt for each limit of the chain.
+func (c *client) take(k *simKey, cost int64) (op *operation, chain []Receipt) {
+	op = c.begin(opTake, "take", cost, k, k.with)
+	c.attempt(op, func(ctx context.Context, n *simNode) Decision {
+		if len(op.keys) == 1 {
+			chain = []Receipt{{Decision: n.handle(k).Take(ctx, k.name, cost)}}
+			return chain[0].Decision
+		}
+		takes := []Take{n.takeOf(k, cost)}
+		if k.with != nil {
+			takes = append(takes, n.takeOf(k.with, cost))
+		}
+		x := n.e.BeginAll(ctx, takes)
+		d := merged(x.Finish(ctx))
+		op.sources = map[*simKey]Source{}
+		for i, key := range op.keys {
+			op.sources[key] = x.parts[i].result.Source
+			d.Source = max(d.Source, op.sources[key])
+		}
+		chain = x.Receipts(0)
+		return d
+	})
+	return op, chain
+}
+
+func (n *simNode) takeOf(k *simKey, cost int64) Take {
+	return Take{Limit: n.handle(k), Key: k.name, Cost: cost}
+}
+
+// merged returns the decision of a take-all, with the source that is farthest from an owner.
+func merged(all AllDecision) Decision {
+	d := Decision{OK: all.OK, Err: all.Err, RetryAfter: all.RetryAfter}
+	for _, part := range all.Decisions {
+		d.Source = max(d.Source, part.Source)
+	}
+	return d
+}
+
+// takeAndCorrect takes an estimate, and refunds or charges the difference later.
+func (c *client) takeAndCorrect(k *simKey, cost int64) {
+	take, chain := c.take(k, cost)
+	if !take.result.OK || take.result.Source == SourceAllow || c.oneIn(2) {
+		return
+	}
+	c.sleep(c.exponential(pick(c.simulation, []int64{10 * ms, sec})))
+	correction := Correct(cost, c.rng.Int64N(2*cost+1), 0)
+	kind, what := opCharge, "charge"
+	if correction.Refund {
+		kind, what = opRefund, "refund"
+	}
+	op := c.begin(kind, what, correction.N, k)
+	op.began = take.sent
+	c.attempt(op, func(ctx context.Context, n *simNode) Decision {
+		for i, key := range op.keys {
+			chain[i].Limit, chain[i].Key = n.handle(key), key.name
+		}
+		correction.Ago = time.Duration(c.now - take.done)
+		return correction.ApplyAll(ctx, chain)
+	})
+}
+
+func (c *client) reset(k *simKey) {
+	op := &operation{kind: opRefund, what: "reset", keys: []*simKey{k}, sent: c.now, began: c.now}
+	op.tokens = 9 * k.upper[len(k.upper)-1].Limit() // the burst, and the deepest debt
+	k.history = append(k.history, op)
+	c.attempt(op, func(ctx context.Context, n *simNode) Decision {
+		err := n.handle(k).Reset(ctx, k.name)
+		return Decision{OK: err == nil, Err: err}
+	})
+}
+
+// takeOnce takes under an idempotency key, and sometimes acts as if the answer was lost.
+func (c *client) takeOnce(k *simKey, cost int64) {
+	op, id := c.begin(opTake, "idempotent take", cost, k), fmt.Sprint(c.seq)
+	attempt := func(ctx context.Context, n *simNode) Decision {
+		takes := []Take{n.takeOf(k, cost)}
+		takes[0].Once = NewOnce("", "take", id, takes)
+		return merged(n.e.TakeAll(ctx, takes))
+	}
+	if c.retry(op, true, attempt); op.result.OK && op.result.Source <= SourceOwner && c.oneIn(2) {
+		c.sleep(c.exponential(sec))
+		again := c.begin(opCharge, "retry", 0, k)
+		c.retry(again, true, attempt)
+		if d := again.result; !d.OK && d.Err == nil && c.during(bothLost, op.sent, c.now) == nil {
+			c.fail(&violation{again, k, "the retry of an allowed take is denied"})
+		}
+	}
+}
+
+// reserve makes a reservation. Then it commits, or lets the reservation end first and perhaps commits late.
+func (c *client) reserve(k *simKey, estimate int64) {
+	ttl := pick(c.simulation, []int64{sec, 600 * sec, 600 * sec})
+	var ticket *Ticket
+	take := c.begin(opTake, "reserve", estimate, k)
+	c.attempt(take, func(ctx context.Context, n *simNode) Decision {
+		var all AllDecision
+		ticket, all = n.e.Reserve(ctx, []Take{n.takeOf(k, estimate)}, time.Duration(ttl))
+		return merged(all)
+	})
+	if !take.result.OK {
+		return
+	}
+	settle := func(what string, held, actual int64) {
+		op := c.begin(opRefund, what, held-actual, k)
+		if op.began = take.sent; actual > held {
+			op.kind, op.tokens = opCharge, actual-held
+		}
+		c.retry(op, false, func(ctx context.Context, n *simNode) Decision {
+			err := n.e.Settle(ctx, ticket, []*Limit{n.handle(k)}, []int64{actual}).Err
+			return Decision{OK: err == nil, Err: err}
+		})
+	}
+	held := estimate
+	if ttl == sec {
+		expiry := c.begin(opRefund, "expiry", estimate, k)
+		expiry.sent, expiry.done, expiry.began, expiry.result.OK = take.sent+ttl, take.done+ttl, take.sent, true
+		c.sleep(ttl + lag)
+		held = 0
+	} else if c.sleep(c.exponential(300 * ms)); c.oneIn(3) {
+		settle("cancel", held, 0)
+		held = 0
+	}
+	if held > 0 || c.oneIn(2) {
+		actual := 1 + c.rng.Int64N(2*estimate)
+		settle("commit", held, actual)
+		if c.oneIn(4) {
+			settle("repeated commit", actual, actual)
+		}
+	}
+}
+
+// holdPermit acquires a permit, works, and releases the permit at any node.
+func (c *client) holdPermit(k *simKey) {
+	var permit *Permit
+	take := c.begin(opTake, "acquire", 1, k)
+	c.attempt(take, func(ctx context.Context, n *simNode) (d Decision) {
+		permit, d = n.handle(k).AcquireFor(ctx, k.name, 0)
+		return d
+	})
+	if !take.result.OK {
+		return
+	}
+	c.sleep(c.uniform(3 * sec))
+	release := c.begin(opRefund, "release", 1, k)
+	release.began = take.sent
+	c.attempt(release, func(ctx context.Context, n *simNode) Decision {
+		err := n.handle(k).Release(ctx, k.name, permit.ID())
+		return Decision{OK: err == nil, Err: err}
+	})
+}

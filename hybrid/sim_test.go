@@ -1,0 +1,321 @@
+package hybrid
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/members"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
+)
+
+// TestSimulation runs whole clusters with a random subset of all features, faults and kinds of load, and checks each
+// decision against the guarantees. docs/testing.md explains it.
+func TestSimulation(t *testing.T) {
+	scale.Seeds(t, 40, func(t *testing.T, seed uint64) {
+		t.Parallel()
+		synctest.Test(t, func(t *testing.T) { simulate(t, seed) })
+	})
+}
+
+// A failure can only be investigated if its seed replays it.
+func TestASeedReplaysExactly(t *testing.T) {
+	scale.Seeds(t, 3, func(t *testing.T, seed uint64) {
+		var traces [2][]string
+		for i := range traces {
+			synctest.Test(t, func(t *testing.T) {
+				for _, k := range simulate(t, seed).keys {
+					for _, op := range k.history {
+						traces[i] = append(traces[i], k.name+op.describe(false))
+					}
+				}
+			})
+		}
+		if !slices.Equal(traces[0], traces[1]) {
+			t.Error("two runs of one seed differ")
+		}
+	})
+}
+
+// options are what a seed can choose, beside the faults and the styles of users.
+var options = []string{
+	"modes", "fallbacks", "several rates", "overshoot", "definitions", "parents", "permits", "full memory",
+	"state files", "zones", "clock skew", "overlapping faults",
+	"floods", "exhausted keys", "large costs", "window edges", "short deadlines",
+}
+
+const snapshotEvery = 3 * sec
+
+// simulation is one run. Everything in it follows from its seed.
+type simulation struct {
+	*world
+	seed   uint64
+	chosen []string
+
+	limits    []*simLimit
+	offered   []*simLimit // those that users call; the others are parents
+	redefined *simLimit   // may be nil
+	keys      []*simKey
+	targets   []*simKey // exhausted keys, which are flooded at each fault
+	clients   map[*client]func()
+	loaded    bool // users still send requests
+	holding   int  // while this is positive, the load balancer passes no request on
+
+	incidents  []*incident
+	blocks     map[[2]int]int    // how many incidents block a link
+	broken     map[*simNode]bool // a crash will start these again
+	views      map[*simNode]string
+	files      map[*simNode][]byte
+	mostNodes  int
+	repairing  int // incidents that only wait for the cluster
+	repairedAt int64
+}
+
+func pick[T any](s *simulation, from []T) T { return from[s.rng.IntN(len(from))] }
+
+func (s *simulation) oneIn(n int) bool { return s.rng.IntN(n) == 0 }
+
+func (s *simulation) exponential(mean int64) int64 { return int64(s.rng.ExpFloat64() * float64(mean)) }
+
+func (s *simulation) has(name string) bool { return slices.Contains(s.chosen, name) }
+
+// among returns the names that the seed has chosen.
+func (s *simulation) among(names []string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !s.has(name) })
+}
+
+func simulate(t *testing.T, seed uint64) (s *simulation) {
+	s = &simulation{world: newWorld(t, seed, 0, slow(1), 0), seed: seed, loaded: true,
+		clients: map[*client]func(){}, blocks: map[[2]int]int{}, broken: map[*simNode]bool{},
+		views: map[*simNode]string{}, files: map[*simNode][]byte{}}
+	defer s.finish()
+	s.choose()
+	s.drawLimits()
+	s.startCluster()
+	s.startLoad()
+	s.spawn((*client).changeQuotas)
+	s.runFaults()
+	s.loaded = false
+	s.until(time.Minute.Nanoseconds(), "all calls to return", func() bool { return len(s.clients) == 0 })
+	s.probeKeys()
+	if v := s.check(); v != nil {
+		s.fail(v)
+	}
+	s.expectQuiet()
+	return s
+}
+
+// choose draws the subset. Each run leaves much out, so that the rest occurs often enough to interact (swarm testing).
+func (s *simulation) choose() {
+	part := pick(s, []float64{0.15, 0.3, 0.6})
+	for _, name := range slices.Concat(options, styles, slices.Sorted(maps.Keys(faults))) {
+		if s.rng.Float64() < part {
+			s.chosen = append(s.chosen, name)
+		}
+	}
+	if s.oneIn(10) {
+		s.chosen = append(s.chosen, "little traffic")
+	}
+}
+
+func (s *simulation) drawLimits() {
+	for range 1 + s.rng.IntN(3) {
+		s.drawLimit(simRules)
+	}
+	if s.has("several rates") {
+		s.drawLimit(simRulesWithSeveralRates)
+	}
+	if s.has("permits") {
+		fallback := pick(s, []Fallback{FallbackShare, FallbackWait})
+		s.addLimit(permitSpec(pick(s, []int64{1, 5, 20}), time.Hour).in(pick(s, []Mode{Hybrid, Strict}), fallback))
+	}
+	s.offered = slices.Clone(s.limits)
+	if child := s.limits[0]; s.has("parents") {
+		parent := s.drawLimit(simRules)
+		child.Parent, child.parent = parent.Name, s.addKey(parent, parent.Name, "")
+	}
+	if l := pick(s, s.offered); s.has("definitions") && l.supports("definitions") {
+		s.redefined = l
+	}
+	for _, l := range s.offered {
+		if s.has("plans") && l.supports("plans") && l != s.redefined {
+			l.Plans = map[string]Plan{"raised": l.raisedQuota()}
+		}
+	}
+}
+
+// startCluster starts 1 to 30 nodes. Two more may join.
+func (s *simulation) startCluster() {
+	size := pick(s, []int{1, 2, 2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 5, 5, 6, 7, 8, 10})
+	if s.oneIn(100) {
+		size = 11 + s.rng.IntN(20)
+	}
+	zones := 2 + s.rng.IntN(3)
+	for i := range size + 2 {
+		n := &simNode{w: s.world, id: i, name: fmt.Sprint("n", i)}
+		if s.has("zones") {
+			n.zone = fmt.Sprint("zone-", i%zones)
+		}
+		s.nodes = append(s.nodes, n)
+	}
+	s.skew, s.word = 0, 10*ms
+	if s.has("clock skew") {
+		s.skew = pick(s, []int64{5 * ms, 200 * ms})
+	}
+	s.cfg.Ring.Partitions, s.cfg.Ring.Seed = max(7, size), 1+s.rng.Uint64N(1000)
+	s.cfg.Grace, s.cfg.Saves = 12*time.Second, s.has("state files")
+	if s.has("full memory") {
+		s.cfg.MaxKeys, s.cfg.Overflow = 10+s.rng.IntN(50), Overflow(s.rng.IntN(Overflows))
+	}
+	s.start(size)
+	for _, n := range s.alive() {
+		s.configure(n)
+	}
+	s.until(recovery, "a healthy cluster", func() bool { return s.now > sec && s.unhealthy() == "" })
+	s.every(tick/2, s.watch)
+}
+
+// configure does for a new process what a server does beside its engine.
+func (s *simulation) configure(n *simNode) {
+	for _, l := range slices.Backward(s.limits) { // parents first
+		n.define(l.definition())
+	}
+	for _, k := range s.keys {
+		if k.raised {
+			n.setOverride(k)
+		}
+	}
+	if file := s.files[n]; file != nil {
+		if err := n.e.Restore(time.Unix(0, n.e.Now()), file); err != nil {
+			s.t.Fatal(err)
+		}
+	}
+	heardAt, patience := map[*simNode]int64{}, 4*sec+s.uniform(2*sec)
+	n.repeat(s.uniform(sec), func() int64 { s.probe(n, heardAt, patience); return 300 * ms })
+	n.repeat(s.uniform(snapshotEvery), func() int64 { s.save(n); return snapshotEvery })
+}
+
+func (s *simulation) save(n *simNode) {
+	if s.cfg.Saves {
+		s.files[n] = n.e.Snapshot(time.Unix(0, n.e.Now()))
+	}
+}
+
+// runFaults runs the world through a few incidents, until the cluster is healthy after the last.
+func (s *simulation) runFaults() {
+	chosen := s.among(slices.Sorted(maps.Keys(faults)))
+	running := 0
+	s.sleep(2*sec + s.uniform(sec))
+	for i := 1 + s.rng.IntN(3); i > 0 && len(chosen) > 0; i-- {
+		if name := pick(s, chosen); len(s.alive()) > 0 {
+			running++
+			s.spawn(func(c *client) {
+				if len(c.alive()) > 0 {
+					faults[name](c)
+				}
+				running--
+			})
+		}
+		if !s.has("overlapping faults") || s.oneIn(3) {
+			s.until(180*sec, "the end of a fault", func() bool { return running == 0 })
+			s.sleep(2 * lag)
+		}
+		s.sleep(s.uniform(2 * sec))
+	}
+	s.until(180*sec, "the end of all faults", func() bool { return running == 0 })
+	s.sleep(2 * sec)
+}
+
+// probeKeys finds out what each key has left, with takes of halving costs. So the checker sees any drift.
+func (s *simulation) probeKeys() {
+	s.sleep(2 * lag)
+	for _, k := range s.keys {
+		if k.limit.permits() || len(k.history) == 0 {
+			continue
+		}
+		s.spawn(func(c *client) {
+			for cost := k.upper[0].Limit(); cost > 0; cost /= 2 {
+				c.take(k, cost)
+			}
+		})
+	}
+	s.until(recovery, "the last takes", func() bool { return len(s.clients) == 0 })
+}
+
+// expectQuiet checks that an idle cluster sends only heartbeats and leases, and audits each node once more.
+func (s *simulation) expectQuiet() {
+	lastAt, lastKind := s.now, byte(0)
+	s.lose = func(_, _ *simNode, kind byte) bool {
+		if kind != members.Kind {
+			lastAt, lastKind = s.now, kind
+		}
+		return false
+	}
+	for end := s.now + 15*sec; s.now < lastAt+2*sec; s.sleep(tick) {
+		if s.now > end {
+			s.t.Fatalf("an idle cluster keeps sending messages of kind %q", lastKind)
+		}
+	}
+	if problem := s.unhealthy(); problem != "" {
+		s.t.Errorf("in the end %s", problem)
+	}
+	for _, n := range s.alive() {
+		n.untilAudit = 0
+		n.audit()
+	}
+}
+
+// fail reports a violation, with the last operations on the keys concerned.
+func (s *simulation) fail(v *violation) {
+	var trace strings.Builder
+	for _, k := range v.op.keys {
+		fmt.Fprintf(&trace, "\n%s of %v\nstyle %q, quota changed at %v\n", k.name, k.limit, k.style, k.quotaChanges)
+		var lines []string
+		for _, op := range k.history {
+			plainDenial := !op.result.OK && !op.unanswered // a flood would fill the trace with them
+			if op == v.op || op.sent <= v.op.done && !plainDenial {
+				lines = append(lines, op.describe(op == v.op))
+			}
+		}
+		trace.WriteString(strings.Join(lines[max(0, len(lines)-scale.Times(20)):], "\n"))
+	}
+	s.t.Errorf("%s of %s at %s%s", v.problem, v.key.name, seconds(v.op.done), &trace)
+}
+
+func (op *operation) describe(offending bool) string {
+	mark, node := " ", "-"
+	if offending {
+		mark = ">"
+	}
+	if op.node != nil {
+		node = op.node.name
+	}
+	return fmt.Sprintf("%s %s +%5.1fms %-3s %s %d: %v (%v)", mark, seconds(op.sent), float64(op.done-op.sent)/float64(ms),
+		node, op.what, op.tokens, op.result, op.result.Source)
+}
+
+func seconds(t int64) string { return fmt.Sprintf("%7.3fs", float64(t)/float64(sec)) }
+
+// finish ends all clients. After a failure or a panic it describes the run, and says how to replay it.
+func (s *simulation) finish() {
+	if cause := recover(); cause != nil {
+		s.t.Errorf("panic at %s: %v", seconds(s.now), cause)
+	}
+	for _, stop := range s.clients {
+		stop()
+	}
+	if !s.t.Failed() {
+		return
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, "%d nodes with %s\n", s.seeds, cmp.Or(strings.Join(s.chosen, ", "), "no options"))
+	for _, f := range s.incidents {
+		fmt.Fprintf(&b, "  %s to %s %s (row %d)\n", seconds(f.from), seconds(min(f.until, s.now)), f.name, f.row)
+	}
+	s.t.Logf("%sreplay: JATAH_TEST_SEED=%d go test ./hybrid -run 'TestSimulation/seed=%[2]d$'", &b, s.seed)
+}
