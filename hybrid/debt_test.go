@@ -107,7 +107,7 @@ func TestOvershootOfAllNodesAtOnce(t *testing.T) {
 func TestSplitSharesAddUpToTheLimit(t *testing.T) {
 	for nodes := 1; nodes <= 7; nodes++ {
 		for _, burst := range []int{nodes, nodes + 2, 100} {
-			w := newWorld(t, *firstSeed, nodes, slow(int64(burst)).in(Split, FallbackShare), 10).start(nodes)
+			w := newWorld(t, scenarioSeed, nodes, slow(int64(burst)).in(Split, FallbackShare), 10).start(nodes)
 			for _, key := range w.keys {
 				for _, n := range w.nodes {
 					if own := n.takes(key, 200); own != burst/nodes && own != burst/nodes+1 {
@@ -137,7 +137,7 @@ func TestSplitFollowsTheMembers(t *testing.T) {
 // The answer to a take hangs for longer than the bucket needs to fill. The take is then too old to be undone.
 func TestAnUndoAfterTheFillTimeReturnsNothing(t *testing.T) {
 	for i := range uint64(20) {
-		w := newWorld(t, *firstSeed+i, 3, testSpec(10, 10).in(Strict, FallbackWait), 1).start(3)
+		w := newWorld(t, scenarioSeed+i, 3, testSpec(10, 10).in(Strict, FallbackWait), 1).start(3)
 		o, _, n := w.roles("k")
 		if i%2 == 0 {
 			w.holdRecords()

@@ -189,7 +189,7 @@ func TestTheShareFollowsRefundsAndCharges(t *testing.T) {
 }
 
 func TestAShortTickDoesNotShortenTheAskTimeout(t *testing.T) {
-	w := newWorld(t, *firstSeed, 3, slow(90).in(Strict, FallbackWait), 1)
+	w := newWorld(t, scenarioSeed, 3, slow(90).in(Strict, FallbackWait), 1)
 	w.cfg.Tick = 10 * time.Millisecond
 	o, _, n := w.start(3).roles("k")
 	w.mute(o)
@@ -202,7 +202,7 @@ func TestAShortTickDoesNotShortenTheAskTimeout(t *testing.T) {
 // The owner carries each take out, and its answers are lost. The backup's copy of the record has the takes.
 func TestATakeIsNotCountedAgainstItself(t *testing.T) {
 	for _, costs := range [][]int64{{666}, {100, 100}} {
-		w := newWorld(t, *firstSeed, 3, slow(1000), 1)
+		w := newWorld(t, scenarioSeed, 3, slow(1000), 1)
 		w.cfg.AskTimeout = 150 * time.Millisecond // the copy arrives meanwhile
 		o, backup, _ := w.start(3).roles("k")
 		o.charge("k", 1000-668)

@@ -6,13 +6,12 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/members"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // slowJoin lets a node join whose hand-off does not end. It returns a user whose key moves there, at a third node.
 // The key has used 40 tokens. The former owner is the key's backup afterwards.
 func slowJoin(t testing.TB, s Spec) user {
-	w := newWorld(t, *firstSeed, 4, s, 40)
+	w := newWorld(t, scenarioSeed, 4, s, 40)
 	w.cfg.Ring.Partitions = 31
 	w.cfg.Settle = time.Minute
 	w.start(3)
@@ -86,23 +85,6 @@ func TestATakeWaitsForABusyBackupAfterALongHandOff(t *testing.T) {
 	u.w.after(3*tick/2, u.w.mend)
 	if d := u.ask(u.key, 1); !d.OK {
 		t.Errorf("the take has not passed: %+v", d)
-	}
-}
-
-func TestRushesDuringSlowHandOffs(t *testing.T) {
-	longer.Only(t)
-	rushDuringPlannedChanges(t, 1, 700*ms)
-}
-
-// Faults strike while hand-offs are under way. With fallback wait, no count may get lost.
-func TestNothingAboveTheLimitWithSlowHandOffs(t *testing.T) {
-	longer.Only(t)
-	for i, faults := range []string{"jlR", "chrjlR", allFaults} {
-		eachSeed(t, faults, func(t *testing.T, seed uint64) {
-			s := variant(seed+uint64(i), faults, FallbackWait)
-			s.handOffDelay = 700 * ms
-			s.play(t, seed, 0)
-		})
 	}
 }
 

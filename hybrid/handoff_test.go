@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // changes befall a usedWorld of three nodes. x owns the first key.
@@ -95,7 +94,6 @@ func keepsBalances(t testing.TB, s Spec, change func(*world, *simNode)) {
 }
 
 func TestChangesOfOwnerKeepEveryBalance(t *testing.T) {
-	longer.Only(t)
 	for name, change := range changes {
 		t.Run(name, func(t *testing.T) {
 			eachQuota(t, func(t *testing.T, s Spec) { keepsBalances(t, s, change) })
@@ -146,7 +144,7 @@ func TestAnAnswerOnItsWayIsNotLost(t *testing.T) {
 
 // The newcomer gets its table later than a request waits as a rule.
 func TestWaitSitsOutASlowHandOff(t *testing.T) {
-	w := newWorld(t, *firstSeed, 4, slow(300).in(Strict, FallbackWait), 12).start(3)
+	w := newWorld(t, scenarioSeed, 4, slow(300).in(Strict, FallbackWait), 12).start(3)
 	w.nodes[3].leaseDelay = 120 * ms
 	for w.revive(w.nodes[3]); w.now < 3*sec; w.sleep(15 * ms) {
 		for _, key := range w.keys {
@@ -160,7 +158,7 @@ func TestWaitSitsOutASlowHandOff(t *testing.T) {
 }
 
 func TestALogLargerThanAPacketIsHandedOverWhole(t *testing.T) {
-	w := newWorld(t, *firstSeed, 4, ruledBy("1000/min,algorithm=sliding_log").in(Strict, FallbackShare), 6)
+	w := newWorld(t, scenarioSeed, 4, ruledBy("1000/min,algorithm=sliding_log").in(Strict, FallbackShare), 6)
 	w.cfg.MaxMessage = 500
 	w.start(3)
 	for i := range 400 {
@@ -172,7 +170,7 @@ func TestALogLargerThanAPacketIsHandedOverWhole(t *testing.T) {
 }
 
 func TestWaitSitsOutRecordsThatTakeLong(t *testing.T) {
-	w := newWorld(t, *firstSeed, 4, slow(300).in(Strict, FallbackWait), 12).start(3)
+	w := newWorld(t, scenarioSeed, 4, slow(300).in(Strict, FallbackWait), 12).start(3)
 	next := w.nodes[3]
 	w.holdRecords()
 	w.revive(next)

@@ -7,13 +7,12 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/members"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // idleFleet is a cluster in which a turn of heartbeats takes 3 s. The asker and the owner of the key do not coordinate,
 // so a cut between them costs no lease.
 func idleFleet(t *testing.T) (w *world, asker, home *simNode, key string) {
-	w = newWorld(t, *firstSeed, 31, slow(100).in(Strict, FallbackShare), 20).start(31)
+	w = newWorld(t, scenarioSeed, 31, slow(100).in(Strict, FallbackShare), 20).start(31)
 	w.sleep(2 * sec)
 	coordinator := w.named(w.nodes[0].e.Info().Coordinator)
 	key = w.keys[slices.IndexFunc(w.keys, func(key string) bool { return w.owner(key) != coordinator })]
@@ -46,7 +45,6 @@ func (w *world) heartbeatsIn(ticks int64, a, b *simNode) (count int64) {
 
 // Up to five nodes send each other a heartbeat in each tick. In a larger cluster, each sends one and answers one.
 func TestMessagesAtRest(t *testing.T) {
-	longer.Only(t)
 	for nodes, perTick := range map[int]int{3: 2, 5: 4, 6: 2, 10: 2, 40: 2} {
 		w := quiet(t, nodes, 0, slow(1))
 		w.sleep(3 * sec)
@@ -110,7 +108,6 @@ func TestABackupHearsItsOwnerAfterTheLastChange(t *testing.T) {
 
 // The owner keeps its lease, so only heartbeats can show the cut.
 func TestAsksStopWaitingForAnIdlePeerThatIsCutOff(t *testing.T) {
-	longer.Only(t)
 	w, asker, home, key := idleFleet(t)
 	w.until(4*sec, "a long pause of heartbeats", func() bool { return asker.sees(home).HeardAgo > time.Second })
 	w.sever(asker, home)
@@ -138,7 +135,6 @@ func TestAsksStopWaitingForAnIdlePeerThatIsCutOff(t *testing.T) {
 }
 
 func TestACutBetweenIdlePeersShowsWithinATurn(t *testing.T) {
-	longer.Only(t)
 	w, asker, home, _ := idleFleet(t)
 	w.sever(asker, home)
 	w.until(34*tick, "silence", func() bool { return asker.sees(home).Silent && home.sees(asker).Silent })
@@ -158,7 +154,6 @@ func TestAllNodesSeeADeadIdlePeerWithinASecondAndAHalf(t *testing.T) {
 
 // Nobody asks a peer without a lease. So it must stay watched, or requests would avoid it until its next turn.
 func TestAnIdlePeerIsUsedAsSoonAsItsLeaseIsBack(t *testing.T) {
-	longer.Only(t)
 	w, asker, home, _ := idleFleet(t)
 	for _, n := range w.nodes {
 		n.leaseDelay = 600 * ms // no answer of a coordinator comes in time

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -41,10 +41,9 @@ func TestAnIdleNodeTicksOnceAnHour(t *testing.T) {
 }
 
 func TestANodeSleepsBetweenTakesOfAQuota(t *testing.T) {
-	longer.Only(t)
 	quota := Spec{Name: "api", Rate: bucket.Per(1000, 30*day), Burst: 1000}
 	runAlone(t, quota, func(t *testing.T, e *Engine, l *Limit) {
-		const rounds = 30 * 24
+		rounds := scale.Pick[uint64](3*24, 30*24)
 		for range rounds {
 			for _, key := range []string{"ada", "bob", "eve"} {
 				l.Take(t.Context(), key, 1)

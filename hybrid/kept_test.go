@@ -145,7 +145,7 @@ func TestAnUnknownRuleLeavesTheRestOfASyncAlone(t *testing.T) {
 
 // laterWorld is a world in which each message has got more fields on its way. It notes the kinds that were sent.
 func laterWorld(t *testing.T, s Spec, kinds map[byte]bool) *world {
-	w := newWorld(t, *firstSeed, 3, s, 1)
+	w := newWorld(t, scenarioSeed, 3, s, 1)
 	w.onBoot = serveCounters
 	w.rewrite = func(kind byte, msg []byte) []byte {
 		later := kept.Later(msg)

@@ -214,3 +214,28 @@ func TestRemoveLeavesNothing(t *testing.T) {
 		u.under("api", u.w.spec).passes(900)
 	})
 }
+
+// That holds with fallback wait too, and at owners that got their keys by a hand-off.
+func TestNewLimitsAndPlansStartFull(t *testing.T) {
+	for _, fallback := range []Fallback{FallbackShare, FallbackWait} {
+		w := usedWorld(t, 3, slow(90))
+		w.revive(w.nodes[3])
+		w.sleep(5 * sec)
+		n, s := w.nodes[0], slow(90).in(Hybrid, fallback)
+		check := func(what, plan string, burst int64) {
+			w.define(s)
+			n.limit, _ = n.define(s).Plan(plan)
+			for _, key := range w.keys {
+				if !n.ask(what+key, burst).OK || n.ask(what+key, 1).OK {
+					t.Fatalf("fallback %v: a new key of a %s has not exactly %d", fallback, what, burst)
+				}
+			}
+		}
+		s.Name = "new"
+		check("new limit", "", 90)
+		s.Burst = 200
+		check("raised limit", "", 200)
+		s.Plans = map[string]Plan{"pro": {Rate: s.Rate, Burst: 300}}
+		check("new plan", "pro", 300)
+	}
+}

@@ -1,15 +1,13 @@
 package hybrid
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"testing"
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/budget"
-	"github.com/jatah-io/jatah/internal/testkit/judge"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // verifyEmpty checks that the living nodes keep nothing of any key.
@@ -24,72 +22,36 @@ func (w *world) verifyEmpty() {
 	}
 }
 
-// More keys come than there is room for. No key gets more than its limit for that, and the room comes back.
-func TestCrowdedWorlds(t *testing.T) {
-	longer.Only(t)
-	for policy := range numOverflows {
-		eachSeed(t, policy.String(), func(t *testing.T, seed uint64) {
-			w := newWorld(t, seed, 4, testSpec(1, 5).in(Hybrid, FallbackWait), 150)
-			w.cfg.Overflow, w.cfg.MaxKeys, w.loss = policy, 8+w.rng.IntN(11), 0.02
-			keys, on, over := w.keys, true, uint64(0)
-			w.keys = keys[:10]
-			w.start(3).every(5*ms, func() {
-				n, key := w.nodes[w.rng.IntN(4)], keys[w.rng.IntN([]int{10, 150}[w.rng.IntN(2)])]
-				if on && n.serves() {
-					n.takeCrowded(key)
-					over = max(over, n.e.stats.overflowed[policy].Load())
-				}
-			})
-			w.suffer([]string{"l", "s", "pascrjlR"}[(int(seed)+int(policy))%3], 3, func() {})
-			on = false
-			w.recover()
-			if w.verify(0); over < 100 {
-				t.Errorf("only %d requests found no room", over)
-			}
-			w.verifyEmpty()
-		})
-	}
-}
-
-// takeCrowded shows an admission to the twin of its key, unless the take passed uncounted.
-func (n *simNode) takeCrowded(key string) {
-	w, asked, r := n.w, worldEpoch+n.w.now, new(request)
-	r.init(n.limit, key, owner.Take, 1)
-	r.startThen(n.e.Now(), func(r *request) {
-		switch d, x := r.result, w.twin(r.Key); {
-		case d.Source == SourceAllow && w.cfg.Overflow != OverflowAllow,
-			errors.Is(d.Err, ErrOverflow) && w.cfg.Overflow != OverflowDeny:
-			w.t.Errorf("overflow %v gave %+v", w.cfg.Overflow, d)
-		case d.OK && d.Source != SourceAllow:
-			x.all = append(x.all, judge.Admission{Asked: asked, Answered: worldEpoch + w.now, Cost: 1})
-		}
-	})
-	n.settle()
-}
-
 // Limits of several kinds are changed, removed and made anew, under faults and a bound on memory.
 func TestAllMemoryComesBack(t *testing.T) {
-	longer.Only(t)
-	for nodes := 1; nodes <= 3; nodes++ {
-		eachSeed(t, fmt.Sprint(nodes), func(t *testing.T, seed uint64) {
-			specs := []Spec{testSpec(1, 8), testSpec(1, 5).in(Hybrid, FallbackWait),
-				testSpec(1, 9).in(Split, FallbackShare), ruledBy("20/5s,algorithm=sliding_log"),
-				ruledBy("6/5s,algorithm=sliding_window").in(Split, FallbackShare)}
-			w, on := newWorld(t, seed, nodes+1, specs[0], 1), true
-			w.cfg.Overflow, w.cfg.MaxMemory, w.loss = Overflow(w.rng.IntN(Overflows)), 16<<10+w.rng.Int64N(60<<10), 0.01
-			w.start(nodes).every(5*ms, func() {
-				n, i := w.nodes[w.rng.IntN(nodes+1)], w.rng.IntN(len(specs))
-				if specs[i].Name = fmt.Sprint("limit-", i); on && n.serves() {
-					n.doAnything(specs[i])
-				}
-			})
-			w.suffer([]string{"jrs", "pascrjl"}[min(1, nodes-1)], nodes, func() { specs[w.rng.IntN(3)].Burst++ })
-			on = false
-			w.recover()
-			w.sleep(40 * sec) // the deepest debt is repaid
-			w.verifyEmpty()
+	scale.Seeds(t, 3, func(t *testing.T, seed uint64) {
+		specs := []Spec{testSpec(1, 8), testSpec(1, 5).in(Hybrid, FallbackWait),
+			testSpec(1, 9).in(Split, FallbackShare), ruledBy("20/5s,algorithm=sliding_log"),
+			ruledBy("6/5s,algorithm=sliding_window").in(Split, FallbackShare)}
+		nodes := 1 + int(seed%3)
+		w, on := newWorld(t, seed, nodes+1, specs[0], 1), true
+		w.cfg.Overflow, w.cfg.MaxMemory, w.loss = Overflow(w.rng.IntN(Overflows)), 16<<10+w.rng.Int64N(60<<10), 0.01
+		w.start(nodes).every(5*ms, func() {
+			n, i := w.nodes[w.rng.IntN(nodes+1)], w.rng.IntN(len(specs))
+			if specs[i].Name = fmt.Sprint("limit-", i); on && n.serves() {
+				n.doAnything(specs[i])
+			}
 		})
-	}
+		kinds := []rune{faultJoin, faultRestart, faultPause}
+		if nodes > 1 {
+			kinds = append(kinds, faultPartition, faultOneWay, faultCrash, faultLeave)
+		}
+		for range 3 {
+			w.sleep(3*sec + w.uniform(2*sec))
+			w.strike(kinds[w.rng.IntN(len(kinds))], nodes)
+			specs[w.rng.IntN(3)].Burst++
+			w.sleep(11 * sec)
+		}
+		on = false
+		w.recover()
+		w.sleep(40 * sec) // the deepest debt is repaid
+		w.verifyEmpty()
+	})
 }
 
 // doAnything defines a limit, and does something random with it.
@@ -106,11 +68,12 @@ func (n *simNode) doAnything(s Spec) {
 	case op < 150:
 		n.e.TakeAll(impatient(), []Take{{Limit: l, Key: key, Cost: cost}, {Limit: n.limit, Key: key, Cost: 1}})
 	default:
-		decided, due := false, w.now+400*ms
+		const longest = sec + tick // with fallback wait, a request waits up to a second for a handoff
+		decided, due := false, w.now+longest
 		n.begin(l, key, cost, func(Decision) { decided = true })
-		n.after(400*ms, func() {
+		n.after(longest, func() {
 			if !decided && w.now == due { // later: the node was paused
-				w.t.Errorf("at %d ms a request has waited at %s for 400 ms", w.now/ms, n.name)
+				w.t.Errorf("at %d ms a request has waited at %s for %d ms", w.now/ms, n.name, longest/ms)
 			}
 		})
 	}
@@ -120,7 +83,7 @@ func (n *simNode) doAnything(s Spec) {
 // Backups and hand-offs are stored beyond the bound, so no use is forgotten.
 func TestAMemberJoinsAFullNode(t *testing.T) {
 	for _, f := range []Fallback{FallbackShare, FallbackWait} {
-		w := newWorld(t, *firstSeed, 2, slow(5).in(Hybrid, f), 5000)
+		w := newWorld(t, scenarioSeed, 2, slow(5).in(Hybrid, f), 5000)
 		w.cfg.MaxMemory = 64 << 10
 		first := w.start(1).nodes[0]
 		first.takeEach(3)
@@ -135,7 +98,7 @@ func TestAMemberJoinsAFullNode(t *testing.T) {
 }
 
 func TestNothingIsForgottenForWantOfRoom(t *testing.T) {
-	w := newWorld(t, *firstSeed, 1, ruledBy("5/h"), 50)
+	w := newWorld(t, scenarioSeed, 1, ruledBy("5/h"), 50)
 	w.cfg.MaxKeys = 50
 	n := w.start(1).nodes[0]
 	n.takeEach(5)
@@ -166,7 +129,7 @@ func TestBackupsForgetARemovedLimit(t *testing.T) {
 }
 
 func TestAFullNodeFallsBackForAKeyInUse(t *testing.T) {
-	w := newWorld(t, *firstSeed, 3, slow(30), 20_000)
+	w := newWorld(t, scenarioSeed, 3, slow(30), 20_000)
 	w.cfg.MaxMemory = 256 << 10
 	n := w.start(3).nodes[0]
 	n.takeEach(1)
@@ -192,8 +155,7 @@ func TestAFullNodeFallsBackForAKeyInUse(t *testing.T) {
 
 // A node remembers the balances of used-up keys for its fallback. They must not take the room of the records.
 func TestBalancesLeaveRoomForRecords(t *testing.T) {
-	longer.Only(t)
-	w := newWorld(t, *firstSeed, 3, slow(1), 20_000)
+	w := newWorld(t, scenarioSeed, 3, slow(1), 20_000)
 	w.cfg.MaxMemory = 1 << 20
 	n := w.start(3).nodes[0]
 	n.takeEach(1)

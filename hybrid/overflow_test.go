@@ -6,14 +6,13 @@ import (
 	"log/slog"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 )
 
 func TestOverflowPolicies(t *testing.T) {
 	const keys = 1500
 	for policy := range numOverflows {
-		w := newWorld(t, *firstSeed, 2, slow(2), 0)
+		w := newWorld(t, scenarioSeed, 2, slow(2), 0)
 		w.cfg.MaxKeys, w.cfg.Overflow = 1, policy
 		for _, debtor := range []user{loneUser(t, w.spec, w.cfg), w.start(2).others("k")[0].user("k")} {
 			debtor.charge(5)
@@ -73,7 +72,6 @@ func TestLackOfRoomIsLoggedOnceAMinute(t *testing.T) {
 }
 
 func TestLogsDoNotOutgrowMaxMemory(t *testing.T) {
-	longer.Only(t)
 	const most = 1 << 20
 	first := loneUser(t, yearly("sliding_log", 100), Config{MaxMemory: most})
 	users := first.neighbours(2000)

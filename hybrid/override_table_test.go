@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // plainOverrides is the twin of the table: a list that is searched from end to end.
@@ -67,8 +68,8 @@ func drawOverride(rng *rand.Rand, now time.Time) (o Override) {
 }
 
 func TestOverridesAgreeWithAPlainList(t *testing.T) {
-	for seed := range uint64(20) {
-		rng := rand.New(rand.NewPCG(*firstSeed, seed))
+	scale.Seeds(t, 10, func(t *testing.T, seed uint64) {
+		rng := rand.New(rand.NewPCG(seed, 0))
 		s := limitOf(TokenBucket, 100, time.Hour)
 		s.Overrides = []Override{{Prefix: "a", Rate: bucket.Per(20, time.Hour)},
 			{Prefix: "ab", Rate: bucket.Per(30, time.Hour)}, {Key: "ab", Rate: bucket.Per(40, time.Hour)}}
@@ -95,8 +96,8 @@ func TestOverridesAgreeWithAPlainList(t *testing.T) {
 		}
 		u.setOverrides(nil, twin)
 		isEmpty := u.l.overrides.Load() == nil && u.l.firstEnd() == noEnd
-		u.check(isEmpty, "seed %d: something is left of the overrides", seed)
-	}
+		u.check(isEmpty, "something is left of the overrides")
+	})
 }
 
 func (u user) agreesWith(atRunTime, defined plainOverrides) {

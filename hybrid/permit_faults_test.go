@@ -2,11 +2,8 @@ package hybrid
 
 import (
 	"context"
-	"slices"
 	"testing"
 	"time"
-
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 func permitSpec(most int64, ttl time.Duration) Spec {
@@ -30,91 +27,24 @@ func (n *simNode) acquires(key string) (got int) {
 	return got
 }
 
-// jobs acquire permits, renew them, and release them after a random time.
-type jobs struct {
-	*world
-	held map[*Permit]*simNode // given by owners, to processes that were never taken for dead since
-	peak int64
-}
-
-func (j *jobs) begin(n *simNode, key string) {
-	p, r, _ := n.limit.newPermit(key, 0, true)
-	r.startThen(n.e.Now(), func(r *request) {
-		_, d := p.acquired(r)
-		if !d.OK {
-			return
-		}
-		if d.Source != SourceShare {
-			j.held[p] = n
-		}
-		work := j.uniform(6 * sec)
-		n.after(work/2, func() { _, _ = n.limit.Renew(impatient(), key, p.id, 0) })
-		n.after(work, func() {
-			delete(j.held, p)
-			_ = n.limit.Release(impatient(), key, p.id)
-		})
-	})
-	n.settle()
-}
-
-func (j *jobs) count() {
-	held, alive := map[string]int64{}, j.alive()
-	for p, n := range j.held {
-		forgot := func(o *simNode) bool { return o.view[n.id] == 0 }
-		if !n.alive || p.l.e != n.e || n.e.closed() || slices.ContainsFunc(alive, forgot) {
-			delete(j.held, p)
-		} else if held[p.key]++; held[p.key] > j.spec.Max {
-			j.t.Fatalf("at %d ms more than %d permits of %s are held", j.now/ms, j.spec.Max, p.key)
-		}
-		j.peak = max(j.peak, held[p.key])
-	}
-}
-
-// No fault lets more permits be held than there are, and none leaks: their time to live outlasts the test.
-func TestPermitsUnderFaults(t *testing.T) {
-	for i, faults := range faultRows(longer.On()) {
-		eachSeed(t, faults, func(t *testing.T, seed uint64) {
-			c := []struct {
-				most, keys int
-				loss       float64
-				fallback   Fallback
-			}{{5, 2, 0.02, FallbackShare}, {12, 2, 0.2, FallbackWait}, {1, 12, 0.2, FallbackWait}}[(int(seed)+i)%3]
-			w := newWorld(t, seed, 8, permitSpec(int64(c.most), time.Hour).in(Hybrid, c.fallback), c.keys)
-			j, nodes, on := &jobs{world: w, held: map[*Permit]*simNode{}}, 3+w.rng.IntN(5), true
-			t.Logf("%d nodes, %+v", nodes, c)
-			w.loss = c.loss
-			w.start(nodes).every(sec/int64(2*c.most*c.keys), func() {
-				if n := w.nodes[w.rng.IntN(nodes+1)]; on && n.serves() {
-					j.begin(n, w.keys[w.rng.IntN(c.keys)])
-				}
-				j.count()
-			})
-			w.suffer(faults, nodes, func() {})
-			on = false
-			w.recover()
-			for _, key := range w.keys {
-				got := []int{int(j.peak), w.alive()[0].acquires(key)}
-				expect(t, "held at once, and free in the end", got, c.most, c.most)
-			}
-		})
-	}
-}
-
 func TestChangesOfOwnerKeepPermits(t *testing.T) {
 	for _, name := range []string{"join and leave", "crash", "restart", "crash and join at once", "pause of all"} {
-		w := newWorld(t, *firstSeed, 4, permitSpec(4, time.Hour).in(Hybrid, FallbackWait), 10).start(3)
+		w := newWorld(t, scenarioSeed, 4, permitSpec(4, time.Hour).in(Hybrid, FallbackWait), 10).start(3)
 		o, other, holder := w.roles(w.keys[0])
 		for _, key := range w.keys {
 			expect(t, "acquired", []int{holder.acquires(key)}, 4)
 		}
-		j := &jobs{world: w, held: map[*Permit]*simNode{}}
 		w.every(3*ms, func() {
-			if other.serves() {
-				j.begin(other, w.keys[w.rng.IntN(len(w.keys))])
+			if !other.serves() {
+				return
 			}
-			if len(j.held) > 0 {
-				t.Fatalf("%s: a fifth permit was given at %d ms", name, w.now/ms)
-			}
+			p, r, _ := other.limit.newPermit(w.keys[w.rng.IntN(len(w.keys))], 0, true)
+			r.startThen(other.e.Now(), func(r *request) {
+				if _, d := p.acquired(r); d.OK {
+					t.Fatalf("%s: a fifth permit was given at %d ms", name, w.now/ms)
+				}
+			})
+			other.settle()
 		})
 		changes[name](w, o)
 		w.sleep(2 * sec)

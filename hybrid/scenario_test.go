@@ -12,6 +12,9 @@ import (
 
 // Scenarios run in a quiet world. Their checks do not depend on the delays of its network.
 
+// scenarioSeed is fixed, because a scenario must reach its situation in every run.
+const scenarioSeed uint64 = 1
+
 func (s Spec) in(m Mode, f Fallback) Spec {
 	s.Mode, s.Fallback = m, f
 	return s
@@ -46,7 +49,7 @@ func creditQuota() Spec { return ruledBy("7200/12m,algorithm=fixed_window") }
 
 // usedWorld is a quiet world with one spare node. Each key has used another amount, and some are in debt.
 func usedWorld(t testing.TB, nodes int, s Spec) *world {
-	w := newWorld(t, *firstSeed, nodes+1, s, 20).start(nodes)
+	w := newWorld(t, scenarioSeed, nodes+1, s, 20).start(nodes)
 	for i, key := range w.keys {
 		n := w.nodes[i%nodes]
 		if n.ask(key, int64(3*i)); i%4 == 3 {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/ask"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -81,7 +80,6 @@ func TestAsksBehindLostOnesLeaveSoon(t *testing.T) {
 
 // A node asks a slow owner for thousands of new keys at once.
 func TestBacklogAtAnOwner(t *testing.T) {
-	longer.Only(t)
 	const keys = 4000
 	for name, c := range map[string]struct {
 		fallback    Fallback

@@ -92,7 +92,7 @@ func TestAClusterStartsFromItsFiles(t *testing.T) {
 	home, _, _ := threeUsers(t, slow(100))
 	home.passes(60)
 	home.w.sleep(2 * tick)
-	w, wall := newWorld(t, *firstSeed+1, 3, slow(100), 0), time.Unix(0, worldEpoch)
+	w, wall := newWorld(t, scenarioSeed+1, 3, slow(100), 0), time.Unix(0, worldEpoch)
 	w.onBoot = func(e *Engine) {
 		home.check(e.Restore(wall, home.w.named(e.cfg.Node).e.Snapshot(wall)) == nil, "not restored")
 	}

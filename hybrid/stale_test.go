@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"testing"
 	"time"
-
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // files are the state files of a world's nodes, by name.
@@ -13,7 +11,7 @@ type files map[string][]byte
 
 // savingWorld has three nodes that serve counters, and start from their files.
 func savingWorld(t *testing.T) (*world, files) {
-	w, saved := newWorld(t, *firstSeed, 3, slow(100), 12), files{}
+	w, saved := newWorld(t, scenarioSeed, 3, slow(100), 12), files{}
 	w.cfg.Saves, w.onBoot = true, saved.restorer(w)
 	return w.start(3), saved
 }
@@ -111,7 +109,6 @@ var oldFileStories = map[string]func(w *world, saved files, change func()){
 const maxRestarts = 17
 
 func TestAnOldFileUndoesNoLaterChange(t *testing.T) {
-	longer.Only(t)
 	for storyName, story := range oldFileStories {
 		for changeName, c := range laterChanges {
 			t.Run(storyName+"/"+changeName, func(t *testing.T) {
@@ -149,9 +146,8 @@ func TestAnOldFileUndoesNoLaterChange(t *testing.T) {
 // The new owner drops the keys as soon as it has the old records. In about half of the worlds, its tombstones reach
 // the former owner before the reply to the hand-off does.
 func TestTombstonesOvertakeTheEndOfAHandOff(t *testing.T) {
-	longer.Only(t)
 	for seed := range uint64(8) {
-		w, saved := newWorld(t, *firstSeed+seed, 3, slow(100), 12), files{}
+		w, saved := newWorld(t, scenarioSeed+seed, 3, slow(100), 12), files{}
 		w.cfg.Saves, w.onBoot = true, saved.restorer(w)
 		n := w.start(3).nodes[0]
 		n.takeEach(40)
@@ -171,7 +167,6 @@ func TestTombstonesOvertakeTheEndOfAHandOff(t *testing.T) {
 
 // Each node stops with another table. One file is lost, and the nodes start in every order.
 func TestFilesOfASlowStopAddUp(t *testing.T) {
-	longer.Only(t)
 	for lost := range 3 {
 		for _, order := range [][]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}} {
 			t.Run(fmt.Sprint(lost, order), func(t *testing.T) {
@@ -199,7 +194,7 @@ func TestFilesOfASlowStopAddUp(t *testing.T) {
 // Six nodes leave one after the other. All keys would not fit into one node.
 func TestASlowStopFillsNoNodeBeyondItsBound(t *testing.T) {
 	const nodes, bound = 6, 1 << 20
-	w, saved := newWorld(t, *firstSeed, nodes, slow(100), 0), files{}
+	w, saved := newWorld(t, scenarioSeed, nodes, slow(100), 0), files{}
 	w.cfg.MaxMemory, w.cfg.Saves, w.cfg.Ring.Partitions, w.word = bound, true, 61, ms
 	w.onBoot = saved.restorer(w)
 	for i := range 1500 {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/ask"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 // stall is a cluster of five in which the owner of "k" has just fallen silent. The key has used so many tokens there.
@@ -109,7 +108,6 @@ func TestSlowAnswersCountNoTokenTwice(t *testing.T) {
 // An owner wakes from a pause, and begins a take before it hears that the key has moved. The new owner counts the
 // take, but its answer is slow.
 func TestATakeThatFollowsItsKeyCountsOnce(t *testing.T) {
-	longer.Only(t)
 	for pause := 400 * ms; pause < 1500*ms; pause += 50 * ms {
 		w := quiet(t, 5, 0, slow(90).in(Strict, FallbackShare))
 		o := w.owner("k")
@@ -230,7 +228,7 @@ func TestALateYesOfAStandInCostsNothing(t *testing.T) {
 
 // A node has joined, and its records do not arrive. It must not take the keys for full.
 func TestANewOwnerWithoutRecordsDoesNotStandIn(t *testing.T) {
-	w := newWorld(t, *firstSeed, 4, slow(90), 40)
+	w := newWorld(t, scenarioSeed, 4, slow(90), 40)
 	w.cfg.Ring.Partitions = 31
 	w.start(3)
 	for _, key := range w.keys {

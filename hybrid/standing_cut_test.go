@@ -10,7 +10,7 @@ import (
 // In about one of three worlds, such a message then overtakes the node's first heartbeat.
 func TestUsesThatHungInACutKeepTheirTime(t *testing.T) {
 	for i := range uint64(10) {
-		eachSeed(t, fmt.Sprint(i), func(t *testing.T, seed uint64) { hangInACut(t, 10*(seed-1)+i) })
+		t.Run(fmt.Sprint(i), func(t *testing.T) { hangInACut(t, i) })
 	}
 }
 

@@ -68,7 +68,7 @@ func (w *world) retire(n *simNode, key string) (heir user) {
 	w.leave(n, nil)
 	w.until(5*sec, "a new owner", func() bool {
 		for _, o := range w.alive() {
-			if _, ok := o.decides(key); ok && o != n {
+			if o.decides(key) && o != n {
 				heir = o.user(key)
 			}
 		}
@@ -433,7 +433,7 @@ func TestWhichLimitsHaveStandingCredit(t *testing.T) {
 }
 
 func TestAStallingNodeLeavesTheOthersLocal(t *testing.T) {
-	w := newWorld(t, *firstSeed, 10, Spec{Name: "api", Rate: bucket.Per(100, time.Minute), Burst: 100}, 2000)
+	w := newWorld(t, scenarioSeed, 10, Spec{Name: "api", Rate: bucket.Per(100, time.Minute), Burst: 100}, 2000)
 	w.cfg.Ring.Partitions = 31
 	w.start(10).lease().load(1000, 10, func() bool { return true })
 	slow := w.owner("k")

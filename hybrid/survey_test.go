@@ -39,7 +39,7 @@ const manyRules, cachedRules = 6000, 4096
 
 // withManyRules returns a node with a partition in which each key has a rule of its own. All refill in an hour.
 func withManyRules(t *testing.T) *simNode {
-	home, _, _ := valueWorld(t, *firstSeed).around("k")
+	home, _, _ := valueWorld(t).around("k")
 	for i := range int64(manyRules) {
 		l, err := home.e.Values().Throttle(10+i, 1, time.Hour, true)
 		if err != nil {

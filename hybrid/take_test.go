@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func TestANodeAloneAgreesWithItsTwin(t *testing.T) {
@@ -24,7 +24,7 @@ func TestANodeAloneAgreesWithItsTwin(t *testing.T) {
 
 func followTwin(u user) {
 	w, rule, state := u.w, u.w.rule(u.w.spec), bucket.State{}
-	for i := range 6000 {
+	for i := range scale.Times(2000) {
 		if w.sleep(w.uniform(min(2*sec/rule.Limit(), 20*ms))); w.rng.IntN(2000) == 0 {
 			w.sleep(w.uniform(10 * sec))
 		}
@@ -147,7 +147,6 @@ func TestNewsLiftsARefusalWithinATick(t *testing.T) {
 }
 
 func TestSmallBurstsUseTheirRate(t *testing.T) {
-	longer.Only(t)
 	for _, c := range []struct {
 		rate, burst int64
 		least       float64

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func (u user) wants(cost int64) Take { return Take{Limit: u.l, Key: u.key, Cost: cost} }
@@ -66,12 +66,11 @@ func TestTakeAllOfOddRequests(t *testing.T) {
 
 // Take-alls of all nodes contend for the same keys. Each key is charged what those that passed wanted of it.
 func TestTakeAllIsNeverChargedInPart(t *testing.T) {
-	longer.Only(t)
-	for i := range uint64(6) {
+	for i := range scale.Pick[uint64](3, 6) {
 		s := lending()
 		s.Mode = []Mode{Hybrid, Strict}[i%2]
-		w := newWorld(t, *firstSeed+i, 3, s, 5).start(3)
-		w.loss = []float64{0, 0.05, 0.2}[i/2]
+		w := newWorld(t, scenarioSeed+i, 3, s, 5).start(3)
+		w.loss = []float64{0, 0.05, 0.2}[i%3]
 		begun, used := map[*All][]Take{}, map[string]int64{}
 		for range 1000 {
 			n, takes := w.nodes[w.rng.IntN(3)], []Take(nil)
@@ -97,4 +96,21 @@ func TestTakeAllIsNeverChargedInPart(t *testing.T) {
 			u.check(used[key] > 500, "only %d passed", used[key])
 		}
 	}
+}
+
+func TestTakeAllThatIsGivenUpCostsNothing(t *testing.T) {
+	w := usedWorld(t, 3, slow(200))
+	n := w.nodes[0]
+	var takes []Take
+	for _, key := range w.keys {
+		takes = append(takes, Take{Limit: n.limit, Key: key, Cost: 4})
+	}
+	w.mute(w.nodes[1]) // so that some parts are decided by fallback
+	if all := n.e.TakeAll(impatient(), takes); all.OK || !errors.Is(all.Err, context.Canceled) {
+		t.Errorf("%+v", all)
+	}
+	n.settle()
+	w.after(2*tick, w.mend)
+	w.sleep(sec)
+	w.verifyQuotas()
 }

@@ -3,8 +3,6 @@ package hybrid
 import (
 	"testing"
 	"time"
-
-	"github.com/jatah-io/jatah/internal/testkit/longer"
 )
 
 func TestTheBackupDecidesASecondAfterACrash(t *testing.T) {
@@ -18,7 +16,7 @@ func TestTheBackupDecidesASecondAfterACrash(t *testing.T) {
 
 // The second crash comes three ticks after the new table. Each new backup needs hundreds of packets.
 func TestANewBackupGetsAllRecordsSoon(t *testing.T) {
-	w := newWorld(t, *firstSeed, 4, slow(5), 3000)
+	w := newWorld(t, scenarioSeed, 4, slow(5), 3000)
 	w.cfg.MaxMessage = 400
 	w.start(4).nodes[0].takeEach(2)
 	w.sleep(2 * tick)
@@ -161,8 +159,7 @@ func TestAPausedNodeDoesNotWaitForADeadOne(t *testing.T) {
 // All nodes flood new keys, while two of five are cut off for about one lease. With fallback wait, their answers leave
 // only after the cut. By then another owner has given the same tokens away, so nobody may spend the credit in them.
 func TestLateAnswersOfAFormerOwnerBringNoCredit(t *testing.T) {
-	longer.Only(t)
-	for _, seed := range []uint64{8, 121, *firstSeed} { // the first two have such answers
+	for _, seed := range []uint64{8, 121, scenarioSeed} { // the first two have such answers
 		w := newWorld(t, seed, 5, testSpec(40, 80).in(Hybrid, FallbackWait), 4).start(5)
 		for _, key := range w.keys {
 			for _, n := range w.nodes {
@@ -186,5 +183,21 @@ func TestLateAnswersOfAFormerOwnerBringNoCredit(t *testing.T) {
 		for _, key := range w.keys {
 			expect(t, "passed after a rest", []int{w.nodes[0].takes(key, 80)}, 80)
 		}
+	}
+}
+
+// The owner dies with a burst that its backup lacks. The acting owner and the new owner share one more, although they
+// overlap while the new membership view spreads.
+func TestOneCrashCostsOneBurst(t *testing.T) {
+	for i := range uint64(4) {
+		nodes, s := 3+int(i), ruledBy("100/h,algorithm=sliding_log").in(Mode(i%2), FallbackShare)
+		w := newWorld(t, 8+i, nodes, s, 1).start(nodes).lease()
+		w.sleep(tick + w.uniform(tick))
+		o := w.owner(w.keys[0])
+		o.takes(w.keys[0], 100)
+		o.kill()
+		w.load(2000, nodes, func() bool { return true })
+		w.sleep(sec)
+		w.verify(101) // the acting owner assumes that a take which got no answer may have been counted
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/value"
-	"github.com/jatah-io/jatah/internal/testkit/longer"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -61,8 +61,8 @@ func integer(s string) int64 {
 }
 
 // valueWorld has three nodes that serve counters, and a spare one.
-func valueWorld(t *testing.T, seed uint64) *world {
-	w := newWorld(t, seed, 4, slow(1), 1)
+func valueWorld(t *testing.T) *world {
+	w := newWorld(t, scenarioSeed, 4, slow(1), 1)
 	w.onBoot = serveCounters
 	return w.start(3)
 }
@@ -110,7 +110,7 @@ func (n *simNode) answers(want any, words ...any) {
 }
 
 func TestAllNodesTogetherAddExactlyTheBound(t *testing.T) {
-	w := valueWorld(t, *firstSeed)
+	w := valueWorld(t)
 	w.loss = 0.02
 	for range 2 {
 		began := w.now
@@ -128,7 +128,7 @@ func TestAllNodesTogetherAddExactlyTheBound(t *testing.T) {
 
 // Values reach a node without a handler as a backup. That node takes them over, and serves them once it has one.
 func TestANodeWithoutAHandlerKeepsValues(t *testing.T) {
-	w := valueWorld(t, *firstSeed)
+	w := valueWorld(t)
 	home, a, b := w.around("k")
 	a.e.values.handler.Store(nil)
 	b.e.values.handler.Store(nil)
@@ -144,7 +144,7 @@ func TestANodeWithoutAHandlerKeepsValues(t *testing.T) {
 
 // Six counters get 100 increments a second each, far below their bound.
 func TestCountersOutliveAFault(t *testing.T) {
-	for _, row := range []struct {
+	for i, row := range []struct {
 		fault  rune
 		lost   int64 // increments of one counter
 		errors int   // of all counters
@@ -152,12 +152,11 @@ func TestCountersOutliveAFault(t *testing.T) {
 		{faultRolling, 0, 0}, {faultJoin, 0, 0}, {faultLeave, 0, 0}, {faultRumour, 0, 0},
 		{faultCrash, 12, 0}, {faultRestart, 12, 0}, {faultHost, 12, 200}, {faultPause, 12, 200},
 	} {
-		for seed := *firstSeed; seed < *firstSeed+4; seed++ {
-			t.Run(fmt.Sprintf("%c/%d", row.fault, seed), func(t *testing.T) {
-				longer.Unless(t, seed == *firstSeed)
+		t.Run(string(row.fault), func(t *testing.T) {
+			scale.Seeds(t, 1, func(t *testing.T, seed uint64) {
 				w := newWorld(t, seed, 4, slow(1), 1)
 				w.onBoot = serveCounters
-				w.cfg.SpreadValues = seed%2 == 0
+				w.cfg.SpreadValues = (seed+uint64(i))%2 == 0
 				w.start(3)
 				var sent, added [6]int64
 				failed := 0
@@ -190,12 +189,12 @@ func TestCountersOutliveAFault(t *testing.T) {
 					t.Errorf("%d calls failed, want at most %d", failed, row.errors)
 				}
 			})
-		}
+		})
 	}
 }
 
 func TestAFormerOwnerBringsNoOldValueBack(t *testing.T) {
-	w := valueWorld(t, *firstSeed)
+	w := valueWorld(t)
 	home, a, _ := w.around("k")
 	for i := 1; i <= 5; i++ {
 		a.answers(i, "add {k}deleted 100", 1000*sec)
@@ -239,7 +238,7 @@ func TestValuesKeepToTheMemoryAndGoIntoTheStateFile(t *testing.T) {
 }
 
 func TestThrottlesShareAKeyThatDeleteResets(t *testing.T) {
-	w := valueWorld(t, *firstSeed)
+	w := valueWorld(t)
 	home, a, b := w.around("k")
 	throttled := func(n *simNode, burst int64) user {
 		l, err := n.e.Values().Throttle(burst, 1, time.Hour, false)
@@ -264,7 +263,7 @@ func TestThrottlesShareAKeyThatDeleteResets(t *testing.T) {
 }
 
 func TestABusyThrottleGetsCreditAndReportsIt(t *testing.T) {
-	w := valueWorld(t, *firstSeed)
+	w := valueWorld(t)
 	_, a, b := w.around("k")
 	la, _ := a.e.Values().Throttle(100_000, 100, time.Second, false)
 	lb, _ := b.e.Values().Throttle(100_000, 100, time.Second, true)

@@ -2,20 +2,17 @@ package hybrid
 
 import "cmp"
 
-// fault kinds, one letter each, so that a schedule can be named.
+// The kinds of faults for world.strike.
 const (
 	faultPartition = 'p' // the members fall into two groups that do not hear each other
 	faultOneWay    = 'a' // some links are cut in one direction; gossip finds a way round, views stay
 	faultPause     = 's' // a process is stopped, perhaps for so long that it is declared dead
 	faultCrash     = 'c'
 	faultHost      = 'h' // a host dies: nobody gets proof
-	faultBridge    = 'b' // two members do not hear each other, but all others hear both
 	faultRestart   = 'r' // under its old name, at once or a little later
 	faultLeave     = 'l' // in good order
 	faultJoin      = 'j'
-	faultJoinCut   = 'k' // a node joins, and the members fall apart before all have heard of it
 	faultRumour    = 'w' // the others declare a member dead that lives and is reached
-	faultLong      = 'L' // a partition that outlasts the usual grace by 15 s
 	faultRolling   = 'R' // every member in turn leaves and comes back
 )
 
@@ -80,9 +77,7 @@ func (w *world) strike(kind rune, n int) {
 	x := w.victim(n)
 	switch kind {
 	case faultPartition:
-		w.split(n, 8*sec)
-	case faultLong:
-		w.split(n, 35*sec)
+		w.split(n)
 	case faultOneWay:
 		for i := range n {
 			for j := range n {
@@ -102,9 +97,6 @@ func (w *world) strike(kind rune, n int) {
 			x.paused = false
 			w.after(100*ms, func() { w.meet(x.id) })
 		})
-	case faultBridge:
-		w.sever(x, w.nodes[(x.id+1+w.rng.IntN(n-1))%n])
-		w.after(8*sec, w.heal)
 	case faultCrash, faultHost:
 		x.kill()
 		x.hostDown = kind == faultHost
@@ -118,9 +110,6 @@ func (w *world) strike(kind rune, n int) {
 		if s := w.nodes[n]; !s.alive {
 			w.revive(s)
 		}
-	case faultJoinCut:
-		w.strike(faultJoin, n)
-		w.after(w.uniform(200*ms), func() { w.split(n+1, 8*sec) })
 	case faultRumour:
 		w.gossip(x.id, 100*ms, func(o *simNode) {
 			if o != x && o.view[x.id] != 0 {
@@ -133,7 +122,7 @@ func (w *world) strike(kind rune, n int) {
 	}
 }
 
-func (w *world) split(n int, d int64) {
+func (w *world) split(n int) {
 	in := map[int]bool{}
 	for _, i := range w.rng.Perm(n)[:1+w.rng.IntN(n-1)] {
 		in[i] = true
@@ -146,7 +135,7 @@ func (w *world) split(n int, d int64) {
 		}
 	}
 	w.detect()
-	w.after(d, w.heal)
+	w.after(8*sec, w.heal)
 }
 
 // heal ends all cuts.

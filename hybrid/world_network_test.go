@@ -119,9 +119,7 @@ func (c *simCall) answer() {
 
 func (c *simCall) end(reply []byte, err error) {
 	if !c.ended {
-		if c.ended = true; err == nil && c.msg[0] == ask.Kind {
-			c.from.answeredAt[c.to.name] = c.from.w.now
-		}
+		c.ended = true
 		c.done(reply, err)
 	}
 }
