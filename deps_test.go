@@ -156,7 +156,7 @@ const withoutIO = "bucket ring hybrid/... internal/testkit/envelope internal/tes
 const withGRPC = "envoyapi internal/server internal/doctor internal/cli cmd/..."
 
 // withTesting are the packages that may need package testing.
-const withTesting = testNode + " internal/testkit/kept internal/testkit/longer internal/testkit/scale"
+const withTesting = testNode + " internal/testkit/kept internal/testkit/scale"
 
 // goPackage has the fields that we need from go list -json.
 type goPackage struct {

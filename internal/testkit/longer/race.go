@@ -1,5 +1,0 @@
-//go:build race
-
-package longer
-
-const race = true
