@@ -34,6 +34,7 @@ func TestGatewayRecipes(t *testing.T) {
 	}
 	nodes := startCluster(t, 3, "--config", filepath.Join(source, "jatah.yaml"))
 	t.Run("Go", func(t *testing.T) {
+		t.Parallel()
 		gateway := filepath.Join(t.TempDir(), "gateway.exe")
 		build := exec.Command("go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", gateway, source)
 		if out, err := build.CombinedOutput(); err != nil {
@@ -42,6 +43,7 @@ func TestGatewayRecipes(t *testing.T) {
 		testGateway(t, nodes, gateway)
 	})
 	t.Run("Python", func(t *testing.T) {
+		t.Parallel()
 		if err := exec.Command("python3", "-c", "import sys; assert sys.version_info >= (3, 9)").Run(); err != nil {
 			t.Skipf("python3 is missing or older than 3.9: %v", err)
 		}

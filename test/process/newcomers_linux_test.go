@@ -10,8 +10,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 // perUser is the limit of a crowd. It has the default mode and the default fallback.
@@ -156,7 +154,7 @@ func TestInnocentsWhenANodeStallsRepeatedly(t *testing.T) {
 	servers := startCluster(t, 3, slowLimits...)
 	logins(t, servers, 5, true)
 	newcomers(t, servers, func() {
-		for range scale.Pick(2, 10) {
+		for range 10 {
 			sleep(500 * time.Millisecond)
 			servers[0].signal(syscall.SIGSTOP)
 			sleep(500 * time.Millisecond)
