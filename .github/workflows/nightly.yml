@@ -1,4 +1,4 @@
-# What takes too long for every change. The gate uses fixed seeds, and the simulation here draws new ones.
+# What takes too long for every change. The gate uses fixed seeds, and this workflow draws new ones.
 name: nightly
 
 on:
@@ -10,9 +10,9 @@ permissions:
   contents: read
 
 jobs:
-  simulation:
+  seeds:
     runs-on: ubuntu-latest
-    timeout-minutes: 330
+    timeout-minutes: 350
     steps:
       - uses: actions/checkout@v4
         with:
@@ -24,6 +24,8 @@ jobs:
       - name: Draw the first seed
         run: echo "JATAH_TEST_SEED=$(shuf -i 1-1000000000000 -n 1)" | tee -a "$GITHUB_ENV" "$GITHUB_STEP_SUMMARY"
       - run: JATAH_TEST_SCALE=500 go test ./hybrid -run '^TestSimulation$' -timeout 5h
+      - if: ${{ !cancelled() }}
+        run: JATAH_TEST_SCALE=10 go test ./... -timeout 40m
 
   race:
     runs-on: ubuntu-latest
