@@ -103,7 +103,7 @@ func TestRulesAgreeWithTheirTwins(t *testing.T) {
 		count := 1 + rnd.Int64N(4<<rnd.IntN(45))
 		return Per(count, time.Duration(count+rnd.Int64N(1<<rnd.IntN(50))))
 	}
-	for round := range 200 {
+	for round := range scale.Pick(60, 200) {
 		text := rate().String()
 		if round%3 == 0 {
 			text += "+" + rate().String()

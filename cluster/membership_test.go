@@ -134,6 +134,7 @@ func TestNodeStartsAloneAndFindsTheSeedLater(t *testing.T) {
 
 // Sixteen nodes join and then leave. All views must agree after the changes.
 func TestManyJoinAndLeave(t *testing.T) {
+	t.Parallel()
 	inBubble(t, func(t *testing.T, w *world) {
 		var nodes []*node
 		check := func(n int, when string) {

@@ -78,6 +78,7 @@ func TestRegisterReachesAll(t *testing.T) {
 }
 
 func TestLateJoinerHasTheRegister(t *testing.T) {
+	t.Parallel()
 	inBubble(t, func(t *testing.T, w *world) {
 		nodes, rs := w.registered(2)
 		for i := range 3000 {

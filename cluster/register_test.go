@@ -126,9 +126,10 @@ func TestRegisterBounds(t *testing.T) {
 
 // Writes give the same result in any order, in any grouping, and when they arrive twice.
 func TestRegisterOrderOfArrival(t *testing.T) {
+	t.Parallel()
 	seed := scale.FirstSeed()
 	rng := rand.New(rand.NewPCG(seed, 0))
-	for range 200 {
+	for range scale.Times(20) {
 		writers := make([]*Register, 3)
 		for i := range writers {
 			writers[i] = NewRegister(nil)

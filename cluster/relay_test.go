@@ -62,6 +62,7 @@ func (n *node) mustEcho(t *testing.T, to string) {
 }
 
 func TestAFailedLinkIsRelayedUntilItHeals(t *testing.T) {
+	t.Parallel()
 	for name, cuts := range map[string][][2]int{
 		"requests": {{1, 2}},
 		"answers":  {{2, 1}},

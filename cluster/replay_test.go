@@ -8,6 +8,7 @@ import (
 // An attacker replays the packets of a dead process after memberlist has forgotten it. The process may count as a
 // member only until the nodes notice that it does not answer.
 func TestReplaysOfAProcessThatIsGone(t *testing.T) {
+	t.Parallel()
 	inBubble(t, func(t *testing.T, w *world) {
 		h := newHostileWorld(w)
 		h.talk(1)

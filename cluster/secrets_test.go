@@ -112,6 +112,7 @@ func TestBadListsOfSecretsChangeNothing(t *testing.T) {
 // Five nodes go through the three steps of a change while they send packets and streams. No message is dropped or
 // repeated.
 func TestSecretsChangeWithoutAGap(t *testing.T) {
+	t.Parallel()
 	inBubble(t, func(t *testing.T, w *world) {
 		old, next := secret('a', 16), secret('b', 32)
 		var ns []*node

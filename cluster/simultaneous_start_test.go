@@ -71,6 +71,7 @@ func (a *again) run(stop <-chan struct{}) {
 // packet loss and temporary cuts. They must end in one cluster with one hash seed, without endless restarts.
 func TestAllWhoBeginTogetherEndTogether(t *testing.T) {
 	scale.SkipUnderRace(t)
+	t.Parallel()
 	for _, size := range []int{3, 5} {
 		for i := range scale.Pick[uint64](3, 12) {
 			seed := scale.FirstSeed() + i

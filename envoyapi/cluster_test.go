@@ -52,7 +52,8 @@ func startShop(t *testing.T, cfg envoyapi.Config) (*testnode.Cluster, *envoyapi.
 }
 
 func TestAFloodOfRefusalsHardlyAsksTheOwner(t *testing.T) {
-	for _, hits := range []string{"+1", "+3", "+50"} {
+	t.Parallel()
+	for _, hits := range scale.Rows(1, "+3", "+1", "+50") {
 		for _, allOrNone := range []bool{false, true} {
 			synctest.Test(t, func(t *testing.T) {
 				c, s := startShop(t, envoyapi.Config{AllOrNone: allOrNone})
@@ -76,6 +77,7 @@ func TestAFloodOfRefusalsHardlyAsksTheOwner(t *testing.T) {
 }
 
 func TestNoChargeReachesTheNextWindow(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, s := startShop(t, envoyapi.Config{})
 		user := "user=" + ownedBy(t, c.Node(2), userLimit)
@@ -202,6 +204,7 @@ func (f *fleet) traffic(t *testing.T, end time.Time) {
 }
 
 func TestAFleetKeepsThePromisesThroughACrashAndARollingRestart(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		set, cfg := shop(t)
 		cfg.Limits = set.Limits()

@@ -16,6 +16,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/envoyapi"
 	"github.com/jatah-io/jatah/envoyapi/rules"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -29,6 +30,7 @@ func slowDown(t *testing.T, c *testnode.Cluster, delay time.Duration) {
 }
 
 func TestASlowOwnerGetsNoChargeInTheNextWindow(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, s := startShop(t, envoyapi.Config{})
 		user := "user=" + ownedBy(t, c.Node(2), userLimit)
@@ -96,11 +98,13 @@ func TestACallWithoutADeadlineDoesNotWaitLongInAQueue(t *testing.T) {
 // The key was exhausted seconds ago, and its backup knows that. Envoy's default timeout must leave time to ask the
 // backup. Otherwise each node would admit its share, which is at least one request of any cost.
 func TestACrashGivesAnExhaustedKeyNothing(t *testing.T) {
-	for _, c := range []struct {
+	t.Parallel()
+	cases := []struct {
 		nodes, count int
 		unit         string
 		hits         int
-	}{{10, 5, "hour", 1}, {10, 1000, "day", 1}, {10, 1000, "day", 1000}, {30, 1000, "day", 1000}} {
+	}{{10, 5, "hour", 1}, {10, 1000, "day", 1000}, {10, 1000, "day", 1}, {30, 1000, "day", 1000}}
+	for _, c := range scale.Rows(2, cases...) {
 		synctest.Test(t, func(t *testing.T) {
 			const file = "domain: shop\ndescriptors: [{key: user, rate_limit: {unit: %s, requests_per_unit: %d}}]"
 			set, err := rules.Parse(rules.File{Name: "shop.yaml", Data: fmt.Appendf(nil, file, c.unit, c.count)})

@@ -313,6 +313,7 @@ func TestAQueueHoldsTheAnswerBackButNotBeyondTheDeadline(t *testing.T) {
 }
 
 func TestOwnLimitsCannotCrowdOutTheRules(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		set, cfg := shop(t)
 		s := envoyapi.New(testnode.Start(t, cfg), envoyapi.Config{Rules: set})

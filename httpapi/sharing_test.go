@@ -132,7 +132,7 @@ func TestNoAnswerHasAnythingOfAnother(t *testing.T) {
 	for id := range 8 {
 		all.Go(func() {
 			c := &client{t: t, h: a.h, id: id, rng: rand.New(rand.NewPCG(seed, uint64(id)))}
-			for range 400 {
+			for range scale.Pick(100, 400) {
 				switch c.rng.IntN(4) {
 				case 0:
 					c.several("/v1/batch", false)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -132,7 +133,7 @@ func TestLimitsTogetherAreChargedWholeOrNotAtAll(t *testing.T) {
 					var all sync.WaitGroup
 					for range 64 {
 						all.Go(func() {
-							for range 31 {
+							for range scale.Pick(3, 31) {
 								if got := ask(); got.ok {
 									passed.Add(1)
 								} else if got.violated != "minute" {

@@ -115,7 +115,7 @@ func TestPreparedAnswersAreThoseOfTheTwin(t *testing.T) {
 	echoes := []string{`"u1"`, `""`, `"\u0000é"`, "\"\xff\xe9\"", `["a", "b"]`, "[\n\"a\\\"\",\t\"\xc3\"]"}
 	wall := func() time.Time { return time.Unix(1_000_000, 1) }
 	var s fields.Set // used again, as in a handler
-	for range 30_000 {
+	for range scale.Times(3000) {
 		keyLimit, d := anyTerms(rng), anyDecision(rng)
 		f, echo, cost := newLimitText(keyLimit), []byte(echoes[rng.IntN(len(echoes))]),
 			anyOf[int64](rng, 0, 1, 2, math.MaxInt64)

@@ -9,6 +9,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func perMinute(count, burst int64) hybrid.Spec {
@@ -79,7 +80,7 @@ func TestASmallBurstIsANoteWithNumbers(t *testing.T) {
 
 // The advice agrees with the formula of docs/reference/configuration.md#standing-credit.
 func TestTheAdvisedSettingsAreTheLeastThatHelp(t *testing.T) {
-	for nodes := 2; nodes <= 40; nodes++ {
+	for nodes := 2; nodes <= scale.Pick(12, 40); nodes++ {
 		others := int64(nodes - 1)
 		for b := int64(1); b < 2*others; b++ {
 			s := perMinute(100, b)

@@ -156,6 +156,7 @@ func TestTheClientThatHoldsMostIsEvicted(t *testing.T) {
 }
 
 func TestUnreadRepliesCount(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, Config{}, func(r *rig) {
 		pool := r.smallPool(0)
 		quiet := r.dial(0)

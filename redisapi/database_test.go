@@ -33,6 +33,7 @@ func (r *rig) nodeOf(key string) int {
 }
 
 func TestFlushStaysDone(t *testing.T) {
+	t.Parallel()
 	faults := map[string]func(r *rig, owner int, flush func()){
 		"crash right after the reply": func(r *rig, owner int, flush func()) {
 			flush()
@@ -55,7 +56,7 @@ func TestFlushStaysDone(t *testing.T) {
 	}
 	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
-			inBothModes(t, 3, Config{Strict: true}, func(r *rig) { flushThrough(r, fault) })
+			inModesByScale(t, 3, Config{Strict: true}, func(r *rig) { flushThrough(r, fault) })
 		})
 	}
 }
@@ -72,7 +73,8 @@ func flushThrough(r *rig, fault func(r *rig, owner int, flush func())) {
 }
 
 func TestKeysWrittenRightAfterAFlushSurvive(t *testing.T) {
-	inBothModes(t, 3, Config{Strict: true}, func(r *rig) {
+	t.Parallel()
+	inModesByScale(t, 3, Config{Strict: true}, func(r *rig) {
 		owner := r.nodeOf("k0")
 		c := r.dial((owner + 1) % 3)
 		for _, n := range []int{80, 50} {
@@ -92,7 +94,8 @@ func TestKeysWrittenRightAfterAFlushSurvive(t *testing.T) {
 
 // The new cluster has never seen the old keys, so only the mark of the flush can keep them out.
 func TestLateStateFileDoesNotUndoAFlush(t *testing.T) {
-	inBothModes(t, 3, Config{}, func(r *rig) {
+	t.Parallel()
+	inModesByScale(t, 3, Config{}, func(r *rig) {
 		r.stateDir = r.t.TempDir()
 		for i := range 3 {
 			r.restart(i)
@@ -155,7 +158,8 @@ func TestFlushWithoutABackupIsNotOK(t *testing.T) {
 }
 
 func TestFlushResetsThrottlesButNoLimit(t *testing.T) {
-	inBothModes(t, 3, Config{}, func(r *rig) {
+	t.Parallel()
+	inModesByScale(t, 3, Config{}, func(r *rig) {
 		native, err := r.server(0).node.Limit(jatah.Limit{Name: "native", Rate: jatah.PerDay(1)})
 		if err != nil || !native.Take(r.t.Context(), "k", 1).OK {
 			r.t.Fatal("the first take fails:", err)

@@ -107,7 +107,8 @@ func underLoad(r *rig, slack int, fault func()) {
 }
 
 func TestKillLosesAtMostTheLastTick(t *testing.T) {
-	inBothModes(t, 3, Config{}, func(r *rig) {
+	t.Parallel()
+	inModesByScale(t, 3, Config{}, func(r *rig) {
 		const requestsInATick = int(100*time.Millisecond/pace) + 1
 		underLoad(r, requestsInATick, func() {
 			r.kill(r.owner())
@@ -117,7 +118,8 @@ func TestKillLosesAtMostTheLastTick(t *testing.T) {
 }
 
 func TestRollingRestartLosesNothing(t *testing.T) {
-	inBothModes(t, 3, Config{}, func(r *rig) {
+	t.Parallel()
+	inModesByScale(t, 3, Config{}, func(r *rig) {
 		underLoad(r, 0, func() {
 			for i := range 3 {
 				r.restart(i)

@@ -51,7 +51,8 @@ func fillLog(c *client, n int) {
 
 func TestALongLogRefusesExactlyAtItsLimit(t *testing.T) {
 	scale.SkipUnderRace(t)
-	for _, limit := range []int{30_000, 100_000} {
+	t.Parallel()
+	for _, limit := range scale.Rows(1, 30_000, 100_000) {
 		inCluster(t, 1, Config{}, func(r *rig) {
 			c := r.dial(0)
 			fillLog(c, limit-20)
@@ -73,7 +74,8 @@ func TestALongLogRefusesExactlyAtItsLimit(t *testing.T) {
 }
 
 func TestPagesLiveAndDieWithTheirKey(t *testing.T) {
-	for _, end := range []string{"FLUSHDB", "SET log 1", "EXPIRE log 1"} {
+	t.Parallel()
+	for _, end := range scale.Rows(1, "EXPIRE log 1", "FLUSHDB", "SET log 1") {
 		inCluster(t, 3, Config{}, func(r *rig) {
 			used := func() (bytes int64) {
 				for i := range 3 {
@@ -97,6 +99,7 @@ func TestPagesLiveAndDieWithTheirKey(t *testing.T) {
 }
 
 func TestALongLogOutlivesACrashAndRestarts(t *testing.T) {
+	t.Parallel()
 	inCluster(t, 3, Config{}, func(r *rig) {
 		const filled, inOneTick = 5000, 100
 		fillLog(r.dial(0), filled)

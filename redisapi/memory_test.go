@@ -8,6 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 const smallMemory = jatah.MinMemory
@@ -58,9 +59,10 @@ func (r *rig) newUsers(node int, prefix string, n int) (passed int) {
 }
 
 func TestAFullPortLeavesRoomForLimits(t *testing.T) {
+	t.Parallel()
 	longKey := strings.Repeat("k", 1000)
 	largeValues := []string{setLarge(200_000), setLarge(10_000), setLarge(500)}
-	for name, c := range map[string]struct {
+	cases := map[string]struct {
 		spread    bool
 		maxKeys   int
 		maxMemory int64
@@ -72,7 +74,10 @@ func TestAFullPortLeavesRoomForLimits(t *testing.T) {
 		"long keys":      {false, 0, smallMemory, []string{"INCR " + strings.Repeat("k", 30_000) + "%d"}},
 		"long throttles": {true, 0, smallMemory, []string{"CL.THROTTLE " + longKey + "%d 5 1 3600"}},
 		"many throttles": {false, 800, 0, []string{"CL.THROTTLE k%d 5 1 3600"}},
-	} {
+	}
+	for _, name := range scale.Rows(2, "large values", "many throttles", "spread values", "many values", "long keys",
+		"long throttles") {
+		c := cases[name]
 		t.Run(name, func(t *testing.T) {
 			inBoundedCluster(t, c.spread, 3, c.maxKeys, c.maxMemory, func(r *rig) {
 				check := func(when string) {
@@ -96,6 +101,7 @@ func TestAFullPortLeavesRoomForLimits(t *testing.T) {
 }
 
 func TestOwnersCannotOverfillOneBackup(t *testing.T) {
+	t.Parallel()
 	inBoundedCluster(t, true, 5, 0, smallMemory, func(r *rig) {
 		backups := func() int64 { return r.memory(4).Parts["standby"] }
 		c, tags := r.dial(0), []int{}

@@ -244,8 +244,9 @@ func TestLimitsDoNotWaitForARunningCommand(t *testing.T) {
 }
 
 func TestLongKeysOutliveRestartsAndACrash(t *testing.T) {
+	t.Parallel()
 	long := strings.Repeat("k", keyspace.MaxKey-1)
-	inBothModes(t, 3, Config{}, func(r *rig) {
+	inModesByScale(t, 3, Config{}, func(r *rig) {
 		const burst = 100
 		uses := 0
 		use := func(node int) {

@@ -16,6 +16,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 )
@@ -51,6 +52,11 @@ func inBothModes(t *testing.T, nodes int, cfg Config, test func(*rig)) {
 	for name, spread := range modes {
 		t.Run(name, func(t *testing.T) { inClusterAt(t, time.Time{}, spread, nodes, cfg, test) })
 	}
+}
+
+// inModesByScale is for slow tests: it is inCluster at the default scale, and inBothModes at any other.
+func inModesByScale(t *testing.T, nodes int, cfg Config, test func(*rig)) {
+	scale.Pick(inCluster, inBothModes)(t, nodes, cfg, test)
 }
 
 // inClusterAt moves the virtual clock forward to start, before the nodes begin.

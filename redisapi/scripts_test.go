@@ -25,6 +25,7 @@ var withScripts = strings.NewReplacer(
 ).Replace
 
 func TestScriptCommands(t *testing.T) {
+	t.Parallel()
 	inBothModes(t, 3, Config{}, func(r *rig) {
 		for i := range 3 { // one of them owns the key
 			r.dial(i).expect(withScripts(`

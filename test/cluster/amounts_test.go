@@ -34,6 +34,7 @@ func withAmounts(t *testing.T, n *jatah.Node, amounts jatah.Plan) *jatah.Limiter
 
 // Only the first node ever sees the old amounts. So owners, backups and new processes know them from records alone.
 func TestAnUpgradeKeepsTheUse(t *testing.T) {
+	t.Parallel()
 	events := map[string]func(*testing.T, *testnode.Cluster){
 		"at another node": func(*testing.T, *testnode.Cluster) {},
 		"after a crash": func(_ *testing.T, c *testnode.Cluster) {
@@ -140,6 +141,7 @@ func TestChangingAmountsGainsNothing(t *testing.T) {
 
 // The fallback lets some pass while the node is cut off. The owner has never seen their amounts, and must count them.
 func TestTakesUnderAmountsCountAfterACut(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{monthlyBudget}})
 		time.Sleep(5 * time.Second)
@@ -295,6 +297,7 @@ func TestWrongAmountsSayWhatToDo(t *testing.T) {
 }
 
 func TestAmountsAreBoundedAndIdleOnesMakeRoom(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		node := testnode.Start(t, jatah.Config{}, monthlyBudget)
 		l, _ := node.Lookup("tokens")
@@ -325,6 +328,7 @@ func TestAmountsAreBoundedAndIdleOnesMakeRoom(t *testing.T) {
 
 // Each of 40 users makes a request every 2 s, at one node after the other.
 func TestTakesUnderAmountsAreAsLocalAsUnderAPlan(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		amounts := jatah.Plan{Rate: jatah.PerMinute(100)}
 		limit := jatah.Limit{Name: "tokens", Rate: jatah.PerDay(1), Plans: map[string]jatah.Plan{"pro": amounts}}

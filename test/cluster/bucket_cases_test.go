@@ -22,6 +22,7 @@ type step struct {
 
 // The same requests get the same answers from a node alone, from a cluster of one, and from a cluster of three.
 func TestBucketsOnEveryKindOfNode(t *testing.T) {
+	t.Parallel()
 	const never = jatah.Never
 	cases := map[string]struct {
 		limit jatah.Limit

@@ -187,6 +187,7 @@ func TestABudgetLosesNothingWithOneNode(t *testing.T) {
 }
 
 func TestABudgetWithoutOwnerAndBackup(t *testing.T) {
+	t.Parallel()
 	t.Run("no state files", func(t *testing.T) {
 		withLedger(t, 5, false, func(l *ledger) {
 			l.kill(l.ownerAndBackup()...)
@@ -218,6 +219,7 @@ func TestABudgetWhenANodeAloneIsKilled(t *testing.T) {
 }
 
 func TestABudgetWhenAllNodesEnd(t *testing.T) {
+	t.Parallel()
 	together := func(l *ledger) { l.b.stopAll(true) }
 	inTurn := func(l *ledger) { l.b.stopAll(false) }
 	killed := func(l *ledger) { l.kill(l.b.hosts...) }

@@ -34,6 +34,7 @@ func (c budgets) spendOne(rng *rand.Rand, node int) jatah.Decision {
 }
 
 func TestTakesAndReservationsShareAKeyAtTenNodes(t *testing.T) {
+	t.Parallel()
 	for _, algorithm := range scale.Rows(1, jatah.TokenBucket, jatah.SlidingWindow) {
 		limit := jatah.Limit{Name: "api", Algorithm: algorithm, Rate: jatah.PerMinute(100)}
 		withLimitAtNodes(t, 10, limit, func(c budgets) {

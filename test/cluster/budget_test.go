@@ -115,6 +115,7 @@ func TestACommitIsTooLateAnHourAfterTheTTL(t *testing.T) {
 
 // The owner dies in the instant of each answer, so the backup must have had the record before.
 func TestACommitCountsOnceAcrossCrashes(t *testing.T) {
+	t.Parallel()
 	for _, atOwner := range []bool{false, true} {
 		withBudgets(t, 4, func(c budgets) {
 			beforeACrash := func(call func(node int)) {
@@ -264,6 +265,7 @@ func TestReservationsOfAPairOutliveOneNode(t *testing.T) {
 }
 
 func TestANodeThatIsCutOffNeitherReservesNorSettles(t *testing.T) {
+	t.Parallel()
 	for node := 1; node <= 3; node++ {
 		withBudgets(t, 3, func(c budgets) {
 			id := c.reserve(node, "budget", "k", 400, 0)

@@ -46,6 +46,7 @@ func keysOwnedBy(t *testing.T, node *jatah.Node, count int) (keys []string) {
 // Each key begins to flood within the last tick of its owner, so the backup lacks its first burst. The acting owner
 // and the new owner together may then admit one more. With zones, the new owner is often not the backup.
 func TestOneKillCostsAtMostOneBurst(t *testing.T) {
+	t.Parallel()
 	const size, burst, allowance = 10, 100, 5
 	bucket := jatah.Limit{Name: "api", Rate: jatah.PerMinute(burst)}
 	window := jatah.Limit{Name: "api", Rate: jatah.PerDay(burst), Algorithm: jatah.FixedWindow}
@@ -201,6 +202,7 @@ func TestADistantOwnerKeepsItsTurnUnderAShortDeadline(t *testing.T) {
 }
 
 func TestTheActingOwnerAnswersChecksAndKeepsAnUpgrade(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := lanCluster(t, 5, 0, jatah.Limit{Name: "api", Rate: jatah.PerMinute(100),
 			Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerMinute(1000)}}})

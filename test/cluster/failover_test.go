@@ -73,6 +73,7 @@ func eitherRole(t *testing.T, n int, story func(b *bubble, victim *host)) {
 }
 
 func TestEachOfThreeIsReplacedUnderANewName(t *testing.T) {
+	t.Parallel()
 	for name, end := range map[string]func(*host){"killed": (*host).crash, "dead host": (*host).die} {
 		t.Run(name, func(t *testing.T) {
 			underLoad(t, 3, 3, func(b *bubble) {
@@ -123,6 +124,7 @@ func TestTheHostOfOneOfTwoDies(t *testing.T) {
 
 // A newcomer gets a place on the side of the majority. On the other side it founds no second cluster.
 func TestJoinsDuringACut(t *testing.T) {
+	t.Parallel()
 	eitherRole(t, 3, func(b *bubble, victim *host) {
 		lucky, unlucky := b.hosts[3], b.hosts[4]
 		majority := append(b.others(victim), lucky)
@@ -141,6 +143,7 @@ func TestJoinsDuringACut(t *testing.T) {
 }
 
 func TestOneWayAndNonTransitiveCuts(t *testing.T) {
+	t.Parallel()
 	cuts := map[string]func(b *bubble, victim, second, third *host){
 		"deaf":             func(b *bubble, v, x, y *host) { b.cut(x, v); b.cut(y, v) },
 		"mute":             func(b *bubble, v, x, y *host) { b.cut(v, x); b.cut(v, y) },

@@ -97,6 +97,7 @@ func TestRepeatsAtAllNodesCountOnceAlsoAfterACrash(t *testing.T) {
 
 // The owner carries a call out, and is cut off before anybody hears of it. It comes back with its records.
 func TestAnUnansweredCallOfAFormerOwnerCountsOnce(t *testing.T) {
+	t.Parallel()
 	for _, repeated := range []string{"before its return", "after its return"} {
 		t.Run(repeated, func(t *testing.T) {
 			t.Parallel()
@@ -127,6 +128,7 @@ func TestAnUnansweredCallOfAFormerOwnerCountsOnce(t *testing.T) {
 
 // The owner is cut off while a commit waits for the backup. The cut ends around the time when another node takes over.
 func TestAnAnsweredCommitOutlivesTheReturnOfItsOwner(t *testing.T) {
+	t.Parallel()
 	for cut := 400 * time.Millisecond; cut <= 1600*time.Millisecond; cut += 400 * time.Millisecond {
 		withBudgets(t, 3, func(c budgets) {
 			ctx, old := context.Background(), c.owner()
@@ -198,6 +200,7 @@ func TestAnIdempotencyKeyOfOtherArgumentsCountsNothing(t *testing.T) {
 }
 
 func TestAFloodOfIdempotencyKeysLeavesRoomForOthers(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		limit := jatah.Limit{Name: "budget", Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(1e6)}
 		cfg := jatah.Config{Limits: []jatah.Limit{limit}, MaxMemory: 8 << 20, MaxKeys: 100}

@@ -23,6 +23,7 @@ func packetsByNode(c *testnode.Cluster, size int) []uint64 {
 
 // This counts all packets: heartbeats, leases, Raft and gossip.
 func TestAnIdleClusterIsQuiet(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		const seconds = 4
 		size := 9 + scale.Times(3)

@@ -84,6 +84,7 @@ func TestWrongDefinitionsSayWhatToDo(t *testing.T) {
 }
 
 func TestADefinitionHoldsOnAllNodesThroughIdleTimeAndACrash(t *testing.T) {
+	t.Parallel()
 	inBubble(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1)}, 1, func(b *bubble) {
 		b.start(3)
 		texts := []string{"6/d", "6/24h,burst=6", "rate=6/day"}
@@ -109,6 +110,7 @@ func TestADefinitionHoldsOnAllNodesThroughIdleTimeAndACrash(t *testing.T) {
 }
 
 func TestDefinitionsAreBoundedAndIdleOnesMakeRoom(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var log testlog.Log
 		node := testnode.Start(t, jatah.Config{Logger: log.Logger()})

@@ -41,6 +41,7 @@ func TestLeavingNodeHasNoShareWhileItSaysGoodbye(t *testing.T) {
 
 // Several nodes close at once while they hold credit. The remaining nodes, or the state files, have every token.
 func TestCloseIsQuickAndLosesNothing(t *testing.T) {
+	t.Parallel()
 	// The coordinator can end before the others have its last change. Those that leave too then wait for a new one.
 	const election = time.Second
 	cases := []struct{ leave, of int }{{1, 2}, {2, 3}, {3, 3}, {2, 2}, {4, 5}, {5, 5}}

@@ -213,6 +213,7 @@ func (c *onCall) restart(host int, crash bool) {
 }
 
 func TestOverridesKeepThePromisesUnderLoad(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := startOnCall(t)
 		ctx, stop := context.WithCancel(t.Context())

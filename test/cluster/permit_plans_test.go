@@ -202,6 +202,7 @@ func (c exporters) override(o jatah.Override) {
 }
 
 func TestARaiseOfPermitsEndsAndLeavesThemHeld(t *testing.T) {
+	t.Parallel()
 	for plan, o := range map[string]jatah.Override{"": {Key: "k", Max: 10}, "pro": {Prefix: "k", Plan: "pro"}} {
 		for _, mode := range scale.Rows(1, jatah.Hybrid, jatah.Split) {
 			synctest.Test(t, func(t *testing.T) {
@@ -265,6 +266,7 @@ func TestABlockRefusesOnlyNewPermits(t *testing.T) {
 
 // The owner must hear of a release, although the override of that time has ended meanwhile.
 func TestALateReleaseOutlivesItsOverride(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := startExporters(t, 3, exports(jatah.Hybrid, 2))
 		c.override(jatah.Override{Key: "k", Max: 10})

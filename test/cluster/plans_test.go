@@ -356,6 +356,7 @@ func TestAnOverrideOfOneRateKeepsTheOthers(t *testing.T) {
 
 // A key switches between a quota of 40 and a smaller one, in every way and at every node. Only 40 tokens pass in all.
 func TestSwitchingQuotasNeverRefills(t *testing.T) {
+	t.Parallel()
 	large, small := jatah.PerDay(40), jatah.Plan{Rate: jatah.PerDay(5)}
 	several := []jatah.Rate{jatah.PerSecond(30), large}
 	cases := map[string]struct {

@@ -90,6 +90,7 @@ func TestRestartsInGoodOrderCostNoQuota(t *testing.T) {
 }
 
 func TestShortPausesLeaveNewUsersTheirQuota(t *testing.T) {
+	t.Parallel()
 	limits := append(quota(1000), jatah.Limit{Name: "strict", Rate: jatah.PerDay(1000), Mode: jatah.Strict})
 	inService(t, 1, inConfig, limits, func(s *service) {
 		s.send(20 * time.Millisecond)

@@ -19,6 +19,7 @@ var steady = simnet.Conditions{DelayMin: 450 * time.Microsecond, DelayMax: 450 *
 //
 // This needs virtual time. If a real process stands still for 25 ms, its denial is too old, and all clients ask.
 func TestAFloodOfRefusalsHardlyAsksTheOwner(t *testing.T) {
+	t.Parallel()
 	const flooders, seconds, rate = 16, 3, 20
 	for _, limit := range []jatah.Limit{
 		{Name: "hybrid", Rate: jatah.PerSecond(rate)},

@@ -35,6 +35,7 @@ func (b *bubble) calm(what string) {
 // Five nodes under load change their secret in three steps. No packet is dropped, no fallback decides, and both
 // promises hold.
 func TestSecretsChangeUnderLoad(t *testing.T) {
+	t.Parallel()
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(50), Burst: 40}
 	inBubble(t, 1, limit, 20, func(b *bubble) {
 		old, next := secretOf('a'), secretOf('b')
@@ -119,6 +120,7 @@ func TestPlacementDependsOnTheSecret(t *testing.T) {
 
 // A state file stays valid under another hash seed, because keys are placed when the file is read.
 func TestStateIsReadUnderAnotherSeed(t *testing.T) {
+	t.Parallel()
 	dirs := map[string]string{}
 	for i := range 3 {
 		dirs[fmt.Sprint("n", i+1)] = t.TempDir()

@@ -16,6 +16,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -240,7 +241,7 @@ func TestUsedAmountsSurviveSetLimits(t *testing.T) {
 	}
 }
 
-// The set changes a hundred times. No kind of request ever misses a limit that stays in the set.
+// The set changes again and again. No kind of request ever misses a limit that stays in the set.
 func TestNoRequestFindsItsLimitMissingWhileTheSetChanges(t *testing.T) {
 	node, ctx := testnode.Start(t, jatah.Config{Node: "alone"}), t.Context()
 	set := func(i int) []jatah.Limit {
@@ -302,7 +303,7 @@ func TestNoRequestFindsItsLimitMissingWhileTheSetChanges(t *testing.T) {
 			_ = node.Limits()
 		}
 	})
-	for i := range 100 {
+	for i := range scale.Pick(12, 100) {
 		steps <- true
 		if err := node.SetLimits(set(i)...); err != nil {
 			t.Error(err)

@@ -29,6 +29,7 @@ func dailyRules(mode jatah.Mode) map[*jatah.Limit]int64 {
 // A half-used key stays half used, and keeps its plan, after an orderly stop of all nodes. All rules share one cluster
 // to save time.
 func TestEveryRuleOutlivesTheCluster(t *testing.T) {
+	t.Parallel()
 	for _, mode := range scale.Rows(2, jatah.Hybrid, jatah.Split, jatah.Strict) {
 		for _, together := range []bool{false, true} {
 			if together && mode == jatah.Split {

@@ -117,6 +117,7 @@ func allModes(t *testing.T, f func(t *testing.T, limit jatah.Limit)) {
 
 // A half-used daily quota survives every way of stopping and starting the whole cluster.
 func TestQuotaOutlivesTheCluster(t *testing.T) {
+	t.Parallel()
 	ways := []struct {
 		name     string
 		crash    bool
@@ -167,6 +168,7 @@ func TestQuotaOutlivesTheCluster(t *testing.T) {
 // The first node that starts founds a cluster and serves, although the others have most of the records.
 // Their records are charged when they come, once, on top of what was used meanwhile.
 func TestLateStateFilesAreChargedOnce(t *testing.T) {
+	t.Parallel()
 	for name, stop := range map[string]func(*bubble, string){
 		"one after the other": func(b *bubble, _ string) { b.stopAll(false) },
 		"all together":        func(b *bubble, _ string) { b.stopAll(true) },
@@ -245,6 +247,7 @@ func TestStoppedClusterRefills(t *testing.T) {
 
 // A state file counts only once. A rolling restart or a late node neither restores an old balance nor charges twice.
 func TestOldStateStaysInThePast(t *testing.T) {
+	t.Parallel()
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		limit := daily
 		limit.Mode = mode

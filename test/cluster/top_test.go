@@ -78,6 +78,7 @@ func TestTopAlone(t *testing.T) {
 // Keys are used unevenly at several nodes. Every node reports the same counts within the stated errors, and names a
 // dead member as missing.
 func TestTopOfACluster(t *testing.T) {
+	t.Parallel()
 	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 3))

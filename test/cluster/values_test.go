@@ -164,6 +164,7 @@ func (c *valueCluster) wantOwner(want string) {
 }
 
 func TestValuesMoveOnlyWhenTheirOwnerStops(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := startValueCluster(t, 3, 0)
 		c.startClients()
@@ -190,6 +191,7 @@ func TestValuesMoveOnlyWhenTheirOwnerStops(t *testing.T) {
 }
 
 func TestTheBackupOfTheValuesLacksOneTickAtMost(t *testing.T) {
+	t.Parallel()
 	const callsInATick = 11
 	t.Run("crash", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
@@ -226,6 +228,7 @@ func TestTheBackupOfTheValuesLacksOneTickAtMost(t *testing.T) {
 
 // Owner and backup leave together, so all values must travel while nobody may change them.
 func TestCallsWaitForALongHandOff(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := startValueCluster(t, 4, 2000)
 		const delay = 20 * time.Millisecond

@@ -10,6 +10,7 @@ import (
 // A partition outlasts grace and reaches into a one-minute window. Neither side exceeds the limit. After the heal, the
 // use of both sides counts until the window ends.
 func TestBothSidesOfAPartitionCountInTheWindow(t *testing.T) {
+	t.Parallel()
 	limit := jatah.Limit{Name: "api", Algorithm: jatah.FixedWindow, Rate: jatah.Per(10, time.Minute)}
 	inBubble(t, 1, limit, 1, func(b *bubble) {
 		key := b.keys[0]

@@ -196,6 +196,7 @@ var zoneFaults = []struct {
 }
 
 func TestNoKeyIsLostWithAZone(t *testing.T) {
+	t.Parallel()
 	for _, layout := range scale.Rows(1, "aaabbc", "bacaa", "cbacbacba", "aaabcdefg") {
 		for _, fault := range zoneFaults {
 			t.Run(layout+"/"+fault.name, func(t *testing.T) {
@@ -211,6 +212,7 @@ func TestNoKeyIsLostWithAZone(t *testing.T) {
 }
 
 func TestARollingRestartAddsZones(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		z := startZoned(t, scale.FirstSeed(), "------", jatah.Config{})
 		for i, zone := range strings.Split("abcabc", "") {
@@ -226,6 +228,7 @@ func TestARollingRestartAddsZones(t *testing.T) {
 
 // One of the two zones has the majority of the voters. The other one goes on after grace.
 func TestEitherOfTwoZonesHasAllKeys(t *testing.T) {
+	t.Parallel()
 	const grace = 10 * time.Second // an idempotency key is remembered for longer
 	for _, lost := range []string{"a", "b"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -238,6 +241,7 @@ func TestEitherOfTwoZonesHasAllKeys(t *testing.T) {
 }
 
 func TestTheFilesOfTwoZonesHaveAllKeys(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		z := startZoned(t, scale.FirstSeed(), "aabbcc", jatah.Config{StateDir: t.TempDir(), Expect: 6})
 		for i := range z.zones {

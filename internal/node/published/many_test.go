@@ -109,18 +109,19 @@ func TestTheEstimateOfMemoryHolds(t *testing.T) {
 		runtime.ReadMemStats(&m)
 		return int(m.HeapAlloc)
 	}
-	for kind, change := range map[string]func(o *jatah.Override, i int64){
+	changes := map[string]func(o *jatah.Override, i int64){
 		"block":         func(o *jatah.Override, _ int64) { o.Block = true },
 		"plan":          func(o *jatah.Override, _ int64) { o.Plan = "pro" },
 		"equal amounts": func(o *jatah.Override, _ int64) { o.Rate = jatah.PerMinute(500) },
 		"own amounts":   func(o *jatah.Override, i int64) { o.Rate = jatah.PerMinute(1 + i) },
-	} {
+	}
+	for _, kind := range scale.Rows(2, "block", "own amounts", "plan", "equal amounts") {
 		n := alone(t, withAPI(""))
 		before := heap()
 		list := make([]jatah.Override, many)
 		for i := range list {
 			list[i] = jatah.Override{Key: fmt.Sprint("customer-", i), Until: time.Now().Add(time.Hour)}
-			change(&list[i], int64(i))
+			changes[kind](&list[i], int64(i))
 		}
 		set(t, n, list...)
 		each := (heap() - before) / many

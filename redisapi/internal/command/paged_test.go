@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/keyspace/keyspacetest"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
@@ -302,7 +303,7 @@ func TestALongLogIsChangedInPart(t *testing.T) {
 	s := newSliding(t, 100_000) // 3 MB in each sequence
 	for name, commands := range logRequests {
 		s.now = s.size // time that passed with the other log would expire many entries in one request
-		for range 300 {
+		for range scale.Pick(60, 300) {
 			work := s.Work()
 			if bytes := s.request(commands(s)); bytes > 80<<10 || s.Work()-work > 400<<10 {
 				t.Fatalf("%s: a request changes %d bytes and reads %d", name, bytes, s.Work()-work)
