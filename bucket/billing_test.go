@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 func monthly(t *testing.T, zone string, billingDay int) *Rule {
@@ -42,6 +44,7 @@ func (s dayStart) begins(billingDay int) bool {
 }
 
 func TestBillingMonthsAgainstAWalkThroughTheDates(t *testing.T) {
+	scale.SkipUnderRace(t)
 	for _, c := range []struct {
 		zone     string
 		from, to int

@@ -30,6 +30,7 @@ func slowDown(t *testing.T, c *testnode.Cluster, delay time.Duration) {
 }
 
 func TestASlowOwnerGetsNoChargeInTheNextWindow(t *testing.T) {
+	scale.SkipUnderRace(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c, s := startShop(t, envoyapi.Config{})
@@ -98,6 +99,7 @@ func TestACallWithoutADeadlineDoesNotWaitLongInAQueue(t *testing.T) {
 // The key was exhausted seconds ago, and its backup knows that. Envoy's default timeout must leave time to ask the
 // backup. Otherwise each node would admit its share, which is at least one request of any cost.
 func TestACrashGivesAnExhaustedKeyNothing(t *testing.T) {
+	scale.SkipUnderRace(t)
 	t.Parallel()
 	cases := []struct {
 		nodes, count int

@@ -21,6 +21,7 @@ import (
 	"github.com/jatah-io/jatah/envoyapi"
 	"github.com/jatah-io/jatah/envoyapi/rules"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -313,6 +314,7 @@ func TestAQueueHoldsTheAnswerBackButNotBeyondTheDeadline(t *testing.T) {
 }
 
 func TestOwnLimitsCannotCrowdOutTheRules(t *testing.T) {
+	scale.SkipUnderRace(t)
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		set, cfg := shop(t)

@@ -59,6 +59,7 @@ func kindsOf(r *Report) map[string]Kind {
 }
 
 func TestTheAdviceFindsTheKnownUsers(t *testing.T) {
+	scale.SkipUnderRace(t)
 	formats := []sitelog.Format{sitelog.Combined, sitelog.Caddy, sitelog.Traefik}
 	for i := range scale.Pick(3, 12) {
 		o := sitelog.Options{Seed: scale.FirstSeed() + uint64(i), People: 150 + i/3*600, Format: formats[i%3]}

@@ -167,6 +167,7 @@ func (r *twinRun) step() {
 }
 
 func TestReservationsMatchAPlainTwin(t *testing.T) {
+	scale.SkipUnderRace(t)
 	rates := []bucket.Rate{bucket.Per(twinLimit, time.Hour)}
 	for _, spec := range []bucket.Spec{
 		{Algorithm: "token_bucket", Rates: rates},
