@@ -74,6 +74,7 @@ func TestALongLogRefusesExactlyAtItsLimit(t *testing.T) {
 }
 
 func TestPagesLiveAndDieWithTheirKey(t *testing.T) {
+	scale.SkipUnderRace(t)
 	t.Parallel()
 	for _, end := range scale.Rows(1, "EXPIRE log 1", "FLUSHDB", "SET log 1") {
 		inCluster(t, 3, Config{}, func(r *rig) {
@@ -99,6 +100,7 @@ func TestPagesLiveAndDieWithTheirKey(t *testing.T) {
 }
 
 func TestALongLogOutlivesACrashAndRestarts(t *testing.T) {
+	scale.SkipUnderRace(t)
 	t.Parallel()
 	inCluster(t, 3, Config{}, func(r *rig) {
 		const filled, inOneTick = 5000, 100

@@ -101,6 +101,7 @@ func TestAFullPortLeavesRoomForLimits(t *testing.T) {
 }
 
 func TestOwnersCannotOverfillOneBackup(t *testing.T) {
+	scale.SkipUnderRace(t)
 	t.Parallel()
 	inBoundedCluster(t, true, 5, 0, smallMemory, func(r *rig) {
 		backups := func() int64 { return r.memory(4).Parts["standby"] }

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 )
@@ -244,6 +245,7 @@ func TestLimitsDoNotWaitForARunningCommand(t *testing.T) {
 }
 
 func TestLongKeysOutliveRestartsAndACrash(t *testing.T) {
+	scale.SkipUnderRace(t)
 	t.Parallel()
 	long := strings.Repeat("k", keyspace.MaxKey-1)
 	inModesByScale(t, 3, Config{}, func(r *rig) {

@@ -27,6 +27,7 @@ func traffic(c *testnode.Cluster, f func()) uint64 {
 }
 
 func TestManyOverridesCostLittleTraffic(t *testing.T) {
+	scale.SkipUnderRace(t)
 	synctest.Test(t, func(t *testing.T) {
 		const seconds = 10
 		idle := func() { time.Sleep(seconds * time.Second) }

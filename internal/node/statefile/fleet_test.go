@@ -18,6 +18,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/node/statefile"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -254,6 +255,7 @@ func TestNodesSaveTheKeysThatTheyTakeOver(t *testing.T) {
 
 // The files of a large cluster wait in the directory of one node. Most keys go to the other nodes.
 func TestANodeHoldsFewOrphansAtATime(t *testing.T) {
+	scale.SkipUnderRace(t)
 	inFleet(t, 5000, func(f *fleet) {
 		f.keyBytes = 1000
 		names := append(six[:6:6], "g", "h")
