@@ -160,7 +160,7 @@ func (r *request) start(now int64, then func(*request)) *sentRequest {
 			r.noteAsk(busyHere, now)
 		}
 		r.conclude(now)
-	case !here && r.neverFits():
+	case r.neverFits():
 		r.refuseForEver(now)
 	default:
 		if sent := r.ask(now, then); sent != nil {

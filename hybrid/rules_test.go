@@ -32,6 +32,16 @@ func TestAnOwnerWithoutALeaseDecidesNothing(t *testing.T) {
 	expect(t, "passed at the new owner and the old", []int{backup.takes("k", 100), o.takes("k", 100)}, 90, 0)
 }
 
+func TestAnOwnerWithoutALeaseAdmitsNoCostAboveTheBurst(t *testing.T) {
+	w := quiet(t, 3, 0, ruledBy("100/d,algorithm=fixed_window"))
+	o := w.owner("k")
+	w.isolate(o)
+	w.sleep(2 * sec)
+	if d := o.ask("k", 101); d.OK {
+		t.Errorf("got %+v, want a denial", d)
+	}
+}
+
 func TestAConfirmedTakeOutlivesItsOwner(t *testing.T) {
 	w := quiet(t, 3, 0, slow(90).in(Hybrid, FallbackWait))
 	w.owner("k").ask("k", 60)
