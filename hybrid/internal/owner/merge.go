@@ -234,7 +234,8 @@ func (k *key) spentSince(other *key) (spent int64) {
 // addUse adds the use that only other knows.
 func (k *key) addUse(other *key) {
 	ahead, onlyInOther, related := other.aheadOf(k)
-	countedTwice := k.takeRecounted() + other.takeRecounted()
+	_, onlyInK, _ := k.aheadOf(other)
+	countedTwice := k.takeRecounted() + other.takeRecounted() + max(0, min(k.reportedToBoth(other), onlyInK, onlyInOther))
 	switch {
 	case k.policy.Permits:
 		if !related { // a related record would bring released permits back

@@ -225,3 +225,13 @@ func TestMergeKeepsReceipts(t *testing.T) {
 		}
 	}
 }
+
+// A node repeats a report to the next owner if the first has not confirmed it. Then both records have that usage.
+func TestMergeCountsARepeatedReportOnce(t *testing.T) {
+	for _, rule := range hundreds {
+		l := newLife(t, rule)
+		refilledAt := l.now + 10*int64(l.policy.Interval)
+		report := Request{Op: Report, From: 7, Uses: Uses{Account: 1, Total: 10, Sent: l.now, RefilledAt: refilledAt}}
+		l.mergeTo("a report and a take each", 15, l.after(nil, Request{N: 3}, report), l.after(nil, report, Request{N: 2}))
+	}
+}

@@ -57,6 +57,21 @@ func (k *key) addReceipts(other *key) {
 	slices.SortStableFunc(k.receipts, func(a, b receipt) int { return cmp.Compare(a.at, b.at) })
 }
 
+// reportedToBoth returns the most usage that the owners of two records may both have counted, because a node has
+// repeated a report that the first one had not confirmed. A receipt does not say where its count began, so this errs
+// towards admitting: usage that was never replicated may be lost, but must not count twice.
+func (k *key) reportedToBoth(other *key) (tokens int64) {
+	for _, x := range k.receipts {
+		for _, y := range other.receipts {
+			isCopy := max(x.at-y.at, y.at-x.at) <= k.owner.cfg.Tick // ages are not exact
+			if x.holder == y.holder && x.account == y.account && !isCopy {
+				tokens += min(x.total, y.total)
+			}
+		}
+	}
+	return min(tokens, k.policy.reserve())
+}
+
 func (x receipt) laterThan(y receipt) bool {
 	if x.account != y.account {
 		return x.account > y.account
