@@ -209,6 +209,21 @@ func TestConfirmWaitsForTheBackup(t *testing.T) {
 	}
 }
 
+// Two keys of one partition each fill a packet, and their waiters alternate.
+func TestOneCopyOfARecordConfirmsAllItsWaiters(t *testing.T) {
+	c, confirmed := newTrio(t), 0
+	c.put("a", 1+partitions, strings.Repeat("x", packet))
+	c.settle()
+	before := c.bytes
+	for i := range 100 {
+		c.stores["a"].Confirm(0, "sets", strconv.Itoa(i%2*partitions), func() { confirmed++ })
+	}
+	c.settle()
+	if sent := c.bytes - before; confirmed != 100 || sent > 20*packet {
+		t.Errorf("%d of 100 were confirmed with %d bytes", confirmed, sent)
+	}
+}
+
 // restore gives a store the file of another one, as if they had never been in one cluster.
 func (c *trio) restore(store string, from *Store) {
 	var file bytes.Buffer

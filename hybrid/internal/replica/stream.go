@@ -235,17 +235,20 @@ func (s *Store) packSection(p *Partition, f *flight) section {
 			return true
 		}
 		twice := slices.ContainsFunc(written, func(w waiter) bool { return w.key == r.Key && w.table == r.Table })
-		return twice || e.record(r)
+		return twice || e.room > 0 && e.record(r)
 	}
+	// One copy of a record serves all its waiters, also those behind a record that does not fit.
+	var left []waiter
 	for _, w := range p.waiters {
 		r := new(Record)
-		found := p.Get(w.table, w.key, r)
-		if found && !write(r) {
-			break
+		if found := p.Get(w.table, w.key, r); found && !write(r) {
+			left = append(left, w)
+		} else {
+			written = append(written, w)
 		}
-		sec.waiters++
-		written = p.waiters[:sec.waiters]
 	}
+	sec.waiters = len(written)
+	p.waiters = slices.Concat(written, left)
 	if p.fetches.inUse() { // see the top of fetch.go
 		return sec
 	}
