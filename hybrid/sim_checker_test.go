@@ -31,6 +31,8 @@ type incident struct {
 	name        string
 	row         row
 	from, until int64
+	cutUntil    int64            // of a partition
+	crashed     int              // nodes
 	failed      int              // nodes that may take escrow along
 	isolated    []*simNode       // in the row oneFailure; in the later rows, all are
 	nodes       int              // K: the fewest members that any node has seen
@@ -42,7 +44,14 @@ func (f *incident) overlaps(from, until int64) bool {
 	return f.from-lag <= until && from <= f.until+lag
 }
 
-func (f *incident) isolates(n *simNode) bool { return f.row >= lossy || slices.Contains(f.isolated, n) }
+// isolates says that a request may reach neither the owner nor an acting owner. A concurrency limit "has no acting
+// owner". A short deadline "leaves time for the backup of a failed owner", but not for a handoff. A plan change
+// during a failover "leaves the key to the shares".
+func (f *incident) isolates(k *simKey, op *operation) bool {
+	cutOff := f.row >= lossy || slices.Contains(f.isolated, op.node)
+	changed := slices.ContainsFunc(k.quotaChanges, func(at int64) bool { return f.overlaps(at, at) })
+	return f.overlaps(op.sent, op.done) && (cutOff || changed || k.limit.permits() || op.hurried && f.row == planned)
+}
 
 type opKind uint8
 
@@ -62,7 +71,7 @@ type operation struct {
 	tokens     int64
 	result     Decision
 	sources    map[*simKey]Source // of a take with several keys
-	hurried    bool               // its deadline is too short to wait for a handoff
+	hurried    bool               // a handoff may take longer than it waits
 	unanswered bool               // an attempt got no answer from an owner
 	raised     bool               // by a plan, an override or a new definition
 	began      int64              // for the end of a reservation or a permit: when that was requested
@@ -89,6 +98,7 @@ func (s *simulation) check() (first *violation) {
 			first = &violation{op, k, fmt.Sprintf(format, args...)}
 		}
 	}
+	s.noteLateAnswers()
 	owedBy := map[*operation]int{}
 	for _, k := range s.keys {
 		for _, rule := range k.upper {
@@ -110,6 +120,27 @@ func (s *simulation) check() (first *violation) {
 	return first
 }
 
+// noteLateAnswers adds incidents for operations that have timed out without a fault: "A node that gets no answer in
+// time, for any reason, is isolated for that request." A flood can do that to hurried ones that wait for the backup.
+// Otherwise it takes a slow recall, which must be rare. So a second such case is a violation.
+func (s *simulation) noteLateAnswers() {
+	spare := 1
+	for _, k := range s.keys {
+		for _, op := range k.history {
+			if !op.unanswered || s.mayEndSo(k, op) {
+				continue
+			}
+			if !op.hurried || !slices.ContainsFunc(op.keys, (*simKey).confirmed) {
+				if spare--; spare < 0 {
+					return
+				}
+			}
+			late := &incident{name: "a late answer", row: planned, from: op.sent, until: op.done, nodes: s.seeds}
+			s.incidents, op.hurried = append(s.incidents, late), true
+		}
+	}
+}
+
 // admitsBy has the fallbacks that admit, and the source that they report.
 var admitsBy = map[Fallback]Source{FallbackShare: SourceShare, FallbackAllow: SourceAllow}
 
@@ -121,10 +152,10 @@ func (s *simulation) mayEndSo(k *simKey, op *operation) bool {
 		return true
 	case s.has("full memory") && (errors.Is(d.Err, ErrOverflow) || op.source(k) == SourceAllow):
 		return true
-	case errors.Is(d.Err, ErrUndecided) && op.hurried && slices.ContainsFunc(op.keys, (*simKey).confirmed):
-		return true // under a flood, 20 ms can be too short for the way to the backup
-	case errors.Is(d.Err, ErrPermit) && s.during(oneFailure, op.began, op.began) != nil:
+	case errors.Is(d.Err, ErrPermit) && s.during(s.leastHarmful(op), op.began, op.began) != nil:
 		return true // a share has granted it, and the owner does not know it yet
+	case errors.Is(d.Err, ErrPermit) && s.during(oneFailure, op.sent, op.done) != nil:
+		return true // the node has repeated a release that the failed owner had carried out
 	case errors.Is(d.Err, ErrUnknownReservation), errors.Is(d.Err, ErrPermit):
 		return s.during(bothLost, op.began, op.done) != nil
 	case d.OK && op.kind == opTake && op.source(k) > SourceOwner && op.source(k) != admitsBy[k.limit.Fallback]:
@@ -190,7 +221,8 @@ func (s *simulation) overAdmission(k *simKey, rule *bucket.Rule) (*operation, fl
 	for _, op := range admitted {
 		now := op.done + s.skew
 		burst := float64(rule.Limit()) * (1 + k.limit.Overshoot)
-		if k.varies() && !op.raised && !s.nearQuotaChange(k, op) {
+		owedByOneShare := k.limit.Mode == Split && len(k.quotaChanges) > 0
+		if k.varies() && !op.raised && !s.nearQuotaChange(k, op) && !owedByOneShare {
 			burst /= raise
 		}
 		if extra := l.usage(now, now) - burst; extra > 1e-6 {
@@ -206,32 +238,44 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 	if k.limit.Mode == Split { // "A change of members can add one burst, and an isolated node keeps its share"
 		return int64(1+f.failovers) * new(account).drain(rule, from, until)
 	}
-	var shares int64
+	var shares, charged int64
 	if k.limit.Fallback == FallbackShare {
 		shares = s.shares(k, rule, f, admitted)
 	}
-	switch {
-	case f.row == planned, k.confirmed() && f.row < bothLost: // "0 when one node or zone fails"
+	if f.row == planned || k.confirmed() && k.style != "retries" && f.row < bothLost { // "0 when one node or zone fails"
 		return shares
-	case f.row > oneFailure: // "the key starts full", and "each side enforces the whole limit"
-		return shares + int64(1+f.failovers)*new(account).drain(rule, from, until) + int64(f.failed)*k.allowance(f)
+	}
+	for _, op := range k.history { // the bounds are for admitted tokens, but charges can take a key beyond its burst
+		if op.kind == opCharge && op.sent <= until {
+			charged += op.tokens
+		}
+	}
+	extra := shares + int64(f.failed)*k.allowance(f)
+	if f.row == bothLost { // "the key starts full", and "each side enforces the whole limit"
+		return charged + extra + int64(1+f.failovers)*new(account).drain(rule, from, until)
 	}
 	// A second decider works from the backup: "one burst, plus r·t", but not the "usage that reached the backup".
 	backup, _ := newLedger(rule, true, entries).at(from, from)
+	var unreplicated int64
 	for _, e := range entries {
-		if e.tokens < 0 && e.from <= until && e.until > from {
+		if e.from <= until && e.until > from && e.tokens < 0 {
 			backup.add(rule, from, max(-b, e.tokens))
+		} else if e.from <= until+lag && e.until > from && e.tokens > 0 {
+			unreplicated += e.tokens
 		}
 	}
-	return shares + backup.drain(rule, from, until) + int64(f.failed)*k.allowance(f)
+	deciders := int64(1)
+	if f.row == lossy {
+		deciders += int64(f.failovers)
+	}
+	return charged + min(unreplicated, extra+deciders*backup.drain(rule, from, until))
 }
 
 // shares is "m · (max(cost, b/K) + r·t/K)", for the isolated nodes that have admitted by fallback.
 func (s *simulation) shares(k *simKey, rule *bucket.Rule, f *incident, admitted []*operation) (sum int64) {
 	used, dearest := map[*simNode]int64{}, int64(0)
 	for _, op := range admitted {
-		isolated := f.isolates(op.node) || op.hurried || k.limit.permits() // "has no acting owner"
-		if isolated && op.source(k) == SourceShare && f.overlaps(op.sent, op.done) {
+		if f.isolates(k, op) && op.source(k) == SourceShare {
 			used[op.node] += op.tokens
 			dearest = max(dearest, op.tokens)
 		}
@@ -263,8 +307,11 @@ func (s *simulation) owed(k *simKey) (owed []*operation) {
 			burst *= raise
 		}
 		tokens := burst - l.usage(op.sent-lag, op.done+s.skew)
+		if s.onlyShare(k, op) && op.source(k) == SourceShare && len(k.quotaChanges) > 0 {
+			continue // a share begins with a part of the balance, which says little under another quota
+		}
 		if s.onlyShare(k, op) { // "up to the share at those nodes"
-			tokens = math.Floor(tokens/float64(s.mostNodes)) - float64(1+k.usedAt(op.node, op.done))
+			tokens = math.Floor(tokens/float64(s.sharers(k, op))) - float64(1+k.usedAt(op.node, op.done))
 		}
 		if tokens >= float64(op.tokens) {
 			owed = append(owed, op)
@@ -286,10 +333,19 @@ func (s *simulation) nearQuotaChange(k *simKey, op *operation) bool {
 
 // onlyShare says that the node of a take had only its share to give.
 func (s *simulation) onlyShare(k *simKey, op *operation) bool {
-	isolated := func(f *incident) bool {
-		return f.overlaps(op.sent, op.done) && (f.isolates(op.node) || op.hurried || k.limit.permits())
-	}
+	isolated := func(f *incident) bool { return f.isolates(k, op) }
 	return k.limit.Mode == Split || op.source(k) == SourceShare && slices.ContainsFunc(s.incidents, isolated)
+}
+
+// sharers returns the most nodes among which a limit can be divided.
+// One of two nodes "enforces the whole limit after 3 s" without a lease.
+func (s *simulation) sharers(k *simKey, op *operation) int {
+	f := s.during(bothLost, op.sent, op.sent)
+	alone := f != nil && f.cutUntil > op.done && op.sent > f.from+4*sec
+	if s.mostNodes == 2 && alone && k.limit.Mode != Split && !k.limit.permits() {
+		return 1
+	}
+	return s.mostNodes
 }
 
 // worstCase returns the entries of the pessimistic ledger.
@@ -297,7 +353,8 @@ func (s *simulation) worstCase(k *simKey) (entries []entry) {
 	for _, op := range k.history {
 		e := change(op.sent, s.effectiveBy(op), op.tokens)
 		faulty := s.during(s.leastHarmful(op), op.sent, op.done) != nil
-		lost := op.unanswered && faulty // "Tokens stay held if their answer or their refund is lost"
+		// "Tokens stay held if their answer or their refund is lost". A node also repeats a take by itself.
+		lost := faulty && (op.unanswered || op.done > op.sent+50*ms)
 		switch {
 		case op.kind == opRefund:
 			mayBeLost := faulty || s.during(bothLost, 0, op.done+snapshotEvery) != nil
@@ -308,7 +365,7 @@ func (s *simulation) worstCase(k *simKey) (entries []entry) {
 			entries = append(entries, e, e)
 		case op.result.OK || op.kind == opCharge:
 			entries = append(entries, e)
-		case op.unanswered || len(op.keys) > 1: // an owner may have allowed it, and then got a refund
+		case lost || op.unanswered || len(op.keys) > 1: // an owner may have allowed it, and then got a refund
 			e.undone = !faulty && !k.limit.queues()
 			entries = append(entries, e)
 		}

@@ -30,6 +30,29 @@ var faults = map[string]func(*client){
 	"rumour":          (*client).spreadRumour,
 }
 
+// commonFaults are drawn once more for each time that they are listed. The guarantees are tightest for them.
+var commonFaults = []string{"crash", "crash", "crash", "crash", "stall", "isolation", "join", "rolling restart"}
+
+// inflict runs a fault. Its victim is often the leader or the owner of an exhausted key. Floods begin just before.
+func (c *client) inflict(name string) {
+	if len(c.alive()) == 0 {
+		return
+	}
+	n := pick(c.simulation, c.alive())
+	wanted := n.e.Info().Coordinator
+	if len(c.targets) > 0 && c.oneIn(2) {
+		k := pick(c.simulation, c.targets)
+		wanted = n.ownerOf(k.limit.Name, k.name)
+	}
+	if c.suspect = c.named(wanted); c.suspect == nil || c.oneIn(3) {
+		c.suspect = n
+	}
+	c.floodKeysOf(c.suspect)
+	if c.sleep(c.uniform(tick)); len(c.alive()) > 0 {
+		faults[name](c)
+	}
+}
+
 // recovery is how long a cluster may take to be healthy after a repair, beyond grace if it has lost its majority.
 const recovery = 10 * sec
 
@@ -40,6 +63,9 @@ func (c *client) open(name string, r row, affected ...*simNode) *incident {
 		changes: map[*simNode]int{}}
 	if r != planned {
 		f.failed, f.isolated = len(affected), affected
+	}
+	if r != planned && c.has("full memory") { // an acting owner may have no memory for a key
+		f.isolated = c.nodes
 	}
 	for _, n := range affected {
 		f.name += " " + n.name
@@ -54,8 +80,7 @@ func (c *client) open(name string, r row, affected ...*simNode) *incident {
 			f.failed += other.failed
 		}
 	}
-	c.incidents = append(c.incidents, f)
-	c.floodNow()
+	c.incidents, c.changedAt = append(c.incidents, f), c.now
 	return f
 }
 
@@ -79,6 +104,9 @@ func (c *client) close(f *incident) {
 		patience := recovery
 		if f.row == bothLost {
 			patience += int64(c.cfg.Grace)
+		}
+		if strings.HasSuffix(c.unhealthy(), "debts") { // a payment to a dead host may have to time out first
+			patience += requestTimeout
 		}
 		if c.repairing < c.openIncidents() {
 			c.repairedAt = c.now
@@ -115,7 +143,7 @@ func (s *simulation) unhealthy() string {
 			return n.name + " has no lease"
 		case e.Info().Handing > 0 || e.UnderReplicated() > 0:
 			return n.name + " has under-replicated partitions"
-		case e.fallback.Debts() > 0:
+		case e.fallback.Debts() > 0 && !slices.ContainsFunc(running, (*simNode).isFull):
 			return n.name + " has debts"
 		case slices.ContainsFunc(running, func(o *simNode) bool {
 			return !e.members.Available(e.members.Peer(o.name), e.Now())
@@ -125,6 +153,9 @@ func (s *simulation) unhealthy() string {
 	}
 	return ""
 }
+
+// isFull says that a node has just had no memory for a key.
+func (n *simNode) isFull() bool { return n.e.Now() < n.e.overflow.lastAt.Load()+2*tick }
 
 // watch notes what the checker needs to know of the open incidents: K, and how often the view has changed.
 func (s *simulation) watch() {
@@ -136,7 +167,9 @@ func (s *simulation) watch() {
 		view := strings.Join(routes.Sharers, " ")
 		s.mostNodes = max(s.mostNodes, len(routes.Sharers))
 		changed := s.views[n] != view
-		s.views[n] = view
+		if s.views[n] = view; changed {
+			s.changedAt = s.now
+		}
 		for _, f := range s.incidents {
 			if f.until > s.now {
 				f.nodes = min(f.nodes, len(routes.Sharers))
@@ -155,13 +188,12 @@ func (c *client) zoneOf(x *simNode) []*simNode {
 	return slices.DeleteFunc(c.alive(), func(n *simNode) bool { return !x.sameZone(n) })
 }
 
-// victim returns one running node. It is often the leader.
+// victim returns one running node.
 func (c *client) victim() []*simNode {
-	n := pick(c.simulation, c.alive())
-	if leader := c.named(n.e.Info().Coordinator); leader != nil && leader.alive && c.oneIn(3) {
-		n = leader
+	if c.suspect.alive {
+		return []*simNode{c.suspect}
 	}
-	return []*simNode{n}
+	return []*simNode{pick(c.simulation, c.alive())}
 }
 
 // some returns one or more running nodes.
@@ -204,6 +236,9 @@ func (c *client) stopNode(x *simNode) {
 	}
 	if !x.alive || x.process != process {
 		return
+	}
+	if last := len(c.alive()) == 1; last && !c.cfg.Saves {
+		c.during(planned, c.now, c.now).row = bothLost
 	}
 	x.enter(process, x.e.Close)
 	c.save(x)
@@ -281,6 +316,7 @@ func (c *client) fullStop() {
 // crash kills processes or their hosts, and starts them again before or after the cluster has recovered.
 func (c *client) crash(name string, nodes ...*simNode) {
 	f, hostsDie := c.open(name, oneFailure, nodes...), c.oneIn(2)
+	f.crashed = len(nodes)
 	for _, x := range nodes {
 		c.killNode(x)
 		x.hostDown, c.broken[x] = hostsDie, true
@@ -332,9 +368,11 @@ func (c *client) failLink() {
 		return
 	}
 	f := c.open("link from "+nodes[0].name+" to", oneFailure, nodes[1])
-	f.failed, f.isolated = 2, nodes
+	f.failed, f.isolated = 2, append(nodes, f.isolated...)
 	links := [][2]int{{nodes[0].id, nodes[1].id}, {nodes[1].id, nodes[0].id}}
-	c.block(links[:1+c.rng.IntN(2)], 2*sec+c.uniform(sec))
+	links, relayAfter := links[:1+c.rng.IntN(2)], 2*sec+c.uniform(sec)
+	c.spawn(func(c *client) { c.block(links, relayAfter) })
+	c.sleep(relayAfter)
 	c.close(f)
 }
 
@@ -365,7 +403,7 @@ func (c *client) partition(name string, side []*simNode, d int64) {
 		}
 	}
 	f := c.open(name, oneFailure, side...)
-	if d > int64(c.cfg.Grace) {
+	if f.cutUntil = c.now + d; d > int64(c.cfg.Grace) {
 		f.row = bothLost
 	}
 	c.block(links, d)

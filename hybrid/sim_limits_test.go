@@ -106,7 +106,7 @@ func (l *simLimit) definition() Spec {
 	return spec
 }
 
-// refundsAreExact says that the tokens of a refund certainly come back: the take is younger than b/r, and within its window.
+// refundsAreExact says that a refund certainly counts: its take is younger than b/r, and within its window.
 func (l *simLimit) refundsAreExact() bool {
 	return l.permits() || len(l.upper) == 1 && l.lower.Memory() >= time.Hour
 }

@@ -27,7 +27,9 @@ type simKey struct {
 }
 
 // styles are the features that change what a user does with a key.
-var styles = []string{"refunds", "reservations", "retries", "take-all", "plans", "overrides", "resets", "impatience"}
+var styles = []string{
+	"refunds", "reservations", "retries", "take-all", "plans", "overrides", "resets", "impatience", "peeks",
+}
 
 func (k *simKey) varies() bool {
 	return k.style == "plans" || k.style == "overrides" || k.style == "definitions"
@@ -90,7 +92,7 @@ func (s *simulation) drawKey() *simKey {
 	if b := l.Capacity(); s.has("large costs") && !l.permits() && s.oneIn(2) {
 		k.costs = []int64{1, 1 + s.rng.Int64N(min(b, 10)), max(1, b/int64(1+s.rng.IntN(6)))}
 	}
-	k.hurried = s.has("short deadlines") && s.oneIn(2)
+	k.hurried = s.has("short deadlines") && !s.has("distance") && s.oneIn(2)
 	if s.oneIn(4) {
 		k.home = pick(s, s.nodes)
 	}
@@ -125,11 +127,15 @@ func (s *simulation) startLoad() {
 		s.spawn(func(c *client) { c.steady(k, speed) })
 	}
 	if s.has("exhausted keys") {
-		for range 4 {
+		for range 3 {
 			k := s.drawKey()
+			k.home = pick(s, []*simNode{nil, s.nodes[0]}) // then the other nodes do not know its balance
 			s.flood(k, 2, s.uniform(sec))
 			s.targets = append(s.targets, k)
 		}
+	}
+	if s.has("rushes") {
+		s.spawn((*client).rushes)
 	}
 	if s.has("window edges") {
 		k := s.drawKey()
@@ -171,13 +177,37 @@ func (s *simulation) flood(k *simKey, bursts, within int64) {
 	}
 }
 
-// floodNow is called at the moment of each fault.
-func (s *simulation) floodNow() {
+// floodKeysOf floods the exhausted keys, and new ones of which most belong to a node.
+func (s *simulation) floodKeysOf(n *simNode) {
 	if !s.has("floods") {
 		return
 	}
-	for _, k := range append([]*simKey{s.drawKey(), s.drawKey()}, s.targets...) {
-		s.flood(k, 3, pick(s, []int64{100 * ms, sec, 4 * sec}))
+	keys := []*simKey{s.drawKey(), s.drawKey(), s.drawKey()}
+	for _, k := range keys[1:] {
+		for name, i := k.name, 0; i < 30 && n.ownerOf(k.limit.Name, k.name) != n.name; i++ {
+			k.name = fmt.Sprint(name, ".", i)
+		}
+	}
+	for _, k := range append(keys, s.targets...) {
+		k.home = pick(s, []*simNode{nil, nil, pick(s, s.nodes)})
+		s.flood(k, pick(s, []int64{1, 3, 40}), pick(s, []int64{100 * ms, 500 * ms, 2 * sec, 4 * sec}))
+	}
+}
+
+// rushes brings new users who request one burst or two almost at once. They come more often while the view changes.
+func (c *client) rushes() {
+	for ; c.loaded; c.sleep(c.exponential(20 * ms)) {
+		if changing := c.now < c.changedAt+2*tick; changing || c.oneIn(10) {
+			k, requests := c.drawKey(), pick(c.simulation, []int64{1, 4, 10, 20})
+			k.costs = []int64{max(1, k.limit.Capacity()/requests)}
+			within := pick(c.simulation, []int64{5 * ms, 50 * ms, 500 * ms})
+			if c.oneIn(2) { // the other nodes are left with unreported usage
+				c.after(c.uniform(within/2), func() { k.home = pick(c.simulation, c.nodes[:c.seeds]) })
+			}
+			for range requests * (1 + c.rng.Int64N(2)) {
+				c.after(c.uniform(within), func() { c.request(k) })
+			}
+		}
 	}
 }
 
@@ -263,6 +293,8 @@ func (s *simulation) request(k *simKey) {
 			c.takeOnce(k, cost)
 		case k.style == "resets" && c.oneIn(30):
 			c.reset(k)
+		case k.style == "peeks" && c.oneIn(3):
+			c.peek(k)
 		case k.style == "refunds":
 			c.takeAndCorrect(k, cost)
 		default:
@@ -290,8 +322,9 @@ func (c *client) attempt(op *operation, f func(context.Context, *simNode) Decisi
 	if op.kind == opTake && k.style == "impatience" && c.oneIn(3) {
 		timeout, ending = 1+c.uniform(2*ms), waitCanceled
 	} else if op.kind == opTake && k.hurried && c.loaded {
-		timeout, op.hurried = 20*ms, true
+		timeout = 20 * ms
 	}
+	op.hurried = timeout == 20*ms || c.has("distance")
 	if err := c.call(op.node, timeout, ending, func(ctx context.Context) { op.result = f(ctx, op.node) }); err != nil {
 		op.result = Decision{Err: err}
 	}
@@ -412,6 +445,17 @@ func (c *client) reset(k *simKey) {
 	})
 }
 
+// peek reads a key in one of two ways. The checker sees only that this costs nothing.
+func (c *client) peek(k *simKey) {
+	c.attempt(&operation{keys: []*simKey{k}}, func(ctx context.Context, n *simNode) Decision {
+		if c.oneIn(2) {
+			return n.handle(k).Take(ctx, k.name, 0)
+		}
+		_, err := n.handle(k).Peek(ctx, k.name)
+		return Decision{Err: err}
+	})
+}
+
 // takeOnce takes under an idempotency key, and sometimes acts as if the answer was lost.
 func (c *client) takeOnce(k *simKey, cost int64) {
 	op, id := c.begin(opTake, "idempotent take", cost, k), fmt.Sprint(c.seq)
@@ -424,7 +468,8 @@ func (c *client) takeOnce(k *simKey, cost int64) {
 		c.sleep(c.exponential(sec))
 		again := c.begin(opCharge, "retry", 0, k)
 		c.retry(again, true, attempt)
-		if d := again.result; !d.OK && d.Err == nil && c.during(bothLost, op.sent, c.now) == nil {
+		mayBeForgotten := c.has("full memory") || c.during(bothLost, op.sent, c.now) != nil
+		if d := again.result; !d.OK && d.Err == nil && !mayBeForgotten {
 			c.fail(&violation{again, k, "the retry of an allowed take is denied"})
 		}
 	}
@@ -472,22 +517,34 @@ func (c *client) reserve(k *simKey, estimate int64) {
 	}
 }
 
-// holdPermit acquires a permit, works, and releases the permit at any node.
+// holdPermit acquires a permit, works, and releases the permit at any node. Some permits are bound to their node.
 func (c *client) holdPermit(k *simKey) {
 	var permit *Permit
-	take := c.begin(opTake, "acquire", 1, k)
+	take, bound := c.begin(opTake, "acquire", 1, k), c.oneIn(3)
 	c.attempt(take, func(ctx context.Context, n *simNode) (d Decision) {
-		permit, d = n.handle(k).AcquireFor(ctx, k.name, 0)
+		if bound {
+			permit, d = n.handle(k).Acquire(ctx, k.name, 0)
+		} else {
+			permit, d = n.handle(k).AcquireFor(ctx, k.name, 0)
+		}
 		return d
 	})
 	if !take.result.OK {
 		return
 	}
-	c.sleep(c.uniform(3 * sec))
+	if c.sleep(c.uniform(3 * sec)); c.oneIn(4) {
+		c.attempt(&operation{kind: opCharge, keys: take.keys}, func(ctx context.Context, n *simNode) Decision {
+			_, err := n.handle(k).Renew(ctx, k.name, permit.ID(), 0)
+			return Decision{Err: err}
+		})
+	}
 	release := c.begin(opRefund, "release", 1, k)
 	release.began = take.sent
 	c.attempt(release, func(ctx context.Context, n *simNode) Decision {
 		err := n.handle(k).Release(ctx, k.name, permit.ID())
 		return Decision{OK: err == nil, Err: err}
 	})
+	if bound && c.during(planned, take.sent, c.now) != nil { // it may have ended with its node's membership
+		release.sent, release.result = take.sent, Decision{}
+	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/members"
+	"github.com/jatah-io/jatah/hybrid/internal/standing"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -45,9 +46,12 @@ func TestASeedReplaysExactly(t *testing.T) {
 // options are what a seed can choose, beside the faults and the styles of users.
 var options = []string{
 	"modes", "fallbacks", "several rates", "overshoot", "definitions", "parents", "permits", "full memory",
-	"state files", "zones", "clock skew", "overlapping faults",
-	"floods", "exhausted keys", "large costs", "window edges", "short deadlines",
+	"state files", "zones", "clock skew", "distance", "overlapping faults",
+	"large costs", "window edges", "short deadlines",
 }
+
+// pressures are options too. Faults show little without them, so they are chosen more often.
+var pressures = []string{"floods", "rushes", "exhausted keys"}
 
 const snapshotEvery = 3 * sec
 
@@ -56,6 +60,7 @@ type simulation struct {
 	*world
 	seed   uint64
 	chosen []string
+	script []string // the faults, in their order
 
 	limits    []*simLimit
 	offered   []*simLimit // those that users call; the others are parents
@@ -68,11 +73,13 @@ type simulation struct {
 
 	incidents  []*incident
 	blocks     map[[2]int]int    // how many incidents block a link
+	suspect    *simNode          // the next victim
 	broken     map[*simNode]bool // a crash will start these again
 	views      map[*simNode]string
 	files      map[*simNode][]byte
 	mostNodes  int
-	repairing  int // incidents that only wait for the cluster
+	changedAt  int64 // when an incident last began, or a view changed
+	repairing  int   // incidents that only wait for the cluster
 	repairedAt int64
 }
 
@@ -82,19 +89,26 @@ func (s *simulation) oneIn(n int) bool { return s.rng.IntN(n) == 0 }
 
 func (s *simulation) exponential(mean int64) int64 { return int64(s.rng.ExpFloat64() * float64(mean)) }
 
-func (s *simulation) has(name string) bool { return slices.Contains(s.chosen, name) }
+func (s *simulation) has(name string) bool {
+	return slices.Contains(s.chosen, name) || slices.Contains(s.script, name)
+}
 
 // among returns the names that the seed has chosen.
 func (s *simulation) among(names []string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !s.has(name) })
 }
 
-func simulate(t *testing.T, seed uint64) (s *simulation) {
-	s = &simulation{world: newWorld(t, seed, 0, slow(1), 0), seed: seed, loaded: true,
+func newSimulation(t *testing.T, seed uint64) *simulation {
+	s := &simulation{world: newWorld(t, seed, 0, slow(1), 0), seed: seed, loaded: true,
 		clients: map[*client]func(){}, blocks: map[[2]int]int{}, broken: map[*simNode]bool{},
 		views: map[*simNode]string{}, files: map[*simNode][]byte{}}
-	defer s.finish()
 	s.choose()
+	return s
+}
+
+func simulate(t *testing.T, seed uint64) (s *simulation) {
+	s = newSimulation(t, seed)
+	defer s.finish()
 	s.drawLimits()
 	s.startCluster()
 	s.startLoad()
@@ -113,13 +127,18 @@ func simulate(t *testing.T, seed uint64) (s *simulation) {
 // choose draws the subset. Each run leaves much out, so that the rest occurs often enough to interact (swarm testing).
 func (s *simulation) choose() {
 	part := pick(s, []float64{0.15, 0.3, 0.6})
-	for _, name := range slices.Concat(options, styles, slices.Sorted(maps.Keys(faults))) {
-		if s.rng.Float64() < part {
+	for _, name := range slices.Concat(options, styles, pressures) {
+		if s.rng.Float64() < part || slices.Contains(pressures, name) && s.oneIn(2) {
 			s.chosen = append(s.chosen, name)
 		}
 	}
 	if s.oneIn(10) {
 		s.chosen = append(s.chosen, "little traffic")
+	}
+	all := slices.Concat(slices.Sorted(maps.Keys(faults)), commonFaults)
+	kinds := []string{pick(s, all), pick(s, all), pick(s, all)}
+	for range pick(s, []int{0, 1, 2, 2, 2, 3, 3, 3, 4, 4}) {
+		s.script = append(s.script, pick(s, kinds))
 	}
 }
 
@@ -161,6 +180,9 @@ func (s *simulation) startCluster() {
 		if s.has("zones") {
 			n.zone = fmt.Sprint("zone-", i%zones)
 		}
+		if s.has("distance") {
+			n.distance = pick(s, []int64{0, 0, ms, 10 * ms})
+		}
 		s.nodes = append(s.nodes, n)
 	}
 	s.skew, s.word = 0, 10*ms
@@ -178,6 +200,7 @@ func (s *simulation) startCluster() {
 	}
 	s.until(recovery, "a healthy cluster", func() bool { return s.now > sec && s.unhealthy() == "" })
 	s.every(tick/2, s.watch)
+	s.every(tick/5, s.expectOneDecider)
 }
 
 // configure does for a new process what a server does beside its engine.
@@ -208,19 +231,11 @@ func (s *simulation) save(n *simNode) {
 
 // runFaults runs the world through a few incidents, until the cluster is healthy after the last.
 func (s *simulation) runFaults() {
-	chosen := s.among(slices.Sorted(maps.Keys(faults)))
 	running := 0
 	s.sleep(2*sec + s.uniform(sec))
-	for i := 1 + s.rng.IntN(3); i > 0 && len(chosen) > 0; i-- {
-		if name := pick(s, chosen); len(s.alive()) > 0 {
-			running++
-			s.spawn(func(c *client) {
-				if len(c.alive()) > 0 {
-					faults[name](c)
-				}
-				running--
-			})
-		}
+	for _, name := range s.script {
+		running++
+		s.spawn(func(c *client) { c.inflict(name); running-- })
 		if !s.has("overlapping faults") || s.oneIn(3) {
 			s.until(180*sec, "the end of a fault", func() bool { return running == 0 })
 			s.sleep(2 * lag)
@@ -247,11 +262,45 @@ func (s *simulation) probeKeys() {
 	s.until(recovery, "the last takes", func() bool { return len(s.clients) == 0 })
 }
 
+// mayBeSplit says that two clusters may exist: an incident has outlasted grace, or half of the nodes have crashed and
+// forgotten their cluster.
+func (s *simulation) mayBeSplit() bool {
+	grace, crashed := int64(s.cfg.Grace), 0
+	for _, f := range s.incidents {
+		if f.row == bothLost && f.overlaps(s.now-grace, s.now) {
+			if crashed += f.crashed; 2*crashed >= s.seeds || f.from+grace-sec < min(s.now, f.until) {
+				return s.during(bothLost, s.now, s.now) != nil
+			}
+		}
+	}
+	return false
+}
+
+// expectOneDecider checks that no two nodes decide for one partition.
+func (s *simulation) expectOneDecider() {
+	if s.mayBeSplit() {
+		return
+	}
+	deciders := make([]*simNode, s.cfg.Ring.Partitions)
+	for _, n := range s.alive() {
+		for i, other := range deciders {
+			p, decides := n.e.owner.Store.Lock(i, n.e.Now())
+			if p.Unlock(); decides && other != nil {
+				s.t.Fatalf("%s and %s both decide for partition %d at %s", other.name, n.name, i, seconds(s.now))
+			} else if decides {
+				deciders[i] = n
+			}
+		}
+	}
+}
+
 // expectQuiet checks that an idle cluster sends only heartbeats and leases, and audits each node once more.
+// The exception is usage that a full owner cannot store, which is offered again in each tick.
 func (s *simulation) expectQuiet() {
 	lastAt, lastKind := s.now, byte(0)
-	s.lose = func(_, _ *simNode, kind byte) bool {
-		if kind != members.Kind {
+	s.lose = func(from, to *simNode, kind byte) bool {
+		waitsForMemory := kind == standing.KindSync && (from.isFull() || to.isFull())
+		if kind != members.Kind && !waitsForMemory {
 			lastAt, lastKind = s.now, kind
 		}
 		return false

@@ -14,6 +14,8 @@ import (
 // kindLease stands for the packets of SendUrgent.
 const kindLease = 0
 
+const requestTimeout = 30 * sec
+
 var errNoMember = errors.New("no such member")
 
 // push tells the engine what the node sees.
@@ -87,7 +89,7 @@ func (c *simCall) send(wait int64) {
 		replaced := c.to.process != c.callee && n.view[c.to.id] == c.to.process
 		switch age := n.w.now - c.began; {
 		case c.ended:
-		case age >= 30*sec:
+		case age >= requestTimeout:
 			c.end(nil, context.DeadlineExceeded)
 		case age >= 100*ms && (replaced || n.left[c.callee]):
 			c.end(nil, errNoMember)
@@ -136,7 +138,7 @@ func (n *simNode) deliver(to *simNode, process uint64, kind byte, msg []byte, re
 	if !to.alive || w.cut[[2]int{n.id, to.id}] || w.loss > 0 && w.rng.Float64() < w.loss {
 		return
 	}
-	least := ms / 5
+	least := ms/5 + n.distance + to.distance
 	if kind == ask.Kind {
 		least += to.askDelay
 	}

@@ -3,7 +3,6 @@ package hybrid
 import (
 	"cmp"
 	"context"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -15,8 +14,6 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/judge"
 	"github.com/jatah-io/jatah/ring"
 )
-
-var firstSeed = flag.Uint64("seed", 1, "first seed of the worlds")
 
 const (
 	ms        = int64(time.Millisecond)
@@ -84,7 +81,7 @@ func newWorld(t testing.TB, seed uint64, nodes int, spec Spec, keys int) *world 
 
 // quiet is a cluster of n nodes that all have a lease. The spare nodes may join later.
 func quiet(t testing.TB, n, spare int, spec Spec) *world {
-	return newWorld(t, *firstSeed, n+spare, spec, 1).start(n)
+	return newWorld(t, scenarioSeed, n+spare, spec, 1).start(n)
 }
 
 // start founds a cluster of the first nodes. That happens before the world's time begins.
@@ -276,6 +273,7 @@ type simNode struct {
 	left          map[uint64]bool  // the processes that it has seen leave
 	skew          int64            // its clock is so far ahead
 	untilAudit    int64            // steps
+	distance      int64            // delays all packets from and to this node
 	leaseDelay    int64            // of the lease packets to this node
 	askDelay      int64            // likewise for asks and their answers
 	answeredAt    map[string]int64 // when each node last answered an ask
