@@ -3,218 +3,305 @@ package hybrid
 import (
 	"encoding/json"
 	"flag"
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"iter"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
 var withMutants = flag.Bool("mutants", false, "check that tests fail without the rules of the protocol")
 
 // A mutant is the source without one rule, and a test that must notice that.
-type mutant struct{ rule, file, old, new, test string }
+type mutant struct {
+	rule, file, old, new string
+	killer               killer
+}
+
+type killer struct {
+	dir, test string
+	seeds     int
+	with      []string
+}
+
+// simulator is the killer of a mutant that breaks a guarantee. To save time, it runs only the seeds that have chosen
+// all of the given options and faults, and none of those that begin with "no".
+func simulator(with ...string) killer { return killer{".", "TestSimulation", 400, with} }
+
+// scenario is the killer of a mutant that stays within the guarantees, or that needs a rare order of events.
+func scenario(dir, test string) killer { return killer{dir: dir, test: test} }
 
 var mutants = []mutant{
 	// Members and their leases.
 	{"one change at a time", "internal/lease/coordinator.go",
-		"r.ready = r.ready && acked", "", "TestOneDecider/one_change_at_a_time"},
+		"r.ready = r.ready && acked", "", scenario("./internal/lease", "TestOneDecider/one_change_at_a_time")},
 	{"leases need a confirmation", "internal/lease/coordinator.go",
-		"max(0, m.ttl-m.since(l.confirmedAt))", "m.ttl", "TestOneDecider/leases_need_a_confirmation"},
+		"max(0, m.ttl-m.since(l.confirmedAt))", "m.ttl", simulator("isolation")},
 	{"a removal waits for the lease", "internal/lease/coordinator.go",
-		"l.inheritedAt)) > m.expiry", "l.inheritedAt)) > 3*m.tick",
-		"TestOneDecider/a_removal_waits_for_the_lease"},
+		"l.inheritedAt)) > m.expiry", "l.inheritedAt)) > 3*m.tick", simulator("isolation")},
 	{"a new coordinator waits for old leases", "internal/lease/coordinator.go",
-		", inheritedAt: m.voter.confirmedLeaderAt", "", "TestOneDecider/a_new_coordinator_waits_for_old_leases"},
+		", inheritedAt: m.voter.confirmedLeaderAt", "", simulator("isolation")},
 	{"a founder must have reached most hosts", "internal/lease/found.go",
-		"|| m.graceOver()", "|| true", "TestOneDecider/a_founder_must_have_reached_most_hosts"},
+		"|| m.graceOver()", "|| true", simulator("overlapping faults", "partition", "crash")},
 	{"the last one needs a lease", "internal/lease/quorum.go",
-		"m.aloneSince == 0 && leased", "m.aloneSince == 0", "TestOneDecider/the_last_one_needs_a_lease"},
+		"m.aloneSince == 0 && leased", "m.aloneSince == 0",
+		scenario("./internal/lease", "TestOneDecider/the_last_one_needs_a_lease")},
 	{"the last one waits for leases", "internal/lease/quorum.go",
-		"m.since(m.aloneSince) <= m.expiry", "false", "TestOneDecider/the_last_one_waits_for_leases"},
+		"m.since(m.aloneSince) <= m.expiry", "false",
+		scenario("./internal/lease", "TestOneDecider/the_last_one_waits_for_leases")},
 	{"a new owner waits for the former one", "internal/lease/world_test.go",
-		"p.Status().Adopted {", "true {", "TestOneDecider/a_new_owner_waits_for_the_former_one"},
+		"p.Status().Adopted {", "true {",
+		scenario("./internal/lease", "TestOneDecider/a_new_owner_waits_for_the_former_one")},
 
 	// Owners and their backups.
 	{"a new owner waits for the records", "internal/replica/roles.go",
-		"if c.Founded {", `if p.former, p.waiting, p.lostAt = "", false, 0; false {`, "TestANewOwnerWaitsForTheRecords"},
+		"if c.Founded {", `if p.former, p.waiting, p.lostAt = "", false, 0; false {`, simulator("rolling restart")},
 	{"an owner needs a lease", "internal/replica/store.go",
-		"now < s.leaseEnd.Load()", "true", "TestAnOwnerWithoutALeaseDecidesNothing"},
+		"now < s.leaseEnd.Load()", "true", simulator()},
 	{"the backup gets the records", "internal/replica/roles.go",
-		"to = c.Backup(p.id)", "", "TestTheBackupKeepsBalancesThroughACrash"},
+		"to = c.Backup(p.id)", "", simulator("crash", "exhausted keys")},
 	{"the crash of a former owner starts a hand-off", "internal/replica/lineage.go",
-		"c.anyCrashed(l.followed) ||", "", "TestRecordsOutliveAnOwnerThatIsReplacedBeforeItIsRemoved"},
+		"c.anyCrashed(l.followed) ||", "", simulator("crash", "rushes")},
 	{"an answer waits for the backup", "serve.go",
-		"confirm := confirmed(r)", "confirm := false", "TestAConfirmedTakeOutlivesItsOwner"},
+		"confirm := confirmed(r)", "confirm := false", simulator("crash", "floods", "fallbacks", "reservations")},
 	{"a late record is merged", "internal/owner/merge.go",
-		"case k.policy.Permits:", "case true:\ncase k.policy.Permits:", "TestALateHandOffIsMerged"},
+		"case k.policy.Permits:", "case true:\ncase k.policy.Permits:",
+		simulator("isolation", "floods", "no modes", "no full memory", "no overlapping faults")},
 
 	// Reservations.
 	{"a merge leaves reservations out", "internal/owner/reservation.go",
-		"{ k.spent = spent }", "{}", "TestAMergeRepeatsNoOperationOnReservations"},
+		"{ k.spent = spent }", "{}", simulator("isolation", "reservations", "floods")},
 
 	// Granted credit.
 	{"credit is reserved", "internal/owner/credit.go",
-		"k.remaining() - k.outstanding()", "k.remaining()", "TestCreditElsewhereIsReservedAndRecalled"},
+		"k.remaining() - k.outstanding()", "k.remaining()", simulator()},
 	{"the owner recalls granted credit", "internal/owner/credit.go",
-		"len(k.grants) == 0", "true", "TestCreditElsewhereIsReservedAndRecalled"},
+		"len(k.grants) == 0", "true", simulator()},
 	{"the credit of a silent node is written off", "internal/owner/credit.go",
-		"g.ends, g.rest())", "g.ends, 0)", "TestTheCreditOfADeadNodeCountsAsUsed"},
+		"g.ends, g.rest())", "g.ends, 0)", scenario(".", "TestTheCreditOfADeadNodeCountsAsUsed")},
 	{"credit ends", "engine.go",
-		"Tick: tick, TTL: cfg.ttl()", "Tick: tick, TTL: 1000 * cfg.ttl()", "TestCreditEndsUnlessItIsRenewed"},
+		"Tick: tick, TTL: cfg.ttl()", "Tick: tick, TTL: 1000 * cfg.ttl()", simulator()},
 
 	// The fallback.
 	{"a share lets in", "fallback.go",
-		"choice == FallbackDeny", "true", "TestAShareRefills"},
+		"choice == FallbackDeny", "true", simulator("isolation", "floods")},
 	{"one of two uses the whole limit", "fallback.go",
-		"nodes == 2", "false", "TestOneOfTwoUsesTheWholeLimit"},
+		"nodes == 2", "false", simulator("split brain")},
 	{"a stand-in lets in", "standin.go",
-		"if !hasShares ||", "if true || !hasShares ||", "TestTheNodesPoolTheirShares"},
+		"if !hasShares ||", "if true || !hasShares ||", simulator("crash", "floods")},
 	{"an acting owner escrows what it admits", "internal/owner/failover.go",
-		"granted: tokens,", "granted: 0 * tokens,", "TestANewOwnerHoldsBackWhatTheActingOwnerAdmitted"},
+		"granted: tokens,", "granted: 0 * tokens,", simulator("crash", "floods")},
 	{"a refund is sent again only if it cannot have counted", "internal/owner/failover.go",
-		"r.FirstSent == 0", "true", "TestARefundWhoseReplyIsLostCountsOnce"},
+		"r.FirstSent == 0", "true", scenario(".", "TestARefundWhoseReplyIsLostCountsOnce")},
 	{"a stand-in keeps its pool", "internal/fallback/standin.go",
-		"now < stored.Expires", "false", "TestTheNodesPoolTheirShares"},
+		"now < stored.Expires", "false", simulator("crash", "floods")},
 	{"a stand-in serves only briefly", "internal/fallback/standin.go",
-		"since == 0 ||", "true ||", "TestAShareRefills"},
+		"since == 0 ||", "true ||", scenario(".", "TestAShareRefills")},
 	{"an owner does not stand in for a take that it may have counted", "standin.go",
-		"p == r.awaited", "false", "TestSlowAnswersCountNoTokenTwice"},
+		"p == r.awaited", "false", scenario(".", "TestSlowAnswersCountNoTokenTwice")},
 	{"a new owner fetches records", "decide.go",
-		"d.Status == owner.Retry &&", "false &&", "TestANewOwnerDecidesBeforeTheHandOffEnds"},
+		"d.Status == owner.Retry &&", "false &&", scenario(".", "TestANewOwnerDecidesBeforeTheHandOffEnds")},
 	{"a fetched key has a backup", "internal/owner/owner.go",
-		"} else if k.changed {", "} else if false {", "TestACrashInAHandOffLosesNoFetchedKey"},
+		"} else if k.changed {", "} else if false {", scenario(".", "TestACrashInAHandOffLosesNoFetchedKey")},
 	{"a take waits for a new backup", "internal/ask/ask.go",
-		"copyPatiences = 10", "copyPatiences = 1", "TestATakeWaitsForABusyNewBackup"},
+		"copyPatiences*m.Patience()", "m.Patience()", scenario(".", "TestATakeWaitsForABusyNewBackup")},
+	{"the owner gets half of a short deadline", "pending.go",
+		"r.deadline != 0 && r.pooled()", "false && r.pooled()",
+		simulator("crash", "short deadlines", "floods", "no distance", "no full memory", "no overlapping faults")},
+	{"a third node relays around a failed link", "sim_faults_test.go",
+		"c.block(links, relayAfter)", "c.block(links, 100*relayAfter)", simulator("link")},
 	{"a take waits for an answer that is near", "internal/ask/ask.go",
-		"a.Pooled &&", "false &&", "TestATakeWaitsALittleLongerForAnOwnerThatIsHeard"},
+		"a.Pooled &&", "false &&", scenario(".", "TestATakeWaitsALittleLongerForAnOwnerThatIsHeard")},
 	{"a take is not counted against itself", "internal/owner/request.go",
-		"balanceAt < u.Since", "true", "TestATakeIsNotCountedAgainstItself"},
+		"balanceAt < u.Since", "true", scenario(".", "TestATakeIsNotCountedAgainstItself")},
 	{"nor is a take whose answer comes with its timeout", "fallback.go",
-		"timedOut && u.Tokens", "false && timedOut && u.Tokens", "TestATimeoutThatOvertakesTheAnswerRefusesNobody"},
+		"timedOut && u.Tokens", "false && timedOut && u.Tokens",
+		scenario(".", "TestATimeoutThatOvertakesTheAnswerRefusesNobody")},
 	{"a debt is paid", "debt.go",
-		"if obsolete {", "if obsolete || true {", "TestAGreedyKeyPaysItsDebt"},
+		"if obsolete {", "if obsolete || true {", simulator("isolation")},
 	{"a debt refills", "internal/owner/tokens.go",
-		"k.chargeDebt(r)", "k.charge(r.N)", "TestAModestKeyPaysNothing"},
+		"k.chargeDebt(r)", "k.charge(r.N)", scenario(".", "TestAModestKeyPaysNothing")},
 	{"a late take is undone", "pending.go",
-		"s.Op == owner.Take && d.Status == owner.OK", "false", "TestAnUndecidedTakeCostsNothing"},
+		"s.Op == owner.Take && d.Status == owner.OK", "false", simulator("impatience", "floods")},
 
 	// Standing credit.
 	{"unconfirmed uses are bounded", "internal/owner/policy.go",
-		"/int64(nodes-1)", "/int64(max(1, nodes-2))", "TestUnconfirmedUsesAreBounded"},
+		"/int64(nodes-1)", "/int64(max(1, nodes-2))", simulator("floods")},
 	{"a quiet link stops renewing", "internal/standing/link.go",
-		" && l.inUse(now)", "", "TestAQuietLinkRenewsForAWhileAndThenSendsNothing"},
+		" && l.inUse(now)", "", simulator()},
 	{"a near key is listed", "internal/owner/standing.go",
-		"!k.hasStanding() || k.available() >= k.policy.reserve()", "true", "TestAConfirmationDoesNotRenewANearKey"},
+		"!k.hasStanding() || k.available() >= k.policy.reserve()", "true", simulator("floods")},
 	{"an answer does not confirm a near key", "internal/standing/report.go",
-		"if !d.Unconfirmed {", "if true {", "TestAConfirmationDoesNotRenewANearKey"},
+		"if !d.Unconfirmed {", "if true {", scenario(".", "TestAConfirmationDoesNotRenewANearKey")},
 	{"the owner recalls", "internal/owner/standing.go",
-		"if list.Await(k.now, position, r.Partition) {", "if position == 0 {",
-		"TestTheOwnerRecallsBeforeTheLastTokens"},
+		"if list.Await(k.now, position, r.Partition) {", "if position == 0 {", simulator()},
 	{"a lease ends", "internal/standing/account.go",
-		" && now < a.link.until.Load()", "", "TestStandingCreditEndsWithItsLease"},
+		" && now < a.link.until.Load()", "", simulator()},
 	{"a silent node is not waited for", "internal/near/holders.go",
-		"wait || now < h.recalledAt+patience", "patience > 0", "TestASilentNodeIsNotChargedAndItsLateUsesAreADebt"},
+		"wait || now < h.recalledAt+patience", "patience > 0",
+		scenario(".", "TestASilentNodeIsNotChargedAndItsLateUsesAreADebt")},
 	{"the owner compares definitions", "sync.go",
-		" && def.Text == theirs.Text", "", "TestAnOwnerAcceptsOnlyItsOwnDefinition"},
+		" && def.Text == theirs.Text", "", scenario(".", "TestAnOwnerAcceptsOnlyItsOwnDefinition")},
 	{"a change of the limit restarts the list", "limit.go",
-		"if e.changesStanding(&s) {", "if false {", "TestAChangeOfTheLimitEndsStandingCredit"},
+		"if e.changesStanding(&s) {", "if false {", scenario(".", "TestAChangeOfTheLimitEndsStandingCredit")},
 	{"a new owner assumes credit", "internal/near/holders.go",
-		"Member: m, until: l.leaseEnd(now)}", "Member: m}", "TestANewOwnerAssumesThatAllHoldCredit"},
+		"Member: m, until: l.leaseEnd(now)}", "Member: m}",
+		simulator("rolling restart", "rushes", "no modes", "no full memory", "no overlapping faults")},
 	{"a new owner lists near keys", "internal/owner/standing.go",
-		"if k.readCurrent(r) && k.policy.Standing {", "if false {", "TestANewOwnerListsTheNearKeysThatItGets"},
+		"if k.readCurrent(r) && k.policy.Standing {", "if false {", simulator("join", "exhausted keys", "floods")},
 	{"receipts", "internal/owner/standing.go",
-		"counted = max(counted, x.total)", "", "TestAHandOffCountsEachUseOnce"},
+		"counted = max(counted, x.total)", "", simulator()},
 	{"a reset recalls", "internal/owner/standing.go",
-		"return r.Op == Reset", "return false", "TestResetRefundAndChargeRecallFirst"},
+		"return r.Op == Reset", "return false", scenario(".", "TestResetRefundAndChargeRecallFirst")},
 	{"a take-all cancels locally", "request.go",
-		"if r.cancelUnsent(now) {", "if false {", "TestARefusedTakeAllCancelsLocally"},
+		"if r.cancelUnsent(now) {", "if false {", scenario(".", "TestARefusedTakeAllCancelsLocally")},
 	{"no lease without room", "sync.go",
-		"if hasRoom && !e.budget.Tight() && ", "if _ = hasRoom; ", "TestAnOwnerWithoutRoomNeitherConfirmsNorRenews"},
+		"if hasRoom && !e.budget.Tight() && ", "if _ = hasRoom; ",
+		scenario(".", "TestAnOwnerWithoutRoomNeitherConfirmsNorRenews")},
 	{"the list is bounded", "internal/near/list.go",
-		"l.overflow(now)", "", "TestAFullListSuspendsTheLimit"},
+		"l.overflow(now)", "", scenario(".", "TestAFullListSuspendsTheLimit")},
 	{"uses count as of their time", "internal/owner/standing.go",
 		"rule, at := k.policy.Rule, k.spentAt(r, n)", "rule, at := k.policy.Rule, k.now",
-		"TestALateReportCostsNoRefill"},
+		scenario(".", "TestALateReportCostsNoRefill")},
 	{"a report has one window", "internal/standing/account.go",
-		" && now < a.windowEnd.Load()", "", "TestALateReportCountsInItsOwnWindow"},
+		" && now < a.windowEnd.Load()", "", scenario(".", "TestALateReportCountsInItsOwnWindow")},
 	{"uses of unknown age wait", "sync.go",
-		"e.countUses(now, in, true,", "e.countUses(now, in, false,", "TestUsesThatHungInACutKeepTheirTime"},
+		"e.countUses(now, in, true,", "e.countUses(now, in, false,",
+		scenario(".", "TestUsesThatHungInACutKeepTheirTime")},
 
 	// Overrides.
 	{"the owner recalls a key whose raise has ended", "override_follow.go",
-		"l.e.near.RecallAll(l.e.Now())", "", "TestAKeyIsNearWhenItsRaiseEnds"},
+		"l.e.near.RecallAll(l.e.Now())", "", scenario(".", "TestAKeyIsNearWhenItsRaiseEnds")},
 	{"the owner looks at the keys of a prefix", "override_follow.go",
-		"l.lookAtAll(keys)", "", "TestAKeyIsNearWhenItsRaiseEnds"},
+		"l.lookAtAll(keys)", "", scenario(".", "TestAKeyIsNearWhenItsRaiseEnds")},
 	{"a wait ends with the override", "override.go",
-		"min(wait, time.Duration(max(1, r.end-now)))", "wait", "TestAWaitEndsWithTheOverride"},
+		"min(wait, time.Duration(max(1, r.end-now)))", "wait", scenario(".", "TestAWaitEndsWithTheOverride")},
 	{"a block comes before credit", "take.go",
-		"open && ruled.blockedFor > 0", "false", "TestABlockComesBeforeCreditAndFallback"},
+		"open && ruled.blockedFor > 0", "false", scenario(".", "TestABlockComesBeforeCreditAndFallback")},
 }
 
-// TestMutants builds each mutant with an overlay, so the source stays as it is.
+// TestMutants builds all mutants into one test binary for each package. An overlay leaves the source as it is.
 func TestMutants(t *testing.T) {
+	overlay := writeOverlay(t) // also without the flag, so that a change of the source leaves no mutant behind
 	if !*withMutants {
-		t.Skip("each mutant is compiled by itself: run with -mutants")
+		return
 	}
+	binaries := map[string]string{}
 	for _, m := range mutants {
+		if dir := m.killer.dir; binaries[dir] == "" {
+			binaries[dir] = filepath.Join(t.TempDir(), "mutants.test")
+			build := exec.Command("go", "test", "-c", "-vet=off", "-overlay", overlay, "-o", binaries[dir], dir)
+			if out, err := build.CombinedOutput(); err != nil {
+				t.Fatalf("the mutants do not build: %v\n%s", err, out)
+			}
+		}
 		t.Run(m.rule, func(t *testing.T) {
 			t.Parallel()
-			out, _ := m.goTest("-v")
-			if !strings.Contains(string(out), "--- PASS: "+m.test+" ") {
-				t.Fatalf("%s does not pass with the rule:\n%s", m.test, out)
-			}
-			out, err := m.goTest("-overlay=" + m.overlay(t))
-			switch {
-			case err == nil:
-				t.Errorf("%s passes without the rule", m.test)
-			case !strings.Contains(string(out), "--- FAIL: "+m.test+" "):
-				t.Errorf("the mutant does not build or run: %v\n%s", err, out)
-			}
+			m.kill(t, binaries[m.killer.dir])
 		})
 	}
 }
 
-// A change of the source must not leave a mutant behind. This is quick, so it runs without the flag.
-func TestEachMutantFitsTheSource(t *testing.T) {
-	for _, m := range mutants {
-		t.Run(m.rule, func(t *testing.T) { m.overlay(t) })
+// kill looks for a run of the mutant's test that fails, and passes with the rule.
+func (m mutant) kill(t *testing.T, binary string) {
+	for seed, pattern := range m.killer.runs(t) {
+		run := func(without string) ([]byte, error) {
+			cmd := exec.Command(binary, "-test.run", "^"+pattern+"$")
+			cmd.Dir = m.killer.dir
+			cmd.Env = append(os.Environ(), "JATAH_MUTANT="+without, fmt.Sprint("JATAH_TEST_SEED=", seed))
+			return cmd.CombinedOutput()
+		}
+		if out, err := run(m.rule); err != nil {
+			t.Logf("%s fails:\n%.300s", pattern, out)
+			if out, err := run(""); err != nil {
+				t.Errorf("it also fails with the rule:\n%s", out)
+			}
+			return
+		}
+	}
+	t.Errorf("%s passes without the rule", m.killer.test)
+}
+
+// runs yields a seed and the argument of -run for each attempt.
+func (k killer) runs(t *testing.T) iter.Seq2[uint64, string] {
+	return func(yield func(uint64, string) bool) {
+		if k.seeds == 0 {
+			yield(1, k.test)
+		}
+		for seed, left := scale.FirstSeed(), k.seeds; left > 0; seed++ {
+			s := newSimulation(t, seed)
+			misses := func(want string) bool {
+				name, negated := strings.CutPrefix(want, "no ")
+				return s.has(name) == negated
+			}
+			if slices.ContainsFunc(k.with, misses) {
+				continue
+			}
+			if left--; !yield(seed, fmt.Sprintf("%s/seed=%d", k.test, seed)) {
+				return
+			}
+		}
 	}
 }
 
-// goTest runs the mutant's test. Package lease has a world of its own, so it tests its own rules.
-// Package owner tests the rules of reservations, and package replica those of a lineage.
-func (m mutant) goTest(option string) ([]byte, error) {
-	pkg := "."
-	if strings.HasPrefix(m.file, "internal/lease/") {
-		pkg = "./internal/lease"
-	}
-	if m.file == "internal/replica/lineage.go" {
-		pkg = "./internal/replica"
-	}
-	if m.file == "internal/owner/reservation.go" || m.file == "internal/owner/convert.go" {
-		pkg = "./internal/owner"
-	}
-	return exec.Command("go", "test", "-vet=off", "-count=1", option, "-run=^"+m.test+"$", pkg).CombinedOutput()
-}
-
-// overlay writes the changed copy of the file, and returns the argument for go test -overlay.
-func (m mutant) overlay(t *testing.T) string {
+// writeOverlay returns the argument for go test -overlay. Each function with mutants gets one more body for each, and
+// the environment variable JATAH_MUTANT chooses among them.
+func writeOverlay(t *testing.T) string {
 	check := func(err error) {
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	source, err := os.ReadFile(m.file)
-	check(err)
-	if n := strings.Count(string(source), m.old); n != 1 {
-		t.Fatalf("%s has %q %d times, want once", m.file, m.old, n)
+	replace := map[string]string{}
+	write := func(text string) string {
+		name := filepath.Join(t.TempDir(), "file")
+		check(os.WriteFile(name, []byte(text), 0o600))
+		return name
 	}
-	dir := t.TempDir()
-	changed, overlay := filepath.Join(dir, "mutant.go"), filepath.Join(dir, "overlay.json")
-	check(os.WriteFile(changed, []byte(strings.Replace(string(source), m.old, m.new, 1)), 0o600))
-	text, err := json.Marshal(map[string]map[string]string{"Replace": {m.file: changed}})
+	byFile := map[string][]mutant{}
+	for _, m := range mutants {
+		byFile[m.file] = append(byFile[m.file], m)
+	}
+	for file, mutants := range byFile {
+		text, err := os.ReadFile(file)
+		check(err)
+		source := string(text)
+		tree, err := parser.ParseFile(token.NewFileSet(), file, source, parser.SkipObjectResolution)
+		check(err)
+		applied := 0
+		for _, decl := range slices.Backward(tree.Decls) {
+			f, ok := decl.(*ast.FuncDecl)
+			if !ok {
+				continue
+			}
+			from, to := f.Body.Pos()-tree.FileStart, f.Body.End()-tree.FileStart
+			body, branches := source[from:to], ""
+			for _, m := range mutants {
+				if n := strings.Count(body, m.old); n > 0 {
+					branches += fmt.Sprintf("if mutatedRule == %q %s else ", m.rule, strings.Replace(body, m.old, m.new, 1))
+					applied += n
+				}
+			}
+			if branches != "" {
+				source = source[:from] + "{" + branches + body + "}" + source[to:]
+			}
+		}
+		if applied != len(mutants) {
+			t.Errorf("each of these must occur once in the functions of %s: %v", file, mutants)
+		}
+		replace[file] = write(source)
+		replace[filepath.Join(filepath.Dir(file), "mutated.go")] =
+			write(fmt.Sprintf("package %s\nimport \"os\"\nvar mutatedRule = os.Getenv(\"JATAH_MUTANT\")", tree.Name))
+	}
+	text, err := json.Marshal(map[string]any{"Replace": replace})
 	check(err)
-	check(os.WriteFile(overlay, text, 0o600))
-	return overlay
+	return write(string(text))
 }
