@@ -232,6 +232,11 @@ func TestMergeCountsARepeatedReportOnce(t *testing.T) {
 		l := newLife(t, rule)
 		refilledAt := l.now + 10*int64(l.policy.Interval)
 		report := Request{Op: Report, From: 7, Uses: Uses{Account: 1, Total: 10, Sent: l.now, RefilledAt: refilledAt}}
-		l.mergeTo("a report and a take each", 15, l.after(nil, Request{N: 3}, report), l.after(nil, report, Request{N: 2}))
+		if !AllowsStanding(l.policy.Rule) {
+			continue
+		}
+		l.mergeTo("both have counted it", 15, l.after(nil, Request{N: 3}, report), l.after(nil, report, Request{N: 2}))
+		common := l.after(nil, report)
+		l.mergeTo("both have a copy of it", 15, l.after(common, Request{N: 3}), l.after(common, Request{N: 2}))
 	}
 }

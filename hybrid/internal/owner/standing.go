@@ -59,17 +59,21 @@ func (k *key) addReceipts(other *key) {
 
 // reportedToBoth returns the most usage that the owners of two records may both have counted, because a node has
 // repeated a report that the first one had not confirmed. A receipt does not say where its count began, so this errs
-// towards admitting: usage that was never replicated may be lost, but must not count twice.
+// towards admitting, by at most one allowance for each node.
 func (k *key) reportedToBoth(other *key) (tokens int64) {
+	nodes := 2
+	if list := k.owner.cfg.Near; list != nil {
+		nodes = max(nodes, list.Nodes())
+	}
 	for _, x := range k.receipts {
 		for _, y := range other.receipts {
 			isCopy := max(x.at-y.at, y.at-x.at) <= k.owner.cfg.Tick // ages are not exact
 			if x.holder == y.holder && x.account == y.account && !isCopy {
-				tokens += min(x.total, y.total)
+				tokens += min(x.total, y.total, k.policy.Allowance(nodes))
 			}
 		}
 	}
-	return min(tokens, k.policy.reserve())
+	return tokens
 }
 
 func (x receipt) laterThan(y receipt) bool {
