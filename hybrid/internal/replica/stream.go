@@ -228,27 +228,7 @@ func (s *Store) packSection(p *Partition, f *flight) section {
 		sec.drops++
 	}
 	sec.tied = p.writeTied(e)
-	var written []waiter
-	// write adds a record unless it was written already. It returns false if the record does not fit.
-	write := func(r *Record) bool {
-		if p.isTied(r) {
-			return true
-		}
-		twice := slices.ContainsFunc(written, func(w waiter) bool { return w.key == r.Key && w.table == r.Table })
-		return twice || e.room > 0 && e.record(r)
-	}
-	// One copy of a record serves all its waiters, also those behind a record that does not fit.
-	var left []waiter
-	for _, w := range p.waiters {
-		r := new(Record)
-		if found := p.Get(w.table, w.key, r); found && !write(r) {
-			left = append(left, w)
-		} else {
-			written = append(written, w)
-		}
-	}
-	sec.waiters = len(written)
-	p.waiters = slices.Concat(written, left)
+	written := p.writeAwaited(e, &sec)
 	if p.fetches.inUse() { // see the top of fetch.go
 		return sec
 	}
@@ -259,7 +239,7 @@ func (s *Store) packSection(p *Partition, f *flight) section {
 	if p.refused { // only ask whether there is room now
 		return sec
 	}
-	p.Collect(write)
+	p.Collect(func(r *Record) bool { return p.isTied(r) || written[recordName{r.Table, r.Key}] || e.record(r) })
 	sec.more = p.Unsent()
 	if p.complete() && !p.toldAll && !sec.more {
 		s.updateHistory(p, e.now, s.leaseEnd.Load())
@@ -267,6 +247,34 @@ func (s *Store) packSection(p *Partition, f *flight) section {
 		sec.last = e.end(p.newest, p.lostAt, p.history, nothingElse)
 	}
 	return sec
+}
+
+// writeAwaited writes the records that somebody waits for, and moves the waiters that they serve to the front.
+// One copy of a record serves all its waiters, also those behind a record that does not fit.
+func (p *Partition) writeAwaited(e *encoder, sec *section) (written map[recordName]bool) {
+	if len(p.waiters) == 0 {
+		return nil
+	}
+	written = map[recordName]bool{}
+	var left []waiter
+	fits := true
+	for _, w := range p.waiters {
+		name := recordName{w.table, w.key}
+		if fits && !written[name] {
+			r := new(Record)
+			if fits = !p.Get(w.table, w.key, r) || p.isTied(r) || e.record(r); fits {
+				written[name] = true
+			}
+		}
+		if written[name] {
+			p.waiters[sec.waiters] = w
+			sec.waiters++
+		} else {
+			left = append(left, w)
+		}
+	}
+	copy(p.waiters[sec.waiters:], left)
+	return written
 }
 
 // readReply says whether the receiver has taken the message, and marks the sections that it has refused.
