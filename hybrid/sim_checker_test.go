@@ -26,6 +26,8 @@ const (
 	bothLost              // "owner and backup are both lost", or "split brain that outlasts grace"
 )
 
+func (r row) String() string { return [...]string{"planned", "one failure", "lossy", "both lost"}[r] }
+
 // incident is a fault or a planned change. It lasts until the cluster is healthy again.
 type incident struct {
 	name        string
@@ -150,8 +152,12 @@ func (s *simulation) mayEndSo(k *simKey, op *operation) bool {
 	switch {
 	case d.Err == nil && op.source(k) <= SourceOwner, errors.Is(d.Err, errGaveUp):
 		return true
-	case s.has("full memory") && (errors.Is(d.Err, ErrOverflow) || op.source(k) == SourceAllow):
+	case s.has("full memory") && errors.Is(d.Err, ErrOverflow):
 		return true
+	case s.has("full memory") && op.source(k) == SourceAllow && s.cfg.Overflow == OverflowAllow:
+		return true
+	case op.kind == opTake && !slices.ContainsFunc(op.keys, (*simKey).mayGoUndecided) && failedClosed(d):
+		return false
 	case errors.Is(d.Err, ErrPermit) && s.during(s.leastHarmful(op), op.began, op.began) != nil:
 		return true // a share has granted it, and the owner does not know it yet
 	case errors.Is(d.Err, ErrPermit) && s.during(oneFailure, op.sent, op.done) != nil:
@@ -160,10 +166,22 @@ func (s *simulation) mayEndSo(k *simKey, op *operation) bool {
 		return s.during(bothLost, op.began, op.done) != nil
 	case d.OK && op.kind == opTake && op.source(k) > SourceOwner && op.source(k) != admitsBy[k.limit.Fallback]:
 		return false
-	case slices.ContainsFunc(op.keys, waitsForLostRecords) && s.during(bothLost, op.sent-grace, op.done) != nil:
+	case slices.ContainsFunc(op.keys, waitsForLostRecords) && s.during(lossy, op.sent-grace, op.done) != nil:
 		return true
 	}
 	return s.during(s.leastHarmful(op), op.sent, op.done) != nil
+}
+
+// failedClosed says that a node has answered with an error or a 503.
+func failedClosed(d Decision) bool {
+	stopped := errors.Is(d.Err, errNodeDied) || errors.Is(d.Err, ErrClosed)
+	return !stopped && (d.Err != nil || d.Source == SourceDeny)
+}
+
+// mayGoUndecided says that the key's fallback does not admit, or that it has none.
+func (k *simKey) mayGoUndecided() bool {
+	_, admits := admitsBy[k.limit.Fallback]
+	return !admits || k.style == "reservations" || k.style == "retries"
 }
 
 // waitsForLostRecords says that the owner admits nothing after it has lost the key's record, "for `grace` at most".
@@ -311,7 +329,7 @@ func (s *simulation) owed(k *simKey) (owed []*operation) {
 			continue // a share begins with a part of the balance, which says little under another quota
 		}
 		if s.onlyShare(k, op) { // "up to the share at those nodes"
-			tokens = math.Floor(tokens/float64(s.sharers(k, op))) - float64(1+k.usedAt(op.node, op.done))
+			tokens = math.Floor(tokens/float64(s.sharers(k, op))) - float64(1+k.usedAt(op.node, op.done, s.mostNodes))
 		}
 		if tokens >= float64(op.tokens) {
 			owed = append(owed, op)
@@ -340,12 +358,17 @@ func (s *simulation) onlyShare(k *simKey, op *operation) bool {
 // sharers returns the most nodes among which a limit can be divided.
 // One of two nodes "enforces the whole limit after 3 s" without a lease.
 func (s *simulation) sharers(k *simKey, op *operation) int {
-	f := s.during(bothLost, op.sent, op.sent)
+	f := s.during(lossy, op.sent, op.sent)
 	alone := f != nil && f.cutUntil > op.done && op.sent > f.from+4*sec
 	if s.mostNodes == 2 && alone && k.limit.Mode != Split && !k.limit.permits() {
 		return 1
 	}
 	return s.mostNodes
+}
+
+// countsOnce says that "a request with an idempotency key counts once", because its record was not lost.
+func (s *simulation) countsOnce(op *operation) bool {
+	return op.keys[0].style == "retries" && !s.has("full memory") && s.during(bothLost, op.sent, op.done) == nil
 }
 
 // worstCase returns the entries of the pessimistic ledger.
@@ -357,11 +380,12 @@ func (s *simulation) worstCase(k *simKey) (entries []entry) {
 		lost := faulty && (op.unanswered || op.done > op.sent+50*ms)
 		switch {
 		case op.kind == opRefund:
-			mayBeLost := faulty || s.during(bothLost, 0, op.done+snapshotEvery) != nil
+			answeredByBackup := op.keys[0].style == "reservations" // "the failure of one node or zone loses none"
+			mayBeLost := faulty && !answeredByBackup || s.during(bothLost, 0, op.done+snapshotEvery) != nil
 			if op.result.OK && !mayBeLost && k.limit.refundsAreExact() {
 				entries = append(entries, change(e.from, e.until, -e.tokens))
 			}
-		case op.result.OK && lost:
+		case op.result.OK && lost && !s.countsOnce(op):
 			entries = append(entries, e, e)
 		case op.result.OK || op.kind == opCharge:
 			entries = append(entries, e)

@@ -74,6 +74,9 @@ func (c *client) open(name string, r row, affected ...*simNode) *incident {
 	if r == oneFailure && (!oneZone || !c.keepsMajority(affected)) {
 		f.row = bothLost
 	}
+	if r == oneFailure && len(running) == 2 && len(affected) == 1 { // each "enforces the whole limit after 3 s"
+		f.row, f.nodes = lossy, 1
+	}
 	for _, other := range c.incidents {
 		if other.overlaps(c.now, c.now) && max(r, other.row) > planned {
 			f.row, other.row = bothLost, bothLost
@@ -102,7 +105,7 @@ func (c *client) close(f *incident) {
 	c.repairing++
 	for c.repairedAt = c.now; c.unhealthy() != ""; c.sleep(tick) {
 		patience := recovery
-		if f.row == bothLost {
+		if f.row > oneFailure {
 			patience += int64(c.cfg.Grace)
 		}
 		if strings.HasSuffix(c.unhealthy(), "debts") { // a payment to a dead host may have to time out first

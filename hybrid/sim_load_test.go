@@ -58,10 +58,12 @@ func (k *simKey) largestGrant() int64 {
 	return int64(rule.PerSecond() + 1e-9)
 }
 
-// usedAt returns the tokens that a node may have admitted until a time.
-func (k *simKey) usedAt(n *simNode, until int64) (tokens int64) {
+// usedAt returns the tokens that a node may have admitted until a time, and that its share may not have regained.
+func (k *simKey) usedAt(n *simNode, until int64, nodes int) (tokens int64) {
+	refill := float64(k.limit.lower.Memory()) * float64(nodes+1) // one request may have cost a whole burst
 	for _, op := range k.history {
-		if op.node == n && op.kind != opRefund && op.sent <= until && (op.result.OK || op.unanswered) {
+		recent := op.sent <= until && float64(until-op.done) < refill
+		if op.node == n && op.kind != opRefund && recent && (op.result.OK || op.unanswered) {
 			tokens += op.tokens
 		}
 	}

@@ -267,9 +267,9 @@ func (s *simulation) probeKeys() {
 func (s *simulation) mayBeSplit() bool {
 	grace, crashed := int64(s.cfg.Grace), 0
 	for _, f := range s.incidents {
-		if f.row == bothLost && f.overlaps(s.now-grace, s.now) {
+		if f.row > oneFailure && f.overlaps(s.now-grace, s.now) {
 			if crashed += f.crashed; 2*crashed >= s.seeds || f.from+grace-sec < min(s.now, f.until) {
-				return s.during(bothLost, s.now, s.now) != nil
+				return s.during(lossy, s.now, s.now) != nil
 			}
 		}
 	}
@@ -364,7 +364,7 @@ func (s *simulation) finish() {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d nodes with %s\n", s.seeds, cmp.Or(strings.Join(s.chosen, ", "), "no options"))
 	for _, f := range s.incidents {
-		fmt.Fprintf(&b, "  %s to %s %s (row %d)\n", seconds(f.from), seconds(min(f.until, s.now)), f.name, f.row)
+		fmt.Fprintf(&b, "  %s to %s %s (%v)\n", seconds(f.from), seconds(min(f.until, s.now)), f.name, f.row)
 	}
 	s.t.Logf("%sreplay: JATAH_TEST_SEED=%d go test ./hybrid -run 'TestSimulation/seed=%[2]d$'", &b, s.seed)
 }

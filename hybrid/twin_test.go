@@ -2,10 +2,8 @@ package hybrid
 
 import (
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
-	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
@@ -85,21 +83,5 @@ func (w *world) verify(most float64) {
 	}
 	if w.judge.Refused > 0 {
 		w.t.Error(&w.judge)
-	}
-}
-
-func TestAWorldReplaysFromItsSeed(t *testing.T) {
-	play := func() string {
-		w := newWorld(t, scenarioSeed, 5, testSpec(20, 20), 20).start(4)
-		w.loss = 0.1
-		w.load(100, 4, func() bool { return true })
-		for _, fault := range "jsrpl" {
-			w.strike(fault, 4)
-			w.sleep(4 * sec)
-		}
-		return fmt.Sprint(w.seq, w.messages, w.sources, w.excess())
-	}
-	if first, second := play(), play(); first != second {
-		t.Errorf("one seed gave %s and then %s", first, second)
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/testkit/judge"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -25,7 +26,7 @@ const (
 )
 
 // A world runs engines in virtual time, on one goroutine. Everything in it follows from its seed.
-// world_network_test.go has its network, world_faults_test.go its faults, and twin_test.go judges its decisions.
+// The simulator (sim_test.go) builds on it, and so do the scenario tests, which twin_test.go checks.
 type world struct {
 	t       testing.TB
 	rng     *rand.Rand
@@ -61,7 +62,7 @@ type world struct {
 
 // newWorld makes a world with so many nodes, none of which runs yet. Each will define spec.
 func newWorld(t testing.TB, seed uint64, nodes int, spec Spec, keys int) *world {
-	if raceDetector {
+	if scale.Race {
 		t.Skip("a world is one goroutine: there is nothing to race, and the detector makes it slow")
 	}
 	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 7)), cut: map[[2]int]bool{}, spec: spec,
@@ -269,17 +270,16 @@ type simNode struct {
 	alive, paused bool
 	hostDown      bool // of a dead node: its address is silent, so there is no proof
 	process       uint64
-	view          map[int]uint64   // the processes that it sees
-	left          map[uint64]bool  // the processes that it has seen leave
-	skew          int64            // its clock is so far ahead
-	untilAudit    int64            // steps
-	distance      int64            // delays all packets from and to this node
-	leaseDelay    int64            // of the lease packets to this node
-	askDelay      int64            // likewise for asks and their answers
-	answeredAt    map[string]int64 // when each node last answered an ask
-	standIn       string           // who has stood in for the decision that begin is delivering
-	pollAt        int64            // by the engine's clock; 0: no poll is due
-	calls         []*call          // of clients that wait for this node
+	view          map[int]uint64  // the processes that it sees
+	left          map[uint64]bool // the processes that it has seen leave
+	skew          int64           // its clock is so far ahead
+	untilAudit    int64           // steps
+	distance      int64           // delays all packets from and to this node
+	leaseDelay    int64           // of the lease packets to this node
+	askDelay      int64           // likewise for asks and their answers
+	standIn       string          // who has stood in for the decision that begin is delivering
+	pollAt        int64           // by the engine's clock; 0: no poll is due
+	calls         []*call         // of clients that wait for this node
 }
 
 // simDriver runs nothing by itself. The test calls tick and poll.
@@ -311,7 +311,7 @@ func (d *simDriver) concurrently(n int, f func(i int)) {
 // boot begins a process.
 func (n *simNode) boot() {
 	w, cfg := n.w, n.w.cfg
-	n.skew, n.answeredAt = w.uniform(w.skew), map[string]int64{}
+	n.skew = w.uniform(w.skew)
 	n.alive, n.paused, n.hostDown, n.process = true, false, false, 1+w.rng.Uint64N(1<<40-1)
 	n.view, n.left, n.pollAt = map[int]uint64{n.id: n.process}, map[uint64]bool{}, 0
 	cfg.Node, cfg.Zone, cfg.Network = n.name, cmp.Or(n.zone, cfg.Zone), n
