@@ -519,7 +519,7 @@ func TestALookLeavesNothingBehind(t *testing.T) {
 	if len(after.Limits) != len(before.Limits) || after.Memory.Used != before.Memory.Used {
 		t.Errorf("looks have left %+v, and %d bytes", after.Limits, after.Memory.Used-before.Memory.Used)
 	}
-	for i := range scale.Pick(100, 10_001) { // the larger is more than a node has places for
+	for i := range 10_001 {
 		w := a.call("GET", fmt.Sprintf("/v1/peek?limit=%d/h&key=u", i+1), "", TokenHeader, readToken)
 		if w.Code != 200 {
 			t.Fatalf("look %d: %d %s", i, w.Code, w.Body)

@@ -29,11 +29,13 @@ func linkFaults() (all []linkFault) {
 	for _, ends := range [][2]string{{"follower", "follower"}, {"leader", "follower"}, {"follower", "leader"}} {
 		for _, both := range []bool{false, true} {
 			all = append(all,
-				linkFault{zones: "---", from: ends[0], to: ends[1], both: both, traffic: !both},
-				linkFault{zones: "aabbc", from: ends[0], to: ends[1], both: both, traffic: both})
+				linkFault{zones: "---", from: ends[0], to: ends[1], both: both},
+				linkFault{zones: "---", from: ends[0], to: ends[1], both: both, traffic: true},
+				linkFault{zones: "aabbc", from: ends[0], to: ends[1], both: both, traffic: both},
+				linkFault{zones: "----------", from: ends[0], to: ends[1], both: both, traffic: !both})
 		}
 	}
-	return append(all, linkFault{zones: "----------", from: "leader", to: "follower", traffic: true})
+	return all
 }
 
 // shortLinkFaults stand for all at the default scale.
@@ -46,11 +48,10 @@ var shortLinkFaults = []linkFault{
 // One link fails for good. Within 10 s each node gets every decision from the owner again, and each owner has a backup.
 // The membership view then stays as it is, also when the link heals.
 func TestTheClusterRoutesAroundAFailedLink(t *testing.T) {
-	t.Parallel()
 	for _, f := range scale.Pick(shortLinkFaults, linkFaults()) {
 		t.Run(f.String(), func(t *testing.T) {
 			lasts := 15 * time.Second
-			if len(f.zones) == 3 && f.traffic { // a long failure costs too much time for each row
+			if len(f.zones) == 3 { // larger clusters cost too much time
 				lasts = scale.Pick(lasts, 3*time.Minute)
 			}
 			limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10)}

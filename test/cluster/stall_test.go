@@ -32,9 +32,8 @@ const (
 // One host stalls again and again, for up to a second. The other nodes refuse no page load, and decide within 100 ms.
 // A greedy user of a quota gets no more than the stand-ins may add, and is charged all of it.
 func TestAStallingHostRefusesNobody(t *testing.T) {
-	t.Parallel()
 	stalls := scale.Pick([]time.Duration{200, 1000}, []time.Duration{100, 450, 700, 1000})
-	for _, size := range scale.Rows(1, 5, 2, 3, 9) {
+	for _, size := range scale.Rows(1, 5, 2, 3, 9, 30) {
 		for _, coordinator := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%d nodes, coordinator %v", size, coordinator), func(t *testing.T) {
 				t.Parallel()
