@@ -291,7 +291,8 @@ func writeOverlay(t *testing.T) string {
 			body, branches := source[from:to], ""
 			for _, m := range mutants {
 				if n := strings.Count(body, m.old); n > 0 {
-					branches += fmt.Sprintf("if mutatedRule == %q %s else ", m.rule, strings.Replace(body, m.old, m.new, 1))
+					mutated := strings.Replace(body, m.old, m.new, 1)
+					branches += fmt.Sprintf("if mutatedRule == %q %s else ", m.rule, mutated)
 					applied += n
 				}
 			}

@@ -260,7 +260,8 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 	if k.limit.Fallback == FallbackShare {
 		shares = s.shares(k, rule, f, admitted)
 	}
-	if f.row == planned || k.confirmed() && k.style != "retries" && f.row < bothLost { // "0 when one node or zone fails"
+	exact := k.confirmed() && k.style != "retries" && f.row < bothLost // "0 when one node or zone fails"
+	if f.row == planned || exact {
 		return shares
 	}
 	for _, op := range k.history { // the bounds are for admitted tokens, but charges can take a key beyond its burst

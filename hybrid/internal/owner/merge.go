@@ -235,7 +235,8 @@ func (k *key) spentSince(other *key) (spent int64) {
 func (k *key) addUse(other *key) {
 	ahead, onlyInOther, related := other.aheadOf(k)
 	_, onlyInK, _ := k.aheadOf(other)
-	countedTwice := k.takeRecounted() + other.takeRecounted() + max(0, min(k.reportedToBoth(other), onlyInK, onlyInOther))
+	repeated := max(0, min(k.reportedToBoth(other), onlyInK, onlyInOther))
+	countedTwice := k.takeRecounted() + other.takeRecounted() + repeated
 	switch {
 	case k.policy.Permits:
 		if !related { // a related record would bring released permits back
