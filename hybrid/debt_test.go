@@ -97,11 +97,9 @@ func TestOvershootOfAllNodesAtOnce(t *testing.T) {
 		for i := range 150 {
 			w.nodes[i%3].take("k", 1, func(Decision) {})
 		}
-		if w.sleep(20 * ms); w.twin("k").used < 30 {
-			t.Fatalf("only %d of 30 passed", w.twin("k").used)
-		}
+		w.sleep(20 * ms)
+		w.verifyUsed("k", 30, 36)
 	}
-	w.verify(6)
 }
 
 func TestSplitSharesAddUpToTheLimit(t *testing.T) {
@@ -114,7 +112,7 @@ func TestSplitSharesAddUpToTheLimit(t *testing.T) {
 						t.Errorf("%s of %d admits %d of %d", n.name, nodes, own, burst)
 					}
 				}
-				expect(t, "tokens and messages", []int{int(w.twin(key).used), w.messages}, burst, 0)
+				expect(t, "tokens and messages", []int{int(w.used[key]), w.messages}, burst, 0)
 			}
 		}
 	}

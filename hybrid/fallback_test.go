@@ -75,12 +75,11 @@ func TestShareOfAKeyThatWasUsedOnce(t *testing.T) {
 	for used, share := range map[int64]int{45: 30, 48: 14, 90: 0} {
 		w := quiet(t, 3, 0, slow(90))
 		_, _, n := w.roles("k")
-		n.ask("k", used)
+		n.spend("k", used)
 		w.isolate(n)
 		w.detect()
 		w.sleep(10 * sec)
 		expect(t, fmt.Sprint("passed after ", used), []int{n.takes("k", 100)}, share)
-		w.verify(0)
 	}
 }
 

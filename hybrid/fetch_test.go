@@ -56,7 +56,7 @@ func TestANewOwnerDecidesBeforeTheHandOffEnds(t *testing.T) {
 
 func TestACrashInAHandOffLosesNoFetchedKey(t *testing.T) {
 	u := slowJoin(t, slow(90))
-	u.ask(u.key, 30)
+	u.spend(u.key, 30)
 	u.w.sleep(2 * tick)
 	u.w.nodes[3].kill()
 	u.w.endHandOff()

@@ -14,11 +14,7 @@ var changes = map[string]func(w *world, x *simNode){
 		x.takeEach(1)
 		w.leave(x, nil)
 	},
-	"rolling restart": func(w *world, _ *simNode) {
-		last := w.nodes[2].process
-		w.roll(0, 3)
-		w.until(20*sec, "the last restart", func() bool { return w.nodes[2].process != last })
-	},
+	"rolling restart": func(w *world, _ *simNode) { w.restartEach() },
 	"hand-off before the table": func(w *world, _ *simNode) {
 		w.nodes[3].leaseDelay = 30 * ms
 		w.join()
@@ -151,8 +147,8 @@ func TestWaitSitsOutASlowHandOff(t *testing.T) {
 			w.nodes[0].take(key, 1, func(Decision) {})
 		}
 	}
-	if w.undecided > 0 || w.slowest <= 100*ms {
-		t.Errorf("%d requests were undecided, and the slowest took %d ms", w.undecided, w.slowest/ms)
+	if w.denied > 0 || w.slowest <= 100*ms {
+		t.Errorf("%d requests were not allowed, and the slowest took %d ms", w.denied, w.slowest/ms)
 	}
 	w.verifyQuotas()
 }

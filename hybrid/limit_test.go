@@ -191,8 +191,7 @@ func TestADeploymentAddsAPlan(t *testing.T) {
 		_, a, _ := threeUsers(t, withoutPlans)
 		a.under("api", s).as("pro").passes(120)
 		a.w.spec = s
-		a.w.roll(0, 3)
-		a.w.sleep(15 * sec)
+		a.w.restartEach()
 		a.user("k").as("pro").passes(80)
 		a.user("k").has(0)
 	}

@@ -3,6 +3,7 @@ package hybrid
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"testing"
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
@@ -22,35 +23,32 @@ func (w *world) verifyEmpty() {
 	}
 }
 
-// Limits of several kinds are changed, removed and made anew, under faults and a bound on memory.
+// Limits of several kinds are changed, removed and made anew, under the simulator's faults and a bound on memory.
+// TestSimulation cannot check this: it removes no limits, and its daily quotas never refill.
 func TestAllMemoryComesBack(t *testing.T) {
 	scale.Seeds(t, 3, func(t *testing.T, seed uint64) {
 		specs := []Spec{testSpec(1, 8), testSpec(1, 5).in(Hybrid, FallbackWait),
 			testSpec(1, 9).in(Split, FallbackShare), ruledBy("20/5s,algorithm=sliding_log"),
 			ruledBy("6/5s,algorithm=sliding_window").in(Split, FallbackShare)}
-		nodes := 1 + int(seed%3)
-		w, on := newWorld(t, seed, nodes+1, specs[0], 1), true
-		w.cfg.Overflow, w.cfg.MaxMemory, w.loss = Overflow(w.rng.IntN(Overflows)), 16<<10+w.rng.Int64N(60<<10), 0.01
-		w.start(nodes).every(5*ms, func() {
-			n, i := w.nodes[w.rng.IntN(nodes+1)], w.rng.IntN(len(specs))
-			if specs[i].Name = fmt.Sprint("limit-", i); on && n.serves() {
+		s := newSimulation(t, seed)
+		defer s.finish()
+		kinds := slices.Sorted(maps.Keys(faults))
+		s.chosen, s.script = nil, []string{pick(s, kinds), "loss", pick(s, kinds)}
+		s.spec, s.cfg.Overflow, s.cfg.MaxMemory = specs[0], Overflow(s.rng.IntN(Overflows)), 16<<10+s.rng.Int64N(60<<10)
+		s.startCluster()
+		s.every(5*ms, func() {
+			n, i := pick(s, s.nodes), s.rng.IntN(len(specs))
+			if specs[i].Name = fmt.Sprint("limit-", i); s.loaded && n.serves() {
 				n.doAnything(specs[i])
 			}
 		})
-		kinds := []rune{faultJoin, faultRestart, faultPause}
-		if nodes > 1 {
-			kinds = append(kinds, faultPartition, faultOneWay, faultCrash, faultLeave)
+		for i := range 3 {
+			s.after(s.uniform(10*sec), func() { specs[i].Burst++ })
 		}
-		for range 3 {
-			w.sleep(3*sec + w.uniform(2*sec))
-			w.strike(kinds[w.rng.IntN(len(kinds))], nodes)
-			specs[w.rng.IntN(3)].Burst++
-			w.sleep(11 * sec)
-		}
-		on = false
-		w.recover()
-		w.sleep(40 * sec) // the deepest debt is repaid
-		w.verifyEmpty()
+		s.runFaults()
+		s.loaded = false
+		s.sleep(80 * sec) // the deepest debt is repaid
+		s.verifyEmpty()
 	})
 }
 
@@ -87,9 +85,9 @@ func TestAMemberJoinsAFullNode(t *testing.T) {
 		w.cfg.MaxMemory = 64 << 10
 		first := w.start(1).nodes[0]
 		first.takeEach(3)
-		maps.DeleteFunc(w.twins, func(_ string, x *twin) bool { return x.used == 0 })
-		if m := first.e.Memory(); len(w.twins) < 300 || !m.Full {
-			t.Fatalf("%d keys have found room: %+v", len(w.twins), m)
+		maps.DeleteFunc(w.used, func(_ string, tokens int64) bool { return tokens == 0 })
+		if m := first.e.Memory(); len(w.used) < 300 || !m.Full {
+			t.Fatalf("%d keys have found room: %+v", len(w.used), m)
 		}
 		w.cfg.MaxMemory /= 4
 		w.join()

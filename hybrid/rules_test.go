@@ -14,12 +14,16 @@ func TestANewOwnerWaitsForTheRecords(t *testing.T) {
 	w.revive(w.nodes[3])
 	w.until(2*sec, "the join", func() bool { return w.nodes[3].e.Info().Lease > 0 })
 	for _, key := range w.keys {
-		w.nodes[3].take(key, 90, func(Decision) {})
+		unused := w.used[key] == 0
+		w.nodes[3].take(key, 90, func(d Decision) {
+			if d.OK != unused {
+				t.Errorf("the whole burst of %s: got %+v, want OK to be %v", key, d, unused)
+			}
+		})
 	}
 	w.sleep(10 * ms)
 	w.mend()
 	w.sleep(sec)
-	w.verify(0)
 	w.verifyQuotas()
 }
 
@@ -44,7 +48,7 @@ func TestAnOwnerWithoutALeaseAdmitsNoCostAboveTheBurst(t *testing.T) {
 
 func TestAConfirmedTakeOutlivesItsOwner(t *testing.T) {
 	w := quiet(t, 3, 0, slow(90).in(Hybrid, FallbackWait))
-	w.owner("k").ask("k", 60)
+	w.owner("k").spend("k", 60)
 	w.owner("k").kill()
 	w.sleep(sec)
 	w.verifyQuotas()
@@ -62,17 +66,16 @@ func borrowed(t testing.TB, s Spec) (*world, *simNode) {
 // The owner is asked for all that a key has left, while another node holds some of it.
 func TestCreditElsewhereIsReservedAndRecalled(t *testing.T) {
 	w, n := borrowed(t, creditQuota())
-	if d := w.owner("k").ask("k", w.spec.Capacity()-w.twin("k").used); !d.OK {
+	if d := w.owner("k").ask("k", w.spec.Capacity()-w.used["k"]); !d.OK {
 		t.Errorf("the rest was refused: %+v", d)
 	}
-	n.takes("k", 100)
-	w.verify(0)
+	expect(t, "passed at the holder afterwards", []int{n.takes("k", 100)}, 0)
 }
 
 // The holder dies after it has spent its credit, and before it has said so.
 func TestTheCreditOfADeadNodeCountsAsUsed(t *testing.T) {
 	w, n := borrowed(t, creditQuota())
-	n.ask("k", n.credit("k"))
+	n.spend("k", n.credit("k"))
 	n.kill()
 	w.sleep(2 * sec)
 	w.verifyQuotas()

@@ -52,7 +52,7 @@ func usedWorld(t testing.TB, nodes int, s Spec) *world {
 	w := newWorld(t, scenarioSeed, nodes+1, s, 20).start(nodes)
 	for i, key := range w.keys {
 		n := w.nodes[i%nodes]
-		if n.ask(key, int64(3*i)); i%4 == 3 {
+		if n.spend(key, int64(3*i)); i%4 == 3 {
 			n.charge(key, 100)
 		}
 	}
@@ -60,19 +60,27 @@ func usedWorld(t testing.TB, nodes int, s Spec) *world {
 	return w
 }
 
-// charge is Limit.Charge, seen by the twin.
+// charge is Limit.Charge, counted in world.used.
 func (n *simNode) charge(key string, tokens int64) Decision {
-	x := n.w.twin(key)
-	x.Send(worldEpoch+n.w.now, tokens)
-	x.Admit(worldEpoch+n.w.now, tokens)
-	x.used += tokens
+	n.w.used[key] += tokens
 	return n.limit.Charge(n.ctx(), key, tokens)
 }
 
-// takeEach takes of all keys.
+// spend is a take that must be allowed.
+func (n *simNode) spend(key string, cost int64) {
+	if d := n.ask(key, cost); !d.OK {
+		n.w.t.Helper()
+		n.w.t.Fatalf("%s denies %d tokens of %s: %+v", n.name, cost, key, d)
+	}
+}
+
+// takeEach takes from all keys. Only a fallback or full memory may deny a take that fits.
 func (n *simNode) takeEach(cost int64) {
 	for _, key := range n.w.keys {
-		n.ask(key, cost)
+		fits := n.w.used[key]+cost <= n.w.spec.Capacity()
+		if d := n.ask(key, cost); fits && !d.OK && d.Err == nil && d.Source <= SourceOwner {
+			n.w.t.Fatalf("%s denies %d tokens of %s, which has used %d: %+v", n.name, cost, key, n.w.used[key], d)
+		}
 	}
 }
 
@@ -128,8 +136,8 @@ func (w *world) counted(key string) int64 {
 // token. The rest passes, and no more.
 func (w *world) verifyQuotas() {
 	w.t.Helper()
-	for i, key := range slices.Sorted(maps.Keys(w.twins)) {
-		n, used := w.alive()[i%len(w.alive())], w.twins[key].used
+	for i, key := range slices.Sorted(maps.Keys(w.used)) {
+		n, used := w.alive()[i%len(w.alive())], w.used[key]
 		if got := w.counted(key); got != used {
 			w.t.Fatalf("%s has used %d, and %s counts %d", key, used, w.owner(key).name, got)
 		}
@@ -137,8 +145,13 @@ func (w *world) verifyQuotas() {
 			w.t.Fatalf("%s does not get exactly the %d that it has left", key, rest)
 		}
 	}
-	if w.judge.Refused > 0 {
-		w.t.Error(&w.judge)
+}
+
+// verifyUsed checks how many tokens of a key were admitted.
+func (w *world) verifyUsed(key string, least, most int64) {
+	if got := w.used[key]; got < least || got > most {
+		w.t.Helper()
+		w.t.Fatalf("%d tokens of %s were admitted, want %d to %d", got, key, least, most)
 	}
 }
 

@@ -85,6 +85,8 @@ type simulation struct {
 
 func pick[T any](s *simulation, from []T) T { return from[s.rng.IntN(len(from))] }
 
+func lastOf[T any](list []T) T { return list[len(list)-1] }
+
 func (s *simulation) oneIn(n int) bool { return s.rng.IntN(n) == 0 }
 
 func (s *simulation) exponential(mean int64) int64 { return int64(s.rng.ExpFloat64() * float64(mean)) }

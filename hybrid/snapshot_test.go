@@ -99,8 +99,7 @@ func TestAClusterStartsFromItsFiles(t *testing.T) {
 	u := w.start(3).nodes[0].user("k")
 	u.has(40)
 	u.refund(30)
-	w.roll(0, 3)
-	w.sleep(15 * sec)
+	w.restartEach()
 	u.user("k").has(70)
 }
 

@@ -63,6 +63,14 @@ func (w *world) countSent(kind byte) *int {
 // leasedWorld is a quiet world in which all nodes have standing credit.
 func leasedWorld(t testing.TB, nodes int, s Spec) *world { return quiet(t, nodes, 0, s).lease() }
 
+// decides says that the node decides for a key now.
+func (n *simNode) decides(key string) bool {
+	_, partition := n.e.place(n.w.spec.Name, key)
+	p, ok := n.e.owner.Store.Lock(partition, n.e.Now())
+	defer p.Unlock()
+	return ok || n.e.owner.Store.DecidesEarly(p, n.e.Now(), n.w.spec.Name, key, false)
+}
+
 // retire lets a node leave, and returns as soon as another node decides for the key.
 func (w *world) retire(n *simNode, key string) (heir user) {
 	w.leave(n, nil)
@@ -435,17 +443,16 @@ func TestWhichLimitsHaveStandingCredit(t *testing.T) {
 func TestAStallingNodeLeavesTheOthersLocal(t *testing.T) {
 	w := newWorld(t, scenarioSeed, 10, Spec{Name: "api", Rate: bucket.Per(100, time.Minute), Burst: 100}, 2000)
 	w.cfg.Ring.Partitions = 31
-	w.start(10).lease().load(1000, 10, func() bool { return true })
+	w.start(10).lease().load(1000)
 	slow := w.owner("k")
 	w.waited, w.offered = 0, 0
 	for range 4 {
 		w.sleep(2*sec - 200*ms)
 		w.pause(200*ms, slow)
 	}
-	if w.waited > 0 {
-		t.Errorf("%d of %d decisions have waited", w.waited, w.offered)
+	if w.waited > 0 || w.denied > 0 {
+		t.Errorf("of %d requests, %d have waited and %d were denied", w.offered, w.waited, w.denied)
 	}
-	w.verify(0)
 }
 
 func TestATakeOnStandingCreditAllocatesNothing(t *testing.T) {

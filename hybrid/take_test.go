@@ -103,14 +103,25 @@ func TestARefusalLetsCheaperRequestsPass(t *testing.T) {
 func TestRetryAfterIsHonest(t *testing.T) {
 	for _, rate := range []int64{1, 7, 50} {
 		everywhere(t, testSpec(rate, 9), func(t *testing.T, u user) {
+			var model account
+			rule := u.w.rule(u.w.spec)
+			take := func(cost int64) Decision {
+				d := u.ask(u.key, cost)
+				if d.OK {
+					model.add(rule, u.w.now, cost)
+				}
+				return d
+			}
 			for cost := int64(1); cost <= 9; cost += 2 {
-				u.takes(u.key, 50)
+				for i := 0; take(1).OK; i++ {
+					u.check(i < 50, "the key is never exhausted")
+				}
 				u.w.sleep(2 * tick) // so that the key does not count as flooded
-				if d := u.ask(u.key, cost); !d.OK {
-					exact := (float64(cost) - u.w.twin(u.key).Room(worldEpoch+u.w.now)) / float64(rate)
-					u.check(math.Abs(d.RetryAfter.Seconds()-exact) < 0.003, "want a wait of %.3f s: %+v", exact, d)
+				if d := take(cost); !d.OK {
+					exact := rule.Wait(model.State, worldEpoch+u.w.now, cost)
+					u.check((d.RetryAfter-exact).Abs() < 3*time.Millisecond, "want a wait of %v: %+v", exact, d)
 					u.w.sleep(int64(d.RetryAfter))
-					u.check(u.ask(u.key, cost).OK, "%d are refused after the wait of %+v", cost, d)
+					u.check(take(cost).OK, "%d are refused after the wait of %+v", cost, d)
 				}
 			}
 		})
@@ -153,11 +164,7 @@ func TestSmallBurstsUseTheirRate(t *testing.T) {
 	}{{10, 1, 0.95}, {50, 1, 0.9}, {50, 2, 0.95}, {50, 5, 0.98}, {200, 5, 0.97}} {
 		s := testSpec(c.rate, c.burst)
 		for _, s.Mode = range []Mode{Hybrid, Strict} {
-			w := quiet(t, 5, 0, s)
-			w.load(3*float64(c.rate), 5, func() bool { return true })
-			if w.sleep(10 * sec); w.judge.Utilization() < c.least || w.excess() > 1e-6 {
-				t.Errorf("%v, %+v: %.3f was used, %.2f too much", s.Mode, c, w.judge.Utilization(), w.excess())
-			}
+			quiet(t, 5, 0, s).saturate(3*float64(c.rate), 10*sec, (*world).anyNode, c.least)
 		}
 	}
 }
@@ -172,7 +179,7 @@ func TestOvershootIsOnceInAWindow(t *testing.T) {
 		}
 		w.sleep(40 * sec)
 	}
-	w.verify(30)
+	w.verifyUsed("k", 100, 130)
 }
 
 func TestACanceledTakeCostsNothing(t *testing.T) {

@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"errors"
 	"testing"
 	"time"
 )
@@ -65,7 +66,7 @@ func TestAnOldStateFileIsNotChargedAgain(t *testing.T) {
 		w.sleep(sec)
 		o.paused = true
 		w.sleep(2 * sec)
-		backup.ask("k", 5)
+		backup.spend("k", 5)
 		restart := backup.save()
 		backup.limit.Refund(backup.ctx(), "k", 9)
 		o.paused = false
@@ -82,7 +83,7 @@ func TestTwoFormerOwnersComeBack(t *testing.T) {
 	w := quiet(t, 5, 0, slow(100))
 	first, second, _ := w.roles("k")
 	for _, n := range []*simNode{first, second} {
-		n.ask("k", 10)
+		n.spend("k", 10)
 		w.sleep(sec)
 		w.isolate(n)
 		w.sleep(2 * sec)
@@ -111,13 +112,14 @@ func TestALimitDefinedLateAfterARestartIsNotNew(t *testing.T) {
 func TestLostKeysAreUndecided(t *testing.T) {
 	w := quiet(t, 5, 0, creditQuota().in(Hybrid, FallbackWait))
 	o, backup, n := w.roles("k")
-	n.ask("k", w.spec.Capacity()-50)
+	n.spend("k", w.spec.Capacity()-50)
 	n.borrow("k")
 	o.kill()
 	backup.kill()
 	n.paced("k", 100, 50*ms)
-	if w.verify(0); w.undecided == 0 {
-		t.Error("no request was undecided")
+	w.verifyUsed("k", 0, w.spec.Capacity())
+	if d := n.ask("k", 1); !errors.Is(d.Err, ErrUndecided) {
+		t.Errorf("got %+v, want ErrUndecided", d)
 	}
 	w.sleep(int64(w.cfg.Grace))
 	if s := n.e.Stats(); s.Busy+s.Owing+s.InFlight > 0 || !n.ask("k", 1).OK {
@@ -130,11 +132,11 @@ func TestPauseOfAHolder(t *testing.T) {
 	w, n := borrowed(t, creditQuota())
 	n.paused = true
 	w.sleep(2 * sec)
-	if got, want := w.counted("k"), w.twin("k").used+n.credit("k"); got != want {
+	if got, want := w.counted("k"), w.used["k"]+n.credit("k"); got != want {
 		t.Errorf("the owner counts %d, want %d with the credit", got, want)
 	}
 	n.paused = false
-	n.ask("k", 1)
+	n.spend("k", 1)
 	w.sleep(3 * sec)
 	w.verifyQuotas()
 }
@@ -148,11 +150,7 @@ func TestAPausedNodeDoesNotWaitForADeadOne(t *testing.T) {
 		w.sleep(7 * sec)
 		w.pause(900*ms, w.nodes[1])
 		w.sleep(4 * sec)
-		w.load(100, 2, func() bool { return true })
-		w.sleep(10 * sec)
-		if w.verify(0); w.judge.Utilization() < 0.95 {
-			t.Errorf("%v: %v", f, &w.judge)
-		}
+		w.saturate(100, 10*sec, (*world).anyNode, 0.95)
 	}
 }
 
@@ -162,9 +160,10 @@ func TestLateAnswersOfAFormerOwnerBringNoCredit(t *testing.T) {
 	for _, seed := range []uint64{8, 121, scenarioSeed} { // the first two have such answers
 		w := newWorld(t, seed, 5, testSpec(40, 80).in(Hybrid, FallbackWait), 4).start(5)
 		for _, key := range w.keys {
+			withinLimit := func(Decision) { w.verifyUsed(key, 0, 80+(40*w.now+sec/2)/sec) }
 			for _, n := range w.nodes {
 				for i := range int64(300) {
-					w.after(i*3*ms+w.uniform(3*ms), func() { n.take(key, 1, func(Decision) {}) })
+					w.after(i*3*ms+w.uniform(3*ms), func() { n.take(key, 1, withinLimit) })
 				}
 			}
 		}
@@ -177,9 +176,6 @@ func TestLateAnswersOfAFormerOwnerBringNoCredit(t *testing.T) {
 		w.sleep(300*ms + w.uniform(400*ms))
 		w.mend()
 		w.sleep(4 * sec)
-		if x := w.excess(); x > 0.5 {
-			t.Errorf("seed %d: an excess of %.1f tokens", seed, x)
-		}
 		for _, key := range w.keys {
 			expect(t, "passed after a rest", []int{w.nodes[0].takes(key, 80)}, 80)
 		}
@@ -194,10 +190,11 @@ func TestOneCrashCostsOneBurst(t *testing.T) {
 		w := newWorld(t, 8+i, nodes, s, 1).start(nodes).lease()
 		w.sleep(tick + w.uniform(tick))
 		o := w.owner(w.keys[0])
-		o.takes(w.keys[0], 100)
+		expect(t, "passed at the owner", []int{o.takes(w.keys[0], 100)}, 100)
 		o.kill()
-		w.load(2000, nodes, func() bool { return true })
+		w.load(2000)
 		w.sleep(sec)
-		w.verify(101) // the acting owner assumes that a take which got no answer may have been counted
+		// The acting owner assumes that a take which got no answer may have been counted.
+		w.verifyUsed(w.keys[0], 100, 201)
 	}
 }

@@ -145,14 +145,29 @@ func TestANodeWithoutAHandlerKeepsValues(t *testing.T) {
 // Six counters get 100 increments a second each, far below their bound.
 func TestCountersOutliveAFault(t *testing.T) {
 	for i, row := range []struct {
-		fault  rune
-		lost   int64 // increments of one counter
-		errors int   // of all counters
+		name   string
+		lost   int64                      // increments of one counter
+		errors int                        // of all counters
+		fault  func(w *world, x *simNode) // x owns the first counter
 	}{
-		{faultRolling, 0, 0}, {faultJoin, 0, 0}, {faultLeave, 0, 0}, {faultRumour, 0, 0},
-		{faultCrash, 12, 0}, {faultRestart, 12, 0}, {faultHost, 12, 200}, {faultPause, 12, 200},
+		{"rolling restart", 0, 0, func(w *world, _ *simNode) { w.restartEach() }},
+		{"join", 0, 0, func(w *world, _ *simNode) { w.revive(w.nodes[3]) }},
+		{"leave", 0, 0, func(w *world, x *simNode) { w.leave(x, nil) }},
+		{"rumour", 0, 0, func(w *world, x *simNode) {
+			w.gossip(x.id, tick, func(n *simNode) {
+				if n != x {
+					delete(n.view, x.id)
+				}
+			})
+			w.sleep(2 * sec)
+			w.meet(x.id)
+		}},
+		{"crash", 12, 0, changes["crash"]},
+		{"restart", 12, 0, changes["restart"]},
+		{"host crash", 12, 200, func(_ *world, x *simNode) { x.alive, x.hostDown = false, true }},
+		{"stall", 12, 200, func(w *world, x *simNode) { w.pause(200*ms+w.uniform(9*sec), x) }},
 	} {
-		t.Run(string(row.fault), func(t *testing.T) {
+		t.Run(row.name, func(t *testing.T) {
 			scale.Seeds(t, 1, func(t *testing.T, seed uint64) {
 				w := newWorld(t, seed, 4, slow(1), 1)
 				w.onBoot = serveCounters
@@ -177,7 +192,8 @@ func TestCountersOutliveAFault(t *testing.T) {
 					}
 				})
 				w.sleep(3*sec + w.uniform(sec))
-				w.strike(row.fault, 3)
+				home, _, _ := w.around("0")
+				row.fault(w, home)
 				w.run(20 * sec)
 				for i := range sent {
 					least, most := added[i]-row.lost, sent[i]
@@ -206,9 +222,9 @@ func TestAFormerOwnerBringsNoOldValueBack(t *testing.T) {
 	home.answers(ErrUndecided, "get {k}raised")
 	a.answers(true, "del {k}deleted")
 	a.answers(6, "add {k}raised 100", 1000*sec)
+	w.sleep(int64(w.cfg.Grace))
+	w.heal()
 	w.sleep(10 * sec)
-	w.recover()
-	w.sleep(3 * sec)
 	home.answers("", "get {k}deleted")
 	home.answers(6, "get {k}raised")
 }

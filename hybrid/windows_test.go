@@ -26,7 +26,6 @@ func TestWindowsFollowTheClockOfTheOwner(t *testing.T) {
 		early := asker.paced("k", 20, 50*ms)
 		w.sleep(roundTrip)
 		expect(t, "passed before and after the end", []int{early, asker.takes("k", 20)}, 0, 10)
-		w.verify(0)
 	}
 }
 
@@ -52,9 +51,9 @@ func TestFaultOverTheEndOfAWindow(t *testing.T) {
 // Each node offers 200 a second. None may take the next window for itself because it was refused for long.
 func TestTheNextWindowIsThereForAllNodes(t *testing.T) {
 	w := quiet(t, 3, 0, ruledBy("1000/10s,algorithm=fixed_window"))
-	w.load(600, 3, func() bool { return true })
+	w.load(600)
 	w.run(10*sec - ms)
-	expect(t, "passed in the first window", []int{int(w.twin(w.keys[0]).used)}, 1000)
+	expect(t, "passed in the first window", []int{int(w.used[w.keys[0]])}, 1000)
 	allowed := func(n *simNode) uint64 {
 		by := n.e.Stats().Limits[0].Allowed
 		return by[SourceLocal] + by[SourceOwner]
@@ -68,5 +67,5 @@ func TestTheNextWindowIsThereForAllNodes(t *testing.T) {
 		})
 	}
 	w.sleep(3 * sec)
-	w.verify(0)
+	expect(t, "passed in both windows", []int{int(w.used[w.keys[0]])}, 2000)
 }

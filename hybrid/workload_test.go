@@ -11,22 +11,45 @@ import (
 // The simulator checks bounds. These tests check efficiency: how much of a limit is used, and how many decisions are
 // local.
 
+func (w *world) anyNode() *simNode {
+	nodes := w.alive()
+	return nodes[w.rng.IntN(len(nodes))]
+}
+
+// saturate overloads an unused key for a time, with each request at the node that next returns. Of the tokens that the
+// reference model admits for the same requests, the cluster must admit at least the given part.
+func (w *world) saturate(perSecond float64, d int64, next func(*world) *simNode, least float64) {
+	var model account
+	rule, ideal := w.rule(w.spec), 0.0
+	for end := w.now + d; w.now < end; w.sleep(int64(w.rng.ExpFloat64() * float64(sec) / perSecond)) {
+		if rule.Remaining(model.State, worldEpoch+w.now) > 0 {
+			model.add(rule, w.now, 1)
+			ideal++
+		}
+		next(w).take("k", 1, func(Decision) {})
+	}
+	const most = 1.03 // the owner sees the requests at slightly other times than the model
+	if got := float64(w.used["k"]) / ideal; got < least || got > most {
+		w.t.Helper()
+		w.t.Errorf("%v, %v: %.3f of the limit was used, want %v to %v", rule, w.spec.Mode, got, least, most)
+	}
+}
+
 func TestASaturatedLimitIsUsedUp(t *testing.T) {
 	const nodes = 10
-	anyNode := func(w *world) int { return w.rng.IntN(nodes) }
 	for name, c := range map[string]struct {
 		burst int64
 		loss  float64
-		node  func(*world) int // that gets the next request
+		node  func(*world) *simNode // that gets the next request
 	}{
-		"even":   {1000, 0, anyNode},
-		"lossy":  {100, 0.2, anyNode},
-		"moving": {200, 0, func(w *world) int { return int(w.now/sec) % nodes }},
-		"skewed": {200, 0, func(w *world) int {
+		"even":   {1000, 0, (*world).anyNode},
+		"lossy":  {100, 0.2, (*world).anyNode},
+		"moving": {200, 0, func(w *world) *simNode { return w.nodes[w.now/sec%nodes] }},
+		"skewed": {200, 0, func(w *world) *simNode {
 			if w.rng.IntN(10) > 0 {
-				return 0
+				return w.nodes[0]
 			}
-			return 1 + w.rng.IntN(nodes-1)
+			return w.nodes[1+w.rng.IntN(nodes-1)]
 		}},
 	} {
 		for _, overshoot := range scale.Rows(1, 0, 0.1) {
@@ -35,15 +58,7 @@ func TestASaturatedLimitIsUsedUp(t *testing.T) {
 				s.Overshoot = overshoot
 				w := quiet(t, nodes, 0, s)
 				w.loss = c.loss
-				for end := scale.Pick(4*sec, 20*sec); w.now < end; w.sleep(w.uniform(2 * sec / 3000)) {
-					w.nodes[c.node(w)].take("k", 1, func(Decision) {})
-				}
-				if got := w.judge.Utilization(); got < 0.99 {
-					t.Errorf("%.4f of the limit was used, want at least 0.99", got)
-				}
-				if c.loss == 0 { // otherwise the fallback adds shares
-					w.verify(overshoot * float64(c.burst))
-				}
+				w.saturate(3000, scale.Pick(4*sec, 20*sec), c.node, 0.99)
 			})
 		}
 	}
@@ -59,12 +74,12 @@ func TestTrafficWithinTheLimitIsDecidedLocally(t *testing.T) {
 		{testSpec(10, 50), 5, 0.75, scale.Pick(40*sec, 200*sec)}, // each node sees the key only every other second
 	} {
 		w := quiet(t, 10, 0, c.spec)
-		w.load(c.perSecond, 10, func() bool { return true })
+		w.load(c.perSecond)
 		w.run(c.lasts)
 		if got := float64(w.sources[SourceLocal]) / float64(w.offered); got < c.local {
 			t.Errorf("%v: %.4f of the decisions were local, want %v", w.rule(c.spec), got, c.local)
 		}
-		w.verify(0)
+		expect(t, "denied", []int{w.denied}, 0)
 	}
 }
 
@@ -82,12 +97,7 @@ func TestRulesAreUsedUp(t *testing.T) {
 			"60/s+400/10s,algorithm=fixed_window",
 		} {
 			w := quiet(t, 3, 0, ruledBy(rule).in(mode, FallbackShare))
-			w.load(4*w.rule(w.spec).PerSecond(), 3, func() bool { return true })
-			w.run(20 * sec)
-			if got := w.judge.Utilization(); got < cmp.Or(least[w.spec.Algorithm], 0.98) {
-				t.Errorf("%s, %v: %.3f of the limit was used", rule, mode, got)
-			}
-			w.verify(0)
+			w.saturate(4*w.rule(w.spec).PerSecond(), 20*sec, (*world).anyNode, cmp.Or(least[w.spec.Algorithm], 0.98))
 		}
 	}
 }

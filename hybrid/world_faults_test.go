@@ -2,19 +2,7 @@ package hybrid
 
 import "cmp"
 
-// The kinds of faults for world.strike.
-const (
-	faultPartition = 'p' // the members fall into two groups that do not hear each other
-	faultOneWay    = 'a' // some links are cut in one direction; gossip finds a way round, views stay
-	faultPause     = 's' // a process is stopped, perhaps for so long that it is declared dead
-	faultCrash     = 'c'
-	faultHost      = 'h' // a host dies: nobody gets proof
-	faultRestart   = 'r' // under its old name, at once or a little later
-	faultLeave     = 'l' // in good order
-	faultJoin      = 'j'
-	faultRumour    = 'w' // the others declare a member dead that lives and is reached
-	faultRolling   = 'R' // every member in turn leaves and comes back
-)
+// The steps from which scenarios build their faults. Random faults are in sim_faults_test.go.
 
 // gossip changes the view of each node that can hear the news, at a separate moment within d.
 func (w *world) gossip(about int, d int64, change func(*simNode)) {
@@ -60,82 +48,6 @@ func (w *world) meet(id int) {
 			}
 		}
 	})
-}
-
-// victim is the owner half of the time, else anybody of the first n nodes.
-func (w *world) victim(n int) *simNode {
-	if w.rng.IntN(2) == 0 {
-		if o := w.owner(w.keys[0]); o.id < n {
-			return o
-		}
-	}
-	return w.nodes[w.rng.IntN(n)]
-}
-
-// strike lets one fault happen now, among the first n nodes; node n is a spare that may join.
-func (w *world) strike(kind rune, n int) {
-	x := w.victim(n)
-	switch kind {
-	case faultPartition:
-		w.split(n)
-	case faultOneWay:
-		for i := range n {
-			for j := range n {
-				if i != j && w.rng.Float64() < 0.3 {
-					w.cut[[2]int{i, j}] = true
-				}
-			}
-		}
-		w.after(8*sec, w.heal)
-	case faultPause:
-		if !x.alive {
-			return
-		}
-		x.paused = true
-		w.detect()
-		w.after(200*ms+w.uniform(9*sec), func() {
-			x.paused = false
-			w.after(100*ms, func() { w.meet(x.id) })
-		})
-	case faultCrash, faultHost:
-		x.kill()
-		x.hostDown = kind == faultHost
-		w.detect()
-	case faultRestart:
-		x.kill()
-		w.after(sec/2+w.uniform(2*sec), func() { w.revive(x) })
-	case faultLeave:
-		w.leave(x, nil)
-	case faultJoin:
-		if s := w.nodes[n]; !s.alive {
-			w.revive(s)
-		}
-	case faultRumour:
-		w.gossip(x.id, 100*ms, func(o *simNode) {
-			if o != x && o.view[x.id] != 0 {
-				delete(o.view, x.id)
-			}
-		})
-		w.after(2*sec, func() { w.meet(x.id) })
-	case faultRolling:
-		w.roll(0, n)
-	}
-}
-
-func (w *world) split(n int) {
-	in := map[int]bool{}
-	for _, i := range w.rng.Perm(n)[:1+w.rng.IntN(n-1)] {
-		in[i] = true
-	}
-	for i := range w.nodes {
-		for j := range w.nodes {
-			if in[i] != in[j] {
-				w.cut[[2]int{i, j}] = true
-			}
-		}
-	}
-	w.detect()
-	w.after(8*sec, w.heal)
 }
 
 // heal ends all cuts.
@@ -211,25 +123,13 @@ func (w *world) leave(x *simNode, then func()) {
 	wait(400)
 }
 
-// roll restarts one member after the other, each when the one before has settled.
-func (w *world) roll(i, n int) {
-	if i == n {
-		return
+// restartEach is a rolling restart of the running nodes.
+func (w *world) restartEach() {
+	for _, n := range w.alive() {
+		w.leave(n, nil)
+		w.until(5*sec, "the leave of "+n.name, func() bool { return !n.alive })
+		w.sleep(300 * ms)
+		w.revive(n)
+		w.sleep(3 * sec)
 	}
-	w.leave(w.nodes[i], func() {
-		w.after(300*ms, func() {
-			w.revive(w.nodes[i])
-			w.after(3*sec, func() { w.roll(i+1, n) })
-		})
-	})
-}
-
-// recover ends all faults. It lasts until the living nodes are one cluster, even if that takes grace.
-func (w *world) recover() {
-	w.loss = 0
-	w.sleep(10 * sec)
-	w.revive(w.nodes[0])
-	w.heal()
-	w.detect()
-	w.sleep(int64(w.cfg.Grace) + 10*sec)
 }

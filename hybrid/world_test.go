@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/testkit/judge"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -26,7 +25,7 @@ const (
 )
 
 // A world runs engines in virtual time, on one goroutine. Everything in it follows from its seed.
-// The simulator (sim_test.go) builds on it, and so do the scenario tests, which twin_test.go checks.
+// The simulator (sim_test.go) builds on it, and so do the scenario tests.
 type world struct {
 	t       testing.TB
 	rng     *rand.Rand
@@ -53,11 +52,13 @@ type world struct {
 	word   int64         // the longest time in which nodes hear of a join or leave; 0: as slowly as by gossip
 	onBoot func(*Engine) // may be nil
 
-	judge                                judge.Judge
-	twins                                map[string]*twin
-	offered, waited, undecided, messages int
-	slowest                              int64
-	sources                              [Sources]int
+	waited, messages int
+
+	// What simNode.take has seen.
+	used            map[string]int64 // the tokens admitted, for each key that had a request
+	offered, denied int
+	slowest         int64
+	sources         [Sources]int
 }
 
 // newWorld makes a world with so many nodes, none of which runs yet. Each will define spec.
@@ -66,9 +67,8 @@ func newWorld(t testing.TB, seed uint64, nodes int, spec Spec, keys int) *world 
 		t.Skip("a world is one goroutine: there is nothing to race, and the detector makes it slow")
 	}
 	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 7)), cut: map[[2]int]bool{}, spec: spec,
-		twins: map[string]*twin{}, cfg: Config{Ring: ring.Config{Partitions: 5}, Grace: 20 * time.Second}}
-	w.judge.Lag = time.Duration(3 * tick) // a report comes with the next tick, and again if the owner has changed
-	if spec.Algorithm == "" {             // only windows need the time of day
+		used: map[string]int64{}, cfg: Config{Ring: ring.Config{Partitions: 5}, Grace: 20 * time.Second}}
+	if spec.Algorithm == "" { // only windows need the time of day
 		w.skew = 1000 * sec
 	}
 	for i := range keys {
@@ -244,18 +244,23 @@ func (w *world) define(s Spec) {
 	for _, n := range w.alive() {
 		n.define(s)
 	}
-	for _, x := range w.twins {
-		x.Change(worldEpoch+w.now, w.rule(s), false)
-	}
 }
 
-// load sends takes of random keys to random nodes, while on says so. perSecond is the rate of so many nodes together.
-func (w *world) load(perSecond float64, nodes int, on func() bool) {
-	w.after(int64(w.rng.ExpFloat64()*float64(sec)*float64(nodes)/float64(len(w.nodes))/perSecond), func() {
-		if n := w.nodes[w.rng.IntN(len(w.nodes))]; on() && n.serves() {
+func (w *world) rule(s Spec) *bucket.Rule {
+	compiled, err := s.compile()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return compiled.rule
+}
+
+// load sends takes of random keys to random nodes from now on. perSecond is the rate of all nodes together.
+func (w *world) load(perSecond float64) {
+	w.after(int64(w.rng.ExpFloat64()*float64(sec)/perSecond), func() {
+		if n := w.nodes[w.rng.IntN(len(w.nodes))]; n.serves() {
 			n.take(w.keys[w.rng.IntN(len(w.keys))], 1, func(Decision) {})
 		}
-		w.load(perSecond, nodes, on)
+		w.load(perSecond)
 	})
 }
 
@@ -412,6 +417,23 @@ func (n *simNode) begin(l *Limit, key string, cost int64, then func(Decision)) {
 	n.settle()
 }
 
+// take begins a take of the world's limit. The world counts the decision before then sees it.
+func (n *simNode) take(key string, cost int64, then func(Decision)) {
+	w, sent := n.w, n.w.now
+	w.offered++
+	w.used[key] += 0 // verifyQuotas also checks a key that is never allowed
+	n.begin(n.limit, key, cost, func(d Decision) {
+		w.sources[d.Source]++
+		w.slowest = max(w.slowest, w.now-sent)
+		if d.OK {
+			w.used[key] += cost
+		} else {
+			w.denied++
+		}
+		then(d)
+	})
+}
+
 // ask takes, and runs the world until the decision is there.
 func (n *simNode) ask(key string, cost int64) Decision {
 	var got *Decision
@@ -428,7 +450,7 @@ func (n *simNode) takes(key string, most int) (ok int) {
 	return ok
 }
 
-// ctx is for the methods of an engine that wait, such as Limit.Refund. The twins do not see such calls.
+// ctx is for the methods of an engine that wait, such as Limit.Refund. world.used leaves such calls out.
 func (n *simNode) ctx() context.Context { return worldContext{context.Background(), n} }
 
 type worldContext struct {

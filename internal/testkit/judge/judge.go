@@ -2,7 +2,7 @@
 //
 // A [Judge] plays each key against one exact bucket, and charges that bucket with what the cluster admitted. A key is
 // innocent while the bucket had room for each of its requests. No request of an innocent key may be refused.
-// The seeded tests, the bubble tests and the chaos program share this judge.
+// It serves the tests and programs that run whole nodes. The simulator in package hybrid has its own checker.
 //
 // Times are nanoseconds since the Unix epoch. Call the methods in the order of their times.
 // Nothing here is safe for concurrent use.
