@@ -162,11 +162,14 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 	if undone && !adopts {
 		return newer
 	}
-	if related && len(ahead) == 0 { // the older record is a copy of an earlier state
-		return newer
-	}
 	newerAhead, _, _ := k.aheadOf(other)
-	if related && len(newerAhead) == 0 { // the older record only looks older, because ages are not exact
+	switch {
+	case !related:
+	case len(ahead) == 0 && len(newerAhead) == 0: // two copies of one state; an acting owner may have escrow in mine
+		return mine
+	case len(ahead) == 0: // the older record is a copy of an earlier state
+		return newer
+	case len(newerAhead) == 0: // the older record only looks older, because ages are not exact
 		return older
 	}
 	k.join(other, undone, adopts)

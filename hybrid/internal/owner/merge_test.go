@@ -139,6 +139,18 @@ func TestMergeCountsEachTokenOnce(t *testing.T) {
 	}
 }
 
+// A former backup hands its copy to the acting owner, which has just become the owner. Ages are not exact.
+func TestMergeOfACopyKeepsTheEscrowOfAnActingOwner(t *testing.T) {
+	l := newLife(t, hundreds[0])
+	ten := l.after(nil, Request{N: 10})
+	acting, pool := l.owner(ten), l.policy.Rule.Charge(bucket.State{}, l.now, 90)
+	acting.EscrowActing(l.now, &Request{Policy: &l.policy, Key: "k"}, pool, l.now+1000*ms)
+	ten.Updated += ms
+	if d, _ := l.decide(l.owner(l.recordOf(acting), ten), Request{Op: Peek}); d.Free != 10 {
+		t.Errorf("%d tokens are free, want 10", d.Free)
+	}
+}
+
 // A line of owners has dropped the entry of the first one. That owner has gone on meanwhile, and counted the most.
 func TestMergeKeepsTheUseOfADroppedOwnerThatWentOn(t *testing.T) {
 	l := newLife(t, hundreds[0])
