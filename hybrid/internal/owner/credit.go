@@ -89,9 +89,13 @@ func (k *key) report(r *Request) *grant {
 	i := slices.IndexFunc(k.grants, func(g grant) bool { return g.holder == r.From && g.id == c.ID })
 	if i < 0 { // the credit is new, or a crash has lost the grant
 		i = len(k.grants)
-		k.grants = append(k.grants, grant{holder: r.From, id: c.ID, used: c.Counted})
+		k.grants = append(k.grants, grant{holder: r.From, id: c.ID})
 	}
 	g := &k.grants[i]
+	// What a lost owner has counted may be long past. It counts again only as far as this record has escrowed it.
+	forgiven := max(0, c.Counted-g.used-g.rest())
+	g.granted += forgiven
+	g.used += forgiven
 	used := max(0, c.Used-g.used) // the counters are totals, so a report may come twice or late
 	g.recounted += max(0, c.Counted-g.used)
 	k.changed = k.changed || g.rest() > 0

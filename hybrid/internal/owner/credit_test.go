@@ -35,6 +35,8 @@ func TestWhatBecomesOfCredit(t *testing.T) {
 		"the holder comes back": {{760 * ms, report(3, 7), OK, 3, 97, 0}, {0, report(3, 7), OK, 3, 97, 0}},
 		"a report names a grant that was lost": {
 			{0, Request{Op: Report, From: 3, Credit: Credit{ID: 1, Granted: 9, Used: 5, Counted: 3}}, OK, 2, 84, 0}},
+		"a lost owner has granted and counted more": {
+			{0, Request{Op: Report, From: 2, Credit: Credit{ID: 1, Granted: 40, Used: 32, Counted: 30}}, OK, 12, 80, 0}},
 	} {
 		l := newLife(t, tenASecond)
 		o := l.owner()
