@@ -35,6 +35,7 @@ type incident struct {
 	from, until int64
 	cutUntil    int64            // of a partition
 	crashed     int              // nodes
+	mayFound    bool             // a process without a cluster has reached most hosts
 	failed      int              // nodes that may take escrow along
 	isolated    []*simNode       // in the row oneFailure; in the later rows, all are
 	nodes       int              // K: the fewest members that any node has seen
@@ -124,9 +125,12 @@ func (s *simulation) check() (first *violation) {
 
 // noteLateAnswers adds incidents for operations that have timed out without a fault: "A node that gets no answer in
 // time, for any reason, is isolated for that request." A flood can do that to hurried ones that wait for the backup.
-// Otherwise it takes a slow recall, which must be rare. So a second such case is a violation.
+// Otherwise it takes a slow recall, which must be rare. A second such case is a violation, or a fourth with distance.
 func (s *simulation) noteLateAnswers() {
 	spare := 1
+	if s.has("distance") {
+		spare = 3
+	}
 	for _, k := range s.keys {
 		for _, op := range k.history {
 			if !op.unanswered || s.mayEndSo(k, op) {
@@ -261,7 +265,7 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 		shares = s.shares(k, rule, f, admitted)
 	}
 	exact := k.confirmed() && k.style != "retries" && f.row < bothLost // "0 when one node or zone fails"
-	if f.row == planned || exact {
+	if f.row == planned && shares == 0 || exact { // with an isolated request, "the owner counts as stalled"
 		return shares
 	}
 	for _, op := range k.history { // the bounds are for admitted tokens, but charges can take a key beyond its burst
@@ -386,6 +390,8 @@ func (s *simulation) worstCase(k *simKey) (entries []entry) {
 			if op.result.OK && !mayBeLost && k.limit.refundsAreExact() {
 				entries = append(entries, change(e.from, e.until, -e.tokens))
 			}
+		case op.kind == opCharge && lost: // it "may count up to 30 s late"
+			entries = append(entries, e, change(e.from, e.until+requestTimeout, e.tokens))
 		case op.result.OK && lost && !s.countsOnce(op):
 			entries = append(entries, e, e)
 		case op.result.OK || op.kind == opCharge:

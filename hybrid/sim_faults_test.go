@@ -165,6 +165,9 @@ func (s *simulation) watch() {
 	for _, n := range s.alive() {
 		routes := n.e.members.Routes()
 		if routes.Since == 0 {
+			if f := s.during(bothLost, s.now, s.now); f != nil && n.reachesMost() {
+				f.mayFound = true
+			}
 			continue
 		}
 		view := strings.Join(routes.Sharers, " ")

@@ -389,16 +389,22 @@ func (c *client) take(k *simKey, cost int64) (op *operation, chain []Receipt) {
 			takes = append(takes, n.takeOf(k.with, cost))
 		}
 		x := n.e.BeginAll(ctx, takes)
-		d := merged(x.Finish(ctx))
-		op.sources = map[*simKey]Source{}
-		for i, key := range op.keys {
-			op.sources[key] = x.parts[i].result.Source
-			d.Source = max(d.Source, op.sources[key])
-		}
+		d := op.finish(ctx, x)
 		chain = x.Receipts(0)
 		return d
 	})
 	return op, chain
+}
+
+// finish waits for the take-all of an operation, and notes how each key was decided.
+func (op *operation) finish(ctx context.Context, x *All) Decision {
+	d := merged(x.Finish(ctx))
+	op.sources = map[*simKey]Source{}
+	for i, key := range op.keys {
+		op.sources[key] = x.parts[i].result.Source
+		d.Source = max(d.Source, op.sources[key])
+	}
+	return d
 }
 
 func (n *simNode) takeOf(k *simKey, cost int64) Take {
@@ -461,15 +467,17 @@ func (c *client) peek(k *simKey) {
 // takeOnce takes under an idempotency key, and sometimes acts as if the answer was lost.
 func (c *client) takeOnce(k *simKey, cost int64) {
 	op, id := c.begin(opTake, "idempotent take", cost, k), fmt.Sprint(c.seq)
-	attempt := func(ctx context.Context, n *simNode) Decision {
-		takes := []Take{n.takeOf(k, cost)}
-		takes[0].Once = NewOnce("", "take", id, takes)
-		return merged(n.e.TakeAll(ctx, takes))
+	send := func(op *operation) {
+		c.retry(op, true, func(ctx context.Context, n *simNode) Decision {
+			takes := []Take{n.takeOf(k, cost)}
+			takes[0].Once = NewOnce("", "take", id, takes)
+			return op.finish(ctx, n.e.BeginAll(ctx, takes))
+		})
 	}
-	if c.retry(op, true, attempt); op.result.OK && op.result.Source <= SourceOwner && c.oneIn(2) {
+	if send(op); op.result.OK && op.result.Source <= SourceOwner && c.oneIn(2) {
 		c.sleep(c.exponential(sec))
 		again := c.begin(opCharge, "retry", 0, k)
-		c.retry(again, true, attempt)
+		send(again)
 		mayBeForgotten := c.has("full memory") || c.during(bothLost, op.sent, c.now) != nil
 		if d := again.result; !d.OK && d.Err == nil && !mayBeForgotten {
 			c.fail(&violation{again, k, "the retry of an allowed take is denied"})

@@ -264,13 +264,13 @@ func (s *simulation) probeKeys() {
 	s.until(recovery, "the last takes", func() bool { return len(s.clients) == 0 })
 }
 
-// mayBeSplit says that two clusters may exist: an incident has outlasted grace, or half of the nodes have crashed and
-// forgotten their cluster.
+// mayBeSplit says that two clusters may exist: an incident has outlasted grace, half of the nodes have crashed and
+// forgotten their cluster, or a new process "reaches most hosts but no member".
 func (s *simulation) mayBeSplit() bool {
 	grace, crashed := int64(s.cfg.Grace), 0
 	for _, f := range s.incidents {
 		if f.row > oneFailure && f.overlaps(s.now-grace, s.now) {
-			if crashed += f.crashed; 2*crashed >= s.seeds || f.from+grace-sec < min(s.now, f.until) {
+			if crashed += f.crashed; 2*crashed >= s.seeds || f.mayFound || f.from+grace-sec < min(s.now, f.until) {
 				return s.during(lossy, s.now, s.now) != nil
 			}
 		}

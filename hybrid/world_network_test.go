@@ -20,18 +20,23 @@ var errNoMember = errors.New("no such member")
 
 // push tells the engine what the node sees.
 func (n *simNode) push() {
-	v, silent := View{Alive: map[string]uint64{}}, 0
+	v := View{Alive: map[string]uint64{}, Reached: n.reachesMost()}
 	for i, process := range n.view {
 		v.Alive[n.w.nodes[i].name] = process
 	}
+	n.e.SetView(v)
+	n.settle()
+}
+
+// reachesMost is View.Reached.
+func (n *simNode) reachesMost() bool {
+	silent := 0
 	for _, o := range n.w.nodes[:n.w.seeds] {
 		if !n.reaches(o) {
 			silent++
 		}
 	}
-	v.Reached = silent == 0 || 2*silent < n.w.seeds
-	n.e.SetView(v)
-	n.settle()
+	return silent == 0 || 2*silent < n.w.seeds
 }
 
 // reaches says that a connection to another node's host is answered or refused.
