@@ -157,7 +157,7 @@ func TestAPausedNodeDoesNotWaitForADeadOne(t *testing.T) {
 // All nodes flood new keys, while two of five are cut off for about one lease. With fallback wait, their answers leave
 // only after the cut. By then another owner has given the same tokens away, so nobody may spend the credit in them.
 func TestLateAnswersOfAFormerOwnerBringNoCredit(t *testing.T) {
-	for _, seed := range []uint64{8, 121, scenarioSeed} { // the first two have such answers
+	for _, seed := range []uint64{21, 150, 382} { // few seeds have such answers
 		w := newWorld(t, seed, 5, testSpec(40, 80).in(Hybrid, FallbackWait), 4).start(5)
 		for _, key := range w.keys {
 			withinLimit := func(Decision) { w.verifyUsed(key, 0, 80+(40*w.now+sec/2)/sec) }
