@@ -125,10 +125,10 @@ func (s *simulation) check() (first *violation) {
 
 // noteLateAnswers adds incidents for operations that have timed out without a fault: "A node that gets no answer in
 // time, for any reason, is isolated for that request." A flood can do that to hurried ones that wait for the backup.
-// Otherwise it takes a slow recall, which must be rare. A second such case is a violation, or a fourth with distance.
+// Otherwise it takes a slow recall, which must be rare. A second such case is a violation, or a fourth if time is short.
 func (s *simulation) noteLateAnswers() {
 	spare := 1
-	if s.has("distance") {
+	if s.has("distance") || s.has("short deadlines") {
 		spare = 3
 	}
 	for _, k := range s.keys {
