@@ -57,6 +57,8 @@ type Config struct {
 
 	// SpreadValues places values and throttles on all members, by their slots. Otherwise one member owns them all.
 	SpreadValues bool
+
+	maxLowBalance int // keys in the low-balance set of an owner; only simulations lower it
 }
 
 func (c Config) withDefaults() Config {
@@ -177,7 +179,8 @@ func (e *Engine) initMembers() {
 func (e *Engine) initOwners() {
 	cfg, tick := &e.cfg, int64(e.cfg.Tick)
 	farthest := &e.members.Farthest
-	e.near = near.New(near.Config{Lease: cfg.standingLease(), Tick: tick, RecallWait: e.recallWait, Farthest: farthest})
+	e.near = near.New(near.Config{Lease: cfg.standingLease(), Tick: tick, RecallWait: e.recallWait, Farthest: farthest,
+		MaxKeys: cfg.maxLowBalance})
 	decide := owner.Config{
 		Node:            e.members,
 		Started:         e.started,

@@ -14,6 +14,7 @@ func (e *Engine) checkInvariants() error {
 		e.members.Audit(e.Now()),
 		e.owner.Audit(&recount),
 		e.split.Audit(&recount),
+		e.near.Audit(),
 		e.standing.Audit(&recount),
 		e.credit.Audit(&recount),
 	)

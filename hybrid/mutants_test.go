@@ -33,7 +33,7 @@ type killer struct {
 }
 
 // simulator is the killer of a mutant that breaks a guarantee. To save time, it runs only the seeds that have chosen
-// all of the given options and faults, and none of those that begin with "no".
+// all of the given options and faults, and none of those that begin with "no". The last one may name a limit.
 func simulator(with ...string) killer { return killer{".", "TestSimulation", 400, with} }
 
 // scenario is the killer of a mutant that stays within the guarantees, or that needs a rare order of events.
@@ -42,7 +42,7 @@ func scenario(dir, test string) killer { return killer{dir: dir, test: test} }
 var mutants = []mutant{
 	// Members and their leases.
 	{"one change at a time", "internal/lease/coordinator.go",
-		"r.ready = r.ready && acked", "", scenario("./internal/lease", "TestOneDecider/one_change_at_a_time")},
+		"r.ready = r.ready && acked", "", simulator("interruption", "little traffic", "7 nodes")},
 	{"leases need a confirmation", "internal/lease/coordinator.go",
 		"max(0, m.ttl-m.since(l.confirmedAt))", "m.ttl", simulator("isolation")},
 	{"a removal waits for the lease", "internal/lease/coordinator.go",
@@ -70,7 +70,7 @@ var mutants = []mutant{
 		"to = c.Backup(p.id)", "", simulator("crash", "exhausted keys")},
 	{"the crash of a former owner starts a hand-off", "internal/replica/lineage.go",
 		"c.anyCrashed(l.followed) ||", "",
-		scenario("./internal/replica", "TestRecordsOutliveAnOwnerThatIsReplacedBeforeItIsRemoved")},
+		simulator("replacement", "rushes", "no modes", "no full memory", "no overlapping faults", "limit 1000/d, fallback share")},
 	{"an answer waits for the backup", "serve.go",
 		"confirm := confirmed(r)", "confirm := false", simulator("crash", "floods", "fallbacks", "reservations")},
 	{"a late record is merged", "internal/owner/merge.go",
@@ -87,7 +87,8 @@ var mutants = []mutant{
 	{"the owner recalls granted credit", "internal/owner/credit.go",
 		"len(k.grants) == 0", "true", simulator()},
 	{"the credit of a silent node is written off", "internal/owner/credit.go",
-		"g.ends, g.rest())", "g.ends, 0)", scenario(".", "TestTheCreditOfADeadNodeCountsAsUsed")},
+		"g.ends, g.rest())", "g.ends, 0)",
+		simulator("isolation", "no rushes", "no modes", "no full memory", "no overlapping faults", "limit 1000000/d, fallback wait")},
 	{"credit ends", "engine.go",
 		"Tick: tick, TTL: cfg.ttl()", "Tick: tick, TTL: 1000 * cfg.ttl()", simulator()},
 
@@ -95,7 +96,8 @@ var mutants = []mutant{
 	{"a share lets in", "fallback.go",
 		"choice == FallbackDeny", "true", simulator("isolation", "floods")},
 	{"one of two uses the whole limit", "fallback.go",
-		"nodes == 2", "false", scenario(".", "TestOneOfTwoUsesTheWholeLimit")},
+		"nodes == 2", "false",
+		simulator("2 nodes", "split brain", "rushes", "no fallbacks", "no modes", "no full memory", "no overlapping faults")},
 	{"a stand-in lets in", "standin.go",
 		"if !hasShares ||", "if true || !hasShares ||", simulator("crash", "floods")},
 	{"an acting owner escrows what it admits", "internal/owner/failover.go",
@@ -110,7 +112,8 @@ var mutants = []mutant{
 	{"an owner does not stand in for a take that it may have counted", "standin.go",
 		"p == r.awaited", "false", scenario(".", "TestSlowAnswersCountNoTokenTwice")},
 	{"a new owner fetches records", "decide.go",
-		"d.Status == owner.Retry &&", "false &&", scenario(".", "TestANewOwnerDecidesBeforeTheHandOffEnds")},
+		"d.Status == owner.Retry &&", "false &&",
+		simulator("slow join", "rushes", "no distance", "no overlapping faults")},
 	{"a fetched key has a backup", "internal/owner/owner.go",
 		"} else if k.changed {", "} else if false {", scenario(".", "TestACrashInAHandOffLosesNoFetchedKey")},
 	{"a take waits for a new backup", "internal/ask/ask.go",
@@ -133,7 +136,8 @@ var mutants = []mutant{
 	{"a debt is paid", "debt.go",
 		"if obsolete {", "if obsolete || true {", simulator("isolation")},
 	{"a debt refills", "internal/owner/tokens.go",
-		"k.chargeDebt(r)", "k.charge(r.N)", scenario(".", "TestAModestKeyPaysNothing")},
+		"k.chargeDebt(r)", "k.charge(r.N)",
+		simulator("isolation", "rushes", "3 nodes", "no modes", "no full memory", "no overlapping faults", "limit 100/m, fallback share")},
 	{"a late take is undone", "pending.go",
 		"s.Op == owner.Take && d.Status == owner.OK", "false", simulator("impatience", "floods")},
 
@@ -154,9 +158,11 @@ var mutants = []mutant{
 		"wait || now < h.recalledAt+patience", "patience > 0",
 		scenario(".", "TestASilentNodeIsNotChargedAndItsLateUsesAreADebt")},
 	{"the owner compares definitions", "sync.go",
-		" && def.Text == theirs.Text", "", scenario(".", "TestAnOwnerAcceptsOnlyItsOwnDefinition")},
+		" && def.Text == theirs.Text", "",
+		simulator("removals", "definitions", "no modes", "limit 100/m, fallback share")},
 	{"a change of the limit restarts the list", "limit.go",
-		"if e.changesStanding(&s) {", "if false {", scenario(".", "TestAChangeOfTheLimitEndsStandingCredit")},
+		"if e.changesStanding(&s) {", "if false {",
+		simulator("removals", "definitions", "no modes", "limit 100/m, fallback share")},
 	{"a new owner assumes credit", "internal/near/holders.go",
 		"Member: m, until: l.leaseEnd(now)}", "Member: m}",
 		simulator("rolling restart", "rushes", "no modes", "no full memory", "no overlapping faults")},
@@ -172,7 +178,7 @@ var mutants = []mutant{
 		"if hasRoom && !e.budget.Tight() && ", "if _ = hasRoom; ",
 		scenario(".", "TestAnOwnerWithoutRoomNeitherConfirmsNorRenews")},
 	{"the list is bounded", "internal/near/list.go",
-		"l.overflow(now)", "", scenario(".", "TestAFullListSuspendsTheLimit")},
+		"l.overflow(now)", "", simulator("small low-balance set", "rushes", "no modes", "limit 100/m, fallback share")},
 	{"uses count as of their time", "internal/owner/standing.go",
 		"rule, at := k.policy.Rule, k.spentAt(r, n)", "rule, at := k.policy.Rule, k.now",
 		scenario(".", "TestALateReportCostsNoRefill")},
@@ -188,9 +194,9 @@ var mutants = []mutant{
 	{"the owner looks at the keys of a prefix", "override_follow.go",
 		"l.lookAtAll(keys)", "", scenario(".", "TestAKeyIsNearWhenItsRaiseEnds")},
 	{"a wait ends with the override", "override.go",
-		"min(wait, time.Duration(max(1, r.end-now)))", "wait", scenario(".", "TestAWaitEndsWithTheOverride")},
+		"min(wait, time.Duration(max(1, r.end-now)))", "wait", simulator("overrides", "floods", "rushes")},
 	{"a block comes before credit", "take.go",
-		"open && ruled.blockedFor > 0", "false", scenario(".", "TestABlockComesBeforeCreditAndFallback")},
+		"open && ruled.blockedFor > 0", "false", simulator("blocks", "floods", "rushes")},
 }
 
 // TestMutants builds all mutants into one test binary for each package. An overlay leaves the source as it is.
@@ -244,6 +250,9 @@ func (k killer) runs(t *testing.T) iter.Seq2[uint64, string] {
 		for seed, left := scale.FirstSeed(), k.seeds; left > 0; seed++ {
 			s := newSimulation(t, seed)
 			misses := func(want string) bool {
+				if strings.HasPrefix(want, "limit ") {
+					s.drawLimits() // this is slow, so it waits until all else fits
+				}
 				name, negated := strings.CutPrefix(want, "no ")
 				return s.has(name) == negated
 			}

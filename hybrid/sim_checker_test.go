@@ -322,7 +322,7 @@ func (s *simulation) effectiveBy(op *operation) int64 {
 func (s *simulation) owed(k *simKey) (owed []*operation) {
 	l := newLedger(k.limit.lower, false, s.worstCase(k))
 	for _, op := range k.history { // by the time at which they were sent
-		if op.kind != opTake || op.result.OK || op.result.Err != nil || op.source(k) == SourceDeny {
+		if op.kind != opTake || op.result.OK || op.result.Blocked || op.result.Err != nil || op.source(k) == SourceDeny {
 			continue
 		}
 		burst := float64(l.rule.Limit())
@@ -333,7 +333,7 @@ func (s *simulation) owed(k *simKey) (owed []*operation) {
 		if s.onlyShare(k, op) && op.source(k) == SourceShare && len(k.quotaChanges) > 0 {
 			continue // a share begins with a part of the balance, which says little under another quota
 		}
-		if s.onlyShare(k, op) { // "up to the share at those nodes"
+		if s.onlyShare(k, op) && !s.hasWholeLimit(k, op) { // "up to the share at those nodes"
 			tokens = math.Floor(tokens/float64(s.sharers(k, op))) - float64(1+k.usedAt(op.node, op.done, s.mostNodes))
 		}
 		if tokens >= float64(op.tokens) {
@@ -371,6 +371,34 @@ func (s *simulation) sharers(k *simKey, op *operation) int {
 	return s.mostNodes
 }
 
+// hasWholeLimit says that the share of a key is its whole limit, and has been since the key's first request.
+func (s *simulation) hasWholeLimit(k *simKey, op *operation) bool {
+	first := k.history[0]
+	sameCut := s.during(lossy, first.sent, first.sent) == s.during(lossy, op.sent, op.sent)
+	return s.mostNodes == 2 && sameCut && s.sharers(k, first) == 1 && s.sharers(k, op) == 1
+}
+
+// usedOffline returns the number of takes of a new token bucket during an isolation, if the isolated node has decided
+// them all by its share. They reach the owner late, but refill from their own time.
+func (s *simulation) usedOffline(k *simKey) (takes int) {
+	plainBucket := k.limit.WithDefaults().Algorithm == TokenBucket && len(k.upper) == 1 && k.limit.Mode != Split
+	if !plainBucket || k.varies() || len(k.history) == 0 {
+		return 0
+	}
+	f := s.during(planned, k.history[0].sent, k.history[0].sent)
+	if f == nil || f.row == bothLost || len(f.isolated) != 1 {
+		return 0
+	}
+	for ; takes < len(k.history) && k.history[takes].sent <= f.until+lag; takes++ {
+		op := k.history[takes]
+		atOnce := op.kind == opTake && len(op.keys) == 1 && op.done == op.sent && op.done < f.cutUntil
+		if !atOnce || op.result.Source != SourceShare || op.node != f.isolated[0] {
+			return 0
+		}
+	}
+	return takes
+}
+
 // countsOnce says that "a request with an idempotency key counts once", because its record was not lost.
 func (s *simulation) countsOnce(op *operation) bool {
 	return op.keys[0].style == "retries" && !s.has("full memory") && s.during(bothLost, op.sent, op.done) == nil
@@ -378,8 +406,12 @@ func (s *simulation) countsOnce(op *operation) bool {
 
 // worstCase returns the entries of the pessimistic ledger.
 func (s *simulation) worstCase(k *simKey) (entries []entry) {
-	for _, op := range k.history {
+	offline := s.usedOffline(k)
+	for i, op := range k.history {
 		e := change(op.sent, s.effectiveBy(op), op.tokens)
+		if i < offline {
+			e.until = op.done + lag + s.skew
+		}
 		faulty := s.during(s.leastHarmful(op), op.sent, op.done) != nil
 		// "Tokens stay held if their answer or their refund is lost". A node also repeats a take by itself.
 		lost := faulty && (op.unanswered || op.done > op.sent+50*ms)

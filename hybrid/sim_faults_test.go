@@ -14,17 +14,20 @@ import (
 // what it broke.
 var faults = map[string]func(*client){
 	"join":            (*client).join,
+	"slow join":       (*client).joinSlowly,
 	"leave":           (*client).leaveOne,
 	"rolling restart": (*client).rollingRestart,
 	"full stop":       (*client).fullStop,
-	"crash":           func(c *client) { c.crash("crash", c.victim()...) },
+	"crash":           (*client).crashOne,
 	"zone crash":      func(c *client) { c.crash("zone crash", c.zoneOf(c.victim()[0])...) },
 	"several crashes": func(c *client) { c.crash("several crashes", c.some()...) },
+	"replacement":     (*client).replaceHost,
 	"stall":           (*client).stall,
 	"link":            (*client).failLink,
-	"isolation":       func(c *client) { c.partition("isolation", c.victim(), 200*ms+c.uniform(7*sec)) },
+	"isolation":       (*client).isolateOne,
 	"partition":       func(c *client) { c.partition("partition", c.some(), sec+c.uniform(7*sec)) },
 	"split brain":     func(c *client) { c.partition("split brain", c.some(), int64(c.cfg.Grace)+3*sec) },
+	"interruption":    (*client).interruptChange,
 	"mesh":            (*client).failManyLinks,
 	"loss":            (*client).losePackets,
 	"rumour":          (*client).spreadRumour,
@@ -261,12 +264,30 @@ func (s *simulation) killNode(x *simNode) {
 	s.after(0, x.resumeCalls)
 }
 
+// spare returns a node that may join, or nil.
+func (s *simulation) spare() *simNode {
+	if i := slices.IndexFunc(s.nodes, func(n *simNode) bool { return !n.alive && !s.broken[n] }); i >= 0 {
+		return s.nodes[i]
+	}
+	return nil
+}
+
 func (c *client) join() {
-	if i := slices.IndexFunc(c.nodes, func(n *simNode) bool { return !n.alive && !c.broken[n] }); i >= 0 {
-		f := c.open("join "+c.nodes[i].name, planned)
-		c.startNode(c.nodes[i])
+	if x := c.spare(); x != nil {
+		f := c.open("join", planned, x)
+		c.startNode(x)
 		c.close(f)
 	}
+}
+
+// joinSlowly is a join into a cluster with so many keys that the handoffs outlast the timeout of a request.
+// A key can only be fetched ahead of its handoff if nothing else changes meanwhile.
+func (c *client) joinSlowly() {
+	if !c.has("overlapping faults") {
+		c.handOffDelay = tick + c.uniform(2*tick)
+	}
+	c.join()
+	c.handOffDelay = 0
 }
 
 func (c *client) leaveOne() {
@@ -319,6 +340,21 @@ func (c *client) fullStop() {
 	c.holding--
 }
 
+// interruptChange lets a node fail in the middle of a join or a leave.
+func (c *client) interruptChange() {
+	change, changing := pick(c.simulation, []func(*client){(*client).join, (*client).leaveOne}), true
+	c.spawn(func(c *client) { change(c); changing = false })
+	if c.sleep(1 + c.uniform(2*tick)); len(c.alive()) > 0 {
+		c.suspect = pick(c.simulation, c.alive())
+		pick(c.simulation, []func(*client){(*client).crashOne, (*client).stall, (*client).isolateOne})(c)
+	}
+	for changing {
+		c.sleep(tick)
+	}
+}
+
+func (c *client) crashOne() { c.crash("crash", c.victim()...) }
+
 // crash kills processes or their hosts, and starts them again before or after the cluster has recovered.
 func (c *client) crash(name string, nodes ...*simNode) {
 	f, hostsDie := c.open(name, oneFailure, nodes...), c.oneIn(2)
@@ -339,6 +375,23 @@ func (c *client) crash(name string, nodes ...*simNode) {
 		c.startNode(x)
 		c.sleep(c.uniform(tick))
 	}
+	c.close(f)
+}
+
+// replaceHost lets a host die, and a new node join before the leader has noticed that. No record may be lost.
+func (c *client) replaceHost() {
+	x := c.victim()[0]
+	f := c.open("replacement of", oneFailure, x)
+	keepsQuorum := f.row == oneFailure
+	f.row, f.crashed = max(f.row, lossy), 1
+	c.killNode(x)
+	x.hostDown, c.broken[x] = true, true
+	if c.sleep(c.uniform(3 * tick)); keepsQuorum && c.spare() != nil {
+		c.startNode(c.spare())
+	}
+	c.sleep(2 * sec)
+	delete(c.broken, x)
+	c.startNode(x)
 	c.close(f)
 }
 
@@ -398,6 +451,8 @@ func (c *client) failManyLinks() {
 	c.block(links, int64(fallback.StandInFor)+c.uniform(7*sec))
 	c.close(f)
 }
+
+func (c *client) isolateOne() { c.partition("isolation", c.victim(), 200*ms+c.uniform(7*sec)) }
 
 func (c *client) partition(name string, side []*simNode, d int64) {
 	var links [][2]int

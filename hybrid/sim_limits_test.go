@@ -12,7 +12,7 @@ import (
 // checker sees each lost token there. The others refill and pass window edges many times.
 var simRules = []string{
 	"100/m", "100/10m", "20/s", "200/s,burst=10", "50/s,burst=300", "5/m",
-	"1000/d", "100/h", "100000/d",
+	"1000/d", "100/h", "100000/d", "1000000/d",
 	"120/5s,algorithm=fixed_window", "100/d,algorithm=fixed_window", "300/d,algorithm=fixed_window,calendar=day",
 	"100/5s,algorithm=sliding_window", "100/d,algorithm=sliding_window",
 	"60/5s,algorithm=sliding_log", "100/d,algorithm=sliding_log",
@@ -37,7 +37,8 @@ type simLimit struct {
 
 // drawLimit adds a limit with a random rule, mode and fallback.
 func (s *simulation) drawLimit(rules []string) *simLimit {
-	spec := ruledBy(pick(s, rules))
+	rule := pick(s, rules)
+	spec := ruledBy(rule)
 	if s.has("modes") {
 		spec.Mode = pick(s, []Mode{Hybrid, Strict, Split})
 	}
@@ -47,6 +48,7 @@ func (s *simulation) drawLimit(rules []string) *simLimit {
 	if _, hasAllowance := spec.StandingCredit(2); hasAllowance && s.has("overshoot") {
 		spec.Overshoot = 0.25
 	}
+	s.drawn = append(s.drawn, fmt.Sprintf("limit %s, fallback %v", rule, spec.Fallback))
 	return s.addLimit(spec)
 }
 

@@ -23,12 +23,14 @@ type simKey struct {
 
 	raised       bool
 	quotaChanges []int64
-	history      []*operation // by the time at which they were sent
+	override     *Override              // nil: none
+	told         map[*simNode]*Override // the last one that each node has got
+	history      []*operation           // by the time at which they were sent
 }
 
 // styles are the features that change what a user does with a key.
 var styles = []string{
-	"refunds", "reservations", "retries", "take-all", "plans", "overrides", "resets", "impatience", "peeks",
+	"refunds", "reservations", "retries", "take-all", "plans", "overrides", "blocks", "resets", "impatience", "peeks",
 }
 
 func (k *simKey) varies() bool {
@@ -71,7 +73,7 @@ func (k *simKey) usedAt(n *simNode, until int64, nodes int) (tokens int64) {
 }
 
 func (s *simulation) addKey(l *simLimit, name, style string) *simKey {
-	k := &simKey{limit: l, name: name, style: style, upper: l.upper, costs: []int64{1}}
+	k := &simKey{limit: l, name: name, style: style, upper: l.upper, costs: []int64{1}, told: map[*simNode]*Override{}}
 	if l == s.redefined {
 		k.style, k.raised, k.quotaChanges = "definitions", len(l.redefined)%2 == 1, slices.Clone(l.redefined)
 	}
@@ -83,6 +85,8 @@ func (s *simulation) addKey(l *simLimit, name, style string) *simKey {
 	return k
 }
 
+func (s *simulation) nextKeyName() string { return fmt.Sprintf("key-%05d", len(s.keys)) }
+
 // drawKey adds a key with a random limit and behaviour.
 func (s *simulation) drawKey() *simKey {
 	l := pick(s, s.offered)
@@ -90,7 +94,7 @@ func (s *simulation) drawKey() *simKey {
 	if !l.supports(style) {
 		style = ""
 	}
-	k := s.addKey(l, fmt.Sprint("key-", len(s.keys)), style)
+	k := s.addKey(l, s.nextKeyName(), style)
 	if b := l.Capacity(); s.has("large costs") && !l.permits() && s.oneIn(2) {
 		k.costs = []int64{1, 1 + s.rng.Int64N(min(b, 10)), max(1, b/int64(1+s.rng.IntN(6)))}
 	}
@@ -111,6 +115,8 @@ func (l *simLimit) supports(style string) bool {
 	switch style {
 	case "plans", "overrides", "definitions":
 		return !l.permits() && !l.queues() && l.Algorithm != BurstAverage && l.parent == nil
+	case "blocks":
+		return !l.permits() && l.parent == nil
 	case "reservations", "retries":
 		return !l.permits() && l.Mode != Split && (l.parent == nil || l.parent.limit.Mode != Split)
 	}
@@ -145,6 +151,9 @@ func (s *simulation) startLoad() {
 	}
 	if s.has("full memory") {
 		s.spawn((*client).fillMemory)
+	}
+	if s.has("removals") {
+		s.spawn((*client).defineAndRemove)
 	}
 }
 
@@ -223,51 +232,7 @@ func (c *client) atWindowEdges(k *simKey) {
 // fillMemory uses many keys once.
 func (c *client) fillMemory() {
 	for ; c.loaded; c.sleep(c.exponential(40 * ms)) {
-		c.request(c.addKey(pick(c.simulation, c.offered), fmt.Sprint("key-", len(c.keys)), ""))
-	}
-}
-
-// changeQuotas raises and lowers the quotas of random keys.
-func (c *client) changeQuotas() {
-	for ; c.loaded; c.sleep(c.exponential(300 * ms)) {
-		if l := c.redefined; l != nil && c.oneIn(20) {
-			l.redefined = append(l.redefined, c.now)
-			for _, k := range c.keys {
-				if k.limit == l && k.varies() {
-					k.raised, k.quotaChanges = !k.raised, append(k.quotaChanges, c.now)
-				}
-			}
-			c.tellAll(func(n *simNode) { n.define(l.definition()) })
-		}
-		candidates := slices.DeleteFunc(slices.Clone(c.keys), func(k *simKey) bool {
-			recent := len(k.history) > 0 && lastOf(k.history).sent > c.now-2*sec
-			return !recent || k.style != "plans" && k.style != "overrides"
-		})
-		if len(candidates) > 0 && c.oneIn(3) {
-			k := pick(c.simulation, candidates)
-			k.raised, k.quotaChanges = !k.raised, append(k.quotaChanges, c.now)
-			c.tellAll(func(n *simNode) { n.setOverride(k) })
-		}
-	}
-}
-
-// tellAll runs f at each node within two ticks, as the register of definitions would.
-func (s *simulation) tellAll(f func(*simNode)) {
-	for _, n := range s.alive() {
-		n.after(s.uniform(2*tick), func() { f(n) })
-	}
-}
-
-func (n *simNode) setOverride(k *simKey) {
-	if k.style != "overrides" {
-		return
-	}
-	quota := k.limit.raisedQuota()
-	override := []Override{{Key: k.name, Rates: quota.Rates, Burst: quota.Burst}}
-	if k.raised {
-		n.handle(k).SetOverrides(override, nil)
-	} else {
-		n.handle(k).SetOverrides(nil, override)
+		c.request(c.addKey(pick(c.simulation, c.offered), c.nextKeyName(), ""))
 	}
 }
 
@@ -326,7 +291,8 @@ func (c *client) attempt(op *operation, f func(context.Context, *simNode) Decisi
 	} else if op.kind == opTake && k.hurried && c.loaded {
 		timeout = 20 * ms
 	}
-	op.hurried = timeout == 20*ms || c.has("distance")
+	awaitsHandOff := c.handOffDelay > 0 && slices.ContainsFunc(op.keys, (*simKey).confirmed) // a fetch is not enough
+	op.hurried = timeout == 20*ms || c.has("distance") || awaitsHandOff
 	if err := c.call(op.node, timeout, ending, func(ctx context.Context) { op.result = f(ctx, op.node) }); err != nil {
 		op.result = Decision{Err: err}
 	}
@@ -381,7 +347,7 @@ func (c *client) take(k *simKey, cost int64) (op *operation, chain []Receipt) {
 	op = c.begin(opTake, "take", cost, k, k.with)
 	c.attempt(op, func(ctx context.Context, n *simNode) Decision {
 		if len(op.keys) == 1 {
-			chain = []Receipt{{Decision: n.handle(k).Take(ctx, k.name, cost)}}
+			chain = []Receipt{{Decision: c.takeAt(ctx, n, op)}}
 			return chain[0].Decision
 		}
 		takes := []Take{n.takeOf(k, cost)}

@@ -47,7 +47,7 @@ func TestASeedReplaysExactly(t *testing.T) {
 var options = []string{
 	"modes", "fallbacks", "several rates", "overshoot", "definitions", "parents", "permits", "full memory",
 	"state files", "zones", "clock skew", "distance", "overlapping faults",
-	"large costs", "window edges", "short deadlines",
+	"large costs", "window edges", "short deadlines", "removals", "small low-balance set",
 }
 
 // pressures are options too. Faults show little without them, so they are chosen more often.
@@ -61,6 +61,8 @@ type simulation struct {
 	seed   uint64
 	chosen []string
 	script []string // the faults, in their order
+	drawn  []string // the size of the cluster and its limits, for the mutants to choose their seeds by
+	size   int
 
 	limits    []*simLimit
 	offered   []*simLimit // those that users call; the others are parents
@@ -92,7 +94,7 @@ func (s *simulation) oneIn(n int) bool { return s.rng.IntN(n) == 0 }
 func (s *simulation) exponential(mean int64) int64 { return int64(s.rng.ExpFloat64() * float64(mean)) }
 
 func (s *simulation) has(name string) bool {
-	return slices.Contains(s.chosen, name) || slices.Contains(s.script, name)
+	return slices.Contains(s.chosen, name) || slices.Contains(s.script, name) || slices.Contains(s.drawn, name)
 }
 
 // among returns the names that the seed has chosen.
@@ -142,6 +144,10 @@ func (s *simulation) choose() {
 	for range pick(s, []int{0, 1, 2, 2, 2, 3, 3, 3, 4, 4}) {
 		s.script = append(s.script, pick(s, kinds))
 	}
+	if s.size = pick(s, []int{1, 2, 2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 5, 5, 6, 7, 8, 10}); s.oneIn(100) {
+		s.size = 11 + s.rng.IntN(20)
+	}
+	s.drawn = append(s.drawn, fmt.Sprint(s.size, " nodes"))
 }
 
 func (s *simulation) drawLimits() {
@@ -172,12 +178,8 @@ func (s *simulation) drawLimits() {
 
 // startCluster starts 1 to 30 nodes. Two more may join.
 func (s *simulation) startCluster() {
-	size := pick(s, []int{1, 2, 2, 3, 3, 3, 3, 3, 3, 4, 4, 4, 5, 5, 5, 5, 6, 7, 8, 10})
-	if s.oneIn(100) {
-		size = 11 + s.rng.IntN(20)
-	}
 	zones := 2 + s.rng.IntN(3)
-	for i := range size + 2 {
+	for i := range s.size + 2 {
 		n := &simNode{w: s.world, id: i, name: fmt.Sprint("n", i)}
 		if s.has("zones") {
 			n.zone = fmt.Sprint("zone-", i%zones)
@@ -191,18 +193,22 @@ func (s *simulation) startCluster() {
 	if s.has("clock skew") {
 		s.skew = pick(s, []int64{5 * ms, 200 * ms})
 	}
-	s.cfg.Ring.Partitions, s.cfg.Ring.Seed = max(7, size), 1+s.rng.Uint64N(1000)
+	s.cfg.Ring.Partitions, s.cfg.Ring.Seed = max(7, s.size), 1+s.rng.Uint64N(1000)
 	s.cfg.Grace, s.cfg.Saves = 12*time.Second, s.has("state files")
 	if s.has("full memory") {
 		s.cfg.MaxKeys, s.cfg.Overflow = 10+s.rng.IntN(50), Overflow(s.rng.IntN(Overflows))
 	}
-	s.start(size)
+	if s.has("small low-balance set") {
+		s.cfg.maxLowBalance = 2 + s.rng.IntN(10)
+	}
+	s.start(s.size)
 	for _, n := range s.alive() {
 		s.configure(n)
 	}
 	s.until(recovery, "a healthy cluster", func() bool { return s.now > sec && s.unhealthy() == "" })
 	s.every(tick/2, s.watch)
 	s.every(tick/5, s.expectOneDecider)
+	s.every(tick/2, s.expectReservedAllowances)
 }
 
 // configure does for a new process what a server does beside its engine.
@@ -211,7 +217,7 @@ func (s *simulation) configure(n *simNode) {
 		n.define(l.definition())
 	}
 	for _, k := range s.keys {
-		if k.raised {
+		if delete(k.told, n); k.override != nil {
 			n.setOverride(k)
 		}
 	}
@@ -278,7 +284,7 @@ func (s *simulation) mayBeSplit() bool {
 	return false
 }
 
-// expectOneDecider checks that no two nodes decide for one partition.
+// expectOneDecider checks that no two nodes decide for one partition, nor by views that are two epochs apart.
 func (s *simulation) expectOneDecider() {
 	if s.mayBeSplit() {
 		return
@@ -291,6 +297,36 @@ func (s *simulation) expectOneDecider() {
 				s.t.Fatalf("%s and %s both decide for partition %d at %s", other.name, n.name, i, seconds(s.now))
 			} else if decides {
 				deciders[i] = n
+			}
+		}
+	}
+	deciders = slices.DeleteFunc(deciders, func(n *simNode) bool { return n == nil })
+	for _, n := range deciders {
+		_, view := n.e.near.Start()
+		for _, o := range deciders {
+			if _, later := o.e.near.Start(); later.Cluster == view.Cluster && later.Version > view.Version+1 {
+				s.t.Fatalf("%s decides in epoch %d and %s in %d at %s", n.name, view.Version, o.name, later.Version,
+					seconds(s.now))
+			}
+		}
+	}
+}
+
+// expectReservedAllowances checks that no node has a larger allowance than the owner reserves for it, even while their
+// definitions differ. An owner that changes its definition revokes all allowances, and waits until that has arrived.
+func (s *simulation) expectReservedAllowances() {
+	for _, n := range s.alive() {
+		for a := range n.e.standing.Allowances(n.e.Now()) {
+			o := s.named(a.Owner.Name)
+			l, defined := o.e.Lookup(a.Policy.Limit)
+			revokedAt, view := o.e.near.Start()
+			current := o.e.members.Process() == a.Owner.Process && view == a.View && a.Received >= revokedAt
+			if !current || !defined || a.Policy.Quota != (Quota{}) {
+				continue
+			}
+			if own, nodes := l.def.Load(), o.e.near.Nodes(); a.Policy.Allowance(nodes) > own.Allowance(nodes) {
+				s.t.Fatalf("%s has an allowance under %v, but its owner %s reserves for %v at %s", n.name, a.Policy.Rule,
+					o.name, own.Rule, seconds(s.now))
 			}
 		}
 	}

@@ -13,6 +13,7 @@
 package near
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"sync"
@@ -44,6 +45,7 @@ type Config struct {
 	Tick       int64
 	RecallWait func(now int64) int64 // how long the owner waits for the answer to a recall
 	Farthest   *roundtrip.Farthest
+	MaxKeys    int // 0: as many as packets can carry
 }
 
 // List is the keys of one owner that are near their limits. It is safe for concurrent use.
@@ -139,7 +141,9 @@ func (l *List) Has(hash uint64) bool {
 }
 
 // capacity is how many keys the list may have.
-func (l *List) capacity() int { return min(maxKeys, maxKeysOfAll/max(1, l.Nodes())) }
+func (l *List) capacity() int {
+	return cmp.Or(l.cfg.MaxKeys, min(maxKeys, maxKeysOfAll/max(1, l.Nodes())))
+}
 
 // overflow suspends the limit that has most keys in the list. If no limit stands out, it suspends all.
 func (l *List) overflow(now int64) {

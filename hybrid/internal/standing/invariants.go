@@ -2,9 +2,38 @@ package standing
 
 import (
 	"fmt"
+	"iter"
 
+	"github.com/jatah-io/jatah/hybrid/internal/near"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/budget"
 )
+
+// Allowance says that this node may spend the allowance of a policy on the keys of an owner.
+type Allowance struct {
+	Policy   *owner.Policy
+	Owner    replica.Member
+	View     replica.TableID
+	Received near.Position // of the owner's low-balance set
+}
+
+// Allowances yields those that were recently used, so that a simulation can compare them with what the owners reserve.
+func (t *Table) Allowances(now int64) iter.Seq[Allowance] {
+	return func(yield func(Allowance) bool) {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		routes := t.routes.Load()
+		for _, l := range routes.links {
+			for _, policy := range l.recent {
+				usable := l.accepted[idOf(policy)] && now < l.until.Load()
+				if usable && !yield(Allowance{policy, l.owner, routes.table, l.cursor}) {
+					return
+				}
+			}
+		}
+	}
+}
 
 // Audit checks that no account can spend more than its owner reserves for it, and adds the accounts to the recount.
 func (t *Table) Audit(recount *budget.Recount) error {
