@@ -265,7 +265,7 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 		shares = s.shares(k, rule, f, admitted)
 	}
 	exact := k.confirmed() && k.style != "retries" && f.row < bothLost // "0 when one node or zone fails"
-	if f.row == planned && shares == 0 || exact { // with an isolated request, "the owner counts as stalled"
+	if f.row == planned && shares == 0 || exact {                      // with an isolated request, "the owner counts as stalled"
 		return shares
 	}
 	for _, op := range k.history { // the bounds are for admitted tokens, but charges can take a key beyond its burst
@@ -354,10 +354,13 @@ func (s *simulation) nearQuotaChange(k *simKey, op *operation) bool {
 	})
 }
 
-// onlyShare says that the node of a take had only its share to give.
+// onlyShare says that the node of a take had only its share to give. An owner that has lost permits gives no answer
+// until their holders have had the time to report them.
 func (s *simulation) onlyShare(k *simKey, op *operation) bool {
 	isolated := func(f *incident) bool { return f.isolates(k, op) }
-	return k.limit.Mode == Split || op.source(k) == SourceShare && slices.ContainsFunc(s.incidents, isolated)
+	ownerWaits := op.unanswered && waitsForLostRecords(k) && s.during(bothLost, op.sent-2*sec, op.done) != nil
+	cutOff := ownerWaits || slices.ContainsFunc(s.incidents, isolated)
+	return k.limit.Mode == Split || op.source(k) == SourceShare && cutOff
 }
 
 // sharers returns the most nodes among which a limit can be divided.

@@ -325,8 +325,8 @@ func (s *simulation) expectReservedAllowances() {
 				continue
 			}
 			if own, nodes := l.def.Load(), o.e.near.Nodes(); a.Policy.Allowance(nodes) > own.Allowance(nodes) {
-				s.t.Fatalf("%s has an allowance under %v, but its owner %s reserves for %v at %s", n.name, a.Policy.Rule,
-					o.name, own.Rule, seconds(s.now))
+				s.t.Fatalf("%s has an allowance under %v, but its owner %s reserves for %v at %s", n.name,
+					a.Policy.Rule, o.name, own.Rule, seconds(s.now))
 			}
 		}
 	}
