@@ -11,6 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/published"
 )
@@ -210,7 +211,7 @@ func (n *Node) reviewPublished(name string) (depth int, usable bool) {
 
 // findParent returns the definition that a published limit gets as its parent, or nil. The program's own one wins.
 func (n *Node) findParent(name string) *Limit {
-	if limiter, ok := n.limiters.Load(name); ok && n.own[name] {
+	if limiter, ok := lazymap.Load(&n.limiters, name); ok && n.own[name] {
 		return limiter.limit.Current()
 	}
 	if entry := n.catalog.entries[name]; entry != nil && entry.err == nil {
@@ -235,7 +236,7 @@ func (n *Node) usePublished(entry *catalogEntry) error {
 
 // changesUnit reports whether l would change a limit between tokens and permits. The engine cannot do that.
 func (n *Node) changesUnit(l *Limit) bool {
-	limiter, ok := n.limiters.Load(l.Name)
+	limiter, ok := lazymap.Load(&n.limiters, l.Name)
 	if !ok {
 		return false
 	}

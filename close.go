@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/jatah-io/jatah/internal/lazymap"
 )
 
 // leaveTimeout bounds Close: the hand-off and the announcement.
@@ -42,7 +44,7 @@ func (n *Node) endWaits() {
 	n.defining.Lock()
 	defer n.defining.Unlock()
 	n.parts.Leaving.Store(true)
-	for _, limiter := range n.limiters.Range {
+	for _, limiter := range lazymap.All(&n.limiters) {
 		limiter.endWaits()
 	}
 	for _, inline := range n.parts.Engine.InlineHandles() {

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/words"
 )
 
@@ -17,7 +18,7 @@ import (
 // The error is ErrUnknownLimit for a name, and ErrLimit for a wrong definition. It is ErrOverflow if this node has
 // seen 10 000 other definitions in the last minute, or as many as an 8th of Config.MaxMemory holds.
 func (n *Node) Resolve(limit string) (*Limiter, error) {
-	if l, ok := n.limiters.Load(limit); ok {
+	if l, ok := lazymap.Load(&n.limiters, limit); ok {
 		return l, nil
 	}
 	if inline, ok := n.parts.Engine.FindInline(limit); ok {
@@ -38,7 +39,7 @@ func (n *Node) Resolve(limit string) (*Limiter, error) {
 // Preview is like [Node.Resolve], but the node keeps nothing of a new definition. So a caller who may only look cannot
 // use up the room for definitions. Use the Limiter for Limit, Peek and Reset, and not to take.
 func (n *Node) Preview(limit string) (*Limiter, error) {
-	if l, ok := n.limiters.Load(limit); ok {
+	if l, ok := lazymap.Load(&n.limiters, limit); ok {
 		return l, nil
 	}
 	l, err := parseInline(strings.Clone(limit)) // the caller's text may lie in a buffer

@@ -25,7 +25,7 @@ func (l *Limiter) LimitFor(key string) *KeyLimit {
 	cached := l.cache.own.Load()
 	overrides := &cmp.Or(l.root, l).cache.overrides
 	if overridden {
-		cached, _ = overrides.Load(plan.Quota())
+		cached, _ = lazymap.Load(overrides, plan.Quota())
 	}
 	spec := plan.Current()
 	routes := l.limit.Costs()
@@ -34,7 +34,7 @@ func (l *Limiter) LimitFor(key string) *KeyLimit {
 	}
 	cached = &cachedKeyLimit{limit: newKeyLimit(*spec, plan.Quota().Plan, routes), spec: spec, costs: routes}
 	if overridden {
-		overrides.Store(plan.Quota(), cached)
+		lazymap.Store(overrides, plan.Quota(), cached)
 	} else {
 		l.cache.own.Store(cached)
 	}
@@ -43,7 +43,7 @@ func (l *Limiter) LimitFor(key string) *KeyLimit {
 
 // followOverrides makes waiters try again, and lets go of the plans of overrides that may be gone.
 func (l *Limiter) followOverrides() {
-	l.cache.overrides.Clear()
+	lazymap.Clear(&l.cache.overrides)
 	l.each(func(plan *Limiter) { plan.waiters.Redefined() })
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
@@ -53,11 +54,11 @@ func (n *Node) define(l Limit) (*Limiter, error) {
 	if err != nil {
 		return nil, err
 	}
-	limiter, ok := n.limiters.Load(l.Name)
+	limiter, ok := lazymap.Load(&n.limiters, l.Name)
 	if !ok {
 		handle.SetOverrides(n.overridesOf(l.Name), nil)
 		limiter = n.newLimiter(handle)
-		n.limiters.Store(l.Name, limiter)
+		lazymap.Store(&n.limiters, l.Name, limiter)
 	}
 	limiter.forgetRemoved()
 	limiter.each(func(plan *Limiter) { plan.waiters.Redefined() })
@@ -107,7 +108,7 @@ func (n *Node) removeOwn(name string) bool {
 func (n *Node) remove(name string) {
 	n.parts.Engine.Remove(name)
 	delete(n.own, name)
-	if limiter, ok := n.limiters.Delete(name); ok {
+	if limiter, ok := lazymap.Delete(&n.limiters, name); ok {
 		limiter.endWaits()
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/keys"
 	"github.com/jatah-io/jatah/internal/node/published"
@@ -51,7 +52,7 @@ func (n *Node) setOverrides(limit string, overrides []Override, by string) ([]st
 	if n.parts.Leaving.Load() {
 		return nil, ErrClosed
 	}
-	limiter, ok := n.limiters.Load(limit)
+	limiter, ok := lazymap.Load(&n.limiters, limit)
 	if !ok {
 		return nil, fmt.Errorf("%w: %q", ErrUnknownLimit, limit)
 	}
@@ -166,7 +167,7 @@ func (n *Node) syncOverrides(names []string) {
 	limits := slices.AppendSeq(slices.Collect(maps.Keys(set)), maps.Keys(removed))
 	slices.Sort(limits)
 	for _, limit := range slices.Compact(limits) {
-		if limiter, ok := n.limiters.Load(limit); ok {
+		if limiter, ok := lazymap.Load(&n.limiters, limit); ok {
 			limiter.limit.SetOverrides(set[limit], removed[limit])
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"weak"
 
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
@@ -22,11 +23,11 @@ func (l *Limiter) Plan(name string) (*Limiter, error) {
 	if name == "" {
 		return l, nil
 	}
-	if limiter, ok := l.plans.Load(name); ok {
+	if limiter, ok := lazymap.Load(&l.plans, name); ok {
 		return limiter, nil
 	}
-	limiter, _ := l.plans.LoadOrCompute(name, func() *Limiter {
-		removed, _ := l.removed.Load(name) // a plan that comes back keeps its Limiter
+	limiter, _ := lazymap.LoadOrCompute(&l.plans, name, func() *Limiter {
+		removed, _ := lazymap.Load(&l.removed, name) // a plan that comes back keeps its Limiter
 		if limiter := removed.Value(); limiter != nil {
 			return limiter
 		}
@@ -43,10 +44,10 @@ func (l *Limiter) newPlan(plan *hybrid.Limit) *Limiter {
 // each calls f for l, for the limiters of its plans, and for those of With that have waiters.
 func (l *Limiter) each(f func(*Limiter)) {
 	f(l)
-	for _, limiter := range l.plans.Range {
+	for _, limiter := range lazymap.All(&l.plans) {
 		f(limiter)
 	}
-	for _, removed := range l.removed.Range {
+	for _, removed := range lazymap.All(&l.removed) {
 		if limiter := removed.Value(); limiter != nil {
 			f(limiter)
 		}
@@ -58,16 +59,16 @@ func (l *Limiter) each(f func(*Limiter)) {
 
 // forgetRemoved lets go of the plans and overrides that the definition no longer has. The caller holds Node.defining.
 func (l *Limiter) forgetRemoved() {
-	l.cache.overrides.Clear()
-	for name, limiter := range l.plans.Range {
+	lazymap.Clear(&l.cache.overrides)
+	for name, limiter := range lazymap.All(&l.plans) {
 		if _, ok := l.limit.Current().Plans[name]; !ok {
-			l.removed.Store(name, weak.Make(limiter))
-			l.plans.Delete(name)
+			lazymap.Store(&l.removed, name, weak.Make(limiter))
+			lazymap.Delete(&l.plans, name)
 		}
 	}
-	for name, removed := range l.removed.Range {
+	for name, removed := range lazymap.All(&l.removed) {
 		if removed.Value() == nil {
-			l.removed.Delete(name)
+			lazymap.Delete(&l.removed, name)
 		}
 	}
 }

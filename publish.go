@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/published"
 )
@@ -55,7 +56,7 @@ func (n *Node) publish(ctx context.Context, l Limit) (*Limiter, error) {
 			return nil, err
 		}
 	}
-	limiter, ok := n.limiters.Load(l.Name)
+	limiter, ok := lazymap.Load(&n.limiters, l.Name)
 	if !ok { // another node has removed it, or its parent, at this moment
 		return nil, fmt.Errorf("%w: %q was removed meanwhile", ErrUnknownLimit, l.Name)
 	}

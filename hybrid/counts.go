@@ -10,6 +10,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/refused"
 	"github.com/jatah-io/jatah/internal/invariant"
+	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/topk"
 )
 
@@ -204,7 +205,7 @@ func (e *Engine) boundTop(now int64) {
 
 // tops yields the counts of top keys of all limits.
 func (e *Engine) tops(yield func(*topk.Recent) bool) {
-	for _, l := range e.limits.Range {
+	for _, l := range lazymap.All(&e.limits) {
 		if !yield(l.stats.used) || !yield(l.stats.refused) {
 			return
 		}

@@ -345,7 +345,7 @@ func (e *Engine) Left() bool {
 // Close ends the loops, and the requests that wait. Call Leave first to hand the keys over.
 func (e *Engine) Close() {
 	e.closedAt.CompareAndSwap(0, e.Now())
-	for _, l := range e.limits.Range {
+	for _, l := range lazymap.All(&e.limits) {
 		e.credit.Close(&l.credit)
 	}
 	e.asks.Close(e.Now())

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/lazymap"
 )
 
 // A node alone does not tick while it is idle. It sleeps until something is due, or until it is used again.
@@ -68,10 +69,10 @@ func (e *Engine) nextDue(now int64) int64 {
 	}
 	expires := min(e.firstExpiry(e.owner.Store, now), e.firstExpiry(e.split.Store, now))
 	due := min(expires, math.MaxInt64-keepFull) + keepFull
-	if e.inline.recent.Len() > 0 || e.values.throttles.plans.Len() > 0 {
+	if lazymap.Len(&e.inline.recent) > 0 || lazymap.Len(&e.values.throttles.plans) > 0 {
 		due = min(due, e.inline.sweptAt+inlineSweep)
 	}
-	for _, l := range e.limits.Range {
+	for _, l := range lazymap.All(&e.limits) {
 		due = min(due, l.firstEnd())
 	}
 	return min(due, e.permits.firstEnd())

@@ -86,7 +86,7 @@ func inlineBytes(name inlineKey) int64 {
 }
 
 func (i *inlineLimits) find(name inlineKey) *Limit {
-	p, _ := i.alive.Load(name)
+	p, _ := lazymap.Load(&i.alive, name)
 	return p.Value()
 }
 
@@ -95,7 +95,7 @@ func (l *Limit) Wrapper() any { return l.handle }
 
 // FindInline returns the limit that DefineInline has lately returned for a text.
 func (e *Engine) FindInline(text string) (*Limit, bool) {
-	recent, ok := e.inline.recent.Load(inlineKey{text: text})
+	recent, ok := lazymap.Load(&e.inline.recent, inlineKey{text: text})
 	if !ok {
 		return nil, false
 	}
@@ -118,7 +118,7 @@ func (e *Engine) DefineInline(text string, s Spec, wrap func(*Limit) any) (*Limi
 // limit is for the log. The caller holds e.inline.mu.
 func (e *Engine) keepInline(limit string, written, name inlineKey, create func() (*Limit, error)) (*Limit, error) {
 	size := inlineBytes(name)
-	full := e.inline.recent.Len() >= maxInline || e.inline.bytes+size > e.budget.ForInline()
+	full := lazymap.Len(&e.inline.recent) >= maxInline || e.inline.bytes+size > e.budget.ForInline()
 	l := e.inline.find(name)
 	if l == nil {
 		if full {
@@ -130,13 +130,13 @@ func (e *Engine) keepInline(limit string, written, name inlineKey, create func()
 		if err != nil {
 			return nil, err
 		}
-		e.inline.alive.Store(name, weak.Make(l))
+		lazymap.Store(&e.inline.alive, name, weak.Make(l))
 		// A permit may keep the limit long after its last request, so the limit counts until it is really gone.
 		e.budget.Add(budget.Definitions, size)
 		runtime.AddCleanup(l, func(b *budget.Budget) { b.Add(budget.Definitions, -size) }, e.budget)
 	}
-	if _, known := e.inline.recent.Load(written); !known && !full {
-		e.inline.recent.Store(written, &recentLimit{limit: l, bytes: size})
+	if _, known := lazymap.Load(&e.inline.recent, written); !known && !full {
+		lazymap.Store(&e.inline.recent, written, &recentLimit{limit: l, bytes: size})
 		e.inline.bytes += size
 	}
 	return l, nil
@@ -149,7 +149,7 @@ func (e *Engine) warnInlineFull(refused string) {
 	}
 	e.inline.warned = true
 	e.cfg.Logger.Warn("no room for new definitions in requests: find the caller that sends so many, "+
-		"or define limits under names", "definitions", e.inline.recent.Len(), "refused", refused)
+		"or define limits under names", "definitions", lazymap.Len(&e.inline.recent), "refused", refused)
 }
 
 // inlineCounts returns the counters that all inline limits share. Otherwise each would add series to the metrics.
@@ -186,7 +186,7 @@ func (e *Engine) newInline(s Spec, counts *limitCounts, wrap func(*Limit) any) (
 func (e *Engine) InlineHandles() (limits []*Limit) {
 	e.inline.mu.Lock()
 	defer e.inline.mu.Unlock()
-	for name, p := range e.inline.alive.Range {
+	for name, p := range lazymap.All(&e.inline.alive) {
 		if l := p.Value(); l != nil && name.of == 0 {
 			limits = append(limits, l)
 		}
@@ -215,15 +215,15 @@ func (i *inlineLimits) sweep(now int64) {
 	defer i.mu.Unlock()
 	i.sweptAt = now
 	i.warned = false
-	for text, recent := range i.recent.Range {
+	for text, recent := range lazymap.All(&i.recent) {
 		if wasIdle := recent.idle.Swap(true); wasIdle {
-			i.recent.Delete(text)
+			lazymap.Delete(&i.recent, text)
 			i.bytes -= recent.bytes
 		}
 	}
-	for name, p := range i.alive.Range {
+	for name, p := range lazymap.All(&i.alive) {
 		if p.Value() == nil {
-			i.alive.Delete(name)
+			lazymap.Delete(&i.alive, name)
 		}
 	}
 }

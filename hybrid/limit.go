@@ -7,6 +7,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/credit"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/costs"
+	"github.com/jatah-io/jatah/internal/lazymap"
 )
 
 // Limit is a handle on one limit of an engine, or on one of its variants: see quota.go. It stays valid while the
@@ -89,7 +90,7 @@ func (e *Engine) Define(s Spec) (*Limit, error) {
 	l.variants.each(func(variant *Limit) { variant.derive(variant.Quota()) })
 	l.plans.Store(l.newPlanTable(&s))
 	l.easedAt.Store(e.Now())
-	e.limits.Store(s.Name, l)
+	lazymap.Store(&e.limits, s.Name, l)
 	return l, nil
 }
 
@@ -174,7 +175,7 @@ func (l *Limit) define(q Quota, spec Spec) {
 
 // Lookup finds a limit that was defined on this node.
 func (e *Engine) Lookup(name string) (*Limit, bool) {
-	if l, ok := e.limits.Load(name); ok {
+	if l, ok := lazymap.Load(&e.limits, name); ok {
 		return l, true
 	}
 	l := e.inline.find(inlineKey{text: name})
@@ -183,7 +184,7 @@ func (e *Engine) Lookup(name string) (*Limit, bool) {
 
 // Names lists the names under which statistics count, in no order.
 func (e *Engine) Names() (names []string) {
-	for name := range e.limits.Range {
+	for name := range lazymap.All(&e.limits) {
 		names = append(names, name)
 	}
 	return names
@@ -191,7 +192,7 @@ func (e *Engine) Names() (names []string) {
 
 // Specs lists the definitions of all named limits, in no order.
 func (e *Engine) Specs() (specs []Spec) {
-	for name, l := range e.limits.Range {
+	for name, l := range lazymap.All(&e.limits) {
 		if name != ThrottleLimit && name != InlineLimits {
 			specs = append(specs, l.Spec())
 		}
@@ -259,7 +260,7 @@ const removalSpreads = int64(5 * time.Second)
 func (e *Engine) Remove(name string) bool {
 	e.defining.Lock()
 	defer e.defining.Unlock()
-	l, ok := e.limits.Delete(name)
+	l, ok := lazymap.Delete(&e.limits, name)
 	if !ok {
 		return false
 	}
@@ -284,7 +285,7 @@ func (e *Engine) Remove(name string) bool {
 
 func (e *Engine) tickLimits(now int64) {
 	e.tickInline(now)
-	for _, l := range e.limits.Range {
+	for _, l := range lazymap.All(&e.limits) {
 		l.tickStats(now)
 		l.dropEnded(now)
 	}

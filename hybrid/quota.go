@@ -46,7 +46,7 @@ type variants struct {
 
 // find returns the variant for a quota, or nil.
 func (v *variants) find(q Quota) *Limit {
-	p, _ := v.byQuota.Load(q)
+	p, _ := lazymap.Load(&v.byQuota, q)
 	return p.Value()
 }
 
@@ -55,7 +55,7 @@ func (v *variants) forget(q Quota) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.find(q) == nil {
-		v.byQuota.Delete(q)
+		lazymap.Delete(&v.byQuota, q)
 	}
 }
 
@@ -63,7 +63,7 @@ func (v *variants) forget(q Quota) {
 func (v *variants) each(f func(*Limit)) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	for _, p := range v.byQuota.Range {
+	for _, p := range lazymap.All(&v.byQuota) {
 		if variant := p.Value(); variant != nil {
 			f(variant)
 		}
@@ -81,7 +81,7 @@ func (l *Limit) variant(q Quota) *Limit {
 	if variant == nil {
 		variant = &Limit{family: l.family}
 		variant.derive(q)
-		l.variants.byQuota.Store(q, weak.Make(variant))
+		lazymap.Store(&l.variants.byQuota, q, weak.Make(variant))
 		runtime.AddCleanup(variant, l.variants.forget, q)
 	}
 	return variant
@@ -183,7 +183,7 @@ func (l *Limit) With(amounts Plan, wrap func(*Limit) any) (*Limit, error) {
 		return nil, err
 	}
 	e, key := l.e, inlineKey{of: l.serial, quota: q}
-	if recent, ok := e.inline.recent.Load(key); ok && !recent.limit.unfit.Load() {
+	if recent, ok := lazymap.Load(&e.inline.recent, key); ok && !recent.limit.unfit.Load() {
 		return recent.use(), nil
 	}
 	if _, err := l.root.Current().resolve(q); err != nil {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/refused"
+	"github.com/jatah-io/jatah/internal/lazymap"
 )
 
 type (
@@ -45,7 +46,7 @@ func (e *Engine) AdoptRefusals(list []Refusals) {
 		r.First = min(r.First, now) // the other node's clock may be ahead
 		r.Last = min(r.Last, now)
 		group := InlineLimits
-		if _, named := e.limits.Load(r.Limit); named {
+		if _, named := lazymap.Load(&e.limits, r.Limit); named {
 			group = r.Limit
 		}
 		e.refused.Note(group, &r)

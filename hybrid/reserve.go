@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/lazymap"
 )
 
 // A reservation is a take-all whose keys list their tokens at their owners, until they are settled or expire.
@@ -180,7 +181,7 @@ func (e *Engine) heldKeys(t *Ticket, limits []*Limit, costs []int64) (keys []*he
 		}
 		add(take.Limit, take.Key, limits[i])
 		for _, name := range take.Parents {
-			parent, _ := e.limits.Load(name)
+			parent, _ := lazymap.Load(&e.limits, name)
 			add(name, name, parent)
 		}
 	}

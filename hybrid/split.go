@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -48,11 +49,11 @@ func (e *Engine) followMembers(now int64) (next int64) {
 	}
 	defer e.defining.Unlock()
 	e.followed.Store(since)
-	for _, l := range e.limits.Range {
+	for _, l := range lazymap.All(&e.limits) {
 		l.followMembers()
 		l.variants.each((*Limit).followMembers)
 	}
-	for name, p := range e.inline.alive.Range {
+	for name, p := range lazymap.All(&e.inline.alive) {
 		if l := p.Value(); l != nil && name.of == 0 {
 			l.followMembers()
 		}

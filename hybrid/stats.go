@@ -3,6 +3,7 @@ package hybrid
 import (
 	"time"
 
+	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/words"
 )
 
@@ -92,11 +93,11 @@ func (e *Engine) Stats() Stats {
 		s.Debt = e.owner.Charged.Load()
 	}
 	for name, n := range keys {
-		if _, named := e.limits.Load(name); !named && words.MeantAsDefinition(name) {
+		if _, named := lazymap.Load(&e.limits, name); !named && words.MeantAsDefinition(name) {
 			keys[InlineLimits] += n
 		}
 	}
-	for name, l := range e.limits.Range {
+	for name, l := range lazymap.All(&e.limits) {
 		s.Limits = append(s.Limits, l.limitStats(name, keys[name]))
 	}
 	return s

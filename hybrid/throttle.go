@@ -49,7 +49,7 @@ func (v *Values) Throttle(burst, count int64, period time.Duration, strict bool)
 	if strict {
 		t.mode = Strict
 	}
-	if recent, ok := all.plans.Load(t); ok {
+	if recent, ok := lazymap.Load(&all.plans, t); ok {
 		return recent.use(), nil
 	}
 	s := Spec{Name: ThrottleLimit, Rate: bucket.Per(count, period), Burst: burst, Mode: t.mode}
@@ -62,12 +62,12 @@ func (v *Values) Throttle(burst, count int64, period time.Duration, strict bool)
 	all.once.Do(func() { all.limit, _ = v.e.Define(s) }) // s has been checked
 	l := &Limit{family: all.limit.family}
 	l.define(Quota{Plan: t.mode.String(), Rates: quota.Pack(s.Rate), Burst: burst}, s)
-	cacheFull := int64(all.plans.Len())*throttleBytes >= v.e.budget.ForThrottles()
+	cacheFull := int64(lazymap.Len(&all.plans))*throttleBytes >= v.e.budget.ForThrottles()
 	if cacheFull {
 		l.def.Load().Transient = true
 		return l, nil
 	}
-	recent, known := all.plans.LoadOrStore(t, &recentLimit{limit: l})
+	recent, known := lazymap.LoadOrStore(&all.plans, t, &recentLimit{limit: l})
 	if !known {
 		v.e.budget.Add(budget.Definitions, throttleBytes)
 	}
@@ -76,9 +76,9 @@ func (v *Values) Throttle(burst, count int64, period time.Duration, strict bool)
 
 // sweep forgets the throttles that were idle since the last sweep.
 func (all *throttles) sweep(b *budget.Budget) {
-	for t, recent := range all.plans.Range {
+	for t, recent := range lazymap.All(&all.plans) {
 		if recent.idle.Swap(true) {
-			all.plans.Delete(t)
+			lazymap.Delete(&all.plans, t)
 			b.Add(budget.Definitions, -throttleBytes)
 		}
 	}

@@ -78,10 +78,10 @@ func (ts *Topics) Connect(c *cluster.Cluster) { ts.cluster = c }
 // Answer sets how this node answers a topic. The name has less than 255 bytes. A nil f removes the topic.
 func (ts *Topics) Answer(name string, f Answerer) {
 	if f == nil {
-		ts.byName.Delete(name)
+		lazymap.Delete(&ts.byName, name)
 		return
 	}
-	ts.byName.Store(name, &topic{f, make(chan struct{}, maxAnswering)})
+	lazymap.Store(&ts.byName, name, &topic{f, make(chan struct{}, maxAnswering)})
 }
 
 // AskAll puts a question to all members at once, this node included. It waits until all have answered or ctx ends.
@@ -231,7 +231,7 @@ func (ts *Topics) Serve(ctx context.Context, from string, b []byte) ([]byte, err
 	if !ok {
 		return []byte{byte(statusUnknown)}, nil
 	}
-	t, ok := ts.byName.Load(name)
+	t, ok := lazymap.Load(&ts.byName, name)
 	if !ok {
 		return []byte{byte(statusUnknown)}, nil
 	}

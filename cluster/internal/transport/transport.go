@@ -167,14 +167,16 @@ func (t *Transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 }
 
 // AddRedirect sends all traffic for the process with this memberlist name to a new address.
-func (t *Transport) AddRedirect(name string, to netip.AddrPort) { t.moved.Store(name, to.String()) }
+func (t *Transport) AddRedirect(name string, to netip.AddrPort) {
+	lazymap.Store(&t.moved, name, to.String())
+}
 
 // RemoveRedirect undoes AddRedirect.
-func (t *Transport) RemoveRedirect(name string) { t.moved.Delete(name) }
+func (t *Transport) RemoveRedirect(name string) { lazymap.Delete(&t.moved, name) }
 
 // redirect gives the present address of a process.
 func (t *Transport) redirect(to memberlist.Address) memberlist.Address {
-	if addr, ok := t.moved.Load(to.Name); ok {
+	if addr, ok := lazymap.Load(&t.moved, to.Name); ok {
 		to.Addr = addr
 	}
 	return to

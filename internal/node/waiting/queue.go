@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
@@ -60,9 +61,9 @@ func (w *waiter) signal() {
 // lockQueue returns the queue of a key with its mutex locked. It makes the queue if there is none.
 func (qs *Queues) lockQueue(key string) *queue {
 	for {
-		q, ok := qs.byKey.Load(key)
+		q, ok := lazymap.Load(&qs.byKey, key)
 		if !ok {
-			q, _ = qs.byKey.LoadOrStore(key, &queue{queues: qs, key: key})
+			q, _ = lazymap.LoadOrStore(&qs.byKey, key, &queue{queues: qs, key: key})
 		}
 		q.mu.Lock()
 		if !q.deleted {
@@ -182,7 +183,7 @@ func (q *queue) leave(w *waiter) {
 func (q *queue) deleteIfEmpty() {
 	if q.head == nil {
 		q.deleted = true
-		q.queues.byKey.Delete(q.key)
+		lazymap.Delete(&q.queues.byKey, q.key)
 	}
 }
 

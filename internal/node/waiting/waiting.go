@@ -48,18 +48,18 @@ func (qs *Queues) ForPlan(plan *hybrid.Limit) *Queues {
 }
 
 // Len returns the number of keys that have waiters.
-func (qs *Queues) Len() int { return qs.byKey.Len() }
+func (qs *Queues) Len() int { return lazymap.Len(&qs.byKey) }
 
 // Wake makes the first waiter of a key try again now. Call it when the key has got tokens back.
 func (qs *Queues) Wake(key string) {
-	if q, ok := qs.byKey.Load(key); ok {
+	if q, ok := lazymap.Load(&qs.byKey, key); ok {
 		q.retry(false)
 	}
 }
 
 // Redefined makes the head of each queue try again. Call it when the limit or its overrides have changed.
 func (qs *Queues) Redefined() {
-	for _, q := range qs.byKey.Range {
+	for _, q := range lazymap.All(&qs.byKey) {
 		q.retry(true)
 	}
 }
@@ -69,7 +69,7 @@ func (qs *Queues) Close() {
 	if !qs.isClosed() {
 		close(qs.closed)
 	}
-	for _, q := range qs.byKey.Range {
+	for _, q := range lazymap.All(&qs.byKey) {
 		q.close()
 	}
 }
@@ -113,7 +113,7 @@ func (qs *Queues) Admit(ctx context.Context, key string, cost int64, chain *[]hy
 	}
 	end, hasDeadline := ctx.Deadline()
 	var first attempt
-	if _, othersWait := qs.byKey.Load(key); othersWait {
+	if _, othersWait := lazymap.Load(&qs.byKey, key); othersWait {
 		if err := qs.checkCost(key, cost); err != nil {
 			return qs.failed(err), err
 		}
