@@ -40,6 +40,7 @@ func (b *bubble) checkTraffic(d time.Duration, load float64) {
 
 // Many nodes join, take load, split 60 to 40 for less than grace, and come together again.
 func TestALargeClusterSplitsAndHeals(t *testing.T) {
+	t.Parallel()
 	n := 5 + scale.Times(2)
 	load := 60 * float64(n)
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10 * int64(n)), Fallback: jatah.FallbackWait}
