@@ -265,7 +265,8 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 		shares = s.shares(k, rule, f, admitted)
 	}
 	exact := k.confirmed() && k.style != "retries" && f.row < bothLost // "0 when one node or zone fails"
-	if f.row == planned && shares == 0 || exact {                      // with an isolated request, "the owner counts as stalled"
+	faultless := f.row == planned && shares == 0                       // with an isolated request, "the owner counts as stalled"
+	if faultless || exact {
 		return shares
 	}
 	for _, op := range k.history { // the bounds are for admitted tokens, but charges can take a key beyond its burst
