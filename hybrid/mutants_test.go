@@ -93,6 +93,8 @@ var mutants = []mutant{
 		"g.ends, g.rest())", "g.ends, 0)",
 		simulator("isolation", "no rushes", "no modes", "no full memory", "no overlapping faults",
 			"limit 1000000/d, fallback wait")},
+	{"old usage of a grant is not charged again", "internal/owner/credit.go",
+		"max(0, c.Counted-g.used-g.rest())", "int64(0)", scenario("./internal/owner", "TestWhatBecomesOfCredit")},
 	{"credit ends", "engine.go",
 		"Tick: tick, TTL: cfg.ttl()", "Tick: tick, TTL: 1000 * cfg.ttl()", simulator()},
 
@@ -108,6 +110,9 @@ var mutants = []mutant{
 	{"an acting owner escrows what it admits", "internal/owner/failover.go",
 		"granted: tokens,", "granted: 0 * tokens,",
 		simulator("crash", "floods", "no modes", "no fallbacks", "no full memory", "no overlapping faults")},
+	{"that escrow survives a merge", "internal/owner/merge.go",
+		"; !mayHaveDebts {", "; false && mayHaveDebts {",
+		scenario("./internal/owner", "TestMergeKeepsTheEscrowOfAnActingOwner")},
 	{"a refund is sent again only if it cannot have counted", "internal/owner/failover.go",
 		"r.FirstSent == 0", "true", scenario(".", "TestARefundWhoseReplyIsLostCountsOnce")},
 	{"a stand-in keeps its pool", "internal/fallback/standin.go",

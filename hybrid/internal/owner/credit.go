@@ -93,6 +93,7 @@ func (k *key) report(r *Request) *grant {
 	}
 	g := &k.grants[i]
 	// What a lost owner has counted may be long past. It counts again only as far as this record has escrowed it.
+	// Under fallback wait that is all of it, because a grant is answered only when the backup has it.
 	forgiven := max(0, c.Counted-g.used-g.rest())
 	g.granted += forgiven
 	g.used += forgiven

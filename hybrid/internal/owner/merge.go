@@ -133,6 +133,7 @@ func (k *key) takeRecounted() (sum int64) {
 }
 
 // Merge joins two records of a key. The newer one counts, plus the use that only the other one knows.
+// The escrow of an acting owner stays, unless a record has changed since, and so may have got the debts.
 func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 	if value.IsTable(theirs.Table) {
 		return value.Merge(mine, theirs)
@@ -154,6 +155,18 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 	if ok := other.decode(k.policy); !ok {
 		return newer
 	}
+	escrows := slices.Concat(k.actingEscrow(), other.actingEscrow())
+	merged := k.merge(other, newer, older)
+	for _, g := range escrows {
+		if mayHaveDebts := newer.Updated > g.recalledAt; !mayHaveDebts {
+			merged = o.withEscrow(merged, g)
+		}
+	}
+	return merged
+}
+
+// merge returns the record with all usage of newer and older. k and other are these two, unpacked.
+func (k *key) merge(other *key, newer, older *replica.Record) *replica.Record {
 	ahead, _, related := other.aheadOf(k)
 	k.expire()
 	other.expire()
@@ -162,14 +175,11 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 	if undone && !adopts {
 		return newer
 	}
-	newerAhead, _, _ := k.aheadOf(other)
-	switch {
-	case !related:
-	case len(ahead) == 0 && len(newerAhead) == 0: // two copies of one state; an acting owner may have escrow in mine
-		return mine
-	case len(ahead) == 0: // the older record is a copy of an earlier state
+	if related && len(ahead) == 0 { // the older record is a copy of an earlier state
 		return newer
-	case len(newerAhead) == 0: // the older record only looks older, because ages are not exact
+	}
+	newerAhead, _, _ := k.aheadOf(other)
+	if related && len(newerAhead) == 0 { // the older record only looks older, because ages are not exact
 		return older
 	}
 	k.join(other, undone, adopts)
@@ -184,10 +194,9 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 		k.setVersion(v)
 	}
 	merged := *newer
-	merged.Key = theirs.Key
 	merged.Updated = k.now
 	merged.Data = k.encode(nil)
-	merged.Expires = max(mine.Expires, theirs.Expires) // Owner.Expires corrects it
+	merged.Expires = max(newer.Expires, older.Expires) // Owner.Expires corrects it
 	return &merged
 }
 

@@ -139,15 +139,27 @@ func TestMergeCountsEachTokenOnce(t *testing.T) {
 	}
 }
 
-// A former backup hands its copy to the acting owner, which has just become the owner. Ages are not exact.
-func TestMergeOfACopyKeepsTheEscrowOfAnActingOwner(t *testing.T) {
+// A former backup hands its copy to the acting owner, or the acting owner hands its own to a new owner.
+func TestMergeKeepsTheEscrowOfAnActingOwner(t *testing.T) {
 	l := newLife(t, hundreds[0])
 	ten := l.after(nil, Request{N: 10})
-	acting, pool := l.owner(ten), l.policy.Rule.Charge(bucket.State{}, l.now, 90)
+	looksNewer := *ten
+	looksNewer.Updated += ms
+	ahead, reset := l.after(ten, Request{N: 5}), l.after(ten, Request{Op: Reset})
+
+	acting := l.owner(ten)
+	l.now += 50 * ms
+	pool := l.policy.Rule.Charge(bucket.State{}, l.now, 90)
 	acting.EscrowActing(l.now, &Request{Policy: &l.policy, Key: "k"}, pool, l.now+1000*ms)
-	ten.Updated += ms
-	if d, _ := l.decide(l.owner(l.recordOf(acting), ten), Request{Op: Peek}); d.Free != 10 {
-		t.Errorf("%d tokens are free, want 10", d.Free)
+	escrowed, paid := l.recordOf(acting), l.after(ten, Request{Op: Charge, N: 80})
+	for free, other := range map[int64][]*replica.Record{10: {&looksNewer, paid}, 5: {ahead}, 20: {reset}} {
+		for _, r := range other {
+			for _, o := range []*Owner{l.owner(escrowed, r), l.owner(r, escrowed)} {
+				if d, _ := l.decide(o, Request{Op: Peek}); d.Free != free {
+					t.Errorf("%d tokens are free, want %d", d.Free, free)
+				}
+			}
+		}
 	}
 }
 
