@@ -24,7 +24,7 @@ func (w *world) verifyEmpty() {
 }
 
 // Limits of several kinds are changed, removed and made anew, under the simulator's faults and a bound on memory.
-// TestSimulation cannot check this: it removes no limits, and its daily quotas never refill.
+// TestSimulation cannot check this: its daily quotas never refill.
 func TestAllMemoryComesBack(t *testing.T) {
 	scale.Seeds(t, 3, func(t *testing.T, seed uint64) {
 		specs := []Spec{testSpec(1, 8), testSpec(1, 5).in(Hybrid, FallbackWait),

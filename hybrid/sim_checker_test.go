@@ -56,6 +56,12 @@ func (f *incident) isolates(k *simKey, op *operation) bool {
 	return f.overlaps(op.sent, op.done) && (cutOff || changed || k.limit.permits() || op.hurried && f.row == planned)
 }
 
+// decidedWhileCutOff says that an isolated node may have admitted a take as the owner, before its lease ended.
+func (f *incident) decidedWhileCutOff(op *operation) bool {
+	inCut := f.from <= op.done && op.sent < f.cutUntil
+	return inCut && op.result.Source <= SourceOwner && slices.Contains(f.isolated, op.node)
+}
+
 type opKind uint8
 
 const (
@@ -274,7 +280,11 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 			charged += op.tokens
 		}
 	}
-	extra := shares + int64(f.failed)*k.allowance(f)
+	failed := f.failed
+	if slices.ContainsFunc(admitted, f.decidedWhileCutOff) { // "An isolated owner ... adds the `a` of every node"
+		failed = max(failed, f.nodes)
+	}
+	extra := shares + int64(failed)*k.allowance(f)
 	if f.row == bothLost { // "the key starts full", and "each side enforces the whole limit"
 		return charged + extra + int64(1+f.failovers)*new(account).drain(rule, from, until)
 	}

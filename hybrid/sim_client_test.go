@@ -3,7 +3,9 @@ package hybrid
 import (
 	"context"
 	"errors"
+	"fmt"
 	"iter"
+	"runtime/debug"
 	"slices"
 	"time"
 )
@@ -44,8 +46,10 @@ func catch(want error, then func()) {
 	case nil:
 	case any(want):
 		then()
-	default:
+	case any(errRunEnded), any(errNodeDied):
 		panic(got)
+	default:
+		panic(fmt.Sprintf("%v\n%s", got, debug.Stack())) // the stack of a coroutine would be lost
 	}
 }
 

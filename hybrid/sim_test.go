@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -391,7 +392,7 @@ func seconds(t int64) string { return fmt.Sprintf("%7.3fs", float64(t)/float64(s
 // finish ends all clients. After a failure or a panic it describes the run, and says how to replay it.
 func (s *simulation) finish() {
 	if cause := recover(); cause != nil {
-		s.t.Errorf("panic at %s: %v", seconds(s.now), cause)
+		s.t.Errorf("panic at %s: %v\n%s", seconds(s.now), cause, debug.Stack())
 	}
 	for _, stop := range s.clients {
 		stop()
