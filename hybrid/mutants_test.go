@@ -110,6 +110,8 @@ var mutants = []mutant{
 	{"an acting owner escrows what it admits", "internal/owner/failover.go",
 		"granted: tokens,", "granted: 0 * tokens,",
 		simulator("crash", "floods", "no modes", "no fallbacks", "no full memory", "no overlapping faults")},
+	{"an acting owner needs the records", "standin.go",
+		"if !complete {", "if _ = complete; false {", scenario(".", "TestANewBackupDoesNotActAsOwner")},
 	{"that escrow survives a merge", "internal/owner/merge.go",
 		"; !mayHaveDebts {", "; false && mayHaveDebts {",
 		scenario("./internal/owner", "TestMergeKeepsTheEscrowOfAnActingOwner")},

@@ -307,21 +307,16 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 
 // shares is "m · (max(cost, b/K) + r·t/K)", for the isolated nodes that have admitted by fallback.
 func (s *simulation) shares(k *simKey, rule *bucket.Rule, f *incident, admitted []*operation) (sum int64) {
-	used := map[*simNode]int64{}
-	var total, dearest int64
+	used, dearest := map[*simNode]int64{}, int64(0)
 	for _, op := range admitted {
 		if f.isolates(k, op) && op.source(k) == SourceShare {
 			used[op.node] += op.tokens
-			total += op.tokens
 			dearest = max(dearest, op.tokens)
 		}
 	}
 	share := rule.Share(f.nodes, 0)
 	for _, tokens := range used {
 		sum += min(tokens, new(account).drain(share, f.from, f.until+lag+s.skew)+max(0, dearest-share.Limit()))
-	}
-	if f.row == lossy && !k.confirmed() { // the acting owner of "an under-replicated partition" may lack the record
-		sum = min(total, sum+new(account).drain(rule, f.from, f.until+lag+s.skew))
 	}
 	return sum
 }

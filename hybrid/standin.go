@@ -14,8 +14,8 @@ import (
 // nodes pool their shares at a stand-in: the owner if it answers but may not decide, or else the backup.
 // The stand-in only says yes or no. The node that asks owes the tokens, as if its share had let them in.
 
-// declined is the answer of a new owner that cannot stand in, because it lacks the records. The backup is asked next.
-// After a join, that is usually the former owner.
+// declined is the answer of a new owner or backup that cannot stand in, because it lacks the records. After a new owner,
+// the backup is asked. After a join, that is usually the former owner.
 const declined = owner.Full
 
 // standInAsk is a request on its way to a stand-in.
@@ -195,7 +195,7 @@ func (e *Engine) serveAsStandIn(now int64, r *owner.Request, d *owner.Decision) 
 		return
 	}
 	record, at, complete := e.owner.State(now, *r)
-	if !complete && e.members.Routes().Owners[r.Partition] == e.members.Self {
+	if !complete {
 		d.Status = declined
 		return
 	}

@@ -55,6 +55,21 @@ func TestTheNodesPoolTheirShares(t *testing.T) {
 	})
 }
 
+// A new backup has not got the records when the owner falls silent. It must not take the key for a full one.
+func TestANewBackupDoesNotActAsOwner(t *testing.T) {
+	w := quiet(t, 5, 0, slow(100))
+	o, backup, _ := w.roles("k")
+	o.charge("k", 100)
+	w.holdRecords()
+	backup.kill()
+	w.sleep(sec)
+	_, _, third := w.roles("k")
+	w.mute(o)
+	if passed := third.burst("k", 100); passed > 100/4 {
+		t.Errorf("%d takes passed, which is more than a share", passed)
+	}
+}
+
 // The debts are late, so only the escrow tells the new owner what has passed. They must then not count a second time.
 func TestANewOwnerHoldsBackWhatTheActingOwnerAdmitted(t *testing.T) {
 	eachQuota(t, func(t *testing.T, s Spec) {
