@@ -123,5 +123,9 @@ func (f *fixedWindow) refund(s State, now, n int64, t Taken) []byte {
 func (f *fixedWindow) add(s, other State, now, most int64) []byte {
 	used, end := f.read(s, now)
 	more, otherEnd := f.read(other, now)
+	// By a clock that is ahead, one window is over. Its usage must not move into the next one.
+	if first := min(end, otherEnd); end != otherEnd && first > now && first-now <= maxSkew {
+		return f.add(s, other, first, most)
+	}
 	return f.write(s.Data, now, deepen(used, min(more, most), f.most), max(end, otherEnd))
 }

@@ -112,7 +112,10 @@ func (w *slidingWindow) refund(s State, now, n int64, t Taken) []byte {
 
 func (w *slidingWindow) add(s, other State, now, most int64) []byte {
 	c, o := w.read(s, now), w.read(other, now)
-	c.end = max(c.end, o.end)
+	if c.end != o.end { // by a clock that is ahead, the next window has begun
+		now = max(c.end, o.end) - w.windows.length
+		c, o = w.read(s, now), w.read(other, now)
+	}
 	c.current = deepen(c.current, min(o.current, most), w.most)
 	c.previous = deepen(c.previous, min(o.previous, max(most-o.current, 0)), w.most)
 	return w.write(s.Data, c)

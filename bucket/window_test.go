@@ -234,3 +234,24 @@ func TestAnAnchoredWindowTakesBackOnlyItsOwnTokens(t *testing.T) {
 		t.Errorf("%d tokens and new in %v, want 0 and 1m", k.remaining(), k.reset())
 	}
 }
+
+// A node whose clock is ahead reports a debt in the next window, while the owner is still in the last one.
+func TestAddMovesNoUsageIntoTheWindowOfAFasterClock(t *testing.T) {
+	const edge, ms = int64(480_000 * time.Hour), int64(time.Millisecond)
+	for text, want := range map[string]int64{"100/h,algorithm=fixed_window": 99, "100/h,algorithm=sliding_window": 59} {
+		rule, err := Parse(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, swapped := range []bool{false, true} {
+			a, b := rule.Charge(State{}, edge-50*ms, 80), rule.Charge(State{}, edge+10*ms, 1)
+			if b.Updated = edge - 40*ms; swapped {
+				a, b = b, a
+			}
+			sum := rule.Add(a, b, edge-40*ms, 100)
+			if got := rule.Remaining(sum, edge+int64(30*time.Minute)); got != want {
+				t.Errorf("%s: %d tokens are left in the middle of the next window, want %d", text, got, want)
+			}
+		}
+	}
+}
