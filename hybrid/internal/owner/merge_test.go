@@ -252,15 +252,14 @@ func TestMergeKeepsReceipts(t *testing.T) {
 
 // A node repeats a report to the next owner if the first has not confirmed it. Then both records have that usage.
 func TestMergeCountsARepeatedReportOnce(t *testing.T) {
-	for _, rule := range hundreds {
-		l := newLife(t, rule)
-		refilledAt := l.now + 10*int64(l.policy.Interval)
-		report := Request{Op: Report, From: 7, Uses: Uses{Account: 1, Total: 10, Sent: l.now, RefilledAt: refilledAt}}
-		if !AllowsStanding(l.policy.Rule) {
-			continue
-		}
-		l.mergeTo("both have counted it", 15, l.after(nil, Request{N: 3}, report), l.after(nil, report, Request{N: 2}))
-		common := l.after(nil, report)
-		l.mergeTo("both have a copy of it", 15, l.after(common, Request{N: 3}), l.after(common, Request{N: 2}))
-	}
+	l := newLife(t, bucket.Spec{Rates: []bucket.Rate{bucket.Per(100, longestRefill)}})
+	refilledAt := l.now + 10*int64(l.policy.Interval)
+	report := Request{Op: Report, From: 7, Uses: Uses{Account: 1, Total: 10, Sent: l.now, RefilledAt: refilledAt}}
+	l.mergeTo("both have counted it", 15, l.after(nil, Request{N: 3}, report), l.after(nil, report, Request{N: 2}))
+	common := l.after(nil, report)
+	l.mergeTo("both have a copy of it", 15, l.after(common, Request{N: 3}), l.after(common, Request{N: 2}))
+	a, b := l.owner(), l.owner()
+	l.decide(a, report)
+	l.decide(b, report)
+	l.mergeTo("both have counted it within a tick", 10, l.recordOf(a), l.recordOf(b))
 }

@@ -67,13 +67,21 @@ func (k *key) reportedToBoth(other *key) (tokens int64) {
 	}
 	for _, x := range k.receipts {
 		for _, y := range other.receipts {
-			isCopy := max(x.at-y.at, y.at-x.at) <= k.owner.cfg.Tick // ages are not exact
+			sameAge := max(x.at-y.at, y.at-x.at) <= k.owner.cfg.Tick // ages are not exact
+			isCopy := sameAge && !k.unknownTo(other, x) && !other.unknownTo(k, y)
 			if x.holder == y.holder && x.account == y.account && !isCopy {
 				tokens += min(x.total, y.total, k.policy.Allowance(nodes))
 			}
 		}
 	}
 	return tokens
+}
+
+// unknownTo says that a receipt of k was written by an owner of which other has never heard.
+func (k *key) unknownTo(other *key, x receipt) bool {
+	return slices.ContainsFunc(k.versions, func(v version) bool {
+		return other.version(v.epoch) < 0 && v.first <= x.at && x.at <= v.at
+	})
 }
 
 func (x receipt) laterThan(y receipt) bool {
