@@ -253,6 +253,9 @@ func (s *simulation) overAdmission(k *simKey, rule *bucket.Rule) (*operation, fl
 		if k.varies() && !op.raised && !s.nearQuotaChange(k, op) && !owedByOneShare {
 			burst /= raise
 		}
+		if s.has("full memory") { // "A full owner cannot store what nodes have spent of their allowances"
+			burst += float64(k.allowance(2))
+		}
 		if extra := l.usage(now, now) - burst; extra > 1e-6 {
 			return op, extra
 		}
@@ -284,7 +287,7 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 	if slices.ContainsFunc(admitted, f.decidedWhileCutOff) { // "An isolated owner ... adds the `a` of every node"
 		failed = max(failed, f.nodes)
 	}
-	extra := shares + int64(failed)*k.allowance(f)
+	extra := shares + int64(failed)*k.allowance(f.nodes)
 	if f.row == bothLost { // "the key starts full", and "each side enforces the whole limit"
 		return charged + extra + int64(1+f.failovers)*new(account).drain(rule, from, until)
 	}

@@ -42,9 +42,9 @@ func (k *simKey) confirmed() bool {
 	return k.limit.Fallback == FallbackWait || k.limit.permits() || k.style == "reservations" || k.style == "retries"
 }
 
-// allowance returns the a of the guarantees.
-func (k *simKey) allowance(f *incident) int64 {
-	a, _ := k.limit.StandingCredit(max(2, f.nodes))
+// allowance returns the a of the guarantees. With two nodes, that is the most that all nodes can have together.
+func (k *simKey) allowance(nodes int) int64 {
+	a, _ := k.limit.StandingCredit(max(2, nodes))
 	if k.varies() {
 		return raise * (a + 1)
 	}
