@@ -59,18 +59,17 @@ func (r *request) findStandIn(now int64) *members.Peer {
 	return standIn
 }
 
-// wentUnanswered says that the request has waited for a node in vain. Either an attempt still lacks its answer, or the
-// node said nothing in the second half of that time.
+// wentUnanswered says that the request has waited in vain for its first owner. Either an attempt still lacks its
+// answer, or that node said nothing in the second half of the time. A later owner may just have got its attempt.
 func (r *request) wentUnanswered(p *members.Peer, now int64) bool {
 	m := r.limit.e.members
-	if p == m.Self || !m.Available(p, now) {
+	if p != r.to || p == m.Self || !m.Available(p, now) {
 		return false
 	}
 	if p == r.awaited {
 		return true
 	}
-	waitedFor := r.began != 0 && p == r.to
-	return waitedFor && m.HeardAt(p.Name) < r.began+(now-r.began)/2
+	return r.began != 0 && m.HeardAt(p.Name) < r.began+(now-r.began)/2
 }
 
 // takeForStandIn returns the ask for a take that its owner has not decided.

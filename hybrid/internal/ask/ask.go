@@ -349,7 +349,7 @@ func (c *Client) waitsForBusyMembers(a *Ask, now int64) bool {
 // The owner may have counted the request already, and a stand-in would then count it a second time.
 func (c *Client) answerIsNear(a *Ask, wait, now int64) bool {
 	justHeard := now < c.cfg.Members.HeardAt(a.lane.to.Name)+wait/2
-	return a.inFlight && justHeard && now < max(a.Began+wait, a.Sent)+wait/5
+	return a.inFlight && justHeard && now < a.Began+wait+wait/5
 }
 
 // handOffLikely says that the key of an ask may be on its way to a new owner.
