@@ -302,8 +302,9 @@ func (m *Member) findOutsiders() {
 // renew asks the coordinator for a lease. It also asks others, who may know a newer coordinator or another cluster.
 func (m *Member) renew() {
 	silence := m.since(m.answeredAt)
-	// An unanswered question is repeated at each beat, for a while.
-	retry := m.answeredAt < m.askedAt && silence < 2*m.ttl
+	// A question is repeated at each beat, for a while, if it has brought no answer or no lease.
+	lacksLease := m.known.has(m.self) && m.now >= m.leaseEnd
+	retry := (m.answeredAt < m.askedAt || lacksLease) && silence < 2*m.ttl
 	if retry || m.due(m.askedAt, m.tick) {
 		m.ask(m.lead)
 	}
