@@ -133,13 +133,17 @@ func (s *simulation) check() (first *violation) {
 // time, for any reason, is isolated for that request." A flood can do that to hurried ones that wait for the backup.
 // Otherwise it takes a slow recall, which must be rare. A second such case is a violation, or a fourth if time is short.
 func (s *simulation) noteLateAnswers() {
-	spare := 1
+	faults, spare := len(s.incidents), 1
 	if s.has("distance") || s.has("short deadlines") {
 		spare = 3
 	}
 	for _, k := range s.keys {
 		for _, op := range k.history {
 			if !op.unanswered || s.mayEndSo(k, op) {
+				continue
+			}
+			if slices.ContainsFunc(s.incidents[faults:], func(f *incident) bool { return f.overlaps(op.sent, op.done) }) {
+				op.hurried = true // the same case
 				continue
 			}
 			if !op.hurried || !slices.ContainsFunc(op.keys, (*simKey).confirmed) {
