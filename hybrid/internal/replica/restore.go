@@ -119,6 +119,7 @@ func (s *Store) MoveCopies(now int64) (next int64) {
 	var sends []func()
 	var mergeable *Partition
 	s.mu.Lock()
+	room := copyWindow - s.copiesInFlight()
 	for i := range s.parts {
 		p := &s.parts[i]
 		j := slices.IndexFunc(p.restored, func(r *restored) bool { return !r.delivered })
@@ -131,7 +132,7 @@ func (s *Store) MoveCopies(now int64) (next int64) {
 			next = now + s.cfg.Tick/4
 		case p.owned && p.handedOver():
 			mergeable = cmp.Or(mergeable, p) // the first: see Config.Apart
-		case !p.owned && !r.inFlight && s.copiesInFlight < copyWindow:
+		case !p.owned && !r.inFlight && len(sends) < room:
 			sends = append(sends, s.packCopy(p, r, now))
 		}
 	}
@@ -146,6 +147,17 @@ func (s *Store) MoveCopies(now int64) (next int64) {
 	return next
 }
 
+// copiesInFlight counts the fragments that wait for a reply under the present table. One from an earlier table may
+// have gone to a dead host, and must not hold up the others. The caller holds s.mu.
+func (s *Store) copiesInFlight() (n int) {
+	for i := range s.parts {
+		if slices.ContainsFunc(s.parts[i].restored, func(r *restored) bool { return r.inFlight }) {
+			n++
+		}
+	}
+	return n
+}
+
 // packCopy returns a function that sends the next fragment of a copy. Call that function without the lock.
 func (s *Store) packCopy(p *Partition, r *restored, now int64) func() {
 	size := 0 // an empty fragment asks first: the owner may have the records, no room, or another table
@@ -157,7 +169,6 @@ func (s *Store) packCopy(p *Partition, r *restored, now int64) func() {
 	table := p.table
 	offset := r.sent
 	r.inFlight = true
-	s.copiesInFlight++
 	return func() {
 		var w wire.Writer
 		writeHeader(&w, KindCopy, now, table)
@@ -186,7 +197,6 @@ func (s *Store) finishFragment(r *restored, size int, reply verdict) {
 	defer s.cfg.Wake()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.copiesInFlight--
 	r.inFlight = false
 	r.wanted = reply == taken
 	r.refused = reply == noRoom

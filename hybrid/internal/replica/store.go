@@ -102,8 +102,7 @@ type Store struct {
 	confirmed []waiter // to be told by the next Flush
 	leaving   bool     // a table has marked this node
 
-	copiesInFlight int                // fragments that wait for a reply
-	arriving       map[arrival][]byte // the fragments so far
+	arriving map[arrival][]byte // the fragments so far
 }
 
 // Partition is the records of one slot of the ring. Use it between Store.Lock and Unlock.
