@@ -133,3 +133,21 @@ func TestAChangeHoldsForKeysThatWereUsedMeanwhile(t *testing.T) {
 		})
 	}
 }
+
+// n1 was the backup of all values. It sends its copies to their owner n0, whose host has died but is not removed yet.
+func TestADeadHostDoesNotDelayARestore(t *testing.T) {
+	w, saved := newWorld(t, scenarioSeed, 5, slow(100), 12), files{}
+	w.cfg.Saves, w.onBoot = true, saved.restorer(w)
+	w.start(5).nodes[0].useAll()
+	dead, restarted := w.nodes[0], w.nodes[1]
+	saved.write(restarted)
+	restarted.kill()
+	w.sleep(sec)
+	dead.kill()
+	dead.hostDown = true
+	w.revive(restarted)
+	if w.sleep(tick); len(restarted.e.members.Routes().Sharers) != 5 {
+		t.Fatal("the dead host was removed before the restart")
+	}
+	w.until(5*sec, "the restarted node to be ready", restarted.ready)
+}
