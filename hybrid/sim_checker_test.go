@@ -56,6 +56,17 @@ func (f *incident) isolates(k *simKey, op *operation) bool {
 	return f.overlaps(op.sent, op.done) && (cutOff || changed || k.limit.permits() || op.hurried && f.row == planned)
 }
 
+// at returns the incident as it affects a key. An owner that has lost permits gives no answer until their holders have
+// had the time to report them.
+func (f *incident) at(k *simKey) *incident {
+	if f.row < bothLost || !k.limit.permits() {
+		return f
+	}
+	longer := *f
+	longer.until += 2 * sec
+	return &longer
+}
+
 // decidedWhileCutOff says that an isolated node may have admitted a take as the owner, before its lease ended.
 func (f *incident) decidedWhileCutOff(op *operation) bool {
 	inCut := f.from <= op.done && op.sent < f.cutUntil
@@ -244,6 +255,7 @@ func (s *simulation) overAdmission(k *simKey, rule *bucket.Rule) (*operation, fl
 		entries = append(entries, change(at, at+lag, -rule.Limit()*(raise-1)/raise))
 	}
 	for _, f := range s.incidents {
+		f = f.at(k)
 		if extra := s.extra(k, rule, f, entries, admitted); extra > 0 {
 			entries = append(entries, change(f.from-lag, f.until+lag+s.skew, -extra))
 		}
@@ -372,13 +384,10 @@ func (s *simulation) nearQuotaChange(k *simKey, op *operation) bool {
 	})
 }
 
-// onlyShare says that the node of a take had only its share to give. An owner that has lost permits gives no answer
-// until their holders have had the time to report them.
+// onlyShare says that the node of a take had only its share to give.
 func (s *simulation) onlyShare(k *simKey, op *operation) bool {
-	isolated := func(f *incident) bool { return f.isolates(k, op) }
-	ownerWaits := op.unanswered && waitsForLostRecords(k) && s.during(bothLost, op.sent-2*sec, op.done) != nil
-	cutOff := ownerWaits || slices.ContainsFunc(s.incidents, isolated)
-	return k.limit.Mode == Split || op.source(k) == SourceShare && cutOff
+	isolated := func(f *incident) bool { return f.at(k).isolates(k, op) }
+	return k.limit.Mode == Split || op.source(k) == SourceShare && slices.ContainsFunc(s.incidents, isolated)
 }
 
 // sharers returns the most nodes among which a limit can be divided.
