@@ -142,7 +142,7 @@ func (s *simulation) check() (first *violation) {
 
 // noteLateAnswers adds incidents for operations that have timed out without a fault: "A node that gets no answer in
 // time, for any reason, is isolated for that request." A flood can do that to hurried ones that wait for the backup.
-// Otherwise it takes a slow recall, which must be rare. A second such case is a violation, or a fourth if time is short.
+// Otherwise it takes a slow recall, which must be rare. A run may have one such case, or three if time is short.
 func (s *simulation) noteLateAnswers() {
 	faults, spare := len(s.incidents), 1
 	if s.has("distance") || s.has("short deadlines") {
@@ -290,7 +290,8 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 		shares = s.shares(k, rule, f, admitted)
 	}
 	exact := k.confirmed() && k.style != "retries" && f.row < bothLost // "0 when one node or zone fails"
-	faultless := f.row == planned && shares == 0                       // with an isolated request, "the owner counts as stalled"
+	// With an isolated request, "the owner counts as stalled".
+	faultless := f.row == planned && shares == 0
 	if faultless || exact {
 		return shares
 	}

@@ -14,8 +14,8 @@ import (
 // nodes pool their shares at a stand-in: the owner if it answers but may not decide, or else the backup.
 // The stand-in only says yes or no. The node that asks owes the tokens, as if its share had let them in.
 
-// declined is the answer of a new owner or backup that cannot stand in, because it lacks the records. After a new owner,
-// the backup is asked. After a join, that is usually the former owner.
+// declined is the answer of a new owner or backup that cannot stand in, because it lacks the records.
+// After a new owner, the backup is asked. After a join, that is usually the former owner.
 const declined = owner.Full
 
 // standInAsk is a request on its way to a stand-in.
