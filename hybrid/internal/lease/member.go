@@ -304,7 +304,8 @@ func (m *Member) renew() {
 	silence := m.since(m.answeredAt)
 	// A question is repeated at each beat, for a while, if it has brought no answer or no lease.
 	lacksLease := m.known.has(m.self) && m.now >= m.leaseEnd
-	retry := (m.answeredAt < m.askedAt || lacksLease) && silence < 2*m.ttl
+	askedInVain := m.answeredAt < m.askedAt || lacksLease
+	retry := askedInVain && silence < 2*m.ttl
 	if retry || m.due(m.askedAt, m.tick) {
 		m.ask(m.lead)
 	}
