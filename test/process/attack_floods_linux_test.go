@@ -10,6 +10,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -24,8 +25,25 @@ type assault struct {
 	payload string
 }
 
-// flood runs all assaults at once until ctx ends.
-func (s *siege) flood(ctx context.Context) {
+// target has the addresses of the node under attack.
+type target struct {
+	http, redis, envoy, cluster string
+	secure                      bool
+}
+
+// The attacker is a process of its own. Its thousands of goroutines would delay the quiet user's by seconds otherwise,
+// and the node would rightly close a connection whose handshake takes so long.
+func init() {
+	programs["attacker"] = func() {
+		a := os.Args
+		(&target{http: a[1], redis: a[2], envoy: a[3], cluster: a[4], secure: a[5] == "true"}).flood()
+	}
+}
+
+// flood runs all assaults at once for attackTime.
+func (s *target) flood() {
+	ctx, cancel := context.WithTimeout(context.Background(), attackTime)
+	defer cancel()
 	var running sync.WaitGroup
 	defer running.Wait()
 	byPort := [][]assault{s.httpAssaults(), s.tlsAssaults(), s.redisAssaults(), s.envoyAssaults(), s.clusterAssaults()}
@@ -45,7 +63,7 @@ func (s *siege) flood(ctx context.Context) {
 }
 
 // hold keeps one connection open for some seconds. Errors are expected.
-func (s *siege) hold(ctx context.Context, a assault, payload []byte) {
+func (s *target) hold(ctx context.Context, a assault, payload []byte) {
 	ctx, cancel := context.WithTimeout(ctx, 8*time.Second)
 	defer cancel()
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", a.address)
@@ -55,16 +73,14 @@ func (s *siege) hold(ctx context.Context, a assault, payload []byte) {
 	context.AfterFunc(ctx, func() { conn.Close() })
 	conn.(*net.TCPConn).SetReadBuffer(4 << 10)
 	var stream io.Writer = conn
-	if s.secure != nil && a.speaks != "" {
-		config := s.secure.Clone()
-		config.NextProtos = []string{a.speaks}
-		stream = tls.Client(conn, config)
+	if s.secure && a.speaks != "" {
+		stream = tls.Client(conn, &tls.Config{InsecureSkipVerify: true, NextProtos: []string{a.speaks}})
 	}
 	stream.Write(payload)
 	<-ctx.Done()
 }
 
-func (s *siege) httpAssaults() []assault {
+func (s *target) httpAssaults() []assault {
 	const token = "Host: x\r\nJatah-Token: " + attackerToken + "\r\n"
 	var fields strings.Builder
 	for i := range 9000 {
@@ -76,7 +92,7 @@ func (s *siege) httpAssaults() []assault {
 	get := func(path, header string) string {
 		return strings.Repeat("GET "+path+" HTTP/1.1\r\n"+header+"\r\n", 200)
 	}
-	with := func(conns int, payload string) assault { return assault{conns, s.nodes[0].http, "http/1.1", payload} }
+	with := func(conns int, payload string) assault { return assault{conns, s.http, "http/1.1", payload} }
 	longKey := `{"limit":"quiet","key":"` + strings.Repeat("k", 1000) + `","cost":0}`
 	batchOf := func(take string) string { return `{"takes":[` + strings.Repeat(take+",", 999) + take + `]}` }
 	var repeatable strings.Builder
@@ -84,7 +100,7 @@ func (s *siege) httpAssaults() []assault {
 		repeatable.WriteString(post("/v1/take", fmt.Sprintf("%sIdempotency-Key: %d\r\n", token, i), longKey, 0))
 	}
 	return []assault{
-		{1500, s.nodes[0].http, "", ""},
+		{1500, s.http, "", ""},
 		with(600, "POST /v1/take HTTP/1.1\r\nHost: x\r\n"+fields.String()),
 		with(100, "GET /v1/forward-auth HTTP/1.1\r\n"+token+fields.String()),
 		with(100, post("/v1/take", token+fields.String(), "", 100)),
@@ -117,8 +133,8 @@ func h2Frame(kind, flags byte, stream int, payload string) string {
 // h2Literal is a short string in HPACK.
 func h2Literal(text string) string { return string([]byte{byte(len(text))}) + text }
 
-func (s *siege) tlsAssaults() []assault {
-	if s.secure == nil {
+func (s *target) tlsAssaults() []assault {
+	if !s.secure {
 		return nil
 	}
 	record := func(text string) string { return "\x16\x03\x01\x3e\x80" + text + strings.Repeat("x", 16000-len(text)) }
@@ -131,7 +147,7 @@ func (s *siege) tlsAssaults() []assault {
 	for stream := 1; stream < 256; stream += 2 {
 		streams += h2Frame(headersFrame, endHeaders, stream, block) + h2Frame(dataFrame, 0, stream, strings.Repeat(" ", 400))
 	}
-	api := s.nodes[0].http
+	api := s.http
 	return []assault{
 		{300, api, "", hello},
 		{300, s.redis, "", hello},
@@ -143,7 +159,7 @@ func (s *siege) tlsAssaults() []assault {
 	}
 }
 
-func (s *siege) envoyAssaults() []assault {
+func (s *target) envoyAssaults() []assault {
 	field := func(name, value string) string { return "\x00" + h2Literal(name) + h2Literal(value) }
 	block := "\x83\x86" + field(":path", "/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit") +
 		field(":authority", "x") + field("content-type", "application/grpc") +
@@ -186,7 +202,7 @@ func inRESP(args ...string) string {
 	return text.String()
 }
 
-func (s *siege) redisAssaults() []assault {
+func (s *target) redisAssaults() []assault {
 	with := func(conns int, payload string) assault {
 		return assault{conns, s.redis, "http/1.1", inRESP("AUTH", "default", attackerToken) + payload}
 	}
@@ -224,16 +240,16 @@ func (s *siege) redisAssaults() []assault {
 }
 
 // clusterAssaults need no secret: a sealed stream of memberlist begins with the cluster's name and its own length.
-func (s *siege) clusterAssaults() []assault {
+func (s *target) clusterAssaults() []assault {
 	const start = "\xf4\x05jatah\x0a\x01\x30\x00\x00"
 	return []assault{
-		{1000, s.nodes[0].bind, "", start},
-		{30, s.nodes[0].bind, "", start + strings.Repeat("x", 19_000_000)},
+		{1000, s.cluster, "", start},
+		{30, s.cluster, "", start + strings.Repeat("x", 19_000_000)},
 	}
 }
 
-func (s *siege) floodUDP(ctx context.Context) {
-	conn, err := net.Dial("udp", s.nodes[0].bind)
+func (s *target) floodUDP(ctx context.Context) {
+	conn, err := net.Dial("udp", s.cluster)
 	if err != nil {
 		return
 	}

@@ -51,9 +51,11 @@ func TestAttack(t *testing.T) {
 			running.Go(func() { quiet.visitUntil(ctx) })
 			s.fillKeys(t)
 			t.Logf("before the flood, the target has had %d MiB", peakOf(t, s.nodes[0]))
-			flooding, stop := context.WithTimeout(ctx, attackTime)
-			defer stop()
-			s.flood(flooding)
+			attacker := exec.Command("attacker", s.nodes[0].http, s.redis, s.envoy, s.nodes[0].bind,
+				fmt.Sprint(s.secure != nil))
+			if out, err := attacker.CombinedOutput(); err != nil {
+				t.Errorf("attacker: %v\n%s", err, out)
+			}
 			cancel()
 			running.Wait()
 			t.Logf("the quiet user and the probes made %d calls; the slowest took %v", quiet.calls, quiet.slowest)

@@ -48,9 +48,10 @@ var binary string
 // would delay the nodes too often.
 const sideBySide = "4"
 
-func TestMain(m *testing.M) {
-	testscript.Main(suite{m}, map[string]func(){"jatah": func() { os.Exit(cli.Main()) }})
-}
+// programs are on the PATH of the tests. Each is a copy of the test binary.
+var programs = map[string]func(){"jatah": func() { os.Exit(cli.Main()) }}
+
+func TestMain(m *testing.M) { testscript.Main(suite{m}, programs) }
 
 // suite runs the tests once testscript has put jatah on the PATH.
 type suite struct{ m *testing.M }
