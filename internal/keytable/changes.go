@@ -17,6 +17,13 @@ func (t *Table) Track(on bool) {
 	t.settle()
 }
 
+// PutSent is a forced Put for a record that the receiver of the changes has already, so it does not become unsent.
+func (t *Table) PutSent(r *Record) {
+	defer func(tracking bool) { t.tracking = tracking }(t.tracking)
+	t.tracking = false
+	t.Put(r, true)
+}
+
 // Unsent reports whether Collect has work to do. It may find that the unsent records were deleted.
 func (t *Table) Unsent() bool { return t.changes.all || t.changes.inFlight < len(t.changes.queue) }
 

@@ -143,3 +143,16 @@ func TestANewTableForgetsTheFetchedKeys(t *testing.T) {
 		t.Errorf("the key has %q, want \"xy\"; the partition is open: %v", r.Data, p.open)
 	}
 }
+
+// The former owner is the backup too. Hot keys could keep a handoff that echoes them from ever ending.
+func TestAHandoffDoesNotEchoTheOwnersChanges(t *testing.T) {
+	c := handOff(t)
+	a := c.stores["a"]
+	p := &a.parts[0]
+	p.Collect(func(*Record) bool { return true })
+	a.put(p, c.now, &Record{Table: "sets", Key: "hot", Rule: "letters", Updated: hour, Expires: 2 * hour,
+		Data: []byte("y")}, new(Record))
+	if stored := p.Get("sets", "hot", new(Record)); !stored || p.Unsent() {
+		t.Errorf("the record is stored: %v; it is to be sent back: %v", stored, p.Unsent())
+	}
+}

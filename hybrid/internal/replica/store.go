@@ -341,13 +341,18 @@ func (s *Store) put(p *Partition, now int64, r, scratch *Record) {
 		p.Put(r, true)
 		return
 	}
+	arrived := r
 	if p.merges() && p.Get(r.Table, r.Key, scratch) {
 		r = s.cfg.Contents.Merge(now, scratch, r)
 		if r == scratch { // the record brings nothing new
 			return
 		}
 	}
-	p.Put(r, true)
+	if fromOwner := !p.owned && r == arrived; fromOwner {
+		p.PutSent(r) // if a handoff echoed the owner's changes, hot keys could keep it from ever ending
+	} else {
+		p.Put(r, true)
+	}
 	if p.open {
 		s.cfg.Contents.Imported(now, r)
 	}
