@@ -247,7 +247,9 @@ func (s *simulation) overAdmission(k *simKey, rule *bucket.Rule) (*operation, fl
 			entries = append(entries, change(e.from, e.from, e.tokens), change(e.from, s.effectiveBy(op), -e.tokens))
 		case op.kind == opRefund: // "Refunds return in full, capped at the burst"
 			entries = append(entries, change(e.from, s.effectiveBy(op), -e.tokens))
-		case op.kind == opCharge && certain && k.limit.Mode != Split: // there it weighs only on one share
+		case op.kind == opCharge && (k.limit.Mode == Split || k.limit.Algorithm == AnchoredWindow):
+			// It weighs only on one share, or only until a window ends that the model does not know.
+		case op.kind == opCharge && certain:
 			entries = append(entries, change(e.from, e.until+lag, e.tokens))
 		}
 	}
