@@ -323,6 +323,8 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 	deciders := int64(1)
 	if f.row == lossy {
 		deciders += int64(f.failovers)
+	} else if s.has("distance") { // a node that returns gets a handoff, in which "a request may then be isolated"
+		deciders = max(1, int64(f.failovers))
 	}
 	return charged + min(unreplicated, extra+deciders*backup.drain(rule, from, until))
 }
