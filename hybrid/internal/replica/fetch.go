@@ -103,15 +103,17 @@ func (s *Store) ServeFetch(now int64, in *wire.Reader) (reply []byte) {
 	if in.Err() != nil {
 		return nil
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	p, _ := s.Lock(int(partition), now)
 	defer p.Unlock()
-	if p.table != id || !p.handsOffNewest() {
+	if p.table != id || !p.handoff.newest() {
 		return nil
 	}
-	p.fetched = true
+	p.keyFetched()
 	e := newUnboundedEncoder(now)
 	writeHeader(&e.Writer, KindFetch, now, id)
-	e.end(p.newest, p.lostAt, p.history, true)
+	e.end(true, p.lostAt, p.history, true)
 	var r Record
 	if p.Get(table, key, &r) {
 		e.record(&r)

@@ -49,8 +49,8 @@ func TestWhenANewOwnerDecidesEarly(t *testing.T) {
 	}{
 		"ordinary":              {func(_, _ *Store) {}, true, true},
 		"former has old table":  {func(a, _ *Store) { a.parts[0].table.Version-- }, false, false},
-		"former lacks changes":  {func(a, _ *Store) { a.parts[0].newest = false }, false, false},
-		"former has handed off": {func(a, _ *Store) { a.parts[0].handing = false }, false, false},
+		"former lacks changes":  {func(a, _ *Store) { a.parts[0].handoff = handoffStale }, false, false},
+		"former has handed off": {func(a, _ *Store) { a.parts[0].handoffDone() }, false, false},
 		"no lease":              {func(_, c *Store) { c.SetLease(0) }, false, false},
 		"file with news":        {func(_, c *Store) { c.parts[0].restored = []*restored{unknownFile} }, false, false},
 		"other backup":          {func(_, c *Store) { c.sendAllTo(&c.parts[0], Member{Name: "b"}) }, false, true},
@@ -72,11 +72,11 @@ func TestAHandOffDoesNotBringAFetchedKeyBack(t *testing.T) {
 	c.fetch("0", false)
 	p := &c.stores["c"].parts[0]
 	p.Delete("sets", "0")
-	for i := 0; i < 100 && !p.open; i++ {
+	for i := 0; i < 100 && p.state != open; i++ {
 		c.run(1)
 	}
-	if back := p.Get("sets", "0", new(Record)); back || !p.open {
-		t.Errorf("the key is back: %v; the partition is open: %v", back, p.open)
+	if back := p.Get("sets", "0", new(Record)); back || p.state != open {
+		t.Errorf("the key is back: %v; the partition is open: %v", back, p.state == open)
 	}
 }
 
@@ -115,12 +115,12 @@ func TestTheNextOwnerWaitsForEarlyDecisions(t *testing.T) {
 	c.change("b", "a", "")
 	c.run(100)
 	b, table := c.stores["b"], TableID{1, c.version}
-	if got := b.Open(c.now, table, true, false, hour); got.Closed != 1 || b.parts[0].open {
+	if got := b.Open(c.now, table, true, false, hour); got.Closed != 1 || b.parts[0].state == open {
 		t.Errorf("%d partitions are closed, want only the first one", got.Closed)
 	}
 	b.Open(c.now, table, true, true, hour)
-	if p := &b.parts[0]; !p.open || p.LostAt() != 0 {
-		t.Errorf("after all hand-offs, open is %v, and records were lost at %d", p.open, p.LostAt())
+	if p := &b.parts[0]; p.state != open || p.LostAt() != 0 {
+		t.Errorf("after all hand-offs, open is %v, and records were lost at %d", p.state == open, p.LostAt())
 	}
 }
 
@@ -134,13 +134,13 @@ func TestANewTableForgetsTheFetchedKeys(t *testing.T) {
 	c.put("a", 1, "xy")
 	c.change("c", "a", "")
 	p := &c.stores["c"].parts[0]
-	for i := 0; i < 100 && !p.open; i++ {
+	for i := 0; i < 100 && p.state != open; i++ {
 		c.run(1)
 	}
 	var r Record
 	p.Get("sets", "0", &r)
-	if string(r.Data) != "xy" || !p.open {
-		t.Errorf("the key has %q, want \"xy\"; the partition is open: %v", r.Data, p.open)
+	if string(r.Data) != "xy" || p.state != open {
+		t.Errorf("the key has %q, want \"xy\"; the partition is open: %v", r.Data, p.state == open)
 	}
 }
 

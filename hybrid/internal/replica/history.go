@@ -175,9 +175,9 @@ const copyLag = int64(time.Second)
 func (s *Store) updateHistory(p *Partition, now, leaseEnd int64) {
 	switch {
 	case s.alone():
-	case p.owned:
+	case p.state.owns():
 		p.history.advance(p.table.Cluster, position{p.table.Version, now}, min(now, leaseEnd))
-	case p.current: // an owner sends nothing while nothing changes
+	case p.state.upToDate(): // an owner sends nothing while nothing changes
 		p.history.advance(p.table.Cluster, position{}, s.cfg.HeardAt(p.owner.Name)-copyLag)
 	}
 }
@@ -186,8 +186,8 @@ func (s *Store) updateHistory(p *Partition, now, leaseEnd int64) {
 // What a crashed owner had not copied counts as lost, so that its file cannot undo later changes.
 func (s *Store) endTable(p *Partition, now int64, c *Change) {
 	s.updateHistory(p, now, c.LeaseEnd)
-	succeeds := p.current && c.Crashed(p.id)
-	if p.owned || succeeds {
+	succeeds := p.state.upToDate() && c.Crashed(p.id)
+	if p.state.owns() || succeeds {
 		p.history.advance(p.table.Cluster, position{version: p.table.Version + 1}, min(now, c.LeaseEnd))
 	}
 }

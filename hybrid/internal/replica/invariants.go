@@ -11,10 +11,10 @@ func (s *Store) AssertLeaseholder(p *Partition, now int64, table, key string) {
 	if s.alone() {
 		return
 	}
-	if !p.owned {
+	if !p.state.owns() {
 		invariant.Violated("deciding for partition %d, which belongs to %q", p.id, p.owner.Name)
 	}
-	if !p.handedOver() && !p.fetches.has(table, key) {
+	if !p.state.handedOver() && !p.fetches.has(table, key) {
 		invariant.Violated("deciding for partition %d before its handoff from %q", p.id, p.fetches.source)
 	}
 	// Another goroutine may have revoked the lease since the caller checked it. A new view waits for the lock.
@@ -29,7 +29,7 @@ func (s *Store) Recount(recount *budget.Recount) {
 		switch {
 		case s.alone():
 			p.Recount(recount, budget.Records)
-		case p.owned:
+		case p.state.owns():
 			p.Recount(recount, budget.Owned)
 		default:
 			p.Recount(recount, budget.Backups)

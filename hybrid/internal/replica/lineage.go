@@ -22,15 +22,15 @@ type lineage struct {
 func (r *role) lineageAfter(c *Change) lineage {
 	l := r.lineage
 	switch {
-	case r.owned && r.current:
+	case r.state.owns() && r.state.upToDate():
 		return lineage{}
-	case r.owned: // it has waited for the former owners, and has decided only for fetched keys
-	case r.current || r.handsOffNewest():
+	case r.state.owns(): // it has waited for the former owners, and has decided only for fetched keys
+	case r.state.upToDate() || r.handoff.newest():
 		l.followed = withOwner(l.followed, r.owner.Name)
 	default:
 		l.missed = withOwner(l.missed, r.owner.Name)
 		l.backupCrashed = l.backupCrashed || c.BackupCrashed(r.id)
-		receiverCrashed := r.handing && c.Crashed(r.id) // it may have had no backup yet
+		receiverCrashed := r.handsOff() && c.Crashed(r.id) // it may have had no backup yet
 		l.backupCrashed = l.backupCrashed || receiverCrashed
 	}
 	l.missedCrashed = l.missedCrashed || c.anyCrashed(l.missed)

@@ -125,7 +125,7 @@ func (x *receiver) partitionItem(id int64) (agreed bool) {
 	case x.p != nil && id == drop:
 		name := x.in.View()
 		return x.p.under(x.table, func() {
-			if !x.p.open {
+			if x.p.state != open {
 				x.p.Drop(name)
 			}
 		})
@@ -151,11 +151,11 @@ func (x *receiver) withRole(f func()) bool {
 
 // beginSection notes that records of a partition arrive. They were sent at a position, which was at the time sentAt.
 func (s *Store) beginSection(p *Partition, now int64, sent position, sentAt int64) {
-	p.backup = !p.owned
-	if p.owned {
+	p.recordsArrive()
+	if p.state.owns() {
 		s.movedAt = now
 	}
-	if p.backup && p.current {
+	if p.state == inSync {
 		p.history.advance(p.table.Cluster, sent, sentAt)
 	}
 }
@@ -163,11 +163,11 @@ func (s *Store) beginSection(p *Partition, now int64, sent position, sentAt int6
 // refuses says that this node does not take a whole partition, because it would grow beyond its size.
 // The sender is the owner, or it leaves. Without state files, the keys of a node that leaves have no other place.
 func (s *Store) refuses(p *Partition) bool {
-	if p.owned && s.cfg.Ending() {
+	if p.state.owns() && s.cfg.Ending() {
 		return true
 	}
-	keptElsewhere := !p.current
-	if p.owned {
+	keptElsewhere := !p.state.upToDate()
+	if p.state.owns() {
 		keptElsewhere = s.cfg.Saves
 	}
 	if !keptElsewhere || !s.beyondBound(s.cfg.Budget.Bytes()) {

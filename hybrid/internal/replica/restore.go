@@ -130,9 +130,9 @@ func (s *Store) MoveCopies(now int64) (next int64) {
 		switch {
 		case now < r.retryAt:
 			next = now + s.cfg.Tick/4
-		case p.owned && p.handedOver():
+		case p.state.handedOver():
 			mergeable = cmp.Or(mergeable, p) // the first: see Config.Apart
-		case !p.owned && !r.inFlight && len(sends) < room:
+		case !p.state.owns() && !r.inFlight && len(sends) < room:
 			sends = append(sends, s.packCopy(p, r, now))
 		}
 	}
@@ -239,7 +239,7 @@ func (s *Store) ReceiveCopy(now int64, from string, in *wire.Reader, ownTime fun
 		c.records = s.arriving[id]
 	}
 	delete(s.arriving, id)
-	isOwner := p.table == table && p.owned
+	isOwner := p.table == table && p.state.owns()
 	inOrder := offset == uint64(len(c.records))
 	switch {
 	case in.Err() != nil || !isOwner || !inOrder:
@@ -281,7 +281,7 @@ func (s *Store) mergeCopy(p *Partition, now int64) {
 	defer p.mu.Unlock()
 	if r != nil {
 		s.dropCopies(p, func(other *restored) bool { return other == r })
-		p.toldAll = false // the backup needs the new history
+		p.resendEnd() // the backup needs the new history
 		s.Arrivals.Add(1)
 		s.noteMove(p, now)
 		s.movedAt = now
@@ -292,7 +292,7 @@ func (s *Store) mergeCopy(p *Partition, now int64) {
 // nextCopy returns the copy that is to be merged now, or nil. The caller holds s.mu and p.mu.
 func (s *Store) nextCopy(p *Partition, now int64) *restored {
 	s.dropCopies(p, func(r *restored) bool { return p.history.includes(r.history) })
-	if len(p.restored) == 0 || !p.owned || !p.handedOver() {
+	if len(p.restored) == 0 || !p.state.handedOver() {
 		return nil
 	}
 	if s.beyondBound(s.cfg.Budget.Part(budget.Owned)) {

@@ -43,43 +43,6 @@ type Change struct {
 	Crashes       []string                   // all members of this node's last table that went without a hand-off
 }
 
-// role is what this node has to do for a partition.
-type role struct {
-	id        int
-	table     TableID // that gave the role
-	owner     Member
-	owned     bool // this node is the owner
-	backup    bool // this node gets the owner's changes
-	current   bool // the records here are as new as the owner's last copies
-	idleTicks int  // since the records here were last needed
-	lineage   lineage
-
-	// A new owner waits for two things.
-	former  string // this member may still decide
-	waiting bool   // the newest records have not arrived
-
-	// A node that is not the owner may have to hand its records off.
-	handing bool  // the owner may lack records that are here
-	newest  bool  // no member has newer records than those here
-	fetched bool  // the owner has fetched some of them, and may have changed those: see fetch.go
-	late    bool  // see lateHandOff
-	since   int64 // the start of the waiting or the handing
-
-	to      *stream // nil: nobody gets the records
-	queued  bool    // in to.queue
-	flight  *flight // one message at a time, so that records arrive in order
-	toldAll bool    // the receiver knows that it has got all
-	whole   bool    // the receiver gets all records, and not only the last changes
-	refused bool    // the receiver has no room for them
-	waiters []waiter
-	drops   []string // tables that the receiver must drop before it gets further records
-
-	restored []*restored
-}
-
-// merges says that the records here may have uses that no other member has. So arriving records must not overwrite.
-func (r *role) merges() bool { return r.owned || r.handing }
-
 // Adopt gives each partition its role under a new table. Call Flush afterwards.
 func (s *Store) Adopt(now int64, c Change) {
 	s.mu.Lock()
@@ -90,97 +53,75 @@ func (s *Store) Adopt(now int64, c Change) {
 		s.cfg.Contents.Flush(p)
 		s.endTable(p, now, &c)
 		s.table, p.table = c.Table, c.Table
-		was := p.role
-		p.changeRole(&was, &c)
-		s.beginRole(p, &was, now, &c)
-		p.update()
+		s.changeRole(p, now, &c)
 	})
 }
 
-// changeRole works out the role under the new table, and what the records here are worth under it.
-func (p *Partition) changeRole(was *role, c *Change) {
-	owner := c.Owner(p.id)
-	p.redirectCopies(owner)
-	p.owner = owner
-	p.owned = owner == c.Self
-	p.former = "" // there is a new table only when all members have the last one
-
-	// The former owner may have been cut off, and have decided in a cluster of its own.
-	// So its next hand-off must skip nothing.
-	p.fetches.arrived = nil
-
-	// What this node does with the records of another owner.
-	holdsRecords := was.owned || p.lostAt != unknown || p.Len() > 0
-	holdsForOwner := holdsRecords && !p.owned
+// changeRole gives a partition its role in a new view, and directs its records to the member that needs them.
+func (s *Store) changeRole(p *Partition, now int64, c *Change) {
+	was := p.role
+	holdsRecords := was.state.owns() || p.lostAt != unknown || p.Len() > 0
 	if holdsRecords {
 		p.lineage = was.lineageAfter(c)
 	}
-	ownerMayLackRecords := was.merges() || c.Crashed(p.id) || p.lineage.ownerCrashed(c)
-	p.backup = holdsForOwner && c.Backup(p.id) == c.Self
-	p.handing = holdsForOwner && ownerMayLackRecords
-
-	// What the records are worth.
-	getsChanges := p.owned || p.backup
-	p.current = was.current && c.Stayed && getsChanges
-	p.newest = was.hasNewestAfter(c)
-	p.fetched = was.fetched && owner == was.owner
 	if was.missedChanges(c) || p.lineage.lostChanges() {
 		p.lostAt = unknown
-		p.lineage.missedCrashed = false // lostAt keeps that, until another member brings complete records
+		p.lineage.missedCrashed = false // lostAt remembers that, until another member brings complete records
 	}
-}
+	p.redirectCopies(c.Owner(p.id))
+	p.enterView(c, holdsRecords)
 
-// handsOffNewest says that this node is still sending the owner the newest records that any member has.
-func (r *role) handsOffNewest() bool { return r.handing && r.newest }
+	// The former owner may have been isolated, and have decided in a cluster of its own.
+	// So its next handoff must skip no key.
+	p.fetches.arrived = nil
 
-// hasNewestAfter says that no member has newer records after the change than a node that had this role.
-// The last owner has the newest records. After its crash, its backup has them.
-func (r *role) hasNewestAfter(c *Change) bool {
-	if !c.Stayed { // a node that has missed a table knows nothing of the changes under it
-		return false
-	}
-	// After a fetch, the newest records are split between the owner and this node.
-	// If the partition moves on then, its next owner must wait for the end of all hand-offs.
-	overtaken := r.fetched && c.Owner(r.id) != r.owner
-	if r.handsOffNewest() && !overtaken {
-		return true
-	}
-	noOtherOwnerLives := r.owned || c.Crashed(r.id)
-	return r.current && noOtherOwnerLives
-}
-
-// missedChanges says that this node was no member for a while, so the owner sent its changes to another backup.
-func (r *role) missedChanges(c *Change) bool { return !c.Stayed && !c.Founded && !r.merges() }
-
-// beginRole starts the work of a new role: the owner sends to the backup, and a node that hands off sends to the owner.
-func (s *Store) beginRole(p *Partition, was *role, now int64, c *Change) {
-	ownedUntilNow := was.owned && c.Stayed
+	ownedUntilNow := was.state.owns() && c.Stayed
 	var to Member
 	switch {
-	case p.owned:
+	case p.state.owns():
 		start := position{version: c.Table.Version}
-		begun := span{cluster: c.Table.Cluster, from: start.version, to: start, since: now, until: now}
-		p.history = p.history.with(begun)
+		p.history = p.history.with(span{cluster: c.Table.Cluster, from: start.version, to: start, since: now, until: now})
 		if !ownedUntilNow {
-			s.takeOver(p, now, c)
+			p.takeOver(now, c)
 		}
 		to = c.Backup(p.id)
-	case p.handing:
+	case p.handsOff():
 		p.CountAs(budget.Backups)
 		to = p.owner
-		p.toldAll = false
+		p.resendEnd()
 	}
-	if !p.owned {
+	if !p.state.owns() {
 		p.since = now
 	}
-	// A backup that stays, or becomes the owner, needs only the last changes.
+	// A backup that stays, or becomes the owner, needs only the latest changes.
 	sameReceiver := p.to != nil && p.to.member == to
 	if !ownedUntilNow || !sameReceiver {
 		s.sendAllTo(p, to)
 	}
-	if p.to != nil && p.whole {
+	if p.to != nil && p.progress.sendsAll() {
 		s.noteMove(p, now)
 	}
+	p.update()
+}
+
+// takeOver prepares a partition that this node has just become the owner of.
+func (p *Partition) takeOver(now int64, c *Change) {
+	p.CountAs(budget.Owned)
+	p.fetches = fetches{source: p.former}
+	p.since = now
+	p.epoch = c.epoch()
+	if c.Founded { // only a node that had a lease in a former cluster misses anything
+		p.lostAt = min(p.lostAt, now, c.LeaseEnd)
+	}
+}
+
+// update opens a partition that waits for nothing more, and queues what it has to send.
+func (p *Partition) update() {
+	p.tryOpen()
+	if p.state == open || !p.state.owns() {
+		p.fetches = fetches{}
+	}
+	p.enqueue()
 }
 
 // epoch names the time as an owner that begins with this change. It is a hash of process and table, and never 0.
@@ -190,37 +131,6 @@ func (c *Change) epoch() uint32 {
 	hash = (hash + c.Table.Version) * mix
 	return uint32(hash>>32) | 1
 }
-
-// takeOver makes this node the new owner. The partition stays closed until update finds nothing to wait for.
-func (s *Store) takeOver(p *Partition, now int64, c *Change) {
-	p.CountAs(budget.Owned)
-	p.former = c.Former(p.id)
-	p.fetches = fetches{source: p.former}
-	p.waiting = !p.newest
-	p.since = now
-	p.epoch = c.epoch()
-	if c.Founded { // only a node that had a lease in a former cluster misses anything
-		p.lostAt = min(p.lostAt, now, c.LeaseEnd)
-	}
-}
-
-// update opens or closes the partition after a change of its role, and queues what it has to send.
-func (p *Partition) update() {
-	waitsForCopy := !p.open && p.awaitsCopy() // a copy that comes later does not close the partition again
-	p.open = p.owned && p.handedOver() && !waitsForCopy
-	if p.owned {
-		p.current = !p.waiting
-	}
-	if p.open || !p.owned {
-		p.fetches = fetches{}
-	}
-	p.enqueue()
-}
-
-// handedOver says that an owner waits for no other member.
-func (p *Partition) handedOver() bool { return p.former == "" && !p.waiting }
-
-func (p *Partition) awaitsCopy() bool { return slices.ContainsFunc(p.restored, (*restored).awaited) }
 
 // Progress counts the partitions that a change of members still concerns.
 type Progress struct {
@@ -235,31 +145,31 @@ type Progress struct {
 func (s *Store) Open(now int64, table TableID, adopted, handedOff bool, settle int64) (n Progress) {
 	s.each(func(p *Partition) {
 		stalled := now >= max(p.since, s.movedAt)+settle
-		sendsCopy := !p.owned && p.awaitsCopy()
-		if p.handing || sendsCopy {
+		sendsCopy := !p.state.owns() && p.awaitsCopy()
+		if p.handsOff() || sendsCopy {
 			n.Handing++
-			wanted := sendsCopy || !p.refused
+			wanted := sendsCopy || p.progress != rejected
 			if wanted && !stalled {
 				n.Awaited++
 			}
 		}
-		if !p.owned || p.open || p.table != table {
+		if !p.state.owns() || p.state == open || p.table != table {
 			return
 		}
 		if adopted { // so the former owner has stopped
-			p.former = ""
+			p.formerStopped()
 			if handedOff || stalled { // no more records will come: those that are missing are lost
-				p.waiting = false
+				p.recordsComplete()
 				p.lostAt = min(p.lostAt, now)
 			}
 		} else {
 			p.since = now // the wait for records has not begun
 		}
 		p.update()
-		if !p.open {
+		if p.state != open {
 			n.Closed++
 		}
-		if !p.open && p.handedOver() { // for MoveCopies
+		if p.state == restoring { // for MoveCopies
 			s.cfg.Wake()
 		}
 	})
@@ -273,20 +183,20 @@ func (s *Store) gotAll(p *Partition, from string, newest bool, lostAt int64, h h
 	}
 	p.history = h
 	s.Arrivals.Add(1)
-	if p.owned || lostAt < p.lostAt { // this node's own receiver needs the new history, or the new lostAt
-		p.toldAll = false
+	if p.state.owns() || lostAt < p.lostAt { // this node's own receiver needs the new history, or the new lostAt
+		p.resendEnd()
 	}
 	p.lostAt = min(p.lostAt, lostAt)
-	if !p.owned {
-		p.current = true
+	if !p.state.owns() {
+		p.recordsComplete()
 		p.lineage = lineage{}
 		return
 	}
 	if from == p.former {
-		p.former = ""
+		p.formerStopped()
 	}
 	if newest {
-		p.waiting = false
+		p.recordsComplete()
 	}
 	p.update()
 	s.HandOffsIn.Add(1)
@@ -299,7 +209,7 @@ func (s *Store) Tick(now int64) {
 		s.tickCopies(p)
 		// A node without a lease cannot know its role. A node that leaves keeps all for its state file.
 		p.idleTicks++
-		hasRole := p.owned || p.backup || p.handing
+		hasRole := p.state != spare || p.handsOff()
 		leased := now < s.leaseEnd.Load()
 		if hasRole || !leased || s.leaving {
 			p.idleTicks = 0
@@ -309,7 +219,7 @@ func (s *Store) Tick(now int64) {
 			p.lostAt, p.history = unknown, nil
 			p.lineage = lineage{}
 		}
-		late := p.handing && now > p.since+lateHandOff
+		late := p.handsOff() && now > p.since+lateHandOff
 		if late && !p.late {
 			s.HandOffsLate.Add(1)
 		}
@@ -322,12 +232,7 @@ func (s *Store) Tick(now int64) {
 // sendAllTo begins anew with a member that has none of the records. The zero Member stands for nobody.
 func (s *Store) sendAllTo(p *Partition, m Member) {
 	s.leaveStream(p)
-	p.queued = false
-	p.flight = nil
-	p.toldAll = false
-	p.whole = true
-	p.refused = false
-	p.drops = nil
+	p.sender = sender{}
 	p.ties = ties{}
 	hasReceiver := m != Member{}
 	p.Track(hasReceiver)
@@ -344,7 +249,6 @@ func (s *Store) leaveStream(p *Partition) {
 	if old == nil {
 		return
 	}
-	p.to = nil
 	old.queue = slices.DeleteFunc(old.queue, func(q *Partition) bool { return q == p })
 	old.users--
 	if old.users == 0 {

@@ -110,7 +110,6 @@ type Partition struct {
 	*keytable.Table
 
 	mu     sync.Mutex
-	open   bool   // this node owns the partition and waits for nobody
 	lostAt int64  // see LostAt; changed under both locks
 	epoch  uint32 // see Write
 	writes uint64 // see Write
@@ -123,6 +122,8 @@ type Partition struct {
 	clearings atomic.Uint32 // see Store.Clearings
 
 	role
+	sender
+	waiters []waiter // see Store.Confirm; guarded by Store.mu
 }
 
 // New returns an empty store.
@@ -133,8 +134,7 @@ func New(cfg Config) *Store {
 		p.id = i
 		if s.alone() {
 			p.Table = keytable.New(cfg.Budget, budget.Records)
-			p.open = true
-			p.owned = true
+			p.role = role{id: i, state: open}
 		} else {
 			p.Table = keytable.New(cfg.Budget, budget.Backups)
 			p.lostAt = unknown
@@ -163,7 +163,7 @@ func (s *Store) Lock(partition int, now int64) (p *Partition, decides bool) {
 	if invariant.Enabled {
 		p.leaseAtLock = s.leaseEnd.Load()
 	}
-	return p, p.open && s.Leased(now)
+	return p, p.state == open && s.Leased(now)
 }
 
 // Leased says that this node may decide for the partitions that are open. It takes no lock.
@@ -178,10 +178,12 @@ func (s *Store) ValueBytes(partition int) int64 { return s.parts[partition].Valu
 func (p *Partition) ID() int { return p.id }
 
 // OwnedUnder says whether a table makes this node the owner. known is false if the role comes from another table.
-func (p *Partition) OwnedUnder(table TableID) (owned, known bool) { return p.owned, p.table == table }
+func (p *Partition) OwnedUnder(table TableID) (owned, known bool) {
+	return p.state.owns(), p.table == table
+}
 
 // HasAll says that no record is missing here, but for the owner's latest changes.
-func (p *Partition) HasAll() bool { return p.open || p.current }
+func (p *Partition) HasAll() bool { return p.state.upToDate() }
 
 // Unlock ends the use of the partition.
 func (p *Partition) Unlock() { p.mu.Unlock() }
@@ -202,10 +204,10 @@ func (p *Partition) Write() (epoch uint32, serial uint64) {
 }
 
 // IsOpen says that this node is the owner, and waits for no records.
-func (p *Partition) IsOpen() bool { return p.open }
+func (p *Partition) IsOpen() bool { return p.state == open }
 
 // Owned says that this node is the owner, although it may not decide yet.
-func (p *Partition) Owned() bool { return p.owned }
+func (p *Partition) Owned() bool { return p.state.owns() }
 
 // Epoch returns the epoch of Write.
 func (p *Partition) Epoch() uint32 { return p.epoch }
@@ -214,7 +216,7 @@ func (p *Partition) Epoch() uint32 { return p.epoch }
 func (s *Store) OwnEpoch(partition int) uint32 {
 	p, _ := s.Lock(partition, 0)
 	defer p.Unlock()
-	if !p.owned {
+	if !p.state.owns() {
 		return 0
 	}
 	return p.epoch
@@ -282,8 +284,8 @@ func (s *Store) sweep(now, before int64, maxRecords, partitions int) (evicted in
 // since before the time since. A backup waits for its owner, which may still use the table.
 func (s *Store) Drop(table string, since int64) {
 	s.each(func(p *Partition) {
-		ownedBefore := p.owned && p.since < since
-		waitsForOwner := p.backup && p.current
+		ownedBefore := p.state.owns() && p.since < since
+		waitsForOwner := p.state == inSync
 		if ownedBefore || waitsForOwner {
 			return
 		}
@@ -295,7 +297,7 @@ func (s *Store) Drop(table string, since int64) {
 		switch {
 		case p.to != nil:
 			p.drops = append(p.drops, table)
-		case !p.owned: // the history would say that the owner has dropped these keys
+		case !p.state.owns(): // the history would say that the owner has dropped these keys
 			p.history = nil
 		}
 	})
@@ -310,7 +312,7 @@ func (s *Store) Has(table string) (has bool) {
 // Count adds the number of records that this node owns to byTable, and returns their sum.
 func (s *Store) Count(byTable map[string]int) (sum int) {
 	s.each(func(p *Partition) {
-		if !p.owned {
+		if !p.state.owns() {
 			return
 		}
 		p.Counts(func(table string, n int) {
@@ -332,11 +334,11 @@ func (s *Store) put(p *Partition, now int64, r, scratch *Record) {
 	if p.merges() && p.clearedLater(r) {
 		return
 	}
-	if p.open {
+	if p.state == open {
 		s.cfg.Contents.Flush(p)
 	}
 	// A tombstone can meet a hand-off, at either end. Its sender has seen the record here, so a merge would undo it.
-	onlyStores := p.current && !p.open // this node has the owner's last records, and decides nothing
+	onlyStores := p.state.upToDate() && p.state != open // this node has the owner's last records, and decides nothing
 	if onlyStores && string(r.Data) == Tombstone {
 		p.Put(r, true)
 		return
@@ -348,12 +350,12 @@ func (s *Store) put(p *Partition, now int64, r, scratch *Record) {
 			return
 		}
 	}
-	if fromOwner := !p.owned && r == arrived; fromOwner {
+	if fromOwner := !p.state.owns() && r == arrived; fromOwner {
 		p.PutSent(r) // if a handoff echoed the owner's changes, hot keys could keep it from ever ending
 	} else {
 		p.Put(r, true)
 	}
-	if p.open {
+	if p.state == open {
 		s.cfg.Contents.Imported(now, r)
 	}
 	if p.merges() {

@@ -101,7 +101,7 @@ func (s *Store) UnderReplicated(now int64) (n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range s.parts {
-		if p := &s.parts[i]; p.owned && p.to != nil && (p.whole || p.to.lag(now) > maxLag) {
+		if p := &s.parts[i]; p.state.owns() && p.to != nil && (p.progress.sendsAll() || p.to.lag(now) > maxLag) {
 			n++
 		}
 	}
@@ -113,7 +113,7 @@ func (p *Partition) enqueue() {
 	if p.to == nil || p.queued || p.flight != nil {
 		return
 	}
-	hasNews := !p.toldAll || p.Unsent()
+	hasNews := p.progress != sendingChanges || p.Unsent()
 	sendsRecords := p.complete() && hasNews
 	sendsFetched := p.fetches.inUse() && len(p.ties.records) > 0
 	if len(p.waiters) > 0 || len(p.drops) > 0 || sendsRecords || sendsFetched {
@@ -123,7 +123,7 @@ func (p *Partition) enqueue() {
 }
 
 // complete says that this node waits for no further records of the partition, so it may tell a receiver "that is all".
-func (p *Partition) complete() bool { return p.open || p.handing }
+func (p *Partition) complete() bool { return p.state == open || p.handsOff() }
 
 // Flush sends as much as the members take. It returns when it wants to be called again, or 0.
 func (s *Store) Flush(now int64) (next int64) {
@@ -196,7 +196,7 @@ func (s *Store) pack(t *stream, now int64) *flight {
 func (p *Partition) bulky() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	sendsAll := !p.toldAll && !p.refused && !p.fetches.inUse()
+	sendsAll := (p.progress == sendingAll || p.progress == sendingEnd) && !p.fetches.inUse()
 	return sendsAll && len(p.waiters) == 0 && p.Bytes() >= bulkFrom
 }
 
@@ -210,7 +210,7 @@ func (s *Store) noteMove(p *Partition, now int64) {
 // MovesBulk says that this node is busy with large partitions that it sends or takes in. It takes no lock.
 func (s *Store) MovesBulk(now int64) bool { return now < s.busyUntil.Load() }
 
-func (p *Partition) urgent() bool { return len(p.waiters) > 0 || p.handing }
+func (p *Partition) urgent() bool { return len(p.waiters) > 0 || p.handsOff() }
 
 // packSection writes the dropped tables, the tied records, those that somebody waits for, and then all others.
 func (s *Store) packSection(p *Partition, f *flight) section {
@@ -232,19 +232,19 @@ func (s *Store) packSection(p *Partition, f *flight) section {
 	if p.fetches.inUse() { // see the top of fetch.go
 		return sec
 	}
-	keptHere := p.owned || s.leaving // in memory, or in the state file
-	if p.whole && keptHere {
+	keptHere := p.state.owns() || s.leaving // in memory, or in the state file
+	if p.progress.sendsAll() && keptHere {
 		e.partition(offer)
 	}
-	if p.refused { // only ask whether there is room now
+	if p.progress == rejected { // only ask whether there is room now
 		return sec
 	}
 	p.Collect(func(r *Record) bool { return p.isTied(r) || written[recordName{r.Table, r.Key}] || e.record(r) })
 	sec.more = p.Unsent()
-	if p.complete() && !p.toldAll && !sec.more {
+	if p.complete() && p.progress != sendingChanges && !sec.more {
 		s.updateHistory(p, e.now, s.leaseEnd.Load())
 		nothingElse := len(f.sections) == 0 && len(e.tags) == 0
-		sec.last = e.end(p.newest, p.lostAt, p.history, nothingElse)
+		sec.last = e.end(p.handoff.newest(), p.lostAt, p.history, nothingElse)
 	}
 	return sec
 }
@@ -306,7 +306,7 @@ func (s *Store) finish(f *flight, ok bool) {
 		if sec.p.flight != f { // the partition has begun anew: see sendAllTo
 			continue
 		}
-		if ok && !sec.refused && sec.p.handing {
+		if ok && !sec.refused && sec.p.handsOff() {
 			s.movedAt = now
 		}
 		if f.table != s.table { // the receiver must hear again under the new table that it has all
@@ -329,22 +329,20 @@ func (s *Store) finishSection(sec section, ok bool, now int64) {
 	if ok {
 		s.confirm(p, sec.waiters)
 		p.ties.untie(sec.tied)
-		p.refused = sec.refused
-		p.drops = p.drops[sec.drops:]
+		p.confirmed(sec)
 	}
 	if stored && sec.last {
-		p.toldAll, p.whole = true, false
 		s.noteMove(p, now)
 	}
 	switch {
-	case p.refused && len(p.waiters) == 0: // the tick asks again
+	case p.progress == rejected && len(p.waiters) == 0: // the tick asks again
 		s.cfg.Wake()
-	case p.handing && p.toldAll && len(p.drops) == 0:
-		p.handing = false
+	case p.handsOff() && p.progress == sendingChanges && len(p.drops) == 0:
+		p.handoffDone()
 		s.sendAllTo(p, Member{})
 		s.HandOffsOut.Add(1)
 		s.cfg.Wake()
-	case !ok, sec.more, !p.toldAll, len(p.waiters) > 0: // other changes wait for the tick
+	case !ok, sec.more, p.progress != sendingChanges, len(p.waiters) > 0: // other changes wait for the tick
 		p.enqueue()
 	}
 }

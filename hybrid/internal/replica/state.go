@@ -1,0 +1,205 @@
+package replica
+
+import "slices"
+
+// This file has the two state machines of a partition. Only its functions change their states.
+//
+// The first says what this node is to the partition. Each membership view chooses a state anew (enterView), and
+// until the next view the state only moves to the right:
+//
+//	not the owner:  spare --records arrive--> syncing --all have arrived--> inSync
+//	the owner:      awaitingRecords --the newest have arrived--> fencing --the former owner has stopped-->
+//	                restoring --state files are merged--> open
+//
+// A node that is not the owner may also have a handoff to do, in any of its three states.
+//
+// The second machine says how far the receiver of this node's records has got. The receiver is the backup if this node
+// is the owner, and the owner in a handoff:
+//
+//	rejected <--no capacity--> sendingAll --end marker confirmed--> sendingChanges <--new history--> sendingEnd
+
+// state is what this node is to a partition.
+type state uint8
+
+const (
+	spare           state = iota // neither owner nor backup; any records here are dropped after keepBackupTicks
+	syncing                      // the backup, which lacks some of the owner's records
+	inSync                       // the backup, which lacks only the owner's latest changes
+	awaitingRecords              // the owner, but another member may have newer records
+	fencing                      // the owner with the newest records, but the former owner may still decide
+	restoring                    // the owner, but records from a state file are still to be merged
+	open                         // the owner, which decides for as long as it has a lease
+)
+
+func (s state) owns() bool { return s >= awaitingRecords }
+
+// upToDate reports whether no member has records that are missing here, apart from the owner's latest changes.
+func (s state) upToDate() bool { return s == inSync || s > awaitingRecords }
+
+// handedOver reports whether this node is the owner and waits for no other member.
+func (s state) handedOver() bool { return s >= restoring }
+
+// handoff says what a node that is not the owner has yet to send to the owner.
+type handoff uint8
+
+const (
+	noHandoff      handoff = iota
+	handoffStale           // records that the owner may lack, although another member may have newer ones
+	handoffNewest          // the newest records that any member has
+	handoffFetched         // the same, except for the keys that the owner has fetched: see fetch.go
+)
+
+func (h handoff) newest() bool { return h >= handoffNewest }
+
+// role is this node's part in a partition under one membership view. It changes under Store.mu and Partition.mu, so
+// either lock is enough to read it.
+type role struct {
+	id      int
+	table   TableID // the view that gave the role
+	owner   Member
+	state   state
+	handoff handoff
+	former  string // the former owner, while it may still decide
+	lineage lineage
+
+	since     int64 // when the owner began to wait, or the handoff began
+	idleTicks int   // since the records here were last needed
+	late      bool  // Store.HandOffsLate has counted the handoff
+
+	restored []*restored
+}
+
+func (r *role) handsOff() bool { return r.handoff != noHandoff }
+
+// merges reports whether the records here may have usage that no other member has. Arriving records must then be
+// merged into them, instead of replacing them.
+func (r *role) merges() bool { return r.state.owns() || r.handsOff() }
+
+// enterView makes the transition to a new view. r.lineage must already describe that view.
+func (r *role) enterView(c *Change, holdsRecords bool) {
+	was := *r
+	r.owner, r.state, r.handoff = c.Owner(r.id), spare, noHandoff
+	r.former = "" // there is a new view only when all members have adopted the last one
+	newest := was.hasNewestAfter(c)
+	switch {
+	case r.owner == c.Self && was.state.owns() && c.Stayed:
+		r.state = was.state
+		return
+	case r.owner == c.Self:
+		r.state, r.former = awaitingRecords, c.Former(r.id)
+		if newest {
+			r.state = fencing
+		}
+		return
+	case !holdsRecords:
+		return
+	}
+
+	if c.Backup(r.id) == c.Self {
+		r.state = syncing
+		if was.state.upToDate() && c.Stayed {
+			r.state = inSync
+		}
+	}
+	ownerMayLackRecords := was.merges() || c.Crashed(r.id) || r.lineage.ownerCrashed(c)
+	switch {
+	case !ownerMayLackRecords:
+	case !newest:
+		r.handoff = handoffStale
+	case was.handoff == handoffFetched && r.owner == was.owner:
+		r.handoff = handoffFetched
+	default:
+		r.handoff = handoffNewest
+	}
+}
+
+// hasNewestAfter reports whether no member has newer records after the change than a node that had this role.
+// The last owner has the newest records. After its crash, its backup has them.
+func (r *role) hasNewestAfter(c *Change) bool {
+	if !c.Stayed { // a node that has missed a view knows nothing of the changes under it
+		return false
+	}
+	// After a fetch, the newest records are split between the owner and this node.
+	// If the partition moves on then, its next owner must wait for the end of all handoffs.
+	overtaken := r.handoff == handoffFetched && c.Owner(r.id) != r.owner
+	if r.handoff.newest() && !overtaken {
+		return true
+	}
+	noOtherOwnerLives := r.state.owns() || c.Crashed(r.id)
+	return r.state.upToDate() && noOtherOwnerLives
+}
+
+// missedChanges reports whether this node was no member for a while, so the owner sent its changes to another backup.
+func (r *role) missedChanges(c *Change) bool { return !c.Stayed && !c.Founded && !r.merges() }
+
+// recordsArrive notes that another member has begun to send records.
+func (r *role) recordsArrive() { r.state = max(r.state, syncing) }
+
+// recordsComplete notes that no newer records are to be expected.
+func (r *role) recordsComplete() {
+	if r.state.owns() {
+		r.state = max(r.state, fencing)
+	} else {
+		r.state = inSync
+	}
+}
+
+// formerStopped notes that the former owner no longer decides.
+func (r *role) formerStopped() { r.former = "" }
+
+// tryOpen takes the steps towards open that nothing holds back. A state file that is read later does not close the
+// partition again.
+func (r *role) tryOpen() {
+	if r.state == fencing && r.former == "" {
+		r.state = restoring
+	}
+	if r.state == restoring && !r.awaitsCopy() {
+		r.state = open
+	}
+}
+
+func (r *role) awaitsCopy() bool { return slices.ContainsFunc(r.restored, (*restored).awaited) }
+
+// keyFetched notes that the owner has fetched a record ahead of the handoff.
+func (r *role) keyFetched() { r.handoff = handoffFetched }
+
+// handoffDone notes that the owner has all records.
+func (r *role) handoffDone() { r.handoff = noHandoff }
+
+// progress says what the receiver of a partition still needs.
+type progress uint8
+
+const (
+	sendingAll     progress = iota // all records, and then the end marker
+	rejected                       // the same, but it has no capacity for them; each tick offers them again
+	sendingEnd                     // the latest changes, and a new end marker
+	sendingChanges                 // only the latest changes
+)
+
+func (p progress) sendsAll() bool { return p <= rejected }
+
+// sender sends the records of a partition to one member. It is guarded like role, except that Store.mu alone guards
+// queued and flight. The zero value sends nothing.
+type sender struct {
+	to       *stream // nil: nobody gets the records
+	progress progress
+	queued   bool     // the partition is in to.queue
+	flight   *flight  // one message at a time, so that records arrive in order
+	drops    []string // tables that the receiver must drop before it gets further records
+}
+
+// resendEnd makes the receiver get another end marker, which carries the history and the time of any loss.
+func (s *sender) resendEnd() { s.progress = min(s.progress, sendingEnd) }
+
+// confirmed takes in the receiver's reply to a section.
+func (s *sender) confirmed(sec section) {
+	s.drops = s.drops[sec.drops:]
+	switch {
+	case sec.refused:
+		s.progress = rejected
+	case sec.last:
+		s.progress = sendingChanges
+	case s.progress == rejected:
+		s.progress = sendingAll
+	}
+}
