@@ -2,9 +2,9 @@ package owner
 
 import (
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
-
-	"github.com/puzpuzpuz/xsync/v4"
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
@@ -130,8 +130,12 @@ func ReadPolicy(in *wire.Reader) *Policy {
 // maxParsed bounds the cache of parse. Callers can bring any number of rules, and each takes about 1 KiB.
 const maxParsed = 1 << 12
 
-// parsed is the cache of parse.
-var parsed = xsync.NewMap[string, *Policy]()
+// The cache of parse, which all engines of a process share. So it must not block on a sync.Cond, as xsync.Map does
+// while it grows: engines in different bubbles of testing/synctest would deadlock.
+var (
+	parsed      sync.Map // from Policy.Text to *Policy
+	parsedCount atomic.Int64
+)
 
 // Costly says that the rule of a record must be parsed before the record can be read.
 func (o *Owner) Costly(r *replica.Record) bool {
@@ -142,7 +146,7 @@ func (o *Owner) Costly(r *replica.Record) bool {
 // parse reads Policy.Text. The text does not say how much standing credit nodes get, so the policy assumes the most.
 func parse(text string) (*Policy, error) {
 	if p, ok := parsed.Load(text); ok {
-		return p, nil
+		return p.(*Policy), nil
 	}
 	words, encoded, _ := strings.Cut(strings.Clone(text), "\n")
 	rule, err := bucket.Parse(words)
@@ -153,7 +157,7 @@ func parse(text string) (*Policy, error) {
 	if err != nil {
 		return nil, err
 	}
-	if parsed.Size() >= maxParsed {
+	if parsedCount.Add(1)%maxParsed == 0 {
 		parsed.Clear()
 	}
 	p := NewPolicy("", q, rule)
