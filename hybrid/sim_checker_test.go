@@ -292,6 +292,10 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 		shares = s.shares(k, rule, f, admitted)
 	}
 	exact := k.confirmed() && k.style != "retries" && f.row < bothLost // "0 when one node or zone fails"
+	if exact && k.limit.permits() && k.limit.Fallback != FallbackWait { // "an isolated owner can grant up to `max`"
+		cutOff := slices.DeleteFunc(slices.Clone(admitted), func(op *operation) bool { return !f.decidedWhileCutOff(op) })
+		shares += min(b, int64(len(cutOff)))
+	}
 	// With an isolated request, "the owner counts as stalled".
 	faultless := f.row == planned && shares == 0
 	if faultless || exact {
