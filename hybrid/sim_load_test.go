@@ -448,6 +448,9 @@ func (c *client) takeOnce(k *simKey, cost int64) {
 		if d := again.result; !d.OK && d.Err == nil && !mayBeForgotten {
 			c.fail(&violation{again, k, "the retry of an allowed take is denied"})
 		}
+		if mayBeForgotten { // so it may have counted again, which only the pessimistic ledger must assume
+			again.tokens, again.result.OK = cost, false
+		}
 	}
 }
 
