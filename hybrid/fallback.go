@@ -36,18 +36,18 @@ func (r *request) fallBack(now int64) {
 	}
 	known := r.known(r.unanswered(), now)
 	r.describeKnown(known, now)
-	switch r.Op {
-	case owner.Take, owner.Acquire:
-		r.takeWithoutOwner(known, now)
-	case owner.Reserve:
+	switch {
+	case r.Op == owner.Reserve:
 		r.failUndecided()
-	case owner.Check:
+	case r.Op.Has(owner.Admits):
+		r.takeWithoutOwner(known, now)
+	case r.Op == owner.Check:
 		r.result.RetryAfter = max(known.Wait(r.N, now), e.fallback.Wait(&r.Request, now))
 		if r.standIn != nil {
 			r.result.RetryAfter = max(r.result.RetryAfter, r.answer.Wait)
 		}
 		r.result.OK = r.result.RetryAfter == 0
-	case owner.Charge, owner.Refund, owner.Release:
+	case r.Op.Has(owner.Deferrable):
 		r.tellLater(now)
 	default:
 		r.failUnreachable(known, now)

@@ -65,7 +65,7 @@ func countsOnce(r *owner.Request) bool {
 	if r.Once != nil {
 		return !r.Policy.Split // a share has no backup
 	}
-	return ofReservation(r.Op)
+	return r.Op.Has(owner.OnReservation)
 }
 
 // needsBackup says that the answer to a request never comes without the backup.

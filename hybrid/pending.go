@@ -80,7 +80,7 @@ func (r *request) copyToSend(then func(*request)) *sentRequest {
 		Heard:   r.entry.Heard(),
 		Patient: fallback == FallbackWait || fallback == FallbackDeny,
 		Pooled:  r.pooled(),
-		Lasting: r.background && r.repeatable(),
+		Lasting: r.background && r.Op.Has(owner.Idempotent),
 	}
 	if r.def.Split {
 		s.ask.To = r.to
@@ -95,11 +95,6 @@ func (r *request) pooled() bool {
 }
 
 func (r *request) checksOnly() bool { return r.Op == owner.Check && r.N == 0 }
-
-// repeatable says that the request may be carried out twice. So it need not wait for an owner that may be dead.
-func (r *request) repeatable() bool {
-	return r.Op == owner.Report || r.Op == owner.Hold || r.Op == owner.Release
-}
 
 // class says with which other requests this one may share a message.
 func (r *request) class() ask.Class {
@@ -241,7 +236,7 @@ func (s *sentRequest) giveUp(now int64) { s.endWithoutOwner(nil, &owner.Decision
 // endWithoutOwner ends a request with the decision of a stand-in, or without one. Only the first call counts.
 func (s *sentRequest) endWithoutOwner(standIn *members.Peer, d *owner.Decision, now int64) {
 	// A debt that timed out would be sent again, and might be paid twice. So it goes on waiting for its answer.
-	keepsWaiting := s.background && !s.repeatable()
+	keepsWaiting := s.background && !s.Op.Has(owner.Idempotent)
 	if keepsWaiting {
 		return
 	}
@@ -253,7 +248,7 @@ func (s *sentRequest) endWithoutOwner(standIn *members.Peer, d *owner.Decision, 
 		r.countIn(&r.limit.e.stats.timedOut)
 	}
 	r.standIn, r.answer = standIn, *d
-	r.underWay = !r.repeatable()
+	r.underWay = !r.Op.Has(owner.Idempotent)
 	r.fallBack(now)
 	s.end(&r, now)
 }

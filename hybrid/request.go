@@ -51,7 +51,7 @@ func (r *request) init(l *Limit, key string, op owner.Op, n int64) bool {
 	r.ruling = ruling{plan: l, end: noEnd}
 	if l.mayOverride() {
 		var cost int64
-		if takesTokens(op) {
+		if op.Has(owner.TakesTokens) {
 			cost = n
 		}
 		r.ruling = l.rulingFor(key, r.Hash, cost, l.e.Now())
@@ -66,27 +66,24 @@ func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) 
 	r.Op, r.N = op, n
 	r.result.Mode = def.spec.Mode
 	r.route(key)
-	needsTokens := op < owner.Acquire && op != owner.Peek
-	needsRate := op != owner.Peek && op != owner.Reset && op != owner.Settle
-	letsIn := takesTokens(op) || op == owner.Acquire
 	switch {
-	case def.Permits && needsTokens:
+	case def.Permits && op.Has(owner.OnTokens):
 		r.result.Err = fmt.Errorf("%w: %q", ErrConcurrency, def.Limit)
-	case def.spec.Mode == Split && ofReservation(op):
+	case def.spec.Mode == Split && op.Has(owner.OnReservation):
 		r.result.Err = fmt.Errorf("%w: %q", ErrSplit, def.Limit)
 	case n < 0:
 		r.result.Err = fmt.Errorf("%w: %d", ErrNegativeCost, n)
 	case l.gone.Load() || l.e.closed():
 		r.result.Err = ErrClosed
-	case letsIn && r.ruling.blockedFor > 0:
+	case op.Has(owner.Admits) && r.ruling.blockedFor > 0:
 		def.describeBlock(&r.result, r.ruling.blockedFor)
 	case def.Split && l.e.members.Routes().Since == 0: // the size of a share is not known yet
 		r.fail(ErrUndecided)
-	case needsRate && def.spec.firstRate.Count == 0: // the limit denies everything
+	case op.Has(owner.NeedsRate) && def.spec.firstRate.Count == 0: // the limit denies everything
 		r.result.RetryAfter = bucket.Never
 	default:
 		onlyChecks := op == owner.Take && n == 0
-		neverFits := takesTokens(op) && n > def.spec.capacity
+		neverFits := op.Has(owner.TakesTokens) && n > def.spec.capacity
 		if onlyChecks || neverFits {
 			r.Op = owner.Check
 		}
@@ -329,7 +326,7 @@ func (r *request) learn(d *owner.Decision, sent, now int64) {
 	}
 	if r.entry != nil {
 		r.entry.Apply(&r.def.Policy, &r.Request, d, sent, now)
-		if d.Status == owner.OK && r.Op != owner.Report && !onlyReads(r.Op) {
+		if d.Status == owner.OK && r.Op != owner.Report && !r.Op.Has(owner.ReadOnly) {
 			r.entry.Forget(r.Op)
 		}
 	}
@@ -342,12 +339,6 @@ func (r *request) learn(d *owner.Decision, sent, now int64) {
 		e.fallback.Heard(&r.Request, &heard, r.entry != nil, now)
 	}
 }
-
-// takesTokens says that an operation takes tokens if they are there.
-func takesTokens(op owner.Op) bool { return op == owner.Take || op == owner.Reserve }
-
-// onlyReads says that an operation takes and gives nothing.
-func onlyReads(op owner.Op) bool { return op == owner.Peek || op == owner.Check }
 
 // conclude turns the owner's answer into the result.
 func (r *request) conclude(now int64) {
@@ -371,9 +362,9 @@ func (r *request) conclude(now int64) {
 	}
 	r.def.describe(&r.result, credit.Balance{Remaining: remaining, ResetAfter: d.ResetAfter})
 	switch {
-	case d.Status == owner.OK && takesTokens(r.Op):
+	case d.Status == owner.OK && r.Op.Has(owner.TakesTokens):
 		r.result.Delay = d.Wait
-	case d.Status == owner.Refused && takesTokens(r.Op) && r.entry != nil:
+	case d.Status == owner.Refused && r.Op.Has(owner.TakesTokens) && r.entry != nil:
 		othersAsk := !r.def.Split && len(r.limit.e.members.Routes().Sharers) > 1
 		r.result.RetryAfter = r.entry.Refuse(&r.def.Policy, r.N, d, othersAsk, r.sent, now)
 	case d.Status == owner.Refused:
@@ -399,7 +390,7 @@ func (r *request) finish(d *Decision) {
 func (r *request) overflow(now int64) {
 	e := r.limit.e
 	choice := e.cfg.Overflow
-	needsRecord := r.def.Permits || r.Force || r.Op == owner.Report || ofReservation(r.Op)
+	needsRecord := r.def.Permits || r.Force || r.Op == owner.Report || r.Op.Has(owner.OnReservation)
 	if needsRecord {
 		choice = OverflowDeny
 	}

@@ -41,9 +41,6 @@ var (
 		ErrOverflow)
 )
 
-// ofReservation says that an operation makes or settles a reservation.
-func ofReservation(op owner.Op) bool { return op == owner.Reserve || op == owner.Settle }
-
 // Reserve holds the costs of all takes for ttl, or none. There are 1 to MaxReservedTakes takes, and ttl is within
 // MaxReservationTTL. The ticket is nil unless the decision is OK.
 func (e *Engine) Reserve(ctx context.Context, takes []Take, ttl time.Duration) (*Ticket, AllDecision) {

@@ -217,8 +217,7 @@ func (e *Engine) serveAsk(now int64, r *owner.Request, d *owner.Decision) (waits
 	if d.Status == owner.Refused && r.Policy.Quota != asked {
 		e.capWaitAtOwner(r, d, now)
 	}
-	givesBack := r.Op == owner.Refund || r.Op == owner.Settle
-	if givesBack && d.Status == owner.OK { // a refusal that this node remembers may be wrong now
+	if r.Op.Has(owner.ReturnsTokens) && d.Status == owner.OK { // a refusal that this node remembers may be wrong now
 		e.serveForget(r)
 	}
 	if confirm && concernsBackup(r, d) {
@@ -242,7 +241,7 @@ func (e *Engine) capWaitAtOwner(r *owner.Request, d *owner.Decision, now int64) 
 
 // concernsBackup says that a decision may have changed the record, as the backup knows it.
 func concernsBackup(r *owner.Request, d *owner.Decision) bool {
-	changed := d.Status == owner.OK && !onlyReads(r.Op)
+	changed := d.Status == owner.OK && !r.Op.Has(owner.ReadOnly)
 	releasedBefore := d.Status == owner.Refused && r.Op == owner.Release // the backup may lack the earlier attempt
 	granted := d.Granted > r.Credit.Granted
 	hasMemo := r.Once != nil && (d.Status == owner.OK || d.Status == owner.Refused)

@@ -189,8 +189,7 @@ func (q *standInAsk) resend(op owner.Op, to *members.Peer, take *sentRequest, no
 // serveAsStandIn decides a request from the pool of its key.
 func (e *Engine) serveAsStandIn(now int64, r *owner.Request, d *owner.Decision) {
 	e.useOwnPolicy(r, now)
-	onTokens := r.Op == owner.Take || r.Op == owner.Check || r.Op == owner.Charge || r.Op == owner.Refund
-	if !onTokens || r.Policy.Permits {
+	if !r.Op.Has(owner.Acting) || r.Policy.Permits {
 		return
 	}
 	record, at, complete := e.owner.State(now, *r)

@@ -347,7 +347,7 @@ func (x *All) take(pick func(*part) bool, next func()) {
 func (p *part) took(r *request) {
 	p.request = *r
 	p.decided = true
-	p.taken = r.result.OK && takesTokens(r.Op) && r.result.Source != SourceAllow
+	p.taken = r.result.OK && r.Op.Has(owner.TakesTokens) && r.result.Source != SourceAllow
 }
 
 func (x *All) askOwners() {

@@ -30,7 +30,7 @@ func (o *Owner) EscrowActing(now int64, r *Request, pool bucket.State, ends int6
 	if found := p.Get(r.Policy.Limit, r.Key, &k.record) && k.decode(r.Policy); found {
 		// Only an owner may make a record newer, because merges go by that time.
 		k.now = k.record.Updated
-		if r.setsPlan() { // its debt will not
+		if r.Op.Has(SetsPlan) { // its debt will not
 			k.convert(r.Policy)
 		}
 	} else {

@@ -14,7 +14,7 @@ import (
 
 // assertAdmission checks a decision on tokens.
 func (k *key) assertAdmission(r *Request, d *Decision) {
-	takes := (r.Op == Take || r.Op == Reserve) && r.N > 0
+	takes := r.Op.Has(TakesTokens) && r.N > 0
 	if !takes || d.Status != OK || d.Repeated {
 		return
 	}

@@ -24,7 +24,7 @@ func (r *Request) uncountedInMerge() bool { return r.Once != nil && r.Op == Refu
 
 // DroppedByMerge says that a request is lost if only a former owner has carried it out.
 func (r *Request) DroppedByMerge() bool {
-	return r.Op == Reserve || r.Op == Settle || r.uncountedInMerge()
+	return r.Op.Has(OnReservation) || r.uncountedInMerge()
 }
 
 // outcome is what has become of the request of a memo since.

@@ -101,8 +101,7 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 	}
 	lacksRecords := p.LostAt() != 0
 	lost := lacksRecords && o.lost(p, now, r)
-	letsIn := r.Op == Take || r.Op == Reserve || r.Op == Acquire
-	mayExceedLimit := lost && letsIn
+	mayExceedLimit := lost && r.Op.Has(Admits)
 	if !decides || mayExceedLimit {
 		return nil
 	}
@@ -269,7 +268,7 @@ func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 	}
 	sameQuota := k.policy.Quota == r.Policy.Quota
 	otherKind := k.policy.Permits != r.Policy.Permits
-	if r.setsPlan() || sameQuota || hadOverride || otherKind || k.hasLatestUse(r) {
+	if r.Op.Has(SetsPlan) || sameQuota || hadOverride || otherKind || k.hasLatestUse(r) {
 		k.convert(to)
 	}
 	// After an override, only the next use tells the plan of the key. A peek must not store its guess.
@@ -278,16 +277,6 @@ func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 		k.changed, k.recalls = false, nil
 	}
 	return k
-}
-
-// setsPlan says that the key comes under the request's plan. A correction or a debt may arrive after the key has
-// changed its plan, so neither does that.
-func (r *Request) setsPlan() bool {
-	switch r.Op {
-	case Take, Check, Reserve, Acquire:
-		return true
-	}
-	return false
 }
 
 // Look describes a key as of its record's last change, even from a backup or without a lease. It changes nothing.

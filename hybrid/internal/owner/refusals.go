@@ -15,7 +15,7 @@ type refusals [16]int64
 // trackRefusals notes that another node was refused. The answer to a refund then says how long that refusal may last.
 func (o *Owner) trackRefusals(now int64, r *Request, d *Decision) {
 	until := &o.refusals[r.Partition][r.Hash>>60] // four bits for 16 slots
-	givesBack := r.Op == Refund || r.Op == Settle
+	givesBack := r.Op.Has(ReturnsTokens)
 	switch {
 	case d.Status == Refused && r.From != o.cfg.Node.Process():
 		repeatedFor := int64(min(d.Wait, LongestPause))

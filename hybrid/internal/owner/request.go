@@ -9,29 +9,6 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// Op says what a request wants.
-type Op uint8
-
-// The operations.
-const (
-	Take    Op = iota // N tokens, if they are there
-	Check             // as Take, but nothing is taken
-	Peek              // describe the key, under the plan that it has
-	Report            // nothing but the request's Credit and Uses
-	Charge            // N tokens, there or not
-	Refund            // N tokens go back
-	Reset             // the key is full again
-	Reserve           // as Take, and the record lists the N tokens for the time TTL
-	Settle            // the reservation has cost N tokens; Refused if it is unknown
-	Acquire           // a permit for N ns, if one is free
-	Hold              // the same, free or not: its holder has it already
-	Renew             // the permit lives for N ns from now
-	Release           // the permit ends
-	Run               // the Body is a call for the handler of values
-	Forget            // not for an owner: any node drops its refusals of the key. N tokens are still used.
-	numOps
-)
-
 // Request is one operation on one key.
 type Request struct {
 	Policy    *Policy
@@ -240,7 +217,7 @@ func (r *Request) Write(w *wire.Writer, now int64) {
 	if r.Uses.Account != 0 {
 		r.Uses.Write(w, now)
 	}
-	if r.Op == Reserve || r.Op == Settle {
+	if r.Op.Has(OnReservation) {
 		w.Uint(r.Reservation)
 		w.Int(int64(r.TTL))
 		w.Uint(r.Seal)
@@ -300,7 +277,7 @@ func (r *Request) Read(in *wire.Reader, sent int64) {
 	if flags&flagUses != 0 {
 		r.Uses.Read(in, sent)
 	}
-	if r.Op == Reserve || r.Op == Settle {
+	if r.Op.Has(OnReservation) {
 		r.Reservation = in.Uint()
 		r.TTL = time.Duration(natural(in))
 		r.Seal = in.Uint()
