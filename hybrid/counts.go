@@ -117,7 +117,7 @@ func (r *request) count() {
 	if countedBefore && d.OK {
 		return
 	}
-	if r.waited {
+	if r.route != local {
 		c.waited.Add(1)
 	}
 	tokens := r.N
@@ -150,7 +150,7 @@ func (c *limitCounts) count(def *definition, d *Decision, key string, tokens int
 
 // countIn counts a request that somebody waits for.
 func (r *request) countIn(counter *atomic.Uint64) {
-	if !r.background {
+	if !r.inBackground() {
 		counter.Add(1)
 	}
 }

@@ -69,7 +69,7 @@ func (e *Engine) payOne(debt owner.Request, now int64, then func(done bool)) {
 		then(true)
 		return
 	}
-	r := &request{Request: debt, limit: l, def: l.def.Load(), background: true}
+	r := &request{Request: debt, limit: l, def: l.def.Load(), purpose: background}
 	r.locate(debt.Key)
 	if r.Op == owner.Hold {
 		e.permits.describe(&r.Request, now)

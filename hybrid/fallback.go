@@ -20,7 +20,7 @@ var errRefundUnknown = fmt.Errorf("%w; the refund will probably count, so do not
 // fallBack decides a request without its owner.
 func (r *request) fallBack(now int64) {
 	e := r.limit.e
-	if r.background {
+	if r.inBackground() {
 		return
 	}
 	if r.takeGranted(now) { // an answer has brought credit meanwhile
@@ -69,13 +69,13 @@ func (r *request) tellLater(now int64) {
 	if r.standIn == nil { // else All.refund has told it
 		r.tellStandIn(r.findStandIn(now), now)
 	}
-	outcomeUnknown := r.underWay || r.answer.Status == owner.Unknown
+	outcomeUnknown := r.route == abandoned || r.answer.Status == owner.Unknown
 	if r.Op == owner.Refund && outcomeUnknown {
 		r.result.OK = false
 		r.result.Err = errRefundUnknown
 		return
 	}
-	if r.underWay { // the owner may still answer, and correctLate sees to the rest then
+	if r.route == abandoned { // the owner may still answer, and correctLate sees to the rest then
 		return
 	}
 	if kept := e.withRoom(func() bool { return e.fallback.Owe(r.Request, now) }); !kept {
@@ -145,7 +145,6 @@ func (r *request) takeFromShare(known fallback.Balance, now int64) {
 	} else {
 		d.RetryAfter = r.answer.Wait
 	}
-	r.owed = d.OK
 	r.at = now
 }
 
@@ -162,7 +161,7 @@ func (e *Engine) sharers(now int64) int {
 func (r *request) unanswered() owner.Unanswered {
 	u := r.limit.e.asks.Unanswered(&r.Request, cmp.Or(r.awaited, r.to))
 	// The answer may arrive on another goroutine just after the timeout. Its ask is then no longer on the way.
-	mayGetAnswer := r.awaited != nil || r.underWay
+	mayGetAnswer := r.awaited != nil || r.route == abandoned
 	timedOut := r.Op == owner.Take && r.began != 0 && mayGetAnswer
 	if timedOut && u.Tokens < r.N {
 		return owner.Unanswered{Tokens: r.N, Since: r.began}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"strings"
 	"sync"
-	"sync/atomic"
 
 	"github.com/jatah-io/jatah/hybrid/internal/ask"
 	"github.com/jatah-io/jatah/hybrid/internal/members"
@@ -21,11 +20,44 @@ type sentRequest struct {
 	outcome *request
 	done    chan struct{}
 	pending Pending
-	refused atomic.Bool // it has ended, and has not passed
 
-	mu       sync.Mutex
-	ended    bool // somebody has claimed the end, and may change request
-	passedOn bool // a stand-in was asked after the owner
+	mu    sync.Mutex
+	phase phase
+}
+
+// phase is the state of a forwarded request. It only grows, and only in advance:
+//
+//	awaitingOwner --timeout--> awaitingActing --answer, timeout or cancel--> ending --> allowed or denied
+//
+// A request that has no acting owner goes to ending directly.
+type phase uint8
+
+const (
+	awaitingOwner  phase = iota
+	awaitingActing       // the owner's answer still counts if it comes first
+	ending               // one goroutine has claimed the end. Only it may change the request, and deliver the result.
+	allowed
+	denied // or failed, or canceled
+)
+
+// advance moves the request on to a phase. It returns false if the request has reached that phase before, so of all
+// goroutines that race to end the request, one wins.
+func (s *sentRequest) advance(to phase) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.advanceLocked(to)
+}
+
+func (s *sentRequest) advanceLocked(to phase) bool {
+	first := s.phase < to
+	s.phase = max(s.phase, to)
+	return first
+}
+
+func (s *sentRequest) reached(p phase) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.phase >= p
 }
 
 func (s *sentRequest) asPending() *Pending {
@@ -64,7 +96,7 @@ func (r *request) ask(now int64, then func(*request)) *sentRequest {
 // copyToSend returns a copy of r that may outlive the call.
 func (r *request) copyToSend(then func(*request)) *sentRequest {
 	s := &sentRequest{request: *r, then: then}
-	s.waited = true
+	s.route = forwarded
 	if r.Op != owner.Report {
 		s.Key = strings.Clone(r.Key) // the caller's key may lie in a buffer
 	}
@@ -80,7 +112,7 @@ func (r *request) copyToSend(then func(*request)) *sentRequest {
 		Heard:   r.entry.Heard(),
 		Patient: fallback == FallbackWait || fallback == FallbackDeny,
 		Pooled:  r.pooled(),
-		Lasting: r.background && r.Op.Has(owner.Idempotent),
+		Lasting: r.inBackground() && r.Op.Has(owner.Idempotent),
 	}
 	if r.def.Split {
 		s.ask.To = r.to
@@ -101,25 +133,10 @@ func (r *request) class() ask.Class {
 	switch {
 	case confirmed(&r.Request):
 		return ask.Confirmed
-	case r.background && !r.returning:
+	case r.purpose == background:
 		return ask.Background
 	}
 	return ask.Plain
-}
-
-// claimEnd returns true for the first caller. Only that caller delivers a result.
-func (s *sentRequest) claimEnd() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	first := !s.ended
-	s.ended = true
-	return first
-}
-
-func (s *sentRequest) hasEnded() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.ended
 }
 
 // wait returns the request with its result.
@@ -130,8 +147,8 @@ func (s *sentRequest) wait(ctx context.Context) *request {
 	case waitOverdue:
 		s.giveUp(e.Now())
 	case waitCanceled:
-		if first := s.claimEnd(); first {
-			s.refused.Store(true)
+		if s.advance(ending) {
+			s.advance(denied)
 			e.stats.canceled.Add(1)
 			d := Decision{Mode: s.def.spec.Mode, Source: SourceDeny, Err: ctx.Err()}
 			return &request{limit: s.limit, def: s.def, ruling: s.ruling, result: d}
@@ -146,7 +163,11 @@ func (s *sentRequest) end(r *request, now int64) {
 	if r.answer.Status == owner.Full {
 		r.overflow(now)
 	}
-	s.refused.Store(!r.result.OK)
+	if r.result.OK {
+		s.advance(allowed)
+	} else {
+		s.advance(denied)
+	}
 	if s.then != nil {
 		s.then(r)
 	} else {
@@ -173,7 +194,7 @@ func (s *sentRequest) Answered(d *owner.Decision, now int64) {
 			return
 		}
 	}
-	if first := s.claimEnd(); !first {
+	if !s.advance(ending) {
 		s.correctLate(d, now)
 		return
 	}
@@ -191,7 +212,7 @@ func (s *sentRequest) Answered(d *owner.Decision, now int64) {
 		r.fallBack(now)
 	default:
 		r.conclude(now)
-		if !r.background {
+		if !r.inBackground() {
 			e.stats.asking.note(now - s.ask.Began)
 		}
 	}
@@ -217,9 +238,9 @@ func (s *sentRequest) worthRepeating(outcome owner.Status) bool {
 	if outcome == owner.Unknown {
 		// The request may have been carried out, and a second refund would let too much in.
 		mayRefundTwice := s.Op == owner.Refund && s.Once == nil
-		return !mayRefundTwice && !s.hasEnded()
+		return !mayRefundTwice && !s.reached(ending)
 	}
-	return outcome == owner.Retry && !s.hasEnded()
+	return outcome == owner.Retry && !s.reached(ending)
 }
 
 // TimedOut turns to a stand-in or the fallback, although the owner may still carry the request out.
@@ -236,11 +257,11 @@ func (s *sentRequest) giveUp(now int64) { s.endWithoutOwner(nil, &owner.Decision
 // endWithoutOwner ends a request with the decision of a stand-in, or without one. Only the first call counts.
 func (s *sentRequest) endWithoutOwner(standIn *members.Peer, d *owner.Decision, now int64) {
 	// A debt that timed out would be sent again, and might be paid twice. So it goes on waiting for its answer.
-	keepsWaiting := s.background && !s.Op.Has(owner.Idempotent)
+	keepsWaiting := s.inBackground() && !s.Op.Has(owner.Idempotent)
 	if keepsWaiting {
 		return
 	}
-	if first := s.claimEnd(); !first {
+	if !s.advance(ending) {
 		return
 	}
 	r := s.request // Answered may read the original meanwhile
@@ -248,7 +269,9 @@ func (s *sentRequest) endWithoutOwner(standIn *members.Peer, d *owner.Decision, 
 		r.countIn(&r.limit.e.stats.timedOut)
 	}
 	r.standIn, r.answer = standIn, *d
-	r.underWay = !r.Op.Has(owner.Idempotent)
+	if !r.Op.Has(owner.Idempotent) {
+		r.route = abandoned
+	}
 	r.fallBack(now)
 	s.end(&r, now)
 }

@@ -35,7 +35,7 @@ func (r *request) initReport(e *Engine, entry *credit.Entry) bool {
 	r.Op = owner.Report
 	r.Force = true
 	r.entry = entry
-	r.background = true
+	r.purpose = background
 	return true
 }
 
@@ -47,10 +47,11 @@ func (e *Engine) giveBack(entry *credit.Entry, recall owner.Recall, now int64) b
 	if mustReport := entry.Return(recall); !mustReport {
 		return false
 	}
-	r := request{returning: true}
+	var r request
 	if !r.initReport(e, entry) {
 		return false
 	}
+	r.purpose = returning
 	sent := r.start(now, func(*request) {})
 	return sent == nil && r.answer.Status == owner.OK
 }

@@ -21,26 +21,34 @@ const (
 // request is one operation on one key, from the call to the decision.
 type request struct {
 	owner.Request
-	limit      *Limit
-	def        *definition
-	to         *members.Peer // who decides; nil: nobody yet
-	awaited    *members.Peer // who has not answered an attempt in time; another node than to, if the key has moved
-	standIn    *members.Peer // who has decided in its place; nil: nobody
-	entry      *credit.Entry // nil: the key is not busy
-	purpose    Purpose       // of a take
-	ruling     ruling        // of the key's overrides, when the request began
-	background bool          // nobody waits for the result
-	waited     bool          // it was sent to an owner, and did not get its answer at once
-	underWay   bool          // its time is over, but the owner may still answer
-	returning  bool          // it gives credit back, and the owner may be waiting for that
-	owed       bool          // the tokens are a debt
-	answer     owner.Decision
-	deadline   int64 // when the caller of a take stops waiting; 0: never
-	began      int64 // when the owner was first asked; 0: never
-	sent       int64 // when the owner was asked for the answer
-	at         int64 // when the answer was decided
-	result     Decision
+	limit    *Limit
+	def      *definition
+	to       *members.Peer // who decides; nil: nobody yet
+	awaited  *members.Peer // who has not answered an attempt in time; another node than to, if the key has moved
+	standIn  *members.Peer // who has decided in its place; nil: nobody
+	entry    *credit.Entry // nil: the key is not busy
+	purpose  Purpose
+	route    route
+	ruling   ruling // of the key's overrides, when the request began
+	answer   owner.Decision
+	deadline int64 // when the caller of a take stops waiting; 0: never
+	began    int64 // when the owner was first asked; 0: never
+	sent     int64 // when the owner was asked for the answer
+	at       int64 // when the answer was decided
+	result   Decision
 }
+
+// route says how far a request has travelled for its result.
+type route uint8
+
+const (
+	local     route = iota // this node has decided it at once
+	forwarded              // it has waited for an owner or an acting owner
+	abandoned              // it has stopped waiting, but the owner may still carry it out
+)
+
+// inBackground reports whether nobody waits for the result.
+func (r *request) inBackground() bool { return r.purpose >= background }
 
 // init prepares a request. It returns false if the result is clear without any state.
 func (r *request) init(l *Limit, key string, op owner.Op, n int64) bool {
@@ -65,7 +73,7 @@ func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) 
 	r.limit, r.def = l, def
 	r.Op, r.N = op, n
 	r.result.Mode = def.spec.Mode
-	r.route(key)
+	r.findOwner(key)
 	switch {
 	case def.Permits && op.Has(owner.OnTokens):
 		r.result.Err = fmt.Errorf("%w: %q", ErrConcurrency, def.Limit)
@@ -95,11 +103,11 @@ func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) 
 // locate finds who decides for a key, and under which policy.
 func (r *request) locate(key string) {
 	r.Hash, r.Partition = r.def.place(key)
-	r.route(key)
+	r.findOwner(key)
 }
 
-// route is locate for a request that has its Hash and Partition.
-func (r *request) route(key string) {
+// findOwner is locate for a request that has its Hash and Partition.
+func (r *request) findOwner(key string) {
 	e := r.limit.e
 	r.Key = key
 	if r.def.private { // the owner need not hash the key again
@@ -256,7 +264,7 @@ func (r *request) wantsCredit() bool {
 	if !r.def.givesCredit || r.to == e.members.Self || e.leaving.Load() {
 		return false
 	}
-	renews := r.Op == owner.Report && !r.returning
+	renews := r.Op == owner.Report && r.purpose != returning
 	needsMore := r.Op == owner.Take || renews
 	return needsMore && r.entry.Policy() == &r.def.Policy
 }

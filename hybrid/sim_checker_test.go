@@ -291,7 +291,7 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 	if k.limit.Fallback == FallbackShare {
 		shares = s.shares(k, rule, f, admitted)
 	}
-	exact := k.confirmed() && k.style != "retries" && f.row < bothLost // "0 when one node or zone fails"
+	exact := k.confirmed() && k.style != "retries" && f.row < bothLost  // "0 when one node or zone fails"
 	if exact && k.limit.permits() && k.limit.Fallback != FallbackWait { // "an isolated owner can grant up to `max`"
 		cutOff := slices.DeleteFunc(slices.Clone(admitted), func(op *operation) bool { return !f.decidedWhileCutOff(op) })
 		shares += min(b, int64(len(cutOff)))

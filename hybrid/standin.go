@@ -114,6 +114,7 @@ func (r *request) askStandIn(now int64, then func(*request)) *sentRequest {
 		return nil
 	}
 	s := r.copyToSend(then)
+	s.advance(awaitingActing)
 	q.start(s, now)
 	return s
 }
@@ -123,12 +124,13 @@ func (r *request) askStandIn(now int64, then func(*request)) *sentRequest {
 func (s *sentRequest) passToStandIn(awaited *members.Peer, now int64) (waits bool) {
 	var q *standInAsk
 	s.mu.Lock()
-	if !s.ended && !s.passedOn {
+	if s.phase == awaitingOwner {
 		s.awaited = awaited
-		q = s.takeForStandIn(now)
-		s.passedOn = q != nil
+		if q = s.takeForStandIn(now); q != nil {
+			s.advanceLocked(awaitingActing)
+		}
 	}
-	waits = s.passedOn && !s.ended
+	waits = s.phase == awaitingActing
 	s.mu.Unlock()
 	if q != nil {
 		q.start(s, now)
@@ -152,7 +154,7 @@ func (q *standInAsk) Answered(d *owner.Decision, now int64) {
 	}
 	switch d.Status {
 	case owner.OK, owner.Refused:
-		tokensAreUnused := d.Status == owner.OK && q.take.refused.Load() // the answer has come too late
+		tokensAreUnused := d.Status == owner.OK && q.take.reached(denied) // the answer has come too late
 		if tokensAreUnused {
 			q.resend(owner.Refund, q.ask.To, nil, now)
 		}
@@ -161,7 +163,7 @@ func (q *standInAsk) Answered(d *owner.Decision, now int64) {
 		m := q.e.members
 		backup := m.Routes().Backup(q.request.Partition)
 		backupMayStandIn := backup != q.ask.To && m.Answers(backup, now)
-		if backupMayStandIn && !q.take.hasEnded() {
+		if backupMayStandIn && !q.take.reached(ending) {
 			q.resend(q.request.Op, backup, q.take, now)
 			return
 		}

@@ -23,14 +23,18 @@ func CheckKey(key string) error {
 	return nil
 }
 
-// Purpose says what a take needs beyond its decision.
+// Purpose says what a request needs beyond its decision.
 type Purpose uint8
 
-// The purposes of a take.
+// The purposes of a request.
 const (
 	Plain Purpose = iota
 	// InOrder is for the takes of a batch. They reach an owner in their order, unless packets are lost.
 	InOrder
+
+	// Nobody waits for the result of these.
+	background // a report or a debt
+	returning  // a report that returns a grant, for which the owner may be waiting
 )
 
 // Take decides a request of the given cost, in tokens, for one key. Cost 0 only checks the key.

@@ -65,7 +65,7 @@ func (x *All) asPending() *Pending {
 const (
 	running = iota
 	passed
-	abandoned
+	canceled
 )
 
 // part is one key of a take-all, with the sum of the costs for that key.
@@ -228,7 +228,7 @@ func (p *part) reject(err error) {
 
 // failed says that the whole cannot pass any more.
 func (x *All) failed() bool {
-	return slices.ContainsFunc(x.order, (*part).refused) || x.state.Load() == abandoned
+	return slices.ContainsFunc(x.order, (*part).refused) || x.state.Load() == canceled
 }
 
 // findCredit marks and describes the parts that granted or standing credit covers. It takes nothing.
@@ -406,17 +406,17 @@ func (x *All) refund(p *part, next func()) {
 	back.At = p.at
 	back.Reset = p.result.ResetAfter
 	back.answer = owner.Decision{}
-	back.underWay = false
+	back.route = local
 	if p.Op == owner.Reserve {
 		back = *p.cancellation(&p.answer)
 	}
 	back.Once = x.undoing(p.Once)
 	p.result.Remaining = min(p.result.Remaining+p.N, p.def.spec.capacity)
 	p.result.Delay = 0
-	if p.owed {
+	if isDebt := p.result.Source == SourceShare; isDebt {
 		now := x.e.Now()
 		back.tellStandIn(p.standIn, now)
-		if canceled := x.e.fallback.Cancel(&back.Request, true, now); canceled {
+		if x.e.fallback.Cancel(&back.Request, true, now) {
 			return
 		}
 	}

@@ -20,7 +20,7 @@ func (x *All) Finish(ctx context.Context) AllDecision {
 		x.sent.timeOut(x.e.Now())
 		<-x.done
 	case waitCanceled:
-		if x.state.CompareAndSwap(running, abandoned) {
+		if x.state.CompareAndSwap(running, canceled) {
 			x.e.stats.canceled.Add(1)
 			gaveUp := []Decision{{Source: SourceDeny, Err: ctx.Err()}}
 			return AllDecision{Err: ctx.Err(), Decisions: slices.Repeat(gaveUp, x.takes)}
