@@ -67,19 +67,19 @@ var layers = []struct{ pkg, may string }{
 	{"hybrid", blocks + " hybrid/internal/... bucket ring internal/costs internal/errtext internal/topk internal/words"},
 	{"hybrid/internal/index", ""},
 	{"hybrid/internal/quota", "bucket internal/wire"},
-	{"hybrid/internal/refused", "internal/budget hybrid/internal/quota"},
+	{"hybrid/internal/denials", "internal/budget hybrid/internal/quota"},
 	{"hybrid/internal/lease", "internal/wire"},
 	{"hybrid/internal/replica", blocks},
-	{"hybrid/internal/near", blocks + " hybrid/internal/replica"},
-	{"hybrid/internal/value", blocks + " ring hybrid/internal/replica"},
+	{"hybrid/internal/lowbalance", blocks + " hybrid/internal/replica"},
+	{"hybrid/internal/kv", blocks + " ring hybrid/internal/replica"},
 	{"hybrid/internal/owner", blocks +
-		" bucket hybrid/internal/near hybrid/internal/quota hybrid/internal/replica hybrid/internal/value"},
-	{"hybrid/internal/members", blocks + " ring hybrid/internal/lease hybrid/internal/replica"},
-	{"hybrid/internal/credit", blocks + " hybrid/internal/owner"},
-	{"hybrid/internal/standing", blocks +
-		" hybrid/internal/credit hybrid/internal/near hybrid/internal/owner hybrid/internal/replica"},
-	{"hybrid/internal/fallback", blocks + " bucket hybrid/internal/owner"},
-	{"hybrid/internal/ask", blocks + " hybrid/internal/members hybrid/internal/owner"},
+		" bucket hybrid/internal/lowbalance hybrid/internal/quota hybrid/internal/replica hybrid/internal/kv"},
+	{"hybrid/internal/membership", blocks + " ring hybrid/internal/lease hybrid/internal/replica"},
+	{"hybrid/internal/grant", blocks + " hybrid/internal/owner"},
+	{"hybrid/internal/allowance", blocks +
+		" hybrid/internal/grant hybrid/internal/lowbalance hybrid/internal/owner hybrid/internal/replica"},
+	{"hybrid/internal/failover", blocks + " bucket hybrid/internal/owner"},
+	{"hybrid/internal/forward", blocks + " hybrid/internal/membership hybrid/internal/owner"},
 
 	// Floor 3: the node.
 	{"internal/node/...", engine + " internal/lazymap internal/wire"},

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/jatah-io/jatah/hybrid/internal/denials"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
-	"github.com/jatah-io/jatah/hybrid/internal/refused"
 	"github.com/jatah-io/jatah/internal/invariant"
 	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/topk"
@@ -47,20 +47,20 @@ func (c *limitCounts) init(now int64) { c.used, c.refused = topk.NewRecent(now),
 func (l *Limit) countLocal(policy *owner.Policy, key string, allowed, tokens, denied int64) {
 	l.stats.countMany(SourceLocal, key, allowed, tokens, denied)
 	if denied > 0 {
-		cmp.Or(l.variants.find(policy.Quota), l).def.Load().remember(key, denied, refused.ByAmounts)
+		cmp.Or(l.variants.find(policy.Quota), l).def.Load().remember(key, denied, denials.ByAmounts)
 	}
 }
 
 // countBlocked adds the refusals that definition.refuseBlocked has made for one key.
 func (l *Limit) countBlocked(policy *owner.Policy, key string, denied int64) {
 	l.stats.countMany(SourceLocal, key, 0, 0, denied)
-	cmp.Or(l.variants.find(policy.Quota), l).def.Load().remember(key, denied, refused.ByBlock)
+	cmp.Or(l.variants.find(policy.Quota), l).def.Load().remember(key, denied, denials.ByBlock)
 }
 
 // Count adds the decisions that a cell or standing credit has made for one key.
 func (def *definition) Count(key string, allowed, tokens, denied int64) {
 	def.limit.stats.countMany(def.ownSource, key, allowed, tokens, denied)
-	def.remember(key, denied, refused.ByAmounts)
+	def.remember(key, denied, denials.ByAmounts)
 }
 
 func (c *limitCounts) countMany(source Source, key string, allowed, tokens, denied int64) {

@@ -3,7 +3,7 @@ package hybrid
 import (
 	"sync"
 
-	"github.com/jatah-io/jatah/hybrid/internal/members"
+	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
 
@@ -43,7 +43,7 @@ func (e *Engine) payDebts(now int64) {
 }
 
 // payPartition sends at most so many debts of a partition to its owner. It returns how many it has sent.
-func (e *Engine) payPartition(partition int, to *members.Peer, most int, now int64) (sent int) {
+func (e *Engine) payPartition(partition int, to *membership.Peer, most int, now int64) (sent int) {
 	for ; sent < most && to.Paying.Load() < maxPayments; sent++ {
 		debt, ok := e.fallback.Next(partition, now)
 		if !ok {

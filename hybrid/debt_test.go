@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid/internal/ask"
+	"github.com/jatah-io/jatah/hybrid/internal/forward"
 )
 
 // Requests are refused until a charge is repaid, and no longer.
@@ -62,7 +62,7 @@ func TestALateTakeCountsOnce(t *testing.T) {
 		for _, answer := range []bool{false, true} {
 			w := quiet(t, 3, 0, slow(100))
 			o, _, n := w.roles("k")
-			w.lose = func(from, _ *simNode, kind byte) bool { return kind == ask.Kind && (from == o) == answer }
+			w.lose = func(from, _ *simNode, kind byte) bool { return kind == forward.Kind && (from == o) == answer }
 			if d := n.ask("k", 10); !d.OK || d.Source != SourceShare {
 				t.Fatalf("got %+v, want it allowed by share", d)
 			}
@@ -169,7 +169,7 @@ func TestChargesAndRefundsOutliveTheOwnerThatTheyWereSentTo(t *testing.T) {
 func TestARefundWhoseReplyIsLostCountsOnce(t *testing.T) {
 	home, a, _ := threeUsers(t, slow(100))
 	a.passes(50)
-	a.w.lose = func(from, to *simNode, kind byte) bool { return from == home.simNode && kind == ask.Kind }
+	a.w.lose = func(from, to *simNode, kind byte) bool { return from == home.simNode && kind == forward.Kind }
 	d := a.l.Refund(a.ctx(), a.key, 20)
 	a.check(!d.OK && errors.Is(d.Err, ErrUnreachable), "a refund without an answer reports %+v", d)
 	a.w.sleep(2 * tick)

@@ -1,7 +1,7 @@
 package hybrid
 
 import (
-	"github.com/jatah-io/jatah/hybrid/internal/members"
+	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -61,7 +61,7 @@ func (e *Engine) recallGrant(now int64, r *owner.Request, recall owner.Recall) (
 	return back && sameStore
 }
 
-func (e *Engine) sendGrantRecall(holder *members.Peer, r *owner.Request, recall owner.Recall) {
+func (e *Engine) sendGrantRecall(holder *membership.Peer, r *owner.Request, recall owner.Recall) {
 	msg := notice(kindRecall, func(w *wire.Writer) {
 		w.String(r.Policy.Limit)
 		w.String(r.Key)

@@ -8,16 +8,16 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid/internal/ask"
-	"github.com/jatah-io/jatah/hybrid/internal/credit"
-	"github.com/jatah-io/jatah/hybrid/internal/fallback"
-	"github.com/jatah-io/jatah/hybrid/internal/members"
-	"github.com/jatah-io/jatah/hybrid/internal/near"
+	"github.com/jatah-io/jatah/hybrid/internal/allowance"
+	"github.com/jatah-io/jatah/hybrid/internal/denials"
+	"github.com/jatah-io/jatah/hybrid/internal/failover"
+	"github.com/jatah-io/jatah/hybrid/internal/forward"
+	"github.com/jatah-io/jatah/hybrid/internal/grant"
+	"github.com/jatah-io/jatah/hybrid/internal/kv"
+	"github.com/jatah-io/jatah/hybrid/internal/lowbalance"
+	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
-	"github.com/jatah-io/jatah/hybrid/internal/refused"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
-	"github.com/jatah-io/jatah/hybrid/internal/standing"
-	"github.com/jatah-io/jatah/hybrid/internal/value"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/keytable"
 	"github.com/jatah-io/jatah/internal/lazymap"
@@ -26,15 +26,15 @@ import (
 
 type (
 	// Network carries an engine's messages to other members.
-	Network = members.Network
+	Network = membership.Network
 	// View is what gossip knows: which processes there are.
-	View = members.View
+	View = membership.View
 	// Lost is a node that gossip no longer sees alive.
-	Lost = members.Lost
+	Lost = membership.Lost
 	// Info is the member table and the lease as one node sees them.
-	Info = members.Info
+	Info = membership.Info
 	// MemberInfo is one member as this node sees it.
-	MemberInfo = members.MemberInfo
+	MemberInfo = membership.MemberInfo
 )
 
 // Config is an engine's configuration. Zero fields mean the defaults named beside them.
@@ -80,7 +80,7 @@ func (c *Config) partitions() int {
 	if c.SpreadValues {
 		return c.Ring.Partitions
 	}
-	return c.Ring.Partitions + value.Partitions
+	return c.Ring.Partitions + kv.Partitions
 }
 
 // ttl is how long credit and leases last, in ns. With less than half a second, a busy processor would end them.
@@ -93,15 +93,15 @@ func (c *Config) standingLease() int64 { return 4 * c.ttl() }
 type Engine struct {
 	cfg      Config
 	loops    driver
-	members  *members.Members
-	owner    *owner.Owner // the keys that this node owns, and its backups
-	split    *owner.Owner // this node's shares in mode Split
-	near     *near.List   // of the keys that this node owns
-	standing *standing.Table
-	credit   *credit.Cache
-	asks     *ask.Client
-	fallback *fallback.Table
-	refused  *refused.Memory
+	members  *membership.Members
+	owner    *owner.Owner     // the keys that this node owns, and its backups
+	split    *owner.Owner     // this node's shares in mode Split
+	near     *lowbalance.List // of the keys that this node owns
+	standing *allowance.Table
+	credit   *grant.Cache
+	asks     *forward.Client
+	fallback *failover.Table
+	refused  *denials.Memory
 	budget   *budget.Budget
 	values   Values
 	started  int64
@@ -123,7 +123,7 @@ type Engine struct {
 	acceptedUnknown atomic.Bool // another node has got standing credit for a limit that is not defined here
 
 	restored   atomic.Bool  // a state file was read
-	followed   atomic.Int64 // members.Routes.Since at the last followMembers
+	followed   atomic.Int64 // membership.Routes.Since at the last followMembers
 	maxMessage atomic.Int64
 	leaving    atomic.Bool
 	closedAt   atomic.Int64 // from then on no new request is decided
@@ -140,7 +140,7 @@ func newEngine(cfg Config, loops driver) *Engine {
 		started: loops.now(),
 		budget:  budget.New(int64(cfg.MaxKeys), cfg.MaxMemory),
 	}
-	e.refused = refused.New(e.budget)
+	e.refused = denials.New(e.budget)
 	e.stats.init()
 	e.Fit(cfg.MaxMessage)
 	e.initMembers()
@@ -152,7 +152,7 @@ func newEngine(cfg Config, loops driver) *Engine {
 
 func (e *Engine) initMembers() {
 	cfg := &e.cfg
-	e.members = members.New(members.Config{
+	e.members = membership.New(membership.Config{
 		Node:       cfg.Node,
 		Zone:       cfg.Zone,
 		Process:    rand.Uint64()>>24 | 1, // 40 bits, and never 0
@@ -179,7 +179,7 @@ func (e *Engine) initMembers() {
 func (e *Engine) initOwners() {
 	cfg, tick := &e.cfg, int64(e.cfg.Tick)
 	farthest := &e.members.Farthest
-	e.near = near.New(near.Config{Lease: cfg.standingLease(), Tick: tick, RecallWait: e.recallWait, Farthest: farthest,
+	e.near = lowbalance.New(lowbalance.Config{Lease: cfg.standingLease(), Tick: tick, RecallWait: e.recallWait, Farthest: farthest,
 		MaxKeys: cfg.maxLowBalance})
 	decide := owner.Config{
 		Node:            e.members,
@@ -221,7 +221,7 @@ func (e *Engine) initOwners() {
 // initAskers makes the parts that decide for the keys of other nodes.
 func (e *Engine) initAskers() {
 	cfg, tick := &e.cfg, int64(e.cfg.Tick)
-	e.standing = standing.NewTable(standing.Config{
+	e.standing = allowance.NewTable(allowance.Config{
 		Partitions: cfg.partitions(),
 		Tick:       tick,
 		Lease:      cfg.standingLease(),
@@ -232,9 +232,9 @@ func (e *Engine) initAskers() {
 		Send:       e.callMember,
 		Wake:       e.loops.wake,
 	})
-	e.credit = credit.NewCache(credit.Config{Tick: tick, TTL: cfg.ttl(), Budget: e.budget,
+	e.credit = grant.NewCache(grant.Config{Tick: tick, TTL: cfg.ttl(), Budget: e.budget,
 		Farthest: &e.members.Farthest})
-	e.asks = ask.New(ask.Config{
+	e.asks = forward.New(forward.Config{
 		Members:    e.members,
 		Timeout:    int64(cfg.AskTimeout),
 		Tick:       tick,
@@ -243,7 +243,7 @@ func (e *Engine) initAskers() {
 		Send:       e.call,
 		Wake:       e.loops.wake,
 	})
-	e.fallback = fallback.New(cfg.partitions(), e.budget)
+	e.fallback = failover.New(cfg.partitions(), e.budget)
 }
 
 // Budget returns the account of this node's memory.
@@ -270,8 +270,8 @@ func (e *Engine) place(limit, key string) (hash uint64, partition int) {
 	if limit == budget.MemoTable {
 		return e.place(owner.KeyOfMemo(key))
 	}
-	if limit == ThrottleLimit || value.IsTable(limit) {
-		return ring.Hash(e.cfg.Ring.Seed, limit, key), e.values.partitionOfKey(value.HeadKey(limit, key))
+	if limit == ThrottleLimit || kv.IsTable(limit) {
+		return ring.Hash(e.cfg.Ring.Seed, limit, key), e.values.partitionOfKey(kv.HeadKey(limit, key))
 	}
 	if e.placesPrivately(limit) {
 		hash = keytable.HashOf(key).In(keytable.HashOf(limit))

@@ -6,8 +6,8 @@ import (
 	"math"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid/internal/credit"
-	"github.com/jatah-io/jatah/hybrid/internal/fallback"
+	"github.com/jatah-io/jatah/hybrid/internal/failover"
+	"github.com/jatah-io/jatah/hybrid/internal/grant"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
 
@@ -84,7 +84,7 @@ func (r *request) tellLater(now int64) {
 }
 
 // failUnreachable ends a request that only the owner can carry out. The answer has what this node knows, for a peek.
-func (r *request) failUnreachable(known fallback.Balance, now int64) {
+func (r *request) failUnreachable(known failover.Balance, now int64) {
 	r.result.Err = ErrUnreachable
 	r.result.Source = SourceShare
 	burst := known.Rule.Limit()
@@ -93,7 +93,7 @@ func (r *request) failUnreachable(known fallback.Balance, now int64) {
 }
 
 // takeWithoutOwner applies the limit's Fallback.
-func (r *request) takeWithoutOwner(known fallback.Balance, now int64) {
+func (r *request) takeWithoutOwner(known failover.Balance, now int64) {
 	e, d := r.limit.e, &r.result
 	started := e.members.Started()
 	if started {
@@ -117,7 +117,7 @@ func (r *request) takeWithoutOwner(known fallback.Balance, now int64) {
 }
 
 // takeFromShare decides by this node's share of the limit, or follows a stand-in. What it lets in is a debt.
-func (r *request) takeFromShare(known fallback.Balance, now int64) {
+func (r *request) takeFromShare(known failover.Balance, now int64) {
 	e, d := r.limit.e, &r.result
 	nodes := e.sharers(now)
 	switch {
@@ -172,7 +172,7 @@ func (r *request) unanswered() owner.Unanswered {
 // known returns the last balance that this node knows of the key, less the credit that it has spent since.
 // The newest of three sources counts: the fallback's table, a record of the key here, or the standing account.
 // The balance leaves out the unanswered tokens, so that no request is counted against itself.
-func (r *request) known(unanswered owner.Unanswered, now int64) fallback.Balance {
+func (r *request) known(unanswered owner.Unanswered, now int64) failover.Balance {
 	e := r.limit.e
 	heard := e.fallback.Balance(&r.Request, now)
 	b := heard
@@ -218,7 +218,7 @@ func (r *request) known(unanswered owner.Unanswered, now int64) fallback.Balance
 }
 
 // describeKnown begins the result anew, with the numbers of a known balance.
-func (r *request) describeKnown(b fallback.Balance, now int64) {
+func (r *request) describeKnown(b failover.Balance, now int64) {
 	r.result = Decision{}
-	r.def.describe(&r.result, credit.Balance{Remaining: b.Remaining(now), ResetAfter: b.Reset(now), AsOf: b.At})
+	r.def.describe(&r.result, grant.Balance{Remaining: b.Remaining(now), ResetAfter: b.Reset(now), AsOf: b.At})
 }

@@ -7,12 +7,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid/internal/ask"
-	"github.com/jatah-io/jatah/hybrid/internal/fallback"
+	"github.com/jatah-io/jatah/hybrid/internal/failover"
+	"github.com/jatah-io/jatah/hybrid/internal/forward"
 )
 
 // longOutage is a time after which the nodes have noticed an outage, and ask no stand-in any more.
-const longOutage = int64(fallback.StandInFor) + 5*tick
+const longOutage = int64(failover.StandInFor) + 5*tick
 
 // outage is a cluster of three in which the owner of "k" has been silent for longOutage, but keeps its lease.
 // The returned node has no backup of the key. It has used so many tokens of it before, in a row.
@@ -206,7 +206,7 @@ func TestATakeIsNotCountedAgainstItself(t *testing.T) {
 		o, backup, _ := w.start(3).roles("k")
 		o.charge("k", 1000-668)
 		w.sleep(2 * tick)
-		w.lose = func(from, _ *simNode, kind byte) bool { return from == o && kind == ask.Kind }
+		w.lose = func(from, _ *simNode, kind byte) bool { return from == o && kind == forward.Kind }
 		for i, cost := range costs {
 			if d := backup.ask("k", cost); !d.OK {
 				t.Errorf("take %d of %v, with 668 left: %+v", i, costs, d)

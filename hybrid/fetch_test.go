@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid/internal/members"
+	"github.com/jatah-io/jatah/hybrid/internal/membership"
 )
 
 // slowJoin lets a node join whose hand-off does not end. It returns a user whose key moves there, at a third node.
@@ -93,7 +93,7 @@ func TestATakeWaitsForABusyBackupAfterALongHandOff(t *testing.T) {
 func TestANodeThatTakesRecordsIsNotSilent(t *testing.T) {
 	w := quiet(t, 4, 0, slow(90))
 	o, backup, _ := w.roles("k")
-	w.lose = func(_, to *simNode, kind byte) bool { return to == backup && kind == members.Kind }
+	w.lose = func(_, to *simNode, kind byte) bool { return to == backup && kind == membership.Kind }
 	w.every(tick, func() { o.take("k", 1, func(Decision) {}) })
 	w.sleep(sec)
 	if m := o.e.members; !m.Available(m.Peer(backup.name), o.e.Now()) {

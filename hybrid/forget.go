@@ -4,7 +4,7 @@ import (
 	"context"
 	"strings"
 
-	"github.com/jatah-io/jatah/hybrid/internal/ask"
+	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
 
@@ -104,7 +104,7 @@ func (e *Engine) tellAll(ctx context.Context, notice *owner.Request, now int64) 
 			continue
 		}
 		ack := make(acknowledgement, 2)
-		if e.asks.Start(&ask.Ask{Request: notice, Caller: ack, To: peer}, now) {
+		if e.asks.Start(&forward.Ask{Request: notice, Caller: ack, To: peer}, now) {
 			acks = append(acks, ack)
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid/internal/members"
+	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 )
 
@@ -33,7 +33,7 @@ func (w *world) heartbeatsIn(ticks int64, a, b *simNode) (count int64) {
 	w.lose = func(from, to *simNode, kind byte) bool {
 		forth, back := from == a && to == b, from == b && to == a
 		between := forth || back
-		if kind == members.Kind && between {
+		if kind == membership.Kind && between {
 			count++
 		}
 		return false
@@ -182,7 +182,7 @@ func TestANewPeerIsMeasuredAtOnce(t *testing.T) {
 	w.until(5*sec, "the join", func() bool { return newcomer.e.members.Started() })
 	w.sleep(5 * tick)
 	for _, n := range w.nodes[:30] {
-		for _, p := range []*members.Peer{n.e.members.Peer(newcomer.name), newcomer.e.members.Peer(n.name)} {
+		for _, p := range []*membership.Peer{n.e.members.Peer(newcomer.name), newcomer.e.members.Peer(n.name)} {
 			if !p.ClockKnown() || p.RoundTrip() == 0 {
 				t.Errorf("%s and the newcomer have not exchanged heartbeats", n.name)
 			}

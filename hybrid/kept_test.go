@@ -6,18 +6,18 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid/internal/ask"
-	"github.com/jatah-io/jatah/hybrid/internal/members"
+	"github.com/jatah-io/jatah/hybrid/internal/allowance"
+	"github.com/jatah-io/jatah/hybrid/internal/forward"
+	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
-	"github.com/jatah-io/jatah/hybrid/internal/standing"
 	"github.com/jatah-io/jatah/internal/testkit/kept"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
 func TestKeptBytesOfNotices(t *testing.T) {
-	kept.Value(t, "kinds", []int{ask.Kind, ask.KindPrograms, standing.KindSync, standing.KindRecall, replica.Kind,
-		replica.KindCopy, members.Kind})
+	kept.Value(t, "kinds", []int{forward.Kind, forward.KindPrograms, allowance.KindSync, allowance.KindRecall, replica.Kind,
+		replica.KindCopy, membership.Kind})
 	home, a, _ := threeUsers(t, slow(5))
 	e, peer := home.e, home.e.members.Peer(a.name)
 	r := &owner.Request{Policy: &owner.Policy{Limit: "api"}, Key: "k"}
@@ -35,10 +35,10 @@ func TestKeptBytesOfNotices(t *testing.T) {
 	kept.Written(t, "throttles-cleared", last)
 }
 
-// asksOf writes a message as an ask.Client of process 77 does.
+// asksOf writes a message as an forward.Client of process 77 does.
 func asksOf(now int64, requests ...owner.Request) []byte {
 	var w wire.Writer
-	w.Uint(ask.Kind)
+	w.Uint(forward.Kind)
 	w.Raw(wire.Marshal(struct{ Process, Now int64 }{77, now}))
 	for _, r := range requests {
 		w.Int(-1)
@@ -58,7 +58,7 @@ func TestKeptBytesOfAsks(t *testing.T) {
 		var in wire.Reader
 		in.Reset(b[1:])
 		reply.Reset()
-		ask.Read(&in, &reply, u.e.members, 2000, func(r *owner.Request, d *owner.Decision, _ int64) {
+		forward.Read(&in, &reply, u.e.members, 2000, func(r *owner.Request, d *owner.Decision, _ int64) {
 			got = append(got, fmt.Sprintf("%d %s %s %d", r.From, r.Policy.Limit, r.Key, r.N))
 			*d = owner.Decision{Status: owner.OK, Free: r.N}
 		})
@@ -129,7 +129,7 @@ func TestUnknownAsksLeaveTheOthersOfTheirMessageAlone(t *testing.T) {
 func TestAnUnknownRuleLeavesTheRestOfASyncAlone(t *testing.T) {
 	u := loneUser(t, slow(5), Config{})
 	var w wire.Writer
-	w.Uint(standing.KindSync)
+	w.Uint(allowance.KindSync)
 	w.Raw(wire.Marshal(struct{ Process, Now int64 }{int64(u.e.members.Process()), u.e.Now()}))
 	for i, policy := range []*owner.Policy{{Limit: "api", Text: "1/s,algorithm=later\n"}, &u.l.def.Load().Policy} {
 		w.Int(-1)
@@ -196,8 +196,8 @@ func TestNodesWorkWithTheMessagesOfALaterVersion(t *testing.T) {
 	w.sleep(sec)
 	w.nodes[0].user("k").has(40)
 
-	for _, kind := range []byte{ask.Kind, ask.KindPrograms, standing.KindSync, standing.KindRecall,
-		replica.Kind, replica.KindCopy, members.Kind, kindRecall, kindLease} {
+	for _, kind := range []byte{forward.Kind, forward.KindPrograms, allowance.KindSync, allowance.KindRecall,
+		replica.Kind, replica.KindCopy, membership.Kind, kindRecall, kindLease} {
 		if !kinds[kind] {
 			t.Errorf("no message of the kind %q was sent", kind)
 		}

@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid/internal/credit"
+	"github.com/jatah-io/jatah/hybrid/internal/grant"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/costs"
 	"github.com/jatah-io/jatah/internal/lazymap"
@@ -26,7 +26,7 @@ type family struct {
 	root   *Limit
 	serial uint64                    // from 1; a limit that is removed and defined again has another one
 	plans  atomic.Pointer[planTable] // nil: neither plans nor overrides
-	credit credit.Table
+	credit grant.Table
 	gone   atomic.Bool
 	stats  *limitCounts
 	costs  atomic.Pointer[costs.Table]

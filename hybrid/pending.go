@@ -6,8 +6,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/jatah-io/jatah/hybrid/internal/ask"
-	"github.com/jatah-io/jatah/hybrid/internal/members"
+	"github.com/jatah-io/jatah/hybrid/internal/forward"
+	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
 
@@ -15,7 +15,7 @@ import (
 // to end it.
 type sentRequest struct {
 	request
-	ask     ask.Ask
+	ask     forward.Ask
 	then    func(*request) // gets the result; if nil, outcome gets it and done is closed
 	outcome *request
 	done    chan struct{}
@@ -104,7 +104,7 @@ func (r *request) copyToSend(then func(*request)) *sentRequest {
 		s.done = make(chan struct{})
 	}
 	fallback := r.def.spec.Fallback
-	s.ask = ask.Ask{
+	s.ask = forward.Ask{
 		Request: &s.Request,
 		Caller:  s,
 		Class:   r.class(),
@@ -129,14 +129,14 @@ func (r *request) pooled() bool {
 func (r *request) checksOnly() bool { return r.Op == owner.Check && r.N == 0 }
 
 // class says with which other requests this one may share a message.
-func (r *request) class() ask.Class {
+func (r *request) class() forward.Class {
 	switch {
 	case confirmed(&r.Request):
-		return ask.Confirmed
+		return forward.Confirmed
 	case r.purpose == background:
-		return ask.Background
+		return forward.Background
 	}
-	return ask.Plain
+	return forward.Plain
 }
 
 // wait returns the request with its result.
@@ -176,7 +176,7 @@ func (s *sentRequest) end(r *request, now int64) {
 	}
 }
 
-// Answered takes in the outcome of an attempt. Package ask calls it.
+// Answered takes in the outcome of an attempt. Package forward calls it.
 func (s *sentRequest) Answered(d *owner.Decision, now int64) {
 	e := s.limit.e
 	s.learn(d, s.ask.Sent, now)
@@ -244,7 +244,7 @@ func (s *sentRequest) worthRepeating(outcome owner.Status) bool {
 }
 
 // TimedOut turns to a stand-in or the fallback, although the owner may still carry the request out.
-// Package ask calls it.
+// Package forward calls it.
 func (s *sentRequest) TimedOut(now int64) {
 	if waits := s.passToStandIn(s.ask.Awaited(), now); !waits {
 		s.giveUp(now)
@@ -255,7 +255,7 @@ func (s *sentRequest) TimedOut(now int64) {
 func (s *sentRequest) giveUp(now int64) { s.endWithoutOwner(nil, &owner.Decision{}, now) }
 
 // endWithoutOwner ends a request with the decision of a stand-in, or without one. Only the first call counts.
-func (s *sentRequest) endWithoutOwner(standIn *members.Peer, d *owner.Decision, now int64) {
+func (s *sentRequest) endWithoutOwner(standIn *membership.Peer, d *owner.Decision, now int64) {
 	// A debt that timed out would be sent again, and might be paid twice. So it goes on waiting for its answer.
 	keepsWaiting := s.inBackground() && !s.Op.Has(owner.Idempotent)
 	if keepsWaiting {

@@ -13,7 +13,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/hybrid/internal/members"
+	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -228,7 +228,7 @@ func (l *Limit) changePermit(ctx context.Context, key, id string, op owner.Op,
 }
 
 // tellGiver tells the node that gave a permit for how long the permit lives now.
-func (e *Engine) tellGiver(giver *members.Peer, permit uint64, now int64, life time.Duration) {
+func (e *Engine) tellGiver(giver *membership.Peer, permit uint64, now int64, life time.Duration) {
 	if giver == nil || giver == e.members.Self {
 		e.permits.update(e.budget, permit, now, int64(life))
 		return
@@ -242,7 +242,7 @@ func (e *Engine) tellGiver(giver *members.Peer, permit uint64, now int64, life t
 
 // releaseAtGiver passes on a release that no owner has taken. The fallback may have given the permit, and then its
 // node is still to tell the owner of it.
-func (e *Engine) releaseAtGiver(giver *members.Peer, limit, key string, permit uint64) {
+func (e *Engine) releaseAtGiver(giver *membership.Peer, limit, key string, permit uint64) {
 	msg := notice(kindRelease, func(w *wire.Writer) {
 		w.String(limit)
 		w.String(key)

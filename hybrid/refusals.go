@@ -4,25 +4,25 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/hybrid/internal/refused"
+	"github.com/jatah-io/jatah/hybrid/internal/denials"
 	"github.com/jatah-io/jatah/internal/lazymap"
 )
 
 type (
 	// Refusals says how often and when a node has refused one key under one limit.
-	Refusals = refused.Refusals
+	Refusals = denials.Refusals
 	// RefusalGap says up to when a node may have forgotten refusals for lack of room. Its Group is the name of a
 	// limit, InlineLimits, or "" for any limit.
-	RefusalGap = refused.Gap
+	RefusalGap = denials.Gap
 )
 
 // The values of Refusals.Cause.
 const (
-	RefusedByAmounts  = refused.ByAmounts
-	RefusedByCost     = refused.ByCost
-	RefusedByParent   = refused.ByParent
-	RefusedByFallback = refused.ByFallback
-	RefusedByBlock    = refused.ByBlock
+	RefusedByAmounts  = denials.ByAmounts
+	RefusedByCost     = denials.ByCost
+	RefusedByParent   = denials.ByParent
+	RefusedByFallback = denials.ByFallback
+	RefusedByBlock    = denials.ByBlock
 )
 
 // Refusals returns the refusals that match, of those that this node remembers. match runs under a lock.
@@ -30,7 +30,7 @@ const (
 func (e *Engine) Refusals(match func(*Refusals) bool) (found []Refusals, gaps []RefusalGap, since int64) {
 	e.CountAll()
 	found, gaps = e.refused.Find(match)
-	return found, gaps, max(e.started, e.Now()-int64(refused.Keep))
+	return found, gaps, max(e.started, e.Now()-int64(denials.Keep))
 }
 
 // AdoptRefusals remembers the refusals of a node that leaves. It ignores those that no node can have made.
@@ -39,7 +39,7 @@ func (e *Engine) AdoptRefusals(list []Refusals) {
 	for _, r := range list {
 		quotaBytes := len(r.Quota.Plan) + len(r.Quota.Rates)
 		validTexts := CheckKey(r.Key) == nil && len(r.Limit) <= maxInlineText && quotaBytes <= maxInlineText
-		validTimes := r.First <= r.Last && r.Last > now-int64(refused.Keep)
+		validTimes := r.First <= r.Last && r.Last > now-int64(denials.Keep)
 		if !validTexts || !validTimes || r.Count < 1 {
 			continue
 		}
@@ -54,28 +54,28 @@ func (e *Engine) AdoptRefusals(list []Refusals) {
 }
 
 // remember notes n refusals of a key. For a decision that took no lock, the tick calls it.
-func (def *definition) remember(key string, n int64, cause refused.Cause) {
+func (def *definition) remember(key string, n int64, cause denials.Cause) {
 	if n == 0 || def.Limit == ThrottleLimit {
 		return
 	}
 	l := def.limit
 	now := l.e.Now()
 	r := Refusals{Limit: def.Limit, Key: key, Quota: def.Quota, Cause: cause, Count: n, First: now, Last: now}
-	r.DryRun = def.spec.DryRun && cause != refused.ByParent
+	r.DryRun = def.spec.DryRun && cause != denials.ByParent
 	l.e.refused.Note(l.stats.name, &r)
 }
 
 // causeOf says why a decision is a refusal.
-func causeOf(d *Decision) refused.Cause {
+func causeOf(d *Decision) denials.Cause {
 	switch {
 	case d.Blocked:
-		return refused.ByBlock
+		return denials.ByBlock
 	case d.Source == SourceDeny || d.Source == SourceShare:
-		return refused.ByFallback
+		return denials.ByFallback
 	case d.RetryAfter == bucket.Never:
-		return refused.ByCost
+		return denials.ByCost
 	}
-	return refused.ByAmounts
+	return denials.ByAmounts
 }
 
 // rememberParents notes the keys that only a parent has refused. Their own limits count no refusal.
@@ -89,7 +89,7 @@ func (x *All) rememberParents() {
 			done = onlyLooks || x.parts[k.part].refused()
 		} else if !done && x.parts[k.part].refused() {
 			p := &x.parts[own.part]
-			p.def.remember(p.Key, 1, refused.ByParent)
+			p.def.remember(p.Key, 1, denials.ByParent)
 			done = true
 		}
 	}

@@ -1,13 +1,13 @@
 package hybrid
 
 import (
-	"github.com/jatah-io/jatah/hybrid/internal/credit"
+	"github.com/jatah-io/jatah/hybrid/internal/grant"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
 
 // tickCredit tells owners what this node has spent. Their answers renew the credit and fill it up.
 func (e *Engine) tickCredit(now int64) {
-	e.credit.Tick(now, func(entry *credit.Entry) {
+	e.credit.Tick(now, func(entry *grant.Entry) {
 		var r request
 		if !r.initReport(e, entry) {
 			entry.Reported()
@@ -18,7 +18,7 @@ func (e *Engine) tickCredit(now int64) {
 }
 
 // initReport prepares the report of a busy key. It returns false if the limit is gone.
-func (r *request) initReport(e *Engine, entry *credit.Entry) bool {
+func (r *request) initReport(e *Engine, entry *grant.Entry) bool {
 	policy := entry.Policy()
 	if policy == nil {
 		return false
@@ -40,7 +40,7 @@ func (r *request) initReport(e *Engine, entry *credit.Entry) bool {
 }
 
 // giveBack returns the credit of a key to its owner. It says whether the owner has it already. entry may be nil.
-func (e *Engine) giveBack(entry *credit.Entry, recall owner.Recall, now int64) bool {
+func (e *Engine) giveBack(entry *grant.Entry, recall owner.Recall, now int64) bool {
 	if entry == nil {
 		return false
 	}

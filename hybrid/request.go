@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/hybrid/internal/credit"
-	"github.com/jatah-io/jatah/hybrid/internal/members"
+	"github.com/jatah-io/jatah/hybrid/internal/grant"
+	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 )
@@ -23,10 +23,10 @@ type request struct {
 	owner.Request
 	limit    *Limit
 	def      *definition
-	to       *members.Peer // who decides; nil: nobody yet
-	awaited  *members.Peer // who has not answered an attempt in time; another node than to, if the key has moved
-	standIn  *members.Peer // who has decided in its place; nil: nobody
-	entry    *credit.Entry // nil: the key is not busy
+	to       *membership.Peer // who decides; nil: nobody yet
+	awaited  *membership.Peer // who has not answered an attempt in time; another node than to, if the key has moved
+	standIn  *membership.Peer // who has decided in its place; nil: nobody
+	entry    *grant.Entry     // nil: the key is not busy
 	purpose  Purpose
 	route    route
 	ruling   ruling // of the key's overrides, when the request began
@@ -223,7 +223,7 @@ func (r *request) cancelUnsent(now int64) bool {
 }
 
 // entryIfBusy counts an ask. When that makes the key busy, it returns a new entry for granted credit and refusals.
-func (l *Limit) entryIfBusy(key string, hash uint64, busy int, now int64) *credit.Entry {
+func (l *Limit) entryIfBusy(key string, hash uint64, busy int, now int64) *grant.Entry {
 	if l.def.Load().Transient {
 		return nil
 	}
@@ -368,7 +368,7 @@ func (r *request) conclude(now int64) {
 	if r.def.Split || r.here() {
 		r.result.Source = r.def.ownSource
 	}
-	r.def.describe(&r.result, credit.Balance{Remaining: remaining, ResetAfter: d.ResetAfter})
+	r.def.describe(&r.result, grant.Balance{Remaining: remaining, ResetAfter: d.ResetAfter})
 	switch {
 	case d.Status == owner.OK && r.Op.Has(owner.TakesTokens):
 		r.result.Delay = d.Wait

@@ -6,12 +6,12 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/jatah-io/jatah/hybrid/internal/ask"
-	"github.com/jatah-io/jatah/hybrid/internal/members"
+	"github.com/jatah-io/jatah/hybrid/internal/allowance"
+	"github.com/jatah-io/jatah/hybrid/internal/forward"
+	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
-	"github.com/jatah-io/jatah/hybrid/internal/standing"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -44,13 +44,13 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 	var answer []byte
 	kind := in.Uint()
 	switch kind {
-	case ask.Kind:
+	case forward.Kind:
 		e.serveAsks(now, in, reply)
-	case ask.KindPrograms:
+	case forward.KindPrograms:
 		e.servePrograms(slices.Clone(msg), reply)
-	case standing.KindSync:
+	case allowance.KindSync:
 		answer = e.serveSync(now, in)
-	case standing.KindRecall:
+	case allowance.KindRecall:
 		answer = e.standing.Recalled(now, from, in)
 	case replica.Kind:
 		answer = e.owner.Store.Receive(now, from, in, e.ownTime(from, now))
@@ -58,7 +58,7 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 		answer = e.owner.Store.ReceiveCopy(now, from, in, e.ownTime(from, now))
 	case replica.KindFetch:
 		answer = e.owner.Store.ServeFetch(now, in)
-	case members.Kind:
+	case membership.Kind:
 		e.members.Receive(now, in)
 	case kindThrottleReset, kindThrottlesCleared, kindRecall, kindPermit, kindRelease:
 		e.receiveNotice(now, kind, in)
@@ -70,7 +70,7 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 		e.stats.malformed.Add(1)
 		e.cfg.Logger.Debug("message dropped", "from", from, "err", in.Err())
 	}
-	repliesItself := kind == ask.Kind || kind == ask.KindPrograms
+	repliesItself := kind == forward.Kind || kind == forward.KindPrograms
 	if !repliesItself {
 		reply(answer)
 	}
@@ -103,7 +103,7 @@ func (e *Engine) ownTime(member string, now int64) func(int64) int64 {
 }
 
 // call is Network.Request, also to this node itself.
-func (e *Engine) call(to *members.Peer, msg []byte, done func([]byte, error)) error {
+func (e *Engine) call(to *membership.Peer, msg []byte, done func([]byte, error)) error {
 	if to != e.members.Self {
 		return e.cfg.Network.Request(to.Name, msg, done)
 	}
@@ -143,7 +143,7 @@ func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
 		reply(w.Bytes())
 		writers.Put(w)
 	}
-	ask.Read(in, w, e.members, now, func(r *owner.Request, d *owner.Decision, sent int64) {
+	forward.Read(in, w, e.members, now, func(r *owner.Request, d *owner.Decision, sent int64) {
 		stale := now-sent > e.answerWait()+e.members.Patience()
 		switch {
 		case stale:

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid/internal/ask"
+	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -29,7 +29,7 @@ func (n *simNode) spy() *spy {
 }
 
 func (s *spy) Request(to string, msg []byte, done func([]byte, error)) error {
-	if msg = bytes.Clone(msg); msg[0] == ask.Kind {
+	if msg = bytes.Clone(msg); msg[0] == forward.Kind {
 		s.asks++
 	}
 	s.sent, s.freeAt = append(s.sent, msg), max(s.freeAt, s.w.now)+int64(len(msg))*s.perByte
@@ -192,11 +192,11 @@ func TestTakesShareNoMessageWithReservations(t *testing.T) {
 	a.has(80)
 	for _, msg := range seen.sent {
 		var in wire.Reader
-		if in.Reset(msg); in.Uint() != ask.Kind {
+		if in.Reset(msg); in.Uint() != forward.Kind {
 			continue
 		}
 		ops := map[owner.Op]int{}
-		ask.Read(&in, new(wire.Writer), a.e.members, a.e.Now(), func(r *owner.Request, _ *owner.Decision, _ int64) {
+		forward.Read(&in, new(wire.Writer), a.e.members, a.e.Now(), func(r *owner.Request, _ *owner.Decision, _ int64) {
 			ops[r.Op]++
 		})
 		a.check(ops[owner.Take] == 0 || ops[owner.Reserve] == 0, "one message has these operations: %v", ops)

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid/internal/fallback"
+	"github.com/jatah-io/jatah/hybrid/internal/failover"
 )
 
 // faults are the incidents that a seed can choose. Each function runs in a client, and returns when it has repaired
@@ -448,7 +448,7 @@ func (c *client) failManyLinks() {
 	}
 	f := c.open("mesh", bothLost)
 	f.failed = len(nodes)
-	c.block(links, int64(fallback.StandInFor)+c.uniform(7*sec))
+	c.block(links, int64(failover.StandInFor)+c.uniform(7*sec))
 	c.close(f)
 }
 

@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid/internal/members"
-	"github.com/jatah-io/jatah/hybrid/internal/standing"
+	"github.com/jatah-io/jatah/hybrid/internal/allowance"
+	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -338,8 +338,8 @@ func (s *simulation) expectReservedAllowances() {
 func (s *simulation) expectQuiet() {
 	lastAt, lastKind := s.now, byte(0)
 	s.lose = func(from, to *simNode, kind byte) bool {
-		waitsForMemory := kind == standing.KindSync && (from.isFull() || to.isFull())
-		if kind != members.Kind && !waitsForMemory {
+		waitsForMemory := kind == allowance.KindSync && (from.isFull() || to.isFull())
+		if kind != membership.Kind && !waitsForMemory {
 			lastAt, lastKind = s.now, kind
 		}
 		return false

@@ -4,9 +4,9 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/hybrid/internal/ask"
-	"github.com/jatah-io/jatah/hybrid/internal/fallback"
-	"github.com/jatah-io/jatah/hybrid/internal/members"
+	"github.com/jatah-io/jatah/hybrid/internal/failover"
+	"github.com/jatah-io/jatah/hybrid/internal/forward"
+	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
 
@@ -22,7 +22,7 @@ const declined = owner.Full
 type standInAsk struct {
 	e       *Engine
 	request owner.Request
-	ask     ask.Ask
+	ask     forward.Ask
 	take    *sentRequest // that waits for the answer; nil: nobody waits
 }
 
@@ -36,11 +36,11 @@ func (e *Engine) noteOutages(now int64) {
 // outageIsShort says that a stand-in may still decide for a partition. An idle node may miss an owner only seconds
 // after a cut. So the loss of this node's lease begins an outage of all partitions.
 func (e *Engine) outageIsShort(partition int, now int64) bool {
-	return e.members.WithoutLease(now) < int64(fallback.StandInFor) && e.fallback.OutageIsShort(partition, now)
+	return e.members.WithoutLease(now) < int64(failover.StandInFor) && e.fallback.OutageIsShort(partition, now)
 }
 
 // findStandIn returns the node that stands in for the owner of the key, or nil.
-func (r *request) findStandIn(now int64) *members.Peer {
+func (r *request) findStandIn(now int64) *membership.Peer {
 	e, m := r.limit.e, r.limit.e.members
 	hasShares := r.def.spec.Fallback == FallbackShare && !r.def.Split && !r.def.Permits
 	inCluster := !e.alone() && m.Started()
@@ -61,7 +61,7 @@ func (r *request) findStandIn(now int64) *members.Peer {
 
 // wentUnanswered says that the request has waited in vain for its first owner. Either an attempt still lacks its
 // answer, or that node said nothing in the second half of the time. A later owner may just have got its attempt.
-func (r *request) wentUnanswered(p *members.Peer, now int64) bool {
+func (r *request) wentUnanswered(p *membership.Peer, now int64) bool {
 	m := r.limit.e.members
 	if p != r.to || p == m.Self || !m.Available(p, now) {
 		return false
@@ -91,7 +91,7 @@ func (r *request) takeForStandIn(now int64) *standInAsk {
 }
 
 // tellStandIn passes a refund or a charge on to the pool of the key. Nobody waits for the answer.
-func (r *request) tellStandIn(standIn *members.Peer, now int64) {
+func (r *request) tellStandIn(standIn *membership.Peer, now int64) {
 	if standIn == nil {
 		return
 	}
@@ -99,7 +99,7 @@ func (r *request) tellStandIn(standIn *members.Peer, now int64) {
 }
 
 // copyForStandIn returns an ask with a copy of the request. The copy may outlive the call.
-func (r *request) copyForStandIn(standIn *members.Peer, unanswered owner.Unanswered) *standInAsk {
+func (r *request) copyForStandIn(standIn *membership.Peer, unanswered owner.Unanswered) *standInAsk {
 	unanswered.Since -= standIn.RoundTrip() // the stand-in reads this node's times late by up to that much
 	q := &standInAsk{e: r.limit.e, request: owner.Request{StandIn: true, Policy: r.Policy, Key: strings.Clone(r.Key),
 		Partition: r.Partition, Op: r.Op, N: r.N, At: r.At, Reset: r.Reset, Unanswered: unanswered}}
@@ -121,7 +121,7 @@ func (r *request) askStandIn(now int64, then func(*request)) *sentRequest {
 
 // passToStandIn says whether a take goes on waiting, for a stand-in. The owner's answer still counts if it comes first.
 // awaited is the node that has yet to answer an attempt, or nil.
-func (s *sentRequest) passToStandIn(awaited *members.Peer, now int64) (waits bool) {
+func (s *sentRequest) passToStandIn(awaited *membership.Peer, now int64) (waits bool) {
 	var q *standInAsk
 	s.mu.Lock()
 	if s.phase == awaitingOwner {
@@ -141,13 +141,13 @@ func (s *sentRequest) passToStandIn(awaited *members.Peer, now int64) (waits boo
 // start sends the ask. take may be nil.
 func (q *standInAsk) start(take *sentRequest, now int64) {
 	q.take = take
-	q.ask = ask.Ask{Request: &q.request, Caller: q, Class: ask.StandIn, To: q.ask.To}
+	q.ask = forward.Ask{Request: &q.request, Caller: q, Class: forward.StandIn, To: q.ask.To}
 	if started := q.e.asks.Start(&q.ask, now); !started {
 		q.TimedOut(now)
 	}
 }
 
-// Answered ends the take, unless the stand-in has declined. Package ask calls it.
+// Answered ends the take, unless the stand-in has declined. Package forward calls it.
 func (q *standInAsk) Answered(d *owner.Decision, now int64) {
 	if q.take == nil {
 		return
@@ -173,7 +173,7 @@ func (q *standInAsk) Answered(d *owner.Decision, now int64) {
 	}
 }
 
-// TimedOut lets the share decide. Package ask calls it.
+// TimedOut lets the share decide. Package forward calls it.
 func (q *standInAsk) TimedOut(now int64) {
 	if q.take != nil {
 		q.take.giveUp(now)
@@ -181,7 +181,7 @@ func (q *standInAsk) TimedOut(now int64) {
 }
 
 // resend starts another ask for the same tokens.
-func (q *standInAsk) resend(op owner.Op, to *members.Peer, take *sentRequest, now int64) {
+func (q *standInAsk) resend(op owner.Op, to *membership.Peer, take *sentRequest, now int64) {
 	next := &standInAsk{e: q.e, request: q.request}
 	next.request.Op = op
 	next.ask.To = to
@@ -204,6 +204,6 @@ func (e *Engine) serveAsStandIn(now int64, r *owner.Request, d *owner.Decision) 
 	var pool bucket.State
 	*d, pool = e.fallback.StandIn(r, record, e.members.Turn(), now)
 	if d.Status == owner.OK && r.N > 0 {
-		e.owner.EscrowActing(now, r, pool, now+int64(min(d.ResetAfter, fallback.StandInFor)))
+		e.owner.EscrowActing(now, r, pool, now+int64(min(d.ResetAfter, failover.StandInFor)))
 	}
 }

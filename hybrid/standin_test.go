@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid/internal/ask"
+	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
 
@@ -76,7 +76,7 @@ func TestANewOwnerHoldsBackWhatTheActingOwnerAdmitted(t *testing.T) {
 		w, backup, third := stall(t, s, 30)
 		o := w.owner("k")
 		expect(t, "passed at the acting owner", []int{third.burst("k", 40)}, 40)
-		w.lose = func(from, _ *simNode, kind byte) bool { return from == third && kind == ask.Kind }
+		w.lose = func(from, _ *simNode, kind byte) bool { return from == third && kind == forward.Kind }
 		o.kill()
 		w.sleep(sec)
 		expect(t, "passed at the new owner", []int{backup.takes("k", 90)}, 20)
@@ -230,7 +230,7 @@ func TestALateYesOfAStandInCostsNothing(t *testing.T) {
 	third.ask("k", 1)
 	muted := w.lose
 	w.lose = func(from, to *simNode, kind byte) bool {
-		askOfBackup := from == backup && kind == ask.Kind
+		askOfBackup := from == backup && kind == forward.Kind
 		return muted(from, to, kind) || askOfBackup
 	}
 	if d := third.ask("k", 80); d.OK {

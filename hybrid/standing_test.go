@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/hybrid/internal/ask"
+	"github.com/jatah-io/jatah/hybrid/internal/allowance"
+	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
-	"github.com/jatah-io/jatah/hybrid/internal/standing"
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
@@ -46,7 +46,7 @@ func (u user) keepSyncing() {
 
 // holdSyncs loses all syncs. So an owner hears of uses only by recalls and asks.
 func (w *world) holdSyncs() {
-	w.lose = func(_, _ *simNode, kind byte) bool { return kind == standing.KindSync }
+	w.lose = func(_, _ *simNode, kind byte) bool { return kind == allowance.KindSync }
 }
 
 // countSent counts the requests of one kind from now on.
@@ -121,7 +121,7 @@ func TestOneSyncForEachOwnerAndTick(t *testing.T) {
 	w, users := a.w, a.neighbours(20)
 	a.passes(1)
 	w.sleep(2 * tick)
-	syncs, asks := w.countSent(standing.KindSync), a.asked()
+	syncs, asks := w.countSent(allowance.KindSync), a.asked()
 	for range 20 {
 		for _, u := range users {
 			u.passesAtOnce(1)
@@ -136,7 +136,7 @@ func TestAQuietLinkRenewsForAWhileAndThenSendsNothing(t *testing.T) {
 	w := a.w
 	a.passes(1)
 	w.sleep(2 * tick)
-	syncs := w.countSent(standing.KindSync)
+	syncs := w.countSent(allowance.KindSync)
 	w.sleep(5 * sec)
 	a.check(*syncs <= 3, "%d syncs without a use", *syncs)
 	a.passesAtOnce(1)
@@ -180,7 +180,7 @@ func TestTheOwnerRecallsBeforeTheLastTokens(t *testing.T) {
 	for _, algorithm := range []string{"token_bucket", "fixed_window", "sliding_window", "sliding_log"} {
 		home, a, b := leasedUsers(t, limitOf(algorithm, 100, time.Minute))
 		a.w.holdSyncs()
-		recalls := a.w.countSent(standing.KindRecall)
+		recalls := a.w.countSent(allowance.KindRecall)
 		b.passesAtOnce(10)
 		got := []int{a.spendStanding(), home.takes("k", 50), *recalls}
 		expect(t, algorithm, append(got, home.takes("k", 100), b.spendStanding()), 25, 50, 0, 15, 0)
@@ -274,7 +274,7 @@ func TestAHandOffCountsEachUseOnce(t *testing.T) {
 		w := leasedWorld(t, 4, perMinute(100))
 		home := w.owner("k")
 		w.lose = func(from, to *simNode, kind byte) bool {
-			return kind == standing.KindSync && (lost == "syncs" && to == home || lost == "replies" && from == home)
+			return kind == allowance.KindSync && (lost == "syncs" && to == home || lost == "replies" && from == home)
 		}
 		for _, n := range w.others("k") {
 			n.user("k").passesAtOnce(7)
@@ -319,7 +319,7 @@ func TestARefusedTakeAllCancelsLocally(t *testing.T) {
 	w.until(2*tick, "a sync", home.e.standing.Settled) // so no tick comes in between
 	w.holdSyncs()
 	a.spendStanding()
-	asks := w.countSent(ask.Kind)
+	asks := w.countSent(forward.Kind)
 	home.together("api", far.wants(5), home.wants(80))
 	home.check(*asks == 0 && home.e.standing.Settled(), "the tokens went to their owner and back")
 	far.has(99)

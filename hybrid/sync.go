@@ -4,11 +4,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid/internal/near"
+	"github.com/jatah-io/jatah/hybrid/internal/allowance"
+	"github.com/jatah-io/jatah/hybrid/internal/lowbalance"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
-	"github.com/jatah-io/jatah/hybrid/internal/standing"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -35,7 +35,7 @@ func (e *Engine) callMember(to replica.Member, msg []byte, done func([]byte, err
 // countUses reads a sync, and counts its uses. It calls counted with the decision on each key.
 // With needsAge, it puts off uses of unknown age: they may have hung in a cut, and be of a window that is long over.
 func (e *Engine) countUses(now int64, in *wire.Reader, needsAge bool,
-	counted func(*owner.Request, *owner.Decision)) standing.Sync {
+	counted func(*owner.Request, *owner.Decision)) allowance.Sync {
 	ownTime := func(process uint64, t int64) int64 {
 		if process == e.members.Process() {
 			return min(t, now)
@@ -43,7 +43,7 @@ func (e *Engine) countUses(now int64, in *wire.Reader, needsAge bool,
 		return e.members.Running(process).OwnTime(t, now)
 	}
 	var d owner.Decision
-	return standing.ReadSync(in, ownTime, func(r *owner.Request) {
+	return allowance.ReadSync(in, ownTime, func(r *owner.Request) {
 		if r.Policy == nil {
 			counted(r, &owner.Decision{Status: owner.Unsupported})
 			return
@@ -70,10 +70,10 @@ func (e *Engine) knowsClockOf(process uint64) bool {
 
 // serveSync counts the uses of a sync, and renews the standing credit of the node that has sent it.
 func (e *Engine) serveSync(now int64, in *wire.Reader) []byte {
-	var reply standing.Reply
+	var reply allowance.Reply
 	hasRoom := true
 	sync := e.countUses(now, in, true, func(r *owner.Request, d *owner.Decision) {
-		count := standing.Count{OK: d.Status == owner.OK, Used: d.Used, ResetAfter: d.ResetAfter}
+		count := allowance.Count{OK: d.Status == owner.OK, Used: d.Used, ResetAfter: d.ResetAfter}
 		reply.Counts = append(reply.Counts, count)
 		if d.Status == owner.Full && r.Policy.Limit != ThrottleLimit { // full throttles end only their own credit
 			hasRoom = false
@@ -126,7 +126,7 @@ func (def *definition) covers(theirs *owner.Policy) bool {
 // sendRecalls sends the recalls of standing credit that are due.
 func (e *Engine) sendRecalls() {
 	for _, recall := range e.near.Recalls() {
-		msg := encoded(func(w *wire.Writer) { standing.WriteRecall(w, &recall) })
+		msg := encoded(func(w *wire.Writer) { allowance.WriteRecall(w, &recall) })
 		done := func(answer []byte, _ error) { e.recallAnswered(&recall, answer) }
 		if err := e.callMember(recall.To, msg, done); err != nil {
 			e.near.Failed(&recall)
@@ -135,8 +135,8 @@ func (e *Engine) sendRecalls() {
 }
 
 // recallAnswered counts the uses in the answer to a recall. The answer is empty if none will come.
-func (e *Engine) recallAnswered(recall *near.Recall, answer []byte) {
-	var sync standing.Sync
+func (e *Engine) recallAnswered(recall *lowbalance.Recall, answer []byte) {
+	var sync allowance.Sync
 	var behind []int // the partitions whose uses this node could not count
 	ok := decoded(answer, func(in *wire.Reader) {
 		in.Uint() // the kind

@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid/internal/credit"
+	"github.com/jatah-io/jatah/hybrid/internal/allowance"
+	"github.com/jatah-io/jatah/hybrid/internal/grant"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
-	"github.com/jatah-io/jatah/hybrid/internal/standing"
 )
 
 // MaxKey is the length of the longest key, in bytes.
@@ -93,7 +93,7 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 				d.OK = out.OK
 				d.RetryAfter = ruled.capWait(out.Wait, now)
 				d.Source = def.ownSource
-				def.describe(d, credit.Balance{Remaining: out.Remaining, ResetAfter: out.Reset})
+				def.describe(d, grant.Balance{Remaining: out.Remaining, ResetAfter: out.Reset})
 				def.countLockFree(d)
 				return nil
 			}
@@ -168,12 +168,12 @@ func (def *definition) takeOnCredit(d *Decision, key string, hash uint64, partit
 	if def.takeBusy(d, key, cost, now) {
 		return true
 	}
-	k := standing.Key{Policy: &def.Policy, Name: key, Hash: hash, Partition: partition, Counter: def}
+	k := allowance.Key{Policy: &def.Policy, Name: key, Hash: hash, Partition: partition, Counter: def}
 	return def.spend(d, accounts.Open(&k, cost, now), cost, now)
 }
 
 // spend decides a take on standing credit, if the account covers it. account may be nil.
-func (def *definition) spend(d *Decision, account *standing.Account, cost, now int64) bool {
+func (def *definition) spend(d *Decision, account *allowance.Account, cost, now int64) bool {
 	if account == nil {
 		return false
 	}
@@ -226,7 +226,7 @@ func (def *definition) describeBlock(d *Decision, wait time.Duration) {
 }
 
 // describe writes what the limit and the balance of a key say to a decision.
-func (def *definition) describe(d *Decision, b credit.Balance) {
+func (def *definition) describe(d *Decision, b grant.Balance) {
 	d.Mode = def.spec.Mode
 	d.MaxExcess = def.Overshoot
 	d.Remaining = min(max(0, b.Remaining), def.spec.capacity)

@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid/internal/credit"
+	"github.com/jatah-io/jatah/hybrid/internal/grant"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 )
@@ -234,7 +234,7 @@ func (x *All) failed() bool {
 // findCredit marks and describes the parts that granted or standing credit covers. It takes nothing.
 func (x *All) findCredit(now int64) {
 	for _, p := range x.order {
-		var balance credit.Balance
+		var balance grant.Balance
 		switch {
 		case p.decided:
 		case p.hasGrant():

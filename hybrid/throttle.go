@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/kv"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
-	"github.com/jatah-io/jatah/hybrid/internal/value"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/wire"
@@ -96,7 +96,7 @@ func (v *Values) findThrottle(q Quota) *Limit {
 
 // ThrottleKey returns the key to give to a throttle, and to ForgetThrottle, for a key of a space.
 // The result is short, also for a long key.
-func ThrottleKey(space int, key string) string { return value.ThrottleKey(space, key) }
+func ThrottleKey(space int, key string) string { return kv.ThrottleKey(space, key) }
 
 // ForgetThrottle drops what this node remembers of a key's throttle. Call it when a Call has reset that throttle.
 // The owner tells all nodes too, but its message may be late or lost. A refusal then lasts one more tick at most.
@@ -120,7 +120,7 @@ func (v *Values) throttleRequest(key string) owner.Request {
 	return r
 }
 
-// throttleInUse is value.Config.ThrottleInUse.
+// throttleInUse is kv.Config.ThrottleInUse.
 func (v *Values) throttleInUse(key string) bool {
 	r := v.throttleRequest(key)
 	var d owner.Decision
@@ -128,7 +128,7 @@ func (v *Values) throttleInUse(key string) bool {
 	return d.Used > 0
 }
 
-// resetThrottle is value.Config.ResetThrottle.
+// resetThrottle is kv.Config.ResetThrottle.
 func (v *Values) resetThrottle(key string) {
 	r := v.throttleRequest(key)
 	r.Op = owner.Reset
@@ -146,7 +146,7 @@ func (v *Values) announceReset(key string) {
 	v.ForgetThrottle(key)
 }
 
-// announceClear is value.Config.Cleared.
+// announceClear is kv.Config.Cleared.
 func (v *Values) announceClear(space, first, count int) {
 	msg := notice(kindThrottlesCleared, func(w *wire.Writer) {
 		w.Uint(uint64(space))

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/jatah-io/jatah/hybrid/internal/kv"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
-	"github.com/jatah-io/jatah/hybrid/internal/value"
 	"github.com/jatah-io/jatah/ring"
 )
 
@@ -18,34 +18,34 @@ var ErrNoHandler = errors.New("jatah: the owner of the key has no handler for va
 const MaxCallBytes = 2 << 20
 
 // Spaces is the number of spaces of values. The same key names another value in each of them.
-const Spaces = value.Spaces
+const Spaces = kv.Spaces
 
 // CursorBits is how many bits a cursor of Records.Scan has if the values are spread.
-const CursorBits = value.HashBits
+const CursorBits = kv.HashBits
 
 type (
 	// Records gives one operation the values of one slot.
-	Records = value.Records
+	Records = kv.Records
 	// Record is the state of one key: opaque bytes with an expiry.
-	Record = value.Record
+	Record = kv.Record
 	// Change is the new state of one key, for Records.Commit.
-	Change = value.Change
+	Change = kv.Change
 )
 
 // A large value is a head and some parts, which live as long as the head.
 const (
 	// HasParts is the bit of Record.Tag that marks a head. The Data of a head begins with its generation, in 8 bytes of
 	// little-endian order.
-	HasParts = value.HasParts
+	HasParts = kv.HasParts
 	// PartSpace is the space of all parts. PartKey gives its keys.
-	PartSpace = value.PartSpace
+	PartSpace = kv.PartSpace
 	// PartExpires is the Record.Expires that a part must have.
-	PartExpires = value.PartExpires
+	PartExpires = kv.PartExpires
 )
 
 // PartKey appends the key of a part to b. space and key name the head. The part lies in the slot of its head.
 func PartKey(b []byte, space int, key string, generation uint64, number uint32) []byte {
-	return value.PartKey(b, space, key, generation, number)
+	return kv.PartKey(b, space, key, generation, number)
 }
 
 // Values runs opaque operations at the owners of their keys, against records of opaque bytes.
@@ -56,7 +56,7 @@ func PartKey(b []byte, space int, key string, generation uint64, number uint32) 
 // The Handler of that node then carries the request out. Values is safe for concurrent use.
 type Values struct {
 	e         *Engine
-	records   value.Config
+	records   kv.Config
 	handler   atomic.Pointer[Handler]      // nil before Serve
 	save      atomic.Pointer[func() error] // nil without a state file
 	servedAt  int64                        // when Serve was called
@@ -78,7 +78,7 @@ func (e *Engine) Values() *Values { return &e.values }
 
 func (v *Values) init(e *Engine) {
 	v.e = e
-	v.records = value.Config{
+	v.records = kv.Config{
 		Store:         e.owner.Store,
 		Now:           e.Now,
 		Lease:         e.cfg.ttl(),
@@ -103,7 +103,7 @@ func (v *Values) Serve(h Handler) {
 // SaveWith names the function that writes the node's state file. Records.AwaitClear calls it, perhaps concurrently.
 func (v *Values) SaveWith(save func() error) { v.save.Store(&save) }
 
-// saveClear is value.Config.Save. Spread values are cleared one partition at a time, which would take too many writes.
+// saveClear is kv.Config.Save. Spread values are cleared one partition at a time, which would take too many writes.
 func (v *Values) saveClear() error {
 	save := v.save.Load()
 	if save == nil || v.Spread() {
@@ -114,11 +114,11 @@ func (v *Values) saveClear() error {
 
 // Begin prepares r for one operation on the keys of a slot. r may have served an earlier operation.
 func (v *Values) Begin(r *Records, slot int) {
-	count := value.Partitions
+	count := kv.Partitions
 	if v.Spread() {
 		count = 1
 	}
-	value.Begin(r, &v.records, v.partitionOf(slot), count)
+	kv.Begin(r, &v.records, v.partitionOf(slot), count)
 }
 
 // Spread says that the values lie on all members, by their slots. Otherwise all keys count as keys of slot 0.
@@ -143,7 +143,7 @@ func (v *Values) partitions() (first, count int) {
 	if v.Spread() {
 		return 0, v.e.cfg.Ring.Partitions
 	}
-	return v.e.cfg.Ring.Partitions, value.Partitions
+	return v.e.cfg.Ring.Partitions, kv.Partitions
 }
 
 // partitionOf returns the first partition with keys of a slot. Its owner has all keys of that slot.
@@ -160,7 +160,7 @@ func (v *Values) partitionOfKey(key string) int {
 		return v.partitionOf(ring.Slot(key))
 	}
 	cfg := &v.e.cfg.Ring
-	return cfg.Partitions + int(ring.Hash(cfg.Seed, "", key)%value.Partitions)
+	return cfg.Partitions + int(ring.Hash(cfg.Seed, "", key)%kv.Partitions)
 }
 
 // handle lets this node's handler carry out a request. The answer counts only if the status is OK.
@@ -176,7 +176,7 @@ func (v *Values) handle(slot int, request, reply []byte) ([]byte, owner.Status) 
 	return answer, owner.OK
 }
 
-// backUpNow is value.Config.BackUpNow. It does nothing while the backup lags behind.
+// backUpNow is kv.Config.BackUpNow. It does nothing while the backup lags behind.
 func (v *Values) backUpNow(partition int, table, key string) {
 	e := v.e
 	if e.owner.Store.Lag(partition, e.Now()) < e.answerWait() {
@@ -217,7 +217,7 @@ func (v *Values) Len() int {
 	v.e.owner.Store.Count(records)
 	sum := 0
 	for space := range Spaces {
-		sum += records[value.TableOf(space)]
+		sum += records[kv.TableOf(space)]
 	}
 	return sum
 }

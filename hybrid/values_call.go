@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"sync/atomic"
 
-	"github.com/jatah-io/jatah/hybrid/internal/ask"
+	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/wire"
 	"github.com/jatah-io/jatah/ring"
@@ -69,10 +69,10 @@ func (v *Values) maxWait() int64 {
 
 // pendingCall is a call that waits for the owner of its slot.
 type pendingCall struct {
-	asks    *ask.Client
+	asks    *forward.Client
 	call    *Call
 	request owner.Request
-	ask     ask.Ask
+	ask     forward.Ask
 	ended   atomic.Bool
 }
 
@@ -86,9 +86,9 @@ func (v *Values) send(c *Call) {
 	})
 	p := &pendingCall{asks: e.asks, call: c}
 	p.request = owner.Request{Op: owner.Run, Policy: anyThrottle, Body: body, Partition: v.partitionOf(c.Slot)}
-	p.ask = ask.Ask{Request: &p.request, Caller: p, Class: ask.Programs, Until: now + v.maxWait()}
+	p.ask = forward.Ask{Request: &p.request, Caller: p, Class: forward.Programs, Until: now + v.maxWait()}
 	if c.Slow {
-		p.ask.Class = ask.SlowPrograms
+		p.ask.Class = forward.SlowPrograms
 	}
 	longOutage := !e.alone() && e.members.WithoutLease(now) > v.maxWait()
 	if longOutage {

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid/internal/value"
+	"github.com/jatah-io/jatah/hybrid/internal/kv"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -69,7 +69,7 @@ func valueWorld(t *testing.T) *world {
 
 // around returns the owner of a value, and the two other nodes.
 func (w *world) around(key string) (home, a, b *simNode) {
-	home = w.named(w.nodes[0].ownerOf(value.Table, key))
+	home = w.named(w.nodes[0].ownerOf(kv.Table, key))
 	return home, w.nodes[(home.id+1)%3], w.nodes[(home.id+2)%3]
 }
 
@@ -243,7 +243,7 @@ func TestValuesKeepToTheMemoryAndGoIntoTheStateFile(t *testing.T) {
 		u.answers(i, "add k 1000", 1000*sec)
 	}
 	for after, want := range map[time.Duration][2]int{
-		time.Minute: {3, 50_000}, time.Hour: {0, 50_000}, value.MaxIdle + time.Second: {0, 0},
+		time.Minute: {3, 50_000}, time.Hour: {0, 50_000}, kv.MaxIdle + time.Second: {0, 0},
 	} {
 		next, now := loneUser(t, slow(1), Config{}), time.Now()
 		serveCounters(next.e)

@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/jatah-io/jatah/hybrid/internal/ask"
+	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 )
 
@@ -144,7 +144,7 @@ func (n *simNode) deliver(to *simNode, process uint64, kind byte, msg []byte, re
 		return
 	}
 	least := ms/5 + n.distance + to.distance
-	if kind == ask.Kind {
+	if kind == forward.Kind {
 		least += to.askDelay
 	}
 	hasRecords := kind == replica.Kind && msg[0] == kind // the reply has none

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/kv"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
-	"github.com/jatah-io/jatah/hybrid/internal/value"
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
@@ -135,8 +135,8 @@ func (k *key) takeRecounted() (sum int64) {
 // Merge joins two records of a key. The newer one counts, plus the use that only the other one knows.
 // The escrow of an acting owner stays, unless a record has changed since, and so may have got the debts.
 func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
-	if value.IsTable(theirs.Table) {
-		return value.Merge(mine, theirs)
+	if kv.IsTable(theirs.Table) {
+		return kv.Merge(mine, theirs)
 	}
 	if theirs.Table == budget.MemoTable {
 		return mergeMemos(mine, theirs)

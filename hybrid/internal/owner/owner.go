@@ -24,10 +24,10 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/index"
-	"github.com/jatah-io/jatah/hybrid/internal/near"
+	"github.com/jatah-io/jatah/hybrid/internal/kv"
+	"github.com/jatah-io/jatah/hybrid/internal/lowbalance"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
-	"github.com/jatah-io/jatah/hybrid/internal/value"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/invariant"
 	"github.com/jatah-io/jatah/internal/keytable"
@@ -51,7 +51,7 @@ type Config struct {
 	Node       Node
 	Policy     func(limit string, q quota.Quota, key string) *Policy // as this node defines them; nil if it does not
 	Place      func(limit, key string) (hash uint64, partition int)
-	Near       *near.List // nil: no other node has standing credit
+	Near       *lowbalance.List // nil: no other node has standing credit
 	Memos      *MemoRoom
 	Started    int64 // when the node started
 	Tick       int64
@@ -308,8 +308,8 @@ func (o *Owner) Look(now int64, r Request) (d Decision, at int64) {
 
 // Expires returns until when a record is needed. That may be later than the record says, if its limit has changed.
 func (o *Owner) Expires(p *replica.Partition, now int64, r *replica.Record) int64 {
-	if value.IsTable(r.Table) {
-		return value.Expires(p, now, r)
+	if kv.IsTable(r.Table) {
+		return kv.Expires(p, now, r)
 	}
 	if r.Table == budget.MemoTable {
 		return 0

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/kv"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
-	"github.com/jatah-io/jatah/hybrid/internal/value"
 	"github.com/jatah-io/jatah/internal/keytable"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -140,7 +140,7 @@ var (
 // Costly says that the rule of a record must be parsed before the record can be read.
 func (o *Owner) Costly(r *replica.Record) bool {
 	_, known := parsed.Load(r.Rule)
-	return !known && r.Rule != "" && !value.IsTable(r.Table)
+	return !known && r.Rule != "" && !kv.IsTable(r.Table)
 }
 
 // parse reads Policy.Text. The text does not say how much standing credit nodes get, so the policy assumes the most.

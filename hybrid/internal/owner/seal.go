@@ -6,8 +6,8 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/jatah-io/jatah/hybrid/internal/kv"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
-	"github.com/jatah-io/jatah/hybrid/internal/value"
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
@@ -69,7 +69,7 @@ func (rs *reservations) addSecrets(more ...secret) {
 
 // FromFile gives a record from a state file a new secret, if it has reservations.
 func (o *Owner) FromFile(r *replica.Record) {
-	ofKey := !value.IsTable(r.Table) && r.Table != budget.MemoTable
+	ofKey := !kv.IsTable(r.Table) && r.Table != budget.MemoTable
 	tag, _ := binary.Varint(r.Data)
 	if !ofKey || tag != tagReserved {
 		return

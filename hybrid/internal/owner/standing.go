@@ -6,12 +6,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid/internal/near"
+	"github.com/jatah-io/jatah/hybrid/internal/kv"
+	"github.com/jatah-io/jatah/hybrid/internal/lowbalance"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
-	"github.com/jatah-io/jatah/hybrid/internal/value"
 )
 
-// Other nodes spend standing credit without asking (package standing), and report their uses later.
+// Other nodes spend standing credit without asking (package allowance), and report their uses later.
 // This file counts those uses, and keeps tokens back for the uses that are still to come.
 
 // receipt says up to where a node's uses of a key are counted. It travels with the record. So a node may report the
@@ -164,7 +164,7 @@ func (k *key) keepBack(r *Request) (wait bool) {
 		return false
 	}
 	list := k.owner.cfg.Near
-	var position near.Position
+	var position lowbalance.Position
 	position, k.listedUntil = list.Add(k.now, r.Policy.Limit, r.Hash, k.now+k.owner.leastListing())
 	if list.Await(k.now, position, r.Partition) {
 		return r.Op != Report // a report brings the uses that others wait for
@@ -232,7 +232,7 @@ func (o *Owner) awaitsRestart(now int64, r *Request) bool {
 
 // survey is how far Survey has come.
 type survey struct {
-	start near.Position
+	start lowbalance.Position
 	next  int          // partition
 	rest  []recordName // the records of that partition that the first step has left over
 }
@@ -335,7 +335,7 @@ func (o *Owner) surveyRecords(now int64, p *replica.Partition, step int) (looked
 
 // Imported puts a record on the list of near keys, if it belongs there. The record's partition is locked.
 func (o *Owner) Imported(now int64, r *replica.Record) {
-	if value.IsTable(r.Table) || replica.IsNote(r.Table) || o.cfg.Near == nil {
+	if kv.IsTable(r.Table) || replica.IsNote(r.Table) || o.cfg.Near == nil {
 		return
 	}
 	k := o.newKey(now)

@@ -1,0 +1,54 @@
+package allowance
+
+import (
+	"fmt"
+	"iter"
+
+	"github.com/jatah-io/jatah/hybrid/internal/lowbalance"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/budget"
+)
+
+// Allowance says that this node may spend the allowance of a policy on the keys of an owner.
+type Allowance struct {
+	Policy   *owner.Policy
+	Owner    replica.Member
+	View     replica.TableID
+	Received lowbalance.Position // of the owner's low-balance set
+}
+
+// Allowances yields those that were recently used, so that a simulation can compare them with what the owners reserve.
+func (t *Table) Allowances(now int64) iter.Seq[Allowance] {
+	return func(yield func(Allowance) bool) {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		routes := t.routes.Load()
+		for _, l := range routes.links {
+			for _, policy := range l.recent {
+				usable := l.accepted[idOf(policy)] && now < l.until.Load()
+				if usable && !yield(Allowance{policy, l.owner, routes.table, l.cursor}) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Audit checks that no account can spend more than its owner reserves for it, and adds the accounts to the recount.
+func (t *Table) Audit(recount *budget.Recount) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	nodes := t.routes.Load().nodes
+	for a := range t.accounts {
+		recount.Add(budget.Credit, accountSize(a.key))
+		if most := a.policy.Allowance(nodes); a.ceiling.Load()-a.confirmed > most {
+			return fmt.Errorf("%q may spend %d unconfirmed tokens, but the allowance of one in %d nodes is %d",
+				a.key, a.ceiling.Load()-a.confirmed, nodes, most)
+		}
+		if !a.isClosed() && a.link.near[a.hash] {
+			return fmt.Errorf("%q has an allowance, although its owner has reported a low balance", a.key)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,84 @@
+package allowance
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/lowbalance"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/testkit/kept"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+var someTable = replica.TableID{Cluster: 2, Version: 3}
+
+// keyUses is what an owner reads of one key of a sync.
+type keyUses struct {
+	limit, key string
+	uses       owner.Uses
+}
+
+type wholeSync struct {
+	Sync
+	keys []keyUses
+}
+
+func readWholeSync(b []byte) (got wholeSync, err error) {
+	var in wire.Reader
+	in.Reset(b)
+	in.Uint() // the kind
+	got.Sync = ReadSync(&in, func(_ uint64, at int64) int64 { return at }, func(r *owner.Request) {
+		got.keys = append(got.keys, keyUses{r.Policy.Limit, r.Key, r.Uses})
+	})
+	got.Policy = nil
+	return got, in.Err()
+}
+
+func TestKeptBytesOfASync(t *testing.T) {
+	rule, err := bucket.Parse("10/s")
+	if err != nil {
+		t.Fatal(err)
+	}
+	policy := owner.NewPolicy("api", quota.Quota{}, rule)
+	f := newFlight(&routes{process: 1, table: someTable}, &link{cursor: 4}, 1000)
+	want := wholeSync{Sync: Sync{From: 1, Table: someTable, Cursor: 4}}
+	for _, key := range []string{"a", "b"} {
+		a := &Account{policy: &policy, key: key, id: 5, confirmed: 6}
+		a.used.Store(7)
+		a.refilledAt.Store(1008)
+		f.addUses(a, 1000)
+		uses := owner.Uses{Account: 5, Total: 7, Confirmed: 6, RefilledAt: 1008, Sent: 1000}
+		want.keys = append(want.keys, keyUses{"api", key, uses})
+	}
+	kept.Both(t, "sync", f.msg.Bytes(), want, readWholeSync)
+
+	kept.Read(t, "sync", f.msg.Bytes(), want, func(b []byte) (wholeSync, error) {
+		return readWholeSync(slices.Concat(b, wire.Marshal(newPolicy-1), wire.Marshal(struct{ NewItem int }{1})))
+	})
+}
+
+func TestKeptBytesOfAReplyAndARecall(t *testing.T) {
+	reply := Reply{Counts: []Count{{OK: true, Used: 1, ResetAfter: 2}, {Used: 3}}, Accepted: []bool{true, false},
+		Leased: true, News: lowbalance.News{End: 4, Changes: []lowbalance.Change{{Hash: 5, Near: true}, {Hash: 6}}}}
+	var w wire.Writer
+	reply.Write(&w)
+	kept.Both(t, "reply", w.Bytes(), reply, func(b []byte) (Reply, error) {
+		got, ok := readReply(b, &flight{uses: make([]use, 2), policies: make([]*owner.Policy, 2)})
+		if !ok {
+			return got, wire.ErrMalformed
+		}
+		return got, nil
+	})
+
+	recall := lowbalance.Recall{Table: someTable, News: lowbalance.News{End: 4, Whole: true,
+		Changes: []lowbalance.Change{{Hash: 5, Near: true}}}}
+	write := func(w *wire.Writer) { WriteRecall(w, &recall) }
+	kept.Fields(t, "recall", recall, write, func(in *wire.Reader) (got lowbalance.Recall) {
+		in.Uint() // the kind
+		got.Table, got.News = readRecall(in)
+		return got
+	})
+}

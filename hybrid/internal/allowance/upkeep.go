@@ -1,0 +1,151 @@
+package allowance
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/budget"
+)
+
+// push puts an account on the stack of spent ones, without a lock (Treiber, 1986).
+func (t *Table) push(a *Account) {
+	for {
+		a.next = t.spent.Load()
+		if t.spent.CompareAndSwap(a.next, a) {
+			return
+		}
+	}
+}
+
+// collect empties the stack of spent accounts. It counts their decisions and queues them for their owners.
+func (t *Table) collect(now int64) {
+	for a := t.spent.Swap(nil); a != nil; {
+		next := a.next
+		a.next = nil
+		a.onStack.Store(false) // before the counters are read, so that a later spend stacks the account again
+		a.reused = a.reused || a.sent > 0
+		a.usedAt, a.link.usedAt = now, now
+		a.count()
+		a.enqueue()
+		a = next
+	}
+}
+
+// Count brings the statistics up to date.
+func (t *Table) Count() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.collect(t.cfg.Now())
+}
+
+// sweep drops the accounts that are of no use. While the table is crowded, it also drops those of keys that came once.
+func (t *Table) sweep(now int64) {
+	crowded := t.bytes > maxBytes/4 || t.cfg.Budget.Tight()
+	for a := range t.accounts {
+		// The owner's receipt may be gone after that time, so the uses could be counted twice.
+		tooLate := a.unconfirmedSince != 0 && now > a.unconfirmedSince+owner.SettleWithin
+		if tooLate {
+			t.drop(a)
+			continue
+		}
+		keep := keepIdle
+		switch {
+		case crowded && !a.reused:
+			keep = t.cfg.Tick
+		case !crowded && now < a.fullAt.Load():
+			keep = keepBalance
+		}
+		if now < a.usedAt+keep || a.unconfirmed() > 0 {
+			continue
+		}
+		a.close()
+		if a.unconfirmed() == 0 { // no spend has come in between
+			t.drop(a)
+		}
+	}
+}
+
+// SetTable ends all standing credit, because the members have changed. Unconfirmed uses go to the new owners.
+// nodes is the number of members.
+func (t *Table) SetTable(now int64, c *replica.Change, nodes int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	next := &routes{table: c.Table, process: c.Self.Process, nodes: nodes, byPartition: make([]*link, t.cfg.Partitions)}
+	links := map[replica.Member]*link{}
+	for p := range next.byPartition {
+		m := c.Owner(p)
+		if links[m] == nil && m != (replica.Member{}) {
+			links[m] = newLink(t, m)
+			next.links = append(next.links, links[m])
+		}
+		next.byPartition[p] = links[m]
+	}
+	for _, old := range t.routes.Load().links {
+		if l := links[old.owner]; l != nil {
+			l.succeed(old, now)
+		}
+	}
+	var unconfirmed []*Account
+	for a := range t.accounts {
+		t.drop(a)
+		if a.unconfirmed() > 0 {
+			unconfirmed = append(unconfirmed, a)
+		}
+	}
+	slices.SortFunc(unconfirmed, byAge)
+	for _, a := range unconfirmed {
+		if l := next.byPartition[a.partition]; l != nil {
+			t.move(a, l, nodes)
+		}
+	}
+	t.routes.Store(next)
+}
+
+// byAge orders accounts, so that seeded runs repeat.
+func byAge(x, y *Account) int { return cmp.Compare(x.id, y.id) }
+
+// move continues a dropped account under a new link.
+func (t *Table) move(old *Account, l *link, nodes int) {
+	a := &Account{
+		id: old.id, policy: old.policy, key: old.key, hash: old.hash, partition: old.partition, counter: old.counter,
+		link: l, allowance: old.policy.Allowance(nodes),
+		confirmed: old.confirmed, sent: old.sent, counted: old.counted,
+		openedAt: old.openedAt, usedAt: old.usedAt, unconfirmedSince: old.unconfirmedSince,
+	}
+	a.used.Store(old.used.Load())
+	a.ceiling.Store(min(a.confirmed+a.allowance, maxCeiling))
+	a.refilledAt.Store(old.refilledAt.Load())
+	a.windowEnd.Store(old.windowEnd.Load())
+	a.forgetBalance()
+	l.accounts.Put(a.hash, a)
+	t.bytes += accountSize(a.key)
+	t.cfg.Budget.Add(budget.Credit, accountSize(a.key))
+	a.close()
+	a.enqueue()
+	t.hurry(l)
+}
+
+// Stop ends all standing credit for good, and sends the last uses.
+func (t *Table) Stop(now int64) {
+	t.mu.Lock()
+	t.stopped = true
+	for _, l := range t.routes.Load().links {
+		l.closeAll()
+	}
+	t.mu.Unlock()
+	t.sync(now, everyLink)
+}
+
+// Settled says that the owners have confirmed all uses.
+func (t *Table) Settled() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for a := range t.accounts {
+		if a.unconfirmed() > 0 {
+			return false
+		}
+	}
+	return true
+}

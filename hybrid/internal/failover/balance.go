@@ -1,0 +1,105 @@
+package failover
+
+import (
+	"encoding/binary"
+	"math"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/keytable"
+)
+
+// Balance is what an owner last said of a key.
+type Balance struct {
+	Rule       *bucket.Rule
+	At         int64         // 0: nothing is known, so the key counts as full
+	Free       int64         // tokens, with the credit that was out
+	Next       time.Duration // from At until one more token is there
+	ResetAfter time.Duration // from At until the key is full
+}
+
+// Remaining estimates the tokens now, if nobody has used the key since.
+func (b Balance) Remaining(now int64) int64 {
+	used := max(0, b.Rule.Limit()-b.Free)
+	state := b.Rule.Charge(bucket.State{}, b.At, used)
+	n := b.Rule.Remaining(state, now)
+	if b.Next > 0 && time.Duration(now-b.At) >= b.Next {
+		n = max(n, max(0, b.Free)+1)
+	}
+	return min(n, b.Rule.Limit())
+}
+
+// Reset is the time until the key is full.
+func (b Balance) Reset(now int64) time.Duration { return max(0, b.ResetAfter-time.Duration(now-b.At)) }
+
+// Wait is how long n tokens must be waited for at least, even if the owner answers.
+func (b Balance) Wait(n, now int64) time.Duration {
+	if b.At == 0 || n <= b.Free {
+		return 0
+	}
+	wait := float64(b.Next)
+	if b.Rule.Linear() {
+		wait += float64(n-max(0, b.Free)-1) / b.Rule.PerSecond() * float64(time.Second)
+	}
+	return max(0, time.Duration(min(wait, math.MaxInt64/2))-time.Duration(now-b.At))
+}
+
+// Heard takes in an owner's decision. The balance is kept only if the key is busy or more than half used.
+// So a key that is used once leaves nothing at the node that asked.
+func (t *Table) Heard(r *owner.Request, d *owner.Decision, busy bool, now int64) {
+	p := t.lock(r.Partition)
+	defer p.mu.Unlock()
+	if owing := p.debts[nameOf(r)]; owing != nil {
+		owing.share = share{}
+	}
+	halfUsed := d.Used > r.Policy.Rule.Limit()/2
+	matters := halfUsed || busy
+	if d.Used <= 0 || !matters || !t.roomForHint(r) {
+		p.balances.Delete(r.Policy.Limit, r.Key)
+		return
+	}
+	var data [16]byte
+	binary.LittleEndian.PutUint64(data[:], uint64(d.Used))
+	binary.LittleEndian.PutUint64(data[8:], uint64(d.Next))
+	p.balances.Put(&keytable.Record{Table: r.Policy.Limit, Key: r.Key, Rule: r.Policy.Text,
+		Updated: now, Expires: now + int64(min(d.ResetAfter, math.MaxInt64/2)), Data: data[:]}, false)
+}
+
+// roomForHint says that there is room for a balance or a pool. The fallback can do without them.
+func (t *Table) roomForHint(r *owner.Request) bool {
+	if budget.OfValues(r.Policy.Limit) && !t.budget.RoomForValues(budget.Credit, 0, 0) {
+		return false
+	}
+	return t.budget.RoomForBalance()
+}
+
+// Balance returns what the node knows of a request's key.
+func (t *Table) Balance(r *owner.Request, now int64) Balance {
+	p := t.lock(r.Partition)
+	defer p.mu.Unlock()
+	b := Balance{Rule: r.Policy.Rule, Free: r.Policy.Rule.Limit()}
+	var known keytable.Record
+	if p.balances.Get(r.Policy.Limit, r.Key, &known) && now < known.Expires {
+		b.At = known.Updated
+		b.ResetAfter = time.Duration(known.Expires - known.Updated)
+		b.Free -= int64(binary.LittleEndian.Uint64(known.Data))
+		if known.Rule == r.Policy.Text {
+			b.Next = time.Duration(binary.LittleEndian.Uint64(known.Data[8:]))
+		}
+	}
+	return b
+}
+
+// Evict forgets the balances of keys that are full by now, and idle pools.
+// It stops when it has looked at about most.
+func (t *Table) Evict(now int64, most int) {
+	for n := 0; n < len(t.parts) && most > 0; n++ {
+		p := t.lock(int(t.turn.Add(1) % uint32(len(t.parts))))
+		balances, _ := p.balances.Sweep(now, nil)
+		pools, _ := p.pools.Sweep(now, nil)
+		p.mu.Unlock()
+		most -= balances + pools
+	}
+}

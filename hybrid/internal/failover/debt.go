@@ -1,0 +1,242 @@
+package failover
+
+import (
+	"math"
+	"strings"
+	"time"
+	"unsafe"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/budget"
+)
+
+// maxLater bounds the requests that wait for the owner of one key.
+const maxLater = 1 << 12
+
+// retryDelay is the pause after a payment that has failed. An owner without memory rejects each attempt at once.
+const retryDelay = 50 * time.Millisecond
+
+// debt is what the owner of one key has not heard yet. It is paid one request at a time, so the order is kept.
+type debt struct {
+	policy *owner.Policy
+	key    string
+	share  share
+
+	tokens int64           // let in, and not sent yet
+	state  bucket.State    // the same tokens under the whole limit, where they refill
+	since  int64           // when the first of them was let in
+	paying int64           // tokens on their way to the owner
+	later  []owner.Request // refunds, and news of permits; they are sent after the tokens
+
+	retryAt int64
+}
+
+// size estimates the memory of a debt, in bytes.
+func size(key string) int64 {
+	const inMap = 400 // with the rule of a share
+	return int64(unsafe.Sizeof(debt{})) + inMap + int64(len(key))
+}
+
+// Debts returns the number of keys whose owners have something to hear.
+func (t *Table) Debts() int { return int(t.debts.Load()) }
+
+// debt finds or makes the debt of a request's key, under the request's policy. It returns nil if there is no room.
+func (t *Table) debt(p *partition, r *owner.Request, now int64) *debt {
+	if owing := p.debts[nameOf(r)]; owing != nil {
+		owing.setPolicy(r.Policy, now)
+		return owing
+	}
+	if r.Force {
+		t.budget.Add(budget.Credit, size(r.Key))
+	} else if !t.takeRoom(size(r.Key)) {
+		return nil
+	}
+	t.bytes.Add(size(r.Key))
+	t.debts.Add(1)
+	if p.debts == nil {
+		p.debts = map[name]*debt{}
+	}
+	owing := &debt{policy: r.Policy, key: strings.Clone(r.Key), since: now}
+	p.debts[name{owing.policy.Limit, owing.key}] = owing
+	p.due = append(p.due, owing)
+	return owing
+}
+
+// setPolicy converts the debt and its share, if the policy is another one.
+func (owing *debt) setPolicy(to *owner.Policy, now int64) {
+	from := owing.policy
+	if from.Text == to.Text {
+		return
+	}
+	owing.policy = to
+	owing.state = to.Rule.Convert(owing.state, now, from.Rule, true)
+	if owing.share.rule != nil {
+		owing.share.convert(to.Rule, owing.share.k, from.Quota != to.Quota, now)
+	}
+}
+
+// takeRoom takes the bytes of a new debt from the budget, or else from a reserve.
+// Without the reserve, a full node would refuse the keys in use as soon as an owner is late.
+func (t *Table) takeRoom(bytes int64) bool {
+	if t.debts.Load() >= t.budget.MaxKeys() {
+		return false
+	}
+	if t.budget.Take(budget.Credit, bytes) {
+		return true
+	}
+	if t.bytes.Load()+bytes > t.budget.ForDebts() {
+		return false
+	}
+	t.budget.Add(budget.Credit, bytes)
+	return true
+}
+
+// unpaid returns the tokens that the owner has not confirmed. The debt may be nil.
+func (owing *debt) unpaid() int64 {
+	if owing == nil {
+		return 0
+	}
+	return owing.tokens + owing.paying
+}
+
+func (owing *debt) add(n, now int64) {
+	if owing.tokens == 0 {
+		owing.since = now
+	}
+	owing.tokens += min(n, math.MaxInt64/4-owing.unpaid())
+	owing.state = owing.policy.Rule.Charge(owing.state, now, n)
+}
+
+// Owe keeps a charge, a refund or news of a permit for the key's owner. It returns false if there is no room.
+func (t *Table) Owe(r owner.Request, now int64) bool {
+	if r.Expired(now) {
+		return true
+	}
+	p := t.lock(r.Partition)
+	defer p.mu.Unlock()
+	owing := t.debt(p, &r, now)
+	if owing == nil {
+		return false
+	}
+	if r.Op == owner.Charge {
+		owing.add(r.N, now)
+		if s := &owing.share; s.rule != nil {
+			s.state = s.rule.Charge(s.state, now, r.N)
+		}
+		return true
+	}
+	// The owner need not hear of a refund if the take is still in the debt.
+	takenSinceDebt := r.At == 0 || r.At >= owing.since
+	if r.Op == owner.Refund && takenSinceDebt && r.FirstSent == 0 {
+		if canceled := owing.cancel(&r, true, now); canceled {
+			return true
+		}
+	}
+	r.Key = owing.key
+	r.Credit = owner.Credit{}
+	r.Uses = owner.Uses{}
+	for i := range owing.later {
+		samePermit := r.Permit != 0 && owing.later[i].Permit == r.Permit
+		if samePermit { // only the newest request about a permit counts
+			owing.later[i] = r
+			return true
+		}
+	}
+	if len(owing.later) >= maxLater {
+		return false
+	}
+	owing.later = append(owing.later, r)
+	return true
+}
+
+// Cancel takes the tokens of r out of the key's debt, and says whether they were in it.
+// unused says that the take is refunded, so the tokens go back into the share too.
+// unused is false if the tokens leave the debt only because the owner has counted them already.
+func (t *Table) Cancel(r *owner.Request, unused bool, now int64) bool {
+	p := t.lock(r.Partition)
+	defer p.mu.Unlock()
+	return p.debts[nameOf(r)].cancel(r, unused, now)
+}
+
+func (owing *debt) cancel(r *owner.Request, unused bool, now int64) bool {
+	if owing == nil || owing.tokens < r.N {
+		return false
+	}
+	taken := r.Taken(now)
+	owing.tokens -= r.N
+	owing.state = owing.policy.Rule.Refund(owing.state, now, r.N, taken)
+	if s := &owing.share; unused && s.rule != nil {
+		s.state = s.rule.Refund(s.state, now, r.N, taken)
+		s.taken -= r.N
+		s.refusal = Balance{}
+	}
+	return true
+}
+
+// Wait returns how long the tokens of r must be waited for because of this node's debt alone.
+func (t *Table) Wait(r *owner.Request, now int64) time.Duration {
+	p := t.lock(r.Partition)
+	defer p.mu.Unlock()
+	if owing := p.debts[nameOf(r)]; owing != nil {
+		return owing.policy.Rule.Wait(owing.state, now, r.N)
+	}
+	return 0
+}
+
+// Next returns the next request that the owner of a partition must get. The caller then calls Paid once.
+func (t *Table) Next(partition int, now int64) (r owner.Request, ok bool) {
+	p := t.lock(partition)
+	defer p.mu.Unlock()
+	if len(p.due) == 0 || now < p.due[0].retryAt {
+		return r, false
+	}
+	owing := p.due[0]
+	p.due[0] = nil
+	p.due = p.due[1:]
+	if owing.tokens == 0 && len(owing.later) > 0 {
+		r = owing.later[0]
+		owing.later = owing.later[1:]
+		return r, true
+	}
+	// A charge of no tokens is sent too. Its answer shows that the share is no longer needed.
+	r = owner.Request{Policy: owing.policy, Key: owing.key, Partition: partition, Op: owner.Charge, Force: true,
+		N: owing.tokens, At: owing.since, Debt: owing.state}
+	owing.paying = owing.tokens
+	owing.tokens = 0
+	owing.state = bucket.State{}
+	return r, true
+}
+
+// Paid ends a request of Next. If done is false, the request goes back into the debt, and Next returns it again
+// after retryDelay.
+func (t *Table) Paid(r *owner.Request, done bool, now int64) {
+	p := t.lock(r.Partition)
+	defer p.mu.Unlock()
+	owing := p.debts[nameOf(r)]
+	owing.paying = 0
+	if !done {
+		owing.retryAt = now + int64(retryDelay)
+	}
+	switch {
+	case done && owing.tokens == 0 && len(owing.later) == 0:
+		delete(p.debts, nameOf(r))
+		if len(p.debts) == 0 {
+			p.debts, p.due = nil, nil
+		}
+		t.debts.Add(-1)
+		t.bytes.Add(-size(owing.key))
+		t.budget.Add(budget.Credit, -size(owing.key))
+		return
+	case done: // more is to be sent
+	case r.Op == owner.Charge: // the tokens go back, before those that were let in meanwhile
+		rule := owing.policy.Rule
+		unpaid := rule.Convert(r.Debt, now, r.Policy.Rule, true)
+		owing.state = rule.Add(unpaid, owing.state, now, owing.tokens)
+		owing.tokens += r.N
+		owing.since = min(owing.since, r.At)
+	default:
+		owing.later = append([]owner.Request{*r}, owing.later...)
+	}
+	p.due = append(p.due, owing)
+}

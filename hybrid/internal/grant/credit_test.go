@@ -1,0 +1,149 @@
+package grant
+
+import (
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
+	"github.com/jatah-io/jatah/internal/budget"
+)
+
+const start, tick = int64(time.Hour), int64(100 * time.Millisecond)
+
+// busyKey is a cache with one entry, and the statistics of that entry.
+type busyKey struct {
+	*Entry
+	cache                    *Cache
+	allowed, tokens, refused int64
+}
+
+func newBusyKey(t *testing.T) *busyKey {
+	rule, err := bucket.Parse("10/s")
+	if err != nil {
+		t.Fatal(err)
+	}
+	k := &busyKey{cache: NewCache(Config{Tick: tick, TTL: 5 * tick, Budget: budget.New(0, 0)})}
+	k.Entry = k.cache.Add(&Table{Count: func(_ *owner.Policy, _ string, allowed, tokens, denied int64) {
+		k.allowed, k.tokens, k.refused = k.allowed+allowed, k.tokens+tokens, k.refused+denied
+	}}, "k", start)
+	k.Missed(new(owner.NewPolicy("api", quota.Quota{}, rule)), 1, start)
+	return k
+}
+
+// grant answers a report with the owner's counter.
+func (k *busyKey) grant(granted, sent, now int64) {
+	r := owner.Request{Policy: k.Policy(), Credit: k.Report(true, sent)}
+	k.Apply(k.Policy(), &r, &owner.Decision{Status: owner.OK, Granted: granted}, sent, now)
+}
+
+// Takes, grants, recalls and ticks race. Each token is spent or returned once, and each decision is counted once.
+func TestConcurrentUseOfCredit(t *testing.T) {
+	k := newBusyKey(t)
+	var granted, allowed, tokens, uncounted, refused atomic.Int64
+	var wg sync.WaitGroup
+	for g := range int64(4) {
+		wg.Go(func() {
+			for i := range 20_000 {
+				if _, ok := k.Spend(1+g, start); ok {
+					allowed.Add(1)
+					tokens.Add(1 + g)
+				} else {
+					k.Deny()
+					refused.Add(1)
+					k.grant(granted.Add(100), start, start)
+				}
+				switch i % 64 {
+				case 0:
+					k.Return(owner.Recall{ID: k.id, Granted: granted.Load()})
+				case 20:
+					k.cache.Tick(start, (*Entry).Reported)
+					runtime.Gosched()
+				case 40:
+					if _, ok := k.SpendUncounted(1, start); ok {
+						uncounted.Add(1)
+					}
+				}
+			}
+		})
+	}
+	wg.Wait()
+	c, spent := k.Report(false, start), tokens.Load()+uncounted.Load()
+	if spent == 0 || c.Used != spent || spent+c.Returned+k.Left() != granted.Load() {
+		t.Errorf("%d were granted, %d spent and %d are left, but the report is %+v", granted.Load(), spent, k.Left(), c)
+	}
+	if k.allowed != allowed.Load() || k.tokens != tokens.Load() || k.refused != refused.Load() {
+		t.Errorf("counted are %d takes of %d tokens and %d refusals, want %d, %d and %d",
+			k.allowed, k.tokens, k.refused, allowed.Load(), tokens.Load(), refused.Load())
+	}
+}
+
+func TestWhatIsLeftOfACreditOfTen(t *testing.T) {
+	for name, c := range map[string]struct {
+		event func(*busyKey)
+		left  int64
+	}{
+		"the same answer again":      {func(k *busyKey) { k.grant(10, start, start) }, 10},
+		"an older answer":            {func(k *busyKey) { k.grant(4, start, start) }, 10},
+		"an answer after the TTL":    {func(k *busyKey) { k.grant(20, start, start+5*tick) }, 0},
+		"a tick within the TTL":      {func(k *busyKey) { k.tick(start + 4*tick) }, 10},
+		"the last tick before it":    {func(k *busyKey) { k.tick(start + 4*tick + 1) }, 0},
+		"a negative cost":            {func(k *busyKey) { k.Spend(-1, start) }, 10},
+		"other policy":               {func(k *busyKey) { k.Missed(new(owner.Policy), 1, start) }, 0},
+		"a recall of a former entry": {func(k *busyKey) { k.Return(owner.Recall{ID: k.id + 1}) }, 10},
+		"a late answer after a fresh one": {func(k *busyKey) {
+			k.grant(10, start+5*tick, start+5*tick)
+			k.grant(20, start, start+5*tick)
+		}, 0},
+		"a recall that overtakes its grant": {func(k *busyKey) {
+			k.Return(owner.Recall{ID: k.id, Granted: 20})
+			k.grant(20, start, start)
+		}, 0},
+	} {
+		k := newBusyKey(t)
+		k.grant(10, start, start)
+		if c.event(k); k.Left() != c.left || k.Unreported() != 0 {
+			t.Errorf("%s: %d are left and %d count as spent, want %d and 0", name, k.Left(), k.Unreported(), c.left)
+		}
+	}
+}
+
+// A node that is refused twice makes a pause. In a short window, a whole tick would cost too many tokens.
+func TestThePauseOfAFloodFitsTheRule(t *testing.T) {
+	for _, c := range []struct {
+		algorithm string
+		per, want time.Duration
+	}{
+		{"token_bucket", time.Second, time.Duration(tick)},
+		{"token_bucket", 200 * time.Millisecond, 50 * time.Millisecond},
+		{"sliding_window", time.Second, time.Second / 32},
+		{"sliding_window", time.Minute, time.Duration(tick)},
+	} {
+		rule, err := bucket.Compile(bucket.Spec{Algorithm: c.algorithm, Rates: []bucket.Rate{bucket.Per(60, c.per)}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		k, refused := newBusyKey(t), &owner.Decision{Status: owner.Refused, Wait: time.Millisecond}
+		k.Missed(new(owner.NewPolicy("api", quota.Quota{}, rule)), 1, start)
+		first := k.Refuse(k.Policy(), 1, refused, true, start, start)
+		second := k.Refuse(k.Policy(), 1, refused, true, start, start)
+		if first != refused.Wait || second != c.want {
+			t.Errorf("%+v: the waits are %v and %v", c, first, second)
+		}
+	}
+}
+
+func TestKeysThatShareASlotBothBecomeBusy(t *testing.T) {
+	b, busy := NewCache(Config{}), map[uint64]bool{}
+	for i := range int64(40) {
+		hash := uint64(1+i%2) << 40
+		busy[hash] = busy[hash] || b.Use(hash, start+i, 2) == 2
+	}
+	if !busy[1<<40] || !busy[2<<40] {
+		t.Errorf("busy are %v", busy)
+	}
+}

@@ -1,0 +1,59 @@
+package membership
+
+import (
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// A cut is long enough for gossip to lose a peer. At its end, a request and a heartbeat from its start arrive.
+func TestMessagesThatHungInACutDoNotLookNew(t *testing.T) {
+	const second, process = int64(time.Second), 2
+	now := 100 * second
+	m := New(Config{Node: "a", Process: 1, Now: func() int64 { return now }})
+	see := func(alive map[string]uint64) {
+		m.view = View{Alive: alive}
+		m.publish(*m.Routes())
+	}
+	hear := func(sent int64) {
+		var w wire.Writer
+		h := heartbeat{process: process, sent: sent, isAnswer: true}
+		h.write(&w)
+		var r wire.Reader
+		r.Reset(w.Bytes())
+		r.Uint() // the kind
+		m.Receive(now, &r)
+	}
+	see(map[string]uint64{"a": 1, "b": process})
+	hear(now)
+	cutAt := now + second/10
+	wantAge := func(when string) {
+		if age := now - m.SentAt(process, cutAt, now); age < 7*second {
+			t.Errorf("%s: a request of 8 s ago has the age %v", when, time.Duration(age))
+		}
+	}
+
+	now = cutAt + 8*second
+	see(map[string]uint64{"a": 1})
+	wantAge("while the peer is lost")
+	see(map[string]uint64{"a": 1, "b": process})
+	hear(cutAt)
+	wantAge("after its return")
+
+	see(map[string]uint64{"a": 1})
+	now += keepGone
+	see(map[string]uint64{"a": 1})
+	if left := len(m.Routes().gone); left != 0 {
+		t.Errorf("%d peers are remembered after a minute", left)
+	}
+}
+
+// A node asks itself, and stands still before it reads the request. The times in the request must not move with that.
+func TestAnOwnMessageKeepsItsTime(t *testing.T) {
+	const sent, now = int64(time.Second), int64(2 * time.Second)
+	m := New(Config{Node: "a", Process: 1, Now: func() int64 { return now }})
+	if got := m.SentAt(m.Process(), sent, now); got != sent {
+		t.Errorf("a message of %v counts as one of %v", time.Duration(sent), time.Duration(got))
+	}
+}

@@ -1,0 +1,202 @@
+package membership
+
+import "github.com/jatah-io/jatah/internal/wire"
+
+// A heartbeat tells a peer this node's clock, and whether this node has a lease. It also echoes the peer's last
+// heartbeat. The echo proves that both directions work, and gives the round trip.
+//
+// A node watches the peers that it uses, and sends them a heartbeat in each tick. All other peers are idle. One idle
+// peer gets a heartbeat in each tick, in turn. So the traffic of an idle node does not grow with the cluster.
+// A node answers the heartbeat of a peer that it does not watch, because that peer would get no echo otherwise.
+
+// Kind is the first field of a heartbeat.
+const Kind = 'H'
+
+const (
+	// fewPeers is up to how many peers a node watches them all. That costs little more than turns and answers do.
+	fewPeers = 4
+	// A peer stays in use for Patience after a message to it. After records, it stays so many times as long, because
+	// a backup must hear its owner for more than a second after the last change: see copyLag in package replica.
+	recordPatiences = 5
+)
+
+type heartbeat struct {
+	process    uint64 // of the sender
+	sent, echo int64  // the sender's clock, and the receiver's clock in its last heartbeat
+	unleased   bool
+	held       int64 // for how long the sender had the echo
+	isAnswer   bool
+	movesBulk  bool // see replica.Store.MovesBulk
+}
+
+func (h *heartbeat) write(w *wire.Writer) {
+	w.Uint(Kind)
+	defer w.End(w.Begin())
+	w.Uint(h.process)
+	w.Int(h.sent)
+	w.Int(h.echo)
+	w.Bool(h.unleased)
+	w.Int(h.held)
+	w.Bool(h.isAnswer)
+	w.Bool(h.movesBulk)
+}
+
+// readHeartbeat reads what heartbeat.write wrote after the kind.
+func readHeartbeat(r *wire.Reader) heartbeat {
+	defer r.End(r.Begin())
+	return heartbeat{process: r.Uint(), sent: r.Int(), echo: r.Int(), unleased: r.Bool(), held: r.Int(),
+		isAnswer: r.Bool(), movesBulk: r.Bool()}
+}
+
+// Network returns Config.Network in a form that notes which peers are in use. The engine must send through it.
+func (m *Members) Network() Network { return watchedNetwork{Network: m.cfg.Network, m: m} }
+
+type watchedNetwork struct {
+	Network
+	m *Members
+}
+
+func (n watchedNetwork) Send(to string, msg []byte) error {
+	n.m.use(to)
+	return n.Network.Send(to, msg)
+}
+
+func (n watchedNetwork) Request(to string, msg []byte, done func([]byte, error)) error {
+	n.m.use(to)
+	return n.Network.Request(to, msg, done)
+}
+
+// SendRecords is Network.Request for backups and hand-offs. An answer shows that the peer is alive.
+// That matters for a newcomer, which may be too busy with records to answer heartbeats in time.
+func (m *Members) SendRecords(to string, msg []byte, done func([]byte, error)) error {
+	p := m.Peer(to)
+	if p == nil {
+		return m.cfg.Network.Request(to, msg, done)
+	}
+	p.gotRecords.Store(true)
+	return m.cfg.Network.Request(to, msg, func(reply []byte, err error) {
+		if err == nil {
+			p.Heard(m.cfg.Now())
+		}
+		done(reply, err)
+	})
+}
+
+// use notes a message to a node. It reads no clock, and writes at most once a tick.
+func (m *Members) use(name string) {
+	if p := m.Peer(name); p != nil && !p.used.Load() {
+		p.used.Store(true)
+	}
+}
+
+// prolongUse takes in the messages that went to the peer since the last tick.
+func (p *Peer) prolongUse(now, patience int64) {
+	used := p.used.Swap(false)
+	gotRecords := p.gotRecords.Swap(false)
+	switch {
+	case gotRecords:
+		p.usedUntil.Store(now + recordPatiences*patience)
+	case used:
+		p.usedUntil.Store(max(p.usedUntil.Load(), now+patience))
+	}
+}
+
+// watches says that a peer gets a heartbeat in each tick.
+func (m *Members) watches(p *Peer, now int64) bool {
+	inUse := now < p.usedUntil.Load()
+	inDoubt := p.echoed.Load() < p.doubtedAt.Load()
+	awaitsLease := p.unleased.Load() // nobody uses such a peer, so only a heartbeat shows that its lease is back
+	return inUse || inDoubt || awaitsLease || p.Measuring() || len(m.Routes().others) <= fewPeers
+}
+
+// Turn returns the time between two heartbeats to an idle peer. It is 0 if this node watches all peers.
+func (m *Members) Turn() int64 {
+	peers := len(m.Routes().others)
+	if peers <= fewPeers {
+		return 0
+	}
+	return int64(peers) * int64(m.cfg.Tick)
+}
+
+// Tick sends the heartbeats that are due. leaving keeps the log quiet about the end of the lease.
+// Call it from one goroutine at a time.
+func (m *Members) Tick(now int64, leaving bool) {
+	m.tickSelf(now, leaving)
+	others := m.Routes().others
+	m.turn = (m.turn + 1) % max(1, len(others))
+	var w wire.Writer
+	for i, p := range others {
+		p.prolongUse(now, m.Patience())
+		awaited := p.missed.Load() > 0
+		overdue := p.quietFor(now) >= int64(m.cfg.Tick)*3/2
+		hasTurn := i == m.turn
+		switch {
+		case m.watches(p, now) || hasTurn:
+		case !awaited:
+			p.excusedUntil.Store(now + p.RoundTrip())
+			continue
+		case !overdue: // the answer of a far peer is still on its way
+			continue
+		}
+		p.missed.Add(1)
+		m.writeHeartbeat(&w, p, now, false)
+		m.sendHeartbeat(p, w.Bytes(), overdue)
+	}
+}
+
+func (m *Members) writeHeartbeat(w *wire.Writer, p *Peer, now int64, isAnswer bool) {
+	w.Reset()
+	h := heartbeat{process: m.Process(), sent: now, echo: p.sent.Load(), unleased: m.Self.unleased.Load(),
+		held: now - p.arrived.Load(), isAnswer: isAnswer, movesBulk: m.Store.MovesBulk(now)}
+	h.write(w)
+}
+
+// sendHeartbeat sends one way while the peer answers. If an answer is overdue, it sends a request, one at a time.
+// A request is repeated, so a few lost packets do not make the peer silent.
+func (m *Members) sendHeartbeat(p *Peer, msg []byte, overdue bool) {
+	probes := overdue && p.probing.CompareAndSwap(false, true)
+	if !probes {
+		_ = m.cfg.Network.Send(p.Name, msg) // another follows unless it is answered
+		return
+	}
+	done := func(_ []byte, err error) {
+		p.probing.Store(false)
+		if err == nil {
+			p.Heard(m.cfg.Now())
+		}
+	}
+	if err := m.cfg.Network.Request(p.Name, msg, done); err != nil {
+		done(nil, err)
+	}
+}
+
+// Receive takes in a heartbeat, of which the kind has been read.
+func (m *Members) Receive(now int64, r *wire.Reader) {
+	h := readHeartbeat(r)
+	p := m.Running(h.process)
+	if r.Err() != nil || p == nil || p == m.Self {
+		return
+	}
+	if h.sent <= p.sent.Load() { // a later heartbeat has overtaken this one
+		return
+	}
+	p.offset.Store(p.nextOffset(h.sent, h.echo, now))
+	p.arrived.Store(now)
+	p.sent.Store(h.sent)
+	if h.movesBulk {
+		m.bulkAt.Store(now)
+	}
+	newcomer := now-p.listedAt.Load() < m.Patience() // its first lease is on the way
+	p.unleased.Store(h.unleased && !newcomer)
+	if h.echo > p.echoed.Load() && h.echo <= now {
+		p.echoed.Store(h.echo)
+		p.trip.Add(now-h.echo-h.held, now)
+		p.Heard(now)
+	}
+	needsEcho := !m.watches(p, now) || p.RoundTrip() == 0 // answers bring the first samples sooner
+	if !h.isAnswer && needsEcho {
+		var w wire.Writer
+		m.writeHeartbeat(&w, p, now, true)
+		_ = m.cfg.Network.Send(p.Name, w.Bytes()) // the peer asks again
+	}
+}

@@ -1,0 +1,55 @@
+package membership
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/jatah-io/jatah/hybrid/internal/lease"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/invariant"
+)
+
+// assertStatus checks what package lease promises of the status that follows m.status.
+func (m *Members) assertStatus(s lease.Status, now int64) {
+	if now < s.Until && !has(s.Table, m.self()) {
+		invariant.Violated("%q has a lease, but is not in its membership view", m.cfg.Node)
+	}
+	old, t := m.status.Table, s.Table
+	if old == nil || old == t || old.Cluster != t.Cluster {
+		return
+	}
+	if t.Version <= old.Version {
+		invariant.Violated("the membership view goes from epoch %d to %d", old.Version, t.Version)
+	}
+	// Consensus: whoever made the next view has started from the same members as this node.
+	samePeer := func(a, b lease.Entry) bool { return a.Peer == b.Peer && a.Leaving == b.Leaving }
+	if t.Version == old.Version+1 && !slices.EqualFunc(t.Before, old.Members, samePeer) {
+		invariant.Violated("there are two membership views with epoch %d: %v and %v", old.Version, old.Members, t.Before)
+	}
+}
+
+// Audit checks that the store follows the present view: it owns exactly the partitions that the view gives this
+// process, and has no other lease than the one for that view.
+func (m *Members) Audit(now int64) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	t := m.status.Table
+	if t == nil {
+		return nil
+	}
+	if m.Store.Leased(now) && now >= m.status.Until {
+		return errors.New("the store has a lease that the leader has not given")
+	}
+	id := replica.TableID{Cluster: t.Cluster, Version: t.Version}
+	isMember := has(t, m.self())
+	for i, owner := range m.Routes().Owners {
+		p, _ := m.Store.Lock(i, now)
+		owned, current := p.OwnedUnder(id)
+		p.Unlock()
+		if !current || owned != (isMember && owner == m.Self) {
+			return fmt.Errorf("partition %d does not have the role that view %d gives it", i, t.Version)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,189 @@
+package membership
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/lease"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/invariant"
+)
+
+// SetView takes in what gossip knows. It keeps v.
+func (m *Members) SetView(v View) {
+	m.mu.Lock()
+	m.view = v
+	m.publish(*m.Routes())
+	if m.member == nil && !m.closed {
+		now := m.cfg.Now()
+		m.member = lease.New(lease.Config{Self: m.self(), Started: now, Tick: m.cfg.Tick, Expect: m.cfg.Expect,
+			Zone:      m.cfg.Zone,
+			Send:      func(to string, msg []byte) { _ = m.cfg.Network.SendUrgent(to, msg) }, // lease repeats it
+			Probe:     func(p lease.Peer) { m.suspects = append(m.suspects, p) },
+			Recovered: m.cfg.Recovered,
+		}, now)
+	}
+	m.mu.Unlock()
+	lv := lease.View{Reached: v.Reached, Grace: m.Grace()}
+	for _, name := range slices.Sorted(maps.Keys(v.Alive)) {
+		if name != m.cfg.Node {
+			lv.Peers = append(lv.Peers, lease.Peer{Name: name, Process: v.Alive[name]})
+		}
+	}
+	m.with(func(l *lease.Member, now int64) { l.SetView(now, lv) })
+}
+
+func (m *Members) self() lease.Peer { return lease.Peer{Name: m.cfg.Node, Process: m.Process()} }
+
+// with calls f, and then follows the status of the lease.
+func (m *Members) with(f func(l *lease.Member, now int64)) {
+	m.mu.Lock()
+	if m.member != nil {
+		now := m.cfg.Now()
+		f(m.member, now)
+		for m.follow(now) {
+			m.member.Ack(now, m.status.Table, m.progress.Awaited > 0)
+		}
+	}
+	suspects := m.suspects
+	m.suspects = nil
+	m.mu.Unlock()
+	for _, p := range suspects {
+		m.cfg.Spawn(func() {
+			if m.cfg.Network.Dead(p.Name, p.Process) {
+				m.with(func(l *lease.Member, now int64) { l.Died(now, p) })
+			}
+		})
+	}
+}
+
+// follow takes in the newest status. It returns true if the coordinator must hear what this node has done with it.
+func (m *Members) follow(now int64) (ack bool) {
+	s, old := m.member.Status(), m.status
+	if has(s.Table, m.self()) && len(s.Table.Members) == 1 {
+		s.Until = math.MaxInt64 // nobody can remove the only member
+	}
+	if invariant.Enabled {
+		m.assertStatus(s, now)
+	}
+	m.status = s
+	if s.Coordinator != old.Coordinator && s.Coordinator != "" {
+		m.cfg.Log.Debug("the cluster has a new coordinator", "coordinator", s.Coordinator)
+	}
+	newTable := s.Table != old.Table
+	if newTable {
+		m.Store.SetLease(min(s.Until, old.Until)) // a lease holds for one table only
+		m.adopt(old.Table, now)
+	}
+	m.Store.SetLease(s.Until)
+	if newTable {
+		m.progress = m.open(now, s, m.settle())
+	} else if s.Adopted != old.Adopted || s.HandedOff != old.HandedOff {
+		m.cfg.Wake()
+	}
+	if now >= s.Until {
+		m.noteLapse(now)
+		return newTable
+	}
+	atRest := s.HandedOff && old.HandedOff
+	if s.Adopted && !atRest {
+		m.MovingAt.Store(now)
+	}
+	m.noteLease(s.Until)
+	return newTable
+}
+
+// noteLease takes in a valid lease. The node is ready once it has a lease and all its partitions are open.
+func (m *Members) noteLease(until int64) {
+	m.leaseEnd.Store(until)
+	m.Self.unleased.Store(false)
+	m.lapsed = false
+	if m.progress.Closed == 0 && !m.Started() {
+		close(m.ready)
+	}
+}
+
+// noteLapse counts the end of a lease once.
+func (m *Members) noteLapse(now int64) {
+	end := m.leaseEnd.Load()
+	if end == 0 || m.lapsed {
+		return
+	}
+	m.leaseEnd.Store(min(end, now))
+	m.lapsed = true
+	m.Lapses.Add(1)
+}
+
+// settle is the longest wait of a new owner while no records move.
+func (m *Members) settle() time.Duration { return max(m.view.Settle, m.cfg.Settle) }
+
+// open lets the store open the partitions that wait for nothing more.
+func (m *Members) open(now int64, s lease.Status, settle time.Duration) replica.Progress {
+	id := replica.TableID{Cluster: s.Table.Cluster, Version: s.Table.Version}
+	return m.Store.Open(now, id, s.Adopted, s.HandedOff, int64(settle))
+}
+
+// Poll takes in what has become of hand-offs. Call it from one goroutine at a time.
+// It asks the store without the lock, because the store is busy then and the lease must not wait.
+func (m *Members) Poll() {
+	m.mu.Lock()
+	s := m.status
+	before := m.progress
+	settle := m.settle()
+	m.mu.Unlock()
+	if before == (replica.Progress{}) {
+		return
+	}
+	progress := m.open(m.cfg.Now(), s, settle)
+	m.with(func(l *lease.Member, now int64) {
+		if m.status.Table != s.Table {
+			return
+		}
+		m.progress = progress
+		wasMoving := before.Awaited > 0
+		moving := progress.Awaited > 0
+		if moving != wasMoving {
+			l.Ack(now, s.Table, moving)
+		}
+	})
+}
+
+// ReceiveUrgent takes in what a member sent with Network.SendUrgent.
+func (m *Members) ReceiveUrgent(from string, msg []byte) {
+	m.with(func(l *lease.Member, now int64) { l.Receive(now, from, msg) })
+}
+
+// TickLease renews the lease, and returns when it wants to be called again.
+func (m *Members) TickLease() (next time.Duration) {
+	next = m.cfg.Tick
+	m.with(func(l *lease.Member, now int64) {
+		l.Tick(now)
+		next = l.Beat()
+		if m.progress != (replica.Progress{}) {
+			m.cfg.Wake()
+		}
+	})
+	return next
+}
+
+// Leave asks the coordinator to give this node's partitions to others.
+func (m *Members) Leave() { m.with((*lease.Member).Leave) }
+
+// Left says that the node has handed over its keys and its vote after Leave, or that nobody can take them.
+func (m *Members) Left() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.member == nil {
+		return true
+	}
+	return m.status.Left && m.progress.Awaited == 0
+}
+
+// Close ends this node's part.
+func (m *Members) Close() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.member, m.closed = nil, true
+}

@@ -1,0 +1,183 @@
+package membership
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/jatah-io/jatah/hybrid/internal/lease"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+)
+
+func entries(t *lease.Table) []lease.Entry {
+	if t == nil {
+		return nil
+	}
+	return t.Members
+}
+
+func has(t *lease.Table, p lease.Peer) bool {
+	return slices.ContainsFunc(entries(t), func(e lease.Entry) bool { return e.Peer == p })
+}
+
+// adopt gives the partitions to the owners that the present table names.
+func (m *Members) adopt(old *lease.Table, now int64) {
+	t, oldPlacement := m.status.Table, m.placement
+	m.placement = m.placementOf(t.Members, t.Seniority())
+	c := m.describeChange(old, oldPlacement)
+	m.noteDeaths(old, &c)
+	if len(c.Crashes) > 0 {
+		m.crashAt.Store(now)
+	}
+	var all []replica.Member
+	for _, e := range t.Members {
+		all = append(all, replica.Member(e.Peer))
+	}
+	m.soleOwner.Store(slices.Equal(m.placement.seniors, []string{m.cfg.Node}))
+	m.cfg.OnTable(now, &c, all)
+	m.Store.Adopt(now, c)
+
+	r := *m.Routes()
+	r.Since = now
+	m.publish(r)
+	for _, e := range t.Members {
+		m.Peer(e.Name).admitted.Store(true)
+		if !c.Stayed || !has(old, e.Peer) {
+			m.Peer(e.Name).welcome(now)
+		}
+	}
+	for _, name := range t.Lapsed {
+		if p := m.Peer(name); p != nil { // gossip needs seconds more, and operators should see the silence now
+			p.doubtedAt.Store(now)
+		}
+	}
+	m.cfg.Log.Debug("new member table", "version", t.Version, "members", len(t.Members),
+		"owners", m.placement.seniors, "removed_for_silence", t.Lapsed)
+	m.cfg.Wake()
+}
+
+// describeChange describes the step from the table old to the present one.
+// old and its placement are nil at the first step.
+func (m *Members) describeChange(old *lease.Table, oldPlacement *placement) replica.Change {
+	t, self := m.status.Table, m.self()
+	isNext := old != nil && old.Cluster == t.Cluster && old.Version == t.Version-1
+	c := replica.Change{
+		Table:    replica.TableID{Cluster: t.Cluster, Version: t.Version},
+		Self:     replica.Member(self),
+		Stayed:   isNext && has(old, self) && has(t, self),
+		Founded:  len(t.Before) == 0,
+		Leaving:  slices.ContainsFunc(t.Members, func(e lease.Entry) bool { return e.Peer == self && e.Leaving }),
+		LeaseEnd: m.leaseEnd.Load(),
+	}
+	previous := oldPlacement
+	if !c.Stayed { // this node may have missed tables
+		// The present seniority lacks the members that have gone. Then Former names one that the new owner need not
+		// wait for, which does no harm.
+		previous = m.placementOf(t.Before, t.Seniority())
+	}
+	members := map[string]replica.Member{}
+	for _, e := range t.Members {
+		members[e.Name] = replica.Member(e.Peer)
+	}
+	staying := map[string]string{} // the other members of both tables; any other name gives ""
+	for _, e := range t.Before {
+		if has(t, e.Peer) && e.Peer != self {
+			staying[e.Name] = e.Name
+		}
+	}
+	for _, e := range entries(old) {
+		if wentWithoutHandOff(t, e) {
+			c.Crashes = append(c.Crashes, e.Name)
+		}
+	}
+	c.Owner = func(p int) replica.Member { return members[m.placement.owner(p)] }
+	c.Backup = func(p int) replica.Member { return members[m.placement.backup(p)] }
+	c.Former = func(p int) string { return staying[previous.owner(p)] }
+	c.Crashed = func(p int) bool { return old != nil && slices.Contains(c.Crashes, oldPlacement.owner(p)) }
+	c.BackupCrashed = func(p int) bool { return old != nil && slices.Contains(c.Crashes, oldPlacement.backup(p)) }
+	return c
+}
+
+// wentWithoutHandOff says that a member of an earlier table is not in t, and did not leave in good order.
+func wentWithoutHandOff(t *lease.Table, e lease.Entry) bool {
+	leftInOrder := e.Leaving && !slices.Contains(t.Lapsed, e.Name)
+	return !has(t, e.Peer) && !leftInOrder
+}
+
+// noteDeaths remembers the members that the present table has removed on a proof of death.
+func (m *Members) noteDeaths(old *lease.Table, c *replica.Change) {
+	if !c.Stayed && !c.Founded { // a table that this node has missed may have removed them for silence
+		return
+	}
+	t := m.status.Table
+	for _, e := range entries(old) {
+		if !wentWithoutHandOff(t, e) || slices.Contains(t.Lapsed, e.Name) {
+			continue
+		}
+		m.ended = append(m.ended, e.Process)
+		if p := m.Running(e.Process); p != nil && c.Stayed {
+			p.Dead.Store(true)
+		}
+	}
+}
+
+// publish makes the routes for the present view and table, starting from the last ones.
+func (m *Members) publish(r Routes) {
+	known, ended := r.alive, m.ended
+	if m.member == nil {
+		r.process = m.view.Alive[m.cfg.Node]
+	}
+	r.grace = cmp.Or(m.view.Grace, m.cfg.Grace)
+	r.Sharers = nil
+	m.ended = nil
+	r.peers = map[string]*Peer{m.cfg.Node: m.Self}
+	r.alive = map[uint64]*Peer{r.process: m.Self}
+	add := func(name string, process uint64) {
+		if name == m.cfg.Node {
+			return
+		}
+		p := cmp.Or(r.alive[process], known[process])
+		if p == nil {
+			p = &Peer{Name: name}
+			p.welcome(m.cfg.Now())
+			p.inheritClock(r.gone[process].peer)
+		}
+		r.peers[name], r.alive[process] = p, p
+	}
+	for name, process := range m.view.Alive {
+		provenDead := slices.Contains(ended, process) && !has(m.status.Table, lease.Peer{Name: name, Process: process})
+		if provenDead {
+			m.ended = append(m.ended, process)
+		} else {
+			add(name, process)
+		}
+	}
+	for _, e := range entries(m.status.Table) {
+		add(e.Name, e.Process)
+		r.Sharers = append(r.Sharers, e.Name)
+	}
+	if !slices.Contains(r.Sharers, m.cfg.Node) {
+		r.Sharers = append(r.Sharers, m.cfg.Node)
+	}
+	r.others = r.peersAfter(m.cfg.Node)
+	r.noteGone(known, m.cfg.Now())
+	r.Owners = make([]*Peer, len(r.Owners))
+	r.placement = m.placement
+	if m.placement != nil {
+		for i := range r.Owners {
+			r.Owners[i] = r.peers[m.placement.owner(i)]
+		}
+	}
+	m.routes.Store(&r)
+}
+
+// peersAfter returns the peers that follow a name in sorted order, and then those that precede it.
+func (r *Routes) peersAfter(name string) []*Peer {
+	names := slices.Sorted(maps.Keys(r.peers))
+	own, _ := slices.BinarySearch(names, name)
+	peers := make([]*Peer, 0, len(names))
+	for _, other := range slices.Concat(names[own+1:], names[:own]) {
+		peers = append(peers, r.peers[other])
+	}
+	return peers
+}
