@@ -27,7 +27,7 @@ func (l *Limit) undo(ctx context.Context, key string, n int64, taken bucket.Take
 		r.Reset = taken.Reset
 	}
 	done := r.run(ctx)
-	done.clearRefusals(ctx)
+	done.invalidateDenials(ctx)
 	return done.corrected()
 }
 
@@ -81,7 +81,7 @@ func (l *Limit) Reset(ctx context.Context, key string) error {
 		return r.result.Err
 	}
 	done := r.run(ctx)
-	done.clearRefusals(ctx)
+	done.invalidateDenials(ctx)
 	return done.result.Err
 }
 

@@ -23,7 +23,7 @@ type payments struct {
 // payDebts tells owners what this node has decided without them.
 func (e *Engine) payDebts(now int64) {
 	s := &e.payments
-	if e.fallback.Debts() == 0 {
+	if e.failover.Debts() == 0 {
 		return
 	}
 	if !s.mu.TryLock() {
@@ -45,13 +45,13 @@ func (e *Engine) payDebts(now int64) {
 // payPartition sends at most so many debts of a partition to its owner. It returns how many it has sent.
 func (e *Engine) payPartition(partition int, to *membership.Peer, most int, now int64) (sent int) {
 	for ; sent < most && to.Paying.Load() < maxPayments; sent++ {
-		debt, ok := e.fallback.Next(partition, now)
+		debt, ok := e.failover.Next(partition, now)
 		if !ok {
 			break
 		}
 		to.Paying.Add(1)
 		e.payOne(debt, now, func(done bool) {
-			e.fallback.Paid(&debt, done, e.Now())
+			e.failover.Paid(&debt, done, e.Now())
 			to.Paying.Add(-1)
 			if done {
 				e.loops.wake()

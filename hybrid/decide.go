@@ -18,7 +18,7 @@ func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (creditC
 		o.Store.Fetch(now, r.Partition, r.Policy.Limit, r.Key)
 	}
 	if d.Status == owner.Full {
-		e.makeRoom(e.searchFor(r.Policy.Limit), func() bool {
+		e.evictUntil(e.searchFor(r.Policy.Limit), func() bool {
 			recalls = o.Decide(e.Now(), r, d)
 			return d.Status != owner.Full
 		})
@@ -29,7 +29,7 @@ func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (creditC
 	if d.Status == owner.Full {
 		e.overflow.lastAt.Store(now)
 	}
-	e.noteUse()
+	e.markActive()
 	if !e.alone() {
 		e.sendRecalls()
 	}
@@ -55,7 +55,7 @@ func (e *Engine) recallGrant(now int64, r *owner.Request, recall owner.Recall) (
 	if !ok {
 		return false
 	}
-	back = e.recalled(now, r.Policy.Limit, r.Key, recall)
+	back = e.serveGrantRecall(now, r.Policy.Limit, r.Key, recall)
 	// After a change of mode the credit goes back to the other store, so a retry would find nothing new.
 	sameStore := own.def.Load().Split == r.Policy.Split
 	return back && sameStore

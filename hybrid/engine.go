@@ -91,20 +91,20 @@ func (c *Config) standingLease() int64 { return 4 * c.ttl() }
 
 // Engine decides for one node. It is safe for concurrent use, and must not be copied.
 type Engine struct {
-	cfg      Config
-	loops    driver
-	members  *membership.Members
-	owner    *owner.Owner     // the keys that this node owns, and its backups
-	split    *owner.Owner     // this node's shares in mode Split
-	near     *lowbalance.List // of the keys that this node owns
-	standing *allowance.Table
-	credit   *grant.Cache
-	asks     *forward.Client
-	fallback *failover.Table
-	refused  *denials.Memory
-	budget   *budget.Budget
-	values   Values
-	started  int64
+	cfg        Config
+	loops      driver
+	members    *membership.Members
+	owner      *owner.Owner    // the keys that this node owns, and its backups
+	split      *owner.Owner    // this node's shares in mode Split
+	lowBalance *lowbalance.Set // of the keys that this node owns
+	allowances *allowance.Table
+	grants     *grant.Cache
+	asks       *forward.Client
+	failover   *failover.Table
+	refused    *denials.Memory
+	budget     *budget.Budget
+	values     Values
+	started    int64
 
 	limits    lazymap.Map[string, *Limit]
 	inline    inlineLimits
@@ -167,7 +167,7 @@ func (e *Engine) initMembers() {
 		Now:        e.loops.now,
 		Spawn:      e.loops.spawn,
 		Wake:       e.loops.wake,
-		OnTable:    e.onTable,
+		OnTable:    e.onView,
 		Recovered:  func(cause any) { e.Recovered("the election of the coordinator", cause) },
 	})
 	if !e.alone() {
@@ -179,7 +179,7 @@ func (e *Engine) initMembers() {
 func (e *Engine) initOwners() {
 	cfg, tick := &e.cfg, int64(e.cfg.Tick)
 	farthest := &e.members.Farthest
-	e.near = lowbalance.New(lowbalance.Config{Lease: cfg.standingLease(), Tick: tick, RecallWait: e.recallWait, Farthest: farthest,
+	e.lowBalance = lowbalance.New(lowbalance.Config{Lease: cfg.standingLease(), Tick: tick, RecallWait: e.recallWait, Farthest: farthest,
 		MaxKeys: cfg.maxLowBalance})
 	decide := owner.Config{
 		Node:            e.members,
@@ -211,7 +211,7 @@ func (e *Engine) initOwners() {
 	// Unlike a share, an owned key has the whole limit, a backup, and credit at other nodes.
 	decide.Policy = e.policyFor
 	if !e.alone() {
-		decide.Near = e.near
+		decide.Near = e.lowBalance
 		store.Send = e.members.SendRecords
 	}
 	e.owner = owner.New(decide, store)
@@ -221,7 +221,7 @@ func (e *Engine) initOwners() {
 // initAskers makes the parts that decide for the keys of other nodes.
 func (e *Engine) initAskers() {
 	cfg, tick := &e.cfg, int64(e.cfg.Tick)
-	e.standing = allowance.NewTable(allowance.Config{
+	e.allowances = allowance.NewTable(allowance.Config{
 		Partitions: cfg.partitions(),
 		Tick:       tick,
 		Lease:      cfg.standingLease(),
@@ -232,7 +232,7 @@ func (e *Engine) initAskers() {
 		Send:       e.callMember,
 		Wake:       e.loops.wake,
 	})
-	e.credit = grant.NewCache(grant.Config{Tick: tick, TTL: cfg.ttl(), Budget: e.budget,
+	e.grants = grant.NewCache(grant.Config{Tick: tick, TTL: cfg.ttl(), Budget: e.budget,
 		Farthest: &e.members.Farthest})
 	e.asks = forward.New(forward.Config{
 		Members:    e.members,
@@ -243,7 +243,7 @@ func (e *Engine) initAskers() {
 		Send:       e.call,
 		Wake:       e.loops.wake,
 	})
-	e.fallback = failover.New(cfg.partitions(), e.budget)
+	e.failover = failover.New(cfg.partitions(), e.budget)
 }
 
 // Budget returns the account of this node's memory.
@@ -319,7 +319,7 @@ func (e *Engine) Info() Info { return e.members.Info(e.Now(), e.cfg.ttl()) }
 // Leave returns the credit that this node holds, and asks the coordinator to give its partitions to others.
 // The node goes on deciding. Close it when Left says so.
 func (e *Engine) Leave() {
-	e.returnCredit()
+	e.returnEscrow()
 	e.members.Leave()
 }
 
@@ -330,14 +330,14 @@ func (e *Engine) Left() bool {
 	if e.members.Left() {
 		first := e.closedAt.CompareAndSwap(0, now)
 		if first {
-			e.returnCredit()
+			e.returnEscrow()
 			e.payDebts(now)
 		}
 	}
 	if !e.closed() {
 		return false
 	}
-	settled := e.asks.Waiting() == 0 && e.fallback.Debts() == 0 && e.standing.Settled()
+	settled := e.asks.Waiting() == 0 && e.failover.Debts() == 0 && e.allowances.Settled()
 	patience := max(e.asks.Wait(nil), 3*int64(e.cfg.Tick))
 	return settled || now > e.closedAt.Load()+patience
 }
@@ -346,10 +346,10 @@ func (e *Engine) Left() bool {
 func (e *Engine) Close() {
 	e.closedAt.CompareAndSwap(0, e.Now())
 	for _, l := range lazymap.All(&e.limits) {
-		e.credit.Close(&l.credit)
+		e.grants.Close(&l.grants)
 	}
 	e.asks.Close(e.Now())
-	e.returnCredit()
+	e.returnEscrow()
 	e.members.Close()
 	e.permits.drop(e.budget, func(*Permit) bool { return true })
 	e.loops.close()

@@ -42,7 +42,7 @@ func (r *request) fallBack(now int64) {
 	case r.Op.Has(owner.Admits):
 		r.takeWithoutOwner(known, now)
 	case r.Op == owner.Check:
-		r.result.RetryAfter = max(known.Wait(r.N, now), e.fallback.Wait(&r.Request, now))
+		r.result.RetryAfter = max(known.Wait(r.N, now), e.failover.Wait(&r.Request, now))
 		if r.standIn != nil {
 			r.result.RetryAfter = max(r.result.RetryAfter, r.answer.Wait)
 		}
@@ -78,7 +78,7 @@ func (r *request) tellLater(now int64) {
 	if r.route == abandoned { // the owner may still answer, and correctLate sees to the rest then
 		return
 	}
-	if kept := e.withRoom(func() bool { return e.fallback.Owe(r.Request, now) }); !kept {
+	if kept := e.withEviction(func() bool { return e.failover.Owe(r.Request, now) }); !kept {
 		r.answer.Status = owner.Full
 	}
 }
@@ -125,13 +125,13 @@ func (r *request) takeFromShare(known failover.Balance, now int64) {
 		share := (r.def.spec.capacity + int64(nodes) - 1) / int64(nodes) // rounded up
 		r.answer = e.permits.share(r, min(share, known.Free))
 	case r.standIn != nil:
-		kept := e.withRoom(func() bool { return e.fallback.Follow(&r.Request, &r.answer, known, nodes, now) })
+		kept := e.withEviction(func() bool { return e.failover.Follow(&r.Request, &r.answer, known, nodes, now) })
 		if !kept {
 			r.answer = owner.Decision{Status: owner.Full}
 		}
 	default:
-		e.withRoom(func() bool {
-			r.answer = e.fallback.Take(&r.Request, known, nodes, now)
+		e.withEviction(func() bool {
+			r.answer = e.failover.Take(&r.Request, known, nodes, now)
 			return r.answer.Status != owner.Full
 		})
 	}
@@ -174,9 +174,9 @@ func (r *request) unanswered() owner.Unanswered {
 // The balance leaves out the unanswered tokens, so that no request is counted against itself.
 func (r *request) known(unanswered owner.Unanswered, now int64) failover.Balance {
 	e := r.limit.e
-	heard := e.fallback.Balance(&r.Request, now)
+	heard := e.failover.Balance(&r.Request, now)
 	b := heard
-	account := e.standing.Known(&r.Request, now)
+	account := e.allowances.Known(&r.Request, now)
 	spent := account.Spent
 	if d, at := e.owner.Look(now, r.Request); at > b.At {
 		if r.def.Permits {

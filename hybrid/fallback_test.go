@@ -12,7 +12,7 @@ import (
 )
 
 // longOutage is a time after which the nodes have noticed an outage, and ask no stand-in any more.
-const longOutage = int64(failover.StandInFor) + 5*tick
+const longOutage = int64(failover.ActingPeriod) + 5*tick
 
 // outage is a cluster of three in which the owner of "k" has been silent for longOutage, but keeps its lease.
 // The returned node has no backup of the key. It has used so many tokens of it before, in a row.

@@ -34,7 +34,7 @@ func (l *Limit) ParentEasedSince(at int64) bool {
 
 // forget drops what this node remembers of the refusals of a key.
 func (l *Limit) forget(key string, now int64) {
-	if entry := l.credit.Find(key); entry != nil {
+	if entry := l.grants.Find(key); entry != nil {
 		entry.Invalidate(now)
 	}
 	if key == l.Current().Name { // the key that children share
@@ -53,8 +53,8 @@ func (e *Engine) serveForget(r *owner.Request) {
 	case r.Policy.Split: // in this mode, only a reset is sent to other nodes
 		e.resetShare(r, now)
 	case r.N == 0: // the key is full now, so the fallback must not refuse by an old balance
-		e.fallback.Heard(r, &owner.Decision{}, false, now)
-		e.fallback.DropPool(r)
+		e.failover.Observe(r, &owner.Decision{}, false, now)
+		e.failover.DropActing(r)
 	}
 	if l, ok := e.Lookup(r.Policy.Limit); ok {
 		l.forget(r.Key, e.Now())
@@ -75,10 +75,10 @@ func (e *Engine) resetShare(notice *owner.Request, now int64) {
 	}
 }
 
-// clearRefusals makes the nodes forget their refusals after a reset or a refund. It waits for them as for an owner.
+// invalidateDenials makes the nodes forget their refusals after a reset or a refund. It waits for them as for an owner.
 // The owner forgets by itself, so a refund needs no message unless the owner has lately refused another node.
 // In mode Split, a reset also fills the share of each node.
-func (r *request) clearRefusals(ctx context.Context) {
+func (r *request) invalidateDenials(ctx context.Context) {
 	if r.answer.Status != owner.OK || r.result.Err != nil {
 		return
 	}

@@ -26,9 +26,9 @@ type idleState struct {
 	asleep atomic.Bool // until the end of the next tick
 }
 
-// noteUse keeps the tick awake, or wakes it. Call it after each change that may give the tick work.
+// markActive keeps the tick awake, or wakes it. Call it after each change that may give the tick work.
 // A take without a lock need not call it: the tick stays awake as long as a cell or credit exists.
-func (e *Engine) noteUse() {
+func (e *Engine) markActive() {
 	s := &e.idle
 	if s.used.Load() {
 		return

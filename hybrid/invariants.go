@@ -14,14 +14,14 @@ func (e *Engine) checkInvariants() error {
 		e.members.Audit(e.Now()),
 		e.owner.Audit(&recount),
 		e.split.Audit(&recount),
-		e.near.Audit(),
-		e.standing.Audit(&recount),
-		e.credit.Audit(&recount),
+		e.lowBalance.Audit(),
+		e.allowances.Audit(&recount),
+		e.grants.Audit(&recount),
 	)
 	if err != nil {
 		return err
 	}
-	e.fallback.Recount(&recount)
+	e.failover.Recount(&recount)
 	e.refused.Recount(&recount)
 	e.permits.recount(&recount)
 	// Scripts and overrides are held outside the engine, and definitions are released by the garbage collector.

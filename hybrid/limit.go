@@ -26,7 +26,7 @@ type family struct {
 	root   *Limit
 	serial uint64                    // from 1; a limit that is removed and defined again has another one
 	plans  atomic.Pointer[planTable] // nil: neither plans nor overrides
-	credit grant.Table
+	grants grant.Table
 	gone   atomic.Bool
 	stats  *limitCounts
 	costs  atomic.Pointer[costs.Table]
@@ -82,9 +82,9 @@ func (e *Engine) Define(s Spec) (*Limit, error) {
 	}
 	if e.changesStanding(&s) {
 		// Once before, so that no node gets credit under the new definition too early. Once after, for the survey.
-		e.near.Restart()
+		e.lowBalance.Restart()
 		defer e.loops.wake()
-		defer e.near.Restart()
+		defer e.lowBalance.Restart()
 	}
 	l.define(Quota{}, s)
 	l.variants.each(func(variant *Limit) { variant.derive(variant.Quota()) })
@@ -119,7 +119,7 @@ func (l *Limit) newPlanTable(s *Spec) *planTable {
 
 // changesStanding says that the standing credit of other nodes may not fit a new definition.
 func (e *Engine) changesStanding(s *Spec) bool {
-	if e.near.Nodes() == 0 {
+	if e.lowBalance.Nodes() == 0 {
 		return false
 	}
 	if old, ok := e.Lookup(s.Name); ok {
@@ -139,8 +139,8 @@ func (l *Limit) mayHaveStanding() bool {
 func (e *Engine) newLimit(stats *limitCounts) *Limit {
 	l := &Limit{family: &family{e: e, serial: e.serials.Add(1), stats: stats, variants: new(variants)}}
 	l.root = l
-	l.credit.Count = l.countLocal
-	l.credit.CountBlocked = l.countBlocked
+	l.grants.Count = l.countLocal
+	l.grants.CountBlocked = l.countBlocked
 	return l
 }
 
@@ -170,7 +170,7 @@ func (l *Limit) define(q Quota, spec Spec) {
 		d.Replace(&old.Policy, l.e.Now())
 	}
 	l.def.Store(d)
-	l.e.noteUse() // the tick forgets inline limits and throttles again
+	l.e.markActive() // the tick forgets inline limits and throttles again
 }
 
 // Lookup finds a limit that was defined on this node.
@@ -265,7 +265,7 @@ func (e *Engine) Remove(name string) bool {
 		return false
 	}
 	l.gone.Store(true)
-	e.credit.Close(&l.credit)
+	e.grants.Close(&l.grants)
 	if l.mayHaveStanding() { // other nodes may go on for a moment, and a new definition must know of that
 		e.acceptedUnknown.Store(true)
 	}
@@ -275,11 +275,11 @@ func (e *Engine) Remove(name string) bool {
 	e.owner.Store.Drop(name, 0)
 	if !e.alone() {
 		e.split.Store.Drop(name, 0)
-		e.fallback.Drop(name)
-		e.standing.Drop(name)
+		e.failover.Drop(name)
+		e.allowances.Drop(name)
 		e.removed = append(e.removed, removal{name, e.Now()})
 	}
-	e.noteUse()
+	e.markActive()
 	return true
 }
 

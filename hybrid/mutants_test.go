@@ -207,7 +207,7 @@ var mutants = []mutant{
 
 	// Overrides.
 	{"the owner recalls a key whose raise has ended", "override_follow.go",
-		"l.e.near.RecallAll(l.e.Now())", "", scenario(".", "TestAKeyIsNearWhenItsRaiseEnds")},
+		"l.e.lowBalance.RecallAll(l.e.Now())", "", scenario(".", "TestAKeyIsNearWhenItsRaiseEnds")},
 	{"the owner looks at the keys of a prefix", "override_follow.go",
 		"l.lookAtAll(keys)", "", scenario(".", "TestAKeyIsNearWhenItsRaiseEnds")},
 	{"a wait ends with the override", "override.go",

@@ -104,17 +104,17 @@ const (
 	searchPause    = int64(time.Millisecond) // the longest pause after a search in vain
 )
 
-// withRoom calls store, and evicts full keys for as long as store finds no room. It returns what store said last.
+// withEviction calls store, and evicts full keys for as long as store finds no room. It returns what store said last.
 // The caller must hold no lock of a table.
-func (e *Engine) withRoom(store func() bool) bool {
+func (e *Engine) withEviction(store func() bool) bool {
 	if store() {
 		return true
 	}
-	return e.makeRoom(&e.overflow.enforced, store)
+	return e.evictUntil(&e.overflow.enforced, store)
 }
 
-// makeRoom is withRoom after the first call of store has failed.
-func (e *Engine) makeRoom(s *search, store func() bool) bool {
+// evictUntil is withEviction after the first call of store has failed.
+func (e *Engine) evictUntil(s *search, store func() bool) bool {
 	o := &e.overflow
 	if e.Now() < s.retryAt.Load() {
 		return false
@@ -141,7 +141,7 @@ func (e *Engine) makeRoom(s *search, store func() bool) bool {
 // evict drops some keys that are full again, and says whether it found any. If not, the search pauses.
 // For an enforced limit, it drops the keys of dry runs before it gives up.
 func (e *Engine) evict(s *search, now int64) bool {
-	e.fallback.Evict(now, evictPerSearch)
+	e.failover.Evict(now, evictPerSearch)
 	owned, ownedDue := e.owner.Store.Evict(now, evictPerSearch)
 	split, splitDue := e.split.Store.Evict(now, evictPerSearch)
 	if owned+split > 0 {
@@ -170,7 +170,7 @@ func (e *Engine) dropDryRuns() (dropped bool) {
 				o.Store.Drop(limit, 0)
 				dropped = true
 				e.overflow.dryRunDropped.Store(true)
-				e.noteUse()
+				e.markActive()
 			}
 		}
 	}
@@ -181,7 +181,7 @@ func (e *Engine) dropDryRuns() (dropped bool) {
 func (e *Engine) tickMemory(now int64) {
 	// A pass takes a second. To look at all records in each tick would cost more than the decisions do.
 	e.evictFull(now, max(1, int(time.Second/e.cfg.Tick)))
-	e.fallback.Evict(now-keepFull, evictPerTick)
+	e.failover.Evict(now-keepFull, evictPerTick)
 	e.logRefusedPartitions(now)
 	e.logDroppedDryRuns(now)
 	e.logOverflow(now)

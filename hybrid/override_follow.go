@@ -22,7 +22,7 @@ func (c *overrideChange) follow() {
 	if f := l.onOverrides.Load(); f != nil {
 		(*f)()
 	}
-	e.noteUse() // a sleeping tick must learn of a new end
+	e.markActive() // a sleeping tick must learn of a new end
 }
 
 // lookAtAll calls lookAt for some keys, and recalls the standing credit for those that are near their limit.
@@ -34,7 +34,7 @@ func (l *Limit) lookAtAll(keys []string) {
 		}
 	}
 	if anyNear {
-		l.e.near.RecallAll(l.e.Now())
+		l.e.lowBalance.RecallAll(l.e.Now())
 		l.e.sendRecalls()
 	}
 }

@@ -118,7 +118,7 @@ func TestAKeyIsNearWhenItsRaiseEnds(t *testing.T) {
 			a.w.sleep(2 * tick)
 			a.w.lease()
 			home.passes(90)
-			start, _ := home.e.near.Start()
+			start, _ := home.e.lowBalance.Start()
 			if byTime {
 				a.w.sleep(2*tick + 10*ms)
 			} else {
@@ -128,7 +128,7 @@ func TestAKeyIsNearWhenItsRaiseEnds(t *testing.T) {
 			home.check(!a.stands(), "%+v: the key has standing credit", o)
 			a.w.lease()
 			expect(t, "standing credit", []int{a.spendStanding(), a.neighbours(1)[0].spendStanding()}, 0, 25)
-			after, _ := home.e.near.Start()
+			after, _ := home.e.lowBalance.Start()
 			home.check(after == start, "%+v has restarted the list", o)
 		}
 	}

@@ -109,7 +109,7 @@ func (r *request) copyToSend(then func(*request)) *sentRequest {
 		Caller:  s,
 		Class:   r.class(),
 		Ordered: r.purpose == InOrder,
-		Heard:   r.entry.Heard(),
+		Heard:   r.entry.Answered(),
 		Patient: fallback == FallbackWait || fallback == FallbackDeny,
 		Pooled:  r.pooled(),
 		Lasting: r.inBackground() && r.Op.Has(owner.Idempotent),
@@ -229,7 +229,7 @@ func (s *sentRequest) resendRefund(now int64) {
 	next := s.Request
 	next.Force = true
 	next.FirstSent = cmp.Or(s.FirstSent, s.ask.Sent-e.members.Farthest.Load()) // its age arrives a round trip too short
-	e.fallback.Owe(next, now)
+	e.failover.Owe(next, now)
 	e.loops.wake()
 }
 
@@ -291,7 +291,7 @@ func (s *sentRequest) correctLate(d *owner.Decision, now int64) {
 	case s.Op == owner.Take && d.Status == owner.OK:
 		if s.def.spec.Fallback == FallbackShare {
 			// If the fallback has let the request in, then the owner's count is right, and only the debt must go.
-			if wasInDebt := e.fallback.Cancel(&next, false, now); wasInDebt {
+			if wasInDebt := e.failover.Cancel(&next, false, now); wasInDebt {
 				return
 			}
 		}
@@ -311,7 +311,7 @@ func (s *sentRequest) correctLate(d *owner.Decision, now int64) {
 	default:
 		return
 	}
-	e.fallback.Owe(next, now)
+	e.failover.Owe(next, now)
 	e.loops.wake()
 }
 

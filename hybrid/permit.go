@@ -105,7 +105,7 @@ func (l *Limit) newPermit(key string, ttl time.Duration, bound bool) (p *Permit,
 		return p, r, false
 	}
 	r.Bound = bound
-	added := e.withRoom(func() bool { return e.permits.add(e.budget, p) })
+	added := e.withEviction(func() bool { return e.permits.add(e.budget, p) })
 	if !added {
 		r.fail(ErrOverflow)
 		return p, r, false
@@ -141,7 +141,7 @@ func (p *Permit) acquired(r *request) (*Permit, Decision) {
 func (p *Permit) tellOwner() {
 	if r, ok := p.l.permitRequest(p.key, p.id, owner.Hold, 0); ok {
 		r.Force = true
-		p.l.e.fallback.Owe(r.Request, p.l.e.Now())
+		p.l.e.failover.Owe(r.Request, p.l.e.Now())
 	}
 }
 
@@ -212,7 +212,7 @@ func (l *Limit) changePermit(ctx context.Context, key, id string, op owner.Op,
 		e.releaseAtGiver(giver, l.Current().Name, key, permitNumber(id))
 	}
 	answered := r.result.Source != SourceShare         // see tellLater and failUnreachable
-	ownerMayLag := !answered || e.fallback.Debts() > 0 // it may not have heard of the permit yet
+	ownerMayLag := !answered || e.failover.Debts() > 0 // it may not have heard of the permit yet
 	switch {
 	case answered && r.result.Err != nil:
 		return 0, r.result.Err

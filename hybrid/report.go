@@ -5,9 +5,9 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
 
-// tickCredit tells owners what this node has spent. Their answers renew the credit and fill it up.
-func (e *Engine) tickCredit(now int64) {
-	e.credit.Tick(now, func(entry *grant.Entry) {
+// tickGrants tells owners what this node has spent. Their answers renew the credit and fill it up.
+func (e *Engine) tickGrants(now int64) {
+	e.grants.Tick(now, func(entry *grant.Entry) {
 		var r request
 		if !r.initReport(e, entry) {
 			entry.Reported()
@@ -40,7 +40,7 @@ func (r *request) initReport(e *Engine, entry *grant.Entry) bool {
 }
 
 // giveBack returns the credit of a key to its owner. It says whether the owner has it already. entry may be nil.
-func (e *Engine) giveBack(entry *grant.Entry, recall owner.Recall, now int64) bool {
+func (e *Engine) returnGrant(entry *grant.Entry, recall owner.Recall, now int64) bool {
 	if entry == nil {
 		return false
 	}
@@ -57,26 +57,26 @@ func (e *Engine) giveBack(entry *grant.Entry, recall owner.Recall, now int64) bo
 }
 
 // recalled answers an owner's recall, like giveBack.
-func (e *Engine) recalled(now int64, limit, key string, recall owner.Recall) bool {
+func (e *Engine) serveGrantRecall(now int64, limit, key string, recall owner.Recall) bool {
 	l, ok := e.Lookup(limit)
 	if !ok || recall.Holder != e.members.Process() {
 		return false
 	}
-	entry := l.credit.Find(key)
+	entry := l.grants.Find(key)
 	if entry == nil {
 		return false
 	}
-	if repeated := entry.Repeats(recall, now); repeated {
+	if repeated := entry.DuplicateRecall(recall, now); repeated {
 		return false
 	}
-	return e.giveBack(entry, recall, now)
+	return e.returnGrant(entry, recall, now)
 }
 
-// returnCredit gives back all credit. The node asks for none from now on.
-func (e *Engine) returnCredit() {
+// returnEscrow gives back all credit. The node asks for none from now on.
+func (e *Engine) returnEscrow() {
 	e.leaving.Store(true)
-	e.standing.Stop(e.Now())
-	for _, entry := range e.credit.Entries() {
-		e.giveBack(entry, owner.Recall{}, e.Now())
+	e.allowances.Stop(e.Now())
+	for _, entry := range e.grants.Entries() {
+		e.returnGrant(entry, owner.Recall{}, e.Now())
 	}
 }

@@ -115,7 +115,7 @@ func (r *request) findOwner(key string) {
 	}
 	r.From = e.members.Process()
 	r.Counter = r.def
-	r.entry = r.limit.credit.Find(key)
+	r.entry = r.limit.grants.Find(key)
 	if r.def.Split {
 		r.Policy = e.share(r.def, r.Hash)
 		r.to = e.members.Self
@@ -199,7 +199,7 @@ func (r *request) takeStanding(now int64) bool {
 	if !r.mayUseStanding() {
 		return false
 	}
-	balance, ok := r.limit.e.standing.Take(&r.Request, now)
+	balance, ok := r.limit.e.allowances.Take(&r.Request, now)
 	if ok {
 		r.result = Decision{OK: true}
 		r.at = now
@@ -213,7 +213,7 @@ func (r *request) cancelUnsent(now int64) bool {
 	if r.Op != owner.Refund || r.Once != nil || r.FirstSent != 0 {
 		return false
 	}
-	balance, ok := r.limit.e.standing.Cancel(&r.Request, now)
+	balance, ok := r.limit.e.allowances.Cancel(&r.Request, now)
 	if ok {
 		r.answer = owner.Decision{Status: owner.OK}
 		r.result = Decision{OK: true}
@@ -227,11 +227,11 @@ func (l *Limit) entryIfBusy(key string, hash uint64, busy int, now int64) *grant
 	if l.def.Load().Transient {
 		return nil
 	}
-	uses := l.e.credit.Use(hash, now, busy)
+	uses := l.e.grants.Touch(hash, now, busy)
 	if uses != busy {
 		return nil
 	}
-	return l.e.credit.Add(&l.credit, key, now)
+	return l.e.grants.Add(&l.grants, key, now)
 }
 
 // noteAsk notes that credit has not served a take.
@@ -251,7 +251,7 @@ func (r *request) report(now int64) {
 	}
 	e := r.limit.e
 	if !e.alone() && !r.def.Split {
-		r.Uses = e.standing.Report(&r.Request, now)
+		r.Uses = e.allowances.Report(&r.Request, now)
 	}
 	if r.entry != nil {
 		r.Credit = r.entry.Report(r.wantsCredit(), now)
@@ -273,7 +273,7 @@ func (r *request) wantsCredit() bool {
 func (r *request) decideHere(now int64) bool {
 	e := r.limit.e
 	// A node alone has no standing credit. So it keeps track only of busy keys and of debts.
-	keepsTrack := !e.alone() || r.entry != nil || e.fallback.Debts() > 0
+	keepsTrack := !e.alone() || r.entry != nil || e.failover.Debts() > 0
 	for {
 		if keepsTrack {
 			r.report(now)
@@ -330,7 +330,7 @@ func (r *request) learn(d *owner.Decision, sent, now int64) {
 		return
 	}
 	if !e.alone() && !r.def.Split {
-		e.standing.Heard(&r.Request, d, sent)
+		e.allowances.Apply(&r.Request, d, sent)
 	}
 	if r.entry != nil {
 		r.entry.Apply(&r.def.Policy, &r.Request, d, sent, now)
@@ -338,13 +338,13 @@ func (r *request) learn(d *owner.Decision, sent, now int64) {
 			r.entry.Forget(r.Op)
 		}
 	}
-	mayOwe := !r.def.Split && e.fallback.Debts() > 0
+	mayOwe := !r.def.Split && e.failover.Debts() > 0
 	if r.to != e.members.Self || mayOwe {
 		heard := *d
 		if r.def.Permits {
 			heard.Used = r.heldByOthers(d)
 		}
-		e.fallback.Heard(&r.Request, &heard, r.entry != nil, now)
+		e.failover.Observe(&r.Request, &heard, r.entry != nil, now)
 	}
 }
 
@@ -374,7 +374,7 @@ func (r *request) conclude(now int64) {
 		r.result.Delay = d.Wait
 	case d.Status == owner.Refused && r.Op.Has(owner.TakesTokens) && r.entry != nil:
 		othersAsk := !r.def.Split && len(r.limit.e.members.Routes().Sharers) > 1
-		r.result.RetryAfter = r.entry.Refuse(&r.def.Policy, r.N, d, othersAsk, r.sent, now)
+		r.result.RetryAfter = r.entry.CacheDenial(&r.def.Policy, r.N, d, othersAsk, r.sent, now)
 	case d.Status == owner.Refused:
 		r.result.RetryAfter = d.Wait
 	}

@@ -209,7 +209,7 @@ func (k *heldKey) settle(ctx context.Context, number uint64) {
 		return
 	}
 	if k.actual < k.estimate {
-		r.clearRefusals(ctx)
+		r.invalidateDenials(ctx)
 	}
 	k.result = r.corrected()
 	k.repeated = r.answer.Repeated

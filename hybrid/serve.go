@@ -51,7 +51,7 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 	case allowance.KindSync:
 		answer = e.serveSync(now, in)
 	case allowance.KindRecall:
-		answer = e.standing.Recalled(now, from, in)
+		answer = e.allowances.Recalled(now, from, in)
 	case replica.Kind:
 		answer = e.owner.Store.Receive(now, from, in, e.ownTime(from, now))
 	case replica.KindCopy:
@@ -86,7 +86,7 @@ func (e *Engine) receiveNotice(now int64, kind uint64, in *wire.Reader) {
 		e.values.receiveClear(in)
 	case kindRecall:
 		limit, key := in.View(), in.View()
-		e.recalled(now, limit, key, owner.Recall{Holder: in.Uint(), ID: in.Uint(), Granted: in.Int()})
+		e.serveGrantRecall(now, limit, key, owner.Recall{Holder: in.Uint(), ID: in.Uint(), Granted: in.Int()})
 	case kindPermit:
 		permit, life := in.Uint(), in.Int()
 		e.permits.update(e.budget, permit, now, life)
@@ -275,5 +275,5 @@ func (e *Engine) releaseAgain(r owner.Request, now int64) {
 	}
 	r.Key = strings.Clone(r.Key)
 	r.Debt.Data = nil
-	store.Confirm(r.Partition, r.Policy.Limit, r.Key, func() { e.fallback.Owe(r, e.Now()) })
+	store.Confirm(r.Partition, r.Policy.Limit, r.Key, func() { e.failover.Owe(r, e.Now()) })
 }

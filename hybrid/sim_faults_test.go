@@ -149,7 +149,7 @@ func (s *simulation) unhealthy() string {
 			return n.name + " has no lease"
 		case e.Info().Handing > 0 || e.UnderReplicated() > 0:
 			return n.name + " has under-replicated partitions"
-		case e.fallback.Debts() > 0 && !slices.ContainsFunc(running, (*simNode).isFull):
+		case e.failover.Debts() > 0 && !slices.ContainsFunc(running, (*simNode).isFull):
 			return n.name + " has debts"
 		case slices.ContainsFunc(running, func(o *simNode) bool {
 			return !e.members.Available(e.members.Peer(o.name), e.Now())
@@ -448,7 +448,7 @@ func (c *client) failManyLinks() {
 	}
 	f := c.open("mesh", bothLost)
 	f.failed = len(nodes)
-	c.block(links, int64(failover.StandInFor)+c.uniform(7*sec))
+	c.block(links, int64(failover.ActingPeriod)+c.uniform(7*sec))
 	c.close(f)
 }
 

@@ -303,9 +303,9 @@ func (s *simulation) expectOneDecider() {
 	}
 	deciders = slices.DeleteFunc(deciders, func(n *simNode) bool { return n == nil })
 	for _, n := range deciders {
-		_, view := n.e.near.Start()
+		_, view := n.e.lowBalance.Start()
 		for _, o := range deciders {
-			if _, later := o.e.near.Start(); later.Cluster == view.Cluster && later.Version > view.Version+1 {
+			if _, later := o.e.lowBalance.Start(); later.Cluster == view.Cluster && later.Version > view.Version+1 {
 				s.t.Fatalf("%s decides in epoch %d and %s in %d at %s", n.name, view.Version, o.name, later.Version,
 					seconds(s.now))
 			}
@@ -317,15 +317,15 @@ func (s *simulation) expectOneDecider() {
 // definitions differ. An owner that changes its definition revokes all allowances, and waits until that has arrived.
 func (s *simulation) expectReservedAllowances() {
 	for _, n := range s.alive() {
-		for a := range n.e.standing.Allowances(n.e.Now()) {
+		for a := range n.e.allowances.Allowances(n.e.Now()) {
 			o := s.named(a.Owner.Name)
 			l, defined := o.e.Lookup(a.Policy.Limit)
-			revokedAt, view := o.e.near.Start()
+			revokedAt, view := o.e.lowBalance.Start()
 			current := o.e.members.Process() == a.Owner.Process && view == a.View && a.Received >= revokedAt
 			if !current || !defined || a.Policy.Quota != (Quota{}) {
 				continue
 			}
-			if own, nodes := l.def.Load(), o.e.near.Nodes(); a.Policy.Allowance(nodes) > own.Allowance(nodes) {
+			if own, nodes := l.def.Load(), o.e.lowBalance.Nodes(); a.Policy.Allowance(nodes) > own.Allowance(nodes) {
 				s.t.Fatalf("%s has an allowance under %v, but its owner %s reserves for %v at %s", n.name,
 					a.Policy.Rule, o.name, own.Rule, seconds(s.now))
 			}

@@ -93,7 +93,7 @@ func (e *Engine) Restore(wall time.Time, snapshot []byte) error {
 	default:
 		e.owner.Store.RestoreRecords(now, owned, place, 0)
 	}
-	e.noteUse()
+	e.markActive()
 	return nil
 }
 

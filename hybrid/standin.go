@@ -29,14 +29,14 @@ type standInAsk struct {
 // noteOutages tells the fallback which owners are available.
 func (e *Engine) noteOutages(now int64) {
 	for partition, o := range e.members.Routes().Owners {
-		e.fallback.NoteOwner(partition, e.members.Available(o, now), now)
+		e.failover.NoteOwner(partition, e.members.Available(o, now), now)
 	}
 }
 
 // outageIsShort says that a stand-in may still decide for a partition. An idle node may miss an owner only seconds
 // after a cut. So the loss of this node's lease begins an outage of all partitions.
 func (e *Engine) outageIsShort(partition int, now int64) bool {
-	return e.members.WithoutLease(now) < int64(failover.StandInFor) && e.fallback.OutageIsShort(partition, now)
+	return e.members.WithoutLease(now) < int64(failover.ActingPeriod) && e.failover.OutageIsShort(partition, now)
 }
 
 // findStandIn returns the node that stands in for the owner of the key, or nil.
@@ -84,7 +84,7 @@ func (r *request) takeForStandIn(now int64) *standInAsk {
 		return nil
 	}
 	unanswered := r.unanswered()
-	if e.fallback.Refuses(&r.Request, r.known(unanswered, now), now) {
+	if e.failover.Denies(&r.Request, r.known(unanswered, now), now) {
 		return nil
 	}
 	return r.copyForStandIn(standIn, unanswered)
@@ -202,8 +202,8 @@ func (e *Engine) serveAsStandIn(now int64, r *owner.Request, d *owner.Decision) 
 	// The record may have counted this very request, if the owner's answer was lost.
 	record = r.Policy.Rule.Refund(record, now, r.Unanswered.In(at), bucket.Taken{})
 	var pool bucket.State
-	*d, pool = e.fallback.StandIn(r, record, e.members.Turn(), now)
+	*d, pool = e.failover.Act(r, record, e.members.Turn(), now)
 	if d.Status == owner.OK && r.N > 0 {
-		e.owner.EscrowActing(now, r, pool, now+int64(min(d.ResetAfter, failover.StandInFor)))
+		e.owner.EscrowActing(now, r, pool, now+int64(min(d.ResetAfter, failover.ActingPeriod)))
 	}
 }

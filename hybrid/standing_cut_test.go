@@ -36,5 +36,5 @@ func hangInACut(t *testing.T, seed uint64) {
 	for _, key := range w.keys {
 		w.owner(key).user(key).passes(95)
 	}
-	a.user("").check(a.e.standing.Settled(), "the uses are not confirmed")
+	a.user("").check(a.e.allowances.Settled(), "the uses are not confirmed")
 }

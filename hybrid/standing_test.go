@@ -23,7 +23,7 @@ func perMinute(tokens int64) Spec { return limitOf("fixed_window", tokens, time.
 func (u user) stands() bool {
 	var r request
 	r.init(u.l, u.key, owner.Take, 1)
-	_, ok := u.e.standing.Covers(&r.Request, u.e.Now())
+	_, ok := u.e.allowances.Covers(&r.Request, u.e.Now())
 	u.settle()
 	return ok
 }
@@ -153,7 +153,7 @@ func TestAConfirmationDoesNotRenewANearKey(t *testing.T) {
 		home.passes(45)
 		a.passesAtOnce(10)
 		a.w.sleep(2 * tick)
-		a.check(a.e.standing.Settled() && !a.stands(), "a key with 45 tokens has standing credit")
+		a.check(a.e.allowances.Settled() && !a.stands(), "a key with 45 tokens has standing credit")
 		a.check(a.passes(1).Remaining == 44, "a near key is not described exactly")
 	})
 	t.Run("ask", func(t *testing.T) {
@@ -316,12 +316,12 @@ func TestARefusedTakeAllCancelsLocally(t *testing.T) {
 		far = home.on(fmt.Sprint("far-", i))
 	}
 	far.passesAtOnce(1)
-	w.until(2*tick, "a sync", home.e.standing.Settled) // so no tick comes in between
+	w.until(2*tick, "a sync", home.e.allowances.Settled) // so no tick comes in between
 	w.holdSyncs()
 	a.spendStanding()
 	asks := w.countSent(forward.Kind)
 	home.together("api", far.wants(5), home.wants(80))
-	home.check(*asks == 0 && home.e.standing.Settled(), "the tokens went to their owner and back")
+	home.check(*asks == 0 && home.e.allowances.Settled(), "the tokens went to their owner and back")
 	far.has(99)
 }
 
@@ -353,7 +353,7 @@ func TestAnOwnerWithoutRoomNeitherConfirmsNorRenews(t *testing.T) {
 	home.e.budget.AddKeys(budget.Records, all)
 	a.passesAtOnce(3)
 	a.w.sleep(3 * tick)
-	a.check(!a.e.standing.Settled(), "uses are confirmed that the owner cannot store")
+	a.check(!a.e.allowances.Settled(), "uses are confirmed that the owner cannot store")
 	a.check(!a.neighbours(1)[0].stands(), "an owner without room gives a lease")
 	home.e.budget.AddKeys(budget.Records, -all)
 	a.w.sleep(3 * tick)
@@ -384,7 +384,7 @@ func TestAFullListSuspendsTheLimit(t *testing.T) {
 		a.on(u.key).passesAtOnce(1)
 	}
 	w.sleep(sec)
-	b.check(home.e.near.Suspended("api") && !b.stands(), "the limit has standing credit beside a full list")
+	b.check(home.e.lowBalance.Suspended("api") && !b.stands(), "the limit has standing credit beside a full list")
 	expect(t, "passed", []int{b.takes("k", 200)}, 100)
 	w.sleep(61 * sec)
 	b.passesAtOnce(1)

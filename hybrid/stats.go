@@ -52,9 +52,9 @@ type LimitStats struct {
 // CountAll adds the decisions that took no lock to the statistics. Each tick does so too.
 func (e *Engine) CountAll() {
 	e.foldCells(e.Now())
-	e.standing.Count()
-	for _, entry := range e.credit.Entries() {
-		entry.Count()
+	e.allowances.FlushStats()
+	for _, entry := range e.grants.Entries() {
+		entry.FlushStats()
 	}
 }
 
@@ -72,8 +72,8 @@ func (e *Engine) Stats() Stats {
 		Undecided:  c.undecided.Load(),
 		InFlight:   e.asks.Waiting(),
 		AskLatency: c.asking.histogram(),
-		Busy:       len(e.credit.Entries()),
-		Owing:      e.fallback.Debts(),
+		Busy:       len(e.grants.Entries()),
+		Owing:      e.failover.Debts(),
 		Evictions:  e.owner.Store.Evicted.Load() + e.split.Store.Evicted.Load(),
 		Panics:     c.panics.Load(),
 		Memory:     e.Memory(),

@@ -26,7 +26,7 @@ func TestALargePartitionIsSurveyedInSteps(t *testing.T) {
 	}
 
 	home.w.sleep(15 * sec) // the leases end, so the survey waits for nobody
-	home.e.near.Restart()
+	home.e.lowBalance.Restart()
 	steps := 1
 	for home.e.owner.Survey(home.e.Now(), 80) {
 		steps++
@@ -69,7 +69,7 @@ func TestRulesThatMustBeParsedAreSweptInSteps(t *testing.T) {
 func TestRulesThatMustBeParsedMakeTheStepsOfASurveySmaller(t *testing.T) {
 	home := withManyRules(t)
 	home.w.sleep(15 * sec) // the leases end, so the survey waits for nobody
-	home.e.near.Restart()
+	home.e.lowBalance.Restart()
 	steps := 1
 	for home.e.owner.Survey(home.e.Now(), surveyStep) {
 		steps++

@@ -17,10 +17,10 @@ import (
 // surveyStep is about how many records a poll looks at, to complete the list of near keys. That takes a millisecond.
 const surveyStep = 4000
 
-// onTable ends all standing credit that this node has or gives, because the members have changed.
-func (e *Engine) onTable(now int64, c *replica.Change, members []replica.Member) {
-	e.near.SetTable(now, c.Table, members)
-	e.standing.SetTable(now, c, len(members))
+// onView ends all standing credit that this node has or gives, because the members have changed.
+func (e *Engine) onView(now int64, c *replica.Change, members []replica.Member) {
+	e.lowBalance.SetView(now, c.Table, members)
+	e.allowances.SetView(now, c, len(members))
 	e.values.setTable(c)
 }
 
@@ -84,12 +84,12 @@ func (e *Engine) serveSync(now int64, in *wire.Reader) []byte {
 	}
 	var complete bool
 	if hasRoom && !e.budget.Tight() && e.owner.Store.Leased(now) {
-		reply.News, complete, reply.Leased = e.near.Renew(now, sync.Table, sync.From, sync.Cursor)
+		reply.News, complete, reply.Leased = e.lowBalance.Renew(now, sync.Table, sync.From, sync.Cursor)
 	}
 	for _, policy := range sync.Policy {
 		reply.Accepted = append(reply.Accepted, complete && e.accepts(policy))
 	}
-	if start, _ := e.near.Start(); start > reply.News.End { // the list has restarted since the news
+	if start, _ := e.lowBalance.Start(); start > reply.News.End { // the list has restarted since the news
 		clear(reply.Accepted)
 	}
 	return encoded(reply.Write)
@@ -97,7 +97,7 @@ func (e *Engine) serveSync(now int64, in *wire.Reader) []byte {
 
 // accepts says that this node keeps enough tokens back for another node's standing credit under their policy.
 func (e *Engine) accepts(theirs *owner.Policy) bool {
-	if theirs == nil || !theirs.Standing || e.near.Suspended(theirs.Limit) {
+	if theirs == nil || !theirs.Standing || e.lowBalance.Suspended(theirs.Limit) {
 		return false
 	}
 	if theirs.Limit == ThrottleLimit {
@@ -125,11 +125,11 @@ func (def *definition) covers(theirs *owner.Policy) bool {
 
 // sendRecalls sends the recalls of standing credit that are due.
 func (e *Engine) sendRecalls() {
-	for _, recall := range e.near.Recalls() {
+	for _, recall := range e.lowBalance.Recalls() {
 		msg := encoded(func(w *wire.Writer) { allowance.WriteRecall(w, &recall) })
 		done := func(answer []byte, _ error) { e.recallAnswered(&recall, answer) }
 		if err := e.callMember(recall.To, msg, done); err != nil {
-			e.near.Failed(&recall)
+			e.lowBalance.Failed(&recall)
 		}
 	}
 }
@@ -147,14 +147,14 @@ func (e *Engine) recallAnswered(recall *lowbalance.Recall, answer []byte) {
 		})
 	})
 	if !ok {
-		e.near.Failed(recall)
+		e.lowBalance.Failed(recall)
 		return
 	}
 	if sync.Table != recall.Table {
 		sync.Cursor = 0
 	}
-	e.near.Answered(recall, sync.Cursor, behind)
-	if !e.near.Complete() && len(behind) == 0 {
+	e.lowBalance.Answered(recall, sync.Cursor, behind)
+	if !e.lowBalance.Complete() && len(behind) == 0 {
 		e.loops.wake()
 	}
 }
@@ -162,7 +162,7 @@ func (e *Engine) recallAnswered(recall *lowbalance.Recall, answer []byte) {
 // survey goes on completing the list of near keys. It returns when it wants to be called again, or 0.
 // While it waits for something else, the tick calls it again.
 func (e *Engine) survey(now int64) (next int64) {
-	if e.near.Nodes() > 0 {
+	if e.lowBalance.Nodes() > 0 {
 		if more := e.owner.Survey(now, surveyStep); more {
 			next = now + int64(time.Millisecond)
 		}
@@ -171,11 +171,11 @@ func (e *Engine) survey(now int64) (next int64) {
 	return next
 }
 
-// tickStanding does what standing credit needs in each tick, on both sides. The cells must be folded before.
-func (e *Engine) tickStanding(now int64) {
-	e.standing.Tick(now)
-	e.near.Expire(now)
-	if !e.near.Complete() {
+// tickAllowances does what standing credit needs in each tick, on both sides. The cells must be folded before.
+func (e *Engine) tickAllowances(now int64) {
+	e.allowances.Tick(now)
+	e.lowBalance.Expire(now)
+	if !e.lowBalance.Complete() {
 		e.loops.wake()
 	}
 }

@@ -161,7 +161,7 @@ func (def *definition) takeOnCredit(d *Decision, key string, hash uint64, partit
 	if !def.Standing || def.Transient {
 		return def.takeBusy(d, key, cost, now)
 	}
-	accounts := def.limit.e.standing
+	accounts := def.limit.e.allowances
 	if def.spend(d, accounts.Find(&def.Policy, partition, hash, key), cost, now) {
 		return true
 	}
@@ -187,7 +187,7 @@ func (def *definition) spend(d *Decision, account *allowance.Account, cost, now 
 
 // takeBusy decides a take of a busy key by granted credit, or by the owner's last refusal.
 func (def *definition) takeBusy(d *Decision, key string, cost, now int64) bool {
-	entry := def.limit.credit.Find(key)
+	entry := def.limit.grants.Find(key)
 	if entry == nil || entry.Policy() != &def.Policy {
 		return false
 	}
@@ -196,11 +196,11 @@ func (def *definition) takeBusy(d *Decision, key string, cost, now int64) bool {
 		def.describe(d, entry.Balance(left))
 		return true
 	}
-	wait, balance := entry.Refused(cost, now)
+	wait, balance := entry.CachedDenial(cost, now)
 	if wait == 0 {
 		return false
 	}
-	entry.Deny()
+	entry.CountDenied()
 	d.RetryAfter = wait
 	def.describe(d, balance)
 	return true
@@ -208,11 +208,11 @@ func (def *definition) takeBusy(d *Decision, key string, cost, now int64) bool {
 
 // refuseBlocked refuses a take of a blocked key without a lock, if the key is busy. The next tick counts the refusal.
 func (def *definition) refuseBlocked(d *Decision, key string, cost int64, wait time.Duration) bool {
-	entry := def.limit.credit.Find(key)
+	entry := def.limit.grants.Find(key)
 	if entry == nil || entry.Policy() != &def.Policy || cost < 0 { // a negative cost gets its error later
 		return false
 	}
-	entry.DenyBlocked()
+	entry.CountBlocked()
 	def.describeBlock(d, wait)
 	return true
 }

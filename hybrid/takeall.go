@@ -241,7 +241,7 @@ func (x *All) findCredit(now int64) {
 			balance = p.entry.Balance(p.entry.Left())
 			p.covered = true
 		case p.mayUseStanding():
-			balance, p.covered = x.e.standing.Covers(&p.Request, now)
+			balance, p.covered = x.e.allowances.Covers(&p.Request, now)
 		}
 		if p.covered {
 			p.result.OK = true
@@ -290,7 +290,7 @@ func (p *part) checkHere(now int64) {
 func (p *part) checkLastRefusal(now int64) {
 	p.describeKnown(p.known(owner.Unanswered{}, now), now)
 	if p.hasCurrentEntry() {
-		p.result.RetryAfter, _ = p.entry.Refused(p.N, now)
+		p.result.RetryAfter, _ = p.entry.CachedDenial(p.N, now)
 	}
 	p.result.OK = p.result.RetryAfter == 0
 	p.decided = p.result.RetryAfter > 0
@@ -416,7 +416,7 @@ func (x *All) refund(p *part, next func()) {
 	if isDebt := p.result.Source == SourceShare; isDebt {
 		now := x.e.Now()
 		back.tellStandIn(p.standIn, now)
-		if x.e.fallback.Cancel(&back.Request, true, now) {
+		if x.e.failover.Cancel(&back.Request, true, now) {
 			return
 		}
 	}

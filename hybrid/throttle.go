@@ -106,10 +106,10 @@ func (v *Values) ForgetThrottle(key string) {
 		return
 	}
 	r := v.throttleRequest(key)
-	v.e.standing.Forget(&r)
-	if entry := l.credit.Find(key); entry != nil {
+	v.e.allowances.Forget(&r)
+	if entry := l.grants.Find(key); entry != nil {
 		entry.Forget(owner.Reset)
-		v.e.giveBack(entry, owner.Recall{}, v.e.Now())
+		v.e.returnGrant(entry, owner.Recall{}, v.e.Now())
 	}
 }
 
@@ -183,9 +183,9 @@ func (v *Values) forgetThrottlesIn(space, first, count int) {
 		inRange := first <= partition && partition < first+count
 		return inRange && budget.ClearedWith(ThrottleLimit, key) == budget.ValueTableOf(space)
 	}
-	v.e.standing.DropKeys(ThrottleLimit, cleared)
-	for _, entry := range v.e.credit.Entries() {
-		if l.credit.Find(entry.Key) == entry && cleared(entry.Key) {
+	v.e.allowances.DropKeys(ThrottleLimit, cleared)
+	for _, entry := range v.e.grants.Entries() {
+		if l.grants.Find(entry.Key) == entry && cleared(entry.Key) {
 			v.ForgetThrottle(entry.Key)
 		}
 	}

@@ -25,11 +25,11 @@ func (e *Engine) timedTick() time.Duration {
 func (e *Engine) tick(now int64) {
 	e.noticePause(now)
 	e.foldCells(now)
-	e.tickCredit(now)
+	e.tickGrants(now)
 	e.tickPermits(now)
 	if !e.alone() {
 		e.members.FindFarthest(now)
-		e.tickStanding(now)
+		e.tickAllowances(now)
 		e.members.Tick(now, e.leaving.Load())
 		e.owner.Store.Tick(now)
 		e.noteOutages(now)
@@ -62,7 +62,7 @@ func (e *Engine) poll(now int64) int64 {
 	e.members.Poll()
 	limits := e.followMembers(now)
 	records := e.owner.Store.Flush(now)
-	e.standing.Poll(now)
+	e.allowances.Poll(now)
 	survey := e.survey(now)
 	e.payDebts(now)
 	asks := e.asks.Poll(now)

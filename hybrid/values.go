@@ -85,7 +85,7 @@ func (v *Values) init(e *Engine) {
 		PartitionOf:   v.partitionOfKey,
 		HasRoom:       v.hasRoom,
 		Crowded:       v.crowded,
-		Committed:     e.noteUse,
+		Committed:     e.markActive,
 		BackUpNow:     v.backUpNow,
 		ThrottleInUse: v.throttleInUse,
 		ResetThrottle: v.resetThrottle,

@@ -72,7 +72,7 @@ func (v *Values) fits(partition, keys, bytes int) bool {
 // hasRoom is value.Config.HasRoom.
 func (v *Values) hasRoom(partition, keys, bytes int, now int64) bool {
 	e := v.e
-	if !e.withRoom(func() bool { return v.fits(partition, keys, bytes) }) {
+	if !e.withEviction(func() bool { return v.fits(partition, keys, bytes) }) {
 		e.overflow.lastAt.Store(now)
 		e.stats.overflowed[OverflowDeny].Add(1)
 		return false

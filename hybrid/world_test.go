@@ -478,7 +478,7 @@ func (w *world) peek(key string) State {
 
 // credit returns the node's credit for a key.
 func (n *simNode) credit(key string) int64 {
-	if entry := n.limit.credit.Find(key); entry != nil {
+	if entry := n.limit.grants.Find(key); entry != nil {
 		return entry.Left()
 	}
 	return 0

@@ -19,8 +19,8 @@ func (t *Table) Report(r *owner.Request, now int64) owner.Uses {
 	return a.report(now)
 }
 
-// Heard takes in the owner's decision on a request that left at the time sent.
-func (t *Table) Heard(r *owner.Request, d *owner.Decision, sent int64) {
+// Apply takes in the owner's decision on a request that left at the time sent.
+func (t *Table) Apply(r *owner.Request, d *owner.Decision, sent int64) {
 	a := t.lockAccount(r)
 	if a == nil {
 		return

@@ -34,7 +34,7 @@ func (t *Table) collect(now int64) {
 }
 
 // Count brings the statistics up to date.
-func (t *Table) Count() {
+func (t *Table) FlushStats() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.collect(t.cfg.Now())
@@ -67,9 +67,9 @@ func (t *Table) sweep(now int64) {
 	}
 }
 
-// SetTable ends all standing credit, because the members have changed. Unconfirmed uses go to the new owners.
+// SetView ends all standing credit, because the members have changed. Unconfirmed uses go to the new owners.
 // nodes is the number of members.
-func (t *Table) SetTable(now int64, c *replica.Change, nodes int) {
+func (t *Table) SetView(now int64, c *replica.Change, nodes int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	next := &routes{table: c.Table, process: c.Self.Process, nodes: nodes, byPartition: make([]*link, t.cfg.Partitions)}

@@ -46,9 +46,9 @@ func (b Balance) Wait(n, now int64) time.Duration {
 	return max(0, time.Duration(min(wait, math.MaxInt64/2))-time.Duration(now-b.At))
 }
 
-// Heard takes in an owner's decision. The balance is kept only if the key is busy or more than half used.
+// Observe takes in an owner's decision. The balance is kept only if the key is busy or more than half used.
 // So a key that is used once leaves nothing at the node that asked.
-func (t *Table) Heard(r *owner.Request, d *owner.Decision, busy bool, now int64) {
+func (t *Table) Observe(r *owner.Request, d *owner.Decision, busy bool, now int64) {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
 	if owing := p.debts[nameOf(r)]; owing != nil {

@@ -70,8 +70,8 @@ type share struct {
 	refusal Balance // the last one by a stand-in
 }
 
-// Refuses says that the key cannot have the tokens of a take, by what this node knows. Nobody need be asked then.
-func (t *Table) Refuses(r *owner.Request, b Balance, now int64) bool {
+// Denies says that the key cannot have the tokens of a take, by what this node knows. Nobody need be asked then.
+func (t *Table) Denies(r *owner.Request, b Balance, now int64) bool {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
 	return p.debts[nameOf(r)].refusal(r, b, now).Wait > 0

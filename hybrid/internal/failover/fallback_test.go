@@ -59,7 +59,7 @@ func TestShareBeginsWithTheLastBalance(t *testing.T) {
 	} {
 		k := newSilentKey(t)
 		d := owner.Decision{Used: c.used, Next: 2 * time.Minute, ResetAfter: time.Duration(c.used) * 2 * time.Minute}
-		k.Heard(k.request(owner.Take, 1), &d, c.busy, now)
+		k.Observe(k.request(owner.Take, 1), &d, c.busy, now)
 		got := k.drain(c.cost, now+int64(c.ago))
 		if debt, _ := k.Next(0, now); got != c.want || debt.N != got {
 			t.Errorf("%s: %d passed and %d are owed, want %d", name, got, debt.N, c.want)

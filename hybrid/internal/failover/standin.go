@@ -10,12 +10,12 @@ import (
 )
 
 const (
-	// StandInFor is for how long after the start of an outage a node asks a stand-in. Later its share decides.
+	// ActingPeriod is for how long after the start of an outage a node asks a stand-in. Later its share decides.
 	// A cut may leave a stand-in and the owner on different sides, and both must not serve the whole rate for long.
-	StandInFor = 3 * time.Second
+	ActingPeriod = 3 * time.Second
 	// keepPool is how long a stand-in keeps an idle pool, after the last node may have noticed the outage.
 	// The pool must outlast the outage as each node sees it. Otherwise the same old record would give a second pool.
-	keepPool = StandInFor + 2*time.Second
+	keepPool = ActingPeriod + 2*time.Second
 	// repeatRefusal is how long a node repeats the refusal of a stand-in, so that a flood stays local.
 	repeatRefusal = 100 * time.Millisecond
 )
@@ -45,7 +45,7 @@ func (t *Table) owes(partition int) bool {
 // OutageIsShort says that a stand-in may still decide for a partition.
 func (t *Table) OutageIsShort(partition int, now int64) bool {
 	since := t.parts[partition].outageSince.Load()
-	return since == 0 || now < since+int64(StandInFor)
+	return since == 0 || now < since+int64(ActingPeriod)
 }
 
 // Follow takes in the decision of a stand-in. What it has let in is a debt. Follow returns false if there is no room.
@@ -76,13 +76,13 @@ func (t *Table) Follow(r *owner.Request, d *owner.Decision, b Balance, k int, no
 
 // The side of the stand-in.
 
-// StandIn carries out a take, a check, a charge or a refund on the pool of a key, and returns the pool.
+// Act carries out a take, a check, a charge or a refund on the pool of a key, and returns the pool.
 // The pool is a bucket under the whole limit. It begins as a copy of record, which is the state of the key as this
-// node has it. StandIn may write over record.
+// node has it. Act may write over record.
 // The status is Retry if the pool cannot decide. Other nodes may notice the outage up to noticeWithin later.
 //
 // Debts reach the record sooner or later, so to add the two would count tokens twice. The emptier one decides instead.
-func (t *Table) StandIn(r *owner.Request, record bucket.State, noticeWithin, now int64) (
+func (t *Table) Act(r *owner.Request, record bucket.State, noticeWithin, now int64) (
 	d owner.Decision, pool bucket.State) {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
@@ -135,8 +135,8 @@ func (t *Table) roomForPool(r *owner.Request) bool {
 	return r.Op != owner.Refund && t.roomForHint(r)
 }
 
-// DropPool forgets the pool of a key that is full again.
-func (t *Table) DropPool(r *owner.Request) {
+// DropActing forgets the pool of a key that is full again.
+func (t *Table) DropActing(r *owner.Request) {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
 	p.pools.Delete(r.Policy.Limit, r.Key)

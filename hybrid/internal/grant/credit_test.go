@@ -53,7 +53,7 @@ func TestConcurrentUseOfCredit(t *testing.T) {
 					allowed.Add(1)
 					tokens.Add(1 + g)
 				} else {
-					k.Deny()
+					k.CountDenied()
 					refused.Add(1)
 					k.grant(granted.Add(100), start, start)
 				}
@@ -129,8 +129,8 @@ func TestThePauseOfAFloodFitsTheRule(t *testing.T) {
 		}
 		k, refused := newBusyKey(t), &owner.Decision{Status: owner.Refused, Wait: time.Millisecond}
 		k.Missed(new(owner.NewPolicy("api", quota.Quota{}, rule)), 1, start)
-		first := k.Refuse(k.Policy(), 1, refused, true, start, start)
-		second := k.Refuse(k.Policy(), 1, refused, true, start, start)
+		first := k.CacheDenial(k.Policy(), 1, refused, true, start, start)
+		second := k.CacheDenial(k.Policy(), 1, refused, true, start, start)
 		if first != refused.Wait || second != c.want {
 			t.Errorf("%+v: the waits are %v and %v", c, first, second)
 		}
@@ -141,7 +141,7 @@ func TestKeysThatShareASlotBothBecomeBusy(t *testing.T) {
 	b, busy := NewCache(Config{}), map[uint64]bool{}
 	for i := range int64(40) {
 		hash := uint64(1+i%2) << 40
-		busy[hash] = busy[hash] || b.Use(hash, start+i, 2) == 2
+		busy[hash] = busy[hash] || b.Touch(hash, start+i, 2) == 2
 	}
 	if !busy[1<<40] || !busy[2<<40] {
 		t.Errorf("busy are %v", busy)

@@ -48,7 +48,7 @@ type Entry struct {
 	renewedAt         int64                          // when the last request left that renewed the credit
 	usedAt            int64
 	refusedAt         int64
-	recall            owner.Recall // the last one: see Repeats
+	recall            owner.Recall // the last one: see DuplicateRecall
 	recalledAt        int64
 	invalidatedAt     int64 // see Invalidate
 	cost              int64 // of the last request that went to the owner
@@ -69,8 +69,8 @@ func (e *Entry) Policy() *owner.Policy { return e.policy.Load() }
 // Left returns the credit.
 func (e *Entry) Left() int64 { return int64(e.word.Load() >> takeBits) }
 
-// Heard says that an owner has answered for the key.
-func (e *Entry) Heard() bool { return e != nil && e.heardAt.Load() != 0 }
+// Answered says that an owner has answered for the key.
+func (e *Entry) Answered() bool { return e != nil && e.heardAt.Load() != 0 }
 
 // Spend takes n tokens of credit, and counts the decision.
 func (e *Entry) Spend(n, now int64) (left int64, ok bool) { return e.spend(n, now, 1) }
@@ -224,9 +224,9 @@ func (e *Entry) giveUp(granted int64) {
 	e.drain()
 }
 
-// Repeats notes a recall, and says that the report for the same recall may still be on its way.
+// DuplicateRecall notes a recall, and says that the report for the same recall may still be on its way.
 // An owner repeats its recall for each request that waits. From a far owner, thousands can come in one round trip.
-func (e *Entry) Repeats(r owner.Recall, now int64) bool {
+func (e *Entry) DuplicateRecall(r owner.Recall, now int64) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if r == e.recall && now < e.recalledAt+e.cfg.Farthest.Load() {
@@ -264,7 +264,7 @@ func (e *Entry) idle(now int64) bool {
 func (e *Entry) settled() bool { return e.answered.used+e.answered.returned == e.granted }
 
 // Count brings the statistics up to date.
-func (e *Entry) Count() {
+func (e *Entry) FlushStats() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.count()

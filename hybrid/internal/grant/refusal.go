@@ -25,9 +25,9 @@ type refusal struct {
 	asked      atomic.Int64 // tokens of a flood that have been asked for since at
 }
 
-// Refuse remembers a refusal of n tokens that were asked for at the time sent, and returns the wait to name.
+// CacheDenial remembers a refusal of n tokens that were asked for at the time sent, and returns the wait to name.
 // With pace, a node that is refused again and again makes a pause before it asks again.
-func (e *Entry) Refuse(policy *owner.Policy, n int64, d *owner.Decision, pace bool, sent, now int64) time.Duration {
+func (e *Entry) CacheDenial(policy *owner.Policy, n int64, d *owner.Decision, pace bool, sent, now int64) time.Duration {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	outdated := e.policy.Load() != policy || sent < e.invalidatedAt
@@ -75,8 +75,8 @@ func (e *Entry) Invalidate(now int64) {
 	e.refusal.Store(nil)
 }
 
-// Refused returns how long n tokens must wait by the last refusal. 0 means that the owner must be asked.
-func (e *Entry) Refused(n, now int64) (time.Duration, Balance) {
+// CachedDenial returns how long n tokens must wait by the last refusal. 0 means that the owner must be asked.
+func (e *Entry) CachedDenial(n, now int64) (time.Duration, Balance) {
 	r := e.refusal.Load()
 	if r == nil || n <= r.remaining {
 		return 0, Balance{}
@@ -117,8 +117,8 @@ func (r *refusal) knowsWaitOf(n int64) bool {
 	return flood && n > r.cost
 }
 
-// Deny counts a request that Refused has decided.
-func (e *Entry) Deny() { e.denied.Add(1) }
+// CountDenied counts a request that CachedDenial has decided.
+func (e *Entry) CountDenied() { e.denied.Add(1) }
 
-// DenyBlocked counts a request that a block has refused.
-func (e *Entry) DenyBlocked() { e.blocked.Add(1) }
+// CountBlocked counts a request that a block has refused.
+func (e *Entry) CountBlocked() { e.blocked.Add(1) }

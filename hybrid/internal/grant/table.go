@@ -1,5 +1,5 @@
 // Package grant holds what a node may decide by itself for the busy keys that standing credit cannot serve: tokens
-// that the key's owner has granted, and the owner's last refusal. Entry.Spend and Entry.Refused take no lock.
+// that the key's owner has granted, and the owner's last refusal. Entry.Spend and Entry.CachedDenial take no lock.
 //
 // A key that is not busy has no entry. A [Table] finds the entries of one limit, and the [Cache] has those of all.
 // Each granted token is left (it is credit), used or returned. A report tells the owner these sums, and renews the
@@ -37,7 +37,7 @@ type Config struct {
 // Cache has the entries of all limits of a node. It is safe for concurrent use.
 type Cache struct {
 	cfg    Config
-	recent [1 << 14]atomic.Uint64 // see Use
+	recent [1 << 14]atomic.Uint64 // see Touch
 
 	mu      sync.Mutex
 	entries []*Entry
@@ -51,7 +51,7 @@ func NewCache(cfg Config) *Cache { return &Cache{cfg: cfg} }
 type Table struct {
 	// Count is told of decisions that were made without a lock, at each tick.
 	Count func(policy *owner.Policy, key string, allowed, tokens, denied int64)
-	// CountBlocked is told of the refusals of Entry.DenyBlocked, at each tick.
+	// CountBlocked is told of the refusals of Entry.CountBlocked, at each tick.
 	CountBlocked func(policy *owner.Policy, key string, denied int64)
 
 	index  index.Index[Entry] // under the lock of the cache
@@ -89,9 +89,9 @@ const (
 	timeShift  = 20 // the time counts in units of about a millisecond
 )
 
-// Use notes a use of the key with this hash, and returns the number of its uses within about a second.
+// Touch notes a use of the key with this hash, and returns the number of its uses within about a second.
 // The count starts anew when it reaches busy, which is below 256. It may be too low, because keys share slots.
-func (c *Cache) Use(hash uint64, now int64, busy int) int {
+func (c *Cache) Touch(hash uint64, now int64, busy int) int {
 	slot := &c.recent[(hash>>16)%uint64(len(c.recent))]
 	old := slot.Load()
 	at := uint32(now >> timeShift)

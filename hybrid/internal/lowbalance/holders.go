@@ -24,13 +24,13 @@ type holder struct {
 
 // leaseEnd is when a lease that begins now has ended for the owner. The last uses need a tick or two to arrive.
 // From a far member, a lost packet takes longer than that.
-func (l *List) leaseEnd(now int64) int64 {
+func (l *Set) leaseEnd(now int64) int64 {
 	return now + l.cfg.Lease + l.cfg.Farthest.Wait(2*l.cfg.Tick)
 }
 
-// SetTable restarts the list for a new member table.
+// SetView restarts the list for a new member table.
 // Each member may have spent standing credit from a former owner. That holds for this node too.
-func (l *List) SetTable(now int64, table replica.TableID, members []replica.Member) {
+func (l *Set) SetView(now int64, table replica.TableID, members []replica.Member) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.table = table
@@ -43,7 +43,7 @@ func (l *List) SetTable(now int64, table replica.TableID, members []replica.Memb
 }
 
 // holder returns the member with a process, or nil if there is none under that table.
-func (l *List) holder(table replica.TableID, process uint64) *holder {
+func (l *Set) holder(table replica.TableID, process uint64) *holder {
 	i := slices.IndexFunc(l.holders, func(h *holder) bool { return h.Process == process })
 	if i < 0 || table != l.table {
 		return nil
@@ -52,9 +52,9 @@ func (l *List) holder(table replica.TableID, process uint64) *holder {
 }
 
 // Renew gives a process a lease, which the process must not use before it has applied the news.
-// cursor is the position that the process has heard of. complete is List.Complete at the time of the news.
+// cursor is the position that the process has heard of. complete is Set.Complete at the time of the news.
 // ok is false, and there is no lease, if the process is no member or has another table.
-func (l *List) Renew(now int64, table replica.TableID, process uint64, cursor Position) (
+func (l *Set) Renew(now int64, table replica.TableID, process uint64, cursor Position) (
 	news News, complete, ok bool,
 ) {
 	l.mu.Lock()
@@ -79,7 +79,7 @@ func (l *List) Renew(now int64, table replica.TableID, process uint64, cursor Po
 
 // Await says whether a request for a key of the partition has to wait until holders have heard of a position.
 // It makes their recalls due. A holder that has not answered in time is not waited for.
-func (l *List) Await(now int64, position Position, partition int) (wait bool) {
+func (l *Set) Await(now int64, position Position, partition int) (wait bool) {
 	patience := l.cfg.RecallWait(now)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -101,7 +101,7 @@ func (l *List) Await(now int64, position Position, partition int) (wait bool) {
 }
 
 // RecallAll makes a recall due for each holder that has not heard of the whole list.
-func (l *List) RecallAll(now int64) {
+func (l *Set) RecallAll(now int64) {
 	const noPartition = -1
 	l.mu.Lock()
 	end := l.end
@@ -117,7 +117,7 @@ type Recall struct {
 }
 
 // Recalls returns the recalls that are due. Send each, and then call Answered or Failed once for it.
-func (l *List) Recalls() (recalls []Recall) {
+func (l *Set) Recalls() (recalls []Recall) {
 	if !l.recallDue.Load() {
 		return nil
 	}
@@ -136,7 +136,7 @@ func (l *List) Recalls() (recalls []Recall) {
 
 // Answered says that the uses in the answer to a recall are counted, except for those of the partitions in behind.
 // cursor is the position that the holder has heard of.
-func (l *List) Answered(r *Recall, cursor Position, behind []int) {
+func (l *Set) Answered(r *Recall, cursor Position, behind []int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if h := l.holder(r.Table, r.To.Process); h != nil {
@@ -149,7 +149,7 @@ func (l *List) Answered(r *Recall, cursor Position, behind []int) {
 }
 
 // Failed says that a recall will get no answer.
-func (l *List) Failed(r *Recall) {
+func (l *Set) Failed(r *Recall) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if h := l.holder(r.Table, r.To.Process); h != nil {

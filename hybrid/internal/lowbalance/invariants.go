@@ -3,7 +3,7 @@ package lowbalance
 import "fmt"
 
 // Audit checks that the list still fits into the messages that carry it.
-func (l *List) Audit() error {
+func (l *Set) Audit() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.keys) > l.capacity() {

@@ -32,14 +32,14 @@ const (
 	// suspension is how long a limit goes without standing credit after its keys have filled the list.
 	// Its end restarts the list, which makes the other limits ask once too.
 	suspension = int64(time.Minute)
-	// allLimits stands for every limit in List.suspended.
+	// allLimits stands for every limit in Set.suspended.
 	allLimits = ""
 )
 
 // Position counts the changes of a list. A node that has heard of a position has heard of all changes up to it.
 type Position uint64
 
-// Config is what a List needs.
+// Config is what a Set needs.
 type Config struct {
 	Lease      int64 // how long a node may use standing credit after it has sent a sync that was answered
 	Tick       int64
@@ -48,8 +48,8 @@ type Config struct {
 	MaxKeys    int // 0: as many as packets can carry
 }
 
-// List is the keys of one owner that are near their limits. It is safe for concurrent use.
-type List struct {
+// Set is the keys of one owner that are near their limits. It is safe for concurrent use.
+type Set struct {
 	cfg       Config
 	nodes     atomic.Int32 // members of the table
 	complete  atomic.Bool
@@ -73,21 +73,21 @@ type entry struct {
 }
 
 // New returns a list that is not complete.
-func New(cfg Config) *List {
-	return &List{cfg: cfg, keys: map[uint64]entry{}, suspended: map[string]int64{}}
+func New(cfg Config) *Set {
+	return &Set{cfg: cfg, keys: map[uint64]entry{}, suspended: map[string]int64{}}
 }
 
 // Nodes returns the number of members. It is 0 before the first table.
-func (l *List) Nodes() int { return int(l.nodes.Load()) }
+func (l *Set) Nodes() int { return int(l.nodes.Load()) }
 
 // Restart empties the list, and ends all standing credit that this owner has given.
-func (l *List) Restart() {
+func (l *Set) Restart() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.restart()
 }
 
-func (l *List) restart() {
+func (l *Set) restart() {
 	l.complete.Store(false)
 	l.keys, l.log = map[uint64]entry{}, nil
 	l.end++
@@ -95,17 +95,17 @@ func (l *List) restart() {
 }
 
 // Complete says that the list has all keys that are near their limits.
-func (l *List) Complete() bool { return l.complete.Load() }
+func (l *Set) Complete() bool { return l.complete.Load() }
 
 // Start returns the position of the last restart, and the member table of that time.
-func (l *List) Start() (Position, replica.TableID) {
+func (l *Set) Start() (Position, replica.TableID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.start, l.table
 }
 
 // Completed says that the owner has looked through all its records since the restart at start.
-func (l *List) Completed(start Position) {
+func (l *Set) Completed(start Position) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.complete.Store(l.start == start)
@@ -113,7 +113,7 @@ func (l *List) Completed(start Position) {
 
 // Add lists a key of a limit, at least until the given time. It returns the position that holders must hear of, and
 // until when the key has no standing credit.
-func (l *List) Add(now int64, limit string, hash uint64, until int64) (Position, int64) {
+func (l *Set) Add(now int64, limit string, hash uint64, until int64) (Position, int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	e, listed := l.keys[hash]
@@ -133,7 +133,7 @@ func (l *List) Add(now int64, limit string, hash uint64, until int64) (Position,
 }
 
 // Has says that a key is on the list.
-func (l *List) Has(hash uint64) bool {
+func (l *Set) Has(hash uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	_, listed := l.keys[hash]
@@ -141,12 +141,12 @@ func (l *List) Has(hash uint64) bool {
 }
 
 // capacity is how many keys the list may have.
-func (l *List) capacity() int {
+func (l *Set) capacity() int {
 	return cmp.Or(l.cfg.MaxKeys, min(maxKeys, maxKeysOfAll/max(1, l.Nodes())))
 }
 
 // overflow suspends the limit that has most keys in the list. If no limit stands out, it suspends all.
-func (l *List) overflow(now int64) {
+func (l *Set) overflow(now int64) {
 	counts := map[string]int{}
 	for _, e := range l.keys {
 		counts[e.limit]++
@@ -162,20 +162,20 @@ func (l *List) overflow(now int64) {
 }
 
 // Suspended says that a limit has no standing credit for a while, because too many keys were near their limits.
-func (l *List) Suspended(limit string) bool {
+func (l *Set) Suspended(limit string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	_, ok := l.suspendedUntil(limit)
 	return ok
 }
 
-func (l *List) suspendedUntil(limit string) (until int64, ok bool) {
+func (l *Set) suspendedUntil(limit string) (until int64, ok bool) {
 	until = max(l.suspended[limit], l.suspended[allLimits])
 	return until, until != 0
 }
 
 // note appends a change to the log. A node that has missed more changes than the log keeps gets the whole list.
-func (l *List) note(c Change) {
+func (l *Set) note(c Change) {
 	if len(l.log) == maxKeys {
 		l.log = slices.Clone(l.log[maxKeys/2:])
 	}
@@ -184,7 +184,7 @@ func (l *List) note(c Change) {
 }
 
 // Expire takes the keys off the list whose time is over, and ends suspensions.
-func (l *List) Expire(now int64) {
+func (l *Set) Expire(now int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var over []uint64
@@ -207,7 +207,7 @@ func (l *List) Expire(now int64) {
 }
 
 // news returns what a node lacks that has heard of the position cursor.
-func (l *List) news(cursor Position) News {
+func (l *Set) news(cursor Position) News {
 	first := l.end - Position(len(l.log))
 	inLog := first <= cursor && cursor <= l.end
 	if inLog {

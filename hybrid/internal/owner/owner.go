@@ -51,7 +51,7 @@ type Config struct {
 	Node       Node
 	Policy     func(limit string, q quota.Quota, key string) *Policy // as this node defines them; nil if it does not
 	Place      func(limit, key string) (hash uint64, partition int)
-	Near       *lowbalance.List // nil: no other node has standing credit
+	Near       *lowbalance.Set // nil: no other node has standing credit
 	Memos      *MemoRoom
 	Started    int64 // when the node started
 	Tick       int64
