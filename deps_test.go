@@ -22,10 +22,10 @@ const blocks = "internal/budget internal/invariant internal/keytable internal/la
 	"internal/wire hybrid/internal/index"
 
 // engine is what a node is made of.
-const engine = "bucket ring cluster cluster/askall hybrid internal/errtext"
+const engine = "bucket ring cluster cluster/fanout hybrid internal/errtext"
 
 // node is the public API with the exact causes of its errors, for our own servers and the program.
-const node = ". inspect cluster/askall internal/errtext internal/node/errs internal/words"
+const node = ". inspect cluster/fanout internal/errtext internal/node/errs internal/words"
 
 // public is the API of a node that any program has.
 const public = ". inspect"
@@ -60,9 +60,9 @@ var layers = []struct{ pkg, may string }{
 
 	// Floor 2: cluster carries bytes and hybrid decides. Neither knows the other.
 	{"cluster", "ring cluster/internal/... internal/connections internal/errtext internal/roundtrip internal/wire"},
-	{"cluster/askall", "cluster internal/lazymap"},
-	{"cluster/internal/seal", ""},
-	{"cluster/internal/transport", "cluster/internal/seal internal/connections internal/lazymap internal/openfiles"},
+	{"cluster/fanout", "cluster internal/lazymap"},
+	{"cluster/internal/datagram", ""},
+	{"cluster/internal/transport", "cluster/internal/datagram internal/connections internal/lazymap internal/openfiles"},
 	{"cluster/simnet", ""},
 	{"hybrid", blocks + " hybrid/internal/... bucket ring internal/costs internal/errtext internal/topk internal/words"},
 	{"hybrid/internal/index", ""},

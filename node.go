@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/jatah-io/jatah/cluster"
-	"github.com/jatah-io/jatah/cluster/askall"
+	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/lazymap"
@@ -105,7 +105,7 @@ func (n *Node) Engine() *hybrid.Engine { return n.parts.Engine }
 
 // Topics lets a program put its own questions to all members of the cluster, and answer them. It also works on a node
 // alone.
-func (n *Node) Topics() *askall.Topics { return n.parts.Topics }
+func (n *Node) Topics() *fanout.Topics { return n.parts.Topics }
 
 // SetSecrets replaces Config.Secrets while the node runs.
 //

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster"
-	"github.com/jatah-io/jatah/cluster/askall"
+	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node"
@@ -73,8 +73,8 @@ func newNode(cfg Config) *Node {
 		SyncInterval: cfg.SyncInterval, Settle: cfg.Settle, Grace: cfg.Grace, Expect: cfg.Expect,
 		Catalog: n.catalog, Replicated: make(chan struct{}),
 	}
-	n.parts.Topics = askall.New(cfg.Node, n.parts.Leaving.Load)
-	n.parts.Topics.Answer(swapTopic, n.answerSwap)
+	n.parts.Topics = fanout.New(cfg.Node, n.parts.Leaving.Load)
+	n.parts.Topics.Handle(swapTopic, n.answerSwap)
 	n.parts.AnswerBackups()
 	n.inspect, n.watcher = inspect.New(n.parts)
 	return n
@@ -174,7 +174,7 @@ func (w network) Request(to string, msg []byte, done func([]byte, error)) error 
 
 // setView tells the engine and the watcher about the members. The first view starts the engine.
 func (n *Node) setView(v *cluster.View) {
-	view := hybrid.View{Alive: map[string]uint64{}, Reached: v.Reached, Settle: v.Settle, Grace: engineGrace(v.Grace)}
+	view := hybrid.View{Alive: map[string]uint64{}, Reached: v.SeedQuorum, Settle: v.Settle, Grace: engineGrace(v.Grace)}
 	for _, m := range v.Members {
 		view.Alive[m.Name] = m.Process()
 	}

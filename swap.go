@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/cluster/askall"
+	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/wire"
@@ -52,7 +52,7 @@ func (n *Node) CompareAndPublish(ctx context.Context, name string, old, next *Li
 	}
 	q.Actor = n.parts.Actor(ctx)
 	question := wire.Marshal(&q)
-	if len(question) > askall.MaxQuestion {
+	if len(question) > fanout.MaxRequest {
 		return errs.Explain(errs.ErrFull, "the definition has %d bytes; make it smaller", len(q.Next))
 	}
 	coordinator := n.inspect.Info().Coordinator
@@ -62,7 +62,7 @@ func (n *Node) CompareAndPublish(ctx context.Context, name string, old, next *Li
 	ctx, cancel := context.WithTimeout(ctx, swapWait)
 	defer cancel()
 	var a swapAnswer
-	answer, err := n.parts.Topics.Ask(ctx, coordinator, swapTopic, question)
+	answer, err := n.parts.Topics.Call(ctx, coordinator, swapTopic, question)
 	if err == nil {
 		err = wire.Unmarshal(answer, &a)
 	}

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/jatah-io/jatah/cluster/internal/seal"
+	"github.com/jatah-io/jatah/cluster/internal/datagram"
 	"github.com/jatah-io/jatah/cluster/internal/transport"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -59,7 +59,7 @@ type Cluster struct {
 	log         *slog.Logger
 	ml          gossiper
 	transport   *transport.Transport
-	sealer      *seal.Sealer
+	codec       *datagram.Codec
 	keyring     *memberlist.Keyring            // memberlist's; nil without secrets
 	wire        string                         // this process's name in memberlist
 	addr        atomic.Pointer[netip.AddrPort] // the announced address
@@ -199,7 +199,7 @@ func (c *Cluster) create(ctx context.Context) error {
 	c.metaBytes = c.meta.encode()
 	var err error
 	logger := newLogBridge(c.log)
-	c.sealer, err = seal.New(c.cfg.ClusterName, c.cfg.Secrets)
+	c.codec, err = datagram.New(c.cfg.ClusterName, c.cfg.Secrets)
 	if err != nil {
 		return fmt.Errorf("%w: secrets: %w", ErrConfig, err)
 	}
@@ -239,7 +239,7 @@ func (c *Cluster) startMemberlist(logger *log.Logger) (err error) {
 		}
 		c.keyring = m.Keyring
 	}
-	c.space = c.cfg.PacketSize - c.sealer.HeaderSize() - c.sealer.TrailerSize() - headerOverhead
+	c.space = c.cfg.PacketSize - c.codec.HeaderSize() - c.codec.TrailerSize() - headerOverhead
 	c.pingTimeout = m.ProbeTimeout
 	if c.ml, err = memberlist.Create(m); err != nil {
 		return fmt.Errorf("jatah: %w", err)

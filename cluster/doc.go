@@ -37,7 +37,7 @@
 //     fragment.go splits large messages. relay.go routes around a failed link.
 //   - request.go repeats a request until it is answered, and serve.go carries it out at most once.
 //     control.go has the requests that this package sends for itself.
-//   - internal/seal encrypts datagrams with the keys of secrets.go. internal/transport has the sockets.
+//   - internal/datagram encrypts datagrams with the keys of secrets.go. internal/transport has the sockets.
 //
 // What do the members share? register.go is a replicated map, and register_record.go has its entries.
 // register_sync.go brings them to all members.

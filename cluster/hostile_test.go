@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/jatah-io/jatah/cluster/internal/seal"
+	"github.com/jatah-io/jatah/cluster/internal/datagram"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -48,7 +48,7 @@ func (t *tap) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error)
 func (t *tap) recorded(own bool, most int) []sentDatagram {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	all := slices.DeleteFunc(slices.Clone(t.sent), func(d sentDatagram) bool { return seal.IsDatagram(d.b) != own })
+	all := slices.DeleteFunc(slices.Clone(t.sent), func(d sentDatagram) bool { return datagram.HasMagic(d.b) != own })
 	var some []sentDatagram
 	for i := 0; i < len(all); i += 1 + len(all)/most {
 		some = append(some, all[i])
@@ -190,7 +190,7 @@ func TestForgedAndDamagedTrafficChangesNothing(t *testing.T) {
 							continue
 						}
 						c := bytes.Clone(d.b)
-						if c[i] ^= 1 << bit; seal.IsDatagram(c) {
+						if c[i] ^= 1 << bit; datagram.HasMagic(c) {
 							h.inject(c, d.to)
 							sent++
 						}
@@ -205,7 +205,7 @@ func TestForgedAndDamagedTrafficChangesNothing(t *testing.T) {
 			for _, d := range tap.recorded(false, 10) { // memberlist's: label, version, nonce and ciphertext
 				for i := range d.b {
 					c := bytes.Clone(d.b)
-					if c[i] ^= 1 << (i % 8); !seal.IsDatagram(c) {
+					if c[i] ^= 1 << (i % 8); !datagram.HasMagic(c) {
 						h.inject(c, d.to)
 					}
 					h.inject(d.b[:i], d.to)
@@ -215,7 +215,7 @@ func TestForgedAndDamagedTrafficChangesNothing(t *testing.T) {
 		}
 		leave := wire.Marshal(&control{Op: opLeave})
 		packet := newPacket(h.nodes[0].inc, h.nodes[1].inc, frame{kindControl, 1 << 40, leave}).Bytes()
-		for _, s := range []*seal.Sealer{newSealer(t, "jatah"), newSealer(t, "jatah", secret('b', 16)),
+		for _, s := range []*datagram.Codec{newSealer(t, "jatah"), newSealer(t, "jatah", secret('b', 16)),
 			newSealer(t, "other", secret('a', 16))} {
 			h.inject(sealed(s, packet), at(2))
 			sent++

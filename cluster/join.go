@@ -155,7 +155,7 @@ func (s seedResults) complete(stragglersLate bool) bool {
 func (c *Cluster) seedResults() seedResults {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s := seedResults{met: len(c.peers) > 0, enough: c.reached()}
+	s := seedResults{met: len(c.peers) > 0, enough: c.seedQuorum()}
 	for _, p := range c.peers {
 		if p.live() && p.meta.State == active {
 			s.enough = true

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/cluster/internal/seal"
+	"github.com/jatah-io/jatah/cluster/internal/datagram"
 	"github.com/jatah-io/jatah/internal/testkit/kept"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -39,12 +39,12 @@ func TestKeptBytesOfPackets(t *testing.T) {
 	kept.Written(t, "packet", p.Bytes())
 
 	for name, secrets := range map[string][][]byte{"datagram": nil, "datagram-sealed": {secret('a', 32)}} {
-		sealer, err := seal.New("jatah", secrets)
+		codec, err := datagram.New("jatah", secrets)
 		if err != nil {
 			t.Fatal(err)
 		}
-		now := sealer.Seal(append(make([]byte, sealer.HeaderSize()), "a packet"...))
-		if got, ok := sealer.Open(kept.Bytes(t, name, now)); !ok || string(got) != "a packet" {
+		now := codec.Seal(append(make([]byte, codec.HeaderSize()), "a packet"...))
+		if got, ok := codec.Open(kept.Bytes(t, name, now)); !ok || string(got) != "a packet" {
 			t.Errorf("%s of the previous release: %q, %v", name, got, ok)
 		}
 	}

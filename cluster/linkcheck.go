@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// Reach says which kinds of traffic from this node arrive at a member. A kind counts only if the member's answer came
+// LinkStatus says which kinds of traffic from this node arrive at a member. A kind counts only if the member's answer came
 // back.
-type Reach struct {
+type LinkStatus struct {
 	Packet    bool          // a small UDP packet
 	Full      bool          // a UDP packet of Config.PacketSize
 	Stream    bool          // a TCP stream
@@ -27,19 +27,19 @@ const (
 // CheckLink tests the direct link to a member with a small packet, a full packet and a stream. It asks for each answer
 // in a packet first, and then over a stream. So it can tell the two directions apart, and UDP from TCP. It repeats lost
 // packets and takes at most a second. Errors: ErrUnknownMember, ErrClosed.
-func (c *Cluster) CheckLink(ctx context.Context, to string) (Reach, error) {
+func (c *Cluster) CheckLink(ctx context.Context, to string) (LinkStatus, error) {
 	p, err := c.peer(to)
 	if err != nil {
-		return Reach{}, err
+		return LinkStatus{}, err
 	}
-	var r Reach
+	var r LinkStatus
 	var wg sync.WaitGroup
 	wg.Go(func() { r.Packet, r.RoundTrip = c.echo(ctx, p, 1) })
 	wg.Go(func() { r.Full, _ = c.echo(ctx, p, c.MaxMessage()) })
 	wg.Go(func() { r.Stream, _ = c.echo(ctx, p, c.space) })
 	wg.Wait()
 	if c.ctx.Err() != nil {
-		return Reach{}, ErrClosed
+		return LinkStatus{}, ErrClosed
 	}
 	return r, nil
 }
@@ -71,9 +71,9 @@ func (c *Cluster) answerEcho(request []byte) []byte {
 	return nil
 }
 
-// Heard returns how many packets have arrived from a member's process, not counting streams and relayed packets.
+// PacketsFrom returns how many packets have arrived from a member's process, not counting streams and relayed packets.
 // It is 0 for an unknown name.
-func (c *Cluster) Heard(name string) uint64 {
+func (c *Cluster) PacketsFrom(name string) uint64 {
 	if p := c.snap.Load().byName[name]; p != nil {
 		return p.heard.Load()
 	}

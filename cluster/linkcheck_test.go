@@ -29,24 +29,24 @@ func (s *sieve) WriteToAddress(b []byte, to memberlist.Address) (time.Time, erro
 
 // Probe distinguishes the two directions, small and full packets, and streams.
 func TestCheckLinkTellsTheWaysApart(t *testing.T) {
-	all := Reach{Packet: true, Full: true, Stream: true}
+	all := LinkStatus{Packet: true, Full: true, Stream: true}
 	for _, c := range []struct {
 		name        string
 		fault       func(w *world, s *sieve) // from n1 to n2
-		there, back Reach
+		there, back LinkStatus
 	}{
 		{"whole", func(*world, *sieve) {}, all, all},
 		{"no packets from n1 to n2", func(_ *world, s *sieve) {
 			drop := func(to string, _ int) bool { return to == at(2) }
 			s.drop.Store(&drop)
-		}, Reach{Stream: true}, all},
+		}, LinkStatus{Stream: true}, all},
 		{"no full packets from n1 to n2", func(_ *world, s *sieve) {
 			drop := func(to string, size int) bool { return to == at(2) && size > 1300 }
 			s.drop.Store(&drop)
-		}, Reach{Packet: true, Stream: true}, all},
+		}, LinkStatus{Packet: true, Stream: true}, all},
 		{"nothing from n1 to n2, so no streams and no answers either", func(w *world, _ *sieve) {
 			w.net.Cut(at(1), at(2))
-		}, Reach{}, Reach{}},
+		}, LinkStatus{}, LinkStatus{}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, w *world) {
@@ -69,7 +69,7 @@ func TestCheckLinkTellsTheWaysApart(t *testing.T) {
 				defer n2.Close()
 				time.Sleep(3 * time.Second)
 				c.fault(w, s)
-				heard := n1.Heard("n2")
+				heard := n1.PacketsFrom("n2")
 				begin := time.Now()
 				there, err := n1.CheckLink(t.Context(), "n2")
 				if err != nil {
@@ -88,9 +88,9 @@ func TestCheckLinkTellsTheWaysApart(t *testing.T) {
 				if took := time.Since(begin); took > 2*2*echoTimeout {
 					t.Errorf("it took %v", took)
 				}
-				if n1.Heard("n2") == heard || n1.Heard("n3") != 0 {
+				if n1.PacketsFrom("n2") == heard || n1.PacketsFrom("n3") != 0 {
 					t.Errorf("n1 heard %d packets of n2, before %d, and %d of n3",
-						n1.Heard("n2"), heard, n1.Heard("n3"))
+						n1.PacketsFrom("n2"), heard, n1.PacketsFrom("n3"))
 				}
 				if _, err := n1.CheckLink(t.Context(), "n3"); err == nil {
 					t.Error("a process that is not there was probed")

@@ -107,12 +107,12 @@ func (c *Cluster) sendPacket(p, relay *peer, w *packet, prefix ...byte) {
 
 // writeDatagram seals a packet, and writes it to the socket after a prefix.
 func (c *Cluster) writeDatagram(p *peer, w *packet, prefix ...byte) {
-	head := len(prefix) + c.sealer.HeaderSize()
-	size := head + w.Len() + c.sealer.TrailerSize()
+	head := len(prefix) + c.codec.HeaderSize()
+	size := head + w.Len() + c.codec.TrailerSize()
 	w.sealed = slices.Grow(w.sealed[:0], size)[:size]
 	copy(w.sealed, prefix)
 	copy(w.sealed[head:], w.Bytes())
-	c.sealer.Seal(w.sealed[len(prefix) : head+w.Len()]) // in place: the trailer has room
+	c.codec.Seal(w.sealed[len(prefix) : head+w.Len()]) // in place: the trailer has room
 	if err := c.transport.SendDatagram(w.sealed, p.addr(), p.dest); err != nil {
 		c.counters.sendErrors.Add(1)
 		return
@@ -161,7 +161,7 @@ func (c *Cluster) writeStream(p *peer, w *packet) bool {
 
 // receiveDatagram takes one of our datagrams, which it may change. It does not block.
 func (c *Cluster) receiveDatagram(b []byte) {
-	b, ok := c.sealer.Open(b)
+	b, ok := c.codec.Open(b)
 	if !ok {
 		c.counters.dropForeign.Add(1)
 		return

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/jatah-io/jatah/cluster/internal/seal"
+	"github.com/jatah-io/jatah/cluster/internal/datagram"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 )
@@ -19,9 +19,9 @@ import (
 type withoutRelays struct{ *simnet.Transport }
 
 func (t withoutRelays) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
-	if seal.IsDatagram(b) {
-		sealer, _ := seal.New(string(b[2:2+b[1]]), nil) // the label follows its length
-		if hop(b[sealer.HeaderSize()]) == hopToRelay {
+	if datagram.HasMagic(b) {
+		codec, _ := datagram.New(string(b[2:2+b[1]]), nil) // the label follows its length
+		if hop(b[codec.HeaderSize()]) == hopToRelay {
 			return time.Now(), nil
 		}
 	}
@@ -81,7 +81,7 @@ func TestAFailedLinkIsRelayedUntilItHeals(t *testing.T) {
 				time.Sleep(time.Minute) // the route outlasts idle time
 				n1.mustEcho(t, "n2")
 				n2.ranOnce(t, 5)
-				if reach, _ := n1.CheckLink(t.Context(), "n2"); reach != (Reach{}) {
+				if reach, _ := n1.CheckLink(t.Context(), "n2"); reach != (LinkStatus{}) {
 					t.Errorf("the relay hides the failure from CheckLink: %+v", reach)
 				}
 

@@ -214,8 +214,8 @@ func (c *Cluster) exchange(k probeResult, pl *endpoint) error {
 	return err
 }
 
-// reached computes View.Reached. Called with mu held.
-func (c *Cluster) reached() bool {
+// reached computes View.SeedQuorum. Called with mu held.
+func (c *Cluster) seedQuorum() bool {
 	var heard, unheard int
 	for _, l := range c.lookups {
 		switch {

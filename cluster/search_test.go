@@ -39,11 +39,11 @@ func TestReachedCountsHosts(t *testing.T) {
 			cfg.Resolver = hostNames()
 			begin := time.Now()
 			n := w.start(1, cfg)
-			if took := time.Since(begin); n.View().Reached != want || want && took > 250*time.Millisecond {
-				t.Errorf("join %q: reached is %v after %v", join, n.View().Reached, took)
+			if took := time.Since(begin); n.View().SeedQuorum != want || want && took > 250*time.Millisecond {
+				t.Errorf("join %q: reached is %v after %v", join, n.View().SeedQuorum, took)
 			}
 			time.Sleep(absentWait + time.Second)
-			if got := n.View().Reached; got != (want || join == "unknown") {
+			if got := n.View().SeedQuorum; got != (want || join == "unknown") {
 				t.Errorf("join %q: later, reached is %v", join, got)
 			}
 		})
@@ -54,14 +54,14 @@ func TestReachedFollowsACut(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, n3 := w.three()
 		w.net.Isolate(at(3))
-		w.within(20*time.Second, "n3 reaches nobody", func() bool { return !n3.View().Reached })
-		if !n1.View().Reached {
+		w.within(20*time.Second, "n3 reaches nobody", func() bool { return !n3.View().SeedQuorum })
+		if !n1.View().SeedQuorum {
 			t.Error("the larger side has not reached its seeds")
 		}
 		w.crash(n1)
 		w.crash(n2)
 		w.net.Heal()
-		w.within(time.Second, "the seeds refuse", func() bool { return n3.View().Reached })
+		w.within(time.Second, "the seeds refuse", func() bool { return n3.View().SeedQuorum })
 	})
 }
 
@@ -89,7 +89,7 @@ func TestLateNameServer(t *testing.T) {
 				cfg, from := w.joining("n1", "all"), time.Now().Add(late)
 				cfg.Resolver = lateDNS{hostNames(), from, silent}
 				n := w.start(1, cfg)
-				w.within(time.Minute, "reached", func() bool { return n.View().Reached })
+				w.within(time.Minute, "reached", func() bool { return n.View().SeedQuorum })
 				if took := time.Since(from); took < 0 || took > 300*time.Millisecond {
 					t.Errorf("silent %v for %v: reached %v after the server came", silent, late, took)
 				}

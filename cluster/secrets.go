@@ -87,7 +87,7 @@ func (c *Cluster) SetSecrets(secrets [][]byte) error {
 	}
 	c.rekey.lock()
 	defer c.rekey.unlock()
-	before := c.sealer.Secrets()
+	before := c.codec.Secrets()
 	switch {
 	case len(before) == 0 && len(secrets) > 0:
 		return fmt.Errorf("%w: this node runs without a secret: stop all nodes to give them one", ErrConfig)
@@ -103,7 +103,7 @@ func (c *Cluster) SetSecrets(secrets [][]byte) error {
 			return fmt.Errorf("%w: secrets: %w", ErrConfig, err)
 		}
 	}
-	if err := c.sealer.SetSecrets(secrets); err != nil {
+	if err := c.codec.SetSecrets(secrets); err != nil {
 		return fmt.Errorf("%w: secrets: %w", ErrConfig, err)
 	}
 	if err := useKeys(c.keyring, secrets); err != nil {
@@ -154,4 +154,4 @@ func cloneSecrets(secrets [][]byte) [][]byte {
 }
 
 // Secrets returns the accepted secrets, with the one in use first. The caller must not change them.
-func (c *Cluster) Secrets() [][]byte { return c.sealer.Secrets() }
+func (c *Cluster) Secrets() [][]byte { return c.codec.Secrets() }

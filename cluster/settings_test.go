@@ -200,8 +200,8 @@ func TestSeedsFromDNS(t *testing.T) {
 				dns.hosts, dns.srv = nil, nil
 				dns.mu.Unlock()
 				time.Sleep(2 * time.Minute)
-				if !n1.View().Reached || !alive("n1 n2 n3", n1, n2) {
-					t.Errorf("without DNS: reached %v, members %s", n1.View().Reached, names(n1.View()))
+				if !n1.View().SeedQuorum || !alive("n1 n2 n3", n1, n2) {
+					t.Errorf("without DNS: reached %v, members %s", n1.View().SeedQuorum, names(n1.View()))
 				}
 			})
 		})

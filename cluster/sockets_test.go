@@ -63,7 +63,7 @@ func TestTwoNodesOnLoopback(t *testing.T) {
 					t.Errorf("call of %d bytes: %d, %v", size, len(got), err)
 				}
 			}
-			until(t, "both have reached their seeds", func() bool { return a.View().Reached && b.View().Reached })
+			until(t, "both have reached their seeds", func() bool { return a.View().SeedQuorum && b.View().SeedQuorum })
 			if err := b.Leave(t.Context()); err != nil {
 				t.Error(err)
 			}

@@ -44,11 +44,11 @@ type View struct {
 	Self    string
 	Members []Member // alive, this node included, sorted by name
 	Lost    []Lost   // sorted by name
-	// Reached says that more than half of the hosts of Config.Join answer or refuse connections. This process counts
-	// as one of them, listed or not. So Reached is true without Join, and false on the smaller side of a cut.
+	// SeedQuorum says that more than half of the hosts of Config.Join answer or refuse connections. This process counts
+	// as one of them, listed or not. So SeedQuorum is true without Join, and false on the smaller side of a cut.
 	// It is false until every name has been resolved. A name that does not exist counts as a silent host for four
 	// seconds, then as one that refuses.
-	Reached bool
+	SeedQuorum bool
 	// Settle and Grace are the longest of all members'.
 	Settle time.Duration
 	Grace  time.Duration
@@ -173,7 +173,7 @@ func (p *peer) replaces(o *peer) bool {
 
 // fillView writes the members, the lost members and the agreed times into v. Called with mu held.
 func (c *Cluster) fillView(v *View, s *snapshot) {
-	v.Reached = c.reached()
+	v.SeedQuorum = c.seedQuorum()
 	if len(s.byName) > 0 {
 		c.markMet()
 	}
@@ -203,5 +203,5 @@ func (c *Cluster) fillView(v *View, s *snapshot) {
 func sameView(a, b *View) bool {
 	sameTimes := a.Settle == b.Settle && a.Grace == b.Grace
 	sameMembers := slices.Equal(a.Members, b.Members) && slices.Equal(a.Lost, b.Lost)
-	return a.Reached == b.Reached && sameTimes && sameMembers
+	return a.SeedQuorum == b.SeedQuorum && sameTimes && sameMembers
 }

@@ -137,7 +137,7 @@ func (w *world) three() (n1, n2, n3 *node) {
 	w.t.Helper()
 	n1, n2, n3 = w.start(1, w.config("n1")), w.start(2, w.config("n2")), w.start(3, w.config("n3"))
 	w.within(time.Minute, "three members", func() bool {
-		return alive("n1 n2 n3", n1, n2, n3) && n1.View().Reached && n2.View().Reached && n3.View().Reached
+		return alive("n1 n2 n3", n1, n2, n3) && n1.View().SeedQuorum && n2.View().SeedQuorum && n3.View().SeedQuorum
 	})
 	return n1, n2, n3
 }

@@ -100,7 +100,7 @@ func New(node *jatah.Node, cfg Config) *Handler {
 	h.batches.most = maxPooledBatch
 	h.take = h.decision("take")
 	h.register()
-	node.Topics().Answer(penaltiesTopic, h.answerPenalties)
+	node.Topics().Handle(penaltiesTopic, h.answerPenalties)
 	return h
 }
 

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/cluster/askall"
+	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/middleware"
 )
@@ -20,7 +20,7 @@ const (
 	penaltiesTopic = "httpapi.penalties" // of the questions to other nodes
 	penaltiesTime  = time.Second         // the wait for their answers
 	penaltiesN     = 100                 // the default of n
-	maxPenalties   = 500                 // what a node answers fits into askall.MaxAnswer then
+	maxPenalties   = 500                 // what a node answers fits into fanout.MaxResponse then
 )
 
 // penaltyQuestion asks all nodes to list their penalties, or to lift one. A Key narrows the list.
@@ -90,12 +90,12 @@ func (h *Handler) askPenalties(
 	ctx, cancel := context.WithTimeout(ctx, penaltiesTime)
 	defer cancel()
 	answered, missing = []string{}, []string{} // not nil: an empty list is [], not null
-	for _, r := range h.node.Topics().AskAll(ctx, penaltiesTopic, question) {
+	for _, r := range h.node.Topics().CallAll(ctx, penaltiesTopic, question) {
 		var a penaltyAnswer
 		if r.Err == nil {
-			r.Err = json.Unmarshal(r.Answer, &a)
+			r.Err = json.Unmarshal(r.Body, &a)
 		}
-		if r.Err != nil && !errors.Is(r.Err, askall.ErrUnknownTopic) {
+		if r.Err != nil && !errors.Is(r.Err, fanout.ErrUnknownTopic) {
 			missing = append(missing, r.Node)
 			continue
 		}

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jatah-io/jatah/cluster/askall"
+	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -106,7 +106,7 @@ type changeSender struct {
 	sending chan struct{} // closed when all is sent; nil: nothing is under way
 }
 
-func (s *changeSender) send(topics *askall.Topics, e changeEvent) {
+func (s *changeSender) send(topics *fanout.Topics, e changeEvent) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pending = appendNewest(s.pending, e, MaxChanges)
@@ -116,10 +116,10 @@ func (s *changeSender) send(topics *askall.Topics, e changeEvent) {
 	}
 }
 
-func (s *changeSender) run(topics *askall.Topics) {
+func (s *changeSender) run(topics *fanout.Topics) {
 	for changes := s.next(); changes != nil; changes = s.next() {
 		ctx, cancel := context.WithTimeout(context.Background(), changesTime)
-		topics.AskAll(ctx, changesTopic, wire.Marshal(changesQuestion{changes}))
+		topics.CallAll(ctx, changesTopic, wire.Marshal(changesQuestion{changes}))
 		cancel()
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/jatah-io/jatah/cluster/askall"
+	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -37,16 +37,16 @@ func (n *Node) ClusterStats(ctx context.Context) (ClusterStats, error) {
 		return ClusterStats{}, hybrid.ErrClosed
 	}
 	var c ClusterStats
-	for _, r := range n.parts.Topics.AskAll(ctx, statsTopic, nil) {
+	for _, r := range n.parts.Topics.CallAll(ctx, statsTopic, nil) {
 		var s NodeStats
 		err := r.Err
 		if err == nil {
-			s, err = readStats(r.Node, r.Answer)
+			s, err = readStats(r.Node, r.Body)
 		}
 		switch {
 		case err == nil:
 			c.Nodes = append(c.Nodes, s)
-		case errors.Is(err, askall.ErrUnknownTopic):
+		case errors.Is(err, fanout.ErrUnknownTopic):
 			c.Unknown = append(c.Unknown, r.Node)
 		default:
 			c.Missing = append(c.Missing, r.Node)

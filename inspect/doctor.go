@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jatah-io/jatah/cluster/askall"
+	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
 )
 
@@ -103,7 +103,7 @@ func (n *Node) askCheckup(ctx context.Context, node string) (*checkup, error) {
 	for _, q := range questions {
 		go func() {
 			sent := time.Now()
-			b, err := n.parts.Topics.Ask(ctx, node, doctorTopic, q)
+			b, err := n.parts.Topics.Call(ctx, node, doctorTopic, q)
 			if err != nil {
 				got <- result{err: err}
 				return
@@ -158,7 +158,7 @@ func (n *Node) answerDoctor(ctx context.Context, _ string, question []byte) ([]b
 func readCheckup(b []byte) (*checkup, error) {
 	var c checkup
 	if err := json.Unmarshal(b, &c); err != nil {
-		return nil, fmt.Errorf("%w: its health report cannot be read: %w", askall.ErrAnswer, err)
+		return nil, fmt.Errorf("%w: its health report cannot be read: %w", fanout.ErrBadResponse, err)
 	}
 	return &c, nil
 }

@@ -52,7 +52,7 @@ type checkup struct {
 type link struct {
 	To     string
 	Addr   string
-	Reach  cluster.Reach
+	Reach  cluster.LinkStatus
 	Heard  uint64        // packets that came from it during the examination
 	Silent time.Duration // how long it has not answered reports; 0: it answers
 }
@@ -111,7 +111,7 @@ func (n *Node) examineLinks(ctx context.Context, v *cluster.View) []link {
 	var links []link
 	for _, m := range v.Members {
 		if m.Name != n.parts.Name {
-			links = append(links, link{To: m.Name, Addr: m.Addr, Heard: n.parts.Cluster.Heard(m.Name)})
+			links = append(links, link{To: m.Name, Addr: m.Addr, Heard: n.parts.Cluster.PacketsFrom(m.Name)})
 		}
 	}
 	var wg sync.WaitGroup
@@ -134,7 +134,7 @@ func (n *Node) examineLinks(ctx context.Context, v *cluster.View) []link {
 	for i := range links {
 		l := &links[i]
 		heardBefore := l.Heard
-		l.Heard = n.parts.Cluster.Heard(l.To) - heardBefore
+		l.Heard = n.parts.Cluster.PacketsFrom(l.To) - heardBefore
 		l.Silent = silent[l.To]
 	}
 	return links

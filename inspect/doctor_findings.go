@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jatah-io/jatah/cluster/askall"
+	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
 )
 
@@ -95,7 +95,7 @@ func (w *review) checkMembers() {
 	for _, name := range slices.Sorted(maps.Keys(w.missing)) {
 		switch err := w.missing[name]; {
 		case w.gone(name):
-		case errors.Is(err, askall.ErrUnknownTopic):
+		case errors.Is(err, fanout.ErrUnknownTopic):
 			w.note("versions", []string{name}, fmt.Sprintf("%s runs a version that cannot report its health.", name),
 				"Update it.")
 		default:

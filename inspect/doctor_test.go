@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster"
-	"github.com/jatah-io/jatah/cluster/askall"
+	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
@@ -26,7 +26,7 @@ func well() *checkup {
 
 // Each case breaks one thing on n2, in a cluster of n1 and n2.
 func TestFindingsOfANode(t *testing.T) {
-	reach := cluster.Reach{Packet: true, Full: true, Stream: true}
+	reach := cluster.LinkStatus{Packet: true, Full: true, Stream: true}
 	for _, c := range []struct {
 		name   string
 		change func(w *review, c *checkup)
@@ -116,10 +116,10 @@ func TestFindingsOfANode(t *testing.T) {
 			"addresses", false, "n1 and n2 ... a:1"},
 		{"failed", func(w *review, _ *checkup) { w.info.Members[1].State = Failed }, "members", false, "still in"},
 		{"missing", func(w *review, _ *checkup) {
-			w.missing["n3"] = askall.ErrNoAnswer
+			w.missing["n3"] = fanout.ErrNoResponse
 		}, "members", false, "n3 ... not answered ... n1"},
 		{"old", func(w *review, _ *checkup) {
-			w.missing["n3"] = askall.ErrUnknownTopic
+			w.missing["n3"] = fanout.ErrUnknownTopic
 		}, "versions", true, "n3 ... cannot report"},
 	} {
 		w := review{asker: "n1", info: Info{Ready: true, K: 2,

@@ -47,7 +47,7 @@ func TestKeptBytesOfStats(t *testing.T) {
 func TestKeptBytesOfACheckup(t *testing.T) {
 	want := &checkup{Version: "v0.1.0", Addr: "a:1", Protocol: 13, Members: []string{"n1"},
 		Limits: map[string]string{"api": "digest"}, Settings: map[string]string{"grace": "1s"},
-		Links: []link{{To: "n2", Addr: "b:2", Reach: cluster.Reach{Packet: true, Full: true, Stream: true, RoundTrip: 1},
+		Links: []link{{To: "n2", Addr: "b:2", Reach: cluster.LinkStatus{Packet: true, Full: true, Stream: true, RoundTrip: 1},
 			Heard: 2, Silent: 3}},
 		TableStatus: &tableStatus{Coordinator: "n1", Table: 1, Members: []string{"n1"}, Leased: true, Lapses: 2,
 			Uptime: 3},

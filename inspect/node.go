@@ -23,13 +23,13 @@ type Node struct {
 // New is for package jatah only. Programs call jatah.Node.Inspect.
 func New(parts *node.Parts) (*Node, node.Watcher) {
 	n := &Node{parts: parts, began: time.Now(), scans: make(chan struct{}, maxScans)}
-	parts.Topics.Answer(scanTopic, n.answerScan)
-	parts.Topics.Answer(topTopic, n.answerTop)
-	parts.Topics.Answer(doctorTopic, n.answerDoctor)
-	parts.Topics.Answer(statsTopic, n.answerStats)
-	parts.Topics.Answer(refusalsTopic, n.answerRefusals)
-	parts.Topics.Answer(adoptTopic, n.adoptRefusals)
-	parts.Topics.Answer(changesTopic, n.answerChanges)
+	parts.Topics.Handle(scanTopic, n.answerScan)
+	parts.Topics.Handle(topTopic, n.answerTop)
+	parts.Topics.Handle(doctorTopic, n.answerDoctor)
+	parts.Topics.Handle(statsTopic, n.answerStats)
+	parts.Topics.Handle(refusalsTopic, n.answerRefusals)
+	parts.Topics.Handle(adoptTopic, n.adoptRefusals)
+	parts.Topics.Handle(changesTopic, n.answerChanges)
 	n.Note(Event{Kind: EventStarted, Node: parts.Name, Text: parts.Name + " started"})
 	w := newWatcher(&n.events, parts.Logger)
 	return n, nodeWatcher{watcher: w, node: n}

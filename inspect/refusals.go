@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/cluster/askall"
+	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -41,10 +41,10 @@ type refusalMemory struct {
 }
 
 func (n *Node) askRefusals(ctx context.Context, q ExplainQuery) (m refusalMemory) {
-	for _, r := range n.parts.Topics.AskAll(ctx, refusalsTopic, wire.Marshal(&q)) {
+	for _, r := range n.parts.Topics.CallAll(ctx, refusalsTopic, wire.Marshal(&q)) {
 		var a refusalsAnswer
 		if r.Err == nil {
-			r.Err = wire.Unmarshal(r.Answer, &a)
+			r.Err = wire.Unmarshal(r.Body, &a)
 		}
 		if r.Err != nil {
 			m.missing = append(m.missing, r.Node)
@@ -126,7 +126,7 @@ func (n *Node) handOverRefusals(ctx context.Context) {
 	for len(all) > 0 {
 		count := fitQuestion(all)
 		question := wire.Marshal(adoptQuestion{all[:count]})
-		if _, err := n.parts.Topics.Ask(ctx, members[heir].Name, adoptTopic, question); err != nil {
+		if _, err := n.parts.Topics.Call(ctx, members[heir].Name, adoptTopic, question); err != nil {
 			return // a second try could count them twice
 		}
 		all = all[count:]
@@ -139,7 +139,7 @@ func fitQuestion(all []hybrid.Refusals) int {
 	bytes := overhead
 	for i, r := range all {
 		bytes += overhead + len(r.Limit) + len(r.Key) + len(r.Quota.Encode())
-		if bytes > askall.MaxQuestion {
+		if bytes > fanout.MaxRequest {
 			return i
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jatah-io/jatah/cluster/askall"
+	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -20,7 +20,7 @@ const (
 	// maxScans is how many scans a node runs at once. Further questions wait.
 	maxScans = 2
 	// maxPageBytes bounds the keys of one page together.
-	maxPageBytes = askall.MaxAnswer
+	maxPageBytes = fanout.MaxResponse
 )
 
 type scanQuestion struct {
@@ -56,10 +56,10 @@ func (n *Node) scanAll(ctx context.Context, q scanQuestion) (s clusterScan) {
 	members := max(1, n.parts.Engine.Info().K)
 	q.Count = min(count, count/members*5/4+100) // a member's part of the page, and some more for an uneven spread
 	owned := map[int]bool{}
-	for _, r := range n.parts.Topics.AskAll(ctx, scanTopic, wire.Marshal(&q)) {
+	for _, r := range n.parts.Topics.CallAll(ctx, scanTopic, wire.Marshal(&q)) {
 		var a hybrid.Scanned
 		if r.Err == nil {
-			r.Err = wire.Unmarshal(r.Answer, &a)
+			r.Err = wire.Unmarshal(r.Body, &a)
 		}
 		if r.Err != nil {
 			s.missing = append(s.missing, r.Node)
@@ -137,7 +137,7 @@ func (n *Node) answerScan(ctx context.Context, _ string, question []byte) ([]byt
 		return nil, err
 	}
 	answer := wire.Marshal(&a)
-	for len(answer) > askall.MaxAnswer && len(a.Keys) > 1 {
+	for len(answer) > fanout.MaxResponse && len(a.Keys) > 1 {
 		a.Keys = a.Keys[:len(a.Keys)/2]
 		a.Last = a.Keys[len(a.Keys)-1].Name
 		answer = wire.Marshal(&a)

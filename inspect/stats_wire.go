@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/cluster/askall"
+	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -21,7 +21,7 @@ import (
 const (
 	statsTopic = "jatah.stats"
 	// statsBytes is the room for limits in an answer.
-	statsBytes = askall.MaxAnswer * 3 / 4
+	statsBytes = fanout.MaxResponse * 3 / 4
 	// maxCounter bounds each counter, so that sums over many members do not overflow.
 	maxCounter = 1 << 54
 	// maxListLength bounds the length of lists of counters.
@@ -161,11 +161,11 @@ var errStats = errors.New("its counters cannot be read")
 func readStats(node string, b []byte) (NodeStats, error) {
 	var a statsAnswer
 	if err := wire.Unmarshal(b, &a); err != nil {
-		return NodeStats{}, fmt.Errorf("%w: %w: %w", askall.ErrAnswer, errStats, err)
+		return NodeStats{}, fmt.Errorf("%w: %w: %w", fanout.ErrBadResponse, errStats, err)
 	}
 	n := NodeStats{Node: node, Ready: a.Ready, K: a.K, Omitted: a.Omitted}
 	if !a.valid() {
-		return NodeStats{}, fmt.Errorf("%w: %w", askall.ErrAnswer, errStats)
+		return NodeStats{}, fmt.Errorf("%w: %w", fanout.ErrBadResponse, errStats)
 	}
 	s := &n.Stats
 	s.Ask = AskStats{Sent: a.Ask.Sent, Resent: a.Ask.Resent, TimedOut: a.Ask.TimedOut,
@@ -202,7 +202,7 @@ func (n *NodeStats) readLimits(limits []wireLimit) error {
 	for i, l := range limits {
 		repeated := i > 0 && l.Name == limits[i-1].Name
 		if l.Name == "" || len(l.Name) > maxEventWord || repeated {
-			return fmt.Errorf("%w: %w: limit %.80q", askall.ErrAnswer, errStats, l.Name)
+			return fmt.Errorf("%w: %w: limit %.80q", fanout.ErrBadResponse, errStats, l.Name)
 		}
 		x := LimitStats{Name: l.Name, Mode: hybrid.Mode(l.Mode), DryRun: l.DryRun, Waited: l.Waited,
 			Keys: int(min(l.Keys, math.MaxInt32)), Merged: l.Merged, Permits: int(min(l.Held, math.MaxInt32))}

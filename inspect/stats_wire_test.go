@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/cluster/askall"
+	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/wire"
@@ -91,7 +91,7 @@ func TestStatsThatCannotBe(t *testing.T) {
 		s := someStats()
 		a := wireOf(&s)
 		spoil(&a)
-		if got, err := readStats("n2", wire.Marshal(&a)); !errors.Is(err, askall.ErrAnswer) {
+		if got, err := readStats("n2", wire.Marshal(&a)); !errors.Is(err, fanout.ErrBadResponse) {
 			t.Errorf("%s: %v, %+v", name, err, got)
 		}
 	}
@@ -100,12 +100,12 @@ func TestStatsThatCannotBe(t *testing.T) {
 // One member does not know the topic, and another sends an unreadable answer.
 func TestStatsOfAMemberThatCannotTell(t *testing.T) {
 	n := alone(t)
-	n.parts.Topics.Answer(statsTopic, nil)
+	n.parts.Topics.Handle(statsTopic, nil)
 	if c, err := n.ClusterStats(t.Context()); err != nil || c.Nodes != nil || c.Missing != nil || len(c.Unknown) != 1 ||
 		c.Unknown[0] != "n1" {
 		t.Errorf("an earlier version: %+v, %v", c, err)
 	}
-	n.parts.Topics.Answer(statsTopic, func(context.Context, string, []byte) ([]byte, error) { return []byte{0xc1}, nil })
+	n.parts.Topics.Handle(statsTopic, func(context.Context, string, []byte) ([]byte, error) { return []byte{0xc1}, nil })
 	if c, err := n.ClusterStats(t.Context()); err != nil || c.Nodes != nil || len(c.Missing) != 1 || c.Unknown != nil {
 		t.Errorf("an answer that cannot be read: %+v, %v", c, err)
 	}
@@ -119,7 +119,7 @@ func FuzzStatsAnswer(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		got, err := readStats("n2", b)
 		if err != nil {
-			if !errors.Is(err, askall.ErrAnswer) {
+			if !errors.Is(err, fanout.ErrBadResponse) {
 				t.Errorf("%v", err)
 			}
 			return
@@ -139,13 +139,13 @@ func TestStatsTakeNoMoreRoomThanTheyHave(t *testing.T) {
 	for name, b := range map[string][]byte{
 		"fields": many, "limits": append([]byte{0x97, 0xc3, 1, 0xcb, 0, 0, 0, 0, 0, 0, 0, 0}, many...), "nothing": {},
 		"zeros": append(append([]byte{0x97, 0xc3, 1, 0xcb, 0, 0, 0, 0, 0, 0, 0, 0, 0x91, 0x97, 0xa1, 'a', 0}, many...),
-			make([]byte, askall.MaxAnswer/2)...),
+			make([]byte, fanout.MaxResponse/2)...),
 	} {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		_, err := readStats("n2", b)
 		runtime.ReadMemStats(&after)
-		if !errors.Is(err, askall.ErrAnswer) {
+		if !errors.Is(err, fanout.ErrBadResponse) {
 			t.Errorf("%s: %v", name, err)
 		}
 		if used := after.TotalAlloc - before.TotalAlloc; used > 32<<20 {
@@ -169,7 +169,7 @@ func TestStatsAreBounded(t *testing.T) {
 		}
 	}
 	b, err := n.answerStats(context.Background(), "n2", bytes.Repeat([]byte{0xc1}, 100))
-	if err != nil || len(b) > askall.MaxAnswer {
+	if err != nil || len(b) > fanout.MaxResponse {
 		t.Fatalf("%d bytes, %v", len(b), err)
 	}
 	s, err := readStats("n1", b)

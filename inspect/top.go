@@ -77,10 +77,10 @@ func (n *Node) Top(ctx context.Context, limit string, count int) (Top, error) {
 	q := wire.Marshal(&topQuestion{Limit: limit})
 	var t Top
 	used, refused := map[string][]topk.Summary{}, map[string][]topk.Summary{}
-	for _, r := range n.parts.Topics.AskAll(ctx, topTopic, q) {
+	for _, r := range n.parts.Topics.CallAll(ctx, topTopic, q) {
 		var a topAnswer
 		if r.Err == nil {
-			a, r.Err = readTop(r.Answer, limit)
+			a, r.Err = readTop(r.Body, limit)
 		}
 		if r.Err != nil {
 			t.Missing = append(t.Missing, r.Node)

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/cluster/askall"
+	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
@@ -25,7 +25,7 @@ import (
 // alone returns the Node of a running engine without a cluster.
 func alone(t *testing.T) *Node {
 	parts := &node.Parts{Name: "n1", Logger: slog.New(slog.DiscardHandler)}
-	parts.Topics = askall.New("n1", parts.Leaving.Load)
+	parts.Topics = fanout.New("n1", parts.Leaving.Load)
 	parts.Engine = hybrid.New(hybrid.Config{Node: "n1"})
 	parts.Engine.Run()
 	t.Cleanup(parts.Engine.Close)
@@ -45,7 +45,7 @@ func FuzzTopAnswer(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		a, err := readTop(b, "")
 		if err != nil {
-			if !errors.Is(err, askall.ErrAnswer) {
+			if !errors.Is(err, fanout.ErrBadResponse) {
 				t.Errorf("%v", err)
 			}
 			return
@@ -102,7 +102,7 @@ func TestTopAnswersAreBounded(t *testing.T) {
 		t.Helper()
 		q := wire.Marshal(&topQuestion{limit})
 		b, err := n.answerTop(context.Background(), "n2", q)
-		if err != nil || len(b) > askall.MaxAnswer {
+		if err != nil || len(b) > fanout.MaxResponse {
 			t.Fatalf("%d bytes, %v", len(b), err)
 		}
 		a, err := readTop(b, limit)
@@ -144,7 +144,7 @@ func TestTopAnswersAreBounded(t *testing.T) {
 func TestTopMessagesTakeNoMoreRoomThanTheyHave(t *testing.T) {
 	many := []byte{0xdd, 0x7f, 0xff, 0xff, 0xff} // the head of an array of 2^31-1 elements
 	counts := append([]byte{0x91, 0x91, 0x93, 0xa1, 'a', 0x94, 1, 1, 0}, many...)
-	deep := append([]byte{0x92, 0x90}, bytes.Repeat([]byte{0x91}, askall.MaxAnswer-3)...)
+	deep := append([]byte{0x92, 0x90}, bytes.Repeat([]byte{0x91}, fanout.MaxResponse-3)...)
 	n := alone(t)
 	for name, b := range map[string][]byte{
 		"limits": append([]byte{0x91}, many...), "keys": counts, "fields": many, "no message": {},
@@ -157,7 +157,7 @@ func TestTopMessagesTakeNoMoreRoomThanTheyHave(t *testing.T) {
 		_, err := readTop(b, "")
 		_, asked := n.answerTop(t.Context(), "n2", b)
 		runtime.ReadMemStats(&after)
-		if !errors.Is(err, askall.ErrAnswer) || asked == nil {
+		if !errors.Is(err, fanout.ErrBadResponse) || asked == nil {
 			t.Errorf("%s: %v, and as a question %v", name, err, asked)
 		}
 		if used := after.TotalAlloc - before.TotalAlloc; used > 8<<20 {

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/jatah-io/jatah/cluster/askall"
+	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/topk"
 	"github.com/jatah-io/jatah/internal/wire"
@@ -15,8 +15,8 @@ import (
 const (
 	topTopic = "jatah.top"
 	// topBytes and topNames are the room for keys and for names of limits in an answer.
-	topBytes = askall.MaxAnswer / 2
-	topNames = askall.MaxAnswer / 4
+	topBytes = fanout.MaxResponse / 2
+	topNames = fanout.MaxResponse / 4
 )
 
 type topQuestion struct {
@@ -37,7 +37,7 @@ var errTop = errors.New("its list of top keys cannot be read")
 // readTop decodes and checks an answer of answerTop.
 func readTop(b []byte, limit string) (a topAnswer, err error) {
 	if err := wire.Unmarshal(b, &a); err != nil {
-		return topAnswer{}, fmt.Errorf("%w: %w: %w", askall.ErrAnswer, errTop, err)
+		return topAnswer{}, fmt.Errorf("%w: %w: %w", fanout.ErrBadResponse, errTop, err)
 	}
 	seen := map[string]bool{}
 	for i := range a.Limits {
@@ -45,7 +45,7 @@ func readTop(b []byte, limit string) (a topAnswer, err error) {
 		askedFor := limit == "" || l.Name == limit
 		validName := askedFor && l.Name != "" && !seen[l.Name]
 		if !validName || !validSummary(&l.Used) || !validSummary(&l.Refused) {
-			return a, fmt.Errorf("%w: %w", askall.ErrAnswer, errTop)
+			return a, fmt.Errorf("%w: %w", fanout.ErrBadResponse, errTop)
 		}
 		seen[l.Name] = true
 		l.Used.SetRates()

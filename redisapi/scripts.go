@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/cluster/askall"
+	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/redisapi/internal/script"
 )
 
@@ -28,7 +28,7 @@ const (
 // shareScripts answers the questions of other nodes, and starts to fetch their scripts.
 func (s *Server) shareScripts() {
 	for _, topic := range []string{topicAdd, topicKeep, topicBody, topicNames, topicFlush} {
-		s.topics.Answer(topic, func(_ context.Context, _ string, question []byte) ([]byte, error) {
+		s.topics.Handle(topic, func(_ context.Context, _ string, question []byte) ([]byte, error) {
 			return s.answer(topic, question), nil
 		})
 	}
@@ -39,7 +39,7 @@ func (s *Server) shareScripts() {
 			return
 		}
 		for _, reply := range s.askAll(topicNames, nil) {
-			for name := range slices.Chunk(reply.Answer, script.SHALen) {
+			for name := range slices.Chunk(reply.Body, script.SHALen) {
 				s.findScript(name)
 			}
 		}
@@ -67,13 +67,13 @@ func (s *Server) answer(topic string, question []byte) []byte {
 }
 
 // askAll returns the replies of all nodes. A node that did not answer in time has an empty answer.
-func (s *Server) askAll(topic string, question []byte) []askall.Reply {
+func (s *Server) askAll(topic string, question []byte) []fanout.Reply {
 	ctx, cancel := context.WithTimeout(s.stopping, askTime)
 	defer cancel()
 	select {
 	case s.asking <- struct{}{}:
 		defer func() { <-s.asking }()
-		return s.topics.AskAll(ctx, topic, slices.Clone(question))
+		return s.topics.CallAll(ctx, topic, slices.Clone(question))
 	case <-ctx.Done():
 		return nil
 	}
@@ -88,8 +88,8 @@ func (s *Server) findScript(name []byte) *script.Script {
 		return sc
 	}
 	for _, reply := range s.askAll(topicBody, name) {
-		if len(reply.Answer) > 0 {
-			s.answer(topicAdd, reply.Answer)
+		if len(reply.Body) > 0 {
+			s.answer(topicAdd, reply.Body)
 		}
 	}
 	return s.scripts.Find(name)

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/cluster/askall"
+	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/connections"
@@ -50,7 +50,7 @@ type Server struct {
 	auth    atomic.Pointer[Auth]
 
 	scripts *script.Cache
-	topics  *askall.Topics
+	topics  *fanout.Topics
 	ownPool func() *connections.Pool // for connections whose listener has no pool
 
 	// These bound what this node asks of others.

@@ -30,7 +30,7 @@ type backupStatus struct {
 
 // AnswerBackups lets other members ask for the state of this node's backups. Call it before the node joins.
 func (p *Parts) AnswerBackups() {
-	p.Topics.Answer(backupsTopic, func(context.Context, string, []byte) ([]byte, error) {
+	p.Topics.Handle(backupsTopic, func(context.Context, string, []byte) ([]byte, error) {
 		table := p.Engine.Info().Table // read first, so that the count is never of an older table
 		return wire.Marshal(&backupStatus{Table: table, UnderReplicated: p.Engine.UnderReplicated()}), nil
 	})
@@ -103,7 +103,7 @@ func (p *Parts) checkBackups(ctx context.Context, confirmed map[string]uint64) e
 func (p *Parts) askBackups(ctx context.Context, member string) (status backupStatus, err error) {
 	ctx, cancel := context.WithTimeout(ctx, backupTimeout)
 	defer cancel()
-	answer, err := p.Topics.Ask(ctx, member, backupsTopic, nil)
+	answer, err := p.Topics.Call(ctx, member, backupsTopic, nil)
 	if err == nil {
 		err = wire.Unmarshal(answer, &status)
 	}

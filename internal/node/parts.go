@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster"
-	"github.com/jatah-io/jatah/cluster/askall"
+	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/published"
@@ -28,7 +28,7 @@ type Parts struct {
 	Engine  *hybrid.Engine
 	Cluster *cluster.Cluster // nil: the node runs alone
 	State   *statefile.Dir   // nil: nothing is kept on disk
-	Topics  *askall.Topics
+	Topics  *fanout.Topics
 	Catalog
 
 	Overrides published.Overrides // those of SetOverride
@@ -112,7 +112,7 @@ func (p *Parts) whyNotSettled() error {
 		return errs.Explain(errs.ErrNotReady,
 			"%d of the %d nodes of Config.Expect (cluster.expect) have met; start more than half",
 			len(v.Members), p.Expect)
-	case !v.Reached:
+	case !v.SeedQuorum:
 		return errs.Explain(errs.ErrNotReady,
 			"most seeds do not answer yet; start the other nodes, or correct Config.Join "+
 				"(cluster.join). Without an answer this node starts its own cluster after Config.Grace")

@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/jatah-io/jatah/cluster/internal/seal"
+	"github.com/jatah-io/jatah/cluster/internal/datagram"
 	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/internal/openfiles"
 )
@@ -139,7 +139,7 @@ func (t *sockets) readPackets() {
 		case n == 0:
 		case isUrgent(buf[:n]):
 			t.in.handle(buf[1:n])
-		case seal.IsDatagram(buf[:n]):
+		case datagram.HasMagic(buf[:n]):
 			if !t.in.deliver(buf[:n]) {
 				return
 			}

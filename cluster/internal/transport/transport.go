@@ -16,7 +16,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/jatah-io/jatah/cluster/internal/seal"
+	"github.com/jatah-io/jatah/cluster/internal/datagram"
 	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/internal/lazymap"
 )
@@ -101,7 +101,7 @@ func (t *Transport) routePackets(queue chan<- []byte, handle func([]byte), drop 
 				handle(p.Buf[1:])
 				continue
 			}
-			if seal.IsDatagram(p.Buf) {
+			if datagram.HasMagic(p.Buf) {
 				select {
 				case queue <- p.Buf:
 				default:

@@ -9,7 +9,7 @@
 // The key is HKDF-SHA256 of the secret, the salt and the label. So only a cluster with the same name and secret can
 // read the packet, and our nonces cannot collide with memberlist's. Each process draws its own salt. A nonce is a
 // counter and 32 random bits. Only those bits protect a virtual machine that is cloned while it runs.
-package seal
+package datagram
 
 import (
 	"bytes"
@@ -25,13 +25,13 @@ import (
 )
 
 const (
-	plainDatagram  = 0xb5
-	sealedDatagram = 0xb6
+	plainMagic     = 0xb5
+	encryptedMagic = 0xb6
 
-	saltSize   = 16
-	nonceSize  = 12
-	tagSize    = 16
-	sealedHead = 1 + saltSize + nonceSize
+	saltSize            = 16
+	nonceSize           = 12
+	tagSize             = 16
+	encryptedHeaderSize = 1 + saltSize + nonceSize
 
 	// sendersKept bounds the cache of senders' keys. A missing key is derived again.
 	sendersKept = 4096
@@ -39,16 +39,16 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// IsDatagram says whether a datagram is one of this package's.
-func IsDatagram(b []byte) bool {
+// HasMagic says whether a datagram is one of this package's.
+func HasMagic(b []byte) bool {
 	if len(b) == 0 {
 		return false
 	}
-	return b[0] == plainDatagram || b[0] == sealedDatagram
+	return b[0] == plainMagic || b[0] == encryptedMagic
 }
 
-// Sealer encrypts and decrypts the datagrams of one process. It is safe for concurrent use.
-type Sealer struct {
+// Codec encrypts and decrypts the datagrams of one process. It is safe for concurrent use.
+type Codec struct {
 	label   string
 	plain   bool // there is no secret; never changes
 	secrets atomic.Pointer[[][]byte]
@@ -66,9 +66,9 @@ type sendKey struct {
 	count atomic.Uint64
 }
 
-// New returns the sealer of a cluster with this name. Without secrets it adds only a checksum.
-func New(label string, secrets [][]byte) (*Sealer, error) {
-	s := &Sealer{label: label, plain: len(secrets) == 0, readers: make(map[[saltSize]byte]cipher.AEAD)}
+// New returns the codec of a cluster with this name. Without secrets it adds only a checksum.
+func New(label string, secrets [][]byte) (*Codec, error) {
+	s := &Codec{label: label, plain: len(secrets) == 0, readers: make(map[[saltSize]byte]cipher.AEAD)}
 	if err := s.SetSecrets(secrets); err != nil {
 		return nil, err
 	}
@@ -76,7 +76,7 @@ func New(label string, secrets [][]byte) (*Sealer, error) {
 }
 
 // SetSecrets changes the secrets. Calls must not overlap. A removed secret is refused from the next datagram on.
-func (s *Sealer) SetSecrets(secrets [][]byte) error {
+func (s *Codec) SetSecrets(secrets [][]byte) error {
 	before := s.secrets.Load()
 	s.secrets.Store(&secrets)
 	sameSendingSecret := before != nil && len(secrets) > 0 && bytes.Equal((*before)[0], secrets[0])
@@ -87,10 +87,10 @@ func (s *Sealer) SetSecrets(secrets [][]byte) error {
 }
 
 // Secrets returns the secrets. The caller must not change them.
-func (s *Sealer) Secrets() [][]byte { return *s.secrets.Load() }
+func (s *Codec) Secrets() [][]byte { return *s.secrets.Load() }
 
 // renew begins to seal under another salt.
-func (s *Sealer) renew() error {
+func (s *Codec) renew() error {
 	if s.plain {
 		return nil
 	}
@@ -104,7 +104,7 @@ func (s *Sealer) renew() error {
 	return nil
 }
 
-func (s *Sealer) key(secret, salt []byte) (cipher.AEAD, error) {
+func (s *Codec) key(secret, salt []byte) (cipher.AEAD, error) {
 	key, err := hkdf.Key(sha256.New, secret, salt, "jatah datagram\x00"+s.label, len(secret))
 	if err != nil {
 		return nil, err
@@ -117,15 +117,15 @@ func (s *Sealer) key(secret, salt []byte) (cipher.AEAD, error) {
 }
 
 // HeaderSize is how many bytes come before the packet in a datagram.
-func (s *Sealer) HeaderSize() int {
+func (s *Codec) HeaderSize() int {
 	if !s.plain {
-		return sealedHead
+		return encryptedHeaderSize
 	}
 	return 1 + 1 + len(s.label) + crc32.Size
 }
 
 // TrailerSize is how many bytes come after the packet in a datagram.
-func (s *Sealer) TrailerSize() int {
+func (s *Codec) TrailerSize() int {
 	if !s.plain {
 		return tagSize
 	}
@@ -134,18 +134,18 @@ func (s *Sealer) TrailerSize() int {
 
 // Seal turns b into a datagram. b holds spare bytes for the header, and then the packet.
 // It works in place, but may reallocate b to append the trailer.
-func (s *Sealer) Seal(b []byte) []byte {
+func (s *Codec) Seal(b []byte) []byte {
 	head := s.HeaderSize()
 	w := s.writer.Load()
 	if w == nil {
-		b[0], b[1] = plainDatagram, byte(len(s.label))
+		b[0], b[1] = plainMagic, byte(len(s.label))
 		copy(b[2:], s.label)
 		binary.BigEndian.PutUint32(b[head-crc32.Size:], crc32.Checksum(b[head:], castagnoli))
 		return b
 	}
-	b[0] = sealedDatagram
+	b[0] = encryptedMagic
 	copy(b[1:], w.salt[:])
-	nonce := b[sealedHead-nonceSize : sealedHead]
+	nonce := b[encryptedHeaderSize-nonceSize : encryptedHeaderSize]
 	_, _ = rand.Read(nonce[:4])
 	binary.BigEndian.PutUint64(nonce[4:], w.count.Add(1))
 	return w.aead.Seal(b[:head], nonce, b[head:], nil)
@@ -153,7 +153,7 @@ func (s *Sealer) Seal(b []byte) []byte {
 
 // Open returns the packet in a datagram, and overwrites the datagram. It returns false if the datagram is damaged, or
 // has another cluster name or an unknown secret.
-func (s *Sealer) Open(b []byte) ([]byte, bool) {
+func (s *Codec) Open(b []byte) ([]byte, bool) {
 	if s.plain {
 		return s.openPlain(b)
 	}
@@ -164,12 +164,12 @@ func (s *Sealer) Open(b []byte) ([]byte, bool) {
 		clear(s.readers) // Some keys may come from a removed secret.
 		s.readersFrom = secrets
 	}
-	if len(b) < sealedHead+tagSize || b[0] != sealedDatagram {
+	if len(b) < encryptedHeaderSize+tagSize || b[0] != encryptedMagic {
 		return nil, false
 	}
 	salt := [saltSize]byte(b[1:])
-	nonce := b[sealedHead-nonceSize : sealedHead]
-	sealed := b[sealedHead:]
+	nonce := b[encryptedHeaderSize-nonceSize : encryptedHeaderSize]
+	sealed := b[encryptedHeaderSize:]
 	if aead := s.readers[salt]; aead != nil {
 		packet, err := aead.Open(sealed[:0], nonce, sealed, nil)
 		return packet, err == nil
@@ -193,9 +193,9 @@ func (s *Sealer) Open(b []byte) ([]byte, bool) {
 	return nil, false
 }
 
-func (s *Sealer) openPlain(b []byte) ([]byte, bool) {
+func (s *Codec) openPlain(b []byte) ([]byte, bool) {
 	head := s.HeaderSize()
-	if len(b) < head || b[0] != plainDatagram {
+	if len(b) < head || b[0] != plainMagic {
 		return nil, false
 	}
 	sameLabel := int(b[1]) == len(s.label) && string(b[2:2+len(s.label)]) == s.label

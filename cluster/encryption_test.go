@@ -5,14 +5,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/cluster/internal/seal"
+	"github.com/jatah-io/jatah/cluster/internal/datagram"
 )
 
 func secret(c byte, size int) []byte { return bytes.Repeat([]byte{c}, size) }
 
-func newSealer(t testing.TB, label string, secrets ...[]byte) *seal.Sealer {
+func newSealer(t testing.TB, label string, secrets ...[]byte) *datagram.Codec {
 	t.Helper()
-	s, err := seal.New(label, secrets)
+	s, err := datagram.New(label, secrets)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -20,7 +20,7 @@ func newSealer(t testing.TB, label string, secrets ...[]byte) *seal.Sealer {
 }
 
 // sealed is a datagram with this packet.
-func sealed(s *seal.Sealer, packet []byte) []byte {
+func sealed(s *datagram.Codec, packet []byte) []byte {
 	return s.Seal(append(make([]byte, s.HeaderSize()), packet...))
 }
 
@@ -39,7 +39,7 @@ func TestForgedDatagramsReachNobody(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		send := func(s *seal.Sealer, body string) {
+		send := func(s *datagram.Codec, body string) {
 			t.Helper()
 			packet := newPacket(n1.inc, n2.inc, frame{kindMsg, 0, []byte(body)}).Bytes()
 			if _, err := stranger.WriteTo(sealed(s, packet), at(2)); err != nil {

@@ -15,17 +15,17 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster"
-	"github.com/jatah-io/jatah/cluster/askall"
+	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // said returns a short text for the replies.
-func said(rs []askall.Reply) string {
+func said(rs []fanout.Reply) string {
 	var parts []string
 	for _, r := range rs {
-		what := string(r.Answer)
-		for _, e := range []error{askall.ErrNoAnswer, askall.ErrUnknownTopic, askall.ErrAnswer} {
+		what := string(r.Body)
+		for _, e := range []error{fanout.ErrNoResponse, fanout.ErrUnknownTopic, fanout.ErrBadResponse} {
 			if errors.Is(r.Err, e) {
 				what = strings.TrimPrefix(e.Error(), "jatah: ")
 			}
@@ -35,90 +35,90 @@ func said(rs []askall.Reply) string {
 	return strings.Join(parts, ", ")
 }
 
-func expectReplies(t *testing.T, rs []askall.Reply, want string) {
+func expectReplies(t *testing.T, rs []fanout.Reply, want string) {
 	t.Helper()
 	if got := said(rs); got != want {
 		t.Errorf("replies are\n%s\nwant\n%s", got, want)
 	}
 	for _, r := range rs {
-		if (r.Err == nil) == (r.Answer == nil) {
-			t.Errorf("%s: answer %q with error %v", r.Node, r.Answer, r.Err)
+		if (r.Err == nil) == (r.Body == nil) {
+			t.Errorf("%s: answer %q with error %v", r.Node, r.Body, r.Err)
 		}
 	}
 }
 
 // greet answers with the node's name, the asker and the question.
-func greet(n *jatah.Node) askall.Answerer {
+func greet(n *jatah.Node) fanout.Handler {
 	return func(_ context.Context, from string, question []byte) ([]byte, error) {
 		return fmt.Appendf(nil, "%s hears %s of %s", n.Name(), question, from), nil
 	}
 }
 
-func TestAskAllAlone(t *testing.T) {
+func TestCallAllAlone(t *testing.T) {
 	n := testnode.Start(t, jatah.Config{Node: "n1"})
-	n.Topics().Answer("hello", greet(n))
-	expectReplies(t, n.Topics().AskAll(t.Context(), "hello", []byte("x")), "n1: n1 hears x of n1")
-	expectReplies(t, n.Topics().AskAll(t.Context(), "other", nil), "n1: unknown topic")
-	expectReplies(t, n.Topics().AskAll(t.Context(), "", nil), "n1: unknown topic")
-	expectReplies(t, n.Topics().AskAll(t.Context(), "hello"+strings.Repeat("o", 1000), nil), "n1: unknown topic")
-	expectReplies(t, n.Topics().AskAll(t.Context(), "hello", make([]byte, askall.MaxQuestion+1)),
-		"n1: the answer is an error")
-	n.Topics().Answer("hello", nil)
-	expectReplies(t, n.Topics().AskAll(t.Context(), "hello", nil), "n1: unknown topic")
-	n.Topics().Answer("fails", func(context.Context, string, []byte) ([]byte, error) {
+	n.Topics().Handle("hello", greet(n))
+	expectReplies(t, n.Topics().CallAll(t.Context(), "hello", []byte("x")), "n1: n1 hears x of n1")
+	expectReplies(t, n.Topics().CallAll(t.Context(), "other", nil), "n1: unknown topic")
+	expectReplies(t, n.Topics().CallAll(t.Context(), "", nil), "n1: unknown topic")
+	expectReplies(t, n.Topics().CallAll(t.Context(), "hello"+strings.Repeat("o", 1000), nil), "n1: unknown topic")
+	expectReplies(t, n.Topics().CallAll(t.Context(), "hello", make([]byte, fanout.MaxRequest+1)),
+		"n1: bad response")
+	n.Topics().Handle("hello", nil)
+	expectReplies(t, n.Topics().CallAll(t.Context(), "hello", nil), "n1: unknown topic")
+	n.Topics().Handle("fails", func(context.Context, string, []byte) ([]byte, error) {
 		return nil, errors.New("no such file" + strings.Repeat("!", 5000))
 	})
-	rs := n.Topics().AskAll(t.Context(), "fails", nil)
-	expectReplies(t, rs, "n1: the answer is an error")
+	rs := n.Topics().CallAll(t.Context(), "fails", nil)
+	expectReplies(t, rs, "n1: bad response")
 	if text := rs[0].Err.Error(); !strings.Contains(text, "no such file") || len(text) > 1200 {
 		t.Errorf("the error has %d bytes: %.100s", len(text), text)
 	}
-	n.Topics().Answer("long", func(context.Context, string, []byte) ([]byte, error) {
-		return make([]byte, askall.MaxAnswer+1), nil
+	n.Topics().Handle("long", func(context.Context, string, []byte) ([]byte, error) {
+		return make([]byte, fanout.MaxResponse+1), nil
 	})
-	expectReplies(t, n.Topics().AskAll(t.Context(), "long", nil), "n1: the answer is an error")
+	expectReplies(t, n.Topics().CallAll(t.Context(), "long", nil), "n1: bad response")
 	n.Close()
-	expectReplies(t, n.Topics().AskAll(t.Context(), "long", nil), "n1: no answer")
+	expectReplies(t, n.Topics().CallAll(t.Context(), "long", nil), "n1: no response")
 }
 
-// All members answer small and large questions. Then one lacks the topic, one is slow and one is dead. AskAll still
+// All members answer small and large questions. Then one lacks the topic, one is slow and one is dead. CallAll still
 // keeps its deadline.
-func TestAskAllMembers(t *testing.T) {
+func TestCallAllMembers(t *testing.T) {
 	inBubble(t, 31, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100)}, 1, func(b *bubble) {
 		b.start(4)
 		asker := b.hosts[1].node()
 		for _, h := range b.hosts {
 			n := h.node()
-			n.Topics().Answer("hello", greet(n))
-			n.Topics().Answer("double", func(_ context.Context, _ string, q []byte) ([]byte, error) {
+			n.Topics().Handle("hello", greet(n))
+			n.Topics().Handle("double", func(_ context.Context, _ string, q []byte) ([]byte, error) {
 				return slices.Concat(q, q), nil
 			})
 		}
-		expectReplies(b.t, asker.Topics().AskAll(b.t.Context(), "hello", []byte("x")),
+		expectReplies(b.t, asker.Topics().CallAll(b.t.Context(), "hello", []byte("x")),
 			"n1: n1 hears x of n2, n2: n2 hears x of n2, n3: n3 hears x of n2, n4: n4 hears x of n2")
-		large := bytes.Repeat([]byte("x"), askall.MaxQuestion)
-		for _, r := range asker.Topics().AskAll(b.t.Context(), "double", large) {
-			if r.Err != nil || len(r.Answer) != 2*len(large) {
-				b.t.Errorf("%s: %d bytes, %v", r.Node, len(r.Answer), r.Err)
+		large := bytes.Repeat([]byte("x"), fanout.MaxRequest)
+		for _, r := range asker.Topics().CallAll(b.t.Context(), "double", large) {
+			if r.Err != nil || len(r.Body) != 2*len(large) {
+				b.t.Errorf("%s: %d bytes, %v", r.Node, len(r.Body), r.Err)
 			}
 		}
 
-		b.hosts[0].node().Topics().Answer("hello", nil)
-		b.hosts[2].node().Topics().Answer("hello", func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
+		b.hosts[0].node().Topics().Handle("hello", nil)
+		b.hosts[2].node().Topics().Handle("hello", func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		})
 		b.hosts[3].crash()
 		begin := b.now()
-		expectReplies(b.t, asker.Topics().AskAll(b.t.Context(), "hello", []byte("x")),
-			"n1: unknown topic, n2: n2 hears x of n2, n3: no answer, n4: no answer")
+		expectReplies(b.t, asker.Topics().CallAll(b.t.Context(), "hello", []byte("x")),
+			"n1: unknown topic, n2: n2 hears x of n2, n3: no response, n4: no response")
 		if took := b.now() - begin; took > 2100*time.Millisecond {
 			b.t.Errorf("it took %v without a deadline", took)
 		}
 		ctx, cancel := context.WithTimeout(b.t.Context(), 100*time.Millisecond)
 		defer cancel()
 		begin = b.now()
-		asker.Topics().AskAll(ctx, "hello", nil)
+		asker.Topics().CallAll(ctx, "hello", nil)
 		if took := b.now() - begin; took > 110*time.Millisecond {
 			b.t.Errorf("it took %v with a deadline of 100ms", took)
 		}
@@ -128,26 +128,26 @@ func TestAskAllMembers(t *testing.T) {
 		})
 		// The dead member still has a Reply.
 		begin = b.now()
-		expectReplies(b.t, b.hosts[0].node().Topics().AskAll(b.t.Context(), "double", []byte("x")),
-			"n1: xx, n2: xx, n3: xx, n4: no answer")
+		expectReplies(b.t, b.hosts[0].node().Topics().CallAll(b.t.Context(), "double", []byte("x")),
+			"n1: xx, n2: xx, n3: xx, n4: no response")
 		if took := b.now() - begin; took > time.Second {
 			b.t.Errorf("%v were waited for a member known to have failed", took)
 		}
 		b.within(gossipTime, "its grace is over", func() bool { return len(asker.Topics().Members()) == 3 })
 		b.hosts[2].leave()
-		expectReplies(b.t, asker.Topics().AskAll(b.t.Context(), "double", []byte("x")), "n1: xx, n2: xx")
+		expectReplies(b.t, asker.Topics().CallAll(b.t.Context(), "double", []byte("x")), "n1: xx, n2: xx")
 	})
 }
 
 // A node answers at most 16 questions of a topic at once. It runs each once, even if packets are lost or doubled.
-func TestAskAllIsBounded(t *testing.T) {
+func TestCallAllIsBounded(t *testing.T) {
 	inBubble(t, 32, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100)}, 1, func(b *bubble) {
 		b.start(2)
 		asker := b.hosts[0].node()
 		var running, most, runs atomic.Int64
 		for _, h := range b.hosts {
 			self := h.name
-			h.node().Topics().Answer("slow", func(context.Context, string, []byte) ([]byte, error) {
+			h.node().Topics().Handle("slow", func(context.Context, string, []byte) ([]byte, error) {
 				if self == "n2" {
 					most.Store(max(most.Load(), running.Add(1)))
 					defer running.Add(-1)
@@ -155,7 +155,7 @@ func TestAskAllIsBounded(t *testing.T) {
 				}
 				return []byte("ok"), nil
 			})
-			h.node().Topics().Answer("count", func(context.Context, string, []byte) ([]byte, error) {
+			h.node().Topics().Handle("count", func(context.Context, string, []byte) ([]byte, error) {
 				runs.Add(1)
 				return []byte("ok"), nil
 			})
@@ -164,10 +164,10 @@ func TestAskAllIsBounded(t *testing.T) {
 		var wg sync.WaitGroup
 		for range 40 {
 			wg.Go(func() {
-				switch r := asker.Topics().AskAll(b.t.Context(), "slow", nil)[1]; {
+				switch r := asker.Topics().CallAll(b.t.Context(), "slow", nil)[1]; {
 				case r.Err == nil:
 					ok.Add(1)
-				case errors.Is(r.Err, askall.ErrNoAnswer) && strings.Contains(r.Err.Error(), "busy"):
+				case errors.Is(r.Err, fanout.ErrNoResponse) && strings.Contains(r.Err.Error(), "busy"):
 					busy.Add(1)
 				default:
 					b.t.Errorf("%v", r.Err)
@@ -181,7 +181,7 @@ func TestAskAllIsBounded(t *testing.T) {
 		b.weather(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 20 * time.Millisecond, Loss: 0.2,
 			Duplicate: 0.2})
 		for range 50 {
-			expectReplies(b.t, asker.Topics().AskAll(b.t.Context(), "count", nil), "n1: ok, n2: ok")
+			expectReplies(b.t, asker.Topics().CallAll(b.t.Context(), "count", nil), "n1: ok, n2: ok")
 		}
 		if runs.Load() != 100 {
 			b.t.Errorf("50 questions ran %d times on two nodes", runs.Load())
@@ -190,7 +190,7 @@ func TestAskAllIsBounded(t *testing.T) {
 }
 
 // A member that answers no calls is reported at once.
-func TestAskAllOlderVersions(t *testing.T) {
+func TestCallAllOlderVersions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testnode.NewCluster(t, 33)
 		oldTransport := testnode.Transport(t, c.Net, testnode.Addr(1))
@@ -199,9 +199,9 @@ func TestAskAllOlderVersions(t *testing.T) {
 			t.Fatal(err)
 		}
 		n := c.Start(2, jatah.Config{Node: "new", Join: []string{testnode.Addr(1)}})
-		n.Topics().Answer("hello", greet(n))
+		n.Topics().Handle("hello", greet(n))
 		begin := time.Now()
-		expectReplies(t, n.Topics().AskAll(t.Context(), "hello", []byte("x")),
+		expectReplies(t, n.Topics().CallAll(t.Context(), "hello", []byte("x")),
 			"new: new hears x of new, old: unknown topic")
 		if took := time.Since(begin); took > 500*time.Millisecond {
 			t.Errorf("it took %v", took)

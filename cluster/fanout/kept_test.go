@@ -1,4 +1,4 @@
-package askall
+package fanout
 
 import (
 	"testing"
@@ -7,6 +7,6 @@ import (
 )
 
 func TestKeptBytes(t *testing.T) {
-	kept.Written(t, "question", encodeQuestion("topic", []byte("body")))
+	kept.Written(t, "question", encodeRequest("topic", []byte("body")))
 	kept.Written(t, "statuses", []byte{byte(statusOK), byte(statusUnknown), byte(statusBusy), byte(statusFailed)})
 }

@@ -1,4 +1,4 @@
-package seal
+package datagram
 
 import (
 	"bytes"
@@ -10,7 +10,7 @@ import (
 
 func secret(c byte, size int) []byte { return bytes.Repeat([]byte{c}, size) }
 
-func newSealer(t testing.TB, label string, secrets ...[]byte) *Sealer {
+func newSealer(t testing.TB, label string, secrets ...[]byte) *Codec {
 	t.Helper()
 	s, err := New(label, secrets)
 	if err != nil {
@@ -20,7 +20,7 @@ func newSealer(t testing.TB, label string, secrets ...[]byte) *Sealer {
 }
 
 // sealed is a datagram with this packet.
-func (s *Sealer) sealed(packet []byte) []byte {
+func (s *Codec) sealed(packet []byte) []byte {
 	return s.Seal(append(make([]byte, s.HeaderSize()), packet...))
 }
 
@@ -51,7 +51,7 @@ func TestDatagramsAreReadWhereTheyAreMeantToBe(t *testing.T) {
 			for _, size := range []int{0, 1, 100, 1400} {
 				packet := bytes.Repeat([]byte("p"), size)
 				d := w.sealed(packet)
-				if len(d) != w.HeaderSize()+size+w.TrailerSize() || !IsDatagram(d) {
+				if len(d) != w.HeaderSize()+size+w.TrailerSize() || !HasMagic(d) {
 					t.Errorf("%s: %d bytes became %d", c.name, size, len(d))
 				}
 				if size > 4 && bytes.Contains(d, packet) != (len(c.writes) == 0) {
@@ -80,7 +80,7 @@ func TestDamagedDatagramsAreRefused(t *testing.T) {
 		}
 		refused := func(what string, d []byte) {
 			t.Helper()
-			for _, r := range []*Sealer{knows, newSealer(t, "jatah", secrets...)} {
+			for _, r := range []*Codec{knows, newSealer(t, "jatah", secrets...)} {
 				if _, ok := r.Open(bytes.Clone(d)); ok {
 					t.Errorf("%d secrets: %s passes", len(secrets), what)
 				}
@@ -111,7 +111,7 @@ func TestMemberlistsCiphertextIsRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := append([]byte{sealedDatagram}, make([]byte, saltSize+nonceSize)...)
+	d := append([]byte{encryptedMagic}, make([]byte, saltSize+nonceSize)...)
 	for _, label := range []string{"", "jatah"} {
 		if _, ok := r.Open(gcm.Seal(bytes.Clone(d), d[1+saltSize:], []byte("packet"), []byte(label))); ok {
 			t.Errorf("under the secret itself, with label %q", label)
@@ -128,7 +128,7 @@ func TestNoNonceIsUsedTwice(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		head := string(s.sealed(nil)[1+saltSize+4 : sealedHead]) // the counter
+		head := string(s.sealed(nil)[1+saltSize+4 : encryptedHeaderSize]) // the counter
 		salt := string(s.writer.Load().salt[:])
 		if seen[salt+head] {
 			t.Fatalf("datagram %d: %x again", i, head)
@@ -169,7 +169,7 @@ func FuzzDatagram(f *testing.F) {
 	plain, sealed := newSealer(f, "jatah"), newSealer(f, "jatah", secret('a', 16))
 	f.Add(plain.sealed([]byte("packet")))
 	f.Add(sealed.sealed([]byte("packet")))
-	f.Add([]byte{plainDatagram, 255})
+	f.Add([]byte{plainMagic, 255})
 	// A reader with an unknown secret accepts no input.
 	other := newSealer(f, "jatah", secret('z', 32), secret('y', 16))
 	f.Fuzz(func(t *testing.T, in []byte) {
@@ -201,7 +201,7 @@ func BenchmarkSeal(b *testing.B) {
 func TestRemovedSecretsAreRefusedAtOnce(t *testing.T) {
 	a, b := secret('a', 16), secret('b', 32)
 	r, old, next := newSealer(t, "x", a, b), newSealer(t, "x", a), newSealer(t, "x", b)
-	for _, w := range []*Sealer{old, next} {
+	for _, w := range []*Codec{old, next} {
 		if _, ok := r.Open(w.sealed([]byte("p"))); !ok {
 			t.Fatal("refused before")
 		}
