@@ -51,13 +51,13 @@ func (l *Limit) ChargeNow(ctx context.Context, key string, n int64) Decision {
 	if !r.init(l, key, owner.Charge, n) {
 		return r.corrected()
 	}
-	r.Date(l.e.Now())
+	r.SetExpiry(l.e.Now())
 	return l.runCharge(ctx, &r, key, n)
 }
 
 func (l *Limit) runCharge(ctx context.Context, r *request, key string, n int64) Decision {
 	done := r.run(ctx)
-	if done.result.OK && !done.answer.Repeated {
+	if done.result.OK && !done.answer.Duplicate {
 		l.catchUp()
 		l.stats.used.Note(key, min(n, maxBurst))
 	}

@@ -113,7 +113,7 @@ func (r *request) count() {
 		}
 		d.Err = nil
 	}
-	countedBefore := r.Once != nil && r.answer.Repeated
+	countedBefore := r.Idempotency != nil && r.answer.Duplicate
 	if countedBefore && d.OK {
 		return
 	}

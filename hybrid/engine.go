@@ -182,16 +182,16 @@ func (e *Engine) initOwners() {
 	e.lowBalance = lowbalance.New(lowbalance.Config{Lease: cfg.standingLease(), Tick: tick, RecallWait: e.recallWait, Farthest: farthest,
 		MaxKeys: cfg.maxLowBalance})
 	decide := owner.Config{
-		Node:            e.members,
-		Started:         e.started,
-		Policy:          e.shareFor,
-		Place:           e.place,
-		Memos:           new(owner.MemoRoom),
-		Tick:            tick,
-		CreditTTL:       cfg.ttl(),
-		RecallWait:      e.recallWait,
-		Farthest:        farthest,
-		RoomForThrottle: e.values.roomForThrottle,
+		Node:         e.members,
+		Started:      e.started,
+		Policy:       e.shareFor,
+		Place:        e.place,
+		Idempotency:  new(owner.IdempotencyBudget),
+		Tick:         tick,
+		GrantTTL:     cfg.ttl(),
+		RecallWait:   e.recallWait,
+		Farthest:     farthest,
+		ThrottleFits: e.values.roomForThrottle,
 	}
 	store := replica.Config{
 		Partitions: cfg.partitions(),
@@ -211,7 +211,7 @@ func (e *Engine) initOwners() {
 	// Unlike a share, an owned key has the whole limit, a backup, and credit at other nodes.
 	decide.Policy = e.policyFor
 	if !e.alone() {
-		decide.Near = e.lowBalance
+		decide.LowBalance = e.lowBalance
 		store.Send = e.members.SendRecords
 	}
 	e.owner = owner.New(decide, store)
@@ -268,7 +268,7 @@ func (e *Engine) closed() bool { return e.closedAt.Load() != 0 }
 // place returns the hash and the partition of a key. They are the same on every node.
 func (e *Engine) place(limit, key string) (hash uint64, partition int) {
 	if limit == budget.MemoTable {
-		return e.place(owner.KeyOfMemo(key))
+		return e.place(owner.KeyOfIdempotencyRecord(key))
 	}
 	if limit == ThrottleLimit || kv.IsTable(limit) {
 		return ring.Hash(e.cfg.Ring.Seed, limit, key), e.values.partitionOfKey(kv.HeadKey(limit, key))

@@ -30,7 +30,7 @@ func (r *request) fallBack(now int64) {
 		r.fail(ErrClosed)
 		return
 	}
-	if r.Once != nil {
+	if r.Idempotency != nil {
 		r.failUndecided()
 		return
 	}

@@ -12,7 +12,7 @@ import (
 // A reset or a refund makes the refusal untrue. So these calls return only when the nodes have forgotten it.
 
 // LongestPause is the longest time for which a waiting request may believe a refusal before it asks again.
-const LongestPause = owner.LongestPause
+const LongestPause = owner.MaxDenialTTL
 
 // OnTokensBack sets the function that is told when a key has got tokens back, through any node.
 // f must not block, and must not keep the key.

@@ -136,7 +136,7 @@ func TestAnUnknownRuleLeavesTheRestOfASyncAlone(t *testing.T) {
 		policy.Write(&w)
 		w.Int(int64(i))
 		w.String(u.key)
-		uses := owner.Uses{Account: uint64(1 + i), Total: 2, RefilledAt: u.e.Now() + 2*int64(policy.Interval)}
+		uses := owner.Usage{Account: uint64(1 + i), Total: 2, RefilledAt: u.e.Now() + 2*int64(policy.Interval)}
 		uses.Write(&w, u.e.Now())
 	}
 	u.serve(w.Bytes())

@@ -158,7 +158,7 @@ func (l *Limit) define(q Quota, spec Spec) {
 	// An average that hears of spent credit a tick late would keep its high speed for one more slice.
 	averages := s.BurstTime > 0
 	// A grant costs a report in each tick. Beside standing credit, that pays only if each tick refills a token.
-	tooSlow := d.Standing && rule.PerSecond()*l.e.cfg.Tick.Seconds() < 1
+	tooSlow := d.HasAllowance && rule.PerSecond()*l.e.cfg.Tick.Seconds() < 1
 	d.givesCredit = s.Mode == Hybrid && !averages && !tooSlow
 	d.NeedsBackup = s.Fallback == FallbackWait && !l.e.alone()
 	d.Split = l.splits(&s)

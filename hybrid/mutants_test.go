@@ -182,7 +182,7 @@ var mutants = []mutant{
 		simulator("rolling restart", "rushes", "distance", "no modes", "no fallbacks", "no full memory",
 			"no overlapping faults")},
 	{"a new owner lists near keys", "internal/owner/standing.go",
-		"if k.readCurrent(r) && k.policy.Standing {", "if false {",
+		"if k.readCurrent(r) && k.policy.HasAllowance {", "if false {",
 		simulator("rolling restart", "exhausted keys", "floods", "no rushes", "no modes", "no fallbacks",
 			"no full memory", "no overlapping faults", "limit 100/10m, fallback share")},
 	{"receipts", "internal/owner/standing.go",

@@ -24,7 +24,7 @@ var (
 )
 
 // Once is one attempt of a call that must count only once. All keys of the call share it.
-type Once = owner.Once
+type Once = owner.Idempotency
 
 // NewOnce begins an attempt. Attempts with the same scope, call and key count once. takes are the arguments.
 func NewOnce(scope, call, key string, takes []Take) *Once {
@@ -55,14 +55,14 @@ func (r *request) setOnce(once *Once) {
 	if once == nil {
 		return
 	}
-	r.Once = once
+	r.Idempotency = once
 	r.entry = nil
 }
 
 // countsOnce says that a request may be repeated at the next owner, and must not count twice then.
 // That holds under an idempotency key, and for the steps of a reservation.
 func countsOnce(r *owner.Request) bool {
-	if r.Once != nil {
+	if r.Idempotency != nil {
 		return !r.Policy.Split // a share has no backup
 	}
 	return r.Op.Has(owner.OnReservation)
@@ -72,7 +72,7 @@ func countsOnce(r *owner.Request) bool {
 func needsBackup(r *owner.Request) bool { return r.Policy.NeedsBackup || countsOnce(r) }
 
 // confirmed says that the answer to a request waits until the backup has the record.
-func confirmed(r *owner.Request) bool { return r.Policy.Confirmed() || countsOnce(r) }
+func confirmed(r *owner.Request) bool { return r.Policy.AwaitsBackup() || countsOnce(r) }
 
 // outlastsFailOver says that a request waits for the next owner, because no fallback can stand in for it.
 // In a long outage it does not: callers would pile up. A limit in dry run does not make its callers wait either.
@@ -89,7 +89,7 @@ func memoError(outcome owner.Status) error {
 	switch outcome {
 	case owner.Conflict:
 		return ErrKeyReused
-	case owner.Crowded:
+	case owner.IdempotencyFull:
 		return ErrNoMemoRoom
 	}
 	return nil
@@ -102,9 +102,9 @@ func (x *All) undoing(once *Once) *Once {
 	}
 	undo := *once
 	undo.Undo = owner.UndoFailed
-	refusedByOwner := func(p *part) bool { return p.answer.Status == owner.Refused && !p.def.spec.DryRun }
+	refusedByOwner := func(p *part) bool { return p.answer.Status == owner.Denied && !p.def.spec.DryRun }
 	if slices.ContainsFunc(x.order, refusedByOwner) {
-		undo.Undo = owner.UndoRefused
+		undo.Undo = owner.UndoDenied
 	}
 	return &undo
 }

@@ -123,7 +123,7 @@ func (r *request) copyToSend(then func(*request)) *sentRequest {
 // pooled says that a stand-in may decide the request: a take, also one of cost 0.
 func (r *request) pooled() bool {
 	isTake := r.Op == owner.Take || r.checksOnly()
-	return isTake && r.Once == nil && r.def.spec.Fallback == FallbackShare
+	return isTake && r.Idempotency == nil && r.def.spec.Fallback == FallbackShare
 }
 
 func (r *request) checksOnly() bool { return r.Op == owner.Check && r.N == 0 }
@@ -202,7 +202,7 @@ func (s *sentRequest) Answered(d *owner.Decision, now int64) {
 	r.answer = *d
 	r.sent, r.at = s.ask.Sent, s.ask.Decided
 	onCredit := false
-	if d.Status == owner.Refused { // another answer may have brought credit meanwhile
+	if d.Status == owner.Denied { // another answer may have brought credit meanwhile
 		onCredit = r.takeGranted(now)
 	}
 	switch {
@@ -222,7 +222,7 @@ func (s *sentRequest) Answered(d *owner.Decision, now int64) {
 // resendRefund passes a refund from a dead owner on to the next one, which drops it if its record may include it.
 // An owner that is only unreachable may come back with the refund, and the merge would then count it a second time.
 func (s *sentRequest) resendRefund(now int64) {
-	if s.Once != nil || !s.ask.Awaited().Dead.Load() {
+	if s.Idempotency != nil || !s.ask.Awaited().Dead.Load() {
 		return
 	}
 	e := s.limit.e
@@ -237,7 +237,7 @@ func (s *sentRequest) resendRefund(now int64) {
 func (s *sentRequest) worthRepeating(outcome owner.Status) bool {
 	if outcome == owner.Unknown {
 		// The request may have been carried out, and a second refund would let too much in.
-		mayRefundTwice := s.Op == owner.Refund && s.Once == nil
+		mayRefundTwice := s.Op == owner.Refund && s.Idempotency == nil
 		return !mayRefundTwice && !s.reached(ending)
 	}
 	return outcome == owner.Retry && !s.reached(ending)
@@ -279,7 +279,7 @@ func (s *sentRequest) endWithoutOwner(standIn *membership.Peer, d *owner.Decisio
 // correctLate corrects the owner's count after an outcome that nobody waits for any more.
 // The correction becomes a debt, which the engine sends to the owner in the background.
 func (s *sentRequest) correctLate(d *owner.Decision, now int64) {
-	if s.Once != nil { // the outcome stays, for a repeat
+	if s.Idempotency != nil { // the outcome stays, for a repeat
 		return
 	}
 	e := s.limit.e

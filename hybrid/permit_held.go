@@ -161,7 +161,7 @@ func (h *heldPermits) share(r *request, most int64) owner.Decision {
 	defer h.mu.Unlock()
 	free := most - h.byKey[limitKey{r.limit.family, r.Key}]
 	if free <= 0 {
-		return owner.Decision{Status: owner.Refused}
+		return owner.Decision{Status: owner.Denied}
 	}
 	h.listLocked(h.byNumber[r.Permit])
 	return owner.Decision{Status: owner.OK, Free: free - 1}

@@ -161,7 +161,7 @@ func (r *request) start(now int64, then func(*request)) *sentRequest {
 	decided := here && r.decideHere(now)
 	switch {
 	case decided:
-		if r.Op == owner.Take && r.answer.Status == owner.Refused {
+		if r.Op == owner.Take && r.answer.Status == owner.Denied {
 			r.noteAsk(busyHere, now)
 		}
 		r.conclude(now)
@@ -191,7 +191,7 @@ func (r *request) startThen(now int64, then func(*request)) {
 
 // mayUseStanding says that standing credit may serve a take of another node's key.
 func (r *request) mayUseStanding() bool {
-	return r.Op == owner.Take && r.def.Standing && r.Once == nil && r.to != r.limit.e.members.Self
+	return r.Op == owner.Take && r.def.HasAllowance && r.Idempotency == nil && r.to != r.limit.e.members.Self
 }
 
 // takeStanding spends standing credit for a take that is counted later.
@@ -210,7 +210,7 @@ func (r *request) takeStanding(now int64) bool {
 
 // cancelUnsent completes a refund without the owner, if this node has not reported that much usage of the key yet.
 func (r *request) cancelUnsent(now int64) bool {
-	if r.Op != owner.Refund || r.Once != nil || r.FirstSent != 0 {
+	if r.Op != owner.Refund || r.Idempotency != nil || r.FirstSent != 0 {
 		return false
 	}
 	balance, ok := r.limit.e.allowances.Cancel(&r.Request, now)
@@ -236,7 +236,7 @@ func (l *Limit) entryIfBusy(key string, hash uint64, busy int, now int64) *grant
 
 // noteAsk notes that credit has not served a take.
 func (r *request) noteAsk(busy int, now int64) {
-	if r.entry == nil && r.Once == nil {
+	if r.entry == nil && r.Idempotency == nil {
 		r.entry = r.limit.entryIfBusy(r.Key, r.Hash, busy, now)
 	}
 	if r.entry != nil {
@@ -246,15 +246,15 @@ func (r *request) noteAsk(busy int, now int64) {
 
 // report adds what the owner must know of this node's credit.
 func (r *request) report(now int64) {
-	if r.Once != nil { // an owner reads nothing else of a repeat
+	if r.Idempotency != nil { // an owner reads nothing else of a repeat
 		return
 	}
 	e := r.limit.e
 	if !e.alone() && !r.def.Split {
-		r.Uses = e.allowances.Report(&r.Request, now)
+		r.Usage = e.allowances.Report(&r.Request, now)
 	}
 	if r.entry != nil {
-		r.Credit = r.entry.Report(r.wantsCredit(), now)
+		r.Grant = r.entry.Report(r.wantsCredit(), now)
 	}
 }
 
@@ -325,8 +325,8 @@ func (r *request) learn(d *owner.Decision, sent, now int64) {
 	if d.Status == owner.Full && r.entry != nil { // the owner has no record, so an earlier refusal is no longer true
 		r.entry.Invalidate(now)
 	}
-	decided := d.Status == owner.OK || d.Status == owner.Refused
-	if !decided || r.Once != nil { // the answer to a repeat may be a minute old
+	decided := d.Status == owner.OK || d.Status == owner.Denied
+	if !decided || r.Idempotency != nil { // the answer to a repeat may be a minute old
 		return
 	}
 	if !e.alone() && !r.def.Split {
@@ -351,7 +351,7 @@ func (r *request) learn(d *owner.Decision, sent, now int64) {
 // conclude turns the owner's answer into the result.
 func (r *request) conclude(now int64) {
 	d := &r.answer
-	if r.Op == owner.Reserve && d.Status == owner.Refused {
+	if r.Op == owner.Reserve && d.Status == owner.Denied {
 		r.noteRefusedReservation(now)
 	}
 	if err := memoError(d.Status); err != nil {
@@ -372,10 +372,10 @@ func (r *request) conclude(now int64) {
 	switch {
 	case d.Status == owner.OK && r.Op.Has(owner.TakesTokens):
 		r.result.Delay = d.Wait
-	case d.Status == owner.Refused && r.Op.Has(owner.TakesTokens) && r.entry != nil:
+	case d.Status == owner.Denied && r.Op.Has(owner.TakesTokens) && r.entry != nil:
 		othersAsk := !r.def.Split && len(r.limit.e.members.Routes().Sharers) > 1
 		r.result.RetryAfter = r.entry.CacheDenial(&r.def.Policy, r.N, d, othersAsk, r.sent, now)
-	case d.Status == owner.Refused:
+	case d.Status == owner.Denied:
 		r.result.RetryAfter = d.Wait
 	}
 }

@@ -84,7 +84,7 @@ func (x *All) seal(t *Ticket) {
 	t.Seals = make([]uint64, len(x.links))
 	for i, k := range x.links {
 		if p := &x.parts[k.part]; p.taken {
-			t.Seals[i] = p.answer.Seal
+			t.Seals[i] = p.answer.Signature
 			t.Ends = min(cmp.Or(t.Ends, p.answer.Ends), p.answer.Ends)
 		}
 	}
@@ -95,14 +95,14 @@ func (r *request) cancellation(d *owner.Decision) *request {
 	back := &request{Request: r.Request, limit: r.limit, def: r.def, to: r.to, entry: r.entry, ruling: r.ruling}
 	back.Op = owner.Settle
 	back.N = 0
-	back.Seal = d.Seal
+	back.Signature = d.Signature
 	back.Rollback = true
 	return back
 }
 
 // noteRefusedReservation lets the key become busy, so that the node repeats the refusal. It asks for no credit.
 func (r *request) noteRefusedReservation(now int64) {
-	if r.entry == nil && r.Once == nil {
+	if r.entry == nil && r.Idempotency == nil {
 		r.entry = r.limit.entryIfBusy(r.Key, r.Hash, busyElsewhere, now)
 	}
 	if r.entry != nil {
@@ -201,10 +201,10 @@ func (k *heldKey) settle(ctx context.Context, number uint64) {
 	r := new(request)
 	if r.init(k.limit, k.key, owner.Settle, k.actual) {
 		r.Reservation = number
-		r.Seal = k.seal
+		r.Signature = k.seal
 		r = r.run(ctx)
 	}
-	if r.answer.Status == owner.Refused {
+	if r.answer.Status == owner.Denied {
 		k.result = Decision{Mode: r.def.spec.Mode, Err: errNotAtOwner}
 		return
 	}
@@ -212,7 +212,7 @@ func (k *heldKey) settle(ctx context.Context, number uint64) {
 		r.invalidateDenials(ctx)
 	}
 	k.result = r.corrected()
-	k.repeated = r.answer.Repeated
+	k.repeated = r.answer.Duplicate
 	if r.result.OK && !k.repeated && k.actual > k.estimate {
 		k.limit.catchUp()
 		k.limit.stats.used.Note(k.key, min(k.actual-k.estimate, maxBurst))

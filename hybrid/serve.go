@@ -192,7 +192,7 @@ func (e *Engine) serveAsk(now int64, r *owner.Request, d *owner.Decision) (waits
 		d.Status = owner.OK
 		return false
 	}
-	if r.StandIn {
+	if r.Acting {
 		e.serveAsStandIn(now, r, d)
 		return false
 	}
@@ -200,7 +200,7 @@ func (e *Engine) serveAsk(now int64, r *owner.Request, d *owner.Decision) (waits
 	backupIsSilent := confirm && e.owner.Store.Lag(r.Partition, now) > e.answerWait()
 	if backupIsSilent { // answer without the backup, unless the limit forbids that
 		confirm = false
-		plainPeek := r.Op == owner.Peek && r.Credit.ID == 0
+		plainPeek := r.Op == owner.Peek && r.Grant.ID == 0
 		if needsBackup(r) && !plainPeek {
 			return false // d says Retry
 		}
@@ -214,7 +214,7 @@ func (e *Engine) serveAsk(now int64, r *owner.Request, d *owner.Decision) (waits
 			break
 		}
 	}
-	if d.Status == owner.Refused && r.Policy.Quota != asked {
+	if d.Status == owner.Denied && r.Policy.Quota != asked {
 		e.capWaitAtOwner(r, d, now)
 	}
 	if r.Op.Has(owner.ReturnsTokens) && d.Status == owner.OK { // a refusal that this node remembers may be wrong now
@@ -223,7 +223,7 @@ func (e *Engine) serveAsk(now int64, r *owner.Request, d *owner.Decision) (waits
 	if confirm && concernsBackup(r, d) {
 		return true
 	}
-	unconfirmedRelease := r.Op == owner.Release && d.Status == owner.OK && r.Policy.Confirmed()
+	unconfirmedRelease := r.Op == owner.Release && d.Status == owner.OK && r.Policy.AwaitsBackup()
 	if unconfirmedRelease {
 		e.releaseAgain(*r, now)
 	}
@@ -242,9 +242,9 @@ func (e *Engine) capWaitAtOwner(r *owner.Request, d *owner.Decision, now int64) 
 // concernsBackup says that a decision may have changed the record, as the backup knows it.
 func concernsBackup(r *owner.Request, d *owner.Decision) bool {
 	changed := d.Status == owner.OK && !r.Op.Has(owner.ReadOnly)
-	releasedBefore := d.Status == owner.Refused && r.Op == owner.Release // the backup may lack the earlier attempt
-	granted := d.Granted > r.Credit.Granted
-	hasMemo := r.Once != nil && (d.Status == owner.OK || d.Status == owner.Refused)
+	releasedBefore := d.Status == owner.Denied && r.Op == owner.Release // the backup may lack the earlier attempt
+	granted := d.Granted > r.Grant.Granted
+	hasMemo := r.Idempotency != nil && (d.Status == owner.OK || d.Status == owner.Denied)
 	return changed || releasedBefore || granted || hasMemo
 }
 

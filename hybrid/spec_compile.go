@@ -119,7 +119,7 @@ func (s Spec) StandingCredit(nodes int) (tokens int64, eligible bool) {
 	}
 	policy := owner.NewPolicy(s.Name, Quota{}, c.rule)
 	c.setStanding(&policy)
-	return policy.Allowance(nodes), policy.Standing
+	return policy.Allowance(nodes), policy.HasAllowance
 }
 
 // anyStanding reports whether the limit or one of its plans is eligible for standing credit.
@@ -137,8 +137,8 @@ func (s *Spec) anyStanding() bool {
 
 // setStanding says in the policy whether nodes get standing credit, and how much beyond the limit.
 func (c *compiledSpec) setStanding(policy *owner.Policy) {
-	policy.Standing = c.Mode == Hybrid && c.Fallback != FallbackWait && owner.AllowsStanding(policy.Rule)
-	if policy.Standing {
+	policy.HasAllowance = c.Mode == Hybrid && c.Fallback != FallbackWait && owner.SupportsAllowance(policy.Rule)
+	if policy.HasAllowance {
 		policy.Overshoot = int64(c.Overshoot * float64(c.capacity))
 	}
 }

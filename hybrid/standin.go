@@ -101,7 +101,7 @@ func (r *request) tellStandIn(standIn *membership.Peer, now int64) {
 // copyForStandIn returns an ask with a copy of the request. The copy may outlive the call.
 func (r *request) copyForStandIn(standIn *membership.Peer, unanswered owner.Unanswered) *standInAsk {
 	unanswered.Since -= standIn.RoundTrip() // the stand-in reads this node's times late by up to that much
-	q := &standInAsk{e: r.limit.e, request: owner.Request{StandIn: true, Policy: r.Policy, Key: strings.Clone(r.Key),
+	q := &standInAsk{e: r.limit.e, request: owner.Request{Acting: true, Policy: r.Policy, Key: strings.Clone(r.Key),
 		Partition: r.Partition, Op: r.Op, N: r.N, At: r.At, Reset: r.Reset, Unanswered: unanswered}}
 	q.ask.To = standIn
 	return q
@@ -153,7 +153,7 @@ func (q *standInAsk) Answered(d *owner.Decision, now int64) {
 		return
 	}
 	switch d.Status {
-	case owner.OK, owner.Refused:
+	case owner.OK, owner.Denied:
 		tokensAreUnused := d.Status == owner.OK && q.take.reached(denied) // the answer has come too late
 		if tokensAreUnused {
 			q.resend(owner.Refund, q.ask.To, nil, now)

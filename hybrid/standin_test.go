@@ -141,7 +141,7 @@ func (w *world) expectInEachPool(when string, tokens int64) {
 		var r request
 		r.init(n.limit, "k", owner.Take, tokens)
 		n.e.serveAsStandIn(n.e.Now(), &r.Request, &r.answer)
-		if r.answer.Status == owner.Refused {
+		if r.answer.Status == owner.Denied {
 			w.t.Errorf("%s: the pool of %s has %d tokens, not %d", when, n.name, r.answer.Free, tokens)
 		}
 	}

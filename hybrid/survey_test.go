@@ -28,7 +28,7 @@ func TestALargePartitionIsSurveyedInSteps(t *testing.T) {
 	home.w.sleep(15 * sec) // the leases end, so the survey waits for nobody
 	home.e.lowBalance.Restart()
 	steps := 1
-	for home.e.owner.Survey(home.e.Now(), 80) {
+	for home.e.owner.Rescan(home.e.Now(), 80) {
 		steps++
 	}
 	home.check(steps >= len(keys)/80, "%d records were surveyed in %d steps", len(keys), steps)
@@ -71,7 +71,7 @@ func TestRulesThatMustBeParsedMakeTheStepsOfASurveySmaller(t *testing.T) {
 	home.w.sleep(15 * sec) // the leases end, so the survey waits for nobody
 	home.e.lowBalance.Restart()
 	steps := 1
-	for home.e.owner.Survey(home.e.Now(), surveyStep) {
+	for home.e.owner.Rescan(home.e.Now(), surveyStep) {
 		steps++
 	}
 	if perStep := (manyRules - cachedRules) / steps; perStep > 50 {

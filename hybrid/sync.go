@@ -56,7 +56,7 @@ func (e *Engine) countUses(now int64, in *wire.Reader, needsAge bool,
 		named := r.Policy
 		e.useOwnPolicy(r, now)
 		if r.Policy.Text != named.Text {
-			r.Uses.Former = named
+			r.Usage.Former = named
 		}
 		e.decide(now, r, &d)
 		counted(r, &d)
@@ -97,7 +97,7 @@ func (e *Engine) serveSync(now int64, in *wire.Reader) []byte {
 
 // accepts says that this node keeps enough tokens back for another node's standing credit under their policy.
 func (e *Engine) accepts(theirs *owner.Policy) bool {
-	if theirs == nil || !theirs.Standing || e.lowBalance.Suspended(theirs.Limit) {
+	if theirs == nil || !theirs.HasAllowance || e.lowBalance.Suspended(theirs.Limit) {
 		return false
 	}
 	if theirs.Limit == ThrottleLimit {
@@ -120,7 +120,7 @@ func (e *Engine) accepts(theirs *owner.Policy) bool {
 
 // covers says that this definition keeps back at least what another node's policy allows that node to spend.
 func (def *definition) covers(theirs *owner.Policy) bool {
-	return def.Standing && def.Text == theirs.Text && def.Overshoot >= theirs.Overshoot
+	return def.HasAllowance && def.Text == theirs.Text && def.Overshoot >= theirs.Overshoot
 }
 
 // sendRecalls sends the recalls of standing credit that are due.
@@ -163,7 +163,7 @@ func (e *Engine) recallAnswered(recall *lowbalance.Recall, answer []byte) {
 // While it waits for something else, the tick calls it again.
 func (e *Engine) survey(now int64) (next int64) {
 	if e.lowBalance.Nodes() > 0 {
-		if more := e.owner.Survey(now, surveyStep); more {
+		if more := e.owner.Rescan(now, surveyStep); more {
 			next = now + int64(time.Millisecond)
 		}
 	}

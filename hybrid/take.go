@@ -158,7 +158,7 @@ func (p *Pending) Receipts() []Receipt {
 
 // takeOnCredit decides a take without the owner of its key, if it can. Only the opening of an account takes a lock.
 func (def *definition) takeOnCredit(d *Decision, key string, hash uint64, partition int, cost, now int64) bool {
-	if !def.Standing || def.Transient {
+	if !def.HasAllowance || def.Transient {
 		return def.takeBusy(d, key, cost, now)
 	}
 	accounts := def.limit.e.allowances

@@ -260,7 +260,7 @@ func (x *All) precheck(now int64) {
 		p := &x.parts[i]
 		switch {
 		case p.decided || p.covered:
-		case p.Once != nil: // only the owner knows whether this is a repeat
+		case p.Idempotency != nil: // only the owner knows whether this is a repeat
 		case p.here():
 			p.checkHere(now)
 		case p.neverFits():
@@ -337,7 +337,7 @@ func (x *All) take(pick func(*part) bool, next func()) {
 		}
 		r := p.request
 		waits := x.run(&r, p.took, next)
-		if !waits && p.refused() && p.Once == nil {
+		if !waits && p.refused() && p.Idempotency == nil {
 			return
 		}
 	}
@@ -357,7 +357,7 @@ func (x *All) askOwners() {
 
 // startsWithOwners says that askOwners takes a part. Under an idempotency key it takes all parts: see All.take.
 func (p *part) startsWithOwners() bool {
-	if p.Once != nil {
+	if p.Idempotency != nil {
 		return true
 	}
 	return !p.covered && !p.here()
@@ -410,7 +410,7 @@ func (x *All) refund(p *part, next func()) {
 	if p.Op == owner.Reserve {
 		back = *p.cancellation(&p.answer)
 	}
-	back.Once = x.undoing(p.Once)
+	back.Idempotency = x.undoing(p.Idempotency)
 	p.result.Remaining = min(p.result.Remaining+p.N, p.def.spec.capacity)
 	p.result.Delay = 0
 	if isDebt := p.result.Source == SourceShare; isDebt {
@@ -427,7 +427,7 @@ func (x *All) refund(p *part, next func()) {
 // failed. So the whole fails, and its caller repeats it.
 func (p *part) refunded(r *request) {
 	p.result.ResetAfter = r.result.ResetAfter
-	if r.Once != nil && r.result.Err != nil {
+	if r.Idempotency != nil && r.result.Err != nil {
 		p.result = r.result
 	}
 }

@@ -167,7 +167,7 @@ func (v *Values) partitionOfKey(key string) int {
 func (v *Values) handle(slot int, request, reply []byte) ([]byte, owner.Status) {
 	h := v.handler.Load()
 	if h == nil {
-		return nil, owner.Refused
+		return nil, owner.Denied
 	}
 	answer, committed := (*h)(slot, request, reply)
 	if !committed {

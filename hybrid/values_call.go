@@ -105,7 +105,7 @@ func (p *pendingCall) Answered(d *owner.Decision, now int64) {
 	switch d.Status {
 	case owner.OK:
 		p.end(d.Body, nil)
-	case owner.Refused:
+	case owner.Denied:
 		p.end(nil, ErrNoHandler)
 	case owner.Retry:
 		if !p.asks.Again(&p.ask, now) {

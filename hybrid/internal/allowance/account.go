@@ -24,7 +24,7 @@ const (
 type Account struct {
 	used       atomic.Int64 // tokens since the account began, and the bit closed
 	ceiling    atomic.Int64 // the most that used may become: the confirmed tokens plus the allowance
-	refilledAt atomic.Int64 // see owner.Uses
+	refilledAt atomic.Int64 // see owner.Usage
 	windowEnd  atomic.Int64 // all unconfirmed uses lie in the window that ends then
 	takes      atomic.Int64 // decisions that the statistics do not have yet
 	policy     *owner.Policy
@@ -175,12 +175,12 @@ func (a *Account) confirm(used int64) {
 }
 
 // report returns the uses for a message that leaves now.
-func (a *Account) report(now int64) owner.Uses {
+func (a *Account) report(now int64) owner.Usage {
 	a.sent = a.total()
 	if a.unconfirmedSince == 0 {
 		a.unconfirmedSince = now
 	}
-	return owner.Uses{Account: a.id, Total: a.sent, Confirmed: a.confirmed, RefilledAt: a.refilledAt.Load(), Sent: now}
+	return owner.Usage{Account: a.id, Total: a.sent, Confirmed: a.confirmed, RefilledAt: a.refilledAt.Load(), Sent: now}
 }
 
 // count brings the statistics up to date.

@@ -18,7 +18,7 @@ var someTable = replica.TableID{Cluster: 2, Version: 3}
 // keyUses is what an owner reads of one key of a sync.
 type keyUses struct {
 	limit, key string
-	uses       owner.Uses
+	uses       owner.Usage
 }
 
 type wholeSync struct {
@@ -31,7 +31,7 @@ func readWholeSync(b []byte) (got wholeSync, err error) {
 	in.Reset(b)
 	in.Uint() // the kind
 	got.Sync = ReadSync(&in, func(_ uint64, at int64) int64 { return at }, func(r *owner.Request) {
-		got.keys = append(got.keys, keyUses{r.Policy.Limit, r.Key, r.Uses})
+		got.keys = append(got.keys, keyUses{r.Policy.Limit, r.Key, r.Usage})
 	})
 	got.Policy = nil
 	return got, in.Err()
@@ -50,7 +50,7 @@ func TestKeptBytesOfASync(t *testing.T) {
 		a.used.Store(7)
 		a.refilledAt.Store(1008)
 		f.addUses(a, 1000)
-		uses := owner.Uses{Account: 5, Total: 7, Confirmed: 6, RefilledAt: 1008, Sent: 1000}
+		uses := owner.Usage{Account: 5, Total: 7, Confirmed: 6, RefilledAt: 1008, Sent: 1000}
 		want.keys = append(want.keys, keyUses{"api", key, uses})
 	}
 	kept.Both(t, "sync", f.msg.Bytes(), want, readWholeSync)

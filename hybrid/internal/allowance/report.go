@@ -7,14 +7,14 @@ import (
 )
 
 // Report returns the unconfirmed uses of a request's key, so that the owner counts them before it decides.
-func (t *Table) Report(r *owner.Request, now int64) owner.Uses {
+func (t *Table) Report(r *owner.Request, now int64) owner.Usage {
 	a := t.lockAccount(r)
 	if a == nil {
-		return owner.Uses{}
+		return owner.Usage{}
 	}
 	defer t.mu.Unlock()
 	if a.unconfirmed() == 0 {
-		return owner.Uses{}
+		return owner.Usage{}
 	}
 	return a.report(now)
 }
@@ -27,8 +27,8 @@ func (t *Table) Apply(r *owner.Request, d *owner.Decision, sent int64) {
 	}
 	defer t.mu.Unlock()
 	var used int64
-	if r.Uses.Account == a.id {
-		used = r.Uses.Total
+	if r.Usage.Account == a.id {
+		used = r.Usage.Total
 	}
 	a.hear(used, a.policy.Rule.Limit()-d.Used, d.ResetAfter, sent)
 	if !d.Unconfirmed { // otherwise a sync confirms the uses, together with the owner's list

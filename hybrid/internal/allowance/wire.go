@@ -127,7 +127,7 @@ func ReadSync(in *wire.Reader, ownTime func(process uint64, at int64) int64, cou
 			break
 		}
 		r = owner.Request{Op: owner.Report, From: s.From, Policy: s.Policy[number], Key: in.View()}
-		r.Uses.Read(in, sent)
+		r.Usage.Read(in, sent)
 		if in.Err() == nil {
 			count(&r)
 		}

@@ -134,8 +134,8 @@ func (t *Table) Owe(r owner.Request, now int64) bool {
 		}
 	}
 	r.Key = owing.key
-	r.Credit = owner.Credit{}
-	r.Uses = owner.Uses{}
+	r.Grant = owner.GrantReport{}
+	r.Usage = owner.Usage{}
 	for i := range owing.later {
 		samePermit := r.Permit != 0 && owing.later[i].Permit == r.Permit
 		if samePermit { // only the newest request about a permit counts

@@ -84,7 +84,7 @@ func (owing *debt) refusal(r *owner.Request, b Balance, now int64) owner.Decisio
 	if owing != nil && owing.share.repeatsRefusal(r, now) {
 		b, unpaid = owing.share.refusal, 0 // the pool has counted the debt
 	}
-	return owner.Decision{Status: owner.Refused, Wait: b.Wait(r.N+unpaid, now), Free: b.Free - unpaid,
+	return owner.Decision{Status: owner.Denied, Wait: b.Wait(r.N+unpaid, now), Free: b.Free - unpaid,
 		ResetAfter: b.Reset(now)}
 }
 
@@ -113,7 +113,7 @@ func (t *Table) Take(r *owner.Request, b Balance, k int, now int64) (d owner.Dec
 		d.Status = owner.OK
 		d.Wait = s.rule.Delay(s.state, now)
 	} else {
-		d.Status = owner.Refused
+		d.Status = owner.Denied
 		d.Wait = max(1, min(s.rule.Wait(s.state, now, r.N), s.rule.Reset(s.state, now), ownerBackIn))
 	}
 	d.Free = s.rule.Remaining(s.state, now)

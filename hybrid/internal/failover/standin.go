@@ -106,11 +106,11 @@ func (t *Table) Act(r *owner.Request, record bucket.State, noticeWithin, now int
 		out, _ := rule.Take(&pool, now, r.N)
 		d.Wait = out.Wait
 		if !out.OK {
-			d.Status = owner.Refused
+			d.Status = owner.Denied
 		}
 	case owner.Check:
 		if d.Wait = rule.Wait(pool, now, 0); d.Wait > 0 {
-			d.Status = owner.Refused
+			d.Status = owner.Denied
 		}
 	case owner.Charge:
 		pool = rule.Charge(pool, now, r.N)

@@ -404,7 +404,7 @@ func (a *Ask) charges(r *owner.Request) bool {
 	own := a.Request
 	sameKey := own.Hash == r.Hash && own.Key == r.Key && own.Policy.Limit == r.Policy.Limit
 	usesTokens := own.Op == owner.Take || own.Op == owner.Charge
-	return sameKey && usesTokens && own.N > 0 && !own.StandIn
+	return sameKey && usesTokens && own.N > 0 && !own.Acting
 }
 
 // Close times out all asks, and takes no new ones.

@@ -193,7 +193,7 @@ func Read(in *wire.Reader, reply *wire.Writer, m *membership.Members, now int64,
 		r.From = from
 		d = owner.Decision{}
 		if !ageKnown { // the uses may be of a window that is long over. A sync will bring them.
-			r.Uses = owner.Uses{}
+			r.Usage = owner.Usage{}
 		}
 		if r.Supported() {
 			decide(&r, &d, sent)

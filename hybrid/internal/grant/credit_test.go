@@ -37,7 +37,7 @@ func newBusyKey(t *testing.T) *busyKey {
 
 // grant answers a report with the owner's counter.
 func (k *busyKey) grant(granted, sent, now int64) {
-	r := owner.Request{Policy: k.Policy(), Credit: k.Report(true, sent)}
+	r := owner.Request{Policy: k.Policy(), Grant: k.Report(true, sent)}
 	k.Apply(k.Policy(), &r, &owner.Decision{Status: owner.OK, Granted: granted}, sent, now)
 }
 
@@ -127,7 +127,7 @@ func TestThePauseOfAFloodFitsTheRule(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		k, refused := newBusyKey(t), &owner.Decision{Status: owner.Refused, Wait: time.Millisecond}
+		k, refused := newBusyKey(t), &owner.Decision{Status: owner.Denied, Wait: time.Millisecond}
 		k.Missed(new(owner.NewPolicy("api", quota.Quota{}, rule)), 1, start)
 		first := k.CacheDenial(k.Policy(), 1, refused, true, start, start)
 		second := k.CacheDenial(k.Policy(), 1, refused, true, start, start)

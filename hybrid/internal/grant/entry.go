@@ -137,17 +137,17 @@ func (e *Entry) Missed(policy *owner.Policy, n, now int64) {
 	} else if e.Left() < n {
 		e.drain()
 	}
-	e.cost = min(n, owner.MaxCredit)
+	e.cost = min(n, owner.MaxGrant)
 	e.usedAt = now
 	e.demand += e.cost
 }
 
 // Report returns what the owner must know. With wantsMore, it asks for what the node needs in three ticks.
-func (e *Entry) Report(wantsMore bool, now int64) owner.Credit {
+func (e *Entry) Report(wantsMore bool, now int64) owner.GrantReport {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.count()
-	c := owner.Credit{Granted: e.granted, Used: e.used(), Returned: e.returned, Counted: e.answered.used}
+	c := owner.GrantReport{Granted: e.granted, Used: e.used(), Returned: e.returned, Counted: e.answered.used}
 	if wantsMore && !e.idle(now) && !e.dropped.Load() {
 		c.Want = 3 * (max(e.demand, e.peak) + e.cost)
 	}
@@ -168,9 +168,9 @@ func (e *Entry) Reported() {
 func (e *Entry) Apply(policy *owner.Policy, r *owner.Request, d *owner.Decision, sent, now int64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if r.Credit.ID == e.id {
-		e.answered.used = max(e.answered.used, r.Credit.Used)
-		e.answered.returned = max(e.answered.returned, r.Credit.Returned)
+	if r.Grant.ID == e.id {
+		e.answered.used = max(e.answered.used, r.Grant.Used)
+		e.answered.returned = max(e.answered.returned, r.Grant.Returned)
 		if now >= e.until.Load() {
 			e.drain() // a renewal must not bring back credit that has ended
 		}
@@ -181,7 +181,7 @@ func (e *Entry) Apply(policy *owner.Policy, r *owner.Request, d *owner.Decision,
 	// A late answer may come from a former owner. Newer answers have renewed only the credit that their owner knows.
 	stale := e.policy.Load() != policy || e.endsBeforeNextTick(sent, now)
 	staleGrant := stale && more > 0
-	tooMuch := e.Left()+more > owner.MaxCredit // for the bits of e.word
+	tooMuch := e.Left()+more > owner.MaxGrant // for the bits of e.word
 	if d.Recall || staleGrant || tooMuch || e.expired(now) {
 		e.giveUp(d.Granted)
 		more = 0
@@ -285,7 +285,7 @@ func (e *Entry) count() {
 	used := e.granted - e.returned - left
 	tokens := used - e.counted
 	e.counted += tokens
-	e.demand += tokens + min(denied*e.cost, owner.MaxCredit)
+	e.demand += tokens + min(denied*e.cost, owner.MaxGrant)
 	e.table.Count(e.Policy(), e.Key, takes, tokens, denied)
 }
 

@@ -225,7 +225,7 @@ func (o *Owner) fold(p *replica.Partition, c *Cell, tat uint64, now int64) (deci
 // updateCell ends a request: it thaws or closes the frozen cell of the key, which may be nil.
 // A take of this node may give the key a new cell.
 func (o *Owner) updateCell(c *Cell, k *key, r *Request, d *Decision) {
-	decided := d.Status == OK || d.Status == Refused
+	decided := d.Status == OK || d.Status == Denied
 	ownTake := decided && r.Op == Take && r.Counter != nil
 	if c == nil && !ownTake {
 		return
@@ -256,12 +256,12 @@ func (o *Owner) worthCell(k *key, d *Decision) bool {
 	if o.cells.crowded(k.now) {
 		return sinceUse < hotUse
 	}
-	return sinceUse < recentUse || d.Status == Refused // a refusal does not update the record
+	return sinceUse < recentUse || d.Status == Denied // a refusal does not update the record
 }
 
 // fitsCell says that one number is all that a take needs to know of the key. d is the key's last decision.
 func (k *key) fitsCell(d *Decision) bool {
-	if !k.policy.hasGCRA || k.policy.Confirmed() {
+	if !k.policy.hasGCRA || k.policy.AwaitsBackup() {
 		return false
 	}
 	if len(k.open) > 0 { // a cell would miss the end of a reservation

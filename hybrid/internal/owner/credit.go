@@ -10,7 +10,7 @@ import (
 
 const (
 	// MaxCredit bounds the credit of one node for one key, so that it fits into the word of a credit.Entry.
-	MaxCredit = 1 << 36
+	MaxGrant = 1 << 36
 	// SettleWithin is how long a node that was out of reach can still say that it did not spend its credit.
 	SettleWithin = int64(30 * time.Second)
 )
@@ -82,7 +82,7 @@ func (k *key) writeOff() {
 
 // report takes in what a request says of its node's credit. It returns that node's grant, or nil.
 func (k *key) report(r *Request) *grant {
-	c := &r.Credit
+	c := &r.Grant
 	if c.ID == 0 || k.policy.Permits {
 		return nil
 	}
@@ -114,7 +114,7 @@ func (k *key) report(r *Request) *grant {
 	if g.rest() == 0 {
 		g.state = held
 	}
-	g.ends = k.now + k.owner.cfg.CreditTTL*3/2 // the tick at which the holder stops may be late
+	g.ends = k.now + k.owner.cfg.GrantTTL*3/2 // the tick at which the holder stops may be late
 	return g
 }
 
@@ -128,7 +128,7 @@ func (k *key) answerCredit(g *grant, r *Request, d *Decision) {
 		return
 	}
 	if d.Status == OK && k.mayGrant(g, r) {
-		target := min(r.Credit.Want, k.mostCredit(g))
+		target := min(r.Grant.Want, k.mostCredit(g))
 		if target >= r.N { // less would not serve one request of this cost
 			more := max(0, target-g.outstanding())
 			g.granted += more
@@ -144,7 +144,7 @@ func (k *key) answerCredit(g *grant, r *Request, d *Decision) {
 
 // mayGrant says whether the node that asks may get more credit.
 func (k *key) mayGrant(g *grant, r *Request) bool {
-	idle := r.Op == Report && r.Credit.Used == r.Credit.Counted && g.outstanding() > 0 // it does not use what it has
+	idle := r.Op == Report && r.Grant.Used == r.Grant.Counted && g.outstanding() > 0 // it does not use what it has
 	recalling := g.state != held || k.now < k.noCreditUntil
 	samePlan := k.policy.Quota == r.Policy.Quota
 	return samePlan && !idle && !recalling
@@ -156,8 +156,8 @@ func (k *key) mostCredit(g *grant) int64 {
 	free := k.available() - k.kept + g.outstanding()
 	part := free / int64(len(k.grants)+1)                // one part stays with the owner
 	perSecond := int64(k.policy.Rule.PerSecond() + 1e-9) // a rounding error must not cost a token
-	most := min(MaxCredit, part, perSecond)
-	if k.kept > 0 && most <= k.policy.Allowance(k.owner.cfg.Near.Nodes()) {
+	most := min(MaxGrant, part, perSecond)
+	if k.kept > 0 && most <= k.policy.Allowance(k.owner.cfg.LowBalance.Nodes()) {
 		return 0 // standing credit does as much, without reports of its own
 	}
 	return most
@@ -236,7 +236,7 @@ func (k *key) refuse(n int64) time.Duration {
 	}
 	wait := rule.Wait(k.withCreditSpent(), k.now, n)
 	if k.remaining() >= n { // the credit may come back unspent at any moment
-		wait = min(wait, time.Duration(cfg.CreditTTL))
+		wait = min(wait, time.Duration(cfg.GrantTTL))
 	}
 	return wait
 }

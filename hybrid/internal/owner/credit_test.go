@@ -12,7 +12,7 @@ var tenASecond = bucket.Spec{Rates: []bucket.Rate{bucket.Per(10, time.Second)}, 
 // Each story begins when process 2 has got a credit of 10 from a full key of 100.
 func TestWhatBecomesOfCredit(t *testing.T) {
 	report := func(used, returned int64) Request {
-		return Request{Op: Report, From: 2, Credit: Credit{ID: 1, Granted: 10, Used: used, Returned: returned}}
+		return Request{Op: Report, From: 2, Grant: GrantReport{ID: 1, Granted: 10, Used: used, Returned: returned}}
 	}
 	peek, costly := Request{Op: Peek}, Request{N: 95, From: 3}
 	for name, steps := range map[string][]struct {
@@ -28,19 +28,19 @@ func TestWhatBecomesOfCredit(t *testing.T) {
 		"a recall is answered": {
 			{0, costly, Retry, 0, 90, 1}, {0, report(1, 9), OK, 1, 99, 0}, {0, costly, OK, 96, 4, 0}},
 		"a recall is not answered": {
-			{0, costly, Retry, 0, 90, 1}, {10 * ms, costly, Retry, 0, 90, 1}, {20 * ms, costly, Refused, 0, 90, 0}},
+			{0, costly, Retry, 0, 90, 1}, {10 * ms, costly, Retry, 0, 90, 1}, {20 * ms, costly, Denied, 0, 90, 0}},
 		"a charge uses the tokens behind it": {{0, Request{Op: Charge, N: 95}, OK, 95, -5, 1}},
 		"the holder dies": {
 			{740 * ms, peek, OK, 0, 90, 0}, {20 * ms, peek, OK, 10, 90, 0}, {1000 * ms, peek, OK, 0, 100, 0}},
 		"the holder comes back": {{760 * ms, report(3, 7), OK, 3, 97, 0}, {0, report(3, 7), OK, 3, 97, 0}},
 		"a report names a grant that was lost": {
-			{0, Request{Op: Report, From: 3, Credit: Credit{ID: 1, Granted: 9, Used: 5, Counted: 3}}, OK, 2, 84, 0}},
+			{0, Request{Op: Report, From: 3, Grant: GrantReport{ID: 1, Granted: 9, Used: 5, Counted: 3}}, OK, 2, 84, 0}},
 		"a lost owner has granted and counted more": {
-			{0, Request{Op: Report, From: 2, Credit: Credit{ID: 1, Granted: 40, Used: 32, Counted: 30}}, OK, 12, 80, 0}},
+			{0, Request{Op: Report, From: 2, Grant: GrantReport{ID: 1, Granted: 40, Used: 32, Counted: 30}}, OK, 12, 80, 0}},
 	} {
 		l := newLife(t, tenASecond)
 		o := l.owner()
-		l.decide(o, Request{Op: Report, From: 2, Credit: Credit{ID: 1, Want: 50}})
+		l.decide(o, Request{Op: Report, From: 2, Grant: GrantReport{ID: 1, Want: 50}})
 		for i, s := range steps {
 			l.now += s.pause
 			d, recalls := l.decide(o, s.request)

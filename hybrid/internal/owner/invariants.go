@@ -15,12 +15,12 @@ import (
 // assertAdmission checks a decision on tokens.
 func (k *key) assertAdmission(r *Request, d *Decision) {
 	takes := r.Op.Has(TakesTokens) && r.N > 0
-	if !takes || d.Status != OK || d.Repeated {
+	if !takes || d.Status != OK || d.Duplicate {
 		return
 	}
 	// The reserve does not bind a request whose own policy has no allowances: see keepBack.
 	hasEscrow := k.outstanding() > 0 || k.kept > 0
-	if hasEscrow && (r.Policy.Standing || k.kept == 0) {
+	if hasEscrow && (r.Policy.HasAllowance || k.kept == 0) {
 		k.assertEscrowCovered("a take", r.N)
 	}
 }

@@ -18,17 +18,17 @@ func TestKeptBytesOfRequests(t *testing.T) {
 		Renew, Release, Run, Forget})
 	for name, r := range map[string]Request{
 		"take": {Op: Take, Key: "k", N: 1,
-			Credit: Credit{ID: 2, Granted: 3, Used: 4, Returned: 5, Counted: 6, Want: 7}},
+			Grant: GrantReport{ID: 2, Granted: 3, Used: 4, Returned: 5, Counted: 6, Want: 7}},
 		"report": {Op: Report, Key: "k",
-			Uses: Uses{Account: 1, Total: 2, Confirmed: 3, RefilledAt: 1004, Sent: keptNow}},
+			Usage: Usage{Account: 1, Total: 2, Confirmed: 3, RefilledAt: 1004, Sent: keptNow}},
 		"charge": {Op: Charge, Key: "k", N: 1, Force: true, At: 998, Reset: 3,
 			Debt: bucket.State{Updated: 996, Data: []byte("debt")}},
-		"settle": {Op: Settle, Key: "k", N: 1, Reservation: 2, TTL: 3, Seal: 4,
-			Once: &Once{ID: [16]byte{5}, Scope: 6, Digest: 7, Attempt: 8, Undo: UndoRefused}},
+		"settle": {Op: Settle, Key: "k", N: 1, Reservation: 2, TTL: 3, Signature: 4,
+			Idempotency: &Idempotency{ID: [16]byte{5}, Scope: 6, Digest: 7, Attempt: 8, Undo: UndoDenied}},
 		"acquire":  {Op: Acquire, Key: "k", N: 1, Permit: 2, Bound: true},
 		"renew":    {Op: Renew, Key: "k", N: 1, Permit: 2},
 		"run":      {Op: Run, Body: []byte("body")},
-		"stand-in": {Op: Take, Key: "k", N: 1, StandIn: true, Unanswered: Unanswered{Tokens: 2, Since: 997}},
+		"stand-in": {Op: Take, Key: "k", N: 1, Acting: true, Unanswered: Unanswered{Tokens: 2, Since: 997}},
 	} {
 		write := func(w *wire.Writer) { r.Write(w, keptNow) }
 		kept.Fields(t, "request-"+name, r, write, func(in *wire.Reader) (got Request) {
@@ -53,16 +53,16 @@ func TestALaterOperationMayHaveAnyFields(t *testing.T) {
 }
 
 func TestKeptBytesOfDecisions(t *testing.T) {
-	kept.Value(t, "statuses", []Status{Retry, OK, Refused, Full, Conflict, Crowded, Unsupported})
+	kept.Value(t, "statuses", []Status{Retry, OK, Denied, Full, Conflict, IdempotencyFull, Unsupported})
 	for name, c := range map[string]struct {
 		op Op
 		d  Decision
 	}{
-		"take": {Take, Decision{Status: Refused, Recall: true, Free: -1, Used: 2, Granted: 3, Wait: 4, Next: 5,
+		"take": {Take, Decision{Status: Denied, Recall: true, Free: -1, Used: 2, Granted: 3, Wait: 4, Next: 5,
 			ResetAfter: 6}},
 		"peek": {Peek, Decision{Status: OK, Unconfirmed: true, Quota: quota.Quota{Plan: "pro"}, Burst: 1,
 			Balance: 2.5, Reserved: 3}},
-		"reserve": {Reserve, Decision{Status: OK, Repeated: true, Seal: 1, Ends: 2}},
+		"reserve": {Reserve, Decision{Status: OK, Duplicate: true, Signature: 1, Ends: 2}},
 		"run":     {Run, Decision{Status: OK, Body: []byte("body")}},
 	} {
 		write := func(w *wire.Writer) { c.d.Write(w, c.op) }
@@ -83,11 +83,11 @@ func TestKeptBytesOfPolicies(t *testing.T) {
 		if p == nil {
 			return sent{}
 		}
-		return sent{p.Limit, p.Quota.Plan, p.Text, p.NeedsBackup, p.Split, p.Standing, p.Overshoot}
+		return sent{p.Limit, p.Quota.Plan, p.Text, p.NeedsBackup, p.Split, p.HasAllowance, p.Overshoot}
 	}
 	read := func(in *wire.Reader) sent { return of(ReadPolicy(in)) }
 	p := NewPolicy("api", quota.Quota{Plan: "pro"}, newLife(t, tenASecond).policy.Rule)
-	p.Standing = true
+	p.HasAllowance = true
 	p.Overshoot = 1
 	kept.Fields(t, "policy", of(&p), p.Write, read)
 	p.NeedsBackup = true
@@ -95,7 +95,7 @@ func TestKeptBytesOfPolicies(t *testing.T) {
 }
 
 func TestKeptBytesOfAMemo(t *testing.T) {
-	r := &Request{Policy: &Policy{Limit: "api"}, Key: "k", Once: &Once{ID: [16]byte{1}}}
+	r := &Request{Policy: &Policy{Limit: "api"}, Key: "k", Idempotency: &Idempotency{ID: [16]byte{1}}}
 	kept.Value(t, "memo-name", memoName(r))
 	m := memo{changes: 1, digest: 2, attempt: 3, undone: true, op: Charge, decision: Decision{Status: OK, Free: 5},
 		last:    execution{epoch: 6, serial: 7, spent: 8, at: keptNow, reset: 9},

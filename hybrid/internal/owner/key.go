@@ -114,7 +114,7 @@ func (k *key) store(p *replica.Partition, limit, name string, reset time.Duratio
 		}
 	}
 	if isNew := k.record.Rule == ""; isNew && limit == budget.ThrottleTable && !force {
-		if !k.owner.cfg.RoomForThrottle(p.ID(), len(name)+len(k.buffer), k.now) {
+		if !k.owner.cfg.ThrottleFits(p.ID(), len(name)+len(k.buffer), k.now) {
 			return false
 		}
 		force = true // throttles have some room even if the limits have taken all

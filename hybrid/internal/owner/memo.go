@@ -19,7 +19,7 @@ import (
 
 const (
 	// MemoLife is how long a request is remembered at least.
-	MemoLife = time.Minute
+	IdempotencyTTL = time.Minute
 	// memoStep rounds the ends of memos up, because each end costs a sweep of the partition.
 	memoStep = int64(5 * time.Second)
 	// memoSlack is more than the age of a record is off after its way to another node.
@@ -27,7 +27,7 @@ const (
 )
 
 // Once says that a request must be carried out only once, however often it comes.
-type Once struct {
+type Idempotency struct {
 	ID      [16]byte // a hash of the idempotency key, its scope and the call
 	Scope   uint64   // the memos of one scope share their room
 	Digest  uint64   // of the arguments, to tell another request with the same ID
@@ -43,10 +43,10 @@ const (
 	// UndoFailed follows an error. Another attempt may still pass, so the part stays if such an attempt has seen it.
 	UndoFailed Undo = 1 + iota
 	// UndoRefused follows a refusal that has a memo. No attempt can pass.
-	UndoRefused
+	UndoDenied
 )
 
-func (o *Once) write(w *wire.Writer) {
+func (o *Idempotency) write(w *wire.Writer) {
 	defer w.End(w.Begin())
 	w.Blob(o.ID[:])
 	for _, n := range [...]uint64{o.Scope, o.Digest, o.Attempt, uint64(o.Undo)} {
@@ -54,9 +54,9 @@ func (o *Once) write(w *wire.Writer) {
 	}
 }
 
-func readOnce(in *wire.Reader) *Once {
+func readOnce(in *wire.Reader) *Idempotency {
 	defer in.End(in.Begin())
-	o := new(Once)
+	o := new(Idempotency)
 	copy(o.ID[:], in.Blob())
 	o.Scope = in.Uint()
 	o.Digest = in.Uint()
@@ -90,13 +90,13 @@ type execution struct {
 
 // memoName returns the key of a request's memo. It includes limit and key, because these say where the memo lies.
 func memoName(r *Request) string {
-	b := binary.AppendUvarint(r.Once.ID[:len(r.Once.ID):len(r.Once.ID)], uint64(len(r.Policy.Limit)))
+	b := binary.AppendUvarint(r.Idempotency.ID[:len(r.Idempotency.ID):len(r.Idempotency.ID)], uint64(len(r.Policy.Limit)))
 	return string(b) + r.Policy.Limit + r.Key
 }
 
 // KeyOfMemo returns the limit and the key that a memo belongs to. Both are empty for a damaged name.
-func KeyOfMemo(name string) (limit, key string) {
-	rest := name[min(len(name), len(Once{}.ID)):]
+func KeyOfIdempotencyRecord(name string) (limit, key string) {
+	rest := name[min(len(name), len(Idempotency{}.ID)):]
 	n, size := binary.Uvarint([]byte(rest))
 	if size <= 0 || n > uint64(len(rest)-size) {
 		return "", ""
@@ -133,10 +133,10 @@ func (o *Owner) openMemo(p *replica.Partition, now int64, r *Request, d *Decisio
 		m.undone = true
 		m.attempt = 0
 	}
-	once := r.Once
+	once := r.Idempotency
 	switch {
 	case once.Undo != 0:
-		mayUndo := once.Undo == UndoRefused || m.attempt == once.Attempt
+		mayUndo := once.Undo == UndoDenied || m.attempt == once.Attempt
 		if known && mayUndo && m.holdsTokens() && m.digest == once.Digest {
 			r.At, r.Reset = m.last.at, m.last.reset
 			return m
@@ -146,7 +146,7 @@ func (o *Owner) openMemo(p *replica.Partition, now int64, r *Request, d *Decisio
 		if o.hasMemoRoom(now, once.Scope) {
 			return m
 		}
-		d.Status = Crowded
+		d.Status = IdempotencyFull
 	case m.undone && m.attempt == once.Attempt: // a late message of an attempt that has ended
 	case m.undone:
 		return m
@@ -154,8 +154,8 @@ func (o *Owner) openMemo(p *replica.Partition, now int64, r *Request, d *Decisio
 		d.Status = Conflict
 	default:
 		*d = m.decision
-		d.Repeated = m.attempt != once.Attempt
-		if d.Repeated && m.attempt != 0 {
+		d.Duplicate = m.attempt != once.Attempt
+		if d.Duplicate && m.attempt != 0 {
 			m.attempt = 0
 			m.store(p)
 		}
@@ -169,11 +169,11 @@ func (m *memo) holdsTokens() bool { return m.decision.Status == OK && !m.undone 
 
 // closeMemo remembers what has become of a request. k is its key, and has been stored.
 func (o *Owner) closeMemo(p *replica.Partition, m *memo, k *key, r *Request, d *Decision) {
-	if d.Status != OK && d.Status != Refused {
+	if d.Status != OK && d.Status != Denied {
 		return
 	}
-	m.attempt = r.Once.Attempt
-	m.undone = r.Once.Undo != 0
+	m.attempt = r.Idempotency.Attempt
+	m.undone = r.Idempotency.Undo != 0
 	if m.undone {
 		m.last.spent = 0
 		m.store(p)
@@ -187,20 +187,20 @@ func (o *Owner) closeMemo(p *replica.Partition, m *memo, k *key, r *Request, d *
 		m.noteEarlier(m.last)
 	}
 	m.last = done
-	m.digest = r.Once.Digest
+	m.digest = r.Idempotency.Digest
 	m.op = r.Op
 	m.decision = *d
-	expires := (k.now+int64(MemoLife)+memoSlack)/memoStep*memoStep + memoStep
+	expires := (k.now+int64(IdempotencyTTL)+memoSlack)/memoStep*memoStep + memoStep
 	livesLonger := expires > m.expires
 	m.expires = expires
 	bytes := m.store(p)
 	if livesLonger {
-		o.cfg.Memos.add(k.now, r.Once.Scope, bytes)
+		o.cfg.Idempotency.add(k.now, r.Idempotency.Scope, bytes)
 	}
 }
 
 func (o *Owner) hasMemoRoom(now int64, scope uint64) bool {
-	return !o.budget.Overdrawn() && o.cfg.Memos.has(now, scope, o.budget.ForMemos())
+	return !o.budget.Overdrawn() && o.cfg.Idempotency.has(now, scope, o.budget.ForMemos())
 }
 
 // load reads the memo with m's name. It returns false if there is none.
@@ -220,7 +220,7 @@ func (m *memo) store(p *replica.Partition) int64 {
 
 func (m *memo) tie(p *replica.Partition) {
 	p.Tie(budget.MemoTable, m.name)
-	p.Tie(KeyOfMemo(m.name))
+	p.Tie(KeyOfIdempotencyRecord(m.name))
 }
 
 // encode returns the record of the memo. Times count from Record.Updated, so they mean the same on every node.

@@ -20,7 +20,7 @@ import (
 // So a merge drops such a request if only A has carried it out. Its memo must not be believed then: see outcomeOf.
 
 // uncountedInMerge says that the tokens of a request must not reach another owner's record through the versions.
-func (r *Request) uncountedInMerge() bool { return r.Once != nil && r.Op == Refund }
+func (r *Request) uncountedInMerge() bool { return r.Idempotency != nil && r.Op == Refund }
 
 // DroppedByMerge says that a request is lost if only a former owner has carried it out.
 func (r *Request) DroppedByMerge() bool {
@@ -44,14 +44,14 @@ func (o *Owner) outcomeOf(p *replica.Partition, now int64, m *memo) outcome {
 	}
 	k := o.newKey(now)
 	defer k.free()
-	limit, name := KeyOfMemo(m.name)
+	limit, name := KeyOfIdempotencyRecord(m.name)
 	if p.Get(limit, name, &k.record) && k.decode(nil) {
 		k.expire()
 	}
 	if i := k.version(m.last.epoch); i >= 0 && m.last.serial > k.versions[i].whole() {
 		return reverted
 	}
-	switch seal := m.decision.Seal; {
+	switch seal := m.decision.Signature; {
 	case m.op == Refund || k.findOpen(seal) >= 0:
 		return inForce
 	case k.findEnded(seal) >= 0 || !k.hasReservations():
@@ -129,7 +129,7 @@ func (o *Owner) Merged(p *replica.Partition, now int64, r *replica.Record) {
 		return
 	}
 	*waiting = slices.DeleteFunc(*waiting, func(name string) bool {
-		limit, key := KeyOfMemo(name)
+		limit, key := KeyOfIdempotencyRecord(name)
 		if limit == r.Table && key == r.Key {
 			return o.undoEarlier(p, now, name)
 		}
@@ -146,7 +146,7 @@ func (o *Owner) undoEarlier(p *replica.Partition, now int64, name string) (done 
 	if !p.Owned() { // the owner gets both records, and must be the only one to give the tokens back
 		return false
 	}
-	limit, keyName := KeyOfMemo(name)
+	limit, keyName := KeyOfIdempotencyRecord(name)
 	k := o.newKey(now)
 	defer k.free()
 	found := p.Get(limit, keyName, &k.record) && k.decode(nil)

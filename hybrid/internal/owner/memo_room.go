@@ -3,14 +3,14 @@ package owner
 import "sync"
 
 // memoSlots is for how many steps a memo counts. By then it has ended, and a sweep has dropped it.
-const memoSlots = (int64(MemoLife)+memoSlack)/memoStep + 4
+const memoSlots = (int64(IdempotencyTTL)+memoSlack)/memoStep + 4
 
 // MemoRoom counts the bytes of the memos that a node has written lately. The zero value is ready for use.
 // It is safe for concurrent use.
 //
 // A scope may have as many bytes as are free. So one scope gets half of the room, and n scopes that flood it leave
 // at least 1/2^n to the others. Switches share their buffers in this way, under the name "dynamic threshold".
-type MemoRoom struct {
+type IdempotencyBudget struct {
 	mu    sync.Mutex
 	slots [memoSlots]memoSlot
 }
@@ -23,7 +23,7 @@ type memoSlot struct {
 }
 
 // has says whether a scope may write another memo. room is the bytes for all scopes.
-func (m *MemoRoom) has(now int64, scope uint64, room int64) bool {
+func (m *IdempotencyBudget) has(now int64, scope uint64, room int64) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var own, all int64
@@ -38,7 +38,7 @@ func (m *MemoRoom) has(now int64, scope uint64, room int64) bool {
 	return own < room-all
 }
 
-func (m *MemoRoom) add(now int64, scope uint64, bytes int64) {
+func (m *IdempotencyBudget) add(now int64, scope uint64, bytes int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	step := now / memoStep

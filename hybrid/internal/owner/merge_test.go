@@ -50,7 +50,7 @@ func newLife(t testing.TB, s bucket.Spec) *life {
 func (l *life) owner(records ...*replica.Record) *Owner {
 	o := New(Config{Node: l, Policy: func(string, quota.Quota, string) *Policy { return nil },
 		Place: func(_, _ string) (uint64, int) { return 0, 0 },
-		Tick:  100 * ms, CreditTTL: 500 * ms, RecallWait: func(int64) int64 { return 25 * ms }},
+		Tick:  100 * ms, GrantTTL: 500 * ms, RecallWait: func(int64) int64 { return 25 * ms }},
 		replica.Config{Partitions: 1, Budget: budget.New(0, 0)})
 	l.tables++
 	self := replica.Member{Name: "self"}
@@ -202,7 +202,7 @@ func TestMergeOfPermits(t *testing.T) {
 // Any bytes in a record are safe.
 func FuzzRecord(f *testing.F) {
 	rules := append([]bucket.Spec{fivePermits, tenASecond}, hundreds...)
-	use := Request{N: 1, From: 2, Credit: Credit{ID: 1, Want: 5}, Permit: 1}
+	use := Request{N: 1, From: 2, Grant: GrantReport{ID: 1, Want: 5}, Permit: 1}
 	good := func(l *life) *replica.Record {
 		if l.policy.Permits {
 			return l.after(nil, Request{Op: Acquire, Permit: 1, N: 1000 * ms})
@@ -238,7 +238,7 @@ func TestMergeKeepsReceipts(t *testing.T) {
 		l := newLife(t, rule)
 		report := func() Request {
 			refilledAt := l.now + 10*int64(l.policy.Interval)
-			return Request{Op: Report, From: 7, Uses: Uses{Account: 1, Total: 10, Sent: l.now, RefilledAt: refilledAt}}
+			return Request{Op: Report, From: 7, Usage: Usage{Account: 1, Total: 10, Sent: l.now, RefilledAt: refilledAt}}
 		}
 		older := l.after(nil, report())
 		newer := l.after(nil, Request{N: 2})
@@ -254,7 +254,7 @@ func TestMergeKeepsReceipts(t *testing.T) {
 func TestMergeCountsARepeatedReportOnce(t *testing.T) {
 	l := newLife(t, bucket.Spec{Rates: []bucket.Rate{bucket.Per(100, longestRefill)}})
 	refilledAt := l.now + 10*int64(l.policy.Interval)
-	report := Request{Op: Report, From: 7, Uses: Uses{Account: 1, Total: 10, Sent: l.now, RefilledAt: refilledAt}}
+	report := Request{Op: Report, From: 7, Usage: Usage{Account: 1, Total: 10, Sent: l.now, RefilledAt: refilledAt}}
 	l.mergeTo("both have counted it", 15, l.after(nil, Request{N: 3}, report), l.after(nil, report, Request{N: 2}))
 	common := l.after(nil, report)
 	l.mergeTo("both have a copy of it", 15, l.after(common, Request{N: 3}), l.after(common, Request{N: 2}))

@@ -48,19 +48,19 @@ type Node interface {
 
 // Config is what an Owner needs.
 type Config struct {
-	Node       Node
-	Policy     func(limit string, q quota.Quota, key string) *Policy // as this node defines them; nil if it does not
-	Place      func(limit, key string) (hash uint64, partition int)
-	Near       *lowbalance.Set // nil: no other node has standing credit
-	Memos      *MemoRoom
-	Started    int64 // when the node started
-	Tick       int64
-	CreditTTL  int64                 // how long a node may spend credit that was not renewed
-	RecallWait func(now int64) int64 // how long a request waits for recalled credit
-	Farthest   *roundtrip.Farthest
+	Node        Node
+	Policy      func(limit string, q quota.Quota, key string) *Policy // as this node defines them; nil if it does not
+	Place       func(limit, key string) (hash uint64, partition int)
+	LowBalance  *lowbalance.Set // nil: no other node has standing credit
+	Idempotency *IdempotencyBudget
+	Started     int64 // when the node started
+	Tick        int64
+	GrantTTL    int64                 // how long a node may spend credit that was not renewed
+	RecallWait  func(now int64) int64 // how long a request waits for recalled credit
+	Farthest    *roundtrip.Farthest
 
 	// RoomForThrottle says whether the throttles have room for a new key. It runs under the lock of the partition.
-	RoomForThrottle func(partition, bytes int, now int64) bool
+	ThrottleFits func(partition, bytes int, now int64) bool
 }
 
 // Owner decides on the records of one store. It is safe for concurrent use.
@@ -97,7 +97,7 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 	p, decides := o.Store.Lock(r.Partition, now)
 	defer p.Unlock()
 	if !decides && r.NeedsOnlyItsRecord() {
-		decides = o.Store.DecidesEarly(p, now, r.Policy.Limit, r.Key, r.Policy.Confirmed())
+		decides = o.Store.DecidesEarly(p, now, r.Policy.Limit, r.Key, r.Policy.AwaitsBackup())
 	}
 	lacksRecords := p.LostAt() != 0
 	lost := lacksRecords && o.lost(p, now, r)
@@ -108,13 +108,13 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 	if lacksRecords && o.undoesLostTake(p, now, r) {
 		return nil
 	}
-	if o.cfg.Near != nil && o.awaitsRestart(now, r) {
+	if o.cfg.LowBalance != nil && o.awaitsRestart(now, r) {
 		return nil
 	}
 	if invariant.Enabled {
 		o.Store.AssertLeaseholder(p, now, r.Policy.Limit, r.Key)
 	}
-	if r.Once != nil {
+	if r.Idempotency != nil {
 		return o.decideOnce(p, now, r, d, lost)
 	}
 	k := o.carryOut(p, now, r, d, lost)
@@ -182,15 +182,17 @@ func (o *Owner) carryOut(p *replica.Partition, now int64, r *Request, d *Decisio
 
 // NeedsOnlyItsRecord says that the record of the key is enough to decide. A repeat needs its memo too, and a throttle
 // the marks of its partition.
-func (r *Request) NeedsOnlyItsRecord() bool { return r.Once == nil && !budget.OfValues(r.Policy.Limit) }
+func (r *Request) NeedsOnlyItsRecord() bool {
+	return r.Idempotency == nil && !budget.OfValues(r.Policy.Limit)
+}
 
 // reportsCredit says that a request tells of granted credit, or of tokens that were spent on standing credit.
-func (r *Request) reportsCredit() bool { return r.Credit.ID != 0 || r.Uses.Total > 0 }
+func (r *Request) reportsCredit() bool { return r.Grant.ID != 0 || r.Usage.Total > 0 }
 
 // mustStoreUses says that a key gets a record beyond the bounds, for the spent credit that a request has brought.
 // A look or a refund must not fail for lack of room. And a reset must not end before the earlier uses are counted.
 func (k *key) mustStoreUses(r *Request) bool {
-	b, list := k.owner.budget, k.owner.cfg.Near
+	b, list := k.owner.budget, k.owner.cfg.LowBalance
 	isNew := k.spent > 0 && !k.hasRecord()
 	if !isNew || b == nil || b.Overdrawn() || r.Policy.Limit == budget.ThrottleTable {
 		return false
@@ -203,7 +205,7 @@ func (k *key) mustStoreUses(r *Request) bool {
 
 // lost says that the owner must let nothing in, because the key's record may be among those that p has lost.
 func (o *Owner) lost(p *replica.Partition, now int64, r *Request) bool {
-	if !r.Policy.Confirmed() {
+	if !r.Policy.AwaitsBackup() {
 		return false
 	}
 	ago := time.Duration(now - p.LostAt())
@@ -211,7 +213,7 @@ func (o *Owner) lost(p *replica.Partition, now int64, r *Request) bool {
 		return false
 	}
 	if r.Policy.Permits { // the holders tell a new owner of their permits, if they can reach it
-		return int64(ago) < 2*o.cfg.CreditTTL || o.cfg.Node.Outsiders()
+		return int64(ago) < 2*o.cfg.GrantTTL || o.cfg.Node.Outsiders()
 	}
 	return ago < r.Policy.Rule.Memory() // so long a lost use may still count
 }
@@ -228,7 +230,7 @@ func (o *Owner) undoesLostTake(p *replica.Partition, now int64, r *Request) bool
 
 // settlesLostReservation says that a Settle must wait for a former owner, because only that one may know the seal.
 func (o *Owner) settlesLostReservation(p *replica.Partition, now int64, r *Request, d *Decision) bool {
-	unknown := r.Op == Settle && d.Status == Refused
+	unknown := r.Op == Settle && d.Status == Denied
 	recent := now < p.LostAt()+SettleWithin
 	return unknown && recent && o.cfg.Node.Outsiders()
 }
@@ -242,7 +244,7 @@ func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 	}
 	found := p.GetHashed(hash, r.Policy.Limit, r.Key, &k.record)
 	if !found || !k.decode(r.Policy) {
-		k.policy = cmp.Or(r.Uses.Former, r.Policy)
+		k.policy = cmp.Or(r.Usage.Former, r.Policy)
 		return k
 	}
 	if len(k.grants) > 0 {
@@ -254,7 +256,7 @@ func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 	if k.policy == r.Policy {
 		return k
 	}
-	if former := r.Uses.Former; former != nil && former.Text == k.policy.Text {
+	if former := r.Usage.Former; former != nil && former.Text == k.policy.Text {
 		return k // all uses from before a change of the limit count before that change
 	}
 	// A key does not keep the quota of an override. The request's policy says which override holds now, if any.
@@ -273,7 +275,7 @@ func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 	}
 	// After an override, only the next use tells the plan of the key. A peek must not store its guess.
 	guessesPlan := r.Op == Peek && hadOverride && to.Quota.Source != quota.Overridden
-	if guessesPlan && r.Credit.ID == 0 {
+	if guessesPlan && r.Grant.ID == 0 {
 		k.changed, k.recalls = false, nil
 	}
 	return k
@@ -290,7 +292,7 @@ func (o *Owner) Look(now int64, r Request) (d Decision, at int64) {
 	if r.Op != Peek { // a peek keeps the plan of the key
 		r.Op = Check
 	}
-	r.Permit, r.Uses = 0, Uses{}
+	r.Permit, r.Usage = 0, Usage{}
 	k := o.load(p, 0, &r)
 	defer k.free()
 	r.Op, at = Peek, k.now

@@ -64,7 +64,7 @@ func (k *key) decidePermit(r *Request, d *Decision) {
 		last = max(last, p.ends)
 		d.Wait = time.Duration(p.ends - now)
 	default:
-		d.Status = Refused
+		d.Status = Denied
 	}
 	d.Used = int64(k.permits.len())
 	d.ResetAfter = time.Duration(max(0, last-now))

@@ -17,19 +17,19 @@ import (
 // Policy is what an owner must know of one quota of a limit. It never changes.
 // Requests carry their policy, so an owner can decide for a limit that its own program has not defined.
 type Policy struct {
-	Limit       string
-	Quota       quota.Quota
-	Rule        *bucket.Rule
-	Text        string // rule and quota, as records and messages name them
-	Permits     bool   // the limit counts permits, not tokens
-	NeedsBackup bool   // fallback wait: no answer is better than one that a crash could undo
-	Split       bool   // the rule is a node's own share
-	Standing    bool   // nodes may spend some tokens of each key without asking: see Allowance
-	Transient   bool   // made for one request; no cell, account or credit may keep them in memory
-	Overshoot   int64  // tokens of standing credit that the owner does not keep back
-	Since       int64  // when this policy replaced another on this node; 0: it is the first
-	hadStanding bool   // an earlier policy was Standing
-	parsed      bool   // it comes from a message or a record, and not from a definition of this node
+	Limit        string
+	Quota        quota.Quota
+	Rule         *bucket.Rule
+	Text         string // rule and quota, as records and messages name them
+	Permits      bool   // the limit counts permits, not tokens
+	NeedsBackup  bool   // fallback wait: no answer is better than one that a crash could undo
+	Split        bool   // the rule is a node's own share
+	HasAllowance bool   // nodes may spend some tokens of each key without asking: see Allowance
+	Transient    bool   // made for one request; no cell, account or credit may keep them in memory
+	Overshoot    int64  // tokens of standing credit that the owner does not keep back
+	Since        int64  // when this policy replaced another on this node; 0: it is the first
+	hadStanding  bool   // an earlier policy was Standing
+	parsed       bool   // it comes from a message or a record, and not from a definition of this node
 
 	Interval time.Duration // see bucket.Rule.Interval
 	NameHash keytable.Hash // of Limit
@@ -47,7 +47,7 @@ func NewPolicy(limit string, q quota.Quota, rule *bucket.Rule) Policy {
 
 // Replace notes that p takes the place of old now.
 func (p *Policy) Replace(old *Policy, now int64) {
-	p.hadStanding = old.Standing || old.hadStanding
+	p.hadStanding = old.HasAllowance || old.hadStanding
 	p.Since = now
 	if p.Text == old.Text {
 		p.Rule = old.Rule
@@ -68,7 +68,7 @@ func (p *Policy) Share(k, rank int, since int64) Policy {
 const longestRefill = 10 * time.Minute
 
 // AllowsStanding says whether a rule can count tokens after nodes have spent them on standing credit.
-func AllowsStanding(rule *bucket.Rule) bool {
+func SupportsAllowance(rule *bucket.Rule) bool {
 	s := rule.Spec()
 	switch s.Algorithm {
 	case "anchored_window", "burst_average", "concurrency": // they need the exact time of each take
@@ -85,14 +85,14 @@ func (p *Policy) reserve() int64 { return p.Rule.Limit() / 2 }
 // Allowance is the standing credit of one node in a cluster of so many nodes. The node may have spent that many tokens
 // of a key which the owner has not confirmed.
 func (p *Policy) Allowance(nodes int) int64 {
-	if !p.Standing || nodes < 2 {
+	if !p.HasAllowance || nodes < 2 {
 		return 0
 	}
-	return min((p.reserve()+p.Overshoot)/int64(nodes-1), p.Rule.Limit(), MaxCredit)
+	return min((p.reserve()+p.Overshoot)/int64(nodes-1), p.Rule.Limit(), MaxGrant)
 }
 
 // Confirmed says that answers wait until the backup has the record.
-func (p *Policy) Confirmed() bool {
+func (p *Policy) AwaitsBackup() bool {
 	if p.Split { // a share has no backup
 		return false
 	}
@@ -106,7 +106,7 @@ func (p *Policy) Write(w *wire.Writer) {
 	w.String(p.Text)
 	w.Bool(p.NeedsBackup)
 	w.Bool(p.Split)
-	w.Bool(p.Standing)
+	w.Bool(p.HasAllowance)
 	w.Int(p.Overshoot)
 }
 
@@ -122,7 +122,7 @@ func ReadPolicy(in *wire.Reader) *Policy {
 	p.Limit = limit
 	p.NameHash = keytable.HashOf(limit)
 	p.NeedsBackup, p.Split = in.Bool(), in.Bool()
-	p.Standing = in.Bool() && known.Standing
+	p.HasAllowance = in.Bool() && known.HasAllowance
 	p.Overshoot = min(natural(in), known.Overshoot)
 	return &p
 }
@@ -162,7 +162,7 @@ func parse(text string) (*Policy, error) {
 	}
 	p := NewPolicy("", q, rule)
 	p.parsed = true
-	p.Standing = AllowsStanding(rule)
+	p.HasAllowance = SupportsAllowance(rule)
 	p.Overshoot = rule.Limit()
 	parsed.Store(p.Text, &p)
 	return &p, nil

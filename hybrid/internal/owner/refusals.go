@@ -6,7 +6,7 @@ import "time"
 // told to forget it. The owner notes its refusals, so that a refund needs no such message if there were none lately.
 
 // LongestPause is the longest time for which a waiting request believes a refusal before it asks again.
-const LongestPause = time.Second
+const MaxDenialTTL = time.Second
 
 // refusals says until when other nodes may repeat a refusal, by the highest bits of the key's hash.
 // Keys share the slots, so a refund may notify the nodes without need.
@@ -17,8 +17,8 @@ func (o *Owner) trackRefusals(now int64, r *Request, d *Decision) {
 	until := &o.refusals[r.Partition][r.Hash>>60] // four bits for 16 slots
 	givesBack := r.Op.Has(ReturnsTokens)
 	switch {
-	case d.Status == Refused && r.From != o.cfg.Node.Process():
-		repeatedFor := int64(min(d.Wait, LongestPause))
+	case d.Status == Denied && r.From != o.cfg.Node.Process():
+		repeatedFor := int64(min(d.Wait, MaxDenialTTL))
 		margin := 2 * (o.cfg.Tick + o.cfg.Farthest.Load())
 		*until = max(*until, now+repeatedFor+margin)
 	case d.Status == OK && givesBack:

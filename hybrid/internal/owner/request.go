@@ -20,8 +20,8 @@ type Request struct {
 	Op        Op
 	Force     bool // store the key even if there is no room
 	N         int64
-	Credit    Credit
-	Uses      Uses
+	Grant     GrantReport
+	Usage     Usage
 	Counter   Counter // set in this node's own requests, whose keys may get a Cell; not sent
 
 	// A Refund may name the take that it undoes. A Charge may be a debt, which began at that time.
@@ -34,7 +34,7 @@ type Request struct {
 
 	Reservation uint64        // of Reserve and Settle: a random id, chosen by the node that reserves
 	TTL         time.Duration // of Reserve; at most MaxTTL
-	Seal        uint64        // of Settle: Decision.Seal of the Reserve
+	Signature   uint64        // of Settle: Decision.Seal of the Reserve
 	Rollback    bool          // of Settle: no caller has got the seal, so no late commit can follow
 
 	Permit uint64
@@ -42,15 +42,15 @@ type Request struct {
 
 	Body []byte // of Run
 
-	StandIn    bool       // the request is for the pool of a stand-in
+	Acting     bool       // the request is for the pool of a stand-in
 	Unanswered Unanswered // for a stand-in
 
-	Once *Once // nil: the request has no idempotency key. Otherwise it has neither Credit nor Uses.
+	Idempotency *Idempotency // nil: the request has no idempotency key. Otherwise it has neither Credit nor Uses.
 }
 
 // Credit is what a node says of its credit for a key, in tokens.
 // The counters only grow, so a report may be lost or late: the next one says everything again.
-type Credit struct {
+type GrantReport struct {
 	ID                      uint64 // chosen by the node; 0: the key is not busy there
 	Granted, Used, Returned int64
 	Counted                 int64 // the part of Used that an owner has acknowledged
@@ -74,7 +74,7 @@ func (u Unanswered) In(balanceAt int64) int64 {
 
 // Uses is what a node has spent of a key on standing credit, in tokens.
 // The counters only grow, so a report may be lost, late or repeated.
-type Uses struct {
+type Usage struct {
 	Account   uint64 // grows each time the node begins to count the key anew; 0: there are no uses to report
 	Total     int64
 	Confirmed int64 // the part of Total that an owner has confirmed
@@ -89,7 +89,7 @@ type Uses struct {
 }
 
 // Write appends the uses.
-func (u *Uses) Write(w *wire.Writer, now int64) {
+func (u *Usage) Write(w *wire.Writer, now int64) {
 	defer w.End(w.Begin())
 	w.Uint(u.Account)
 	w.Int(u.Total)
@@ -98,9 +98,9 @@ func (u *Uses) Write(w *wire.Writer, now int64) {
 }
 
 // Read reads what Write wrote at the time sent.
-func (u *Uses) Read(in *wire.Reader, sent int64) {
+func (u *Usage) Read(in *wire.Reader, sent int64) {
 	defer in.End(in.Begin())
-	*u = Uses{Account: in.Uint(), Total: natural(in), Confirmed: natural(in), Sent: sent}
+	*u = Usage{Account: in.Uint(), Total: natural(in), Confirmed: natural(in), Sent: sent}
 	u.RefilledAt = max(0, sent+min(in.Int(), int64(longestRefill)))
 }
 
@@ -109,14 +109,14 @@ type Status uint8
 
 // The outcomes.
 const (
-	Retry       Status = iota // not carried out; ask again in a moment
-	OK                        // carried out
-	Refused                   // too few tokens, or no such permit or reservation
-	Full                      // no room for a new key or reservation
-	Conflict                  // the memo of Request.Once belongs to another request
-	Crowded                   // no room for the memo of Request.Once
-	Unsupported               // the owner does not know the operation or the rule; Read makes it a Retry
-	Unknown                   // never sent by an owner: the call failed, and may have been carried out
+	Retry           Status = iota // not carried out; ask again in a moment
+	OK                            // carried out
+	Denied                        // too few tokens, or no such permit or reservation
+	Full                          // no room for a new key or reservation
+	Conflict                      // the memo of Request.Once belongs to another request
+	IdempotencyFull               // no room for the memo of Request.Once
+	Unsupported                   // the owner does not know the operation or the rule; Read makes it a Retry
+	Unknown                       // never sent by an owner: the call failed, and may have been carried out
 )
 
 // Decision is the answer to a request. Amounts are tokens.
@@ -140,9 +140,9 @@ type Decision struct {
 	Balance  float64
 	Reserved int64 // the part of Used that open reservations hold
 
-	Seal     uint64 // of Reserve: Settle must bring it back
-	Ends     int64  // of Reserve: when the reservation expires, by the clock of the owner
-	Repeated bool   // the Reserve or the Settle was carried out before, and has changed nothing now
+	Signature uint64 // of Reserve: Settle must bring it back
+	Ends      int64  // of Reserve: when the reservation expires, by the clock of the owner
+	Duplicate bool   // the Reserve or the Settle was carried out before, and has changed nothing now
 
 	Body []byte // of Run only
 }
@@ -191,13 +191,13 @@ func flag(bit uint64, set bool) uint64 {
 func (r *Request) Write(w *wire.Writer, now int64) {
 	defer w.End(w.Begin())
 	w.Uint(uint64(r.Op))
-	w.Uint(flag(flagForce, r.Force) | flag(flagBound, r.Bound) | flag(flagCredit, r.Credit.ID != 0) |
-		flag(flagAt, r.At != 0) | flag(flagPermit, r.Permit != 0) | flag(flagUses, r.Uses.Account != 0) |
-		flag(flagOnce, r.Once != nil) | flag(flagStandIn, r.StandIn) | flag(flagResent, r.FirstSent != 0) |
+	w.Uint(flag(flagForce, r.Force) | flag(flagBound, r.Bound) | flag(flagCredit, r.Grant.ID != 0) |
+		flag(flagAt, r.At != 0) | flag(flagPermit, r.Permit != 0) | flag(flagUses, r.Usage.Account != 0) |
+		flag(flagOnce, r.Idempotency != nil) | flag(flagStandIn, r.Acting) | flag(flagResent, r.FirstSent != 0) |
 		flag(flagRollback, r.Rollback))
 	w.String(r.Key)
 	w.Int(r.N)
-	if c := &r.Credit; c.ID != 0 {
+	if c := &r.Grant; c.ID != 0 {
 		credit := w.Begin()
 		w.Uint(c.ID)
 		for _, n := range [...]int64{c.Granted, c.Used, c.Returned, c.Counted, c.Want} {
@@ -214,21 +214,21 @@ func (r *Request) Write(w *wire.Writer, now int64) {
 	if r.Permit != 0 {
 		w.Uint(r.Permit)
 	}
-	if r.Uses.Account != 0 {
-		r.Uses.Write(w, now)
+	if r.Usage.Account != 0 {
+		r.Usage.Write(w, now)
 	}
 	if r.Op.Has(OnReservation) {
 		w.Uint(r.Reservation)
 		w.Int(int64(r.TTL))
-		w.Uint(r.Seal)
+		w.Uint(r.Signature)
 	}
-	if r.Once != nil {
-		r.Once.write(w)
+	if r.Idempotency != nil {
+		r.Idempotency.write(w)
 	}
 	if r.Op == Run {
 		w.Blob(r.Body)
 	}
-	if r.StandIn {
+	if r.Acting {
 		w.Int(r.Unanswered.Tokens)
 		w.Int(max(0, now-r.Unanswered.Since))
 	}
@@ -262,7 +262,7 @@ func (r *Request) Read(in *wire.Reader, sent int64) {
 	r.N = natural(in)
 	if flags&flagCredit != 0 {
 		credit := in.Begin()
-		r.Credit = Credit{ID: in.Uint(), Granted: natural(in), Used: natural(in), Returned: natural(in),
+		r.Grant = GrantReport{ID: in.Uint(), Granted: natural(in), Used: natural(in), Returned: natural(in),
 			Counted: natural(in), Want: natural(in)}
 		in.End(credit)
 	}
@@ -275,21 +275,21 @@ func (r *Request) Read(in *wire.Reader, sent int64) {
 		r.Permit = in.Uint()
 	}
 	if flags&flagUses != 0 {
-		r.Uses.Read(in, sent)
+		r.Usage.Read(in, sent)
 	}
 	if r.Op.Has(OnReservation) {
 		r.Reservation = in.Uint()
 		r.TTL = time.Duration(natural(in))
-		r.Seal = in.Uint()
+		r.Signature = in.Uint()
 	}
 	if flags&flagOnce != 0 {
-		r.Once = readOnce(in)
+		r.Idempotency = readOnce(in)
 	}
 	if r.Op == Run {
 		r.Body = in.Blob()
 	}
 	if flags&flagStandIn != 0 {
-		r.StandIn = true
+		r.Acting = true
 		r.Unanswered.Tokens = natural(in)
 		r.Unanswered.Since = sent - natural(in)
 	}
@@ -305,7 +305,7 @@ func (r *Request) Supported() bool { return r.Op < numOps && r.Policy != nil }
 func (d *Decision) Write(w *wire.Writer, op Op) {
 	defer w.End(w.Begin())
 	w.Uint(uint64(d.Status)<<statusShift | flag(flagRecall, d.Recall) | flag(flagUnconfirmed, d.Unconfirmed) |
-		flag(flagRepeated, d.Repeated))
+		flag(flagRepeated, d.Duplicate))
 	for _, n := range [...]int64{d.Free, d.Used, d.Granted, int64(d.Wait), int64(d.Next), int64(d.ResetAfter)} {
 		w.Int(n)
 	}
@@ -316,7 +316,7 @@ func (d *Decision) Write(w *wire.Writer, op Op) {
 		w.Int(d.Reserved)
 	}
 	if op == Reserve {
-		w.Uint(d.Seal)
+		w.Uint(d.Signature)
 		w.Int(d.Ends)
 	}
 	if op == Run {
@@ -331,7 +331,7 @@ func (d *Decision) Read(in *wire.Reader, op Op) {
 	*d = Decision{Status: Status(min(head>>statusShift, uint64(Unknown)))}
 	d.Recall = head&flagRecall != 0
 	d.Unconfirmed = head&flagUnconfirmed != 0
-	d.Repeated = head&flagRepeated != 0
+	d.Duplicate = head&flagRepeated != 0
 	d.Free = in.Int()
 	d.Used = in.Int()
 	d.Granted = natural(in)
@@ -345,7 +345,7 @@ func (d *Decision) Read(in *wire.Reader, op Op) {
 		d.Reserved = natural(in)
 	}
 	if op == Reserve {
-		d.Seal = in.Uint()
+		d.Signature = in.Uint()
 		d.Ends = natural(in)
 	}
 	if op == Run {

@@ -93,8 +93,8 @@ func (rs *reservations) addEnded(more ...endedReservation) {
 // reserve decides a Reserve. A retry gets the reservation of the first attempt while that is open, and else a new one.
 func (k *key) reserve(r *Request, d *Decision) {
 	if i := slices.IndexFunc(k.open, func(x reservation) bool { return x.id == r.Reservation }); i >= 0 {
-		d.Seal, d.Ends = k.open[i].seal, k.open[i].end
-		d.Repeated = true
+		d.Signature, d.Ends = k.open[i].seal, k.open[i].end
+		d.Duplicate = true
 		k.changed = true // the backup may lack the first attempt
 		return
 	}
@@ -107,9 +107,9 @@ func (k *key) reserve(r *Request, d *Decision) {
 	if d.Status != OK {
 		return
 	}
-	d.Seal = k.newSeal(r.Reservation)
+	d.Signature = k.newSeal(r.Reservation)
 	d.Ends = k.after(min(r.TTL, MaxTTL))
-	k.insert(reservation{id: r.Reservation, seal: d.Seal, estimate: r.N,
+	k.insert(reservation{id: r.Reservation, seal: d.Signature, estimate: r.N,
 		at: k.now, until: k.after(k.policy.Rule.Reset(k.state, k.now)), end: d.Ends})
 	k.changed = true
 }
@@ -127,23 +127,23 @@ func (k *key) hasRoomToReserve() bool {
 
 // settle decides a Settle. A cost of 0 is a cancel.
 func (k *key) settle(r *Request, d *Decision) {
-	if !k.hasSealed(r.Reservation, r.Seal) { // also if the seal is listed: it then belongs to another id
-		d.Status = Refused
+	if !k.hasSealed(r.Reservation, r.Signature) { // also if the seal is listed: it then belongs to another id
+		d.Status = Denied
 		return
 	}
 	defer k.keepOutOfVector(k.spent)
 	excess := k.excess(r)
-	if i := k.findOpen(r.Seal); i >= 0 {
+	if i := k.findOpen(r.Signature); i >= 0 {
 		x := k.open[i]
 		k.open = slices.Delete(k.open, i, i+1)
 		k.giveBack(x, x.estimate-r.N)
 		if r.N == 0 && !r.Rollback {
 			k.addEnded(endedReservation{seal: x.seal, end: x.end})
 		}
-	} else if i := k.findEnded(r.Seal); i >= 0 && r.N > 0 {
+	} else if i := k.findEnded(r.Signature); i >= 0 && r.N > 0 {
 		k.ended = slices.Delete(k.ended, i, i+1)
 	} else {
-		d.Repeated = true
+		d.Duplicate = true
 	}
 	k.owner.Charged.Add(uint64(min(excess, math.MaxUint32)))
 	k.charge(excess)
@@ -152,10 +152,10 @@ func (k *key) settle(r *Request, d *Decision) {
 
 // excess returns the tokens that a Settle charges.
 func (k *key) excess(r *Request) int64 {
-	if i := k.findOpen(r.Seal); i >= 0 {
+	if i := k.findOpen(r.Signature); i >= 0 {
 		return max(0, r.N-k.open[i].estimate)
 	}
-	if k.findEnded(r.Seal) >= 0 {
+	if k.findEnded(r.Signature) >= 0 {
 		return r.N
 	}
 	return 0

@@ -63,11 +63,11 @@ func (k *desk) reserve(id uint64, n int64, ttl time.Duration) ticket {
 	if d.Status != OK {
 		k.Fatalf("reservation %d: %+v", id, d)
 	}
-	return ticket{id, d.Seal}
+	return ticket{id, d.Signature}
 }
 
 func (k *desk) settle(x ticket, cost int64) Decision {
-	return k.do(Request{Op: Settle, Reservation: x.id, Seal: x.seal, N: cost})
+	return k.do(Request{Op: Settle, Reservation: x.id, Signature: x.seal, N: cost})
 }
 
 func (k *desk) want(when string, used, reserved int64) {
@@ -109,7 +109,7 @@ func TestACommitCountsItsCostOnce(t *testing.T) {
 				}
 				cancelsExpired := cost == 0 && pause > time.Minute
 				for attempt := range 3 {
-					if d := k.settle(x, cost); d.Status != OK || d.Repeated != (attempt > 0 || cancelsExpired) {
+					if d := k.settle(x, cost); d.Status != OK || d.Duplicate != (attempt > 0 || cancelsExpired) {
 						k.Errorf("attempt %d: %+v", attempt, d)
 					}
 					k.want("committed", cost, 0)
@@ -127,7 +127,7 @@ func TestACommitAfterACancelCountsOnce(t *testing.T) {
 			cost, used int64
 			repeated   bool
 		}{{0, 0, false}, {0, 0, true}, {150, 150, false}, {150, 150, true}, {0, 150, true}} {
-			if d := k.settle(x, step.cost); d.Status != OK || d.Repeated != step.repeated || d.Used != step.used {
+			if d := k.settle(x, step.cost); d.Status != OK || d.Duplicate != step.repeated || d.Used != step.used {
 				k.Errorf("step %d: %+v", i, d)
 			}
 			k = k.next(k.record())
@@ -153,7 +153,7 @@ func TestARefusalWaitsForTheNextExpiries(t *testing.T) {
 		k.reserve(3, 300, 2*time.Minute)
 		for n, wait := range map[int64]time.Duration{300: time.Minute, 600: 2 * time.Minute, 1001: bucket.Never} {
 			for _, op := range []Op{Take, Check, Reserve} {
-				if d := k.do(Request{Op: op, N: n, Reservation: 4}); d.Status != Refused || d.Wait != wait {
+				if d := k.do(Request{Op: op, N: n, Reservation: 4}); d.Status != Denied || d.Wait != wait {
 					k.Errorf("operation %d for %d tokens: %+v, want a wait of %v", op, n, d, wait)
 				}
 			}
@@ -167,13 +167,13 @@ func TestARefusalWaitsForTheNextExpiries(t *testing.T) {
 
 func TestAnUnknownSealIsRefused(t *testing.T) {
 	k := newDesk(t, budgets[0])
-	if d := k.settle(ticket{1, 1}, 5); d.Status != Refused || k.record() != nil {
+	if d := k.settle(ticket{1, 1}, 5); d.Status != Denied || k.record() != nil {
 		t.Errorf("without a record: %+v", d)
 	}
 	x := k.reserve(1, 400, time.Minute)
 	ofOtherRecord := k.next().reserve(1, 400, time.Minute)
 	for _, forged := range []ticket{{1, 0}, {1, x.seal + 2}, ofOtherRecord} {
-		if d := k.settle(forged, 5); d.Status != Refused {
+		if d := k.settle(forged, 5); d.Status != Denied {
 			t.Errorf("%x: %+v", forged, d)
 		}
 	}
@@ -195,11 +195,11 @@ func TestAStateFileDoesNotKnowLaterReservations(t *testing.T) {
 		}
 		k.settle(k.reserve(5, 1, time.Hour), 0)
 		for _, x := range lost {
-			if d := k.settle(x, 1); d.Status != Refused {
+			if d := k.settle(x, 1); d.Status != Denied {
 				t.Fatalf("a lost reservation: %+v", d)
 			}
 		}
-		if d := k.settle(settled, 1); d.Status != OK || !d.Repeated {
+		if d := k.settle(settled, 1); d.Status != OK || !d.Duplicate {
 			t.Fatalf("a settled reservation: %+v", d)
 		}
 	}
@@ -257,7 +257,7 @@ func TestAMergeRepeatsNoOperationOnReservations(t *testing.T) {
 			diverge(successor, c.atNew)
 			old.mergeBothWays(old.record(), successor.record(), func(k *desk) {
 				k.want(name, 220+c.used, c.reserved)
-				if d := k.settle(x, 150); d.Repeated != (c.atNew > 0) {
+				if d := k.settle(x, 150); d.Duplicate != (c.atNew > 0) {
 					k.Errorf("%s, one more commit: %+v", name, d)
 				}
 			})
@@ -277,7 +277,7 @@ func TestAMergeOfUnrelatedRecordsKeepsAllReservations(t *testing.T) {
 		old.mergeBothWays(old.record(), successor.record(), func(k *desk) {
 			k.want("merged", 550, 500)
 			for _, x := range []ticket{settled, expired, open, repeated} {
-				if d := k.settle(x, 10); d.Status != OK || d.Repeated != (x == settled) {
+				if d := k.settle(x, 10); d.Status != OK || d.Duplicate != (x == settled) {
 					k.Errorf("reservation %d: %+v", x.id, d)
 				}
 			}
@@ -314,7 +314,7 @@ func TestReservationsOfAKeyAreBounded(t *testing.T) {
 	k.pass(time.Minute)
 	newest := k.reserve(3, 1, time.Minute)
 	k.settle(newest, 0)
-	if d := k.settle(oldest, 5); !d.Repeated {
+	if d := k.settle(oldest, 5); !d.Duplicate {
 		t.Errorf("the oldest entry is still listed: %+v", d)
 	}
 	k.settle(last, 20)
@@ -337,7 +337,7 @@ func TestReservationsCountAgainstTheMemory(t *testing.T) {
 	}
 	k.pass(time.Hour + LateCommit)
 	k.o.Store.Evict(k.now, 100)
-	if d := k.settle(first, 1); d.Status != OK || d.Repeated {
+	if d := k.settle(first, 1); d.Status != OK || d.Duplicate {
 		t.Errorf("a late commit without room, after an eviction: %+v", d)
 	}
 	k.pass(2 * time.Minute)
@@ -351,7 +351,7 @@ func TestSettledReservationsTakeNoMemory(t *testing.T) {
 	k := newDesk(t, budgets[1])
 	for id := range uint64(1000) {
 		k.settle(k.reserve(id, 1, time.Minute), 1)
-		k.do(Request{Op: Settle, Reservation: id, Seal: k.reserve(id, 0, time.Minute).seal, Rollback: true})
+		k.do(Request{Op: Settle, Reservation: id, Signature: k.reserve(id, 0, time.Minute).seal, Rollback: true})
 	}
 	if n := len(k.record().Data); n > 64 {
 		t.Errorf("the record has %d bytes", n)
@@ -374,7 +374,7 @@ func TestAKeyWithOpenReservationsHasNoCell(t *testing.T) {
 	if after := hasCell(); !before || during || !after {
 		t.Errorf("a cell before, during and after a reservation: %v, %v, %v", before, during, after)
 	}
-	if d := k.settle(x, 100); d.Repeated || d.Used != 106 {
+	if d := k.settle(x, 100); d.Duplicate || d.Used != 106 {
 		t.Errorf("a late commit: %+v", d)
 	}
 }
@@ -397,8 +397,8 @@ func TestReservationsSurviveTheirBytes(t *testing.T) {
 		t.Errorf("read %+v, want %+v", read.reservations, written.reservations)
 	}
 
-	request := Request{Op: Reserve, Key: "k", N: 4, Reservation: 1 << 63, TTL: time.Minute, Seal: 7}
-	decision := Decision{Status: OK, Seal: 1<<64 - 1, Ends: l.now, Repeated: true}
+	request := Request{Op: Reserve, Key: "k", N: 4, Reservation: 1 << 63, TTL: time.Minute, Signature: 7}
+	decision := Decision{Status: OK, Signature: 1<<64 - 1, Ends: l.now, Duplicate: true}
 	var w wire.Writer
 	request.Write(&w, l.now)
 	decision.Write(&w, Reserve)

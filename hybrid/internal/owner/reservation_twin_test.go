@@ -109,7 +109,7 @@ func (r *twinRun) settleOne() {
 	x := r.reservations[r.rnd.IntN(len(r.reservations))]
 	cost := r.rnd.Int64N(x.estimate+10) * r.rnd.Int64N(2)
 	changesNothing := x.committed || !x.use.open && cost == 0
-	if d := r.settle(x.ticket, cost); d.Status != OK || d.Repeated != changesNothing {
+	if d := r.settle(x.ticket, cost); d.Status != OK || d.Duplicate != changesNothing {
 		r.Fatalf("changes nothing: %v, but got %+v", changesNothing, d)
 	}
 	switch {
@@ -139,7 +139,7 @@ func (r *twinRun) admit(op Op) {
 	if op == Reserve {
 		use.open = true
 		r.reservations = append(r.reservations,
-			&twinReservation{ticket: ticket{id, d.Seal}, use: use, estimate: n, end: r.now + ttl})
+			&twinReservation{ticket: ticket{id, d.Signature}, use: use, estimate: n, end: r.now + ttl})
 	}
 }
 

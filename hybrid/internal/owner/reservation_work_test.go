@@ -34,7 +34,7 @@ func TestARefusalWaitsForManyExpiries(t *testing.T) {
 			before := k.do(Request{Op: Check, N: n}).Status
 			k.pass(time.Millisecond + 1) // in a bucket, the oldest token has refilled in part
 			after := k.do(Request{Op: Check, N: n}).Status
-			if before != Refused || after != OK {
+			if before != Denied || after != OK {
 				t.Errorf("%s, %d tokens: %v before a wait of %v, and %v after it", spec.Algorithm, n, before, wait, after)
 			}
 		}

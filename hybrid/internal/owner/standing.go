@@ -28,7 +28,7 @@ const maxIdle = int64(time.Second)
 
 // unseen returns how many of the tokens that a request reports are not counted in the record yet.
 func (k *key) unseen(r *Request) int64 {
-	u := &r.Uses
+	u := &r.Usage
 	counted := u.Confirmed
 	for _, x := range k.receipts {
 		switch {
@@ -62,7 +62,7 @@ func (k *key) addReceipts(other *key) {
 // towards admitting, by at most one allowance for each node.
 func (k *key) reportedToBoth(other *key) (tokens int64) {
 	nodes := 2
-	if list := k.owner.cfg.Near; list != nil {
+	if list := k.owner.cfg.LowBalance; list != nil {
 		nodes = max(nodes, list.Nodes())
 	}
 	for _, x := range k.receipts {
@@ -95,7 +95,7 @@ func (x receipt) laterThan(y receipt) bool {
 // The node tells when its uses will have refilled, so they count from one refill time before that.
 func (k *key) spentAt(r *Request, n int64) int64 {
 	refill := min(float64(n)*float64(r.Policy.Interval), float64(longestRefill))
-	return min(k.now, r.Uses.Sent, r.Uses.RefilledAt-int64(refill))
+	return min(k.now, r.Usage.Sent, r.Usage.RefilledAt-int64(refill))
 }
 
 // hasLatestUse says that a request reports uses which are later than all that the record knows.
@@ -126,7 +126,7 @@ func (k *key) countUses(r *Request) {
 	// The record stays for a while even if the tokens have refilled by now, because it says which refill is used up.
 	k.record.Expires = max(k.record.Expires, k.now+1)
 	k.receipts = slices.DeleteFunc(k.receipts, func(x receipt) bool { return x.holder == r.From })
-	k.receipts = append(k.receipts, receipt{holder: r.From, account: r.Uses.Account, total: r.Uses.Total, at: k.now})
+	k.receipts = append(k.receipts, receipt{holder: r.From, account: r.Usage.Account, total: r.Usage.Total, at: k.now})
 }
 
 // idleSince returns for how long the key has been full since a time. A full key loses its refill. If the owner had
@@ -144,14 +144,14 @@ func (k *key) idleSince(at int64) time.Duration {
 // noteFull notes that the key was full between two times, and is used again at the second one.
 func (k *key) noteFull(from, to int64) {
 	k.fullAt = to
-	if k.policy.Standing {
+	if k.policy.HasAllowance {
 		k.idle = min(max(0, to-from), maxIdle)
 	}
 }
 
 // hasStanding says that other nodes may have standing credit for the key, while it is not near its limit.
 func (k *key) hasStanding() bool {
-	list := k.owner.cfg.Near
+	list := k.owner.cfg.LowBalance
 	return list != nil && k.policy.Allowance(list.Nodes()) > 0
 }
 
@@ -160,10 +160,10 @@ func (k *key) hasStanding() bool {
 // Call it only for a key that has standing credit.
 func (k *key) keepBack(r *Request) (wait bool) {
 	k.kept = k.policy.reserve()
-	if !r.Policy.Standing || !k.needsAllUses(r) {
+	if !r.Policy.HasAllowance || !k.needsAllUses(r) {
 		return false
 	}
-	list := k.owner.cfg.Near
+	list := k.owner.cfg.LowBalance
 	var position lowbalance.Position
 	position, k.listedUntil = list.Add(k.now, r.Policy.Limit, r.Hash, k.now+k.owner.leastListing())
 	if list.Await(k.now, position, r.Partition) {
@@ -189,7 +189,7 @@ func (k *key) needsAllUses(r *Request) bool {
 		excess := k.excess(r)
 		return excess > 0 && k.available()-k.kept < excess
 	case Report:
-		return r.Credit.Want > 0 && k.available() < k.kept
+		return r.Grant.Want > 0 && k.available() < k.kept
 	}
 	return k.fillsUp(r)
 }
@@ -212,21 +212,21 @@ func (k *key) listIfNear(limit string, hash uint64) (isNear bool) {
 	threeQuarters := rule.Limit() - rule.Limit()/4
 	until := k.after(rule.Wait(k.withCreditSpent(), k.now, threeQuarters))
 	if k.outstanding() > 0 {
-		until += 2 * cfg.CreditTTL // granted credit may be spent later
+		until += 2 * cfg.GrantTTL // granted credit may be spent later
 	}
-	_, k.listedUntil = cfg.Near.Add(k.now, limit, hash, max(until, k.now+k.owner.leastListing()))
+	_, k.listedUntil = cfg.LowBalance.Add(k.now, limit, hash, max(until, k.now+k.owner.leastListing()))
 	return true
 }
 
 // awaitsRestart says that a request must wait, because nodes may hold standing credit from before a change.
 // Config.Near must be set.
 func (o *Owner) awaitsRestart(now int64, r *Request) bool {
-	list := o.cfg.Near
+	list := o.cfg.LowBalance
 	if list.Complete() || r.Op == Report {
 		return false
 	}
 	start, _ := list.Start()
-	mayBeHeld := r.Policy.Standing || r.Policy.hadStanding
+	mayBeHeld := r.Policy.HasAllowance || r.Policy.hadStanding
 	return mayBeHeld && list.Await(now, start, r.Partition)
 }
 
@@ -243,8 +243,8 @@ type recordName struct{ table, key string }
 // It returns true when it has used up its budget, which is a number of records.
 // It returns false when it is done, or waits for a partition or a holder.
 // Call it from one goroutine at a time, and send the list's recalls afterwards.
-func (o *Owner) Survey(now int64, budget int) (more bool) {
-	list, s := o.cfg.Near, &o.survey
+func (o *Owner) Rescan(now int64, budget int) (more bool) {
+	list, s := o.cfg.LowBalance, &o.survey
 	if list.Complete() {
 		return false
 	}
@@ -284,11 +284,11 @@ func (o *Owner) surveyPartition(now int64, table replica.TableID, partition, ste
 		o.survey.rest = nil
 		return 0, true
 	}
-	if !decides || o.cfg.Near.Await(now, o.survey.start, partition) {
+	if !decides || o.cfg.LowBalance.Await(now, o.survey.start, partition) {
 		return 0, false
 	}
-	o.Flush(p)                   // a cell may keep back too little by now
-	if o.cfg.Near.Nodes() == 1 { // nobody can hold standing credit
+	o.Flush(p)                         // a cell may keep back too little by now
+	if o.cfg.LowBalance.Nodes() == 1 { // nobody can hold standing credit
 		o.survey.rest = nil
 		return 0, true
 	}
@@ -335,12 +335,12 @@ func (o *Owner) surveyRecords(now int64, p *replica.Partition, step int) (looked
 
 // Imported puts a record on the list of near keys, if it belongs there. The record's partition is locked.
 func (o *Owner) Imported(now int64, r *replica.Record) {
-	if kv.IsTable(r.Table) || replica.IsNote(r.Table) || o.cfg.Near == nil {
+	if kv.IsTable(r.Table) || replica.IsNote(r.Table) || o.cfg.LowBalance == nil {
 		return
 	}
 	k := o.newKey(now)
 	defer k.free()
-	if k.readCurrent(r) && k.policy.Standing {
+	if k.readCurrent(r) && k.policy.HasAllowance {
 		hash, _ := o.cfg.Place(r.Table, r.Key)
 		k.listIfNear(r.Table, hash)
 	}

@@ -31,7 +31,7 @@ func (k *key) decideTokens(g *grant, r *Request, d *Decision) {
 	if invariant.Enabled {
 		k.assertAdmission(r, d)
 	}
-	if d.Status == Refused && len(k.open) > 0 {
+	if d.Status == Denied && len(k.open) > 0 {
 		d.Wait = k.waitWithExpiries(d.Wait, r.N)
 	}
 	d.Unconfirmed = hasStanding && k.listIfNear(r.Policy.Limit, r.Hash)
@@ -43,7 +43,7 @@ func (k *key) take(r *Request, d *Decision) {
 	d.Wait = out.Wait
 	k.describeAs(r, d, out.Remaining, out.Reset)
 	if !out.OK {
-		d.Status = Refused
+		d.Status = Denied
 		return
 	}
 	if wasFull {
@@ -104,7 +104,7 @@ func (k *key) takeBesideCredit(r *Request, d *Decision) {
 			return
 		}
 	}
-	d.Status = Refused
+	d.Status = Denied
 	d.Wait = k.refuse(r.N)
 }
 
@@ -149,7 +149,7 @@ func (r *Request) Taken(now int64) bucket.Taken {
 }
 
 // Date makes a charge expire when its tokens, taken now from a full key, would no longer count.
-func (r *Request) Date(now int64) {
+func (r *Request) SetExpiry(now int64) {
 	r.Debt = r.Policy.Rule.Charge(bucket.State{}, now, r.N)
 	r.Reset = r.Policy.Rule.Reset(r.Debt, now)
 	if r.dated() {
