@@ -174,7 +174,7 @@ func (w network) Request(to string, msg []byte, done func([]byte, error)) error 
 
 // setView tells the engine and the watcher about the members. The first view starts the engine.
 func (n *Node) setView(v *cluster.View) {
-	view := hybrid.View{Alive: map[string]uint64{}, Reached: v.SeedQuorum, Settle: v.Settle, Grace: engineGrace(v.Grace)}
+	view := hybrid.View{Alive: map[string]uint64{}, Reached: v.SeedQuorum, HandoffTimeout: v.Settle, Grace: engineGrace(v.Grace)}
 	for _, m := range v.Members {
 		view.Alive[m.Name] = m.Process()
 	}

@@ -44,15 +44,15 @@ func (e *Engine) payDebts(now int64) {
 
 // payPartition sends at most so many debts of a partition to its owner. It returns how many it has sent.
 func (e *Engine) payPartition(partition int, to *membership.Peer, most int, now int64) (sent int) {
-	for ; sent < most && to.Paying.Load() < maxPayments; sent++ {
+	for ; sent < most && to.DebtsInFlight.Load() < maxPayments; sent++ {
 		debt, ok := e.failover.Next(partition, now)
 		if !ok {
 			break
 		}
-		to.Paying.Add(1)
+		to.DebtsInFlight.Add(1)
 		e.payOne(debt, now, func(done bool) {
 			e.failover.Paid(&debt, done, e.Now())
-			to.Paying.Add(-1)
+			to.DebtsInFlight.Add(-1)
 			if done {
 				e.loops.wake()
 			}

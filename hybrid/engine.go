@@ -28,7 +28,7 @@ type (
 	// Network carries an engine's messages to other members.
 	Network = membership.Network
 	// View is what gossip knows: which processes there are.
-	View = membership.View
+	View = membership.Gossip
 	// Lost is a node that gossip no longer sees alive.
 	Lost = membership.Lost
 	// Info is the member table and the lease as one node sees them.
@@ -153,22 +153,22 @@ func newEngine(cfg Config, loops driver) *Engine {
 func (e *Engine) initMembers() {
 	cfg := &e.cfg
 	e.members = membership.New(membership.Config{
-		Node:       cfg.Node,
-		Zone:       cfg.Zone,
-		Process:    rand.Uint64()>>24 | 1, // 40 bits, and never 0
-		Network:    cfg.Network,
-		Ring:       cfg.Ring,
-		Partitions: cfg.partitions(),
-		Tick:       cfg.Tick,
-		Settle:     cfg.Settle,
-		Grace:      cfg.Grace,
-		Expect:     cfg.Expect,
-		Log:        cfg.Logger,
-		Now:        e.loops.now,
-		Spawn:      e.loops.spawn,
-		Wake:       e.loops.wake,
-		OnTable:    e.onView,
-		Recovered:  func(cause any) { e.Recovered("the election of the coordinator", cause) },
+		Node:           cfg.Node,
+		Zone:           cfg.Zone,
+		Process:        rand.Uint64()>>24 | 1, // 40 bits, and never 0
+		Network:        cfg.Network,
+		Ring:           cfg.Ring,
+		Partitions:     cfg.partitions(),
+		Tick:           cfg.Tick,
+		HandoffTimeout: cfg.Settle,
+		Grace:          cfg.Grace,
+		Expect:         cfg.Expect,
+		Log:            cfg.Logger,
+		Now:            e.loops.now,
+		Spawn:          e.loops.spawn,
+		Wake:           e.loops.wake,
+		OnView:         e.onView,
+		Recovered:      func(cause any) { e.Recovered("the election of the coordinator", cause) },
 	})
 	if !e.alone() {
 		cfg.Network = e.members.Network()
@@ -194,17 +194,17 @@ func (e *Engine) initOwners() {
 		ThrottleFits: e.values.roomForThrottle,
 	}
 	store := replica.Config{
-		Partitions: cfg.partitions(),
-		Apart:      cfg.partitions() - cfg.Ring.Partitions,
-		Budget:     e.budget,
-		Tick:       tick,
-		Now:        e.loops.now,
-		MaxMessage: e.messageSize,
-		Wake:       e.loops.wake,
-		HeardAt:    e.members.HeardAt,
-		OwnTime:    e.ownTime,
-		Saves:      cfg.Saves && !e.alone(),
-		Ending:     func() bool { return e.leaving.Load() && e.members.Last() },
+		Partitions:    cfg.partitions(),
+		Dedicated:     cfg.partitions() - cfg.Ring.Partitions,
+		Budget:        e.budget,
+		Tick:          tick,
+		Now:           e.loops.now,
+		MaxMessage:    e.messageSize,
+		Wake:          e.loops.wake,
+		LastContact:   e.members.LastContact,
+		LocalTime:     e.ownTime,
+		HasStateFiles: cfg.Saves && !e.alone(),
+		ShuttingDown:  func() bool { return e.leaving.Load() && e.members.Last() },
 	}
 	e.split = owner.New(decide, store)
 
@@ -253,7 +253,7 @@ func (e *Engine) Budget() *budget.Budget { return e.budget }
 func (e *Engine) recallWait(now int64) int64 {
 	wait := e.members.Farthest.Wait(int64(e.cfg.AskTimeout) / 2)
 	if e.members.Busy(now) {
-		return max(wait, e.members.Patience()/2)
+		return max(wait, e.members.HeartbeatTimeout()/2)
 	}
 	return wait
 }
@@ -308,7 +308,7 @@ func (e *Engine) Fit(maxMessage int) { e.maxMessage.Store(int64(maxMessage)) }
 func (e *Engine) messageSize() int { return int(e.maxMessage.Load()) }
 
 // SetView takes in what gossip knows. The engine keeps v. Call it from one goroutine at a time.
-func (e *Engine) SetView(v View) { e.members.SetView(v) }
+func (e *Engine) SetView(v View) { e.members.SetGossip(v) }
 
 // Ready is closed when the node is in the member table, has a lease and has got its keys.
 func (e *Engine) Ready() <-chan struct{} { return e.members.Ready() }

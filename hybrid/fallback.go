@@ -150,7 +150,7 @@ func (r *request) takeFromShare(known failover.Balance, now int64) {
 
 // sharers returns among how many nodes the fallback divides a limit.
 func (e *Engine) sharers(now int64) int {
-	nodes := len(e.members.Routes().Sharers)
+	nodes := len(e.members.Routes().Names)
 	if nodes == 2 && e.members.WithoutLease(now) >= pairPatience {
 		return 1
 	}

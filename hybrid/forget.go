@@ -98,7 +98,7 @@ func (r *request) invalidateDenials(ctx context.Context) {
 // tellAll sends a notice to the other members that answer, and waits until each has answered or timed out.
 func (e *Engine) tellAll(ctx context.Context, notice *owner.Request, now int64) {
 	var acks []acknowledgement
-	for _, name := range e.members.Routes().Sharers {
+	for _, name := range e.members.Routes().Names {
 		peer := e.members.Peer(name)
 		if peer == e.members.Self || !e.members.Available(peer, now) {
 			continue

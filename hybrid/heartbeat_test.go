@@ -14,7 +14,7 @@ import (
 func idleFleet(t *testing.T) (w *world, asker, home *simNode, key string) {
 	w = newWorld(t, scenarioSeed, 31, slow(100).in(Strict, FallbackShare), 20).start(31)
 	w.sleep(2 * sec)
-	coordinator := w.named(w.nodes[0].e.Info().Coordinator)
+	coordinator := w.named(w.nodes[0].e.Info().Leader)
 	key = w.keys[slices.IndexFunc(w.keys, func(key string) bool { return w.owner(key) != coordinator })]
 	home = w.owner(key)
 	others := w.others(key)
@@ -62,8 +62,8 @@ func TestAnIdlePeerIsNotSilent(t *testing.T) {
 	for range 200 {
 		w.sleep(tick / 3)
 		for _, m := range asker.e.Info().Members {
-			longest = max(longest, m.HeardAgo)
-			if m.Silent || !m.Leased {
+			longest = max(longest, m.SinceContact)
+			if m.Unresponsive || !m.Leased {
 				t.Fatalf("an idle member looks ill: %+v", m)
 			}
 		}
@@ -109,7 +109,7 @@ func TestABackupHearsItsOwnerAfterTheLastChange(t *testing.T) {
 // The owner keeps its lease, so only heartbeats can show the cut.
 func TestAsksStopWaitingForAnIdlePeerThatIsCutOff(t *testing.T) {
 	w, asker, home, key := idleFleet(t)
-	w.until(4*sec, "a long pause of heartbeats", func() bool { return asker.sees(home).HeardAgo > time.Second })
+	w.until(4*sec, "a long pause of heartbeats", func() bool { return asker.sees(home).SinceContact > time.Second })
 	w.sever(asker, home)
 	began := w.now
 	asker.user(key).passes(1)
@@ -124,12 +124,12 @@ func TestAsksStopWaitingForAnIdlePeerThatIsCutOff(t *testing.T) {
 	}
 
 	w.sleep(10 * sec) // the peer is no longer in use
-	if !asker.sees(home).Silent {
+	if !asker.sees(home).Unresponsive {
 		t.Error("the peer is no longer silent")
 	}
 	w.mend()
 	w.sleep(2 * tick)
-	if asker.sees(home).Silent {
+	if asker.sees(home).Unresponsive {
 		t.Error("the peer is still silent")
 	}
 }
@@ -137,7 +137,7 @@ func TestAsksStopWaitingForAnIdlePeerThatIsCutOff(t *testing.T) {
 func TestACutBetweenIdlePeersShowsWithinATurn(t *testing.T) {
 	w, asker, home, _ := idleFleet(t)
 	w.sever(asker, home)
-	w.until(34*tick, "silence", func() bool { return asker.sees(home).Silent && home.sees(asker).Silent })
+	w.until(34*tick, "silence", func() bool { return asker.sees(home).Unresponsive && home.sees(asker).Unresponsive })
 }
 
 // Gossip says nothing here. The member table tells each node whom to check.
@@ -146,7 +146,7 @@ func TestAllNodesSeeADeadIdlePeerWithinASecondAndAHalf(t *testing.T) {
 	w.isolate(home)
 	w.sleep(15 * tick)
 	for _, n := range w.nodes {
-		if n != home && !n.sees(home).Silent {
+		if n != home && !n.sees(home).Unresponsive {
 			t.Errorf("%s sees %+v", n.name, n.sees(home))
 		}
 	}

@@ -17,7 +17,7 @@ import (
 
 func TestKeptBytesOfNotices(t *testing.T) {
 	kept.Value(t, "kinds", []int{forward.Kind, forward.KindPrograms, allowance.KindSync, allowance.KindRecall, replica.Kind,
-		replica.KindCopy, membership.Kind})
+		replica.KindSnapshot, membership.Kind})
 	home, a, _ := threeUsers(t, slow(5))
 	e, peer := home.e, home.e.members.Peer(a.name)
 	r := &owner.Request{Policy: &owner.Policy{Limit: "api"}, Key: "k"}
@@ -197,7 +197,7 @@ func TestNodesWorkWithTheMessagesOfALaterVersion(t *testing.T) {
 	w.nodes[0].user("k").has(40)
 
 	for _, kind := range []byte{forward.Kind, forward.KindPrograms, allowance.KindSync, allowance.KindRecall,
-		replica.Kind, replica.KindCopy, membership.Kind, kindRecall, kindLease} {
+		replica.Kind, replica.KindSnapshot, membership.Kind, kindRecall, kindLease} {
 		if !kinds[kind] {
 			t.Errorf("no message of the kind %q was sent", kind)
 		}

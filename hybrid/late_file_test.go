@@ -146,7 +146,7 @@ func TestADeadHostDoesNotDelayARestore(t *testing.T) {
 	dead.kill()
 	dead.hostDown = true
 	w.revive(restarted)
-	if w.sleep(tick); len(restarted.e.members.Routes().Sharers) != 5 {
+	if w.sleep(tick); len(restarted.e.members.Routes().Names) != 5 {
 		t.Fatal("the dead host was removed before the restart")
 	}
 	w.until(5*sec, "the restarted node to be ready", restarted.ready)

@@ -202,7 +202,7 @@ const (
 
 func (e *Engine) logRefusedPartitions(now int64) {
 	o := &e.overflow
-	refused := e.owner.Store.Refused.Load()
+	refused := e.owner.Store.Rejected.Load()
 	if refused == o.refused || now-o.refusedAt < warnEvery {
 		return
 	}

@@ -136,7 +136,7 @@ func (r *request) here() bool {
 	if r.to != m.Self {
 		return false
 	}
-	waitsForBackup := confirmed(&r.Request) && len(m.Routes().Sharers) != 1
+	waitsForBackup := confirmed(&r.Request) && len(m.Routes().Names) != 1
 	return !waitsForBackup
 }
 
@@ -373,7 +373,7 @@ func (r *request) conclude(now int64) {
 	case d.Status == owner.OK && r.Op.Has(owner.TakesTokens):
 		r.result.Delay = d.Wait
 	case d.Status == owner.Denied && r.Op.Has(owner.TakesTokens) && r.entry != nil:
-		othersAsk := !r.def.Split && len(r.limit.e.members.Routes().Sharers) > 1
+		othersAsk := !r.def.Split && len(r.limit.e.members.Routes().Names) > 1
 		r.result.RetryAfter = r.entry.CacheDenial(&r.def.Policy, r.N, d, othersAsk, r.sent, now)
 	case d.Status == owner.Denied:
 		r.result.RetryAfter = d.Wait

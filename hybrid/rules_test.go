@@ -100,7 +100,7 @@ func TestAShareRefills(t *testing.T) {
 // The survivor uses the whole limit after three seconds without a lease, and half of it before.
 func TestOneOfTwoUsesTheWholeLimit(t *testing.T) {
 	w := quiet(t, 2, 0, testSpec(20, 20))
-	dead := w.named(w.nodes[0].e.Info().Coordinator)
+	dead := w.named(w.nodes[0].e.Info().Leader)
 	dead.kill()
 	dead.hostDown = true
 	w.sleep(sec)

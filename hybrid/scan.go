@@ -126,7 +126,7 @@ func (f *firstNames) offer(table, key string) {
 	if tooLate || name.Compare(f.After) <= 0 || !f.Match(key) {
 		return
 	}
-	noKeyOfLimit := budget.OfValues(table) || replica.IsNote(table)
+	noKeyOfLimit := budget.OfValues(table) || replica.IsInternal(table)
 	if !noKeyOfLimit {
 		f.names = append(f.names, KeyName{table, strings.Clone(key)})
 	}

@@ -54,8 +54,8 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 		answer = e.allowances.Recalled(now, from, in)
 	case replica.Kind:
 		answer = e.owner.Store.Receive(now, from, in, e.ownTime(from, now))
-	case replica.KindCopy:
-		answer = e.owner.Store.ReceiveCopy(now, from, in, e.ownTime(from, now))
+	case replica.KindSnapshot:
+		answer = e.owner.Store.ReceiveSnapshot(now, from, in, e.ownTime(from, now))
 	case replica.KindFetch:
 		answer = e.owner.Store.ServeFetch(now, in)
 	case membership.Kind:
@@ -99,7 +99,7 @@ func (e *Engine) receiveNotice(now int64, kind uint64, in *wire.Reader) {
 // ownTime returns a function that converts the times of a member's clock to this node's clock.
 func (e *Engine) ownTime(member string, now int64) func(int64) int64 {
 	peer := e.members.Peer(member)
-	return func(theirs int64) int64 { return peer.OwnTime(theirs, now) }
+	return func(theirs int64) int64 { return peer.LocalTime(theirs, now) }
 }
 
 // call is Network.Request, also to this node itself.
@@ -144,7 +144,7 @@ func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
 		writers.Put(w)
 	}
 	forward.Read(in, w, e.members, now, func(r *owner.Request, d *owner.Decision, sent int64) {
-		stale := now-sent > e.answerWait()+e.members.Patience()
+		stale := now-sent > e.answerWait()+e.members.HeartbeatTimeout()
 		switch {
 		case stale:
 			// The request has hung in a cut or a pause. Its node asks again if it still wants an answer.
@@ -180,8 +180,8 @@ func (e *Engine) watchOwnership(r *owner.Request) (mayBeDropped func() bool) {
 		return func() bool { return false }
 	}
 	_, partition := e.place(r.Policy.Limit, r.Key)
-	epoch := e.owner.Store.OwnEpoch(partition)
-	return func() bool { return e.owner.Store.OwnEpoch(partition) != epoch }
+	epoch := e.owner.Store.OwnerEpoch(partition)
+	return func() bool { return e.owner.Store.OwnerEpoch(partition) != epoch }
 }
 
 // serveAsk decides one request of a message. It returns true if the answer must wait until the backup has the record.

@@ -42,7 +42,7 @@ func (c *client) inflict(name string) {
 		return
 	}
 	n := pick(c.simulation, c.alive())
-	wanted := n.e.Info().Coordinator
+	wanted := n.e.Info().Leader
 	if len(c.targets) > 0 && c.oneIn(2) {
 		k := pick(c.simulation, c.targets)
 		wanted = n.ownerOf(k.limit.Name, k.name)
@@ -143,11 +143,11 @@ func (s *simulation) unhealthy() string {
 		switch {
 		case !n.ready() && !waitsForRoom:
 			return n.name + " is not ready"
-		case len(e.members.Routes().Sharers) != len(running) || e.Info().Table != running[0].e.Info().Table:
-			return n.name + " has the view " + strings.Join(e.members.Routes().Sharers, " ")
+		case len(e.members.Routes().Names) != len(running) || e.Info().Epoch != running[0].e.Info().Epoch:
+			return n.name + " has the view " + strings.Join(e.members.Routes().Names, " ")
 		case e.Info().Lease == 0:
 			return n.name + " has no lease"
-		case e.Info().Handing > 0 || e.UnderReplicated() > 0:
+		case e.Info().Handoffs > 0 || e.UnderReplicated() > 0:
 			return n.name + " has under-replicated partitions"
 		case e.failover.Debts() > 0 && !slices.ContainsFunc(running, (*simNode).isFull):
 			return n.name + " has debts"
@@ -173,15 +173,15 @@ func (s *simulation) watch() {
 			}
 			continue
 		}
-		view := strings.Join(routes.Sharers, " ")
-		s.mostNodes = max(s.mostNodes, len(routes.Sharers))
+		view := strings.Join(routes.Names, " ")
+		s.mostNodes = max(s.mostNodes, len(routes.Names))
 		changed := s.views[n] != view
 		if s.views[n] = view; changed {
 			s.changedAt = s.now
 		}
 		for _, f := range s.incidents {
 			if f.until > s.now {
-				f.nodes = min(f.nodes, len(routes.Sharers))
+				f.nodes = min(f.nodes, len(routes.Names))
 				if changed {
 					f.changes[n]++
 					f.failovers = max(f.failovers, f.changes[n])

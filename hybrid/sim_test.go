@@ -305,8 +305,8 @@ func (s *simulation) expectOneDecider() {
 	for _, n := range deciders {
 		_, view := n.e.lowBalance.Start()
 		for _, o := range deciders {
-			if _, later := o.e.lowBalance.Start(); later.Cluster == view.Cluster && later.Version > view.Version+1 {
-				s.t.Fatalf("%s decides in epoch %d and %s in %d at %s", n.name, view.Version, o.name, later.Version,
+			if _, later := o.e.lowBalance.Start(); later.Cluster == view.Cluster && later.Epoch > view.Epoch+1 {
+				s.t.Fatalf("%s decides in epoch %d and %s in %d at %s", n.name, view.Epoch, o.name, later.Epoch,
 					seconds(s.now))
 			}
 		}

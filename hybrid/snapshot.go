@@ -72,8 +72,8 @@ func (e *Engine) Restore(wall time.Time, snapshot []byte) error {
 	age := max(0, wall.UnixNano()-writtenAt)
 	at := max(0, now-age) // of the snapshot, by the engine's clock
 	partitions := int(min(saved.partitions, math.MaxInt32))
-	owned := replica.ReadCopies(&in, at, partitions)
-	shares := replica.ReadCopies(&in, at, partitions)
+	owned := replica.ReadSnapshots(&in, at, partitions)
+	shares := replica.ReadSnapshots(&in, at, partitions)
 	if in.Err() != nil {
 		return fmt.Errorf("%w: %w", ErrSnapshot, in.Err())
 	}
@@ -89,7 +89,7 @@ func (e *Engine) Restore(wall time.Time, snapshot []byte) error {
 		sum := sha256.Sum256(snapshot)
 		e.owner.Store.RestoreRecords(now, owned, place, binary.LittleEndian.Uint64(sum[:]))
 	case saved == e.placement():
-		e.owner.Store.RestoreCopies(now, owned)
+		e.owner.Store.RestoreSnapshots(now, owned)
 	default:
 		e.owner.Store.RestoreRecords(now, owned, place, 0)
 	}
@@ -104,7 +104,7 @@ func (e *Engine) Restoring() (moving, waiting bool) {
 }
 
 // RoomForSnapshot says that this node holds little of earlier snapshots. It forgets them soon after their delivery.
-func (e *Engine) RoomForSnapshot() bool { return e.owner.Store.RoomForFile() }
+func (e *Engine) CanRestore() bool { return e.owner.Store.CanRestore() }
 
 // Arrivals grows whenever this node has got whole partitions. Their senders forget them after 30 sync intervals.
 // So write a snapshot before that.

@@ -17,7 +17,7 @@ func (l *Limit) splits(s *compiledSpec) bool {
 	if s.Mode != Split || l.e.alone() {
 		return false
 	}
-	nodes := int64(len(l.e.members.Routes().Sharers))
+	nodes := int64(len(l.e.members.Routes().Names))
 	switch {
 	case !s.permits():
 		return s.firstRate.Count == 0 || s.capacity >= nodes
@@ -79,7 +79,7 @@ func (e *Engine) shareFor(limit string, q Quota, key string) *owner.Policy {
 // share returns this node's part of a limit in mode Split. The hash of the key says which nodes get the odd tokens.
 func (e *Engine) share(def *definition, hash uint64) *owner.Policy {
 	routes := e.members.Routes()
-	nodes := len(routes.Sharers)
+	nodes := len(routes.Names)
 	shares := def.shares.Load()
 	if shares == nil || len(*shares) != nodes {
 		shares = new(make([]owner.Policy, nodes))
@@ -91,5 +91,5 @@ func (e *Engine) share(def *definition, hash uint64) *owner.Policy {
 	if nodes == 1 {
 		return &(*shares)[0]
 	}
-	return &(*shares)[ring.Rank(routes.Sharers, e.cfg.Node, hash)]
+	return &(*shares)[ring.Rank(routes.Names, e.cfg.Node, hash)]
 }

@@ -49,11 +49,11 @@ func (r *request) findStandIn(now int64) *membership.Peer {
 	}
 	routes := m.Routes()
 	standIn := routes.Owners[r.Partition]
-	if !m.Answers(standIn, now) || r.wentUnanswered(standIn, now) {
+	if !m.Responsive(standIn, now) || r.wentUnanswered(standIn, now) {
 		standIn = routes.Backup(r.Partition)
 	}
-	cutOff := standIn == m.Self && !m.HearsOthers(now) // the others have an owner or a stand-in of their own
-	if cutOff || !m.Answers(standIn, now) {
+	cutOff := standIn == m.Self && !m.InContact(now) // the others have an owner or a stand-in of their own
+	if cutOff || !m.Responsive(standIn, now) {
 		return nil
 	}
 	return standIn
@@ -69,7 +69,7 @@ func (r *request) wentUnanswered(p *membership.Peer, now int64) bool {
 	if p == r.awaited {
 		return true
 	}
-	return r.began != 0 && m.HeardAt(p.Name) < r.began+(now-r.began)/2
+	return r.began != 0 && m.LastContact(p.Name) < r.began+(now-r.began)/2
 }
 
 // takeForStandIn returns the ask for a take that its owner has not decided.
@@ -162,7 +162,7 @@ func (q *standInAsk) Answered(d *owner.Decision, now int64) {
 	case declined:
 		m := q.e.members
 		backup := m.Routes().Backup(q.request.Partition)
-		backupMayStandIn := backup != q.ask.To && m.Answers(backup, now)
+		backupMayStandIn := backup != q.ask.To && m.Responsive(backup, now)
 		if backupMayStandIn && !q.take.reached(ending) {
 			q.resend(q.request.Op, backup, q.take, now)
 			return
@@ -202,7 +202,7 @@ func (e *Engine) serveAsStandIn(now int64, r *owner.Request, d *owner.Decision) 
 	// The record may have counted this very request, if the owner's answer was lost.
 	record = r.Policy.Rule.Refund(record, now, r.Unanswered.In(at), bucket.Taken{})
 	var pool bucket.State
-	*d, pool = e.failover.Act(r, record, e.members.Turn(), now)
+	*d, pool = e.failover.Act(r, record, e.members.IdleInterval(), now)
 	if d.Status == owner.OK && r.N > 0 {
 		e.owner.EscrowActing(now, r, pool, now+int64(min(d.ResetAfter, failover.ActingPeriod)))
 	}

@@ -151,7 +151,7 @@ func (w *world) expectInEachPool(when string, tokens int64) {
 func TestATakeWaitsALittleLongerForAnOwnerThatIsHeard(t *testing.T) {
 	w := quiet(t, 5, 0, slow(90).in(Strict, FallbackShare))
 	o, backup, _ := w.roles("k")
-	heardAt := func() int64 { return backup.e.members.HeardAt(o.name) }
+	heardAt := func() int64 { return backup.e.members.LastContact(o.name) }
 	before := heardAt()
 	w.until(sec, "a heartbeat", func() bool { return heardAt() > before })
 	w.sleep(tick - 45*ms) // the next one comes just before the timeout
@@ -291,7 +291,7 @@ func TestAnOutageThatIsNoticedLateBringsNoSecondPool(t *testing.T) {
 func TestANodeLongWithoutLeaseAsksNoStandIn(t *testing.T) {
 	w, _, home, key := idleFleet(t)
 	_, backup, _ := w.roles(key)
-	coordinator := w.named(home.e.Info().Coordinator)
+	coordinator := w.named(home.e.Info().Leader)
 	rest := slices.DeleteFunc(w.others(key), func(n *simNode) bool { return n == backup || n == coordinator })
 	side := append(rest[:10], backup)
 	for _, a := range side {

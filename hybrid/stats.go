@@ -121,8 +121,8 @@ func (l *Limit) limitStats(name string, keys int) LimitStats {
 func (e *Engine) counters() Counters {
 	store := e.owner.Store
 	return Counters{Pauses: e.stats.pauses.Load(), LeaseLapses: e.members.Lapses.Load(),
-		HandOffsIn: store.HandOffsIn.Load(), HandOffsOut: store.HandOffsOut.Load(),
-		HandOffsLost: store.HandOffsLate.Load()}
+		HandOffsIn: store.HandoffsIn.Load(), HandOffsOut: store.HandoffsOut.Load(),
+		HandOffsLost: store.HandoffsLate.Load()}
 }
 
 // UnderReplicated counts the partitions that this node owns and whose backup is incomplete, those for values included.
@@ -142,13 +142,13 @@ type Health struct {
 // Health returns the node's present health.
 func (e *Engine) Health() Health {
 	info := e.Info()
-	h := Health{Counters: e.counters(), Coordinator: info.Coordinator, Table: info.Table, Leased: info.Lease > 0,
+	h := Health{Counters: e.counters(), Coordinator: info.Leader, Table: info.Epoch, Leased: info.Lease > 0,
 		Fallbacks: e.stats.fallbacks.Load()}
 	for _, m := range info.Members {
-		if m.InTable {
+		if m.InView {
 			h.Members = append(h.Members, m.Name)
 		}
-		if m.Silent {
+		if m.Unresponsive {
 			h.Silent = append(h.Silent, m.Name)
 		}
 	}

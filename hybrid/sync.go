@@ -19,7 +19,7 @@ const surveyStep = 4000
 
 // onView ends all standing credit that this node has or gives, because the members have changed.
 func (e *Engine) onView(now int64, c *replica.Change, members []replica.Member) {
-	e.lowBalance.SetView(now, c.Table, members)
+	e.lowBalance.SetView(now, c.View, members)
 	e.allowances.SetView(now, c, len(members))
 	e.values.setTable(c)
 }
@@ -40,7 +40,7 @@ func (e *Engine) countUses(now int64, in *wire.Reader, needsAge bool,
 		if process == e.members.Process() {
 			return min(t, now)
 		}
-		return e.members.Running(process).OwnTime(t, now)
+		return e.members.Running(process).LocalTime(t, now)
 	}
 	var d owner.Decision
 	return allowance.ReadSync(in, ownTime, func(r *owner.Request) {

@@ -193,7 +193,7 @@ func (v *Values) forgetThrottlesIn(space, first, count int) {
 
 // tellOthers sends a message to all other members that may have credit.
 func (v *Values) tellOthers(msg []byte) {
-	for _, name := range v.e.members.Routes().Sharers {
+	for _, name := range v.e.members.Routes().Names {
 		if name == v.e.members.Self.Name {
 			continue
 		}

@@ -50,7 +50,7 @@ func (e *Engine) noticePause(now int64) {
 	gap := now - cmp.Or(e.lastTick, now)
 	e.lastTick = now
 	late := gap - int64(e.cfg.Tick)
-	if late > e.cfg.ttl()/2 && len(e.members.Routes().Sharers) > 1 {
+	if late > e.cfg.ttl()/2 && len(e.members.Routes().Names) > 1 {
 		e.cfg.Logger.Warn("this node was paused", "for", time.Duration(gap))
 		e.stats.pauses.Add(1)
 	}
@@ -58,7 +58,7 @@ func (e *Engine) noticePause(now int64) {
 
 // poll does what cannot wait for the tick. It returns when it wants to be called again, or 0.
 func (e *Engine) poll(now int64) int64 {
-	copies := e.owner.Store.MoveCopies(now)
+	copies := e.owner.Store.MoveSnapshots(now)
 	e.members.Poll()
 	limits := e.followMembers(now)
 	records := e.owner.Store.Flush(now)

@@ -148,7 +148,7 @@ func (n *simNode) deliver(to *simNode, process uint64, kind byte, msg []byte, re
 		least += to.askDelay
 	}
 	hasRecords := kind == replica.Kind && msg[0] == kind // the reply has none
-	if hasRecords && w.handOffDelay > 0 && n.e.Info().Handing > 0 {
+	if hasRecords && w.handOffDelay > 0 && n.e.Info().Handoffs > 0 {
 		least += w.handOffDelay
 	}
 	if kind == kindLease {

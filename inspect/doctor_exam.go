@@ -127,8 +127,8 @@ func (n *Node) examineLinks(ctx context.Context, v *cluster.View) []link {
 	wg.Wait()
 	silent := map[string]time.Duration{}
 	for _, m := range n.parts.Engine.Info().Members {
-		if m.Silent {
-			silent[m.Name] = m.HeardAgo
+		if m.Unresponsive {
+			silent[m.Name] = m.SinceContact
 		}
 	}
 	for i := range links {

@@ -64,8 +64,8 @@ type MemberInfo struct {
 // Info describes the cluster as this node sees it.
 func (n *Node) Info() Info {
 	h := n.parts.Engine.Info()
-	i := Info{Node: n.parts.Name, Partitions: h.Partitions, K: h.K, Coordinator: h.Coordinator, Table: h.Table,
-		Lease: h.Lease, Settle: h.Settle, Grace: neverIfNegative(h.Grace), Handing: h.Handing,
+	i := Info{Node: n.parts.Name, Partitions: h.Partitions, K: h.K, Coordinator: h.Leader, Table: h.Epoch,
+		Lease: h.Lease, Settle: h.HandoffTimeout, Grace: neverIfNegative(h.Grace), Handing: h.Handoffs,
 		UnderReplicated: n.parts.Engine.UnderReplicated()}
 	if err := n.parts.Ready(); err != nil {
 		i.Reason = errtext.Plain(err)
@@ -90,8 +90,8 @@ func (n *Node) Info() Info {
 }
 
 func (n *Node) member(v *cluster.View, m hybrid.MemberInfo) MemberInfo {
-	x := MemberInfo{Name: m.Name, State: Alive, Self: m.Name == n.parts.Name, Partitions: m.Partitions, Silent: m.Silent,
-		Heard: m.HeardAgo, InTable: m.InTable, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased}
+	x := MemberInfo{Name: m.Name, State: Alive, Self: m.Name == n.parts.Name, Partitions: m.Partitions, Silent: m.Unresponsive,
+		Heard: m.SinceContact, InTable: m.InView, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased}
 	x.Zone = m.Zone
 	if c, ok := v.Member(m.Name); ok {
 		x.Addr = c.Addr

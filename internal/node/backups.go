@@ -31,7 +31,7 @@ type backupStatus struct {
 // AnswerBackups lets other members ask for the state of this node's backups. Call it before the node joins.
 func (p *Parts) AnswerBackups() {
 	p.Topics.Handle(backupsTopic, func(context.Context, string, []byte) ([]byte, error) {
-		table := p.Engine.Info().Table // read first, so that the count is never of an older table
+		table := p.Engine.Info().Epoch // read first, so that the count is never of an older table
 		return wire.Marshal(&backupStatus{Table: table, UnderReplicated: p.Engine.UnderReplicated()}), nil
 	})
 }

@@ -14,7 +14,7 @@ import (
 type Allowance struct {
 	Policy   *owner.Policy
 	Owner    replica.Member
-	View     replica.TableID
+	View     replica.ViewID
 	Received lowbalance.Position // of the owner's low-balance set
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-var someTable = replica.TableID{Cluster: 2, Version: 3}
+var someTable = replica.ViewID{Cluster: 2, Epoch: 3}
 
 // keyUses is what an owner reads of one key of a sync.
 type keyUses struct {

@@ -194,9 +194,9 @@ func (t *Table) Recalled(now int64, from string, in *wire.Reader) (answer []byte
 
 // pauseFor ends all standing credit if an owner has a table that this node is about to get.
 // The pause ends with that table, or when all leases of this moment are over.
-func (t *Table) pauseFor(table replica.TableID, now int64) {
+func (t *Table) pauseFor(table replica.ViewID, now int64) {
 	routes := t.routes.Load()
-	older := table.Cluster == routes.table.Cluster && table.Version < routes.table.Version
+	older := table.Cluster == routes.table.Cluster && table.Epoch < routes.table.Epoch
 	if older {
 		return
 	}

@@ -73,7 +73,7 @@ type Table struct {
 
 // routes are the links under one member table. The slices never change.
 type routes struct {
-	table       replica.TableID
+	table       replica.ViewID
 	process     uint64  // of this node
 	nodes       int     // members of the table
 	links       []*link // one for each owner

@@ -72,7 +72,7 @@ func (t *Table) sweep(now int64) {
 func (t *Table) SetView(now int64, c *replica.Change, nodes int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	next := &routes{table: c.Table, process: c.Self.Process, nodes: nodes, byPartition: make([]*link, t.cfg.Partitions)}
+	next := &routes{table: c.View, process: c.Self.Process, nodes: nodes, byPartition: make([]*link, t.cfg.Partitions)}
 	links := map[replica.Member]*link{}
 	for p := range next.byPartition {
 		m := c.Owner(p)

@@ -57,13 +57,13 @@ func newFlight(r *routes, l *link, now int64) *flight {
 	return &flight{routes: r, link: l, sent: now, msg: w}
 }
 
-func writeTable(w *wire.Writer, id replica.TableID) {
+func writeTable(w *wire.Writer, id replica.ViewID) {
 	w.Uint(id.Cluster)
-	w.Uint(id.Version)
+	w.Uint(id.Epoch)
 }
 
-func readTable(in *wire.Reader) replica.TableID {
-	return replica.TableID{Cluster: in.Uint(), Version: in.Uint()}
+func readTable(in *wire.Reader) replica.ViewID {
+	return replica.ViewID{Cluster: in.Uint(), Epoch: in.Uint()}
 }
 
 // addPolicy returns the number of a policy in the sync. The reply says whether the owner accepts the policy.
@@ -97,7 +97,7 @@ func (f *flight) addUses(a *Account, room int) bool {
 // Sync is a sync as an owner has read it, without its uses.
 type Sync struct {
 	From   uint64 // the process
-	Table  replica.TableID
+	Table  replica.ViewID
 	Cursor lowbalance.Position
 	Policy []*owner.Policy // under which the node wants standing credit; nil: this version does not know the rule
 }
@@ -195,7 +195,7 @@ func WriteRecall(w *wire.Writer, r *lowbalance.Recall) {
 	r.News.Write(w)
 }
 
-func readRecall(in *wire.Reader) (table replica.TableID, news lowbalance.News) {
+func readRecall(in *wire.Reader) (table replica.ViewID, news lowbalance.News) {
 	defer in.End(in.Begin())
 	table = readTable(in)
 	news.Read(in)

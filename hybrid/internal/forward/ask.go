@@ -102,7 +102,9 @@ func (c *Client) Waiting() int {
 }
 
 // Wait returns how long an ask waits for a node: Config.Timeout, or longer if members are far apart. to may be nil.
-func (c *Client) Wait(to *membership.Peer) int64 { return c.cfg.Members.Wait(to, c.cfg.Timeout) }
+func (c *Client) Wait(to *membership.Peer) int64 {
+	return c.cfg.Members.ForwardTimeout(to, c.cfg.Timeout)
+}
 
 // Start sends an ask. It returns false, and calls nothing, if no owner is available.
 func (c *Client) Start(a *Ask, now int64) bool {
@@ -342,13 +344,13 @@ func (c *Client) worthWaiting(a *Ask, now int64) bool {
 // The fallback would make a deployment inexact.
 func (c *Client) waitsForBusyMembers(a *Ask, now int64) bool {
 	m := c.cfg.Members
-	return m.Busy(now) && now < a.Began+m.Patience()
+	return m.Busy(now) && now < a.Began+m.HeartbeatTimeout()
 }
 
 // answerIsNear says that an attempt is under way to an owner that has just been heard. It gets a fifth of a wait more.
 // The owner may have counted the request already, and a stand-in would then count it a second time.
 func (c *Client) answerIsNear(a *Ask, wait, now int64) bool {
-	justHeard := now < c.cfg.Members.HeardAt(a.lane.to.Name)+wait/2
+	justHeard := now < c.cfg.Members.LastContact(a.lane.to.Name)+wait/2
 	return a.inFlight && justHeard && now < a.Began+wait+wait/5
 }
 
@@ -358,8 +360,8 @@ func (c *Client) handOffLikely(a *Ask, now int64) bool {
 	if !m.Started() {
 		return false
 	}
-	newTable := now < min(m.Routes().Since, a.Began)+m.Patience()
-	recordsMove := now < m.MovingAt.Load()+m.Patience()/3
+	newTable := now < min(m.Routes().Since, a.Began)+m.HeartbeatTimeout()
+	recordsMove := now < m.MovingAt.Load()+m.HeartbeatTimeout()/3
 	return newTable || recordsMove
 }
 
@@ -368,8 +370,8 @@ func (c *Client) handOffLikely(a *Ask, now int64) bool {
 func (c *Client) backupMayBeBusy(a *Ask, now int64) bool {
 	m := c.cfg.Members
 	copiesBegan := max(m.Routes().Since, m.MovingAt.Load()) // a new owner copies a partition when it has got all of it
-	mayCopy := now < copiesBegan+copyPatiences*m.Patience()
-	return m.Started() && mayCopy && now < a.Sent+m.Patience()
+	mayCopy := now < copiesBegan+copyPatiences*m.HeartbeatTimeout()
+	return m.Started() && mayCopy && now < a.Sent+m.HeartbeatTimeout()
 }
 
 // Overdue says that a node may still answer asks whose time is over.

@@ -261,8 +261,8 @@ func (c *Client) deliver(x *call, reply []byte, failure owner.Status, now int64)
 	decided := in.Int()
 	in.End(head)
 	if len(reply) > 0 && l.to != c.cfg.Members.Self {
-		decided = l.to.OwnTime(decided, now)
-		l.to.Heard(now)
+		decided = l.to.LocalTime(decided, now)
+		l.to.NoteContact(now)
 	}
 	var d owner.Decision
 	for _, a := range x.asks {

@@ -11,24 +11,24 @@ import (
 // Removals are urgent. Otherwise the voters go first, so that many joins cannot delay new voters.
 func (m *Member) propose(r review) {
 	if m.removalsDue() {
-		if proposed := m.changeTable(r); !proposed {
+		if proposed := m.changeView(r); !proposed {
 			m.changeVoters(r)
 		}
 		return
 	}
 	if proposed := m.changeVoters(r); !proposed {
-		m.changeTable(r)
+		m.changeView(r)
 	}
 }
 
 // changeTable proposes the next table if one is due, and reports whether it did.
-func (m *Member) changeTable(r review) bool {
+func (m *Member) changeView(r review) bool {
 	l, st := m.leadership, m.known
 	if !r.ready { // only two versions may be in use
 		return false
 	}
 	// Removals cannot wait. Joins and leaves wait for the hand-offs, unless the coordinator itself must join.
-	admits := r.handedOff || m.since(l.changedAt) >= handOffWait || !st.has(m.self)
+	admits := r.handedOff || m.since(l.changedAt) >= handoffWait || !st.has(m.self)
 	requested := r.leaves || len(l.joiners) > 0
 	admissionsDue := admits && requested
 	if !m.removalsDue() && !admissionsDue {
@@ -53,11 +53,11 @@ func (m *Member) changeTable(r review) bool {
 		return false
 	}
 	next := *st
-	next.Table = &Table{Cluster: st.Cluster, Version: st.Version + 1, Members: members, Before: st.Members,
+	next.View = &View{Cluster: st.Cluster, Epoch: st.Epoch + 1, Members: members, Previous: st.Members,
 		Lapsed: r.lapsed, seniority: st.seniorityAfter(members)}
 	m.drive(func() {
 		if m.voter.Propose(m.wire.encodeState(next).encoded) == nil {
-			l.proposed = next.Table
+			l.proposed = next.View
 		}
 	})
 	return true
@@ -82,10 +82,10 @@ func (m *Member) admit(members []Entry) []Entry {
 	}
 	for _, e := range m.leadership.joiners {
 		last := &m.contact(e.Peer).last
-		_, inPresentTable := search(m.known.Members, e.Name)
-		i, inNextTable := search(members, e.Name)
-		nameFree := !inPresentTable && !inNextTable
-		upToDate := last.version == m.known.Version
+		_, inCurrentView := search(m.known.Members, e.Name)
+		i, inNextView := search(members, e.Name)
+		nameFree := !inCurrentView && !inNextView
+		upToDate := last.epoch == m.known.Epoch
 		wantsIn := !last.leaving || e == m.self // a coordinator must be in its table, even to leave
 		if nameFree && upToDate && wantsIn {
 			members = slices.Insert(members, i, e)
@@ -154,8 +154,8 @@ func (m *Member) changeVoters(r review) bool {
 	remove := missing(st.voters, want, raftpb.ConfChangeRemoveNode)
 	if len(add)+len(remove) == 0 {
 		// If the quota is not met, a member that is late now may become a voter later.
-		quotaMet := quotaOf(st.Members).metBy(want)
-		if quotaMet && !m.isLeaving() { // no need to look again until the state changes or a removal is due
+		seatsFilled := seatsFor(st.Members).filledBy(want)
+		if seatsFilled && !m.isLeaving() { // no need to look again until the state changes or a removal is due
 			l.balanced = st
 		}
 		return false

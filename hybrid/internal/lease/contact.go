@@ -8,9 +8,9 @@ import (
 // contact is what a member knows of another process. The coordinator keeps one of itself too.
 type contact struct {
 	Entry
-	last    message // its newest question or answer
-	heardAt int64   // when it last showed that messages pass in both directions
-	diedAt  int64   // when the proof of its death came; 0: there is none
+	last        message // its newest question or answer
+	lastContact int64   // when it last showed that messages pass in both directions
+	diedAt      int64   // when the proof of its death came; 0: there is none
 
 	renewedAt    int64 // when its last question to this coordinator came; no lease counts from a later moment
 	renewalClock int64 // its own clock in that question
@@ -94,13 +94,13 @@ func (m *Member) describe(kind uint64) message {
 	}
 	msg.cluster = st.Cluster
 	msg.index = st.index
-	msg.version = st.Version
+	msg.epoch = st.Epoch
 	msg.term = m.term
-	msg.coordinates = m.coordinates()
-	msg.givesLeases = m.now < m.leaseEnd && m.since(m.answeredAt) < 3*m.tick
+	msg.isLeader = m.isLeader()
+	msg.givesLeases = m.now < m.leaseEnd && m.since(m.respondedAt) < 3*m.tick
 	msg.adopted, msg.handedOff = m.status.Adopted, m.status.HandedOff
 	if m.acked != nil && m.acked.Cluster == st.Cluster {
-		msg.acked = m.acked.Version
+		msg.acked = m.acked.Epoch
 	}
 	return msg
 }
@@ -116,29 +116,29 @@ func (m *Member) send(to Peer, msg *message) {
 }
 
 // ask sends a question. A question to the coordinator asks for a lease.
-func (m *Member) ask(p Peer) {
+func (m *Member) request(p Peer) {
 	if p.Process == 0 || p == m.self.Peer {
 		return
 	}
-	if p == m.lead {
-		m.askedAt = m.now
+	if p == m.leader {
+		m.requestedAt = m.now
 	}
-	msg := m.describe(kindQuestion)
+	msg := m.describe(kindRequest)
 	msg.echo = m.contact(p).last.clock
 	m.send(p, &msg)
 }
 
 // answer sends c what it lacks: a lease, the coordinator's name, the state.
-func (m *Member) answer(c *contact) {
-	msg := m.describe(kindAnswer)
+func (m *Member) respond(c *contact) {
+	msg := m.describe(kindResponse)
 	msg.echo = c.last.clock
 	// The lease counts from the echo. So the echo must be of a question that register has noted.
-	if msg.coordinates && c.renewalClock == msg.echo {
-		msg.lease = m.grant(c.Entry)
+	if msg.isLeader && c.renewalClock == msg.echo {
+		msg.lease = m.leaseFor(c.Entry)
 	}
 	sameCluster := c.last.cluster == msg.cluster
 	if !sameCluster || c.last.term < msg.term {
-		msg.lead = m.lead
+		msg.leader = m.leader
 	}
 	behind := sameCluster && c.last.index < msg.index
 	mayJoin := !sameCluster && msg.givesLeases
@@ -176,7 +176,7 @@ func (m *Member) Receive(now int64, from string, data []byte) {
 		*c = contact{Entry: newEntry(c.Peer, msg.incarnation), diedAt: c.diedAt, usedAt: m.now}
 	}
 	if msg.kind != kindRaft {
-		news := m.hear(c, &msg)
+		news := m.receiveStatus(c, &msg)
 		m.react(news)
 	} else if m.inSameCluster(&msg) {
 		news := m.step(c.Entry, msg.body)
@@ -185,51 +185,51 @@ func (m *Member) Receive(now int64, from string, data []byte) {
 }
 
 // hear takes a question or an answer. It reports whether a coordinator would find news in it.
-func (m *Member) hear(c *contact, msg *message) (news bool) {
+func (m *Member) receiveStatus(c *contact, msg *message) (news bool) {
 	// Compare the message with what was known before it.
 	// A fresh message repeats a recent clock of this incarnation. That proves that both directions work.
-	fresh := msg.echo >= m.beganAt && m.since(msg.echo) < m.ttl
-	wasSilent := m.since(c.heardAt) > 3*m.tick
-	isBack := fresh && wasSilent
+	fresh := msg.echo >= m.incarnatedAt && m.since(msg.echo) < m.ttl
+	wasUnresponsive := m.since(c.lastContact) > 3*m.tick
+	isBack := fresh && wasUnresponsive
 	justElected := c.showsElection(msg)
 	if c.isNewer(msg) {
-		news = wasSilent || msg.changedSince(&c.last)
+		news = wasUnresponsive || msg.changedSince(&c.last)
 	}
 	c.note(msg, fresh, m.now)
 
 	learned := m.learnFrom(c, msg, fresh)
 
-	if msg.kind == kindQuestion {
+	if msg.kind == kindRequest {
 		mayEarnLease := m.inSameCluster(msg) && fresh && c.isLatest(msg)
 		if mayEarnLease && m.leadership != nil {
 			changesPlans := m.register(c)
 			news = news || changesPlans
 		}
-		m.answer(c)
+		m.respond(c)
 	}
 
 	// Ask at once where an answer may bring a lease or a cluster. The next tick would be later.
-	leadCanAnswerNow := c.Peer == m.lead && (isBack || justElected)
-	mayJoinSender := m.known == nil && msg.givesLeases && msg.kind == kindQuestion
+	leaderCanRespond := c.Peer == m.leader && (isBack || justElected)
+	mayJoinSender := m.known == nil && msg.givesLeases && msg.kind == kindRequest
 	switch {
-	case learned || leadCanAnswerNow:
-		m.ask(m.lead)
+	case learned || leaderCanRespond:
+		m.request(m.leader)
 	case mayJoinSender: // the answer brings the state of that cluster
-		m.ask(c.Peer)
+		m.request(c.Peer)
 	}
 	return news
 }
 
 // showsElection says that msg is the first message in which the process coordinates in its present term.
 func (c *contact) showsElection(msg *message) bool {
-	ledThisTerm := c.last.coordinates && msg.term <= c.last.term
-	return c.isNewer(msg) && msg.coordinates && !ledThisTerm
+	ledThisTerm := c.last.isLeader && msg.term <= c.last.term
+	return c.isNewer(msg) && msg.isLeader && !ledThisTerm
 }
 
 // note keeps what a message shows of its sender. fresh is as in hear.
 func (c *contact) note(msg *message, fresh bool, now int64) {
 	if fresh {
-		c.heardAt, c.probes = now, 0
+		c.lastContact, c.probes = now, 0
 	}
 	if msg.echo > c.diedAt { // the sender has heard this process after the proof of death, so the proof was wrong
 		c.diedAt = 0
@@ -246,7 +246,7 @@ func (m *Member) learnFrom(c *contact, msg *message, fresh bool) (learned bool) 
 	known, term := m.known, m.term
 	clusterLives := msg.givesLeases && fresh && c.diedAt == 0
 	if clusterLives {
-		m.meet(msg) // this process may join that cluster here
+		m.noteCluster(msg) // this process may join that cluster here
 	}
 	if m.inSameCluster(msg) {
 		m.follow(c, msg)
@@ -270,28 +270,28 @@ func (m *Member) follow(c *contact, msg *message) {
 	if msg.body != nil && msg.index > m.known.index {
 		m.learn(m.wire.decodeState(msg.body, msg.cluster))
 	}
-	if msg.coordinates {
-		msg.lead = c.Peer
+	if msg.isLeader {
+		msg.leader = c.Peer
 	}
-	if msg.term > m.term && msg.lead.Process != 0 {
-		m.term, m.lead = msg.term, msg.lead
+	if msg.term > m.term && msg.leader.Process != 0 {
+		m.term, m.leader = msg.term, msg.leader
 	}
-	fromCoordinator := msg.coordinates && msg.term == m.term
-	answersThisIncarnation := msg.kind == kindAnswer && msg.echo >= m.beganAt
-	if fromCoordinator && answersThisIncarnation {
-		m.answeredAt = max(m.answeredAt, msg.echo)
+	fromLeader := msg.isLeader && msg.term == m.term
+	forThisIncarnation := msg.kind == kindResponse && msg.echo >= m.incarnatedAt
+	if fromLeader && forThisIncarnation {
+		m.respondedAt = max(m.respondedAt, msg.echo)
 		// A lease shows that the member is in the coordinator's table. The member's own table may be one version
 		// older. If it were older still, a table in between could have removed the member.
-		neverRemoved := m.known.has(m.self) && m.known.Version+1 >= msg.version
+		neverRemoved := m.known.has(m.self) && m.known.Epoch+1 >= msg.epoch
 		if msg.lease > 0 && neverRemoved {
 			m.extend(msg.echo + min(msg.lease, m.ttl))
 		}
 	}
-	t := m.status.Table
-	sameTable := t != nil && t.Version == msg.version
+	t := m.status.View
+	sameView := t != nil && t.Epoch == msg.epoch
 	// A member with a lease believes only the coordinator. A member without one may not reach the coordinator.
-	believed := fromCoordinator || m.now >= m.leaseEnd
-	if msg.adopted && sameTable && c.isLatest(msg) && believed {
+	trusted := fromLeader || m.now >= m.leaseEnd
+	if msg.adopted && sameView && c.isLatest(msg) && trusted {
 		m.status.Adopted, m.status.HandedOff = true, msg.handedOff
 	}
 }

@@ -10,11 +10,11 @@ import (
 
 func TestKeptBytesOfMessages(t *testing.T) {
 	for name, sample := range map[string]message{
-		"question": {kind: kindQuestion, process: 2, incarnation: 3, to: 4, seq: 5, clock: 6, echo: 7, zone: "a",
+		"question": {kind: kindRequest, process: 2, incarnation: 3, to: 4, seq: 5, clock: 6, echo: 7, zone: "a",
 			leaving: true, moving: true, reached: true, started: 8, founder: 9},
-		"answer": {kind: kindAnswer, process: 1, cluster: 3, body: []byte("state"), coordinates: true, moving: true,
-			adopted: true, index: 4, version: 5, acked: 6, term: 7, lead: Peer{"n1", 8}, lease: 9},
-		"answer-other-flags": {kind: kindAnswer, givesLeases: true, adopted: true, reached: true},
+		"answer": {kind: kindResponse, process: 1, cluster: 3, body: []byte("state"), isLeader: true, moving: true,
+			adopted: true, index: 4, epoch: 5, acked: 6, term: 7, leader: Peer{"n1", 8}, lease: 9},
+		"answer-other-flags": {kind: kindResponse, givesLeases: true, adopted: true, reached: true},
 		"raft":               {kind: kindRaft, process: 1, incarnation: 2, to: 4, cluster: 5, body: []byte("raft")},
 	} {
 		var w codec
@@ -32,9 +32,9 @@ func TestKeptBytesOfAState(t *testing.T) {
 	n1, n2, gone := newEntry(Peer{"n1", 11}, 1), newEntry(Peer{"n2", 12}, 2), newEntry(Peer{"n3", 13}, 0)
 	n1.Zone = "a"
 	n2.Leaving = true
-	table := &Table{Cluster: 5, Version: 6, Members: []Entry{n1, n2}, Before: []Entry{n1, gone},
+	table := &View{Cluster: 5, Epoch: 6, Members: []Entry{n1, n2}, Previous: []Entry{n1, gone},
 		Lapsed: []string{"n3"}, seniority: []int{1, 0}}
-	want := state{Table: table, founded: 7, index: 8, voters: []Entry{n1}, outgoing: []Entry{n2, gone}}
+	want := state{View: table, createdAt: 7, index: 8, voters: []Entry{n1}, outgoing: []Entry{n2, gone}}
 	var w codec
 	kept.Both(t, "state", w.encodeState(want).encoded, want, func(b []byte) (state, error) {
 		got := w.decodeState(b, 5)
@@ -45,10 +45,10 @@ func TestKeptBytesOfAState(t *testing.T) {
 			t.Errorf("a voter reads %+q, and passes on %+q", b, again)
 		}
 		got.encoded = nil
-		got.later = ""
-		for _, entries := range [][]Entry{got.Members, got.Before, got.voters, got.outgoing} {
+		got.unknownFields = ""
+		for _, entries := range [][]Entry{got.Members, got.Previous, got.voters, got.outgoing} {
 			for i := range entries {
-				entries[i].later = ""
+				entries[i].unknownFields = ""
 			}
 		}
 		return *got, nil
@@ -61,8 +61,8 @@ func TestAFieldOfALaterVersionDoesNotMakeAMemberLeave(t *testing.T) {
 	var m Member
 	m.self = newEntry(Peer{"n1", 11}, 0)
 	listed := m.self
-	listed.later = "\x00"
-	m.known = &state{Table: &Table{Members: []Entry{listed}}}
+	listed.unknownFields = "\x00"
+	m.known = &state{View: &View{Members: []Entry{listed}}}
 	if m.isLeaving() {
 		t.Error("the member takes its own entry for that of another process")
 	}

@@ -22,7 +22,7 @@ type Config struct {
 }
 
 // View is what gossip knows.
-type View struct {
+type Gossip struct {
 	Peers   []Peer        // the others that seem alive, one process for each name
 	Reached bool          // most hosts of join have answered or refused
 	Grace   time.Duration // how long to wait for a majority; negative: for ever
@@ -30,13 +30,13 @@ type View struct {
 
 // Status is what a Member knows. Its table and its slice never change.
 type Status struct {
-	Table       *Table // the newest; nil until the process has been in one. Later tables may lack the process.
-	Until       int64  // the end of the lease, valid for Table; zero or past if there is none
-	Coordinator string // empty if unknown
-	Voters      []string
-	Adopted     bool // all members have acknowledged Table
-	HandedOff   bool // and none has hand-offs to deliver
-	Left        bool // after Leave: the process may stop
+	View      *View  // the newest; nil until the process has been in one. Later tables may lack the process.
+	Until     int64  // the end of the lease, valid for Table; zero or past if there is none
+	Leader    string // empty if unknown
+	Voters    []string
+	Adopted   bool // all members have acknowledged Table
+	HandedOff bool // and none has hand-offs to deliver
+	Left      bool // after Leave: the process may stop
 }
 
 // origin is the inner clock at New. It is so late that a time of zero means long ago.
@@ -48,11 +48,11 @@ type Member struct {
 	rng  *rand.Rand
 	wire *codec
 
-	tick       int64
-	beat       int64 // a quarter of a tick
-	ttl        int64 // the length of a lease
-	expiry     int64 // after so long a lease is over on every clock
-	foundAfter int64 // how long a process looks for a cluster before it founds one
+	tick           int64
+	beat           int64 // a quarter of a tick
+	ttl            int64 // the length of a lease
+	expiry         int64 // after so long a lease is over on every clock
+	bootstrapAfter int64 // how long a process looks for a cluster before it founds one
 
 	now, offset int64  // the inner clock, and by how much it is ahead of the caller's
 	resumedAt   int64  // when the last stall of this process ended
@@ -60,38 +60,38 @@ type Member struct {
 	turn        int    // whom to ask next
 	sweptAt     int64  // see sweep
 
-	view      View
-	reachedAt int64  // when view.Reached became true
-	outsiders []Peer // in the view, but not in the table
-	contacts  map[Peer]*contact
+	gossip     Gossip
+	reachedAt  int64  // when view.Reached became true
+	nonMembers []Peer // in the view, but not in the table
+	contacts   map[Peer]*contact
 
 	status  Status
-	acked   *Table // see Ack
-	moving  bool   // see Ack
-	leaveAt int64  // when Leave was called; 0: it was not
+	acked   *View // see Ack
+	moving  bool  // see Ack
+	leaveAt int64 // when Leave was called; 0: it was not
 
-	membership
+	incarnationState
 }
 
 // membership is all that a process forgets when it begins anew. It belongs to one cluster at most.
-type membership struct {
+type incarnationState struct {
 	self          Entry
-	beganAt       int64 // the start of this incarnation
+	incarnatedAt  int64 // the start of this incarnation
 	clusterSeenAt int64 // the last sign of a cluster that gives leases
 
 	founder     uint64  // whom this process would follow
 	former      []Entry // the members of the cluster that it gave up
 	waitedGrace bool    // it gave that cluster up after the time of grace
 
-	known         *state // nil without a cluster
-	admitted      bool   // it has been in a table
-	lead          Peer   // the coordinator in term
-	term          uint64 // the newest term of Raft that the process has heard of
-	leaseEnd      int64  // the end of the lease
-	askedAt       int64  // the last question to the coordinator
-	answeredAt    int64  // the last such question that was answered
-	askedOthersAt int64  // the last question to anybody else
-	aloneSince    int64  // since when it knows that all others are dead
+	known       *state // nil without a cluster
+	admitted    bool   // it has been in a table
+	leader      Peer   // the coordinator in term
+	term        uint64 // the newest term of Raft that the process has heard of
+	leaseEnd    int64  // the end of the lease
+	requestedAt int64  // the last question to the coordinator
+	respondedAt int64  // the last such question that was answered
+	polledAt    int64  // the last question to anybody else
+	aloneSince  int64  // since when it knows that all others are dead
 
 	voter      *voter      // if it has ever been one
 	leadership *leadership // while it coordinates
@@ -102,18 +102,18 @@ func New(cfg Config, now int64) *Member {
 	tick := int64(max(cfg.Tick, 100*time.Millisecond))
 	ttl := 5 * tick
 	m := &Member{
-		cfg:        cfg,
-		wire:       new(codec),
-		tick:       tick,
-		beat:       tick / 4,
-		ttl:        ttl,
-		expiry:     ttl + ttl/100, // clocks may differ in speed by 1%
-		foundAfter: max(int64(1500*time.Millisecond), tick),
-		now:        origin,
-		offset:     origin - now,
-		view:       View{Grace: -1},
-		contacts:   make(map[Peer]*contact),
-		membership: membership{self: newEntry(cfg.Self, 0), beganAt: origin, clusterSeenAt: origin},
+		cfg:              cfg,
+		wire:             new(codec),
+		tick:             tick,
+		beat:             tick / 4,
+		ttl:              ttl,
+		expiry:           ttl + ttl/100, // clocks may differ in speed by 1%
+		bootstrapAfter:   max(int64(1500*time.Millisecond), tick),
+		now:              origin,
+		offset:           origin - now,
+		gossip:           Gossip{Grace: -1},
+		contacts:         make(map[Peer]*contact),
+		incarnationState: incarnationState{self: newEntry(cfg.Self, 0), incarnatedAt: origin, clusterSeenAt: origin},
 	}
 	m.self.Zone = cfg.Zone
 	m.rng = rand.New(rand.NewPCG(cfg.Self.Process, m.self.id))
@@ -131,7 +131,7 @@ func (m *Member) Status() Status {
 		s.Until = m.leaseEnd - m.offset
 	}
 	if m.since(m.clusterSeenAt) < m.ttl {
-		s.Coordinator = m.lead.Name
+		s.Leader = m.leader.Name
 	}
 	return s
 }
@@ -154,22 +154,22 @@ func (m *Member) Tick(now int64) {
 }
 
 // SetView tells what gossip knows now. It keeps nothing of v.
-func (m *Member) SetView(now int64, v View) {
+func (m *Member) SetGossip(now int64, v Gossip) {
 	m.advance(now)
-	if v.Reached && !m.view.Reached {
+	if v.Reached && !m.gossip.Reached {
 		m.reachedAt = m.now
 	}
 	order := func(a, b Peer) int { return strings.Compare(a.Name, b.Name) }
-	old := m.view.Peers
+	old := m.gossip.Peers
 	v.Peers = slices.DeleteFunc(slices.Clone(v.Peers), func(p Peer) bool { return p.Name == m.self.Name })
 	slices.SortFunc(v.Peers, order)
-	m.view = v
-	m.findOutsiders()
+	m.gossip = v
+	m.findNonMembers()
 	for _, p := range v.Peers {
 		i, found := slices.BinarySearchFunc(old, p, order)
 		isNew := !found || old[i] != p
 		if isNew {
-			m.ask(p)
+			m.request(p)
 		}
 	}
 }
@@ -182,7 +182,7 @@ func (m *Member) Died(now int64, p Peer) {
 		return
 	}
 	c.diedAt = m.now
-	if p == m.lead && m.voter != nil {
+	if p == m.leader && m.voter != nil {
 		m.hurryElection()
 	}
 	m.react(true)
@@ -192,11 +192,11 @@ func (m *Member) Died(now int64, p Peer) {
 }
 
 // Ack reports that the caller has adopted t, and whether it still has hand-offs to deliver.
-func (m *Member) Ack(now int64, t *Table, moving bool) {
+func (m *Member) Ack(now int64, t *View, moving bool) {
 	m.advance(now)
 	if t != m.acked || moving != m.moving {
 		m.acked, m.moving = t, moving
-		m.ask(m.lead)
+		m.request(m.leader)
 		m.react(true)
 	}
 }
@@ -206,7 +206,7 @@ func (m *Member) Leave(now int64) {
 	m.advance(now)
 	if m.leaveAt == 0 {
 		m.leaveAt = m.now
-		m.ask(m.lead)
+		m.request(m.leader)
 		m.react(true)
 	}
 }
@@ -228,8 +228,8 @@ func (m *Member) due(last, period int64) bool { return m.since(last) >= period-m
 // react runs after each event. With news, a coordinator looks at its members, and again after each change that is
 // agreed at once. A process that leaves checks whether it may stop.
 func (m *Member) react(news bool) {
-	for news && m.coordinates() {
-		news = m.coordinate()
+	for news && m.isLeader() {
+		news = m.lead()
 	}
 	if m.leaveAt != 0 && !m.status.Left {
 		m.status.Left = m.mayStop()
@@ -240,11 +240,11 @@ func (m *Member) react(news bool) {
 func (m *Member) mayStop() bool {
 	st := m.known
 	triedEnough := m.since(m.leaveAt) >= int64(time.Second)
-	cutOff := m.since(m.leaseEnd) >= int64(time.Second/2)
+	isolated := m.since(m.leaseEnd) >= int64(time.Second/2)
 	switch {
 	case st == nil:
 		return true
-	case triedEnough && cutOff:
+	case triedEnough && isolated:
 		return true
 	case st.has(m.self):
 		return len(st.Members) == 1
@@ -268,55 +268,55 @@ func (m *Member) learn(st *state) {
 		m.leaseEnd = 0
 	}
 	m.status.Voters = st.voterNames()
-	if m.replacesTable(st.Table) {
-		m.status.Table = st.Table
+	if m.replacesView(st.View) {
+		m.status.View = st.View
 		m.status.Adopted = false
 		m.status.HandedOff = false
 	}
-	m.findOutsiders()
+	m.findNonMembers()
 }
 
 // replacesTable says that the caller must get t. The caller's first table is one that has this process.
-func (m *Member) replacesTable(t *Table) bool {
-	old := m.status.Table
+func (m *Member) replacesView(t *View) bool {
+	old := m.status.View
 	if old == nil {
 		return m.admitted
 	}
-	return old.Cluster != t.Cluster || old.Version < t.Version
+	return old.Cluster != t.Cluster || old.Epoch < t.Epoch
 }
 
-func (m *Member) findOutsiders() {
-	m.outsiders = m.outsiders[:0]
+func (m *Member) findNonMembers() {
+	m.nonMembers = m.nonMembers[:0]
 	if m.known == nil {
 		return
 	}
-	for _, p := range m.view.Peers {
+	for _, p := range m.gossip.Peers {
 		i, found := search(m.known.Members, p.Name)
 		isMember := found && m.known.Members[i].Peer == p
 		if !isMember {
-			m.outsiders = append(m.outsiders, p)
+			m.nonMembers = append(m.nonMembers, p)
 		}
 	}
 }
 
 // renew asks the coordinator for a lease. It also asks others, who may know a newer coordinator or another cluster.
 func (m *Member) renew() {
-	silence := m.since(m.answeredAt)
+	unansweredFor := m.since(m.respondedAt)
 	// A question is repeated at each beat, for a while, if it has brought no answer or no lease.
 	lacksLease := m.known.has(m.self) && m.now >= m.leaseEnd
-	askedInVain := m.answeredAt < m.askedAt || lacksLease
-	retry := askedInVain && silence < 2*m.ttl
-	if retry || m.due(m.askedAt, m.tick) {
-		m.ask(m.lead)
+	unanswered := m.respondedAt < m.requestedAt || lacksLease
+	retry := unanswered && unansweredFor < 2*m.ttl
+	if retry || m.due(m.requestedAt, m.tick) {
+		m.request(m.leader)
 	}
-	others, period := m.outsiders, 2*m.tick
-	if silence > 2*m.tick {
-		others, period = m.view.Peers, m.tick
+	others, period := m.nonMembers, 2*m.tick
+	if unansweredFor > 2*m.tick {
+		others, period = m.gossip.Peers, m.tick
 	}
-	if len(others) > 0 && m.due(m.askedOthersAt, period) {
-		m.askedOthersAt = m.now
+	if len(others) > 0 && m.due(m.polledAt, period) {
+		m.polledAt = m.now
 		m.turn = (m.turn + 1) % len(others)
-		m.ask(others[m.turn])
+		m.request(others[m.turn])
 	}
 }
 

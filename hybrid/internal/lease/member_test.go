@@ -8,7 +8,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
-func (w *world) version() uint64 { return w.coordinator().table.Version }
+func (w *world) version() uint64 { return w.coordinator().table.Epoch }
 
 func (w *world) countLeased() (n int) {
 	for _, p := range w.live {
@@ -119,8 +119,8 @@ func TestNamesakeWaitsForTheOldProcess(t *testing.T) {
 		w := newWorld(t, seed, setup{nodes: 3}).settle()
 		p := w.start(w.any().Name)
 		w.await("the new process has a lease", 2*sec, func() bool { return w.leased(p) })
-		if _, held := search(p.table.Before, p.Name); held || w.twice > 0 {
-			t.Errorf("two deciders %d times; before: %v", w.twice, p.table.Before)
+		if _, held := search(p.table.Previous, p.Name); held || w.twice > 0 {
+			t.Errorf("two deciders %d times; before: %v", w.twice, p.table.Previous)
 		}
 	})
 }

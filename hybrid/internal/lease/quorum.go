@@ -4,18 +4,18 @@ import "slices"
 
 // watchQuorum looks for proofs of death while no leases come, and gives up a cluster that has ended.
 func (m *Member) watchQuorum() {
-	silence := m.since(m.answeredAt)
-	leadDead := m.lead != m.self.Peer && m.contact(m.lead).diedAt != 0
-	answerLate := silence > m.tick+m.beat
+	unansweredFor := m.since(m.respondedAt)
+	leaderDead := m.leader != m.self.Peer && m.contact(m.leader).diedAt != 0
+	responseLate := unansweredFor > m.tick+m.beat
 	leased := m.now < m.leaseEnd
-	if leased && !answerLate && !leadDead {
+	if leased && !responseLate && !leaderDead {
 		m.aloneSince = 0
 		return
 	}
-	if answerLate {
-		m.probe(m.lead)
+	if responseLate {
+		m.probe(m.leader)
 	}
-	if leadDead || silence > 2*m.tick {
+	if leaderDead || unansweredFor > 2*m.tick {
 		m.probeSome(m.known.voters)
 		m.probeSome(m.known.outgoing)
 	}
@@ -31,24 +31,24 @@ func (m *Member) watchQuorum() {
 	}
 	switch {
 	case m.aloneSince != 0:
-		m.goOnAlone()
+		m.continueAlone()
 	case m.since(max(m.clusterSeenAt, m.resumedAt)) < m.ttl: // the cluster gave leases a moment ago
 	case lost || !m.admitted:
-		m.beginAnew()
+		m.reincarnate()
 		m.clusterSeenAt -= m.ttl // that time counts as waiting for another cluster
 	case m.graceOver():
-		m.beginAnew()
+		m.reincarnate()
 		m.waitedGrace = true
 	}
 }
 
 // goOnAlone lets the last member found a cluster of its own. It waits first: an unknown newcomer may have had a lease.
-func (m *Member) goOnAlone() {
+func (m *Member) continueAlone() {
 	if m.since(m.aloneSince) <= m.expiry {
 		return
 	}
-	m.beginAnew()
-	m.found([]Entry{m.self})
+	m.reincarnate()
+	m.bootstrap([]Entry{m.self})
 	m.react(true)
 }
 
@@ -59,7 +59,7 @@ func (m *Member) probeSome(entries []Entry) {
 	first := m.now / m.tick * batch
 	for i := range min(batch, n) {
 		p := entries[(first+i)%n].Peer
-		if m.since(m.contact(p).heardAt) > m.tick {
+		if m.since(m.contact(p).lastContact) > m.tick {
 			m.probe(p)
 		}
 	}

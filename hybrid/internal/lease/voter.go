@@ -82,7 +82,7 @@ func (m *Member) drive(call func()) {
 	defer func() {
 		if cause := recover(); cause != nil {
 			m.cfg.Recovered(cause)
-			m.beginAnew()
+			m.reincarnate()
 		}
 	}()
 	call()
@@ -155,7 +155,7 @@ func (m *Member) apply(e *raftpb.Entry) {
 		next.outgoing = v.entries(v.conf.GetVotersOutgoing())
 		v.agreed = m.wire.encodeState(next)
 	} else if len(e.GetData()) > 0 {
-		next.Table = m.mustDecode(e.GetData()).Table
+		next.View = m.mustDecode(e.GetData()).View
 		v.agreed = m.wire.encodeState(next)
 	}
 	// Make a snapshot after each entry. A new voter would reject a snapshot that does not list it as a voter.
@@ -256,7 +256,7 @@ func (m *Member) stepVoter(from Entry, msg *raftpb.Message) {
 		}
 		if msg.GetTerm() > m.term {
 			m.term = msg.GetTerm()
-			m.lead = from.Peer
+			m.leader = from.Peer
 		}
 	}
 	_ = v.Step(msg) // it refuses answers of former voters
@@ -283,7 +283,7 @@ func (m *Member) tickVoter() {
 		return
 	}
 	confirmsItself := l.confirmedAt != 0 && v.agreed.onlyVoter(m.self) // see grant
-	if !confirmsItself && m.due(l.askedAt, m.tick/2) {
+	if !confirmsItself && m.due(l.readIndexAt, m.tick/2) {
 		m.drive(func() {
 			m.confirm()
 			v.Tick()

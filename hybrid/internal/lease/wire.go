@@ -9,8 +9,8 @@ import (
 
 // The kinds of messages.
 const (
-	kindQuestion = iota + 1
-	kindAnswer   // the coordinator also sends answers unasked, when it has news
+	kindRequest  = iota + 1
+	kindResponse // the coordinator also sends answers unasked, when it has news
 	kindRaft
 )
 
@@ -29,7 +29,7 @@ type message struct {
 	clock, echo int64  // the sender's clock, and the last clock that it has heard from the receiver
 	zone        string // of the sender
 
-	coordinates bool // the sender is the coordinator
+	isLeader    bool // the sender is the coordinator
 	givesLeases bool // the sender's cluster gives leases
 	leaving     bool // see Member.Leave
 	moving      bool // the sender has hand-offs to deliver
@@ -42,12 +42,12 @@ type message struct {
 	founder uint64 // whom it would follow
 
 	// From a sender with a cluster:
-	index   uint64 // of its state
-	version uint64 // of the table in that state
-	acked   uint64 // the version that its caller has adopted
-	term    uint64
-	lead    Peer  // the coordinator; named only to a receiver that is in an older term, or not in this cluster
-	lease   int64 // counts from echo
+	index  uint64 // of its state
+	epoch  uint64 // of the table in that state
+	acked  uint64 // the version that its caller has adopted
+	term   uint64
+	leader Peer  // the coordinator; named only to a receiver that is in an older term, or not in this cluster
+	lease  int64 // counts from echo
 }
 
 // codec reads or writes fields, so that one function describes a format in both directions.
@@ -130,7 +130,7 @@ func (w *codec) name(s *string) {
 }
 
 // later passes on the fields that a later version has added to a group. It must come last in the group.
-func (w *codec) later(fields *string) {
+func (w *codec) unknownFields(fields *string) {
 	if w.reading {
 		*fields = string(w.in.Unknown())
 	} else {
@@ -156,11 +156,11 @@ func (w *codec) message(n *message) {
 	if n.kind == kindRaft {
 		return
 	}
-	w.require(n.kind == kindQuestion || n.kind == kindAnswer)
-	w.flags(&n.coordinates, &n.givesLeases, &n.leaving, &n.moving, &n.adopted, &n.handedOff, &n.reached)
-	numbers(w, &n.seq, &n.founder, &n.index, &n.version, &n.acked, &n.term, &n.lead.Process)
+	w.require(n.kind == kindRequest || n.kind == kindResponse)
+	w.flags(&n.isLeader, &n.givesLeases, &n.leaving, &n.moving, &n.adopted, &n.handedOff, &n.reached)
+	numbers(w, &n.seq, &n.founder, &n.index, &n.epoch, &n.acked, &n.term, &n.leader.Process)
 	numbers(w, &n.clock, &n.echo, &n.started, &n.lease)
-	w.name(&n.lead.Name)
+	w.name(&n.leader.Name)
 	w.name(&n.zone)
 }
 
@@ -170,7 +170,7 @@ func (w *codec) entry(e *Entry) {
 	numbers(w, &e.Process, &e.incarnation)
 	w.flags(&e.Leaving)
 	w.name(&e.Zone)
-	w.later(&e.later)
+	w.unknownFields(&e.unknownFields)
 	if w.reading {
 		e.id = newEntry(e.Peer, e.incarnation).id
 	}
@@ -201,15 +201,15 @@ func (w *codec) delta(entries *[]Entry, members []Entry) {
 
 func (w *codec) state(st *state) {
 	defer w.group()()
-	numbers(w, &st.Cluster, &st.Version, &st.index)
-	numbers(w, &st.founded)
+	numbers(w, &st.Cluster, &st.Epoch, &st.index)
+	numbers(w, &st.createdAt)
 	list(w, &st.Members, w.entry)
-	w.delta(&st.Before, st.Members)
+	w.delta(&st.Previous, st.Members)
 	list(w, &st.Lapsed, w.name)
 	list(w, &st.seniority, func(place *int) { numbers(w, place) })
 	w.delta(&st.voters, st.Members)
 	w.delta(&st.outgoing, st.Members)
-	w.later(&st.later)
+	w.unknownFields(&st.unknownFields)
 }
 
 // encodeMessage returns the bytes of a message. The caller may keep them.
@@ -238,13 +238,13 @@ func (w *codec) encodeState(st state) *state {
 
 // decodeState decodes a state and keeps b. It returns nil unless b is a valid state of that cluster.
 func (w *codec) decodeState(b []byte, cluster uint64) *state {
-	st := &state{Table: new(Table), encoded: b}
+	st := &state{View: new(View), encoded: b}
 	w.read(b)
 	w.state(st)
-	w.require(cluster != 0 && st.Cluster == cluster && st.Version > 0 && len(st.voters) > 0)
+	w.require(cluster != 0 && st.Cluster == cluster && st.Epoch > 0 && len(st.voters) > 0)
 	w.require(validMembers(st.Members))
 	w.require(isPermutation(st.seniority, len(st.Members)))
-	w.require(len(st.Before) == 0 || validMembers(st.Before))
+	w.require(len(st.Previous) == 0 || validMembers(st.Previous))
 	if w.bad() {
 		return nil
 	}

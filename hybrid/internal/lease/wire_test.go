@@ -49,7 +49,7 @@ func TestATruncatedMessageIsIgnored(t *testing.T) {
 	lead, p := w.coordinator(), w.other()
 	var sent []byte
 	w.tap = func(_, _ *process, msg []byte) { sent = msg }
-	lead.ask(p.Peer)
+	lead.request(p.Peer)
 	question := sent
 	heard := func(msg []byte) bool {
 		p.Receive(w.clock(p), lead.Name, msg)

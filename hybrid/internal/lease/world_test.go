@@ -79,7 +79,7 @@ type process struct {
 	seen              map[*process]time.Duration
 	routes            map[string]*process
 
-	table         *Table
+	table         *View
 	owner, before [parts]Peer
 	claims        [parts]time.Duration // until when it decides, in the world's time
 }
@@ -128,9 +128,9 @@ func (w *world) String() string {
 	for _, p := range w.live {
 		s := p.Status()
 		text += fmt.Sprintf("%v incarnation %d, lease %v, coordinator %q in term %d, voters %v, handed off %v",
-			p.Peer, p.self.incarnation, w.leased(p), p.lead.Name, p.term, s.Voters, s.HandedOff)
-		if t := s.Table; t != nil {
-			text += fmt.Sprintf(", table %x/%d of %d", t.Cluster, t.Version, len(t.Members))
+			p.Peer, p.self.incarnation, w.leased(p), p.leader.Name, p.term, s.Voters, s.HandedOff)
+		if t := s.View; t != nil {
+			text += fmt.Sprintf(", table %x/%d of %d", t.Cluster, t.Epoch, len(t.Members))
 		}
 		text += "\n"
 	}
@@ -236,7 +236,7 @@ func (w *world) gossip() {
 				hosts[q.Name] = q == p || !q.hostDead && awake && w.linked(p, q)
 			}
 		}
-		v, answered := View{Grace: w.grace}, 0
+		v, answered := Gossip{Grace: w.grace}, 0
 		for _, q := range routes {
 			v.Peers = append(v.Peers, q.Peer)
 		}
@@ -246,7 +246,7 @@ func (w *world) gossip() {
 			}
 		}
 		if v.Reached = 2*answered > len(hosts); w.now >= p.pausedUntil {
-			w.later(w.upTo(50*ms), p, func(now int64) { p.routes = routes; p.SetView(now, v) })
+			w.later(w.upTo(50*ms), p, func(now int64) { p.routes = routes; p.SetGossip(now, v) })
 		}
 	}
 }
@@ -268,13 +268,13 @@ func (w *world) engine(p *process) {
 	if p.panics > 0 && !w.tolerant {
 		w.t.Fatalf("the library panicked in %v\n%v", p.Peer, w)
 	}
-	for p.Status().Table != p.table {
-		t := p.Status().Table
+	for p.Status().View != p.table {
+		t := p.Status().View
 		if old := p.table; !validMembers(t.Members) || !w.tolerant && old != nil && old.Cluster == t.Cluster &&
-			(t.Version <= old.Version || t.Version == old.Version+1 && !slices.Equal(t.Before, old.Members)) {
+			(t.Epoch <= old.Epoch || t.Epoch == old.Epoch+1 && !slices.Equal(t.Previous, old.Members)) {
 			w.t.Fatalf("%v got %+v after %+v", p.Peer, t, old)
 		}
-		p.table, p.owner, p.before = t, w.owners(t.Members), w.owners(t.Before)
+		p.table, p.owner, p.before = t, w.owners(t.Members), w.owners(t.Previous)
 		p.Ack(w.clock(p), t, true)
 		w.later(p.handOff, p, func(now int64) {
 			if p.table == t {
@@ -298,7 +298,7 @@ func (w *world) released(p *process, part int) bool {
 	}
 	q := w.all[former.Process-1]
 	t := q.table
-	return t != nil && t.Cluster == p.table.Cluster && t.Version >= p.table.Version && !w.blocked(q, p)
+	return t != nil && t.Cluster == p.table.Cluster && t.Epoch >= p.table.Epoch && !w.blocked(q, p)
 }
 
 // judge notes until when p decides. A paused process counts as a second decider: it may wake at any moment.
@@ -335,8 +335,8 @@ func (w *world) whole() bool {
 	n := len(w.live)
 	return n > 0 && !slices.ContainsFunc(w.live, func(p *process) bool {
 		s, first := p.Status(), w.live[0].table
-		return !w.leased(p) || !s.HandedOff || s.Table.Cluster != first.Cluster || s.Table.Version != first.Version ||
-			len(s.Table.Members) != n || len(s.Voters) != min(n-1+n%2, maxVoters) || len(p.known.outgoing) > 0
+		return !w.leased(p) || !s.HandedOff || s.View.Cluster != first.Cluster || s.View.Epoch != first.Epoch ||
+			len(s.View.Members) != n || len(s.Voters) != min(n-1+n%2, maxVoters) || len(p.known.outgoing) > 0
 	})
 }
 
@@ -352,7 +352,7 @@ func (w *world) settle() *world {
 func (w *world) coordinator() *process {
 	best := w.live[0]
 	for _, p := range w.live {
-		if p.coordinates() && (!best.coordinates() || p.term > best.term) {
+		if p.isLeader() && (!best.isLeader() || p.term > best.term) {
 			best = p
 		}
 	}

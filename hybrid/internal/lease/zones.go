@@ -13,7 +13,7 @@ func zoneOf(e Entry) zone {
 }
 
 // quota says how many members vote.
-type quota struct {
+type seats struct {
 	voters  int // in all
 	perZone int // at most
 }
@@ -22,25 +22,25 @@ type quota struct {
 //
 // The number of voters is odd. It is the largest one with which no zone holds half of them, so the cluster outlives
 // the loss of any zone. Where there is no such number, as in two zones, as many vote as can.
-func quotaOf(candidates []Entry) quota {
+func seatsFor(candidates []Entry) seats {
 	sizes := zoneSizes(candidates)
 	most := min(len(candidates)-1+len(candidates)%2, maxVoters)
 	for voters := most; voters >= 3; voters -= 2 {
-		if q := evenQuota(sizes, voters); 2*q.perZone < voters {
+		if q := evenSeats(sizes, voters); 2*q.perZone < voters {
 			return q
 		}
 	}
-	return evenQuota(sizes, most)
+	return evenSeats(sizes, most)
 }
 
 // evenQuota spreads a number of voters as evenly as the sizes of the zones allow. The zones must have so many members.
-func evenQuota(sizes map[zone]int, voters int) quota {
-	q := quota{voters: voters}
-	for seats := 0; seats < voters; {
+func evenSeats(sizes map[zone]int, voters int) seats {
+	q := seats{voters: voters}
+	for taken := 0; taken < voters; {
 		q.perZone++
 		for _, size := range sizes {
 			if size >= q.perZone {
-				seats++
+				taken++
 			}
 		}
 	}
@@ -56,7 +56,7 @@ func zoneSizes(entries []Entry) map[zone]int {
 }
 
 // metBy says that these voters are as many and as well spread as q asks.
-func (q quota) metBy(voters []Entry) bool {
+func (q seats) filledBy(voters []Entry) bool {
 	for _, size := range zoneSizes(voters) {
 		if size > q.perZone {
 			return false
@@ -67,11 +67,11 @@ func (q quota) metBy(voters []Entry) bool {
 
 // chooseVoters returns the first candidates that fit their quota. The very first one always does.
 func chooseVoters(candidates []Entry) (voters []Entry) {
-	q := quotaOf(candidates)
-	seats := map[zone]int{}
+	q := seatsFor(candidates)
+	taken := map[zone]int{}
 	for _, e := range candidates {
-		if z := zoneOf(e); seats[z] < q.perZone {
-			seats[z]++
+		if z := zoneOf(e); taken[z] < q.perZone {
+			taken[z]++
 			voters = append(voters, e)
 		}
 	}

@@ -51,7 +51,7 @@ func TestTheSecondBySeniorityIsFromAnotherZone(t *testing.T) {
 		"Baab":  {0, 1, 3, 2},
 		"aaBcb": {0, 3, 1, 2, 4},
 	} {
-		if got := new(Table).seniorityAfter(inZones(zones)); !slices.Equal(got, want) {
+		if got := new(View).seniorityAfter(inZones(zones)); !slices.Equal(got, want) {
 			t.Errorf("%s: %v, want %v", zones, got, want)
 		}
 	}
@@ -68,7 +68,7 @@ func (w *world) spread() bool {
 			return false
 		}
 	}
-	return w.coordinator().Status().HandedOff && len(st.voters) == quotaOf(st.Members).voters
+	return w.coordinator().Status().HandedOff && len(st.voters) == seatsFor(st.Members).voters
 }
 
 func TestAClusterOutlivesAZoneAfterJoinsAndLeaves(t *testing.T) {

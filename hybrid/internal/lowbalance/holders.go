@@ -30,7 +30,7 @@ func (l *Set) leaseEnd(now int64) int64 {
 
 // SetView restarts the list for a new member table.
 // Each member may have spent standing credit from a former owner. That holds for this node too.
-func (l *Set) SetView(now int64, table replica.TableID, members []replica.Member) {
+func (l *Set) SetView(now int64, table replica.ViewID, members []replica.Member) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.table = table
@@ -43,7 +43,7 @@ func (l *Set) SetView(now int64, table replica.TableID, members []replica.Member
 }
 
 // holder returns the member with a process, or nil if there is none under that table.
-func (l *Set) holder(table replica.TableID, process uint64) *holder {
+func (l *Set) holder(table replica.ViewID, process uint64) *holder {
 	i := slices.IndexFunc(l.holders, func(h *holder) bool { return h.Process == process })
 	if i < 0 || table != l.table {
 		return nil
@@ -54,7 +54,7 @@ func (l *Set) holder(table replica.TableID, process uint64) *holder {
 // Renew gives a process a lease, which the process must not use before it has applied the news.
 // cursor is the position that the process has heard of. complete is Set.Complete at the time of the news.
 // ok is false, and there is no lease, if the process is no member or has another table.
-func (l *Set) Renew(now int64, table replica.TableID, process uint64, cursor Position) (
+func (l *Set) Renew(now int64, table replica.ViewID, process uint64, cursor Position) (
 	news News, complete, ok bool,
 ) {
 	l.mu.Lock()
@@ -112,7 +112,7 @@ func (l *Set) RecallAll(now int64) {
 // Recall is a message that makes a holder stop spending the keys of the list. The answer has its uses of those keys.
 type Recall struct {
 	To    replica.Member
-	Table replica.TableID
+	Table replica.ViewID
 	News  News
 }
 

@@ -56,7 +56,7 @@ type Set struct {
 	recallDue atomic.Bool
 
 	mu        sync.Mutex
-	table     replica.TableID
+	table     replica.ViewID
 	holders   []*holder
 	keys      map[uint64]entry // by hash
 	log       []Change         // the last changes, up to end
@@ -98,7 +98,7 @@ func (l *Set) restart() {
 func (l *Set) Complete() bool { return l.complete.Load() }
 
 // Start returns the position of the last restart, and the member table of that time.
-func (l *Set) Start() (Position, replica.TableID) {
+func (l *Set) Start() (Position, replica.ViewID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.start, l.table

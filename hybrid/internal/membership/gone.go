@@ -50,5 +50,5 @@ func (m *Members) SentAt(process uint64, sent, now int64) int64 {
 	if p == nil {
 		p = r.gone[process].peer
 	}
-	return p.OwnTime(sent, now)
+	return p.LocalTime(sent, now)
 }

@@ -13,12 +13,12 @@ func TestMessagesThatHungInACutDoNotLookNew(t *testing.T) {
 	now := 100 * second
 	m := New(Config{Node: "a", Process: 1, Now: func() int64 { return now }})
 	see := func(alive map[string]uint64) {
-		m.view = View{Alive: alive}
+		m.gossip = Gossip{Alive: alive}
 		m.publish(*m.Routes())
 	}
 	hear := func(sent int64) {
 		var w wire.Writer
-		h := heartbeat{process: process, sent: sent, isAnswer: true}
+		h := heartbeat{process: process, sent: sent, isResponse: true}
 		h.write(&w)
 		var r wire.Reader
 		r.Reset(w.Bytes())

@@ -17,7 +17,7 @@ const (
 	fewPeers = 4
 	// A peer stays in use for Patience after a message to it. After records, it stays so many times as long, because
 	// a backup must hear its owner for more than a second after the last change: see copyLag in package replica.
-	recordPatiences = 5
+	replicationTimeouts = 5
 )
 
 type heartbeat struct {
@@ -25,7 +25,7 @@ type heartbeat struct {
 	sent, echo int64  // the sender's clock, and the receiver's clock in its last heartbeat
 	unleased   bool
 	held       int64 // for how long the sender had the echo
-	isAnswer   bool
+	isResponse bool
 	movesBulk  bool // see replica.Store.MovesBulk
 }
 
@@ -37,7 +37,7 @@ func (h *heartbeat) write(w *wire.Writer) {
 	w.Int(h.echo)
 	w.Bool(h.unleased)
 	w.Int(h.held)
-	w.Bool(h.isAnswer)
+	w.Bool(h.isResponse)
 	w.Bool(h.movesBulk)
 }
 
@@ -45,7 +45,7 @@ func (h *heartbeat) write(w *wire.Writer) {
 func readHeartbeat(r *wire.Reader) heartbeat {
 	defer r.End(r.Begin())
 	return heartbeat{process: r.Uint(), sent: r.Int(), echo: r.Int(), unleased: r.Bool(), held: r.Int(),
-		isAnswer: r.Bool(), movesBulk: r.Bool()}
+		isResponse: r.Bool(), movesBulk: r.Bool()}
 }
 
 // Network returns Config.Network in a form that notes which peers are in use. The engine must send through it.
@@ -76,7 +76,7 @@ func (m *Members) SendRecords(to string, msg []byte, done func([]byte, error)) e
 	p.gotRecords.Store(true)
 	return m.cfg.Network.Request(to, msg, func(reply []byte, err error) {
 		if err == nil {
-			p.Heard(m.cfg.Now())
+			p.NoteContact(m.cfg.Now())
 		}
 		done(reply, err)
 	})
@@ -90,27 +90,27 @@ func (m *Members) use(name string) {
 }
 
 // prolongUse takes in the messages that went to the peer since the last tick.
-func (p *Peer) prolongUse(now, patience int64) {
+func (p *Peer) extendUse(now, timeout int64) {
 	used := p.used.Swap(false)
 	gotRecords := p.gotRecords.Swap(false)
 	switch {
 	case gotRecords:
-		p.usedUntil.Store(now + recordPatiences*patience)
+		p.usedUntil.Store(now + replicationTimeouts*timeout)
 	case used:
-		p.usedUntil.Store(max(p.usedUntil.Load(), now+patience))
+		p.usedUntil.Store(max(p.usedUntil.Load(), now+timeout))
 	}
 }
 
 // watches says that a peer gets a heartbeat in each tick.
 func (m *Members) watches(p *Peer, now int64) bool {
 	inUse := now < p.usedUntil.Load()
-	inDoubt := p.echoed.Load() < p.doubtedAt.Load()
+	suspected := p.echoed.Load() < p.suspectedAt.Load()
 	awaitsLease := p.unleased.Load() // nobody uses such a peer, so only a heartbeat shows that its lease is back
-	return inUse || inDoubt || awaitsLease || p.Measuring() || len(m.Routes().others) <= fewPeers
+	return inUse || suspected || awaitsLease || p.Measuring() || len(m.Routes().others) <= fewPeers
 }
 
 // Turn returns the time between two heartbeats to an idle peer. It is 0 if this node watches all peers.
-func (m *Members) Turn() int64 {
+func (m *Members) IdleInterval() int64 {
 	peers := len(m.Routes().others)
 	if peers <= fewPeers {
 		return 0
@@ -123,17 +123,17 @@ func (m *Members) Turn() int64 {
 func (m *Members) Tick(now int64, leaving bool) {
 	m.tickSelf(now, leaving)
 	others := m.Routes().others
-	m.turn = (m.turn + 1) % max(1, len(others))
+	m.nextIdle = (m.nextIdle + 1) % max(1, len(others))
 	var w wire.Writer
 	for i, p := range others {
-		p.prolongUse(now, m.Patience())
+		p.extendUse(now, m.HeartbeatTimeout())
 		awaited := p.missed.Load() > 0
 		overdue := p.quietFor(now) >= int64(m.cfg.Tick)*3/2
-		hasTurn := i == m.turn
+		hasTurn := i == m.nextIdle
 		switch {
 		case m.watches(p, now) || hasTurn:
 		case !awaited:
-			p.excusedUntil.Store(now + p.RoundTrip())
+			p.idleUntil.Store(now + p.RoundTrip())
 			continue
 		case !overdue: // the answer of a far peer is still on its way
 			continue
@@ -144,10 +144,10 @@ func (m *Members) Tick(now int64, leaving bool) {
 	}
 }
 
-func (m *Members) writeHeartbeat(w *wire.Writer, p *Peer, now int64, isAnswer bool) {
+func (m *Members) writeHeartbeat(w *wire.Writer, p *Peer, now int64, isResponse bool) {
 	w.Reset()
 	h := heartbeat{process: m.Process(), sent: now, echo: p.sent.Load(), unleased: m.Self.unleased.Load(),
-		held: now - p.arrived.Load(), isAnswer: isAnswer, movesBulk: m.Store.MovesBulk(now)}
+		held: now - p.arrived.Load(), isResponse: isResponse, movesBulk: m.Store.MovesBulk(now)}
 	h.write(w)
 }
 
@@ -162,7 +162,7 @@ func (m *Members) sendHeartbeat(p *Peer, msg []byte, overdue bool) {
 	done := func(_ []byte, err error) {
 		p.probing.Store(false)
 		if err == nil {
-			p.Heard(m.cfg.Now())
+			p.NoteContact(m.cfg.Now())
 		}
 	}
 	if err := m.cfg.Network.Request(p.Name, msg, done); err != nil {
@@ -186,15 +186,15 @@ func (m *Members) Receive(now int64, r *wire.Reader) {
 	if h.movesBulk {
 		m.bulkAt.Store(now)
 	}
-	newcomer := now-p.listedAt.Load() < m.Patience() // its first lease is on the way
+	newcomer := now-p.joinedAt.Load() < m.HeartbeatTimeout() // its first lease is on the way
 	p.unleased.Store(h.unleased && !newcomer)
 	if h.echo > p.echoed.Load() && h.echo <= now {
 		p.echoed.Store(h.echo)
 		p.trip.Add(now-h.echo-h.held, now)
-		p.Heard(now)
+		p.NoteContact(now)
 	}
 	needsEcho := !m.watches(p, now) || p.RoundTrip() == 0 // answers bring the first samples sooner
-	if !h.isAnswer && needsEcho {
+	if !h.isResponse && needsEcho {
 		var w wire.Writer
 		m.writeHeartbeat(&w, p, now, true)
 		_ = m.cfg.Network.Send(p.Name, w.Bytes()) // the peer asks again

@@ -12,9 +12,9 @@ import (
 )
 
 // SetView takes in what gossip knows. It keeps v.
-func (m *Members) SetView(v View) {
+func (m *Members) SetGossip(v Gossip) {
 	m.mu.Lock()
-	m.view = v
+	m.gossip = v
 	m.publish(*m.Routes())
 	if m.member == nil && !m.closed {
 		now := m.cfg.Now()
@@ -26,25 +26,25 @@ func (m *Members) SetView(v View) {
 		}, now)
 	}
 	m.mu.Unlock()
-	lv := lease.View{Reached: v.Reached, Grace: m.Grace()}
+	lv := lease.Gossip{Reached: v.Reached, Grace: m.Grace()}
 	for _, name := range slices.Sorted(maps.Keys(v.Alive)) {
 		if name != m.cfg.Node {
 			lv.Peers = append(lv.Peers, lease.Peer{Name: name, Process: v.Alive[name]})
 		}
 	}
-	m.with(func(l *lease.Member, now int64) { l.SetView(now, lv) })
+	m.withMember(func(l *lease.Member, now int64) { l.SetGossip(now, lv) })
 }
 
 func (m *Members) self() lease.Peer { return lease.Peer{Name: m.cfg.Node, Process: m.Process()} }
 
 // with calls f, and then follows the status of the lease.
-func (m *Members) with(f func(l *lease.Member, now int64)) {
+func (m *Members) withMember(f func(l *lease.Member, now int64)) {
 	m.mu.Lock()
 	if m.member != nil {
 		now := m.cfg.Now()
 		f(m.member, now)
-		for m.follow(now) {
-			m.member.Ack(now, m.status.Table, m.progress.Awaited > 0)
+		for m.applyStatus(now) {
+			m.member.Ack(now, m.status.View, m.progress.Awaited > 0)
 		}
 	}
 	suspects := m.suspects
@@ -53,46 +53,46 @@ func (m *Members) with(f func(l *lease.Member, now int64)) {
 	for _, p := range suspects {
 		m.cfg.Spawn(func() {
 			if m.cfg.Network.Dead(p.Name, p.Process) {
-				m.with(func(l *lease.Member, now int64) { l.Died(now, p) })
+				m.withMember(func(l *lease.Member, now int64) { l.Died(now, p) })
 			}
 		})
 	}
 }
 
 // follow takes in the newest status. It returns true if the coordinator must hear what this node has done with it.
-func (m *Members) follow(now int64) (ack bool) {
+func (m *Members) applyStatus(now int64) (ack bool) {
 	s, old := m.member.Status(), m.status
-	if has(s.Table, m.self()) && len(s.Table.Members) == 1 {
+	if has(s.View, m.self()) && len(s.View.Members) == 1 {
 		s.Until = math.MaxInt64 // nobody can remove the only member
 	}
 	if invariant.Enabled {
 		m.assertStatus(s, now)
 	}
 	m.status = s
-	if s.Coordinator != old.Coordinator && s.Coordinator != "" {
-		m.cfg.Log.Debug("the cluster has a new coordinator", "coordinator", s.Coordinator)
+	if s.Leader != old.Leader && s.Leader != "" {
+		m.cfg.Log.Debug("the cluster has a new coordinator", "coordinator", s.Leader)
 	}
-	newTable := s.Table != old.Table
-	if newTable {
+	newView := s.View != old.View
+	if newView {
 		m.Store.SetLease(min(s.Until, old.Until)) // a lease holds for one table only
-		m.adopt(old.Table, now)
+		m.adopt(old.View, now)
 	}
 	m.Store.SetLease(s.Until)
-	if newTable {
-		m.progress = m.open(now, s, m.settle())
+	if newView {
+		m.progress = m.open(now, s, m.handoffTimeout())
 	} else if s.Adopted != old.Adopted || s.HandedOff != old.HandedOff {
 		m.cfg.Wake()
 	}
 	if now >= s.Until {
 		m.noteLapse(now)
-		return newTable
+		return newView
 	}
 	atRest := s.HandedOff && old.HandedOff
 	if s.Adopted && !atRest {
 		m.MovingAt.Store(now)
 	}
 	m.noteLease(s.Until)
-	return newTable
+	return newView
 }
 
 // noteLease takes in a valid lease. The node is ready once it has a lease and all its partitions are open.
@@ -117,12 +117,14 @@ func (m *Members) noteLapse(now int64) {
 }
 
 // settle is the longest wait of a new owner while no records move.
-func (m *Members) settle() time.Duration { return max(m.view.Settle, m.cfg.Settle) }
+func (m *Members) handoffTimeout() time.Duration {
+	return max(m.gossip.HandoffTimeout, m.cfg.HandoffTimeout)
+}
 
 // open lets the store open the partitions that wait for nothing more.
-func (m *Members) open(now int64, s lease.Status, settle time.Duration) replica.Progress {
-	id := replica.TableID{Cluster: s.Table.Cluster, Version: s.Table.Version}
-	return m.Store.Open(now, id, s.Adopted, s.HandedOff, int64(settle))
+func (m *Members) open(now int64, s lease.Status, handoffTimeout time.Duration) replica.Progress {
+	id := replica.ViewID{Cluster: s.View.Cluster, Epoch: s.View.Epoch}
+	return m.Store.Open(now, id, s.Adopted, s.HandedOff, int64(handoffTimeout))
 }
 
 // Poll takes in what has become of hand-offs. Call it from one goroutine at a time.
@@ -131,34 +133,34 @@ func (m *Members) Poll() {
 	m.mu.Lock()
 	s := m.status
 	before := m.progress
-	settle := m.settle()
+	handoffTimeout := m.handoffTimeout()
 	m.mu.Unlock()
 	if before == (replica.Progress{}) {
 		return
 	}
-	progress := m.open(m.cfg.Now(), s, settle)
-	m.with(func(l *lease.Member, now int64) {
-		if m.status.Table != s.Table {
+	progress := m.open(m.cfg.Now(), s, handoffTimeout)
+	m.withMember(func(l *lease.Member, now int64) {
+		if m.status.View != s.View {
 			return
 		}
 		m.progress = progress
 		wasMoving := before.Awaited > 0
 		moving := progress.Awaited > 0
 		if moving != wasMoving {
-			l.Ack(now, s.Table, moving)
+			l.Ack(now, s.View, moving)
 		}
 	})
 }
 
 // ReceiveUrgent takes in what a member sent with Network.SendUrgent.
 func (m *Members) ReceiveUrgent(from string, msg []byte) {
-	m.with(func(l *lease.Member, now int64) { l.Receive(now, from, msg) })
+	m.withMember(func(l *lease.Member, now int64) { l.Receive(now, from, msg) })
 }
 
 // TickLease renews the lease, and returns when it wants to be called again.
 func (m *Members) TickLease() (next time.Duration) {
 	next = m.cfg.Tick
-	m.with(func(l *lease.Member, now int64) {
+	m.withMember(func(l *lease.Member, now int64) {
 		l.Tick(now)
 		next = l.Beat()
 		if m.progress != (replica.Progress{}) {
@@ -169,7 +171,7 @@ func (m *Members) TickLease() (next time.Duration) {
 }
 
 // Leave asks the coordinator to give this node's partitions to others.
-func (m *Members) Leave() { m.with((*lease.Member).Leave) }
+func (m *Members) Leave() { m.withMember((*lease.Member).Leave) }
 
 // Left says that the node has handed over its keys and its vote after Leave, or that nobody can take them.
 func (m *Members) Left() bool {

@@ -22,12 +22,12 @@ import (
 )
 
 // View is what gossip knows: which processes there are. The member table says which of them own keys.
-type View struct {
-	Alive   map[string]uint64 // for each name the number of its process, not 0; includes this node
-	Lost    []Lost
-	Reached bool          // most seeds have answered or refused, so this node may found a cluster
-	Settle  time.Duration // the longest Config.Settle of all nodes; 0: that of this node
-	Grace   time.Duration // likewise for Config.Grace
+type Gossip struct {
+	Alive          map[string]uint64 // for each name the number of its process, not 0; includes this node
+	Lost           []Lost
+	Reached        bool          // most seeds have answered or refused, so this node may found a cluster
+	HandoffTimeout time.Duration // the longest Config.Settle of all nodes; 0: that of this node
+	Grace          time.Duration // likewise for Config.Grace
 }
 
 // Lost is a node that gossip no longer sees alive.
@@ -51,22 +51,22 @@ type Network interface {
 
 // Config is what Members needs. See hybrid.Config for the settings.
 type Config struct {
-	Node, Zone          string
-	Process             uint64 // of a node alone
-	Network             Network
-	Ring                ring.Config
-	Partitions          int // those of the ring, and those behind them: see placement
-	Tick, Settle, Grace time.Duration
-	Expect              int
-	Log                 *slog.Logger
-	Now                 func() int64
-	Spawn               func(func())    // runs what may block
-	Wake                func()          // asks for Poll
-	Recovered           func(cause any) // see lease.Config
+	Node, Zone                  string
+	Process                     uint64 // of a node alone
+	Network                     Network
+	Ring                        ring.Config
+	Partitions                  int // those of the ring, and those behind them: see placement
+	Tick, HandoffTimeout, Grace time.Duration
+	Expect                      int
+	Log                         *slog.Logger
+	Now                         func() int64
+	Spawn                       func(func())    // runs what may block
+	Wake                        func()          // asks for Poll
+	Recovered                   func(cause any) // see lease.Config
 
 	// OnTable is told of a new table and its members, before this node decides anything under it.
 	// It must not call the methods of Members that lock.
-	OnTable func(now int64, c *replica.Change, members []replica.Member)
+	OnView func(now int64, c *replica.Change, members []replica.Member)
 }
 
 // afterCrash is for how long the moves of partitions count as a result of a crash, in ns. See Members.Busy.
@@ -84,7 +84,7 @@ type Members struct {
 	routes   atomic.Pointer[Routes]
 	leaseEnd atomic.Int64 // when the last lease ends or ended
 	ready    chan struct{}
-	turn     int // the place in Routes.others of the last heartbeat in turn. Only Tick uses it.
+	nextIdle int // the place in Routes.others of the last heartbeat in turn. Only Tick uses it.
 
 	bulkAt  atomic.Int64 // when a heartbeat last said that its sender moves large partitions
 	crashAt atomic.Int64 // when a table last dropped a member that had not left in order; 0: never
@@ -95,10 +95,10 @@ type Members struct {
 	member      *lease.Member // nil before the first view and after Close
 	closed      bool
 	suspects    []lease.Peer // to be probed when the lock is released
-	view        View
+	gossip      Gossip
 	status      lease.Status
 	placement   *placement // of status.Table
-	ended       []uint64   // processes that are proven dead, and that gossip still shows
+	dead        []uint64   // processes that are proven dead, and that gossip still shows
 	progress    replica.Progress
 	lapsed      bool // Lapses has counted the end of the last lease
 	lapseLogged bool // the log has reported that end
@@ -106,9 +106,9 @@ type Members struct {
 
 // Routes is what requests need to know of the cluster. It never changes, so they read it without a lock.
 type Routes struct {
-	Owners  []*Peer  // by partition; nil before the first table
-	Sharers []string // the members of the table, and this node
-	Since   int64    // when the table came
+	Owners []*Peer  // by partition; nil before the first table
+	Names  []string // the members of the table, and this node
+	Since  int64    // when the table came
 
 	placement *placement // nil before the first table
 
@@ -131,7 +131,7 @@ func (r *Routes) Backup(partition int) *Peer {
 // New returns the part of a node that has met nobody yet. Without a network, the node owns all partitions.
 func New(cfg Config) *Members {
 	m := &Members{cfg: cfg, Self: &Peer{Name: cfg.Node}, ready: make(chan struct{})}
-	r := &Routes{Owners: make([]*Peer, cfg.Partitions), Sharers: []string{cfg.Node}, process: cfg.Process,
+	r := &Routes{Owners: make([]*Peer, cfg.Partitions), Names: []string{cfg.Node}, process: cfg.Process,
 		grace: cfg.Grace, peers: map[string]*Peer{cfg.Node: m.Self}, alive: map[uint64]*Peer{cfg.Process: m.Self}}
 	if cfg.Network == nil {
 		r.Owners = slices.Repeat([]*Peer{m.Self}, len(r.Owners))
@@ -153,19 +153,19 @@ func (m *Members) Running(process uint64) *Peer { return m.Routes().alive[proces
 // Alive says whether a process may still run.
 func (m *Members) Alive(process uint64) bool { return m.Running(process) != nil }
 
-// Outsiders says that gossip sees nodes alive that are not in the member table.
-func (m *Members) Outsiders() bool {
+// HasNonMembers says that gossip sees nodes alive that are not in the member table.
+func (m *Members) HasNonMembers() bool {
 	r := m.Routes()
-	return len(r.peers) > len(r.Sharers)
+	return len(r.peers) > len(r.Names)
 }
 
 // Answers says that a node is not silent. It may lack a lease. p may be nil.
-func (m *Members) Answers(p *Peer, now int64) bool { return p != nil && !m.silent(p, now) }
+func (m *Members) Responsive(p *Peer, now int64) bool { return p != nil && !m.unresponsive(p, now) }
 
 // HearsOthers says that some other node has answered lately.
-func (m *Members) HearsOthers(now int64) bool {
+func (m *Members) InContact(now int64) bool {
 	for _, p := range m.Routes().peers {
-		if p != m.Self && now-p.heardAt.Load() < m.Patience() {
+		if p != m.Self && now-p.lastContact.Load() < m.HeartbeatTimeout() {
 			return true
 		}
 	}
@@ -208,7 +208,7 @@ func (m *Members) Busy(now int64) bool {
 	if at := m.crashAt.Load(); at != 0 && now < at+afterCrash {
 		return false
 	}
-	othersMove := now < m.bulkAt.Load()+m.Patience()
+	othersMove := now < m.bulkAt.Load()+m.HeartbeatTimeout()
 	return m.Started() && (othersMove || m.Store.MovesBulk(now))
 }
 

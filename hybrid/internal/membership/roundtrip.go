@@ -17,7 +17,7 @@ func (p *Peer) Measuring() bool { return !p.trip.Settled() }
 func (m *Members) FindFarthest(now int64) {
 	var longest int64
 	for _, p := range m.Routes().peers {
-		mayBeWaitedFor := p.admitted.Load() && !m.silent(p, now)
+		mayBeWaitedFor := p.admitted.Load() && !m.unresponsive(p, now)
 		if mayBeWaitedFor {
 			longest = max(longest, p.RoundTrip())
 		}
@@ -30,7 +30,7 @@ func (m *Members) FindFarthest(now int64) {
 // An owner that must recall credit answers "ask again". The recall may have to follow one that is under way.
 // So an ask takes up to three round trips to the owner, and two from there to the farthest member.
 // Two more are for a lost packet. This node's farthest member stands for that of the owner.
-func (m *Members) Wait(p *Peer, least int64) int64 {
+func (m *Members) ForwardTimeout(p *Peer, least int64) int64 {
 	toOwner := p.RoundTrip()
 	toFarthest := max(toOwner, m.Farthest.Load())
 	return max(least, 3*toOwner+4*toFarthest)

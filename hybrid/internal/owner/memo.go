@@ -179,7 +179,7 @@ func (o *Owner) closeMemo(p *replica.Partition, m *memo, k *key, r *Request, d *
 		m.store(p)
 		return
 	}
-	done := execution{epoch: p.Epoch(), spent: k.spent, at: k.now, reset: d.ResetAfter}
+	done := execution{epoch: p.OwnerEpoch(), spent: k.spent, at: k.now, reset: d.ResetAfter}
 	if i := k.version(done.epoch); i >= 0 {
 		done.serial = k.versions[i].serial
 	}

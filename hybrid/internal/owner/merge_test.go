@@ -36,7 +36,7 @@ type life struct {
 func (*life) Process() uint64      { return 1 }
 func (*life) Alive(uint64) bool    { return true }
 func (*life) Grace() time.Duration { return 0 }
-func (*life) Outsiders() bool      { return false }
+func (*life) HasNonMembers() bool  { return false }
 
 func newLife(t testing.TB, s bucket.Spec) *life {
 	rule, err := bucket.Compile(s)
@@ -54,12 +54,12 @@ func (l *life) owner(records ...*replica.Record) *Owner {
 		replica.Config{Partitions: 1, Budget: budget.New(0, 0)})
 	l.tables++
 	self := replica.Member{Name: "self"}
-	o.Store.Adopt(l.now, replica.Change{Table: replica.TableID{Version: l.tables}, Self: self,
+	o.Store.Adopt(l.now, replica.Change{View: replica.ViewID{Epoch: l.tables}, Self: self,
 		Owner:   func(int) replica.Member { return self },
 		Backup:  func(int) replica.Member { return replica.Member{} },
 		Former:  func(int) string { return "" },
 		Crashed: func(int) bool { return false }})
-	o.Store.Open(l.now, replica.TableID{Version: l.tables}, true, true, 0)
+	o.Store.Open(l.now, replica.ViewID{Epoch: l.tables}, true, true, 0)
 	for _, r := range records {
 		if r != nil {
 			o.Store.Restore(l.now, 0, r)

@@ -40,8 +40,8 @@ type Node interface {
 	Process() uint64
 	// Alive says whether a process may still run.
 	Alive(process uint64) bool
-	// Outsiders says that some living processes are not in the member table.
-	Outsiders() bool
+	// HasNonMembers says that some living processes are not in the member table.
+	HasNonMembers() bool
 	// Grace bounds the time in which a lost key lets nothing in: see Owner.lost. Negative means no bound.
 	Grace() time.Duration
 }
@@ -130,7 +130,7 @@ func (o *Owner) carryOut(p *replica.Partition, now int64, r *Request, d *Decisio
 		now = o.freeze(p, cell)
 	}
 	k := o.load(p, now, r)
-	if k.mayInclude(r, p.Epoch()) {
+	if k.mayInclude(r, p.OwnerEpoch()) {
 		r.N = 0
 	}
 	if lost {
@@ -213,7 +213,7 @@ func (o *Owner) lost(p *replica.Partition, now int64, r *Request) bool {
 		return false
 	}
 	if r.Policy.Permits { // the holders tell a new owner of their permits, if they can reach it
-		return int64(ago) < 2*o.cfg.GrantTTL || o.cfg.Node.Outsiders()
+		return int64(ago) < 2*o.cfg.GrantTTL || o.cfg.Node.HasNonMembers()
 	}
 	return ago < r.Policy.Rule.Memory() // so long a lost use may still count
 }
@@ -225,14 +225,14 @@ func (o *Owner) undoesLostTake(p *replica.Partition, now int64, r *Request) bool
 	}
 	takeIsLost := r.At < p.LostAt()
 	recent := now < r.At+SettleWithin
-	return takeIsLost && recent && o.cfg.Node.Outsiders() // the former owner may be among them
+	return takeIsLost && recent && o.cfg.Node.HasNonMembers() // the former owner may be among them
 }
 
 // settlesLostReservation says that a Settle must wait for a former owner, because only that one may know the seal.
 func (o *Owner) settlesLostReservation(p *replica.Partition, now int64, r *Request, d *Decision) bool {
 	unknown := r.Op == Settle && d.Status == Denied
 	recent := now < p.LostAt()+SettleWithin
-	return unknown && recent && o.cfg.Node.Outsiders()
+	return unknown && recent && o.cfg.Node.HasNonMembers()
 }
 
 // load returns the state of a key. A key has the plan of its last take.

@@ -272,7 +272,7 @@ func (o *Owner) Rescan(now int64, budget int) (more bool) {
 
 // surveyPartition looks at step records at most, and leaves the others in survey.rest.
 // ok is false if the survey must wait: for the member table, for the partition to open, or for a holder's uses.
-func (o *Owner) surveyPartition(now int64, table replica.TableID, partition, step int) (looked int, ok bool) {
+func (o *Owner) surveyPartition(now int64, table replica.ViewID, partition, step int) (looked int, ok bool) {
 	p, decides := o.Store.Lock(partition, now)
 	defer p.Unlock()
 	owned, known := p.OwnedUnder(table)
@@ -335,7 +335,7 @@ func (o *Owner) surveyRecords(now int64, p *replica.Partition, step int) (looked
 
 // Imported puts a record on the list of near keys, if it belongs there. The record's partition is locked.
 func (o *Owner) Imported(now int64, r *replica.Record) {
-	if kv.IsTable(r.Table) || replica.IsNote(r.Table) || o.cfg.LowBalance == nil {
+	if kv.IsTable(r.Table) || replica.IsInternal(r.Table) || o.cfg.LowBalance == nil {
 		return
 	}
 	k := o.newKey(now)

@@ -97,7 +97,7 @@ func (s *Store) putMark(p *Partition, mark *Record) {
 }
 
 // takeMarks stores the marks of a copy. Call it before the other records of the copy are stored.
-func (s *Store) takeMarks(p *Partition, c *Copy) {
+func (s *Store) takeMarks(p *Partition, c *Snapshot) {
 	_ = c.each(func(r *Record) { // the copy was checked when it was read
 		if r.Table == clearedSpaces {
 			s.putMark(p, r)

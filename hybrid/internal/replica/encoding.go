@@ -26,16 +26,16 @@ type names struct{ table, rule string }
 // encoder writes records with ages instead of times, because clocks differ.
 type encoder struct {
 	wire.Writer
-	now  int64
-	room int // bytes
-	tags map[names]uint64
+	now      int64
+	capacity int // bytes
+	tags     map[names]uint64
 }
 
 var encoders = sync.Pool{New: func() any { return &encoder{tags: map[names]uint64{}} }}
 
 // newUnboundedEncoder returns an encoder into which every record fits.
 func newUnboundedEncoder(now int64) *encoder {
-	return &encoder{tags: map[names]uint64{}, now: now, room: math.MaxInt}
+	return &encoder{tags: map[names]uint64{}, now: now, capacity: math.MaxInt}
 }
 
 // newEncoder returns an encoder for a message of size bytes. The caller puts it back into encoders.
@@ -44,24 +44,24 @@ func newEncoder(now int64, size int) *encoder {
 	e := encoders.Get().(*encoder)
 	e.Reset()
 	clear(e.tags)
-	e.now, e.room = now, size-spare
+	e.now, e.capacity = now, size-spare
 	return e
 }
 
-func (e *encoder) full() bool { return e.Len() >= e.room }
+func (e *encoder) full() bool { return e.Len() >= e.capacity }
 
-func writeHeader(w *wire.Writer, kind uint64, now int64, t TableID) {
+func writeHeader(w *wire.Writer, kind uint64, now int64, t ViewID) {
 	w.Uint(kind)
 	defer w.End(w.Begin())
 	w.Int(now)
 	w.Uint(t.Cluster)
-	w.Uint(t.Version)
+	w.Uint(t.Epoch)
 }
 
 // readHeader reads what writeHeader wrote after the kind. sent is a time of the sender's clock.
-func readHeader(in *wire.Reader) (sent int64, t TableID) {
+func readHeader(in *wire.Reader) (sent int64, t ViewID) {
 	defer in.End(in.Begin())
-	return in.Int(), TableID{in.Uint(), in.Uint()}
+	return in.Int(), ViewID{in.Uint(), in.Uint()}
 }
 
 func (e *encoder) partition(id int) {
@@ -100,11 +100,11 @@ func (e *encoder) end(newest bool, lostAt int64, h history, first bool) bool {
 
 // fits says that the message has room for what was written since start. If not, it removes those bytes.
 func (e *encoder) fits(start int) bool {
-	if e.Len() <= e.room {
+	if e.Len() <= e.capacity {
 		return true
 	}
 	e.Truncate(start)
-	e.room = 0
+	e.capacity = 0
 	return false
 }
 

@@ -53,7 +53,7 @@ func (s *Store) DecidesEarly(p *Partition, now int64, table, key string, confirm
 // Fetch asks the former owner for the record of a key. It does nothing unless the partition waits for a hand-off.
 func (s *Store) Fetch(now int64, partition int, table, key string) {
 	p, _ := s.Lock(partition, now)
-	source, id, epoch := p.fetches.source, p.table, p.epoch
+	source, id, epoch := p.fetches.source, p.view, p.ownerEpoch
 	begun := s.beginFetch(p, table, key)
 	p.Unlock()
 	if !begun {
@@ -80,7 +80,7 @@ func (s *Store) beginFetch(p *Partition, table, key string) bool {
 		return false
 	}
 	hash := hashOf(table, key)
-	if _, asked := f.arrived[hash]; asked {
+	if _, requested := f.arrived[hash]; requested {
 		return false
 	}
 	if f.arrived == nil {
@@ -107,7 +107,7 @@ func (s *Store) ServeFetch(now int64, in *wire.Reader) (reply []byte) {
 	defer s.mu.Unlock()
 	p, _ := s.Lock(int(partition), now)
 	defer p.Unlock()
-	if p.table != id || !p.handoff.newest() {
+	if p.view != id || !p.handoff.newest() {
 		return nil
 	}
 	p.keyFetched()
@@ -123,22 +123,22 @@ func (s *Store) ServeFetch(now int64, in *wire.Reader) (reply []byte) {
 
 // fetched is the content of a reply of ServeFetch.
 type fetched struct {
-	table   TableID
+	view    ViewID
 	lostAt  int64
 	history history
 	record  *Record // nil: the source has none
 }
 
 // readFetched reads a reply of ServeFetch. ok is false for any other bytes, and if the source may lack records.
-func readFetched(reply []byte, ownTime func(int64) int64) (f fetched, ok bool) {
+func readFetched(reply []byte, localTime func(int64) int64) (f fetched, ok bool) {
 	in := decoder{Reader: new(wire.Reader)}
 	in.Reset(reply)
 	if in.Uint() != KindFetch {
 		return f, false
 	}
 	var sent int64
-	sent, f.table = readHeader(in.Reader)
-	in.at = ownTime(sent)
+	sent, f.view = readHeader(in.Reader)
+	in.at = localTime(sent)
 	for in.More() && in.Err() == nil {
 		item := in.Begin()
 		switch tag := in.Uint(); {
@@ -162,11 +162,11 @@ func (s *Store) finishFetch(p *Partition, epoch uint32, hash uint64, reply []byt
 	defer s.mu.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.epoch != epoch || !p.fetches.inUse() {
+	if p.ownerEpoch != epoch || !p.fetches.inUse() {
 		return
 	}
-	f, ok := readFetched(reply, s.cfg.OwnTime(p.fetches.source, now))
-	if !ok || f.table != p.table || p.hasCopyBeyond(f.history) {
+	f, ok := readFetched(reply, s.cfg.LocalTime(p.fetches.source, now))
+	if !ok || f.view != p.view || p.hasSnapshotBeyond(f.history) {
 		delete(p.fetches.arrived, hash)
 		return
 	}
@@ -178,6 +178,6 @@ func (s *Store) finishFetch(p *Partition, epoch uint32, hash uint64, reply []byt
 }
 
 // hasCopyBeyond says that a state file may have use that a member with this history does not know.
-func (p *Partition) hasCopyBeyond(h history) bool {
+func (p *Partition) hasSnapshotBeyond(h history) bool {
 	return slices.ContainsFunc(p.restored, func(r *restored) bool { return r.awaited() && !h.includes(r.history) })
 }

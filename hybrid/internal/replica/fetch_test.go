@@ -16,7 +16,7 @@ func handOff(t *testing.T) *trio {
 	c.put("a", 1, "x")
 	c.settle()
 	c.change("c", "a", "")
-	c.stores["c"].cfg.OwnTime = func(string, int64) func(int64) int64 { return func(sent int64) int64 { return sent } }
+	c.stores["c"].cfg.LocalTime = func(string, int64) func(int64) int64 { return func(sent int64) int64 { return sent } }
 	c.stores["c"].cfg.Send = func(to string, msg []byte, done func([]byte, error)) error {
 		if msg[0] == KindFetch {
 			done(c.serveFetch(to, msg), nil)
@@ -42,13 +42,13 @@ func (c *trio) fetch(key string, confirmed bool) bool {
 }
 
 func TestWhenANewOwnerDecidesEarly(t *testing.T) {
-	unknownFile := &restored{Copy: Copy{history: history{{cluster: 9, from: 1, to: position{1, 1}}}}}
+	unknownFile := &restored{Snapshot: Snapshot{history: history{{cluster: 9, from: 1, to: position{1, 1}}}}}
 	for name, test := range map[string]struct {
 		change          func(former, next *Store)
 		confirmed, want bool
 	}{
 		"ordinary":              {func(_, _ *Store) {}, true, true},
-		"former has old table":  {func(a, _ *Store) { a.parts[0].table.Version-- }, false, false},
+		"former has old table":  {func(a, _ *Store) { a.parts[0].view.Epoch-- }, false, false},
 		"former lacks changes":  {func(a, _ *Store) { a.parts[0].handoff = handoffStale }, false, false},
 		"former has handed off": {func(a, _ *Store) { a.parts[0].handoffDone() }, false, false},
 		"no lease":              {func(_, c *Store) { c.SetLease(0) }, false, false},
@@ -114,7 +114,7 @@ func TestTheNextOwnerWaitsForEarlyDecisions(t *testing.T) {
 	c.fetch("0", false)
 	c.change("b", "a", "")
 	c.run(100)
-	b, table := c.stores["b"], TableID{1, c.version}
+	b, table := c.stores["b"], ViewID{1, c.version}
 	if got := b.Open(c.now, table, true, false, hour); got.Closed != 1 || b.parts[0].state == open {
 		t.Errorf("%d partitions are closed, want only the first one", got.Closed)
 	}

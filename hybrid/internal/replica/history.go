@@ -23,12 +23,12 @@ const (
 // position is a moment in the life of a partition in one cluster. A table gives a partition one owner.
 // So the clock of that owner orders the moments under one table, and no two clocks are compared.
 type position struct {
-	version uint64 // of the table
-	clock   int64  // of the owner; 0: the start of the table
+	epoch uint64 // of the table
+	clock int64  // of the owner; 0: the start of the table
 }
 
 func (a position) compare(b position) int {
-	return cmp.Or(cmp.Compare(a.version, b.version), cmp.Compare(a.clock, b.clock))
+	return cmp.Or(cmp.Compare(a.epoch, b.epoch), cmp.Compare(a.clock, b.clock))
 }
 
 // span says that a copy includes all changes from the start of the table from up to the position to.
@@ -40,7 +40,7 @@ type span struct {
 
 // touches says that two spans share a table, so that they can be joined without a gap.
 func (s span) touches(t span) bool {
-	return s.cluster == t.cluster && s.from <= t.to.version && t.from <= s.to.version
+	return s.cluster == t.cluster && s.from <= t.to.epoch && t.from <= s.to.epoch
 }
 
 func (s span) join(t span) span {
@@ -143,7 +143,7 @@ func (h history) write(w *wire.Writer, now int64) {
 		group := w.Begin()
 		w.Uint(s.cluster)
 		w.Uint(s.from)
-		w.Uint(s.to.version)
+		w.Uint(s.to.epoch)
 		w.Int(s.to.clock)
 		w.Int(now - s.since)
 		w.Int(now - s.until)
@@ -169,25 +169,25 @@ func readHistory(in *wire.Reader, at int64) history {
 }
 
 // copyLag is more time than a change needs to reach a backup that its owner answers.
-const copyLag = int64(time.Second)
+const replicationLag = int64(time.Second)
 
 // updateHistory brings the history up to now. leaseEnd is the end of this node's last lease.
 func (s *Store) updateHistory(p *Partition, now, leaseEnd int64) {
 	switch {
 	case s.alone():
 	case p.state.owns():
-		p.history.advance(p.table.Cluster, position{p.table.Version, now}, min(now, leaseEnd))
+		p.history.advance(p.view.Cluster, position{p.view.Epoch, now}, min(now, leaseEnd))
 	case p.state.upToDate(): // an owner sends nothing while nothing changes
-		p.history.advance(p.table.Cluster, position{}, s.cfg.HeardAt(p.owner.Name)-copyLag)
+		p.history.advance(p.view.Cluster, position{}, s.cfg.LastContact(p.owner.Name)-replicationLag)
 	}
 }
 
 // endTable notes that the copy has all changes under its table, if that is so. Call it before the role changes.
 // What a crashed owner had not copied counts as lost, so that its file cannot undo later changes.
-func (s *Store) endTable(p *Partition, now int64, c *Change) {
+func (s *Store) endView(p *Partition, now int64, c *Change) {
 	s.updateHistory(p, now, c.LeaseEnd)
 	succeeds := p.state.upToDate() && c.Crashed(p.id)
 	if p.state.owns() || succeeds {
-		p.history.advance(p.table.Cluster, position{version: p.table.Version + 1}, min(now, c.LeaseEnd))
+		p.history.advance(p.view.Cluster, position{epoch: p.view.Epoch + 1}, min(now, c.LeaseEnd))
 	}
 }

@@ -18,7 +18,7 @@ func keptRecord(key string) *Record {
 
 func TestKeptBytesOfChanges(t *testing.T) {
 	e := newUnboundedEncoder(hour + 7)
-	writeHeader(&e.Writer, Kind, hour+7, TableID{1, 1})
+	writeHeader(&e.Writer, Kind, hour+7, ViewID{1, 1})
 	e.partition(0)
 	e.drop("old")
 	e.record(keptRecord("0"))
@@ -34,7 +34,7 @@ func TestKeptBytesOfChanges(t *testing.T) {
 		var in wire.Reader
 		in.Reset(msg[1:])
 		reply := c.stores["b"].Receive(hour+7, "a", &in, func(sent int64) int64 { return sent })
-		if v, _ := readReply(reply); v != taken {
+		if v, _ := readReply(reply); v != accepted {
 			t.Errorf("%+q is not taken: %v", msg, in.Err())
 		}
 		c.has("b", 2, "x", false)
@@ -42,28 +42,28 @@ func TestKeptBytesOfChanges(t *testing.T) {
 }
 
 func TestKeptBytesOfReplies(t *testing.T) {
-	kept.Value(t, "verdicts", []verdict{notTaken, taken, nothingNew, noRoom})
-	kept.Both(t, "reply", taken.reply(5, 6), []int{int(taken), 5, 6}, func(b []byte) ([]int, error) {
-		v, refused := readReply(b)
-		return append([]int{int(v)}, refused...), nil
+	kept.Value(t, "verdicts", []result{failed, accepted, nothingNew, noCapacity})
+	kept.Both(t, "reply", accepted.reply(5, 6), []int{int(accepted), 5, 6}, func(b []byte) ([]int, error) {
+		v, rejected := readReply(b)
+		return append([]int{int(v)}, rejected...), nil
 	})
 }
 
 func TestKeptBytesOfCopies(t *testing.T) {
 	e := newUnboundedEncoder(hour)
 	e.record(keptRecord("2"))
-	c := Copy{partition: 2, history: keptHistory, at: hour, records: e.Bytes()}
+	c := Snapshot{partition: 2, history: keptHistory, at: hour, records: e.Bytes()}
 	write := func(w *wire.Writer) {
 		c.write(w, hour+7)
 		w.Bool(false)
 	}
 	type unpacked struct {
-		Copy
+		Snapshot
 		all []Record
 	}
-	want := unpacked{Copy{partition: 2, history: keptHistory, at: hour}, []Record{*keptRecord("2")}}
+	want := unpacked{Snapshot{partition: 2, history: keptHistory, at: hour}, []Record{*keptRecord("2")}}
 	kept.Fields(t, "copies", want, write, func(in *wire.Reader) (got unpacked) {
-		for _, got.Copy = range ReadCopies(in, hour+7, partitions) {
+		for _, got.Snapshot = range ReadSnapshots(in, hour+7, partitions) {
 			in.Fail(got.each(func(r *Record) { got.all = append(got.all, *r) }))
 		}
 		got.records = nil
@@ -75,5 +75,5 @@ func TestKeptBytesOfCopies(t *testing.T) {
 		kept.Written(t, "fragment", bytes.Clone(msg))
 		return nil
 	}
-	s.packCopy(&s.parts[2], &restored{Copy: c, wanted: true}, hour+7)()
+	s.packFragment(&s.parts[2], &restored{Snapshot: c, wanted: true}, hour+7)()
 }

@@ -18,7 +18,7 @@ func (c *trio) follow(steps ...step) {
 	for _, next := range steps {
 		c.version++
 		for _, name := range next.alive {
-			c.stores[name].Adopt(c.now, Change{Table: TableID{1, c.version}, Self: Member{Name: name}, Stayed: true,
+			c.stores[name].Adopt(c.now, Change{View: ViewID{1, c.version}, Self: Member{Name: name}, Stayed: true,
 				Owner:         func(int) Member { return Member{Name: next.owner} },
 				Backup:        func(int) Member { return Member{Name: next.backup} },
 				Former:        func(int) string { return "" },
@@ -30,7 +30,7 @@ func (c *trio) follow(steps ...step) {
 		last = next
 	}
 	c.run(keepBackupTicks / 2)
-	c.stores[last.owner].Open(c.now, TableID{1, c.version}, true, true, 0)
+	c.stores[last.owner].Open(c.now, ViewID{1, c.version}, true, true, 0)
 }
 
 func (c *trio) reportsLoss(store string) bool {

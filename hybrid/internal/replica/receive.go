@@ -7,22 +7,22 @@ import (
 )
 
 // verdict is the first field of a reply.
-type verdict uint64
+type result uint64
 
 const (
-	notTaken verdict = iota
-	taken
+	failed result = iota
+	accepted
 	nothingNew // only for a fragment of a copy
-	noRoom     // likewise
+	noCapacity // likewise
 )
 
 // reply returns a reply with the numbers of the refused partitions.
-func (v verdict) reply(refused ...int) []byte {
+func (v result) reply(rejected ...int) []byte {
 	var w wire.Writer
 	group := w.Begin()
 	w.Uint(uint64(v))
-	w.Array(len(refused))
-	for _, id := range refused {
+	w.Array(len(rejected))
+	for _, id := range rejected {
 		w.Int(int64(id))
 	}
 	w.End(group)
@@ -30,55 +30,55 @@ func (v verdict) reply(refused ...int) []byte {
 }
 
 // readReply reads what verdict.reply wrote. Bad bytes count as notTaken.
-func readReply(reply []byte) (v verdict, refused []int) {
+func readReply(reply []byte) (v result, rejected []int) {
 	var in wire.Reader
 	in.Reset(reply)
 	defer in.End(in.Begin())
-	v = verdict(in.Uint())
+	v = result(in.Uint())
 	for range in.Array() {
-		refused = append(refused, int(in.Int()))
+		rejected = append(rejected, int(in.Int()))
 	}
 	if in.Err() != nil {
-		return notTaken, nil
+		return failed, nil
 	}
-	return v, refused
+	return v, rejected
 }
 
 // Receive takes in a message, of which the kind has been read. ownTime converts a time of the sender's clock.
 // Records are taken only from a member with the same table, so both sides agree on their roles.
-func (s *Store) Receive(now int64, from string, r *wire.Reader, ownTime func(int64) int64) (reply []byte) {
+func (s *Store) Receive(now int64, from string, r *wire.Reader, localTime func(int64) int64) (reply []byte) {
 	sent, table := readHeader(r)
-	x := receiver{s: s, now: now, from: from, table: table, in: decoder{Reader: r, at: ownTime(sent)}}
-	x.sent = position{x.table.Version, sent}
-	agreed := x.table != TableID{}
-	for agreed && r.More() && r.Err() == nil {
-		agreed = x.item()
+	x := receiver{s: s, now: now, from: from, view: table, in: decoder{Reader: r, at: localTime(sent)}}
+	x.sent = position{x.view.Epoch, sent}
+	sameView := x.view != ViewID{}
+	for sameView && r.More() && r.Err() == nil {
+		sameView = x.item()
 	}
-	if !agreed || r.Err() != nil {
-		return notTaken.reply()
+	if !sameView || r.Err() != nil {
+		return failed.reply()
 	}
-	return taken.reply(x.refusals...)
+	return accepted.reply(x.rejections...)
 }
 
 // receiver reads the items of one message.
 type receiver struct {
-	s        *Store
-	now      int64
-	from     string
-	table    TableID // of the sender
-	sent     position
-	in       decoder
-	refusals []int // the partitions that this node does not take
+	s          *Store
+	now        int64
+	from       string
+	view       ViewID // of the sender
+	sent       position
+	in         decoder
+	rejections []int // the partitions that this node does not take
 
 	p               *Partition // that the next items belong to
-	refused         bool       // this node does not take the further items of p
+	rejected        bool       // this node does not take the further items of p
 	record, scratch Record
 }
 
 var errNoPartition = errors.New("replica: no such partition")
 
 // item takes in the next item. It returns false if the item's partition has its role from another table.
-func (x *receiver) item() (agreed bool) {
+func (x *receiver) item() (sameView bool) {
 	defer x.in.End(x.in.Begin())
 	tag := x.in.Uint()
 	switch {
@@ -90,20 +90,20 @@ func (x *receiver) item() (agreed bool) {
 	case tag == tagEnd:
 		newest, lostAt := x.in.end()
 		h := readHistory(x.in.Reader, x.in.at)
-		if x.in.Err() != nil || x.refused {
+		if x.in.Err() != nil || x.rejected {
 			return true
 		}
 		return x.withRole(func() {
-			x.s.gotAll(x.p, x.from, newest, lostAt, h)
+			x.s.receiveEnd(x.p, x.from, newest, lostAt, h)
 			x.s.noteMove(x.p, x.now)
 		})
 	}
 	valid := x.in.record(tag, &x.record)
-	if !valid || x.refused {
+	if !valid || x.rejected {
 		return true
 	}
 	// Records are stored without Store.mu, or the lease would wait for large messages.
-	return x.p.under(x.table, x.store)
+	return x.p.inView(x.view, x.store)
 }
 
 // store takes in the record that was just read, unless it was fetched. The key may have changed since then.
@@ -116,25 +116,25 @@ func (x *receiver) store() {
 }
 
 // partitionItem takes in an item with tagPartition, like item. id is the number of a partition, offer or drop.
-func (x *receiver) partitionItem(id int64) (agreed bool) {
+func (x *receiver) partitionItem(id int64) (sameView bool) {
 	switch {
 	case id >= 0 && id < int64(len(x.s.parts)):
 		x.p = &x.s.parts[id]
-		x.refused = false
+		x.rejected = false
 		return x.withRole(func() { x.s.beginSection(x.p, x.now, x.sent, x.in.at) })
 	case x.p != nil && id == drop:
 		name := x.in.View()
-		return x.p.under(x.table, func() {
+		return x.p.inView(x.view, func() {
 			if x.p.state != open {
 				x.p.Drop(name)
 			}
 		})
 	case x.p != nil && id == offer:
-		agreed = x.withRole(func() { x.refused = x.s.refuses(x.p) })
-		if x.refused {
-			x.refusals = append(x.refusals, x.p.id)
+		sameView = x.withRole(func() { x.rejected = x.s.rejects(x.p) })
+		if x.rejected {
+			x.rejections = append(x.rejections, x.p.id)
 		}
-		return agreed
+		return sameView
 	case id < drop: // an item of a later version
 		return true
 	}
@@ -146,7 +146,7 @@ func (x *receiver) partitionItem(id int64) (agreed bool) {
 func (x *receiver) withRole(f func()) bool {
 	x.s.mu.Lock()
 	defer x.s.mu.Unlock()
-	return x.p.under(x.table, f)
+	return x.p.inView(x.view, f)
 }
 
 // beginSection notes that records of a partition arrive. They were sent at a position, which was at the time sentAt.
@@ -156,33 +156,33 @@ func (s *Store) beginSection(p *Partition, now int64, sent position, sentAt int6
 		s.movedAt = now
 	}
 	if p.state == inSync {
-		p.history.advance(p.table.Cluster, sent, sentAt)
+		p.history.advance(p.view.Cluster, sent, sentAt)
 	}
 }
 
 // refuses says that this node does not take a whole partition, because it would grow beyond its size.
 // The sender is the owner, or it leaves. Without state files, the keys of a node that leaves have no other place.
-func (s *Store) refuses(p *Partition) bool {
-	if p.state.owns() && s.cfg.Ending() {
+func (s *Store) rejects(p *Partition) bool {
+	if p.state.owns() && s.cfg.ShuttingDown() {
 		return true
 	}
 	keptElsewhere := !p.state.upToDate()
 	if p.state.owns() {
-		keptElsewhere = s.cfg.Saves
+		keptElsewhere = s.cfg.HasStateFiles
 	}
-	if !keptElsewhere || !s.beyondBound(s.cfg.Budget.Bytes()) {
+	if !keptElsewhere || !s.overCapacity(s.cfg.Budget.Bytes()) {
 		return false
 	}
-	s.Refused.Add(1)
+	s.Rejected.Add(1)
 	return true
 }
 
 // under runs f with the partition locked, if the partition has its role from that table.
-func (p *Partition) under(table TableID, f func()) bool {
+func (p *Partition) inView(table ViewID, f func()) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.table == table {
+	if p.view == table {
 		f()
 	}
-	return p.table == table
+	return p.view == table
 }

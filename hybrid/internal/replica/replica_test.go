@@ -59,7 +59,7 @@ func newTrio(t *testing.T) *trio {
 	for _, name := range []string{"a", "b", "c"} {
 		c.stores[name] = New(Config{Partitions: partitions, Budget: budget.New(0, 0), Contents: letters{}, Tick: tick,
 			Now: func() int64 { return c.now }, MaxMessage: func() int { return packet }, Wake: func() {},
-			HeardAt: func(string) int64 { return 0 }, Ending: func() bool { return false },
+			LastContact: func(string) int64 { return 0 }, ShuttingDown: func() bool { return false },
 			Send: func(to string, msg []byte, done func([]byte, error)) error {
 				msg, c.largest = bytes.Clone(msg), max(c.largest, len(msg))
 				c.bytes += len(msg)
@@ -69,7 +69,7 @@ func newTrio(t *testing.T) *trio {
 		c.stores[name].SetLease(math.MaxInt64)
 	}
 	c.change("a", "b", "")
-	c.stores["a"].Open(c.now, TableID{1, c.version}, true, true, 0)
+	c.stores["a"].Open(c.now, ViewID{1, c.version}, true, true, 0)
 	return c
 }
 
@@ -78,8 +78,8 @@ func (c *trio) deliver(from, to string, msg []byte) ([]byte, error) {
 		var in wire.Reader
 		in.Reset(msg[1:])
 		receive := c.stores[to].Receive
-		if msg[0] == KindCopy {
-			receive = c.stores[to].ReceiveCopy
+		if msg[0] == KindSnapshot {
+			receive = c.stores[to].ReceiveSnapshot
 		}
 		reply := receive(c.now, from, &in, func(sent int64) int64 { return sent })
 		if clear(msg); c.rng.IntN(5) > 0 {
@@ -98,8 +98,8 @@ func (c *trio) change(owner, backup, crashed string) {
 	}
 	for name, s := range c.stores {
 		if name != crashed {
-			s.Adopt(c.now, Change{Table: TableID{1, c.version}, Self: Member{Name: name},
-				Founded: c.version == 1, Stayed: c.version > 1 && s.table.Version == c.version-1,
+			s.Adopt(c.now, Change{View: ViewID{1, c.version}, Self: Member{Name: name},
+				Bootstrapped: c.version == 1, Stayed: c.version > 1 && s.view.Epoch == c.version-1,
 				Owner:   func(int) Member { return Member{Name: owner} },
 				Backup:  func(int) Member { return Member{Name: backup} },
 				Former:  func(int) string { return former },
@@ -116,7 +116,7 @@ func (c *trio) run(ticks int) {
 		c.now += tick
 		for _, name := range []string{"a", "b", "c"} {
 			c.stores[name].Tick(c.now)
-			c.stores[name].MoveCopies(c.now)
+			c.stores[name].MoveSnapshots(c.now)
 		}
 		for len(c.inFlight) > 0 {
 			i := c.rng.IntN(len(c.inFlight))
@@ -232,8 +232,8 @@ func (c *trio) restore(store string, from *Store) {
 	}
 	var in wire.Reader
 	in.Reset(file.Bytes())
-	copies := ReadCopies(&in, c.now, partitions)
-	c.stores[store].RestoreRecords(c.now, copies, func(r *Record) int {
+	snapshots := ReadSnapshots(&in, c.now, partitions)
+	c.stores[store].RestoreRecords(c.now, snapshots, func(r *Record) int {
 		i, _ := strconv.Atoi(r.Key)
 		return i % partitions
 	}, 0)
@@ -263,7 +263,7 @@ func TestACopyStaysUntilItsOwnerAgrees(t *testing.T) {
 		t.Errorf("%d bytes were sent to an owner that takes none", c.bytes)
 	}
 	c.change("a", "", "")
-	c.stores["a"].Open(c.now, TableID{1, c.version}, true, true, 0)
+	c.stores["a"].Open(c.now, ViewID{1, c.version}, true, true, 0)
 	c.settle()
 	c.has("a", keys, "x", true)
 }
@@ -274,20 +274,20 @@ func TestADeliveredCopyIsKeptWhenItsOwnerChanges(t *testing.T) {
 	before.put("a", 10, "x")
 	c.restore("c", before.stores["a"])
 	for i := range partitions {
-		c.stores["c"].parts[i].restored[0].history = history{{cluster: 2, from: 1, to: position{version: 2}}}
+		c.stores["c"].parts[i].restored[0].history = history{{cluster: 2, from: 1, to: position{epoch: 2}}}
 	}
-	c.run(keepCopyTicks / 3)
+	c.run(keepSnapshotTicks / 3)
 	c.change("b", "a", "")
 	for range 10 {
 		c.roundTrip()
 	}
-	c.run(keepCopyTicks / 3)
+	c.run(keepSnapshotTicks / 3)
 	c.has("b", 10, "x", true)
-	if kept := c.stores["c"].copies.Load(); kept != partitions {
+	if kept := c.stores["c"].snapshots.Load(); kept != partitions {
 		t.Errorf("%d of %d copies are kept", kept, partitions)
 	}
 	c.settle()
-	if kept := c.stores["c"].copies.Load(); kept != 0 {
+	if kept := c.stores["c"].snapshots.Load(); kept != 0 {
 		t.Errorf("%d copies are kept for ever", kept)
 	}
 }
@@ -304,7 +304,7 @@ func (c *trio) roundTrip() {
 }
 
 func TestBothSidesWaitForAHandOffWhileRecordsMove(t *testing.T) {
-	const settle = 5 * tick
+	const timeout = 5 * tick
 	c, data := newTrio(t), strings.Repeat("x", packet/2)
 	c.put("a", 60, data)
 	c.change("c", "b", "")
@@ -312,12 +312,12 @@ func TestBothSidesWaitForAHandOffWhileRecordsMove(t *testing.T) {
 		c.roundTrip()
 	}
 	for _, want := range []int{partitions, 0} {
-		former := c.stores["a"].Open(c.now, TableID{1, c.version}, true, false, settle)
-		next := c.stores["c"].Open(c.now, TableID{1, c.version}, true, false, settle)
+		former := c.stores["a"].Open(c.now, ViewID{1, c.version}, true, false, timeout)
+		next := c.stores["c"].Open(c.now, ViewID{1, c.version}, true, false, timeout)
 		if former.Awaited != want || next.Closed != want {
 			t.Errorf("former owner %+v, new owner %+v, want both to wait for %d", former, next, want)
 		}
-		c.now += settle
+		c.now += timeout
 	}
 }
 
@@ -337,17 +337,17 @@ func TestLargePartitionsMoveInFewRoundTrips(t *testing.T) {
 func TestNewsOfAnOlderTableOpensNothing(t *testing.T) {
 	c := newTrio(t)
 	c.change("c", "b", "")
-	c.stores["c"].Open(c.now, TableID{1, c.version - 1}, true, true, 0)
+	c.stores["c"].Open(c.now, ViewID{1, c.version - 1}, true, true, 0)
 	c.has("c", 0, "", false)
 }
 
 // No message gets an answer, as if a large hand-off were on its way.
 func TestNoConfirmationWaitsForThePartitionsApart(t *testing.T) {
-	const all, apart = 2 * window, 2*window - 1
+	const all, dedicated = 2 * window, 2*window - 1
 	sent := 0
-	s := New(Config{Partitions: all, Apart: apart, Budget: budget.New(0, 0), Contents: letters{}, Tick: tick,
+	s := New(Config{Partitions: all, Dedicated: dedicated, Budget: budget.New(0, 0), Contents: letters{}, Tick: tick,
 		Now: func() int64 { return hour }, MaxMessage: func() int { return packet }, Wake: func() {},
-		HeardAt: func(string) int64 { return 0 },
+		LastContact: func(string) int64 { return 0 },
 		Send: func(string, []byte, func([]byte, error)) error {
 			sent++
 			return nil
@@ -360,10 +360,10 @@ func TestNoConfirmationWaitsForThePartitionsApart(t *testing.T) {
 		s.Flush(hour)
 	}
 	never := func(int) bool { return false }
-	s.Adopt(hour, Change{Table: TableID{1, 1}, Self: Member{Name: "a"}, Founded: true,
+	s.Adopt(hour, Change{View: ViewID{1, 1}, Self: Member{Name: "a"}, Bootstrapped: true,
 		Owner: func(int) Member { return Member{Name: "a"} }, Backup: func(int) Member { return Member{Name: "b"} },
 		Former: func(int) string { return "" }, Crashed: never, BackupCrashed: never})
-	for partition := all - apart; partition < all; partition++ {
+	for partition := all - dedicated; partition < all; partition++ {
 		put(partition)
 	}
 	if sent != window {

@@ -16,30 +16,30 @@ import (
 // After any failure the sender begins again. The owner queues a complete copy like one from its own file.
 
 // KindCopy is the first field of a message for Store.ReceiveCopy.
-const KindCopy = 'O'
+const KindSnapshot = 'O'
 
 const (
 	// copyWindow is how many copies a node sends at a time.
-	copyWindow = 8
+	snapshotWindow = 8
 	// keepCopyTicks is how long a node keeps a copy that the owner has got. The owner has saved it by then.
-	keepCopyTicks = 60
+	keepSnapshotTicks = 60
 )
 
 // restored is a copy on its way to the owner.
 type restored struct {
-	Copy
+	Snapshot
 	sent      int  // bytes that the owner has
 	inFlight  bool // a fragment waits for its reply
 	retryAt   int64
 	wanted    bool // the owner has accepted the previous fragment
-	refused   bool // the owner has no room
+	rejected  bool // the owner has no room
 	delivered bool // the owner has all fragments
 	resent    bool // it was delivered before, to a former owner
 	idleTicks int  // since it was delivered
 }
 
 // awaited says that the owner of the partition should not open it without the copy.
-func (r *restored) awaited() bool { return !r.delivered && !r.refused }
+func (r *restored) awaited() bool { return !r.delivered && !r.rejected }
 
 // arrival names a copy of which some fragments have arrived.
 type arrival struct {
@@ -49,58 +49,58 @@ type arrival struct {
 
 // keep adds a copy to a partition, unless another copy includes it. It drops the copies that the new one includes.
 // The caller holds s.mu and p.mu.
-func (s *Store) keep(p *Partition, c Copy, now int64) {
+func (s *Store) keep(p *Partition, c Snapshot, now int64) {
 	if slices.ContainsFunc(p.restored, func(r *restored) bool { return r.history.includes(c.history) }) {
 		return
 	}
-	s.dropCopies(p, func(r *restored) bool { return c.history.includes(r.history) })
-	p.restored = append(p.restored, &restored{Copy: c})
-	s.copies.Add(1)
+	s.dropSnapshots(p, func(r *restored) bool { return c.history.includes(r.history) })
+	p.restored = append(p.restored, &restored{Snapshot: c})
+	s.snapshots.Add(1)
 	s.movedAt = now
 }
 
-func (s *Store) dropCopies(p *Partition, drop func(*restored) bool) {
+func (s *Store) dropSnapshots(p *Partition, drop func(*restored) bool) {
 	before := len(p.restored)
 	p.restored = slices.DeleteFunc(p.restored, drop)
-	s.copies.Add(int64(len(p.restored) - before))
+	s.snapshots.Add(int64(len(p.restored) - before))
 }
 
 // redirectCopies restarts the sending of copies under a new table, except for those that the same owner has got.
-func (p *Partition) redirectCopies(owner Member) {
+func (p *Partition) redirectSnapshots(owner Member) {
 	for i, r := range p.restored {
 		ownerHasIt := r.delivered && owner == p.owner
 		if !ownerHasIt {
-			p.restored[i] = &restored{Copy: r.Copy, resent: r.resent || r.delivered}
+			p.restored[i] = &restored{Snapshot: r.Snapshot, resent: r.resent || r.delivered}
 		}
 	}
 }
 
 // tickCopies drops the copies that were delivered long ago.
-func (s *Store) tickCopies(p *Partition) {
+func (s *Store) tickSnapshots(p *Partition) {
 	for _, r := range p.restored {
 		if r.delivered {
 			r.idleTicks++
 		}
 	}
-	s.dropCopies(p, func(r *restored) bool { return r.idleTicks >= keepCopyTicks })
+	s.dropSnapshots(p, func(r *restored) bool { return r.idleTicks >= keepSnapshotTicks })
 }
 
 // Restoring counts the copies from state files that are on their way, and those for which the owner has no room.
-func (s *Store) Restoring() (moving, refused int) {
+func (s *Store) Restoring() (moving, rejected int) {
 	s.each(func(p *Partition) {
 		for _, r := range p.restored {
 			if r.awaited() {
 				moving++
-			} else if r.refused {
-				refused++
+			} else if r.rejected {
+				rejected++
 			}
 		}
 	})
-	return moving, refused
+	return moving, rejected
 }
 
 // RoomForFile says that the copies here take at most a quarter of the bound on memory.
-func (s *Store) RoomForFile() bool {
+func (s *Store) CanRestore() bool {
 	var bytes int64
 	s.each(func(p *Partition) {
 		for _, r := range p.restored {
@@ -112,14 +112,14 @@ func (s *Store) RoomForFile() bool {
 
 // MoveCopies sends copies to their owners, and merges one that this node has got.
 // Call it from one goroutine at a time. It returns when it wants to be called again, or 0.
-func (s *Store) MoveCopies(now int64) (next int64) {
-	if s.copies.Load() == 0 {
+func (s *Store) MoveSnapshots(now int64) (next int64) {
+	if s.snapshots.Load() == 0 {
 		return 0
 	}
 	var sends []func()
 	var mergeable *Partition
 	s.mu.Lock()
-	room := copyWindow - s.copiesInFlight()
+	capacity := snapshotWindow - s.fragmentsInFlight()
 	for i := range s.parts {
 		p := &s.parts[i]
 		j := slices.IndexFunc(p.restored, func(r *restored) bool { return !r.delivered })
@@ -132,8 +132,8 @@ func (s *Store) MoveCopies(now int64) (next int64) {
 			next = now + s.cfg.Tick/4
 		case p.state.handedOver():
 			mergeable = cmp.Or(mergeable, p) // the first: see Config.Apart
-		case !p.state.owns() && !r.inFlight && len(sends) < room:
-			sends = append(sends, s.packCopy(p, r, now))
+		case !p.state.owns() && !r.inFlight && len(sends) < capacity:
+			sends = append(sends, s.packFragment(p, r, now))
 		}
 	}
 	s.mu.Unlock()
@@ -141,7 +141,7 @@ func (s *Store) MoveCopies(now int64) (next int64) {
 		send()
 	}
 	if mergeable != nil {
-		s.mergeCopy(mergeable, now)
+		s.mergeSnapshot(mergeable, now)
 		s.cfg.Wake()
 	}
 	return next
@@ -149,7 +149,7 @@ func (s *Store) MoveCopies(now int64) (next int64) {
 
 // copiesInFlight counts the fragments that wait for a reply under the present table. One from an earlier table may
 // have gone to a dead host, and must not hold up the others. The caller holds s.mu.
-func (s *Store) copiesInFlight() (n int) {
+func (s *Store) fragmentsInFlight() (n int) {
 	for i := range s.parts {
 		if slices.ContainsFunc(s.parts[i].restored, func(r *restored) bool { return r.inFlight }) {
 			n++
@@ -159,19 +159,19 @@ func (s *Store) copiesInFlight() (n int) {
 }
 
 // packCopy returns a function that sends the next fragment of a copy. Call that function without the lock.
-func (s *Store) packCopy(p *Partition, r *restored, now int64) func() {
+func (s *Store) packFragment(p *Partition, r *restored, now int64) func() {
 	size := 0 // an empty fragment asks first: the owner may have the records, no room, or another table
 	if r.wanted {
 		size = bulkBytes
 	}
 	fragment := r.records[r.sent:min(len(r.records), r.sent+size)]
 	to := p.owner.Name
-	table := p.table
+	table := p.view
 	offset := r.sent
 	r.inFlight = true
 	return func() {
 		var w wire.Writer
-		writeHeader(&w, KindCopy, now, table)
+		writeHeader(&w, KindSnapshot, now, table)
 		r.writeHead(&w, now)
 		group := w.Begin()
 		w.Uint(uint64(offset))
@@ -192,16 +192,16 @@ func (s *Store) packCopy(p *Partition, r *restored, now int64) func() {
 }
 
 // finishFragment takes in the reply to a fragment. The reply is notTaken if the call has failed.
-func (s *Store) finishFragment(r *restored, size int, reply verdict) {
+func (s *Store) finishFragment(r *restored, size int, reply result) {
 	now := s.cfg.Now()
 	defer s.cfg.Wake()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r.inFlight = false
-	r.wanted = reply == taken
-	r.refused = reply == noRoom
+	r.wanted = reply == accepted
+	r.rejected = reply == noCapacity
 	switch reply {
-	case taken:
+	case accepted:
 		r.sent += size
 		r.delivered = r.sent == len(r.records)
 		s.movedAt = now
@@ -209,10 +209,10 @@ func (s *Store) finishFragment(r *restored, size int, reply verdict) {
 		if r.resent { // the owner's records may come from this copy, and may be in no other file yet
 			r.delivered = true
 		} else {
-			s.dropCopies(&s.parts[r.partition], func(other *restored) bool { return other == r })
+			s.dropSnapshots(&s.parts[r.partition], func(other *restored) bool { return other == r })
 		}
 		s.movedAt = now
-	case noRoom:
+	case noCapacity:
 		r.sent = 0
 		r.retryAt = now + 10*s.cfg.Tick
 	default:
@@ -222,9 +222,9 @@ func (s *Store) finishFragment(r *restored, size int, reply verdict) {
 }
 
 // ReceiveCopy takes in a fragment of a copy, like Receive.
-func (s *Store) ReceiveCopy(now int64, from string, in *wire.Reader, ownTime func(int64) int64) (reply []byte) {
+func (s *Store) ReceiveSnapshot(now int64, from string, in *wire.Reader, localTime func(int64) int64) (reply []byte) {
 	sent, table := readHeader(in)
-	c := readHead(in, ownTime(sent), len(s.parts))
+	c := readHead(in, localTime(sent), len(s.parts))
 	defer in.End(in.Begin())
 	offset := in.Uint()
 	size := in.Uint()
@@ -239,39 +239,39 @@ func (s *Store) ReceiveCopy(now int64, from string, in *wire.Reader, ownTime fun
 		c.records = s.arriving[id]
 	}
 	delete(s.arriving, id)
-	isOwner := p.table == table && p.state.owns()
+	isOwner := p.view == table && p.state.owns()
 	inOrder := offset == uint64(len(c.records))
 	switch {
 	case in.Err() != nil || !isOwner || !inOrder:
-		return notTaken.reply()
+		return failed.reply()
 	case p.history.includes(c.history):
 		return nothingNew.reply()
-	case s.cfg.Ending() || s.beyondBound(s.cfg.Budget.Part(budget.Owned)):
-		return noRoom.reply()
+	case s.cfg.ShuttingDown() || s.overCapacity(s.cfg.Budget.Part(budget.Owned)):
+		return noCapacity.reply()
 	}
 	c.records = append(c.records, fragment...)
 	s.movedAt = now
 	if uint64(len(c.records)) < size {
 		s.arriving[id] = c.records
-		return taken.reply()
+		return accepted.reply()
 	}
 	if err := c.check(); err != nil {
 		in.Fail(err)
-		return notTaken.reply()
+		return failed.reply()
 	}
 	s.keep(p, c, now)
 	s.cfg.Wake()
-	return taken.reply()
+	return accepted.reply()
 }
 
 // mergeCopy merges the first copy of a partition. It holds s.mu only briefly, because the lease may wait for that lock.
-func (s *Store) mergeCopy(p *Partition, now int64) {
+func (s *Store) mergeSnapshot(p *Partition, now int64) {
 	s.mu.Lock()
 	p.mu.Lock()
-	r := s.nextCopy(p, now)
+	r := s.nextSnapshot(p, now)
 	s.mu.Unlock()
 	if r != nil {
-		s.merge(p, now, &r.Copy)
+		s.merge(p, now, &r.Snapshot)
 	}
 	p.mu.Unlock() // s.mu is needed again, and must be locked before p.mu
 
@@ -280,7 +280,7 @@ func (s *Store) mergeCopy(p *Partition, now int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if r != nil {
-		s.dropCopies(p, func(other *restored) bool { return other == r })
+		s.dropSnapshots(p, func(other *restored) bool { return other == r })
 		p.resendEnd() // the backup needs the new history
 		s.Arrivals.Add(1)
 		s.noteMove(p, now)
@@ -290,14 +290,14 @@ func (s *Store) mergeCopy(p *Partition, now int64) {
 }
 
 // nextCopy returns the copy that is to be merged now, or nil. The caller holds s.mu and p.mu.
-func (s *Store) nextCopy(p *Partition, now int64) *restored {
-	s.dropCopies(p, func(r *restored) bool { return p.history.includes(r.history) })
+func (s *Store) nextSnapshot(p *Partition, now int64) *restored {
+	s.dropSnapshots(p, func(r *restored) bool { return p.history.includes(r.history) })
 	if len(p.restored) == 0 || !p.state.handedOver() {
 		return nil
 	}
-	if s.beyondBound(s.cfg.Budget.Part(budget.Owned)) {
+	if s.overCapacity(s.cfg.Budget.Part(budget.Owned)) {
 		for _, r := range p.restored {
-			r.refused = true
+			r.rejected = true
 			r.retryAt = now + 10*s.cfg.Tick
 		}
 		return nil
@@ -312,15 +312,15 @@ func (s *Store) nextCopy(p *Partition, now int64) *restored {
 //   - This node has seen the record of the copy: that record is skipped.
 //   - The copy has seen the record here: the copy's record replaces it. If the copy has none, the key is gone.
 //   - Neither has seen the other's record: the two are merged.
-func (s *Store) merge(p *Partition, now int64, c *Copy) {
+func (s *Store) merge(p *Partition, now int64, c *Snapshot) {
 	s.cfg.Contents.Flush(p)
 	s.takeMarks(p, c)
 	seenHere := p.history.knows(c.history)
-	seenByCopy := c.history.knows(p.history)
+	seenBySnapshot := c.history.knows(p.history)
 	// The loop takes each key of the copy out of outdated. The keys that are left there are gone.
 	outdated := map[recordName]bool{}
 	p.Each(func(r *Record) {
-		if r.Table != clearedSpaces && seenByCopy(r) {
+		if r.Table != clearedSpaces && seenBySnapshot(r) {
 			outdated[recordName{r.Table, strings.Clone(r.Key)}] = true
 		}
 	})
@@ -342,7 +342,7 @@ func (s *Store) merge(p *Partition, now int64, c *Copy) {
 		s.put(p, now, r, &scratch)
 	})
 	for gone := range outdated { // a tombstone removes the key at the backup too
-		r := Record{Table: gone.table, Key: gone.key, Updated: 1, Expires: now + copyLag, Data: []byte(Tombstone)}
+		r := Record{Table: gone.table, Key: gone.key, Updated: 1, Expires: now + replicationLag, Data: []byte(Tombstone)}
 		p.Put(&r, true)
 	}
 	p.history = p.history.with(c.history...)

@@ -13,13 +13,13 @@ const (
 	// The present backup keeps each record until its key is full again, plus keepFull of package hybrid.
 	keepBackupTicks = 30
 	// lateHandOff is when a hand-off counts as late. The node goes on trying.
-	lateHandOff = int64(time.Minute)
+	lateHandoff = int64(time.Minute)
 	// unknown is the value of lostAt in a partition of which this node has not got all records.
 	unknown = math.MaxInt64
 )
 
 // TableID names one version of a cluster's member table.
-type TableID struct{ Cluster, Version uint64 }
+type ViewID struct{ Cluster, Epoch uint64 }
 
 // Member is one process of a node.
 type Member struct {
@@ -29,12 +29,12 @@ type Member struct {
 
 // Change is the step from this node's last member table to a new one.
 type Change struct {
-	Table    TableID
-	Self     Member
-	Stayed   bool  // this node was a member all the time, so its records are up to date
-	Founded  bool  // the table is the first of its cluster
-	Leaving  bool  // the table marks this node
-	LeaseEnd int64 // of this node's last lease; 0 if it never had one
+	View         ViewID
+	Self         Member
+	Stayed       bool  // this node was a member all the time, so its records are up to date
+	Bootstrapped bool  // the table is the first of its cluster
+	Leaving      bool  // the table marks this node
+	LeaseEnd     int64 // of this node's last lease; 0 if it never had one
 
 	Owner, Backup func(partition int) Member // by the new table; zero if there is none
 	Former        func(partition int) string // the owner by the table before, if that one is still a member
@@ -51,8 +51,8 @@ func (s *Store) Adopt(now int64, c Change) {
 	s.mu.Unlock()
 	s.each(func(p *Partition) {
 		s.cfg.Contents.Flush(p)
-		s.endTable(p, now, &c)
-		s.table, p.table = c.Table, c.Table
+		s.endView(p, now, &c)
+		s.view, p.view = c.View, c.View
 		s.changeRole(p, now, &c)
 	})
 }
@@ -68,7 +68,7 @@ func (s *Store) changeRole(p *Partition, now int64, c *Change) {
 		p.lostAt = unknown
 		p.lineage.missedCrashed = false // lostAt remembers that, until another member brings complete records
 	}
-	p.redirectCopies(c.Owner(p.id))
+	p.redirectSnapshots(c.Owner(p.id))
 	p.enterView(c, holdsRecords)
 
 	// The former owner may have been isolated, and have decided in a cluster of its own.
@@ -79,8 +79,8 @@ func (s *Store) changeRole(p *Partition, now int64, c *Change) {
 	var to Member
 	switch {
 	case p.state.owns():
-		start := position{version: c.Table.Version}
-		p.history = p.history.with(span{cluster: c.Table.Cluster, from: start.version, to: start, since: now, until: now})
+		start := position{epoch: c.View.Epoch}
+		p.history = p.history.with(span{cluster: c.View.Cluster, from: start.epoch, to: start, since: now, until: now})
 		if !ownedUntilNow {
 			p.takeOver(now, c)
 		}
@@ -109,8 +109,8 @@ func (p *Partition) takeOver(now int64, c *Change) {
 	p.CountAs(budget.Owned)
 	p.fetches = fetches{source: p.former}
 	p.since = now
-	p.epoch = c.epoch()
-	if c.Founded { // only a node that had a lease in a former cluster misses anything
+	p.ownerEpoch = c.ownerEpoch()
+	if c.Bootstrapped { // only a node that had a lease in a former cluster misses anything
 		p.lostAt = min(p.lostAt, now, c.LeaseEnd)
 	}
 }
@@ -125,35 +125,35 @@ func (p *Partition) update() {
 }
 
 // epoch names the time as an owner that begins with this change. It is a hash of process and table, and never 0.
-func (c *Change) epoch() uint32 {
+func (c *Change) ownerEpoch() uint32 {
 	const mix = 0x9e3779b97f4a7c15 // 2^64 divided by the golden ratio
-	hash := (c.Self.Process ^ (c.Table.Cluster >> 1)) * mix
-	hash = (hash + c.Table.Version) * mix
+	hash := (c.Self.Process ^ (c.View.Cluster >> 1)) * mix
+	hash = (hash + c.View.Epoch) * mix
 	return uint32(hash>>32) | 1
 }
 
 // Progress counts the partitions that a change of members still concerns.
 type Progress struct {
-	Closed  int // this node owns them, and cannot decide yet
-	Handing int // this node hands them over
-	Awaited int // of those, the ones that the owner still waits for
+	Closed   int // this node owns them, and cannot decide yet
+	Handoffs int // this node hands them over
+	Awaited  int // of those, the ones that the owner still waits for
 }
 
 // Open ends the waits of a new owner when nothing more is to be expected. adopted says that all members have the
 // table, and handedOff that none has records to hand over. settle is the longest wait while no records move.
 // Open changes nothing if the store has another table by now.
-func (s *Store) Open(now int64, table TableID, adopted, handedOff bool, settle int64) (n Progress) {
+func (s *Store) Open(now int64, table ViewID, adopted, handedOff bool, timeout int64) (n Progress) {
 	s.each(func(p *Partition) {
-		stalled := now >= max(p.since, s.movedAt)+settle
-		sendsCopy := !p.state.owns() && p.awaitsCopy()
-		if p.handsOff() || sendsCopy {
-			n.Handing++
-			wanted := sendsCopy || p.progress != rejected
+		stalled := now >= max(p.since, s.movedAt)+timeout
+		sendsSnapshot := !p.state.owns() && p.awaitsSnapshot()
+		if p.handsOff() || sendsSnapshot {
+			n.Handoffs++
+			wanted := sendsSnapshot || p.progress != blocked
 			if wanted && !stalled {
 				n.Awaited++
 			}
 		}
-		if !p.state.owns() || p.state == open || p.table != table {
+		if !p.state.owns() || p.state == open || p.view != table {
 			return
 		}
 		if adopted { // so the former owner has stopped
@@ -177,7 +177,7 @@ func (s *Store) Open(now int64, table TableID, adopted, handedOff bool, settle i
 }
 
 // gotAll notes that a member has sent all its records of a partition. newest, lostAt and h are the sender's values.
-func (s *Store) gotAll(p *Partition, from string, newest bool, lostAt int64, h history) {
+func (s *Store) receiveEnd(p *Partition, from string, newest bool, lostAt int64, h history) {
 	if p.merges() {
 		h = p.history.with(h...)
 	}
@@ -199,14 +199,14 @@ func (s *Store) gotAll(p *Partition, from string, newest bool, lostAt int64, h h
 		p.recordsComplete()
 	}
 	p.update()
-	s.HandOffsIn.Add(1)
+	s.HandoffsIn.Add(1)
 	s.cfg.Wake()
 }
 
 // Tick sends the backups what has changed, and drops the partitions that this node no longer needs.
 func (s *Store) Tick(now int64) {
 	s.each(func(p *Partition) {
-		s.tickCopies(p)
+		s.tickSnapshots(p)
 		// A node without a lease cannot know its role. A node that leaves keeps all for its state file.
 		p.idleTicks++
 		hasRole := p.state != spare || p.handsOff()
@@ -219,9 +219,9 @@ func (s *Store) Tick(now int64) {
 			p.lostAt, p.history = unknown, nil
 			p.lineage = lineage{}
 		}
-		late := p.handsOff() && now > p.since+lateHandOff
+		late := p.handsOff() && now > p.since+lateHandoff
 		if late && !p.late {
-			s.HandOffsLate.Add(1)
+			s.HandoffsLate.Add(1)
 		}
 		p.late = late
 		p.enqueue()
@@ -258,13 +258,13 @@ func (s *Store) leaveStream(p *Partition) {
 
 // joinStream adds a partition to the stream to a member, and ends any pause of that stream.
 func (s *Store) joinStream(p *Partition, m Member) {
-	apart := p.id >= len(s.parts)-s.cfg.Apart
-	i := slices.IndexFunc(s.streams, func(t *stream) bool { return t.member == m && t.apart == apart })
+	dedicated := p.id >= len(s.parts)-s.cfg.Dedicated
+	i := slices.IndexFunc(s.streams, func(t *stream) bool { return t.member == m && t.dedicated == dedicated })
 	if i < 0 {
 		i = len(s.streams)
-		s.streams = append(s.streams, &stream{member: m, apart: apart})
+		s.streams = append(s.streams, &stream{member: m, dedicated: dedicated})
 	}
 	p.to = s.streams[i]
 	p.to.users++
-	p.to.pause, p.to.resumeAt = 0, 0
+	p.to.backoff, p.to.resumeAt = 0, 0
 }

@@ -33,4 +33,4 @@ func (s *Store) Scan(ctx context.Context, partition int, f func(table, key strin
 }
 
 // IsNote says that a table has the marks of cleared spaces or idempotency records, and no keys.
-func IsNote(table string) bool { return table == clearedSpaces || table == budget.MemoTable }
+func IsInternal(table string) bool { return table == clearedSpaces || table == budget.MemoTable }

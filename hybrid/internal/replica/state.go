@@ -55,7 +55,7 @@ func (h handoff) newest() bool { return h >= handoffNewest }
 // either lock is enough to read it.
 type role struct {
 	id      int
-	table   TableID // the view that gave the role
+	view    ViewID // the view that gave the role
 	owner   Member
 	state   state
 	handoff handoff
@@ -130,7 +130,7 @@ func (r *role) hasNewestAfter(c *Change) bool {
 }
 
 // missedChanges reports whether this node was no member for a while, so the owner sent its changes to another backup.
-func (r *role) missedChanges(c *Change) bool { return !c.Stayed && !c.Founded && !r.merges() }
+func (r *role) missedChanges(c *Change) bool { return !c.Stayed && !c.Bootstrapped && !r.merges() }
 
 // recordsArrive notes that another member has begun to send records.
 func (r *role) recordsArrive() { r.state = max(r.state, syncing) }
@@ -153,12 +153,12 @@ func (r *role) tryOpen() {
 	if r.state == fencing && r.former == "" {
 		r.state = restoring
 	}
-	if r.state == restoring && !r.awaitsCopy() {
+	if r.state == restoring && !r.awaitsSnapshot() {
 		r.state = open
 	}
 }
 
-func (r *role) awaitsCopy() bool { return slices.ContainsFunc(r.restored, (*restored).awaited) }
+func (r *role) awaitsSnapshot() bool { return slices.ContainsFunc(r.restored, (*restored).awaited) }
 
 // keyFetched notes that the owner has fetched a record ahead of the handoff.
 func (r *role) keyFetched() { r.handoff = handoffFetched }
@@ -171,12 +171,12 @@ type progress uint8
 
 const (
 	sendingAll     progress = iota // all records, and then the end marker
-	rejected                       // the same, but it has no capacity for them; each tick offers them again
+	blocked                        // the same, but it has no capacity for them; each tick offers them again
 	sendingEnd                     // the latest changes, and a new end marker
 	sendingChanges                 // only the latest changes
 )
 
-func (p progress) sendsAll() bool { return p <= rejected }
+func (p progress) sendsAll() bool { return p <= blocked }
 
 // sender sends the records of a partition to one member. It is guarded like role, except that Store.mu alone guards
 // queued and flight. The zero value sends nothing.
@@ -195,11 +195,11 @@ func (s *sender) resendEnd() { s.progress = min(s.progress, sendingEnd) }
 func (s *sender) confirmed(sec section) {
 	s.drops = s.drops[sec.drops:]
 	switch {
-	case sec.refused:
-		s.progress = rejected
+	case sec.rejected:
+		s.progress = blocked
 	case sec.last:
 		s.progress = sendingChanges
-	case s.progress == rejected:
+	case s.progress == blocked:
 		s.progress = sendingAll
 	}
 }

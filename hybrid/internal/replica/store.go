@@ -60,7 +60,7 @@ type Contents interface {
 // Config is what a Store needs. A Store without Send owns all partitions for ever.
 type Config struct {
 	Partitions int
-	Apart      int // so many partitions at the end have streams of their own, so no other partition waits behind them
+	Dedicated  int // so many partitions at the end have streams of their own, so no other partition waits behind them
 	Budget     *budget.Budget
 	Contents   Contents
 
@@ -71,19 +71,19 @@ type Config struct {
 	Wake       func()                                                                // asks for Open and Flush
 
 	// OwnTime returns a function that converts the times of a member's clock to this node's clock.
-	OwnTime func(member string, now int64) func(int64) int64
+	LocalTime func(member string, now int64) func(int64) int64
 
-	HeardAt func(member string) int64 // when the member last answered
-	Ending  func() bool               // all members leave, so nobody needs this node to take more partitions
-	Saves   bool                      // nodes have state files
+	LastContact   func(member string) int64 // when the member last answered
+	ShuttingDown  func() bool               // all members leave, so nobody needs this node to take more partitions
+	HasStateFiles bool                      // nodes have state files
 }
 
 // Store holds the records of one node. It is safe for concurrent use.
 type Store struct {
 	// HandOffsIn, HandOffsOut and HandOffsLate count partitions. Evicted counts records.
-	HandOffsIn, HandOffsOut, HandOffsLate, Evicted atomic.Uint64
+	HandoffsIn, HandoffsOut, HandoffsLate, Evicted atomic.Uint64
 	// Refused counts the whole partitions for which this node had no room.
-	Refused atomic.Uint64
+	Rejected atomic.Uint64
 	// Arrivals counts the whole partitions and the copies that this node has got. Their senders forget them soon.
 	Arrivals atomic.Uint64
 
@@ -91,12 +91,12 @@ type Store struct {
 	parts     []Partition
 	leaseEnd  atomic.Int64
 	swept     atomic.Uint32 // the partition at which eviction goes on
-	copies    atomic.Int64  // how many copies all partitions have in role.restored
+	snapshots atomic.Int64  // how many copies all partitions have in role.restored
 	fetching  atomic.Int32  // fetches that wait for a reply
 	busyUntil atomic.Int64  // see MovesBulk
 
 	mu        sync.Mutex // guards the rest, and the role of each partition. Take it before the lock of a partition.
-	table     TableID
+	view      ViewID
 	streams   []*stream
 	movedAt   int64    // when a hand-off from or to this node last made progress
 	confirmed []waiter // to be told by the next Flush
@@ -109,10 +109,10 @@ type Store struct {
 type Partition struct {
 	*keytable.Table
 
-	mu     sync.Mutex
-	lostAt int64  // see LostAt; changed under both locks
-	epoch  uint32 // see Write
-	writes uint64 // see Write
+	mu         sync.Mutex
+	lostAt     int64  // see LostAt; changed under both locks
+	ownerEpoch uint32 // see Write
+	writes     uint64 // see Write
 
 	leaseAtLock int64 // see AssertLeaseholder
 
@@ -147,7 +147,7 @@ func (s *Store) alone() bool { return s.cfg.Send == nil }
 
 // beyondBound says that so many bytes leave no room for a whole partition.
 // New keys end at the bound on memory. The margin is for their backups, and for partitions that move.
-func (s *Store) beyondBound(bytes int64) bool {
+func (s *Store) overCapacity(bytes int64) bool {
 	bound := s.cfg.Budget.MaxBytes()
 	margin := bound / 4
 	return bytes-margin > bound
@@ -178,8 +178,8 @@ func (s *Store) ValueBytes(partition int) int64 { return s.parts[partition].Valu
 func (p *Partition) ID() int { return p.id }
 
 // OwnedUnder says whether a table makes this node the owner. known is false if the role comes from another table.
-func (p *Partition) OwnedUnder(table TableID) (owned, known bool) {
-	return p.state.owns(), p.table == table
+func (p *Partition) OwnedUnder(table ViewID) (owned, known bool) {
+	return p.state.owns(), p.view == table
 }
 
 // HasAll says that no record is missing here, but for the owner's latest changes.
@@ -200,7 +200,7 @@ func (p *Partition) LostAt() int64 {
 // epoch is 0 in a store that no other node knows.
 func (p *Partition) Write() (epoch uint32, serial uint64) {
 	p.writes++
-	return p.epoch, p.writes
+	return p.ownerEpoch, p.writes
 }
 
 // IsOpen says that this node is the owner, and waits for no records.
@@ -210,16 +210,16 @@ func (p *Partition) IsOpen() bool { return p.state == open }
 func (p *Partition) Owned() bool { return p.state.owns() }
 
 // Epoch returns the epoch of Write.
-func (p *Partition) Epoch() uint32 { return p.epoch }
+func (p *Partition) OwnerEpoch() uint32 { return p.ownerEpoch }
 
 // OwnEpoch returns the epoch of a partition that this node owns, and 0 for any other.
-func (s *Store) OwnEpoch(partition int) uint32 {
+func (s *Store) OwnerEpoch(partition int) uint32 {
 	p, _ := s.Lock(partition, 0)
 	defer p.Unlock()
 	if !p.state.owns() {
 		return 0
 	}
-	return p.epoch
+	return p.ownerEpoch
 }
 
 // each calls f for every partition, under both locks.
@@ -316,7 +316,7 @@ func (s *Store) Count(byTable map[string]int) (sum int) {
 			return
 		}
 		p.Counts(func(table string, n int) {
-			if !IsNote(table) {
+			if !IsInternal(table) {
 				byTable[table] += n
 				sum += n
 			}

@@ -22,21 +22,21 @@ const (
 
 // stream sends the records of some partitions to one member.
 type stream struct {
-	member   Member
-	apart    bool         // see Config.Apart
-	users    int          // partitions
-	queue    []*Partition // those that have something to send
-	inFlight int          // packets, at most
-	bulks    int          // large messages on their way: see bulkFrom
-	busyAt   int64        // since when the member owes an answer; 0: it owes none
-	pause    int64        // the backoff; it grows with each failure in a row
-	resumeAt int64        // nothing is sent before
+	member    Member
+	dedicated bool         // see Config.Apart
+	users     int          // partitions
+	queue     []*Partition // those that have something to send
+	inFlight  int          // packets, at most
+	bulks     int          // large messages on their way: see bulkFrom
+	busyAt    int64        // since when the member owes an answer; 0: it owes none
+	backoff   int64        // the backoff; it grows with each failure in a row
+	resumeAt  int64        // nothing is sent before
 }
 
 // flight is one message on its way.
 type flight struct {
 	stream   *stream
-	table    TableID
+	view     ViewID
 	sections []section
 	encoder  *encoder
 	packets  int
@@ -45,13 +45,13 @@ type flight struct {
 
 // section is the part of a message that concerns one partition.
 type section struct {
-	p       *Partition
-	waiters int    // how many of p.waiters have their records in it
-	drops   int    // how many of p.drops are in it
-	tied    uint64 // see ties.untie
-	more    bool   // not all changes fit
-	last    bool   // the receiver has all records after it
-	refused bool   // the receiver has taken only the records of the waiters
+	p        *Partition
+	waiters  int    // how many of p.waiters have their records in it
+	drops    int    // how many of p.drops are in it
+	tied     uint64 // see ties.untie
+	more     bool   // not all changes fit
+	last     bool   // the receiver has all records after it
+	rejected bool   // the receiver has taken only the records of the waiters
 }
 
 // waiter waits until a second member has the record of a key.
@@ -163,7 +163,7 @@ func (s *Store) Flush(now int64) (next int64) {
 
 // pack fills a message. Partitions that somebody waits for go first.
 func (s *Store) pack(t *stream, now int64) *flight {
-	f := &flight{stream: t, table: s.table, packets: 1}
+	f := &flight{stream: t, view: s.view, packets: 1}
 	size := s.cfg.MaxMessage()
 	batchFits := t.inFlight+batch <= window
 	if batchFits && !slices.ContainsFunc(t.queue, (*Partition).urgent) {
@@ -171,13 +171,13 @@ func (s *Store) pack(t *stream, now int64) *flight {
 		size = batch * size * 15 / 16 // the rest is for the header of each packet
 	}
 	f.encoder = newEncoder(now, size)
-	writeHeader(&f.encoder.Writer, Kind, now, s.table)
+	writeHeader(&f.encoder.Writer, Kind, now, s.view)
 	for len(t.queue) > 0 && !f.encoder.full() {
 		i := max(0, slices.IndexFunc(t.queue, (*Partition).urgent)) // without an urgent one, the first
 		p := t.queue[i]
 		if len(f.sections) == 0 && t.bulks < bulkWindow && p.bulky() {
 			f.bulk = true
-			f.encoder.room = bulkBytes
+			f.encoder.capacity = bulkBytes
 			t.bulks++
 		}
 		t.queue = slices.Delete(t.queue, i, i+1)
@@ -236,7 +236,7 @@ func (s *Store) packSection(p *Partition, f *flight) section {
 	if p.progress.sendsAll() && keptHere {
 		e.partition(offer)
 	}
-	if p.progress == rejected { // only ask whether there is room now
+	if p.progress == blocked { // only ask whether there is room now
 		return sec
 	}
 	p.Collect(func(r *Record) bool { return p.isTied(r) || written[recordName{r.Table, r.Key}] || e.record(r) })
@@ -279,11 +279,11 @@ func (p *Partition) writeAwaited(e *encoder, sec *section) (written map[recordNa
 
 // readReply says whether the receiver has taken the message, and marks the sections that it has refused.
 func (f *flight) readReply(reply []byte) bool {
-	v, refused := readReply(reply)
+	v, rejected := readReply(reply)
 	for i := range f.sections {
-		f.sections[i].refused = slices.Contains(refused, f.sections[i].p.id)
+		f.sections[i].rejected = slices.Contains(rejected, f.sections[i].p.id)
 	}
-	return v == taken
+	return v == accepted
 }
 
 // finish takes in what became of a message, and sends the next ones.
@@ -295,21 +295,21 @@ func (s *Store) finish(f *flight, ok bool) {
 	}
 	t.inFlight -= f.packets
 	if ok {
-		t.pause = 0
+		t.backoff = 0
 		t.busyAt = now
 	} else if now >= t.resumeAt { // messages that fail together count as one failure
-		t.pause = min(t.pause+t.pause/4+int64(time.Millisecond), s.cfg.Tick)
-		t.resumeAt = now + t.pause
+		t.backoff = min(t.backoff+t.backoff/4+int64(time.Millisecond), s.cfg.Tick)
+		t.resumeAt = now + t.backoff
 		s.cfg.Wake()
 	}
 	for _, sec := range f.sections {
 		if sec.p.flight != f { // the partition has begun anew: see sendAllTo
 			continue
 		}
-		if ok && !sec.refused && sec.p.handsOff() {
+		if ok && !sec.rejected && sec.p.handsOff() {
 			s.movedAt = now
 		}
-		if f.table != s.table { // the receiver must hear again under the new table that it has all
+		if f.view != s.view { // the receiver must hear again under the new table that it has all
 			sec.last = false
 		}
 		s.finishSection(sec, ok, now)
@@ -323,7 +323,7 @@ func (s *Store) finishSection(sec section, ok bool, now int64) {
 	p := sec.p
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	stored := ok && !sec.refused
+	stored := ok && !sec.rejected
 	p.Sent(stored)
 	p.flight = nil
 	if ok {
@@ -335,12 +335,12 @@ func (s *Store) finishSection(sec section, ok bool, now int64) {
 		s.noteMove(p, now)
 	}
 	switch {
-	case p.progress == rejected && len(p.waiters) == 0: // the tick asks again
+	case p.progress == blocked && len(p.waiters) == 0: // the tick asks again
 		s.cfg.Wake()
 	case p.handsOff() && p.progress == sendingChanges && len(p.drops) == 0:
 		p.handoffDone()
 		s.sendAllTo(p, Member{})
-		s.HandOffsOut.Add(1)
+		s.HandoffsOut.Add(1)
 		s.cfg.Wake()
 	case !ok, sec.more, p.progress != sendingChanges, len(p.waiters) > 0: // other changes wait for the tick
 		p.enqueue()

@@ -57,15 +57,15 @@ func (p *Partition) isTied(r *Record) bool {
 
 // writeTied writes all tied records, whether they fit or not. It returns the number for untie.
 func (p *Partition) writeTied(e *encoder) (upTo uint64) {
-	room := e.room
-	e.room = math.MaxInt
+	capacity := e.capacity
+	e.capacity = math.MaxInt
 	for _, name := range p.ties.inOrder() {
 		var r Record
 		if found := p.Get(name.table, name.key, &r); found {
 			e.record(&r)
 		}
 	}
-	e.room = room
+	e.capacity = capacity
 	return p.ties.calls
 }
 

@@ -93,7 +93,7 @@ func (d *Dir) eachOrphan(read func(stateFile) bool) (done bool) {
 		if !d.awaitOwners() {
 			return false
 		}
-		if !d.await(d.cfg.Engine.RoomForSnapshot) {
+		if !d.await(d.cfg.Engine.CanRestore) {
 			return false
 		}
 		if read(f) {

@@ -9,7 +9,7 @@ import (
 )
 
 // Copy is the records of one partition from a state file. They stay packed until the partition's owner merges them.
-type Copy struct {
+type Snapshot struct {
 	partition int
 	history   history // empty if the file was written with other partitions
 	at        int64   // when the ages in records were true
@@ -22,7 +22,7 @@ func (s *Store) Save(now int64, to io.Writer) error {
 	var w wire.Writer
 	e := newUnboundedEncoder(now)
 	for i := range s.parts {
-		for _, c := range s.copiesOf(&s.parts[i], e) {
+		for _, c := range s.snapshotsOf(&s.parts[i], e) {
 			w.Reset()
 			c.write(&w, now)
 			if _, err := to.Write(w.Bytes()); err != nil {
@@ -37,13 +37,13 @@ func (s *Store) Save(now int64, to io.Writer) error {
 }
 
 // copiesOf returns all that this node has of a partition. The result is good until e is used again.
-func (s *Store) copiesOf(p *Partition, e *encoder) (copies []Copy) {
+func (s *Store) snapshotsOf(p *Partition, e *encoder) (snapshots []Snapshot) {
 	s.mu.Lock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	s.updateHistory(p, e.now, s.leaseEnd.Load())
 	for _, r := range p.restored {
-		copies = append(copies, r.Copy)
+		snapshots = append(snapshots, r.Snapshot)
 	}
 	s.mu.Unlock()
 	e.Reset()
@@ -54,20 +54,20 @@ func (s *Store) copiesOf(p *Partition, e *encoder) (copies []Copy) {
 		}
 	})
 	if e.Len() > 0 || len(p.history) > 0 { // a history says that the missing keys are gone
-		copies = append(copies, Copy{partition: p.id, history: slices.Clone(p.history), at: e.now, records: e.Bytes()})
+		snapshots = append(snapshots, Snapshot{partition: p.id, history: slices.Clone(p.history), at: e.now, records: e.Bytes()})
 	}
-	return copies
+	return snapshots
 }
 
 // write appends the copy to a row that ReadCopies reads. A false ends the row.
-func (c *Copy) write(w *wire.Writer, now int64) {
+func (c *Snapshot) write(w *wire.Writer, now int64) {
 	w.Bool(true)
 	c.writeHead(w, now)
 	w.Blob(c.records)
 }
 
 // writeHead appends all of the copy but its records.
-func (c *Copy) writeHead(w *wire.Writer, now int64) {
+func (c *Snapshot) writeHead(w *wire.Writer, now int64) {
 	defer w.End(w.Begin())
 	w.Uint(uint64(c.partition))
 	w.Int(now - c.at)
@@ -75,32 +75,32 @@ func (c *Copy) writeHead(w *wire.Writer, now int64) {
 }
 
 // readHead reads what writeHead wrote at the time at.
-func readHead(in *wire.Reader, at int64, partitions int) Copy {
+func readHead(in *wire.Reader, at int64, partitions int) Snapshot {
 	defer in.End(in.Begin())
 	partition := in.Uint()
 	if partition >= uint64(partitions) {
 		in.Fail(errNoPartition)
-		return Copy{}
+		return Snapshot{}
 	}
-	return Copy{partition: int(partition), at: max(1, at-max(0, in.Int())), history: readHistory(in, at)}
+	return Snapshot{partition: int(partition), at: max(1, at-max(0, in.Int())), history: readHistory(in, at)}
 }
 
 // ReadCopies reads and checks what Save wrote at the time at, in a store with so many partitions.
 // The copies point into the reader's bytes.
-func ReadCopies(in *wire.Reader, at int64, partitions int) (copies []Copy) {
+func ReadSnapshots(in *wire.Reader, at int64, partitions int) (snapshots []Snapshot) {
 	for in.Bool() {
 		c := readHead(in, at, partitions)
 		c.records = in.Blob()
 		if err := c.check(); err != nil {
 			in.Fail(err)
 		}
-		copies = append(copies, c)
+		snapshots = append(snapshots, c)
 	}
-	return copies
+	return snapshots
 }
 
 // each calls f for each record, up to the first error.
-func (c *Copy) each(f func(*Record)) error {
+func (c *Snapshot) each(f func(*Record)) error {
 	d := decoder{Reader: new(wire.Reader), at: c.at}
 	var r Record
 	d.Reset(c.records)
@@ -115,12 +115,12 @@ func (c *Copy) each(f func(*Record)) error {
 }
 
 // check says whether all records of the copy can be read.
-func (c *Copy) check() error { return c.each(func(*Record) {}) }
+func (c *Snapshot) check() error { return c.each(func(*Record) {}) }
 
 // RestoreCopies takes in copies that have the partitions of this store. The store must have a network.
 // Each copy goes to the owner of its partition.
-func (s *Store) RestoreCopies(now int64, copies []Copy) {
-	for _, c := range copies {
+func (s *Store) RestoreSnapshots(now int64, snapshots []Snapshot) {
+	for _, c := range snapshots {
 		c.records = bytes.Clone(c.records) // or the last copy would keep the whole file in memory
 		p := &s.parts[c.partition]
 		s.mu.Lock()
@@ -134,14 +134,14 @@ func (s *Store) RestoreCopies(now int64, copies []Copy) {
 
 // RestoreRecords takes in copies that were written with other partitions. place returns the partition of a record.
 // A store without a network writes no history. For its file, origin is a number that no other file has; otherwise 0.
-func (s *Store) RestoreRecords(now int64, copies []Copy, place func(*Record) int, origin uint64) {
+func (s *Store) RestoreRecords(now int64, snapshots []Snapshot, place func(*Record) int, origin uint64) {
 	if s.alone() {
-		s.restoreAlone(now, copies, place)
+		s.restoreAlone(now, snapshots, place)
 		return
 	}
 	sorted := make([]*encoder, len(s.parts))
 	var h history
-	for _, c := range copies {
+	for _, c := range snapshots {
 		if origin != 0 { // the owners will know this file when it is read again
 			h = history{{cluster: origin, since: 1, until: c.at}}
 		}
@@ -158,19 +158,19 @@ func (s *Store) RestoreRecords(now int64, copies []Copy, place func(*Record) int
 	}
 	for i, e := range sorted {
 		if e != nil {
-			s.RestoreCopies(now, []Copy{{partition: i, history: h, at: now, records: e.Bytes()}})
+			s.RestoreSnapshots(now, []Snapshot{{partition: i, history: h, at: now, records: e.Bytes()}})
 			sorted[i] = nil
 		}
 	}
 }
 
-func (s *Store) restoreAlone(now int64, copies []Copy, place func(*Record) int) {
-	for _, c := range copies {
+func (s *Store) restoreAlone(now int64, snapshots []Snapshot, place func(*Record) int) {
+	for _, c := range snapshots {
 		p, _ := s.Lock(c.partition%len(s.parts), now)
 		s.takeMarks(p, &c)
 		p.Unlock()
 	}
-	for _, c := range copies {
+	for _, c := range snapshots {
 		_ = c.each(func(r *Record) { // the copy was checked when it was read
 			if r.Table != clearedSpaces {
 				s.Restore(now, place(r), r)

@@ -9,20 +9,20 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 )
 
-func entries(t *lease.Table) []lease.Entry {
+func entries(t *lease.View) []lease.Entry {
 	if t == nil {
 		return nil
 	}
 	return t.Members
 }
 
-func has(t *lease.Table, p lease.Peer) bool {
+func has(t *lease.View, p lease.Peer) bool {
 	return slices.ContainsFunc(entries(t), func(e lease.Entry) bool { return e.Peer == p })
 }
 
 // adopt gives the partitions to the owners that the present table names.
-func (m *Members) adopt(old *lease.Table, now int64) {
-	t, oldPlacement := m.status.Table, m.placement
+func (m *Members) adopt(old *lease.View, now int64) {
+	t, oldPlacement := m.status.View, m.placement
 	m.placement = m.placementOf(t.Members, t.Seniority())
 	c := m.describeChange(old, oldPlacement)
 	m.noteDeaths(old, &c)
@@ -34,7 +34,7 @@ func (m *Members) adopt(old *lease.Table, now int64) {
 		all = append(all, replica.Member(e.Peer))
 	}
 	m.soleOwner.Store(slices.Equal(m.placement.seniors, []string{m.cfg.Node}))
-	m.cfg.OnTable(now, &c, all)
+	m.cfg.OnView(now, &c, all)
 	m.Store.Adopt(now, c)
 
 	r := *m.Routes()
@@ -43,50 +43,50 @@ func (m *Members) adopt(old *lease.Table, now int64) {
 	for _, e := range t.Members {
 		m.Peer(e.Name).admitted.Store(true)
 		if !c.Stayed || !has(old, e.Peer) {
-			m.Peer(e.Name).welcome(now)
+			m.Peer(e.Name).resetContact(now)
 		}
 	}
 	for _, name := range t.Lapsed {
 		if p := m.Peer(name); p != nil { // gossip needs seconds more, and operators should see the silence now
-			p.doubtedAt.Store(now)
+			p.suspectedAt.Store(now)
 		}
 	}
-	m.cfg.Log.Debug("new member table", "version", t.Version, "members", len(t.Members),
+	m.cfg.Log.Debug("new member table", "version", t.Epoch, "members", len(t.Members),
 		"owners", m.placement.seniors, "removed_for_silence", t.Lapsed)
 	m.cfg.Wake()
 }
 
 // describeChange describes the step from the table old to the present one.
 // old and its placement are nil at the first step.
-func (m *Members) describeChange(old *lease.Table, oldPlacement *placement) replica.Change {
-	t, self := m.status.Table, m.self()
-	isNext := old != nil && old.Cluster == t.Cluster && old.Version == t.Version-1
+func (m *Members) describeChange(old *lease.View, oldPlacement *placement) replica.Change {
+	t, self := m.status.View, m.self()
+	isNext := old != nil && old.Cluster == t.Cluster && old.Epoch == t.Epoch-1
 	c := replica.Change{
-		Table:    replica.TableID{Cluster: t.Cluster, Version: t.Version},
-		Self:     replica.Member(self),
-		Stayed:   isNext && has(old, self) && has(t, self),
-		Founded:  len(t.Before) == 0,
-		Leaving:  slices.ContainsFunc(t.Members, func(e lease.Entry) bool { return e.Peer == self && e.Leaving }),
-		LeaseEnd: m.leaseEnd.Load(),
+		View:         replica.ViewID{Cluster: t.Cluster, Epoch: t.Epoch},
+		Self:         replica.Member(self),
+		Stayed:       isNext && has(old, self) && has(t, self),
+		Bootstrapped: len(t.Previous) == 0,
+		Leaving:      slices.ContainsFunc(t.Members, func(e lease.Entry) bool { return e.Peer == self && e.Leaving }),
+		LeaseEnd:     m.leaseEnd.Load(),
 	}
 	previous := oldPlacement
 	if !c.Stayed { // this node may have missed tables
 		// The present seniority lacks the members that have gone. Then Former names one that the new owner need not
 		// wait for, which does no harm.
-		previous = m.placementOf(t.Before, t.Seniority())
+		previous = m.placementOf(t.Previous, t.Seniority())
 	}
 	members := map[string]replica.Member{}
 	for _, e := range t.Members {
 		members[e.Name] = replica.Member(e.Peer)
 	}
 	staying := map[string]string{} // the other members of both tables; any other name gives ""
-	for _, e := range t.Before {
+	for _, e := range t.Previous {
 		if has(t, e.Peer) && e.Peer != self {
 			staying[e.Name] = e.Name
 		}
 	}
 	for _, e := range entries(old) {
-		if wentWithoutHandOff(t, e) {
+		if crashed(t, e) {
 			c.Crashes = append(c.Crashes, e.Name)
 		}
 	}
@@ -99,22 +99,22 @@ func (m *Members) describeChange(old *lease.Table, oldPlacement *placement) repl
 }
 
 // wentWithoutHandOff says that a member of an earlier table is not in t, and did not leave in good order.
-func wentWithoutHandOff(t *lease.Table, e lease.Entry) bool {
+func crashed(t *lease.View, e lease.Entry) bool {
 	leftInOrder := e.Leaving && !slices.Contains(t.Lapsed, e.Name)
 	return !has(t, e.Peer) && !leftInOrder
 }
 
 // noteDeaths remembers the members that the present table has removed on a proof of death.
-func (m *Members) noteDeaths(old *lease.Table, c *replica.Change) {
-	if !c.Stayed && !c.Founded { // a table that this node has missed may have removed them for silence
+func (m *Members) noteDeaths(old *lease.View, c *replica.Change) {
+	if !c.Stayed && !c.Bootstrapped { // a table that this node has missed may have removed them for silence
 		return
 	}
-	t := m.status.Table
+	t := m.status.View
 	for _, e := range entries(old) {
-		if !wentWithoutHandOff(t, e) || slices.Contains(t.Lapsed, e.Name) {
+		if !crashed(t, e) || slices.Contains(t.Lapsed, e.Name) {
 			continue
 		}
-		m.ended = append(m.ended, e.Process)
+		m.dead = append(m.dead, e.Process)
 		if p := m.Running(e.Process); p != nil && c.Stayed {
 			p.Dead.Store(true)
 		}
@@ -123,13 +123,13 @@ func (m *Members) noteDeaths(old *lease.Table, c *replica.Change) {
 
 // publish makes the routes for the present view and table, starting from the last ones.
 func (m *Members) publish(r Routes) {
-	known, ended := r.alive, m.ended
+	known, dead := r.alive, m.dead
 	if m.member == nil {
-		r.process = m.view.Alive[m.cfg.Node]
+		r.process = m.gossip.Alive[m.cfg.Node]
 	}
-	r.grace = cmp.Or(m.view.Grace, m.cfg.Grace)
-	r.Sharers = nil
-	m.ended = nil
+	r.grace = cmp.Or(m.gossip.Grace, m.cfg.Grace)
+	r.Names = nil
+	m.dead = nil
 	r.peers = map[string]*Peer{m.cfg.Node: m.Self}
 	r.alive = map[uint64]*Peer{r.process: m.Self}
 	add := func(name string, process uint64) {
@@ -139,25 +139,25 @@ func (m *Members) publish(r Routes) {
 		p := cmp.Or(r.alive[process], known[process])
 		if p == nil {
 			p = &Peer{Name: name}
-			p.welcome(m.cfg.Now())
+			p.resetContact(m.cfg.Now())
 			p.inheritClock(r.gone[process].peer)
 		}
 		r.peers[name], r.alive[process] = p, p
 	}
-	for name, process := range m.view.Alive {
-		provenDead := slices.Contains(ended, process) && !has(m.status.Table, lease.Peer{Name: name, Process: process})
+	for name, process := range m.gossip.Alive {
+		provenDead := slices.Contains(dead, process) && !has(m.status.View, lease.Peer{Name: name, Process: process})
 		if provenDead {
-			m.ended = append(m.ended, process)
+			m.dead = append(m.dead, process)
 		} else {
 			add(name, process)
 		}
 	}
-	for _, e := range entries(m.status.Table) {
+	for _, e := range entries(m.status.View) {
 		add(e.Name, e.Process)
-		r.Sharers = append(r.Sharers, e.Name)
+		r.Names = append(r.Names, e.Name)
 	}
-	if !slices.Contains(r.Sharers, m.cfg.Node) {
-		r.Sharers = append(r.Sharers, m.cfg.Node)
+	if !slices.Contains(r.Names, m.cfg.Node) {
+		r.Names = append(r.Names, m.cfg.Node)
 	}
 	r.others = r.peersAfter(m.cfg.Node)
 	r.noteGone(known, m.cfg.Now())

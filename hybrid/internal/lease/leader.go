@@ -8,7 +8,7 @@ import (
 
 const (
 	maxVoters   = 51
-	handOffWait = int64(time.Second)            // how long joins and leaves wait for hand-offs
+	handoffWait = int64(time.Second)            // how long joins and leaves wait for hand-offs
 	leaveWait   = int64(100 * time.Millisecond) // see gatherLeaves
 )
 
@@ -17,9 +17,9 @@ type leadership struct {
 	electedAt   int64 // when the term began
 	inheritedAt int64 // no lease of a former coordinator counts from a later moment
 	confirmedAt int64 // a majority of the voters took this member for the coordinator then, or later
-	askedAt     int64 // when it last asked for a confirmation
+	readIndexAt int64 // when it last asked for a confirmation
 
-	proposed  *Table  // the last proposal
+	proposed  *View   // the last proposal
 	published *state  // the last state that the members were told of
 	changedAt int64   // when the present table was published
 	leaveSeen int64   // since when a member wants to leave and is not marked; 0: none does
@@ -32,7 +32,7 @@ type leadership struct {
 func (m *Member) becomeLeader(term uint64) {
 	m.leadership = &leadership{electedAt: m.now, inheritedAt: m.voter.confirmedLeaderAt}
 	if term >= m.term {
-		m.term, m.lead = term, m.self.Peer
+		m.term, m.leader = term, m.self.Peer
 	}
 	m.confirm()
 }
@@ -40,16 +40,16 @@ func (m *Member) becomeLeader(term uint64) {
 // confirm asks the voters whether this member still leads. The library answers only when the member has
 // committed an entry of its own term, and so knows all that was agreed.
 func (m *Member) confirm() {
-	m.leadership.askedAt, m.voter.confirmedLeaderAt = m.now, m.now
+	m.leadership.readIndexAt, m.voter.confirmedLeaderAt = m.now, m.now
 	m.voter.ReadIndex(encodeTime(m.now))
 }
 
 // coordinates says that the member has been confirmed, and has heard nothing of a successor.
-func (m *Member) coordinates() bool {
+func (m *Member) isLeader() bool {
 	if m.leadership == nil || m.leadership.confirmedAt == 0 {
 		return false
 	}
-	return m.lead == m.self.Peer && m.known.index == m.voter.agreed.index
+	return m.leader == m.self.Peer && m.known.index == m.voter.agreed.index
 }
 
 // register notes that c asks for a lease. It reports news for the coordinator: c was late, or c is a new joiner.
@@ -68,7 +68,7 @@ func (m *Member) register(c *contact) bool {
 func (m *Member) onTime(c *contact) bool { return m.since(c.renewedAt) <= m.tick*3/2 }
 
 // grant returns the length of a lease for e, or zero.
-func (m *Member) grant(e Entry) int64 {
+func (m *Member) leaseFor(e Entry) int64 {
 	l := m.leadership
 	if m.known.onlyVoter(m.self) { // it is the majority, so it confirms itself
 		l.confirmedAt, m.voter.confirmedLeaderAt = m.now, m.now
@@ -83,22 +83,22 @@ func (m *Member) grant(e Entry) int64 {
 }
 
 // coordinate publishes news and proposes one change. It reports whether that change is agreed already.
-func (m *Member) coordinate() bool {
+func (m *Member) lead() bool {
 	l, st := m.leadership, m.known
 	m.renewOwnLease()
-	if l.published == nil || l.published.Version != st.Version {
+	if l.published == nil || l.published.Epoch != st.Epoch {
 		l.changedAt = m.now
 	}
 	l.joiners = slices.DeleteFunc(l.joiners, func(e Entry) bool {
-		stoppedAsking := m.since(m.contact(e.Peer).renewedAt) > 2*m.tick
-		return st.has(e) || m.ended(e) || stoppedAsking
+		stoppedRenewing := m.since(m.contact(e.Peer).renewedAt) > 2*m.tick
+		return st.has(e) || m.ended(e) || stoppedRenewing
 	})
 	r := m.review()
 	m.publish(r)
 	// To a coordinator that is cut off, all members seem silent. It must not propose to remove them, because that
 	// proposal could be agreed when the network heals.
-	cutOff := m.since(l.confirmedAt) > 4*m.tick
-	if m.voter.busy() || m.status.Left || cutOff {
+	isolated := m.since(l.confirmedAt) > 4*m.tick
+	if m.voter.busy() || m.status.Left || isolated {
 		return false
 	}
 	m.propose(r)
@@ -109,13 +109,13 @@ func (m *Member) coordinate() bool {
 func (m *Member) renewOwnLease() {
 	own := m.contact(m.self.Peer)
 	own.Entry = m.self
-	own.last = m.describe(kindQuestion)
+	own.last = m.describe(kindRequest)
 	m.register(own)
-	lease := m.grant(m.self)
+	lease := m.leaseFor(m.self)
 	if lease > 0 {
 		m.extend(m.now + lease)
 	}
-	m.answeredAt = m.leadership.confirmedAt
+	m.respondedAt = m.leadership.confirmedAt
 }
 
 // removalsDue says that the last review has found members that must leave the table.
@@ -138,7 +138,7 @@ func (m *Member) review() review {
 	for _, e := range st.Members {
 		c := m.contact(e.Peer)
 		sameIncarnation := c.id == e.id
-		acked := sameIncarnation && c.last.cluster == st.Cluster && c.last.acked == st.Version
+		acked := sameIncarnation && c.last.cluster == st.Cluster && c.last.acked == st.Epoch
 		handedOff := acked && !c.last.moving
 		r.adopted = r.adopted && acked
 		r.handedOff = r.handedOff && handedOff
@@ -180,8 +180,8 @@ func (m *Member) gatherLeaves(wanted bool) (due bool) {
 func (m *Member) expired(c *contact) bool {
 	l := m.leadership
 	leaseOver := m.since(max(c.renewedAt, l.inheritedAt)) > m.expiry
-	couldAsk := m.since(max(l.electedAt, m.resumedAt)) > 2*m.tick
-	return leaseOver && couldAsk
+	couldRenew := m.since(max(l.electedAt, m.resumedAt)) > 2*m.tick
+	return leaseOver && couldRenew
 }
 
 // publish tells all members of a new state or coordinator, and of a change of Adopted or HandedOff.
@@ -197,7 +197,7 @@ func (m *Member) publish(r review) {
 		return
 	}
 	receivers := slices.Concat(st.Members, l.joiners)
-	for _, e := range st.Before {
+	for _, e := range st.Previous {
 		if newState && !st.has(e) { // a member that was removed must hear of it
 			receivers = append(receivers, e)
 		}
@@ -205,7 +205,7 @@ func (m *Member) publish(r review) {
 	l.published = st
 	for _, e := range receivers {
 		if c := m.contact(e.Peer); c.diedAt == 0 {
-			m.answer(c)
+			m.respond(c)
 		}
 	}
 }

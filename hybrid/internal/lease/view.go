@@ -19,9 +19,9 @@ type Entry struct {
 	Zone    string // the members of one zone may fail together; "": the member is a zone of its own
 	Leaving bool   // the member owns nothing any more
 
-	incarnation uint64 // how often the process had begun anew
-	id          uint64 // for Raft; it follows from Peer and incarnation
-	later       string // the fields of a later version; they stay with the member from table to table
+	incarnation   uint64 // how often the process had begun anew
+	id            uint64 // for Raft; it follows from Peer and incarnation
+	unknownFields string // the fields of a later version; they stay with the member from table to table
 }
 
 func newEntry(p Peer, incarnation uint64) Entry {
@@ -32,22 +32,22 @@ func newEntry(p Peer, incarnation uint64) Entry {
 }
 
 // Table says who the members are. It never changes; a change makes the next version.
-type Table struct {
-	Cluster, Version uint64
-	Members          []Entry  // sorted by name; names are unique, and at least one member is not Leaving
-	Before           []Entry  // the Members of Version-1; empty in a cluster's first table
-	Lapsed           []string // those of Before that were removed although they may be alive
+type View struct {
+	Cluster, Epoch uint64
+	Members        []Entry  // sorted by name; names are unique, and at least one member is not Leaving
+	Previous       []Entry  // the Members of Version-1; empty in a cluster's first table
+	Lapsed         []string // those of Before that were removed although they may be alive
 
 	seniority []int // the places of all Members, in the order of Seniority
 
 	// later has the fields of a later version. A voter encodes each table anew, and must not drop them.
 	// Otherwise two members could get different tables of the same version.
-	later string
+	unknownFields string
 }
 
 // Seniority returns the names of the members in the order in which they joined. Those of one table are sorted.
 // There is one exception: of the members that stay, the second is from another zone than the first, if any is.
-func (t *Table) Seniority() []string {
+func (t *View) Seniority() []string {
 	names := make([]string, len(t.seniority))
 	for i, place := range t.seniority {
 		names[i] = t.Members[place].Name
@@ -56,7 +56,7 @@ func (t *Table) Seniority() []string {
 }
 
 // seniorityAfter returns the seniority of the next table, which has these members.
-func (t *Table) seniorityAfter(members []Entry) []int {
+func (t *View) seniorityAfter(members []Entry) []int {
 	var places []int
 	for _, name := range t.Seniority() {
 		if place, ok := search(members, name); ok {
@@ -81,7 +81,7 @@ func search(sorted []Entry, name string) (int, bool) {
 }
 
 // has says whether e is a member, in this very incarnation.
-func (t *Table) has(e Entry) bool {
+func (t *View) has(e Entry) bool {
 	i, ok := search(t.Members, e.Name)
 	return ok && t.Members[i].id == e.id
 }
@@ -99,12 +99,12 @@ func withID(id uint64, lists ...[]Entry) (Entry, bool) {
 
 // state is all that the voters agree on. Table and voters travel together, so nobody knows one without the other.
 type state struct {
-	*Table
-	founded  int64   // Unix ns
-	index    uint64  // of the last change in the log
-	voters   []Entry // a voter may be gone from the table already
-	outgoing []Entry // the former voters, while a change needs both majorities
-	encoded  []byte
+	*View
+	createdAt int64   // Unix ns
+	index     uint64  // of the last change in the log
+	voters    []Entry // a voter may be gone from the table already
+	outgoing  []Entry // the former voters, while a change needs both majorities
+	encoded   []byte
 }
 
 func (st *state) votes(e Entry) bool {
