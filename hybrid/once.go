@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// A request with an idempotency key always goes to the owner of its key, which remembers it: see owner/memo.go.
+// A request with an idempotency key always goes to the owner of its key, which remembers it: see owner/idempotency.go.
 // It uses neither credit nor the fallback, and leaves no debt, because no other node would know of these.
 
 var (

@@ -51,19 +51,19 @@ type Cell struct {
 	origin    int64         // of tat
 	until     int64         // from then on the cell decides nothing
 	takes     atomic.Uint32 // since the last count
-	keepsBack bool          // a take must leave the reserve: see key.keepBack
+	withholds bool          // a take must leave the reserve: see key.keepBack
 	shortLen  uint8
 	short     [18]byte // the key, if it fits
 }
 
 // cellDetails is the part of a cell that most takes do not need.
 type cellDetails struct {
-	key        string
-	extra      atomic.Int64 // tokens beyond one for each take
-	denied     atomic.Int64
-	refusedOne atomic.Uint64 // the last TAT that has refused one token
-	counter    Counter
-	hash       uint64
+	key       string
+	extra     atomic.Int64 // tokens beyond one for each take
+	denied    atomic.Int64
+	deniedTAT atomic.Uint64 // the last TAT that has refused one token
+	counter   Counter
+	hash      uint64
 
 	// Under the lock of the partition.
 	folded uint64 // the record has this TAT
@@ -81,11 +81,11 @@ func (c *Cell) hasKey(key string) bool {
 type cells struct {
 	byPartition []index.Index[Cell] // each under the lock of its partition
 	open        atomic.Int32
-	crowdedAt   atomic.Int64 // when manyCells were last open; 0: never
+	saturatedAt atomic.Int64 // when manyCells were last open; 0: never
 }
 
-func (c *cells) crowded(now int64) bool {
-	at := c.crowdedAt.Load()
+func (c *cells) saturated(now int64) bool {
+	at := c.saturatedAt.Load()
 	return at != 0 && now < at+recentUse
 }
 
@@ -124,9 +124,9 @@ func (o *Owner) Take(c *Cell, n, now int64) (out bucket.Outcome, decided bool) {
 		}
 		var next uint64
 		next, out = c.policy.gcra.Take(tat, max(0, now-c.origin), n)
-		leavesReserve := out.OK && out.Remaining >= c.policy.reserve()
+		leavesReserve := out.OK && out.Remaining >= c.policy.allowanceReserve()
 		switch {
-		case c.keepsBack && !leavesReserve: // only Decide can recall standing credit
+		case c.withholds && !leavesReserve: // only Decide can recall standing credit
 			return out, false
 		case out.OK && c.tat.CompareAndSwap(tat, next):
 			if n > 1 {
@@ -139,11 +139,11 @@ func (o *Owner) Take(c *Cell, n, now int64) (out bucket.Outcome, decided bool) {
 			tat = c.tat.Load()
 			timeIsFresh = false
 			continue
-		case c.refusedOne.Load() == tat: // refused, as before
+		case c.deniedTAT.Load() == tat: // refused, as before
 			c.denied.Add(1)
 		case timeIsFresh: // refused
 			if n == 1 {
-				c.refusedOne.Store(tat)
+				c.deniedTAT.Store(tat)
 			}
 			c.denied.Add(1)
 		default: // try again with a fresh time
@@ -215,7 +215,7 @@ func (o *Owner) fold(p *replica.Partition, c *Cell, tat uint64, now int64) (deci
 	}
 	k.state = policy.gcra.State(k.state.Data, tat, c.origin, k.now)
 	k.spent = tokens
-	k.listIfNear(policy.Limit, c.hash)
+	k.markIfLow(policy.Limit, c.hash)
 	reset := max(1, policy.Rule.Reset(k.state, k.now)) // a key with a cell keeps its record
 	k.store(p, policy.Limit, c.key, reset, true)
 	c.folded = tat
@@ -236,7 +236,7 @@ func (o *Owner) updateCell(c *Cell, k *key, r *Request, d *Decision) {
 	possible := k.fitsCell(d)
 	if c != nil {
 		outdated := k.policy.Text != c.policy.Text || k.now >= c.until
-		suitsTake := c.policy == r.Policy && c.keepsBack == (k.kept > 0)
+		suitsTake := c.policy == r.Policy && c.withholds == (k.withheld > 0)
 		unsuitable := ownTake && !suitsTake
 		if possible && !outdated && !unsuitable {
 			if thawed := c.thaw(k); thawed {
@@ -253,7 +253,7 @@ func (o *Owner) updateCell(c *Cell, k *key, r *Request, d *Decision) {
 // worthCell says that a key is in recent use, after a take with the decision d.
 func (o *Owner) worthCell(k *key, d *Decision) bool {
 	sinceUse := k.now - k.record.Updated
-	if o.cells.crowded(k.now) {
+	if o.cells.saturated(k.now) {
 		return sinceUse < hotUse
 	}
 	return sinceUse < recentUse || d.Status == Denied // a refusal does not update the record
@@ -268,12 +268,12 @@ func (k *key) fitsCell(d *Decision) bool {
 		return false
 	}
 	// A cell cannot put its key on the list of near keys. So it must stop at the reserve, or the key must be listed.
-	stopsInTime := k.kept > 0 || k.listedUntil != 0
-	if k.hasStanding() && !stopsInTime {
+	stopsInTime := k.withheld > 0 || k.lowBalanceUntil != 0
+	if k.hasAllowance() && !stopsInTime {
 		return false
 	}
 	for i := range k.grants {
-		if k.grants[i].rest() > 0 {
+		if k.grants[i].unsettled() > 0 {
 			return false
 		}
 	}
@@ -297,11 +297,11 @@ func (o *Owner) openCell(k *key, r *Request) {
 	if o.cells.open.Load() >= maxCells || all.Get(r.Hash) != nil || o.budget.Tight() {
 		return
 	}
-	c := &Cell{policy: r.Policy, origin: k.now, keepsBack: k.kept > 0}
+	c := &Cell{policy: r.Policy, origin: k.now, withholds: k.withheld > 0}
 	c.cellDetails = &cellDetails{hash: r.Hash, counter: r.Counter, usedAt: k.now}
 	c.until = k.after(r.Policy.gcra.Horizon())
-	if k.kept == 0 && k.listedUntil != 0 { // other nodes have standing credit again from then on
-		c.until = min(c.until, k.listedUntil)
+	if k.withheld == 0 && k.lowBalanceUntil != 0 { // other nodes have standing credit again from then on
+		c.until = min(c.until, k.lowBalanceUntil)
 	}
 	if len(r.Key) <= len(c.short) {
 		c.shortLen = uint8(copy(c.short[:], r.Key))
@@ -317,7 +317,7 @@ func (o *Owner) openCell(k *key, r *Request) {
 	}
 	all.Put(c.hash, c)
 	if open := o.cells.open.Add(1); open >= manyCells {
-		o.cells.crowdedAt.Store(k.now)
+		o.cells.saturatedAt.Store(k.now)
 	}
 }
 
@@ -338,7 +338,7 @@ func (o *Owner) Flush(p *replica.Partition) {
 
 // Fold brings the records and the statistics up to date with the cells. It closes the cells that are of no use.
 func (o *Owner) Fold(now int64) {
-	crowded := o.cells.crowded(now)
+	saturated := o.cells.saturated(now)
 	for i := range o.cells.byPartition {
 		all := &o.cells.byPartition[i]
 		if all.Empty() {
@@ -350,7 +350,7 @@ func (o *Owner) Fold(now int64) {
 			if tat := c.tat.Load(); tat != c.folded || c.uncounted() {
 				decisions = o.fold(p, c, tat, o.now())
 			}
-			tooQuiet := crowded && decisions < 2
+			tooQuiet := saturated && decisions < 2
 			idle := now >= c.usedAt+recentUse
 			if tooQuiet || idle || now >= c.until {
 				o.freeze(p, c)

@@ -19,7 +19,7 @@ func (k *key) convert(to *Policy) {
 		k.state.Data = k.state.Data[:0]
 		k.permits = k.permits[:0]
 		k.grants = k.grants[:0]
-		k.forgetReservations()
+		k.clearReservations()
 	case to.Permits: // held permits stay
 	default:
 		k.state = k.convertedState(from, to)
@@ -32,7 +32,7 @@ func (k *key) convert(to *Policy) {
 }
 
 // peekedUnderAmounts says that a request only asks how the key would stand under the other amounts that it brings.
-func (k *key) peekedUnderAmounts(r *Request) bool {
+func (k *key) peeksUnderOtherQuota(r *Request) bool {
 	return r.Op == Peek && r.Policy.Quota.Source == quota.Requested && r.Policy.Quota != k.policy.Quota
 }
 

@@ -53,7 +53,7 @@ func (o *Owner) State(now int64, r Request) (s bucket.State, at int64, complete 
 	defer k.free()
 	s = k.state
 	if decides {
-		s = k.withCreditSpent()
+		s = k.withGrantsSpent()
 	}
 	return bucket.State{Updated: s.Updated, Data: slices.Clone(s.Data)}, k.record.Updated, p.HasAll()
 }

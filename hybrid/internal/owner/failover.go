@@ -18,7 +18,7 @@ func (g grant) isActing() bool { return g.holder == actingGrant }
 
 // EscrowActing makes the record of a key hold back all tokens that the acting owner's pool lacks, until the debts
 // arrive or the time ends has come.
-func (o *Owner) EscrowActing(now int64, r *Request, pool bucket.State, ends int64) {
+func (o *Owner) EscrowActing(now int64, r *Request, acting bucket.State, ends int64) {
 	p, decides := o.Store.Lock(r.Partition, now)
 	defer p.Unlock()
 	if c := o.findCell(r.Partition, r.Hash, r.Policy.Limit, r.Key); c != nil { // a cell knows no grants
@@ -37,7 +37,7 @@ func (o *Owner) EscrowActing(now int64, r *Request, pool bucket.State, ends int6
 		k.policy = r.Policy
 	}
 	used := func(rule *bucket.Rule, s bucket.State) int64 { return rule.Limit() - rule.Remaining(s, now) }
-	tokens := max(0, used(r.Policy.Rule, pool)-used(k.policy.Rule, k.state))
+	tokens := max(0, used(r.Policy.Rule, acting)-used(k.policy.Rule, k.state))
 	outstanding := k.outstanding()
 	k.grants = slices.DeleteFunc(k.grants, grant.isActing)
 	if decides { // the pool includes all grants (see State), and only debts may release what is already escrowed
@@ -79,7 +79,7 @@ func (o *Owner) withEscrow(r *replica.Record, g grant) *replica.Record {
 func (k *key) releaseActing(n int64) (part float64) {
 	for i := range k.grants {
 		if g := &k.grants[i]; g.holder == actingGrant {
-			g.returned += min(n, g.rest())
+			g.returned += min(n, g.unsettled())
 			return float64(n) / float64(max(n, g.granted))
 		}
 	}

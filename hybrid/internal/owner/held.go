@@ -12,14 +12,14 @@ import (
 // The tokens of an open reservation are in the key's state, like those of a take, and return like any other refund.
 
 // giveBack refunds n tokens of a reservation.
-func (k *key) giveBack(x reservation, n int64) {
+func (k *key) refundReservation(x reservation, n int64) {
 	if n > 0 {
 		k.refund(n, taken(k.now, x.at, time.Duration(x.until-x.at)))
 	}
 }
 
 // trial returns a copy of the key's tokens and open reservations, to try something out. The caller must free it.
-func (k *key) trial() *key {
+func (k *key) scratchCopy() *key {
 	c := k.owner.newKey(k.now)
 	c.policy = k.policy
 	c.state = bucket.State{Updated: k.state.Updated, Data: append(c.state.Data, k.state.Data...)}
@@ -32,9 +32,9 @@ func (k *key) reserved() int64 {
 	if len(k.open) == 0 {
 		return 0
 	}
-	c := k.trial()
+	c := k.scratchCopy()
 	defer c.free()
-	c.lift()
+	c.detachOpen()
 	return c.remaining() - k.remaining()
 }
 
@@ -42,7 +42,7 @@ func (k *key) reserved() int64 {
 func (k *key) unreserved() int64 { return k.policy.Rule.Limit() - k.remaining() - k.reserved() }
 
 // lift takes all open reservations off the list, and their tokens out of the state. It returns them, oldest first.
-func (k *key) lift() []reservation {
+func (k *key) detachOpen() []reservation {
 	defer k.keepOutOfVector(k.spent)
 	open := k.open
 	k.open = nil
@@ -50,13 +50,13 @@ func (k *key) lift() []reservation {
 		return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.until, b.until))
 	})
 	for _, x := range slices.Backward(open) { // a queue takes back only its last places
-		k.giveBack(x, x.estimate)
+		k.refundReservation(x, x.estimate)
 	}
 	return open
 }
 
 // putBack lists the reservations that lift has returned, and charges each as of its own time.
-func (k *key) putBack(open []reservation) {
+func (k *key) attachOpen(open []reservation) {
 	if len(open) == 0 {
 		return
 	}

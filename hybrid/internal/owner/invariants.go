@@ -19,17 +19,17 @@ func (k *key) assertAdmission(r *Request, d *Decision) {
 		return
 	}
 	// The reserve does not bind a request whose own policy has no allowances: see keepBack.
-	hasEscrow := k.outstanding() > 0 || k.kept > 0
-	if hasEscrow && (r.Policy.HasAllowance || k.kept == 0) {
+	hasEscrow := k.outstanding() > 0 || k.withheld > 0
+	if hasEscrow && (r.Policy.HasAllowance || k.withheld == 0) {
 		k.assertEscrowCovered("a take", r.N)
 	}
 }
 
 // assertEscrowCovered checks that the key still has the tokens that are in escrow.
 func (k *key) assertEscrowCovered(what string, n int64) {
-	if k.outstanding()+k.kept > k.remaining() {
+	if k.outstanding()+k.withheld > k.remaining() {
 		invariant.Violated("after %s of %d, a key has %d tokens left for grants of %d and a reserve of %d",
-			what, n, k.remaining(), k.outstanding(), k.kept)
+			what, n, k.remaining(), k.outstanding(), k.withheld)
 	}
 }
 

@@ -75,9 +75,9 @@ func TestKeptBytesOfDecisions(t *testing.T) {
 
 func TestKeptBytesOfPolicies(t *testing.T) {
 	type sent struct {
-		limit, plan, text            string
-		needsBackup, split, standing bool
-		overshoot                    int64
+		limit, plan, text             string
+		needsBackup, split, allowance bool
+		overshoot                     int64
 	}
 	of := func(p *Policy) sent {
 		if p == nil {
@@ -86,7 +86,7 @@ func TestKeptBytesOfPolicies(t *testing.T) {
 		return sent{p.Limit, p.Quota.Plan, p.Text, p.NeedsBackup, p.Split, p.HasAllowance, p.Overshoot}
 	}
 	read := func(in *wire.Reader) sent { return of(ReadPolicy(in)) }
-	p := NewPolicy("api", quota.Quota{Plan: "pro"}, newLife(t, tenASecond).policy.Rule)
+	p := NewPolicy("api", quota.Quota{Plan: "pro"}, newFixture(t, tenASecond).policy.Rule)
 	p.HasAllowance = true
 	p.Overshoot = 1
 	kept.Fields(t, "policy", of(&p), p.Write, read)
@@ -94,13 +94,13 @@ func TestKeptBytesOfPolicies(t *testing.T) {
 	kept.Fields(t, "policy-with-backup", of(&p), p.Write, read)
 }
 
-func TestKeptBytesOfAMemo(t *testing.T) {
+func TestKeptBytesOfAnIdempotencyRecord(t *testing.T) {
 	r := &Request{Policy: &Policy{Limit: "api"}, Key: "k", Idempotency: &Idempotency{ID: [16]byte{1}}}
-	kept.Value(t, "memo-name", memoName(r))
-	m := memo{changes: 1, digest: 2, attempt: 3, undone: true, op: Charge, decision: Decision{Status: OK, Free: 5},
+	kept.Value(t, "memo-name", idempotencyName(r))
+	m := idempotencyRecord{changes: 1, digest: 2, attempt: 3, undone: true, op: Charge, decision: Decision{Status: OK, Free: 5},
 		last:    execution{epoch: 6, serial: 7, spent: 8, at: keptNow, reset: 9},
 		earlier: []execution{{epoch: 10, serial: 11, spent: 12, at: 987, reset: 14}}}
-	kept.Both(t, "memo", m.encode().Data, m, func(b []byte) (got memo, err error) {
+	kept.Both(t, "memo", m.encode().Data, m, func(b []byte) (got idempotencyRecord, err error) {
 		if !got.decode(&replica.Record{Updated: keptNow, Data: b}) {
 			err = wire.ErrMalformed
 		}
@@ -112,14 +112,14 @@ func TestKeptBytesOfAMemo(t *testing.T) {
 func keyWithAllParts(policy *Policy) key {
 	return key{now: keptNow, policy: policy, state: bucket.State{Updated: 999, Data: []byte("state")},
 		fullAt: 998, idle: 3, resetAt: 996,
-		versions: []version{{epoch: 7, serial: 8, spent: 9, first: 990, at: 989, dropped: 2}},
+		versions: []version{{epoch: 7, serial: 8, spent: 9, first: 990, at: 989, partial: 2}},
 		receipts: []receipt{{holder: 12, account: 13, total: 14, at: 985}},
 		grants: []grant{{holder: 21, id: 22, granted: 23, used: 24, returned: 25, recounted: 26, ends: 1027,
 			state: recalled, recalledAt: 972}},
-		noCreditUntil: 1029, refusedUntil: 1030,
-		reservations: reservations{secrets: []secret{{key: 31, made: 32}}, keptUntil: 1033,
-			open:  []reservation{{id: 34, seal: 35, estimate: 37, at: 962, until: 1039, end: 1040}},
-			ended: []endedReservation{{seal: 41, end: 958}}},
+		noGrantUntil: 1029, overloadedUntil: 1030,
+		reservations: reservations{secrets: []secret{{key: 31, issued: 32}}, retainUntil: 1033,
+			open:  []reservation{{id: 34, signature: 35, estimate: 37, at: 962, until: 1039, end: 1040}},
+			ended: []endedReservation{{signature: 41, end: 958}}},
 	}
 }
 
@@ -134,7 +134,7 @@ func decodeKey(policy *Policy, data []byte) (k key, err error) {
 }
 
 func TestKeptBytesOfARecord(t *testing.T) {
-	policy := &newLife(t, tenASecond).policy
+	policy := &newFixture(t, tenASecond).policy
 	k := keyWithAllParts(policy)
 	kept.Both(t, "record", k.encode(nil), k, func(b []byte) (key, error) { return decodeKey(policy, b) })
 

@@ -21,22 +21,22 @@ type key struct {
 	recalls []Recall       // for the caller of Decide
 	buffer  []byte         // kept for its memory
 
-	kept        int64 // tokens that stay back for the standing credit of other nodes
-	listedUntil int64 // the key stays on the list of near keys until then; 0: not known
+	withheld        int64 // tokens that stay back for the standing credit of other nodes
+	lowBalanceUntil int64 // the key stays on the list of near keys until then; 0: not known
 
 	// The fields from here on are in the record: see record.go.
-	policy        *Policy
-	state         bucket.State
-	permits       permits   // in the place of state
-	fullAt        int64     // when the key was last full
-	idle          int64     // for how long it was full before that, up to maxIdle
-	resetAt       int64     // of the last reset in a cluster; 0: none
-	versions      []version // see merge.go
-	receipts      []receipt // see standing.go
-	grants        []grant   // see credit.go
-	noCreditUntil int64     // nobody gets credit before
-	refusedUntil  int64     // the key counts as overloaded before
-	reservations            // see reservation.go
+	policy          *Policy
+	state           bucket.State
+	permits         permits   // in the place of state
+	fullAt          int64     // when the key was last full
+	idle            int64     // for how long it was full before that, up to maxIdle
+	resetAt         int64     // of the last reset in a cluster; 0: none
+	versions        []version // see merge.go
+	receipts        []receipt // see standing.go
+	grants          []grant   // see credit.go
+	noGrantUntil    int64     // nobody gets credit before
+	overloadedUntil int64     // the key counts as overloaded before
+	reservations              // see reservation.go
 }
 
 var keys = sync.Pool{New: func() any { return new(key) }}
@@ -55,21 +55,21 @@ func (k *key) clear() {
 	k.changed = false
 	k.spent = 0
 	k.recalls = nil
-	k.kept = 0
-	k.listedUntil = 0
+	k.withheld = 0
+	k.lowBalanceUntil = 0
 
 	k.state = bucket.State{Updated: k.now, Data: k.state.Data[:0]}
 	k.permits = k.permits[:0]
-	k.forgetPast()
+	k.clearHistory()
 	k.versions = k.versions[:0]
 	k.receipts = k.receipts[:0]
 	k.grants = k.grants[:0]
-	k.noCreditUntil, k.refusedUntil = 0, 0
-	k.forgetReservations()
+	k.noGrantUntil, k.overloadedUntil = 0, 0
+	k.clearReservations()
 }
 
 // forgetPast drops what only late charges and merges need.
-func (k *key) forgetPast() {
+func (k *key) clearHistory() {
 	k.fullAt = k.now
 	k.idle = maxIdle
 	k.resetAt = 0
@@ -85,7 +85,7 @@ func (k *key) after(d time.Duration) int64 { return k.now + int64(min(d, math.Ma
 
 // store writes the key back. It returns false if a new key finds no room.
 func (k *key) store(p *replica.Partition, limit, name string, reset time.Duration, force bool) bool {
-	expires := max(k.after(reset), k.keptUntil)
+	expires := max(k.after(reset), k.retainUntil)
 	for i := range k.grants {
 		expires = max(expires, k.grants[i].ends)
 	}
@@ -97,7 +97,7 @@ func (k *key) store(p *replica.Partition, limit, name string, reset time.Duratio
 	} else {
 		k.versions = k.versions[:0]
 		if !k.policy.Permits { // permits count their times from fullAt
-			k.forgetPast() // this saves bytes
+			k.clearHistory() // this saves bytes
 		}
 	}
 	for len(k.receipts) > 0 && k.now > k.receipts[0].at+SettleWithin {

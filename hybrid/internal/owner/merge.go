@@ -30,11 +30,11 @@ type version struct {
 	at     int64  // of the last change
 
 	// dropped is how many of the last serials came by a merge. That brings only their spent tokens: see DroppedByMerge.
-	dropped uint64
+	partial uint64
 }
 
 // whole returns the serial up to which the record has all that the owner has done.
-func (v version) whole() uint64 { return v.serial - v.dropped }
+func (v version) complete() uint64 { return v.serial - v.partial }
 
 // maxVersions bounds the size of a record. The oldest entry goes first.
 const maxVersions = 7
@@ -45,9 +45,9 @@ func (k *key) version(epoch uint32) int {
 }
 
 // wholeOf is version.whole for an owner. It is 0 if the vector lacks that owner.
-func (k *key) wholeOf(epoch uint32) uint64 {
+func (k *key) completeSerial(epoch uint32) uint64 {
 	if i := k.version(epoch); i >= 0 {
-		return k.versions[i].whole()
+		return k.versions[i].complete()
 	}
 	return 0
 }
@@ -78,7 +78,7 @@ func (k *key) setVersion(v version) {
 
 // mayHaveDropped says that k may include the changes of v without an entry for them. A node alone writes no vector.
 // Ages are not exact, so there is a margin.
-func (k *key) mayHaveDropped(v version) bool {
+func (k *key) mayHaveEvicted(v version) bool {
 	if len(k.versions) == 0 {
 		return true
 	}
@@ -91,8 +91,8 @@ func (k *key) mayHaveDropped(v version) bool {
 // lacksEndOf says that k may have dropped the entry of an owner that went on afterwards. So k may include the first
 // changes of v, but not the last ones. k must have a vector.
 func (k *key) lacksEndOf(v version) bool {
-	mayBeDropped := k.version(v.epoch) < 0 && k.mayHaveDropped(v)
-	return mayBeDropped && v.at > k.versions[0].at+k.owner.cfg.Tick
+	mayBeEvicted := k.version(v.epoch) < 0 && k.mayHaveEvicted(v)
+	return mayBeEvicted && v.at > k.versions[0].at+k.owner.cfg.Tick
 }
 
 // hasAllVersions says that k has a vector, and has dropped no entry of it.
@@ -101,7 +101,7 @@ func (k *key) hasAllVersions() bool { return len(k.versions) > 0 && len(k.versio
 // fullyComparable says that k has all its entries, and that other cannot have dropped any of them.
 // So an entry that other lacks is use that other has never counted.
 func (k *key) fullyComparable(other *key) bool {
-	return k.hasAllVersions() && !slices.ContainsFunc(k.versions, other.mayHaveDropped)
+	return k.hasAllVersions() && !slices.ContainsFunc(k.versions, other.mayHaveEvicted)
 }
 
 // aheadOf returns the entries in which k is ahead of other, and the tokens that only k has counted in them.
@@ -112,7 +112,7 @@ func (k *key) aheadOf(other *key) (ahead []version, spent int64, related bool) {
 		var known version
 		if i := other.version(v.epoch); i >= 0 {
 			known, related = other.versions[i], true
-		} else if other.mayHaveDropped(v) {
+		} else if other.mayHaveEvicted(v) {
 			continue
 		}
 		if v.serial > known.serial {
@@ -139,7 +139,7 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 		return kv.Merge(mine, theirs)
 	}
 	if theirs.Table == budget.MemoTable {
-		return mergeMemos(mine, theirs)
+		return mergeIdempotency(mine, theirs)
 	}
 	newer, older := mine, theirs
 	if theirs.Updated > mine.Updated {
@@ -189,7 +189,7 @@ func (k *key) merge(other *key, newer, older *replica.Record) *replica.Record {
 	}
 	for _, v := range ahead {
 		if related {
-			v.dropped = v.serial - k.wholeOf(v.epoch)
+			v.partial = v.serial - k.completeSerial(v.epoch)
 		}
 		k.setVersion(v)
 	}
@@ -204,7 +204,7 @@ func (k *key) merge(other *key, newer, older *replica.Record) *replica.Record {
 // takes the reservations of the older record too.
 func (k *key) join(other *key, undone, adopts bool) {
 	other.convert(k.policy)
-	open := other.lift() // their tokens count only if k adopts them
+	open := other.detachOpen() // their tokens count only if k adopts them
 	switch {
 	case undone: // none of its use counts
 	case k.missedReset(other): // the state after the reset counts, plus what k has spent since
@@ -263,9 +263,9 @@ func (k *key) addUse(other *key) {
 	// Where entries are missing, one record may include the other. A sum could refuse innocent users then.
 	// So the record with fewer tokens left counts.
 	if k.mayLackUseOf(other, ahead, related) && other.unreserved() > k.unreserved() {
-		open := k.lift()
+		open := k.detachOpen()
 		k.state, other.state = other.state, k.state
-		k.putBack(open)
+		k.attachOpen(open)
 	}
 }
 

@@ -26,28 +26,28 @@ var hundreds = []bucket.Spec{
 var fivePermits = bucket.Spec{Algorithm: "concurrency", Max: 5}
 
 // life is one key, which goes from owner to owner. It is also the Node of these owners.
-type life struct {
+type fixture struct {
 	testing.TB
 	policy Policy
 	now    int64
 	tables uint64
 }
 
-func (*life) Process() uint64      { return 1 }
-func (*life) Alive(uint64) bool    { return true }
-func (*life) Grace() time.Duration { return 0 }
-func (*life) HasNonMembers() bool  { return false }
+func (*fixture) Process() uint64      { return 1 }
+func (*fixture) Alive(uint64) bool    { return true }
+func (*fixture) Grace() time.Duration { return 0 }
+func (*fixture) HasNonMembers() bool  { return false }
 
-func newLife(t testing.TB, s bucket.Spec) *life {
+func newFixture(t testing.TB, s bucket.Spec) *fixture {
 	rule, err := bucket.Compile(s)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &life{TB: t, policy: NewPolicy("api", quota.Quota{}, rule), now: int64(480_000 * time.Hour)}
+	return &fixture{TB: t, policy: NewPolicy("api", quota.Quota{}, rule), now: int64(480_000 * time.Hour)}
 }
 
 // owner returns a new owner of the key, which has merged these records. Nil records are skipped.
-func (l *life) owner(records ...*replica.Record) *Owner {
+func (l *fixture) owner(records ...*replica.Record) *Owner {
 	o := New(Config{Node: l, Policy: func(string, quota.Quota, string) *Policy { return nil },
 		Place: func(_, _ string) (uint64, int) { return 0, 0 },
 		Tick:  100 * ms, GrantTTL: 500 * ms, RecallWait: func(int64) int64 { return 25 * ms }},
@@ -68,7 +68,7 @@ func (l *life) owner(records ...*replica.Record) *Owner {
 	return o
 }
 
-func (l *life) decide(o *Owner, r Request) (d Decision, recalls []Recall) {
+func (l *fixture) decide(o *Owner, r Request) (d Decision, recalls []Recall) {
 	l.now += ms
 	r.Policy, r.Key = &l.policy, "k"
 	recalls = o.Decide(l.now, &r, &d)
@@ -76,7 +76,7 @@ func (l *life) decide(o *Owner, r Request) (d Decision, recalls []Recall) {
 }
 
 // after returns the record that is left when each request has been decided by another owner.
-func (l *life) after(record *replica.Record, requests ...Request) *replica.Record {
+func (l *fixture) after(record *replica.Record, requests ...Request) *replica.Record {
 	for _, r := range requests {
 		l.now += 200 * ms // vectors tell owners apart by time
 		o := l.owner(record)
@@ -87,7 +87,7 @@ func (l *life) after(record *replica.Record, requests ...Request) *replica.Recor
 }
 
 // recordOf returns a copy of the record that an owner has.
-func (l *life) recordOf(o *Owner) *replica.Record {
+func (l *fixture) recordOf(o *Owner) *replica.Record {
 	p, _ := o.Store.Lock(0, l.now)
 	defer p.Unlock()
 	record := new(replica.Record)
@@ -99,7 +99,7 @@ func (l *life) recordOf(o *Owner) *replica.Record {
 }
 
 // mergeTo checks the use that two records add up to, in both orders, and when they come again.
-func (l *life) mergeTo(name string, used int64, a, b *replica.Record) {
+func (l *fixture) mergeTo(name string, used int64, a, b *replica.Record) {
 	l.Helper()
 	for i, records := range [][]*replica.Record{{a, b}, {b, a}, {a, b, a, b}, {b, a, b, a}} {
 		if d, _ := l.decide(l.owner(records...), Request{Op: Peek}); d.Status != OK || d.Used != used {
@@ -110,7 +110,7 @@ func (l *life) mergeTo(name string, used int64, a, b *replica.Record) {
 
 func TestMergeCountsEachTokenOnce(t *testing.T) {
 	for _, rule := range hundreds {
-		l := newLife(t, rule)
+		l := newFixture(t, rule)
 		chain := func(r *replica.Record, owners int) *replica.Record { // each owner counts one token
 			for range owners {
 				r = l.after(r, Request{N: 1})
@@ -141,7 +141,7 @@ func TestMergeCountsEachTokenOnce(t *testing.T) {
 
 // A former backup hands its copy to the acting owner, or the acting owner hands its own to a new owner.
 func TestMergeKeepsTheEscrowOfAnActingOwner(t *testing.T) {
-	l := newLife(t, hundreds[0])
+	l := newFixture(t, hundreds[0])
 	ten := l.after(nil, Request{N: 10})
 	looksNewer := *ten
 	looksNewer.Updated += ms
@@ -164,8 +164,8 @@ func TestMergeKeepsTheEscrowOfAnActingOwner(t *testing.T) {
 }
 
 // A line of owners has dropped the entry of the first one. That owner has gone on meanwhile, and counted the most.
-func TestMergeKeepsTheUseOfADroppedOwnerThatWentOn(t *testing.T) {
-	l := newLife(t, hundreds[0])
+func TestMergeKeepsTheUsageOfAnEvictedOwnerThatWentOn(t *testing.T) {
+	l := newFixture(t, hundreds[0])
 	one := Request{N: 1}
 	first := l.owner()
 	l.decide(first, one)
@@ -181,7 +181,7 @@ func TestMergeKeepsTheUseOfADroppedOwnerThatWentOn(t *testing.T) {
 // An acting owner that has no replica of a key creates a record without a vector, which is newer than the real one.
 func TestMergeIntoARecordWithoutAVectorCountsEachTokenOnce(t *testing.T) {
 	for _, rule := range hundreds {
-		l := newLife(t, rule)
+		l := newFixture(t, rule)
 		ten := l.after(nil, Request{N: 10})
 		l.now += ms
 		acting := l.owner()
@@ -192,7 +192,7 @@ func TestMergeIntoARecordWithoutAVectorCountsEachTokenOnce(t *testing.T) {
 }
 
 func TestMergeOfPermits(t *testing.T) {
-	l := newLife(t, fivePermits)
+	l := newFixture(t, fivePermits)
 	acquire := func(id uint64) Request { return Request{Op: Acquire, Permit: id, N: int64(time.Minute)} }
 	two := l.after(nil, acquire(1), acquire(2))
 	l.mergeTo("two origins", 3, two, l.after(nil, acquire(2), acquire(3)))
@@ -203,21 +203,21 @@ func TestMergeOfPermits(t *testing.T) {
 func FuzzRecord(f *testing.F) {
 	rules := append([]bucket.Spec{fivePermits, tenASecond}, hundreds...)
 	use := Request{N: 1, From: 2, Grant: GrantReport{ID: 1, Want: 5}, Permit: 1}
-	good := func(l *life) *replica.Record {
+	good := func(l *fixture) *replica.Record {
 		if l.policy.Permits {
 			return l.after(nil, Request{Op: Acquire, Permit: 1, N: 1000 * ms})
 		}
 		return l.after(nil, use, use)
 	}
 	for i, rule := range rules {
-		f.Add(uint8(i), good(newLife(f, rule)).Data)
-		if l := newLife(f, rule); !l.policy.Permits {
+		f.Add(uint8(i), good(newFixture(f, rule)).Data)
+		if l := newFixture(f, rule); !l.policy.Permits {
 			open := Request{Op: Reserve, Reservation: 1, N: 3, TTL: time.Hour}
 			f.Add(uint8(i), l.after(nil, Request{Op: Reserve, N: 2}, open).Data)
 		}
 	}
 	f.Fuzz(func(t *testing.T, rule uint8, data []byte) {
-		l := newLife(t, rules[int(rule)%len(rules)])
+		l := newFixture(t, rules[int(rule)%len(rules)])
 		sound := good(l)
 		bad := *sound
 		if bad.Data = data; len(data) == 0 {
@@ -235,7 +235,7 @@ func FuzzRecord(f *testing.F) {
 // A report may hang in a cut. It then reaches an owner that has got the reported uses by a merge.
 func TestMergeKeepsReceipts(t *testing.T) {
 	for _, rule := range hundreds {
-		l := newLife(t, rule)
+		l := newFixture(t, rule)
 		report := func() Request {
 			refilledAt := l.now + 10*int64(l.policy.Interval)
 			return Request{Op: Report, From: 7, Usage: Usage{Account: 1, Total: 10, Sent: l.now, RefilledAt: refilledAt}}
@@ -251,8 +251,8 @@ func TestMergeKeepsReceipts(t *testing.T) {
 }
 
 // A node repeats a report to the next owner if the first has not confirmed it. Then both records have that usage.
-func TestMergeCountsARepeatedReportOnce(t *testing.T) {
-	l := newLife(t, bucket.Spec{Rates: []bucket.Rate{bucket.Per(100, longestRefill)}})
+func TestMergeCountsARetriedReportOnce(t *testing.T) {
+	l := newFixture(t, bucket.Spec{Rates: []bucket.Rate{bucket.Per(100, longestRefill)}})
 	refilledAt := l.now + 10*int64(l.policy.Interval)
 	report := Request{Op: Report, From: 7, Usage: Usage{Account: 1, Total: 10, Sent: l.now, RefilledAt: refilledAt}}
 	l.mergeTo("both have counted it", 15, l.after(nil, Request{N: 3}, report), l.after(nil, report, Request{N: 2}))

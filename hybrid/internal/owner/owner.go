@@ -65,25 +65,25 @@ type Config struct {
 
 // Owner decides on the records of one store. It is safe for concurrent use.
 type Owner struct {
-	Store    *replica.Store
-	Charged  atomic.Uint64 // tokens that were counted after they were spent
-	cfg      Config
-	budget   *budget.Budget
-	now      func() int64
-	cells    cells
-	survey   survey
-	refusals []refusals // by partition, under its lock; nil if no other node asks
+	Store   *replica.Store
+	Charged atomic.Uint64 // tokens that were counted after they were spent
+	cfg     Config
+	budget  *budget.Budget
+	now     func() int64
+	cells   cells
+	rescan  rescan
+	denials []denials // by partition, under its lock; nil if no other node asks
 
-	countTwice [][]string // memos that wait for the record of their key; by partition, under its lock
+	duplicates [][]string // memos that wait for the record of their key; by partition, under its lock
 }
 
 // New returns an owner with an empty store.
 func New(cfg Config, store replica.Config) *Owner {
 	o := &Owner{cfg: cfg, budget: store.Budget, now: store.Now}
 	o.cells.byPartition = make([]index.Index[Cell], store.Partitions)
-	o.countTwice = make([][]string, store.Partitions)
+	o.duplicates = make([][]string, store.Partitions)
 	if store.Send != nil {
-		o.refusals = make([]refusals, store.Partitions)
+		o.denials = make([]denials, store.Partitions)
 	}
 	store.Contents = o
 	o.Store = replica.New(store)
@@ -115,16 +115,16 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 		o.Store.AssertLeaseholder(p, now, r.Policy.Limit, r.Key)
 	}
 	if r.Idempotency != nil {
-		return o.decideOnce(p, now, r, d, lost)
+		return o.decideIdempotent(p, now, r, d, lost)
 	}
-	k := o.carryOut(p, now, r, d, lost)
+	k := o.apply(p, now, r, d, lost)
 	recalls = k.recalls
 	k.free()
 	return recalls
 }
 
 // carryOut applies a request to its key, and stores the key. lost is from Owner.lost. The caller must free the key.
-func (o *Owner) carryOut(p *replica.Partition, now int64, r *Request, d *Decision, lost bool) *key {
+func (o *Owner) apply(p *replica.Partition, now int64, r *Request, d *Decision, lost bool) *key {
 	cell := o.findCell(r.Partition, r.Hash, r.Policy.Limit, r.Key)
 	if cell != nil {
 		now = o.freeze(p, cell)
@@ -134,14 +134,14 @@ func (o *Owner) carryOut(p *replica.Partition, now int64, r *Request, d *Decisio
 		r.N = 0
 	}
 	if lost {
-		k.noCreditUntil = k.now + 1 // no credit either
+		k.noGrantUntil = k.now + 1 // no credit either
 	}
 	var g *grant
 	force := r.Force
-	if r.reportsCredit() {
-		k.countUses(r)
-		g = k.report(r)
-		force = force || k.mustStoreUses(r)
+	if r.reportsEscrow() {
+		k.countUsage(r)
+		g = k.applyReport(r)
+		force = force || k.mustStoreUsage(r)
 	}
 	d.Status = OK
 	if r.Policy.Permits {
@@ -153,8 +153,8 @@ func (o *Owner) carryOut(p *replica.Partition, now int64, r *Request, d *Decisio
 		}
 	} else {
 		k.decideTokens(g, r, d)
-		if o.refusals != nil {
-			o.trackRefusals(k.now, r, d)
+		if o.denials != nil {
+			o.trackDenials(k.now, r, d)
 		}
 	}
 	if p.LostAt() != 0 && o.settlesLostReservation(p, now, r, d) {
@@ -163,13 +163,13 @@ func (o *Owner) carryOut(p *replica.Partition, now int64, r *Request, d *Decisio
 	if r.uncountedInMerge() {
 		k.spent = 0
 	}
-	noRoom := false
+	full := false
 	if k.changed {
-		noRoom = !k.store(p, r.Policy.Limit, r.Key, d.ResetAfter, force)
+		full = !k.store(p, r.Policy.Limit, r.Key, d.ResetAfter, force)
 	}
 	givesBack := r.Op == Reset || r.Op == Refund || r.Op == Release
 	madeFull := givesBack && d.ResetAfter == 0 // a key without a record is full too
-	if noRoom && !madeFull {
+	if full && !madeFull {
 		*d = Decision{Status: Full}
 	}
 	if p.IsOpen() {
@@ -187,18 +187,18 @@ func (r *Request) NeedsOnlyItsRecord() bool {
 }
 
 // reportsCredit says that a request tells of granted credit, or of tokens that were spent on standing credit.
-func (r *Request) reportsCredit() bool { return r.Grant.ID != 0 || r.Usage.Total > 0 }
+func (r *Request) reportsEscrow() bool { return r.Grant.ID != 0 || r.Usage.Total > 0 }
 
 // mustStoreUses says that a key gets a record beyond the bounds, for the spent credit that a request has brought.
 // A look or a refund must not fail for lack of room. And a reset must not end before the earlier uses are counted.
-func (k *key) mustStoreUses(r *Request) bool {
-	b, list := k.owner.budget, k.owner.cfg.LowBalance
+func (k *key) mustStoreUsage(r *Request) bool {
+	b, set := k.owner.budget, k.owner.cfg.LowBalance
 	isNew := k.spent > 0 && !k.hasRecord()
 	if !isNew || b == nil || b.Overdrawn() || r.Policy.Limit == budget.ThrottleTable {
 		return false
 	}
 	if r.Op == Report {
-		return list != nil && b.Tight() && list.Has(r.Hash) // a reset lists its key while it waits for the reports
+		return set != nil && b.Tight() && set.Has(r.Hash) // a reset lists its key while it waits for the reports
 	}
 	return r.Op == Peek || r.Op == Check || r.Op == Refund
 }
@@ -270,7 +270,7 @@ func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 	}
 	sameQuota := k.policy.Quota == r.Policy.Quota
 	otherKind := k.policy.Permits != r.Policy.Permits
-	if r.Op.Has(SetsPlan) || sameQuota || hadOverride || otherKind || k.hasLatestUse(r) {
+	if r.Op.Has(SetsPlan) || sameQuota || hadOverride || otherKind || k.hasLatestUsage(r) {
 		k.convert(to)
 	}
 	// After an override, only the next use tells the plan of the key. A peek must not store its guess.
@@ -325,7 +325,7 @@ func (o *Owner) Expires(p *replica.Partition, now int64, r *replica.Record) int6
 		return 0
 	}
 	if k.hasReservations() {
-		return k.keptUntil
+		return k.retainUntil
 	}
 	if reset := k.policy.Rule.Reset(k.state, now); reset > 0 {
 		return k.after(reset)

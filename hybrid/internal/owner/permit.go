@@ -41,12 +41,12 @@ func (ps permits) without(i int) permits {
 // decidePermit carries out an operation on permits.
 func (k *key) decidePermit(r *Request, d *Decision) {
 	policy := k.policy
-	if k.peekedUnderAmounts(r) {
+	if k.peeksUnderOtherQuota(r) {
 		policy = r.Policy
 	}
 	most := policy.Rule.Limit()
 	now := k.now - k.fullAt // as permit.ends counts
-	p, found, last := k.takeOut(r.Permit)
+	p, found, last := k.removePermit(r.Permit)
 	ends := k.after(time.Duration(r.N)) - k.fullAt
 	acquires := r.Op == Acquire && int64(k.permits.len()) < most
 	switch {
@@ -75,7 +75,7 @@ func (k *key) decidePermit(r *Request, d *Decision) {
 }
 
 // takeOut removes the permit id, and all permits that are over. last is when the others end.
-func (k *key) takeOut(id uint64) (wanted permit, found bool, last int64) {
+func (k *key) removePermit(id uint64) (wanted permit, found bool, last int64) {
 	var alive uint64 // the holder that was checked last
 	for i := k.permits.len() - 1; i >= 0; i-- {
 		p := k.permits.at(i)

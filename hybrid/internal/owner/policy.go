@@ -28,7 +28,7 @@ type Policy struct {
 	Transient    bool   // made for one request; no cell, account or credit may keep them in memory
 	Overshoot    int64  // tokens of standing credit that the owner does not keep back
 	Since        int64  // when this policy replaced another on this node; 0: it is the first
-	hadStanding  bool   // an earlier policy was Standing
+	hadAllowance bool   // an earlier policy was Standing
 	parsed       bool   // it comes from a message or a record, and not from a definition of this node
 
 	Interval time.Duration // see bucket.Rule.Interval
@@ -47,7 +47,7 @@ func NewPolicy(limit string, q quota.Quota, rule *bucket.Rule) Policy {
 
 // Replace notes that p takes the place of old now.
 func (p *Policy) Replace(old *Policy, now int64) {
-	p.hadStanding = old.HasAllowance || old.hadStanding
+	p.hadAllowance = old.HasAllowance || old.hadAllowance
 	p.Since = now
 	if p.Text == old.Text {
 		p.Rule = old.Rule
@@ -67,7 +67,7 @@ func (p *Policy) Share(k, rank int, since int64) Policy {
 // People read how much of a quota is left, so its owner decides.
 const longestRefill = 10 * time.Minute
 
-// AllowsStanding says whether a rule can count tokens after nodes have spent them on standing credit.
+// SupportsAllowance says whether a rule can count tokens after nodes have spent them on standing credit.
 func SupportsAllowance(rule *bucket.Rule) bool {
 	s := rule.Spec()
 	switch s.Algorithm {
@@ -80,7 +80,7 @@ func SupportsAllowance(rule *bucket.Rule) bool {
 func queues(s bucket.Spec) bool { return s.Queue > 0 || s.MaxWait > 0 }
 
 // reserve is the part of each key that the owner keeps back for the standing credit of other nodes.
-func (p *Policy) reserve() int64 { return p.Rule.Limit() / 2 }
+func (p *Policy) allowanceReserve() int64 { return p.Rule.Limit() / 2 }
 
 // Allowance is the standing credit of one node in a cluster of so many nodes. The node may have spent that many tokens
 // of a key which the owner has not confirmed.
@@ -88,7 +88,7 @@ func (p *Policy) Allowance(nodes int) int64 {
 	if !p.HasAllowance || nodes < 2 {
 		return 0
 	}
-	return min((p.reserve()+p.Overshoot)/int64(nodes-1), p.Rule.Limit(), MaxGrant)
+	return min((p.allowanceReserve()+p.Overshoot)/int64(nodes-1), p.Rule.Limit(), MaxGrant)
 }
 
 // Confirmed says that answers wait until the backup has the record.

@@ -26,10 +26,10 @@ import (
 // that it only stores and passes on, and are gone when it changes the key.
 const (
 	tagBare     = -1 // all numbers are 0, as those of a node alone usually are
-	tagStanding = -2
+	tagReceipts = -2
 	tagReset    = -3
 	tagReserved = -4
-	tagDropped  = -5 // each version is written with its dropped serials
+	tagPartial  = -5 // each version is written with its dropped serials
 	tagLater    = -6
 
 	bareByte = -2*tagBare - 1 // tagBare as a varint
@@ -69,18 +69,18 @@ func appendVarints(b []byte, numbers ...int64) []byte {
 }
 
 func (k *key) encodeHead(b []byte) []byte {
-	dropped := slices.ContainsFunc(k.versions, func(v version) bool { return v.dropped != 0 })
-	b = k.encodeTags(b, dropped)
+	partial := slices.ContainsFunc(k.versions, func(v version) bool { return v.partial != 0 })
+	b = k.encodeTags(b, partial)
 	n := lengths{versions: int64(len(k.versions)), grants: int64(len(k.grants))}
 	b = appendVarints(b, n.pack(), k.fullAt-k.now, k.state.Updated-k.now)
 	for _, v := range k.versions {
 		b = appendVarints(b, int64(v.epoch), int64(v.serial), v.spent, v.first-k.now, v.at-k.now)
-		if dropped {
-			b = appendVarints(b, int64(v.dropped))
+		if partial {
+			b = appendVarints(b, int64(v.partial))
 		}
 	}
 	if len(k.grants) > 0 {
-		b = appendVarints(b, max(0, k.noCreditUntil-k.now), max(0, k.refusedUntil-k.now))
+		b = appendVarints(b, max(0, k.noGrantUntil-k.now), max(0, k.overloadedUntil-k.now))
 	}
 	for i := range k.grants {
 		b = k.grants[i].encode(b, k.now)
@@ -89,18 +89,18 @@ func (k *key) encodeHead(b []byte) []byte {
 }
 
 // encodeTags appends the parts of the head that begin with a tag.
-func (k *key) encodeTags(b []byte, dropped bool) []byte {
+func (k *key) encodeTags(b []byte, partial bool) []byte {
 	if k.hasReservations() {
 		b = k.encodeReservations(b)
 	}
-	if dropped {
-		b = appendVarints(b, tagDropped)
+	if partial {
+		b = appendVarints(b, tagPartial)
 	}
 	if k.resetAt != 0 {
 		b = appendVarints(b, tagReset, k.resetAt-k.now)
 	}
 	if len(k.receipts) > 0 || k.idle != maxIdle {
-		b = appendVarints(b, tagStanding, maxIdle-k.idle, int64(len(k.receipts)))
+		b = appendVarints(b, tagReceipts, maxIdle-k.idle, int64(len(k.receipts)))
 		for _, x := range k.receipts {
 			b = appendVarints(b, int64(x.holder), int64(x.account), x.total, x.at-k.now)
 		}
@@ -110,18 +110,18 @@ func (k *key) encodeTags(b []byte, dropped bool) []byte {
 
 func (k *key) encodeReservations(b []byte) []byte {
 	le := binary.LittleEndian
-	b = appendVarints(b, tagReserved, k.keptUntil-k.now, int64(len(k.secrets)))
+	b = appendVarints(b, tagReserved, k.retainUntil-k.now, int64(len(k.secrets)))
 	for _, s := range k.secrets {
-		b = appendVarints(le.AppendUint64(b, s.key), int64(s.made))
+		b = appendVarints(le.AppendUint64(b, s.key), int64(s.issued))
 	}
 	b = appendVarints(b, int64(len(k.open)))
 	for _, x := range k.open {
-		b = le.AppendUint64(le.AppendUint64(b, x.id), x.seal)
+		b = le.AppendUint64(le.AppendUint64(b, x.id), x.signature)
 		b = appendVarints(b, x.estimate, x.at-k.now, x.until-k.now, x.end-k.now)
 	}
 	b = appendVarints(b, int64(len(k.ended)))
 	for _, x := range k.ended {
-		b = le.AppendUint64(le.AppendUint64(b, x.seal), uint64(x.end-k.now))
+		b = le.AppendUint64(le.AppendUint64(b, x.signature), uint64(x.end-k.now))
 	}
 	return b
 }
@@ -164,15 +164,15 @@ func (k *key) decode(likely *Policy) (ok bool) {
 }
 
 func (k *key) decodeHead(in *headReader) {
-	n, dropped := k.decodeTags(in)
+	n, partial := k.decodeTags(in)
 	k.fullAt = in.time()
 	k.state.Updated = in.time()
 	for range n.versions {
-		k.versions = append(k.versions, in.version(dropped))
+		k.versions = append(k.versions, in.version(partial))
 	}
 	if n.grants > 0 {
-		k.noCreditUntil = in.time()
-		k.refusedUntil = in.time()
+		k.noGrantUntil = in.time()
+		k.overloadedUntil = in.time()
 	}
 	for i := int64(0); i < n.grants && !in.damaged; i++ {
 		k.grants = append(k.grants, in.grant())
@@ -180,21 +180,21 @@ func (k *key) decodeHead(in *headReader) {
 }
 
 // decodeTags reads what encodeTags wrote, and the lengths after it.
-func (k *key) decodeTags(in *headReader) (n lengths, dropped bool) {
+func (k *key) decodeTags(in *headReader) (n lengths, partial bool) {
 	next := in.number()
 	if next == tagReserved {
 		k.decodeReservations(in)
 		next = in.number()
 	}
-	if next == tagDropped {
-		dropped = true
+	if next == tagPartial {
+		partial = true
 		next = in.number()
 	}
 	if next == tagReset {
 		k.resetAt = in.time()
 		next = in.number()
 	}
-	if next == tagStanding {
+	if next == tagReceipts {
 		k.idle = maxIdle - min(max(0, in.number()), maxIdle)
 		for n := in.number(); n > 0 && !in.damaged; n-- {
 			k.receipts = append(k.receipts, in.receipt())
@@ -205,19 +205,19 @@ func (k *key) decodeTags(in *headReader) (n lengths, dropped bool) {
 		in.skip(in.number())
 		next = in.number()
 	}
-	return unpackLengths(next), dropped
+	return unpackLengths(next), partial
 }
 
 func (k *key) decodeReservations(in *headReader) {
-	k.keptUntil = in.time()
+	k.retainUntil = in.time()
 	for n := in.number(); n > 0 && !in.damaged; n-- {
-		k.secrets = append(k.secrets, secret{key: in.word(), made: uint64(in.number())})
+		k.secrets = append(k.secrets, secret{key: in.word(), issued: uint64(in.number())})
 	}
 	for n := in.number(); n > 0 && !in.damaged; n-- {
 		k.open = append(k.open, in.reservation())
 	}
 	for n := in.number(); n > 0 && !in.damaged; n-- {
-		k.ended = append(k.ended, endedReservation{seal: in.word(), end: in.updated + int64(in.word())})
+		k.ended = append(k.ended, endedReservation{signature: in.word(), end: in.updated + int64(in.word())})
 	}
 	in.damaged = in.damaged || !k.hasReservations()
 }
@@ -258,7 +258,7 @@ func (in *headReader) word() uint64 {
 }
 
 func (in *headReader) reservation() reservation {
-	x := reservation{id: in.word(), seal: in.word(), estimate: max(0, in.number())}
+	x := reservation{id: in.word(), signature: in.word(), estimate: max(0, in.number())}
 	x.at, x.until, x.end = in.time(), in.time(), in.time()
 	return x
 }
@@ -269,11 +269,11 @@ func (in *headReader) receipt() receipt {
 	return receipt{holder: uint64(in.number()), account: uint64(in.number()), total: in.number(), at: in.time()}
 }
 
-func (in *headReader) version(dropped bool) version {
+func (in *headReader) version(partial bool) version {
 	v := version{epoch: uint32(in.number()), serial: uint64(in.number()), spent: in.number(),
 		first: in.time(), at: in.time()}
-	if dropped {
-		v.dropped = uint64(in.number())
+	if partial {
+		v.partial = uint64(in.number())
 	}
 	return v
 }

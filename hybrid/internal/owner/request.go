@@ -163,12 +163,12 @@ const (
 	flagForce = 1 << iota
 	flagBound
 	flagRollback
-	flagCredit
+	flagGrant
 	flagAt
 	flagPermit
-	flagUses
-	flagOnce
-	flagStandIn
+	flagUsage
+	flagIdempotency
+	flagActing
 	flagResent
 )
 
@@ -176,7 +176,7 @@ const (
 const (
 	flagRecall      = 1
 	flagUnconfirmed = 2
-	flagRepeated    = 4
+	flagDuplicate   = 4
 	statusShift     = 3
 )
 
@@ -191,19 +191,19 @@ func flag(bit uint64, set bool) uint64 {
 func (r *Request) Write(w *wire.Writer, now int64) {
 	defer w.End(w.Begin())
 	w.Uint(uint64(r.Op))
-	w.Uint(flag(flagForce, r.Force) | flag(flagBound, r.Bound) | flag(flagCredit, r.Grant.ID != 0) |
-		flag(flagAt, r.At != 0) | flag(flagPermit, r.Permit != 0) | flag(flagUses, r.Usage.Account != 0) |
-		flag(flagOnce, r.Idempotency != nil) | flag(flagStandIn, r.Acting) | flag(flagResent, r.FirstSent != 0) |
+	w.Uint(flag(flagForce, r.Force) | flag(flagBound, r.Bound) | flag(flagGrant, r.Grant.ID != 0) |
+		flag(flagAt, r.At != 0) | flag(flagPermit, r.Permit != 0) | flag(flagUsage, r.Usage.Account != 0) |
+		flag(flagIdempotency, r.Idempotency != nil) | flag(flagActing, r.Acting) | flag(flagResent, r.FirstSent != 0) |
 		flag(flagRollback, r.Rollback))
 	w.String(r.Key)
 	w.Int(r.N)
 	if c := &r.Grant; c.ID != 0 {
-		credit := w.Begin()
+		group := w.Begin()
 		w.Uint(c.ID)
 		for _, n := range [...]int64{c.Granted, c.Used, c.Returned, c.Counted, c.Want} {
 			w.Int(n)
 		}
-		w.End(credit)
+		w.End(group)
 	}
 	if r.At != 0 {
 		w.Int(max(0, now-r.At))
@@ -260,11 +260,11 @@ func (r *Request) Read(in *wire.Reader, sent int64) {
 	*r = Request{Op: op, Force: flags&flagForce != 0, Bound: flags&flagBound != 0, Rollback: flags&flagRollback != 0}
 	r.Key = in.View()
 	r.N = natural(in)
-	if flags&flagCredit != 0 {
-		credit := in.Begin()
+	if flags&flagGrant != 0 {
+		group := in.Begin()
 		r.Grant = GrantReport{ID: in.Uint(), Granted: natural(in), Used: natural(in), Returned: natural(in),
 			Counted: natural(in), Want: natural(in)}
-		in.End(credit)
+		in.End(group)
 	}
 	if flags&flagAt != 0 {
 		r.At = max(1, sent-natural(in))
@@ -274,7 +274,7 @@ func (r *Request) Read(in *wire.Reader, sent int64) {
 	if flags&flagPermit != 0 {
 		r.Permit = in.Uint()
 	}
-	if flags&flagUses != 0 {
+	if flags&flagUsage != 0 {
 		r.Usage.Read(in, sent)
 	}
 	if r.Op.Has(OnReservation) {
@@ -282,13 +282,13 @@ func (r *Request) Read(in *wire.Reader, sent int64) {
 		r.TTL = time.Duration(natural(in))
 		r.Signature = in.Uint()
 	}
-	if flags&flagOnce != 0 {
-		r.Idempotency = readOnce(in)
+	if flags&flagIdempotency != 0 {
+		r.Idempotency = readIdempotency(in)
 	}
 	if r.Op == Run {
 		r.Body = in.Blob()
 	}
-	if flags&flagStandIn != 0 {
+	if flags&flagActing != 0 {
 		r.Acting = true
 		r.Unanswered.Tokens = natural(in)
 		r.Unanswered.Since = sent - natural(in)
@@ -305,7 +305,7 @@ func (r *Request) Supported() bool { return r.Op < numOps && r.Policy != nil }
 func (d *Decision) Write(w *wire.Writer, op Op) {
 	defer w.End(w.Begin())
 	w.Uint(uint64(d.Status)<<statusShift | flag(flagRecall, d.Recall) | flag(flagUnconfirmed, d.Unconfirmed) |
-		flag(flagRepeated, d.Duplicate))
+		flag(flagDuplicate, d.Duplicate))
 	for _, n := range [...]int64{d.Free, d.Used, d.Granted, int64(d.Wait), int64(d.Next), int64(d.ResetAfter)} {
 		w.Int(n)
 	}
@@ -331,7 +331,7 @@ func (d *Decision) Read(in *wire.Reader, op Op) {
 	*d = Decision{Status: Status(min(head>>statusShift, uint64(Unknown)))}
 	d.Recall = head&flagRecall != 0
 	d.Unconfirmed = head&flagUnconfirmed != 0
-	d.Duplicate = head&flagRepeated != 0
+	d.Duplicate = head&flagDuplicate != 0
 	d.Free = in.Int()
 	d.Used = in.Int()
 	d.Granted = natural(in)

@@ -31,37 +31,37 @@ const (
 	MaxEnded = MaxOpen
 
 	// keptAfterEnd has a margin for the clock of the asking node, and for the way of its message.
-	keptAfterEnd = int64(LateCommit + time.Minute)
+	retention = int64(LateCommit + time.Minute)
 	// maxTriedExpiries bounds the work for the wait of a refusal.
 	maxTriedExpiries = 16
 )
 
 // reservations is what a record knows of its reservations. Without secrets it knows nothing.
 type reservations struct {
-	secrets   []secret // the last one makes new seals
-	keptUntil int64    // all of this can go then
-	open      []reservation
-	ended     []endedReservation
+	secrets     []secret // the last one makes new seals
+	retainUntil int64    // all of this can go then
+	open        []reservation
+	ended       []endedReservation
 }
 
 // reservation is an open reservation. The list is in the order of end.
 type reservation struct {
-	id, seal uint64
-	estimate int64 // the tokens that were charged
-	at       int64 // when they were charged
-	until    int64 // when the key was expected to be full after that
-	end      int64
+	id, signature uint64
+	estimate      int64 // the tokens that were charged
+	at            int64 // when they were charged
+	until         int64 // when the key was expected to be full after that
+	end           int64
 }
 
 // endedReservation was cancelled or has expired, and waits for a late commit. Its tokens have come back.
 type endedReservation struct {
-	seal uint64
-	end  int64
+	signature uint64
+	end       int64
 }
 
-func (rs *reservations) forgetReservations() {
+func (rs *reservations) clearReservations() {
 	rs.secrets = rs.secrets[:0]
-	rs.keptUntil = 0
+	rs.retainUntil = 0
 	rs.open = rs.open[:0]
 	rs.ended = rs.ended[:0]
 }
@@ -69,19 +69,19 @@ func (rs *reservations) forgetReservations() {
 func (rs *reservations) hasReservations() bool { return len(rs.secrets) > 0 }
 
 // findOpen returns the place of an open reservation, or -1.
-func (rs *reservations) findOpen(seal uint64) int {
-	return slices.IndexFunc(rs.open, func(x reservation) bool { return x.seal == seal })
+func (rs *reservations) findOpen(signature uint64) int {
+	return slices.IndexFunc(rs.open, func(x reservation) bool { return x.signature == signature })
 }
 
 // findEnded returns the place of an ended reservation, or -1.
-func (rs *reservations) findEnded(seal uint64) int {
-	return slices.IndexFunc(rs.ended, func(x endedReservation) bool { return x.seal == seal })
+func (rs *reservations) findEnded(signature uint64) int {
+	return slices.IndexFunc(rs.ended, func(x endedReservation) bool { return x.signature == signature })
 }
 
 func (rs *reservations) insert(x reservation) {
 	i := sort.Search(len(rs.open), func(i int) bool { return rs.open[i].end > x.end })
 	rs.open = slices.Insert(rs.open, i, x)
-	rs.keptUntil = max(rs.keptUntil, x.end+keptAfterEnd)
+	rs.retainUntil = max(rs.retainUntil, x.end+retention)
 }
 
 // addEnded lists reservations whose tokens have come back.
@@ -93,23 +93,23 @@ func (rs *reservations) addEnded(more ...endedReservation) {
 // reserve decides a Reserve. A retry gets the reservation of the first attempt while that is open, and else a new one.
 func (k *key) reserve(r *Request, d *Decision) {
 	if i := slices.IndexFunc(k.open, func(x reservation) bool { return x.id == r.Reservation }); i >= 0 {
-		d.Signature, d.Ends = k.open[i].seal, k.open[i].end
+		d.Signature, d.Ends = k.open[i].signature, k.open[i].end
 		d.Duplicate = true
 		k.changed = true // the backup may lack the first attempt
 		return
 	}
-	if !k.hasRoomToReserve() {
+	if !k.canReserve() {
 		d.Status = Full
 		return
 	}
 	defer k.keepOutOfVector(k.spent)
-	k.takeBesideCredit(r, d)
+	k.takeBesideGrants(r, d)
 	if d.Status != OK {
 		return
 	}
-	d.Signature = k.newSeal(r.Reservation)
+	d.Signature = k.sign(r.Reservation)
 	d.Ends = k.after(min(r.TTL, MaxTTL))
-	k.insert(reservation{id: r.Reservation, seal: d.Signature, estimate: r.N,
+	k.insert(reservation{id: r.Reservation, signature: d.Signature, estimate: r.N,
 		at: k.now, until: k.after(k.policy.Rule.Reset(k.state, k.now)), end: d.Ends})
 	k.changed = true
 }
@@ -118,7 +118,7 @@ func (k *key) reserve(r *Request, d *Decision) {
 func (k *key) keepOutOfVector(spent int64) { k.spent = spent }
 
 // hasRoomToReserve checks the bounds. The store does not, because it lets every known key grow.
-func (k *key) hasRoomToReserve() bool {
+func (k *key) canReserve() bool {
 	if b := k.owner.budget; b != nil && b.Bytes() >= b.MaxBytes() {
 		return false
 	}
@@ -127,7 +127,7 @@ func (k *key) hasRoomToReserve() bool {
 
 // settle decides a Settle. A cost of 0 is a cancel.
 func (k *key) settle(r *Request, d *Decision) {
-	if !k.hasSealed(r.Reservation, r.Signature) { // also if the seal is listed: it then belongs to another id
+	if !k.hasSigned(r.Reservation, r.Signature) { // also if the seal is listed: it then belongs to another id
 		d.Status = Denied
 		return
 	}
@@ -136,9 +136,9 @@ func (k *key) settle(r *Request, d *Decision) {
 	if i := k.findOpen(r.Signature); i >= 0 {
 		x := k.open[i]
 		k.open = slices.Delete(k.open, i, i+1)
-		k.giveBack(x, x.estimate-r.N)
+		k.refundReservation(x, x.estimate-r.N)
 		if r.N == 0 && !r.Rollback {
-			k.addEnded(endedReservation{seal: x.seal, end: x.end})
+			k.addEnded(endedReservation{signature: x.signature, end: x.end})
 		}
 	} else if i := k.findEnded(r.Signature); i >= 0 && r.N > 0 {
 		k.ended = slices.Delete(k.ended, i, i+1)
@@ -167,13 +167,13 @@ func (k *key) expire() {
 	defer k.keepOutOfVector(k.spent)
 	for len(k.open) > 0 && k.open[0].end <= now {
 		x := k.expireNext(k.record.Updated)
-		k.addEnded(endedReservation{seal: x.seal, end: x.end})
+		k.addEnded(endedReservation{signature: x.signature, end: x.end})
 		k.changed = true
 	}
 	k.now = now
-	k.ended = slices.DeleteFunc(k.ended, func(x endedReservation) bool { return x.end+keptAfterEnd <= now })
-	if k.keptUntil <= now {
-		k.forgetReservations()
+	k.ended = slices.DeleteFunc(k.ended, func(x endedReservation) bool { return x.end+retention <= now })
+	if k.retainUntil <= now {
+		k.clearReservations()
 	}
 }
 
@@ -183,7 +183,7 @@ func (k *key) expireNext(earliest int64) reservation {
 	x := k.open[0]
 	k.open = k.open[1:]
 	k.now = max(x.end, earliest, k.state.Updated)
-	k.giveBack(x, x.estimate)
+	k.refundReservation(x, x.estimate)
 	return x
 }
 
@@ -192,7 +192,7 @@ func (k *key) waitWithExpiries(wait time.Duration, n int64) time.Duration {
 	if len(k.open) == 0 || k.open[0].end >= k.after(wait) || n > k.policy.Rule.Limit() {
 		return wait
 	}
-	future := k.trial()
+	future := k.scratchCopy()
 	defer future.free()
 	future.charge(k.outstanding())
 	for step := 0; len(future.open) > 0 && future.open[0].end < k.after(wait); step++ {
@@ -243,8 +243,8 @@ func (k *key) adoptReservations(other *key, open []reservation) {
 		has[x.id] = true
 	}
 	// If both have an id, the first attempt was not answered. The caller has the seal of the newer record.
-	k.putBack(slices.DeleteFunc(open, func(x reservation) bool { return has[x.id] }))
+	k.attachOpen(slices.DeleteFunc(open, func(x reservation) bool { return has[x.id] }))
 	k.addEnded(other.ended...)
-	k.keptUntil = max(k.keptUntil, other.keptUntil)
+	k.retainUntil = max(k.retainUntil, other.retainUntil)
 	k.addSecrets(other.secrets...)
 }

@@ -28,56 +28,56 @@ var budgets = []bucket.Spec{
 }
 
 // desk is one owner of a key. Its time moves only when a test says so.
-type desk struct {
-	*life
+type testOwner struct {
+	*fixture
 	o *Owner
 }
 
-type ticket struct{ id, seal uint64 }
+type reservationID struct{ id, signature uint64 }
 
-func newDesk(t testing.TB, s bucket.Spec) *desk {
-	l := newLife(t, s)
-	return &desk{life: l, o: l.owner()}
+func newTestOwner(t testing.TB, s bucket.Spec) *testOwner {
+	l := newFixture(t, s)
+	return &testOwner{fixture: l, o: l.owner()}
 }
 
-func forEachBudget(t *testing.T, test func(*desk)) {
+func forEachBudget(t *testing.T, test func(*testOwner)) {
 	for _, spec := range budgets {
-		t.Run(spec.Algorithm, func(t *testing.T) { test(newDesk(t, spec)) })
+		t.Run(spec.Algorithm, func(t *testing.T) { test(newTestOwner(t, spec)) })
 	}
 }
 
-func (k *desk) pass(d time.Duration) { k.now += int64(d) }
+func (k *testOwner) pass(d time.Duration) { k.now += int64(d) }
 
-func (k *desk) do(r Request) (d Decision) {
+func (k *testOwner) do(r Request) (d Decision) {
 	policy := k.policy
 	r.Policy, r.Key = &policy, "k"
 	k.o.Decide(k.now, &r, &d)
 	return d
 }
 
-func (k *desk) used() int64 { return k.do(Request{Op: Peek}).Used }
+func (k *testOwner) used() int64 { return k.do(Request{Op: Peek}).Used }
 
-func (k *desk) reserve(id uint64, n int64, ttl time.Duration) ticket {
+func (k *testOwner) reserve(id uint64, n int64, ttl time.Duration) reservationID {
 	k.Helper()
 	d := k.do(Request{Op: Reserve, Reservation: id, N: n, TTL: ttl})
 	if d.Status != OK {
 		k.Fatalf("reservation %d: %+v", id, d)
 	}
-	return ticket{id, d.Signature}
+	return reservationID{id, d.Signature}
 }
 
-func (k *desk) settle(x ticket, cost int64) Decision {
-	return k.do(Request{Op: Settle, Reservation: x.id, Signature: x.seal, N: cost})
+func (k *testOwner) settle(x reservationID, cost int64) Decision {
+	return k.do(Request{Op: Settle, Reservation: x.id, Signature: x.signature, N: cost})
 }
 
-func (k *desk) want(when string, used, reserved int64) {
+func (k *testOwner) want(when string, used, reserved int64) {
 	k.Helper()
 	if d := k.do(Request{Op: Peek}); d.Used != used || d.Reserved != reserved {
 		k.Errorf("%s: %d are used and %d reserved, want %d and %d", when, d.Used, d.Reserved, used, reserved)
 	}
 }
 
-func (k *desk) record() *replica.Record {
+func (k *testOwner) record() *replica.Record {
 	p, _ := k.o.Store.Lock(0, k.now)
 	defer p.Unlock()
 	var r replica.Record
@@ -89,18 +89,18 @@ func (k *desk) record() *replica.Record {
 }
 
 // next returns a later owner that has merged these records.
-func (k *desk) next(records ...*replica.Record) *desk {
+func (k *testOwner) next(records ...*replica.Record) *testOwner {
 	k.pass(time.Second)
-	return &desk{life: k.life, o: k.owner(records...)}
+	return &testOwner{fixture: k.fixture, o: k.owner(records...)}
 }
 
 func TestACommitCountsItsCostOnce(t *testing.T) {
 	for _, cost := range []int64{0, 150, 400, 1200} {
 		for _, pause := range []time.Duration{0, time.Second, time.Minute + LateCommit} {
-			forEachBudget(t, func(k *desk) {
+			forEachBudget(t, func(k *testOwner) {
 				x := k.reserve(1, 400, time.Minute)
 				if again := k.reserve(1, 400, time.Minute); again != x {
-					k.Errorf("a repeated Reserve has the seal %x, want %x", again.seal, x.seal)
+					k.Errorf("a repeated Reserve has the seal %x, want %x", again.signature, x.signature)
 				}
 				k.want("reserved", 400, 400)
 				k.pass(pause)
@@ -121,13 +121,13 @@ func TestACommitCountsItsCostOnce(t *testing.T) {
 }
 
 func TestACommitAfterACancelCountsOnce(t *testing.T) {
-	forEachBudget(t, func(k *desk) {
+	forEachBudget(t, func(k *testOwner) {
 		x := k.reserve(1, 400, time.Minute)
 		for i, step := range []struct {
 			cost, used int64
-			repeated   bool
+			duplicate  bool
 		}{{0, 0, false}, {0, 0, true}, {150, 150, false}, {150, 150, true}, {0, 150, true}} {
-			if d := k.settle(x, step.cost); d.Status != OK || d.Duplicate != step.repeated || d.Used != step.used {
+			if d := k.settle(x, step.cost); d.Status != OK || d.Duplicate != step.duplicate || d.Used != step.used {
 				k.Errorf("step %d: %+v", i, d)
 			}
 			k = k.next(k.record())
@@ -136,7 +136,7 @@ func TestACommitAfterACancelCountsOnce(t *testing.T) {
 }
 
 func TestARetriedReserveAfterItsEndHoldsAnew(t *testing.T) {
-	forEachBudget(t, func(k *desk) {
+	forEachBudget(t, func(k *testOwner) {
 		first := k.reserve(1, 400, time.Minute)
 		k.pass(time.Minute)
 		if second := k.reserve(1, 400, time.Minute); second == first {
@@ -146,8 +146,8 @@ func TestARetriedReserveAfterItsEndHoldsAnew(t *testing.T) {
 	})
 }
 
-func TestARefusalWaitsForTheNextExpiries(t *testing.T) {
-	forEachBudget(t, func(k *desk) {
+func TestADenialWaitsForTheNextExpiries(t *testing.T) {
+	forEachBudget(t, func(k *testOwner) {
 		k.reserve(1, 300, 3*time.Minute)
 		k.reserve(2, 300, time.Minute)
 		k.reserve(3, 300, 2*time.Minute)
@@ -165,14 +165,14 @@ func TestARefusalWaitsForTheNextExpiries(t *testing.T) {
 	})
 }
 
-func TestAnUnknownSealIsRefused(t *testing.T) {
-	k := newDesk(t, budgets[0])
-	if d := k.settle(ticket{1, 1}, 5); d.Status != Denied || k.record() != nil {
+func TestAnUnknownSignatureIsDenied(t *testing.T) {
+	k := newTestOwner(t, budgets[0])
+	if d := k.settle(reservationID{1, 1}, 5); d.Status != Denied || k.record() != nil {
 		t.Errorf("without a record: %+v", d)
 	}
 	x := k.reserve(1, 400, time.Minute)
 	ofOtherRecord := k.next().reserve(1, 400, time.Minute)
-	for _, forged := range []ticket{{1, 0}, {1, x.seal + 2}, ofOtherRecord} {
+	for _, forged := range []reservationID{{1, 0}, {1, x.signature + 2}, ofOtherRecord} {
 		if d := k.settle(forged, 5); d.Status != Denied {
 			t.Errorf("%x: %+v", forged, d)
 		}
@@ -181,12 +181,12 @@ func TestAnUnknownSealIsRefused(t *testing.T) {
 }
 
 func TestAStateFileDoesNotKnowLaterReservations(t *testing.T) {
-	k := newDesk(t, budgets[1])
+	k := newTestOwner(t, budgets[1])
 	open := k.reserve(1, 100, time.Hour)
 	for range 2 * maxSecrets {
 		settled := k.reserve(2, 1, time.Hour)
 		k.settle(settled, 1)
-		var lost []ticket
+		var lost []reservationID
 		for id := range uint64(2) { // the second file has a secret that has made no seal
 			file := k.record()
 			lost = append(lost, k.reserve(3+id, 1, time.Hour))
@@ -208,7 +208,7 @@ func TestAStateFileDoesNotKnowLaterReservations(t *testing.T) {
 }
 
 func TestAReservationStaysInItsWindow(t *testing.T) {
-	k := newDesk(t, thousandPer("fixed_window", time.Hour))
+	k := newTestOwner(t, thousandPer("fixed_window", time.Hour))
 	k.pass(59 * time.Minute)
 	cancelled := k.reserve(1, 500, 5*time.Minute)
 	k.reserve(2, 500, 5*time.Minute)
@@ -221,7 +221,7 @@ func TestAReservationStaysInItsWindow(t *testing.T) {
 }
 
 // mergeBothWays runs a check on owners that have got two records in each order, and again.
-func (k *desk) mergeBothWays(a, b *replica.Record, check func(*desk)) {
+func (k *testOwner) mergeBothWays(a, b *replica.Record, check func(*testOwner)) {
 	for _, records := range [][]*replica.Record{{a, b}, {b, a}, {a, b, a, b}, {b, a, b, a}} {
 		check(k.next(records...))
 	}
@@ -241,11 +241,11 @@ func TestAMergeRepeatsNoOperationOnReservations(t *testing.T) {
 		"a commit at the new one":     {-1, 150, time.Hour, 150, 0},
 		"an unanswered commit so far": {600, -1, time.Hour, 400, 400},
 	} {
-		forEachBudget(t, func(old *desk) {
+		forEachBudget(t, func(old *testOwner) {
 			old.do(Request{Op: Take, N: 200})
 			x := old.reserve(1, 400, c.ttl)
 			successor := old.next(old.record())
-			diverge := func(k *desk, cost int64) {
+			diverge := func(k *testOwner, cost int64) {
 				k.pass(time.Second)
 				k.do(Request{Op: Take, N: 10})
 				if cost >= 0 {
@@ -255,7 +255,7 @@ func TestAMergeRepeatsNoOperationOnReservations(t *testing.T) {
 			old.reserve(2, 30, time.Hour) // never answered
 			diverge(old, c.atOld)
 			diverge(successor, c.atNew)
-			old.mergeBothWays(old.record(), successor.record(), func(k *desk) {
+			old.mergeBothWays(old.record(), successor.record(), func(k *testOwner) {
 				k.want(name, 220+c.used, c.reserved)
 				if d := k.settle(x, 150); d.Duplicate != (c.atNew > 0) {
 					k.Errorf("%s, one more commit: %+v", name, d)
@@ -266,17 +266,17 @@ func TestAMergeRepeatsNoOperationOnReservations(t *testing.T) {
 }
 
 func TestAMergeOfUnrelatedRecordsKeepsAllReservations(t *testing.T) {
-	forEachBudget(t, func(old *desk) {
+	forEachBudget(t, func(old *testOwner) {
 		settled := old.reserve(1, 100, time.Hour)
 		old.settle(settled, 50)
 		expired := old.reserve(2, 100, time.Millisecond)
 		open := old.reserve(3, 200, time.Hour)
 		old.reserve(4, 300, time.Hour) // never answered
 		successor := old.next()
-		repeated := successor.reserve(4, 300, time.Hour)
-		old.mergeBothWays(old.record(), successor.record(), func(k *desk) {
+		duplicate := successor.reserve(4, 300, time.Hour)
+		old.mergeBothWays(old.record(), successor.record(), func(k *testOwner) {
 			k.want("merged", 550, 500)
-			for _, x := range []ticket{settled, expired, open, repeated} {
+			for _, x := range []reservationID{settled, expired, open, duplicate} {
 				if d := k.settle(x, 10); d.Status != OK || d.Duplicate != (x == settled) {
 					k.Errorf("reservation %d: %+v", x.id, d)
 				}
@@ -287,7 +287,7 @@ func TestAMergeOfUnrelatedRecordsKeepsAllReservations(t *testing.T) {
 }
 
 func TestReservationsOfAKeyAreBounded(t *testing.T) {
-	k := newDesk(t, budgets[1])
+	k := newTestOwner(t, budgets[1])
 	oldest := k.reserve(1, 1, time.Minute)
 	fill := func(open int) { // quicker than so many requests
 		p, _ := k.o.Store.Lock(0, k.now)
@@ -323,7 +323,7 @@ func TestReservationsOfAKeyAreBounded(t *testing.T) {
 }
 
 func TestReservationsCountAgainstTheMemory(t *testing.T) {
-	k := newDesk(t, thousandPer("fixed_window", time.Minute))
+	k := newTestOwner(t, thousandPer("fixed_window", time.Minute))
 	const most = 16 << 10
 	b := budget.New(0, most)
 	k.o = New(k.o.cfg, replica.Config{Partitions: 1, Budget: b})
@@ -348,10 +348,10 @@ func TestReservationsCountAgainstTheMemory(t *testing.T) {
 }
 
 func TestSettledReservationsTakeNoMemory(t *testing.T) {
-	k := newDesk(t, budgets[1])
+	k := newTestOwner(t, budgets[1])
 	for id := range uint64(1000) {
 		k.settle(k.reserve(id, 1, time.Minute), 1)
-		k.do(Request{Op: Settle, Reservation: id, Signature: k.reserve(id, 0, time.Minute).seal, Rollback: true})
+		k.do(Request{Op: Settle, Reservation: id, Signature: k.reserve(id, 0, time.Minute).signature, Rollback: true})
 	}
 	if n := len(k.record().Data); n > 64 {
 		t.Errorf("the record has %d bytes", n)
@@ -359,7 +359,7 @@ func TestSettledReservationsTakeNoMemory(t *testing.T) {
 }
 
 func TestAKeyWithOpenReservationsHasNoCell(t *testing.T) {
-	k := newDesk(t, thousandPer("token_bucket", day))
+	k := newTestOwner(t, thousandPer("token_bucket", day))
 	k.o.now = func() int64 { return k.now }
 	take := Request{Op: Take, N: 1, Counter: noCounter{}}
 	hasCell := func() bool {
@@ -384,14 +384,14 @@ type noCounter struct{}
 func (noCounter) Count(string, int64, int64, int64) {}
 
 func TestReservationsSurviveTheirBytes(t *testing.T) {
-	l := newLife(t, budgets[0])
+	l := newFixture(t, budgets[0])
 	o := l.owner()
 	written, read := o.newKey(l.now), o.newKey(l.now)
 	written.policy = &l.policy
-	written.reservations = reservations{secrets: []secret{{1 << 63, 7}, {2, 0}}, keptUntil: l.now + 9,
-		open: []reservation{{id: 1<<64 - 1, seal: 3, estimate: 400,
+	written.reservations = reservations{secrets: []secret{{1 << 63, 7}, {2, 0}}, retainUntil: l.now + 9,
+		open: []reservation{{id: 1<<64 - 1, signature: 3, estimate: 400,
 			at: l.now - 5, until: l.now + 6, end: l.now + 8}},
-		ended: []endedReservation{{seal: 5, end: l.now - 4}}}
+		ended: []endedReservation{{signature: 5, end: l.now - 4}}}
 	read.record = replica.Record{Rule: l.policy.Text, Updated: l.now, Data: written.encode(nil)}
 	if ok := read.decode(nil); !ok || !reflect.DeepEqual(read.reservations, written.reservations) {
 		t.Errorf("read %+v, want %+v", read.reservations, written.reservations)
@@ -416,7 +416,7 @@ func TestReservationsSurviveTheirBytes(t *testing.T) {
 func BenchmarkReserveAndSettleBeside1000Open(b *testing.B) {
 	for _, algorithm := range []string{"token_bucket", "fixed_window"} {
 		b.Run(algorithm, func(b *testing.B) {
-			k := newDesk(b, bucket.Spec{Algorithm: algorithm, Rates: []bucket.Rate{bucket.Per(1e9, 365*day)}})
+			k := newTestOwner(b, bucket.Spec{Algorithm: algorithm, Rates: []bucket.Rate{bucket.Per(1e9, 365*day)}})
 			for id := range uint64(1000) {
 				k.pass(time.Millisecond)
 				k.reserve(id, 50, 5*time.Minute)

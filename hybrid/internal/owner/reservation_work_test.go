@@ -8,8 +8,8 @@ import (
 )
 
 // crowdedDesk has a key whose tokens are all held, by reservations of one token. They end a millisecond apart.
-func crowdedDesk(t testing.TB, algorithm string, open int64) *desk {
-	k := newDesk(t, bucket.Spec{Algorithm: algorithm, Rates: []bucket.Rate{bucket.Per(open, 365*day)}})
+func fullyReserved(t testing.TB, algorithm string, open int64) *testOwner {
+	k := newTestOwner(t, bucket.Spec{Algorithm: algorithm, Rates: []bucket.Rate{bucket.Per(open, 365*day)}})
 	k.reserve(0, 1, time.Minute)
 	p, _ := k.o.Store.Lock(0, k.now)
 	defer p.Unlock()
@@ -24,11 +24,11 @@ func crowdedDesk(t testing.TB, algorithm string, open int64) *desk {
 	return k
 }
 
-func TestARefusalWaitsForManyExpiries(t *testing.T) {
+func TestADenialWaitsForManyExpiries(t *testing.T) {
 	const open = 20 * maxTriedExpiries
 	for _, spec := range budgets {
 		for _, n := range []int64{maxTriedExpiries, maxTriedExpiries + 1, open / 2, open - 1} {
-			k := crowdedDesk(t, spec.Algorithm, open)
+			k := fullyReserved(t, spec.Algorithm, open)
 			wait := k.do(Request{Op: Take, N: n}).Wait
 			k.pass(wait - 1)
 			before := k.do(Request{Op: Check, N: n}).Status
@@ -43,7 +43,7 @@ func TestARefusalWaitsForManyExpiries(t *testing.T) {
 
 func BenchmarkAKeyWithTheMostOpenReservations(b *testing.B) {
 	for _, algorithm := range []string{"token_bucket", "fixed_window", "sliding_log"} {
-		k := crowdedDesk(b, algorithm, MaxOpen)
+		k := fullyReserved(b, algorithm, MaxOpen)
 		for name, r := range map[string]Request{
 			"refusal": {Op: Take, N: MaxOpen}, "look": {Op: Peek}, "refund": {Op: Refund, N: 1},
 		} {

@@ -11,11 +11,11 @@ import (
 
 // decideTokens carries out an operation on tokens, and describes the key. g is the grant of the node that asks.
 func (k *key) decideTokens(g *grant, r *Request, d *Decision) {
-	hasStanding := k.hasStanding()
-	awaitsRecall := hasStanding && k.keepBack(r)
+	hasAllowance := k.hasAllowance()
+	awaitsRecall := hasAllowance && k.withholdReserve(r)
 	if k.fillsUp(r) { // spent credit must be counted before, not after
-		creditComing := k.recallAll()
-		awaitsRecall = awaitsRecall || creditComing
+		grantsComing := k.recallAll()
+		awaitsRecall = awaitsRecall || grantsComing
 	}
 	switch {
 	case awaitsRecall:
@@ -25,7 +25,7 @@ func (k *key) decideTokens(g *grant, r *Request, d *Decision) {
 		k.take(r, d)
 	default:
 		k.decide(r, d)
-		k.answerCredit(g, r, d)
+		k.renewGrant(g, r, d)
 		k.describe(r, d)
 	}
 	if invariant.Enabled {
@@ -34,7 +34,7 @@ func (k *key) decideTokens(g *grant, r *Request, d *Decision) {
 	if d.Status == Denied && len(k.open) > 0 {
 		d.Wait = k.waitWithExpiries(d.Wait, r.N)
 	}
-	d.Unconfirmed = hasStanding && k.listIfNear(r.Policy.Limit, r.Hash)
+	d.Unconfirmed = hasAllowance && k.markIfLow(r.Policy.Limit, r.Hash)
 }
 
 // take decides a take of a key for which no credit is granted.
@@ -57,13 +57,13 @@ func (k *key) take(r *Request, d *Decision) {
 func (k *key) decide(r *Request, d *Decision) {
 	switch r.Op {
 	case Take, Check:
-		k.takeBesideCredit(r, d)
+		k.takeBesideGrants(r, d)
 	case Charge:
 		if r.Expired(k.now) {
 			return
 		}
 		k.owner.Charged.Add(uint64(min(r.N, math.MaxUint32)))
-		if r.At == 0 || r.dated() {
+		if r.At == 0 || r.hasExpiry() {
 			k.charge(r.N)
 		} else if r.N > 0 {
 			k.chargeDebt(r)
@@ -88,7 +88,7 @@ func (k *key) reset() {
 
 // takeBesideCredit decides a Take, a Check or a Reserve. It gives away no token that a node may still spend as
 // granted credit.
-func (k *key) takeBesideCredit(r *Request, d *Decision) {
+func (k *key) takeBesideGrants(r *Request, d *Decision) {
 	rule := k.policy.Rule
 	freeOfCost := r.N == 0 && k.remaining() >= 0 // it passes unless the key is in debt
 	if freeOfCost || k.available() >= r.N {
@@ -99,13 +99,13 @@ func (k *key) takeBesideCredit(r *Request, d *Decision) {
 		return
 	}
 	if r.N <= rule.Limit() {
-		if coming := k.awaitsCredit(); coming {
+		if coming := k.awaitsGrants(); coming {
 			d.Status = Retry
 			return
 		}
 	}
 	d.Status = Denied
-	d.Wait = k.refuse(r.N)
+	d.Wait = k.deny(r.N)
 }
 
 // remaining is the tokens of the key, with those that are out as credit.
@@ -152,16 +152,18 @@ func (r *Request) Taken(now int64) bucket.Taken {
 func (r *Request) SetExpiry(now int64) {
 	r.Debt = r.Policy.Rule.Charge(bucket.State{}, now, r.N)
 	r.Reset = r.Policy.Rule.Reset(r.Debt, now)
-	if r.dated() {
+	if r.hasExpiry() {
 		r.At = now
 	}
 }
 
 // dated says that Date was called. A debt has no Reset.
-func (r *Request) dated() bool { return r.Op == Charge && r.Reset > 0 }
+func (r *Request) hasExpiry() bool { return r.Op == Charge && r.Reset > 0 }
 
 // Expired says that the request is a dated charge whose time is over.
-func (r *Request) Expired(now int64) bool { return r.dated() && r.Policy.Rule.Reset(r.Debt, now) == 0 }
+func (r *Request) Expired(now int64) bool {
+	return r.hasExpiry() && r.Policy.Rule.Reset(r.Debt, now) == 0
+}
 
 // chargeDebt counts what a node has let in without the owner. Tokens that would have refilled by now are left out.
 // Otherwise a user within the limit would pay for a long outage all at once, and be refused.
@@ -190,7 +192,7 @@ func (k *key) chargeDebt(r *Request) {
 
 // describe tells how the key stands after a request.
 func (k *key) describe(r *Request, d *Decision) {
-	if k.peekedUnderAmounts(r) {
+	if k.peeksUnderOtherQuota(r) {
 		k = k.viewUnder(r.Policy)
 	}
 	k.describeAs(r, d, k.remaining(), k.policy.Rule.Reset(k.state, k.now))

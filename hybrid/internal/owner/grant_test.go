@@ -10,7 +10,7 @@ import (
 var tenASecond = bucket.Spec{Rates: []bucket.Rate{bucket.Per(10, time.Second)}, Burst: 100}
 
 // Each story begins when process 2 has got a credit of 10 from a full key of 100.
-func TestWhatBecomesOfCredit(t *testing.T) {
+func TestGrantLifecycle(t *testing.T) {
 	report := func(used, returned int64) Request {
 		return Request{Op: Report, From: 2, Grant: GrantReport{ID: 1, Granted: 10, Used: used, Returned: returned}}
 	}
@@ -38,7 +38,7 @@ func TestWhatBecomesOfCredit(t *testing.T) {
 		"a lost owner has granted and counted more": {
 			{0, Request{Op: Report, From: 2, Grant: GrantReport{ID: 1, Granted: 40, Used: 32, Counted: 30}}, OK, 12, 80, 0}},
 	} {
-		l := newLife(t, tenASecond)
+		l := newFixture(t, tenASecond)
 		o := l.owner()
 		l.decide(o, Request{Op: Report, From: 2, Grant: GrantReport{ID: 1, Want: 50}})
 		for i, s := range steps {

@@ -37,7 +37,7 @@ const (
 )
 
 // outcomeOf looks up the refund or the reservation of a memo in the key's record.
-func (o *Owner) outcomeOf(p *replica.Partition, now int64, m *memo) outcome {
+func (o *Owner) outcomeOf(p *replica.Partition, now int64, m *idempotencyRecord) outcome {
 	uncounted := m.op == Refund || m.op == Reserve
 	if !uncounted || !m.holdsTokens() {
 		return inForce
@@ -48,21 +48,21 @@ func (o *Owner) outcomeOf(p *replica.Partition, now int64, m *memo) outcome {
 	if p.Get(limit, name, &k.record) && k.decode(nil) {
 		k.expire()
 	}
-	if i := k.version(m.last.epoch); i >= 0 && m.last.serial > k.versions[i].whole() {
+	if i := k.version(m.last.epoch); i >= 0 && m.last.serial > k.versions[i].complete() {
 		return reverted
 	}
-	switch seal := m.decision.Signature; {
-	case m.op == Refund || k.findOpen(seal) >= 0:
+	switch signature := m.decision.Signature; {
+	case m.op == Refund || k.findOpen(signature) >= 0:
 		return inForce
-	case k.findEnded(seal) >= 0 || !k.hasReservations():
+	case k.findEnded(signature) >= 0 || !k.hasReservations():
 		return reverted
 	}
 	return committed
 }
 
 // mergeMemos is Owner.Merge for memos.
-func mergeMemos(mine, theirs *replica.Record) *replica.Record {
-	var m, other memo
+func mergeIdempotency(mine, theirs *replica.Record) *replica.Record {
+	var m, other idempotencyRecord
 	if ok := other.decode(theirs); !ok {
 		return mine
 	}
@@ -83,8 +83,8 @@ func mergeMemos(mine, theirs *replica.Record) *replica.Record {
 }
 
 // follows says that m is the later one of two memos.
-func (m *memo) follows(other *memo) bool {
-	sameEnd := max(m.expires-other.expires, other.expires-m.expires) < memoSlack
+func (m *idempotencyRecord) follows(other *idempotencyRecord) bool {
+	sameEnd := max(m.expires-other.expires, other.expires-m.expires) < idempotencySlack
 	switch {
 	case sameEnd && m.last.epoch == other.last.epoch:
 		if m.changes == other.changes { // two nodes have changed it. A mere repeat does not outweigh an undo.
@@ -100,26 +100,26 @@ func (m *memo) follows(other *memo) bool {
 }
 
 // knows says that m lists an execution as an earlier one.
-func (m *memo) knows(x execution) bool {
+func (m *idempotencyRecord) knows(x execution) bool {
 	return slices.ContainsFunc(m.earlier, func(known execution) bool {
 		return known.epoch == x.epoch && known.serial >= x.serial
 	})
 }
 
-func (m *memo) noteEarlier(x execution) {
+func (m *idempotencyRecord) noteEarlier(x execution) {
 	m.earlier = append(m.earlier, x)
 	m.earlier = m.earlier[max(0, len(m.earlier)-maxVersions):]
 	m.changes++
 }
 
 // countsTwice says that the tokens of an earlier execution have not been given back.
-func (m *memo) countsTwice() bool {
+func (m *idempotencyRecord) countsTwice() bool {
 	return slices.ContainsFunc(m.earlier, func(x execution) bool { return x.spent > 0 })
 }
 
 // Merged brings memos and keys into line after the arrival of a record.
 func (o *Owner) Merged(p *replica.Partition, now int64, r *replica.Record) {
-	waiting := &o.countTwice[p.ID()]
+	waiting := &o.duplicates[p.ID()]
 	if r.Table == budget.MemoTable {
 		name := strings.Clone(r.Key)
 		done := o.undoEarlier(p, now, name)
@@ -139,7 +139,7 @@ func (o *Owner) Merged(p *replica.Partition, now int64, r *replica.Record) {
 
 // undoEarlier gives back the tokens of the earlier executions in a memo. It returns false if it must be called again.
 func (o *Owner) undoEarlier(p *replica.Partition, now int64, name string) (done bool) {
-	m := memo{name: name}
+	m := idempotencyRecord{name: name}
 	if known := m.load(p, now); !known || !m.countsTwice() {
 		return true
 	}

@@ -27,7 +27,7 @@ type receipt struct {
 const maxIdle = int64(time.Second)
 
 // unseen returns how many of the tokens that a request reports are not counted in the record yet.
-func (k *key) unseen(r *Request) int64 {
+func (k *key) uncounted(r *Request) int64 {
 	u := &r.Usage
 	counted := u.Confirmed
 	for _, x := range k.receipts {
@@ -62,8 +62,8 @@ func (k *key) addReceipts(other *key) {
 // towards admitting, by at most one allowance for each node.
 func (k *key) reportedToBoth(other *key) (tokens int64) {
 	nodes := 2
-	if list := k.owner.cfg.LowBalance; list != nil {
-		nodes = max(nodes, list.Nodes())
+	if set := k.owner.cfg.LowBalance; set != nil {
+		nodes = max(nodes, set.Nodes())
 	}
 	for _, x := range k.receipts {
 		for _, y := range other.receipts {
@@ -99,14 +99,14 @@ func (k *key) spentAt(r *Request, n int64) int64 {
 }
 
 // hasLatestUse says that a request reports uses which are later than all that the record knows.
-func (k *key) hasLatestUse(r *Request) bool {
-	n := k.unseen(r)
+func (k *key) hasLatestUsage(r *Request) bool {
+	n := k.uncounted(r)
 	return n > 0 && k.spentAt(r, n) >= k.state.Updated
 }
 
 // countUses charges the uses of a request as of their time. So a late report costs the key no refill.
-func (k *key) countUses(r *Request) {
-	n := k.unseen(r)
+func (k *key) countUsage(r *Request) {
+	n := k.uncounted(r)
 	if n == 0 || k.policy.Permits {
 		return
 	}
@@ -150,46 +150,46 @@ func (k *key) noteFull(from, to int64) {
 }
 
 // hasStanding says that other nodes may have standing credit for the key, while it is not near its limit.
-func (k *key) hasStanding() bool {
-	list := k.owner.cfg.LowBalance
-	return list != nil && k.policy.Allowance(list.Nodes()) > 0
+func (k *key) hasAllowance() bool {
+	set := k.owner.cfg.LowBalance
+	return set != nil && k.policy.Allowance(set.Nodes()) > 0
 }
 
 // keepBack sets k.kept, the tokens that are reserved for standing credit. A request that needs them puts the key on the
 // list of near keys. The request must wait until all nodes have heard of that, and have reported their uses.
 // Call it only for a key that has standing credit.
-func (k *key) keepBack(r *Request) (wait bool) {
-	k.kept = k.policy.reserve()
-	if !r.Policy.HasAllowance || !k.needsAllUses(r) {
+func (k *key) withholdReserve(r *Request) (wait bool) {
+	k.withheld = k.policy.allowanceReserve()
+	if !r.Policy.HasAllowance || !k.needsAllUsage(r) {
 		return false
 	}
-	list := k.owner.cfg.LowBalance
+	set := k.owner.cfg.LowBalance
 	var position lowbalance.Position
-	position, k.listedUntil = list.Add(k.now, r.Policy.Limit, r.Hash, k.now+k.owner.leastListing())
-	if list.Await(k.now, position, r.Partition) {
+	position, k.lowBalanceUntil = set.Add(k.now, r.Policy.Limit, r.Hash, k.now+k.owner.minLowBalanceTime())
+	if set.Await(k.now, position, r.Partition) {
 		return r.Op != Report // a report brings the uses that others wait for
 	}
-	k.kept = 0 // no node has unreported uses or standing credit any more
+	k.withheld = 0 // no node has unreported uses or standing credit any more
 	return false
 }
 
 // leastListing is the least time for which a key stays on the list of near keys. A request that waits for a recall must
 // come back within that time. Otherwise it would list the key anew, and wait for another recall.
-func (o *Owner) leastListing() int64 { return o.cfg.Farthest.Wait(2 * o.cfg.Tick) }
+func (o *Owner) minLowBalanceTime() int64 { return o.cfg.Farthest.Wait(2 * o.cfg.Tick) }
 
 // needsAllUses says that the outcome of a request depends on uses that other nodes have not reported yet.
-func (k *key) needsAllUses(r *Request) bool {
+func (k *key) needsAllUsage(r *Request) bool {
 	limit := k.policy.Rule.Limit()
 	switch r.Op {
 	case Take, Check, Reserve:
-		return r.N <= limit && k.available()-k.kept < r.N
+		return r.N <= limit && k.available()-k.withheld < r.N
 	case Charge:
-		return r.N > 0 && k.available()-k.kept < r.N
+		return r.N > 0 && k.available()-k.withheld < r.N
 	case Settle:
 		excess := k.excess(r)
-		return excess > 0 && k.available()-k.kept < excess
+		return excess > 0 && k.available()-k.withheld < excess
 	case Report:
-		return r.Grant.Want > 0 && k.available() < k.kept
+		return r.Grant.Want > 0 && k.available() < k.withheld
 	}
 	return k.fillsUp(r)
 }
@@ -204,34 +204,34 @@ func (k *key) fillsUp(r *Request) bool {
 }
 
 // listIfNear says whether the key has less than its reserve. It then lists the key until three quarters have refilled.
-func (k *key) listIfNear(limit string, hash uint64) (isNear bool) {
-	if !k.hasStanding() || k.available() >= k.policy.reserve() {
+func (k *key) markIfLow(limit string, hash uint64) (low bool) {
+	if !k.hasAllowance() || k.available() >= k.policy.allowanceReserve() {
 		return false
 	}
 	cfg, rule := &k.owner.cfg, k.policy.Rule
 	threeQuarters := rule.Limit() - rule.Limit()/4
-	until := k.after(rule.Wait(k.withCreditSpent(), k.now, threeQuarters))
+	until := k.after(rule.Wait(k.withGrantsSpent(), k.now, threeQuarters))
 	if k.outstanding() > 0 {
 		until += 2 * cfg.GrantTTL // granted credit may be spent later
 	}
-	_, k.listedUntil = cfg.LowBalance.Add(k.now, limit, hash, max(until, k.now+k.owner.leastListing()))
+	_, k.lowBalanceUntil = cfg.LowBalance.Add(k.now, limit, hash, max(until, k.now+k.owner.minLowBalanceTime()))
 	return true
 }
 
 // awaitsRestart says that a request must wait, because nodes may hold standing credit from before a change.
 // Config.Near must be set.
 func (o *Owner) awaitsRestart(now int64, r *Request) bool {
-	list := o.cfg.LowBalance
-	if list.Complete() || r.Op == Report {
+	set := o.cfg.LowBalance
+	if set.Complete() || r.Op == Report {
 		return false
 	}
-	start, _ := list.Start()
-	mayBeHeld := r.Policy.HasAllowance || r.Policy.hadStanding
-	return mayBeHeld && list.Await(now, start, r.Partition)
+	start, _ := set.Start()
+	mayBeHeld := r.Policy.HasAllowance || r.Policy.hadAllowance
+	return mayBeHeld && set.Await(now, start, r.Partition)
 }
 
 // survey is how far Survey has come.
-type survey struct {
+type rescan struct {
 	start lowbalance.Position
 	next  int          // partition
 	rest  []recordName // the records of that partition that the first step has left over
@@ -244,20 +244,20 @@ type recordName struct{ table, key string }
 // It returns false when it is done, or waits for a partition or a holder.
 // Call it from one goroutine at a time, and send the list's recalls afterwards.
 func (o *Owner) Rescan(now int64, budget int) (more bool) {
-	list, s := o.cfg.LowBalance, &o.survey
-	if list.Complete() {
+	set, s := o.cfg.LowBalance, &o.rescan
+	if set.Complete() {
 		return false
 	}
-	start, table := list.Start()
+	start, table := set.Start()
 	step := max(1, budget/8)
 	if s.start != start {
-		*s = survey{start: start}
+		*s = rescan{start: start}
 	}
 	for s.next < len(o.cells.byPartition) {
 		if budget <= 0 {
 			return true
 		}
-		looked, ok := o.surveyPartition(now, table, s.next, step)
+		looked, ok := o.rescanPartition(now, table, s.next, step)
 		if !ok {
 			return false
 		}
@@ -266,41 +266,41 @@ func (o *Owner) Rescan(now int64, budget int) (more bool) {
 			s.next++
 		}
 	}
-	list.Completed(start)
+	set.Completed(start)
 	return false
 }
 
 // surveyPartition looks at step records at most, and leaves the others in survey.rest.
 // ok is false if the survey must wait: for the member table, for the partition to open, or for a holder's uses.
-func (o *Owner) surveyPartition(now int64, table replica.ViewID, partition, step int) (looked int, ok bool) {
+func (o *Owner) rescanPartition(now int64, table replica.ViewID, partition, step int) (looked int, ok bool) {
 	p, decides := o.Store.Lock(partition, now)
 	defer p.Unlock()
 	owned, known := p.OwnedUnder(table)
 	if !known { // the partition has its role from another member table
-		o.survey.rest = nil
+		o.rescan.rest = nil
 		return 0, false
 	}
 	if !owned {
-		o.survey.rest = nil
+		o.rescan.rest = nil
 		return 0, true
 	}
-	if !decides || o.cfg.LowBalance.Await(now, o.survey.start, partition) {
+	if !decides || o.cfg.LowBalance.Await(now, o.rescan.start, partition) {
 		return 0, false
 	}
 	o.Flush(p)                         // a cell may keep back too little by now
 	if o.cfg.LowBalance.Nodes() == 1 { // nobody can hold standing credit
-		o.survey.rest = nil
+		o.rescan.rest = nil
 		return 0, true
 	}
-	return o.surveyRecords(now, p, step), true
+	return o.rescanRecords(now, p, step), true
 }
 
 // surveyRecords looks at the next records of a partition. It works in steps, because requests wait for the lock.
 // Callers of a throttle can put all keys into one partition, each with a rule that must be parsed.
 // A key that is added between two steps lists itself.
-func (o *Owner) surveyRecords(now int64, p *replica.Partition, step int) (looked int) {
+func (o *Owner) rescanRecords(now int64, p *replica.Partition, step int) (looked int) {
 	const parseWeight = 100 // parsing a rule takes about as long as so many records
-	s := &o.survey
+	s := &o.rescan
 	look := func(r *replica.Record) {
 		looked++
 		if o.Costly(r) {
@@ -342,6 +342,6 @@ func (o *Owner) Imported(now int64, r *replica.Record) {
 	defer k.free()
 	if k.readCurrent(r) && k.policy.HasAllowance {
 		hash, _ := o.cfg.Place(r.Table, r.Key)
-		k.listIfNear(r.Table, hash)
+		k.markIfLow(r.Table, hash)
 	}
 }

@@ -41,14 +41,14 @@ type Recall struct {
 }
 
 // rest is the tokens of which the holder has not said what became of them.
-func (g *grant) rest() int64 { return max(0, g.granted-g.used-g.returned) }
+func (g *grant) unsettled() int64 { return max(0, g.granted-g.used-g.returned) }
 
 // outstanding is what the holder may still spend.
 func (g *grant) outstanding() int64 {
 	if g.state == writtenOff {
 		return 0
 	}
-	return g.rest()
+	return g.unsettled()
 }
 
 // outstanding is what all holders together may still spend.
@@ -70,7 +70,7 @@ func (k *key) writeOff() {
 	for _, g := range k.grants {
 		if k.now > g.ends && g.outstanding() > 0 && g.holder != actingGrant {
 			g.state = writtenOff
-			k.state = k.policy.Rule.Charge(k.state, g.ends, g.rest())
+			k.state = k.policy.Rule.Charge(k.state, g.ends, g.unsettled())
 		}
 		mayStillSettle := g.state == writtenOff && k.now <= g.ends+SettleWithin
 		if k.now <= g.ends || mayStillSettle {
@@ -81,7 +81,7 @@ func (k *key) writeOff() {
 }
 
 // report takes in what a request says of its node's credit. It returns that node's grant, or nil.
-func (k *key) report(r *Request) *grant {
+func (k *key) applyReport(r *Request) *grant {
 	c := &r.Grant
 	if c.ID == 0 || k.policy.Permits {
 		return nil
@@ -94,15 +94,15 @@ func (k *key) report(r *Request) *grant {
 	g := &k.grants[i]
 	// What a lost owner has counted may be long past. It counts again only as far as this record has escrowed it.
 	// Under fallback wait that is all of it, because a grant is answered only when the backup has it.
-	forgiven := max(0, c.Counted-g.used-g.rest())
+	forgiven := max(0, c.Counted-g.used-g.unsettled())
 	g.granted += forgiven
 	g.used += forgiven
 	used := max(0, c.Used-g.used) // the counters are totals, so a report may come twice or late
 	g.recounted += max(0, c.Counted-g.used)
-	k.changed = k.changed || g.rest() > 0
+	k.changed = k.changed || g.unsettled() > 0
 	if g.state == writtenOff { // the whole rest was charged, so the part that the holder has not used comes back
-		counted := min(used, g.rest())
-		k.refund(g.rest()-counted, taken(k.now, g.ends, 0))
+		counted := min(used, g.unsettled())
+		k.refund(g.unsettled()-counted, taken(k.now, g.ends, 0))
 		used -= counted
 		g.state = recalled
 		g.recalledAt = k.now
@@ -111,7 +111,7 @@ func (k *key) report(r *Request) *grant {
 	g.granted = max(g.granted, c.Granted)
 	g.used = max(g.used, c.Used)
 	g.returned = max(g.returned, c.Returned)
-	if g.rest() == 0 {
+	if g.unsettled() == 0 {
 		g.state = held
 	}
 	g.ends = k.now + k.owner.cfg.GrantTTL*3/2 // the tick at which the holder stops may be late
@@ -119,7 +119,7 @@ func (k *key) report(r *Request) *grant {
 }
 
 // answerCredit fills up the credit of the node that asks.
-func (k *key) answerCredit(g *grant, r *Request, d *Decision) {
+func (k *key) renewGrant(g *grant, r *Request, d *Decision) {
 	overcommitted := k.outstanding() > 0 && k.available() < 0 // a charge has used the tokens behind the credit
 	if overcommitted && d.Status == OK {
 		k.recallAll()
@@ -128,7 +128,7 @@ func (k *key) answerCredit(g *grant, r *Request, d *Decision) {
 		return
 	}
 	if d.Status == OK && k.mayGrant(g, r) {
-		target := min(r.Grant.Want, k.mostCredit(g))
+		target := min(r.Grant.Want, k.grantLimit(g))
 		if target >= r.N { // less would not serve one request of this cost
 			more := max(0, target-g.outstanding())
 			g.granted += more
@@ -145,19 +145,19 @@ func (k *key) answerCredit(g *grant, r *Request, d *Decision) {
 // mayGrant says whether the node that asks may get more credit.
 func (k *key) mayGrant(g *grant, r *Request) bool {
 	idle := r.Op == Report && r.Grant.Used == r.Grant.Counted && g.outstanding() > 0 // it does not use what it has
-	recalling := g.state != held || k.now < k.noCreditUntil
+	recalling := g.state != held || k.now < k.noGrantUntil
 	samePlan := k.policy.Quota == r.Policy.Quota
 	return samePlan && !idle && !recalling
 }
 
 // mostCredit is a node's part of the available tokens. It is at most what refills in a second, because a node that
 // dies takes its credit along. So a limit of 1000 a day gives none.
-func (k *key) mostCredit(g *grant) int64 {
-	free := k.available() - k.kept + g.outstanding()
+func (k *key) grantLimit(g *grant) int64 {
+	free := k.available() - k.withheld + g.outstanding()
 	part := free / int64(len(k.grants)+1)                // one part stays with the owner
 	perSecond := int64(k.policy.Rule.PerSecond() + 1e-9) // a rounding error must not cost a token
 	most := min(MaxGrant, part, perSecond)
-	if k.kept > 0 && most <= k.policy.Allowance(k.owner.cfg.LowBalance.Nodes()) {
+	if k.withheld > 0 && most <= k.policy.Allowance(k.owner.cfg.LowBalance.Nodes()) {
 		return 0 // standing credit does as much, without reports of its own
 	}
 	return most
@@ -183,7 +183,7 @@ func (k *key) recall(g *grant) (coming bool) {
 		g.state = recalled
 		g.recalledAt = k.now
 		// Without noCreditUntil, busy nodes would have the tokens again before the waiting request comes back.
-		k.noCreditUntil = k.now + wait
+		k.noGrantUntil = k.now + wait
 		k.changed = true
 	}
 	coming = k.now < g.recalledAt+wait
@@ -196,14 +196,14 @@ func (k *key) recall(g *grant) (coming bool) {
 // awaitsCredit recalls the credit for a request that does not fit, and says whether the request should wait for it.
 // An overload must not become a flood of recalls. So for a tick after a refusal, other nodes keep small credit.
 // Only a bucket makes up for that soon. In a window, the request would have to wait for the next window.
-func (k *key) awaitsCredit() (coming bool) {
+func (k *key) awaitsGrants() (coming bool) {
 	cfg := &k.owner.cfg
 	if len(k.grants) == 0 {
 		return false
 	}
 	refillOfTwoTicks := k.policy.Rule.PerSecond() * time.Duration(2*cfg.Tick).Seconds()
 	small := float64(k.outstanding()) <= refillOfTwoTicks
-	overloaded := k.now < k.refusedUntil
+	overloaded := k.now < k.overloadedUntil
 	refillsSteadily := k.policy.Interval > 0
 	mayKeep := small && overloaded && refillsSteadily
 	for i := range k.grants {
@@ -219,22 +219,22 @@ func (k *key) awaitsCredit() (coming bool) {
 
 // refuse notes an overload for awaitsCredit, and returns how long n tokens must be waited for.
 // Credit that is still out counts as spent now.
-func (k *key) refuse(n int64) time.Duration {
+func (k *key) deny(n int64) time.Duration {
 	rule, cfg := k.policy.Rule, &k.owner.cfg
 	if n > rule.Limit() {
 		return rule.Wait(k.state, k.now, n)
 	}
 	overloaded := k.available() < 1 // a cost that is only too large says nothing of smaller requests
 	hasGranted := slices.ContainsFunc(k.grants, func(g grant) bool { return g.granted > 0 })
-	if overloaded && hasGranted && k.now >= k.refusedUntil {
-		k.refusedUntil = k.now + cfg.Tick
-		k.noCreditUntil = 0
+	if overloaded && hasGranted && k.now >= k.overloadedUntil {
+		k.overloadedUntil = k.now + cfg.Tick
+		k.noGrantUntil = 0
 		k.changed = true
 	}
 	if k.outstanding() == 0 {
 		return rule.Wait(k.state, k.now, n)
 	}
-	wait := rule.Wait(k.withCreditSpent(), k.now, n)
+	wait := rule.Wait(k.withGrantsSpent(), k.now, n)
 	if k.remaining() >= n { // the credit may come back unspent at any moment
 		wait = min(wait, time.Duration(cfg.GrantTTL))
 	}
@@ -242,7 +242,7 @@ func (k *key) refuse(n int64) time.Duration {
 }
 
 // withCreditSpent returns the state that the key would have if all granted credit were spent now.
-func (k *key) withCreditSpent() bucket.State {
+func (k *key) withGrantsSpent() bucket.State {
 	if k.outstanding() == 0 {
 		return k.state
 	}

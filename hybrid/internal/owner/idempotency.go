@@ -21,9 +21,9 @@ const (
 	// MemoLife is how long a request is remembered at least.
 	IdempotencyTTL = time.Minute
 	// memoStep rounds the ends of memos up, because each end costs a sweep of the partition.
-	memoStep = int64(5 * time.Second)
+	idempotencyStep = int64(5 * time.Second)
 	// memoSlack is more than the age of a record is off after its way to another node.
-	memoSlack = int64(time.Second)
+	idempotencySlack = int64(time.Second)
 )
 
 // Once says that a request must be carried out only once, however often it comes.
@@ -54,7 +54,7 @@ func (o *Idempotency) write(w *wire.Writer) {
 	}
 }
 
-func readOnce(in *wire.Reader) *Idempotency {
+func readIdempotency(in *wire.Reader) *Idempotency {
 	defer in.End(in.Begin())
 	o := new(Idempotency)
 	copy(o.ID[:], in.Blob())
@@ -66,7 +66,7 @@ func readOnce(in *wire.Reader) *Idempotency {
 }
 
 // memo is the record of one request, unpacked.
-type memo struct {
+type idempotencyRecord struct {
 	name     string // see memoName
 	expires  int64
 	changes  uint64 // orders the records that one owner has written
@@ -89,7 +89,7 @@ type execution struct {
 }
 
 // memoName returns the key of a request's memo. It includes limit and key, because these say where the memo lies.
-func memoName(r *Request) string {
+func idempotencyName(r *Request) string {
 	b := binary.AppendUvarint(r.Idempotency.ID[:len(r.Idempotency.ID):len(r.Idempotency.ID)], uint64(len(r.Policy.Limit)))
 	return string(b) + r.Policy.Limit + r.Key
 }
@@ -106,24 +106,24 @@ func KeyOfIdempotencyRecord(name string) (limit, key string) {
 }
 
 // decideOnce is Decide for a request with an idempotency key.
-func (o *Owner) decideOnce(p *replica.Partition, now int64, r *Request, d *Decision, lost bool) []Recall {
-	m := o.openMemo(p, now, r, d)
+func (o *Owner) decideIdempotent(p *replica.Partition, now int64, r *Request, d *Decision, lost bool) []Recall {
+	m := o.beginIdempotent(p, now, r, d)
 	if m == nil {
 		return nil
 	}
-	k := o.carryOut(p, now, r, d, lost)
+	k := o.apply(p, now, r, d, lost)
 	defer k.free()
-	o.closeMemo(p, m, k, r, d)
+	o.finishIdempotent(p, m, k, r, d)
 	return k.recalls
 }
 
 // openMemo looks for the memo of a request. If the request must be carried out, it returns the memo for closeMemo.
 // Otherwise it returns nil, and d has the answer.
-func (o *Owner) openMemo(p *replica.Partition, now int64, r *Request, d *Decision) *memo {
+func (o *Owner) beginIdempotent(p *replica.Partition, now int64, r *Request, d *Decision) *idempotencyRecord {
 	if !p.MayTie() {
 		return nil // d says Retry
 	}
-	m := &memo{name: memoName(r)}
+	m := &idempotencyRecord{name: idempotencyName(r)}
 	known := m.load(p, now)
 	outcome := inForce
 	if known {
@@ -133,28 +133,28 @@ func (o *Owner) openMemo(p *replica.Partition, now int64, r *Request, d *Decisio
 		m.undone = true
 		m.attempt = 0
 	}
-	once := r.Idempotency
+	call := r.Idempotency
 	switch {
-	case once.Undo != 0:
-		mayUndo := once.Undo == UndoDenied || m.attempt == once.Attempt
-		if known && mayUndo && m.holdsTokens() && m.digest == once.Digest {
+	case call.Undo != 0:
+		mayUndo := call.Undo == UndoDenied || m.attempt == call.Attempt
+		if known && mayUndo && m.holdsTokens() && m.digest == call.Digest {
 			r.At, r.Reset = m.last.at, m.last.reset
 			return m
 		}
 		*d = Decision{Status: OK, Free: m.decision.Free, Used: m.decision.Used, ResetAfter: m.decision.ResetAfter}
 	case !known:
-		if o.hasMemoRoom(now, once.Scope) {
+		if o.hasMemoRoom(now, call.Scope) {
 			return m
 		}
 		d.Status = IdempotencyFull
-	case m.undone && m.attempt == once.Attempt: // a late message of an attempt that has ended
+	case m.undone && m.attempt == call.Attempt: // a late message of an attempt that has ended
 	case m.undone:
 		return m
-	case m.digest != once.Digest || outcome == committed:
+	case m.digest != call.Digest || outcome == committed:
 		d.Status = Conflict
 	default:
 		*d = m.decision
-		d.Duplicate = m.attempt != once.Attempt
+		d.Duplicate = m.attempt != call.Attempt
 		if d.Duplicate && m.attempt != 0 {
 			m.attempt = 0
 			m.store(p)
@@ -165,10 +165,10 @@ func (o *Owner) openMemo(p *replica.Partition, now int64, r *Request, d *Decisio
 }
 
 // holdsTokens says that the request has passed, and was not undone.
-func (m *memo) holdsTokens() bool { return m.decision.Status == OK && !m.undone }
+func (m *idempotencyRecord) holdsTokens() bool { return m.decision.Status == OK && !m.undone }
 
 // closeMemo remembers what has become of a request. k is its key, and has been stored.
-func (o *Owner) closeMemo(p *replica.Partition, m *memo, k *key, r *Request, d *Decision) {
+func (o *Owner) finishIdempotent(p *replica.Partition, m *idempotencyRecord, k *key, r *Request, d *Decision) {
 	if d.Status != OK && d.Status != Denied {
 		return
 	}
@@ -190,7 +190,7 @@ func (o *Owner) closeMemo(p *replica.Partition, m *memo, k *key, r *Request, d *
 	m.digest = r.Idempotency.Digest
 	m.op = r.Op
 	m.decision = *d
-	expires := (k.now+int64(IdempotencyTTL)+memoSlack)/memoStep*memoStep + memoStep
+	expires := (k.now+int64(IdempotencyTTL)+idempotencySlack)/idempotencyStep*idempotencyStep + idempotencyStep
 	livesLonger := expires > m.expires
 	m.expires = expires
 	bytes := m.store(p)
@@ -200,17 +200,17 @@ func (o *Owner) closeMemo(p *replica.Partition, m *memo, k *key, r *Request, d *
 }
 
 func (o *Owner) hasMemoRoom(now int64, scope uint64) bool {
-	return !o.budget.Overdrawn() && o.cfg.Idempotency.has(now, scope, o.budget.ForMemos())
+	return !o.budget.Overdrawn() && o.cfg.Idempotency.fits(now, scope, o.budget.ForMemos())
 }
 
 // load reads the memo with m's name. It returns false if there is none.
-func (m *memo) load(p *replica.Partition, now int64) bool {
+func (m *idempotencyRecord) load(p *replica.Partition, now int64) bool {
 	var r replica.Record
 	return p.Get(budget.MemoTable, m.name, &r) && now < r.Expires && m.decode(&r)
 }
 
 // store writes the memo, and ties it to its key. It returns about the bytes that the memo takes.
-func (m *memo) store(p *replica.Partition) int64 {
+func (m *idempotencyRecord) store(p *replica.Partition) int64 {
 	m.changes++
 	r := m.encode()
 	p.Put(r, true)
@@ -218,13 +218,13 @@ func (m *memo) store(p *replica.Partition) int64 {
 	return keytable.Size(1, len(r.Key)+len(r.Data))
 }
 
-func (m *memo) tie(p *replica.Partition) {
+func (m *idempotencyRecord) tie(p *replica.Partition) {
 	p.Tie(budget.MemoTable, m.name)
 	p.Tie(KeyOfIdempotencyRecord(m.name))
 }
 
 // encode returns the record of the memo. Times count from Record.Updated, so they mean the same on every node.
-func (m *memo) encode() *replica.Record {
+func (m *idempotencyRecord) encode() *replica.Record {
 	var w wire.Writer
 	head := w.Begin()
 	for _, n := range [...]uint64{m.changes, m.digest, m.attempt, uint64(m.op)} {
@@ -247,11 +247,11 @@ func (m *memo) encode() *replica.Record {
 }
 
 // decode unpacks a record. It returns false, and leaves m as it is, if the record is damaged.
-func (m *memo) decode(r *replica.Record) bool {
+func (m *idempotencyRecord) decode(r *replica.Record) bool {
 	var in wire.Reader
 	in.Reset(r.Data)
 	head := in.Begin()
-	read := memo{name: r.Key, expires: r.Expires, changes: in.Uint(), digest: in.Uint(), attempt: in.Uint(),
+	read := idempotencyRecord{name: r.Key, expires: r.Expires, changes: in.Uint(), digest: in.Uint(), attempt: in.Uint(),
 		op: Op(in.Uint()), undone: in.Bool()}
 	in.End(head)
 	read.decision.Read(&in, read.op)

@@ -19,8 +19,8 @@ import (
 const maxSecrets = 16
 
 type secret struct {
-	key  uint64
-	made uint64 // how many seals
+	key    uint64
+	issued uint64 // how many seals
 }
 
 func newSecret() secret {
@@ -30,7 +30,7 @@ func newSecret() secret {
 }
 
 // firstSeal returns the seal that an id gets if the secret has made none before. It is above 0 and below 1<<63.
-func (s secret) firstSeal(id uint64) uint64 {
+func (s secret) firstSignature(id uint64) uint64 {
 	var b [16]byte
 	binary.LittleEndian.PutUint64(b[:], s.key)
 	binary.LittleEndian.PutUint64(b[8:], id)
@@ -39,22 +39,22 @@ func (s secret) firstSeal(id uint64) uint64 {
 }
 
 // newSeal makes the seal of a new reservation. It is never 0.
-func (rs *reservations) newSeal(id uint64) uint64 {
+func (rs *reservations) sign(id uint64) uint64 {
 	if !rs.hasReservations() {
 		rs.addSecrets(newSecret())
 	}
 	s := &rs.secrets[len(rs.secrets)-1]
-	seal := s.firstSeal(id) + s.made
-	s.made++
-	return seal
+	signature := s.firstSignature(id) + s.issued
+	s.issued++
+	return signature
 }
 
 // hasSealed says that this record has made a seal for an id. An open reservation outlives its secret.
-func (rs *reservations) hasSealed(id, seal uint64) bool {
-	if i := rs.findOpen(seal); i >= 0 {
+func (rs *reservations) hasSigned(id, signature uint64) bool {
+	if i := rs.findOpen(signature); i >= 0 {
 		return rs.open[i].id == id
 	}
-	return slices.ContainsFunc(rs.secrets, func(s secret) bool { return seal-s.firstSeal(id) < s.made })
+	return slices.ContainsFunc(rs.secrets, func(s secret) bool { return signature-s.firstSignature(id) < s.issued })
 }
 
 func (rs *reservations) hasSecret(s secret) bool {
@@ -80,7 +80,7 @@ func (o *Owner) FromFile(r *replica.Record) {
 	if ok := k.decode(nil); !ok {
 		return
 	}
-	k.secrets = slices.DeleteFunc(k.secrets, func(s secret) bool { return s.made == 0 })
+	k.secrets = slices.DeleteFunc(k.secrets, func(s secret) bool { return s.issued == 0 })
 	k.addSecrets(newSecret())
 	r.Data = k.encode(nil)
 }

@@ -10,17 +10,17 @@ const MaxDenialTTL = time.Second
 
 // refusals says until when other nodes may repeat a refusal, by the highest bits of the key's hash.
 // Keys share the slots, so a refund may notify the nodes without need.
-type refusals [16]int64
+type denials [16]int64
 
 // trackRefusals notes that another node was refused. The answer to a refund then says how long that refusal may last.
-func (o *Owner) trackRefusals(now int64, r *Request, d *Decision) {
-	until := &o.refusals[r.Partition][r.Hash>>60] // four bits for 16 slots
+func (o *Owner) trackDenials(now int64, r *Request, d *Decision) {
+	until := &o.denials[r.Partition][r.Hash>>60] // four bits for 16 slots
 	givesBack := r.Op.Has(ReturnsTokens)
 	switch {
 	case d.Status == Denied && r.From != o.cfg.Node.Process():
-		repeatedFor := int64(min(d.Wait, MaxDenialTTL))
+		cachedFor := int64(min(d.Wait, MaxDenialTTL))
 		margin := 2 * (o.cfg.Tick + o.cfg.Farthest.Load())
-		*until = max(*until, now+repeatedFor+margin)
+		*until = max(*until, now+cachedFor+margin)
 	case d.Status == OK && givesBack:
 		d.Wait = time.Duration(max(0, *until-now))
 	}
