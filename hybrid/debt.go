@@ -20,6 +20,13 @@ type payments struct {
 	turn int // the partition that was served last
 }
 
+// owe queues a correction for the owner of its key, which must store it even if its memory is full.
+func (e *Engine) owe(r owner.Request, now int64) {
+	r.Force = true
+	e.failover.Owe(r, now)
+	e.loops.wake()
+}
+
 // payDebts tells owners what this node has decided without them.
 func (e *Engine) payDebts(now int64) {
 	s := &e.payments
@@ -64,24 +71,21 @@ func (e *Engine) payPartition(partition int, to *membership.Peer, most int, now 
 // payOne sends one debt. then learns whether the debt is settled, or must be sent again.
 func (e *Engine) payOne(debt owner.Request, now int64, then func(done bool)) {
 	l := e.findOrDefault(debt.Policy.Limit, debt.Policy.Quota, debt.Key)
-	obsolete := l == nil || l.def.Load().Permits != debt.Policy.Permits
+	obsolete := l == nil || !sameUnit(&l.def.Load().Policy, debt.Policy)
 	if obsolete {
 		then(true)
 		return
 	}
 	r := &request{Request: debt, limit: l, def: l.def.Load(), purpose: background}
 	r.locate(debt.Key)
-	if r.Op == owner.Hold {
-		e.permits.describe(&r.Request, now)
-	} else if len(debt.Debt.Data) > 0 {
+	e.refreshDebt(&r.Request, now)
+	if len(debt.Debt.Data) > 0 {
 		r.Debt.Data = append([]byte(nil), debt.Debt.Data...)
 		r.Debt = r.Policy.Rule.Convert(r.Debt, now, debt.Policy.Rule, true)
 	}
 	r.startThen(now, func(r *request) {
 		current := r.Request
-		if r.Op == owner.Hold {
-			e.permits.describe(&current, e.Now()) // a release may have overtaken the news
-		}
+		e.refreshDebt(&current, e.Now()) // it may have changed while it was in flight
 		told := !mustBeTold(r.Op, r.answer.Status)
 		then(told && current.Op == r.Op)
 	})

@@ -37,7 +37,7 @@ func (r *request) fallBack(now int64) {
 	known := r.known(r.unanswered(), now)
 	r.describeKnown(known, now)
 	switch {
-	case r.Op == owner.Reserve:
+	case r.Op.Has(owner.Admits) && countsOnce(&r.Request):
 		r.failUndecided()
 	case r.Op.Has(owner.Admits):
 		r.takeWithoutOwner(known, now)
@@ -121,9 +121,8 @@ func (r *request) takeFromShare(known failover.Balance, now int64) {
 	e, d := r.limit.e, &r.result
 	nodes := e.sharers(now)
 	switch {
-	case r.def.Permits:
-		share := (r.def.spec.capacity + int64(nodes) - 1) / int64(nodes) // rounded up
-		r.answer = e.permits.share(r, min(share, known.Free))
+	case r.Op == owner.Acquire:
+		r.answer = r.acquireFromShare(known.Free, nodes)
 	case r.standIn != nil:
 		kept := e.withEviction(func() bool { return e.failover.Follow(&r.Request, &r.answer, known, nodes, now) })
 		if !kept {
@@ -179,9 +178,7 @@ func (r *request) known(unanswered owner.Unanswered, now int64) failover.Balance
 	account := e.allowances.Known(&r.Request, now)
 	spent := account.Spent
 	if d, at := e.owner.Look(now, r.Request); at > b.At {
-		if r.def.Permits {
-			d.Used -= e.permits.count(r)
-		}
+		d.Used -= r.heldHere()
 		b.At = at
 		b.Free = b.Rule.Limit() - max(0, d.Used)
 		b.Next = d.Next

@@ -227,10 +227,8 @@ func (s *sentRequest) resendRefund(now int64) {
 	}
 	e := s.limit.e
 	next := s.Request
-	next.Force = true
 	next.FirstSent = cmp.Or(s.FirstSent, s.ask.Sent-e.members.Farthest.Load()) // its age arrives a round trip too short
-	e.failover.Owe(next, now)
-	e.loops.wake()
+	e.owe(next, now)
 }
 
 // worthRepeating says that an attempt has decided nothing, and that the request still waits.
@@ -284,9 +282,6 @@ func (s *sentRequest) correctLate(d *owner.Decision, now int64) {
 	}
 	e := s.limit.e
 	next := s.Request
-	next.Force = true
-	wantedPermit := s.Op == owner.Acquire || s.Op == owner.Hold
-	mayBeCounted := d.Status == owner.OK || d.Status == owner.Unknown
 	switch {
 	case s.Op == owner.Take && d.Status == owner.OK:
 		if s.def.spec.Fallback == FallbackShare {
@@ -301,27 +296,18 @@ func (s *sentRequest) correctLate(d *owner.Decision, now int64) {
 		next.Op = owner.Refund
 		next.At = s.ask.Decided
 		next.Reset = d.ResetAfter
-	case s.Op == owner.Reserve && d.Status == owner.OK: // if this fails too, the reservation expires
-		s.cancellation(d).start(now, func(*request) {})
-		return
-	case wantedPermit && mayBeCounted:
-		next.Op = owner.Hold // see Engine.payOne: it becomes a release unless the fallback has given the permit
-	case s.Op == owner.Release: // send it again in any case: its owner may have been replaced meanwhile
-	case mustBeTold(s.Op, d.Status): // send it again as it is
+	case s.Op.Has(owner.Deferrable) && mustBeTold(s.Op, d.Status): // send it again as it is
 	default:
+		s.correctLateOp(d, now)
 		return
 	}
-	e.failover.Owe(next, now)
-	e.loops.wake()
+	e.owe(next, now)
 }
 
-// mustBeTold says that an operation with this outcome has to reach the owner later.
+// mustBeTold reports whether a debt with this outcome has to be sent again.
 func mustBeTold(op owner.Op, outcome owner.Status) bool {
-	switch op {
-	case owner.Charge, owner.Hold, owner.Release:
-		return outcome == owner.Retry || outcome == owner.Unknown
-	case owner.Refund:
+	if op == owner.Refund { // a duplicate would admit too much
 		return outcome == owner.Retry
 	}
-	return false
+	return outcome == owner.Retry || outcome == owner.Unknown
 }

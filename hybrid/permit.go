@@ -260,3 +260,41 @@ func (e *Engine) releasedElsewhere(limit, key string, permit uint64) {
 		e.loops.wake()
 	}
 }
+
+// receivePermitNotice is the receiving side of tellGiver and releaseAtGiver.
+func (e *Engine) receivePermitNotice(now int64, kind uint64, in *wire.Reader) {
+	if kind == kindPermit {
+		permit, life := in.Uint(), in.Int()
+		e.permits.update(e.budget, permit, now, life)
+		return
+	}
+	limit, key := in.View(), in.View()
+	e.releasedElsewhere(limit, key, in.Uint())
+}
+
+// releaseAgain repeats a release that a silent backup has missed, once another member has the record.
+// The backup may be the owner by then, and still list the permit.
+func (e *Engine) releaseAgain(r owner.Request, now int64) {
+	store := e.owner.Store
+	if store.Lag(r.Partition, now) >= owner.SettleWithin { // in a long silence, releases must not fill the memory
+		return
+	}
+	r.Key = strings.Clone(r.Key)
+	r.Debt.Data = nil
+	store.Confirm(r.Partition, r.Policy.Limit, r.Key, func() { e.failover.Owe(r, e.Now()) })
+}
+
+// correctLatePermit handles the answer to an operation on a permit that nobody waits for any more.
+func (s *sentRequest) correctLatePermit(d *owner.Decision, now int64) {
+	next := s.Request
+	mayBeCounted := d.Status == owner.OK || d.Status == owner.Unknown
+	switch {
+	case s.Op == owner.Acquire && mayBeCounted:
+		next.Op = owner.Hold // refreshDebt makes it a release, unless the fallback has issued the permit
+	case s.Op == owner.Hold && (mayBeCounted || d.Status == owner.Retry): // the permit may have ended meanwhile
+	case s.Op == owner.Release: // send it again in any case: its owner may have been replaced meanwhile
+	default:
+		return
+	}
+	s.limit.e.owe(next, now)
+}

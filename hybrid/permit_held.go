@@ -127,8 +127,12 @@ func (h *heldPermits) look(b *budget.Budget, r *request, now int64) (left time.D
 	return time.Duration(p.ends - now), p.listed
 }
 
-// describe makes r tell how its permit stands now: held for some time, or released.
-func (h *heldPermits) describe(r *owner.Request, now int64) {
+// refreshDebt brings a debt up to date. Only a Hold can change: it becomes a Release once the permit has ended.
+func (e *Engine) refreshDebt(r *owner.Request, now int64) {
+	if r.Op != owner.Hold {
+		return
+	}
+	h := &e.permits
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if p := h.byNumber[r.Permit]; p != nil && p.listed && p.ends > now {
@@ -146,17 +150,29 @@ func (h *heldPermits) count(r *request) int64 {
 	return h.byKey[limitKey{r.limit.family, r.Key}]
 }
 
-// heldByOthers returns how many of the permits that an owner has counted were given by other nodes.
-func (r *request) heldByOthers(d *owner.Decision) int64 {
-	n := d.Used - r.limit.e.permits.count(r)
+// heldHere returns how many permits of the key this node has issued. It is 0 for a limit that counts tokens.
+func (r *request) heldHere() int64 {
+	if !r.def.Permits {
+		return 0
+	}
+	return r.limit.e.permits.count(r)
+}
+
+// usedByOthers returns the usage in an owner's answer, less the permits that this node has issued.
+// The fallback counts those itself, because they may be released during an outage.
+func (r *request) usedByOthers(d *owner.Decision) int64 {
+	n := d.Used - r.heldHere()
 	if r.Op == owner.Acquire && d.Status == owner.OK {
 		n-- // not listed here yet
 	}
 	return n
 }
 
-// share gives the permit of a request without its owner, if this node has given fewer than most.
-func (h *heldPermits) share(r *request, most int64) owner.Decision {
+// acquireFromShare issues a permit without the owner, within this node's share of the limit.
+func (r *request) acquireFromShare(unused int64, nodes int) owner.Decision {
+	share := (r.def.spec.capacity + int64(nodes) - 1) / int64(nodes) // rounded up
+	most := min(share, unused)
+	h := &r.limit.e.permits
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	free := most - h.byKey[limitKey{r.limit.family, r.Key}]

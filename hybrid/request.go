@@ -74,11 +74,9 @@ func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) 
 	r.Op, r.N = op, n
 	r.result.Mode = def.spec.Mode
 	r.findOwner(key)
-	switch {
-	case def.Permits && op.Has(owner.OnTokens):
-		r.result.Err = fmt.Errorf("%w: %q", ErrConcurrency, def.Limit)
-	case def.spec.Mode == Split && op.Has(owner.OnReservation):
-		r.result.Err = fmt.Errorf("%w: %q", ErrSplit, def.Limit)
+	switch unsupported := def.checkOp(op); {
+	case unsupported != nil:
+		r.result.Err = fmt.Errorf("%w: %q", unsupported, def.Limit)
 	case n < 0:
 		r.result.Err = fmt.Errorf("%w: %d", ErrNegativeCost, n)
 	case l.gone.Load() || l.e.closed():
@@ -239,9 +237,14 @@ func (r *request) noteAsk(busy int, now int64) {
 	if r.entry == nil && r.Idempotency == nil {
 		r.entry = r.limit.entryIfBusy(r.Key, r.Hash, busy, now)
 	}
-	if r.entry != nil {
-		r.entry.Missed(&r.def.Policy, r.N, now)
+	if r.entry == nil {
+		return
 	}
+	demand := r.N
+	if r.Op != owner.Take { // no grant could have served it
+		demand = 0
+	}
+	r.entry.Missed(&r.def.Policy, demand, now)
 }
 
 // report adds what the owner must know of this node's credit.
@@ -341,9 +344,7 @@ func (r *request) learn(d *owner.Decision, sent, now int64) {
 	mayOwe := !r.def.Split && e.failover.Debts() > 0
 	if r.to != e.members.Self || mayOwe {
 		heard := *d
-		if r.def.Permits {
-			heard.Used = r.heldByOthers(d)
-		}
+		heard.Used = r.usedByOthers(d)
 		e.failover.Observe(&r.Request, &heard, r.entry != nil, now)
 	}
 }
@@ -351,8 +352,9 @@ func (r *request) learn(d *owner.Decision, sent, now int64) {
 // conclude turns the owner's answer into the result.
 func (r *request) conclude(now int64) {
 	d := &r.answer
-	if r.Op == owner.Reserve && d.Status == owner.Denied {
-		r.noteRefusedReservation(now)
+	uncounted := r.Op != owner.Take && r.Op.Has(owner.TakesTokens) // start counts only takes
+	if uncounted && d.Status == owner.Denied {
+		r.noteAsk(busyElsewhere, now) // so that the denial is cached once the key is hot
 	}
 	if err := memoError(d.Status); err != nil {
 		r.fail(err)
@@ -398,8 +400,7 @@ func (r *request) finish(d *Decision) {
 func (r *request) overflow(now int64) {
 	e := r.limit.e
 	choice := e.cfg.Overflow
-	needsRecord := r.def.Permits || r.Force || r.Op == owner.Report || r.Op.Has(owner.OnReservation)
-	if needsRecord {
+	if r.Force || r.Op.Has(owner.NeedsRecord) {
 		choice = OverflowDeny
 	}
 	e.stats.overflowed[choice].Add(1)
@@ -409,8 +410,5 @@ func (r *request) overflow(now int64) {
 		r.result = Decision{OK: true, Mode: r.def.spec.Mode, Source: SourceAllow, MaxExcess: r.def.Overshoot}
 		return
 	}
-	r.fail(ErrOverflow)
-	if r.Op == owner.Reserve {
-		r.result.Err = errNoRoomToReserve
-	}
+	r.fail(overflowError(r.Op))
 }

@@ -100,16 +100,6 @@ func (r *request) cancellation(d *owner.Decision) *request {
 	return back
 }
 
-// noteRefusedReservation lets the key become busy, so that the node repeats the refusal. It asks for no credit.
-func (r *request) noteRefusedReservation(now int64) {
-	if r.entry == nil && r.Idempotency == nil {
-		r.entry = r.limit.entryIfBusy(r.Key, r.Hash, busyElsewhere, now)
-	}
-	if r.entry != nil {
-		r.entry.Missed(&r.def.Policy, 0, now)
-	}
-}
-
 // Settlement is the answer to a commit or a cancel.
 type Settlement struct {
 	// Decisions has one entry for each request of the reservation. It describes the key afterwards, and is OK also if

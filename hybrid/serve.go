@@ -87,12 +87,8 @@ func (e *Engine) receiveNotice(now int64, kind uint64, in *wire.Reader) {
 	case kindRecall:
 		limit, key := in.View(), in.View()
 		e.serveGrantRecall(now, limit, key, owner.Recall{Holder: in.Uint(), ID: in.Uint(), Granted: in.Int()})
-	case kindPermit:
-		permit, life := in.Uint(), in.Int()
-		e.permits.update(e.budget, permit, now, life)
-	case kindRelease:
-		limit, key := in.View(), in.View()
-		e.releasedElsewhere(limit, key, in.Uint())
+	case kindPermit, kindRelease:
+		e.receivePermitNotice(now, kind, in)
 	}
 }
 
@@ -251,8 +247,7 @@ func concernsBackup(r *owner.Request, d *owner.Decision) bool {
 // useOwnPolicy replaces the request's policy by this node's, if it defines a limit of the same kind.
 func (e *Engine) useOwnPolicy(r *owner.Request, now int64) {
 	own := e.policyFor(r.Policy.Limit, r.Policy.Quota, r.Key)
-	sameKind := own != nil && own.Permits == r.Policy.Permits
-	if !sameKind || own.Split || r.Policy.Split {
+	if own == nil || !sameUnit(own, r.Policy) || own.Split || r.Policy.Split {
 		return
 	}
 	if r.Policy.Quota.Source == quota.Overridden && own.Quota.Source != quota.Overridden {
@@ -264,16 +259,4 @@ func (e *Engine) useOwnPolicy(r *owner.Request, now int64) {
 		r.Debt = own.Rule.Convert(r.Debt, now, r.Policy.Rule, true)
 	}
 	r.Policy = own
-}
-
-// releaseAgain repeats a release that a silent backup has missed, once another member has the record.
-// The backup may be the owner by then, and still list the permit.
-func (e *Engine) releaseAgain(r owner.Request, now int64) {
-	store := e.owner.Store
-	if store.Lag(r.Partition, now) >= owner.SettleWithin { // in a long silence, releases must not fill the memory
-		return
-	}
-	r.Key = strings.Clone(r.Key)
-	r.Debt.Data = nil
-	store.Confirm(r.Partition, r.Policy.Limit, r.Key, func() { e.failover.Owe(r, e.Now()) })
 }

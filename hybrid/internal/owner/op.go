@@ -40,22 +40,23 @@ const (
 	Idempotent                      // it can be sent to the next owner although the last one may have carried it out
 	Deferrable                      // without an owner it succeeds, and becomes a debt
 	Acting                          // an acting owner can carry it out
+	NeedsRecord                     // it fails if the owner cannot store the key, whatever the overflow policy says
 )
 
 var traits = [numOps + 1]Trait{ // the last entry is for operations of a later version
 	Take:    OnTokens | NeedsRate | Admits | TakesTokens | SetsPlan | Acting,
 	Check:   OnTokens | NeedsRate | SetsPlan | ReadOnly | Acting,
 	Peek:    ReadOnly,
-	Report:  OnTokens | NeedsRate | Idempotent,
+	Report:  OnTokens | NeedsRate | Idempotent | NeedsRecord,
 	Charge:  OnTokens | NeedsRate | Deferrable | Acting,
 	Refund:  OnTokens | NeedsRate | ReturnsTokens | Deferrable | Acting,
 	Reset:   OnTokens,
-	Reserve: OnTokens | OnReservation | NeedsRate | Admits | TakesTokens | SetsPlan,
-	Settle:  OnTokens | OnReservation | ReturnsTokens,
-	Acquire: NeedsRate | Admits | SetsPlan,
-	Hold:    NeedsRate | Idempotent,
-	Renew:   NeedsRate,
-	Release: NeedsRate | Idempotent | Deferrable,
+	Reserve: OnTokens | OnReservation | NeedsRate | Admits | TakesTokens | SetsPlan | NeedsRecord,
+	Settle:  OnTokens | OnReservation | ReturnsTokens | NeedsRecord,
+	Acquire: NeedsRate | Admits | SetsPlan | NeedsRecord,
+	Hold:    NeedsRate | Idempotent | NeedsRecord,
+	Renew:   NeedsRate | NeedsRecord,
+	Release: NeedsRate | Idempotent | Deferrable | NeedsRecord,
 }
 
 // Has reports whether the operation has a trait.
