@@ -76,7 +76,7 @@ var layers = []struct{ pkg, may string }{
 		" bucket hybrid/internal/lowbalance hybrid/internal/quota hybrid/internal/replica hybrid/internal/kv"},
 	{"hybrid/internal/membership", blocks + " ring hybrid/internal/lease hybrid/internal/replica"},
 	{"hybrid/internal/grant", blocks + " hybrid/internal/owner"},
-	{"hybrid/internal/allowance", blocks +
+	{"hybrid/internal/allowance", blocks + " hybrid/internal/membership" +
 		" hybrid/internal/grant hybrid/internal/lowbalance hybrid/internal/owner hybrid/internal/replica"},
 	{"hybrid/internal/failover", blocks + " bucket hybrid/internal/owner"},
 	{"hybrid/internal/forward", blocks + " hybrid/internal/membership hybrid/internal/owner"},

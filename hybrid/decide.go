@@ -31,7 +31,7 @@ func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (creditC
 	}
 	e.markActive()
 	if !e.alone() {
-		e.sendRecalls()
+		e.syncs.SendRecalls()
 	}
 	for _, recall := range recalls {
 		if e.recallGrant(now, r, recall) {

@@ -98,6 +98,7 @@ type Engine struct {
 	split      *owner.Owner    // this node's shares in mode Split
 	lowBalance *lowbalance.Set // of the keys that this node owns
 	allowances *allowance.Table
+	syncs      allowance.Server
 	grants     *grant.Cache
 	asks       *forward.Client
 	failover   *failover.Table
@@ -221,7 +222,7 @@ func (e *Engine) initOwners() {
 // initAskers makes the parts that decide for the keys of other nodes.
 func (e *Engine) initAskers() {
 	cfg, tick := &e.cfg, int64(e.cfg.Tick)
-	e.allowances = allowance.NewTable(allowance.Config{
+	allowances := allowance.Config{
 		Partitions: cfg.partitions(),
 		Tick:       tick,
 		Lease:      cfg.standingLease(),
@@ -231,7 +232,10 @@ func (e *Engine) initAskers() {
 		MaxMessage: e.messageSize,
 		Send:       e.callMember,
 		Wake:       e.loops.wake,
-	})
+	}
+	e.allowances = allowance.NewTable(allowances)
+	e.syncs = allowance.Server{Config: allowances, Members: e.members, Store: e.owner.Store, LowBalance: e.lowBalance,
+		Charge: e.chargeUsage, Accepts: e.accepts}
 	e.grants = grant.NewCache(grant.Config{Tick: tick, TTL: cfg.ttl(), Budget: e.budget,
 		Farthest: &e.members.Farthest})
 	e.asks = forward.New(forward.Config{

@@ -191,8 +191,8 @@ var mutants = []mutant{
 		"return r.Op == Reset", "return false", scenario(".", "TestResetRefundAndChargeRecallFirst")},
 	{"a take-all cancels locally", "request.go",
 		"if r.cancelUnsent(now) {", "if false {", scenario(".", "TestARefusedTakeAllCancelsLocally")},
-	{"no lease without room", "sync.go",
-		"if hasRoom && !e.budget.Tight() && ", "if _ = hasRoom; ",
+	{"no lease without room", "internal/allowance/server.go",
+		"if !full && !s.Budget.Tight() && ", "if _ = full; ",
 		scenario(".", "TestAnOwnerWithoutRoomNeitherConfirmsNorRenews")},
 	{"the list is bounded", "internal/lowbalance/list.go",
 		"l.overflow(now)", "", simulator("small low-balance set", "rushes", "no modes", "limit 100/m, fallback share")},
@@ -201,8 +201,8 @@ var mutants = []mutant{
 		scenario(".", "TestALateReportCostsNoRefill")},
 	{"a report has one window", "internal/allowance/account.go",
 		" && now < a.windowEnd.Load()", "", scenario(".", "TestALateReportCountsInItsOwnWindow")},
-	{"uses of unknown age wait", "sync.go",
-		"e.countUses(now, in, true,", "e.countUses(now, in, false,",
+	{"uses of unknown age wait", "internal/allowance/server.go",
+		"!s.knowsClockOf(r.From)", "false",
 		scenario(".", "TestUsesThatHungInACutKeepTheirTime")},
 
 	// Overrides.

@@ -35,7 +35,7 @@ func (l *Limit) lookAtAll(keys []string) {
 	}
 	if anyNear {
 		l.e.lowBalance.RecallAll(l.e.Now())
-		l.e.sendRecalls()
+		l.e.syncs.SendRecalls()
 	}
 }
 

@@ -41,9 +41,6 @@ func (r *request) initReport(e *Engine, entry *grant.Entry) bool {
 
 // giveBack returns the credit of a key to its owner. It says whether the owner has it already. entry may be nil.
 func (e *Engine) returnGrant(entry *grant.Entry, recall owner.Recall, now int64) bool {
-	if entry == nil {
-		return false
-	}
 	if mustReport := entry.Return(recall); !mustReport {
 		return false
 	}

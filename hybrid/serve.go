@@ -49,7 +49,7 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 	case forward.KindPrograms:
 		e.servePrograms(slices.Clone(msg), reply)
 	case allowance.KindSync:
-		answer = e.serveSync(now, in)
+		answer = e.syncs.ServeSync(now, in)
 	case allowance.KindRecall:
 		answer = e.allowances.Recalled(now, from, in)
 	case replica.Kind:

@@ -22,7 +22,7 @@ type keyUses struct {
 }
 
 type wholeSync struct {
-	Sync
+	syncHeader
 	keys []keyUses
 }
 
@@ -30,10 +30,10 @@ func readWholeSync(b []byte) (got wholeSync, err error) {
 	var in wire.Reader
 	in.Reset(b)
 	in.Uint() // the kind
-	got.Sync = ReadSync(&in, func(_ uint64, at int64) int64 { return at }, func(r *owner.Request) {
+	got.syncHeader = readSync(&in, func(_ uint64, at int64) int64 { return at }, func(r *owner.Request) {
 		got.keys = append(got.keys, keyUses{r.Policy.Limit, r.Key, r.Usage})
 	})
-	got.Policy = nil
+	got.policies = nil
 	return got, in.Err()
 }
 
@@ -44,7 +44,7 @@ func TestKeptBytesOfASync(t *testing.T) {
 	}
 	policy := owner.NewPolicy("api", quota.Quota{}, rule)
 	f := newFlight(&routes{process: 1, table: someTable}, &link{cursor: 4}, 1000)
-	want := wholeSync{Sync: Sync{From: 1, Table: someTable, Cursor: 4}}
+	want := wholeSync{syncHeader: syncHeader{from: 1, view: someTable, cursor: 4}}
 	for _, key := range []string{"a", "b"} {
 		a := &Account{policy: &policy, key: key, id: 5, confirmed: 6}
 		a.used.Store(7)
@@ -61,11 +61,11 @@ func TestKeptBytesOfASync(t *testing.T) {
 }
 
 func TestKeptBytesOfAReplyAndARecall(t *testing.T) {
-	reply := Reply{Counts: []Count{{OK: true, Used: 1, ResetAfter: 2}, {Used: 3}}, Accepted: []bool{true, false},
-		Leased: true, News: lowbalance.News{End: 4, Changes: []lowbalance.Change{{Hash: 5, Near: true}, {Hash: 6}}}}
+	reply := syncReply{results: []result{{ok: true, used: 1, resetAfter: 2}, {used: 3}}, accepted: []bool{true, false},
+		leased: true, update: lowbalance.Update{End: 4, Changes: []lowbalance.Change{{Hash: 5, Low: true}, {Hash: 6}}}}
 	var w wire.Writer
-	reply.Write(&w)
-	kept.Both(t, "reply", w.Bytes(), reply, func(b []byte) (Reply, error) {
+	reply.write(&w)
+	kept.Both(t, "reply", w.Bytes(), reply, func(b []byte) (syncReply, error) {
 		got, ok := readReply(b, &flight{uses: make([]use, 2), policies: make([]*owner.Policy, 2)})
 		if !ok {
 			return got, wire.ErrMalformed
@@ -73,12 +73,12 @@ func TestKeptBytesOfAReplyAndARecall(t *testing.T) {
 		return got, nil
 	})
 
-	recall := lowbalance.Recall{Table: someTable, News: lowbalance.News{End: 4, Whole: true,
-		Changes: []lowbalance.Change{{Hash: 5, Near: true}}}}
-	write := func(w *wire.Writer) { WriteRecall(w, &recall) }
+	recall := lowbalance.Recall{View: someTable, Update: lowbalance.Update{End: 4, Snapshot: true,
+		Changes: []lowbalance.Change{{Hash: 5, Low: true}}}}
+	write := func(w *wire.Writer) { writeRecall(w, &recall) }
 	kept.Fields(t, "recall", recall, write, func(in *wire.Reader) (got lowbalance.Recall) {
 		in.Uint() // the kind
-		got.Table, got.News = readRecall(in)
+		got.View, got.Update = readRecall(in)
 		return got
 	})
 }

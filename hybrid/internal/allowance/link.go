@@ -112,19 +112,19 @@ func (l *link) closeAll() {
 }
 
 // apply takes in news of the owner's list. It returns false if the node has missed changes before them.
-func (l *link) apply(news *lowbalance.News) bool {
+func (l *link) apply(news *lowbalance.Update) bool {
 	changes, ok := news.After(l.cursor)
 	if !ok || news.End <= l.cursor {
 		return ok
 	}
-	if news.Whole {
+	if news.Snapshot {
 		l.closeAll()
 		l.near, l.restarted = map[uint64]bool{}, news.End
 		clear(l.accepted)
 	}
 	l.cursor = news.End
 	for _, c := range changes {
-		if !c.Near {
+		if !c.Low {
 			delete(l.near, c.Hash)
 			continue
 		}
@@ -146,19 +146,19 @@ func (l *link) pruneClosed() {
 }
 
 // renew takes in the lease of a reply, and the policies that the owner accepts.
-func (l *link) renew(f *flight, r *Reply) {
+func (l *link) renew(f *flight, r *syncReply) {
 	if f.sent < l.revokedAt {
 		return // a refusal has overtaken this reply
 	}
 	l.until.Store(max(l.until.Load(), f.sent+l.table.cfg.Lease))
-	if r.News.End < l.restarted {
+	if r.update.End < l.restarted {
 		return // a later message has overtaken this reply, and has ended what it accepts
 	}
 	if len(l.accepted) >= maxAccepted {
 		clear(l.accepted)
 	}
 	for i, policy := range f.policies {
-		if r.Accepted[i] {
+		if r.accepted[i] {
 			l.accepted[idOf(policy)] = true
 		} else if policy.Limit == budget.ThrottleTable { // the owner has no room for throttles
 			delete(l.accepted, idOf(policy))

@@ -133,22 +133,22 @@ func (t *Table) finish(f *flight, reply []byte) {
 	}
 	// The list of near keys comes first. Otherwise a confirmation could renew the credit of such a key.
 	if ok {
-		ok = l.apply(&r.News)
+		ok = l.apply(&r.update)
 	}
-	if ok && !r.Leased { // such a reply has no list
+	if ok && !r.leased { // such a reply has no list
 		l.until.Store(0)
 		l.revokedAt = t.cfg.Now()
 	}
 	for i, use := range f.uses {
-		if !ok || !r.Counts[i].OK {
+		if !ok || !r.results[i].ok {
 			use.account.enqueue() // for the next tick
 			continue
 		}
-		a, count := use.account, r.Counts[i]
-		a.hear(use.total, a.policy.Rule.Limit()-count.Used, count.ResetAfter, f.sent)
+		a, count := use.account, r.results[i]
+		a.hear(use.total, a.policy.Rule.Limit()-count.used, count.resetAfter, f.sent)
 		a.confirm(use.total)
 	}
-	if !ok || !r.Leased {
+	if !ok || !r.leased {
 		return
 	}
 	if f.more {

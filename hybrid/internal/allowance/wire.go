@@ -27,6 +27,18 @@ var (
 	readers = sync.Pool{New: func() any { return new(wire.Reader) }}
 )
 
+func newWriter() *wire.Writer {
+	w := writers.Get().(*wire.Writer)
+	w.Reset()
+	return w
+}
+
+func newReader(msg []byte) *wire.Reader {
+	in := readers.Get().(*wire.Reader)
+	in.Reset(msg)
+	return in
+}
+
 // flight is one sync on its way.
 type flight struct {
 	routes   *routes
@@ -45,8 +57,7 @@ type use struct {
 }
 
 func newFlight(r *routes, l *link, now int64) *flight {
-	w := writers.Get().(*wire.Writer)
-	w.Reset()
+	w := newWriter()
 	w.Uint(KindSync)
 	head := w.Begin()
 	w.Uint(r.process)
@@ -95,38 +106,38 @@ func (f *flight) addUses(a *Account, room int) bool {
 }
 
 // Sync is a sync as an owner has read it, without its uses.
-type Sync struct {
-	From   uint64 // the process
-	Table  replica.ViewID
-	Cursor lowbalance.Position
-	Policy []*owner.Policy // under which the node wants standing credit; nil: this version does not know the rule
+type syncHeader struct {
+	from     uint64 // the process
+	view     replica.ViewID
+	cursor   lowbalance.Position
+	policies []*owner.Policy // under which the node wants standing credit; nil: this version does not know the rule
 }
 
 // ReadSync reads a sync of which the kind has been read. It calls count for the uses of each key. The request is good
 // during that call, and its Policy may be nil. ownTime converts a time of the sender's clock.
-func ReadSync(in *wire.Reader, ownTime func(process uint64, at int64) int64, count func(*owner.Request)) Sync {
+func readSync(in *wire.Reader, ownTime func(process uint64, at int64) int64, count func(*owner.Request)) syncHeader {
 	head := in.Begin()
-	s := Sync{From: in.Uint()}
-	sent := ownTime(s.From, in.Int())
-	s.Table = readTable(in)
-	s.Cursor = lowbalance.Position(in.Uint())
+	s := syncHeader{from: in.Uint()}
+	sent := ownTime(s.from, in.Int())
+	s.view = readTable(in)
+	s.cursor = lowbalance.Position(in.Uint())
 	in.End(head)
 	var r owner.Request
 	for in.More() {
 		number := in.Int()
 		if number == newPolicy {
-			s.Policy = append(s.Policy, owner.ReadPolicy(in))
+			s.policies = append(s.policies, owner.ReadPolicy(in))
 			continue
 		}
 		if number < newPolicy {
 			in.End(in.Begin())
 			continue
 		}
-		if number >= int64(len(s.Policy)) {
+		if number >= int64(len(s.policies)) {
 			in.Fail(errors.New("standing: uses without policy"))
 			break
 		}
-		r = owner.Request{Op: owner.Report, From: s.From, Policy: s.Policy[number], Key: in.View()}
+		r = owner.Request{Op: owner.Report, From: s.from, Policy: s.policies[number], Key: in.View()}
 		r.Usage.Read(in, sent)
 		if in.Err() == nil {
 			count(&r)
@@ -136,66 +147,65 @@ func ReadSync(in *wire.Reader, ownTime func(process uint64, at int64) int64, cou
 }
 
 // Reply is an owner's reply to a sync.
-type Reply struct {
-	Counts   []Count // for each key of the sync
-	Accepted []bool  // for each of Sync.Policy
-	Leased   bool
-	News     lowbalance.News // as of a time after the uses were counted
+type syncReply struct {
+	results  []result // for each key of the sync
+	accepted []bool   // for each of Sync.Policy
+	leased   bool
+	update   lowbalance.Update // as of a time after the uses were counted
 }
 
 // Count says whether the owner has counted the uses of a key. The other fields are those of owner.Decision.
-type Count struct {
-	OK         bool
-	Used       int64
-	ResetAfter time.Duration
+type result struct {
+	ok         bool
+	used       int64
+	resetAfter time.Duration
 }
 
 // Write appends the reply.
-func (r *Reply) Write(w *wire.Writer) {
-	for _, c := range r.Counts {
+func (r *syncReply) write(w *wire.Writer) {
+	for _, c := range r.results {
 		count := w.Begin()
-		w.Bool(c.OK)
-		w.Int(c.Used)
-		w.Int(int64(c.ResetAfter))
+		w.Bool(c.ok)
+		w.Int(c.used)
+		w.Int(int64(c.resetAfter))
 		w.End(count)
 	}
 	defer w.End(w.Begin())
-	for _, accepted := range r.Accepted {
+	for _, accepted := range r.accepted {
 		w.Bool(accepted)
 	}
-	w.Bool(r.Leased)
-	r.News.Write(w)
+	w.Bool(r.leased)
+	r.update.Write(w)
 }
 
-func readReply(reply []byte, f *flight) (r Reply, ok bool) {
-	in := readers.Get().(*wire.Reader)
+func readReply(reply []byte, f *flight) (r syncReply, ok bool) {
+	in := newReader(reply)
 	defer readers.Put(in)
-	in.Reset(reply)
-	r.Counts = make([]Count, len(f.uses))
-	for i := range r.Counts {
+	r.results = make([]result, len(f.uses))
+	for i := range r.results {
 		count := in.Begin()
-		r.Counts[i] = Count{OK: in.Bool(), Used: in.Int(), ResetAfter: time.Duration(max(0, in.Int()))}
+		r.results[i] = result{ok: in.Bool(), used: in.Int(), resetAfter: time.Duration(max(0, in.Int()))}
 		in.End(count)
 	}
 	rest := in.Begin()
 	for range f.policies {
-		r.Accepted = append(r.Accepted, in.Bool())
+		r.accepted = append(r.accepted, in.Bool())
 	}
-	r.Leased = in.Bool()
-	r.News.Read(in)
+	r.leased = in.Bool()
+	r.update.Read(in)
 	in.End(rest)
 	return r, in.Err() == nil
 }
 
 // WriteRecall writes a message for Table.Recalled.
-func WriteRecall(w *wire.Writer, r *lowbalance.Recall) {
+func writeRecall(w *wire.Writer, r *lowbalance.Recall) {
 	w.Uint(KindRecall)
 	defer w.End(w.Begin())
-	writeTable(w, r.Table)
-	r.News.Write(w)
+	writeTable(w, r.View)
+	r.Update.Write(w)
 }
 
-func readRecall(in *wire.Reader) (table replica.ViewID, news lowbalance.News) {
+func readRecall(in *wire.Reader) (table replica.ViewID, news lowbalance.Update) {
 	defer in.End(in.Begin())
 	table = readTable(in)
 	news.Read(in)

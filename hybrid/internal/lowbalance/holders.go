@@ -30,10 +30,10 @@ func (l *Set) leaseEnd(now int64) int64 {
 
 // SetView restarts the list for a new member table.
 // Each member may have spent standing credit from a former owner. That holds for this node too.
-func (l *Set) SetView(now int64, table replica.ViewID, members []replica.Member) {
+func (l *Set) SetView(now int64, view replica.ViewID, members []replica.Member) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.table = table
+	l.view = view
 	l.holders = nil
 	for _, m := range members {
 		l.holders = append(l.holders, &holder{Member: m, until: l.leaseEnd(now)})
@@ -43,9 +43,9 @@ func (l *Set) SetView(now int64, table replica.ViewID, members []replica.Member)
 }
 
 // holder returns the member with a process, or nil if there is none under that table.
-func (l *Set) holder(table replica.ViewID, process uint64) *holder {
+func (l *Set) holder(view replica.ViewID, process uint64) *holder {
 	i := slices.IndexFunc(l.holders, func(h *holder) bool { return h.Process == process })
-	if i < 0 || table != l.table {
+	if i < 0 || view != l.view {
 		return nil
 	}
 	return l.holders[i]
@@ -54,14 +54,14 @@ func (l *Set) holder(table replica.ViewID, process uint64) *holder {
 // Renew gives a process a lease, which the process must not use before it has applied the news.
 // cursor is the position that the process has heard of. complete is Set.Complete at the time of the news.
 // ok is false, and there is no lease, if the process is no member or has another table.
-func (l *Set) Renew(now int64, table replica.ViewID, process uint64, cursor Position) (
-	news News, complete, ok bool,
+func (l *Set) Renew(now int64, view replica.ViewID, process uint64, cursor Position) (
+	update Update, complete, ok bool,
 ) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	h := l.holder(table, process)
+	h := l.holder(view, process)
 	if h == nil {
-		return news, false, false
+		return update, false, false
 	}
 	if now >= h.until { // it holds nothing, and gets the list together with the lease
 		h.settled = l.end
@@ -74,7 +74,7 @@ func (l *Set) Renew(now int64, table replica.ViewID, process uint64, cursor Posi
 	}
 	h.until = l.leaseEnd(now)
 	h.cursor = max(h.cursor, cursor)
-	return l.news(cursor), l.Complete(), true
+	return l.update(cursor), l.Complete(), true
 }
 
 // Await says whether a request for a key of the partition has to wait until holders have heard of a position.
@@ -111,9 +111,9 @@ func (l *Set) RecallAll(now int64) {
 
 // Recall is a message that makes a holder stop spending the keys of the list. The answer has its uses of those keys.
 type Recall struct {
-	To    replica.Member
-	Table replica.ViewID
-	News  News
+	To     replica.Member
+	View   replica.ViewID
+	Update Update
 }
 
 // Recalls returns the recalls that are due. Send each, and then call Answered or Failed once for it.
@@ -128,7 +128,7 @@ func (l *Set) Recalls() (recalls []Recall) {
 		if h.due {
 			h.due = false
 			h.inFlight = true
-			recalls = append(recalls, Recall{To: h.Member, Table: l.table, News: l.news(h.cursor)})
+			recalls = append(recalls, Recall{To: h.Member, View: l.view, Update: l.update(h.cursor)})
 		}
 	}
 	return recalls
@@ -139,9 +139,9 @@ func (l *Set) Recalls() (recalls []Recall) {
 func (l *Set) Answered(r *Recall, cursor Position, behind []int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if h := l.holder(r.Table, r.To.Process); h != nil {
+	if h := l.holder(r.View, r.To.Process); h != nil {
 		h.cursor = max(h.cursor, cursor)
-		h.settled = max(h.settled, r.News.End)
+		h.settled = max(h.settled, r.Update.End)
 		h.behind = behind
 		h.inFlight = false
 		h.recalledAt = 0
@@ -152,7 +152,7 @@ func (l *Set) Answered(r *Recall, cursor Position, behind []int) {
 func (l *Set) Failed(r *Recall) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if h := l.holder(r.Table, r.To.Process); h != nil {
+	if h := l.holder(r.View, r.To.Process); h != nil {
 		h.inFlight = false
 	}
 }

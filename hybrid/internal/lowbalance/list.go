@@ -56,7 +56,7 @@ type Set struct {
 	recallDue atomic.Bool
 
 	mu        sync.Mutex
-	table     replica.ViewID
+	view      replica.ViewID
 	holders   []*holder
 	keys      map[uint64]entry // by hash
 	log       []Change         // the last changes, up to end
@@ -101,7 +101,7 @@ func (l *Set) Complete() bool { return l.complete.Load() }
 func (l *Set) Start() (Position, replica.ViewID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.start, l.table
+	return l.start, l.view
 }
 
 // Completed says that the owner has looked through all its records since the restart at start.
@@ -124,7 +124,7 @@ func (l *Set) Add(now int64, limit string, hash uint64, until int64) (Position, 
 		return l.start, end // the restart has ended the standing credit for all keys of the limit
 	}
 	if !listed {
-		l.note(Change{Hash: hash, Near: true})
+		l.note(Change{Hash: hash, Low: true})
 		e = entry{limit: limit, added: l.end}
 	}
 	e.until = max(e.until, until)
@@ -207,15 +207,15 @@ func (l *Set) Expire(now int64) {
 }
 
 // news returns what a node lacks that has heard of the position cursor.
-func (l *Set) news(cursor Position) News {
+func (l *Set) update(cursor Position) Update {
 	first := l.end - Position(len(l.log))
 	inLog := first <= cursor && cursor <= l.end
 	if inLog {
-		return News{End: l.end, Changes: l.log[cursor-first:]}
+		return Update{End: l.end, Changes: l.log[cursor-first:]}
 	}
-	n := News{End: l.end, Whole: true}
+	n := Update{End: l.end, Snapshot: true}
 	for _, hash := range slices.Sorted(maps.Keys(l.keys)) {
-		n.Changes = append(n.Changes, Change{Hash: hash, Near: true})
+		n.Changes = append(n.Changes, Change{Hash: hash, Low: true})
 	}
 	return n
 }

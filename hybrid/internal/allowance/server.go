@@ -1,0 +1,121 @@
+package allowance
+
+import (
+	"slices"
+
+	"github.com/jatah-io/jatah/hybrid/internal/lowbalance"
+	"github.com/jatah-io/jatah/hybrid/internal/membership"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// Server is the owner's end of the protocol: it answers syncs and sends recalls. It has no state of its own, and is
+// safe for concurrent use.
+type Server struct {
+	Config
+	Members    *membership.Members
+	Store      *replica.Store
+	LowBalance *lowbalance.Set
+	Charge     func(now int64, r *owner.Request, d *owner.Decision) // applies the usage in r to its key
+	Accepts    func(*owner.Policy) bool                             // whether the owner reserves enough for the policy
+}
+
+// ServeSync charges the usage in a sync and renews the sender's lease. The message kind has already been read.
+func (s *Server) ServeSync(now int64, in *wire.Reader) []byte {
+	var reply syncReply
+	full := false
+	header := s.readSync(now, in, func(r *owner.Request, d *owner.Decision) {
+		switch {
+		case r.Policy == nil:
+			*d = owner.Decision{Status: owner.Unsupported}
+		case !s.knowsClockOf(r.From):
+			// The sync may have been held up by a network partition, and belong to a window that ended long ago.
+			*d = owner.Decision{Status: owner.Retry}
+		default:
+			s.Charge(now, r, d)
+		}
+		reply.results = append(reply.results, result{ok: d.Status == owner.OK, used: d.Used, resetAfter: d.ResetAfter})
+		// Throttles have a capacity of their own. Reaching it must not cost the limits their allowances.
+		if d.Status == owner.Full && r.Policy.Limit != budget.ThrottleTable {
+			full = true
+		}
+	})
+	if in.Err() != nil {
+		return nil
+	}
+	var complete bool
+	if !full && !s.Budget.Tight() && s.Store.Leased(now) {
+		reply.update, complete, reply.leased = s.LowBalance.Renew(now, header.view, header.from, header.cursor)
+	}
+	for _, policy := range header.policies {
+		eligible := complete && policy != nil && policy.HasAllowance && !s.LowBalance.Suspended(policy.Limit)
+		reply.accepted = append(reply.accepted, eligible && s.Accepts(policy))
+	}
+	if start, _ := s.LowBalance.Start(); start > reply.update.End { // the set has restarted since Renew
+		clear(reply.accepted)
+	}
+	w := newWriter()
+	defer writers.Put(w)
+	reply.write(w)
+	return slices.Clone(w.Bytes())
+}
+
+// readSync reads a sync, converts its times to the local clock, and calls visit with the usage of each key.
+func (s *Server) readSync(now int64, in *wire.Reader, visit func(*owner.Request, *owner.Decision)) syncHeader {
+	localTime := func(process uint64, t int64) int64 {
+		if process == s.Members.Process() {
+			return min(t, now)
+		}
+		return s.Members.Running(process).LocalTime(t, now)
+	}
+	var d owner.Decision
+	return readSync(in, localTime, func(r *owner.Request) { visit(r, &d) })
+}
+
+func (s *Server) knowsClockOf(process uint64) bool {
+	return process == s.Members.Process() || s.Members.Running(process).ClockKnown()
+}
+
+// SendRecalls sends the recalls that are due. It takes no lock if there are none.
+func (s *Server) SendRecalls() {
+	for _, recall := range s.LowBalance.Recalls() {
+		w := newWriter()
+		writeRecall(w, &recall)
+		done := func(answer []byte, _ error) { s.finishRecall(&recall, answer) }
+		if err := s.Send(recall.To, w.Bytes(), done); err != nil {
+			s.LowBalance.Failed(&recall)
+		}
+		writers.Put(w)
+	}
+}
+
+// finishRecall charges the usage in the answer to a recall. The answer is empty if the request failed.
+func (s *Server) finishRecall(recall *lowbalance.Recall, answer []byte) {
+	in := newReader(answer)
+	defer readers.Put(in)
+	in.Uint() // the kind
+	now := s.Now()
+	var behind []int // the partitions whose usage could not be charged
+	header := s.readSync(now, in, func(r *owner.Request, d *owner.Decision) {
+		if r.Policy == nil {
+			return
+		}
+		s.Charge(now, r, d)
+		if d.Status == owner.Retry && !slices.Contains(behind, r.Partition) {
+			behind = append(behind, r.Partition)
+		}
+	})
+	if in.Err() != nil {
+		s.LowBalance.Failed(recall)
+		return
+	}
+	if header.view != recall.View {
+		header.cursor = 0
+	}
+	s.LowBalance.Answered(recall, header.cursor, behind)
+	if !s.LowBalance.Complete() && len(behind) == 0 {
+		s.Wake() // the owner's scan may have been waiting for this answer
+	}
+}
