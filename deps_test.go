@@ -67,7 +67,7 @@ var layers = []struct{ pkg, may string }{
 	{"hybrid", blocks + " hybrid/internal/... bucket ring internal/costs internal/errtext internal/topk internal/words"},
 	{"hybrid/internal/index", ""},
 	{"hybrid/internal/quota", "bucket internal/wire"},
-	{"hybrid/internal/denials", "internal/budget hybrid/internal/quota"},
+	{"hybrid/internal/stats", "internal/budget internal/topk hybrid/internal/quota"},
 	{"hybrid/internal/lease", "internal/wire"},
 	{"hybrid/internal/replica", blocks},
 	{"hybrid/internal/lowbalance", blocks + " hybrid/internal/replica"},

@@ -59,7 +59,7 @@ func (l *Limit) runCharge(ctx context.Context, r *request, key string, n int64) 
 	done := r.run(ctx)
 	if done.result.OK && !done.answer.Duplicate {
 		l.catchUp()
-		l.stats.used.Note(key, min(n, maxBurst))
+		l.stats.TopUsed.Note(key, min(n, maxBurst))
 	}
 	return done.corrected()
 }
@@ -67,7 +67,7 @@ func (l *Limit) runCharge(ctx context.Context, r *request, key string, n int64) 
 // corrected returns the result of a refund or a charge. A limit in dry run refuses neither.
 func (r *request) corrected() Decision {
 	d := r.result
-	if !d.OK && r.def.excuses(d.Err) {
+	if !d.OK && r.def.dryRunAdmits(d.Err) {
 		d.OK, d.DryRun = true, true
 		d.Err = nil
 	}

@@ -30,7 +30,7 @@ func TestDebtOfAnySizeIsTold(t *testing.T) {
 	}
 	w.mend()
 	w.sleep(sec)
-	if d := n.ask("k", 1); d.OK || d.Err != nil || d.Source != SourceOwner || n.e.Stats().Owing > 0 {
+	if d := n.ask("k", 1); d.OK || d.Err != nil || d.Source != SourceOwner || n.e.Stats().Debts > 0 {
 		t.Errorf("a key in debt: %+v", d)
 	}
 }

@@ -70,6 +70,6 @@ func (e *Engine) sendGrantRecall(holder *membership.Peer, r *owner.Request, reca
 		w.Int(recall.Granted)
 	})
 	if err := e.cfg.Network.Send(holder.Name, msg); err != nil {
-		e.stats.unsent.Add(1)
+		e.stats.Unsent.Add(1)
 	}
 }

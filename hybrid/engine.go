@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/allowance"
-	"github.com/jatah-io/jatah/hybrid/internal/denials"
 	"github.com/jatah-io/jatah/hybrid/internal/failover"
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/grant"
@@ -18,6 +17,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/hybrid/internal/stats"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/keytable"
 	"github.com/jatah-io/jatah/internal/lazymap"
@@ -102,7 +102,6 @@ type Engine struct {
 	grants     *grant.Cache
 	asks       *forward.Client
 	failover   *failover.Table
-	refused    *denials.Memory
 	budget     *budget.Budget
 	values     Values
 	started    int64
@@ -116,10 +115,10 @@ type Engine struct {
 	permits   heldPermits
 	payments  payments
 	overflow  overflowState
-	stats     counts
+	stats     stats.Node
 	idle      idleState
 
-	lastTick, refusalsExpiredAt int64 // only the tick uses them
+	lastTick int64 // only the tick uses it
 
 	acceptedUnknown atomic.Bool // another node has got standing credit for a limit that is not defined here
 
@@ -141,8 +140,7 @@ func newEngine(cfg Config, loops driver) *Engine {
 		started: loops.now(),
 		budget:  budget.New(int64(cfg.MaxKeys), cfg.MaxMemory),
 	}
-	e.refused = denials.New(e.budget)
-	e.stats.init()
+	e.stats.Init(e.budget)
 	e.Fit(cfg.MaxMessage)
 	e.initMembers()
 	e.initOwners()

@@ -97,7 +97,7 @@ func (r *request) takeWithoutOwner(known failover.Balance, now int64) {
 	e, d := r.limit.e, &r.result
 	started := e.members.Started()
 	if started {
-		e.stats.fallbacks.Add(1)
+		e.stats.Fallbacks.Add(1)
 	}
 	switch choice := r.def.spec.Fallback; {
 	case choice == FallbackAllow:

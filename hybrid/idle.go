@@ -103,6 +103,6 @@ func (e *Engine) samplesTopKeys() bool {
 // Otherwise the next tick would drop the new counts together with the old minute.
 func (l *Limit) catchUp() {
 	if l.e.idle.asleep.Load() {
-		l.stats.tickTop(l.e.Now())
+		l.stats.Tick(l.e.Now())
 	}
 }

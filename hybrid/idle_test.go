@@ -81,7 +81,7 @@ func TestANodeStaysAwakeWhileAKeyHasACell(t *testing.T) {
 			l.Take(t.Context(), "k", 1)
 			time.Sleep(time.Second)
 		}
-		if counted := l.stats.allowed[SourceLocal].Load(); counted != 100 {
+		if counted := l.stats.Allowed[SourceLocal].Load(); counted != 100 {
 			t.Errorf("the ticks have counted %d takes, want 100", counted)
 		}
 		time.Sleep(day)
@@ -107,7 +107,7 @@ func TestASleepingNodeForgetsPermitsOnTime(t *testing.T) {
 			t.Fatal(d)
 		}
 		time.Sleep(20*time.Second + 200*time.Millisecond)
-		if held := l.stats.permits.Load(); held != 0 {
+		if held := l.stats.Permits.Load(); held != 0 {
 			t.Errorf("%d permits are held, want 0", held)
 		}
 	})

@@ -9,6 +9,7 @@ import (
 	"weak"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/stats"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/costs"
 	"github.com/jatah-io/jatah/internal/lazymap"
@@ -153,7 +154,7 @@ func (e *Engine) warnInlineFull(refused string) {
 }
 
 // inlineCounts returns the counters that all inline limits share. Otherwise each would add series to the metrics.
-func (e *Engine) inlineCounts() *limitCounts {
+func (e *Engine) inlineCounts() *stats.Limit {
 	all, _ := e.Define(Spec{Name: InlineLimits, Rate: bucket.Per(0, time.Second)}) // this definition is valid
 	return all.stats
 }
@@ -163,12 +164,10 @@ func (e *Engine) PreviewInline(s Spec, wrap func(*Limit) any) (*Limit, error) {
 	if l := e.inline.find(inlineKey{text: s.Name}); l != nil {
 		return l, nil
 	}
-	counts := new(limitCounts)
-	counts.init(e.Now())
-	return e.newInline(s, counts, wrap)
+	return e.newInline(s, stats.NewLimit("", e.Now()), wrap)
 }
 
-func (e *Engine) newInline(s Spec, counts *limitCounts, wrap func(*Limit) any) (*Limit, error) {
+func (e *Engine) newInline(s Spec, counts *stats.Limit, wrap func(*Limit) any) (*Limit, error) {
 	e.defining.Lock()
 	defer e.defining.Unlock()
 	if err := check(&s, nil, e.specOf); err != nil {

@@ -22,11 +22,11 @@ func (e *Engine) checkInvariants() error {
 		return err
 	}
 	e.failover.Recount(&recount)
-	e.refused.Recount(&recount)
+	e.stats.Denials.Recount(&recount)
 	e.permits.recount(&recount)
 	// Scripts and overrides are held outside the engine, and definitions are released by the garbage collector.
 	return e.budget.Audit(&recount,
-		budget.Records, budget.Owned, budget.Backups, budget.Credit, budget.Permits, budget.Refusals)
+		budget.Records, budget.Owned, budget.Backups, budget.Credit, budget.Permits, budget.Denials)
 }
 
 func (h *heldPermits) recount(recount *budget.Recount) {

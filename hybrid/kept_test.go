@@ -98,7 +98,7 @@ func TestKeptBytesOfWhatCallersHold(t *testing.T) {
 
 func (u user) serve(msg []byte) (reply []byte) {
 	u.e.Serve("later", msg, func(b []byte) { reply = bytes.Clone(b) })
-	u.check(u.e.stats.malformed.Load() == 0, "%+q counts as malformed", msg)
+	u.check(u.e.stats.Malformed.Load() == 0, "%+q counts as malformed", msg)
 	return reply
 }
 
@@ -157,7 +157,7 @@ func laterWorld(t *testing.T, s Spec, kinds map[byte]bool) *world {
 	}
 	t.Cleanup(func() {
 		for _, n := range w.nodes {
-			if dropped := n.e.stats.malformed.Load(); dropped > 0 {
+			if dropped := n.e.stats.Malformed.Load(); dropped > 0 {
 				t.Errorf("%s has dropped %d messages", n.name, dropped)
 			}
 		}

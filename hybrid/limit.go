@@ -6,6 +6,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/grant"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/stats"
 	"github.com/jatah-io/jatah/internal/costs"
 	"github.com/jatah-io/jatah/internal/lazymap"
 )
@@ -28,7 +29,7 @@ type family struct {
 	plans  atomic.Pointer[planTable] // nil: neither plans nor overrides
 	grants grant.Table
 	gone   atomic.Bool
-	stats  *limitCounts
+	stats  *stats.Limit
 	costs  atomic.Pointer[costs.Table]
 
 	overrides atomic.Pointer[overrideTable]    // that of runTime; nil while it is empty
@@ -71,8 +72,7 @@ func (e *Engine) Define(s Spec) (*Limit, error) {
 	s = s.WithDefaults()
 	l, exists := e.Lookup(s.Name)
 	if !exists {
-		l = e.newLimit(&limitCounts{name: s.Name})
-		l.stats.init(e.Now())
+		l = e.newLimit(stats.NewLimit(s.Name, e.Now()))
 	}
 	// The costs are kept apart, so that a change of costs alone ends no credit.
 	l.costs.Store(costs.New(s.Costs))
@@ -136,8 +136,8 @@ func (l *Limit) mayHaveStanding() bool {
 	return l.hadVariants.Load() || l.Current().anyStanding()
 }
 
-func (e *Engine) newLimit(stats *limitCounts) *Limit {
-	l := &Limit{family: &family{e: e, serial: e.serials.Add(1), stats: stats, variants: new(variants)}}
+func (e *Engine) newLimit(counts *stats.Limit) *Limit {
+	l := &Limit{family: &family{e: e, serial: e.serials.Add(1), stats: counts, variants: new(variants)}}
 	l.root = l
 	l.grants.Count = l.countLocal
 	l.grants.CountBlocked = l.countBlocked
@@ -286,11 +286,9 @@ func (e *Engine) Remove(name string) bool {
 func (e *Engine) tickLimits(now int64) {
 	e.tickInline(now)
 	for _, l := range lazymap.All(&e.limits) {
-		l.tickStats(now)
 		l.dropEnded(now)
 	}
-	e.boundTop(now)
-	e.expireRefusals(now)
+	e.tickStats(now)
 	e.dropRemoved(now)
 }
 

@@ -17,8 +17,8 @@ func (w *world) verifyEmpty() {
 	for _, n := range w.alive() {
 		s := n.e.Stats()
 		m := s.Memory
-		if m.Keys != 0 || usedForKeys(m) != 0 || m.Full || s.Busy+s.Owing+s.InFlight+s.Owned+s.Local != 0 {
-			w.t.Errorf("%s keeps %+v, %d busy keys, %d debts and %d asks", n.name, m, s.Busy, s.Owing, s.InFlight)
+		if m.Keys != 0 || usedForKeys(m) != 0 || m.Full || s.HotKeys+s.Debts+s.InFlight+s.Owned+s.Local != 0 {
+			w.t.Errorf("%s keeps %+v, %d busy keys, %d debts and %d asks", n.name, m, s.HotKeys, s.Debts, s.InFlight)
 		}
 	}
 }

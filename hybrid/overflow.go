@@ -268,7 +268,7 @@ func (e *Engine) Memory() Memory {
 		m.Parts[p.String()] = b.Part(p)
 	}
 	for i := range m.Overflowed {
-		m.Overflowed[i] = e.stats.overflowed[i].Load()
+		m.Overflowed[i] = e.stats.Overflowed[i].Load()
 	}
 	return m
 }

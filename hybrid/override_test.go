@@ -197,7 +197,7 @@ func TestABlockChangesNothingButTheDecision(t *testing.T) {
 		u.e.CountAll()
 		_, refused := u.l.Top()
 		u.check(len(refused.Items) == 1, "top lacks the refusals: %+v", refused)
-		expect(t, "denied", []int{int(u.l.stats.denied[SourceLocal].Load())}, 4)
+		expect(t, "denied", []int{int(u.l.stats.Denied[SourceLocal].Load())}, 4)
 	})
 }
 
@@ -237,11 +237,11 @@ func TestAFloodOfABlockedKeyIsCountedByTheTick(t *testing.T) {
 		for range 1000 {
 			u.isBlocked(1, bucket.Never)
 		}
-		u.check(u.l.stats.denied[SourceLocal].Load() <= busyHere, "the flood has taken locks")
+		u.check(u.l.stats.Denied[SourceLocal].Load() <= busyHere, "the flood has taken locks")
 		u.check(errors.Is(u.try(-1).Err, ErrNegativeCost), "a negative cost is no error")
 		u.removeOverride(Override{Key: "k"})
-		found, _, _ := u.e.Refusals(func(*Refusals) bool { return true })
-		u.check(len(found) == 1 && found[0].Count == 1000 && found[0].Cause == RefusedByBlock, "%+v", found)
+		found, _, _ := u.e.Denials(func(*Denials) bool { return true })
+		u.check(len(found) == 1 && found[0].Count == 1000 && found[0].Cause == DeniedByBlock, "%+v", found)
 		expect(t, "passed", []int{passing(u)}, 100)
 	})
 }

@@ -72,7 +72,7 @@ func (r *request) ask(now int64, then func(*request)) *sentRequest {
 	worthAsking := waitsLong || r.def.Split || e.members.Available(r.to, now)
 	waitedAlready := r.awaited != nil && r.awaited == r.to && r.pooled() // see All.noteSilentOwners
 	if !worthAsking || waitedAlready {
-		r.countIn(&e.stats.silent)
+		r.countIn(&e.stats.Unresponsive)
 		return nil
 	}
 	r.report(now)
@@ -86,10 +86,10 @@ func (r *request) ask(now int64, then func(*request)) *sentRequest {
 		s.ask.Latest = now + max((r.deadline-now)/2, r.to.RoundTrip()*3/2)
 	}
 	if started := e.asks.Start(&s.ask, now); !started {
-		r.countIn(&e.stats.silent)
+		r.countIn(&e.stats.Unresponsive)
 		return nil
 	}
-	r.countIn(&e.stats.asks)
+	r.countIn(&e.stats.Forwarded)
 	return s
 }
 
@@ -149,7 +149,7 @@ func (s *sentRequest) wait(ctx context.Context) *request {
 	case waitCanceled:
 		if s.advance(ending) {
 			s.advance(denied)
-			e.stats.canceled.Add(1)
+			e.stats.Canceled.Add(1)
 			d := Decision{Mode: s.def.spec.Mode, Source: SourceDeny, Err: ctx.Err()}
 			return &request{limit: s.limit, def: s.def, ruling: s.ruling, result: d}
 		}
@@ -208,12 +208,12 @@ func (s *sentRequest) Answered(d *owner.Decision, now int64) {
 	switch {
 	case onCredit: // takeGranted has written the result
 	case undecided:
-		r.countIn(&e.stats.timedOut)
+		r.countIn(&e.stats.TimedOut)
 		r.fallBack(now)
 	default:
 		r.conclude(now)
 		if !r.inBackground() {
-			e.stats.asking.note(now - s.ask.Began)
+			e.stats.ForwardLatency.Observe(now - s.ask.Began)
 		}
 	}
 	s.end(r, now)
@@ -264,7 +264,7 @@ func (s *sentRequest) endWithoutOwner(standIn *membership.Peer, d *owner.Decisio
 	}
 	r := s.request // Answered may read the original meanwhile
 	if r.began != 0 {
-		r.countIn(&r.limit.e.stats.timedOut)
+		r.countIn(&r.limit.e.stats.TimedOut)
 	}
 	r.standIn, r.answer = standIn, *d
 	if !r.Op.Has(owner.Idempotent) {

@@ -48,7 +48,7 @@ func (h *heldPermits) add(b *budget.Budget, p *Permit) bool {
 	}
 	h.byNumber[permitNumber(p.id)] = p
 	h.due = min(h.due, p.ends)
-	p.l.stats.permits.Add(1)
+	p.l.stats.Permits.Add(1)
 	return true
 }
 
@@ -77,7 +77,7 @@ func (h *heldPermits) listLocked(p *Permit) {
 func (h *heldPermits) remove(b *budget.Budget, p *Permit) {
 	delete(h.byNumber, permitNumber(p.id))
 	b.Add(budget.Permits, -p.size())
-	p.l.stats.permits.Add(-1)
+	p.l.stats.Permits.Add(-1)
 	if !p.listed {
 		return
 	}

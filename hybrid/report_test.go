@@ -73,7 +73,7 @@ func TestUnspentCreditComesBack(t *testing.T) {
 		event(a)
 		a.w.sleep(2 * sec)
 		st := home.has(float64(900 - used))
-		a.check(st.Outstanding == 0 && (name != "idle" || a.e.Stats().Busy == 0), "%s: %+v", name, st)
+		a.check(st.Outstanding == 0 && (name != "idle" || a.e.Stats().HotKeys == 0), "%s: %+v", name, st)
 	}
 }
 

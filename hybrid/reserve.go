@@ -205,7 +205,7 @@ func (k *heldKey) settle(ctx context.Context, number uint64) {
 	k.repeated = r.answer.Duplicate
 	if r.result.OK && !k.repeated && k.actual > k.estimate {
 		k.limit.catchUp()
-		k.limit.stats.used.Note(k.key, min(k.actual-k.estimate, maxBurst))
+		k.limit.stats.TopUsed.Note(k.key, min(k.actual-k.estimate, maxBurst))
 	}
 }
 

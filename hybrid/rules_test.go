@@ -118,7 +118,7 @@ func TestAGreedyKeyPaysItsDebt(t *testing.T) {
 	for end := w.now + 10*sec; w.now < end; w.sleep(20 * ms) {
 		passed += w.owner("k").takes("k", 100) + n.takes("k", 100)
 	}
-	if debt := w.owner("k").e.Stats().Debt; debt < 55 || passed < 325 || passed > 330 {
+	if debt := w.owner("k").e.Stats().Charged; debt < 55 || passed < 325 || passed > 330 {
 		t.Errorf("%d passed in 10 s, %d of them as a debt; the limit allows 330", passed, debt)
 	}
 }

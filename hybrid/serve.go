@@ -67,7 +67,7 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 		e.cfg.Logger.Debug("message of a later version ignored", "from", from, "kind", kind)
 	}
 	if in.Err() != nil {
-		e.stats.malformed.Add(1)
+		e.stats.Malformed.Add(1)
 		e.cfg.Logger.Debug("message dropped", "from", from, "err", in.Err())
 	}
 	repliesItself := kind == forward.Kind || kind == forward.KindPrograms
@@ -115,7 +115,7 @@ func (e *Engine) servePrograms(msg []byte, reply func([]byte)) {
 			e.serveAsks(e.Now(), in, reply)
 		})
 		if !ok {
-			e.stats.malformed.Add(1)
+			e.stats.Malformed.Add(1)
 		}
 	})
 }
@@ -144,7 +144,7 @@ func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
 		switch {
 		case stale:
 			// The request has hung in a cut or a pause. Its node asks again if it still wants an answer.
-			e.stats.stale.Add(1)
+			e.stats.Stale.Add(1)
 		case r.Op == owner.Run:
 			if w.Len() < MaxCallBytes { // else the node asks again: the size of a reply is bounded
 				e.values.serve(r, d)

@@ -3,8 +3,35 @@ package hybrid
 import (
 	"time"
 
+	"github.com/jatah-io/jatah/hybrid/internal/stats"
 	"github.com/jatah-io/jatah/internal/lazymap"
+	"github.com/jatah-io/jatah/internal/topk"
 	"github.com/jatah-io/jatah/internal/words"
+)
+
+// These fail to compile if an enum outgrows its array in package stats.
+const (
+	_ = uint(stats.Sources - Sources)
+	_ = uint(stats.Overflows - Overflows)
+)
+
+type (
+	// Histogram is a distribution of durations.
+	Histogram = stats.Histogram
+	// Denials says how often and when a node has denied one key under one limit.
+	Denials = stats.Denials
+	// DenialGap says up to when a node may have evicted denials from its history. Its Group is the name of a limit,
+	// InlineLimits, or "" for any limit.
+	DenialGap = stats.Gap
+)
+
+// The values of Denials.Cause.
+const (
+	DeniedByQuota    = stats.ByQuota
+	DeniedByCost     = stats.ByCost
+	DeniedByParent   = stats.ByParent
+	DeniedByFallback = stats.ByFallback
+	DeniedByBlock    = stats.ByBlock
 )
 
 // Stats is a snapshot of an engine's counters. All but the gauges only grow.
@@ -12,28 +39,28 @@ type Stats struct {
 	Counters
 	Limits []LimitStats
 
-	Asks, Resent, TimedOut uint64 // requests that waited for an owner, their repeats, and those without an answer
-	Silent                 uint64 // requests that did not wait, because their owner was silent
-	Canceled               uint64 // requests whose context ended before the owner answered
-	Undecided              uint64 // requests that ended with ErrUndecided
-	InFlight               int    // gauge
-	AskLatency             Histogram
+	Forwarded, Resent, TimedOut uint64 // requests forwarded to an owner, their retries, and those without an answer
+	Unresponsive                uint64 // requests that were not forwarded, because their owner was unresponsive
+	Canceled                    uint64 // requests whose context ended before the owner answered
+	Unavailable                 uint64 // requests that ended with ErrUndecided
+	InFlight                    int    // gauge
+	ForwardLatency              Histogram
 
-	Busy, Owing              int // gauges: keys with credit or a refusal here, and keys with a debt
+	HotKeys, Debts           int // gauges: keys with a grant or a cached denial here, and keys with a debt
 	Owned, Local             int // gauges: records that this node owns for a cluster, and for itself alone
 	Evictions                uint64
 	Panics                   uint64 // see Engine.Recovered
 	Memory                   Memory
-	Debt                     uint64        // tokens that this node has counted as owner after they were spent
+	Charged                  uint64        // tokens that this node has counted as owner after they were spent
 	Unsent, Malformed, Stale uint64        // messages
-	Tick                     time.Duration // gauge: what the last tick took
+	Tick                     time.Duration // gauge: the duration of the last tick
 	Ticks                    Histogram
 }
 
-// Counters count what happens to a node as a member. Hand-offs are counted in partitions.
+// Counters count the events of a node's membership. Handoffs are counted in partitions.
 type Counters struct {
 	Pauses, LeaseLapses                   uint64
-	HandOffsIn, HandOffsOut, HandOffsLost uint64
+	HandoffsIn, HandoffsOut, HandoffsLost uint64
 }
 
 // LimitStats counts the decisions of one limit by result and source.
@@ -42,14 +69,14 @@ type LimitStats struct {
 	Mode            Mode
 	Allowed, Denied [Sources]uint64
 	DryRun          uint64 // denials that dry run turned into admissions
-	Near            uint64 // of Allowed, those that left less than a fifth of the burst
+	NearLimit       uint64 // of Allowed, those that left less than a fifth of the burst
 	Waited          uint64 // of Allowed and Denied, those that waited for another node
 	Keys            int    // gauge: records that this node owns
-	Merged          uint64 // sliding logs that were full, so that neighbours were merged
-	Permits         int    // gauge: held permits that this node has given
+	Merged          uint64 // times that a full sliding log merged two entries
+	Permits         int    // gauge: held permits that this node has issued
 }
 
-// CountAll adds the decisions that took no lock to the statistics. Each tick does so too.
+// CountAll adds the lock-free decisions to the statistics. Each tick does so too.
 func (e *Engine) CountAll() {
 	e.foldCells(e.Now())
 	e.allowances.FlushStats()
@@ -63,25 +90,25 @@ func (e *Engine) Stats() Stats {
 	e.CountAll()
 	c := &e.stats
 	s := Stats{
-		Counters:   e.counters(),
-		Asks:       c.asks.Load(),
-		Resent:     e.asks.Repeated.Load(),
-		TimedOut:   c.timedOut.Load(),
-		Silent:     c.silent.Load(),
-		Canceled:   c.canceled.Load(),
-		Undecided:  c.undecided.Load(),
-		InFlight:   e.asks.Waiting(),
-		AskLatency: c.asking.histogram(),
-		Busy:       len(e.grants.Entries()),
-		Owing:      e.failover.Debts(),
-		Evictions:  e.owner.Store.Evicted.Load() + e.split.Store.Evicted.Load(),
-		Panics:     c.panics.Load(),
-		Memory:     e.Memory(),
-		Unsent:     c.unsent.Load(),
-		Malformed:  c.malformed.Load(),
-		Stale:      c.stale.Load(),
-		Tick:       time.Duration(c.tick.Load()),
-		Ticks:      c.ticking.histogram(),
+		Counters:       e.counters(),
+		Forwarded:      c.Forwarded.Load(),
+		Resent:         e.asks.Repeated.Load(),
+		TimedOut:       c.TimedOut.Load(),
+		Unresponsive:   c.Unresponsive.Load(),
+		Canceled:       c.Canceled.Load(),
+		Unavailable:    c.Unavailable.Load(),
+		InFlight:       e.asks.Waiting(),
+		ForwardLatency: c.ForwardLatency.Histogram(),
+		HotKeys:        len(e.grants.Entries()),
+		Debts:          e.failover.Debts(),
+		Evictions:      e.owner.Store.Evicted.Load() + e.split.Store.Evicted.Load(),
+		Panics:         c.Panics.Load(),
+		Memory:         e.Memory(),
+		Unsent:         c.Unsent.Load(),
+		Malformed:      c.Malformed.Load(),
+		Stale:          c.Stale.Load(),
+		Tick:           time.Duration(c.LastTick.Load()),
+		Ticks:          c.Ticks.Histogram(),
 	}
 	keys := map[string]int{} // by limit
 	owned := e.owner.Store.Count(keys)
@@ -90,7 +117,7 @@ func (e *Engine) Stats() Stats {
 		s.Local = owned
 	} else {
 		s.Owned, s.Local = owned, shares
-		s.Debt = e.owner.Charged.Load()
+		s.Charged = e.owner.Charged.Load()
 	}
 	for name, n := range keys {
 		if _, named := lazymap.Load(&e.limits, name); !named && words.MeantAsDefinition(name) {
@@ -105,52 +132,87 @@ func (e *Engine) Stats() Stats {
 
 func (l *Limit) limitStats(name string, keys int) LimitStats {
 	def, c := l.def.Load(), l.stats
-	s := LimitStats{Name: name, Mode: def.spec.Mode, DryRun: c.dryRun.Load(), Keys: keys,
-		Merged: def.Rule.Coalesced(), Permits: int(c.permits.Load())}
+	s := LimitStats{Name: name, Mode: def.spec.Mode, DryRun: c.DryRun.Load(), Keys: keys,
+		Merged: def.Rule.Coalesced(), Permits: int(c.Permits.Load())}
 	var allowed uint64
 	for i := range Sources {
-		s.Allowed[i] = c.allowed[i].Load()
-		s.Denied[i] = c.denied[i].Load()
+		s.Allowed[i] = c.Allowed[i].Load()
+		s.Denied[i] = c.Denied[i].Load()
 		allowed += s.Allowed[i]
 	}
-	s.Waited = c.waited.Load()
-	s.Near = min(c.near.Load(), allowed) // a take without a lock counts as near at once, and as allowed later
+	s.Waited = c.Waited.Load()
+	s.NearLimit = min(c.NearLimit.Load(), allowed) // a lock-free take counts here at once, but as allowed only later
 	return s
 }
 
 func (e *Engine) counters() Counters {
 	store := e.owner.Store
-	return Counters{Pauses: e.stats.pauses.Load(), LeaseLapses: e.members.Lapses.Load(),
-		HandOffsIn: store.HandoffsIn.Load(), HandOffsOut: store.HandoffsOut.Load(),
-		HandOffsLost: store.HandoffsLate.Load()}
+	return Counters{Pauses: e.stats.Pauses.Load(), LeaseLapses: e.members.Lapses.Load(),
+		HandoffsIn: store.HandoffsIn.Load(), HandoffsOut: store.HandoffsOut.Load(),
+		HandoffsLost: store.HandoffsLate.Load()}
 }
 
-// UnderReplicated counts the partitions that this node owns and whose backup is incomplete, those for values included.
+// UnderReplicated counts the partitions that this node owns and whose backup is incomplete.
 func (e *Engine) UnderReplicated() int { return e.owner.Store.UnderReplicated(e.Now()) }
 
-// Health is how a node stands as a member. It is cheap enough to be read each second.
+// Health describes a node as a member of its cluster. It is cheap enough to be read each second.
 type Health struct {
 	Counters
-	Silent      []string // members that have not answered three heartbeats in a row
-	Coordinator string   // "": none is known
-	Table       uint64   // version of the member table; 0: none
-	Members     []string // of that table
-	Leased      bool
-	Fallbacks   uint64 // takes and acquires that went to their fallback since the node became ready
+	Unresponsive []string // members that have not answered three heartbeats in a row
+	Leader       string   // "": none is known
+	Epoch        uint64   // of the membership view; 0: none
+	Members      []string // in that view
+	Leased       bool
+	Fallbacks    uint64 // takes and acquires that went to their fallback since the node became ready
 }
 
-// Health returns the node's present health.
+// Health returns the node's current health.
 func (e *Engine) Health() Health {
 	info := e.Info()
-	h := Health{Counters: e.counters(), Coordinator: info.Leader, Table: info.Epoch, Leased: info.Lease > 0,
-		Fallbacks: e.stats.fallbacks.Load()}
+	h := Health{Counters: e.counters(), Leader: info.Leader, Epoch: info.Epoch, Leased: info.Lease > 0,
+		Fallbacks: e.stats.Fallbacks.Load()}
 	for _, m := range info.Members {
 		if m.InView {
 			h.Members = append(h.Members, m.Name)
 		}
 		if m.Unresponsive {
-			h.Silent = append(h.Silent, m.Name)
+			h.Unresponsive = append(h.Unresponsive, m.Name)
 		}
 	}
 	return h
+}
+
+// Top returns the keys that used the most tokens or permits on this node in the last minute, and those that were
+// denied most often. It includes lock-free decisions after Engine.CountAll. Refunds are not subtracted.
+func (l *Limit) Top() (used, denied topk.Summary) {
+	now := l.e.Now()
+	return l.stats.TopUsed.Summary(now), l.stats.TopDenied.Summary(now)
+}
+
+// Denials returns the matching entries of this node's history of denials. match runs under a lock.
+// Except for the gaps, the history is complete from since on, in Unix nanoseconds.
+func (e *Engine) Denials(match func(*Denials) bool) (found []Denials, gaps []DenialGap, since int64) {
+	e.CountAll()
+	found, gaps = e.stats.Denials.Find(match)
+	return found, gaps, max(e.started, e.Now()-int64(stats.Retention))
+}
+
+// AdoptDenials adds the history of a leaving node to this node's. It ignores invalid and expired entries.
+func (e *Engine) AdoptDenials(list []Denials) {
+	now := e.Now()
+	for _, d := range list {
+		quotaBytes := len(d.Quota.Plan) + len(d.Quota.Rates)
+		validTexts := CheckKey(d.Key) == nil && len(d.Limit) <= maxInlineText && quotaBytes <= maxInlineText
+		validTimes := d.First <= d.Last && d.Last > now-int64(stats.Retention)
+		if !validTexts || !validTimes || d.Count < 1 {
+			continue
+		}
+		d.First = min(d.First, now) // the other node's clock may be ahead
+		d.Last = min(d.Last, now)
+		group := InlineLimits
+		if _, named := lazymap.Load(&e.limits, d.Limit); named {
+			group = d.Limit
+		}
+		e.stats.Denials.Add(group, &d)
+	}
 }

@@ -9,13 +9,13 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
 )
 
-// inTop checks the tokens and the refusals that Top has of the key.
-func (u user) inTop(tokens, refusals int64) {
+// inTop checks the tokens and the denials that Top has of the key.
+func (u user) inTop(tokens, denials int64) {
 	u.w.t.Helper()
 	u.w.sleep(2 * tick)
-	used, refused := u.l.Top()
-	u.check(used.Find(u.key).Count == tokens && refused.Find(u.key).Count == refusals,
-		"used %+v and refused %+v, want %d and %d", used.Items, refused.Items, tokens, refusals)
+	used, denied := u.l.Top()
+	u.check(used.Find(u.key).Count == tokens && denied.Find(u.key).Count == denials,
+		"used %+v and denied %+v, want %d and %d", used.Items, denied.Items, tokens, denials)
 }
 
 func TestTopCountsEachKindOfRequest(t *testing.T) {
@@ -35,7 +35,7 @@ func TestTopCountsEachKindOfRequest(t *testing.T) {
 	})
 }
 
-func TestEachDecisionOfABusyKeyIsCounted(t *testing.T) {
+func TestEachDecisionOfAHotKeyIsCounted(t *testing.T) {
 	s := lending()
 	for _, s.DryRun = range []bool{false, true} {
 		everywhere(t, s, func(t *testing.T, u user) {
@@ -47,7 +47,7 @@ func TestEachDecisionOfABusyKeyIsCounted(t *testing.T) {
 				}
 			}
 			x := u.e.Stats().Limits[0]
-			u.check(x.Allowed[SourceLocal]+x.Allowed[SourceOwner] == 300 && x.Near == 60 &&
+			u.check(x.Allowed[SourceLocal]+x.Allowed[SourceOwner] == 300 && x.NearLimit == 60 &&
 				x.Denied[SourceLocal]+x.Denied[SourceOwner] == 100 && (x.DryRun == 100) == s.DryRun, "%+v", x)
 			u.inTop(900, 100)
 		})
@@ -65,8 +65,8 @@ func TestALogThatIsTooSmallIsReportedOnce(t *testing.T) {
 	}
 	x := u.e.Stats().Limits[0]
 	u.check(x.Merged > 0 && x.Keys == 1, "%+v", x)
-	told := log.Find(slog.LevelWarn, "limit")
-	u.check(len(told) == 1 && facts.In(told[0].Message, "max_log"), "log: %s", &log)
+	logged := log.Find(slog.LevelWarn, "limit")
+	u.check(len(logged) == 1 && facts.In(logged[0].Message, "max_log"), "log: %s", &log)
 }
 
 func TestARecoveredPanicIsCountedAndLoggedWithItsStack(t *testing.T) {
@@ -79,6 +79,6 @@ func TestARecoveredPanicIsCountedAndLoggedWithItsStack(t *testing.T) {
 		}()
 	}
 	u.check(u.e.Stats().Panics == 3, "%d panics are counted", u.e.Stats().Panics)
-	told := log.Find(slog.LevelError, "panic=a bug")
-	u.check(len(told) == 1 && facts.In(fmt.Sprint(told[0].Attrs["stack"]), "stats_test.go"), "log: %s", &log)
+	logged := log.Find(slog.LevelError, "panic=a bug")
+	u.check(len(logged) == 1 && facts.In(fmt.Sprint(logged[0].Attrs["stack"]), "stats_test.go"), "log: %s", &log)
 }

@@ -79,7 +79,7 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 	fitsBurst := cost > 0 && cost <= def.spec.capacity
 	if open && ruled.blockedFor > 0 { // a blocked key gets neither a cell nor credit
 		if def.refuseBlocked(d, key, cost, ruled.blockedFor) {
-			def.countLockFree(d)
+			def.observe(d)
 			return nil
 		}
 	} else if open && fitsBurst {
@@ -94,7 +94,7 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 				d.RetryAfter = ruled.capWait(out.Wait, now)
 				d.Source = def.ownSource
 				def.describe(d, grant.Balance{Remaining: out.Remaining, ResetAfter: out.Reset})
-				def.countLockFree(d)
+				def.observe(d)
 				return nil
 			}
 		}
@@ -102,7 +102,7 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 		// 5. For a key of another node, spend credit. The next tick tells the owner.
 		if def.takeOnCredit(d, key, hash, partition, cost, now) {
 			d.RetryAfter = ruled.capWait(d.RetryAfter, now)
-			def.countLockFree(d)
+			def.observe(d)
 			return nil
 		}
 	}

@@ -81,7 +81,7 @@ type link struct {
 }
 
 // advisory says that the result of the part has no effect on other parts, because its limit is in dry run.
-func (p *part) advisory() bool { return p.def.excuses(p.result.Err) }
+func (p *part) advisory() bool { return p.def.dryRunAdmits(p.result.Err) }
 
 // refused says that the part keeps the whole from passing.
 func (p *part) refused() bool { return p.decided && !p.result.OK && !p.advisory() }

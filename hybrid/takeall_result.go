@@ -21,7 +21,7 @@ func (x *All) Finish(ctx context.Context) AllDecision {
 		<-x.done
 	case waitCanceled:
 		if x.state.CompareAndSwap(running, canceled) {
-			x.e.stats.canceled.Add(1)
+			x.e.stats.Canceled.Add(1)
 			gaveUp := []Decision{{Source: SourceDeny, Err: ctx.Err()}}
 			return AllDecision{Err: ctx.Err(), Decisions: slices.Repeat(gaveUp, x.takes)}
 		}
@@ -39,7 +39,7 @@ func (x *All) result() AllDecision {
 	if all.Err != nil {
 		x.failAll(&all)
 	} else {
-		x.rememberParents()
+		x.recordParentDenials()
 		x.count(all.OK)
 	}
 	all.Decisions = x.decisions()
@@ -66,7 +66,7 @@ func (x *All) failAll(all *AllDecision) {
 	all.RetryAfter = waitWithError(all.RetryAfter)
 	all.Violated = nil
 	if errors.Is(all.Err, ErrUndecided) {
-		x.e.stats.undecided.Add(1)
+		x.e.stats.Unavailable.Add(1)
 	}
 	for i := range x.parts {
 		p := &x.parts[i]

@@ -122,7 +122,7 @@ func TestLostKeysAreUndecided(t *testing.T) {
 		t.Errorf("got %+v, want ErrUndecided", d)
 	}
 	w.sleep(int64(w.cfg.Grace))
-	if s := n.e.Stats(); s.Busy+s.Owing+s.InFlight > 0 || !n.ask("k", 1).OK {
+	if s := n.e.Stats(); s.HotKeys+s.Debts+s.InFlight > 0 || !n.ask("k", 1).OK {
 		t.Errorf("after grace the key is refused, or has left work behind: %+v", s)
 	}
 }

@@ -198,7 +198,7 @@ func (v *Values) tellOthers(msg []byte) {
 			continue
 		}
 		if err := v.e.cfg.Network.Send(name, msg); err != nil {
-			v.e.stats.unsent.Add(1)
+			v.e.stats.Unsent.Add(1)
 		}
 	}
 }

@@ -16,8 +16,8 @@ func (e *Engine) timedTick() time.Duration {
 	start := e.Now()
 	e.tick(start)
 	took := e.Now() - start
-	e.stats.tick.Store(took)
-	e.stats.ticking.note(took)
+	e.stats.LastTick.Store(took)
+	e.stats.Ticks.Observe(took)
 	return time.Duration(took)
 }
 
@@ -52,7 +52,7 @@ func (e *Engine) noticePause(now int64) {
 	late := gap - int64(e.cfg.Tick)
 	if late > e.cfg.ttl()/2 && len(e.members.Routes().Names) > 1 {
 		e.cfg.Logger.Warn("this node was paused", "for", time.Duration(gap))
-		e.stats.pauses.Add(1)
+		e.stats.Pauses.Add(1)
 	}
 }
 

@@ -157,4 +157,4 @@ func (u user) borrow() (taken int64) {
 	return taken
 }
 
-func (u user) asked() uint64 { return u.e.stats.asks.Load() }
+func (u user) asked() uint64 { return u.e.stats.Forwarded.Load() }

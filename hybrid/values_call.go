@@ -138,7 +138,7 @@ func (v *Values) serve(r *owner.Request, d *owner.Decision) {
 		request = in.Blob()
 	})
 	if !ok || slot >= ring.Slots {
-		v.e.stats.malformed.Add(1)
+		v.e.stats.Malformed.Add(1)
 		return
 	}
 	d.Body, d.Status = v.handle(int(slot), request, nil)

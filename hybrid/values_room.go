@@ -74,7 +74,7 @@ func (v *Values) hasRoom(partition, keys, bytes int, now int64) bool {
 	e := v.e
 	if !e.withEviction(func() bool { return v.fits(partition, keys, bytes) }) {
 		e.overflow.lastAt.Store(now)
-		e.stats.overflowed[OverflowDeny].Add(1)
+		e.stats.Overflowed[OverflowDeny].Add(1)
 		return false
 	}
 	return true

@@ -23,7 +23,7 @@ type tableStatus struct {
 
 func (n *Node) tableStatus() *tableStatus {
 	s := n.parts.Engine.Health()
-	return &tableStatus{Coordinator: s.Coordinator, Table: s.Table, Members: slices.Sorted(slices.Values(s.Members)),
+	return &tableStatus{Coordinator: s.Leader, Table: s.Epoch, Members: slices.Sorted(slices.Values(s.Members)),
 		Leased: s.Leased, Lapses: s.LeaseLapses, Uptime: time.Since(n.began),
 		Farthest: n.parts.Engine.Info().Farthest, Tick: n.parts.SyncInterval,
 		UnderReplicated: n.parts.Engine.UnderReplicated()}

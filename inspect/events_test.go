@@ -102,7 +102,7 @@ func (x *watched) view(names ...string) {
 
 func (x *watched) look(pauses uint64, silent ...string) {
 	x.now = x.now.Add(watchTime)
-	x.w.look(hybrid.Health{Counters: hybrid.Counters{Pauses: pauses}, Silent: silent}, true, x.now)
+	x.w.look(hybrid.Health{Counters: hybrid.Counters{Pauses: pauses}, Unresponsive: silent}, true, x.now)
 }
 
 func TestMembersComeAndGo(t *testing.T) {
@@ -171,15 +171,15 @@ func TestAPartitionIsSuspected(t *testing.T) {
 func TestHandOffsAreNoted(t *testing.T) {
 	x := newWatched(t)
 	x.w.look(hybrid.Health{}, false, x.now)
-	x.w.look(hybrid.Health{Counters: hybrid.Counters{HandOffsIn: 2, HandOffsOut: 1, HandOffsLost: 1}}, false, x.now)
-	x.w.look(hybrid.Health{Counters: hybrid.Counters{HandOffsIn: 2, HandOffsOut: 1, HandOffsLost: 1}}, false, x.now)
+	x.w.look(hybrid.Health{Counters: hybrid.Counters{HandoffsIn: 2, HandoffsOut: 1, HandoffsLost: 1}}, false, x.now)
+	x.w.look(hybrid.Health{Counters: hybrid.Counters{HandoffsIn: 2, HandoffsOut: 1, HandoffsLost: 1}}, false, x.now)
 	x.expect("hand-offs", "hand-off", "hand-off", "hand-off!")
 }
 
 func TestCoordinatorTableAndLeaseAreNoted(t *testing.T) {
 	x := newWatched(t)
 	look := func(coordinator string, table uint64, leased bool, lapses uint64) {
-		x.w.look(hybrid.Health{Coordinator: coordinator, Table: table, Leased: leased,
+		x.w.look(hybrid.Health{Leader: coordinator, Epoch: table, Leased: leased,
 			Counters: hybrid.Counters{LeaseLapses: lapses}}, false,
 			x.now)
 	}

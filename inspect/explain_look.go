@@ -18,7 +18,7 @@ type look struct {
 	own   bool // the key is the one that was asked for, and does not only contain it
 	guess bool // nothing says that the limit knows the key
 
-	refused, dryRefused hybrid.Refusals
+	refused, dryRefused hybrid.Denials
 
 	limit         *hybrid.Spec // nil: this node does not have the limit
 	state         hybrid.State
@@ -31,7 +31,7 @@ type look struct {
 	silentParents []string
 }
 
-func (k *look) addRefusals(r *hybrid.Refusals) {
+func (k *look) addRefusals(r *hybrid.Denials) {
 	sum := &k.refused
 	if r.DryRun {
 		sum = &k.dryRefused
@@ -138,7 +138,7 @@ func (k *look) peek(ctx context.Context, l *hybrid.Limit) {
 
 func (k *look) lacksPermit() bool { return k.state.Held > 0 && k.state.Remaining == 0 }
 
-func (k *look) lastRefusals() *hybrid.Refusals {
+func (k *look) lastRefusals() *hybrid.Denials {
 	if k.dryRefused.Last > k.refused.Last {
 		return &k.dryRefused
 	}

@@ -192,22 +192,22 @@ func planText(plan string) string {
 	return " (plan " + plan + ")"
 }
 
-func causeText(r *hybrid.Refusals) string {
+func causeText(r *hybrid.Denials) string {
 	switch r.Cause {
-	case hybrid.RefusedByBlock:
+	case hybrid.DeniedByBlock:
 		return ", by a block"
-	case hybrid.RefusedByParent:
+	case hybrid.DeniedByParent:
 		return ", by a parent limit"
-	case hybrid.RefusedByFallback:
+	case hybrid.DeniedByFallback:
 		return ", by the fallback, while the key's owner was silent"
-	case hybrid.RefusedByCost:
+	case hybrid.DeniedByCost:
 		return ", because the request cost more than the key can ever have"
 	default:
 		return ""
 	}
 }
 
-func countText(r *hybrid.Refusals, now time.Time) string {
+func countText(r *hybrid.Denials, now time.Time) string {
 	if r.Count == 1 {
 		return "That happened once."
 	}

@@ -19,13 +19,13 @@ func TestKeptBytesOfQuestionsAndAnswers(t *testing.T) {
 	kept.Value(t, "top-question", topQuestion{Limit: "api"})
 	kept.Value(t, "top-answer", topAnswer{Limits: []topLimit{{Name: "api", Used: used}}})
 
-	refusals := []hybrid.Refusals{
+	refusals := []hybrid.Denials{
 		{Limit: "api", Key: "k", DryRun: true, Quota: hybrid.Quota{Plan: "pro"},
 			Cause: 1, Count: 2, First: 3, Last: 4},
 	}
 	kept.Value(t, "refusals-question", ExplainQuery{Key: "k", Limit: "api"})
 	kept.Value(t, "refusals-answer", refusalsAnswer{Refusals: refusals, More: true,
-		Gaps: []hybrid.RefusalGap{{Group: "g", Until: 5}}, Since: 6})
+		Gaps: []hybrid.DenialGap{{Group: "g", Until: 5}}, Since: 6})
 	kept.Value(t, "adopt-question", adoptQuestion{Refusals: refusals})
 
 	kept.Value(t, "changes-question", changesQuestion{Changes: []changeEvent{{Kind: "limit", Text: "changed"}}})

@@ -25,17 +25,17 @@ const (
 )
 
 type refusalsAnswer struct {
-	Refusals []hybrid.Refusals
+	Refusals []hybrid.Denials
 	More     bool
-	Gaps     []hybrid.RefusalGap
+	Gaps     []hybrid.DenialGap
 	Since    int64
 }
 
 // refusalMemory is what all members remember of some keys. Times are in ns since 1970.
 type refusalMemory struct {
-	refusals []hybrid.Refusals // a key may have one from each member
+	refusals []hybrid.Denials // a key may have one from each member
 	more     bool
-	gaps     []hybrid.RefusalGap
+	gaps     []hybrid.DenialGap
 	since    int64 // all members that answered know their refusals since then, but for the gaps
 	missing  []string
 }
@@ -89,11 +89,11 @@ func (n *Node) answerRefusals(_ context.Context, _ string, question []byte) ([]b
 	}
 	matches := q.Matcher()
 	var a refusalsAnswer
-	a.Refusals, a.Gaps, a.Since = n.parts.Engine.Refusals(func(r *hybrid.Refusals) bool {
+	a.Refusals, a.Gaps, a.Since = n.parts.Engine.Denials(func(r *hybrid.Denials) bool {
 		underLimit := q.Limit == "" || r.Limit == q.Limit
 		return underLimit && matches(r.Key)
 	})
-	slices.SortFunc(a.Refusals, func(a, b hybrid.Refusals) int {
+	slices.SortFunc(a.Refusals, func(a, b hybrid.Denials) int {
 		return cmp.Or(trueFirst(a.Key == q.Key, b.Key == q.Key), cmp.Compare(b.Last, a.Last))
 	})
 	if len(a.Refusals) > maxRefusals {
@@ -101,13 +101,13 @@ func (n *Node) answerRefusals(_ context.Context, _ string, question []byte) ([]b
 		a.More = true
 	}
 	if len(a.Gaps) > maxGaps {
-		latest := slices.MaxFunc(a.Gaps, func(a, b hybrid.RefusalGap) int { return cmp.Compare(a.Until, b.Until) })
-		a.Gaps = []hybrid.RefusalGap{{Until: latest.Until}}
+		latest := slices.MaxFunc(a.Gaps, func(a, b hybrid.DenialGap) int { return cmp.Compare(a.Until, b.Until) })
+		a.Gaps = []hybrid.DenialGap{{Until: latest.Until}}
 	}
 	return wire.Marshal(&a), nil
 }
 
-type adoptQuestion struct{ Refusals []hybrid.Refusals }
+type adoptQuestion struct{ Refusals []hybrid.Denials }
 
 // handOverRefusals passes this node's refusals to another member, as far as the time allows.
 // Keys with many refusals go first.
@@ -121,8 +121,8 @@ func (n *Node) handOverRefusals(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, handOverTime)
 	defer cancel()
-	all, _, _ := n.parts.Engine.Refusals(func(*hybrid.Refusals) bool { return true })
-	slices.SortFunc(all, func(a, b hybrid.Refusals) int { return cmp.Compare(b.Count, a.Count) })
+	all, _, _ := n.parts.Engine.Denials(func(*hybrid.Denials) bool { return true })
+	slices.SortFunc(all, func(a, b hybrid.Denials) int { return cmp.Compare(b.Count, a.Count) })
 	for len(all) > 0 {
 		count := fitQuestion(all)
 		question := wire.Marshal(adoptQuestion{all[:count]})
@@ -134,7 +134,7 @@ func (n *Node) handOverRefusals(ctx context.Context) {
 }
 
 // fitQuestion returns how many of the refusals fit into one question.
-func fitQuestion(all []hybrid.Refusals) int {
+func fitQuestion(all []hybrid.Denials) int {
 	const overhead = 64 // bytes of one entry without its texts, at most
 	bytes := overhead
 	for i, r := range all {
@@ -151,6 +151,6 @@ func (n *Node) adoptRefusals(_ context.Context, _ string, question []byte) ([]by
 	if err := wire.Unmarshal(question, &q); err != nil {
 		return nil, fmt.Errorf("the refusals cannot be read: %w", err)
 	}
-	n.parts.Engine.AdoptRefusals(q.Refusals)
+	n.parts.Engine.AdoptDenials(q.Refusals)
 	return nil, nil
 }

@@ -86,22 +86,22 @@ func (n *Node) Stats() Stats {
 	h := n.parts.Engine.Stats()
 	s := Stats{
 		Ask: AskStats{
-			Sent: h.Asks, Resent: h.Resent, TimedOut: h.TimedOut, Silent: h.Silent, Canceled: h.Canceled,
-			InFlight: h.InFlight, Latency: h.AskLatency,
+			Sent: h.Forwarded, Resent: h.Resent, TimedOut: h.TimedOut, Silent: h.Unresponsive, Canceled: h.Canceled,
+			InFlight: h.InFlight, Latency: h.ForwardLatency,
 		},
 		Members: 1,
 
-		TrackedKeys: h.Busy + h.Owing, BusyKeys: h.Busy, OwnedKeys: h.Owned, LocalKeys: h.Local,
+		TrackedKeys: h.HotKeys + h.Debts, BusyKeys: h.HotKeys, OwnedKeys: h.Owned, LocalKeys: h.Local,
 		Evictions: h.Evictions, Overflows: h.Memory.Overflowed[hybrid.OverflowDeny], Memory: h.Memory,
 
-		Debt: h.Debt, Pauses: h.Pauses, Panics: h.Panics, LeaseLapses: h.LeaseLapses, Undecided: h.Undecided,
-		HandOffsIn: h.HandOffsIn, HandOffsOut: h.HandOffsOut, HandOffsLost: h.HandOffsLost,
+		Debt: h.Charged, Pauses: h.Pauses, Panics: h.Panics, LeaseLapses: h.LeaseLapses, Undecided: h.Unavailable,
+		HandOffsIn: h.HandoffsIn, HandOffsOut: h.HandoffsOut, HandOffsLost: h.HandoffsLost,
 
 		Dropped: map[string]uint64{"malformed": h.Malformed, "stale": h.Stale, "unsent": h.Unsent},
 		Tick:    h.Tick, Ticks: h.Ticks,
 	}
 	for _, l := range h.Limits {
-		x := LimitStats{Name: l.Name, Mode: l.Mode, DryRun: l.DryRun, Near: l.Near, Waited: l.Waited, Keys: l.Keys,
+		x := LimitStats{Name: l.Name, Mode: l.Mode, DryRun: l.DryRun, Near: l.NearLimit, Waited: l.Waited, Keys: l.Keys,
 			Merged: l.Merged, Permits: l.Permits}
 		for src := range hybrid.Sources {
 			x.addDecisions(true, hybrid.Source(src), l.Allowed[src])

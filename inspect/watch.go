@@ -208,17 +208,17 @@ func (w *watcher) look(s hybrid.Health, ready bool, now time.Time) {
 		w.ready = true
 		w.events.note(Event{Kind: EventReady, Text: "this node is ready to decide"})
 	}
-	if in := s.HandOffsIn - before.HandOffsIn; in > 0 {
+	if in := s.HandoffsIn - before.HandoffsIn; in > 0 {
 		w.events.note(Event{Kind: EventHandOff, Text: "took over the records of " + partitionsText(in)})
 	}
-	if out := s.HandOffsOut - before.HandOffsOut; out > 0 {
+	if out := s.HandoffsOut - before.HandoffsOut; out > 0 {
 		w.events.note(Event{Kind: EventHandOff, Text: "handed over the records of " + partitionsText(out)})
 	}
-	if lost := s.HandOffsLost - before.HandOffsLost; lost > 0 {
+	if lost := s.HandoffsLost - before.HandoffsLost; lost > 0 {
 		w.events.note(Event{Kind: EventHandOff, Text: "the hand-off of " + partitionsText(lost) + " is a minute late",
 			Warn: true})
 	}
-	w.noteSilence(s.Silent, paused, now)
+	w.noteSilence(s.Unresponsive, paused, now)
 	w.logOutages(&s, paused, now)
 }
 
@@ -228,23 +228,23 @@ func (w *watcher) logOutages(s *hybrid.Health, paused bool, now time.Time) {
 	defer w.mu.Unlock()
 	if !paused { // A paused node could not hear anybody.
 		gone := func(name string) bool { return w.alive[name] == 0 }
-		w.outages.owners(slices.DeleteFunc(slices.Clone(s.Silent), gone), now)
+		w.outages.owners(slices.DeleteFunc(slices.Clone(s.Unresponsive), gone), now)
 	}
 	w.outages.fallback(s.Fallbacks, now)
 }
 
 // noteTable notes a new coordinator and a new member table.
 func (w *watcher) noteTable(before, s *hybrid.Health) {
-	switch s.Coordinator {
-	case before.Coordinator:
+	switch s.Leader {
+	case before.Leader:
 	case "":
 		w.events.note(Event{Kind: EventCoordinator, Text: "this node knows of no coordinator", Warn: true})
 	default:
-		w.events.note(Event{Kind: EventCoordinator, Node: s.Coordinator, Text: s.Coordinator +
+		w.events.note(Event{Kind: EventCoordinator, Node: s.Leader, Text: s.Leader +
 			" is the coordinator now"})
 	}
-	changed := s.Table != before.Table || !slices.Equal(s.Members, before.Members)
-	if s.Table != 0 && changed {
+	changed := s.Epoch != before.Epoch || !slices.Equal(s.Members, before.Members)
+	if s.Epoch != 0 && changed {
 		names := someNames(slices.Clone(s.Members))
 		w.events.note(Event{Kind: EventTable, Text: "the keys are spread over " + names})
 	}

@@ -24,7 +24,7 @@ const (
 	Permits                 // permits that this process holds
 	Scripts                 // scripts of the Redis port, with their code
 	Definitions             // limits that requests have brought along
-	Refusals                // the keys that this node has refused in the last day
+	Denials                 // the keys that this node has denied in the last day
 	Overrides               // overrides that were set at run time
 
 	Parts = iota // the number of parts

@@ -139,8 +139,8 @@ func (b *Budget) ForDebts() int64 {
 // ForMemos returns the bytes that the records of MemoTable may take at their owner. Their backups take as much again.
 func (b *Budget) ForMemos() int64 { return b.share(8) }
 
-// ForRefusals returns the bytes that the part Refusals may take, even if the budget is full.
-func (b *Budget) ForRefusals() int64 { return min(b.share(64), 32<<20) }
+// ForDenials returns the bytes that the part Denials may take, even if the budget is full.
+func (b *Budget) ForDenials() int64 { return min(b.share(64), 32<<20) }
 
 // ForPublished returns the bytes that published limits may take. They are not counted in the budget.
 func (b *Budget) ForPublished() int64 { return b.share(4) }

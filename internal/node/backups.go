@@ -83,19 +83,19 @@ func (p *Parts) whyNotReplicated() error {
 func (p *Parts) checkBackups(ctx context.Context, confirmed map[string]uint64) error {
 	own := p.Engine.Health()
 	for _, member := range own.Members {
-		if confirmed[member] == own.Table {
+		if confirmed[member] == own.Epoch {
 			continue
 		}
 		status, err := p.askBackups(ctx, member)
 		switch {
 		case err != nil:
 			return fmt.Errorf("%s does not answer", member)
-		case status.Table != own.Table:
+		case status.Table != own.Epoch:
 			return fmt.Errorf("%s has another member table", member)
 		case status.UnderReplicated > 0:
 			return fmt.Errorf("%s has %d under-replicated partitions", member, status.UnderReplicated)
 		}
-		confirmed[member] = own.Table
+		confirmed[member] = own.Epoch
 	}
 	return nil
 }

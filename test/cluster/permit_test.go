@@ -314,7 +314,7 @@ func TestPermitsReleasedElsewhere(t *testing.T) {
 func (b *bubble) unanswered() (n uint64) {
 	for _, h := range b.hosts {
 		stats := h.life.Load().node.Engine().Stats()
-		n += stats.TimedOut + stats.Silent
+		n += stats.TimedOut + stats.Unresponsive
 	}
 	return n
 }
@@ -322,7 +322,7 @@ func (b *bubble) unanswered() (n uint64) {
 // owesNothing says that no node has anything left to tell an owner.
 func (b *bubble) owesNothing() bool {
 	time.Sleep(50 * time.Millisecond)
-	return !slices.ContainsFunc(b.hosts, func(h *host) bool { return h.life.Load().node.Engine().Stats().Owing > 0 })
+	return !slices.ContainsFunc(b.hosts, func(h *host) bool { return h.life.Load().node.Engine().Stats().Debts > 0 })
 }
 
 // releaseElsewhere acquires a permit at one host, renews it at another, and releases it at all hosts at once.

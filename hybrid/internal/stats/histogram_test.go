@@ -1,4 +1,4 @@
-package hybrid
+package stats
 
 import (
 	"math"
@@ -9,12 +9,12 @@ import (
 )
 
 func TestDurationsAreCountedInTheRightBuckets(t *testing.T) {
-	var d durations
+	var d Durations
 	d.init(time.Millisecond, 10*time.Millisecond)
 	for _, ns := range []int64{-5, 0, 1, 1e6, 1e6 + 1, 1e7, 1e7 + 1, math.MaxInt64 / 8} {
-		d.note(ns)
+		d.Observe(ns)
 	}
-	h := d.histogram()
+	h := d.Histogram()
 	if !slices.Equal(h.Counts, []uint64{4, 2, 2}) || h.Count != 8 {
 		t.Errorf("counts %v of %d, want [4 2 2] of 8", h.Counts, h.Count)
 	}

@@ -1,4 +1,4 @@
-package hybrid
+package stats
 
 import (
 	"math"
@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// Histogram counts durations by coarse bounds, and by fine ones that grow by 9 %. Neither count is cumulative.
-// The fine bounds are schema 3 of Prometheus's native histograms, and scale 3 of OpenTelemetry's exponential ones.
+// Histogram is a snapshot of Durations, in coarse buckets and in fine ones whose bounds grow by 9 %.
+// Neither is cumulative. The fine bounds are schema 3 of Prometheus's native histograms, and scale 3 of
+// OpenTelemetry's exponential ones.
 type Histogram struct {
 	Bounds []time.Duration
 	Counts []uint64 // one more than Bounds: Counts[i] are those up to Bounds[i], the last those above
@@ -28,21 +29,22 @@ const (
 	fineCount = fineLast - fineFirst + 1
 )
 
-// durations counts durations. Safe for any number of goroutines.
-type durations struct {
+// Durations records a distribution of durations. It is safe for concurrent use.
+type Durations struct {
 	bounds []time.Duration
 	counts []atomic.Uint64
 	fine   [fineCount]atomic.Uint64
 	sum    atomic.Int64
 }
 
-func (d *durations) init(bounds ...time.Duration) {
+func (d *Durations) init(bounds ...time.Duration) {
 	d.bounds = bounds
 	d.counts = make([]atomic.Uint64, len(bounds)+1)
 }
 
-// note counts one duration. The fine count comes first and is read last, so that it never lacks one that the other has.
-func (d *durations) note(ns int64) {
+// Observe records one duration. The fine bucket is written first and read last, so that in a snapshot the fine
+// buckets never lack an observation that the coarse ones have.
+func (d *Durations) Observe(ns int64) {
 	d.fine[fineIndex(ns)].Add(1)
 	i := 0
 	for i < len(d.bounds) && time.Duration(ns) > d.bounds[i] {
@@ -52,7 +54,7 @@ func (d *durations) note(ns int64) {
 	d.counts[i].Add(1)
 }
 
-// fineIndex is where a duration belongs in Histogram.Fine.
+// fineIndex returns the index of a duration in Histogram.Fine.
 func fineIndex(ns int64) int {
 	if ns <= 0 {
 		return 0
@@ -61,7 +63,8 @@ func fineIndex(ns int64) int {
 	return min(max(0, i), fineCount-1)
 }
 
-func (d *durations) histogram() Histogram {
+// Histogram returns a snapshot.
+func (d *Durations) Histogram() Histogram {
 	h := Histogram{
 		Bounds: d.bounds, Counts: make([]uint64, len(d.counts)), Fine: make([]uint64, fineCount), FineFirst: fineFirst,
 	}

@@ -1,4 +1,4 @@
-package denials
+package stats
 
 import (
 	"math/rand/v2"
@@ -12,13 +12,19 @@ import (
 
 const start = int64(1000 * time.Hour)
 
-func note(m *Memory, limit, key string, after time.Duration) {
-	at := start + int64(after)
-	m.Note(limit, &Refusals{Limit: limit, Key: key, Count: 1, First: at, Last: at})
+func newHistory(b *budget.Budget) *History {
+	h := new(History)
+	h.init(b)
+	return h
 }
 
-func countOf(m *Memory, key string) (n int64) {
-	found, _ := m.Find(func(r *Refusals) bool { return r.Key == key })
+func deny(h *History, limit, key string, after time.Duration) {
+	at := start + int64(after)
+	h.Add(limit, &Denials{Limit: limit, Key: key, Count: 1, First: at, Last: at})
+}
+
+func countOf(h *History, key string) (n int64) {
+	found, _ := h.Find(func(r *Denials) bool { return r.Key == key })
 	for _, r := range found {
 		n += r.Count
 	}
@@ -27,28 +33,28 @@ func countOf(m *Memory, key string) (n int64) {
 
 func TestAFloodDisplacesOnlyItself(t *testing.T) {
 	b := budget.New(0, 64<<20)
-	m := New(b)
-	note(m, "api", "two hours ago", 0)
-	note(m, "login", "other limit", 2*time.Hour)
-	note(m, "api", "twice", 2*time.Hour)
-	note(m, "api", "twice", 2*time.Hour)
+	h := newHistory(b)
+	deny(h, "api", "two hours ago", 0)
+	deny(h, "login", "other limit", 2*time.Hour)
+	deny(h, "api", "twice", 2*time.Hour)
+	deny(h, "api", "twice", 2*time.Hour)
 	for i := range 100_000 {
-		note(m, "api", strconv.Itoa(i), 2*time.Hour+time.Duration(i))
+		deny(h, "api", strconv.Itoa(i), 2*time.Hour+time.Duration(i))
 		if i%1000 == 0 {
-			note(m, "api", "during", 2*time.Hour+time.Duration(i))
+			deny(h, "api", "during", 2*time.Hour+time.Duration(i))
 		}
-		if b.Bytes() > b.ForRefusals() {
-			t.Fatalf("%d bytes, at most %d are allowed", b.Bytes(), b.ForRefusals())
+		if b.Bytes() > b.ForDenials() {
+			t.Fatalf("%d bytes, at most %d are allowed", b.Bytes(), b.ForDenials())
 		}
 	}
 	for key, want := range map[string]int64{"two hours ago": 1, "other limit": 1, "twice": 2, "during": 100, "0": 0} {
-		if got := countOf(m, key); got != want {
-			t.Errorf("%q has %d refusals, want %d", key, got, want)
+		if got := countOf(h, key); got != want {
+			t.Errorf("%q has %d denials, want %d", key, got, want)
 		}
 	}
-	_, gaps := m.Find(func(*Refusals) bool { return false })
+	_, gaps := h.Find(func(*Denials) bool { return false })
 	if len(gaps) == 0 {
-		t.Error("no gap tells of the forgotten keys")
+		t.Error("no gap covers the evicted keys")
 	}
 	for _, gap := range gaps {
 		if gap.Group != "api" {
@@ -57,29 +63,29 @@ func TestAFloodDisplacesOnlyItself(t *testing.T) {
 	}
 }
 
-// Whatever happens, a key whose last refusal is after all gaps is known, and all bytes come back in the end.
+// Whatever happens, a key whose last denial is after all gaps is known, and all bytes come back in the end.
 func TestGapsTellTheTruth(t *testing.T) {
 	b := budget.New(0, 4<<20)
-	m := New(b)
+	h := newHistory(b)
 	random := rand.New(rand.NewPCG(1, 2))
 	last := map[entryID]int64{}
 	var now time.Duration
 	for range 20_000 {
 		now += time.Second
 		id := entryID{limit: strconv.Itoa(random.IntN(20)), key: strconv.Itoa(random.IntN(1 + random.IntN(100)))}
-		note(m, id.limit, id.key, now)
+		deny(h, id.limit, id.key, now)
 		last[id] = start + int64(now)
 	}
-	found, gaps := m.Find(func(*Refusals) bool { return true })
+	found, gaps := h.Find(func(*Denials) bool { return true })
 	for _, r := range found {
 		id := entryID{limit: r.Limit, key: r.Key}
 		if r.Last != last[id] {
-			t.Errorf("%+v was last refused at %d", r, last[id])
+			t.Errorf("%+v was last denied at %d", r, last[id])
 		}
 		delete(last, id)
 	}
 	if len(last) == 0 {
-		t.Fatal("nothing was forgotten")
+		t.Fatal("nothing was evicted")
 	}
 	for id, at := range last {
 		told := false
@@ -88,24 +94,24 @@ func TestGapsTellTheTruth(t *testing.T) {
 			told = told || concerns && gap.Until >= at
 		}
 		if !told {
-			t.Fatalf("%+v is forgotten, and no gap says so", id)
+			t.Fatalf("%+v is evicted, and no gap says so", id)
 		}
 	}
-	m.Expire(start + int64(now+Keep+time.Hour))
+	h.Expire(start + int64(now+Retention+time.Hour))
 	if b.Bytes() != 0 {
 		t.Errorf("%d bytes are left", b.Bytes())
 	}
 }
 
-func TestAKeyStaysForADayAfterItsLastRefusal(t *testing.T) {
-	m := New(budget.New(0, 0))
-	note(m, "api", "old", 0)
-	note(m, "api", "again", 0)
-	note(m, "api", "again", 0)
-	note(m, "api", "again", 90*time.Minute)
-	m.Expire(start + int64(Keep+90*time.Minute))
-	if old, again := countOf(m, "old"), countOf(m, "again"); old != 0 || again != 3 {
-		t.Errorf("%d and %d refusals, want 0 and 3", old, again)
+func TestAKeyStaysForADayAfterItsLastDenial(t *testing.T) {
+	h := newHistory(budget.New(0, 0))
+	deny(h, "api", "old", 0)
+	deny(h, "api", "again", 0)
+	deny(h, "api", "again", 0)
+	deny(h, "api", "again", 90*time.Minute)
+	h.Expire(start + int64(Retention+90*time.Minute))
+	if old, again := countOf(h, "old"), countOf(h, "again"); old != 0 || again != 3 {
+		t.Errorf("%d and %d denials, want 0 and 3", old, again)
 	}
 }
 
@@ -118,26 +124,26 @@ func TestTheBudgetCoversTheHeap(t *testing.T) {
 	}
 	b := budget.New(0, 256<<20)
 	before := heap()
-	m := New(b)
+	h := newHistory(b)
 	for i := range 200_000 {
-		note(m, "api", "user-"+strconv.Itoa(i), 0)
+		deny(h, "api", "user-"+strconv.Itoa(i), 0)
 	}
 	if used := heap() - before; used > b.Bytes() {
 		t.Errorf("the heap has grown by %d bytes, but only %d are counted", used, b.Bytes())
 	}
-	runtime.KeepAlive(m)
+	runtime.KeepAlive(h)
 }
 
-func BenchmarkNote(b *testing.B) {
+func BenchmarkHistoryAdd(b *testing.B) {
 	for name, count := range map[string]int{"one key": 1, "flood": 1 << 18} {
 		b.Run(name, func(b *testing.B) {
 			keys := make([]string, count)
 			for i := range keys {
 				keys[i] = strconv.Itoa(i)
 			}
-			m := New(budget.New(0, 128<<20))
+			h := newHistory(budget.New(0, 128<<20))
 			for i := 0; b.Loop(); i++ {
-				note(m, "api", keys[i%count], 0)
+				deny(h, "api", keys[i%count], 0)
 			}
 		})
 	}

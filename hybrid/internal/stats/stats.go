@@ -1,0 +1,97 @@
+// Package stats holds what a node records about its own work: counters, latency histograms, the top keys of each
+// limit, and the history of denials. The engine writes these and never bases a decision on them.
+//
+// A take that is decided without a lock does not call this package. It is counted in its cell, allowance or grant,
+// and the next tick adds those counts with [Limit.Add].
+//
+// Counters are atomic. A shard of a [History] and a topk.Recent each have a mutex under which no other lock is taken,
+// so a caller may hold any lock.
+package stats
+
+import (
+	"iter"
+	"sync/atomic"
+	"time"
+
+	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/topk"
+)
+
+// The sizes of the arrays that are indexed by a hybrid.Source and by a hybrid.Overflow.
+const (
+	Sources   = 5
+	Overflows = 2
+)
+
+// Node has the statistics of an engine that belong to no single limit. hybrid.Stats documents the counters.
+type Node struct {
+	Forwarded, TimedOut, Unresponsive, Canceled, Unavailable, Fallbacks atomic.Uint64 // requests
+	Unsent, Malformed, Stale                                            atomic.Uint64 // messages
+	Pauses, Panics                                                      atomic.Uint64
+	Overflowed                                                          [Overflows]atomic.Uint64
+
+	ForwardLatency, Ticks Durations
+	LastTick              atomic.Int64 // its duration in ns
+	PanicLoggedAt         atomic.Int64 // Unix seconds
+	Denials               History
+}
+
+// Init prepares a zero Node. The history of denials takes its memory from b.
+func (n *Node) Init(b *budget.Budget) {
+	const us, ms = time.Microsecond, time.Millisecond
+	n.ForwardLatency.init(50*us, 100*us, 200*us, 500*us, ms, 2*ms, 5*ms, 10*ms, 20*ms, 50*ms, 100*ms)
+	n.Ticks.init(100*us, 200*us, 500*us, ms, 2*ms, 5*ms, 10*ms, 20*ms, 50*ms, 100*ms, 200*ms, 500*ms, time.Second)
+	n.Denials.init(b)
+}
+
+// Limit has the statistics of a limit and all its quotas. hybrid.LimitStats documents the counters.
+type Limit struct {
+	Name                      string
+	Allowed, Denied           [Sources]atomic.Uint64
+	DryRun, NearLimit, Waited atomic.Uint64
+	Permits                   atomic.Int64
+
+	// TopUsed ranks keys by the tokens that they used in the last minute, and TopDenied by their denials.
+	TopUsed, TopDenied *topk.Recent
+
+	WarnedLogFull bool // only the tick uses it
+}
+
+// NewLimit returns empty statistics.
+func NewLimit(name string, now int64) *Limit {
+	return &Limit{Name: name, TopUsed: topk.NewRecent(now), TopDenied: topk.NewRecent(now)}
+}
+
+// Add counts a batch of decisions for one key. tokens is the total cost of the allowed ones.
+func (l *Limit) Add(source int, key string, allowed, tokens, denied int64) {
+	l.Allowed[source].Add(uint64(allowed))
+	l.Denied[source].Add(uint64(denied))
+	l.TopUsed.Note(key, tokens)
+	l.TopDenied.Note(key, denied)
+}
+
+// Tick advances the time window of the top keys.
+func (l *Limit) Tick(now int64) {
+	l.TopUsed.Tick(now)
+	l.TopDenied.Tick(now)
+}
+
+// BoundTops restarts the rankings of at least average size if all of them together take more than maxBytes.
+func BoundTops(tops iter.Seq[*topk.Recent], maxBytes, now int64) {
+	var bytes, inUse int64
+	for top := range tops {
+		if n := top.Bytes(); n > 0 {
+			bytes += n
+			inUse++
+		}
+	}
+	if bytes <= maxBytes {
+		return
+	}
+	average := bytes / inUse
+	for top := range tops {
+		if top.Bytes() >= average {
+			top.Restart(now)
+		}
+	}
+}

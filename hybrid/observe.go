@@ -1,0 +1,194 @@
+package hybrid
+
+import (
+	"cmp"
+	"errors"
+	"runtime/debug"
+	"sync/atomic"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/stats"
+	"github.com/jatah-io/jatah/internal/invariant"
+	"github.com/jatah-io/jatah/internal/lazymap"
+	"github.com/jatah-io/jatah/internal/topk"
+)
+
+// Every decision reaches the statistics through this file, in one of two ways:
+//
+//   - request.count counts a decision of the slow path at once.
+//   - A lock-free decision is counted in its cell, allowance or grant, which the tick flushes to definition.Count,
+//     Limit.countLocal or Limit.countBlocked.
+//
+// Dry run is applied here too, because a denial must be counted before it is turned into an admission.
+
+// count counts the result of a take or an acquire, and applies dry run.
+func (r *request) count() {
+	s, d := r.limit.stats, &r.result
+	if d.Err != nil {
+		if errors.Is(d.Err, ErrUndecided) {
+			r.limit.e.stats.Unavailable.Add(1)
+		}
+		if !r.def.dryRunAdmits(d.Err) {
+			return
+		}
+		d.Err = nil
+	}
+	countedBefore := r.Idempotency != nil && r.answer.Duplicate
+	if countedBefore && d.OK {
+		return
+	}
+	if r.route != local {
+		s.Waited.Add(1)
+	}
+	tokens := r.N
+	if r.Op == owner.Acquire {
+		tokens = 1
+	}
+	r.limit.catchUp()
+	if d.OK {
+		s.Allowed[d.Source].Add(1)
+		s.TopUsed.Note(r.Key, tokens)
+		if r.def.spec.DryRun {
+			d.Delay = 0
+		}
+	} else {
+		s.Denied[d.Source].Add(1)
+		if tokens > 0 { // a cost of 0 only checks the key, perhaps for an operator who does not know its plan
+			s.TopDenied.Note(r.Key, 1)
+			r.def.recordDenials(r.Key, 1, causeOf(d))
+		}
+	}
+	r.def.observe(d)
+}
+
+// observe applies dry run to a decision, and counts it if it is a dry-run denial or near the limit.
+// That is all that the lock-free path does for statistics, so an ordinary take writes no shared counter.
+func (def *definition) observe(d *Decision) {
+	switch {
+	case d.OK:
+		if d.Remaining*5 < def.spec.capacity {
+			def.limit.stats.NearLimit.Add(1)
+		}
+	case def.spec.DryRun:
+		def.limit.stats.DryRun.Add(1)
+		d.OK, d.DryRun = true, true
+	}
+}
+
+// dryRunAdmits reports whether dry run admits a request that ended with err, which may be nil.
+// An invalid request, a closed node and a canceled context remain errors.
+func (def *definition) dryRunAdmits(err error) bool {
+	if !def.spec.DryRun {
+		return false
+	}
+	noOwner := errors.Is(err, ErrUndecided) || errors.Is(err, ErrUnreachable)
+	return err == nil || noOwner || errors.Is(err, ErrOverflow)
+}
+
+// countIn increments a counter of requests, unless the request runs in the background.
+func (r *request) countIn(counter *atomic.Uint64) {
+	if !r.inBackground() {
+		counter.Add(1)
+	}
+}
+
+// Count adds the decisions that a cell or an allowance has made for one key.
+func (def *definition) Count(key string, allowed, tokens, denied int64) {
+	def.limit.stats.Add(int(def.ownSource), key, allowed, tokens, denied)
+	def.recordDenials(key, denied, stats.ByQuota)
+}
+
+// countLocal adds the decisions that a grant or a cached denial has made for one key.
+func (l *Limit) countLocal(policy *owner.Policy, key string, allowed, tokens, denied int64) {
+	l.stats.Add(int(SourceLocal), key, allowed, tokens, denied)
+	if denied > 0 {
+		cmp.Or(l.variants.find(policy.Quota), l).def.Load().recordDenials(key, denied, stats.ByQuota)
+	}
+}
+
+// countBlocked adds the lock-free denials of a blocked key.
+func (l *Limit) countBlocked(policy *owner.Policy, key string, denied int64) {
+	l.stats.Add(int(SourceLocal), key, 0, 0, denied)
+	cmp.Or(l.variants.find(policy.Quota), l).def.Load().recordDenials(key, denied, stats.ByBlock)
+}
+
+// recordDenials adds n denials of a key to the history.
+func (def *definition) recordDenials(key string, n int64, cause stats.Cause) {
+	if n == 0 || def.Limit == ThrottleLimit {
+		return
+	}
+	l := def.limit
+	now := l.e.Now()
+	d := Denials{Limit: def.Limit, Key: key, Quota: def.Quota, Cause: cause, Count: n, First: now, Last: now}
+	d.DryRun = def.spec.DryRun && cause != stats.ByParent
+	l.e.stats.Denials.Add(l.stats.Name, &d)
+}
+
+// causeOf returns the cause of a denial.
+func causeOf(d *Decision) stats.Cause {
+	switch {
+	case d.Blocked:
+		return stats.ByBlock
+	case d.Source == SourceDeny || d.Source == SourceShare:
+		return stats.ByFallback
+	case d.RetryAfter == bucket.Never:
+		return stats.ByCost
+	}
+	return stats.ByQuota
+}
+
+// recordParentDenials adds the keys that only a parent has denied to the history. Their own limits count no denial.
+func (x *All) recordParentDenials() {
+	var own link // the first link of the current take
+	done := false
+	for i, k := range x.links {
+		if i == 0 || k.take != own.take {
+			own = k
+			onlyChecks := x.parts[k.part].N == 0
+			done = onlyChecks || x.parts[k.part].refused()
+		} else if !done && x.parts[k.part].refused() {
+			p := &x.parts[own.part]
+			p.def.recordDenials(p.Key, 1, stats.ByParent)
+			done = true
+		}
+	}
+}
+
+// tickStats ages the top keys and the history of denials, and warns once per limit about a full sliding log.
+func (e *Engine) tickStats(now int64) {
+	for _, l := range lazymap.All(&e.limits) {
+		l.stats.Tick(now)
+		if def := l.def.Load(); !l.stats.WarnedLogFull && def.Rule.Coalesced() > 0 {
+			l.stats.WarnedLogFull = true
+			e.cfg.Logger.Warn("the sliding_log of a key is full: entries are merged, "+
+				"so usage may expire late but never early; raise max_log, or choose sliding_window", "limit", def.Limit)
+		}
+	}
+	stats.BoundTops(e.tops, e.budget.ForTop(), now)
+	e.stats.Denials.Expire(now)
+}
+
+// tops yields the rankings of keys of all limits.
+func (e *Engine) tops(yield func(*topk.Recent) bool) {
+	for _, l := range lazymap.All(&e.limits) {
+		if !yield(l.stats.TopUsed) || !yield(l.stats.TopDenied) {
+			return
+		}
+	}
+}
+
+// Recovered counts a panic that the node survives, and logs at most one a second.
+// Call it from the deferred function that has recovered, so that the stack shows the panic.
+func (e *Engine) Recovered(where string, cause any) {
+	if violation, ok := cause.(invariant.Violation); ok { // only in tests, which must fail
+		panic(violation)
+	}
+	e.stats.Panics.Add(1)
+	second := e.Now() / int64(time.Second)
+	if before := e.stats.PanicLoggedAt.Swap(second); before != second {
+		e.cfg.Logger.Error("recovered from a panic; please report it",
+			"in", where, "panic", cause, "stack", string(debug.Stack()))
+	}
+}
