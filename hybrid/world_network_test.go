@@ -59,6 +59,7 @@ func (n *simNode) SendUrgent(to string, msg []byte) error {
 func (n *simNode) Send(to string, msg []byte) error {
 	if o, from := n.w.named(to), n.name; o != nil {
 		n.w.messages++
+		n.w.observe(n, o, msg, nil)
 		n.deliver(o, o.process, msg[0], msg, func(b []byte) { o.e.Receive(from, b) })
 	}
 	return nil
@@ -72,8 +73,15 @@ func (n *simNode) Request(to string, msg []byte, done func([]byte, error)) error
 	}
 	c := &simCall{from: n, to: o, caller: n.process, callee: o.process, began: n.w.now, msg: bytes.Clone(msg),
 		done: done}
+	n.w.observe(n, o, msg, nil)
 	c.send(5 * ms)
 	return nil
+}
+
+func (w *world) observe(from, to *simNode, msg, reply []byte) {
+	if w.onMessage != nil {
+		w.onMessage(from, to, msg, reply)
+	}
 }
 
 // simCall is one request, on both of its sides.
@@ -114,6 +122,9 @@ func (c *simCall) serve(msg []byte) {
 				c.to.w.t.Error("a request was answered twice")
 			}
 			c.answered, c.reply = true, bytes.Clone(reply)
+			if len(reply) > 0 {
+				c.to.w.observe(c.from, c.to, c.msg, reply)
+			}
 			c.answer()
 		})
 	}

@@ -46,7 +46,11 @@ type world struct {
 	onPacket func([]byte)                       // sees each packet that leaves; may be nil
 	rewrite  func(kind byte, msg []byte) []byte // changes each packet on its way; may be nil
 
+	// onMessage sees each message once, when it is first sent, and again with its reply. It may be nil.
+	onMessage func(from, to *simNode, msg, reply []byte)
+
 	// Set these before start.
+	steady bool          // no jitter: each random delay takes its mean, so an extra packet shifts no other event
 	cfg    Config        // of each engine
 	skew   int64         // clocks differ by up to so much
 	word   int64         // the longest time in which nodes hear of a join or leave; 0: as slowly as by gossip
@@ -88,7 +92,16 @@ func quiet(t testing.TB, n, spare int, spec Spec) *world {
 // start founds a cluster of the first nodes. That happens before the world's time begins.
 func (w *world) start(nodes int) *world {
 	loss := w.loss
-	w.seeds, w.now, w.loss = nodes, -3*sec, 0
+	w.now, w.loss = -3*sec, 0
+	w.bootSeeds(nodes)
+	w.run(0)
+	w.loss, w.messages = loss, 0
+	return w
+}
+
+// bootSeeds starts the first nodes, which all know of each other.
+func (w *world) bootSeeds(nodes int) {
+	w.seeds = nodes
 	for _, n := range w.nodes[:nodes] {
 		n.boot()
 	}
@@ -98,9 +111,6 @@ func (w *world) start(nodes int) *world {
 		}
 		n.push()
 	}
-	w.run(0)
-	w.loss, w.messages = loss, 0
-	return w
 }
 
 // lease gives each node standing credit for the world's limit from every owner, and returns the world.
@@ -207,7 +217,12 @@ func (w *world) until(d int64, what string, ok func() bool) {
 }
 
 // uniform is a duration from 0 up to d.
-func (w *world) uniform(d int64) int64 { return int64(w.rng.Float64() * float64(d)) }
+func (w *world) uniform(d int64) int64 {
+	if w.steady {
+		return d / 2
+	}
+	return int64(w.rng.Float64() * float64(d))
+}
 
 func (w *world) alive() []*simNode {
 	return slices.DeleteFunc(slices.Clone(w.nodes), func(n *simNode) bool { return !n.alive })
