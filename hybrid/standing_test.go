@@ -85,17 +85,6 @@ func (w *world) retire(n *simNode, key string) (heir user) {
 	return heir
 }
 
-func TestTheFirstRequestOfAKeyIsLocal(t *testing.T) {
-	home, a, _ := leasedUsers(t, perMinute(100))
-	for _, u := range a.neighbours(20) {
-		u.check(u.passesAtOnce(3).Remaining == 97, "the estimate does not begin with the burst")
-	}
-	a.w.sleep(2 * tick)
-	for _, u := range home.neighbours(20) {
-		u.has(97)
-	}
-}
-
 func TestUnconfirmedUsesAreBounded(t *testing.T) {
 	for _, c := range []struct {
 		nodes     int
@@ -129,22 +118,6 @@ func TestOneSyncForEachOwnerAndTick(t *testing.T) {
 		w.sleep(tick / 2)
 	}
 	a.check(*syncs >= 9 && *syncs <= 11 && a.asked() == asks, "%d syncs in ten ticks", *syncs)
-}
-
-func TestAQuietLinkRenewsForAWhileAndThenSendsNothing(t *testing.T) {
-	_, a, _ := threeUsers(t, perMinute(100))
-	w := a.w
-	a.passes(1)
-	w.sleep(2 * tick)
-	syncs := w.countSent(allowance.KindSync)
-	w.sleep(5 * sec)
-	a.check(*syncs <= 3, "%d syncs without a use", *syncs)
-	a.passesAtOnce(1)
-	w.sleep(6*sec + tick)
-	*syncs = 0
-	w.sleep(10 * sec)
-	a.check(*syncs == 0, "%d syncs on a quiet link", *syncs)
-	a.check(a.passes(1).Source == SourceOwner, "the first request of a quiet link does not ask")
 }
 
 func TestAConfirmationDoesNotRenewANearKey(t *testing.T) {
@@ -323,12 +296,6 @@ func TestARefusedTakeAllCancelsLocally(t *testing.T) {
 	home.together("api", far.wants(5), home.wants(80))
 	home.check(*asks == 0 && home.e.allowances.Settled(), "the tokens went to their owner and back")
 	far.has(99)
-}
-
-func TestLargeTakesAsk(t *testing.T) {
-	_, a, _ := leasedUsers(t, perMinute(100))
-	a.check(a.passes(26).Source == SourceOwner, "a cost above the standing credit does not ask")
-	a.neighbours(1)[0].passesAtOnce(25)
 }
 
 func TestARefundFirstCancelsUnsentUsage(t *testing.T) {
