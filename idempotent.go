@@ -34,11 +34,11 @@ type Idempotent struct {
 func (n *Node) Idempotent(scope, key string) Idempotent { return Idempotent{n, scope, key} }
 
 // attempt begins an attempt of a call. It returns nil without a key.
-func (once Idempotent) attempt(call string, takes ...hybrid.Take) *hybrid.Once {
+func (once Idempotent) attempt(call string, takes ...hybrid.Take) *hybrid.Idempotency {
 	if once.key == "" {
 		return nil
 	}
-	return hybrid.NewOnce(once.scope, call, once.key, takes)
+	return hybrid.NewIdempotency(once.scope, call, once.key, takes)
 }
 
 // callOn names a call on one key. Several keys share a parent, and its owner must tell their calls apart.
@@ -53,7 +53,7 @@ func (once Idempotent) callOn(call string, l *Limiter, key string) string {
 func (once Idempotent) mark(call string, takes []hybrid.Take) {
 	attempt := once.attempt(call, takes...)
 	for i := range takes {
-		takes[i].Once = attempt
+		takes[i].Idempotency = attempt
 	}
 }
 
@@ -74,13 +74,13 @@ func (once Idempotent) TakeAll(ctx context.Context, reqs []Request) Result {
 // Charge is [Limiter.Charge].
 func (once Idempotent) Charge(ctx context.Context, l *Limiter, key string, n int64) Decision {
 	attempt := once.attempt(once.callOn("charge", l, key), hybrid.Take{Limit: l.limit, Key: key, Cost: n})
-	return l.correct(ctx, key, Decision{}, l.limit.Chain(key), hybrid.Correction{N: n, Once: attempt})
+	return l.correct(ctx, key, Decision{}, l.limit.Chain(key), hybrid.Correction{N: n, Idempotency: attempt})
 }
 
 // Refund is [Limiter.Refund].
 func (once Idempotent) Refund(ctx context.Context, l *Limiter, key string, n int64) Decision {
 	attempt := once.attempt(once.callOn("refund", l, key), hybrid.Take{Limit: l.limit, Key: key, Cost: n})
-	return l.correct(ctx, key, Decision{}, l.limit.Chain(key), hybrid.Correction{Refund: true, N: n, Once: attempt})
+	return l.correct(ctx, key, Decision{}, l.limit.Chain(key), hybrid.Correction{Refund: true, N: n, Idempotency: attempt})
 }
 
 // Settle is [Limiter.Settle]. A repeat may have another ago.

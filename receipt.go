@@ -42,7 +42,7 @@ func (l *Limiter) Settle(ctx context.Context, r Receipt, actual int64, ago time.
 	return l.settle(ctx, r, actual, ago, nil)
 }
 
-func (l *Limiter) settle(ctx context.Context, r Receipt, actual int64, ago time.Duration, once *hybrid.Once) Decision {
+func (l *Limiter) settle(ctx context.Context, r Receipt, actual int64, ago time.Duration, once *hybrid.Idempotency) Decision {
 	if least := min(r.Cost, actual); least < 0 {
 		return l.bad(fmt.Errorf("%w: %d", errs.ErrNegativeCost, least))
 	}
@@ -51,7 +51,7 @@ func (l *Limiter) settle(ctx context.Context, r Receipt, actual int64, ago time.
 		hybrid.Attribute(r.chain, r.Decision)
 	}
 	c := hybrid.Correct(r.Cost, actual, min(max(0, ago), oldestTake))
-	c.Once = once
+	c.Idempotency = once
 	return l.correct(ctx, r.Key, r.Decision, r.chain, c)
 }
 

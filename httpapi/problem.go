@@ -100,7 +100,7 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 	case errors.Is(err, jatah.ErrUnreachable):
 		return undecided("The owner of the key did not answer, so the call may or may not have been applied. " +
 			"Only a call with an Idempotency-Key is safe to retry.")
-	case errors.Is(err, errs.ErrNoMemoRoom):
+	case errors.Is(err, errs.ErrIdempotencyFull):
 		p := undecided("There is no room to remember another Idempotency-Key, so nothing was counted. " +
 			"Only a charge or a refund under a parent may have counted in part. " +
 			"Try again later with the same key, or raise max_memory.")

@@ -37,7 +37,7 @@ func (h *Handler) reserve(ctx context.Context, s *scratch, deny int) (a answer, 
 	began := h.now()
 	reservation, r := s.once.Reserve(ctx, ttl, asks)
 	h.reportItems(ctx, "reserve", began, s.items, r.Decisions)
-	lacksRoom := errors.Is(r.Err, jatah.ErrOverflow) && !errors.Is(r.Err, errs.ErrNoMemoRoom)
+	lacksRoom := errors.Is(r.Err, jatah.ErrOverflow) && !errors.Is(r.Err, errs.ErrIdempotencyFull)
 	switch {
 	case lacksRoom:
 		return a, undecided("There is no room for the reservation: the key has too many, or the memory for keys is " +

@@ -16,12 +16,12 @@ func (l *Limit) Refund(ctx context.Context, key string, n int64) Decision {
 }
 
 // undo is Refund for the tokens of a known take. Nothing returns if the take is too old: see bucket.Rule.Refund.
-func (l *Limit) undo(ctx context.Context, key string, n int64, taken bucket.Taken, once *Once) Decision {
+func (l *Limit) undo(ctx context.Context, key string, n int64, taken bucket.Taken, once *Idempotency) Decision {
 	var r request
 	if !r.init(l, key, owner.Refund, n) {
 		return r.corrected()
 	}
-	r.setOnce(once)
+	r.setIdempotency(once)
 	if taken != (bucket.Taken{}) {
 		r.At = l.e.Now() - int64(taken.Ago)
 		r.Reset = taken.Reset
@@ -36,12 +36,12 @@ func (l *Limit) Charge(ctx context.Context, key string, n int64) Decision {
 	return l.charge(ctx, key, n, nil)
 }
 
-func (l *Limit) charge(ctx context.Context, key string, n int64, once *Once) Decision {
+func (l *Limit) charge(ctx context.Context, key string, n int64, once *Idempotency) Decision {
 	var r request
 	if !r.init(l, key, owner.Charge, n) {
 		return r.corrected()
 	}
-	r.setOnce(once)
+	r.setIdempotency(once)
 	return l.runCharge(ctx, &r, key, n)
 }
 

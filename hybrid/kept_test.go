@@ -92,7 +92,7 @@ func TestKeptBytesOfWhatCallersHold(t *testing.T) {
 	kept.Value(t, "ticket-text", ticketText([]byte("fields")))
 	kept.Value(t, "ticket-number", ticket.number())
 
-	once := NewOnce("scope", "take", "key", []Take{loneUser(t, slow(5), Config{}).wants(2)})
+	once := NewIdempotency("scope", "take", "key", []Take{loneUser(t, slow(5), Config{}).wants(2)})
 	kept.Value(t, "once", fmt.Sprintf("%x %x %x", once.ID, once.Scope, once.Digest))
 }
 

@@ -74,7 +74,7 @@ var mutants = []mutant{
 		simulator("replacement", "rushes", "no modes", "no full memory", "no overlapping faults",
 			"limit 1000/d, fallback share")},
 	{"an answer waits for the backup", "serve.go",
-		"confirm := confirmed(r)", "confirm := false", simulator("crash", "floods", "fallbacks", "reservations")},
+		"confirm := awaitsBackup(r)", "confirm := false", simulator("crash", "floods", "fallbacks", "reservations")},
 	{"a late record is merged", "internal/owner/merge.go",
 		"case k.policy.Permits:", "case true:\ncase k.policy.Permits:",
 		simulator("isolation", "floods", "fallbacks", "no modes", "no full memory", "no overlapping faults")},

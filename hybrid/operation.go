@@ -23,7 +23,7 @@ func sameUnit(a, b *owner.Policy) bool { return a.Permits == b.Permits }
 // overflowError returns the error for an operation that the owner could not store.
 func overflowError(op owner.Op) error {
 	if op == owner.Reserve {
-		return errNoRoomToReserve
+		return errReservationsFull
 	}
 	return ErrOverflow
 }

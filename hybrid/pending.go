@@ -70,7 +70,7 @@ func (r *request) ask(now int64, then func(*request)) *sentRequest {
 	e := r.limit.e
 	waitsLong := r.outlastsFailOver(now)
 	worthAsking := waitsLong || r.def.Split || e.members.Available(r.to, now)
-	waitedAlready := r.awaited != nil && r.awaited == r.to && r.pooled() // see All.noteSilentOwners
+	waitedAlready := r.awaited != nil && r.awaited == r.to && r.pooled() // see All.skipUnresponsiveOwners
 	if !worthAsking || waitedAlready {
 		r.countIn(&e.stats.Unresponsive)
 		return nil
@@ -131,7 +131,7 @@ func (r *request) checksOnly() bool { return r.Op == owner.Check && r.N == 0 }
 // class says with which other requests this one may share a message.
 func (r *request) class() forward.Class {
 	switch {
-	case confirmed(&r.Request):
+	case awaitsBackup(&r.Request):
 		return forward.Confirmed
 	case r.purpose == background:
 		return forward.Background

@@ -83,10 +83,10 @@ func (r *Receipt) definition() *definition { return r.Limit.For(r.Key).def.Load(
 
 // Correction changes the cost of a take afterwards.
 type Correction struct {
-	Refund bool          // the tokens go back; otherwise they are charged
-	N      int64         // tokens
-	Ago    time.Duration // since the take returned
-	Once   *Once         // nil: the correction has no idempotency key
+	Refund      bool          // the tokens go back; otherwise they are charged
+	N           int64         // tokens
+	Ago         time.Duration // since the take returned
+	Idempotency *Idempotency  // nil: the correction has no idempotency key
 }
 
 // Correct returns the correction from the cost that was taken to the actual one. Neither is negative.
@@ -104,12 +104,12 @@ func (c Correction) Apply(ctx context.Context, r Receipt) Decision {
 	case r.Decision.DryRun:
 		return r.Decision
 	case !c.Refund:
-		return r.Limit.charge(ctx, r.Key, c.N, c.Once)
+		return r.Limit.charge(ctx, r.Key, c.N, c.Idempotency)
 	case r.Decision.Source == SourceAllow:
 		return r.Decision
 	}
 	taken := bucket.Taken{Ago: c.Ago + r.Age, Reset: r.Decision.ResetAfter}
-	return r.Limit.undo(ctx, r.Key, c.N, taken, c.Once)
+	return r.Limit.undo(ctx, r.Key, c.N, taken, c.Idempotency)
 }
 
 // ApplyAll corrects a take at all limits of its chain at the same time.

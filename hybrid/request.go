@@ -134,7 +134,7 @@ func (r *request) here() bool {
 	if r.to != m.Self {
 		return false
 	}
-	waitsForBackup := confirmed(&r.Request) && len(m.Routes().Names) != 1
+	waitsForBackup := awaitsBackup(&r.Request) && len(m.Routes().Names) != 1
 	return !waitsForBackup
 }
 
@@ -356,7 +356,7 @@ func (r *request) conclude(now int64) {
 	if uncounted && d.Status == owner.Denied {
 		r.noteAsk(busyElsewhere, now) // so that the denial is cached once the key is hot
 	}
-	if err := memoError(d.Status); err != nil {
+	if err := idempotencyError(d.Status); err != nil {
 		r.fail(err)
 		return
 	}

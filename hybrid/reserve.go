@@ -37,7 +37,7 @@ var (
 	errNotAtOwner    = fmt.Errorf("%w: the owner of the key has not made it, or has lost it", ErrUnknownReservation)
 	errNoSeal        = fmt.Errorf("%w: it holds nothing, and the limit is not in dry run", ErrUnknownReservation)
 
-	errNoRoomToReserve = fmt.Errorf("%w, or the key has too many reservations; settle them, or raise max_memory",
+	errReservationsFull = fmt.Errorf("%w, or the key has too many reservations; settle them, or raise max_memory",
 		ErrOverflow)
 )
 
@@ -46,7 +46,7 @@ var (
 func (e *Engine) Reserve(ctx context.Context, takes []Take, ttl time.Duration) (*Ticket, AllDecision) {
 	x := e.newAll(owner.Reserve, takes)
 	t := &Ticket{Nonce: rand.Uint64(), Takes: x.ticketTakes(takes)}
-	if once := takes[0].Once; once != nil { // a repeat must give the same ticket
+	if once := takes[0].Idempotency; once != nil { // a repeat must give the same ticket
 		t.Nonce = binary.LittleEndian.Uint64(once.ID[:])
 	}
 	number := t.number()

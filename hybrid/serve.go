@@ -192,7 +192,7 @@ func (e *Engine) serveAsk(now int64, r *owner.Request, d *owner.Decision) (waits
 		e.serveAsStandIn(now, r, d)
 		return false
 	}
-	confirm := confirmed(r)
+	confirm := awaitsBackup(r)
 	backupIsSilent := confirm && e.owner.Store.Lag(r.Partition, now) > e.answerWait()
 	if backupIsSilent { // answer without the backup, unless the limit forbids that
 		confirm = false

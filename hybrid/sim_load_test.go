@@ -37,7 +37,7 @@ func (k *simKey) varies() bool {
 	return k.style == "plans" || k.style == "overrides" || k.style == "definitions"
 }
 
-// confirmed says that each admission waits for the backup.
+// awaitsBackup says that each admission waits for the backup.
 func (k *simKey) confirmed() bool {
 	return k.limit.Fallback == FallbackWait || k.limit.permits() || k.style == "reservations" || k.style == "retries"
 }
@@ -436,7 +436,7 @@ func (c *client) takeOnce(k *simKey, cost int64) {
 	send := func(op *operation) {
 		c.retry(op, true, func(ctx context.Context, n *simNode) Decision {
 			takes := []Take{n.takeOf(k, cost)}
-			takes[0].Once = NewOnce("", "take", id, takes)
+			takes[0].Idempotency = NewIdempotency("", "take", id, takes)
 			return op.finish(ctx, n.e.BeginAll(ctx, takes))
 		})
 	}

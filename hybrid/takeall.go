@@ -21,11 +21,11 @@ import (
 // Take is one of several requests that are decided together. Cost is in tokens. A cost of 0 takes nothing, and is
 // refused if the key is in debt.
 type Take struct {
-	Limit *Limit
-	Key   string
-	Cost  int64
-	Alone bool  // the parents of Limit are not charged, because the caller lists them as takes of their own
-	Once  *Once // nil, or the same for all takes of a call
+	Limit       *Limit
+	Key         string
+	Cost        int64
+	Alone       bool         // the parents of Limit are not charged, because the caller lists them as takes of their own
+	Idempotency *Idempotency // nil, or the same for all takes of a call
 }
 
 // AllDecision is the answer to several requests that were decided together: all of them were charged, or none.
@@ -217,7 +217,7 @@ func (p *part) addCost(l *Limit, key string, op owner.Op, t *Take) {
 		l = p.limit
 	}
 	needsState := p.init(l, key, op, cost)
-	p.setOnce(t.Once)
+	p.setIdempotency(t.Idempotency)
 	p.decided = !needsState
 }
 
@@ -363,8 +363,8 @@ func (p *part) startsWithOwners() bool {
 	return !p.covered && !p.here()
 }
 
-// noteSilentOwners tells the remaining parts which owners have not answered in time. They do not wait for those again.
-func (x *All) noteSilentOwners() {
+// skipUnresponsiveOwners tells the remaining parts which owners have not answered in time. They do not wait for those again.
+func (x *All) skipUnresponsiveOwners() {
 	for _, earlier := range x.order {
 		if earlier.awaited == nil || earlier.result.Source != SourceShare {
 			continue
@@ -378,7 +378,7 @@ func (x *All) noteSilentOwners() {
 }
 
 func (x *All) takeHere() {
-	x.noteSilentOwners()
+	x.skipUnresponsiveOwners()
 	x.take(func(*part) bool { return true }, x.undo)
 	x.arrived(x.undo)
 }

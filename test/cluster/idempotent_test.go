@@ -217,7 +217,7 @@ func TestAFloodOfIdempotencyKeysLeavesRoomForOthers(t *testing.T) {
 		for passed < 20_000 && take(owner, "flood", passed).OK {
 			passed++
 		}
-		if d := take(1, "flood", passed); !errors.Is(d.Err, errs.ErrNoMemoRoom) || passed < 1000 {
+		if d := take(1, "flood", passed); !errors.Is(d.Err, errs.ErrIdempotencyFull) || passed < 1000 {
 			t.Fatalf("after %d takes: %+v", passed, d)
 		}
 		if grown := memory() - before; grown < cfg.MaxMemory/32 || grown > cfg.MaxMemory/8 {

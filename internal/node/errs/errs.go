@@ -56,8 +56,8 @@ var ErrNotSaved = errtext.New("jatah", "published limits and overrides not writt
 // ErrTooManyInline means that a definition in a request has found no room. It wraps jatah.ErrOverflow.
 var ErrTooManyInline = hybrid.ErrTooManyInline
 
-// ErrNoMemoRoom means that an idempotency key has found no room. It wraps jatah.ErrOverflow.
-var ErrNoMemoRoom = hybrid.ErrNoMemoRoom
+// ErrIdempotencyFull means that an idempotency key has found no room. It wraps jatah.ErrOverflow.
+var ErrIdempotencyFull = hybrid.ErrIdempotencyFull
 
 // ErrNotReady is wrapped by every error of jatah.Node.Ready.
 var ErrNotReady = errors.New("jatah: not ready")

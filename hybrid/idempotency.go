@@ -19,18 +19,18 @@ var (
 	// committed already.
 	ErrKeyReused = fmt.Errorf("%w: the idempotency key was used for another request, or its reservation is committed; "+
 		"use a new key", ErrInvalid)
-	// ErrNoMemoRoom says that the owner has no room to remember another idempotency key of the scope.
-	ErrNoMemoRoom = fmt.Errorf("%w: no room for another idempotency key, so nothing was counted", ErrOverflow)
+	// ErrIdempotencyFull says that the owner has no room to remember another idempotency key of the scope.
+	ErrIdempotencyFull = fmt.Errorf("%w: no room for another idempotency key, so nothing was counted", ErrOverflow)
 )
 
-// Once is one attempt of a call that must count only once. All keys of the call share it.
-type Once = owner.Idempotency
+// Idempotency is one attempt of a call that must count only once. All keys of the call share it.
+type Idempotency = owner.Idempotency
 
-// NewOnce begins an attempt. Attempts with the same scope, call and key count once. takes are the arguments.
-func NewOnce(scope, call, key string, takes []Take) *Once {
+// NewIdempotency begins an attempt. Attempts with the same scope, call and key count once. takes are the arguments.
+func NewIdempotency(scope, call, key string, takes []Take) *Idempotency {
 	var id, arguments wire.Writer
 	id.String(scope)
-	o := &Once{Scope: digest(id.Bytes()), Attempt: rand.Uint64() | 1}
+	o := &Idempotency{Scope: digest(id.Bytes()), Attempt: rand.Uint64() | 1}
 	id.String(call)
 	id.String(key)
 	sum := sha256.Sum256(id.Bytes())
@@ -50,8 +50,8 @@ func digest(b []byte) uint64 {
 	return binary.LittleEndian.Uint64(sum[:])
 }
 
-// setOnce puts a request that has been prepared under an idempotency key. once may be nil.
-func (r *request) setOnce(once *Once) {
+// setIdempotency puts a request that has been prepared under an idempotency key. once may be nil.
+func (r *request) setIdempotency(once *Idempotency) {
 	if once == nil {
 		return
 	}
@@ -71,8 +71,8 @@ func countsOnce(r *owner.Request) bool {
 // needsBackup says that the answer to a request never comes without the backup.
 func needsBackup(r *owner.Request) bool { return r.Policy.NeedsBackup || countsOnce(r) }
 
-// confirmed says that the answer to a request waits until the backup has the record.
-func confirmed(r *owner.Request) bool { return r.Policy.AwaitsBackup() || countsOnce(r) }
+// awaitsBackup says that the answer to a request waits until the backup has the record.
+func awaitsBackup(r *owner.Request) bool { return r.Policy.AwaitsBackup() || countsOnce(r) }
 
 // outlastsFailOver says that a request waits for the next owner, because no fallback can stand in for it.
 // In a long outage it does not: callers would pile up. A limit in dry run does not make its callers wait either.
@@ -84,19 +84,19 @@ func (r *request) outlastsFailOver(now int64) bool {
 	return e.alone() || e.members.WithoutLease(now) <= e.values.maxWait()
 }
 
-// memoError returns the error for an owner's answer that concerns the idempotency key, or nil.
-func memoError(outcome owner.Status) error {
+// idempotencyError returns the error for an owner's answer that concerns the idempotency key, or nil.
+func idempotencyError(outcome owner.Status) error {
 	switch outcome {
 	case owner.Conflict:
 		return ErrKeyReused
 	case owner.IdempotencyFull:
-		return ErrNoMemoRoom
+		return ErrIdempotencyFull
 	}
 	return nil
 }
 
-// undoing returns the Once for the undo of a part. once is that of its take, and may be nil.
-func (x *All) undoing(once *Once) *Once {
+// undoing returns the Idempotency for the undo of a part. once is that of its take, and may be nil.
+func (x *All) undoing(once *Idempotency) *Idempotency {
 	if once == nil {
 		return nil
 	}
