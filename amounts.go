@@ -12,7 +12,7 @@ import (
 // A key keeps what it has used, as in a change of plan: after 9000 of 10 000, amounts of 20 000 leave 11 000.
 // No node needs to know the amounts beforehand. See docs/how-to/limit-in-the-request.md.
 //
-// Fields that are zero keep the values of l, and rates are matched by their period, as in [hybrid.Plan]. An override
+// Fields that are zero keep the values of l, and rates are matched by their period, as in [spec.Plan]. An override
 // wins over the amounts. The BillingDay stays, unless the override has one.
 //
 // With is cheap enough for each request, and the Limiter may be kept. If a later definition of the limit does not fit

@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	"github.com/jatah-io/jatah/cluster"
-	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/published"
@@ -199,7 +199,7 @@ func (n *Node) reviewPublished(name string) (depth int, usable bool) {
 		c.warn(name, notInUse, entry.err) // the old definition stays in use
 		return 0, false
 	}
-	depth, err := hybrid.CheckParents(&entry.limit, n.findParent)
+	depth, err := spec.CheckParents(&entry.limit, n.findParent)
 	if err != nil {
 		c.warn(name, notInUse, err)
 		n.dropIfPublished(name)

@@ -22,7 +22,7 @@ const blocks = "internal/budget internal/invariant internal/keytable internal/la
 	"internal/wire hybrid/internal/index"
 
 // engine is what a node is made of.
-const engine = "bucket ring cluster cluster/fanout hybrid internal/errtext"
+const engine = "bucket ring cluster cluster/fanout hybrid hybrid/spec internal/errtext"
 
 // node is the public API with the exact causes of its errors, for our own servers and the program.
 const node = ". inspect cluster/fanout internal/errtext internal/node/errs internal/words"
@@ -64,7 +64,9 @@ var layers = []struct{ pkg, may string }{
 	{"cluster/internal/datagram", ""},
 	{"cluster/internal/transport", "cluster/internal/datagram internal/connections internal/lazymap internal/openfiles"},
 	{"cluster/simnet", ""},
-	{"hybrid", blocks + " hybrid/internal/... bucket ring internal/costs internal/errtext internal/topk internal/words"},
+	{"hybrid/spec", "bucket internal/costs internal/errtext internal/words"},
+	{"hybrid", blocks + " hybrid/internal/... hybrid/spec bucket ring " +
+		"internal/costs internal/errtext internal/topk internal/words"},
 	{"hybrid/internal/index", ""},
 	{"hybrid/internal/quota", "bucket internal/wire"},
 	{"hybrid/internal/stats", "internal/budget internal/topk hybrid/internal/quota"},
@@ -99,7 +101,7 @@ var layers = []struct{ pkg, may string }{
 	{"dashboard", public + " internal/web/problems internal/web/uplot"},
 	{"internal/limitspec", node + " bucket internal/decode"},
 	{"httpapi", node + " middleware internal/web/... internal/connections internal/decode internal/limitspec " +
-		"hybrid internal/node/keys"},
+		"hybrid hybrid/spec internal/node/keys"},
 	{"envoyapi/rules", ". bucket internal/decode internal/yamltree"},
 	{"envoyapi", public + " envoyapi/rules internal/connections"},
 	{"redisapi", node + " bucket hybrid ring internal/connections redisapi/internal/..."},

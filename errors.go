@@ -3,6 +3,7 @@ package jatah
 import (
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
@@ -13,7 +14,7 @@ var (
 	ErrConfig = cluster.ErrConfig
 
 	// ErrLimit means that the definition of a limit is wrong, or conflicts with other limits.
-	ErrLimit = hybrid.ErrSpec
+	ErrLimit = spec.ErrLimit
 
 	// ErrUnknownLimit means that the node has no limit of this name.
 	ErrUnknownLimit = errs.ErrUnknownLimit

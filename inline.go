@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/words"
 )
@@ -56,7 +57,7 @@ func (n *Node) Preview(limit string) (*Limiter, error) {
 // ParseLimit reads a definition such as "100/min,burst=20", as [Node.Resolve] does. The error wraps ErrLimit.
 //
 // The Name of the result is the canonical spelling. Replace it before you pass the result to [Node.Limit].
-func ParseLimit(text string) (Limit, error) { return hybrid.ParseSpec(text) }
+func ParseLimit(text string) (Limit, error) { return spec.Parse(text) }
 
 // parseInline reads a text that names no limit of the node.
 func parseInline(text string) (Limit, error) {

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/errtext"
 )
 
@@ -13,7 +13,7 @@ import (
 const Never = bucket.Never
 
 // MaxParents is the most limits that can be above a limit: see Limit.Parent.
-const MaxParents = hybrid.MaxParents
+const MaxParents = spec.MaxParents
 
 // Rate is a number of tokens (Count) per duration (Per). It prints and marshals as text, such as "100/min".
 type Rate = bucket.Rate
@@ -43,13 +43,13 @@ func ParseRate(s string) (Rate, error) {
 }
 
 // Mode says which node decides a request. It prints and marshals as hybrid, strict or split.
-type Mode = hybrid.Mode
+type Mode = spec.Mode
 
 // The modes of a limit.
 const (
-	Hybrid = hybrid.Hybrid // a node decides on credit if it can, and otherwise asks the key's owner; the default
-	Strict = hybrid.Strict // the key's owner decides each request, so Decision.Remaining is exact
-	Split  = hybrid.Split  // each of N nodes has 1/N of the limit, and asks nobody; like Strict if Burst is below N
+	Hybrid = spec.Hybrid // a node decides on credit if it can, and otherwise asks the key's owner; the default
+	Strict = spec.Strict // the key's owner decides each request, so Decision.Remaining is exact
+	Split  = spec.Split  // each of N nodes has 1/N of the limit, and asks nobody; like Strict if Burst is below N
 )
 
 // Fallback says how a node decides when it has no credit and the key's owner does not answer in time. It prints and
@@ -57,26 +57,26 @@ const (
 //
 // FallbackShare and FallbackAllow keep serving, and may exceed the limit meanwhile: see Decision.MaxExcess. With any
 // fallback, a network partition that outlasts Config.Grace gives each side the whole limit.
-type Fallback = hybrid.Fallback
+type Fallback = spec.Fallback
 
 // The fallbacks of a limit.
 const (
-	FallbackShare = hybrid.FallbackShare // a stand-in or this node's share decides; charged later; the default
-	FallbackWait  = hybrid.FallbackWait  // fail with ErrUndecided until an owner answers
-	FallbackDeny  = hybrid.FallbackDeny  // deny every request
-	FallbackAllow = hybrid.FallbackAllow // allow every request
+	FallbackShare = spec.FallbackShare // a stand-in or this node's share decides; charged later; the default
+	FallbackWait  = spec.FallbackWait  // fail with ErrUndecided until an owner answers
+	FallbackDeny  = spec.FallbackDeny  // deny every request
+	FallbackAllow = spec.FallbackAllow // allow every request
 )
 
 // The values of Limit.Algorithm. Their texts are "token_bucket" and so on. If you are not sure, use TokenBucket.
 const (
-	TokenBucket    = hybrid.TokenBucket    // Burst at once, and Rate over time; the default
-	FixedWindow    = hybrid.FixedWindow    // Rate.Count in each window of Rate.Per, from the Unix epoch or by Calendar
-	AnchoredWindow = hybrid.AnchoredWindow // like FixedWindow, but a window begins with the key's first use
-	SlidingWindow  = hybrid.SlidingWindow  // like FixedWindow, but the previous window counts in part
-	SlidingLog     = hybrid.SlidingLog     // exactly Rate.Count in any Rate.Per; stores each request
-	LeakyBucket    = hybrid.LeakyBucket    // like TokenBucket; with Queue or MaxWait it spaces requests out
-	Concurrency    = hybrid.Concurrency    // Max permits held at once; no rate. See Limiter.Acquire
-	BurstAverage   = hybrid.BurstAverage   // BurstRate while the average is below BurstThreshold, then Rate
+	TokenBucket    = spec.TokenBucket    // Burst at once, and Rate over time; the default
+	FixedWindow    = spec.FixedWindow    // Rate.Count in each window of Rate.Per, from the Unix epoch or by Calendar
+	AnchoredWindow = spec.AnchoredWindow // like FixedWindow, but a window begins with the key's first use
+	SlidingWindow  = spec.SlidingWindow  // like FixedWindow, but the previous window counts in part
+	SlidingLog     = spec.SlidingLog     // exactly Rate.Count in any Rate.Per; stores each request
+	LeakyBucket    = spec.LeakyBucket    // like TokenBucket; with Queue or MaxWait it spaces requests out
+	Concurrency    = spec.Concurrency    // Max permits held at once; no rate. See Limiter.Acquire
+	BurstAverage   = spec.BurstAverage   // BurstRate while the average is below BurstThreshold, then Rate
 )
 
 // Limit defines one limit. Most limits need only the first three of these fields:
@@ -89,15 +89,15 @@ const (
 //	Fallback  Fallback // how to decide while the key's owner is silent; default FallbackShare
 //	DryRun    bool     // allow every request, and count those that the limit would deny
 //
-// [hybrid.Spec] describes all fields, such as Rates, Plans, Overrides, Parent, Costs and the settings of each
+// [spec.Spec] describes all fields, such as Rates, Plans, Overrides, Parent, Costs and the settings of each
 // algorithm. It also describes the methods, such as Validate and Capacity. To read it, run:
 //
-//	go doc github.com/jatah-io/jatah/hybrid.Spec
-type Limit = hybrid.Spec
+//	go doc github.com/jatah-io/jatah/hybrid/spec.Spec
+type Limit = spec.Spec
 
 // Plan has the Rate or Rates, the Burst and the BillingDay for one group of users. It is an entry of Limit.Plans.
-type Plan = hybrid.Plan
+type Plan = spec.Plan
 
 // Override gives one Key, or all keys with a Prefix, a fixed Plan or their own Rate, Rates, Burst and BillingDay.
-// It is an entry of Limit.Overrides. [hybrid.Override] describes the fields.
-type Override = hybrid.Override
+// It is an entry of Limit.Overrides. [spec.Override] describes the fields.
+type Override = spec.Override

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
@@ -166,7 +166,7 @@ func CheckLimits(limits ...Limit) error {
 	find := finderOf(limits)
 	problems := make([]error, len(limits))
 	for i := range limits {
-		_, problems[i] = hybrid.CheckParents(&limits[i], find)
+		_, problems[i] = spec.CheckParents(&limits[i], find)
 	}
 	return joinProblems(limits, problems)
 }

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster"
-	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/lazymap"
@@ -117,7 +117,7 @@ func (n *Node) checkChains(next *Limit) error {
 		}
 		return n.findParent(name)
 	}
-	if _, err := hybrid.CheckParents(next, findNext); err != nil {
+	if _, err := spec.CheckParents(next, findNext); err != nil {
 		return err
 	}
 	for _, name := range slices.Sorted(maps.Keys(n.catalog.children)) {
@@ -125,10 +125,10 @@ func (n *Node) checkChains(next *Limit) error {
 			continue
 		}
 		child := &n.catalog.entries[name].limit
-		if _, err := hybrid.CheckParents(child, n.findParent); err != nil {
+		if _, err := spec.CheckParents(child, n.findParent); err != nil {
 			continue // the chain is broken already
 		}
-		if _, err := hybrid.CheckParents(child, findNext); err != nil {
+		if _, err := spec.CheckParents(child, findNext); err != nil {
 			problem := errtext.Errorf("%q: the published limit %q could then not be used: %w", next.Name, name, err)
 			return errtext.With(fmt.Errorf("%w %w", ErrLimit, problem), errtext.Plain(problem))
 		}

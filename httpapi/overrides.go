@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/limitspec"
@@ -117,7 +117,7 @@ func readTarget(r *http.Request) (limit string, o jatah.Override, p *problem) {
 
 // overrideProblem says why an override was not set or removed.
 func (h *Handler) overrideProblem(err error, limit string, o jatah.Override) *problem {
-	invalid, isInvalid := errors.AsType[*hybrid.OverrideError](err)
+	invalid, isInvalid := errors.AsType[*spec.OverrideError](err)
 	switch {
 	case errors.Is(err, jatah.ErrUnknownOverride):
 		return &problem{slug: "unknown-override", status: http.StatusNotFound,

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // Refund gives n tokens back to a key, never above the burst. An owner that is known to be unavailable is told later.
@@ -59,7 +60,7 @@ func (l *Limit) runCharge(ctx context.Context, r *request, key string, n int64) 
 	done := r.run(ctx)
 	if done.result.OK && !done.answer.Duplicate {
 		l.catchUp()
-		l.stats.TopUsed.Note(key, min(n, maxBurst))
+		l.stats.TopUsed.Note(key, min(n, spec.MaxBurst))
 	}
 	return done.corrected()
 }
@@ -104,7 +105,7 @@ func (l *Limit) PeekQuota(ctx context.Context, key string) (State, Quota, error)
 func (r *request) state(key string) State {
 	d := &r.answer
 	st := State{Limit: r.def.Limit, Key: key, Mode: r.def.spec.Mode, Plan: r.def.Quota.Plan,
-		Burst: r.def.spec.capacity, Source: r.result.Source}
+		Burst: r.def.spec.Capacity, Source: r.result.Source}
 	if r.to != nil {
 		st.Owner = r.to.Name
 	}

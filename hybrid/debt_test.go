@@ -12,7 +12,7 @@ import (
 // Requests are refused until a charge is repaid, and no longer.
 func TestDebtIsRepaidByRefill(t *testing.T) {
 	for i := range 6 {
-		w := quiet(t, 3, 0, testSpec(10, 10).in(Mode(i/3), FallbackShare))
+		w := quiet(t, 3, 0, inMode(testSpec(10, 10), Mode(i/3), FallbackShare))
 		n, other := w.nodes[i%3], w.nodes[(i+1)%3]
 		if d := n.charge("k", 30); !d.OK || d.Remaining != 0 || d.RetryAfter != 0 {
 			t.Errorf("charge: %+v", d)
@@ -105,7 +105,7 @@ func TestOvershootOfAllNodesAtOnce(t *testing.T) {
 func TestSplitSharesAddUpToTheLimit(t *testing.T) {
 	for nodes := 1; nodes <= 7; nodes++ {
 		for _, burst := range []int{nodes, nodes + 2, 100} {
-			w := newWorld(t, scenarioSeed, nodes, slow(int64(burst)).in(Split, FallbackShare), 10).start(nodes)
+			w := newWorld(t, scenarioSeed, nodes, inMode(slow(int64(burst)), Split, FallbackShare), 10).start(nodes)
 			for _, key := range w.keys {
 				for _, n := range w.nodes {
 					if own := n.takes(key, 200); own != burst/nodes && own != burst/nodes+1 {
@@ -119,7 +119,7 @@ func TestSplitSharesAddUpToTheLimit(t *testing.T) {
 }
 
 func TestSplitFollowsTheMembers(t *testing.T) {
-	w := quiet(t, 3, 0, testSpec(60, 60).in(Split, FallbackShare))
+	w := quiet(t, 3, 0, inMode(testSpec(60, 60), Split, FallbackShare))
 	n := w.nodes[0]
 	expect(t, "one of three", []int{n.takes("k", 100)}, 20)
 	w.nodes[1].kill()
@@ -135,7 +135,7 @@ func TestSplitFollowsTheMembers(t *testing.T) {
 // The answer to a take hangs for longer than the bucket needs to fill. The take is then too old to be undone.
 func TestAnUndoAfterTheFillTimeReturnsNothing(t *testing.T) {
 	for i := range uint64(20) {
-		w := newWorld(t, scenarioSeed+i, 3, testSpec(10, 10).in(Strict, FallbackWait), 1).start(3)
+		w := newWorld(t, scenarioSeed+i, 3, inMode(testSpec(10, 10), Strict, FallbackWait), 1).start(3)
 		o, _, n := w.roles("k")
 		if i%2 == 0 {
 			w.holdRecords()

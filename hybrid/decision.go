@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // Decision is the answer to one request. Let the request pass only if OK is true.
@@ -21,7 +22,7 @@ type Decision struct {
 	// Source says how the decision was made.
 	Source Source
 	// Mode is the mode of the limit. It is also Split if the cost never fits a parent in that mode.
-	Mode Mode
+	Mode spec.Mode
 	// Remaining is the number of whole tokens that the key has left, as far as this node knows. On credit it is an
 	// estimate. On standing credit the node subtracts its own uses from the last balance that it heard, or from the
 	// burst, so the estimate may be too high. Remaining is the owner's number once the node learns that less than
@@ -65,7 +66,7 @@ func (d Decision) String() string {
 		return "denied, the key is blocked"
 	case d.Blocked:
 		return fmt.Sprintf("denied, the key is blocked, retry after %v", roundUp(d.RetryAfter))
-	case d.RetryAfter == bucket.Never && d.Mode == Split:
+	case d.RetryAfter == bucket.Never && d.Mode == spec.Split:
 		return "denied, waiting will not help: in mode split, the cost must fit this node's share of the burst"
 	case d.RetryAfter == bucket.Never:
 		return "denied, waiting will not help"
@@ -97,7 +98,7 @@ type State struct {
 	Limit, Key  string
 	Plan        string        // the key's plan; "": the amounts of the limit, or of an override
 	Owner       string        // the node that owns the key
-	Mode        Mode          // the mode of the limit
+	Mode        spec.Mode     // the mode of the limit
 	Source      Source        // where these numbers come from
 	Balance     float64       // tokens at the owner; a negative balance is a debt
 	Burst       int64         // tokens of a full key

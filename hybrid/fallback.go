@@ -9,6 +9,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/failover"
 	"github.com/jatah-io/jatah/hybrid/internal/grant"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // pairPatience is how long one of two members goes without a lease before it uses the whole limit.
@@ -100,15 +101,15 @@ func (r *request) takeWithoutOwner(known failover.Balance, now int64) {
 		e.stats.Fallbacks.Add(1)
 	}
 	switch choice := r.def.spec.Fallback; {
-	case choice == FallbackAllow:
+	case choice == spec.FallbackAllow:
 		d.OK = true
 		d.Source = SourceAllow
 		d.MaxExcess = math.MaxInt64
-	case choice == FallbackWait || !started:
+	case choice == spec.FallbackWait || !started:
 		d.Source = SourceDeny
 		d.RetryAfter = e.cfg.Tick
 		d.Err = ErrUndecided
-	case choice == FallbackDeny:
+	case choice == spec.FallbackDeny:
 		d.Source = SourceDeny
 		d.RetryAfter = e.cfg.Tick
 	default:
@@ -136,7 +137,7 @@ func (r *request) takeFromShare(known failover.Balance, now int64) {
 	}
 	d.OK = r.answer.Status == owner.OK
 	d.Source = SourceShare
-	d.MaxExcess += r.def.spec.capacity
+	d.MaxExcess += r.def.spec.Capacity
 	d.Remaining = max(0, r.answer.Free)
 	d.ResetAfter = r.answer.ResetAfter
 	if d.OK {

@@ -33,7 +33,7 @@ func TestSilentOwner(t *testing.T) {
 		FallbackDeny:  {Source: SourceDeny, RetryAfter: time.Duration(tick)},
 		FallbackWait:  {Source: SourceDeny, RetryAfter: time.Duration(tick), Err: ErrUndecided},
 	} {
-		w, n := outage(t, slow(5).in(Hybrid, f), 0)
+		w, n := outage(t, inMode(slow(5), Hybrid, f), 0)
 		for range 20 {
 			var d Decision
 			p := n.limit.Begin(context.Background(), &d, "k", 1, Plain)
@@ -85,7 +85,7 @@ func TestShareOfAKeyThatWasUsedOnce(t *testing.T) {
 
 // The owner charges nothing for the window that is over.
 func TestShareOfAWindowIsNewWithTheWindow(t *testing.T) {
-	w, n := outage(t, ruledBy("90/10s,algorithm=fixed_window").in(Strict, FallbackShare), 60)
+	w, n := outage(t, inMode(ruledBy("90/10s,algorithm=fixed_window"), Strict, FallbackShare), 60)
 	old := n.takes("k", 100)
 	w.run(11 * sec)
 	next := n.takes("k", 100)
@@ -188,7 +188,7 @@ func TestTheShareFollowsRefundsAndCharges(t *testing.T) {
 }
 
 func TestAShortTickDoesNotShortenTheAskTimeout(t *testing.T) {
-	w := newWorld(t, scenarioSeed, 3, slow(90).in(Strict, FallbackWait), 1)
+	w := newWorld(t, scenarioSeed, 3, inMode(slow(90), Strict, FallbackWait), 1)
 	w.cfg.Tick = 10 * time.Millisecond
 	o, _, n := w.start(3).roles("k")
 	w.mute(o)

@@ -51,7 +51,7 @@ func TestANewOwnerDecidesBeforeTheHandOffEnds(t *testing.T) {
 		u.w.verifyQuotas()
 	}
 	eachQuota(t, test)
-	t.Run("wait", func(t *testing.T) { test(t, slow(90).in(Strict, FallbackWait)) })
+	t.Run("wait", func(t *testing.T) { test(t, inMode(slow(90), Strict, FallbackWait)) })
 }
 
 func TestACrashInAHandOffLosesNoFetchedKey(t *testing.T) {
@@ -65,7 +65,7 @@ func TestACrashInAHandOffLosesNoFetchedKey(t *testing.T) {
 
 // A new backup gets all records, and confirms late meanwhile. That must not end a request which has no fallback.
 func TestATakeWaitsForABusyNewBackup(t *testing.T) {
-	w := quiet(t, 4, 0, slow(90).in(Strict, FallbackWait))
+	w := quiet(t, 4, 0, inMode(slow(90), Strict, FallbackWait))
 	_, backup, third := w.roles("k")
 	w.leave(backup, nil)
 	w.sleep(sec)
@@ -78,7 +78,7 @@ func TestATakeWaitsForABusyNewBackup(t *testing.T) {
 
 // The copies to the new backups begin only when the hand-offs end. That may be long after the table.
 func TestATakeWaitsForABusyBackupAfterALongHandOff(t *testing.T) {
-	u := slowJoin(t, slow(90).in(Strict, FallbackWait))
+	u := slowJoin(t, inMode(slow(90), Strict, FallbackWait))
 	u.w.sleep(5 * sec)
 	u.w.endHandOff()
 	u.w.holdRecords()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // A node repeats a refusal for a moment, and its waiting requests believe the refusal for up to LongestPause.
@@ -20,7 +21,7 @@ func (l *Limit) OnTokensBack(f func(key string)) { l.onTokensBack.Store(&f) }
 
 // ParentEasedSince says whether a parent has got tokens back or a new definition, at the given time or later.
 func (l *Limit) ParentEasedSince(at int64) bool {
-	for range MaxParents {
+	for range spec.MaxParents {
 		l = l.Parent()
 		if l == nil {
 			return false

@@ -93,7 +93,7 @@ func TestChangesOfOwnerKeepEveryBalance(t *testing.T) {
 	for name, change := range changes {
 		t.Run(name, func(t *testing.T) {
 			eachQuota(t, func(t *testing.T, s Spec) { keepsBalances(t, s, change) })
-			t.Run("wait", func(t *testing.T) { keepsBalances(t, slow(90).in(Hybrid, FallbackWait), change) })
+			t.Run("wait", func(t *testing.T) { keepsBalances(t, inMode(slow(90), Hybrid, FallbackWait), change) })
 		})
 	}
 }
@@ -140,7 +140,7 @@ func TestAnAnswerOnItsWayIsNotLost(t *testing.T) {
 
 // The newcomer gets its table later than a request waits as a rule.
 func TestWaitSitsOutASlowHandOff(t *testing.T) {
-	w := newWorld(t, scenarioSeed, 4, slow(300).in(Strict, FallbackWait), 12).start(3)
+	w := newWorld(t, scenarioSeed, 4, inMode(slow(300), Strict, FallbackWait), 12).start(3)
 	w.nodes[3].leaseDelay = 120 * ms
 	for w.revive(w.nodes[3]); w.now < 3*sec; w.sleep(15 * ms) {
 		for _, key := range w.keys {
@@ -154,7 +154,7 @@ func TestWaitSitsOutASlowHandOff(t *testing.T) {
 }
 
 func TestALogLargerThanAPacketIsHandedOverWhole(t *testing.T) {
-	w := newWorld(t, scenarioSeed, 4, ruledBy("1000/min,algorithm=sliding_log").in(Strict, FallbackShare), 6)
+	w := newWorld(t, scenarioSeed, 4, inMode(ruledBy("1000/min,algorithm=sliding_log"), Strict, FallbackShare), 6)
 	w.cfg.MaxMessage = 500
 	w.start(3)
 	for i := range 400 {
@@ -166,7 +166,7 @@ func TestALogLargerThanAPacketIsHandedOverWhole(t *testing.T) {
 }
 
 func TestWaitSitsOutRecordsThatTakeLong(t *testing.T) {
-	w := newWorld(t, scenarioSeed, 4, slow(300).in(Strict, FallbackWait), 12).start(3)
+	w := newWorld(t, scenarioSeed, 4, inMode(slow(300), Strict, FallbackWait), 12).start(3)
 	next := w.nodes[3]
 	w.holdRecords()
 	w.revive(next)

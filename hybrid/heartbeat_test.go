@@ -12,7 +12,7 @@ import (
 // idleFleet is a cluster in which a turn of heartbeats takes 3 s. The asker and the owner of the key do not coordinate,
 // so a cut between them costs no lease.
 func idleFleet(t *testing.T) (w *world, asker, home *simNode, key string) {
-	w = newWorld(t, scenarioSeed, 31, slow(100).in(Strict, FallbackShare), 20).start(31)
+	w = newWorld(t, scenarioSeed, 31, inMode(slow(100), Strict, FallbackShare), 20).start(31)
 	w.sleep(2 * sec)
 	coordinator := w.named(w.nodes[0].e.Info().Leader)
 	key = w.keys[slices.IndexFunc(w.keys, func(key string) bool { return w.owner(key) != coordinator })]

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/stats"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/costs"
 	"github.com/jatah-io/jatah/internal/lazymap"
@@ -107,7 +108,7 @@ func (e *Engine) FindInline(text string) (*Limit, bool) {
 // The error wraps ErrSpec, or is ErrTooManyInline.
 //
 // If the limit is new, wrap makes the caller's own object for it. The limit keeps that object alive: see Wrapper.
-func (e *Engine) DefineInline(text string, s Spec, wrap func(*Limit) any) (*Limit, error) {
+func (e *Engine) DefineInline(text string, s spec.Spec, wrap func(*Limit) any) (*Limit, error) {
 	e.inline.mu.Lock()
 	defer e.inline.mu.Unlock()
 	return e.keepInline(s.Name, inlineKey{text: text}, inlineKey{text: s.Name}, func() (*Limit, error) {
@@ -155,22 +156,22 @@ func (e *Engine) warnInlineFull(refused string) {
 
 // inlineCounts returns the counters that all inline limits share. Otherwise each would add series to the metrics.
 func (e *Engine) inlineCounts() *stats.Limit {
-	all, _ := e.Define(Spec{Name: InlineLimits, Rate: bucket.Per(0, time.Second)}) // this definition is valid
+	all, _ := e.Define(spec.Spec{Name: InlineLimits, Rate: bucket.Per(0, time.Second)}) // this definition is valid
 	return all.stats
 }
 
 // PreviewInline is like DefineInline, but the engine keeps nothing of a limit that is new.
-func (e *Engine) PreviewInline(s Spec, wrap func(*Limit) any) (*Limit, error) {
+func (e *Engine) PreviewInline(s spec.Spec, wrap func(*Limit) any) (*Limit, error) {
 	if l := e.inline.find(inlineKey{text: s.Name}); l != nil {
 		return l, nil
 	}
 	return e.newInline(s, stats.NewLimit("", e.Now()), wrap)
 }
 
-func (e *Engine) newInline(s Spec, counts *stats.Limit, wrap func(*Limit) any) (*Limit, error) {
+func (e *Engine) newInline(s spec.Spec, counts *stats.Limit, wrap func(*Limit) any) (*Limit, error) {
 	e.defining.Lock()
 	defer e.defining.Unlock()
-	if err := check(&s, nil, e.specOf); err != nil {
+	if err := spec.Check(&s, nil, e.specOf); err != nil {
 		return nil, err
 	}
 	l := e.newLimit(counts)
@@ -194,7 +195,7 @@ func (e *Engine) InlineHandles() (limits []*Limit) {
 }
 
 // InlineSpecs returns the definitions of InlineHandles.
-func (e *Engine) InlineSpecs() (specs []Spec) {
+func (e *Engine) InlineSpecs() (specs []spec.Spec) {
 	for _, l := range e.InlineHandles() {
 		specs = append(specs, l.Spec())
 	}

@@ -1,12 +1,14 @@
 package hybrid
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/grant"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/stats"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/costs"
 	"github.com/jatah-io/jatah/internal/lazymap"
 )
@@ -46,7 +48,7 @@ type family struct {
 // definition is the compiled Spec of one quota. A change makes a new one, which ends all credit of the old one.
 type definition struct {
 	owner.Policy
-	spec        compiledSpec
+	spec        spec.Compiled
 	limit       *Limit // keeps an inline limit alive while a debt points to this policy
 	parent      *Limit
 	private     bool                           // see Engine.placesPrivately
@@ -63,10 +65,10 @@ type planTable struct {
 
 // Define makes a limit, or changes the limit of the same name while it is in use. Usage carries over, capped at
 // the new capacity. The error wraps ErrSpec.
-func (e *Engine) Define(s Spec) (*Limit, error) {
+func (e *Engine) Define(s spec.Spec) (*Limit, error) {
 	e.defining.Lock()
 	defer e.defining.Unlock()
-	if err := check(&s, e.specOf(s.Name), e.specOf); err != nil {
+	if err := spec.Check(&s, e.specOf(s.Name), e.specOf); err != nil {
 		return nil, err
 	}
 	s = s.WithDefaults()
@@ -95,7 +97,7 @@ func (e *Engine) Define(s Spec) (*Limit, error) {
 }
 
 // newPlanTable returns the table for a definition, or nil if that has neither plans nor overrides.
-func (l *Limit) newPlanTable(s *Spec) *planTable {
+func (l *Limit) newPlanTable(s *spec.Spec) *planTable {
 	if len(s.Plans) == 0 && len(s.Overrides) == 0 {
 		return nil
 	}
@@ -118,12 +120,12 @@ func (l *Limit) newPlanTable(s *Spec) *planTable {
 }
 
 // changesStanding says that the standing credit of other nodes may not fit a new definition.
-func (e *Engine) changesStanding(s *Spec) bool {
+func (e *Engine) changesStanding(s *spec.Spec) bool {
 	if e.lowBalance.Nodes() == 0 {
 		return false
 	}
 	if old, ok := e.Lookup(s.Name); ok {
-		return old.mayHaveStanding() || s.anyStanding()
+		return old.mayHaveStanding() || anyStanding(s)
 	}
 	if s.Name == ThrottleLimit || s.Name == InlineLimits {
 		return false
@@ -133,7 +135,7 @@ func (e *Engine) changesStanding(s *Spec) bool {
 
 // mayHaveStanding says that nodes may get standing credit under the limit, or under any of its plans.
 func (l *Limit) mayHaveStanding() bool {
-	return l.hadVariants.Load() || l.Current().anyStanding()
+	return l.hadVariants.Load() || anyStanding(l.Current())
 }
 
 func (e *Engine) newLimit(counts *stats.Limit) *Limit {
@@ -144,25 +146,25 @@ func (e *Engine) newLimit(counts *stats.Limit) *Limit {
 	return l
 }
 
-func (l *Limit) define(q Quota, spec Spec) {
-	s, _ := spec.compile() // the definition has been checked
+func (l *Limit) define(q Quota, valid spec.Spec) {
+	s, _ := spec.Compile(valid) // the definition has been checked
 	if s.DryRun {
 		l.e.overflow.hadDryRun.Store(true)
 	}
-	rule := s.rule
+	rule := s.Rule
 	d := &definition{Policy: owner.NewPolicy(s.Name, q, rule), spec: s, limit: l}
 	d.private = l.e.placesPrivately(s.Name)
 	if !l.e.alone() {
-		s.setStanding(&d.Policy)
+		setStanding(&s, &d.Policy)
 	}
 	// An average that hears of spent credit a tick late would keep its high speed for one more slice.
 	averages := s.BurstTime > 0
 	// A grant costs a report in each tick. Beside standing credit, that pays only if each tick refills a token.
 	tooSlow := d.HasAllowance && rule.PerSecond()*l.e.cfg.Tick.Seconds() < 1
-	d.givesCredit = s.Mode == Hybrid && !averages && !tooSlow
-	d.NeedsBackup = s.Fallback == FallbackWait && !l.e.alone()
+	d.givesCredit = s.Mode == spec.Hybrid && !averages && !tooSlow
+	d.NeedsBackup = s.Fallback == spec.FallbackWait && !l.e.alone()
 	d.Split = l.splits(&s)
-	if s.Mode != Hybrid && !d.Split && !l.e.alone() {
+	if s.Mode != spec.Hybrid && !d.Split && !l.e.alone() {
 		d.ownSource = SourceOwner
 	}
 	d.parent, _ = l.e.Lookup(s.Parent)
@@ -191,7 +193,7 @@ func (e *Engine) Names() (names []string) {
 }
 
 // Specs lists the definitions of all named limits, in no order.
-func (e *Engine) Specs() (specs []Spec) {
+func (e *Engine) Specs() (specs []spec.Spec) {
 	for name, l := range lazymap.All(&e.limits) {
 		if name != ThrottleLimit && name != InlineLimits {
 			specs = append(specs, l.Spec())
@@ -201,21 +203,21 @@ func (e *Engine) Specs() (specs []Spec) {
 }
 
 // Spec returns the limit's present definition, with its defaults.
-func (l *Limit) Spec() Spec {
-	s := l.Current().clone()
+func (l *Limit) Spec() spec.Spec {
+	s := spec.Clone(*l.Current())
 	s.Costs = l.Costs().Map()
 	return s
 }
 
 // Current is Spec without the copy, and without Costs. The caller must not change it. Another pointer means another
 // definition.
-func (l *Limit) Current() *Spec { return &l.def.Load().spec.Spec }
+func (l *Limit) Current() *spec.Spec { return &l.def.Load().spec.Spec }
 
 // Costs returns the present costs of routes. Another pointer may mean other costs.
 func (l *Limit) Costs() *costs.Table { return l.costs.Load() }
 
 // Capacity is Spec.Capacity of the present definition.
-func (l *Limit) Capacity() int64 { return l.def.Load().spec.capacity }
+func (l *Limit) Capacity() int64 { return l.def.Load().spec.Capacity }
 
 // find returns the handle that applies to a key under a quota, or nil if this node lacks the limit or the quota.
 func (e *Engine) find(limit string, q Quota, key string) *Limit {
@@ -310,5 +312,72 @@ func (e *Engine) dropRemoved(now int64) {
 			e.owner.Store.Drop(oldest.name, oldest.at)
 		}
 		e.removed = e.removed[1:]
+	}
+}
+
+// CheckAll returns the errors that Define would give if all specs were defined and the limits in gone removed.
+// It returns nil if all are good, and otherwise one entry for each. A name in both lists is removed first.
+// CheckAll changes nothing. The caller keeps others from defining limits until it has done so itself.
+func (e *Engine) CheckAll(specs []spec.Spec, gone []string) []error {
+	next := make(map[string]*spec.Spec, len(specs)+len(gone))
+	for _, name := range gone {
+		next[name] = nil
+	}
+	for i := range specs {
+		next[specs[i].Name] = &specs[i]
+	}
+	find := func(name string) *spec.Spec {
+		if s, ok := next[name]; ok {
+			return s
+		}
+		return e.specOf(name)
+	}
+	var errs []error
+	for i := range specs {
+		old := e.specOf(specs[i].Name)
+		if slices.Contains(gone, specs[i].Name) {
+			old = nil
+		}
+		if err := spec.Check(&specs[i], old, find); err != nil {
+			if errs == nil {
+				errs = make([]error, len(specs))
+			}
+			errs[i] = err
+		}
+	}
+	return errs
+}
+
+// Allowance returns the tokens of a key that each of so many nodes may spend without asking the key's owner.
+// The tokens are 0 if the burst is too small for the number of nodes. eligible is false if the limit has no standing
+// credit with any burst. Plans are not looked at.
+func Allowance(s spec.Spec, nodes int) (tokens int64, eligible bool) {
+	c, err := spec.Compile(s)
+	if err != nil {
+		return 0, false
+	}
+	policy := owner.NewPolicy(s.Name, Quota{}, c.Rule)
+	setStanding(&c, &policy)
+	return policy.Allowance(nodes), policy.HasAllowance
+}
+
+// anyStanding reports whether the limit or one of its plans is eligible for standing credit.
+func anyStanding(s *spec.Spec) bool {
+	if _, eligible := Allowance(*s, 0); eligible {
+		return true
+	}
+	for plan := range spec.Variants(s) {
+		if _, eligible := Allowance(plan, 0); eligible {
+			return true
+		}
+	}
+	return false
+}
+
+// setStanding says in the policy whether nodes get standing credit, and how much beyond the limit.
+func setStanding(c *spec.Compiled, policy *owner.Policy) {
+	policy.HasAllowance = c.Mode == spec.Hybrid && c.Fallback != spec.FallbackWait && owner.SupportsAllowance(policy.Rule)
+	if policy.HasAllowance {
+		policy.Overshoot = int64(c.Overshoot * float64(c.Capacity))
 	}
 }

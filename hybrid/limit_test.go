@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // Usage carries over, capped at the new capacity.
@@ -109,7 +110,7 @@ func TestRecallDuringAChangeOfMode(t *testing.T) {
 // withPlans has 10 tokens, and 200 in the plan pro.
 func withPlans(algorithm string) Spec {
 	s, pro := yearly(algorithm, 10), yearly(algorithm, 200)
-	s.Plans = map[string]Plan{"pro": pro.amounts()}
+	s.Plans = map[string]Plan{"pro": spec.DefaultPlan(pro)}
 	s.Overrides = []Override{{Key: "vip", Plan: "pro"}, {Prefix: "in:", Plan: "pro"}, {Key: "in:x"},
 		{Prefix: "in:test:"}}
 	return s
@@ -150,7 +151,7 @@ func TestPlansChangeLive(t *testing.T) {
 		pro.passes(180)
 		for _, s.Plans = range []map[string]Plan{nil, {"pro": {Rate: s.Rate, Burst: -1}}} {
 			_, err := u.e.Define(s)
-			u.check(errors.Is(err, ErrSpec), "the plans %v: %v", s.Plans, err)
+			u.check(errors.Is(err, spec.ErrLimit), "the plans %v: %v", s.Plans, err)
 		}
 		s.Plans = map[string]Plan{"pro": {Rate: s.Rate, Burst: 50}}
 		u.change(s)
@@ -220,7 +221,7 @@ func TestNewLimitsAndPlansStartFull(t *testing.T) {
 		w := usedWorld(t, 3, slow(90))
 		w.revive(w.nodes[3])
 		w.sleep(5 * sec)
-		n, s := w.nodes[0], slow(90).in(Hybrid, fallback)
+		n, s := w.nodes[0], inMode(slow(90), Hybrid, fallback)
 		check := func(what, plan string, burst int64) {
 			w.define(s)
 			n.limit, _ = n.define(s).Plan(plan)

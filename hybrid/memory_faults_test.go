@@ -27,9 +27,9 @@ func (w *world) verifyEmpty() {
 // TestSimulation cannot check this: its daily quotas never refill.
 func TestAllMemoryComesBack(t *testing.T) {
 	scale.Seeds(t, 3, func(t *testing.T, seed uint64) {
-		specs := []Spec{testSpec(1, 8), testSpec(1, 5).in(Hybrid, FallbackWait),
-			testSpec(1, 9).in(Split, FallbackShare), ruledBy("20/5s,algorithm=sliding_log"),
-			ruledBy("6/5s,algorithm=sliding_window").in(Split, FallbackShare)}
+		specs := []Spec{testSpec(1, 8), inMode(testSpec(1, 5), Hybrid, FallbackWait),
+			inMode(testSpec(1, 9), Split, FallbackShare), ruledBy("20/5s,algorithm=sliding_log"),
+			inMode(ruledBy("6/5s,algorithm=sliding_window"), Split, FallbackShare)}
 		s := newSimulation(t, seed)
 		defer s.finish()
 		kinds := slices.Sorted(maps.Keys(faults))
@@ -81,7 +81,7 @@ func (n *simNode) doAnything(s Spec) {
 // Backups and hand-offs are stored beyond the bound, so no use is forgotten.
 func TestAMemberJoinsAFullNode(t *testing.T) {
 	for _, f := range []Fallback{FallbackShare, FallbackWait} {
-		w := newWorld(t, scenarioSeed, 2, slow(5).in(Hybrid, f), 5000)
+		w := newWorld(t, scenarioSeed, 2, inMode(slow(5), Hybrid, f), 5000)
 		w.cfg.MaxMemory = 64 << 10
 		first := w.start(1).nodes[0]
 		first.takeEach(3)

@@ -100,7 +100,7 @@ var mutants = []mutant{
 
 	// The fallback.
 	{"a share lets in", "fallback.go",
-		"choice == FallbackDeny", "true", simulator("isolation", "floods")},
+		"choice == spec.FallbackDeny", "true", simulator("isolation", "floods")},
 	{"one of two uses the whole limit", "fallback.go",
 		"nodes == 2", "false",
 		simulator("2 nodes", "split brain", "rushes", "no fallbacks", "no modes", "no full memory",

@@ -68,7 +68,7 @@ func (r *request) count() {
 func (def *definition) observe(d *Decision) {
 	switch {
 	case d.OK:
-		if d.Remaining*5 < def.spec.capacity {
+		if d.Remaining*5 < def.spec.Capacity {
 			def.limit.stats.NearLimit.Add(1)
 		}
 	case def.spec.DryRun:

@@ -1,6 +1,9 @@
 package hybrid
 
-import "github.com/jatah-io/jatah/hybrid/internal/owner"
+import (
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/spec"
+)
 
 // All operations follow the path of a take, which knows them by their traits (see owner.Trait). This file has the few
 // points at which permits and reservations depart from that path. They are direct calls, not a table of functions,
@@ -11,7 +14,7 @@ func (def *definition) checkOp(op owner.Op) error {
 	switch {
 	case def.Permits && op.Has(owner.OnTokens):
 		return ErrConcurrency
-	case def.spec.Mode == Split && op.Has(owner.OnReservation):
+	case def.spec.Mode == spec.Split && op.Has(owner.OnReservation):
 		return ErrSplit
 	}
 	return nil

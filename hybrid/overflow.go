@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
@@ -23,14 +24,14 @@ const (
 // Overflows is the number of different choices, for tables indexed by Overflow.
 const Overflows = int(numOverflows)
 
-var overflowNames = [...]string{OverflowDeny: "deny", OverflowAllow: "allow"}
+var overflows = spec.Enum{Kind: "overflow", Names: []string{OverflowDeny: "deny", OverflowAllow: "allow"}}
 
 // String returns the name of the choice.
-func (o Overflow) String() string { return name(overflowNames[:], int(o)) }
+func (o Overflow) String() string { return overflows.Name(int(o)) }
 
 // ParseOverflow reads "deny" or "allow".
 func ParseOverflow(s string) (Overflow, error) {
-	i, err := parse("overflow", overflowNames[:], s)
+	i, err := overflows.Parse(s)
 	return Overflow(i), err
 }
 
@@ -166,7 +167,7 @@ func (e *Engine) dropDryRuns() (dropped bool) {
 		keys := map[string]int{}
 		o.Store.Count(keys)
 		for limit := range keys {
-			if s := e.specOf(limit); s != nil && s.DryRun && !s.permits() {
+			if s := e.specOf(limit); s != nil && s.DryRun && s.Algorithm != spec.Concurrency {
 				o.Store.Drop(limit, 0)
 				dropped = true
 				e.overflow.dryRunDropped.Store(true)

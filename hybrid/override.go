@@ -6,6 +6,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // This file says which override holds for a key. override_set.go changes the overrides that are set at run time.
@@ -27,20 +28,20 @@ const noEnd = math.MaxInt64
 type overrideEntry struct {
 	plan     *Limit // nil: a block
 	end      int64  // by the engine's clock
-	override *Override
+	override *spec.Override
 	onlyDay  bool // it sets a billing day and nothing else; plan is the limit itself
 	index    int  // in runTimeOverrides.ends, if it has an end; under Engine.defining
 }
 
 // entryFor returns the entry for an override without an end. Overrides with equal quotas share one variant, and so its
 // standing credit. The billing day is not a part of that quota: see withDay.
-func (l *Limit) entryFor(o *Override) *overrideEntry {
-	entry := &overrideEntry{end: noEnd, override: o, onlyDay: o.onlySetsDay()}
+func (l *Limit) entryFor(o *spec.Override) *overrideEntry {
+	entry := &overrideEntry{end: noEnd, override: o, onlyDay: spec.OnlySetsDay(o)}
 	switch {
 	case entry.onlyDay:
 		entry.plan = l.root
 	case !o.Block:
-		entry.plan = l.variant(newQuota(quota.Overridden, o.Plan, o.amounts()))
+		entry.plan = l.variant(newQuota(quota.Overridden, o.Plan, spec.QuotaOf(o)))
 	}
 	return entry
 }
@@ -127,8 +128,8 @@ func (l *Limit) rulingFor(key string, hash uint64, cost, now int64) ruling {
 
 // fits says that a full key of this plan lets a cost pass.
 func (l *Limit) fits(cost int64) bool {
-	spec := &l.def.Load().spec
-	return spec.firstRate.Count > 0 && cost <= spec.capacity
+	s := &l.def.Load().spec
+	return s.FirstRate.Count > 0 && cost <= s.Capacity
 }
 
 // findOverride returns the override of a key that passes a test, or nil. Those of the definition come last.
@@ -176,22 +177,22 @@ func (l *Limit) BlockedFor(key string) time.Duration {
 }
 
 // OverrideFor returns the override that holds for a key now. It may be a block. The caller must not change its Rates.
-func (l *Limit) OverrideFor(key string) (Override, Origin) {
+func (l *Limit) OverrideFor(key string) (spec.Override, Origin) {
 	return l.overrideFor(key, (*overrideEntry).holds)
 }
 
 // AmountsOverrideFor is OverrideFor without blocks. It returns the override from which the key has its amounts.
-func (l *Limit) AmountsOverrideFor(key string) (Override, Origin) {
+func (l *Limit) AmountsOverrideFor(key string) (spec.Override, Origin) {
 	return l.overrideFor(key, (*overrideEntry).setsAmounts)
 }
 
-func (l *Limit) overrideFor(key string, passes overrideTest) (Override, Origin) {
+func (l *Limit) overrideFor(key string, passes overrideTest) (spec.Override, Origin) {
 	if o, origin := l.findOverride(key, l.hashOf(key), l.e.Now(), passes); o != nil {
 		return *o.override, origin
 	}
-	return Override{}, NoOverride
+	return spec.Override{}, NoOverride
 }
 
 // CheckEffect says why an override has no effect under the present definition: its plan is gone, or its amounts do not
 // fit. The error is nil or an [*OverrideError].
-func (l *Limit) CheckEffect(o Override) error { return l.root.Current().checkEffect(&o) }
+func (l *Limit) CheckEffect(o spec.Override) error { return spec.CheckEffect(l.root.Current(), &o) }

@@ -8,21 +8,11 @@ import "sync/atomic"
 // dayVariants keeps the variants of one quota for other billing days. They are made at their first use.
 type dayVariants [31]atomic.Pointer[Limit]
 
-func isDayOfMonth(day int) bool { return day >= 1 && day <= len(dayVariants{}) }
-
-// billingDay returns the day on which the months of a definition begin, or 0 if it has no calendar months.
-func (s *Spec) billingDay() int {
-	if s.Calendar != "month" {
-		return 0
-	}
-	return max(s.BillingDay, 1)
-}
-
 // onDay returns the variant with the same counts whose months begin on a day. It returns l if l has that day
 // or no calendar months, or if there is no such day.
 func (l *Limit) onDay(day int) *Limit {
-	own := l.Current().billingDay()
-	if own == 0 || own == day || !isDayOfMonth(day) {
+	own := l.def.Load().spec.MonthStart
+	if own == 0 || own == day || day < 1 || day > len(dayVariants{}) {
 		return l
 	}
 	if l.days.Load() == nil {
@@ -40,7 +30,7 @@ func (l *Limit) onDay(day int) *Limit {
 // withDay gives a ruling the key's billing day. That is the day of an override, or else of the plan that an override
 // names, or else of l. amounts is the override from which the ruling has its plan, or nil.
 func (l *Limit) withDay(r ruling, amounts *overrideEntry, key string, hash uint64, at int64) ruling {
-	day := l.Current().billingDay()
+	day := l.def.Load().spec.MonthStart
 	if day == 0 {
 		return r
 	}
@@ -58,19 +48,4 @@ func (l *Limit) withDay(r ruling, amounts *overrideEntry, key string, hash uint6
 	}
 	r.plan = r.plan.onDay(day)
 	return r
-}
-
-// checkDay says whether the billing day of an override fits the limit.
-func (s *Spec) checkDay(o *Override) error {
-	switch {
-	case o.BillingDay == 0:
-		return nil
-	case o.Block:
-		return badOverride("block", "a block has no billing day; give only one of them")
-	case !isDayOfMonth(o.BillingDay):
-		return badOverride("billing_day", "the billing day is %d; give a day of the month, from 1 to 31", o.BillingDay)
-	case s.billingDay() == 0:
-		return badOverride("billing_day", "a billing day needs a limit with the calendar month, and %q is none", s.Name)
-	}
-	return nil
 }

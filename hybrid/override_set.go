@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // maxEndsPerTick bounds the work of dropEnded. An override that has ended has no effect while it waits.
@@ -28,7 +30,7 @@ func (l *Limit) OnOverridesChanged(f func()) { l.onOverrides.Store(&f) }
 //
 // The overrides last through changes of the definition, but not through Engine.Remove. One that does not fit the
 // definition has no effect until it fits: see CheckEffect.
-func (l *Limit) SetOverrides(set, remove []Override) {
+func (l *Limit) SetOverrides(set, remove []spec.Override) {
 	if len(set) == 0 && len(remove) == 0 { // a limit without overrides needs no memory for them
 		return
 	}
@@ -98,7 +100,7 @@ func (l *Limit) beginChange() *overrideChange {
 }
 
 // newEntry returns the entry for an override, or nil if the override has ended or names no key.
-func (c *overrideChange) newEntry(o *Override) *overrideEntry {
+func (c *overrideChange) newEntry(o *spec.Override) *overrideEntry {
 	ended := !o.Until.IsZero() && !o.Until.After(time.Unix(0, c.limit.e.Now()))
 	if ended || o.Key+o.Prefix == "" {
 		return nil
@@ -115,7 +117,7 @@ func (c *overrideChange) newEntry(o *Override) *overrideEntry {
 }
 
 // put replaces the entry for the Key or Prefix of o. A nil entry removes it.
-func (c *overrideChange) put(o *Override, entry *overrideEntry) {
+func (c *overrideChange) put(o *spec.Override, entry *overrideEntry) {
 	type effect struct {
 		plan *Limit
 		day  int
@@ -141,7 +143,7 @@ func (c *overrideChange) put(o *Override, entry *overrideEntry) {
 }
 
 // swap notes the new entry for the Key or Prefix of o, and returns the one before. Both may be nil.
-func (c *overrideChange) swap(o *Override, entry *overrideEntry) (old *overrideEntry) {
+func (c *overrideChange) swap(o *spec.Override, entry *overrideEntry) (old *overrideEntry) {
 	if o.Prefix != "" {
 		c.prefixes, old = c.prefixes.with(o.Prefix, entry)
 		return old

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // override sets overrides on all nodes at once.
@@ -22,7 +23,7 @@ func (u user) setOverrides(set, remove []Override) {
 	}
 }
 
-// in returns the time in d by the user's clock.
+// inMode returns the time in d by the user's clock.
 func (u user) in(d int64) time.Time { return time.Unix(0, u.e.Now()+d) }
 
 func (u user) isBlocked(cost int64, wait time.Duration) {
@@ -167,7 +168,7 @@ func TestOverridesFollowTheDefinition(t *testing.T) {
 	u.change(yearly(FixedWindow, 100))
 	expect(t, "no plan and no burst", capacities(), 100, 100)
 	_, origin := u.l.OverrideFor("k")
-	u.check(origin == NoOverride && errors.Is(u.l.CheckEffect(pro), ErrUnknownPlan), "the plan is in effect")
+	u.check(origin == NoOverride && errors.Is(u.l.CheckEffect(pro), spec.ErrUnknownPlan), "the plan is in effect")
 	u.check(u.l.CheckEffect(burst) != nil, "the burst fits a window")
 
 	u.change(withPro(300))
@@ -224,7 +225,7 @@ func TestAWaitEndsWithTheOverride(t *testing.T) {
 }
 
 func TestAnOwnerNamesTheEndOfAnOverrideThatOnlyItHas(t *testing.T) {
-	home, a, _ := threeUsers(t, slow(100).in(Strict, FallbackShare))
+	home, a, _ := threeUsers(t, inMode(slow(100), Strict, FallbackShare))
 	home.l.SetOverrides([]Override{{Key: "k", Rate: bucket.Per(1, day), Until: home.in(sec)}}, nil)
 	a.passes(1)
 	d := a.refused(1)
@@ -319,7 +320,7 @@ func TestCheckOverrideNamesTheBadField(t *testing.T) {
 		o     Override
 		field string
 	}{
-		{s, Override{Key: "k", Plan: "pro", Until: now.Add(1), Note: long[:MaxNote]}, ""},
+		{s, Override{Key: "k", Plan: "pro", Until: now.Add(1), Note: long[:spec.MaxNote]}, ""},
 		{s, Override{Prefix: "\x00\x02a*", Rate: rate}, ""},
 		{permits, Override{Key: "k*", Max: 9}, ""},
 		{s, Override{Block: true}, "key"},
@@ -331,7 +332,7 @@ func TestCheckOverrideNamesTheBadField(t *testing.T) {
 		{s, Override{Prefix: "\x00\x03ab", Block: true}, "prefix"},
 		{s, Override{Prefix: "\x00\x81\x00a", Block: true}, "prefix"},
 		{s, Override{Key: "k", Block: true, Until: now}, "until"},
-		{s, Override{Key: "k", Block: true, Note: long[:MaxNote+1]}, "note"},
+		{s, Override{Key: "k", Block: true, Note: long[:spec.MaxNote+1]}, "note"},
 		{s, Override{Key: "k", Block: true, Plan: "pro"}, "block"},
 		{s, Override{Key: "k", Plan: "pro", Rate: rate}, "plan"},
 		{s, Override{Key: "k", Plan: "gold"}, "plan"},
@@ -344,13 +345,13 @@ func TestCheckOverrideNamesTheBadField(t *testing.T) {
 		{permits, Override{Key: "k", Max: -1}, "max"},
 	} {
 		err := c.s.CheckOverride(c.o, now)
-		bad := &OverrideError{}
+		bad := &spec.OverrideError{}
 		if err != nil && (!errors.As(err, &bad) || !errors.Is(err, ErrInvalid)) || bad.Field != c.field {
 			t.Errorf("%.99v: %v in field %q, want field %q", c.o, err, bad.Field, c.field)
 		}
 	}
 	s.Overrides = []Override{{Key: "k", Block: true}}
-	if err := s.Validate(); !errors.Is(err, ErrSpec) {
+	if err := s.Validate(); !errors.Is(err, spec.ErrLimit) {
 		t.Errorf("a block in a definition: %v", err)
 	}
 }

@@ -2,17 +2,13 @@ package hybrid
 
 import (
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // ErrParent says that the parent of a limit was removed. Nothing passes under the limit until the parent is back.
-var ErrParent = fmt.Errorf("%w: the parent of the limit is not defined any more", ErrSpec)
-
-// MaxParents is how long a chain of parents may be.
-const MaxParents = 8
+var ErrParent = fmt.Errorf("%w: the parent of the limit is not defined any more", spec.ErrLimit)
 
 // Parent is the limit that this one is under, or nil. Each take then also takes from one key of the parent, which
 // has the parent's name. The result may have been removed.
@@ -48,8 +44,8 @@ func (d *Decision) under(parent Decision) {
 		d.Source = parent.Source
 		d.AsOf = parent.AsOf
 		d.MaxExcess = parent.MaxExcess
-		if parent.Mode == Split && parent.RetryAfter == bucket.Never {
-			d.Mode = Split // the cost may be within the burst, so the answer must name the cause
+		if parent.Mode == spec.Split && parent.RetryAfter == bucket.Never {
+			d.Mode = spec.Split // the cost may be within the burst, so the answer must name the cause
 		}
 	}
 	d.Remaining = min(d.Remaining, parent.Remaining)
@@ -65,36 +61,9 @@ func (d *Decision) under(parent Decision) {
 }
 
 // specOf returns the present definition of a limit, or nil.
-func (e *Engine) specOf(name string) *Spec {
+func (e *Engine) specOf(name string) *spec.Spec {
 	if l, ok := e.Lookup(name); ok {
 		return l.Current()
 	}
 	return nil
-}
-
-// CheckParents returns how many parents are above a limit, or what is wrong with them. It has all rules on chains of
-// parents. spec finds a definition, or returns nil.
-func CheckParents(s *Spec, spec func(name string) *Spec) (depth int, err error) {
-	chain := []string{s.Name}
-	path := func() string { return `"` + strings.Join(chain, `" under "`) + `"` }
-	for child := s; child.Parent != ""; depth++ {
-		name := child.Parent
-		parent := spec(name)
-		circle := slices.Contains(chain, name)
-		chain = append(chain, name)
-		switch {
-		case name == s.Name:
-			return 0, s.errorf("its parents lead back to itself: %s", path())
-		case circle:
-			return 0, s.errorf("its parents lead into a circle: %s", path())
-		case depth == MaxParents:
-			return 0, s.errorf("it has more than %d parents: %s", MaxParents, path())
-		case parent == nil:
-			return 0, s.errorf("the parent %q of %q is not defined on this node; define it first", name, child.Name)
-		case parent.permits():
-			return 0, s.errorf("the parent %q counts permits, not tokens", name)
-		}
-		child = parent
-	}
-	return depth, nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // sentRequest is a request that waits for an owner. The answer, a stand-in, the timeout and the caller's context race
@@ -110,7 +111,7 @@ func (r *request) copyToSend(then func(*request)) *sentRequest {
 		Class:   r.class(),
 		Ordered: r.purpose == InOrder,
 		Heard:   r.entry.Answered(),
-		Patient: fallback == FallbackWait || fallback == FallbackDeny,
+		Patient: fallback == spec.FallbackWait || fallback == spec.FallbackDeny,
 		Pooled:  r.pooled(),
 		Lasting: r.inBackground() && r.Op.Has(owner.Idempotent),
 	}
@@ -123,7 +124,7 @@ func (r *request) copyToSend(then func(*request)) *sentRequest {
 // pooled says that a stand-in may decide the request: a take, also one of cost 0.
 func (r *request) pooled() bool {
 	isTake := r.Op == owner.Take || r.checksOnly()
-	return isTake && r.Idempotency == nil && r.def.spec.Fallback == FallbackShare
+	return isTake && r.Idempotency == nil && r.def.spec.Fallback == spec.FallbackShare
 }
 
 func (r *request) checksOnly() bool { return r.Op == owner.Check && r.N == 0 }
@@ -284,7 +285,7 @@ func (s *sentRequest) correctLate(d *owner.Decision, now int64) {
 	next := s.Request
 	switch {
 	case s.Op == owner.Take && d.Status == owner.OK:
-		if s.def.spec.Fallback == FallbackShare {
+		if s.def.spec.Fallback == spec.FallbackShare {
 			// If the fallback has let the request in, then the owner's count is right, and only the debt must go.
 			if wasInDebt := e.failover.Cancel(&next, false, now); wasInDebt {
 				return

@@ -30,9 +30,6 @@ var (
 	ErrTTL = fmt.Errorf("%w: the time to live is out of range", ErrInvalid)
 )
 
-// DefaultTTL is the longest life of a permit that is not renewed, where a limit does not say.
-const DefaultTTL = time.Minute
-
 // Permit is one of the permits of a concurrency limit. The owner of its key lists it until it is released or expires.
 // It is safe for concurrent use. A nil Permit holds nothing.
 type Permit struct {

@@ -170,7 +170,7 @@ func (r *request) usedByOthers(d *owner.Decision) int64 {
 
 // acquireFromShare issues a permit without the owner, within this node's share of the limit.
 func (r *request) acquireFromShare(unused int64, nodes int) owner.Decision {
-	share := (r.def.spec.capacity + int64(nodes) - 1) / int64(nodes) // rounded up
+	share := (r.def.spec.Capacity + int64(nodes) - 1) / int64(nodes) // rounded up
 	most := min(share, unused)
 	h := &r.limit.e.permits
 	h.mu.Lock()

@@ -7,7 +7,9 @@ import (
 	"sync"
 	"weak"
 
+	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/lazymap"
 )
@@ -22,19 +24,19 @@ import (
 type Quota = quota.Quota
 
 // RequestedAmounts returns what a request has sent as its quota. That is zero if the quota has another source.
-func RequestedAmounts(q Quota) Plan {
+func RequestedAmounts(q Quota) spec.Plan {
 	if q.Source != quota.Requested {
-		return Plan{}
+		return spec.Plan{}
 	}
 	return fieldsOf(q)
 }
 
-func fieldsOf(q Quota) Plan {
-	return Plan{Rates: q.Rates.List(), Burst: q.Burst, Max: q.Max, BillingDay: q.BillingDay}
+func fieldsOf(q Quota) spec.Plan {
+	return spec.Plan{Rates: q.Rates.List(), Burst: q.Burst, Max: q.Max, BillingDay: q.BillingDay}
 }
 
-func newQuota(source quota.Source, plan string, p Plan) Quota {
-	return Quota{Source: source, Plan: plan, Rates: quota.Pack(p.rates()...), Burst: p.Burst, Max: p.Max,
+func newQuota(source quota.Source, plan string, p spec.Plan) Quota {
+	return Quota{Source: source, Plan: plan, Rates: quota.Pack(spec.RatesOf(p)...), Burst: p.Burst, Max: p.Max,
 		BillingDay: p.BillingDay}
 }
 
@@ -89,38 +91,27 @@ func (l *Limit) variant(q Quota) *Limit {
 
 // derive defines a variant from the limit's present definition.
 func (l *Limit) derive(q Quota) {
-	s, err := l.root.Current().resolve(q)
+	s, err := resolve(l.root.Current(), q)
 	l.define(q, s)
 	l.unfit.Store(err != nil)
 }
 
 // resolve returns the definition that applies under a quota. If the quota does not fit the limit, resolve returns an
 // error together with the definition of the quota's plan, or of the limit if there is no such plan.
-func (s *Spec) resolve(q Quota) (Spec, error) {
+func resolve(s *spec.Spec, q Quota) (spec.Spec, error) {
 	plan, named := s.Plans[q.Plan]
 	base, _ := s.Under(plan) // s has been checked
 	if q.Plan != "" && !named {
-		return base, ErrUnknownPlan
+		return base, spec.ErrUnknownPlan
 	}
 	resolved, err := base.Under(fieldsOf(q))
 	if err == nil && q.Source == quota.Requested {
-		err = checkRequested(base, resolved)
+		err = spec.CheckRequested(base, resolved)
 	}
 	if err != nil {
 		return base, err
 	}
 	return resolved, nil
-}
-
-// checkRequested keeps a caller from holding memory for longer than a definition in a request could.
-func checkRequested(base, requested Spec) error {
-	before, _ := base.compile() // both have been checked
-	after, _ := requested.compile()
-	if after.countsFor() > max(maxInlineTime, before.countsFor()) {
-		return base.errorf("a use would count for more than 70 days, and for longer than under the limit; " +
-			"define a plan for them")
-	}
-	return nil
 }
 
 // Quota returns the quota that this handle is for.
@@ -177,7 +168,7 @@ func badAmounts(format string, args ...any) error {
 // With returns the handle on the limit's keys under a quota that a request brings. What it lacks comes from l.
 // The node keeps such handles among the inline limits, and within their bound.
 // The error wraps ErrAmounts, or is ErrTooManyInline. For wrap, see DefineInline.
-func (l *Limit) With(amounts Plan, wrap func(*Limit) any) (*Limit, error) {
+func (l *Limit) With(amounts spec.Plan, wrap func(*Limit) any) (*Limit, error) {
 	q, err := l.requested(amounts)
 	if err != nil {
 		return nil, err
@@ -186,7 +177,7 @@ func (l *Limit) With(amounts Plan, wrap func(*Limit) any) (*Limit, error) {
 	if recent, ok := lazymap.Load(&e.inline.recent, key); ok && !recent.limit.unfit.Load() {
 		return recent.use(), nil
 	}
-	if _, err := l.root.Current().resolve(q); err != nil {
+	if _, err := resolve(l.root.Current(), q); err != nil {
 		return nil, l.doesNotFit(err)
 	}
 	e.inline.mu.Lock()
@@ -200,12 +191,12 @@ func (l *Limit) With(amounts Plan, wrap func(*Limit) any) (*Limit, error) {
 }
 
 // PreviewWith is like With, but the engine keeps nothing. The result does not follow changes of the definition.
-func (l *Limit) PreviewWith(amounts Plan, wrap func(*Limit) any) (*Limit, error) {
+func (l *Limit) PreviewWith(amounts spec.Plan, wrap func(*Limit) any) (*Limit, error) {
 	q, err := l.requested(amounts)
 	if err != nil {
 		return nil, err
 	}
-	s, err := l.root.Current().resolve(q)
+	s, err := resolve(l.root.Current(), q)
 	if err != nil {
 		return nil, l.doesNotFit(err)
 	}
@@ -216,20 +207,20 @@ func (l *Limit) PreviewWith(amounts Plan, wrap func(*Limit) any) (*Limit, error)
 }
 
 // requested returns the quota for the amounts of a request, on top of the quota of l.
-func (l *Limit) requested(amounts Plan) (Quota, error) {
+func (l *Limit) requested(amounts spec.Plan) (Quota, error) {
 	own := l.Quota()
 	switch {
 	case l.root.handle != nil:
 		return Quota{}, badAmounts("the limit %q is a definition and has its amounts; "+
 			"name a limit, or write the amounts into the definition", l.Current().Name)
-	case len(amounts.Rates) > 0 && amounts.hasSingleRate():
-		return Quota{}, badAmounts(rateAndRates)
+	case len(amounts.Rates) > 0 && amounts.Rate != (bucket.Rate{}):
+		return Quota{}, badAmounts(spec.RateAndRates)
 	case own.Source == quota.Requested:
 		both, err := l.Current().Under(amounts)
 		if err != nil {
 			return Quota{}, l.doesNotFit(err)
 		}
-		amounts = both.amounts()
+		amounts = spec.DefaultPlan(both)
 	}
 	if _, defined := l.Plan(own.Plan); !defined { // a removed plan has the limit's own quota
 		own.Plan = ""

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // Receipt describes what a take did at one limit. A take under parents has one receipt for each limit of the chain,
@@ -42,7 +43,7 @@ func (l *Limit) Chain(key string) (chain []Receipt) {
 		return nil
 	}
 	chain = append(chain, Receipt{Limit: l, Key: key})
-	for p := l.Parent(); p != nil && len(chain) <= MaxParents; p = p.Parent() {
+	for p := l.Parent(); p != nil && len(chain) <= spec.MaxParents; p = p.Parent() {
 		chain = append(chain, Receipt{Limit: p, Key: p.Current().Name})
 	}
 	return chain
@@ -65,12 +66,12 @@ func Attribute(chain []Receipt, merged Decision) {
 		if def.Rule.Memory() > merged.ResetAfter-rounding {
 			slow = append(slow, r)
 		}
-		if def.spec.queues() && !def.spec.DryRun && !def.Rule.DenyAll() {
+		if def.spec.Queued() && !def.spec.DryRun && !def.Rule.DenyAll() {
 			queues = append(queues, r)
 		}
 	}
 	if len(queues) == 1 { // a queue is empty one departure after its delay
-		rate := queues[0].definition().spec.firstRate
+		rate := queues[0].definition().spec.FirstRate
 		departure := rate.Per / time.Duration(rate.Count)
 		queues[0].Decision.ResetAfter = min(merged.ResetAfter, merged.Delay+departure)
 	}

@@ -85,11 +85,11 @@ func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) 
 		def.describeBlock(&r.result, r.ruling.blockedFor)
 	case def.Split && l.e.members.Routes().Since == 0: // the size of a share is not known yet
 		r.fail(ErrUndecided)
-	case op.Has(owner.NeedsRate) && def.spec.firstRate.Count == 0: // the limit denies everything
+	case op.Has(owner.NeedsRate) && def.spec.FirstRate.Count == 0: // the limit denies everything
 		r.result.RetryAfter = bucket.Never
 	default:
 		onlyChecks := op == owner.Take && n == 0
-		neverFits := op.Has(owner.TakesTokens) && n > def.spec.capacity
+		neverFits := op.Has(owner.TakesTokens) && n > def.spec.Capacity
 		if onlyChecks || neverFits {
 			r.Op = owner.Check
 		}
@@ -296,7 +296,7 @@ func (r *request) decideHere(now int64) bool {
 }
 
 // neverFits says that a take costs more than the burst.
-func (r *request) neverFits() bool { return r.Op == owner.Check && r.N > r.def.spec.capacity }
+func (r *request) neverFits() bool { return r.Op == owner.Check && r.N > r.def.spec.Capacity }
 
 // refuseForEver refuses a take that never fits, without asking the owner.
 func (r *request) refuseForEver(now int64) {

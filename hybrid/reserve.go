@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/lazymap"
 )
 
@@ -205,7 +206,7 @@ func (k *heldKey) settle(ctx context.Context, number uint64) {
 	k.repeated = r.answer.Duplicate
 	if r.result.OK && !k.repeated && k.actual > k.estimate {
 		k.limit.catchUp()
-		k.limit.stats.TopUsed.Note(k.key, min(k.actual-k.estimate, maxBurst))
+		k.limit.stats.TopUsed.Note(k.key, min(k.actual-k.estimate, spec.MaxBurst))
 	}
 }
 

@@ -101,7 +101,7 @@ func (e *Engine) describeKey(o *owner.Owner, name KeyName) (k ScannedKey, decide
 		return ScannedKey{}, decides
 	}
 	if def.Split {
-		k.Burst = def.spec.capacity
+		k.Burst = def.spec.Capacity
 	}
 	if def.Permits {
 		k.ResetAfter = bucket.Never

@@ -15,7 +15,7 @@ import (
 // scenarioSeed is fixed, because a scenario must reach its situation in every run.
 const scenarioSeed uint64 = 1
 
-func (s Spec) in(m Mode, f Fallback) Spec {
+func inMode(s Spec, m Mode, f Fallback) Spec {
 	s.Mode, s.Fallback = m, f
 	return s
 }
@@ -35,7 +35,7 @@ func ruledBy(text string) Spec {
 // eachQuota runs a test for limits of 90 tokens that gain next to nothing meanwhile, one of each kind.
 func eachQuota(t *testing.T, test func(*testing.T, Spec)) {
 	t.Run("plain", func(t *testing.T) { test(t, slow(90)) })
-	t.Run("strict", func(t *testing.T) { test(t, slow(90).in(Strict, FallbackShare)) })
+	t.Run("strict", func(t *testing.T) { test(t, inMode(slow(90), Strict, FallbackShare)) })
 	for _, text := range []string{
 		"90/24h+300/168h", "90/24h,algorithm=fixed_window", "90/24h,algorithm=sliding_window",
 		"90/24h,algorithm=sliding_log", "90/24h+300/168h,algorithm=sliding_log",

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -45,7 +46,7 @@ func (s *spy) Request(to string, msg []byte, done func([]byte, error)) error {
 }
 
 func TestAsksShareMessagesThatFitAPacket(t *testing.T) {
-	for _, s := range []Spec{slow(5), limitOf("fixed_window", maxBurst, 1000*time.Hour)} {
+	for _, s := range []Spec{slow(5), limitOf("fixed_window", spec.MaxBurst, 1000*time.Hour)} {
 		_, a, _ := threeUsers(t, s)
 		seen := a.spy()
 		for i, u := range a.neighbours(200) {
@@ -179,7 +180,7 @@ func FuzzReply(f *testing.F) {
 
 // The owner voids a whole reply if the partition of a reservation moves. A take in it would be charged twice.
 func TestTakesShareNoMessageWithReservations(t *testing.T) {
-	_, a, _ := threeUsers(t, slow(100).in(Strict, FallbackWait))
+	_, a, _ := threeUsers(t, inMode(slow(100), Strict, FallbackWait))
 	seen := a.spy()
 	for i := range 10 { // the first two leave at once, and the others gather
 		a.take(a.key, 1, func(Decision) {})

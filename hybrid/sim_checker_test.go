@@ -468,7 +468,7 @@ func (s *simulation) worstCase(k *simKey) (entries []entry) {
 		case op.result.OK || op.kind == opCharge:
 			entries = append(entries, e)
 		case lost || op.unanswered || len(op.keys) > 1: // an owner may have allowed it, and then got a refund
-			e.undone = !faulty && !k.limit.queues()
+			e.undone = !faulty && !k.limit.Queued()
 			entries = append(entries, e)
 		}
 	}

@@ -45,7 +45,7 @@ func (s *simulation) drawLimit(rules []string) *simLimit {
 	if s.has("fallbacks") {
 		spec.Fallback = pick(s, []Fallback{FallbackShare, FallbackWait, FallbackDeny, FallbackAllow})
 	}
-	if _, hasAllowance := spec.StandingCredit(2); hasAllowance && s.has("overshoot") {
+	if _, hasAllowance := Allowance(spec, 2); hasAllowance && s.has("overshoot") {
 		spec.Overshoot = 0.25
 	}
 	s.drawn = append(s.drawn, fmt.Sprintf("limit %s, fallback %v", rule, spec.Fallback))
@@ -66,21 +66,21 @@ func (s *simulation) bounds(spec Spec) (upper []*bucket.Rule, lower *bucket.Rule
 	bucketOf := func(rate bucket.Rate, burst int64) *bucket.Rule {
 		return s.rule(Spec{Name: spec.Name, Rate: rate, Burst: burst})
 	}
-	if spec.permits() {
+	if spec.Algorithm == Concurrency {
 		permits := bucketOf(bucket.Per(1, 365*24*time.Hour), spec.Max)
 		return []*bucket.Rule{permits}, permits
 	}
-	rate := spec.rates()[0]
+	rate := ratesOf(spec)[0]
 	switch {
 	case spec.Algorithm == BurstAverage:
 		return []*bucket.Rule{bucketOf(spec.BurstRate, spec.Burst)}, bucketOf(rate, spec.Burst)
-	case spec.queues(): // it does not take every refund back
+	case spec.Queued(): // it does not take every refund back
 		return []*bucket.Rule{bucketOf(rate, s.rule(spec).Limit())}, s.rule(spec)
 	case spec.Algorithm == AnchoredWindow && rate.Per < time.Hour:
 		log := s.rule(Spec{Name: spec.Name, Rate: rate, Algorithm: SlidingLog})
 		return []*bucket.Rule{bucketOf(rate, 2*rate.Count)}, log
 	}
-	for i, rate := range spec.rates() {
+	for i, rate := range ratesOf(spec) {
 		one := spec
 		if one.Rate, one.Rates = rate, nil; i > 0 {
 			one.Burst = 0
@@ -90,9 +90,11 @@ func (s *simulation) bounds(spec Spec) (upper []*bucket.Rule, lower *bucket.Rule
 	return upper, s.rule(spec)
 }
 
+func (l *simLimit) permits() bool { return l.Algorithm == Concurrency }
+
 // raisedQuota returns the limit's quota with all counts raised.
 func (l *simLimit) raisedQuota() (p Plan) {
-	for _, rate := range l.rates() {
+	for _, rate := range ratesOf(l.Spec) {
 		p.Rates = append(p.Rates, bucket.Per(raise*rate.Count, rate.Per))
 	}
 	p.Burst = raise * l.Burst

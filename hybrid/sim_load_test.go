@@ -44,7 +44,7 @@ func (k *simKey) confirmed() bool {
 
 // allowance returns the a of the guarantees. With two nodes, that is the most that all nodes can have together.
 func (k *simKey) allowance(nodes int) int64 {
-	a, _ := k.limit.StandingCredit(max(2, nodes))
+	a, _ := Allowance(k.limit.Spec, max(2, nodes))
 	if k.varies() {
 		return raise * (a + 1)
 	}
@@ -114,7 +114,7 @@ func (s *simulation) drawKey() *simKey {
 func (l *simLimit) supports(style string) bool {
 	switch style {
 	case "plans", "overrides", "definitions":
-		return !l.permits() && !l.queues() && l.Algorithm != BurstAverage && l.parent == nil
+		return !l.permits() && !l.Queued() && l.Algorithm != BurstAverage && l.parent == nil
 	case "blocks":
 		return !l.permits() && l.parent == nil
 	case "reservations", "retries":

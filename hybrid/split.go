@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -13,19 +14,19 @@ import (
 //
 // All plans of a concurrency limit get the same answer. Shares and owners keep separate lists of permits, so a key
 // would otherwise lose sight of its permits when its plan changes.
-func (l *Limit) splits(s *compiledSpec) bool {
-	if s.Mode != Split || l.e.alone() {
+func (l *Limit) splits(s *spec.Compiled) bool {
+	if s.Mode != spec.Split || l.e.alone() {
 		return false
 	}
 	nodes := int64(len(l.e.members.Routes().Names))
 	switch {
-	case !s.permits():
-		return s.firstRate.Count == 0 || s.capacity >= nodes
+	case s.Algorithm != spec.Concurrency:
+		return s.FirstRate.Count == 0 || s.Capacity >= nodes
 	case l != l.root:
 		return l.root.def.Load().Split
 	}
 	least := s.Max
-	for plan := range s.variantSpecs() {
+	for plan := range spec.Variants(&s.Spec) {
 		least = min(least, plan.Max)
 	}
 	return least >= nodes

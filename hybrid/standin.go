@@ -8,6 +8,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // A share is 1/K of a key, and a user may send a whole burst to one node. So in the first seconds of an outage, the
@@ -42,7 +43,7 @@ func (e *Engine) outageIsShort(partition int, now int64) bool {
 // findStandIn returns the node that stands in for the owner of the key, or nil.
 func (r *request) findStandIn(now int64) *membership.Peer {
 	e, m := r.limit.e, r.limit.e.members
-	hasShares := r.def.spec.Fallback == FallbackShare && !r.def.Split && !r.def.Permits
+	hasShares := r.def.spec.Fallback == spec.FallbackShare && !r.def.Split && !r.def.Permits
 	inCluster := !e.alone() && m.Started()
 	if !hasShares || !inCluster || !e.outageIsShort(r.Partition, now) {
 		return nil

@@ -105,7 +105,7 @@ func TestRepeatedStallsCountNoTokenTwice(t *testing.T) {
 // Its pool begins with the record, so the first two takes must not count there a second time.
 func TestSlowAnswersCountNoTokenTwice(t *testing.T) {
 	for offset := int64(0); offset < tick; offset += 5 * ms { // the owner's heartbeat comes at any time of the wait
-		w := quiet(t, 5, 0, slow(90).in(Strict, FallbackShare))
+		w := quiet(t, 5, 0, inMode(slow(90), Strict, FallbackShare))
 		w.sleep(offset)
 		for _, n := range w.others("k")[:2] {
 			n.askDelay = 60 * ms
@@ -124,7 +124,7 @@ func TestSlowAnswersCountNoTokenTwice(t *testing.T) {
 // take, but its answer is slow.
 func TestATakeThatFollowsItsKeyCountsOnce(t *testing.T) {
 	for pause := 400 * ms; pause < 1500*ms; pause += 50 * ms {
-		w := quiet(t, 5, 0, slow(90).in(Strict, FallbackShare))
+		w := quiet(t, 5, 0, inMode(slow(90), Strict, FallbackShare))
 		o := w.owner("k")
 		w.pause(pause, o)
 		o.askDelay = 100 * ms
@@ -149,7 +149,7 @@ func (w *world) expectInEachPool(when string, tokens int64) {
 
 // The owner's answer is late. The owner is heard meanwhile, so nobody else needs to decide.
 func TestATakeWaitsALittleLongerForAnOwnerThatIsHeard(t *testing.T) {
-	w := quiet(t, 5, 0, slow(90).in(Strict, FallbackShare))
+	w := quiet(t, 5, 0, inMode(slow(90), Strict, FallbackShare))
 	o, backup, _ := w.roles("k")
 	heardAt := func() int64 { return backup.e.members.LastContact(o.name) }
 	before := heardAt()
@@ -326,7 +326,7 @@ func TestATimeoutThatOvertakesTheAnswerRefusesNobody(t *testing.T) {
 		"DecideBy":   (*sentRequest).giveUp,
 	}
 	for name, timeOut := range timeouts {
-		w := quiet(t, 5, 0, slow(90).in(Strict, FallbackShare))
+		w := quiet(t, 5, 0, inMode(slow(90), Strict, FallbackShare))
 		_, _, third := w.roles("k")
 		third.askDelay = 70 * ms
 		var take request

@@ -11,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/allowance"
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
@@ -330,7 +331,7 @@ func TestAnOwnerWithoutRoomNeitherConfirmsNorRenews(t *testing.T) {
 
 func TestAChangeOfPlanAddsAtMostHalfTheNewBurst(t *testing.T) {
 	s, pro := perMinute(100), perMinute(1000)
-	s.Plans = map[string]Plan{"pro": pro.amounts()}
+	s.Plans = map[string]Plan{"pro": spec.DefaultPlan(pro)}
 	home, a, b := leasedUsers(t, s)
 	home.as("pro").passes(100)
 	passed := 0
@@ -390,7 +391,7 @@ func TestWhichLimitsHaveStandingCredit(t *testing.T) {
 	check := func(s Spec, want int) {
 		t.Helper()
 		_, a, _ := leasedUsers(t, s)
-		told, _ := s.StandingCredit(3)
+		told, _ := Allowance(s, 3)
 		expect(t, fmt.Sprint(a.w.rule(s), s.Mode, s.Fallback), []int{a.spendStanding(), int(told)}, want, want)
 	}
 	for text, want := range map[string]int{
@@ -402,9 +403,9 @@ func TestWhichLimitsHaveStandingCredit(t *testing.T) {
 	} {
 		check(ruledBy(text), want)
 	}
-	check(perMinute(100).in(Hybrid, FallbackWait), 0)
-	check(perMinute(100).in(Strict, FallbackShare), 0)
-	check(perMinute(100).in(Split, FallbackShare), 0)
+	check(inMode(perMinute(100), Hybrid, FallbackWait), 0)
+	check(inMode(perMinute(100), Strict, FallbackShare), 0)
+	check(inMode(perMinute(100), Split, FallbackShare), 0)
 }
 
 func TestAStallingNodeLeavesTheOthersLocal(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/stats"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/topk"
 	"github.com/jatah-io/jatah/internal/words"
@@ -66,7 +67,7 @@ type Counters struct {
 // LimitStats counts the decisions of one limit by result and source.
 type LimitStats struct {
 	Name            string
-	Mode            Mode
+	Mode            spec.Mode
 	Allowed, Denied [Sources]uint64
 	DryRun          uint64 // denials that dry run turned into admissions
 	NearLimit       uint64 // of Allowed, those that left less than a fifth of the burst
@@ -202,7 +203,7 @@ func (e *Engine) AdoptDenials(list []Denials) {
 	now := e.Now()
 	for _, d := range list {
 		quotaBytes := len(d.Quota.Plan) + len(d.Quota.Rates)
-		validTexts := CheckKey(d.Key) == nil && len(d.Limit) <= maxInlineText && quotaBytes <= maxInlineText
+		validTexts := CheckKey(d.Key) == nil && len(d.Limit) <= spec.MaxText && quotaBytes <= spec.MaxText
 		validTimes := d.First <= d.Last && d.Last > now-int64(stats.Retention)
 		if !validTexts || !validTimes || d.Count < 1 {
 			continue

@@ -7,10 +7,11 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/allowance"
 	"github.com/jatah-io/jatah/hybrid/internal/grant"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // MaxKey is the length of the longest key, in bytes.
-const MaxKey = 1024
+const MaxKey = spec.MaxKey
 
 // CheckKey returns ErrKeyEmpty or ErrKeyTooLong for a key that a caller must not use.
 func CheckKey(key string) error {
@@ -76,7 +77,7 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 	}
 
 	open := !l.gone.Load() && !e.closed()
-	fitsBurst := cost > 0 && cost <= def.spec.capacity
+	fitsBurst := cost > 0 && cost <= def.spec.Capacity
 	if open && ruled.blockedFor > 0 { // a blocked key gets neither a cell nor credit
 		if def.refuseBlocked(d, key, cost, ruled.blockedFor) {
 			def.observe(d)
@@ -229,7 +230,7 @@ func (def *definition) describeBlock(d *Decision, wait time.Duration) {
 func (def *definition) describe(d *Decision, b grant.Balance) {
 	d.Mode = def.spec.Mode
 	d.MaxExcess = def.Overshoot
-	d.Remaining = min(max(0, b.Remaining), def.spec.capacity)
+	d.Remaining = min(max(0, b.Remaining), def.spec.Capacity)
 	d.ResetAfter = b.ResetAfter
 	d.AsOf = b.AsOf
 }

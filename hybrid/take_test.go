@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -17,7 +18,7 @@ func TestANodeAloneAgreesWithItsTwin(t *testing.T) {
 			s := limitOf(algorithm, count, time.Second)
 			followTwin(loneUser(t, s, Config{}))
 			followTwin(quiet(t, 1, 0, s).nodes[0].user("k"))
-			followTwin(quiet(t, 1, 0, s.in(Split, FallbackShare)).nodes[0].user("k"))
+			followTwin(quiet(t, 1, 0, inMode(s, Split, FallbackShare)).nodes[0].user("k"))
 		}
 	}
 }
@@ -75,12 +76,12 @@ func TestChargeRefundAndReset(t *testing.T) {
 }
 
 func TestHugeNumbersAreHandedOver(t *testing.T) {
-	home, a, _ := threeUsers(t, limitOf("fixed_window", maxBurst, 1000*time.Hour))
+	home, a, _ := threeUsers(t, limitOf("fixed_window", spec.MaxBurst, 1000*time.Hour))
 	for range 20 {
-		a.passes(maxBurst)
+		a.passes(spec.MaxBurst)
 		home.reset()
 	}
-	a.passes(maxBurst - 3)
+	a.passes(spec.MaxBurst - 3)
 	a.w.leave(home.simNode, nil)
 	a.w.sleep(3 * sec)
 	a.has(3)

@@ -16,6 +16,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/grant"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // Take is one of several requests that are decided together. Cost is in tokens. A cost of 0 takes nothing, and is
@@ -184,8 +185,8 @@ func (x *All) addChain(op owner.Op, take int, t Take, index map[limitKey]int) {
 		case parent.gone.Load():
 			p.reject(fmt.Errorf("%w: %q under %q", ErrParent, p.def.Limit, parent.Current().Name))
 			return
-		case depth == MaxParents:
-			p.reject(fmt.Errorf("%w %q: it has more than %d parents", ErrSpec, t.Limit.Current().Name, MaxParents))
+		case depth == spec.MaxParents:
+			p.reject(fmt.Errorf("%w %q: it has more than %d parents", spec.ErrLimit, t.Limit.Current().Name, spec.MaxParents))
 			return
 		}
 		l, key = parent, parent.Current().Name
@@ -411,7 +412,7 @@ func (x *All) refund(p *part, next func()) {
 		back = *p.cancellation(&p.answer)
 	}
 	back.Idempotency = x.undoing(p.Idempotency)
-	p.result.Remaining = min(p.result.Remaining+p.N, p.def.spec.capacity)
+	p.result.Remaining = min(p.result.Remaining+p.N, p.def.spec.Capacity)
 	p.result.Delay = 0
 	if isDebt := p.result.Source == SourceShare; isDebt {
 		now := x.e.Now()

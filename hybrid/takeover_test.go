@@ -8,7 +8,7 @@ import (
 
 func TestTheBackupDecidesASecondAfterACrash(t *testing.T) {
 	for i := range 6 {
-		w := usedWorld(t, 3, slow(90).in(Hybrid, Fallback(i/3)))
+		w := usedWorld(t, 3, inMode(slow(90), Hybrid, Fallback(i/3)))
 		w.nodes[i%3].kill()
 		w.sleep(sec)
 		w.verifyQuotas()
@@ -97,7 +97,7 @@ func TestTwoFormerOwnersComeBack(t *testing.T) {
 }
 
 func TestALimitDefinedLateAfterARestartIsNotNew(t *testing.T) {
-	s := slow(90).in(Hybrid, FallbackWait)
+	s := inMode(slow(90), Hybrid, FallbackWait)
 	w := usedWorld(t, 3, s)
 	o := w.owner(w.keys[0])
 	o.kill()
@@ -110,7 +110,7 @@ func TestALimitDefinedLateAfterARestartIsNotNew(t *testing.T) {
 
 // With fallback wait, a key that has lost owner and backup is undecided until grace is over. It gets no credit either.
 func TestLostKeysAreUndecided(t *testing.T) {
-	w := quiet(t, 5, 0, creditQuota().in(Hybrid, FallbackWait))
+	w := quiet(t, 5, 0, inMode(creditQuota(), Hybrid, FallbackWait))
 	o, backup, n := w.roles("k")
 	n.spend("k", w.spec.Capacity()-50)
 	n.borrow("k")
@@ -144,7 +144,7 @@ func TestPauseOfAHolder(t *testing.T) {
 // One of three is dead when another stands still for a moment. The two go on long before grace is over.
 func TestAPausedNodeDoesNotWaitForADeadOne(t *testing.T) {
 	for _, f := range []Fallback{FallbackWait, FallbackShare} {
-		w := quiet(t, 3, 0, testSpec(30, 30).in(Hybrid, f))
+		w := quiet(t, 3, 0, inMode(testSpec(30, 30), Hybrid, f))
 		w.nodes[0].kill()
 		w.detect()
 		w.sleep(7 * sec)
@@ -158,7 +158,7 @@ func TestAPausedNodeDoesNotWaitForADeadOne(t *testing.T) {
 // only after the cut. By then another owner has given the same tokens away, so nobody may spend the credit in them.
 func TestLateAnswersOfAFormerOwnerBringNoCredit(t *testing.T) {
 	for _, seed := range []uint64{21, 150, 382} { // few seeds have such answers
-		w := newWorld(t, seed, 5, testSpec(40, 80).in(Hybrid, FallbackWait), 4).start(5)
+		w := newWorld(t, seed, 5, inMode(testSpec(40, 80), Hybrid, FallbackWait), 4).start(5)
 		for _, key := range w.keys {
 			withinLimit := func(Decision) { w.verifyUsed(key, 0, 80+(40*w.now+sec/2)/sec) }
 			for _, n := range w.nodes {
@@ -186,7 +186,7 @@ func TestLateAnswersOfAFormerOwnerBringNoCredit(t *testing.T) {
 // overlap while the new membership view spreads.
 func TestOneCrashCostsOneBurst(t *testing.T) {
 	for i := range uint64(4) {
-		nodes, s := 3+int(i), ruledBy("100/h,algorithm=sliding_log").in(Mode(i%2), FallbackShare)
+		nodes, s := 3+int(i), inMode(ruledBy("100/h,algorithm=sliding_log"), Mode(i%2), FallbackShare)
 		w := newWorld(t, 8+i, nodes, s, 1).start(nodes).lease()
 		w.sleep(tick + w.uniform(tick))
 		o := w.owner(w.keys[0])

@@ -8,6 +8,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/kv"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/wire"
@@ -32,7 +33,7 @@ type throttles struct {
 type throttle struct {
 	burst, count int64
 	period       time.Duration
-	mode         Mode
+	mode         spec.Mode
 }
 
 // anyThrottle stands in requests whose outcome does not depend on any amounts.
@@ -45,18 +46,18 @@ var anyThrottle = func() *owner.Policy {
 // of their slots. With strict, the owner decides each take. The error wraps ErrSpec.
 func (v *Values) Throttle(burst, count int64, period time.Duration, strict bool) (*Limit, error) {
 	all := &v.throttles
-	t := throttle{burst: burst, count: count, period: period, mode: Hybrid}
+	t := throttle{burst: burst, count: count, period: period, mode: spec.Hybrid}
 	if strict {
-		t.mode = Strict
+		t.mode = spec.Strict
 	}
 	if recent, ok := lazymap.Load(&all.plans, t); ok {
 		return recent.use(), nil
 	}
-	s := Spec{Name: ThrottleLimit, Rate: bucket.Per(count, period), Burst: burst, Mode: t.mode}
+	s := spec.Spec{Name: ThrottleLimit, Rate: bucket.Per(count, period), Burst: burst, Mode: t.mode}
 	if burst < 1 { // in a Spec, 0 would mean the default
-		return nil, s.errorf("burst is %d; it must be at least 1", burst)
+		return nil, spec.Errorf(&s, "burst is %d; it must be at least 1", burst)
 	}
-	if err := s.validateSettings(); err != nil {
+	if err := spec.Check(&s, nil, nil); err != nil {
 		return nil, err
 	}
 	all.once.Do(func() { all.limit, _ = v.e.Define(s) }) // s has been checked
@@ -90,7 +91,7 @@ func (v *Values) findThrottle(q Quota) *Limit {
 	if len(rates) != 1 {
 		return nil
 	}
-	l, _ := v.Throttle(q.Burst, rates[0].Count, rates[0].Per, q.Plan == Strict.String())
+	l, _ := v.Throttle(q.Burst, rates[0].Count, rates[0].Per, q.Plan == spec.Strict.String())
 	return l
 }
 

@@ -67,7 +67,7 @@ func BenchmarkTickAtRest(b *testing.B) {
 
 // A large definition holds Engine.defining for long. Requests must time out meanwhile.
 func TestPollDoesNotWaitForADefinition(t *testing.T) {
-	w := quiet(t, 3, 0, slow(2).in(Split, FallbackShare))
+	w := quiet(t, 3, 0, inMode(slow(2), Split, FallbackShare))
 	n := w.nodes[0]
 	n.e.defining.Lock()
 	w.nodes[2].kill()

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -81,7 +82,7 @@ func ParseTicket(text string) (*Ticket, error) {
 func (t *Ticket) valid() bool {
 	keys := 0
 	for _, take := range t.Takes {
-		if CheckKey(take.Key) != nil || take.Cost < 0 || len(take.Parents) > MaxParents {
+		if CheckKey(take.Key) != nil || take.Cost < 0 || len(take.Parents) > spec.MaxParents {
 			return false
 		}
 		keys += 1 + len(take.Parents)

@@ -17,6 +17,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/lowbalance"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/wire"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -104,7 +105,7 @@ func (tr *transcript) runCommand(args []string) {
 	case "cluster", "boot":
 		nodes, err := strconv.Atoi(args[1])
 		check(err)
-		spec, err := ParseSpec(args[2])
+		spec, err := spec.Parse(args[2])
 		check(err)
 		tr.start(nodes, spec, args[0] == "cluster")
 	case "take":

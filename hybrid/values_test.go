@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/kv"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -273,7 +274,7 @@ func TestThrottlesShareAKeyThatDeleteResets(t *testing.T) {
 	b.e.Values().ForgetThrottle("k")
 	b.answers(false, "del k")
 	throttled(b, 7).passes(7)
-	if _, err := a.e.Values().Throttle(0, 1, time.Hour, false); !errors.Is(err, ErrSpec) {
+	if _, err := a.e.Values().Throttle(0, 1, time.Hour, false); !errors.Is(err, spec.ErrLimit) {
 		t.Errorf("a throttle without a burst: %v", err)
 	}
 }

@@ -96,7 +96,7 @@ func TestRulesAreUsedUp(t *testing.T) {
 			"100/s+500/10s",
 			"60/s+400/10s,algorithm=fixed_window",
 		} {
-			w := quiet(t, 3, 0, ruledBy(rule).in(mode, FallbackShare))
+			w := quiet(t, 3, 0, inMode(ruledBy(rule), mode, FallbackShare))
 			w.saturate(4*w.rule(w.spec).PerSecond(), 20*sec, (*world).anyNode, cmp.Or(least[w.spec.Algorithm], 0.98))
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -262,11 +263,11 @@ func (w *world) define(s Spec) {
 }
 
 func (w *world) rule(s Spec) *bucket.Rule {
-	compiled, err := s.compile()
+	compiled, err := spec.Compile(s)
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	return compiled.rule
+	return compiled.Rule
 }
 
 // load sends takes of random keys to random nodes from now on. perSecond is the rate of all nodes together.

@@ -8,12 +8,13 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // smallBurst is a limit, or one of its plans, whose burst is too small to give each node standing credit.
 type smallBurst struct {
-	spec    hybrid.Spec // with the amounts of the plan
-	subject string      // such as "The plan pro of the limit"
+	spec    spec.Spec // with the amounts of the plan
+	subject string    // such as "The plan pro of the limit"
 }
 
 // checkBursts looks for bursts that are too small for the number of nodes. It reads the asker's definitions.
@@ -45,19 +46,19 @@ func (w *review) checkBursts() {
 }
 
 // smallBursts checks the limit's own quota, then its plans by name, and then its overrides.
-func smallBursts(limit hybrid.Spec, nodes int) (found []smallBurst) {
-	check := func(subject string, plan hybrid.Plan) {
+func smallBursts(limit spec.Spec, nodes int) (found []smallBurst) {
+	check := func(subject string, plan spec.Plan) {
 		s, _ := limit.Under(plan) // the limit is valid
-		if tokens, eligible := s.StandingCredit(nodes); eligible && tokens == 0 {
+		if tokens, eligible := hybrid.Allowance(s, nodes); eligible && tokens == 0 {
 			found = append(found, smallBurst{s, subject})
 		}
 	}
-	check("The limit", hybrid.Plan{})
+	check("The limit", spec.Plan{})
 	for _, name := range slices.Sorted(maps.Keys(limit.Plans)) {
 		check(fmt.Sprintf("The plan %s of the limit", name), limit.Plans[name])
 	}
 	for _, o := range limit.Overrides {
-		if own := (hybrid.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst}); !own.IsZero() {
+		if own := (spec.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst}); !own.IsZero() {
 			check(fmt.Sprintf("The override for %.80q of the limit", cmp.Or(o.Key, o.Prefix)), own)
 		}
 	}
@@ -91,13 +92,13 @@ func (b *smallBurst) advice(nodes int) string {
 		"and a rate that refills this burst within ten minutes.", burst) + ignore
 }
 
-func hasStandingCredit(s hybrid.Spec, nodes int) bool {
-	tokens, _ := s.StandingCredit(nodes)
+func hasStandingCredit(s spec.Spec, nodes int) bool {
+	tokens, _ := hybrid.Allowance(s, nodes)
 	return tokens > 0
 }
 
 // leastOvershoot returns the least overshoot, in hundredths, that gives standing credit.
-func leastOvershoot(s hybrid.Spec, nodes int) (overshoot float64, helps bool) {
+func leastOvershoot(s spec.Spec, nodes int) (overshoot float64, helps bool) {
 	for hundredths := 1; hundredths <= 100; hundredths++ {
 		s.Overshoot = float64(hundredths) / 100
 		if hasStandingCredit(s, nodes) {
@@ -109,7 +110,7 @@ func leastOvershoot(s hybrid.Spec, nodes int) (overshoot float64, helps bool) {
 
 // leastBurst returns the least burst that gives standing credit. If a larger burst refills too slowly, helps is false,
 // and the burst is one that is enough at a higher rate.
-func leastBurst(s hybrid.Spec, nodes int) (burst int64, helps bool) {
+func leastBurst(s spec.Spec, nodes int) (burst int64, helps bool) {
 	enough := 2 * int64(nodes-1) // Half of this burst has a token for each node but the owner.
 	for burst = s.Capacity() + 1; burst <= enough; burst++ {
 		if hasStandingCredit(withBurst(s, burst), nodes) {
@@ -120,7 +121,7 @@ func leastBurst(s hybrid.Spec, nodes int) (burst int64, helps bool) {
 }
 
 // withBurst returns the definition after the change that burstSetting names.
-func withBurst(s hybrid.Spec, burst int64) hybrid.Spec {
+func withBurst(s spec.Spec, burst int64) spec.Spec {
 	rates := slices.Clone(s.Rates)
 	if len(rates) == 0 {
 		rates = []bucket.Rate{s.Rate}
@@ -138,7 +139,7 @@ func withBurst(s hybrid.Spec, burst int64) hybrid.Spec {
 
 // burstSetting names what sets the burst. Only the first rate of a bucket has the setting burst.
 // The burst of each other rate is its count.
-func burstSetting(s *hybrid.Spec) string {
+func burstSetting(s *spec.Spec) string {
 	severalRates := len(s.Rates) > 1
 	switch {
 	case isBucket(s) && severalRates:
@@ -151,8 +152,8 @@ func burstSetting(s *hybrid.Spec) string {
 	return "the count of the rate"
 }
 
-func isBucket(s *hybrid.Spec) bool {
-	return s.Algorithm == "" || s.Algorithm == hybrid.TokenBucket || s.Algorithm == hybrid.LeakyBucket
+func isBucket(s *spec.Spec) bool {
+	return s.Algorithm == "" || s.Algorithm == spec.TokenBucket || s.Algorithm == spec.LeakyBucket
 }
 
 func tokensText(n int64) string {

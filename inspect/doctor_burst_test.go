@@ -7,22 +7,22 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
-func perMinute(count, burst int64) hybrid.Spec {
-	return hybrid.Spec{Name: "api", Rate: bucket.Per(count, time.Minute), Burst: burst}
+func perMinute(count, burst int64) spec.Spec {
+	return spec.Spec{Name: "api", Rate: bucket.Per(count, time.Minute), Burst: burst}
 }
 
 // withRule returns a limit whose smallest count is 10.
-func withRule(algorithm string, more ...bucket.Rate) hybrid.Spec {
+func withRule(algorithm string, more ...bucket.Rate) spec.Spec {
 	rates := append([]bucket.Rate{bucket.Per(10, time.Minute)}, more...)
-	return hybrid.Spec{Name: "api", Algorithm: algorithm, Rates: rates}
+	return spec.Spec{Name: "api", Algorithm: algorithm, Rates: rates}
 }
 
-func burstFindings(nodes int, waited map[string]uint64, specs ...hybrid.Spec) []Finding {
+func burstFindings(nodes int, waited map[string]uint64, specs ...spec.Spec) []Finding {
 	w := review{info: Info{K: nodes}, specs: specs, waited: waited}
 	w.checkBursts()
 	return ordered(w.out)
@@ -30,26 +30,26 @@ func burstFindings(nodes int, waited map[string]uint64, specs ...hybrid.Spec) []
 
 func TestASmallBurstIsANoteWithNumbers(t *testing.T) {
 	strict := perMinute(5, 5)
-	strict.Mode = hybrid.Strict
+	strict.Mode = spec.Strict
 	careful := perMinute(5, 5)
-	careful.Fallback = hybrid.FallbackWait
+	careful.Fallback = spec.FallbackWait
 	overshoots := perMinute(100, 10)
 	overshoots.Overshoot = 0.25
 	plans, override := perMinute(100, 100), perMinute(100, 100)
-	small := hybrid.Plan{Rate: bucket.Per(10, time.Minute), Burst: 10}
-	plans.Plans = map[string]hybrid.Plan{"free": small, "pro": {Rate: plans.Rate, Burst: 500}}
-	override.Overrides = []hybrid.Override{{Key: "ada", Rate: small.Rate}}
+	small := spec.Plan{Rate: bucket.Per(10, time.Minute), Burst: 10}
+	plans.Plans = map[string]spec.Plan{"free": small, "pro": {Rate: plans.Rate, Burst: 500}}
+	override.Overrides = []spec.Override{{Key: "ada", Rate: small.Rate}}
 	for _, c := range []struct {
 		name  string
 		nodes int
-		spec  hybrid.Spec
+		spec  spec.Spec
 		want  string // "": nothing is found
 	}{
 		{"alone", 1, perMinute(1, 1), ""},
 		{"just enough", 10, perMinute(100, 18), ""},
 		{"strict", 10, strict, ""},
 		{"fallback wait", 10, careful, ""},
-		{"quota", 10, hybrid.Spec{Name: "api", Rate: bucket.Per(5, time.Hour), Burst: 5}, ""},
+		{"quota", 10, spec.Spec{Name: "api", Rate: bucket.Per(5, time.Hour), Burst: 5}, ""},
 		{"one too few", 10, perMinute(100, 17), "api ... 17 ... 10 nodes"},
 		{"both help", 30, perMinute(100, 50), "burst to 58. ... overshoot to 0.08: ... by 4 tokens"},
 		{"logins", 10, perMinute(5, 5), "burst to 18. ... No overshoot"},
@@ -101,7 +101,7 @@ func TestTheAdvisedSettingsAreTheLeastThatHelp(t *testing.T) {
 }
 
 func TestOfManySmallBurstsThoseThatWaitMostAreListed(t *testing.T) {
-	specs := make([]hybrid.Spec, 5000)
+	specs := make([]spec.Spec, 5000)
 	for i := range specs {
 		specs[i] = perMinute(5, 5)
 		specs[i].Name = fmt.Sprint("l", i)

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/fanout"
-	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // review turns the checkups of all members into findings.
@@ -17,7 +17,7 @@ type review struct {
 	asker   string
 	info    Info
 	expect  int               // the asker's Config.Expect
-	specs   []hybrid.Spec     // the asker's limits
+	specs   []spec.Spec       // the asker's limits
 	waited  map[string]uint64 // by limit, the asker's decisions that waited
 	reports map[string]*checkup
 	missing map[string]error

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // permitRetry is the RetryAfter of a key without a free permit. A permit may come back at any time.
@@ -20,7 +21,7 @@ type look struct {
 
 	refused, dryRefused hybrid.Denials
 
-	limit         *hybrid.Spec // nil: this node does not have the limit
+	limit         *spec.Spec // nil: this node does not have the limit
 	state         hybrid.State
 	planIsOld     bool      // the key is full, and its amounts are those of its last refusal
 	amountsBy     *Override // of the definition or of SetOverride; nil: none
@@ -73,7 +74,7 @@ func (k *look) lookAt(ctx context.Context, n *Node) {
 
 // findOverrides finds the block of the key, and the override that gives it amounts.
 func (k *look) findOverrides(n *Node, l *hybrid.Limit) {
-	withAuthor := func(o hybrid.Override) *Override {
+	withAuthor := func(o spec.Override) *Override {
 		if stored, ok := n.Override(k.Limit, o); ok {
 			return &stored
 		}
@@ -167,7 +168,7 @@ func (k *look) choosePlan(l *hybrid.Limit, q hybrid.Quota) *hybrid.Limit {
 
 // peekAtParents finds the parent that holds the key back longest.
 func (k *look) peekAtParents(ctx context.Context, l *hybrid.Limit) {
-	for range hybrid.MaxParents {
+	for range spec.MaxParents {
 		l = l.Parent()
 		if l == nil {
 			return

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/keys"
 )
@@ -86,7 +87,7 @@ func (k *look) tellLeft(t *text) {
 	case k.Silent:
 		t.addf("The key's owner (%s) did not answer, so what is left is not known. Meanwhile the fallback %q decides.",
 			cmp.Or(s.Owner, "none at present"), k.limit.Fallback)
-	case k.Algorithm == hybrid.Concurrency:
+	case k.Algorithm == spec.Concurrency:
 		t.addf("%d of %d permits are held.", s.Held, k.Burst)
 	case s.ResetAfter == 0 || s.ResetAfter == bucket.Never:
 		t.addf("%d of %d are left.", s.Remaining, s.Burst)
@@ -99,7 +100,7 @@ func (k *look) tellLeft(t *text) {
 	if debt := k.state.Spent + k.state.Reserved - k.state.Burst; !k.Silent && debt > 0 {
 		t.addf("The key is in debt by %d.", debt)
 	}
-	if k.limit.Mode == hybrid.Split {
+	if k.limit.Mode == spec.Split {
 		t.addf("In mode split each node counts its own share. This is the share of %s only.", k.state.Owner)
 	}
 }
@@ -132,8 +133,8 @@ func (k *look) tellAmounts(t *text, now time.Time) {
 }
 
 // amountsText returns, for example, "500/min, burst 100".
-func amountsText(s *hybrid.Spec) string {
-	if s.Algorithm == hybrid.Concurrency {
+func amountsText(s *spec.Spec) string {
+	if s.Algorithm == spec.Concurrency {
 		return fmt.Sprintf("%d at once", s.Max)
 	}
 	amounts := s.Rate.String()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
@@ -62,11 +63,11 @@ type KeyUse struct {
 // Keys waits for silent owners until ctx ends, and without a deadline for 10 s. The error is jatah.ErrUnreachable then:
 // ask again with the same cursor. Other errors are jatah.ErrUnknownLimit, jatah.ErrInvalid and jatah.ErrClosed.
 func (n *Node) Keys(ctx context.Context, q KeysQuery) (KeyPage, error) {
-	spec, known := n.specOf(q.Limit)
+	def, known := n.specOf(q.Limit)
 	if !known {
 		return KeyPage{}, fmt.Errorf("%w: %q", errs.ErrUnknownLimit, q.Limit)
 	}
-	q.Limit = spec.Name
+	q.Limit = def.Name
 	question, err := q.question()
 	if err != nil {
 		return KeyPage{}, err
@@ -76,7 +77,7 @@ func (n *Node) Keys(ctx context.Context, q KeysQuery) (KeyPage, error) {
 		return KeyPage{}, err
 	}
 	var page KeyPage
-	if spec.Mode == hybrid.Split {
+	if def.Mode == spec.Split {
 		page.Missing = s.missing
 	}
 	if s.last.Key != "" {
@@ -90,11 +91,11 @@ func (n *Node) Keys(ctx context.Context, q KeysQuery) (KeyPage, error) {
 }
 
 // specOf returns the definition of a named or an inline limit. The caller must not change it.
-func (n *Node) specOf(limit string) (spec *hybrid.Spec, known bool) {
+func (n *Node) specOf(limit string) (def *spec.Spec, known bool) {
 	if l, defined := n.parts.Engine.Lookup(limit); defined {
 		return l.Current(), limit != hybrid.InlineLimits && limit != hybrid.ThrottleLimit
 	}
-	inline, err := hybrid.ParseSpec(limit)
+	inline, err := spec.Parse(limit)
 	return &inline, err == nil
 }
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/node/published"
 )
@@ -14,7 +14,7 @@ import (
 // Override is an override that jatah.Node.SetOverride has set.
 type Override struct {
 	Limit string
-	hybrid.Override
+	spec.Override
 	By     string    // who set it: see jatah.WithActor
 	At     time.Time // when it was set
 	Unused string    // why it has no effect on this node; empty if it has
@@ -67,7 +67,7 @@ func (n *Node) liveOverrides(limit string) iter.Seq[*published.Override] {
 }
 
 // Override finds the override of a limit for exactly o.Key or o.Prefix, unless it has ended. It asks no other node.
-func (n *Node) Override(limit string, o hybrid.Override) (Override, bool) {
+func (n *Node) Override(limit string, o spec.Override) (Override, bool) {
 	found := n.parts.Overrides.Get(published.OverrideName(limit, o))
 	if found == nil || found.Ended(time.Now()) {
 		return Override{}, false

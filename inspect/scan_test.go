@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node/keys"
 )
 
@@ -14,7 +15,7 @@ func TestASearchFindsWholePartsInAllLimits(t *testing.T) {
 	n := alone(t)
 	var want []hybrid.KeyName
 	for _, limit := range []string{"a", "b"} {
-		l, err := n.parts.Engine.Define(hybrid.Spec{Name: limit, Rate: bucket.Per(1, time.Hour)})
+		l, err := n.parts.Engine.Define(spec.Spec{Name: limit, Rate: bucket.Per(1, time.Hour)})
 		if err != nil {
 			t.Fatal(err)
 		}

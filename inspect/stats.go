@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // Stats is a snapshot of a node's counters. Gauges go up and down. All other numbers only grow.
@@ -51,7 +52,7 @@ type MemoryStats = hybrid.Memory
 // LimitStats counts the decisions of one limit.
 type LimitStats struct {
 	Name      string
-	Mode      hybrid.Mode
+	Mode      spec.Mode
 	Decisions []DecisionCount // every combination that occurred
 	DryRun    uint64          // denials that dry run turned into admissions
 	Near      uint64          // allowed requests that left less than a fifth of the burst

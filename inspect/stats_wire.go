@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -204,7 +205,7 @@ func (n *NodeStats) readLimits(limits []wireLimit) error {
 		if l.Name == "" || len(l.Name) > maxEventWord || repeated {
 			return fmt.Errorf("%w: %w: limit %.80q", fanout.ErrBadResponse, errStats, l.Name)
 		}
-		x := LimitStats{Name: l.Name, Mode: hybrid.Mode(l.Mode), DryRun: l.DryRun, Waited: l.Waited,
+		x := LimitStats{Name: l.Name, Mode: spec.Mode(l.Mode), DryRun: l.DryRun, Waited: l.Waited,
 			Keys: int(min(l.Keys, math.MaxInt32)), Merged: l.Merged, Permits: int(min(l.Held, math.MaxInt32))}
 		for j, c := range l.Counts {
 			if c > 0 && j < 2*hybrid.Sources { // skip the sources of later versions

@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/wire"
 )
@@ -22,7 +23,7 @@ func someStats() NodeStats {
 	return NodeStats{Node: "n2", Ready: true, K: 3, Stats: Stats{
 		LeaseLapses: 41, Undecided: 42, Panics: 43,
 		Limits: []LimitStats{
-			{Name: "api", Mode: hybrid.Strict,
+			{Name: "api", Mode: spec.Strict,
 				Decisions: []DecisionCount{{true, hybrid.SourceLocal, 7}, {false, hybrid.SourceLocal, 8},
 					{true, hybrid.SourceAllow, 9}}, DryRun: 1, Keys: 2, Merged: 3, Permits: 4, Waited: 5},
 			{Name: "idle"},
@@ -159,7 +160,7 @@ func TestStatsAreBounded(t *testing.T) {
 	scale.SkipUnderRace(t)
 	n := alone(t)
 	for i := range 6000 {
-		l, err := n.parts.Engine.Define(hybrid.Spec{Name: fmt.Sprintf("%s%05d", strings.Repeat("x", 59), i),
+		l, err := n.parts.Engine.Define(spec.Spec{Name: fmt.Sprintf("%s%05d", strings.Repeat("x", 59), i),
 			Rate: bucket.Per(5, time.Hour), Burst: 5})
 		if err != nil {
 			t.Fatal(err)

@@ -16,6 +16,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/topk"
@@ -112,7 +113,7 @@ func TestTopAnswersAreBounded(t *testing.T) {
 		return a
 	}
 	fill := func(limit string) {
-		l, err := n.parts.Engine.Define(hybrid.Spec{Name: limit, Rate: bucket.Per(5, time.Hour), Burst: 5})
+		l, err := n.parts.Engine.Define(spec.Spec{Name: limit, Rate: bucket.Per(5, time.Hour), Burst: 5})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -126,7 +127,7 @@ func TestTopAnswersAreBounded(t *testing.T) {
 		t.Errorf("%d and %d keys of one limit", len(a.Limits[0].Used.Items), len(a.Limits[0].Refused.Items))
 	}
 	for i := range 5000 {
-		if _, err := n.parts.Engine.Define(hybrid.Spec{Name: fmt.Sprint(strings.Repeat("x", 50), i),
+		if _, err := n.parts.Engine.Define(spec.Spec{Name: fmt.Sprint(strings.Repeat("x", 50), i),
 			Rate: bucket.Per(5, time.Hour), Burst: 5}); err != nil {
 			t.Fatal(err)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/errtext"
 )
 
@@ -28,7 +29,7 @@ var (
 var (
 	ErrKeyEmpty       = hybrid.ErrKeyEmpty
 	ErrKeyTooLong     = hybrid.ErrKeyTooLong
-	ErrUnknownPlan    = hybrid.ErrUnknownPlan
+	ErrUnknownPlan    = spec.ErrUnknownPlan
 	ErrCosts          = fmt.Errorf("%w: a commit needs one cost for each request", hybrid.ErrInvalid)
 	ErrSplit          = hybrid.ErrSplit
 	ErrUnknownNode    = fmt.Errorf("%w: unknown node", hybrid.ErrInvalid)
@@ -42,8 +43,8 @@ var (
 
 // These causes wrap jatah.ErrLimit.
 var (
-	ErrDefined = fmt.Errorf("%w: this node's own program or file defines the limit", hybrid.ErrSpec)
-	ErrFull    = fmt.Errorf("%w: no room", hybrid.ErrSpec)
+	ErrDefined = fmt.Errorf("%w: this node's own program or file defines the limit", spec.ErrLimit)
+	ErrFull    = fmt.Errorf("%w: no room", spec.ErrLimit)
 	ErrParent  = hybrid.ErrParent
 )
 

@@ -13,14 +13,14 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster"
-	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // Override is an override that was set at run time. It is one entry of the register.
 type Override struct {
 	Limit string
-	hybrid.Override
+	spec.Override
 	By string
 	At time.Time
 
@@ -87,7 +87,7 @@ func (users planUsers) remove(o *Override) int64 {
 }
 
 // OverrideName returns the name in the register for the Key or Prefix of o. A key may be longer than a name.
-func OverrideName(limit string, o hybrid.Override) string {
+func OverrideName(limit string, o spec.Override) string {
 	sum := sha256.Sum256(wire.Marshal([]string{limit, o.Key, o.Prefix}))
 	return cluster.BulkPrefix + base64.RawURLEncoding.EncodeToString(sum[:16])
 }

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -21,13 +21,13 @@ var ErrUnreadable = errors.New("jatah: this version cannot read a published limi
 	"Use the version that published it, or publish it again")
 
 // Encode returns the bytes of a limit.
-func Encode(l hybrid.Spec) ([]byte, error) { return encode(&l) }
+func Encode(l spec.Spec) ([]byte, error) { return encode(&l) }
 
 // Decode reads the result of Encode. The error wraps ErrUnreadable.
-func Decode(value []byte) (hybrid.Spec, error) {
-	var l hybrid.Spec
+func Decode(value []byte) (spec.Spec, error) {
+	var l spec.Spec
 	if err := decode(value, &l); err != nil {
-		return hybrid.Spec{}, fmt.Errorf("%w: %w", ErrUnreadable, err)
+		return spec.Spec{}, fmt.Errorf("%w: %w", ErrUnreadable, err)
 	}
 	return l, nil
 }

@@ -5,6 +5,7 @@ import (
 	"math/bits"
 
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // estimator has the settings of a limit that are needed to estimate a wait. With the zero value, only the order of the
@@ -30,9 +31,9 @@ func (qs *Queues) newEstimator(key string) estimator {
 func (e estimator) earliest(headAt int64, head, behind uint64) int64 {
 	var missing uint64 // tokens that the key must gain after headAt
 	switch e.algorithm {
-	case hybrid.TokenBucket: // the bucket is empty when the head has passed, and refills at its rate
+	case spec.TokenBucket: // the bucket is empty when the head has passed, and refills at its rate
 		missing = behind
-	case hybrid.SlidingWindow, hybrid.SlidingLog, hybrid.FixedWindow, hybrid.AnchoredWindow:
+	case spec.SlidingWindow, spec.SlidingLog, spec.FixedWindow, spec.AnchoredWindow:
 		if head+behind <= e.burst { // a new window may let a burst pass
 			return headAt
 		}
@@ -44,7 +45,7 @@ func (e estimator) earliest(headAt int64, head, behind uint64) int64 {
 	if refill == math.MaxInt64 {
 		return math.MaxInt64
 	}
-	if e.algorithm == hybrid.FixedWindow {
+	if e.algorithm == spec.FixedWindow {
 		refill -= refill / 10 // some months are shorter than thirty days, and some days have 23 hours
 	}
 	return max(headAt, saturatingAdd(headAt, refill)-1) // headAt is rounded up to a whole nanosecond

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
@@ -91,8 +92,8 @@ func TestNobodyPassesSoonerThanToldUnderAnyAlgorithm(t *testing.T) {
 // Estimates near the end of int64 do not wrap around.
 func TestEarliestSaturates(t *testing.T) {
 	const far = 1<<63 - 1
-	slow := estimator{1, uint64(1 << 62), 1 << 50, hybrid.TokenBucket}
-	fast := estimator{uint64(bucket.MaxPerSecond), uint64(time.Second), 1 << 50, hybrid.TokenBucket}
+	slow := estimator{1, uint64(1 << 62), 1 << 50, spec.TokenBucket}
+	fast := estimator{uint64(bucket.MaxPerSecond), uint64(time.Second), 1 << 50, spec.TokenBucket}
 	for _, c := range []struct {
 		p            estimator
 		since        int64
@@ -105,7 +106,7 @@ func TestEarliestSaturates(t *testing.T) {
 		{slow, 5, 1, 1 << 62, far},
 		{fast, 1 << 40, 1, 0, 1 << 40},
 		{fast, far, 1, 1, far},
-		{estimator{0, 1, 0, hybrid.TokenBucket}, 5, 0, 1, far},
+		{estimator{0, 1, 0, spec.TokenBucket}, 5, 0, 1, far},
 	} {
 		if got := c.p.earliest(c.since, c.head, c.behind); got != c.want {
 			t.Errorf("%+v: %d, want %d", c, got, c.want)

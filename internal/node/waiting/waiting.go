@@ -13,6 +13,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
@@ -180,7 +181,7 @@ func outcome(d hybrid.Decision) (final bool, err error) {
 		return true, nil
 	case d.RetryAfter != bucket.Never || !byTokens(d):
 		return false, nil
-	case d.Mode == hybrid.Split && !d.Blocked:
+	case d.Mode == spec.Split && !d.Blocked:
 		return true, errs.ErrAboveShare
 	}
 	return true, errs.ErrImpossible

@@ -1,4 +1,4 @@
-package hybrid
+package spec
 
 import (
 	"cmp"
@@ -6,6 +6,7 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
@@ -13,25 +14,26 @@ import (
 	"github.com/jatah-io/jatah/internal/errtext"
 )
 
-// maxBurst leaves room for debts and sums in whole tokens that a float64 holds exactly.
-const maxBurst = 1 << 50
+// MaxBurst leaves room for debts and sums in whole tokens that a float64 holds exactly.
+const MaxBurst = 1 << 50
 
-const rateAndRates = "rate and rates are both given; write all of them in rates"
+// RateAndRates is the message for a quota that sets both Rate and Rates.
+const RateAndRates = "rate and rates are both given; write all of them in rates"
 
 var (
 	limitNamePattern = regexp.MustCompile(`^[A-Za-z0-9_.\-/:]{1,64}$`)
 	planNamePattern  = regexp.MustCompile(`^[A-Za-z0-9_.\-]{1,64}$`)
 )
 
-// Validate returns an error that wraps ErrSpec (jatah.ErrLimit) if the definition is wrong. It cannot see the other
+// Validate returns an error that wraps ErrLimit (jatah.ErrLimit) if the definition is wrong. It cannot see the other
 // limits: jatah.CheckLimits also checks the chain of parents.
 func (s Spec) Validate() error {
 	if !limitNamePattern.MatchString(s.Name) {
-		return nameError("the name %.80q must be 1 to 64 characters out of letters, "+
+		return limitError("the name %.80q must be 1 to 64 characters out of letters, "+
 			"digits and _.-/: without spaces", s.Name)
 	}
 	if isRate(s.Name) {
-		return nameError("the name %q reads as a rate; choose another name, "+
+		return limitError("the name %q reads as a rate; choose another name, "+
 			"or use this text in requests without defining it", s.Name)
 	}
 	return s.validateSettings()
@@ -42,16 +44,16 @@ func isRate(text string) bool {
 	return err == nil
 }
 
-// nameError returns an error about a limit's name. It wraps ErrSpec.
-func nameError(format, name string) error {
-	problem := fmt.Sprintf(format, name)
-	return errtext.With(fmt.Errorf("%w: %s", ErrSpec, problem), problem)
+// limitError returns an error about a limit's name. It wraps ErrLimit.
+func limitError(format string, args ...any) error {
+	problem := fmt.Sprintf(format, args...)
+	return errtext.With(fmt.Errorf("%w: %s", ErrLimit, problem), problem)
 }
 
-// errorf returns an error that wraps ErrSpec and names the limit. Its plain text has only the reason.
+// errorf returns an error that wraps ErrLimit and names the limit. Its plain text has only the reason.
 func (s *Spec) errorf(format string, args ...any) error {
 	reason := errtext.Errorf(format, args...)
-	return errtext.With(fmt.Errorf("%w %q: %w", ErrSpec, s.Name, reason), errtext.Plain(reason))
+	return errtext.With(fmt.Errorf("%w %q: %w", ErrLimit, s.Name, reason), errtext.Plain(reason))
 }
 
 // validateSettings is Validate for a limit of any name. Inline limits and throttles have names that no user can give.
@@ -76,7 +78,7 @@ func (s Spec) validateSettings() error {
 		return err
 	}
 	largest := s.Capacity()
-	for under := range s.variantSpecs() {
+	for under := range Variants(&s) {
 		largest = max(largest, under.Capacity())
 	}
 	if err := costs.Check(s.Costs, largest); err != nil {
@@ -91,14 +93,14 @@ func (s Spec) validateOwn() error {
 	if err := cmp.Or(s.validateAmounts(), s.validateParent()); err != nil {
 		return err
 	}
-	if _, err := s.compile(); err != nil {
+	if _, err := Compile(s); err != nil {
 		return s.errorf("%w", err)
 	}
 	isFraction := s.Overshoot >= 0 && s.Overshoot <= 1 // false for NaN
 	switch {
-	case int(s.Mode) >= len(modeNames):
+	case int(s.Mode) >= len(modes.Names):
 		return s.errorf("mode %d does not exist", s.Mode)
-	case int(s.Fallback) >= len(fallbackNames):
+	case int(s.Fallback) >= len(fallbacks.Names):
 		return s.errorf("fallback %d does not exist", s.Fallback)
 	case !isFraction:
 		return s.errorf("overshoot is %v; it must be a fraction of the burst, from 0 to 1", s.Overshoot)
@@ -125,7 +127,7 @@ func (s *Spec) validateAmounts() error {
 		return s.errorf("a rate of 0 denies everything, so the burst of %d is never used; "+
 			"leave the burst out to deny all, or give a quota a slow rate such as %d/year", s.Burst, s.Burst)
 	case len(s.Rates) > 0 && s.Rate != (bucket.Rate{}):
-		return s.errorf(rateAndRates)
+		return s.errorf(RateAndRates)
 	case !s.isPlainBucket():
 		return nil
 	}
@@ -135,8 +137,8 @@ func (s *Spec) validateAmounts() error {
 	switch {
 	case !deniesAll && s.Burst < 1:
 		return s.errorf("burst is %d; it must be at least 1", s.Burst)
-	case s.Burst < 0 || s.Burst > maxBurst:
-		return s.errorf("burst is %d; it must be between 0 and %d", s.Burst, int64(maxBurst))
+	case s.Burst < 0 || s.Burst > MaxBurst:
+		return s.errorf("burst is %d; it must be between 0 and %d", s.Burst, int64(MaxBurst))
 	}
 	return nil
 }
@@ -173,7 +175,7 @@ func (s *Spec) validateOverrides() error {
 		}
 		err := s.checkDay(&o)
 		if o.Plan != "" || o.hasAmounts() {
-			err = cmp.Or(err, s.checkEffect(&o))
+			err = cmp.Or(err, CheckEffect(s, &o))
 		}
 		if err != nil {
 			return s.errorf("the override for %q: %s", text, errtext.Plain(err))
@@ -183,41 +185,8 @@ func (s *Spec) validateOverrides() error {
 	return nil
 }
 
-// CheckAll returns the errors that Define would give if all specs were defined and the limits in gone removed.
-// It returns nil if all are good, and otherwise one entry for each. A name in both lists is removed first.
-// CheckAll changes nothing. The caller keeps others from defining limits until it has done so itself.
-func (e *Engine) CheckAll(specs []Spec, gone []string) []error {
-	next := make(map[string]*Spec, len(specs)+len(gone))
-	for _, name := range gone {
-		next[name] = nil
-	}
-	for i := range specs {
-		next[specs[i].Name] = &specs[i]
-	}
-	find := func(name string) *Spec {
-		if s, ok := next[name]; ok {
-			return s
-		}
-		return e.specOf(name)
-	}
-	var errs []error
-	for i := range specs {
-		old := e.specOf(specs[i].Name)
-		if slices.Contains(gone, specs[i].Name) {
-			old = nil
-		}
-		if err := check(&specs[i], old, find); err != nil {
-			if errs == nil {
-				errs = make([]error, len(specs))
-			}
-			errs[i] = err
-		}
-	}
-	return errs
-}
-
-// check validates s, which replaces old if that is not nil. find returns the other definitions.
-func check(s, old *Spec, find func(name string) *Spec) error {
+// Check validates s, which replaces old if that is not nil. find returns the other definitions.
+func Check(s, old *Spec, find func(name string) *Spec) error {
 	if err := s.validateSettings(); err != nil {
 		return err
 	}
@@ -228,3 +197,36 @@ func check(s, old *Spec, find func(name string) *Spec) error {
 	_, err := CheckParents(s, find)
 	return err
 }
+
+// MaxParents is how long a chain of parents may be.
+const MaxParents = 8
+
+// CheckParents returns how many parents are above a limit, or what is wrong with them. It has all rules on chains of
+// parents. spec finds a definition, or returns nil.
+func CheckParents(s *Spec, spec func(name string) *Spec) (depth int, err error) {
+	chain := []string{s.Name}
+	path := func() string { return `"` + strings.Join(chain, `" under "`) + `"` }
+	for child := s; child.Parent != ""; depth++ {
+		name := child.Parent
+		parent := spec(name)
+		circle := slices.Contains(chain, name)
+		chain = append(chain, name)
+		switch {
+		case name == s.Name:
+			return 0, s.errorf("its parents lead back to itself: %s", path())
+		case circle:
+			return 0, s.errorf("its parents lead into a circle: %s", path())
+		case depth == MaxParents:
+			return 0, s.errorf("it has more than %d parents: %s", MaxParents, path())
+		case parent == nil:
+			return 0, s.errorf("the parent %q of %q is not defined on this node; define it first", name, child.Name)
+		case parent.permits():
+			return 0, s.errorf("the parent %q counts permits, not tokens", name)
+		}
+		child = parent
+	}
+	return depth, nil
+}
+
+// Errorf returns an error about a definition. It wraps ErrLimit.
+func Errorf(s *Spec, format string, args ...any) error { return s.errorf(format, args...) }

@@ -1,4 +1,4 @@
-package hybrid
+package spec
 
 import (
 	"cmp"
@@ -14,9 +14,6 @@ import (
 
 // MaxNote is the length of the longest note of an override, in bytes.
 const MaxNote = 256
-
-// ErrUnknownPlan says that a limit has no plan of the given name.
-var ErrUnknownPlan = fmt.Errorf("%w: unknown plan", ErrInvalid)
 
 // OverrideError says what is wrong with an override. It wraps ErrInvalid, and for an unknown plan ErrUnknownPlan.
 type OverrideError struct {
@@ -55,7 +52,7 @@ func (s Spec) CheckOverride(o Override, now time.Time) error {
 	case !utf8.ValidString(o.Note):
 		return badOverride("note", "the note is not valid UTF-8")
 	}
-	return cmp.Or(s.checkDay(&o), s.checkEffect(&o))
+	return cmp.Or(s.checkDay(&o), CheckEffect(&s, &o))
 }
 
 // checkKeys says whether the override names any key.
@@ -94,8 +91,8 @@ func areWholeParts(text string) bool {
 	return text != ""
 }
 
-// checkEffect says whether the override has one of a plan, amounts and a block, and whether that fits the limit.
-func (s *Spec) checkEffect(o *Override) error {
+// CheckEffect says whether the override has one of a plan, amounts and a block, and whether that fits the limit.
+func CheckEffect(s *Spec, o *Override) error {
 	hasPlan, hasAmounts := o.Plan != "", o.hasAmounts()
 	_, planExists := s.Plans[o.Plan]
 	allowsSomething := hasPlan || hasAmounts
@@ -109,12 +106,12 @@ func (s *Spec) checkEffect(o *Override) error {
 		return &OverrideError{Field: "plan", Reason: reason, class: ErrUnknownPlan}
 	case o.Block || hasPlan:
 		return nil
-	case o.onlySetsDay():
+	case OnlySetsDay(o):
 		return s.checkDay(o)
 	case !hasAmounts:
 		return badOverride("rate", "the override changes nothing; give amounts, a plan or a block")
 	}
-	if _, err := s.Under(o.amounts()); err != nil {
+	if _, err := s.Under(QuotaOf(o)); err != nil {
 		return badOverride(s.amountsField(o), "the amounts do not fit limit %q: %s", s.Name, errtext.Plain(err))
 	}
 	return nil
@@ -122,7 +119,7 @@ func (s *Spec) checkEffect(o *Override) error {
 
 // amountsField names the field that is most likely wrong, if the amounts of an override do not fit the limit.
 func (s *Spec) amountsField(o *Override) string {
-	withoutBurst := o.amounts()
+	withoutBurst := QuotaOf(o)
 	withoutBurst.Burst = 0
 	_, errWithoutBurst := s.Under(withoutBurst)
 	hasTokens := o.Rate != (bucket.Rate{}) || o.Rates != nil || o.Burst != 0
@@ -135,4 +132,19 @@ func (s *Spec) amountsField(o *Override) string {
 		return "rates"
 	}
 	return "rate"
+}
+
+// checkDay says whether the billing day of an override fits the limit.
+func (s *Spec) checkDay(o *Override) error {
+	switch {
+	case o.BillingDay == 0:
+		return nil
+	case o.Block:
+		return badOverride("block", "a block has no billing day; give only one of them")
+	case o.BillingDay < 1 || o.BillingDay > 31:
+		return badOverride("billing_day", "the billing day is %d; give a day of the month, from 1 to 31", o.BillingDay)
+	case s.billingDay() == 0:
+		return badOverride("billing_day", "a billing day needs a limit with the calendar month, and %q is none", s.Name)
+	}
+	return nil
 }

@@ -1,4 +1,4 @@
-package hybrid
+package spec
 
 import (
 	"testing"
@@ -14,12 +14,12 @@ func FuzzRuleOfADefinition(f *testing.F) {
 	f.Add("10/s,algorithm=leaky_bucket,max_wait=2s")
 	f.Add("algorithm=concurrency,max=3,ttl=5s")
 	f.Fuzz(func(t *testing.T, text string) {
-		spec, err := ParseSpec(text)
+		spec, err := Parse(text)
 		if err != nil {
 			return
 		}
-		c, _ := spec.compile()
-		if _, err := bucket.Parse(c.rule.String()); err != nil {
+		c, _ := Compile(spec)
+		if _, err := bucket.Parse(c.Rule.String()); err != nil {
 			t.Errorf("%q: %v", text, err)
 		}
 	})

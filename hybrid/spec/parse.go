@@ -1,4 +1,4 @@
-package hybrid
+package spec
 
 import (
 	"cmp"
@@ -17,14 +17,14 @@ import (
 
 // Anybody who may take can write a definition. These bounds keep such a caller from holding memory for years.
 const (
-	maxInlineText  = 256 // bytes
+	MaxText        = 256 // bytes
 	maxInlineRates = 8
 	maxInlineTime  = 70 * 24 * time.Hour // for which a use counts
 )
 
-// ParseSpec reads a definition in one line, such as "100/min,burst=20". The Name of the result is the canonical
-// spelling. The error wraps ErrSpec.
-func ParseSpec(text string) (Spec, error) {
+// Parse reads a definition in one line, such as "100/min,burst=20". The Name of the result is the canonical
+// spelling. The error wraps ErrLimit.
+func Parse(text string) (Spec, error) {
 	s, err := readOptions(text)
 	if err != nil {
 		return Spec{}, err
@@ -34,29 +34,29 @@ func ParseSpec(text string) (Spec, error) {
 	if err := s.validateSettings(); err != nil {
 		return Spec{}, err
 	}
-	c, _ := s.compile() // s has been checked
-	s.Name = s.canonical(c.rule)
+	c, _ := Compile(s) // s has been checked
+	s.Name = s.canonical(c.Rule)
 	switch {
 	case c.countsFor() > maxInlineTime:
 		return Spec{}, textError(text, "", "a use would count for more than 70 days: define such a limit under a name")
 	case s.MaxLog > bucket.DefaultMaxLog:
 		return Spec{}, tooManyError(text, "max_log", bucket.DefaultMaxLog)
-	case len(s.Name) > maxInlineText: // answers show this spelling, and callers may send it back
+	case len(s.Name) > MaxText: // answers show this spelling, and callers may send it back
 		return Spec{}, textError(text, "",
-			fmt.Sprintf("written in full, it has more than %d characters: define it under a name", maxInlineText))
+			fmt.Sprintf("written in full, it has more than %d characters: define it under a name", MaxText))
 	}
 	return s, nil
 }
 
 // countsFor returns the longest time for which a key remembers one use.
-func (c *compiledSpec) countsFor() time.Duration {
+func (c *Compiled) countsFor() time.Duration {
 	switch {
 	case c.permits():
 		return c.TTL
-	case c.rule.DenyAll():
+	case c.Rule.DenyAll():
 		return 0
 	}
-	return c.rule.Memory()
+	return c.Rule.Memory()
 }
 
 // readOptions fills a Spec from a text. It returns the first mistake.
@@ -66,8 +66,8 @@ func readOptions(text string) (s Spec, err error) {
 			err = textError(text, option, problem)
 		}
 	}
-	if len(text) > maxInlineText || strings.ContainsFunc(text, unfitForHeader) {
-		report("", fmt.Sprintf(`write at most %d ASCII characters, without " \ and ;`, maxInlineText))
+	if len(text) > MaxText || strings.ContainsFunc(text, unfitForHeader) {
+		report("", fmt.Sprintf(`write at most %d ASCII characters, without " \ and ;`, MaxText))
 		return s, err
 	}
 	fields := s.fields()
@@ -95,7 +95,7 @@ func textError(text, option, problem string) error {
 	if option != "" {
 		problem = option + ": " + problem
 	}
-	return errtext.With(fmt.Errorf("%w %.80q: %s", ErrSpec, text, problem), problem)
+	return errtext.With(fmt.Errorf("%w %.80q: %s", ErrLimit, text, problem), problem)
 }
 
 func tooManyError(text, option string, most int) error {
@@ -197,4 +197,16 @@ func (s *Spec) normalize() {
 	slices.SortFunc(sortable, func(a, b bucket.Rate) int {
 		return cmp.Or(cmp.Compare(a.Per, b.Per), cmp.Compare(a.Count, b.Count))
 	})
+}
+
+// CheckRequested validates the definition that results from applying a per-request quota to base. Like a definition
+// in a request, it must not let a caller pin memory for long. Both definitions must be valid.
+func CheckRequested(base, requested Spec) error {
+	before, _ := Compile(base)
+	after, _ := Compile(requested)
+	if after.countsFor() > max(maxInlineTime, before.countsFor()) {
+		return base.errorf("a use would count for more than 70 days, and for longer than under the limit; " +
+			"define a plan for them")
+	}
+	return nil
 }

@@ -1,24 +1,24 @@
-package hybrid
+package spec
 
 import (
 	"cmp"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
 
-// compiledSpec is a Spec with what the engine derives from it.
-// Read firstRate and capacity, because Spec.Rate and Spec.Burst are zero for some algorithms.
-type compiledSpec struct {
-	firstRate bucket.Rate // the count is 0 exactly if the limit denies everything
-	capacity  int64       // the largest cost that can pass, under any algorithm
-	Spec                  // with its defaults
-	rule      *bucket.Rule
+// Compiled is a Spec with what the engine derives from it.
+// Read FirstRate and Capacity, because Spec.Rate and Spec.Burst are zero for some algorithms.
+type Compiled struct {
+	FirstRate  bucket.Rate // the count is 0 exactly if the limit denies everything
+	Capacity   int64       // the largest cost that can pass, under any algorithm
+	Spec                   // with its defaults
+	Rule       *bucket.Rule
+	MonthStart int // the day on which months begin; 0 unless the calendar is "month"
 }
 
-// compile prepares the arithmetic of the limit's own amounts. The error comes from package bucket.
-func (s Spec) compile() (compiledSpec, error) {
+// Compile prepares the arithmetic of the limit's own amounts. The error comes from package bucket.
+func Compile(s Spec) (Compiled, error) {
 	s = s.withOwnDefaults()
 	rates := s.rates()
 	rule, err := bucket.Compile(bucket.Spec{
@@ -29,36 +29,33 @@ func (s Spec) compile() (compiledSpec, error) {
 		MaxLog: s.MaxLog, Max: s.Max,
 	})
 	if err != nil {
-		return compiledSpec{}, err
+		return Compiled{}, err
 	}
-	c := compiledSpec{capacity: rule.Limit(), Spec: s, rule: rule}
+	c := Compiled{Capacity: rule.Limit(), Spec: s, Rule: rule, MonthStart: s.billingDay()}
 	switch {
 	case s.permits():
-		c.firstRate = bucket.Per(1, time.Second) // only says that the limit does not deny everything
+		c.FirstRate = bucket.Per(1, time.Second) // only says that the limit does not deny everything
 	case rule.DenyAll():
-		c.firstRate = bucket.Per(0, rates[0].Per)
+		c.FirstRate = bucket.Per(0, rates[0].Per)
 	default:
-		c.firstRate = rates[0]
+		c.FirstRate = rates[0]
 	}
 	return c, nil
 }
 
 // rates returns Rate or Rates as a list. The list is empty if neither is set.
-func (s *Spec) rates() []bucket.Rate {
-	own := s.amounts()
-	return own.rates()
-}
+func (s *Spec) rates() []bucket.Rate { return RatesOf(DefaultPlan(*s)) }
 
 // WithDefaults returns a copy of a valid definition, with the defaults of the limit, its plans and its overrides.
 // The copy shares only Costs with s.
 func (s Spec) WithDefaults() Spec {
-	s = s.clone().withOwnDefaults()
+	s = Clone(s).withOwnDefaults()
 	for name, plan := range s.Plans {
 		s.Plans[name] = s.planWithDefaults(plan)
 	}
 	for i := range s.Overrides {
 		if o := &s.Overrides[i]; o.hasAmounts() {
-			plan := s.planWithDefaults(o.amounts())
+			plan := s.planWithDefaults(QuotaOf(o))
 			o.Rate, o.Rates, o.Burst = plan.Rate, plan.Rates, plan.Burst
 		}
 	}
@@ -109,36 +106,10 @@ func (s Spec) withOwnDefaults() Spec {
 // isPlainBucket reports whether a definition with its defaults is a token bucket with one rate.
 func (s *Spec) isPlainBucket() bool { return s.Algorithm == TokenBucket && len(s.Rates) == 0 }
 
-// StandingCredit returns the tokens of a key that each of so many nodes may spend without asking the key's owner.
-// The tokens are 0 if the burst is too small for the number of nodes. eligible is false if the limit has no standing
-// credit with any burst. Plans are not looked at.
-func (s Spec) StandingCredit(nodes int) (tokens int64, eligible bool) {
-	c, err := s.compile()
-	if err != nil {
-		return 0, false
+// billingDay returns the day on which the months of a definition begin, or 0 if it has no calendar months.
+func (s *Spec) billingDay() int {
+	if s.Calendar != "month" {
+		return 0
 	}
-	policy := owner.NewPolicy(s.Name, Quota{}, c.rule)
-	c.setStanding(&policy)
-	return policy.Allowance(nodes), policy.HasAllowance
-}
-
-// anyStanding reports whether the limit or one of its plans is eligible for standing credit.
-func (s *Spec) anyStanding() bool {
-	if _, eligible := s.StandingCredit(0); eligible {
-		return true
-	}
-	for plan := range s.variantSpecs() {
-		if _, eligible := plan.StandingCredit(0); eligible {
-			return true
-		}
-	}
-	return false
-}
-
-// setStanding says in the policy whether nodes get standing credit, and how much beyond the limit.
-func (c *compiledSpec) setStanding(policy *owner.Policy) {
-	policy.HasAllowance = c.Mode == Hybrid && c.Fallback != FallbackWait && owner.SupportsAllowance(policy.Rule)
-	if policy.HasAllowance {
-		policy.Overshoot = int64(c.Overshoot * float64(c.capacity))
-	}
+	return max(s.BillingDay, 1)
 }

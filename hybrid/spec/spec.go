@@ -1,7 +1,9 @@
-package hybrid
+package spec
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
 	"iter"
 	"maps"
 	"math"
@@ -12,6 +14,21 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 )
+
+var (
+	// ErrLimit is wrapped by every error about the definition of a limit.
+	ErrLimit = errors.New("jatah: bad limit")
+	// ErrInvalid is wrapped by every error about an invalid argument, such as an override.
+	ErrInvalid = errors.New("jatah: invalid request")
+	// ErrUnknownPlan means that a limit has no plan with the given name.
+	ErrUnknownPlan = fmt.Errorf("%w: unknown plan", ErrInvalid)
+)
+
+// MaxKey is the maximum length of a key, in bytes.
+const MaxKey = 1024
+
+// DefaultTTL is the default of Spec.TTL.
+const DefaultTTL = time.Minute
 
 // The values of Spec.Algorithm. If you are not sure, use TokenBucket.
 const (
@@ -118,8 +135,8 @@ func (p *Plan) hasAmounts() bool {
 	return p.hasSingleRate() || len(p.Rates) > 0 || p.Burst != 0 || p.Max != 0
 }
 
-// rates returns Rate or Rates as a list. The list is empty if neither is set.
-func (p *Plan) rates() []bucket.Rate {
+// RatesOf returns Rate or Rates as a list. The list is empty if neither is set.
+func RatesOf(p Plan) []bucket.Rate {
 	if len(p.Rates) > 0 || !p.hasSingleRate() {
 		return p.Rates
 	}
@@ -218,8 +235,8 @@ func (s Spec) Equal(other Spec) bool {
 	return reflect.DeepEqual(s, other)
 }
 
-// clone returns a copy that shares only Costs with s.
-func (s Spec) clone() Spec {
+// Clone returns a copy that shares only Costs with s.
+func Clone(s Spec) Spec {
 	s.Rates = slices.Clone(s.Rates)
 	s.Plans = maps.Clone(s.Plans)
 	for name, plan := range s.Plans {
@@ -234,13 +251,13 @@ func (s Spec) clone() Spec {
 }
 
 // Under returns the definition that applies under a plan. The result has no plans, overrides or costs.
-// The error wraps ErrSpec, and says why the plan does not fit the limit.
+// The error wraps ErrLimit, and says why the plan does not fit the limit.
 func (s Spec) Under(plan Plan) (Spec, error) {
 	s.Plans, s.Overrides, s.Costs = nil, nil, nil
 	if plan.hasSingleRate() && len(plan.Rates) > 0 {
-		return Spec{}, s.errorf(rateAndRates)
+		return Spec{}, s.errorf(RateAndRates)
 	}
-	if rates := plan.rates(); len(rates) > 0 {
+	if rates := RatesOf(plan); len(rates) > 0 {
 		changed, err := bucket.Spec{Algorithm: s.Algorithm, Rates: s.rates(), Burst: s.Burst}.WithRates(rates)
 		if err != nil {
 			return Spec{}, s.errorf("%w", err)
@@ -253,12 +270,12 @@ func (s Spec) Under(plan Plan) (Spec, error) {
 	return s.withOwnDefaults(), s.validateOwn()
 }
 
-// variantSpecs yields the definitions that apply under the plans and overrides of a valid limit.
-func (s *Spec) variantSpecs() iter.Seq[Spec] {
+// Variants yields the definitions that apply under the plans and overrides of a valid limit.
+func Variants(s *Spec) iter.Seq[Spec] {
 	plans := slices.Collect(maps.Values(s.Plans))
 	for _, o := range s.Overrides {
 		if o.hasAmounts() {
-			plans = append(plans, o.amounts())
+			plans = append(plans, QuotaOf(&o))
 		}
 	}
 	return func(yield func(Spec) bool) {
@@ -270,21 +287,22 @@ func (s *Spec) variantSpecs() iter.Seq[Spec] {
 	}
 }
 
-// amounts returns the limit's own amounts.
-func (s *Spec) amounts() Plan {
+// DefaultPlan returns the limit's own amounts.
+func DefaultPlan(s Spec) Plan {
 	return Plan{Rate: s.Rate, Rates: s.Rates, Burst: s.Burst, Max: s.Max, BillingDay: s.BillingDay}
 }
 
-func (o *Override) amounts() Plan {
+// QuotaOf returns the explicit quota of an override, without its billing day.
+func QuotaOf(o *Override) Plan {
 	return Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max}
 }
 
 func (o *Override) hasAmounts() bool {
-	amounts := o.amounts()
+	amounts := QuotaOf(o)
 	return amounts.hasAmounts()
 }
 
-// onlySetsDay says that the override leaves the amounts of its keys alone.
-func (o *Override) onlySetsDay() bool {
+// OnlySetsDay says that the override leaves the amounts of its keys alone.
+func OnlySetsDay(o *Override) bool {
 	return o.BillingDay != 0 && o.Plan == "" && !o.hasAmounts() && !o.Block
 }

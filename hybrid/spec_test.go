@@ -1,0 +1,33 @@
+package hybrid
+
+import (
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/spec"
+)
+
+// Short names for the definitions that tests write.
+type (
+	Spec     = spec.Spec
+	Plan     = spec.Plan
+	Override = spec.Override
+	Mode     = spec.Mode
+	Fallback = spec.Fallback
+)
+
+const (
+	Hybrid         = spec.Hybrid
+	Strict         = spec.Strict
+	Split          = spec.Split
+	FallbackShare  = spec.FallbackShare
+	FallbackWait   = spec.FallbackWait
+	FallbackDeny   = spec.FallbackDeny
+	FallbackAllow  = spec.FallbackAllow
+	TokenBucket    = spec.TokenBucket
+	FixedWindow    = spec.FixedWindow
+	AnchoredWindow = spec.AnchoredWindow
+	SlidingLog     = spec.SlidingLog
+	Concurrency    = spec.Concurrency
+	BurstAverage   = spec.BurstAverage
+)
+
+func ratesOf(s Spec) []bucket.Rate { return spec.RatesOf(spec.DefaultPlan(s)) }
