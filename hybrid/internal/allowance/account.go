@@ -11,45 +11,45 @@ import (
 )
 
 const (
-	// closed is a bit of Account.used. It lies above every ceiling, so no spend passes while it is set.
+	// closed is a flag in Account.used. It is above every ceiling, so no spend succeeds while it is set.
 	closed = 1 << 62
 	// maxCeiling keeps the counters of an account far from that bit.
 	maxCeiling = 1 << 61
 )
 
-// Account is this node's standing credit for one key. It is safe for concurrent use.
+// Account is this node's allowance for one key. It is safe for concurrent use.
 //
-// Its counters of tokens are totals since the account began. A spend raises used, as far as ceiling. A report raises
-// sent. The owner's answer raises confirmed, and with it the ceiling, which is confirmed plus allowance.
+// Its counters are running totals. A spend raises used, up to ceiling, and a report raises sent. The owner's reply
+// raises confirmed, and with it the ceiling.
 type Account struct {
-	used       atomic.Int64 // tokens since the account began, and the bit closed
-	ceiling    atomic.Int64 // the most that used may become: the confirmed tokens plus the allowance
+	used       atomic.Int64 // tokens spent, and the closed flag
+	ceiling    atomic.Int64 // upper bound of used: confirmed + allowance
 	refilledAt atomic.Int64 // see owner.Usage
-	windowEnd  atomic.Int64 // all unconfirmed uses lie in the window that ends then
-	takes      atomic.Int64 // decisions that the statistics do not have yet
+	windowEnd  atomic.Int64 // end of the window that contains all unconfirmed usage
+	takes      atomic.Int64 // decisions not yet added to the statistics
 	policy     *owner.Policy
 	key        string
 	link       *link
 	allowance  int64
 
-	// The owner's last word on the key. It serves only to describe decisions, so it need not change in one step.
+	// The balance that the owner last reported. It only describes decisions, so a torn read is harmless.
 	free, fullAt atomic.Int64
-	heardUsed    atomic.Int64 // the part of used that is subtracted from free already
-	heardAt      atomic.Int64 // 0: the key is taken to be full
+	balanceUsed  atomic.Int64 // the part of used that free already accounts for
+	balanceAt    atomic.Int64 // 0: the key is assumed to be full
 
-	onStack atomic.Bool // in Table.spent
+	onStack atomic.Bool // in Table.dirty
 	next    *Account    // below it in that stack
 
-	// Under the lock of the Table.
+	// Guarded by Table.mu.
 	id               uint64
 	hash             uint64
 	partition        int
 	counter          owner.Counter
-	confirmed        int64 // the part of used that an owner has counted
-	sent             int64 // the part of used that an owner may have heard of
-	counted          int64 // the part of used that the statistics have
+	confirmed        int64 // the part of used that an owner has charged
+	sent             int64 // the part of used that an owner may have received
+	counted          int64 // the part of used that is in the statistics
 	openedAt, usedAt int64
-	unconfirmedSince int64 // when the oldest unconfirmed use was first sent; 0: none was
+	unconfirmedSince int64 // when the oldest unconfirmed usage was first sent; 0: not sent
 	queued           bool  // in link.queue
 	inClosed         bool  // in link.closed
 	dropped          bool  // no longer in link.accounts
@@ -66,29 +66,29 @@ func (a *Account) total() int64 { return a.used.Load() &^ closed }
 
 func (a *Account) unconfirmed() int64 { return a.total() - a.confirmed }
 
-// Spend takes n > 0 tokens of standing credit, and counts the decision. It takes no lock and allocates nothing.
-// If ok is false, nothing has happened.
+// Spend takes n > 0 tokens from the allowance and counts the decision. It neither locks nor allocates. If ok is false,
+// no token was spent.
 func (a *Account) Spend(n, now int64) (balance grant.Balance, ok bool) {
 	used, ok := a.spend(n, now)
 	if !ok {
 		return balance, false
 	}
 	a.takes.Add(1)
-	a.announce(used, n)
+	a.markDirty(used, n)
 	return a.balance(used, now), true
 }
 
-// covers says that n more tokens fit under the ceiling, that the lease runs, and that the window is the same.
+// covers reports whether n more tokens fit under the ceiling, within the lease and the current window.
 func (a *Account) covers(used, n, now int64) bool {
 	return n <= a.ceiling.Load()-used && now < a.link.until.Load() && now < a.windowEnd.Load()
 }
 
-// spend returns the tokens that are spent with these n.
+// spend takes n tokens and returns the new total.
 func (a *Account) spend(n, now int64) (used int64, ok bool) {
 	if !a.covers(a.used.Load(), n, now) {
 		return 0, false
 	}
-	// The time comes first, so that no report has the tokens without it. A time that is too late only delays refill.
+	// Advance the time first, so that no report has the tokens without it. A late time only delays the refill.
 	for {
 		old := a.refilledAt.Load()
 		if a.refilledAt.CompareAndSwap(old, max(old, now)+n*int64(a.policy.Interval)) {
@@ -106,9 +106,9 @@ func (a *Account) spend(n, now int64) (used int64, ok bool) {
 	}
 }
 
-// announce makes the next sync carry the last n tokens of used. The sync leaves at once if they complete half of the
-// allowance. Then the confirmation may arrive before the other half is spent.
-func (a *Account) announce(used, n int64) {
+// markDirty makes the next sync report the last n tokens of used. If they complete half of the allowance, the sync is
+// sent immediately, so that the confirmation can arrive before the other half is spent.
+func (a *Account) markDirty(used, n int64) {
 	table := a.link.table
 	if !a.onStack.Load() && !a.onStack.Swap(true) { // most calls need only the load, which is cheaper
 		table.push(a)
@@ -118,14 +118,14 @@ func (a *Account) announce(used, n int64) {
 	half := a.halfAllowance()
 	reachesHalf := unconfirmed >= half && unconfirmed-n < half
 	if reachesHalf {
-		table.hurry(a.link)
+		table.expedite(a.link)
 	}
 }
 
-// halfAllowance is at least 2, because a sync for every single use would cost as many packets as asking does.
+// halfAllowance is at least 2, because a sync for every token would cost as many packets as forwarding does.
 func (a *Account) halfAllowance() int64 { return max(2, (a.allowance+1)/2) }
 
-// balance estimates the key: the last balance that this node has heard, plus refill, minus this node's uses since.
+// balance estimates the key's balance: the owner's last report, plus refill, minus local usage since.
 func (a *Account) balance(used, now int64) grant.Balance {
 	rule := a.policy.Rule
 	free := a.free.Load()
@@ -136,31 +136,31 @@ func (a *Account) balance(used, now int64) grant.Balance {
 		toRefill := int64(math.Ceil(reset.Seconds()*rule.PerSecond() - 1e-6)) // a rounding error must not add a token
 		free = max(free, rule.Limit()-toRefill)
 	}
-	unheard := max(0, used-a.heardUsed.Load())
-	return grant.Balance{Remaining: free - unheard, ResetAfter: rule.ResetAfter(reset, now, unheard),
-		AsOf: max(a.heardAt.Load(), a.openedAt)}
+	spentSince := max(0, used-a.balanceUsed.Load())
+	return grant.Balance{Remaining: free - spentSince, ResetAfter: rule.ResetAfter(reset, now, spentSince),
+		AsOf: max(a.balanceAt.Load(), a.openedAt)}
 }
 
-// hear stores the owner's balance of the key. used is how many tokens of the account that balance includes.
-// sent is when the question left. An answer to an older question than the last one is ignored.
-func (a *Account) hear(used, free int64, reset time.Duration, sent int64) {
-	if sent < a.heardAt.Load() {
+// setBalance stores the balance that the owner returned for a request sent at the given time. It includes the first
+// used tokens of this account. A reply that was overtaken by a newer one is ignored.
+func (a *Account) setBalance(used, free int64, reset time.Duration, sent int64) {
+	if sent < a.balanceAt.Load() {
 		return
 	}
-	a.heardUsed.Store(max(used, a.heardUsed.Load()))
+	a.balanceUsed.Store(max(used, a.balanceUsed.Load()))
 	a.free.Store(free)
 	a.fullAt.Store(sent + int64(min(reset, math.MaxInt64/4)))
-	a.heardAt.Store(sent)
+	a.balanceAt.Store(sent)
 }
 
 // forgetBalance makes the key count as full again.
 func (a *Account) forgetBalance() {
 	a.fullAt.Store(0)
-	a.heardAt.Store(0)
-	a.heardUsed.Store(a.confirmed)
+	a.balanceAt.Store(0)
+	a.balanceUsed.Store(a.confirmed)
 }
 
-// confirm notes that an owner has counted the account's tokens up to the total used. That renews the credit.
+// confirm records that an owner has charged the first used tokens, which replenishes the allowance.
 func (a *Account) confirm(used int64) {
 	if used <= a.confirmed {
 		return
@@ -170,11 +170,11 @@ func (a *Account) confirm(used int64) {
 	a.ceiling.Store(min(used+a.allowance, maxCeiling))
 	hasUnsent := a.total() > a.sent
 	if hasUnsent && a.unconfirmed() >= a.halfAllowance() {
-		a.link.table.hurry(a.link)
+		a.link.table.expedite(a.link)
 	}
 }
 
-// report returns the uses for a message that leaves now.
+// report returns the usage for a message that is about to be sent.
 func (a *Account) report(now int64) owner.Usage {
 	a.sent = a.total()
 	if a.unconfirmedSince == 0 {
@@ -183,8 +183,8 @@ func (a *Account) report(now int64) owner.Usage {
 	return owner.Usage{Account: a.id, Total: a.sent, Confirmed: a.confirmed, RefilledAt: a.refilledAt.Load(), Sent: now}
 }
 
-// count brings the statistics up to date.
-func (a *Account) count() {
+// flushStats adds the decisions since its last call to the statistics.
+func (a *Account) flushStats() {
 	takes := a.takes.Swap(0)
 	total := a.total()
 	if takes > 0 || total > a.counted {
@@ -193,7 +193,7 @@ func (a *Account) count() {
 	}
 }
 
-// close ends the spending. The answer to each recall has the account's uses from now on, until they are confirmed.
+// close stops further spends. Until it is confirmed, the account's usage is part of the answer to every recall.
 func (a *Account) close() {
 	a.used.Or(closed)
 	if a.unconfirmed() > 0 && !a.inClosed {
@@ -202,12 +202,12 @@ func (a *Account) close() {
 	}
 }
 
-// reopen lets spends pass again.
+// reopen undoes close.
 func (a *Account) reopen() { a.used.And(^int64(closed)) }
 
 func (a *Account) isClosed() bool { return a.used.Load()&closed != 0 }
 
-// enqueue lets the next sync carry the account's uses.
+// enqueue adds the account's usage to the next sync.
 func (a *Account) enqueue() {
 	if !a.queued && !a.dropped {
 		a.queued = true

@@ -18,7 +18,7 @@ type Allowance struct {
 	Received lowbalance.Position // of the owner's low-balance set
 }
 
-// Allowances yields those that were recently used, so that a simulation can compare them with what the owners reserve.
+// Allowances yields the recently used allowances, so that a simulation can compare them with the owners' reserves.
 func (t *Table) Allowances(now int64) iter.Seq[Allowance] {
 	return func(yield func(Allowance) bool) {
 		t.mu.Lock()
@@ -27,7 +27,7 @@ func (t *Table) Allowances(now int64) iter.Seq[Allowance] {
 		for _, l := range routes.links {
 			for _, policy := range l.recent {
 				usable := l.accepted[idOf(policy)] && now < l.until.Load()
-				if usable && !yield(Allowance{policy, l.owner, routes.table, l.cursor}) {
+				if usable && !yield(Allowance{policy, l.owner, routes.view, l.cursor}) {
 					return
 				}
 			}
@@ -46,7 +46,7 @@ func (t *Table) Audit(recount *budget.Recount) error {
 			return fmt.Errorf("%q may spend %d unconfirmed tokens, but the allowance of one in %d nodes is %d",
 				a.key, a.ceiling.Load()-a.confirmed, nodes, most)
 		}
-		if !a.isClosed() && a.link.near[a.hash] {
+		if !a.isClosed() && a.link.low[a.hash] {
 			return fmt.Errorf("%q has an allowance, although its owner has reported a low balance", a.key)
 		}
 	}

@@ -13,17 +13,17 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-var someTable = replica.ViewID{Cluster: 2, Epoch: 3}
+var someView = replica.ViewID{Cluster: 2, Epoch: 3}
 
-// keyUses is what an owner reads of one key of a sync.
-type keyUses struct {
+// keyUsage is what an owner decodes for one key of a sync.
+type keyUsage struct {
 	limit, key string
-	uses       owner.Usage
+	usage      owner.Usage
 }
 
 type wholeSync struct {
 	syncHeader
-	keys []keyUses
+	keys []keyUsage
 }
 
 func readWholeSync(b []byte) (got wholeSync, err error) {
@@ -31,7 +31,7 @@ func readWholeSync(b []byte) (got wholeSync, err error) {
 	in.Reset(b)
 	in.Uint() // the kind
 	got.syncHeader = readSync(&in, func(_ uint64, at int64) int64 { return at }, func(r *owner.Request) {
-		got.keys = append(got.keys, keyUses{r.Policy.Limit, r.Key, r.Usage})
+		got.keys = append(got.keys, keyUsage{r.Policy.Limit, r.Key, r.Usage})
 	})
 	got.policies = nil
 	return got, in.Err()
@@ -43,15 +43,15 @@ func TestKeptBytesOfASync(t *testing.T) {
 		t.Fatal(err)
 	}
 	policy := owner.NewPolicy("api", quota.Quota{}, rule)
-	f := newFlight(&routes{process: 1, table: someTable}, &link{cursor: 4}, 1000)
-	want := wholeSync{syncHeader: syncHeader{from: 1, view: someTable, cursor: 4}}
+	f := newFlight(&routes{process: 1, view: someView}, &link{cursor: 4}, 1000)
+	want := wholeSync{syncHeader: syncHeader{from: 1, view: someView, cursor: 4}}
 	for _, key := range []string{"a", "b"} {
 		a := &Account{policy: &policy, key: key, id: 5, confirmed: 6}
 		a.used.Store(7)
 		a.refilledAt.Store(1008)
-		f.addUses(a, 1000)
-		uses := owner.Usage{Account: 5, Total: 7, Confirmed: 6, RefilledAt: 1008, Sent: 1000}
-		want.keys = append(want.keys, keyUses{"api", key, uses})
+		f.addUsage(a, 1000)
+		usage := owner.Usage{Account: 5, Total: 7, Confirmed: 6, RefilledAt: 1008, Sent: 1000}
+		want.keys = append(want.keys, keyUsage{"api", key, usage})
 	}
 	kept.Both(t, "sync", f.msg.Bytes(), want, readWholeSync)
 
@@ -66,14 +66,14 @@ func TestKeptBytesOfAReplyAndARecall(t *testing.T) {
 	var w wire.Writer
 	reply.write(&w)
 	kept.Both(t, "reply", w.Bytes(), reply, func(b []byte) (syncReply, error) {
-		got, ok := readReply(b, &flight{uses: make([]use, 2), policies: make([]*owner.Policy, 2)})
+		got, ok := readReply(b, &flight{items: make([]item, 2), policies: make([]*owner.Policy, 2)})
 		if !ok {
 			return got, wire.ErrMalformed
 		}
 		return got, nil
 	})
 
-	recall := lowbalance.Recall{View: someTable, Update: lowbalance.Update{End: 4, Snapshot: true,
+	recall := lowbalance.Recall{View: someView, Update: lowbalance.Update{End: 4, Snapshot: true,
 		Changes: []lowbalance.Change{{Hash: 5, Low: true}}}}
 	write := func(w *wire.Writer) { writeRecall(w, &recall) }
 	kept.Fields(t, "recall", recall, write, func(in *wire.Reader) (got lowbalance.Recall) {

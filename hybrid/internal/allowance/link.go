@@ -11,31 +11,31 @@ import (
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
-// link is what this node keeps for one owner under one member table.
+// link is this node's state for one owner under one membership view.
 type link struct {
 	until    atomic.Int64 // the end of the lease
-	hurried  atomic.Bool  // the next sync should not wait for the tick
+	urgent   atomic.Bool  // the next sync should not wait for the tick
 	accounts index.Index[Account]
 	table    *Table
 	owner    replica.Member
 
-	// Under the lock of the Table.
-	near      map[uint64]bool     // the owner's list, by hash
-	cursor    lowbalance.Position // of that list
-	restarted lowbalance.Position // of the last whole list: the owner has accepted no policy before that
-	accepted  map[policyID]bool   // the owner has the same definition
-	wanted    []*owner.Policy     // the next sync asks the owner to accept them
-	recent    []*owner.Policy     // the last policies that were wanted, also under former tables
+	// Guarded by Table.mu.
+	low       map[uint64]bool     // a copy of the owner's low-balance set, by hash
+	cursor    lowbalance.Position // of that copy
+	restarted lowbalance.Position // of the last snapshot, which revoked all earlier acceptances
+	accepted  map[policyID]bool   // policies for which the owner reserves tokens
+	wanted    []*owner.Policy     // policies that the next sync requests
+	recent    []*owner.Policy     // the latest wanted policies, including those of earlier views
 	resumeBy  int64               // see resume
-	wantedAt  int64               // when want last hurried a sync
-	revokedAt int64               // when the owner last refused a lease
-	usedAt    int64               // when standing credit was last spent or missed
-	queue     []*Account          // they may have uses that are not on their way
-	closed    []*Account          // they were closed with unconfirmed uses
+	wantedAt  int64               // when want last expedited a sync
+	revokedAt int64               // when the owner last withheld a lease
+	usedAt    int64               // when a take last used or tried to use an allowance
+	queue     []*Account          // accounts that may have unsent usage
+	closed    []*Account          // accounts that were closed with unconfirmed usage
 	inFlight  int                 // syncs
 }
 
-// policyID is what decides how much standing credit a node has.
+// policyID holds the fields of a policy that determine the size of its allowance.
 type policyID struct {
 	limit, text string
 	overshoot   int64
@@ -46,10 +46,10 @@ func idOf(policy *owner.Policy) policyID {
 }
 
 func newLink(t *Table, m replica.Member) *link {
-	return &link{table: t, owner: m, near: map[uint64]bool{}, accepted: map[policyID]bool{}}
+	return &link{table: t, owner: m, low: map[uint64]bool{}, accepted: map[policyID]bool{}}
 }
 
-// want makes the next sync ask for a lease under a policy. Once in a tick, that sync leaves at once.
+// want makes the next sync request a lease for a policy. At most once per tick, it expedites that sync.
 func (l *link) want(policy *owner.Policy, now int64) {
 	l.addWanted(policy)
 	if !slices.Contains(l.recent, policy) {
@@ -61,7 +61,7 @@ func (l *link) want(policy *owner.Policy, now int64) {
 	usable := l.accepted[idOf(policy)] && now < l.until.Load()
 	if !usable && now >= l.wantedAt+l.table.cfg.Tick {
 		l.wantedAt = now
-		l.table.hurry(l)
+		l.table.expedite(l)
 	}
 }
 
@@ -71,11 +71,11 @@ func (l *link) addWanted(policy *owner.Policy) {
 	}
 }
 
-// inUse says that standing credit was spent or missed a moment ago.
+// inUse reports whether a take has used or tried to use an allowance recently.
 func (l *link) inUse(now int64) bool { return now < l.usedAt+keepLeases*l.table.cfg.Lease }
 
-// succeed lets a new link go on from the link to the same owner under the former table.
-func (l *link) succeed(old *link, now int64) {
+// inherit carries over the recent policies from the link to the same owner under the previous view.
+func (l *link) inherit(old *link, now int64) {
 	if old.inUse(now) {
 		l.usedAt = old.usedAt
 		l.recent = old.recent
@@ -83,9 +83,9 @@ func (l *link) succeed(old *link, now int64) {
 	}
 }
 
-// resume asks for the credit that a change of the table has ended, before a request misses it. Otherwise the first
-// request for each owner and limit would wait. The owner accepts only when it has the table and its list is complete.
-// So resume asks again in each tick, for the time of one lease at most.
+// resume requests the allowances that a view change has revoked. Otherwise the first take for each owner and limit
+// would be forwarded. The owner accepts only once it has the new view and its low-balance set is complete, so resume
+// retries on every tick, for at most one lease period.
 func (l *link) resume(now int64) {
 	if now >= l.resumeBy || l.inFlight > 0 {
 		return
@@ -97,7 +97,7 @@ func (l *link) resume(now int64) {
 	}
 }
 
-// renewalDue says that the lease is about to end, although the link was in use a moment ago.
+// renewalDue reports whether the lease of a link that is in use is about to expire.
 func (l *link) renewalDue(now int64) bool {
 	cfg, until := &l.table.cfg, l.until.Load()
 	ending := now < until && until <= now+cfg.Tick+cfg.Farthest.Wait(cfg.Tick)
@@ -111,33 +111,33 @@ func (l *link) closeAll() {
 	slices.SortFunc(l.closed, byAge)
 }
 
-// apply takes in news of the owner's list. It returns false if the node has missed changes before them.
-func (l *link) apply(news *lowbalance.Update) bool {
-	changes, ok := news.After(l.cursor)
-	if !ok || news.End <= l.cursor {
+// apply updates the copy of the low-balance set. It returns false if there is a gap before the update.
+func (l *link) apply(update *lowbalance.Update) bool {
+	changes, ok := update.After(l.cursor)
+	if !ok || update.End <= l.cursor {
 		return ok
 	}
-	if news.Snapshot {
+	if update.Snapshot {
 		l.closeAll()
-		l.near, l.restarted = map[uint64]bool{}, news.End
+		l.low, l.restarted = map[uint64]bool{}, update.End
 		clear(l.accepted)
 	}
-	l.cursor = news.End
+	l.cursor = update.End
 	for _, c := range changes {
 		if !c.Low {
-			delete(l.near, c.Hash)
+			delete(l.low, c.Hash)
 			continue
 		}
-		l.near[c.Hash] = true
+		l.low[c.Hash] = true
 		if a := l.accounts.Get(c.Hash); a != nil {
 			a.close()
-			a.forgetBalance() // the key may be on the list for a reset
+			a.forgetBalance() // the key may be in the set because of a reset
 		}
 	}
 	return true
 }
 
-// pruneClosed leaves in l.closed the accounts that have unconfirmed uses.
+// pruneClosed removes from l.closed the accounts that a recall no longer needs to report.
 func (l *link) pruneClosed() {
 	l.closed = slices.DeleteFunc(l.closed, func(a *Account) bool {
 		a.inClosed = !a.dropped && a.unconfirmed() > 0 && a.isClosed()
@@ -145,14 +145,14 @@ func (l *link) pruneClosed() {
 	})
 }
 
-// renew takes in the lease of a reply, and the policies that the owner accepts.
+// renew records the lease in a reply, and the policies that the owner has accepted.
 func (l *link) renew(f *flight, r *syncReply) {
 	if f.sent < l.revokedAt {
-		return // a refusal has overtaken this reply
+		return // a revocation has overtaken this reply
 	}
 	l.until.Store(max(l.until.Load(), f.sent+l.table.cfg.Lease))
 	if r.update.End < l.restarted {
-		return // a later message has overtaken this reply, and has ended what it accepts
+		return // a restart of the set has overtaken this reply and voided its acceptances
 	}
 	if len(l.accepted) >= maxAccepted {
 		clear(l.accepted)
@@ -160,7 +160,7 @@ func (l *link) renew(f *flight, r *syncReply) {
 	for i, policy := range f.policies {
 		if r.accepted[i] {
 			l.accepted[idOf(policy)] = true
-		} else if policy.Limit == budget.ThrottleTable { // the owner has no room for throttles
+		} else if policy.Limit == budget.ThrottleTable { // the owner's throttle table is full
 			delete(l.accepted, idOf(policy))
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
 
-// Report returns the unconfirmed uses of a request's key, so that the owner counts them before it decides.
+// Report returns the unconfirmed usage of a request's key, so that the owner can charge it before deciding.
 func (t *Table) Report(r *owner.Request, now int64) owner.Usage {
 	a := t.lockAccount(r)
 	if a == nil {
@@ -19,7 +19,7 @@ func (t *Table) Report(r *owner.Request, now int64) owner.Usage {
 	return a.report(now)
 }
 
-// Apply takes in the owner's decision on a request that left at the time sent.
+// Apply records the owner's decision on a request that was forwarded at the time sent.
 func (t *Table) Apply(r *owner.Request, d *owner.Decision, sent int64) {
 	a := t.lockAccount(r)
 	if a == nil {
@@ -30,32 +30,32 @@ func (t *Table) Apply(r *owner.Request, d *owner.Decision, sent int64) {
 	if r.Usage.Account == a.id {
 		used = r.Usage.Total
 	}
-	a.hear(used, a.policy.Rule.Limit()-d.Used, d.ResetAfter, sent)
-	if !d.Unconfirmed { // otherwise a sync confirms the uses, together with the owner's list
+	a.setBalance(used, a.policy.Rule.Limit()-d.Used, d.ResetAfter, sent)
+	if !d.Unconfirmed { // otherwise only a sync may confirm, because its reply carries the low-balance set
 		a.confirm(used)
 	}
 }
 
-// Known is what this node knows of a key by its account.
+// Known is what an account knows about its key.
 type Known struct {
-	At         int64 // when the owner was asked for the balance; 0: never
+	At         int64 // when the balance was requested from the owner; 0: never
 	Free       int64 // tokens at that time
 	ResetAfter time.Duration
-	Spent      int64 // tokens of this node that Free does not have; 0 once they have refilled
+	Spent      int64 // local usage that Free does not include; 0 once it has refilled
 	SpentAt    int64
-	Unsent     int64 // the part of Spent of which no owner can have heard
+	Unsent     int64 // the part of Spent that no owner can have received
 }
 
-// Known returns what the account of a request's key knows. Without an account, all numbers are 0.
+// Known returns what the account of a request's key knows, or the zero value if there is no account.
 func (t *Table) Known(r *owner.Request, now int64) Known {
 	a := t.lockAccount(r)
 	if a == nil {
 		return Known{}
 	}
 	defer t.mu.Unlock()
-	at := a.heardAt.Load()
+	at := a.balanceAt.Load()
 	known := Known{At: at, Free: a.free.Load(), ResetAfter: time.Duration(a.fullAt.Load() - at)}
-	spent := max(0, a.total()-a.heardUsed.Load())
+	spent := max(0, a.total()-a.balanceUsed.Load())
 	spentAt := min(now, a.refilledAt.Load()-spent*int64(a.policy.Interval))
 	refilledAt := spentAt + int64(a.policy.Rule.ResetAfter(0, spentAt, spent))
 	if now < refilledAt {

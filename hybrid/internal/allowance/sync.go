@@ -9,25 +9,25 @@ import (
 )
 
 const (
-	// maxInFlight is how many syncs may be on their way to one owner. Each fills one packet at most.
+	// maxInFlight bounds the unanswered syncs to one owner. Each is at most one packet.
 	maxInFlight = 16
-	// maxAccepted bounds the policies that a link remembers, and maxWanted those that it is about to ask for.
+	// maxAccepted bounds the accepted policies that a link remembers, and maxWanted those that one sync requests.
 	maxAccepted = 2048
 	maxWanted   = 8
-	// keepLeases is for how many leases after its last use a link renews its lease. So a key that a node sees only
-	// every few seconds stays local.
+	// keepLeases is how many lease periods a link keeps renewing after its last use, so that a key that arrives only every
+	// few seconds is still decided locally.
 	keepLeases = 3
 )
 
-// hurry lets the next sync of a link leave without waiting for the tick.
-func (t *Table) hurry(l *link) {
-	l.hurried.Store(true)
-	if !t.hurried.Swap(true) {
+// expedite sends the next sync of a link without waiting for the tick.
+func (t *Table) expedite(l *link) {
+	l.urgent.Store(true)
+	if !t.urgent.Swap(true) {
 		t.cfg.Wake()
 	}
 }
 
-// Tick sends each owner the uses of its keys. A quiet link sends nothing.
+// Tick reports usage to the owners and drops idle accounts. An idle link sends nothing.
 func (t *Table) Tick(now int64) {
 	t.resume(now)
 	t.sync(now, everyLink)
@@ -42,7 +42,7 @@ func (t *Table) Tick(now int64) {
 	}
 }
 
-// resume asks for the standing credit that the last change of the member table has ended.
+// resume requests the allowances that the last view change has revoked.
 func (t *Table) resume(now int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -56,14 +56,14 @@ func (t *Table) resume(now int64) {
 
 // Poll sends the syncs that should not wait for the tick.
 func (t *Table) Poll(now int64) {
-	if t.hurried.Swap(false) {
-		t.sync(now, func(l *link) bool { return l.hurried.Load() })
+	if t.urgent.Swap(false) {
+		t.sync(now, func(l *link) bool { return l.urgent.Load() })
 	}
 }
 
 func everyLink(*link) bool { return true }
 
-// sync sends what the chosen links have to say.
+// sync sends the pending usage and lease requests of the chosen links.
 func (t *Table) sync(now int64, chosen func(*link) bool) {
 	var flights []*flight
 	t.mu.Lock()
@@ -73,7 +73,7 @@ func (t *Table) sync(now int64, chosen func(*link) bool) {
 		if !chosen(l) {
 			continue
 		}
-		l.hurried.Store(false)
+		l.urgent.Store(false)
 		for l.inFlight < maxInFlight {
 			f := t.pack(routes, l, now)
 			if f == nil {
@@ -93,9 +93,9 @@ func (t *Table) sync(now int64, chosen func(*link) bool) {
 	}
 }
 
-// pack fills a sync from the queue of a link. It returns nil if the link has nothing to say.
+// pack builds a sync from the queue of a link. It returns nil if there is nothing to send.
 func (t *Table) pack(routes *routes, l *link, now int64) *flight {
-	// An ask may have brought the uses to the owner already.
+	// A forwarded request may have delivered the usage already.
 	l.queue = slices.DeleteFunc(l.queue, func(a *Account) bool {
 		a.queued = !a.dropped && a.unconfirmed() > 0
 		return !a.queued
@@ -110,7 +110,7 @@ func (t *Table) pack(routes *routes, l *link, now int64) *flight {
 	l.wanted = nil
 	packed := 0
 	for _, a := range l.queue {
-		if fits := f.addUses(a, t.cfg.MaxMessage()); !fits {
+		if fits := f.addUsage(a, t.cfg.MaxMessage()); !fits {
 			break
 		}
 		a.queued = false
@@ -121,7 +121,7 @@ func (t *Table) pack(routes *routes, l *link, now int64) *flight {
 	return f
 }
 
-// finish takes in the reply to a sync. reply is empty if none will come.
+// finish handles the reply to a sync. The reply is empty if the request failed.
 func (t *Table) finish(f *flight, reply []byte) {
 	r, ok := readReply(reply, f)
 	t.mu.Lock()
@@ -129,55 +129,55 @@ func (t *Table) finish(f *flight, reply []byte) {
 	l := f.link
 	l.inFlight--
 	if t.routes.Load() != f.routes {
-		return // the uses have gone to the owners of the new table
+		return // SetView has redirected the usage to the new owners
 	}
-	// The list of near keys comes first. Otherwise a confirmation could renew the credit of such a key.
+	// Apply the low-balance set first, or a confirmation could replenish the allowance of a key in it.
 	if ok {
 		ok = l.apply(&r.update)
 	}
-	if ok && !r.leased { // such a reply has no list
+	if ok && !r.leased { // such a reply has no update, so the copy of the set may be stale
 		l.until.Store(0)
 		l.revokedAt = t.cfg.Now()
 	}
-	for i, use := range f.uses {
+	for i, item := range f.items {
 		if !ok || !r.results[i].ok {
-			use.account.enqueue() // for the next tick
+			item.account.enqueue() // for the next tick
 			continue
 		}
-		a, count := use.account, r.results[i]
-		a.hear(use.total, a.policy.Rule.Limit()-count.used, count.resetAfter, f.sent)
-		a.confirm(use.total)
+		a, res := item.account, r.results[i]
+		a.setBalance(item.total, a.policy.Rule.Limit()-res.used, res.resetAfter, f.sent)
+		a.confirm(item.total)
 	}
 	if !ok || !r.leased {
 		return
 	}
 	if f.more {
-		t.hurry(l)
+		t.expedite(l)
 	}
 	l.renew(f, &r)
 }
 
-// Recalled answers a recall of which the kind has been read. from is the name of the owner.
-// The answer is a sync with the uses of all keys that have lost their standing credit. It gets no reply.
+// Recalled answers a recall from the named owner. The message kind has already been read. The answer has the format of
+// a sync and carries the usage of all closed accounts, but gets no reply.
 func (t *Table) Recalled(now int64, from string, in *wire.Reader) (answer []byte) {
-	table, news := readRecall(in)
+	view, update := readRecall(in)
 	if in.Err() != nil {
 		return nil
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	routes := t.routes.Load()
-	sender := &link{} // stays empty if the sender has another table, or owns nothing by this one
+	sender := &link{} // stays empty if the sender has another view, or owns nothing in this one
 	var concerned []*link
 	i := slices.IndexFunc(routes.links, func(l *link) bool { return l.owner.Name == from })
-	if table != routes.table {
-		concerned = routes.links // by its table, the sender may own any key
-		t.pauseFor(table, now)
+	if view != routes.view {
+		concerned = routes.links // in its own view, the sender may own any key
+		t.pauseFor(view, now)
 	} else if i >= 0 {
 		sender = routes.links[i]
 		concerned = routes.links[i : i+1]
-		if !sender.apply(&news) {
-			in.Fail(errors.New("standing: a recall leaves out changes"))
+		if !sender.apply(&update) {
+			in.Fail(errors.New("allowance: recall skips changes of the low-balance set"))
 			return nil
 		}
 	}
@@ -186,17 +186,17 @@ func (t *Table) Recalled(now int64, from string, in *wire.Reader) (answer []byte
 	for _, l := range concerned {
 		l.pruneClosed()
 		for _, a := range l.closed {
-			f.addUses(a, 2*maxBytes) // more room than all accounts need, so none is left out
+			f.addUsage(a, 2*maxBytes) // more than all accounts need, so none is left out
 		}
 	}
 	return slices.Clone(f.msg.Bytes())
 }
 
-// pauseFor ends all standing credit if an owner has a table that this node is about to get.
-// The pause ends with that table, or when all leases of this moment are over.
-func (t *Table) pauseFor(table replica.ViewID, now int64) {
+// pauseFor suspends all allowances if an owner has a view that this node has yet to receive. The pause ends when that
+// view arrives, or when all current leases have expired.
+func (t *Table) pauseFor(view replica.ViewID, now int64) {
 	routes := t.routes.Load()
-	older := table.Cluster == routes.table.Cluster && table.Epoch < routes.table.Epoch
+	older := view.Cluster == routes.view.Cluster && view.Epoch < routes.view.Epoch
 	if older {
 		return
 	}

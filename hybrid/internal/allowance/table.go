@@ -1,23 +1,25 @@
-// Package allowance lets a node spend a few tokens of any key without asking the key's owner.
-// Package lowbalance is the owner's side. docs/why/protocol.md explains why both promises hold.
+// Package allowance lets a node spend a few tokens of any key without contacting the key's owner.
 //
-// This is the escrow method of databases (O'Neil, 1986), with one standing grant for all keys. A node may have
-// owner.Policy.Allowance tokens of a key spent and not yet confirmed, while all of this is true:
+// This is the escrow method of databases (O'Neil, 1986), with a single lease for all keys of an owner. A [Table] keeps
+// an [Account] for each key in use, and a link to each owner. It reports usage in syncs, and the reply confirms the
+// usage and renews the lease. An owner that needs the escrowed tokens sends a recall, which closes accounts and is
+// answered with their usage. [Server] is the owner's end of both exchanges. docs/why/protocol.md has the proofs.
 //
-//   - It has a lease from the key's owner, under the present member table.
-//   - The owner has accepted the policy of the limit.
-//   - The key is not on the owner's list of keys near their limits.
+// # Invariants
 //
-// # Words
+// An account admits a take only if:
 //
-//   - account: the standing credit of one key at this node. A closed account lets no take pass.
-//   - link: all that this node keeps for one owner. It has the lease, the owner's list and the accounts.
-//   - sync: a message that reports uses to an owner. The reply confirms them and renews the lease.
-//   - recall: a message of an owner that closes accounts. The answer has their uses.
+//   - its unconfirmed usage stays within owner.Policy.Allowance and within one window,
+//   - this node has a lease from the key's owner under the current membership view,
+//   - the owner has accepted the policy of the limit, and
+//   - the key is not in this node's copy of the owner's low-balance set.
 //
-// table.go finds and opens accounts, and account.go spends their tokens. report.go lets the uses travel with a request.
-// sync.go sends the uses to the owners, and applies their replies to the links (link.go). upkeep.go drops idle accounts
-// and follows the member table. wire.go has the messages. All times are nanoseconds of this node's clock.
+// # Locking
+//
+// [Table.Find] and [Account.Spend] take no lock. Table.mu guards the rest. Only the locks of the statistics, behind
+// owner.Counter, are acquired while it is held. Messages are sent without it, because they may be served by this node.
+//
+// All times are nanoseconds on this node's clock.
 package allowance
 
 import (
@@ -35,34 +37,35 @@ import (
 )
 
 const (
-	// maxBytes bounds the accounts of a node, so that all their uses fit into one message. Further keys ask.
+	// maxBytes bounds the accounts of a node, so that all their usage fits into the answer to one recall. Takes for
+	// further keys are forwarded.
 	maxBytes = 12 << 20
-	// An idle account stays for keepIdle. It stays for keepBalance while it knows that its key is not full.
+	// An idle account is kept for keepIdle, or for keepBalance while it knows that its key is not full.
 	keepIdle    = int64(4 * time.Second)
 	keepBalance = int64(15 * time.Second)
-	// sweepTicks is how often idle accounts are looked for.
+	// sweepTicks is the number of ticks between two sweeps for idle accounts.
 	sweepTicks = 10
 )
 
-// Config is what a Table needs.
+// Config configures a Table or a Server.
 type Config struct {
 	Partitions int
 	Tick       int64
-	Lease      int64 // from the sending of a sync that was answered
+	Lease      int64 // measured from the moment a sync is sent
 	Budget     *budget.Budget
 	Farthest   *roundtrip.Farthest
 	Now        func() int64
-	MaxMessage func() int                                                                    // bytes of a packet
-	Send       func(to replica.Member, msg []byte, done func(reply []byte, err error)) error // see ReadSync
-	Wake       func()                                                                        // asks for Poll
+	MaxMessage func() int                                                                    // in bytes
+	Send       func(to replica.Member, msg []byte, done func(reply []byte, err error)) error // must not keep msg
+	Wake       func()                                                                        // schedules a call of Poll
 }
 
-// Table has the standing credit of one node. It is safe for concurrent use.
+// Table holds the allowances of one node. It is safe for concurrent use.
 type Table struct {
-	cfg     Config
-	routes  atomic.Pointer[routes]
-	spent   atomic.Pointer[Account] // a stack of the accounts that were used since the last look
-	hurried atomic.Bool             // some link is in a hurry
+	cfg    Config
+	routes atomic.Pointer[routes]
+	dirty  atomic.Pointer[Account] // a stack of the accounts that were used since the last collect
+	urgent atomic.Bool             // some link is urgent
 
 	mu      sync.Mutex // guards the rest, all links and all accounts
 	stopped bool       // the node is leaving
@@ -71,14 +74,14 @@ type Table struct {
 	ticks   int        // see sweepTicks
 }
 
-// routes are the links under one member table. The slices never change.
+// routes are the links under one membership view. The slices are immutable.
 type routes struct {
-	table       replica.ViewID
+	view        replica.ViewID
 	process     uint64  // of this node
-	nodes       int     // members of the table
+	nodes       int     // members in the view
 	links       []*link // one for each owner
 	byPartition []*link // nil: the partition has no owner
-	pausedUntil int64   // see Table.pauseFor; under the lock of the Table
+	pausedUntil int64   // see Table.pauseFor; guarded by Table.mu
 }
 
 // otherOwner returns the link to the owner of a partition, if that is another node.
@@ -89,7 +92,7 @@ func (r *routes) otherOwner(partition int) *link {
 	return nil
 }
 
-// NewTable returns a table without credit.
+// NewTable returns a table that has no allowances until SetView is called.
 func NewTable(cfg Config) *Table {
 	t := &Table{cfg: cfg}
 	t.routes.Store(&routes{byPartition: make([]*link, cfg.Partitions)})
@@ -126,8 +129,8 @@ func (t *Table) lockAccount(r *owner.Request) *Account {
 	return nil
 }
 
-// Key is the part of an owner.Request that an account needs. The whole request would make the stack of a new goroutine
-// grow, which costs more than the take.
+// Key is the part of an owner.Request that an account needs. Passing the whole request would grow the stack of a new
+// goroutine, which costs more than the take itself.
 type Key struct {
 	Policy    *owner.Policy
 	Name      string
@@ -140,8 +143,8 @@ func keyOf(r *owner.Request) *Key {
 	return &Key{Policy: r.Policy, Name: r.Key, Hash: r.Hash, Partition: r.Partition, Counter: r.Counter}
 }
 
-// Open returns the account for a take of n tokens, or nil. If the key has no standing credit now, the account is
-// closed, and the table tries to get credit for the next take.
+// Open returns the account for a take of n tokens, or nil. If the key has no allowance at the moment, the account is
+// closed, and the table requests a lease in time for the next take.
 func (t *Table) Open(k *Key, n, now int64) *Account {
 	if t.routes.Load().otherOwner(k.Partition) == nil {
 		return nil
@@ -164,11 +167,11 @@ func (t *Table) Take(r *owner.Request, now int64) (balance grant.Balance, ok boo
 		return balance, false
 	}
 	a.counted += r.N // the caller counts these tokens, so Account.count must not
-	a.announce(used, r.N)
+	a.markDirty(used, r.N)
 	return a.balance(used, now), true
 }
 
-// Covers says whether Take would pass now, and describes the key before that take.
+// Covers reports whether Take would succeed now, and returns the balance before that take.
 func (t *Table) Covers(r *owner.Request, now int64) (balance grant.Balance, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -179,7 +182,7 @@ func (t *Table) Covers(r *owner.Request, now int64) (balance grant.Balance, ok b
 	return a.balance(a.total(), now), true
 }
 
-// open is Open under the lock.
+// open is Open with t.mu held.
 func (t *Table) open(k *Key, n, now int64) *Account {
 	routes := t.routes.Load()
 	l := routes.otherOwner(k.Partition)
@@ -203,24 +206,24 @@ func (t *Table) open(k *Key, n, now int64) *Account {
 	if !accepted || leaseHalfOver {
 		l.want(k.Policy, now)
 	}
-	if accepted && !l.near[k.Hash] {
+	if accepted && !l.low[k.Hash] {
 		a.reopen()
 	}
-	// All unconfirmed uses must lie in one window. So the next window begins only when none is left.
+	// A report covers a single window, so the account moves to the next one only when all usage is confirmed.
 	if a.unconfirmed() == 0 {
 		a.windowEnd.Store(k.Policy.Rule.WindowEnd(now))
 	}
 	return a
 }
 
-// account finds or makes the account of a key under its policy. A new account is closed.
-// The result is nil if there is no room, or if another account with the same hash still has unconfirmed uses.
+// account finds or creates the account of a key under its policy. A new account is closed. It returns nil if the table
+// is full, or if another account with the same hash still has unconfirmed usage.
 func (t *Table) account(l *link, k *Key, allowance, now int64) *Account {
 	if old := l.accounts.Get(k.Hash); old != nil {
 		if old.policy == k.Policy && old.key == k.Name {
 			return old
 		}
-		// The key has another policy now, or another key has the same hash. The uses so far must be confirmed first.
+		// The policy has changed, or the hashes of two keys collide. The old usage must be confirmed first.
 		old.close()
 		if old.unconfirmed() > 0 {
 			return nil
@@ -244,18 +247,18 @@ func (t *Table) account(l *link, k *Key, allowance, now int64) *Account {
 	return a
 }
 
-// drop forgets an account, with the uses that it may still have.
+// drop removes an account, along with any unconfirmed usage.
 func (t *Table) drop(a *Account) {
 	a.used.Or(closed)
-	a.count()
+	a.flushStats()
 	a.dropped = true
 	a.link.accounts.Delete(a.hash)
 	t.bytes -= accountSize(a.key)
 	t.cfg.Budget.Add(budget.Credit, -accountSize(a.key))
 }
 
-// Cancel carries out a refund by taking its tokens out of the key's unsent usage, and describes the key afterwards.
-// It fails if there is too little of that, or if the take is too old to be part of it.
+// Cancel applies a refund locally by subtracting it from the key's unsent usage, and returns the new balance. It fails
+// if there is not enough unsent usage, or if the take is too old to be part of it.
 func (t *Table) Cancel(r *owner.Request, now int64) (balance grant.Balance, ok bool) {
 	a := t.lockAccount(r)
 	if a == nil {
@@ -274,7 +277,7 @@ func (t *Table) Cancel(r *owner.Request, now int64) (balance grant.Balance, ok b
 	return a.balance(a.total(), now), true
 }
 
-// Forget drops the uses and the balance of a request's key, because the key was deleted.
+// Forget discards the usage and the balance of a key that was deleted.
 func (t *Table) Forget(r *owner.Request) {
 	if a := t.lockAccount(r); a != nil {
 		defer t.mu.Unlock()
@@ -282,10 +285,10 @@ func (t *Table) Forget(r *owner.Request) {
 	}
 }
 
-// Drop forgets all keys of a limit.
+// Drop discards the accounts of a limit.
 func (t *Table) Drop(limit string) { t.DropKeys(limit, func(string) bool { return true }) }
 
-// DropKeys forgets the keys of a limit for which match is true.
+// DropKeys discards the accounts of a limit whose keys match.
 func (t *Table) DropKeys(limit string, match func(key string) bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -296,7 +299,7 @@ func (t *Table) DropKeys(limit string, match func(key string) bool) {
 	}
 }
 
-// accounts yields all accounts, in no order. The loop may drop the account that it has got.
+// accounts yields all accounts in no particular order. The loop body may drop the current one.
 func (t *Table) accounts(yield func(*Account) bool) {
 	for _, l := range t.routes.Load().links {
 		for a := range l.accounts.All {

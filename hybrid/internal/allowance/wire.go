@@ -12,14 +12,14 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// The first field of a message.
+// Message kinds, which are the first field of a message.
 const (
-	KindSync   = 'S' // from a node to an owner; see ReadSync
+	KindSync   = 'S' // from a node to an owner; see Server.ServeSync
 	KindRecall = 'N' // from an owner to a node; see Table.Recalled
 )
 
-// newPolicy begins an item of a sync that names a policy. Any other item begins with the number of its policy.
-// A later version may use lower numbers for new items, each with one group.
+// newPolicy tags an item of a sync that declares a policy. Any other item begins with the index of its policy. Lower
+// tags are reserved for later versions, and are followed by one group each.
 const newPolicy = -1
 
 var (
@@ -39,19 +39,19 @@ func newReader(msg []byte) *wire.Reader {
 	return in
 }
 
-// flight is one sync on its way.
+// flight is a sync that is being built or awaits its reply.
 type flight struct {
 	routes   *routes
 	link     *link
 	sent     int64
 	msg      *wire.Writer
 	policies []*owner.Policy
-	uses     []use
-	more     bool // not all uses of the link fit
+	items    []item
+	more     bool // some usage of the link did not fit
 }
 
-// use is one account in a sync. total is the Total of the uses that the sync reports for it.
-type use struct {
+// item is one account in a sync, with the total that was reported for it.
+type item struct {
 	account *Account
 	total   int64
 }
@@ -62,22 +62,23 @@ func newFlight(r *routes, l *link, now int64) *flight {
 	head := w.Begin()
 	w.Uint(r.process)
 	w.Int(now)
-	writeTable(w, r.table)
+	writeView(w, r.view)
 	w.Uint(uint64(l.cursor))
 	w.End(head)
 	return &flight{routes: r, link: l, sent: now, msg: w}
 }
 
-func writeTable(w *wire.Writer, id replica.ViewID) {
+func writeView(w *wire.Writer, id replica.ViewID) {
 	w.Uint(id.Cluster)
 	w.Uint(id.Epoch)
 }
 
-func readTable(in *wire.Reader) replica.ViewID {
+func readView(in *wire.Reader) replica.ViewID {
 	return replica.ViewID{Cluster: in.Uint(), Epoch: in.Uint()}
 }
 
-// addPolicy returns the number of a policy in the sync. The reply says whether the owner accepts the policy.
+// addPolicy returns the index of a policy in the sync, adding it if necessary. The reply tells whether the owner
+// accepts it.
 func (f *flight) addPolicy(policy *owner.Policy) int {
 	if i := slices.Index(f.policies, policy); i >= 0 {
 		return i
@@ -88,38 +89,38 @@ func (f *flight) addPolicy(policy *owner.Policy) int {
 	return len(f.policies) - 1
 }
 
-// addUses adds the uses of an account, unless the sync would exceed room bytes. The first uses always fit.
-func (f *flight) addUses(a *Account, room int) bool {
+// addUsage adds the usage of an account, unless the sync would exceed maxSize bytes. The first one always fits.
+func (f *flight) addUsage(a *Account, maxSize int) bool {
 	size, policies := f.msg.Len(), len(f.policies)
 	number := f.addPolicy(a.policy)
 	f.msg.Int(int64(number))
 	f.msg.String(a.key)
-	uses := a.report(f.sent)
-	uses.Write(f.msg, f.sent)
-	if f.msg.Len() > room && len(f.uses) > 0 {
+	usage := a.report(f.sent)
+	usage.Write(f.msg, f.sent)
+	if f.msg.Len() > maxSize && len(f.items) > 0 {
 		f.msg.Truncate(size)
 		f.policies = f.policies[:policies]
 		return false
 	}
-	f.uses = append(f.uses, use{a, uses.Total})
+	f.items = append(f.items, item{a, usage.Total})
 	return true
 }
 
-// Sync is a sync as an owner has read it, without its uses.
+// syncHeader is a decoded sync without its usage.
 type syncHeader struct {
-	from     uint64 // the process
+	from     uint64 // the sender's process
 	view     replica.ViewID
 	cursor   lowbalance.Position
-	policies []*owner.Policy // under which the node wants standing credit; nil: this version does not know the rule
+	policies []*owner.Policy // that the sender wants accepted; nil for a rule that this version does not know
 }
 
-// ReadSync reads a sync of which the kind has been read. It calls count for the uses of each key. The request is good
-// during that call, and its Policy may be nil. ownTime converts a time of the sender's clock.
-func readSync(in *wire.Reader, ownTime func(process uint64, at int64) int64, count func(*owner.Request)) syncHeader {
+// readSync decodes a sync after its kind, and calls visit with the usage of each key. The request is valid only during
+// that call, and its Policy may be nil. localTime converts a time from the sender's clock.
+func readSync(in *wire.Reader, localTime func(process uint64, at int64) int64, visit func(*owner.Request)) syncHeader {
 	head := in.Begin()
 	s := syncHeader{from: in.Uint()}
-	sent := ownTime(s.from, in.Int())
-	s.view = readTable(in)
+	sent := localTime(s.from, in.Int())
+	s.view = readView(in)
 	s.cursor = lowbalance.Position(in.Uint())
 	in.End(head)
 	var r owner.Request
@@ -134,41 +135,41 @@ func readSync(in *wire.Reader, ownTime func(process uint64, at int64) int64, cou
 			continue
 		}
 		if number >= int64(len(s.policies)) {
-			in.Fail(errors.New("standing: uses without policy"))
+			in.Fail(errors.New("allowance: usage refers to an undeclared policy"))
 			break
 		}
 		r = owner.Request{Op: owner.Report, From: s.from, Policy: s.policies[number], Key: in.View()}
 		r.Usage.Read(in, sent)
 		if in.Err() == nil {
-			count(&r)
+			visit(&r)
 		}
 	}
 	return s
 }
 
-// Reply is an owner's reply to a sync.
+// syncReply is an owner's reply to a sync.
 type syncReply struct {
 	results  []result // for each key of the sync
-	accepted []bool   // for each of Sync.Policy
+	accepted []bool   // for each policy of the sync
 	leased   bool
-	update   lowbalance.Update // as of a time after the uses were counted
+	update   lowbalance.Update // taken after the usage was charged
 }
 
-// Count says whether the owner has counted the uses of a key. The other fields are those of owner.Decision.
+// result tells whether the owner has charged the usage of a key. The other fields are as in owner.Decision.
 type result struct {
 	ok         bool
 	used       int64
 	resetAfter time.Duration
 }
 
-// Write appends the reply.
+// write encodes the reply for readReply.
 func (r *syncReply) write(w *wire.Writer) {
 	for _, c := range r.results {
-		count := w.Begin()
+		group := w.Begin()
 		w.Bool(c.ok)
 		w.Int(c.used)
 		w.Int(int64(c.resetAfter))
-		w.End(count)
+		w.End(group)
 	}
 	defer w.End(w.Begin())
 	for _, accepted := range r.accepted {
@@ -181,11 +182,11 @@ func (r *syncReply) write(w *wire.Writer) {
 func readReply(reply []byte, f *flight) (r syncReply, ok bool) {
 	in := newReader(reply)
 	defer readers.Put(in)
-	r.results = make([]result, len(f.uses))
+	r.results = make([]result, len(f.items))
 	for i := range r.results {
-		count := in.Begin()
+		group := in.Begin()
 		r.results[i] = result{ok: in.Bool(), used: in.Int(), resetAfter: time.Duration(max(0, in.Int()))}
-		in.End(count)
+		in.End(group)
 	}
 	rest := in.Begin()
 	for range f.policies {
@@ -197,17 +198,17 @@ func readReply(reply []byte, f *flight) (r syncReply, ok bool) {
 	return r, in.Err() == nil
 }
 
-// WriteRecall writes a message for Table.Recalled.
+// writeRecall encodes a message for Table.Recalled.
 func writeRecall(w *wire.Writer, r *lowbalance.Recall) {
 	w.Uint(KindRecall)
 	defer w.End(w.Begin())
-	writeTable(w, r.View)
+	writeView(w, r.View)
 	r.Update.Write(w)
 }
 
-func readRecall(in *wire.Reader) (table replica.ViewID, news lowbalance.Update) {
+func readRecall(in *wire.Reader) (view replica.ViewID, update lowbalance.Update) {
 	defer in.End(in.Begin())
-	table = readTable(in)
-	news.Read(in)
-	return table, news
+	view = readView(in)
+	update.Read(in)
+	return view, update
 }

@@ -11,12 +11,12 @@ import (
 	"github.com/jatah-io/jatah/internal/keytable"
 )
 
-// Balance is what an owner last said of a key.
+// Balance is what an owner last reported for a key.
 type Balance struct {
 	Rule       *bucket.Rule
 	At         int64         // 0: nothing is known, so the key counts as full
-	Free       int64         // tokens, with the credit that was out
-	Next       time.Duration // from At until one more token is there
+	Free       int64         // tokens, including outstanding grants
+	Next       time.Duration // from At until one more token is available
 	ResetAfter time.Duration // from At until the key is full
 }
 
@@ -31,10 +31,10 @@ func (b Balance) Remaining(now int64) int64 {
 	return min(n, b.Rule.Limit())
 }
 
-// Reset is the time until the key is full.
+// Reset returns the time until the key is full.
 func (b Balance) Reset(now int64) time.Duration { return max(0, b.ResetAfter-time.Duration(now-b.At)) }
 
-// Wait is how long n tokens must be waited for at least, even if the owner answers.
+// Wait returns a lower bound on the wait for n tokens, which holds even if the owner answers.
 func (b Balance) Wait(n, now int64) time.Duration {
 	if b.At == 0 || n <= b.Free {
 		return 0
@@ -46,17 +46,17 @@ func (b Balance) Wait(n, now int64) time.Duration {
 	return max(0, time.Duration(min(wait, math.MaxInt64/2))-time.Duration(now-b.At))
 }
 
-// Observe takes in an owner's decision. The balance is kept only if the key is busy or more than half used.
-// So a key that is used once leaves nothing at the node that asked.
-func (t *Table) Observe(r *owner.Request, d *owner.Decision, busy bool, now int64) {
+// Observe records an owner's decision, which ends the use of the key's share. The balance is kept only if the key is
+// hot or more than half used, so that a key that is seen once costs the forwarding node no memory.
+func (t *Table) Observe(r *owner.Request, d *owner.Decision, hot bool, now int64) {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
 	if owing := p.debts[nameOf(r)]; owing != nil {
 		owing.share = share{}
 	}
 	halfUsed := d.Used > r.Policy.Rule.Limit()/2
-	matters := halfUsed || busy
-	if d.Used <= 0 || !matters || !t.roomForHint(r) {
+	matters := halfUsed || hot
+	if d.Used <= 0 || !matters || !t.canStoreHint(r) {
 		p.balances.Delete(r.Policy.Limit, r.Key)
 		return
 	}
@@ -67,8 +67,8 @@ func (t *Table) Observe(r *owner.Request, d *owner.Decision, busy bool, now int6
 		Updated: now, Expires: now + int64(min(d.ResetAfter, math.MaxInt64/2)), Data: data[:]}, false)
 }
 
-// roomForHint says that there is room for a balance or a pool. The fallback can do without them.
-func (t *Table) roomForHint(r *owner.Request) bool {
+// canStoreHint reports whether there is memory for a balance or an acting owner's bucket. A share needs neither.
+func (t *Table) canStoreHint(r *owner.Request) bool {
 	if budget.OfValues(r.Policy.Limit) && !t.budget.RoomForValues(budget.Credit, 0, 0) {
 		return false
 	}
@@ -92,14 +92,14 @@ func (t *Table) Balance(r *owner.Request, now int64) Balance {
 	return b
 }
 
-// Evict forgets the balances of keys that are full by now, and idle pools.
-// It stops when it has looked at about most.
+// Evict drops the balances of keys that have refilled, and the acting owner's expired buckets. It examines roughly the
+// given number of entries at most.
 func (t *Table) Evict(now int64, most int) {
 	for n := 0; n < len(t.parts) && most > 0; n++ {
 		p := t.lock(int(t.turn.Add(1) % uint32(len(t.parts))))
 		balances, _ := p.balances.Sweep(now, nil)
-		pools, _ := p.pools.Sweep(now, nil)
+		acting, _ := p.acting.Sweep(now, nil)
 		p.mu.Unlock()
-		most -= balances + pools
+		most -= balances + acting
 	}
 }

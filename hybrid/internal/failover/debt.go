@@ -11,37 +11,37 @@ import (
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
-// maxLater bounds the requests that wait for the owner of one key.
-const maxLater = 1 << 12
+// maxDeferred bounds the requests that are queued for the owner of one key.
+const maxDeferred = 1 << 12
 
-// retryDelay is the pause after a payment that has failed. An owner without memory rejects each attempt at once.
+// retryDelay is the backoff after a failed payment. An owner that is out of memory rejects each attempt immediately.
 const retryDelay = 50 * time.Millisecond
 
-// debt is what the owner of one key has not heard yet. It is paid one request at a time, so the order is kept.
+// debt is what the owner of one key has yet to be told. It is paid one request at a time to preserve the order.
 type debt struct {
 	policy *owner.Policy
 	key    string
 	share  share
 
-	tokens int64           // let in, and not sent yet
-	state  bucket.State    // the same tokens under the whole limit, where they refill
-	since  int64           // when the first of them was let in
-	paying int64           // tokens on their way to the owner
-	later  []owner.Request // refunds, and news of permits; they are sent after the tokens
+	tokens   int64           // admitted, and not sent yet
+	state    bucket.State    // the same tokens under the whole limit, where they refill
+	since    int64           // when the first of them was admitted
+	paying   int64           // tokens in flight to the owner
+	deferred []owner.Request // refunds and permit updates, which are sent after the tokens
 
 	retryAt int64
 }
 
 // size estimates the memory of a debt, in bytes.
 func size(key string) int64 {
-	const inMap = 400 // with the rule of a share
+	const inMap = 400 // including the rule of a share
 	return int64(unsafe.Sizeof(debt{})) + inMap + int64(len(key))
 }
 
-// Debts returns the number of keys whose owners have something to hear.
+// Debts returns the number of keys that have a debt.
 func (t *Table) Debts() int { return int(t.debts.Load()) }
 
-// debt finds or makes the debt of a request's key, under the request's policy. It returns nil if there is no room.
+// debt finds or creates the debt of a request's key, under the request's policy. It returns nil if memory is full.
 func (t *Table) debt(p *partition, r *owner.Request, now int64) *debt {
 	if owing := p.debts[nameOf(r)]; owing != nil {
 		owing.setPolicy(r.Policy, now)
@@ -49,7 +49,7 @@ func (t *Table) debt(p *partition, r *owner.Request, now int64) *debt {
 	}
 	if r.Force {
 		t.budget.Add(budget.Credit, size(r.Key))
-	} else if !t.takeRoom(size(r.Key)) {
+	} else if !t.allocate(size(r.Key)) {
 		return nil
 	}
 	t.bytes.Add(size(r.Key))
@@ -63,7 +63,7 @@ func (t *Table) debt(p *partition, r *owner.Request, now int64) *debt {
 	return owing
 }
 
-// setPolicy converts the debt and its share, if the policy is another one.
+// setPolicy converts the debt and its share if the policy has changed.
 func (owing *debt) setPolicy(to *owner.Policy, now int64) {
 	from := owing.policy
 	if from.Text == to.Text {
@@ -76,9 +76,9 @@ func (owing *debt) setPolicy(to *owner.Policy, now int64) {
 	}
 }
 
-// takeRoom takes the bytes of a new debt from the budget, or else from a reserve.
-// Without the reserve, a full node would refuse the keys in use as soon as an owner is late.
-func (t *Table) takeRoom(bytes int64) bool {
+// allocate takes the bytes of a new debt from the budget, or else from a reserve. Without the reserve, a full node
+// would deny active keys as soon as an owner is late.
+func (t *Table) allocate(bytes int64) bool {
 	if t.debts.Load() >= t.budget.MaxKeys() {
 		return false
 	}
@@ -108,7 +108,7 @@ func (owing *debt) add(n, now int64) {
 	owing.state = owing.policy.Rule.Charge(owing.state, now, n)
 }
 
-// Owe keeps a charge, a refund or news of a permit for the key's owner. It returns false if there is no room.
+// Owe queues a charge, a refund or a permit update for the key's owner. It returns false if memory is full.
 func (t *Table) Owe(r owner.Request, now int64) bool {
 	if r.Expired(now) {
 		return true
@@ -126,7 +126,7 @@ func (t *Table) Owe(r owner.Request, now int64) bool {
 		}
 		return true
 	}
-	// The owner need not hear of a refund if the take is still in the debt.
+	// A refund cancels out locally if its take is still part of the debt.
 	takenSinceDebt := r.At == 0 || r.At >= owing.since
 	if r.Op == owner.Refund && takenSinceDebt && r.FirstSent == 0 {
 		if canceled := owing.cancel(&r, true, now); canceled {
@@ -136,23 +136,22 @@ func (t *Table) Owe(r owner.Request, now int64) bool {
 	r.Key = owing.key
 	r.Grant = owner.GrantReport{}
 	r.Usage = owner.Usage{}
-	for i := range owing.later {
-		samePermit := r.Permit != 0 && owing.later[i].Permit == r.Permit
+	for i := range owing.deferred {
+		samePermit := r.Permit != 0 && owing.deferred[i].Permit == r.Permit
 		if samePermit { // only the newest request about a permit counts
-			owing.later[i] = r
+			owing.deferred[i] = r
 			return true
 		}
 	}
-	if len(owing.later) >= maxLater {
+	if len(owing.deferred) >= maxDeferred {
 		return false
 	}
-	owing.later = append(owing.later, r)
+	owing.deferred = append(owing.deferred, r)
 	return true
 }
 
-// Cancel takes the tokens of r out of the key's debt, and says whether they were in it.
-// unused says that the take is refunded, so the tokens go back into the share too.
-// unused is false if the tokens leave the debt only because the owner has counted them already.
+// Cancel subtracts the tokens of r from the key's debt, and reports whether the debt contained them. If the take is
+// being refunded, unused is true and the share gets the tokens back. It is false if the owner has already charged them.
 func (t *Table) Cancel(r *owner.Request, unused bool, now int64) bool {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
@@ -169,12 +168,12 @@ func (owing *debt) cancel(r *owner.Request, unused bool, now int64) bool {
 	if s := &owing.share; unused && s.rule != nil {
 		s.state = s.rule.Refund(s.state, now, r.N, taken)
 		s.taken -= r.N
-		s.refusal = Balance{}
+		s.denial = Balance{}
 	}
 	return true
 }
 
-// Wait returns how long the tokens of r must be waited for because of this node's debt alone.
+// Wait returns the wait for the tokens of r that results from this node's debt alone.
 func (t *Table) Wait(r *owner.Request, now int64) time.Duration {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
@@ -184,7 +183,7 @@ func (t *Table) Wait(r *owner.Request, now int64) time.Duration {
 	return 0
 }
 
-// Next returns the next request that the owner of a partition must get. The caller then calls Paid once.
+// Next returns the next payment for the owner of a partition. The caller must then call Paid once.
 func (t *Table) Next(partition int, now int64) (r owner.Request, ok bool) {
 	p := t.lock(partition)
 	defer p.mu.Unlock()
@@ -194,12 +193,12 @@ func (t *Table) Next(partition int, now int64) (r owner.Request, ok bool) {
 	owing := p.due[0]
 	p.due[0] = nil
 	p.due = p.due[1:]
-	if owing.tokens == 0 && len(owing.later) > 0 {
-		r = owing.later[0]
-		owing.later = owing.later[1:]
+	if owing.tokens == 0 && len(owing.deferred) > 0 {
+		r = owing.deferred[0]
+		owing.deferred = owing.deferred[1:]
 		return r, true
 	}
-	// A charge of no tokens is sent too. Its answer shows that the share is no longer needed.
+	// Even an empty charge is sent, because its answer shows that the share is no longer needed.
 	r = owner.Request{Policy: owing.policy, Key: owing.key, Partition: partition, Op: owner.Charge, Force: true,
 		N: owing.tokens, At: owing.since, Debt: owing.state}
 	owing.paying = owing.tokens
@@ -208,8 +207,7 @@ func (t *Table) Next(partition int, now int64) (r owner.Request, ok bool) {
 	return r, true
 }
 
-// Paid ends a request of Next. If done is false, the request goes back into the debt, and Next returns it again
-// after retryDelay.
+// Paid completes a payment from Next. If done is false, the payment is requeued and retried after retryDelay.
 func (t *Table) Paid(r *owner.Request, done bool, now int64) {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
@@ -219,7 +217,7 @@ func (t *Table) Paid(r *owner.Request, done bool, now int64) {
 		owing.retryAt = now + int64(retryDelay)
 	}
 	switch {
-	case done && owing.tokens == 0 && len(owing.later) == 0:
+	case done && owing.tokens == 0 && len(owing.deferred) == 0:
 		delete(p.debts, nameOf(r))
 		if len(p.debts) == 0 {
 			p.debts, p.due = nil, nil
@@ -229,14 +227,14 @@ func (t *Table) Paid(r *owner.Request, done bool, now int64) {
 		t.budget.Add(budget.Credit, -size(owing.key))
 		return
 	case done: // more is to be sent
-	case r.Op == owner.Charge: // the tokens go back, before those that were let in meanwhile
+	case r.Op == owner.Charge: // requeue the tokens ahead of those admitted in the meantime
 		rule := owing.policy.Rule
 		unpaid := rule.Convert(r.Debt, now, r.Policy.Rule, true)
 		owing.state = rule.Add(unpaid, owing.state, now, owing.tokens)
 		owing.tokens += r.N
 		owing.since = min(owing.since, r.At)
 	default:
-		owing.later = append([]owner.Request{*r}, owing.later...)
+		owing.deferred = append([]owner.Request{*r}, owing.deferred...)
 	}
 	p.due = append(p.due, owing)
 }

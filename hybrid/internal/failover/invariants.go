@@ -2,7 +2,7 @@ package failover
 
 import "github.com/jatah-io/jatah/internal/budget"
 
-// Recount adds the debts, the local shares and the acting owner's balances to the recount.
+// Recount adds the debts, the balances and the acting owner's buckets to the recount.
 func (t *Table) Recount(recount *budget.Recount) {
 	for i := range t.parts {
 		p := t.lock(i)
@@ -10,7 +10,7 @@ func (t *Table) Recount(recount *budget.Recount) {
 			recount.Add(budget.Credit, size(owing.key))
 		}
 		p.balances.Recount(recount, budget.Credit)
-		p.pools.Recount(recount, budget.Credit)
+		p.acting.Recount(recount, budget.Credit)
 		p.mu.Unlock()
 	}
 }

@@ -10,29 +10,29 @@ import (
 )
 
 const (
-	// A node returns credit that it has not used for idleAfter, or for idleAtFirst if it has never used any.
+	// A grant is returned after idleAfter without a take, or after idleAtFirst if the entry was never spent from.
 	idleAtFirst = int64(2 * time.Second)
 	idleAfter   = int64(8 * time.Second)
-	// Entry.word has the credit in its high bits, and counts takes in the low ones. So one swap decides and counts.
+	// Entry.word packs the tokens left (high bits) and the number of takes, so that one CAS both decides and counts.
 	takeBits = 26
 	maxTakes = 1<<takeBits - 1
 )
 
-// Entry is one busy key. It is safe for concurrent use.
+// Entry is the local state of one hot key. It is safe for concurrent use.
 //
-// Each granted token is credit, used, or returned: granted = Left() + used() + returned. A spend changes only word,
-// so that it needs no lock. The used tokens are computed from the rest.
+// The invariant is granted = Left() + used() + returned. To stay lock-free, a spend changes only word, and used is
+// derived from the rest.
 type Entry struct {
-	Key     string
-	short   [24]byte                     // holds a short Key, which saves Find a cache miss
-	word    atomic.Uint64                // the credit and the count of takes: see takeBits
-	policy  atomic.Pointer[owner.Policy] // credit and refusal hold for this policy only
-	free    atomic.Int64                 // tokens at the owner, by its last answer
-	reset   atomic.Int64                 // until the key is full, once all credit is spent
-	step    atomic.Uint64                // a float64: the time that one token needs to refill; 0 in windows
-	heardAt atomic.Int64                 // of the owner's last answer
-	until   atomic.Int64                 // the credit has ended by then, even if this process has missed its ticks
-	refusal atomic.Pointer[refusal]
+	Key        string
+	short      [24]byte                     // holds a short Key, which saves Find a cache miss
+	word       atomic.Uint64                // see takeBits
+	policy     atomic.Pointer[owner.Policy] // the grant and the denial are valid for this policy only
+	free       atomic.Int64                 // tokens at the owner, as of its last answer
+	reset      atomic.Int64                 // time until the key is full, assuming that the whole grant is spent
+	step       atomic.Uint64                // a float64: the time that one token needs to refill; 0 in windows
+	answeredAt atomic.Int64                 // of the owner's last answer
+	until      atomic.Int64                 // the grant expires then, even if this process misses its ticks
+	denial     atomic.Pointer[denial]
 
 	table   *Table
 	cfg     *Config
@@ -40,20 +40,20 @@ type Entry struct {
 	dropped atomic.Bool
 
 	mu                sync.Mutex
-	granted, returned int64                          // the rest of granted is credit, or is used
-	answered          struct{ used, returned int64 } // the sums that the owner has confirmed
-	denied            atomic.Int64                   // not under mu; here it shares no cache line with refusal
-	blocked           atomic.Int64                   // as denied, for refusals by a block
-	counted           int64                          // used tokens that the statistics have
-	renewedAt         int64                          // when the last request left that renewed the credit
+	granted, returned int64                          // running totals
+	answered          struct{ used, returned int64 } // the totals that the owner has confirmed
+	denied            atomic.Int64                   // not guarded by mu; placed here to stay off denial's cache line
+	blocked           atomic.Int64                   // like denied, for denials by a block
+	counted           int64                          // used tokens that are in the statistics
+	renewedAt         int64                          // when the last request that renewed the grant was sent
 	usedAt            int64
-	refusedAt         int64
+	deniedAt          int64
 	recall            owner.Recall // the last one: see DuplicateRecall
 	recalledAt        int64
 	invalidatedAt     int64 // see Invalidate
-	cost              int64 // of the last request that went to the owner
-	demand, peak      int64 // tokens asked for in this tick, and the fading maximum of earlier ticks
-	reporting         bool  // a report is on its way
+	cost              int64 // of the last forwarded request
+	demand, peak      int64 // tokens requested in this tick, and a decaying maximum of that
+	reporting         bool  // a report is in flight
 }
 
 // Balance describes a key after a local decision.
@@ -66,13 +66,13 @@ type Balance struct {
 // Policy returns the policy of the key's last request, or nil.
 func (e *Entry) Policy() *owner.Policy { return e.policy.Load() }
 
-// Left returns the credit.
+// Left returns the granted tokens that can still be spent.
 func (e *Entry) Left() int64 { return int64(e.word.Load() >> takeBits) }
 
-// Answered says that an owner has answered for the key.
-func (e *Entry) Answered() bool { return e != nil && e.heardAt.Load() != 0 }
+// Answered reports whether an owner has ever answered for the key. e may be nil.
+func (e *Entry) Answered() bool { return e != nil && e.answeredAt.Load() != 0 }
 
-// Spend takes n tokens of credit, and counts the decision.
+// Spend takes n tokens from the grant and counts the decision.
 func (e *Entry) Spend(n, now int64) (left int64, ok bool) { return e.spend(n, now, 1) }
 
 // spend takes n tokens, and adds takes to the count. It is on the hot path, and just small enough to be inlined.
@@ -82,7 +82,7 @@ func (e *Entry) spend(n, now int64, takes uint64) (left int64, ok bool) {
 	}
 	for {
 		w := e.word.Load()
-		// The credit is too small, n is not positive, or the count of takes would overflow into the credit.
+		// Too few tokens are left, n is not positive, or the count of takes would overflow into the tokens.
 		if uint64(n-1) >= w>>takeBits || w&maxTakes == maxTakes {
 			return 0, false
 		}
@@ -104,15 +104,15 @@ func (e *Entry) SpendUncounted(n, now int64) (left int64, ok bool) {
 	return left, ok
 }
 
-// Balance describes the key when so much credit is left.
+// Balance estimates the key's balance, given the tokens left in the grant.
 func (e *Entry) Balance(left int64) Balance {
 	reset := e.reset.Load() - int64(float64(left)*math.Float64frombits(e.step.Load()))
-	return Balance{Remaining: e.free.Load() + left, ResetAfter: time.Duration(max(0, reset)), AsOf: e.heardAt.Load()}
+	return Balance{Remaining: e.free.Load() + left, ResetAfter: time.Duration(max(0, reset)), AsOf: e.answeredAt.Load()}
 }
 
-// drain counts all credit as returned.
+// drain marks the rest of the grant as returned.
 func (e *Entry) drain() {
-	old := e.word.And(maxTakes) // this clears the credit, and keeps the count of takes
+	old := e.word.And(maxTakes) // clears the tokens and keeps the count of takes
 	e.returned += int64(old >> takeBits)
 }
 
@@ -125,13 +125,14 @@ func (e *Entry) Unreported() int64 {
 	return e.used() - e.answered.used
 }
 
-// Missed notes a request of n tokens that the credit did not cover. The rest of the credit goes back with it.
+// Missed records a request for n tokens that is about to be forwarded. If the grant is too small for it or has another
+// policy, the remaining tokens are returned with the request.
 func (e *Entry) Missed(policy *owner.Policy, n, now int64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.policy.Load() != policy {
 		e.drain()
-		e.refusal.Store(nil)
+		e.denial.Store(nil)
 		e.step.Store(0) // until the next answer under the new policy
 		e.policy.Store(policy)
 	} else if e.Left() < n {
@@ -142,11 +143,11 @@ func (e *Entry) Missed(policy *owner.Policy, n, now int64) {
 	e.demand += e.cost
 }
 
-// Report returns what the owner must know. With wantsMore, it asks for what the node needs in three ticks.
+// Report returns the totals for the owner. With wantsMore, it also requests enough tokens for three ticks.
 func (e *Entry) Report(wantsMore bool, now int64) owner.GrantReport {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.count()
+	e.flushStats()
 	c := owner.GrantReport{Granted: e.granted, Used: e.used(), Returned: e.returned, Counted: e.answered.used}
 	if wantsMore && !e.idle(now) && !e.dropped.Load() {
 		c.Want = 3 * (max(e.demand, e.peak) + e.cost)
@@ -157,14 +158,14 @@ func (e *Entry) Report(wantsMore bool, now int64) owner.GrantReport {
 	return c
 }
 
-// Reported ends a report that Cache.Tick asked for, answered or not.
+// Reported completes a report that Cache.Tick has started, whether or not it was answered.
 func (e *Entry) Reported() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.reporting = false
 }
 
-// Apply takes in the owner's answer to a request that was made under a policy, and left at the time sent.
+// Apply records the owner's answer to a request that was forwarded under policy at the time sent.
 func (e *Entry) Apply(policy *owner.Policy, r *owner.Request, d *owner.Decision, sent, now int64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -172,13 +173,13 @@ func (e *Entry) Apply(policy *owner.Policy, r *owner.Request, d *owner.Decision,
 		e.answered.used = max(e.answered.used, r.Grant.Used)
 		e.answered.returned = max(e.answered.returned, r.Grant.Returned)
 		if now >= e.until.Load() {
-			e.drain() // a renewal must not bring back credit that has ended
+			e.drain() // a renewal must not revive expired tokens
 		}
 		e.renewedAt = max(e.renewedAt, sent)
 		e.until.Store(e.renewedAt + e.cfg.TTL)
 	}
 	more := max(0, d.Granted-e.granted)
-	// A late answer may come from a former owner. Newer answers have renewed only the credit that their owner knows.
+	// A late answer may come from a previous owner. Newer answers have renewed only the tokens known to their sender.
 	stale := e.policy.Load() != policy || e.endsBeforeNextTick(sent, now)
 	staleGrant := stale && more > 0
 	tooMuch := e.Left()+more > owner.MaxGrant // for the bits of e.word
@@ -193,7 +194,7 @@ func (e *Entry) Apply(policy *owner.Policy, r *owner.Request, d *owner.Decision,
 	e.step.Store(math.Float64bits(step))
 	e.free.Store(max(0, d.Free))
 	e.reset.Store(int64(min(d.ResetAfter, maxWait)) + int64(float64(e.Left()+more)*step))
-	e.heardAt.Store(now)
+	e.answeredAt.Store(now)
 	e.granted += more
 	e.word.Add(uint64(more) << takeBits)
 }
@@ -206,17 +207,17 @@ func refillStep(policy *owner.Policy) float64 {
 	return 0
 }
 
-// expired says that the credit must go back now, while the owner still expects that.
+// expired reports whether the grant must be returned now, before the owner writes it off.
 func (e *Entry) expired(now int64) bool {
 	return e.dropped.Load() || e.endsBeforeNextTick(e.renewedAt, now)
 }
 
-// endsBeforeNextTick says that credit ends within a tick, if the request for it left at the time sent.
+// endsBeforeNextTick reports whether a grant that was requested at the time sent expires within a tick.
 func (e *Entry) endsBeforeNextTick(sent, now int64) bool {
 	return now+e.cfg.Tick > sent+e.cfg.TTL
 }
 
-// giveUp is drain, also for credit that the owner has granted and that has not arrived.
+// giveUp is like drain, but also returns tokens that were granted and have not arrived yet.
 func (e *Entry) giveUp(granted int64) {
 	more := max(0, granted-e.granted)
 	e.granted += more
@@ -224,8 +225,8 @@ func (e *Entry) giveUp(granted int64) {
 	e.drain()
 }
 
-// DuplicateRecall notes a recall, and says that the report for the same recall may still be on its way.
-// An owner repeats its recall for each request that waits. From a far owner, thousands can come in one round trip.
+// DuplicateRecall records a recall, and reports whether the report for an identical one may still be in flight. An
+// owner sends a recall for every waiting request, so thousands can arrive within a round trip to a distant owner.
 func (e *Entry) DuplicateRecall(r owner.Recall, now int64) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -237,7 +238,8 @@ func (e *Entry) DuplicateRecall(r owner.Recall, now int64) bool {
 	return false
 }
 
-// Return gives up the credit. The next report tells the owner. The zero Recall stands for this node's own wish.
+// Return gives up the grant, and reports whether the owner has yet to be told. The zero Recall means that this node
+// returns the grant voluntarily.
 func (e *Entry) Return(r owner.Recall) (mustReport bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -246,13 +248,13 @@ func (e *Entry) Return(r owner.Recall) (mustReport bool) {
 	}
 	e.giveUp(r.Granted)
 	if r.ID != 0 {
-		// No true sum is -1, so a report follows. After a crash the owner may know less than its predecessor did.
+		// No real total is -1, so this forces a report. After a crash, the owner may know less than its predecessor did.
 		e.answered.returned = -1
 	}
 	return !e.settled()
 }
 
-// idle says that the key has not been used for so long that its credit goes back.
+// idle reports whether the key has been unused for long enough to return its grant.
 func (e *Entry) idle(now int64) bool {
 	if e.counted == 0 {
 		return now >= e.usedAt+idleAtFirst
@@ -260,26 +262,26 @@ func (e *Entry) idle(now int64) bool {
 	return now >= e.usedAt+idleAfter
 }
 
-// settled says that the owner knows of each granted token that it was used or returned.
+// settled reports whether the owner has confirmed every granted token as used or returned.
 func (e *Entry) settled() bool { return e.answered.used+e.answered.returned == e.granted }
 
-// Count brings the statistics up to date.
+// FlushStats brings the statistics up to date.
 func (e *Entry) FlushStats() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.count()
+	e.flushStats()
 }
 
-// count moves the takes and denials since its last call into the statistics and the demand. Called with mu held.
-func (e *Entry) count() {
+// flushStats adds the takes and denials since its last call to the statistics and the demand. e.mu must be held.
+func (e *Entry) flushStats() {
 	if e.blocked.Load() != 0 {
-		e.demand++ // the key is in use, but needs no credit
+		e.demand++ // the key is in use, but needs no tokens
 		e.table.CountBlocked(e.Policy(), e.Key, e.blocked.Swap(0))
 	}
 	if e.word.Load()&maxTakes == 0 && e.denied.Load() == 0 {
 		return
 	}
-	w := e.word.And(^uint64(maxTakes)) // this clears the count of takes, and keeps the credit
+	w := e.word.And(^uint64(maxTakes)) // clears the count of takes and keeps the tokens
 	denied := e.denied.Swap(0)
 	left, takes := int64(w>>takeBits), int64(w&maxTakes)
 	used := e.granted - e.returned - left
@@ -289,11 +291,11 @@ func (e *Entry) count() {
 	e.table.Count(e.Policy(), e.Key, takes, tokens, denied)
 }
 
-// tick returns idle credit, drops a finished entry, and says whether a report is due.
+// tick returns an idle grant, marks a finished entry as dropped, and reports whether a report is due.
 func (e *Entry) tick(now int64) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.count()
+	e.flushStats()
 	if e.demand > 0 {
 		e.usedAt = now
 	}
@@ -304,18 +306,18 @@ func (e *Entry) tick(now int64) bool {
 		e.drain()
 	}
 	// After SettleWithin, the owner has forgotten the grant.
-	nothingToTell := e.settled() || now >= e.usedAt+owner.SettleWithin
-	finished := idle && nothingToTell
+	nothingToReport := e.settled() || now >= e.usedAt+owner.SettleWithin
+	finished := idle && nothingToReport
 	if finished || e.table.closed.Load() {
-		e.count()
+		e.flushStats()
 		e.dropped.Store(true)
 		return false
 	}
 	if e.reporting {
 		return false
 	}
-	news := e.used() != e.answered.used || e.returned != e.answered.returned
+	changed := e.used() != e.answered.used || e.returned != e.answered.returned
 	renewalDue := e.Left() > 0 && now-e.renewedAt > e.cfg.TTL*3/10
-	e.reporting = news || renewalDue
+	e.reporting = changed || renewalDue
 	return e.reporting
 }

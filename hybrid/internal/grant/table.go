@@ -1,11 +1,20 @@
-// Package grant holds what a node may decide by itself for the busy keys that standing credit cannot serve: tokens
-// that the key's owner has granted, and the owner's last refusal. Entry.Spend and Entry.CachedDenial take no lock.
+// Package grant lets a node decide locally for hot keys that an allowance cannot serve. For each such key, an [Entry]
+// holds the tokens that the owner has granted, and caches the owner's last denial. A [Table] indexes the entries of one
+// limit, and the [Cache] has those of all limits.
 //
-// A key that is not busy has no entry. A [Table] finds the entries of one limit, and the [Cache] has those of all.
-// Each granted token is left (it is credit), used or returned. A report tells the owner these sums, and renews the
-// credit. An entry is settled when the owner knows what has become of all tokens.
+// # Invariants
 //
-// All times are nanoseconds of this node's clock.
+//   - Every granted token is left, used or returned. Reports carry these totals rather than deltas, so a lost or
+//     duplicated message is harmless. An entry is settled once the owner has confirmed all tokens as used or returned.
+//   - No token is spent later than Config.TTL after the request that obtained or renewed the grant was sent.
+//   - A grant and a denial are valid only for the policy under which they were received.
+//
+// # Locking
+//
+// [Table.Find], [Entry.Spend] and [Entry.CachedDenial] take no lock. Cache.mu is a leaf lock, and is never held
+// together with Entry.mu. The callbacks of a Table run under Entry.mu, and acquire the locks of the statistics.
+//
+// All times are nanoseconds on this node's clock.
 package grant
 
 import (
@@ -23,18 +32,18 @@ import (
 	"github.com/jatah-io/jatah/internal/roundtrip"
 )
 
-// maxEntries bounds the work of a tick. Further busy keys ask their owners.
+// maxEntries bounds the work of a tick. Takes for further hot keys are forwarded.
 const maxEntries = 1 << 16
 
-// Config is what a Cache needs.
+// Config configures a Cache.
 type Config struct {
 	Tick     int64
-	TTL      int64 // of credit, from the request that brought or renewed it
+	TTL      int64 // of a grant, from the request that obtained or renewed it
 	Budget   *budget.Budget
 	Farthest *roundtrip.Farthest
 }
 
-// Cache has the entries of all limits of a node. It is safe for concurrent use.
+// Cache holds the entries of all limits of a node. It is safe for concurrent use.
 type Cache struct {
 	cfg    Config
 	recent [1 << 14]atomic.Uint64 // see Touch
@@ -47,14 +56,14 @@ type Cache struct {
 // NewCache returns an empty cache.
 func NewCache(cfg Config) *Cache { return &Cache{cfg: cfg} }
 
-// Table finds the entries of one limit. It is safe for concurrent use.
+// Table indexes the entries of one limit. It is safe for concurrent use.
 type Table struct {
-	// Count is told of decisions that were made without a lock, at each tick.
+	// Count receives the lock-free decisions of a key, within a tick.
 	Count func(policy *owner.Policy, key string, allowed, tokens, denied int64)
-	// CountBlocked is told of the refusals of Entry.CountBlocked, at each tick.
+	// CountBlocked does the same for the denials counted by Entry.CountBlocked.
 	CountBlocked func(policy *owner.Policy, key string, denied int64)
 
-	index  index.Index[Entry] // under the lock of the cache
+	index  index.Index[Entry] // writes are guarded by Cache.mu
 	closed atomic.Bool
 }
 
@@ -71,7 +80,7 @@ func (t *Table) Find(key string) *Entry {
 
 func hashOf(key string) uint64 { return uint64(keytable.HashOf(key)) }
 
-// Close ends all credit of a table. The next tick drops the entries.
+// Close ends all grants of a table. The next tick drops the entries.
 func (c *Cache) Close(t *Table) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -81,47 +90,47 @@ func (c *Cache) Close(t *Table) {
 	}
 }
 
-// A slot of Cache.recent has 24 bits of the hash, 8 of the count, and 32 of the time of the first use.
+// A slot of Cache.recent packs 24 bits of the hash, an 8-bit count, and 32 bits of the time of the first request.
 const (
 	tagShift   = 40
 	countShift = 32
 	oneUse     = 1 << countShift
-	timeShift  = 20 // the time counts in units of about a millisecond
+	timeShift  = 20 // the unit of that time is about a millisecond
 )
 
-// Touch notes a use of the key with this hash, and returns the number of its uses within about a second.
-// The count starts anew when it reaches busy, which is below 256. It may be too low, because keys share slots.
-func (c *Cache) Touch(hash uint64, now int64, busy int) int {
+// Touch records a request for the key with this hash, and returns the number of its requests within about a second. The
+// count restarts when it reaches hot, which must be below 256. It may be too low, because keys share slots.
+func (c *Cache) Touch(hash uint64, now int64, hot int) int {
 	slot := &c.recent[(hash>>16)%uint64(len(c.recent))]
 	old := slot.Load()
 	at := uint32(now >> timeShift)
 	first := (hash>>tagShift)<<tagShift | oneUse | uint64(at)
-	uses := int(uint8(old >> countShift))
+	count := int(uint8(old >> countShift))
 	age := at - uint32(old)
 	if age > uint32(time.Second>>timeShift) {
 		slot.Store(first)
 		return 1
 	}
 	if sameKey := old>>tagShift == hash>>tagShift; sameKey {
-		if uses+1 >= busy {
+		if count+1 >= hot {
 			slot.Store(first)
-			return busy
+			return hot
 		}
 		slot.Store(old + oneUse)
-		return uses + 1
+		return count + 1
 	}
-	dice := ((hash ^ uint64(now)) * 0x9e3779b97f4a7c15) >> 61 // 0 to 7
+	random := ((hash ^ uint64(now)) * 0x9e3779b97f4a7c15) >> 61 // 0 to 7
 	switch {
-	case uses < 2 && dice < 4:
-		// A coin decides between two new keys. Otherwise keys that take turns would push each other out for ever.
+	case count < 2 && random < 4:
+		// Choose between two new keys at random, or alternating keys would evict each other forever.
 		slot.Store(first)
-	case dice == 0: // a busy key wears down a quiet one that has its slot
+	case random == 0: // a hot key gradually displaces a cold one from its slot
 		slot.Store(old - oneUse)
 	}
 	return 1
 }
 
-// Add returns the entry of a key, and makes one if there is none. It returns nil if there is no room.
+// Add returns the entry of a key, creating it if necessary. It returns nil if the cache is full.
 func (c *Cache) Add(t *Table, key string, now int64) *Entry {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -146,7 +155,7 @@ func (c *Cache) Add(t *Table, key string, now int64) *Entry {
 }
 
 func size(key string) int64 {
-	const inIndex = 120 // with a refusal
+	const inIndex = 120 // including a denial
 	return int64(unsafe.Sizeof(Entry{})) + inIndex + int64(len(key))
 }
 
@@ -157,8 +166,8 @@ func (c *Cache) Entries() []*Entry {
 	return c.entries
 }
 
-// Tick ends credit that is idle or was not renewed, and drops the entries of quiet keys.
-// It calls report for each entry whose owner must hear of it. The caller then calls Entry.Reported once.
+// Tick returns grants that are idle or expired, and drops the entries of keys that have gone cold. It calls report for
+// each entry that has something to tell its owner. The caller must then call Entry.Reported once.
 func (c *Cache) Tick(now int64, report func(*Entry)) {
 	dropped := false
 	for _, e := range c.Entries() {

@@ -1,7 +1,7 @@
-// Package index finds values by a 64-bit hash, without a lock. It is the table behind all decisions in local memory.
+// Package index is a hash table with lock-free reads, keyed by a 64-bit hash. A take uses it to find its local state.
 //
-// An index has one value for each hash. So the caller compares the key of the value that it gets, and a second key
-// with the same hash must do without a value.
+// An index holds one value per hash and stores no keys. The caller must compare the key of the value that it gets, and
+// cannot store a second key with the same hash. The package has no lock of its own: the caller serializes writers.
 package index
 
 import (
@@ -10,30 +10,30 @@ import (
 	"sync/atomic"
 )
 
-// Index is a hash table with open addressing. The zero value is empty. It must not be copied.
-// Get and Empty may run at any time. The caller guards all other methods with one lock.
+// Index is a hash table with open addressing. The zero value is empty. It must not be copied. Get and Empty are safe to
+// call at any time; calls of all other methods must be serialized.
 type Index[T any] struct {
 	table atomic.Pointer[table[T]] // nil while the index is empty
 	live  int                      // values
 	used  int                      // slots with a hash
 }
 
-// table never changes its size. To grow or shrink, an index gets a new table.
+// table has a fixed size. An index grows or shrinks by replacing it.
 type table[T any] struct {
 	slots []slot[T] // a power of two, at most two thirds of them used
-	shift int       // leaves of 64 bits as many as number the slots
+	shift int       // 64 - log2(len(slots))
 }
 
-// slot belongs to its first hash for good. So a reader never gets the value of another hash.
+// slot is never reused for another hash, so a reader cannot get the value of the wrong one.
 type slot[T any] struct {
 	hash  atomic.Uint64 // with the lowest bit set; 0: the slot is free
 	value atomic.Pointer[T]
 }
 
-// secret spreads the hashes over the slots, so that nobody outside can choose keys that crowd together.
+// secret randomizes the slot of a hash, so that an attacker cannot choose keys that collide.
 var secret = rand.Uint64() | 1
 
-// find returns the slot that a hash has, or the free slot that it would get.
+// find returns the slot of a hash, or the free slot where it would be inserted.
 func (t *table[T]) find(hash uint64) (s *slot[T], found bool) {
 	hash |= 1
 	for i := hash * secret >> (t.shift & 63); ; i++ {
@@ -54,10 +54,10 @@ func (x *Index[T]) Get(hash uint64) *T {
 	return nil
 }
 
-// Empty says that the index has no value.
+// Empty reports whether the index has no values.
 func (x *Index[T]) Empty() bool { return x.table.Load() == nil }
 
-// Put sets the value of a hash. v is not nil.
+// Put sets the value of a hash. v must not be nil.
 func (x *Index[T]) Put(hash uint64, v *T) {
 	if t := x.table.Load(); t == nil || 3*(x.used+1) > 2*len(t.slots) {
 		x.rebuild()
@@ -94,7 +94,7 @@ func (x *Index[T]) Delete(hash uint64) {
 	}
 }
 
-// All yields the values in no order. The loop may replace or delete the value that it has got.
+// All yields the values in no particular order. The loop body may replace or delete the current one.
 func (x *Index[T]) All(yield func(*T) bool) {
 	t := x.table.Load()
 	if t == nil {

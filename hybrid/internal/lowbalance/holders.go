@@ -6,84 +6,84 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 )
 
-// holder is a member that may have standing credit.
+// holder is a member that may hold allowances.
 type holder struct {
 	replica.Member
-	until  int64    // by then its lease is over, and its last uses have arrived
-	cursor Position // it has heard of this position
+	until  int64    // by then its lease has expired and its last usage has arrived
+	cursor Position // the last position that it is known to have received
 
-	// The owner has counted all uses that the member made before it heard of the position settled.
-	// The partitions in behind are an exception: the owner could not decide for them at that time.
+	// The owner has charged all usage from before the member received the position settled, except in the partitions in
+	// behind, which the owner could not decide for at the time.
 	settled Position
 	behind  []int
 
-	recalledAt int64 // 0: the member owes no answer
+	recalledAt int64 // when the unanswered recall became due; 0: there is none
 	due        bool  // a recall has to be sent
-	inFlight   bool  // a recall is on its way
+	inFlight   bool  // a recall awaits its answer
 }
 
-// leaseEnd is when a lease that begins now has ended for the owner. The last uses need a tick or two to arrive.
-// From a far member, a lost packet takes longer than that.
-func (l *Set) leaseEnd(now int64) int64 {
-	return now + l.cfg.Lease + l.cfg.Farthest.Wait(2*l.cfg.Tick)
+// leaseEnd returns when the owner may treat a lease that starts now as expired. The last usage needs a tick or two to
+// arrive, and longer if a distant member has to retransmit it.
+func (s *Set) leaseEnd(now int64) int64 {
+	return now + s.cfg.Lease + s.cfg.Farthest.Wait(2*s.cfg.Tick)
 }
 
-// SetView restarts the list for a new member table.
-// Each member may have spent standing credit from a former owner. That holds for this node too.
-func (l *Set) SetView(now int64, view replica.ViewID, members []replica.Member) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.view = view
-	l.holders = nil
+// SetView restarts the set for a new membership view. It assumes that every member, including this node, still holds
+// allowances from a previous owner.
+func (s *Set) SetView(now int64, view replica.ViewID, members []replica.Member) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.view = view
+	s.holders = nil
 	for _, m := range members {
-		l.holders = append(l.holders, &holder{Member: m, until: l.leaseEnd(now)})
+		s.holders = append(s.holders, &holder{Member: m, until: s.leaseEnd(now)})
 	}
-	l.nodes.Store(int32(len(members)))
-	l.restart()
+	s.nodes.Store(int32(len(members)))
+	s.restart()
 }
 
-// holder returns the member with a process, or nil if there is none under that table.
-func (l *Set) holder(view replica.ViewID, process uint64) *holder {
-	i := slices.IndexFunc(l.holders, func(h *holder) bool { return h.Process == process })
-	if i < 0 || view != l.view {
+// holder returns the member that runs as process, or nil if there is none or the view is not the current one.
+func (s *Set) holder(view replica.ViewID, process uint64) *holder {
+	i := slices.IndexFunc(s.holders, func(h *holder) bool { return h.Process == process })
+	if i < 0 || view != s.view {
 		return nil
 	}
-	return l.holders[i]
+	return s.holders[i]
 }
 
-// Renew gives a process a lease, which the process must not use before it has applied the news.
-// cursor is the position that the process has heard of. complete is Set.Complete at the time of the news.
-// ok is false, and there is no lease, if the process is no member or has another table.
-func (l *Set) Renew(now int64, view replica.ViewID, process uint64, cursor Position) (
+// Renew gives a lease to a process that has received the set up to cursor. The process must apply the update before it
+// uses the lease. complete is the value of Complete at the time of the update. If the process is not a member or has
+// another view, ok is false and there is no lease.
+func (s *Set) Renew(now int64, view replica.ViewID, process uint64, cursor Position) (
 	update Update, complete, ok bool,
 ) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	h := l.holder(view, process)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	h := s.holder(view, process)
 	if h == nil {
 		return update, false, false
 	}
-	if now >= h.until { // it holds nothing, and gets the list together with the lease
-		h.settled = l.end
+	if now >= h.until { // it holds no allowance, and receives the set together with the lease
+		h.settled = s.end
 		h.behind = nil
 		h.recalledAt = 0
 	}
 	recalling := h.inFlight || h.due
-	if !recalling { // its last recall may have failed, but it answers again
+	if !recalling { // its last recall may have failed, but it is responsive again
 		h.recalledAt = 0
 	}
-	h.until = l.leaseEnd(now)
+	h.until = s.leaseEnd(now)
 	h.cursor = max(h.cursor, cursor)
-	return l.update(cursor), l.Complete(), true
+	return s.update(cursor), s.Complete(), true
 }
 
-// Await says whether a request for a key of the partition has to wait until holders have heard of a position.
-// It makes their recalls due. A holder that has not answered in time is not waited for.
-func (l *Set) Await(now int64, position Position, partition int) (wait bool) {
-	patience := l.cfg.RecallWait(now)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, h := range l.holders {
+// Await reports whether a request in the partition must wait for holders to receive a position, and schedules recalls
+// for those that have not. It stops waiting for a holder after Config.RecallWait.
+func (s *Set) Await(now int64, position Position, partition int) (wait bool) {
+	timeout := s.cfg.RecallWait(now)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, h := range s.holders {
 		settled := h.settled >= position && !slices.Contains(h.behind, partition)
 		if settled || now >= h.until {
 			continue
@@ -93,53 +93,53 @@ func (l *Set) Await(now int64, position Position, partition int) (wait bool) {
 		}
 		if !h.inFlight {
 			h.due = true
-			l.recallDue.Store(true)
+			s.recallDue.Store(true)
 		}
-		wait = wait || now < h.recalledAt+patience
+		wait = wait || now < h.recalledAt+timeout
 	}
 	return wait
 }
 
-// RecallAll makes a recall due for each holder that has not heard of the whole list.
-func (l *Set) RecallAll(now int64) {
+// RecallAll schedules a recall for every holder that is not up to date.
+func (s *Set) RecallAll(now int64) {
 	const noPartition = -1
-	l.mu.Lock()
-	end := l.end
-	l.mu.Unlock()
-	l.Await(now, end, noPartition)
+	s.mu.Lock()
+	end := s.end
+	s.mu.Unlock()
+	s.Await(now, end, noPartition)
 }
 
-// Recall is a message that makes a holder stop spending the keys of the list. The answer has its uses of those keys.
+// Recall tells a holder to stop spending the keys in the set, and to answer with its usage of them.
 type Recall struct {
 	To     replica.Member
 	View   replica.ViewID
 	Update Update
 }
 
-// Recalls returns the recalls that are due. Send each, and then call Answered or Failed once for it.
-func (l *Set) Recalls() (recalls []Recall) {
-	if !l.recallDue.Load() {
+// Recalls returns the recalls that are due. The caller must send each, and then call Answered or Failed once for it.
+func (s *Set) Recalls() (recalls []Recall) {
+	if !s.recallDue.Load() {
 		return nil
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.recallDue.Store(false)
-	for _, h := range l.holders {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.recallDue.Store(false)
+	for _, h := range s.holders {
 		if h.due {
 			h.due = false
 			h.inFlight = true
-			recalls = append(recalls, Recall{To: h.Member, View: l.view, Update: l.update(h.cursor)})
+			recalls = append(recalls, Recall{To: h.Member, View: s.view, Update: s.update(h.cursor)})
 		}
 	}
 	return recalls
 }
 
-// Answered says that the uses in the answer to a recall are counted, except for those of the partitions in behind.
-// cursor is the position that the holder has heard of.
-func (l *Set) Answered(r *Recall, cursor Position, behind []int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if h := l.holder(r.View, r.To.Process); h != nil {
+// Answered records that the usage in the answer to a recall has been charged, except in the partitions in behind.
+// cursor is the position that the holder has received.
+func (s *Set) Answered(r *Recall, cursor Position, behind []int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if h := s.holder(r.View, r.To.Process); h != nil {
 		h.cursor = max(h.cursor, cursor)
 		h.settled = max(h.settled, r.Update.End)
 		h.behind = behind
@@ -148,11 +148,11 @@ func (l *Set) Answered(r *Recall, cursor Position, behind []int) {
 	}
 }
 
-// Failed says that a recall will get no answer.
-func (l *Set) Failed(r *Recall) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if h := l.holder(r.View, r.To.Process); h != nil {
+// Failed records that a recall will not be answered.
+func (s *Set) Failed(r *Recall) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if h := s.holder(r.View, r.To.Process); h != nil {
 		h.inFlight = false
 	}
 }

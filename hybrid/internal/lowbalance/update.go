@@ -2,23 +2,22 @@ package lowbalance
 
 import "github.com/jatah-io/jatah/internal/wire"
 
-// Change says that the keys with a hash are near their limits, or no longer.
+// Change adds the keys with a hash to the set, or removes them.
 type Change struct {
 	Hash uint64
 	Low  bool
 }
 
-// News brings a node's copy of a list up to the position End.
+// Update advances a node's copy of a set to the position End.
 type Update struct {
 	End Position
-	// Whole says that Changes is the whole list, and that all earlier standing credit has ended.
-	// Otherwise Changes are the last changes up to End.
+	// Snapshot means that Changes is the entire set, and that all earlier allowances are revoked. Otherwise Changes is the
+	// tail of the log up to End.
 	Snapshot bool
 	Changes  []Change
 }
 
-// After returns the changes that a node lacks which has heard of the position cursor.
-// ok is false if the news begin later than that.
+// After returns the changes that a node at cursor is missing. ok is false if the update starts after cursor.
 func (n *Update) After(cursor Position) (changes []Change, ok bool) {
 	switch {
 	case cursor >= n.End:
@@ -31,7 +30,8 @@ func (n *Update) After(cursor Position) (changes []Change, ok bool) {
 	return n.Changes[len(n.Changes)-int(n.End-cursor):], true
 }
 
-// Write appends the news. The changes are many and small, so they are no groups. A new field needs a second list.
+// Write encodes the update. Changes are many and small, so they are not wrapped in groups; a new field needs an array
+// of its own.
 func (n *Update) Write(w *wire.Writer) {
 	defer w.End(w.Begin())
 	w.Uint(uint64(n.End))
@@ -45,7 +45,7 @@ func (n *Update) Write(w *wire.Writer) {
 	}
 }
 
-// Read reads what Write wrote.
+// Read decodes what Write encoded.
 func (n *Update) Read(in *wire.Reader) {
 	defer in.End(in.Begin())
 	*n = Update{End: Position(in.Uint()), Snapshot: in.Bool()}

@@ -15,36 +15,36 @@ import (
 
 const start, tick = int64(time.Hour), int64(100 * time.Millisecond)
 
-// busyKey is a cache with one entry, and the statistics of that entry.
-type busyKey struct {
+// hotKey is a cache with one entry, and the statistics of that entry.
+type hotKey struct {
 	*Entry
-	cache                    *Cache
-	allowed, tokens, refused int64
+	cache                   *Cache
+	allowed, tokens, denied int64
 }
 
-func newBusyKey(t *testing.T) *busyKey {
+func newHotKey(t *testing.T) *hotKey {
 	rule, err := bucket.Parse("10/s")
 	if err != nil {
 		t.Fatal(err)
 	}
-	k := &busyKey{cache: NewCache(Config{Tick: tick, TTL: 5 * tick, Budget: budget.New(0, 0)})}
+	k := &hotKey{cache: NewCache(Config{Tick: tick, TTL: 5 * tick, Budget: budget.New(0, 0)})}
 	k.Entry = k.cache.Add(&Table{Count: func(_ *owner.Policy, _ string, allowed, tokens, denied int64) {
-		k.allowed, k.tokens, k.refused = k.allowed+allowed, k.tokens+tokens, k.refused+denied
+		k.allowed, k.tokens, k.denied = k.allowed+allowed, k.tokens+tokens, k.denied+denied
 	}}, "k", start)
 	k.Missed(new(owner.NewPolicy("api", quota.Quota{}, rule)), 1, start)
 	return k
 }
 
 // grant answers a report with the owner's counter.
-func (k *busyKey) grant(granted, sent, now int64) {
+func (k *hotKey) grant(granted, sent, now int64) {
 	r := owner.Request{Policy: k.Policy(), Grant: k.Report(true, sent)}
 	k.Apply(k.Policy(), &r, &owner.Decision{Status: owner.OK, Granted: granted}, sent, now)
 }
 
 // Takes, grants, recalls and ticks race. Each token is spent or returned once, and each decision is counted once.
-func TestConcurrentUseOfCredit(t *testing.T) {
-	k := newBusyKey(t)
-	var granted, allowed, tokens, uncounted, refused atomic.Int64
+func TestConcurrentUseOfAGrant(t *testing.T) {
+	k := newHotKey(t)
+	var granted, allowed, tokens, uncounted, denied atomic.Int64
 	var wg sync.WaitGroup
 	for g := range int64(4) {
 		wg.Go(func() {
@@ -54,7 +54,7 @@ func TestConcurrentUseOfCredit(t *testing.T) {
 					tokens.Add(1 + g)
 				} else {
 					k.CountDenied()
-					refused.Add(1)
+					denied.Add(1)
 					k.grant(granted.Add(100), start, start)
 				}
 				switch i % 64 {
@@ -76,35 +76,35 @@ func TestConcurrentUseOfCredit(t *testing.T) {
 	if spent == 0 || c.Used != spent || spent+c.Returned+k.Left() != granted.Load() {
 		t.Errorf("%d were granted, %d spent and %d are left, but the report is %+v", granted.Load(), spent, k.Left(), c)
 	}
-	if k.allowed != allowed.Load() || k.tokens != tokens.Load() || k.refused != refused.Load() {
-		t.Errorf("counted are %d takes of %d tokens and %d refusals, want %d, %d and %d",
-			k.allowed, k.tokens, k.refused, allowed.Load(), tokens.Load(), refused.Load())
+	if k.allowed != allowed.Load() || k.tokens != tokens.Load() || k.denied != denied.Load() {
+		t.Errorf("counted are %d takes of %d tokens and %d denials, want %d, %d and %d",
+			k.allowed, k.tokens, k.denied, allowed.Load(), tokens.Load(), denied.Load())
 	}
 }
 
-func TestWhatIsLeftOfACreditOfTen(t *testing.T) {
+func TestWhatIsLeftOfAGrantOfTen(t *testing.T) {
 	for name, c := range map[string]struct {
-		event func(*busyKey)
+		event func(*hotKey)
 		left  int64
 	}{
-		"the same answer again":      {func(k *busyKey) { k.grant(10, start, start) }, 10},
-		"an older answer":            {func(k *busyKey) { k.grant(4, start, start) }, 10},
-		"an answer after the TTL":    {func(k *busyKey) { k.grant(20, start, start+5*tick) }, 0},
-		"a tick within the TTL":      {func(k *busyKey) { k.tick(start + 4*tick) }, 10},
-		"the last tick before it":    {func(k *busyKey) { k.tick(start + 4*tick + 1) }, 0},
-		"a negative cost":            {func(k *busyKey) { k.Spend(-1, start) }, 10},
-		"other policy":               {func(k *busyKey) { k.Missed(new(owner.Policy), 1, start) }, 0},
-		"a recall of a former entry": {func(k *busyKey) { k.Return(owner.Recall{ID: k.id + 1}) }, 10},
-		"a late answer after a fresh one": {func(k *busyKey) {
+		"the same answer again":      {func(k *hotKey) { k.grant(10, start, start) }, 10},
+		"an older answer":            {func(k *hotKey) { k.grant(4, start, start) }, 10},
+		"an answer after the TTL":    {func(k *hotKey) { k.grant(20, start, start+5*tick) }, 0},
+		"a tick within the TTL":      {func(k *hotKey) { k.tick(start + 4*tick) }, 10},
+		"the last tick before it":    {func(k *hotKey) { k.tick(start + 4*tick + 1) }, 0},
+		"a negative cost":            {func(k *hotKey) { k.Spend(-1, start) }, 10},
+		"other policy":               {func(k *hotKey) { k.Missed(new(owner.Policy), 1, start) }, 0},
+		"a recall of a former entry": {func(k *hotKey) { k.Return(owner.Recall{ID: k.id + 1}) }, 10},
+		"a late answer after a fresh one": {func(k *hotKey) {
 			k.grant(10, start+5*tick, start+5*tick)
 			k.grant(20, start, start+5*tick)
 		}, 0},
-		"a recall that overtakes its grant": {func(k *busyKey) {
+		"a recall that overtakes its grant": {func(k *hotKey) {
 			k.Return(owner.Recall{ID: k.id, Granted: 20})
 			k.grant(20, start, start)
 		}, 0},
 	} {
-		k := newBusyKey(t)
+		k := newHotKey(t)
 		k.grant(10, start, start)
 		if c.event(k); k.Left() != c.left || k.Unreported() != 0 {
 			t.Errorf("%s: %d are left and %d count as spent, want %d and 0", name, k.Left(), k.Unreported(), c.left)
@@ -112,8 +112,8 @@ func TestWhatIsLeftOfACreditOfTen(t *testing.T) {
 	}
 }
 
-// A node that is refused twice makes a pause. In a short window, a whole tick would cost too many tokens.
-func TestThePauseOfAFloodFitsTheRule(t *testing.T) {
+// A node that is denied twice backs off. In a short window, a whole tick would waste too many tokens.
+func TestTheBackoffInAFloodFitsTheRule(t *testing.T) {
 	for _, c := range []struct {
 		algorithm string
 		per, want time.Duration
@@ -127,23 +127,23 @@ func TestThePauseOfAFloodFitsTheRule(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		k, refused := newBusyKey(t), &owner.Decision{Status: owner.Denied, Wait: time.Millisecond}
+		k, denied := newHotKey(t), &owner.Decision{Status: owner.Denied, Wait: time.Millisecond}
 		k.Missed(new(owner.NewPolicy("api", quota.Quota{}, rule)), 1, start)
-		first := k.CacheDenial(k.Policy(), 1, refused, true, start, start)
-		second := k.CacheDenial(k.Policy(), 1, refused, true, start, start)
-		if first != refused.Wait || second != c.want {
+		first := k.CacheDenial(k.Policy(), 1, denied, true, start, start)
+		second := k.CacheDenial(k.Policy(), 1, denied, true, start, start)
+		if first != denied.Wait || second != c.want {
 			t.Errorf("%+v: the waits are %v and %v", c, first, second)
 		}
 	}
 }
 
-func TestKeysThatShareASlotBothBecomeBusy(t *testing.T) {
-	b, busy := NewCache(Config{}), map[uint64]bool{}
+func TestKeysThatShareASlotBothBecomeHot(t *testing.T) {
+	b, hot := NewCache(Config{}), map[uint64]bool{}
 	for i := range int64(40) {
 		hash := uint64(1+i%2) << 40
-		busy[hash] = busy[hash] || b.Touch(hash, start+i, 2) == 2
+		hot[hash] = hot[hash] || b.Touch(hash, start+i, 2) == 2
 	}
-	if !busy[1<<40] || !busy[2<<40] {
-		t.Errorf("busy are %v", busy)
+	if !hot[1<<40] || !hot[2<<40] {
+		t.Errorf("the hot keys are %v", hot)
 	}
 }

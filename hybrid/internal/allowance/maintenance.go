@@ -9,42 +9,42 @@ import (
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
-// push puts an account on the stack of spent ones, without a lock (Treiber, 1986).
+// push adds an account to the lock-free stack of dirty accounts (Treiber, 1986).
 func (t *Table) push(a *Account) {
 	for {
-		a.next = t.spent.Load()
-		if t.spent.CompareAndSwap(a.next, a) {
+		a.next = t.dirty.Load()
+		if t.dirty.CompareAndSwap(a.next, a) {
 			return
 		}
 	}
 }
 
-// collect empties the stack of spent accounts. It counts their decisions and queues them for their owners.
+// collect drains the dirty accounts, adds their decisions to the statistics and queues them for the next sync.
 func (t *Table) collect(now int64) {
-	for a := t.spent.Swap(nil); a != nil; {
+	for a := t.dirty.Swap(nil); a != nil; {
 		next := a.next
 		a.next = nil
-		a.onStack.Store(false) // before the counters are read, so that a later spend stacks the account again
+		a.onStack.Store(false) // before reading the counters, so that a later spend pushes the account again
 		a.reused = a.reused || a.sent > 0
 		a.usedAt, a.link.usedAt = now, now
-		a.count()
+		a.flushStats()
 		a.enqueue()
 		a = next
 	}
 }
 
-// Count brings the statistics up to date.
+// FlushStats brings the statistics up to date.
 func (t *Table) FlushStats() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.collect(t.cfg.Now())
 }
 
-// sweep drops the accounts that are of no use. While the table is crowded, it also drops those of keys that came once.
+// sweep drops idle accounts. Under memory pressure, it keeps those of keys that were seen once for only a tick.
 func (t *Table) sweep(now int64) {
 	crowded := t.bytes > maxBytes/4 || t.cfg.Budget.Tight()
 	for a := range t.accounts {
-		// The owner's receipt may be gone after that time, so the uses could be counted twice.
+		// The owner may have dropped its receipt by then, and would charge the usage twice.
 		tooLate := a.unconfirmedSince != 0 && now > a.unconfirmedSince+owner.SettleWithin
 		if tooLate {
 			t.drop(a)
@@ -61,18 +61,18 @@ func (t *Table) sweep(now int64) {
 			continue
 		}
 		a.close()
-		if a.unconfirmed() == 0 { // no spend has come in between
+		if a.unconfirmed() == 0 { // no spend has raced with close
 			t.drop(a)
 		}
 	}
 }
 
-// SetView ends all standing credit, because the members have changed. Unconfirmed uses go to the new owners.
-// nodes is the number of members.
+// SetView revokes all allowances after a view change, and redirects unconfirmed usage to the new owners. nodes is the
+// number of members.
 func (t *Table) SetView(now int64, c *replica.Change, nodes int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	next := &routes{table: c.View, process: c.Self.Process, nodes: nodes, byPartition: make([]*link, t.cfg.Partitions)}
+	next := &routes{view: c.View, process: c.Self.Process, nodes: nodes, byPartition: make([]*link, t.cfg.Partitions)}
 	links := map[replica.Member]*link{}
 	for p := range next.byPartition {
 		m := c.Owner(p)
@@ -84,7 +84,7 @@ func (t *Table) SetView(now int64, c *replica.Change, nodes int) {
 	}
 	for _, old := range t.routes.Load().links {
 		if l := links[old.owner]; l != nil {
-			l.succeed(old, now)
+			l.inherit(old, now)
 		}
 	}
 	var unconfirmed []*Account
@@ -103,10 +103,10 @@ func (t *Table) SetView(now int64, c *replica.Change, nodes int) {
 	t.routes.Store(next)
 }
 
-// byAge orders accounts, so that seeded runs repeat.
+// byAge gives accounts a deterministic order, so that seeded simulations are reproducible.
 func byAge(x, y *Account) int { return cmp.Compare(x.id, y.id) }
 
-// move continues a dropped account under a new link.
+// move recreates a dropped account under a new link.
 func (t *Table) move(old *Account, l *link, nodes int) {
 	a := &Account{
 		id: old.id, policy: old.policy, key: old.key, hash: old.hash, partition: old.partition, counter: old.counter,
@@ -124,10 +124,10 @@ func (t *Table) move(old *Account, l *link, nodes int) {
 	t.cfg.Budget.Add(budget.Credit, accountSize(a.key))
 	a.close()
 	a.enqueue()
-	t.hurry(l)
+	t.expedite(l)
 }
 
-// Stop ends all standing credit for good, and sends the last uses.
+// Stop permanently closes all accounts and sends their remaining usage.
 func (t *Table) Stop(now int64) {
 	t.mu.Lock()
 	t.stopped = true
@@ -138,7 +138,7 @@ func (t *Table) Stop(now int64) {
 	t.sync(now, everyLink)
 }
 
-// Settled says that the owners have confirmed all uses.
+// Settled reports whether the owners have confirmed all usage.
 func (t *Table) Settled() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

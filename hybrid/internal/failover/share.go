@@ -1,8 +1,20 @@
-// Package failover decides for keys whose owners do not answer, and keeps what these owners must hear later.
+// Package failover decides for keys whose owner is unresponsive, and keeps what the owner must be told afterwards.
 //
-// For each such key the node has a small bucket of its own, its share. Tokens taken from the share are a debt
-// (debt.go). The share starts from the last balance that the node knows (balance.go). In a short outage, a
-// stand-in decides from a pool instead (standin.go). Times are nanoseconds of this node's clock.
+// Early in an outage, an acting owner decides for all nodes from a copy of the key's bucket ([Table.Act]). After that,
+// each node decides from its share, a fraction of the limit that starts from the last known balance ([Table.Take]).
+// Either way, the node that admits a request records its tokens as a debt to the owner.
+//
+// # Invariants
+//
+//   - A take succeeds only if its debt can be stored. Balances, in contrast, are hints and may be dropped.
+//   - At most one payment per key is in flight, so the owner receives charges and refunds in order.
+//   - What the acting owner admits is also charged to the share, so that the two do not add up.
+//
+// # Locking
+//
+// Each partition has a leaf lock, and no two of them are held at once.
+//
+// All times are nanoseconds on this node's clock.
 package failover
 
 import (
@@ -16,22 +28,22 @@ import (
 	"github.com/jatah-io/jatah/internal/keytable"
 )
 
-// ownerBackIn is the wait that a refusal names if only the silence of the owner stands in the way.
-const ownerBackIn = time.Second
+// outageRetryAfter caps the wait of a denial by a share, because the owner may be back by then.
+const outageRetryAfter = time.Second
 
-// Table is the fallback of one node. It is safe for concurrent use.
+// Table holds the failover state of one node. It is safe for concurrent use.
 type Table struct {
 	budget *budget.Budget
 	parts  []partition
 	debts  atomic.Int64
 	bytes  atomic.Int64  // of the debts
-	turn   atomic.Uint32 // the partition at which eviction goes on
+	turn   atomic.Uint32 // the partition that eviction visited last
 }
 
 type partition struct {
 	mu       sync.Mutex
 	balances *keytable.Table
-	pools    *keytable.Table // of the keys for which this node stands in
+	acting   *keytable.Table // buckets of the keys for which this node is the acting owner
 	debts    map[name]*debt
 	due      []*debt // to be paid, the oldest first
 
@@ -48,7 +60,7 @@ func New(partitions int, b *budget.Budget) *Table {
 	t := &Table{budget: b, parts: make([]partition, partitions)}
 	for i := range t.parts {
 		t.parts[i].balances = keytable.New(b, budget.Credit)
-		t.parts[i].pools = keytable.New(b, budget.Credit)
+		t.parts[i].acting = keytable.New(b, budget.Credit)
 	}
 	return t
 }
@@ -59,47 +71,47 @@ func (t *Table) lock(partition int) *partition {
 	return p
 }
 
-// share is a node's own bucket for one key.
+// share is a node's own bucket for one key during an outage.
 type share struct {
 	rule  *bucket.Rule // nil: the owner has answered since the last use
 	k     int          // the rule is one k-th of the limit
 	state bucket.State
-	first int64 // the most that the first request may cost
+	first int64 // the maximum cost of the first request
 	taken int64 // tokens since the share began
 
-	refusal Balance // the last one by a stand-in
+	denial Balance // the acting owner's last denial
 }
 
-// Denies says that the key cannot have the tokens of a take, by what this node knows. Nobody need be asked then.
+// Denies reports whether local knowledge suffices to deny a take, so that it need not be forwarded.
 func (t *Table) Denies(r *owner.Request, b Balance, now int64) bool {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
-	return p.debts[nameOf(r)].refusal(r, b, now).Wait > 0
+	return p.debts[nameOf(r)].denial(r, b, now).Wait > 0
 }
 
-// refusal returns the refusal that follows from a balance and the debt, or from a stand-in's last refusal.
-// Its Wait is 0 if there is none. The debt may be nil.
-func (owing *debt) refusal(r *owner.Request, b Balance, now int64) owner.Decision {
+// denial returns the denial that follows from a balance and the debt, or from the acting owner's last denial. Its Wait
+// is 0 if there is none. The debt may be nil.
+func (owing *debt) denial(r *owner.Request, b Balance, now int64) owner.Decision {
 	unpaid := owing.unpaid()
-	if owing != nil && owing.share.repeatsRefusal(r, now) {
-		b, unpaid = owing.share.refusal, 0 // the pool has counted the debt
+	if owing != nil && owing.share.hasCachedDenial(r, now) {
+		b, unpaid = owing.share.denial, 0 // the acting owner has already charged the debt
 	}
 	return owner.Decision{Status: owner.Denied, Wait: b.Wait(r.N+unpaid, now), Free: b.Free - unpaid,
 		ResetAfter: b.Reset(now)}
 }
 
-func (s *share) repeatsRefusal(r *owner.Request, now int64) bool {
-	recent := now < s.refusal.At+int64(repeatRefusal)
-	return recent && s.refusal.Rule == r.Policy.Rule && s.refusal.Wait(r.N, now) > 0
+func (s *share) hasCachedDenial(r *owner.Request, now int64) bool {
+	recent := now < s.denial.At+int64(denialTTL)
+	return recent && s.denial.Rule == r.Policy.Rule && s.denial.Wait(r.N, now) > 0
 }
 
-// Take decides a take from one k-th of the limit. A request that costs more may pass too: see admits.
+// Take decides a take from one k-th of the limit. A more expensive request may be admitted too; see admits.
 func (t *Table) Take(r *owner.Request, b Balance, k int, now int64) (d owner.Decision) {
 	p := t.lock(r.Partition)
 	defer p.mu.Unlock()
 	owing := p.debts[nameOf(r)]
-	if refusal := owing.refusal(r, b, now); refusal.Wait > 0 {
-		return refusal
+	if denial := owing.denial(r, b, now); denial.Wait > 0 {
+		return denial
 	}
 	owing = t.debt(p, r, now)
 	if owing == nil {
@@ -114,15 +126,15 @@ func (t *Table) Take(r *owner.Request, b Balance, k int, now int64) (d owner.Dec
 		d.Wait = s.rule.Delay(s.state, now)
 	} else {
 		d.Status = owner.Denied
-		d.Wait = max(1, min(s.rule.Wait(s.state, now, r.N), s.rule.Reset(s.state, now), ownerBackIn))
+		d.Wait = max(1, min(s.rule.Wait(s.state, now, r.N), s.rule.Reset(s.state, now), outageRetryAfter))
 	}
 	d.Free = s.rule.Remaining(s.state, now)
 	d.ResetAfter = s.rule.Reset(s.state, now)
 	return d
 }
 
-// admits says whether n tokens pass. More tokens than the share has pass if they are its first and the key had room for
-// them, or if the share is full. The share is in debt then. Otherwise a costly request would never pass.
+// admits reports whether the share admits n tokens. So that expensive requests do not starve, a share may go into debt
+// if it is full, or if this is its first request and the key had enough tokens for it.
 func (s *share) admits(n, now int64) bool {
 	if n <= s.rule.Remaining(s.state, now) {
 		return true
@@ -134,7 +146,7 @@ func (s *share) admits(n, now int64) bool {
 // shareOf returns the share for k nodes. A new share begins with 1/k of the last known balance.
 func (owing *debt) shareOf(b Balance, k int, now int64) *share {
 	s, whole := &owing.share, owing.policy.Rule
-	leftAlone := k == 1 && s.k > 1 // all that the key has left is this node's now
+	leftAlone := k == 1 && s.k > 1 // this node now gets all that the key has left
 	switch {
 	case s.rule == nil || leftAlone:
 		*s = share{rule: whole.Share(k, 0), k: k}
@@ -150,8 +162,8 @@ func (owing *debt) shareOf(b Balance, k int, now int64) *share {
 	return s
 }
 
-// convert carries the share over to another limit or another number of nodes. A share gains nothing when there are
-// fewer nodes, because the others may have spent theirs.
+// convert adapts the share to another limit or number of nodes. A share gains nothing when nodes disappear, because
+// they may have spent theirs.
 func (s *share) convert(whole *bucket.Rule, k int, keepDebt bool, now int64) {
 	to, left := whole.Share(k, 0), s.rule.Remaining(s.state, now)
 	s.state = to.Convert(s.state, now, s.rule, keepDebt)
@@ -161,18 +173,18 @@ func (s *share) convert(whole *bucket.Rule, k int, keepDebt bool, now int64) {
 	s.rule, s.k = to, k
 }
 
-// Drop forgets the balances, the pools and the debts of a limit.
+// Drop discards all state of a limit.
 func (t *Table) Drop(limit string) {
 	for i := range t.parts {
 		p := t.lock(i)
 		p.balances.Drop(limit)
-		p.pools.Drop(limit)
+		p.acting.Drop(limit)
 		for _, owing := range p.due {
 			if owing.policy.Limit == limit {
 				owing.tokens = 0
 				owing.state = bucket.State{}
 				owing.share = share{}
-				owing.later = nil
+				owing.deferred = nil
 			}
 		}
 		p.mu.Unlock()

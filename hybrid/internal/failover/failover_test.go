@@ -13,26 +13,26 @@ import (
 
 const now = int64(time.Hour)
 
-// silentKey is a key of 30 tokens an hour at one of three nodes. The table has room for one debt.
-type silentKey struct {
+// outageKey is a key of 30 tokens an hour at one of three nodes. The table has capacity for one debt.
+type outageKey struct {
 	*Table
 	policy owner.Policy
 }
 
-func newSilentKey(t *testing.T) *silentKey {
+func newOutageKey(t *testing.T) *outageKey {
 	rule, err := bucket.Parse("30/h")
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &silentKey{New(1, budget.New(1, 0)), owner.NewPolicy("api", quota.Quota{}, rule)}
+	return &outageKey{New(1, budget.New(1, 0)), owner.NewPolicy("api", quota.Quota{}, rule)}
 }
 
-func (k *silentKey) request(op owner.Op, n int64) *owner.Request {
+func (k *outageKey) request(op owner.Op, n int64) *owner.Request {
 	return &owner.Request{Policy: &k.policy, Key: "k", Op: op, N: n}
 }
 
 // drain returns the tokens that requests of one cost get.
-func (k *silentKey) drain(cost, at int64) (sum int64) {
+func (k *outageKey) drain(cost, at int64) (sum int64) {
 	r := k.request(owner.Take, cost)
 	for sum < 100 && k.Take(r, k.Balance(r, at), 3, at).Status == owner.OK {
 		sum += cost
@@ -43,23 +43,23 @@ func (k *silentKey) drain(cost, at int64) (sum int64) {
 func TestShareBeginsWithTheLastBalance(t *testing.T) {
 	for name, c := range map[string]struct {
 		used       int64
-		busy       bool
+		hot        bool
 		ago        time.Duration
 		cost, want int64
 	}{
 		"a new key":                   {cost: 1, want: 10},
 		"costlier than the share":     {cost: 25, want: 25},
 		"little use is not kept":      {used: 15, cost: 1, want: 10},
-		"unless the key is busy":      {used: 15, busy: true, cost: 1, want: 5},
+		"unless the key is hot":       {used: 15, hot: true, cost: 1, want: 5},
 		"much use is kept":            {used: 24, cost: 1, want: 2},
 		"the first may have the rest": {used: 24, cost: 6, want: 6},
 		"but no more":                 {used: 24, cost: 7},
 		"used up":                     {used: 30, cost: 1},
 		"refilled by half":            {used: 30, ago: 30 * time.Minute, cost: 1, want: 5},
 	} {
-		k := newSilentKey(t)
+		k := newOutageKey(t)
 		d := owner.Decision{Used: c.used, Next: 2 * time.Minute, ResetAfter: time.Duration(c.used) * 2 * time.Minute}
-		k.Observe(k.request(owner.Take, 1), &d, c.busy, now)
+		k.Observe(k.request(owner.Take, 1), &d, c.hot, now)
 		got := k.drain(c.cost, now+int64(c.ago))
 		if debt, _ := k.Next(0, now); got != c.want || debt.N != got {
 			t.Errorf("%s: %d passed and %d are owed, want %d", name, got, debt.N, c.want)
@@ -68,7 +68,7 @@ func TestShareBeginsWithTheLastBalance(t *testing.T) {
 }
 
 func TestDebtsArePaidOnceAndInOrder(t *testing.T) {
-	k := newSilentKey(t)
+	k := newOutageKey(t)
 	k.drain(1, now)
 	k.Cancel(k.request(owner.Take, 2), true, now)
 	k.Cancel(k.request(owner.Take, 3), false, now)
@@ -77,7 +77,7 @@ func TestDebtsArePaidOnceAndInOrder(t *testing.T) {
 	}
 	k.Owe(*k.request(owner.Refund, 9), now) // more than the debt
 	if k.Owe(owner.Request{Policy: &k.policy, Key: "other", Op: owner.Charge, N: 1}, now) {
-		t.Error("a second debt has found room")
+		t.Error("a second debt exceeds the capacity")
 	}
 	var sent []int64
 	for i, done := range []bool{false, true, false, true} {
@@ -86,7 +86,7 @@ func TestDebtsArePaidOnceAndInOrder(t *testing.T) {
 			k.Owe(*k.request(owner.Charge, 5), now)
 		}
 		if _, ok := k.Next(0, now+int64(retryDelay)); ok {
-			t.Fatal("two payments of one key are under way")
+			t.Fatal("two payments of one key are in flight")
 		}
 		if left := k.policy.Rule.Remaining(r.Debt, now); r.Op == owner.Charge && left != 30-r.N {
 			t.Errorf("a debt of %d leaves %d of 30", r.N, left)
@@ -94,7 +94,7 @@ func TestDebtsArePaidOnceAndInOrder(t *testing.T) {
 		sent = append(sent, r.N)
 		k.Paid(&r, done, now)
 		if _, ok := k.Next(0, now); ok {
-			t.Fatal("a failed payment is repeated at once")
+			t.Fatal("a failed payment is retried immediately")
 		}
 	}
 	if !slices.Equal(sent, []int64{7, 12, 9, 9}) || k.Debts() != 0 || k.budget.Bytes() != 0 {

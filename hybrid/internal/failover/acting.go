@@ -1,0 +1,140 @@
+package failover
+
+import (
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/keytable"
+)
+
+const (
+	// ActingPeriod is how long after the start of an outage a node forwards to an acting owner, before it switches to its
+	// share. A network partition may separate the two owners, and they must not both serve the full rate for long.
+	ActingPeriod = 3 * time.Second
+	// keepActing is how long an acting owner keeps an idle bucket after the last node may have noticed the outage. It must
+	// outlast the outage as every node sees it, or the same stale record would seed a second bucket.
+	keepActing = ActingPeriod + 2*time.Second
+	// denialTTL is how long a node caches a denial of the acting owner, so that a flood is denied locally.
+	denialTTL = 100 * time.Millisecond
+)
+
+// NoteOwner records whether the owner of a partition is available. Call it on every tick. An outage lasts until the
+// owner is available and has received all debts of the partition.
+func (t *Table) NoteOwner(partition int, available bool, now int64) {
+	since := &t.parts[partition].outageSince
+	if available && !t.owes(partition) {
+		since.Store(0)
+	} else {
+		since.CompareAndSwap(0, now)
+	}
+}
+
+func (t *Table) owes(partition int) bool {
+	if t.Debts() == 0 {
+		return false
+	}
+	p := t.lock(partition)
+	defer p.mu.Unlock()
+	return len(p.debts) > 0
+}
+
+// OutageIsShort reports whether an acting owner may still decide for a partition.
+func (t *Table) OutageIsShort(partition int, now int64) bool {
+	since := t.parts[partition].outageSince.Load()
+	return since == 0 || now < since+int64(ActingPeriod)
+}
+
+// Follow records a decision of the acting owner, adding admitted tokens to the debt. It returns false if memory is
+// full.
+//
+// The acting owner's bucket replaces the shares of all nodes. So the take is also charged to the share, as far as it
+// goes, and the share is capped at what is left in that bucket.
+func (t *Table) Follow(r *owner.Request, d *owner.Decision, b Balance, k int, now int64) bool {
+	p := t.lock(r.Partition)
+	defer p.mu.Unlock()
+	owing := t.debt(p, r, now)
+	if owing == nil {
+		return false
+	}
+	s := owing.shareOf(b, k, now)
+	has := max(0, s.rule.Remaining(s.state, now))
+	keeps := has
+	if d.Status == owner.OK {
+		owing.add(r.N, now)
+		s.taken += r.N
+		keeps -= r.N
+	} else {
+		s.denial = Balance{Rule: owing.policy.Rule, At: now, Free: d.Free, Next: d.Next, ResetAfter: d.ResetAfter}
+	}
+	keeps = max(0, min(keeps, d.Free))
+	s.state = s.rule.Charge(s.state, now, has-keeps)
+	s.first = min(s.first, d.Free)
+	return true
+}
+
+// Act applies a take, check, charge or refund as the acting owner, and returns the resulting bucket. The bucket has the
+// full limit and starts as a copy of record, this node's state of the key, which Act may overwrite. The status is Retry
+// if Act cannot decide. Other nodes may notice the outage up to noticeWithin later than this one.
+//
+// Debts eventually reach the record, so adding it to the bucket would count tokens twice. The emptier one decides.
+func (t *Table) Act(r *owner.Request, record bucket.State, noticeWithin, now int64) (
+	d owner.Decision, state bucket.State) {
+	p := t.lock(r.Partition)
+	defer p.mu.Unlock()
+	rule := r.Policy.Rule
+	state = record
+	var stored keytable.Record
+	if p.acting.Get(r.Policy.Limit, r.Key, &stored) && now < stored.Expires {
+		if stored.Rule != r.Policy.Text { // the key has changed its plan, and must not get a bucket per plan
+			return d, state
+		}
+		state = bucket.State{Updated: stored.Updated, Data: slices.Clone(stored.Data)}
+		beyondRecord := int64(rule.Tokens(state, now) - rule.Tokens(record, now))
+		state = rule.Charge(state, now, beyondRecord) // a negative number charges nothing
+	} else if !t.canStartActing(r) {
+		return d, state
+	}
+
+	d.Status = owner.OK
+	switch r.Op {
+	case owner.Take:
+		out, _ := rule.Take(&state, now, r.N)
+		d.Wait = out.Wait
+		if !out.OK {
+			d.Status = owner.Denied
+		}
+	case owner.Check:
+		if d.Wait = rule.Wait(state, now, 0); d.Wait > 0 {
+			d.Status = owner.Denied
+		}
+	case owner.Charge:
+		state = rule.Charge(state, now, r.N)
+	case owner.Refund:
+		state = rule.Refund(state, now, r.N, r.Taken(now))
+	}
+	d.Free = rule.Remaining(state, now)
+	d.Next = rule.Wait(state, now, min(max(0, d.Free)+1, rule.Limit()))
+	d.ResetAfter = rule.Reset(state, now)
+
+	keep := min(d.ResetAfter, keepActing+time.Duration(noticeWithin))
+	kept := p.acting.Put(&keytable.Record{Table: r.Policy.Limit, Key: r.Key, Rule: r.Policy.Text,
+		Updated: state.Updated, Expires: now + int64(keep), Data: state.Data}, false)
+	if !kept {
+		return owner.Decision{}, state
+	}
+	return d, state
+}
+
+// canStartActing reports whether a request may create a bucket. A refund cannot, since it has nothing to undo there.
+func (t *Table) canStartActing(r *owner.Request) bool {
+	return r.Op != owner.Refund && t.canStoreHint(r)
+}
+
+// DropActing discards the acting owner's bucket for a key that is full again.
+func (t *Table) DropActing(r *owner.Request) {
+	p := t.lock(r.Partition)
+	defer p.mu.Unlock()
+	p.acting.Delete(r.Policy.Limit, r.Key)
+}

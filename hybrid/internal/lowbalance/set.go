@@ -1,0 +1,228 @@
+// Package lowbalance tracks the keys of an owner that have too few tokens left to cover the allowances of other nodes.
+//
+// Any node may spend a few tokens of any key without forwarding (see package allowance), so the owner reserves half of
+// each key. A key that falls below its reserve joins the [Set]. Every member that may hold an allowance, a holder, has
+// a copy of the set, which is updated by the replies to its syncs and by recalls.
+//
+// # Invariants
+//
+//   - The owner spends the reserve of a key only after every holder has received the key and reported its usage, has
+//     lost its lease, or has failed to answer a recall in time. See [Set.Await].
+//   - A change of the membership view or of a limit restarts the set, which revokes all allowances of this owner.
+//     The owner accepts no policy until it has rescanned its records and the set is complete again.
+//   - The set is bounded. A limit whose keys fill it loses its allowances for a while.
+//
+// # Locking
+//
+// Set.mu is a leaf lock. The owner acquires it while holding the lock of a partition.
+//
+// All times are nanoseconds on this node's clock.
+package lowbalance
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/roundtrip"
+)
+
+const (
+	// maxKeys bounds a set, so that a snapshot of it can still be sent in packets.
+	maxKeys = 7000
+	// maxKeysOfAll bounds the sum of all owners' sets, because every node has a copy of each.
+	maxKeysOfAll = 1 << 18
+	// suspension is how long a limit has no allowances after its keys have filled the set. Its end restarts the set, which
+	// briefly revokes the allowances of the other limits too.
+	suspension = int64(time.Minute)
+	// allLimits stands for every limit in Set.suspended.
+	allLimits = ""
+)
+
+// Position is a sequence number in the change log of a set. A node at a position has all changes up to it.
+type Position uint64
+
+// Config configures a Set.
+type Config struct {
+	Lease      int64 // how long an allowance lasts, from the moment its sync was sent
+	Tick       int64
+	RecallWait func(now int64) int64 // how long the owner waits for the answer to a recall
+	Farthest   *roundtrip.Farthest
+	MaxKeys    int // 0: as many as packets can carry
+}
+
+// Set holds the low-balance keys of one owner. It is safe for concurrent use.
+type Set struct {
+	cfg       Config
+	nodes     atomic.Int32 // members in the view
+	complete  atomic.Bool
+	recallDue atomic.Bool
+
+	mu        sync.Mutex
+	view      replica.ViewID
+	holders   []*holder
+	keys      map[uint64]entry // by hash
+	log       []Change         // the last changes, up to end
+	start     Position         // of the last restart
+	end       Position
+	suspended map[string]int64 // when the suspension of each limit ends
+}
+
+// entry stands for all keys with one hash.
+type entry struct {
+	limit string
+	added Position // where the key entered the log
+	until int64    // when it leaves the set
+}
+
+// New returns an empty set that is not complete.
+func New(cfg Config) *Set {
+	return &Set{cfg: cfg, keys: map[uint64]entry{}, suspended: map[string]int64{}}
+}
+
+// Nodes returns the number of members, or 0 before the first view.
+func (s *Set) Nodes() int { return int(s.nodes.Load()) }
+
+// Restart empties the set and revokes all allowances of this owner.
+func (s *Set) Restart() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.restart()
+}
+
+func (s *Set) restart() {
+	s.complete.Store(false)
+	s.keys, s.log = map[uint64]entry{}, nil
+	s.end++
+	s.start = s.end
+}
+
+// Complete reports whether the set is known to contain all low-balance keys.
+func (s *Set) Complete() bool { return s.complete.Load() }
+
+// Start returns the position of the last restart, and the current view.
+func (s *Set) Start() (Position, replica.ViewID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.start, s.view
+}
+
+// Completed marks the set as complete, unless it has restarted since the owner began its rescan at start.
+func (s *Set) Completed(start Position) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.complete.Store(s.start == start)
+}
+
+// Add keeps a key in the set at least until the given time. It returns the position that holders must receive, and the
+// time until which the key has no allowance.
+func (s *Set) Add(now int64, limit string, hash uint64, until int64) (Position, int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	e, found := s.keys[hash]
+	if !found && len(s.keys) >= s.capacity() {
+		s.overflow(now)
+	}
+	if end, ok := s.suspendedUntil(limit); ok {
+		return s.start, end // the restart has revoked the allowances for all keys of the limit
+	}
+	if !found {
+		s.record(Change{Hash: hash, Low: true})
+		e = entry{limit: limit, added: s.end}
+	}
+	e.until = max(e.until, until)
+	s.keys[hash] = e
+	return e.added, e.until
+}
+
+// Has reports whether a key is in the set.
+func (s *Set) Has(hash uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, found := s.keys[hash]
+	return found
+}
+
+// capacity returns the maximum number of keys in the set.
+func (s *Set) capacity() int {
+	return cmp.Or(s.cfg.MaxKeys, min(maxKeys, maxKeysOfAll/max(1, s.Nodes())))
+}
+
+// overflow suspends the limit with the most keys in the set, or all limits if none stands out.
+func (s *Set) overflow(now int64) {
+	counts := map[string]int{}
+	for _, e := range s.keys {
+		counts[e.limit]++
+	}
+	largest, most := allLimits, len(s.keys)/8 // a limit stands out if it has more than an eighth of the keys
+	for _, limit := range slices.Sorted(maps.Keys(counts)) {
+		if counts[limit] > most {
+			largest, most = limit, counts[limit]
+		}
+	}
+	s.suspended[largest] = now + suspension
+	s.restart()
+}
+
+// Suspended reports whether a limit has lost its allowances because the set was full.
+func (s *Set) Suspended(limit string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, ok := s.suspendedUntil(limit)
+	return ok
+}
+
+func (s *Set) suspendedUntil(limit string) (until int64, ok bool) {
+	until = max(s.suspended[limit], s.suspended[allLimits])
+	return until, until != 0
+}
+
+// record appends a change to the log. A node that falls behind the start of the log gets a snapshot instead.
+func (s *Set) record(c Change) {
+	if len(s.log) == maxKeys {
+		s.log = slices.Clone(s.log[maxKeys/2:])
+	}
+	s.log = append(s.log, c)
+	s.end++
+}
+
+// Expire removes expired keys and ends expired suspensions.
+func (s *Set) Expire(now int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var expired []uint64
+	for hash, e := range s.keys {
+		if e.until <= now {
+			expired = append(expired, hash)
+		}
+	}
+	slices.Sort(expired) // so that seeded simulations are reproducible
+	for _, hash := range expired {
+		delete(s.keys, hash)
+		s.record(Change{Hash: hash})
+	}
+	for limit, until := range s.suspended {
+		if until <= now {
+			delete(s.suspended, limit)
+			s.restart() // the set is missing the keys of that limit
+		}
+	}
+}
+
+// update returns the changes after cursor, or a snapshot if the log does not cover them.
+func (s *Set) update(cursor Position) Update {
+	first := s.end - Position(len(s.log))
+	inLog := first <= cursor && cursor <= s.end
+	if inLog {
+		return Update{End: s.end, Changes: s.log[cursor-first:]}
+	}
+	n := Update{End: s.end, Snapshot: true}
+	for _, hash := range slices.Sorted(maps.Keys(s.keys)) {
+		n.Changes = append(n.Changes, Change{Hash: hash, Low: true})
+	}
+	return n
+}
