@@ -75,5 +75,5 @@ func TestKeptBytesOfCopies(t *testing.T) {
 		kept.Written(t, "fragment", bytes.Clone(msg))
 		return nil
 	}
-	s.packFragment(&s.parts[2], &restored{Snapshot: c, wanted: true}, hour+7)()
+	s.packFragment(&s.parts[2], &restored{Snapshot: c, delivery: sending}, hour+7)()
 }

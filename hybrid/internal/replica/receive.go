@@ -160,6 +160,33 @@ func (s *Store) beginSection(p *Partition, now int64, sent position, sentAt int6
 	}
 }
 
+// gotAll notes that a member has sent all its records of a partition. newest, lostAt and h are the sender's values.
+func (s *Store) receiveEnd(p *Partition, from string, newest bool, lostAt int64, h history) {
+	if p.merges() {
+		h = p.history.with(h...)
+	}
+	p.history = h
+	s.Arrivals.Add(1)
+	if p.state.owns() || lostAt < p.lostAt { // this node's own receiver needs the new history, or the new lostAt
+		p.resendEnd()
+	}
+	p.lostAt = min(p.lostAt, lostAt)
+	if !p.state.owns() {
+		p.recordsComplete()
+		p.lineage = lineage{}
+		return
+	}
+	if from == p.former {
+		p.formerStopped()
+	}
+	if newest {
+		p.recordsComplete()
+	}
+	p.update()
+	s.HandoffsIn.Add(1)
+	s.cfg.Wake()
+}
+
 // refuses says that this node does not take a whole partition, because it would grow beyond its size.
 // The sender is the owner, or it leaves. Without state files, the keys of a node that leaves have no other place.
 func (s *Store) rejects(p *Partition) bool {

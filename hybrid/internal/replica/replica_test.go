@@ -283,11 +283,11 @@ func TestADeliveredCopyIsKeptWhenItsOwnerChanges(t *testing.T) {
 	}
 	c.run(keepSnapshotTicks / 3)
 	c.has("b", 10, "x", true)
-	if kept := c.stores["c"].snapshots.Load(); kept != partitions {
+	if kept := c.stores["c"].snapshots; kept != partitions {
 		t.Errorf("%d of %d copies are kept", kept, partitions)
 	}
 	c.settle()
-	if kept := c.stores["c"].snapshots.Load(); kept != 0 {
+	if kept := c.stores["c"].snapshots; kept != 0 {
 		t.Errorf("%d copies are kept for ever", kept)
 	}
 }

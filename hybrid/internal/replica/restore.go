@@ -25,21 +25,29 @@ const (
 	keepSnapshotTicks = 60
 )
 
-// restored is a copy on its way to the owner.
+// delivery says how far a snapshot has got on its way to the owner.
+type delivery uint8
+
+const (
+	offering  delivery = iota // an empty fragment asks whether the owner wants the snapshot
+	sending                   // the owner has accepted the previous fragment
+	ownerFull                 // the owner has no capacity; the snapshot is offered again later
+	delivered                 // the owner has all fragments
+)
+
+// restored is a snapshot on its way into the owner's records. It is guarded by Store.mu.
 type restored struct {
 	Snapshot
-	sent      int  // bytes that the owner has
+	delivery  delivery
+	sent      int  // bytes that the owner has accepted
 	inFlight  bool // a fragment waits for its reply
 	retryAt   int64
-	wanted    bool // the owner has accepted the previous fragment
-	rejected  bool // the owner has no room
-	delivered bool // the owner has all fragments
-	resent    bool // it was delivered before, to a former owner
+	resent    bool // it has been delivered before, to a former owner
 	idleTicks int  // since it was delivered
 }
 
-// awaited says that the owner of the partition should not open it without the copy.
-func (r *restored) awaited() bool { return !r.delivered && !r.rejected }
+// awaited reports whether the owner should keep the partition closed until it has merged the snapshot.
+func (r *restored) awaited() bool { return r.delivery == offering || r.delivery == sending }
 
 // arrival names a copy of which some fragments have arrived.
 type arrival struct {
@@ -55,22 +63,22 @@ func (s *Store) keep(p *Partition, c Snapshot, now int64) {
 	}
 	s.dropSnapshots(p, func(r *restored) bool { return c.history.includes(r.history) })
 	p.restored = append(p.restored, &restored{Snapshot: c})
-	s.snapshots.Add(1)
+	s.snapshots++
 	s.movedAt = now
 }
 
 func (s *Store) dropSnapshots(p *Partition, drop func(*restored) bool) {
 	before := len(p.restored)
 	p.restored = slices.DeleteFunc(p.restored, drop)
-	s.snapshots.Add(int64(len(p.restored) - before))
+	s.snapshots -= before - len(p.restored)
 }
 
 // redirectCopies restarts the sending of copies under a new table, except for those that the same owner has got.
 func (p *Partition) redirectSnapshots(owner Member) {
 	for i, r := range p.restored {
-		ownerHasIt := r.delivered && owner == p.owner
+		ownerHasIt := r.delivery == delivered && owner == p.owner
 		if !ownerHasIt {
-			p.restored[i] = &restored{Snapshot: r.Snapshot, resent: r.resent || r.delivered}
+			p.restored[i] = &restored{Snapshot: r.Snapshot, resent: r.resent || r.delivery == delivered}
 		}
 	}
 }
@@ -78,7 +86,7 @@ func (p *Partition) redirectSnapshots(owner Member) {
 // tickCopies drops the copies that were delivered long ago.
 func (s *Store) tickSnapshots(p *Partition) {
 	for _, r := range p.restored {
-		if r.delivered {
+		if r.delivery == delivered {
 			r.idleTicks++
 		}
 	}
@@ -91,7 +99,7 @@ func (s *Store) Restoring() (moving, rejected int) {
 		for _, r := range p.restored {
 			if r.awaited() {
 				moving++
-			} else if r.rejected {
+			} else if r.delivery == ownerFull {
 				rejected++
 			}
 		}
@@ -113,16 +121,17 @@ func (s *Store) CanRestore() bool {
 // MoveCopies sends copies to their owners, and merges one that this node has got.
 // Call it from one goroutine at a time. It returns when it wants to be called again, or 0.
 func (s *Store) MoveSnapshots(now int64) (next int64) {
-	if s.snapshots.Load() == 0 {
+	s.mu.Lock()
+	if s.snapshots == 0 {
+		s.mu.Unlock()
 		return 0
 	}
 	var sends []func()
 	var mergeable *Partition
-	s.mu.Lock()
 	capacity := snapshotWindow - s.fragmentsInFlight()
 	for i := range s.parts {
 		p := &s.parts[i]
-		j := slices.IndexFunc(p.restored, func(r *restored) bool { return !r.delivered })
+		j := slices.IndexFunc(p.restored, func(r *restored) bool { return r.delivery != delivered })
 		if j < 0 || p.owner == (Member{}) {
 			continue
 		}
@@ -161,7 +170,7 @@ func (s *Store) fragmentsInFlight() (n int) {
 // packCopy returns a function that sends the next fragment of a copy. Call that function without the lock.
 func (s *Store) packFragment(p *Partition, r *restored, now int64) func() {
 	size := 0 // an empty fragment asks first: the owner may have the records, no room, or another table
-	if r.wanted {
+	if r.delivery == sending {
 		size = bulkBytes
 	}
 	fragment := r.records[r.sent:min(len(r.records), r.sent+size)]
@@ -179,10 +188,10 @@ func (s *Store) packFragment(p *Partition, r *restored, now int64) func() {
 		w.Blob(fragment)
 		w.End(group)
 		done := func(reply []byte, err error) {
-			if err != nil {
-				reply = nil
+			v := failed
+			if err == nil {
+				v, _ = readReply(reply)
 			}
-			v, _ := readReply(reply)
 			s.finishFragment(r, len(fragment), v)
 		}
 		if err := s.cfg.Send(to, w.Bytes(), done); err != nil {
@@ -198,21 +207,24 @@ func (s *Store) finishFragment(r *restored, size int, reply result) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r.inFlight = false
-	r.wanted = reply == accepted
-	r.rejected = reply == noCapacity
+	r.delivery = offering
 	switch reply {
 	case accepted:
 		r.sent += size
-		r.delivered = r.sent == len(r.records)
+		r.delivery = sending
+		if r.sent == len(r.records) {
+			r.delivery = delivered
+		}
 		s.movedAt = now
 	case nothingNew:
 		if r.resent { // the owner's records may come from this copy, and may be in no other file yet
-			r.delivered = true
+			r.delivery = delivered
 		} else {
 			s.dropSnapshots(&s.parts[r.partition], func(other *restored) bool { return other == r })
 		}
 		s.movedAt = now
 	case noCapacity:
+		r.delivery = ownerFull
 		r.sent = 0
 		r.retryAt = now + 10*s.cfg.Tick
 	default:
@@ -297,7 +309,7 @@ func (s *Store) nextSnapshot(p *Partition, now int64) *restored {
 	}
 	if s.overCapacity(s.cfg.Budget.Part(budget.Owned)) {
 		for _, r := range p.restored {
-			r.rejected = true
+			r.delivery = ownerFull
 			r.retryAt = now + 10*s.cfg.Tick
 		}
 		return nil

@@ -2,7 +2,6 @@ package replica
 
 import (
 	"math"
-	"slices"
 	"time"
 
 	"github.com/jatah-io/jatah/internal/budget"
@@ -176,33 +175,6 @@ func (s *Store) Open(now int64, table ViewID, adopted, handedOff bool, timeout i
 	return n
 }
 
-// gotAll notes that a member has sent all its records of a partition. newest, lostAt and h are the sender's values.
-func (s *Store) receiveEnd(p *Partition, from string, newest bool, lostAt int64, h history) {
-	if p.merges() {
-		h = p.history.with(h...)
-	}
-	p.history = h
-	s.Arrivals.Add(1)
-	if p.state.owns() || lostAt < p.lostAt { // this node's own receiver needs the new history, or the new lostAt
-		p.resendEnd()
-	}
-	p.lostAt = min(p.lostAt, lostAt)
-	if !p.state.owns() {
-		p.recordsComplete()
-		p.lineage = lineage{}
-		return
-	}
-	if from == p.former {
-		p.formerStopped()
-	}
-	if newest {
-		p.recordsComplete()
-	}
-	p.update()
-	s.HandoffsIn.Add(1)
-	s.cfg.Wake()
-}
-
 // Tick sends the backups what has changed, and drops the partitions that this node no longer needs.
 func (s *Store) Tick(now int64) {
 	s.each(func(p *Partition) {
@@ -227,44 +199,4 @@ func (s *Store) Tick(now int64) {
 		p.enqueue()
 	})
 	s.Flush(now)
-}
-
-// sendAllTo begins anew with a member that has none of the records. The zero Member stands for nobody.
-func (s *Store) sendAllTo(p *Partition, m Member) {
-	s.leaveStream(p)
-	p.sender = sender{}
-	p.ties = ties{}
-	hasReceiver := m != Member{}
-	p.Track(hasReceiver)
-	if !hasReceiver {
-		s.confirm(p, len(p.waiters))
-		return
-	}
-	s.joinStream(p, m)
-}
-
-// leaveStream takes a partition out of its stream. The stream ends with its last partition.
-func (s *Store) leaveStream(p *Partition) {
-	old := p.to
-	if old == nil {
-		return
-	}
-	old.queue = slices.DeleteFunc(old.queue, func(q *Partition) bool { return q == p })
-	old.users--
-	if old.users == 0 {
-		s.streams = slices.DeleteFunc(s.streams, func(t *stream) bool { return t == old })
-	}
-}
-
-// joinStream adds a partition to the stream to a member, and ends any pause of that stream.
-func (s *Store) joinStream(p *Partition, m Member) {
-	dedicated := p.id >= len(s.parts)-s.cfg.Dedicated
-	i := slices.IndexFunc(s.streams, func(t *stream) bool { return t.member == m && t.dedicated == dedicated })
-	if i < 0 {
-		i = len(s.streams)
-		s.streams = append(s.streams, &stream{member: m, dedicated: dedicated})
-	}
-	p.to = s.streams[i]
-	p.to.users++
-	p.to.backoff, p.to.resumeAt = 0, 0
 }

@@ -91,13 +91,13 @@ type Store struct {
 	parts     []Partition
 	leaseEnd  atomic.Int64
 	swept     atomic.Uint32 // the partition at which eviction goes on
-	snapshots atomic.Int64  // how many copies all partitions have in role.restored
 	fetching  atomic.Int32  // fetches that wait for a reply
 	busyUntil atomic.Int64  // see MovesBulk
 
 	mu        sync.Mutex // guards the rest, and the role of each partition. Take it before the lock of a partition.
 	view      ViewID
 	streams   []*stream
+	snapshots int      // the total length of role.restored
 	movedAt   int64    // when a hand-off from or to this node last made progress
 	confirmed []waiter // to be told by the next Flush
 	leaving   bool     // a table has marked this node
@@ -134,7 +134,7 @@ func New(cfg Config) *Store {
 		p.id = i
 		if s.alone() {
 			p.Table = keytable.New(cfg.Budget, budget.Records)
-			p.role = role{id: i, state: open}
+			p.state = open
 		} else {
 			p.Table = keytable.New(cfg.Budget, budget.Backups)
 			p.lostAt = unknown

@@ -60,6 +60,46 @@ type waiter struct {
 	done       func()
 }
 
+// sendAllTo begins anew with a member that has none of the records. The zero Member stands for nobody.
+func (s *Store) sendAllTo(p *Partition, m Member) {
+	s.leaveStream(p)
+	p.sender = sender{}
+	p.ties = ties{}
+	hasReceiver := m != Member{}
+	p.Track(hasReceiver)
+	if !hasReceiver {
+		s.confirm(p, len(p.waiters))
+		return
+	}
+	s.joinStream(p, m)
+}
+
+// leaveStream takes a partition out of its stream. The stream ends with its last partition.
+func (s *Store) leaveStream(p *Partition) {
+	old := p.to
+	if old == nil {
+		return
+	}
+	old.queue = slices.DeleteFunc(old.queue, func(q *Partition) bool { return q == p })
+	old.users--
+	if old.users == 0 {
+		s.streams = slices.DeleteFunc(s.streams, func(t *stream) bool { return t == old })
+	}
+}
+
+// joinStream adds a partition to the stream to a member, and ends any pause of that stream.
+func (s *Store) joinStream(p *Partition, m Member) {
+	dedicated := p.id >= len(s.parts)-s.cfg.Dedicated
+	i := slices.IndexFunc(s.streams, func(t *stream) bool { return t.member == m && t.dedicated == dedicated })
+	if i < 0 {
+		i = len(s.streams)
+		s.streams = append(s.streams, &stream{member: m, dedicated: dedicated})
+	}
+	p.to = s.streams[i]
+	p.to.users++
+	p.to.backoff, p.to.resumeAt = 0, 0
+}
+
 // Confirm runs done when the backup or the next owner has the key's record, or when there is no other member.
 // Call Flush afterwards. Confirm keeps both strings.
 func (s *Store) Confirm(partition int, table, key string, done func()) {
