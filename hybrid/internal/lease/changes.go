@@ -10,13 +10,10 @@ import (
 // propose proposes one change at most.
 // Removals are urgent. Otherwise the voters go first, so that many joins cannot delay new voters.
 func (m *Member) propose(r review) {
-	if m.removalsDue() {
-		if proposed := m.changeView(r); !proposed {
-			m.changeVoters(r)
-		}
+	if m.removalsDue() && m.changeView(r) {
 		return
 	}
-	if proposed := m.changeVoters(r); !proposed {
+	if !m.changeVoters(r) {
 		m.changeView(r)
 	}
 }

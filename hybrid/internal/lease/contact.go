@@ -176,11 +176,9 @@ func (m *Member) Receive(now int64, from string, data []byte) {
 		*c = contact{Entry: newEntry(c.Peer, msg.incarnation), diedAt: c.diedAt, usedAt: m.now}
 	}
 	if msg.kind != kindRaft {
-		news := m.receiveStatus(c, &msg)
-		m.react(news)
+		m.react(m.receiveStatus(c, &msg))
 	} else if m.inSameCluster(&msg) {
-		news := m.step(c.Entry, msg.body)
-		m.react(news)
+		m.react(m.step(c.Entry, msg.body))
 	}
 }
 

@@ -255,10 +255,7 @@ func (m *Member) mayStop() bool {
 
 // learn takes an agreed state of the own cluster, if it is news.
 func (m *Member) learn(st *state) {
-	if st == nil {
-		return
-	}
-	if m.known != nil && st.index <= m.known.index {
+	if st == nil || m.known != nil && st.index <= m.known.index {
 		return
 	}
 	m.known = st

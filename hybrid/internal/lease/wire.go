@@ -189,11 +189,7 @@ func (w *codec) delta(entries *[]Entry, members []Entry) {
 			w.entry(e)
 			return
 		}
-		if !w.reading {
-			return
-		}
-		valid := w.require(place > 0 && place <= len(members))
-		if valid {
+		if w.reading && w.require(place > 0 && place <= len(members)) {
 			*e = members[place-1]
 		}
 	})

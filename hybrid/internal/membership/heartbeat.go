@@ -106,7 +106,8 @@ func (m *Members) watches(p *Peer, now int64) bool {
 	inUse := now < p.usedUntil.Load()
 	suspected := p.echoed.Load() < p.suspectedAt.Load()
 	awaitsLease := p.unleased.Load() // nobody uses such a peer, so only a heartbeat shows that its lease is back
-	return inUse || suspected || awaitsLease || p.Measuring() || len(m.Routes().others) <= fewPeers
+	measuring := !p.trip.Settled()   // the round trip is unknown or may be rising
+	return inUse || suspected || awaitsLease || measuring || len(m.Routes().others) <= fewPeers
 }
 
 // Turn returns the time between two heartbeats to an idle peer. It is 0 if this node watches all peers.

@@ -97,8 +97,7 @@ type Members struct {
 	suspects    []lease.Peer // to be probed when the lock is released
 	gossip      Gossip
 	status      lease.Status
-	placement   *placement // of status.Table
-	dead        []uint64   // processes that are proven dead, and that gossip still shows
+	dead        []uint64 // processes that are proven dead, and that gossip still shows
 	progress    replica.Progress
 	lapsed      bool // Lapses has counted the end of the last lease
 	lapseLogged bool // the log has reported that end

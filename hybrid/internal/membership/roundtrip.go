@@ -9,9 +9,6 @@ func (p *Peer) RoundTrip() int64 {
 	return p.trip.Load()
 }
 
-// Measuring says that the round trip to the peer is unknown or may be rising. More heartbeats settle that sooner.
-func (p *Peer) Measuring() bool { return !p.trip.Settled() }
-
 // FindFarthest brings Members.Farthest up to date. Call it in each tick.
 // A silent member does not count, because nobody waits for it.
 func (m *Members) FindFarthest(now int64) {

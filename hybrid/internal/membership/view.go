@@ -22,9 +22,9 @@ func has(t *lease.View, p lease.Peer) bool {
 
 // adopt gives the partitions to the owners that the present table names.
 func (m *Members) adopt(old *lease.View, now int64) {
-	t, oldPlacement := m.status.View, m.placement
-	m.placement = m.placementOf(t.Members, t.Seniority())
-	c := m.describeChange(old, oldPlacement)
+	t, r := m.status.View, *m.Routes()
+	placed := m.placementOf(t.Members, t.Seniority())
+	c := m.describeChange(old, r.placement, placed)
 	m.noteDeaths(old, &c)
 	if len(c.Crashes) > 0 {
 		m.crashAt.Store(now)
@@ -33,12 +33,11 @@ func (m *Members) adopt(old *lease.View, now int64) {
 	for _, e := range t.Members {
 		all = append(all, replica.Member(e.Peer))
 	}
-	m.soleOwner.Store(slices.Equal(m.placement.seniors, []string{m.cfg.Node}))
+	m.soleOwner.Store(slices.Equal(placed.seniors, []string{m.cfg.Node}))
 	m.cfg.OnView(now, &c, all)
 	m.Store.Adopt(now, c)
 
-	r := *m.Routes()
-	r.Since = now
+	r.Since, r.placement = now, placed
 	m.publish(r)
 	for _, e := range t.Members {
 		m.Peer(e.Name).admitted.Store(true)
@@ -52,13 +51,13 @@ func (m *Members) adopt(old *lease.View, now int64) {
 		}
 	}
 	m.cfg.Log.Debug("new member table", "version", t.Epoch, "members", len(t.Members),
-		"owners", m.placement.seniors, "removed_for_silence", t.Lapsed)
+		"owners", placed.seniors, "removed_for_silence", t.Lapsed)
 	m.cfg.Wake()
 }
 
 // describeChange describes the step from the table old to the present one.
 // old and its placement are nil at the first step.
-func (m *Members) describeChange(old *lease.View, oldPlacement *placement) replica.Change {
+func (m *Members) describeChange(old *lease.View, oldPlacement, placed *placement) replica.Change {
 	t, self := m.status.View, m.self()
 	isNext := old != nil && old.Cluster == t.Cluster && old.Epoch == t.Epoch-1
 	c := replica.Change{
@@ -90,8 +89,8 @@ func (m *Members) describeChange(old *lease.View, oldPlacement *placement) repli
 			c.Crashes = append(c.Crashes, e.Name)
 		}
 	}
-	c.Owner = func(p int) replica.Member { return members[m.placement.owner(p)] }
-	c.Backup = func(p int) replica.Member { return members[m.placement.backup(p)] }
+	c.Owner = func(p int) replica.Member { return members[placed.owner(p)] }
+	c.Backup = func(p int) replica.Member { return members[placed.backup(p)] }
 	c.Former = func(p int) string { return staying[previous.owner(p)] }
 	c.Crashed = func(p int) bool { return old != nil && slices.Contains(c.Crashes, oldPlacement.owner(p)) }
 	c.BackupCrashed = func(p int) bool { return old != nil && slices.Contains(c.Crashes, oldPlacement.backup(p)) }
@@ -162,10 +161,9 @@ func (m *Members) publish(r Routes) {
 	r.others = r.peersAfter(m.cfg.Node)
 	r.noteGone(known, m.cfg.Now())
 	r.Owners = make([]*Peer, len(r.Owners))
-	r.placement = m.placement
-	if m.placement != nil {
+	if r.placement != nil {
 		for i := range r.Owners {
-			r.Owners[i] = r.peers[m.placement.owner(i)]
+			r.Owners[i] = r.peers[r.placement.owner(i)]
 		}
 	}
 	m.routes.Store(&r)
