@@ -184,7 +184,7 @@ func (n *Node) overridesOf(limit string) (list []Override) {
 // expireOverrides frees the memory of ended overrides, until the node ends. Decisions do not wait for it.
 func (n *Node) expireOverrides() {
 	for {
-		next := time.Now().Truncate(cluster.ExpireEvery).Add(cluster.ExpireEvery)
+		next := time.Now().Truncate(cluster.ExpireInterval).Add(cluster.ExpireInterval)
 		select {
 		case <-n.done:
 			return

@@ -2,11 +2,11 @@ package bucket
 
 import "time"
 
-// anchoredWindow is a fixed window that begins with the key's first use, like a counter with an expiry in Redis.
-// The next window begins with the first use after its end. So keys do not all start anew at the same moment.
-// A debt ends with its window.
+// anchoredWindow is a fixed window that starts with the key's first use, like a Redis counter with a TTL. The next
+// window starts with the first use after it ends, so keys do not all reset at the same moment. Debt expires with its
+// window.
 //
-// Data is two varints: the rest of the window at State.Updated in ns, and the tokens used in it.
+// Data is two varints: the nanoseconds left in the window at State.Updated, and the tokens used in it.
 type anchoredWindow struct {
 	quota
 	length int64
@@ -21,13 +21,13 @@ func (a *anchoredWindow) share(k, rank int64) algorithm {
 	return &anchoredWindow{a.divide(k, rank), a.length}
 }
 
-func (a *anchoredWindow) memory() time.Duration { return time.Duration(a.length) }
+func (a *anchoredWindow) retention() time.Duration { return time.Duration(a.length) }
 
-// read returns what is used, and the rest of the window. A key that has used nothing has its whole window ahead.
+// read returns the usage and the time left in the window. An unused key has its whole window ahead.
 func (a *anchoredWindow) read(s State, now int64) (used, rest int64) {
 	in := varints(s.Data)
 	rest = int64(min(in.next(), uint64(a.length))) - (now - max(s.Updated, 0))
-	used = in.amount()
+	used = in.count()
 	if used == 0 || rest <= 0 {
 		return 0, a.length
 	}
@@ -35,8 +35,8 @@ func (a *anchoredWindow) read(s State, now int64) (used, rest int64) {
 }
 
 func (a *anchoredWindow) write(data []byte, used, rest int64) []byte {
-	data = appendAmount(data[:0], max(rest, 0))
-	return appendAmount(data, used)
+	data = appendCount(data[:0], max(rest, 0))
+	return appendCount(data, used)
 }
 
 func (a *anchoredWindow) level(s State, now int64) level {
@@ -55,25 +55,25 @@ func (a *anchoredWindow) reset(s State, now int64) time.Duration { return a.wait
 
 func (a *anchoredWindow) charge(s State, now, n int64) []byte {
 	used, rest := a.read(s, now)
-	return a.write(s.Data, deepen(used, n, a.most), rest)
+	return a.write(s.Data, addCapped(used, n, a.maxUsed), rest)
 }
 
 func (a *anchoredWindow) refund(s State, now, n int64, t Taken) []byte {
 	used, rest := a.read(s, now)
-	// A hand-off moves a window a little, so the take that began the window may seem to lie before it.
+	// A handoff shifts a window slightly, so the take that started it may appear to precede it.
 	slack := min(a.length/100, int64(100*time.Millisecond))
 	inThisWindow := int64(t.Ago)-slack <= a.length-rest
-	if inThisWindow && !t.over() {
+	if inThisWindow && !t.expired() {
 		used = max(used-n, 0)
 	}
 	return a.write(s.Data, used, rest)
 }
 
 // add keeps the window that began first.
-func (a *anchoredWindow) add(s, other State, now, most int64) []byte {
+func (a *anchoredWindow) add(s, other State, now, limit int64) []byte {
 	used, rest := a.read(s, now)
-	if more, otherRest := a.read(other, now); most > 0 {
-		used = deepen(used, min(more, most), a.most)
+	if more, otherRest := a.read(other, now); limit > 0 {
+		used = addCapped(used, min(more, limit), a.maxUsed)
 		rest = min(rest, otherRest)
 	}
 	return a.write(s.Data, used, rest)

@@ -21,8 +21,8 @@ type dayStart struct {
 	date time.Time // noon in UTC
 }
 
-// walkDates finds the start of each date by watching the wall clock, a quarter of an hour at a time.
-// A date that the zone has skipped starts together with the next one.
+// walkDates finds the start of each date by stepping the wall clock in quarter hours. A date that the zone skipped
+// starts together with the next one.
 func walkDates(zone *time.Location, fromYear, toYear int) (starts []dayStart) {
 	date := time.Date(fromYear, 1, 3, 12, 0, 0, 0, time.UTC)
 	for now := date.AddDate(0, 0, -2); date.Year() <= toYear; now = now.Add(15 * time.Minute) {
@@ -34,7 +34,7 @@ func walkDates(zone *time.Location, fromYear, toYear int) (starts []dayStart) {
 	return starts
 }
 
-// begins says that a month begins on this date.
+// begins reports whether a billing month starts on this date.
 func (s dayStart) begins(billingDay int) bool {
 	isLastDay := s.date.AddDate(0, 0, 1).Day() == 1
 	if isLastDay {
@@ -75,7 +75,7 @@ func TestBillingMonthsAgainstAWalkThroughTheDates(t *testing.T) {
 	}
 }
 
-// checkMonth spends everything on each of some days. The key must be empty until end, and full from then on.
+// checkMonth exhausts the key on each of the given days. It must stay empty until end, and be full from then on.
 func checkMonth(t *testing.T, rule *Rule, days []dayStart, end int64) {
 	t.Helper()
 	for _, d := range days {
@@ -86,7 +86,7 @@ func checkMonth(t *testing.T, rule *Rule, days []dayStart, end int64) {
 			var s State
 			o, _ := rule.Take(&s, now, 1000)
 			left := time.Duration(end - now)
-			toldRight := o.Reset == left && rule.Wait(s, now, 1) == left && left <= rule.Memory()
+			toldRight := o.Reset == left && rule.Wait(s, now, 1) == left && left <= rule.Retention()
 			if !toldRight || rule.Remaining(s, end-1) != 0 || rule.Remaining(s, end) != 1000 {
 				t.Fatalf("%s at %v: %+v, want an end at %v", rule, time.Unix(0, now).UTC(), o, time.Unix(0, end).UTC())
 			}
@@ -94,7 +94,7 @@ func checkMonth(t *testing.T, rule *Rule, days []dayStart, end int64) {
 	}
 }
 
-func TestAnotherBillingDayKeepsTheUseUntilItsMonthEnds(t *testing.T) {
+func TestChangingTheBillingDayKeepsUsageUntilTheMonthEnds(t *testing.T) {
 	dates := walkDates(time.UTC, 2024, 2024)
 	days := []int{1, 2, 15, 28, 29, 30, 31}
 	for _, before := range days {

@@ -11,16 +11,15 @@ import (
 // burst_threshold, and otherwise at rate. MikroTik's routers call these settings burst-limit, burst-time,
 // burst-threshold and max-limit.
 //
-// The average is kept in 16 slices of burst_time/16, counted from the epoch, and compared when a
-// slice begins. So from idle a full load passes at burst_rate for
+// The average is kept in 16 slices of burst_time/16, aligned to the epoch, and is compared with the threshold at the
+// start of each slice. Starting from idle, a saturating load passes at burst_rate for
 //
 //	T = burst_threshold * burst_time / burst_rate
 //
-// rounded up to whole slices, then at the rate. For the rate 2, burst_rate 8, burst_threshold 1 and
-// burst_time 16 s, T is 2 s. The burst is over until the average is below the threshold again:
-// for a load above the threshold that is never.
+// rounded up to whole slices, and then at rate. For rate 2, burst_rate 8, burst_threshold 1 and burst_time 16 s, T is
+// 2 s. No new burst starts until the average drops below the threshold, which never happens while the load exceeds it.
 //
-// The bucket holds burst tokens, 1 if not given, and those come on top.
+// In addition, the bucket holds burst tokens (default 1).
 //
 // Data is an average as varints, without the empty slices at its end.
 type burstAverage struct {
@@ -33,10 +32,10 @@ const sliceCount = 16
 
 // average is the state of a key at the time now.
 type average struct {
-	now, end int64             // the present slice lasts until end
-	bucket   *tokenBucket      // slow or fast, for the present slice
+	now, end int64             // the current slice lasts until end
+	bucket   *tokenBucket      // slow or fast, for the current slice
 	deficit  uint128           // in the units of that bucket
-	used     [sliceCount]int64 // the present slice comes first
+	used     [sliceCount]int64 // the current slice comes first
 }
 
 func compileAverage(s Spec, r Rate) (algorithm, error) {
@@ -71,13 +70,13 @@ func compileAverage(s Spec, r Rate) (algorithm, error) {
 		slices:    windows{length: slice},
 		threshold: mul(uint64(slice*sliceCount), uint64(s.BurstThreshold.Count)).ceil(uint64(s.BurstThreshold.Per)),
 	}
-	// With a common unit, a change of speed rounds nothing. The bound leaves room for shares.
+	// With a common unit, switching speeds needs no rounding. The bound leaves headroom for Share.
 	unit := mul(a.slow.unit/gcd(a.slow.unit, a.fast.unit), a.fast.unit)
 	if unit.less(uint128{lo: 1 << 56}) {
 		a.slow.refine(unit.lo)
 		a.fast.refine(unit.lo)
 	}
-	a.fast.most = a.slow.most.scale(a.fast.unit, a.slow.unit)
+	a.fast.maxDeficit = a.slow.maxDeficit.scale(a.fast.unit, a.slow.unit)
 	return a, nil
 }
 
@@ -85,8 +84,8 @@ func (a *burstAverage) share(k, rank int64) algorithm {
 	return &burstAverage{a.slow.divide(k, rank), a.fast.divide(k, rank), a.slices, (a.threshold + k - 1) / k}
 }
 
-func (a *burstAverage) memory() time.Duration {
-	return max(a.slow.memory(), time.Duration((sliceCount+1)*a.slices.length))
+func (a *burstAverage) retention() time.Duration {
+	return max(a.slow.retention(), time.Duration((sliceCount+1)*a.slices.length))
 }
 
 func (a *burstAverage) read(s State, now int64) average {
@@ -95,14 +94,14 @@ func (a *burstAverage) read(s State, now int64) average {
 	}
 	in := varints(s.Data)
 	v := average{now: max(s.Updated, 0), bucket: a.slow}
-	// A clock that was ahead prolongs the present speed by one slice at most.
-	v.end = min(a.slices.read(in.next(), v.now), plus(a.slices.end(v.now), a.slices.length))
+	// A clock that was ahead extends the current speed by at most one slice.
+	v.end = min(a.slices.read(in.next(), v.now), addSat(a.slices.end(v.now), a.slices.length))
 	if in.next() == 1 {
 		v.bucket = a.fast
 	}
 	v.deficit = uint128{in.next(), in.next()}
 	for i := range v.used {
-		v.used[i] = in.amount()
+		v.used[i] = in.count()
 	}
 	for v.end <= now {
 		if stepped := a.step(&v); !stepped {
@@ -124,7 +123,7 @@ func (a *burstAverage) write(b []byte, v *average) []byte {
 	b = append(a.slices.write(b, v.end), fast)
 	b = binary.AppendUvarint(binary.AppendUvarint(b, v.deficit.hi), v.deficit.lo)
 	for i, rest := 0, v.total(); rest > 0; i++ {
-		b = appendAmount(b, v.used[i])
+		b = appendCount(b, v.used[i])
 		rest -= v.used[i]
 	}
 	return b
@@ -144,14 +143,14 @@ func (v *average) refill(until int64) {
 	}
 }
 
-// switchTo goes on at the speed of another bucket, with the same tokens.
+// switchTo changes to the speed of another bucket, preserving the tokens.
 func (v *average) switchTo(b *tokenBucket) {
 	v.deficit = v.deficit.scale(b.unit, v.bucket.unit)
 	v.bucket = b
 }
 
-// step begins the next slice. The 16 slices before it decide the speed.
-// step does nothing and returns false if the speed will not change any more.
+// step advances to the next slice, whose speed depends on the previous 16. It does nothing and returns false if the
+// speed can no longer change.
 func (a *burstAverage) step(v *average) bool {
 	total, next := v.total(), a.slow
 	atRest := total == 0 && v.bucket == a.fast
@@ -163,7 +162,7 @@ func (a *burstAverage) step(v *average) bool {
 	}
 	v.refill(v.end)
 	v.switchTo(next)
-	v.end = plus(v.end, a.slices.length)
+	v.end = addSat(v.end, a.slices.length)
 	copy(v.used[1:], v.used[:])
 	v.used[0] = 0
 	return true
@@ -177,7 +176,7 @@ func (a *burstAverage) level(s State, now int64) level {
 func (a *burstAverage) wait(s State, now, n int64) time.Duration {
 	v := a.read(s, now)
 	for {
-		fitsAt := plus(v.now, int64(v.bucket.waitFor(v.deficit, n))) // at the speed of this slice
+		fitsAt := addSat(v.now, int64(v.bucket.waitFor(v.deficit, n))) // at the speed of this slice
 		if fitsAt <= v.end {
 			return until(fitsAt, now)
 		}
@@ -191,13 +190,13 @@ func (a *burstAverage) reset(s State, now int64) time.Duration {
 	v := a.read(s, now)
 	for a.step(&v) { // until the average is empty
 	}
-	return until(plus(v.now, int64(v.bucket.timeFor(v.deficit))), now)
+	return until(addSat(v.now, int64(v.bucket.timeFor(v.deficit))), now)
 }
 
 func (a *burstAverage) charge(s State, now, n int64) []byte {
 	v := a.read(s, now)
-	v.deficit = v.bucket.deepen(v.deficit, v.bucket.units(n))
-	v.used[0] = deepen(v.used[0], n, maxAmount)
+	v.deficit = v.bucket.addCapped(v.deficit, v.bucket.units(n))
+	v.used[0] = addCapped(v.used[0], n, maxCount)
 	return a.write(s.Data[:0], &v)
 }
 
@@ -212,22 +211,22 @@ func (a *burstAverage) refund(s State, now, n int64, t Taken) []byte {
 	return a.write(s.Data[:0], &v)
 }
 
-func (a *burstAverage) add(s, other State, now, most int64) []byte {
+func (a *burstAverage) add(s, other State, now, limit int64) []byte {
 	v, o := a.read(s, now), a.read(other, now)
 	if o.bucket == a.slow {
 		v.switchTo(a.slow)
 	}
-	more := o.deficit.scale(v.bucket.unit, o.bucket.unit).min(v.bucket.units(most))
-	v.deficit = v.bucket.deepen(v.deficit, more)
+	more := o.deficit.scale(v.bucket.unit, o.bucket.unit).min(v.bucket.units(limit))
+	v.deficit = v.bucket.addCapped(v.deficit, more)
 	for i, n := range o.used {
-		n = min(n, most)
+		n = min(n, limit)
 		v.used[i] += n
-		most -= n
+		limit -= n
 	}
 	return a.write(s.Data[:0], &v)
 }
 
-// adopt goes on with the state of a rule that has the same slices.
+// adopt converts the state of another rule with the same slices.
 func (a *burstAverage) adopt(s State, now int64, from *burstAverage) []byte {
 	v, next := from.read(s, now), a.slow
 	if v.bucket == from.fast {

@@ -7,16 +7,16 @@ import (
 	"time"
 )
 
-// calendar has the hours, days, weeks (from Monday, as in ISO 8601), months or years of a
-// time zone. Days with a change of the clocks last 23 or 25 hours. They all start at the first
-// instant that has their date, which is not midnight where the clocks skip it.
+// calendar divides time into the hours, days, weeks (from Monday, as in ISO 8601), months or years of a time zone. Days
+// with a daylight saving transition last 23 or 25 hours. A day starts at the first instant that has its date, which is
+// not midnight if a transition skips it.
 type calendar struct {
 	unit       string
 	zone       *time.Location
-	billingDay int // on which months begin, 1 to 31; a shorter month has it on its last day
+	billingDay int // the first day of a month's window, 1 to 31, clamped to the length of the month
 }
 
-// nominal is the Per of a rate that goes with a calendar unit, as ParseRate reads it.
+// nominal returns the Rate.Per that corresponds to a calendar unit, as ParseRate parses it.
 func nominal(unit string) (time.Duration, bool) {
 	switch unit {
 	case "hour":
@@ -37,7 +37,7 @@ func nominal(unit string) (time.Duration, bool) {
 // but only on machines that have such a file.
 var zoneName = regexp.MustCompile(`^[A-Z][\w+-]*(/[A-Z][\w+-]*)*$`)
 
-// zones maps names to their *time.Location. Loading a zone reads a file, and each copy takes kilobytes.
+// zones caches *time.Location by name. Loading a zone reads a file, and each copy takes kilobytes.
 var zones sync.Map
 
 // loadZone finds a time zone. The package does not embed the database of zones, because that adds 450 KB to every
@@ -61,10 +61,10 @@ func loadZone(name string) (*time.Location, error) {
 	return loc, nil
 }
 
-// maxCalendar keeps ends of windows within the range of nanoseconds.
+// maxCalendar keeps window ends representable as int64 nanoseconds.
 const maxCalendar = math.MaxInt64 - int64(2*year)
 
-// end returns when the window ends that now lies in.
+// end returns the end of the window that contains now.
 func (c calendar) end(now int64) int64 {
 	if now > maxCalendar {
 		return math.MaxInt64
@@ -74,8 +74,8 @@ func (c calendar) end(now int64) int64 {
 		return endOfHour(t)
 	}
 	end := c.next(t.Date())
-	// Where the clocks went back across midnight, an hour of the day before follows the start of a day.
-	// That hour belongs to the new day.
+	// If a transition sets the clock back across midnight, an hour of the previous date follows the start of the day. That
+	// hour belongs to the new day.
 	if !end.After(t) {
 		end = c.next(end.Date())
 	}
@@ -109,9 +109,8 @@ func (c calendar) billingDayOf(y int, m time.Month) int {
 	return min(c.billingDay, lastDay)
 }
 
-// midnight returns the first instant whose local date is this date or later. time.Date is ambiguous where the clocks
-// skip a midnight or show it twice. So midnight starts well before the date, and tries each span between two changes of
-// the clocks.
+// midnight returns the first instant whose local date is the given date or later. time.Date is ambiguous when a
+// transition skips or repeats midnight, so this starts well before the date and tries each span between transitions.
 func midnight(y int, m time.Month, d int, zone *time.Location) time.Time {
 	local := time.Date(y, m, d, 0, 0, 0, 0, time.UTC)
 	for t := local.Add(-48 * time.Hour).In(zone); ; {
@@ -128,8 +127,8 @@ func midnight(y int, m time.Month, d int, zone *time.Location) time.Time {
 	}
 }
 
-// bounds returns a span around t, up to a day each way, in which the clocks do not change: from <= t < to.
-// Time.ZoneBounds says for the last day of leap years that the span is over (seen up to Go 1.26).
+// bounds returns a span without transitions around t, up to a day each way: from <= t < to. It works around
+// Time.ZoneBounds reporting an already ended span on the last day of a leap year (seen up to Go 1.26).
 func bounds(t time.Time) (from, to time.Time) {
 	from = t.Add(-day)
 	to = t.Add(day)
@@ -143,7 +142,7 @@ func bounds(t time.Time) (from, to time.Time) {
 	return from, to
 }
 
-// endOfHour returns the next full hour of the wall clock, or the next change of the clocks if that comes first.
+// endOfHour returns the next full hour of local time, or the next zone transition if that comes first.
 func endOfHour(t time.Time) int64 {
 	_, minute, second := t.Clock()
 	_, change := bounds(t)

@@ -2,13 +2,13 @@ package bucket
 
 import "slices"
 
-// Convert turns a state of the rule from into a state of r, as of the time at. Usage carries over.
+// Convert converts a state of the rule from into a state of r as of the time at, preserving its usage.
 //
-// Between rules of the same shape, each token keeps its window and its age. Otherwise the usage counts as taken at the
-// time at. Each rate then continues from the rate with the same period, or else from the one with the most usage.
+// Between rules of the same shape, each token keeps its window and age. Otherwise the usage counts as taken at the time
+// at, and each rate inherits it from the old rate with the same period, or else from the one with the highest usage.
 //
-// Without keepDebt, usage is capped at the new capacity, which suits a new definition of a limit. A key that may change
-// back must keep its debt, or it would gain tokens with each round trip. So does a share whose size changes.
+// Without keepDebt, usage is capped at the new capacity, which suits a redefined limit. A key that may switch back must
+// keep its debt, or it would gain tokens on each round trip. The same holds for a share whose size changes.
 func (r *Rule) Convert(s State, at int64, from *Rule, keepDebt bool) State {
 	at = s.clock(at)
 	if from.Reset(s, at) == 0 || r.spec.Max > 0 { // tokens are not permits
@@ -40,20 +40,20 @@ func (r *Rule) sameShape(other *Rule) bool {
 	return a.singleBucket() && b.singleBucket() || slices.EqualFunc(a.Rates, b.Rates, samePeriod)
 }
 
-// usageFor returns the usage of the rate that has the period of x, or else the most usage of any rate.
-func (r *Rule) usageFor(x Rate, s State, now int64) (most int64) {
+// usageFor returns the usage of the rate with the same period as x, or else the highest usage of any rate.
+func (r *Rule) usageFor(x Rate, s State, now int64) (highest int64) {
 	for i, own := range r.spec.Rates {
 		usage := capacity(r.rates[i]) - r.rates[i].level(r.rates.part(s, i), now).whole
 		if own.Per == x.Per {
 			return usage
 		}
-		most = max(most, usage)
+		highest = max(highest, usage)
 	}
-	return most
+	return highest
 }
 
-// carry returns the state of one rate for another rate of the same shape. Only buckets count in units that depend on
-// their rate. A window or a log keeps its Data, and with it the end of a month that began on another billing day.
+// carry converts the state of one rate to another rate of the same shape. Only buckets use rate-dependent units. A
+// window or log keeps its Data, including the end of a month that started on a different billing day.
 func carry(s State, at int64, from, to algorithm) []byte {
 	switch to := to.(type) {
 	case *tokenBucket:

@@ -18,7 +18,7 @@ const (
 	year  = 365 * day
 )
 
-// unit is one word for a duration. String writes the first unit of each size.
+// unit is a name for a duration. Rate.String uses the first name of each size.
 type unit struct {
 	word string
 	size time.Duration
@@ -54,7 +54,7 @@ const decimal = `(?:\d{1,30}(?:\.\d{0,30})?|\.\d{1,30})`
 // durationPart matches one number and its unit.
 var durationPart = regexp.MustCompile(`^(` + decimal + `) *(\pL+) *`)
 
-// ParseDuration reads numbers with units, such as 1d, 90m, 1.5h or 1min30s. Only 0 needs no unit.
+// ParseDuration parses numbers with units, such as 1d, 90m, 1.5h or 1min30s. Only 0 needs no unit.
 // This is the grammar of every duration that a user of Jatah writes, also within a rate.
 //
 // The units are ns, us, ms; s, sec, second; m, min, minute; h, hr, hour; d, day (24 hours); w, week; month (30 days);
@@ -67,7 +67,7 @@ func ParseDuration(s string) (time.Duration, error) {
 	return d, nil
 }
 
-// parseDuration reads rest. Its errors show the text as the user has written it.
+// parseDuration parses rest. Its errors quote written, the user's original text.
 func parseDuration(written, rest string) (time.Duration, error) {
 	if rest == "0" {
 		return 0, nil

@@ -2,8 +2,8 @@ package bucket
 
 import "time"
 
-// fixedWindow counts what is used in each window. Twice the limit can pass in a short time around the end of a window.
-// A debt ends with its window.
+// fixedWindow counts the usage in each window. Up to twice the limit can pass in a short time around a window boundary.
+// Debt expires with its window.
 //
 // Data is two varints: the number of the window, and the tokens used in it.
 type fixedWindow struct {
@@ -46,34 +46,34 @@ func (f *fixedWindow) share(k, rank int64) algorithm {
 	return &fixedWindow{f.divide(k, rank), f.windows}
 }
 
-func (f *fixedWindow) memory() time.Duration {
+func (f *fixedWindow) retention() time.Duration {
 	length := time.Duration(f.windows.length)
 	switch {
 	case f.windows.calendar == nil || length < day:
 		return length
 	case length < month:
-		return length + 2*time.Hour // the clocks may go back
+		return length + 2*time.Hour // allow for a daylight saving transition
 	}
 	return length + day + 2*time.Hour
 }
 
-// read returns what is used, and until when. Both are 0 if nothing counts any more.
+// read returns the usage and the end of its window. Both are 0 if the usage has expired.
 func (f *fixedWindow) read(s State, now int64) (used, end int64) {
 	in := varints(s.Data)
 	end = f.windows.read(in.next(), s.Updated)
-	used = in.amount()
+	used = in.count()
 	if used == 0 || end <= now {
 		return 0, 0
 	}
 	return used, end
 }
 
-// write returns the Data. An end of 0 means the present window.
+// write returns the Data. An end of 0 means the current window.
 func (f *fixedWindow) write(data []byte, now, used, end int64) []byte {
 	if end == 0 {
 		end = f.windows.end(now)
 	}
-	return appendAmount(f.windows.write(data[:0], end), used)
+	return appendCount(f.windows.write(data[:0], end), used)
 }
 
 func (f *fixedWindow) level(s State, now int64) level {
@@ -92,7 +92,7 @@ func (f *fixedWindow) reset(s State, now int64) time.Duration { return f.wait(s,
 
 func (f *fixedWindow) charge(s State, now, n int64) []byte {
 	used, end := f.read(s, now)
-	return f.write(s.Data, now, deepen(used, n, f.most), end)
+	return f.write(s.Data, now, addCapped(used, n, f.maxUsed), end)
 }
 
 func (f *fixedWindow) take(s *State, now, n int64) (o Outcome, wasNew bool) {
@@ -109,23 +109,23 @@ func (f *fixedWindow) take(s *State, now, n int64) (o Outcome, wasNew bool) {
 
 func (f *fixedWindow) refund(s State, now, n int64, t Taken) []byte {
 	used, end := f.read(s, now)
-	// A take that is over does not come back, even if Ago is a little short and points into the present window.
+	// An expired take is not refunded, even if Ago is slightly short and points into the current window.
 	unknown := t.Ago == 0
-	// A month may have begun under another billing day. Then only the take knows when it ends.
+	// A month may have started under a different billing day, in which case only the take knows when it ends.
 	knowsEnd := f.windows.calendar != nil && t.Reset > 0
-	inThisWindow := !t.over() && (knowsEnd || f.windows.end(now-int64(t.Ago)) == end)
+	inThisWindow := !t.expired() && (knowsEnd || f.windows.end(now-int64(t.Ago)) == end)
 	if unknown || inThisWindow {
 		used = max(used-n, 0)
 	}
 	return f.write(s.Data, now, used, end)
 }
 
-func (f *fixedWindow) add(s, other State, now, most int64) []byte {
+func (f *fixedWindow) add(s, other State, now, limit int64) []byte {
 	used, end := f.read(s, now)
 	more, otherEnd := f.read(other, now)
-	// By a clock that is ahead, one window is over. Its usage must not move into the next one.
+	// One state's clock is ahead and has already ended the window. That window's usage must not carry into the next.
 	if first := min(end, otherEnd); end != otherEnd && first > now && first-now <= maxSkew {
-		return f.add(s, other, first, most)
+		return f.add(s, other, first, limit)
 	}
-	return f.write(s.Data, now, deepen(used, min(more, most), f.most), max(end, otherEnd))
+	return f.write(s.Data, now, addCapped(used, min(more, limit), f.maxUsed), max(end, otherEnd))
 }

@@ -17,17 +17,17 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 		k := newKey(t, r.String())
-		if k.rule.String() != r.String() || k.rule.Limit() != r.Limit() || k.rule.Memory() != r.Memory() {
+		if k.rule.String() != r.String() || k.rule.Limit() != r.Limit() || k.rule.Retention() != r.Retention() {
 			t.Fatalf("%s is read back as %s", r, k.rule)
 		}
-		if k.charge(r.Limit()); r.PerSecond() > 0 && (k.remaining() != 0 || k.reset() > r.Memory() &&
+		if k.charge(r.Limit()); r.PerSecond() > 0 && (k.remaining() != 0 || k.reset() > r.Retention() &&
 			k.reset() != Never) {
 			t.Fatalf("%s: all is used, but %d are left, and it is new in %v", r, k.remaining(), k.reset())
 		}
 	})
 }
 
-// FuzzData gives any bytes and any numbers to every method.
+// FuzzData passes arbitrary bytes and numbers to every method.
 func FuzzData(f *testing.F) {
 	var rules []*Rule
 	for i, text := range append(tens(), "0/s", "3/ns"+sliding, "999/290year"+sliding, "9/s"+logged+",max_log=2") {

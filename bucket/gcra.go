@@ -12,8 +12,8 @@ type GCRA struct{ unit, speed, full uint64 }
 // maxUnits bounds both a deficit and the refill since the origin. So a TAT is below 1<<63.
 const maxUnits = 1 << 62
 
-// GCRA returns the rule in its short form. ok is false unless the rule is a bucket with one rate and without a queue,
-// whose numbers fit.
+// GCRA returns the rule's single-word form. ok is false unless the rule is a bucket with one rate and no queue whose
+// parameters fit in 64 bits.
 func (r *Rule) GCRA() (g GCRA, ok bool) {
 	if !r.Linear() || r.denyAll {
 		return g, false
@@ -34,13 +34,13 @@ func (g GCRA) TAT(s State, origin, now int64) (tat uint64, ok bool) {
 	return uint64(now-origin)*g.speed + deficit.lo, deficit.less(uint128{lo: maxUnits})
 }
 
-// State is the reverse of TAT. It writes over data.
+// State is the inverse of TAT. It overwrites data.
 func (g GCRA) State(data []byte, tat uint64, origin, now int64) State {
 	deficit := uint128{lo: tat}.sub(mul(uint64(now-origin), g.speed))
 	return State{now, writeDeficit(data, deficit)}
 }
 
-// FullAt returns when a bucket would be full again if it had been spared its last n tokens, counted from the origin.
+// FullAt returns the time since the origin at which the bucket would be full without its last n tokens of usage.
 func (g GCRA) FullAt(tat uint64, n int64) time.Duration {
 	return g.timeFor(uint128{lo: tat}.sub(mul(uint64(n), g.unit)).lo)
 }
@@ -62,7 +62,7 @@ func (g GCRA) Take(tat uint64, elapsed, n int64) (next uint64, o Outcome) {
 }
 
 func (g GCRA) timeFor(units uint64) time.Duration {
-	if g.speed == 1 { // most rates need no division
+	if g.speed == 1 { // limit rates need no division
 		return time.Duration(units)
 	}
 	return time.Duration((units + g.speed - 1) / g.speed)

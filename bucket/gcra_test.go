@@ -25,12 +25,12 @@ func TestGCRAAgreesWithItsRule(t *testing.T) {
 		}
 		s, tat, now := State{}, uint64(0), origin
 		for range 3000 {
-			now += rng.Int64N(int64(r.Memory())) >> rng.IntN(12)
+			now += rng.Int64N(int64(r.Retention())) >> rng.IntN(12)
 			if time.Duration(now-origin) >= g.Horizon() {
 				break
 			}
 			n := 1 + rng.Int64N(r.Limit())>>rng.IntN(5)
-			if rng.IntN(20) == 0 { // a debt, by way of the long form
+			if rng.IntN(20) == 0 { // create a debt through the Rule
 				s = r.Charge(s, now, n)
 				tat, _ = g.TAT(r.Charge(g.State(nil, tat, origin, now), now, n), origin, now)
 			}
@@ -83,9 +83,8 @@ func TestTakeAgreesWithItsParts(t *testing.T) {
 	}
 }
 
-// One use is charged after the uses that have followed it. It gives no more than if it had come in its turn, and no
-// less than if it had come last.
-func TestALateChargeGivesNoMoreThanOneInOrder(t *testing.T) {
+// One use is charged after later ones. The result must lie between charging it in order and charging it last.
+func TestLateChargeAdmitsNoMoreThanInOrderCharge(t *testing.T) {
 	for _, text := range []string{"10/s", "7/3s,burst=20", "10/s+25/5s", "10/s,algorithm=fixed_window",
 		"10/s,algorithm=sliding_window", "10/s,algorithm=sliding_log"} {
 		r, rng := mustParse(t, text), source()

@@ -12,7 +12,7 @@ const (
 	t0     = 1699920000 * second // 2023-11-14T00:00:00Z
 )
 
-// The ends of the texts of rules.
+// Suffixes of rule strings.
 const (
 	fixed    = ",algorithm=fixed_window"
 	anchored = ",algorithm=anchored_window"
@@ -69,7 +69,7 @@ func (k *key) reset() time.Duration       { return k.rule.Reset(k.state, k.now) 
 func (k *key) charge(n int64)             { k.state = k.rule.Charge(k.state, k.now, n) }
 func (k *key) refund(n int64, t Taken)    { k.state = k.rule.Refund(k.state, k.now, n, t) }
 
-// reserve charges n tokens, and returns a function that gives them back.
+// reserve charges n tokens, and returns a function that refunds them.
 func (k *key) reserve(n int64) (cancel func()) {
 	k.charge(n)
 	at, reset := k.now, k.reset()

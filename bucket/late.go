@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// This file serves callers that let tokens pass first, and charge them a moment later.
-// It knows buckets without a queue, fixed and sliding windows, and logs.
+// This file supports callers that admit a request first and charge it shortly afterwards. It handles buckets without a
+// queue, fixed and sliding windows, and logs.
 
 // Interval returns the time in which the fastest rate of a bucket refills one token, rounded down.
 // It is 0 for windows and logs.
@@ -22,7 +22,7 @@ func (r *Rule) Interval() time.Duration {
 	return shortest
 }
 
-// WindowEnd returns when the first of the rule's present windows ends. It is math.MaxInt64 for buckets and logs.
+// WindowEnd returns the earliest end of the rule's current windows, or math.MaxInt64 for buckets and logs.
 func (r *Rule) WindowEnd(now int64) int64 {
 	end := int64(math.MaxInt64)
 	for _, a := range r.rates {
@@ -36,8 +36,8 @@ func (r *Rule) WindowEnd(now int64) int64 {
 	return end
 }
 
-// ResetAfter estimates Reset after a charge of n tokens, from what Reset said before. It needs no State.
-// The result is exact for a rule with one rate, but for rounding.
+// ResetAfter estimates Reset after a charge of n tokens from its previous value, without a State. For a rule with one
+// rate, the result is exact up to rounding.
 func (r *Rule) ResetAfter(before time.Duration, now, n int64) time.Duration {
 	if n <= 0 {
 		return before
@@ -46,23 +46,24 @@ func (r *Rule) ResetAfter(before time.Duration, now, n int64) time.Duration {
 	for _, a := range r.rates {
 		switch a := a.(type) {
 		case *tokenBucket:
-			longest = max(longest, time.Duration(plus(int64(before), int64(a.timeFor(a.units(n))))))
+			longest = max(longest, time.Duration(addSat(int64(before), int64(a.timeFor(a.units(n))))))
 		case *fixedWindow:
 			longest = max(longest, until(a.windows.end(now), now))
 		case *slidingWindow:
-			longest = max(longest, until(plus(a.windows.end(now), a.windows.length), now))
+			longest = max(longest, until(addSat(a.windows.end(now), a.windows.length), now))
 		default:
-			longest = max(longest, a.memory())
+			longest = max(longest, a.retention())
 		}
 	}
 	return longest
 }
 
-// ChargeLate is Charge for n tokens that passed at a time which may lie before s.Updated.
-// Windows and logs count the tokens as of that time.
+// ChargeLate is Charge for n tokens that were admitted at a time that may precede s.Updated. Windows and logs count the
+// tokens as of that time.
 //
-// A bucket does not remember when it was full, so the caller tells it: idle is for how long the key was full since the
-// tokens passed. The refill of that time pays for the tokens first. used is the part of idle that this has taken.
+// A bucket does not remember when it was full, so the caller passes idle, the time that the key has spent full since
+// the tokens were admitted. The refill of that time offsets the charge, and used is the part of idle that this
+// consumed.
 func (r *Rule) ChargeLate(s State, at, n int64, idle time.Duration) (next State, used time.Duration) {
 	now := s.clock(at)
 	if now == at {
@@ -75,7 +76,7 @@ func (r *Rule) ChargeLate(s State, at, n int64, idle time.Duration) (next State,
 		b := r.rates[i].(*tokenBucket)
 		used = max(used, min(idle, b.timeFor(b.units(n))))
 		unpaid := b.units(n).sub(b.refill(int64(idle)))
-		return writeDeficit(part.Data, b.deepen(b.deficit(part, now), unpaid))
+		return writeDeficit(part.Data, b.addCapped(b.deficit(part, now), unpaid))
 	})
 	return State{now, data}, used
 }

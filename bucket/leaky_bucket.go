@@ -7,14 +7,14 @@ import (
 
 // A leaky bucket comes in two forms.
 //
-// Without queue and max_wait, each use fills a bucket of the size burst, which leaks at the rate. A request that would
-// overflow it is refused. That is a token bucket upside down, so both run the same code.
+// Without queue and max_wait, it is a meter: usage fills a bucket of size burst that leaks at the rate, and a request
+// that would overflow it is denied. This is equivalent to a token bucket, so both use the same code.
 //
-// With queue or max_wait, the bucket delays requests. One token departs every T = 1/rate. A request of n tokens departs
-// with its last token. Let B be the tokens that are not gone yet, where a token is gone T after it departs. The request
-// then waits for (B + n - 1)*T. It is refused and takes no place if that wait is above max_wait, or if more than
-// `queue` tokens would wait. So a request passes if B + n <= 1 + min(queue, max_wait/T). That is a bucket of this size,
-// and its level gives the delay.
+// With queue or max_wait, it is a shaper that delays requests. One token departs every T = 1/rate, and a request for n
+// tokens departs with its last token. Let B be the backlog, where a token leaves the backlog T after it departs. The
+// request then waits for (B + n - 1)*T. It is denied, and not queued, if that wait exceeds max_wait or more than
+// `queue` tokens would be waiting. A request therefore passes if B + n <= 1 + min(queue, max_wait/T), which is a token
+// bucket of that size whose level gives the delay.
 
 func compileLeaky(s Spec, r Rate) (algorithm, error) {
 	switch {
@@ -33,7 +33,7 @@ func compileLeaky(s Spec, r Rate) (algorithm, error) {
 	b := newTokenBucket(r, 1+cmp.Or(s.Queue, maxTokens))
 	if s.MaxWait > 0 {
 		b.full = b.full.min(b.units(1).add(b.refill(int64(s.MaxWait))))
-		b.most = newTokenBucket(r, capacity(b)).most
+		b.maxDeficit = newTokenBucket(r, capacity(b)).maxDeficit
 	}
 	b.queue = true
 	return b, nil
@@ -44,14 +44,14 @@ func (b *tokenBucket) delay(s State, now int64) time.Duration {
 	return b.timeFor(b.deficit(s, now).sub(b.units(1)))
 }
 
-// lastInQueue tells whether nobody has a place behind the n tokens of a take.
-// If an earlier place came back, the next request would depart together with the last one.
+// lastInQueue reports whether the n tokens of a take are at the tail of the queue. Refunding an earlier position would
+// make the next request depart together with the last one.
 func (b *tokenBucket) lastInQueue(deficit uint128, n int64, t Taken) bool {
 	if t.Reset == 0 {
 		return !b.units(n).less(deficit)
 	}
-	// A later take has moved the end of the queue by a token or more. Less than that is the error of t.Ago.
-	// Both ends count from the time of the take, because its own end may have passed.
+	// A later take moves the tail by at least one token, and anything less is the error of t.Ago. Both ends are measured
+	// from the time of the take, because its own end may have passed.
 	own := b.refill(int64(t.Reset))
 	present := deficit.add(b.refill(int64(t.Ago)))
 	return !own.add(uint128{lo: b.unit / 2}).less(present)

@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// These functions help to choose the numbers of a token bucket. They assume that requests come evenly. Tokens are
-// whole. Durations are rounded up to the nanosecond, unless a function says otherwise. Nothing overflows: a time above
-// 292 years is Never. A rate must pass Rate.Validate. A rate with a Per of 0 or less counts as 0.
+// These functions help to size a token bucket. They assume evenly spaced requests and whole tokens. Durations are
+// rounded up to the nanosecond unless stated otherwise, and saturate at Never (292 years). A rate must pass
+// Rate.Validate; one with a Per of 0 or less counts as 0.
 
 // BurstDuration returns how long a full bucket serves all arriving requests: T = b / (R - r), rounded down. It returns
 // Never if the requests are not faster than the refill. A burst of 100 at 10/s serves 50/s for 2.5 s.
@@ -32,7 +32,7 @@ func BurstRequests(burst int64, rate, arrivals Rate) int64 {
 	return whole(n.Quo(n, gap), false)
 }
 
-// Recovery is how long an empty bucket takes to be full if nothing comes: b / r. Never if the rate is 0 and the
+// Recovery returns how long an idle bucket takes to refill from empty: b / r. It returns Never if the rate is 0 and the
 // burst is not.
 func Recovery(burst int64, rate Rate) time.Duration {
 	r := perNano(rate)

@@ -20,7 +20,7 @@ func ExampleBurstDuration() {
 	// 10s
 }
 
-func TestMathSaysNeverAndForEver(t *testing.T) {
+func TestBurstMathSaturates(t *testing.T) {
 	r := bucket.Per(10, time.Second)
 	if d := bucket.BurstDuration(100, r, r); d != bucket.Never {
 		t.Errorf("a burst that does not end lasts %v", d)

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestTheMathsOfBursts(t *testing.T) {
+func TestBurstMath(t *testing.T) {
 	r, arrivals := Per(10, time.Second), Per(50, time.Second)
 	if d := BurstDuration(100, r, arrivals); d != 2500*time.Millisecond {
 		t.Errorf("a burst of 100 lasts %v", d)
@@ -22,7 +22,7 @@ func TestTheMathsOfBursts(t *testing.T) {
 	}
 }
 
-func TestTheMathsAtTheEdges(t *testing.T) {
+func TestBurstMathEdgeCases(t *testing.T) {
 	r := Per(10, time.Second)
 	if BurstDuration(100, r, r) != Never || BurstDuration(0, r, Per(1, time.Second)) != Never {
 		t.Error("arrivals no faster than the rate are served for ever")

@@ -7,9 +7,10 @@ import (
 	"time"
 )
 
-// multiRate is several rates in one limit, such as 10/s and 1000/h. All of them are charged, and the tightest answers.
+// multiRate combines several rates in one limit, such as 10/s and 1000/h. All of them are charged, and the most
+// restrictive one determines the result.
 //
-// Data is the Data of each rate, with its length before it.
+// Data is the length-prefixed Data of each rate.
 type multiRate []algorithm
 
 func (m multiRate) share(k, rank int64) algorithm { return m.divide(k, rank) }
@@ -22,14 +23,14 @@ func (m multiRate) divide(k, rank int64) multiRate {
 	return shares
 }
 
-func (m multiRate) memory() (longest time.Duration) {
+func (m multiRate) retention() (longest time.Duration) {
 	for _, a := range m {
-		longest = max(longest, a.memory())
+		longest = max(longest, a.retention())
 	}
 	return longest
 }
 
-// part returns the state of rate i. The state of a single rate has no length before it.
+// part returns the state of rate i. The state of a single rate has no length prefix.
 func (m multiRate) part(s State, i int) State {
 	if len(m) == 1 {
 		return s
@@ -41,8 +42,9 @@ func (m multiRate) part(s State, i int) State {
 	return State{s.Updated, in.blob()}
 }
 
-// rewrite returns Data with one part for each rate of m. change gets a copy of the part that s has under the rates of
-// from, and returns the new part. The new parts grow behind s.Data, and move to its front in the end.
+// rewrite returns Data with one part for each rate of m. change receives a copy of the corresponding part of s, laid
+// out for from, and returns the new part. To reuse the buffer, the new parts are appended to s.Data and then moved to
+// its front.
 func (m multiRate) rewrite(s State, from multiRate, change func(i int, part State) []byte) []byte {
 	data := s.Data
 	for i := range m {
@@ -51,7 +53,7 @@ func (m multiRate) rewrite(s State, from multiRate, change func(i int, part Stat
 		data = append(data[:start], change(i, State{s.Updated, data[start:]})...)
 		if len(m) > 1 {
 			var size [binary.MaxVarintLen64]byte
-			data = slices.Insert(data, start, appendAmount(size[:0], int64(len(data)-start))...)
+			data = slices.Insert(data, start, appendCount(size[:0], int64(len(data)-start))...)
 		}
 	}
 	return append(data[:0], data[len(s.Data):]...)
@@ -90,6 +92,6 @@ func (m multiRate) refund(s State, now, n int64, t Taken) []byte {
 	return m.rewrite(s, m, func(i int, part State) []byte { return m[i].refund(part, now, n, t) })
 }
 
-func (m multiRate) add(s, other State, now, most int64) []byte {
-	return m.rewrite(s, m, func(i int, part State) []byte { return m[i].add(part, m.part(other, i), now, most) })
+func (m multiRate) add(s, other State, now, limit int64) []byte {
+	return m.rewrite(s, m, func(i int, part State) []byte { return m[i].add(part, m.part(other, i), now, limit) })
 }

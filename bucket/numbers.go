@@ -9,8 +9,8 @@ import (
 
 const (
 	maxTokens int64 = 1 << 50 // the largest limit
-	maxAmount int64 = 1 << 56 // no state counts more tokens, so sums of a few amounts fit an int64
-	maxDebt         = 8       // a charge leaves a debt of at most so many times the limit
+	maxCount  int64 = 1 << 56 // the largest count in a state, so that sums of a few fit an int64
+	maxDebt         = 8       // the largest debt that a charge leaves, as a multiple of the limit
 )
 
 // uint128 is an unsigned number whose arithmetic saturates at both ends.
@@ -65,7 +65,7 @@ func (x uint128) div(d uint64) (quotient int64, rest uint64) {
 // ceil returns x/d, rounded up.
 func (x uint128) ceil(d uint64) int64 {
 	q, rest := x.div(d)
-	return plus(q, int64(min(rest, 1)))
+	return addSat(q, int64(min(rest, 1)))
 }
 
 // scale returns x*num/den, rounded up. It is exact while x/den and num fit an int64.
@@ -84,13 +84,13 @@ func gcd(a, b uint64) uint64 {
 	return a
 }
 
-// plus returns a+b for b >= 0, saturated.
-func plus(a, b int64) int64 { return min(a, math.MaxInt64-b) + b }
+// addSat returns a+b for b >= 0, saturating at math.MaxInt64.
+func addSat(a, b int64) int64 { return min(a, math.MaxInt64-b) + b }
 
-// deepen adds n to what is used, up to most. An amount that is above most already stays as it is.
-func deepen(used, n, most int64) int64 { return max(used, min(plus(used, n), most)) }
+// addCapped returns used+n, capped at limit. A value that already exceeds limit is left unchanged.
+func addCapped(used, n, limit int64) int64 { return max(used, min(addSat(used, n), limit)) }
 
-// until returns the wait from now to t. A time that has saturated never comes.
+// until returns the wait from now to t, or Never if t has saturated.
 func until(t, now int64) time.Duration {
 	if t == math.MaxInt64 && now < t {
 		return Never
@@ -98,7 +98,7 @@ func until(t, now int64) time.Duration {
 	return time.Duration(t - now)
 }
 
-// wholeShare is floor or ceil of tokens/k by rank, so that the shares of all ranks add up.
+// wholeShare returns tokens/k, rounded up or down depending on rank, so that the shares of all ranks sum to tokens.
 func wholeShare(tokens, k, rank int64) int64 { return (tokens + k - 1 - rank) / k }
 
 // varints reads State.Data. Missing and malformed numbers are 0.
@@ -110,9 +110,9 @@ func (v *varints) next() uint64 {
 	return x
 }
 
-func (v *varints) amount() int64 { return int64(min(v.next(), uint64(maxAmount))) }
+func (v *varints) count() int64 { return int64(min(v.next(), uint64(maxCount))) }
 
-// blob reads a length and so many bytes.
+// blob reads a length-prefixed byte string.
 func (v *varints) blob() []byte {
 	size := v.next()
 	b := (*v)[:min(size, uint64(len(*v)))]
@@ -120,4 +120,4 @@ func (v *varints) blob() []byte {
 	return b
 }
 
-func appendAmount(b []byte, n int64) []byte { return binary.AppendUvarint(b, uint64(n)) }
+func appendCount(b []byte, n int64) []byte { return binary.AppendUvarint(b, uint64(n)) }

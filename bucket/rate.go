@@ -32,8 +32,7 @@ type Rate struct {
 // Per returns the rate of n tokens per d. It does not validate.
 func Per(n int64, d time.Duration) Rate { return Rate{Count: n, Per: d} }
 
-// Validate tells whether the rate is 0, or between 1 per year and 3e9 per second.
-// Its errors match ErrRateRange.
+// Validate returns an error that matches ErrRateRange unless the rate is 0, or between 1 per year and 3e9 per second.
 func (r Rate) Validate() error {
 	switch {
 	case r.Count == 0:
@@ -53,7 +52,7 @@ func (r Rate) Validate() error {
 	return nil
 }
 
-// ParseRate reads tokens, a slash and a duration: 100/min, 5/10s, 3/1.5h, 0.5/s, 1e6/day, 0/s, or 30r/m as in nginx.
+// ParseRate parses tokens, a slash and a duration: 100/min, 5/10s, 3/1.5h, 0.5/s, 1e6/day, 0/s, or 30r/m as in nginx.
 // The duration has the grammar of [ParseDuration], and a leading 1 may be left out.
 //
 // A fraction becomes whole tokens in a longer time: 0.5/s is 1/2s, and 2.5/s is 5/2s. The count is also the default
@@ -84,7 +83,7 @@ func ParseRate(s string) (Rate, error) {
 
 var tokensPattern = regexp.MustCompile(`^` + decimal + `(?:[eE][-+]?\d{1,3})?$`)
 
-// parseTokens reads the number of tokens of a rate, and makes it whole as ParseRate describes.
+// parseTokens parses the number of tokens of a rate, and makes it whole as ParseRate describes.
 func parseTokens(s string, per time.Duration) (Rate, error) {
 	if !tokensPattern.MatchString(s) {
 		return Rate{}, fmt.Errorf("%.40q is not a number of tokens; write one such as 1000, 0.5 or 1e6", s)
@@ -107,7 +106,7 @@ func parseTokens(s string, per time.Duration) (Rate, error) {
 	return Per(count, time.Duration(ns)), nil
 }
 
-// parsePer reads the duration of a rate.
+// parsePer parses the duration of a rate.
 func parsePer(s string) (time.Duration, error) {
 	text := s
 	if strings.IndexFunc(s, unicode.IsLetter) == 0 {
@@ -120,9 +119,8 @@ func parsePer(s string) (time.Duration, error) {
 	return d, err
 }
 
-// String returns the shortest form that ParseRate reads back as the same value, such as 100/min or
-// 1/1h1s. A rate of 0 without a duration is 0/s, one that is out of range is written with Go's
-// duration.
+// String returns the shortest form that ParseRate parses back to the same value, such as 100/min or 1/1h1s. The zero
+// Rate is 0/s, and a non-positive Per is formatted as a time.Duration.
 func (r Rate) String() string {
 	if r.Count == 0 && r.Per <= 0 {
 		return "0/s"
@@ -160,7 +158,7 @@ func formatPer(d time.Duration) string {
 	return best
 }
 
-// MarshalText returns the text of String. It fails for a rate that ParseRate would refuse.
+// MarshalText returns the text of String. It fails for a rate that ParseRate would reject.
 func (r Rate) MarshalText() ([]byte, error) {
 	if err := r.Validate(); err != nil {
 		return nil, err
@@ -178,7 +176,7 @@ func (r *Rate) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// faster tells whether a > b.
+// faster reports whether a > b.
 func faster(a, b Rate) bool {
 	if b.Count == 0 {
 		return a.Count > 0

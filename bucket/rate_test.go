@@ -67,7 +67,7 @@ func TestParseRate(t *testing.T) {
 	}
 }
 
-func TestParseRateSaysWhatToDo(t *testing.T) {
+func TestParseRateErrorsAreActionable(t *testing.T) {
 	for _, c := range []struct {
 		in   string
 		is   error
@@ -187,7 +187,7 @@ func FuzzParseRate(f *testing.F) {
 	})
 }
 
-// FuzzRateString goes the other way: every valid rate is written so that it is read as the same.
+// FuzzRateString checks that every valid rate survives a round trip through String and ParseRate.
 func FuzzRateString(f *testing.F) {
 	f.Add(int64(100), int64(time.Minute))
 	f.Add(int64(1), int64(26*time.Hour+1))

@@ -6,16 +6,16 @@ import (
 	"time"
 )
 
-// Never is the wait of a request that cannot pass at any time.
+// Never is the wait of a request that can never pass.
 const Never = time.Duration(math.MaxInt64)
 
-// State is what one key has used under one Rule. Without Data the key is as new.
+// State is the usage of one key under one Rule. Empty Data means an unused key.
 type State struct {
 	Updated int64  // when Data was written
-	Data    []byte // amounts, ages and numbers of windows, but no time of a clock
+	Data    []byte // counts, ages and window numbers, but no timestamps
 }
 
-// clock returns the time that counts for the state. Time stands still until Updated.
+// clock returns now, clamped so that time never runs backward for the state.
 func (s State) clock(now int64) int64 {
 	if len(s.Data) == 0 {
 		return max(now, 0)
@@ -23,18 +23,18 @@ func (s State) clock(now int64) int64 {
 	return max(now, s.Updated, 0)
 }
 
-// Taken describes the take whose tokens are given back. The zero value says that the take is unknown.
+// Taken describes the take that is being refunded. The zero value means that the take is unknown.
 type Taken struct {
 	Ago   time.Duration // how long ago the tokens were taken
-	Reset time.Duration // what Rule.Reset said just after that
+	Reset time.Duration // the value of Rule.Reset just after the take
 }
 
-// over says that the tokens of the take count no longer, by what the take was told.
-func (t Taken) over() bool { return t.Reset > 0 && t.Ago >= t.Reset }
+// expired reports whether the tokens of the take no longer count, according to its Reset.
+func (t Taken) expired() bool { return t.Reset > 0 && t.Ago >= t.Reset }
 
-// algorithm is the arithmetic behind the methods of Rule with the same names.
-// Rule sees to it that now is not before s.Updated, and that nobody waits for more than the limit.
-// The methods that return bytes return the Data as of now, and may write over s.Data.
+// algorithm implements the methods of Rule with the same names. Rule ensures that now is not before s.Updated, and that
+// wait is never called with more than the limit. Methods that return bytes return the Data as of now, and may overwrite
+// s.Data.
 type algorithm interface {
 	level(s State, now int64) level
 	wait(s State, now, n int64) time.Duration
@@ -42,10 +42,10 @@ type algorithm interface {
 
 	charge(s State, now, n int64) []byte
 	refund(s State, now, n int64, t Taken) []byte
-	add(s, other State, now, most int64) []byte
+	add(s, other State, now, limit int64) []byte
 
 	share(k, rank int64) algorithm
-	memory() time.Duration
+	retention() time.Duration
 }
 
 // level is whole + part/unit tokens. The fraction is below 1.
@@ -66,10 +66,10 @@ func (l level) less(other level) bool {
 // capacity returns the tokens of a new key.
 func capacity(a algorithm) int64 { return a.level(State{}, 0).whole }
 
-// Rule is a compiled Spec. It is immutable and safe for concurrent use. Make it with Compile or Parse.
+// Rule is a compiled Spec. It is immutable and safe for concurrent use. Create it with Compile or Parse.
 //
-// Methods that return a State may write over s.Data and append to it. They do not allocate if it has room.
-// A now before s.Updated counts as s.Updated, and waits are longer by the difference.
+// Methods that return a State may overwrite s.Data and append to it, and do not allocate if it has enough capacity. A
+// now before s.Updated is treated as s.Updated, and waits are longer by the difference.
 type Rule struct {
 	algorithm algorithm // all rates together
 	limit     int64
@@ -106,7 +106,7 @@ func (r *Rule) Spec() Spec {
 // Limit returns the largest cost that can ever pass. For concurrency it is the number of permits.
 func (r *Rule) Limit() int64 { return r.limit }
 
-// DenyAll tells whether a rate is 0. Then nothing passes, not even a cost of 0.
+// DenyAll reports whether any rate is 0, in which case nothing passes, not even a cost of 0.
 func (r *Rule) DenyAll() bool { return r.denyAll }
 
 // Coalesced returns how often a sliding_log was full and merged events. A rule and its shares count together.
@@ -133,17 +133,18 @@ func (r *Rule) slowest() float64 {
 	return slowest / float64(r.k)
 }
 
-// Linear tells whether the rule is a token bucket or a leaky bucket with one rate.
+// Linear reports whether the rule is a token bucket or a leaky bucket with one rate.
 func (r *Rule) Linear() bool {
 	_, ok := r.algorithm.(*tokenBucket)
 	return ok && len(r.spec.Rates) == 1
 }
 
-// Memory returns the longest time for which a use within the limit counts.
-func (r *Rule) Memory() time.Duration { return r.algorithm.memory() }
+// Retention returns the longest time for which usage within the limit affects the state.
+func (r *Rule) Retention() time.Duration { return r.algorithm.retention() }
 
-// Share returns the rule of one of k holders of the limit who do not talk to each other. Speeds are divided by k.
-// Amounts are divided into whole tokens that add up over the ranks 0 to k-1. The low ranks get the remainder.
+// Share returns the rule for one of k nodes that enforce the limit without coordination. Rates are divided by k.
+// Capacities are divided into whole tokens that sum to the original over ranks 0 to k-1, with the remainder going to
+// the lowest ranks.
 func (r *Rule) Share(k, rank int) *Rule {
 	if k <= 1 {
 		return r
@@ -178,13 +179,14 @@ func (r *Rule) Wait(s State, now, n int64) time.Duration {
 		return Never
 	}
 	at := s.clock(now)
-	return seenFrom(now, at, r.algorithm.wait(s, at, max(n, 0)))
+	return waitFrom(now, at, r.algorithm.wait(s, at, max(n, 0)))
 }
 
-// Reset returns how long it takes until the key is as new. It is 0 exactly if the state may be forgotten.
+// Reset returns how long it takes until the key's usage has fully expired. It is 0 if and only if the state may be
+// discarded.
 func (r *Rule) Reset(s State, now int64) time.Duration {
 	at := s.clock(now)
-	return seenFrom(now, at, r.algorithm.reset(s, at))
+	return waitFrom(now, at, r.algorithm.reset(s, at))
 }
 
 // Delay returns how long the token that was charged last waits in a queue. It is 0 for rules without a queue.
@@ -194,19 +196,19 @@ func (r *Rule) Delay(s State, now int64) time.Duration {
 		return 0
 	}
 	at := s.clock(now)
-	return seenFrom(now, at, b.delay(s, at))
+	return waitFrom(now, at, b.delay(s, at))
 }
 
-// seenFrom turns a wait that begins at a later time into one that begins now.
-func seenFrom(now, later int64, wait time.Duration) time.Duration {
+// waitFrom converts a wait that starts at a later time into one that starts now.
+func waitFrom(now, later int64, wait time.Duration) time.Duration {
 	if wait == 0 || now == later {
 		return wait
 	}
-	return time.Duration(plus(int64(wait), later-max(now, 0)))
+	return time.Duration(addSat(int64(wait), later-max(now, 0)))
 }
 
-// Charge counts n tokens as used, whether the key has them or not.
-// It forgives a debt beyond 8 times the count of the rate, or 8 times the burst if that is more.
+// Charge counts n tokens as used, even if the key does not have them. Debt is capped at 8 times the larger of the
+// rate's count and the burst.
 func (r *Rule) Charge(s State, now, n int64) State {
 	now = s.clock(now)
 	return State{now, r.algorithm.charge(s, now, max(n, 0))}
@@ -220,10 +222,10 @@ type Outcome struct {
 	Reset     time.Duration
 }
 
-// Take charges n > 0 tokens to s if the key has them. wasNew tells whether Reset was 0 before.
+// Take charges n > 0 tokens to s if the key has them. wasNew reports whether Reset was 0 before.
 func (r *Rule) Take(s *State, now, n int64) (o Outcome, wasNew bool) {
 	if n <= r.limit && now >= max(s.Updated, 0) {
-		switch a := r.algorithm.(type) { // the same as below, but these read the state only once
+		switch a := r.algorithm.(type) { // fast paths that decode the state only once
 		case *tokenBucket:
 			if !a.queue {
 				return a.take(s, now, n)
@@ -243,20 +245,20 @@ func (r *Rule) Take(s *State, now, n int64) (o Outcome, wasNew bool) {
 	return Outcome{OK: true, Remaining: r.Remaining(*s, now), Wait: r.Delay(*s, now), Reset: r.Reset(*s, now)}, wasNew
 }
 
-// Refund returns n tokens of a take in full, capped at the burst. Nothing returns once the take's window has ended, or
-// once the take is older than the time in which the bucket fills. Each rate decides that for itself. If the take is
-// unknown, the newest tokens return.
+// Refund returns n tokens of a take, capped at the burst. Nothing is refunded once the take's window has ended, or once
+// the take is older than the bucket's refill time; each rate decides this independently. If the take is unknown, the
+// newest tokens are refunded.
 //
-// A queue takes back only its last places, because the requests behind any other place keep their times.
+// A queue refunds only its tail, because the requests behind any other position keep their departure times.
 func (r *Rule) Refund(s State, now, n int64, t Taken) State {
 	now = s.clock(now)
 	t = Taken{max(t.Ago, 0), max(t.Reset, 0)}
-	return State{now, r.algorithm.refund(s, now, min(max(n, 0), maxAmount), t)}
+	return State{now, r.algorithm.refund(s, now, min(max(n, 0), maxCount), t)}
 }
 
-// Add charges s with what still counts in another state of the same rule, rate by rate. It adds at most the newest
-// `most` tokens, and they keep their ages. The two states must not share memory.
-func (r *Rule) Add(s, other State, now, most int64) State {
+// Add charges s with the unexpired usage of another state of the same rule, rate by rate. It adds only the newest limit
+// tokens, which keep their ages. The two states must not share memory.
+func (r *Rule) Add(s, other State, now, limit int64) State {
 	now = other.clock(s.clock(now))
-	return State{now, r.algorithm.add(s, other, now, min(max(most, 0), maxAmount))}
+	return State{now, r.algorithm.add(s, other, now, min(max(limit, 0), maxCount))}
 }

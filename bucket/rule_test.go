@@ -8,12 +8,12 @@ import (
 	"github.com/jatah-io/jatah/internal/errtext"
 )
 
-func TestWhatARuleSaysOfItself(t *testing.T) {
+func TestRuleProperties(t *testing.T) {
 	type facts struct {
 		limit     int64
 		perSecond float64
 		linear    bool
-		memory    time.Duration
+		retention time.Duration
 	}
 	for text, want := range map[string]facts{
 		"120/min,burst=20":                    {20, 2, true, 10 * time.Second},
@@ -26,19 +26,19 @@ func TestWhatARuleSaysOfItself(t *testing.T) {
 		"1/s" + queued + ",shares=20,rank=19": {1, 0.05, true, 20 * time.Second},
 	} {
 		r := newKey(t, text).rule
-		if got := (facts{r.Limit(), r.PerSecond(), r.Linear(), r.Memory()}); got != want || r.String() != text {
+		if got := (facts{r.Limit(), r.PerSecond(), r.Linear(), r.Retention()}); got != want || r.String() != text {
 			t.Errorf("%s: %s has %+v, want %+v", text, r, got, want)
 		}
 	}
 }
 
-func TestADebtHasABound(t *testing.T) {
+func TestDebtIsCapped(t *testing.T) {
 	for _, text := range tens() {
 		k := newKey(t, text)
 		k.charge(math.MaxInt64)
 		k.charge(math.MaxInt64)
 		// The rules with 20/s beside 10/min may owe 160.
-		if got := k.remaining(); got != -80*int64(len(k.rule.rates)) || k.reset() > 9*k.rule.Memory() {
+		if got := k.remaining(); got != -80*int64(len(k.rule.rates)) || k.reset() > 9*k.rule.Retention() {
 			t.Errorf("%s: %d tokens, new in %v", text, got, k.reset())
 		}
 	}
@@ -53,7 +53,7 @@ func TestRateZeroDeniesAllAndCountsNothing(t *testing.T) {
 	}
 }
 
-func TestAnEarlyRefundGivesAllAndALateOneNothing(t *testing.T) {
+func TestEarlyRefundIsFullAndLateRefundIsIgnored(t *testing.T) {
 	for _, text := range tens() {
 		k := newKey(t, text)
 		cancel := k.reserve(10)
@@ -62,7 +62,7 @@ func TestAnEarlyRefundGivesAllAndALateOneNothing(t *testing.T) {
 			t.Errorf("%s: %v tokens after an early refund", text, k.tokens())
 		}
 		cancel = k.reserve(10)
-		k.now += int64(k.rule.Memory())
+		k.now += int64(k.rule.Retention())
 		k.charge(10)
 		if cancel(); k.tokens() != 0 {
 			t.Errorf("%s: %v tokens after a late refund", text, k.tokens())
@@ -91,8 +91,9 @@ func TestEachRateHasItsOwnAgeLimitForRefunds(t *testing.T) {
 	}
 }
 
-// A caller renews its holds before they are too old, and so keeps all refill. It gets no more than the long-run rate.
-func TestRenewedHoldsSaveUpRefill(t *testing.T) {
+// A caller renews its reservations before they are too old to refund, and so accumulates the refill. It must not exceed
+// the long-run rate.
+func TestRenewedReservationsAccumulateRefill(t *testing.T) {
 	const rounds = 10
 	k := newKey(t, "100/min")
 	var cancels []func()
@@ -116,7 +117,7 @@ func TestRenewedHoldsSaveUpRefill(t *testing.T) {
 	}
 }
 
-// A caller takes all that it gets, holds it, and returns it while draining the bucket.
+// A caller reserves every token it can get, and refunds them while draining the bucket.
 func TestHeldRefundsAddAtMostOneBurst(t *testing.T) {
 	for _, hold := range []int64{1, 30, 59, 60, 61, 3600} {
 		k := newKey(t, "100/min")
@@ -137,7 +138,7 @@ func TestHeldRefundsAddAtMostOneBurst(t *testing.T) {
 	}
 }
 
-func TestALogFindsATakeWhoseAgeIsALittleWrong(t *testing.T) {
+func TestLogRefundToleratesInexactAge(t *testing.T) {
 	for _, wrong := range []time.Duration{-time.Millisecond, time.Millisecond} {
 		k := newKey(t, "3/min"+logged)
 		for i := range int64(3) {
@@ -149,9 +150,9 @@ func TestALogFindsATakeWhoseAgeIsALittleWrong(t *testing.T) {
 	}
 }
 
-func TestATakeAtTheEndOfAWindowGivesNothingToTheNext(t *testing.T) {
+func TestRefundDoesNotCrossAWindowBoundary(t *testing.T) {
 	k := newKey(t, "3/min"+fixed)
-	spend(k, t0-1, 3) // the caller hears of it at t0
+	spend(k, t0-1, 3) // the caller gets the response at t0
 	taken := Taken{Ago: time.Second, Reset: k.reset()}
 	spend(k, t0+second, 3)
 	if k.refund(3, taken); k.remaining() != 0 {
@@ -159,7 +160,7 @@ func TestATakeAtTheEndOfAWindowGivesNothingToTheNext(t *testing.T) {
 	}
 }
 
-func TestAQueueTakesBackOnlyItsLastPlace(t *testing.T) {
+func TestQueueRefundsOnlyItsTail(t *testing.T) {
 	k := newKey(t, "1/s"+queued)
 	k.charge(1)
 	early, middle, last := k.reserve(1), k.reserve(1), k.reserve(1)
@@ -314,7 +315,7 @@ func TestSharesAddUpToTheLimit(t *testing.T) {
 	}
 }
 
-func TestNothingAllocatesIfDataHasRoom(t *testing.T) {
+func TestNoAllocationsIfDataHasCapacity(t *testing.T) {
 	for _, text := range tens() {
 		k, other := newKey(t, text), newKey(t, text)
 		k.state.Data = make([]byte, 0, 4096)
@@ -329,7 +330,7 @@ func TestNothingAllocatesIfDataHasRoom(t *testing.T) {
 	}
 }
 
-// BenchmarkTake is Remaining, Charge and Reset of a busy key. The log holds 500 events.
+// BenchmarkTake measures Remaining, Charge and Reset on a hot key. The log holds 500 events.
 func BenchmarkTake(b *testing.B) {
 	for _, text := range []string{
 		"1000/s", "999/s", "1000/s+60000/min", "1000/s" + fixed, "1000/s" + sliding, "1000/s" + logged,

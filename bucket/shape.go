@@ -53,7 +53,8 @@ func (s Spec) WithRates(rates []Rate) (Spec, error) {
 	return s, nil
 }
 
-// periodError names the periods of the limit, and converts a rate to the next longer of them, or else the longest.
+// periodError lists the periods of the limit, and suggests the equivalent of rate in the next longer one, or else in
+// the longest.
 func (s *Spec) periodError(rate Rate) error {
 	var periods []time.Duration
 	for _, own := range s.Rates {

@@ -14,7 +14,7 @@ func depart(m *key, now int64) (float64, bool) {
 	return float64(now-t0)/1e9 + m.rule.Delay(m.state, m.now).Seconds(), true
 }
 
-func TestAQueueSpacesDeparturesAndRefusesAtOnce(t *testing.T) {
+func TestQueueSpacesDeparturesAndDeniesImmediately(t *testing.T) {
 	s := specMinute("leaky_bucket", 5)
 	s.Queue = 5
 	m := &key{rule: mustCompile(t, s)}
@@ -28,7 +28,7 @@ func TestAQueueSpacesDeparturesAndRefusesAtOnce(t *testing.T) {
 	}
 }
 
-func TestWhoWouldWaitTooLongTakesNoPlace(t *testing.T) {
+func TestRequestBeyondMaxWaitIsNotQueued(t *testing.T) {
 	m := &key{rule: mustCompile(t, Spec{Algorithm: "leaky_bucket", Rates: []Rate{Per(1, time.Second)},
 		Queue: 10, MaxWait: 4 * time.Second})}
 	for i := range 5 {
@@ -53,8 +53,8 @@ func TestABucketOfTheSameSizeDoesNotDelay(t *testing.T) {
 	}
 }
 
-// queueTwin is a list of departures.
-type queueTwin struct {
+// queueModel is a reference model of the queue: a list of departures.
+type queueModel struct {
 	gap     *big.Rat // ns between departures
 	queue   int64
 	maxWait int64
@@ -62,12 +62,12 @@ type queueTwin struct {
 }
 
 // offer returns when n tokens that arrive together would have departed, or false.
-func (q *queueTwin) offer(now, n int64, take bool) (*big.Rat, bool) {
+func (q *queueModel) offer(now, n int64, take bool) (*big.Rat, bool) {
 	next := rat(now)
 	if len(q.last) > 0 {
 		next = larger(next, sum(q.last[len(q.last)-1], q.gap))
 	}
-	// Count the tokens that are not gone, in fractions as the bucket does. A token is gone one gap after it departs.
+	// Compute the backlog in fractional tokens, as the bucket does. A token leaves it one gap after it departs.
 	backlog := new(big.Rat).Quo(minus(next, rat(now)), q.gap)
 	if q.queue > 0 && sum(backlog, rat(n)).Cmp(rat(1+q.queue)) > 0 {
 		return nil, false
@@ -94,7 +94,7 @@ func TestQueueAgreesWithAListOfDepartures(t *testing.T) {
 		if gap.Cmp(rat(1)) < 0 {
 			continue
 		}
-		q := &queueTwin{gap: gap}
+		q := &queueModel{gap: gap}
 		if rnd.IntN(3) > 0 {
 			s.Queue = 1 + rnd.Int64N(20)
 		}
@@ -180,7 +180,7 @@ func TestABurstByAverageLastsAsTheFormulaSays(t *testing.T) {
 			t.Errorf("second %d: %d, want %d", i, n, want)
 		}
 	}
-	// Idle for burst_time it bursts again.
+	// After being idle for burst_time, it bursts again.
 	m.now = t0 + 40*second
 	reset := m.reset()
 	m.now = t0 + 40*second + int64(reset) - 1

@@ -8,14 +8,14 @@ import (
 	"time"
 )
 
-// slidingLog counts each use for the period P. In any interval of length P at most the limit passes, exactly.
+// slidingLog counts each use for exactly the period P, so at most the limit passes in any interval of length P.
 //
-// The log holds at most MaxLog events. When it is full, neighbours are merged in pairs with the later time of both.
-// Usage then ages late, never early, and Rule.Coalesced counts the merge.
+// The log holds at most MaxLog events. When it is full, adjacent events are merged in pairs and take the later
+// timestamp, so usage expires late but never early. Rule.Coalesced counts these merges.
 //
-// Data is a list of marks of 16 bytes, oldest first. Each has a time and the sum of all tokens before it.
-// The last mark stands for State.Updated, and the others are the events. Only differences between marks have a meaning,
-// so both numbers may wrap around. A decision is a binary search, and a charge changes no earlier mark.
+// Data is a list of 16-byte marks, oldest first, each with a time and the prefix sum of the tokens before it. The last
+// mark represents State.Updated, and the others are events. Only differences between marks are meaningful, so both
+// numbers may wrap around. A decision is a binary search, and a charge changes no earlier mark.
 type slidingLog struct {
 	quota
 	period    int64
@@ -47,10 +47,10 @@ func (e *events) at(i int) mark {
 func (e *events) age(i int) uint64 { return e.now.time - e.at(i).time }
 
 // from returns the tokens of event i and all later ones.
-func (e *events) from(i int) int64 { return int64(min(e.now.sum-e.at(i).sum, uint64(maxAmount))) }
+func (e *events) from(i int) int64 { return int64(min(e.now.sum-e.at(i).sum, uint64(maxCount))) }
 
-// younger returns the first event whose age is below the given one.
-func (e *events) younger(age uint64) int {
+// firstYounger returns the index of the first event whose age is below the given one.
+func (e *events) firstYounger(age uint64) int {
 	if e.age(0) < age {
 		return 0
 	}
@@ -79,18 +79,18 @@ func compileLog(s Spec, r Rate) (algorithm, error) {
 	if err != nil {
 		return nil, err
 	}
-	most := cmp.Or(s.MaxLog, DefaultMaxLog)
-	if most < 2 || most > 1<<20 {
-		return nil, specError("max_log is %d; it must be between 2 and %d events", most, 1<<20)
+	limit := cmp.Or(s.MaxLog, DefaultMaxLog)
+	if limit < 2 || limit > 1<<20 {
+		return nil, specError("max_log is %d; it must be between 2 and %d events", limit, 1<<20)
 	}
-	return &slidingLog{q, int64(r.Per), most, new(atomic.Uint64)}, nil
+	return &slidingLog{q, int64(r.Per), limit, new(atomic.Uint64)}, nil
 }
 
 func (l *slidingLog) share(k, rank int64) algorithm {
 	return &slidingLog{l.divide(k, rank), l.period, l.maxEvents, l.coalesced}
 }
 
-func (l *slidingLog) memory() time.Duration { return time.Duration(l.period) }
+func (l *slidingLog) retention() time.Duration { return time.Duration(l.period) }
 
 // read returns a view of s.Data.
 func (l *slidingLog) read(s State, now int64) events {
@@ -102,14 +102,14 @@ func (l *slidingLog) read(s State, now int64) events {
 	}
 	e = events{s.Data[:last*markSize], e.at(last)}
 	e.now.time += elapsed
-	e.marks = e.marks[e.younger(uint64(l.period))*markSize:]
+	e.marks = e.marks[e.firstYounger(uint64(l.period))*markSize:]
 	return e
 }
 
-// coalesce halves the log until it has at most so many events.
-// Merging all pairs at once costs little per event, and spreads the error evenly.
-func (l *slidingLog) coalesce(e *events, most int) {
-	for e.len() > most {
+// coalesce halves the log until it has at most limit events. Merging all pairs at once has a low amortized cost and
+// spreads the error evenly.
+func (l *slidingLog) coalesce(e *events, limit int) {
+	for e.len() > limit {
 		merged := e.marks[:0]
 		for i := 0; i < e.len(); i += 2 {
 			merged = appendMark(merged, mark{e.at(min(i+1, e.len()-1)).time, e.at(i).sum})
@@ -139,38 +139,38 @@ func (l *slidingLog) reset(s State, now int64) time.Duration {
 	return 0
 }
 
-// expiry returns for how long an event still counts.
+// expiry returns the time until event i expires.
 func (l *slidingLog) expiry(e *events, i int) time.Duration {
 	return time.Duration(l.period - int64(min(e.age(i), uint64(l.period-1))))
 }
 
-// charge counts the new tokens in full even at the bound of debts, because they last longest. The oldest tokens go.
+// charge counts the new tokens in full even at the debt cap, because they last longest, and drops the oldest instead.
 func (l *slidingLog) charge(s State, now, n int64) []byte {
 	e := l.read(s, now)
 	addsEvent := n > 0 && e.len() > 0 && e.age(e.len()-1) > 0 // tokens of the same instant share an event
 	if addsEvent {
 		l.coalesce(&e, l.maxEvents-1)
 	}
-	most := max(l.most, e.from(0))
-	e.push(0, min(n, l.most))
-	e.keepNewest(most)
+	limit := max(l.maxUsed, e.from(0))
+	e.push(0, min(n, l.maxUsed))
+	e.keepNewest(limit)
 	return e.write(s.Data)
 }
 
-// keepNewest drops all but so many tokens.
+// keepNewest drops all but the newest tokens.
 func (e *events) keepNewest(tokens int64) {
 	if used := e.from(0); used > tokens {
-		e.cut(tokens, used)
+		e.remove(tokens, used)
 	}
 }
 
-// cut drops the tokens from lo up to hi. The newest token has the number 0.
-func (e *events) cut(lo, hi int64) {
+// remove drops the tokens in [lo, hi), numbered from the newest as 0.
+func (e *events) remove(lo, hi int64) {
 	hi = min(hi, e.from(0))
 	if hi <= lo {
 		return
 	}
-	// The events from first up to end go. The two beside them may lose a part of their tokens.
+	// The events in [first, end) are dropped. Their two neighbors may lose some of their tokens.
 	first := sort.Search(e.len(), func(i int) bool { return e.from(i) <= hi })
 	end := sort.Search(e.len(), func(i int) bool { return e.from(i+1) < lo })
 	le := binary.LittleEndian
@@ -190,18 +190,18 @@ func (e *events) cut(lo, hi int64) {
 func (l *slidingLog) refund(s State, now, n int64, t Taken) []byte {
 	e := l.read(s, now)
 	if ago := uint64(t.Ago); ago < uint64(l.period) {
-		i := e.younger(ago + 1)
+		i := e.firstYounger(ago + 1)
 		olderIsNearer := i > 0 && e.age(i-1)-ago < ago-e.age(i)
 		if olderIsNearer {
 			i--
 		}
 		hi := max(e.from(i), n)
-		e.cut(hi-n, hi)
+		e.remove(hi-n, hi)
 	}
 	return e.write(s.Data)
 }
 
-func (l *slidingLog) add(s, other State, now, most int64) []byte {
+func (l *slidingLog) add(s, other State, now, limit int64) []byte {
 	e, o := l.read(s, now), l.read(other, now)
 	sum := events{marks: s.Data[len(s.Data):]}
 	for i, j := 0, 0; i < e.len() || j < o.len(); {
@@ -213,17 +213,17 @@ func (l *slidingLog) add(s, other State, now, most int64) []byte {
 			sum.push(e.age(i), e.from(i)-e.from(i+1))
 			i++
 		} else {
-			sum.push(o.age(j), min(o.from(j), most)-o.from(j+1))
+			sum.push(o.age(j), min(o.from(j), limit)-o.from(j+1))
 			j++
 		}
 	}
-	sum.keepNewest(max(l.most, e.from(0)))
+	sum.keepNewest(max(l.maxUsed, e.from(0)))
 	l.coalesce(&sum, l.maxEvents)
 	return sum.write(s.Data)
 }
 
-// Shrink halves the state of a sliding_log, for a node that is out of memory. Usage then ages late, never early.
-// The states of other algorithms stay as they are.
+// Shrink halves the state of a sliding_log, for a node that is out of memory. Usage then expires late, never early. The
+// states of other algorithms are returned unchanged.
 func (r *Rule) Shrink(s State) State {
 	if r.spec.Algorithm != "sliding_log" {
 		return s

@@ -2,13 +2,13 @@ package bucket
 
 import "time"
 
-// slidingWindow estimates the usage of the last period P from two counters. One is for the current window. The other
-// is for the window before, and fades while the current one runs:
+// slidingWindow estimates the usage of the last period P from two counters: one for the current window, and one for the
+// previous window, whose weight decays linearly:
 //
 //	tokens = limit - current - previous * (end - now)/P
 //
-// The estimate takes the previous usage as spread evenly. Where it was not, up to twice the limit can pass in a period,
-// and less than the limit too. A sliding_log is exact.
+// The estimate assumes that the previous usage was evenly spread. If it was not, a period may admit less than the
+// limit, or up to twice as much. A sliding_log is exact.
 //
 // Data is three varints: the number of the current window, and the two counters.
 type slidingWindow struct {
@@ -27,15 +27,15 @@ func (w *slidingWindow) share(k, rank int64) algorithm {
 	return &slidingWindow{w.divide(k, rank), w.windows}
 }
 
-func (w *slidingWindow) memory() time.Duration {
-	return time.Duration(plus(w.windows.length, w.windows.length))
+func (w *slidingWindow) retention() time.Duration {
+	return time.Duration(addSat(w.windows.length, w.windows.length))
 }
 
 func (w *slidingWindow) read(s State, now int64) counters {
 	in := varints(s.Data)
-	c := counters{w.windows.read(in.next(), s.Updated), in.amount(), in.amount()}
+	c := counters{w.windows.read(in.next(), s.Updated), in.count(), in.count()}
 	if c.end <= now {
-		c = counters{end: plus(c.end, w.windows.length), previous: c.current}
+		c = counters{end: addSat(c.end, w.windows.length), previous: c.current}
 	}
 	if c.end <= now || c.current+c.previous == 0 {
 		c = counters{end: w.windows.end(now)}
@@ -45,8 +45,8 @@ func (w *slidingWindow) read(s State, now int64) counters {
 
 func (w *slidingWindow) write(data []byte, c counters) []byte {
 	data = w.windows.write(data[:0], c.end)
-	data = appendAmount(data, c.current)
-	return appendAmount(data, c.previous)
+	data = appendCount(data, c.current)
+	return appendCount(data, c.previous)
 }
 
 func (w *slidingWindow) level(s State, now int64) level { return w.levelOf(w.read(s, now), now) }
@@ -54,8 +54,8 @@ func (w *slidingWindow) level(s State, now int64) level { return w.levelOf(w.rea
 func (w *slidingWindow) levelOf(c counters, now int64) level {
 	period := w.windows.length
 	elapsed := max(period-(c.end-now), 0)
-	faded, part := mul(uint64(c.previous), uint64(elapsed)).div(uint64(period))
-	return level{w.tokens - c.current - c.previous + faded, part, uint64(period)}
+	decayed, part := mul(uint64(c.previous), uint64(elapsed)).div(uint64(period))
+	return level{w.tokens - c.current - c.previous + decayed, part, uint64(period)}
 }
 
 func (w *slidingWindow) wait(s State, now, n int64) time.Duration {
@@ -63,17 +63,17 @@ func (w *slidingWindow) wait(s State, now, n int64) time.Duration {
 }
 
 func (w *slidingWindow) waitFor(c counters, now, n int64) time.Duration {
-	room := w.tokens - n
-	if c.current+c.previous <= room {
+	allowed := w.tokens - n
+	if c.current+c.previous <= allowed {
 		return 0
 	}
-	if c.current > room { // the current window must fade too
-		c = counters{end: plus(c.end, w.windows.length), previous: c.current}
+	if c.current > allowed { // the current window must decay too
+		c = counters{end: addSat(c.end, w.windows.length), previous: c.current}
 	}
 	if until(c.end, now) == Never {
 		return Never
 	}
-	early, _ := mul(uint64(room-c.current), uint64(w.windows.length)).div(uint64(c.previous))
+	early, _ := mul(uint64(allowed-c.current), uint64(w.windows.length)).div(uint64(c.previous))
 	return time.Duration(max(c.end-now-early, 0))
 }
 
@@ -81,7 +81,7 @@ func (w *slidingWindow) reset(s State, now int64) time.Duration { return w.wait(
 
 func (w *slidingWindow) charge(s State, now, n int64) []byte {
 	c := w.read(s, now)
-	c.current = deepen(c.current, n, w.most)
+	c.current = addCapped(c.current, n, w.maxUsed)
 	return w.write(s.Data, c)
 }
 
@@ -101,7 +101,7 @@ func (w *slidingWindow) refund(s State, now, n int64, t Taken) []byte {
 	c := w.read(s, now)
 	switch w.windows.since(now, t) {
 	case 0:
-		rest := max(n-c.current, 0) // what the current window cannot give back
+		rest := max(n-c.current, 0) // the part that the current window cannot refund
 		c.current = max(c.current-n, 0)
 		c.previous = max(c.previous-rest, 0)
 	case 1:
@@ -110,13 +110,13 @@ func (w *slidingWindow) refund(s State, now, n int64, t Taken) []byte {
 	return w.write(s.Data, c)
 }
 
-func (w *slidingWindow) add(s, other State, now, most int64) []byte {
+func (w *slidingWindow) add(s, other State, now, limit int64) []byte {
 	c, o := w.read(s, now), w.read(other, now)
-	if c.end != o.end { // by a clock that is ahead, the next window has begun
+	if c.end != o.end { // one state's clock is ahead and has started the next window
 		now = max(c.end, o.end) - w.windows.length
 		c, o = w.read(s, now), w.read(other, now)
 	}
-	c.current = deepen(c.current, min(o.current, most), w.most)
-	c.previous = deepen(c.previous, min(o.previous, max(most-o.current, 0)), w.most)
+	c.current = addCapped(c.current, min(o.current, limit), w.maxUsed)
+	c.previous = addCapped(c.previous, min(o.previous, max(limit-o.current, 0)), w.maxUsed)
 	return w.write(s.Data, c)
 }

@@ -24,7 +24,7 @@ const DefaultMaxLog = 1024
 type Spec struct {
 	Algorithm string // a name of Algorithms; "" is token_bucket
 
-	// Rates has the main rate first. A request must pass all rates, and the answer describes the tightest one.
+	// Rates has the main rate first. A request must pass all rates, and the result describes the most restrictive one.
 	Rates []Rate
 
 	Burst int64 // tokens of a bucket when full, for the first rate; 0: the rate's count
@@ -46,7 +46,7 @@ type Spec struct {
 	Max int64 // concurrency: permits held at once. It has no rates
 }
 
-// family is one line of the table of algorithms.
+// family is an entry in the table of algorithms.
 type family struct {
 	name    string
 	fields  string // the fields of Spec that it uses, beside Rates
@@ -124,7 +124,7 @@ func Compile(s Spec) (*Rule, error) {
 	return rule.finish(), nil
 }
 
-// compileConcurrency makes a bucket that stays full. The owner of a key lists the permits itself.
+// compileConcurrency returns a bucket that stays full. The owner of a key tracks the permits itself.
 func compileConcurrency(s Spec, _ Rate) (algorithm, error) {
 	if s.Max < 1 || s.Max > maxTokens {
 		return nil, specError("max is %d; the number of permits must be from 1 to %d", s.Max, maxTokens)

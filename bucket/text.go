@@ -36,7 +36,7 @@ func (f field) text() string {
 func (f field) set(text string) (err error) {
 	switch v := f.value.(type) {
 	case *string:
-		*v = strings.Clone(text) // the text may be a view of a packet
+		*v = strings.Clone(text) // the text may alias a packet buffer
 	case *int:
 		*v, err = strconv.Atoi(text)
 	case *int64:
@@ -49,8 +49,8 @@ func (f field) set(text string) (err error) {
 	return err
 }
 
-// String returns the rule in the words of the command line, such as "10/s+500/h,burst=20".
-// A share ends like ",shares=3,rank=0". Rules with the same text read each other's states.
+// String returns the rule in command-line syntax, such as "10/s+500/h,burst=20". A share has a suffix such as
+// ",shares=3,rank=0". Rules with the same text have compatible states.
 func (r *Rule) String() string { return r.text }
 
 func (r *Rule) format() string {
@@ -82,7 +82,7 @@ func (r *Rule) format() string {
 	return strings.Join(words, ",")
 }
 
-// Parse reads what Rule.String writes. Its errors are those of Compile.
+// Parse parses the output of Rule.String. Its errors are those of Compile.
 func Parse(text string) (*Rule, error) {
 	var s Spec
 	words := strings.Split(text, ",")

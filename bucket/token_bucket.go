@@ -9,17 +9,17 @@ import (
 	"github.com/jatah-io/jatah/internal/errtext"
 )
 
-// tokenBucket holds at most a burst of tokens, starts full and refills continuously.
-// In any time t at most burst + rate*t tokens pass.
+// tokenBucket holds up to burst tokens, starts full and refills continuously. In any interval t, at most burst + rate*t
+// tokens pass.
 //
-// It counts in units so small that both a token and the refill of a nanosecond are whole numbers of them.
-// Data is the deficit, the units that the bucket lacks to be full: 8 bytes, or 16 if it needs them.
+// It counts in fixed-point units, chosen so that both one token and one nanosecond of refill are integers. Data is the
+// deficit, the units missing from a full bucket, in 8 bytes or in 16 if needed.
 type tokenBucket struct {
-	unit  uint64  // units of a token
-	speed uint64  // units that refill in a nanosecond
-	full  uint128 // units of the burst
-	most  uint128 // the largest deficit that a charge leaves
-	queue bool    // see leaky_bucket.go
+	unit       uint64  // units of a token
+	speed      uint64  // units that refill in a nanosecond
+	full       uint128 // units of the burst
+	maxDeficit uint128 // the largest deficit that a charge leaves
+	queue      bool    // see leaky_bucket.go
 }
 
 func newTokenBucket(r Rate, burst int64) *tokenBucket {
@@ -31,7 +31,7 @@ func newTokenBucket(r Rate, burst int64) *tokenBucket {
 	common := gcd(uint64(r.Count), uint64(r.Per))
 	b := &tokenBucket{unit: uint64(r.Per) / common, speed: uint64(r.Count) / common}
 	b.full = b.units(burst)
-	b.most = b.units(burst + maxDebt*max(burst, min(r.Count, maxTokens)))
+	b.maxDeficit = b.units(burst + maxDebt*max(burst, min(r.Count, maxTokens)))
 	return b
 }
 
@@ -45,7 +45,7 @@ func compileTokenBucket(s Spec, r Rate) (algorithm, error) {
 		return nil, err
 	}
 	b := newTokenBucket(r, burst)
-	if plain && b.memory() > 100*year {
+	if plain && b.retention() > 100*year {
 		return nil, errtext.Errorf("%w: %d tokens at %s take more than 100 years to fill; "+
 			"lower the burst or raise the rate", ErrBurst, burst, r)
 	}
@@ -59,11 +59,11 @@ func checkBurst(burst int64) error {
 	return nil
 }
 
-// refine changes to a unit that is a multiple of the present one.
+// refine changes to a unit that is a multiple of the current one.
 func (b *tokenBucket) refine(unit uint64) {
 	b.speed *= unit / b.unit
 	b.full = b.full.scale(unit, b.unit)
-	b.most = b.most.scale(unit, b.unit)
+	b.maxDeficit = b.maxDeficit.scale(unit, b.unit)
 	b.unit = unit
 }
 
@@ -75,7 +75,7 @@ func (b *tokenBucket) divide(k, rank int64) *tokenBucket {
 	coarse := uint64(unit.ceil(math.MaxInt64)) // above 1 only if k periods of the rate last for centuries
 	s.unit = uint64(unit.ceil(coarse))
 	s.speed = max(b.speed/coarse, min(b.speed, 1))
-	s.most = b.most.scale(s.unit, b.unit)
+	s.maxDeficit = b.maxDeficit.scale(s.unit, b.unit)
 	if b.queue { // a queue divides like a speed, but each share may let one token depart
 		s.full = b.full.scale(s.unit/uint64(k), b.unit).max(s.units(1))
 	} else {
@@ -84,7 +84,7 @@ func (b *tokenBucket) divide(k, rank int64) *tokenBucket {
 	return &s
 }
 
-func (b *tokenBucket) memory() time.Duration {
+func (b *tokenBucket) retention() time.Duration {
 	if b.speed == 0 {
 		return 0
 	}
@@ -94,10 +94,10 @@ func (b *tokenBucket) memory() time.Duration {
 func (b *tokenBucket) units(tokens int64) uint128 { return mul(uint64(tokens), b.unit) }
 func (b *tokenBucket) refill(ns int64) uint128    { return mul(uint64(ns), b.speed) }
 
-// timeFor returns how long so many units take to refill.
+// timeFor returns how long it takes to refill the given units.
 func (b *tokenBucket) timeFor(units uint128) time.Duration {
 	if units.hi == 0 {
-		if b.speed == 1 || units.lo == 0 { // most rates need no division
+		if b.speed == 1 || units.lo == 0 { // limit rates need no division
 			return time.Duration(min(units.lo, math.MaxInt64))
 		}
 	}
@@ -126,9 +126,9 @@ func writeDeficit(data []byte, d uint128) []byte {
 	return data
 }
 
-// deepen adds to a deficit, up to the bound of debts. A deficit that is beyond the bound already stays as it is.
-func (b *tokenBucket) deepen(deficit, more uint128) uint128 {
-	return deficit.add(more.min(b.most.sub(deficit)))
+// addCapped adds to a deficit, up to the debt cap. A deficit that already exceeds the cap is left unchanged.
+func (b *tokenBucket) addCapped(deficit, more uint128) uint128 {
+	return deficit.add(more.min(b.maxDeficit.sub(deficit)))
 }
 
 func (b *tokenBucket) levelOf(deficit uint128) level {
@@ -137,7 +137,7 @@ func (b *tokenBucket) levelOf(deficit uint128) level {
 		return level{tokens, part, b.unit}
 	}
 	debt, part := deficit.sub(b.full).sub(uint128{lo: 1}).div(b.unit)
-	return level{-min(debt, maxAmount) - 1, b.unit - 1 - part, b.unit}
+	return level{-min(debt, maxCount) - 1, b.unit - 1 - part, b.unit}
 }
 
 func (b *tokenBucket) waitFor(deficit uint128, n int64) time.Duration {
@@ -153,7 +153,7 @@ func (b *tokenBucket) wait(s State, now, n int64) time.Duration {
 func (b *tokenBucket) reset(s State, now int64) time.Duration { return b.timeFor(b.deficit(s, now)) }
 
 func (b *tokenBucket) charge(s State, now, n int64) []byte {
-	return writeDeficit(s.Data, b.deepen(b.deficit(s, now), b.units(n)))
+	return writeDeficit(s.Data, b.addCapped(b.deficit(s, now), b.units(n)))
 }
 
 func (b *tokenBucket) take(s *State, now, n int64) (o Outcome, wasNew bool) {
@@ -173,15 +173,15 @@ func (b *tokenBucket) refund(s State, now, n int64, t Taken) []byte {
 	case b.tooOld(t):
 		back = uint128{}
 	case b.queue && !b.lastInQueue(deficit, n, t):
-		back = back.min(deficit.sub(b.full)) // a debt is nobody's place
+		back = back.min(deficit.sub(b.full)) // debt occupies no position in the queue
 	}
 	return writeDeficit(s.Data, deficit.sub(back))
 }
 
-// tooOld says that the bucket could have filled since a take. Without this bound on refunds, a caller could hold
-// tokens for a day, and then return many bursts at once.
-func (b *tokenBucket) tooOld(t Taken) bool { return t.Ago > 0 && t.Ago >= b.memory() }
+// tooOld reports whether the bucket could have refilled completely since a take. Without this bound on refunds, a
+// caller could hold tokens for a day and then return many bursts at once.
+func (b *tokenBucket) tooOld(t Taken) bool { return t.Ago > 0 && t.Ago >= b.retention() }
 
-func (b *tokenBucket) add(s, other State, now, most int64) []byte {
-	return writeDeficit(s.Data, b.deepen(b.deficit(s, now), b.deficit(other, now).min(b.units(most))))
+func (b *tokenBucket) add(s, other State, now, limit int64) []byte {
+	return writeDeficit(s.Data, b.addCapped(b.deficit(s, now), b.deficit(other, now).min(b.units(limit))))
 }

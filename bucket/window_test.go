@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestASlidingWindowWeighsTheWindowBefore(t *testing.T) {
+func TestSlidingWindowWeightsThePreviousWindow(t *testing.T) {
 	m := &key{rule: mustCompile(t, specMinute("sliding_window", 100))}
 	if got := spendMany(m, t0+59_900_000_000, 100); got != 100 {
 		t.Errorf("%d pass", got)
@@ -18,7 +18,7 @@ func TestASlidingWindowWeighsTheWindowBefore(t *testing.T) {
 	}
 }
 
-func TestASlidingWindowOfOneKeepsItsDistance(t *testing.T) {
+func TestSlidingWindowOfOneSpacesRequests(t *testing.T) {
 	m := &key{rule: mustCompile(t, Spec{Algorithm: "sliding_window", Rates: []Rate{Per(1, time.Second)}})}
 	for _, step := range []struct {
 		ms int64
@@ -80,7 +80,7 @@ func TestDenialsAreNotCounted(t *testing.T) {
 	}
 }
 
-func TestAFullLogMergesEventsOnTheSafeSide(t *testing.T) {
+func TestFullLogMergesEventsConservatively(t *testing.T) {
 	rnd := source()
 	s := specMinute("sliding_log", 50)
 	s.MaxLog = 8
@@ -221,7 +221,7 @@ func TestFixedWindowPassesTwiceTheLimitAroundItsEnd(t *testing.T) {
 	}
 }
 
-func TestAnAnchoredWindowTakesBackOnlyItsOwnTokens(t *testing.T) {
+func TestAnchoredWindowRefundsOnlyItsOwnTokens(t *testing.T) {
 	k := newKey(t, "10/min"+anchored)
 	k.now += 50 * second
 	first, late := k.reserve(3), k.reserve(7)

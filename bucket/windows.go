@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// quota is the tokens of a window or a log.
+// quota is the capacity of a window or a log.
 type quota struct {
-	tokens int64
-	most   int64 // the most that a charge leaves as used
+	tokens  int64
+	maxUsed int64 // the highest usage that a charge leaves, including debt
 }
 
 func newQuota(r Rate) (quota, error) {
@@ -18,25 +18,25 @@ func newQuota(r Rate) (quota, error) {
 	return quota{r.Count, (1 + maxDebt) * r.Count}, nil
 }
 
-func (q quota) divide(k, rank int64) quota { return quota{wholeShare(q.tokens, k, rank), q.most} }
+func (q quota) divide(k, rank int64) quota { return quota{wholeShare(q.tokens, k, rank), q.maxUsed} }
 
-// windows divides time into windows: [k*length, (k+1)*length) from the Unix epoch, or those of a calendar.
-// A window is known by its end.
+// windows divides time into windows: [k*length, (k+1)*length) from the Unix epoch, or those of a calendar. A window is
+// identified by its end.
 type windows struct {
 	length   int64 // nominal with a calendar
 	calendar *calendar
 }
 
-// maxSkew is how far the clocks of two nodes may differ without a window being given twice.
+// maxSkew is the largest clock skew between nodes that never admits a window's quota twice.
 const maxSkew = int64(5 * time.Second)
 
-// end returns when the window ends that t lies in.
+// end returns the end of the window that contains t.
 func (w windows) end(t int64) int64 {
 	t = max(t, 0)
 	if w.calendar != nil {
 		return w.calendar.end(t)
 	}
-	return plus(t-t%w.length, w.length)
+	return addSat(t-t%w.length, w.length)
 }
 
 // since returns how many windows have begun since a take. It ignores the calendar.
@@ -44,8 +44,8 @@ func (w windows) since(now int64, t Taken) int64 {
 	return now/w.length - max(now-int64(t.Ago), 0)/w.length
 }
 
-// grain divides the ends of all windows. Time zones change their clocks at whole seconds.
-func (w windows) grain() uint64 {
+// granularity returns a divisor of all window ends. Time zone transitions happen at whole seconds.
+func (w windows) granularity() uint64 {
 	if w.calendar != nil {
 		return uint64(time.Second)
 	}
@@ -54,18 +54,18 @@ func (w windows) grain() uint64 {
 
 // write appends the number of a window.
 func (w windows) write(b []byte, end int64) []byte {
-	return binary.AppendUvarint(b, (uint64(end)+w.grain()-1)/w.grain())
+	return binary.AppendUvarint(b, (uint64(end)+w.granularity()-1)/w.granularity())
 }
 
 // read returns the end of the window whose number was written at the time updated.
 //
-// A window that had not begun by then comes from a clock that was ahead of ours. If it is a little ahead, it lasts
-// until our clock reaches its end, or else it would be given twice. If it is far ahead, it counts as the window of
-// that time, so that a wrong clock cannot stop the key.
+// A window that had not started by then was written under a clock that was ahead of ours. If the skew is small, the
+// window lasts until our clock reaches its end, or its quota would be admitted twice. If it is large, the window
+// containing updated is used instead, so that a bad clock cannot block the key.
 func (w windows) read(number uint64, updated int64) int64 {
-	end := mul(number, w.grain()).min(uint128{lo: uint64(Never)})
+	end := mul(number, w.granularity()).min(uint128{lo: uint64(Never)})
 	start := int64(end.lo) - w.length
-	farAhead := start > plus(updated, max(maxSkew, w.length/8))
+	farAhead := start > addSat(updated, max(maxSkew, w.length/8))
 	if farAhead {
 		return w.end(updated)
 	}

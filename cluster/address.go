@@ -10,36 +10,35 @@ import (
 	"time"
 )
 
-// A node that listens on all interfaces chooses the address that it announces, and chooses again while it runs.
+// A node that listens on all interfaces picks the address it advertises, and re-evaluates that choice while it runs.
 //
-// memberlist refuses a known name at a new address. So it keeps the first address for ever, the metadata carries the
-// present one, and the transport redirects what memberlist sends. The process keeps its name and its incarnation.
+// memberlist rejects a known name at a new address, so it keeps the first address forever. The metadata carries the
+// current one, and the transport redirects memberlist's traffic to it. The process keeps its name and incarnation.
 
 const (
-	// addressEvery is how often the announced address is checked.
-	addressEvery = time.Second
-	// maxRoutes bounds the seeds whose routes one check looks up.
+	// addressInterval is how often the advertised address is checked.
+	addressInterval = time.Second
+	// maxRoutes bounds the number of route lookups in one check.
 	maxRoutes = 16
 )
 
-// host is the network of the machine.
+// host abstracts the machine's network configuration, so that tests can replace it.
 type host interface {
 	// addrs lists the addresses of the interfaces that are up, except those for containers and virtual machines.
 	addrs() []netip.Addr
-	// source is the address that a packet to an address would come from. It is not valid without a route.
+	// source returns the local address used to reach to, or the zero Addr if there is no route.
 	source(to netip.Addr) netip.Addr
 }
 
 type thisHost struct{}
 
-// guestInterfaces are prefixes of interfaces that lead to containers and virtual machines. Many hosts have the same
-// addresses there.
+// guestInterfaces are name prefixes of container and VM interfaces, whose addresses are not unique across hosts.
 var guestInterfaces = []string{
 	"docker", "br-", "bridge", "veth", "virbr", "vmnet", "vboxnet", "cni", "podman", "lxc", "lxd", "flannel", "cali",
 }
 
 func (thisHost) addrs() (all []netip.Addr) {
-	interfaces, _ := net.Interfaces() // After an error, the routes alone decide.
+	interfaces, _ := net.Interfaces() // on error, rely on the routes alone
 	for _, in := range interfaces {
 		guests := slices.ContainsFunc(guestInterfaces, func(s string) bool { return strings.HasPrefix(in.Name, s) })
 		if guests || in.Flags&net.FlagUp == 0 {
@@ -64,31 +63,32 @@ func (thisHost) source(to netip.Addr) netip.Addr {
 	return conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap()
 }
 
-// hasFamily says whether a host has an IPv4 or IPv6 address that other hosts can reach.
-func hasFamily(h host, four bool) bool {
-	return slices.ContainsFunc(h.addrs(), func(a netip.Addr) bool { return a.IsGlobalUnicast() && a.Is4() == four })
+// hasFamily reports whether a host has a globally routable address of the given IP family.
+func hasFamily(h host, ipv4 bool) bool {
+	return slices.ContainsFunc(h.addrs(), func(a netip.Addr) bool { return a.IsGlobalUnicast() && a.Is4() == ipv4 })
 }
 
 func filter(addrs []netip.Addr, keep func(netip.Addr) bool) []netip.Addr {
 	return slices.DeleteFunc(slices.Clone(addrs), func(a netip.Addr) bool { return !keep(a) })
 }
 
-// announceable keeps the addresses at which other hosts can reach a socket bound to bind. IPv4 goes before IPv6.
-func announceable(bind netip.Addr, addrs ...netip.Addr) []netip.Addr {
+// advertisable returns the addresses at which other hosts can reach a socket bound to bind, preferring IPv4.
+func advertisable(bind netip.Addr, addrs ...netip.Addr) []netip.Addr {
 	addrs = filter(addrs, netip.Addr.IsGlobalUnicast)
-	if four := filter(addrs, netip.Addr.Is4); len(four) > 0 || bind.Is4() {
-		return four
+	if ipv4 := filter(addrs, netip.Addr.Is4); len(ipv4) > 0 || bind.Is4() {
+		return ipv4
 	}
 	return addrs
 }
 
-// chooseAddress picks the address to announce: an own address among the seeds, else the source of a route to them,
-// else a guess. It keeps current where that is as good as any other. With an error it may still give a candidate.
+// chooseAddress picks the address to advertise: a local address that is listed as a seed, else the source address of a
+// route to a seed, else a guess. It keeps current unless there is a better choice. It may return a candidate together
+// with an error.
 func chooseAddress(h host, bind, current netip.Addr, seeds []netip.Addr) (netip.Addr, error) {
 	own := h.addrs()
-	best := announceable(bind, filter(own, func(a netip.Addr) bool { return slices.Contains(seeds, a) })...)
+	best := advertisable(bind, filter(own, func(a netip.Addr) bool { return slices.Contains(seeds, a) })...)
 	if len(best) == 0 {
-		best = announceable(bind, routeSources(h, seeds)...)
+		best = advertisable(bind, routeSources(h, seeds)...)
 	}
 	switch {
 	case slices.Contains(best, current):
@@ -101,9 +101,9 @@ func chooseAddress(h host, bind, current netip.Addr, seeds []netip.Addr) (netip.
 	return guessAddress(h, bind, own)
 }
 
-// routeSources lists the own addresses from which packets to the seeds would come.
+// routeSources returns the local addresses used to reach the seeds.
 func routeSources(h host, seeds []netip.Addr) (sources []netip.Addr) {
-	seeds = slices.SortedFunc(slices.Values(seeds), netip.Addr.Compare) // name servers shuffle their answers
+	seeds = slices.SortedFunc(slices.Values(seeds), netip.Addr.Compare) // DNS servers shuffle their records
 	for _, s := range seeds {
 		if from := h.source(s); from.IsValid() {
 			sources = append(sources, from)
@@ -115,29 +115,29 @@ func routeSources(h host, seeds []netip.Addr) (sources []netip.Addr) {
 	return sources
 }
 
-// guessAddress is for a node without seeds. A private address goes before a public one, then the default route decides.
+// guessAddress picks an address for a node without seeds. It prefers private addresses, then the default route.
 func guessAddress(h host, bind netip.Addr, own []netip.Addr) (netip.Addr, error) {
-	// These two are reserved for documentation, so only a default route leads there.
+	// These addresses are reserved for documentation, so only a default route matches them.
 	routed := []netip.Addr{h.source(netip.MustParseAddr("198.51.100.1")), h.source(netip.MustParseAddr("2001:db8::1"))}
-	private := announceable(bind, filter(slices.Concat(routed, own), netip.Addr.IsPrivate)...)
+	private := advertisable(bind, filter(slices.Concat(routed, own), netip.Addr.IsPrivate)...)
 	switch {
 	case len(private) > 1 && !slices.Contains(routed, private[0]):
 		return private[0], fmt.Errorf("this host has several private addresses, %v", private)
 	case len(private) > 0:
 		return private[0], nil
 	}
-	if public := announceable(bind, routed...); len(public) > 0 {
+	if public := advertisable(bind, routed...); len(public) > 0 {
 		return public[0], nil
 	}
 	err := errors.New("this host has no private address, no route to a seed and no default route")
-	if public := announceable(bind, own...); len(public) > 0 {
+	if public := advertisable(bind, own...); len(public) > 0 {
 		return public[0], err
 	}
 	return netip.Addr{}, err
 }
 
-// firstAddress chooses before any name of Join is resolved. With such a name a doubtful choice is no error, because
-// the node chooses again before it contacts the name's addresses.
+// firstAddress picks an address before the host names in Join are resolved. If there are any, an ambiguous choice is
+// not an error, because the node chooses again before it contacts them.
 func firstAddress(c Config, bind netip.Addr) (netip.Addr, error) {
 	var seeds []netip.Addr
 	for _, text := range c.Join {
@@ -152,20 +152,20 @@ func firstAddress(c Config, bind netip.Addr) (netip.Addr, error) {
 	return ip, err
 }
 
-// choosesAddress says that the settings leave the announced address open.
+// choosesAddress reports whether the configuration leaves the advertised address to the node.
 func (c *Cluster) choosesAddress() bool { return c.bind.IsUnspecified() && c.cfg.Advertise == "" }
 
 func (c *Cluster) addressLoop() {
-	for c.choosesAddress() && c.sleep(addressEvery) {
+	for c.choosesAddress() && c.sleep(addressInterval) {
 		c.checkAddress(nil)
 	}
 }
 
-// checkAddress announces another address if the present one is gone or is not the way to the seeds. fresh are seeds
-// that a look-up has just brought.
+// checkAddress switches to another address if the current one is gone or no longer routes to the seeds. fresh holds
+// seed addresses that were just resolved and are not recorded yet.
 func (c *Cluster) checkAddress(fresh []netip.AddrPort) {
-	c.choosing.lock()
-	defer c.choosing.unlock()
+	c.addrMu.lock()
+	defer c.addrMu.unlock()
 	all := slices.Clone(fresh)
 	c.mu.Lock()
 	for _, l := range c.lookups {
@@ -180,14 +180,14 @@ func (c *Cluster) checkAddress(fresh []netip.AddrPort) {
 	ip, err := chooseAddress(c.cfg.host, c.bind, old.Addr(), seeds)
 	if err != nil {
 		c.mu.Lock()
-		c.warn("address", "cluster: this node's address is gone, and no other one fits", "address", old, "error", err)
+		c.warn("address", "cluster: advertised address is gone and no replacement was found", "address", old, "error", err)
 		c.mu.Unlock()
 	} else if ip != old.Addr() {
 		c.move(netip.AddrPortFrom(ip, old.Port()))
 	}
 }
 
-// move announces a new address.
+// move advertises a new address.
 func (c *Cluster) move(to netip.AddrPort) {
 	old := c.addr.Swap(&to)
 	c.setMeta(func(m *meta) {
@@ -196,13 +196,13 @@ func (c *Cluster) move(to netip.AddrPort) {
 		c.speedUpSearch()
 	})
 	if c.ready.Load() {
-		c.log.Warn("cluster: this node's address has changed, announcing the new one", "was", *old, "address", to)
+		c.log.Warn("cluster: local address changed, advertising the new one", "was", *old, "address", to)
 		c.broadcastMeta()
 	}
 }
 
-// noteMove takes a process's new address from its metadata, unless a later address is known. A proof of death from the
-// old address no longer counts. Called with mu held.
+// noteMove records a process's new address from its metadata, unless a later one is known. This invalidates a proof of
+// death obtained at the old address. Called with mu held.
 func (c *Cluster) noteMove(name string, t *processInfo, m *meta) {
 	to, _ := netip.ParseAddrPort(m.Addr)
 	if m.Moves <= t.moves || !to.IsValid() {

@@ -82,7 +82,7 @@ func forward[T any](done <-chan struct{}, to chan<- T, from <-chan T) {
 	}
 }
 
-// moveTo leaves an address behind that refuses connections.
+// moveTo switches to another address. The old one refuses connections.
 func (r *roaming) moveTo(w *world, i int) {
 	tr, err := w.net.Transport(at(i))
 	if err != nil {
@@ -147,13 +147,13 @@ func TestAddressChangesUnderARunningNode(t *testing.T) {
 		check(w.start(3, w.config("n4")), at(33)) // a newcomer gets the old address
 		w.net.Isolate(at(33))
 		time.Sleep(20 * time.Second)
-		r.moveTo(w, 34) // when gossip has given up on it
+		r.moveTo(w, 34) // after gossip has declared it dead
 		check(n1, at(34))
 		check(n2, at(34))
 	})
 }
 
-func TestCheckAddressesNeedsAnAddressToAnnounce(t *testing.T) {
+func TestCheckAddressesNeedsAnAddressToAdvertise(t *testing.T) {
 	cfg := Config{Name: "n1", Bind: "0.0.0.0:7946", Insecure: true, host: interfaces("127.0.0.1/8")}
 	if err := CheckAddresses(t.Context(), cfg); !errors.Is(err, ErrConfig) || !facts.In(err.Error(), "advertise") {
 		t.Errorf("a host with only loopback: %v", err)

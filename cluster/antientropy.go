@@ -8,12 +8,12 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// antiEntropyEvery is how often a node compares views with some member. Jitter adds up to half of it.
-const antiEntropyEvery = 3 * time.Second
+// antiEntropyInterval is how often a node compares its view with a random member's, plus up to 50% jitter.
+const antiEntropyInterval = 3 * time.Second
 
-// antiEntropyLoop repairs views that gossip has missed, until the node leaves.
+// antiEntropyLoop repairs differences that gossip has missed, until the node leaves.
 func (c *Cluster) antiEntropyLoop() {
-	for c.sleep(antiEntropyEvery + rand.N(antiEntropyEvery/2)) {
+	for c.sleep(antiEntropyInterval + rand.N(antiEntropyInterval/2)) {
 		c.mu.Lock()
 		gone := c.meta.State == leaving
 		c.mu.Unlock()
@@ -25,7 +25,7 @@ func (c *Cluster) antiEntropyLoop() {
 	}
 }
 
-// sweep drops answers that are no longer needed, and members that left long ago.
+// sweep frees stale cached responses and fragments, and expires members that left long ago.
 func (c *Cluster) sweep() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -33,15 +33,15 @@ func (c *Cluster) sweep() {
 		p.replies.sweep()
 		p.fragments.sweep()
 	}
-	for _, p := range c.gone {
+	for _, p := range c.formerPeers {
 		p.replies.sweep()
 		p.fragments.sweep()
 	}
 	c.refreshView()
 }
 
-// compareDigests asks a random process for its digest of living processes. If they differ, the two exchange states.
-// Gossip sometimes misses a node, and this finds it within seconds. It costs two small packets every few seconds.
+// compareDigests fetches a random peer's digest of live processes, and runs a push/pull if it differs from ours. Gossip
+// occasionally misses a node; this detects it within seconds at the cost of two small packets.
 func (c *Cluster) compareDigests() {
 	all := c.livePeers()
 	if len(all) == 0 {
@@ -50,18 +50,18 @@ func (c *Cluster) compareDigests() {
 	p := all[rand.IntN(len(all))]
 	ctx, cancel := context.WithTimeout(c.ctx, controlTimeout)
 	defer cancel()
-	answer, err := c.sendControl(ctx, p, control{Op: opDigest})
-	var theirs digestAnswer
+	resp, err := c.sendControl(ctx, p, control{Op: opDigest})
+	var theirs digestResponse
 	if err == nil {
-		err = wire.Unmarshal(answer, &theirs)
+		err = wire.Unmarshal(resp, &theirs)
 	}
 	same := err == nil && theirs.Digest == c.digest()
-	if !same && c.ctx.Err() == nil { // no answer: it may not know us
+	if !same && c.ctx.Err() == nil { // a peer that does not respond may not know us
 		_ = c.pushPull(p.addr())
 	}
 }
 
-// digest hashes the living processes and the metadata that affects views. The order does not matter.
+// digest returns an order-independent hash of the live processes and the metadata that affects views.
 func (c *Cluster) digest() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -78,7 +78,7 @@ func digestOne(m *meta) uint64 {
 	return mix(process(m.Incarnation)<<2 ^ uint64(m.State) ^ m.Claim<<48)
 }
 
-// mix is the finalizer of splitmix64 (Steele, Lea, Flood, 2014). It makes the sums of different sets differ.
+// mix is the finalizer of splitmix64 (Steele, Lea, Flood, 2014). It makes collisions between sums unlikely.
 func mix(x uint64) uint64 {
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
 	x = (x ^ x>>27) * 0x94d049bb133111eb

@@ -11,17 +11,17 @@ import (
 var ErrBusy = errors.New("jatah: the send queue is full")
 
 const (
-	// maxQueued is how many bytes may wait for one member: a few milliseconds on a fast network. A longer queue would
-	// not help, because the protocol repeats its messages every 100 ms.
+	// maxQueued bounds the bytes queued for one member: a few milliseconds on a fast network. A longer queue would not
+	// help, because the protocol retransmits every 100 ms.
 	maxQueued = 1 << 20
-	// maxFlushed is how many packets a caller sends for other callers. Then a new goroutine takes over, so the call
-	// returns even under constant load.
+	// maxFlushed is how many packets a caller sends on behalf of others before it hands the queue to a new goroutine.
+	// Without it, a call might never return under constant load.
 	maxFlushed = 4
 )
 
-// batcher packs the frames for one member into packets. A caller that finds it idle sends at once. Frames that arrive
-// during that write share the next packet. So an idle batcher adds no delay, and a busy one saves packets. It is safe
-// for concurrent use.
+// batcher packs the frames for one member into packets. A caller that finds it idle sends immediately, and frames that
+// arrive during that write share the next packet. Batching therefore adds no latency when idle and saves packets under
+// load. It is safe for concurrent use.
 type batcher struct {
 	from, to Incarnation
 	space    int               // bytes of frames that fit a packet, > frameOverhead
@@ -62,12 +62,12 @@ func (b *batcher) add(k kind, id uint64, body []byte) error {
 	return nil
 }
 
-// flush sends a bounded number of packets and reports whether the queue is empty. Only the caller that set sending may
+// flush sends up to maxPackets packets and reports whether the queue is empty. Only the goroutine that set sending may
 // call it.
-func (b *batcher) flush(turns int) bool {
+func (b *batcher) flush(maxPackets int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for ; turns > 0 && len(b.queue) > 0; turns-- {
+	for ; maxPackets > 0 && len(b.queue) > 0; maxPackets-- {
 		w := b.queue[0]
 		b.queue = slices.Delete(b.queue, 0, 1)
 		b.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// sent collects what a batcher writes, and checks each packet.
+// sent records and validates the packets that a batcher writes.
 type sent struct {
 	t     *testing.T
 	space int
@@ -108,7 +108,7 @@ func TestBatcherLosesNothing(t *testing.T) {
 	})
 }
 
-func TestBatcherSendsAtOnceWhenIdleAndTogetherWhenBusy(t *testing.T) {
+func TestBatcherBatchesOnlyWhenBusy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		out := &sent{t: t, space: 1000, delay: time.Millisecond}
 		b := &batcher{space: out.space, write: out.write, spawn: func(f func()) bool { go f(); return true }}
@@ -130,8 +130,8 @@ func TestBatcherSendsAtOnceWhenIdleAndTogetherWhenBusy(t *testing.T) {
 	})
 }
 
-// A caller that finds the batcher idle does not have to keep writing the messages of other callers.
-func TestBatcherLetsItsCallerGo(t *testing.T) {
+// A caller that finds the batcher idle must not be stuck writing other callers' messages.
+func TestBatcherDoesNotStarveItsCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		out := &sent{t: t, space: frameOverhead + 8, delay: time.Millisecond}
 		b := &batcher{space: out.space, write: out.write, spawn: func(f func()) bool { go f(); return true }}

@@ -13,19 +13,19 @@ import (
 	"github.com/jatah-io/jatah/internal/connections"
 )
 
-// addresses holds the address that a node listens on and the one that it announces.
+// addresses holds the address that a node listens on and the one that it advertises.
 type addresses struct {
 	bind      netip.AddrPort
-	advertise netip.AddrPort // port 0: that of bind
+	advertise netip.AddrPort // port 0 means the bound port
 }
 
-// loopback reports that no other machine can reach either address.
+// loopback reports whether both addresses are unreachable from other machines.
 func (a addresses) loopback() bool {
 	return a.bind.Addr().IsLoopback() && a.advertise.Addr().IsLoopback()
 }
 
-// CheckAddresses returns the error that a start with c would give about its settings and about the addresses of this
-// host. It opens no socket for listening.
+// CheckAddresses validates c against this host's addresses and returns the error that Start would. It does not listen
+// on any socket.
 func CheckAddresses(ctx context.Context, c Config) error {
 	c, err := c.withDefaults()
 	if err == nil {
@@ -38,7 +38,7 @@ func CheckAddresses(ctx context.Context, c Config) error {
 func findAddresses(ctx context.Context, c Config) (addresses, error) {
 	var a addresses
 	var err error
-	if a.bind, err = oneAddress(ctx, c.Resolver, "bind", c.Bind); err != nil {
+	if a.bind, err = resolveAddress(ctx, c.Resolver, "bind", c.Bind); err != nil {
 		return a, err
 	}
 	everywhere := a.bind.Addr().IsUnspecified()
@@ -71,7 +71,7 @@ func findAddresses(ctx context.Context, c Config) (addresses, error) {
 	return a, nil
 }
 
-// parseAdvertise reads "host" or "host:port". The default port is the bound one.
+// parseAdvertise parses "host" or "host:port". The port defaults to the bound one.
 func parseAdvertise(ctx context.Context, r Resolver, s string) (netip.AddrPort, error) {
 	if ip, err := netip.ParseAddr(s); err == nil { // A bare address has no port, even if it has colons.
 		return checkAdvertise(netip.AddrPortFrom(ip.Unmap(), 0), s)
@@ -79,7 +79,7 @@ func parseAdvertise(ctx context.Context, r Resolver, s string) (netip.AddrPort, 
 	if !strings.Contains(s, ":") || strings.HasSuffix(s, "]") {
 		s += ":0"
 	}
-	a, err := oneAddress(ctx, r, "advertise", s)
+	a, err := resolveAddress(ctx, r, "advertise", s)
 	if err != nil {
 		return a, err
 	}
@@ -94,8 +94,8 @@ func checkAdvertise(a netip.AddrPort, s string) (netip.AddrPort, error) {
 	return a, nil
 }
 
-// oneAddress reads "host:port" where host may be a name; an empty host is all interfaces.
-func oneAddress(ctx context.Context, r Resolver, setting, s string) (netip.AddrPort, error) {
+// resolveAddress resolves "host:port", where host may be a name. An empty host means all interfaces.
+func resolveAddress(ctx context.Context, r Resolver, setting, s string) (netip.AddrPort, error) {
 	host, port, err := splitHostPort(setting, s)
 	if err != nil {
 		return netip.AddrPort{}, err
@@ -115,7 +115,7 @@ func oneAddress(ctx context.Context, r Resolver, setting, s string) (netip.AddrP
 	if len(addrs) == 0 {
 		return netip.AddrPort{}, fmt.Errorf("%w: %s %q has no address", ErrConfig, setting, s)
 	}
-	// A name such as "localhost" has both IP families. Choose the one that all nodes can reach.
+	// A name such as "localhost" resolves to both IP families. Prefer IPv4, which all nodes can reach.
 	for _, a := range addrs {
 		if a.Addr().Is4() {
 			return a, nil
@@ -124,7 +124,7 @@ func oneAddress(ctx context.Context, r Resolver, setting, s string) (netip.AddrP
 	return addrs[0], nil
 }
 
-// openTransport decides on the addresses and opens the sockets, unless a transport was given.
+// openTransport wraps Config.Transport if it is set, and otherwise chooses the addresses and opens the sockets.
 func (c *Cluster) openTransport(ctx context.Context, logger *log.Logger) (*transport.Transport, error) {
 	countDrop := func() { c.counters.dropBusy.Add(1) }
 	if given := c.cfg.Transport; given != nil {
@@ -157,14 +157,14 @@ func (c *Cluster) openTransport(ctx context.Context, logger *log.Logger) (*trans
 	return t, nil
 }
 
-// finalAddress asks a given transport for the address to advertise.
+// finalAddress returns the address to advertise for a caller-supplied transport.
 func finalAddress(t memberlist.Transport, want netip.AddrPort) (netip.AddrPort, error) {
 	ip, port, err := t.FinalAdvertiseAddr("", 0)
 	if err != nil {
 		return want, fmt.Errorf("%w: advertise: %w", ErrConfig, err)
 	}
 	if !want.IsValid() {
-		own, _ := netip.AddrFromSlice(ip) // a malformed address is not valid
+		own, _ := netip.AddrFromSlice(ip) // a malformed address fails IsValid below
 		want = netip.AddrPortFrom(own.Unmap(), uint16(port))
 	} else if want.Port() == 0 {
 		want = netip.AddrPortFrom(want.Addr(), uint16(port))

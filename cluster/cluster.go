@@ -18,41 +18,42 @@ import (
 	"github.com/jatah-io/jatah/ring"
 )
 
-// Events are the callbacks of a cluster. Each may be nil. The first calls come just before Start returns. A message may
-// arrive before the View callback has shown its sender, but Cluster.View already shows the sender then. Callbacks must
-// not call Close or Leave.
+// Events are the callbacks of a cluster. Any of them may be nil, and the first calls happen before Start returns. A
+// message may arrive before the View callback has reported its sender, but Cluster.View already includes the sender by
+// then. Callbacks must not call Close or Leave.
 type Events struct {
-	// Ring is the first callback. Start calls it once, when the hash seed is decided and before this node is a member.
-	// It gets Config.Ring with that seed. If it returns an error, Start fails with that error.
+	// Ring is the first callback. Start calls it once with Config.Ring and the final hash seed, before this node becomes a
+	// member. An error makes Start fail.
 	Ring func(ring.Config) error
-	// Joining is called once, by Start, when the name was found free and before any member counts this node.
-	// It gets the cluster, so that the callbacks below can send before Start returns. Start may still fail.
+	// Joining is called once by Start, after the name was found to be free and before any member sees this node. It
+	// receives the cluster so that the callbacks below can send before Start returns. Start may still fail.
 	Joining func(*Cluster)
-	// View gets each new view, in order, from one goroutine. It should be quick: later views wait.
-	// Start waits for the first call, and only then tells the members of this node.
+	// View receives each new view, in order, on one goroutine. It should return quickly, because it delays later views.
+	// Start waits for the first call before it announces this node to the members.
 	View func(*View)
-	// Packet receives the messages of Send. It runs on the goroutine that reads the socket, so it must not block for
-	// long. It may call Send. msg is only valid during the call. Streams run it concurrently.
+	// Packet receives messages sent with Send. It runs on the goroutine that reads the socket, so it must not block for
+	// long. It may call Send. msg is valid only during the call. Messages on streams arrive concurrently.
 	Packet func(from string, msg []byte)
-	// Urgent gets what SendUrgent sent, also while Packet runs. It holds up all packets, so it must not block or
-	// wait for a lock that Packet needs. msg is only valid during the call. Streams run it concurrently.
+	// Urgent receives messages sent with SendUrgent, even while Packet is running. It delays all other packets, so it must
+	// not block or wait for a lock that Packet needs. msg is valid only during the call. Messages on streams arrive
+	// concurrently.
 	Urgent func(from string, msg []byte)
-	// Request gets what Request sent, once. It runs where Packet does, and msg is only valid during the call.
-	// It calls reply once, at once or later from any goroutine. reply does not keep its argument.
-	// The sender need not be in the view: it may be about to join, or have just left.
+	// Request receives each message sent with Cluster.Request at most once. It runs on the same goroutine as Packet, and
+	// msg is valid only during the call. It must call reply once, immediately or later from any goroutine; reply does not
+	// retain its argument. The sender may be missing from the view, if it is joining or has just left.
 	Request func(from string, msg []byte, reply func([]byte))
-	// Call answers a Call, on its own goroutine. At most maxHandlers run at once, and further requests must be sent
-	// again. ctx ends when the cluster is closed. The caller gets only the text of an error.
+	// Call serves a Cluster.Call on its own goroutine. At most maxHandlers run at once; further requests are dropped and
+	// retransmitted. ctx is canceled by Close. Only the text of an error reaches the caller.
 	Call func(ctx context.Context, from string, req []byte) ([]byte, error)
-	// Down is called once if the node stops by itself. Either another process now holds its name (ErrNameTaken), or it
-	// has met an older cluster with another hash seed (*HashSeedError). The node is already closing then.
+	// Down is called once if the node shuts itself down, because another process has taken its name (ErrNameTaken) or it
+	// has found an older cluster with another hash seed (*HashSeedError). The node is already closing by then.
 	Down func(error)
 }
 
-// maxHandlers is about how many handlers of calls and control messages run at once.
+// maxHandlers is a soft limit on the concurrent handlers of calls and control messages.
 const maxHandlers = 1024
 
-// Cluster is one node's part in a cluster. Make it with Start. Safe for concurrent use.
+// Cluster is one node's membership in a cluster. Create it with Start. It is safe for concurrent use.
 type Cluster struct {
 	cfg         Config
 	events      Events
@@ -62,62 +63,62 @@ type Cluster struct {
 	codec       *datagram.Codec
 	keyring     *memberlist.Keyring            // memberlist's; nil without secrets
 	wire        string                         // this process's name in memberlist
-	addr        atomic.Pointer[netip.AddrPort] // the announced address
-	bind        netip.Addr                     // not valid with Config.Transport
+	addr        atomic.Pointer[netip.AddrPort] // the advertised address
+	bind        netip.Addr                     // zero with Config.Transport
 	lookups     []*lookup                      // one for each entry of Config.Join
 	space       int                            // bytes of frames in a packet, after all headers
 	pingTimeout time.Duration
 
-	ctx      context.Context // ended by Close
+	ctx      context.Context // canceled by Close
 	cancel   context.CancelFunc
 	inc      Incarnation
-	lastID   atomic.Uint64 // the id of the last request
+	lastID   atomic.Uint64 // the ID of the last request
 	snap     atomic.Pointer[snapshot]
 	ready    atomic.Bool
 	counters counters
 
-	handlers atomic.Int32 // handlers that run on their own goroutines
+	handlers atomic.Int32 // running handler goroutines
 
-	// These channels wake a loop. "Room for one" is their capacity.
-	viewStale      chan struct{} // room for one: the view may have changed
-	search         chan struct{} // room for one: there may be an address to probe
-	progress       chan struct{} // room for one: a look-up or a probe has ended
-	newView        chan struct{} // room for one: pullLoop has not seen the view
-	firstView      chan struct{} // closed when the first view is out
-	unknownSenders chan uint64   // room for one: the process that spoke
+	// These channels wake a loop. All but firstView have capacity 1, so signals coalesce.
+	viewStale      chan struct{} // the view may have changed
+	search         chan struct{} // there may be an address to probe
+	progress       chan struct{} // a lookup or a probe has finished
+	newView        chan struct{} // pullLoop has not seen the current view
+	firstView      chan struct{} // closed once the first view is delivered
+	unknownSenders chan uint64   // a process that sent a packet but is not a peer
 
 	mu            sync.Mutex // guards the fields below; never held during a call to memberlist
 	meta          meta
 	metaBytes     []byte
-	peers         map[uint64]*peer // by process: all others that memberlist sees alive
-	gone          map[uint64]*peer // former peers, kept in case they come back
+	peers         map[uint64]*peer // by process: all others that memberlist considers alive
+	formerPeers   map[uint64]*peer // dropped by memberlist, kept in case they return
 	lost          map[string]lostMember
-	forgotten     map[string]uint64       // by name: the process that an operator has told this node to forget
+	forgotten     map[string]uint64       // name to process, as removed by Forget
 	processes     map[string]*processInfo // by wire name
 	endpoints     map[netip.AddrPort]*endpoint
 	attempts      map[*joinAttempt]struct{}
 	fastSearchAt  time.Time            // see speedUpSearch
-	resolvingName bool                 // a goroutine is finding out who holds our name
+	resolvingName bool                 // resolveNameConflict is running
 	warned        map[string]time.Time // see warn
 
-	announce lock        // held while memberlist gets new metadata
-	rekey    lock        // held while the secrets change
-	choosing lock        // held while the address is chosen
-	merging  lock        // held while records enter the register
-	fetching lock        // held while a page of the register is fetched
-	yielding atomic.Bool // this node is about to stop for a cluster with another hash seed
+	announceMu lock        // serializes metadata updates to memberlist
+	secretsMu  lock        // serializes SetSecrets
+	addrMu     lock        // serializes checkAddress
+	mergeMu    lock        // serializes merges into the register and their callbacks
+	fetchMu    lock        // held while a page of the register is fetched
+	yielding   atomic.Bool // this node is about to shut down in favor of a cluster with another hash seed
 
-	life   sync.RWMutex // guards closed against spawn
-	closed bool
-	wg     sync.WaitGroup
-	leave  lock // keeps Leave and the end of Close apart
-	left   bool
-	ended  chan struct{} // closed when Close is done
+	closeMu sync.RWMutex // guards closed, so that spawn cannot race with Close
+	closed  bool
+	wg      sync.WaitGroup
+	leaveMu lock // guards left; keeps Leave from overlapping memberlist's Shutdown
+	left    bool
+	ended   chan struct{} // closed when Close is done
 }
 
-// Start joins the cluster and returns when this node is a member. A node that reaches no seed starts alone and keeps
-// trying. ctx bounds only the start. Errors: ErrConfig, ErrMismatch, ErrSecret, ErrNameTaken, or a network error for
-// Bind.
+// Start joins the cluster and returns once this node is a member. A node that reaches no seed starts alone and keeps
+// retrying. ctx applies only to startup. It returns ErrConfig, ErrMismatch, ErrSecret, ErrNameTaken, or a network error
+// if it cannot bind.
 func Start(ctx context.Context, cfg Config, ev Events) (*Cluster, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -130,7 +131,7 @@ func Start(ctx context.Context, cfg Config, ev Events) (*Cluster, error) {
 	}
 	c.spawn(c.viewLoop)
 	if err := c.join(ctx); err != nil {
-		// Try to say goodbye, so the others need not detect a failure.
+		// Try to leave gracefully, so that the others do not have to detect a failure.
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		_ = c.Leave(ctx)
@@ -140,7 +141,7 @@ func Start(ctx context.Context, cfg Config, ev Events) (*Cluster, error) {
 	c.ready.Store(true)
 	c.refreshView()
 	<-c.firstView
-	c.broadcastMeta() // Members hand keys over at once, so the handlers must have a view first.
+	c.broadcastMeta() // Members start their handoffs immediately, so the handlers need a view first.
 	c.spawn(c.antiEntropyLoop)
 	c.spawn(c.unknownSenderLoop)
 	c.spawn(c.addressLoop)
@@ -165,21 +166,21 @@ func newCluster(cfg Config, ev Events) *Cluster {
 		firstView:      make(chan struct{}),
 		ended:          make(chan struct{}),
 
-		peers:     make(map[uint64]*peer),
-		gone:      make(map[uint64]*peer),
-		lost:      make(map[string]lostMember),
-		forgotten: make(map[string]uint64),
-		processes: make(map[string]*processInfo),
-		attempts:  make(map[*joinAttempt]struct{}),
-		endpoints: make(map[netip.AddrPort]*endpoint),
-		warned:    make(map[string]time.Time),
+		peers:       make(map[uint64]*peer),
+		formerPeers: make(map[uint64]*peer),
+		lost:        make(map[string]lostMember),
+		forgotten:   make(map[string]uint64),
+		processes:   make(map[string]*processInfo),
+		attempts:    make(map[*joinAttempt]struct{}),
+		endpoints:   make(map[netip.AddrPort]*endpoint),
+		warned:      make(map[string]time.Time),
 
-		announce: make(lock, 1),
-		rekey:    make(lock, 1),
-		choosing: make(lock, 1),
-		merging:  make(lock, 1),
-		fetching: make(lock, 1),
-		leave:    make(lock, 1),
+		announceMu: make(lock, 1),
+		secretsMu:  make(lock, 1),
+		addrMu:     make(lock, 1),
+		mergeMu:    make(lock, 1),
+		fetchMu:    make(lock, 1),
+		leaveMu:    make(lock, 1),
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.snap.Store(&snapshot{view: &View{Self: cfg.Name}})
@@ -190,7 +191,7 @@ func newCluster(cfg Config, ev Events) *Cluster {
 	return c
 }
 
-// create opens the transport and starts memberlist. Other nodes can reach this one from then on.
+// create opens the transport and starts memberlist, which makes this node reachable.
 func (c *Cluster) create(ctx context.Context) error {
 	c.meta = newMeta(c.cfg, newIncarnation(), time.Now())
 	c.inc = c.meta.Incarnation
@@ -247,8 +248,8 @@ func (c *Cluster) startMemberlist(logger *log.Logger) (err error) {
 	return nil
 }
 
-// gossiper is a *memberlist.Memberlist. A field of that type would make each package that can reach a Cluster compile
-// the generic B-tree of memberlist again.
+// gossiper is the part of *memberlist.Memberlist that this package uses. A field of the concrete type would make every
+// package that can reach a Cluster recompile memberlist's generic B-tree.
 type gossiper interface {
 	Join(addresses []string) (int, error)
 	Leave(timeout time.Duration) error
@@ -259,25 +260,25 @@ type gossiper interface {
 	UpdateNode(timeout time.Duration) error
 }
 
-// Addr is the address this node advertises. It can change: see Config.Advertise.
+// Addr returns the address that this node advertises. It can change: see Config.Advertise.
 func (c *Cluster) Addr() netip.AddrPort { return *c.addr.Load() }
 
 // setMeta changes this node's metadata and announces the change.
 func (c *Cluster) setMeta(change func(*meta)) {
-	c.announce.lock() // the order of changes is the order of announcements
-	defer c.announce.unlock()
+	c.announceMu.lock() // announce changes in the order they are made
+	defer c.announceMu.unlock()
 	c.mu.Lock()
 	change(&c.meta)
 	c.metaBytes = c.meta.encode()
 	c.mu.Unlock()
 	c.refreshView()
-	// UpdateNode queues the broadcast first. There is no need to wait until it has spread.
+	// UpdateNode queues the broadcast before it waits, and we need not wait for it to spread.
 	_ = c.ml.UpdateNode(time.Nanosecond)
 }
 
-// Send sends a message of up to MaxMessage bytes to a member, one way. It may be lost.
-// Messages to one member that come at the same time share packets. msg is copied. Errors:
-// ErrUnknownMember, ErrTooLarge, ErrBusy. It never waits for the network.
+// Send sends a best-effort message of up to MaxMessage bytes to a member. Concurrent messages to one member are batched
+// into packets. Send copies msg and never blocks on the network. It returns ErrUnknownMember, ErrTooLarge or ErrBusy if
+// the message was not sent.
 func (c *Cluster) Send(to string, msg []byte) error {
 	p, err := c.peer(to)
 	if err != nil {
@@ -289,7 +290,7 @@ func (c *Cluster) Send(to string, msg []byte) error {
 	return p.out.add(kindMsg, 0, msg)
 }
 
-// MaxMessage is the largest message that Send takes, in bytes.
+// MaxMessage returns the size of the largest message that Send accepts, in bytes.
 func (c *Cluster) MaxMessage() int { return c.space - frameOverhead }
 
 // peer returns the process that holds a member's name.
@@ -305,8 +306,8 @@ func (c *Cluster) peer(name string) (*peer, error) {
 
 // spawn runs f on a goroutine that Close waits for. After Close it does nothing and returns false.
 func (c *Cluster) spawn(f func()) bool {
-	c.life.RLock()
-	defer c.life.RUnlock()
+	c.closeMu.RLock()
+	defer c.closeMu.RUnlock()
 	if c.closed {
 		return false
 	}
@@ -314,7 +315,7 @@ func (c *Cluster) spawn(f func()) bool {
 	return true
 }
 
-// sleep returns false if the cluster is closed during the wait.
+// sleep waits for d. It returns false if the cluster is closed first.
 func (c *Cluster) sleep(d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -326,15 +327,15 @@ func (c *Cluster) sleep(d time.Duration) bool {
 	}
 }
 
-// fail takes the node down.
+// fail shuts the node down and calls Events.Down.
 func (c *Cluster) fail(err error) {
-	c.life.RLock()
+	c.closeMu.RLock()
 	closed := c.closed
-	c.life.RUnlock()
+	c.closeMu.RUnlock()
 	if closed {
 		return
 	}
-	c.log.Error("cluster: going down", "error", err)
+	c.log.Error("cluster: shutting down", "error", err)
 	go func() { // Not spawn: Close would wait for its own goroutine.
 		_ = c.Close()
 		if c.events.Down != nil && c.ready.Load() {
@@ -343,15 +344,15 @@ func (c *Cluster) fail(err error) {
 	}()
 }
 
-// leaveTimeout bounds how long Leave goes on telling the others, whatever its context allows.
+// leaveTimeout bounds Leave, regardless of its context.
 const leaveTimeout = 3 * time.Second
 
-// Leave tells the other members that this node is leaving. They drop it from their views at once, and its name is free.
-// The node still answers until Close. A second call, or a call after Close, does nothing. After an error, some members
-// may see a failure instead of a leave.
+// Leave tells the other members that this node is leaving. They remove it from their views immediately, and its name
+// becomes free. The node keeps serving until Close. A second call, or a call after Close, does nothing. If Leave
+// returns an error, some members may see a failure instead of a graceful leave.
 func (c *Cluster) Leave(ctx context.Context) error {
-	c.leave.lock()
-	defer c.leave.unlock()
+	c.leaveMu.lock()
+	defer c.leaveMu.unlock()
 	if c.left || c.ctx.Err() != nil {
 		return nil
 	}
@@ -360,36 +361,36 @@ func (c *Cluster) Leave(ctx context.Context) error {
 	defer cancel()
 	c.setMeta(func(m *meta) { m.State = leaving })
 	err := c.sendControlAll(ctx, c.livePeers(), control{Op: opLeave})
-	// The direct messages make the leave reliable. memberlist's own Leave stops the probes, and reaches processes that
-	// have just joined. It waits for some rounds of gossip: 0.8 s with one other member. Those rounds never end if the
-	// others leave too, so a timeout is not an error.
+	// The direct messages make the leave reliable. memberlist's own Leave stops its probes and reaches processes that have
+	// just joined. It waits for several gossip rounds (0.8 s with one other member), which never complete if the others
+	// are leaving too, so a timeout is not an error.
 	end, _ := ctx.Deadline()
 	_ = c.ml.Leave(max(time.Millisecond, min(time.Second, time.Until(end))))
 	return err
 }
 
-// Close stops the node at once and waits for running handlers. Without Leave, the other members see a crash. It is safe
-// to call twice.
+// Close stops the node immediately and waits for running handlers. Without a prior Leave, the other members see a
+// crash. Close is idempotent.
 func (c *Cluster) Close() error {
-	c.life.Lock()
+	c.closeMu.Lock()
 	first := !c.closed
 	c.closed = true
-	c.life.Unlock()
+	c.closeMu.Unlock()
 	if !first {
 		<-c.ended
 		return nil
 	}
 	c.cancel()
-	c.leave.lock() // memberlist panics when Leave begins after Shutdown
+	c.leaveMu.lock() // memberlist panics when Leave begins after Shutdown
 	_ = c.ml.Shutdown()
-	c.leave.unlock()
+	c.leaveMu.unlock()
 	c.wg.Wait()
 	close(c.ended)
 	return nil
 }
 
-// lock is a mutex that may be held while time passes. A goroutine that waits for a sync.Mutex would stop the clock of a
-// synctest bubble. Make the channel with capacity 1.
+// lock is a mutex that may be held across a wait. Blocking on a sync.Mutex instead would stop the clock of a synctest
+// bubble. The channel must have capacity 1.
 type lock chan struct{}
 
 func (l lock) lock()   { l <- struct{}{} }

@@ -19,39 +19,39 @@ import (
 	"github.com/jatah-io/jatah/ring"
 )
 
-// Never is a value for [Config].Grace: a failed member then counts until [Cluster.Forget].
+// Never is a value for [Config].Grace that keeps a failed member until [Cluster.Forget].
 const Never = time.Duration(math.MaxInt64)
 
-// DefaultPort is used where an address of Bind or Join has no port.
+// DefaultPort is used for addresses in Bind or Join that have no port.
 const DefaultPort = 7946
 
-// Protocol is the version of the messages between nodes. This build speaks only this version. New fields and new kinds
-// of messages do not change it. A later build may speak several. Two nodes can join if they have a version in common:
-// see Member.Protocol.
+// Protocol is the version of the messages between nodes. Adding fields or message kinds does not change it. This build
+// speaks only this version, but a later one may speak several, and two nodes can join if they have one in common: see
+// Member.Protocol.
 const Protocol = 14
 
 const delegateProtocol = 2
 
 // Errors of [Start] and [Config]; match with errors.Is.
 var (
-	// ErrConfig means that a setting is wrong. The text names the setting and says how to correct it.
+	// ErrConfig means that a setting is invalid. The message names the setting and explains how to fix it.
 	ErrConfig = errors.New("jatah: bad configuration")
-	// ErrNameTaken means that a living process already has this name.
+	// ErrNameTaken means that a live process already has this name.
 	ErrNameTaken = fmt.Errorf("%w: name is taken", ErrConfig)
-	// ErrMismatch means that nodes differ in a setting that they must share.
+	// ErrMismatch means that nodes disagree on a setting that must be the same everywhere.
 	ErrMismatch = fmt.Errorf("%w: settings differ between nodes", ErrConfig)
-	// ErrSecret means that the seeds answer but have another secret.
+	// ErrSecret means that the seeds respond but use a different secret.
 	ErrSecret = fmt.Errorf("%w: secrets differ between nodes", ErrConfig)
 )
 
-// A profile sets how long the failure detector waits.
+// Profiles set the timeouts of the failure detector.
 const (
-	Local = "local" // one machine: a crash is seen in 2 to 4 s
-	LAN   = "lan"   // one data centre: 4 to 8 s
-	WAN   = "wan"   // far apart: half a minute
+	Local = "local" // one machine: a crash is detected in 2 to 4 s
+	LAN   = "lan"   // one data center: 4 to 8 s
+	WAN   = "wan"   // across regions: about 30 s
 )
 
-// Resolver looks names up. [net.DefaultResolver] is one.
+// Resolver resolves host names. [net.DefaultResolver] implements it.
 type Resolver interface {
 	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
 	LookupSRV(ctx context.Context, service, proto, name string) (string, []*net.SRV, error)
@@ -61,28 +61,28 @@ type Resolver interface {
 type Config struct {
 	// Name is required and must be unique in the cluster. It has 1 to 128 bytes and no spaces.
 	Name string
-	// ClusterName labels all traffic; nodes with another one are ignored. Default "jatah".
+	// ClusterName labels all traffic. Nodes with a different name are ignored. Default "jatah".
 	ClusterName string
 
-	// Bind is "host:port" for both TCP and UDP. Port 0 takes a free port, and a missing port means DefaultPort. An
-	// empty host means all interfaces. Default "127.0.0.1:7946". Bind is not used with Transport.
+	// Bind is "host:port" for both TCP and UDP. Port 0 picks a free port, and a missing port means DefaultPort. An empty
+	// host means all interfaces. Default "127.0.0.1:7946". Bind is ignored if Transport is set.
 	Bind string
 	// Advertise is the "host" or "host:port" at which other nodes reach this one. The default is Bind. If Bind is all
-	// interfaces, the node takes the first that exists of: its own address in Join, the address that leads to the
-	// seeds, a private address, the address of the default route. It chooses again when the host's addresses change.
+	// interfaces, the node uses, in order of preference: its own address in Join, the address that routes to the seeds, a
+	// private address, or the address of the default route. It chooses again when the host's addresses change.
 	Advertise string
-	// Join lists seeds: "host:port", "[v6]:port", host names with any number of addresses, or
-	// "dns+srv://_service._proto.name". The node contacts them at the start, and again while members are missing.
+	// Join lists the seeds: "host:port", "[v6]:port", host names with any number of addresses, or
+	// "dns+srv://_service._proto.name". The node contacts them at startup, and again while members are missing.
 	Join []string
 
 	// Secrets encrypt all traffic. There are at most MaxSecrets, of 16, 24 or 32 bytes each. The first one encrypts and
-	// all of them decrypt, so nodes can change secrets one at a time: see SetSecrets. An address beyond loopback needs
-	// Secrets or Insecure.
+	// all of them decrypt, which allows rotation without downtime: see SetSecrets. A non-loopback address requires Secrets
+	// or Insecure.
 	Secrets  [][]byte
 	Insecure bool
-	// SecretSeed hides from outsiders which node owns a key. The node takes the hash seed of the cluster that it joins.
-	// If it finds no cluster, it derives the seed from its first secret. Ring.Seed must be 0. Without Secrets the
-	// setting has no effect.
+	// SecretSeed hides from outsiders which node owns a key. The node adopts the hash seed of the cluster that it joins,
+	// or derives one from its first secret if it finds no cluster. Ring.Seed must be 0. Without Secrets, the setting has
+	// no effect.
 	SecretSeed bool
 
 	// Profile is Local, LAN or WAN. Default: Local when Bind is loopback, else LAN.
@@ -91,38 +91,38 @@ type Config struct {
 	// Default 1400, which passes any ordinary network unfragmented.
 	PacketSize int
 
-	// The other members see these texts unchanged. HTTP and Redis have at most 200 bytes together, and Version 64.
+	// These strings are published to the other members. HTTP and Redis may have 200 bytes together, and Version 64.
 	HTTP    string
 	Redis   string
 	Version string
 
-	// Ring and SyncInterval (default 100 ms) must be the same on all nodes. A node with another hash seed, number of
-	// partitions or interval is refused.
+	// Ring and SyncInterval (default 100 ms) must be the same on all nodes. A node with a different hash seed, partition
+	// count or interval is rejected.
 	Ring         ring.Config
 	SyncInterval time.Duration
 	// RedisCluster must be the same on all nodes too. This package only compares it.
 	RedisCluster bool
-	// Settle (default 2 s) and Grace (default 60 s, or Never) should be the same on all nodes. If they differ, the
-	// longest counts: see View.
+	// Settle (the handoff timeout, default 2 s) and Grace (default 60 s, or Never) should be the same on all nodes. If
+	// they differ, the longest applies: see View.
 	Settle time.Duration
 	Grace  time.Duration
 
-	// Register is shared with all members. Default: an empty one.
+	// Register is replicated to all members. Default: an empty one.
 	Register *Register
 
-	// Resolver looks up host names of Join, Bind and Advertise. Default net.DefaultResolver.
+	// Resolver resolves the host names in Join, Bind and Advertise. Default net.DefaultResolver.
 	Resolver Resolver
-	// Transport carries packets and streams in place of sockets, which is how tests run
-	// whole clusters in memory. It is shut down by Close. Nil: real sockets.
+	// Transport replaces the real sockets if it is set, so that tests can run whole clusters in memory. Close shuts it
+	// down.
 	Transport memberlist.Transport
-	// Logger gets this package's lines and memberlist's. Default: slog.Default().
+	// Logger receives the logs of this package and of memberlist. Default slog.Default().
 	Logger *slog.Logger
 
 	host           host  // lets a test act as another machine
 	oldest, newest uint8 // let a test speak other protocols; 0: Protocol
 }
 
-// withDefaults returns a copy of c with defaults filled in, or an error that names the wrong setting.
+// withDefaults returns a copy of c with defaults filled in, or an error that names the invalid setting.
 func (c Config) withDefaults() (Config, error) {
 	c.Join = slices.Clone(c.Join)
 	c.Secrets = cloneSecrets(c.Secrets)
@@ -223,7 +223,7 @@ func (c Config) memberlistConfig() *memberlist.Config {
 		m.PushPullInterval = 15 * time.Second
 		m.TCPTimeout = 5 * time.Second
 	}
-	// memberlist counts a crashed process until it is reaped, even after its node has come back. It then expects more
+	// memberlist counts a crashed process until it is reaped, even after its node has restarted. It then expects more
 	// confirmations of a suspicion than there are members, and by default waits six times as long.
 	m.SuspicionMaxTimeoutMult = 2
 	m.Label = c.ClusterName
@@ -232,10 +232,10 @@ func (c Config) memberlistConfig() *memberlist.Config {
 	m.UDPBufferSize = c.PacketSize
 	// Suspicions and messages from streams must not be dropped.
 	m.HandoffQueueDepth = 8192
-	// Each process has its own name in memberlist (see meta.go), so a restarted node reclaims no name. The time matters
-	// only if two processes draw the same number.
+	// Each process has its own name in memberlist (see meta.go), so a restart never reclaims a name. This setting matters
+	// only if two processes pick the same random number.
 	m.DeadNodeReclaimTime = time.Second
-	// These versions never change, because memberlist would refuse a node without a clear reason. Nodes agree on the
+	// These versions never change, because memberlist would reject a node without a clear reason. Nodes negotiate the
 	// protocol through their metadata instead.
 	m.DelegateProtocolMin, m.DelegateProtocolMax = delegateProtocol, delegateProtocol
 	m.DelegateProtocolVersion = delegateProtocol

@@ -15,14 +15,14 @@ import (
 type op uint8
 
 const (
-	opLeave  op = iota + 1 // the sender leaves in good order
+	opLeave  op = iota + 1 // the sender is leaving gracefully
 	opForget               // forget the lost member Name, process Proc
-	opMeta                 // the sender's metadata is Data now
-	opDigest               // the answer is a digestAnswer
-	opPing                 // ping the process with wire name Name at Addr; the answer is a pingAnswer
-	opPush                 // Data has records of the register
-	opPull                 // Data has the sums of the sender's register; the answer is a pullAnswer
-	opFetch                // Data is a pageQuery; the answer is a page of the register
+	opMeta                 // Data is the sender's new metadata
+	opDigest               // returns a digestResponse
+	opPing                 // ping the process with wire name Name at Addr; returns a pingResponse
+	opPush                 // Data holds register records
+	opPull                 // Data holds the checksums of the sender's register; returns a pullResponse
+	opFetch                // Data is a pageQuery; returns a page
 )
 
 // control is the body of a kindControl frame.
@@ -34,12 +34,12 @@ type control struct {
 	Data []byte
 }
 
-// digestAnswer has the digest of all living processes that a node knows.
-type digestAnswer struct{ Digest uint64 }
+// digestResponse carries the digest of all live processes that a node knows.
+type digestResponse struct{ Digest uint64 }
 
-type pingAnswer struct{ Alive bool }
+type pingResponse struct{ Alive bool }
 
-// sendControl sends a control message to one process and waits for the answer.
+// sendControl sends a control message to one process and waits for the response.
 func (c *Cluster) sendControl(ctx context.Context, p *peer, m control) ([]byte, error) {
 	return c.roundTrip(ctx, p, kindControl, wire.Marshal(&m))
 }
@@ -57,8 +57,8 @@ func (c *Cluster) livePeers() []*peer {
 	return all
 }
 
-// sendControlAll sends control messages to some processes, one after the other, and waits for all answers.
-// It returns the errors of members only.
+// sendControlAll sends the messages, in order, to each of the processes and waits for all responses. It ignores errors
+// from processes that are not members.
 func (c *Cluster) sendControlAll(ctx context.Context, all []*peer, messages ...control) error {
 	errs := make([]error, len(all))
 	var wg sync.WaitGroup
@@ -81,12 +81,12 @@ func (c *Cluster) sendControlAll(ctx context.Context, all []*peer, messages ...c
 	return errors.Join(errs...)
 }
 
-// controlTimeout is how long a process may take to answer, before this node exchanges states with it instead.
+// controlTimeout is how long to wait for a response before falling back to a push/pull.
 const controlTimeout = 2 * time.Second
 
-// broadcastMeta tells all processes that this one is now a member.
-// Gossip alone sometimes misses a node, which would then wait 15 seconds or more for an exchange of states.
-// A process that does not know this one gets such an exchange at once.
+// broadcastMeta sends this node's metadata directly to every peer. Gossip occasionally misses a node, which would then
+// wait 15 seconds or more for the next periodic push/pull. A peer that does not respond, perhaps because it does not
+// know this process, gets a push/pull immediately.
 func (c *Cluster) broadcastMeta() {
 	c.mu.Lock()
 	m := control{Op: opMeta, Data: c.metaBytes}
@@ -105,7 +105,7 @@ func (c *Cluster) broadcastMeta() {
 	c.mu.Unlock()
 }
 
-// handleControl acts on a control message.
+// handleControl serves a control message.
 func (c *Cluster) handleControl(from *peer, b []byte) ([]byte, error) {
 	var m control
 	if err := wire.Unmarshal(b, &m); err != nil {
@@ -125,28 +125,28 @@ func (c *Cluster) handleControl(from *peer, b []byte) ([]byte, error) {
 		c.refreshView()
 		return nil, nil
 	case opMeta:
-		return nil, c.takeMeta(from, m.Data)
+		return nil, c.applyMeta(from, m.Data)
 	case opDigest:
-		return wire.Marshal(digestAnswer{c.digest()}), nil
+		return wire.Marshal(digestResponse{c.digest()}), nil
 	case opPing:
 		if _, err := netip.ParseAddrPort(m.Addr); err != nil {
 			return nil, fmt.Errorf("%w: control: address %q", wire.ErrMalformed, m.Addr)
 		}
 		alive := c.ping(m.Name, m.Addr)
-		return wire.Marshal(pingAnswer{alive}), nil
+		return wire.Marshal(pingResponse{alive}), nil
 	case opPush:
-		c.takeRecords(from, m.Data)
+		c.applyRecords(from, m.Data)
 		return nil, nil
 	case opPull:
-		return c.answerPull(m.Data)
+		return c.handlePull(m.Data)
 	case opFetch:
-		return c.answerFetch(m.Data)
+		return c.handleFetch(m.Data)
 	}
 	return nil, fmt.Errorf("control: operation %d is %w", m.Op, wire.ErrNotSupported)
 }
 
-// takeMeta applies the metadata that a process has sent directly.
-func (c *Cluster) takeMeta(from *peer, encoded []byte) error {
+// applyMeta applies the metadata that a process has sent directly.
+func (c *Cluster) applyMeta(from *peer, encoded []byte) error {
 	name, m, err := decodeMeta(from.wire, encoded)
 	if err != nil || name != from.name {
 		return fmt.Errorf("%w: control: metadata", wire.ErrMalformed)

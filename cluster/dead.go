@@ -12,34 +12,34 @@ import (
 )
 
 const (
-	// proofWait is how long Dead waits for an answer.
-	proofWait = 300 * time.Millisecond
-	// maxPacketDelay is how long packets of a dead process may still arrive. A later packet refutes the proof.
+	// deathProbeTimeout is how long Dead waits for a response.
+	deathProbeTimeout = 300 * time.Millisecond
+	// maxPacketDelay is how long packets from a dead process may still be in flight. A later packet refutes the proof.
 	maxPacketDelay = 500 * time.Millisecond
 	// maxProcessInfos bounds the records of processes that gossip does not list as alive.
 	maxProcessInfos = 1024
 )
 
-// processInfo holds the facts that Dead needs about a process. It is kept after gossip has forgotten the process.
-// Guarded by Cluster.mu.
+// processInfo holds what Dead needs to know about a process. It outlives the process's entry in memberlist. Guarded by
+// Cluster.mu.
 type processInfo struct {
 	proc  uint64
 	at    atomic.Pointer[netip.AddrPort] // its own address; may be read without the lock
-	moves uint32                         // metaExtra.Moves of that address
+	moves uint32                         // meta.Moves of that address
 	since time.Time                      // when this node learned the address
-	died  time.Time                      // when its death was proven; zero: it was not
-	left  bool                           // it said that it leaves
+	died  time.Time                      // when its death was proven, or zero
+	left  bool                           // it announced that it was leaving
 }
 
 func (t *processInfo) addr() netip.AddrPort { return *t.at.Load() }
 func (t *processInfo) dead() bool           { return !t.died.IsZero() }
 
-// Dead says whether the death of a process is proven: its own address refuses a connection, another process answers
-// there, it said that it left, or it was forgotten with Forget. Silence proves nothing, nor does a new process of that
-// name elsewhere. Dead takes at most 300 ms. It is false for a process that this node has never heard of.
+// Dead reports whether a process is provably dead: its address refuses connections, another process responds there, it
+// announced that it left, or it was removed with Forget. Neither a timeout nor a new process of the same name at
+// another address is proof. Dead takes at most 300 ms, and returns false for an unknown process.
 //
-// Ask only about a process that has fallen silent, because a firewall that refuses connections looks like a death.
-// A dead member is lost in this node's next view. The proof stands until the process is heard from again.
+// Call it only for a process that is already unresponsive, because a firewall that refuses connections looks like a
+// crash. A dead member is lost in this node's next view. The proof holds until the process is seen again.
 func (c *Cluster) Dead(ctx context.Context, name string, process uint64) bool {
 	c.mu.Lock()
 	t := c.processes[wireName(name, process)]
@@ -59,14 +59,14 @@ func (c *Cluster) Dead(ctx context.Context, name string, process uint64) bool {
 
 	dead := make(chan bool, 1)
 	started := c.spawn(func() {
-		k := c.probe(addr, proofWait)
+		res := c.probe(addr, deathProbeTimeout)
 		c.mu.Lock()
-		if k.outcome == transport.Refused {
-			c.recordDeaths(k)
+		if res.outcome == transport.Refused {
+			c.recordDeaths(res)
 		}
 		dead <- t.dead()
 		c.mu.Unlock()
-		c.handleProbe(k)
+		c.handleProbe(res)
 	})
 	if !started {
 		return false
@@ -79,7 +79,7 @@ func (c *Cluster) Dead(ctx context.Context, name string, process uint64) bool {
 	}
 }
 
-// forgottenAt says that the last process at an address was forgotten with Forget. Called with mu held.
+// forgottenAt reports whether the last process at an address was removed with Forget. Called with mu held.
 func (c *Cluster) forgottenAt(a netip.AddrPort) bool {
 	var last *processInfo
 	for _, t := range c.processes {
@@ -98,37 +98,37 @@ func (c *Cluster) forgottenAt(a netip.AddrPort) bool {
 	return false
 }
 
-// probeResult is a probe that has ended.
+// probeResult is the result of a finished probe.
 type probeResult struct {
 	addr    netip.AddrPort
 	began   time.Time
 	outcome transport.Outcome
-	proc    uint64 // the process that answered
+	proc    uint64 // the process that responded
 }
 
-// probe asks which process listens at an address, and records any proof of death.
+// probe finds out which process listens at an address, and records any proof of death.
 func (c *Cluster) probe(a netip.AddrPort, timeout time.Duration) probeResult {
-	k := probeResult{addr: a, began: time.Now()}
-	k.outcome, k.proc = c.transport.Probe(a, timeout)
-	if k.outcome == transport.Answered {
+	res := probeResult{addr: a, began: time.Now()}
+	res.outcome, res.proc = c.transport.Probe(a, timeout)
+	if res.outcome == transport.Responded {
 		c.mu.Lock()
-		c.recordDeaths(k)
+		c.recordDeaths(res)
 		c.mu.Unlock()
 	}
-	return k
+	return res
 }
 
-// recordDeaths marks all processes of an address as dead, except the one that has answered. Called with mu held.
-func (c *Cluster) recordDeaths(k probeResult) {
+// recordDeaths marks all processes at an address as dead, except the one that responded. Called with mu held.
+func (c *Cluster) recordDeaths(res probeResult) {
 	for _, t := range c.processes {
 		switch {
-		case t.addr() != k.addr:
-		case t.since.After(k.began): // The process may have started after the probe.
-		case t.proc != k.proc && !t.dead():
+		case t.addr() != res.addr:
+		case t.since.After(res.began): // The process may have started after the probe.
+		case t.proc != res.proc && !t.dead():
 			t.died = time.Now()
 			c.speedUpSearch()
 			c.refreshView()
-		case t.proc == k.proc && t.dead() && !t.died.After(k.began): // It has answered after its supposed death.
+		case t.proc == res.proc && t.dead() && !t.died.After(res.began): // It responded after its supposed death.
 			t.died = time.Time{}
 			c.refreshView()
 		}
@@ -145,7 +145,7 @@ func (c *Cluster) revokeDeath(p *peer) {
 	}
 }
 
-// processInfoOf finds the record of a process, or begins one at addr. Called with mu held.
+// processInfoOf returns the record of a process, creating it with addr if needed. Called with mu held.
 func (c *Cluster) processInfoOf(name string, proc uint64, addr netip.AddrPort) *processInfo {
 	wire := wireName(name, proc)
 	if t := c.processes[wire]; t != nil {
@@ -164,7 +164,7 @@ func (c *Cluster) processInfoOf(name string, proc uint64, addr netip.AddrPort) *
 func (c *Cluster) dropOldestProcessInfo() {
 	var oldest string
 	for wire, t := range c.processes {
-		if inUse := c.peers[t.proc] != nil || c.gone[t.proc] != nil; inUse {
+		if inUse := c.peers[t.proc] != nil || c.formerPeers[t.proc] != nil; inUse {
 			continue
 		}
 		if oldest == "" || t.since.Before(c.processes[oldest].since) {
@@ -175,7 +175,7 @@ func (c *Cluster) dropOldestProcessInfo() {
 	c.transport.RemoveRedirect(oldest)
 }
 
-// locate finds the record of a process that gossip names, with its present address. Called with mu held.
+// locate returns the record of a process named by gossip, after updating its address. Called with mu held.
 func (c *Cluster) locate(name string, n *memberlist.Node, m *meta) *processInfo {
 	ip, _ := netip.AddrFromSlice(n.Addr)
 	t := c.processInfoOf(name, process(m.Incarnation), netip.AddrPortFrom(ip.Unmap(), n.Port))

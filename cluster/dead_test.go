@@ -33,7 +33,7 @@ func TestWhatProvesADeath(t *testing.T) {
 				m, _ := n1.View().Member("n3")
 				c.fault(w, n1, n3)
 				begin := time.Now()
-				if got := n1.Dead(t.Context(), "n3", m.Process()); got != c.dead || time.Since(begin) > proofWait {
+				if got := n1.Dead(t.Context(), "n3", m.Process()); got != c.dead || time.Since(begin) > deathProbeTimeout {
 					t.Errorf("dead: %v after %v", got, time.Since(begin))
 				}
 				if n1.Dead(t.Context(), "n3", m.Process()+1) {
@@ -44,7 +44,7 @@ func TestWhatProvesADeath(t *testing.T) {
 	}
 }
 
-func TestFalseProofIsTakenBack(t *testing.T) {
+func TestFalseProofOfDeathIsRevoked(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, _, n3 := w.three()
 		w.net.Isolate(at(3))

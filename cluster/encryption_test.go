@@ -10,7 +10,7 @@ import (
 
 func secret(c byte, size int) []byte { return bytes.Repeat([]byte{c}, size) }
 
-func newSealer(t testing.TB, label string, secrets ...[]byte) *datagram.Codec {
+func newCodec(t testing.TB, label string, secrets ...[]byte) *datagram.Codec {
 	t.Helper()
 	s, err := datagram.New(label, secrets)
 	if err != nil {
@@ -19,13 +19,13 @@ func newSealer(t testing.TB, label string, secrets ...[]byte) *datagram.Codec {
 	return s
 }
 
-// sealed is a datagram with this packet.
-func sealed(s *datagram.Codec, packet []byte) []byte {
-	return s.Seal(append(make([]byte, s.HeaderSize()), packet...))
+// encoded returns a datagram that contains packet.
+func encoded(s *datagram.Codec, packet []byte) []byte {
+	return s.Encode(append(make([]byte, s.HeaderSize()), packet...))
 }
 
 // An attacker who knows everything except the secret cannot forge a member's message.
-func TestForgedDatagramsReachNobody(t *testing.T) {
+func TestForgedDatagramsAreDropped(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		key := secret('a', 16)
 		cfg := func(name string) Config {
@@ -42,18 +42,18 @@ func TestForgedDatagramsReachNobody(t *testing.T) {
 		send := func(s *datagram.Codec, body string) {
 			t.Helper()
 			packet := newPacket(n1.inc, n2.inc, frame{kindMsg, 0, []byte(body)}).Bytes()
-			if _, err := stranger.WriteTo(sealed(s, packet), at(2)); err != nil {
+			if _, err := stranger.WriteTo(encoded(s, packet), at(2)); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Millisecond)
 		}
-		send(newSealer(t, "jatah"), "plain")
-		send(newSealer(t, "jatah", secret('b', 16)), "another secret")
-		send(newSealer(t, "other", key), "another cluster")
+		send(newCodec(t, "jatah"), "plain")
+		send(newCodec(t, "jatah", secret('b', 16)), "another secret")
+		send(newCodec(t, "other", key), "another cluster")
 		if n := n2.Stats().DropForeign; n != 3 {
 			t.Errorf("%d were dropped, want 3", n)
 		}
-		send(newSealer(t, "jatah", key), "with the secret")
+		send(newCodec(t, "jatah", key), "with the secret")
 		n2.mu.Lock()
 		defer n2.mu.Unlock()
 		if len(n2.packets) != 1 || n2.packets[0] != "n1 with the secret" {

@@ -10,7 +10,7 @@ import (
 	"github.com/jatah-io/jatah/cluster"
 )
 
-// Two nodes on this machine; the second one joins the first and asks it something.
+// Two nodes run on this machine. The second joins the first and sends it a call.
 func Example() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()

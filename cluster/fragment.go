@@ -10,27 +10,27 @@ import (
 )
 
 const (
-	// maxFragmented is the largest body that travels as several packets. A stream for each would use up the ports.
-	// A larger burst would overflow the receive buffer that kernels give by default.
+	// maxFragmented is the largest body that is split into packets. Opening a stream for each such message would exhaust
+	// the ephemeral ports, and a larger burst would overflow the kernel's default receive buffer.
 	maxFragmented = 64 << 10
-	// fragmentHeader stands before each fragment: the kind of the whole, the index and the count, a byte each.
+	// fragmentHeader is the size of a fragment's header: one byte each for the message's kind, the index and the count.
 	fragmentHeader = 3
 	// maxPartial bounds the incomplete messages that are kept for one process.
 	maxPartial = 256
-	// streamPause is the least time between two streams with the same message.
+	// streamPause is the minimum time between two streams that carry the same message.
 	streamPause = 100 * time.Millisecond
 )
 
-// message is a request or an answer, which may have to be sent several times. Its frame never changes.
+// message is a request or response that may have to be retransmitted. Its frame is immutable.
 type message struct {
 	frame
-	fragmentable bool        // it may travel in fragments; true only for Request
-	direct       bool        // it must not be relayed; true only for CheckLink
-	streaming    atomic.Bool // a stream has it, or has had it a moment ago
+	fragmentable bool        // may be fragmented; true only for Request
+	direct       bool        // must not be relayed; true only for CheckLink
+	streaming    atomic.Bool // a stream is carrying it, or just has
 	streams      int         // completed streams; guarded by streaming
 }
 
-// transmit sends a message in a packet, in fragments, or over a stream in the background. A failure counts as a loss.
+// transmit sends a message in a packet, in fragments, or over a stream in the background. Errors count as packet loss.
 func (c *Cluster) transmit(p *peer, m *message) {
 	switch {
 	case p.fits(m.body) && m.direct:
@@ -57,7 +57,7 @@ func (c *Cluster) sendFragments(p *peer, m *message) {
 	}
 }
 
-// sendOverStream does nothing while an earlier stream has the same message.
+// sendOverStream sends m in the background, unless an earlier stream is still carrying it.
 func (c *Cluster) sendOverStream(p *peer, m *message) {
 	if !m.streaming.CompareAndSwap(false, true) {
 		return
@@ -70,13 +70,13 @@ func (c *Cluster) sendOverStream(p *peer, m *message) {
 		pause := streamPause
 		if c.sendStream(p, relay, newPacket(c.inc, p.inc, m.frame)) {
 			m.streams++
-			pause <<= min(m.streams, 4) // the bytes may still be on their way
+			pause <<= min(m.streams, 4) // the bytes may still be in flight
 		}
 		time.AfterFunc(pause, func() { m.streaming.Store(false) })
 	})
 }
 
-// reassembler joins the fragments that one process sends. The fragments of a message may come from different repeats.
+// reassembler reassembles the fragments from one process. It can combine fragments of different retransmissions.
 type reassembler struct {
 	mu      sync.Mutex
 	partial map[partialKey]*partial
@@ -94,7 +94,7 @@ type partial struct {
 	touched   time.Time
 }
 
-// add takes a fragment, and returns the whole frame with the last one.
+// add stores a fragment, and returns the whole frame once it is complete.
 func (a *reassembler) add(f frame) (whole frame, ok bool) {
 	if len(f.body) <= fragmentHeader {
 		return whole, false
@@ -125,9 +125,9 @@ func (a *reassembler) add(f frame) (whole frame, ok bool) {
 	return frame{key.kind, f.id, bytes.Join(m.fragments, nil)}, true
 }
 
-// sweep drops the messages that have stopped growing, such as the rest of a needless repeat.
+// sweep drops incomplete messages that have stalled, such as the remains of a spurious retransmission.
 func (a *reassembler) sweep() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	maps.DeleteFunc(a.partial, func(_ partialKey, m *partial) bool { return time.Since(m.touched) > antiEntropyEvery })
+	maps.DeleteFunc(a.partial, func(_ partialKey, m *partial) bool { return time.Since(m.touched) > antiEntropyInterval })
 }

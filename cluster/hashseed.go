@@ -6,17 +6,17 @@ import (
 	"time"
 )
 
-// The hash seed maps keys to partitions and partitions to owners, so all members need the same seed. A secret seed
-// keeps attackers from aiming keys at one owner. A joining process takes the seed of the cluster that it finds. If it
-// finds no cluster, it derives a seed from its first secret. So the seed lives as long as the cluster, even when the
-// secrets change.
+// The hash seed maps keys to partitions and partitions to owners, so all members need the same one. Keeping it secret
+// prevents attackers from aiming keys at one owner. A joining process adopts the seed of the cluster that it finds, or
+// derives one from its first secret if it finds none. The seed thus lives as long as the cluster, even across secret
+// rotations.
 //
-// Processes that start apart get the same seed if their first secrets are equal. Otherwise two clusters with different
-// seeds can meet. The members of one cluster then stop, so they can be restarted and join the other. A process that has
-// always been alone yields first, so one wrong clock cannot stop a whole cluster. Otherwise the younger seed yields.
-// Wrong clocks may pick the wrong side, but all nodes pick the same side, and that is enough.
+// Processes that start separately derive the same seed if their first secrets are equal. Otherwise two clusters with
+// different seeds can meet, and the members of one shut down so that they can restart and join the other. A process
+// that has always been alone yields first, so that one bad clock cannot stop a whole cluster. Otherwise the younger
+// seed yields. Clock skew may pick the wrong side, but it is enough that all nodes pick the same one.
 
-// seedDiffers reports that two processes cannot share a view: their seeds differ, or one has no seed yet.
+// seedDiffers reports whether two processes cannot share a view, because their seeds differ or one has none yet.
 func (m *meta) seedDiffers(o *meta) bool {
 	return m.Seed != o.Seed || m.SeedPending || o.SeedPending
 }
@@ -29,22 +29,22 @@ func (m *meta) yields(o *meta) bool {
 	return cmp.Or(cmp.Compare(m.SeedCreated, o.SeedCreated), cmp.Compare(m.Seed, o.Seed)) > 0
 }
 
-// decideSeed takes the seed of the processes that this one has met, or makes a new seed.
+// decideSeed adopts the hash seed of the known peers, or derives a new one.
 func (c *Cluster) decideSeed() {
 	c.mu.Lock()
-	seeking := c.meta.SeedPending
+	pending := c.meta.SeedPending
 	c.mu.Unlock()
-	if !seeking {
+	if !pending {
 		return
 	}
-	made := hashSeed(c.cfg.Secrets[0], c.cfg.ClusterName)
+	derived := hashSeed(c.cfg.Secrets[0], c.cfg.ClusterName)
 	c.setMeta(func(m *meta) {
 		m.SeedPending = false
 		if found := c.prevailingSeed(); found != nil {
 			m.Seed = found.Seed
 			m.SeedCreated = found.SeedCreated
 		} else {
-			m.Seed = made
+			m.Seed = derived
 			m.SeedCreated = uint64(max(1, time.Now().UnixMilli()))
 			m.AlwaysAlone = true
 		}
@@ -65,8 +65,8 @@ func (c *Cluster) prevailingSeed() (found *meta) {
 	return found
 }
 
-// HashSeedError means that the node has stopped because it met an older cluster with another hash seed. Start the node
-// again with Addr in Config.Join to join that cluster. The error matches ErrMismatch.
+// HashSeedError means that the node has shut down because it found an older cluster with a different hash seed. Restart
+// the node with Addr in Config.Join to join that cluster. The error matches ErrMismatch.
 type HashSeedError struct {
 	Node, Addr string // a member of the older cluster
 }
@@ -81,14 +81,14 @@ func (e *HashSeedError) Error() string {
 // Unwrap returns ErrMismatch.
 func (e *HashSeedError) Unwrap() error { return ErrMismatch }
 
-// checkSeed returns an error for a process with another seed. If this node must yield, it stops, but only after the
-// other process has answered: the metadata may be old or replayed. The error does not show the seeds, because it goes
-// into the log. Called with mu held.
+// checkSeed returns an error if a process has a different seed. If this node must yield, it shuts down, but only after
+// the other process has responded to a ping, because the metadata may be stale or replayed. The error is logged, so it
+// omits the seeds. Called with mu held.
 func (c *Cluster) checkSeed(name, addr string, theirs *meta) error {
 	ours := &c.meta
-	theirsUndecided := theirs.SeedPending && theirs.State == joining
+	theirsPending := theirs.SeedPending && theirs.State == joining
 	switch {
-	case ours.SeedPending, theirsUndecided, theirs.Seed == ours.Seed:
+	case ours.SeedPending, theirsPending, theirs.Seed == ours.Seed:
 		return nil
 	case !c.cfg.SecretSeed || !ours.yields(theirs):
 		return fmt.Errorf("%w: hash seed differs, because the two clusters started separately",
@@ -110,19 +110,19 @@ func (c *Cluster) checkSeed(name, addr string, theirs *meta) error {
 	return err
 }
 
-// markMet records that this process has met another member. Called with mu held.
-func (c *Cluster) markMet() {
+// clearAlwaysAlone records that this process has seen another member. Called with mu held.
+func (c *Cluster) clearAlwaysAlone() {
 	if c.meta.AlwaysAlone {
 		c.spawn(func() { c.setMeta(func(m *meta) { m.AlwaysAlone = false }) })
 	}
 }
 
-// adoptSeedAge adopts an earlier creation time of the same seed from another process.
-// All holders of a seed so agree on its age, and they yield together or not at all. Called with mu held.
+// adoptSeedAge adopts another process's earlier creation time for the same seed. All holders of a seed thereby agree on
+// its age, and yield together or not at all. Called with mu held.
 func (c *Cluster) adoptSeedAge(theirs *meta) {
-	born := theirs.SeedCreated
-	if !c.cfg.SecretSeed || theirs.seedDiffers(&c.meta) || born >= c.meta.SeedCreated {
+	created := theirs.SeedCreated
+	if !c.cfg.SecretSeed || theirs.seedDiffers(&c.meta) || created >= c.meta.SeedCreated {
 		return
 	}
-	c.spawn(func() { c.setMeta(func(m *meta) { m.SeedCreated = min(m.SeedCreated, born) }) })
+	c.spawn(func() { c.setMeta(func(m *meta) { m.SeedCreated = min(m.SeedCreated, created) }) })
 }

@@ -18,7 +18,7 @@ func (w *world) seeded(name string, secrets ...[]byte) Config {
 	return c
 }
 
-func TestTheSeedOutlivesTheSecretItWasMadeOf(t *testing.T) {
+func TestHashSeedSurvivesSecretRotation(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		a, b := secret('a', 16), secret('b', 32)
 		n1, n2 := w.start(1, w.seeded("n1", a)), w.start(2, w.seeded("n2", a))
@@ -31,7 +31,7 @@ func TestTheSeedOutlivesTheSecretItWasMadeOf(t *testing.T) {
 				}
 			}
 		}
-		// The nodes are replaced one by one, until no founder is left.
+		// The nodes are replaced one by one, until none of the original ones is left.
 		ns := []*node{n1, n2}
 		for i := 3; i <= 6; i++ {
 			cfg := w.seeded(fmt.Sprint("n", i), b)
@@ -51,7 +51,7 @@ func TestTheSeedOutlivesTheSecretItWasMadeOf(t *testing.T) {
 	})
 }
 
-func TestSeedsOfAllWhoBeginTogetherAreTheSame(t *testing.T) {
+func TestSimultaneousStartsAgreeOnTheHashSeed(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		var mu sync.Mutex
 		var ns []*node
@@ -90,7 +90,7 @@ func TestWithoutASecretTheSeedIsZero(t *testing.T) {
 	})
 }
 
-func TestARefusedRingEndsTheStart(t *testing.T) {
+func TestRingCallbackErrorFailsStart(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		tr, err := w.net.Transport(at(1))
 		if err != nil {
@@ -112,14 +112,14 @@ func TestARefusedRingEndsTheStart(t *testing.T) {
 
 // Two clusters with different first secrets meet. The members of the younger one stop and report an address of the
 // older one. They join after a restart with that address, even if they had no seeds before.
-func TestOfTwoClustersThatBeganApartTheYoungerGives(t *testing.T) {
+func TestYoungerClusterYields(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		a, b := secret('a', 16), secret('b', 32)
 		w.net.Partition([]string{at(1), at(2)}, []string{at(3), at(4)})
-		old1 := w.start(1, w.apart("n1", []string{at(1), at(3)}, a, b))
-		old2 := w.start(2, w.apart("n2", []string{at(1)}, a, b))
+		old1 := w.start(1, w.standalone("n1", []string{at(1), at(3)}, a, b))
+		old2 := w.start(2, w.standalone("n2", []string{at(1)}, a, b))
 		time.Sleep(10 * time.Second)
-		new3, new4 := w.start(3, w.apart("n3", nil, b, a)), w.start(4, w.apart("n4", []string{at(3)}, b, a))
+		new3, new4 := w.start(3, w.standalone("n3", nil, b, a)), w.start(4, w.standalone("n4", []string{at(3)}, b, a))
 		w.within(30*time.Second, "two clusters", func() bool {
 			return alive("n1 n2", old1, old2) && alive("n3 n4", new3, new4)
 		})
@@ -127,18 +127,18 @@ func TestOfTwoClustersThatBeganApartTheYoungerGives(t *testing.T) {
 			t.Fatal("they are not apart")
 		}
 		w.net.Heal()
-		w.within(20*time.Second, "n3 gives up", func() bool { return gone(new3) != nil })
-		e := gone(new3)
+		w.within(20*time.Second, "n3 gives up", func() bool { return seedError(new3) != nil })
+		e := seedError(new3)
 		if !errors.Is(e, ErrMismatch) || e.Addr != at(1) && e.Addr != at(2) ||
 			strings.Contains(e.Error(), fmt.Sprint(old1.meta.Seed)) {
 			t.Errorf("%v", e)
 		}
-		again3 := w.start(3, w.apart("n3", []string{e.Addr}, b, a))
-		w.within(30*time.Second, "n4 gives up as well", func() bool { return gone(new4) != nil })
-		again4 := w.start(4, w.apart("n4", []string{at(3), gone(new4).Addr}, b, a))
+		again3 := w.start(3, w.standalone("n3", []string{e.Addr}, b, a))
+		w.within(30*time.Second, "n4 gives up as well", func() bool { return seedError(new4) != nil })
+		again4 := w.start(4, w.standalone("n4", []string{at(3), seedError(new4).Addr}, b, a))
 		w.within(20*time.Second, "one cluster", func() bool { return alive("n1 n2 n3 n4", old1, old2, again3, again4) })
-		if gone(old1) != nil || gone(old2) != nil || again3.meta.Seed != hashSeed(a, "jatah") {
-			t.Errorf("%v %v", gone(old1), gone(old2))
+		if seedError(old1) != nil || seedError(old2) != nil || again3.meta.Seed != hashSeed(a, "jatah") {
+			t.Errorf("%v %v", seedError(old1), seedError(old2))
 		}
 	})
 }

@@ -119,8 +119,8 @@ func (h *hostileWorld) settle() {
 	time.Sleep(5 * time.Second)
 }
 
-// talk makes every node send every other one a packet and a call, and write to the register.
-func (h *hostileWorld) talk(round int) {
+// sendTraffic makes every node send a packet and a call to every other, and write to the register.
+func (h *hostileWorld) sendTraffic(round int) {
 	h.t.Helper()
 	for _, from := range h.nodes {
 		put(h.t, from.cfg.Register, fmt.Sprint(from.cfg.Name, round), "v")
@@ -177,10 +177,10 @@ func (h *hostileWorld) inject(b []byte, to string) {
 func TestForgedAndDamagedTrafficChangesNothing(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		h := newHostileWorld(w)
-		h.talk(1)
+		h.sendTraffic(1)
 		before := h.state()
 		was, _ := h.dropped()
-		header := newSealer(t, "jatah", secret('a', 16)).HeaderSize()
+		header := newCodec(t, "jatah", secret('a', 16)).HeaderSize()
 		sent := int64(0)
 		for _, tap := range h.taps {
 			for _, d := range tap.recorded(true, 4) {
@@ -215,9 +215,9 @@ func TestForgedAndDamagedTrafficChangesNothing(t *testing.T) {
 		}
 		leave := wire.Marshal(&control{Op: opLeave})
 		packet := newPacket(h.nodes[0].inc, h.nodes[1].inc, frame{kindControl, 1 << 40, leave}).Bytes()
-		for _, s := range []*datagram.Codec{newSealer(t, "jatah"), newSealer(t, "jatah", secret('b', 16)),
-			newSealer(t, "other", secret('a', 16))} {
-			h.inject(sealed(s, packet), at(2))
+		for _, s := range []*datagram.Codec{newCodec(t, "jatah"), newCodec(t, "jatah", secret('b', 16)),
+			newCodec(t, "other", secret('a', 16))} {
+			h.inject(encoded(s, packet), at(2))
 			sent++
 		}
 		time.Sleep(20 * time.Second)
@@ -227,7 +227,7 @@ func TestForgedAndDamagedTrafficChangesNothing(t *testing.T) {
 		if now, _ := h.dropped(); now-was != sent {
 			t.Errorf("%d of %d were counted as foreign", now-was, sent)
 		}
-		h.talk(2)
+		h.sendTraffic(2)
 	})
 }
 
@@ -237,8 +237,8 @@ func TestReplayedTrafficChangesNothing(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, w *world) {
 		h := newHostileWorld(w)
-		h.talk(1)
-		// A removal, which a replay of the write must not undo.
+		h.sendTraffic(1)
+		// A deletion, which a replay of the write must not undo.
 		h.nodes[0].cfg.Register.Delete("n11")
 		if err := h.nodes[0].Announce(t.Context(), "n11"); err != nil {
 			t.Fatal(err)
@@ -275,7 +275,7 @@ func TestReplayedTrafficChangesNothing(t *testing.T) {
 		}
 		replay("at once", same)
 		replay("to another node", another)
-		time.Sleep(2 * time.Minute) // the answers are forgotten
+		time.Sleep(2 * time.Minute) // the cached responses expire
 		replay("later", same)
 		_ = h.nodes[0].Leave(t.Context())
 		_ = h.nodes[0].Close()
@@ -286,6 +286,6 @@ func TestReplayedTrafficChangesNothing(t *testing.T) {
 		if n := len(h.nodes[0].packets); n > 0 {
 			t.Errorf("%d messages for an earlier process were taken", n)
 		}
-		h.talk(2)
+		h.sendTraffic(2)
 	})
 }

@@ -16,15 +16,15 @@ import (
 )
 
 const (
-	// maxPushPulls bounds the streams that pushPullAll has open.
+	// maxPushPulls bounds the concurrent streams of pushPullAll.
 	maxPushPulls = 32
-	// joinWait bounds how long Start waits while most seeds are silent.
-	joinWait = 4 * time.Second
+	// joinTimeout bounds how long Start waits while most seeds are unresponsive.
+	joinTimeout = 4 * time.Second
 	// stragglerWait is how long Start waits for the last seeds and members, which may be dead.
 	stragglerWait = 200 * time.Millisecond
 )
 
-// stragglerTimeout is stragglerWait, or more where nodes are far apart.
+// stragglerTimeout returns stragglerWait, or longer on a WAN.
 func (c *Cluster) stragglerTimeout() time.Duration {
 	if c.cfg.Profile == WAN {
 		return c.pingTimeout
@@ -32,7 +32,7 @@ func (c *Cluster) stragglerTimeout() time.Duration {
 	return stragglerWait
 }
 
-// join contacts the seeds, exchanges states with the members, then claims the name.
+// join contacts the seeds, runs a push/pull with each member, and then claims the name.
 func (c *Cluster) join(ctx context.Context) error {
 	for _, l := range c.lookups {
 		c.spawn(func() { c.lookupLoop(l) })
@@ -41,8 +41,7 @@ func (c *Cluster) join(ctx context.Context) error {
 	if err := c.awaitSeeds(ctx); err != nil {
 		return err
 	}
-	// rivals sees the new processes at once. The view loop must see them too, so that this node can ask them to ping a
-	// rival.
+	// contenders sees new peers immediately, but they must also be in the snapshot before they can serve indirect pings.
 	c.refreshView()
 	c.pushPullAll(ctx, c.stragglerTimeout())
 	c.decideSeed()
@@ -51,7 +50,7 @@ func (c *Cluster) join(ctx context.Context) error {
 			return err
 		}
 	}
-	// A member decides keys for others, so it needs the register first.
+	// A member decides requests for other nodes, so it needs the register first.
 	c.refreshView()
 	c.catchUp(ctx)
 	return c.claim(ctx, sync.OnceFunc(func() {
@@ -61,12 +60,12 @@ func (c *Cluster) join(ctx context.Context) error {
 	}))
 }
 
-// pushPullAll exchanges states with every known process, and with those that it learns of on the way.
-// That is needed, because a process drops the packets of an unknown sender.
-// Afterwards one packet from broadcastMeta changes each view, so all views change together.
+// pushPullAll runs a push/pull with every known process, including those that it discovers along the way. A process
+// drops packets from unknown senders, so this is what lets a single packet from broadcastMeta update every view at
+// nearly the same time.
 //
-// The seeds are included: two newcomers that contacted a seed at the same moment find each other that way.
-// The call takes no longer than wait, because a member may be dead.
+// The seeds are contacted again, so that two nodes that joined through one seed simultaneously find each other. The
+// call returns after wait at the latest, because a member may be dead.
 func (c *Cluster) pushPullAll(ctx context.Context, wait time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
@@ -99,11 +98,11 @@ func (c *Cluster) pushPullAll(ctx context.Context, wait time.Duration) {
 	}
 }
 
-// awaitSeeds waits until the search has tried all seeds. It stops waiting for slow seeds once a member or most hosts
-// have answered. Silent seeds are not an error, but a seed with incompatible settings is.
+// awaitSeeds waits until the search has tried all seeds. It stops waiting for slow seeds once a member or a majority of
+// hosts has responded. An unresponsive seed is not an error, but one with incompatible settings is.
 func (c *Cluster) awaitSeeds(ctx context.Context) error {
 	stragglerTimer := time.After(c.stragglerTimeout())
-	joinTimer := time.After(joinWait)
+	joinTimer := time.After(joinTimeout)
 	var stragglersLate, timedOut bool
 	for {
 		s := c.seedResults()
@@ -115,7 +114,7 @@ func (c *Cluster) awaitSeeds(ctx context.Context) error {
 				return nil
 			}
 			if s.err == nil && s.missed > 0 {
-				c.log.Warn("cluster: no seed could be reached, starting alone and trying again", "seeds", s.missed)
+				c.log.Warn("cluster: no seed could be reached, starting alone and retrying", "seeds", s.missed)
 			}
 			return s.err
 		}
@@ -131,17 +130,17 @@ func (c *Cluster) awaitSeeds(ctx context.Context) error {
 	}
 }
 
-// seedResults says how far the search has come.
+// seedResults summarizes the progress of the search.
 type seedResults struct {
-	waiting    bool  // for a first look-up or probe
-	exchanging bool  // with a seed that has answered
+	waiting    bool  // for a first lookup or probe
+	exchanging bool  // a push/pull with a seed is running
 	met        bool  // another process is known
-	enough     bool  // a member is known, or most hosts have answered or refused
-	missed     int   // seeds that have not answered
-	err        error // ErrMismatch, else ErrSecret, if a seed says so
+	enough     bool  // a member is known, or most hosts have responded or refused the connection
+	missed     int   // seeds that have not responded
+	err        error // ErrMismatch or else ErrSecret, if any seed caused one
 }
 
-// complete reports whether Start can go on. stragglersLate says that slow seeds have had their time.
+// complete reports whether Start can proceed. stragglersLate is true once the straggler timeout has expired.
 func (s seedResults) complete(stragglersLate bool) bool {
 	switch {
 	case s.exchanging:
@@ -165,25 +164,25 @@ func (c *Cluster) seedResults() seedResults {
 		s.waiting = s.waiting || l.asOf.IsZero()
 	}
 	for _, a := range c.seedAddrs() {
-		pl := c.endpointAt(a)
-		if pl.outcome == transport.Untried {
+		ep := c.endpointAt(a)
+		if ep.outcome == transport.Untried {
 			s.waiting = true
-			s.exchanging = s.exchanging || pl.exchanges > 0
+			s.exchanging = s.exchanging || ep.exchanges > 0
 		}
-		if pl.outcome != transport.Answered {
+		if ep.outcome != transport.Responded {
 			s.missed++
 		}
 		switch {
-		case errors.Is(pl.err, ErrMismatch):
-			s.err = pl.err
-		case errors.Is(pl.err, ErrSecret) && s.err == nil:
-			s.err = pl.err
+		case errors.Is(ep.err, ErrMismatch):
+			s.err = ep.err
+		case errors.Is(ep.err, ErrSecret) && s.err == nil:
+			s.err = ep.err
 		}
 	}
 	return s
 }
 
-// pushPull exchanges states with the process at an address. memberlist calls that a push/pull.
+// pushPull exchanges full membership state with the process at an address.
 func (c *Cluster) pushPull(a netip.AddrPort) error {
 	_, err := c.ml.Join([]string{a.String()})
 	switch {
@@ -196,20 +195,20 @@ func (c *Cluster) pushPull(a netip.AddrPort) error {
 	return fmt.Errorf("jatah: %s: %w", a, err)
 }
 
-// failedToDecrypt reports whether memberlist's Join has failed because the two sides have no secret in common.
-// The text is the only source: memberlist decrypts the stream itself, and Join formats its causes with %v.
-// TestSecretsMustAgree fails if memberlist changes these words.
+// failedToDecrypt reports whether memberlist's Join failed because the two sides have no secret in common. It has to
+// match the text, because memberlist decrypts the stream itself and Join formats its causes with %v.
+// TestSecretsMustAgree fails if memberlist changes the wording.
 func failedToDecrypt(err error) bool {
 	text := err.Error()
 	return strings.Contains(text, "encrypt") || strings.Contains(text, "decrypt")
 }
 
-// joinAttempt is a running exchange with a process that a probe has found. memberlist's Join keeps only the text of
-// an error of NotifyMerge, so NotifyMerge leaves the error itself here.
+// joinAttempt is a running push/pull with a process that a probe has found. memberlist's Join keeps only the text of an
+// error from NotifyMerge, so NotifyMerge stores the error value here.
 type joinAttempt struct {
-	addr    netip.AddrPort
-	proc    uint64 // 0 if the process has not named itself
-	refusal error  // guarded by Cluster.mu; wraps ErrMismatch
+	addr      netip.AddrPort
+	proc      uint64 // 0 if the process did not identify itself
+	rejection error  // guarded by Cluster.mu; wraps ErrMismatch
 }
 
 // isWith reports whether n is the process at the other end. That process may advertise another address than addr.
@@ -221,13 +220,13 @@ func (j *joinAttempt) isWith(n *memberlist.Node) bool {
 	return err == nil && process(m.Incarnation) == j.proc
 }
 
-// noteRefusal tells the running attempts to join one of these nodes why this node does not merge with them.
-func (c *Cluster) noteRefusal(nodes []*memberlist.Node, refusal error) {
+// noteRejection records why a merge was rejected in each running attempt to join one of nodes.
+func (c *Cluster) noteRejection(nodes []*memberlist.Node, rejection error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for attempt := range c.attempts {
 		if slices.ContainsFunc(nodes, attempt.isWith) {
-			attempt.refusal = refusal
+			attempt.rejection = rejection
 		}
 	}
 }

@@ -27,7 +27,7 @@ func (w *world) changesTogether(ns []*node, members int, change func()) {
 }
 
 func TestAllViewsChangeTogether(t *testing.T) {
-	for name, seeds := range map[string][]string{"one seed": {at(1)}, "a silent seed": {at(1), at(99)}} {
+	for name, seeds := range map[string][]string{"one seed": {at(1)}, "an unresponsive seed": {at(1), at(99)}} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, w *world) {
 				w.net.Isolate(at(99))
@@ -60,7 +60,7 @@ func TestAllViewsChangeTogether(t *testing.T) {
 	}
 }
 
-func TestARequestMayFollowTheFarewell(t *testing.T) {
+func TestRequestIsAcceptedAfterLeave(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, _, _ := w.three()
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)

@@ -27,12 +27,12 @@ func TestKeptBytesOfMembers(t *testing.T) {
 	kept.Value(t, "control", control{Op: opPing, Name: "n2", Addr: "a:1", Proc: 1 << 39, Data: []byte("data")})
 	kept.Value(t, "control-operations",
 		[]op{opLeave, opForget, opMeta, opDigest, opPing, opPush, opPull, opFetch})
-	kept.Value(t, "digest-answer", digestAnswer{Digest: 1 << 60})
-	kept.Value(t, "ping-answer", pingAnswer{Alive: true})
+	kept.Value(t, "digest-answer", digestResponse{Digest: 1 << 60})
+	kept.Value(t, "ping-answer", pingResponse{Alive: true})
 }
 
 func TestKeptBytesOfPackets(t *testing.T) {
-	kept.Value(t, "frame-kinds", []kind{kindMsg, kindUrgent, kindRequest, kindCall, kindControl, kindAnswer, kindError,
+	kept.Value(t, "frame-kinds", []kind{kindMsg, kindUrgent, kindRequest, kindCall, kindControl, kindResponse, kindError,
 		kindPoll, kindAck, kindFragment, kindEcho, kindRelayPing, kindUseRelay, kindRelayPong})
 	p := newPacket(1<<40, 2<<40, frame{kindRequest, firstID, []byte("first")})
 	frame{kindAck, firstID + 1, nil}.write(&p.Writer)
@@ -43,16 +43,16 @@ func TestKeptBytesOfPackets(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		now := codec.Seal(append(make([]byte, codec.HeaderSize()), "a packet"...))
-		if got, ok := codec.Open(kept.Bytes(t, name, now)); !ok || string(got) != "a packet" {
+		now := codec.Encode(append(make([]byte, codec.HeaderSize()), "a packet"...))
+		if got, ok := codec.Decode(kept.Bytes(t, name, now)); !ok || string(got) != "a packet" {
 			t.Errorf("%s of the previous release: %q, %v", name, got, ok)
 		}
 	}
 }
 
 var keptRecords = []record{
-	{Name: "api", Version: 1, Origin: 2, Value: []byte("value"), Expires: 1 << 40, Hides: true},
-	{Name: "old", Version: 3, Origin: 4, Gone: true},
+	{Name: "api", Version: 1, Origin: 2, Value: []byte("value"), Expires: 1 << 40, Shadows: true},
+	{Name: "old", Version: 3, Origin: 4, Deleted: true},
 }
 
 func TestKeptBytesOfTheRegister(t *testing.T) {
@@ -65,12 +65,12 @@ func TestKeptBytesOfTheRegister(t *testing.T) {
 		return list, err
 	})
 	kept.Value(t, "record-sums", []uint64{keptRecords[0].hash(), uint64(shardOf("api")), groups, perGroup})
-	kept.Value(t, "pull-answer", pullAnswer{Sums: []shardSum{{Shard: 1, Sum: 2}}})
+	kept.Value(t, "pull-answer", pullResponse{Sums: []shardSum{{Shard: 1, Sum: 2}}})
 	kept.Value(t, "page-query", pageQuery{Shards: []int{1, 2}, After: "api"})
 	kept.Value(t, "page", page{Records: []byte("records"), Last: "api"})
 }
 
-func TestTheRegisterPassesOnTheFieldsOfALaterVersion(t *testing.T) {
+func TestRegisterPreservesUnknownFields(t *testing.T) {
 	later := kept.Later(encodeRecords([]*record{&keptRecords[0]}))
 	r := NewRegister(nil)
 	restore(t, r, later)

@@ -6,27 +6,26 @@ import (
 	"time"
 )
 
-// LinkStatus says which kinds of traffic from this node arrive at a member. A kind counts only if the member's answer came
-// back.
+// LinkStatus reports which kinds of traffic from this node reach a member and are acknowledged.
 type LinkStatus struct {
 	Packet    bool          // a small UDP packet
 	Full      bool          // a UDP packet of Config.PacketSize
 	Stream    bool          // a TCP stream
-	RoundTrip time.Duration // of the small packet; 0 if no packet answered it
+	RoundTrip time.Duration // of the small packet; 0 unless the response came by UDP
 }
 
-// echoTimeout is how long an echo request waits for an answer in packets, and then again for one over a stream.
+// echoTimeout is how long an echo request waits for a response by UDP, and then again for one by TCP.
 const echoTimeout = 500 * time.Millisecond
 
-// The ways in which an echo request asks to be answered. Its first byte is one of them, and the rest is padding.
+// The first byte of an echo request selects how to respond. The rest is padding.
 const (
-	answerInPacket = iota
-	answerOverStream
+	respondInPacket = iota
+	respondOverStream
 )
 
-// CheckLink tests the direct link to a member with a small packet, a full packet and a stream. It asks for each answer
-// in a packet first, and then over a stream. So it can tell the two directions apart, and UDP from TCP. It repeats lost
-// packets and takes at most a second. Errors: ErrUnknownMember, ErrClosed.
+// CheckLink tests the direct link to a member with a small packet, a full packet and a stream. It requests each
+// response first by UDP and then by TCP, which distinguishes the two directions as well as the two protocols. It
+// retransmits lost packets and takes at most a second. It returns ErrUnknownMember or ErrClosed.
 func (c *Cluster) CheckLink(ctx context.Context, to string) (LinkStatus, error) {
 	p, err := c.peer(to)
 	if err != nil {
@@ -44,17 +43,17 @@ func (c *Cluster) CheckLink(ctx context.Context, to string) (LinkStatus, error) 
 	return r, nil
 }
 
-// echo sends one request of size bytes. It asks for the answer in a packet first, and then over a stream.
+// echo sends a request of size bytes, asking for the response first in a packet and then over a stream.
 func (c *Cluster) echo(ctx context.Context, p *peer, size int) (arrived bool, took time.Duration) {
-	for _, answer := range []byte{answerInPacket, answerOverStream} {
+	for _, resp := range []byte{respondInPacket, respondOverStream} {
 		step, cancel := context.WithTimeout(ctx, echoTimeout)
 		begin := time.Now()
 		body := make([]byte, size)
-		body[0] = answer
+		body[0] = resp
 		_, err := c.roundTrip(step, p, kindEcho, body)
 		cancel()
 		if err == nil {
-			if answer == answerInPacket {
+			if resp == respondInPacket {
 				took = max(1, time.Since(begin))
 			}
 			return true, took
@@ -63,19 +62,19 @@ func (c *Cluster) echo(ctx context.Context, p *peer, size int) (arrived bool, to
 	return false, 0
 }
 
-// answerEcho returns the answer to an echo request.
-func (c *Cluster) answerEcho(request []byte) []byte {
-	if len(request) > 0 && request[0] == answerOverStream {
+// handleEcho returns the response to an echo request.
+func (c *Cluster) handleEcho(request []byte) []byte {
+	if len(request) > 0 && request[0] == respondOverStream {
 		return make([]byte, c.space) // too large for a packet
 	}
 	return nil
 }
 
-// PacketsFrom returns how many packets have arrived from a member's process, not counting streams and relayed packets.
-// It is 0 for an unknown name.
+// PacketsFrom returns how many packets have arrived from a member's process, excluding streams and relayed packets. It
+// returns 0 for an unknown name.
 func (c *Cluster) PacketsFrom(name string) uint64 {
 	if p := c.snap.Load().byName[name]; p != nil {
-		return p.heard.Load()
+		return p.received.Load()
 	}
 	return 0
 }
@@ -87,8 +86,8 @@ func (c *Cluster) ReceiveBuffer() (wanted, given int) { return c.transport.Recei
 // logSmallBuffer logs once if the receive buffer is smaller than requested.
 func (c *Cluster) logSmallBuffer() {
 	if wanted, given := c.ReceiveBuffer(); given < wanted && !c.Addr().Addr().IsLoopback() {
-		c.log.Info("cluster: the kernel gives a smaller receive buffer than requested, "+
-			"so packets may be lost and sent again; raise the sysctl net.core.rmem_max",
+		c.log.Info("cluster: the UDP receive buffer is smaller than requested, "+
+			"so packets may be dropped; raise the sysctl net.core.rmem_max",
 			"wanted", wanted, "given", given)
 	}
 }
@@ -96,5 +95,5 @@ func (c *Cluster) logSmallBuffer() {
 // PacketSize is the largest UDP payload that this node sends, in bytes.
 func (c *Cluster) PacketSize() int { return c.cfg.PacketSize }
 
-// BoundPort returns the port of this node's sockets, or 0 with a Transport. Advertise may give Addr another port.
+// BoundPort returns the port of this node's sockets, or 0 with a Transport. It may differ from the advertised port.
 func (c *Cluster) BoundPort() uint16 { return c.transport.BoundPort() }

@@ -10,41 +10,41 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 )
 
-// sieve is a transport that loses the packets that drop selects. Streams pass.
-type sieve struct {
+// packetFilter is a transport that drops the packets selected by drop. Streams are unaffected.
+type packetFilter struct {
 	*simnet.Transport
 	drop atomic.Pointer[func(to string, size int) bool] // nil: none
 }
 
-func (s *sieve) WriteTo(b []byte, to string) (time.Time, error) {
+func (s *packetFilter) WriteTo(b []byte, to string) (time.Time, error) {
 	if drop := s.drop.Load(); drop != nil && (*drop)(to, len(b)) {
 		return time.Now(), nil
 	}
 	return s.Transport.WriteTo(b, to)
 }
 
-func (s *sieve) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
+func (s *packetFilter) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
 	return s.WriteTo(b, to.Addr)
 }
 
-// Probe distinguishes the two directions, small and full packets, and streams.
-func TestCheckLinkTellsTheWaysApart(t *testing.T) {
+// CheckLink distinguishes the two directions, small and full packets, and streams.
+func TestCheckLinkDistinguishesFaults(t *testing.T) {
 	all := LinkStatus{Packet: true, Full: true, Stream: true}
 	for _, c := range []struct {
 		name        string
-		fault       func(w *world, s *sieve) // from n1 to n2
+		fault       func(w *world, s *packetFilter) // from n1 to n2
 		there, back LinkStatus
 	}{
-		{"whole", func(*world, *sieve) {}, all, all},
-		{"no packets from n1 to n2", func(_ *world, s *sieve) {
+		{"whole", func(*world, *packetFilter) {}, all, all},
+		{"no packets from n1 to n2", func(_ *world, s *packetFilter) {
 			drop := func(to string, _ int) bool { return to == at(2) }
 			s.drop.Store(&drop)
 		}, LinkStatus{Stream: true}, all},
-		{"no full packets from n1 to n2", func(_ *world, s *sieve) {
+		{"no full packets from n1 to n2", func(_ *world, s *packetFilter) {
 			drop := func(to string, size int) bool { return to == at(2) && size > 1300 }
 			s.drop.Store(&drop)
 		}, LinkStatus{Packet: true, Stream: true}, all},
-		{"nothing from n1 to n2, so no streams and no answers either", func(w *world, _ *sieve) {
+		{"nothing from n1 to n2, so no streams and no responses either", func(w *world, _ *packetFilter) {
 			w.net.Cut(at(1), at(2))
 		}, LinkStatus{}, LinkStatus{}},
 	} {
@@ -54,7 +54,7 @@ func TestCheckLinkTellsTheWaysApart(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				s := &sieve{Transport: tr}
+				s := &packetFilter{Transport: tr}
 				cfg := w.config("n1")
 				cfg.Transport = s
 				n1, err := Start(t.Context(), cfg, Events{})
@@ -69,7 +69,7 @@ func TestCheckLinkTellsTheWaysApart(t *testing.T) {
 				defer n2.Close()
 				time.Sleep(3 * time.Second)
 				c.fault(w, s)
-				heard := n1.PacketsFrom("n2")
+				received := n1.PacketsFrom("n2")
 				begin := time.Now()
 				there, err := n1.CheckLink(t.Context(), "n2")
 				if err != nil {
@@ -88,9 +88,9 @@ func TestCheckLinkTellsTheWaysApart(t *testing.T) {
 				if took := time.Since(begin); took > 2*2*echoTimeout {
 					t.Errorf("it took %v", took)
 				}
-				if n1.PacketsFrom("n2") == heard || n1.PacketsFrom("n3") != 0 {
-					t.Errorf("n1 heard %d packets of n2, before %d, and %d of n3",
-						n1.PacketsFrom("n2"), heard, n1.PacketsFrom("n3"))
+				if n1.PacketsFrom("n2") == received || n1.PacketsFrom("n3") != 0 {
+					t.Errorf("n1 received %d packets from n2, before %d, and %d of n3",
+						n1.PacketsFrom("n2"), received, n1.PacketsFrom("n3"))
 				}
 				if _, err := n1.CheckLink(t.Context(), "n3"); err == nil {
 					t.Error("a process that is not there was probed")
@@ -101,7 +101,7 @@ func TestCheckLinkTellsTheWaysApart(t *testing.T) {
 }
 
 // ReceiveBuffer reports the size that the kernel gave, or 0.
-func TestReceiveBufferIsWhatTheKernelGave(t *testing.T) {
+func TestReceiveBufferReportsTheActualSize(t *testing.T) {
 	c := startReal(t, Config{Name: "n1", Bind: "127.0.0.1:0"}, Events{})
 	if wanted, given := c.ReceiveBuffer(); wanted != 0 && (wanted != 4<<20 || given < 2048) {
 		t.Errorf("wanted %d, given %d", wanted, given)

@@ -10,29 +10,29 @@ import (
 	"time"
 )
 
-// quietFor is the least time between two similar log lines.
-const quietFor = time.Minute
+// logInterval is the minimum time between two similar log lines.
+const logInterval = time.Minute
 
-// logBridge turns memberlist's lines, "[LEVEL] memberlist: text", into slog records. memberlist repeats some lines for
-// every packet. So lines that differ only in names, addresses and numbers are logged once a minute.
+// logBridge turns memberlist's lines, "[LEVEL] memberlist: text", into slog records. memberlist logs some lines for
+// every packet, so lines that differ only in names, addresses and numbers are limited to one per logInterval.
 type logBridge struct {
 	to *slog.Logger
 
 	mu   sync.Mutex
-	seen map[string]*repeats
+	seen map[string]*logHistory
 }
 
-// repeats says when a class of lines was last logged, and how many lines were left out since.
-type repeats struct {
+// logHistory records when a class of lines was last logged, and how many have been suppressed since.
+type logHistory struct {
 	at         time.Time
 	suppressed int
 }
 
 func newLogBridge(to *slog.Logger) *log.Logger {
-	return log.New(&logBridge{to: to, seen: make(map[string]*repeats)}, "", 0)
+	return log.New(&logBridge{to: to, seen: make(map[string]*logHistory)}, "", 0)
 }
 
-// Write takes one line; log.Logger calls it once per line.
+// Write logs one line. log.Logger calls it once per line.
 func (l *logBridge) Write(b []byte) (int, error) {
 	level, text := logLevel(string(bytes.TrimSpace(b)))
 	if !l.to.Enabled(context.Background(), level) {
@@ -47,37 +47,37 @@ func (l *logBridge) Write(b []byte) (int, error) {
 		}
 	}
 	if suppressed > 0 {
-		l.to.Log(context.Background(), level, text, "like_it_since", suppressed)
+		l.to.Log(context.Background(), level, text, "suppressed", suppressed)
 	} else {
 		l.to.Log(context.Background(), level, text)
 	}
 	return len(b), nil
 }
 
-// allow says whether a line of this class may be logged now, and how many were kept back.
+// allow reports whether a line of this class may be logged now, and how many were suppressed before it.
 func (l *logBridge) allow(class string, now time.Time) (suppressed int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r := l.seen[class]
 	switch {
 	case r == nil:
-		if len(l.seen) >= 256 { // classes are few; this only guards against a surprise
+		if len(l.seen) >= 256 { // a safety net: there are only a few classes
 			clear(l.seen)
 		}
-		l.seen[class] = &repeats{at: now}
+		l.seen[class] = &logHistory{at: now}
 		return 0, true
-	case now.Sub(r.at) < quietFor:
+	case now.Sub(r.at) < logInterval:
 		r.suppressed++
 		return 0, false
 	}
 	suppressed = r.suppressed
-	*r = repeats{at: now}
+	*r = logHistory{at: now}
 	return suppressed, true
 }
 
-// expected lists prefixes of memberlist's warnings that are normal during a restart, a leave or a partition. They
-// become debug lines, because the node logs these events in its own words. The text is the only source: memberlist
-// logs through a log.Logger. TestMemberlistStillWritesTheExpectedLines fails if memberlist changes these words.
+// expected lists prefixes of memberlist warnings that are normal during a restart, a leave or a network partition. They
+// are demoted to debug level, because the node logs these events itself. memberlist only exposes the text, and
+// TestMemberlistStillWritesTheExpectedLines fails if its wording changes.
 var expected = []string{
 	"Got ping for unexpected node", "Refuting a", "ignoring alive message", "Failed fallback TCP ping",
 	"Push/Pull with", "Failed push/pull merge", "Failed to send", "Was able to connect", "Suspect ", "Marking ",
@@ -107,7 +107,7 @@ func logLevel(line string) (slog.Level, string) {
 	return level, line
 }
 
-// lineClass is the line up to the first name, address or number.
+// lineClass returns the start of a line, up to the first name, address or number.
 func lineClass(text string) string {
 	if i := strings.IndexAny(text, "0123456789'\"%:("); i > 0 {
 		text = text[:i]

@@ -65,9 +65,9 @@ func TestRepeatedLinesAreLoggedOnce(t *testing.T) {
 		if !strings.Contains(out.String(), "Something else") {
 			t.Error("another line was kept back")
 		}
-		time.Sleep(quietFor)
+		time.Sleep(logInterval)
 		l.Printf("[ERR] memberlist: Conflicting address for n1. Mine: x")
-		if want := fmt.Sprint("like_it_since=", 39); !strings.Contains(out.String(), want) {
+		if want := fmt.Sprint("suppressed=", 39); !strings.Contains(out.String(), want) {
 			t.Errorf("no %s in\n%s", want, out.String())
 		}
 	})

@@ -7,14 +7,14 @@ import (
 )
 
 const (
-	// lookupSoon is how often a name of Join is looked up that has no address yet. Look-ups overlap, because a silent
-	// name server holds each of them for seconds.
-	lookupSoon = 200 * time.Millisecond
-	// lookupEvery is how often a name is looked up when all is well.
-	lookupEvery = 10 * time.Second
-	// absentWait is how long a name must be missing from DNS before the node concludes that no seed runs. The records
-	// of a service appear a moment after its pods.
-	absentWait = 4 * time.Second
+	// lookupRetryInterval is how often a name in Join is resolved while it has no address. Lookups overlap, because an
+	// unresponsive DNS server blocks each one for seconds.
+	lookupRetryInterval = 200 * time.Millisecond
+	// lookupInterval is how often a name is resolved in the steady state.
+	lookupInterval = 10 * time.Second
+	// absentTimeout is how long a name must be missing from DNS before the node concludes that no seed is running. A
+	// service's records appear shortly after its pods.
+	absentTimeout = 4 * time.Second
 )
 
 // lookup is an entry of Config.Join with its addresses. Guarded by Cluster.mu, except for the seed.
@@ -22,15 +22,17 @@ type lookup struct {
 	seed
 	addrs  []netip.AddrPort // from the last success, so a DNS outage does not shrink the cluster
 	usable []netip.AddrPort // the addresses of one IP family
-	asOf   time.Time        // when the newest finished look-up began
-	failed bool             // that look-up failed
-	absent time.Time        // since when DNS lacks the name; zero: it exists, or is unknown
+	asOf   time.Time        // when the newest finished lookup started
+	failed bool             // that lookup failed
+	absent time.Time        // when DNS first reported the name missing; zero if it exists or is unknown
 }
 
-// longAbsent reports whether DNS has lacked the name for at least absentWait.
-func (l *lookup) longAbsent() bool { return !l.absent.IsZero() && time.Since(l.absent) >= absentWait }
+// longAbsent reports whether the name has been missing from DNS for at least absentTimeout.
+func (l *lookup) longAbsent() bool {
+	return !l.absent.IsZero() && time.Since(l.absent) >= absentTimeout
+}
 
-// seedAddrs lists the distinct addresses of Join, without the one that this node announces. Called with mu held.
+// seedAddrs returns the distinct addresses of Join, except this node's own. Called with mu held.
 func (c *Cluster) seedAddrs() []netip.AddrPort {
 	var all []netip.AddrPort
 	for _, l := range c.lookups {
@@ -45,21 +47,21 @@ func (c *Cluster) lookupLoop(l *lookup) {
 	var last time.Time
 	for {
 		c.mu.Lock()
-		pause := searchEvery
+		pause := searchInterval
 		if len(l.addrs) == 0 && !l.longAbsent() {
-			pause = lookupSoon
+			pause = lookupRetryInterval
 		}
 		// A member that was just lost may come back under this name at another address.
-		recentLoss := time.Since(c.fastSearchAt) < lookupEvery
+		recentLoss := time.Since(c.fastSearchAt) < lookupInterval
 		unresolved := len(l.addrs) == 0 || l.failed
-		due := unresolved || recentLoss || time.Since(last) >= lookupEvery
+		due := unresolved || recentLoss || time.Since(last) >= lookupInterval
 		c.mu.Unlock()
 		if due {
 			last = time.Now()
-			c.spawn(func() { c.lookUp(l) })
+			c.spawn(func() { c.runLookup(l) })
 		}
 		if l.addr.IsValid() {
-			pause = lookupEvery // the entry is an address, so only the host's IP families can change
+			pause = lookupInterval // the entry is an address, so only the host's IP families can change
 		}
 		if !c.sleep(pause) {
 			return
@@ -67,8 +69,8 @@ func (c *Cluster) lookupLoop(l *lookup) {
 	}
 }
 
-// lookUp resolves one entry of Join once, and records the result.
-func (c *Cluster) lookUp(l *lookup) {
+// runLookup resolves one entry of Join once, and records the result.
+func (c *Cluster) runLookup(l *lookup) {
 	began := time.Now()
 	addrs, err := l.resolve(c.ctx, c.cfg.Resolver)
 	isName := !l.addr.IsValid()
@@ -78,7 +80,7 @@ func (c *Cluster) lookUp(l *lookup) {
 	usable := c.usable(addrs)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	// Look-ups overlap. An older one counts only if it has succeeded where the newer one has failed.
+	// Lookups overlap. An older result is used only if it succeeded and the newer one failed.
 	repairsFailure := err == nil && l.failed
 	outdated := began.Before(l.asOf) && !repairsFailure
 	if c.ctx.Err() != nil || outdated {
@@ -94,7 +96,7 @@ func (c *Cluster) lookUp(l *lookup) {
 	}
 	if err != nil {
 		c.counters.lookupErrors.Add(1)
-		c.warn("lookup "+l.text, "cluster: looking up seeds", "join", l.text, "error", err)
+		c.warn("lookup "+l.text, "cluster: seed lookup failed", "join", l.text, "error", err)
 	} else {
 		c.setAddrs(l, addrs, usable)
 	}
@@ -102,29 +104,30 @@ func (c *Cluster) lookUp(l *lookup) {
 	wake(c.progress)
 }
 
-// setAddrs records the addresses of a successful look-up. Called with mu held.
+// setAddrs records the addresses of a successful lookup. Called with mu held.
 func (c *Cluster) setAddrs(l *lookup, addrs, usable []netip.AddrPort) {
 	appeared := len(l.addrs) == 0 && len(addrs) > 0
 	if appeared {
 		c.speedUpSearch()
 		if len(usable) == 0 {
-			c.log.Warn("cluster: a seed is left out: this node does not use its IP version", "join", l.text)
+			c.log.Warn("cluster: skipping a seed: this node does not use its IP version", "join", l.text)
 		}
 	}
 	l.addrs = addrs
 	l.usable = usable
 }
 
-// usable picks one family from the addresses of a name, so that a host with IPv4 and IPv6 counts once. It prefers the
-// family that this node announces: every member must have that one. The other family needs a socket and an address.
+// usable picks one IP family from the addresses of a name, so that a dual-stack host counts once. It prefers the family
+// that this node advertises, which every member must support. The other family requires a dual-stack socket and a local
+// address.
 func (c *Cluster) usable(addrs []netip.AddrPort) []netip.AddrPort {
-	four := c.Addr().Addr().Is4()
-	own := slices.DeleteFunc(slices.Clone(addrs), func(a netip.AddrPort) bool { return a.Addr().Is4() != four })
+	ipv4 := c.Addr().Addr().Is4()
+	own := slices.DeleteFunc(slices.Clone(addrs), func(a netip.AddrPort) bool { return a.Addr().Is4() != ipv4 })
 	dualStack := c.bind == netip.IPv6Unspecified()
 	if len(own) > 0 || len(addrs) == 0 || !dualStack {
 		return own
 	}
-	if addrs[0].Addr().IsLoopback() || hasFamily(c.cfg.host, !four) {
+	if addrs[0].Addr().IsLoopback() || hasFamily(c.cfg.host, !ipv4) {
 		return addrs
 	}
 	return nil

@@ -11,13 +11,13 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// ErrAlive means that Forget was called for a living member.
+// ErrAlive means that Forget was called for a live member.
 var ErrAlive = errors.New("jatah: member is alive")
 
 const (
-	maxLost      = 256 // lost members that are remembered; nodes may get a new name at each start
-	leftFor      = 10 * time.Minute
-	maxForgotten = 1024 // forgotten names
+	maxLost       = 256 // bounded because nodes may get a new name at each start
+	leftRetention = 10 * time.Minute
+	maxForgotten  = 1024 // forgotten names
 )
 
 // lostMember is a Lost with the fields that other nodes need.
@@ -29,15 +29,15 @@ type lostMember struct {
 	left  bool
 }
 
-// dropsBefore says which of two lost members is forgotten first: one that has left, and then the older one.
-func (l lostMember) dropsBefore(other lostMember) bool {
+// evictsBefore orders lost members for eviction: those that left gracefully first, then the oldest.
+func (l lostMember) evictsBefore(other lostMember) bool {
 	if l.left != other.left {
 		return l.left
 	}
 	return l.since.Before(other.since)
 }
 
-// noteLost remembers members that are gone and forgets those that are back. Called with mu held.
+// noteLost records members that have disappeared and removes those that have returned. Called with mu held.
 func (c *Cluster) noteLost(old, s *snapshot, now time.Time) {
 	for name, p := range old.byName {
 		if s.byName[name] == nil && c.forgotten[name] != p.proc {
@@ -51,16 +51,16 @@ func (c *Cluster) noteLost(old, s *snapshot, now time.Time) {
 	if c.meta.State == active {
 		delete(c.lost, c.cfg.Name) // it was kept for its claim
 	}
-	c.boundLost(now)
+	c.trimLost(now)
 }
 
-// boundLost drops members that left long ago, and the oldest ones beyond maxLost. Called with mu held.
-func (c *Cluster) boundLost(now time.Time) {
-	maps.DeleteFunc(c.lost, func(_ string, l lostMember) bool { return l.left && now.Sub(l.since) > leftFor })
+// trimLost drops members that left long ago, and evicts entries beyond maxLost and maxForgotten. Called with mu held.
+func (c *Cluster) trimLost(now time.Time) {
+	maps.DeleteFunc(c.lost, func(_ string, l lostMember) bool { return l.left && now.Sub(l.since) > leftRetention })
 	for len(c.lost) > maxLost {
 		var oldest string
 		for name, l := range c.lost {
-			if oldest == "" || l.dropsBefore(c.lost[oldest]) {
+			if oldest == "" || l.evictsBefore(c.lost[oldest]) {
 				oldest = name
 			}
 		}
@@ -75,11 +75,11 @@ func (c *Cluster) boundLost(now time.Time) {
 	}
 }
 
-// forgetTimeout is how long Forget goes on telling one member.
+// forgetTimeout bounds how long Forget tries to notify the other members.
 const forgetTimeout = 5 * time.Second
 
-// Forget drops a lost member, here at once and at the other members as they hear of it.
-// That counts as proof of its death: see Dead. Errors: ErrAlive, ErrUnknownMember if it is not lost.
+// Forget removes a lost member, immediately on this node and asynchronously on the others. This counts as proof of its
+// death: see Dead. It returns ErrAlive for a live member, and ErrUnknownMember for any other name that is not lost.
 func (c *Cluster) Forget(name string) error {
 	c.mu.Lock()
 	l, ok := c.lost[name]
@@ -96,14 +96,14 @@ func (c *Cluster) Forget(name string) error {
 	c.spawn(func() {
 		ctx, cancel := context.WithTimeout(c.ctx, forgetTimeout)
 		defer cancel()
-		// A member that misses this message learns the news from its next exchange of states.
+		// A member that misses this message catches up in its next push/pull.
 		_ = c.sendControlAll(ctx, c.livePeers(), control{Op: opForget, Name: name, Proc: process(l.inc)})
 	})
 	return nil
 }
 
-// forget drops a lost process, and keeps other nodes' reports from bringing it back. If this node notices the failure
-// only later, the process does not count as lost then. Called with mu held.
+// forget removes a lost process and keeps other nodes' reports from restoring it. If this node detects the failure only
+// later, the process is not recorded as lost. Called with mu held.
 func (c *Cluster) forget(name string, proc uint64) {
 	if checkName(name) != nil {
 		return
@@ -114,7 +114,7 @@ func (c *Cluster) forget(name string, proc uint64) {
 	c.forgotten[name] = proc
 }
 
-// sharedState travels with memberlist's exchange of states. It tells a newcomer about lost and forgotten members.
+// sharedState is sent with each push/pull. It tells a joining node about lost and forgotten members.
 type sharedState struct {
 	Lost      []sharedLost
 	Forgotten []sharedName
@@ -125,7 +125,7 @@ type sharedLost struct {
 	Addr        string
 	Incarnation Incarnation
 	Claim       uint64
-	Age         time.Duration // not a time of day, because clocks differ
+	Age         time.Duration // relative, because clocks differ
 	Left        bool
 }
 
@@ -167,17 +167,17 @@ func (c *Cluster) mergeState(b []byte) {
 	for _, l := range s.Lost {
 		c.mergeLost(l, now)
 	}
-	c.boundLost(now)
+	c.trimLost(now)
 	c.mu.Unlock()
 	c.refreshView()
 }
 
-// mergeLost merges another node's report of a lost member. A known loss keeps its time, or repeated reports would keep
-// it young for ever. Called with mu held.
+// mergeLost merges another node's report of a lost member. A known entry keeps its timestamp, or repeated reports would
+// keep it from ever aging. Called with mu held.
 func (c *Cluster) mergeLost(l sharedLost, now time.Time) {
 	proc := process(l.Incarnation)
 	if p := c.peers[proc]; p != nil && l.Left {
-		p.left = true // memberlist lists it as alive until gossip has brought its leave
+		p.left = true // memberlist lists it as alive until gossip delivers its leave
 	}
 	addr, err := netip.ParseAddrPort(l.Addr)
 	malformed := err != nil || checkName(l.Name) != nil || l.Age < 0
@@ -197,7 +197,7 @@ func (c *Cluster) mergeLost(l sharedLost, now time.Time) {
 	case !ok, known.claim < got.claim:
 		c.lost[l.Name] = got
 	case process(known.inc) == proc && got.left && !known.left:
-		known.left = true // its leave reached others and not us
+		known.left = true // other nodes received its leave, but this one did not
 		c.lost[l.Name] = known
 	}
 }

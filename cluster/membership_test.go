@@ -43,7 +43,7 @@ func TestCrashIsSeenAndForgotten(t *testing.T) {
 		if a, b := lostNames(n1.View()), lostNames(n3.View()); a != "n2" || b != "n2" {
 			t.Fatalf("lost: %q and %q", a, b)
 		}
-		// A newcomer has to know of the lost member too, and of its age.
+		// A node that joins later must learn of the lost member, and of its age.
 		time.Sleep(20 * time.Second)
 		n4 := w.start(4, w.config("n4"))
 		if got := n4.View().Lost; len(got) != 1 || got[0].Name != "n2" || got[0].Left ||
@@ -52,7 +52,7 @@ func TestCrashIsSeenAndForgotten(t *testing.T) {
 		}
 		w.within(time.Minute, "n4 is seen", func() bool { return alive("n1 n3 n4", n1, n3, n4) })
 		if err := n3.Forget("n1"); !errors.Is(err, ErrAlive) {
-			t.Errorf("forgetting a living member: %v", err)
+			t.Errorf("forgetting a live member: %v", err)
 		}
 		if err := n3.Forget("n7"); !errors.Is(err, ErrUnknownMember) {
 			t.Errorf("forgetting nobody: %v", err)
@@ -63,7 +63,7 @@ func TestCrashIsSeenAndForgotten(t *testing.T) {
 		w.within(2*time.Second, "all forget", func() bool {
 			return lostNames(n1.View())+lostNames(n3.View())+lostNames(n4.View()) == ""
 		})
-		time.Sleep(2 * time.Minute) // and no exchange of states brings it back
+		time.Sleep(2 * time.Minute) // and no push/pull restores it
 		if got := lostNames(n1.View()) + lostNames(n3.View()) + lostNames(n4.View()); got != "" {
 			t.Errorf("came back: %q", got)
 		}
@@ -77,7 +77,7 @@ func (w *world) set(c simnet.Conditions) {
 	}
 }
 
-func TestSplitHealsByItself(t *testing.T) {
+func TestNetworkPartitionHeals(t *testing.T) {
 	scale.SkipUnderRace(t)
 	for _, split := range []time.Duration{20 * time.Second, scale.Pick(2*time.Minute, 2*time.Hour)} {
 		t.Run(split.String(), func(t *testing.T) {
@@ -86,7 +86,7 @@ func TestSplitHealsByItself(t *testing.T) {
 				w.net.Partition([]string{at(1), at(2)}, []string{at(3)})
 				time.Sleep(split)
 				if !alive("n1 n2", n1, n2) || !alive("n3", n3) {
-					t.Fatalf("during the split: %s, %s, %s", names(n1.View()), names(n2.View()), names(n3.View()))
+					t.Fatalf("during the partition: %s, %s, %s", names(n1.View()), names(n2.View()), names(n3.View()))
 				}
 				w.net.Heal()
 				took := w.within(time.Second, "whole again", func() bool { return alive("n1 n2 n3", n1, n2, n3) })
@@ -99,8 +99,8 @@ func TestSplitHealsByItself(t *testing.T) {
 	}
 }
 
-// Seeds that are gone for good do not matter: the last known addresses are tried.
-func TestSplitHealsWithoutSeeds(t *testing.T) {
+// Even if the seeds are permanently gone, nodes retry the last known addresses.
+func TestNetworkPartitionHealsWithoutSeeds(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		w.three()
 		n4, n5 := w.start(4, w.config("n4")), w.start(5, w.config("n5"))
@@ -112,7 +112,7 @@ func TestSplitHealsWithoutSeeds(t *testing.T) {
 		w.net.Cut(at(5), at(4))
 		time.Sleep(120 * time.Second)
 		if !alive("n4", n4) || !alive("n5", n5) {
-			t.Fatalf("during the split: %s, %s", names(n4.View()), names(n5.View()))
+			t.Fatalf("during the partition: %s, %s", names(n4.View()), names(n5.View()))
 		}
 		w.net.Mend(at(4), at(5))
 		w.net.Mend(at(5), at(4))
@@ -127,7 +127,7 @@ func TestNodeStartsAloneAndFindsTheSeedLater(t *testing.T) {
 			t.Fatalf("sees %s", names(n3.View()))
 		}
 		time.Sleep(5 * time.Minute)
-		n1 := w.start(1, Config{Name: "n1", Logger: n3.cfg.Logger}) // knows of nobody
+		n1 := w.start(1, Config{Name: "n1", Logger: n3.cfg.Logger}) // has no seeds
 		w.within(time.Minute, "two members", func() bool { return alive("n1 n3", n1, n3) })
 	})
 }
@@ -208,7 +208,7 @@ func TestLeaveAndCloseAreIdempotent(t *testing.T) {
 	})
 }
 
-func TestLeaveIsKnownForALeaveUnderLoss(t *testing.T) {
+func TestLeaveIsRecognizedUnderLoss(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, n3 := w.three()
 		w.set(simnet.Conditions{Loss: 0.2, DelayMin: time.Millisecond, DelayMax: 5 * time.Millisecond})
@@ -225,8 +225,8 @@ func TestLeaveIsKnownForALeaveUnderLoss(t *testing.T) {
 	})
 }
 
-// A member that did not hear the farewell hears of it from the others.
-func TestLeaveIsToldByOthers(t *testing.T) {
+// A member that missed the leave message learns of it from the others.
+func TestLeaveIsLearnedFromOtherMembers(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, n3 := w.three()
 		w.net.Partition([]string{at(1), at(2)}, []string{at(3)})
@@ -242,13 +242,13 @@ func TestLeaveIsToldByOthers(t *testing.T) {
 	})
 }
 
-func TestForgettingReachesWhoWasCutOff(t *testing.T) {
+func TestForgetReachesAPartitionedMember(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, n3 := w.three()
 		w.crash(n2)
 		w.within(15*time.Second, "n2 is lost", func() bool { return alive("n1 n3", n1, n3) })
 		w.net.Partition([]string{at(1)}, []string{at(3)})
-		w.within(30*time.Second, "the split is seen", func() bool { return alive("n1", n1) && alive("n3", n3) })
+		w.within(30*time.Second, "the partition is detected", func() bool { return alive("n1", n1) && alive("n3", n3) })
 		if err := n3.Forget("n2"); err != nil {
 			t.Fatal(err)
 		}
@@ -262,7 +262,7 @@ func TestForgettingReachesWhoWasCutOff(t *testing.T) {
 	})
 }
 
-// Somebody may forget a failed member before this node has noticed that it failed.
+// Another node may forget a failed member before this node has detected the failure.
 func TestForgottenBeforeItIsLost(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, n3 := w.three()

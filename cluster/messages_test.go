@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 )
 
-func TestCallsAreAnsweredOnceUnderLoss(t *testing.T) {
+func TestCallsRunOnceUnderLoss(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, _ := w.three()
 		w.set(simnet.Conditions{Loss: 0.2, Duplicate: 0.1, DelayMin: time.Millisecond, DelayMax: 5 * time.Millisecond})
@@ -57,7 +57,7 @@ func TestCallErrors(t *testing.T) {
 		began := time.Now()
 		if _, err := n1.Call(ctx, "n3", nil); !errors.Is(err, context.DeadlineExceeded) ||
 			time.Since(began) != 50*time.Millisecond {
-			t.Errorf("silent member: %v after %v", err, time.Since(began))
+			t.Errorf("unresponsive member: %v after %v", err, time.Since(began))
 		}
 		if _, err := n1.Call(t.Context(), "n3", nil); !errors.Is(err, ErrUnknownMember) { // until it is lost
 			t.Errorf("lost member: %v", err)
@@ -84,7 +84,7 @@ func TestBigMessagesGoOverStreams(t *testing.T) {
 			t.Errorf("big request: %d bytes, %v", len(got), err)
 		}
 		if got, err := n1.Call(ctx, "n2", []byte("big answer")); err != nil || len(got) != 100000 {
-			t.Errorf("big answer: %d bytes, %v", len(got), err)
+			t.Errorf("big response: %d bytes, %v", len(got), err)
 		}
 		for _, size := range []int{0, 10, n1.MaxMessage(), n1.MaxMessage() + 1, 5 << 20} {
 			if r := <-n1.request("n2", strings.Repeat("x", size)); r.err != nil || len(r.reply) != size {
@@ -97,12 +97,12 @@ func TestBigMessagesGoOverStreams(t *testing.T) {
 	})
 }
 
-// A call survives a split that the caller does not notice, and still runs once.
-func TestCallRunsOnceAcrossASplit(t *testing.T) {
+// A call survives a network partition that its caller does not detect, and still runs once.
+func TestCallRunsOnceAcrossANetworkPartition(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		w.noRelays = true
 		n1, n2, _ := w.three()
-		w.net.Cut(at(2), at(1)) // requests arrive, answers do not
+		w.net.Cut(at(2), at(1)) // requests arrive, responses do not
 		done := make(chan error, 1)
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 		defer cancel()
@@ -124,7 +124,7 @@ func TestCallRunsOnceAcrossASplit(t *testing.T) {
 	})
 }
 
-// A request is repeated while its handler runs, and after memberlist has dropped its sender for a while.
+// A request is retransmitted while its handler runs, and after memberlist has temporarily dropped its sender.
 func TestRequestRunsOnce(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, _ := w.three()

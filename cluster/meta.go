@@ -14,30 +14,30 @@ import (
 	"github.com/jatah-io/jatah/ring"
 )
 
-// Incarnation names one process. It is drawn at the start, and is never 0.
+// Incarnation identifies a process. It is chosen at random on startup, and is never 0.
 type Incarnation = uint64
 
 func newIncarnation() Incarnation { return max(rand.Uint64(), 1<<32) }
 
-// process is the short form of an incarnation: its first 40 bits.
+// process returns the process ID: the top 40 bits of an incarnation.
 func process(inc Incarnation) uint64 { return inc >> 24 }
 
-// wireName is the name memberlist knows a process by: "n1/c0ffee1234".
+// wireName returns the name of a process in memberlist, such as "n1/c0ffee1234".
 func wireName(name string, proc uint64) string { return fmt.Sprintf("%s/%010x", name, proc) }
 
-// state is the stage of life that a process announces.
+// state is the lifecycle state that a process announces.
 type state uint8
 
 const (
 	joining state = iota // not in any view yet: its name may be taken
 	active
-	leaving // in good order; out of all views
+	leaving // leaving gracefully; in no view
 )
 
-// metaVersion and the existing fields of meta stay as they are, so that builds of any protocol can name their mismatch.
+// metaVersion and the existing fields of meta must not change, so that builds of any protocol can report a mismatch.
 const metaVersion = 1
 
-// meta is the metadata that a process spreads by gossip. memberlist allows 512 bytes.
+// meta is the metadata that a process gossips. memberlist allows 512 bytes.
 type meta struct {
 	Format      uint8
 	State       state
@@ -57,13 +57,13 @@ type meta struct {
 	Grace       time.Duration
 
 	Newest      uint8  // the newest version that the process speaks
-	SeedCreated uint64 // when the hash seed was made, in Unix ms; 0: not from a secret
+	SeedCreated uint64 // when the hash seed was derived, in Unix ms; 0 if it is not from a secret
 	SeedPending bool   // the process is joining and has no hash seed yet
 	Secrets     string // fingerprints of the accepted secrets, the one in use first
-	AlwaysAlone bool   // the process made its own hash seed and has met no member since
+	AlwaysAlone bool   // the process derived its own hash seed and has seen no member since
 
-	Moves uint32 // how often its address has changed
-	Addr  string // the present address, if it has changed
+	Moves uint32 // the number of address changes
+	Addr  string // the current address, if it has changed
 
 	Redis        string
 	RedisCluster bool
@@ -86,10 +86,10 @@ func newMeta(c Config, inc Incarnation, now time.Time) meta {
 	return m
 }
 
-// encode fits into memberlist's bound, because Config bounds all texts.
+// encode returns the wire form. It fits memberlist's limit, because Config bounds all strings.
 func (m *meta) encode() []byte { return wire.Marshal(m) }
 
-// decodeMeta reads the metadata of the process that memberlist knows by a wire name. It also gives the node's name.
+// decodeMeta decodes the metadata of the process with the given wire name, and returns it with the node's name.
 func decodeMeta(known string, b []byte) (name string, m meta, err error) {
 	err = wire.Unmarshal(b, &m)
 	name = known[:max(0, strings.LastIndexByte(known, '/'))]
@@ -97,15 +97,15 @@ func decodeMeta(known string, b []byte) (name string, m meta, err error) {
 	case err != nil, len(b) > memberlist.MetaMaxSize, m.Format != metaVersion:
 		return "", m, fmt.Errorf("%w: the metadata of %q cannot be read", errMeta, known)
 	case checkName(name) != nil, wireName(name, process(m.Incarnation)) != known, m.Incarnation == 0:
-		return "", m, fmt.Errorf("%w: name %q and incarnation %x do not fit", errMeta, known, m.Incarnation)
+		return "", m, fmt.Errorf("%w: name %q does not match incarnation %x", errMeta, known, m.Incarnation)
 	}
 	return name, m, nil
 }
 
-// checkSettings names the first shared setting in which two nodes differ.
+// checkSettings returns an error that names the first shared setting on which two nodes disagree.
 func (m *meta) checkSettings(o *meta) error {
 	if m.commonProtocol(o) == 0 {
-		return fmt.Errorf("%w: protocol is %s here and %s there, so the nodes cannot talk: upgrade the older node, "+
+		return fmt.Errorf("%w: protocol is %s here and %s there, so the nodes are incompatible: upgrade the older node, "+
 			"one release at a time",
 			ErrMismatch, m.protocols(), o.protocols())
 	}
@@ -127,9 +127,9 @@ func (m *meta) checkSettings(o *meta) error {
 	return nil
 }
 
-// outranks decides which of two processes holds their common name. It uses only their metadata, so all nodes decide
-// alike. After a restart, the new process has the higher claim and wins. After a partition, the claims are equal, and
-// the process that has run longer wins.
+// outranks reports whether m rather than o holds their common name. It uses only their metadata, so all nodes agree.
+// After a restart, the new process wins with its higher claim. After a network partition, the claims are equal and the
+// older process wins.
 func (m *meta) outranks(o *meta) bool {
 	if (m.State == active) != (o.State == active) {
 		return m.State == active

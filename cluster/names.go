@@ -10,19 +10,19 @@ import (
 )
 
 const (
-	// A rival gets several pings. With 20 % packet loss, all six fail in 2 of 1000 cases, so other members ping it too.
+	// With 20% packet loss, all six pings of a contender fail in 2 of 1000 cases, so other members ping it too.
 	pings         = 6
-	pingGap       = 150 * time.Millisecond
-	indirectPings = 3 // members that ping a rival for us
+	pingInterval  = 150 * time.Millisecond
+	indirectPings = 3 // members that ping a contender on our behalf
 )
 
-// claim makes this process the holder of its name. It fails with ErrNameTaken if another process of that name answers.
-// This process is in no view yet, so a failure disturbs no member. claim calls free before each attempt.
+// claim makes this process the holder of its name, or fails with ErrNameTaken if another process of that name responds.
+// A joining process is in no view yet, so a failure disturbs no member. claim calls free before each attempt.
 func (c *Cluster) claim(ctx context.Context, free func()) error {
 	for {
-		rivals, highest := c.rivals()
-		for _, r := range rivals {
-			if c.answersPing(ctx, r) {
+		contenders, highest := c.contenders()
+		for _, r := range contenders {
+			if c.respondsToPing(ctx, r) {
 				return fmt.Errorf("%w: %q is held by the process at %s, give this node another name",
 					ErrNameTaken, r.name, r.addr())
 			}
@@ -33,12 +33,12 @@ func (c *Cluster) claim(ctx context.Context, free func()) error {
 		free()
 		done := false
 		c.setMeta(func(m *meta) {
-			// A rival that appeared during the pings must be pinged too.
-			rivalsNow, highestNow := c.rivalsLocked()
-			if !subset(rivalsNow, rivals) {
+			// A contender that appeared during the pings must be pinged too.
+			contendersNow, highestNow := c.contendersLocked()
+			if !subset(contendersNow, contenders) {
 				return
 			}
-			if len(rivalsNow) > 0 || m.State == joining {
+			if len(contendersNow) > 0 || m.State == joining {
 				m.Claim = max(highest, highestNow) + 1
 			}
 			m.State = active
@@ -50,14 +50,14 @@ func (c *Cluster) claim(ctx context.Context, free func()) error {
 	}
 }
 
-// rivals returns the living processes of this name that outrank this one, and the highest known claim on the name.
-func (c *Cluster) rivals() ([]*peer, uint64) {
+// contenders returns the live processes of this name that outrank this one, and the highest known claim on the name.
+func (c *Cluster) contenders() ([]*peer, uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.rivalsLocked()
+	return c.contendersLocked()
 }
 
-func (c *Cluster) rivalsLocked() (rivals []*peer, highest uint64) {
+func (c *Cluster) contendersLocked() (contenders []*peer, highest uint64) {
 	highest = c.lost[c.cfg.Name].claim
 	for _, p := range c.peers {
 		if p.name != c.cfg.Name {
@@ -65,23 +65,23 @@ func (c *Cluster) rivalsLocked() (rivals []*peer, highest uint64) {
 		}
 		highest = max(highest, p.meta.Claim)
 		if !p.left && p.meta.outranks(&c.meta) {
-			rivals = append(rivals, p)
+			contenders = append(contenders, p)
 		}
 	}
-	return rivals, highest
+	return contenders, highest
 }
 
 func subset(a, b []*peer) bool {
 	return !slices.ContainsFunc(a, func(p *peer) bool { return !slices.Contains(b, p) })
 }
 
-// answersPing reports whether a process is alive. Only that process answers a ping to its wire name.
-// Other members ping it too, because only this node's link to it may be broken.
-func (c *Cluster) answersPing(ctx context.Context, r *peer) bool {
+// respondsToPing reports whether a process is alive. Only that process responds to a ping for its wire name. Other
+// members ping it too, in case only this node's link to it is broken.
+func (c *Cluster) respondsToPing(ctx context.Context, r *peer) bool {
 	if r.addr() == c.Addr() {
 		return false // its port is ours now
 	}
-	// A firewall may refuse streams to a living rival. So it still gets a moment to answer a ping.
+	// A firewall may refuse connections to a live contender, so give it a moment to respond to a ping anyway.
 	dead := make(chan struct{})
 	c.spawn(func() {
 		if c.Dead(ctx, r.name, r.proc) && c.sleep(c.stragglerTimeout()/2) {
@@ -91,15 +91,15 @@ func (c *Cluster) answersPing(ctx context.Context, r *peer) bool {
 	helpers := c.indirectPingers(r)
 	results := make(chan bool, 1+len(helpers))
 	c.spawn(func() { results <- c.ping(r.wire, r.addr().String()) })
-	ask := control{Op: opPing, Name: r.wire, Addr: r.addr().String()}
-	wait, cancel := context.WithTimeout(ctx, (pings+2)*pingGap+c.pingTimeout)
+	req := control{Op: opPing, Name: r.wire, Addr: r.addr().String()}
+	wait, cancel := context.WithTimeout(ctx, (pings+2)*pingInterval+c.pingTimeout)
 	defer cancel()
 	for _, h := range helpers {
 		ok := c.spawn(func() {
-			answer, err := c.sendControl(wait, h, ask)
-			var got pingAnswer
+			resp, err := c.sendControl(wait, h, req)
+			var got pingResponse
 			if err == nil {
-				err = wire.Unmarshal(answer, &got)
+				err = wire.Unmarshal(resp, &got)
 			}
 			results <- err == nil && got.Alive
 		})
@@ -122,7 +122,7 @@ func (c *Cluster) answersPing(ctx context.Context, r *peer) bool {
 	return false
 }
 
-// indirectPingers picks a few other processes. They need not be members.
+// indirectPingers picks a few other processes to ping r. They need not be members.
 func (c *Cluster) indirectPingers(r *peer) []*peer {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -136,17 +136,17 @@ func (c *Cluster) indirectPingers(r *peer) []*peer {
 	return hs
 }
 
-// pingAddr is an address as memberlist's Ping wants it.
+// pingAddr adapts an address for memberlist's Ping.
 type pingAddr string
 
 func (a pingAddr) Network() string { return "udp" }
 func (a pingAddr) String() string  { return string(a) }
 
-// ping asks the process with this wire name at this address for a sign of life, a few times.
+// ping pings a process several times, and reports whether it responded.
 func (c *Cluster) ping(wire, addr string) bool {
 	results := make(chan bool, pings)
 	tries := 0
-	tick := time.NewTicker(pingGap)
+	tick := time.NewTicker(pingInterval)
 	defer tick.Stop()
 	try := func() {
 		tries++
@@ -177,8 +177,8 @@ func (c *Cluster) ping(wire, addr string) bool {
 	return false
 }
 
-// resolveNameConflict checks in the background whether a process that outranks this one is alive.
-// If it is, this node stops. If it has died unnoticed, this node makes a higher claim. Only one check runs at a time.
+// resolveNameConflict checks in the background whether a process that outranks this one is alive. If so, this node
+// shuts down. If it has died undetected, this node publishes a higher claim. Only one check runs at a time.
 func (c *Cluster) resolveNameConflict() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -198,6 +198,6 @@ func (c *Cluster) resolveNameConflict() {
 			c.fail(err)
 			return
 		}
-		c.refreshView() // Another rival may have appeared meanwhile.
+		c.refreshView() // Another contender may have appeared meanwhile.
 	})
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 )
 
-func TestNameIsFreeAtOnceAfterAnOrderlyLeave(t *testing.T) {
+func TestNameIsFreeAfterAGracefulLeave(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, n3 := w.three()
 		if err := n2.Leave(t.Context()); err != nil {
@@ -75,7 +75,7 @@ func TestCrashedNodeComesBack(t *testing.T) {
 	}
 }
 
-func TestSecondProcessOfOneNameIsRefused(t *testing.T) {
+func TestDuplicateNameIsRejected(t *testing.T) {
 	for _, loss := range []float64{0, 0.2} {
 		t.Run(fmt.Sprint("loss ", loss), func(t *testing.T) {
 			inBubble(t, func(t *testing.T, w *world) {
@@ -112,7 +112,7 @@ func TestSecondProcessOfOneNameIsRefused(t *testing.T) {
 	}
 }
 
-func TestNameTakenIsSeenThroughOthers(t *testing.T) {
+func TestDuplicateNameIsDetectedByIndirectPing(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, n3 := w.three()
 		w.net.Cut(at(9), at(2)) // the newcomer cannot reach the holder of its name
@@ -128,7 +128,7 @@ func TestNameTakenIsSeenThroughOthers(t *testing.T) {
 	})
 }
 
-func TestTwoOfOneNameAcrossAPartition(t *testing.T) {
+func TestDuplicateNameAcrossANetworkPartition(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, n3 := w.three()
 		w.net.Isolate(at(9))
@@ -150,7 +150,7 @@ func TestTwoOfOneNameAcrossAPartition(t *testing.T) {
 	})
 }
 
-func TestPausedProcessWhoseNameWasTakenGoes(t *testing.T) {
+func TestPausedProcessShutsDownIfItsNameWasTaken(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, n3 := w.three()
 		w.net.Pause(at(2))
@@ -170,8 +170,8 @@ func TestPausedProcessWhoseNameWasTakenGoes(t *testing.T) {
 	})
 }
 
-// A silent seed must not delay the second process in finding that its name is taken.
-func TestSecondProcessIsRefusedInTimeWithADeadSeed(t *testing.T) {
+// An unresponsive seed must not delay the second process in finding that its name is taken.
+func TestDuplicateNameIsRejectedPromptlyWithADeadSeed(t *testing.T) {
 	for _, profile := range []string{Local, LAN, WAN} {
 		t.Run(profile, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, w *world) {

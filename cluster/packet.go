@@ -8,8 +8,9 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// A packet is a row of msgpack values: the hop, the incarnations of the sender and of the receiver, and then kind, id
-// and body of each frame. A stream carries a packet with one frame. Frames of unknown kinds are counted and dropped.
+// A packet is a sequence of msgpack values: the hop, the incarnations of the sender and the receiver, and then the
+// kind, ID and body of each frame. A stream carries a packet with one frame. Frames of unknown kinds are counted and
+// dropped.
 
 // kind is the type of a frame.
 type kind uint8
@@ -17,33 +18,33 @@ type kind uint8
 const (
 	kindMsg       kind = iota + 1 // to Events.Packet
 	kindUrgent                    // to Events.Urgent
-	kindRequest                   // to Events.Request; answered
-	kindCall                      // to Events.Call; answered
-	kindControl                   // to this package; answered
-	kindAnswer                    // has the id of its request
-	kindError                     // an answer whose body is the text of an error
-	kindPoll                      // asks again for the answer to a request that is larger than a packet
-	kindAck                       // the caller has the answer
-	kindFragment                  // a part of a request or an answer
-	kindEcho                      // a request of CheckLink; answered, and never relayed
-	kindRelayPing                 // tests a relay; answered with kindRelayPong
+	kindRequest                   // to Events.Request; expects a response
+	kindCall                      // to Events.Call; expects a response
+	kindControl                   // to this package; expects a response
+	kindResponse                  // has the ID of its request
+	kindError                     // a response whose body is an error text
+	kindPoll                      // asks to retransmit the response to a request larger than a packet
+	kindAck                       // the caller has received the response
+	kindFragment                  // part of a request or response
+	kindEcho                      // a request of CheckLink; never relayed
+	kindRelayPing                 // tests a relay; expects kindRelayPong
 	kindUseRelay                  // a kindRelayPing that also asks the receiver to send through that relay
 	kindRelayPong                 // shows that a relay works
 	kindEnd
 )
 
 const (
-	// headerOverhead is the most that the hop and the two incarnations take.
+	// headerOverhead is the maximum encoded size of the hop and the two incarnations.
 	headerOverhead = 1 + 9 + 9
-	// frameOverhead is the most that kind, id and length add to a body in a datagram.
+	// frameOverhead is the maximum encoded size of a frame's kind, ID and length in a datagram.
 	frameOverhead = 1 + 9 + 3
-	// firstID makes all ids take 9 bytes, so that CheckLink can fill a packet exactly.
+	// firstID makes every ID encode to 9 bytes, so that CheckLink can fill a packet exactly.
 	firstID = 1 << 32
-	// maxStreams bounds the large urgent messages that are on their way to one member, and likewise the forwarded ones.
+	// maxStreams bounds the large urgent messages in flight to one member, and separately the relayed ones.
 	maxStreams = 4
 )
 
-// isRouteFrame says that relay.go sends and takes the frames of this kind.
+// isRouteFrame reports whether frames of this kind belong to the relay protocol.
 func (k kind) isRouteFrame() bool {
 	return k == kindRelayPing || k == kindUseRelay || k == kindRelayPong
 }
@@ -69,10 +70,10 @@ func readFrame(r *wire.Reader) frame {
 	return f
 }
 
-// packet is a packet that is being written.
+// packet is an outgoing packet.
 type packet struct {
 	wire.Writer
-	sealed []byte // room for its datagram
+	encoded []byte // buffer for its datagram
 }
 
 var (
@@ -90,7 +91,7 @@ func newPacket(from, to Incarnation, first frame) *packet {
 	return w
 }
 
-// setHop relies on msgpack, which writes a small number as that byte.
+// setHop overwrites the first byte, relying on msgpack to encode a small integer as a single byte.
 func (w *packet) setHop(h hop) { w.Bytes()[0] = byte(h) }
 
 // sendPacket sends a datagram directly, and a copy through the relay unless that is nil.
@@ -105,15 +106,15 @@ func (c *Cluster) sendPacket(p, relay *peer, w *packet, prefix ...byte) {
 	}
 }
 
-// writeDatagram seals a packet, and writes it to the socket after a prefix.
+// writeDatagram encodes a packet and writes it to the socket, preceded by prefix.
 func (c *Cluster) writeDatagram(p *peer, w *packet, prefix ...byte) {
 	head := len(prefix) + c.codec.HeaderSize()
 	size := head + w.Len() + c.codec.TrailerSize()
-	w.sealed = slices.Grow(w.sealed[:0], size)[:size]
-	copy(w.sealed, prefix)
-	copy(w.sealed[head:], w.Bytes())
-	c.codec.Seal(w.sealed[len(prefix) : head+w.Len()]) // in place: the trailer has room
-	if err := c.transport.SendDatagram(w.sealed, p.addr(), p.dest); err != nil {
+	w.encoded = slices.Grow(w.encoded[:0], size)[:size]
+	copy(w.encoded, prefix)
+	copy(w.encoded[head:], w.Bytes())
+	c.codec.Encode(w.encoded[len(prefix) : head+w.Len()]) // in place: the buffer includes the trailer
+	if err := c.transport.SendDatagram(w.encoded, p.addr(), p.dest); err != nil {
 		c.counters.sendErrors.Add(1)
 		return
 	}
@@ -121,8 +122,8 @@ func (c *Cluster) writeDatagram(p *peer, w *packet, prefix ...byte) {
 	c.counters.bytesOut.Add(int64(w.Len()))
 }
 
-// sendStream is writeStream through the relay, unless that is nil. It makes no direct attempt beside the relay,
-// because a dial over a failed link blocks for seconds.
+// sendStream calls writeStream, through the relay if there is one. Unlike sendPacket, it does not also try the direct
+// link, because a dial over a failed link blocks for seconds.
 func (c *Cluster) sendStream(p, relay *peer, w *packet) bool {
 	if relay == nil {
 		return c.writeStream(p, w)
@@ -131,7 +132,7 @@ func (c *Cluster) sendStream(p, relay *peer, w *packet) bool {
 	return c.writeStream(relay, w)
 }
 
-// spawnStream runs send in the background, unless running counts maxStreams already. Errors: ErrBusy, ErrClosed.
+// spawnStream runs send in the background. It returns ErrBusy if running has reached maxStreams, or ErrClosed.
 func (c *Cluster) spawnStream(running *atomic.Int32, send func()) error {
 	if running.Add(1) > maxStreams {
 		running.Add(-1)
@@ -148,7 +149,7 @@ func (c *Cluster) spawnStream(running *atomic.Int32, send func()) error {
 	return nil
 }
 
-// writeStream sends a packet over a stream of its own, and says whether it was written. It blocks meanwhile.
+// writeStream sends a packet over a new stream and reports whether it was written. It blocks.
 func (c *Cluster) writeStream(p *peer, w *packet) bool {
 	if err := c.ml.SendReliable(&p.node, w.Bytes()); err != nil {
 		c.counters.sendErrors.Add(1)
@@ -159,20 +160,19 @@ func (c *Cluster) writeStream(p *peer, w *packet) bool {
 	return true
 }
 
-// receiveDatagram takes one of our datagrams, which it may change. It does not block.
+// receiveDatagram handles one of our datagrams, and may modify it. It does not block.
 func (c *Cluster) receiveDatagram(b []byte) {
-	b, ok := c.codec.Open(b)
+	b, ok := c.codec.Decode(b)
 	if !ok {
 		c.counters.dropForeign.Add(1)
 		return
 	}
 	if from := c.receive(b); from != nil {
-		from.heard.Add(1)
+		from.received.Add(1)
 	}
 }
 
-// receive takes a packet. It returns the sender if the packet came from there directly, and was not dropped.
-// It does not block.
+// receive handles a packet without blocking. It returns the sender if the packet was accepted and was not relayed.
 func (c *Cluster) receive(b []byte) *peer {
 	c.counters.packetsIn.Add(1)
 	c.counters.bytesIn.Add(int64(len(b)))
@@ -211,7 +211,7 @@ func (c *Cluster) receive(b []byte) *peer {
 		case !f.kind.isRouteFrame():
 			c.dispatch(from, holder, f)
 		case via == hopFromRelay:
-			c.takeRouteFrame(from, f)
+			c.handleRouteFrame(from, f)
 		}
 	}
 	if via == hopFromRelay {
@@ -220,21 +220,21 @@ func (c *Cluster) receive(b []byte) *peer {
 	return from
 }
 
-// dispatch acts on a frame. holder is the member that has the sender's name, if there is one.
+// dispatch handles a frame. holder is the member that holds the sender's name, or nil.
 func (c *Cluster) dispatch(from, holder *peer, f frame) {
-	// A request may overtake the news that its sender has joined, or follow the news that it has left.
+	// A request may arrive before this node learns that its sender has joined, or after it learns that it has left.
 	joiningOrLeft := holder == nil && from.name != c.cfg.Name
 	earlyOrLateRequest := f.kind == kindRequest && joiningOrLeft
 	accepted := holder == from || earlyOrLateRequest
 	switch {
 	case f.kind >= kindEnd:
 		c.counters.dropNewer.Add(1)
-	case f.kind == kindAnswer, f.kind == kindError:
-		from.answered(f)
+	case f.kind == kindResponse, f.kind == kindError:
+		from.handleResponse(f)
 	case f.kind == kindPoll:
 		c.admit(from, f)
 	case f.kind == kindAck:
-		from.replies.keep(f.id, nil)
+		from.replies.store(f.id, nil)
 	case f.kind == kindFragment:
 		if whole, ok := from.fragments.add(f); ok && whole.kind != kindFragment {
 			c.dispatch(from, holder, whole)

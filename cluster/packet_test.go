@@ -16,7 +16,7 @@ func listener(ev Events) *Cluster {
 	return c
 }
 
-// Whatever a packet holds, nothing panics and no request runs twice.
+// No packet causes a panic or makes a request run twice.
 func FuzzPacket(f *testing.F) {
 	for k := range kindEnd {
 		f.Add(newPacket(1<<40, 1, frame{k, 9, []byte{byte(kindRequest), 0, 1, 'x'}}).Bytes())
@@ -48,8 +48,8 @@ func TestPacketsThatAreDropped(t *testing.T) {
 	for n := range whole {
 		c.receive(whole[:n])
 	}
-	if n := int(c.counters.dropMalformed.Load()); got != nil || n != len(whole)-1 { // the head alone is a packet
-		t.Errorf("cut: got %q, dropped %d", got, n)
+	if n := int(c.counters.dropMalformed.Load()); got != nil || n != len(whole)-1 { // the header alone is a valid packet
+		t.Errorf("truncated: got %q, dropped %d", got, n)
 	}
 	if c.receive(newPacket(1<<40, 2, msg).Bytes()); got != nil || c.counters.dropStale.Load() != 1 {
 		t.Errorf("for another process: got %q", got)

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// peer is another process that memberlist sees alive, member or not.
+// peer is another process that memberlist considers alive, whether or not it is a member.
 type peer struct {
 	name string
 	wire string          // its name in memberlist
@@ -22,9 +22,9 @@ type peer struct {
 	*processInfo
 
 	inc         Incarnation
-	firstResend time.Duration // the wait before a request is first repeated
-	heard       atomic.Uint64 // datagrams that came directly
-	urgent      atomic.Int32  // streams of SendUrgent under way
+	firstResend time.Duration // the initial retransmission timeout
+	received    atomic.Uint64 // datagrams received directly
+	urgent      atomic.Int32  // running streams of SendUrgent
 	forwarded   atomic.Int32  // streams of other processes that this node is relaying to it
 	route       route
 	out         *batcher
@@ -33,7 +33,7 @@ type peer struct {
 	fragments   reassembler
 }
 
-// live says that the process has neither left nor been proven dead. Called with Cluster.mu held.
+// live reports whether the process has neither left nor been proven dead. Called with Cluster.mu held.
 func (p *peer) live() bool { return !p.left && !p.dead() }
 
 // newPeer is called with mu held.
@@ -58,7 +58,7 @@ func (c *Cluster) newPeer(n *memberlist.Node, name string, m meta) *peer {
 	return p
 }
 
-// fits says whether a frame with this body has room in a packet.
+// fits reports whether a frame with this body fits in a packet.
 func (p *peer) fits(body []byte) bool { return len(body)+frameOverhead <= p.out.space }
 
 // delegate holds memberlist's callbacks. All except NotifyMsg run under memberlist's lock.
@@ -73,7 +73,7 @@ func (d *delegate) NodeMeta(int) []byte {
 	return d.c.metaBytes
 }
 
-// NotifyAlive refuses incompatible processes.
+// NotifyAlive rejects incompatible processes.
 func (d *delegate) NotifyAlive(n *memberlist.Node) error {
 	if n.Name == d.c.wire {
 		return nil
@@ -85,28 +85,28 @@ func (d *delegate) NotifyAlive(n *memberlist.Node) error {
 	return d.c.compatible(name, n, &m)
 }
 
-// NotifyMerge refuses to merge with a cluster whose shared settings differ.
+// NotifyMerge rejects a merge with a cluster whose shared settings differ.
 func (d *delegate) NotifyMerge(nodes []*memberlist.Node) error {
 	for _, n := range nodes {
 		name, m, err := decodeMeta(n.Name, n.Meta)
 		if err != nil || n.Name == d.c.wire {
-			continue // NotifyAlive refuses unreadable metadata.
+			continue // NotifyAlive rejects unreadable metadata.
 		}
 		d.c.mu.Lock()
-		d.c.locate(name, n, &m) // a newcomer hears of suspects only here
+		d.c.locate(name, n, &m) // a joining node learns of suspects only here
 		d.c.mu.Unlock()
 		if n.State == memberlist.StateDead || n.State == memberlist.StateLeft {
 			continue
 		}
 		if err := d.c.compatible(name, n, &m); err != nil {
-			d.c.noteRefusal(nodes, err)
+			d.c.noteRejection(nodes, err)
 			return err
 		}
 	}
 	return nil
 }
 
-// compatible compares the shared settings. All metadata passes here, so it also records new addresses.
+// compatible checks the shared settings. All metadata passes through here, so it also records new addresses.
 func (c *Cluster) compatible(name string, n *memberlist.Node, theirs *meta) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -117,7 +117,7 @@ func (c *Cluster) compatible(name string, n *memberlist.Node, theirs *meta) erro
 	}
 	if err != nil {
 		err = fmt.Errorf("%w (node %q at %s)", err, name, addr)
-		c.warn(n.Name, "cluster: a node is kept out", "error", err)
+		c.warn(n.Name, "cluster: rejected an incompatible node", "error", err)
 		return err
 	}
 	return nil
@@ -126,7 +126,7 @@ func (c *Cluster) compatible(name string, n *memberlist.Node, theirs *meta) erro
 // warn logs at most once a minute per key. Called with mu held.
 func (c *Cluster) warn(key, text string, args ...any) {
 	now := time.Now()
-	if at, ok := c.warned[key]; ok && now.Sub(at) < quietFor {
+	if at, ok := c.warned[key]; ok && now.Sub(at) < logInterval {
 		return
 	}
 	if len(c.warned) >= 1024 {
@@ -145,15 +145,15 @@ func (d *delegate) NotifyLeave(n *memberlist.Node) {
 	for proc, p := range c.peers {
 		if p.wire == n.Name {
 			delete(c.peers, proc)
-			c.keepGone(p)
+			c.retainPeer(p)
 		}
 	}
 	c.mu.Unlock()
 	c.refreshView()
 }
 
-// update merges metadata that may be out of date. That is safe, because the changing fields only grow. Called with
-// Cluster.mu held.
+// update merges metadata that may be stale, which is safe because State and Claim only increase. Called with Cluster.mu
+// held.
 func (p *peer) update(m meta) {
 	m.State = max(m.State, p.meta.State)
 	m.Claim = max(m.Claim, p.meta.Claim)
@@ -161,43 +161,43 @@ func (p *peer) update(m meta) {
 	p.left = p.left || m.State == leaving
 }
 
-// keepGone remembers a process that memberlist has dropped. The process may return after a partition, and its repeated
-// requests must not run twice. Called with mu held.
-func (c *Cluster) keepGone(p *peer) {
-	for proc := range c.gone { // make room: any entry may go
-		if len(c.gone) < maxLost {
+// retainPeer keeps a process that memberlist has dropped. It may return after a network partition, and its
+// retransmitted requests must not run twice. Called with mu held.
+func (c *Cluster) retainPeer(p *peer) {
+	for proc := range c.formerPeers { // evict arbitrary entries
+		if len(c.formerPeers) < maxLost {
 			break
 		}
-		delete(c.gone, proc)
+		delete(c.formerPeers, proc)
 	}
 	if !p.left {
-		c.gone[p.proc] = p
+		c.formerPeers[p.proc] = p
 	}
 }
 
-// alive records memberlist's news about a living process.
+// alive handles memberlist's notification that a process has joined or changed.
 func (c *Cluster) alive(n *memberlist.Node) {
 	if n.Name == c.wire {
 		return
 	}
 	name, m, err := decodeMeta(n.Name, n.Meta)
 	if err != nil {
-		return // NotifyAlive has refused it
+		return // NotifyAlive has rejected it
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	proc := process(m.Incarnation)
 	p := c.peers[proc]
 	if p == nil {
-		p = c.gone[proc]
+		p = c.formerPeers[proc]
 		cameBack := p != nil && p.node.Addr.Equal(n.Addr) && p.node.Port == n.Port
 		if !cameBack {
 			p = c.newPeer(n, name, m)
 		}
-		delete(c.gone, proc)
+		delete(c.formerPeers, proc)
 		c.peers[proc] = p
 		if c.forgotten[name] == p.proc {
-			delete(c.forgotten, name) // it lives after all
+			delete(c.forgotten, name) // it is alive after all
 		}
 	}
 	p.update(m)

@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 )
 
-func TestWhichProtocolTwoSpeak(t *testing.T) {
+func TestProtocolNegotiation(t *testing.T) {
 	of := func(oldest, newest uint8) *meta {
 		m := &meta{Protocol: oldest}
 		if newest > oldest {
@@ -32,7 +32,7 @@ func TestWhichProtocolTwoSpeak(t *testing.T) {
 	}
 }
 
-func TestNoProtocolInCommonIsSaid(t *testing.T) {
+func TestProtocolMismatchIsReported(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		var log lockedBuffer
 		cfg := w.config("n1")
@@ -45,7 +45,7 @@ func TestNoProtocolInCommonIsSaid(t *testing.T) {
 		if !errors.Is(err, ErrMismatch) || !facts.In(err.Error(), want) {
 			t.Errorf("%v", err)
 		}
-		// An older build comes: it is kept out, and both are told why.
+		// An older build is rejected, and both sides report why.
 		cfg = w.config("n2")
 		cfg.oldest, cfg.newest = 2, 3
 		if _, err := w.try(2, cfg); !errors.Is(err, ErrMismatch) ||

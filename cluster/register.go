@@ -15,18 +15,18 @@ import (
 	"github.com/jatah-io/jatah/internal/errtext"
 )
 
-// Bounds of a [Register]. The two sides of a partition may each fill theirs, so a register takes twice as many names
-// and bytes from other nodes.
+// Limits of a [Register]. Each side of a network partition may fill its own copy, so a register accepts twice as many
+// names and bytes from other nodes.
 const (
 	MaxValue      = 64 << 10 // bytes of one value
 	MaxNames      = 10_000   // names that have a value
 	maxName       = 128      // bytes
 	maxValues     = 5 << 20  // bytes of all values
-	maxTombstones = 10_000   // removals that are remembered
-	maxClock      = 1 << 56  // keeps one absurd version from using up the versions of all names
+	maxTombstones = 10_000   // deletions that are remembered
+	maxClock      = 1 << 56  // keeps one absurd version from exhausting the versions of all names
 )
 
-// Names that begin with BulkPrefix have bounds of their own. They take no room from other names or their removals.
+// Names that start with BulkPrefix have separate limits, so they cannot crowd out other names or their tombstones.
 const (
 	BulkPrefix        = "#"
 	MaxBulkNames      = 100_000
@@ -34,26 +34,26 @@ const (
 	maxBulkTombstones = 100_000
 )
 
-// ExpireEvery is the step in which entries expire: see [Register.Expire].
-const ExpireEvery = time.Minute
+// ExpireInterval is the granularity at which entries expire: see [Register.Expire].
+const ExpireInterval = time.Minute
 
-// ErrFull means that the register has no room for another name, or for so large a value.
+// ErrFull means that the register has reached its limit on names or bytes, or that a value is too large.
 var ErrFull = errtext.New("jatah", "the register is full")
 
-// Register is a map from names to values that all members share. Make it with NewRegister and give it to
-// Config.Register. It is safe for concurrent use. Values that it takes or returns must not be changed.
+// Register is a last-writer-wins map that is replicated to all members. Create it with NewRegister and pass it in
+// Config.Register. It is safe for concurrent use. Values passed to it or returned by it must not be modified.
 //
-// Each write has a version above all that its writer has seen (Lamport, 1978). The higher version wins, and then the
-// higher origin. A removal is a write too, and leaves a tombstone. So writes may arrive in any order, and twice.
+// Each write has a version above all that its writer has seen (Lamport, 1978). The higher version wins, and the origin
+// breaks ties. A deletion is a write that leaves a tombstone. Writes may therefore be reordered and duplicated.
 //
-// A version is also at least the time of day, as in a hybrid logical clock. So a write wins over an earlier one that
+// As in a hybrid logical clock, a version is also at least the wall-clock time. A write thus beats an earlier one that
 // its writer has not seen, such as one in the state file of a node that starts later.
 //
-// An entry with an end expires on each node by that node's clock. It needs no tombstone, because no node takes an
-// expired entry. It leaves one only if it has replaced, on any node, an entry that would outlast it.
+// An entry with an expiry time expires on each node by that node's clock. It needs no tombstone, because no node
+// accepts an expired entry, unless it has replaced, on any node, an entry that would outlive it.
 //
-// So an old entry can come back in two cases. Its tombstone was dropped for newer ones. Or it has never met the entry
-// that replaced it, and that entry has expired.
+// An old entry can reappear in two cases: its tombstone was evicted, or the entry that replaced it expired before the
+// two were ever merged.
 type Register struct {
 	changed func(names []string)
 	origin  uint64 // random
@@ -65,12 +65,12 @@ type Register struct {
 	unsaved     map[string]bool // see Unsaved; nil until its first call
 }
 
-// table has the records that share one set of bounds.
+// table holds the records that share one set of limits.
 type table struct {
 	maxNames, maxBytes, maxTombstones int
 
 	records    map[string]*record
-	tombstones recordHeap // the removals among them
+	tombstones recordHeap // the deletions among them
 	bytes      int        // of all values
 }
 
@@ -91,8 +91,8 @@ func (g *growth) add(w, was *record) {
 	}
 }
 
-// checkRoom returns ErrFull if the table would grow beyond a multiple of its bounds.
-func (t *table) checkRoom(g growth, multiple int) error {
+// checkCapacity returns ErrFull if the table would grow beyond a multiple of its limits.
+func (t *table) checkCapacity(g growth, multiple int) error {
 	switch {
 	case g.names > 0 && len(t.records)-len(t.tombstones)+g.names > multiple*t.maxNames:
 		return errtext.Errorf("%w: at most %d entries; remove some", ErrFull, multiple*t.maxNames)
@@ -102,8 +102,9 @@ func (t *table) checkRoom(g growth, multiple int) error {
 	return nil
 }
 
-// NewRegister makes an empty register. changed may be nil. It gets the names that other nodes have changed, before
-// their Announce returns. It may take its time, and may read the register. The methods of Register do not call it.
+// NewRegister returns an empty register. If changed is not nil, it is called with the names that another node has
+// changed, before that node's Announce returns. It may block and may read the register. Register's own methods never
+// call it.
 func NewRegister(changed func(names []string)) *Register {
 	return &Register{
 		changed: changed,
@@ -122,7 +123,7 @@ func (r *Register) tableOf(name string) *table {
 	return &r.plain
 }
 
-// Write is a new value for a name of 1 to 128 bytes, or its removal.
+// Write sets or deletes the value of a name of 1 to 128 bytes.
 type Write struct {
 	Name   string
 	Value  []byte
@@ -130,14 +131,14 @@ type Write struct {
 	Remove bool
 }
 
-// Change is a set of writes that have their versions, but are not yet in the register.
+// Change is a set of writes that have been assigned versions but are not committed yet.
 type Change struct{ records []*record }
 
 // Encode returns the writes for [Register.Restore].
 func (c Change) Encode() []byte { return encodeRecords(c.records) }
 
-// Prepare checks writes to different names. They take effect only with Commit, so a node can save them before other
-// nodes hear of them. The error is ErrFull, or says what is wrong with a name.
+// Prepare validates writes to distinct names. They take effect only on Commit, so that a node can persist them before
+// other nodes see them. It returns ErrFull, or an error for an invalid name.
 func (r *Register) Prepare(writes ...Write) (Change, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -155,7 +156,7 @@ func (r *Register) Prepare(writes ...Write) (Change, error) {
 		c.records = append(c.records, w)
 	}
 	for t, g := range growths {
-		if err := t.checkRoom(*g, 1); err != nil {
+		if err := t.checkCapacity(*g, 1); err != nil {
 			return Change{}, err
 		}
 	}
@@ -163,7 +164,7 @@ func (r *Register) Prepare(writes ...Write) (Change, error) {
 	return c, nil
 }
 
-// newRecord checks a write of this node, and gives it a version above clock. was may be nil.
+// newRecord validates a local write and assigns it a version above clock. was may be nil.
 func (r *Register) newRecord(write Write, was *record, clock uint64) (*record, error) {
 	if write.Name == "" || len(write.Name) > maxName {
 		return nil, fmt.Errorf("jatah: a name in the register has 1 to %d bytes, not %d", maxName, len(write.Name))
@@ -175,33 +176,33 @@ func (r *Register) newRecord(write Write, was *record, clock uint64) (*record, e
 		clock = max(clock, was.Version)
 	}
 	if clock == math.MaxUint64 {
-		return nil, errtext.Errorf("%w: the versions of %q are used up; give it another name", ErrFull, write.Name)
+		return nil, errtext.Errorf("%w: the versions of %q are exhausted; use another name", ErrFull, write.Name)
 	}
-	w := &record{Name: write.Name, Version: clock + 1, Origin: r.origin, Gone: write.Remove}
+	w := &record{Name: write.Name, Version: clock + 1, Origin: r.origin, Deleted: write.Remove}
 	if write.Remove {
 		return w, nil
 	}
 	w.Value = write.Value
 	if !write.Until.IsZero() {
-		w.Expires = write.Until.Truncate(ExpireEvery).Add(2 * ExpireEvery).Unix()
+		w.Expires = write.Until.Truncate(ExpireInterval).Add(2 * ExpireInterval).Unix()
 	}
 	w.replace(was)
 	return w, nil
 }
 
-// Commit puts a change into the register, except for names that have got a newer write since Prepare.
+// Commit applies a change, except to names that have received a newer write since Prepare.
 func (r *Register) Commit(c Change) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
 	for _, w := range c.records {
-		if r.isNews(w) {
+		if r.isNewer(w) {
 			r.store(*w, now)
 		}
 	}
 }
 
-// Put is Prepare and Commit for one value. The same value again is no write.
+// Put prepares and commits one value. Writing the current value again is a no-op.
 func (r *Register) Put(name string, value []byte) error {
 	if was := r.record(name); was.live() && was.Expires == 0 && bytes.Equal(was.Value, value) {
 		return nil
@@ -209,7 +210,7 @@ func (r *Register) Put(name string, value []byte) error {
 	return r.write(Write{Name: name, Value: value})
 }
 
-// Delete is Prepare and Commit for one removal. It says whether the name had a value.
+// Delete prepares and commits one deletion, and reports whether the name had a value.
 func (r *Register) Delete(name string) bool {
 	if !r.record(name).live() {
 		return false
@@ -225,8 +226,8 @@ func (r *Register) write(w Write) error {
 	return err
 }
 
-// isNews reports whether a record wins over the stored one. Called with mu held.
-func (r *Register) isNews(w *record) bool {
+// isNewer reports whether a record supersedes the stored one. Called with mu held.
+func (r *Register) isNewer(w *record) bool {
 	was := r.tableOf(w.Name).records[w.Name]
 	return was == nil || w.compare(was) > 0
 }
@@ -240,7 +241,7 @@ func (r *Register) store(w record, now time.Time) {
 		r.drop(was)
 	}
 	if w.expired(now) {
-		r.insert(w.remains())
+		r.insert(w.tombstone())
 	} else {
 		r.insert(&w)
 	}
@@ -255,7 +256,7 @@ func (r *Register) insert(w *record) {
 	t.records[w.Name] = w
 	t.bytes += len(w.Value)
 	r.sums[w.shard] += w.hash()
-	if w.Gone {
+	if w.Deleted {
 		heap.Push(&t.tombstones, w)
 		if len(t.tombstones) > t.maxTombstones {
 			r.drop(t.tombstones[0]) // the oldest, which is the same one on all nodes
@@ -269,26 +270,26 @@ func (r *Register) drop(w *record) {
 	delete(r.unsaved, w.Name)
 	t.bytes -= len(w.Value)
 	r.sums[w.shard] -= w.hash()
-	if w.Gone {
+	if w.Deleted {
 		heap.Remove(&t.tombstones, w.index)
 	}
 }
 
-// Expire drops the entries that have expired, and returns their names. Call it at each multiple of ExpireEvery on the
-// clock. Then all nodes drop the same entries at the same time, and see no difference to repair.
+// Expire drops expired entries and returns their names. Call it at each wall-clock multiple of ExpireInterval, so that
+// all nodes drop the same entries at the same time and anti-entropy finds nothing to repair.
 func (r *Register) Expire() (names []string) {
 	now := time.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, w := range r.matching(func(w *record) bool { return w.expired(now) }) {
 		r.drop(w)
-		r.insert(w.remains())
+		r.insert(w.tombstone())
 		names = append(names, w.Name)
 	}
 	return names
 }
 
-// matching lists records in no order. Called with mu held.
+// matching returns the matching records in no particular order. Called with mu held.
 func (r *Register) matching(match func(*record) bool) (list []*record) {
 	for _, t := range []*table{&r.plain, &r.bulk} {
 		for _, w := range t.records {
@@ -327,7 +328,7 @@ func (r *Register) recordsOf(names []string) (list []*record) {
 // Names lists the names without BulkPrefix that have a value, sorted.
 func (r *Register) Names() []string { return slices.Sorted(slices.Values(r.namesIn(&r.plain))) }
 
-// BulkNames lists the names with BulkPrefix that have a value, in no order.
+// BulkNames lists the names with BulkPrefix that have a value, in no particular order.
 func (r *Register) BulkNames() []string { return r.namesIn(&r.bulk) }
 
 func (r *Register) namesIn(t *table) (names []string) {
@@ -341,21 +342,21 @@ func (r *Register) namesIn(t *table) (names []string) {
 	return names
 }
 
-// merge keeps the records that are newer. It returns the names whose values have changed.
-// ErrFull means that some records found no room.
+// merge stores the records that are newer than ours, and returns the names whose values changed. It returns ErrFull if
+// it had to skip some.
 func (r *Register) merge(list []record) (names []string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
 	for _, w := range list {
-		if !r.isNews(&w) {
+		if !r.isNewer(&w) {
 			continue
 		}
 		t := r.tableOf(w.Name)
 		was := t.records[w.Name]
 		var g growth
 		g.add(&w, was)
-		if full := t.checkRoom(g, 2); full != nil && !w.expired(now) {
+		if full := t.checkCapacity(g, 2); full != nil && !w.expired(now) {
 			err = full
 			continue
 		}
@@ -371,7 +372,7 @@ func (r *Register) merge(list []record) (names []string, err error) {
 	return names, err
 }
 
-// Encode returns the whole register for a file, as it will be after Commit of the pending changes.
+// Encode serializes the whole register as it will be after the pending changes are committed.
 func (r *Register) Encode(pending ...Change) []byte {
 	r.mu.Lock()
 	all := r.matching(func(*record) bool { return true })
@@ -382,7 +383,7 @@ func (r *Register) Encode(pending ...Change) []byte {
 	return encodeRecords(all)
 }
 
-// Unsaved encodes what other nodes and Restore have changed since the previous call. It returns nil for nothing.
+// Unsaved serializes the records that other nodes and Restore have changed since the previous call, or returns nil.
 func (r *Register) Unsaved() []byte {
 	r.mu.Lock()
 	names := slices.Collect(maps.Keys(r.unsaved))
@@ -394,7 +395,7 @@ func (r *Register) Unsaved() []byte {
 	return encodeRecords(r.recordsOf(names))
 }
 
-// Restore merges what Encode, Unsaved or [Change.Encode] returned. Bytes that cannot be read change nothing.
+// Restore merges the output of Encode, Unsaved or [Change.Encode]. Malformed input changes nothing.
 func (r *Register) Restore(b []byte) error {
 	list, err := decodeRecords(b)
 	if err == nil {

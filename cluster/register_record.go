@@ -10,23 +10,24 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// record is the last write of a name, in memory, in messages and on disk. Once it is stored, only index changes.
+// record is the last write to a name, in memory, on the wire and on disk. Once it is stored, only index changes.
 type record struct {
 	Name            string
 	Version, Origin uint64
-	Gone            bool // a tombstone
+	Deleted         bool // a tombstone
 	Value           []byte
 	Expires         int64 // Unix seconds; 0: never
-	Hides           bool  // it has replaced a record that would outlast it, so it must leave a tombstone
+	Shadows         bool  // it replaced a record that would outlive it, so it must leave a tombstone
 
-	// Later goes on to other nodes and to the disk. A node that had got the record without it would never ask again.
+	// Later preserves fields of newer versions, on the wire and on disk. A node that received the record without them
+	// would never fetch it again.
 	Later wire.Unknown
 
 	shard int // shardOf(Name)
 	index int // of a tombstone in its recordHeap; guarded by Register.mu
 }
 
-func (w *record) live() bool { return w != nil && !w.Gone }
+func (w *record) live() bool { return w != nil && !w.Deleted }
 
 // maxLater bounds the bytes of the fields that later versions may add to a record.
 const maxLater = 64
@@ -47,21 +48,21 @@ func shardOf(name string) int     { return int(hashName(name) % shards) }
 
 func (w *record) expired(now time.Time) bool { return w.Expires != 0 && w.Expires <= now.Unix() }
 
-// replace notes whether the older record could come back after w has expired. was may be nil.
+// replace sets Shadows if the older record could reappear after w has expired. was may be nil.
 func (w *record) replace(was *record) {
 	if was == nil || w.Expires == 0 {
 		return
 	}
 	outlasts := was.Expires == 0 || was.Expires > w.Expires
-	w.Hides = w.Hides || was.Hides || outlasts
+	w.Shadows = w.Shadows || was.Shadows || outlasts
 }
 
-// remains returns what is left of an expired record: a tombstone of the same version, or nil.
-func (w *record) remains() *record {
-	if !w.Hides {
+// tombstone returns the tombstone that an expired record leaves, or nil if it needs none.
+func (w *record) tombstone() *record {
+	if !w.Shadows {
 		return nil
 	}
-	return &record{Name: w.Name, Version: w.Version, Origin: w.Origin, Gone: true, shard: w.shard}
+	return &record{Name: w.Name, Version: w.Version, Origin: w.Origin, Deleted: true, shard: w.shard}
 }
 
 // recordHeap is a container/heap with the oldest record first.
@@ -89,7 +90,7 @@ func (h *recordHeap) Pop() any {
 	return w
 }
 
-// recordOverhead is the most bytes that an encoded record has beside Name, Value and Later.
+// recordOverhead is the maximum encoded size of a record, excluding Name, Value and Later.
 const recordOverhead = 44
 
 // firstPage returns the first records that fit into pageSize bytes. One record always fits.
@@ -113,17 +114,17 @@ func encodeRecords(list []*record) []byte {
 		out.String(w.Name)
 		out.Uint(w.Version)
 		out.Uint(w.Origin)
-		out.Bool(w.Gone)
+		out.Bool(w.Deleted)
 		out.Blob(w.Value)
 		out.Int(w.Expires)
-		out.Bool(w.Hides)
+		out.Bool(w.Shadows)
 		out.Raw(w.Later)
 		out.End(group)
 	}
 	return out.Bytes()
 }
 
-// decodeRecords reads and checks the result of encodeRecords.
+// decodeRecords parses and checks the result of encodeRecords.
 func decodeRecords(b []byte) ([]record, error) {
 	var list []record
 	if err := wire.Unmarshal(b, &list); err != nil {

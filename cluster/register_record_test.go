@@ -21,7 +21,7 @@ func restore(t *testing.T, r *Register, files ...[]byte) {
 	}
 }
 
-func TestExpiredEntriesLeaveATombstoneOnlyToHideOlderOnes(t *testing.T) {
+func TestExpiredEntriesLeaveATombstoneOnlyToShadowOlderOnes(t *testing.T) {
 	const never = 0
 	for _, c := range []struct {
 		ends       []time.Duration // of the writes to one name
@@ -50,7 +50,7 @@ func TestExpiredEntriesLeaveATombstoneOnlyToHideOlderOnes(t *testing.T) {
 			if names := writer.Expire(); names != nil {
 				t.Errorf("%v: it expires before a slower clock has seen its end", c.ends)
 			}
-			time.Sleep(2 * ExpireEvery)
+			time.Sleep(2 * ExpireInterval)
 			if names := writer.Expire(); len(names) != 1 {
 				t.Errorf("%v: %q expired", c.ends, names)
 			}
@@ -91,12 +91,12 @@ func TestBulkNamesHaveBoundsOfTheirOwn(t *testing.T) {
 	}
 }
 
-// A file or a page has its records in no order of age.
+// Records in a file or page are not ordered by age.
 func TestRegisterKeepsTheNewestTombstonesInAnyOrder(t *testing.T) {
 	const extra = 5000
 	list := make([]record, maxBulkTombstones+extra)
 	for i, age := range rand.New(rand.NewPCG(scale.FirstSeed(), 0)).Perm(len(list)) {
-		list[i] = record{Name: fmt.Sprint(BulkPrefix, age), Version: uint64(len(list) - age), Gone: true}
+		list[i] = record{Name: fmt.Sprint(BulkPrefix, age), Version: uint64(len(list) - age), Deleted: true}
 	}
 	r := NewRegister(nil)
 	if _, err := r.merge(list); err != nil {

@@ -12,51 +12,51 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// A write to the register is pushed to every member at once. A node that has missed it pulls: from new members, and
-// from a random one every second. A pull walks down a hash tree of two levels (Merkle, 1987):
+// A write to the register is pushed to every member immediately. To repair missed writes, each node also pulls from new
+// members, and from a random one every second. A pull descends a two-level Merkle tree:
 //
-//  1. The node sends the sum of each group of shards. It gets the sums of all shards in the groups that differ.
+//  1. The node sends the checksum of each group of shards, and receives the shard checksums of the groups that differ.
 //  2. It fetches the records of the shards that differ, in pages.
 //
-// So equal registers cost one small packet each way, and one different record costs a 4096th of the register.
+// Identical registers cost one small packet each way, and one differing record costs 1/4096 of the register.
 
 const (
-	groups   = 64 // their sums fit into the smallest packet
+	groups   = 64 // their checksums fit in the smallest packet
 	perGroup = 64
 	shards   = groups * perGroup
 	pageSize = 1 << 20 // bytes of records in one message, at most
 
-	// pullEvery is the least time between two pulls from random members. Jitter adds up to half of it.
-	pullEvery = time.Second
+	// pullInterval is the time between two pulls from random members, plus up to 50% jitter.
+	pullInterval = time.Second
 	// pullTimeout bounds one step of a pull.
 	pullTimeout = 10 * time.Second
-	// pullsAtOnce is how many of several new members are asked. Some of them may be dead.
-	pullsAtOnce = 3
+	// pullFanout is how many new members are pulled from at once, since some of them may be dead.
+	pullFanout = 3
 )
 
-// shardSum is the sum of a shard that has records.
+// shardSum is the checksum of a non-empty shard.
 type shardSum struct {
 	Shard int
 	Sum   uint64
 }
 
-// pullAnswer has the shards of the groups that differ.
-type pullAnswer struct{ Sums []shardSum }
+// pullResponse lists the shards of the groups that differ.
+type pullResponse struct{ Sums []shardSum }
 
-// pageQuery asks for the records of some shards, in the order of shard and name.
+// pageQuery requests the records of some shards, ordered by shard and name.
 type pageQuery struct {
 	Shards []int
 	After  string // the last name of the previous page
 }
 
-// page answers a pageQuery.
+// page is the response to a pageQuery.
 type page struct {
 	Records []byte
 	Last    string // the After of the next page; empty on the last page
 }
 
-// Announce tells all members the register's entries of some names. Call it after a write. It returns when all that
-// are still members have the entries. After an error, such as that of ctx, the rest get them with their next pulls.
+// Announce pushes the register's entries for names to all members. Call it after a write. It returns once every node
+// that is still a member has them. After an error, the remaining members get them with their next pull.
 func (c *Cluster) Announce(ctx context.Context, names ...string) error {
 	var pushes []control
 	for rest := c.cfg.Register.recordsOf(names); len(rest) > 0; {
@@ -77,45 +77,45 @@ func (c *Cluster) others() []*peer {
 	return all
 }
 
-// catchUp gets the register before a newcomer's first request. It waits for the first member that answers within
-// pullEvery, until that pull ends.
+// catchUp fetches the register before a joining node serves its first request. It completes a pull from the first
+// member that responds within pullInterval.
 func (c *Cluster) catchUp(ctx context.Context) {
 	from := c.others()
 	if len(from) == 0 {
 		return
 	}
-	type answer struct {
+	type resp struct {
 		from *peer
 		sums []shardSum
 	}
-	answers := make(chan answer, pullsAtOnce)
-	asking, cancel := context.WithTimeout(ctx, pullEvery)
+	responses := make(chan resp, pullFanout)
+	pullCtx, cancel := context.WithTimeout(ctx, pullInterval)
 	defer cancel()
-	for _, p := range from[:min(pullsAtOnce, len(from))] {
+	for _, p := range from[:min(pullFanout, len(from))] {
 		c.spawn(func() {
-			if sums, err := c.askSums(asking, p); err == nil {
-				answers <- answer{p, sums}
+			if sums, err := c.requestSums(pullCtx, p); err == nil {
+				responses <- resp{p, sums}
 			}
 		})
 	}
 	select {
-	case first := <-answers:
+	case first := <-responses:
 		c.fetch(ctx, first.from, first.sums)
-	case <-asking.Done():
+	case <-pullCtx.Done():
 	}
 }
 
 func (c *Cluster) pullLoop() {
 	met := c.others()
-	c.pull(met, pullsAtOnce) // catchUp has asked only one of them to the end
-	tick := time.NewTicker(pullEvery + rand.N(pullEvery/2))
+	c.pull(met, pullFanout) // catchUp completed a pull from only one of them
+	tick := time.NewTicker(pullInterval + rand.N(pullInterval/2))
 	defer tick.Stop()
 	for {
 		select {
 		case <-c.newView:
 			all := c.others()
 			fresh := slices.DeleteFunc(slices.Clone(all), func(p *peer) bool { return slices.Contains(met, p) })
-			c.pull(fresh, pullsAtOnce)
+			c.pull(fresh, pullFanout)
 			met = all
 		case <-tick.C:
 			c.pull(c.others(), 1)
@@ -125,45 +125,45 @@ func (c *Cluster) pullLoop() {
 	}
 }
 
-// pull asks the first n of some members, in the background.
+// pull pulls from the first n of the given members, in the background.
 func (c *Cluster) pull(from []*peer, n int) {
 	for _, p := range from[:min(n, len(from))] {
 		c.spawn(func() {
-			if sums, err := c.askSums(c.ctx, p); err == nil {
+			if sums, err := c.requestSums(c.ctx, p); err == nil {
 				c.fetch(c.ctx, p, sums)
 			}
 		})
 	}
 }
 
-// askSums is the first step of a pull.
-func (c *Cluster) askSums(ctx context.Context, p *peer) ([]shardSum, error) {
+// requestSums is the first step of a pull.
+func (c *Cluster) requestSums(ctx context.Context, p *peer) ([]shardSum, error) {
 	ctx, cancel := context.WithTimeout(ctx, pullTimeout)
 	defer cancel()
 	ours := c.cfg.Register.digest()
-	answer, err := c.sendControl(ctx, p, control{Op: opPull, Data: wire.Marshal(ours[:])})
+	resp, err := c.sendControl(ctx, p, control{Op: opPull, Data: wire.Marshal(ours[:])})
 	if err != nil {
 		return nil, err
 	}
-	var got pullAnswer
-	err = wire.Unmarshal(answer, &got)
+	var got pullResponse
+	err = wire.Unmarshal(resp, &got)
 	return got.Sums, err
 }
 
-func (c *Cluster) answerPull(question []byte) ([]byte, error) {
+func (c *Cluster) handlePull(request []byte) ([]byte, error) {
 	var theirs []uint64
-	if err := wire.Unmarshal(question, &theirs); err != nil {
+	if err := wire.Unmarshal(request, &theirs); err != nil {
 		return nil, err
 	}
 	if len(theirs) != groups {
 		return nil, fmt.Errorf("%w: %d sums of the register", wire.ErrMalformed, len(theirs))
 	}
-	return wire.Marshal(pullAnswer{c.cfg.Register.sumsOfOtherGroups(theirs)}), nil
+	return wire.Marshal(pullResponse{c.cfg.Register.diffGroups(theirs)}), nil
 }
 
 // fetch is the second step of a pull. After a failure, a later pull gets the rest.
 func (c *Cluster) fetch(ctx context.Context, p *peer, theirs []shardSum) {
-	const maxPages = 512 // more than the fullest register has
+	const maxPages = 512 // more than a full register has
 	after := ""
 	for range maxPages {
 		after = c.fetchPage(ctx, p, theirs, after)
@@ -173,47 +173,47 @@ func (c *Cluster) fetch(ctx context.Context, p *peer, theirs []shardSum) {
 	}
 }
 
-// fetchPage merges one page, and returns its last name if more pages follow. A node fetches one page at a time, and
-// compares the sums anew for each. So pulls from several members do not bring the same records.
+// fetchPage merges one page, and returns its last name if more pages follow. A node fetches one page at a time and
+// compares the checksums again for each, so that concurrent pulls do not transfer the same records.
 func (c *Cluster) fetchPage(ctx context.Context, p *peer, theirs []shardSum, after string) (last string) {
 	if len(theirs) == 0 {
 		return ""
 	}
 	ctx, cancel := context.WithTimeout(ctx, pullTimeout)
 	defer cancel()
-	c.fetching.lock()
-	defer c.fetching.unlock()
-	query := pageQuery{Shards: c.cfg.Register.otherShards(theirs), After: after}
+	c.fetchMu.lock()
+	defer c.fetchMu.unlock()
+	query := pageQuery{Shards: c.cfg.Register.diffShards(theirs), After: after}
 	if len(query.Shards) == 0 {
 		return ""
 	}
-	answer, err := c.sendControl(ctx, p, control{Op: opFetch, Data: wire.Marshal(&query)})
+	resp, err := c.sendControl(ctx, p, control{Op: opFetch, Data: wire.Marshal(&query)})
 	var got page
-	if err != nil || wire.Unmarshal(answer, &got) != nil {
+	if err != nil || wire.Unmarshal(resp, &got) != nil {
 		return ""
 	}
-	c.takeRecords(p, got.Records)
+	c.applyRecords(p, got.Records)
 	return got.Last
 }
 
-func (c *Cluster) answerFetch(question []byte) ([]byte, error) {
+func (c *Cluster) handleFetch(request []byte) ([]byte, error) {
 	var query pageQuery
-	if err := wire.Unmarshal(question, &query); err != nil {
+	if err := wire.Unmarshal(request, &query); err != nil {
 		return nil, err
 	}
 	all := c.cfg.Register.find(query)
 	list := firstPage(all)
-	answer := page{Records: encodeRecords(list)}
+	resp := page{Records: encodeRecords(list)}
 	if len(list) < len(all) {
-		answer.Last = list[len(list)-1].Name
+		resp.Last = list[len(list)-1].Name
 	}
-	return wire.Marshal(&answer), nil
+	return wire.Marshal(&resp), nil
 }
 
-// takeRecords returns when the records are in use, even if another goroutine has brought them a moment earlier.
-func (c *Cluster) takeRecords(from *peer, records []byte) {
-	c.merging.lock()
-	defer c.merging.unlock()
+// applyRecords merges records and returns once they are in effect, even if another goroutine merged them first.
+func (c *Cluster) applyRecords(from *peer, records []byte) {
+	c.mergeMu.lock()
+	defer c.mergeMu.unlock()
 	r := c.cfg.Register
 	var names []string
 	list, err := decodeRecords(records)
@@ -231,7 +231,7 @@ func (c *Cluster) takeRecords(from *peer, records []byte) {
 	}
 }
 
-// digest returns the sum of each group of shards.
+// digest returns the checksum of each group of shards.
 func (r *Register) digest() (sums [groups]uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -241,8 +241,8 @@ func (r *Register) digest() (sums [groups]uint64) {
 	return sums
 }
 
-// sumsOfOtherGroups lists the shards that have records, in the groups whose sums differ from the given ones.
-func (r *Register) sumsOfOtherGroups(theirs []uint64) (list []shardSum) {
+// diffGroups returns the non-empty shards of the groups whose checksums differ from theirs.
+func (r *Register) diffGroups(theirs []uint64) (list []shardSum) {
 	ours := r.digest()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -254,8 +254,8 @@ func (r *Register) sumsOfOtherGroups(theirs []uint64) (list []shardSum) {
 	return list
 }
 
-// otherShards lists the shards whose sums differ from the given ones.
-func (r *Register) otherShards(theirs []shardSum) (list []int) {
+// diffShards returns the shards whose checksums differ from theirs.
+func (r *Register) diffShards(theirs []shardSum) (list []int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, s := range theirs {
@@ -268,7 +268,7 @@ func (r *Register) otherShards(theirs []shardSum) (list []int) {
 
 func isShard(i int) bool { return i >= 0 && i < shards }
 
-// find lists the records that a query asks for, from its page to the end.
+// find returns the records that match a query, from its cursor to the end.
 func (r *Register) find(query pageQuery) []*record {
 	var wanted [shards]bool
 	for _, shard := range query.Shards {

@@ -101,7 +101,7 @@ func TestLateJoinerHasTheRegister(t *testing.T) {
 	})
 }
 
-func TestAnnounceGivesUpWithItsContext(t *testing.T) {
+func TestAnnounceHonorsItsContext(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		nodes, rs := w.registered(3)
 		w.net.Isolate(at(3))
@@ -119,13 +119,13 @@ func TestAnnounceGivesUpWithItsContext(t *testing.T) {
 	})
 }
 
-// A member takes a write, but its answers are lost for longer than it keeps them. After the link is mended, it
+// A member applies a write, but its responses are lost for longer than it caches them. Once the link recovers, it
 // acknowledges new writes again.
-func TestAnnounceAfterAnswersWereLost(t *testing.T) {
+func TestAnnounceAfterResponsesWereLost(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		w.noRelays = true
 		nodes, rs := w.registered(3)
-		w.net.Cut(at(3), at(1)) // it stays a member, since the second hears it
+		w.net.Cut(at(3), at(1)) // it stays a member, since n2 can reach it
 		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 		defer cancel()
 		put(t, rs[0], "a", "1")
@@ -147,7 +147,7 @@ func TestAnnounceAfterAnswersWereLost(t *testing.T) {
 }
 
 // A node that misses a write gets it through another member.
-func TestRegisterThroughAThird(t *testing.T) {
+func TestRegisterReplicatesThroughAThirdNode(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		w.noRelays = true
 		nodes, rs := w.registered(3)
@@ -162,8 +162,8 @@ func TestRegisterThroughAThird(t *testing.T) {
 	})
 }
 
-// All nodes write at random while messages are lost, doubled and delayed. Nodes are cut off, crash, and return with
-// their state from disk. After a quiet time, all registers are equal and hold the last write that had time to spread.
+// All nodes write at random while messages are lost, duplicated and delayed. Nodes are partitioned, crash, and restart
+// from disk. After a quiet period, all registers are equal and hold the last write that had time to replicate.
 func TestRegistersAgreeAfterRandomSchedules(t *testing.T) {
 	scale.SkipUnderRace(t)
 	scale.Seeds(t, 1, func(t *testing.T, seed uint64) {
@@ -175,7 +175,7 @@ func TestRegistersAgreeAfterRandomSchedules(t *testing.T) {
 	})
 }
 
-// sameProcesses reports that no view still has a former process. A restarted node asks for the register before the
+// sameProcesses reports whether no view contains a former process. A restarted node fetches the register before the
 // others see it.
 func sameProcesses(nodes []*node) bool {
 	for _, n := range nodes {
@@ -245,7 +245,7 @@ func randomSchedule(w *world, rng *rand.Rand) {
 	w.within(2*time.Minute, "all agree", func() bool {
 		return sameContent(rs) && alive("n1 n2 n3 n4", nodes...) && sameProcesses(nodes)
 	})
-	// Let false suspicions end first. A node that is taken for dead misses writes, and would write with an old version.
+	// Let false suspicions clear first. A node that is considered dead misses writes, and would write with an old version.
 	set(good)
 	time.Sleep(30 * time.Second)
 	w.within(time.Minute, "all see each other", func() bool {

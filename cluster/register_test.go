@@ -89,7 +89,7 @@ func TestRegisterBounds(t *testing.T) {
 	if !r.Delete("8") {
 		t.Fatal("not removed")
 	}
-	put(t, r, "more", "there is room again")
+	put(t, r, "more", "no longer full")
 	for i := range MaxNames {
 		r.Delete(fmt.Sprint(i))
 		put(t, r, fmt.Sprint("x", i%100), fmt.Sprint(i))
@@ -107,8 +107,8 @@ func TestRegisterBounds(t *testing.T) {
 	// Records from other nodes are bounded too. The fullest register fits into one message.
 	var ws []record
 	for i := range 4 * MaxNames {
-		w := record{Name: fmt.Sprintf("%0*d", maxName, i), Version: uint64(i) + 1<<40, Origin: 1 << 63, Gone: i%3 == 0}
-		if !w.Gone {
+		w := record{Name: fmt.Sprintf("%0*d", maxName, i), Version: uint64(i) + 1<<40, Origin: 1 << 63, Deleted: i%3 == 0}
+		if !w.Deleted {
 			w.Value = make([]byte, maxValues/MaxNames)
 		}
 		ws = append(ws, w)
@@ -168,8 +168,8 @@ func TestRegisterOrderOfArrival(t *testing.T) {
 	}
 }
 
-// The newest removals are remembered, also on disk, and all nodes forget the same ones.
-func TestRemovalsAreRemembered(t *testing.T) {
+// The newest tombstones are kept, also on disk, and all nodes evict the same ones.
+func TestTombstonesAreRetained(t *testing.T) {
 	a, b := NewRegister(nil), NewRegister(nil)
 	put(t, a, "first", "1")
 	put(t, a, "second", "2")
@@ -199,8 +199,8 @@ func TestPullBringsOnlyTheShardThatDiffers(t *testing.T) {
 	}
 	put(t, ahead, "#7", "w")
 	digest := behind.digest()
-	sums := ahead.sumsOfOtherGroups(digest[:])
-	got := ahead.find(pageQuery{Shards: behind.otherShards(sums)})
+	sums := ahead.diffGroups(digest[:])
+	got := ahead.find(pageQuery{Shards: behind.diffShards(sums)})
 	if len(sums) > perGroup || len(got) > 20 || !slices.Contains(got, ahead.record("#7")) {
 		t.Errorf("%d sums and %d records", len(sums), len(got))
 	}
@@ -258,8 +258,8 @@ func FuzzRegisterMessages(f *testing.F) {
 			if err := cfg.Register.Restore(b); errors.Is(err, wire.ErrMalformed) && content(cfg.Register) != "own=v" {
 				t.Errorf("%v, and yet it changed to %s", err, content(cfg.Register))
 			}
-			_, _ = n.answerPull(b)
-			_, _ = n.answerFetch(b)
+			_, _ = n.handlePull(b)
+			_, _ = n.handleFetch(b)
 			n.mergeState(b)
 			_, _ = n.handleControl(&peer{name: "other", wire: "other/0000000001"}, b)
 			for _, w := range records(cfg.Register) {
@@ -283,7 +283,7 @@ func sameContent(rs []*Register) bool {
 }
 
 // A member sends the highest possible version. The other members can still write all names, including that one.
-func TestTheHighestVersionIsNoEnd(t *testing.T) {
+func TestMaxVersionDoesNotBlockWrites(t *testing.T) {
 	a, b := NewRegister(nil), NewRegister(nil)
 	forged := record{Name: "forged", Version: maxClock, Origin: 1 << 63, Value: []byte("x")}
 	for _, r := range []*Register{a, b} {

@@ -8,29 +8,29 @@ import (
 	"github.com/jatah-io/jatah/cluster/internal/transport"
 )
 
-// When the link from A to B fails, the two send their packets through a third member, the relay. Both do, because a
-// stream needs both directions. B drives the repair, because only B knows what arrives:
+// When the link from A to B fails, both nodes send their packets through a third member, the relay, because a stream
+// needs both directions. B drives the repair, since only B knows what arrives:
 //
-//  1. B has been sending to A for a second, and no packet has come directly from A. B pings A through a random member.
-//  2. A answers through that member, and directly. If the direct copy arrives, the link works. If neither arrives, A
-//     may be dead, and B tries another member at the next check.
-//  3. If only the relayed copy arrives, B uses that relay and asks A to use it. A answers as in step 2, so B repeats
-//     its request for as long as the link is down and the relay works.
-//  4. Both stop using the relay when the requests have stopped.
+//  1. B has been sending to A for a second without receiving a direct packet. It pings A through a random member.
+//  2. A responds both through that member and directly. If the direct copy arrives, the link works. If neither arrives,
+//     A may be dead, and B tries another member at the next check.
+//  3. If only the relayed copy arrives, B uses that relay and asks A to do the same. A responds as in step 2, so B
+//     keeps renewing its request while the link is down and the relay works.
+//  4. Both stop using the relay once the requests stop.
 //
-// Datagrams always take the direct link too. So a needless or failed relay loses none of them, and B notices when the
-// link is back. A relay keeps no state, and forwards only over its direct link, so packets cannot loop.
+// Datagrams are always sent over the direct link as well, so an unnecessary or failed relay loses none of them, and B
+// notices when the link recovers. A relay is stateless and forwards only over its direct link, so packets cannot loop.
 
 const (
-	// routeCheckEvery is the time between two checks of the routes. A silent peer costs one ping in each check.
-	routeCheckEvery = 250 * time.Millisecond
-	// quietChecks is after how many checks without a direct packet a node looks for a relay.
-	quietChecks = 4
-	// relayChecks is for how many checks a request to use a relay holds. It outlasts the search for another relay.
+	// routeCheckInterval is the time between route checks. An unresponsive peer costs one ping per check.
+	routeCheckInterval = 250 * time.Millisecond
+	// maxMissedChecks is the number of checks without a direct packet after which a node looks for a relay.
+	maxMissedChecks = 4
+	// relayChecks is how many checks a request to use a relay stays valid. It outlasts the search for another relay.
 	relayChecks = 20
 )
 
-// hop says which part of its route a packet is on. It is the first byte of the packet.
+// hop identifies the leg of its route that a packet is on. It is the first byte of the packet.
 type hop uint8
 
 const (
@@ -39,22 +39,22 @@ const (
 	hopFromRelay            // from a relay to the receiver
 )
 
-// route is the state of both directions between this node and a peer. It names a relay by its process; 0 is none.
+// route is the state of both directions between this node and a peer. Relays are process IDs, and 0 means none.
 type route struct {
 	relay     atomic.Uint64 // carries this node's packets to the peer. Only routeLoop changes it.
 	requested atomic.Uint64 // either end has asked for this relay since the last check
-	working   atomic.Uint64 // this relay has delivered a ping or an answer of the peer
-	sent      atomic.Bool   // a datagram has left for the peer since the last check
+	working   atomic.Uint64 // this relay has delivered a ping or pong from the peer
+	sent      atomic.Bool   // a datagram was sent to the peer since the last check
 
 	// Only routeLoop uses the fields below.
-	heard     uint64 // peer.heard at the last check
-	quiet     int    // checks at which a direct packet was due, since the last one came
+	received  uint64 // peer.received at the last check
+	missed    int    // consecutive checks at which an expected direct packet was missing
 	remaining int    // checks until relay expires
 }
 
 // routeLoop checks the routes to all peers until Close.
 func (c *Cluster) routeLoop() {
-	for c.sleep(routeCheckEvery) {
+	for c.sleep(routeCheckInterval) {
 		s := c.snap.Load()
 		for _, p := range s.byProc {
 			c.checkInbound(s, p)
@@ -67,19 +67,19 @@ func (c *Cluster) routeLoop() {
 func (c *Cluster) checkInbound(s *snapshot, p *peer) {
 	r := &p.route
 	sent := r.sent.Swap(false)
-	if heard := p.heard.Load(); heard != r.heard {
-		r.heard, r.quiet = heard, 0
+	if received := p.received.Load(); received != r.received {
+		r.received, r.missed = received, 0
 		r.working.Store(0)
 		return
 	}
 	if sent || r.working.Load() != 0 { // an idle peer is not expected to send
-		r.quiet++
+		r.missed++
 	}
-	if r.quiet < quietChecks {
+	if r.missed < maxMissedChecks {
 		return
 	}
 	relay := s.byProc[r.working.Swap(0)]
-	if relay != nil && s.byName[relay.name] == relay { // a member that leaves is replaced while it still forwards
+	if relay != nil && s.byName[relay.name] == relay { // replace a leaving member while it still forwards
 		r.requested.Store(relay.proc)
 		c.sendRouteFrame(p, relay, kindUseRelay)
 	} else if relay = s.randomRelay(); relay != nil {
@@ -91,7 +91,7 @@ func (c *Cluster) checkInbound(s *snapshot, p *peer) {
 func (s *snapshot) randomRelay() *peer {
 	var candidates []*peer
 	for _, p := range s.byName {
-		if p.route.quiet < quietChecks {
+		if p.route.missed < maxMissedChecks {
 			candidates = append(candidates, p)
 		}
 	}
@@ -132,8 +132,8 @@ func (c *Cluster) sendRouteFrame(p, relay *peer, k kind) {
 	c.sendPacket(p, relay, newPacket(c.inc, p.inc, frame{kind: k, id: relay.proc}))
 }
 
-// takeRouteFrame acts on the relayed copy of a frame from sendRouteFrame. The direct copy only has to be heard.
-func (c *Cluster) takeRouteFrame(from *peer, f frame) {
+// handleRouteFrame handles the relayed copy of a frame from sendRouteFrame. The direct copy is only counted.
+func (c *Cluster) handleRouteFrame(from *peer, f frame) {
 	relay := c.snap.Load().byProc[f.id]
 	if relay == nil || relay == from {
 		return

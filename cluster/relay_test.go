@@ -49,7 +49,7 @@ func (n *node) relayName(to string) string {
 	return ""
 }
 
-// mustEcho sends requests that need a packet, fragments and a stream, as do their answers.
+// mustEcho sends requests whose bodies and responses need a packet, fragments and a stream.
 func (n *node) mustEcho(t *testing.T, to string) {
 	t.Helper()
 	for _, size := range []int{10, n.MaxMessage(), 5000, 4 * maxFragmented} {
@@ -64,9 +64,9 @@ func (n *node) mustEcho(t *testing.T, to string) {
 func TestAFailedLinkIsRelayedUntilItHeals(t *testing.T) {
 	t.Parallel()
 	for name, cuts := range map[string][][2]int{
-		"requests": {{1, 2}},
-		"answers":  {{2, 1}},
-		"both":     {{1, 2}, {2, 1}},
+		"requests":  {{1, 2}},
+		"responses": {{2, 1}},
+		"both":      {{1, 2}, {2, 1}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, w *world) {
@@ -127,7 +127,7 @@ func TestAStalledMemberIsNotRelayed(t *testing.T) {
 		}
 		time.Sleep(stall)
 		const others = 10 // digests and pulls of the register
-		if got := nodes[2].Stats().PacketsIn - before; got > int64(stall/routeCheckEvery)+others {
+		if got := nodes[2].Stats().PacketsIn - before; got > int64(stall/routeCheckInterval)+others {
 			t.Errorf("the third member got %d packets", got)
 		}
 		w.net.Resume(at(2))

@@ -6,12 +6,12 @@ import (
 )
 
 // An attacker replays the packets of a dead process after memberlist has forgotten it. The process may count as a
-// member only until the nodes notice that it does not answer.
+// member only until the nodes detect that it is unresponsive.
 func TestReplaysOfAProcessThatIsGone(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, w *world) {
 		h := newHostileWorld(w)
-		h.talk(1)
+		h.sendTraffic(1)
 		var record []sentDatagram
 		for _, tap := range h.taps {
 			record = append(record, tap.recorded(false, 1000)...)
@@ -45,6 +45,6 @@ func TestReplaysOfAProcessThatIsGone(t *testing.T) {
 		if !alive("n1 n2", h.nodes...) {
 			t.Errorf("%s, %s", names(h.nodes[0].View()), names(h.nodes[1].View()))
 		}
-		h.talk(2)
+		h.sendTraffic(2)
 	})
 }

@@ -11,14 +11,14 @@ import (
 	"github.com/jatah-io/jatah/internal/roundtrip"
 )
 
-// A request is carried out at most once by way of slots, as in the sessions of NFS 4.1 (RFC 8881, 2.10.6).
-// The caller puts each request into a free slot. The id of the request is a number that only grows, followed by the
-// slot. The receiver remembers the last id of each slot, with its answer. A higher id is a new request, and frees that
-// answer. The same id is a repeat. A lower id is a straggler or a replay. A stuck request holds only its own slot.
+// Requests are executed at most once by means of slots, as in NFS 4.1 sessions (RFC 8881, 2.10.6). The caller assigns
+// each request a free slot, and its ID is an increasing sequence number followed by the slot number. The receiver
+// caches the last ID and response of each slot. A higher ID is a new request and frees that response, the same ID is a
+// retransmission, and a lower ID is a delayed packet or a replay. A stuck request blocks only its own slot.
 //
-// This file has the caller's side, and serve.go the receiver's.
+// This file implements the caller's side, and serve.go the receiver's.
 
-// Errors of sending; match with errors.Is.
+// Errors returned when sending; match them with errors.Is.
 var (
 	// ErrUnknownMember means that the view has no such member, or that the name is this node's own.
 	ErrUnknownMember = errors.New("jatah: no such member")
@@ -30,49 +30,49 @@ var (
 	ErrRemote = errors.New("jatah: remote error")
 )
 
-// MaxTransfer is the size of the largest request and of the largest answer, in bytes.
+// MaxTransfer is the maximum size of a request or response, in bytes.
 const MaxTransfer = 16 << 20
 
 const (
-	// maxSlots is how many requests to one process may wait for their answers.
+	// maxSlots bounds the outstanding requests to one process.
 	maxSlots = 4096
-	// minResend and maxResend bound the time before an overdue request is sent again. Profile WAN waits longer.
+	// minResend and maxResend bound the retransmission timeout. The WAN profile waits longer.
 	minResend = 5 * time.Millisecond
 	maxResend = 100 * time.Millisecond
-	// requestTimeout is how long a request is repeated, and so how long its answer may be needed.
+	// requestTimeout is how long a request is retransmitted, and thus how long its response must be cached.
 	requestTimeout = 30 * time.Second
 )
 
-// calls are the requests to one process that wait for their answers.
+// calls tracks the outstanding requests to one process.
 type calls struct {
 	mu      sync.Mutex
 	slots   []*call        // nil: free
-	free    []int          // a stack, so that the next request frees the last answer
-	path    roundtrip.Path // of the network alone
-	delay   time.Duration  // by how much an answer takes longer than path, on average; 0: none has come yet
-	firstAt time.Time      // the zero of the clock of path
-	timer   *time.Timer    // wakes resendLoop; nil while that does not run
-	due     time.Time      // of the timer. An answer leaves the timer alone, so most requests never touch it
+	free    []int          // a stack, so that the next request frees the most recent cached response
+	path    roundtrip.Path // the round-trip time of the network alone
+	delay   time.Duration  // average response latency beyond path; 0 before the first response
+	firstAt time.Time      // the origin of path's clock
+	timer   *time.Timer    // wakes resendLoop; nil while it is not running
+	due     time.Time      // of the timer. Responses do not reset it, so most requests never touch it
 }
 
 type call struct {
 	message
 	done       func([]byte, error)
 	began, due time.Time
-	wait       time.Duration // before due
+	wait       time.Duration // the current retransmission timeout
 	resent     bool
 }
 
-// Request sends msg to a member's Events.Request and repeats it until the answer comes. The member carries it out at
-// most once. Request never blocks and does not keep msg. Requests may overtake each other.
+// Request sends msg to a member's Events.Request and retransmits it until a response arrives. The member executes it at
+// most once. Request never blocks and does not retain msg. Requests may be reordered.
 //
-// If Request returns an error, nothing was sent and done is not called: ErrUnknownMember, ErrTooLarge, ErrBusy,
-// ErrClosed. Otherwise done runs exactly once, on another goroutine and with no lock held. As a rule that goroutine
-// reads the packets, so done must not block. reply is valid only during the call.
+// If Request returns an error (ErrUnknownMember, ErrTooLarge, ErrBusy or ErrClosed), nothing was sent and done is not
+// called. Otherwise done runs exactly once, on another goroutine and with no lock held. That is usually the goroutine
+// that reads the socket, so done must not block. reply is valid only during the call.
 //
-// An error given to done leaves open whether the request was carried out. It is context.DeadlineExceeded after 30 s,
-// ErrUnknownMember if the process has left or was replaced, ErrRemote or ErrClosed. A request goes on while the member
-// is only taken for failed.
+// If done receives an error, the request may or may not have been executed. The error is context.DeadlineExceeded after
+// 30 s, ErrUnknownMember if the process has left or was replaced, ErrRemote or ErrClosed. A request stays pending when
+// the failure detector declares the member failed.
 func (c *Cluster) Request(to string, msg []byte, done func(reply []byte, err error)) error {
 	p, err := c.peer(to)
 	if err == nil {
@@ -81,8 +81,8 @@ func (c *Cluster) Request(to string, msg []byte, done func(reply []byte, err err
 	return err
 }
 
-// Call is a Request to a member's Events.Call that waits for the answer. It also ends with ctx, and when the member
-// is taken for failed.
+// Call sends a request to a member's Events.Call and waits for the response. Unlike Request, it also fails when ctx is
+// done or the member is declared failed.
 func (c *Cluster) Call(ctx context.Context, to string, req []byte) ([]byte, error) {
 	p, err := c.peer(to)
 	if err != nil {
@@ -91,7 +91,7 @@ func (c *Cluster) Call(ctx context.Context, to string, req []byte) ([]byte, erro
 	return c.roundTrip(ctx, p, kindCall, req)
 }
 
-// roundTrip begins a request and waits for its end.
+// roundTrip starts a request and waits for it to finish.
 func (c *Cluster) roundTrip(ctx context.Context, p *peer, k kind, body []byte) (reply []byte, err error) {
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("jatah: call to %s: %w", p.name, err)
@@ -104,13 +104,13 @@ func (c *Cluster) roundTrip(ctx context.Context, p *peer, k kind, body []byte) (
 	if err != nil {
 		return nil, err
 	}
-	stop := context.AfterFunc(ctx, func() { c.giveUp(p, id, ctx.Err()) })
+	stop := context.AfterFunc(ctx, func() { c.abort(p, id, ctx.Err()) })
 	defer stop()
 	err = <-ended
 	return reply, err
 }
 
-// startRequest puts a request into a slot and sends it.
+// startRequest assigns a slot to a request and sends it.
 func (c *Cluster) startRequest(p *peer, k kind, body []byte, done func([]byte, error)) (id uint64, err error) {
 	if len(body) > MaxTransfer {
 		return 0, fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(body), MaxTransfer)
@@ -120,7 +120,7 @@ func (c *Cluster) startRequest(p *peer, k kind, body []byte, done func([]byte, e
 	r.body = bytes.Clone(body)
 	r.fragmentable = k == kindRequest
 	r.direct = k == kindEcho
-	if err := c.takeSlot(p, r); err != nil {
+	if err := c.acquireSlot(p, r); err != nil {
 		return 0, err
 	}
 	c.counters.calls.Add(1)
@@ -128,8 +128,8 @@ func (c *Cluster) startRequest(p *peer, k kind, body []byte, done func([]byte, e
 	return r.id, nil
 }
 
-// takeSlot gives r a slot and an id, and schedules its repeat.
-func (c *Cluster) takeSlot(p *peer, r *call) error {
+// acquireSlot assigns r a slot and an ID, and schedules its retransmission.
+func (c *Cluster) acquireSlot(p *peer, r *call) error {
 	s := &p.calls
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -165,7 +165,7 @@ func (c *Cluster) takeSlot(p *peer, r *call) error {
 }
 
 // release frees the slot of a request. Only the first caller gets the request, and must call its done.
-func (p *peer) release(id uint64, answered bool) *call {
+func (p *peer) release(id uint64, responded bool) *call {
 	s := &p.calls
 	slot := int(id % maxSlots)
 	s.mu.Lock()
@@ -176,20 +176,20 @@ func (p *peer) release(id uint64, answered bool) *call {
 	r := s.slots[slot]
 	s.slots[slot] = nil
 	s.free = append(s.free, slot)
-	if answered && len(r.body) <= maxFragmented {
+	if responded && len(r.body) <= maxFragmented {
 		p.measure(r)
 	}
 	return r
 }
 
-// answered takes an answer or a remote error.
-func (p *peer) answered(f frame) {
+// handleResponse completes a request with a response or a remote error.
+func (p *peer) handleResponse(f frame) {
 	if !p.fits(f.body) {
-		_ = p.out.add(kindAck, f.id, nil) // too large to be kept until the slot is used again
+		_ = p.out.add(kindAck, f.id, nil) // too large to stay cached until the slot is reused
 	}
 	r := p.release(f.id, true)
 	switch {
-	case r == nil: // The request has ended already.
+	case r == nil: // The request has already finished.
 	case f.kind == kindError:
 		r.done(nil, fmt.Errorf("%w: %s: %s", ErrRemote, p.name, f.body))
 	default:
@@ -197,8 +197,8 @@ func (p *peer) answered(f frame) {
 	}
 }
 
-// giveUp ends a request with an error, unless it has ended.
-func (c *Cluster) giveUp(p *peer, id uint64, err error) {
+// abort fails a request, unless it has already finished.
+func (c *Cluster) abort(p *peer, id uint64, err error) {
 	r := p.release(id, false)
 	if r == nil {
 		return
@@ -209,7 +209,7 @@ func (c *Cluster) giveUp(p *peer, id uint64, err error) {
 	r.done(nil, fmt.Errorf("jatah: call to %s: %w", p.name, err))
 }
 
-// resendLoop repeats and ends the requests to one process. It runs until Close, or until it has long been idle.
+// resendLoop retransmits and expires the requests to one process. It exits on Close or after a long idle period.
 func (c *Cluster) resendLoop(p *peer, timer *time.Timer) {
 	for {
 		slept := time.Now()
@@ -229,20 +229,20 @@ func (c *Cluster) resendLoop(p *peer, timer *time.Timer) {
 	}
 }
 
-// resend repeats a request, or ends it if no answer can come.
+// resend retransmits a request, or aborts it if no response can arrive.
 func (c *Cluster) resend(p *peer, r *call) {
-	if err := c.reasonToGiveUp(p, r); err != nil {
-		c.giveUp(p, r.id, err)
+	if err := c.abortReason(p, r); err != nil {
+		c.abort(p, r.id, err)
 		return
 	}
 	c.counters.resends.Add(1)
 	c.transmit(p, &r.message)
 	if !p.fits(r.body) {
-		_ = p.out.add(kindPoll, r.id, nil) // perhaps only the answer was lost
+		_ = p.out.add(kindPoll, r.id, nil) // perhaps only the response was lost
 	}
 }
 
-// overdue lists the requests whose time has come, and sets the timer. last says that resendLoop must end.
+// overdue returns the requests that are due for retransmission and resets the timer. last tells resendLoop to exit.
 func (p *peer) overdue(closed, idle bool) (due []*call, last bool) {
 	s := &p.calls
 	now := time.Now()
@@ -268,12 +268,12 @@ func (p *peer) overdue(closed, idle bool) (due []*call, last bool) {
 		s.timer = nil
 		return due, true
 	}
-	s.timer.Reset(max(s.due.Sub(now), time.Millisecond)) // many overdue requests share one look at the slots
+	s.timer.Reset(max(s.due.Sub(now), time.Millisecond)) // batch the scans when many requests are overdue
 	return due, false
 }
 
-// reasonToGiveUp returns the reason to give up a request, or nil.
-func (c *Cluster) reasonToGiveUp(p *peer, r *call) error {
+// abortReason returns the error with which to abort a request, or nil if it should continue.
+func (c *Cluster) abortReason(p *peer, r *call) error {
 	s := c.snap.Load()
 	holder := s.byName[p.name]
 	age := time.Since(r.began)
@@ -286,7 +286,7 @@ func (c *Cluster) reasonToGiveUp(p *peer, r *call) error {
 		if s.byProc[p.proc] != p {
 			return ErrUnknownMember
 		}
-	case holder != p && age >= maxResend: // the last answers of a process that leaves may be on their way
+	case holder != p && age >= maxResend: // the last responses of a leaving process may still be in flight
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if holder != nil || p.left {
@@ -296,13 +296,13 @@ func (c *Cluster) reasonToGiveUp(p *peer, r *call) error {
 	return nil
 }
 
-// resendAfter is the time before the first repeat of a request. Called with calls.mu held.
+// resendAfter returns the initial retransmission timeout of a request. Called with calls.mu held.
 func (p *peer) resendAfter() time.Duration {
 	path := time.Duration(p.calls.path.Load())
 	return path + path/4 + p.slack()
 }
 
-// slack is for how long an answer may be overdue. Called with calls.mu held.
+// slack returns how late a response may be before the request is retransmitted. Called with calls.mu held.
 func (p *peer) slack() time.Duration {
 	if p.calls.delay == 0 {
 		return p.firstResend
@@ -310,16 +310,16 @@ func (p *peer) slack() time.Duration {
 	return min(max(4*p.calls.delay, minResend), max(maxResend, p.firstResend))
 }
 
-// measure takes in the time of an answer. It averages the delay as TCP does the round trip (Jacobson, 1988).
-// Called with calls.mu held.
+// measure records the latency of a response, smoothing it as TCP does the round-trip time (Jacobson, 1988). Called with
+// calls.mu held.
 func (p *peer) measure(r *call) {
 	s := &p.calls
-	if s.delay == 0 { // a first answer may be late for many reasons, so the path begins at nothing and has to rise
+	if s.delay == 0 { // a first response may be slow for many reasons, so the estimate starts at zero
 		s.firstAt = r.began
 		s.path.Add(0, 0)
 	}
 	took := time.Since(r.began)
-	if r.kind == kindRequest { // the handler of a call may take long
+	if r.kind == kindRequest { // a Call's latency includes its handler, which may be slow
 		s.path.Add(int64(took), int64(r.began.Sub(s.firstAt)+took))
 	}
 	delay := max(took-time.Duration(s.path.Load()), 1)

@@ -46,14 +46,14 @@ func (n *node) ranOnce(t *testing.T, requests int) {
 	}
 }
 
-// kept is how many bytes of answers n keeps for a member.
-func (n *node) kept(member string) (size int) {
+// cachedBytes returns the size of the responses that n caches for a member.
+func (n *node) cachedBytes(member string) (size int) {
 	s := &n.snap.Load().byName[member].replies
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, slot := range s.slots {
-		if slot.answer != nil {
-			size += len(slot.answer.body)
+		if slot.resp != nil {
+			size += len(slot.resp.body)
 		}
 	}
 	return size
@@ -98,7 +98,7 @@ func TestRequestsOfSomeKilobytesNeedNoStream(t *testing.T) {
 	})
 }
 
-func TestStuckRequestHoldsNothingElse(t *testing.T) {
+func TestStuckRequestDoesNotBlockOthers(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, _ := w.three()
 		stuck := n1.request("n2", "never")
@@ -109,8 +109,8 @@ func TestStuckRequestHoldsNothingElse(t *testing.T) {
 		}
 		<-n1.request("n2", "echo "+strings.Repeat("x", 5000))
 		time.Sleep(time.Millisecond)
-		if size := n2.kept("n1"); size > 100 {
-			t.Errorf("%d bytes of answers are kept", size)
+		if size := n2.cachedBytes("n1"); size > 100 {
+			t.Errorf("%d bytes of responses are cached", size)
 		}
 		if r := <-stuck; !errors.Is(r.err, context.DeadlineExceeded) || r.took.Round(time.Second) != requestTimeout {
 			t.Errorf("the stuck one: %+v", r)
@@ -118,7 +118,7 @@ func TestStuckRequestHoldsNothingElse(t *testing.T) {
 	})
 }
 
-func TestLostAnswerToALargeRequestIsFetchedSoon(t *testing.T) {
+func TestLostResponseToALargeRequestIsPolled(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, _ := w.three()
 		for _, size := range []int{5000, 100000} {
@@ -180,7 +180,7 @@ func TestRequestsEnd(t *testing.T) {
 	})
 }
 
-// One request after the other over loopback, with a short answer.
+// Sequential requests over loopback, with a short response.
 func BenchmarkRequest(b *testing.B) {
 	x, _ := benchPair(b, Events{Request: func(_ string, msg []byte, reply func([]byte)) { reply(msg[:16]) }}, 0)
 	ended := make(chan error, 1)
@@ -201,7 +201,7 @@ func BenchmarkRequest(b *testing.B) {
 	}
 }
 
-func TestRequestsToAFarMemberAreRepeatedOnlyWhenLate(t *testing.T) {
+func TestRetransmissionAdaptsToTheRoundTripTime(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		const trip = 140 * time.Millisecond
 		n1, _, _ := w.three()
@@ -215,7 +215,7 @@ func TestRequestsToAFarMemberAreRepeatedOnlyWhenLate(t *testing.T) {
 			}
 			return n1.Stats().Resends - before
 		}
-		resendsOf(30) // the node learns the distance
+		resendsOf(30) // the node learns the round-trip time
 		if resends := resendsOf(10); resends != 0 {
 			t.Errorf("%d repeats without a loss", resends)
 		}

@@ -10,42 +10,42 @@ import (
 	"github.com/jatah-io/jatah/cluster/internal/transport"
 )
 
-// A node searches for seeds and lost members for as long as it runs. memberlist does not: it forgets a dead node after
-// half a minute, so a longer split would never heal. The search probes, and exchanges states with any unknown process
-// that answers. Probes overlap, because TCP repeats a lost attempt only after a second or more.
+// A node searches for seeds and lost members for as long as it runs. memberlist forgets a dead node after 30 seconds,
+// so on its own it would never heal a longer network partition. The search probes addresses and runs a push/pull with
+// any unknown process that responds. Probes overlap, because TCP retransmits a lost SYN only after a second or more.
 
 const (
-	// searchEvery is how often a missing seed is tried. A seed that restarts without Join must be found before it
-	// founds a cluster of its own.
-	searchEvery = 500 * time.Millisecond
-	// fastSearchEvery replaces searchEvery for fastSearchFor after the start and after the loss of a member.
-	fastSearchEvery = 100 * time.Millisecond
-	fastSearchFor   = 2 * time.Second
-	// aliasEvery is how often an address is tried that leads to a known process but is not its own: a second address
-	// of its host, or a load balancer.
-	aliasEvery = time.Minute
-	// A lost member is tried at intervals of its age divided by lostDivisor, up to lostEvery. So a split of two
-	// minutes heals within a second even without seeds, and dead addresses cost little.
-	lostDivisor = 240
-	lostEvery   = 5 * time.Minute
-	// maxProbes bounds one round. The other addresses have their turn in the next rounds.
+	// searchInterval is how often a missing seed is probed. A seed that restarts without Join must be found before it
+	// bootstraps a cluster of its own.
+	searchInterval = 500 * time.Millisecond
+	// fastSearchInterval applies for fastSearchPeriod after startup and after the loss of a member.
+	fastSearchInterval = 100 * time.Millisecond
+	fastSearchPeriod   = 2 * time.Second
+	// aliasInterval is how often to probe an address that leads to a known process but is not the one it advertises, such
+	// as a second interface or a load balancer.
+	aliasInterval = time.Minute
+	// A lost member is probed at intervals of its age divided by lostDivisor, up to maxLostInterval. A two-minute network
+	// partition thus heals within a second even without seeds, while dead addresses cost little.
+	lostDivisor     = 240
+	maxLostInterval = 5 * time.Minute
+	// maxProbes bounds one round. The remaining addresses are probed in later rounds.
 	maxProbes = 32
-	// probeTimeout is how long the search waits for an answer.
+	// probeTimeout is how long the search waits for a response.
 	probeTimeout = 2 * time.Second
-	// exchangeEvery is the time before an exchange of states is repeated that has failed or has not ended.
-	exchangeEvery = time.Second
+	// pushPullRetryInterval is the time before a failed or unfinished push/pull is retried.
+	pushPullRetryInterval = time.Second
 )
 
 // endpoint holds the search's results for one address. Guarded by Cluster.mu.
 type endpoint struct {
-	outcome transport.Outcome // silent also if the exchange of states failed
-	err     error             // of that exchange
+	outcome transport.Outcome // also Unresponsive if the push/pull failed
+	err     error             // of that push/pull
 	asOf    time.Time         // when the probe with this outcome began
-	proc    uint64            // the last process that has answered here
+	proc    uint64            // the last process that responded here
 
 	tried     time.Time // the last probe of the search
-	exchanged time.Time // the last exchange, unless it has succeeded
-	exchanges int       // under way
+	exchanged time.Time // when the last push/pull started; zero if it succeeded
+	exchanges int       // running push/pulls
 }
 
 // speedUpSearch makes the search probe more often for a while. Called with mu held.
@@ -55,7 +55,7 @@ func (c *Cluster) speedUpSearch() {
 }
 
 func (c *Cluster) searchLoop() {
-	timer := time.NewTimer(searchEvery)
+	timer := time.NewTimer(searchInterval)
 	defer timer.Stop()
 	for {
 		select {
@@ -65,20 +65,20 @@ func (c *Cluster) searchLoop() {
 			return
 		}
 		c.mu.Lock()
-		every := searchEvery
-		if time.Since(c.fastSearchAt) < fastSearchFor {
-			every = fastSearchEvery
+		interval := searchInterval
+		if time.Since(c.fastSearchAt) < fastSearchPeriod {
+			interval = fastSearchInterval
 		}
-		due := c.dueAddresses(time.Now(), every)
+		due := c.dueAddresses(time.Now(), interval)
 		c.mu.Unlock()
 		for _, a := range due {
 			c.spawn(func() { c.searchAt(a) })
 		}
-		timer.Reset(every)
+		timer.Reset(interval)
 	}
 }
 
-// searchAt looks for a process at one address. After the start, that counts as an attempt to rejoin.
+// searchAt looks for a process at one address. After startup, this counts as a rejoin attempt.
 func (c *Cluster) searchAt(a netip.AddrPort) {
 	rejoining := c.ready.Load()
 	found := c.handleProbe(c.probe(a, probeTimeout))
@@ -91,37 +91,37 @@ func (c *Cluster) searchAt(a netip.AddrPort) {
 	}
 }
 
-// dueAddresses lists the addresses to probe now, and drops the endpoints of no more interest. Called with mu held.
-func (c *Cluster) dueAddresses(now time.Time, every time.Duration) (due []netip.AddrPort) {
+// dueAddresses returns the addresses to probe now, and drops obsolete endpoints. Called with mu held.
+func (c *Cluster) dueAddresses(now time.Time, interval time.Duration) (due []netip.AddrPort) {
 	if c.meta.State == leaving {
 		return nil
 	}
 	waits := make(map[netip.AddrPort]time.Duration)
 	for name, l := range c.lost {
 		if !l.left && name != c.cfg.Name {
-			waits[l.addr] = min(max(now.Sub(l.since)/lostDivisor, every), lostEvery)
+			waits[l.addr] = min(max(now.Sub(l.since)/lostDivisor, interval), maxLostInterval)
 		}
 	}
 	for _, a := range c.seedAddrs() {
-		waits[a] = every
+		waits[a] = interval
 	}
 	delete(waits, c.Addr())
 	maps.DeleteFunc(c.endpoints, func(a netip.AddrPort, _ *endpoint) bool { return waits[a] == 0 })
-	living := map[uint64]netip.AddrPort{process(c.inc): c.Addr()}
+	live := map[uint64]netip.AddrPort{process(c.inc): c.Addr()}
 	for _, p := range c.peers {
 		if p.live() {
-			living[p.proc] = p.addr()
+			live[p.proc] = p.addr()
 		}
 	}
 	for a, wait := range waits {
-		pl := c.endpointAt(a)
-		if own, ok := living[pl.proc]; ok && pl.outcome == transport.Answered {
+		ep := c.endpointAt(a)
+		if own, ok := live[ep.proc]; ok && ep.outcome == transport.Responded {
 			if own == a {
 				continue
 			}
-			wait = aliasEvery
+			wait = aliasInterval
 		}
-		if now.Sub(pl.tried) >= wait {
+		if now.Sub(ep.tried) >= wait {
 			due = append(due, a)
 		}
 	}
@@ -133,7 +133,7 @@ func (c *Cluster) dueAddresses(now time.Time, every time.Duration) (due []netip.
 	return due
 }
 
-// endpointAt is called with mu held.
+// endpointAt returns the endpoint of an address, creating it if needed. Called with mu held.
 func (c *Cluster) endpointAt(a netip.AddrPort) *endpoint {
 	if c.endpoints[a] == nil {
 		c.endpoints[a] = &endpoint{}
@@ -141,113 +141,112 @@ func (c *Cluster) endpointAt(a netip.AddrPort) *endpoint {
 	return c.endpoints[a]
 }
 
-// knows says whether a process is this one, or alive to memberlist.
+// knows reports whether a process is this one or a peer.
 func (c *Cluster) knows(proc uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.peers[proc] != nil || proc == process(c.inc)
 }
 
-// handleProbe exchanges states with an unknown process that a probe has found. It then records the outcome.
-// So a view in which a seed has answered also shows the members that the seed knows.
-// It reports whether a process was found.
-func (c *Cluster) handleProbe(k probeResult) bool {
-	unknownAnswered := k.outcome == transport.Answered && !c.knows(k.proc)
-	needsExchange := unknownAnswered || k.outcome == transport.Garbled
+// handleProbe records the outcome of a probe and reports whether it found a process. If that process is unknown, it
+// first runs a push/pull, so that a view in which a seed has responded also includes the members that the seed knows.
+func (c *Cluster) handleProbe(res probeResult) bool {
+	unknownResponded := res.outcome == transport.Responded && !c.knows(res.proc)
+	needsExchange := unknownResponded || res.outcome == transport.Unrecognized
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	defer wake(c.progress)
-	pl := c.endpointAt(k.addr)
+	ep := c.endpointAt(res.addr)
 	var err error
 	if needsExchange {
-		if time.Since(pl.exchanged) < exchangeEvery {
+		if time.Since(ep.exchanged) < pushPullRetryInterval {
 			return false
 		}
-		k.outcome = transport.Answered
-		if err = c.exchange(k, pl); err != nil {
-			k.outcome = transport.Silent
+		res.outcome = transport.Responded
+		if err = c.exchange(res, ep); err != nil {
+			res.outcome = transport.Unresponsive
 		}
 	}
-	if k.began.Before(pl.asOf) {
-		return k.outcome == transport.Answered
+	if res.began.Before(ep.asOf) {
+		return res.outcome == transport.Responded
 	}
-	otherProcess := k.proc != 0 && pl.proc != k.proc
-	if otherProcess || pl.outcome != k.outcome {
+	otherProcess := res.proc != 0 && ep.proc != res.proc
+	if otherProcess || ep.outcome != res.outcome {
 		c.refreshView()
 	}
-	pl.outcome = k.outcome
-	pl.err = err
-	pl.asOf = k.began
+	ep.outcome = res.outcome
+	ep.err = err
+	ep.asOf = res.began
 	if otherProcess {
-		pl.proc = k.proc
+		ep.proc = res.proc
 	}
-	return k.outcome == transport.Answered
+	return res.outcome == transport.Responded
 }
 
-// exchange exchanges states with the unknown process at an endpoint. Called with mu held, which it releases meanwhile.
-func (c *Cluster) exchange(k probeResult, pl *endpoint) error {
-	pl.exchanged = time.Now()
-	pl.exchanges++
-	attempt := &joinAttempt{addr: k.addr, proc: k.proc}
+// exchange runs a push/pull with the unknown process at an endpoint. Called with mu held, which it releases meanwhile.
+func (c *Cluster) exchange(res probeResult, ep *endpoint) error {
+	ep.exchanged = time.Now()
+	ep.exchanges++
+	attempt := &joinAttempt{addr: res.addr, proc: res.proc}
 	c.attempts[attempt] = struct{}{}
 	c.mu.Unlock()
-	err := c.pushPull(k.addr)
-	if err == nil && !c.knows(k.proc) {
-		// The first exchange has told the process that it counts as dead. The second one brings its denial.
-		err = c.pushPull(k.addr)
+	err := c.pushPull(res.addr)
+	if err == nil && !c.knows(res.proc) {
+		// The first push/pull told the process that it is considered dead. The second one fetches its refutation.
+		err = c.pushPull(res.addr)
 	}
 	c.mu.Lock()
-	pl.exchanges--
+	ep.exchanges--
 	delete(c.attempts, attempt)
-	if err != nil && attempt.refusal != nil {
-		err = attempt.refusal
+	if err != nil && attempt.rejection != nil {
+		err = attempt.rejection
 	}
 	misconfigured := errors.Is(err, ErrMismatch) || errors.Is(err, ErrSecret)
 	switch {
 	case err == nil:
-		pl.exchanged = time.Time{}
+		ep.exchanged = time.Time{}
 	case misconfigured && c.ready.Load():
-		c.warn("rejoin "+k.addr.String(), "cluster: cannot join", "address", k.addr, "error", err)
+		c.warn("rejoin "+res.addr.String(), "cluster: cannot join", "address", res.addr, "error", err)
 	default:
-		c.log.Debug("cluster: cannot join", "address", k.addr, "error", err)
+		c.log.Debug("cluster: cannot join", "address", res.addr, "error", err)
 	}
 	return err
 }
 
-// reached computes View.SeedQuorum. Called with mu held.
+// seedQuorum computes View.SeedQuorum. Called with mu held.
 func (c *Cluster) seedQuorum() bool {
-	var heard, unheard int
+	var reachable, unreachable int
 	for _, l := range c.lookups {
 		switch {
 		case len(l.addrs) > 0:
 		case l.absent.IsZero():
 			return false
 		case l.longAbsent():
-			heard++
+			reachable++
 		default:
-			unheard++
+			unreachable++
 		}
 	}
-	// Addresses at which the same process has answered belong to one host.
+	// Addresses at which the same process responded belong to one host.
 	hosts := map[uint64]bool{process(c.inc): true}
 	for _, a := range c.seedAddrs() {
-		pl := c.endpointAt(a)
-		ok := pl.outcome == transport.Answered || pl.outcome == transport.Refused || c.forgottenAt(a)
+		ep := c.endpointAt(a)
+		ok := ep.outcome == transport.Responded || ep.outcome == transport.Refused || c.forgottenAt(a)
 		switch {
-		case pl.proc != 0:
-			hosts[pl.proc] = hosts[pl.proc] || ok
+		case ep.proc != 0:
+			hosts[ep.proc] = hosts[ep.proc] || ok
 		case ok:
-			heard++
+			reachable++
 		default:
-			unheard++
+			unreachable++
 		}
 	}
 	for _, ok := range hosts {
 		if ok {
-			heard++
+			reachable++
 		} else {
-			unheard++
+			unreachable++
 		}
 	}
-	return heard > unheard
+	return reachable > unreachable
 }

@@ -25,7 +25,7 @@ func hostNames() *fakeDNS {
 	}}
 }
 
-func TestReachedCountsHosts(t *testing.T) {
+func TestSeedQuorumCountsHosts(t *testing.T) {
 	for join, want := range map[string]bool{
 		"": true, "self": true, "self refuses": true, "self silent": false, "silent": false, "self six": true,
 		"self refuses silent": true, "refuses silent": true, "all": true, "all mute": false,
@@ -42,7 +42,7 @@ func TestReachedCountsHosts(t *testing.T) {
 			if took := time.Since(begin); n.View().SeedQuorum != want || want && took > 250*time.Millisecond {
 				t.Errorf("join %q: reached is %v after %v", join, n.View().SeedQuorum, took)
 			}
-			time.Sleep(absentWait + time.Second)
+			time.Sleep(absentTimeout + time.Second)
 			if got := n.View().SeedQuorum; got != (want || join == "unknown") {
 				t.Errorf("join %q: later, reached is %v", join, got)
 			}
@@ -50,7 +50,7 @@ func TestReachedCountsHosts(t *testing.T) {
 	}
 }
 
-func TestReachedFollowsACut(t *testing.T) {
+func TestSeedQuorumFollowsANetworkPartition(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, n3 := w.three()
 		w.net.Isolate(at(3))
@@ -65,7 +65,7 @@ func TestReachedFollowsACut(t *testing.T) {
 	})
 }
 
-// lateDNS loses or refuses the questions that come before a moment.
+// lateDNS drops or fails the queries that arrive before a given time.
 type lateDNS struct {
 	*fakeDNS
 	from   time.Time

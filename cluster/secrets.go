@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// MaxSecrets is how many secrets a node accepts at once. A change of secrets needs two.
+	// MaxSecrets is how many secrets a node accepts at once. Rotation needs two.
 	MaxSecrets = 8
 	// fingerprintSize is small, so a fingerprint identifies a secret but reveals nothing useful.
 	fingerprintSize = 4
@@ -72,12 +72,12 @@ func checkSecrets(secrets [][]byte) error {
 	return nil
 }
 
-// SetSecrets changes the secrets of a running node. The first secret encrypts from now on, and only the listed secrets
-// are accepted. To lose no message, change a secret in three steps: add the new one last, put it first, remove the old
-// one. Finish each step on all nodes before the next. Member.Secrets shows which secrets a member accepts.
+// SetSecrets replaces the secrets of a running node. From then on, the first one encrypts and only the listed ones are
+// accepted. To rotate a secret without losing messages, append the new one, then move it to the front, then remove the
+// old one, finishing each step on all nodes before the next. Member.Secrets shows which secrets a member accepts.
 //
-// An error changes nothing. It is ErrClosed, or ErrConfig for a malformed list. Turning encryption on or off is
-// ErrConfig too, because that needs a restart of the whole cluster.
+// On error, nothing changes. The error is ErrClosed, or ErrConfig for an invalid list. Turning encryption on or off
+// also returns ErrConfig, because it requires restarting the whole cluster.
 func (c *Cluster) SetSecrets(secrets [][]byte) error {
 	if err := checkSecrets(secrets); err != nil {
 		return err
@@ -85,8 +85,8 @@ func (c *Cluster) SetSecrets(secrets [][]byte) error {
 	if c.ctx.Err() != nil {
 		return ErrClosed
 	}
-	c.rekey.lock()
-	defer c.rekey.unlock()
+	c.secretsMu.lock()
+	defer c.secretsMu.unlock()
 	before := c.codec.Secrets()
 	switch {
 	case len(before) == 0 && len(secrets) > 0:
@@ -97,7 +97,7 @@ func (c *Cluster) SetSecrets(secrets [][]byte) error {
 		return nil
 	}
 	secrets = cloneSecrets(secrets)
-	// memberlist first learns the new secrets. It drops the old ones after our datagrams have switched.
+	// Add the new secrets to memberlist first, and remove the old ones only after our datagrams have switched.
 	for _, s := range secrets {
 		if err := c.keyring.AddKey(s); err != nil {
 			return fmt.Errorf("%w: secrets: %w", ErrConfig, err)

@@ -28,7 +28,7 @@ func TestFingerprintsNameSecrets(t *testing.T) {
 	}
 }
 
-func TestKeyringsBecomeWhatTheyAreToBe(t *testing.T) {
+func TestUseKeysUpdatesTheKeyring(t *testing.T) {
 	k := func(names string) (list [][]byte) {
 		for _, c := range names {
 			list = append(list, secret(byte(c), 16))
@@ -60,7 +60,7 @@ func TestKeyringsBecomeWhatTheyAreToBe(t *testing.T) {
 		if !same {
 			t.Errorf("%s to %s: %q", c[0], c[1], got)
 		}
-		if !reflect.DeepEqual(before, was) { // memberlist's readers go through such lists without a lock
+		if !reflect.DeepEqual(before, was) { // memberlist reads these slices without a lock
 			t.Errorf("%s to %s: a list that somebody may read has changed", c[0], c[1])
 		}
 	}
@@ -109,9 +109,9 @@ func TestBadListsOfSecretsChangeNothing(t *testing.T) {
 	})
 }
 
-// Five nodes go through the three steps of a change while they send packets and streams. No message is dropped or
-// repeated.
-func TestSecretsChangeWithoutAGap(t *testing.T) {
+// Five nodes go through the three steps of a rotation while they send packets and streams. No message is dropped or
+// retransmitted.
+func TestSecretRotationDropsNothing(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t *testing.T, w *world) {
 		old, next := secret('a', 16), secret('b', 32)
@@ -179,7 +179,7 @@ func TestSecretsChangeWithoutAGap(t *testing.T) {
 				}
 			}
 		}
-		// A node that has only the old secret is refused now.
+		// A node that has only the old secret is now rejected.
 		cfg := w.config("n6")
 		cfg.Secrets = [][]byte{old}
 		if _, err := w.try(6, cfg); !errors.Is(err, ErrSecret) {

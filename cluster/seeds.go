@@ -14,7 +14,7 @@ import (
 
 const (
 	srvPrefix = "dns+srv://"
-	// lookupTimeout bounds one look-up, so a silent name server cannot delay the start for long.
+	// lookupTimeout bounds one lookup, so that an unresponsive DNS server cannot delay startup for long.
 	lookupTimeout = 3 * time.Second
 )
 
@@ -27,7 +27,7 @@ type seed struct {
 	srv  string // or a name of SRV records
 }
 
-// parseSeed reads "host:port", "[v6]:port", "host" or "dns+srv://name".
+// parseSeed parses "host:port", "[v6]:port", "host" or "dns+srv://name".
 func parseSeed(s string) (seed, error) {
 	text := strings.TrimSpace(s)
 	if name, ok := strings.CutPrefix(text, srvPrefix); ok {
@@ -85,8 +85,8 @@ func splitHostPort(setting, s string) (string, uint16, error) {
 	return host, uint16(port), nil
 }
 
-// allNotFound reports that resolve failed only because names do not exist. No seed runs then, as before the first pod
-// of a service is ready.
+// allNotFound reports whether resolve failed only because the names do not exist. That means no seed is running, as
+// happens before the first pod of a service is ready.
 func allNotFound(err error) bool {
 	if all, ok := err.(interface{ Unwrap() []error }); ok {
 		return !slices.ContainsFunc(all.Unwrap(), func(err error) bool { return !allNotFound(err) })
@@ -99,7 +99,7 @@ func (s seed) resolve(ctx context.Context, r Resolver) ([]netip.AddrPort, error)
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	if shared, ok := r.(*net.Resolver); ok && shared != nil {
-		// A net.Resolver lets a look-up wait for an earlier one of the same name, whose question may be lost.
+		// A net.Resolver coalesces concurrent lookups of a name, so a retry would wait for a query that may be lost.
 		r = &net.Resolver{PreferGo: shared.PreferGo, StrictErrors: shared.StrictErrors, Dial: shared.Dial}
 	}
 	switch {

@@ -7,7 +7,7 @@ import (
 	"sync"
 )
 
-// replyCache has the last request in each slot of one process.
+// replyCache holds the last request ID and response for each slot of one process.
 type replyCache struct {
 	mu    sync.Mutex
 	slots []replySlot
@@ -15,11 +15,11 @@ type replyCache struct {
 
 type replySlot struct {
 	id     uint64
-	answer *message // nil while the handler runs, and when the caller needs it no more
-	sweeps int      // calls of sweep since the request came
+	resp   *message // nil while the handler runs, and once the caller no longer needs it
+	sweeps int      // calls of sweep since the request arrived
 }
 
-// slot returns the slot of a request, and makes it if needed. Called with mu held.
+// slot returns the slot of a request, creating it if needed. Called with mu held.
 func (s *replyCache) slot(id uint64) *replySlot {
 	for len(s.slots) <= int(id%maxSlots) {
 		s.slots = append(s.slots, replySlot{})
@@ -27,31 +27,32 @@ func (s *replyCache) slot(id uint64) *replySlot {
 	return &s.slots[id%maxSlots]
 }
 
-// keep sets the answer of a request. It is false if the slot has gone to another request.
-func (s *replyCache) keep(id uint64, answer *message) bool {
+// store caches the response to a request. It returns false if the slot has been reused.
+func (s *replyCache) store(id uint64, resp *message) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	slot := s.slot(id)
 	if slot.id == id {
-		slot.answer = answer
+		slot.resp = resp
 	}
 	return slot.id == id
 }
 
-// sweep frees the answers whose callers have given up by now. The ids stay, so a replay is never carried out.
+// sweep frees the responses whose callers have timed out. The IDs stay, so that a replay is never executed.
 func (s *replyCache) sweep() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range s.slots {
 		slot := &s.slots[i]
 		slot.sweeps++
-		if slot.sweeps > int(requestTimeout/antiEntropyEvery) {
-			slot.answer = nil
+		if slot.sweeps > int(requestTimeout/antiEntropyInterval) {
+			slot.resp = nil
 		}
 	}
 }
 
-// admit says whether a request is new and must be carried out. It answers a repeat or a poll itself.
+// admit reports whether a request is new and must be executed. For a duplicate or a poll, it resends the cached
+// response.
 func (c *Cluster) admit(from *peer, f frame) bool {
 	from.replies.mu.Lock()
 	slot := from.replies.slot(f.id)
@@ -65,13 +66,13 @@ func (c *Cluster) admit(from *peer, f frame) bool {
 	if f.id <= last.id {
 		c.counters.duplicates.Add(1)
 	}
-	if f.id == last.id && last.answer != nil {
-		c.transmit(from, last.answer)
+	if f.id == last.id && last.resp != nil {
+		c.transmit(from, last.resp)
 	}
 	return fresh
 }
 
-// serve gives a new request to its handler. It does not block.
+// serve passes a new request to its handler. It does not block.
 func (c *Cluster) serve(from *peer, f frame) {
 	if f.kind == kindRequest && c.events.Request != nil {
 		if c.admit(from, f) {
@@ -81,7 +82,7 @@ func (c *Cluster) serve(from *peer, f frame) {
 		return
 	}
 	if c.handlers.Load() >= maxHandlers {
-		c.counters.dropBusy.Add(1) // it will come again
+		c.counters.dropBusy.Add(1) // the caller will retransmit it
 		return
 	}
 	if !c.admit(from, f) {
@@ -102,27 +103,27 @@ func (c *Cluster) handle(from *peer, k kind, body []byte) ([]byte, error) {
 	case k == kindControl:
 		return c.handleControl(from, body)
 	case k == kindEcho:
-		return c.answerEcho(body), nil
+		return c.handleEcho(body), nil
 	case k == kindCall && c.events.Call != nil:
 		return c.events.Call(c.ctx, from.name, body)
 	}
-	return nil, errors.New("this node does not answer such requests")
+	return nil, errors.New("this node has no handler for the request")
 }
 
-// reply sends an answer, and keeps a copy for repeats of the request.
-func (c *Cluster) reply(to *peer, asked kind, id uint64, body []byte, err error) {
+// reply sends a response, and caches it for retransmissions of the request.
+func (c *Cluster) reply(to *peer, requestKind kind, id uint64, body []byte, err error) {
 	if len(body) > MaxTransfer {
-		err = fmt.Errorf("%w: answer of %d bytes", ErrTooLarge, len(body))
+		err = fmt.Errorf("%w: response of %d bytes", ErrTooLarge, len(body))
 	}
-	k := kindAnswer
+	k := kindResponse
 	if err != nil {
 		k = kindError
 		body = []byte(err.Error())
 	}
-	answer := &message{frame: frame{kind: k, id: id, body: bytes.Clone(body)}}
-	answer.fragmentable = asked == kindRequest
-	answer.direct = asked == kindEcho
-	if to.replies.keep(id, answer) {
-		c.transmit(to, answer)
+	resp := &message{frame: frame{kind: k, id: id, body: bytes.Clone(body)}}
+	resp.fragmentable = requestKind == kindRequest
+	resp.direct = requestKind == kindEcho
+	if to.replies.store(id, resp) {
+		c.transmit(to, resp)
 	}
 }

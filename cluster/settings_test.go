@@ -95,7 +95,7 @@ func TestSecretsMustAgreeWithASeedThatHasNone(t *testing.T) {
 }
 
 // A misconfigured stranger must not make an attempt to join another process look like a mismatch.
-func TestARefusalReachesOnlyTheAttemptsWithItsNodes(t *testing.T) {
+func TestRejectionReachesOnlyMatchingJoinAttempts(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1 := w.start(1, w.config("n1"))
 		n2 := w.start(2, w.config("n2"))
@@ -110,10 +110,10 @@ func TestARefusalReachesOnlyTheAttemptsWithItsNodes(t *testing.T) {
 		for attempt := range concerned {
 			c.attempts[attempt] = struct{}{}
 		}
-		c.noteRefusal([]*memberlist.Node{n2.ml.LocalNode()}, ErrMismatch)
+		c.noteRejection([]*memberlist.Node{n2.ml.LocalNode()}, ErrMismatch)
 		for attempt, want := range concerned {
-			if got := attempt.refusal != nil; got != want {
-				t.Errorf("%v, process %x: refused %v, want %v", attempt.addr, attempt.proc, got, want)
+			if got := attempt.rejection != nil; got != want {
+				t.Errorf("%v, process %x: rejected %v, want %v", attempt.addr, attempt.proc, got, want)
 			}
 		}
 	})
@@ -132,7 +132,7 @@ func TestSecretsMustAgree(t *testing.T) {
 				t.Errorf("with %d other secrets: %v", len(wrong), err)
 			}
 		}
-		// A rolling change of keys: the new one comes second first.
+		// A rolling key rotation: the new key is first added in second place.
 		cfg = w.config("n3")
 		cfg.Secrets = [][]byte{key(1), key(2)}
 		n3 := w.start(3, cfg)
@@ -143,7 +143,7 @@ func TestSecretsMustAgree(t *testing.T) {
 	})
 }
 
-// fakeDNS is a name server in memory.
+// fakeDNS is an in-memory resolver.
 type fakeDNS struct {
 	mu    sync.Mutex
 	hosts map[string][]string

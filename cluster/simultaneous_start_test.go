@@ -13,8 +13,8 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
-// again is a node that restarts after each HashSeedError, as the program does.
-type again struct {
+// restartingNode restarts after each HashSeedError, as the server does.
+type restartingNode struct {
 	w       *world
 	i       int
 	cfg     Config
@@ -25,7 +25,7 @@ type again struct {
 }
 
 // run keeps the node running until the test ends.
-func (a *again) run(stop <-chan struct{}) {
+func (a *restartingNode) run(stop <-chan struct{}) {
 	for {
 		cfg := a.cfg
 		n, err := a.w.try(a.i, cfg)
@@ -50,10 +50,10 @@ func (a *again) run(stop <-chan struct{}) {
 			down := n.down
 			n.mu.Unlock()
 			if down != nil {
-				var apart *HashSeedError
+				var standalone *HashSeedError
 				_ = n.Close()
-				if errors.As(down, &apart) && !slices.Contains(a.cfg.Join, apart.Addr) {
-					a.cfg.Join = append(slices.Clone(a.cfg.Join), apart.Addr)
+				if errors.As(down, &standalone) && !slices.Contains(a.cfg.Join, standalone.Addr) {
+					a.cfg.Join = append(slices.Clone(a.cfg.Join), standalone.Addr)
 				}
 				break
 			}
@@ -67,9 +67,10 @@ func (a *again) run(stop <-chan struct{}) {
 	}
 }
 
-// Nodes have the same secrets in different orders, as during a change of secrets. They start together or in steps, with
-// packet loss and temporary cuts. They must end in one cluster with one hash seed, without endless restarts.
-func TestAllWhoBeginTogetherEndTogether(t *testing.T) {
+// Nodes have the same secrets in different orders, as during a rotation. They start together or staggered, with packet
+// loss and temporary network partitions. They must converge to one cluster with one hash seed, without endless
+// restarts.
+func TestSimultaneousStartsConverge(t *testing.T) {
 	scale.SkipUnderRace(t)
 	t.Parallel()
 	for _, size := range []int{3, 5} {
@@ -91,18 +92,18 @@ func beginTogether(t *testing.T, w *world, size int, seed uint64) {
 	}
 	a, b := secret('a', 16), secret('b', 32)
 	step := []time.Duration{0, 300 * time.Millisecond, 3 * time.Second}[rng.IntN(3)]
-	for range rng.IntN(3) { // About half of the cut-off nodes are seeds.
+	for range rng.IntN(3) { // About half of the isolated nodes are seeds.
 		w.net.Isolate(at(1 + rng.IntN(size)))
 	}
 	stop := make(chan struct{})
-	var all []*again
+	var all []*restartingNode
 	var wg sync.WaitGroup
 	for i := range size {
 		cfg := w.seeded(fmt.Sprint("n", i+1), a, b)
 		if rng.IntN(2) == 0 {
 			cfg.Secrets = [][]byte{b, a}
 		}
-		x := &again{w: w, i: i + 1, cfg: cfg}
+		x := &restartingNode{w: w, i: i + 1, cfg: cfg}
 		all = append(all, x)
 		wg.Go(func() { time.Sleep(time.Duration(i) * step); x.run(stop) })
 	}
@@ -127,7 +128,7 @@ func beginTogether(t *testing.T, w *world, size int, seed uint64) {
 	w.within(2*time.Minute, "one cluster", one)
 	healed := time.Now()
 	time.Sleep(time.Minute)
-	// Under heavy loss, gossip takes a living node for dead now and then, for about a second. That is not coming apart.
+	// Under heavy loss, gossip occasionally declares a live node dead for about a second. That does not count as a split.
 	if err := w.net.Set(simnet.Conditions{}); err != nil {
 		t.Fatal(err)
 	}

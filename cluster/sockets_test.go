@@ -112,7 +112,7 @@ func TestStartNamesTheWrongSetting(t *testing.T) {
 func TestCloseEndsAllGoroutines(t *testing.T) {
 	before := runtime.NumGoroutine()
 	a := startReal(t, Config{Name: "a", Bind: "127.0.0.1:0"}, echo())
-	// A dial to a silent seed must end with Close too.
+	// Close must also abort a dial to an unresponsive seed.
 	b := startReal(t, Config{Name: "b", Bind: "127.0.0.1:0", Join: []string{a.Addr().String()}}, echo())
 	if _, err := b.Call(t.Context(), "a", make([]byte, 1<<20)); err != nil {
 		t.Error(err)
@@ -189,8 +189,8 @@ func BenchmarkSendRoundTrip(b *testing.B) {
 	}
 }
 
-// BenchmarkFlood sends 20 000 packets a second and counts the lost ones. In the case "held", the receiver stops for 30
-// ms of every 100 ms.
+// BenchmarkFlood sends 20 000 packets a second and counts the lost ones. In the case "held", the receiver stops for
+// 30 ms of every 100 ms.
 func BenchmarkFlood(b *testing.B) {
 	for _, secrets := range [][][]byte{nil, {secret('a', 16)}} {
 		for _, held := range []time.Duration{0, 30 * time.Millisecond} {

@@ -2,7 +2,7 @@ package cluster
 
 import "sync/atomic"
 
-// Stats is a snapshot of gauges, and of counters since the start. The values are not read at one instant.
+// Stats is a snapshot of gauges and of counters since startup. It is not taken atomically.
 type Stats struct {
 	Members, Lost int // in the view now, this node included
 
@@ -14,15 +14,15 @@ type Stats struct {
 	DropUnknown   int64 // from a process that is not a member
 	DropStale     int64 // for another process
 	DropMalformed int64
-	DropNewer     int64 // parts of packets, of kinds that this version does not know
-	DropForeign   int64 // not from a process with our cluster's name and secret, or damaged on the way
-	DropBusy      int64 // no room in a queue, or all handlers busy
+	DropNewer     int64 // frames of kinds unknown to this version
+	DropForeign   int64 // corrupt, or with a different cluster name or secret
+	DropBusy      int64 // a queue was full, or all handlers were busy
 
-	Calls, Resends, Timeouts int64 // requests of all kinds; sent again; given up for lack of time
-	Duplicates               int64 // requests that came again and were not run again
+	Calls, Resends, Timeouts int64 // requests of all kinds; retransmitted; timed out
+	Duplicates               int64 // duplicate requests, which were not executed again
 
-	Rejoins, RejoinErrors int64 // attempts to reach seeds and lost members after the start
-	UnknownSenders        int64 // exchanges of states because an unknown process, or one thought dead, spoke
+	Rejoins, RejoinErrors int64 // attempts to reach seeds and lost members after startup
+	UnknownSenders        int64 // push/pulls triggered by a packet from an unknown or supposedly dead process
 	LookupErrors          int64 // of Config.Join
 }
 

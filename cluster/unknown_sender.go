@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-// A process that sends to this node counts it as a member. If this node does not know the process, or takes it for
-// dead, their views differ. memberlist may need half a minute to repair that. It tells a newcomer nothing about
-// suspected members, and it does not correct a death that was reported with an old incarnation. So the first packet
-// from such a process makes this node exchange states at once.
+// A process that sends to this node considers it a member. If this node does not know the sender, or considers it dead,
+// their views differ. memberlist may take 30 seconds to repair that: it tells a joining node nothing about suspected
+// members, and it does not correct a death reported with an old incarnation. The first packet from such a process
+// therefore triggers an immediate push/pull.
 
-// unknownSenderEvery is the least time between two exchanges for this reason.
-const unknownSenderEvery = time.Second
+// unknownSenderInterval is the minimum time between two such push/pulls.
+const unknownSenderInterval = time.Second
 
-// noteUnknownSender requests an exchange of states after a packet from an unknown process. It does not block.
+// noteUnknownSender schedules a push/pull after a packet from an unknown process. It does not block.
 func (c *Cluster) noteUnknownSender(proc uint64) {
 	if !c.ready.Load() || proc == process(c.inc) {
 		return
@@ -25,35 +25,35 @@ func (c *Cluster) noteUnknownSender(proc uint64) {
 	}
 }
 
-// unknownSenderLoop runs the exchanges that noteUnknownSender requests.
+// unknownSenderLoop runs the push/pulls that noteUnknownSender schedules.
 func (c *Cluster) unknownSenderLoop() {
 	for {
 		select {
 		case proc := <-c.unknownSenders:
-			if a, ok := c.addressToAsk(proc); ok {
+			if a, ok := c.pushPullTarget(proc); ok {
 				c.counters.unknownSenders.Add(1)
 				if err := c.pushPull(a); err != nil {
-					c.log.Debug("cluster: asking about an unknown sender", "process", proc, "address", a, "error", err)
+					c.log.Debug("cluster: push/pull for an unknown sender failed", "process", proc, "address", a, "error", err)
 				}
 			}
 		case <-c.ctx.Done():
 			return
 		}
-		if !c.sleep(unknownSenderEvery) {
+		if !c.sleep(unknownSenderInterval) {
 			return
 		}
 	}
 }
 
-// addressToAsk returns an address at which to ask about an unknown sender. That is the sender's own address if it was a
-// member before. Otherwise it is any member's address, because a member must have told the sender about this node.
-func (c *Cluster) addressToAsk(proc uint64) (netip.AddrPort, bool) {
+// pushPullTarget returns an address from which to learn about an unknown sender: its own if it is a former peer, and
+// otherwise a random peer's, because some member must have told the sender about this node.
+func (c *Cluster) pushPullTarget(proc uint64) (netip.AddrPort, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.meta.State == leaving || c.peers[proc] != nil {
 		return netip.AddrPort{}, false
 	}
-	if p := c.gone[proc]; p != nil {
+	if p := c.formerPeers[proc]; p != nil {
 		return p.addr(), true
 	}
 	var addrs []netip.AddrPort

@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// A packet from an unknown process makes the node ask a member. A flood of such packets causes at most one question a
+// A packet from an unknown process triggers a push/pull with a member. A flood of such packets triggers at most one per
 // second.
-func TestUnknownSenderIsAskedAbout(t *testing.T) {
+func TestUnknownSenderTriggersAPushPull(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, _ := w.three()
 		stray := newPacket(newIncarnation(), n1.inc, frame{kind: kindMsg}).Bytes()
@@ -17,29 +17,29 @@ func TestUnknownSenderIsAskedAbout(t *testing.T) {
 			time.Sleep(3 * time.Millisecond)
 		}
 		if got := n1.Stats().UnknownSenders; got < 3 || got > 4 {
-			t.Errorf("%d exchanges of states in three seconds of unknown packets, want one a second", got)
+			t.Errorf("%d push/pulls in three seconds of unknown packets, want one a second", got)
 		}
 		if n2.Stats().StreamsOut != before || n2.Stats().UnknownSenders != 0 {
-			t.Error("a node that heard no unknown sender asked about one")
+			t.Error("a node that received no unknown sender ran a push/pull")
 		}
 	})
 }
 
-// A packet from a process that was taken for dead makes the node contact that process directly.
-func TestDeadThatSpeaksIsAskedItself(t *testing.T) {
+// A packet from a process that is considered dead makes the node contact that process directly.
+func TestSenderConsideredDeadIsContactedDirectly(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *world) {
 		n1, n2, n3 := w.three()
 		w.crash(n3)
 		w.within(30*time.Second, "n3 is lost", func() bool { return alive("n1 n2", n1, n2) })
-		a, ok := n1.addressToAsk(process(n3.inc))
+		a, ok := n1.pushPullTarget(process(n3.inc))
 		if !ok || a.String() != at(3) {
-			t.Errorf("asks %v, %v about the dead n3, want its own address %s", a, ok, at(3))
+			t.Errorf("target %v, %v for the dead n3, want its own address %s", a, ok, at(3))
 		}
-		if a, ok := n1.addressToAsk(9); !ok || a.String() != at(2) {
-			t.Errorf("asks %v, %v about a process it never knew, want the other member %s", a, ok, at(2))
+		if a, ok := n1.pushPullTarget(9); !ok || a.String() != at(2) {
+			t.Errorf("target %v, %v for a process it never knew, want the other member %s", a, ok, at(2))
 		}
-		if _, ok := n1.addressToAsk(process(n2.inc)); ok {
-			t.Error("asks about a member that is alive")
+		if _, ok := n1.pushPullTarget(process(n2.inc)); ok {
+			t.Error("got a target for a member that is alive")
 		}
 	})
 }

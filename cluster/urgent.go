@@ -6,10 +6,10 @@ import (
 	"github.com/jatah-io/jatah/cluster/internal/transport"
 )
 
-// SendUrgent sends a message to a member's Events.Urgent, in a packet of its own. The message does not wait behind
-// those of Send, here or there. It may be lost, doubled or reordered. A message that is too large for a packet goes
-// over a stream in the background. SendUrgent copies msg and never waits for the network.
-// Errors: ErrUnknownMember, ErrTooLarge above MaxTransfer, ErrBusy, ErrClosed.
+// SendUrgent sends a message to a member's Events.Urgent in a packet of its own, bypassing both the send and the
+// receive queue. The message may be lost, duplicated or reordered. If it is too large for a packet, it is sent over a
+// stream in the background. SendUrgent copies msg and never blocks on the network. It returns ErrUnknownMember,
+// ErrTooLarge (above MaxTransfer), ErrBusy or ErrClosed.
 func (c *Cluster) SendUrgent(to string, msg []byte) error {
 	p, err := c.peer(to)
 	if err != nil {

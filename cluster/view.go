@@ -22,34 +22,34 @@ type Member struct {
 	secrets string
 }
 
-// Process tells this run of the member from all others. It has 40 bits and is never 0.
+// Process returns the ID that distinguishes this run of the member from all others. It has 40 bits and is never 0.
 func (m Member) Process() uint64 { return process(m.Incarnation) }
 
 // Secrets returns the fingerprints of the member's secrets, with the one in use first.
 func (m Member) Secrets() []string { return splitFingerprints(m.secrets) }
 
-// Lost is a member that is gone but still remembered. A failed member stays until Forget, and one that left stays for
-// 10 minutes. At most 256 are kept. A living member is never lost.
+// Lost is a former member that is still remembered. One that failed stays until Forget, and one that left stays for 10
+// minutes. At most 256 are kept. A name is never both lost and a member.
 type Lost struct {
 	Name        string
 	Addr        string
 	Incarnation Incarnation
 	Since       time.Time // when it was lost, by this node's clock
-	Left        bool      // in good order
+	Left        bool      // it left gracefully
 }
 
-// View lists the members as one node sees them. A View and its slices never change.
+// View lists the members as one node sees them. A View and its slices are immutable.
 type View struct {
-	Seq     uint64 // 1 for the first; each view is one more than the one before
+	Seq     uint64 // consecutive, starting at 1
 	Self    string
 	Members []Member // alive, this node included, sorted by name
 	Lost    []Lost   // sorted by name
-	// SeedQuorum says that more than half of the hosts of Config.Join answer or refuse connections. This process counts
-	// as one of them, listed or not. So SeedQuorum is true without Join, and false on the smaller side of a cut.
-	// It is false until every name has been resolved. A name that does not exist counts as a silent host for four
-	// seconds, then as one that refuses.
+	// SeedQuorum is true if a majority of the hosts in Config.Join either respond or refuse connections. This process
+	// counts as one of them, listed or not, so SeedQuorum is true without Join and false on the minority side of a network
+	// partition. It is false until every name has been resolved. A name that does not exist counts as an unresponsive host
+	// for four seconds, and then as one that refuses connections.
 	SeedQuorum bool
-	// Settle and Grace are the longest of all members'.
+	// Settle and Grace are the maximum over all members.
 	Settle time.Duration
 	Grace  time.Duration
 }
@@ -65,20 +65,20 @@ func (v *View) Member(name string) (Member, bool) {
 	return v.Members[i], true
 }
 
-// snapshot is a view with the connections to its members.
+// snapshot is a view together with its peers.
 type snapshot struct {
 	view   *View
 	byName map[string]*peer // the process that holds each other member's name
-	byProc map[uint64]*peer // all processes alive, members or not
+	byProc map[uint64]*peer // all peers, members or not
 }
 
 // View returns the current view.
 func (c *Cluster) View() *View { return c.snap.Load().view }
 
-// refreshView makes the view loop look again.
+// refreshView asks viewLoop to rebuild the view.
 func (c *Cluster) refreshView() { wake(c.viewStale) }
 
-// wake signals a channel that has room for one.
+// wake signals a channel of capacity 1 without blocking.
 func wake(ch chan<- struct{}) {
 	select {
 	case ch <- struct{}{}:
@@ -105,7 +105,7 @@ func (c *Cluster) viewLoop() {
 		if before.Seq == 0 {
 			close(c.firstView)
 		}
-		// A node that started alone, such as the only seed, was found by one member. The others must hear of it too.
+		// A node that started alone, such as the only seed, was found by one member. Introduce it to the others.
 		if len(before.Members) == 1 && len(c.View().Members) > 1 {
 			c.spawn(func() { c.pushPullAll(c.ctx, c.pingTimeout) })
 		}
@@ -162,8 +162,9 @@ func (c *Cluster) chooseHolders(s *snapshot) (contested bool) {
 	return contested
 }
 
-// replaces says whether p holds a name rather than o. At one address the later process wins, whatever it claims:
-// memberlist tells a newcomer nothing of a crashed predecessor that is under suspicion. Called with Cluster.mu held.
+// replaces reports whether p rather than o holds their name. At the same address the later process wins regardless of
+// its claim, because memberlist does not tell it about a crashed predecessor that is still only suspected. Called with
+// Cluster.mu held.
 func (p *peer) replaces(o *peer) bool {
 	if p.addr() == o.addr() && p.meta.Started != o.meta.Started {
 		return p.meta.Started > o.meta.Started
@@ -171,11 +172,11 @@ func (p *peer) replaces(o *peer) bool {
 	return p.meta.outranks(&o.meta)
 }
 
-// fillView writes the members, the lost members and the agreed times into v. Called with mu held.
+// fillView fills in the members, the lost members and the agreed timeouts. Called with mu held.
 func (c *Cluster) fillView(v *View, s *snapshot) {
 	v.SeedQuorum = c.seedQuorum()
 	if len(s.byName) > 0 {
-		c.markMet()
+		c.clearAlwaysAlone()
 	}
 	v.Members = append(v.Members, c.meta.member(c.cfg.Name, c.Addr().String(), &c.meta))
 	for name, p := range s.byName {
@@ -186,7 +187,7 @@ func (c *Cluster) fillView(v *View, s *snapshot) {
 		v.Settle = max(v.Settle, m.Settle)
 		v.Grace = max(v.Grace, m.Grace)
 		if m.Settle != c.cfg.Settle || m.Grace != c.cfg.Grace {
-			c.warn("agree "+m.Name, "cluster: settle or grace differs between nodes, the longest counts",
+			c.warn("agree "+m.Name, "cluster: settle or grace differs between nodes, using the longest",
 				"node", m.Name, "settle", m.Settle, "grace", m.Grace,
 				"settle_here", c.cfg.Settle, "grace_here", c.cfg.Grace)
 		}

@@ -19,7 +19,7 @@ import (
 type world struct {
 	t        *testing.T
 	net      *simnet.Network
-	noRelays bool // the nodes that start from now on reach no relay, so a cut link stays cut; needs no secrets
+	noRelays bool // nodes started from now on cannot use a relay; works only without secrets
 }
 
 // inBubble runs a test in virtual time, and lets memberlist's last probes end.
@@ -132,7 +132,7 @@ func (w *world) start(i int, cfg Config) *node {
 	return n
 }
 
-// three is a cluster of n1, n2 and n3 at the addresses 1, 2 and 3 that has come to rest.
+// three starts a cluster of n1, n2 and n3 at addresses 1, 2 and 3, and waits until it has converged.
 func (w *world) three() (n1, n2, n3 *node) {
 	w.t.Helper()
 	n1, n2, n3 = w.start(1, w.config("n1")), w.start(2, w.config("n2")), w.start(3, w.config("n3"))
@@ -150,7 +150,7 @@ func names(v *View) string {
 	return strings.Join(s, " ")
 }
 
-// alive says whether all nodes have the view with these members.
+// alive reports whether every node's view has exactly these members.
 func alive(want string, nodes ...*node) bool {
 	for _, n := range nodes {
 		if names(n.View()) != want {
@@ -172,7 +172,7 @@ func lostNames(v *View) string {
 	return strings.Join(s, ", ")
 }
 
-// within waits in virtual time until ok, and gives how long it took.
+// within waits in virtual time until ok returns true, and returns how long that took.
 func (w *world) within(limit time.Duration, what string, ok func() bool) time.Duration {
 	w.t.Helper()
 	begin := time.Now()
@@ -185,7 +185,7 @@ func (w *world) within(limit time.Duration, what string, ok func() bool) time.Du
 	return time.Since(begin)
 }
 
-// crash ends a node as kill -9 does: its port closes without a goodbye.
+// crash stops a node as kill -9 does: its port closes without a leave.
 func (w *world) crash(n *node) {
 	w.t.Helper()
 	_ = n.Close()

@@ -134,7 +134,7 @@ var mutants = []mutant{
 		"r.deadline != 0 && r.pooled()", "false && r.pooled()",
 		simulator("crash", "short deadlines", "floods", "no distance", "no full memory", "no overlapping faults")},
 	{"a third node relays around a failed link", "../cluster/relay.go",
-		"r.quiet < quietChecks {\n\t\treturn", "true {\n\t\treturn",
+		"r.missed < maxMissedChecks {\n\t\treturn", "true {\n\t\treturn",
 		scenario("../cluster", "TestAFailedLinkIsRelayedUntilItHeals")},
 	{"the simulator's model of that relay", "sim_faults_test.go",
 		"c.block(links, relayAfter)", "c.block(links, 100*relayAfter)", simulator("link")},

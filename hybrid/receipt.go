@@ -63,7 +63,7 @@ func Attribute(chain []Receipt, merged Decision) {
 		if isParent && def.spec.DryRun { // such a parent has no part in the merged decision
 			continue
 		}
-		if def.Rule.Memory() > merged.ResetAfter-rounding {
+		if def.Rule.Retention() > merged.ResetAfter-rounding {
 			slow = append(slow, r)
 		}
 		if def.spec.Queued() && !def.spec.DryRun && !def.Rule.DenyAll() {

@@ -112,7 +112,7 @@ func (l *simLimit) definition() Spec {
 
 // refundsAreExact says that a refund certainly counts: its take is younger than b/r, and within its window.
 func (l *simLimit) refundsAreExact() bool {
-	return l.permits() || len(l.upper) == 1 && l.lower.Memory() >= time.Hour
+	return l.permits() || len(l.upper) == 1 && l.lower.Retention() >= time.Hour
 }
 
 func (l *simLimit) String() string {

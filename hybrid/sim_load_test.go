@@ -62,7 +62,7 @@ func (k *simKey) largestGrant() int64 {
 
 // usedAt returns the tokens that a node may have admitted until a time, and that its share may not have regained.
 func (k *simKey) usedAt(n *simNode, until int64, nodes int) (tokens int64) {
-	refill := float64(k.limit.lower.Memory()) * float64(nodes+1) // one request may have cost a whole burst
+	refill := float64(k.limit.lower.Retention()) * float64(nodes+1) // one request may have cost a whole burst
 	for _, op := range k.history {
 		recent := op.sent <= until && float64(until-op.done) < refill
 		if op.node == n && op.kind != opRefund && recent && (op.result.OK || op.unanswered) {
@@ -223,7 +223,7 @@ func (c *client) rushes() {
 }
 
 func (c *client) atWindowEdges(k *simKey) {
-	for period := min(5*sec, int64(k.limit.lower.Memory())); c.loaded; c.sleep(2 * tick) {
+	for period := min(5*sec, int64(k.limit.lower.Retention())); c.loaded; c.sleep(2 * tick) {
 		c.sleep(period*(1+sec/period) - (c.now+tick)%period)
 		c.flood(k, 2, 2*tick)
 	}

@@ -18,7 +18,7 @@ func BenchmarkNew(b *testing.B) {
 	}
 }
 
-// BenchmarkNewWithBackups adds the backups of all partitions: what a node needs for each member table.
+// BenchmarkNewWithBackups also computes all backups, as a node does for each membership view.
 func BenchmarkNewWithBackups(b *testing.B) {
 	members := names("node", 300)
 	for b.Loop() {
@@ -26,7 +26,7 @@ func BenchmarkNewWithBackups(b *testing.B) {
 	}
 }
 
-func BenchmarkLookUp(b *testing.B) {
+func BenchmarkLookup(b *testing.B) {
 	r := mustNew(b, Config{}, names("node", 100)...)
 	for b.Loop() {
 		r.Owner(r.Partition(r.Hash("api", "user:1234567890")))

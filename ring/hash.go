@@ -6,7 +6,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// seeded is the hash that the library places members and partitions with.
+// seeded is the hash function with which package consistent places members and partitions.
 type seeded uint64
 
 func (s seeded) Sum64(b []byte) uint64 {
@@ -32,10 +32,10 @@ func Hash(seed uint64, limit, key string) uint64 {
 	return d.Sum64()
 }
 
-// Rank returns the place of member, from 0, in the order in which the key with this hash prefers the members. It
-// returns -1 for an unknown member. The names must be distinct, and their order in the slice does not matter. When a
-// member goes, the others keep their order. Over many keys, every member has every rank equally often. Rank takes
-// linear time and does not allocate.
+// Rank returns the zero-based position of member in the preference order of the key with this hash, or -1 for an
+// unknown member. The names must be distinct, and their order in the slice does not matter. Removing a member preserves
+// the order of the others. Over many keys, ranks are uniformly distributed. Rank takes linear time and does not
+// allocate.
 func Rank(members []string, member string, hash uint64) int {
 	mine := score(member, hash)
 	rank, found := 0, false
@@ -44,7 +44,7 @@ func Rank(members []string, member string, hash uint64) int {
 			found = true
 			continue
 		}
-		// Equal scores are next to impossible, but two nodes must not both be right.
+		// Ties are extremely unlikely, but two nodes must never compute the same rank.
 		theirs := score(other, hash)
 		winsTie := theirs == mine && other < member
 		if theirs > mine || winsTie {
@@ -57,9 +57,8 @@ func Rank(members []string, member string, hash uint64) int {
 	return rank
 }
 
-// score mixes a member's name with a key's hash. The finalizer of splitmix64 (Steele, Lea,
-// Flood, 2014) makes every bit of both count: a bare exclusive or would rank two members
-// the same way for every key that differs in low bits only.
+// score mixes a member's name with a key's hash using the finalizer of splitmix64 (Steele, Lea, Flood, 2014). A plain
+// XOR would order two members the same way for all keys that differ only in their low bits.
 func score(member string, hash uint64) uint64 {
 	x := xxhash.Sum64String(member) ^ hash
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9

@@ -30,7 +30,7 @@ func FuzzHash(f *testing.F) {
 		if _, err := d.Write(encode(limit1, key1)); err != nil || d.Sum64() != h1 {
 			t.Errorf("Hash(%d, %q, %q) = %x, want the hash of its encoding, %x", seed, limit1, key1, h1, d.Sum64())
 		}
-		// The encoding must tell any two pairs apart. The hash could only by chance, 1 in 2^64.
+		// The encoding must be injective. The hashes can collide only by chance, 1 in 2^64.
 		if same := limit1 == limit2 && key1 == key2; same != (h1 == h2) {
 			t.Errorf("(%q, %q) and (%q, %q): hashes %x and %x", limit1, key1, limit2, key2, h1, h2)
 		}
@@ -118,7 +118,7 @@ func TestRanksAreAPermutationThatAllAgreeOn(t *testing.T) {
 		if len(members) == 0 {
 			continue
 		}
-		// When a member goes, the others keep their order.
+		// Removing a member preserves the order of the others.
 		gone, rest := members[0], members[1:]
 		for _, m := range rest {
 			want := rank[m]

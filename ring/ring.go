@@ -12,7 +12,7 @@ import (
 // DefaultPartitions is the default of Config.Partitions. It is a prime. With 100 members, each still has 2 to 4.
 const DefaultPartitions = 271
 
-// maxPartitions keeps a mistyped setting from eating the memory of every node.
+// maxPartitions keeps a mistyped setting from exhausting the memory of every node.
 const maxPartitions = 1 << 20
 
 // These constants decide who owns a partition, so nodes compare them before they join.
@@ -26,19 +26,19 @@ const (
 
 // Errors of [New] and [Config.Validate], to be matched with errors.Is.
 var (
-	// ErrPartitions: the number of partitions is out of range.
+	// ErrPartitions means that the number of partitions is out of range.
 	ErrPartitions = errors.New("ring: bad number of partitions")
-	// ErrMember: a member has no name.
+	// ErrMember means that a member's name is empty.
 	ErrMember = errors.New("ring: bad member")
 )
 
-// Config says how a ring is made. All nodes of a cluster must use the same. The zero
-// value means the defaults and seed 0. It is copied and never changed.
+// Config configures a ring. It must be the same on all nodes of a cluster. The zero value selects the defaults and seed
+// 0.
 type Config struct {
-	// Partitions is the number of groups that keys are hashed into, 1 to 2^20; 0 means 271.
-	// More partitions balance better and cost more at each change of the members.
+	// Partitions is the number of groups that keys are hashed into, 1 to 2^20; 0 means 271. More partitions balance better
+	// but make each membership change more expensive.
 	Partitions int
-	// Seed is mixed into every hash: of keys, partitions and members. Any value, also 0.
+	// Seed is mixed into the hashes of keys, partitions and members. Any value is valid, including 0.
 	Seed uint64
 }
 
@@ -49,8 +49,8 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Validate returns the errors of [New] that do not depend on the members. So a node finds a wrong setting at its start,
-// and not when the cluster grows.
+// Validate returns the errors of [New] that do not depend on the members, so that a node detects an invalid setting at
+// startup rather than when the cluster grows.
 func (c Config) Validate() error {
 	c = c.withDefaults()
 	if c.Partitions < 1 || c.Partitions > maxPartitions {
@@ -59,24 +59,24 @@ func (c Config) Validate() error {
 	return nil
 }
 
-// Ring is an immutable table: partition -> owner and backup. Make it with [New], pass it by
-// pointer. Safe for concurrent use. The zero value has no partitions and no members.
+// Ring is an immutable map from partitions to their owners and backups. Create it with [New], and do not copy it. It is
+// safe for concurrent use. The zero value has no partitions and no members.
 type Ring struct {
 	cfg     Config
 	members []string // sorted, distinct
 	owner   []int32  // by partition: index into members; empty without members
 
-	// The backups of an owner's partitions are found at the first question about one of them.
+	// Backups are computed lazily, for all partitions of one owner at a time. mu guards the fields below.
 	mu     sync.Mutex
 	circle *consistent.Consistent // has all members while mu is free
-	backup []int32                // by partition: index into members, or notFound
+	backup []int32                // by partition: index into members, or notComputed
 }
 
-// notFound stands for a backup that nobody has asked for.
-const notFound = -1
+// notComputed marks a backup that has not been requested yet.
+const notComputed = -1
 
-// New builds the ring of these members. Order and repetitions do not matter. An empty list gives a valid ring without
-// owners. The slice is not kept.
+// New builds a ring of the given members, ignoring order and duplicates. An empty list gives a valid ring without
+// owners. New does not retain the slice.
 func New(cfg Config, members []string) (*Ring, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -106,11 +106,11 @@ func New(cfg Config, members []string) (*Ring, error) {
 	for p := range r.owner {
 		r.owner[p] = r.ownerOnCircle(p)
 	}
-	r.backup = slices.Repeat([]int32{notFound}, cfg.Partitions)
+	r.backup = slices.Repeat([]int32{notComputed}, cfg.Partitions)
 	return r, nil
 }
 
-// point is a member as the library sees it, with its index so that the answer needs no search.
+// point implements consistent.Member. It carries the member's index to avoid a search by name.
 type point struct {
 	name  string
 	index int32
@@ -122,8 +122,8 @@ func (r *Ring) point(member int32) point { return point{r.members[member], membe
 
 func (r *Ring) ownerOnCircle(p int) int32 { return r.circle.GetPartitionOwner(p).(point).index }
 
-// findBackups finds the backups of one owner's partitions. It takes the owner off the circle for a moment.
-// A new circle would cost far more, because the library sorts all points after each member.
+// findBackups computes the backups of one owner's partitions by temporarily removing the owner from the circle.
+// Building a new circle would cost far more, because the library sorts all points after adding each member.
 func (r *Ring) findBackups(owner int32) {
 	r.circle.Remove(r.members[owner])
 	for p := range r.owner {
@@ -134,10 +134,10 @@ func (r *Ring) findBackups(owner int32) {
 	r.circle.Add(r.point(owner))
 }
 
-// Partitions is the number of partitions.
+// Partitions returns the number of partitions.
 func (r *Ring) Partitions() int { return r.cfg.Partitions }
 
-// Partition is the partition of a key's hash, 0 to Partitions-1.
+// Partition returns the partition of a key's hash, 0 to Partitions-1.
 func (r *Ring) Partition(hash uint64) int {
 	if r.cfg.Partitions == 0 {
 		return 0
@@ -145,8 +145,7 @@ func (r *Ring) Partition(hash uint64) int {
 	return int(hash % uint64(r.cfg.Partitions))
 }
 
-// Owner is the member that owns partition p. It is false when the ring has no members or
-// no such partition.
+// Owner returns the member that owns partition p. It returns false if the ring is empty or p is out of range.
 func (r *Ring) Owner(p int) (string, bool) {
 	if p < 0 || p >= len(r.owner) {
 		return "", false
@@ -154,28 +153,28 @@ func (r *Ring) Owner(p int) (string, bool) {
 	return r.members[r.owner[p]], true
 }
 
-// Backup is the member that would own partition p if its owner left: Owner(p) of a ring of
-// the other members. It is false when there is no other member or no such partition.
-// The first question about any partition of an owner places all partitions anew. Later ones are look-ups.
+// Backup returns the member that would own partition p if its owner left. It returns false if there is no other member
+// or p is out of range. The first call for any partition of an owner recomputes the placement, and later calls are
+// lookups.
 func (r *Ring) Backup(p int) (string, bool) {
 	if p < 0 || p >= len(r.owner) || len(r.members) < 2 {
 		return "", false
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.backup[p] == notFound {
+	if r.backup[p] == notComputed {
 		r.findBackups(r.owner[p])
 	}
 	return r.members[r.backup[p]], true
 }
 
-// Members are the members, sorted and distinct, in a slice of the caller's own.
+// Members returns a sorted copy of the member names.
 func (r *Ring) Members() []string { return slices.Clone(r.members) }
 
-// Len is the number of members.
+// Len returns the number of members.
 func (r *Ring) Len() int { return len(r.members) }
 
-// Has says whether name is a member.
+// Has reports whether name is a member.
 func (r *Ring) Has(name string) bool {
 	_, found := slices.BinarySearch(r.members, name)
 	return found

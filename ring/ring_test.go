@@ -23,7 +23,7 @@ func mustNew(t testing.TB, cfg Config, members ...string) *Ring {
 	return r
 }
 
-// owners is the whole table.
+// owners returns the owner of every partition.
 func owners(t testing.TB, r *Ring) []string {
 	t.Helper()
 	table := make([]string, r.Partitions())
@@ -37,7 +37,7 @@ func owners(t testing.TB, r *Ring) []string {
 	return table
 }
 
-// check tests the promises of every ring: all owners are members, and the load is within its bound.
+// check verifies the invariants of a ring: all owners are members, and the load is within its bound.
 func check(t testing.TB, r *Ring) {
 	t.Helper()
 	loads := make(map[string]int)
@@ -151,7 +151,7 @@ func TestOneMemberOwnsAllAndHasNoBackup(t *testing.T) {
 	}
 }
 
-func TestAWrongConfigurationIsAnError(t *testing.T) {
+func TestInvalidConfigIsAnError(t *testing.T) {
 	for _, c := range []struct {
 		cfg  Config
 		want error
@@ -177,7 +177,7 @@ func TestAWrongConfigurationIsAnError(t *testing.T) {
 	}
 }
 
-func TestOrderAndRepetitionDoNotMatter(t *testing.T) {
+func TestOrderAndDuplicatesDoNotMatter(t *testing.T) {
 	scale.SkipUnderRace(t)
 	rnd := random(t)
 	for range 80 {
@@ -249,9 +249,9 @@ func TestTheSeedChangesTheTable(t *testing.T) {
 	}
 }
 
-// TestOneMemberMoreMovesLittle measures what a join moves, in units of the newcomer's fair part. The
-// names are drawn from fixed seeds, so that the outcome is the same in each run.
-func TestOneMemberMoreMovesLittle(t *testing.T) {
+// TestAddingAMemberMovesFewPartitions measures how many partitions a join moves, relative to the new member's fair
+// share. The names come from fixed seeds, so the result is deterministic.
+func TestAddingAMemberMovesFewPartitions(t *testing.T) {
 	scale.SkipUnderRace(t)
 	for _, c := range []struct {
 		members     int
@@ -289,7 +289,7 @@ func TestOneMemberMoreMovesLittle(t *testing.T) {
 
 func TestARingHasManyReaders(t *testing.T) {
 	rings := make([]*Ring, 8)
-	backups := make([][]string, len(rings)) // of twins, so that the rings find theirs during the race
+	backups := make([][]string, len(rings)) // from identical rings, so that the shared ones compute theirs concurrently
 	for i := range rings {
 		rings[i] = mustNew(t, Config{}, names("n", i+2)...)
 		twin := mustNew(t, Config{}, names("n", i+2)...)
@@ -319,7 +319,7 @@ func TestARingHasManyReaders(t *testing.T) {
 	}
 }
 
-// placeAll makes a ring, and asks for all its backups.
+// placeAll builds a ring and computes all its backups.
 func placeAll(t testing.TB, members []string) {
 	r := mustNew(t, Config{}, members...)
 	for p := range r.Partitions() {

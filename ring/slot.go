@@ -2,13 +2,13 @@ package ring
 
 import "strings"
 
-// A slot is a second way from a key to its partition. It needs no seed, so clients can compute it too.
-// A caller can also put several keys into one slot, and so at one owner.
+// Slots are an alternative mapping from keys to partitions. They need no seed, so clients can compute them, and hash
+// tags let a caller place several keys at the same owner.
 
 // Slots is the number of slots.
 const Slots = 16384
 
-// SlotPartition returns the partition of a slot. Neighbours stay together, so each owner has few ranges of slots.
+// SlotPartition returns the partition of a slot. Adjacent slots stay together, so each owner has few slot ranges.
 func SlotPartition(slot, partitions int) int { return slot * partitions / Slots }
 
 // Slot returns the slot of a key, as the specification of Redis Cluster defines it.

@@ -1,4 +1,5 @@
-// Package fanout puts a request to all members of a cluster, and collects their answers.
+// Package fanout sends a request to every member of a cluster and collects the responses. Requests are routed to
+// handlers by topic.
 package fanout
 
 import (
@@ -14,52 +15,52 @@ import (
 	"github.com/jatah-io/jatah/internal/lazymap"
 )
 
-// Bounds of requests that are put to all members.
 const (
 	// MaxRequest is the largest request in bytes.
 	MaxRequest = 64 << 10
-	// MaxResponse is the largest answer in bytes.
+	// MaxResponse is the largest response in bytes.
 	MaxResponse = 1 << 20
 
-	// defaultTimeout bounds a request whose context has no deadline.
+	// defaultTimeout applies to a CallAll whose context has no deadline.
 	defaultTimeout = 2 * time.Second
-	// handlerTimeout bounds the context of an Handler.
+	// handlerTimeout bounds the context of a Handler.
 	handlerTimeout = 10 * time.Second
-	// maxConcurrent is how many requests of one topic a node answers at once; it refuses more.
+	// maxConcurrent is how many requests of one topic a node handles at once. It rejects any more.
 	maxConcurrent = 16
 )
 
-// Errors of a Reply.
+// Errors reported in Reply.Err.
 var (
-	// ErrNoResponse means that the member was too slow, busy or gone. It may have heard the request.
+	// ErrNoResponse means that the member was slow, busy or unreachable. It may have received the request.
 	ErrNoResponse = errors.New("jatah: no response")
 	// ErrUnknownTopic means that the member has no Handler for the topic.
 	ErrUnknownTopic = errors.New("jatah: unknown topic")
-	// ErrBadResponse means that the member's Handler failed, or that its answer cannot be used.
+	// ErrBadResponse means that the member's Handler failed, or that its response is invalid.
 	ErrBadResponse = errors.New("jatah: bad response")
 )
 
-// Reply is the answer of one member.
+// Reply is the result of a request to one member.
 type Reply struct {
 	Node string
 	Body []byte // nil if Err is set
 	Err  error  // ErrNoResponse, ErrUnknownTopic or ErrBadResponse
 }
 
-// Handler answers a request of the member from, which may be this node. It may keep request. It should return when
-// ctx ends, after 10 s at the latest. The answer has at most MaxResponse bytes. An error travels as its text.
+// Handler serves a request from a member, which may be this node. It may retain request. It should return when ctx is
+// done, which happens after at most 10 s. The response may have up to MaxResponse bytes. Only the text of an error
+// reaches the caller.
 //
-// Up to 16 calls for one topic run at the same time. Each request causes at most one call. The asker may get
-// ErrNoResponse even so, and ask again. So an Handler should be idempotent.
+// Up to 16 calls per topic run concurrently. A request is handled at most once, but its sender may still see
+// ErrNoResponse and retry, so a Handler should be idempotent.
 type Handler func(ctx context.Context, from string, request []byte) ([]byte, error)
 
-// topic is an Handler with its bound.
+// topic is a Handler and the semaphore that limits its concurrency.
 type topic struct {
 	handler Handler
 	slots   chan struct{}
 }
 
-// Topics asks and answers requests for one node. It is safe for concurrent use.
+// Topics sends and serves the requests of one node. It is safe for concurrent use.
 type Topics struct {
 	self    string
 	leaving func() bool
@@ -67,15 +68,15 @@ type Topics struct {
 	byName  lazymap.Map[string, *topic]
 }
 
-// New returns the topics of the node called self. The node stops answering itself when leaving returns true.
+// New returns the Topics of the node named self. Requests to the node itself fail once leaving returns true.
 func New(self string, leaving func() bool) *Topics {
 	return &Topics{self: self, leaving: leaving}
 }
 
-// Connect makes requests go to the members of c. Call it before the first request.
+// Connect routes requests to the members of c. Call it before the first request.
 func (ts *Topics) Connect(c *cluster.Cluster) { ts.cluster = c }
 
-// Answer sets how this node answers a topic. The name has less than 255 bytes. A nil f removes the topic.
+// Handle registers the handler for a topic, or removes it if f is nil. The name must be shorter than 255 bytes.
 func (ts *Topics) Handle(name string, f Handler) {
 	if f == nil {
 		lazymap.Delete(&ts.byName, name)
@@ -84,10 +85,10 @@ func (ts *Topics) Handle(name string, f Handler) {
 	lazymap.Store(&ts.byName, name, &topic{f, make(chan struct{}, maxConcurrent)})
 }
 
-// CallAll puts a request to all members at once, this node included. It waits until all have answered or ctx ends.
-// Without a deadline it waits at most 2 s. It returns one Reply for each entry of Members.
+// CallAll sends a request to all members concurrently, including this node, and returns one Reply for each entry of
+// Members. It waits until all have responded or ctx is done, and at most 2 s if ctx has no deadline.
 //
-// A request of more than MaxRequest bytes gets ErrBadResponse from all. Lost packets are sent again.
+// Lost packets are retransmitted. A request larger than MaxRequest fails with ErrBadResponse forevery member.
 func (ts *Topics) CallAll(ctx context.Context, topic string, request []byte) []Reply {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
@@ -107,8 +108,8 @@ func (ts *Topics) CallAll(ctx context.Context, topic string, request []byte) []R
 	return replies
 }
 
-// Members returns an empty Reply for each member, sorted by name. It includes the members that failed within the grace
-// period, with ErrNoResponse.
+// Members returns an empty Reply for each member, sorted by name. Members that failed within the grace period are
+// included, with ErrNoResponse.
 func (ts *Topics) Members() []Reply {
 	if ts.cluster == nil {
 		return []Reply{{Node: ts.self}}
@@ -128,7 +129,7 @@ func (ts *Topics) Members() []Reply {
 	return rs
 }
 
-// Ask puts a request to one member, which may be this node. The errors are those of Reply.Err.
+// Call sends a request to one member, which may be this node. It returns the same errors as Reply.Err.
 func (ts *Topics) Call(ctx context.Context, node, topic string, request []byte) ([]byte, error) {
 	if len(request) > MaxRequest {
 		return nil, fmt.Errorf("%w: the request has %d bytes, at most %d are sent",
@@ -144,7 +145,7 @@ func (ts *Topics) Call(ctx context.Context, node, topic string, request []byte) 
 		b, err = ts.cluster.Call(ctx, node, encodeRequest(topic, request))
 	}
 	switch {
-	case errors.Is(err, cluster.ErrRemote): // an older version answers no calls
+	case errors.Is(err, cluster.ErrRemote): // older versions do not serve calls
 		return nil, fmt.Errorf("%w: %q at %s: %w", ErrUnknownTopic, topic, node, err)
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", ErrNoResponse, err)
@@ -152,13 +153,13 @@ func (ts *Topics) Call(ctx context.Context, node, topic string, request []byte) 
 	return decodeResponse(topic, b)
 }
 
-// callSelf asks this node. Like a call to another node, it returns when ctx ends.
+// callSelf serves a request locally. Like a remote call, it returns as soon as ctx is done.
 func (ts *Topics) callSelf(ctx context.Context, topic string, request []byte) ([]byte, error) {
 	if ts.leaving() {
 		return nil, cluster.ErrClosed
 	}
 	got := make(chan []byte, 1)
-	q := encodeRequest(topic, request) // a copy, because the Handler may keep it
+	q := encodeRequest(topic, request) // copies, because the Handler may retain it
 	go func() {
 		b, _ := ts.Serve(ctx, ts.self, q)
 		got <- b
@@ -171,23 +172,23 @@ func (ts *Topics) callSelf(ctx context.Context, topic string, request []byte) ([
 	}
 }
 
-// Questions travel as a cluster.Call. A request has a version, the length of the topic, the topic and the body. An
-// answer has a status, and then the body or the text of an error.
+// version is the first byte of a request. It is followed by the length of the topic, the topic and the body. A response
+// is a status followed by the body or an error text. Both are carried by cluster.Call.
 
 const version = 1
 
-// status is the first byte of an answer.
+// status is the first byte of a response.
 type status byte
 
 const (
 	statusOK      status = iota
 	statusUnknown        // no such topic, or a request of a later version
-	statusBusy           // too many requests of the topic
+	statusBusy           // too many concurrent requests for the topic
 	statusFailed         // the Handler's error follows
 )
 
 func encodeRequest(topic string, request []byte) []byte {
-	topic = topic[:min(len(topic), 255)] // no topic is this long, so the answer is statusUnknown
+	topic = topic[:min(len(topic), 255)] // no topic is this long, so the result is statusUnknown
 	b := make([]byte, 0, 2+len(topic)+len(request))
 	b = append(b, version, byte(len(topic)))
 	return append(append(b, topic...), request...)
@@ -222,10 +223,10 @@ func decodeResponse(topic string, b []byte) ([]byte, error) {
 	}
 }
 
-// maxErrorText is how much of an Handler's error goes back.
+// maxErrorText is the length at which a Handler's error is truncated.
 const maxErrorText = 1000
 
-// Serve answers a request of another member. It is the handler for cluster.Events.Call.
+// Serve handles a request from another member. Use it as cluster.Events.Call.
 func (ts *Topics) Serve(ctx context.Context, from string, b []byte) ([]byte, error) {
 	name, request, ok := decodeRequest(b)
 	if !ok {

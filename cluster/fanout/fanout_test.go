@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Any bytes are refused, or decode to a question with the same encoding.
+// Arbitrary bytes are either rejected or decode to a request with the same encoding.
 func FuzzRequest(f *testing.F) {
 	f.Add(encodeRequest("hello", []byte("x")))
 	f.Add([]byte{1, 200, 'x'})

@@ -69,7 +69,7 @@ func (c *chaos) run(address string, seed uint64) {
 	})
 }
 
-// write sends the size, then so many bytes that count upwards.
+// write sends a length, followed by that many ascending bytes.
 func (c *chaos) write(tr *simnet.Transport, to string, size int) {
 	conn, err := tr.DialTimeout(to, 5*time.Second)
 	if err != nil {

@@ -1,8 +1,8 @@
-// Package simnet is a network in memory. Whole clusters run on it inside a testing/synctest bubble. It is part of
+// Package simnet is an in-memory network that runs whole clusters inside a testing/synctest bubble. It is part of
 // Jatah's supported API: docs/how-to/test-under-faults.md shows how to test your own limits with it.
 //
-// A test makes a [Network] from a seed and gives each node a [Transport]. Then it adds loss or delay and breaks links,
-// in virtual time. The nodes may be Jatah nodes or plain memberlists:
+// A test creates a [Network] from a seed and gives each node a [Transport]. It then injects loss, delay and link
+// failures in virtual time. The nodes may be Jatah nodes or plain memberlists:
 //
 //	func TestClusterSurvivesAPartition(t *testing.T) {
 //		synctest.Test(t, func(t *testing.T) {
@@ -37,48 +37,48 @@
 //		})
 //	}
 //
-// A bubble cannot end while its goroutines wait. So shut down every node, and then let some virtual time pass. A
-// running probe ends only with its timeout.
+// A bubble cannot exit while its goroutines are blocked, and a running probe ends only with its timeout. Shut down
+// every node, and then let some virtual time pass.
 //
-// # Words
+// # Terms
 //
-//   - host: the holder of an address, through a Transport.
+//   - host: the Transport at an address.
 //   - link: one direction between two addresses.
 //   - conditions: the loss and delay of a link.
-//   - cut: a link that drops everything. [Network.Partition] and [Network.Isolate] cut many links.
-//   - path: both directions of a pair, which a stream needs.
+//   - path: both directions between two addresses, which a stream needs.
 //
-// # What is modelled
+// [Network.Cut] makes one link drop everything. [Network.Partition] and [Network.Isolate] cut many links at once.
 //
-// Packets are UDP datagrams. The conditions lose, double, delay and reorder them. A cut drops them when they are sent
-// or when they would arrive. A full socket buffer of 1500 packets drops them too. A packet goes to the host that holds
-// the address when the packet arrives.
+// # Model
 //
-// Streams are TCP connections with a window of 64 KiB. Their bytes arrive complete and in order. Loss slows a stream
-// down, and a cut in either direction stalls it. Deadlines work at any time. A dial takes a round trip. It is refused
-// if no host listens, and times out if the path is cut.
+// Packets are UDP datagrams, which the conditions may lose, duplicate, delay and reorder. A packet is dropped if its
+// link is cut when it is sent or when it would arrive, or if the receiver's socket buffer of 1500 packets is full. It
+// is delivered to whichever host has the address on arrival.
+//
+// Streams are reliable, ordered TCP connections with a 64 KiB window and support for deadlines. Loss slows a stream
+// down, and cutting either direction stalls it. A dial takes one round trip. It is refused if no host listens, and
+// times out if the path is cut.
 //
 // [Network.Pause] models a stopped process, and [Network.Crash] a killed one. Isolate followed by Crash models a power
-// cut. For a restart, call [Network.Transport] with the same or another address.
+// failure. For a restart, call [Network.Transport] with the same or another address.
 //
 // # Guarantees
 //
-//   - No call waits while it holds a lock, so the bubble's clock never gets stuck here.
-//   - The fate of the n-th packet of a link follows from the seed, the two addresses and the
-//     conditions at that time, whatever happens on other links.
-//   - Packets due at the same moment arrive in the order in which they were sent.
-//   - Every packet is accounted for, see [Stats].
-//   - The network has one timer and no lasting goroutines. No event or connection is left after all transports are shut
-//     down.
+//   - No call blocks while it holds a lock, so this package never stalls the bubble's clock.
+//   - What happens to the n-th packet of a link depends only on the seed, the two addresses and the conditions at that
+//     time, regardless of other links.
+//   - Packets due at the same instant arrive in the order in which they were sent.
+//   - Every packet is accounted for: see [Stats].
+//   - The network has one timer and no long-lived goroutines. No event or connection remains after all transports are
+//     shut down.
 //
 // # Not guaranteed
 //
-//   - A whole run is not replayed exactly: which goroutine of a bubble runs first is the
-//     scheduler's choice, and memberlist draws random numbers of its own. Assert invariants,
-//     not traces.
+//   - A whole run is not deterministic: the scheduler decides which goroutine runs first, and memberlist has its own
+//     source of randomness. Assert invariants, not traces.
 //   - The goroutines and timers of a paused or crashed host keep running. Their packets are dropped, but they see time
 //     pass.
 //   - Bandwidth is unlimited. Packets of all sizes up to 65507 bytes are treated alike.
 //
-// It also works outside of a bubble, in real time.
+// The package also works outside a bubble, in real time.
 package simnet

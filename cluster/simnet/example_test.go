@@ -58,7 +58,7 @@ func ExampleNetwork_SetLink() {
 		StraggleMax: time.Second,
 	})
 	fmt.Println(err)
-	// A mistyped value is refused.
+	// An invalid value is rejected.
 	fmt.Println(n.Set(simnet.Conditions{Loss: 10}))
 	// Output:
 	// <nil>

@@ -35,7 +35,7 @@ func TestQueueGivesTheEarliestFirst(t *testing.T) {
 	}
 }
 
-// The network keeps nothing of a stream, in whatever way its two ends finish.
+// The network retains no state for a stream, however its two ends finish.
 func TestStreamsAreForgotten(t *testing.T) {
 	const a, b = "10.0.0.1:1", "10.0.0.2:1"
 	for what, end := range map[string]func(n *Network, near, far net.Conn){

@@ -17,15 +17,15 @@ type Link struct{ From, To string }
 type Stats struct {
 	Packets     uint64 // sent
 	Bytes       uint64 // of these packets
-	Duplicated  uint64 // second copies made
+	Duplicated  uint64 // extra copies created
 	Delivered   uint64 // put into a socket buffer
 	Lost        uint64 // dropped by Conditions.Loss
 	Cut         uint64 // dropped by Cut, Partition or Isolate
 	Overflow    uint64 // dropped by a full socket buffer
 	Nobody      uint64 // dropped because the address has no host
 	Muted       uint64 // sent by a paused host
-	InFlight    uint64 // on their way
-	Dials       uint64 // connections asked for
+	InFlight    uint64 // not yet arrived
+	Dials       uint64 // connection attempts
 	Connected   uint64 // of these, established
 	StreamBytes uint64 // written to streams in this direction
 }
@@ -90,18 +90,18 @@ type link struct {
 	own     *Conditions // nil: the network's
 	cut     bool
 	stats   Stats
-	packets *rand.Rand // decides about packets
-	stream  *rand.Rand // decides about streams
+	packets *rand.Rand // randomness for packets
+	stream  *rand.Rand // randomness for streams
 }
 
-// fate says whether a packet is lost, doubled or delayed.
+// fate describes whether a packet is lost, duplicated or delayed.
 type fate struct {
 	lost, twice   bool
 	delay, delay2 time.Duration // of the packet and its second copy
 }
 
-// draw decides about the next packet. It always takes the same number of random values, so
-// that a change of the conditions does not shift the fate of all later packets.
+// draw decides the fate of the next packet. It always consumes the same number of random values, so that changing the
+// conditions does not shift the fate of all later packets.
 func (l *link) draw(c Conditions) fate {
 	return fate{
 		lost:   l.packets.Float64() < c.Loss,
@@ -121,7 +121,7 @@ func (c Conditions) delay(r *rand.Rand) time.Duration {
 	return d
 }
 
-// streamDelay is how long a piece of a stream takes, with the resending of lost copies.
+// streamDelay returns the delay of a stream segment, including retransmissions.
 func (l *link) streamDelay(c Conditions) time.Duration {
 	d := between(l.stream, c.DelayMin, c.DelayMax)
 	for rto := minRTO; l.stream.Float64() < c.Loss && rto < maxRTO; rto *= 2 {

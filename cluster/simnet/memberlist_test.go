@@ -68,7 +68,7 @@ func TestTwoMemberlistsJoin(t *testing.T) {
 	})
 }
 
-// sees says how many members each node sees.
+// sees returns how many members each node sees.
 func sees(nodes ...*memberlist.Memberlist) string {
 	var counts []int
 	for _, m := range nodes {
@@ -94,7 +94,7 @@ func TestPartitionIsDetectedAndHealsAfterJoin(t *testing.T) {
 			{"joined", func() {}, "[3 3 3]"},
 			{"c cut off", func() { n.Partition([]string{addr(1), addr(2)}, []string{addr(3)}) }, "[2 2 1]"},
 			{"healed and joined anew", func() { n.Heal(); join(t, c, addr(1)) }, "[3 3 3]"},
-			{"c hears nobody", func() { n.Cut(addr(1), addr(3)); n.Cut(addr(2), addr(3)) }, "[2 2 1]"},
+			{"c receives nothing", func() { n.Cut(addr(1), addr(3)); n.Cut(addr(2), addr(3)) }, "[2 2 1]"},
 			{"healed and joined again", func() { n.Heal(); join(t, c, addr(2)) }, "[3 3 3]"},
 			{"c paused", func() { n.Pause(addr(3)) }, "[2 2 1]"},
 			{"c resumed and joined again", func() { n.Resume(addr(3)); join(t, c, addr(2)) }, "[3 3 3]"},
@@ -135,7 +135,7 @@ func TestCrashedMemberComesBackAtAnotherAddress(t *testing.T) {
 	})
 }
 
-func TestMembersAgreeInBadWeather(t *testing.T) {
+func TestMembersAgreeOnALossyNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNetwork(t, 1)
 		set(t, n, simnet.Conditions{Loss: 0.05, Duplicate: 0.05, DelayMin: ms, DelayMax: 20 * ms,

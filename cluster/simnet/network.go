@@ -11,8 +11,8 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Match these errors with errors.Is. Faults on connections look as in package net: timeouts are a net.Error, refusals
-// are syscall.ECONNREFUSED, and resets are syscall.ECONNRESET.
+// Match these errors with errors.Is. Connections fail as in package net: a timeout is a net.Error, a refused connection
+// is syscall.ECONNREFUSED, and a reset is syscall.ECONNRESET.
 var (
 	// ErrAddress means that an address is not IP:port with a port above 0.
 	ErrAddress = errors.New("simnet: bad address")
@@ -26,19 +26,18 @@ var (
 	ErrClosed = errors.New("simnet: closed")
 )
 
-// DefaultDelay is the one-way delay of a new network. It is typical for one data centre.
+// DefaultDelay is the one-way delay of a new network. It is typical for one data center.
 const DefaultDelay = 200 * time.Microsecond
 
 // Conditions are the loss and delay of a link. With the zero value, nothing is lost and everything arrives at once.
 type Conditions struct {
-	// Loss is the probability, 0 to 1, that a packet is lost. As in TCP, a lost piece of a stream is sent again after
+	// Loss is the probability, 0 to 1, that a packet is lost. As in TCP, a lost stream segment is retransmitted after
 	// 200 ms, then 400 ms, and so on. A Loss of 1 stalls streams.
 	Loss float64
-	// Duplicate is the probability, 0 to 1, that a packet arrives a second time, after a
-	// delay of its own.
+	// Duplicate is the probability, 0 to 1, that a packet arrives a second time, with an independent delay.
 	Duplicate float64
-	// DelayMin and DelayMax bound the one-way delay, uniform between them. Packets that
-	// draw different delays overtake each other; the bytes of a stream stay in order.
+	// DelayMin and DelayMax bound the one-way delay, which is uniformly distributed. Packets with different delays are
+	// reordered, but the bytes of a stream stay in order.
 	DelayMin, DelayMax time.Duration
 	// Straggle is the probability, 0 to 1, that a packet gets an extra delay from StraggleMin to StraggleMax. Many
 	// later packets then overtake it.
@@ -65,8 +64,8 @@ func (c Conditions) validate() error {
 	return nil
 }
 
-// Network is a set of hosts and the links between them. Make it with [New], inside the synctest bubble that uses it. It
-// is safe for concurrent use, and must not be copied.
+// Network is a set of hosts and the links between them. Create it with [New], inside the synctest bubble that uses it.
+// It is safe for concurrent use, and must not be copied.
 //
 // Addresses look like "10.0.0.1:7946". A fault may name an address without a transport. It then applies to the next
 // host that takes the address.
@@ -84,7 +83,7 @@ type Network struct {
 	queue    queue
 	timer    *time.Timer
 	timerAt  time.Duration // when timer fires, since epoch; idle if it does not
-	ports    int           // the last ephemeral port given out
+	ports    int           // the last ephemeral port allocated
 	closed   bool
 }
 
@@ -174,8 +173,8 @@ func (n *Network) Mend(from, to string) {
 	n.advanceAll()
 }
 
-// Partition cuts both directions between all addresses of different groups. Existing cuts stay. An address in no group
-// keeps all its links.
+// Partition cuts both directions between all addresses of different groups. Links that are already cut stay cut. An
+// address in no group keeps all its links.
 func (n *Network) Partition(groups ...[]string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -191,14 +190,14 @@ func (n *Network) Partition(groups ...[]string) {
 	}
 }
 
-// Isolate cuts an address off from all others, also from those that come later.
+// Isolate disconnects an address from all others, including those added later.
 func (n *Network) Isolate(addr string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.isolated[canonical(addr)] = true
 }
 
-// Reconnect undoes Isolate for one address. Cuts of its links stay.
+// Reconnect undoes Isolate for one address. Links that were cut individually stay cut.
 func (n *Network) Reconnect(addr string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -206,7 +205,7 @@ func (n *Network) Reconnect(addr string) {
 	n.advanceAll()
 }
 
-// Heal undoes every Cut, Partition and Isolate. Conditions and pauses stay.
+// Heal undoes every Cut, Partition and Isolate. It does not affect conditions or paused hosts.
 func (n *Network) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -238,8 +237,8 @@ func (n *Network) Resume(addr string) {
 }
 
 // Crash makes a host look like a killed process. Its streams are reset, its transport fails, and connections to it are
-// refused. Call Isolate first to model a power cut, where nothing answers. The node's goroutines keep running, so close
-// the node afterwards. Crash does nothing if the address has no host.
+// refused. Call Isolate first to model a power failure, where nothing responds. The node's goroutines keep running, so
+// close the node afterwards. Crash does nothing if the address has no host.
 func (n *Network) Crash(addr string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -248,7 +247,7 @@ func (n *Network) Crash(addr string) {
 	}
 }
 
-// Close crashes all hosts and refuses new ones. It is safe to call twice. The network leaves no goroutine behind.
+// Close crashes all hosts and rejects new ones. It is idempotent and leaves no goroutine behind.
 func (n *Network) Close() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -259,7 +258,7 @@ func (n *Network) Close() error {
 	return nil
 }
 
-// linkOpen says whether packets pass from one address to the other. The lock is held.
+// linkOpen reports whether packets pass from one address to the other. The lock is held.
 func (n *Network) linkOpen(l *link) bool {
 	if l.cut {
 		return false
@@ -267,7 +266,7 @@ func (n *Network) linkOpen(l *link) bool {
 	return !n.isolated[l.From] && !n.isolated[l.To]
 }
 
-// pathOpen says whether streams make progress between two addresses: both ways must be open.
+// pathOpen reports whether streams make progress between two addresses: both ways must be open.
 func (n *Network) pathOpen(a, b string) bool {
 	if a == b {
 		return true
@@ -276,7 +275,7 @@ func (n *Network) pathOpen(a, b string) bool {
 	return n.delivers(ab) && n.delivers(ba)
 }
 
-// delivers says whether at least some packets of a link arrive.
+// delivers reports whether at least some packets of a link arrive.
 func (n *Network) delivers(l *link) bool { return n.linkOpen(l) && n.conditions(l).Loss < 1 }
 
 func (n *Network) conditions(l *link) Conditions {
@@ -286,7 +285,7 @@ func (n *Network) conditions(l *link) Conditions {
 	return n.defaults
 }
 
-// link finds or makes the state of one direction.
+// link returns the state of one direction, creating it if needed.
 func (n *Network) link(from, to string) *link {
 	if l := n.links[Link{from, to}]; l != nil {
 		return l
@@ -315,7 +314,7 @@ func parse(addr string) (netip.AddrPort, error) {
 	return netip.AddrPortFrom(ap.Addr().Unmap(), ap.Port()), nil
 }
 
-// canonical returns the standard spelling of an address. An invalid address matches no host.
+// canonical normalizes an address. An invalid address is returned as is, and matches no host.
 func canonical(addr string) string {
 	if ap, err := parse(addr); err == nil {
 		return ap.String()

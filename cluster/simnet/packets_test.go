@@ -15,7 +15,7 @@ import (
 
 const ms = time.Millisecond
 
-// host opens a transport or ends the test.
+// host opens a transport or fails the test.
 func host(t testing.TB, n *simnet.Network, addr string) *simnet.Transport {
 	t.Helper()
 	tr, err := n.Transport(addr)
@@ -251,7 +251,7 @@ func TestConditionsOfOneLink(t *testing.T) {
 	})
 }
 
-func TestLoopbackHasNoWeather(t *testing.T) {
+func TestLoopbackIgnoresConditions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New(1)
 		a := host(t, n, addr(1))
@@ -264,7 +264,7 @@ func TestLoopbackHasNoWeather(t *testing.T) {
 	})
 }
 
-func TestBadInputIsRefused(t *testing.T) {
+func TestBadInputIsRejected(t *testing.T) {
 	n := simnet.New(1)
 	a := host(t, n, addr(1))
 	for _, bad := range []string{"", "10.0.0.1", "10.0.0.1:0", "host:7946", "10.0.0.1:99999"} {

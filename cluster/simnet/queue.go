@@ -5,13 +5,13 @@ import (
 	"time"
 )
 
-// idle is a moment that never comes.
+// idle is the timer's deadline when no event is scheduled.
 const idle = time.Duration(math.MaxInt64)
 
-// event is a packet that arrives, or a stream that has something to move.
+// event is the arrival of a packet or of a stream segment.
 type event struct {
 	at   time.Duration // since the network's epoch
-	seq  uint64        // order among equals: first in, first out
+	seq  uint64        // breaks ties in FIFO order
 	link *link
 	buf  []byte // of a packet
 	pipe *pipe  // of a stream, else nil
@@ -51,7 +51,7 @@ func (q *queue) pop() event {
 	first := h[0]
 	last := len(h) - 1
 	h[0] = h[last]
-	h[last] = event{} // let go of the buffer
+	h[last] = event{} // release the buffer
 	h = h[:last]
 	for i := 0; ; {
 		least := i
@@ -115,7 +115,7 @@ func (n *Network) run() {
 	n.arm()
 }
 
-// arrive delivers or drops a packet. It uses the present cuts and hosts, not those at the time of sending.
+// arrive delivers or drops a packet, according to the links and hosts at the time of arrival.
 func (n *Network) arrive(l *link, buf []byte) {
 	t := n.hosts[l.To]
 	switch {

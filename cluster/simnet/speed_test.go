@@ -40,7 +40,7 @@ func chatter(t *testing.T, nodes int, virtual time.Duration) (sent, got int64) {
 			join(t, members[i], addr(1))
 		}
 	}
-	// Gossip may miss a node. The exchange of states repairs that twice a minute.
+	// Gossip may miss a node. A push/pull repairs that twice a minute.
 	for known := false; !known; {
 		time.Sleep(time.Second)
 		known = true

@@ -12,14 +12,14 @@ import (
 const (
 	// window is how many bytes of one direction may be in flight or unread before a write waits.
 	window = 64 << 10
-	// minRTO and maxRTO bound the time until TCP sends a lost piece again.
+	// minRTO and maxRTO bound TCP's retransmission timeout.
 	minRTO = 200 * time.Millisecond
 	maxRTO = 2 * time.Minute
 )
 
-// pipe is one direction of a stream: bytes in flight, then bytes ready to read. It is
-// guarded by the network's mutex. net.Pipe would hold a mutex of its own while it waits for
-// the other end, and in a bubble a second writer that waits for that mutex stops the clock.
+// pipe is one direction of a stream: bytes in flight, then bytes ready to read. It is guarded by the network's mutex.
+// net.Pipe is unsuitable because it holds a mutex while it waits for the other end, and a second writer blocked on that
+// mutex would stop a bubble's clock.
 type pipe struct {
 	net          *Network
 	from, to     string
@@ -30,7 +30,7 @@ type pipe struct {
 	eof          bool          // the writer closed and all has arrived
 	reset        bool          // the writer's end is gone without closing
 	readerClosed bool          // the reader's end is gone
-	resetPending bool          // a reset that the reader cannot hear while the path is cut
+	resetPending bool          // a reset that cannot reach the reader while the path is cut
 	changed      chan struct{} // closed and replaced at each change; nil while nobody waits
 }
 
@@ -114,7 +114,7 @@ func (n *Network) advance(p *pipe) {
 	}
 }
 
-// advanceAll lets all streams go on after a change of the network.
+// advanceAll resumes all streams after a change to the network.
 func (n *Network) advanceAll() {
 	for p := range n.pipes {
 		n.advance(p)
@@ -132,17 +132,17 @@ type conn struct {
 	writeBy       time.Time
 }
 
-func newStream(a, b *Transport, from, to netip.AddrPort) (near, far *conn) {
+func newStream(a, b *Transport, from, to netip.AddrPort) (client, server *conn) {
 	n := a.net
 	ab := &pipe{net: n, from: a.addr, to: b.addr}
 	ba := &pipe{net: n, from: b.addr, to: a.addr}
 	ab.back, ba.back = ba, ab
 	n.pipes[ab], n.pipes[ba] = struct{}{}, struct{}{}
 	fromAddr, toAddr := net.TCPAddrFromAddrPort(from), net.TCPAddrFromAddrPort(to)
-	near = &conn{host: a, local: fromAddr, remote: toAddr, in: ba, out: ab}
-	far = &conn{host: b, local: toAddr, remote: fromAddr, in: ab, out: ba}
-	a.conns[near], b.conns[far] = struct{}{}, struct{}{}
-	return near, far
+	client = &conn{host: a, local: fromAddr, remote: toAddr, in: ba, out: ab}
+	server = &conn{host: b, local: toAddr, remote: fromAddr, in: ab, out: ba}
+	a.conns[client], b.conns[server] = struct{}{}, struct{}{}
+	return client, server
 }
 
 func (c *conn) fail(op string, err error) error {
@@ -223,7 +223,7 @@ func (c *conn) Close() error {
 	}
 	c.closed = true
 	c.out.put(segment{fin: true})
-	c.gone()
+	c.markClosed()
 	return nil
 }
 
@@ -231,13 +231,13 @@ func (c *conn) Close() error {
 func (c *conn) abort() {
 	c.closed = true
 	c.out.resetPending = true
-	c.gone()
+	c.markClosed()
 	c.host.net.advance(c.out)
 	delete(c.host.net.pipes, c.in)
 }
 
-// gone tells the other end, and all waiting calls, that this end has closed.
-func (c *conn) gone() {
+// markClosed tells the other end, and all blocked calls, that this end has closed.
+func (c *conn) markClosed() {
 	delete(c.host.conns, c)
 	c.in.readerClosed = true
 	c.in.size -= len(c.in.ready)
@@ -256,7 +256,7 @@ func (c *conn) SetDeadline(t time.Time) error      { return c.setDeadlines(&t, &
 func (c *conn) SetReadDeadline(t time.Time) error  { return c.setDeadlines(&t, nil) }
 func (c *conn) SetWriteDeadline(t time.Time) error { return c.setDeadlines(nil, &t) }
 
-// setDeadlines wakes the calls that wait, so that they wait for the new deadline.
+// setDeadlines wakes blocked calls so that they pick up the new deadline.
 func (c *conn) setDeadlines(read, write *time.Time) error {
 	n := c.host.net
 	n.mu.Lock()

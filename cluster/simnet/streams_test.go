@@ -18,7 +18,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 )
 
-// dial connects two hosts and gives both ends.
+// dial connects two hosts and returns both ends.
 func dial(t testing.TB, from, to *simnet.Transport) (near, far net.Conn) {
 	t.Helper()
 	near, err := from.DialTimeout(to.Addr(), time.Second)
@@ -85,7 +85,7 @@ func TestStreamCarriesBothWays(t *testing.T) {
 	})
 }
 
-func TestStreamIsWholeAndInOrderInBadWeather(t *testing.T) {
+func TestStreamIsReliableOnALossyNetwork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New(1)
 		a, b := host(t, n, addr(1)), host(t, n, addr(2))
@@ -128,7 +128,7 @@ func TestStreamDeadlines(t *testing.T) {
 		expect := func(what string, err error, after time.Duration) {
 			t.Helper()
 			if took := time.Since(start); !isTimeout(err) || took != after {
-				t.Errorf("%s ended after %v with %v, want a time-out after %v", what, took, err, after)
+				t.Errorf("%s ended after %v with %v, want a timeout after %v", what, took, err, after)
 			}
 			start = time.Now()
 		}
@@ -176,7 +176,7 @@ func TestCloseWakesAReader(t *testing.T) {
 	})
 }
 
-func TestStreamStallsAtACutAndGoesOn(t *testing.T) {
+func TestStreamStallsOnACutLinkAndResumes(t *testing.T) {
 	for _, back := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			n := simnet.New(1)
@@ -192,7 +192,7 @@ func TestStreamStallsAtACutAndGoesOn(t *testing.T) {
 			buf := make([]byte, 10)
 			_ = far.SetReadDeadline(time.Now().Add(time.Minute))
 			if _, err := far.Read(buf); !isTimeout(err) {
-				t.Errorf("read through a cut: %v, want a time-out", err)
+				t.Errorf("read through a cut: %v, want a timeout", err)
 			}
 			_ = far.SetReadDeadline(time.Time{})
 			time.AfterFunc(time.Minute, n.Heal)
@@ -220,11 +220,11 @@ func TestPausedHostAcceptsAndReadsLater(t *testing.T) {
 		for what, op := range map[string]func([]byte) (int, error){"read": far.Read, "write": far.Write} {
 			_ = far.SetDeadline(time.Now().Add(time.Second))
 			if _, err := op(buf); !isTimeout(err) {
-				t.Errorf("%s of a paused host: %v, want a time-out", what, err)
+				t.Errorf("%s of a paused host: %v, want a timeout", what, err)
 			}
 		}
 		if _, err := b.DialTimeout(addr(1), 3*time.Second); !isTimeout(err) {
-			t.Errorf("dial by a paused host: %v, want a time-out", err)
+			t.Errorf("dial by a paused host: %v, want a timeout", err)
 		}
 		if len(b.StreamCh()) != 0 {
 			t.Error("a paused host accepted a stream")
@@ -255,7 +255,7 @@ func TestDialFails(t *testing.T) {
 		for _, cut := range []Link{{addr(1), addr(2)}, {addr(2), addr(1)}} {
 			n.Cut(cut.From, cut.To)
 			if took, err := try(); !isTimeout(err) || took != 10*time.Second {
-				t.Errorf("with %v cut: %v after %v, want a time-out after 10s", cut, err, took)
+				t.Errorf("with %v cut: %v after %v, want a timeout after 10s", cut, err, took)
 			}
 			n.Heal()
 		}
@@ -267,7 +267,7 @@ func TestDialFails(t *testing.T) {
 		}
 		set(t, n, simnet.Conditions{DelayMin: time.Minute, DelayMax: time.Minute})
 		if took, err := try(); !isTimeout(err) || took != 10*time.Second {
-			t.Errorf("over a minute's delay: %v after %v, want a time-out after 10s", err, took)
+			t.Errorf("over a minute's delay: %v after %v, want a timeout after 10s", err, took)
 		}
 		set(t, n, simnet.Conditions{})
 		_ = b.Shutdown()
@@ -312,7 +312,7 @@ func TestCrashResetsStreams(t *testing.T) {
 	})
 }
 
-func TestResetIsNotHeardThroughACut(t *testing.T) {
+func TestResetDoesNotCrossACutLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New(1)
 		a, b := host(t, n, addr(1)), host(t, n, addr(2))
@@ -347,17 +347,17 @@ func TestBacklogIsBounded(t *testing.T) {
 			_, err = a.DialTimeout(addr(2), time.Second)
 		}
 		if !isTimeout(err) || connected != 129 {
-			t.Errorf("dial number %d got %v, want a time-out of number 129", connected, err)
+			t.Errorf("dial number %d got %v, want a timeout of number 129", connected, err)
 		}
 		<-b.StreamCh()
 		if _, err := a.DialTimeout(addr(2), time.Second); err != nil {
-			t.Errorf("with room again: %v", err)
+			t.Errorf("after the backlog drained: %v", err)
 		}
 	})
 }
 
 // TestCloseLeaksNothing leaves as much as possible unfinished. Each call must end at the moment
-// of Close, not when its time-out comes.
+// of Close, not when its timeout comes.
 func TestCloseLeaksNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := simnet.New(1)

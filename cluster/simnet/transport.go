@@ -19,16 +19,16 @@ const (
 	socketBuffer = 1500
 	// backlog is how many connections wait to be accepted.
 	backlog = 128
-	// firstEphemeralPort is where the ports of dialling ends begin.
+	// firstEphemeralPort is the lowest local port of an outgoing connection.
 	firstEphemeralPort = 32768
-	// synRetry is the time to the second attempt to connect; it doubles from then on.
+	// synRetry is the initial SYN retransmission timeout. It doubles with each attempt.
 	synRetry = time.Second
-	// dialLimit ends attempts without a time-out of their own, as the kernel does.
+	// dialLimit bounds dials that have no timeout, as the kernel does.
 	dialLimit = 2 * time.Minute
 )
 
-// Transport connects one host to the network. Make it with [Network.Transport], and put it into jatah.Config.Transport
-// or memberlist.Config.Transport. It is safe for concurrent use.
+// Transport connects one host to the network. Create it with [Network.Transport], and put it into
+// jatah.Config.Transport or memberlist.Config.Transport. It is safe for concurrent use.
 type Transport struct {
 	net     *Network
 	ap      netip.AddrPort
@@ -61,7 +61,7 @@ func newTransport(n *Network, ap netip.AddrPort) *Transport {
 	}
 }
 
-// Addr is the address in its canonical spelling, IP:port.
+// Addr returns the normalized address, IP:port.
 func (t *Transport) Addr() string { return t.addr }
 
 // FinalAdvertiseAddr is the configured address if there is one, else the transport's own.
@@ -131,13 +131,13 @@ func (t *Transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, e
 	return t.WriteTo(b, a.Addr)
 }
 
-// PacketCh gives the packets that arrived. It is never closed.
+// PacketCh returns the channel of incoming packets. It is never closed.
 func (t *Transport) PacketCh() <-chan *memberlist.Packet { return t.packets }
 
-// StreamCh gives the connections that others opened. It is never closed.
+// StreamCh returns the channel of incoming connections. It is never closed.
 func (t *Transport) StreamCh() <-chan net.Conn { return t.streams }
 
-// receive puts a packet into the socket buffer and says whether there was room.
+// receive puts a packet into the socket buffer. It returns false if the buffer is full.
 func (t *Transport) receive(sender *Transport, from string, buf []byte) bool {
 	p := &memberlist.Packet{Buf: buf, Timestamp: time.Now()}
 	if sender != nil {
@@ -178,8 +178,8 @@ func (t *Transport) resume() {
 	}
 }
 
-// DialTimeout opens a stream, which takes a round trip. It fails with ECONNREFUSED if the address has no host. Without
-// an answer it tries again after 1, 2, 4 ... seconds until the timeout, as TCP does. A timeout of 0 or less means two
+// DialTimeout opens a stream, which takes one round trip. It fails with ECONNREFUSED if the address has no host. Like
+// TCP, it retries after 1, 2, 4 ... seconds without a response, until the timeout. A timeout of 0 or less means two
 // minutes.
 func (t *Transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
 	if timeout <= 0 {
@@ -247,7 +247,7 @@ func (t *Transport) handshake(to string) (rtt time.Duration, sent bool) {
 	return rtt, !lostThere && !lostBack
 }
 
-// connect makes the two ends of a stream. It returns neither an end nor an error if the answer was lost.
+// connect creates both ends of a stream. It returns nil, nil if the handshake was lost.
 func (t *Transport) connect(to string, ap netip.AddrPort) (*conn, error) {
 	n := t.net
 	n.mu.Lock()
@@ -267,14 +267,14 @@ func (t *Transport) connect(to string, ap netip.AddrPort) (*conn, error) {
 	if n.ports > 65535 {
 		n.ports = firstEphemeralPort
 	}
-	near, far := newStream(t, peer, netip.AddrPortFrom(t.ap.Addr(), uint16(n.ports)), ap)
+	client, server := newStream(t, peer, netip.AddrPortFrom(t.ap.Addr(), uint16(n.ports)), ap)
 	if peer.paused {
-		peer.pending = append(peer.pending, far) // the kernel connects, the process accepts later
+		peer.pending = append(peer.pending, server) // the kernel connects, the process accepts later
 	} else {
-		peer.streams <- far
+		peer.streams <- server
 	}
 	n.link(t.addr, to).stats.Connected++
-	return near, nil
+	return client, nil
 }
 
 // sleep ends early when the host shuts down. It avoids timers that expire at once. In a bubble under the race detector,

@@ -56,7 +56,7 @@ func (c *Compiled) countsFor() time.Duration {
 	case c.Rule.DenyAll():
 		return 0
 	}
-	return c.Rule.Memory()
+	return c.Rule.Retention()
 }
 
 // readOptions fills a Spec from a text. It returns the first mistake.

@@ -1,14 +1,14 @@
-// Package seal turns the packets of a cluster into datagrams, with encryption or with a checksum.
+// Package datagram encodes the packets of a cluster as UDP datagrams, either encrypted or with a checksum.
 //
-// Our packets share a socket with memberlist's and never enter its queues. The first byte tells them apart. In
-// memberlist's packets it is 244 with a label, and below 20 without one.
+// Our datagrams share a socket with memberlist's but bypass its queues. The first byte tells them apart: memberlist's
+// is 244 with a label, and below 20 without one.
 //
-//	plain:  0xb5, length of the label, label, CRC-32C of the packet, packet
-//	sealed: 0xb6, salt (16), nonce (12), packet under AES-GCM, tag (16)
+//	plain:     0xb5, length of the label, label, CRC-32C of the packet, packet
+//	encrypted: 0xb6, salt (16), nonce (12), packet under AES-GCM, tag (16)
 //
-// The key is HKDF-SHA256 of the secret, the salt and the label. So only a cluster with the same name and secret can
-// read the packet, and our nonces cannot collide with memberlist's. Each process draws its own salt. A nonce is a
-// counter and 32 random bits. Only those bits protect a virtual machine that is cloned while it runs.
+// The key is HKDF-SHA256 of the secret, the salt and the label, so only a cluster with the same name and secret can
+// read a packet, and our nonces cannot collide with memberlist's. Each process generates its own salt. A nonce is a
+// counter plus 32 random bits, which are the only protection if a running virtual machine is cloned.
 package datagram
 
 import (
@@ -33,13 +33,13 @@ const (
 	tagSize             = 16
 	encryptedHeaderSize = 1 + saltSize + nonceSize
 
-	// sendersKept bounds the cache of senders' keys. A missing key is derived again.
-	sendersKept = 4096
+	// maxCachedKeys bounds the cache of senders' keys. A miss derives the key again.
+	maxCachedKeys = 4096
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// HasMagic says whether a datagram is one of this package's.
+// HasMagic reports whether b starts like a datagram of this package, rather than one of memberlist's.
 func HasMagic(b []byte) bool {
 	if len(b) == 0 {
 		return false
@@ -54,19 +54,19 @@ type Codec struct {
 	secrets atomic.Pointer[[][]byte]
 	writer  atomic.Pointer[sendKey]
 
-	reading     sync.Mutex // guards the fields below
+	mu          sync.Mutex // guards the fields below
 	readers     map[[saltSize]byte]cipher.AEAD
 	readersFrom *[][]byte // the secrets from which readers were derived
 }
 
-// sendKey makes datagrams under one salt.
+// sendKey is the key for outgoing datagrams, with its salt and nonce counter.
 type sendKey struct {
 	salt  [saltSize]byte
 	aead  cipher.AEAD
 	count atomic.Uint64
 }
 
-// New returns the codec of a cluster with this name. Without secrets it adds only a checksum.
+// New returns a Codec for the cluster named label. Without secrets, it only adds a checksum.
 func New(label string, secrets [][]byte) (*Codec, error) {
 	s := &Codec{label: label, plain: len(secrets) == 0, readers: make(map[[saltSize]byte]cipher.AEAD)}
 	if err := s.SetSecrets(secrets); err != nil {
@@ -75,7 +75,7 @@ func New(label string, secrets [][]byte) (*Codec, error) {
 	return s, nil
 }
 
-// SetSecrets changes the secrets. Calls must not overlap. A removed secret is refused from the next datagram on.
+// SetSecrets replaces the secrets. Calls must not overlap. A removed secret is rejected from the next datagram on.
 func (s *Codec) SetSecrets(secrets [][]byte) error {
 	before := s.secrets.Load()
 	s.secrets.Store(&secrets)
@@ -83,14 +83,14 @@ func (s *Codec) SetSecrets(secrets [][]byte) error {
 	if sameSendingSecret {
 		return nil
 	}
-	return s.renew()
+	return s.rotateSendKey()
 }
 
 // Secrets returns the secrets. The caller must not change them.
 func (s *Codec) Secrets() [][]byte { return *s.secrets.Load() }
 
-// renew begins to seal under another salt.
-func (s *Codec) renew() error {
+// rotateSendKey derives a new send key with a fresh salt.
+func (s *Codec) rotateSendKey() error {
 	if s.plain {
 		return nil
 	}
@@ -132,9 +132,9 @@ func (s *Codec) TrailerSize() int {
 	return 0
 }
 
-// Seal turns b into a datagram. b holds spare bytes for the header, and then the packet.
-// It works in place, but may reallocate b to append the trailer.
-func (s *Codec) Seal(b []byte) []byte {
+// Encode turns b, which holds HeaderSize spare bytes followed by the packet, into a datagram. It works in place, but
+// may reallocate b to append the trailer.
+func (s *Codec) Encode(b []byte) []byte {
 	head := s.HeaderSize()
 	w := s.writer.Load()
 	if w == nil {
@@ -151,14 +151,14 @@ func (s *Codec) Seal(b []byte) []byte {
 	return w.aead.Seal(b[:head], nonce, b[head:], nil)
 }
 
-// Open returns the packet in a datagram, and overwrites the datagram. It returns false if the datagram is damaged, or
-// has another cluster name or an unknown secret.
-func (s *Codec) Open(b []byte) ([]byte, bool) {
+// Decode returns the packet in a datagram, and may overwrite b. It returns false if the datagram is corrupt, or has a
+// different cluster name or an unknown secret.
+func (s *Codec) Decode(b []byte) ([]byte, bool) {
 	if s.plain {
-		return s.openPlain(b)
+		return s.decodePlain(b)
 	}
-	s.reading.Lock()
-	defer s.reading.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	secrets := s.secrets.Load()
 	if secrets != s.readersFrom {
 		clear(s.readers) // Some keys may come from a removed secret.
@@ -169,9 +169,9 @@ func (s *Codec) Open(b []byte) ([]byte, bool) {
 	}
 	salt := [saltSize]byte(b[1:])
 	nonce := b[encryptedHeaderSize-nonceSize : encryptedHeaderSize]
-	sealed := b[encryptedHeaderSize:]
+	ciphertext := b[encryptedHeaderSize:]
 	if aead := s.readers[salt]; aead != nil {
-		packet, err := aead.Open(sealed[:0], nonce, sealed, nil)
+		packet, err := aead.Open(ciphertext[:0], nonce, ciphertext, nil)
 		return packet, err == nil
 	}
 	for _, secret := range *secrets {
@@ -180,11 +180,11 @@ func (s *Codec) Open(b []byte) ([]byte, bool) {
 			return nil, false
 		}
 		// A failed Open clears its output. Working in place would destroy the datagram before the next key is tried.
-		packet, err := aead.Open(nil, nonce, sealed, nil)
+		packet, err := aead.Open(nil, nonce, ciphertext, nil)
 		if err != nil {
 			continue
 		}
-		if len(s.readers) >= sendersKept {
+		if len(s.readers) >= maxCachedKeys {
 			clear(s.readers)
 		}
 		s.readers[salt] = aead
@@ -193,7 +193,7 @@ func (s *Codec) Open(b []byte) ([]byte, bool) {
 	return nil, false
 }
 
-func (s *Codec) openPlain(b []byte) ([]byte, bool) {
+func (s *Codec) decodePlain(b []byte) ([]byte, bool) {
 	head := s.HeaderSize()
 	if len(b) < head || b[0] != plainMagic {
 		return nil, false

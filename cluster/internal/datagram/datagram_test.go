@@ -10,7 +10,7 @@ import (
 
 func secret(c byte, size int) []byte { return bytes.Repeat([]byte{c}, size) }
 
-func newSealer(t testing.TB, label string, secrets ...[]byte) *Codec {
+func newCodec(t testing.TB, label string, secrets ...[]byte) *Codec {
 	t.Helper()
 	s, err := New(label, secrets)
 	if err != nil {
@@ -19,12 +19,12 @@ func newSealer(t testing.TB, label string, secrets ...[]byte) *Codec {
 	return s
 }
 
-// sealed is a datagram with this packet.
-func (s *Codec) sealed(packet []byte) []byte {
-	return s.Seal(append(make([]byte, s.HeaderSize()), packet...))
+// encoded returns a datagram that contains packet.
+func (s *Codec) encoded(packet []byte) []byte {
+	return s.Encode(append(make([]byte, s.HeaderSize()), packet...))
 }
 
-func TestDatagramsAreReadWhereTheyAreMeantToBe(t *testing.T) {
+func TestDecodeRequiresMatchingLabelAndSecret(t *testing.T) {
 	a16, a24, a32, b := secret('a', 16), secret('a', 24), secret('a', 32), secret('b', 16)
 	for _, c := range []struct {
 		name           string
@@ -40,24 +40,24 @@ func TestDatagramsAreReadWhereTheyAreMeantToBe(t *testing.T) {
 		{"a writer that has changed keys already", [][]byte{b, a16}, [][]byte{a16, b}, "x", "x", true},
 		{"another secret", [][]byte{b}, [][]byte{a16}, "x", "x", false},
 		{"a longer one of the same bytes", [][]byte{a32}, [][]byte{a16}, "x", "x", false},
-		{"sealed in a cluster of another name", [][]byte{a16}, [][]byte{a16}, "x", "y", false},
+		{"encrypted in a cluster of another name", [][]byte{a16}, [][]byte{a16}, "x", "y", false},
 		{"plain in a cluster of another name", nil, nil, "x", "y", false},
 		{"plain in a cluster whose name is longer", nil, nil, "x", "xy", false},
 		{"plain where there is a secret", nil, [][]byte{a16}, "x", "x", false},
-		{"sealed where there is none", [][]byte{a16}, nil, "x", "x", false},
+		{"encrypted where there is none", [][]byte{a16}, nil, "x", "x", false},
 	} {
-		w, r := newSealer(t, c.wLabel, c.writes...), newSealer(t, c.rLabel, c.reads...)
-		for range 3 { // the first makes a key, the others find it
+		w, r := newCodec(t, c.wLabel, c.writes...), newCodec(t, c.rLabel, c.reads...)
+		for range 3 { // the first derives the key, the others use the cache
 			for _, size := range []int{0, 1, 100, 1400} {
 				packet := bytes.Repeat([]byte("p"), size)
-				d := w.sealed(packet)
+				d := w.encoded(packet)
 				if len(d) != w.HeaderSize()+size+w.TrailerSize() || !HasMagic(d) {
 					t.Errorf("%s: %d bytes became %d", c.name, size, len(d))
 				}
 				if size > 4 && bytes.Contains(d, packet) != (len(c.writes) == 0) {
 					t.Errorf("%s: it is readable, or not", c.name)
 				}
-				got, ok := r.Open(d)
+				got, ok := r.Decode(d)
 				if ok != c.want || ok && !bytes.Equal(got, packet) {
 					t.Errorf("%s: %d bytes: %v, want %v", c.name, size, ok, c.want)
 				}
@@ -70,39 +70,39 @@ func TestDatagramsAreReadWhereTheyAreMeantToBe(t *testing.T) {
 }
 
 // Any change makes a datagram invalid, whether or not the reader knows its sender.
-func TestDamagedDatagramsAreRefused(t *testing.T) {
+func TestCorruptDatagramsAreRejected(t *testing.T) {
 	for _, secrets := range [][][]byte{nil, {secret('a', 16)}, {secret('b', 16), secret('a', 16)}} {
-		w := newSealer(t, "jatah", secrets[max(0, len(secrets)-1):]...)
-		knows := newSealer(t, "jatah", secrets...)
-		good := w.sealed([]byte("some packet"))
-		if _, ok := knows.Open(bytes.Clone(good)); !ok {
-			t.Fatal("the whole one is refused")
+		w := newCodec(t, "jatah", secrets[max(0, len(secrets)-1):]...)
+		knows := newCodec(t, "jatah", secrets...)
+		good := w.encoded([]byte("some packet"))
+		if _, ok := knows.Decode(bytes.Clone(good)); !ok {
+			t.Fatal("the intact datagram is rejected")
 		}
-		refused := func(what string, d []byte) {
+		rejected := func(what string, d []byte) {
 			t.Helper()
-			for _, r := range []*Codec{knows, newSealer(t, "jatah", secrets...)} {
-				if _, ok := r.Open(bytes.Clone(d)); ok {
+			for _, r := range []*Codec{knows, newCodec(t, "jatah", secrets...)} {
+				if _, ok := r.Decode(bytes.Clone(d)); ok {
 					t.Errorf("%d secrets: %s passes", len(secrets), what)
 				}
 			}
 		}
 		for i := range good {
-			refused(fmt.Sprint("cut to ", i), good[:i])
+			rejected(fmt.Sprint("truncated to ", i), good[:i])
 			d := bytes.Clone(good)
 			d[i] ^= 1 << (i % 8)
-			refused(fmt.Sprint("with byte ", i, " changed"), d)
+			rejected(fmt.Sprint("with byte ", i, " changed"), d)
 		}
-		refused("with a byte more", append(bytes.Clone(good), 0))
-		if _, ok := knows.Open(bytes.Clone(good)); !ok {
-			t.Error("the whole one is refused after the damaged ones")
+		rejected("with a byte more", append(bytes.Clone(good), 0))
+		if _, ok := knows.Decode(bytes.Clone(good)); !ok {
+			t.Error("the intact datagram is rejected after the damaged ones")
 		}
 	}
 }
 
 // memberlist's ciphertext is not accepted as our datagram, even with the same secret.
-func TestMemberlistsCiphertextIsRefused(t *testing.T) {
+func TestMemberlistCiphertextIsRejected(t *testing.T) {
 	key := secret('a', 16)
-	r := newSealer(t, "jatah", key)
+	r := newCodec(t, "jatah", key)
 	block, err := aes.NewCipher(key)
 	if err != nil {
 		t.Fatal(err)
@@ -113,22 +113,22 @@ func TestMemberlistsCiphertextIsRefused(t *testing.T) {
 	}
 	d := append([]byte{encryptedMagic}, make([]byte, saltSize+nonceSize)...)
 	for _, label := range []string{"", "jatah"} {
-		if _, ok := r.Open(gcm.Seal(bytes.Clone(d), d[1+saltSize:], []byte("packet"), []byte(label))); ok {
+		if _, ok := r.Decode(gcm.Seal(bytes.Clone(d), d[1+saltSize:], []byte("packet"), []byte(label))); ok {
 			t.Errorf("under the secret itself, with label %q", label)
 		}
 	}
 }
 
 func TestNoNonceIsUsedTwice(t *testing.T) {
-	s := newSealer(t, "jatah", secret('a', 16))
+	s := newCodec(t, "jatah", secret('a', 16))
 	seen := make(map[string]bool)
 	for i := range 3000 {
 		if i%1000 == 999 {
-			if err := s.renew(); err != nil {
+			if err := s.rotateSendKey(); err != nil {
 				t.Fatal(err)
 			}
 		}
-		head := string(s.sealed(nil)[1+saltSize+4 : encryptedHeaderSize]) // the counter
+		head := string(s.encoded(nil)[1+saltSize+4 : encryptedHeaderSize]) // the counter
 		salt := string(s.writer.Load().salt[:])
 		if seen[salt+head] {
 			t.Fatalf("datagram %d: %x again", i, head)
@@ -137,27 +137,27 @@ func TestNoNonceIsUsedTwice(t *testing.T) {
 	}
 }
 
-func TestKeptKeysAreBounded(t *testing.T) {
+func TestKeyCacheIsBounded(t *testing.T) {
 	key := secret('a', 16)
-	r, w := newSealer(t, "jatah", key), newSealer(t, "jatah", key)
-	for i := range sendersKept + 10 {
-		if err := w.renew(); err != nil {
+	r, w := newCodec(t, "jatah", key), newCodec(t, "jatah", key)
+	for i := range maxCachedKeys + 10 {
+		if err := w.rotateSendKey(); err != nil {
 			t.Fatal(err)
 		}
-		if _, ok := r.Open(w.sealed(nil)); !ok || len(r.readers) > sendersKept {
+		if _, ok := r.Decode(w.encoded(nil)); !ok || len(r.readers) > maxCachedKeys {
 			t.Fatalf("sender %d: %v, %d keys are kept", i, ok, len(r.readers))
 		}
 	}
 }
 
-func TestSealingDoesNotAllocate(t *testing.T) {
+func TestCodecDoesNotAllocate(t *testing.T) {
 	for _, secrets := range [][][]byte{nil, {secret('a', 16)}} {
-		s := newSealer(t, "jatah", secrets...)
+		s := newCodec(t, "jatah", secrets...)
 		b := make([]byte, s.HeaderSize()+100, s.HeaderSize()+100+s.TrailerSize())
-		s.Open(s.Seal(bytes.Clone(b))) // the key of the sender
+		s.Decode(s.Encode(bytes.Clone(b))) // the key of the sender
 		if n := testing.AllocsPerRun(100, func() {
-			if _, ok := s.Open(s.Seal(b)); !ok {
-				t.Fatal("refused")
+			if _, ok := s.Decode(s.Encode(b)); !ok {
+				t.Fatal("rejected")
 			}
 		}); n != 0 {
 			t.Errorf("%d secrets: %v allocations", len(secrets), n)
@@ -166,44 +166,44 @@ func TestSealingDoesNotAllocate(t *testing.T) {
 }
 
 func FuzzDatagram(f *testing.F) {
-	plain, sealed := newSealer(f, "jatah"), newSealer(f, "jatah", secret('a', 16))
-	f.Add(plain.sealed([]byte("packet")))
-	f.Add(sealed.sealed([]byte("packet")))
+	plain, encoded := newCodec(f, "jatah"), newCodec(f, "jatah", secret('a', 16))
+	f.Add(plain.encoded([]byte("packet")))
+	f.Add(encoded.encoded([]byte("packet")))
 	f.Add([]byte{plainMagic, 255})
 	// A reader with an unknown secret accepts no input.
-	other := newSealer(f, "jatah", secret('z', 32), secret('y', 16))
+	other := newCodec(f, "jatah", secret('z', 32), secret('y', 16))
 	f.Fuzz(func(t *testing.T, in []byte) {
-		if _, ok := other.Open(bytes.Clone(in)); ok {
+		if _, ok := other.Decode(bytes.Clone(in)); ok {
 			t.Errorf("%x passes", in)
 		}
-		if packet, ok := plain.Open(bytes.Clone(in)); ok && !bytes.Equal(plain.sealed(packet), in) {
+		if packet, ok := plain.Decode(bytes.Clone(in)); ok && !bytes.Equal(plain.encoded(packet), in) {
 			t.Errorf("%x is read otherwise than it is written", in)
 		}
 	})
 }
 
-func BenchmarkSeal(b *testing.B) {
+func BenchmarkCodec(b *testing.B) {
 	for _, secrets := range [][][]byte{nil, {secret('a', 16)}, {secret('a', 32)}} {
 		b.Run(fmt.Sprintf("secrets=%d", len(bytes.Join(secrets, nil))), func(b *testing.B) {
-			s := newSealer(b, "jatah", secrets...)
+			s := newCodec(b, "jatah", secrets...)
 			d := make([]byte, s.HeaderSize()+200, s.HeaderSize()+200+s.TrailerSize())
 			b.ReportAllocs()
 			for b.Loop() {
-				if _, ok := s.Open(s.Seal(d)); !ok {
-					b.Fatal("refused")
+				if _, ok := s.Decode(s.Encode(d)); !ok {
+					b.Fatal("rejected")
 				}
 			}
 		})
 	}
 }
 
-// A removed secret is refused even by a reader that has cached its key. The other secrets still work.
-func TestRemovedSecretsAreRefusedAtOnce(t *testing.T) {
+// A removed secret is rejected even by a reader that has cached its key. The other secrets still work.
+func TestRemovedSecretsAreRejectedImmediately(t *testing.T) {
 	a, b := secret('a', 16), secret('b', 32)
-	r, old, next := newSealer(t, "x", a, b), newSealer(t, "x", a), newSealer(t, "x", b)
+	r, old, next := newCodec(t, "x", a, b), newCodec(t, "x", a), newCodec(t, "x", b)
 	for _, w := range []*Codec{old, next} {
-		if _, ok := r.Open(w.sealed([]byte("p"))); !ok {
-			t.Fatal("refused before")
+		if _, ok := r.Decode(w.encoded([]byte("p"))); !ok {
+			t.Fatal("rejected before")
 		}
 	}
 	salt := r.writer.Load().salt
@@ -216,13 +216,13 @@ func TestRemovedSecretsAreRefusedAtOnce(t *testing.T) {
 	if err := r.SetSecrets([][]byte{b}); err != nil {
 		t.Fatal(err)
 	}
-	if _, ok := r.Open(old.sealed([]byte("p"))); ok {
+	if _, ok := r.Decode(old.encoded([]byte("p"))); ok {
 		t.Error("the old one passes")
 	}
-	if _, ok := r.Open(next.sealed([]byte("p"))); !ok {
-		t.Error("the new one is refused")
+	if _, ok := r.Decode(next.encoded([]byte("p"))); !ok {
+		t.Error("the new one is rejected")
 	}
-	if _, ok := next.Open(r.sealed([]byte("p"))); !ok || r.writer.Load().salt == salt {
+	if _, ok := next.Decode(r.encoded([]byte("p"))); !ok || r.writer.Load().salt == salt {
 		t.Error("the new one is not in use")
 	}
 }

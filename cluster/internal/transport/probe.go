@@ -13,37 +13,38 @@ import (
 	"time"
 )
 
-// A probe asks which process listens at an address. The caller opens a stream and writes probeByte. The listener
-// answers with probeReply and its process in eight bytes. memberlist never sees the stream.
+// A probe identifies the process that listens at an address. The caller opens a stream and writes probeByte. The
+// listener responds with probeReply and its process ID in eight bytes. memberlist never sees the stream.
 //
-// Probes are not sealed. An attacker who can forge the answer can also forge a refusal, which proves as much.
+// Probes are not authenticated: an attacker who can forge the response can also forge a refused connection, which
+// proves just as much.
 const (
 	probeByte  = 0xb8
 	probeReply = "\xb8jatah"
-	// firstByteWait is how long a stream that was accepted may stay silent.
-	firstByteWait = 5 * time.Second
+	// firstByteTimeout is how long an accepted stream may stay idle before its first byte.
+	firstByteTimeout = 5 * time.Second
 )
 
 // Outcome is the result of a probe.
 type Outcome uint8
 
-// The outcomes.
+// Outcomes of a probe.
 const (
-	Untried  Outcome = iota
-	Silent           // no answer in time, or no route
-	Refused          // the host says that nobody listens
-	Garbled          // something listens that does not know probes, such as another version
-	Answered         // a process has named itself
+	Untried      Outcome = iota
+	Unresponsive         // timeout, or no route
+	Refused              // connection refused
+	Unrecognized         // the listener does not speak the probe protocol, such as another version
+	Responded            // a process identified itself
 )
 
-// Probe asks which process listens at an address. It returns the outcome, and the process if one answers.
+// Probe finds out which process listens at an address. The process ID is 0 unless the outcome is Responded.
 func (t *Transport) Probe(a netip.AddrPort, timeout time.Duration) (Outcome, uint64) {
 	deadline := time.Now().Add(timeout)
 	conn, err := t.DialTimeout(a.String(), timeout)
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		return Refused, 0
 	} else if err != nil {
-		return Silent, 0
+		return Unresponsive, 0
 	}
 	defer func() { _ = conn.Close() }()
 	_ = conn.SetDeadline(deadline)
@@ -51,18 +52,18 @@ func (t *Transport) Probe(a netip.AddrPort, timeout time.Duration) (Outcome, uin
 	b := make([]byte, len(probeReply)+8)
 	_, err = io.ReadFull(conn, b)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		return Silent, 0
+		return Unresponsive, 0
 	}
 	if proc, ok := bytes.CutPrefix(b, []byte(probeReply)); ok && err == nil {
-		return Answered, binary.BigEndian.Uint64(proc)
+		return Responded, binary.BigEndian.Uint64(proc)
 	}
-	return Garbled, 0
+	return Unrecognized, 0
 }
 
-// StreamCh gives memberlist all streams except probes.
+// StreamCh delivers all streams except probes to memberlist.
 func (t *Transport) StreamCh() <-chan net.Conn { return t.streams }
 
-// Serve begins to accept streams, until Shutdown. It answers probes with the process proc. Call it once.
+// Serve accepts streams in the background until Shutdown, and responds to probes with proc. Call it once.
 func (t *Transport) Serve(proc uint64) {
 	t.routers.Go(func() { t.acceptStreams(proc) })
 }
@@ -79,11 +80,11 @@ func (t *Transport) acceptStreams(proc uint64) {
 	}
 }
 
-// routeStream answers a probe, and passes any other stream to memberlist.
+// routeStream responds to a probe, and passes any other stream to memberlist.
 func (t *Transport) routeStream(conn net.Conn, reply []byte) {
 	stop := context.AfterFunc(t.ctx, func() { _ = conn.Close() })
 	defer stop()
-	_ = conn.SetDeadline(time.Now().Add(firstByteWait))
+	_ = conn.SetDeadline(time.Now().Add(firstByteTimeout))
 	first := make([]byte, 1)
 	_, err := io.ReadFull(conn, first)
 	switch {

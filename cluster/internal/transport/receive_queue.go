@@ -7,35 +7,34 @@ import (
 )
 
 const (
-	// handOverAfter is how long a handler may run before another goroutine takes over the reading. The kernel's default
-	// buffer holds a few hundred small datagrams, which is 25 ms at 20 000 a second.
-	handOverAfter = 5 * time.Millisecond
+	// handoffAfter is how long a handler may run before another goroutine takes over the socket. The kernel's default
+	// buffer holds a few hundred small datagrams, which is 25 ms at 20,000 per second.
+	handoffAfter = 5 * time.Millisecond
 	// maxQueuedInput is how many bytes may wait for the handler. Further datagrams would be stale, and are dropped.
 	maxQueuedInput = 4 << 20
 )
 
-// receiveQueue passes datagrams to a handler, one at a time and in order.
-// The goroutine that reads a datagram also handles it, which saves a copy.
-// If the handler is slow, a second goroutine takes over the reading, so the kernel's buffer does not overflow.
-// Its datagrams wait in a queue. The first goroutine ends when it has emptied that queue.
+// receiveQueue passes datagrams to a handler, one at a time and in order. The goroutine that reads a datagram also
+// handles it, which saves a copy. If the handler is slow, a second goroutine takes over the socket and queues what it
+// reads, so that the kernel's buffer does not overflow. The first goroutine drains that queue and then exits.
 type receiveQueue struct {
 	handle      func([]byte)
 	drop        func()
-	startReader func() // starts another reader while the present one is in deliver
+	startReader func() // starts another reader while the current one is in deliver
 
-	mu         sync.Mutex
-	busy       bool     // a goroutine is in handle, or between two of its calls
-	handedOver bool     // another goroutine has taken over the reading
-	queue      [][]byte // datagrams that wait for the handler
-	bytes      int      // in queue
+	mu        sync.Mutex
+	busy      bool     // a goroutine is in handle, or between two of its calls
+	handedOff bool     // another goroutine has taken over the socket
+	queue     [][]byte // datagrams that wait for the handler
+	bytes     int      // in queue
 
 	watchdog *time.Timer
 	watching bool // the watchdog is armed
 	closed   bool
 }
 
-// deliver handles one datagram and does not keep it.
-// If it returns false, another goroutine now reads and the caller must stop.
+// deliver handles one datagram and does not retain it. If it returns false, another goroutine has taken over the socket
+// and the caller must stop reading.
 func (in *receiveQueue) deliver(b []byte) bool {
 	in.mu.Lock()
 	if in.busy {
@@ -45,7 +44,7 @@ func (in *receiveQueue) deliver(b []byte) bool {
 	}
 	in.busy = true
 	for {
-		if !in.watching && !in.handedOver && !in.closed {
+		if !in.watching && !in.handedOff && !in.closed {
 			in.armWatchdog()
 		}
 		in.mu.Unlock()
@@ -56,9 +55,9 @@ func (in *receiveQueue) deliver(b []byte) bool {
 		}
 		b = in.pop()
 	}
-	keepsReading := !in.handedOver
+	keepsReading := !in.handedOff
 	in.busy = false
-	in.handedOver = false
+	in.handedOff = false
 	in.mu.Unlock()
 	return keepsReading
 }
@@ -73,7 +72,7 @@ func (in *receiveQueue) push(b []byte) {
 	in.bytes += len(b)
 }
 
-// pop takes the oldest datagram from the queue. Called with mu held.
+// pop removes the oldest datagram from the queue. Called with mu held.
 func (in *receiveQueue) pop() []byte {
 	b := in.queue[0]
 	in.queue[0] = nil
@@ -86,22 +85,22 @@ func (in *receiveQueue) pop() []byte {
 func (in *receiveQueue) armWatchdog() {
 	in.watching = true
 	if in.watchdog == nil {
-		in.watchdog = time.AfterFunc(handOverAfter, in.checkHandler)
+		in.watchdog = time.AfterFunc(handoffAfter, in.checkHandler)
 		return
 	}
-	in.watchdog.Reset(handOverAfter)
+	in.watchdog.Reset(handoffAfter)
 }
 
-// checkHandler runs on a timer while there is traffic. It starts another reader if the present one is in the handler.
-// Many short calls delay an urgent datagram as much as one long call, so both are treated alike.
+// checkHandler runs on a timer while there is traffic, and starts another reader if the current one is in the handler.
+// Many short calls delay an urgent datagram as much as one long call, so it does not distinguish them.
 func (in *receiveQueue) checkHandler() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.watching = false
-	if !in.busy || in.closed || in.handedOver {
+	if !in.busy || in.closed || in.handedOff {
 		return
 	}
-	in.handedOver = true
+	in.handedOff = true
 	in.startReader()
 }
 

@@ -10,7 +10,7 @@ import (
 
 // A second goroutine reads while a handler is blocked. Datagrams are still handled once, in order and one at a time.
 // Only one reader remains at the end.
-func TestReadingGoesOnWhileAHandlerIsHeldUp(t *testing.T) {
+func TestReadingContinuesWhileAHandlerBlocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const every, held = 100 * time.Microsecond, 60 * time.Millisecond
 		came := make(chan int, 400) // the kernel's buffer: 40 ms
@@ -56,7 +56,7 @@ func TestReadingGoesOnWhileAHandlerIsHeldUp(t *testing.T) {
 		if len(got) != 2000 || !slices.IsSorted(got) {
 			t.Errorf("%d of 2000 were handled, in order: %v", len(got), slices.IsSorted(got))
 		}
-		if readers.Load() != 1 || started.Load() != 3 { // one for each time that a handler was held up
+		if readers.Load() != 1 || started.Load() != 3 { // one for each time that a handler blocked
 			t.Errorf("%d goroutines read at last, %d were started", readers.Load(), started.Load())
 		}
 		close(came)
@@ -65,7 +65,7 @@ func TestReadingGoesOnWhileAHandlerIsHeldUp(t *testing.T) {
 	})
 }
 
-func TestWhatWaitsForAHandlerIsBounded(t *testing.T) {
+func TestReceiveQueueIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		free := make(chan struct{})
 		handled, dropped, reads := 0, 0, 0
@@ -94,8 +94,8 @@ func TestWhatWaitsForAHandlerIsBounded(t *testing.T) {
 	})
 }
 
-// At rest there is no timer, and with quick handlers no second reader.
-func TestQuickHandlersAreLeftAlone(t *testing.T) {
+// There is no timer when idle, and no second reader when handlers are fast.
+func TestFastHandlersNeedNoSecondReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in := &receiveQueue{handle: func([]byte) {}, drop: func() {}, startReader: func() { t.Error("a second reader") }}
 		for range 1000 {
@@ -105,7 +105,7 @@ func TestQuickHandlersAreLeftAlone(t *testing.T) {
 			time.Sleep(time.Millisecond)
 			synctest.Wait() // the timer may be due too
 		}
-		time.Sleep(3 * handOverAfter)
+		time.Sleep(3 * handoffAfter)
 		in.mu.Lock()
 		defer in.mu.Unlock()
 		if in.watching {
@@ -114,12 +114,12 @@ func TestQuickHandlersAreLeftAlone(t *testing.T) {
 	})
 }
 
-func TestSteadilyBusyReaderIsRelieved(t *testing.T) {
+func TestBusyReaderHandsOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in := &receiveQueue{handle: func([]byte) { time.Sleep(70 * time.Microsecond) }, startReader: func() {}}
 		defer in.close()
 		for begin := time.Now(); in.deliver([]byte{1}); {
-			if time.Since(begin) > 2*handOverAfter {
+			if time.Since(begin) > 2*handoffAfter {
 				t.Fatal("nobody else reads")
 			}
 		}

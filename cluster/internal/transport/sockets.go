@@ -24,15 +24,15 @@ const (
 	receiveBuffer = 4 << 20
 	// acceptRetry is the pause after a failed accept. The usual cause is a lack of file descriptors.
 	acceptRetry = 50 * time.Millisecond
-	// readRetry keeps a socket that only gives errors from using up a core.
+	// readRetry keeps a persistently failing socket from spinning a core.
 	readRetry = time.Millisecond
-	// packetQueue is how many of memberlist's packets wait for it, so that ours need not wait behind them.
+	// packetQueue is the length of the queue for memberlist's packets, which keeps them from delaying ours.
 	packetQueue = 1024
-	// packetQueueBytes keeps large packets out of a long queue, because anybody can send them. A packet enters if a
-	// queue of packets of its size would have at most so many bytes. The queue then holds less than 8 MiB.
+	// packetQueueBytes bounds the queue's memory, since anyone can send large packets. A packet is accepted if its size
+	// times the queue's length is at most this value, which keeps the total below 8 MiB.
 	packetQueueBytes = 1536 << 10
-	// streamWeight is what a byte of a stream takes in memory. memberlist reads a stream of up to 20 MiB into a buffer
-	// that doubles, before it checks the secret.
+	// streamWeight is the memory cost of one byte of a stream. memberlist reads up to 20 MiB into a doubling buffer before
+	// it checks the secret.
 	streamWeight = 3
 )
 
@@ -42,7 +42,7 @@ const (
 type sockets struct {
 	udp     udpSocket
 	tcp     *net.TCPListener
-	four    bool // the UDP socket is IPv4 only
+	ipv4    bool // the UDP socket is IPv4 only
 	in      receiveQueue
 	pool    *connections.Pool
 	packets chan *memberlist.Packet
@@ -52,8 +52,7 @@ type sockets struct {
 	wg      sync.WaitGroup
 }
 
-// listen opens the sockets of bind.
-// With port 0 the kernel chooses a port for TCP. That port may be taken for UDP, so listen tries a few times.
+// listen opens the sockets. With port 0, the kernel picks a TCP port that may be in use for UDP, so listen retries.
 func listen(
 	bind netip.AddrPort, pool *connections.Pool, logger *log.Logger, handle func(b []byte), drop func(),
 ) (*sockets, error) {
@@ -95,7 +94,7 @@ func open(
 	}
 	growReceiveBuffer(udp)
 	t := &sockets{
-		udp: newUDPSocket(udp), tcp: tcp, four: family == "4", pool: pool, logger: logger,
+		udp: newUDPSocket(udp), tcp: tcp, ipv4: family == "4", pool: pool, logger: logger,
 		packets: make(chan *memberlist.Packet, packetQueue), streams: make(chan net.Conn), closed: make(chan struct{}),
 	}
 	t.in.handle = handle
@@ -106,7 +105,7 @@ func open(
 	return t, nil
 }
 
-// growReceiveBuffer asks for receiveBuffer bytes, and for less on systems that refuse so much.
+// growReceiveBuffer requests receiveBuffer bytes, halving the size until the system accepts it.
 func growReceiveBuffer(udp *net.UDPConn) {
 	for size := receiveBuffer; size >= maxDatagram; size /= 2 {
 		if err := udp.SetReadBuffer(size); err == nil {
@@ -117,7 +116,7 @@ func growReceiveBuffer(udp *net.UDPConn) {
 
 func (t *sockets) port() uint16 { return t.tcp.Addr().(*net.TCPAddr).AddrPort().Port() }
 
-// readBuffers are reused, because under load one reader hands over to another every few milliseconds.
+// readBuffers are pooled, because under load a new reader takes over every few milliseconds.
 var readBuffers = sync.Pool{New: func() any { return new([maxDatagram]byte) }}
 
 func (t *sockets) readPackets() {
@@ -157,7 +156,7 @@ func (t *sockets) readPackets() {
 }
 
 func (t *sockets) acceptStreams() {
-	streams := &streamLimiter{most: min(maxIncoming, openfiles.ForCluster())}
+	streams := &streamLimiter{limit: min(maxIncoming, openfiles.ForCluster())}
 	for {
 		tcp, err := t.tcp.AcceptTCP()
 		if err == nil {
@@ -195,9 +194,9 @@ func (t *sockets) WriteTo(b []byte, addr string) (time.Time, error) {
 	return time.Now(), err
 }
 
-// write sends a datagram and keeps nothing of it.
+// write sends a datagram and does not retain b.
 func (t *sockets) write(b []byte, to netip.AddrPort) error {
-	if t.four && to.Addr().Is4In6() {
+	if t.ipv4 && to.Addr().Is4In6() {
 		to = netip.AddrPortFrom(to.Addr().Unmap(), to.Port())
 	}
 	_, err := t.udp.WriteToUDPAddrPort(b, to)

@@ -6,13 +6,13 @@ import (
 	"sync"
 )
 
-// maxIncoming bounds the incoming streams where the limit of open files is high.
+// maxIncoming bounds the incoming streams when the open file limit is high.
 const maxIncoming = 4096
 
-// streamLimiter bounds the open streams that others have dialed. Anybody who reaches the port can open one.
-// A member's stream lasts for one exchange. So the oldest stream makes room, and idle outsiders lock no member out.
+// streamLimiter bounds the incoming streams, which anyone who can reach the port may open. Members' streams are short,
+// so evicting the oldest one keeps idle outsiders from locking members out.
 type streamLimiter struct {
-	most int
+	limit int
 
 	mu   sync.Mutex
 	open list.List // of net.Conn, oldest first
@@ -22,7 +22,7 @@ type streamLimiter struct {
 func (in *streamLimiter) add(conn net.Conn) net.Conn {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.open.Len() >= in.most {
+	if in.open.Len() >= in.limit {
 		_ = in.open.Remove(in.open.Front()).(net.Conn).Close()
 	}
 	return &limitedConn{Conn: conn, in: in, entry: in.open.PushBack(conn)}
@@ -34,7 +34,7 @@ type limitedConn struct {
 	entry *list.Element
 }
 
-// Close closes the stream and frees its place.
+// Close closes the stream and frees its slot.
 func (c *limitedConn) Close() error {
 	c.in.mu.Lock()
 	c.in.open.Remove(c.entry)

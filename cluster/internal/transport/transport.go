@@ -1,8 +1,9 @@
-// Package transport moves the datagrams and streams of a cluster, over sockets or over a given memberlist.Transport.
+// Package transport carries the datagrams and streams of a cluster, over sockets or over a caller-supplied
+// memberlist.Transport.
 //
-// memberlist and package cluster share one port. This package tells their traffic apart by the first byte.
-// It passes the cluster's datagrams to a handler, answers probes itself, and gives everything else to memberlist.
-// It knows nothing of members, and does not look into datagrams.
+// memberlist and package cluster share one port, and this package demultiplexes their traffic by its first byte. It
+// passes the cluster's datagrams to a handler, responds to probes itself, and gives everything else to memberlist. It
+// knows nothing about members and does not parse datagrams. No lock of this package is held while the handler runs.
 package transport
 
 import (
@@ -21,34 +22,34 @@ import (
 	"github.com/jatah-io/jatah/internal/lazymap"
 )
 
-// streamTimeout bounds the life of a stream we dialled. memberlist sets no deadline when it
-// sends a message over one, and a peer that stops reading would hold the sender for ever.
+// streamTimeout bounds the lifetime of an outgoing stream. memberlist sets no deadline when it sends a message, so a
+// peer that stops reading would block the sender forever.
 const streamTimeout = 30 * time.Second
 
-// UrgentPrefix stands before a datagram that must not wait behind others. The handler gets the datagram without it.
+// UrgentPrefix marks a datagram that bypasses the receive queue. It is stripped before the handler runs.
 const UrgentPrefix = 0xb7
 
 func isUrgent(b []byte) bool { return len(b) > 0 && b[0] == UrgentPrefix }
 
-// Transport wraps the real transport and adds three things. Our datagrams bypass memberlist. The caller chooses the
-// advertised address. Shutdown does not wait for running dials and writes. It is safe for concurrent use.
+// Transport wraps the underlying transport so that our datagrams bypass memberlist, the caller chooses the advertised
+// address, and Shutdown does not wait for pending dials and writes. It is safe for concurrent use.
 type Transport struct {
 	memberlist.Transport
-	aware     memberlist.NodeAwareTransport // the wrapped transport, if it takes names of nodes
+	aware     memberlist.NodeAwareTransport // the wrapped transport, if it is node-aware
 	sockets   *sockets                      // the wrapped transport, if it is our sockets
 	packets   chan *memberlist.Packet       // memberlist's packets, if sockets is nil
 	streams   chan net.Conn                 // memberlist's streams
 	routers   sync.WaitGroup
-	advertise netip.AddrPort              // at the start
+	advertise netip.AddrPort              // as of startup
 	moved     lazymap.Map[string, string] // wire name to "host:port", for processes with a new address
 
-	ctx    context.Context // ended by Shutdown
+	ctx    context.Context // canceled by Shutdown
 	cancel context.CancelFunc
 	once   sync.Once
 }
 
-// Wrap wraps a given transport. It takes out our datagrams before they reach memberlist's queue.
-// handle and drop are as for Listen.
+// Wrap wraps a caller-supplied transport, and intercepts our datagrams before they reach memberlist's queue. handle and
+// drop are as for Listen.
 func Wrap(t memberlist.Transport, advertise netip.AddrPort, handle func([]byte), drop func()) *Transport {
 	w := newTransport(t, advertise)
 	w.aware, _ = t.(memberlist.NodeAwareTransport)
@@ -63,10 +64,10 @@ func Wrap(t memberlist.Transport, advertise netip.AddrPort, handle func([]byte),
 	return w
 }
 
-// Listen opens the sockets of bind. If advertise has port 0, the bound port is advertised.
+// Listen opens the sockets. If advertise has port 0, the bound port is advertised.
 //
-// Our datagrams go to handle, one at a time except for urgent ones. handle may use and change b during the call.
-// drop is called for each datagram that finds no room.
+// Our datagrams go to handle, one at a time except for urgent ones. handle may modify b but must not retain it. drop is
+// called for each datagram that is dropped because a queue is full.
 func Listen(
 	bind, advertise netip.AddrPort, pool *connections.Pool, logger *log.Logger, handle func(b []byte), drop func(),
 ) (*Transport, error) {
@@ -88,7 +89,7 @@ func newTransport(t memberlist.Transport, advertise netip.AddrPort) *Transport {
 	return w
 }
 
-// datagramQueue is how many datagrams of a given transport wait for their handler.
+// datagramQueue is the length of the receive queue of a wrapped transport.
 const datagramQueue = 2048
 
 // routePackets handles urgent datagrams itself, queues our other ones, and passes the rest to memberlist.
@@ -128,7 +129,7 @@ func (t *Transport) PacketCh() <-chan *memberlist.Packet {
 	return t.packets
 }
 
-// SendDatagram sends one of our datagrams and does not keep b.
+// SendDatagram sends one of our datagrams and does not retain b.
 func (t *Transport) SendDatagram(b []byte, to netip.AddrPort, node memberlist.Address) error {
 	if t.sockets != nil {
 		return t.sockets.write(b, to)
@@ -137,10 +138,10 @@ func (t *Transport) SendDatagram(b []byte, to netip.AddrPort, node memberlist.Ad
 	return err
 }
 
-// Advertised returns the address that was advertised at the start.
+// Advertised returns the address that was advertised at startup.
 func (t *Transport) Advertised() netip.AddrPort { return t.advertise }
 
-// BoundPort returns the port of the sockets, or 0 for a given transport.
+// BoundPort returns the port of the sockets, or 0 for a wrapped transport.
 func (t *Transport) BoundPort() uint16 {
 	if t.sockets == nil {
 		return 0
@@ -161,7 +162,7 @@ func (t *Transport) ReceiveBuffer() (wanted, given int) {
 	return receiveBuffer, given
 }
 
-// FinalAdvertiseAddr gives memberlist the advertised address.
+// FinalAdvertiseAddr returns the advertised address to memberlist.
 func (t *Transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	return t.advertise.Addr().AsSlice(), int(t.advertise.Port()), nil
 }
@@ -174,7 +175,7 @@ func (t *Transport) AddRedirect(name string, to netip.AddrPort) {
 // RemoveRedirect undoes AddRedirect.
 func (t *Transport) RemoveRedirect(name string) { lazymap.Delete(&t.moved, name) }
 
-// redirect gives the present address of a process.
+// redirect returns the current address of a process.
 func (t *Transport) redirect(to memberlist.Address) memberlist.Address {
 	if addr, ok := lazymap.Load(&t.moved, to.Name); ok {
 		to.Addr = addr
@@ -182,7 +183,7 @@ func (t *Transport) redirect(to memberlist.Address) memberlist.Address {
 	return to
 }
 
-// WriteToAddress sends a datagram to the present address of a process.
+// WriteToAddress sends a datagram to the current address of a process.
 func (t *Transport) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
 	to = t.redirect(to)
 	if t.aware != nil {
@@ -196,7 +197,7 @@ func (t *Transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, e
 	return t.DialAddressTimeout(memberlist.Address{Addr: addr}, timeout)
 }
 
-// DialAddressTimeout opens a stream to the present address of a process. Shutdown closes the stream.
+// DialAddressTimeout opens a stream to the current address of a process. Shutdown closes the stream.
 func (t *Transport) DialAddressTimeout(to memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	to = t.redirect(to)
 	var conn net.Conn

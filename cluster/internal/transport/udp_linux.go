@@ -12,8 +12,8 @@ import (
 	"unsafe"
 )
 
-// udpSocket reads and writes datagrams with raw system calls, which is safe because the socket never blocks.
-// An ordinary call wakes the monitor thread of Go's scheduler. That thread took a quarter of the time of an ask.
+// udpSocket reads and writes datagrams with raw system calls, which is safe because the socket never blocks. A regular
+// system call wakes the Go runtime's sysmon thread, which accounted for a quarter of a forwarded request's time.
 type udpSocket struct {
 	*net.UDPConn
 	raw syscall.RawConn
@@ -24,7 +24,7 @@ func newUDPSocket(conn *net.UDPConn) udpSocket {
 	return udpSocket{conn, raw}
 }
 
-// udpCall has the arguments and results of one system call. Calls are reused, so a datagram allocates nothing.
+// udpCall holds the arguments and results of one system call. It is pooled so that I/O does not allocate.
 type udpCall struct {
 	data  []byte
 	addr  syscall.RawSockaddrInet6 // or a RawSockaddrInet4, which is shorter
@@ -82,7 +82,7 @@ func (s udpSocket) ReadFromUDPAddrPort(b []byte) (n int, from netip.AddrPort, er
 	return int(c.n), netip.AddrPortFrom(ip, binary.BigEndian.Uint16(c.port())), nil
 }
 
-// WriteToUDPAddrPort is like that of net.UDPConn, to which it leaves zones, full buffers and errors.
+// WriteToUDPAddrPort is like that of net.UDPConn, and falls back to it for zones, full buffers and errors.
 func (s udpSocket) WriteToUDPAddrPort(b []byte, to netip.AddrPort) (int, error) {
 	ip := to.Addr()
 	if !ip.IsValid() || ip.Zone() != "" {
@@ -91,7 +91,7 @@ func (s udpSocket) WriteToUDPAddrPort(b []byte, to netip.AddrPort) (int, error) 
 	c := udpCalls.Get().(*udpCall)
 	defer c.free()
 	c.data = b
-	c.size = syscall.SizeofSockaddrInet6 // Linux takes an address that is longer than needed
+	c.size = syscall.SizeofSockaddrInet6 // Linux accepts an oversized address
 	if ip.Is4() {
 		*c.addr4() = syscall.RawSockaddrInet4{Family: syscall.AF_INET, Addr: ip.As4()}
 	} else {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// A socket of ours and one of package net send each other a datagram, in every family of addresses.
+// Our socket and one from package net exchange datagrams, in every address family.
 func TestUDPSocketAgreesWithPackageNet(t *testing.T) {
 	for _, c := range []struct{ network, bind, peer string }{
 		{"udp4", "127.0.0.1", "127.0.0.1"},

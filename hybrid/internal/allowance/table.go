@@ -266,7 +266,7 @@ func (t *Table) Cancel(r *owner.Request, now int64) (balance grant.Balance, ok b
 	}
 	defer t.mu.Unlock()
 	rule, takenAt := a.policy.Rule, cmp.Or(r.At, now)
-	recent := now-takenAt < min(t.cfg.Tick, int64(rule.Memory()))
+	recent := now-takenAt < min(t.cfg.Tick, int64(rule.Retention()))
 	sameWindow := rule.WindowEnd(takenAt) == a.windowEnd.Load()
 	if unsent := a.total() - a.sent; unsent < r.N || !recent || !sameWindow {
 		return balance, false

@@ -215,7 +215,7 @@ func (o *Owner) lost(p *replica.Partition, now int64, r *Request) bool {
 	if r.Policy.Permits { // the holders tell a new owner of their permits, if they can reach it
 		return int64(ago) < 2*o.cfg.GrantTTL || o.cfg.Node.HasNonMembers()
 	}
-	return ago < r.Policy.Rule.Memory() // so long a lost use may still count
+	return ago < r.Policy.Rule.Retention() // so long a lost use may still count
 }
 
 // undoesLostTake says that a refund must wait for a former owner, because only that one has counted the take.

@@ -74,7 +74,7 @@ func SupportsAllowance(rule *bucket.Rule) bool {
 	case "anchored_window", "burst_average", "concurrency": // they need the exact time of each take
 		return false
 	}
-	return !queues(s) && !rule.DenyAll() && rule.Memory() <= longestRefill
+	return !queues(s) && !rule.DenyAll() && rule.Retention() <= longestRefill
 }
 
 func queues(s bucket.Spec) bool { return s.Queue > 0 || s.MaxWait > 0 }

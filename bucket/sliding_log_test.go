@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestCutDropsExactlyTheNamedTokens(t *testing.T) {
+func TestLogRemoveDropsExactlyTheGivenRange(t *testing.T) {
 	ages := []uint64{9, 9, 9, 7, 4, 4, 2, 0, 0, 0} // one for each token
 	logOf := func(ages []uint64) (e events) {
 		for _, age := range ages {
@@ -16,7 +16,7 @@ func TestCutDropsExactlyTheNamedTokens(t *testing.T) {
 	for lo := range len(ages) + 1 {
 		for hi := lo; hi <= len(ages)+1; hi++ {
 			got := logOf(ages)
-			got.cut(int64(lo), int64(hi))
+			got.remove(int64(lo), int64(hi))
 			want := logOf(slices.Concat(ages[:max(0, len(ages)-hi)], ages[len(ages)-lo:]))
 			for i := range max(got.len(), want.len()) {
 				if got.len() != want.len() || got.age(i) != want.age(i) || got.from(i) != want.from(i) {

@@ -22,7 +22,8 @@ func larger(a, b *big.Rat) *big.Rat {
 	return b
 }
 
-// history is the dumb twin of all algorithms. It keeps every use, and answers from the definitions, in fractions.
+// history is the reference model of all algorithms. It records every use and applies the definitions with exact
+// rational arithmetic.
 type history []struct{ at, n int64 }
 
 // between returns the tokens used in [from, to).
@@ -95,8 +96,8 @@ func (h history) remaining(s Spec, now int64) int64 {
 	return least
 }
 
-// Equal answers keep both promises: no more passes than the definition allows, and no less.
-func TestRulesAgreeWithTheirTwins(t *testing.T) {
+// Matching the model rules out both over-admission and false denials.
+func TestRulesMatchTheReferenceModel(t *testing.T) {
 	scale.SkipUnderRace(t)
 	rnd := source()
 	rate := func() Rate { // up to numbers that need 128 bits
@@ -115,7 +116,7 @@ func TestRulesAgreeWithTheirTwins(t *testing.T) {
 		k, h := newKey(t, text), history{}
 		spec := k.rule.Spec()
 		for range 30 {
-			k.now += rnd.Int64N(int64(k.rule.Memory())>>rnd.IntN(8) + 1)
+			k.now += rnd.Int64N(int64(k.rule.Retention())>>rnd.IntN(8) + 1)
 			n := rnd.Int64N(k.rule.Limit() + 1)
 			if got, want := k.remaining(), h.remaining(spec, k.now); got != want {
 				t.Fatalf("%s after %v: %d tokens at %d, want %d", text, h, got, k.now, want)
@@ -133,7 +134,7 @@ func TestRulesAgreeWithTheirTwins(t *testing.T) {
 	}
 }
 
-// In a window or a log, a key whose take was given back is like a key that never had the take.
+// In a window or a log, a refunded take must leave no trace.
 func TestARefundOnlyUndoesItsTake(t *testing.T) {
 	rnd := source()
 	for _, kind := range []string{fixed, sliding, logged} {
