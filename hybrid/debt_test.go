@@ -9,7 +9,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 )
 
-// Requests are refused until a charge is repaid, and no longer.
+// Requests are denied until a charge is repaid, and no longer.
 func TestDebtIsRepaidByRefill(t *testing.T) {
 	for i := range 6 {
 		w := quiet(t, 3, 0, inMode(testSpec(10, 10), Mode(i/3), FallbackShare))
@@ -18,12 +18,12 @@ func TestDebtIsRepaidByRefill(t *testing.T) {
 			t.Errorf("charge: %+v", d)
 		}
 		early := other.paced("k", 418, 5*ms)
-		w.sleep(tick + 20*ms) // the refusal of an overload stands for a tick
+		w.sleep(tick + 20*ms) // a denial under overload is cached for a tick
 		expect(t, "passed before and after 2.1 s", []int{early, other.takes("k", 1)}, 0, 1)
 	}
 }
 
-func TestDebtOfAnySizeIsTold(t *testing.T) {
+func TestDebtOfAnySizeIsPaid(t *testing.T) {
 	w, n := outage(t, slow(10), 0)
 	for range 12 {
 		n.limit.Charge(n.ctx(), "k", math.MaxInt64)
@@ -56,7 +56,7 @@ func TestDebtIsPaidOnceThroughARestart(t *testing.T) {
 	w.verifyQuotas()
 }
 
-// The fallback lets a take in whose ask or whose answer is only late.
+// The fallback admits a take whose forwarded request or answer is merely late.
 func TestALateTakeCountsOnce(t *testing.T) {
 	for _, late := range []int64{0, sec} {
 		for _, answer := range []bool{false, true} {
@@ -73,8 +73,8 @@ func TestALateTakeCountsOnce(t *testing.T) {
 	}
 }
 
-// Overshoot adds to the standing credit, here 3 tokens to each node's 3. The owner still keeps only 6 tokens back.
-func TestOvershootIsMoreStandingCredit(t *testing.T) {
+// Overshoot adds to the allowance, here 3 tokens to each node's 3. The owner still reserves only 6 tokens.
+func TestOvershootAddsToTheAllowance(t *testing.T) {
 	s := limitOf("fixed_window", 12, time.Minute)
 	s.Overshoot = 0.5
 	home, a, b := leasedUsers(t, s)
@@ -132,7 +132,7 @@ func TestSplitFollowsTheMembers(t *testing.T) {
 	expect(t, "two nodes", []int{n.takes("k", 100), w.nodes[1].takes("k", 100)}, 30, 30)
 }
 
-// The answer to a take hangs for longer than the bucket needs to fill. The take is then too old to be undone.
+// The answer to a take is delayed for longer than the bucket needs to refill, so the take is too old to be undone.
 func TestAnUndoAfterTheFillTimeReturnsNothing(t *testing.T) {
 	for i := range uint64(20) {
 		w := newWorld(t, scenarioSeed+i, 3, inMode(testSpec(10, 10), Strict, FallbackWait), 1).start(3)
@@ -165,7 +165,7 @@ func TestChargesAndRefundsOutliveTheOwnerThatTheyWereSentTo(t *testing.T) {
 	a.has(65)
 }
 
-// The owner carries out a refund and copies the record to its backup, but the reply is lost. Then the owner dies.
+// The owner applies a refund and replicates it to its backup, but the reply is lost. Then the owner dies.
 func TestARefundWhoseReplyIsLostCountsOnce(t *testing.T) {
 	home, a, _ := threeUsers(t, slow(100))
 	a.passes(50)
@@ -178,7 +178,7 @@ func TestARefundWhoseReplyIsLostCountsOnce(t *testing.T) {
 	a.has(70)
 }
 
-// The owner carries out a refund, and is cut off before anybody hears of it. It comes back after the call has failed.
+// The owner applies a refund, and is isolated before any node learns of it. It returns after the call has failed.
 func TestARefundThatComesBackWithItsOwnerCountsOnce(t *testing.T) {
 	home, a, _ := threeUsers(t, slow(100))
 	a.passes(90)

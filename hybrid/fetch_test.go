@@ -154,8 +154,8 @@ func TestARecallWaitsWhileManyKeysAreCopied(t *testing.T) {
 	o, backup, _ := w.roles("k")
 	busy := backup.user("k")
 	busy.keepSyncing()
-	w.until(sec, "standing credit", busy.stands)
-	spent := busy.spendStanding()
+	w.until(sec, "standing credit", busy.hasAllowance)
+	spent := busy.spendAllowance()
 	busy.paused = true
 	w.after(tick, func() { busy.paused = false })
 	expect(t, "passed in all", []int{spent + o.burst("k", 100)}, 100)

@@ -10,24 +10,24 @@ import (
 	"github.com/jatah-io/jatah/internal/lazymap"
 )
 
-// A node alone does not tick while it is idle. It sleeps until something is due, or until it is used again.
-// So a month in a synctest bubble takes a few thousand ticks instead of 26 million.
-// A member of a cluster never sleeps, because the others expect its heartbeats.
+// A standalone node does not tick while it is idle. It sleeps until work is due or it is used again, so a month in a
+// synctest bubble takes a few thousand ticks instead of 26 million. A cluster member never sleeps, because the others
+// expect its heartbeats.
 
 // longestSleep bounds the time between two runs of a loop.
 const longestSleep = time.Hour
 
-// idleState is how the users of an engine wake its tick.
+// idleState lets callers wake the tick.
 //
-// No wake-up is lost: a user sets used and then reads asleep, and the tick sets asleep and then reads used.
-// So at least one of them sees the other.
+// No wakeup is lost: a caller sets used and then reads asleep, while the tick sets asleep and then reads used, so at
+// least one of them sees the other's write.
 type idleState struct {
 	used   atomic.Bool // since the last tick
 	asleep atomic.Bool // until the end of the next tick
 }
 
-// markActive keeps the tick awake, or wakes it. Call it after each change that may give the tick work.
-// A take without a lock need not call it: the tick stays awake as long as a cell or credit exists.
+// markActive wakes the tick or keeps it awake. Call it after every change that may create work for the tick. A
+// lock-free take need not call it, because the tick stays awake as long as a cell or a grant exists.
 func (e *Engine) markActive() {
 	s := &e.idle
 	if s.used.Load() {
@@ -39,7 +39,7 @@ func (e *Engine) markActive() {
 	}
 }
 
-// fallAsleep follows each tick. It returns for how long no tick is needed, or 0.
+// fallAsleep runs after each tick, and returns how long ticks can be skipped, or 0.
 func (e *Engine) fallAsleep() time.Duration {
 	s := &e.idle
 	s.asleep.Store(false)
@@ -52,7 +52,7 @@ func (e *Engine) fallAsleep() time.Duration {
 	if sleep <= e.cfg.Tick {
 		return 0
 	}
-	e.evictFull(now, 1) // no key is due, but tables give their spare memory back
+	e.evictFull(now, 1) // no key is due, but this lets tables release their spare memory
 	s.asleep.Store(true)
 	if s.used.Load() {
 		s.asleep.Store(false)
@@ -61,10 +61,10 @@ func (e *Engine) fallAsleep() time.Duration {
 	return sleep
 }
 
-// nextDue returns a time before which the tick of a node alone has nothing to do, unless the node is used.
+// nextDue returns a time before which an unused standalone node has no work for the tick.
 func (e *Engine) nextDue(now int64) int64 {
-	hasCellsOrCredit := e.budget.Part(budget.Credit) > 0
-	if hasCellsOrCredit || e.overflow.hasNews() || e.samplesTopKeys() {
+	hasCellsOrGrants := e.budget.Part(budget.Credit) > 0
+	if hasCellsOrGrants || e.overflow.needsTick() || e.samplesTopKeys() {
 		return now
 	}
 	expires := min(e.firstExpiry(e.owner.Store, now), e.firstExpiry(e.split.Store, now))
@@ -89,7 +89,7 @@ func (e *Engine) firstExpiry(store *replica.Store, now int64) int64 {
 	return first
 }
 
-// samplesTopKeys says that some count of top keys is not exact at present. Each quiet tick makes it more exact.
+// samplesTopKeys reports whether any top-keys counter is sampling. It needs idle ticks to become exact again.
 func (e *Engine) samplesTopKeys() bool {
 	for top := range e.tops {
 		if top.Sampling() {
@@ -99,8 +99,8 @@ func (e *Engine) samplesTopKeys() bool {
 	return false
 }
 
-// catchUp brings the counts of top keys to the present minute, if the tick has slept. Call it before you add to them.
-// Otherwise the next tick would drop the new counts together with the old minute.
+// catchUp advances the top-keys counters to the current minute if the tick has slept. Call it before adding to them, or
+// the next tick would discard the new counts along with the old minute.
 func (l *Limit) catchUp() {
 	if l.e.idle.asleep.Load() {
 		l.stats.Tick(l.e.Now())

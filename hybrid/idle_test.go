@@ -12,7 +12,7 @@ import (
 
 const day = 24 * time.Hour
 
-// runAlone runs a node alone with default settings in a bubble.
+// runAlone runs a standalone node with default settings in a synctest bubble.
 func runAlone(t *testing.T, s Spec, test func(*testing.T, *Engine, *Limit)) {
 	synctest.Test(t, func(t *testing.T) {
 		e := New(Config{})
@@ -73,7 +73,7 @@ func TestASleepingNodeEvictsOnTime(t *testing.T) {
 	})
 }
 
-// Takes without a lock do not wake the tick. So it must not sleep while they are possible.
+// Lock-free takes do not wake the tick, so it must not sleep while they are possible.
 func TestANodeStaysAwakeWhileAKeyHasACell(t *testing.T) {
 	runAlone(t, slow(1000), func(t *testing.T, e *Engine, l *Limit) {
 		time.Sleep(90 * time.Minute)

@@ -16,8 +16,8 @@ import (
 )
 
 func TestKeptBytesOfNotices(t *testing.T) {
-	kept.Value(t, "kinds", []int{forward.Kind, forward.KindPrograms, allowance.KindSync, allowance.KindRecall, replica.Kind,
-		replica.KindSnapshot, membership.Kind})
+	kept.Value(t, "kinds", []int{forward.Kind, forward.KindPrograms, allowance.KindSync, allowance.KindRecall,
+		replica.Kind, replica.KindSnapshot, membership.Kind})
 	home, a, _ := threeUsers(t, slow(5))
 	e, peer := home.e, home.e.members.Peer(a.name)
 	r := &owner.Request{Policy: &owner.Policy{Limit: "api"}, Key: "k"}
@@ -35,8 +35,8 @@ func TestKeptBytesOfNotices(t *testing.T) {
 	kept.Written(t, "throttles-cleared", last)
 }
 
-// asksOf writes a message as an forward.Client of process 77 does.
-func asksOf(now int64, requests ...owner.Request) []byte {
+// forwardMessage encodes requests as the forward.Client of process 77 does.
+func forwardMessage(now int64, requests ...owner.Request) []byte {
 	var w wire.Writer
 	w.Uint(forward.Kind)
 	w.Raw(wire.Marshal(struct{ Process, Now int64 }{77, now}))
@@ -48,10 +48,11 @@ func asksOf(now int64, requests ...owner.Request) []byte {
 	return w.Bytes()
 }
 
-func TestKeptBytesOfAsks(t *testing.T) {
+func TestKeptBytesOfForwardedRequests(t *testing.T) {
 	u := loneUser(t, slow(5), Config{})
 	policy := &u.l.def.Load().Policy
-	now := asksOf(1000, owner.Request{Policy: policy, Key: "a", N: 1}, owner.Request{Policy: policy, Key: "b", N: 2})
+	now := forwardMessage(1000,
+		owner.Request{Policy: policy, Key: "a", N: 1}, owner.Request{Policy: policy, Key: "b", N: 2})
 	want := []string{"77 api a 1", "77 api b 2"}
 	var reply wire.Writer
 	kept.Both(t, "asks", now, want, func(b []byte) (got []string, err error) {
@@ -83,7 +84,7 @@ func TestKeptBytesOfACall(t *testing.T) {
 	})
 }
 
-// Callers hold tickets and idempotency keys during an upgrade.
+// Callers hold reservation IDs and idempotency keys across an upgrade.
 func TestKeptBytesOfWhatCallersHold(t *testing.T) {
 	ticket := someTicket()
 	kept.Both(t, "ticket", wire.Marshal(ticket), ticket, func(b []byte) (*Ticket, error) {
@@ -108,12 +109,12 @@ func TestAnUnknownMessageIsNotSupported(t *testing.T) {
 	u.check(string(reply) == wire.NotSupported, "the reply is %+q", reply)
 }
 
-func TestUnknownAsksLeaveTheOthersOfTheirMessageAlone(t *testing.T) {
+func TestUnknownRequestsLeaveTheOthersOfTheirMessageAlone(t *testing.T) {
 	u := loneUser(t, slow(5), Config{})
 	known := &u.l.def.Load().Policy
 	unknown := &owner.Policy{Limit: "api", Text: "1/s,algorithm=later\n"}
 	var in wire.Reader
-	in.Reset(u.serve(asksOf(u.e.Now(),
+	in.Reset(u.serve(forwardMessage(u.e.Now(),
 		owner.Request{Policy: known, Key: u.key, N: 1, Op: 200},
 		owner.Request{Policy: unknown, Key: u.key, N: 1},
 		owner.Request{Policy: known, Key: u.key, N: 2})))
@@ -136,14 +137,14 @@ func TestAnUnknownRuleLeavesTheRestOfASyncAlone(t *testing.T) {
 		policy.Write(&w)
 		w.Int(int64(i))
 		w.String(u.key)
-		uses := owner.Usage{Account: uint64(1 + i), Total: 2, RefilledAt: u.e.Now() + 2*int64(policy.Interval)}
-		uses.Write(&w, u.e.Now())
+		usage := owner.Usage{Account: uint64(1 + i), Total: 2, RefilledAt: u.e.Now() + 2*int64(policy.Interval)}
+		usage.Write(&w, u.e.Now())
 	}
 	u.serve(w.Bytes())
 	u.has(3)
 }
 
-// laterWorld is a world in which each message has got more fields on its way. It notes the kinds that were sent.
+// laterWorld adds fields to every message in transit, as a later version would. It records the kinds that were sent.
 func laterWorld(t *testing.T, s Spec, kinds map[byte]bool) *world {
 	w := newWorld(t, scenarioSeed, 3, s, 1)
 	w.onBoot = serveCounters
@@ -173,7 +174,7 @@ func TestNodesWorkWithTheMessagesOfALaterVersion(t *testing.T) {
 		for range 100 {
 			a.passes(1)
 		}
-		home.passes(799) // this needs all credit back
+		home.passes(799) // this recalls all escrow
 		b.refused(2)
 		w.sleep(sec)
 		home.kill()

@@ -11,20 +11,20 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
-// verifyEmpty checks that the living nodes keep nothing of any key.
+// verifyEmpty checks that the live nodes keep no state for any key.
 func (w *world) verifyEmpty() {
 	w.t.Helper()
 	for _, n := range w.alive() {
 		s := n.e.Stats()
 		m := s.Memory
 		if m.Keys != 0 || usedForKeys(m) != 0 || m.Full || s.HotKeys+s.Debts+s.InFlight+s.Owned+s.Local != 0 {
-			w.t.Errorf("%s keeps %+v, %d busy keys, %d debts and %d asks", n.name, m, s.HotKeys, s.Debts, s.InFlight)
+			w.t.Errorf("%s keeps %+v, %d hot keys, %d debts and %d requests", n.name, m, s.HotKeys, s.Debts, s.InFlight)
 		}
 	}
 }
 
-// Limits of several kinds are changed, removed and made anew, under the simulator's faults and a bound on memory.
-// TestSimulation cannot check this: its daily quotas never refill.
+// Limits of several kinds are changed, removed and recreated, under the simulator's faults and a memory bound.
+// TestSimulation cannot check this, because its daily quotas never refill.
 func TestAllMemoryComesBack(t *testing.T) {
 	scale.Seeds(t, 3, func(t *testing.T, seed uint64) {
 		specs := []Spec{testSpec(1, 8), inMode(testSpec(1, 5), Hybrid, FallbackWait),
@@ -78,7 +78,7 @@ func (n *simNode) doAnything(s Spec) {
 	n.settle()
 }
 
-// Backups and hand-offs are stored beyond the bound, so no use is forgotten.
+// Backups and handoffs may exceed the memory bound, so no usage is lost.
 func TestAMemberJoinsAFullNode(t *testing.T) {
 	for _, f := range []Fallback{FallbackShare, FallbackWait} {
 		w := newWorld(t, scenarioSeed, 2, inMode(slow(5), Hybrid, f), 5000)
@@ -87,7 +87,7 @@ func TestAMemberJoinsAFullNode(t *testing.T) {
 		first.takeEach(3)
 		maps.DeleteFunc(w.used, func(_ string, tokens int64) bool { return tokens == 0 })
 		if m := first.e.Memory(); len(w.used) < 300 || !m.Full {
-			t.Fatalf("%d keys have found room: %+v", len(w.used), m)
+			t.Fatalf("%d keys were stored: %+v", len(w.used), m)
 		}
 		w.cfg.MaxMemory /= 4
 		w.join()
@@ -95,7 +95,7 @@ func TestAMemberJoinsAFullNode(t *testing.T) {
 	}
 }
 
-func TestNothingIsForgottenForWantOfRoom(t *testing.T) {
+func TestAFullNodeLosesNoUsage(t *testing.T) {
 	w := newWorld(t, scenarioSeed, 1, ruledBy("5/h"), 50)
 	w.cfg.MaxKeys = 50
 	n := w.start(1).nodes[0]
@@ -112,7 +112,7 @@ func TestNothingIsForgottenForWantOfRoom(t *testing.T) {
 	w.verifyQuotas()
 }
 
-// usedForKeys returns the bytes in use without the memory of refusals, which is meant to outlast its keys.
+// usedForKeys returns the bytes in use apart from the denial history, which is meant to outlast its keys.
 func usedForKeys(m Memory) int64 { return m.Used - m.Parts["refusals"] }
 
 func TestBackupsForgetARemovedLimit(t *testing.T) {
@@ -132,7 +132,7 @@ func TestAFullNodeFallsBackForAKeyInUse(t *testing.T) {
 	n := w.start(3).nodes[0]
 	n.takeEach(1)
 	if !n.e.Memory().Full {
-		t.Fatal("the node has room")
+		t.Fatal("the node is not full")
 	}
 	n.e.budget.Add(budget.Scripts, w.cfg.MaxMemory*9/8-n.e.budget.Bytes()) // as backups do, unaudited
 	var r request
@@ -151,8 +151,8 @@ func TestAFullNodeFallsBackForAKeyInUse(t *testing.T) {
 	}
 }
 
-// A node remembers the balances of used-up keys for its fallback. They must not take the room of the records.
-func TestBalancesLeaveRoomForRecords(t *testing.T) {
+// A node keeps the balances of exhausted keys for failover. They must not crowd out the records.
+func TestBalancesLeaveMemoryForRecords(t *testing.T) {
 	w := newWorld(t, scenarioSeed, 3, slow(1), 20_000)
 	w.cfg.MaxMemory = 1 << 20
 	n := w.start(3).nodes[0]

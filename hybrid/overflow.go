@@ -11,69 +11,70 @@ import (
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
-// Overflow says what a new key gets when all room is taken by keys that are not full. The zero value is OverflowDeny.
+// Overflow is the policy for a new key when memory is full and no stored key has refilled, so that none can be evicted.
+// The zero value is OverflowDeny.
 type Overflow uint8
 
-// The answers to a new key without room.
+// The overflow policies.
 const (
-	OverflowDeny  Overflow = iota // refused, with ErrOverflow
-	OverflowAllow                 // admitted, and not counted on any key
+	OverflowDeny  Overflow = iota // denied with ErrOverflow
+	OverflowAllow                 // admitted without being counted
 	numOverflows
 )
 
-// Overflows is the number of different choices, for tables indexed by Overflow.
+// Overflows is the number of policies, for arrays indexed by Overflow.
 const Overflows = int(numOverflows)
 
 var overflows = spec.Enum{Kind: "overflow", Names: []string{OverflowDeny: "deny", OverflowAllow: "allow"}}
 
-// String returns the name of the choice.
+// String returns the name of the policy.
 func (o Overflow) String() string { return overflows.Name(int(o)) }
 
-// ParseOverflow reads "deny" or "allow".
+// ParseOverflow parses "deny" or "allow".
 func ParseOverflow(s string) (Overflow, error) {
 	i, err := overflows.Parse(s)
 	return Overflow(i), err
 }
 
-// MarshalText writes the name of the choice.
+// MarshalText implements encoding.TextMarshaler.
 func (o Overflow) MarshalText() ([]byte, error) { return []byte(o.String()), nil }
 
-// UnmarshalText reads what ParseOverflow reads.
+// UnmarshalText implements encoding.TextUnmarshaler.
 func (o *Overflow) UnmarshalText(b []byte) (err error) {
 	*o, err = ParseOverflow(string(b))
 	return err
 }
 
-// overflowState is what a node knows of its lack of room.
+// overflowState paces eviction and warnings while memory is full.
 type overflowState struct {
-	lastAt   atomic.Int64 // when a key last found no room; 0: not lately
-	loggedAt int64        // only the tick uses this and logged
-	logged   bool
-
-	evicting sync.Mutex // one caller makes room, and the others wait for it
+	evicting sync.Mutex // lets one caller evict at a time; acquired before the lock of any table
 	enforced search
-	dryRun   search // it has a pause of its own, so that it does not hold back the other search
+	dryRun   search // backs off separately, so that it cannot delay enforced limits
 
-	hadDryRun     atomic.Bool // a limit was defined in dry run
-	dryRunDropped atomic.Bool // since the last warning
-	dryRunLogAt   int64       // the next warning is not due before; only the tick uses this
+	lastAt        atomic.Int64 // when a key last overflowed; 0: not recently
+	hadDryRun     atomic.Bool  // a limit was defined in dry run
+	dryRunDropped atomic.Bool  // since the last warning
 
-	refused   uint64 // replica.Store.Refused at the last warning; only the tick uses this and refusedAt
-	refusedAt int64
+	// Used only by the tick.
+	logged      bool // the current overflow has been logged
+	loggedAt    int64
+	dryRunLogAt int64  // the earliest time of the next warning about dry runs
+	rejected    uint64 // replica.Store.Rejected at the last warning
+	rejectedAt  int64
 }
 
-// hasNews says that the tick has a lack of room to watch or to log.
-func (o *overflowState) hasNews() bool { return o.lastAt.Load() != 0 || o.dryRunDropped.Load() }
+// needsTick reports whether there is an overflow for the tick to watch or log.
+func (o *overflowState) needsTick() bool { return o.lastAt.Load() != 0 || o.dryRunDropped.Load() }
 
-// resumeSearches ends the pauses after searches in vain.
+// resumeSearches ends the backoff after unsuccessful searches.
 func (o *overflowState) resumeSearches() {
 	o.enforced.retryAt.Store(0)
 	o.dryRun.retryAt.Store(0)
 }
 
-// search paces the searches for room. Enforced limits have one, and limits in dry run have another.
+// search holds the backoff of the search for evictable keys.
 type search struct {
-	retryAt atomic.Int64 // a search was in vain, and nobody searches again before this time
+	retryAt atomic.Int64 // the last search found nothing, and the next must wait until then
 }
 
 // searchFor returns the search for the keys of a limit.
@@ -92,21 +93,21 @@ func (e *Engine) inDryRun(limit string) bool {
 	return s != nil && s.DryRun
 }
 
-// keepFull is how long the record of a full key stays, at owner and backup. A known key is cheaper than a new one.
+// keepFull is how long owner and backup keep the record of a refilled key. Reusing it is cheaper than creating one.
 const keepFull = int64(4 * time.Second)
 
-// evictPerTick is about how many records a tick looks at, to find those of keys that are full again.
+// evictPerTick is roughly how many records a tick examines for eviction.
 const evictPerTick = 20_000
 
 // Bounds on the work that a new key causes in a full table.
 const (
-	evictPerSearch = 256 // records that one search looks at, about
+	evictPerSearch = 256 // roughly how many records one search examines
 	maxSearches    = 256
-	searchPause    = int64(time.Millisecond) // the longest pause after a search in vain
+	searchBackoff  = int64(time.Millisecond) // the longest backoff after an unsuccessful search
 )
 
-// withEviction calls store, and evicts full keys for as long as store finds no room. It returns what store said last.
-// The caller must hold no lock of a table.
+// withEviction calls store, and evicts refilled keys until it succeeds. It returns the last result of store. The caller
+// must not hold the lock of any table.
 func (e *Engine) withEviction(store func() bool) bool {
 	if store() {
 		return true
@@ -114,7 +115,7 @@ func (e *Engine) withEviction(store func() bool) bool {
 	return e.evictUntil(&e.overflow.enforced, store)
 }
 
-// evictUntil is withEviction after the first call of store has failed.
+// evictUntil is the slow path of withEviction, after the first call of store has failed.
 func (e *Engine) evictUntil(s *search, store func() bool) bool {
 	o := &e.overflow
 	if e.Now() < s.retryAt.Load() {
@@ -122,8 +123,8 @@ func (e *Engine) evictUntil(s *search, store func() bool) bool {
 	}
 	o.evicting.Lock()
 	defer o.evicting.Unlock()
-	// Another caller may have made room meanwhile, so store comes first.
-	// Callers without the lock may take the room that a search has made, so the loop tries again.
+	// Try store first, since the previous holder of the lock may have freed memory. The loop is needed because callers on
+	// the fast path may take what a search has freed.
 	for range maxSearches {
 		if store() {
 			return true
@@ -139,8 +140,8 @@ func (e *Engine) evictUntil(s *search, store func() bool) bool {
 	return store()
 }
 
-// evict drops some keys that are full again, and says whether it found any. If not, the search pauses.
-// For an enforced limit, it drops the keys of dry runs before it gives up.
+// evict drops some refilled keys and reports whether there were any. If not, the search backs off. For an enforced
+// limit, it sacrifices the keys of dry runs before it gives up.
 func (e *Engine) evict(s *search, now int64) bool {
 	e.failover.Evict(now, evictPerSearch)
 	owned, ownedDue := e.owner.Store.Evict(now, evictPerSearch)
@@ -153,12 +154,12 @@ func (e *Engine) evict(s *search, now int64) bool {
 			return true
 		}
 	}
-	s.retryAt.Store(min(now+searchPause, ownedDue, splitDue))
+	s.retryAt.Store(min(now+searchBackoff, ownedDue, splitDue))
 	return false
 }
 
-// dropDryRuns forgets the keys that this node has of limits in dry run, and says whether it owned any.
-// Permits stay, because their holders could not renew them otherwise.
+// dropDryRuns drops this node's keys of limits in dry run, and reports whether there were any. Permits are kept,
+// because their holders could not renew them otherwise.
 func (e *Engine) dropDryRuns() (dropped bool) {
 	if !e.overflow.hadDryRun.Load() {
 		return false
@@ -178,17 +179,17 @@ func (e *Engine) dropDryRuns() (dropped bool) {
 	return dropped
 }
 
-// tickMemory evicts keys that have been full for a while, and logs a lack of room.
+// tickMemory evicts keys that refilled a while ago, and logs overflows.
 func (e *Engine) tickMemory(now int64) {
-	// A pass takes a second. To look at all records in each tick would cost more than the decisions do.
+	// Spread a pass over one second. Examining all records on every tick would cost more than the decisions do.
 	e.evictFull(now, max(1, int(time.Second/e.cfg.Tick)))
 	e.failover.Evict(now-keepFull, evictPerTick)
-	e.logRefusedPartitions(now)
+	e.logRejectedPartitions(now)
 	e.logDroppedDryRuns(now)
 	e.logOverflow(now)
 }
 
-// evictFull evicts keys that have been full for the time keepFull. It needs so many calls to visit all partitions.
+// evictFull evicts keys that have been full for keepFull. It visits all partitions in the given number of calls.
 func (e *Engine) evictFull(now int64, calls int) {
 	e.owner.Store.EvictSome(now, now-keepFull, evictPerTick, calls)
 	e.split.Store.EvictSome(now, now-keepFull, evictPerTick, calls)
@@ -197,18 +198,18 @@ func (e *Engine) evictFull(now int64, calls int) {
 const (
 	// warnEvery is the shortest time between two warnings of one kind.
 	warnEvery = int64(time.Minute)
-	// overflowEndsAfter is for how long all new keys must find room, before a lack of room counts as over.
+	// overflowEndsAfter is how long all new keys must fit before an overflow is considered over.
 	overflowEndsAfter = int64(10 * time.Second)
 )
 
-func (e *Engine) logRefusedPartitions(now int64) {
+func (e *Engine) logRejectedPartitions(now int64) {
 	o := &e.overflow
-	refused := e.owner.Store.Rejected.Load()
-	if refused == o.refused || now-o.refusedAt < warnEvery {
+	rejected := e.owner.Store.Rejected.Load()
+	if rejected == o.rejected || now-o.rejectedAt < warnEvery {
 		return
 	}
-	o.refused, o.refusedAt = refused, now
-	e.cfg.Logger.Warn("no room for more partitions: some keys have no backup, or are only in the state file of a "+
+	o.rejected, o.rejectedAt = rejected, now
+	e.cfg.Logger.Warn("no memory for more partitions: some keys have no backup, or are only in the state file of a "+
 		"node that has left; start more nodes, or raise max_memory", "bytes", e.budget.Bytes())
 }
 
@@ -219,12 +220,12 @@ func (e *Engine) logDroppedDryRuns(now int64) {
 	}
 	if dropped := o.dryRunDropped.Swap(false); dropped {
 		o.dryRunLogAt = now + warnEvery
-		e.cfg.Logger.Warn("limits in dry run have forgotten their keys, because enforced limits need the room; " +
+		e.cfg.Logger.Warn("evicted the keys of limits in dry run, because enforced limits need the memory; " +
 			"raise max_keys or max_memory")
 	}
 }
 
-// logOverflow logs that new keys find no room, and that they do again.
+// logOverflow logs the beginning and the end of an overflow.
 func (e *Engine) logOverflow(now int64) {
 	o := &e.overflow
 	last := o.lastAt.Load()
@@ -233,13 +234,13 @@ func (e *Engine) logOverflow(now int64) {
 	case now-last >= overflowEndsAfter && !e.budget.Tight():
 		o.lastAt.Store(0)
 		if o.logged {
-			e.cfg.Logger.Info("there is room for new keys again", "keys", e.budget.Keys(), "bytes", e.budget.Bytes())
+			e.cfg.Logger.Info("new keys fit into memory again", "keys", e.budget.Keys(), "bytes", e.budget.Bytes())
 		}
 		o.logged = false
 	case !o.logged && now-o.loggedAt >= warnEvery:
 		o.logged, o.loggedAt = true, now
 		m := e.Memory()
-		e.cfg.Logger.Warn("no room for new keys: no stored key has refilled yet; raise max_keys or max_memory, "+
+		e.cfg.Logger.Warn("memory for keys is full, and no stored key has refilled yet; raise max_keys or max_memory, "+
 			"or find the client that sends so many keys", "overflow", e.cfg.Overflow.String(),
 			"keys", m.Keys, "max_keys", m.MaxKeys, "bytes", m.Used, "max_memory", m.Limit)
 	}
@@ -249,12 +250,12 @@ func (e *Engine) logOverflow(now int64) {
 type Memory struct {
 	Keys, MaxKeys int64             // keys owned here, and their bound; 0: none
 	Used, Limit   int64             // bytes, and their bound; 0: none
-	Parts         map[string]int64  // bytes by what they are for
-	Overflowed    [Overflows]uint64 // requests of new keys that found no room, by what they got
-	Full          bool              // a new key found no room in the last seconds
+	Parts         map[string]int64  // bytes by purpose
+	Overflowed    [Overflows]uint64 // requests whose key did not fit, by the policy applied
+	Full          bool              // a new key did not fit in the last few seconds
 }
 
-// Memory counts the memory of keys.
+// Memory returns the current memory usage.
 func (e *Engine) Memory() Memory {
 	unbounded := func(n int64) int64 {
 		if n == math.MaxInt64 {

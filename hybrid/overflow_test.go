@@ -35,7 +35,7 @@ func TestOverflowPolicies(t *testing.T) {
 	}
 }
 
-// No key is evicted before it is full, and a new key finds room whenever another one is full.
+// No key is evicted before it has refilled, and a new key fits whenever another one has.
 func TestOnlyFullKeysAreEvicted(t *testing.T) {
 	u, fullAt, overflowed := loneUser(t, testSpec(1, 10), Config{MaxKeys: 40}), map[string]int64{}, 0
 	for w := u.w; w.now < 300*sec; w.sleep(10 * ms * (1 + w.rng.Int64N(10))) {
@@ -49,15 +49,15 @@ func TestOnlyFullKeysAreEvicted(t *testing.T) {
 		d, next := u.try(cost), max(fullAt[u.key], w.now)+cost*sec
 		if errors.Is(d.Err, ErrOverflow) {
 			overflowed++
-			u.check(inUse >= 40 && fullAt[u.key] <= w.now, "no room beside %d keys", inUse)
+			u.check(inUse >= 40 && fullAt[u.key] <= w.now, "overflow with %d keys in use", inUse)
 		} else if u.check(d.OK == (next <= w.now+10*sec) && u.e.budget.Keys() <= 40, "%+v", d); d.OK {
 			fullAt[u.key] = next
 		}
 	}
-	u.check(overflowed > 100, "only %d keys found no room", overflowed)
+	u.check(overflowed > 100, "only %d keys overflowed", overflowed)
 }
 
-func TestLackOfRoomIsLoggedOnceAMinute(t *testing.T) {
+func TestOverflowIsLoggedOnceAMinute(t *testing.T) {
 	var log testlog.Log
 	u := loneUser(t, testSpec(1, 5), Config{MaxKeys: 5, Logger: log.Logger()})
 	for _, want := range []int{1, 1, 2} {
@@ -66,8 +66,8 @@ func TestLackOfRoomIsLoggedOnceAMinute(t *testing.T) {
 		}
 		u.w.sleep(35 * sec)
 		full := log.Count(slog.LevelWarn, "overflow", "max_keys=5")
-		roomAgain := log.Count(slog.LevelInfo, "keys", "bytes")
-		u.check(full == want && roomAgain == want && !u.e.Memory().Full, "want both lines %d times:\n%s", want, &log)
+		recovered := log.Count(slog.LevelInfo, "keys", "bytes")
+		u.check(full == want && recovered == want && !u.e.Memory().Full, "want both lines %d times:\n%s", want, &log)
 	}
 }
 

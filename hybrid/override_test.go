@@ -107,7 +107,7 @@ func TestKeysWithEqualOverridesShareStandingCredit(t *testing.T) {
 	a.override(Override{Key: others[0].key, Rate: rate}, Override{Key: others[1].key, Rate: rate})
 	others[0].passes(1)
 	a.w.sleep(2 * tick)
-	expect(t, "standing credit", []int{others[1].spendStanding()}, 100)
+	expect(t, "standing credit", []int{others[1].spendAllowance()}, 100)
 }
 
 func TestAKeyIsNearWhenItsRaiseEnds(t *testing.T) {
@@ -126,9 +126,9 @@ func TestAKeyIsNearWhenItsRaiseEnds(t *testing.T) {
 				home.removeOverride(o)
 			}
 			a.w.sleep(2 * roundTrip)
-			home.check(!a.stands(), "%+v: the key has standing credit", o)
+			home.check(!a.hasAllowance(), "%+v: the key has standing credit", o)
 			a.w.lease()
-			expect(t, "standing credit", []int{a.spendStanding(), a.neighbours(1)[0].spendStanding()}, 0, 25)
+			expect(t, "standing credit", []int{a.spendAllowance(), a.neighbours(1)[0].spendAllowance()}, 0, 25)
 			after, _ := home.e.lowBalance.Start()
 			home.check(after == start, "%+v has restarted the list", o)
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
-// KeyName names a key among those of all limits.
+// KeyName identifies a key across all limits.
 type KeyName struct{ Limit, Key string }
 
 // Compare orders names by limit, and then by the bytes of the key. No hash is involved, so all processes agree.
@@ -23,18 +23,18 @@ func (a KeyName) Compare(b KeyName) int {
 	return strings.Compare(a.Key, b.Key)
 }
 
-// ScanQuery says which keys [Engine.Scan] looks for.
+// ScanQuery selects the keys for [Engine.Scan].
 type ScanQuery struct {
 	Limit string                // "": all limits
-	After KeyName               // only later names
-	Match func(key string) bool // runs under a lock, and must not keep key
+	After KeyName               // exclusive lower bound
+	Match func(key string) bool // runs under a lock, and must not retain key
 	Count int                   // at least 1
 }
 
-// ScannedKey is the use of one key. Amounts are tokens or permits.
+// ScannedKey is the usage of one key, in tokens or permits.
 type ScannedKey struct {
 	Name        KeyName
-	Plan        string // "": the amounts of the limit or of an override
+	Plan        string // "": the limit's default quota, or an override
 	Used, Burst int64
 	ResetAfter  time.Duration // bucket.Never while permits are held
 	Share       bool          // mode Split: Used and ResetAfter are those of this node's share
@@ -43,15 +43,15 @@ type ScannedKey struct {
 // Scanned is the result of [Engine.Scan].
 type Scanned struct {
 	Keys  []ScannedKey // sorted by name
-	Last  KeyName      // the scan says nothing of later names; zero: it has reached the end
+	Last  KeyName      // the last name covered; zero: the scan has reached the end
 	Owned []int        // the partitions that the scan covers, sorted
 }
 
-// Scan returns the first keys in use that this node counts, as their owner or in mode Split. It looks at q.Count
-// matching records and leaves out the full keys, so it may return fewer. It changes no key.
+// Scan returns the first keys in use that this node counts, as their owner or in mode Split. It examines q.Count
+// matching records and omits keys that have refilled, so it may return fewer. It modifies no key.
 //
-// Scan reads the names of all records, so its time grows with their number. Its memory grows only with q.Count.
-// It holds a lock for a few hundred names at a time. The only error is that of ctx.
+// Scan takes time proportional to the number of records, but memory proportional only to q.Count. It holds a lock for a
+// few hundred records at a time. The only possible error is that of ctx.
 func (e *Engine) Scan(ctx context.Context, q ScanQuery) (Scanned, error) {
 	first := firstNames{ScanQuery: q}
 	covered := make([]bool, e.cfg.Ring.Partitions)
@@ -84,7 +84,7 @@ func (e *Engine) Scan(ctx context.Context, q ScanQuery) (Scanned, error) {
 	return s, nil
 }
 
-// describeKey returns the use of a key in one of the two stores. A record from before a change of mode has no use.
+// describeKey returns the usage of a key in one of the two stores. A record from before a mode change has none.
 func (e *Engine) describeKey(o *owner.Owner, name KeyName) (k ScannedKey, decides bool) {
 	d, decides := o.Describe(e.Now(), name.Limit, name.Key)
 	if d.Used <= 0 {
@@ -109,14 +109,14 @@ func (e *Engine) describeKey(o *owner.Owner, name KeyName) (k ScannedKey, decide
 	return k, decides
 }
 
-// firstNames keeps the first Count of the names that a query asks for.
+// firstNames collects the Count smallest names that match a query.
 type firstNames struct {
 	ScanQuery
 	names []KeyName
 	last  KeyName // later names have been dropped; zero: none
 }
 
-// offer takes the name of a record. It copies the key if it keeps it.
+// offer considers the name of a record. It copies the key if it keeps it.
 func (f *firstNames) offer(table, key string) {
 	if f.Limit != "" && table != f.Limit {
 		return
@@ -126,8 +126,8 @@ func (f *firstNames) offer(table, key string) {
 	if tooLate || name.Compare(f.After) <= 0 || !f.Match(key) {
 		return
 	}
-	noKeyOfLimit := budget.OfValues(table) || replica.IsInternal(table)
-	if !noKeyOfLimit {
+	internal := budget.OfValues(table) || replica.IsInternal(table)
+	if !internal {
 		f.names = append(f.names, KeyName{table, strings.Clone(key)})
 	}
 }
@@ -138,7 +138,7 @@ func (f *firstNames) trimIfLong() {
 	}
 }
 
-// trim sorts the names, and drops repeats and all beyond Count.
+// trim sorts the names, removes duplicates and truncates them to Count.
 func (f *firstNames) trim() {
 	slices.SortFunc(f.names, KeyName.Compare)
 	f.names = slices.Compact(f.names)

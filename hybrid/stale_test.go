@@ -47,7 +47,7 @@ func (w *world) reviveAll(nodes ...*simNode) {
 	w.sleep(10 * sec)
 }
 
-// laterChanges each leave so many tokens, of which 40 were used before, and no value.
+// Each of laterChanges is applied after 40 tokens were used, and leaves the given number of tokens.
 var laterChanges = map[string]struct {
 	change func(user)
 	left   float64
@@ -62,8 +62,8 @@ var laterChanges = map[string]struct {
 	}, 100},
 }
 
-// Each story lets n2 keep a file from before a change, and read it afterwards.
-var oldFileStories = map[string]func(w *world, saved files, change func()){
+// In each scenario, n2 keeps a state file from before a change, and restores it afterwards.
+var oldFileScenarios = map[string]func(w *world, saved files, change func()){
 	"it returns to a running cluster": func(w *world, saved files, change func()) {
 		w.nodes[2].kill()
 		w.reviveAll()
@@ -109,9 +109,9 @@ var oldFileStories = map[string]func(w *world, saved files, change func()){
 const maxRestarts = 17
 
 func TestAnOldFileUndoesNoLaterChange(t *testing.T) {
-	for storyName, story := range oldFileStories {
+	for scenarioName, scenario := range oldFileScenarios {
 		for changeName, c := range laterChanges {
-			t.Run(storyName+"/"+changeName, func(t *testing.T) {
+			t.Run(scenarioName+"/"+changeName, func(t *testing.T) {
 				w, saved := savingWorld(t)
 				n := w.nodes[0]
 				for _, key := range w.keys {
@@ -120,7 +120,7 @@ func TestAnOldFileUndoesNoLaterChange(t *testing.T) {
 				}
 				w.sleep(3 * sec)
 				saved.write(w.nodes[2])
-				story(w, saved, func() {
+				scenario(w, saved, func() {
 					for _, key := range w.keys {
 						c.change(n.user(key))
 						n.user(key).do("del", key)
@@ -143,9 +143,9 @@ func TestAnOldFileUndoesNoLaterChange(t *testing.T) {
 	}
 }
 
-// The new owner drops the keys as soon as it has the old records. In about half of the worlds, its tombstones reach
-// the former owner before the reply to the hand-off does.
-func TestTombstonesOvertakeTheEndOfAHandOff(t *testing.T) {
+// The new owner drops the keys as soon as it has the old records. In about half of the worlds, its tombstones reach the
+// previous owner before the reply to the handoff does.
+func TestTombstonesOvertakeTheEndOfAHandoff(t *testing.T) {
 	for seed := range uint64(8) {
 		w, saved := newWorld(t, scenarioSeed+seed, 3, slow(100), 12), files{}
 		w.cfg.Saves, w.onBoot = true, saved.restorer(w)
@@ -153,7 +153,7 @@ func TestTombstonesOvertakeTheEndOfAHandOff(t *testing.T) {
 		n.takeEach(40)
 		w.sleep(3 * sec)
 		saved.write(w.nodes[2])
-		oldFileStories["its disk was full, and it starts first"](w, saved, func() {
+		oldFileScenarios["its disk was full, and it starts first"](w, saved, func() {
 			laterChanges["removed limit"].change(n.user(""))
 			w.sleep(3 * sec)
 		})
@@ -165,7 +165,7 @@ func TestTombstonesOvertakeTheEndOfAHandOff(t *testing.T) {
 	}
 }
 
-// Each node stops with another table. One file is lost, and the nodes start in every order.
+// Each node stops under a different view. One file is lost, and the nodes start in every order.
 func TestFilesOfASlowStopAddUp(t *testing.T) {
 	for lost := range 3 {
 		for _, order := range [][]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}} {

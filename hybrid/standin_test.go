@@ -170,7 +170,7 @@ func TestATakeAllWaitsOnceForASilentOwner(t *testing.T) {
 	w.mute(o)
 	began := w.now
 	all := third.e.BeginAll(context.Background(), []Take{first.wants(60), second.wants(1)})
-	second.spendStanding()
+	second.spendAllowance()
 	if d := all.Finish(third.ctx()); !d.OK || w.now-began > 60*ms {
 		t.Errorf("after %v: %+v", time.Duration(w.now-began), d)
 	}

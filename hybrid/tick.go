@@ -63,10 +63,10 @@ func (e *Engine) poll(now int64) int64 {
 	limits := e.followMembers(now)
 	records := e.owner.Store.Flush(now)
 	e.allowances.Poll(now)
-	survey := e.survey(now)
+	rescan := e.rescan(now)
 	e.payDebts(now)
 	asks := e.asks.Poll(now)
-	return earliest(records, copies, limits, survey, asks)
+	return earliest(records, copies, limits, rescan, asks)
 }
 
 // earliest returns the earliest of some times. 0 means never.

@@ -15,13 +15,13 @@ import (
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
-// This file has one scenario for each rule of standing credit. mutants_test.go shows that they fail without the rules.
+// This file has one scenario for each rule of allowances. mutants_test.go shows that they fail without the rules.
 
-// perMinute gains nothing in a scenario. With 100 tokens and three nodes, each node has a standing credit of 25.
+// perMinute does not refill during a scenario. With 100 tokens and three nodes, each node has an allowance of 25.
 func perMinute(tokens int64) Spec { return limitOf("fixed_window", tokens, time.Minute) }
 
-// stands says that standing credit covers the user's next token. It takes nothing.
-func (u user) stands() bool {
+// hasAllowance reports whether the allowance covers the user's next token, without taking it.
+func (u user) hasAllowance() bool {
 	var r request
 	r.init(u.l, u.key, owner.Take, 1)
 	_, ok := u.e.allowances.Covers(&r.Request, u.e.Now())
@@ -29,23 +29,23 @@ func (u user) stands() bool {
 	return ok
 }
 
-// spendStanding spends all standing credit in one moment, and returns the tokens.
-func (u user) spendStanding() (tokens int) {
+// spendAllowance spends the whole allowance in one instant, and returns the number of tokens.
+func (u user) spendAllowance() (tokens int) {
 	u.w.t.Helper()
-	for ; u.stands(); tokens++ {
+	for ; u.hasAllowance(); tokens++ {
 		u.passesAtOnce(1)
-		u.check(tokens < 1000, "standing credit has no end")
+		u.check(tokens < 1000, "the allowance has no end")
 	}
 	return tokens
 }
 
-// keepSyncing uses another key of the same owner from now on, so that the node hears from that owner.
+// keepSyncing keeps using another key of the same owner, so that the node receives that owner's updates.
 func (u user) keepSyncing() {
 	other := u.neighbours(1)[0]
 	u.w.every(2*tick, func() { u.begin(u.l, other.key, 1, func(Decision) {}) })
 }
 
-// holdSyncs loses all syncs. So an owner hears of uses only by recalls and asks.
+// holdSyncs drops all syncs, so that usage reaches an owner only through recalls and forwarded requests.
 func (w *world) holdSyncs() {
 	w.lose = func(_, _ *simNode, kind byte) bool { return kind == allowance.KindSync }
 }
@@ -61,10 +61,10 @@ func (w *world) countSent(kind byte) *int {
 	return sent
 }
 
-// leasedWorld is a quiet world in which all nodes have standing credit.
+// leasedWorld is a quiet world in which all nodes have allowances.
 func leasedWorld(t testing.TB, nodes int, s Spec) *world { return quiet(t, nodes, 0, s).lease() }
 
-// decides says that the node decides for a key now.
+// decides reports whether the node currently decides for a key.
 func (n *simNode) decides(key string) bool {
 	_, partition := n.e.place(n.w.spec.Name, key)
 	p, ok := n.e.owner.Store.Lock(partition, n.e.Now())
@@ -86,7 +86,7 @@ func (w *world) retire(n *simNode, key string) (heir user) {
 	return heir
 }
 
-func TestUnconfirmedUsesAreBounded(t *testing.T) {
+func TestUnconfirmedUsageIsBounded(t *testing.T) {
 	for _, c := range []struct {
 		nodes     int
 		overshoot float64
@@ -97,12 +97,12 @@ func TestUnconfirmedUsesAreBounded(t *testing.T) {
 		w := leasedWorld(t, c.nodes, s)
 		a := w.others("k")[0].user("k")
 		w.holdSyncs()
-		first := a.spendStanding()
+		first := a.spendAllowance()
 		w.sleep(5 * tick)
-		unconfirmed := a.spendStanding()
+		unconfirmed := a.spendAllowance()
 		w.mend()
 		w.sleep(2 * tick)
-		expect(t, fmt.Sprint(c), []int{first, unconfirmed, a.spendStanding()}, c.want, 0, c.want)
+		expect(t, fmt.Sprint(c), []int{first, unconfirmed, a.spendAllowance()}, c.want, 0, c.want)
 	}
 }
 
@@ -111,41 +111,41 @@ func TestOneSyncForEachOwnerAndTick(t *testing.T) {
 	w, users := a.w, a.neighbours(20)
 	a.passes(1)
 	w.sleep(2 * tick)
-	syncs, asks := w.countSent(allowance.KindSync), a.asked()
+	syncs, forwarded := w.countSent(allowance.KindSync), a.asked()
 	for range 20 {
 		for _, u := range users {
 			u.passesAtOnce(1)
 		}
 		w.sleep(tick / 2)
 	}
-	a.check(*syncs >= 9 && *syncs <= 11 && a.asked() == asks, "%d syncs in ten ticks", *syncs)
+	a.check(*syncs >= 9 && *syncs <= 11 && a.asked() == forwarded, "%d syncs in ten ticks", *syncs)
 }
 
-func TestAConfirmationDoesNotRenewANearKey(t *testing.T) {
+func TestAConfirmationDoesNotRenewALowBalanceKey(t *testing.T) {
 	t.Run("sync", func(t *testing.T) {
 		home, a, _ := leasedUsers(t, perMinute(100))
 		home.passes(45)
 		a.passesAtOnce(10)
 		a.w.sleep(2 * tick)
-		a.check(a.e.allowances.Settled() && !a.stands(), "a key with 45 tokens has standing credit")
-		a.check(a.passes(1).Remaining == 44, "a near key is not described exactly")
+		a.check(a.e.allowances.Settled() && !a.hasAllowance(), "a key with 45 tokens has an allowance")
+		a.check(a.passes(1).Remaining == 44, "a low-balance key is not described exactly")
 	})
-	t.Run("ask", func(t *testing.T) {
+	t.Run("forwarded request", func(t *testing.T) {
 		home, a, _ := leasedUsers(t, perMinute(100))
 		a.w.holdSyncs()
-		a.spendStanding()
+		a.spendAllowance()
 		home.passes(30)
 		a.has(45)
-		a.check(!a.stands(), "an answer without the list has renewed the credit")
+		a.check(!a.hasAllowance(), "an answer without the low-balance set has renewed the allowance")
 	})
 }
 
-func TestAKeyLeavesTheListAtThreeQuarters(t *testing.T) {
+func TestAKeyLeavesTheLowBalanceSetAtThreeQuarters(t *testing.T) {
 	home, a, _ := leasedUsers(t, testSpec(10, 100))
 	a.keepSyncing()
 	home.passes(90)
 	a.w.sleep(6 * sec)
-	a.check(!a.stands(), "a key with 70 tokens is off the list")
+	a.check(!a.hasAllowance(), "a key with 70 tokens has left the low-balance set")
 	a.w.sleep(sec)
 	a.passesAtOnce(1)
 }
@@ -156,32 +156,32 @@ func TestTheOwnerRecallsBeforeTheLastTokens(t *testing.T) {
 		a.w.holdSyncs()
 		recalls := a.w.countSent(allowance.KindRecall)
 		b.passesAtOnce(10)
-		got := []int{a.spendStanding(), home.takes("k", 50), *recalls}
-		expect(t, algorithm, append(got, home.takes("k", 100), b.spendStanding()), 25, 50, 0, 15, 0)
+		got := []int{a.spendAllowance(), home.takes("k", 50), *recalls}
+		expect(t, algorithm, append(got, home.takes("k", 100), b.spendAllowance()), 25, 50, 0, 15, 0)
 	}
 }
 
-func TestStandingCreditEndsWithItsLease(t *testing.T) {
+func TestAnAllowanceEndsWithItsLease(t *testing.T) {
 	home, a, _ := leasedUsers(t, perMinute(100))
 	w := a.w
 	a.passesAtOnce(1)
 	w.sleep(2 * tick)
 	w.mute(a.simNode)
 	w.sleep(sec)
-	a.check(a.stands(), "the lease has ended early")
+	a.check(a.hasAllowance(), "the lease has ended early")
 	w.sleep(sec)
-	a.check(!a.stands() && !a.neighbours(1)[0].stands(), "the lease has not ended")
+	a.check(!a.hasAllowance() && !a.neighbours(1)[0].hasAllowance(), "the lease has not ended")
 	w.sleep(3 * tick)
 	before := w.now
 	home.passes(99)
 	home.check(w.now-before <= 2*roundTrip, "the owner waits for a node without a lease")
 }
 
-func TestASilentNodeIsNotChargedAndItsLateUsesAreADebt(t *testing.T) {
+func TestAnUnresponsiveNodeIsChargedOnlyWhenItReports(t *testing.T) {
 	home, a, b := leasedUsers(t, perMinute(100))
 	w := a.w
 	w.mute(a.simNode)
-	expect(t, "passed", []int{a.spendStanding(), b.takes("k", 200)}, 25, 100)
+	expect(t, "passed", []int{a.spendAllowance(), b.takes("k", 200)}, 25, 100)
 	home.check(w.slowest < int64(home.e.cfg.AskTimeout), "a decision took %v", time.Duration(w.slowest))
 	w.mend()
 	w.sleep(3 * tick)
@@ -195,55 +195,55 @@ func TestAnOwnerAcceptsOnlyItsOwnDefinition(t *testing.T) {
 		_, a, b := leasedUsers(t, perMinute(100))
 		a.define(s)
 		for range 5 {
-			a.check(!a.stands() && b.stands(), "only the node with the owner's definition should have credit")
+			a.check(!a.hasAllowance() && b.hasAllowance(), "only the node with the owner's definition should have an allowance")
 			a.w.sleep(tick)
 		}
 	}
 }
 
-func TestAChangeOfTheLimitEndsStandingCredit(t *testing.T) {
+func TestAChangeOfTheLimitRevokesAllowances(t *testing.T) {
 	for _, tokens := range []int{60, 200} {
 		home, a, b := leasedUsers(t, perMinute(100))
 		a.w.holdSyncs()
-		a.spendStanding()
+		a.spendAllowance()
 		b.passesAtOnce(10)
-		home.define(perMinute(int64(tokens))) // the others have not heard of it yet
-		got := []int{home.takes("k", 300), b.spendStanding(), b.neighbours(1)[0].spendStanding()}
+		home.define(perMinute(int64(tokens))) // the others have not received it yet
+		got := []int{home.takes("k", 300), b.spendAllowance(), b.neighbours(1)[0].spendAllowance()}
 		expect(t, fmt.Sprint(tokens), got, tokens-35, 0, 0)
 	}
 }
 
-func TestALoweredLimitMakesIdleKeysNear(t *testing.T) {
+func TestALoweredLimitGivesIdleKeysALowBalance(t *testing.T) {
 	home, a, _ := leasedUsers(t, perMinute(100))
 	home.passes(40)
 	home.change(perMinute(60))
 	a.w.sleep(2 * tick)
 	a.w.lease()
-	expect(t, "standing credit", []int{a.spendStanding(), a.neighbours(1)[0].spendStanding()}, 0, 15)
+	expect(t, "allowances", []int{a.spendAllowance(), a.neighbours(1)[0].spendAllowance()}, 0, 15)
 }
 
-func TestANewOwnerAssumesThatAllHoldCredit(t *testing.T) {
+func TestANewOwnerAssumesThatAllHoldAllowances(t *testing.T) {
 	w, spent := leasedWorld(t, 4, perMinute(100)), 0
 	w.holdSyncs()
 	for _, n := range w.others("k") {
-		spent += n.user("k").spendStanding()
+		spent += n.user("k").spendAllowance()
 	}
 	heir := w.retire(w.owner("k"), "k")
 	expect(t, "passed", []int{spent, heir.takes("k", 100)}, 48, 52)
 }
 
-func TestANewOwnerListsTheNearKeysThatItGets(t *testing.T) {
+func TestANewOwnerFindsTheLowBalanceKeysThatItGets(t *testing.T) {
 	w := leasedWorld(t, 4, perMinute(100))
 	w.owner("k").user("k").passes(80)
 	w.retire(w.owner("k"), "k")
 	w.sleep(2 * sec)
 	for _, n := range w.lease().others("k") {
 		u := n.user("k")
-		expect(t, n.name, []int{u.spendStanding(), u.neighbours(1)[0].spendStanding()}, 0, 25)
+		expect(t, n.name, []int{u.spendAllowance(), u.neighbours(1)[0].spendAllowance()}, 0, 25)
 	}
 }
 
-func TestAHandOffCountsEachUseOnce(t *testing.T) {
+func TestAHandoffCountsUsageOnce(t *testing.T) {
 	for _, lost := range []string{"syncs", "replies"} {
 		w := leasedWorld(t, 4, perMinute(100))
 		home := w.owner("k")
@@ -282,8 +282,8 @@ func TestResetRefundAndChargeRecallFirst(t *testing.T) {
 	}
 }
 
-// The key of the node itself refuses only after a recall. By then the other key is taken.
-func TestARefusedTakeAllCancelsLocally(t *testing.T) {
+// The node's own key denies only after a recall, by which time the other key has been charged.
+func TestADeniedTakeAllCancelsLocally(t *testing.T) {
 	home, a, _ := leasedUsers(t, perMinute(100))
 	w, far := a.w, home
 	for i := 0; w.owner(far.key) == home.simNode; i++ {
@@ -292,10 +292,10 @@ func TestARefusedTakeAllCancelsLocally(t *testing.T) {
 	far.passesAtOnce(1)
 	w.until(2*tick, "a sync", home.e.allowances.Settled) // so no tick comes in between
 	w.holdSyncs()
-	a.spendStanding()
-	asks := w.countSent(forward.Kind)
+	a.spendAllowance()
+	forwarded := w.countSent(forward.Kind)
 	home.together("api", far.wants(5), home.wants(80))
-	home.check(*asks == 0 && home.e.allowances.Settled(), "the tokens went to their owner and back")
+	home.check(*forwarded == 0 && home.e.allowances.Settled(), "the tokens went to their owner and back")
 	far.has(99)
 }
 
@@ -314,15 +314,15 @@ func TestARefundFirstCancelsUnsentUsage(t *testing.T) {
 	a.has(100)
 }
 
-func TestAnOwnerWithoutRoomNeitherConfirmsNorRenews(t *testing.T) {
+func TestAFullOwnerNeitherConfirmsNorRenews(t *testing.T) {
 	home, a, _ := leasedUsers(t, perMinute(100))
 	all := int(home.e.budget.MaxKeys())
 	home.untilAudit = math.MaxInt64 // no table holds these keys
 	home.e.budget.AddKeys(budget.Records, all)
 	a.passesAtOnce(3)
 	a.w.sleep(3 * tick)
-	a.check(!a.e.allowances.Settled(), "uses are confirmed that the owner cannot store")
-	a.check(!a.neighbours(1)[0].stands(), "an owner without room gives a lease")
+	a.check(!a.e.allowances.Settled(), "usage is confirmed that the owner cannot store")
+	a.check(!a.neighbours(1)[0].hasAllowance(), "a full owner gives a lease")
 	home.e.budget.AddKeys(budget.Records, -all)
 	a.w.sleep(3 * tick)
 	home.has(97)
@@ -336,14 +336,14 @@ func TestAChangeOfPlanAddsAtMostHalfTheNewBurst(t *testing.T) {
 	home.as("pro").passes(100)
 	passed := 0
 	for range 5 {
-		passed += a.spendStanding() + b.spendStanding()
+		passed += a.spendAllowance() + b.spendAllowance()
 		a.w.sleep(2 * tick)
 	}
 	a.check(passed <= 50, "%d passed under the new plan", passed)
 	home.has(float64(-passed))
 }
 
-func TestAFullListSuspendsTheLimit(t *testing.T) {
+func TestAFullLowBalanceSetSuspendsTheLimit(t *testing.T) {
 	home, a, b := leasedUsers(t, limitOf("fixed_window", 100, 5*time.Second))
 	w := a.w
 	b.keepSyncing()
@@ -352,7 +352,7 @@ func TestAFullListSuspendsTheLimit(t *testing.T) {
 		a.on(u.key).passesAtOnce(1)
 	}
 	w.sleep(sec)
-	b.check(home.e.lowBalance.Suspended("api") && !b.stands(), "the limit has standing credit beside a full list")
+	b.check(home.e.lowBalance.Suspended("api") && !b.hasAllowance(), "allowances survive a full set")
 	expect(t, "passed", []int{b.takes("k", 200)}, 100)
 	w.sleep(61 * sec)
 	b.passesAtOnce(1)
@@ -365,7 +365,7 @@ func TestALateReportCostsNoRefill(t *testing.T) {
 		a.passesAtOnce(5)
 		a.w.sleep(8 * tick)
 		home.passes(meanwhile)
-		st, err := a.l.Peek(a.ctx(), a.key) // it brings the uses along
+		st, err := a.l.Peek(a.ctx(), a.key) // it carries the usage
 		a.check(err == nil && math.Abs(st.Balance-float64(100-meanwhile)) < 0.1, "%+v, %v", st, err)
 	}
 }
@@ -378,7 +378,7 @@ func TestALateReportCountsInItsOwnWindow(t *testing.T) {
 		w.run(sec - tick)
 		a.passesAtOnce(5)
 		w.run(sec + tick)
-		a.check(!a.stands(), "one report would have the uses of two windows")
+		a.check(!a.hasAllowance(), "one report would have the usage of two windows")
 		home.passes(meanwhile)
 		w.mend()
 		w.sleep(3 * tick)
@@ -387,12 +387,12 @@ func TestALateReportCountsInItsOwnWindow(t *testing.T) {
 	}
 }
 
-func TestWhichLimitsHaveStandingCredit(t *testing.T) {
+func TestWhichLimitsHaveAllowances(t *testing.T) {
 	check := func(s Spec, want int) {
 		t.Helper()
 		_, a, _ := leasedUsers(t, s)
 		told, _ := Allowance(s, 3)
-		expect(t, fmt.Sprint(a.w.rule(s), s.Mode, s.Fallback), []int{a.spendStanding(), int(told)}, want, want)
+		expect(t, fmt.Sprint(a.w.rule(s), s.Mode, s.Fallback), []int{a.spendAllowance(), int(told)}, want, want)
 	}
 	for text, want := range map[string]int{
 		"100/m": 25, "100/10m": 25, "100/11m": 0, "100/s+1000/m": 25, "100/s+10000/h": 0, "4/s": 1, "3/s": 0,
@@ -423,12 +423,12 @@ func TestAStallingNodeLeavesTheOthersLocal(t *testing.T) {
 	}
 }
 
-func TestATakeOnStandingCreditAllocatesNothing(t *testing.T) {
+func TestATakeFromAnAllowanceAllocatesNothing(t *testing.T) {
 	_, a, _ := leasedUsers(t, perMinute(10000))
 	a.passesAtOnce(1)
 	allocs := testing.AllocsPerRun(2000, func() {
 		if !a.l.Take(context.Background(), a.key, 1).OK {
-			t.Error("refused")
+			t.Error("denied")
 		}
 	})
 	a.check(allocs == 0, "%v allocations", allocs)

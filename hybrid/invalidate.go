@@ -9,17 +9,17 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
-// A node repeats a refusal for a moment, and its waiting requests believe the refusal for up to LongestPause.
-// A reset or a refund makes the refusal untrue. So these calls return only when the nodes have forgotten it.
+// A node caches a denial briefly, and its waiting requests rely on it for up to LongestPause. A reset or a refund makes
+// that denial wrong, so these calls return only after the nodes have invalidated it.
 
-// LongestPause is the longest time for which a waiting request may believe a refusal before it asks again.
+// LongestPause is the longest time that a waiting request may rely on a denial before it tries again.
 const LongestPause = owner.MaxDenialTTL
 
-// OnTokensBack sets the function that is told when a key has got tokens back, through any node.
-// f must not block, and must not keep the key.
+// OnTokensBack sets the function that is called when a key regains tokens through a reset or refund on any node. f must
+// not block or retain the key.
 func (l *Limit) OnTokensBack(f func(key string)) { l.onTokensBack.Store(&f) }
 
-// ParentEasedSince says whether a parent has got tokens back or a new definition, at the given time or later.
+// ParentEasedSince reports whether an ancestor has regained tokens or been redefined at or after the given time.
 func (l *Limit) ParentEasedSince(at int64) bool {
 	for range spec.MaxParents {
 		l = l.Parent()
@@ -33,8 +33,8 @@ func (l *Limit) ParentEasedSince(at int64) bool {
 	return false
 }
 
-// forget drops what this node remembers of the refusals of a key.
-func (l *Limit) forget(key string, now int64) {
+// invalidate drops this node's cached denial of a key, and notifies the requests that wait for it.
+func (l *Limit) invalidate(key string, now int64) {
 	if entry := l.grants.Find(key); entry != nil {
 		entry.Invalidate(now)
 	}
@@ -46,23 +46,23 @@ func (l *Limit) forget(key string, now int64) {
 	}
 }
 
-// serveForget is forget for a request of another node.
+// serveForget invalidates the denials of a key on behalf of another node.
 func (e *Engine) serveForget(r *owner.Request) {
 	now := e.Now()
 	switch {
-	case r.Op != owner.Forget: // a refund that this node has decided as the owner
+	case r.Op != owner.Forget: // a refund that this node has applied as the owner
 	case r.Policy.Split: // in this mode, only a reset is sent to other nodes
 		e.resetShare(r, now)
-	case r.N == 0: // the key is full now, so the fallback must not refuse by an old balance
+	case r.N == 0: // the key is full now, so failover must not deny by a stale balance
 		e.failover.Observe(r, &owner.Decision{}, false, now)
 		e.failover.DropActing(r)
 	}
 	if l, ok := e.Lookup(r.Policy.Limit); ok {
-		l.forget(r.Key, e.Now())
+		l.invalidate(r.Key, e.Now())
 	}
 }
 
-// resetShare makes this node's share of a key full, after a reset at another node.
+// resetShare refills this node's share of a key after a reset on another node.
 func (e *Engine) resetShare(notice *owner.Request, now int64) {
 	limit, key := notice.Policy.Limit, notice.Key
 	l := e.findOrDefault(limit, notice.Policy.Quota, key)
@@ -76,28 +76,28 @@ func (e *Engine) resetShare(notice *owner.Request, now int64) {
 	}
 }
 
-// invalidateDenials makes the nodes forget their refusals after a reset or a refund. It waits for them as for an owner.
-// The owner forgets by itself, so a refund needs no message unless the owner has lately refused another node.
-// In mode Split, a reset also fills the share of each node.
+// invalidateDenials clears the cached denials of all nodes after a reset or a refund. The owner clears its own, so a
+// refund needs no message unless the owner has recently denied another node. In mode Split, a reset also refills the
+// share of every node.
 func (r *request) invalidateDenials(ctx context.Context) {
 	if r.answer.Status != owner.OK || r.result.Err != nil {
 		return
 	}
 	e := r.limit.e
 	now := e.Now()
-	r.limit.forget(r.Key, now)
-	mayBeRepeated := r.answer.Wait > 0 && !r.def.Split
-	concernsOthers := r.Op == owner.Reset || mayBeRepeated
+	r.limit.invalidate(r.Key, now)
+	mayBeCached := r.answer.Wait > 0 && !r.def.Split
+	concernsOthers := r.Op == owner.Reset || mayBeCached
 	if !concernsOthers || e.alone() {
 		return
 	}
 	notice := &owner.Request{Op: owner.Forget, N: max(0, r.answer.Used), Policy: r.Policy, Key: strings.Clone(r.Key),
 		Partition: r.Partition}
-	e.tellAll(ctx, notice, now)
+	e.broadcast(ctx, notice, now)
 }
 
-// tellAll sends a notice to the other members that answer, and waits until each has answered or timed out.
-func (e *Engine) tellAll(ctx context.Context, notice *owner.Request, now int64) {
+// broadcast sends a notice to all other responsive members, and waits until each has answered or timed out.
+func (e *Engine) broadcast(ctx context.Context, notice *owner.Request, now int64) {
 	var acks []acknowledgement
 	for _, name := range e.members.Routes().Names {
 		peer := e.members.Peer(name)
@@ -116,7 +116,8 @@ func (e *Engine) tellAll(ctx context.Context, notice *owner.Request, now int64) 
 	}
 }
 
-// acknowledgement gets a value when an ask has ended. It needs room for two: an answer may follow a timeout.
+// acknowledgement receives a value when a forwarded request ends. Its capacity must be 2, because an answer may follow
+// a timeout.
 type acknowledgement chan struct{}
 
 func (a acknowledgement) Answered(*owner.Decision, int64) { a <- struct{}{} }

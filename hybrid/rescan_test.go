@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-func TestALargePartitionIsSurveyedInSteps(t *testing.T) {
+func TestALargePartitionIsRescannedInSteps(t *testing.T) {
 	s := limitOf("token_bucket", 20, 10*time.Minute)
 	s.Mode = Strict
 	home, _, b := threeUsers(t, s)
 	_, partition := home.e.place("api", home.key)
 	var keys []string
-	for i := 0; len(keys) < surveyStep/4; i++ {
+	for i := 0; len(keys) < rescanStep/4; i++ {
 		if _, p := home.e.place("api", fmt.Sprint(i)); p == partition {
 			keys = append(keys, fmt.Sprint(i))
 			home.on(fmt.Sprint(i)).try(19)
@@ -21,17 +21,17 @@ func TestALargePartitionIsSurveyedInSteps(t *testing.T) {
 	s.Mode = Hybrid
 	home.w.define(s)
 	home.w.lease()
-	for _, key := range keys { // a key that the survey has missed would pass on standing credit
+	for _, key := range keys { // a key that the rescan has missed would pass on its allowance
 		b.check(!b.on(key).try(3).OK, "key %s has passed its limit", key)
 	}
 
-	home.w.sleep(15 * sec) // the leases end, so the survey waits for nobody
+	home.w.sleep(15 * sec) // the leases end, so the rescan waits for nobody
 	home.e.lowBalance.Restart()
 	steps := 1
 	for home.e.owner.Rescan(home.e.Now(), 80) {
 		steps++
 	}
-	home.check(steps >= len(keys)/80, "%d records were surveyed in %d steps", len(keys), steps)
+	home.check(steps >= len(keys)/80, "%d records were rescanned in %d steps", len(keys), steps)
 }
 
 // manyRules is more than the cachedRules that a process keeps parsed.
@@ -66,12 +66,12 @@ func TestRulesThatMustBeParsedAreSweptInSteps(t *testing.T) {
 	}
 }
 
-func TestRulesThatMustBeParsedMakeTheStepsOfASurveySmaller(t *testing.T) {
+func TestRulesThatMustBeParsedMakeTheStepsOfARescanSmaller(t *testing.T) {
 	home := withManyRules(t)
-	home.w.sleep(15 * sec) // the leases end, so the survey waits for nobody
+	home.w.sleep(15 * sec) // the leases end, so the rescan waits for nobody
 	home.e.lowBalance.Restart()
 	steps := 1
-	for home.e.owner.Rescan(home.e.Now(), surveyStep) {
+	for home.e.owner.Rescan(home.e.Now(), rescanStep) {
 		steps++
 	}
 	if perStep := (manyRules - cachedRules) / steps; perStep > 50 {

@@ -7,7 +7,7 @@ import (
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
-func TestAKeyUsedOnceCostsOneAsk(t *testing.T) {
+func TestAKeyUsedOnceIsForwardedOnce(t *testing.T) {
 	home, a, _ := threeUsers(t, lending())
 	sent := a.spy()
 	for _, u := range a.neighbours(100) {
@@ -15,22 +15,22 @@ func TestAKeyUsedOnceCostsOneAsk(t *testing.T) {
 	}
 	kept := a.e.budget.Part(budget.Credit)
 	a.w.sleep(10 * sec)
-	a.check(sent.asks == 100 && kept == 0, "100 keys cost %d messages, and %d bytes at the asker", sent.asks, kept)
+	a.check(sent.asks == 100 && kept == 0, "100 keys cost %d messages, and %d bytes at the sender", sent.asks, kept)
 	a.check(home.e.Stats().Owned == 100, "the owner has %+v", home.e.Memory())
 }
 
-func TestCreditBeginsWithTheSecondUseInASecond(t *testing.T) {
+func TestAGrantBeginsWithTheSecondTakeInASecond(t *testing.T) {
 	_, a, _ := threeUsers(t, lending())
 	for i, pause := range []int64{0, 1100 * ms, 900 * ms} {
 		a.w.sleep(pause)
-		d, credit := a.passes(1), a.credit(a.key)
-		a.check(d.Source == SourceOwner && (credit > 0) == (i == 2), "use %d: a credit of %d", i, credit)
+		d, left := a.passes(1), a.credit(a.key)
+		a.check(d.Source == SourceOwner && (left > 0) == (i == 2), "take %d: a grant of %d", i, left)
 	}
 	d := a.passes(1)
-	a.check(d.Source == SourceLocal && d.Remaining == 896 && a.asked() == 3, "on credit: %+v", d)
+	a.check(d.Source == SourceLocal && d.Remaining == 896 && a.asked() == 3, "from the grant: %+v", d)
 }
 
-func TestCreditIsAtMostWhatRefillsInASecond(t *testing.T) {
+func TestAGrantIsAtMostWhatRefillsInASecond(t *testing.T) {
 	twoRates, strict := ruledBy("1000/s+7200/h"), lending()
 	strict.Mode = Strict
 	wants := map[*Spec]int64{new(slow(1000)): 0, new(testSpec(50, 1e5)): 50, &twoRates: 2, &strict: 0}
@@ -45,8 +45,8 @@ func TestCreditIsAtMostWhatRefillsInASecond(t *testing.T) {
 	}
 }
 
-// Both other nodes hold credit, and one node wants all that is left. The first packets to a holder may be lost.
-func TestCreditIsRecalled(t *testing.T) {
+// Both other nodes hold grants, and one node wants all that is left. The first packets to a holder may be lost.
+func TestGrantsAreRecalled(t *testing.T) {
 	for i := range 6 {
 		home, a, b := threeUsers(t, lending())
 		left := 900 - a.borrow() - b.borrow() - 1
@@ -61,7 +61,7 @@ func TestCreditIsRecalled(t *testing.T) {
 	}
 }
 
-func TestUnspentCreditComesBack(t *testing.T) {
+func TestAnUnspentGrantIsReturned(t *testing.T) {
 	for name, event := range map[string]func(user){
 		"idle":   func(a user) { a.w.sleep(9 * sec) },
 		"strict": func(a user) { a.w.spec.Mode = Strict; a.change(lending()) },
@@ -77,8 +77,8 @@ func TestUnspentCreditComesBack(t *testing.T) {
 	}
 }
 
-// The key has room, so the refusal must not send the user away until the window ends.
-func TestWaitIsShortWhileCreditIsOutOfReach(t *testing.T) {
+// The key still has tokens, so the denial must not tell the caller to wait for the end of the window.
+func TestWaitIsShortWhileAGrantIsUnreachable(t *testing.T) {
 	_, a, b := threeUsers(t, lending())
 	left := 900 - a.borrow()
 	a.paused = true
@@ -86,7 +86,7 @@ func TestWaitIsShortWhileCreditIsOutOfReach(t *testing.T) {
 	b.check(d.RetryAfter <= time.Second, "%+v", d)
 }
 
-func TestLostAndDoubledPacketsChangeNoBalance(t *testing.T) {
+func TestLostAndDuplicatedPacketsChangeNoBalance(t *testing.T) {
 	s := limitOf("fixed_window", 36_000, time.Hour)
 	for _, s.Mode = range []Mode{Hybrid, Strict} {
 		w, left := quiet(t, 3, 1, s), int64(36_000)

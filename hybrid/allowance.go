@@ -8,19 +8,19 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 )
 
-// surveyStep is about how many records a poll looks at, to complete the list of near keys. That takes a millisecond.
-const surveyStep = 4000
+// rescanStep is roughly how many records one poll rescans, which takes about a millisecond.
+const rescanStep = 4000
 
-// onView ends all standing credit that this node has or gives, because the members have changed.
+// onView revokes all allowances that this node holds or has given, because the membership view has changed.
 func (e *Engine) onView(now int64, c *replica.Change, members []replica.Member) {
 	e.lowBalance.SetView(now, c.View, members)
 	e.allowances.SetView(now, c, len(members))
 	e.values.setTable(c)
 }
 
-// callMember is Network.Request, also to this node itself.
+// callMember is like Network.Request, but can also address this node.
 func (e *Engine) callMember(to replica.Member, msg []byte, done func([]byte, error)) error {
-	if to.Process == e.members.Process() { // this node has become the owner of keys that it has used
+	if to.Process == e.members.Process() { // this node has become the owner of keys on which it has unconfirmed usage
 		return e.call(e.members.Self, msg, done)
 	}
 	return e.cfg.Network.Request(to.Name, msg, done)
@@ -37,18 +37,18 @@ func (e *Engine) chargeUsage(now int64, r *owner.Request, d *owner.Decision) {
 	e.decide(now, r, d)
 }
 
-// accepts says that this node keeps enough tokens back for another node's standing credit under their policy.
+// accepts reports whether this node reserves enough tokens for another node's allowance under that node's policy.
 func (e *Engine) accepts(theirs *owner.Policy) bool {
 	if theirs.Limit == ThrottleLimit {
 		return !e.values.throttlesFull(e.Now())
 	}
 	l, ok := e.Lookup(theirs.Limit)
-	if !ok { // this node decides by the policy that requests bring
+	if !ok { // this node will decide by the policy that comes with each request
 		e.acceptedUnknown.Store(true)
 		return true
 	}
 	variant := l.chosen(theirs.Quota)
-	if theirs.Quota.Source == quota.Overridden { // this node may not have heard of the override yet
+	if theirs.Quota.Source == quota.Overridden { // this node may not have received the override yet
 		variant = l.variant(theirs.Quota)
 	}
 	if variant == nil || theirs.Quota.Source != quota.Defined {
@@ -57,16 +57,16 @@ func (e *Engine) accepts(theirs *owner.Policy) bool {
 	return variant == nil || variant.def.Load().covers(theirs)
 }
 
-// covers says that this definition keeps back at least what another node's policy allows that node to spend.
+// covers reports whether this definition reserves at least as much as another node's policy lets that node spend.
 func (def *definition) covers(theirs *owner.Policy) bool {
 	return def.HasAllowance && def.Text == theirs.Text && def.Overshoot >= theirs.Overshoot
 }
 
-// survey goes on completing the list of near keys. It returns when it wants to be called again, or 0.
-// While it waits for something else, the tick calls it again.
-func (e *Engine) survey(now int64) (next int64) {
+// rescan continues to rebuild the low-balance set after a restart. It returns when it should be called again, or 0 if
+// it is done or blocked. In the latter case, tickAllowances schedules the next call.
+func (e *Engine) rescan(now int64) (next int64) {
 	if e.lowBalance.Nodes() > 0 {
-		if more := e.owner.Rescan(now, surveyStep); more {
+		if more := e.owner.Rescan(now, rescanStep); more {
 			next = now + int64(time.Millisecond)
 		}
 	}
@@ -74,7 +74,7 @@ func (e *Engine) survey(now int64) (next int64) {
 	return next
 }
 
-// tickAllowances does what standing credit needs in each tick, on both sides. The cells must be folded before.
+// tickAllowances does the periodic work for allowances, as holder and as owner. The cells must be folded first.
 func (e *Engine) tickAllowances(now int64) {
 	e.allowances.Tick(now)
 	e.lowBalance.Expire(now)

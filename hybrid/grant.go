@@ -5,7 +5,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
 
-// tickGrants tells owners what this node has spent. Their answers renew the credit and fill it up.
+// tickGrants reports the usage of grants to their owners, whose answers renew and replenish them.
 func (e *Engine) tickGrants(now int64) {
 	e.grants.Tick(now, func(entry *grant.Entry) {
 		var r request
@@ -17,7 +17,7 @@ func (e *Engine) tickGrants(now int64) {
 	})
 }
 
-// initReport prepares the report of a busy key. It returns false if the limit is gone.
+// initReport prepares the report for a hot key. It returns false if the limit has been removed.
 func (r *request) initReport(e *Engine, entry *grant.Entry) bool {
 	policy := entry.Policy()
 	if policy == nil {
@@ -28,7 +28,7 @@ func (r *request) initReport(e *Engine, entry *grant.Entry) bool {
 		return false
 	}
 	r.def = r.limit.def.Load()
-	if policy != &r.def.Policy { // the limit has changed, and that ends its credit
+	if policy != &r.def.Policy { // the limit has changed, which ends its grants
 		entry.Return(owner.Recall{})
 	}
 	r.locate(entry.Key)
@@ -39,7 +39,7 @@ func (r *request) initReport(e *Engine, entry *grant.Entry) bool {
 	return true
 }
 
-// giveBack returns the credit of a key to its owner. It says whether the owner has it already. entry may be nil.
+// returnGrant gives a key's grant back to its owner, and reports whether the owner has already received it.
 func (e *Engine) returnGrant(entry *grant.Entry, recall owner.Recall, now int64) bool {
 	if mustReport := entry.Return(recall); !mustReport {
 		return false
@@ -53,7 +53,7 @@ func (e *Engine) returnGrant(entry *grant.Entry, recall owner.Recall, now int64)
 	return sent == nil && r.answer.Status == owner.OK
 }
 
-// recalled answers an owner's recall, like giveBack.
+// serveGrantRecall answers an owner's recall of a grant. The result is that of returnGrant.
 func (e *Engine) serveGrantRecall(now int64, limit, key string, recall owner.Recall) bool {
 	l, ok := e.Lookup(limit)
 	if !ok || recall.Holder != e.members.Process() {
@@ -69,7 +69,7 @@ func (e *Engine) serveGrantRecall(now int64, limit, key string, recall owner.Rec
 	return e.returnGrant(entry, recall, now)
 }
 
-// returnEscrow gives back all credit. The node asks for none from now on.
+// returnEscrow gives up all allowances and grants, and stops the node from requesting new ones.
 func (e *Engine) returnEscrow() {
 	e.leaving.Store(true)
 	e.allowances.Stop(e.Now())

@@ -1,0 +1,40 @@
+package hybrid
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+// A network partition holds up syncs and forwarded requests until the owners have forgotten the sender, and with it the
+// sender's clock. In about one world in three, such a message then overtakes the sender's first heartbeat.
+func TestUsageDelayedByANetworkPartitionKeepsItsTime(t *testing.T) {
+	for i := range uint64(10) {
+		t.Run(fmt.Sprint(i), func(t *testing.T) { delayUsage(t, i) })
+	}
+}
+
+func delayUsage(t *testing.T, seed uint64) {
+	w := newWorld(t, seed, 5, limitOf("fixed_window", 100, 5*time.Second), 20).start(4).lease()
+	a := w.nodes[3]
+	w.isolate(a)
+	w.detect()
+	for _, key := range w.keys {
+		if w.owner(key) != a {
+			a.user(key).passesAtOnce(16)
+			a.begin(a.limit, key, 1, func(Decision) {}) // this forwarded request carries the usage too
+		}
+	}
+	w.run(7 * sec)
+	w.sever(a, w.nodes[4])
+	w.revive(w.nodes[4]) // one more view, which no longer contains the node
+	w.run(10*sec + tick)
+	w.mend()
+	w.sleep(3 * tick)
+	w.heal()
+	w.sleep(3 * sec)
+	for _, key := range w.keys {
+		w.owner(key).user(key).passes(95)
+	}
+	a.user("").check(a.e.allowances.Settled(), "the usage is not confirmed")
+}
