@@ -76,7 +76,7 @@ var mutants = []mutant{
 	{"an answer waits for the backup", "serve.go",
 		"confirm := awaitsBackup(r)", "confirm := false", simulator("crash", "floods", "fallbacks", "reservations")},
 	{"a late record is merged", "internal/owner/merge.go",
-		"case k.policy.Permits:", "case true:\ncase k.policy.Permits:",
+		"case newer.policy.Permits:", "case true:\ncase newer.policy.Permits:",
 		simulator("isolation", "floods", "fallbacks", "no modes", "no full memory", "no overlapping faults")},
 
 	// Reservations.
@@ -156,7 +156,7 @@ var mutants = []mutant{
 		"s.Op == owner.Take && d.Status == owner.OK", "false", simulator("impatience", "floods")},
 
 	// Standing credit.
-	{"unconfirmed uses are bounded", "internal/owner/policy.go",
+	{"unconfirmed uses are bounded", "internal/owner/allowance.go",
 		"/int64(nodes-1)", "/int64(max(1, nodes-2))", simulator("floods")},
 	{"a quiet link stops renewing", "internal/allowance/link.go",
 		" && l.inUse(now)", "", simulator()},
@@ -181,7 +181,7 @@ var mutants = []mutant{
 		"Member: m, until: s.leaseEnd(now)}", "Member: m}",
 		simulator("rolling restart", "rushes", "distance", "no modes", "no fallbacks", "no full memory",
 			"no overlapping faults")},
-	{"a new owner lists near keys", "internal/owner/allowance.go",
+	{"a new owner lists near keys", "internal/owner/rescan.go",
 		"if k.readCurrent(r) && k.policy.HasAllowance {", "if false {",
 		simulator("rolling restart", "exhausted keys", "floods", "no rushes", "no modes", "no fallbacks",
 			"no full memory", "no overlapping faults", "limit 100/10m, fallback share")},

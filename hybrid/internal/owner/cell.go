@@ -13,45 +13,45 @@ import (
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
-// A token bucket in recent use has a cell beside its record. The cell holds the bucket as one number, so this node
-// decides a take with one compare-and-swap.
+// A token bucket in recent use has a cell in addition to its record. The cell holds the bucket as one number, the
+// theoretical arrival time (TAT) of bucket.GCRA, so this node decides a take with one compare-and-swap.
 //
-// The cell is ahead of the record. Each tick folds it into the record, for the backup. Every other operation locks the
-// partition, freezes the cell, folds it, works on the record, and thaws the cell. A take that meets a frozen cell goes
-// that way too. A cell that is closed stays frozen for good.
+// The cell is ahead of the record, and each tick folds it into the record for the backup. Every other operation locks
+// the partition, freezes the cell, folds it, changes the record, and thaws the cell. A take that finds a frozen cell
+// takes that path too. A closed cell stays frozen forever.
 
 const (
-	// frozen is no TAT.
+	// frozen is not a valid TAT.
 	frozen = math.MaxUint64
-	// A key gets a cell when it is used twice within recentUse. It loses the cell when it is idle for as long.
+	// A key gets a cell when it is used twice within recentUse, and loses it after being idle for as long.
 	recentUse = int64(4 * time.Second)
-	// A cell saves time only if it decides several takes in a tick, because each tick has to fold it. So an owner that
-	// reaches manyCells counts as crowded for the time recentUse. Then only a key that is used twice within hotUse gets a
-	// cell, and the quiet keys give theirs up.
+	// Each tick must fold a cell, so it pays off only if it decides several takes per tick. An owner that reaches
+	// manyCells is therefore saturated for the next recentUse. During that time only a key that is used twice within
+	// hotUse gets a cell, and quiet keys lose theirs.
 	manyCells = 1 << 14
 	hotUse    = int64(5 * time.Millisecond)
 	// maxCells bounds the work of a tick.
 	maxCells = 1 << 16
 )
 
-// Counter is told of decisions that were made without a lock, some time after them.
+// A Counter receives the statistics of lock-free decisions, some time after they were made.
 type Counter interface {
 	Count(key string, allowed, tokens, denied int64)
 }
 
-// Cell is the state of one key in recent use. It is safe for concurrent use.
+// A Cell is the state of one key in recent use. It is safe for concurrent use.
 //
-// A cell has 64 bytes, and a take of one token with a short key reads no others. So the cells of 10 000 keys stay in
-// the processor's cache.
+// A cell takes 64 bytes, and a take of one token with a short key reads no others, so the cells of 10,000 keys fit
+// into the CPU cache.
 type Cell struct {
 	*cellDetails
 
 	tat       atomic.Uint64 // see bucket.GCRA
 	policy    *Policy
 	origin    int64         // of tat
-	until     int64         // from then on the cell decides nothing
+	until     int64         // when the cell stops deciding
 	takes     atomic.Uint32 // since the last count
-	withholds bool          // a take must leave the reserve: see key.keepBack
+	withholds bool          // a take must leave the reserve: see key.withholdReserve
 	shortLen  uint8
 	short     [18]byte // the key, if it fits
 }
@@ -61,12 +61,12 @@ type cellDetails struct {
 	key       string
 	extra     atomic.Int64 // tokens beyond one for each take
 	denied    atomic.Int64
-	deniedTAT atomic.Uint64 // the last TAT that has refused one token
+	deniedTAT atomic.Uint64 // the last TAT at which a single token was denied
 	counter   Counter
 	hash      uint64
 
-	// Under the lock of the partition.
-	folded uint64 // the record has this TAT
+	// Guarded by the lock of the partition.
+	folded uint64 // the TAT that the record has
 	usedAt int64
 }
 
@@ -79,9 +79,9 @@ func (c *Cell) hasKey(key string) bool {
 
 // cells are the cells of one owner.
 type cells struct {
-	byPartition []index.Index[Cell] // each under the lock of its partition
+	byPartition []index.Index[Cell] // written under the lock of the partition
 	open        atomic.Int32
-	saturatedAt atomic.Int64 // when manyCells were last open; 0: never
+	saturatedAt atomic.Int64 // when manyCells were last open, or 0
 }
 
 func (c *cells) saturated(now int64) bool {
@@ -103,7 +103,7 @@ func (o *Owner) findCell(partition int, hash uint64, limit, key string) *Cell {
 	return c
 }
 
-// Cell returns the cell of a key, if the key has one under this policy. It takes no lock.
+// Cell returns the cell of a key if it has one under this policy, and otherwise nil. It takes no lock.
 func (o *Owner) Cell(policy *Policy, partition int, hash uint64, key string) *Cell {
 	c := o.cells.byPartition[partition].Get(hash)
 	if c == nil || c.policy != policy || !c.hasKey(key) {
@@ -112,11 +112,11 @@ func (o *Owner) Cell(policy *Policy, partition int, hash uint64, key string) *Ce
 	return c
 }
 
-// Take decides and counts a take of n tokens, from 1 to the burst. It takes no lock and allocates nothing.
-// If decided is false, nothing has happened, and Decide comes next.
+// Take decides and counts a take of n tokens, from 1 to the burst. It takes no lock and does not allocate.
+// If decided is false, nothing has changed and the caller must use Decide.
 func (o *Owner) Take(c *Cell, n, now int64) (out bucket.Outcome, decided bool) {
-	// Another take may have read the clock after now and changed the TAT first. The bucket then looks emptier than it
-	// is. So a refusal needs a time that was read after the TAT, unless the same TAT has refused a single token before.
+	// Another take may have read the clock after now but changed the TAT first, which makes the bucket look emptier than
+	// it is. A denial therefore needs a time read after the TAT, unless this TAT has already denied a single token.
 	tat, timeIsFresh := c.tat.Load(), false
 	for {
 		if tat == frozen || now >= c.until || !o.Store.Leased(now) {
@@ -126,7 +126,7 @@ func (o *Owner) Take(c *Cell, n, now int64) (out bucket.Outcome, decided bool) {
 		next, out = c.policy.gcra.Take(tat, max(0, now-c.origin), n)
 		leavesReserve := out.OK && out.Remaining >= c.policy.allowanceReserve()
 		switch {
-		case c.withholds && !leavesReserve: // only Decide can recall standing credit
+		case c.withholds && !leavesReserve: // only Decide can recall allowances
 			return out, false
 		case out.OK && c.tat.CompareAndSwap(tat, next):
 			if n > 1 {
@@ -139,9 +139,9 @@ func (o *Owner) Take(c *Cell, n, now int64) (out bucket.Outcome, decided bool) {
 			tat = c.tat.Load()
 			timeIsFresh = false
 			continue
-		case c.deniedTAT.Load() == tat: // refused, as before
+		case c.deniedTAT.Load() == tat: // denied, as before
 			c.denied.Add(1)
-		case timeIsFresh: // refused
+		case timeIsFresh: // denied
 			if n == 1 {
 				c.deniedTAT.Store(tat)
 			}
@@ -158,8 +158,8 @@ func (o *Owner) Take(c *Cell, n, now int64) (out bucket.Outcome, decided bool) {
 	}
 }
 
-// backOff lets about a microsecond pass after a lost race. Meanwhile the winner has the cell in its own cache.
-// Without that, two processors on one key are slower than one.
+// backOff spins for about a microsecond after a lost race, during which the winner keeps the cell in its cache.
+// Without it, two processors on one key are slower than one.
 func backOff() {
 	for range 3000 {
 	}
@@ -167,7 +167,7 @@ func backOff() {
 
 func (c *Cell) uncounted() bool { return c.takes.Load() != 0 || c.denied.Load() != 0 }
 
-// count brings the statistics up to date. It returns the decisions and the tokens since the last count.
+// count passes the cell's statistics to its Counter. It returns the decisions and tokens since the last count.
 func (c *Cell) count() (decisions, tokens int64) {
 	if !c.uncounted() {
 		return 0, 0
@@ -187,7 +187,7 @@ func (o *Owner) freeze(p *replica.Partition, c *Cell) (now int64) {
 	return now
 }
 
-// fold writes a TAT of a cell to the record. It returns the number of decisions since the last fold.
+// fold writes a cell's TAT to the record. It returns the number of decisions since the last fold.
 func (o *Owner) fold(p *replica.Partition, c *Cell, tat uint64, now int64) (decisions int64) {
 	decisions, tokens := c.count()
 	if decisions > 0 {
@@ -199,8 +199,8 @@ func (o *Owner) fold(p *replica.Partition, c *Cell, tat uint64, now int64) (deci
 	policy := c.policy
 	k := o.newKey(now)
 	defer k.free()
-	if p.Get(policy.Limit, c.key, &k.record) && k.decode(policy) {
-		k.writeOff() // the cell has these tokens already, but the record may still have their grants
+	if k.read(p, policy.Limit, c.key, policy) {
+		k.writeOff() // the cell has already counted expired grants, but the record may still list them
 	}
 	k.policy = policy
 	if current := o.cfg.Policy(policy.Limit, policy.Quota, c.key); current != nil && current.Text != policy.Text {
@@ -222,15 +222,12 @@ func (o *Owner) fold(p *replica.Partition, c *Cell, tat uint64, now int64) (deci
 	return decisions
 }
 
-// updateCell ends a request: it thaws or closes the frozen cell of the key, which may be nil.
-// A take of this node may give the key a new cell.
+// updateCell finishes a request by thawing or closing the key's frozen cell, which may be nil. A take by this node may
+// open a new cell.
 func (o *Owner) updateCell(c *Cell, k *key, r *Request, d *Decision) {
 	decided := d.Status == OK || d.Status == Denied
 	ownTake := decided && r.Op == Take && r.Counter != nil
-	if c == nil && !ownTake {
-		return
-	}
-	if c == nil && !o.worthCell(k, d) {
+	if c == nil && (!ownTake || !o.worthCell(k, d)) {
 		return
 	}
 	possible := k.fitsCell(d)
@@ -250,16 +247,16 @@ func (o *Owner) updateCell(c *Cell, k *key, r *Request, d *Decision) {
 	}
 }
 
-// worthCell says that a key is in recent use, after a take with the decision d.
+// worthCell reports whether a key is in recent use, after a take with the decision d.
 func (o *Owner) worthCell(k *key, d *Decision) bool {
 	sinceUse := k.now - k.record.Updated
 	if o.cells.saturated(k.now) {
 		return sinceUse < hotUse
 	}
-	return sinceUse < recentUse || d.Status == Denied // a refusal does not update the record
+	return sinceUse < recentUse || d.Status == Denied // a denial does not update the record
 }
 
-// fitsCell says that one number is all that a take needs to know of the key. d is the key's last decision.
+// fitsCell reports whether a TAT is all that a take needs to know about the key. d is the key's last decision.
 func (k *key) fitsCell(d *Decision) bool {
 	if !k.policy.hasGCRA || k.policy.AwaitsBackup() {
 		return false
@@ -267,7 +264,7 @@ func (k *key) fitsCell(d *Decision) bool {
 	if len(k.open) > 0 { // a cell would miss the end of a reservation
 		return false
 	}
-	// A cell cannot put its key on the list of near keys. So it must stop at the reserve, or the key must be listed.
+	// A cell cannot add its key to the low-balance set, so it must stop at the reserve unless the key is already there.
 	stopsInTime := k.withheld > 0 || k.lowBalanceUntil != 0
 	if k.hasAllowance() && !stopsInTime {
 		return false
@@ -281,7 +278,7 @@ func (k *key) fitsCell(d *Decision) bool {
 	return d.ResetAfter > 0 || untouched // otherwise the key may have no record
 }
 
-// thaw gives a frozen cell the state of k. It returns false if the state does not fit.
+// thaw restarts a frozen cell with the state of k. It returns false if the state cannot be expressed as a TAT.
 func (c *Cell) thaw(k *key) bool {
 	tat, ok := c.policy.gcra.TAT(k.state, c.origin, k.now)
 	if ok {
@@ -291,7 +288,7 @@ func (c *Cell) thaw(k *key) bool {
 	return ok
 }
 
-// openCell gives a key a cell, if there is room.
+// openCell gives a key a cell, if there is capacity.
 func (o *Owner) openCell(k *key, r *Request) {
 	all := &o.cells.byPartition[r.Partition]
 	if o.cells.open.Load() >= maxCells || all.Get(r.Hash) != nil || o.budget.Tight() {
@@ -300,7 +297,7 @@ func (o *Owner) openCell(k *key, r *Request) {
 	c := &Cell{policy: r.Policy, origin: k.now, withholds: k.withheld > 0}
 	c.cellDetails = &cellDetails{hash: r.Hash, counter: r.Counter, usedAt: k.now}
 	c.until = k.after(r.Policy.gcra.Horizon())
-	if k.withheld == 0 && k.lowBalanceUntil != 0 { // other nodes have standing credit again from then on
+	if k.withheld == 0 && k.lowBalanceUntil != 0 { // other nodes regain their allowances then
 		c.until = min(c.until, k.lowBalanceUntil)
 	}
 	if len(r.Key) <= len(c.short) {
@@ -321,14 +318,14 @@ func (o *Owner) openCell(k *key, r *Request) {
 	}
 }
 
-// removeCell forgets a frozen cell.
+// removeCell removes a frozen cell.
 func (o *Owner) removeCell(partition int, c *Cell) {
 	o.cells.byPartition[partition].Delete(c.hash)
 	o.cells.open.Add(-1)
 	o.budget.Add(budget.Credit, -cellSize(c.key))
 }
 
-// Flush closes the cells of a locked partition, so that its records are all there is.
+// Flush closes the cells of a locked partition, so that its records hold the entire state.
 func (o *Owner) Flush(p *replica.Partition) {
 	for c := range o.cells.byPartition[p.ID()].All {
 		o.freeze(p, c)
@@ -336,7 +333,7 @@ func (o *Owner) Flush(p *replica.Partition) {
 	}
 }
 
-// Fold brings the records and the statistics up to date with the cells. It closes the cells that are of no use.
+// Fold writes all cells to their records and to the statistics, and closes the cells that no longer pay off.
 func (o *Owner) Fold(now int64) {
 	saturated := o.cells.saturated(now)
 	for i := range o.cells.byPartition {
@@ -361,7 +358,8 @@ func (o *Owner) Fold(now int64) {
 	}
 }
 
-// cellExpires is Expires for a record that may have a cell. It closes the cell if the key is full, and then returns 0.
+// cellExpires implements Expires for a key with a cell. It returns 0 if there is none, or if the key is full, in which
+// case it closes the cell.
 func (o *Owner) cellExpires(now int64, r *replica.Record) int64 {
 	if o.cells.open.Load() == 0 {
 		return 0
@@ -376,7 +374,7 @@ func (o *Owner) cellExpires(now int64, r *replica.Record) int64 {
 	if fullAt > now {
 		return fullAt
 	}
-	if !c.tat.CompareAndSwap(tat, frozen) { // a take has come in between
+	if !c.tat.CompareAndSwap(tat, frozen) { // lost a race with a take
 		return now + 1
 	}
 	c.count()

@@ -1,26 +1,54 @@
 package owner
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 )
 
-// convert brings the key under another policy, which may be nil. Keys are converted at their next use, so a change of
-// a limit need not look at any key.
+// convertFor converts the key to the policy that applies to a request. A key keeps the plan of its last take.
+func (k *key) convertFor(r *Request) {
+	if former := r.Usage.Former; former != nil && former.Text == k.policy.Text {
+		return // usage from before a change of the limit is counted under the old policy
+	}
+	current := k.owner.cfg.Policy
+	// A key does not keep the quota of an override. The request's policy tells which override applies now, if any.
+	hadOverride := k.policy.Quota.Source == quota.Overridden
+	if k.policy.Quota != r.Policy.Quota && !hadOverride {
+		k.convert(current(r.Policy.Limit, k.policy.Quota, r.Key))
+	}
+	to := r.Policy
+	if r.Op == Peek && hadOverride && k.policy.Quota.BillingDay != 0 { // a peek does not know the caller's billing day
+		to = cmp.Or(current(r.Policy.Limit, k.policy.Quota, r.Key), k.policy)
+	}
+	sameQuota := k.policy.Quota == r.Policy.Quota
+	otherKind := k.policy.Permits != r.Policy.Permits
+	if r.Op.Has(SetsPlan) || sameQuota || hadOverride || otherKind || k.hasLatestUsage(r) {
+		k.convert(to)
+	}
+	// After an override ends, only the next take reveals the key's plan. A peek must not store its guess.
+	guessesPlan := r.Op == Peek && hadOverride && to.Quota.Source != quota.Overridden
+	if guessesPlan && r.Grant.ID == 0 {
+		k.changed, k.recalls = false, nil
+	}
+}
+
+// convert moves the key to another policy, unless that is nil. Keys are converted lazily, at their next use, so that
+// changing a limit does not have to visit them.
 func (k *key) convert(to *Policy) {
 	from := k.policy
 	if to == nil || to.Text == from.Text {
 		return
 	}
 	switch {
-	case from.Permits != to.Permits: // tokens are not permits, so the key begins anew
+	case from.Permits != to.Permits: // tokens are not permits, so the key starts over
 		k.state.Data = k.state.Data[:0]
 		k.permits = k.permits[:0]
 		k.grants = k.grants[:0]
 		k.clearReservations()
-	case to.Permits: // held permits stay
+	case to.Permits: // held permits remain valid
 	default:
 		k.state = k.convertedState(from, to)
 	}
@@ -28,16 +56,16 @@ func (k *key) convert(to *Policy) {
 	k.policy = to
 	k.changed = true
 	k.record.Updated = max(k.record.Updated, to.Since)
-	k.recallAll() // the new policy may allow less than nodes hold
+	k.recallAll() // the new policy may allow less than was granted
 }
 
-// peekedUnderAmounts says that a request only asks how the key would stand under the other amounts that it brings.
+// peeksUnderOtherQuota reports whether a request only asks how the key would stand under a quota that it supplies.
 func (k *key) peeksUnderOtherQuota(r *Request) bool {
 	return r.Op == Peek && r.Policy.Quota.Source == quota.Requested && r.Policy.Quota != k.policy.Quota
 }
 
-// viewUnder returns a copy of the key under another plan, only to describe it. The key itself must stay as it is.
-// Otherwise a caller who may only look could refill it with a fast rate.
+// viewUnder returns a read-only copy of the key under another policy. Converting the key itself would let a caller
+// with read access refill it, by supplying a fast rate.
 func (k *key) viewUnder(p *Policy) *key {
 	view := *k
 	view.state.Data = slices.Clone(k.state.Data)
@@ -46,14 +74,14 @@ func (k *key) viewUnder(p *Policy) *key {
 	return &view
 }
 
-// convertedState returns the key's tokens under another policy. The old rate holds until the moment of the change.
+// convertedState returns the key's tokens under another policy. The old rate applies up to the moment of the change.
 //
-// Only a new definition on this node caps the usage. Callers can switch quotas back and forth, and so can other nodes
-// whose definitions differ. A cap would then refill the key each time.
+// Usage is capped at the new burst only if this node has redefined the limit. Callers can switch quotas back and
+// forth, as can nodes whose definitions differ, and a cap would refill the key on every switch.
 func (k *key) convertedState(from, to *Policy) bucket.State {
 	redefined := from.Quota == to.Quota && !to.parsed
 	at := k.now
-	if redefined { // a node's first definition holds since its start
+	if redefined { // a node's first definition applies since the node started
 		at = min(k.now, max(to.Since, k.owner.cfg.Started, k.record.Updated))
 	}
 	return to.Rule.Convert(k.state, at, from.Rule, !redefined)

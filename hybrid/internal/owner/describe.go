@@ -6,11 +6,10 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
-	"github.com/jatah-io/jatah/internal/keytable"
 )
 
-// Describe is a Peek that stores nothing and recalls no credit. It needs no definition of the limit.
-// Decision.Used is 0 for a key without a record. decides is false if this node does not decide for the key.
+// Describe is a Peek that stores nothing, recalls no grants, and needs no definition of the limit. Decision.Used is 0
+// for a key without a record. decides is false if this node does not decide for the key.
 func (o *Owner) Describe(now int64, limit, key string) (d Decision, decides bool) {
 	r := Request{Op: Peek, Key: key, Policy: o.cfg.Policy(limit, quota.Quota{}, key)}
 	r.Hash, r.Partition = o.cfg.Place(limit, key)
@@ -19,16 +18,14 @@ func (o *Owner) Describe(now int64, limit, key string) (d Decision, decides bool
 	if !decides {
 		return d, false
 	}
-	if r.Policy == nil {
-		r.Policy = policyOfRecord(p, limit, key)
+	var record replica.Record
+	if r.Policy == nil && p.Get(limit, key, &record) {
+		r.Policy = parseFor(limit, record.Rule)
 	}
 	if r.Policy == nil {
 		return d, true
 	}
-	if c := o.findCell(r.Partition, r.Hash, limit, key); c != nil {
-		o.fold(p, c, c.tat.Load(), o.now()) // as the next tick would
-	}
-	k := o.load(p, now, &r)
+	k := o.loadFolded(p, now, &r)
 	defer k.free()
 	if k.policy.Permits {
 		k.decidePermit(&r, &d)
@@ -39,17 +36,38 @@ func (o *Owner) Describe(now int64, limit, key string) (d Decision, decides bool
 	return d, true
 }
 
-// State returns a copy of a key's tokens under the request's policy, even from a backup or without a lease.
+// Look describes a key as of its last change, and returns the time of that change. It works on a backup and without a
+// lease, and changes nothing. The time is 0 if there is no record, or if the key has refilled by now.
+func (o *Owner) Look(now int64, r Request) (d Decision, at int64) {
+	p, _ := o.Store.Lock(r.Partition, now)
+	defer p.Unlock()
+	if r.Op != Peek { // a peek keeps the plan of the key
+		r.Op = Check
+	}
+	r.Permit, r.Usage = 0, Usage{}
+	k := o.loadFolded(p, 0, &r)
+	defer k.free()
+	r.Op, at = Peek, k.now
+	if r.Policy.Permits {
+		k.now = max(k.now, now)
+		k.decidePermit(&r, &d)
+	} else {
+		k.describe(&r, &d)
+	}
+	if k.after(d.ResetAfter) <= now {
+		return d, 0
+	}
+	return d, at
+}
+
+// State returns a copy of a key's tokens under the request's policy. It works on a backup and without a lease.
 // If this node decides, its grants count as spent, so that it admits no token both as owner and as acting owner.
-// at is the time of the record's last change, or 0. complete says that this node has got the partition's records.
+// at is the time of the record's last change, or 0. complete reports whether this node has the partition's records.
 func (o *Owner) State(now int64, r Request) (s bucket.State, at int64, complete bool) {
 	p, decides := o.Store.Lock(r.Partition, now)
 	defer p.Unlock()
-	if c := o.findCell(r.Partition, r.Hash, r.Policy.Limit, r.Key); c != nil {
-		o.fold(p, c, c.tat.Load(), o.now())
-	}
 	r.Op = Check
-	k := o.load(p, now, &r)
+	k := o.loadFolded(p, now, &r)
 	defer k.free()
 	s = k.state
 	if decides {
@@ -58,18 +76,10 @@ func (o *Owner) State(now int64, r Request) (s bucket.State, at int64, complete 
 	return bucket.State{Updated: s.Updated, Data: slices.Clone(s.Data)}, k.record.Updated, p.HasAll()
 }
 
-// policyOfRecord returns the policy under which a key was stored, or nil.
-func policyOfRecord(p *replica.Partition, limit, key string) *Policy {
-	var record replica.Record
-	if !p.Get(limit, key, &record) {
-		return nil
+// loadFolded is load for a reader. It folds the key's cell, as the next tick would, but does not freeze it.
+func (o *Owner) loadFolded(p *replica.Partition, now int64, r *Request) *key {
+	if c := o.findCell(r.Partition, r.Hash, r.Policy.Limit, r.Key); c != nil {
+		o.fold(p, c, c.tat.Load(), o.now())
 	}
-	stored, err := parse(record.Rule)
-	if err != nil {
-		return nil
-	}
-	policy := *stored
-	policy.Limit = limit
-	policy.NameHash = keytable.HashOf(limit)
-	return &policy
+	return o.load(p, now, r)
 }

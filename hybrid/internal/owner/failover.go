@@ -2,35 +2,36 @@ package owner
 
 import (
 	"slices"
+	"time"
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 )
 
-// What an acting owner admits reaches the record later, as the debts of the nodes that asked. A new owner must not
-// admit the same tokens meanwhile. So the acting owner escrows them in its replica of the record, as a grant without a
-// holder. That replica becomes the record at a failover. If the owner is alive instead, its next copy overwrites it.
+// What an acting owner admits reaches the record later, as debts of the nodes that forwarded the requests. A new owner
+// must not admit the same tokens in the meantime, so the acting owner escrows them in its replica, as a grant without a
+// holder. At a failover that replica becomes the record. If the owner turns out to be alive, it overwrites the replica.
 
-// actingGrant is the holder of that grant. No process has this number. The grant counts as recalled when it is made.
+// actingGrant is the holder of that grant. No process has this ID. The grant counts as recalled from the start.
 const actingGrant = 0
 
 func (g grant) isActing() bool { return g.holder == actingGrant }
 
-// EscrowActing makes the record of a key hold back all tokens that the acting owner's pool lacks, until the debts
+// EscrowActing escrows in a key's record all tokens that are missing from the acting owner's bucket, until the debts
 // arrive or the time ends has come.
 func (o *Owner) EscrowActing(now int64, r *Request, acting bucket.State, ends int64) {
 	p, decides := o.Store.Lock(r.Partition, now)
 	defer p.Unlock()
-	if c := o.findCell(r.Partition, r.Hash, r.Policy.Limit, r.Key); c != nil { // a cell knows no grants
+	if c := o.findCell(r.Partition, r.Hash, r.Policy.Limit, r.Key); c != nil { // a cell ignores grants
 		o.freeze(p, c)
 		o.removeCell(r.Partition, c)
 	}
 	k := o.newKey(now)
 	defer k.free()
-	if found := p.Get(r.Policy.Limit, r.Key, &k.record) && k.decode(r.Policy); found {
-		// Only an owner may make a record newer, because merges go by that time.
+	if found := k.read(p, r.Policy.Limit, r.Key, r.Policy); found {
+		// Only an owner may advance Record.Updated, because merges order records by it.
 		k.now = k.record.Updated
-		if r.Op.Has(SetsPlan) { // its debt will not
+		if r.Op.Has(SetsPlan) { // the debt will not set the plan
 			k.convert(r.Policy)
 		}
 	} else {
@@ -40,7 +41,7 @@ func (o *Owner) EscrowActing(now int64, r *Request, acting bucket.State, ends in
 	tokens := max(0, used(r.Policy.Rule, acting)-used(k.policy.Rule, k.state))
 	outstanding := k.outstanding()
 	k.grants = slices.DeleteFunc(k.grants, grant.isActing)
-	if decides { // the pool includes all grants (see State), and only debts may release what is already escrowed
+	if decides { // the bucket includes all grants (see State), and only debts may release existing escrow
 		tokens = max(tokens, outstanding) - k.outstanding()
 	}
 	k.grants = append(k.grants, grant{holder: actingGrant, granted: tokens, ends: ends, state: recalled, recalledAt: now})
@@ -52,7 +53,7 @@ func (o *Owner) EscrowActing(now int64, r *Request, acting bucket.State, ends in
 	}
 }
 
-// actingEscrow returns a copy of that grant, if the key has one.
+// actingEscrow returns a copy of the acting owner's grant, if the key has one.
 func (k *key) actingEscrow() []grant {
 	if i := slices.IndexFunc(k.grants, grant.isActing); i >= 0 {
 		return []grant{k.grants[i]}
@@ -60,7 +61,7 @@ func (k *key) actingEscrow() []grant {
 	return nil
 }
 
-// withEscrow returns a record that has such a grant: r if it has one already, or else a copy of r with g.
+// withEscrow returns r if it has an acting owner's grant, and otherwise a copy of r with g.
 func (o *Owner) withEscrow(r *replica.Record, g grant) *replica.Record {
 	k := o.newKey(r.Updated)
 	defer k.free()
@@ -74,11 +75,11 @@ func (o *Owner) withEscrow(r *replica.Record, g grant) *replica.Record {
 	return &escrowed
 }
 
-// releaseActing frees n tokens of that grant, because a debt has arrived. It returns the part of the grant that n is,
-// or 1 if there is none.
+// releaseActing releases n tokens of the acting owner's grant, because their debt has arrived. It returns n as a
+// fraction of that grant, or 1 if there is none.
 func (k *key) releaseActing(n int64) (part float64) {
 	for i := range k.grants {
-		if g := &k.grants[i]; g.holder == actingGrant {
+		if g := &k.grants[i]; g.isActing() {
 			g.returned += min(n, g.unsettled())
 			return float64(n) / float64(max(n, g.granted))
 		}
@@ -86,11 +87,61 @@ func (k *key) releaseActing(n int64) (part float64) {
 	return 1
 }
 
-// mayInclude says that a former owner may have carried out a refund that is sent again: that owner has changed the
-// record since the refund first left. epoch is that of the present owner.
+// chargeDebt counts what a node admitted without the owner, except for tokens that would have refilled by now.
+// Otherwise a client within its limit would pay for a long outage all at once, and be denied.
+func (k *key) chargeDebt(r *Request) {
+	rule, before, debt := k.policy.Rule, k.remaining(), r.Debt
+	if r.Policy.Text != k.policy.Text { // the key has another plan by now
+		debt.Data = slices.Clone(debt.Data)
+		debt = rule.Convert(debt, k.now, r.Policy.Rule, true)
+	}
+	if rule.Reset(k.state, k.now) == 0 {
+		k.noteFull(k.record.Expires, k.now)
+	}
+	// Refill was discarded only until the key was last full. The debts of one failover share that refill.
+	part := k.releaseActing(r.N)
+	unused := part * time.Duration(max(0, k.fullAt-r.At)).Seconds() * rule.PerSecond()
+	due := float64(r.N) - unused
+	dueAtLeast := float64(rule.Limit() - rule.Remaining(debt, k.now)) // if nobody else had used the key
+	if rule.Linear() && due >= dueAtLeast {
+		k.charge(r.N - int64(unused))
+		return
+	}
+	k.state = rule.Add(k.state, debt, k.now, r.N)
+	k.spent += before - k.remaining()
+	k.changed = true
+}
+
+// mayInclude reports whether a former owner may have applied a resent refund, because it changed the record after the
+// refund was first sent. epoch identifies the current owner.
 func (k *key) mayInclude(r *Request, epoch uint32) bool {
 	if r.FirstSent == 0 {
 		return false
 	}
 	return slices.ContainsFunc(k.versions, func(v version) bool { return v.epoch != epoch && v.at >= r.FirstSent })
+}
+
+// lost reports whether the key must admit nothing, because its record may be among those that p has lost.
+func (o *Owner) lost(p *replica.Partition, now int64, r *Request) bool {
+	if !r.Policy.AwaitsBackup() {
+		return false
+	}
+	ago := time.Duration(now - p.LostAt())
+	if grace := o.cfg.Node.Grace(); grace >= 0 && ago >= grace {
+		return false
+	}
+	if r.Policy.Permits {
+		return o.awaitsPermitHolders(ago)
+	}
+	return ago < r.Policy.Rule.Retention() // lost usage may count for that long
+}
+
+// undoesLostTake reports whether a refund must wait for a former owner, the only one that has counted the take.
+func (o *Owner) undoesLostTake(p *replica.Partition, now int64, r *Request) bool {
+	if r.Op != Refund || r.At == 0 {
+		return false
+	}
+	takeIsLost := r.At < p.LostAt()
+	recent := now < r.At+SettleWithin
+	return takeIsLost && recent && o.cfg.Node.HasNonMembers() // the former owner may be among them
 }

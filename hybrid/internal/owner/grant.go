@@ -9,18 +9,18 @@ import (
 )
 
 const (
-	// MaxCredit bounds the credit of one node for one key, so that it fits into the word of a credit.Entry.
+	// MaxGrant bounds one node's grant for one key, so that it fits into the atomic word of a grant.Entry.
 	MaxGrant = 1 << 36
-	// SettleWithin is how long a node that was out of reach can still say that it did not spend its credit.
+	// SettleWithin is how long a node that was unreachable can still report that it did not spend its grant.
 	SettleWithin = int64(30 * time.Second)
 )
 
-// grant is what the owner knows of one node's credit. See Credit for the counters.
+// A grant is the owner's view of the tokens of a hot key that one node may spend. See GrantReport for the counters.
 type grant struct {
 	holder                  uint64 // the process
-	id                      uint64 // see Credit.ID
+	id                      uint64 // see GrantReport.ID
 	granted, used, returned int64
-	recounted               int64 // the part of used that a lost owner had counted too
+	recounted               int64 // the part of used that a lost owner had also counted
 	ends                    int64 // unless a report renews it
 	state                   grantState
 	recalledAt              int64
@@ -31,19 +31,19 @@ type grantState uint8
 const (
 	held       grantState = iota
 	recalled              // the holder was asked to return the rest
-	writtenOff            // the holder was silent, so the rest counts as used
+	writtenOff            // the holder was unresponsive, so the rest counts as used
 )
 
-// Recall asks a process to return its credit for a key.
+// A Recall asks a process to return its grant for a key.
 type Recall struct {
 	Holder, ID uint64
 	Granted    int64
 }
 
-// rest is the tokens of which the holder has not said what became of them.
+// unsettled returns the tokens that the holder has reported neither as used nor as returned.
 func (g *grant) unsettled() int64 { return max(0, g.granted-g.used-g.returned) }
 
-// outstanding is what the holder may still spend.
+// outstanding returns the tokens that the holder may still spend.
 func (g *grant) outstanding() int64 {
 	if g.state == writtenOff {
 		return 0
@@ -51,7 +51,7 @@ func (g *grant) outstanding() int64 {
 	return g.unsettled()
 }
 
-// outstanding is what all holders together may still spend.
+// outstanding returns the tokens that all holders together may still spend.
 func (k *key) outstanding() (sum int64) {
 	for i := range k.grants {
 		sum += k.grants[i].outstanding()
@@ -59,16 +59,14 @@ func (k *key) outstanding() (sum int64) {
 	return sum
 }
 
-// available is what the owner can give away.
-func (k *key) available() int64 {
-	return k.remaining() - k.outstanding()
-}
+// available returns the tokens that are neither used nor granted.
+func (k *key) available() int64 { return k.remaining() - k.outstanding() }
 
-// writeOff counts credit as used from the moment at which it ended, and forgets old grants.
+// writeOff charges each expired grant as of its end, and drops grants that can no longer be settled.
 func (k *key) writeOff() {
 	kept := k.grants[:0]
 	for _, g := range k.grants {
-		if k.now > g.ends && g.outstanding() > 0 && g.holder != actingGrant {
+		if k.now > g.ends && g.outstanding() > 0 && !g.isActing() {
 			g.state = writtenOff
 			k.state = k.policy.Rule.Charge(k.state, g.ends, g.unsettled())
 		}
@@ -80,27 +78,27 @@ func (k *key) writeOff() {
 	k.grants = kept
 }
 
-// report takes in what a request says of its node's credit. It returns that node's grant, or nil.
+// applyReport applies the GrantReport of a request. It returns the sender's grant, or nil if there is no report.
 func (k *key) applyReport(r *Request) *grant {
 	c := &r.Grant
-	if c.ID == 0 || k.policy.Permits {
+	if c.ID == 0 {
 		return nil
 	}
 	i := slices.IndexFunc(k.grants, func(g grant) bool { return g.holder == r.From && g.id == c.ID })
-	if i < 0 { // the credit is new, or a crash has lost the grant
+	if i < 0 { // the grant is new, or was lost in a crash
 		i = len(k.grants)
 		k.grants = append(k.grants, grant{holder: r.From, id: c.ID})
 	}
 	g := &k.grants[i]
-	// What a lost owner has counted may be long past. It counts again only as far as this record has escrowed it.
-	// Under fallback wait that is all of it, because a grant is answered only when the backup has it.
+	// Usage that a lost owner counted may be long past, so it is charged again only as far as this record escrowed it.
+	// Under fallback wait that is all of it, because a grant is not issued until the backup has it.
 	forgiven := max(0, c.Counted-g.used-g.unsettled())
 	g.granted += forgiven
 	g.used += forgiven
-	used := max(0, c.Used-g.used) // the counters are totals, so a report may come twice or late
+	used := max(0, c.Used-g.used) // the counters are cumulative, so duplicate and late reports are harmless
 	g.recounted += max(0, c.Counted-g.used)
 	k.changed = k.changed || g.unsettled() > 0
-	if g.state == writtenOff { // the whole rest was charged, so the part that the holder has not used comes back
+	if g.state == writtenOff { // the whole rest was charged, so refund what the holder has not used
 		counted := min(used, g.unsettled())
 		k.refund(g.unsettled()-counted, taken(k.now, g.ends, 0))
 		used -= counted
@@ -118,9 +116,18 @@ func (k *key) applyReport(r *Request) *grant {
 	return g
 }
 
-// answerCredit fills up the credit of the node that asks.
+// takeRecounted returns and clears the usage of grants that two owners have counted.
+func (k *key) takeRecounted() (sum int64) {
+	for i := range k.grants {
+		sum += k.grants[i].recounted
+		k.grants[i].recounted = 0
+	}
+	return sum
+}
+
+// renewGrant tops up g, the sender's grant, which may be nil. It recalls all grants if the key no longer covers them.
 func (k *key) renewGrant(g *grant, r *Request, d *Decision) {
-	overcommitted := k.outstanding() > 0 && k.available() < 0 // a charge has used the tokens behind the credit
+	overcommitted := k.outstanding() > 0 && k.available() < 0 // a charge has used granted tokens
 	if overcommitted && d.Status == OK {
 		k.recallAll()
 	}
@@ -142,7 +149,7 @@ func (k *key) renewGrant(g *grant, r *Request, d *Decision) {
 	k.changed = k.changed || g.outstanding() > 0
 }
 
-// mayGrant says whether the node that asks may get more credit.
+// mayGrant reports whether the sender of a request may be granted more tokens.
 func (k *key) mayGrant(g *grant, r *Request) bool {
 	idle := r.Op == Report && r.Grant.Used == r.Grant.Counted && g.outstanding() > 0 // it does not use what it has
 	recalling := g.state != held || k.now < k.noGrantUntil
@@ -150,20 +157,20 @@ func (k *key) mayGrant(g *grant, r *Request) bool {
 	return samePlan && !idle && !recalling
 }
 
-// mostCredit is a node's part of the available tokens. It is at most what refills in a second, because a node that
-// dies takes its credit along. So a limit of 1000 a day gives none.
+// grantLimit returns one node's share of the available tokens. It is at most one second of refill, because a node that
+// crashes takes its grant with it. A limit of 1000 a day therefore grants nothing.
 func (k *key) grantLimit(g *grant) int64 {
 	free := k.available() - k.withheld + g.outstanding()
 	part := free / int64(len(k.grants)+1)                // one part stays with the owner
 	perSecond := int64(k.policy.Rule.PerSecond() + 1e-9) // a rounding error must not cost a token
 	most := min(MaxGrant, part, perSecond)
 	if k.withheld > 0 && most <= k.policy.Allowance(k.owner.cfg.LowBalance.Nodes()) {
-		return 0 // standing credit does as much, without reports of its own
+		return 0 // the allowance does as much, without extra reports
 	}
 	return most
 }
 
-// recallAll asks for the credit of all nodes, and says whether an answer may still come in time.
+// recallAll recalls every grant, and reports whether a reply may still arrive in time.
 func (k *key) recallAll() (coming bool) {
 	for i := range k.grants {
 		inTime := k.recall(&k.grants[i])
@@ -172,8 +179,8 @@ func (k *key) recallAll() (coming bool) {
 	return coming
 }
 
-// recall asks for one node's credit, and says whether the answer may still come in time.
-// The call is repeated with each request that waits, because it may be lost.
+// recall recalls one grant, and reports whether the reply may still arrive in time. Each waiting request sends the
+// recall again, because it may be lost.
 func (k *key) recall(g *grant) (coming bool) {
 	if g.outstanding() == 0 {
 		return false
@@ -182,7 +189,7 @@ func (k *key) recall(g *grant) (coming bool) {
 	if g.state == held {
 		g.state = recalled
 		g.recalledAt = k.now
-		// Without noCreditUntil, busy nodes would have the tokens again before the waiting request comes back.
+		// Otherwise other nodes would be granted the tokens again before the waiting request is retried.
 		k.noGrantUntil = k.now + wait
 		k.changed = true
 	}
@@ -193,9 +200,10 @@ func (k *key) recall(g *grant) (coming bool) {
 	return coming
 }
 
-// awaitsCredit recalls the credit for a request that does not fit, and says whether the request should wait for it.
-// An overload must not become a flood of recalls. So for a tick after a refusal, other nodes keep small credit.
-// Only a bucket makes up for that soon. In a window, the request would have to wait for the next window.
+// awaitsGrants recalls the grants for a request that does not fit, and reports whether the request should wait.
+//
+// To keep an overload from causing a flood of recalls, other nodes keep small grants for a tick after a denial. That
+// applies only to buckets, which soon refill the difference. In a window, the request would wait for the next window.
 func (k *key) awaitsGrants() (coming bool) {
 	cfg := &k.owner.cfg
 	if len(k.grants) == 0 {
@@ -217,14 +225,13 @@ func (k *key) awaitsGrants() (coming bool) {
 	return coming
 }
 
-// refuse notes an overload for awaitsCredit, and returns how long n tokens must be waited for.
-// Credit that is still out counts as spent now.
+// deny records an overload for awaitsGrants, and returns the wait for n tokens, assuming that all grants are spent now.
 func (k *key) deny(n int64) time.Duration {
 	rule, cfg := k.policy.Rule, &k.owner.cfg
 	if n > rule.Limit() {
 		return rule.Wait(k.state, k.now, n)
 	}
-	overloaded := k.available() < 1 // a cost that is only too large says nothing of smaller requests
+	overloaded := k.available() < 1 // an oversized cost says nothing about smaller requests
 	hasGranted := slices.ContainsFunc(k.grants, func(g grant) bool { return g.granted > 0 })
 	if overloaded && hasGranted && k.now >= k.overloadedUntil {
 		k.overloadedUntil = k.now + cfg.Tick
@@ -235,13 +242,13 @@ func (k *key) deny(n int64) time.Duration {
 		return rule.Wait(k.state, k.now, n)
 	}
 	wait := rule.Wait(k.withGrantsSpent(), k.now, n)
-	if k.remaining() >= n { // the credit may come back unspent at any moment
+	if k.remaining() >= n { // the grants may return unspent at any moment
 		wait = min(wait, time.Duration(cfg.GrantTTL))
 	}
 	return wait
 }
 
-// withCreditSpent returns the state that the key would have if all granted credit were spent now.
+// withGrantsSpent returns the state that the key would have if all grants were spent now.
 func (k *key) withGrantsSpent() bucket.State {
 	if k.outstanding() == 0 {
 		return k.state

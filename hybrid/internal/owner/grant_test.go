@@ -9,7 +9,7 @@ import (
 
 var tenASecond = bucket.Spec{Rates: []bucket.Rate{bucket.Per(10, time.Second)}, Burst: 100}
 
-// Each story begins when process 2 has got a credit of 10 from a full key of 100.
+// Each scenario starts with a grant of 10 to process 2, from a full key of 100.
 func TestGrantLifecycle(t *testing.T) {
 	report := func(used, returned int64) Request {
 		return Request{Op: Report, From: 2, Grant: GrantReport{ID: 1, Granted: 10, Used: used, Returned: returned}}

@@ -3,6 +3,7 @@ package owner
 import (
 	"encoding/binary"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
@@ -11,38 +12,38 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// A request with an idempotency key leaves a memo: a small record with its decision, in the partition of its key.
-// A repeat finds the memo, gets that decision, and changes nothing. Memo and key are written under one lock, and are
-// tied (replica.Partition.Tie). So a backup has both the change and its memo, or neither.
+// A request with an idempotency key leaves an idempotency record with its decision, in the partition of its key.
+// A retry finds that record, gets the same decision, and changes nothing. Both records are written under one lock and
+// tied (see replica.Partition.Tie), so a backup has both or neither.
 //
-// A refusal leaves a memo too. So all attempts of a take-all agree on whether it has passed, at any node.
+// A denial is recorded too, so that all attempts of a take-all, on any node, agree on whether it has passed.
 
 const (
-	// MemoLife is how long a request is remembered at least.
+	// IdempotencyTTL is the least time for which a request is remembered.
 	IdempotencyTTL = time.Minute
-	// memoStep rounds the ends of memos up, because each end costs a sweep of the partition.
+	// Expiry times are rounded up to idempotencyStep, because each distinct one costs a sweep of the partition.
 	idempotencyStep = int64(5 * time.Second)
-	// memoSlack is more than the age of a record is off after its way to another node.
+	// idempotencySlack exceeds the error in a record's times after it has moved to another node.
 	idempotencySlack = int64(time.Second)
 )
 
-// Once says that a request must be carried out only once, however often it comes.
+// Idempotency identifies a request that must be applied only once, however often it is retried.
 type Idempotency struct {
 	ID      [16]byte // a hash of the idempotency key, its scope and the call
-	Scope   uint64   // the memos of one scope share their room
-	Digest  uint64   // of the arguments, to tell another request with the same ID
+	Scope   uint64   // the records of one scope share their capacity
+	Digest  uint64   // of the arguments, to detect a different request with the same ID
 	Attempt uint64   // random, and never 0; the same in all messages of one call
 	Undo    Undo
 }
 
-// Undo says that a request gives back what a part of a take-all has taken under the same Once.
+// Undo marks a request that refunds what a part of a take-all took under the same Idempotency.
 type Undo uint8
 
 // The reasons to undo a part.
 const (
 	// UndoFailed follows an error. Another attempt may still pass, so the part stays if such an attempt has seen it.
 	UndoFailed Undo = 1 + iota
-	// UndoRefused follows a refusal that has a memo. No attempt can pass.
+	// UndoDenied follows a recorded denial. No attempt can pass.
 	UndoDenied
 )
 
@@ -65,21 +66,21 @@ func readIdempotency(in *wire.Reader) *Idempotency {
 	return o
 }
 
-// memo is the record of one request, unpacked.
+// idempotencyRecord is the decoded record of one request.
 type idempotencyRecord struct {
-	name     string // see memoName
+	name     string // see idempotencyName
 	expires  int64
 	changes  uint64 // orders the records that one owner has written
 	digest   uint64
-	attempt  uint64 // the only attempt that has seen the decision; 0: several have
-	undone   bool   // the tokens are back, so the next attempt is carried out anew
+	attempt  uint64 // the only attempt that has seen the decision; 0 if several have
+	undone   bool   // the tokens were refunded, so the next attempt is applied again
 	op       Op
 	decision Decision
 	last     execution
-	earlier  []execution // by other owners: see memo_merge.go
+	earlier  []execution // by other owners: see mergeIdempotency
 }
 
-// execution says when and where a request was carried out.
+// An execution records when and by which owner a request was applied.
 type execution struct {
 	epoch  uint32 // with serial, the version of the key that includes it
 	serial uint64
@@ -88,13 +89,15 @@ type execution struct {
 	reset  time.Duration // Decision.ResetAfter
 }
 
-// memoName returns the key of a request's memo. It includes limit and key, because these say where the memo lies.
+// idempotencyName returns the name of a request's idempotency record. It includes the limit and the key, because they
+// determine the record's partition.
 func idempotencyName(r *Request) string {
 	b := binary.AppendUvarint(r.Idempotency.ID[:len(r.Idempotency.ID):len(r.Idempotency.ID)], uint64(len(r.Policy.Limit)))
 	return string(b) + r.Policy.Limit + r.Key
 }
 
-// KeyOfMemo returns the limit and the key that a memo belongs to. Both are empty for a damaged name.
+// KeyOfIdempotencyRecord returns the limit and the key in the name of an idempotency record. Both are empty if the name
+// is malformed.
 func KeyOfIdempotencyRecord(name string) (limit, key string) {
 	rest := name[min(len(name), len(Idempotency{}.ID)):]
 	n, size := binary.Uvarint([]byte(rest))
@@ -105,7 +108,7 @@ func KeyOfIdempotencyRecord(name string) (limit, key string) {
 	return rest[:n], rest[n:]
 }
 
-// decideOnce is Decide for a request with an idempotency key.
+// decideIdempotent is Decide for a request with an idempotency key.
 func (o *Owner) decideIdempotent(p *replica.Partition, now int64, r *Request, d *Decision, lost bool) []Recall {
 	m := o.beginIdempotent(p, now, r, d)
 	if m == nil {
@@ -117,11 +120,11 @@ func (o *Owner) decideIdempotent(p *replica.Partition, now int64, r *Request, d 
 	return k.recalls
 }
 
-// openMemo looks for the memo of a request. If the request must be carried out, it returns the memo for closeMemo.
-// Otherwise it returns nil, and d has the answer.
+// beginIdempotent looks up the idempotency record of a request. If the request must be applied, it returns the record
+// for finishIdempotent. Otherwise it writes the reply to d and returns nil.
 func (o *Owner) beginIdempotent(p *replica.Partition, now int64, r *Request, d *Decision) *idempotencyRecord {
 	if !p.MayTie() {
-		return nil // d says Retry
+		return nil // the status is Retry
 	}
 	m := &idempotencyRecord{name: idempotencyName(r)}
 	known := m.load(p, now)
@@ -143,7 +146,7 @@ func (o *Owner) beginIdempotent(p *replica.Partition, now int64, r *Request, d *
 		}
 		*d = Decision{Status: OK, Free: m.decision.Free, Used: m.decision.Used, ResetAfter: m.decision.ResetAfter}
 	case !known:
-		if o.hasMemoRoom(now, call.Scope) {
+		if !o.budget.Overdrawn() && o.cfg.Idempotency.fits(now, call.Scope, o.budget.ForMemos()) {
 			return m
 		}
 		d.Status = IdempotencyFull
@@ -164,10 +167,10 @@ func (o *Owner) beginIdempotent(p *replica.Partition, now int64, r *Request, d *
 	return nil
 }
 
-// holdsTokens says that the request has passed, and was not undone.
+// holdsTokens reports whether the request has passed and was not undone.
 func (m *idempotencyRecord) holdsTokens() bool { return m.decision.Status == OK && !m.undone }
 
-// closeMemo remembers what has become of a request. k is its key, and has been stored.
+// finishIdempotent records the outcome of a request, whose key k has been stored.
 func (o *Owner) finishIdempotent(p *replica.Partition, m *idempotencyRecord, k *key, r *Request, d *Decision) {
 	if d.Status != OK && d.Status != Denied {
 		return
@@ -180,9 +183,7 @@ func (o *Owner) finishIdempotent(p *replica.Partition, m *idempotencyRecord, k *
 		return
 	}
 	done := execution{epoch: p.OwnerEpoch(), spent: k.spent, at: k.now, reset: d.ResetAfter}
-	if i := k.version(done.epoch); i >= 0 {
-		done.serial = k.versions[i].serial
-	}
+	done.serial = k.version(done.epoch).serial
 	if m.expires != 0 && m.last.epoch != done.epoch {
 		m.noteEarlier(m.last)
 	}
@@ -199,17 +200,13 @@ func (o *Owner) finishIdempotent(p *replica.Partition, m *idempotencyRecord, k *
 	}
 }
 
-func (o *Owner) hasMemoRoom(now int64, scope uint64) bool {
-	return !o.budget.Overdrawn() && o.cfg.Idempotency.fits(now, scope, o.budget.ForMemos())
-}
-
-// load reads the memo with m's name. It returns false if there is none.
+// load reads the record named m.name, and reports whether it exists.
 func (m *idempotencyRecord) load(p *replica.Partition, now int64) bool {
 	var r replica.Record
 	return p.Get(budget.MemoTable, m.name, &r) && now < r.Expires && m.decode(&r)
 }
 
-// store writes the memo, and ties it to its key. It returns about the bytes that the memo takes.
+// store writes the record and ties it to its key. It returns the approximate size of the record.
 func (m *idempotencyRecord) store(p *replica.Partition) int64 {
 	m.changes++
 	r := m.encode()
@@ -223,7 +220,7 @@ func (m *idempotencyRecord) tie(p *replica.Partition) {
 	p.Tie(KeyOfIdempotencyRecord(m.name))
 }
 
-// encode returns the record of the memo. Times count from Record.Updated, so they mean the same on every node.
+// encode returns the stored form of m. Times are relative to Record.Updated, so they mean the same on every node.
 func (m *idempotencyRecord) encode() *replica.Record {
 	var w wire.Writer
 	head := w.Begin()
@@ -246,7 +243,7 @@ func (m *idempotencyRecord) encode() *replica.Record {
 		Data: w.Bytes()}
 }
 
-// decode unpacks a record. It returns false, and leaves m as it is, if the record is damaged.
+// decode decodes r into m. If r is corrupt, it returns false and leaves m unchanged.
 func (m *idempotencyRecord) decode(r *replica.Record) bool {
 	var in wire.Reader
 	in.Reset(r.Data)
@@ -269,4 +266,52 @@ func (m *idempotencyRecord) decode(r *replica.Record) bool {
 	}
 	*m = read
 	return true
+}
+
+// idempotencySlots is for how many steps a record counts against the budget. By then a sweep has dropped it.
+const idempotencySlots = (int64(IdempotencyTTL)+idempotencySlack)/idempotencyStep + 4
+
+// An IdempotencyBudget counts the bytes of the idempotency records that a node has written recently. The zero value is
+// ready for use. It is safe for concurrent use.
+//
+// A scope may use as many bytes as remain free, like the "dynamic threshold" by which switches share their buffers.
+// One scope thus gets half of the capacity, and n scopes that flood it leave at least 1/2^n to the others.
+type IdempotencyBudget struct {
+	mu    sync.Mutex
+	slots [idempotencySlots]idempotencySlot
+}
+
+// idempotencySlot counts the records of one idempotencyStep.
+type idempotencySlot struct {
+	step    int64
+	bytes   int64
+	byScope map[uint64]int64
+}
+
+// fits reports whether a scope may write another record, given the capacity in bytes for all scopes.
+func (m *IdempotencyBudget) fits(now int64, scope uint64, capacity int64) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	var own, all int64
+	for i := range m.slots {
+		s := &m.slots[i]
+		if s.step <= now/idempotencyStep-idempotencySlots {
+			*s = idempotencySlot{}
+		}
+		own += s.byScope[scope]
+		all += s.bytes
+	}
+	return own < capacity-all
+}
+
+func (m *IdempotencyBudget) add(now int64, scope uint64, bytes int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	step := now / idempotencyStep
+	s := &m.slots[step%idempotencySlots]
+	if s.byScope == nil || s.step < step {
+		*s = idempotencySlot{step: step, byScope: map[uint64]int64{}}
+	}
+	s.bytes += bytes
+	s.byScope[scope] += bytes
 }

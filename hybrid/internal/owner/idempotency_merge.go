@@ -8,35 +8,35 @@ import (
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
-// Two owners may carry out the same request. Owner A charges a key, and is cut off before its backup B hears of that.
-// A never answers, so the caller repeats the request, and B charges too. When A comes back, the merge of the key's
+// Two owners can apply the same request. Owner A charges a key, and a network partition isolates it before its backup B
+// has the change. A never replies, so the caller retries, and B charges too. When A returns, the merge of the key's
 // records adds A's charge to B's.
 //
-// The two memos show this. The later one stays, and lists the earlier execution. As soon as the key's record includes
-// both executions, the owner gives the tokens of the earlier one back. The records may arrive in any order.
+// The two idempotency records reveal this. The later one is kept, and lists the earlier execution. Once the key's
+// record includes both executions, the owner refunds the earlier one. The records may arrive in any order.
 //
-// A refund cannot be taken back exactly, because a key is never more than full. So a refund with a memo does not count
-// in the versions of its key, and no merge repeats it: see Request.uncountedInMerge. Nor does a reservation count.
-// So a merge drops such a request if only A has carried it out. Its memo must not be believed then: see outcomeOf.
+// A refund cannot be reversed exactly, because a key is never more than full. An idempotent refund therefore does not
+// count in the version vector, and neither does a reservation. A merge drops such a request if only A has applied it,
+// and its idempotency record is then void: see outcomeOf.
 
-// uncountedInMerge says that the tokens of a request must not reach another owner's record through the versions.
+// uncountedInMerge reports whether the tokens of a request must stay out of the version vector.
 func (r *Request) uncountedInMerge() bool { return r.Idempotency != nil && r.Op == Refund }
 
-// DroppedByMerge says that a request is lost if only a former owner has carried it out.
+// DroppedByMerge reports whether a request is lost if only a former owner has applied it.
 func (r *Request) DroppedByMerge() bool {
 	return r.Op.Has(OnReservation) || r.uncountedInMerge()
 }
 
-// outcome is what has become of the request of a memo since.
+// outcome is what has become of a recorded request.
 type outcome uint8
 
 const (
 	inForce   outcome = iota // a retry gets the same decision
-	reverted                 // a merge has dropped it, or its reservation has ended: a retry is carried out anew
-	committed                // its reservation is committed: a retry can neither report that hold, nor count again
+	reverted                 // a merge has dropped it, or its reservation has ended: a retry is applied again
+	committed                // its reservation is committed: a retry can neither report the hold nor count again
 )
 
-// outcomeOf looks up the refund or the reservation of a memo in the key's record.
+// outcomeOf checks a recorded refund or reservation against the record of its key.
 func (o *Owner) outcomeOf(p *replica.Partition, now int64, m *idempotencyRecord) outcome {
 	uncounted := m.op == Refund || m.op == Reserve
 	if !uncounted || !m.holdsTokens() {
@@ -45,22 +45,19 @@ func (o *Owner) outcomeOf(p *replica.Partition, now int64, m *idempotencyRecord)
 	k := o.newKey(now)
 	defer k.free()
 	limit, name := KeyOfIdempotencyRecord(m.name)
-	if p.Get(limit, name, &k.record) && k.decode(nil) {
+	if k.read(p, limit, name, nil) {
 		k.expire()
 	}
-	if i := k.version(m.last.epoch); i >= 0 && m.last.serial > k.versions[i].complete() {
+	if i := k.versionIndex(m.last.epoch); i >= 0 && m.last.serial > k.versions[i].complete() {
 		return reverted
 	}
-	switch signature := m.decision.Signature; {
-	case m.op == Refund || k.findOpen(signature) >= 0:
+	if m.op == Refund {
 		return inForce
-	case k.findEnded(signature) >= 0 || !k.hasReservations():
-		return reverted
 	}
-	return committed
+	return k.outcomeOfReservation(m.decision.Signature)
 }
 
-// mergeMemos is Owner.Merge for memos.
+// mergeIdempotency is Owner.Merge for idempotency records.
 func mergeIdempotency(mine, theirs *replica.Record) *replica.Record {
 	var m, other idempotencyRecord
 	if ok := other.decode(theirs); !ok {
@@ -72,22 +69,20 @@ func mergeIdempotency(mine, theirs *replica.Record) *replica.Record {
 	if other.follows(&m) {
 		m, other = other, m
 	}
-	if m.last.epoch == other.last.epoch || m.knows(other.last) {
-		return m.encode()
-	}
+	known := m.last.epoch == other.last.epoch || m.knows(other.last)
 	afterItsEnd := m.last.at >= other.expires
-	if m.digest == other.digest && !afterItsEnd {
+	if !known && m.digest == other.digest && !afterItsEnd {
 		m.noteEarlier(other.last)
 	}
 	return m.encode()
 }
 
-// follows says that m is the later one of two memos.
+// follows reports whether m is the later of two records.
 func (m *idempotencyRecord) follows(other *idempotencyRecord) bool {
 	sameEnd := max(m.expires-other.expires, other.expires-m.expires) < idempotencySlack
 	switch {
 	case sameEnd && m.last.epoch == other.last.epoch:
-		if m.changes == other.changes { // two nodes have changed it. A mere repeat does not outweigh an undo.
+		if m.changes == other.changes { // two nodes have changed it; an undo outweighs a retry
 			return m.undone
 		}
 		return m.changes > other.changes
@@ -99,7 +94,7 @@ func (m *idempotencyRecord) follows(other *idempotencyRecord) bool {
 	return m.last.at > other.last.at
 }
 
-// knows says that m lists an execution as an earlier one.
+// knows reports whether m lists x as an earlier execution.
 func (m *idempotencyRecord) knows(x execution) bool {
 	return slices.ContainsFunc(m.earlier, func(known execution) bool {
 		return known.epoch == x.epoch && known.serial >= x.serial
@@ -112,12 +107,13 @@ func (m *idempotencyRecord) noteEarlier(x execution) {
 	m.changes++
 }
 
-// countsTwice says that the tokens of an earlier execution have not been given back.
+// countsTwice reports whether an earlier execution has yet to be refunded.
 func (m *idempotencyRecord) countsTwice() bool {
 	return slices.ContainsFunc(m.earlier, func(x execution) bool { return x.spent > 0 })
 }
 
-// Merged brings memos and keys into line after the arrival of a record.
+// Merged refunds duplicate executions after a record has arrived from another node. An idempotency record that arrives
+// before the record of its key waits in Owner.duplicates.
 func (o *Owner) Merged(p *replica.Partition, now int64, r *replica.Record) {
 	waiting := &o.duplicates[p.ID()]
 	if r.Table == budget.MemoTable {
@@ -133,23 +129,23 @@ func (o *Owner) Merged(p *replica.Partition, now int64, r *replica.Record) {
 		if limit == r.Table && key == r.Key {
 			return o.undoEarlier(p, now, name)
 		}
-		return !p.Get(budget.MemoTable, name, new(replica.Record)) // the memo has ended
+		return !p.Get(budget.MemoTable, name, new(replica.Record)) // it has expired
 	})
 }
 
-// undoEarlier gives back the tokens of the earlier executions in a memo. It returns false if it must be called again.
+// undoEarlier refunds the earlier executions in an idempotency record. It returns false if it must be called again.
 func (o *Owner) undoEarlier(p *replica.Partition, now int64, name string) (done bool) {
 	m := idempotencyRecord{name: name}
 	if known := m.load(p, now); !known || !m.countsTwice() {
 		return true
 	}
-	if !p.Owned() { // the owner gets both records, and must be the only one to give the tokens back
+	if !p.Owned() { // the owner receives both records, and only it may refund the tokens
 		return false
 	}
 	limit, keyName := KeyOfIdempotencyRecord(name)
 	k := o.newKey(now)
 	defer k.free()
-	found := p.Get(limit, keyName, &k.record) && k.decode(nil)
+	found := k.read(p, limit, keyName, nil)
 	if !found || k.policy.Permits || !k.includes(m.last) {
 		return false
 	}
@@ -168,10 +164,5 @@ func (o *Owner) undoEarlier(p *replica.Partition, now int64, name string) (done 
 	return !m.countsTwice()
 }
 
-// includes says that the key's record has counted an execution.
-func (k *key) includes(x execution) bool {
-	if i := k.version(x.epoch); i >= 0 {
-		return k.versions[i].serial >= x.serial
-	}
-	return x.serial == 0 // its owner has not changed the key
-}
+// includes reports whether the key's record has counted an execution. One with the serial 0 did not change the key.
+func (k *key) includes(x execution) bool { return k.version(x.epoch).serial >= x.serial }

@@ -8,9 +8,8 @@ import (
 	"github.com/jatah-io/jatah/internal/invariant"
 )
 
-// Escrow is what other nodes may spend without forwarding: their grants, and the reserve for their allowances.
-// A charge, a debt or a smaller quota can leave a key with fewer tokens than that, and the owner then recalls it.
-// So the invariant is about the owner's own choices: it neither grants nor admits a token that is in escrow.
+// A charge, a debt or a smaller quota can leave a key with fewer tokens than are in escrow, and the owner then recalls
+// them. The invariant therefore covers only the owner's own choices: it neither grants nor admits a token in escrow.
 
 // assertAdmission checks a decision on tokens.
 func (k *key) assertAdmission(r *Request, d *Decision) {
@@ -18,7 +17,7 @@ func (k *key) assertAdmission(r *Request, d *Decision) {
 	if !takes || d.Status != OK || d.Duplicate {
 		return
 	}
-	// The reserve does not bind a request whose own policy has no allowances: see keepBack.
+	// The reserve does not bind a request whose own policy has no allowances: see withholdReserve.
 	hasEscrow := k.outstanding() > 0 || k.withheld > 0
 	if hasEscrow && (r.Policy.HasAllowance || k.withheld == 0) {
 		k.assertEscrowCovered("a take", r.N)
@@ -47,7 +46,7 @@ func (o *Owner) Audit(recount *budget.Recount) error {
 	return nil
 }
 
-// auditCells checks what Owner.Take relies on, because it looks only at the cell and the lease.
+// auditCells checks that only an open partition has cells. Owner.Take relies on that, as it reads only cell and lease.
 func (o *Owner) auditCells(partition int, recount *budget.Recount) error {
 	p, _ := o.Store.Lock(partition, 0)
 	defer p.Unlock()

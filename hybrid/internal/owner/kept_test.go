@@ -97,9 +97,10 @@ func TestKeptBytesOfPolicies(t *testing.T) {
 func TestKeptBytesOfAnIdempotencyRecord(t *testing.T) {
 	r := &Request{Policy: &Policy{Limit: "api"}, Key: "k", Idempotency: &Idempotency{ID: [16]byte{1}}}
 	kept.Value(t, "memo-name", idempotencyName(r))
-	m := idempotencyRecord{changes: 1, digest: 2, attempt: 3, undone: true, op: Charge, decision: Decision{Status: OK, Free: 5},
-		last:    execution{epoch: 6, serial: 7, spent: 8, at: keptNow, reset: 9},
-		earlier: []execution{{epoch: 10, serial: 11, spent: 12, at: 987, reset: 14}}}
+	m := idempotencyRecord{changes: 1, digest: 2, attempt: 3, undone: true, op: Charge,
+		decision: Decision{Status: OK, Free: 5},
+		last:     execution{epoch: 6, serial: 7, spent: 8, at: keptNow, reset: 9},
+		earlier:  []execution{{epoch: 10, serial: 11, spent: 12, at: 987, reset: 14}}}
 	kept.Both(t, "memo", m.encode().Data, m, func(b []byte) (got idempotencyRecord, err error) {
 		if !got.decode(&replica.Record{Updated: keptNow, Data: b}) {
 			err = wire.ErrMalformed
@@ -108,7 +109,7 @@ func TestKeptBytesOfAnIdempotencyRecord(t *testing.T) {
 	})
 }
 
-// keyWithAllParts has a record with each part of a head.
+// keyWithAllParts returns a key whose record has every part of the header.
 func keyWithAllParts(policy *Policy) key {
 	return key{now: keptNow, policy: policy, state: bucket.State{Updated: 999, Data: []byte("state")},
 		fullAt: 998, idle: 3, resetAt: 996,

@@ -8,35 +8,34 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
-	"github.com/jatah-io/jatah/internal/budget"
 )
 
-// key is the record of one key, unpacked for the time of one request.
+// A key is the record of one key, decoded for the duration of one request. Keys are pooled.
 type key struct {
 	owner   *Owner
 	now     int64          // never before the record's last change
 	record  replica.Record // as it was read
 	changed bool           // the record must be written back
-	spent   int64          // tokens that this request has added
+	spent   int64          // tokens that this request adds to the version vector
 	recalls []Recall       // for the caller of Decide
-	buffer  []byte         // kept for its memory
+	buffer  []byte         // scratch space
 
-	withheld        int64 // tokens that stay back for the standing credit of other nodes
-	lowBalanceUntil int64 // the key stays on the list of near keys until then; 0: not known
+	withheld        int64 // tokens that the owner withholds for the allowances of other nodes
+	lowBalanceUntil int64 // the key stays in the low-balance set until then; 0 if unknown
 
-	// The fields from here on are in the record: see record.go.
+	// The remaining fields are stored in the record.
 	policy          *Policy
 	state           bucket.State
-	permits         permits   // in the place of state
-	fullAt          int64     // when the key was last full
-	idle            int64     // for how long it was full before that, up to maxIdle
-	resetAt         int64     // of the last reset in a cluster; 0: none
-	versions        []version // see merge.go
-	receipts        []receipt // see standing.go
-	grants          []grant   // see credit.go
-	noGrantUntil    int64     // nobody gets credit before
-	overloadedUntil int64     // the key counts as overloaded before
-	reservations              // see reservation.go
+	permits         permits // instead of state, for a concurrency limit
+	fullAt          int64   // when the key was last full
+	idle            int64   // how long it had been full by then, at most maxIdle
+	resetAt         int64   // time of the last reset in a cluster, or 0
+	versions        []version
+	receipts        []receipt
+	grants          []grant
+	noGrantUntil    int64
+	overloadedUntil int64 // see awaitsGrants
+	reservations
 }
 
 var keys = sync.Pool{New: func() any { return new(key) }}
@@ -48,7 +47,7 @@ func (o *Owner) newKey(now int64) *key {
 	return k
 }
 
-// clear makes k a full key without a record. The lists keep their memory.
+// clear makes k a full key without a record. The slices keep their capacity.
 func (k *key) clear() {
 	k.record.Rule = ""
 	k.record.Updated, k.record.Expires = 0, 0
@@ -68,22 +67,27 @@ func (k *key) clear() {
 	k.clearReservations()
 }
 
-// forgetPast drops what only late charges and merges need.
+// clearHistory drops the fields that only late charges and merges need.
 func (k *key) clearHistory() {
 	k.fullAt = k.now
 	k.idle = maxIdle
 	k.resetAt = 0
 }
 
-// hasRecord says that the key was read from a record.
+// hasRecord reports whether the key was decoded from a record.
 func (k *key) hasRecord() bool { return k.record.Rule != "" }
 
 func (k *key) free() { keys.Put(k) }
 
-// after returns the time in d from now, without overflow.
+// read decodes the record of a key, and reports whether there is a valid one. likely is as for decode.
+func (k *key) read(p *replica.Partition, limit, name string, likely *Policy) bool {
+	return p.Get(limit, name, &k.record) && k.decode(likely)
+}
+
+// after returns k.now plus d, without overflow.
 func (k *key) after(d time.Duration) int64 { return k.now + int64(min(d, math.MaxInt64/2)) }
 
-// store writes the key back. It returns false if a new key finds no room.
+// store writes the key back, given that it is full again after reset. It returns false if a new key does not fit.
 func (k *key) store(p *replica.Partition, limit, name string, reset time.Duration, force bool) bool {
 	expires := max(k.after(reset), k.retainUntil)
 	for i := range k.grants {
@@ -92,12 +96,12 @@ func (k *key) store(p *replica.Partition, limit, name string, reset time.Duratio
 	epoch, serial := p.Write()
 	if inCluster := epoch != 0; inCluster {
 		k.noteChange(epoch, serial)
-		// The record outlives its older copies. Otherwise one of them could undo a reset or a refund.
+		// The record must outlive its older copies, or one of them could undo a reset or a refund.
 		expires = max(expires, k.record.Expires)
 	} else {
 		k.versions = k.versions[:0]
-		if !k.policy.Permits { // permits count their times from fullAt
-			k.clearHistory() // this saves bytes
+		if !k.policy.Permits { // the times of permits are relative to fullAt
+			k.clearHistory() // saves bytes
 		}
 	}
 	for len(k.receipts) > 0 && k.now > k.receipts[0].at+SettleWithin {
@@ -108,21 +112,8 @@ func (k *key) store(p *replica.Partition, limit, name string, reset time.Duratio
 		return true
 	}
 	k.buffer = k.encode(k.buffer[:0])
-	if k.record.Rule == k.policy.Text {
-		if inPlace := p.Rewrite(k.now, expires, k.buffer); inPlace {
-			return true
-		}
+	if k.record.Rule == k.policy.Text && p.Rewrite(k.now, expires, k.buffer) {
+		return true
 	}
-	if isNew := k.record.Rule == ""; isNew && limit == budget.ThrottleTable && !force {
-		if !k.owner.cfg.ThrottleFits(p.ID(), len(name)+len(k.buffer), k.now) {
-			return false
-		}
-		force = true // throttles have some room even if the limits have taken all
-	}
-	if b := k.owner.budget; b != nil && b.Bytes() >= b.MaxBytes() { // a known key is always stored, but need not grow
-		k.state = k.policy.Rule.Shrink(k.state)
-		k.buffer = k.encode(k.buffer[:0])
-	}
-	return p.Put(&replica.Record{Table: limit, Key: name, Rule: k.policy.Text,
-		Updated: k.now, Expires: expires, Data: k.buffer}, force)
+	return k.put(p, limit, name, expires, force)
 }

@@ -25,12 +25,12 @@ var hundreds = []bucket.Spec{
 
 var fivePermits = bucket.Spec{Algorithm: "concurrency", Max: 5}
 
-// life is one key, which goes from owner to owner. It is also the Node of these owners.
+// A fixture moves one key from owner to owner. It is also the Node of those owners.
 type fixture struct {
 	testing.TB
 	policy Policy
 	now    int64
-	tables uint64
+	epoch  uint64
 }
 
 func (*fixture) Process() uint64      { return 1 }
@@ -52,14 +52,14 @@ func (l *fixture) owner(records ...*replica.Record) *Owner {
 		Place: func(_, _ string) (uint64, int) { return 0, 0 },
 		Tick:  100 * ms, GrantTTL: 500 * ms, RecallWait: func(int64) int64 { return 25 * ms }},
 		replica.Config{Partitions: 1, Budget: budget.New(0, 0)})
-	l.tables++
+	l.epoch++
 	self := replica.Member{Name: "self"}
-	o.Store.Adopt(l.now, replica.Change{View: replica.ViewID{Epoch: l.tables}, Self: self,
+	o.Store.Adopt(l.now, replica.Change{View: replica.ViewID{Epoch: l.epoch}, Self: self,
 		Owner:   func(int) replica.Member { return self },
 		Backup:  func(int) replica.Member { return replica.Member{} },
 		Former:  func(int) string { return "" },
 		Crashed: func(int) bool { return false }})
-	o.Store.Open(l.now, replica.ViewID{Epoch: l.tables}, true, true, 0)
+	o.Store.Open(l.now, replica.ViewID{Epoch: l.epoch}, true, true, 0)
 	for _, r := range records {
 		if r != nil {
 			o.Store.Restore(l.now, 0, r)
@@ -98,7 +98,7 @@ func (l *fixture) recordOf(o *Owner) *replica.Record {
 	return record
 }
 
-// mergeTo checks the use that two records add up to, in both orders, and when they come again.
+// mergeTo checks the usage that two records add up to, in both orders and when they arrive twice.
 func (l *fixture) mergeTo(name string, used int64, a, b *replica.Record) {
 	l.Helper()
 	for i, records := range [][]*replica.Record{{a, b}, {b, a}, {a, b, a, b}, {b, a, b, a}} {
@@ -149,8 +149,8 @@ func TestMergeKeepsTheEscrowOfAnActingOwner(t *testing.T) {
 
 	acting := l.owner(ten)
 	l.now += 50 * ms
-	pool := l.policy.Rule.Charge(bucket.State{}, l.now, 90)
-	acting.EscrowActing(l.now, &Request{Policy: &l.policy, Key: "k"}, pool, l.now+1000*ms)
+	state := l.policy.Rule.Charge(bucket.State{}, l.now, 90)
+	acting.EscrowActing(l.now, &Request{Policy: &l.policy, Key: "k"}, state, l.now+1000*ms)
 	escrowed, paid := l.recordOf(acting), l.after(ten, Request{Op: Charge, N: 80})
 	for free, other := range map[int64][]*replica.Record{10: {&looksNewer, paid}, 5: {ahead}, 20: {reset}} {
 		for _, r := range other {
@@ -163,7 +163,7 @@ func TestMergeKeepsTheEscrowOfAnActingOwner(t *testing.T) {
 	}
 }
 
-// A line of owners has dropped the entry of the first one. That owner has gone on meanwhile, and counted the most.
+// A chain of owners has evicted the entry of the first one, which has continued meanwhile and counted the most.
 func TestMergeKeepsTheUsageOfAnEvictedOwnerThatWentOn(t *testing.T) {
 	l := newFixture(t, hundreds[0])
 	one := Request{N: 1}
@@ -199,7 +199,7 @@ func TestMergeOfPermits(t *testing.T) {
 	l.mergeTo("a release", 1, two, l.after(two, Request{Op: Release, Permit: 1}))
 }
 
-// Any bytes in a record are safe.
+// No record, however corrupt, may cause a panic.
 func FuzzRecord(f *testing.F) {
 	rules := append([]bucket.Spec{fivePermits, tenASecond}, hundreds...)
 	use := Request{N: 1, From: 2, Grant: GrantReport{ID: 1, Want: 5}, Permit: 1}
@@ -232,7 +232,7 @@ func FuzzRecord(f *testing.F) {
 	})
 }
 
-// A report may hang in a cut. It then reaches an owner that has got the reported uses by a merge.
+// A network partition can delay a report until the owner has received the same usage by a merge.
 func TestMergeKeepsReceipts(t *testing.T) {
 	for _, rule := range hundreds {
 		l := newFixture(t, rule)
@@ -250,7 +250,7 @@ func TestMergeKeepsReceipts(t *testing.T) {
 	}
 }
 
-// A node repeats a report to the next owner if the first has not confirmed it. Then both records have that usage.
+// A node retries a report at the next owner if the first has not confirmed it, so both records have that usage.
 func TestMergeCountsARetriedReportOnce(t *testing.T) {
 	l := newFixture(t, bucket.Spec{Rates: []bucket.Rate{bucket.Per(100, longestRefill)}})
 	refilledAt := l.now + 10*int64(l.policy.Interval)

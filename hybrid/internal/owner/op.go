@@ -1,29 +1,29 @@
 package owner
 
-// Op says what a request wants.
+// Op is the operation of a request.
 type Op uint8
 
 // The operations.
 const (
-	Take    Op = iota // N tokens, if they are there
-	Check             // as Take, but nothing is taken
-	Peek              // describe the key, under the plan that it has
-	Report            // nothing but the request's Credit and Uses
-	Charge            // N tokens, there or not
-	Refund            // N tokens go back
-	Reset             // the key is full again
-	Reserve           // as Take, and the record lists the N tokens for the time TTL
-	Settle            // the reservation has cost N tokens; Refused if it is unknown
-	Acquire           // a permit for N ns, if one is free
-	Hold              // the same, free or not: its holder has it already
-	Renew             // the permit lives for N ns from now
-	Release           // the permit ends
-	Run               // the Body is a call for the handler of values
-	Forget            // not for an owner: any node drops its refusals of the key. N tokens are still used.
+	Take    Op = iota // take N tokens if they are available
+	Check             // like Take, but take nothing
+	Peek              // describe the key under its current plan
+	Report            // only deliver Request.Grant and Request.Usage
+	Charge            // take N tokens, available or not
+	Refund            // return N tokens
+	Reset             // make the key full
+	Reserve           // like Take, and hold the tokens as a reservation for TTL
+	Settle            // end a reservation at a cost of N tokens; Denied if it is unknown
+	Acquire           // get a permit for N ns if one is free
+	Hold              // register a permit that its holder already has, free or not
+	Renew             // extend a permit to N ns from now
+	Release           // end a permit
+	Run               // pass Body to the handler of values
+	Forget            // sent to any node: drop cached denials of the key, of which N tokens remain used
 	numOps
 )
 
-// A Trait is a property of an operation. Code that treats several operations alike asks for a trait instead of listing
+// A Trait is a property of an operation. Code that treats several operations alike tests a trait instead of listing
 // them.
 type Trait uint16
 
@@ -33,13 +33,13 @@ const (
 	OnReservation                   // it makes or settles a reservation
 	NeedsRate                       // it fails under a limit that denies everything
 	Admits                          // success lets a request pass
-	TakesTokens                     // it takes N tokens if they are there
-	SetsPlan                        // the key comes under its plan. Corrections and debts may be late, so they do not.
+	TakesTokens                     // it takes N tokens if they are available
+	SetsPlan                        // it sets the key's plan; corrections and debts do not, as they may be late
 	ReadOnly                        // it takes and returns nothing
-	ReturnsTokens                   // success can make a denial untrue that another node has cached
-	Idempotent                      // it can be sent to the next owner although the last one may have carried it out
+	ReturnsTokens                   // success can invalidate a denial that another node has cached
+	Idempotent                      // it can be sent to the next owner even if the last one may have applied it
 	Deferrable                      // without an owner it succeeds, and becomes a debt
-	Acting                          // an acting owner can carry it out
+	Acting                          // an acting owner can apply it
 	NeedsRecord                     // it fails if the owner cannot store the key, whatever the overflow policy says
 )
 

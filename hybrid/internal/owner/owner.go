@@ -1,21 +1,3 @@
-// Package owner decides for the keys that this node owns. A node alone, and a node in mode split, run the same code.
-//
-// Owner.Decide reads the key's record, applies the limit's rule, and writes the record back.
-// All times are nanoseconds of this node's clock.
-//
-// # Words
-//
-//   - policy: the rule of one quota of a limit, and how a cluster treats it (policy.go).
-//   - key: a record, unpacked for one request (key.go). record.go has its bytes, and tokens.go the operations on it.
-//     convert.go brings it under a new policy. The key of a concurrency limit has permits instead (permit.go).
-//   - cell: a token bucket in recent use, as one number. It decides takes without a lock (cell.go).
-//   - grant: credit that one node has asked for. A recall asks for the rest back (credit.go).
-//     An acting owner keeps what it has admitted in a grant too (failover.go).
-//   - uses: tokens that a node has spent on standing credit. A receipt says which are counted (standing.go).
-//   - reserve: the half of a key that the owner keeps back for unreported uses.
-//   - reservation: a take that the record lists until it is settled (reservation.go).
-//   - version: what one owner has done to a record. merge.go joins the records of two owners by their versions.
-//   - memo: the decision on a request with an idempotency key, kept for its repeats (memo.go).
 package owner
 
 import (
@@ -34,47 +16,49 @@ import (
 	"github.com/jatah-io/jatah/internal/roundtrip"
 )
 
-// Node is what an owner asks its node, under the lock of a partition.
+// Node is what an owner needs to know about the membership. It is called under the lock of a partition.
 type Node interface {
-	// Process is the number of this process.
+	// Process returns the ID of this process.
 	Process() uint64
-	// Alive says whether a process may still run.
+	// Alive reports whether a process may still be running.
 	Alive(process uint64) bool
-	// HasNonMembers says that some living processes are not in the member table.
+	// HasNonMembers reports whether some live processes are outside the membership view.
 	HasNonMembers() bool
-	// Grace bounds the time in which a lost key lets nothing in: see Owner.lost. Negative means no bound.
+	// Grace bounds how long a key whose record may be lost admits nothing. A negative value means no bound.
 	Grace() time.Duration
 }
 
-// Config is what an Owner needs.
+// Config configures an Owner.
 type Config struct {
 	Node        Node
-	Policy      func(limit string, q quota.Quota, key string) *Policy // as this node defines them; nil if it does not
+	Policy      func(limit string, q quota.Quota, key string) *Policy // this node's definition; nil if it has none
 	Place       func(limit, key string) (hash uint64, partition int)
-	LowBalance  *lowbalance.Set // nil: no other node has standing credit
+	LowBalance  *lowbalance.Set // nil if no other node can have an allowance
 	Idempotency *IdempotencyBudget
 	Started     int64 // when the node started
 	Tick        int64
-	GrantTTL    int64                 // how long a node may spend credit that was not renewed
-	RecallWait  func(now int64) int64 // how long a request waits for recalled credit
+	GrantTTL    int64                 // how long a node may spend a grant that was not renewed
+	RecallWait  func(now int64) int64 // how long a request waits for a recalled grant
 	Farthest    *roundtrip.Farthest
 
-	// RoomForThrottle says whether the throttles have room for a new key. It runs under the lock of the partition.
+	// ThrottleFits reports whether the Redis port has capacity for a new throttle key.
 	ThrottleFits func(partition, bytes int, now int64) bool
 }
 
-// Owner decides on the records of one store. It is safe for concurrent use.
+// Owner decides requests on the records of one store. It is safe for concurrent use.
 type Owner struct {
 	Store   *replica.Store
 	Charged atomic.Uint64 // tokens that were counted after they were spent
-	cfg     Config
-	budget  *budget.Budget
-	now     func() int64
-	cells   cells
-	rescan  rescan
-	denials []denials // by partition, under its lock; nil if no other node asks
 
-	duplicates [][]string // memos that wait for the record of their key; by partition, under its lock
+	cfg    Config
+	budget *budget.Budget
+	now    func() int64
+	cells  cells
+	rescan rescan
+
+	// These are indexed by partition, and guarded by its lock.
+	denials    []denials  // nil if no other node forwards requests
+	duplicates [][]string // names of idempotency records that wait for their key: see Merged
 }
 
 // New returns an owner with an empty store.
@@ -90,8 +74,8 @@ func New(cfg Config, store replica.Config) *Owner {
 	return o
 }
 
-// Decide carries out a request, and writes the answer to d. The caller must pass the recalls on to their holders.
-// If the owner cannot decide now, d has the status Retry.
+// Decide applies a request and writes the outcome to d, whose status is Retry if the owner cannot decide now.
+// The caller must send the recalls to their holders.
 func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 	*d = Decision{}
 	p, decides := o.Store.Lock(r.Partition, now)
@@ -123,7 +107,14 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 	return recalls
 }
 
-// carryOut applies a request to its key, and stores the key. lost is from Owner.lost. The caller must free the key.
+// NeedsOnlyItsRecord reports whether the key's record suffices to decide the request. A retry also needs its
+// idempotency record, and the tables of the Redis port need the marks of their partition.
+func (r *Request) NeedsOnlyItsRecord() bool {
+	return r.Idempotency == nil && !budget.OfValues(r.Policy.Limit)
+}
+
+// apply loads the key of a request, applies the request, and stores the key. lost is the result of Owner.lost.
+// The caller must free the key.
 func (o *Owner) apply(p *replica.Partition, now int64, r *Request, d *Decision, lost bool) *key {
 	cell := o.findCell(r.Partition, r.Hash, r.Policy.Limit, r.Key)
 	if cell != nil {
@@ -134,43 +125,41 @@ func (o *Owner) apply(p *replica.Partition, now int64, r *Request, d *Decision, 
 		r.N = 0
 	}
 	if lost {
-		k.noGrantUntil = k.now + 1 // no credit either
+		k.noGrantUntil = k.now + 1 // a grant would admit requests too
 	}
+
 	var g *grant
 	force := r.Force
-	if r.reportsEscrow() {
+	reportsEscrow := r.Grant.ID != 0 || r.Usage.Total > 0
+	if reportsEscrow && !k.policy.Permits {
 		k.countUsage(r)
 		g = k.applyReport(r)
 		force = force || k.mustStoreUsage(r)
 	}
+
 	d.Status = OK
 	if r.Policy.Permits {
 		k.decidePermit(r, d)
-		if r.Op == Release && p.LostAt() != 0 {
-			// A lost list may come back with this permit. It must find a newer one.
-			k.changed = true
-			k.record.Expires = max(k.record.Expires, k.after(time.Duration(r.N)))
-		}
+		k.supersedeLostPermit(p, r)
 	} else {
 		k.decideTokens(g, r, d)
 		if o.denials != nil {
 			o.trackDenials(k.now, r, d)
 		}
 	}
-	if p.LostAt() != 0 && o.settlesLostReservation(p, now, r, d) {
+	if r.Op == Settle && o.settlesLostReservation(p, now, d) {
 		d.Status = Retry
 	}
 	if r.uncountedInMerge() {
 		k.spent = 0
 	}
-	full := false
+
 	if k.changed {
-		full = !k.store(p, r.Policy.Limit, r.Key, d.ResetAfter, force)
-	}
-	givesBack := r.Op == Reset || r.Op == Refund || r.Op == Release
-	madeFull := givesBack && d.ResetAfter == 0 // a key without a record is full too
-	if full && !madeFull {
-		*d = Decision{Status: Full}
+		stored := k.store(p, r.Policy.Limit, r.Key, d.ResetAfter, force)
+		madeFull := d.ResetAfter == 0 && (r.Op == Reset || r.Op == Refund || r.Op == Release)
+		if !stored && !madeFull { // a key without a record is full too
+			*d = Decision{Status: Full}
+		}
 	}
 	if p.IsOpen() {
 		o.updateCell(cell, k, r, d)
@@ -180,62 +169,7 @@ func (o *Owner) apply(p *replica.Partition, now int64, r *Request, d *Decision, 
 	return k
 }
 
-// NeedsOnlyItsRecord says that the record of the key is enough to decide. A repeat needs its memo too, and a throttle
-// the marks of its partition.
-func (r *Request) NeedsOnlyItsRecord() bool {
-	return r.Idempotency == nil && !budget.OfValues(r.Policy.Limit)
-}
-
-// reportsCredit says that a request tells of granted credit, or of tokens that were spent on standing credit.
-func (r *Request) reportsEscrow() bool { return r.Grant.ID != 0 || r.Usage.Total > 0 }
-
-// mustStoreUses says that a key gets a record beyond the bounds, for the spent credit that a request has brought.
-// A look or a refund must not fail for lack of room. And a reset must not end before the earlier uses are counted.
-func (k *key) mustStoreUsage(r *Request) bool {
-	b, set := k.owner.budget, k.owner.cfg.LowBalance
-	isNew := k.spent > 0 && !k.hasRecord()
-	if !isNew || b == nil || b.Overdrawn() || r.Policy.Limit == budget.ThrottleTable {
-		return false
-	}
-	if r.Op == Report {
-		return set != nil && b.Tight() && set.Has(r.Hash) // a reset lists its key while it waits for the reports
-	}
-	return r.Op == Peek || r.Op == Check || r.Op == Refund
-}
-
-// lost says that the owner must let nothing in, because the key's record may be among those that p has lost.
-func (o *Owner) lost(p *replica.Partition, now int64, r *Request) bool {
-	if !r.Policy.AwaitsBackup() {
-		return false
-	}
-	ago := time.Duration(now - p.LostAt())
-	if grace := o.cfg.Node.Grace(); grace >= 0 && ago >= grace {
-		return false
-	}
-	if r.Policy.Permits { // the holders tell a new owner of their permits, if they can reach it
-		return int64(ago) < 2*o.cfg.GrantTTL || o.cfg.Node.HasNonMembers()
-	}
-	return ago < r.Policy.Rule.Retention() // so long a lost use may still count
-}
-
-// undoesLostTake says that a refund must wait for a former owner, because only that one has counted the take.
-func (o *Owner) undoesLostTake(p *replica.Partition, now int64, r *Request) bool {
-	if r.Op != Refund || r.At == 0 {
-		return false
-	}
-	takeIsLost := r.At < p.LostAt()
-	recent := now < r.At+SettleWithin
-	return takeIsLost && recent && o.cfg.Node.HasNonMembers() // the former owner may be among them
-}
-
-// settlesLostReservation says that a Settle must wait for a former owner, because only that one may know the seal.
-func (o *Owner) settlesLostReservation(p *replica.Partition, now int64, r *Request, d *Decision) bool {
-	unknown := r.Op == Settle && d.Status == Denied
-	recent := now < p.LostAt()+SettleWithin
-	return unknown && recent && o.cfg.Node.HasNonMembers()
-}
-
-// load returns the state of a key. A key has the plan of its last take.
+// load decodes the key of a request, and brings it up to date.
 func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 	k := o.newKey(now)
 	hash := r.TableHash
@@ -253,62 +187,13 @@ func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 	if k.hasReservations() {
 		k.expire()
 	}
-	if k.policy == r.Policy {
-		return k
-	}
-	if former := r.Usage.Former; former != nil && former.Text == k.policy.Text {
-		return k // all uses from before a change of the limit count before that change
-	}
-	// A key does not keep the quota of an override. The request's policy says which override holds now, if any.
-	hadOverride := k.policy.Quota.Source == quota.Overridden
-	if k.policy.Quota != r.Policy.Quota && !hadOverride {
-		k.convert(o.cfg.Policy(r.Policy.Limit, k.policy.Quota, r.Key))
-	}
-	to := r.Policy
-	if r.Op == Peek && hadOverride && k.policy.Quota.BillingDay != 0 { // a peek does not know the caller's billing day
-		to = cmp.Or(o.cfg.Policy(r.Policy.Limit, k.policy.Quota, r.Key), k.policy)
-	}
-	sameQuota := k.policy.Quota == r.Policy.Quota
-	otherKind := k.policy.Permits != r.Policy.Permits
-	if r.Op.Has(SetsPlan) || sameQuota || hadOverride || otherKind || k.hasLatestUsage(r) {
-		k.convert(to)
-	}
-	// After an override, only the next use tells the plan of the key. A peek must not store its guess.
-	guessesPlan := r.Op == Peek && hadOverride && to.Quota.Source != quota.Overridden
-	if guessesPlan && r.Grant.ID == 0 {
-		k.changed, k.recalls = false, nil
+	if k.policy != r.Policy {
+		k.convertFor(r)
 	}
 	return k
 }
 
-// Look describes a key as of its record's last change, even from a backup or without a lease. It changes nothing.
-// The time is 0 if there is no record, or if the key is full by now.
-func (o *Owner) Look(now int64, r Request) (d Decision, at int64) {
-	p, _ := o.Store.Lock(r.Partition, now)
-	defer p.Unlock()
-	if c := o.findCell(r.Partition, r.Hash, r.Policy.Limit, r.Key); c != nil {
-		o.fold(p, c, c.tat.Load(), o.now())
-	}
-	if r.Op != Peek { // a peek keeps the plan of the key
-		r.Op = Check
-	}
-	r.Permit, r.Usage = 0, Usage{}
-	k := o.load(p, 0, &r)
-	defer k.free()
-	r.Op, at = Peek, k.now
-	if r.Policy.Permits {
-		k.now = max(k.now, now)
-		k.decidePermit(&r, &d)
-	} else {
-		k.describe(&r, &d)
-	}
-	if k.after(d.ResetAfter) <= now {
-		return d, 0
-	}
-	return d, at
-}
-
-// Expires returns until when a record is needed. That may be later than the record says, if its limit has changed.
+// Expires returns until when a record is needed. That can be later than Record.Expires if its limit has changed.
 func (o *Owner) Expires(p *replica.Partition, now int64, r *replica.Record) int64 {
 	if kv.IsTable(r.Table) {
 		return kv.Expires(p, now, r)
@@ -333,7 +218,8 @@ func (o *Owner) Expires(p *replica.Partition, now int64, r *replica.Record) int6
 	return 0
 }
 
-// readCurrent unpacks a record of tokens, under the policy that this node has for it now.
+// readCurrent decodes a record under the policy that this node now has for it. It returns false unless both count
+// tokens.
 func (k *key) readCurrent(r *replica.Record) (ok bool) {
 	k.record = *r
 	if !k.decode(nil) || k.policy.Permits {
@@ -342,7 +228,7 @@ func (k *key) readCurrent(r *replica.Record) (ok bool) {
 	k.writeOff()
 	k.expire()
 	current := k.owner.cfg.Policy(r.Table, k.policy.Quota, r.Key)
-	if current == nil { // this node does not define the limit, so the record's own policy holds
+	if current == nil { // this node does not define the limit, so the record's own policy applies
 		return true
 	}
 	if current.Permits {

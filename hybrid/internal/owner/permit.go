@@ -3,17 +3,21 @@ package owner
 import (
 	"encoding/binary"
 	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
 )
 
-// permits are the held permits of a key. They stay packed, because a key may have thousands.
+// A key of a concurrency limit holds permits instead of tokens. It has no escrow, no cell and no reservations.
+
+// permits are the permits of a key. They stay encoded, because a key may have thousands.
 type permits []byte
 
 const permitSize = 24
 
 type permit struct {
 	id     uint64
-	holder uint64 // the process with which the permit ends; 0: none
-	ends   int64  // counted from key.fullAt
+	holder uint64 // the process with which the permit ends, or 0
+	ends   int64  // relative to key.fullAt
 }
 
 func (ps permits) len() int { return len(ps) / permitSize }
@@ -31,24 +35,24 @@ func (ps permits) with(p permit) permits {
 	return le.AppendUint64(ps, uint64(p.ends))
 }
 
-// without removes a permit. The last one takes its place.
+// without removes a permit by moving the last one into its place.
 func (ps permits) without(i int) permits {
 	last := len(ps) - permitSize
 	copy(ps[i*permitSize:], ps[last:])
 	return ps[:last]
 }
 
-// decidePermit carries out an operation on permits.
+// decidePermit applies an operation on permits, and describes the key.
 func (k *key) decidePermit(r *Request, d *Decision) {
 	policy := k.policy
 	if k.peeksUnderOtherQuota(r) {
 		policy = r.Policy
 	}
-	most := policy.Rule.Limit()
-	now := k.now - k.fullAt // as permit.ends counts
+	capacity := policy.Rule.Limit()
+	now := k.now - k.fullAt // on the scale of permit.ends
 	p, found, last := k.removePermit(r.Permit)
 	ends := k.after(time.Duration(r.N)) - k.fullAt
-	acquires := r.Op == Acquire && int64(k.permits.len()) < most
+	acquires := r.Op == Acquire && int64(k.permits.len()) < capacity
 	switch {
 	case r.Op == Peek:
 	case found && r.Op == Release:
@@ -68,13 +72,13 @@ func (k *key) decidePermit(r *Request, d *Decision) {
 	}
 	d.Used = int64(k.permits.len())
 	d.ResetAfter = time.Duration(max(0, last-now))
-	d.Free = most - d.Used
+	d.Free = capacity - d.Used
 	d.Quota = policy.Quota
-	d.Burst = most
-	d.Balance = float64(most - d.Used)
+	d.Burst = capacity
+	d.Balance = float64(capacity - d.Used)
 }
 
-// takeOut removes the permit id, and all permits that are over. last is when the others end.
+// removePermit removes the permit id, and all permits that have ended. last is when the last remaining one ends.
 func (k *key) removePermit(id uint64) (wanted permit, found bool, last int64) {
 	var alive uint64 // the holder that was checked last
 	for i := k.permits.len() - 1; i >= 0; i-- {
@@ -83,7 +87,7 @@ func (k *key) removePermit(id uint64) (wanted permit, found bool, last int64) {
 		unchecked := p.holder != 0 && p.holder != alive
 		switch {
 		case expired, unchecked && !k.owner.cfg.Node.Alive(p.holder):
-			k.changed = true // or the permit would be back when its process is
+			k.changed = true // otherwise the permit would return with its process
 		case p.id == id:
 			wanted, found = p, true
 		default:
@@ -96,9 +100,24 @@ func (k *key) removePermit(id uint64) (wanted permit, found bool, last int64) {
 	return wanted, found, last
 }
 
-// addPermits adds the permits of another record of the key. It leaves out those that end with a process:
-// that process tells the owner which of them it still holds.
-func (k *key) addPermits(other *key) {
+// supersedeLostPermit stores a Release even if the permit is unknown, while the partition has lost records.
+// One of them may return with that permit, and must then meet a newer record.
+func (k *key) supersedeLostPermit(p *replica.Partition, r *Request) {
+	if r.Op == Release && p.LostAt() != 0 {
+		k.changed = true
+		k.record.Expires = max(k.record.Expires, k.after(time.Duration(r.N)))
+	}
+}
+
+// awaitsPermitHolders reports whether permits that were lost some time ago may still be unknown. Their holders register
+// them with the new owner, provided that they can reach it.
+func (o *Owner) awaitsPermitHolders(ago time.Duration) bool {
+	return int64(ago) < 2*o.cfg.GrantTTL || o.cfg.Node.HasNonMembers()
+}
+
+// adoptPermits adds the permits of another record of the key. It skips those that are bound to a process, because that
+// process tells the owner which ones it still holds.
+func (k *key) adoptPermits(other *key) {
 	has := map[uint64]bool{}
 	for i := range k.permits.len() {
 		has[k.permits.at(i).id] = true

@@ -14,22 +14,22 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// Policy is what an owner must know of one quota of a limit. It never changes.
+// A Policy is what an owner needs to know about one quota of a limit. It is immutable once it is in use.
 // Requests carry their policy, so an owner can decide for a limit that its own program has not defined.
 type Policy struct {
 	Limit        string
 	Quota        quota.Quota
 	Rule         *bucket.Rule
-	Text         string // rule and quota, as records and messages name them
+	Text         string // identifies rule and quota in records and messages
 	Permits      bool   // the limit counts permits, not tokens
 	NeedsBackup  bool   // fallback wait: no answer is better than one that a crash could undo
-	Split        bool   // the rule is a node's own share
-	HasAllowance bool   // nodes may spend some tokens of each key without asking: see Allowance
-	Transient    bool   // made for one request; no cell, account or credit may keep them in memory
-	Overshoot    int64  // tokens of standing credit that the owner does not keep back
-	Since        int64  // when this policy replaced another on this node; 0: it is the first
-	hadAllowance bool   // an earlier policy was Standing
-	parsed       bool   // it comes from a message or a record, and not from a definition of this node
+	Split        bool   // the rule is one node's share of the limit: see Share
+	HasAllowance bool   // nodes may spend some tokens of each key without forwarding: see Allowance
+	Transient    bool   // made for one request; no cell, allowance or grant may retain it
+	Overshoot    int64  // tokens of the allowances that the reserve does not cover
+	Since        int64  // when this policy replaced another on this node; 0 if it is the first
+	hadAllowance bool   // an earlier policy had allowances
+	parsed       bool   // it comes from a message or a record, not from a definition of this node
 
 	Interval time.Duration // see bucket.Rule.Interval
 	NameHash keytable.Hash // of Limit
@@ -45,7 +45,7 @@ func NewPolicy(limit string, q quota.Quota, rule *bucket.Rule) Policy {
 	return p
 }
 
-// Replace notes that p takes the place of old now.
+// Replace records that p replaces old at the given time.
 func (p *Policy) Replace(old *Policy, now int64) {
 	p.hadAllowance = old.HasAllowance || old.hadAllowance
 	p.Since = now
@@ -55,7 +55,7 @@ func (p *Policy) Replace(old *Policy, now int64) {
 	}
 }
 
-// Share returns the policy of one of k nodes in mode split. since is when k came about.
+// Share returns the policy of one of k nodes in split mode. since is when the number of nodes became k.
 func (p *Policy) Share(k, rank int, since int64) Policy {
 	share := NewPolicy(p.Limit, p.Quota, p.Rule.Share(k, rank))
 	share.Split = true
@@ -63,35 +63,7 @@ func (p *Policy) Share(k, rank int, since int64) Policy {
 	return share
 }
 
-// longestRefill is the longest time in which a limit with standing credit refills. Longer limits are quotas.
-// People read how much of a quota is left, so its owner decides.
-const longestRefill = 10 * time.Minute
-
-// SupportsAllowance says whether a rule can count tokens after nodes have spent them on standing credit.
-func SupportsAllowance(rule *bucket.Rule) bool {
-	s := rule.Spec()
-	switch s.Algorithm {
-	case "anchored_window", "burst_average", "concurrency": // they need the exact time of each take
-		return false
-	}
-	return !queues(s) && !rule.DenyAll() && rule.Retention() <= longestRefill
-}
-
-func queues(s bucket.Spec) bool { return s.Queue > 0 || s.MaxWait > 0 }
-
-// reserve is the part of each key that the owner keeps back for the standing credit of other nodes.
-func (p *Policy) allowanceReserve() int64 { return p.Rule.Limit() / 2 }
-
-// Allowance is the standing credit of one node in a cluster of so many nodes. The node may have spent that many tokens
-// of a key which the owner has not confirmed.
-func (p *Policy) Allowance(nodes int) int64 {
-	if !p.HasAllowance || nodes < 2 {
-		return 0
-	}
-	return min((p.allowanceReserve()+p.Overshoot)/int64(nodes-1), p.Rule.Limit(), MaxGrant)
-}
-
-// Confirmed says that answers wait until the backup has the record.
+// AwaitsBackup reports whether replies are held until the backup has the record.
 func (p *Policy) AwaitsBackup() bool {
 	if p.Split { // a share has no backup
 		return false
@@ -99,7 +71,7 @@ func (p *Policy) AwaitsBackup() bool {
 	return p.NeedsBackup || p.Permits
 }
 
-// Write appends the policy.
+// Write encodes the policy.
 func (p *Policy) Write(w *wire.Writer) {
 	defer w.End(w.Begin())
 	w.String(p.Limit)
@@ -110,52 +82,49 @@ func (p *Policy) Write(w *wire.Writer) {
 	w.Int(p.Overshoot)
 }
 
-// ReadPolicy reads what Write wrote. It returns nil if this version does not know the rule.
+// ReadPolicy decodes a policy. It returns nil if this version does not support the rule.
 func ReadPolicy(in *wire.Reader) *Policy {
 	defer in.End(in.Begin())
-	limit := in.String()
-	known, err := parse(in.View())
-	if err != nil {
+	p := parseFor(in.String(), in.View())
+	if p == nil {
 		return nil
 	}
-	p := *known
-	p.Limit = limit
-	p.NameHash = keytable.HashOf(limit)
 	p.NeedsBackup, p.Split = in.Bool(), in.Bool()
-	p.HasAllowance = in.Bool() && known.HasAllowance
-	p.Overshoot = min(natural(in), known.Overshoot)
-	return &p
+	p.HasAllowance = in.Bool() && p.HasAllowance
+	p.Overshoot = min(natural(in), p.Overshoot)
+	return p
 }
 
-// maxParsed bounds the cache of parse. Callers can bring any number of rules, and each takes about 1 KiB.
+// maxParsed bounds the cache of parse. Callers can supply any number of rules, and each takes about 1 KiB.
 const maxParsed = 1 << 12
 
-// The cache of parse, which all engines of a process share. So it must not block on a sync.Cond, as xsync.Map does
-// while it grows: engines in different bubbles of testing/synctest would deadlock.
+// The cache of parse is shared by all engines of a process. It therefore must not block on a sync.Cond, as xsync.Map
+// does while it grows: engines in different testing/synctest bubbles would deadlock.
 var (
 	parsed      sync.Map // from Policy.Text to *Policy
 	parsedCount atomic.Int64
 )
 
-// Costly says that the rule of a record must be parsed before the record can be read.
+// Costly reports whether reading a record requires parsing its rule.
 func (o *Owner) Costly(r *replica.Record) bool {
 	_, known := parsed.Load(r.Rule)
 	return !known && r.Rule != "" && !kv.IsTable(r.Table)
 }
 
-// parse reads Policy.Text. The text does not say how much standing credit nodes get, so the policy assumes the most.
-func parse(text string) (*Policy, error) {
+// parse returns the shared policy for a Policy.Text, or nil if the text is invalid. The text does not include the size
+// of the allowances, so the policy assumes the largest possible.
+func parse(text string) *Policy {
 	if p, ok := parsed.Load(text); ok {
-		return p.(*Policy), nil
+		return p.(*Policy)
 	}
 	words, encoded, _ := strings.Cut(strings.Clone(text), "\n")
 	rule, err := bucket.Parse(words)
 	if err != nil {
-		return nil, err
+		return nil
 	}
 	q, err := quota.Decode(encoded)
 	if err != nil {
-		return nil, err
+		return nil
 	}
 	if parsedCount.Add(1)%maxParsed == 0 {
 		parsed.Clear()
@@ -165,5 +134,17 @@ func parse(text string) (*Policy, error) {
 	p.HasAllowance = SupportsAllowance(rule)
 	p.Overshoot = rule.Limit()
 	parsed.Store(p.Text, &p)
-	return &p, nil
+	return &p
+}
+
+// parseFor is like parse, but returns a private copy that belongs to a limit.
+func parseFor(limit, text string) *Policy {
+	shared := parse(text)
+	if shared == nil {
+		return nil
+	}
+	p := *shared
+	p.Limit = limit
+	p.NameHash = keytable.HashOf(limit)
+	return &p
 }

@@ -5,46 +5,38 @@ import (
 	"slices"
 )
 
-// The data of a record is a head of signed varints, and then the rule's own bytes or the permits.
-// Only the secrets, ids and seals of reservations, and the expiry times of ended ones, are words of 8 bytes instead.
-// Times count from Record.Updated, so the bytes mean the same on every node. State files have these bytes too.
+// The data of a record is a header of signed varints, followed by the rule's state or by the permits. The secrets, IDs
+// and signatures of reservations, and the expiry times of ended ones, are 8-byte words instead. Times are relative to
+// Record.Updated, so the bytes mean the same on every node. State files use this format too.
 //
-// The head is tagBare alone, or else these parts in this order. A part in brackets may be missing.
+// The header is either tagBare alone, or these parts in this order, of which those in brackets are optional:
 //
-//	[tagReserved keptUntil, and three lists with their lengths: secrets, open and ended reservations]
-//	[tagDropped]
+//	[tagReserved retainUntil, and three lists with their lengths: secrets, open and ended reservations]
+//	[tagPartial]
 //	[tagReset resetAt]
-//	[tagStanding maxIdle-idle n, and n receipts]
+//	[tagReceipts maxIdle-idle n, and n receipts]
 //	[any number of: a tag from tagLater down, n, and n bytes]
 //	lengths fullAt state.Updated
 //	versions
-//	[noCreditUntil refusedUntil, and the grants]
+//	[noGrantUntil overloadedUntil, and the grants]
 //
 // Tags are negative and lengths is not, so a reader can tell them apart.
 //
-// A later version puts its new fields under tagLater or a lower tag. This version skips them. They stay in a record
-// that it only stores and passes on, and are gone when it changes the key.
+// A future version must put new fields under tagLater or a lower tag. This version skips such fields. It preserves them
+// in a record that it only stores and replicates, and drops them when it changes the key.
 const (
-	tagBare     = -1 // all numbers are 0, as those of a node alone usually are
+	tagBare     = -1 // all numbers are 0, as is usual on a single node
 	tagReceipts = -2
 	tagReset    = -3
 	tagReserved = -4
-	tagPartial  = -5 // each version is written with its dropped serials
+	tagPartial  = -5 // each version includes its field partial
 	tagLater    = -6
 
 	bareByte = -2*tagBare - 1 // tagBare as a varint
 )
 
-// lengths are the numbers of versions and grants. They are packed into one varint, which is mostly one byte.
-type lengths struct{ versions, grants int64 }
-
+// The numbers of versions and grants share one varint, lengths, which usually takes one byte.
 const versionBase = maxVersions + 1
-
-func (l lengths) pack() int64 { return l.grants*versionBase + l.versions }
-
-func unpackLengths(n int64) lengths {
-	return lengths{versions: n % versionBase, grants: n / versionBase}
-}
 
 // encode appends the data of the key's record, as of k.now.
 func (k *key) encode(b []byte) []byte {
@@ -71,8 +63,8 @@ func appendVarints(b []byte, numbers ...int64) []byte {
 func (k *key) encodeHead(b []byte) []byte {
 	partial := slices.ContainsFunc(k.versions, func(v version) bool { return v.partial != 0 })
 	b = k.encodeTags(b, partial)
-	n := lengths{versions: int64(len(k.versions)), grants: int64(len(k.grants))}
-	b = appendVarints(b, n.pack(), k.fullAt-k.now, k.state.Updated-k.now)
+	lengths := int64(len(k.grants)*versionBase + len(k.versions))
+	b = appendVarints(b, lengths, k.fullAt-k.now, k.state.Updated-k.now)
 	for _, v := range k.versions {
 		b = appendVarints(b, int64(v.epoch), int64(v.serial), v.spent, v.first-k.now, v.at-k.now)
 		if partial {
@@ -88,7 +80,7 @@ func (k *key) encodeHead(b []byte) []byte {
 	return b
 }
 
-// encodeTags appends the parts of the head that begin with a tag.
+// encodeTags appends the parts of the header that begin with a tag.
 func (k *key) encodeTags(b []byte, partial bool) []byte {
 	if k.hasReservations() {
 		b = k.encodeReservations(b)
@@ -135,11 +127,11 @@ func (g *grant) encode(b []byte, now int64) []byte {
 	return b
 }
 
-// decode unpacks k.record. likely is the policy that the record probably has, which saves parsing it. It may be nil.
-// A damaged record counts as none.
+// decode decodes k.record. If the record is corrupt, it clears the key and returns false.
+// likely, if not nil, is the policy that the record probably has, which saves parsing it.
 func (k *key) decode(likely *Policy) (ok bool) {
 	in := headReader{rest: k.record.Data, updated: k.record.Updated}
-	k.now = max(k.now, in.updated) // another goroutine may have read the clock later, and got the lock earlier
+	k.now = max(k.now, in.updated) // another goroutine may have read the clock later but locked first
 	if len(in.rest) > 0 && in.rest[0] == bareByte {
 		in.rest = in.rest[1:]
 		k.fullAt, k.state.Updated = in.updated, in.updated
@@ -148,7 +140,7 @@ func (k *key) decode(likely *Policy) (ok bool) {
 	}
 	k.policy = likely
 	if likely == nil || likely.Text != k.record.Rule {
-		k.policy, _ = parse(k.record.Rule)
+		k.policy = parse(k.record.Rule)
 	}
 	switch {
 	case in.damaged || k.policy == nil:
@@ -164,23 +156,24 @@ func (k *key) decode(likely *Policy) (ok bool) {
 }
 
 func (k *key) decodeHead(in *headReader) {
-	n, partial := k.decodeTags(in)
+	lengths, partial := k.decodeTags(in)
+	grants, versions := lengths/versionBase, lengths%versionBase
 	k.fullAt = in.time()
 	k.state.Updated = in.time()
-	for range n.versions {
+	for range versions {
 		k.versions = append(k.versions, in.version(partial))
 	}
-	if n.grants > 0 {
+	if grants > 0 {
 		k.noGrantUntil = in.time()
 		k.overloadedUntil = in.time()
 	}
-	for i := int64(0); i < n.grants && !in.damaged; i++ {
+	for i := int64(0); i < grants && !in.damaged; i++ {
 		k.grants = append(k.grants, in.grant())
 	}
 }
 
-// decodeTags reads what encodeTags wrote, and the lengths after it.
-func (k *key) decodeTags(in *headReader) (n lengths, partial bool) {
+// decodeTags reads what encodeTags wrote, and the lengths that follow.
+func (k *key) decodeTags(in *headReader) (lengths int64, partial bool) {
 	next := in.number()
 	if next == tagReserved {
 		k.decodeReservations(in)
@@ -205,7 +198,7 @@ func (k *key) decodeTags(in *headReader) (n lengths, partial bool) {
 		in.skip(in.number())
 		next = in.number()
 	}
-	return unpackLengths(next), partial
+	return next, partial
 }
 
 func (k *key) decodeReservations(in *headReader) {
@@ -222,7 +215,7 @@ func (k *key) decodeReservations(in *headReader) {
 	in.damaged = in.damaged || !k.hasReservations()
 }
 
-// headReader reads the varints of a head. A missing or malformed one is 0, and sets damaged.
+// headReader reads the numbers of a header. A missing or malformed number reads as 0, and sets damaged.
 type headReader struct {
 	rest    []byte
 	updated int64 // see Record.Updated

@@ -9,59 +9,59 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// Request is one operation on one key.
+// A Request is one operation on one key.
 type Request struct {
 	Policy    *Policy
 	Key       string
-	Hash      uint64 // of the key, by Config.Place; not sent
-	TableHash uint64 // of the key, by keytable, if the caller has it; 0: not known; not sent
+	Hash      uint64 // of the key, from Config.Place; not sent
+	TableHash uint64 // of the key, from keytable, or 0 if the caller does not have it; not sent
 	Partition int    // not sent
-	From      uint64 // the process that asks
+	From      uint64 // the sending process
 	Op        Op
-	Force     bool // store the key even if there is no room
+	Force     bool // store the key even if the store is full
 	N         int64
 	Grant     GrantReport
 	Usage     Usage
 	Counter   Counter // set in this node's own requests, whose keys may get a Cell; not sent
 
-	// A Refund may name the take that it undoes. A Charge may be a debt, which began at that time.
-	At    int64         // 0: neither
-	Reset time.Duration // Refund: Decision.ResetAfter of the take. Charge: see Date
+	// A Refund may name the take that it undoes, and a Charge may be a debt.
+	At    int64         // the time of that take, or the start of the debt; otherwise 0
+	Reset time.Duration // Refund: Decision.ResetAfter of the take. Charge: see SetExpiry
 	Debt  bucket.State  // Charge: the key's state if nobody else had used it
 
-	// FirstSent is when a Refund left for a former owner that never answered. It is 0 in all other requests.
+	// FirstSent is when a Refund was sent to a former owner that never replied. It is 0 in all other requests.
 	FirstSent int64
 
-	Reservation uint64        // of Reserve and Settle: a random id, chosen by the node that reserves
-	TTL         time.Duration // of Reserve; at most MaxTTL
-	Signature   uint64        // of Settle: Decision.Seal of the Reserve
-	Rollback    bool          // of Settle: no caller has got the seal, so no late commit can follow
+	Reservation uint64        // Reserve and Settle: a random ID, chosen by the node that reserves
+	TTL         time.Duration // Reserve: at most MaxTTL
+	Signature   uint64        // Settle: Decision.Signature of the Reserve
+	Rollback    bool          // Settle: no caller has received the signature, so no late commit can follow
 
 	Permit uint64
 	Bound  bool // the permit ends with the process From
 
-	Body []byte // of Run
+	Body []byte // Run only
 
-	Acting     bool       // the request is for the pool of a stand-in
-	Unanswered Unanswered // for a stand-in
+	Acting     bool       // the request is for an acting owner
+	Unanswered Unanswered // only if Acting
 
-	Idempotency *Idempotency // nil: the request has no idempotency key. Otherwise it has neither Credit nor Uses.
+	Idempotency *Idempotency // nil without an idempotency key; excludes Grant and Usage
 }
 
-// Credit is what a node says of its credit for a key, in tokens.
-// The counters only grow, so a report may be lost or late: the next one says everything again.
+// A GrantReport is a node's account of its grant for a key, in tokens. The counters are cumulative, so a report may be
+// lost or late.
 type GrantReport struct {
-	ID                      uint64 // chosen by the node; 0: the key is not busy there
+	ID                      uint64 // chosen by the node; 0 if the key is not hot there
 	Granted, Used, Returned int64
 	Counted                 int64 // the part of Used that an owner has acknowledged
 	Want                    int64 // how much the node would like to hold
 }
 
-// Unanswered is the tokens of a key that a node has sent to the owner, in takes and debts without an answer so far.
-// The owner may have counted them. A balance that reaches the node another way then lacks them already.
+// Unanswered counts the tokens of a key that a node has sent to the owner, in takes and debts, without a reply so far.
+// The owner may have counted them, so they may already be missing from a balance that the node learns another way.
 type Unanswered struct {
 	Tokens int64
-	Since  int64 // when the first of them left
+	Since  int64 // when the first of them was sent
 }
 
 // In returns the tokens that a balance of the given time may have counted.
@@ -72,23 +72,23 @@ func (u Unanswered) In(balanceAt int64) int64 {
 	return u.Tokens
 }
 
-// Uses is what a node has spent of a key on standing credit, in tokens.
-// The counters only grow, so a report may be lost, late or repeated.
+// Usage is what a node has spent of its allowance for a key, in tokens. The counters are cumulative, so a report may be
+// lost, late or duplicated.
 type Usage struct {
-	Account   uint64 // grows each time the node begins to count the key anew; 0: there are no uses to report
+	Account   uint64 // increases whenever the node restarts its count; 0 if there is nothing to report
 	Total     int64
 	Confirmed int64 // the part of Total that an owner has confirmed
 
-	// RefilledAt is when the tokens would have refilled, one in each Policy.Interval, if nobody else used the key.
-	// For a window that is the time of the last use.
+	// RefilledAt is when the tokens would have refilled, one per Policy.Interval, if nobody else used the key.
+	// For a window it is the time of the last take.
 	RefilledAt int64
-	Sent       int64 // no use is later; not sent
+	Sent       int64 // no take is later than this; not sent
 
-	// Former is the policy under which the tokens were spent, if the owner has another one by now; not sent.
+	// Former is the policy under which the tokens were spent, if the owner has since replaced it; not sent.
 	Former *Policy
 }
 
-// Write appends the uses.
+// Write encodes the usage.
 func (u *Usage) Write(w *wire.Writer, now int64) {
 	defer w.End(w.Begin())
 	w.Uint(u.Account)
@@ -97,7 +97,7 @@ func (u *Usage) Write(w *wire.Writer, now int64) {
 	w.Int(u.RefilledAt - now)
 }
 
-// Read reads what Write wrote at the time sent.
+// Read decodes usage that was written at the time sent.
 func (u *Usage) Read(in *wire.Reader, sent int64) {
 	defer in.End(in.Begin())
 	*u = Usage{Account: in.Uint(), Total: natural(in), Confirmed: natural(in), Sent: sent}
@@ -109,29 +109,29 @@ type Status uint8
 
 // The outcomes.
 const (
-	Retry           Status = iota // not carried out; ask again in a moment
-	OK                            // carried out
+	Retry           Status = iota // not applied; try again in a moment
+	OK                            // applied
 	Denied                        // too few tokens, or no such permit or reservation
-	Full                          // no room for a new key or reservation
-	Conflict                      // the memo of Request.Once belongs to another request
-	IdempotencyFull               // no room for the memo of Request.Once
-	Unsupported                   // the owner does not know the operation or the rule; Read makes it a Retry
-	Unknown                       // never sent by an owner: the call failed, and may have been carried out
+	Full                          // no capacity for a new key or reservation
+	Conflict                      // the idempotency key was used for a different request
+	IdempotencyFull               // no capacity for the idempotency record
+	Unsupported                   // the owner does not know the operation or the rule; Read turns it into Retry
+	Unknown                       // never sent by an owner: the call failed, and may have been applied
 )
 
-// Decision is the answer to a request. Amounts are tokens.
+// A Decision is the owner's reply to a request. Quantities are in tokens.
 //
-// With the status OK, Wait is the delay in a queue, or the life of a permit. After a Refund or a Settle, Wait says
-// for how long other nodes may still repeat a refusal of the key.
+// With the status OK, Wait is the delay in a queue or the lifetime of a permit. After a Refund or a Settle, it is how
+// long other nodes may still have a denial of the key cached.
 type Decision struct {
 	Status      Status
-	Recall      bool          // the node must return its credit
-	Unconfirmed bool          // the answer renews no standing credit, usually because the key is near its limit
-	Free        int64         // neither used nor out as credit; below 0 a debt
-	Used        int64         // missing from a full key, without the credit that is out
-	Granted     int64         // the counter of the request's Credit
-	Wait        time.Duration // Refused: until the request fits. OK: see below.
-	Next        time.Duration // until there is one token more; only for other nodes and for Peek
+	Recall      bool          // the node must return its grant
+	Unconfirmed bool          // the reply renews no allowance, usually because the key has a low balance
+	Free        int64         // neither used nor granted; negative for a debt
+	Used        int64         // missing from a full key, excluding outstanding grants
+	Granted     int64         // the new value of GrantReport.Granted
+	Wait        time.Duration // Denied: until the request fits. OK: see above.
+	Next        time.Duration // until there is one more token; only for other nodes and for Peek
 	ResetAfter  time.Duration
 
 	// Only a Peek sets these fields.
@@ -140,14 +140,14 @@ type Decision struct {
 	Balance  float64
 	Reserved int64 // the part of Used that open reservations hold
 
-	Signature uint64 // of Reserve: Settle must bring it back
-	Ends      int64  // of Reserve: when the reservation expires, by the clock of the owner
-	Duplicate bool   // the Reserve or the Settle was carried out before, and has changed nothing now
+	Signature uint64 // Reserve: Settle must present it
+	Ends      int64  // Reserve: when the reservation expires, on the owner's clock
+	Duplicate bool   // the request was applied before, and has changed nothing now
 
-	Body []byte // of Run only
+	Body []byte // Run only
 }
 
-// DecisionSize is about the most bytes that the Decision on r takes.
+// DecisionSize estimates the largest encoded size of the Decision on r.
 func (r *Request) DecisionSize() int {
 	if r.Op == Peek {
 		return 140 + len(r.Key)
@@ -158,7 +158,7 @@ func (r *Request) DecisionSize() int {
 	return 40
 }
 
-// Flags of a request. Those from flagCredit on say which fields follow. The fields of a new flag go to the end.
+// Flags of a request. Those from flagGrant on announce optional fields. The fields of a new flag go at the end.
 const (
 	flagForce = 1 << iota
 	flagBound
@@ -172,7 +172,7 @@ const (
 	flagResent
 )
 
-// The head of a decision has three flags, and the Status above them.
+// The first number of a decision holds three flags, and the Status above them.
 const (
 	flagRecall      = 1
 	flagUnconfirmed = 2
@@ -187,7 +187,7 @@ func flag(bit uint64, set bool) uint64 {
 	return 0
 }
 
-// Write appends the request without its Policy.
+// Write encodes the request without its Policy.
 func (r *Request) Write(w *wire.Writer, now int64) {
 	defer w.End(w.Begin())
 	w.Uint(uint64(r.Op))
@@ -248,11 +248,11 @@ func natural(in *wire.Reader) int64 {
 	return n
 }
 
-// Read reads what Write wrote at the time sent. The request then points into the message.
+// Read decodes a request that was written at the time sent. The request then aliases the message.
 func (r *Request) Read(in *wire.Reader, sent int64) {
 	defer in.End(in.Begin())
 	op := Op(min(in.Uint(), uint64(numOps)))
-	if op == numOps { // an operation of a later version, whose fields may be any
+	if op == numOps { // an operation of a later version, whose fields are unknown
 		*r = Request{Op: op}
 		return
 	}
@@ -298,10 +298,10 @@ func (r *Request) Read(in *wire.Reader, sent int64) {
 	}
 }
 
-// Supported says that this version knows the operation and the rule of a request that it has read.
+// Supported reports whether this version knows the operation and the rule of a decoded request.
 func (r *Request) Supported() bool { return r.Op < numOps && r.Policy != nil }
 
-// Write appends the decision on a request for op.
+// Write encodes the decision on a request for op.
 func (d *Decision) Write(w *wire.Writer, op Op) {
 	defer w.End(w.Begin())
 	w.Uint(uint64(d.Status)<<statusShift | flag(flagRecall, d.Recall) | flag(flagUnconfirmed, d.Unconfirmed) |
@@ -324,7 +324,7 @@ func (d *Decision) Write(w *wire.Writer, op Op) {
 	}
 }
 
-// Read reads what Write wrote. Bad bytes give the status Unknown, and so does a status of a later version.
+// Read decodes a decision. Malformed input, or a status of a later version, yields the status Unknown.
 func (d *Decision) Read(in *wire.Reader, op Op) {
 	defer in.End(in.Begin())
 	head := in.Uint()

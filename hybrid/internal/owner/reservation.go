@@ -1,50 +1,57 @@
 package owner
 
 import (
+	"cmp"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/binary"
 	"math"
 	"slices"
 	"sort"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/kv"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/budget"
 )
 
-// A reservation is a take that the key's record lists until it is committed. It is open while it holds its tokens.
-// A cancel or the end of its TTL returns them, and the reservation is then listed as ended, so that a late commit is
-// still charged. This file keeps the lists. held.go has the tokens of the open reservations.
+// A reservation is a take that the key's record lists until it is committed. While it is open, its tokens are part of
+// the key's state like those of any take. A cancel or the end of its TTL refunds them, and the reservation is then
+// listed as ended, so that a late commit is still charged.
 //
-// A committed reservation leaves nothing behind. The answer to Reserve has a seal, which only a record with the same
-// secret can make. So a right seal that no list has belongs to a reservation that was committed before (seal.go).
+// A committed reservation leaves no entry. The reply to Reserve has a signature that only a record with the same secret
+// can produce, so a valid signature that is in neither list belongs to a reservation that was already committed.
 //
-// No operation on reservations counts in the version vector. Its answer waits for the backup. So an operation that
-// only a former owner knows was never answered, and its caller repeats it.
+// Operations on reservations do not count in the version vector. Their replies wait for the backup, so an operation
+// that only a former owner knows was never answered, and its caller retries it.
 
 const (
-	// MaxTTL bounds the time for which a reservation is open.
+	// MaxTTL bounds how long a reservation is open.
 	MaxTTL = 24 * time.Hour
 	// LateCommit is how long after its end a reservation can still be settled. The owner cannot tell a later Settle from
-	// a repeated one, so the asking node must not send it.
+	// a duplicate, so nodes must not send one.
 	LateCommit = time.Hour
 	// MaxOpen bounds the open reservations of one key.
 	MaxOpen = 1 << 12
-	// MaxEnded bounds the ended reservations of one key. The oldest goes first, and its late commit is not charged.
+	// MaxEnded bounds the ended reservations of one key. The oldest is evicted, and its late commit is not charged.
 	MaxEnded = MaxOpen
 
-	// keptAfterEnd has a margin for the clock of the asking node, and for the way of its message.
+	// retention is how long an ended reservation is listed. The margin covers clock skew and network latency.
 	retention = int64(LateCommit + time.Minute)
-	// maxTriedExpiries bounds the work for the wait of a refusal.
+	// maxTriedExpiries bounds the work of computing the wait of a denial.
 	maxTriedExpiries = 16
 )
 
-// reservations is what a record knows of its reservations. Without secrets it knows nothing.
+// reservations is the part of a record that concerns reservations. It is empty if there are no secrets.
 type reservations struct {
-	secrets     []secret // the last one makes new seals
-	retainUntil int64    // all of this can go then
-	open        []reservation
+	secrets     []secret      // the last one signs new reservations
+	retainUntil int64         // when all of this can be dropped
+	open        []reservation // sorted by end
 	ended       []endedReservation
 }
 
-// reservation is an open reservation. The list is in the order of end.
+// reservation is an open reservation.
 type reservation struct {
 	id, signature uint64
 	estimate      int64 // the tokens that were charged
@@ -53,7 +60,7 @@ type reservation struct {
 	end           int64
 }
 
-// endedReservation was cancelled or has expired, and waits for a late commit. Its tokens have come back.
+// An endedReservation was cancelled or has expired, and awaits a late commit. Its tokens have been refunded.
 type endedReservation struct {
 	signature uint64
 	end       int64
@@ -68,12 +75,12 @@ func (rs *reservations) clearReservations() {
 
 func (rs *reservations) hasReservations() bool { return len(rs.secrets) > 0 }
 
-// findOpen returns the place of an open reservation, or -1.
+// findOpen returns the index of an open reservation, or -1.
 func (rs *reservations) findOpen(signature uint64) int {
 	return slices.IndexFunc(rs.open, func(x reservation) bool { return x.signature == signature })
 }
 
-// findEnded returns the place of an ended reservation, or -1.
+// findEnded returns the index of an ended reservation, or -1.
 func (rs *reservations) findEnded(signature uint64) int {
 	return slices.IndexFunc(rs.ended, func(x endedReservation) bool { return x.signature == signature })
 }
@@ -84,13 +91,13 @@ func (rs *reservations) insert(x reservation) {
 	rs.retainUntil = max(rs.retainUntil, x.end+retention)
 }
 
-// addEnded lists reservations whose tokens have come back.
+// addEnded lists reservations whose tokens have been refunded.
 func (rs *reservations) addEnded(more ...endedReservation) {
 	rs.ended = append(rs.ended, more...)
 	rs.ended = rs.ended[max(0, len(rs.ended)-MaxEnded):]
 }
 
-// reserve decides a Reserve. A retry gets the reservation of the first attempt while that is open, and else a new one.
+// reserve decides a Reserve. A retry gets the first attempt's reservation while that is open, and otherwise a new one.
 func (k *key) reserve(r *Request, d *Decision) {
 	if i := slices.IndexFunc(k.open, func(x reservation) bool { return x.id == r.Reservation }); i >= 0 {
 		d.Signature, d.Ends = k.open[i].signature, k.open[i].end
@@ -98,7 +105,7 @@ func (k *key) reserve(r *Request, d *Decision) {
 		k.changed = true // the backup may lack the first attempt
 		return
 	}
-	if !k.canReserve() {
+	if len(k.open) >= MaxOpen || k.owner.memoryFull() { // the store itself lets an existing key grow
 		d.Status = Full
 		return
 	}
@@ -114,20 +121,12 @@ func (k *key) reserve(r *Request, d *Decision) {
 	k.changed = true
 }
 
-// keepOutOfVector sets k.spent back to an earlier value. See the top of this file.
+// keepOutOfVector restores an earlier value of k.spent, so that the version vector ignores the changes since.
 func (k *key) keepOutOfVector(spent int64) { k.spent = spent }
-
-// hasRoomToReserve checks the bounds. The store does not, because it lets every known key grow.
-func (k *key) canReserve() bool {
-	if b := k.owner.budget; b != nil && b.Bytes() >= b.MaxBytes() {
-		return false
-	}
-	return len(k.open) < MaxOpen
-}
 
 // settle decides a Settle. A cost of 0 is a cancel.
 func (k *key) settle(r *Request, d *Decision) {
-	if !k.hasSigned(r.Reservation, r.Signature) { // also if the seal is listed: it then belongs to another id
+	if !k.hasSigned(r.Reservation, r.Signature) { // a listed signature may belong to another ID
 		d.Status = Denied
 		return
 	}
@@ -147,7 +146,14 @@ func (k *key) settle(r *Request, d *Decision) {
 	}
 	k.owner.Charged.Add(uint64(min(excess, math.MaxUint32)))
 	k.charge(excess)
-	k.changed = true // also after a repeat, because the backup may lack the first attempt
+	k.changed = true // even for a duplicate, because the backup may lack the first attempt
+}
+
+// settlesLostReservation reports whether a Settle with the decision d must wait for a former owner, which may be the
+// only one that knows the signature.
+func (o *Owner) settlesLostReservation(p *replica.Partition, now int64, d *Decision) bool {
+	recentLoss := p.LostAt() != 0 && now < p.LostAt()+SettleWithin
+	return d.Status == Denied && recentLoss && o.cfg.Node.HasNonMembers()
 }
 
 // excess returns the tokens that a Settle charges.
@@ -161,7 +167,25 @@ func (k *key) excess(r *Request) int64 {
 	return 0
 }
 
-// expire ends the reservations whose time is over, each as of its own end. It forgets those that ended long ago.
+// outcomeOfReservation returns what has become of the reservation with a signature.
+func (rs *reservations) outcomeOfReservation(signature uint64) outcome {
+	switch {
+	case rs.findOpen(signature) >= 0:
+		return inForce
+	case rs.findEnded(signature) >= 0 || !rs.hasReservations():
+		return reverted
+	}
+	return committed
+}
+
+// refundReservation refunds n tokens of a reservation.
+func (k *key) refundReservation(x reservation, n int64) {
+	if n > 0 {
+		k.refund(n, taken(k.now, x.at, time.Duration(x.until-x.at)))
+	}
+}
+
+// expire ends the reservations whose TTL is over, each as of its own end, and drops those past their retention.
 func (k *key) expire() {
 	now := k.now
 	defer k.keepOutOfVector(k.spent)
@@ -177,8 +201,8 @@ func (k *key) expire() {
 	}
 }
 
-// expireNext takes the first open reservation off the list, and gives its tokens back.
-// It sets k.now to the end of that reservation, but not before the time earliest.
+// expireNext removes the first open reservation and refunds its tokens. It sets k.now to the end of that reservation,
+// but not before earliest.
 func (k *key) expireNext(earliest int64) reservation {
 	x := k.open[0]
 	k.open = k.open[1:]
@@ -187,7 +211,7 @@ func (k *key) expireNext(earliest int64) reservation {
 	return x
 }
 
-// waitWithExpiries shortens a wait for n tokens, if reservations expire before it is over.
+// waitWithExpiries shortens a wait for n tokens if reservations expire before it is over.
 func (k *key) waitWithExpiries(wait time.Duration, n int64) time.Duration {
 	if len(k.open) == 0 || k.open[0].end >= k.after(wait) || n > k.policy.Rule.Limit() {
 		return wait
@@ -208,8 +232,8 @@ func (k *key) waitWithExpiries(wait time.Duration, n int64) time.Duration {
 	return wait
 }
 
-// earliestFit returns when n tokens fit, if each open reservation gives all that it holds back at its end.
-// The time is too early if some of these tokens are too old to return. A caller is then denied once more.
+// earliestFit returns when n tokens fit, assuming that each open reservation is refunded in full at its end.
+// The time is too early if some of those tokens are too old to refund, and the caller is then denied once more.
 func (k *key) earliestFit(n int64) int64 {
 	rule := k.policy.Rule
 	fitsAfter := func(expiries int) int64 {
@@ -228,23 +252,148 @@ func (k *key) earliestFit(n int64) int64 {
 	return min(fitsAfter(i), k.open[i].end)
 }
 
-// lacksReservationsOf says that other has reservations of another origin than those of k.
-// related is as in aheadOf. A related record has only older ones, or some that were never answered.
-func (k *key) lacksReservationsOf(other *key, related bool) bool {
-	sameOrigin := slices.ContainsFunc(other.secrets, k.hasSecret)
-	fits := len(k.open)+len(other.open) <= 2*MaxOpen
-	return other.hasReservations() && !related && !sameOrigin && fits
+// scratchCopy returns a copy of the key's tokens and open reservations. The caller must free it.
+func (k *key) scratchCopy() *key {
+	c := k.owner.newKey(k.now)
+	c.policy = k.policy
+	c.state = bucket.State{Updated: k.state.Updated, Data: append(c.state.Data, k.state.Data...)}
+	c.open = append(c.open, k.open...)
+	return c
 }
 
-// adoptReservations adds the reservations of another record. open is the result of other.lift.
+// reserved returns the tokens that would be refunded if all open reservations were cancelled now.
+func (k *key) reserved() int64 {
+	if len(k.open) == 0 {
+		return 0
+	}
+	c := k.scratchCopy()
+	defer c.free()
+	c.detachOpen()
+	return c.remaining() - k.remaining()
+}
+
+// unreserved returns the used tokens that no reservation holds.
+func (k *key) unreserved() int64 { return k.policy.Rule.Limit() - k.remaining() - k.reserved() }
+
+// detachOpen removes all open reservations and refunds their tokens. It returns them, oldest first.
+func (k *key) detachOpen() []reservation {
+	defer k.keepOutOfVector(k.spent)
+	open := k.open
+	k.open = nil
+	slices.SortStableFunc(open, func(a, b reservation) int {
+		return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.until, b.until))
+	})
+	for _, x := range slices.Backward(open) { // a queue can refund only its last places
+		k.refundReservation(x, x.estimate)
+	}
+	return open
+}
+
+// attachOpen is the inverse of detachOpen. It charges each reservation as of its own time.
+func (k *key) attachOpen(open []reservation) {
+	if len(open) == 0 {
+		return
+	}
+	rule := k.policy.Rule
+	var held bucket.State
+	for _, x := range open {
+		held = rule.Charge(held, x.at, x.estimate)
+		k.insert(x)
+	}
+	k.state = rule.Add(k.state, held, k.now, math.MaxInt64)
+}
+
+// canAdoptReservations reports whether other has reservations of a different origin, and they fit into k. A record
+// of the same origin has only outdated reservations, or ones that were never answered.
+func (k *key) canAdoptReservations(other *key) bool {
+	sameOrigin := slices.ContainsFunc(other.secrets, k.hasSecret)
+	fits := len(k.open)+len(other.open) <= 2*MaxOpen
+	return other.hasReservations() && !sameOrigin && fits
+}
+
+// adoptReservations adds the reservations of another record. open is the result of other.detachOpen.
 func (k *key) adoptReservations(other *key, open []reservation) {
 	has := map[uint64]bool{}
 	for _, x := range k.open {
 		has[x.id] = true
 	}
-	// If both have an id, the first attempt was not answered. The caller has the seal of the newer record.
+	// If both have an ID, the first attempt was never answered, and the caller has the newer record's signature.
 	k.attachOpen(slices.DeleteFunc(open, func(x reservation) bool { return has[x.id] }))
 	k.addEnded(other.ended...)
 	k.retainUntil = max(k.retainUntil, other.retainUntil)
 	k.addSecrets(other.secrets...)
+}
+
+// The signature of a reservation is a keyed hash of its ID, plus the number of signatures that the secret has issued
+// before. An old copy of a record therefore rejects signatures that were issued later. It must never count up to them
+// either, which is why a record from a state file continues with a new secret.
+
+// maxSecrets bounds the secrets of a record. Loading a state file adds one, and merging unrelated records adds some.
+const maxSecrets = 16
+
+type secret struct {
+	key    uint64
+	issued uint64 // number of signatures
+}
+
+func newSecret() secret {
+	var b [8]byte
+	_, _ = rand.Read(b[:]) // it never fails
+	return secret{key: binary.LittleEndian.Uint64(b[:])}
+}
+
+// firstSignature returns the signature that an ID gets if the secret has issued none. It is above 0 and below 1<<63.
+func (s secret) firstSignature(id uint64) uint64 {
+	var b [16]byte
+	binary.LittleEndian.PutUint64(b[:], s.key)
+	binary.LittleEndian.PutUint64(b[8:], id)
+	sum := sha256.Sum256(b[:])
+	return binary.LittleEndian.Uint64(sum[:])>>1 | 1
+}
+
+// sign returns the signature of a new reservation. It is never 0.
+func (rs *reservations) sign(id uint64) uint64 {
+	if !rs.hasReservations() {
+		rs.addSecrets(newSecret())
+	}
+	s := &rs.secrets[len(rs.secrets)-1]
+	signature := s.firstSignature(id) + s.issued
+	s.issued++
+	return signature
+}
+
+// hasSigned reports whether this record has issued a signature for an ID. An open reservation outlives its secret.
+func (rs *reservations) hasSigned(id, signature uint64) bool {
+	if i := rs.findOpen(signature); i >= 0 {
+		return rs.open[i].id == id
+	}
+	return slices.ContainsFunc(rs.secrets, func(s secret) bool { return signature-s.firstSignature(id) < s.issued })
+}
+
+func (rs *reservations) hasSecret(s secret) bool {
+	return slices.ContainsFunc(rs.secrets, func(own secret) bool { return own.key == s.key })
+}
+
+// addSecrets appends secrets, and evicts the oldest if there are too many.
+func (rs *reservations) addSecrets(more ...secret) {
+	rs.secrets = append(rs.secrets, more...)
+	rs.secrets = slices.Delete(rs.secrets, 0, max(0, len(rs.secrets)-maxSecrets))
+}
+
+// FromFile gives a record from a state file a new secret, if it has reservations.
+func (o *Owner) FromFile(r *replica.Record) {
+	ofKey := !kv.IsTable(r.Table) && r.Table != budget.MemoTable
+	tag, _ := binary.Varint(r.Data)
+	if !ofKey || tag != tagReserved {
+		return
+	}
+	k := o.newKey(r.Updated)
+	defer k.free()
+	k.record = *r
+	if ok := k.decode(nil); !ok {
+		return
+	}
+	k.secrets = slices.DeleteFunc(k.secrets, func(s secret) bool { return s.issued == 0 })
+	k.addSecrets(newSecret())
+	r.Data = k.encode(nil)
 }

@@ -1,6 +1,7 @@
 package owner
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -10,20 +11,20 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
-// The twin's limit is 1000 tokens in a period. All its times are whole steps, in which a bucket refills one token.
+// The model's limit is 1000 tokens in a period. All its times are whole steps, in which a bucket refills one token.
 const (
 	modelLimit  = 1000
 	modelPeriod = int64(time.Hour)
 	modelStep   = modelPeriod / modelLimit
 )
 
-// twinUse is one charge. A settle or an expiry lowers it.
+// A modelCharge is one charge. A settlement or an expiry lowers it.
 type modelCharge struct {
 	at, tokens int64
 	open       bool
 }
 
-// twin is the reference model. A window or a log sums its list of uses. A bucket needs only its deficit.
+// model is the reference model. A window or a log sums its charges, and a bucket needs only its deficit.
 type model struct {
 	algorithm string
 	now       int64
@@ -38,7 +39,7 @@ func (w *model) charge(n int64) *modelCharge {
 	return u
 }
 
-// lower returns all but n tokens of a use. A bucket gets them in full, unless the use is older than its fill time.
+// lower returns all but n tokens of a charge. A bucket gets them all, unless the charge is older than its fill time.
 func (w *model) lower(u *modelCharge, n int64) {
 	back := max(0, u.tokens-n)
 	if w.now-u.at < modelPeriod {
@@ -81,7 +82,7 @@ type modelReservation struct {
 	committed     bool
 }
 
-// twinRun sends the same random operations to an owner and to the twin.
+// modelRun sends the same random operations to an owner and to the model.
 type modelRun struct {
 	*testOwner
 	model        model
@@ -91,7 +92,7 @@ type modelRun struct {
 
 func (r *modelRun) wait(steps int64) {
 	to := r.now + steps*modelStep
-	slices.SortStableFunc(r.reservations, func(a, b *modelReservation) int { return int(a.end/modelStep - b.end/modelStep) })
+	slices.SortStableFunc(r.reservations, func(a, b *modelReservation) int { return cmp.Compare(a.end, b.end) })
 	for _, x := range r.reservations {
 		if x.use.open && x.end <= to {
 			r.model.advanceTo(x.end)
@@ -123,7 +124,7 @@ func (r *modelRun) settleOne() {
 	x.committed = x.committed || cost > 0
 }
 
-// admit takes or reserves. The answer must agree with the look before it.
+// admit takes or reserves. The decision must agree with the preceding peek.
 func (r *modelRun) admit(op Op) {
 	n, ttl := 1+r.rnd.Int64N(60), (1+r.rnd.Int64N(1500))*modelStep
 	fits := r.used()+n <= modelLimit
@@ -144,7 +145,7 @@ func (r *modelRun) admit(op Op) {
 }
 
 func (r *modelRun) step() {
-	isBucket := r.model.algorithm == "token_bucket" // in a window, a later cancel would return the tokens of other uses
+	isBucket := r.model.algorithm == "token_bucket" // in a window, a later cancel would return the tokens of other takes
 	switch dice := r.rnd.IntN(1000); {
 	case dice < 4:
 		r.wait(r.rnd.Int64N(1200))

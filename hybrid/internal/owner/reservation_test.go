@@ -27,7 +27,7 @@ var budgets = []bucket.Spec{
 	thousandPer("sliding_log", day),
 }
 
-// desk is one owner of a key. Its time moves only when a test says so.
+// testOwner is one owner of a key. Its clock moves only when the test advances it.
 type testOwner struct {
 	*fixture
 	o *Owner
@@ -100,7 +100,7 @@ func TestACommitCountsItsCostOnce(t *testing.T) {
 			forEachBudget(t, func(k *testOwner) {
 				x := k.reserve(1, 400, time.Minute)
 				if again := k.reserve(1, 400, time.Minute); again != x {
-					k.Errorf("a repeated Reserve has the seal %x, want %x", again.signature, x.signature)
+					k.Errorf("a retried Reserve has the signature %x, want %x", again.signature, x.signature)
 				}
 				k.want("reserved", 400, 400)
 				k.pass(pause)
@@ -140,7 +140,7 @@ func TestARetriedReserveAfterItsEndHoldsAnew(t *testing.T) {
 		first := k.reserve(1, 400, time.Minute)
 		k.pass(time.Minute)
 		if second := k.reserve(1, 400, time.Minute); second == first {
-			k.Error("the retry has got the seal of the expired reservation")
+			k.Error("the retry has the signature of the expired reservation")
 		}
 		k.want("retried", 400, 400)
 	})
@@ -187,7 +187,7 @@ func TestAStateFileDoesNotKnowLaterReservations(t *testing.T) {
 		settled := k.reserve(2, 1, time.Hour)
 		k.settle(settled, 1)
 		var lost []reservationID
-		for id := range uint64(2) { // the second file has a secret that has made no seal
+		for id := range uint64(2) { // the second file has a secret that has issued no signature
 			file := k.record()
 			lost = append(lost, k.reserve(3+id, 1, time.Hour))
 			k.o.FromFile(file)
@@ -303,7 +303,7 @@ func TestReservationsOfAKeyAreBounded(t *testing.T) {
 		t.Helper()
 		before := k.used()
 		if d := k.do(Request{Op: Reserve, Reservation: 9, N: 1}); d.Status != Full || k.used() != before {
-			t.Errorf("got %+v, want no room and no charge", d)
+			t.Errorf("got %+v, want Full and no charge", d)
 		}
 	}
 	fill(MaxOpen - 2)
@@ -338,7 +338,7 @@ func TestReservationsCountAgainstTheMemory(t *testing.T) {
 	k.pass(time.Hour + LateCommit)
 	k.o.Store.Evict(k.now, 100)
 	if d := k.settle(first, 1); d.Status != OK || d.Duplicate {
-		t.Errorf("a late commit without room, after an eviction: %+v", d)
+		t.Errorf("a late commit with full memory, after an eviction: %+v", d)
 	}
 	k.pass(2 * time.Minute)
 	k.o.Store.Evict(k.now, 100)

@@ -7,7 +7,8 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 )
 
-// crowdedDesk has a key whose tokens are all held, by reservations of one token. They end a millisecond apart.
+// fullyReserved returns the owner of a key whose tokens are all held by reservations of one token each.
+// They end a millisecond apart.
 func fullyReserved(t testing.TB, algorithm string, open int64) *testOwner {
 	k := newTestOwner(t, bucket.Spec{Algorithm: algorithm, Rates: []bucket.Rate{bucket.Per(open, 365*day)}})
 	k.reserve(0, 1, time.Minute)
@@ -45,7 +46,7 @@ func BenchmarkAKeyWithTheMostOpenReservations(b *testing.B) {
 	for _, algorithm := range []string{"token_bucket", "fixed_window", "sliding_log"} {
 		k := fullyReserved(b, algorithm, MaxOpen)
 		for name, r := range map[string]Request{
-			"refusal": {Op: Take, N: MaxOpen}, "look": {Op: Peek}, "refund": {Op: Refund, N: 1},
+			"denial": {Op: Take, N: MaxOpen}, "peek": {Op: Peek}, "refund": {Op: Refund, N: 1},
 		} {
 			b.Run(algorithm+"/"+name, func(b *testing.B) {
 				for b.Loop() {

@@ -2,18 +2,17 @@ package owner
 
 import (
 	"math"
-	"slices"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/invariant"
 )
 
-// decideTokens carries out an operation on tokens, and describes the key. g is the grant of the node that asks.
+// decideTokens applies an operation on tokens, and describes the key. g is the sender's grant, or nil.
 func (k *key) decideTokens(g *grant, r *Request, d *Decision) {
 	hasAllowance := k.hasAllowance()
 	awaitsRecall := hasAllowance && k.withholdReserve(r)
-	if k.fillsUp(r) { // spent credit must be counted before, not after
+	if k.fillsUp(r) { // the usage of grants must be counted before the refill, not after it
 		grantsComing := k.recallAll()
 		awaitsRecall = awaitsRecall || grantsComing
 	}
@@ -31,13 +30,13 @@ func (k *key) decideTokens(g *grant, r *Request, d *Decision) {
 	if invariant.Enabled {
 		k.assertAdmission(r, d)
 	}
-	if d.Status == Denied && len(k.open) > 0 {
+	if d.Status == Denied {
 		d.Wait = k.waitWithExpiries(d.Wait, r.N)
 	}
 	d.Unconfirmed = hasAllowance && k.markIfLow(r.Policy.Limit, r.Hash)
 }
 
-// take decides a take of a key for which no credit is granted.
+// take is the fast case of decide: a take of a key without grants.
 func (k *key) take(r *Request, d *Decision) {
 	out, wasFull := k.policy.Rule.Take(&k.state, k.now, r.N)
 	d.Wait = out.Wait
@@ -53,7 +52,7 @@ func (k *key) take(r *Request, d *Decision) {
 	k.changed = true
 }
 
-// decide carries out any operation on tokens. It takes granted credit into account.
+// decide applies any operation on tokens.
 func (k *key) decide(r *Request, d *Decision) {
 	switch r.Op {
 	case Take, Check:
@@ -71,7 +70,9 @@ func (k *key) decide(r *Request, d *Decision) {
 	case Refund:
 		k.refund(r.N, r.Taken(k.now))
 	case Reset:
-		k.reset()
+		k.state.Data = k.state.Data[:0]
+		k.resetAt = k.now
+		k.changed = true
 	case Reserve:
 		k.reserve(r, d)
 	case Settle:
@@ -79,15 +80,7 @@ func (k *key) decide(r *Request, d *Decision) {
 	}
 }
 
-// reset makes the key full.
-func (k *key) reset() {
-	k.state.Data = k.state.Data[:0]
-	k.resetAt = k.now
-	k.changed = true
-}
-
-// takeBesideCredit decides a Take, a Check or a Reserve. It gives away no token that a node may still spend as
-// granted credit.
+// takeBesideGrants decides a Take, a Check or a Reserve. It admits no token that a node may still spend from a grant.
 func (k *key) takeBesideGrants(r *Request, d *Decision) {
 	rule := k.policy.Rule
 	freeOfCost := r.N == 0 && k.remaining() >= 0 // it passes unless the key is in debt
@@ -108,13 +101,13 @@ func (k *key) takeBesideGrants(r *Request, d *Decision) {
 	d.Wait = k.deny(r.N)
 }
 
-// remaining is the tokens of the key, with those that are out as credit.
+// remaining returns the key's tokens, including those that are granted.
 func (k *key) remaining() int64 { return k.policy.Rule.Remaining(k.state, k.now) }
 
 // maxSpent bounds what one charge adds to key.spent, so that sums do not overflow.
 const maxSpent = 1 << 53
 
-// charge counts n tokens as used now, whether the key has them or not.
+// charge counts n tokens as used now, whether or not the key has them.
 func (k *key) charge(n int64) {
 	if n == 0 {
 		return
@@ -135,7 +128,7 @@ func (k *key) refund(n int64, take bucket.Taken) {
 	k.changed = true
 }
 
-// taken describes a take of the time at, after which the key needed the time reset to be full.
+// taken describes a take at the time at, after which the key needed the duration reset to refill.
 func taken(now, at int64, reset time.Duration) bucket.Taken {
 	return bucket.Taken{Ago: time.Duration(max(0, now-at)), Reset: reset}
 }
@@ -148,7 +141,7 @@ func (r *Request) Taken(now int64) bucket.Taken {
 	return taken(now, r.At, r.Reset)
 }
 
-// Date makes a charge expire when its tokens, taken now from a full key, would no longer count.
+// SetExpiry makes a charge expire when its tokens, taken now from a full key, would no longer count.
 func (r *Request) SetExpiry(now int64) {
 	r.Debt = r.Policy.Rule.Charge(bucket.State{}, now, r.N)
 	r.Reset = r.Policy.Rule.Reset(r.Debt, now)
@@ -157,40 +150,15 @@ func (r *Request) SetExpiry(now int64) {
 	}
 }
 
-// dated says that Date was called. A debt has no Reset.
+// hasExpiry reports whether SetExpiry was called. A debt has no Reset.
 func (r *Request) hasExpiry() bool { return r.Op == Charge && r.Reset > 0 }
 
-// Expired says that the request is a dated charge whose time is over.
+// Expired reports whether the request is a charge that has expired. See SetExpiry.
 func (r *Request) Expired(now int64) bool {
 	return r.hasExpiry() && r.Policy.Rule.Reset(r.Debt, now) == 0
 }
 
-// chargeDebt counts what a node has let in without the owner. Tokens that would have refilled by now are left out.
-// Otherwise a user within the limit would pay for a long outage all at once, and be refused.
-func (k *key) chargeDebt(r *Request) {
-	rule, before, debt := k.policy.Rule, k.remaining(), r.Debt
-	if r.Policy.Text != k.policy.Text { // the key has another plan by now
-		debt.Data = slices.Clone(debt.Data)
-		debt = rule.Convert(debt, k.now, r.Policy.Rule, true)
-	}
-	if rule.Reset(k.state, k.now) == 0 {
-		k.noteFull(k.record.Expires, k.now)
-	}
-	// Refill can have gone unused only until the key was last full. The debts of one failover share it.
-	part := k.releaseActing(r.N)
-	unused := part * time.Duration(max(0, k.fullAt-r.At)).Seconds() * rule.PerSecond()
-	due := float64(r.N) - unused
-	dueAtLeast := float64(rule.Limit() - rule.Remaining(debt, k.now)) // if nobody else had used the key
-	if rule.Linear() && due >= dueAtLeast {
-		k.charge(r.N - int64(unused))
-		return
-	}
-	k.state = rule.Add(k.state, debt, k.now, r.N)
-	k.spent += before - k.remaining()
-	k.changed = true
-}
-
-// describe tells how the key stands after a request.
+// describe writes the state of the key to d.
 func (k *key) describe(r *Request, d *Decision) {
 	if k.peeksUnderOtherQuota(r) {
 		k = k.viewUnder(r.Policy)
@@ -215,5 +183,5 @@ func (k *key) describeAs(r *Request, d *Decision, remaining int64, reset time.Du
 	}
 }
 
-// wantsNext says that somebody reads Decision.Next: a person, or another node for its fallback.
+// wantsNext reports whether anyone reads Decision.Next: the caller of a Peek, or another node for its fallback.
 func (k *key) wantsNext(r *Request) bool { return r.Op == Peek || r.From != k.owner.cfg.Node.Process() }

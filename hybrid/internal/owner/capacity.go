@@ -1,0 +1,41 @@
+package owner
+
+import (
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/budget"
+)
+
+// A key that has a record is always stored, so that memory pressure never makes the owner forget usage. A new key needs
+// capacity in the memory budget, or, for a throttle of the Redis port, in the share of that port.
+
+// put stores the key, whose encoding is in k.buffer. It returns false if the key is new and does not fit.
+func (k *key) put(p *replica.Partition, limit, name string, expires int64, force bool) bool {
+	if limit == budget.ThrottleTable && !k.hasRecord() && !force {
+		if !k.owner.cfg.ThrottleFits(p.ID(), len(name)+len(k.buffer), k.now) {
+			return false
+		}
+		force = true // throttles have their share even if the limits have exhausted the budget
+	}
+	if k.owner.memoryFull() {
+		k.state = k.policy.Rule.Shrink(k.state)
+		k.buffer = k.encode(k.buffer[:0])
+	}
+	return p.Put(&replica.Record{Table: limit, Key: name, Rule: k.policy.Text,
+		Updated: k.now, Expires: expires, Data: k.buffer}, force)
+}
+
+func (o *Owner) memoryFull() bool { return o.budget != nil && o.budget.Bytes() >= o.budget.MaxBytes() }
+
+// mustStoreUsage reports whether the usage that came with a request justifies a new record beyond the budget.
+// A read or a refund must not fail because of that usage, and a reset must not finish before it is counted.
+func (k *key) mustStoreUsage(r *Request) bool {
+	b, set := k.owner.budget, k.owner.cfg.LowBalance
+	isNew := k.spent > 0 && !k.hasRecord()
+	if !isNew || b == nil || b.Overdrawn() || r.Policy.Limit == budget.ThrottleTable {
+		return false
+	}
+	if r.Op == Report {
+		return set != nil && b.Tight() && set.Has(r.Hash) // a reset keeps its key in the set while it awaits reports
+	}
+	return r.Op == Peek || r.Op == Check || r.Op == Refund
+}

@@ -1,0 +1,23 @@
+// Package owner applies operations to the keys that this node owns. A single node, and a node in split mode, run the
+// same code. All times are nanoseconds on this node's clock.
+//
+// [Owner.Decide] locks the key's partition, decodes its record, applies the limit's rule, and writes the record back.
+// [Owner.Take] is the lock-free path for a token bucket in recent use. [Owner.Merge] reconciles the records of two
+// owners.
+//
+// # Invariants
+//
+//   - Escrow is what other nodes may spend without forwarding: their grants, and a reserve for their allowances.
+//     The owner neither admits nor grants a token that is in escrow. A request that needs one waits for a recall.
+//   - Nodes report cumulative counters, and the record remembers how far it has counted them. A report can therefore
+//     be lost, delayed or duplicated, or go to the next owner.
+//   - Only an open partition has cells, and a cell is frozen while a request changes the record of its key.
+//   - A change and its idempotency record reach the backup together or not at all.
+//
+// # Locks
+//
+// The package starts no goroutines. The lock of a replica.Partition guards its records and all state that is kept here
+// per partition. A method takes one such lock at a time, except that those of replica.Contents are called with it held.
+// Under that lock, the package takes the leaf lock of the [IdempotencyBudget], and calls the lowbalance.Set, a
+// [Counter], and the callbacks in [Config]. None of these may lock a partition.
+package owner

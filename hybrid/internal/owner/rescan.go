@@ -1,0 +1,134 @@
+package owner
+
+import (
+	"strings"
+
+	"github.com/jatah-io/jatah/hybrid/internal/kv"
+	"github.com/jatah-io/jatah/hybrid/internal/lowbalance"
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+)
+
+// The low-balance set restarts when the membership view or a limit changes, and is then rebuilt from the records.
+
+// awaitsRestart reports whether a request must wait because nodes may hold allowances from before the restart.
+// Config.LowBalance must not be nil.
+func (o *Owner) awaitsRestart(now int64, r *Request) bool {
+	set := o.cfg.LowBalance
+	if set.Complete() || r.Op == Report {
+		return false
+	}
+	start, _ := set.Start()
+	mayBeHeld := r.Policy.HasAllowance || r.Policy.hadAllowance
+	return mayBeHeld && set.Await(now, start, r.Partition)
+}
+
+// rescan is the progress of Owner.Rescan.
+type rescan struct {
+	start lowbalance.Position
+	next  int          // partition
+	rest  []recordName // records of that partition that are left for later steps
+}
+
+type recordName struct{ table, key string }
+
+// Rescan rebuilds the low-balance set after a restart, visiting about budget records. It returns true if it has
+// exhausted the budget, and false if it is done or must wait for a partition or a holder.
+// Calls must not be concurrent. The caller must send the set's recalls afterwards.
+func (o *Owner) Rescan(now int64, budget int) (more bool) {
+	set, s := o.cfg.LowBalance, &o.rescan
+	if set.Complete() {
+		return false
+	}
+	start, view := set.Start()
+	step := max(1, budget/8)
+	if s.start != start {
+		*s = rescan{start: start}
+	}
+	for s.next < len(o.cells.byPartition) {
+		if budget <= 0 {
+			return true
+		}
+		visited, ok := o.rescanPartition(now, view, s.next, step)
+		if !ok {
+			return false
+		}
+		budget -= visited
+		if len(s.rest) == 0 {
+			s.next++
+		}
+	}
+	set.Completed(start)
+	return false
+}
+
+// rescanPartition visits at most step records, and leaves the others in rescan.rest. ok is false if it must wait for
+// the membership view, for the partition to open, or for a holder's usage.
+func (o *Owner) rescanPartition(now int64, view replica.ViewID, partition, step int) (visited int, ok bool) {
+	p, decides := o.Store.Lock(partition, now)
+	defer p.Unlock()
+	owned, known := p.OwnedUnder(view)
+	if !known || !owned { // unknown: the partition has its role from another view
+		o.rescan.rest = nil
+		return 0, known
+	}
+	if !decides || o.cfg.LowBalance.Await(now, o.rescan.start, partition) {
+		return 0, false
+	}
+	o.Flush(p)                         // a cell may withhold too little by now
+	if o.cfg.LowBalance.Nodes() == 1 { // nobody can hold an allowance
+		o.rescan.rest = nil
+		return 0, true
+	}
+	return o.rescanRecords(now, p, step), true
+}
+
+// rescanRecords visits the next records of a partition. It works in steps because requests wait for the lock, and
+// clients can put any number of keys into one partition, each with a rule to parse. A key that is created between two
+// steps adds itself to the set.
+func (o *Owner) rescanRecords(now int64, p *replica.Partition, step int) (visited int) {
+	const parseWeight = 100 // parsing a rule takes about as long as visiting this many records
+	s := &o.rescan
+	visit := func(r *replica.Record) {
+		visited++
+		if o.Costly(r) {
+			visited += parseWeight
+		}
+		o.Imported(now, r)
+	}
+	if len(s.rest) == 0 {
+		p.Each(func(r *replica.Record) {
+			if visited < step {
+				visit(r)
+			} else {
+				s.rest = append(s.rest, recordName{r.Table, strings.Clone(r.Key)})
+			}
+		})
+	}
+	var r replica.Record
+	for visited < step && len(s.rest) > 0 {
+		name := s.rest[0]
+		s.rest = s.rest[1:]
+		if found := p.Get(name.table, name.key, &r); found {
+			visit(&r)
+		} else {
+			visited++
+		}
+	}
+	if len(s.rest) == 0 {
+		s.rest = nil
+	}
+	return visited
+}
+
+// Imported adds the key of a record to the low-balance set if it belongs there. Its partition must be locked.
+func (o *Owner) Imported(now int64, r *replica.Record) {
+	if kv.IsTable(r.Table) || replica.IsInternal(r.Table) || o.cfg.LowBalance == nil {
+		return
+	}
+	k := o.newKey(now)
+	defer k.free()
+	if k.readCurrent(r) && k.policy.HasAllowance {
+		hash, _ := o.cfg.Place(r.Table, r.Key)
+		k.markIfLow(r.Table, hash)
+	}
+}

@@ -1,0 +1,114 @@
+package owner
+
+import (
+	"cmp"
+	"slices"
+)
+
+// A version is an entry in a record's version vector: the changes of one owner. See replica.Partition.Write.
+//
+// The vector is ordered by time and bounded, so old entries are evicted. A single node and an acting owner write no
+// vector at all. Times are approximate once a record has moved between nodes, so comparisons allow a margin of a tick.
+type version struct {
+	epoch  uint32 // identifies the owner
+	serial uint64 // of the last change
+	spent  int64  // net tokens of all changes
+	first  int64  // time of the first change
+	at     int64  // time of the last change
+
+	// partial is how many of the last serials arrived by a merge, which transfers only their spent tokens.
+	// See Request.DroppedByMerge.
+	partial uint64
+}
+
+// complete returns the serial up to which the record reflects everything that the owner did.
+func (v version) complete() uint64 { return v.serial - v.partial }
+
+// maxVersions bounds the vector, and with it the size of a record.
+const maxVersions = 7
+
+// versionIndex returns the index of an owner's entry, or -1.
+func (k *key) versionIndex(epoch uint32) int {
+	return slices.IndexFunc(k.versions, func(v version) bool { return v.epoch == epoch })
+}
+
+// version returns an owner's entry. It is zero if there is none.
+func (k *key) version(epoch uint32) version {
+	if i := k.versionIndex(epoch); i >= 0 {
+		return k.versions[i]
+	}
+	return version{}
+}
+
+// knowsOwnerOf reports whether k has an entry for the owner of v.
+func (k *key) knowsOwnerOf(v version) bool { return k.versionIndex(v.epoch) >= 0 }
+
+// noteChange adds the current request to the vector.
+func (k *key) noteChange(epoch uint32, serial uint64) {
+	v := version{epoch: epoch, serial: serial, spent: k.spent, first: k.now, at: k.now}
+	if i := k.versionIndex(epoch); i >= 0 {
+		v.spent += k.versions[i].spent
+		v.first = k.versions[i].first
+	}
+	k.setVersion(v)
+}
+
+// setVersion adds or replaces an entry, and evicts the oldest if the vector overflows.
+func (k *key) setVersion(v version) {
+	if i := k.versionIndex(v.epoch); i >= 0 {
+		k.versions[i] = v
+	} else {
+		k.versions = append(k.versions, v)
+	}
+	if len(k.versions) == 1 {
+		return
+	}
+	slices.SortStableFunc(k.versions, func(a, b version) int { return cmp.Compare(a.at, b.at) })
+	k.versions = slices.Delete(k.versions, 0, max(0, len(k.versions)-maxVersions))
+}
+
+// hasAllVersions reports whether k has a vector from which nothing can have been evicted.
+func (k *key) hasAllVersions() bool { return len(k.versions) > 0 && len(k.versions) < maxVersions }
+
+// mayHaveEvicted reports whether k could include the changes of v without having an entry for them.
+func (k *key) mayHaveEvicted(v version) bool {
+	if len(k.versions) == 0 {
+		return true
+	}
+	if len(k.versions) < maxVersions {
+		return false
+	}
+	return v.first <= k.versions[0].at+k.owner.cfg.Tick // v began before the oldest remaining entry
+}
+
+// lacksEndOf reports whether k may have evicted the entry of an owner that continued afterwards, so that k may include
+// the first changes of v but not the last. k must have a vector.
+func (k *key) lacksEndOf(v version) bool {
+	return !k.knowsOwnerOf(v) && k.mayHaveEvicted(v) && v.at > k.versions[0].at+k.owner.cfg.Tick
+}
+
+// fullyComparable reports whether k has all its entries, and other cannot have evicted any of them. An entry that
+// other lacks is then usage that other has never counted.
+func (k *key) fullyComparable(other *key) bool {
+	return k.hasAllVersions() && !slices.ContainsFunc(k.versions, other.mayHaveEvicted)
+}
+
+// aheadOf returns the entries of k with changes that other certainly lacks.
+func (k *key) aheadOf(other *key) (ahead []version) {
+	for _, v := range k.versions {
+		uncertain := !other.knowsOwnerOf(v) && other.mayHaveEvicted(v)
+		if !uncertain && v.serial > other.version(v.epoch).serial {
+			ahead = append(ahead, v)
+		}
+	}
+	return ahead
+}
+
+// missingTokens returns how many tokens of another record's entries k has not counted. It is negative if k has missed
+// more refunds than takes.
+func (k *key) missingTokens(entries ...version) (n int64) {
+	for _, v := range entries {
+		n += v.spent - k.version(v.epoch).spent
+	}
+	return n
+}
