@@ -59,5 +59,5 @@ var traits = [numOps + 1]Trait{ // the last entry is for operations of a later v
 	Release: NeedsRate | Idempotent | Deferrable | NeedsRecord,
 }
 
-// Has reports whether the operation has a trait.
-func (op Op) Has(t Trait) bool { return traits[op]&t != 0 }
+// Has reports whether the operation has a trait. An operation of a later version has none.
+func (op Op) Has(t Trait) bool { return int(op) < len(traits) && traits[op]&t != 0 }
