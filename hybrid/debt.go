@@ -43,7 +43,7 @@ func (e *Engine) payDebts(now int64) {
 		s.turn = (s.turn + 1) % len(owners)
 		to := owners[s.turn]
 		// While an ask is overdue, its late answer may still show that the owner has counted a part of the debt.
-		if e.members.Available(to, now) && !e.asks.Overdue(to) {
+		if e.members.Available(to, now) && !e.forwarder.Overdue(to) {
 			left -= e.payPartition(s.turn, to, left, now)
 		}
 	}

@@ -100,7 +100,7 @@ type Engine struct {
 	allowances *allowance.Table
 	syncs      allowance.Server
 	grants     *grant.Cache
-	asks       *forward.Client
+	forwarder  *forward.Client
 	failover   *failover.Table
 	budget     *budget.Budget
 	values     Values
@@ -236,10 +236,10 @@ func (e *Engine) initAskers() {
 		Charge: e.chargeUsage, Accepts: e.accepts}
 	e.grants = grant.NewCache(grant.Config{Tick: tick, TTL: cfg.ttl(), Budget: e.budget,
 		Farthest: &e.members.Farthest})
-	e.asks = forward.New(forward.Config{
+	e.forwarder = forward.New(forward.Config{
 		Members:    e.members,
 		Timeout:    int64(cfg.AskTimeout),
-		Tick:       tick,
+		Lease:      cfg.ttl(),
 		Now:        e.loops.now,
 		MaxMessage: e.messageSize,
 		Send:       e.call,
@@ -339,8 +339,8 @@ func (e *Engine) Left() bool {
 	if !e.closed() {
 		return false
 	}
-	settled := e.asks.Waiting() == 0 && e.failover.Debts() == 0 && e.allowances.Settled()
-	patience := max(e.asks.Wait(nil), 3*int64(e.cfg.Tick))
+	settled := e.forwarder.Waiting() == 0 && e.failover.Debts() == 0 && e.allowances.Settled()
+	patience := max(e.forwarder.Timeout(nil), 3*int64(e.cfg.Tick))
 	return settled || now > e.closedAt.Load()+patience
 }
 
@@ -350,7 +350,7 @@ func (e *Engine) Close() {
 	for _, l := range lazymap.All(&e.limits) {
 		e.grants.Close(&l.grants)
 	}
-	e.asks.Close(e.Now())
+	e.forwarder.Close(e.Now())
 	e.returnEscrow()
 	e.members.Close()
 	e.permits.drop(e.budget, func(*Permit) bool { return true })

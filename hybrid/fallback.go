@@ -159,7 +159,7 @@ func (e *Engine) sharers(now int64) int {
 
 // unanswered returns the tokens of the key that its owner may have counted without this node's knowledge.
 func (r *request) unanswered() owner.Unanswered {
-	u := r.limit.e.asks.Unanswered(&r.Request, cmp.Or(r.awaited, r.to))
+	u := r.limit.e.forwarder.Unanswered(&r.Request, cmp.Or(r.awaited, r.to))
 	// The answer may arrive on another goroutine just after the timeout. Its ask is then no longer on the way.
 	mayGetAnswer := r.awaited != nil || r.route == abandoned
 	timedOut := r.Op == owner.Take && r.began != 0 && mayGetAnswer

@@ -81,7 +81,7 @@ func (r *request) outlastsFailOver(now int64) bool {
 		return false
 	}
 	e := r.limit.e
-	return e.alone() || e.members.WithoutLease(now) <= e.values.maxWait()
+	return e.alone() || e.members.WithoutLease(now) <= e.forwarder.FailoverTimeout()
 }
 
 // idempotencyError returns the error for an owner's answer that concerns the idempotency key, or nil.

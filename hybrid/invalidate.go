@@ -105,7 +105,7 @@ func (e *Engine) broadcast(ctx context.Context, notice *owner.Request, now int64
 			continue
 		}
 		ack := make(acknowledgement, 2)
-		if e.asks.Start(&forward.Ask{Request: notice, Caller: ack, To: peer}, now) {
+		if e.forwarder.Start(&forward.Request{Body: notice, Handler: ack, To: peer}, now) {
 			acks = append(acks, ack)
 		}
 	}

@@ -16,7 +16,7 @@ import (
 // to end it.
 type sentRequest struct {
 	request
-	ask     forward.Ask
+	ask     forward.Request
 	then    func(*request) // gets the result; if nil, outcome gets it and done is closed
 	outcome *request
 	done    chan struct{}
@@ -80,13 +80,13 @@ func (r *request) ask(now int64, then func(*request)) *sentRequest {
 	s := r.copyToSend(then)
 	s.began = now
 	if waitsLong {
-		s.ask.Until = now + e.values.maxWait()
+		s.ask.Patience = forward.Persistent
 	}
 	if r.deadline != 0 && r.pooled() && !r.def.Split {
 		// The other half is for the acting owner. But a distant owner gets the time that its answer needs.
-		s.ask.Latest = now + max((r.deadline-now)/2, r.to.RoundTrip()*3/2)
+		s.ask.Deadline = now + max((r.deadline-now)/2, r.to.RoundTrip()*3/2)
 	}
-	if started := e.asks.Start(&s.ask, now); !started {
+	if started := e.forwarder.Start(&s.ask, now); !started {
 		r.countIn(&e.stats.Unresponsive)
 		return nil
 	}
@@ -104,16 +104,15 @@ func (r *request) copyToSend(then func(*request)) *sentRequest {
 	if then == nil {
 		s.done = make(chan struct{})
 	}
-	fallback := r.def.spec.Fallback
-	s.ask = forward.Ask{
-		Request: &s.Request,
-		Caller:  s,
-		Class:   r.class(),
-		Ordered: r.purpose == InOrder,
-		Heard:   r.entry.Answered(),
-		Patient: fallback == spec.FallbackWait || fallback == spec.FallbackDeny,
-		Pooled:  r.pooled(),
-		Lasting: r.inBackground() && r.Op.Has(owner.Idempotent),
+	s.ask = forward.Request{
+		Body:     &s.Request,
+		Handler:  s,
+		Class:    r.class(),
+		Ordered:  r.purpose == InOrder,
+		KnownKey: r.entry.Answered(),
+	}
+	if r.inBackground() && r.Op.Has(owner.Idempotent) { // a timeout would only send it again, to an owner that is slow
+		s.ask.Patience = forward.Long
 	}
 	if r.def.Split {
 		s.ask.To = r.to
@@ -185,7 +184,7 @@ func (s *sentRequest) Answered(d *owner.Decision, now int64) {
 		s.resendRefund(now)
 	}
 	if s.worthRepeating(d.Status) {
-		if repeated := e.asks.Again(&s.ask, now); repeated {
+		if repeated := e.forwarder.Retry(&s.ask, now); repeated {
 			return
 		}
 	}

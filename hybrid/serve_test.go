@@ -92,7 +92,7 @@ func TestBacklogAtAnOwner(t *testing.T) {
 		"wait":        {FallbackWait, 3000, false, true, 150 * ms, sec},
 		"deny":        {FallbackDeny, 3000, false, true, 150 * ms, sec},
 		"too slow":    {FallbackWait, 60_000, false, false, sec, sec + 10*ms},
-		"dead, share": {FallbackShare, 6000, true, false, 0, 20*ms + tick}, // two timeouts from the death
+		"dead, share": {FallbackShare, 6000, true, false, 0, 25*ms + tick}, // two timeouts from the last reply
 		"dead, wait":  {FallbackWait, 6000, true, false, 0, 4 * tick},
 	} {
 		t.Run(name, func(t *testing.T) {

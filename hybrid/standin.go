@@ -23,7 +23,7 @@ const declined = owner.Full
 type standInAsk struct {
 	e       *Engine
 	request owner.Request
-	ask     forward.Ask
+	ask     forward.Request
 	take    *sentRequest // that waits for the answer; nil: nobody waits
 }
 
@@ -142,8 +142,9 @@ func (s *sentRequest) passToStandIn(awaited *membership.Peer, now int64) (waits 
 // start sends the ask. take may be nil.
 func (q *standInAsk) start(take *sentRequest, now int64) {
 	q.take = take
-	q.ask = forward.Ask{Request: &q.request, Caller: q, Class: forward.StandIn, To: q.ask.To}
-	if started := q.e.asks.Start(&q.ask, now); !started {
+	q.ask = forward.Request{Body: &q.request, Handler: q, Class: forward.Acting, To: q.ask.To}
+	q.ask.Deadline = now + q.e.forwarder.Timeout(q.ask.To) // the take has waited long enough for a backlog
+	if started := q.e.forwarder.Start(&q.ask, now); !started {
 		q.TimedOut(now)
 	}
 }

@@ -147,20 +147,6 @@ func (w *world) expectInEachPool(when string, tokens int64) {
 	}
 }
 
-// The owner's answer is late. The owner is heard meanwhile, so nobody else needs to decide.
-func TestATakeWaitsALittleLongerForAnOwnerThatIsHeard(t *testing.T) {
-	w := quiet(t, 5, 0, inMode(slow(90), Strict, FallbackShare))
-	o, backup, _ := w.roles("k")
-	heardAt := func() int64 { return backup.e.members.LastContact(o.name) }
-	before := heardAt()
-	w.until(sec, "a heartbeat", func() bool { return heardAt() > before })
-	w.sleep(tick - 45*ms) // the next one comes just before the timeout
-	backup.askDelay = 55 * ms
-	if d := backup.ask("k", 1); d.Source != SourceOwner {
-		t.Errorf("the owner has not decided: %+v", d)
-	}
-}
-
 // Credit covers the second key of a take-all at first, and is gone when the wait for the first key ends.
 func TestATakeAllWaitsOnceForASilentOwner(t *testing.T) {
 	w := leasedWorld(t, 5, perMinute(100))
@@ -333,7 +319,7 @@ func TestATimeoutThatOvertakesTheAnswerRefusesNobody(t *testing.T) {
 		var ended *request
 		take.init(third.limit, "k", owner.Take, 60)
 		sent := take.start(third.e.Now(), func(r *request) { ended = r })
-		sent.ask.Caller = overtaken{sent, timeOut}
+		sent.ask.Handler = overtaken{sent, timeOut}
 		w.until(sec, "the decision", func() bool { return ended != nil })
 		if !ended.result.OK {
 			t.Errorf("%s: the take was counted against itself: %+v", name, ended.result)

@@ -65,7 +65,7 @@ func (e *Engine) poll(now int64) int64 {
 	e.allowances.Poll(now)
 	rescan := e.rescan(now)
 	e.payDebts(now)
-	asks := e.asks.Poll(now)
+	asks := e.forwarder.Poll(now)
 	return earliest(records, copies, limits, rescan, asks)
 }
 

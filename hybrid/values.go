@@ -193,7 +193,7 @@ func (v *Values) WaitForStart() {
 	}
 	select {
 	case <-m.Ready():
-	case <-time.After(time.Duration(v.servedAt + v.maxWait() - v.e.Now())):
+	case <-time.After(time.Duration(v.servedAt + v.e.forwarder.FailoverTimeout() - v.e.Now())):
 	}
 }
 

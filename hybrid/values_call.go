@@ -60,19 +60,12 @@ func (c *Call) Wait() {
 	}
 }
 
-// maxWait is how long a call waits for an owner, in nanoseconds.
-// No fallback can stand in for a value, so a call must outlast a fail-over.
-// That takes about ten round trips: an election, a new table, and the hand-off.
-func (v *Values) maxWait() int64 {
-	return 2*v.e.cfg.ttl() + 10*max(int64(v.e.cfg.AskTimeout), v.e.members.Farthest.Load())
-}
-
 // pendingCall is a call that waits for the owner of its slot.
 type pendingCall struct {
 	asks    *forward.Client
 	call    *Call
 	request owner.Request
-	ask     forward.Ask
+	ask     forward.Request
 	ended   atomic.Bool
 }
 
@@ -84,18 +77,18 @@ func (v *Values) send(c *Call) {
 		w.Uint(uint64(c.Slot))
 		w.Blob(c.Request)
 	})
-	p := &pendingCall{asks: e.asks, call: c}
+	p := &pendingCall{asks: e.forwarder, call: c}
 	p.request = owner.Request{Op: owner.Run, Policy: anyThrottle, Body: body, Partition: v.partitionOf(c.Slot)}
-	p.ask = forward.Ask{Request: &p.request, Caller: p, Class: forward.Programs, Until: now + v.maxWait()}
+	p.ask = forward.Request{Body: &p.request, Handler: p, Class: forward.Programs, Patience: forward.Persistent}
 	if c.Slow {
 		p.ask.Class = forward.SlowPrograms
 	}
-	longOutage := !e.alone() && e.members.WithoutLease(now) > v.maxWait()
+	longOutage := !e.alone() && e.members.WithoutLease(now) > v.e.forwarder.FailoverTimeout()
 	if longOutage {
 		p.end(nil, ErrUndecided)
 		return
 	}
-	if !e.asks.Start(&p.ask, now) {
+	if !e.forwarder.Start(&p.ask, now) {
 		p.end(nil, ErrUndecided)
 	}
 }
@@ -108,7 +101,7 @@ func (p *pendingCall) Answered(d *owner.Decision, now int64) {
 	case owner.Denied:
 		p.end(nil, ErrNoHandler)
 	case owner.Retry:
-		if !p.asks.Again(&p.ask, now) {
+		if !p.asks.Retry(&p.ask, now) {
 			p.end(nil, ErrUndecided)
 		}
 	default:

@@ -477,7 +477,7 @@ type worldContext struct {
 // Done runs the world until the node waits for no owner. So the caller finds its answer, and does not block.
 func (c worldContext) Done() <-chan struct{} {
 	c.n.settle()
-	c.n.w.until(5*sec, "all answers", func() bool { return c.n.e.asks.Waiting() == 0 })
+	c.n.w.until(5*sec, "all answers", func() bool { return c.n.e.forwarder.Waiting() == 0 })
 	return nil
 }
 

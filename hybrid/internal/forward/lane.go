@@ -17,64 +17,69 @@ const (
 	KindPrograms = 'V' // of the classes Programs and SlowPrograms
 )
 
-// Class sorts the asks for one owner. Each class has its own lane, so no class waits behind another.
+// Class sorts the requests for one owner. Each class has its own lane, so no class waits behind another.
 type Class uint8
 
 // The classes.
 const (
 	Plain        Class = iota // the owner answers at once
-	Confirmed                 // their answers wait for the backup
-	Background                // reports and debts: nobody waits for them
+	Confirmed                 // the answer waits for the backup
+	Background                // reports and debts, for which nobody waits
 	Programs                  // operations on values
 	SlowPrograms              // those that are known to run long
-	StandIn                   // for a stand-in; they get one short wait
+	Acting                    // for an acting owner
 )
 
 const (
-	// window is how many asks of a lane may be on their way. Those of several nodes fit into a socket buffer.
+	// window is how many requests of a lane may be in flight. The windows of several nodes fit into a socket buffer.
 	window = 256
-	// eagerCalls is how many calls of a lane leave at once. Further asks gather, as in Nagle's algorithm: until an
-	// answer comes, a packet is full, or gatherFor is over.
-	eagerCalls = 2
-	fullPacket = 28 // about how many asks fill a packet
-	gatherFor  = int64(2 * time.Millisecond)
+	// eagerBatches is how many batches of a lane leave without delay. Further requests are coalesced, as in Nagle's
+	// algorithm, until a reply arrives, a packet is full, or maxDelay has passed.
+	eagerBatches = 2
+	fullPacket   = 28 // about how many requests fill a packet
+	maxDelay     = int64(2 * time.Millisecond)
 )
 
 type laneID struct {
-	to      *membership.Peer
-	class   Class
-	ordered bool // see Ask.Ordered
-	heard   bool // see Ask.Heard. New keys come in floods, and busy keys must not wait behind them.
+	to       *membership.Peer
+	class    Class
+	ordered  bool
+	knownKey bool // new keys come in floods, and hot keys must not wait behind them
 
-	// voidable asks lose their whole reply if the partition of one of them moves before the backup has confirmed it.
-	// They are safe to repeat, but a take in the same message would be charged twice.
+	// voidable requests lose their whole reply if the partition of one of them moves before the backup has confirmed it.
+	// They are safe to retry, but a take in the same message would be charged twice.
 	voidable bool
 }
 
-// lane is the asks of one class for one owner.
+// lane is the queue of one class of requests for one owner.
 type lane struct {
 	laneID
-	queue              []*Ask
-	calls              []*call // on their way
-	inFlight           int     // asks in them
-	overdue            int     // of these asks, those that have timed out
-	sentAt, answeredAt int64
+	queue    []*Request
+	batches  []*batch // in flight
+	inFlight int      // the requests in them
+	overdue  int      // of these, the ones that have timed out
+
+	sentAt                   int64 // when the last batch left
+	answeredAt, answeredSent int64 // when the last reply arrived, and when its batch had left
 }
 
-// busy says that an ask is part of a backlog. For a new key, a shorter queue already counts as a backlog.
-func (l *lane) busy(a *Ask) bool {
-	waiting := l.inFlight - l.overdue + len(l.queue)
-	if a.Heard {
-		return waiting >= window
+// batch is one message and the requests in it.
+type batch struct {
+	lane     *lane
+	requests []*Request
+	msg      *wire.Writer
+}
+
+func (c *Client) laneFor(r *Request, to *membership.Peer) *lane {
+	id := laneID{to: to, class: r.Class, ordered: r.Ordered, knownKey: r.KnownKey && !r.Ordered,
+		voidable: r.Body.DroppedByMerge()}
+	l := c.byID[id]
+	if l == nil {
+		l = &lane{laneID: id}
+		c.byID[id] = l
+		c.lanes = append(c.lanes, l)
 	}
-	return waiting >= window/4
-}
-
-// call is one message and the asks in it.
-type call struct {
-	lane *lane
-	asks []*Ask
-	msg  *wire.Writer
+	return l
 }
 
 var (
@@ -83,30 +88,30 @@ var (
 )
 
 // pack appends the messages that may leave now.
-func (c *Client) pack(calls []*call, l *lane, now int64) []*call {
+func (c *Client) pack(batches []*batch, l *lane, now int64) []*batch {
 	for {
-		for len(l.queue) > 0 && l.queue[0].timedOut() {
+		for len(l.queue) > 0 && l.queue[0].state == expired {
 			l.pop()
 		}
-		if len(l.queue) == 0 || l.inFlight >= window || c.gathers(l, now) {
-			return calls
+		if len(l.queue) == 0 || l.inFlight >= window || c.coalesces(l, now) {
+			return batches
 		}
-		x := c.write(l, now)
-		l.calls = append(l.calls, x)
-		l.inFlight += len(x.asks)
+		b := c.write(l, now)
+		l.batches = append(l.batches, b)
+		l.inFlight += len(b.requests)
 		l.sentAt = now
-		calls = append(calls, x)
+		batches = append(batches, b)
 	}
 }
 
-// gathers says that the queued asks of a lane wait for more asks, or for an answer.
-func (c *Client) gathers(l *lane, now int64) bool {
+// coalesces reports whether the queued requests of a lane wait for more requests, or for a reply.
+func (c *Client) coalesces(l *lane, now int64) bool {
 	if l.ordered { // packets may overtake each other, so one large message goes at a time, unless it takes long
-		return len(l.calls) > 0 && now < l.sentAt+c.Wait(l.to)/4
+		return len(l.batches) > 0 && now < l.sentAt+c.Timeout(l.to)/4
 	}
-	enoughCalls := len(l.calls) >= eagerCalls
-	packetHasRoom := len(l.queue) < fullPacket
-	return enoughCalls && packetHasRoom && now < l.sentAt+gatherFor
+	enoughInFlight := len(l.batches) >= eagerBatches
+	packetNotFull := len(l.queue) < fullPacket
+	return enoughInFlight && packetNotFull && now < l.sentAt+maxDelay
 }
 
 func (l *lane) pop() {
@@ -114,9 +119,9 @@ func (l *lane) pop() {
 	l.queue = l.queue[1:]
 }
 
-// write moves asks from the queue into a message, so that the message and its reply fit into a packet each.
+// write moves requests from the queue into a message, so that the message and its reply fit into a packet each.
 // Only an ordered lane writes larger messages. A policy is written at its first use.
-func (c *Client) write(l *lane, now int64) *call {
+func (c *Client) write(l *lane, now int64) *batch {
 	w := writers.Get().(*wire.Writer)
 	w.Reset()
 	if l.class == Programs || l.class == SlowPrograms {
@@ -128,41 +133,41 @@ func (c *Client) write(l *lane, now int64) *call {
 	w.Uint(c.cfg.Members.Process())
 	w.Int(now)
 	w.End(head)
-	x := &call{lane: l, msg: w, asks: make([]*Ask, 0, min(len(l.queue), 2*fullPacket))}
+	b := &batch{lane: l, msg: w, requests: make([]*Request, 0, min(len(l.queue), 2*fullPacket))}
 	policies := make([]*owner.Policy, 0, 8)
-	room := c.cfg.MaxMessage()
+	maxSize := c.cfg.MaxMessage()
 	if l.ordered {
-		room *= window / fullPacket // one message carries a whole window
+		maxSize *= window / fullPacket // one message carries a whole window
 	}
 	replySize := w.Len()
 	for ; len(l.queue) > 0; l.pop() {
-		a := l.queue[0]
-		if a.timedOut() {
+		r := l.queue[0]
+		if r.state == expired {
 			continue
 		}
 		start := w.Len()
-		i := slices.Index(policies, a.Request.Policy)
+		i := slices.Index(policies, r.Body.Policy)
 		w.Int(int64(i)) // -1 says that a new policy follows
 		if i < 0 {
-			policies = append(policies, a.Request.Policy)
-			a.Request.Policy.Write(w)
+			policies = append(policies, r.Body.Policy)
+			r.Body.Policy.Write(w)
 		}
-		a.Request.Write(w, now)
-		replySize += a.Request.DecisionSize()
-		tooLarge := max(w.Len(), replySize) > room
-		if tooLarge && len(x.asks) > 0 { // the first ask always goes
+		r.Body.Write(w, now)
+		replySize += r.Body.DecisionSize()
+		tooLarge := max(w.Len(), replySize) > maxSize
+		if tooLarge && len(b.requests) > 0 { // the first request always goes
 			w.Truncate(start)
 			break
 		}
-		a.inFlight = true
-		a.Sent = now
-		x.asks = append(x.asks, a)
+		c.become(r, inFlight)
+		r.Sent = now
+		b.requests = append(b.requests, r)
 	}
-	return x
+	return b
 }
 
-// Read is the owner's side of a call. It reads a message after its first field, and calls decide for each request.
-// The request is valid only during that call. Read appends the decisions to reply.
+// Read is the owner's side of a batch. It reads a message after its first field, and calls decide for each request.
+// The request is valid only until decide returns. Read appends the decisions to reply.
 func Read(in *wire.Reader, reply *wire.Writer, m *membership.Members, now int64,
 	decide func(r *owner.Request, d *owner.Decision, sent int64)) {
 	head := in.Begin()
@@ -183,7 +188,7 @@ func Read(in *wire.Reader, reply *wire.Writer, m *membership.Members, now int64,
 			i = int64(len(policies))
 			policies = append(policies, owner.ReadPolicy(in))
 		} else if i >= int64(len(policies)) {
-			in.Fail(errors.New("ask: a request without policy"))
+			in.Fail(errors.New("forward: a request without policy"))
 		}
 		r.Read(in, sent)
 		if in.Err() != nil {
@@ -192,7 +197,7 @@ func Read(in *wire.Reader, reply *wire.Writer, m *membership.Members, now int64,
 		r.Policy = policies[i]
 		r.From = from
 		d = owner.Decision{}
-		if !ageKnown { // the uses may be of a window that is long over. A sync will bring them.
+		if !ageKnown { // the usage may be from a window that is long over; a sync will bring it
 			r.Usage = owner.Usage{}
 		}
 		if r.Supported() {
@@ -205,56 +210,55 @@ func Read(in *wire.Reader, reply *wire.Writer, m *membership.Members, now int64,
 	}
 }
 
-func (c *Client) send(calls []*call) {
-	for _, x := range calls {
-		// A call that was sent and has no reply may have been counted. A call that was never sent is safe to repeat.
-		done := func(reply []byte, _ error) { c.finish(x, reply, owner.Unknown) }
-		if err := c.cfg.Send(x.lane.to, x.msg.Bytes(), done); err != nil {
-			c.finish(x, nil, owner.Retry)
+func (c *Client) send(batches []*batch) {
+	for _, b := range batches {
+		// A batch that was sent and has no reply may have been counted. One that was never sent is safe to retry.
+		done := func(reply []byte, _ error) { c.finish(b, reply, owner.Unknown) }
+		if err := c.cfg.Send(b.lane.to, b.msg.Bytes(), done); err != nil {
+			c.finish(b, nil, owner.Retry)
 		}
-		writers.Put(x.msg)
+		writers.Put(b.msg)
 	}
 }
 
-// finish ends a call, and sends the next ones. Without a reply, each ask gets failure as its status.
-func (c *Client) finish(x *call, reply []byte, failure owner.Status) {
+// finish ends a batch, and sends the next ones. Without a reply, each request gets failure as its status.
+func (c *Client) finish(b *batch, reply []byte, failure owner.Status) {
 	now := c.cfg.Now()
-	l := x.lane
+	l := b.lane
 	c.mu.Lock()
-	i := slices.Index(l.calls, x)
-	if i < 0 { // the call has ended already: see abandon
+	i := slices.Index(l.batches, b)
+	if i < 0 { // the batch has ended already: see abandon
 		c.mu.Unlock()
 		return
 	}
 	overdue := 0
-	for _, a := range x.asks {
-		a.inFlight = false
-		if a.timedOut() {
+	for _, r := range b.requests {
+		if r.state == expired {
 			overdue++
 		} else {
-			c.remove(a)
+			c.become(r, idle)
 		}
 	}
-	l.calls = slices.Delete(l.calls, i, i+1)
-	l.inFlight -= len(x.asks)
+	l.batches = slices.Delete(l.batches, i, i+1)
+	l.inFlight -= len(b.requests)
 	if len(reply) > 0 {
-		l.answeredAt = now
+		l.answeredAt, l.answeredSent = now, b.requests[0].Sent
 	}
-	calls := c.pack(nil, l, now)
+	batches := c.pack(nil, l, now)
 	c.mu.Unlock()
-	c.send(calls)
+	c.send(batches)
 
-	c.deliver(x, reply, failure, now)
-	if overdue > 0 { // the lane counts late asks until their callers have got the outcome
+	c.deliver(b, reply, failure, now)
+	if overdue > 0 { // the lane counts late requests until their handlers have the outcome
 		c.mu.Lock()
 		l.overdue -= overdue
 		c.mu.Unlock()
 	}
 }
 
-// deliver gives each caller its decision. It is called without mu.
-func (c *Client) deliver(x *call, reply []byte, failure owner.Status, now int64) {
-	l := x.lane
+// deliver gives each handler its decision. It is called without mu.
+func (c *Client) deliver(b *batch, reply []byte, failure owner.Status, now int64) {
+	l := b.lane
 	in := readers.Get().(*wire.Reader)
 	in.Reset(reply)
 	head := in.Begin()
@@ -265,23 +269,23 @@ func (c *Client) deliver(x *call, reply []byte, failure owner.Status, now int64)
 		l.to.NoteContact(now)
 	}
 	var d owner.Decision
-	for _, a := range x.asks {
+	for _, r := range b.requests {
 		d = owner.Decision{Status: failure}
 		if len(reply) > 0 {
-			d.Read(in, a.Request.Op)
+			d.Read(in, r.Body.Op)
 		}
-		a.Decided = max(a.Sent, decided)
-		a.Caller.Answered(&d, now)
+		r.Decided = max(r.Sent, decided)
+		r.Handler.Answered(&d, now)
 	}
 	readers.Put(in)
 }
 
-// abandon ends a call to a dead owner. The outcome is unknown: the backup may have a request whose reply was lost.
+// abandon ends a batch for a dead owner. The outcome is unknown: the backup may have a request whose reply was lost.
 // That is rare. Commands on values would fail on an unknown outcome, so they count as not carried out.
-func (c *Client) abandon(x *call) {
-	if x.lane.class == Programs || x.lane.class == SlowPrograms {
-		c.finish(x, nil, owner.Retry)
+func (c *Client) abandon(b *batch) {
+	if b.lane.class == Programs || b.lane.class == SlowPrograms {
+		c.finish(b, nil, owner.Retry)
 	} else {
-		c.finish(x, nil, owner.Unknown)
+		c.finish(b, nil, owner.Unknown)
 	}
 }

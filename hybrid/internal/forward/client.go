@@ -1,0 +1,243 @@
+package forward
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/membership"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+)
+
+// pollEvery is the longest pause between two attempts, and between two checks for timeouts.
+const pollEvery = int64(5 * time.Millisecond)
+
+// Config configures a Client.
+type Config struct {
+	Members    *membership.Members
+	Timeout    int64 // see Client.Timeout
+	Lease      int64 // see Client.FailoverTimeout
+	Now        func() int64
+	MaxMessage func() int // the size of a packet, in bytes
+	Wake       func()     // schedules a call of Poll
+
+	// Send sends a message that the receiver passes to Read.
+	Send func(to *membership.Peer, msg []byte, done func(reply []byte, err error)) error
+}
+
+// Client forwards the requests of one node. It is safe for concurrent use.
+type Client struct {
+	Retries atomic.Uint64 // attempts after the first
+	cfg     Config
+
+	mu        sync.Mutex
+	waiting   []*Request
+	lanes     []*lane
+	byID      map[laneID]*lane
+	pollAt    int64 // 0: no Poll is due
+	resumedAt int64 // when the last pause of this node ended
+	closed    bool
+}
+
+// New returns an idle client.
+func New(cfg Config) *Client { return &Client{cfg: cfg, byID: map[laneID]*lane{}} }
+
+// Waiting returns the number of requests that have neither an answer nor timed out.
+func (c *Client) Waiting() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.waiting)
+}
+
+// Start sends a request. It returns false, and never calls the handler, if no owner is available.
+func (c *Client) Start(r *Request, now int64) bool {
+	c.startTimer(r, now)
+	c.mu.Lock()
+	if waits := c.enqueue(r, now); !waits {
+		c.mu.Unlock()
+		return false
+	}
+	var few [2]*batch
+	batches := few[:0]
+	if r.state == queued {
+		batches = c.pack(batches, r.lane, now)
+	}
+	c.pollBy(min(now+min(pollEvery, c.cfg.Timeout), r.Deadline))
+	c.mu.Unlock()
+	c.send(batches)
+	return true
+}
+
+// Retry sends a request again, after 1, 2, 4 and from then on 5 ms. It returns false if the request has timed out.
+func (c *Client) Retry(r *Request, now int64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if r.state == expired || c.closed {
+		return false
+	}
+	c.Retries.Add(1)
+	r.retryAt = now + min(pollEvery, int64(time.Millisecond)<<min(r.retries, 3))
+	r.retries++
+	c.become(r, backoff)
+	c.pollBy(r.retryAt)
+	return true
+}
+
+// pollBy schedules a Poll at the given time or earlier.
+func (c *Client) pollBy(at int64) {
+	if c.pollAt == 0 || at < c.pollAt {
+		c.pollAt = at
+		c.cfg.Wake()
+	}
+}
+
+// target returns the node that the next attempt goes to, or nil.
+func (c *Client) target(r *Request) *membership.Peer {
+	return cmp.Or(r.To, c.cfg.Members.Routes().Owners[r.Body.Partition])
+}
+
+// mayWaitFor reports whether a node is worth waiting for. A request that names its node has no other choice.
+func (c *Client) mayWaitFor(r *Request, to *membership.Peer, now int64) bool {
+	return r.To != nil || c.cfg.Members.Available(to, now)
+}
+
+// enqueue puts a request into the lane of its current owner. It returns false if the request must end instead.
+func (c *Client) enqueue(r *Request, now int64) bool {
+	to := c.target(r)
+	switch {
+	case c.closed:
+		return false
+	case c.mayWaitFor(r, to, now):
+		r.lane = c.laneFor(r, to)
+		r.lane.queue = append(r.lane.queue, r)
+		c.become(r, queued)
+		return true
+	case r.Patience == Persistent:
+		r.retryAt = now + pollEvery
+		c.become(r, backoff)
+		return true
+	}
+	return false
+}
+
+// Poll sends the retries that are due, and times requests out. It returns the time of the next Poll, or 0.
+func (c *Client) Poll(now int64) (next int64) {
+	var unsent, unanswered []*Request
+
+	c.mu.Lock()
+	if paused := c.pollAt != 0 && now-c.pollAt > c.cfg.Timeout/2; paused { // answers may be waiting in the socket
+		c.resumedAt = now
+	}
+	next = now + min(pollEvery, c.cfg.Timeout)
+	for i := 0; i < len(c.waiting); {
+		r := c.waiting[i]
+		if expiry := c.expiry(r, now); now < expiry && c.keepWaiting(r, now) {
+			next = min(next, expiry)
+			if r.state == backoff {
+				next = min(next, r.retryAt)
+			}
+			i++
+			continue
+		}
+		if r.state == inFlight {
+			r.lane.overdue++
+			unanswered = append(unanswered, r)
+		} else {
+			unsent = append(unsent, r)
+		}
+		c.become(r, expired) // another request takes place i
+	}
+	batches, dead := c.pollLanes(now)
+	// Each Poll visits all requests, so polls become rarer as requests pile up.
+	next = max(next, now+min(pollEvery, int64(len(c.waiting))*int64(time.Microsecond)))
+	if len(c.waiting) == 0 {
+		next = 0
+	}
+	c.pollAt = next
+	c.mu.Unlock()
+
+	c.send(batches)
+	for _, r := range unanswered {
+		r.Handler.TimedOut(now)
+	}
+	for _, b := range dead {
+		c.abandon(b)
+	}
+	for _, r := range unsent {
+		r.Handler.Answered(&owner.Decision{Status: owner.Retry}, now)
+	}
+	return next
+}
+
+// pollLanes returns the batches that may leave now, and those that wait for a dead owner. It drops idle lanes.
+func (c *Client) pollLanes(now int64) (batches, dead []*batch) {
+	c.lanes = slices.DeleteFunc(c.lanes, func(l *lane) bool {
+		batches = c.pack(batches, l, now)
+		if l.to.Dead.Load() {
+			dead = append(dead, l.batches...)
+		}
+		unused := len(l.batches) == 0 && len(l.queue) == 0 && now > l.sentAt+int64(time.Minute)
+		if unused {
+			delete(c.byID, l.laneID)
+		}
+		return unused
+	})
+	return batches, dead
+}
+
+// keepWaiting queues a retry that is due. It returns false if the request has no node left to wait for.
+func (c *Client) keepWaiting(r *Request, now int64) bool {
+	switch {
+	case c.closed:
+		return false
+	case r.state == backoff:
+		return now < r.retryAt || c.enqueue(r, now)
+	}
+	// An unresponsive owner may still answer, and a dead one's batches are abandoned. Either allows a retry.
+	outcomeWillCome := r.lane.to == c.target(r) || r.lane.to.Dead.Load()
+	return r.Patience == Persistent && outcomeWillCome || c.mayWaitFor(r, r.lane.to, now)
+}
+
+// Overdue reports whether a node may still answer requests that have timed out.
+func (c *Client) Overdue(p *membership.Peer) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.ContainsFunc(c.lanes, func(l *lane) bool { return l.to == p && l.overdue > 0 })
+}
+
+// Unanswered returns the tokens of a request's key that were sent to a node and have no answer yet.
+func (c *Client) Unanswered(of *owner.Request, to *membership.Peer) (u owner.Unanswered) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, l := range c.lanes {
+		if l.to != to {
+			continue
+		}
+		for _, b := range l.batches {
+			for _, r := range b.requests {
+				if chargesKeyOf(r.Body, of) {
+					u.Tokens += min(r.Body.N, of.Policy.Rule.Limit()-u.Tokens)
+					u.Since = min(cmp.Or(u.Since, r.Sent), r.Sent)
+				}
+			}
+		}
+	}
+	return u
+}
+
+// chargesKeyOf reports whether r spends tokens at the owner of another request's key.
+func chargesKeyOf(r, other *owner.Request) bool {
+	sameKey := r.Hash == other.Hash && r.Key == other.Key && r.Policy.Limit == other.Policy.Limit
+	spends := r.Op == owner.Take || r.Op == owner.Charge
+	return sameKey && spends && r.N > 0 && !r.Acting
+}
+
+// Close times out all requests, and rejects new ones.
+func (c *Client) Close(now int64) {
+	c.mu.Lock()
+	c.closed = true
+	c.mu.Unlock()
+	c.Poll(now)
+}

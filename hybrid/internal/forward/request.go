@@ -1,0 +1,168 @@
+// Package forward sends requests to the owners of their keys, and decides when they time out.
+//
+// A lone request leaves at once. Under load, the requests for one owner queue in a lane and share a message.
+// Retransmission and deduplication are left to the network. All times are nanoseconds of this node's clock.
+//
+// # Timeouts
+//
+// A request times out one timeout after its last sign of progress: its own start, a reply to the requests ahead of it
+// in the lane, or the end of a pause of this node. During a handoff the timeout is at least the heartbeat timeout, and
+// a request that no fallback can allow also counts the transfer of records as progress. No request waits for longer
+// than 20 timeouts, beyond its deadline, or for a node that is unresponsive. [Client.expiry] is that rule.
+//
+// # Locking
+//
+// Client.mu guards all lanes and the state of all requests. It is a leaf lock: messages are sent and handlers are
+// called without it.
+package forward
+
+import (
+	"cmp"
+
+	"github.com/jatah-io/jatah/hybrid/internal/membership"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+)
+
+const (
+	// maxTimeouts bounds the total wait of a request that keeps seeing progress.
+	maxTimeouts = 20
+	// backupCopyTimeouts is for how many heartbeat timeouts after a handoff a new backup may still be receiving records.
+	backupCopyTimeouts = 10
+)
+
+// Handler receives the outcome of a Request.
+type Handler interface {
+	// Answered delivers the outcome of an attempt. If that is owner.Retry or owner.Unknown, it may call Client.Retry.
+	Answered(d *owner.Decision, now int64)
+	// TimedOut reports a timeout while an attempt is in flight. Answered is still called, usually later.
+	TimedOut(now int64)
+}
+
+// Patience selects the timeout of a request.
+type Patience uint8
+
+const (
+	// Normal is Client.Timeout, or twice that if the answer waits for the backup.
+	Normal Patience = iota
+	// Long is Client.FailoverTimeout.
+	Long
+	// Persistent is like Long, but the request outlasts an unresponsive owner and goes on to the next one.
+	Persistent
+)
+
+// Request is one operation on its way to an owner, with all its attempts.
+type Request struct {
+	Body     *owner.Request
+	Handler  Handler
+	Class    Class
+	To       *membership.Peer // nil: the current owner of the key
+	KnownKey bool             // an owner has answered for the key before
+	Ordered  bool             // part of a batch: it should not overtake earlier requests
+	Patience Patience
+	Deadline int64 // 0: Start sets it to the longest wait
+
+	Began         int64 // when Start was called
+	Sent, Decided int64 // of the last attempt
+
+	state      state
+	index      int // in Client.waiting
+	lane       *lane
+	timeout    int64
+	progressAt int64
+	retries    int
+	retryAt    int64 // in state backoff
+}
+
+// state is the state of a Request. Only Client.become changes it:
+//
+//	idle --Start--> queued --sent--> inFlight --reply--> idle --Retry--> backoff --due--> queued
+//
+// A persistent request also goes to backoff while it has no owner. A timeout leads from queued, inFlight and backoff
+// to expired, which is final.
+type state uint8
+
+const (
+	idle state = iota // the handler has the request
+	queued
+	inFlight
+	backoff
+	expired
+)
+
+// waits reports whether a request in this state is in Client.waiting.
+func (s state) waits() bool { return s != idle && s != expired }
+
+// become changes the state of a request, and keeps c.waiting in step.
+func (c *Client) become(r *Request, s state) {
+	switch {
+	case s.waits() && !r.state.waits():
+		r.index = len(c.waiting)
+		c.waiting = append(c.waiting, r)
+	case !s.waits() && r.state.waits(): // the last request takes its place
+		n := len(c.waiting) - 1
+		c.waiting[r.index] = c.waiting[n]
+		c.waiting[r.index].index = r.index
+		c.waiting[n] = nil
+		c.waiting = c.waiting[:n]
+	}
+	r.state = s
+}
+
+// Awaited returns the node that has the attempt for which Handler.TimedOut was called.
+func (r *Request) Awaited() *membership.Peer { return r.lane.to }
+
+// Timeout returns Config.Timeout, or more if members are far apart. to may be nil.
+func (c *Client) Timeout(to *membership.Peer) int64 {
+	return c.cfg.Members.ForwardTimeout(to, c.cfg.Timeout)
+}
+
+// FailoverTimeout returns the time in which an owner is replaced: its lease expires, and then an election, a new view
+// and the handoff take about ten round trips.
+func (c *Client) FailoverTimeout() int64 {
+	return 2*c.cfg.Lease + 10*max(c.cfg.Timeout, c.cfg.Members.Farthest.Load())
+}
+
+// startTimer sets the timeout of a new request, and bounds its deadline.
+func (c *Client) startTimer(r *Request, now int64) {
+	r.Began, r.progressAt = now, now
+	r.timeout = c.Timeout(c.target(r))
+	if r.Patience != Normal {
+		r.timeout = c.FailoverTimeout()
+	}
+	latest := now + maxTimeouts*r.timeout
+	r.Deadline = min(latest, cmp.Or(r.Deadline, latest))
+	if r.Patience == Normal && r.Class == Confirmed {
+		r.timeout *= 2
+	}
+}
+
+// expiry notes the progress of a request, and returns when it times out if there is no more.
+func (c *Client) expiry(r *Request, now int64) int64 {
+	m := c.cfg.Members
+	r.progressAt = max(r.progressAt, c.resumedAt)
+	if r.retries == 0 && r.isBehindLastReply() { // an owner that answers only "retry" makes no progress
+		r.progressAt = max(r.progressAt, r.lane.answeredAt)
+	}
+	needsBackup := r.Body.Policy.NeedsBackup
+	if m.Started() && (needsBackup || r.Patience == Persistent) {
+		r.progressAt = max(r.progressAt, m.MovingAt.Load())
+	}
+	timeout := r.timeout
+	if m.Busy(now) || needsBackup && c.backupsMayBeCopying(now) {
+		timeout = max(timeout, m.HeartbeatTimeout())
+	}
+	return min(r.progressAt+timeout, r.Deadline)
+}
+
+// isBehindLastReply reports whether the lane's last reply was to a message that left no later than r.
+func (r *Request) isBehindLastReply() bool {
+	return r.state == queued || r.state == inFlight && r.lane.answeredSent <= r.Sent
+}
+
+// backupsMayBeCopying reports whether a recent handoff may still delay the confirmations of backups. A new owner
+// begins to copy a partition only when it has received all of it.
+func (c *Client) backupsMayBeCopying(now int64) bool {
+	m := c.cfg.Members
+	began := max(m.Routes().Since, m.MovingAt.Load())
+	return m.Started() && now < began+backupCopyTimeouts*m.HeartbeatTimeout()
+}
