@@ -227,8 +227,8 @@ func (c Config) hybrid(net hybrid.Network, r ring.Config, maxMessage int) hybrid
 	overflow, _ := hybrid.ParseOverflow(c.Overflow) // validate has checked it
 	return hybrid.Config{
 		Node: c.Node, Zone: c.Zone, Network: net, Ring: r, SpreadValues: c.RedisCluster, MaxMessage: maxMessage,
-		Tick: c.SyncInterval, AskTimeout: c.AskTimeout,
-		Settle: c.Settle, Grace: engineGrace(c.Grace), Expect: c.Expect,
+		Tick: c.SyncInterval, ForwardTimeout: c.AskTimeout,
+		HandoffTimeout: c.Settle, Grace: engineGrace(c.Grace), Expect: c.Expect,
 		MaxKeys: c.MaxKeys, MaxMemory: c.MaxMemory, Overflow: overflow,
 		Saves: c.StateDir != "", Logger: c.Logger,
 	}

@@ -182,7 +182,7 @@ func TestAnUnresponsiveNodeIsChargedOnlyWhenItReports(t *testing.T) {
 	w := a.w
 	w.mute(a.simNode)
 	expect(t, "passed", []int{a.spendAllowance(), b.takes("k", 200)}, 25, 100)
-	home.check(w.slowest < int64(home.e.cfg.AskTimeout), "a decision took %v", time.Duration(w.slowest))
+	home.check(w.slowest < int64(home.e.cfg.ForwardTimeout), "a decision took %v", time.Duration(w.slowest))
 	w.mend()
 	w.sleep(3 * tick)
 	home.has(-25)

@@ -86,7 +86,7 @@ func (e *Engine) payOne(debt owner.Request, now int64, then func(done bool)) {
 	r.startThen(now, func(r *request) {
 		current := r.Request
 		e.refreshDebt(&current, e.Now()) // it may have changed while it was in flight
-		told := !mustBeTold(r.Op, r.answer.Status)
+		told := !mustResend(r.Op, r.answer.Status)
 		then(told && current.Op == r.Op)
 	})
 }

@@ -8,7 +8,7 @@ import (
 
 // decide lets this node's owner decide a request of any node. It makes room for a new key, and sends the recalls.
 // It returns true if credit has come back, so that a retry is worth it at once.
-func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (creditCameBack bool) {
+func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (grantReturned bool) {
 	o := e.owner
 	if r.Policy.Split {
 		o = e.split
@@ -35,10 +35,10 @@ func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (creditC
 	}
 	for _, recall := range recalls {
 		if e.recallGrant(now, r, recall) {
-			creditCameBack = true
+			grantReturned = true
 		}
 	}
-	return creditCameBack
+	return grantReturned
 }
 
 // recallGrant asks the holder of granted credit to return it. It says whether the credit is back already.

@@ -39,21 +39,21 @@ type (
 
 // Config is an engine's configuration. Zero fields mean the defaults named beside them.
 type Config struct {
-	Node       string  // this member's name
-	Zone       string  // where it runs; backups and voters are spread over the zones; "": a zone of its own
-	Network    Network // nil: a node alone, which owns all keys
-	Ring       ring.Config
-	Tick       time.Duration // sync interval; 100 ms
-	AskTimeout time.Duration // the least wait for an owner, see Limit.Take; 50 ms
-	Settle     time.Duration // longest wait for a hand-off that makes no progress; 2 s
-	Grace      time.Duration // how long nodes without a majority wait to found a cluster; 60 s; negative: for ever
-	Expect     int           // if not 0, a cluster is founded only by more than half as many nodes
-	MaxMessage int           // bytes; 1200
-	MaxKeys    int           // keys that this node owns; 1 << 20, or no bound if MaxMemory is set
-	MaxMemory  int64         // bytes of keys and what is stored of them; 0: no bound
-	Overflow   Overflow      // what a new key gets when there is no room
-	Saves      bool          // nodes have state files, which hold keys without room
-	Logger     *slog.Logger  // nil: discards
+	Node           string  // this member's name
+	Zone           string  // where it runs; backups and voters are spread over the zones; "": a zone of its own
+	Network        Network // nil: a node alone, which owns all keys
+	Ring           ring.Config
+	Tick           time.Duration // sync interval; 100 ms
+	ForwardTimeout time.Duration // the least wait for an owner, see Limit.Take; 50 ms
+	HandoffTimeout time.Duration // longest wait for a hand-off that makes no progress; 2 s
+	Grace          time.Duration // how long nodes without a majority wait to found a cluster; 60 s; negative: for ever
+	Expect         int           // if not 0, a cluster is founded only by more than half as many nodes
+	MaxMessage     int           // bytes; 1200
+	MaxKeys        int           // keys that this node owns; 1 << 20, or no bound if MaxMemory is set
+	MaxMemory      int64         // bytes of keys and what is stored of them; 0: no bound
+	Overflow       Overflow      // what a new key gets when there is no room
+	Saves          bool          // nodes have state files, which hold keys without room
+	Logger         *slog.Logger  // nil: discards
 
 	// SpreadValues places values and throttles on all members, by their slots. Otherwise one member owns them all.
 	SpreadValues bool
@@ -63,8 +63,8 @@ type Config struct {
 
 func (c Config) withDefaults() Config {
 	c.Tick = cmp.Or(c.Tick, 100*time.Millisecond)
-	c.AskTimeout = cmp.Or(c.AskTimeout, 50*time.Millisecond)
-	c.Settle = cmp.Or(c.Settle, 2*time.Second)
+	c.ForwardTimeout = cmp.Or(c.ForwardTimeout, 50*time.Millisecond)
+	c.HandoffTimeout = cmp.Or(c.HandoffTimeout, 2*time.Second)
 	c.Grace = cmp.Or(c.Grace, time.Minute)
 	c.MaxMessage = cmp.Or(c.MaxMessage, 1200)
 	c.Ring.Partitions = cmp.Or(c.Ring.Partitions, ring.DefaultPartitions)
@@ -86,8 +86,8 @@ func (c *Config) partitions() int {
 // ttl is how long credit and leases last, in ns. With less than half a second, a busy processor would end them.
 func (c *Config) ttl() int64 { return int64(max(5*c.Tick, time.Second/2)) }
 
-// standingLease is how long a node may use standing credit without an answer of the owner, in ns: 2 s by default.
-func (c *Config) standingLease() int64 { return 4 * c.ttl() }
+// allowanceLease is how long a node may use standing credit without an answer of the owner, in ns: 2 s by default.
+func (c *Config) allowanceLease() int64 { return 4 * c.ttl() }
 
 // Engine decides for one node. It is safe for concurrent use, and must not be copied.
 type Engine struct {
@@ -144,7 +144,7 @@ func newEngine(cfg Config, loops driver) *Engine {
 	e.Fit(cfg.MaxMessage)
 	e.initMembers()
 	e.initOwners()
-	e.initAskers()
+	e.initForwarding()
 	e.values.init(e)
 	return e
 }
@@ -159,7 +159,7 @@ func (e *Engine) initMembers() {
 		Ring:           cfg.Ring,
 		Partitions:     cfg.partitions(),
 		Tick:           cfg.Tick,
-		HandoffTimeout: cfg.Settle,
+		HandoffTimeout: cfg.HandoffTimeout,
 		Grace:          cfg.Grace,
 		Expect:         cfg.Expect,
 		Log:            cfg.Logger,
@@ -178,7 +178,7 @@ func (e *Engine) initMembers() {
 func (e *Engine) initOwners() {
 	cfg, tick := &e.cfg, int64(e.cfg.Tick)
 	farthest := &e.members.Farthest
-	e.lowBalance = lowbalance.New(lowbalance.Config{Lease: cfg.standingLease(), Tick: tick, RecallWait: e.recallWait, Farthest: farthest,
+	e.lowBalance = lowbalance.New(lowbalance.Config{Lease: cfg.allowanceLease(), Tick: tick, RecallWait: e.recallTimeout, Farthest: farthest,
 		MaxKeys: cfg.maxLowBalance})
 	decide := owner.Config{
 		Node:         e.members,
@@ -188,7 +188,7 @@ func (e *Engine) initOwners() {
 		Idempotency:  new(owner.IdempotencyBudget),
 		Tick:         tick,
 		GrantTTL:     cfg.ttl(),
-		RecallWait:   e.recallWait,
+		RecallWait:   e.recallTimeout,
 		Farthest:     farthest,
 		ThrottleFits: e.values.roomForThrottle,
 	}
@@ -217,13 +217,13 @@ func (e *Engine) initOwners() {
 	e.members.Store = e.owner.Store
 }
 
-// initAskers makes the parts that decide for the keys of other nodes.
-func (e *Engine) initAskers() {
+// initForwarding makes the parts that decide for the keys of other nodes.
+func (e *Engine) initForwarding() {
 	cfg, tick := &e.cfg, int64(e.cfg.Tick)
 	allowances := allowance.Config{
 		Partitions: cfg.partitions(),
 		Tick:       tick,
-		Lease:      cfg.standingLease(),
+		Lease:      cfg.allowanceLease(),
 		Farthest:   &e.members.Farthest,
 		Budget:     e.budget,
 		Now:        e.loops.now,
@@ -238,7 +238,7 @@ func (e *Engine) initAskers() {
 		Farthest: &e.members.Farthest})
 	e.forwarder = forward.New(forward.Config{
 		Members:    e.members,
-		Timeout:    int64(cfg.AskTimeout),
+		Timeout:    int64(cfg.ForwardTimeout),
 		Lease:      cfg.ttl(),
 		Now:        e.loops.now,
 		MaxMessage: e.messageSize,
@@ -251,17 +251,17 @@ func (e *Engine) initAskers() {
 // Budget returns the account of this node's memory.
 func (e *Engine) Budget() *budget.Budget { return e.budget }
 
-// recallWait is how long an owner waits for recalled credit, in ns. It is half of what a request waits for the owner.
-func (e *Engine) recallWait(now int64) int64 {
-	wait := e.members.Farthest.Wait(int64(e.cfg.AskTimeout) / 2)
+// recallTimeout is how long an owner waits for recalled credit, in ns. It is half of what a request waits for the owner.
+func (e *Engine) recallTimeout(now int64) int64 {
+	wait := e.members.Farthest.Wait(int64(e.cfg.ForwardTimeout) / 2)
 	if e.members.Busy(now) {
 		return max(wait, e.members.HeartbeatTimeout()/2)
 	}
 	return wait
 }
 
-// answerWait is how long to wait for a member that answers at once, as a backup does, in ns.
-func (e *Engine) answerWait() int64 { return e.members.Farthest.Wait(int64(e.cfg.AskTimeout)) }
+// replyTimeout is how long to wait for a member that answers at once, as a backup does, in ns.
+func (e *Engine) replyTimeout() int64 { return e.members.Farthest.Wait(int64(e.cfg.ForwardTimeout)) }
 
 func (e *Engine) alone() bool { return e.cfg.Network == nil }
 

@@ -12,9 +12,9 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
-// pairPatience is how long one of two members goes without a lease before it uses the whole limit.
+// pairTimeout is how long one of two members goes without a lease before it uses the whole limit.
 // It cannot tell a dead host from a cut, and hosts die more often than links.
-const pairPatience = int64(3 * time.Second)
+const pairTimeout = int64(3 * time.Second)
 
 var errRefundUnknown = fmt.Errorf("%w; the refund will probably count, so do not repeat it", ErrUnreachable)
 
@@ -32,43 +32,43 @@ func (r *request) fallBack(now int64) {
 		return
 	}
 	if r.Idempotency != nil {
-		r.failUndecided()
+		r.failUnavailable()
 		return
 	}
 	known := r.known(r.unanswered(), now)
 	r.describeKnown(known, now)
 	switch {
 	case r.Op.Has(owner.Admits) && countsOnce(&r.Request):
-		r.failUndecided()
+		r.failUnavailable()
 	case r.Op.Has(owner.Admits):
 		r.takeWithoutOwner(known, now)
 	case r.Op == owner.Check:
 		r.result.RetryAfter = max(known.Wait(r.N, now), e.failover.Wait(&r.Request, now))
-		if r.standIn != nil {
+		if r.acting != nil {
 			r.result.RetryAfter = max(r.result.RetryAfter, r.answer.Wait)
 		}
 		r.result.OK = r.result.RetryAfter == 0
 	case r.Op.Has(owner.Deferrable):
-		r.tellLater(now)
+		r.deferToOwner(now)
 	default:
 		r.failUnreachable(known, now)
 	}
 }
 
-// failUndecided ends a request that must count only once. No other node would know of a decision by the fallback.
-func (r *request) failUndecided() {
+// failUnavailable ends a request that must count only once. No other node would know of a decision by the fallback.
+func (r *request) failUnavailable() {
 	r.fail(ErrUndecided)
 	r.result.Source = SourceDeny
 }
 
-// tellLater accepts a charge, a refund or a release, and keeps it as a debt for the owner.
+// deferToOwner accepts a charge, a refund or a release, and keeps it as a debt for the owner.
 // A refund that the owner may have carried out can still get lost (see resendRefund), so its caller gets an error.
-func (r *request) tellLater(now int64) {
+func (r *request) deferToOwner(now int64) {
 	e := r.limit.e
 	r.result.OK = true
 	r.result.Source = SourceShare
-	if r.standIn == nil { // else All.refund has told it
-		r.tellStandIn(r.findStandIn(now), now)
+	if r.acting == nil { // else All.refund has told it
+		r.notifyActing(r.findActingOwner(now), now)
 	}
 	outcomeUnknown := r.route == abandoned || r.answer.Status == owner.Unknown
 	if r.Op == owner.Refund && outcomeUnknown {
@@ -124,7 +124,7 @@ func (r *request) takeFromShare(known failover.Balance, now int64) {
 	switch {
 	case r.Op == owner.Acquire:
 		r.answer = r.acquireFromShare(known.Free, nodes)
-	case r.standIn != nil:
+	case r.acting != nil:
 		kept := e.withEviction(func() bool { return e.failover.Follow(&r.Request, &r.answer, known, nodes, now) })
 		if !kept {
 			r.answer = owner.Decision{Status: owner.Full}
@@ -151,7 +151,7 @@ func (r *request) takeFromShare(known failover.Balance, now int64) {
 // sharers returns among how many nodes the fallback divides a limit.
 func (e *Engine) sharers(now int64) int {
 	nodes := len(e.members.Routes().Names)
-	if nodes == 2 && e.members.WithoutLease(now) >= pairPatience {
+	if nodes == 2 && e.members.WithoutLease(now) >= pairTimeout {
 		return 1
 	}
 	return nodes
@@ -196,7 +196,7 @@ func (r *request) known(unanswered owner.Unanswered, now int64) failover.Balance
 		b.Next = 0
 		b.ResetAfter = account.ResetAfter
 		spent = account.Spent
-		mayHaveCounted = unanswered.In(b.At + e.answerWait()) // a sync is answered later than it is sent
+		mayHaveCounted = unanswered.In(b.At + e.replyTimeout()) // a sync is answered later than it is sent
 	}
 	if mayHaveCounted > 0 {
 		most := b.Rule.Limit()

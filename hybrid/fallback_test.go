@@ -202,7 +202,7 @@ func TestAShortTickDoesNotShortenTheAskTimeout(t *testing.T) {
 func TestATakeIsNotCountedAgainstItself(t *testing.T) {
 	for _, costs := range [][]int64{{666}, {100, 100}} {
 		w := newWorld(t, scenarioSeed, 3, slow(1000), 1)
-		w.cfg.AskTimeout = 150 * time.Millisecond // the copy arrives meanwhile
+		w.cfg.ForwardTimeout = 150 * time.Millisecond // the copy arrives meanwhile
 		o, backup, _ := w.start(3).roles("k")
 		o.charge("k", 1000-668)
 		w.sleep(2 * tick)

@@ -13,7 +13,7 @@ import (
 func slowJoin(t testing.TB, s Spec) user {
 	w := newWorld(t, scenarioSeed, 4, s, 40)
 	w.cfg.Ring.Partitions = 31
-	w.cfg.Settle = time.Minute
+	w.cfg.HandoffTimeout = time.Minute
 	w.start(3)
 	former := map[string]*simNode{}
 	for _, key := range w.keys {

@@ -113,7 +113,7 @@ func TestAsksStopWaitingForAnIdlePeerThatIsCutOff(t *testing.T) {
 	w.sever(asker, home)
 	began := w.now
 	asker.user(key).passes(1)
-	if waited := time.Duration(w.now - began); waited > asker.e.cfg.AskTimeout+10*time.Millisecond {
+	if waited := time.Duration(w.now - began); waited > asker.e.cfg.ForwardTimeout+10*time.Millisecond {
 		t.Errorf("the first ask has waited %v", waited)
 	}
 	w.sleep(3 * tick)

@@ -32,7 +32,7 @@ func overflowError(op owner.Op) error {
 }
 
 // correctLateOp frees a reservation or a permit that the owner has recorded after its caller stopped waiting.
-func (s *sentRequest) correctLateOp(d *owner.Decision, now int64) {
+func (s *forwardedRequest) correctLateOp(d *owner.Decision, now int64) {
 	switch {
 	case s.def.Permits:
 		s.correctLatePermit(d, now)

@@ -209,7 +209,7 @@ func TestAWaitEndsWithTheOverride(t *testing.T) {
 			u.override(Override{Key: "k", Rate: bucket.Per(count, day), Until: u.in(10 * sec)})
 			passing(u)
 			isTrue := func(wait time.Duration) bool { return int64(wait) == end-u.w.now }
-			for range 2 * busyHere { // the key gets a cell, or a remembered refusal
+			for range 2 * hotLocal { // the key gets a cell, or a remembered refusal
 				d := u.refused(1)
 				u.check(isTrue(d.RetryAfter), "a take: %v", d)
 			}
@@ -238,7 +238,7 @@ func TestAFloodOfABlockedKeyIsCountedByTheTick(t *testing.T) {
 		for range 1000 {
 			u.isBlocked(1, bucket.Never)
 		}
-		u.check(u.l.stats.Denied[SourceLocal].Load() <= busyHere, "the flood has taken locks")
+		u.check(u.l.stats.Denied[SourceLocal].Load() <= hotLocal, "the flood has taken locks")
 		u.check(errors.Is(u.try(-1).Err, ErrNegativeCost), "a negative cost is no error")
 		u.removeOverride(Override{Key: "k"})
 		found, _, _ := u.e.Denials(func(*Denials) bool { return true })

@@ -208,7 +208,7 @@ func (l *Limit) changePermit(ctx context.Context, key, id string, op owner.Op,
 	if releaseFailed && givenElsewhere {
 		e.releaseAtGiver(giver, l.Current().Name, key, permitNumber(id))
 	}
-	answered := r.result.Source != SourceShare         // see tellLater and failUnreachable
+	answered := r.result.Source != SourceShare         // see deferToOwner and failUnreachable
 	ownerMayLag := !answered || e.failover.Debts() > 0 // it may not have heard of the permit yet
 	switch {
 	case answered && r.result.Err != nil:
@@ -282,7 +282,7 @@ func (e *Engine) releaseAgain(r owner.Request, now int64) {
 }
 
 // correctLatePermit handles the answer to an operation on a permit that nobody waits for any more.
-func (s *sentRequest) correctLatePermit(d *owner.Decision, now int64) {
+func (s *forwardedRequest) correctLatePermit(d *owner.Decision, now int64) {
 	next := s.Request
 	mayBeCounted := d.Status == owner.OK || d.Status == owner.Unknown
 	switch {

@@ -14,8 +14,8 @@ import (
 // A key is busy after so many asks within a second. The node then keeps the owner's refusals, and asks for granted
 // credit. A key of this node gets no credit, and needs more asks, because asking for it is a function call.
 const (
-	busyElsewhere = 2
-	busyHere      = 32
+	hotRemote = 2
+	hotLocal  = 32
 )
 
 // request is one operation on one key, from the call to the decision.
@@ -25,7 +25,7 @@ type request struct {
 	def      *definition
 	to       *membership.Peer // who decides; nil: nobody yet
 	awaited  *membership.Peer // who has not answered an attempt in time; another node than to, if the key has moved
-	standIn  *membership.Peer // who has decided in its place; nil: nobody
+	acting   *membership.Peer // who has decided in its place; nil: nobody
 	entry    *grant.Entry     // nil: the key is not busy
 	purpose  Purpose
 	route    route
@@ -147,29 +147,29 @@ func (r *request) run(ctx context.Context) *request {
 }
 
 // start lets the owner of the key decide a request. It returns nil if r has its result.
-// Otherwise a copy of r waits for the owner, and the callback then gets it. With a nil callback, use sentRequest.wait.
-func (r *request) start(now int64, then func(*request)) *sentRequest {
+// Otherwise a copy of r waits for the owner, and the callback then gets it. With a nil callback, use forwardedRequest.wait.
+func (r *request) start(now int64, then func(*request)) *forwardedRequest {
 	if r.cancelUnsent(now) {
 		return nil
 	}
 	here := r.here()
 	if r.Op == owner.Take && !here {
-		r.noteAsk(busyElsewhere, now)
+		r.noteMiss(hotRemote, now)
 	}
 	decided := here && r.decideHere(now)
 	switch {
 	case decided:
 		if r.Op == owner.Take && r.answer.Status == owner.Denied {
-			r.noteAsk(busyHere, now)
+			r.noteMiss(hotLocal, now)
 		}
 		r.conclude(now)
 	case r.neverFits():
-		r.refuseForEver(now)
+		r.denyForever(now)
 	default:
-		if sent := r.ask(now, then); sent != nil {
+		if sent := r.forward(now, then); sent != nil {
 			return sent
 		}
-		if sent := r.askStandIn(now, then); sent != nil {
+		if sent := r.forwardToActing(now, then); sent != nil {
 			return sent
 		}
 		r.fallBack(now)
@@ -187,14 +187,14 @@ func (r *request) startThen(now int64, then func(*request)) {
 	}
 }
 
-// mayUseStanding says that standing credit may serve a take of another node's key.
-func (r *request) mayUseStanding() bool {
+// mayUseAllowance says that standing credit may serve a take of another node's key.
+func (r *request) mayUseAllowance() bool {
 	return r.Op == owner.Take && r.def.HasAllowance && r.Idempotency == nil && r.to != r.limit.e.members.Self
 }
 
-// takeStanding spends standing credit for a take that is counted later.
-func (r *request) takeStanding(now int64) bool {
-	if !r.mayUseStanding() {
+// takeAllowance spends standing credit for a take that is counted later.
+func (r *request) takeAllowance(now int64) bool {
+	if !r.mayUseAllowance() {
 		return false
 	}
 	balance, ok := r.limit.e.allowances.Take(&r.Request, now)
@@ -220,8 +220,8 @@ func (r *request) cancelUnsent(now int64) bool {
 	return ok
 }
 
-// entryIfBusy counts an ask. When that makes the key busy, it returns a new entry for granted credit and refusals.
-func (l *Limit) entryIfBusy(key string, hash uint64, busy int, now int64) *grant.Entry {
+// entryIfHot counts an ask. When that makes the key busy, it returns a new entry for granted credit and refusals.
+func (l *Limit) entryIfHot(key string, hash uint64, busy int, now int64) *grant.Entry {
 	if l.def.Load().Transient {
 		return nil
 	}
@@ -232,10 +232,10 @@ func (l *Limit) entryIfBusy(key string, hash uint64, busy int, now int64) *grant
 	return l.e.grants.Add(&l.grants, key, now)
 }
 
-// noteAsk notes that credit has not served a take.
-func (r *request) noteAsk(busy int, now int64) {
+// noteMiss notes that credit has not served a take.
+func (r *request) noteMiss(busy int, now int64) {
 	if r.entry == nil && r.Idempotency == nil {
-		r.entry = r.limit.entryIfBusy(r.Key, r.Hash, busy, now)
+		r.entry = r.limit.entryIfHot(r.Key, r.Hash, busy, now)
 	}
 	if r.entry == nil {
 		return
@@ -257,12 +257,12 @@ func (r *request) report(now int64) {
 		r.Usage = e.allowances.Report(&r.Request, now)
 	}
 	if r.entry != nil {
-		r.Grant = r.entry.Report(r.wantsCredit(), now)
+		r.Grant = r.entry.Report(r.wantsGrant(), now)
 	}
 }
 
-// wantsCredit says that the request of a busy key asks the owner for granted credit.
-func (r *request) wantsCredit() bool {
+// wantsGrant says that the request of a busy key asks the owner for granted credit.
+func (r *request) wantsGrant() bool {
 	e := r.limit.e
 	if !r.def.givesCredit || r.to == e.members.Self || e.leaving.Load() {
 		return false
@@ -281,7 +281,7 @@ func (r *request) decideHere(now int64) bool {
 		if keepsTrack {
 			r.report(now)
 		}
-		creditCameBack := e.decide(now, &r.Request, &r.answer)
+		grantReturned := e.decide(now, &r.Request, &r.answer)
 		if r.answer.Status != owner.Retry {
 			if keepsTrack {
 				r.learn(&r.answer, now, now)
@@ -289,7 +289,7 @@ func (r *request) decideHere(now int64) bool {
 			r.sent, r.at = now, now
 			return true
 		}
-		if !creditCameBack {
+		if !grantReturned {
 			return false
 		}
 	}
@@ -298,8 +298,8 @@ func (r *request) decideHere(now int64) bool {
 // neverFits says that a take costs more than the burst.
 func (r *request) neverFits() bool { return r.Op == owner.Check && r.N > r.def.spec.Capacity }
 
-// refuseForEver refuses a take that never fits, without asking the owner.
-func (r *request) refuseForEver(now int64) {
+// denyForever refuses a take that never fits, without asking the owner.
+func (r *request) denyForever(now int64) {
 	r.describeKnown(r.known(owner.Unanswered{}, now), now)
 	r.result.RetryAfter = bucket.Never
 }
@@ -354,7 +354,7 @@ func (r *request) conclude(now int64) {
 	d := &r.answer
 	uncounted := r.Op != owner.Take && r.Op.Has(owner.TakesTokens) // start counts only takes
 	if uncounted && d.Status == owner.Denied {
-		r.noteAsk(busyElsewhere, now) // so that the denial is cached once the key is hot
+		r.noteMiss(hotRemote, now) // so that the denial is cached once the key is hot
 	}
 	if err := idempotencyError(d.Status); err != nil {
 		r.fail(err)

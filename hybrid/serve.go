@@ -45,7 +45,7 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 	kind := in.Uint()
 	switch kind {
 	case forward.Kind:
-		e.serveAsks(now, in, reply)
+		e.serveForwarded(now, in, reply)
 	case forward.KindPrograms:
 		e.servePrograms(slices.Clone(msg), reply)
 	case allowance.KindSync:
@@ -107,12 +107,12 @@ func (e *Engine) call(to *membership.Peer, msg []byte, done func([]byte, error))
 	return nil
 }
 
-// servePrograms is serveAsks on a goroutine of its own. A Handler may be slow, and other packets must not wait for it.
+// servePrograms is serveForwarded on a goroutine of its own. A Handler may be slow, and other packets must not wait for it.
 func (e *Engine) servePrograms(msg []byte, reply func([]byte)) {
 	e.loops.spawn(func() {
 		ok := decoded(msg, func(in *wire.Reader) {
 			in.Uint() // the kind
-			e.serveAsks(e.Now(), in, reply)
+			e.serveForwarded(e.Now(), in, reply)
 		})
 		if !ok {
 			e.stats.Malformed.Add(1)
@@ -120,8 +120,8 @@ func (e *Engine) servePrograms(msg []byte, reply func([]byte)) {
 	})
 }
 
-// serveAsks decides the requests of one message. The reply waits for the backups that have to confirm.
-func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
+// serveForwarded decides the requests of one message. The reply waits for the backups that have to confirm.
+func (e *Engine) serveForwarded(now int64, in *wire.Reader, reply func([]byte)) {
 	store := e.owner.Store
 	w := writers.Get().(*wire.Writer)
 	w.Reset()
@@ -140,7 +140,7 @@ func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
 		writers.Put(w)
 	}
 	forward.Read(in, w, e.members, now, func(r *owner.Request, d *owner.Decision, sent int64) {
-		stale := now-sent > e.answerWait()+e.members.HeartbeatTimeout()
+		stale := now-sent > e.replyTimeout()+e.members.HeartbeatTimeout()
 		switch {
 		case stale:
 			// The request has hung in a cut or a pause. Its node asks again if it still wants an answer.
@@ -151,7 +151,7 @@ func (e *Engine) serveAsks(now int64, in *wire.Reader, reply func([]byte)) {
 			}
 		default:
 			mayBeDropped := e.watchOwnership(r)
-			if waitsForBackup := e.serveAsk(now, r, d); !waitsForBackup {
+			if waitsForBackup := e.serveRequest(now, r, d); !waitsForBackup {
 				return
 			}
 			unconfirmed.Add(1)
@@ -180,8 +180,8 @@ func (e *Engine) watchOwnership(r *owner.Request) (mayBeDropped func() bool) {
 	return func() bool { return e.owner.Store.OwnerEpoch(partition) != epoch }
 }
 
-// serveAsk decides one request of a message. It returns true if the answer must wait until the backup has the record.
-func (e *Engine) serveAsk(now int64, r *owner.Request, d *owner.Decision) (waitsForBackup bool) {
+// serveRequest decides one request of a message. It returns true if the answer must wait until the backup has the record.
+func (e *Engine) serveRequest(now int64, r *owner.Request, d *owner.Decision) (waitsForBackup bool) {
 	r.Hash, r.Partition = e.place(r.Policy.Limit, r.Key)
 	if r.Op == owner.Forget {
 		e.serveForget(r)
@@ -189,12 +189,12 @@ func (e *Engine) serveAsk(now int64, r *owner.Request, d *owner.Decision) (waits
 		return false
 	}
 	if r.Acting {
-		e.serveAsStandIn(now, r, d)
+		e.serveAsActingOwner(now, r, d)
 		return false
 	}
 	confirm := awaitsBackup(r)
-	backupIsSilent := confirm && e.owner.Store.Lag(r.Partition, now) > e.answerWait()
-	if backupIsSilent { // answer without the backup, unless the limit forbids that
+	backupLags := confirm && e.owner.Store.Lag(r.Partition, now) > e.replyTimeout()
+	if backupLags { // answer without the backup, unless the limit forbids that
 		confirm = false
 		plainPeek := r.Op == owner.Peek && r.Grant.ID == 0
 		if needsBackup(r) && !plainPeek {
@@ -204,8 +204,8 @@ func (e *Engine) serveAsk(now int64, r *owner.Request, d *owner.Decision) (waits
 	asked := r.Policy.Quota
 	e.useOwnPolicy(r, now)
 	for {
-		creditCameBack := e.decide(now, r, d)
-		worthRetrying := creditCameBack && d.Status == owner.Retry
+		grantReturned := e.decide(now, r, d)
+		worthRetrying := grantReturned && d.Status == owner.Retry
 		if !worthRetrying {
 			break
 		}
@@ -240,8 +240,8 @@ func concernsBackup(r *owner.Request, d *owner.Decision) bool {
 	changed := d.Status == owner.OK && !r.Op.Has(owner.ReadOnly)
 	releasedBefore := d.Status == owner.Denied && r.Op == owner.Release // the backup may lack the earlier attempt
 	granted := d.Granted > r.Grant.Granted
-	hasMemo := r.Idempotency != nil && (d.Status == owner.OK || d.Status == owner.Denied)
-	return changed || releasedBefore || granted || hasMemo
+	hasIdempotencyRecord := r.Idempotency != nil && (d.Status == owner.OK || d.Status == owner.Denied)
+	return changed || releasedBefore || granted || hasIdempotencyRecord
 }
 
 // useOwnPolicy replaces the request's policy by this node's, if it defines a limit of the same kind.

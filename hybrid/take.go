@@ -39,7 +39,7 @@ const (
 )
 
 // Take decides a request of the given cost, in tokens, for one key. Cost 0 only checks the key.
-// It may wait for the owner, usually up to Config.AskTimeout.
+// It may wait for the owner, usually up to Config.ForwardTimeout.
 func (l *Limit) Take(ctx context.Context, key string, cost int64) (d Decision) {
 	if p := l.Begin(ctx, &d, key, cost, Plain); p != nil {
 		return l.Finish(ctx, p)
@@ -79,7 +79,7 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 	open := !l.gone.Load() && !e.closed()
 	fitsBurst := cost > 0 && cost <= def.spec.Capacity
 	if open && ruled.blockedFor > 0 { // a blocked key gets neither a cell nor credit
-		if def.refuseBlocked(d, key, cost, ruled.blockedFor) {
+		if def.denyBlocked(d, key, cost, ruled.blockedFor) {
 			def.observe(d)
 			return nil
 		}
@@ -101,7 +101,7 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 		}
 
 		// 5. For a key of another node, spend credit. The next tick tells the owner.
-		if def.takeOnCredit(d, key, hash, partition, cost, now) {
+		if def.takeFromEscrow(d, key, hash, partition, cost, now) {
 			d.RetryAfter = ruled.capWait(d.RetryAfter, now)
 			def.observe(d)
 			return nil
@@ -121,7 +121,7 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 			return sent.asPending()
 		}
 	} else if r.result.Blocked {
-		r.noteAsk(busyHere, now) // a flood makes the key busy, for refuseBlocked
+		r.noteMiss(hotLocal, now) // a flood makes the key busy, for denyBlocked
 	}
 
 	// 7. Count the decision. A limit in dry run turns a denial into an admission here.
@@ -133,7 +133,7 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 //
 // Exactly one field is set. A Pending lies inside the struct that it points to, so it costs no allocation.
 type Pending struct {
-	single *sentRequest
+	single *forwardedRequest
 	chain  *All
 }
 
@@ -157,16 +157,16 @@ func (p *Pending) Receipts() []Receipt {
 	return p.chain.Receipts(0)
 }
 
-// takeOnCredit decides a take without the owner of its key, if it can. Only the opening of an account takes a lock.
-func (def *definition) takeOnCredit(d *Decision, key string, hash uint64, partition int, cost, now int64) bool {
+// takeFromEscrow decides a take without the owner of its key, if it can. Only the opening of an account takes a lock.
+func (def *definition) takeFromEscrow(d *Decision, key string, hash uint64, partition int, cost, now int64) bool {
 	if !def.HasAllowance || def.Transient {
-		return def.takeBusy(d, key, cost, now)
+		return def.takeHot(d, key, cost, now)
 	}
 	accounts := def.limit.e.allowances
 	if def.spend(d, accounts.Find(&def.Policy, partition, hash, key), cost, now) {
 		return true
 	}
-	if def.takeBusy(d, key, cost, now) {
+	if def.takeHot(d, key, cost, now) {
 		return true
 	}
 	k := allowance.Key{Policy: &def.Policy, Name: key, Hash: hash, Partition: partition, Counter: def}
@@ -186,8 +186,8 @@ func (def *definition) spend(d *Decision, account *allowance.Account, cost, now 
 	return ok
 }
 
-// takeBusy decides a take of a busy key by granted credit, or by the owner's last refusal.
-func (def *definition) takeBusy(d *Decision, key string, cost, now int64) bool {
+// takeHot decides a take of a busy key by granted credit, or by the owner's last refusal.
+func (def *definition) takeHot(d *Decision, key string, cost, now int64) bool {
 	entry := def.limit.grants.Find(key)
 	if entry == nil || entry.Policy() != &def.Policy {
 		return false
@@ -207,8 +207,8 @@ func (def *definition) takeBusy(d *Decision, key string, cost, now int64) bool {
 	return true
 }
 
-// refuseBlocked refuses a take of a blocked key without a lock, if the key is busy. The next tick counts the refusal.
-func (def *definition) refuseBlocked(d *Decision, key string, cost int64, wait time.Duration) bool {
+// denyBlocked refuses a take of a blocked key without a lock, if the key is busy. The next tick counts the refusal.
+func (def *definition) denyBlocked(d *Decision, key string, cost int64, wait time.Duration) bool {
 	entry := def.limit.grants.Find(key)
 	if entry == nil || entry.Policy() != &def.Policy || cost < 0 { // a negative cost gets its error later
 		return false

@@ -91,7 +91,7 @@ func TestARefusalLetsCheaperRequestsPass(t *testing.T) {
 	everywhere(t, slow(5), func(t *testing.T, u user) {
 		u.passes(2)
 		for left := int64(3); left >= 0; left-- {
-			for range 2 * busyHere {
+			for range 2 * hotLocal {
 				d := u.refused(5)
 				days := d.RetryAfter.Round(time.Minute).Hours() / 24
 				u.check(d.Remaining == left && days == float64(5-left), "%+v", d)

@@ -241,7 +241,7 @@ func (x *All) findCredit(now int64) {
 		case p.hasGrant():
 			balance = p.entry.Balance(p.entry.Left())
 			p.covered = true
-		case p.mayUseStanding():
+		case p.mayUseAllowance():
 			balance, p.covered = x.e.allowances.Covers(&p.Request, now)
 		}
 		if p.covered {
@@ -265,7 +265,7 @@ func (x *All) precheck(now int64) {
 		case p.here():
 			p.checkHere(now)
 		case p.neverFits():
-			p.refuseForEver(now)
+			p.denyForever(now)
 			p.decided = true
 		default:
 			p.checkLastRefusal(now)
@@ -306,8 +306,8 @@ func (x *All) run(r *request, result func(*request), next func()) (waits bool) {
 		x.arrived(next)
 	}
 	now := x.e.Now()
-	onCredit := r.takeStanding(now) || r.takeGranted(now)
-	if !onCredit {
+	fromGrant := r.takeAllowance(now) || r.takeGranted(now)
+	if !fromGrant {
 		if sent := r.start(now, then); sent != nil {
 			x.sent.add(sent, now)
 			return true
@@ -416,7 +416,7 @@ func (x *All) refund(p *part, next func()) {
 	p.result.Delay = 0
 	if isDebt := p.result.Source == SourceShare; isDebt {
 		now := x.e.Now()
-		back.tellStandIn(p.standIn, now)
+		back.notifyActing(p.acting, now)
 		if x.e.failover.Cancel(&back.Request, true, now) {
 			return
 		}

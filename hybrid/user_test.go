@@ -152,7 +152,7 @@ func (u user) borrow() (taken int64) {
 	u.w.t.Helper()
 	for ; u.credit(u.key) == 0; taken++ {
 		u.passes(1)
-		u.check(taken < 2*busyHere, "the node gets no credit")
+		u.check(taken < 2*hotLocal, "the node gets no credit")
 	}
 	return taken
 }

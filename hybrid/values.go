@@ -179,7 +179,7 @@ func (v *Values) handle(slot int, request, reply []byte) ([]byte, owner.Status) 
 // backUpNow is kv.Config.BackUpNow. It does nothing while the backup lags behind.
 func (v *Values) backUpNow(partition int, table, key string) {
 	e := v.e
-	if e.owner.Store.Lag(partition, e.Now()) < e.answerWait() {
+	if e.owner.Store.Lag(partition, e.Now()) < e.replyTimeout() {
 		e.owner.Store.Confirm(partition, table, strings.Clone(key), func() {})
 		e.loops.wake()
 	}

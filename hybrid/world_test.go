@@ -298,7 +298,7 @@ type simNode struct {
 	distance      int64           // delays all packets from and to this node
 	leaseDelay    int64           // of the lease packets to this node
 	askDelay      int64           // likewise for asks and their answers
-	standIn       string          // who has stood in for the decision that begin is delivering
+	acting        string          // who has stood in for the decision that begin is delivering
 	pollAt        int64           // by the engine's clock; 0: no poll is due
 	calls         []*call         // of clients that wait for this node
 }
@@ -420,11 +420,11 @@ func (n *simNode) begin(l *Limit, key string, cost int64, then func(Decision)) {
 		sent := p.single
 		sent.then = func(r *request) {
 			r.count()
-			if r.standIn != nil {
-				n.standIn = r.standIn.Name
+			if r.acting != nil {
+				n.acting = r.acting.Name
 			}
 			then(r.result)
-			n.standIn = ""
+			n.acting = ""
 		}
 		if sent.outcome != nil { // this node has answered itself
 			sent.then(sent.outcome)

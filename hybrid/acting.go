@@ -19,12 +19,12 @@ import (
 // After a new owner, the backup is asked. After a join, that is usually the former owner.
 const declined = owner.Full
 
-// standInAsk is a request on its way to a stand-in.
-type standInAsk struct {
+// actingRequest is a request on its way to a stand-in.
+type actingRequest struct {
 	e       *Engine
 	request owner.Request
-	ask     forward.Request
-	take    *sentRequest // that waits for the answer; nil: nobody waits
+	fwd     forward.Request
+	take    *forwardedRequest // that waits for the answer; nil: nobody waits
 }
 
 // noteOutages tells the fallback which owners are available.
@@ -40,8 +40,8 @@ func (e *Engine) outageIsShort(partition int, now int64) bool {
 	return e.members.WithoutLease(now) < int64(failover.ActingPeriod) && e.failover.OutageIsShort(partition, now)
 }
 
-// findStandIn returns the node that stands in for the owner of the key, or nil.
-func (r *request) findStandIn(now int64) *membership.Peer {
+// findActingOwner returns the node that stands in for the owner of the key, or nil.
+func (r *request) findActingOwner(now int64) *membership.Peer {
 	e, m := r.limit.e, r.limit.e.members
 	hasShares := r.def.spec.Fallback == spec.FallbackShare && !r.def.Split && !r.def.Permits
 	inCluster := !e.alone() && m.Started()
@@ -49,15 +49,15 @@ func (r *request) findStandIn(now int64) *membership.Peer {
 		return nil
 	}
 	routes := m.Routes()
-	standIn := routes.Owners[r.Partition]
-	if !m.Responsive(standIn, now) || r.wentUnanswered(standIn, now) {
-		standIn = routes.Backup(r.Partition)
+	acting := routes.Owners[r.Partition]
+	if !m.Responsive(acting, now) || r.wentUnanswered(acting, now) {
+		acting = routes.Backup(r.Partition)
 	}
-	cutOff := standIn == m.Self && !m.InContact(now) // the others have an owner or a stand-in of their own
-	if cutOff || !m.Responsive(standIn, now) {
+	cutOff := acting == m.Self && !m.InContact(now) // the others have an owner or a stand-in of their own
+	if cutOff || !m.Responsive(acting, now) {
 		return nil
 	}
-	return standIn
+	return acting
 }
 
 // wentUnanswered says that the request has waited in vain for its first owner. Either an attempt still lacks its
@@ -73,44 +73,44 @@ func (r *request) wentUnanswered(p *membership.Peer, now int64) bool {
 	return r.began != 0 && m.LastContact(p.Name) < r.began+(now-r.began)/2
 }
 
-// takeForStandIn returns the ask for a take that its owner has not decided.
+// takeForActing returns the ask for a take that its owner has not decided.
 // It returns nil if there is no stand-in, or if this node knows that the take is refused.
-func (r *request) takeForStandIn(now int64) *standInAsk {
+func (r *request) takeForActing(now int64) *actingRequest {
 	e := r.limit.e
-	if !r.pooled() || e.closed() {
+	if !r.mayUseActing() || e.closed() {
 		return nil
 	}
-	standIn := r.findStandIn(now)
-	if standIn == nil {
+	acting := r.findActingOwner(now)
+	if acting == nil {
 		return nil
 	}
 	unanswered := r.unanswered()
 	if e.failover.Denies(&r.Request, r.known(unanswered, now), now) {
 		return nil
 	}
-	return r.copyForStandIn(standIn, unanswered)
+	return r.copyForActing(acting, unanswered)
 }
 
-// tellStandIn passes a refund or a charge on to the pool of the key. Nobody waits for the answer.
-func (r *request) tellStandIn(standIn *membership.Peer, now int64) {
-	if standIn == nil {
+// notifyActing passes a refund or a charge on to the pool of the key. Nobody waits for the answer.
+func (r *request) notifyActing(acting *membership.Peer, now int64) {
+	if acting == nil {
 		return
 	}
-	r.copyForStandIn(standIn, r.unanswered()).start(nil, now)
+	r.copyForActing(acting, r.unanswered()).start(nil, now)
 }
 
-// copyForStandIn returns an ask with a copy of the request. The copy may outlive the call.
-func (r *request) copyForStandIn(standIn *membership.Peer, unanswered owner.Unanswered) *standInAsk {
-	unanswered.Since -= standIn.RoundTrip() // the stand-in reads this node's times late by up to that much
-	q := &standInAsk{e: r.limit.e, request: owner.Request{Acting: true, Policy: r.Policy, Key: strings.Clone(r.Key),
+// copyForActing returns an ask with a copy of the request. The copy may outlive the call.
+func (r *request) copyForActing(acting *membership.Peer, unanswered owner.Unanswered) *actingRequest {
+	unanswered.Since -= acting.RoundTrip() // the stand-in reads this node's times late by up to that much
+	q := &actingRequest{e: r.limit.e, request: owner.Request{Acting: true, Policy: r.Policy, Key: strings.Clone(r.Key),
 		Partition: r.Partition, Op: r.Op, N: r.N, At: r.At, Reset: r.Reset, Unanswered: unanswered}}
-	q.ask.To = standIn
+	q.fwd.To = acting
 	return q
 }
 
-// askStandIn is request.ask for a take whose owner is not available. It returns nil if no stand-in is asked.
-func (r *request) askStandIn(now int64, then func(*request)) *sentRequest {
-	q := r.takeForStandIn(now)
+// forwardToActing is request.ask for a take whose owner is not available. It returns nil if no stand-in is asked.
+func (r *request) forwardToActing(now int64, then func(*request)) *forwardedRequest {
+	q := r.takeForActing(now)
 	if q == nil {
 		return nil
 	}
@@ -120,14 +120,14 @@ func (r *request) askStandIn(now int64, then func(*request)) *sentRequest {
 	return s
 }
 
-// passToStandIn says whether a take goes on waiting, for a stand-in. The owner's answer still counts if it comes first.
+// passToActing says whether a take goes on waiting, for a stand-in. The owner's answer still counts if it comes first.
 // awaited is the node that has yet to answer an attempt, or nil.
-func (s *sentRequest) passToStandIn(awaited *membership.Peer, now int64) (waits bool) {
-	var q *standInAsk
+func (s *forwardedRequest) passToActing(awaited *membership.Peer, now int64) (waits bool) {
+	var q *actingRequest
 	s.mu.Lock()
 	if s.phase == awaitingOwner {
 		s.awaited = awaited
-		if q = s.takeForStandIn(now); q != nil {
+		if q = s.takeForActing(now); q != nil {
 			s.advanceLocked(awaitingActing)
 		}
 	}
@@ -140,17 +140,17 @@ func (s *sentRequest) passToStandIn(awaited *membership.Peer, now int64) (waits 
 }
 
 // start sends the ask. take may be nil.
-func (q *standInAsk) start(take *sentRequest, now int64) {
+func (q *actingRequest) start(take *forwardedRequest, now int64) {
 	q.take = take
-	q.ask = forward.Request{Body: &q.request, Handler: q, Class: forward.Acting, To: q.ask.To}
-	q.ask.Deadline = now + q.e.forwarder.Timeout(q.ask.To) // the take has waited long enough for a backlog
-	if started := q.e.forwarder.Start(&q.ask, now); !started {
+	q.fwd = forward.Request{Body: &q.request, Handler: q, Class: forward.Acting, To: q.fwd.To}
+	q.fwd.Deadline = now + q.e.forwarder.Timeout(q.fwd.To) // the take has waited long enough for a backlog
+	if started := q.e.forwarder.Start(&q.fwd, now); !started {
 		q.TimedOut(now)
 	}
 }
 
 // Answered ends the take, unless the stand-in has declined. Package forward calls it.
-func (q *standInAsk) Answered(d *owner.Decision, now int64) {
+func (q *actingRequest) Answered(d *owner.Decision, now int64) {
 	if q.take == nil {
 		return
 	}
@@ -158,14 +158,14 @@ func (q *standInAsk) Answered(d *owner.Decision, now int64) {
 	case owner.OK, owner.Denied:
 		tokensAreUnused := d.Status == owner.OK && q.take.reached(denied) // the answer has come too late
 		if tokensAreUnused {
-			q.resend(owner.Refund, q.ask.To, nil, now)
+			q.resend(owner.Refund, q.fwd.To, nil, now)
 		}
-		q.take.endWithoutOwner(q.ask.To, d, now)
+		q.take.endWithoutOwner(q.fwd.To, d, now)
 	case declined:
 		m := q.e.members
 		backup := m.Routes().Backup(q.request.Partition)
-		backupMayStandIn := backup != q.ask.To && m.Responsive(backup, now)
-		if backupMayStandIn && !q.take.reached(ending) {
+		backupMayAct := backup != q.fwd.To && m.Responsive(backup, now)
+		if backupMayAct && !q.take.reached(ending) {
 			q.resend(q.request.Op, backup, q.take, now)
 			return
 		}
@@ -176,22 +176,22 @@ func (q *standInAsk) Answered(d *owner.Decision, now int64) {
 }
 
 // TimedOut lets the share decide. Package forward calls it.
-func (q *standInAsk) TimedOut(now int64) {
+func (q *actingRequest) TimedOut(now int64) {
 	if q.take != nil {
 		q.take.giveUp(now)
 	}
 }
 
 // resend starts another ask for the same tokens.
-func (q *standInAsk) resend(op owner.Op, to *membership.Peer, take *sentRequest, now int64) {
-	next := &standInAsk{e: q.e, request: q.request}
+func (q *actingRequest) resend(op owner.Op, to *membership.Peer, take *forwardedRequest, now int64) {
+	next := &actingRequest{e: q.e, request: q.request}
 	next.request.Op = op
-	next.ask.To = to
+	next.fwd.To = to
 	next.start(take, now)
 }
 
-// serveAsStandIn decides a request from the pool of its key.
-func (e *Engine) serveAsStandIn(now int64, r *owner.Request, d *owner.Decision) {
+// serveAsActingOwner decides a request from the pool of its key.
+func (e *Engine) serveAsActingOwner(now int64, r *owner.Request, d *owner.Decision) {
 	e.useOwnPolicy(r, now)
 	if !r.Op.Has(owner.Acting) || r.Policy.Permits {
 		return

@@ -21,7 +21,7 @@ func (c *decideBy) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// DecideBy returns a context whose requests wait for owners only until at. Then they end as after Config.AskTimeout.
+// DecideBy returns a context whose requests wait for owners only until at. Then they end as after Config.ForwardTimeout.
 func DecideBy(ctx context.Context, at time.Time) context.Context { return &decideBy{ctx, at} }
 
 // deadlineOf returns when a caller stops waiting: at the deadline of ctx or the time of DecideBy. It is 0 for never.
@@ -51,12 +51,12 @@ func overdue(ctx context.Context) <-chan time.Time {
 // sentList has the requests that a take-all has sent to owners, so that its caller can time them out.
 type sentList struct {
 	mu       sync.Mutex
-	requests []*sentRequest
+	requests []*forwardedRequest
 	late     bool // timeOut was called
 }
 
 // add lists a request. After timeOut it times the request out at once.
-func (l *sentList) add(s *sentRequest, now int64) {
+func (l *sentList) add(s *forwardedRequest, now int64) {
 	l.mu.Lock()
 	late := l.late
 	if !late {

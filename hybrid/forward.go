@@ -12,11 +12,11 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
-// sentRequest is a request that waits for an owner. The answer, a stand-in, the timeout and the caller's context race
+// forwardedRequest is a request that waits for an owner. The answer, a stand-in, the timeout and the caller's context race
 // to end it.
-type sentRequest struct {
+type forwardedRequest struct {
 	request
-	ask     forward.Request
+	fwd     forward.Request
 	then    func(*request) // gets the result; if nil, outcome gets it and done is closed
 	outcome *request
 	done    chan struct{}
@@ -43,36 +43,36 @@ const (
 
 // advance moves the request on to a phase. It returns false if the request has reached that phase before, so of all
 // goroutines that race to end the request, one wins.
-func (s *sentRequest) advance(to phase) bool {
+func (s *forwardedRequest) advance(to phase) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.advanceLocked(to)
 }
 
-func (s *sentRequest) advanceLocked(to phase) bool {
+func (s *forwardedRequest) advanceLocked(to phase) bool {
 	first := s.phase < to
 	s.phase = max(s.phase, to)
 	return first
 }
 
-func (s *sentRequest) reached(p phase) bool {
+func (s *forwardedRequest) reached(p phase) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.phase >= p
 }
 
-func (s *sentRequest) asPending() *Pending {
+func (s *forwardedRequest) asPending() *Pending {
 	s.pending.single = s
 	return &s.pending
 }
 
 // ask sends a copy of r to its owner. It returns nil if no owner is available.
-func (r *request) ask(now int64, then func(*request)) *sentRequest {
+func (r *request) forward(now int64, then func(*request)) *forwardedRequest {
 	e := r.limit.e
 	waitsLong := r.outlastsFailOver(now)
-	worthAsking := waitsLong || r.def.Split || e.members.Available(r.to, now)
-	waitedAlready := r.awaited != nil && r.awaited == r.to && r.pooled() // see All.skipUnresponsiveOwners
-	if !worthAsking || waitedAlready {
+	worthForwarding := waitsLong || r.def.Split || e.members.Available(r.to, now)
+	waitedAlready := r.awaited != nil && r.awaited == r.to && r.mayUseActing() // see All.skipUnresponsiveOwners
+	if !worthForwarding || waitedAlready {
 		r.countIn(&e.stats.Unresponsive)
 		return nil
 	}
@@ -80,13 +80,13 @@ func (r *request) ask(now int64, then func(*request)) *sentRequest {
 	s := r.copyToSend(then)
 	s.began = now
 	if waitsLong {
-		s.ask.Patience = forward.Persistent
+		s.fwd.Patience = forward.Persistent
 	}
-	if r.deadline != 0 && r.pooled() && !r.def.Split {
+	if r.deadline != 0 && r.mayUseActing() && !r.def.Split {
 		// The other half is for the acting owner. But a distant owner gets the time that its answer needs.
-		s.ask.Deadline = now + max((r.deadline-now)/2, r.to.RoundTrip()*3/2)
+		s.fwd.Deadline = now + max((r.deadline-now)/2, r.to.RoundTrip()*3/2)
 	}
-	if started := e.forwarder.Start(&s.ask, now); !started {
+	if started := e.forwarder.Start(&s.fwd, now); !started {
 		r.countIn(&e.stats.Unresponsive)
 		return nil
 	}
@@ -95,8 +95,8 @@ func (r *request) ask(now int64, then func(*request)) *sentRequest {
 }
 
 // copyToSend returns a copy of r that may outlive the call.
-func (r *request) copyToSend(then func(*request)) *sentRequest {
-	s := &sentRequest{request: *r, then: then}
+func (r *request) copyToSend(then func(*request)) *forwardedRequest {
+	s := &forwardedRequest{request: *r, then: then}
 	s.route = forwarded
 	if r.Op != owner.Report {
 		s.Key = strings.Clone(r.Key) // the caller's key may lie in a buffer
@@ -104,7 +104,7 @@ func (r *request) copyToSend(then func(*request)) *sentRequest {
 	if then == nil {
 		s.done = make(chan struct{})
 	}
-	s.ask = forward.Request{
+	s.fwd = forward.Request{
 		Body:     &s.Request,
 		Handler:  s,
 		Class:    r.class(),
@@ -112,16 +112,16 @@ func (r *request) copyToSend(then func(*request)) *sentRequest {
 		KnownKey: r.entry.Answered(),
 	}
 	if r.inBackground() && r.Op.Has(owner.Idempotent) { // a timeout would only send it again, to an owner that is slow
-		s.ask.Patience = forward.Long
+		s.fwd.Patience = forward.Long
 	}
 	if r.def.Split {
-		s.ask.To = r.to
+		s.fwd.To = r.to
 	}
 	return s
 }
 
-// pooled says that a stand-in may decide the request: a take, also one of cost 0.
-func (r *request) pooled() bool {
+// mayUseActing says that a stand-in may decide the request: a take, also one of cost 0.
+func (r *request) mayUseActing() bool {
 	isTake := r.Op == owner.Take || r.checksOnly()
 	return isTake && r.Idempotency == nil && r.def.spec.Fallback == spec.FallbackShare
 }
@@ -140,7 +140,7 @@ func (r *request) class() forward.Class {
 }
 
 // wait returns the request with its result.
-func (s *sentRequest) wait(ctx context.Context) *request {
+func (s *forwardedRequest) wait(ctx context.Context) *request {
 	e := s.limit.e
 	switch e.loops.await(ctx, s.done) {
 	case waitDone:
@@ -159,7 +159,7 @@ func (s *sentRequest) wait(ctx context.Context) *request {
 }
 
 // end delivers the result that r has. r is the request of s, or a copy of it.
-func (s *sentRequest) end(r *request, now int64) {
+func (s *forwardedRequest) end(r *request, now int64) {
 	if r.answer.Status == owner.Full {
 		r.overflow(now)
 	}
@@ -177,20 +177,20 @@ func (s *sentRequest) end(r *request, now int64) {
 }
 
 // Answered takes in the outcome of an attempt. Package forward calls it.
-func (s *sentRequest) Answered(d *owner.Decision, now int64) {
+func (s *forwardedRequest) Answered(d *owner.Decision, now int64) {
 	e := s.limit.e
-	s.learn(d, s.ask.Sent, now)
+	s.learn(d, s.fwd.Sent, now)
 	if s.Op == owner.Refund && d.Status == owner.Unknown {
 		s.resendRefund(now)
 	}
-	if s.worthRepeating(d.Status) {
-		if repeated := e.forwarder.Retry(&s.ask, now); repeated {
+	if s.worthRetrying(d.Status) {
+		if repeated := e.forwarder.Retry(&s.fwd, now); repeated {
 			return
 		}
 	}
 	undecided := d.Status == owner.Retry || d.Status == owner.Unknown
 	if undecided {
-		if waits := s.passToStandIn(nil, now); waits {
+		if waits := s.passToActing(nil, now); waits {
 			return
 		}
 	}
@@ -200,20 +200,20 @@ func (s *sentRequest) Answered(d *owner.Decision, now int64) {
 	}
 	r := &s.request
 	r.answer = *d
-	r.sent, r.at = s.ask.Sent, s.ask.Decided
-	onCredit := false
+	r.sent, r.at = s.fwd.Sent, s.fwd.Decided
+	fromGrant := false
 	if d.Status == owner.Denied { // another answer may have brought credit meanwhile
-		onCredit = r.takeGranted(now)
+		fromGrant = r.takeGranted(now)
 	}
 	switch {
-	case onCredit: // takeGranted has written the result
+	case fromGrant: // takeGranted has written the result
 	case undecided:
 		r.countIn(&e.stats.TimedOut)
 		r.fallBack(now)
 	default:
 		r.conclude(now)
 		if !r.inBackground() {
-			e.stats.ForwardLatency.Observe(now - s.ask.Began)
+			e.stats.ForwardLatency.Observe(now - s.fwd.Began)
 		}
 	}
 	s.end(r, now)
@@ -221,18 +221,18 @@ func (s *sentRequest) Answered(d *owner.Decision, now int64) {
 
 // resendRefund passes a refund from a dead owner on to the next one, which drops it if its record may include it.
 // An owner that is only unreachable may come back with the refund, and the merge would then count it a second time.
-func (s *sentRequest) resendRefund(now int64) {
-	if s.Idempotency != nil || !s.ask.Awaited().Dead.Load() {
+func (s *forwardedRequest) resendRefund(now int64) {
+	if s.Idempotency != nil || !s.fwd.Awaited().Dead.Load() {
 		return
 	}
 	e := s.limit.e
 	next := s.Request
-	next.FirstSent = cmp.Or(s.FirstSent, s.ask.Sent-e.members.Farthest.Load()) // its age arrives a round trip too short
+	next.FirstSent = cmp.Or(s.FirstSent, s.fwd.Sent-e.members.Farthest.Load()) // its age arrives a round trip too short
 	e.owe(next, now)
 }
 
-// worthRepeating says that an attempt has decided nothing, and that the request still waits.
-func (s *sentRequest) worthRepeating(outcome owner.Status) bool {
+// worthRetrying says that an attempt has decided nothing, and that the request still waits.
+func (s *forwardedRequest) worthRetrying(outcome owner.Status) bool {
 	if outcome == owner.Unknown {
 		// The request may have been carried out, and a second refund would let too much in.
 		mayRefundTwice := s.Op == owner.Refund && s.Idempotency == nil
@@ -243,17 +243,17 @@ func (s *sentRequest) worthRepeating(outcome owner.Status) bool {
 
 // TimedOut turns to a stand-in or the fallback, although the owner may still carry the request out.
 // Package forward calls it.
-func (s *sentRequest) TimedOut(now int64) {
-	if waits := s.passToStandIn(s.ask.Awaited(), now); !waits {
+func (s *forwardedRequest) TimedOut(now int64) {
+	if waits := s.passToActing(s.fwd.Awaited(), now); !waits {
 		s.giveUp(now)
 	}
 }
 
 // giveUp lets the fallback decide at once. A caller whose time of DecideBy has come calls it too.
-func (s *sentRequest) giveUp(now int64) { s.endWithoutOwner(nil, &owner.Decision{}, now) }
+func (s *forwardedRequest) giveUp(now int64) { s.endWithoutOwner(nil, &owner.Decision{}, now) }
 
 // endWithoutOwner ends a request with the decision of a stand-in, or without one. Only the first call counts.
-func (s *sentRequest) endWithoutOwner(standIn *membership.Peer, d *owner.Decision, now int64) {
+func (s *forwardedRequest) endWithoutOwner(acting *membership.Peer, d *owner.Decision, now int64) {
 	// A debt that timed out would be sent again, and might be paid twice. So it goes on waiting for its answer.
 	keepsWaiting := s.inBackground() && !s.Op.Has(owner.Idempotent)
 	if keepsWaiting {
@@ -266,7 +266,7 @@ func (s *sentRequest) endWithoutOwner(standIn *membership.Peer, d *owner.Decisio
 	if r.began != 0 {
 		r.countIn(&r.limit.e.stats.TimedOut)
 	}
-	r.standIn, r.answer = standIn, *d
+	r.acting, r.answer = acting, *d
 	if !r.Op.Has(owner.Idempotent) {
 		r.route = abandoned
 	}
@@ -276,7 +276,7 @@ func (s *sentRequest) endWithoutOwner(standIn *membership.Peer, d *owner.Decisio
 
 // correctLate corrects the owner's count after an outcome that nobody waits for any more.
 // The correction becomes a debt, which the engine sends to the owner in the background.
-func (s *sentRequest) correctLate(d *owner.Decision, now int64) {
+func (s *forwardedRequest) correctLate(d *owner.Decision, now int64) {
 	if s.Idempotency != nil { // the outcome stays, for a repeat
 		return
 	}
@@ -290,13 +290,13 @@ func (s *sentRequest) correctLate(d *owner.Decision, now int64) {
 				return
 			}
 		}
-		if refilled := now-s.ask.Decided >= int64(d.ResetAfter); refilled { // a refund would return later usage
+		if refilled := now-s.fwd.Decided >= int64(d.ResetAfter); refilled { // a refund would return later usage
 			return
 		}
 		next.Op = owner.Refund
-		next.At = s.ask.Decided
+		next.At = s.fwd.Decided
 		next.Reset = d.ResetAfter
-	case s.Op.Has(owner.Deferrable) && mustBeTold(s.Op, d.Status): // send it again as it is
+	case s.Op.Has(owner.Deferrable) && mustResend(s.Op, d.Status): // send it again as it is
 	default:
 		s.correctLateOp(d, now)
 		return
@@ -304,8 +304,8 @@ func (s *sentRequest) correctLate(d *owner.Decision, now int64) {
 	e.owe(next, now)
 }
 
-// mustBeTold reports whether a debt with this outcome has to be sent again.
-func mustBeTold(op owner.Op, outcome owner.Status) bool {
+// mustResend reports whether a debt with this outcome has to be sent again.
+func mustResend(op owner.Op, outcome owner.Status) bool {
 	if op == owner.Refund { // a duplicate would admit too much
 		return outcome == owner.Retry
 	}

@@ -140,7 +140,7 @@ func (w *world) expectInEachPool(when string, tokens int64) {
 	for _, n := range w.nodes {
 		var r request
 		r.init(n.limit, "k", owner.Take, tokens)
-		n.e.serveAsStandIn(n.e.Now(), &r.Request, &r.answer)
+		n.e.serveAsActingOwner(n.e.Now(), &r.Request, &r.answer)
 		if r.answer.Status == owner.Denied {
 			w.t.Errorf("%s: the pool of %s has %d tokens, not %d", when, n.name, r.answer.Free, tokens)
 		}
@@ -294,22 +294,22 @@ func TestANodeLongWithoutLeaseAsksNoStandIn(t *testing.T) {
 // overtaken plays two goroutines of a node that wakes from a stall. One has taken in the balance of the owner's answer.
 // Before it can end the take, the other one ends it with a timeout.
 type overtaken struct {
-	take    *sentRequest
-	timeOut func(*sentRequest, int64)
+	take    *forwardedRequest
+	timeOut func(*forwardedRequest, int64)
 }
 
 func (o overtaken) TimedOut(int64) {}
 
 func (o overtaken) Answered(d *owner.Decision, now int64) {
-	o.take.learn(d, o.take.ask.Sent, now)
+	o.take.learn(d, o.take.fwd.Sent, now)
 	o.timeOut(o.take, now)
 	o.take.Answered(d, now)
 }
 
 func TestATimeoutThatOvertakesTheAnswerRefusesNobody(t *testing.T) {
-	timeouts := map[string]func(*sentRequest, int64){
-		"AskTimeout": (*sentRequest).TimedOut,
-		"DecideBy":   (*sentRequest).giveUp,
+	timeouts := map[string]func(*forwardedRequest, int64){
+		"ForwardTimeout": (*forwardedRequest).TimedOut,
+		"DecideBy":       (*forwardedRequest).giveUp,
 	}
 	for name, timeOut := range timeouts {
 		w := quiet(t, 5, 0, inMode(slow(90), Strict, FallbackShare))
@@ -319,7 +319,7 @@ func TestATimeoutThatOvertakesTheAnswerRefusesNobody(t *testing.T) {
 		var ended *request
 		take.init(third.limit, "k", owner.Take, 60)
 		sent := take.start(third.e.Now(), func(r *request) { ended = r })
-		sent.ask.Handler = overtaken{sent, timeOut}
+		sent.fwd.Handler = overtaken{sent, timeOut}
 		w.until(sec, "the decision", func() bool { return ended != nil })
 		if !ended.result.OK {
 			t.Errorf("%s: the take was counted against itself: %+v", name, ended.result)
