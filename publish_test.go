@@ -250,7 +250,7 @@ func put(t *testing.T, r *cluster.Register, ls ...Limit) {
 	for _, l := range ls {
 		b, err := published.Encode(l)
 		if err == nil {
-			err = r.Put(l.Name, b)
+			err = putEntry(r, l.Name, b)
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -363,7 +363,7 @@ func TestPublishedLimitsThatCannotBeRead(t *testing.T) {
 	odd := []byte("\x92\x02\x80 of another version")
 	for range 2 {
 		arrive(t, n, func(r *cluster.Register) {
-			if err := errors.Join(r.Put("api", odd), r.Put("new", odd)); err != nil {
+			if err := errors.Join(putEntry(r, "api", odd), putEntry(r, "new", odd)); err != nil {
 				t.Fatal(err)
 			}
 		})
@@ -481,4 +481,13 @@ func withPayload(file []byte, payload string) []byte {
 	data := fmt.Appendf(nil, "%s\n%s", header, payload)
 	sum := sha256.Sum256(data)
 	return append(data, sum[:]...)
+}
+
+// putEntry writes one value to a register.
+func putEntry(r *cluster.Register, name string, value []byte) error {
+	change, err := r.Prepare(cluster.Write{Name: name, Value: value})
+	if err == nil {
+		r.Commit(change)
+	}
+	return err
 }

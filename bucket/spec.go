@@ -76,12 +76,6 @@ func Algorithms() []string {
 	return names
 }
 
-// Validate returns the error that Compile would return.
-func (s Spec) Validate() error {
-	_, err := Compile(s)
-	return err
-}
-
 // Compile checks a definition and prepares its arithmetic. Errors match ErrSpec, ErrRateRange or ErrBurst.
 func Compile(s Spec) (*Rule, error) {
 	s.Rates = slices.Clone(s.Rates)

@@ -67,7 +67,7 @@ func TestABadDefinitionNamesItsField(t *testing.T) {
 		{change(func(s *Spec) { s.BurstRate = Per(10, time.Second) }), "burst_rate 10/s ... rate"},
 		{change(func(s *Spec) { s.BurstThreshold = Per(1200, time.Minute) }), "burst_threshold ... burst_rate"},
 	} {
-		err := c.spec.Validate()
+		_, err := Compile(c.spec)
 		if !errors.Is(err, ErrSpec) || !facts.In(err.Error(), c.says) {
 			t.Errorf("%+v: %v, which does not say %q", c.spec, err, c.says)
 		}
@@ -76,7 +76,7 @@ func TestABadDefinitionNamesItsField(t *testing.T) {
 		burst, {Rates: []Rate{{}}}, {Algorithm: "leaky_bucket", Rates: r, MaxWait: time.Second},
 		{Algorithm: "fixed_window", Rates: []Rate{Per(10, week)}, Calendar: "week", Timezone: "America/New_York"},
 	} {
-		if err := s.Validate(); err != nil {
+		if _, err := Compile(s); err != nil {
 			t.Errorf("%+v: %v", s, err)
 		}
 	}
@@ -84,7 +84,7 @@ func TestABadDefinitionNamesItsField(t *testing.T) {
 
 func TestABurstMustFillWithinACentury(t *testing.T) {
 	for burst, want := range map[int64]error{-1: ErrBurst, 100: nil, 101: ErrBurst} {
-		if err := (Spec{Rates: []Rate{Per(1, year)}, Burst: burst}).Validate(); !errors.Is(err, want) {
+		if _, err := Compile(Spec{Rates: []Rate{Per(1, year)}, Burst: burst}); !errors.Is(err, want) {
 			t.Errorf("burst %d: %v, want %v", burst, err, want)
 		}
 	}

@@ -239,7 +239,7 @@ func TestReplayedTrafficChangesNothing(t *testing.T) {
 		h := newHostileWorld(w)
 		h.sendTraffic(1)
 		// A deletion, which a replay of the write must not undo.
-		h.nodes[0].cfg.Register.Delete("n11")
+		h.nodes[0].cfg.Register.delete("n11")
 		if err := h.nodes[0].Announce(t.Context(), "n11"); err != nil {
 			t.Fatal(err)
 		}

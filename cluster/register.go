@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"bytes"
 	"container/heap"
 	"fmt"
 	"maps"
@@ -200,30 +199,6 @@ func (r *Register) Commit(c Change) {
 			r.store(*w, now)
 		}
 	}
-}
-
-// Put prepares and commits one value. Writing the current value again is a no-op.
-func (r *Register) Put(name string, value []byte) error {
-	if was := r.record(name); was.live() && was.Expires == 0 && bytes.Equal(was.Value, value) {
-		return nil
-	}
-	return r.write(Write{Name: name, Value: value})
-}
-
-// Delete prepares and commits one deletion, and reports whether the name had a value.
-func (r *Register) Delete(name string) bool {
-	if !r.record(name).live() {
-		return false
-	}
-	return r.write(Write{Name: name, Remove: true}) == nil
-}
-
-func (r *Register) write(w Write) error {
-	c, err := r.Prepare(w)
-	if err == nil {
-		r.Commit(c)
-	}
-	return err
 }
 
 // isNewer reports whether a record supersedes the stored one. Called with mu held.

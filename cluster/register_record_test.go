@@ -69,7 +69,7 @@ func TestExpiredEntriesLeaveATombstoneOnlyToShadowOlderOnes(t *testing.T) {
 func TestBulkNamesHaveBoundsOfTheirOwn(t *testing.T) {
 	r := NewRegister(nil)
 	put(t, r, "removed", "v")
-	r.Delete("removed")
+	r.delete("removed")
 	writes := make([]Write, MaxBulkNames+1)
 	for i := range writes {
 		writes[i].Name = fmt.Sprint(BulkPrefix, i)
@@ -84,7 +84,7 @@ func TestBulkNamesHaveBoundsOfTheirOwn(t *testing.T) {
 	r.Commit(change)
 	put(t, r, "limit", "v")
 	for _, w := range writes[:maxTombstones+2] {
-		r.Delete(w.Name)
+		r.delete(w.Name)
 	}
 	if content(r) != "limit=v" || r.record("removed") == nil {
 		t.Errorf("%q, and the tombstone is %v", content(r), r.record("removed"))

@@ -61,7 +61,7 @@ func TestRegisterReachesAll(t *testing.T) {
 		if fmt.Sprint(told) != "[a big]" {
 			t.Errorf("told of %v", told)
 		}
-		rs[0].Delete("a")
+		rs[0].delete("a")
 		if err := first.Announce(t.Context(), "a"); err != nil || !sameContent(rs) {
 			t.Error(err)
 		}
@@ -84,7 +84,7 @@ func TestLateJoinerHasTheRegister(t *testing.T) {
 		for i := range 3000 {
 			put(t, rs[i%2], fmt.Sprint("name", i), strings.Repeat("v", i%1000))
 			if i%10 == 0 {
-				rs[i%2].Delete(fmt.Sprint("name", i))
+				rs[i%2].delete(fmt.Sprint("name", i))
 			}
 		}
 		w.within(time.Minute, "two agree", func() bool { return sameContent(rs) })
@@ -225,7 +225,7 @@ func randomSchedule(w *world, rng *rand.Rand) {
 		case n != down:
 			name := fmt.Sprint("name", rng.IntN(6))
 			if rng.IntN(4) == 0 {
-				rs[n].Delete(name)
+				rs[n].delete(name)
 			} else {
 				put(t, rs[n], name, fmt.Sprint("value", i))
 			}

@@ -26,9 +26,27 @@ func content(r *Register) string {
 	return strings.TrimSpace(b.String())
 }
 
+// write prepares and commits one write.
+func (r *Register) write(w Write) error {
+	c, err := r.Prepare(w)
+	if err == nil {
+		r.Commit(c)
+	}
+	return err
+}
+
+func (r *Register) put(name string, value []byte) error {
+	return r.write(Write{Name: name, Value: value})
+}
+
+// delete removes a name, and reports whether it had a value.
+func (r *Register) delete(name string) bool {
+	return r.record(name).live() && r.write(Write{Name: name, Remove: true}) == nil
+}
+
 func put(t *testing.T, r *Register, name, value string) {
 	t.Helper()
-	if err := r.Put(name, []byte(value)); err != nil {
+	if err := r.put(name, []byte(value)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -50,13 +68,8 @@ func TestRegisterAlone(t *testing.T) {
 	if got := content(r); got != "a=3 b=2" {
 		t.Errorf("%s", got)
 	}
-	sum, clock := r.digest(), r.clock
-	put(t, r, "a", "3")
-	if r.digest() != sum || r.clock != clock {
-		t.Error("the same value again was a write")
-	}
-	if !r.Delete("a") || r.Delete("a") || r.Delete("none") {
-		t.Error("Delete says whether there was a value")
+	if !r.delete("a") || r.delete("a") || r.delete("none") {
+		t.Error("only a name with a value can be deleted")
 	}
 	if _, ok := r.Get("a"); ok || content(r) != "b=2" {
 		t.Errorf("%s", content(r))
@@ -70,30 +83,30 @@ func TestRegisterAlone(t *testing.T) {
 func TestRegisterBounds(t *testing.T) {
 	scale.SkipUnderRace(t)
 	r := NewRegister(nil)
-	if err := r.Put("", nil); err == nil {
+	if err := r.put("", nil); err == nil {
 		t.Error("a name that is empty was taken")
 	}
-	if err := r.Put(strings.Repeat("n", maxName+1), nil); err == nil {
+	if err := r.put(strings.Repeat("n", maxName+1), nil); err == nil {
 		t.Error("a name that is too long was taken")
 	}
-	if err := r.Put("big", make([]byte, MaxValue+1)); !errors.Is(err, ErrFull) {
+	if err := r.put("big", make([]byte, MaxValue+1)); !errors.Is(err, ErrFull) {
 		t.Errorf("a value that is too large: %v", err)
 	}
 	for i := range MaxNames {
 		put(t, r, fmt.Sprint(i), "v")
 	}
-	if err := r.Put("more", nil); !errors.Is(err, ErrFull) {
+	if err := r.put("more", nil); !errors.Is(err, ErrFull) {
 		t.Errorf("one name too many: %v", err)
 	}
 	put(t, r, "7", "a name that is there can change")
-	if !r.Delete("8") {
+	if !r.delete("8") {
 		t.Fatal("not removed")
 	}
 	put(t, r, "more", "no longer full")
 	for i := range MaxNames {
-		r.Delete(fmt.Sprint(i))
+		r.delete(fmt.Sprint(i))
 		put(t, r, fmt.Sprint("x", i%100), fmt.Sprint(i))
-		r.Delete(fmt.Sprint("x", i%100))
+		r.delete(fmt.Sprint("x", i%100))
 	}
 	if len(r.plain.tombstones) > maxTombstones || len(r.plain.records) > MaxNames+maxTombstones {
 		t.Errorf("%d removals are remembered in %d records", len(r.plain.tombstones), len(r.plain.records))
@@ -101,7 +114,7 @@ func TestRegisterBounds(t *testing.T) {
 	for i := 0; r.plain.bytes+MaxValue <= maxValues; i++ {
 		put(t, r, fmt.Sprint("big", i), strings.Repeat("v", MaxValue))
 	}
-	if err := r.Put("last", make([]byte, MaxValue)); !errors.Is(err, ErrFull) {
+	if err := r.put("last", make([]byte, MaxValue)); !errors.Is(err, ErrFull) {
 		t.Errorf("too many bytes in all: %v", err)
 	}
 	// Records from other nodes are bounded too. The fullest register fits into one message.
@@ -119,7 +132,7 @@ func TestRegisterBounds(t *testing.T) {
 	if !errors.Is(err, ErrFull) || len(r.plain.records) != 2*MaxNames+maxTombstones || size > MaxTransfer {
 		t.Errorf("%d records of %d bytes, %v", len(r.plain.records), size, err)
 	}
-	if !r.Delete(ws[1].Name) {
+	if !r.delete(ws[1].Name) {
 		t.Error("nothing can be removed from a register that is too full")
 	}
 }
@@ -139,7 +152,7 @@ func TestRegisterOrderOfArrival(t *testing.T) {
 			w := writers[rng.IntN(len(writers))]
 			name := fmt.Sprint(rng.IntN(5))
 			if rng.IntN(4) == 0 {
-				w.Delete(name)
+				w.delete(name)
 			} else {
 				put(t, w, name, fmt.Sprint(i))
 			}
@@ -174,12 +187,12 @@ func TestTombstonesAreRetained(t *testing.T) {
 	put(t, a, "first", "1")
 	put(t, a, "second", "2")
 	old := a.Encode()
-	a.Delete("first")
-	a.Delete("second")
+	a.delete("first")
+	a.delete("second")
 	early := a.Encode()
 	for i := range maxTombstones - 1 {
 		put(t, a, fmt.Sprint(i), "v")
-		a.Delete(fmt.Sprint(i))
+		a.delete(fmt.Sprint(i))
 	}
 	if err := errors.Join(b.Restore(a.Encode()), b.Restore(early)); err != nil || a.digest() != b.digest() {
 		t.Errorf("the two differ: %v", err)
@@ -211,7 +224,7 @@ func TestRegisterOnDisk(t *testing.T) {
 	for i := range 50 {
 		put(t, a, fmt.Sprint(i), strings.Repeat("v", i))
 		if i%3 == 0 {
-			a.Delete(fmt.Sprint(i))
+			a.delete(fmt.Sprint(i))
 		}
 	}
 	b := NewRegister(func([]string) { t.Error("changed is for others") })
@@ -233,9 +246,9 @@ func TestRegisterOnDisk(t *testing.T) {
 // No message causes a panic or exceeds the bounds. A malformed message changes nothing.
 func FuzzRegisterMessages(f *testing.F) {
 	r := NewRegister(nil)
-	_ = r.Put("a", []byte("1"))
-	_ = r.Put("b", nil)
-	r.Delete("b")
+	_ = r.put("a", []byte("1"))
+	_ = r.put("b", nil)
+	r.delete("b")
 	f.Add(r.Encode())
 	digest := r.digest()
 	f.Add(wire.Marshal(digest[:]))
@@ -295,7 +308,7 @@ func TestMaxVersionDoesNotBlockWrites(t *testing.T) {
 		put(t, a, "forged", fmt.Sprint("a", i))
 		put(t, b, "forged", fmt.Sprint("b", i)) // at the same time
 		put(t, a, "other", fmt.Sprint(i))
-		if !b.Delete("forged") {
+		if !b.delete("forged") {
 			t.Error("it cannot be removed")
 		}
 		put(t, b, "forged", fmt.Sprint("c", i))

@@ -29,8 +29,8 @@ func owners(t testing.TB, r *Ring) []string {
 	table := make([]string, r.Partitions())
 	for p := range table {
 		owner, ok := r.Owner(p)
-		if ok != (r.Len() > 0) {
-			t.Fatalf("partition %d of a ring of %d members has an owner: %v", p, r.Len(), ok)
+		if ok != (len(r.Members()) > 0) {
+			t.Fatalf("partition %d of a ring of %d members has an owner: %v", p, len(r.Members()), ok)
 		}
 		table[p] = owner
 	}
@@ -42,20 +42,20 @@ func check(t testing.TB, r *Ring) {
 	t.Helper()
 	loads := make(map[string]int)
 	for p, owner := range owners(t, r) {
-		if r.Len() > 0 && !r.Has(owner) {
+		if len(r.Members()) > 0 && !r.Has(owner) {
 			t.Fatalf("partition %d belongs to %q, which is no member", p, owner)
 		}
 		loads[owner]++
 	}
-	if r.Len() == 0 {
+	if len(r.Members()) == 0 {
 		return
 	}
 	cfg := r.cfg
-	bound := math.Ceil(float64(cfg.Partitions) / float64(r.Len()) * Load)
+	bound := math.Ceil(float64(cfg.Partitions) / float64(len(r.Members())) * Load)
 	for member, load := range loads {
 		if float64(load) > bound {
 			t.Fatalf("%s of %d members has %d of %d partitions, want at most %v",
-				member, r.Len(), load, cfg.Partitions, bound)
+				member, len(r.Members()), load, cfg.Partitions, bound)
 		}
 	}
 }
@@ -121,8 +121,8 @@ func TestNoMembersNoOwner(t *testing.T) {
 		if backup, ok := r.Backup(p); ok || backup != "" {
 			t.Errorf("an empty ring has the backup %q, %v", backup, ok)
 		}
-		if r.Len() != 0 || len(r.Members()) != 0 || r.Has("") {
-			t.Errorf("an empty ring has %d members %v", r.Len(), r.Members())
+		if len(r.Members()) != 0 || r.Has("") {
+			t.Errorf("an empty ring has %d members %v", len(r.Members()), r.Members())
 		}
 	}
 }
@@ -304,9 +304,9 @@ func TestARingHasManyReaders(t *testing.T) {
 			for round := range 2000 {
 				r := rings[round%len(rings)]
 				p := (round*7 + reader) % r.Partitions()
-				if backup, ok := r.Backup(p); !ok || backup != backups[r.Len()-2][p] {
-					t.Errorf("backup of partition %d among %d is %q, want %q", p, r.Len(), backup,
-						backups[r.Len()-2][p])
+				if backup, ok := r.Backup(p); !ok || backup != backups[len(r.Members())-2][p] {
+					t.Errorf("backup of partition %d among %d is %q, want %q", p, len(r.Members()), backup,
+						backups[len(r.Members())-2][p])
 					return
 				}
 				r.Members()[0] = "changed by a reader"
