@@ -76,7 +76,7 @@ var mutants = []mutant{
 	{"an answer waits for the backup", "serve.go",
 		"confirm := awaitsBackup(r)", "confirm := false", simulator("crash", "floods", "fallbacks", "reservations")},
 	{"a late record is merged", "internal/owner/merge.go",
-		"case newer.policy.Permits:", "case true:\ncase newer.policy.Permits:",
+		"default:\n\t\tm.addOlderUsage()", "case false:\n\t\tm.addOlderUsage()",
 		simulator("isolation", "floods", "fallbacks", "no modes", "no full memory", "no overlapping faults")},
 
 	// Reservations.

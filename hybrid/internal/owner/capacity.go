@@ -24,14 +24,14 @@ func (k *key) put(p *replica.Partition, limit, name string, expires int64, force
 		Updated: k.now, Expires: expires, Data: k.buffer}, force)
 }
 
-func (o *Owner) memoryFull() bool { return o.budget != nil && o.budget.Bytes() >= o.budget.MaxBytes() }
+func (o *Owner) memoryFull() bool { return o.budget.Bytes() >= o.budget.MaxBytes() }
 
 // mustStoreUsage reports whether the usage that came with a request justifies a new record beyond the budget.
 // A read or a refund must not fail because of that usage, and a reset must not finish before it is counted.
 func (k *key) mustStoreUsage(r *Request) bool {
 	b, set := k.owner.budget, k.owner.cfg.LowBalance
 	isNew := k.spent > 0 && !k.hasRecord()
-	if !isNew || b == nil || b.Overdrawn() || r.Policy.Limit == budget.ThrottleTable {
+	if !isNew || b.Overdrawn() || r.Policy.Limit == budget.ThrottleTable {
 		return false
 	}
 	if r.Op == Report {
