@@ -8,7 +8,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 )
 
-// slowJoin lets a node join whose hand-off does not end. It returns a user whose key moves there, at a third node.
+// slowJoin lets a node join whose handoff does not end. It returns a user whose key moves there, at a third node.
 // The key has used 40 tokens. The former owner is the key's backup afterwards.
 func slowJoin(t testing.TB, s Spec) user {
 	w := newWorld(t, scenarioSeed, 4, s, 40)
@@ -32,34 +32,34 @@ func slowJoin(t testing.TB, s Spec) user {
 	return user{}
 }
 
-// endHandOff lets the records arrive.
-func (w *world) endHandOff() {
+// endHandoff lets the records arrive.
+func (w *world) endHandoff() {
 	w.handOffDelay = 0
 	w.sleep(2 * sec)
 }
 
-// A hand-off of a million keys takes seconds. The new owner decides meanwhile, and counts exactly.
-func TestANewOwnerDecidesBeforeTheHandOffEnds(t *testing.T) {
+// A handoff of a million keys takes seconds. The new owner decides meanwhile, and counts exactly.
+func TestANewOwnerDecidesBeforeTheHandoffEnds(t *testing.T) {
 	test := func(t *testing.T, s Spec) {
 		u := slowJoin(t, s)
 		if d := u.ask(u.key, 30); !d.OK || d.Source != SourceOwner {
-			t.Errorf("the owner has not let the take in: %+v", d)
+			t.Errorf("the owner has not allowed the take: %+v", d)
 		}
 		u.w.sleep(longOutage)
 		expect(t, "passed", []int{u.burst(u.key, 90)}, 20)
-		u.w.endHandOff()
+		u.w.endHandoff()
 		u.w.verifyQuotas()
 	}
 	eachQuota(t, test)
 	t.Run("wait", func(t *testing.T) { test(t, inMode(slow(90), Strict, FallbackWait)) })
 }
 
-func TestACrashInAHandOffLosesNoFetchedKey(t *testing.T) {
+func TestACrashInAHandoffLosesNoFetchedKey(t *testing.T) {
 	u := slowJoin(t, slow(90))
 	u.spend(u.key, 30)
 	u.w.sleep(2 * tick)
 	u.w.nodes[3].kill()
-	u.w.endHandOff()
+	u.w.endHandoff()
 	u.w.verifyQuotas()
 }
 
@@ -76,11 +76,11 @@ func TestATakeWaitsForABusyNewBackup(t *testing.T) {
 	}
 }
 
-// The copies to the new backups begin only when the hand-offs end. That may be long after the table.
-func TestATakeWaitsForABusyBackupAfterALongHandOff(t *testing.T) {
+// The copies to the new backups begin only when the handoffs end. That may be long after the view.
+func TestATakeWaitsForABusyBackupAfterALongHandoff(t *testing.T) {
 	u := slowJoin(t, inMode(slow(90), Strict, FallbackWait))
 	u.w.sleep(5 * sec)
-	u.w.endHandOff()
+	u.w.endHandoff()
 	u.w.holdRecords()
 	u.w.after(3*tick/2, u.w.mend)
 	if d := u.ask(u.key, 1); !d.OK {
@@ -89,15 +89,15 @@ func TestATakeWaitsForABusyBackupAfterALongHandOff(t *testing.T) {
 }
 
 // Large messages with records come over streams, and overtake the heartbeats in the queue of a busy newcomer.
-// Its answers to them show that it is alive.
-func TestANodeThatTakesRecordsIsNotSilent(t *testing.T) {
+// Its replies to them show that it is alive.
+func TestANodeThatAcceptsRecordsIsResponsive(t *testing.T) {
 	w := quiet(t, 4, 0, slow(90))
 	o, backup, _ := w.roles("k")
 	w.lose = func(_, to *simNode, kind byte) bool { return to == backup && kind == membership.Kind }
 	w.every(tick, func() { o.take("k", 1, func(Decision) {}) })
 	w.sleep(sec)
 	if m := o.e.members; !m.Available(m.Peer(backup.name), o.e.Now()) {
-		t.Error("the owner takes its backup for silent")
+		t.Error("the owner considers its backup unresponsive")
 	}
 }
 
@@ -148,13 +148,13 @@ func TestATakeWaitsForAnOwnerThatCopiesManyKeys(t *testing.T) {
 	}
 }
 
-// The owner also waits longer for a recall. Otherwise it would give out the standing credit of a busy node again.
+// The owner also waits longer for a recall. Otherwise it would give out the allowance of a busy node again.
 func TestARecallWaitsWhileManyKeysAreCopied(t *testing.T) {
 	w := busyWorld(t, perMinute(100))
 	o, backup, _ := w.roles("k")
 	busy := backup.user("k")
 	busy.keepSyncing()
-	w.until(sec, "standing credit", busy.hasAllowance)
+	w.until(sec, "an allowance", busy.hasAllowance)
 	spent := busy.spendAllowance()
 	busy.paused = true
 	w.after(tick, func() { busy.paused = false })

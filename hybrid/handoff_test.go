@@ -7,7 +7,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 )
 
-// changes befall a usedWorld of three nodes. x owns the first key.
+// changes are applied to a usedWorld of three nodes. x owns the first key.
 var changes = map[string]func(w *world, x *simNode){
 	"join and leave": func(w *world, x *simNode) {
 		w.join()
@@ -15,18 +15,18 @@ var changes = map[string]func(w *world, x *simNode){
 		w.leave(x, nil)
 	},
 	"rolling restart": func(w *world, _ *simNode) { w.restartEach() },
-	"hand-off before the table": func(w *world, _ *simNode) {
+	"handoff before the view": func(w *world, _ *simNode) {
 		w.nodes[3].leaseDelay = 30 * ms
 		w.join()
 	},
-	"late hand-off": func(w *world, x *simNode) { // the new owner gives up waiting, and then both uses count
+	"late handoff": func(w *world, x *simNode) { // the new owner gives up waiting, and then the usage of both counts
 		w.holdRecords()
 		w.join()
 		w.sleep(sec)
 		x.takeEach(7)
 		w.mend()
 	},
-	"hand-off whose answers are lost": func(w *world, x *simNode) {
+	"handoff whose replies are lost": func(w *world, x *simNode) {
 		w.lose = func(from, _ *simNode, kind byte) bool { return from.id == 3 && kind == replica.Kind }
 		w.join()
 		x.takeEach(7)
@@ -56,13 +56,13 @@ var changes = map[string]func(w *world, x *simNode){
 		}
 	},
 	"pause of all": func(w *world, _ *simNode) { w.pause(900*ms, w.alive()...) },
-	"use during a pause": func(w *world, x *simNode) {
+	"usage during a pause": func(w *world, x *simNode) {
 		x.paused = true
 		w.sleep(2 * sec)
 		w.nodes[(x.id+1)%3].takeEach(5)
 		x.paused = false
 	},
-	"use on both sides of a cut": func(w *world, x *simNode) {
+	"usage on both sides of a network partition": func(w *world, x *simNode) {
 		x.takeEach(1) // the backup may lack this
 		w.isolate(x)
 		w.detect()
@@ -98,14 +98,14 @@ func TestChangesOfOwnerKeepEveryBalance(t *testing.T) {
 	}
 }
 
-// Credit is neither lost nor counted twice while its holder lives.
-func TestChangesOfOwnerKeepCredit(t *testing.T) {
+// A grant is neither lost nor counted twice while its holder lives.
+func TestChangesOfOwnerKeepGrants(t *testing.T) {
 	for name, change := range changes {
 		t.Run(name, func(t *testing.T) {
 			keepsBalances(t, creditQuota(), func(w *world, x *simNode) {
 				n := w.nodes[(x.id+1)%3]
 				for _, key := range w.keys {
-					if w.owner(key) != n { // an owner needs no credit
+					if w.owner(key) != n { // an owner needs no grant
 						n.borrow(key)
 					}
 				}
@@ -117,8 +117,8 @@ func TestChangesOfOwnerKeepCredit(t *testing.T) {
 	}
 }
 
-// The owner leaves, or the asker is paused, while an answer travels.
-func TestAnAnswerOnItsWayIsNotLost(t *testing.T) {
+// The owner leaves, or the forwarding node is paused, while a response is in flight.
+func TestAResponseInFlightIsNotLost(t *testing.T) {
 	for _, what := range []string{"leave", "pause"} {
 		w := quiet(t, 3, 0, slow(90))
 		o, _, n := w.roles("k")
@@ -138,8 +138,8 @@ func TestAnAnswerOnItsWayIsNotLost(t *testing.T) {
 	}
 }
 
-// The newcomer gets its table later than a request waits as a rule.
-func TestWaitSitsOutASlowHandOff(t *testing.T) {
+// The newcomer gets its view later than a request normally waits.
+func TestWaitSitsOutASlowHandoff(t *testing.T) {
 	w := newWorld(t, scenarioSeed, 4, inMode(slow(300), Strict, FallbackWait), 12).start(3)
 	w.nodes[3].leaseDelay = 120 * ms
 	for w.revive(w.nodes[3]); w.now < 3*sec; w.sleep(15 * ms) {
@@ -182,12 +182,12 @@ func TestWaitSitsOutRecordsThatTakeLong(t *testing.T) {
 }
 
 // This test hangs if the lease waits for the store.
-func TestTheLeaseDoesNotWaitForAHandOff(t *testing.T) {
+func TestTheLeaseDoesNotWaitForAHandoff(t *testing.T) {
 	w := usedWorld(t, 3, slow(90))
 	next := w.nodes[3]
 	w.holdRecords()
 	w.revive(next)
-	w.until(5*sec, "a table", func() bool { return next.e.members.Routes().Since != 0 })
+	w.until(5*sec, "a view", func() bool { return next.e.members.Routes().Since != 0 })
 	p, _ := next.e.owner.Store.Lock(0, 0)
 	defer p.Unlock()
 	next.e.members.TickLease()

@@ -9,8 +9,8 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 )
 
-// idleFleet is a cluster in which a turn of heartbeats takes 3 s. The asker and the owner of the key do not coordinate,
-// so a cut between them costs no lease.
+// idleFleet is a cluster in which a turn of heartbeats takes 3 s. Neither the forwarding node nor the owner leads,
+// so a network partition between them costs no lease.
 func idleFleet(t *testing.T) (w *world, asker, home *simNode, key string) {
 	w = newWorld(t, scenarioSeed, 31, inMode(slow(100), Strict, FallbackShare), 20).start(31)
 	w.sleep(2 * sec)
@@ -43,7 +43,7 @@ func (w *world) heartbeatsIn(ticks int64, a, b *simNode) (count int64) {
 	return count
 }
 
-// Up to five nodes send each other a heartbeat in each tick. In a larger cluster, each sends one and answers one.
+// Up to five nodes send each other a heartbeat in each tick. In a larger cluster, each sends one and responds to one.
 func TestMessagesAtRest(t *testing.T) {
 	for nodes, perTick := range map[int]int{3: 2, 5: 4, 6: 2, 10: 2, 40: 2} {
 		w := quiet(t, nodes, 0, slow(1))
@@ -56,7 +56,7 @@ func TestMessagesAtRest(t *testing.T) {
 	}
 }
 
-func TestAnIdlePeerIsNotSilent(t *testing.T) {
+func TestAnIdlePeerIsResponsive(t *testing.T) {
 	w, asker, _, _ := idleFleet(t)
 	var longest time.Duration
 	for range 200 {
@@ -69,7 +69,7 @@ func TestAnIdlePeerIsNotSilent(t *testing.T) {
 		}
 	}
 	if longest < time.Second || longest > 3100*time.Millisecond {
-		t.Errorf("the longest time without an answer was %v, want up to one turn", longest)
+		t.Errorf("the longest time without a response was %v, want up to one turn", longest)
 	}
 }
 
@@ -81,16 +81,16 @@ func TestAPeerInUseGetsAHeartbeatInEachTick(t *testing.T) {
 		got += w.heartbeatsIn(2, asker, home)
 	}
 	if got < 18 || got > 24 {
-		t.Errorf("%d heartbeats and answers in 10 ticks with asks, want about 20", got)
+		t.Errorf("%d heartbeats and responses in 10 ticks with forwarded requests, want about 20", got)
 	}
 	w.sleep(2 * sec)
 	if got := w.heartbeatsIn(30, asker, home); got > 4 {
-		t.Errorf("%d heartbeats and answers in an idle turn, want at most 4", got)
+		t.Errorf("%d heartbeats and responses in an idle turn, want at most 4", got)
 	}
 }
 
-// The backup's state file covers the time up to a second before it last heard the owner.
-func TestABackupHearsItsOwnerAfterTheLastChange(t *testing.T) {
+// The backup's state file covers the time up to a second before its last contact with the owner.
+func TestABackupKeepsContactAfterTheLastChange(t *testing.T) {
 	w, _, home, key := idleFleet(t)
 	var backup *simNode
 	w.lose = func(from, to *simNode, kind byte) bool {
@@ -102,45 +102,45 @@ func TestABackupHearsItsOwnerAfterTheLastChange(t *testing.T) {
 	home.user(key).passes(1)
 	w.sleep(2 * tick)
 	if got := w.heartbeatsIn(12, home, backup); got < 22 {
-		t.Errorf("%d heartbeats and answers in the 12 ticks after a change, want about 24", got)
+		t.Errorf("%d heartbeats and responses in the 12 ticks after a change, want about 24", got)
 	}
 }
 
-// The owner keeps its lease, so only heartbeats can show the cut.
-func TestAsksStopWaitingForAnIdlePeerThatIsCutOff(t *testing.T) {
+// The owner keeps its lease, so only heartbeats can reveal the network partition.
+func TestRequestsStopWaitingForAnUnreachableIdlePeer(t *testing.T) {
 	w, asker, home, key := idleFleet(t)
 	w.until(4*sec, "a long pause of heartbeats", func() bool { return asker.sees(home).SinceContact > time.Second })
 	w.sever(asker, home)
 	began := w.now
 	asker.user(key).passes(1)
 	if waited := time.Duration(w.now - began); waited > asker.e.cfg.ForwardTimeout+10*time.Millisecond {
-		t.Errorf("the first ask has waited %v", waited)
+		t.Errorf("the first request has waited %v", waited)
 	}
 	w.sleep(3 * tick)
 	began = w.now
 	asker.user(key).passes(1)
-	if waited := time.Duration(w.now - began); waited > 5*time.Millisecond { // a round trip to the stand-in
-		t.Errorf("a later ask has waited %v", waited)
+	if waited := time.Duration(w.now - began); waited > 5*time.Millisecond { // a round trip to the acting owner
+		t.Errorf("a later request has waited %v", waited)
 	}
 
 	w.sleep(10 * sec) // the peer is no longer in use
 	if !asker.sees(home).Unresponsive {
-		t.Error("the peer is no longer silent")
+		t.Error("the peer is responsive again")
 	}
 	w.mend()
 	w.sleep(2 * tick)
 	if asker.sees(home).Unresponsive {
-		t.Error("the peer is still silent")
+		t.Error("the peer is still unresponsive")
 	}
 }
 
-func TestACutBetweenIdlePeersShowsWithinATurn(t *testing.T) {
+func TestANetworkPartitionBetweenIdlePeersShowsWithinATurn(t *testing.T) {
 	w, asker, home, _ := idleFleet(t)
 	w.sever(asker, home)
 	w.until(34*tick, "silence", func() bool { return asker.sees(home).Unresponsive && home.sees(asker).Unresponsive })
 }
 
-// Gossip says nothing here. The member table tells each node whom to check.
+// Gossip says nothing here. The membership view tells each node whom to check.
 func TestAllNodesSeeADeadIdlePeerWithinASecondAndAHalf(t *testing.T) {
 	w, _, home, _ := idleFleet(t)
 	w.isolate(home)
@@ -152,11 +152,11 @@ func TestAllNodesSeeADeadIdlePeerWithinASecondAndAHalf(t *testing.T) {
 	}
 }
 
-// Nobody asks a peer without a lease. So it must stay watched, or requests would avoid it until its next turn.
+// Nobody forwards to a peer without a lease. So it must stay watched, or requests would avoid it until its next turn.
 func TestAnIdlePeerIsUsedAsSoonAsItsLeaseIsBack(t *testing.T) {
 	w, asker, home, _ := idleFleet(t)
 	for _, n := range w.nodes {
-		n.leaseDelay = 600 * ms // no answer of a coordinator comes in time
+		n.leaseDelay = 600 * ms // no response from the leader arrives in time
 	}
 	w.sleep(4 * sec)
 	unleased := func(m MemberInfo) bool { return !m.Leased }

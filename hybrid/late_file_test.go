@@ -36,7 +36,7 @@ func (n *simNode) allHave(tokens float64) {
 	}
 }
 
-// A node alone writes neither a history nor version vectors. n2 reads its file at each start.
+// A standalone node writes neither a history nor version vectors. n2 reads its file at each start.
 func TestTheFileOfANodeAloneUndoesNoLaterChange(t *testing.T) {
 	for name, c := range laterChanges {
 		t.Run(name, func(t *testing.T) {
@@ -59,7 +59,7 @@ func TestTheFileOfANodeAloneUndoesNoLaterChange(t *testing.T) {
 	}
 }
 
-// A node alone reads the files of a cluster. One of them is old.
+// A standalone node reads the files of a cluster. One of them is old.
 func TestAnOldFileUndoesNothingAtANodeAlone(t *testing.T) {
 	for name, c := range laterChanges {
 		for _, order := range [][]string{{"n0", "n1", "n2"}, {"n2", "n1", "n0"}} {
@@ -83,7 +83,7 @@ func TestAnOldFileUndoesNothingAtANodeAlone(t *testing.T) {
 }
 
 // The other nodes still have the limit, so the keys that they own stay used.
-func TestALimitRemovedAtABackupKeepsItsUse(t *testing.T) {
+func TestALimitRemovedAtABackupKeepsItsUsage(t *testing.T) {
 	for name, fail := range map[string]func(*world, files){
 		"all crash, and it starts first": func(w *world, saved files) {
 			saved.write(w.nodes...)
@@ -134,7 +134,7 @@ func TestAChangeHoldsForKeysThatWereUsedMeanwhile(t *testing.T) {
 	}
 }
 
-// n1 was the backup of all values. It sends its copies to their owner n0, whose host has died but is not removed yet.
+// n1 was the backup of all values. It sends its snapshots to their owner n0, whose host is dead but not yet removed.
 func TestADeadHostDoesNotDelayARestore(t *testing.T) {
 	w, saved := newWorld(t, scenarioSeed, 5, slow(100), 12), files{}
 	w.cfg.Saves, w.onBoot = true, saved.restorer(w)

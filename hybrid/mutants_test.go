@@ -127,7 +127,7 @@ var mutants = []mutant{
 		"d.Status == owner.Retry &&", "false &&",
 		simulator("slow join", "rushes", "no distance", "no overlapping faults")},
 	{"a fetched key has a backup", "internal/owner/owner.go",
-		"} else if k.changed {", "} else if false {", scenario(".", "TestACrashInAHandOffLosesNoFetchedKey")},
+		"} else if k.changed {", "} else if false {", scenario(".", "TestACrashInAHandoffLosesNoFetchedKey")},
 	{"a take waits for a new backup", "internal/forward/request.go",
 		"backupCopyTimeouts*m.HeartbeatTimeout()", "m.HeartbeatTimeout()", scenario(".", "TestATakeWaitsForABusyNewBackup")},
 	{"the owner gets half of a short deadline", "forward.go",

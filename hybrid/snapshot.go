@@ -13,14 +13,14 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// ErrSnapshot is wrapped by every error about bytes that are not a snapshot.
+// ErrSnapshot is wrapped by every error about a malformed snapshot.
 var ErrSnapshot = errors.New("jatah: not a snapshot")
 
-// A snapshot is its version, a group with its time and placement, and the copies of two stores. A reader ignores what
-// follows them. The version changes only if an older build must not read the snapshot.
+// A snapshot consists of its version, a group with its time and placement, and the partitions of two stores. A reader
+// ignores anything after them. The version changes only if an older release must not read the snapshot.
 const snapshotVersion = 8
 
-// placement is what decides the partition of a key.
+// placement holds the settings that determine the partition of a key.
 type placement struct {
 	partitions, seed uint64
 	private          bool // see Engine.placesPrivately
@@ -33,7 +33,7 @@ func (e *Engine) placement() placement {
 	}
 }
 
-// WriteSnapshot writes all records of this node, for Restore. wall is the time of day now. Requests go on meanwhile.
+// WriteSnapshot writes all records of this node for Restore, without blocking requests. wall is the wall-clock time.
 func (e *Engine) WriteSnapshot(to io.Writer, wall time.Time) error {
 	now, placement := e.Now(), e.placement()
 	e.foldCells(now)
@@ -55,9 +55,9 @@ func (e *Engine) WriteSnapshot(to io.Writer, wall time.Time) error {
 	return e.split.Store.Save(now, to)
 }
 
-// Restore takes in the snapshot of an earlier process. wall is the time of day now. The time since the snapshot
-// refills keys. A clock that went back counts as no time. The shares of mode split come from the first snapshot only.
-// The error wraps ErrSnapshot, and then nothing was taken in.
+// Restore loads the snapshot of an earlier process. wall is the wall-clock time. Keys refill for the time since the
+// snapshot, which counts as zero if the clock has gone back. The shares of mode Split come from the first snapshot
+// only. Any error wraps ErrSnapshot, and means that nothing was loaded.
 func (e *Engine) Restore(wall time.Time, snapshot []byte) error {
 	var in wire.Reader
 	in.Reset(snapshot)
@@ -85,7 +85,7 @@ func (e *Engine) Restore(wall time.Time, snapshot []byte) error {
 		e.split.Store.RestoreRecords(now, shares, place, 0)
 	}
 	switch {
-	case saved.private: // a node alone has no history, so the checksum tells its snapshots apart
+	case saved.private: // a standalone node has no history, so a checksum identifies its snapshots
 		sum := sha256.Sum256(snapshot)
 		e.owner.Store.RestoreRecords(now, owned, place, binary.LittleEndian.Uint64(sum[:]))
 	case saved == e.placement():
@@ -97,15 +97,15 @@ func (e *Engine) Restore(wall time.Time, snapshot []byte) error {
 	return nil
 }
 
-// Restoring says whether records of a snapshot are still on their way to their owners, and whether some wait for room.
+// Restoring reports whether restored records are still moving to their owners, and whether some wait for capacity.
 func (e *Engine) Restoring() (moving, waiting bool) {
 	m, w := e.owner.Store.Restoring()
 	return m > 0, w > 0
 }
 
-// RoomForSnapshot says that this node holds little of earlier snapshots. It forgets them soon after their delivery.
+// CanRestore reports whether this node has memory for another snapshot. Earlier ones are freed soon after delivery.
 func (e *Engine) CanRestore() bool { return e.owner.Store.CanRestore() }
 
-// Arrivals grows whenever this node has got whole partitions. Their senders forget them after 30 sync intervals.
-// So write a snapshot before that.
+// Arrivals increases whenever this node receives whole partitions. Their senders drop them after 30 sync intervals, so
+// the caller should write a snapshot before then.
 func (e *Engine) Arrivals() uint64 { return e.owner.Store.Arrivals.Load() }

@@ -9,7 +9,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 )
 
-// restarted returns the user at a new process alone, which starts so much later by the time of day.
+// restarted returns the user at a new standalone process, which starts that much later by the wall clock.
 func (u user) restarted(later time.Duration, s Spec) user {
 	next, wall := loneUser(u.w.t, s, Config{}), time.Unix(0, u.e.Now())
 	next.w.now, next.w.queue = u.w.now+int64(later), nil
@@ -111,7 +111,7 @@ func someSnapshot(t testing.TB) []byte {
 	return u.e.Snapshot(time.Unix(0, worldEpoch))
 }
 
-func TestACutSnapshotIsRefused(t *testing.T) {
+func TestATruncatedSnapshotIsRejected(t *testing.T) {
 	u, snapshot := loneUser(t, lending(), Config{}), someSnapshot(t)
 	for n := range snapshot {
 		err := u.e.Restore(time.Unix(0, worldEpoch), snapshot[:n])

@@ -15,7 +15,7 @@ func TestTheBackupDecidesASecondAfterACrash(t *testing.T) {
 	}
 }
 
-// The second crash comes three ticks after the new table. Each new backup needs hundreds of packets.
+// The second crash comes three ticks after the new view. Each new backup needs hundreds of packets.
 func TestANewBackupGetsAllRecordsSoon(t *testing.T) {
 	w := newWorld(t, scenarioSeed, 4, slow(5), 3000)
 	w.cfg.MaxMessage = 400
@@ -23,7 +23,7 @@ func TestANewBackupGetsAllRecordsSoon(t *testing.T) {
 	w.sleep(2 * tick)
 	o, backup, n := w.roles(w.keys[0])
 	backup.kill()
-	w.until(sec, "the new table", func() bool { return n.e.Info().K == 3 })
+	w.until(sec, "the new view", func() bool { return n.e.Info().K == 3 })
 	w.sleep(3 * tick)
 	o.kill()
 	w.sleep(3 * sec)
@@ -108,8 +108,8 @@ func TestALimitDefinedLateAfterARestartIsNotNew(t *testing.T) {
 	w.verifyQuotas()
 }
 
-// With fallback wait, a key that has lost owner and backup is undecided until grace is over. It gets no credit either.
-func TestLostKeysAreUndecided(t *testing.T) {
+// With fallback wait, a key that has lost owner and backup is unavailable until grace is over, and gets no grant.
+func TestLostKeysAreUnavailable(t *testing.T) {
 	w := quiet(t, 5, 0, inMode(creditQuota(), Hybrid, FallbackWait))
 	o, backup, n := w.roles("k")
 	n.spend("k", w.spec.Capacity()-50)
@@ -123,17 +123,17 @@ func TestLostKeysAreUndecided(t *testing.T) {
 	}
 	w.sleep(int64(w.cfg.Grace))
 	if s := n.e.Stats(); s.HotKeys+s.Debts+s.InFlight > 0 || !n.ask("k", 1).OK {
-		t.Errorf("after grace the key is refused, or has left work behind: %+v", s)
+		t.Errorf("after grace the key is denied, or has left work behind: %+v", s)
 	}
 }
 
-// A node wakes up with credit that was written off. The key gets back what the node did not spend.
+// A node wakes up with a grant that was written off. The key gets back what the node did not spend.
 func TestPauseOfAHolder(t *testing.T) {
 	w, n := borrowed(t, creditQuota())
 	n.paused = true
 	w.sleep(2 * sec)
 	if got, want := w.counted("k"), w.used["k"]+n.credit("k"); got != want {
-		t.Errorf("the owner counts %d, want %d with the credit", got, want)
+		t.Errorf("the owner counts %d, want %d with the grant", got, want)
 	}
 	n.paused = false
 	n.spend("k", 1)
@@ -141,7 +141,7 @@ func TestPauseOfAHolder(t *testing.T) {
 	w.verifyQuotas()
 }
 
-// One of three is dead when another stands still for a moment. The two go on long before grace is over.
+// One of three is dead when another stalls for a moment. The two go on long before grace is over.
 func TestAPausedNodeDoesNotWaitForADeadOne(t *testing.T) {
 	for _, f := range []Fallback{FallbackWait, FallbackShare} {
 		w := quiet(t, 3, 0, inMode(testSpec(30, 30), Hybrid, f))
@@ -154,10 +154,10 @@ func TestAPausedNodeDoesNotWaitForADeadOne(t *testing.T) {
 	}
 }
 
-// All nodes flood new keys, while two of five are cut off for about one lease. With fallback wait, their answers leave
-// only after the cut. By then another owner has given the same tokens away, so nobody may spend the credit in them.
-func TestLateAnswersOfAFormerOwnerBringNoCredit(t *testing.T) {
-	for _, seed := range []uint64{21, 150, 382} { // few seeds have such answers
+// All nodes flood new keys, while two of five are isolated for about a lease. With fallback wait, they respond
+// only afterwards. By then another owner has given the same tokens away, so nobody may spend their grants.
+func TestLateResponsesOfAFormerOwnerBringNoGrant(t *testing.T) {
+	for _, seed := range []uint64{21, 150, 382} { // few seeds have such responses
 		w := newWorld(t, seed, 5, inMode(testSpec(40, 80), Hybrid, FallbackWait), 4).start(5)
 		for _, key := range w.keys {
 			withinLimit := func(Decision) { w.verifyUsed(key, 0, 80+(40*w.now+sec/2)/sec) }
@@ -194,7 +194,7 @@ func TestOneCrashCostsOneBurst(t *testing.T) {
 		o.kill()
 		w.load(2000)
 		w.sleep(sec)
-		// The acting owner assumes that a take which got no answer may have been counted.
+		// The acting owner assumes that a take which got no response may have been counted.
 		w.verifyUsed(w.keys[0], 100, 201)
 	}
 }

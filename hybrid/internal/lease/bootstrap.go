@@ -5,24 +5,25 @@ import (
 	"slices"
 )
 
-// reached says that most hosts have answered or refused, and that gossip had time to name those who answered.
+// reached reports whether most seed hosts have responded or refused the connection, and gossip has had time to report
+// those that responded.
 func (m *Member) reached() bool {
 	return m.gossip.Reached && m.since(m.reachedAt) >= m.bootstrapAfter*2/3
 }
 
-// graceOver says that the process has waited long enough for a cluster that gives leases.
+// graceOver reports whether the grace period has passed with no sign of a cluster that grants leases.
 func (m *Member) graceOver() bool {
 	return m.gossip.Grace >= 0 && m.since(m.clusterSeenAt) > max(int64(m.gossip.Grace), 2*m.ttl)
 }
 
-// present says that messages have lately passed to c and back.
+// reachable reports whether messages have recently passed to c and back.
 func (m *Member) reachable(c *contact) bool { return c.diedAt == 0 && m.since(c.lastContact) < m.ttl }
 
-// seekCluster looks for a cluster, and founds one if there is none.
+// seekCluster looks for a cluster to join, and bootstraps one if there is none.
 func (m *Member) seekCluster() {
 	if founder := m.chooseFounder(); founder != m.founder || m.due(m.polledAt, m.tick) {
 		m.founder, m.polledAt = founder, m.now
-		for _, p := range m.gossip.Peers { // only the founder needs to hear everybody all the time
+		for _, p := range m.gossip.Peers { // only the founder needs constant contact with everyone
 			c := m.contact(p)
 			eitherIsFounder := founder == m.self.id || founder == c.id
 			inCluster := c.last.cluster != 0
@@ -44,8 +45,8 @@ func (m *Member) seekCluster() {
 	}
 }
 
-// chooseFounder returns the oldest process in reach, or zero if a member of a cluster is in reach.
-// Even a member without a lease counts: it may be the last one, and go on.
+// chooseFounder returns the ID of the process that should bootstrap, which is the oldest reachable one. It returns zero
+// if a member of a cluster is reachable, even one without a lease: that may be the last survivor, which will continue.
 func (m *Member) chooseFounder() uint64 {
 	oldest, started := m.self, m.cfg.Started
 	for _, p := range m.gossip.Peers {
@@ -62,7 +63,7 @@ func (m *Member) chooseFounder() uint64 {
 	return oldest.id
 }
 
-// firstMembers returns the members of a first table. ok says that enough is known of all others to found a cluster.
+// firstMembers returns the members of a first view. ok reports whether it is safe to bootstrap with them.
 func (m *Member) firstMembers() (members []Entry, ok bool) {
 	members = []Entry{m.self}
 	reached, unresponsive := m.reached(), 0
@@ -74,7 +75,7 @@ func (m *Member) firstMembers() (members []Entry, ok bool) {
 		case !m.reachable(c):
 			unresponsive++
 			m.probe(p)
-		case c.last.founder != m.self.id: // it hears somebody whom this process does not hear
+		case c.last.founder != m.self.id: // it reaches a process that this one does not
 			return nil, false
 		default:
 			members = append(members, c.Entry)
@@ -87,14 +88,14 @@ func (m *Member) firstMembers() (members []Entry, ok bool) {
 			m.probe(e.Peer)
 		}
 	}
-	// A silent process may be in a cluster behind a cut. A silent minority is waited for only some time.
+	// An unresponsive process may be in a cluster beyond a network partition. The wait for a minority is bounded.
 	minorityTimedOut := unresponsive < len(members) && m.since(m.clusterSeenAt) > 4*m.bootstrapAfter
 	knowsEnough := unresponsive == 0 || minorityTimedOut
 	noOtherCluster := reached && knowsEnough
 	return members, noOtherCluster || m.waitedGrace || m.graceOver()
 }
 
-// found begins a cluster with this process as its only voter.
+// bootstrap creates a cluster with this process as its only voter.
 func (m *Member) bootstrap(members []Entry) {
 	slices.SortFunc(members, byName)
 	m.learn(m.wire.encodeState(state{
@@ -107,7 +108,8 @@ func (m *Member) bootstrap(members []Entry) {
 	})
 }
 
-// beginAnew gives up the cluster, the lease and the vote. The caller keeps the table until there is another one.
+// reincarnate abandons the cluster, the lease and the Raft log. The new incarnation has a new Raft ID, because a voter
+// must never forget its votes. Status keeps the old view until there is a new one.
 func (m *Member) reincarnate() {
 	former := m.former
 	if m.admitted {
@@ -119,7 +121,7 @@ func (m *Member) reincarnate() {
 	m.status.Voters = nil
 }
 
-// meet takes a sign of a living cluster. The process joins it, unless its own cluster lives and is the older one.
+// noteCluster handles a message from a live cluster. This process joins it, unless its own cluster is live and older.
 func (m *Member) noteCluster(n *message) {
 	own := m.known
 	sameCluster := own != nil && own.Cluster == n.cluster

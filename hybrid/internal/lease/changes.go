@@ -7,8 +7,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// propose proposes one change at most.
-// Removals are urgent. Otherwise the voters go first, so that many joins cannot delay new voters.
+// propose proposes at most one change. Removals come first because they are urgent. Changes of voters come next, so
+// that a series of joins cannot starve them.
 func (m *Member) propose(r review) {
 	if m.removalsDue() && m.changeView(r) {
 		return
@@ -18,13 +18,13 @@ func (m *Member) propose(r review) {
 	}
 }
 
-// changeTable proposes the next table if one is due, and reports whether it did.
+// changeView proposes the next view if one is due, and reports whether it did.
 func (m *Member) changeView(r review) bool {
 	l, st := m.leadership, m.known
-	if !r.ready { // only two versions may be in use
+	if !r.ready { // at most two epochs may be in use
 		return false
 	}
-	// Removals cannot wait. Joins and leaves wait for the hand-offs, unless the coordinator itself must join.
+	// Removals cannot wait. Joins and leaves wait for the handoffs, unless the leader itself must join.
 	admits := r.handedOff || m.since(l.changedAt) >= handoffWait || !st.has(m.self)
 	requested := r.leaves || len(l.joiners) > 0
 	admissionsDue := admits && requested
@@ -60,8 +60,8 @@ func (m *Member) changeView(r review) bool {
 	return true
 }
 
-// chooseKeeper returns the place of the member that must stay when all want to leave. own is this member's place.
-// It prefers a member that has keys already: this one, unless it is leaving by the present table.
+// chooseKeeper returns the index of the member that must stay when all want to leave. own is this member's index. It
+// prefers a member that already has keys: this one, unless the current view marks it as leaving.
 func (m *Member) chooseKeeper(members []Entry, own int) int {
 	staying := m.leadership.staying
 	withKeys := slices.IndexFunc(staying, stays)
@@ -72,7 +72,7 @@ func (m *Member) chooseKeeper(members []Entry, own int) int {
 	return keeper
 }
 
-// admit marks the members that want to leave and adds the joiners. A name is free only after a table without it.
+// admit marks the members that want to leave and adds the joiners. A name can be reused only after a view without it.
 func (m *Member) admit(members []Entry) []Entry {
 	for i, e := range members {
 		members[i].Leaving = e.Leaving || m.contact(e.Peer).last.leaving
@@ -83,7 +83,7 @@ func (m *Member) admit(members []Entry) []Entry {
 		i, inNextView := search(members, e.Name)
 		nameFree := !inCurrentView && !inNextView
 		upToDate := last.epoch == m.known.Epoch
-		wantsIn := !last.leaving || e == m.self // a coordinator must be in its table, even to leave
+		wantsIn := !last.leaving || e == m.self // a leader must be in its view, even to leave
 		if nameFree && upToDate && wantsIn {
 			members = slices.Insert(members, i, e)
 		}
@@ -91,25 +91,25 @@ func (m *Member) admit(members []Entry) []Entry {
 	return members
 }
 
-// isLeaving says that this member is Leaving, or that another process has its name in the table.
+// isLeaving reports whether the view marks this member as leaving, or gives its name to another process.
 func (m *Member) isLeaving() bool {
 	i, ok := search(m.known.Members, m.self.Name)
 	if !ok {
 		return false
 	}
-	e := m.known.Members[i] // another version may have written it, so its other fields may differ from m.self
+	e := m.known.Members[i] // another release may have written it, so other fields may differ from m.self
 	return e.Leaving || e.id != m.self.id
 }
 
-// candidates returns the other members that may vote, the best first.
-// The order is: voters that ask on time, other members that ask on time, late voters.
+// candidates returns the other members that may vote, best first: voters that renew on time, then other members that
+// renew on time, then late voters.
 func (m *Member) candidates() []Entry {
 	var voters, others, late []Entry
 	for _, e := range m.leadership.staying {
 		votes := m.known.votes(e)
 		onTime := m.onTime(m.contact(e.Peer))
 		switch {
-		case e.Leaving || e.Name == m.self.Name: // no candidate
+		case e.Leaving || e.Name == m.self.Name: // not eligible
 		case votes && onTime:
 			voters = append(voters, e)
 		case onTime:
@@ -118,17 +118,17 @@ func (m *Member) candidates() []Entry {
 			late = append(late, e)
 		}
 	}
-	// If one voter too many is left after a crash, the one that was heard longest ago may be dead too.
+	// A crash may leave one voter too many. Drop the one that renewed longest ago, which may be dead too.
 	slices.SortStableFunc(voters, func(a, b Entry) int {
 		return cmp.Compare(m.contact(b.Peer).renewedAt, m.contact(a.Peer).renewedAt)
 	})
-	// Sort by the random id. A deployment stops members of similar name or age together, and must not hit all voters.
+	// Sort by the random ID: a rollout stops members of similar name or age together, and must not hit all voters.
 	slices.SortFunc(others, func(a, b Entry) int { return cmp.Compare(a.id, b.id) })
 	return slices.Concat(voters, others, late)
 }
 
-// changeVoters spreads the voters over the zones, and hands over the leadership of a coordinator that leaves.
-// It reports whether it called the library.
+// changeVoters spreads the voters over the zones, and transfers leadership if the leader is leaving. It reports whether
+// it called Raft.
 func (m *Member) changeVoters(r review) bool {
 	l, st := m.leadership, m.known
 	unchanged := l.balanced == st && !m.removalsDue()
@@ -144,27 +144,27 @@ func (m *Member) changeVoters(r review) bool {
 	case st.votes(want[1]): // the best candidate votes already, so it can take over
 		m.drive(func() { m.voter.TransferLeader(want[1].id) })
 		return true
-	default: // the successor must be a voter first, and the voters must be odd without this member
+	default: // the successor must become a voter first, and the voters other than this member must be odd in number
 		want = append(want[:1], chooseVoters(want[1:])...)
 	}
 	add := missing(want, st.voters, raftpb.ConfChangeAddNode)
 	remove := missing(st.voters, want, raftpb.ConfChangeRemoveNode)
 	if len(add)+len(remove) == 0 {
-		// If the quota is not met, a member that is late now may become a voter later.
+		// While seats are vacant, a member that is late now may still become a voter.
 		seatsFilled := seatsFor(st.Members).filledBy(want)
 		if seatsFilled && !m.isLeaving() { // no need to look again until the state changes or a removal is due
 			l.balanced = st
 		}
 		return false
 	}
-	if len(add) > 0 && !r.adopted { // a member with a lease must know all who may vote
+	if len(add) > 0 && !r.adopted { // a leaseholder must know all possible voters
 		return false
 	}
 	m.drive(func() { _ = m.voter.ProposeConfChange(&raftpb.ConfChangeV2{Changes: append(add, remove...)}) })
 	return true
 }
 
-// missing returns a change for each of the entries that others lacks.
+// missing returns a change of the given kind for each entry that is not in others.
 func missing(entries, others []Entry, kind raftpb.ConfChangeType) (changes []*raftpb.ConfChangeSingle) {
 	for _, e := range entries {
 		if _, ok := withID(e.id, others); !ok {

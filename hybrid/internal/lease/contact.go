@@ -5,33 +5,33 @@ import (
 	"slices"
 )
 
-// contact is what a member knows of another process. The coordinator keeps one of itself too.
+// contact is what a member knows about another process. The leader also keeps one for itself.
 type contact struct {
 	Entry
-	last        message // its newest question or answer
-	lastContact int64   // when it last showed that messages pass in both directions
-	diedAt      int64   // when the proof of its death came; 0: there is none
+	last        message // its latest request or response
+	lastContact int64   // the last proof that messages pass in both directions
+	diedAt      int64   // when it was proven dead, or 0
 
-	renewedAt    int64 // when its last question to this coordinator came; no lease counts from a later moment
-	renewalClock int64 // its own clock in that question
+	renewedAt    int64 // when this leader got its last request; none of its leases starts later
+	renewalClock int64 // its own clock in that request
 
 	probedAt  int64  // when it was last probed
-	probes    int64  // since it was last heard
+	probes    int64  // since lastContact
 	sentAt    int64  // when it was last sent a large state
 	sentIndex uint64 // of that state
 	usedAt    int64  // see sweep
 }
 
-// isNewer says that msg was sent after all messages that note has kept.
+// isNewer reports whether msg was sent after every message that note has recorded.
 func (c *contact) isNewer(msg *message) bool { return msg.seq > c.last.seq }
 
-// isLatest says that no newer message of the process has come. Call it after note.
+// isLatest reports whether no newer message has arrived from the process. Call it after note.
 func (c *contact) isLatest(msg *message) bool { return msg.seq == c.last.seq }
 
-// keepContactTicks is how long an unused contact stays at least.
+// keepContactTicks is the minimum lifetime of an unused contact.
 const keepContactTicks = 300
 
-// contact finds or makes the contact of a process.
+// contact returns the contact for a process, creating it if necessary.
 func (m *Member) contact(p Peer) *contact {
 	c := m.contacts[p]
 	if c == nil {
@@ -42,7 +42,7 @@ func (m *Member) contact(p Peer) *contact {
 	return c
 }
 
-// sweep forgets the processes that have not mattered for a while.
+// sweep deletes the contacts that have not been used since the last sweep.
 func (m *Member) sweep() {
 	if m.since(m.sweptAt) < keepContactTicks*m.tick {
 		return
@@ -58,7 +58,7 @@ func (m *Member) sweep() {
 	m.sweptAt = m.now
 }
 
-// ended says that e will neither decide nor vote again: its process is dead or has begun anew.
+// ended reports whether e will never decide or vote again, because its process has died or reincarnated.
 func (m *Member) ended(e Entry) bool {
 	if e.Peer == m.self.Peer {
 		return e.incarnation < m.self.incarnation
@@ -67,7 +67,7 @@ func (m *Member) ended(e Entry) bool {
 	return c.diedAt != 0 || c.incarnation > e.incarnation
 }
 
-// probe asks for a proof of death: every tick at first, then less often.
+// probe looks for proof that p is dead: every tick at first, then with backoff.
 func (m *Member) probe(p Peer) {
 	if p == m.self.Peer || p.Process == 0 {
 		return
@@ -81,7 +81,7 @@ func (m *Member) probe(p Peer) {
 	}
 }
 
-// describe returns what this process tells of itself.
+// describe returns a message with the status of this process.
 func (m *Member) describe(kind uint64) message {
 	m.seq++
 	msg := message{kind: kind, seq: m.seq, clock: m.now, zone: m.self.Zone, leaving: m.leaveAt != 0, moving: m.moving}
@@ -115,7 +115,7 @@ func (m *Member) send(to Peer, msg *message) {
 	m.cfg.Send(to.Name, m.wire.encodeMessage(msg))
 }
 
-// ask sends a question. A question to the coordinator asks for a lease.
+// request sends a request to p. If p is the leader, the request renews the lease.
 func (m *Member) request(p Peer) {
 	if p.Process == 0 || p == m.self.Peer {
 		return
@@ -128,11 +128,11 @@ func (m *Member) request(p Peer) {
 	m.send(p, &msg)
 }
 
-// answer sends c what it lacks: a lease, the coordinator's name, the state.
+// respond sends c whatever it lacks: a lease, the leader's name, the state.
 func (m *Member) respond(c *contact) {
 	msg := m.describe(kindResponse)
 	msg.echo = c.last.clock
-	// The lease counts from the echo. So the echo must be of a question that register has noted.
+	// The lease starts at the echoed time, so that must be the time of a request that register has recorded.
 	if msg.isLeader && c.renewalClock == msg.echo {
 		msg.lease = m.leaseFor(c.Entry)
 	}
@@ -158,7 +158,7 @@ func (m *Member) respond(c *contact) {
 	m.send(c.Peer, &msg)
 }
 
-// Receive takes a message of another Member. It keeps nothing of data, and ignores what it cannot read.
+// Receive handles a message from another Member. It does not retain data, and ignores malformed messages.
 func (m *Member) Receive(now int64, from string, data []byte) {
 	m.advance(now)
 	var msg message
@@ -170,9 +170,9 @@ func (m *Member) Receive(now int64, from string, data []byte) {
 	}
 	c := m.contact(Peer{from, msg.process})
 	switch {
-	case msg.incarnation < c.incarnation: // the sender has begun anew since it sent this
+	case msg.incarnation < c.incarnation: // from an earlier incarnation
 		return
-	case msg.incarnation > c.incarnation: // the sender has begun anew, so forget what it said before
+	case msg.incarnation > c.incarnation: // the sender has reincarnated, so its earlier status is void
 		*c = contact{Entry: newEntry(c.Peer, msg.incarnation), diedAt: c.diedAt, usedAt: m.now}
 	}
 	if msg.kind != kindRaft {
@@ -182,10 +182,10 @@ func (m *Member) Receive(now int64, from string, data []byte) {
 	}
 }
 
-// hear takes a question or an answer. It reports whether a coordinator would find news in it.
+// receiveStatus handles a request or a response. It reports whether the leader should review its members.
 func (m *Member) receiveStatus(c *contact, msg *message) (news bool) {
-	// Compare the message with what was known before it.
-	// A fresh message repeats a recent clock of this incarnation. That proves that both directions work.
+	// Compare the message with the contact before note updates it. A fresh message echoes a recent clock of this
+	// incarnation, which proves that both directions work.
 	fresh := msg.echo >= m.incarnatedAt && m.since(msg.echo) < m.ttl
 	wasUnresponsive := m.since(c.lastContact) > 3*m.tick
 	isBack := fresh && wasUnresponsive
@@ -206,30 +206,30 @@ func (m *Member) receiveStatus(c *contact, msg *message) (news bool) {
 		m.respond(c)
 	}
 
-	// Ask at once where an answer may bring a lease or a cluster. The next tick would be later.
+	// If a response may bring a lease or a cluster, do not wait for the next tick.
 	leaderCanRespond := c.Peer == m.leader && (isBack || justElected)
 	mayJoinSender := m.known == nil && msg.givesLeases && msg.kind == kindRequest
 	switch {
 	case learned || leaderCanRespond:
 		m.request(m.leader)
-	case mayJoinSender: // the answer brings the state of that cluster
+	case mayJoinSender: // the response carries the state of that cluster
 		m.request(c.Peer)
 	}
 	return news
 }
 
-// showsElection says that msg is the first message in which the process coordinates in its present term.
+// showsElection reports whether msg is the first message that its sender has sent as the leader of its term.
 func (c *contact) showsElection(msg *message) bool {
 	ledThisTerm := c.last.isLeader && msg.term <= c.last.term
 	return c.isNewer(msg) && msg.isLeader && !ledThisTerm
 }
 
-// note keeps what a message shows of its sender. fresh is as in hear.
+// note records the status of a message's sender. See receiveStatus for fresh.
 func (c *contact) note(msg *message, fresh bool, now int64) {
 	if fresh {
 		c.lastContact, c.probes = now, 0
 	}
-	if msg.echo > c.diedAt { // the sender has heard this process after the proof of death, so the proof was wrong
+	if msg.echo > c.diedAt { // the sender was alive after its proof of death, so the proof was wrong
 		c.diedAt = 0
 	}
 	if c.isNewer(msg) {
@@ -239,7 +239,7 @@ func (c *contact) note(msg *message, fresh bool, now int64) {
 	}
 }
 
-// learnFrom takes what a message says of the sender's cluster. It reports whether the state or the term has changed.
+// learnFrom applies what a message says about the sender's cluster. It reports whether the state or the term changed.
 func (m *Member) learnFrom(c *contact, msg *message, fresh bool) (learned bool) {
 	known, term := m.known, m.term
 	clusterLives := msg.givesLeases && fresh && c.diedAt == 0
@@ -252,18 +252,18 @@ func (m *Member) learnFrom(c *contact, msg *message, fresh bool) (learned bool) 
 	return m.known != known || m.term != term
 }
 
-// inSameCluster says that this process has a cluster, and that the sender of msg is in it.
+// inSameCluster reports whether this process and the sender of msg belong to the same cluster.
 func (m *Member) inSameCluster(msg *message) bool {
 	return m.known != nil && msg.cluster == m.known.Cluster
 }
 
-// changedSince says that the sender has changed in a way that concerns the coordinator's plans.
+// changedSince reports whether the sender's status has changed in a way that matters to the leader's review.
 func (msg *message) changedSince(old *message) bool {
 	progressed := msg.index != old.index || msg.acked != old.acked || msg.term != old.term
 	return progressed || msg.moving != old.moving || msg.leaving != old.leaving
 }
 
-// follow takes what a member of the same cluster says.
+// follow applies the state, the leader and the lease in a message from this cluster.
 func (m *Member) follow(c *contact, msg *message) {
 	if msg.body != nil && msg.index > m.known.index {
 		m.learn(m.wire.decodeState(msg.body, msg.cluster))
@@ -278,8 +278,8 @@ func (m *Member) follow(c *contact, msg *message) {
 	forThisIncarnation := msg.kind == kindResponse && msg.echo >= m.incarnatedAt
 	if fromLeader && forThisIncarnation {
 		m.respondedAt = max(m.respondedAt, msg.echo)
-		// A lease shows that the member is in the coordinator's table. The member's own table may be one version
-		// older. If it were older still, a table in between could have removed the member.
+		// A lease proves that the member is in the leader's view. The member's own view may be one epoch behind, but no more,
+		// because a view in between could have removed it.
 		neverRemoved := m.known.has(m.self) && m.known.Epoch+1 >= msg.epoch
 		if msg.lease > 0 && neverRemoved {
 			m.extend(msg.echo + min(msg.lease, m.ttl))
@@ -287,7 +287,7 @@ func (m *Member) follow(c *contact, msg *message) {
 	}
 	t := m.status.View
 	sameView := t != nil && t.Epoch == msg.epoch
-	// A member with a lease believes only the coordinator. A member without one may not reach the coordinator.
+	// A leaseholder trusts only the leader. Other members may be unable to reach it, so they trust anyone.
 	trusted := fromLeader || m.now >= m.leaseEnd
 	if msg.adopted && sameView && c.isLatest(msg) && trusted {
 		m.status.Adopted, m.status.HandedOff = true, msg.handedOff

@@ -22,19 +22,19 @@ var faults = []struct {
 }{
 	{"join", []int{1, 2, 4}, 300 * ms, func(w *world) { w.start("") }},
 	{"member killed", []int{2, 3, 10}, 400 * ms, func(w *world) { w.kill(w.other()) }},
-	{"coordinator killed", []int{2, 3, 10}, sec, func(w *world) { w.kill(w.coordinator()) }},
-	{"coordinator back at once", []int{2, 3}, sec, func(w *world) { w.restart(w.coordinator(), 50*ms) }},
+	{"leader killed", []int{2, 3, 10}, sec, func(w *world) { w.kill(w.leader()) }},
+	{"leader back at once", []int{2, 3}, sec, func(w *world) { w.restart(w.leader(), 50*ms) }},
 	{"each back after a second", []int{2, 3}, sec, func(w *world) {
 		for _, p := range w.live {
 			w.restart(p, sec)
 			w.run(2500 * ms)
 		}
 	}},
-	{"two killed", []int{3, 10}, sec, func(w *world) { w.kill(w.coordinator(), w.other()) }},
-	{"all but the coordinator killed", []int{3, 5}, sec, func(w *world) { w.kill(w.others()...) }},
+	{"two killed", []int{3, 10}, sec, func(w *world) { w.kill(w.leader(), w.other()) }},
+	{"all but the leader killed", []int{3, 5}, sec, func(w *world) { w.kill(w.others()...) }},
 	{"most killed", []int{10}, 3 * sec, func(w *world) { w.kill(w.others()[:6]...) }},
 	{"host of a member dies", []int{2, 3}, 800 * ms, func(w *world) { w.killHost(w.other()) }},
-	{"host of the coordinator dies", []int{3, 10}, 1300 * ms, func(w *world) { w.killHost(w.coordinator()) }},
+	{"host of the leader dies", []int{3, 10}, 1300 * ms, func(w *world) { w.killHost(w.leader()) }},
 	{"hosts replaced in turn", []int{3}, 1300 * ms, func(w *world) {
 		for _, p := range w.live {
 			p.hostDead = true
@@ -42,18 +42,18 @@ var faults = []struct {
 			w.run(2500 * ms)
 		}
 	}},
-	{"member cut off", []int{2, 3}, 400 * ms, func(w *world) { w.isolate(2*sec, w.other()) }},
-	{"coordinator cut off", []int{3, 5}, sec, func(w *world) { w.isolate(2*sec, w.coordinator()) }},
-	{"coordinator deaf", []int{3, 5}, 1500 * ms, func(w *world) {
-		p := w.coordinator()
-		w.cut(2*sec, func(_, to *process) bool { return to == p })
+	{"member isolated", []int{2, 3}, 400 * ms, func(w *world) { w.isolate(2*sec, w.other()) }},
+	{"leader isolated", []int{3, 5}, sec, func(w *world) { w.isolate(2*sec, w.leader()) }},
+	{"leader deaf", []int{3, 5}, 1500 * ms, func(w *world) {
+		p := w.leader()
+		w.block(2*sec, func(_, to *process) bool { return to == p })
 	}},
-	{"join during a cut", []int{3, 5}, sec, func(w *world) {
-		w.isolate(5*sec, w.coordinator(), w.start(""))
+	{"join during a network partition", []int{3, 5}, sec, func(w *world) {
+		w.isolate(5*sec, w.leader(), w.start(""))
 		w.run(3 * sec)
 	}},
 	{"member leaves", []int{2, 3, 5}, 300 * ms, func(w *world) { w.leave(w.other()) }},
-	{"coordinator leaves", []int{2, 3, 5}, 300 * ms, func(w *world) { w.leave(w.coordinator()) }},
+	{"leader leaves", []int{2, 3, 5}, 300 * ms, func(w *world) { w.leave(w.leader()) }},
 	{"rolling deployment", []int{2, 8}, 500 * ms, func(w *world) {
 		w.roll(func(p *process) { w.leave(p); w.start("") })
 	}},

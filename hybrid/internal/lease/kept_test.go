@@ -32,9 +32,9 @@ func TestKeptBytesOfAState(t *testing.T) {
 	n1, n2, gone := newEntry(Peer{"n1", 11}, 1), newEntry(Peer{"n2", 12}, 2), newEntry(Peer{"n3", 13}, 0)
 	n1.Zone = "a"
 	n2.Leaving = true
-	table := &View{Cluster: 5, Epoch: 6, Members: []Entry{n1, n2}, Previous: []Entry{n1, gone},
+	view := &View{Cluster: 5, Epoch: 6, Members: []Entry{n1, n2}, Previous: []Entry{n1, gone},
 		Lapsed: []string{"n3"}, seniority: []int{1, 0}}
-	want := state{View: table, createdAt: 7, index: 8, voters: []Entry{n1}, outgoing: []Entry{n2, gone}}
+	want := state{View: view, createdAt: 7, index: 8, voters: []Entry{n1}, outgoing: []Entry{n2, gone}}
 	var w codec
 	kept.Both(t, "state", w.encodeState(want).encoded, want, func(b []byte) (state, error) {
 		got := w.decodeState(b, 5)

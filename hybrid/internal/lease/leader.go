@@ -8,27 +8,27 @@ import (
 
 const (
 	maxVoters   = 51
-	handoffWait = int64(time.Second)            // how long joins and leaves wait for hand-offs
+	handoffWait = int64(time.Second)            // how long joins and leaves wait for handoffs
 	leaveWait   = int64(100 * time.Millisecond) // see gatherLeaves
 )
 
-// leadership is what a coordinator knows. It ends with its term.
+// leadership is the state of a leader. It lasts for one term.
 type leadership struct {
 	electedAt   int64 // when the term began
-	inheritedAt int64 // no lease of a former coordinator counts from a later moment
-	confirmedAt int64 // a majority of the voters took this member for the coordinator then, or later
-	readIndexAt int64 // when it last asked for a confirmation
+	inheritedAt int64 // no lease from a former leader starts later
+	confirmedAt int64 // a quorum accepted this member as the leader at or after this time
+	readIndexAt int64 // when it last requested a confirmation
 
 	proposed  *View   // the last proposal
-	published *state  // the last state that the members were told of
-	changedAt int64   // when the present table was published
-	leaveSeen int64   // since when a member wants to leave and is not marked; 0: none does
-	balanced  *state  // in this state the voters needed no change
-	joiners   []Entry // they ask for a lease, and are not in the table
+	published *state  // the last state that was sent to the members
+	changedAt int64   // when the current view was published
+	leaveSeen int64   // when a pending request to leave was first seen, or 0
+	balanced  *state  // a state whose voters are known to need no change
+	joiners   []Entry // processes that request a lease but are not in the view
 	staying   []Entry // the members that the last review did not want to remove
 }
 
-// becomeLeader begins a term. The member coordinates only after the first confirmation.
+// becomeLeader begins a term. The member acts as the leader only after its first confirmation.
 func (m *Member) becomeLeader(term uint64) {
 	m.leadership = &leadership{electedAt: m.now, inheritedAt: m.voter.confirmedLeaderAt}
 	if term >= m.term {
@@ -37,14 +37,14 @@ func (m *Member) becomeLeader(term uint64) {
 	m.confirm()
 }
 
-// confirm asks the voters whether this member still leads. The library answers only when the member has
-// committed an entry of its own term, and so knows all that was agreed.
+// confirm asks a quorum whether this member is still the leader. Raft answers a ReadIndex only after the leader has
+// committed an entry in its own term, so a confirmed leader also knows the latest state.
 func (m *Member) confirm() {
 	m.leadership.readIndexAt, m.voter.confirmedLeaderAt = m.now, m.now
 	m.voter.ReadIndex(encodeTime(m.now))
 }
 
-// coordinates says that the member has been confirmed, and has heard nothing of a successor.
+// isLeader reports whether this member has been confirmed as the leader and knows of no successor.
 func (m *Member) isLeader() bool {
 	if m.leadership == nil || m.leadership.confirmedAt == 0 {
 		return false
@@ -52,7 +52,8 @@ func (m *Member) isLeader() bool {
 	return m.leader == m.self.Peer && m.known.index == m.voter.agreed.index
 }
 
-// register notes that c asks for a lease. It reports news for the coordinator: c was late, or c is a new joiner.
+// register records a lease request from c. It reports whether a review is needed, because c was late or is a new
+// joiner.
 func (m *Member) register(c *contact) bool {
 	l := m.leadership
 	wasLate := !m.onTime(c)
@@ -64,25 +65,26 @@ func (m *Member) register(c *contact) bool {
 	return true
 }
 
-// onTime says that c asks this coordinator every tick, as it should.
+// onTime reports whether c has been renewing its lease with this leader every tick.
 func (m *Member) onTime(c *contact) bool { return m.since(c.renewedAt) <= m.tick*3/2 }
 
-// grant returns the length of a lease for e, or zero.
+// leaseFor returns the duration of the lease that e may get now, or zero.
 func (m *Member) leaseFor(e Entry) int64 {
 	l := m.leadership
-	if m.known.onlyVoter(m.self) { // it is the majority, so it confirms itself
+	if m.known.onlyVoter(m.self) { // it is a quorum by itself
 		l.confirmedAt, m.voter.confirmedLeaderAt = m.now, m.now
 	}
-	// A proposal may be agreed at any moment, so a member that it removes must not get a longer lease.
+	// A proposal may commit at any moment, so a member that it removes must not get an extension.
 	beingRemoved := l.proposed != nil && !l.proposed.has(e)
 	if !m.known.has(e) || beingRemoved {
 		return 0
 	}
-	// The lease counts from the last confirmation, so it ends before a successor gives the partitions away.
+	// The lease counts from the last confirmation, so it expires before a successor reassigns the partitions.
 	return max(0, m.ttl-m.since(l.confirmedAt))
 }
 
-// coordinate publishes news and proposes one change. It reports whether that change is agreed already.
+// lead reviews the members, publishes any news and proposes one change. It reports whether that change has already been
+// committed.
 func (m *Member) lead() bool {
 	l, st := m.leadership, m.known
 	m.renewOwnLease()
@@ -95,8 +97,8 @@ func (m *Member) lead() bool {
 	})
 	r := m.review()
 	m.publish(r)
-	// To a coordinator that is cut off, all members seem silent. It must not propose to remove them, because that
-	// proposal could be agreed when the network heals.
+	// To an isolated leader, all members seem unresponsive. It must not propose their removal, because the proposal could
+	// commit when the network partition heals.
 	isolated := m.since(l.confirmedAt) > 4*m.tick
 	if m.voter.busy() || m.status.Left || isolated {
 		return false
@@ -105,7 +107,7 @@ func (m *Member) lead() bool {
 	return m.known != st
 }
 
-// renewOwnLease lets the coordinator ask and answer itself, as if it were any other member.
+// renewOwnLease takes the leader through the same renewal as any other member.
 func (m *Member) renewOwnLease() {
 	own := m.contact(m.self.Peer)
 	own.Entry = m.self
@@ -118,19 +120,19 @@ func (m *Member) renewOwnLease() {
 	m.respondedAt = m.leadership.confirmedAt
 }
 
-// removalsDue says that the last review has found members that must leave the table.
+// removalsDue reports whether the last review found members to remove.
 func (m *Member) removalsDue() bool { return len(m.leadership.staying) < len(m.known.Members) }
 
-// review is what the coordinator finds when it looks at all members.
+// review is the result of the leader's pass over all members.
 type review struct {
-	adopted   bool     // all members have the table
-	handedOff bool     // and none has hand-offs to deliver
-	ready     bool     // all who stay have the table
-	leaves    bool     // members want to leave and are not marked: see gatherLeaves
-	lapsed    []string // see Table.Lapsed
+	adopted   bool     // all members have acknowledged the view
+	handedOff bool     // and none of them has handoffs pending
+	ready     bool     // all members that stay have acknowledged the view
+	leaves    bool     // it is time to mark members as leaving: see gatherLeaves
+	lapsed    []string // see View.Lapsed
 }
 
-// review looks at all members and fills leadership.staying.
+// review checks each member's progress and lease, and fills leadership.staying.
 func (m *Member) review() review {
 	l, st := m.leadership, m.known
 	r := review{adopted: true, handedOff: true, ready: true}
@@ -146,9 +148,9 @@ func (m *Member) review() review {
 			m.probe(e.Peer)
 		}
 		switch {
-		case c.diedAt != 0: // it goes at once
-		case e.Leaving && handedOff && !st.votes(e): // it goes in good order
-		case c.incarnation > e.incarnation || m.expired(c): // it goes because it has begun anew, or is silent
+		case c.diedAt != 0: // proven dead, so its lease does not matter
+		case e.Leaving && handedOff && !st.votes(e): // a graceful departure is complete
+		case c.incarnation > e.incarnation || m.expired(c): // reincarnated or unresponsive
 			r.lapsed = append(r.lapsed, e.Name)
 		default:
 			l.staying = append(l.staying, e)
@@ -162,8 +164,8 @@ func (m *Member) review() review {
 	return r
 }
 
-// gatherLeaves says whether it is time to mark the members that want to leave. It waits for leaveWait, so that members
-// that are stopped together leave in one table. Otherwise each would first get the keys of the others.
+// gatherLeaves reports whether it is time to mark the members that want to leave. It waits for leaveWait, so that
+// members that are stopped together leave in one view. Otherwise each would first take over the others' keys.
 func (m *Member) gatherLeaves(wanted bool) (due bool) {
 	l := m.leadership
 	if !wanted {
@@ -176,7 +178,7 @@ func (m *Member) gatherLeaves(wanted bool) (due bool) {
 	return eachHasAllKeys || beatIsTooSlow || m.since(l.leaveSeen) >= leaveWait
 }
 
-// expired says that the lease of c is over, and that c had the time to ask for another one.
+// expired reports whether the lease of c has expired, although c has had time to renew it.
 func (m *Member) expired(c *contact) bool {
 	l := m.leadership
 	leaseOver := m.since(max(c.renewedAt, l.inheritedAt)) > m.expiry
@@ -184,7 +186,7 @@ func (m *Member) expired(c *contact) bool {
 	return leaseOver && couldRenew
 }
 
-// publish tells all members of a new state or coordinator, and of a change of Adopted or HandedOff.
+// publish notifies all members of a new state, a new leader, or a change of Adopted or HandedOff.
 func (m *Member) publish(r review) {
 	l, st := m.leadership, m.known
 	statusIsCurrent := m.status.Adopted && m.status.HandedOff == r.handedOff
@@ -198,7 +200,7 @@ func (m *Member) publish(r review) {
 	}
 	receivers := slices.Concat(st.Members, l.joiners)
 	for _, e := range st.Previous {
-		if newState && !st.has(e) { // a member that was removed must hear of it
+		if newState && !st.has(e) { // a removed member must be told too
 			receivers = append(receivers, e)
 		}
 	}

@@ -7,42 +7,43 @@ import (
 	"time"
 )
 
-// Config is what a Member needs. Its functions must not call the Member.
+// Config configures a Member. Its functions must not call the Member.
 type Config struct {
 	Self    Peer
 	Zone    string        // see Entry
 	Started int64         // Unix ns; orders founders and clusters
-	Tick    time.Duration // a lease lasts five ticks; less than 100 ms counts as 100 ms
-	Expect  int           // only more than half of so many processes found a cluster
+	Tick    time.Duration // a lease lasts five ticks; the minimum is 100 ms
+	Expect  int           // the expected cluster size; bootstrapping needs a majority of it
 
 	Send  func(to string, msg []byte) // may lose msg, and may keep it
-	Probe func(Peer)                  // asks for a proof of death; Died is the answer, if there is one
+	Probe func(Peer)                  // looks for proof of death, and calls Died later if it finds one
 
-	Recovered func(cause any) // is told of a panic in Raft, while the stack still shows it
+	Recovered func(cause any) // reports a panic in Raft, before the stack is unwound
 }
 
-// View is what gossip knows.
+// Gossip is what the gossip layer knows about the other processes.
 type Gossip struct {
-	Peers   []Peer        // the others that seem alive, one process for each name
-	Reached bool          // most hosts of join have answered or refused
-	Grace   time.Duration // how long to wait for a majority; negative: for ever
+	Peers   []Peer        // the other processes that seem alive, one for each name
+	Reached bool          // most seed hosts have responded or refused the connection
+	Grace   time.Duration // how long to wait for a quorum; negative means forever
 }
 
-// Status is what a Member knows. Its table and its slice never change.
+// Status is a snapshot of what a Member knows. View and Voters are immutable.
 type Status struct {
-	View      *View  // the newest; nil until the process has been in one. Later tables may lack the process.
-	Until     int64  // the end of the lease, valid for Table; zero or past if there is none
+	View      *View  // nil until the process is first admitted; later views may lack it
+	Until     int64  // when the lease for View expires; zero or past if there is none
 	Leader    string // empty if unknown
 	Voters    []string
-	Adopted   bool // all members have acknowledged Table
-	HandedOff bool // and none has hand-offs to deliver
+	Adopted   bool // all members have acknowledged View
+	HandedOff bool // and none of them has handoffs pending
 	Left      bool // after Leave: the process may stop
 }
 
-// origin is the inner clock at New. It is so late that a time of zero means long ago.
+// origin is the value of the internal clock at New. It is large, so that a zero time means long ago.
 const origin = int64(1) << 56
 
-// Member is the part of one process. It is not safe for concurrent use. Times are ns of the own monotonic clock.
+// Member runs the protocol for one process. It is not safe for concurrent use. Times are nanoseconds of the caller's
+// monotonic clock.
 type Member struct {
 	cfg  Config
 	rng  *rand.Rand
@@ -51,18 +52,18 @@ type Member struct {
 	tick           int64
 	beat           int64 // a quarter of a tick
 	ttl            int64 // the length of a lease
-	expiry         int64 // after so long a lease is over on every clock
-	bootstrapAfter int64 // how long a process looks for a cluster before it founds one
+	expiry         int64 // ttl plus clock drift: a lease this old has expired on every clock
+	bootstrapAfter int64 // how long a process looks for a cluster before it bootstraps one
 
-	now, offset int64  // the inner clock, and by how much it is ahead of the caller's
+	now, offset int64  // the internal clock, and its lead over the caller's
 	resumedAt   int64  // when the last stall of this process ended
 	seq         uint64 // of the last message
-	turn        int    // whom to ask next
+	turn        int    // which peer renew polls next
 	sweptAt     int64  // see sweep
 
 	gossip     Gossip
-	reachedAt  int64  // when view.Reached became true
-	nonMembers []Peer // in the view, but not in the table
+	reachedAt  int64  // when gossip.Reached became true
+	nonMembers []Peer // known to gossip, but not in the view
 	contacts   map[Peer]*contact
 
 	status  Status
@@ -73,28 +74,28 @@ type Member struct {
 	incarnationState
 }
 
-// membership is all that a process forgets when it begins anew. It belongs to one cluster at most.
+// incarnationState is everything that a process forgets when it reincarnates. It belongs to at most one cluster.
 type incarnationState struct {
 	self          Entry
 	incarnatedAt  int64 // the start of this incarnation
-	clusterSeenAt int64 // the last sign of a cluster that gives leases
+	clusterSeenAt int64 // the last evidence of a cluster that grants leases
 
-	founder     uint64  // whom this process would follow
-	former      []Entry // the members of the cluster that it gave up
-	waitedGrace bool    // it gave that cluster up after the time of grace
+	founder     uint64  // the ID of the process that should bootstrap: see chooseFounder
+	former      []Entry // the members of the cluster that it abandoned
+	waitedGrace bool    // it abandoned that cluster because the grace period was over
 
 	known       *state // nil without a cluster
-	admitted    bool   // it has been in a table
-	leader      Peer   // the coordinator in term
-	term        uint64 // the newest term of Raft that the process has heard of
+	admitted    bool   // it has been in a view
+	leader      Peer   // the leader of term
+	term        uint64 // the highest Raft term seen
 	leaseEnd    int64  // the end of the lease
-	requestedAt int64  // the last question to the coordinator
-	respondedAt int64  // the last such question that was answered
-	polledAt    int64  // the last question to anybody else
-	aloneSince  int64  // since when it knows that all others are dead
+	requestedAt int64  // the last request to the leader
+	respondedAt int64  // when the last such request that got a response was sent
+	polledAt    int64  // the last request to any other process
+	aloneSince  int64  // when it learned that all other members are dead
 
-	voter      *voter      // if it has ever been one
-	leadership *leadership // while it coordinates
+	voter      *voter      // nil until it first takes part in Raft
+	leadership *leadership // nil unless it is the Raft leader
 }
 
 // New returns a Member without a cluster.
@@ -121,7 +122,7 @@ func New(cfg Config, now int64) *Member {
 	return m
 }
 
-// Beat says how often to call Tick.
+// Beat returns the interval at which the caller must call Tick.
 func (m *Member) Beat() time.Duration { return time.Duration(m.beat) }
 
 // Status returns what the Member knew at the end of the last call. It does not allocate.
@@ -136,7 +137,7 @@ func (m *Member) Status() Status {
 	return s
 }
 
-// Tick does what is due.
+// Tick advances the timers of elections, lease renewal and bootstrapping.
 func (m *Member) Tick(now int64) {
 	m.advance(now)
 	if m.voter != nil {
@@ -153,19 +154,19 @@ func (m *Member) Tick(now int64) {
 	m.sweep()
 }
 
-// SetView tells what gossip knows now. It keeps nothing of v.
-func (m *Member) SetGossip(now int64, v Gossip) {
+// SetGossip updates what gossip knows. It does not retain g.
+func (m *Member) SetGossip(now int64, g Gossip) {
 	m.advance(now)
-	if v.Reached && !m.gossip.Reached {
+	if g.Reached && !m.gossip.Reached {
 		m.reachedAt = m.now
 	}
 	order := func(a, b Peer) int { return strings.Compare(a.Name, b.Name) }
 	old := m.gossip.Peers
-	v.Peers = slices.DeleteFunc(slices.Clone(v.Peers), func(p Peer) bool { return p.Name == m.self.Name })
-	slices.SortFunc(v.Peers, order)
-	m.gossip = v
+	g.Peers = slices.DeleteFunc(slices.Clone(g.Peers), func(p Peer) bool { return p.Name == m.self.Name })
+	slices.SortFunc(g.Peers, order)
+	m.gossip = g
 	m.findNonMembers()
-	for _, p := range v.Peers {
+	for _, p := range g.Peers {
 		i, found := slices.BinarySearchFunc(old, p, order)
 		isNew := !found || old[i] != p
 		if isNew {
@@ -174,7 +175,7 @@ func (m *Member) SetGossip(now int64, v Gossip) {
 	}
 }
 
-// Died reports a proof that a process is dead. A later answer of that process revokes the proof.
+// Died reports proof that a process is dead. A later response from that process revokes the proof.
 func (m *Member) Died(now int64, p Peer) {
 	m.advance(now)
 	c := m.contact(p)
@@ -191,7 +192,7 @@ func (m *Member) Died(now int64, p Peer) {
 	}
 }
 
-// Ack reports that the caller has adopted t, and whether it still has hand-offs to deliver.
+// Ack reports that the caller has adopted t, and whether it still has handoffs pending.
 func (m *Member) Ack(now int64, t *View, moving bool) {
 	m.advance(now)
 	if t != m.acked || moving != m.moving {
@@ -201,7 +202,7 @@ func (m *Member) Ack(now int64, t *View, moving bool) {
 	}
 }
 
-// Leave begins to leave the cluster. Status.Left tells the end.
+// Leave starts a graceful departure. Status.Left reports when it is complete.
 func (m *Member) Leave(now int64) {
 	m.advance(now)
 	if m.leaveAt == 0 {
@@ -211,7 +212,7 @@ func (m *Member) Leave(now int64) {
 	}
 }
 
-// advance sets the inner clock, and notices if the process has stood still.
+// advance moves the internal clock forward, and detects stalls of this process.
 func (m *Member) advance(now int64) {
 	now += m.offset
 	if now-m.now > 2*m.tick {
@@ -222,11 +223,11 @@ func (m *Member) advance(now int64) {
 
 func (m *Member) since(t int64) int64 { return m.now - t }
 
-// due says whether a period is over. Half a beat may be missing, or jitter would add a whole one.
+// due reports whether a period has elapsed. It allows half a beat of slack, or jitter would add a whole beat.
 func (m *Member) due(last, period int64) bool { return m.since(last) >= period-m.beat/2 }
 
-// react runs after each event. With news, a coordinator looks at its members, and again after each change that is
-// agreed at once. A process that leaves checks whether it may stop.
+// react runs after each event. If there is news, the leader reviews its members, and repeats that for as long as its
+// proposals commit immediately. A leaving process checks whether it may stop.
 func (m *Member) react(news bool) {
 	for news && m.isLeader() {
 		news = m.lead()
@@ -236,7 +237,7 @@ func (m *Member) react(news bool) {
 	}
 }
 
-// mayStop says that a leaving process has handed over all that it can.
+// mayStop reports whether a leaving process has handed over all that it can.
 func (m *Member) mayStop() bool {
 	st := m.known
 	triedEnough := m.since(m.leaveAt) >= int64(time.Second)
@@ -253,7 +254,7 @@ func (m *Member) mayStop() bool {
 	}
 }
 
-// learn takes an agreed state of the own cluster, if it is news.
+// learn installs a committed state of this cluster, unless it is stale. st may be nil.
 func (m *Member) learn(st *state) {
 	if st == nil || m.known != nil && st.index <= m.known.index {
 		return
@@ -273,7 +274,7 @@ func (m *Member) learn(st *state) {
 	m.findNonMembers()
 }
 
-// replacesTable says that the caller must get t. The caller's first table is one that has this process.
+// replacesView reports whether Status should show t. The first view that it shows must contain this process.
 func (m *Member) replacesView(t *View) bool {
 	old := m.status.View
 	if old == nil {
@@ -296,10 +297,11 @@ func (m *Member) findNonMembers() {
 	}
 }
 
-// renew asks the coordinator for a lease. It also asks others, who may know a newer coordinator or another cluster.
+// renew requests a lease from the leader. It also polls other processes, which may know of a newer leader or of another
+// cluster.
 func (m *Member) renew() {
 	unansweredFor := m.since(m.respondedAt)
-	// A question is repeated at each beat, for a while, if it has brought no answer or no lease.
+	// For a while, retry at each beat if a request brought no response or no lease.
 	lacksLease := m.known.has(m.self) && m.now >= m.leaseEnd
 	unanswered := m.respondedAt < m.requestedAt || lacksLease
 	retry := unanswered && unansweredFor < 2*m.ttl
@@ -317,7 +319,7 @@ func (m *Member) renew() {
 	}
 }
 
-// extend makes the lease longer. It never shortens it.
+// extend extends the lease. It never shortens it.
 func (m *Member) extend(leaseEnd int64) {
 	if leaseEnd > m.leaseEnd {
 		m.leaseEnd, m.clusterSeenAt = leaseEnd, m.now

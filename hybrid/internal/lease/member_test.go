@@ -8,7 +8,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
-func (w *world) version() uint64 { return w.coordinator().table.Epoch }
+func (w *world) epoch() uint64 { return w.leader().view.Epoch }
 
 func (w *world) countLeased() (n int) {
 	for _, p := range w.live {
@@ -19,7 +19,7 @@ func (w *world) countLeased() (n int) {
 	return n
 }
 
-func TestFirstTableHoldsAllWithinTwoSeconds(t *testing.T) {
+func TestFirstViewHoldsAllWithinTwoSeconds(t *testing.T) {
 	eachSeed(t, func(t *testing.T, seed uint64) {
 		for _, k := range []int{1, 2, 3, 10} {
 			w := newWorld(t, seed, setup{nodes: k})
@@ -27,37 +27,37 @@ func TestFirstTableHoldsAllWithinTwoSeconds(t *testing.T) {
 				w.killHost(w.start("")) // one of three
 			}
 			if w.run(1480 * ms); w.countLeased() > 0 {
-				t.Fatalf("founded without patience\n%v", w)
+				t.Fatalf("bootstrapped too early\n%v", w)
 			}
 			w.await("a cluster", 520*ms, w.whole)
-			if w.version() != 1 || w.coordinator() != w.live[0] {
-				t.Errorf("want one table, by the eldest\n%v", w)
+			if w.epoch() != 1 || w.leader() != w.live[0] {
+				t.Errorf("want one view, by the eldest\n%v", w)
 			}
 		}
 	})
 }
 
-func TestGraceAndExpectInALongCut(t *testing.T) {
+func TestGraceAndExpectInALongNetworkPartition(t *testing.T) {
 	for name, c := range map[string]struct {
 		setup
 		leased int
 	}{
 		"after grace both sides go on": {setup{nodes: 5, grace: 2 * sec}, 5},
-		"grace for ever":               {setup{nodes: 5, grace: -1}, 3},
+		"grace forever":                {setup{nodes: 5, grace: -1}, 3},
 		"expect":                       {setup{nodes: 5, grace: 2 * sec, expect: 5}, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			eachSeed(t, func(t *testing.T, seed uint64) {
 				w := newWorld(t, seed, c.setup).settle()
-				elder := w.any().table.Cluster
-				w.isolate(5*sec, w.coordinator(), w.other())
+				elder := w.any().view.Cluster
+				w.isolate(5*sec, w.leader(), w.other())
 				if w.run(3 * sec); w.apart > 0 {
-					t.Error("a second cluster came before grace and patience were over")
+					t.Error("a second cluster came before grace and the bootstrap delay were over")
 				}
 				if w.run(2*sec - ms); w.countLeased() != c.leased {
 					t.Errorf("want %d leases\n%v", c.leased, w)
 				}
-				if w.await("the merge", sec, w.whole); w.any().table.Cluster != elder {
+				if w.await("the merge", sec, w.whole); w.any().view.Cluster != elder {
 					t.Error("the younger cluster has won")
 				}
 			})
@@ -65,21 +65,21 @@ func TestGraceAndExpectInALongCut(t *testing.T) {
 	}
 }
 
-func TestLastOneGoesOnInSpiteOfExpect(t *testing.T) {
+func TestLastSurvivorContinuesDespiteExpect(t *testing.T) {
 	w := newWorld(t, 1, setup{nodes: 3, expect: 3}).settle()
-	w.kill(w.coordinator(), w.other())
+	w.kill(w.leader(), w.other())
 	w.await("a cluster of one", sec, w.whole)
 }
 
-func TestMemberWithoutAnswersStaysOutAndLearnsTables(t *testing.T) {
+func TestMemberWithoutResponsesStaysOutAndLearnsViews(t *testing.T) {
 	eachSeed(t, func(t *testing.T, seed uint64) {
 		w := newWorld(t, seed, setup{nodes: 4, grace: 2 * sec}).settle()
-		lead, p, v := w.coordinator(), w.other(), w.version()
-		w.cut(6*sec, func(from, to *process) bool { return from == lead && to == p })
+		lead, p, v := w.leader(), w.other(), w.epoch()
+		w.block(6*sec, func(from, to *process) bool { return from == lead && to == p })
 		w.run(6*sec - ms)
-		lapsed := slices.Equal(p.table.Lapsed, []string{p.Name})
-		if w.version() != v+1 || !lapsed || !p.Status().HandedOff || w.gap > 650*ms {
-			t.Errorf("want one table without %s, known to all; gap %v\n%v", p.Name, w.gap, w)
+		lapsed := slices.Equal(p.view.Lapsed, []string{p.Name})
+		if w.epoch() != v+1 || !lapsed || !p.Status().HandedOff || w.gap > 650*ms {
+			t.Errorf("want one view without %s, known to all; gap %v\n%v", p.Name, w.gap, w)
 		}
 		w.await("the return", 300*ms, w.whole)
 	})
@@ -87,7 +87,7 @@ func TestMemberWithoutAnswersStaysOutAndLearnsTables(t *testing.T) {
 
 func TestPausedProcessIsBackSoon(t *testing.T) {
 	eachSeed(t, func(t *testing.T, seed uint64) {
-		for _, pick := range []func(*world) *process{(*world).other, (*world).coordinator} {
+		for _, pick := range []func(*world) *process{(*world).other, (*world).leader} {
 			for _, d := range []time.Duration{500 * ms, 2 * sec} {
 				w := newWorld(t, seed, setup{nodes: 2 + int(seed%3)}).settle()
 				w.pause(pick(w), d)
@@ -101,12 +101,12 @@ func TestPausedProcessIsBackSoon(t *testing.T) {
 func TestStallOfAllRemovesNobody(t *testing.T) {
 	eachSeed(t, func(t *testing.T, seed uint64) {
 		w := newWorld(t, seed, setup{nodes: 2 + int(seed%4), grace: sec}).settle()
-		before := w.live[0].table
+		before := w.live[0].view
 		for _, d := range []time.Duration{150 * ms, 400 * ms, 600 * ms, 2 * sec} {
 			for _, p := range w.live {
 				w.pause(p, d+w.upTo(50*ms))
 			}
-			if w.run(d + 200*ms); !w.whole() || w.live[0].table != before {
+			if w.run(d + 200*ms); !w.whole() || w.live[0].view != before {
 				t.Fatalf("after a stall of %v\n%v", d, w)
 			}
 			w.run(sec) // gossip must see all nodes again, or it adds the stalls up and drops a route
@@ -119,40 +119,40 @@ func TestNamesakeWaitsForTheOldProcess(t *testing.T) {
 		w := newWorld(t, seed, setup{nodes: 3}).settle()
 		p := w.start(w.any().Name)
 		w.await("the new process has a lease", 2*sec, func() bool { return w.leased(p) })
-		if _, held := search(p.table.Previous, p.Name); held || w.twice > 0 {
-			t.Errorf("two deciders %d times; before: %v", w.twice, p.table.Previous)
+		if _, held := search(p.view.Previous, p.Name); held || w.twice > 0 {
+			t.Errorf("two deciders %d times; before: %v", w.twice, p.view.Previous)
 		}
 	})
 }
 
-func TestJoinsWaitForHandOffsAndRemovalsDoNot(t *testing.T) {
+func TestJoinsWaitForHandoffsAndRemovalsDoNot(t *testing.T) {
 	w := newWorld(t, 1, setup{nodes: 3}).settle()
-	w.coordinator().handOff = time.Hour
+	w.leader().handoff = time.Hour
 	first := w.start("")
 	w.await("the first join", 300*ms, func() bool { return first.Status().Adopted })
 	second := w.start("")
-	if w.run(900 * ms); second.table != nil || first.Status().HandedOff {
-		t.Fatalf("the hand-off was not awaited\n%v", w)
+	if w.run(900 * ms); second.view != nil || first.Status().HandedOff {
+		t.Fatalf("the handoff was not awaited\n%v", w)
 	}
 	w.await("the second join", 200*ms, func() bool { return w.leased(second) })
 	w.kill(first)
-	w.await("the removal", 250*ms, func() bool { return len(second.table.Members) == 4 })
-	if len(second.table.Lapsed) > 0 {
-		t.Errorf("a dead member counts as lapsed: %v", second.table.Lapsed)
+	w.await("the removal", 250*ms, func() bool { return len(second.view.Members) == 4 })
+	if len(second.view.Lapsed) > 0 {
+		t.Errorf("a dead member counts as lapsed: %v", second.view.Lapsed)
 	}
 }
 
 func TestLeaverStaysUntilItHasHandedOver(t *testing.T) {
 	w := newWorld(t, 1, setup{nodes: 2}).settle()
-	p, q := w.coordinator(), w.other()
-	p.handOff = 2 * sec
+	p, q := w.leader(), w.other()
+	p.handoff = 2 * sec
 	w.leave(p)
 	if w.run(2*sec - ms); p.dead {
 		t.Fatal("left while moving")
 	}
 	w.await("the stayer is the only member and voter", 10*ms, func() bool { return p.dead && w.whole() })
-	if w.gap > 5*ms || len(q.table.Lapsed) > 0 || q.table.Cluster != p.table.Cluster {
-		t.Errorf("gap %v, table %+v", w.gap, q.table)
+	if w.gap > 5*ms || len(q.view.Lapsed) > 0 || q.view.Cluster != p.view.Cluster {
+		t.Errorf("gap %v, view %+v", w.gap, q.view)
 	}
 }
 
@@ -168,7 +168,7 @@ func TestAllLeaveAtOnce(t *testing.T) {
 	})
 }
 
-func TestLeaveWithoutTableOrLease(t *testing.T) {
+func TestLeaveWithoutViewOrLease(t *testing.T) {
 	w := newWorld(t, 1, setup{nodes: 3}).settle()
 	p, q := w.other(), w.start("")
 	w.isolate(time.Hour, p)
@@ -182,8 +182,8 @@ func TestLongTicksDelayNeitherJoinsNorLeaves(t *testing.T) {
 		w := newWorld(t, seed, setup{nodes: 2 + int(seed%3), tick: 10 * sec}).settle()
 		w.start("")
 		w.await("the join", 600*ms, w.whole)
-		w.run(500 * ms) // until gossip has told all: a lost message is repeated only with the ticks
-		p := w.coordinator()
+		w.run(500 * ms) // until gossip has told all: a lost message is retried only with the ticks
+		p := w.leader()
 		w.leave(p)
 		w.await("the leave", 200*ms, func() bool { return p.dead && w.whole() })
 	})
@@ -195,8 +195,8 @@ func TestSlowNetworkKeepsItsLeases(t *testing.T) {
 		if w.run(2 * sec); w.gap > 0 {
 			t.Errorf("a gap of %v without a fault", w.gap)
 		}
-		w.kill(w.coordinator())
-		w.await("a new coordinator", 5*sec, w.whole)
+		w.kill(w.leader())
+		w.await("a new leader", 5*sec, w.whole)
 	})
 }
 
@@ -204,8 +204,8 @@ func TestElectionEndsWhenAllBeatTogether(t *testing.T) {
 	eachSeed(t, func(t *testing.T, seed uint64) {
 		for _, k := range []int{3, 9} {
 			w := newWorld(t, seed, setup{nodes: k, lockstep: true, latency: 2 * ms}).settle()
-			w.kill(w.coordinator())
-			w.await("a new coordinator", 400*ms, w.whole)
+			w.kill(w.leader())
+			w.await("a new leader", 400*ms, w.whole)
 		}
 	})
 }
@@ -216,8 +216,8 @@ func TestMoreMembersThanVoters(t *testing.T) {
 	for i := range maxVoters + 3 {
 		w.start("a-name-that-makes-the-table-large-" + string(rune('A'+i)))
 	}
-	w.settle().kill(w.coordinator())
-	if w.await("a new coordinator", 2*sec, w.whole); w.twice+w.apart > 0 || w.gap > sec {
+	w.settle().kill(w.leader())
+	if w.await("a new leader", 2*sec, w.whole); w.twice+w.apart > 0 || w.gap > sec {
 		t.Errorf("two deciders %d+%d times, gap %v", w.twice, w.apart, w.gap)
 	}
 }

@@ -2,7 +2,7 @@ package lease
 
 import "slices"
 
-// watchQuorum looks for proofs of death while no leases come, and gives up a cluster that has ended.
+// watchQuorum probes the voters while no leases arrive, and abandons a cluster that has lost its quorum.
 func (m *Member) watchQuorum() {
 	unansweredFor := m.since(m.respondedAt)
 	leaderDead := m.leader != m.self.Peer && m.contact(m.leader).diedAt != 0
@@ -32,7 +32,7 @@ func (m *Member) watchQuorum() {
 	switch {
 	case m.aloneSince != 0:
 		m.continueAlone()
-	case m.since(max(m.clusterSeenAt, m.resumedAt)) < m.ttl: // the cluster gave leases a moment ago
+	case m.since(max(m.clusterSeenAt, m.resumedAt)) < m.ttl: // the cluster granted leases a moment ago
 	case lost || !m.admitted:
 		m.reincarnate()
 		m.clusterSeenAt -= m.ttl // that time counts as waiting for another cluster
@@ -42,7 +42,8 @@ func (m *Member) watchQuorum() {
 	}
 }
 
-// goOnAlone lets the last member found a cluster of its own. It waits first: an unknown newcomer may have had a lease.
+// continueAlone lets the last survivor bootstrap a cluster of its own. It first waits for one lease, which a newcomer
+// that it does not know of may hold.
 func (m *Member) continueAlone() {
 	if m.since(m.aloneSince) <= m.expiry {
 		return
@@ -52,7 +53,7 @@ func (m *Member) continueAlone() {
 	m.react(true)
 }
 
-// probeSome probes the silent ones among eight entries. The next tick takes the next eight.
+// probeSome probes the unresponsive ones in a batch of entries. Each tick takes the next batch.
 func (m *Member) probeSome(entries []Entry) {
 	const batch = 8
 	n := int64(len(entries))
@@ -65,7 +66,7 @@ func (m *Member) probeSome(entries []Entry) {
 	}
 }
 
-// majorityLost says that the voters can never agree again.
+// majorityLost reports whether the voters can never form a quorum again.
 func (m *Member) majorityLost() bool {
 	lost := func(voters []Entry) bool {
 		n := 0
@@ -88,7 +89,7 @@ func (m *Member) majorityLost() bool {
 	return lost(v.agreed.voters) || lost(v.agreed.outgoing)
 }
 
-// othersDead says that each other member and voter has a proof of death.
+// othersDead reports whether every other member and voter has been proven dead.
 func (m *Member) othersDead() bool {
 	lives := func(e Entry) bool { return e.Peer != m.self.Peer && m.contact(e.Peer).diedAt == 0 }
 	return !slices.ContainsFunc(slices.Concat(m.known.Members, m.known.voters, m.known.outgoing), lives)

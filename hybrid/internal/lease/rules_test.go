@@ -18,33 +18,33 @@ var needs = []struct {
 		w.start("")
 	}},
 	{"one change at a time", 5, func(w *world) {
-		// The first change takes a partition from a member that does not hear of it. The second forgets that member.
+		// The first change takes a partition from a member that does not learn of it. The second forgets that member.
 		others := w.others()
 		w.isolate(sec, others[0])
 		p := w.start("")
-		w.await("the join", sec, func() bool { return p.table != nil })
+		w.await("the join", sec, func() bool { return p.view != nil })
 		w.kill(others[1])
 	}},
-	{"leases need a confirmation", 5, func(w *world) { w.isolate(2*sec, w.coordinator(), w.other()) }},
+	{"leases need a confirmation", 5, func(w *world) { w.isolate(2*sec, w.leader(), w.other()) }},
 	{"a removal waits for the lease", 3, func(w *world) { w.isolate(sec, w.other()) }},
-	{"a new coordinator waits for old leases", 5, func(w *world) {
+	{"a new leader waits for old leases", 5, func(w *world) {
 		w.isolate(sec, w.other())
-		w.kill(w.coordinator())
+		w.kill(w.leader())
 	}},
 	{"a founder must have reached most hosts", 3, func(w *world) { w.isolate(3*sec, w.start("")) }},
 	{"the last one needs a lease", 2, func(w *world) {
-		// The cluster moves on to members of whom the cut one has never heard.
-		first, cut := w.coordinator(), w.other()
-		w.cut(9*sec, func(p, q *process) bool { return p != q && (p == cut || q == cut) && !p.dead && !q.dead })
+		// The cluster moves on to members of whom the isolated one knows nothing.
+		first, isolated := w.leader(), w.other()
+		w.block(9*sec, func(p, q *process) bool { return p != q && (p == isolated || q == isolated) && !p.dead && !q.dead })
 		w.start("")
 		w.start("")
 		w.run(2 * sec)
 		w.kill(first)
 	}},
 	{"the last one waits for leases", 2, func(w *world) {
-		// A newcomer gets a lease and partitions. The coordinator dies before the other member hears of that.
-		first, last := w.coordinator(), w.other()
-		w.cut(sec, func(p, q *process) bool { return p != q && (p == last || q == last) && !p.dead && !q.dead })
+		// A newcomer gets a lease and partitions. The leader dies before the other member learns of that.
+		first, last := w.leader(), w.other()
+		w.block(sec, func(p, q *process) bool { return p != q && (p == last || q == last) && !p.dead && !q.dead })
 		p := w.start("")
 		w.await("the join", sec, func() bool { return w.leased(p) })
 		w.kill(first)
@@ -70,7 +70,7 @@ func TestOneDecider(t *testing.T) {
 // faultKinds is a range of the cases in storm.
 type faultKinds struct{ from, to int }
 
-var cutsAndPauses, crashesAndLeaves, allFaults = faultKinds{0, 6}, faultKinds{6, 10}, faultKinds{0, 10}
+var partitionsAndPauses, crashesAndLeaves, allFaults = faultKinds{0, 6}, faultKinds{6, 10}, faultKinds{0, 10}
 
 // storm brings a fault every 0.75 s on average, and returns when all of them are over.
 func (w *world) storm(kinds faultKinds) {
@@ -80,17 +80,17 @@ func (w *world) storm(kinds faultKinds) {
 		}
 		p, q, d := w.any(), w.any(), w.upTo(3*sec)
 		if w.rng.IntN(3) == 0 {
-			p = w.coordinator()
+			p = w.leader()
 		}
 		switch kind := kinds.from + w.rng.IntN(kinds.to-kinds.from); {
 		case kind == 0:
 			w.isolate(d, p, q)
 		case kind == 1:
-			w.cut(d, func(from, to *process) bool { return from == p && to != p })
+			w.block(d, func(from, to *process) bool { return from == p && to != p })
 		case kind == 2:
-			w.cut(d, func(from, to *process) bool { return from != p && to == p })
+			w.block(d, func(from, to *process) bool { return from != p && to == p })
 		case kind == 3:
-			w.cut(d, func(from, to *process) bool { return p != q && (from == p && to == q || from == q && to == p) })
+			w.block(d, func(from, to *process) bool { return p != q && (from == p && to == q || from == q && to == p) })
 		case kind < 6 || p.replaced:
 			w.pause(p, d/3)
 		case kind < 8:
@@ -107,7 +107,7 @@ func (w *world) storm(kinds faultKinds) {
 	w.run(3 * sec)
 }
 
-// A second cluster may come for a while if grace ends during a cut, or if new processes start behind a cut.
+// A second cluster may come for a while if grace ends during a network partition, or if new processes start beyond one.
 func TestStormsEndInOneCluster(t *testing.T) {
 	eachSeed(t, func(t *testing.T, seed uint64) {
 		for i, s := range []setup{
@@ -115,7 +115,7 @@ func TestStormsEndInOneCluster(t *testing.T) {
 			{nodes: 3, loss: 0.1, expect: 3}, {nodes: 5, loss: 0.02, expect: 5}, {nodes: 5, loss: 0.02, grace: sec},
 		} {
 			w := newWorld(t, seed<<8+uint64(i), s).settle()
-			kinds := []faultKinds{allFaults, cutsAndPauses, allFaults, crashesAndLeaves}[(int(seed)+i)%4]
+			kinds := []faultKinds{allFaults, partitionsAndPauses, allFaults, crashesAndLeaves}[(int(seed)+i)%4]
 			w.storm(kinds)
 			w.await("one cluster of all", 5*sec, w.whole)
 			if w.twice > 0 || w.apart > 0 && s.grace == 0 && kinds != allFaults {

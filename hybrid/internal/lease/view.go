@@ -7,21 +7,21 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Peer is one start of a node.
+// Peer identifies a process, which is one start of a node.
 type Peer struct {
 	Name    string
-	Process uint64 // not zero, and different at each start
+	Process uint64 // nonzero, and different at each start
 }
 
-// Entry is a member in a table.
+// Entry is a member of a View.
 type Entry struct {
 	Peer
-	Zone    string // the members of one zone may fail together; "": the member is a zone of its own
-	Leaving bool   // the member owns nothing any more
+	Zone    string // the failure domain; if empty, the member is a zone of its own
+	Leaving bool   // the member no longer owns partitions
 
-	incarnation   uint64 // how often the process had begun anew
-	id            uint64 // for Raft; it follows from Peer and incarnation
-	unknownFields string // the fields of a later version; they stay with the member from table to table
+	incarnation   uint64 // see Member.reincarnate
+	id            uint64 // the Raft ID, derived from Peer and incarnation
+	unknownFields string // written by a newer release, and carried from view to view
 }
 
 func newEntry(p Peer, incarnation uint64) Entry {
@@ -31,22 +31,22 @@ func newEntry(p Peer, incarnation uint64) Entry {
 	return Entry{Peer: p, incarnation: incarnation, id: d.Sum64()>>2 + 1} // Raft reserves zero and the highest numbers
 }
 
-// Table says who the members are. It never changes; a change makes the next version.
+// View is a membership view. It is immutable: a change of members makes a new View with the next epoch.
 type View struct {
 	Cluster, Epoch uint64
 	Members        []Entry  // sorted by name; names are unique, and at least one member is not Leaving
-	Previous       []Entry  // the Members of Version-1; empty in a cluster's first table
-	Lapsed         []string // those of Before that were removed although they may be alive
+	Previous       []Entry  // the Members of Epoch-1; empty in a cluster's first view
+	Lapsed         []string // the members of Previous that were removed although they may be alive
 
-	seniority []int // the places of all Members, in the order of Seniority
+	seniority []int // indexes into Members, in the order of Seniority
 
-	// later has the fields of a later version. A voter encodes each table anew, and must not drop them.
-	// Otherwise two members could get different tables of the same version.
+	// unknownFields holds the fields of a newer release. Voters re-encode each view and must preserve them, or two members
+	// could get different views with the same epoch.
 	unknownFields string
 }
 
-// Seniority returns the names of the members in the order in which they joined. Those of one table are sorted.
-// There is one exception: of the members that stay, the second is from another zone than the first, if any is.
+// Seniority returns the names of the members in the order in which they joined, and by name within an epoch. As an
+// exception, the first two members that are not leaving are from different zones if possible.
 func (t *View) Seniority() []string {
 	names := make([]string, len(t.seniority))
 	for i, place := range t.seniority {
@@ -55,7 +55,7 @@ func (t *View) Seniority() []string {
 	return names
 }
 
-// seniorityAfter returns the seniority of the next table, which has these members.
+// seniorityAfter returns the seniority of the next view, given its members.
 func (t *View) seniorityAfter(members []Entry) []int {
 	var places []int
 	for _, name := range t.Seniority() {
@@ -80,7 +80,7 @@ func search(sorted []Entry, name string) (int, bool) {
 	return slices.BinarySearchFunc(sorted, Entry{Peer: Peer{Name: name}}, byName)
 }
 
-// has says whether e is a member, in this very incarnation.
+// has reports whether this incarnation of e is a member.
 func (t *View) has(e Entry) bool {
 	i, ok := search(t.Members, e.Name)
 	return ok && t.Members[i].id == e.id
@@ -97,13 +97,14 @@ func withID(id uint64, lists ...[]Entry) (Entry, bool) {
 	return Entry{}, false
 }
 
-// state is all that the voters agree on. Table and voters travel together, so nobody knows one without the other.
+// state is the replicated state. It holds both the view and the voters, so that no member can learn one without the
+// other.
 type state struct {
 	*View
 	createdAt int64   // Unix ns
 	index     uint64  // of the last change in the log
-	voters    []Entry // a voter may be gone from the table already
-	outgoing  []Entry // the former voters, while a change needs both majorities
+	voters    []Entry // may include members that the view has already removed
+	outgoing  []Entry // the former voters, during joint consensus
 	encoded   []byte
 }
 

@@ -11,11 +11,11 @@ import (
 )
 
 const (
-	electionBeats = 6 // a voter campaigns after so many beats without a coordinator, at the earliest
+	electionBeats = 6 // the minimum number of beats without a leader before a voter campaigns
 	keptEntries   = 8 // a voter that lags further behind gets a snapshot
 )
 
-// voter is a Raft node with its log, which lives in memory.
+// voter is a Raft node with an in-memory log.
 type voter struct {
 	*raft.RawNode
 	log        *raft.MemoryStorage
@@ -25,18 +25,18 @@ type voter struct {
 	term       uint64
 	lastSender Entry // of a Raft message; the log may not know it yet
 
-	// The library draws its timeouts from crypto/rand, so the election timer is our own. It counts beats, and so it
-	// stands still while the machine does.
+	// Raft draws its timeouts from crypto/rand, which a seed cannot replay, so the election timer is our own. It counts
+	// beats, so it does not advance while the process is stalled.
 	countdown int  // beats until the next campaign
-	idle      int  // beats since it last heard a coordinator
-	campaigns int  // elections in which it has stood since then
+	idle      int  // beats since the last message from a leader
+	campaigns int  // elections that it has started since then
 	yields    bool // it has given its pre-vote to a rival with a lower id, and ignores its own pre-votes
 
-	// The latest moment at which this voter, or one that voted for it, may have confirmed a coordinator.
+	// The latest time at which this voter, or one that voted for it, may have confirmed a leader.
 	confirmedLeaderAt int64
 }
 
-// quiet drops the library's log without formatting it. Panics remain.
+// quiet discards Raft's log output without formatting it. Panics are not suppressed.
 type quiet struct{ *raft.DefaultLogger }
 
 func (quiet) Infof(string, ...any) {}
@@ -55,7 +55,7 @@ func decodeTime(b []byte) int64 {
 	return max(t, 0)
 }
 
-// startVoter starts the library. A founder has a first state; all others get a snapshot from the coordinator.
+// startVoter starts the Raft node. A founder passes the first state; all others get a snapshot from the leader.
 func (m *Member) startVoter(first *state) {
 	v := &voter{log: raft.NewMemoryStorage(), agreed: first, confirmedLeaderAt: m.now, countdown: 2 * electionBeats}
 	if first != nil {
@@ -76,8 +76,8 @@ func (m *Member) startVoter(first *state) {
 	m.voter = v
 }
 
-// drive calls the library and then does what it asks for. The library panics when a message contradicts its log.
-// The log is worthless then, so the process begins anew: callers must expect that voter and leadership are gone.
+// drive calls Raft and then processes its output. Raft panics when a message contradicts its log. The log is worthless
+// then, so the process reincarnates: callers must expect m.voter and m.leadership to be nil afterwards.
 func (m *Member) drive(call func()) {
 	defer func() {
 		if cause := recover(); cause != nil {
@@ -91,7 +91,7 @@ func (m *Member) drive(call func()) {
 	}
 }
 
-// handle does what the library asks for: store, send and apply.
+// handle processes one Ready: it stores entries, sends messages and applies what is committed.
 func (m *Member) handle(rd raft.Ready) {
 	v := m.voter
 	v.term = max(v.term, rd.HardState.GetTerm())
@@ -119,7 +119,7 @@ func (m *Member) handle(rd raft.Ready) {
 	m.learn(v.agreed)
 	v.Advance(rd)
 	for _, msg := range rd.Messages {
-		if msg.GetType() == raftpb.MsgSnap { // it may get lost, and the library would wait for ever
+		if msg.GetType() == raftpb.MsgSnap { // it may get lost, and Raft would wait forever
 			v.ReportSnapshot(msg.GetTo(), raft.SnapshotFailure)
 		}
 	}
@@ -141,7 +141,7 @@ func (m *Member) mustDecode(b []byte) *state {
 	return st
 }
 
-// apply takes in a committed entry: a change of the voters or a new table.
+// apply applies a committed entry, which is a change of voters or a new view.
 func (m *Member) apply(e *raftpb.Entry) {
 	v := m.voter
 	v.applied = e.GetIndex()
@@ -174,24 +174,24 @@ func (v *voter) entries(ids []uint64) []Entry {
 	return entries
 }
 
-// busy says that a proposal is not yet agreed.
+// busy reports whether a proposal or a change of voters is still in progress.
 func (v *voter) busy() bool {
 	last, _ := v.log.LastIndex()
 	return v.applied < last || len(v.agreed.outgoing) > 0
 }
 
-// post sends a message of the library, and notes what this voter promises with it.
+// post sends a Raft message, and records what this voter promises by sending it.
 func (m *Member) post(msg *raftpb.Message) {
 	v := m.voter
 	switch msg.GetType() {
 	case raftpb.MsgHeartbeatResp, raftpb.MsgAppResp:
 		v.confirmedLeaderAt = m.now
 	case raftpb.MsgVoteResp:
-		msg.Context = encodeTime(m.since(v.confirmedLeaderAt)) // a new coordinator counts the old leases from then
+		msg.Context = encodeTime(m.since(v.confirmedLeaderAt)) // a new leader waits out old leases from then
 		if !msg.GetReject() {
 			m.resetElection()
 		}
-	case raftpb.MsgPreVoteResp: // two who campaign in the same moment would split the votes
+	case raftpb.MsgPreVoteResp: // two simultaneous campaigns would split the vote
 		if !msg.GetReject() && msg.GetTo() < m.self.id {
 			v.yields = true
 		}
@@ -203,7 +203,7 @@ func (m *Member) post(msg *raftpb.Message) {
 	}
 }
 
-// recipient finds the process that has a Raft id.
+// recipient returns the process with a Raft ID.
 func (v *voter) recipient(id uint64) (Entry, bool) {
 	if v.lastSender.id == id {
 		return v.lastSender, true
@@ -214,16 +214,15 @@ func (v *voter) recipient(id uint64) (Entry, bool) {
 	return withID(id, v.agreed.voters, v.agreed.outgoing)
 }
 
-// step gives the library a message of another voter.
-// It reports news if the state has changed. For a coordinator with a recent confirmation, nothing else is news.
-// For any other member, each valid message is news.
+// step passes a message from another voter to Raft, and reports whether a review is needed. A recently confirmed leader
+// needs one only if the state has changed; any other member needs one after each valid message.
 func (m *Member) step(from Entry, body []byte) (news bool) {
 	msg := new(raftpb.Message)
 	if err := proto.Unmarshal(body, msg); err != nil {
 		return false
 	}
 	addressed := msg.GetTo() == m.self.id && msg.GetFrom() == from.id
-	if !addressed || msg.GetTerm() == 0 { // the library takes a message without a term for a local one
+	if !addressed || msg.GetTerm() == 0 { // Raft treats a message without a term as local
 		return false
 	}
 	known := m.known
@@ -238,7 +237,7 @@ func (m *Member) step(from Entry, body []byte) (news bool) {
 	return m.known != known || !wasConfirmed
 }
 
-// stepVoter notes what a message means for leases and for the election timer, and passes it on. Call it inside drive.
+// stepVoter updates the lease bookkeeping and the election timer, and steps Raft. Call it inside drive.
 func (m *Member) stepVoter(from Entry, msg *raftpb.Message) {
 	v := m.voter
 	switch msg.GetType() {
@@ -249,7 +248,7 @@ func (m *Member) stepVoter(from Entry, msg *raftpb.Message) {
 	case raftpb.MsgVoteResp:
 		confirmedAgo := decodeTime(msg.GetContext()) // see post
 		v.confirmedLeaderAt = max(v.confirmedLeaderAt, m.now-confirmedAgo)
-	case raftpb.MsgHeartbeat, raftpb.MsgApp, raftpb.MsgSnap: // only a coordinator sends these
+	case raftpb.MsgHeartbeat, raftpb.MsgApp, raftpb.MsgSnap: // only a leader sends these
 		if msg.GetTerm() >= v.term {
 			v.idle, v.campaigns = 0, 0
 			m.resetElection()
@@ -259,30 +258,31 @@ func (m *Member) stepVoter(from Entry, msg *raftpb.Message) {
 			m.leader = from.Peer
 		}
 	}
-	_ = v.Step(msg) // it refuses answers of former voters
+	_ = v.Step(msg) // the error is for responses from former voters
 }
 
-// resetElection restarts the election timer. Failed elections make it longer, so that a slow network can finish one.
+// resetElection restarts the election timer. It backs off after failed elections, so that a slow network can finish
+// one.
 func (m *Member) resetElection() {
 	backoff := min(max(m.voter.campaigns-1, 1), 5)
 	m.voter.countdown = electionBeats + 1 + m.rng.IntN(4*backoff)
 }
 
-// hurryElection ends the wait for a coordinator that is dead.
+// hurryElection shortens the election timeout after the leader has been proven dead.
 func (m *Member) hurryElection() {
 	v := m.voter
 	v.countdown = min(v.countdown, 1+m.rng.IntN(electionBeats))
 	m.drive(func() { _ = v.ForgetLeader() })
 }
 
-// tickVoter runs at each beat. A coordinator asks for a confirmation, and another voter counts down to its campaign.
+// tickVoter runs at each beat. The leader requests a confirmation, and other voters count down to a campaign.
 func (m *Member) tickVoter() {
 	v, l := m.voter, m.leadership
 	if l == nil {
 		m.countDownToCampaign()
 		return
 	}
-	confirmsItself := l.confirmedAt != 0 && v.agreed.onlyVoter(m.self) // see grant
+	confirmsItself := l.confirmedAt != 0 && v.agreed.onlyVoter(m.self) // see leaseFor
 	if !confirmsItself && m.due(l.readIndexAt, m.tick/2) {
 		m.drive(func() {
 			m.confirm()
@@ -291,7 +291,7 @@ func (m *Member) tickVoter() {
 	}
 }
 
-// countDownToCampaign is one beat of a voter that does not coordinate.
+// countDownToCampaign advances the election timer of a voter that is not the leader.
 func (m *Member) countDownToCampaign() {
 	v := m.voter
 	v.idle++
@@ -300,7 +300,7 @@ func (m *Member) countDownToCampaign() {
 	}
 	v.countdown--
 	if v.countdown <= 0 && m.known.votes(m.self) {
-		// A campaign begins with a pre-vote that disturbs nobody, so the first ones are repeated soon.
+		// A campaign begins with a pre-vote, which disrupts nothing, so the first retries can be quick.
 		backoff := min(v.idle/10, 2*electionBeats)
 		v.countdown = 2 + m.rng.IntN(3) + backoff
 		v.yields = false

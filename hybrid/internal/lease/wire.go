@@ -10,44 +10,44 @@ import (
 // The kinds of messages.
 const (
 	kindRequest  = iota + 1
-	kindResponse // the coordinator also sends answers unasked, when it has news
+	kindResponse // the leader also sends unsolicited responses when it has news
 	kindRaft
 )
 
-// smallState is the size up to which a state fits into a packet. A larger one costs a stream.
+// smallState is the largest state that fits into a packet. A larger one needs a stream.
 const smallState = 1000
 
-// message is what members say to each other. Questions and answers both tell all about their sender.
+// message is the only message type. Requests and responses both carry the full status of their sender.
 type message struct {
 	kind                 uint64
 	process, incarnation uint64 // of the sender
 	to                   uint64 // the receiver's process
 	cluster              uint64 // zero if the sender has none
-	body                 []byte // a message of Raft, or the sender's state if the receiver lacks it
+	body                 []byte // a Raft message, or the sender's state if the receiver lacks it
 
 	seq         uint64 // orders the messages of a process
-	clock, echo int64  // the sender's clock, and the last clock that it has heard from the receiver
+	clock, echo int64  // the sender's clock, and the last clock that it got from the receiver
 	zone        string // of the sender
 
-	isLeader    bool // the sender is the coordinator
-	givesLeases bool // the sender's cluster gives leases
+	isLeader    bool // see Member.isLeader
+	givesLeases bool // the sender's cluster is granting leases
 	leaving     bool // see Member.Leave
-	moving      bool // the sender has hand-offs to deliver
+	moving      bool // the sender has handoffs pending
 	adopted     bool // see Status
 	handedOff   bool // see Status
 	reached     bool // see Member.reached
 
 	// From a sender without a cluster:
 	started int64  // see Config.Started
-	founder uint64 // whom it would follow
+	founder uint64 // see Member.chooseFounder
 
 	// From a sender with a cluster:
 	index  uint64 // of its state
-	epoch  uint64 // of the table in that state
-	acked  uint64 // the version that its caller has adopted
+	epoch  uint64 // of the view in that state
+	acked  uint64 // the epoch that its caller has adopted
 	term   uint64
-	leader Peer  // the coordinator; named only to a receiver that is in an older term, or not in this cluster
-	lease  int64 // counts from echo
+	leader Peer  // set only for a receiver in an older term or outside this cluster
+	lease  int64 // the duration of the lease, counted from echo
 }
 
 // codec reads or writes fields, so that one function describes a format in both directions.
@@ -70,7 +70,7 @@ func (w *codec) write() {
 
 func (w *codec) bad() bool { return w.in.Err() != nil }
 
-// require fails the reading unless ok. It says whether all is well so far.
+// require fails the decoding unless ok, and reports whether there has been no error so far.
 func (w *codec) require(ok bool) bool {
 	if !ok {
 		w.in.Fail(wire.ErrMalformed)
@@ -129,7 +129,7 @@ func (w *codec) name(s *string) {
 	}
 }
 
-// later passes on the fields that a later version has added to a group. It must come last in the group.
+// unknownFields preserves the fields that a newer release has added to a group. It must come last in the group.
 func (w *codec) unknownFields(fields *string) {
 	if w.reading {
 		*fields = string(w.in.Unknown())
@@ -176,8 +176,8 @@ func (w *codec) entry(e *Entry) {
 	}
 }
 
-// delta reads or writes a list of entries that are mostly members. It writes such an entry as its place among the
-// members, and any other entry in full.
+// delta reads or writes a list of entries, most of which are members. A member is encoded as its position in members,
+// and any other entry in full.
 func (w *codec) delta(entries *[]Entry, members []Entry) {
 	list(w, entries, func(e *Entry) {
 		place := 0 // counts from 1; 0: the entry follows in full
@@ -215,7 +215,7 @@ func (w *codec) encodeMessage(msg *message) []byte {
 	return bytes.Clone(w.out.Bytes())
 }
 
-// decodeMessage fills msg, and says whether b is a valid message. It keeps nothing of b.
+// decodeMessage fills msg and reports whether b is a valid message. It does not retain b.
 func (w *codec) decodeMessage(b []byte, msg *message) bool {
 	w.read(b)
 	w.message(msg)
@@ -232,7 +232,7 @@ func (w *codec) encodeState(st state) *state {
 	return &st
 }
 
-// decodeState decodes a state and keeps b. It returns nil unless b is a valid state of that cluster.
+// decodeState decodes a state, which retains b. It returns nil unless b is a valid state of that cluster.
 func (w *codec) decodeState(b []byte, cluster uint64) *state {
 	st := &state{View: new(View), encoded: b}
 	w.read(b)
@@ -247,7 +247,7 @@ func (w *codec) decodeState(b []byte, cluster uint64) *state {
 	return st
 }
 
-// isPermutation says that places has each number from 0 to n-1 once.
+// isPermutation reports whether places contains each number from 0 to n-1 once.
 func isPermutation(places []int, n int) bool {
 	for i, place := range slices.Sorted(slices.Values(places)) {
 		if place != i {
@@ -257,7 +257,7 @@ func isPermutation(places []int, n int) bool {
 	return len(places) == n
 }
 
-// validMembers says that the names are sorted and unique, and that some member stays.
+// validMembers reports whether the names are sorted and unique, and some member is not leaving.
 func validMembers(members []Entry) bool {
 	last := ""
 	for _, e := range members {

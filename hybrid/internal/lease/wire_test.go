@@ -32,11 +32,11 @@ func FuzzReceive(f *testing.F) {
 func TestPanicOfTheLibraryMakesANewVoter(t *testing.T) {
 	w := newWorld(t, 1, setup{nodes: 3}).settle()
 	w.tolerant = true
-	lead, p := w.coordinator(), w.other()
+	lead, p := w.leader(), w.other()
 	body, _ := proto.Marshal(&raftpb.Message{
 		Type: raftpb.MsgHeartbeat.Enum(), From: &lead.self.id, To: &p.self.id, Term: &p.term, Commit: new(uint64(999)),
 	})
-	lead.send(p.Peer, &message{kind: kindRaft, cluster: p.table.Cluster, body: body})
+	lead.send(p.Peer, &message{kind: kindRaft, cluster: p.view.Cluster, body: body})
 	w.await("the panic", 10*ms, func() bool { return p.panics > 0 })
 	w.tolerant, p.panics = false, 0
 	if w.await("the return", sec, w.whole); w.twice > 0 {
@@ -46,21 +46,21 @@ func TestPanicOfTheLibraryMakesANewVoter(t *testing.T) {
 
 func TestATruncatedMessageIsIgnored(t *testing.T) {
 	w := newWorld(t, 1, setup{nodes: 3}).settle()
-	lead, p := w.coordinator(), w.other()
+	lead, p := w.leader(), w.other()
 	var sent []byte
 	w.tap = func(_, _ *process, msg []byte) { sent = msg }
 	lead.request(p.Peer)
-	question := sent
-	heard := func(msg []byte) bool {
+	req := sent
+	received := func(msg []byte) bool {
 		p.Receive(w.clock(p), lead.Name, msg)
 		return p.contact(lead.Peer).last.seq == lead.seq
 	}
-	for size := range len(question) {
-		if heard(question[:size]) {
-			t.Fatalf("the first %d of %d bytes were taken for a message", size, len(question))
+	for size := range len(req) {
+		if received(req[:size]) {
+			t.Fatalf("the first %d of %d bytes were taken for a message", size, len(req))
 		}
 	}
-	if !heard(question) {
+	if !received(req) {
 		t.Error("the whole message was ignored")
 	}
 }

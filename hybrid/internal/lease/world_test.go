@@ -43,7 +43,7 @@ type setup struct {
 	lockstep             bool // all processes beat in the same moments
 }
 
-// world runs Members in virtual time, with a network, gossip, and a judge who looks after every call.
+// world runs Members in virtual time, with a network, gossip, and a checker that runs after every call.
 type world struct {
 	setup
 	t      testing.TB
@@ -54,11 +54,11 @@ type world struct {
 	seq    int
 	all    []*process
 	live   []*process
-	cuts   []*func(from, to *process) bool
+	blocks []*func(from, to *process) bool
 	tap    func(from, to *process, msg []byte)
 	trace  uint32 // a checksum of all messages
 
-	tolerant bool // messages are forged: only a panic or an unsound table is a failure
+	tolerant bool // messages are forged: only a panic or an unsound view is a failure
 
 	covered      [parts]time.Duration // when somebody last decided
 	gap          time.Duration        // the longest time without a decider
@@ -75,11 +75,11 @@ type process struct {
 	dead, hostDead    bool
 	panics            int
 	replaced          bool          // join no longer lists its host
-	handOff           time.Duration // how long it is moving after each table
+	handoff           time.Duration // how long it is moving after each view
 	seen              map[*process]time.Duration
 	routes            map[string]*process
 
-	table         *View
+	view          *View
 	owner, before [parts]Peer
 	claims        [parts]time.Duration // until when it decides, in the world's time
 }
@@ -127,10 +127,10 @@ func (w *world) String() string {
 	text := fmt.Sprintln("at", w.now)
 	for _, p := range w.live {
 		s := p.Status()
-		text += fmt.Sprintf("%v incarnation %d, lease %v, coordinator %q in term %d, voters %v, handed off %v",
+		text += fmt.Sprintf("%v incarnation %d, lease %v, leader %q in term %d, voters %v, handed off %v",
 			p.Peer, p.self.incarnation, w.leased(p), p.leader.Name, p.term, s.Voters, s.HandedOff)
 		if t := s.View; t != nil {
-			text += fmt.Sprintf(", table %x/%d of %d", t.Cluster, t.Epoch, len(t.Members))
+			text += fmt.Sprintf(", view %x/%d of %d", t.Cluster, t.Epoch, len(t.Members))
 		}
 		text += "\n"
 	}
@@ -148,7 +148,7 @@ func (w *world) startIn(name, zone string) *process {
 		name = fmt.Sprint("n", len(w.all)+1)
 	}
 	p := &process{
-		Peer: Peer{name, uint64(len(w.all) + 1)}, born: w.now, handOff: w.upTo(20 * ms),
+		Peer: Peer{name, uint64(len(w.all) + 1)}, born: w.now, handoff: w.upTo(20 * ms),
 		skew: int64(w.upTo(time.Hour)), rate: 1 + 0.009*w.rng.Float64(), seen: make(map[*process]time.Duration),
 	}
 	p.Member = New(Config{
@@ -187,7 +187,7 @@ func (w *world) later(d time.Duration, p *process, call func(now int64)) {
 }
 
 func (w *world) blocked(from, to *process) bool {
-	return slices.ContainsFunc(w.cuts, func(cut *func(_, _ *process) bool) bool { return (*cut)(from, to) })
+	return slices.ContainsFunc(w.blocks, func(block *func(_, _ *process) bool) bool { return (*block)(from, to) })
 }
 
 func (w *world) linked(p, q *process) bool { return !w.blocked(p, q) && !w.blocked(q, p) }
@@ -236,16 +236,16 @@ func (w *world) gossip() {
 				hosts[q.Name] = q == p || !q.hostDead && awake && w.linked(p, q)
 			}
 		}
-		v, answered := Gossip{Grace: w.grace}, 0
+		v, responded := Gossip{Grace: w.grace}, 0
 		for _, q := range routes {
 			v.Peers = append(v.Peers, q.Peer)
 		}
 		for _, ok := range hosts {
 			if ok {
-				answered++
+				responded++
 			}
 		}
-		if v.Reached = 2*answered > len(hosts); w.now >= p.pausedUntil {
+		if v.Reached = 2*responded > len(hosts); w.now >= p.pausedUntil {
 			w.later(w.upTo(50*ms), p, func(now int64) { p.routes = routes; p.SetGossip(now, v) })
 		}
 	}
@@ -263,48 +263,48 @@ func (w *world) owners(members []Entry) (owner [parts]Peer) {
 	return owner
 }
 
-// engine adopts tables and stops a process that has left.
+// engine adopts views and stops a process that has left.
 func (w *world) engine(p *process) {
 	if p.panics > 0 && !w.tolerant {
 		w.t.Fatalf("the library panicked in %v\n%v", p.Peer, w)
 	}
-	for p.Status().View != p.table {
+	for p.Status().View != p.view {
 		t := p.Status().View
-		if old := p.table; !validMembers(t.Members) || !w.tolerant && old != nil && old.Cluster == t.Cluster &&
+		if old := p.view; !validMembers(t.Members) || !w.tolerant && old != nil && old.Cluster == t.Cluster &&
 			(t.Epoch <= old.Epoch || t.Epoch == old.Epoch+1 && !slices.Equal(t.Previous, old.Members)) {
 			w.t.Fatalf("%v got %+v after %+v", p.Peer, t, old)
 		}
-		p.table, p.owner, p.before = t, w.owners(t.Members), w.owners(t.Previous)
+		p.view, p.owner, p.before = t, w.owners(t.Members), w.owners(t.Previous)
 		p.Ack(w.clock(p), t, true)
-		w.later(p.handOff, p, func(now int64) {
-			if p.table == t {
+		w.later(p.handoff, p, func(now int64) {
+			if p.view == t {
 				p.Ack(now, t, false)
 			}
 		})
 	}
 	if p.Status().Left {
 		w.kill(p)
-	} else if p.table != nil && !w.tolerant {
-		w.judge(p)
+	} else if p.view != nil && !w.tolerant {
+		w.check(p)
 	}
 }
 
-// released says that the former owner of a partition is gone from the table of p, or has told p that it has it.
+// released reports whether the former owner of a partition is gone from the view of p, or has told p that it has it.
 func (w *world) released(p *process, part int) bool {
 	former := p.before[part]
-	i, ok := search(p.table.Members, former.Name)
-	if !ok || p.table.Members[i].Peer != former || p.Status().Adopted {
+	i, ok := search(p.view.Members, former.Name)
+	if !ok || p.view.Members[i].Peer != former || p.Status().Adopted {
 		return true
 	}
 	q := w.all[former.Process-1]
-	t := q.table
-	return t != nil && t.Cluster == p.table.Cluster && t.Epoch >= p.table.Epoch && !w.blocked(q, p)
+	t := q.view
+	return t != nil && t.Cluster == p.view.Cluster && t.Epoch >= p.view.Epoch && !w.blocked(q, p)
 }
 
-// judge notes until when p decides. A paused process counts as a second decider: it may wake at any moment.
-func (w *world) judge(p *process) {
+// check records until when p decides. A paused process counts as a second decider: it may wake at any moment.
+func (w *world) check(p *process) {
 	leaseEnd := time.Duration(float64(p.Status().Until-p.skew) / p.rate)
-	if len(p.table.Members) == 1 {
+	if len(p.view.Members) == 1 {
 		leaseEnd = 1 << 62
 	}
 	w.withdraw(p)
@@ -314,7 +314,7 @@ func (w *world) judge(p *process) {
 		}
 		for _, q := range w.live {
 			w.covered[i] = max(w.covered[i], min(q.claims[i], w.now))
-			if q.claims[i] > w.now && q.table.Cluster == p.table.Cluster {
+			if q.claims[i] > w.now && q.view.Cluster == p.view.Cluster {
 				w.twice++
 			} else if q.claims[i] > w.now {
 				w.apart++
@@ -330,11 +330,11 @@ func (w *world) withdraw(p *process) {
 	}
 }
 
-// whole says that all processes are in one table, without hand-offs, with leases, and that as many vote as should.
+// whole reports whether all processes are in one view, without handoffs, with leases, and that as many vote as should.
 func (w *world) whole() bool {
 	n := len(w.live)
 	return n > 0 && !slices.ContainsFunc(w.live, func(p *process) bool {
-		s, first := p.Status(), w.live[0].table
+		s, first := p.Status(), w.live[0].view
 		return !w.leased(p) || !s.HandedOff || s.View.Cluster != first.Cluster || s.View.Epoch != first.Epoch ||
 			len(s.View.Members) != n || len(s.Voters) != min(n-1+n%2, maxVoters) || len(p.known.outgoing) > 0
 	})
@@ -349,7 +349,7 @@ func (w *world) settle() *world {
 	return w
 }
 
-func (w *world) coordinator() *process {
+func (w *world) leader() *process {
 	best := w.live[0]
 	for _, p := range w.live {
 		if p.isLeader() && (!best.isLeader() || p.term > best.term) {
@@ -359,9 +359,9 @@ func (w *world) coordinator() *process {
 	return best
 }
 
-// others returns all but the coordinator, in random order.
+// others returns all but the leader, in random order.
 func (w *world) others() []*process {
-	lead := w.coordinator()
+	lead := w.leader()
 	others := slices.DeleteFunc(slices.Clone(w.live), func(p *process) bool { return p == lead })
 	w.rng.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
 	return others
@@ -396,11 +396,11 @@ func (w *world) replace(p *process, d time.Duration) {
 func (w *world) pause(p *process, d time.Duration) { p.pausedUntil = max(p.pausedUntil, w.now+d) }
 func (w *world) leave(p *process)                  { w.later(0, p, p.Leave) }
 
-func (w *world) cut(d time.Duration, cut func(from, to *process) bool) {
-	w.cuts = append(w.cuts, &cut)
-	w.after(d, func() { i := slices.Index(w.cuts, &cut); w.cuts = slices.Delete(w.cuts, i, i+1) })
+func (w *world) block(d time.Duration, block func(from, to *process) bool) {
+	w.blocks = append(w.blocks, &block)
+	w.after(d, func() { i := slices.Index(w.blocks, &block); w.blocks = slices.Delete(w.blocks, i, i+1) })
 }
 
 func (w *world) isolate(d time.Duration, side ...*process) {
-	w.cut(d, func(from, to *process) bool { return slices.Contains(side, from) != slices.Contains(side, to) })
+	w.block(d, func(from, to *process) bool { return slices.Contains(side, from) != slices.Contains(side, to) })
 }

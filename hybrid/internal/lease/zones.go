@@ -2,7 +2,7 @@ package lease
 
 import "slices"
 
-// zone identifies the members that may fail together. A member that names no zone is a zone of its own.
+// zone identifies a failure domain. A member without a zone name is a zone of its own.
 type zone struct{ name, member string }
 
 func zoneOf(e Entry) zone {
@@ -12,16 +12,16 @@ func zoneOf(e Entry) zone {
 	return zone{name: e.Zone}
 }
 
-// quota says how many members vote.
+// seats is the number of members that should vote.
 type seats struct {
-	voters  int // in all
+	voters  int // in total
 	perZone int // at most
 }
 
-// quotaOf returns the quota for these candidates, of which there must be one at least.
+// seatsFor returns the seats for a nonempty list of candidates.
 //
-// The number of voters is odd. It is the largest one with which no zone holds half of them, so the cluster outlives
-// the loss of any zone. Where there is no such number, as in two zones, as many vote as can.
+// The number of voters is the largest odd number for which no zone holds half of them, so that the cluster survives the
+// loss of any zone. If there is no such number, as with two zones, as many members vote as possible.
 func seatsFor(candidates []Entry) seats {
 	sizes := zoneSizes(candidates)
 	most := min(len(candidates)-1+len(candidates)%2, maxVoters)
@@ -33,7 +33,7 @@ func seatsFor(candidates []Entry) seats {
 	return evenSeats(sizes, most)
 }
 
-// evenQuota spreads a number of voters as evenly as the sizes of the zones allow. The zones must have so many members.
+// evenSeats spreads the voters as evenly as the sizes of the zones allow. The zones must have enough members.
 func evenSeats(sizes map[zone]int, voters int) seats {
 	q := seats{voters: voters}
 	for taken := 0; taken < voters; {
@@ -55,7 +55,7 @@ func zoneSizes(entries []Entry) map[zone]int {
 	return sizes
 }
 
-// metBy says that these voters are as many and as well spread as q asks.
+// filledBy reports whether voters has the number and the spread that q requires.
 func (q seats) filledBy(voters []Entry) bool {
 	for _, size := range zoneSizes(voters) {
 		if size > q.perZone {
@@ -65,7 +65,7 @@ func (q seats) filledBy(voters []Entry) bool {
 	return len(voters) == q.voters
 }
 
-// chooseVoters returns the first candidates that fit their quota. The very first one always does.
+// chooseVoters fills the seats with the earliest candidates that fit. The first candidate always gets a seat.
 func chooseVoters(candidates []Entry) (voters []Entry) {
 	q := seatsFor(candidates)
 	taken := map[zone]int{}
@@ -78,8 +78,8 @@ func chooseVoters(candidates []Entry) (voters []Entry) {
 	return voters[:q.voters]
 }
 
-// secondFromAnotherZone changes a seniority so that the first two members that stay are in different zones, if it can.
-// The first one keeps its place, and so do all before it.
+// secondFromAnotherZone reorders a seniority so that, if possible, the first two members that are not leaving are in
+// different zones. The first of them and all members before it keep their positions.
 func secondFromAnotherZone(places []int, members []Entry) []int {
 	first := slices.IndexFunc(places, func(place int) bool { return stays(members[place]) })
 	firstZone := zoneOf(members[places[first]])

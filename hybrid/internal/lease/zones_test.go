@@ -57,9 +57,9 @@ func TestTheSecondBySeniorityIsFromAnotherZone(t *testing.T) {
 	}
 }
 
-// spread says that the cluster is at rest, and that no zone holds half of its voters.
+// spread reports whether the cluster is at rest, and that no zone holds half of its voters.
 func (w *world) spread() bool {
-	st := w.coordinator().known
+	st := w.leader().known
 	if st == nil || len(st.Members) != len(w.live) || len(st.outgoing) > 0 || w.countLeased() < len(w.live) {
 		return false
 	}
@@ -68,7 +68,7 @@ func (w *world) spread() bool {
 			return false
 		}
 	}
-	return w.coordinator().Status().HandedOff && len(st.voters) == seatsFor(st.Members).voters
+	return w.leader().Status().HandedOff && len(st.voters) == seatsFor(st.Members).voters
 }
 
 func TestAClusterOutlivesAZoneAfterJoinsAndLeaves(t *testing.T) {

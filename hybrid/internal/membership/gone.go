@@ -2,17 +2,17 @@ package membership
 
 import "time"
 
-// keepGone is how long a node remembers the clock of a peer that it has dropped. The network repeats a request for
-// half of that time.
+// keepGone is how long a node remembers the clock offset of a dropped peer. The network retries a request for half of
+// that time.
 const keepGone = int64(time.Minute)
 
-// gone is a peer that neither gossip nor the table names any more.
+// gone is a peer that neither gossip nor the view lists any longer.
 type gone struct {
 	peer *Peer
 	at   int64
 }
 
-// noteGone remembers those of the former peers that r lacks, and forgets old ones.
+// noteGone adds the former peers that r lacks to r.gone, and expires old entries.
 func (r *Routes) noteGone(former map[uint64]*Peer, now int64) {
 	earlier := r.gone
 	r.gone = map[uint64]gone{}
@@ -28,8 +28,8 @@ func (r *Routes) noteGone(former map[uint64]*Peer, now int64) {
 	}
 }
 
-// inheritClock gives a peer that returns the clock that was known of it. former may be nil.
-// The first heartbeat after a cut may have hung in it, and would give an offset that is wrong by that time.
+// inheritClock restores the clock offset of a returning peer. former may be nil. The first heartbeat after a network
+// partition may have been delayed by it, and would skew a new estimate by that delay.
 func (p *Peer) inheritClock(former *Peer) {
 	if former == nil {
 		return
@@ -39,11 +39,11 @@ func (p *Peer) inheritClock(former *Peer) {
 	p.sent.Store(former.sent.Load())
 }
 
-// SentAt is Peer.OwnTime for a process, also if this node has lost sight of it.
-// When a cut ends, the requests that have hung in it may come before the process is seen again. They must not look new.
+// SentAt is Peer.LocalTime for a process, even one that this node has dropped. When a network partition heals, delayed
+// requests may arrive before gossip reports their sender again, and they must not look recent.
 func (m *Members) SentAt(process uint64, sent, now int64) int64 {
 	r := m.Routes()
-	if process == r.process { // the clock is the same, and a pause may lie between the two times
+	if process == r.process { // same clock, although the process may have stalled in between
 		return min(sent, now)
 	}
 	p := r.alive[process]

@@ -7,8 +7,8 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// A cut is long enough for gossip to lose a peer. At its end, a request and a heartbeat from its start arrive.
-func TestMessagesThatHungInACutDoNotLookNew(t *testing.T) {
+// Gossip loses a peer in a long network partition. When that heals, a request and a heartbeat from its start arrive.
+func TestMessagesDelayedByANetworkPartitionDoNotLookNew(t *testing.T) {
 	const second, process = int64(time.Second), 2
 	now := 100 * second
 	m := New(Config{Node: "a", Process: 1, Now: func() int64 { return now }})
@@ -16,7 +16,7 @@ func TestMessagesThatHungInACutDoNotLookNew(t *testing.T) {
 		m.gossip = Gossip{Alive: alive}
 		m.publish(*m.Routes())
 	}
-	hear := func(sent int64) {
+	receive := func(sent int64) {
 		var w wire.Writer
 		h := heartbeat{process: process, sent: sent, isResponse: true}
 		h.write(&w)
@@ -26,19 +26,19 @@ func TestMessagesThatHungInACutDoNotLookNew(t *testing.T) {
 		m.Receive(now, &r)
 	}
 	see(map[string]uint64{"a": 1, "b": process})
-	hear(now)
-	cutAt := now + second/10
+	receive(now)
+	partitionedAt := now + second/10
 	wantAge := func(when string) {
-		if age := now - m.SentAt(process, cutAt, now); age < 7*second {
+		if age := now - m.SentAt(process, partitionedAt, now); age < 7*second {
 			t.Errorf("%s: a request of 8 s ago has the age %v", when, time.Duration(age))
 		}
 	}
 
-	now = cutAt + 8*second
+	now = partitionedAt + 8*second
 	see(map[string]uint64{"a": 1})
 	wantAge("while the peer is lost")
 	see(map[string]uint64{"a": 1, "b": process})
-	hear(cutAt)
+	receive(partitionedAt)
 	wantAge("after its return")
 
 	see(map[string]uint64{"a": 1})
@@ -49,7 +49,7 @@ func TestMessagesThatHungInACutDoNotLookNew(t *testing.T) {
 	}
 }
 
-// A node asks itself, and stands still before it reads the request. The times in the request must not move with that.
+// A node forwards to itself, and stalls before it reads the request. The times in the request must not move with that.
 func TestAnOwnMessageKeepsItsTime(t *testing.T) {
 	const sent, now = int64(time.Second), int64(2 * time.Second)
 	m := New(Config{Node: "a", Process: 1, Now: func() int64 { return now }})

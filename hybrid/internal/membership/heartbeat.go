@@ -2,21 +2,21 @@ package membership
 
 import "github.com/jatah-io/jatah/internal/wire"
 
-// A heartbeat tells a peer this node's clock, and whether this node has a lease. It also echoes the peer's last
-// heartbeat. The echo proves that both directions work, and gives the round trip.
+// A heartbeat carries the sender's clock and whether it has a lease. It also echoes the receiver's last heartbeat,
+// which proves that both directions work and measures the round trip.
 //
-// A node watches the peers that it uses, and sends them a heartbeat in each tick. All other peers are idle. One idle
-// peer gets a heartbeat in each tick, in turn. So the traffic of an idle node does not grow with the cluster.
-// A node answers the heartbeat of a peer that it does not watch, because that peer would get no echo otherwise.
+// A node watches the peers that it uses, and sends each of them a heartbeat every tick. The other peers are idle and
+// take turns, one per tick, so the traffic of an idle node does not grow with the cluster. A node responds to
+// heartbeats from peers that it does not watch, because they would get no echo otherwise.
 
 // Kind is the first field of a heartbeat.
 const Kind = 'H'
 
 const (
-	// fewPeers is up to how many peers a node watches them all. That costs little more than turns and answers do.
+	// With at most fewPeers peers, a node watches them all, which costs little more than turns and responses.
 	fewPeers = 4
-	// A peer stays in use for Patience after a message to it. After records, it stays so many times as long, because
-	// a backup must hear its owner for more than a second after the last change: see copyLag in package replica.
+	// A peer stays in use for one HeartbeatTimeout after a message, and for this many after records. A backup needs
+	// contact with its owner for over a second after the last change: see replicationLag in package replica.
 	replicationTimeouts = 5
 )
 
@@ -24,7 +24,7 @@ type heartbeat struct {
 	process    uint64 // of the sender
 	sent, echo int64  // the sender's clock, and the receiver's clock in its last heartbeat
 	unleased   bool
-	held       int64 // for how long the sender had the echo
+	held       int64 // how long the sender held the echo
 	isResponse bool
 	movesBulk  bool // see replica.Store.MovesBulk
 }
@@ -48,7 +48,7 @@ func readHeartbeat(r *wire.Reader) heartbeat {
 		isResponse: r.Bool(), movesBulk: r.Bool()}
 }
 
-// Network returns Config.Network in a form that notes which peers are in use. The engine must send through it.
+// Network wraps Config.Network to track which peers are in use. The engine must send through it.
 func (m *Members) Network() Network { return watchedNetwork{Network: m.cfg.Network, m: m} }
 
 type watchedNetwork struct {
@@ -66,8 +66,8 @@ func (n watchedNetwork) Request(to string, msg []byte, done func([]byte, error))
 	return n.Network.Request(to, msg, done)
 }
 
-// SendRecords is Network.Request for backups and hand-offs. An answer shows that the peer is alive.
-// That matters for a newcomer, which may be too busy with records to answer heartbeats in time.
+// SendRecords is Network.Request for replication and handoffs. A reply counts as contact, because a new member may be
+// too busy receiving records to respond to heartbeats in time.
 func (m *Members) SendRecords(to string, msg []byte, done func([]byte, error)) error {
 	p := m.Peer(to)
 	if p == nil {
@@ -82,14 +82,14 @@ func (m *Members) SendRecords(to string, msg []byte, done func([]byte, error)) e
 	})
 }
 
-// use notes a message to a node. It reads no clock, and writes at most once a tick.
+// use marks a peer as in use. It is on the request path, so it reads no clock and writes at most once a tick.
 func (m *Members) use(name string) {
 	if p := m.Peer(name); p != nil && !p.used.Load() {
 		p.used.Store(true)
 	}
 }
 
-// prolongUse takes in the messages that went to the peer since the last tick.
+// extendUse updates usedUntil for the messages sent to the peer since the last tick.
 func (p *Peer) extendUse(now, timeout int64) {
 	used := p.used.Swap(false)
 	gotRecords := p.gotRecords.Swap(false)
@@ -101,16 +101,16 @@ func (p *Peer) extendUse(now, timeout int64) {
 	}
 }
 
-// watches says that a peer gets a heartbeat in each tick.
+// watches reports whether a peer gets a heartbeat every tick.
 func (m *Members) watches(p *Peer, now int64) bool {
 	inUse := now < p.usedUntil.Load()
 	suspected := p.echoed.Load() < p.suspectedAt.Load()
-	awaitsLease := p.unleased.Load() // nobody uses such a peer, so only a heartbeat shows that its lease is back
+	awaitsLease := p.unleased.Load() // requests avoid it, so only a heartbeat can show that its lease is back
 	measuring := !p.trip.Settled()   // the round trip is unknown or may be rising
 	return inUse || suspected || awaitsLease || measuring || len(m.Routes().others) <= fewPeers
 }
 
-// Turn returns the time between two heartbeats to an idle peer. It is 0 if this node watches all peers.
+// IdleInterval returns the time between two heartbeats to an idle peer, or 0 if this node watches all peers.
 func (m *Members) IdleInterval() int64 {
 	peers := len(m.Routes().others)
 	if peers <= fewPeers {
@@ -119,8 +119,8 @@ func (m *Members) IdleInterval() int64 {
 	return int64(peers) * int64(m.cfg.Tick)
 }
 
-// Tick sends the heartbeats that are due. leaving keeps the log quiet about the end of the lease.
-// Call it from one goroutine at a time.
+// Tick sends the heartbeats that are due. leaving suppresses the warning about an expired lease. Call it from one
+// goroutine at a time.
 func (m *Members) Tick(now int64, leaving bool) {
 	m.tickSelf(now, leaving)
 	others := m.Routes().others
@@ -136,7 +136,7 @@ func (m *Members) Tick(now int64, leaving bool) {
 		case !awaited:
 			p.idleUntil.Store(now + p.RoundTrip())
 			continue
-		case !overdue: // the answer of a far peer is still on its way
+		case !overdue: // the response of a distant peer is still in flight
 			continue
 		}
 		p.missed.Add(1)
@@ -152,12 +152,12 @@ func (m *Members) writeHeartbeat(w *wire.Writer, p *Peer, now int64, isResponse 
 	h.write(w)
 }
 
-// sendHeartbeat sends one way while the peer answers. If an answer is overdue, it sends a request, one at a time.
-// A request is repeated, so a few lost packets do not make the peer silent.
+// sendHeartbeat sends a one-way message while the peer responds. Once a response is overdue it sends requests, one at a
+// time. The network retries those, so a few lost packets do not make the peer look unresponsive.
 func (m *Members) sendHeartbeat(p *Peer, msg []byte, overdue bool) {
 	probes := overdue && p.probing.CompareAndSwap(false, true)
 	if !probes {
-		_ = m.cfg.Network.Send(p.Name, msg) // another follows unless it is answered
+		_ = m.cfg.Network.Send(p.Name, msg) // another follows unless the peer responds
 		return
 	}
 	done := func(_ []byte, err error) {
@@ -171,7 +171,7 @@ func (m *Members) sendHeartbeat(p *Peer, msg []byte, overdue bool) {
 	}
 }
 
-// Receive takes in a heartbeat, of which the kind has been read.
+// Receive handles a heartbeat whose kind has already been read.
 func (m *Members) Receive(now int64, r *wire.Reader) {
 	h := readHeartbeat(r)
 	p := m.Running(h.process)
@@ -194,10 +194,10 @@ func (m *Members) Receive(now int64, r *wire.Reader) {
 		p.trip.Add(now-h.echo-h.held, now)
 		p.NoteContact(now)
 	}
-	needsEcho := !m.watches(p, now) || p.RoundTrip() == 0 // answers bring the first samples sooner
+	needsEcho := !m.watches(p, now) || p.RoundTrip() == 0 // responses yield the first samples sooner
 	if !h.isResponse && needsEcho {
 		var w wire.Writer
 		m.writeHeartbeat(&w, p, now, true)
-		_ = m.cfg.Network.Send(p.Name, w.Bytes()) // the peer asks again
+		_ = m.cfg.Network.Send(p.Name, w.Bytes()) // the peer retries
 	}
 }

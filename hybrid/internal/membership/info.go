@@ -8,53 +8,53 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/lease"
 )
 
-// Info is the member table and the lease as one node sees them. Durations are from now.
+// Info describes the membership view and the lease as one node sees them. Durations are relative to now.
 type Info struct {
 	Node           string
 	Process        uint64
-	K              int           // members of the table
-	Leader         string        // "": none is known
-	Epoch          uint64        // version of the member table; 0: none
-	Lease          time.Duration // what is left of this node's lease; 0: it has none
-	Farthest       time.Duration // the longest round trip to a member that answers
+	K              int           // the number of members
+	Leader         string        // empty if unknown
+	Epoch          uint64        // of the view; 0 if there is none
+	Lease          time.Duration // the remainder of this node's lease; 0 if it has none
+	Farthest       time.Duration // the longest round trip to a responsive member
 	HandoffTimeout time.Duration
-	Grace          time.Duration // negative: for ever
-	Partitions     int           // of the ring. Here and in Owned, the partitions that are only for values do not count.
+	Grace          time.Duration // negative means forever
+	Partitions     int           // of the ring; like Owned, it excludes the partitions that hold only values
 	Owned          int
-	Handoffs       int // partitions that are on their way to another owner
+	Handoffs       int // partitions that this node is handing off
 	Members        []MemberInfo
 }
 
 // MemberInfo is one member as this node sees it.
 type MemberInfo struct {
 	Name         string
-	Zone         string // by the member table; "": it names none, or is not in the table
+	Zone         string // empty if the member has none, or is not in the view
 	Present      bool
-	Lost         bool // gossip no longer sees it, or it is known to have ended
-	Left         bool // in good order
+	Lost         bool // gossip no longer lists it, or it is proven dead
+	Left         bool // gracefully
 	InView       bool
-	Voter        bool          // it votes on the table and on the coordinator
-	Leaving      bool          // it hands its keys over
-	Leased       bool          // it is in the table, answers, and has not said that its lease is over
-	Partitions   int           // that it owns by this node's table
-	Unresponsive bool          // has not answered three heartbeats in a row
-	SinceContact time.Duration // since it last answered. An idle member is asked only in turn.
+	Voter        bool          // it takes part in Raft
+	Leaving      bool          // it is handing off its keys
+	Leased       bool          // it is in the view, responds, and has not reported an expired lease
+	Partitions   int           // that it owns in this node's view
+	Unresponsive bool          // it has missed three heartbeats in a row
+	SinceContact time.Duration // since its last response; idle members get heartbeats only in turn
 }
 
-// Info describes the members and the lease. longest is the length of a whole lease.
+// Info describes the members and the lease. longest is the full duration of a lease.
 func (m *Members) Info(now, longest int64) Info {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	r, table := m.Routes(), entries(m.status.View)
+	r, members := m.Routes(), entries(m.status.View)
 	owns := map[*Peer]int{}
 	for _, p := range r.Owners[:m.cfg.Ring.Partitions] {
 		owns[p]++
 	}
-	i := Info{Node: m.cfg.Node, Process: r.process, K: max(1, len(table)), Grace: r.grace, HandoffTimeout: m.handoffTimeout(),
+	i := Info{Node: m.cfg.Node, Process: r.process, K: max(1, len(members)), Grace: r.grace, Leader: m.status.Leader,
 		Partitions: m.cfg.Ring.Partitions, Owned: owns[m.Self], Handoffs: m.progress.Handoffs,
-		Leader: m.status.Leader, Lease: time.Duration(max(0, min(m.status.Until-now, longest)))}
+		HandoffTimeout: m.handoffTimeout(), Lease: time.Duration(max(0, min(m.status.Until-now, longest)))}
 	i.Farthest = time.Duration(m.Farthest.Load())
-	if table != nil {
+	if members != nil {
 		i.Epoch = m.status.View.Epoch
 	}
 	byName := map[string]MemberInfo{}
@@ -64,9 +64,9 @@ func (m *Members) Info(now, longest int64) Info {
 	for name, p := range r.peers {
 		x := MemberInfo{Name: name, Present: true, Partitions: owns[p], Voter: slices.Contains(m.status.Voters, name),
 			Leased: i.Lease > 0}
-		if j := slices.IndexFunc(table, func(e lease.Entry) bool { return e.Name == name }); j >= 0 {
-			x.InView, x.Leaving = true, table[j].Leaving
-			x.Zone = table[j].Zone
+		if j := slices.IndexFunc(members, func(e lease.Entry) bool { return e.Name == name }); j >= 0 {
+			x.InView, x.Leaving = true, members[j].Leaving
+			x.Zone = members[j].Zone
 		}
 		if p != m.Self {
 			x.Unresponsive = m.unresponsive(p, now)

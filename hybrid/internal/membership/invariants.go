@@ -29,7 +29,7 @@ func (m *Members) assertStatus(s lease.Status, now int64) {
 	}
 }
 
-// Audit checks that the store follows the present view: it owns exactly the partitions that the view gives this
+// Audit checks that the store follows the current view: it owns exactly the partitions that the view gives this
 // process, and has no other lease than the one for that view.
 func (m *Members) Audit(now int64) error {
 	m.mu.Lock()

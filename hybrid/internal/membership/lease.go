@@ -11,33 +11,33 @@ import (
 	"github.com/jatah-io/jatah/internal/invariant"
 )
 
-// SetView takes in what gossip knows. It keeps v.
-func (m *Members) SetGossip(v Gossip) {
+// SetGossip updates what gossip knows. It retains g.
+func (m *Members) SetGossip(g Gossip) {
 	m.mu.Lock()
-	m.gossip = v
+	m.gossip = g
 	m.publish(*m.Routes())
 	if m.member == nil && !m.closed {
 		now := m.cfg.Now()
 		m.member = lease.New(lease.Config{Self: m.self(), Started: now, Tick: m.cfg.Tick, Expect: m.cfg.Expect,
 			Zone:      m.cfg.Zone,
-			Send:      func(to string, msg []byte) { _ = m.cfg.Network.SendUrgent(to, msg) }, // lease repeats it
+			Send:      func(to string, msg []byte) { _ = m.cfg.Network.SendUrgent(to, msg) }, // lease retries
 			Probe:     func(p lease.Peer) { m.suspects = append(m.suspects, p) },
 			Recovered: m.cfg.Recovered,
 		}, now)
 	}
 	m.mu.Unlock()
-	lv := lease.Gossip{Reached: v.Reached, Grace: m.Grace()}
-	for _, name := range slices.Sorted(maps.Keys(v.Alive)) {
+	known := lease.Gossip{Reached: g.Reached, Grace: m.Grace()}
+	for _, name := range slices.Sorted(maps.Keys(g.Alive)) {
 		if name != m.cfg.Node {
-			lv.Peers = append(lv.Peers, lease.Peer{Name: name, Process: v.Alive[name]})
+			known.Peers = append(known.Peers, lease.Peer{Name: name, Process: g.Alive[name]})
 		}
 	}
-	m.withMember(func(l *lease.Member, now int64) { l.SetGossip(now, lv) })
+	m.withMember(func(l *lease.Member, now int64) { l.SetGossip(now, known) })
 }
 
 func (m *Members) self() lease.Peer { return lease.Peer{Name: m.cfg.Node, Process: m.Process()} }
 
-// with calls f, and then follows the status of the lease.
+// withMember calls f under the lock and applies the resulting status. Then it starts the probes that f has requested.
 func (m *Members) withMember(f func(l *lease.Member, now int64)) {
 	m.mu.Lock()
 	if m.member != nil {
@@ -59,7 +59,7 @@ func (m *Members) withMember(f func(l *lease.Member, now int64)) {
 	}
 }
 
-// follow takes in the newest status. It returns true if the coordinator must hear what this node has done with it.
+// applyStatus passes the latest view and lease to the store. It reports whether there is a new view to acknowledge.
 func (m *Members) applyStatus(now int64) (ack bool) {
 	s, old := m.member.Status(), m.status
 	if has(s.View, m.self()) && len(s.View.Members) == 1 {
@@ -70,11 +70,11 @@ func (m *Members) applyStatus(now int64) (ack bool) {
 	}
 	m.status = s
 	if s.Leader != old.Leader && s.Leader != "" {
-		m.cfg.Log.Debug("the cluster has a new coordinator", "coordinator", s.Leader)
+		m.cfg.Log.Debug("the cluster has a new leader", "leader", s.Leader)
 	}
 	newView := s.View != old.View
 	if newView {
-		m.Store.SetLease(min(s.Until, old.Until)) // a lease holds for one table only
+		m.Store.SetLease(min(s.Until, old.Until)) // the new lease must not cover the old view's partitions
 		m.adopt(old.View, now)
 	}
 	m.Store.SetLease(s.Until)
@@ -95,7 +95,7 @@ func (m *Members) applyStatus(now int64) (ack bool) {
 	return newView
 }
 
-// noteLease takes in a valid lease. The node is ready once it has a lease and all its partitions are open.
+// noteLease records a valid lease. The node becomes ready once it has a lease and all its partitions are open.
 func (m *Members) noteLease(until int64) {
 	m.leaseEnd.Store(until)
 	m.Self.unleased.Store(false)
@@ -105,7 +105,7 @@ func (m *Members) noteLease(until int64) {
 	}
 }
 
-// noteLapse counts the end of a lease once.
+// noteLapse counts the expiry of a lease, once.
 func (m *Members) noteLapse(now int64) {
 	end := m.leaseEnd.Load()
 	if end == 0 || m.lapsed {
@@ -116,19 +116,20 @@ func (m *Members) noteLapse(now int64) {
 	m.Lapses.Add(1)
 }
 
-// settle is the longest wait of a new owner while no records move.
+// handoffTimeout returns how long a new owner waits for a handoff that makes no progress.
 func (m *Members) handoffTimeout() time.Duration {
 	return max(m.gossip.HandoffTimeout, m.cfg.HandoffTimeout)
 }
 
-// open lets the store open the partitions that wait for nothing more.
+// open lets the store open the partitions that have nothing left to wait for.
 func (m *Members) open(now int64, s lease.Status, handoffTimeout time.Duration) replica.Progress {
 	id := replica.ViewID{Cluster: s.View.Cluster, Epoch: s.View.Epoch}
 	return m.Store.Open(now, id, s.Adopted, s.HandedOff, int64(handoffTimeout))
 }
 
-// Poll takes in what has become of hand-offs. Call it from one goroutine at a time.
-// It asks the store without the lock, because the store is busy then and the lease must not wait.
+// Poll checks the progress of handoffs, and reports their completion to the leader. Call it from one goroutine at a
+// time. It queries the store without m.mu, because the store is busy during handoffs and lease renewal must not wait
+// for it.
 func (m *Members) Poll() {
 	m.mu.Lock()
 	s := m.status
@@ -152,12 +153,12 @@ func (m *Members) Poll() {
 	})
 }
 
-// ReceiveUrgent takes in what a member sent with Network.SendUrgent.
+// ReceiveUrgent handles a message that a member sent with Network.SendUrgent.
 func (m *Members) ReceiveUrgent(from string, msg []byte) {
 	m.withMember(func(l *lease.Member, now int64) { l.Receive(now, from, msg) })
 }
 
-// TickLease renews the lease, and returns when it wants to be called again.
+// TickLease renews the lease, and returns the delay until the next call.
 func (m *Members) TickLease() (next time.Duration) {
 	next = m.cfg.Tick
 	m.withMember(func(l *lease.Member, now int64) {
@@ -170,10 +171,10 @@ func (m *Members) TickLease() (next time.Duration) {
 	return next
 }
 
-// Leave asks the coordinator to give this node's partitions to others.
+// Leave asks the leader to reassign this node's partitions.
 func (m *Members) Leave() { m.withMember((*lease.Member).Leave) }
 
-// Left says that the node has handed over its keys and its vote after Leave, or that nobody can take them.
+// Left reports whether the node has handed over its keys and its vote after Leave, or nobody can take them.
 func (m *Members) Left() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -183,7 +184,7 @@ func (m *Members) Left() bool {
 	return m.status.Left && m.progress.Awaited == 0
 }
 
-// Close ends this node's part.
+// Close stops taking part in the lease protocol.
 func (m *Members) Close() {
 	m.mu.Lock()
 	defer m.mu.Unlock()

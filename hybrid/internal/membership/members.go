@@ -1,11 +1,19 @@
-// Package membership tells the rest of the engine who owns a partition, and whether that owner answers.
+// Package membership tells the rest of the engine who owns each partition, and whether that owner is responsive.
 //
-// It runs package lease (lease.go), places the partitions under each new member table (placement.go), gives the store
-// its roles (table.go), and exchanges heartbeats with the other nodes (heartbeat.go).
-// peer.go has what they show of each node.
-// All times are nanoseconds of this node's clock.
+// It drives package lease, places the partitions under each new membership view, passes the result to the replica
+// store, and exchanges heartbeats. A peer is any process that gossip or the view names. A member is a peer in the view,
+// and only members own partitions. All times are nanoseconds of this node's clock.
 //
-// A peer is any process that gossip or the table names. A member is a peer in the table. Only members own partitions.
+// # Invariants
+//
+//   - A lease is valid for one view only. The store gets a view before it gets that view's lease (applyStatus).
+//   - The leader gets the acknowledgment of a view only after the store has stopped deciding under the previous one.
+//   - Requests do not take Members.mu. They read the immutable [Routes] and the atomics of each [Peer].
+//
+// # Lock order
+//
+// Members.mu comes first. The locks of the replica store and those that Config.OnView takes are acquired under it, so
+// their holders may call only the methods of Members that do not lock.
 package membership
 
 import (
@@ -21,105 +29,105 @@ import (
 	"github.com/jatah-io/jatah/ring"
 )
 
-// View is what gossip knows: which processes there are. The member table says which of them own keys.
+// Gossip is what the gossip layer knows: which processes exist. The membership view says which of them own keys.
 type Gossip struct {
-	Alive          map[string]uint64 // for each name the number of its process, not 0; includes this node
+	Alive          map[string]uint64 // the nonzero process ID of each node, including this one
 	Lost           []Lost
-	Reached        bool          // most seeds have answered or refused, so this node may found a cluster
-	HandoffTimeout time.Duration // the longest Config.Settle of all nodes; 0: that of this node
+	Reached        bool          // most seeds have responded or refused, so this node may bootstrap
+	HandoffTimeout time.Duration // the largest Config.HandoffTimeout of all nodes; 0 means this node's
 	Grace          time.Duration // likewise for Config.Grace
 }
 
-// Lost is a node that gossip no longer sees alive.
+// Lost is a node that gossip no longer considers alive.
 type Lost struct {
 	Name string
-	Left bool // in good order
+	Left bool // gracefully
 }
 
-// Network carries an engine's messages to other members. Package cluster is the real one.
+// Network carries an engine's messages to other members. Package cluster implements it.
 type Network interface {
-	// Send is one way, and may lose, double, delay and reorder. It does not block, and does not keep msg.
+	// Send sends a message that may be lost, duplicated, delayed or reordered. It neither blocks nor retains msg.
 	Send(to string, msg []byte) error
-	// SendUrgent is Send for leases: the message must not wait behind others. It may have any size, and may be kept.
+	// SendUrgent is Send for leases: msg must not queue behind other messages. It may have any size, and be retained.
 	SendUrgent(to string, msg []byte) error
-	// Request is repeated until it is answered, and carried out at most once. It does not block, and does not keep msg.
-	// Unless Request returns an error, done runs once, later.
+	// Request retries until it gets a reply, and the receiver executes it at most once. It neither blocks nor retains msg.
+	// Unless Request returns an error, done runs exactly once, later.
 	Request(to string, msg []byte, done func(reply []byte, err error)) error
-	// Dead looks for proof that a process has ended. Silence is no proof. It may block.
+	// Dead looks for proof that a process has exited. A timeout is not proof. It may block.
 	Dead(name string, process uint64) bool
 }
 
-// Config is what Members needs. See hybrid.Config for the settings.
+// Config configures Members. See hybrid.Config for the settings.
 type Config struct {
 	Node, Zone                  string
-	Process                     uint64 // of a node alone
+	Process                     uint64 // the process ID, unless gossip supplies one
 	Network                     Network
 	Ring                        ring.Config
-	Partitions                  int // those of the ring, and those behind them: see placement
+	Partitions                  int // those of the ring, and the extra ones after them: see placement
 	Tick, HandoffTimeout, Grace time.Duration
 	Expect                      int
 	Log                         *slog.Logger
 	Now                         func() int64
-	Spawn                       func(func())    // runs what may block
-	Wake                        func()          // asks for Poll
+	Spawn                       func(func())    // runs a function that may block
+	Wake                        func()          // schedules a call of Poll
 	Recovered                   func(cause any) // see lease.Config
 
-	// OnTable is told of a new table and its members, before this node decides anything under it.
-	// It must not call the methods of Members that lock.
+	// OnView is called with each new view and its members, before this node decides anything under that view. It runs
+	// under Members.mu.
 	OnView func(now int64, c *replica.Change, members []replica.Member)
 }
 
-// afterCrash is for how long the moves of partitions count as a result of a crash, in ns. See Members.Busy.
+// afterCrash is how long after a crash the moves of partitions are attributed to it. See Members.Busy.
 const afterCrash = int64(5 * time.Second)
 
-// Members is one node's part in the cluster. It is safe for concurrent use.
+// Members is one node's knowledge of the cluster. It is safe for concurrent use.
 type Members struct {
-	Store    *replica.Store // set it before the first call
+	Store    *replica.Store // must be set before the first call
 	Self     *Peer
-	Lapses   atomic.Uint64      // of the lease
+	Lapses   atomic.Uint64      // counts how often the lease has expired
 	MovingAt atomic.Int64       // when some member last had records to hand over
 	Farthest roundtrip.Farthest // see FindFarthest
 
 	cfg      Config
 	routes   atomic.Pointer[Routes]
-	leaseEnd atomic.Int64 // when the last lease ends or ended
+	leaseEnd atomic.Int64 // when the latest lease expires or expired
 	ready    chan struct{}
-	nextIdle int // the place in Routes.others of the last heartbeat in turn. Only Tick uses it.
+	nextIdle int // the index in Routes.others of the peer whose turn it is; only Tick uses it
 
 	bulkAt  atomic.Int64 // when a heartbeat last said that its sender moves large partitions
-	crashAt atomic.Int64 // when a table last dropped a member that had not left in order; 0: never
+	crashAt atomic.Int64 // when a view last removed a member that had crashed, or 0
 
-	soleOwner atomic.Bool // see Last. Unlike the routes, it is set before the store has the table.
+	soleOwner atomic.Bool // see Last; unlike the routes, it is set before the store gets the view
 
 	mu          sync.Mutex
-	member      *lease.Member // nil before the first view and after Close
+	member      *lease.Member // nil before the first SetGossip and after Close
 	closed      bool
 	suspects    []lease.Peer // to be probed when the lock is released
 	gossip      Gossip
 	status      lease.Status
-	dead        []uint64 // processes that are proven dead, and that gossip still shows
+	dead        []uint64 // processes that are proven dead, but that gossip still lists
 	progress    replica.Progress
-	lapsed      bool // Lapses has counted the end of the last lease
-	lapseLogged bool // the log has reported that end
+	lapsed      bool // Lapses has counted the expiry of the latest lease
+	lapseLogged bool // that expiry has been logged
 }
 
-// Routes is what requests need to know of the cluster. It never changes, so they read it without a lock.
+// Routes is what requests need to know about the cluster. It is immutable, so they read it without a lock.
 type Routes struct {
-	Owners []*Peer  // by partition; nil before the first table
-	Names  []string // the members of the table, and this node
-	Since  int64    // when the table came
+	Owners []*Peer  // by partition; the elements are nil before the first view
+	Names  []string // the members of the view, and this node
+	Since  int64    // when the view was adopted
 
-	placement *placement // nil before the first table
+	placement *placement // nil before the first view
 
 	process uint64
 	grace   time.Duration
-	peers   map[string]*Peer // the members, and the living nodes that may become members
+	peers   map[string]*Peer // the members, and the live nodes that may become members
 	alive   map[uint64]*Peer // the same by process
-	others  []*Peer          // the other nodes by name, beginning after this one, so that turns differ by node
-	gone    map[uint64]gone  // by process: the peers of the last minute that were dropped; see Members.SentAt
+	others  []*Peer          // sorted by name, starting after this node so that nodes take different turns
+	gone    map[uint64]gone  // the peers dropped in the last minute, by process; see Members.SentAt
 }
 
-// Backup returns the backup of a partition, or nil. It may take a lock, so it is not for ordinary decisions.
+// Backup returns the backup of a partition, or nil. It may take a lock, so keep it off the fast path.
 func (r *Routes) Backup(partition int) *Peer {
 	if r.placement == nil {
 		return nil
@@ -127,7 +135,7 @@ func (r *Routes) Backup(partition int) *Peer {
 	return r.peers[r.placement.backup(partition)]
 }
 
-// New returns the part of a node that has met nobody yet. Without a network, the node owns all partitions.
+// New returns the Members of a node that has no peers yet. Without a network, the node owns all partitions.
 func New(cfg Config) *Members {
 	m := &Members{cfg: cfg, Self: &Peer{Name: cfg.Node}, ready: make(chan struct{})}
 	r := &Routes{Owners: make([]*Peer, cfg.Partitions), Names: []string{cfg.Node}, process: cfg.Process,
@@ -140,28 +148,28 @@ func New(cfg Config) *Members {
 	return m
 }
 
-// Routes returns the present routes.
+// Routes returns the current routes.
 func (m *Members) Routes() *Routes { return m.routes.Load() }
 
-// Peer returns the node of a name, or nil.
+// Peer returns the peer with a name, or nil.
 func (m *Members) Peer(name string) *Peer { return m.Routes().peers[name] }
 
-// Running returns the node on which a process runs, or nil.
+// Running returns the peer with a process ID, or nil.
 func (m *Members) Running(process uint64) *Peer { return m.Routes().alive[process] }
 
-// Alive says whether a process may still run.
+// Alive reports whether a process may still be running.
 func (m *Members) Alive(process uint64) bool { return m.Running(process) != nil }
 
-// HasNonMembers says that gossip sees nodes alive that are not in the member table.
+// HasNonMembers reports whether gossip knows of live nodes that are not in the view.
 func (m *Members) HasNonMembers() bool {
 	r := m.Routes()
 	return len(r.peers) > len(r.Names)
 }
 
-// Answers says that a node is not silent. It may lack a lease. p may be nil.
+// Responsive reports whether p responds to heartbeats, whether or not it has a lease. p may be nil.
 func (m *Members) Responsive(p *Peer, now int64) bool { return p != nil && !m.unresponsive(p, now) }
 
-// HearsOthers says that some other node has answered lately.
+// InContact reports whether any other node has responded recently.
 func (m *Members) InContact(now int64) bool {
 	for _, p := range m.Routes().peers {
 		if p != m.Self && now-p.lastContact.Load() < m.HeartbeatTimeout() {
@@ -171,7 +179,7 @@ func (m *Members) InContact(now int64) bool {
 	return false
 }
 
-// Last says that all other members leave, and that no node is about to join.
+// Last reports whether all other members are leaving and no node is about to join.
 func (m *Members) Last() bool {
 	r := m.Routes()
 	for _, p := range r.peers {
@@ -182,16 +190,16 @@ func (m *Members) Last() bool {
 	return m.soleOwner.Load()
 }
 
-// Process is the number of this process.
+// Process returns the ID of this process.
 func (m *Members) Process() uint64 { return m.Routes().process }
 
-// Grace is how long nodes without a majority wait to found a cluster. Negative means for ever.
+// Grace returns how long nodes without a quorum wait before they bootstrap a cluster. Negative means forever.
 func (m *Members) Grace() time.Duration { return m.Routes().grace }
 
-// Ready is closed when the node is in the member table, has a lease and has got its keys.
+// Ready returns a channel that is closed once the node is in the view, has a lease and has received its keys.
 func (m *Members) Ready() <-chan struct{} { return m.ready }
 
-// Started says that Ready is closed.
+// Started reports whether Ready is closed.
 func (m *Members) Started() bool {
 	select {
 	case <-m.ready:
@@ -201,8 +209,8 @@ func (m *Members) Started() bool {
 	}
 }
 
-// Busy says that members are moving large partitions after an orderly change, and may answer late.
-// It is false for a while after a crash, because a host that stalls must not make requests wait.
+// Busy reports whether members are moving large partitions after a graceful change, and so may respond late. It is
+// false for a while after a crash, because a stalled host must not make requests wait.
 func (m *Members) Busy(now int64) bool {
 	if at := m.crashAt.Load(); at != 0 && now < at+afterCrash {
 		return false
@@ -211,7 +219,7 @@ func (m *Members) Busy(now int64) bool {
 	return m.Started() && (othersMove || m.Store.MovesBulk(now))
 }
 
-// WithoutLease returns for how long this node has had no lease. It is 0 before the node is ready.
+// WithoutLease returns how long this node has been without a lease. It is 0 until the node is ready.
 func (m *Members) WithoutLease(now int64) int64 {
 	if !m.Started() {
 		return 0

@@ -7,48 +7,49 @@ import (
 	"github.com/jatah-io/jatah/internal/roundtrip"
 )
 
-// silentTicks is after how many unanswered heartbeats requests stop waiting for a node.
-// So neither a pause of this node nor a time without heartbeats makes a peer look silent.
+// maxMissed is the number of missed heartbeats after which a peer is unresponsive. Counting heartbeats rather than time
+// keeps a stall of this node, or an idle period, from making a peer look unresponsive.
 const maxMissed = 3
 
-// driftDivisor says how far two clocks may drift apart: by a thousandth of the time that passes.
+// driftDivisor bounds the drift between two clocks to a thousandth of the elapsed time.
 const driftDivisor = 1000
 
-// Peer is one process of a node, perhaps this one. It is safe for concurrent use.
+// Peer is one process of a node, possibly this one. It is safe for concurrent use. Its fields are atomics because
+// requests read them without a lock.
 type Peer struct {
 	Name          string
-	DebtsInFlight atomic.Int32 // debts that are on their way to the peer
-	Dead          atomic.Bool  // the process was removed from the table on a proof of death
+	DebtsInFlight atomic.Int32 // debts that were sent to the peer and await a reply
+	Dead          atomic.Bool  // a view has removed the process on proof of death
 
-	missed      atomic.Int32 // heartbeats that were sent since heardAt
+	missed      atomic.Int32 // heartbeats sent since lastContact
 	lastContact atomic.Int64 // the last proof that both directions work
-	joinedAt    atomic.Int64 // see welcome
-	unleased    atomic.Bool  // the peer says that it has no lease
-	probing     atomic.Bool  // a heartbeat is on its way as a request
-	admitted    atomic.Bool  // it has been in a member table
+	joinedAt    atomic.Int64 // see resetContact
+	unleased    atomic.Bool  // the peer reports that it has no lease
+	probing     atomic.Bool  // a heartbeat is in flight as a request
+	admitted    atomic.Bool  // it has been in a view
 	sent        atomic.Int64 // the peer's clock in its last heartbeat
-	offset      atomic.Int64 // the own clock less the peer's
-	echoed      atomic.Int64 // the newest own time that the peer has echoed
-	arrived     atomic.Int64 // when the heartbeat of sent came. It is written before sent, and read after it.
+	offset      atomic.Int64 // the local clock minus the peer's
+	echoed      atomic.Int64 // the latest local time that the peer has echoed
+	arrived     atomic.Int64 // when that last heartbeat arrived; written before sent, and read after it
 	trip        roundtrip.Path
 
 	used        atomic.Bool  // the engine has sent the peer a message since the last tick
 	gotRecords  atomic.Bool  // likewise for records
-	usedUntil   atomic.Int64 // see recordPatiences
+	usedUntil   atomic.Int64 // see replicationTimeouts
 	suspectedAt atomic.Int64 // the peer is watched until it has echoed this time or a later one
-	idleUntil   atomic.Int64 // the peer was idle, so no answer could come before this time
+	idleUntil   atomic.Int64 // the peer was idle, so no response could arrive before this time
 }
 
-// Heard notes an answer of the peer.
+// NoteContact records a response from the peer.
 func (p *Peer) NoteContact(now int64) {
 	p.lastContact.Store(now)
 	p.missed.Store(0)
 }
 
-// quietFor returns for how long answers have been missing. Idle time does not count, and the result may be negative.
+// quietFor returns how long the peer has not responded, excluding idle time. The result may be negative.
 func (p *Peer) quietFor(now int64) int64 { return now - max(p.lastContact.Load(), p.idleUntil.Load()) }
 
-// HeardAt returns when a node last answered, or 0.
+// LastContact returns when a node last responded, or 0.
 func (m *Members) LastContact(name string) int64 {
 	if p := m.Peer(name); p != nil {
 		return p.lastContact.Load()
@@ -56,8 +57,8 @@ func (m *Members) LastContact(name string) int64 {
 	return 0
 }
 
-// welcome gives a new member some ticks to answer and to get its lease.
-// It also asks for an echo at once: the peer's clock is unknown, or may have stood still.
+// resetContact gives a new member a few ticks to respond and to get its lease. It also has the peer watched until its
+// next echo, because its clock is unknown or may have stopped for a while.
 func (p *Peer) resetContact(now int64) {
 	p.suspectedAt.Store(now)
 	p.NoteContact(now)
@@ -65,8 +66,8 @@ func (p *Peer) resetContact(now int64) {
 	p.unleased.Store(false)
 }
 
-// OwnTime converts the time at which the peer sent a message to this node's clock. The result is never too early.
-// A message may hang for seconds in a cut, so the time of its arrival says little. p may be nil.
+// LocalTime converts the time at which the peer sent a message to this node's clock. The result is never too early. The
+// time of arrival is no substitute, because a network partition can delay a message for seconds. p may be nil.
 func (p *Peer) LocalTime(sent, now int64) int64 {
 	if !p.ClockKnown() {
 		return now
@@ -75,30 +76,32 @@ func (p *Peer) LocalTime(sent, now int64) int64 {
 	return min(now, sent+p.offset.Load()+drift)
 }
 
-// ClockKnown says that a heartbeat of the peer has arrived. Until then OwnTime cannot tell the age of a message.
-// p may be nil.
+// ClockKnown reports whether a heartbeat from the peer has arrived. Until then, LocalTime cannot tell the age of a
+// message. p may be nil.
 func (p *Peer) ClockKnown() bool { return p != nil && p.sent.Load() != 0 }
 
-// Patience is for how long a node may be quiet. A short tick does not shorten the pauses of a busy processor.
+// HeartbeatTimeout returns how long a peer may go without responding. It does not shrink with ticks below 100 ms,
+// because the scheduling delays of a busy machine do not.
 func (m *Members) HeartbeatTimeout() int64 {
 	tick := int64(max(m.cfg.Tick, 100*time.Millisecond))
 	return tick + m.Farthest.Wait((maxMissed-1)*tick)
 }
 
-// silent says that a peer has not answered for a while, although this node has been sending.
+// unresponsive reports whether a peer has not responded for HeartbeatTimeout, although this node has been sending.
 func (m *Members) unresponsive(p *Peer, now int64) bool {
 	if p == m.Self || p.quietFor(now) < m.HeartbeatTimeout() {
 		return false
 	}
-	return p.missed.Load() >= maxMissed || m.Peer(p.Name) != p // a removed peer gets no heartbeats that it could miss
+	return p.missed.Load() >= maxMissed || m.Peer(p.Name) != p // a removed peer gets no heartbeats to miss
 }
 
-// Available says that it is worth waiting for an owner: there is one, it answers, and it has a lease.
+// Available reports whether an owner is worth waiting for: it exists, is responsive and has a lease.
 func (m *Members) Available(p *Peer, now int64) bool {
 	return p != nil && !p.unleased.Load() && !m.unresponsive(p, now)
 }
 
-// tickSelf notices a lease that stays away for more than a moment, and its return.
+// tickSelf marks this node as unleased once its lease has been gone for a few ticks, and logs the loss and the
+// recovery. It holds m.mu so that it cannot overwrite a concurrent noteLease.
 func (m *Members) tickSelf(now int64, leaving bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -113,20 +116,20 @@ func (m *Members) tickSelf(now int64, leaving bool) {
 	missed := m.Self.missed.Add(1)
 	m.Self.unleased.Store(missed > maxMissed)
 	if missed > 1 && !m.lapseLogged && !leaving {
-		m.cfg.Log.Warn("this node has no lease, because no coordinator answers; the fallback decides for its keys")
+		m.cfg.Log.Warn("this node has no lease, because no leader responds; the fallback decides for its keys")
 		m.lapseLogged = true
 	}
 }
 
-// nextOffset estimates the own clock less the peer's, from a heartbeat that left at the time sent of the peer's clock.
-// By the own clock, the heartbeat left between echo and now. That gives the least and the most that the offset can be.
+// nextOffset estimates the local clock minus the peer's from a heartbeat that left at sent on the peer's clock. On the
+// local clock it left between echo and now, which bounds the offset on both sides.
 func (p *Peer) nextOffset(sent, echo, now int64) int64 {
 	least, most := echo-sent, now-sent
 	last := p.sent.Load()
 	if last == 0 {
 		return most
 	}
-	// The heartbeat may have hung on its way. So within these bounds, the offset grows only as clocks can drift.
+	// The heartbeat may have been delayed, so within these bounds the offset grows no faster than clocks drift.
 	drift := (sent - last) / driftDivisor
 	return min(most, max(least, p.offset.Load()+drift))
 }

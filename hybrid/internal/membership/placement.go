@@ -7,27 +7,27 @@ import (
 	"github.com/jatah-io/jatah/ring"
 )
 
-// maxZoneRings is the number of zones up to which each gets a ring of the others. A ring is costly in a large cluster.
+// With at most maxZoneRings zones, each zone gets a ring of the members outside it. Rings are costly in a large
+// cluster.
 const maxZoneRings = 6
 
-// placement gives each partition its owner and its backup under one member table.
+// placement assigns each partition an owner and a backup under one view.
 //
-// The ring places its own partitions. Their backup is the member that would own them without the owner's whole zone.
-// So it takes over when that zone fails, and stays the same while the members of that zone come and go.
-// With one zone, or with many, the backup is the ring's own. If that one shares one of many zones with the owner, a
-// member of another zone replaces it.
+// The backup of a ring partition is the member that would own it without the owner's whole zone. So it takes over when
+// that zone fails, and does not change as the members of that zone come and go. With one zone or more than
+// maxZoneRings, the ring chooses the backup, and a member of another zone replaces it if it shares the owner's zone.
 //
-// All partitions behind those of the ring go to the first member by seniority, and their backup is the second.
-// So a join never moves them, and they move only to the member that has a copy.
+// The extra partitions after those of the ring belong to the most senior member, with the second as their backup. So a
+// join never moves them, and they move only to the member that has a replica.
 type placement struct {
 	ring    *ring.Ring
-	seniors []string // the members of the ring, in the order of lease.Table.Seniority
+	seniors []string // the members of the ring, in the order of lease.View.Seniority
 
-	zones   map[string]string     // by member; it lacks those that name none
+	zones   map[string]string     // by member, for those that have a zone
 	without map[string]*ring.Ring // by zone: the ring of all other members; see maxZoneRings
 }
 
-// placementOf places the partitions on the members that do not leave. seniority is that of a lease.Table.
+// placementOf places the partitions on the members that are not leaving. seniority is that of a lease.View.
 func (m *Members) placementOf(members []lease.Entry, seniority []string) *placement {
 	p := &placement{zones: map[string]string{}, without: map[string]*ring.Ring{}}
 	var names []string
@@ -54,11 +54,11 @@ func (m *Members) placementOf(members []lease.Entry, seniority []string) *placem
 	return p
 }
 
-// ringOf returns the ring of these members, or an empty one if their names give none.
+// ringOf returns the ring of these members, or an empty ring if their names are invalid.
 func (m *Members) ringOf(names []string) *ring.Ring {
 	r, err := ring.New(m.cfg.Ring, names)
 	if err != nil {
-		m.cfg.Log.Error("the member table gives no ring", "err", err)
+		m.cfg.Log.Error("cannot build a ring from the membership view", "err", err)
 		r, _ = ring.New(ring.Config{Partitions: m.cfg.Ring.Partitions}, nil)
 	}
 	return r

@@ -1,7 +1,7 @@
 package membership
 
-// RoundTrip returns the time of a message to the peer and back, up to roundtrip.Max.
-// It is 0 for this node, for nil, and before the first few echoes of heartbeats.
+// RoundTrip returns the round-trip time to the peer, capped at roundtrip.Max. It is 0 for this node, for nil, and until
+// a few heartbeats have been echoed.
 func (p *Peer) RoundTrip() int64 {
 	if p == nil {
 		return 0
@@ -9,8 +9,8 @@ func (p *Peer) RoundTrip() int64 {
 	return p.trip.Load()
 }
 
-// FindFarthest brings Members.Farthest up to date. Call it in each tick.
-// A silent member does not count, because nobody waits for it.
+// FindFarthest updates Members.Farthest. Call it every tick. Unresponsive members do not count, because nobody waits
+// for them.
 func (m *Members) FindFarthest(now int64) {
 	var longest int64
 	for _, p := range m.Routes().peers {
@@ -22,11 +22,11 @@ func (m *Members) FindFarthest(now int64) {
 	m.Farthest.Store(longest)
 }
 
-// Wait returns how long an ask waits for an owner. The result is least or more. p may be nil, or this node.
+// ForwardTimeout returns how long a request forwarded to p may take, but no less than least. p may be nil or this node.
 //
-// An owner that must recall credit answers "ask again". The recall may have to follow one that is under way.
-// So an ask takes up to three round trips to the owner, and two from there to the farthest member.
-// Two more are for a lost packet. This node's farthest member stands for that of the owner.
+// An owner that must recall escrow tells the sender to retry, and its recall may have to follow one that is in
+// progress. So a request takes up to three round trips to the owner and two from there to the farthest member, plus two
+// more for a lost packet. This node's farthest member approximates the owner's.
 func (m *Members) ForwardTimeout(p *Peer, least int64) int64 {
 	toOwner := p.RoundTrip()
 	toFarthest := max(toOwner, m.Farthest.Load())

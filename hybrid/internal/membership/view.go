@@ -20,7 +20,7 @@ func has(t *lease.View, p lease.Peer) bool {
 	return slices.ContainsFunc(entries(t), func(e lease.Entry) bool { return e.Peer == p })
 }
 
-// adopt gives the partitions to the owners that the present table names.
+// adopt switches from the view old to m.status.View. The store gets its roles before the new routes are published.
 func (m *Members) adopt(old *lease.View, now int64) {
 	t, r := m.status.View, *m.Routes()
 	placed := m.placementOf(t.Members, t.Seniority())
@@ -46,17 +46,16 @@ func (m *Members) adopt(old *lease.View, now int64) {
 		}
 	}
 	for _, name := range t.Lapsed {
-		if p := m.Peer(name); p != nil { // gossip needs seconds more, and operators should see the silence now
+		if p := m.Peer(name); p != nil { // gossip takes seconds longer to notice, and operators should see it now
 			p.suspectedAt.Store(now)
 		}
 	}
-	m.cfg.Log.Debug("new member table", "version", t.Epoch, "members", len(t.Members),
-		"owners", placed.seniors, "removed_for_silence", t.Lapsed)
+	m.cfg.Log.Debug("new membership view", "epoch", t.Epoch, "members", len(t.Members),
+		"owners", placed.seniors, "removed_as_unresponsive", t.Lapsed)
 	m.cfg.Wake()
 }
 
-// describeChange describes the step from the table old to the present one.
-// old and its placement are nil at the first step.
+// describeChange describes the step from the view old to the current one. old and oldPlacement are nil at the first.
 func (m *Members) describeChange(old *lease.View, oldPlacement, placed *placement) replica.Change {
 	t, self := m.status.View, m.self()
 	isNext := old != nil && old.Cluster == t.Cluster && old.Epoch == t.Epoch-1
@@ -69,16 +68,16 @@ func (m *Members) describeChange(old *lease.View, oldPlacement, placed *placemen
 		LeaseEnd:     m.leaseEnd.Load(),
 	}
 	previous := oldPlacement
-	if !c.Stayed { // this node may have missed tables
-		// The present seniority lacks the members that have gone. Then Former names one that the new owner need not
-		// wait for, which does no harm.
+	if !c.Stayed { // this node may have missed views
+		// The current seniority lacks the removed members. Former may then name a member that the new owner need not wait
+		// for, which is harmless.
 		previous = m.placementOf(t.Previous, t.Seniority())
 	}
 	members := map[string]replica.Member{}
 	for _, e := range t.Members {
 		members[e.Name] = replica.Member(e.Peer)
 	}
-	staying := map[string]string{} // the other members of both tables; any other name gives ""
+	staying := map[string]string{} // the other members of both views; any other name yields ""
 	for _, e := range t.Previous {
 		if has(t, e.Peer) && e.Peer != self {
 			staying[e.Name] = e.Name
@@ -97,15 +96,15 @@ func (m *Members) describeChange(old *lease.View, oldPlacement, placed *placemen
 	return c
 }
 
-// wentWithoutHandOff says that a member of an earlier table is not in t, and did not leave in good order.
+// crashed reports whether a member of an earlier view is missing from t without having left gracefully.
 func crashed(t *lease.View, e lease.Entry) bool {
 	leftInOrder := e.Leaving && !slices.Contains(t.Lapsed, e.Name)
 	return !has(t, e.Peer) && !leftInOrder
 }
 
-// noteDeaths remembers the members that the present table has removed on a proof of death.
+// noteDeaths records the members that the current view has removed on proof of death.
 func (m *Members) noteDeaths(old *lease.View, c *replica.Change) {
-	if !c.Stayed && !c.Bootstrapped { // a table that this node has missed may have removed them for silence
+	if !c.Stayed && !c.Bootstrapped { // a view that this node missed may have removed them as merely unresponsive
 		return
 	}
 	t := m.status.View
@@ -120,7 +119,7 @@ func (m *Members) noteDeaths(old *lease.View, c *replica.Change) {
 	}
 }
 
-// publish makes the routes for the present view and table, starting from the last ones.
+// publish completes r, a copy of the last routes, from the current gossip and view, and makes it current.
 func (m *Members) publish(r Routes) {
 	known, dead := r.alive, m.dead
 	if m.member == nil {

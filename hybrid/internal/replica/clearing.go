@@ -9,12 +9,12 @@ import (
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
-// ClearSpaces removes the values and throttles of a space from a partition. Older copies of them may still be in a
-// former backup, in a node that is cut off, or in a state file. So the partition keeps a mark for the space.
+// ClearSpaces removes the values and throttles of a space from a partition. Stale replicas may survive in a former
+// backup, an isolated node or a state file, so the partition keeps a mark that says when the space was cleared.
 //
-// A mark is a record, so it is backed up, handed over and saved. Its key is the table of the values, and its rule is a
-// generation, which grows with each clearing. Each value has the generation under which it was written as its rule.
-// So a value from just before a clearing is told from one just after it, although ages are not exact.
+// A mark is a record, so it is replicated, handed off and saved like any other. Its key is the table of the values, and
+// its rule is a generation that grows with each clearing. The rule of a value is the generation in which it was
+// written. That tells a value written just before a clearing from one written just after it, which inexact ages cannot.
 
 // clearedSpaces is the table of the marks. No limit can have this name.
 const clearedSpaces = "\x00cleared spaces"
@@ -36,8 +36,8 @@ func (p *Partition) markOf(table string, mark *Record) (found bool) {
 // Clearings counts the calls of ClearSpaces for a partition. It takes no lock.
 func (s *Store) Clearings(partition int) uint32 { return s.parts[partition].clearings.Load() }
 
-// ClearSpaces removes tables of values, and the throttles of the same spaces. The caller has locked the partition,
-// and decides for it. It goes through the records once at most, however many tables there are.
+// ClearSpaces removes tables of values, and the throttles of the same spaces. The caller has locked the partition and
+// decides for it. It makes at most one pass over the records, however many tables there are.
 func (s *Store) ClearSpaces(p *Partition, now int64, tables []string) {
 	p.clearings.Add(1)
 	for _, table := range tables {
@@ -82,8 +82,8 @@ func (s *Store) deleteIf(p *Partition, match func(*Record) bool) {
 	})
 }
 
-// putMark takes in a mark from elsewhere, and deletes what it covers.
-// A sender puts a mark before all later records. So a throttle of about the same age that is here already is older.
+// putMark stores an incoming mark, and deletes the records that it covers. A sender puts a mark before all later
+// records, so a throttle of about the same age that is already here must be older.
 func (s *Store) putMark(p *Partition, mark *Record) {
 	if mark.Rule <= p.Generation(mark.Key) {
 		return
@@ -96,27 +96,27 @@ func (s *Store) putMark(p *Partition, mark *Record) {
 	p.Put(mark, true)
 }
 
-// takeMarks stores the marks of a copy. Call it before the other records of the copy are stored.
+// takeMarks stores the marks of a snapshot. Call it before storing the snapshot's other records.
 func (s *Store) takeMarks(p *Partition, c *Snapshot) {
-	_ = c.each(func(r *Record) { // the copy was checked when it was read
+	_ = c.each(func(r *Record) { // validated when it was read
 		if r.Table == clearedSpaces {
 			s.putMark(p, r)
 		}
 	})
 }
 
-// clearedLater says that the space of a record from elsewhere was cleared after the record's last change.
+// clearedLater reports whether the space of an incoming record was cleared after the record's last change.
 func (p *Partition) clearedLater(r *Record) bool {
 	var mark Record
 	return p.markOf(budget.ClearedWith(r.Table, r.Key), &mark) && covers(&mark, r, -ageError)
 }
 
-// covers says that a record of a mark's space is older than the mark. A throttle has no generation. It counts as older
-// up to throttleMargin after the mark.
+// covers reports whether a record in a mark's space is older than the mark. A throttle has no generation, and counts as
+// older until throttleMargin after the mark.
 func covers(mark, r *Record, throttleMargin int64) bool {
 	if r.Table == budget.ThrottleTable {
 		return r.Updated < mark.Updated+throttleMargin
 	}
-	// An owner that had lost the mark writes values of an old generation. Their age saves them.
+	// An owner that has lost the mark writes new values with an old generation, so check the age too.
 	return r.Rule < mark.Rule && r.Updated < mark.Updated+ageError
 }

@@ -11,10 +11,10 @@ import (
 // Kind is the first field of a message for Store.Receive.
 const Kind = 'R'
 
-// A message is a header and a row of items. Each item is a group that begins with a tag.
+// A message is a header and a sequence of items. Each item is a group that begins with a tag.
 const (
 	tagPartition = iota // the number of the partition that the next items belong to
-	tagEnd              // the receiver has all records of the partition now
+	tagEnd              // the end marker: the receiver now has all records of the partition
 	tagRecord           // and above: a record. The tag numbers its table and rule, which follow at their first use.
 )
 
@@ -38,7 +38,7 @@ func newUnboundedEncoder(now int64) *encoder {
 	return &encoder{tags: map[names]uint64{}, now: now, capacity: math.MaxInt}
 }
 
-// newEncoder returns an encoder for a message of size bytes. The caller puts it back into encoders.
+// newEncoder returns an encoder for a message of size bytes. The caller must return it to encoders.
 func newEncoder(now int64, size int) *encoder {
 	const spare = 20 // for the tags of a partition
 	e := encoders.Get().(*encoder)
@@ -77,13 +77,13 @@ func (e *encoder) drop(table string) {
 	e.String(table)
 }
 
-// These stand in the place of a partition's number. A later version may use lower numbers for new items.
+// These values take the place of a partition's number. A newer release may use lower ones for new items.
 const (
-	offer = -1 // the receiver may refuse the further items of the partition
-	drop  = -2 // the name of a table follows, whose records in the partition are gone
+	offer = -1 // the receiver may reject the remaining items of the partition
+	drop  = -2 // followed by the name of a table whose records in the partition are deleted
 )
 
-// end writes a tagEnd if it fits. It always fits into a message that has nothing else.
+// end writes an end marker if it fits, which it always does if it is first in the message.
 func (e *encoder) end(newest bool, lostAt int64, h history, first bool) bool {
 	start := e.Len()
 	item := e.Begin()
@@ -98,7 +98,7 @@ func (e *encoder) end(newest bool, lostAt int64, h history, first bool) bool {
 	return first || e.fits(start)
 }
 
-// fits says that the message has room for what was written since start. If not, it removes those bytes.
+// fits reports whether the bytes written since start fit into the message. If not, it removes them.
 func (e *encoder) fits(start int) bool {
 	if e.Len() <= e.capacity {
 		return true
@@ -132,7 +132,7 @@ func (e *encoder) record(r *Record) bool {
 
 type decoder struct {
 	*wire.Reader
-	at    int64 // when the ages were true
+	at    int64 // the time that the ages are relative to
 	names []names
 }
 
@@ -152,7 +152,7 @@ func (d *decoder) record(tag uint64, r *Record) bool {
 	if i == uint64(len(d.names)) {
 		d.names = append(d.names, names{d.View(), d.View()})
 	} else if i > uint64(len(d.names)) {
-		d.Fail(errors.New("replica: a record of no table"))
+		d.Fail(errors.New("replica: record with an unknown tag"))
 		return false
 	}
 	r.Table = d.names[i].table

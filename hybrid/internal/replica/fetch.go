@@ -7,40 +7,40 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// A hand-off of many keys takes seconds, and a request cannot wait so long. So the new owner fetches the record of
-// each key that is asked for. The former owner answers only if it has stopped deciding, and has the newest records.
-// The same two facts open a whole partition, so the new owner may decide for that one key.
+// A handoff of many keys takes seconds, which is too long for a request to wait. So the new owner fetches the record of
+// each requested key. The former owner replies only if it has stopped deciding and has the newest records. The same two
+// facts open a whole partition, so the new owner may decide for that one key.
 //
-// The changes of fetched keys go to the backup as tied records. All other records wait until the partition is open.
-// The backup is often the former owner, which would hand them off once more.
+// Changes to fetched keys go to the backup as tied records. All other records wait until the partition is open, because
+// the backup is often the former owner, which would hand them off again.
 
 // KindFetch is the first field of a message for Store.ServeFetch.
 const KindFetch = 'G'
 
 const (
-	// maxFetched bounds the fetched keys of one partition. Further keys wait for the hand-off.
+	// maxFetched bounds the fetched keys of one partition. Further keys wait for the handoff.
 	maxFetched = 4096
-	// fetchWindow is how many fetches may be on their way. Their replies fit into a socket buffer.
+	// fetchWindow is the number of fetches that may be in flight. Their replies fit a socket buffer.
 	fetchWindow = 256
 )
 
-// fetches is what the owner of a closed partition has asked for. The zero value fetches nothing.
+// fetches tracks the keys that the owner of a closed partition has fetched. The zero value fetches nothing.
 type fetches struct {
 	source  string          // the former owner
-	arrived map[uint64]bool // by the hash of a key; false: its record is on the way
+	arrived map[uint64]bool // by the hash of a key; false while the fetch is in flight
 	lostAt  int64           // of the source; see Partition.LostAt
 }
 
 func hashOf(table, key string) uint64 { return keytable.HashOf(key).In(keytable.HashOf(table)) }
 
-// inUse says that the owner decides for some keys of the closed partition, or is about to.
+// inUse reports whether the owner decides for some keys of the closed partition, or is about to.
 func (f *fetches) inUse() bool { return len(f.arrived) > 0 }
 
-// has says that the source's record of a key has arrived, or that the source has none.
+// has reports whether the fetch of a key has succeeded, even if the source had no record.
 func (f *fetches) has(table, key string) bool { return f.inUse() && f.arrived[hashOf(table, key)] }
 
-// DecidesEarly says that this node may decide for a key, although its partition is closed. The caller has locked the
-// partition, and must tie the record if it changes. confirmed says that no crash may lose the change.
+// DecidesEarly reports whether this node may decide for a key although its partition is closed. The caller has locked
+// the partition, and must tie the record if it changes. confirmed means that the change must survive a crash.
 func (s *Store) DecidesEarly(p *Partition, now int64, table, key string, confirmed bool) bool {
 	if !p.fetches.has(table, key) || !s.Leased(now) || !p.MayTie() {
 		return false
@@ -50,17 +50,17 @@ func (s *Store) DecidesEarly(p *Partition, now int64, table, key string, confirm
 	return sourceIsBackup || !confirmed
 }
 
-// Fetch asks the former owner for the record of a key. It does nothing unless the partition waits for a hand-off.
+// Fetch asks the former owner for the record of a key. It does nothing unless the partition waits for a handoff.
 func (s *Store) Fetch(now int64, partition int, table, key string) {
 	p, _ := s.Lock(partition, now)
-	source, id, epoch := p.fetches.source, p.view, p.ownerEpoch
+	source, view, epoch := p.fetches.source, p.view, p.ownerEpoch
 	begun := s.beginFetch(p, table, key)
 	p.Unlock()
 	if !begun {
 		return
 	}
 	var w wire.Writer
-	writeHeader(&w, KindFetch, now, id)
+	writeHeader(&w, KindFetch, now, view)
 	group := w.Begin()
 	w.Uint(uint64(partition))
 	w.String(table)
@@ -73,7 +73,7 @@ func (s *Store) Fetch(now int64, partition int, table, key string) {
 	}
 }
 
-// beginFetch notes that a record is on its way. It returns false if no fetch is needed, or if a bound is reached.
+// beginFetch marks a fetch as in flight. It returns false if none is needed, or if a bound has been reached.
 func (s *Store) beginFetch(p *Partition, table, key string) bool {
 	f := &p.fetches
 	if f.source == "" || len(f.arrived) >= maxFetched || s.fetching.Load() >= fetchWindow {
@@ -91,10 +91,10 @@ func (s *Store) beginFetch(p *Partition, table, key string) bool {
 	return true
 }
 
-// ServeFetch answers a message of Fetch, of which the kind has been read. The reply is empty if this node cannot tell.
-// Otherwise it has a header, an item with tagEnd, and the record if there is one.
+// ServeFetch handles a message from Fetch whose kind has already been read. The reply is empty unless this node is
+// handing off the newest records. Otherwise it has a header, an end marker, and the record if there is one.
 func (s *Store) ServeFetch(now int64, in *wire.Reader) (reply []byte) {
-	_, id := readHeader(in)
+	_, view := readHeader(in)
 	defer in.End(in.Begin())
 	partition, table, key := in.Uint(), in.View(), in.View()
 	if partition >= uint64(len(s.parts)) {
@@ -107,12 +107,12 @@ func (s *Store) ServeFetch(now int64, in *wire.Reader) (reply []byte) {
 	defer s.mu.Unlock()
 	p, _ := s.Lock(int(partition), now)
 	defer p.Unlock()
-	if p.view != id || !p.handoff.newest() {
+	if p.view != view || !p.handoff.newest() {
 		return nil
 	}
 	p.keyFetched()
 	e := newUnboundedEncoder(now)
-	writeHeader(&e.Writer, KindFetch, now, id)
+	writeHeader(&e.Writer, KindFetch, now, view)
 	e.end(true, p.lostAt, p.history, true)
 	var r Record
 	if p.Get(table, key, &r) {
@@ -154,7 +154,7 @@ func readFetched(reply []byte, localTime func(int64) int64) (f fetched, ok bool)
 	return f, ok && in.Err() == nil
 }
 
-// finishFetch takes in the reply to a fetch that began in an epoch. After a failure, the next request fetches again.
+// finishFetch handles the reply to a fetch that began in an owner epoch. After a failure, the next request retries.
 func (s *Store) finishFetch(p *Partition, epoch uint32, hash uint64, reply []byte) {
 	s.fetching.Add(-1)
 	now := s.cfg.Now()
@@ -177,7 +177,7 @@ func (s *Store) finishFetch(p *Partition, epoch uint32, hash uint64, reply []byt
 	p.fetches.lostAt = f.lostAt
 }
 
-// hasCopyBeyond says that a state file may have use that a member with this history does not know.
+// hasSnapshotBeyond reports whether a pending snapshot may have usage that a member with history h lacks.
 func (p *Partition) hasSnapshotBeyond(h history) bool {
 	return slices.ContainsFunc(p.restored, func(r *restored) bool { return r.awaited() && !h.includes(r.history) })
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// handOff is a trio in which c has just become the owner, and a its backup. The hand-off waits for trio.run.
+// midHandoff is a trio in which c has just become the owner, and a its backup. The handoff waits for trio.run.
 // Fetches are answered at once. The key "0" has a record.
-func handOff(t *testing.T) *trio {
+func midHandoff(t *testing.T) *trio {
 	c := newTrio(t)
 	c.put("a", 1, "x")
 	c.settle()
@@ -32,7 +32,7 @@ func (c *trio) serveFetch(store string, msg []byte) (reply []byte) {
 	return c.stores[store].ServeFetch(c.now, &in)
 }
 
-// fetch lets c fetch a key of the first partition, and says whether c may decide for it then.
+// fetch lets c fetch a key of the first partition, and reports whether c may decide for it then.
 func (c *trio) fetch(key string, confirmed bool) bool {
 	s := c.stores["c"]
 	s.Fetch(c.now, 0, "sets", key)
@@ -48,7 +48,7 @@ func TestWhenANewOwnerDecidesEarly(t *testing.T) {
 		confirmed, want bool
 	}{
 		"ordinary":              {func(_, _ *Store) {}, true, true},
-		"former has old table":  {func(a, _ *Store) { a.parts[0].view.Epoch-- }, false, false},
+		"former has old view":   {func(a, _ *Store) { a.parts[0].view.Epoch-- }, false, false},
 		"former lacks changes":  {func(a, _ *Store) { a.parts[0].handoff = handoffStale }, false, false},
 		"former has handed off": {func(a, _ *Store) { a.parts[0].handoffDone() }, false, false},
 		"no lease":              {func(_, c *Store) { c.SetLease(0) }, false, false},
@@ -57,7 +57,7 @@ func TestWhenANewOwnerDecidesEarly(t *testing.T) {
 		"other backup confirms": {func(_, c *Store) { c.sendAllTo(&c.parts[0], Member{Name: "b"}) }, true, false},
 	} {
 		for _, key := range []string{"0", "without a record"} {
-			c := handOff(t)
+			c := midHandoff(t)
 			test.change(c.stores["a"], c.stores["c"])
 			if got := c.fetch(key, test.confirmed); got != test.want {
 				t.Errorf("%s, key %q: got %v, want %v", name, key, got, test.want)
@@ -66,9 +66,9 @@ func TestWhenANewOwnerDecidesEarly(t *testing.T) {
 	}
 }
 
-// The new owner has released the last permit of a key, and forgotten it. Then the hand-off brings the old record.
-func TestAHandOffDoesNotBringAFetchedKeyBack(t *testing.T) {
-	c := handOff(t)
+// The new owner has released the last permit of a key, and forgotten it. Then the handoff brings the old record.
+func TestAHandoffDoesNotBringAFetchedKeyBack(t *testing.T) {
+	c := midHandoff(t)
 	c.fetch("0", false)
 	p := &c.stores["c"].parts[0]
 	p.Delete("sets", "0")
@@ -81,7 +81,7 @@ func TestAHandOffDoesNotBringAFetchedKeyBack(t *testing.T) {
 }
 
 func TestFetchedKeysHaveABound(t *testing.T) {
-	c := handOff(t)
+	c := midHandoff(t)
 	for i := range maxFetched + 1 {
 		if got, want := c.fetch(fmt.Sprint(i), false), i < maxFetched; got != want {
 			t.Fatalf("key %d: got %v, want %v", i, got, want)
@@ -90,7 +90,7 @@ func TestFetchedKeysHaveABound(t *testing.T) {
 }
 
 func TestKeptBytesOfAFetch(t *testing.T) {
-	c := handOff(t)
+	c := midHandoff(t)
 	var request []byte
 	c.stores["c"].cfg.Send = func(_ string, msg []byte, _ func([]byte, error)) error {
 		request = bytes.Clone(msg)
@@ -107,27 +107,27 @@ func TestKeptBytesOfAFetch(t *testing.T) {
 	})
 }
 
-// The partitions move on to b before their hand-off to c has ended. b gets the records of a, but not yet those of c.
+// The partitions move on to b before their handoff to c has ended. b gets the records of a, but not yet those of c.
 // c may have decided for a key of the first partition, so b must wait there.
 func TestTheNextOwnerWaitsForEarlyDecisions(t *testing.T) {
-	c := handOff(t)
+	c := midHandoff(t)
 	c.fetch("0", false)
 	c.change("b", "a", "")
 	c.run(100)
-	b, table := c.stores["b"], ViewID{1, c.version}
-	if got := b.Open(c.now, table, true, false, hour); got.Closed != 1 || b.parts[0].state == open {
+	b, view := c.stores["b"], ViewID{1, c.epoch}
+	if got := b.Open(c.now, view, true, false, hour); got.Closed != 1 || b.parts[0].state == open {
 		t.Errorf("%d partitions are closed, want only the first one", got.Closed)
 	}
-	b.Open(c.now, table, true, true, hour)
+	b.Open(c.now, view, true, true, hour)
 	if p := &b.parts[0]; p.state != open || p.LostAt() != 0 {
-		t.Errorf("after all hand-offs, open is %v, and records were lost at %d", p.state == open, p.LostAt())
+		t.Errorf("after all handoffs, open is %v, and records were lost at %d", p.state == open, p.LostAt())
 	}
 }
 
-// The former owner has counted in another cluster between two tables. Its next hand-off must not skip a fetched key.
-// The test looks as soon as the partition opens, because a repeated message would bring the record later.
-func TestANewTableForgetsTheFetchedKeys(t *testing.T) {
-	c := handOff(t)
+// The former owner has counted in another cluster between two views. Its next handoff must not skip a fetched key.
+// The test looks as soon as the partition opens, because a retried message would bring the record later.
+func TestANewViewForgetsTheFetchedKeys(t *testing.T) {
+	c := midHandoff(t)
 	if !c.fetch("0", false) {
 		t.Fatal("the key was not fetched")
 	}
@@ -146,7 +146,7 @@ func TestANewTableForgetsTheFetchedKeys(t *testing.T) {
 
 // The former owner is the backup too. Hot keys could keep a handoff that echoes them from ever ending.
 func TestAHandoffDoesNotEchoTheOwnersChanges(t *testing.T) {
-	c := handOff(t)
+	c := midHandoff(t)
 	a := c.stores["a"]
 	p := &a.parts[0]
 	p.Collect(func(*Record) bool { return true })

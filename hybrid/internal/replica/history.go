@@ -9,36 +9,36 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// A record cannot say that a key was deleted, or that a limit was removed. So each copy of a partition has a history:
-// the spans of member tables whose changes the copy includes. It is a version vector for the whole partition.
-// The owner compares its history with that of a state file. A record that the other side has seen is not news.
+// A record cannot say that a key was deleted or a limit removed. So each replica of a partition has a history: the
+// spans of views whose changes it includes, which is a version vector for the whole partition. The owner compares its
+// history with that of a snapshot, to tell the records that one side has already seen from new ones.
 
 const (
 	// maxSpans bounds a history. Each cluster adds a span, and so does each loss of the partition.
 	maxSpans = 16
-	// ageError is more than the age of a record is off after its way to another node.
+	// ageError bounds the error in the age of a record after its transfer to another node.
 	ageError = int64(100 * time.Millisecond)
 )
 
-// position is a moment in the life of a partition in one cluster. A table gives a partition one owner.
-// So the clock of that owner orders the moments under one table, and no two clocks are compared.
+// position is a point in the life of a partition in one cluster. A view gives a partition one owner, whose clock orders
+// the positions within that epoch, so clocks of different nodes are never compared.
 type position struct {
-	epoch uint64 // of the table
-	clock int64  // of the owner; 0: the start of the table
+	epoch uint64 // of the view
+	clock int64  // of the owner; 0 is the start of the epoch
 }
 
 func (a position) compare(b position) int {
 	return cmp.Or(cmp.Compare(a.epoch, b.epoch), cmp.Compare(a.clock, b.clock))
 }
 
-// span says that a copy includes all changes from the start of the table from up to the position to.
+// span says that a replica includes all changes from the start of the epoch from up to the position to.
 type span struct {
 	cluster, from uint64
 	to            position
 	since, until  int64 // both ends by this node's clock
 }
 
-// touches says that two spans share a table, so that they can be joined without a gap.
+// touches reports whether two spans share an epoch, so that they can be joined without a gap.
 func (s span) touches(t span) bool {
 	return s.cluster == t.cluster && s.from <= t.to.epoch && t.from <= s.to.epoch
 }
@@ -70,7 +70,7 @@ func (h history) with(more ...span) history {
 	return h[max(0, len(h)-maxSpans):]
 }
 
-// advance extends the last span of a cluster. The copy must have followed the owner without a break.
+// advance extends the last span of a cluster. The replica must have followed the owner without interruption.
 func (h history) advance(cluster uint64, to position, until int64) {
 	last := -1
 	for i, s := range h {
@@ -89,19 +89,19 @@ func (h history) advance(cluster uint64, to position, until int64) {
 	}
 }
 
-// seen says how much of a span of another copy h includes: all of it, or the changes before the time until.
+// seen returns how much of another replica's span h includes: all of it, or the changes before the time until.
 func (h history) seen(s span) (until int64, all bool) {
 	for _, t := range h {
 		if t.touches(s) && t.from <= s.from {
 			return min(s.until, t.until) - ageError, t.to.compare(s.to) >= 0
 		}
 	}
-	// A full history has forgotten its oldest spans. What is older than all that it has counts as seen.
+	// A full history has dropped its oldest spans, so anything older than those that remain counts as seen.
 	dropped := len(h) == maxSpans && s.until < h[0].since
 	return 0, dropped
 }
 
-// includes says that a copy with the history other has nothing new.
+// includes reports whether a replica with the history other has nothing new.
 func (h history) includes(other history) bool {
 	for _, s := range other {
 		if _, all := h.seen(s); !all {
@@ -111,8 +111,8 @@ func (h history) includes(other history) bool {
 	return len(other) > 0
 }
 
-// knows returns a test for the records of a copy with the history other. The test says that h includes the record's
-// last change. In doubt it says no.
+// knows returns a predicate for the records of a replica with the history other. It reports whether h includes a
+// record's last change, and is false when in doubt.
 func (h history) knows(other history) func(*Record) bool {
 	seenUntil := make([]int64, len(other))
 	for i, s := range other {
@@ -168,7 +168,7 @@ func readHistory(in *wire.Reader, at int64) history {
 	return h
 }
 
-// copyLag is more time than a change needs to reach a backup that its owner answers.
+// replicationLag bounds the time that a change takes to reach a backup that is in contact with its owner.
 const replicationLag = int64(time.Second)
 
 // updateHistory brings the history up to now. leaseEnd is the end of this node's last lease.
@@ -182,8 +182,8 @@ func (s *Store) updateHistory(p *Partition, now, leaseEnd int64) {
 	}
 }
 
-// endTable notes that the copy has all changes under its table, if that is so. Call it before the role changes.
-// What a crashed owner had not copied counts as lost, so that its file cannot undo later changes.
+// endView extends the history to the end of the old view, if this replica has all its changes. Call it before the role
+// changes. What a crashed owner had not replicated counts as lost, so that its state file cannot undo later changes.
 func (s *Store) endView(p *Partition, now int64, c *Change) {
 	s.updateHistory(p, now, c.LeaseEnd)
 	succeeds := p.state.upToDate() && c.Crashed(p.id)

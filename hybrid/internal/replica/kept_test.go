@@ -49,7 +49,7 @@ func TestKeptBytesOfReplies(t *testing.T) {
 	})
 }
 
-func TestKeptBytesOfCopies(t *testing.T) {
+func TestKeptBytesOfSnapshots(t *testing.T) {
 	e := newUnboundedEncoder(hour)
 	e.record(keptRecord("2"))
 	c := Snapshot{partition: 2, history: keptHistory, at: hour, records: e.Bytes()}

@@ -2,17 +2,17 @@ package replica
 
 import "slices"
 
-// maxLineage bounds each list of a lineage. Records outlive so many owners only at a backup that has no room.
+// maxLineage bounds each list of a lineage. Records outlive this many owners only at a backup that is full.
 const maxLineage = 8
 
-// lineage names the owners that a partition has had since this node last got all its records.
+// lineage lists the owners that a partition has had since this node last received all its records.
 //
-// The last owner is not enough. A table may take a partition from an owner that is dead, and only a later table removes
-// that owner. This happens when a node joins just after a crash, or when the nodes of a zone are removed one after
-// another. The new owner then gets no hand-off, and needs the records of the former backup.
+// Knowing the last owner is not enough. One view may take a partition from an owner that is already dead, and only a
+// later view removes that owner: for example when a node joins just after a crash, or when the nodes of a zone are
+// removed one by one. The new owner then gets no handoff, and needs the records of the former backup.
 type lineage struct {
-	followed []string // this node has got their changes
-	missed   []string // they have sent their changes to another backup
+	followed []string // this node has received their changes
+	missed   []string // they replicated to another backup
 
 	missedCrashed bool // one of missed has crashed
 	backupCrashed bool // so has a backup of one of them
@@ -47,12 +47,12 @@ func withOwner(owners []string, name string) []string {
 	return append(slices.Clip(owners), name)
 }
 
-// ownerCrashed says that the change removes one of the owners without a hand-off.
+// ownerCrashed reports whether the change removes one of the owners without a handoff.
 func (l *lineage) ownerCrashed(c *Change) bool {
 	return c.anyCrashed(l.followed) || c.anyCrashed(l.missed)
 }
 
-// lostChanges says that crashes have taken both copies of changes that this node has missed.
+// lostChanges reports whether crashes have destroyed both replicas of changes that this node has missed.
 func (l *lineage) lostChanges() bool { return l.missedCrashed && l.backupCrashed }
 
 func (c *Change) anyCrashed(names []string) bool {

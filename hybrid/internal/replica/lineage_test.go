@@ -5,20 +5,20 @@ import (
 	"testing"
 )
 
-// step is a table of a trio. Only the stores in alive get it.
+// step is a view of a trio. Only the stores in alive get it.
 type step struct {
 	owner, backup string
-	crashes       []string // the table removes them
+	crashes       []string // the view removes them
 	alive         []string
 }
 
-// follow gives the tables to the stores, of which a was the owner and b the backup. The last owner then stops waiting.
+// follow gives the views to the stores, of which a was the owner and b the backup. The last owner then stops waiting.
 func (c *trio) follow(steps ...step) {
 	last := step{owner: "a", backup: "b"}
 	for _, next := range steps {
-		c.version++
+		c.epoch++
 		for _, name := range next.alive {
-			c.stores[name].Adopt(c.now, Change{View: ViewID{1, c.version}, Self: Member{Name: name}, Stayed: true,
+			c.stores[name].Adopt(c.now, Change{View: ViewID{1, c.epoch}, Self: Member{Name: name}, Stayed: true,
 				Owner:         func(int) Member { return Member{Name: next.owner} },
 				Backup:        func(int) Member { return Member{Name: next.backup} },
 				Former:        func(int) string { return "" },
@@ -30,7 +30,7 @@ func (c *trio) follow(steps ...step) {
 		last = next
 	}
 	c.run(keepBackupTicks / 2)
-	c.stores[last.owner].Open(c.now, ViewID{1, c.version}, true, true, 0)
+	c.stores[last.owner].Open(c.now, ViewID{1, c.epoch}, true, true, 0)
 }
 
 func (c *trio) reportsLoss(store string) bool {
@@ -39,7 +39,7 @@ func (c *trio) reportsLoss(store string) bool {
 	return p.LostAt() != 0
 }
 
-// a is dead all the time, but the first table only takes its partitions.
+// a is dead all the time, but the first view only takes its partitions.
 func TestRecordsOutliveAnOwnerThatIsReplacedBeforeItIsRemoved(t *testing.T) {
 	for _, backup := range []string{"a", "b"} {
 		c, alive := newTrio(t), []string{"b", "c"}

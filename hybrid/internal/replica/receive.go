@@ -6,17 +6,17 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// verdict is the first field of a reply.
+// result is the first field of a reply.
 type result uint64
 
 const (
 	failed result = iota
 	accepted
-	nothingNew // only for a fragment of a copy
+	nothingNew // only for a fragment of a snapshot
 	noCapacity // likewise
 )
 
-// reply returns a reply with the numbers of the refused partitions.
+// reply encodes a reply with the numbers of the rejected partitions.
 func (v result) reply(rejected ...int) []byte {
 	var w wire.Writer
 	group := w.Begin()
@@ -29,7 +29,7 @@ func (v result) reply(rejected ...int) []byte {
 	return w.Bytes()
 }
 
-// readReply reads what verdict.reply wrote. Bad bytes count as notTaken.
+// readReply decodes a reply. A malformed one counts as failed.
 func readReply(reply []byte) (v result, rejected []int) {
 	var in wire.Reader
 	in.Reset(reply)
@@ -44,11 +44,11 @@ func readReply(reply []byte) (v result, rejected []int) {
 	return v, rejected
 }
 
-// Receive takes in a message, of which the kind has been read. ownTime converts a time of the sender's clock.
-// Records are taken only from a member with the same table, so both sides agree on their roles.
+// Receive handles a replication message whose kind has already been read. localTime converts times from the sender's
+// clock. The message fails unless the sender has the same view.
 func (s *Store) Receive(now int64, from string, r *wire.Reader, localTime func(int64) int64) (reply []byte) {
-	sent, table := readHeader(r)
-	x := receiver{s: s, now: now, from: from, view: table, in: decoder{Reader: r, at: localTime(sent)}}
+	sent, view := readHeader(r)
+	x := receiver{s: s, now: now, from: from, view: view, in: decoder{Reader: r, at: localTime(sent)}}
 	x.sent = position{x.view.Epoch, sent}
 	sameView := x.view != ViewID{}
 	for sameView && r.More() && r.Err() == nil {
@@ -68,16 +68,16 @@ type receiver struct {
 	view       ViewID // of the sender
 	sent       position
 	in         decoder
-	rejections []int // the partitions that this node does not take
+	rejections []int // the partitions whose offers this node has rejected
 
 	p               *Partition // that the next items belong to
-	rejected        bool       // this node does not take the further items of p
+	rejected        bool       // the remaining items of p are skipped
 	record, scratch Record
 }
 
 var errNoPartition = errors.New("replica: no such partition")
 
-// item takes in the next item. It returns false if the item's partition has its role from another table.
+// item handles the next item. It returns false if the item's partition is in another view than the sender.
 func (x *receiver) item() (sameView bool) {
 	defer x.in.End(x.in.Begin())
 	tag := x.in.Uint()
@@ -102,11 +102,11 @@ func (x *receiver) item() (sameView bool) {
 	if !valid || x.rejected {
 		return true
 	}
-	// Records are stored without Store.mu, or the lease would wait for large messages.
+	// Records are stored without Store.mu, or lease renewal would wait for large messages.
 	return x.p.inView(x.view, x.store)
 }
 
-// store takes in the record that was just read, unless it was fetched. The key may have changed since then.
+// store stores the record that was just read, unless it has been fetched: the key may have changed since then.
 func (x *receiver) store() {
 	f := &x.p.fetches
 	if x.from == f.source && f.has(x.record.Table, x.record.Key) {
@@ -115,7 +115,7 @@ func (x *receiver) store() {
 	x.s.put(x.p, x.now, &x.record, &x.scratch)
 }
 
-// partitionItem takes in an item with tagPartition, like item. id is the number of a partition, offer or drop.
+// partitionItem is item for tagPartition. id is the number of a partition, offer or drop.
 func (x *receiver) partitionItem(id int64) (sameView bool) {
 	switch {
 	case id >= 0 && id < int64(len(x.s.parts)):
@@ -135,21 +135,21 @@ func (x *receiver) partitionItem(id int64) (sameView bool) {
 			x.rejections = append(x.rejections, x.p.id)
 		}
 		return sameView
-	case id < drop: // an item of a later version
+	case id < drop: // an item from a newer release
 		return true
 	}
 	x.in.Fail(errNoPartition)
 	return true
 }
 
-// withRole is Partition.under for a function that reads or changes the role.
+// withRole is Partition.inView for a function that reads or changes the role.
 func (x *receiver) withRole(f func()) bool {
 	x.s.mu.Lock()
 	defer x.s.mu.Unlock()
 	return x.p.inView(x.view, f)
 }
 
-// beginSection notes that records of a partition arrive. They were sent at a position, which was at the time sentAt.
+// beginSection records that records of a partition are arriving. They were sent at a position, at local time sentAt.
 func (s *Store) beginSection(p *Partition, now int64, sent position, sentAt int64) {
 	p.recordsArrive()
 	if p.state.owns() {
@@ -160,7 +160,7 @@ func (s *Store) beginSection(p *Partition, now int64, sent position, sentAt int6
 	}
 }
 
-// gotAll notes that a member has sent all its records of a partition. newest, lostAt and h are the sender's values.
+// receiveEnd handles an end marker: a member has sent all its records. newest, lostAt and h are the sender's values.
 func (s *Store) receiveEnd(p *Partition, from string, newest bool, lostAt int64, h history) {
 	if p.merges() {
 		h = p.history.with(h...)
@@ -187,8 +187,8 @@ func (s *Store) receiveEnd(p *Partition, from string, newest bool, lostAt int64,
 	s.cfg.Wake()
 }
 
-// refuses says that this node does not take a whole partition, because it would grow beyond its size.
-// The sender is the owner, or it leaves. Without state files, the keys of a node that leaves have no other place.
+// rejects reports whether this node rejects the offer of a whole partition for lack of capacity. The sender is the
+// owner or is leaving. Without state files, a leaving node's keys have nowhere else to go, so they are accepted.
 func (s *Store) rejects(p *Partition) bool {
 	if p.state.owns() && s.cfg.ShuttingDown() {
 		return true
@@ -204,12 +204,12 @@ func (s *Store) rejects(p *Partition) bool {
 	return true
 }
 
-// under runs f with the partition locked, if the partition has its role from that table.
-func (p *Partition) inView(table ViewID, f func()) bool {
+// inView runs f with the partition locked if the partition is in the given view, and reports whether it was.
+func (p *Partition) inView(view ViewID, f func()) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.view == table {
+	if p.view == view {
 		f()
 	}
-	return p.view == table
+	return p.view == view
 }

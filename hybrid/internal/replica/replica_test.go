@@ -46,7 +46,7 @@ type trio struct {
 	stores   map[string]*Store
 	rng      *rand.Rand
 	now      int64
-	version  uint64
+	epoch    uint64
 	owner    string
 	inFlight []func()
 	largest  int // message
@@ -69,7 +69,7 @@ func newTrio(t *testing.T) *trio {
 		c.stores[name].SetLease(math.MaxInt64)
 	}
 	c.change("a", "b", "")
-	c.stores["a"].Open(c.now, ViewID{1, c.version}, true, true, 0)
+	c.stores["a"].Open(c.now, ViewID{1, c.epoch}, true, true, 0)
 	return c
 }
 
@@ -89,17 +89,17 @@ func (c *trio) deliver(from, to string, msg []byte) ([]byte, error) {
 	return nil, errors.New("lost")
 }
 
-// change gives a new table to all stores but the owner that has crashed, if there is one.
+// change gives a new view to all stores but the owner that has crashed, if there is one.
 func (c *trio) change(owner, backup, crashed string) {
-	c.version++
+	c.epoch++
 	former := c.owner
 	if c.owner = owner; crashed != "" {
 		former = ""
 	}
 	for name, s := range c.stores {
 		if name != crashed {
-			s.Adopt(c.now, Change{View: ViewID{1, c.version}, Self: Member{Name: name},
-				Bootstrapped: c.version == 1, Stayed: c.version > 1 && s.view.Epoch == c.version-1,
+			s.Adopt(c.now, Change{View: ViewID{1, c.epoch}, Self: Member{Name: name},
+				Bootstrapped: c.epoch == 1, Stayed: c.epoch > 1 && s.view.Epoch == c.epoch-1,
 				Owner:   func(int) Member { return Member{Name: owner} },
 				Backup:  func(int) Member { return Member{Name: backup} },
 				Former:  func(int) string { return former },
@@ -186,7 +186,7 @@ func TestRecordsOfARemovedOwnerAreMergedWhenItReturns(t *testing.T) {
 	c.put("a", 10, "ax")
 	c.put("b", 10, "bx")
 	c.settle()
-	c.has("b", 10, "bx", true) // a has another table
+	c.has("b", 10, "bx", true) // a has another view
 	c.change("b", "c", "")
 	c.settle()
 	c.has("b", 10, "abx", true)
@@ -240,7 +240,7 @@ func (c *trio) restore(store string, from *Store) {
 }
 
 func TestRestoredRecordsReachTheOwner(t *testing.T) {
-	for _, keys := range []int{10, 60_000} { // the second copy needs several messages
+	for _, keys := range []int{10, 60_000} { // the second snapshot needs several messages
 		before, c := newTrio(t), newTrio(t)
 		before.put("a", keys, "x")
 		c.put("a", keys, "y")
@@ -251,25 +251,25 @@ func TestRestoredRecordsReachTheOwner(t *testing.T) {
 	}
 }
 
-// A node that was removed from the table must not flood the owners while it waits for its next place.
-func TestACopyStaysUntilItsOwnerAgrees(t *testing.T) {
+// A node that was removed from the view must not flood the owners while it waits for its next place.
+func TestASnapshotStaysUntilItsOwnerAcceptsIt(t *testing.T) {
 	const keys = 30_000
 	before, c := newTrio(t), newTrio(t)
 	before.put("a", keys, "x")
-	c.change("a", "", "c") // c keeps the former table
+	c.change("a", "", "c") // c keeps the former view
 	c.restore("c", before.stores["a"])
 	c.settle()
 	if c.bytes > bulkBytes {
 		t.Errorf("%d bytes were sent to an owner that takes none", c.bytes)
 	}
 	c.change("a", "", "")
-	c.stores["a"].Open(c.now, ViewID{1, c.version}, true, true, 0)
+	c.stores["a"].Open(c.now, ViewID{1, c.epoch}, true, true, 0)
 	c.settle()
 	c.has("a", keys, "x", true)
 }
 
 // The next owner has the records only in its memory, so they must stay in the file of the node that has read them.
-func TestADeliveredCopyIsKeptWhenItsOwnerChanges(t *testing.T) {
+func TestADeliveredSnapshotIsKeptWhenItsOwnerChanges(t *testing.T) {
 	before, c := newTrio(t), newTrio(t)
 	before.put("a", 10, "x")
 	c.restore("c", before.stores["a"])
@@ -284,15 +284,15 @@ func TestADeliveredCopyIsKeptWhenItsOwnerChanges(t *testing.T) {
 	c.run(keepSnapshotTicks / 3)
 	c.has("b", 10, "x", true)
 	if kept := c.stores["c"].snapshots; kept != partitions {
-		t.Errorf("%d of %d copies are kept", kept, partitions)
+		t.Errorf("%d of %d snapshots are kept", kept, partitions)
 	}
 	c.settle()
 	if kept := c.stores["c"].snapshots; kept != 0 {
-		t.Errorf("%d copies are kept for ever", kept)
+		t.Errorf("%d snapshots are kept forever", kept)
 	}
 }
 
-// roundTrip takes a tick, and lands the messages that are on their way.
+// roundTrip takes a tick, and lands the messages that are in flight.
 func (c *trio) roundTrip() {
 	c.now += tick
 	c.stores["a"].Flush(c.now)
@@ -303,7 +303,7 @@ func (c *trio) roundTrip() {
 	}
 }
 
-func TestBothSidesWaitForAHandOffWhileRecordsMove(t *testing.T) {
+func TestBothSidesWaitForAHandoffWhileRecordsMove(t *testing.T) {
 	const timeout = 5 * tick
 	c, data := newTrio(t), strings.Repeat("x", packet/2)
 	c.put("a", 60, data)
@@ -312,8 +312,8 @@ func TestBothSidesWaitForAHandOffWhileRecordsMove(t *testing.T) {
 		c.roundTrip()
 	}
 	for _, want := range []int{partitions, 0} {
-		former := c.stores["a"].Open(c.now, ViewID{1, c.version}, true, false, timeout)
-		next := c.stores["c"].Open(c.now, ViewID{1, c.version}, true, false, timeout)
+		former := c.stores["a"].Open(c.now, ViewID{1, c.epoch}, true, false, timeout)
+		next := c.stores["c"].Open(c.now, ViewID{1, c.epoch}, true, false, timeout)
 		if former.Awaited != want || next.Closed != want {
 			t.Errorf("former owner %+v, new owner %+v, want both to wait for %d", former, next, want)
 		}
@@ -334,15 +334,15 @@ func TestLargePartitionsMoveInFewRoundTrips(t *testing.T) {
 	}
 }
 
-func TestNewsOfAnOlderTableOpensNothing(t *testing.T) {
+func TestAnOlderViewOpensNothing(t *testing.T) {
 	c := newTrio(t)
 	c.change("c", "b", "")
-	c.stores["c"].Open(c.now, ViewID{1, c.version - 1}, true, true, 0)
+	c.stores["c"].Open(c.now, ViewID{1, c.epoch - 1}, true, true, 0)
 	c.has("c", 0, "", false)
 }
 
-// No message gets an answer, as if a large hand-off were on its way.
-func TestNoConfirmationWaitsForThePartitionsApart(t *testing.T) {
+// No message gets a reply, as if a large handoff were in progress.
+func TestNoConfirmationWaitsForDedicatedPartitions(t *testing.T) {
 	const all, dedicated = 2 * window, 2*window - 1
 	sent := 0
 	s := New(Config{Partitions: all, Dedicated: dedicated, Budget: budget.New(0, 0), Contents: letters{}, Tick: tick,
@@ -367,7 +367,7 @@ func TestNoConfirmationWaitsForThePartitionsApart(t *testing.T) {
 		put(partition)
 	}
 	if sent != window {
-		t.Fatalf("%d messages are on their way, want a full window", sent)
+		t.Fatalf("%d messages are in flight, want a full window", sent)
 	}
 	put(0)
 	if sent != window+1 {

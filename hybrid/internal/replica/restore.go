@@ -9,19 +9,19 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// A copy from a state file never mixes with a node's backups. The node sends it to the owner of its partition.
-// The owner merges it after the hand-offs, when it has the whole history to compare.
+// A snapshot from a state file is never mixed into a node's backups. The node sends it to the owner of its partition,
+// which merges it after the handoffs, when it has the whole history to compare with.
 //
-// The first fragment of a copy is empty, and only asks whether the owner wants it. Then one fragment follows the other.
-// After any failure the sender begins again. The owner queues a complete copy like one from its own file.
+// The first fragment is empty, and only asks whether the owner wants the snapshot. The others follow one at a time, and
+// after any failure the sender starts over. The owner queues a complete snapshot like one from its own file.
 
-// KindCopy is the first field of a message for Store.ReceiveCopy.
+// KindSnapshot is the first field of a message for Store.ReceiveSnapshot.
 const KindSnapshot = 'O'
 
 const (
-	// copyWindow is how many copies a node sends at a time.
+	// snapshotWindow is the number of snapshots that a node sends at a time.
 	snapshotWindow = 8
-	// keepCopyTicks is how long a node keeps a copy that the owner has got. The owner has saved it by then.
+	// keepSnapshotTicks is how long a node keeps a delivered snapshot. The owner has saved it by then.
 	keepSnapshotTicks = 60
 )
 
@@ -49,14 +49,14 @@ type restored struct {
 // awaited reports whether the owner should keep the partition closed until it has merged the snapshot.
 func (r *restored) awaited() bool { return r.delivery == offering || r.delivery == sending }
 
-// arrival names a copy of which some fragments have arrived.
+// arrival identifies a partly received snapshot.
 type arrival struct {
 	from      string
 	partition int
 }
 
-// keep adds a copy to a partition, unless another copy includes it. It drops the copies that the new one includes.
-// The caller holds s.mu and p.mu.
+// keep adds a snapshot to a partition unless another one includes it, and drops those that it includes. The caller
+// holds s.mu and p.mu.
 func (s *Store) keep(p *Partition, c Snapshot, now int64) {
 	if slices.ContainsFunc(p.restored, func(r *restored) bool { return r.history.includes(c.history) }) {
 		return
@@ -73,7 +73,7 @@ func (s *Store) dropSnapshots(p *Partition, drop func(*restored) bool) {
 	s.snapshots -= before - len(p.restored)
 }
 
-// redirectCopies restarts the sending of copies under a new table, except for those that the same owner has got.
+// redirectSnapshots restarts the delivery of snapshots in a new view, except those that the same owner already has.
 func (p *Partition) redirectSnapshots(owner Member) {
 	for i, r := range p.restored {
 		ownerHasIt := r.delivery == delivered && owner == p.owner
@@ -83,7 +83,7 @@ func (p *Partition) redirectSnapshots(owner Member) {
 	}
 }
 
-// tickCopies drops the copies that were delivered long ago.
+// tickSnapshots drops the snapshots that were delivered long ago.
 func (s *Store) tickSnapshots(p *Partition) {
 	for _, r := range p.restored {
 		if r.delivery == delivered {
@@ -93,7 +93,7 @@ func (s *Store) tickSnapshots(p *Partition) {
 	s.dropSnapshots(p, func(r *restored) bool { return r.idleTicks >= keepSnapshotTicks })
 }
 
-// Restoring counts the copies from state files that are on their way, and those for which the owner has no room.
+// Restoring counts the snapshots that are being delivered, and those for which the owner has no capacity.
 func (s *Store) Restoring() (moving, rejected int) {
 	s.each(func(p *Partition) {
 		for _, r := range p.restored {
@@ -107,7 +107,7 @@ func (s *Store) Restoring() (moving, rejected int) {
 	return moving, rejected
 }
 
-// RoomForFile says that the copies here take at most a quarter of the bound on memory.
+// CanRestore reports whether the pending snapshots take at most a quarter of the memory limit.
 func (s *Store) CanRestore() bool {
 	var bytes int64
 	s.each(func(p *Partition) {
@@ -118,8 +118,8 @@ func (s *Store) CanRestore() bool {
 	return bytes <= s.cfg.Budget.MaxBytes()/4
 }
 
-// MoveCopies sends copies to their owners, and merges one that this node has got.
-// Call it from one goroutine at a time. It returns when it wants to be called again, or 0.
+// MoveSnapshots sends snapshots to their owners, and merges one that belongs here. Call it from one goroutine at a
+// time. It returns the time of the next retry, or 0.
 func (s *Store) MoveSnapshots(now int64) (next int64) {
 	s.mu.Lock()
 	if s.snapshots == 0 {
@@ -140,7 +140,7 @@ func (s *Store) MoveSnapshots(now int64) (next int64) {
 		case now < r.retryAt:
 			next = now + s.cfg.Tick/4
 		case p.state.handedOver():
-			mergeable = cmp.Or(mergeable, p) // the first: see Config.Apart
+			mergeable = cmp.Or(mergeable, p) // the first: see Config.Dedicated
 		case !p.state.owns() && !r.inFlight && len(sends) < capacity:
 			sends = append(sends, s.packFragment(p, r, now))
 		}
@@ -156,8 +156,8 @@ func (s *Store) MoveSnapshots(now int64) (next int64) {
 	return next
 }
 
-// copiesInFlight counts the fragments that wait for a reply under the present table. One from an earlier table may
-// have gone to a dead host, and must not hold up the others. The caller holds s.mu.
+// fragmentsInFlight counts the fragments that await a reply in the current view. One from an earlier view may have gone
+// to a dead host, and must not hold up the others. The caller holds s.mu.
 func (s *Store) fragmentsInFlight() (n int) {
 	for i := range s.parts {
 		if slices.ContainsFunc(s.parts[i].restored, func(r *restored) bool { return r.inFlight }) {
@@ -167,20 +167,20 @@ func (s *Store) fragmentsInFlight() (n int) {
 	return n
 }
 
-// packCopy returns a function that sends the next fragment of a copy. Call that function without the lock.
+// packFragment returns a function that sends the next fragment of a snapshot. Call that function without the lock.
 func (s *Store) packFragment(p *Partition, r *restored, now int64) func() {
-	size := 0 // an empty fragment asks first: the owner may have the records, no room, or another table
+	size := 0 // offer first: the owner may have the records already, be full, or be in another view
 	if r.delivery == sending {
 		size = bulkBytes
 	}
 	fragment := r.records[r.sent:min(len(r.records), r.sent+size)]
 	to := p.owner.Name
-	table := p.view
+	view := p.view
 	offset := r.sent
 	r.inFlight = true
 	return func() {
 		var w wire.Writer
-		writeHeader(&w, KindSnapshot, now, table)
+		writeHeader(&w, KindSnapshot, now, view)
 		r.writeHead(&w, now)
 		group := w.Begin()
 		w.Uint(uint64(offset))
@@ -200,7 +200,7 @@ func (s *Store) packFragment(p *Partition, r *restored, now int64) func() {
 	}
 }
 
-// finishFragment takes in the reply to a fragment. The reply is notTaken if the call has failed.
+// finishFragment handles the reply to a fragment.
 func (s *Store) finishFragment(r *restored, size int, reply result) {
 	now := s.cfg.Now()
 	defer s.cfg.Wake()
@@ -217,7 +217,7 @@ func (s *Store) finishFragment(r *restored, size int, reply result) {
 		}
 		s.movedAt = now
 	case nothingNew:
-		if r.resent { // the owner's records may come from this copy, and may be in no other file yet
+		if r.resent { // the owner's records may come from this snapshot, and may be in no other file yet
 			r.delivery = delivered
 		} else {
 			s.dropSnapshots(&s.parts[r.partition], func(other *restored) bool { return other == r })
@@ -233,9 +233,9 @@ func (s *Store) finishFragment(r *restored, size int, reply result) {
 	}
 }
 
-// ReceiveCopy takes in a fragment of a copy, like Receive.
+// ReceiveSnapshot is Receive for a fragment of a snapshot.
 func (s *Store) ReceiveSnapshot(now int64, from string, in *wire.Reader, localTime func(int64) int64) (reply []byte) {
-	sent, table := readHeader(in)
+	sent, view := readHeader(in)
 	c := readHead(in, localTime(sent), len(s.parts))
 	defer in.End(in.Begin())
 	offset := in.Uint()
@@ -247,11 +247,11 @@ func (s *Store) ReceiveSnapshot(now int64, from string, in *wire.Reader, localTi
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	id := arrival{from, p.id}
-	if offset > 0 { // at offset 0 the sender begins again, and earlier fragments are dropped
+	if offset > 0 { // at offset 0 the sender starts over, and earlier fragments are dropped
 		c.records = s.arriving[id]
 	}
 	delete(s.arriving, id)
-	isOwner := p.view == table && p.state.owns()
+	isOwner := p.view == view && p.state.owns()
 	inOrder := offset == uint64(len(c.records))
 	switch {
 	case in.Err() != nil || !isOwner || !inOrder:
@@ -276,7 +276,7 @@ func (s *Store) ReceiveSnapshot(now int64, from string, in *wire.Reader, localTi
 	return accepted.reply()
 }
 
-// mergeCopy merges the first copy of a partition. It holds s.mu only briefly, because the lease may wait for that lock.
+// mergeSnapshot merges the first snapshot of a partition. It releases s.mu meanwhile, or lease renewal would wait.
 func (s *Store) mergeSnapshot(p *Partition, now int64) {
 	s.mu.Lock()
 	p.mu.Lock()
@@ -301,7 +301,7 @@ func (s *Store) mergeSnapshot(p *Partition, now int64) {
 	p.update()
 }
 
-// nextCopy returns the copy that is to be merged now, or nil. The caller holds s.mu and p.mu.
+// nextSnapshot returns the snapshot to merge now, or nil. The caller holds s.mu and p.mu.
 func (s *Store) nextSnapshot(p *Partition, now int64) *restored {
 	s.dropSnapshots(p, func(r *restored) bool { return p.history.includes(r.history) })
 	if len(p.restored) == 0 || !p.state.handedOver() {
@@ -318,18 +318,18 @@ func (s *Store) nextSnapshot(p *Partition, now int64) *restored {
 	return p.restored[0]
 }
 
-// merge takes in the records of a copy. A side whose history includes a record of the other side has seen that record,
-// and knows what has become of the key since. So there are three cases:
+// merge merges the records of a snapshot. A side whose history includes a record of the other side has seen that
+// record, and knows what has happened to the key since. So there are three cases:
 //
-//   - This node has seen the record of the copy: that record is skipped.
-//   - The copy has seen the record here: the copy's record replaces it. If the copy has none, the key is gone.
-//   - Neither has seen the other's record: the two are merged.
+//   - This node has seen the snapshot's record, which is skipped.
+//   - The snapshot has seen the local record, and its own replaces it. If it has none, the key is deleted.
+//   - Neither has seen the other's record, and the two are merged.
 func (s *Store) merge(p *Partition, now int64, c *Snapshot) {
 	s.cfg.Contents.Flush(p)
 	s.takeMarks(p, c)
 	seenHere := p.history.knows(c.history)
 	seenBySnapshot := c.history.knows(p.history)
-	// The loop takes each key of the copy out of outdated. The keys that are left there are gone.
+	// The loop removes the snapshot's keys from outdated. Those that remain have been deleted.
 	outdated := map[recordName]bool{}
 	p.Each(func(r *Record) {
 		if r.Table != clearedSpaces && seenBySnapshot(r) {
@@ -337,7 +337,7 @@ func (s *Store) merge(p *Partition, now int64, c *Snapshot) {
 		}
 	})
 	var scratch Record
-	_ = c.each(func(r *Record) { // the copy was checked when it was read
+	_ = c.each(func(r *Record) { // validated when it was read
 		id := recordName{r.Table, r.Key}
 		if r.Table == clearedSpaces || p.clearedLater(r) {
 			return

@@ -8,16 +8,16 @@ import (
 )
 
 const (
-	// keepBackupTicks is how long a former backup or owner keeps its records. The next ones have saved them by then.
-	// The present backup keeps each record until its key is full again, plus keepFull of package hybrid.
+	// keepBackupTicks is how long a former backup or owner keeps its records. Its successors have saved them by then. The
+	// current backup keeps each record until its key is full again, plus keepFull of package hybrid.
 	keepBackupTicks = 30
-	// lateHandOff is when a hand-off counts as late. The node goes on trying.
+	// lateHandoff is the age at which a handoff is counted as late. The node keeps trying.
 	lateHandoff = int64(time.Minute)
-	// unknown is the value of lostAt in a partition of which this node has not got all records.
+	// unknown is the value of lostAt until this node has received all records of the partition.
 	unknown = math.MaxInt64
 )
 
-// TableID names one version of a cluster's member table.
+// ViewID identifies a membership view.
 type ViewID struct{ Cluster, Epoch uint64 }
 
 // Member is one process of a node.
@@ -26,23 +26,23 @@ type Member struct {
 	Process uint64
 }
 
-// Change is the step from this node's last member table to a new one.
+// Change describes the step from this node's last membership view to a new one.
 type Change struct {
 	View         ViewID
 	Self         Member
-	Stayed       bool  // this node was a member all the time, so its records are up to date
-	Bootstrapped bool  // the table is the first of its cluster
-	Leaving      bool  // the table marks this node
+	Stayed       bool  // this node was a member throughout, so its records are up to date
+	Bootstrapped bool  // the view is the first of its cluster
+	Leaving      bool  // the view marks this node as leaving
 	LeaseEnd     int64 // of this node's last lease; 0 if it never had one
 
-	Owner, Backup func(partition int) Member // by the new table; zero if there is none
-	Former        func(partition int) string // the owner by the table before, if that one is still a member
-	Crashed       func(partition int) bool   // the last owner that this node knew went without a hand-off
-	BackupCrashed func(partition int) bool   // the same of its backup
-	Crashes       []string                   // all members of this node's last table that went without a hand-off
+	Owner, Backup func(partition int) Member // in the new view; zero if there is none
+	Former        func(partition int) string // the owner in the preceding epoch, if it is still a member
+	Crashed       func(partition int) bool   // the owner in this node's last view is in Crashes
+	BackupCrashed func(partition int) bool   // likewise for the backup
+	Crashes       []string                   // the members of that view that were removed without a handoff
 }
 
-// Adopt gives each partition its role under a new table. Call Flush afterwards.
+// Adopt gives each partition its role in a new view. Call Flush afterwards.
 func (s *Store) Adopt(now int64, c Change) {
 	s.mu.Lock()
 	s.leaving = s.leaving || c.Leaving
@@ -123,7 +123,7 @@ func (p *Partition) update() {
 	p.enqueue()
 }
 
-// epoch names the time as an owner that begins with this change. It is a hash of process and table, and never 0.
+// ownerEpoch returns the owner epoch that begins with this change: a nonzero hash of the process and the view.
 func (c *Change) ownerEpoch() uint32 {
 	const mix = 0x9e3779b97f4a7c15 // 2^64 divided by the golden ratio
 	hash := (c.Self.Process ^ (c.View.Cluster >> 1)) * mix
@@ -131,17 +131,17 @@ func (c *Change) ownerEpoch() uint32 {
 	return uint32(hash>>32) | 1
 }
 
-// Progress counts the partitions that a change of members still concerns.
+// Progress counts the partitions that a change of view still affects.
 type Progress struct {
-	Closed   int // this node owns them, and cannot decide yet
-	Handoffs int // this node hands them over
-	Awaited  int // of those, the ones that the owner still waits for
+	Closed   int // owned, but not yet open
+	Handoffs int // being handed off by this node
+	Awaited  int // the handoffs that the owner still waits for
 }
 
-// Open ends the waits of a new owner when nothing more is to be expected. adopted says that all members have the
-// table, and handedOff that none has records to hand over. settle is the longest wait while no records move.
-// Open changes nothing if the store has another table by now.
-func (s *Store) Open(now int64, table ViewID, adopted, handedOff bool, timeout int64) (n Progress) {
+// Open opens the owned partitions for which nothing more can be expected. adopted means that all members have the view,
+// and handedOff that none has handoffs pending. timeout bounds the wait while no records move. Open changes nothing if
+// the store has moved on to another view.
+func (s *Store) Open(now int64, view ViewID, adopted, handedOff bool, timeout int64) (n Progress) {
 	s.each(func(p *Partition) {
 		stalled := now >= max(p.since, s.movedAt)+timeout
 		sendsSnapshot := !p.state.owns() && p.awaitsSnapshot()
@@ -152,7 +152,7 @@ func (s *Store) Open(now int64, table ViewID, adopted, handedOff bool, timeout i
 				n.Awaited++
 			}
 		}
-		if !p.state.owns() || p.state == open || p.view != table {
+		if !p.state.owns() || p.state == open || p.view != view {
 			return
 		}
 		if adopted { // so the former owner has stopped
@@ -168,18 +168,18 @@ func (s *Store) Open(now int64, table ViewID, adopted, handedOff bool, timeout i
 		if p.state != open {
 			n.Closed++
 		}
-		if p.state == restoring { // for MoveCopies
+		if p.state == restoring { // for MoveSnapshots
 			s.cfg.Wake()
 		}
 	})
 	return n
 }
 
-// Tick sends the backups what has changed, and drops the partitions that this node no longer needs.
+// Tick replicates the latest changes, and drops the partitions that this node no longer needs.
 func (s *Store) Tick(now int64) {
 	s.each(func(p *Partition) {
 		s.tickSnapshots(p)
-		// A node without a lease cannot know its role. A node that leaves keeps all for its state file.
+		// A node without a lease cannot know its role, and a leaving node keeps everything for its state file.
 		p.idleTicks++
 		hasRole := p.state != spare || p.handsOff()
 		leased := now < s.leaseEnd.Load()

@@ -7,13 +7,13 @@ import (
 	"github.com/jatah-io/jatah/internal/keytable"
 )
 
-// scanStep is how many records a scan looks at before it unlocks the partition.
-// The scan does not yield the processor then: on a busy node, each yield could cost it a whole time slice.
+// scanStep is the number of records that a scan visits before it unlocks the partition. It does not yield the processor
+// then, because on a busy node each yield could cost a whole time slice.
 const scanStep = 512
 
-// Scan shows the names of a partition's records to f, in no order and some perhaps twice. f runs under the lock, and
-// must not keep key. pause runs after each step, without the lock.
-// Scan returns false if this node does not decide for the partition all the time, or if ctx ends.
+// Scan calls f with the name of each record in a partition, in no particular order and possibly more than once. f runs
+// under the lock and must not retain key. pause runs after each step, without the lock. Scan returns false if ctx ends,
+// or if this node does not decide for the partition throughout.
 func (s *Store) Scan(ctx context.Context, partition int, f func(table, key string), pause func()) (whole bool) {
 	var at keytable.Position
 	for ctx.Err() == nil {
@@ -32,5 +32,5 @@ func (s *Store) Scan(ctx context.Context, partition int, f func(table, key strin
 	return false
 }
 
-// IsNote says that a table has the marks of cleared spaces or idempotency records, and no keys.
+// IsInternal reports whether a table holds clearing marks or idempotency records instead of keys.
 func IsInternal(table string) bool { return table == clearedSpaces || table == budget.MemoTable }

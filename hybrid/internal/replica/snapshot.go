@@ -8,16 +8,16 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// Copy is the records of one partition from a state file. They stay packed until the partition's owner merges them.
+// Snapshot holds the records of one partition from a state file. They stay encoded until the owner merges them.
 type Snapshot struct {
 	partition int
-	history   history // empty if the file was written with other partitions
-	at        int64   // when the ages in records were true
+	history   history // empty if the file was written with a different partitioning
+	at        int64   // the time that the ages in records are relative to
 	records   []byte
 }
 
-// Save writes all records for a state file, also the copies that wait for their owner.
-// It locks and buffers one partition at a time. So requests go on, and the node does not grow.
+// Save writes all records for a state file, including the snapshots that still wait for their owner. It locks and
+// buffers one partition at a time, so requests continue and memory does not grow.
 func (s *Store) Save(now int64, to io.Writer) error {
 	var w wire.Writer
 	e := newUnboundedEncoder(now)
@@ -36,7 +36,7 @@ func (s *Store) Save(now int64, to io.Writer) error {
 	return err
 }
 
-// copiesOf returns all that this node has of a partition. The result is good until e is used again.
+// snapshotsOf returns everything that this node has of a partition. The result is valid until e is reused.
 func (s *Store) snapshotsOf(p *Partition, e *encoder) (snapshots []Snapshot) {
 	s.mu.Lock()
 	p.mu.Lock()
@@ -53,20 +53,21 @@ func (s *Store) snapshotsOf(p *Partition, e *encoder) (snapshots []Snapshot) {
 			e.record(r)
 		}
 	})
-	if e.Len() > 0 || len(p.history) > 0 { // a history says that the missing keys are gone
-		snapshots = append(snapshots, Snapshot{partition: p.id, history: slices.Clone(p.history), at: e.now, records: e.Bytes()})
+	if e.Len() > 0 || len(p.history) > 0 { // a history alone shows that the missing keys were deleted
+		live := Snapshot{partition: p.id, history: slices.Clone(p.history), at: e.now, records: e.Bytes()}
+		snapshots = append(snapshots, live)
 	}
 	return snapshots
 }
 
-// write appends the copy to a row that ReadCopies reads. A false ends the row.
+// write appends the snapshot to a sequence for ReadSnapshots. A false ends the sequence.
 func (c *Snapshot) write(w *wire.Writer, now int64) {
 	w.Bool(true)
 	c.writeHead(w, now)
 	w.Blob(c.records)
 }
 
-// writeHead appends all of the copy but its records.
+// writeHead appends everything but the records.
 func (c *Snapshot) writeHead(w *wire.Writer, now int64) {
 	defer w.End(w.Begin())
 	w.Uint(uint64(c.partition))
@@ -85,8 +86,8 @@ func readHead(in *wire.Reader, at int64, partitions int) Snapshot {
 	return Snapshot{partition: int(partition), at: max(1, at-max(0, in.Int())), history: readHistory(in, at)}
 }
 
-// ReadCopies reads and checks what Save wrote at the time at, in a store with so many partitions.
-// The copies point into the reader's bytes.
+// ReadSnapshots reads and validates what Save wrote at the time at, in a store with the given number of partitions. The
+// snapshots point into the reader's bytes.
 func ReadSnapshots(in *wire.Reader, at int64, partitions int) (snapshots []Snapshot) {
 	for in.Bool() {
 		c := readHead(in, at, partitions)
@@ -114,14 +115,14 @@ func (c *Snapshot) each(f func(*Record)) error {
 	return d.Err()
 }
 
-// check says whether all records of the copy can be read.
+// check returns an error unless all records can be decoded.
 func (c *Snapshot) check() error { return c.each(func(*Record) {}) }
 
-// RestoreCopies takes in copies that have the partitions of this store. The store must have a network.
-// Each copy goes to the owner of its partition.
+// RestoreSnapshots queues snapshots for the owners of their partitions. They must have been written with this store's
+// partitioning, and the store must not be standalone.
 func (s *Store) RestoreSnapshots(now int64, snapshots []Snapshot) {
 	for _, c := range snapshots {
-		c.records = bytes.Clone(c.records) // or the last copy would keep the whole file in memory
+		c.records = bytes.Clone(c.records) // or the last snapshot would keep the whole file in memory
 		p := &s.parts[c.partition]
 		s.mu.Lock()
 		p.mu.Lock()
@@ -132,8 +133,8 @@ func (s *Store) RestoreSnapshots(now int64, snapshots []Snapshot) {
 	s.cfg.Wake()
 }
 
-// RestoreRecords takes in copies that were written with other partitions. place returns the partition of a record.
-// A store without a network writes no history. For its file, origin is a number that no other file has; otherwise 0.
+// RestoreRecords restores snapshots with a different partitioning. place returns the partition of a record. A
+// standalone store writes no history, so origin must be a unique ID for its file. For any other file it is 0.
 func (s *Store) RestoreRecords(now int64, snapshots []Snapshot, place func(*Record) int, origin uint64) {
 	if s.alone() {
 		s.restoreAlone(now, snapshots, place)
@@ -142,11 +143,11 @@ func (s *Store) RestoreRecords(now int64, snapshots []Snapshot, place func(*Reco
 	sorted := make([]*encoder, len(s.parts))
 	var h history
 	for _, c := range snapshots {
-		if origin != 0 { // the owners will know this file when it is read again
+		if origin != 0 { // so that the owners recognize this file if it is read again
 			h = history{{cluster: origin, since: 1, until: c.at}}
 		}
-		_ = c.each(func(r *Record) { // the copy was checked when it was read
-			i := c.partition % len(s.parts) // a mark has no key to place, so it holds only if the partition fits
+		_ = c.each(func(r *Record) { // validated when it was read
+			i := c.partition % len(s.parts) // a mark has no key to place, so it only works if the partition matches
 			if r.Table != clearedSpaces {
 				i = place(r)
 			}
@@ -171,7 +172,7 @@ func (s *Store) restoreAlone(now int64, snapshots []Snapshot, place func(*Record
 		p.Unlock()
 	}
 	for _, c := range snapshots {
-		_ = c.each(func(r *Record) { // the copy was checked when it was read
+		_ = c.each(func(r *Record) { // validated when it was read
 			if r.Table != clearedSpaces {
 				s.Restore(now, place(r), r)
 			}

@@ -4,7 +4,7 @@ import "slices"
 
 // This file has the two state machines of a partition. Only its functions change their states.
 //
-// The first says what this node is to the partition. Each membership view chooses a state anew (enterView), and
+// The first says what this node is to the partition. Each membership view chooses a new state (enterView), and
 // until the next view the state only moves to the right:
 //
 //	not the owner:  spare --records arrive--> syncing --all have arrived--> inSync
@@ -16,7 +16,7 @@ import "slices"
 // The second machine says how far the receiver of this node's records has got. The receiver is the backup if this node
 // is the owner, and the owner in a handoff:
 //
-//	rejected <--no capacity--> sendingAll --end marker confirmed--> sendingChanges <--new history--> sendingEnd
+//	blocked <--no capacity--> sendingAll --end marker confirmed--> sendingChanges <--new history--> sendingEnd
 
 // state is what this node is to a partition.
 type state uint8
@@ -51,8 +51,8 @@ const (
 
 func (h handoff) newest() bool { return h >= handoffNewest }
 
-// role is this node's part in a partition under one membership view. It changes under Store.mu and Partition.mu, so
-// either lock is enough to read it.
+// role is this node's part in a partition under one membership view. It changes under both Store.mu and Partition.mu,
+// so either lock is enough to read it.
 type role struct {
 	id      int
 	view    ViewID // the view that gave the role
@@ -64,7 +64,7 @@ type role struct {
 
 	since     int64 // when the owner began to wait, or the handoff began
 	idleTicks int   // since the records here were last needed
-	late      bool  // Store.HandOffsLate has counted the handoff
+	late      bool  // Store.HandoffsLate has counted the handoff
 
 	restored []*restored
 }
@@ -191,7 +191,7 @@ type sender struct {
 // resendEnd makes the receiver get another end marker, which carries the history and the time of any loss.
 func (s *sender) resendEnd() { s.progress = min(s.progress, sendingEnd) }
 
-// confirmed takes in the receiver's reply to a section.
+// confirmed applies the receiver's reply to a section.
 func (s *sender) confirmed(sec section) {
 	s.drops = s.drops[sec.drops:]
 	switch {

@@ -1,23 +1,45 @@
-// Package replica keeps the records of keys, and carries them to the backup, to the next owner and into the state file.
-// It never reads the data of a record, so any kind of state can live at an owner.
+// Package replica stores the records of keys, and carries them to the backup, to the next owner and into the state
+// file. It never interprets a record, so an owner can keep any kind of state. Times are local nanoseconds.
 //
-// A node sends the records of a partition to one member at most. The owner sends them to the backup. Any other node
-// sends them to the owner, if the owner may lack some: that is a hand-off. The backup overwrites, the owner merges.
+// A node sends the records of a partition to at most one member. The owner replicates them to the backup, which
+// overwrites its own. Any other node sends them to the owner if the owner may lack some, and the owner merges them:
+// that is a handoff. state.go has the states of a partition and all their transitions.
 //
-// # Words
+// # A handoff
 //
-//   - role: what a node does for a partition under one member table. It is the owner, the backup, or neither.
-//   - open: the owner may decide, because the former owner has stopped and the newest records have arrived.
-//   - epoch: one node's time as the owner of a partition.
-//   - copy: the records of a partition from a state file.
-//   - history: the member tables whose changes the records of a partition include.
+// A new membership view moves a partition from A to B, and both are alive.
 //
-// roles.go says who sends what after a change of members, and how long backups are kept. stream.go sends.
-// receive.go receives. encoding.go has the bytes. file.go writes and reads state files. restore.go brings them to
-// the owners. history.go tells old files from new ones. clearing.go empties a space of values.
-// lineage.go remembers the former owners whose crash concerns a node. fetch.go brings single records ahead of a
-// hand-off. tied.go keeps changes together. scan.go reads the names of records.
-// All times are nanoseconds of this node's clock.
+//  1. Each node calls [Store.Adopt], and role.enterView picks its state. A stops deciding and enters handoffNewest.
+//     B enters awaitingRecords.
+//  2. A's [Store.Flush] sends the records and then an end marker (packSection). B merges them ([Store.Receive], put).
+//  3. Meanwhile B can [Store.Fetch] the record of a requested key, and decide for it ([Store.DecidesEarly]).
+//  4. The end marker proves that A has stopped and that B has the newest records (receiveEnd). B merges any snapshots
+//     from state files ([Store.MoveSnapshots]), opens the partition (role.tryOpen) and replicates it to its backup.
+//  5. B's reply completes the handoff (finishSection). Unless A is the new backup, its [Store.Tick] drops the records
+//     after keepBackupTicks.
+//
+// # A failover
+//
+// The owner A crashes, and a new view removes it once its lease has expired or it is proven dead.
+//
+//  1. The backup was inSync, so it now has the newest records (role.hasNewestAfter).
+//  2. Usually the backup is the new owner. There is no former owner to wait for, so [Store.Adopt] takes it through
+//     fencing to open. If another member is the new owner, the backup hands off to it as above.
+//  3. If the backup has crashed too, no end marker with the newest records arrives. [Store.Open] stops waiting when all
+//     members have finished their handoffs, or at the handoff timeout, and records the loss ([Partition.LostAt]).
+//  4. If A was only isolated, its records are merged with the new owner's when it rejoins (handoffStale, put).
+//
+// # Invariants
+//
+//   - A node decides for a key only while it has a lease, owns the partition, and knows that the former owner has
+//     stopped ([Store.AssertLeaseholder]).
+//   - Records are accepted only from a member with the same view, so both sides agree on their roles.
+//   - A partition has at most one replication message in flight, so its changes arrive in order.
+//
+// # Lock order
+//
+// Store.mu, then one Partition.mu. A decision takes only the latter. The methods of [Contents] and all functions of
+// [Config] except Send may run under both. Send and the callbacks of [Store.Confirm] run under neither.
 package replica
 
 import (
@@ -33,79 +55,78 @@ import (
 // Record is the state of one key.
 type Record = keytable.Record
 
-// Tombstone is the data of a record that stands for no record. It overwrites the key at the backup.
-// It is an unfinished varint, so Contents takes it for a damaged record.
+// Tombstone is the data of a record that marks a deleted key, so that the deletion reaches the backup. It is an
+// incomplete varint, so Contents treats it as a corrupt record.
 const Tombstone = "\x80"
 
-// Contents is the side that can read records. Its methods run under the lock of a partition.
+// Contents interprets records for the store. Its methods run under the lock of a partition.
 type Contents interface {
-	// Merge joins two records of one key. Merging the same record again must change nothing.
+	// Merge combines two records of one key. It must be idempotent.
 	Merge(now int64, mine, theirs *Record) *Record
-	// Expires checks a record before its eviction. It returns until when the record is really needed.
-	// It may read other records of the partition.
+	// Expires is called before a record is evicted, and returns until when it is really needed. It may read other records
+	// of the partition.
 	Expires(p *Partition, now int64, r *Record) int64
-	// Costly says that Expires would take far longer for this record than for most.
+	// Costly reports whether Expires takes far longer for this record than for most.
 	Costly(r *Record) bool
-	// Flush writes the state that is kept outside the records into them. They stay complete until the lock is released.
+	// Flush writes back any state that is cached outside the records. They stay current until the lock is released.
 	Flush(p *Partition)
-	// FromFile may replace the data of a record from a state file, before the store takes it in.
+	// FromFile may rewrite the data of a record from a state file before it is stored.
 	FromFile(r *Record)
-	// Imported is told of each record that another member has changed in a partition for which this node decides.
+	// Imported is called for each record that another member has changed in an open partition.
 	Imported(now int64, r *Record)
-	// Merged is told of each record from elsewhere that an owner, or a node that hands off, has taken in.
-	// It may change records.
+	// Merged is called for each incoming record that is stored at an owner or during a handoff. It may change records.
 	Merged(p *Partition, now int64, r *Record)
 }
 
-// Config is what a Store needs. A Store without Send owns all partitions for ever.
+// Config configures a Store. A Store without Send is standalone, and owns all partitions forever.
 type Config struct {
 	Partitions int
-	Dedicated  int // so many partitions at the end have streams of their own, so no other partition waits behind them
+	Dedicated  int // this many partitions at the end have separate streams, so that they delay no others
 	Budget     *budget.Budget
 	Contents   Contents
 
 	Tick       int64
 	Now        func() int64
-	MaxMessage func() int                                                            // bytes of a packet
+	MaxMessage func() int                                                            // the size of a packet
 	Send       func(to string, msg []byte, done func(reply []byte, err error)) error // to the member's Store.Receive
-	Wake       func()                                                                // asks for Open and Flush
+	Wake       func()                                                                // schedules Open and Flush
 
-	// OwnTime returns a function that converts the times of a member's clock to this node's clock.
+	// LocalTime returns a function that converts times from a member's clock to this node's.
 	LocalTime func(member string, now int64) func(int64) int64
 
-	LastContact   func(member string) int64 // when the member last answered
-	ShuttingDown  func() bool               // all members leave, so nobody needs this node to take more partitions
-	HasStateFiles bool                      // nodes have state files
+	LastContact   func(member string) int64 // when the member last responded
+	ShuttingDown  func() bool               // all members are leaving, so this node need not take more partitions
+	HasStateFiles bool
 }
 
 // Store holds the records of one node. It is safe for concurrent use.
 type Store struct {
-	// HandOffsIn, HandOffsOut and HandOffsLate count partitions. Evicted counts records.
+	// HandoffsIn, HandoffsOut and HandoffsLate count partitions. Evicted counts records.
 	HandoffsIn, HandoffsOut, HandoffsLate, Evicted atomic.Uint64
-	// Refused counts the whole partitions for which this node had no room.
+	// Rejected counts the offers of whole partitions for which this node had no capacity.
 	Rejected atomic.Uint64
-	// Arrivals counts the whole partitions and the copies that this node has got. Their senders forget them soon.
+	// Arrivals counts the whole partitions and the snapshots received. Their senders drop them soon afterwards.
 	Arrivals atomic.Uint64
 
 	cfg       Config
 	parts     []Partition
 	leaseEnd  atomic.Int64
-	swept     atomic.Uint32 // the partition at which eviction goes on
+	swept     atomic.Uint32 // the partition after which eviction resumes
 	fetching  atomic.Int32  // fetches that wait for a reply
 	busyUntil atomic.Int64  // see MovesBulk
 
-	mu        sync.Mutex // guards the rest, and the role of each partition. Take it before the lock of a partition.
+	mu        sync.Mutex // guards the fields below; see also role and sender
 	view      ViewID
 	streams   []*stream
 	snapshots int      // the total length of role.restored
-	movedAt   int64    // when a hand-off from or to this node last made progress
-	confirmed []waiter // to be told by the next Flush
-	leaving   bool     // a table has marked this node
+	movedAt   int64    // when a handoff from or to this node last made progress
+	confirmed []waiter // to be called by the next Flush
+	leaving   bool     // a view has marked this node as leaving
 
-	arriving map[arrival][]byte // the fragments so far
+	arriving map[arrival][]byte // the fragments received so far
 }
 
-// Partition is the records of one slot of the ring. Use it between Store.Lock and Unlock.
+// Partition holds the records of one slot of the ring. Use it between Store.Lock and Unlock.
 type Partition struct {
 	*keytable.Table
 
@@ -145,18 +166,18 @@ func New(cfg Config) *Store {
 
 func (s *Store) alone() bool { return s.cfg.Send == nil }
 
-// beyondBound says that so many bytes leave no room for a whole partition.
-// New keys end at the bound on memory. The margin is for their backups, and for partitions that move.
+// overCapacity reports whether a node that uses this much memory should reject a whole partition. New keys stop at the
+// memory limit, and the margin above it is for their backups and for partitions that move.
 func (s *Store) overCapacity(bytes int64) bool {
 	bound := s.cfg.Budget.MaxBytes()
 	margin := bound / 4
 	return bytes-margin > bound
 }
 
-// SetLease says until when this node may decide for the partitions that it owns.
+// SetLease sets until when this node may decide for the partitions that it owns.
 func (s *Store) SetLease(until int64) { s.leaseEnd.Store(until) }
 
-// Lock locks a partition, and says whether this node may decide for its keys.
+// Lock locks a partition, and reports whether this node may decide for its keys.
 func (s *Store) Lock(partition int, now int64) (p *Partition, decides bool) {
 	p = &s.parts[partition]
 	p.mu.Lock()
@@ -166,7 +187,7 @@ func (s *Store) Lock(partition int, now int64) (p *Partition, decides bool) {
 	return p, p.state == open && s.Leased(now)
 }
 
-// Leased says that this node may decide for the partitions that are open. It takes no lock.
+// Leased reports whether this node may decide for its open partitions. It takes no lock.
 func (s *Store) Leased(now int64) bool {
 	return s.alone() || now < s.leaseEnd.Load()
 }
@@ -177,18 +198,18 @@ func (s *Store) ValueBytes(partition int) int64 { return s.parts[partition].Valu
 // ID returns the number of the partition.
 func (p *Partition) ID() int { return p.id }
 
-// OwnedUnder says whether a table makes this node the owner. known is false if the role comes from another table.
-func (p *Partition) OwnedUnder(table ViewID) (owned, known bool) {
-	return p.state.owns(), p.view == table
+// OwnedUnder reports whether a view makes this node the owner. known is false if the partition is in another view.
+func (p *Partition) OwnedUnder(view ViewID) (owned, known bool) {
+	return p.state.owns(), p.view == view
 }
 
-// HasAll says that no record is missing here, but for the owner's latest changes.
+// HasAll reports whether this node has all records, except perhaps the owner's latest changes.
 func (p *Partition) HasAll() bool { return p.state.upToDate() }
 
-// Unlock ends the use of the partition.
+// Unlock unlocks the partition.
 func (p *Partition) Unlock() { p.mu.Unlock() }
 
-// LostAt returns when records were lost, because owner and backup failed together. 0 means that none are missing.
+// LostAt returns when records were lost because owner and backup failed together, or 0 if none are missing.
 func (p *Partition) LostAt() int64 {
 	if p.fetches.inUse() { // this node decides only for the keys that it has fetched
 		return p.fetches.lostAt
@@ -196,23 +217,23 @@ func (p *Partition) LostAt() int64 {
 	return p.lostAt
 }
 
-// Write numbers a change. epoch names one node's time as the partition's owner, and serial grows within that time.
-// epoch is 0 in a store that no other node knows.
+// Write numbers a change. The owner epoch identifies one node's uninterrupted ownership of the partition, and is 0 in a
+// standalone store. Unlike the epoch of a view, it is not ordered. serial increases within an owner epoch.
 func (p *Partition) Write() (epoch uint32, serial uint64) {
 	p.writes++
 	return p.ownerEpoch, p.writes
 }
 
-// IsOpen says that this node is the owner, and waits for no records.
+// IsOpen reports whether this node is the owner and waits for no records.
 func (p *Partition) IsOpen() bool { return p.state == open }
 
-// Owned says that this node is the owner, although it may not decide yet.
+// Owned reports whether this node is the owner, even if it may not decide yet.
 func (p *Partition) Owned() bool { return p.state.owns() }
 
-// Epoch returns the epoch of Write.
+// OwnerEpoch returns the owner epoch: see Write.
 func (p *Partition) OwnerEpoch() uint32 { return p.ownerEpoch }
 
-// OwnEpoch returns the epoch of a partition that this node owns, and 0 for any other.
+// OwnerEpoch returns the owner epoch of a partition that this node owns, and 0 for any other.
 func (s *Store) OwnerEpoch(partition int) uint32 {
 	p, _ := s.Lock(partition, 0)
 	defer p.Unlock()
@@ -234,24 +255,24 @@ func (s *Store) each(f func(p *Partition)) {
 	}
 }
 
-// Evict drops records that have expired. It stops when it has looked at about maxRecords records.
-// due is when the next record expires, in the partitions that Evict has visited. It is later than now.
+// Evict drops expired records, and stops after examining about maxRecords. due is the next expiry in the partitions
+// that it has visited, and is later than now.
 func (s *Store) Evict(now int64, maxRecords int) (evicted int, due int64) {
 	return s.sweep(now, now, maxRecords, len(s.parts))
 }
 
-// EvictSome is Evict for the next few partitions, so that all have their turn within so many calls.
-// It drops only records that have expired by the time before.
+// EvictSome is Evict for the next few partitions, so that the given number of calls covers all of them. It drops only
+// records that had expired by the time before.
 func (s *Store) EvictSome(now, before int64, maxRecords, calls int) {
 	partitions := (len(s.parts) + calls - 1) / calls // rounded up
 	s.sweep(now, before, maxRecords, partitions)
 }
 
-// maxCostly bounds the costly records that one sweep checks. A caller can let all of them expire at once, in one
-// partition, and the tick must not wait for that.
+// maxCostly bounds the costly records that one sweep checks. A client can make all of them expire at once in one
+// partition, which must not stall the tick.
 const maxCostly = 1000
 
-// sweep drops the records that have expired by the time before, in the next few partitions. It returns as Evict does.
+// sweep implements Evict and EvictSome for the given number of partitions.
 func (s *Store) sweep(now, before int64, maxRecords, partitions int) (evicted int, due int64) {
 	due = math.MaxInt64
 	costly := 0
@@ -280,8 +301,8 @@ func (s *Store) sweep(now, before int64, maxRecords, partitions int) (evicted in
 	return evicted, due
 }
 
-// Drop forgets the records of a table without looking at them. It skips the partitions that this node has owned
-// since before the time since. A backup waits for its owner, which may still use the table.
+// Drop deletes the records of a table without examining them. It skips the partitions that this node has owned since
+// before the time since, and those that it backs up, because their owner may still use the table.
 func (s *Store) Drop(table string, since int64) {
 	s.each(func(p *Partition) {
 		ownedBefore := p.state.owns() && p.since < since
@@ -297,13 +318,13 @@ func (s *Store) Drop(table string, since int64) {
 		switch {
 		case p.to != nil:
 			p.drops = append(p.drops, table)
-		case !p.state.owns(): // the history would say that the owner has dropped these keys
+		case !p.state.owns(): // the history would claim that the owner has deleted these keys
 			p.history = nil
 		}
 	})
 }
 
-// Has says whether the store may have records of a table.
+// Has reports whether the store may have records of a table.
 func (s *Store) Has(table string) (has bool) {
 	s.each(func(p *Partition) { has = has || p.Has(table) })
 	return has
@@ -325,7 +346,8 @@ func (s *Store) Count(byTable map[string]int) (sum int) {
 	return sum
 }
 
-// put takes in a record from elsewhere. It is stored beyond the bounds on memory, or its use would be forgotten.
+// put stores or merges a record from another node or a state file. It ignores the memory limit, because dropping the
+// record would lose its usage.
 func (s *Store) put(p *Partition, now int64, r, scratch *Record) {
 	if r.Table == clearedSpaces {
 		s.putMark(p, r)
@@ -337,8 +359,9 @@ func (s *Store) put(p *Partition, now int64, r, scratch *Record) {
 	if p.state == open {
 		s.cfg.Contents.Flush(p)
 	}
-	// A tombstone can meet a hand-off, at either end. Its sender has seen the record here, so a merge would undo it.
-	onlyStores := p.state.upToDate() && p.state != open // this node has the owner's last records, and decides nothing
+	// A tombstone can arrive at either end of a handoff. Its sender has seen the local record, and a merge would undo the
+	// deletion.
+	onlyStores := p.state.upToDate() && p.state != open // this node has the owner's latest records, and does not decide
 	if onlyStores && string(r.Data) == Tombstone {
 		p.Put(r, true)
 		return

@@ -6,34 +6,34 @@ import (
 )
 
 const (
-	// window is how many packets may be on their way to one member. Those of several nodes fit into a socket buffer.
+	// window is the number of packets that may be in flight to a member. Those of several nodes fit a socket buffer.
 	window = 16
-	// batch is how many packets a message may have if nobody waits for it. They share one reply.
+	// batch is the number of packets in a message that nobody waits for. They share one reply.
 	batch = 4
-	// A whole partition of bulkFrom bytes or more goes in large messages. Packets would need too many round trips.
+	// A whole partition of at least bulkFrom bytes is sent in large messages, to save round trips.
 	bulkFrom   = 8 << 10
 	bulkBytes  = 256 << 10
-	bulkWindow = 2 // how many of them may be on their way to one member
-	// busyAfterBulk is how long a node stays busy after such a partition. It writes its state file, for example.
+	bulkWindow = 2 // the number of them that may be in flight to a member
+	// busyAfterBulk is how long a node stays busy after moving such a partition, for example with its state file.
 	busyAfterBulk = int64(2 * time.Second)
-	// maxLag is for how long a backup may owe an answer before it counts as incomplete.
+	// maxLag is how long a reply may be outstanding before the backup's partitions count as under-replicated.
 	maxLag = int64(2 * time.Second)
 )
 
 // stream sends the records of some partitions to one member.
 type stream struct {
 	member    Member
-	dedicated bool         // see Config.Apart
+	dedicated bool         // see Config.Dedicated
 	users     int          // partitions
 	queue     []*Partition // those that have something to send
 	inFlight  int          // packets, at most
-	bulks     int          // large messages on their way: see bulkFrom
-	busyAt    int64        // since when the member owes an answer; 0: it owes none
-	backoff   int64        // the backoff; it grows with each failure in a row
-	resumeAt  int64        // nothing is sent before
+	bulks     int          // large messages in flight: see bulkFrom
+	busyAt    int64        // since when a reply has been outstanding, or 0
+	backoff   int64        // grows with each consecutive failure
+	resumeAt  int64        // the end of the backoff
 }
 
-// flight is one message on its way.
+// flight is a message in flight.
 type flight struct {
 	stream   *stream
 	view     ViewID
@@ -50,8 +50,8 @@ type section struct {
 	drops    int    // how many of p.drops are in it
 	tied     uint64 // see ties.untie
 	more     bool   // not all changes fit
-	last     bool   // the receiver has all records after it
-	rejected bool   // the receiver has taken only the records of the waiters
+	last     bool   // it ends with the end marker
+	rejected bool   // the receiver has rejected the offer, and stored only the records before it
 }
 
 // waiter waits until a second member has the record of a key.
@@ -60,7 +60,7 @@ type waiter struct {
 	done       func()
 }
 
-// sendAllTo begins anew with a member that has none of the records. The zero Member stands for nobody.
+// sendAllTo restarts replication with a member that has none of the records. The zero Member means nobody.
 func (s *Store) sendAllTo(p *Partition, m Member) {
 	s.leaveStream(p)
 	p.sender = sender{}
@@ -74,7 +74,7 @@ func (s *Store) sendAllTo(p *Partition, m Member) {
 	s.joinStream(p, m)
 }
 
-// leaveStream takes a partition out of its stream. The stream ends with its last partition.
+// leaveStream removes a partition from its stream, and deletes the stream with its last partition.
 func (s *Store) leaveStream(p *Partition) {
 	old := p.to
 	if old == nil {
@@ -87,7 +87,7 @@ func (s *Store) leaveStream(p *Partition) {
 	}
 }
 
-// joinStream adds a partition to the stream to a member, and ends any pause of that stream.
+// joinStream adds a partition to the stream to a member, and resets that stream's backoff.
 func (s *Store) joinStream(p *Partition, m Member) {
 	dedicated := p.id >= len(s.parts)-s.cfg.Dedicated
 	i := slices.IndexFunc(s.streams, func(t *stream) bool { return t.member == m && t.dedicated == dedicated })
@@ -100,8 +100,8 @@ func (s *Store) joinStream(p *Partition, m Member) {
 	p.to.backoff, p.to.resumeAt = 0, 0
 }
 
-// Confirm runs done when the backup or the next owner has the key's record, or when there is no other member.
-// Call Flush afterwards. Confirm keeps both strings.
+// Confirm runs done when the backup or the next owner has the key's record, or when there is no other member. Call
+// Flush afterwards. Confirm retains both strings.
 func (s *Store) Confirm(partition int, table, key string, done func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -114,20 +114,20 @@ func (s *Store) Confirm(partition int, table, key string, done func()) {
 	p.enqueue()
 }
 
-// confirm lets the next Flush tell the first n waiters of a partition.
+// confirm passes the first n waiters of a partition to the next Flush.
 func (s *Store) confirm(p *Partition, n int) {
 	s.confirmed = append(s.confirmed, p.waiters[:n]...)
 	p.waiters = slices.Delete(p.waiters, 0, n)
 }
 
-// Lag returns for how long the backup of a partition has owed an answer.
+// Lag returns how long a reply from the backup of a partition has been outstanding.
 func (s *Store) Lag(partition int, now int64) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.parts[partition].to.lag(now)
 }
 
-// lag returns for how long the member has owed an answer. t may be nil.
+// lag returns how long a reply from the member has been outstanding. t may be nil.
 func (t *stream) lag(now int64) int64 {
 	if t == nil || t.busyAt == 0 {
 		return 0
@@ -135,8 +135,8 @@ func (t *stream) lag(now int64) int64 {
 	return now - t.busyAt
 }
 
-// UnderReplicated counts the owned partitions whose backup has not got all records yet, or has stopped answering.
-// A partition that can have no backup does not count.
+// UnderReplicated counts the owned partitions whose backup lacks records or has stopped responding. A partition that
+// can have no backup does not count.
 func (s *Store) UnderReplicated(now int64) (n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -148,7 +148,7 @@ func (s *Store) UnderReplicated(now int64) (n int) {
 	return n
 }
 
-// enqueue lets the next Flush send the partition's news, if it has any.
+// enqueue queues the partition for the next Flush if it has anything to send.
 func (p *Partition) enqueue() {
 	if p.to == nil || p.queued || p.flight != nil {
 		return
@@ -162,10 +162,11 @@ func (p *Partition) enqueue() {
 	}
 }
 
-// complete says that this node waits for no further records of the partition, so it may tell a receiver "that is all".
+// complete reports whether this node expects no more records of the partition, and so may send an end marker.
 func (p *Partition) complete() bool { return p.state == open || p.handsOff() }
 
-// Flush sends as much as the members take. It returns when it wants to be called again, or 0.
+// Flush sends as much as the windows allow, and runs the confirmed waiters. It returns the time of the next retry, or
+// 0.
 func (s *Store) Flush(now int64) (next int64) {
 	var flights []*flight
 	s.mu.Lock()
@@ -201,7 +202,7 @@ func (s *Store) Flush(now int64) (next int64) {
 	return next
 }
 
-// pack fills a message. Partitions that somebody waits for go first.
+// pack builds the next message of a stream. Partitions that somebody waits for go first.
 func (s *Store) pack(t *stream, now int64) *flight {
 	f := &flight{stream: t, view: s.view, packets: 1}
 	size := s.cfg.MaxMessage()
@@ -232,7 +233,7 @@ func (s *Store) pack(t *stream, now int64) *flight {
 	return f
 }
 
-// bulky says that a large partition goes as a whole, and that nobody waits for one of its records.
+// bulky reports whether a large partition is being sent whole, and nobody waits for one of its records.
 func (p *Partition) bulky() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -240,19 +241,20 @@ func (p *Partition) bulky() bool {
 	return sendsAll && len(p.waiters) == 0 && p.Bytes() >= bulkFrom
 }
 
-// noteMove notes that the move of a whole partition begins or ends at this node. The caller holds p.mu.
+// noteMove records that the move of a whole partition begins or ends at this node. The caller holds p.mu.
 func (s *Store) noteMove(p *Partition, now int64) {
 	if p.Bytes() >= bulkFrom {
 		s.busyUntil.Store(now + busyAfterBulk)
 	}
 }
 
-// MovesBulk says that this node is busy with large partitions that it sends or takes in. It takes no lock.
+// MovesBulk reports whether this node is busy sending or receiving large partitions. It takes no lock.
 func (s *Store) MovesBulk(now int64) bool { return now < s.busyUntil.Load() }
 
 func (p *Partition) urgent() bool { return len(p.waiters) > 0 || p.handsOff() }
 
-// packSection writes the dropped tables, the tied records, those that somebody waits for, and then all others.
+// packSection writes the dropped tables, the tied records, the records that somebody waits for, all other unsent
+// records, and finally the end marker if it is due.
 func (s *Store) packSection(p *Partition, f *flight) section {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -276,7 +278,7 @@ func (s *Store) packSection(p *Partition, f *flight) section {
 	if p.progress.sendsAll() && keptHere {
 		e.partition(offer)
 	}
-	if p.progress == blocked { // only ask whether there is room now
+	if p.progress == blocked { // only ask whether there is capacity now
 		return sec
 	}
 	p.Collect(func(r *Record) bool { return p.isTied(r) || written[recordName{r.Table, r.Key}] || e.record(r) })
@@ -290,7 +292,7 @@ func (s *Store) packSection(p *Partition, f *flight) section {
 }
 
 // writeAwaited writes the records that somebody waits for, and moves the waiters that they serve to the front.
-// One copy of a record serves all its waiters, also those behind a record that does not fit.
+// One copy of a record serves all its waiters, even those behind a record that does not fit.
 func (p *Partition) writeAwaited(e *encoder, sec *section) (written map[recordName]bool) {
 	if len(p.waiters) == 0 {
 		return nil
@@ -317,7 +319,7 @@ func (p *Partition) writeAwaited(e *encoder, sec *section) (written map[recordNa
 	return written
 }
 
-// readReply says whether the receiver has taken the message, and marks the sections that it has refused.
+// readReply reports whether the receiver has accepted the message, and marks the sections that it has rejected.
 func (f *flight) readReply(reply []byte) bool {
 	v, rejected := readReply(reply)
 	for i := range f.sections {
@@ -326,7 +328,7 @@ func (f *flight) readReply(reply []byte) bool {
 	return v == accepted
 }
 
-// finish takes in what became of a message, and sends the next ones.
+// finish handles the outcome of a message, and sends the next ones.
 func (s *Store) finish(f *flight, ok bool) {
 	now, t := s.cfg.Now(), f.stream
 	s.mu.Lock()
@@ -343,13 +345,13 @@ func (s *Store) finish(f *flight, ok bool) {
 		s.cfg.Wake()
 	}
 	for _, sec := range f.sections {
-		if sec.p.flight != f { // the partition has begun anew: see sendAllTo
+		if sec.p.flight != f { // replication has restarted: see sendAllTo
 			continue
 		}
 		if ok && !sec.rejected && sec.p.handsOff() {
 			s.movedAt = now
 		}
-		if f.view != s.view { // the receiver must hear again under the new table that it has all
+		if f.view != s.view { // the receiver needs another end marker under the new view
 			sec.last = false
 		}
 		s.finishSection(sec, ok, now)
@@ -358,7 +360,7 @@ func (s *Store) finish(f *flight, ok bool) {
 	s.Flush(now)
 }
 
-// finishSection takes in what became of one partition's part of a message, and ends a hand-off that is complete.
+// finishSection handles the outcome of one section, and ends a handoff that is complete.
 func (s *Store) finishSection(sec section, ok bool, now int64) {
 	p := sec.p
 	p.mu.Lock()
@@ -375,7 +377,7 @@ func (s *Store) finishSection(sec section, ok bool, now int64) {
 		s.noteMove(p, now)
 	}
 	switch {
-	case p.progress == blocked && len(p.waiters) == 0: // the tick asks again
+	case p.progress == blocked && len(p.waiters) == 0: // the tick repeats the offer
 		s.cfg.Wake()
 	case p.handsOff() && p.progress == sendingChanges && len(p.drops) == 0:
 		p.handoffDone()

@@ -8,9 +8,8 @@ import (
 	"strings"
 )
 
-// Changed records travel one by one, so a crash may leave the backup with any part of them. Tied records are the
-// exception: each message of a partition has all of them, until the receiver has confirmed one of these messages.
-// So the receiver gets the changes of tied records all together, or not at all.
+// Records are replicated individually, so a crash may leave the backup with any subset of the changes. Tied records are
+// replicated atomically: every message for a partition carries all of them, until the receiver has confirmed one.
 
 // maxTiedBytes bounds the tied records of a partition, and so the size of a message.
 const maxTiedBytes = 64 << 10
@@ -22,14 +21,14 @@ type tie struct {
 	bytes  int
 }
 
-// ties has the tied records of a partition.
+// ties holds the tied records of a partition.
 type ties struct {
 	records map[recordName]tie
 	calls   uint64 // of Tie
 	bytes   int
 }
 
-// MayTie says that there is room for more tied records. Otherwise the receiver must confirm some first.
+// MayTie reports whether more records can be tied. If not, the receiver must confirm some first.
 func (p *Partition) MayTie() bool { return p.ties.bytes < maxTiedBytes }
 
 // Tie ties a record to the other tied records. Call it under the same lock as the change of the record.
@@ -49,7 +48,7 @@ func (p *Partition) Tie(table, key string) {
 	t.records[name] = tie{number: t.calls, bytes: size}
 }
 
-// isTied says that writeTied writes a record.
+// isTied reports whether writeTied writes r.
 func (p *Partition) isTied(r *Record) bool {
 	_, tied := p.ties.records[recordName{r.Table, r.Key}]
 	return tied
@@ -69,7 +68,7 @@ func (p *Partition) writeTied(e *encoder) (upTo uint64) {
 	return p.ties.calls
 }
 
-// inOrder returns the names in the order of the calls. The order of a map would spoil the replay of a seeded test.
+// inOrder returns the names in the order of the calls to Tie. Map order would make simulations nondeterministic.
 func (t *ties) inOrder() []recordName {
 	if len(t.records) == 0 {
 		return nil
@@ -79,7 +78,7 @@ func (t *ties) inOrder() []recordName {
 	})
 }
 
-// untie ends the ties that the receiver has confirmed.
+// untie releases the records that the receiver has confirmed.
 func (t *ties) untie(upTo uint64) {
 	for name, x := range t.records {
 		if x.number <= upTo {
