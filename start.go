@@ -174,14 +174,15 @@ func (w network) Request(to string, msg []byte, done func([]byte, error)) error 
 
 // setView tells the engine and the watcher about the members. The first view starts the engine.
 func (n *Node) setView(v *cluster.View) {
-	view := hybrid.View{Alive: map[string]uint64{}, Reached: v.SeedQuorum, HandoffTimeout: v.Settle, Grace: engineGrace(v.Grace)}
+	gossip := hybrid.Gossip{Alive: map[string]uint64{}, Reached: v.SeedQuorum,
+		HandoffTimeout: v.Settle, Grace: engineGrace(v.Grace)}
 	for _, m := range v.Members {
-		view.Alive[m.Name] = m.Process()
+		gossip.Alive[m.Name] = m.Process()
 	}
 	for _, l := range v.Lost {
-		view.Lost = append(view.Lost, hybrid.Lost{Name: l.Name, Left: l.Left})
+		gossip.Lost = append(gossip.Lost, hybrid.Lost{Name: l.Name, Left: l.Left})
 	}
-	n.parts.Engine.SetView(view)
+	n.parts.Engine.SetGossip(gossip)
 	n.watcher.View(v, time.Now())
 	if v.Seq == 1 {
 		n.parts.Engine.Run()

@@ -43,7 +43,7 @@ func racing(t *testing.T, nodes int, cfg Config, s Spec) (limits []*Limit) {
 		before := runtime.GOMAXPROCS(4) // more threads than cores, so the system preempts them anywhere
 		t.Cleanup(func() { runtime.GOMAXPROCS(before) })
 	}
-	engines, view := map[string]*Engine{}, View{Alive: map[string]uint64{}, Reached: true}
+	engines, view := map[string]*Engine{}, Gossip{Alive: map[string]uint64{}, Reached: true}
 	for i := range nodes {
 		if cfg.Node, cfg.Ring = fmt.Sprint("n", i), (ring.Config{Partitions: 5}); nodes > 1 {
 			cfg.Network = threads{cfg.Node, engines}
@@ -56,7 +56,7 @@ func racing(t *testing.T, nodes int, cfg Config, s Spec) (limits []*Limit) {
 			t.Fatal(err)
 		}
 		if limits = append(limits, l); nodes > 1 {
-			e.SetView(view)
+			e.SetGossip(view)
 		}
 		e.Run()
 		t.Cleanup(e.Close)

@@ -27,8 +27,8 @@ import (
 type (
 	// Network carries an engine's messages to other members.
 	Network = membership.Network
-	// View is what gossip knows: which processes there are.
-	View = membership.Gossip
+	// Gossip is what gossip knows: which processes there are.
+	Gossip = membership.Gossip
 	// Lost is a node that gossip no longer sees alive.
 	Lost = membership.Lost
 	// Info is the member table and the lease as one node sees them.
@@ -129,7 +129,7 @@ type Engine struct {
 	closedAt   atomic.Int64 // from then on no new request is decided
 }
 
-// New makes an engine. Run starts its loops. Until SetView is called it has no members.
+// New makes an engine. Run starts its loops. Until SetGossip is called it has no members.
 func New(cfg Config) *Engine { return newEngine(cfg, newLoops()) }
 
 func newEngine(cfg Config, loops driver) *Engine {
@@ -309,8 +309,8 @@ func (e *Engine) Fit(maxMessage int) { e.maxMessage.Store(int64(maxMessage)) }
 
 func (e *Engine) messageSize() int { return int(e.maxMessage.Load()) }
 
-// SetView takes in what gossip knows. The engine keeps v. Call it from one goroutine at a time.
-func (e *Engine) SetView(v View) { e.members.SetGossip(v) }
+// SetGossip updates what gossip knows. The engine retains v. Call it from one goroutine at a time.
+func (e *Engine) SetGossip(v Gossip) { e.members.SetGossip(v) }
 
 // Ready is closed when the node is in the member table, has a lease and has got its keys.
 func (e *Engine) Ready() <-chan struct{} { return e.members.Ready() }

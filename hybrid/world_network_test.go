@@ -20,15 +20,15 @@ var errNoMember = errors.New("no such member")
 
 // push tells the engine what the node sees.
 func (n *simNode) push() {
-	v := View{Alive: map[string]uint64{}, Reached: n.reachesMost()}
+	v := Gossip{Alive: map[string]uint64{}, Reached: n.reachesMost()}
 	for i, process := range n.view {
 		v.Alive[n.w.nodes[i].name] = process
 	}
-	n.e.SetView(v)
+	n.e.SetGossip(v)
 	n.settle()
 }
 
-// reachesMost is View.Reached.
+// reachesMost is Gossip.Reached.
 func (n *simNode) reachesMost() bool {
 	silent := 0
 	for _, o := range n.w.nodes[:n.w.seeds] {

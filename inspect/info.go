@@ -90,8 +90,9 @@ func (n *Node) Info() Info {
 }
 
 func (n *Node) member(v *cluster.View, m hybrid.MemberInfo) MemberInfo {
-	x := MemberInfo{Name: m.Name, State: Alive, Self: m.Name == n.parts.Name, Partitions: m.Partitions, Silent: m.Unresponsive,
-		Heard: m.SinceContact, InTable: m.InView, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased}
+	x := MemberInfo{Name: m.Name, State: Alive, Self: m.Name == n.parts.Name, Partitions: m.Partitions,
+		Silent: m.Unresponsive, Heard: m.SinceContact, InTable: m.InView,
+		Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased}
 	x.Zone = m.Zone
 	if c, ok := v.Member(m.Name); ok {
 		x.Addr = c.Addr
