@@ -70,6 +70,8 @@ var layers = []struct{ pkg, may string }{
 	{"hybrid/internal/index", ""},
 	{"hybrid/internal/quota", "bucket internal/wire"},
 	{"hybrid/internal/stats", "internal/budget internal/topk hybrid/internal/quota"},
+	{"hybrid/internal/permit", "internal/budget"},
+	{"hybrid/internal/reservation", "internal/wire hybrid/internal/quota"},
 	{"hybrid/internal/lease", "internal/wire"},
 	{"hybrid/internal/replica", blocks},
 	{"hybrid/internal/lowbalance", blocks + " hybrid/internal/replica"},

@@ -42,7 +42,8 @@ func (l *Limiter) Settle(ctx context.Context, r Receipt, actual int64, ago time.
 	return l.settle(ctx, r, actual, ago, nil)
 }
 
-func (l *Limiter) settle(ctx context.Context, r Receipt, actual int64, ago time.Duration, once *hybrid.Idempotency) Decision {
+func (l *Limiter) settle(ctx context.Context, r Receipt, actual int64, ago time.Duration,
+	once *hybrid.Idempotency) Decision {
 	if least := min(r.Cost, actual); least < 0 {
 		return l.bad(fmt.Errorf("%w: %d", errs.ErrNegativeCost, least))
 	}

@@ -23,8 +23,8 @@ const (
 //
 // A Reservation may be copied, and is safe for concurrent use. The zero value holds nothing.
 type Reservation struct {
-	node   *Node
-	ticket *hybrid.Ticket
+	node *Node
+	id   *hybrid.ReservationID
 }
 
 // Settlement is the answer of [Reservation.Commit] and [Reservation.Cancel]. [hybrid.Settlement] describes the fields:
@@ -68,11 +68,11 @@ func (once Idempotent) Reserve(ctx context.Context, ttl time.Duration, reqs []Re
 		return Reservation{}, rejected
 	}
 	once.mark("reserve", takes)
-	ticket, d := n.parts.Engine.Reserve(ctx, takes, cmp.Or(ttl, DefaultReservationTTL))
-	if ticket == nil {
+	id, d := n.parts.Engine.Reserve(ctx, takes, cmp.Or(ttl, DefaultReservationTTL))
+	if id == nil {
 		return Reservation{}, resultOf(d)
 	}
-	return Reservation{node: n, ticket: ticket}, resultOf(d)
+	return Reservation{node: n, id: id}, resultOf(d)
 }
 
 func checkReservation(ttl time.Duration, requests int) error {
@@ -88,36 +88,36 @@ func checkReservation(ttl time.Duration, requests int) error {
 // Reservation returns the reservation of an id, which any node of the cluster may have made. It asks no owner.
 // The error is ErrUnknownReservation for a damaged id. Only Commit and Cancel find out that an id is forged.
 func (n *Node) Reservation(id string) (Reservation, error) {
-	ticket, err := hybrid.ParseTicket(id)
+	parsed, err := hybrid.ParseReservationID(id)
 	if err != nil {
 		return Reservation{}, err
 	}
-	return Reservation{node: n, ticket: ticket}, nil
+	return Reservation{node: n, id: parsed}, nil
 }
 
 // ID returns the text for [Node.Reservation], which is safe in a URL. It is "" for the zero value.
 // The id is not encrypted: whoever has it can read its keys, and can settle the reservation.
 func (r Reservation) ID() string {
-	if r.ticket == nil {
+	if r.id == nil {
 		return ""
 	}
-	return r.ticket.String()
+	return r.id.String()
 }
 
 // Expires returns when the tokens come back, unless the reservation is settled before.
 func (r Reservation) Expires() time.Time {
-	if r.ticket == nil {
+	if r.id == nil {
 		return time.Time{}
 	}
-	return time.Unix(0, r.ticket.Ends)
+	return time.Unix(0, r.id.Ends)
 }
 
 // Requests returns what was reserved, without the parents. Each Cost is an estimate.
 func (r Reservation) Requests() (reqs []Request) {
-	if r.ticket == nil {
+	if r.id == nil {
 		return nil
 	}
-	for _, take := range r.ticket.Takes {
+	for _, take := range r.id.Takes {
 		reqs = append(reqs, Request{Limit: take.Limit, Key: take.Key, Cost: take.Cost, Plan: take.Quota.Plan,
 			Amounts: hybrid.RequestedAmounts(take.Quota)})
 	}
@@ -136,11 +136,11 @@ func (r Reservation) Requests() (reqs []Request) {
 //
 // The other errors are ErrUnknownReservation, ErrReservationExpired, ErrClosed, and ErrInvalid for wrong costs.
 func (r Reservation) Commit(ctx context.Context, costs ...int64) Settlement {
-	if r.ticket == nil {
+	if r.id == nil {
 		return Settlement{Err: fmt.Errorf("%w: nothing was reserved", ErrUnknownReservation)}
 	}
-	if len(costs) != len(r.ticket.Takes) {
-		return Settlement{Err: fmt.Errorf("%w: got %d, want %d", errs.ErrCosts, len(costs), len(r.ticket.Takes))}
+	if len(costs) != len(r.id.Takes) {
+		return Settlement{Err: fmt.Errorf("%w: got %d, want %d", errs.ErrCosts, len(costs), len(r.id.Takes))}
 	}
 	if least := slices.Min(costs); least < 0 {
 		return Settlement{Err: fmt.Errorf("%w: %d", errs.ErrNegativeCost, least)}
@@ -153,7 +153,7 @@ func (r Reservation) Commit(ctx context.Context, costs ...int64) Settlement {
 		}
 		limits[i] = l
 	}
-	return r.node.parts.Engine.Settle(context.WithoutCancel(ctx), r.ticket, limits, costs)
+	return r.node.parts.Engine.Settle(context.WithoutCancel(ctx), r.id, limits, costs)
 }
 
 // Cancel is Commit with costs of 0, which leaves room for one later Commit. After a Commit that has succeeded it

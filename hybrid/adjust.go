@@ -10,62 +10,66 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
-// Refund gives n tokens back to a key, never above the burst. An owner that is known to be unavailable is told later.
-// If the owner got the refund and has not answered in time, the error is ErrUnreachable.
+// do runs one operation on a key to completion, and returns the request with its result.
+// op needs only its Op, Key and arguments.
+func (l *Limit) do(ctx context.Context, op owner.Request) request {
+	r := request{Request: op}
+	if !r.init(l, op.Key, op.Op, op.N) {
+		return r
+	}
+	r.setIdempotency(op.Idempotency)
+	return *r.run(ctx)
+}
+
+// Refund returns n tokens to a key, up to its burst. If the owner is known to be unavailable, it receives the refund
+// later. If the refund was sent and the owner did not answer in time, the error is ErrUnreachable.
 func (l *Limit) Refund(ctx context.Context, key string, n int64) Decision {
-	return l.undo(ctx, key, n, bucket.Taken{}, nil)
+	return l.refund(ctx, key, n, bucket.Taken{}, nil)
 }
 
-// undo is Refund for the tokens of a known take. Nothing returns if the take is too old: see bucket.Rule.Refund.
-func (l *Limit) undo(ctx context.Context, key string, n int64, taken bucket.Taken, once *Idempotency) Decision {
-	var r request
-	if !r.init(l, key, owner.Refund, n) {
-		return r.corrected()
-	}
-	r.setIdempotency(once)
+// refund is Refund for the tokens of a known take. Nothing is returned if the take is too old: see bucket.Rule.Refund.
+func (l *Limit) refund(ctx context.Context, key string, n int64, taken bucket.Taken, once *Idempotency) Decision {
+	op := owner.Request{Op: owner.Refund, Key: key, N: n, Idempotency: once}
 	if taken != (bucket.Taken{}) {
-		r.At = l.e.Now() - int64(taken.Ago)
-		r.Reset = taken.Reset
+		op.At = l.e.Now() - int64(taken.Ago)
+		op.Reset = taken.Reset
 	}
-	done := r.run(ctx)
-	done.invalidateDenials(ctx)
-	return done.corrected()
+	r := l.do(ctx, op)
+	r.invalidateDenials(ctx)
+	return r.corrected()
 }
 
-// Charge takes n tokens of a key after the fact, whether they are there or not. Otherwise it is like Refund.
+// Charge takes n tokens from a key after the fact, even if that leaves it in debt. Otherwise it is like Refund.
 func (l *Limit) Charge(ctx context.Context, key string, n int64) Decision {
 	return l.charge(ctx, key, n, nil)
 }
 
 func (l *Limit) charge(ctx context.Context, key string, n int64, once *Idempotency) Decision {
-	var r request
-	if !r.init(l, key, owner.Charge, n) {
-		return r.corrected()
-	}
-	r.setIdempotency(once)
-	return l.runCharge(ctx, &r, key, n)
+	r := l.do(ctx, owner.Request{Op: owner.Charge, Key: key, N: n, Idempotency: once})
+	r.countCharge(n)
+	return r.corrected()
 }
 
-// ChargeNow is Charge for tokens that expire on their way. The owner drops them if they no longer count on arrival.
+// ChargeNow is like Charge, but the owner drops the charge if its tokens no longer count when it arrives.
 func (l *Limit) ChargeNow(ctx context.Context, key string, n int64) Decision {
-	var r request
-	if !r.init(l, key, owner.Charge, n) {
-		return r.corrected()
+	r := new(request)
+	if r.init(l, key, owner.Charge, n) {
+		r.SetExpiry(l.e.Now())
+		r = r.run(ctx)
 	}
-	r.SetExpiry(l.e.Now())
-	return l.runCharge(ctx, &r, key, n)
+	r.countCharge(n)
+	return r.corrected()
 }
 
-func (l *Limit) runCharge(ctx context.Context, r *request, key string, n int64) Decision {
-	done := r.run(ctx)
-	if done.result.OK && !done.answer.Duplicate {
-		l.catchUp()
-		l.stats.TopUsed.Note(key, min(n, spec.MaxBurst))
+// countCharge adds n tokens to the statistics of the key, if the request has charged them.
+func (r *request) countCharge(n int64) {
+	if r.result.OK && !r.answer.Duplicate {
+		r.limit.catchUp()
+		r.limit.stats.TopUsed.Note(r.Key, min(n, spec.MaxBurst))
 	}
-	return done.corrected()
 }
 
-// corrected returns the result of a refund or a charge. A limit in dry run refuses neither.
+// corrected returns the result of a refund or a charge. A limit in dry run denies neither.
 func (r *request) corrected() Decision {
 	d := r.result
 	if !d.OK && r.def.dryRunAdmits(d.Err) {
@@ -75,18 +79,14 @@ func (r *request) corrected() Decision {
 	return d
 }
 
-// Reset makes a key full again. The owner recalls all credit first. The error may be ErrUnreachable.
+// Reset makes a key full again. The owner first recalls all escrow. The error may be ErrUnreachable.
 func (l *Limit) Reset(ctx context.Context, key string) error {
-	var r request
-	if !r.init(l, key, owner.Reset, 0) {
-		return r.result.Err
-	}
-	done := r.run(ctx)
-	done.invalidateDenials(ctx)
-	return done.result.Err
+	r := l.do(ctx, owner.Request{Op: owner.Reset, Key: key})
+	r.invalidateDenials(ctx)
+	return r.result.Err
 }
 
-// Peek looks at a key at its owner. With ErrUnreachable, the State says what this node knew last.
+// Peek returns the state of a key at its owner. With ErrUnreachable, it returns the last state that this node knows.
 func (l *Limit) Peek(ctx context.Context, key string) (State, error) {
 	state, _, err := l.PeekQuota(ctx, key)
 	return state, err
@@ -94,10 +94,7 @@ func (l *Limit) Peek(ctx context.Context, key string) (State, error) {
 
 // PeekQuota is like Peek, and also returns the quota of the key's last take.
 func (l *Limit) PeekQuota(ctx context.Context, key string) (State, Quota, error) {
-	r := new(request)
-	if r.init(l, key, owner.Peek, 0) {
-		r = r.run(ctx)
-	}
+	r := l.do(ctx, owner.Request{Op: owner.Peek, Key: key})
 	return r.state(key), r.answer.Quota, r.result.Err
 }
 
@@ -127,8 +124,7 @@ func (r *request) state(key string) State {
 	if !r.def.Permits {
 		st.Reserved = d.Reserved
 		st.Spent = max(0, d.Used-d.Reserved)
-	}
-	if r.def.Permits && d.Used > 0 {
+	} else if d.Used > 0 {
 		st.Held = d.Used
 		st.ResetAfter = bucket.Never
 	}

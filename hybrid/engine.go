@@ -16,6 +16,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/lowbalance"
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/permit"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/hybrid/internal/stats"
 	"github.com/jatah-io/jatah/internal/budget"
@@ -112,7 +113,7 @@ type Engine struct {
 	defining  sync.Mutex
 	removed   []removal // under defining
 	takingAll keyLocks
-	permits   heldPermits
+	permits   *permit.Table[*Limit]
 	payments  payments
 	overflow  overflowState
 	stats     stats.Node
@@ -141,6 +142,7 @@ func newEngine(cfg Config, loops driver) *Engine {
 		budget:  budget.New(int64(cfg.MaxKeys), cfg.MaxMemory),
 	}
 	e.stats.Init(e.budget)
+	e.permits = permit.NewTable[*Limit](e.budget)
 	e.Fit(cfg.MaxMessage)
 	e.initMembers()
 	e.initOwners()
@@ -353,7 +355,7 @@ func (e *Engine) Close() {
 	e.forwarder.Close(e.Now())
 	e.returnEscrow()
 	e.members.Close()
-	e.permits.drop(e.budget, func(*Permit) bool { return true })
+	e.permits.RemoveFunc(func(*permitEntry) bool { return true })
 	e.loops.close()
 }
 

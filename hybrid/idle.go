@@ -75,7 +75,7 @@ func (e *Engine) nextDue(now int64) int64 {
 	for _, l := range lazymap.All(&e.limits) {
 		due = min(due, l.firstEnd())
 	}
-	return min(due, e.permits.firstEnd())
+	return min(due, e.permits.Due())
 }
 
 // firstExpiry returns a time before which no record of a store expires.

@@ -23,16 +23,8 @@ func (e *Engine) checkInvariants() error {
 	}
 	e.failover.Recount(&recount)
 	e.stats.Denials.Recount(&recount)
-	e.permits.recount(&recount)
+	e.permits.Recount(&recount)
 	// Scripts and overrides are held outside the engine, and definitions are released by the garbage collector.
 	return e.budget.Audit(&recount,
 		budget.Records, budget.Owned, budget.Backups, budget.Credit, budget.Permits, budget.Denials)
-}
-
-func (h *heldPermits) recount(recount *budget.Recount) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for _, p := range h.byNumber {
-		recount.Add(budget.Permits, p.size())
-	}
 }

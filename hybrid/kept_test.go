@@ -25,9 +25,9 @@ func TestKeptBytesOfNotices(t *testing.T) {
 	home.w.onPacket = func(msg []byte) { last = bytes.Clone(msg) }
 	e.sendGrantRecall(peer, r, owner.Recall{Holder: 1, ID: 2, Granted: 3})
 	kept.Written(t, "recall", last)
-	e.tellGiver(peer, 1, e.Now(), 2)
+	e.notifyIssuer(peer, 1, e.Now(), 2)
 	kept.Written(t, "permit", last)
-	e.releaseAtGiver(peer, "api", "k", 1)
+	e.releaseAtIssuer(peer, "api", "k", 1)
 	kept.Written(t, "release", last)
 	e.values.announceReset("k")
 	kept.Written(t, "throttle-reset", last)
@@ -84,17 +84,10 @@ func TestKeptBytesOfACall(t *testing.T) {
 	})
 }
 
-// Callers hold reservation IDs and idempotency keys across an upgrade.
-func TestKeptBytesOfWhatCallersHold(t *testing.T) {
-	ticket := someTicket()
-	kept.Both(t, "ticket", wire.Marshal(ticket), ticket, func(b []byte) (*Ticket, error) {
-		return ParseTicket(ticketText(b))
-	})
-	kept.Value(t, "ticket-text", ticketText([]byte("fields")))
-	kept.Value(t, "ticket-number", ticket.number())
-
+// Callers hold idempotency keys across an upgrade.
+func TestKeptBytesOfIdempotencyKeys(t *testing.T) {
 	once := NewIdempotency("scope", "take", "key", []Take{loneUser(t, slow(5), Config{}).wants(2)})
-	kept.Value(t, "once", fmt.Sprintf("%x %x %x", once.ID, once.Scope, once.Digest))
+	kept.Value(t, "idempotency", fmt.Sprintf("%x %x %x", once.ID, once.Scope, once.Digest))
 }
 
 func (u user) serve(msg []byte) (reply []byte) {

@@ -272,7 +272,7 @@ func (e *Engine) Remove(name string) bool {
 		e.acceptedUnknown.Store(true)
 	}
 	if l.def.Load().Permits {
-		e.permits.drop(e.budget, func(p *Permit) bool { return p.l.root == l })
+		e.permits.RemoveFunc(func(p *permitEntry) bool { return p.Key.Limit == l })
 	}
 	e.owner.Store.Drop(name, 0)
 	if !e.alone() {

@@ -110,7 +110,7 @@ func (c Correction) Apply(ctx context.Context, r Receipt) Decision {
 		return r.Decision
 	}
 	taken := bucket.Taken{Ago: c.Ago + r.Age, Reset: r.Decision.ResetAfter}
-	return r.Limit.undo(ctx, r.Key, c.N, taken, c.Idempotency)
+	return r.Limit.refund(ctx, r.Key, c.N, taken, c.Idempotency)
 }
 
 // ApplyAll corrects a take at all limits of its chain at the same time.

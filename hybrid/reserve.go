@@ -8,49 +8,66 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/reservation"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/lazymap"
 )
 
-// A reservation is a take-all whose keys list their tokens at their owners, until they are settled or expire.
-// An owner answers only when its backup has the record. It carries out each step once, so a node may always ask again.
+// A reservation is a take-all whose owners list its tokens until it is settled or expires. An owner answers only once
+// its backup has the record, and applies each step at most once, so a node can always retry.
 
 const (
-	// MaxReservationTTL is the longest life of a reservation.
+	// MaxReservationTTL is the longest lifetime of a reservation.
 	MaxReservationTTL = owner.MaxTTL
-	// MaxReservedTakes bounds the takes of one reservation, and so the work that a forged ticket can cause.
+	// MaxReservedTakes bounds the takes of one reservation, and so the work that a forged ID can cause.
 	MaxReservedTakes = 1000
 )
 
 // Errors of reservations.
 var (
-	// ErrUnknownReservation says that no owner has made a reservation, or that its record is lost.
+	// ErrUnknownReservation means that no owner has made the reservation, or that its record is lost.
 	ErrUnknownReservation = errors.New("jatah: unknown reservation")
-	// ErrReservationExpired says that it is too late to settle a reservation.
+	// ErrReservationExpired means that it is too late to settle a reservation.
 	ErrReservationExpired = errors.New("jatah: the reservation has ended more than an hour ago; charge the cost instead")
-	// ErrSplit says that a reservation was asked of a limit in mode Split.
+	// ErrSplit means that a reservation was requested from a limit in mode Split.
 	ErrSplit = fmt.Errorf("%w: a limit in mode split has no owner to hold a reservation; use another mode", ErrInvalid)
 
-	errDamagedTicket = fmt.Errorf("%w: the id is damaged; pass it on unchanged", ErrUnknownReservation)
-	errNotAtOwner    = fmt.Errorf("%w: the owner of the key has not made it, or has lost it", ErrUnknownReservation)
-	errNoSeal        = fmt.Errorf("%w: it holds nothing, and the limit is not in dry run", ErrUnknownReservation)
+	errMalformedID = fmt.Errorf("%w: the id is damaged; pass it on unchanged", ErrUnknownReservation)
+	errNotAtOwner  = fmt.Errorf("%w: the owner of the key has not made it, or has lost it", ErrUnknownReservation)
+	errUnsigned    = fmt.Errorf("%w: it holds nothing, and the limit is not in dry run", ErrUnknownReservation)
 
 	errReservationsFull = fmt.Errorf("%w, or the key has too many reservations; settle them, or raise max_memory",
 		ErrOverflow)
 )
 
-// Reserve holds the costs of all takes for ttl, or none. There are 1 to MaxReservedTakes takes, and ttl is within
-// MaxReservationTTL. The ticket is nil unless the decision is OK.
-func (e *Engine) Reserve(ctx context.Context, takes []Take, ttl time.Duration) (*Ticket, AllDecision) {
-	x := e.newAll(owner.Reserve, takes)
-	t := &Ticket{Nonce: rand.Uint64(), Takes: x.ticketTakes(takes)}
-	if once := takes[0].Idempotency; once != nil { // a repeat must give the same ticket
-		t.Nonce = binary.LittleEndian.Uint64(once.ID[:])
+// ReservationID has all that a node needs to settle a reservation.
+type ReservationID = reservation.ID
+
+// ParseReservationID is the inverse of ReservationID.String. The error wraps ErrUnknownReservation.
+func ParseReservationID(text string) (*ReservationID, error) {
+	invalid := func(t reservation.Take) bool {
+		return CheckKey(t.Key) != nil || t.Cost < 0 || len(t.Parents) > spec.MaxParents
 	}
-	number := t.number()
+	id := reservation.Parse(text)
+	if id == nil || len(id.Takes) > MaxReservedTakes || slices.ContainsFunc(id.Takes, invalid) {
+		return nil, errMalformedID
+	}
+	return id, nil
+}
+
+// Reserve holds the costs of all takes for ttl, or none of them. There must be 1 to MaxReservedTakes takes, and ttl
+// must not exceed MaxReservationTTL. The ID is nil unless the decision is OK.
+func (e *Engine) Reserve(ctx context.Context, takes []Take, ttl time.Duration) (*ReservationID, AllDecision) {
+	x := e.newAll(owner.Reserve, takes)
+	id := &ReservationID{Nonce: rand.Uint64(), Takes: x.reservedTakes(takes)}
+	if once := takes[0].Idempotency; once != nil { // a retry must return the same ID
+		id.Nonce = binary.LittleEndian.Uint64(once.ID[:])
+	}
+	number := id.Number()
 	for _, p := range x.order {
 		p.Reservation = number
 		p.TTL = ttl
@@ -60,38 +77,33 @@ func (e *Engine) Reserve(ctx context.Context, takes []Take, ttl time.Duration) (
 	if !all.OK {
 		return nil, all
 	}
-	x.seal(t)
-	t.Ends = cmp.Or(t.Ends, e.Now()+int64(ttl))
-	return t, all
+	id.Signatures = make([]uint64, len(x.links))
+	for i, k := range x.links {
+		if p := &x.parts[k.part]; p.taken {
+			id.Signatures[i] = p.answer.Signature
+			id.Ends = min(cmp.Or(id.Ends, p.answer.Ends), p.answer.Ends)
+		}
+	}
+	id.Ends = cmp.Or(id.Ends, e.Now()+int64(ttl)) // in a dry run, no owner may hold anything
+	return id, all
 }
 
-// ticketTakes describes the takes, with the parents that they have now.
-func (x *All) ticketTakes(takes []Take) []TicketTake {
-	var list []TicketTake
+// reservedTakes describes the takes for an ID, with their current parents.
+func (x *All) reservedTakes(takes []Take) []reservation.Take {
+	var list []reservation.Take
 	for _, k := range x.links {
 		key := x.parts[k.part].Key
 		if k.take < len(list) {
 			list[k.take].Parents = append(list[k.take].Parents, key) // the key of a parent is its name
 			continue
 		}
-		l := takes[k.take].Limit
-		list = append(list, TicketTake{Limit: l.Current().Name, Quota: l.Quota(), Key: key, Cost: takes[k.take].Cost})
+		t := &takes[k.take]
+		list = append(list, reservation.Take{Limit: t.Limit.Current().Name, Quota: t.Limit.Quota(), Key: key, Cost: t.Cost})
 	}
 	return list
 }
 
-// seal writes the answers of the owners to the ticket.
-func (x *All) seal(t *Ticket) {
-	t.Seals = make([]uint64, len(x.links))
-	for i, k := range x.links {
-		if p := &x.parts[k.part]; p.taken {
-			t.Seals[i] = p.answer.Signature
-			t.Ends = min(cmp.Or(t.Ends, p.answer.Ends), p.answer.Ends)
-		}
-	}
-}
-
-// cancellation returns the request that cancels a reservation, which the owner has made with the answer d.
+// cancellation returns the request that rolls back the reservation which the owner has made with the answer d.
 func (r *request) cancellation(d *owner.Decision) *request {
 	back := &request{Request: r.Request, limit: r.limit, def: r.def, to: r.to, entry: r.entry, ruling: r.ruling}
 	back.Op = owner.Settle
@@ -104,42 +116,42 @@ func (r *request) cancellation(d *owner.Decision) *request {
 // Settlement is the answer to a commit or a cancel.
 type Settlement struct {
 	// Decisions has one entry for each request of the reservation. It describes the key afterwards, and is OK also if
-	// the key is in debt. Decisions is nil if no owner was asked because of Err.
+	// the key is in debt. Decisions is nil if Err occurred before any owner was contacted.
 	Decisions []Decision
-	// Repeated says that this call has changed nothing: the reservation was committed before, or the call is a cancel
-	// of a reservation that had ended. A call that had to ask a second owner may also see its own first attempt.
+	// Repeated reports that this call changed nothing: the reservation was already committed, or the call cancels a
+	// reservation that had ended. A call that was retried at a second owner may also see its own first attempt.
 	Repeated bool
-	// Err says why the reservation is not settled at all its keys.
+	// Err is the reason why the reservation is not settled at every key.
 	Err error
 }
 
-// heldKey is one key of a reservation, with the sums of the takes that share it.
-type heldKey struct {
+// reservedKey is one key of a reservation, with the sums of the takes that share it.
+type reservedKey struct {
 	limit            *Limit // nil: a parent that was removed
 	key              string
-	seal             uint64
+	signature        uint64
 	estimate, actual int64
 
-	result   Decision
-	repeated bool
+	result    Decision
+	duplicate bool
 }
 
-// Settle ends a reservation. limits and costs have one entry for each of the ticket's takes, and no cost is negative.
-// Settle waits for all owners at the same time, and as long as Reserve does.
-func (e *Engine) Settle(ctx context.Context, t *Ticket, limits []*Limit, costs []int64) Settlement {
-	if e.Now()-int64(owner.LateCommit) >= t.Ends {
+// Settle ends a reservation. limits and costs have one entry for each take of the ID, and no cost is negative.
+// Settle waits for all owners concurrently, for as long as Reserve does.
+func (e *Engine) Settle(ctx context.Context, id *ReservationID, limits []*Limit, costs []int64) Settlement {
+	if e.Now()-int64(owner.LateCommit) >= id.Ends {
 		return Settlement{Err: ErrReservationExpired}
 	}
-	keys, chains := e.heldKeys(t, limits, costs)
-	number := t.number()
+	keys, chains := e.reservedKeys(id, limits, costs)
+	number := id.Number()
 	e.loops.concurrently(len(keys), func(i int) { keys[i].settle(ctx, number) })
 
 	var s Settlement
 	changed := false
 	for _, k := range keys {
 		s.Err = cmp.Or(s.Err, k.result.Err)
-		s.Repeated = s.Repeated || k.repeated
-		settledNow := k.result.OK && !k.result.DryRun && !k.repeated
+		s.Repeated = s.Repeated || k.duplicate
+		settledNow := k.result.OK && !k.result.DryRun && !k.duplicate
 		changed = changed || settledNow
 	}
 	s.Repeated = s.Repeated && !changed && s.Err == nil
@@ -149,20 +161,20 @@ func (e *Engine) Settle(ctx context.Context, t *Ticket, limits []*Limit, costs [
 	return s
 }
 
-// heldKeys returns each key of a ticket once. chains has the keys of each take, its own key first.
-func (e *Engine) heldKeys(t *Ticket, limits []*Limit, costs []int64) (keys []*heldKey, chains [][]*heldKey) {
-	byName := map[[2]string]*heldKey{}
-	seals := t.Seals
-	chains = make([][]*heldKey, len(t.Takes))
-	for i, take := range t.Takes {
+// reservedKeys returns each key of a reservation once. chains has the keys of each take, its own key first.
+func (e *Engine) reservedKeys(id *ReservationID, limits []*Limit, costs []int64) (keys []*reservedKey, chains [][]*reservedKey) {
+	byName := map[[2]string]*reservedKey{}
+	signatures := id.Signatures
+	chains = make([][]*reservedKey, len(id.Takes))
+	for i, take := range id.Takes {
 		add := func(name, key string, l *Limit) {
 			k := byName[[2]string{name, key}]
 			if k == nil {
-				k = &heldKey{limit: l, key: key, seal: seals[0]}
+				k = &reservedKey{limit: l, key: key, signature: signatures[0]}
 				byName[[2]string{name, key}] = k
 				keys = append(keys, k)
 			}
-			seals = seals[1:]
+			signatures = signatures[1:]
 			k.estimate += min(take.Cost, math.MaxInt64-k.estimate)
 			k.actual += min(costs[i], math.MaxInt64-k.actual)
 			chains[i] = append(chains[i], k)
@@ -176,25 +188,21 @@ func (e *Engine) heldKeys(t *Ticket, limits []*Limit, costs []int64) (keys []*he
 	return keys, chains
 }
 
-// settle settles the reservation of this number at the owner of the key.
-// Only a dry run leaves a key without a seal. No owner can check that, so the limit must still be in dry run.
-func (k *heldKey) settle(ctx context.Context, number uint64) {
+// settle settles the reservation with this number at the owner of the key.
+// Only a dry run leaves a key unsigned. No owner can verify that claim, so the limit must still be in dry run.
+func (k *reservedKey) settle(ctx context.Context, number uint64) {
 	removed := k.limit == nil
-	passedByDryRun := !removed && k.seal == 0 && k.limit.Current().DryRun
+	passedByDryRun := !removed && k.signature == 0 && k.limit.Current().DryRun
 	if removed || passedByDryRun {
 		k.result = Decision{OK: true, DryRun: true}
 		return
 	}
-	if k.seal == 0 {
-		k.result = Decision{Mode: k.limit.Current().Mode, Err: errNoSeal}
+	if k.signature == 0 {
+		k.result = Decision{Mode: k.limit.Current().Mode, Err: errUnsigned}
 		return
 	}
-	r := new(request)
-	if r.init(k.limit, k.key, owner.Settle, k.actual) {
-		r.Reservation = number
-		r.Signature = k.seal
-		r = r.run(ctx)
-	}
+	r := k.limit.do(ctx, owner.Request{Op: owner.Settle, Key: k.key, N: k.actual, Reservation: number,
+		Signature: k.signature})
 	if r.answer.Status == owner.Denied {
 		k.result = Decision{Mode: r.def.spec.Mode, Err: errNotAtOwner}
 		return
@@ -202,16 +210,15 @@ func (k *heldKey) settle(ctx context.Context, number uint64) {
 	if k.actual < k.estimate {
 		r.invalidateDenials(ctx)
 	}
-	k.result = r.corrected()
-	k.repeated = r.answer.Duplicate
-	if r.result.OK && !k.repeated && k.actual > k.estimate {
-		k.limit.catchUp()
-		k.limit.stats.TopUsed.Note(k.key, min(k.actual-k.estimate, spec.MaxBurst))
+	if k.actual > k.estimate {
+		r.countCharge(k.actual - k.estimate)
 	}
+	k.result = r.corrected()
+	k.duplicate = r.answer.Duplicate
 }
 
-// mergeChain returns the decision of a take's own key under those of its parents. A parent in dry run has no part.
-func mergeChain(chain []*heldKey) Decision {
+// mergeChain merges the decision of a take's own key with those of its parents, ignoring parents in dry run.
+func mergeChain(chain []*reservedKey) Decision {
 	d := chain[0].result
 	for _, parent := range chain[1:] {
 		if !parent.result.DryRun && !parent.limit.Current().DryRun {

@@ -87,8 +87,10 @@ func (e *Engine) receiveNotice(now int64, kind uint64, in *wire.Reader) {
 	case kindRecall:
 		limit, key := in.View(), in.View()
 		e.serveGrantRecall(now, limit, key, owner.Recall{Holder: in.Uint(), ID: in.Uint(), Granted: in.Int()})
-	case kindPermit, kindRelease:
-		e.receivePermitNotice(now, kind, in)
+	case kindPermit:
+		e.updatePermit(in.Uint(), now, in.Int())
+	case kindRelease:
+		e.receiveRelease(now, in)
 	}
 }
 

@@ -457,11 +457,11 @@ func (c *client) takeOnce(k *simKey, cost int64) {
 // reserve makes a reservation. Then it commits, or lets the reservation end first and perhaps commits late.
 func (c *client) reserve(k *simKey, estimate int64) {
 	ttl := pick(c.simulation, []int64{sec, 600 * sec, 600 * sec})
-	var ticket *Ticket
+	var id *ReservationID
 	take := c.begin(opTake, "reserve", estimate, k)
 	c.attempt(take, func(ctx context.Context, n *simNode) Decision {
 		var all AllDecision
-		ticket, all = n.e.Reserve(ctx, []Take{n.takeOf(k, estimate)}, time.Duration(ttl))
+		id, all = n.e.Reserve(ctx, []Take{n.takeOf(k, estimate)}, time.Duration(ttl))
 		return merged(all)
 	})
 	if !take.result.OK {
@@ -473,7 +473,7 @@ func (c *client) reserve(k *simKey, estimate int64) {
 			op.kind, op.tokens = opCharge, actual-held
 		}
 		c.retry(op, false, func(ctx context.Context, n *simNode) Decision {
-			err := n.e.Settle(ctx, ticket, []*Limit{n.handle(k)}, []int64{actual}).Err
+			err := n.e.Settle(ctx, id, []*Limit{n.handle(k)}, []int64{actual}).Err
 			return Decision{OK: err == nil, Err: err}
 		})
 	}

@@ -76,6 +76,11 @@ type part struct {
 	covered        bool // credit covered the take at the start, so it will probably need no other node
 }
 
+type limitKey struct {
+	limit *family
+	key   string
+}
+
 // link says that a take needs a part. The links of one take follow each other, its own key first.
 type link struct {
 	take, part int

@@ -17,20 +17,22 @@ func TestAForgedReservationChangesNothing(t *testing.T) {
 		id := c.reserve(1, "team", "k", 400, 0)
 		c.reserve(1, "team", "other", 100, 0)
 		bad := map[string]string{"empty": "", "cut": id[:len(id)-2], "of another cluster": foreign}
-		for name, forge := range map[string]func(*hybrid.Ticket){
-			"nonce":    func(t *hybrid.Ticket) { t.Nonce++ },
-			"seals":    func(t *hybrid.Ticket) { t.Seals = []uint64{1, 2} },
-			"no seals": func(t *hybrid.Ticket) { t.Seals = []uint64{0, 0} },
-			"key":      func(t *hybrid.Ticket) { t.Takes[0].Key = "other" },
-			"limit":    func(t *hybrid.Ticket) { t.Takes[0].Limit = "calls" },
-			"no limit": func(t *hybrid.Ticket) { t.Takes[0].Limit = "nothing" },
-			"plan":     func(t *hybrid.Ticket) { t.Takes[0].Quota.Plan = "pro" },
-			"estimate": func(t *hybrid.Ticket) { t.Takes[0].Cost = 500 },
-			"parent":   func(t *hybrid.Ticket) { t.Takes[0].Parents, t.Seals = nil, t.Seals[:1] },
+		for name, forge := range map[string]func(*hybrid.ReservationID){
+			"nonce":         func(t *hybrid.ReservationID) { t.Nonce++ },
+			"signatures":    func(t *hybrid.ReservationID) { t.Signatures = []uint64{1, 2} },
+			"no signatures": func(t *hybrid.ReservationID) { t.Signatures = []uint64{0, 0} },
+			"key":           func(t *hybrid.ReservationID) { t.Takes[0].Key = "other" },
+			"limit":         func(t *hybrid.ReservationID) { t.Takes[0].Limit = "calls" },
+			"no limit":      func(t *hybrid.ReservationID) { t.Takes[0].Limit = "nothing" },
+			"plan":          func(t *hybrid.ReservationID) { t.Takes[0].Quota.Plan = "pro" },
+			"estimate":      func(t *hybrid.ReservationID) { t.Takes[0].Cost = 500 },
+			"parent": func(t *hybrid.ReservationID) {
+				t.Takes[0].Parents, t.Signatures = nil, t.Signatures[:1]
+			},
 		} {
-			ticket, _ := hybrid.ParseTicket(id)
-			forge(ticket)
-			bad[name] = ticket.String()
+			forged, _ := hybrid.ParseReservationID(id)
+			forge(forged)
+			bad[name] = forged.String()
 		}
 		for name, id := range bad {
 			if s := c.commit(2, id, 10); !errors.Is(s.Err, jatah.ErrUnknownReservation) {

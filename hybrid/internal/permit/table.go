@@ -1,0 +1,207 @@
+// Package permit tracks the permits of concurrency limits that one node has issued.
+//
+// The owner of a key admits by its own list of permits. The issuer keeps this copy for three purposes: to enforce its
+// share of the limit while the owner is unavailable, to restore permits that an owner has lost, and for statistics.
+//
+// An entry is pending from Add until Issue, and only issued entries count towards their key. Every entry is charged to
+// the memory budget and to its gauge until it is removed.
+//
+// A Table has one mutex, and takes no other lock while it holds it.
+package permit
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unsafe"
+
+	"github.com/jatah-io/jatah/internal/budget"
+)
+
+// Key is one key of a limit. L identifies the limit, and is opaque to this package.
+type Key[L comparable] struct {
+	Limit L
+	Name  string
+}
+
+// Entry is one permit. Its exported fields do not change once it is in a table.
+type Entry[L comparable] struct {
+	Key    Key[L]
+	Plan   L             // the variant of the limit under which it was acquired
+	Number uint64        // identifies the permit
+	Gauge  *atomic.Int64 // counts the entries of the limit
+	Bound  bool          // the permit ends with this process
+
+	// Guarded by Table.mu.
+	issued bool // by the owner or the fallback. A permit that passed only by dry run stays pending.
+	ends   int64
+}
+
+func (p *Entry[L]) size() int64 {
+	const overhead = 150 // the slots in the maps, and the holder's ID
+	return int64(unsafe.Sizeof(*p)) + overhead + int64(len(p.Key.Name))
+}
+
+// Table is a set of permits. It is safe for concurrent use. Times are in nanoseconds, on the caller's clock.
+type Table[L comparable] struct {
+	budget *budget.Budget
+
+	mu       sync.Mutex
+	byNumber map[uint64]*Entry[L]
+	issued   map[Key[L]]int64
+	due      int64 // no permit ends earlier
+	view     int64 // as of the last call of Tick
+}
+
+// NewTable returns an empty table whose memory is charged to b.
+func NewTable[L comparable](b *budget.Budget) *Table[L] {
+	return &Table[L]{budget: b, byNumber: map[uint64]*Entry[L]{}, issued: map[Key[L]]int64{}}
+}
+
+// Add inserts a pending permit that expires at ends. It returns false if the budget is exhausted.
+func (t *Table[L]) Add(p *Entry[L], ends int64) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if int64(len(t.byNumber)) >= t.budget.MaxKeys() || !t.budget.Take(budget.Permits, p.size()) {
+		return false
+	}
+	p.ends = ends
+	p.Gauge.Add(1)
+	t.byNumber[p.Number] = p
+	t.due = min(t.due, ends)
+	return true
+}
+
+// Issue marks a permit as issued.
+func (t *Table[L]) Issue(number uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.issue(t.byNumber[number])
+}
+
+// IssueWithin is like Issue, unless the key has reached limit. It returns how many permits were free before the call.
+func (t *Table[L]) IssueWithin(key Key[L], number uint64, limit int64) (free int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	free = limit - t.issued[key]
+	if free > 0 {
+		t.issue(t.byNumber[number])
+	}
+	return free
+}
+
+func (t *Table[L]) issue(p *Entry[L]) {
+	if p != nil && !p.issued {
+		p.issued = true
+		t.issued[p.Key]++
+	}
+}
+
+// Issued returns the number of issued permits of a key.
+func (t *Table[L]) Issued(key Key[L]) int64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.issued[key]
+}
+
+// Find returns a permit and its remaining lifetime, which is not positive once it has expired. p is nil if the permit
+// is unknown.
+func (t *Table[L]) Find(number uint64, now int64) (p *Entry[L], left time.Duration, issued bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if p = t.byNumber[number]; p == nil {
+		return nil, 0, false
+	}
+	return p, time.Duration(p.ends - now), p.issued
+}
+
+// Extend makes a permit last at least until ends.
+func (t *Table[L]) Extend(number uint64, ends int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if p := t.byNumber[number]; p != nil {
+		p.ends = max(p.ends, ends)
+	}
+}
+
+// Remove deletes a permit, and reports whether it was in the table.
+func (t *Table[L]) Remove(number uint64) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := t.byNumber[number]
+	if p != nil {
+		t.remove(p)
+	}
+	return p != nil
+}
+
+// RemoveFunc deletes the permits for which del returns true. del runs under the table's lock.
+func (t *Table[L]) RemoveFunc(del func(*Entry[L]) bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.removeFunc(del)
+}
+
+func (t *Table[L]) removeFunc(del func(*Entry[L]) bool) {
+	t.due = math.MaxInt64
+	for _, p := range t.byNumber {
+		if del(p) {
+			t.remove(p)
+		} else {
+			t.due = min(t.due, p.ends)
+		}
+	}
+}
+
+func (t *Table[L]) remove(p *Entry[L]) {
+	delete(t.byNumber, p.Number)
+	t.budget.Add(budget.Permits, -p.size())
+	p.Gauge.Add(-1)
+	if !p.issued {
+		return
+	}
+	t.issued[p.Key]--
+	if t.issued[p.Key] == 0 {
+		delete(t.issued, p.Key)
+	}
+}
+
+// Tick deletes expired permits. view identifies the membership view. When it has changed, Tick returns the issued
+// permits that are bound to this process: their owners may have declared the process dead, or lost their lists.
+func (t *Table[L]) Tick(now, view int64) (announce []*Entry[L]) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	changed := t.view != view
+	t.view = view
+	if now < t.due && !changed {
+		return nil
+	}
+	t.removeFunc(func(p *Entry[L]) bool {
+		if changed && p.Bound && p.issued {
+			announce = append(announce, p)
+		}
+		return p.ends <= now
+	})
+	// Map order would make seeded simulations nondeterministic.
+	slices.SortFunc(announce, func(a, b *Entry[L]) int { return cmp.Compare(a.ends, b.ends) })
+	return announce
+}
+
+// Due returns a time before which no permit expires.
+func (t *Table[L]) Due() int64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.due
+}
+
+// Recount adds the bytes of all entries to the recount.
+func (t *Table[L]) Recount(recount *budget.Recount) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, p := range t.byNumber {
+		recount.Add(budget.Permits, p.size())
+	}
+}
