@@ -76,10 +76,7 @@ type packet struct {
 	encoded []byte // buffer for its datagram
 }
 
-var (
-	packets = sync.Pool{New: func() any { return new(packet) }}
-	readers = sync.Pool{New: func() any { return new(wire.Reader) }}
-)
+var packets = sync.Pool{New: func() any { return new(packet) }}
 
 func newPacket(from, to Incarnation, first frame) *packet {
 	w := packets.Get().(*packet)
@@ -176,9 +173,8 @@ func (c *Cluster) receiveDatagram(b []byte) {
 func (c *Cluster) receive(b []byte) *peer {
 	c.counters.packetsIn.Add(1)
 	c.counters.bytesIn.Add(int64(len(b)))
-	r := readers.Get().(*wire.Reader)
-	defer readers.Put(r)
-	r.Reset(b)
+	r := wire.GetReader(b)
+	defer r.Release()
 	via := hop(r.Uint())
 	sender := process(r.Uint())
 	receiver := r.Uint()

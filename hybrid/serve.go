@@ -3,7 +3,6 @@ package hybrid
 import (
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 
 	"github.com/jatah-io/jatah/hybrid/internal/allowance"
@@ -24,11 +23,6 @@ const (
 	kindRelease          = 'F'
 )
 
-var (
-	readers = sync.Pool{New: func() any { return new(wire.Reader) }}
-	writers = sync.Pool{New: func() any { return new(wire.Writer) }}
-)
-
 // ReceiveUrgent takes in what a member sent with Network.SendUrgent.
 func (e *Engine) ReceiveUrgent(from string, msg []byte) { e.members.ReceiveUrgent(from, msg) }
 
@@ -38,9 +32,8 @@ func (e *Engine) Receive(from string, msg []byte) { e.Serve(from, msg, func([]by
 // Serve takes in what a member sent with Network.Request. It calls reply once, now or later. It keeps nothing of msg.
 func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 	now := e.Now()
-	in := readers.Get().(*wire.Reader)
-	defer readers.Put(in)
-	in.Reset(msg)
+	in := wire.GetReader(msg)
+	defer in.Release()
 	var answer []byte
 	kind := in.Uint()
 	switch kind {
@@ -125,8 +118,7 @@ func (e *Engine) servePrograms(msg []byte, reply func([]byte)) {
 // serveForwarded decides the requests of one message. The reply waits for the backups that have to confirm.
 func (e *Engine) serveForwarded(now int64, in *wire.Reader, reply func([]byte)) {
 	store := e.owner.Store
-	w := writers.Get().(*wire.Writer)
-	w.Reset()
+	w := wire.GetWriter()
 	// replyIfLast is called for each confirmation, and once more at the end of this function.
 	// That is one call more than unconfirmed counts, so only the last call brings it below zero.
 	var unconfirmed atomic.Int32
@@ -139,7 +131,7 @@ func (e *Engine) serveForwarded(now int64, in *wire.Reader, reply func([]byte)) 
 			w.Reset()
 		}
 		reply(w.Bytes())
-		writers.Put(w)
+		w.Release()
 	}
 	forward.Read(in, w, e.members, now, func(r *owner.Request, d *owner.Decision, sent int64) {
 		stale := now-sent > e.replyTimeout()+e.members.HeartbeatTimeout()

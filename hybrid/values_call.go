@@ -139,9 +139,8 @@ func (v *Values) serve(r *owner.Request, d *owner.Decision) {
 
 // encoded returns what write writes.
 func encoded(write func(*wire.Writer)) []byte {
-	w := writers.Get().(*wire.Writer)
-	defer writers.Put(w)
-	w.Reset()
+	w := wire.GetWriter()
+	defer w.Release()
 	write(w)
 	return bytes.Clone(w.Bytes())
 }
@@ -157,9 +156,8 @@ func notice(kind uint64, write func(*wire.Writer)) []byte {
 
 // decoded lets read read a message, and says whether the message was well-formed.
 func decoded(msg []byte, read func(*wire.Reader)) (ok bool) {
-	in := readers.Get().(*wire.Reader)
-	defer readers.Put(in)
-	in.Reset(msg)
+	in := wire.GetReader(msg)
+	defer in.Release()
 	read(in)
 	return in.Err() == nil
 }

@@ -56,8 +56,8 @@ func (s *Server) ServeSync(now int64, in *wire.Reader) []byte {
 	if start, _ := s.LowBalance.Start(); start > reply.update.End { // the set has restarted since Renew
 		clear(reply.accepted)
 	}
-	w := newWriter()
-	defer writers.Put(w)
+	w := wire.GetWriter()
+	defer w.Release()
 	reply.write(w)
 	return slices.Clone(w.Bytes())
 }
@@ -81,20 +81,20 @@ func (s *Server) knowsClockOf(process uint64) bool {
 // SendRecalls sends the recalls that are due. It takes no lock if there are none.
 func (s *Server) SendRecalls() {
 	for _, recall := range s.LowBalance.Recalls() {
-		w := newWriter()
+		w := wire.GetWriter()
 		writeRecall(w, &recall)
 		done := func(answer []byte, _ error) { s.finishRecall(&recall, answer) }
 		if err := s.Send(recall.To, w.Bytes(), done); err != nil {
 			s.LowBalance.Failed(&recall)
 		}
-		writers.Put(w)
+		w.Release()
 	}
 }
 
 // finishRecall charges the usage in the answer to a recall. The answer is empty if the request failed.
 func (s *Server) finishRecall(recall *lowbalance.Recall, answer []byte) {
-	in := newReader(answer)
-	defer readers.Put(in)
+	in := wire.GetReader(answer)
+	defer in.Release()
 	in.Uint() // the kind
 	now := s.Now()
 	var behind []int // the partitions whose usage could not be charged

@@ -89,7 +89,7 @@ func (t *Table) sync(now int64, chosen func(*link) bool) {
 		if err := t.cfg.Send(f.link.owner, f.msg.Bytes(), done); err != nil {
 			t.finish(f, nil)
 		}
-		writers.Put(f.msg)
+		f.msg.Release()
 	}
 }
 
@@ -182,7 +182,7 @@ func (t *Table) Recalled(now int64, from string, in *wire.Reader) (answer []byte
 		}
 	}
 	f := newFlight(routes, sender, now)
-	defer writers.Put(f.msg)
+	defer f.msg.Release()
 	for _, l := range concerned {
 		l.pruneClosed()
 		for _, a := range l.closed {

@@ -3,7 +3,6 @@ package allowance
 import (
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/lowbalance"
@@ -21,23 +20,6 @@ const (
 // newPolicy tags an item of a sync that declares a policy. Any other item begins with the index of its policy. Lower
 // tags are reserved for later versions, and are followed by one group each.
 const newPolicy = -1
-
-var (
-	writers = sync.Pool{New: func() any { return new(wire.Writer) }}
-	readers = sync.Pool{New: func() any { return new(wire.Reader) }}
-)
-
-func newWriter() *wire.Writer {
-	w := writers.Get().(*wire.Writer)
-	w.Reset()
-	return w
-}
-
-func newReader(msg []byte) *wire.Reader {
-	in := readers.Get().(*wire.Reader)
-	in.Reset(msg)
-	return in
-}
 
 // flight is a sync that is being built or awaits its reply.
 type flight struct {
@@ -57,7 +39,7 @@ type item struct {
 }
 
 func newFlight(r *routes, l *link, now int64) *flight {
-	w := newWriter()
+	w := wire.GetWriter()
 	w.Uint(KindSync)
 	head := w.Begin()
 	w.Uint(r.process)
@@ -180,8 +162,8 @@ func (r *syncReply) write(w *wire.Writer) {
 }
 
 func readReply(reply []byte, f *flight) (r syncReply, ok bool) {
-	in := newReader(reply)
-	defer readers.Put(in)
+	in := wire.GetReader(reply)
+	defer in.Release()
 	r.results = make([]result, len(f.items))
 	for i := range r.results {
 		group := in.Begin()

@@ -3,7 +3,6 @@ package forward
 import (
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
@@ -82,11 +81,6 @@ func (c *Client) laneFor(r *Request, to *membership.Peer) *lane {
 	return l
 }
 
-var (
-	writers = sync.Pool{New: func() any { return new(wire.Writer) }}
-	readers = sync.Pool{New: func() any { return new(wire.Reader) }}
-)
-
 // pack appends the messages that may leave now.
 func (c *Client) pack(batches []*batch, l *lane, now int64) []*batch {
 	for {
@@ -122,8 +116,7 @@ func (l *lane) pop() {
 // write moves requests from the queue into a message, so that the message and its reply fit into a packet each.
 // Only an ordered lane writes larger messages. A policy is written at its first use.
 func (c *Client) write(l *lane, now int64) *batch {
-	w := writers.Get().(*wire.Writer)
-	w.Reset()
+	w := wire.GetWriter()
 	if l.class == Programs || l.class == SlowPrograms {
 		w.Uint(KindPrograms)
 	} else {
@@ -217,7 +210,7 @@ func (c *Client) send(batches []*batch) {
 		if err := c.cfg.Send(b.lane.to, b.msg.Bytes(), done); err != nil {
 			c.finish(b, nil, owner.Retry)
 		}
-		writers.Put(b.msg)
+		b.msg.Release()
 	}
 }
 
@@ -259,8 +252,7 @@ func (c *Client) finish(b *batch, reply []byte, failure owner.Status) {
 // deliver gives each handler its decision. It is called without mu.
 func (c *Client) deliver(b *batch, reply []byte, failure owner.Status, now int64) {
 	l := b.lane
-	in := readers.Get().(*wire.Reader)
-	in.Reset(reply)
+	in := wire.GetReader(reply)
 	head := in.Begin()
 	decided := in.Int()
 	in.End(head)
@@ -277,7 +269,7 @@ func (c *Client) deliver(b *batch, reply []byte, failure owner.Status, now int64
 		r.Decided = max(r.Sent, decided)
 		r.Handler.Answered(&d, now)
 	}
-	readers.Put(in)
+	in.Release()
 }
 
 // abandon ends a batch for a dead owner. The outcome is unknown: the backup may have a request whose reply was lost.
