@@ -18,7 +18,7 @@ func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (grantRe
 		o.Store.Fetch(now, r.Partition, r.Policy.Limit, r.Key)
 	}
 	if d.Status == owner.Full {
-		e.evictUntil(e.searchFor(r.Policy.Limit), func() bool {
+		e.evictUntil(e.inDryRun(r.Policy.Limit), func() bool {
 			recalls = o.Decide(e.Now(), r, d)
 			return d.Status != owner.Full
 		})

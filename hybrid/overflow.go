@@ -48,8 +48,10 @@ func (o *Overflow) UnmarshalText(b []byte) (err error) {
 // overflowState paces eviction and warnings while memory is full.
 type overflowState struct {
 	evicting sync.Mutex // lets one caller evict at a time; acquired before the lock of any table
-	enforced search
-	dryRun   search // backs off separately, so that it cannot delay enforced limits
+
+	// After a search for evictable keys has found none, the next one waits until this time. Limits in dry run back off
+	// separately, so that they cannot delay enforced limits.
+	retryAt, dryRunRetryAt atomic.Int64
 
 	lastAt        atomic.Int64 // when a key last overflowed; 0: not recently
 	hadDryRun     atomic.Bool  // a limit was defined in dry run
@@ -68,21 +70,8 @@ func (o *overflowState) needsTick() bool { return o.lastAt.Load() != 0 || o.dryR
 
 // resumeSearches ends the backoff after unsuccessful searches.
 func (o *overflowState) resumeSearches() {
-	o.enforced.retryAt.Store(0)
-	o.dryRun.retryAt.Store(0)
-}
-
-// search holds the backoff of the search for evictable keys.
-type search struct {
-	retryAt atomic.Int64 // the last search found nothing, and the next must wait until then
-}
-
-// searchFor returns the search for the keys of a limit.
-func (e *Engine) searchFor(limit string) *search {
-	if e.inDryRun(limit) {
-		return &e.overflow.dryRun
-	}
-	return &e.overflow.enforced
+	o.retryAt.Store(0)
+	o.dryRunRetryAt.Store(0)
 }
 
 func (e *Engine) inDryRun(limit string) bool {
@@ -109,16 +98,17 @@ const (
 // withEviction calls store, and evicts refilled keys until it succeeds. It returns the last result of store. The caller
 // must not hold the lock of any table.
 func (e *Engine) withEviction(store func() bool) bool {
-	if store() {
-		return true
-	}
-	return e.evictUntil(&e.overflow.enforced, store)
+	return store() || e.evictUntil(false, store)
 }
 
 // evictUntil is the slow path of withEviction, after the first call of store has failed.
-func (e *Engine) evictUntil(s *search, store func() bool) bool {
+func (e *Engine) evictUntil(dryRun bool, store func() bool) bool {
 	o := &e.overflow
-	if e.Now() < s.retryAt.Load() {
+	retryAt := &o.retryAt
+	if dryRun {
+		retryAt = &o.dryRunRetryAt
+	}
+	if e.Now() < retryAt.Load() {
 		return false
 	}
 	o.evicting.Lock()
@@ -130,32 +120,28 @@ func (e *Engine) evictUntil(s *search, store func() bool) bool {
 			return true
 		}
 		now := e.Now()
-		if now < s.retryAt.Load() {
+		if now < retryAt.Load() {
 			break
 		}
-		if found := e.evict(s, now); !found {
+		if found, next := e.evict(dryRun, now); !found {
+			retryAt.Store(next)
 			break
 		}
 	}
 	return store()
 }
 
-// evict drops some refilled keys and reports whether there were any. If not, the search backs off. For an enforced
-// limit, it sacrifices the keys of dry runs before it gives up.
-func (e *Engine) evict(s *search, now int64) bool {
+// evict drops some refilled keys and reports whether there were any. If not, next is when to search again. For an
+// enforced limit, it sacrifices the keys of dry runs before it gives up.
+func (e *Engine) evict(dryRun bool, now int64) (found bool, next int64) {
 	e.failover.Evict(now, evictPerSearch)
 	owned, ownedDue := e.owner.Store.Evict(now, evictPerSearch)
 	split, splitDue := e.split.Store.Evict(now, evictPerSearch)
-	if owned+split > 0 {
-		return true
+	found = owned+split > 0
+	if !found && !dryRun {
+		found = e.dropDryRuns()
 	}
-	if s == &e.overflow.enforced {
-		if dropped := e.dropDryRuns(); dropped {
-			return true
-		}
-	}
-	s.retryAt.Store(min(now+searchBackoff, ownedDue, splitDue))
-	return false
+	return found, min(now+searchBackoff, ownedDue, splitDue)
 }
 
 // dropDryRuns drops this node's keys of limits in dry run, and reports whether there were any. Permits are kept,

@@ -30,7 +30,7 @@ func readWholeSync(b []byte) (got wholeSync, err error) {
 	var in wire.Reader
 	in.Reset(b)
 	in.Uint() // the kind
-	got.syncHeader = readSync(&in, func(_ uint64, at int64) int64 { return at }, func(r *owner.Request) {
+	got.syncHeader = readSync(&in, 0, func(_ uint64, at, _ int64) int64 { return at }, func(r *owner.Request) {
 		got.keys = append(got.keys, keyUsage{r.Policy.Limit, r.Key, r.Usage})
 	})
 	got.policies = nil

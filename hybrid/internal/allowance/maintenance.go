@@ -135,7 +135,7 @@ func (t *Table) Stop(now int64) {
 		l.closeAll()
 	}
 	t.mu.Unlock()
-	t.sync(now, everyLink)
+	t.sync(now, false)
 }
 
 // Settled reports whether the owners have confirmed all usage.

@@ -26,15 +26,16 @@ type Server struct {
 func (s *Server) ServeSync(now int64, in *wire.Reader) []byte {
 	var reply syncReply
 	full := false
-	header := s.readSync(now, in, func(r *owner.Request, d *owner.Decision) {
+	var d owner.Decision
+	header := readSync(in, now, s.localTime, func(r *owner.Request) {
 		switch {
 		case r.Policy == nil:
-			*d = owner.Decision{Status: owner.Unsupported}
+			d = owner.Decision{Status: owner.Unsupported}
 		case !s.knowsClockOf(r.From):
 			// The sync may have been held up by a network partition, and belong to a window that ended long ago.
-			*d = owner.Decision{Status: owner.Retry}
+			d = owner.Decision{Status: owner.Retry}
 		default:
-			s.Charge(now, r, d)
+			s.Charge(now, r, &d)
 		}
 		reply.results = append(reply.results, result{ok: d.Status == owner.OK, used: d.Used, resetAfter: d.ResetAfter})
 		// Throttles have a capacity of their own. Reaching it must not cost the limits their allowances.
@@ -62,16 +63,12 @@ func (s *Server) ServeSync(now int64, in *wire.Reader) []byte {
 	return slices.Clone(w.Bytes())
 }
 
-// readSync reads a sync, converts its times to the local clock, and calls visit with the usage of each key.
-func (s *Server) readSync(now int64, in *wire.Reader, visit func(*owner.Request, *owner.Decision)) syncHeader {
-	localTime := func(process uint64, t int64) int64 {
-		if process == s.Members.Process() {
-			return min(t, now)
-		}
-		return s.Members.Running(process).LocalTime(t, now)
+// localTime converts a time from the clock of a process to this node's clock.
+func (s *Server) localTime(process uint64, t, now int64) int64 {
+	if process == s.Members.Process() {
+		return min(t, now)
 	}
-	var d owner.Decision
-	return readSync(in, localTime, func(r *owner.Request) { visit(r, &d) })
+	return s.Members.Running(process).LocalTime(t, now)
 }
 
 func (s *Server) knowsClockOf(process uint64) bool {
@@ -98,11 +95,12 @@ func (s *Server) finishRecall(recall *lowbalance.Recall, answer []byte) {
 	in.Uint() // the kind
 	now := s.Now()
 	var behind []int // the partitions whose usage could not be charged
-	header := s.readSync(now, in, func(r *owner.Request, d *owner.Decision) {
+	var d owner.Decision
+	header := readSync(in, now, s.localTime, func(r *owner.Request) {
 		if r.Policy == nil {
 			return
 		}
-		s.Charge(now, r, d)
+		s.Charge(now, r, &d)
 		if d.Status == owner.Retry && !slices.Contains(behind, r.Partition) {
 			behind = append(behind, r.Partition)
 		}

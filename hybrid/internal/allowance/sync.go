@@ -29,8 +29,7 @@ func (t *Table) expedite(l *link) {
 
 // Tick reports usage to the owners and drops idle accounts. An idle link sends nothing.
 func (t *Table) Tick(now int64) {
-	t.resume(now)
-	t.sync(now, everyLink)
+	t.sync(now, false)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, l := range t.routes.Load().links {
@@ -42,36 +41,25 @@ func (t *Table) Tick(now int64) {
 	}
 }
 
-// resume requests the allowances that the last view change has revoked.
-func (t *Table) resume(now int64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.stopped {
-		return
-	}
-	for _, l := range t.routes.Load().links {
-		l.resume(now)
-	}
-}
-
 // Poll sends the syncs that should not wait for the tick.
 func (t *Table) Poll(now int64) {
 	if t.urgent.Swap(false) {
-		t.sync(now, func(l *link) bool { return l.urgent.Load() })
+		t.sync(now, true)
 	}
 }
 
-func everyLink(*link) bool { return true }
-
-// sync sends the pending usage and lease requests of the chosen links.
-func (t *Table) sync(now int64, chosen func(*link) bool) {
+// sync sends the pending usage and lease requests of all links, or only of the urgent ones.
+func (t *Table) sync(now int64, urgentOnly bool) {
 	var flights []*flight
 	t.mu.Lock()
 	t.collect(now)
 	routes := t.routes.Load()
 	for _, l := range routes.links {
-		if !chosen(l) {
+		if urgentOnly && !l.urgent.Load() {
 			continue
+		}
+		if !urgentOnly && !t.stopped {
+			l.resume(now)
 		}
 		l.urgent.Store(false)
 		for l.inFlight < maxInFlight {

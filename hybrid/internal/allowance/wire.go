@@ -98,10 +98,11 @@ type syncHeader struct {
 
 // readSync decodes a sync after its kind, and calls visit with the usage of each key. The request is valid only during
 // that call, and its Policy may be nil. localTime converts a time from the sender's clock.
-func readSync(in *wire.Reader, localTime func(process uint64, at int64) int64, visit func(*owner.Request)) syncHeader {
+func readSync(in *wire.Reader, now int64, localTime func(process uint64, t, now int64) int64,
+	visit func(*owner.Request)) syncHeader {
 	head := in.Begin()
 	s := syncHeader{from: in.Uint()}
-	sent := localTime(s.from, in.Int())
+	sent := localTime(s.from, in.Int(), now)
 	s.view = readView(in)
 	s.cursor = lowbalance.Position(in.Uint())
 	in.End(head)

@@ -93,7 +93,7 @@ func (t *Table) Act(r *owner.Request, record bucket.State, noticeWithin, now int
 		state = bucket.State{Updated: stored.Updated, Data: slices.Clone(stored.Data)}
 		beyondRecord := int64(rule.Tokens(state, now) - rule.Tokens(record, now))
 		state = rule.Charge(state, now, beyondRecord) // a negative number charges nothing
-	} else if !t.canStartActing(r) {
+	} else if r.Op == owner.Refund || !t.canStoreHint(r) { // a new bucket has nothing to refund
 		return d, state
 	}
 
@@ -125,11 +125,6 @@ func (t *Table) Act(r *owner.Request, record bucket.State, noticeWithin, now int
 		return owner.Decision{}, state
 	}
 	return d, state
-}
-
-// canStartActing reports whether a request may create a bucket. A refund cannot, since it has nothing to undo there.
-func (t *Table) canStartActing(r *owner.Request) bool {
-	return r.Op != owner.Refund && t.canStoreHint(r)
 }
 
 // DropActing discards the acting owner's bucket for a key that is full again.
