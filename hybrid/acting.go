@@ -196,13 +196,11 @@ func (e *Engine) serveAsActingOwner(now int64, r *owner.Request, d *owner.Decisi
 	if !r.Op.Has(owner.Acting) || r.Policy.Permits {
 		return
 	}
-	record, at, complete := e.owner.State(now, *r)
+	record, complete := e.owner.State(now, *r)
 	if !complete {
 		d.Status = declined
 		return
 	}
-	// The record may have counted this very request, if the owner's answer was lost.
-	record = r.Policy.Rule.Refund(record, now, r.Unanswered.In(at), bucket.Taken{})
 	var pool bucket.State
 	*d, pool = e.failover.Act(r, record, e.members.IdleInterval(), now)
 	if d.Status == owner.OK && r.N > 0 {

@@ -70,6 +70,25 @@ func TestANewBackupDoesNotActAsOwner(t *testing.T) {
 	}
 }
 
+// A node has flooded the owner of an exhausted key, which had died. The record has changed since, but only by a charge.
+func TestTakesThatADeadOwnerNeverSawAreNotReturned(t *testing.T) {
+	w := quiet(t, 5, 0, slow(100))
+	o, backup, _ := w.roles("k")
+	o.charge("k", 100)
+	w.sleep(2 * tick)
+	unanswered := owner.Unanswered{Tokens: 100, Since: backup.e.Now()}
+	o.kill()
+	w.sleep(sec)
+	backup.charge("k", 1)
+
+	var r request
+	r.init(backup.limit, "k", owner.Take, 1)
+	r.Unanswered = unanswered
+	if backup.e.serveAsActingOwner(backup.e.Now(), &r.Request, &r.answer); r.answer.Status != owner.Denied {
+		t.Errorf("got %+v, want a denial", r.answer)
+	}
+}
+
 // The debts are late, so only the escrow tells the new owner what has passed. They must then not count a second time.
 func TestANewOwnerHoldsBackWhatTheActingOwnerAdmitted(t *testing.T) {
 	eachQuota(t, func(t *testing.T, s Spec) {

@@ -62,8 +62,11 @@ func (o *Owner) Look(now int64, r Request) (d Decision, at int64) {
 
 // State returns a copy of a key's tokens under the request's policy. It works on a backup and without a lease.
 // If this node decides, its grants count as spent, so that it admits no token both as owner and as acting owner.
-// at is the time of the record's last change, or 0. complete reports whether this node has the partition's records.
-func (o *Owner) State(now int64, r Request) (s bucket.State, at int64, complete bool) {
+// complete reports whether this node has the partition's records.
+//
+// The record may have counted this very request, if the owner's answer was lost. So the request's unanswered tokens
+// are returned, but no more than the owners that were active since then have spent.
+func (o *Owner) State(now int64, r Request) (s bucket.State, complete bool) {
 	p, decides := o.Store.Lock(r.Partition, now)
 	defer p.Unlock()
 	r.Op = Check
@@ -73,7 +76,14 @@ func (o *Owner) State(now int64, r Request) (s bucket.State, at int64, complete 
 	if decides {
 		s = k.withGrantsSpent()
 	}
-	return bucket.State{Updated: s.Updated, Data: slices.Clone(s.Data)}, k.record.Updated, p.HasAll()
+	var spent int64
+	for _, v := range k.versions {
+		if v.at >= r.Unanswered.Since {
+			spent += v.spent
+		}
+	}
+	s = bucket.State{Updated: s.Updated, Data: slices.Clone(s.Data)}
+	return r.Policy.Rule.Refund(s, now, min(spent, r.Unanswered.Tokens), bucket.Taken{}), p.HasAll()
 }
 
 // loadFolded is load for a reader. It folds the key's cell, as the next tick would, but does not freeze it.
