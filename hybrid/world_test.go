@@ -191,7 +191,7 @@ func (w *world) step() {
 	x := w.queue.pop()
 	if w.instant++; x.at > w.now {
 		w.instant = 0
-	} else if w.instant > 20_000 {
+	} else if w.instant > 1_000_000 { // the final probes of all keys alone can be 20,000 local takes
 		w.t.Fatalf("at %d ms the world is in a busy loop", w.now/ms)
 	}
 	w.now = x.at
