@@ -296,6 +296,9 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 		cutOff := slices.DeleteFunc(slices.Clone(admitted), func(op *operation) bool { return !f.decidedWhileCutOff(op) })
 		shares += min(b, int64(len(cutOff)))
 	}
+	if exact && f.row != planned { // "Refunds can add": a late take refills at an isolated owner, and returns in full
+		shares += k.refillOfLateTakes(rule, f)
+	}
 	// With an isolated request, "the owner counts as stalled".
 	faultless := f.row == planned && shares == 0
 	if faultless || exact {
@@ -331,6 +334,16 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 		deciders = max(1, int64(f.failovers))
 	}
 	return charged + min(unreplicated, extra+deciders*backup.drain(rule, from, until))
+}
+
+// refillOfLateTakes returns how much of the takes that an isolated node did not answer can refill during an incident.
+func (k *simKey) refillOfLateTakes(rule *bucket.Rule, f *incident) (tokens int64) {
+	for _, op := range k.history {
+		if op.kind == opTake && op.unanswered && op.done > op.sent && f.isolates(k, op) && rule.Linear() {
+			tokens += op.tokens
+		}
+	}
+	return min(tokens, new(account).drain(rule, f.from, f.until+lag)-rule.Limit())
 }
 
 // shares is "m · (max(cost, b/K) + r·t/K)", for the isolated nodes that have admitted by fallback.
@@ -373,6 +386,7 @@ func (s *simulation) owed(k *simKey) (owed []*operation) {
 			continue // a share begins with a part of the balance, which says little under another quota
 		}
 		if s.onlyShare(k, op) && !s.hasWholeLimit(k, op) { // "up to the share at those nodes"
+			tokens = min(tokens, s.tokensWhenShareBegan(k, op, burst))
 			tokens = math.Floor(tokens/float64(s.sharers(k, op))) - float64(1+k.usedAt(op.node, op.done, s.mostNodes))
 		}
 		if tokens >= float64(op.tokens) {
@@ -380,6 +394,19 @@ func (s *simulation) owed(k *simKey) (owed []*operation) {
 		}
 	}
 	return owed
+}
+
+// tokensWhenShareBegan returns the balance of a window at a node's first fallback within one period before a take.
+// "A share begins with 1/K of the last known balance, and counts the rest as used just then."
+func (s *simulation) tokensWhenShareBegan(k *simKey, op *operation, burst float64) float64 {
+	rule := k.limit.lower
+	i := slices.IndexFunc(k.history, func(o *operation) bool {
+		return o.node == op.node && o.source(k) == SourceShare && o.done > op.sent-int64(rule.Retention())
+	})
+	if rule.Linear() || i < 0 || k.history[i] == op {
+		return burst
+	}
+	return burst - newLedger(rule, false, s.worstCase(k)).usage(k.history[i].sent-lag, k.history[i].done+s.skew)
 }
 
 // nearQuotaChange says that the old quota or the new one may apply to a take. The owner learns of a change with the
