@@ -203,7 +203,7 @@ func (e *Engine) initOwners() {
 		MaxMessage:    e.messageSize,
 		Wake:          e.loops.wake,
 		LastContact:   e.members.LastContact,
-		LocalTime:     e.ownTime,
+		LocalTime:     e.members.LocalTime,
 		HasStateFiles: cfg.Saves && !e.alone(),
 		ShuttingDown:  func() bool { return e.leaving.Load() && e.members.Last() },
 	}

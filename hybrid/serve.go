@@ -46,9 +46,9 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 	case allowance.KindRecall:
 		answer = e.allowances.Recalled(now, from, in)
 	case replica.Kind:
-		answer = e.owner.Store.Receive(now, from, in, e.ownTime(from, now))
+		answer = e.owner.Store.Receive(now, from, in, e.members.LocalTime(from, now))
 	case replica.KindSnapshot:
-		answer = e.owner.Store.ReceiveSnapshot(now, from, in, e.ownTime(from, now))
+		answer = e.owner.Store.ReceiveSnapshot(now, from, in, e.members.LocalTime(from, now))
 	case replica.KindFetch:
 		answer = e.owner.Store.ServeFetch(now, in)
 	case membership.Kind:
@@ -85,12 +85,6 @@ func (e *Engine) receiveNotice(now int64, kind uint64, in *wire.Reader) {
 	case kindRelease:
 		e.receiveRelease(now, in)
 	}
-}
-
-// ownTime returns a function that converts the times of a member's clock to this node's clock.
-func (e *Engine) ownTime(member string, now int64) func(int64) int64 {
-	peer := e.members.Peer(member)
-	return func(theirs int64) int64 { return peer.LocalTime(theirs, now) }
 }
 
 // call is Network.Request, also to this node itself.

@@ -52,3 +52,25 @@ func (m *Members) SentAt(process uint64, sent, now int64) int64 {
 	}
 	return p.LocalTime(sent, now)
 }
+
+// LocalTime is like SentAt, but takes the sender's name, and returns a function that converts the times in its message.
+// A record that looked more recent than it is would lose the refill of the time for which it was delayed.
+func (m *Members) LocalTime(name string, now int64) func(sent int64) int64 {
+	r := m.Routes()
+	p := r.peers[name]
+	if p == nil {
+		p = r.lastGone(name)
+	}
+	return func(sent int64) int64 { return p.LocalTime(sent, now) }
+}
+
+// lastGone returns the process of a node that was dropped last, or nil.
+func (r *Routes) lastGone(name string) *Peer {
+	var last gone
+	for _, g := range r.gone {
+		if g.peer.Name == name && g.at > last.at {
+			last = g
+		}
+	}
+	return last.peer
+}

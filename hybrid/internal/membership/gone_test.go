@@ -32,6 +32,9 @@ func TestMessagesDelayedByANetworkPartitionDoNotLookNew(t *testing.T) {
 		if age := now - m.SentAt(process, partitionedAt, now); age < 7*second {
 			t.Errorf("%s: a request of 8 s ago has the age %v", when, time.Duration(age))
 		}
+		if age := now - m.LocalTime("b", now)(partitionedAt); age < 7*second {
+			t.Errorf("%s: a record of 8 s ago has the age %v", when, time.Duration(age))
+		}
 	}
 
 	now = partitionedAt + 8*second
