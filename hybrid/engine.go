@@ -180,8 +180,8 @@ func (e *Engine) initMembers() {
 func (e *Engine) initOwners() {
 	cfg, tick := &e.cfg, int64(e.cfg.Tick)
 	farthest := &e.members.Farthest
-	e.lowBalance = lowbalance.New(lowbalance.Config{Lease: cfg.allowanceLease(), Tick: tick, RecallWait: e.recallTimeout, Farthest: farthest,
-		MaxKeys: cfg.maxLowBalance})
+	e.lowBalance = lowbalance.New(lowbalance.Config{Lease: cfg.allowanceLease(), Tick: tick,
+		RecallWait: e.recallTimeout, Farthest: farthest, MaxKeys: cfg.maxLowBalance})
 	decide := owner.Config{
 		Node:         e.members,
 		Started:      e.started,
