@@ -65,7 +65,7 @@ var layers = []struct{ pkg, may string }{
 	{"cluster/internal/transport", "cluster/internal/datagram internal/connections internal/lazymap internal/openfiles"},
 	{"cluster/simnet", ""},
 	{"hybrid/spec", "bucket internal/costs internal/errtext internal/words"},
-	{"hybrid", blocks + " hybrid/internal/... hybrid/spec bucket ring " +
+	{"hybrid", blocks + " hybrid/internal/... hybrid/kv hybrid/spec bucket ring " +
 		"internal/costs internal/errtext internal/topk internal/words"},
 	{"hybrid/internal/index", ""},
 	{"hybrid/internal/quota", "bucket internal/wire"},
@@ -75,15 +75,16 @@ var layers = []struct{ pkg, may string }{
 	{"hybrid/internal/lease", "internal/wire"},
 	{"hybrid/internal/replica", blocks},
 	{"hybrid/internal/lowbalance", blocks + " hybrid/internal/replica"},
-	{"hybrid/internal/kv", blocks + " ring hybrid/internal/replica"},
 	{"hybrid/internal/owner", blocks +
-		" bucket hybrid/internal/lowbalance hybrid/internal/quota hybrid/internal/replica hybrid/internal/kv"},
+		" bucket hybrid/internal/lowbalance hybrid/internal/quota hybrid/internal/replica"},
 	{"hybrid/internal/membership", blocks + " ring hybrid/internal/lease hybrid/internal/replica"},
 	{"hybrid/internal/grant", blocks + " hybrid/internal/owner"},
 	{"hybrid/internal/allowance", blocks + " hybrid/internal/membership" +
 		" hybrid/internal/grant hybrid/internal/lowbalance hybrid/internal/owner hybrid/internal/replica"},
 	{"hybrid/internal/failover", blocks + " bucket hybrid/internal/owner"},
 	{"hybrid/internal/forward", blocks + " hybrid/internal/membership hybrid/internal/owner"},
+	{"hybrid/kv", blocks + " bucket ring hybrid/internal/forward hybrid/internal/membership hybrid/internal/owner " +
+		"hybrid/internal/quota hybrid/internal/replica hybrid/internal/stats"},
 
 	// Floor 3: the node.
 	{"internal/node/...", engine + " internal/lazymap internal/wire"},
@@ -106,14 +107,14 @@ var layers = []struct{ pkg, may string }{
 		"hybrid hybrid/spec internal/node/keys"},
 	{"envoyapi/rules", ". bucket internal/decode internal/yamltree"},
 	{"envoyapi", public + " envoyapi/rules internal/connections"},
-	{"redisapi", node + " bucket hybrid ring internal/connections redisapi/internal/..."},
+	{"redisapi", node + " bucket hybrid hybrid/kv ring internal/connections redisapi/internal/..."},
 	{"redisapi/internal/keyspace/...", ""},
 	{"redisapi/internal/socket", "internal/connections"},
 	{"redisapi/internal/resp", "redisapi/internal/keyspace"},
 	{"redisapi/internal/command", "redisapi/internal/keyspace redisapi/internal/resp"},
 	{"redisapi/internal/script", "ring internal/budget " +
 		"redisapi/internal/keyspace redisapi/internal/command redisapi/internal/resp"},
-	{"redisapi/internal/store", "hybrid ring redisapi/internal/keyspace redisapi/internal/resp"},
+	{"redisapi/internal/store", "hybrid/kv ring redisapi/internal/keyspace redisapi/internal/resp"},
 
 	// Floor 5: the program.
 	{"internal/accesslog", ""},

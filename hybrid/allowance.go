@@ -15,7 +15,7 @@ const rescanStep = 4000
 func (e *Engine) onView(now int64, c *replica.Change, members []replica.Member) {
 	e.lowBalance.SetView(now, c.View, members)
 	e.allowances.SetView(now, c, len(members))
-	e.values.setTable(c)
+	e.values.SetView(c)
 }
 
 // callMember is like Network.Request, but can also address this node.
@@ -39,8 +39,8 @@ func (e *Engine) chargeUsage(now int64, r *owner.Request, d *owner.Decision) {
 
 // accepts reports whether this node reserves enough tokens for another node's allowance under that node's policy.
 func (e *Engine) accepts(theirs *owner.Policy) bool {
-	if theirs.Limit == ThrottleLimit {
-		return !e.values.throttlesFull(e.Now())
+	if isImplicit(theirs.Limit) {
+		return !e.values.ThrottlesFull(e.Now())
 	}
 	l, ok := e.Lookup(theirs.Limit)
 	if !ok { // this node will decide by the policy that comes with each request

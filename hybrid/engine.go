@@ -12,13 +12,13 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/failover"
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/grant"
-	"github.com/jatah-io/jatah/hybrid/internal/kv"
 	"github.com/jatah-io/jatah/hybrid/internal/lowbalance"
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/permit"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/hybrid/internal/stats"
+	"github.com/jatah-io/jatah/hybrid/kv"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/keytable"
 	"github.com/jatah-io/jatah/internal/lazymap"
@@ -104,7 +104,9 @@ type Engine struct {
 	forwarder  *forward.Client
 	failover   *failover.Table
 	budget     *budget.Budget
-	values     Values
+	slots      kv.Layout
+	values     kv.Values
+	throttles  throttles
 	started    int64
 
 	limits    lazymap.Map[string, *Limit]
@@ -138,6 +140,7 @@ func newEngine(cfg Config, loops driver) *Engine {
 	e := &Engine{
 		cfg:     cfg,
 		loops:   loops,
+		slots:   kv.Layout{Ring: cfg.Ring, Spread: cfg.SpreadValues},
 		started: loops.now(),
 		budget:  budget.New(int64(cfg.MaxKeys), cfg.MaxMemory),
 	}
@@ -147,7 +150,7 @@ func newEngine(cfg Config, loops driver) *Engine {
 	e.initMembers()
 	e.initOwners()
 	e.initForwarding()
-	e.values.init(e)
+	e.initValues()
 	return e
 }
 
@@ -192,7 +195,9 @@ func (e *Engine) initOwners() {
 		GrantTTL:     cfg.ttl(),
 		RecallWait:   e.recallTimeout,
 		Farthest:     farthest,
-		ThrottleFits: e.values.roomForThrottle,
+		ThrottleFits: e.values.ThrottleFits,
+		MergeValues:  kv.Merge,
+		ValueExpires: kv.Expires,
 	}
 	store := replica.Config{
 		Partitions:    cfg.partitions(),
@@ -274,8 +279,8 @@ func (e *Engine) place(limit, key string) (hash uint64, partition int) {
 	if limit == budget.MemoTable {
 		return e.place(owner.KeyOfIdempotencyRecord(key))
 	}
-	if limit == ThrottleLimit || kv.IsTable(limit) {
-		return ring.Hash(e.cfg.Ring.Seed, limit, key), e.values.partitionOfKey(kv.HeadKey(limit, key))
+	if e.slots.Places(limit) { // by hash slot, so that a client can put several keys on one owner
+		return ring.Hash(e.cfg.Ring.Seed, limit, key), e.slots.Partition(limit, key)
 	}
 	if e.placesPrivately(limit) {
 		hash = keytable.HashOf(key).In(keytable.HashOf(limit))
@@ -298,7 +303,7 @@ func (def *definition) place(key string) (hash uint64, partition int) {
 // placesPrivately says that no other node has to agree on the partitions of a limit's keys.
 // Then the quicker hash of package keytable will do.
 func (e *Engine) placesPrivately(limit string) bool {
-	return e.alone() && e.cfg.Ring.Seed == 0 && limit != ThrottleLimit
+	return e.alone() && e.cfg.Ring.Seed == 0 && !e.slots.Places(limit)
 }
 
 // privatePartition scales the lowest 16 bits of a hash to the number of partitions. keytable needs the other bits.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/kv"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -131,11 +132,11 @@ func TestASleepingNodeForgetsInlineLimitsOnTime(t *testing.T) {
 func TestASleepingNodeEvictsValuesOnTime(t *testing.T) {
 	runAlone(t, testSpec(10, 10), func(t *testing.T, e *Engine, _ *Limit) {
 		time.Sleep(90 * time.Minute)
-		var r Records
+		var r kv.Records
 		e.Values().Begin(&r, ring.Slot("k"))
-		change := Change{Key: "k"}
+		change := kv.Change{Key: "k"}
 		change.Set(0, []byte("1"), (r.Now()+sec)/ms, r.Now())
-		if !r.Commit([]Change{change}) || e.Values().Len() != 1 {
+		if !r.Commit([]kv.Change{change}) || e.Values().Len() != 1 {
 			t.Fatal("the value is not stored")
 		}
 		time.Sleep(time.Minute)

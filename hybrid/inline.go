@@ -206,7 +206,7 @@ func (e *Engine) InlineSpecs() (specs []spec.Spec) {
 func (e *Engine) tickInline(now int64) {
 	if now >= e.inline.sweptAt+inlineSweep {
 		e.inline.sweep(now)
-		e.values.throttles.sweep(e.budget)
+		e.throttles.sweep(e.budget)
 	}
 }
 

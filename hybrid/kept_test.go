@@ -16,7 +16,7 @@ import (
 )
 
 func TestKeptBytesOfNotices(t *testing.T) {
-	kept.Value(t, "kinds", []int{forward.Kind, forward.KindPrograms, allowance.KindSync, allowance.KindRecall,
+	kept.Value(t, "kinds", []int{forward.Kind, forward.KindCalls, allowance.KindSync, allowance.KindRecall,
 		replica.Kind, replica.KindSnapshot, membership.Kind})
 	home, a, _ := threeUsers(t, slow(5))
 	e, peer := home.e, home.e.members.Peer(a.name)
@@ -29,10 +29,6 @@ func TestKeptBytesOfNotices(t *testing.T) {
 	kept.Written(t, "permit", last)
 	e.releaseAtIssuer(peer, "api", "k", 1)
 	kept.Written(t, "release", last)
-	e.values.announceReset("k")
-	kept.Written(t, "throttle-reset", last)
-	e.values.announceClear(1, 2, 3)
-	kept.Written(t, "throttles-cleared", last)
 }
 
 // forwardMessage encodes requests as the forward.Client of process 77 does.
@@ -66,22 +62,6 @@ func TestKeptBytesOfForwardedRequests(t *testing.T) {
 		return got, in.Err()
 	})
 	kept.Written(t, "decisions", reply.Bytes())
-}
-
-func TestKeptBytesOfACall(t *testing.T) {
-	v := loneUser(t, slow(5), Config{}).e.Values()
-	v.Serve(func(slot int, request, _ []byte) ([]byte, bool) {
-		return fmt.Appendf(nil, "%d %s", slot, request), true
-	})
-	now := wire.Marshal(struct {
-		Slot    int
-		Request []byte
-	}{7, []byte("GET")})
-	kept.Read(t, "call", now, "7 GET", func(b []byte) (string, error) {
-		var d owner.Decision
-		v.serve(&owner.Request{Body: b}, &d)
-		return string(d.Body), nil
-	})
 }
 
 // Callers hold idempotency keys across an upgrade.
@@ -190,7 +170,7 @@ func TestNodesWorkWithTheMessagesOfALaterVersion(t *testing.T) {
 	w.sleep(sec)
 	w.nodes[0].user("k").has(40)
 
-	for _, kind := range []byte{forward.Kind, forward.KindPrograms, allowance.KindSync, allowance.KindRecall,
+	for _, kind := range []byte{forward.Kind, forward.KindCalls, allowance.KindSync, allowance.KindRecall,
 		replica.Kind, replica.KindSnapshot, membership.Kind, kindRecall, kindLease} {
 		if !kinds[kind] {
 			t.Errorf("no message of the kind %q was sent", kind)

@@ -127,7 +127,7 @@ func (e *Engine) changesStanding(s *spec.Spec) bool {
 	if old, ok := e.Lookup(s.Name); ok {
 		return old.mayHaveStanding() || anyStanding(s)
 	}
-	if s.Name == ThrottleLimit || s.Name == InlineLimits {
+	if isImplicit(s.Name) || s.Name == InlineLimits {
 		return false
 	}
 	return e.acceptedUnknown.Load() || e.owner.Store.Has(s.Name)
@@ -172,7 +172,7 @@ func (l *Limit) define(q Quota, valid spec.Spec) {
 		d.Replace(&old.Policy, l.e.Now())
 	}
 	l.def.Store(d)
-	l.e.markActive() // the tick forgets inline limits and throttles again
+	l.e.markActive() // the tick must sweep the limits that requests carry
 }
 
 // Lookup finds a limit that was defined on this node.
@@ -195,7 +195,7 @@ func (e *Engine) Names() (names []string) {
 // Specs lists the definitions of all named limits, in no order.
 func (e *Engine) Specs() (specs []spec.Spec) {
 	for name, l := range lazymap.All(&e.limits) {
-		if name != ThrottleLimit && name != InlineLimits {
+		if !isImplicit(name) && name != InlineLimits {
 			specs = append(specs, l.Spec())
 		}
 	}
@@ -221,8 +221,8 @@ func (l *Limit) Capacity() int64 { return l.def.Load().spec.Capacity }
 
 // find returns the handle that applies to a key under a quota, or nil if this node lacks the limit or the quota.
 func (e *Engine) find(limit string, q Quota, key string) *Limit {
-	if limit == ThrottleLimit {
-		return e.values.findThrottle(q)
+	if isImplicit(limit) {
+		return e.findImplicit(q)
 	}
 	if l, ok := e.Lookup(limit); ok {
 		return l.ForQuota(q, key)
@@ -240,7 +240,7 @@ func (e *Engine) findOrDefault(limit string, q Quota, key string) *Limit {
 
 // policyFor returns this node's policy for a key under a quota, or nil.
 func (e *Engine) policyFor(limit string, q Quota, key string) *owner.Policy {
-	if limit == ThrottleLimit { // its quotas never change, so requests and records have the right policy
+	if isImplicit(limit) { // its quotas never change, so requests and records have the right policy
 		return nil
 	}
 	if l := e.find(limit, q, key); l != nil {

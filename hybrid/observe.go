@@ -116,7 +116,7 @@ func (l *Limit) countBlocked(policy *owner.Policy, key string, denied int64) {
 
 // recordDenials adds n denials of a key to the history.
 func (def *definition) recordDenials(key string, n int64, cause stats.Cause) {
-	if n == 0 || def.Limit == ThrottleLimit {
+	if n == 0 || isImplicit(def.Limit) {
 		return
 	}
 	l := def.limit

@@ -41,7 +41,7 @@ const manyRules, cachedRules = 6000, 4096
 func withManyRules(t *testing.T) *simNode {
 	home, _, _ := valueWorld(t).around("k")
 	for i := range int64(manyRules) {
-		l, err := home.e.Values().Throttle(10+i, 1, time.Hour, true)
+		l, err := home.e.Throttle(10+i, 1, time.Hour, true)
 		if err != nil {
 			t.Fatal(err)
 		}

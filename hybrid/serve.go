@@ -11,16 +11,15 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/hybrid/kv"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // The kinds of messages that the engine writes itself. Packages ask, replica and members have their own.
 const (
-	kindRecall           = 'C'
-	kindThrottleReset    = 'E'
-	kindThrottlesCleared = 'K'
-	kindPermit           = 'P'
-	kindRelease          = 'F'
+	kindRecall  = 'C'
+	kindPermit  = 'P'
+	kindRelease = 'F'
 )
 
 // ReceiveUrgent takes in what a member sent with Network.SendUrgent.
@@ -39,8 +38,9 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 	switch kind {
 	case forward.Kind:
 		e.serveForwarded(now, in, reply)
-	case forward.KindPrograms:
-		e.servePrograms(slices.Clone(msg), reply)
+	case kv.KindCalls, kv.KindReset, kv.KindClear:
+		e.values.Receive(kind, msg, reply)
+		return
 	case allowance.KindSync:
 		answer = e.syncs.ServeSync(now, in)
 	case allowance.KindRecall:
@@ -53,7 +53,7 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 		answer = e.owner.Store.ServeFetch(now, in)
 	case membership.Kind:
 		e.members.Receive(now, in)
-	case kindThrottleReset, kindThrottlesCleared, kindRecall, kindPermit, kindRelease:
+	case kindRecall, kindPermit, kindRelease:
 		e.receiveNotice(now, kind, in)
 	default:
 		answer = []byte(wire.NotSupported)
@@ -63,20 +63,26 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 		e.stats.Malformed.Add(1)
 		e.cfg.Logger.Debug("message dropped", "from", from, "err", in.Err())
 	}
-	repliesItself := kind == forward.Kind || kind == forward.KindPrograms
-	if !repliesItself {
+	if repliesItself := kind == forward.Kind; !repliesItself {
 		reply(answer)
 	}
+}
+
+// notice returns a message for receiveNotice: its kind, and the group of fields that write writes.
+func notice(kind uint64, write func(*wire.Writer)) []byte {
+	w := wire.GetWriter()
+	defer w.Release()
+	w.Uint(kind)
+	group := w.Begin()
+	write(w)
+	w.End(group)
+	return slices.Clone(w.Bytes())
 }
 
 // receiveNotice takes in a message that needs no answer. Its kind has been read.
 func (e *Engine) receiveNotice(now int64, kind uint64, in *wire.Reader) {
 	defer in.End(in.Begin())
 	switch kind {
-	case kindThrottleReset:
-		e.values.ForgetThrottle(in.View())
-	case kindThrottlesCleared:
-		e.values.receiveClear(in)
 	case kindRecall:
 		limit, key := in.View(), in.View()
 		e.serveGrantRecall(now, limit, key, owner.Recall{Holder: in.Uint(), ID: in.Uint(), Granted: in.Int()})
@@ -94,19 +100,6 @@ func (e *Engine) call(to *membership.Peer, msg []byte, done func([]byte, error))
 	}
 	e.Serve(to.Name, msg, func(reply []byte) { done(reply, nil) })
 	return nil
-}
-
-// servePrograms is serveForwarded on a goroutine of its own. A Handler may be slow, and other packets must not wait for it.
-func (e *Engine) servePrograms(msg []byte, reply func([]byte)) {
-	e.loops.spawn(func() {
-		ok := decoded(msg, func(in *wire.Reader) {
-			in.Uint() // the kind
-			e.serveForwarded(e.Now(), in, reply)
-		})
-		if !ok {
-			e.stats.Malformed.Add(1)
-		}
-	})
 }
 
 // serveForwarded decides the requests of one message. The reply waits for the backups that have to confirm.
@@ -128,33 +121,32 @@ func (e *Engine) serveForwarded(now int64, in *wire.Reader, reply func([]byte)) 
 		w.Release()
 	}
 	forward.Read(in, w, e.members, now, func(r *owner.Request, d *owner.Decision, sent int64) {
-		stale := now-sent > e.replyTimeout()+e.members.HeartbeatTimeout()
-		switch {
-		case stale:
-			// The request has hung in a cut or a pause. Its node asks again if it still wants an answer.
+		if e.stale(now, sent) {
 			e.stats.Stale.Add(1)
-		case r.Op == owner.Run:
-			if w.Len() < MaxCallBytes { // else the node asks again: the size of a reply is bounded
-				e.values.serve(r, d)
-			}
-		default:
-			mayBeDropped := e.watchOwnership(r)
-			if waitsForBackup := e.serveRequest(now, r, d); !waitsForBackup {
-				return
-			}
-			unconfirmed.Add(1)
-			store.Confirm(r.Partition, r.Policy.Limit, strings.Clone(r.Key), func() {
-				if mayBeDropped() {
-					void.Store(true)
-				}
-				replyIfLast()
-			})
+			return
 		}
+		mayBeDropped := e.watchOwnership(r)
+		if waitsForBackup := e.serveRequest(now, r, d); !waitsForBackup {
+			return
+		}
+		unconfirmed.Add(1)
+		store.Confirm(r.Partition, r.Policy.Limit, strings.Clone(r.Key), func() {
+			if mayBeDropped() {
+				void.Store(true)
+			}
+			replyIfLast()
+		})
 	})
 	if unconfirmed.Load() > 0 {
 		store.Flush(now)
 	}
 	replyIfLast()
+}
+
+// stale reports whether a request was held up by a network partition or a pause until its sender stopped waiting.
+// Such a request is not executed. The sender retries if it still wants an answer.
+func (e *Engine) stale(now, sent int64) bool {
+	return now-sent > e.replyTimeout()+e.members.HeartbeatTimeout()
 }
 
 // watchOwnership returns a function that says whether another owner may drop what this node does for a request.

@@ -53,8 +53,8 @@ func (l *Limit) Take(ctx context.Context, key string, cost int64) (d Decision) {
 //
 // An ordinary take ends at step 4 or 5, without a lock and without an allocation.
 func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, purpose Purpose) *Pending {
-	// 1. Check the key. A throttle has the keys of the Redis port, which may be empty.
-	if err := CheckKey(key); err != nil && l.Current().Name != ThrottleLimit {
+	// 1. Check the key. An implicit limit accepts any.
+	if err := CheckKey(key); err != nil && !isImplicit(l.Current().Name) {
 		*d = Decision{Mode: l.Current().Mode, Err: err}
 		return nil
 	}

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah/hybrid/internal/kv"
+	"github.com/jatah-io/jatah/hybrid/kv"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/ring"
@@ -18,42 +18,42 @@ import (
 // "fill KEY BYTES". The answer to an add is the new value, or "no".
 func serveCounters(e *Engine) {
 	e.Values().Serve(func(slot int, request, reply []byte) ([]byte, bool) {
-		var r Records
+		var r kv.Records
 		e.Values().Begin(&r, slot)
 		answer, changes := runCounter(&r, append(strings.Fields(string(request)), "0", "0"))
 		return fmt.Append(reply, answer), r.Commit(changes)
 	})
 }
 
-func runCounter(r *Records, words []string) (answer any, changes []Change) {
+func runCounter(r *kv.Records, words []string) (answer any, changes []kv.Change) {
 	key, bound, window := words[1], integer(words[2]), integer(words[3])
 	record, size := r.Read(0, key, nil)
-	hasRoom := func(bytes int) bool { return size > 0 || r.HasRoom(1, len(key)+bytes) }
-	c := Change{Key: key, Record: record}
+	fits := func(bytes int) bool { return size > 0 || r.Fits(1, len(key)+bytes) }
+	c := kv.Change{Key: key, Record: record}
 	switch words[0] {
 	case "get":
 		return string(record.Data), nil
 	case "del":
 		c.Clear()
 		c.ResetThrottle = r.ThrottleInUse(0, key)
-		return record.Exists || c.ResetThrottle, []Change{c}
+		return record.Exists || c.ResetThrottle, []kv.Change{c}
 	case "fill":
-		if !hasRoom(int(bound)) {
+		if !fits(int(bound)) {
 			return false, nil
 		}
 		c.Set(0, make([]byte, bound), 0, r.Now())
-		return true, []Change{c}
+		return true, []kv.Change{c}
 	}
 	n := integer(string(record.Data)) + 1
 	digits := fmt.Append(nil, n)
-	if n > bound || !hasRoom(len(digits)) {
+	if n > bound || !fits(len(digits)) {
 		return "no", nil
 	}
 	if !record.Exists {
 		record.Expires = (r.Now() + window) / ms
 	}
 	c.Set(0, digits, record.Expires, r.Now())
-	return n, []Change{c}
+	return n, []kv.Change{c}
 }
 
 func integer(s string) int64 {
@@ -77,12 +77,12 @@ func (w *world) around(key string) (home, a, b *simNode) {
 // send starts a request for serveCounters. then is not called if the node dies.
 func (n *simNode) send(request string, then func(answer string, err error)) {
 	words := strings.Fields(request)
-	c := &Call{Slot: ring.Slot(words[1]), Request: []byte(request)}
+	c := &kv.Call{Slot: ring.Slot(words[1]), Request: []byte(request)}
 	n.e.Values().Start(c)
 	n.settle()
 	var look func()
 	look = func() {
-		if c.waiting && len(c.done) == 0 {
+		if !c.Done() {
 			n.after(ms, look)
 		} else {
 			then(string(c.Reply), c.Err)
@@ -129,15 +129,14 @@ func TestAllNodesTogetherAddExactlyTheBound(t *testing.T) {
 
 // Values reach a node without a handler as a backup. That node takes them over, and serves them once it has one.
 func TestANodeWithoutAHandlerKeepsValues(t *testing.T) {
-	w := valueWorld(t)
+	w := newWorld(t, scenarioSeed, 4, slow(1), 1).start(3)
 	home, a, b := w.around("k")
-	a.e.values.handler.Store(nil)
-	b.e.values.handler.Store(nil)
+	serveCounters(home.e)
 	a.answers(1, "add k 100", 1000*sec)
 	w.sleep(2 * tick)
 	home.kill()
 	w.sleep(10 * sec)
-	a.answers(ErrNoHandler, "get k")
+	a.answers(kv.ErrNoHandler, "get k")
 	serveCounters(a.e)
 	serveCounters(b.e)
 	a.answers(1, "get k")
@@ -182,7 +181,7 @@ func TestCountersOutliveAFault(t *testing.T) {
 							sent[i]++
 							n.send(fmt.Sprintln("add", i, 2000, 1000*sec), func(answer string, err error) {
 								if answer == "no" {
-									t.Errorf("counter %d refuses below its bound", i)
+									t.Errorf("counter %d denies below its bound", i)
 								} else if err != nil {
 									failed++
 								} else {
@@ -232,7 +231,7 @@ func TestAFormerOwnerBringsNoOldValueBack(t *testing.T) {
 
 func TestValuesKeepToTheMemoryAndGoIntoTheStateFile(t *testing.T) {
 	u := loneUser(t, slow(1), Config{MaxMemory: 1 << 20})
-	u.answers(ErrNoHandler, "get k")
+	u.answers(kv.ErrNoHandler, "get k")
 	serveCounters(u.e)
 	u.answers(1, "add k 1000", 1000*sec)
 	for size := 50_000; size > 0; size /= 10 {
@@ -258,7 +257,7 @@ func TestThrottlesShareAKeyThatDeleteResets(t *testing.T) {
 	w := valueWorld(t)
 	home, a, b := w.around("k")
 	throttled := func(n *simNode, burst int64) user {
-		l, err := n.e.Values().Throttle(burst, 1, time.Hour, false)
+		l, err := n.e.Throttle(burst, 1, time.Hour, false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -274,30 +273,30 @@ func TestThrottlesShareAKeyThatDeleteResets(t *testing.T) {
 	b.e.Values().ForgetThrottle("k")
 	b.answers(false, "del k")
 	throttled(b, 7).passes(7)
-	if _, err := a.e.Values().Throttle(0, 1, time.Hour, false); !errors.Is(err, spec.ErrLimit) {
+	if _, err := a.e.Throttle(0, 1, time.Hour, false); !errors.Is(err, spec.ErrLimit) {
 		t.Errorf("a throttle without a burst: %v", err)
 	}
 }
 
-func TestABusyThrottleGetsCreditAndReportsIt(t *testing.T) {
+func TestAHotThrottleGetsAGrantAndReportsIt(t *testing.T) {
 	w := valueWorld(t)
 	_, a, b := w.around("k")
-	la, _ := a.e.Values().Throttle(100_000, 100, time.Second, false)
-	lb, _ := b.e.Values().Throttle(100_000, 100, time.Second, true)
+	la, _ := a.e.Throttle(100_000, 100, time.Second, false)
+	lb, _ := b.e.Throttle(100_000, 100, time.Second, true)
 	u := user{a, la, "k"}
 	for range 1000 {
 		u.passes(1)
 	}
 	w.run(2 * sec)
 	left := user{b, lb, "k"}.passes(99_150).Remaining
-	u.check(u.asked() < 50 && left <= 52, "%d asks, %d tokens left", u.asked(), left)
+	u.check(u.asked() < 50 && left <= 52, "%d forwarded requests, %d tokens left", u.asked(), left)
 }
 
 // The slots of one partition have different locks, so an operation may overlap a Clear.
-func TestClearVoidsWhatAnotherOperationHasRead(t *testing.T) {
+func TestClearInvalidatesWhatAnotherOperationHasRead(t *testing.T) {
 	e := New(Config{SpreadValues: true})
 	defer e.Close()
-	var reader, clearer Records
+	var reader, clearer kv.Records
 	e.Values().Begin(&reader, 0)
 	e.Values().Begin(&clearer, 1)
 	reader.Read(0, "", nil)

@@ -5,12 +5,13 @@ import (
 	"strconv"
 
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/kv"
 	"github.com/jatah-io/jatah/redisapi/internal/command"
 	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 )
 
-// The commands here concern all keys of a database. An owner runs them on one group of keys: see hybrid.Values.Groups.
+// The commands here concern all keys of a database. An owner runs them on one group of keys: see kv.Values.Groups.
 // The client's node asks each group, and joins the replies.
 
 func (cmd *spec) flushes() bool { return cmd.flags&onAllKeys != 0 && cmd.flags&writes != 0 }
@@ -89,9 +90,9 @@ type walk struct {
 func (w *walk) step() (more bool) {
 	var group uint64
 	if len(w.groups) > 1 {
-		group = min(w.cursor>>hybrid.CursorBits, uint64(len(w.groups)-1))
+		group = min(w.cursor>>kv.CursorBits, uint64(len(w.groups)-1))
 	}
-	start := group << hybrid.CursorBits
+	start := group << kv.CursorBits
 	args := append([][]byte{[]byte("scan"), strconv.AppendUint(nil, w.cursor-start, 10)}, w.options...)
 	send := func() { w.c.forward(w.groups[group], resp.AppendCommand(w.c.pipeline.scratch, args...)) }
 	var next uint64
@@ -101,7 +102,7 @@ func (w *walk) step() (more bool) {
 	case next != 0:
 		w.cursor = start + next
 	case int(group)+1 < len(w.groups):
-		w.cursor = start + 1<<hybrid.CursorBits
+		w.cursor = start + 1<<kv.CursorBits
 	default:
 		w.cursor = 0
 	}
@@ -140,7 +141,7 @@ func (c *conn) scan(args [][]byte) {
 	}
 	w := walk{c: c, groups: c.server.groups, cursor: cursor, options: args[2:]}
 	for w.step() {
-		beginsGroup := len(w.groups) > 1 && w.cursor%(1<<hybrid.CursorBits) == 0
+		beginsGroup := len(w.groups) > 1 && w.cursor%(1<<kv.CursorBits) == 0
 		if !beginsGroup || w.count >= fewKeys || len(w.keys.Buf) >= fewBytes {
 			break
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/kv"
 	"github.com/jatah-io/jatah/internal/connections"
 )
 
@@ -35,7 +36,7 @@ func errEngine(err error) string {
 	switch {
 	case errors.Is(err, hybrid.ErrUndecided):
 		return "TRYAGAIN No owner of the key can decide now. The command was not carried out."
-	case errors.Is(err, hybrid.ErrNoHandler):
+	case errors.Is(err, kv.ErrNoHandler):
 		return "TRYAGAIN The owner of the key runs no Redis commands. An embedded node must call redisapi.New."
 	case errors.Is(err, hybrid.ErrUnreachable), errors.Is(err, hybrid.ErrClosed):
 		return "CLUSTERDOWN The owner of the key did not answer. The command may have been carried out."

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/kv"
 	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 )
@@ -60,13 +61,13 @@ func (c *conn) throttle(args [][]byte) {
 		c.fail(text)
 		return
 	}
-	limit, err := c.server.values.Throttle(t.burst, t.count, t.period, c.server.cfg.Strict)
+	limit, err := c.server.node.Engine().Throttle(t.burst, t.count, t.period, c.server.cfg.Strict)
 	if err != nil {
 		c.fail(errEngine(err))
 		return
 	}
 	// Two takes that are under way could overtake each other when a packet is lost. And the first may bring credit.
-	key := hybrid.ThrottleKey(c.db, view(args[1]))
+	key := kv.ThrottleKey(c.db, view(args[1]))
 	slot := c.server.slotOf(args[1])
 	p := &c.pipeline
 	if p.delaysThrottle(slot, key) || len(p.gaps) == maxGaps {
@@ -123,7 +124,7 @@ func (s *Server) noteDeleted(db int, units []byte) {
 		}
 		if cmd.flags&deletes != 0 {
 			for _, key := range args[1:] {
-				s.values.ForgetThrottle(hybrid.ThrottleKey(db, view(key)))
+				s.values.ForgetThrottle(kv.ThrottleKey(db, view(key)))
 			}
 		}
 		units = units[n:]

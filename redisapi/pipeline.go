@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/kv"
 	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
@@ -61,7 +62,7 @@ type gap struct {
 
 // slotCall brings the commands of one slot to the owner.
 type slotCall struct {
-	hybrid.Call
+	kv.Call
 	units   []byte // all commands and transactions; see program
 	waiting bool
 	unread  []byte // the rest of Reply

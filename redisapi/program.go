@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"sync"
 
-	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/kv"
 	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 	"github.com/jatah-io/jatah/redisapi/internal/script"
@@ -50,9 +50,9 @@ type runner struct {
 
 var idleRunners = sync.Pool{New: func() any { return new(runner) }}
 
-// handler returns the hybrid.Handler of the port.
+// handler returns the kv.Handler of the port.
 // Long runs queue up before they take the lock of their slot. So other requests wait for one of them at most.
-func (s *Server) handler() hybrid.Handler {
+func (s *Server) handler() kv.Handler {
 	keys := store.New(s.values, s.program, s.cfg.NoFlush)
 	return func(slot int, request, reply []byte) ([]byte, bool) {
 		if len(request) > 0 && request[0]&optionLongRun != 0 {

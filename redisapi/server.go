@@ -14,7 +14,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/fanout"
-	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/kv"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/redisapi/internal/command"
@@ -42,9 +42,9 @@ type Auth func(password string) error
 // Server is the Redis port of one node. It is safe for concurrent use.
 type Server struct {
 	node    *jatah.Node
-	values  *hybrid.Values
+	values  *kv.Values
 	spread  bool  // the slots are spread over the nodes, as in Redis Cluster
-	groups  []int // see hybrid.Values.Groups
+	groups  []int // see kv.Values.Groups
 	cfg     Config
 	started time.Time
 	auth    atomic.Pointer[Auth]
@@ -86,7 +86,7 @@ func New(node *jatah.Node, cfg Config) *Server {
 	s := &Server{
 		node:        node,
 		values:      engine.Values(),
-		spread:      engine.Values().Spread(),
+		spread:      engine.Values().Spread,
 		groups:      engine.Values().Groups(),
 		cfg:         cfg,
 		started:     time.Now(),

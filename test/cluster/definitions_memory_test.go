@@ -95,7 +95,7 @@ func TestDifferentThrottlesKeepToTheirShare(t *testing.T) {
 	withLoneNode(t, jatah.Config{MaxMemory: maxMemory}, func(t *testing.T, node *jatah.Node, grown func() int64) {
 		engine := node.Engine()
 		for burst := range int64(4000) {
-			l, _ := engine.Values().Throttle(burst+2, 1, time.Minute, false)
+			l, _ := engine.Throttle(burst+2, 1, time.Minute, false)
 			l.Take(t.Context(), fmt.Sprint(burst), 1)
 			if d := l.Take(t.Context(), fmt.Sprint(burst), 1); !d.OK || d.Remaining != burst {
 				t.Fatalf("burst %d: %+v", burst+2, d)

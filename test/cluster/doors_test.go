@@ -32,7 +32,7 @@ func openDoors(t *testing.T, node *jatah.Node) map[string]door {
 	api := define(jatah.Limit{Name: "api", Rate: rate})
 	define(jatah.Limit{Name: "site", Rate: jatah.PerMinute(100_000)})
 	child := define(jatah.Limit{Name: "child", Rate: rate, Parent: "site"})
-	throttle, err := node.Engine().Values().Throttle(100, 100, 5*time.Minute, false)
+	throttle, err := node.Engine().Throttle(100, 100, 5*time.Minute, false)
 	if err != nil {
 		t.Fatal(err)
 	}

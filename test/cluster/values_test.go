@@ -15,6 +15,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/kv"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/ring"
@@ -34,10 +35,10 @@ func serveCounters(n *jatah.Node) *jatah.Node {
 		defer mu.Unlock()
 		var call counterCall
 		_, _ = binary.Decode(request, binary.BigEndian, &call)
-		var r hybrid.Records
+		var r kv.Records
 		values.Begin(&r, slot)
 		var counts []int64
-		var changes []hybrid.Change
+		var changes []kv.Change
 		for i := call.First; i <= call.Last; i++ {
 			key := strconv.Itoa(int(i))
 			record, _ := r.Read(0, key, nil)
@@ -46,7 +47,7 @@ func serveCounters(n *jatah.Node) *jatah.Node {
 			counts = append(counts, count)
 			if call.Add != 0 {
 				record.Set(0, append(binary.AppendVarint(nil, count), make([]byte, call.Padding)...), 0, r.Now())
-				changes = append(changes, hybrid.Change{Key: key, Record: record})
+				changes = append(changes, kv.Change{Key: key, Record: record})
 			}
 		}
 		return fmt.Append(reply, slices.Min(counts), slices.Max(counts)), r.Commit(changes)
@@ -55,9 +56,9 @@ func serveCounters(n *jatah.Node) *jatah.Node {
 }
 
 func (c counterCall) on(n *jatah.Node) (least, most int64, err error) {
-	call := hybrid.Call{}
+	call := kv.Call{}
 	call.Request, _ = binary.Append(nil, binary.BigEndian, c)
-	if n.Engine().Values().Spread() {
+	if n.Engine().Values().Spread {
 		call.Slot = ring.Slot(strconv.Itoa(int(c.First)))
 	}
 	n.Engine().Values().Start(&call)

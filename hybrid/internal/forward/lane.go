@@ -12,8 +12,8 @@ import (
 
 // The first field of a message with requests.
 const (
-	Kind         = 'A'
-	KindPrograms = 'V' // of the classes Programs and SlowPrograms
+	Kind      = 'A'
+	KindCalls = 'V' // of the classes Calls and SlowCalls
 )
 
 // Class sorts the requests for one owner. Each class has its own lane, so no class waits behind another.
@@ -21,12 +21,12 @@ type Class uint8
 
 // The classes.
 const (
-	Plain        Class = iota // the owner answers at once
-	Confirmed                 // the answer waits for the backup
-	Background                // reports and debts, for which nobody waits
-	Programs                  // operations on values
-	SlowPrograms              // those that are known to run long
-	Acting                    // for an acting owner
+	Plain      Class = iota // the owner answers at once
+	Confirmed               // the answer waits for the backup
+	Background              // reports and debts, for which nobody waits
+	Calls                   // opaque requests, for a handler at the owner
+	SlowCalls               // those that are known to run long
+	Acting                  // for an acting owner
 )
 
 const (
@@ -117,8 +117,8 @@ func (l *lane) pop() {
 // Only an ordered lane writes larger messages. A policy is written at its first use.
 func (c *Client) write(l *lane, now int64) *batch {
 	w := wire.GetWriter()
-	if l.class == Programs || l.class == SlowPrograms {
-		w.Uint(KindPrograms)
+	if l.class == Calls || l.class == SlowCalls {
+		w.Uint(KindCalls)
 	} else {
 		w.Uint(Kind)
 	}
@@ -273,9 +273,9 @@ func (c *Client) deliver(b *batch, reply []byte, failure owner.Status, now int64
 }
 
 // abandon ends a batch for a dead owner. The outcome is unknown: the backup may have a request whose reply was lost.
-// That is rare. Commands on values would fail on an unknown outcome, so they count as not carried out.
+// That is rare. Opaque requests would fail on an unknown outcome, so they count as not carried out.
 func (c *Client) abandon(b *batch) {
-	if b.lane.class == Programs || b.lane.class == SlowPrograms {
+	if b.lane.class == Calls || b.lane.class == SlowCalls {
 		c.finish(b, nil, owner.Retry)
 	} else {
 		c.finish(b, nil, owner.Unknown)

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/hybrid/internal/kv"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/budget"
 )
@@ -26,8 +25,8 @@ import (
 // For example, owner A counts 5 tokens, and B takes over with that record. Behind a network partition A counts 2 more,
 // while B counts 3. The vectors are {A: 7} and {A: 5, B: 3}, so B's record gains 2 tokens, for a total of 10.
 func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
-	if kv.IsTable(theirs.Table) {
-		return kv.Merge(mine, theirs)
+	if budget.IsValueTable(theirs.Table) {
+		return o.cfg.MergeValues(mine, theirs)
 	}
 	if theirs.Table == budget.MemoTable {
 		return mergeIdempotency(mine, theirs)

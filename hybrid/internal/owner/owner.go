@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/index"
-	"github.com/jatah-io/jatah/hybrid/internal/kv"
 	"github.com/jatah-io/jatah/hybrid/internal/lowbalance"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
@@ -43,6 +42,9 @@ type Config struct {
 
 	// ThrottleFits reports whether the Redis port has capacity for a new throttle key.
 	ThrottleFits func(partition, bytes int, now int64) bool
+	// MergeValues and ValueExpires are Owner.Merge and Owner.Expires for the opaque records of package kv.
+	MergeValues  func(mine, theirs *replica.Record) *replica.Record
+	ValueExpires func(p *replica.Partition, now int64, r *replica.Record) int64
 }
 
 // Owner decides requests on the records of one store. It is safe for concurrent use.
@@ -195,8 +197,8 @@ func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 
 // Expires returns until when a record is needed. That can be later than Record.Expires if its limit has changed.
 func (o *Owner) Expires(p *replica.Partition, now int64, r *replica.Record) int64 {
-	if kv.IsTable(r.Table) {
-		return kv.Expires(p, now, r)
+	if budget.IsValueTable(r.Table) {
+		return o.cfg.ValueExpires(p, now, r)
 	}
 	if r.Table == budget.MemoTable {
 		return 0

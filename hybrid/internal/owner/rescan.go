@@ -3,9 +3,9 @@ package owner
 import (
 	"strings"
 
-	"github.com/jatah-io/jatah/hybrid/internal/kv"
 	"github.com/jatah-io/jatah/hybrid/internal/lowbalance"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/budget"
 )
 
 // The low-balance set restarts when the membership view or a limit changes, and is then rebuilt from the records.
@@ -122,7 +122,7 @@ func (o *Owner) rescanRecords(now int64, p *replica.Partition, step int) (visite
 
 // Imported adds the key of a record to the low-balance set if it belongs there. Its partition must be locked.
 func (o *Owner) Imported(now int64, r *replica.Record) {
-	if kv.IsTable(r.Table) || replica.IsInternal(r.Table) || o.cfg.LowBalance == nil {
+	if budget.IsValueTable(r.Table) || replica.IsInternal(r.Table) || o.cfg.LowBalance == nil {
 		return
 	}
 	k := o.newKey(now)

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/hybrid/internal/kv"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/internal/budget"
 )
@@ -382,7 +381,7 @@ func (rs *reservations) addSecrets(more ...secret) {
 
 // FromFile gives a record from a state file a new secret, if it has reservations.
 func (o *Owner) FromFile(r *replica.Record) {
-	ofKey := !kv.IsTable(r.Table) && r.Table != budget.MemoTable
+	ofKey := !budget.IsValueTable(r.Table) && r.Table != budget.MemoTable
 	tag, _ := binary.Varint(r.Data)
 	if !ofKey || tag != tagReserved {
 		return

@@ -4,13 +4,13 @@
 package keyspace
 
 const (
-	// Databases is the number of databases. It is hybrid.Spaces.
+	// Databases is the number of databases. It is kv.Spaces.
 	Databases = 16
 	// MaxKey is the longest key, in bytes.
 	MaxKey = 32 << 10
 	// MaxValue is the longest Value.Data, in bytes.
 	MaxValue = 512 << 10
-	// MaxMessage bounds a request to an owner, and its reply, in bytes. It is hybrid.MaxCallBytes.
+	// MaxMessage bounds a request to an owner, and its reply, in bytes. It is kv.MaxCallBytes.
 	MaxMessage = 2 << 20
 )
 

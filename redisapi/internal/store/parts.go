@@ -3,21 +3,21 @@ package store
 import (
 	"unsafe"
 
-	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/kv"
 	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 )
 
 // The engine and the commands must mean the same bit.
-var _ = [1]int{}[hybrid.HasParts-keyspace.HasParts]
+var _ = [1]int{}[kv.HasParts-keyspace.HasParts]
 
 // part returns a part as a key of the transaction. known says that the transaction has read it before.
 func (t *tx) part(head string, part keyspace.Part) (k *key, known bool) {
-	t.partKey = hybrid.PartKey(t.partKey[:0], t.db, head, part.Generation, part.Number)
+	t.partKey = kv.PartKey(t.partKey[:0], t.db, head, part.Generation, part.Number)
 	name := unsafe.String(unsafe.SliceData(t.partKey), len(t.partKey))
-	if k = t.find(hybrid.PartSpace, name); k != nil {
+	if k = t.find(kv.PartSpace, name); k != nil {
 		return k, true
 	}
-	return t.read(hybrid.PartSpace, name), false
+	return t.read(kv.PartSpace, name), false
 }
 
 func (t *tx) GetPart(head string, part keyspace.Part) []byte {
@@ -43,6 +43,6 @@ func (t *tx) SetPart(head string, part keyspace.Part, data []byte) bool {
 	if !k.Exists { // it may have entries that the backup is about to lose from another record
 		k.Urgent = true
 	}
-	k.Set(0, t.keep(data), hybrid.PartExpires, t.Now())
+	k.Set(0, t.keep(data), kv.PartExpires, t.Now())
 	return true
 }

@@ -1,6 +1,6 @@
 // Package store runs transactions on the keys of the Redis port, at the owner of their slot.
 //
-// The engine keeps opaque records, and brings a request to their owner: see hybrid.Values.
+// The engine keeps opaque records, and brings a request to their owner: see kv.Values.
 // This package adds what Redis promises. Transactions of one slot run one after the other, they can be undone in part,
 // and deleting a key also resets its CL.THROTTLE.
 package store
@@ -9,7 +9,7 @@ import (
 	"bytes"
 	"sync"
 
-	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/kv"
 	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 	"github.com/jatah-io/jatah/redisapi/internal/resp"
 	"github.com/jatah-io/jatah/ring"
@@ -21,7 +21,7 @@ type Program func(tx keyspace.Tx, request, reply []byte) []byte
 
 // Store runs a program on the keys that this node owns. It is safe for concurrent use.
 type Store struct {
-	values  *hybrid.Values
+	values  *kv.Values
 	program Program
 	noFlush bool
 	// A transaction holds the lock of its slot, but no lock of the engine. So a slow script stops no limit or backup.
@@ -30,11 +30,11 @@ type Store struct {
 }
 
 // New returns a store. Pass its Handle to values.Serve. noFlush forbids Tx.Flush.
-func New(values *hybrid.Values, program Program, noFlush bool) *Store {
+func New(values *kv.Values, program Program, noFlush bool) *Store {
 	return &Store{values: values, program: program, noFlush: noFlush}
 }
 
-// Handle is a hybrid.Handler. It runs the program in one transaction. After a flush it waits until that is safe.
+// Handle is a kv.Handler. It runs the program in one transaction. After a flush it waits until that is safe.
 func (s *Store) Handle(slot int, request, reply []byte) (answer []byte, committed bool) {
 	t := transactions.Get().(*tx)
 	defer t.free()
@@ -62,7 +62,7 @@ func (s *Store) run(t *tx, slot int, request, reply []byte) (answer []byte, comm
 	s.slots[slot].Lock()
 	defer s.slots[slot].Unlock()
 	t.slot = keyspace.AnySlot
-	if s.values.Spread() {
+	if s.values.Spread {
 		t.slot = slot
 	}
 	s.values.Begin(&t.records, slot)

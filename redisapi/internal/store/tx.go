@@ -5,7 +5,7 @@ import (
 	"sync"
 	"unsafe"
 
-	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/kv"
 	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 )
 
@@ -20,7 +20,7 @@ const (
 
 // tx is a keyspace.Tx. It works on copies of records, and commit stores them all or none.
 type tx struct {
-	records hybrid.Records
+	records kv.Records
 	slot    int
 	db      int
 
@@ -31,13 +31,13 @@ type tx struct {
 	work      int
 
 	noFlush bool
-	flushes [hybrid.PartSpace + 1]int // how often each database was flushed; parts go with their heads
+	flushes [kv.PartSpace + 1]int // how often each database was flushed; parts go with their heads
 
 	newKeys, newBytes int // that the transaction has reserved room for
 
-	arena   []byte          // see keep
-	changes []hybrid.Change // for commit
-	partKey []byte          // see part
+	arena   []byte      // see keep
+	changes []kv.Change // for commit
+	partKey []byte      // see part
 }
 
 // keyName tells the keys of a transaction apart.
@@ -48,7 +48,7 @@ type keyName struct {
 
 // key is one key of a transaction.
 type key struct {
-	hybrid.Change
+	kv.Change
 	position    int  // in tx.keys
 	saved       int  // the length of tx.undo after the key was last added to it; 0: the key is unchanged
 	room        int  // bytes that the key has room for; 0: it has no record
@@ -181,7 +181,7 @@ func (t *tx) reserve(k *key, size int) bool {
 		newKeys++
 		newBytes += len(k.Key)
 	}
-	if !t.records.HasRoom(newKeys, newBytes) {
+	if !t.records.Fits(newKeys, newBytes) {
 		return false
 	}
 	t.newKeys = newKeys

@@ -10,12 +10,13 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/kv"
 	"github.com/jatah-io/jatah/redisapi/internal/keyspace"
 )
 
 func TestTheEngineCarriesTheLongestMessage(t *testing.T) {
-	if keyspace.MaxMessage != hybrid.MaxCallBytes {
-		t.Errorf("a message has up to %d bytes, but a call %d", keyspace.MaxMessage, hybrid.MaxCallBytes)
+	if keyspace.MaxMessage != kv.MaxCallBytes {
+		t.Errorf("a message has up to %d bytes, but a call %d", keyspace.MaxMessage, kv.MaxCallBytes)
 	}
 }
 

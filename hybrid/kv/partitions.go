@@ -6,10 +6,6 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 )
 
-// Partitions is how many partitions hold the values if one node owns them all. No operation covers more.
-// With a million values, a rebuild or a save of one partition holds its lock for about 16 000 records.
-const Partitions = 64
-
 // partitionSet has bit i for the partition Records.first+i.
 type partitionSet uint64
 
@@ -25,7 +21,7 @@ func (r *Records) partitionOf(space int, key string) int {
 	if r.count == 1 {
 		return r.first
 	}
-	return r.cfg.PartitionOf(HeadKey(TableOf(space), key))
+	return r.v.Partition(tableOf(space), key)
 }
 
 // touch makes Commit lock and check a partition.
@@ -35,7 +31,7 @@ func (r *Records) touch(partition int) { r.touched |= 1 << (partition - r.first)
 // The partitions of one operation change their owner together, so they have the same epoch.
 func (r *Records) lock(partition int) *replica.Partition {
 	r.touch(partition)
-	p, decides := r.cfg.Store.Lock(partition, r.now)
+	p, decides := r.store.Lock(partition, r.now)
 	epoch, _ := p.Write()
 	ownerChanged := r.epoch != 0 && r.epoch != epoch
 	if !decides || ownerChanged {
@@ -45,7 +41,7 @@ func (r *Records) lock(partition int) *replica.Partition {
 	return p
 }
 
-// lockTouched fills r.held. Nobody else holds two partitions at once, and commits lock them in the same order.
+// lockTouched fills r.held. It cannot deadlock: only commits hold two partitions, and all lock in ascending order.
 func (r *Records) lockTouched() {
 	if r.touched == 0 { // only the owner may answer, even without a key
 		r.touch(r.first)

@@ -15,16 +15,13 @@ const Spaces = budget.Spaces
 // Table is the table of space 0 in a replica.Store. No limit can have this name.
 const Table = budget.ValueTable
 
-// TableOf returns the table of a space.
-func TableOf(space int) string {
+// tableOf returns the table of a space.
+func tableOf(space int) string {
 	if space == PartSpace {
 		return partTable
 	}
 	return budget.ValueTableOf(space)
 }
-
-// IsTable says whether a table holds values.
-func IsTable(table string) bool { return budget.IsValueTable(table) }
 
 // MaxIdle is how long a value without an expiry lives after its last change. A monthly quota fits in.
 const MaxIdle = 35 * 24 * time.Hour
@@ -33,21 +30,21 @@ const (
 	ms = int64(time.Millisecond)
 	// longest is a duration that can be added to a time.
 	longest = math.MaxInt64 / 2
-	// ageError is more than the age of a record is off after its way to another node.
+	// ageError bounds the error in the age of a record that was sent to another node.
 	ageError = 100 * ms
 )
 
-// A stored record is one byte with the tag and these flags, the version, the life in ms, and the data.
+// A stored record is one byte with the tag and these flags, the version, the TTL in ms, and the data.
 // The numbers are varints. A record with flagDeleted ends after the version.
 const (
 	tagMask     = 1<<6 - 1
 	flagDeleted = 1 << 6
 	flagLater   = 1 << 7 // a length and that many bytes precede the data: the new fields of a later version
 
-	noExpiry = -1 // as the life
+	noExpiry = -1 // as the TTL
 )
 
-// Record is the state of one key. The engine reads neither Tag nor Data.
+// Record is the state of one key. Tag and Data are opaque, except for HasParts.
 type Record struct {
 	Exists  bool
 	Tag     byte // below 64
@@ -64,7 +61,7 @@ func (r *Record) Set(tag byte, data []byte, expires, now int64) {
 	r.Tag = tag
 	r.Data = data
 	r.Expires = expires
-	if now >= r.goneAt(now) {
+	if now >= r.expiresAt(now) {
 		r.Clear()
 	}
 }
@@ -72,8 +69,8 @@ func (r *Record) Set(tag byte, data []byte, expires, now int64) {
 // Clear removes the value.
 func (r *Record) Clear() { *r = Record{version: r.version, keepUntil: r.keepUntil} }
 
-// goneAt returns the end of a value that was last changed at the time updated.
-func (r *Record) goneAt(updated int64) int64 {
+// expiresAt returns when a value that was last changed at the time updated expires.
+func (r *Record) expiresAt(updated int64) int64 {
 	switch {
 	case !r.Exists:
 		return updated
@@ -84,38 +81,38 @@ func (r *Record) goneAt(updated int64) int64 {
 	return (lastMillisecond + 1) * ms
 }
 
-// encode appends the record. The life is counted from now, so the bytes mean the same on every node.
+// encode appends the record. The TTL is relative to now, so the bytes mean the same on every node.
 func (r *Record) encode(b []byte, now int64) []byte {
 	if !r.Exists {
 		b = append(b, flagDeleted)
 		return binary.AppendVarint(b, r.version)
 	}
-	life := int64(noExpiry)
+	ttl := int64(noExpiry)
 	if r.Expires != 0 {
-		life = r.Expires - now/ms
+		ttl = r.Expires - now/ms
 	}
 	b = append(b, r.Tag)
 	b = binary.AppendVarint(b, r.version)
-	b = binary.AppendVarint(b, life)
+	b = binary.AppendVarint(b, ttl)
 	return append(b, r.Data...)
 }
 
-// decode unpacks a stored record. Data then points into it. An expired or damaged value does not exist.
+// decode unpacks a stored record. Data then points into it. An expired or corrupt value does not exist.
 func (r *Record) decode(stored *replica.Record, now int64) {
 	head := stored.Data[0]
 	in := varints{rest: stored.Data[1:]}
 	*r = Record{Exists: true, Tag: head & tagMask, version: in.next()}
-	if life := in.next(); life >= 0 {
+	if ttl := in.next(); ttl >= 0 {
 		updated := stored.Updated / ms
-		r.Expires = updated + min(life, math.MaxInt64-updated)
+		r.Expires = updated + min(ttl, math.MaxInt64-updated)
 	}
 	if head&flagLater != 0 {
 		in.skip(in.next())
 	}
 	r.Data = in.rest
 	deleted := head&flagDeleted != 0
-	expired := now >= r.goneAt(stored.Updated)
-	if in.damaged || deleted || expired {
+	expired := now >= r.expiresAt(stored.Updated)
+	if in.corrupt || deleted || expired {
 		r.Clear()
 	}
 }
@@ -123,13 +120,13 @@ func (r *Record) decode(stored *replica.Record, now int64) {
 // varints reads the numbers at the start of a record.
 type varints struct {
 	rest    []byte
-	damaged bool
+	corrupt bool
 }
 
 func (in *varints) next() int64 {
 	n, size := binary.Varint(in.rest)
 	if size <= 0 {
-		in.damaged = true
+		in.corrupt = true
 		return 0
 	}
 	in.rest = in.rest[size:]
@@ -138,13 +135,13 @@ func (in *varints) next() int64 {
 
 func (in *varints) skip(n int64) {
 	if n < 0 || n > int64(len(in.rest)) {
-		in.damaged = true
+		in.corrupt = true
 		return
 	}
 	in.rest = in.rest[n:]
 }
 
-// Merge chooses between two records of one value: the later change counts. Values cannot be added up as tokens can.
+// Merge chooses between two records of one value. The last write wins, because values cannot be added like usage.
 func Merge(mine, theirs *replica.Record) *replica.Record {
 	ahead := theirs.Updated - mine.Updated
 	aboutTheSameAge := -ageError < ahead && ahead < ageError

@@ -11,13 +11,13 @@ import (
 
 // A scan goes through the partitions, and through each of them in the order of a hash of the keys. A cursor has the
 // partition in its upper bits, and the hash in the lower ones.
-// So it outlasts a rebuild and a change of the owner.
-// The store is not sorted by that hash, so each step reads a whole partition.
+// So it stays valid across a rebuild and a handoff. The store is not sorted by that hash, so each step reads a whole
+// partition.
 
 const (
-	// HashBits is the number of lower bits of a cursor. Only they are used in an operation on one partition.
-	HashBits = 32
-	// A step takes at least minStep keys of a partition, and at least the part 1/maxSteps. That bounds the work of a scan.
+	// CursorBits is the number of lower bits of a cursor. If the values are spread, a cursor has no others.
+	CursorBits = 32
+	// A step takes at least minStep keys of a partition, and at least 1/maxSteps of them, which bounds a scan's work.
 	minStep  = 64
 	maxSteps = 32
 	// A call of Scan ends when its keys have maxScanBytes, or when it has looked at maxScanRecords.
@@ -25,11 +25,11 @@ const (
 	maxScanRecords = 50_000
 )
 
-func scanHash(key string) uint64 { return ring.Hash(0, "scan", key) >> (64 - HashBits) }
+func scanHash(key string) uint64 { return ring.Hash(0, "scan", key) >> (64 - CursorBits) }
 
-// CursorOf returns the place of a key in a scan. Scan visits the keys from its cursor up to, but without, the next one.
+// CursorOf returns the position of a key in a scan. Scan visits the keys with cursor <= position < next.
 func (r *Records) CursorOf(key string) uint64 {
-	return uint64(r.partitionOf(0, key)-r.first)<<HashBits | scanHash(key)
+	return uint64(r.partitionOf(0, key)-r.first)<<CursorBits | scanHash(key)
 }
 
 // LookedAt counts the records that Scan and Count have looked at in this operation.
@@ -39,7 +39,7 @@ func (r *Records) LookedAt() int { return r.lookedAt }
 func (r *Records) Count(space int) (n int) {
 	for i := range r.count {
 		p := r.lock(r.first + i)
-		r.each(p, TableOf(space), func(stored *replica.Record) {
+		r.each(p, tableOf(space), func(stored *replica.Record) {
 			if _, exists := r.tagOf(stored); exists {
 				n++
 			}
@@ -75,22 +75,22 @@ type scanned struct {
 }
 
 // Scan visits some keys of a space, and returns the cursor for the next call. A scan begins and ends with 0.
-// It visits each key that exists all the time exactly once. count is a hint of how many keys are wanted.
+// It visits each key that exists throughout the scan exactly once. count is a hint of how many keys are wanted.
 // visit runs without a lock, and may keep the key.
 func (r *Records) Scan(space int, cursor uint64, count int, visit func(key string, tag byte)) (next uint64) {
-	room := maxScanBytes
+	maxBytes := maxScanBytes
 	maxLookedAt := r.lookedAt + maxScanRecords
-	for cursor>>HashBits < uint64(r.count) {
-		if count <= 0 || room <= 0 || r.lookedAt > maxLookedAt {
+	for cursor>>CursorBits < uint64(r.count) {
+		if count <= 0 || maxBytes <= 0 || r.lookedAt > maxLookedAt {
 			return cursor
 		}
-		from := cursor % (1 << HashBits)
-		p := r.lock(r.first + int(cursor>>HashBits))
-		found, to := r.step(p, TableOf(space), from, count, room)
+		from := cursor % (1 << CursorBits)
+		p := r.lock(r.first + int(cursor>>CursorBits))
+		found, to := r.step(p, tableOf(space), from, count, maxBytes)
 		p.Unlock()
 		for _, f := range found {
 			visit(f.key, f.tag)
-			room -= len(f.key)
+			maxBytes -= len(f.key)
 		}
 		count -= len(found)
 		cursor += to - from
@@ -98,8 +98,9 @@ func (r *Records) Scan(space int, cursor uint64, count int, visit func(key strin
 	return 0
 }
 
-// step returns the keys of a partition with from <= hash < to. They are about count, and have about room bytes at most.
-func (r *Records) step(p *replica.Partition, table string, from uint64, count, room int) (found []scanned, to uint64) {
+// step returns the keys of a partition with from <= hash < to: about count of them, and about maxBytes at most.
+func (r *Records) step(p *replica.Partition, table string, from uint64,
+	count, maxBytes int) (found []scanned, to uint64) {
 	records := 1
 	p.Counts(func(name string, n int) {
 		if name == table {
@@ -107,7 +108,7 @@ func (r *Records) step(p *replica.Partition, table string, from uint64, count, r
 		}
 	})
 	wanted := min(records, max(count, minStep, records/maxSteps))
-	to = min(1<<HashBits, from+uint64(wanted)<<HashBits/uint64(records))
+	to = min(1<<CursorBits, from+uint64(wanted)<<CursorBits/uint64(records))
 	r.each(p, table, func(stored *replica.Record) {
 		hash := scanHash(stored.Key)
 		if hash < from || hash >= to {
@@ -119,11 +120,11 @@ func (r *Records) step(p *replica.Partition, table string, from uint64, count, r
 	})
 	slices.SortFunc(found, func(a, b scanned) int { return cmp.Compare(a.hash, b.hash) })
 	for i, f := range found {
-		if room <= 0 && f.hash != found[i-1].hash { // keys with the same hash stay together
+		if maxBytes <= 0 && f.hash != found[i-1].hash { // keys with the same hash stay together
 			return found[:i], f.hash
 		}
 		found[i].key = strings.Clone(f.key)
-		room -= len(f.key)
+		maxBytes -= len(f.key)
 	}
 	return found, to
 }

@@ -9,9 +9,9 @@ import (
 
 // A large value is a head and some parts. Each is a record, so a small change sends little to the backup.
 //
-// The head is an ordinary value with HasParts in its tag. Its data begins with a generation of 8 bytes.
-// A part lies in PartSpace, in the partition of its head. It lives as long as its key has a head of its generation.
-// Nobody tells the parts when their head goes. Each node that has a part looks for the head from time to time.
+// The head is an ordinary value with HasParts in its tag. Its data begins with an 8-byte little-endian generation.
+// A part is in PartSpace, in the partition of its head. It lives as long as its key has a head of its generation.
+// Deleting a head does not touch its parts. Instead, each node that has a part periodically checks for its head.
 const (
 	// HasParts is the bit of Record.Tag that marks a head.
 	HasParts = 1 << 5
@@ -28,7 +28,7 @@ const (
 	checkPeriod = int64(5 * time.Second)
 )
 
-// PartKey appends the key of a part to b.
+// PartKey appends the key of a part to b. space and key name its head.
 func PartKey(b []byte, space int, key string, generation uint64, number uint32) []byte {
 	b = append(b, byte(space))
 	b = binary.LittleEndian.AppendUint64(b, generation)
@@ -36,22 +36,14 @@ func PartKey(b []byte, space int, key string, generation uint64, number uint32) 
 	return append(b, key...)
 }
 
-// HeadKey returns the key that decides in which partition a record lies.
-func HeadKey(table, key string) string {
-	if table != partTable {
-		return key
-	}
-	return key[min(partPrefix, len(key)):]
-}
-
-// nextCheck returns when the store should ask Expires about a part.
+// nextCheck returns when the store should next call Expires for a part.
 // Parts share these times, because each of them costs a sweep of the partition.
 func nextCheck(now int64) int64 { return (now/checkPeriod + 2) * checkPeriod }
 
 // Expires is replica.Contents.Expires for the tables of values.
 //
-// A part goes only if two checks in a row find no head. At a backup, the head or its new expiry may be on its way.
-// The first of these checks leaves a mark: it sets the next check one nanosecond later than usual.
+// A part expires only if two checks in a row find no head, because at a backup the head or its new expiry may still
+// be in flight. The first check leaves a mark by scheduling the next one a nanosecond later than usual.
 func Expires(p *replica.Partition, now int64, r *replica.Record) int64 {
 	isLivePart := r.Table == partTable && r.Data[0]&flagDeleted == 0 && string(r.Data) != replica.Tombstone
 	marked := r.Expires%checkPeriod == 1
@@ -71,7 +63,7 @@ func hasHead(p *replica.Partition, now int64, partKey string) bool {
 		return false
 	}
 	var stored replica.Record
-	if !p.Get(TableOf(int(partKey[0])), partKey[partPrefix:], &stored) {
+	if !p.Get(tableOf(int(partKey[0])), partKey[partPrefix:], &stored) {
 		return false
 	}
 	var head Record

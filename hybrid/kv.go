@@ -1,0 +1,161 @@
+package hybrid
+
+import (
+	"sync"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
+	"github.com/jatah-io/jatah/hybrid/kv"
+	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/lazymap"
+)
+
+// This file connects package kv to the engine, and turns the Redis port's throttles into limits.
+
+// Values returns the engine's key-value store.
+func (e *Engine) Values() *kv.Values { return &e.values }
+
+func (e *Engine) initValues() {
+	e.values.Init(kv.Config{
+		Layout:          e.slots,
+		Network:         e.cfg.Network,
+		Members:         e.members,
+		Owner:           e.owner,
+		Forward:         e.forwarder,
+		Budget:          e.budget,
+		Stats:           &e.stats,
+		Lease:           e.cfg.ttl(),
+		Now:             e.loops.now,
+		Spawn:           e.loops.spawn,
+		Wake:            e.loops.wake,
+		MarkActive:      e.markActive,
+		Closed:          e.closed,
+		ReplyTimeout:    e.replyTimeout,
+		Stale:           e.stale,
+		Evict:           e.evictForValues,
+		ForgetThrottle:  e.forgetThrottle,
+		ForgetThrottles: e.forgetThrottles,
+		ErrClosed:       ErrClosed,
+		ErrUnavailable:  ErrUndecided,
+		ErrUnreachable:  ErrUnreachable,
+	})
+}
+
+// evictForValues is kv.Config.Evict.
+func (e *Engine) evictForValues(fits func() bool, now int64) bool {
+	if e.withEviction(fits) {
+		return true
+	}
+	e.overflow.lastAt.Store(now)
+	e.stats.Overflowed[OverflowDeny].Add(1)
+	return false
+}
+
+// ThrottleLimit is the name of the limit that all throttles belong to. No other limit can have it.
+const ThrottleLimit = budget.ThrottleTable
+
+// isImplicit reports whether a limit exists without being defined. Each request carries a complete quota, from which
+// any node can build the policy, so there is no definition that could change or differ between nodes.
+// Keys may be any bytes, and denials are not kept in the history. The only such limit is that of the throttles.
+func isImplicit(limit string) bool { return limit == ThrottleLimit }
+
+// throttleBytes is the approximate size of a cached throttle.
+const throttleBytes = 1536
+
+// throttles caches a handle for each quota that is in use. All handles belong to one limit, so a key keeps its usage
+// when a client changes the quota, and a reset applies under every quota.
+type throttles struct {
+	once    sync.Once // defines root
+	root    *Limit
+	handles lazymap.Map[throttle, *recentLimit]
+}
+
+type throttle struct {
+	burst, count int64
+	period       time.Duration
+	mode         spec.Mode
+}
+
+// Throttle returns a token bucket that holds burst tokens and gains count in each period. Its keys come from
+// kv.ThrottleKey. With strict, or if the cache of throttles is full, the owner decides each take.
+// The error wraps spec.ErrLimit.
+func (e *Engine) Throttle(burst, count int64, period time.Duration, strict bool) (*Limit, error) {
+	all := &e.throttles
+	t := throttle{burst: burst, count: count, period: period, mode: spec.Hybrid}
+	if strict {
+		t.mode = spec.Strict
+	}
+	if recent, ok := lazymap.Load(&all.handles, t); ok {
+		return recent.use(), nil
+	}
+	s := spec.Spec{Name: ThrottleLimit, Rate: bucket.Per(count, period), Burst: burst, Mode: t.mode}
+	if burst < 1 { // in a Spec, 0 would mean the default
+		return nil, spec.Errorf(&s, "burst is %d; it must be at least 1", burst)
+	}
+	if err := spec.Check(&s, nil, nil); err != nil {
+		return nil, err
+	}
+	all.once.Do(func() { all.root, _ = e.Define(s) }) // s is valid
+	l := &Limit{family: all.root.family}
+	l.define(Quota{Plan: t.mode.String(), Rates: quota.Pack(s.Rate), Burst: burst}, s)
+	cacheFull := int64(lazymap.Len(&all.handles))*throttleBytes >= e.budget.ForThrottles()
+	if cacheFull {
+		l.def.Load().Transient = true
+		return l, nil
+	}
+	recent, known := lazymap.LoadOrStore(&all.handles, t, &recentLimit{limit: l})
+	if !known {
+		e.budget.Add(budget.Definitions, throttleBytes)
+	}
+	return recent.limit, nil
+}
+
+// findImplicit returns the handle of the implicit limit for a quota, or nil. The plan of the quota names the mode.
+func (e *Engine) findImplicit(q Quota) *Limit {
+	rates := q.Rates.List()
+	if len(rates) != 1 {
+		return nil
+	}
+	l, _ := e.Throttle(q.Burst, rates[0].Count, rates[0].Per, q.Plan == spec.Strict.String())
+	return l
+}
+
+// sweep drops the handles that were not used since the last sweep.
+func (all *throttles) sweep(b *budget.Budget) {
+	for t, recent := range lazymap.All(&all.handles) {
+		if recent.idle.Swap(true) {
+			lazymap.Delete(&all.handles, t)
+			b.Add(budget.Definitions, -throttleBytes)
+		}
+	}
+}
+
+// forgetThrottle is kv.Config.ForgetThrottle.
+func (e *Engine) forgetThrottle(r owner.Request) {
+	l, ok := e.Lookup(ThrottleLimit)
+	if !ok {
+		return
+	}
+	e.allowances.Forget(&r)
+	if entry := l.grants.Find(r.Key); entry != nil {
+		entry.Forget(owner.Reset)
+		e.returnGrant(entry, owner.Recall{}, e.Now())
+	}
+}
+
+// forgetThrottles is kv.Config.ForgetThrottles.
+func (e *Engine) forgetThrottles(match func(key string) bool) {
+	l, ok := e.Lookup(ThrottleLimit)
+	if !ok || e.alone() {
+		return
+	}
+	e.allowances.DropKeys(ThrottleLimit, match)
+	for _, entry := range e.grants.Entries() {
+		if l.grants.Find(entry.Key) == entry && match(entry.Key) {
+			e.values.ForgetThrottle(entry.Key)
+		}
+	}
+}

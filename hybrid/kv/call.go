@@ -1,0 +1,125 @@
+package kv
+
+import (
+	"errors"
+	"sync/atomic"
+
+	"github.com/jatah-io/jatah/hybrid/internal/forward"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+// ErrNoHandler says that the owner of a slot has not called Values.Serve.
+var ErrNoHandler = errors.New("jatah: the owner of the key has no handler for values")
+
+// MaxCallBytes bounds the request of a Call, and its reply.
+const MaxCallBytes = 2 << 20
+
+// Call is one request to the Handler at the owner of a slot. It can be reused after Wait.
+type Call struct {
+	Slot    int
+	Request []byte
+	// Slow says that the handler may run long. The call then shares no message with quick calls.
+	Slow bool
+
+	// Reply is the handler's answer. Its buffer is reused.
+	Reply []byte
+	// Err is hybrid.ErrUnreachable if the request may have been executed.
+	// It is ErrNoHandler, hybrid.ErrUndecided or hybrid.ErrClosed if it was not.
+	Err error
+
+	waiting bool
+	done    chan struct{}
+}
+
+// Start begins a call. If this node owns the slot and commits, the call is done on return. Otherwise use Call.Wait.
+// Calls that are in flight at the same time may be executed in any order.
+func (v *Values) Start(c *Call) (done bool) {
+	c.Reply = c.Reply[:0]
+	c.Err = nil
+	if v.cfg.Closed() {
+		c.Err = v.cfg.ErrClosed
+		return true
+	}
+	if m := v.cfg.Members; m.Routes().Owners[v.firstOfSlot(c.Slot)] == m.Self {
+		if answer, status := v.handle(c.Slot, c.Request, c.Reply); status == owner.OK {
+			c.Reply = answer
+			return true
+		}
+	}
+	if c.done == nil {
+		c.done = make(chan struct{}, 1)
+	}
+	c.waiting = true
+	v.send(c)
+	return false
+}
+
+// Wait blocks until the call has its result. A value has no fallback, so Wait outlasts a handoff or a failover: by
+// default it waits up to 1.5 s. That timeout restarts while a handoff makes progress, up to 30 s in total.
+func (c *Call) Wait() {
+	if c.waiting {
+		<-c.done
+		c.waiting = false
+	}
+}
+
+// Done reports whether Wait would return without blocking.
+func (c *Call) Done() bool { return !c.waiting || len(c.done) > 0 }
+
+// forwardedCall is a call that waits for the owner of its slot.
+type forwardedCall struct {
+	cfg     *Config
+	call    *Call
+	request owner.Request
+	fwd     forward.Request
+	ended   atomic.Bool
+}
+
+func (v *Values) send(c *Call) {
+	cfg := &v.cfg
+	now := cfg.Now()
+	body := encode(func(w *wire.Writer) {
+		defer w.End(w.Begin())
+		w.Uint(uint64(c.Slot))
+		w.Blob(c.Request)
+	})
+	p := &forwardedCall{cfg: cfg, call: c}
+	p.request = owner.Request{Op: owner.Run, Policy: anyPolicy, Body: body, Partition: v.firstOfSlot(c.Slot)}
+	p.fwd = forward.Request{Body: &p.request, Handler: p, Class: forward.Calls, Patience: forward.Persistent}
+	if c.Slow {
+		p.fwd.Class = forward.SlowCalls
+	}
+	longOutage := cfg.Network != nil && cfg.Members.WithoutLease(now) > cfg.Forward.FailoverTimeout()
+	if longOutage || !cfg.Forward.Start(&p.fwd, now) {
+		p.end(nil, cfg.ErrUnavailable)
+	}
+}
+
+// Answered handles the outcome of an attempt.
+func (p *forwardedCall) Answered(d *owner.Decision, now int64) {
+	switch d.Status {
+	case owner.OK:
+		p.end(d.Body, nil)
+	case owner.Denied:
+		p.end(nil, ErrNoHandler)
+	case owner.Retry:
+		if !p.cfg.Forward.Retry(&p.fwd, now) {
+			p.end(nil, p.cfg.ErrUnavailable)
+		}
+	default:
+		p.end(nil, p.cfg.ErrUnreachable)
+	}
+}
+
+// TimedOut ends a call that the owner may still execute.
+func (p *forwardedCall) TimedOut(int64) { p.end(nil, p.cfg.ErrUnreachable) }
+
+func (p *forwardedCall) end(answer []byte, err error) {
+	if p.ended.Swap(true) {
+		return
+	}
+	p.call.Reply = append(p.call.Reply, answer...)
+	p.call.Err = err
+	p.call.done <- struct{}{}
+}

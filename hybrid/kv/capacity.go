@@ -1,0 +1,102 @@
+package kv
+
+import (
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/keytable"
+)
+
+// A backup stores everything that it receives, and clients can choose keys that have the same backup. So each owner
+// limits itself to its share of the backup's capacity for values and throttles, assuming that their budgets are equal.
+
+// A backupGroup is a set of partitions that have the same backup.
+type backupGroup struct {
+	size  int64 // the number of partitions
+	owned []int // the partitions among them that this node owns
+}
+
+// SetView groups the partitions by their backups in a new membership view. Only the engine calls it.
+func (v *Values) SetView(c *replica.Change) {
+	first, count := v.partitions()
+	byPartition := make([]*backupGroup, first+count)
+	byBackup := map[replica.Member]*backupGroup{}
+	for p := first; p < first+count; p++ {
+		backup := c.Backup(p)
+		if byBackup[backup] == nil {
+			byBackup[backup] = new(backupGroup)
+		}
+		group := byBackup[backup]
+		group.size++
+		if c.Owner(p) == c.Self {
+			group.owned = append(group.owned, p)
+		}
+		byPartition[p] = group
+	}
+	v.backupGroups.Store(&byPartition)
+}
+
+// freeAtBackup returns the unused and the total bytes of this node's share at the backup of a partition.
+func (v *Values) freeAtBackup(partition int) (free, share int64) {
+	share = v.cfg.Budget.ForValues(v.part())
+	groups := v.backupGroups.Load()
+	if groups == nil || len((*groups)[partition].owned) == 0 { // no backup, or another node's partition
+		return share, share
+	}
+	group := (*groups)[partition]
+	share = share / group.size * int64(len(group.owned))
+	free = share
+	for _, p := range group.owned {
+		free -= v.cfg.Owner.Store.ValueBytes(p)
+	}
+	return free, share
+}
+
+// part is where the budget counts the records that this node owns.
+func (v *Values) part() budget.Part {
+	if v.cfg.Network == nil {
+		return budget.Records
+	}
+	return budget.Owned
+}
+
+// fits reports whether values and throttles may store so many more keys and bytes in a partition. It takes no lock.
+func (v *Values) fits(partition, keys, bytes int) bool {
+	size := keytable.Size(keys, bytes)
+	free, _ := v.freeAtBackup(partition)
+	return size <= free && v.cfg.Budget.RoomForValues(v.part(), int64(keys), size)
+}
+
+// fitsAfterEviction is like fits, but evicts keys if that helps. The caller must hold no lock of the store.
+func (v *Values) fitsAfterEviction(partition, keys, bytes int, now int64) bool {
+	if v.fits(partition, keys, bytes) { // the closure below allocates
+		return true
+	}
+	return v.cfg.Evict(func() bool { return v.fits(partition, keys, bytes) }, now)
+}
+
+// halfFull reports whether capacity is so scarce that deleted and expired values must not hold it for long.
+func (v *Values) halfFull(partition int) bool {
+	free, share := v.freeAtBackup(partition)
+	return free < share/2 || v.cfg.Budget.CrowdedForValues(v.part())
+}
+
+// ThrottleFits is owner.Config.ThrottleFits.
+func (v *Values) ThrottleFits(partition, bytes int, now int64) bool {
+	fits := v.fits(partition, 1, bytes)
+	if !fits {
+		v.throttlesFullAt.Store(now)
+	}
+	return fits
+}
+
+// throttlesFullFor is how long the throttles count as full after a new key did not fit.
+const throttlesFullFor = int64(10 * time.Second)
+
+// ThrottlesFull reports whether a new key of a throttle recently did not fit. The owner must then give no allowance
+// for throttles, because it could not store the usage.
+func (v *Values) ThrottlesFull(now int64) bool {
+	at := v.throttlesFullAt.Load()
+	return at != 0 && now < at+throttlesFullFor
+}

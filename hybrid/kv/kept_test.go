@@ -1,0 +1,32 @@
+package kv
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/internal/testkit/kept"
+	"github.com/jatah-io/jatah/internal/wire"
+)
+
+func TestKeptBytesOfNotices(t *testing.T) {
+	kept.Written(t, "throttle-reset", resetMessage("k"))
+	kept.Written(t, "throttles-cleared", clearMessage(1, 2, 3))
+}
+
+func TestKeptBytesOfACall(t *testing.T) {
+	var v Values
+	v.Init(Config{Now: func() int64 { return now }})
+	v.Serve(func(slot int, request, _ []byte) ([]byte, bool) {
+		return fmt.Appendf(nil, "%d %s", slot, request), true
+	})
+	call := wire.Marshal(struct {
+		Slot    int
+		Request []byte
+	}{7, []byte("GET")})
+	kept.Read(t, "call", call, "7 GET", func(b []byte) (string, error) {
+		var d owner.Decision
+		v.serveCall(&owner.Request{Body: b}, &d)
+		return string(d.Body), nil
+	})
+}

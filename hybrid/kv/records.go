@@ -1,0 +1,159 @@
+package kv
+
+import (
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/invariant"
+)
+
+// A record must outlive its older copies, or one of them could bring a deleted value back. These bound how long it is
+// kept for a copy with an expiry, and for one without. Most counters start without one, so the second bound is short.
+const (
+	outliveExpiring = int64(time.Hour)
+	outliveLasting  = int64(30 * time.Second)
+)
+
+// Records gives one operation the values of a range of partitions. The operation reads, and then commits once.
+//
+// Records holds no lock between its calls, so a slow operation delays neither limits nor replication.
+// The caller must serialize operations on the same key. Records is not safe for concurrent use.
+type Records struct {
+	v            *Values
+	store        *replica.Store
+	first, count int          // the partitions that the operation covers; they have one owner and one backup
+	touched      partitionSet // those that it has read or will change
+	now          int64
+	epoch        uint32 // of this node as the owner; see replica.Partition.Write
+	moved        bool   // this node may not decide for a partition, or has not owned it continuously
+	buffer       []byte
+	lookedAt     int    // see LookedAt
+	cleared      []int  // the spaces of Clear
+	clearings    uint32 // see clearedMeanwhile
+
+	held [Partitions]*replica.Partition // during Commit: the touched partitions, from first on
+}
+
+// Begin prepares r for one operation on the keys of a slot. It reuses the memory of r's previous operation.
+func (v *Values) Begin(r *Records, slot int) {
+	*r = Records{v: v, store: v.cfg.Owner.Store, first: v.firstOfSlot(slot), count: Partitions, buffer: r.buffer}
+	if v.Spread {
+		r.count = 1
+	}
+	r.now = v.cfg.Now()
+	r.clearings = r.store.Clearings(r.first)
+}
+
+// Now is the time at which the operation began.
+func (r *Records) Now() int64 { return r.now }
+
+// Read returns the record of a key, and the bytes that it takes in the store. size is 0 if the store has no record.
+// The record's Data is a copy. It reuses spare if it fits.
+func (r *Records) Read(space int, key string, spare []byte) (record Record, size int) {
+	p := r.lock(r.partitionOf(space, key))
+	defer p.Unlock()
+	var stored replica.Record
+	if !p.Get(tableOf(space), key, &stored) {
+		return Record{}, 0
+	}
+	record.decode(&stored, r.now)
+	record.Data = append(spare[:0], record.Data...)
+	hasNoExpiry := record.Expires == 0 || space == PartSpace
+	if record.Exists && hasNoExpiry {
+		record.keepUntil = r.now + outliveLasting
+	} else {
+		record.keepUntil = min(stored.Expires, r.now+outliveExpiring)
+	}
+	return record, len(stored.Data)
+}
+
+// Fits reports whether so many more keys and bytes may be stored. Commit itself does not check the capacity.
+func (r *Records) Fits(keys, bytes int) bool {
+	return r.v.fitsAfterEviction(r.first, keys, bytes, r.now)
+}
+
+// Change is the new state of one key.
+type Change struct {
+	Space int
+	Key   string
+	// Record must come from Records.Read of the same key, in the same operation.
+	Record
+
+	Urgent        bool // replicate the change at once, not with the next tick
+	ResetThrottle bool // reset the key's throttle too
+}
+
+// Commit stores all changes or none, and does not keep their memory. It returns false if this node may not decide.
+// What the operation has read is then invalid too, so even a read-only operation must commit.
+func (r *Records) Commit(changes []Change) bool {
+	if !r.writeAll(changes) {
+		return false
+	}
+	r.v.cfg.MarkActive() // the tick must evict the values when they expire
+	for i := range changes {
+		c := &changes[i]
+		if c.ResetThrottle {
+			r.v.resetThrottle(ThrottleKey(c.Space, c.Key))
+		}
+		if c.Urgent && r.replicated() {
+			r.v.replicateNow(r.partitionOf(c.Space, c.Key), tableOf(c.Space), c.Key)
+		}
+	}
+	return true
+}
+
+// replicated reports whether other nodes may have copies of the partition's records.
+func (r *Records) replicated() bool { return r.epoch != 0 }
+
+func (r *Records) writeAll(changes []Change) bool {
+	for i := range changes {
+		r.touch(r.partitionOf(changes[i].Space, changes[i].Key))
+	}
+	r.lockTouched()
+	defer r.unlockTouched()
+	leased := r.store.Leased(r.v.cfg.Now()) // the operation may have taken long
+	if r.moved || !leased || r.clearedMeanwhile() {
+		return false
+	}
+	r.clearHeld()
+	for i := range changes {
+		c := &changes[i]
+		p := r.held[r.partitionOf(c.Space, c.Key)-r.first]
+		if invariant.Enabled {
+			r.store.AssertLeaseholder(p, r.now, tableOf(c.Space), c.Key)
+		}
+		r.write(p, c)
+	}
+	return true
+}
+
+func (r *Records) write(p *replica.Partition, c *Change) {
+	table := tableOf(c.Space)
+	expires := r.neededUntil(&c.Record)
+	if c.Space == PartSpace && c.Exists {
+		expires = nextCheck(r.now)
+	}
+	if expires <= r.now {
+		p.Delete(table, c.Key)
+		return
+	}
+	c.version++
+	r.buffer = c.encode(r.buffer[:0], r.now)
+	stored := replica.Record{Table: table, Key: c.Key, Updated: r.now, Expires: expires, Data: r.buffer}
+	stored.Rule = p.Generation(table)
+	p.Put(&stored, true)
+}
+
+// neededUntil returns when the store may drop a record that is written now.
+func (r *Records) neededUntil(record *Record) int64 {
+	gone := record.expiresAt(r.now)
+	olderCopiesLiveLonger := r.replicated() && gone < record.keepUntil
+	if !olderCopiesLiveLonger {
+		return gone
+	}
+	keepUntil := record.keepUntil
+	if r.v.halfFull(r.first) { // the record stays just long enough for the backup to get it
+		keepUntil = min(keepUntil, r.now+2*r.v.cfg.Lease)
+	}
+	return max(gone, keepUntil)
+}

@@ -1,0 +1,169 @@
+// Package kv is the key-value store behind the Redis port. Like package hybrid, it may change in any release.
+//
+// A value is opaque bytes with an expiry. Values are records in the same store as the keys of limits, so every node
+// replicates, hands off, saves and expires them, whether or not it serves the port. A [Call] carries an opaque
+// request to the owner of a hash slot, whose [Handler] reads and changes the values of that slot through [Records].
+//
+// A throttle is a token bucket whose quota comes with each request. The engine decides it like any other limit.
+// This package places its keys beside the values of the same names, and resets them when those are deleted.
+//
+// # Invariants
+//
+//   - An operation commits all its changes or none. It commits only if this node has owned its partitions since the
+//     first read, still has its lease, and no space was cleared in the meantime.
+//   - A deleted or expired value stays as a record for long enough that an older copy cannot bring it back.
+//   - An owner sends its backup no more than its share of the backup's capacity.
+//
+// # Locks
+//
+// The package has no mutex of its own. Records.Commit locks its partitions of the store in ascending order, and is
+// the only code that holds more than one. No lock is held while a Handler runs.
+//
+// Times are nanoseconds on this node's clock, unless a comment says otherwise.
+package kv
+
+import (
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/forward"
+	"github.com/jatah-io/jatah/hybrid/internal/membership"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/stats"
+	"github.com/jatah-io/jatah/internal/budget"
+)
+
+// Config is what Values needs from the engine.
+type Config struct {
+	Layout  Layout
+	Network membership.Network // nil on a node alone
+	Members *membership.Members
+	Owner   *owner.Owner
+	Forward *forward.Client
+	Budget  *budget.Budget
+	Stats   *stats.Node
+	Lease   int64 // the duration of an owner's lease
+
+	Now          func() int64
+	Spawn        func(func()) // starts a goroutine
+	Wake         func()       // makes the engine send pending records at once
+	MarkActive   func()       // wakes the tick of an idle node
+	Closed       func() bool
+	ReplyTimeout func() int64               // how long a responsive member takes to answer, at most
+	Stale        func(now, sent int64) bool // the sender of a request has stopped waiting for it
+
+	// Evict evicts keys until fits returns true. If it never does, Evict counts an overflow and returns false.
+	Evict func(fits func() bool, now int64) bool
+	// ForgetThrottle drops this node's allowance, grant and cached denial for the throttle that r names.
+	ForgetThrottle func(r owner.Request)
+	// ForgetThrottles does the same for all keys that match.
+	ForgetThrottles func(match func(key string) bool)
+
+	// The engine's errors for Call.Err.
+	ErrClosed, ErrUnavailable, ErrUnreachable error
+}
+
+// Values is one node's part of the store. Get it from hybrid.Engine.Values. It is safe for concurrent use.
+type Values struct {
+	Layout
+	cfg      Config
+	handler  atomic.Pointer[Handler]      // nil before Serve
+	save     atomic.Pointer[func() error] // nil without a state file
+	servedAt int64                        // when Serve was called
+
+	backupGroups    atomic.Pointer[[]*backupGroup] // by partition; nil before the first membership view
+	throttlesFullAt atomic.Int64                   // when a new key of a throttle last did not fit
+}
+
+// Init prepares a zero Values. Only the engine calls it.
+func (v *Values) Init(cfg Config) {
+	v.Layout = cfg.Layout
+	v.cfg = cfg
+}
+
+// A Handler executes a request at the owner of a slot, and appends its answer to reply. It may run concurrently.
+//
+// A handler calls Values.Begin, reads only keys of its slot, and returns the result of Records.Commit.
+// Unless it has committed, its answer is discarded and the request is retried, perhaps on another node.
+// So a handler must have no effect except through its commit.
+type Handler func(slot int, request, reply []byte) (answer []byte, committed bool)
+
+// Serve sets the handler for the slots of this node. Call it once, on every member.
+func (v *Values) Serve(h Handler) {
+	v.servedAt = v.cfg.Now()
+	v.handler.Store(&h)
+}
+
+// handle runs this node's handler. The answer is valid only if the status is OK.
+func (v *Values) handle(slot int, request, reply []byte) ([]byte, owner.Status) {
+	h := v.handler.Load()
+	if h == nil {
+		return nil, owner.Denied
+	}
+	answer, committed := (*h)(slot, request, reply)
+	if !committed {
+		return nil, owner.Retry
+	}
+	return answer, owner.OK
+}
+
+// SaveWith sets the function that writes the node's state file. Records.AwaitClear calls it, perhaps concurrently.
+func (v *Values) SaveWith(save func() error) { v.save.Store(&save) }
+
+// saveClear writes the state file after a Clear.
+// It skips spread values, which are cleared one partition at a time and would cause too many writes.
+func (v *Values) saveClear() error {
+	save := v.save.Load()
+	if save == nil || v.Spread {
+		return nil
+	}
+	return (*save)()
+}
+
+// replicateNow sends a key to its backup before the next tick, unless the backup lags.
+func (v *Values) replicateNow(partition int, table, key string) {
+	store := v.cfg.Owner.Store
+	if store.Lag(partition, v.cfg.Now()) < v.cfg.ReplyTimeout() {
+		store.Confirm(partition, table, strings.Clone(key), func() {})
+		v.cfg.Wake()
+	}
+}
+
+// WaitForStart blocks while the node joins its cluster, at most as long as a Call would wait.
+// Call it before a take from a throttle, which has no fallback until then.
+func (v *Values) WaitForStart() {
+	m := v.cfg.Members
+	if m.Started() {
+		return
+	}
+	select {
+	case <-m.Ready():
+	case <-time.After(time.Duration(v.servedAt + v.cfg.Forward.FailoverTimeout() - v.cfg.Now())):
+	}
+}
+
+// Owners returns the name of the owner of each partition with values, for ring.SlotPartition.
+// It returns nil until the node has a membership view.
+func (v *Values) Owners() []string {
+	var names []string
+	first, count := v.partitions()
+	for _, o := range v.cfg.Members.Routes().Owners[first : first+count] {
+		if o == nil {
+			return nil
+		}
+		names = append(names, o.Name)
+	}
+	return names
+}
+
+// Len returns the number of values that this node owns. Deleted and expired ones count until they are evicted.
+func (v *Values) Len() int {
+	records := map[string]int{}
+	v.cfg.Owner.Store.Count(records)
+	sum := 0
+	for space := range Spaces {
+		sum += records[tableOf(space)]
+	}
+	return sum
+}
