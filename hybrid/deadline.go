@@ -2,7 +2,6 @@ package hybrid
 
 import (
 	"context"
-	"sync"
 	"time"
 )
 
@@ -46,35 +45,4 @@ func overdue(ctx context.Context) <-chan time.Time {
 		return nil
 	}
 	return time.After(time.Until(by.at))
-}
-
-// sentList has the requests that a take-all has sent to owners, so that its caller can time them out.
-type sentList struct {
-	mu       sync.Mutex
-	requests []*forwardedRequest
-	late     bool // timeOut was called
-}
-
-// add lists a request. After timeOut it times the request out at once.
-func (l *sentList) add(s *forwardedRequest, now int64) {
-	l.mu.Lock()
-	late := l.late
-	if !late {
-		l.requests = append(l.requests, s)
-	}
-	l.mu.Unlock()
-	if late {
-		s.giveUp(now)
-	}
-}
-
-// timeOut times out all requests that still wait. Their results may start the next step, which calls add.
-func (l *sentList) timeOut(now int64) {
-	l.mu.Lock()
-	l.late = true
-	requests := l.requests
-	l.mu.Unlock()
-	for _, s := range requests {
-		s.giveUp(now)
-	}
 }

@@ -69,7 +69,7 @@ func (s *forwardedRequest) asPending() *Pending {
 // ask sends a copy of r to its owner. It returns nil if no owner is available.
 func (r *request) forward(now int64, then func(*request)) *forwardedRequest {
 	e := r.limit.e
-	waitsLong := r.outlastsFailOver(now)
+	waitsLong := r.waitsForFailover(now)
 	worthForwarding := waitsLong || r.def.Split || e.members.Available(r.to, now)
 	waitedAlready := r.awaited != nil && r.awaited == r.to && r.mayUseActing() // see All.skipUnresponsiveOwners
 	if !worthForwarding || waitedAlready {

@@ -5,22 +5,21 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// A request with an idempotency key always goes to the owner of its key, which remembers it: see owner/idempotency.go.
-// It uses neither credit nor the fallback, and leaves no debt, because no other node would know of these.
+// A request with an idempotency key always goes to the owner of its key, which records it: see owner/idempotency.go.
+// It uses neither escrow nor the fallback, and leaves no debt, because a retry at another node would not see them.
 
 var (
-	// ErrKeyReused says that an idempotency key belongs to a request with other arguments, or to a reservation that is
-	// committed already.
+	// ErrKeyReused means that an idempotency key belongs to a request with other arguments, or to a reservation that
+	// is already committed.
 	ErrKeyReused = fmt.Errorf("%w: the idempotency key was used for another request, or its reservation is committed; "+
 		"use a new key", ErrInvalid)
-	// ErrIdempotencyFull says that the owner has no room to remember another idempotency key of the scope.
-	ErrIdempotencyFull = fmt.Errorf("%w: no room for another idempotency key, so nothing was counted", ErrOverflow)
+	// ErrIdempotencyFull means that the owner cannot store another idempotency key for the scope.
+	ErrIdempotencyFull = fmt.Errorf("%w: too many idempotency keys, so nothing was counted", ErrOverflow)
 )
 
 // Idempotency is one attempt of a call that must count only once. All keys of the call share it.
@@ -50,17 +49,17 @@ func digest(b []byte) uint64 {
 	return binary.LittleEndian.Uint64(sum[:])
 }
 
-// setIdempotency puts a request that has been prepared under an idempotency key. once may be nil.
+// setIdempotency gives an initialized request an idempotency key, which may be nil.
 func (r *request) setIdempotency(once *Idempotency) {
 	if once == nil {
 		return
 	}
 	r.Idempotency = once
-	r.entry = nil
+	r.entry = nil // neither a grant nor a cached denial may answer it
 }
 
-// countsOnce says that a request may be repeated at the next owner, and must not count twice then.
-// That holds under an idempotency key, and for the steps of a reservation.
+// countsOnce reports whether a request may be retried at the next owner, and must not count twice there.
+// That applies to requests with an idempotency key, and to the steps of a reservation.
 func countsOnce(r *owner.Request) bool {
 	if r.Idempotency != nil {
 		return !r.Policy.Split // a share has no backup
@@ -68,15 +67,15 @@ func countsOnce(r *owner.Request) bool {
 	return r.Op.Has(owner.OnReservation)
 }
 
-// needsBackup says that the answer to a request never comes without the backup.
+// needsBackup reports whether a request is never answered without the backup.
 func needsBackup(r *owner.Request) bool { return r.Policy.NeedsBackup || countsOnce(r) }
 
-// awaitsBackup says that the answer to a request waits until the backup has the record.
+// awaitsBackup reports whether the answer to a request waits until the backup has the record.
 func awaitsBackup(r *owner.Request) bool { return r.Policy.AwaitsBackup() || countsOnce(r) }
 
-// outlastsFailOver says that a request waits for the next owner, because no fallback can stand in for it.
-// In a long outage it does not: callers would pile up. A limit in dry run does not make its callers wait either.
-func (r *request) outlastsFailOver(now int64) bool {
+// waitsForFailover reports whether a request waits for the next owner, because no fallback can decide it.
+// It does not in a long outage, when callers would pile up, or under a limit in dry run.
+func (r *request) waitsForFailover(now int64) bool {
 	if !countsOnce(&r.Request) || r.def.spec.DryRun {
 		return false
 	}
@@ -93,18 +92,4 @@ func idempotencyError(outcome owner.Status) error {
 		return ErrIdempotencyFull
 	}
 	return nil
-}
-
-// undoing returns the Idempotency for the undo of a part. once is that of its take, and may be nil.
-func (x *All) undoing(once *Idempotency) *Idempotency {
-	if once == nil {
-		return nil
-	}
-	undo := *once
-	undo.Undo = owner.UndoFailed
-	refusedByOwner := func(p *part) bool { return p.answer.Status == owner.Denied && !p.def.spec.DryRun }
-	if slices.ContainsFunc(x.order, refusedByOwner) {
-		undo.Undo = owner.UndoDenied
-	}
-	return &undo
 }

@@ -147,8 +147,8 @@ func (x *All) recordParentDenials() {
 		if i == 0 || k.take != own.take {
 			own = k
 			onlyChecks := x.parts[k.part].N == 0
-			done = onlyChecks || x.parts[k.part].refused()
-		} else if !done && x.parts[k.part].refused() {
+			done = onlyChecks || x.parts[k.part].denied()
+		} else if !done && x.parts[k.part].denied() {
 			p := &x.parts[own.part]
 			p.def.recordDenials(p.Key, 1, stats.ByParent)
 			done = true

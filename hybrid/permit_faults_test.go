@@ -17,7 +17,7 @@ func impatient() context.Context {
 	return ctx
 }
 
-// acquires takes permits until the first refusal, and returns their number.
+// acquires takes permits until the first denial, and returns their number.
 func (n *simNode) acquires(key string) (got int) {
 	for ; int64(got) <= n.w.spec.Max; got++ {
 		if p, _ := n.limit.Acquire(n.ctx(), key, 0); p == nil {
@@ -41,7 +41,7 @@ func TestChangesOfOwnerKeepPermits(t *testing.T) {
 			p, r, _ := other.limit.newPermit(w.keys[w.rng.IntN(len(w.keys))], 0, true)
 			r.startThen(other.e.Now(), func(r *request) {
 				if _, d := p.acquired(r); d.OK {
-					t.Fatalf("%s: a fifth permit was given at %d ms", name, w.now/ms)
+					t.Fatalf("%s: a fifth permit was issued at %d ms", name, w.now/ms)
 				}
 			})
 			other.settle()
@@ -81,9 +81,9 @@ func TestALostAnswerLeaksNoPermit(t *testing.T) {
 func TestAReleaseElsewhereMayOvertakeAPermitOfTheFallback(t *testing.T) {
 	for key, free := range map[string]int{"k": 4, "another key": 3} {
 		w := quiet(t, 3, 0, permitSpec(4, time.Hour))
-		o, other, giver := w.roles("k")
-		w.lose = func(from, to *simNode, _ byte) bool { return from == giver && to == o }
-		p, _ := giver.limit.AcquireFor(giver.ctx(), "k", 0)
+		o, other, issuer := w.roles("k")
+		w.lose = func(from, to *simNode, _ byte) bool { return from == issuer && to == o }
+		p, _ := issuer.limit.AcquireFor(issuer.ctx(), "k", 0)
 		_ = other.limit.Release(other.ctx(), key, p.ID())
 		w.mend()
 		w.sleep(2 * sec)
@@ -96,7 +96,7 @@ func TestAReleaseThatTheBackupMissedOutlastsItsOwner(t *testing.T) {
 	o, _, n := w.roles("k")
 	first, _ := o.limit.AcquireFor(o.ctx(), "k", 0)
 	w.isolate(o)
-	_, _ = o.limit.Renew(o.ctx(), "k", first.ID(), 0) // so that the owner finds its backup silent
+	_, _ = o.limit.Renew(o.ctx(), "k", first.ID(), 0) // so that the owner finds its backup unresponsive
 	_ = o.limit.Release(o.ctx(), "k", first.ID())
 	w.sleep(3 * sec)
 	n.limit.AcquireFor(n.ctx(), "k", 0)

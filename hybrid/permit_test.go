@@ -15,14 +15,14 @@ func TestAPermitIsRenewedAndReleasedAtAnyNode(t *testing.T) {
 	for _, s.Mode = range []Mode{Hybrid, Split} {
 		w := quiet(t, 3, 0, s)
 		for i := range 9 {
-			giver, u := w.nodes[i/3].user("k"), w.nodes[i%3].user("k")
+			issuer, u := w.nodes[i/3].user("k"), w.nodes[i%3].user("k")
 			held := func(want int) {
 				t.Helper()
-				st, _ := giver.l.Peek(giver.ctx(), "k")
-				given := giver.e.Stats().Limits[0].Permits
-				u.check(int(st.Held) == want && given == want, "%s has given %d: %+v", giver.name, given, st)
+				st, _ := issuer.l.Peek(issuer.ctx(), "k")
+				issued := issuer.e.Stats().Limits[0].Permits
+				u.check(int(st.Held) == want && issued == want, "%s has issued %d: %+v", issuer.name, issued, st)
 			}
-			p, _ := giver.l.AcquireFor(giver.ctx(), "k", time.Second/2)
+			p, _ := issuer.l.AcquireFor(issuer.ctx(), "k", time.Second/2)
 			life, err := u.l.Renew(u.ctx(), "k", p.ID(), 2*time.Second)
 			u.check(life == 2*time.Second && err == nil, "renewed for %v: %v", life, err)
 			u.check(errors.Is(u.l.Release(u.ctx(), "other", p.ID()), ErrPermit), "released under another key")

@@ -17,7 +17,7 @@ type Receipt struct {
 	Age      time.Duration // of the Decision, when the take returned
 }
 
-// Receipts returns the receipts of one take, after Finish has said OK. It returns nil for a limit without a parent.
+// Receipts returns the receipts of one take, after Finish has returned OK. It is nil for a limit without a parent.
 func (x *All) Receipts(take int) (chain []Receipt) {
 	now := x.e.Now()
 	for _, k := range x.links {
@@ -37,7 +37,7 @@ func (x *All) Receipts(take int) (chain []Receipt) {
 	return chain
 }
 
-// Chain returns receipts of an unknown take, for a key and its present parents. It returns nil without a parent.
+// Chain returns blank receipts for a key and its current parents. It returns nil for a limit without a parent.
 func (l *Limit) Chain(key string) (chain []Receipt) {
 	if !l.hasParent() {
 		return nil
@@ -49,10 +49,10 @@ func (l *Limit) Chain(key string) (chain []Receipt) {
 	return chain
 }
 
-// Attribute fills in the receipts of Chain from the merged decision of the take, as far as that is certain.
+// Attribute fills in the receipts from Chain with what the merged decision of the take implies.
 //
-// The merged ResetAfter and Delay are the longest of the chain. Such a time belongs to a limit if no other limit can
-// have caused it. Only windows and queues need it: the others go by the age of the take.
+// The merged ResetAfter and Delay are the longest in the chain, so they belong to a limit if no other limit could have
+// caused them. Only windows and queues need them for a refund; other algorithms use the age of the take.
 func Attribute(chain []Receipt, merged Decision) {
 	const rounding = time.Millisecond // of the HTTP API
 	var slow, queues []*Receipt
@@ -60,7 +60,7 @@ func Attribute(chain []Receipt, merged Decision) {
 		r := &chain[i]
 		def := r.definition()
 		isParent := i > 0
-		if isParent && def.spec.DryRun { // such a parent has no part in the merged decision
+		if isParent && def.spec.DryRun { // the merged decision ignores it
 			continue
 		}
 		if def.Rule.Retention() > merged.ResetAfter-rounding {
@@ -82,15 +82,15 @@ func Attribute(chain []Receipt, merged Decision) {
 
 func (r *Receipt) definition() *definition { return r.Limit.For(r.Key).def.Load() }
 
-// Correction changes the cost of a take afterwards.
+// Correction changes the cost of a take after the fact.
 type Correction struct {
-	Refund      bool          // the tokens go back; otherwise they are charged
+	Refund      bool          // refund the tokens instead of charging them
 	N           int64         // tokens
 	Ago         time.Duration // since the take returned
 	Idempotency *Idempotency  // nil: the correction has no idempotency key
 }
 
-// Correct returns the correction from the cost that was taken to the actual one. Neither is negative.
+// Correct returns the correction from the cost that was taken to the actual one. Neither may be negative.
 func Correct(taken, actual int64, ago time.Duration) Correction {
 	if actual <= taken {
 		return Correction{Refund: true, N: taken - actual, Ago: ago}
@@ -98,8 +98,8 @@ func Correct(taken, actual int64, ago time.Duration) Correction {
 	return Correction{N: actual - taken, Ago: ago}
 }
 
-// Apply corrects the take of one receipt. A take that passed only by dry run has cost nothing, and stays so.
-// A take that passed unchecked gets nothing back.
+// Apply corrects the take of one receipt. A take that passed only by dry run cost nothing, and is not corrected.
+// A take that passed without a check is not refunded.
 func (c Correction) Apply(ctx context.Context, r Receipt) Decision {
 	switch {
 	case r.Decision.DryRun:
@@ -113,8 +113,8 @@ func (c Correction) Apply(ctx context.Context, r Receipt) Decision {
 	return r.Limit.refund(ctx, r.Key, c.N, taken, c.Idempotency)
 }
 
-// ApplyAll corrects a take at all limits of its chain at the same time.
-// A parent that was removed, or is in dry run, has no part in the results.
+// ApplyAll corrects a take at all limits of its chain concurrently.
+// The result ignores parents that were removed or are in dry run.
 func (c Correction) ApplyAll(ctx context.Context, chain []Receipt) Decision {
 	results := make([]Decision, len(chain))
 	chain[0].Limit.e.loops.concurrently(len(chain), func(i int) { results[i] = c.Apply(ctx, chain[i]) })

@@ -162,7 +162,8 @@ func (e *Engine) Settle(ctx context.Context, id *ReservationID, limits []*Limit,
 }
 
 // reservedKeys returns each key of a reservation once. chains has the keys of each take, its own key first.
-func (e *Engine) reservedKeys(id *ReservationID, limits []*Limit, costs []int64) (keys []*reservedKey, chains [][]*reservedKey) {
+func (e *Engine) reservedKeys(id *ReservationID, limits []*Limit,
+	costs []int64) (keys []*reservedKey, chains [][]*reservedKey) {
 	byName := map[[2]string]*reservedKey{}
 	signatures := id.Signatures
 	chains = make([][]*reservedKey, len(id.Takes))

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 )
 
 // Finish waits for the result. If ctx ends first, nothing is taken.
@@ -17,13 +18,13 @@ func (x *All) Finish(ctx context.Context) AllDecision {
 	switch x.e.loops.await(ctx, x.done) {
 	case waitDone:
 	case waitOverdue:
-		x.sent.timeOut(x.e.Now())
+		x.forwarded.timeOut(x.e.Now())
 		<-x.done
 	case waitCanceled:
 		if x.state.CompareAndSwap(running, canceled) {
 			x.e.stats.Canceled.Add(1)
-			gaveUp := []Decision{{Source: SourceDeny, Err: ctx.Err()}}
-			return AllDecision{Err: ctx.Err(), Decisions: slices.Repeat(gaveUp, x.takes)}
+			failed := []Decision{{Source: SourceDeny, Err: ctx.Err()}}
+			return AllDecision{Err: ctx.Err(), Decisions: slices.Repeat(failed, x.takes)}
 		}
 	}
 	return x.result()
@@ -35,7 +36,7 @@ func (x *All) result() AllDecision {
 	for i := range x.parts {
 		x.parts[i].capWait()
 	}
-	x.describeRefusals(&all)
+	x.describeDenials(&all)
 	if all.Err != nil {
 		x.failAll(&all)
 	} else {
@@ -46,11 +47,11 @@ func (x *All) result() AllDecision {
 	return all
 }
 
-// describeRefusals sums up the parts that have refused.
-func (x *All) describeRefusals(all *AllDecision) {
+// describeDenials summarizes the parts that were denied.
+func (x *All) describeDenials(all *AllDecision) {
 	for i := range x.parts {
 		p := &x.parts[i]
-		if !p.refused() {
+		if !p.denied() {
 			continue
 		}
 		all.RetryAfter = max(all.RetryAfter, p.result.RetryAfter)
@@ -61,7 +62,7 @@ func (x *All) describeRefusals(all *AllDecision) {
 	}
 }
 
-// failAll describes a take-all that ends with an error: no part has passed, and no limit is known to refuse.
+// failAll describes a take-all that ends with an error: no part has passed, and no limit is known to deny.
 func (x *All) failAll(all *AllDecision) {
 	all.RetryAfter = waitWithError(all.RetryAfter)
 	all.Violated = nil
@@ -77,7 +78,7 @@ func (x *All) failAll(all *AllDecision) {
 	}
 }
 
-// count counts the decisions of the parts. In a refusal, a part that would have passed counts as nothing.
+// count counts the decisions of the parts. After a denial, the parts that would have passed are not counted.
 func (x *All) count(allPassed bool) {
 	for i := range x.parts {
 		if p := &x.parts[i]; allPassed || !p.result.OK {
@@ -99,4 +100,36 @@ func (x *All) decisions() []Decision {
 		}
 	}
 	return all
+}
+
+// forwardedList holds the requests that a take-all has forwarded, so that its caller can time them out.
+// No other lock is taken while mu is held.
+type forwardedList struct {
+	mu       sync.Mutex
+	requests []*forwardedRequest
+	overdue  bool // timeOut was called
+}
+
+// add appends a request. After timeOut, it times the request out at once.
+func (l *forwardedList) add(s *forwardedRequest, now int64) {
+	l.mu.Lock()
+	overdue := l.overdue
+	if !overdue {
+		l.requests = append(l.requests, s)
+	}
+	l.mu.Unlock()
+	if overdue {
+		s.giveUp(now)
+	}
+}
+
+// timeOut times out all requests that still wait. Their results may start the next step, which calls add.
+func (l *forwardedList) timeOut(now int64) {
+	l.mu.Lock()
+	l.overdue = true
+	requests := l.requests
+	l.mu.Unlock()
+	for _, s := range requests {
+		s.giveUp(now)
+	}
 }

@@ -13,7 +13,7 @@ import (
 
 func (u user) wants(cost int64) Take { return Take{Limit: u.l, Key: u.key, Cost: cost} }
 
-// together checks which limit refuses a take-all. "" means that it passes.
+// together checks which limit denies a take-all. "" means that it passes.
 func (u user) together(violated string, takes ...Take) AllDecision {
 	u.w.t.Helper()
 	d := u.e.TakeAll(u.ctx(), takes)
@@ -35,12 +35,12 @@ func TestTakeAllChargesAllOrNothing(t *testing.T) {
 				a.check(d.RetryAfter == bucket.Never && d.Decisions[0].OK && d.Decisions[0].Remaining == 5, "%+v", d)
 				d = a.together("", a.wants(3), b.wants(3))
 				a.check(d.Decisions[0].Remaining == 2 && d.Decisions[1].Remaining == 0, "%+v", d)
-				asks := a.asked()
+				forwards := a.asked()
 				for range 50 {
 					d = a.together("b", a.wants(2), b.wants(1))
 					a.check(d.RetryAfter > 23*time.Hour && d.Decisions[0].Remaining == 2, "%+v", d)
 				}
-				a.check(a.asked() <= asks+3, "a known refusal has cost %d asks", a.asked()-asks)
+				a.check(a.asked() <= forwards+3, "a known denial has cost %d forwards", a.asked()-forwards)
 				a.has(2)
 			}
 		})

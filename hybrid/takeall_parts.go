@@ -1,0 +1,187 @@
+package hybrid
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/jatah-io/jatah/hybrid/internal/grant"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
+	"github.com/jatah-io/jatah/hybrid/spec"
+)
+
+// part is one key of a take-all, with the sum of the costs for that key.
+type part struct {
+	request
+	decided, taken bool
+	covered        bool // escrow covered the take at the start, so it probably needs no other node
+}
+
+type limitKey struct {
+	limit *family
+	key   string
+}
+
+// link records that a take needs a part. The links of one take are adjacent, with its own key first.
+type link struct {
+	take, part int
+}
+
+// advisory reports whether the part has no effect on other parts, because its limit is in dry run.
+func (p *part) advisory() bool { return p.def.dryRunAdmits(p.result.Err) }
+
+// denied reports whether the part keeps the take-all from passing.
+func (p *part) denied() bool { return p.decided && !p.result.OK && !p.advisory() }
+
+// newAll finds the keys of a take-all, and takes nothing yet. op is owner.Take or owner.Reserve.
+func (e *Engine) newAll(op owner.Op, takes []Take) *All {
+	x := &All{e: e, takes: len(takes), parts: make([]part, 0, len(takes)+1), done: make(chan struct{})}
+	index := map[limitKey]int{}
+	for i, t := range takes {
+		x.addChain(op, i, t, index)
+	}
+	if x.lostParent(takes) { // the child may have another parent by now, so start over
+		return e.newAll(op, takes)
+	}
+	for i := range x.parts {
+		x.order = append(x.order, &x.parts[i])
+	}
+	slices.SortFunc(x.order, func(a, b *part) int { return cmp.Compare(a.Hash, b.Hash) })
+	return x
+}
+
+// lostParent reports whether a parent was removed while its part was being added.
+func (x *All) lostParent(takes []Take) bool {
+	return slices.ContainsFunc(x.links, func(k link) bool {
+		partGone := errors.Is(x.parts[k.part].result.Err, ErrClosed)
+		return partGone && !x.e.closed() && !takes[k.take].Limit.gone.Load()
+	})
+}
+
+// addChain adds a take on its limit and on the parents of that limit.
+func (x *All) addChain(op owner.Op, take int, t Take, index map[limitKey]int) {
+	l, key := t.Limit, strings.Clone(t.Key)
+	for depth := 0; ; depth++ {
+		p := x.link(take, limitKey{l.family, key}, index)
+		parent := l.Parent()
+		p.addCost(l, key, op, &t)
+		if parent != nil && parent.gone.Load() {
+			parent = l.Parent() // the limit may just have been given another parent
+		}
+		switch {
+		case parent == nil || t.Alone:
+			return
+		case parent.gone.Load():
+			p.reject(fmt.Errorf("%w: %q under %q", ErrParent, p.def.Limit, parent.Current().Name))
+			return
+		case depth == spec.MaxParents:
+			p.reject(fmt.Errorf("%w %q: it has more than %d parents", spec.ErrLimit, t.Limit.Current().Name,
+				spec.MaxParents))
+			return
+		}
+		l, key = parent, parent.Current().Name
+	}
+}
+
+// link records that a take needs a key, and returns the part for that key. index maps keys to positions in x.parts.
+func (x *All) link(take int, k limitKey, index map[limitKey]int) *part {
+	i, known := index[k]
+	if !known {
+		i = len(x.parts)
+		x.parts = append(x.parts, part{})
+		index[k] = i
+	}
+	x.links = append(x.links, link{take: take, part: i})
+	return &x.parts[i]
+}
+
+// addCost adds the cost of a take to the part. A negative cost replaces the sum, so that the part fails.
+func (p *part) addCost(l *Limit, key string, op owner.Op, t *Take) {
+	cost := t.Cost
+	if cost >= 0 {
+		if p.result.Err != nil {
+			return
+		}
+		cost += min(p.N, math.MaxInt64-cost) // the sum so far, without overflow
+	}
+	if p.limit != nil && p.limit.Quota().Source != quota.Overridden { // the first take of a key chooses the plan
+		l = p.limit
+	}
+	needsState := p.init(l, key, op, cost)
+	p.setIdempotency(t.Idempotency)
+	p.decided = !needsState
+}
+
+func (p *part) reject(err error) {
+	p.fail(err)
+	p.decided = true
+}
+
+// findEscrow marks and describes the parts that a grant or an allowance covers. It takes nothing.
+func (x *All) findEscrow(now int64) {
+	for _, p := range x.order {
+		var balance grant.Balance
+		switch {
+		case p.decided:
+		case p.hasGrant():
+			balance = p.entry.Balance(p.entry.Left())
+			p.covered = true
+		case p.mayUseAllowance():
+			balance, p.covered = x.e.allowances.Covers(&p.Request, now)
+		}
+		if p.covered {
+			p.result.OK = true
+			p.def.describe(&p.result, balance)
+		}
+	}
+}
+
+func (p *part) hasGrant() bool {
+	return p.Op == owner.Take && p.hasCurrentEntry() && p.entry.Left() >= p.N
+}
+
+// precheck describes each part from what this node knows, and decides those that would be denied. It takes nothing.
+func (x *All) precheck(now int64) {
+	for i := range x.parts {
+		p := &x.parts[i]
+		switch {
+		case p.decided || p.covered:
+		case p.Idempotency != nil: // only the owner knows whether this is a retry
+		case p.here():
+			p.checkHere(now)
+		case p.neverFits():
+			p.denyForever(now)
+			p.decided = true
+		default:
+			p.checkCachedDenial(now)
+		}
+	}
+}
+
+// checkHere checks whether a take of a key that this node owns would pass.
+func (p *part) checkHere(now int64) {
+	check := p.request
+	check.Op = owner.Check
+	p.result.OK = true
+	answered := check.decideHere(now)
+	if !answered || check.answer.Status == owner.Full {
+		return
+	}
+	check.conclude(now)
+	p.result = check.result
+	p.decided = !check.result.OK
+}
+
+// checkCachedDenial denies the part if the owner's last denial still applies.
+func (p *part) checkCachedDenial(now int64) {
+	p.describeKnown(p.known(owner.Unanswered{}, now), now)
+	if p.hasCurrentEntry() {
+		p.result.RetryAfter, _ = p.entry.CachedDenial(p.N, now)
+	}
+	p.result.OK = p.result.RetryAfter == 0
+	p.decided = p.result.RetryAfter > 0
+}
