@@ -68,7 +68,8 @@ var layers = []struct{ pkg, may string }{
 	{"hybrid", blocks + " hybrid/internal/... hybrid/kv hybrid/spec bucket ring " +
 		"internal/costs internal/errtext internal/topk internal/words"},
 	{"hybrid/internal/index", ""},
-	{"hybrid/internal/quota", "bucket internal/wire"},
+	{"hybrid/internal/quota", "bucket hybrid/spec internal/wire"},
+	{"hybrid/internal/catalog", blocks + " bucket hybrid/spec hybrid/internal/quota"},
 	{"hybrid/internal/stats", "internal/budget internal/topk hybrid/internal/quota"},
 	{"hybrid/internal/permit", "internal/budget"},
 	{"hybrid/internal/reservation", "internal/wire hybrid/internal/quota"},

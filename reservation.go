@@ -119,7 +119,7 @@ func (r Reservation) Requests() (reqs []Request) {
 	}
 	for _, take := range r.id.Takes {
 		reqs = append(reqs, Request{Limit: take.Limit, Key: take.Key, Cost: take.Cost, Plan: take.Quota.Plan,
-			Amounts: hybrid.RequestedAmounts(take.Quota)})
+			Amounts: hybrid.RequestedQuota(take.Quota)})
 	}
 	return reqs
 }

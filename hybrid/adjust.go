@@ -119,7 +119,7 @@ func (r *request) state(key string) State {
 	st.ResetAfter = d.ResetAfter
 	st.Balance = d.Balance - float64(st.Outstanding)
 	if st.Remaining == 0 {
-		st.RetryAfter = r.ruling.capWait(cmp.Or(d.Next, bucket.Never), r.limit.e.Now())
+		st.RetryAfter = r.resolved.CapWait(cmp.Or(d.Next, bucket.Never), r.limit.e.Now())
 	}
 	if !r.def.Permits {
 		st.Reserved = d.Reserved

@@ -47,9 +47,9 @@ func (e *Engine) accepts(theirs *owner.Policy) bool {
 		e.acceptedUnknown.Store(true)
 		return true
 	}
-	variant := l.chosen(theirs.Quota)
+	variant := handleOf(l.catalog.Chosen(theirs.Quota))
 	if theirs.Quota.Source == quota.Overridden { // this node may not have received the override yet
-		variant = l.variant(theirs.Quota)
+		variant = handleOf(l.catalog.Variant(theirs.Quota))
 	}
 	if variant == nil || theirs.Quota.Source != quota.Defined {
 		l.hadVariants.Store(true)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/allowance"
+	"github.com/jatah-io/jatah/hybrid/internal/catalog"
 	"github.com/jatah-io/jatah/hybrid/internal/failover"
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 	"github.com/jatah-io/jatah/hybrid/internal/grant"
@@ -110,7 +111,7 @@ type Engine struct {
 	started    int64
 
 	limits    lazymap.Map[string, *Limit]
-	inline    inlineLimits
+	inline    catalog.Inline
 	serials   atomic.Uint64 // the last family.serial
 	defining  sync.Mutex
 	removed   []removal // under defining
@@ -146,6 +147,7 @@ func newEngine(cfg Config, loops driver) *Engine {
 	}
 	e.stats.Init(e.budget)
 	e.permits = permit.NewTable[*Limit](e.budget)
+	e.inline = catalog.Inline{Budget: e.budget, Logger: cfg.Logger, ErrFull: ErrTooManyInline}
 	e.Fit(cfg.MaxMessage)
 	e.initMembers()
 	e.initOwners()

@@ -151,7 +151,7 @@ func (s *forwardedRequest) wait(ctx context.Context) *request {
 			s.advance(denied)
 			e.stats.Canceled.Add(1)
 			d := Decision{Mode: s.def.spec.Mode, Source: SourceDeny, Err: ctx.Err()}
-			return &request{limit: s.limit, def: s.def, ruling: s.ruling, result: d}
+			return &request{limit: s.limit, def: s.def, resolved: s.resolved, result: d}
 		}
 	}
 	<-s.done // whoever has claimed the end is about to deliver the result

@@ -69,11 +69,11 @@ func (e *Engine) nextDue(now int64) int64 {
 	}
 	expires := min(e.firstExpiry(e.owner.Store, now), e.firstExpiry(e.split.Store, now))
 	due := min(expires, math.MaxInt64-keepFull) + keepFull
-	if lazymap.Len(&e.inline.recent) > 0 || lazymap.Len(&e.throttles.handles) > 0 {
-		due = min(due, e.inline.sweptAt+inlineSweep)
+	if !e.inline.Empty() || lazymap.Len(&e.throttles.handles) > 0 {
+		due = min(due, e.inline.NextSweep())
 	}
 	for _, l := range lazymap.All(&e.limits) {
-		due = min(due, l.firstEnd())
+		due = min(due, l.catalog.NextExpiry())
 	}
 	return min(due, e.permits.Due())
 }

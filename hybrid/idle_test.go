@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/catalog"
 	"github.com/jatah-io/jatah/hybrid/kv"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/ring"
@@ -122,7 +123,7 @@ func TestASleepingNodeForgetsInlineLimitsOnTime(t *testing.T) {
 		if _, err := e.DefineInline(s.Name, s, func(l *Limit) any { return l }); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(2*time.Duration(inlineSweep) + time.Second)
+		time.Sleep(2*time.Duration(catalog.SweepInterval) + time.Second)
 		if _, found := e.FindInline(s.Name); found {
 			t.Error("the limit is still known")
 		}

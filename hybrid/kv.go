@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/catalog"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/kv"
@@ -70,7 +71,7 @@ const throttleBytes = 1536
 type throttles struct {
 	once    sync.Once // defines root
 	root    *Limit
-	handles lazymap.Map[throttle, *recentLimit]
+	handles lazymap.Map[throttle, *catalog.Recent]
 }
 
 type throttle struct {
@@ -89,7 +90,7 @@ func (e *Engine) Throttle(burst, count int64, period time.Duration, strict bool)
 		t.mode = spec.Strict
 	}
 	if recent, ok := lazymap.Load(&all.handles, t); ok {
-		return recent.use(), nil
+		return handleOf(recent.Use()), nil
 	}
 	s := spec.Spec{Name: ThrottleLimit, Rate: bucket.Per(count, period), Burst: burst, Mode: t.mode}
 	if burst < 1 { // in a Spec, 0 would mean the default
@@ -99,18 +100,18 @@ func (e *Engine) Throttle(burst, count int64, period time.Duration, strict bool)
 		return nil, err
 	}
 	all.once.Do(func() { all.root, _ = e.Define(s) }) // s is valid
-	l := &Limit{family: all.root.family}
-	l.define(Quota{Plan: t.mode.String(), Rates: quota.Pack(s.Rate), Burst: burst}, s)
+	q := Quota{Plan: t.mode.String(), Rates: quota.Pack(s.Rate), Burst: burst}
+	l := handleOf(all.root.catalog.Detached(q, s))
 	cacheFull := int64(lazymap.Len(&all.handles))*throttleBytes >= e.budget.ForThrottles()
 	if cacheFull {
 		l.def.Load().Transient = true
 		return l, nil
 	}
-	recent, known := lazymap.LoadOrStore(&all.handles, t, &recentLimit{limit: l})
+	recent, known := lazymap.LoadOrStore(&all.handles, t, &catalog.Recent{Variant: &l.variant})
 	if !known {
 		e.budget.Add(budget.Definitions, throttleBytes)
 	}
-	return recent.limit, nil
+	return handleOf(recent.Variant), nil
 }
 
 // findImplicit returns the handle of the implicit limit for a quota, or nil. The plan of the quota names the mode.
@@ -126,7 +127,7 @@ func (e *Engine) findImplicit(q Quota) *Limit {
 // sweep drops the handles that were not used since the last sweep.
 func (all *throttles) sweep(b *budget.Budget) {
 	for t, recent := range lazymap.All(&all.handles) {
-		if recent.idle.Swap(true) {
+		if recent.Age() {
 			lazymap.Delete(&all.handles, t)
 			b.Add(budget.Definitions, -throttleBytes)
 		}

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/jatah-io/jatah/hybrid/internal/catalog"
 	"github.com/jatah-io/jatah/hybrid/internal/grant"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/stats"
@@ -13,55 +14,69 @@ import (
 	"github.com/jatah-io/jatah/internal/lazymap"
 )
 
-// Limit is a handle on one limit of an engine, or on one of its variants: see quota.go. It stays valid while the
-// definition changes. Get it from Engine.Define. It is safe for concurrent use.
+// Limit is a handle on a limit under one of its quotas. It remains valid when the limit is redefined, and is safe for
+// concurrent use. Get one from Engine.Define.
 type Limit struct {
 	*family
-	def    atomic.Pointer[definition]
-	days   atomic.Pointer[dayVariants] // see onDay
-	unfit  atomic.Bool                 // a variant whose quota does not fit the definition of its limit: see Spec.resolve
-	handle any                         // see Wrapper
+	def     atomic.Pointer[definition]
+	variant catalog.Variant
+	wrapper any // see Wrapper
 }
 
-// family is what a limit and its variants share.
+// handleOf returns the handle that contains v, or nil if v is nil.
+func handleOf(v *catalog.Variant) *Limit {
+	if v == nil {
+		return nil
+	}
+	l, _ := v.Handle.(*Limit)
+	return l
+}
+
+// family is the state that all handles of a limit share.
 type family struct {
-	e      *Engine
-	root   *Limit
-	serial uint64                    // from 1; a limit that is removed and defined again has another one
-	plans  atomic.Pointer[planTable] // nil: neither plans nor overrides
-	grants grant.Table
-	gone   atomic.Bool
-	stats  *stats.Limit
-	costs  atomic.Pointer[costs.Table]
+	e       *Engine
+	root    *Limit // the handle for the default quota
+	gone    atomic.Bool
+	catalog catalog.Catalog
+	grants  grant.Table
+	stats   *stats.Limit
+	costs   atomic.Pointer[costs.Table]
+	serial  uint64 // from 1; changes if the limit is removed and defined again
 
-	overrides atomic.Pointer[overrideTable]    // that of runTime; nil while it is empty
-	runTime   atomic.Pointer[runTimeOverrides] // nil: none was ever set
-
-	variants    *variants   // allocated apart, so that their cleanups do not keep the family alive
 	hadVariants atomic.Bool // some node has used a quota that the definition does not list
+	scan        prefixScan
 
 	onOverrides  atomic.Pointer[func()]
 	onTokensBack atomic.Pointer[func(key string)]
 	easedAt      atomic.Int64 // see ParentEasedSince
 }
 
-// definition is the compiled Spec of one quota. A change makes a new one, which ends all credit of the old one.
+// definition is the compiled Spec of one handle. Replacing it invalidates all escrow that was issued under it.
 type definition struct {
 	owner.Policy
 	spec        spec.Compiled
-	limit       *Limit // keeps an inline limit alive while a debt points to this policy
+	limit       *Limit // keeps an inline limit alive while a debt refers to this policy
 	parent      *Limit
 	private     bool                           // see Engine.placesPrivately
 	ownSource   Source                         // of a decision that this node makes as the key's owner
-	givesCredit bool                           // owners may grant credit for busy keys
-	shares      atomic.Pointer[[]owner.Policy] // in mode Split, by rank
+	givesGrants bool                           // owners may issue grants for hot keys
+	shares      atomic.Pointer[[]owner.Policy] // see Engine.share
 }
 
-// planTable has the plans and the overrides of a definition. It never changes.
-type planTable struct {
-	byName    map[string]*Limit
-	overrides *overrideTable // nil: none
+// catalogHost implements [catalog.Host] without adding methods to Limit.
+type catalogHost struct{ *family }
+
+func (h catalogHost) NewVariant() *catalog.Variant {
+	l := &Limit{family: h.family}
+	l.variant.Handle = l
+	return &l.variant
 }
+
+func (catalogHost) Define(v *catalog.Variant, s spec.Spec) *spec.Compiled {
+	return &handleOf(v).define(s).spec
+}
+
+func (h catalogHost) Hash(key string) uint64 { return h.hashOf(key) }
 
 // Define makes a limit, or changes the limit of the same name while it is in use. Usage carries over, capped at
 // the new capacity. The error wraps ErrSpec.
@@ -88,35 +103,10 @@ func (e *Engine) Define(s spec.Spec) (*Limit, error) {
 		defer e.loops.wake()
 		defer e.lowBalance.Restart()
 	}
-	l.define(Quota{}, s)
-	l.variants.each(func(variant *Limit) { variant.derive(variant.Quota()) })
-	l.plans.Store(l.newPlanTable(&s))
+	l.catalog.Define(s)
 	l.easedAt.Store(e.Now())
 	lazymap.Store(&e.limits, s.Name, l)
 	return l, nil
-}
-
-// newPlanTable returns the table for a definition, or nil if that has neither plans nor overrides.
-func (l *Limit) newPlanTable(s *spec.Spec) *planTable {
-	if len(s.Plans) == 0 && len(s.Overrides) == 0 {
-		return nil
-	}
-	plans := make(map[string]*Limit, len(s.Plans))
-	for name := range s.Plans {
-		plans[name] = l.variant(Quota{Plan: name})
-	}
-	table := &overrideTable{}
-	var prefixes *prefixTree
-	for i := range s.Overrides {
-		o := &s.Overrides[i]
-		if o.Prefix != "" {
-			prefixes, _ = prefixes.with(o.Prefix, l.entryFor(o))
-		} else {
-			table.setKey(o.Key, l.hashOf(o.Key), l.entryFor(o))
-		}
-	}
-	table.prefixes.Store(prefixes)
-	return &planTable{byName: plans, overrides: table.orNil()}
 }
 
 // changesStanding says that the standing credit of other nodes may not fit a new definition.
@@ -139,20 +129,22 @@ func (l *Limit) mayHaveStanding() bool {
 }
 
 func (e *Engine) newLimit(counts *stats.Limit) *Limit {
-	l := &Limit{family: &family{e: e, serial: e.serials.Add(1), stats: counts, variants: new(variants)}}
+	f := &family{e: e, serial: e.serials.Add(1), stats: counts}
+	l := handleOf(f.catalog.Init(catalogHost{f}))
 	l.root = l
 	l.grants.Count = l.countLocal
 	l.grants.CountBlocked = l.countBlocked
 	return l
 }
 
-func (l *Limit) define(q Quota, valid spec.Spec) {
+// define installs a new definition for this handle.
+func (l *Limit) define(valid spec.Spec) *definition {
 	s, _ := spec.Compile(valid) // the definition has been checked
 	if s.DryRun {
 		l.e.overflow.hadDryRun.Store(true)
 	}
 	rule := s.Rule
-	d := &definition{Policy: owner.NewPolicy(s.Name, q, rule), spec: s, limit: l}
+	d := &definition{Policy: owner.NewPolicy(s.Name, l.Quota(), rule), spec: s, limit: l}
 	d.private = l.e.placesPrivately(s.Name)
 	if !l.e.alone() {
 		setStanding(&s, &d.Policy)
@@ -161,7 +153,7 @@ func (l *Limit) define(q Quota, valid spec.Spec) {
 	averages := s.BurstTime > 0
 	// A grant costs a report in each tick. Beside standing credit, that pays only if each tick refills a token.
 	tooSlow := d.HasAllowance && rule.PerSecond()*l.e.cfg.Tick.Seconds() < 1
-	d.givesCredit = s.Mode == spec.Hybrid && !averages && !tooSlow
+	d.givesGrants = s.Mode == spec.Hybrid && !averages && !tooSlow
 	d.NeedsBackup = s.Fallback == spec.FallbackWait && !l.e.alone()
 	d.Split = l.splits(&s)
 	if s.Mode != spec.Hybrid && !d.Split && !l.e.alone() {
@@ -173,6 +165,7 @@ func (l *Limit) define(q Quota, valid spec.Spec) {
 	}
 	l.def.Store(d)
 	l.e.markActive() // the tick must sweep the limits that requests carry
+	return d
 }
 
 // Lookup finds a limit that was defined on this node.
@@ -180,7 +173,7 @@ func (e *Engine) Lookup(name string) (*Limit, bool) {
 	if l, ok := lazymap.Load(&e.limits, name); ok {
 		return l, true
 	}
-	l := e.inline.find(inlineKey{text: name})
+	l := handleOf(e.inline.Find(catalog.Key{Text: name}))
 	return l, l != nil
 }
 
@@ -288,7 +281,7 @@ func (e *Engine) Remove(name string) bool {
 func (e *Engine) tickLimits(now int64) {
 	e.tickInline(now)
 	for _, l := range lazymap.All(&e.limits) {
-		l.dropEnded(now)
+		l.expireOverrides(now)
 	}
 	e.tickStats(now)
 	e.dropRemoved(now)

@@ -208,14 +208,14 @@ var mutants = []mutant{
 		scenario(".", "TestUsageDelayedByANetworkPartitionKeepsItsTime")},
 
 	// Overrides.
-	{"the owner recalls a key whose raise has ended", "override_follow.go",
+	{"the owner recalls a key whose raise has ended", "override.go",
 		"l.e.lowBalance.RecallAll(l.e.Now())", "", scenario(".", "TestAKeyIsNearWhenItsRaiseEnds")},
-	{"the owner looks at the keys of a prefix", "override_follow.go",
-		"l.lookAtAll(keys)", "", scenario(".", "TestAKeyIsNearWhenItsRaiseEnds")},
-	{"a wait ends with the override", "override.go",
-		"min(wait, time.Duration(max(1, r.end-now)))", "wait", simulator("overrides", "floods", "rushes")},
+	{"the owner looks at the keys of a prefix", "override.go",
+		"l.recheck(matches)", "", scenario(".", "TestAKeyIsNearWhenItsRaiseEnds")},
+	{"a wait ends with the override", "internal/catalog/resolve.go",
+		"min(wait, time.Duration(max(1, r.Expiry-now)))", "wait", simulator("overrides", "floods", "rushes")},
 	{"a block comes before credit", "take.go",
-		"open && ruled.blockedFor > 0", "false", simulator("blocks", "floods", "rushes")},
+		"open && resolved.BlockedFor > 0", "false", simulator("blocks", "floods", "rushes")},
 }
 
 // TestMutants builds all mutants into one test binary for each package. An overlay leaves the source as it is.

@@ -104,14 +104,14 @@ func (def *definition) Count(key string, allowed, tokens, denied int64) {
 func (l *Limit) countLocal(policy *owner.Policy, key string, allowed, tokens, denied int64) {
 	l.stats.Add(int(SourceLocal), key, allowed, tokens, denied)
 	if denied > 0 {
-		cmp.Or(l.variants.find(policy.Quota), l).def.Load().recordDenials(key, denied, stats.ByQuota)
+		cmp.Or(handleOf(l.catalog.Find(policy.Quota)), l).def.Load().recordDenials(key, denied, stats.ByQuota)
 	}
 }
 
 // countBlocked adds the lock-free denials of a blocked key.
 func (l *Limit) countBlocked(policy *owner.Policy, key string, denied int64) {
 	l.stats.Add(int(SourceLocal), key, 0, 0, denied)
-	cmp.Or(l.variants.find(policy.Quota), l).def.Load().recordDenials(key, denied, stats.ByBlock)
+	cmp.Or(handleOf(l.catalog.Find(policy.Quota)), l).def.Load().recordDenials(key, denied, stats.ByBlock)
 }
 
 // recordDenials adds n denials of a key to the history.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/catalog"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -95,7 +96,9 @@ func TestOverridesAgreeWithAPlainList(t *testing.T) {
 			}
 		}
 		u.setOverrides(nil, twin)
-		isEmpty := u.l.overrides.Load() == nil && u.l.firstEnd() == noEnd
+		s.Overrides = nil
+		u.change(s)
+		isEmpty := !u.l.catalog.HasOverrides() && u.l.catalog.NextExpiry() == catalog.Never
 		u.check(isEmpty, "something is left of the overrides")
 	})
 }
@@ -106,7 +109,7 @@ func (u user) agreesWith(atRunTime, defined plainOverrides) {
 	if want == 0 {
 		want = defined.find(u.key, now, false).Rate.Count
 	}
-	o, _ := u.l.AmountsOverrideFor(u.key)
+	o, _ := u.l.QuotaOverrideFor(u.key)
 	u.check(o.Rate.Count == want, "the override has %v, want %d", o.Rate, want)
 	if want == 0 {
 		want = u.l.Capacity()
@@ -117,18 +120,6 @@ func (u user) agreesWith(atRunTime, defined plainOverrides) {
 	o, _ = u.l.OverrideFor(u.key)
 	d := u.try(0)
 	u.check(d.RetryAfter == wait && d.Blocked == (wait > 0) && o.Block == d.Blocked, "%#v, want a wait of %v", d, wait)
-}
-
-func TestKeysWithOneHashKeepTheirOverrides(t *testing.T) {
-	var table overrideTable
-	a, b := &overrideEntry{override: &Override{Key: "a"}}, &overrideEntry{override: &Override{Key: "b"}}
-	table.setKey("a", 7, a)
-	table.setKey("b", 7, b)
-	both := table.ofKey("a", 7) == a && table.ofKey("b", 7) == b && table.ofKey("c", 7) == nil
-	table.setKey("a", 7, nil)
-	if !both || table.ofKey("a", 7) != nil || table.ofKey("b", 7) != b {
-		t.Error("the table has mixed the keys up")
-	}
 }
 
 // manyOverrides returns a running engine whose limit has n overrides, of keys or of prefixes. They are for
@@ -158,7 +149,7 @@ func TestALookupOfOverridesAllocatesNothing(t *testing.T) {
 	l.SetOverrides([]Override{{Key: "customer-10005", Block: true}}, nil)
 	allocs := testing.AllocsPerRun(1000, func() {
 		for _, key := range []string{"customer-10005", "customer-10077", "customer-77777"} {
-			l.rulingFor(key, l.hashOf(key), 1, 0)
+			l.catalog.Resolve(&l.variant, key, l.hashOf(key), 1, 0)
 		}
 	})
 	if allocs != 0 {

@@ -168,13 +168,14 @@ func TestOverridesFollowTheDefinition(t *testing.T) {
 	u.change(yearly(FixedWindow, 100))
 	expect(t, "no plan and no burst", capacities(), 100, 100)
 	_, origin := u.l.OverrideFor("k")
-	u.check(origin == NoOverride && errors.Is(u.l.CheckEffect(pro), spec.ErrUnknownPlan), "the plan is in effect")
+	u.check(origin == spec.NoOverride && errors.Is(u.l.CheckEffect(pro), spec.ErrUnknownPlan), "the plan is in effect")
 	u.check(u.l.CheckEffect(burst) != nil, "the burst fits a window")
 
 	u.change(withPro(300))
 	expect(t, "both again", capacities(), 300, 7)
 	u.setOverrides(nil, []Override{pro, burst})
-	u.check(u.l.overrides.Load() == nil, "something is left of the overrides")
+	u.change(s) // HasOverrides also counts plans
+	u.check(!u.l.catalog.HasOverrides(), "something is left of the overrides")
 }
 
 func TestABlockChangesNothingButTheDecision(t *testing.T) {
@@ -303,7 +304,7 @@ func TestASleepingNodeDropsAnOverrideAtItsEnd(t *testing.T) {
 		time.Sleep(time.Nanosecond)
 		expect(t, "burst", []int{int(before), int(l.For("k").Capacity())}, 1, 10)
 		time.Sleep(time.Second)
-		if l.overrides.Load() != nil {
+		if l.catalog.HasOverrides() {
 			t.Error("the override is still in memory")
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/catalog"
 	"github.com/jatah-io/jatah/hybrid/internal/grant"
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
@@ -29,7 +30,7 @@ type request struct {
 	entry    *grant.Entry     // nil: the key is not busy
 	purpose  Purpose
 	route    route
-	ruling   ruling // of the key's overrides, when the request began
+	resolved catalog.Resolution // of the key's overrides, when the request began
 	answer   owner.Decision
 	deadline int64 // when the caller of a take stops waiting; 0: never
 	began    int64 // when the owner was first asked; 0: never
@@ -53,21 +54,21 @@ func (r *request) inBackground() bool { return r.purpose >= background }
 // init prepares a request. It returns false if the result is clear without any state.
 func (r *request) init(l *Limit, key string, op owner.Op, n int64) bool {
 	if q := &l.def.Load().Quota; q.Source == quota.Overridden { // a receipt may outlive the override of its take
-		l = l.chosen(*q)
+		l = handleOf(l.catalog.Chosen(*q))
 	}
 	r.Hash, r.Partition = l.def.Load().place(key)
-	r.ruling = ruling{plan: l, end: noEnd}
-	if l.mayOverride() {
+	r.resolved = catalog.Resolution{Variant: &l.variant, Expiry: catalog.Never}
+	if l.catalog.HasOverrides() {
 		var cost int64
 		if op.Has(owner.TakesTokens) {
 			cost = n
 		}
-		r.ruling = l.rulingFor(key, r.Hash, cost, l.e.Now())
+		r.resolved = l.catalog.Resolve(&l.variant, key, r.Hash, cost, l.e.Now())
 	}
-	return r.initPlaced(r.ruling.plan.def.Load(), key, op, n)
+	return r.initPlaced(handleOf(r.resolved.Variant).def.Load(), key, op, n)
 }
 
-// initPlaced is init for a request that has its Hash, Partition and ruling.
+// initPlaced is init for a request that has its Hash, Partition and resolution.
 func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) bool {
 	l := def.limit
 	r.limit, r.def = l, def
@@ -81,8 +82,8 @@ func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) 
 		r.result.Err = fmt.Errorf("%w: %d", ErrNegativeCost, n)
 	case l.gone.Load() || l.e.closed():
 		r.result.Err = ErrClosed
-	case op.Has(owner.Admits) && r.ruling.blockedFor > 0:
-		def.describeBlock(&r.result, r.ruling.blockedFor)
+	case op.Has(owner.Admits) && r.resolved.BlockedFor > 0:
+		def.describeBlock(&r.result, r.resolved.BlockedFor)
 	case def.Split && l.e.members.Routes().Since == 0: // the size of a share is not known yet
 		r.fail(ErrUndecided)
 	case op.Has(owner.NeedsRate) && def.spec.FirstRate.Count == 0: // the limit denies everything
@@ -264,7 +265,7 @@ func (r *request) report(now int64) {
 // wantsGrant says that the request of a busy key asks the owner for granted credit.
 func (r *request) wantsGrant() bool {
 	e := r.limit.e
-	if !r.def.givesCredit || r.to == e.members.Self || e.leaving.Load() {
+	if !r.def.givesGrants || r.to == e.members.Self || e.leaving.Load() {
 		return false
 	}
 	renews := r.Op == owner.Report && r.purpose != returning
@@ -382,10 +383,10 @@ func (r *request) conclude(now int64) {
 	}
 }
 
-// capWait applies ruling.capWait to the result. A block has its true wait already.
+// capWait applies Resolution.CapWait to the result. A block has its true wait already.
 func (r *request) capWait() {
-	if r.ruling.end != noEnd && !r.result.Blocked {
-		r.result.RetryAfter = r.ruling.capWait(r.result.RetryAfter, r.limit.e.Now())
+	if r.resolved.Expiry != catalog.Never && !r.result.Blocked {
+		r.result.RetryAfter = r.resolved.CapWait(r.result.RetryAfter, r.limit.e.Now())
 	}
 }
 

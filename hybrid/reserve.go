@@ -105,7 +105,7 @@ func (x *All) reservedTakes(takes []Take) []reservation.Take {
 
 // cancellation returns the request that rolls back the reservation which the owner has made with the answer d.
 func (r *request) cancellation(d *owner.Decision) *request {
-	back := &request{Request: r.Request, limit: r.limit, def: r.def, to: r.to, entry: r.entry, ruling: r.ruling}
+	back := &request{Request: r.Request, limit: r.limit, def: r.def, to: r.to, entry: r.entry, resolved: r.resolved}
 	back.Op = owner.Settle
 	back.N = 0
 	back.Signature = d.Signature

@@ -206,12 +206,12 @@ func (e *Engine) serveRequest(now int64, r *owner.Request, d *owner.Decision) (w
 	return false
 }
 
-// capWaitAtOwner applies ruling.capWait for an override that the asking node does not follow. That node has not heard
+// capWaitAtOwner applies Resolution.CapWait for an override that the asking node does not follow. That node has not heard
 // of the override yet, or its clock is past the end already.
 func (e *Engine) capWaitAtOwner(r *owner.Request, d *owner.Decision, now int64) {
 	if l, ok := e.Lookup(r.Policy.Limit); ok {
-		ruled := l.rulingAt(r.Key, l.hashOf(r.Key), now)
-		d.Wait = ruled.capWait(d.Wait, now)
+		resolved := l.resolveAt(r.Key, now)
+		d.Wait = resolved.CapWait(d.Wait, now)
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/jatah-io/jatah/hybrid/internal/catalog"
 )
 
 // This file is the operator, who changes definitions, plans and overrides while users send requests.
@@ -82,7 +84,7 @@ func (n *simNode) setOverride(k *simKey) {
 // and no RetryAfter outlasts the override.
 func (c *client) takeAt(ctx context.Context, n *simNode, op *operation) Decision {
 	k := op.keys[0]
-	o, left := k.told[n], time.Duration(noEnd)
+	o, left := k.told[n], time.Duration(catalog.Never)
 	if o != nil && !o.Until.IsZero() {
 		left = o.Until.Sub(time.Unix(0, n.e.Now()))
 	}

@@ -3,6 +3,7 @@ package hybrid
 import (
 	"time"
 
+	"github.com/jatah-io/jatah/hybrid/internal/catalog"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/lazymap"
@@ -41,30 +42,29 @@ func (e *Engine) followMembers(now int64) (next int64) {
 	}
 	// A large definition takes long, and the poll must go on expiring timeouts meanwhile.
 	retryAt := now + int64(time.Millisecond)
-	if !e.inline.mu.TryLock() {
-		return retryAt
-	}
-	defer e.inline.mu.Unlock()
 	if !e.defining.TryLock() {
 		return retryAt
 	}
 	defer e.defining.Unlock()
+	inline, ok := e.inline.TryLimits() // waiting would invert the lock order
+	if !ok {
+		return retryAt
+	}
 	e.followed.Store(since)
 	for _, l := range lazymap.All(&e.limits) {
-		l.followMembers()
-		l.variants.each((*Limit).followMembers)
+		updateSplit(&l.variant)
+		l.catalog.Each(updateSplit)
 	}
-	for name, p := range lazymap.All(&e.inline.alive) {
-		if l := p.Value(); l != nil && name.of == 0 {
-			l.followMembers()
-		}
+	for _, v := range inline {
+		updateSplit(v)
 	}
 	return 0
 }
 
-func (l *Limit) followMembers() {
+func updateSplit(v *catalog.Variant) {
+	l := handleOf(v)
 	if def := l.def.Load(); def.Split != l.splits(&def.spec) {
-		l.define(def.Quota, def.spec.Spec)
+		l.define(def.spec.Spec)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/allowance"
+	"github.com/jatah-io/jatah/hybrid/internal/catalog"
 	"github.com/jatah-io/jatah/hybrid/internal/grant"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/spec"
@@ -70,16 +71,16 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 	now := e.Now()
 	def := l.def.Load()
 	hash, partition := def.place(key)
-	ruled := ruling{plan: l, end: noEnd}
-	if l.mayOverride() && l.mayOverrideKey(key, hash) {
-		ruled = l.rulingFor(key, hash, cost, now)
-		def = ruled.plan.def.Load()
+	resolved := catalog.Resolution{Variant: &l.variant, Expiry: catalog.Never}
+	if l.catalog.HasOverrides() && l.catalog.MayOverride(key, hash) {
+		resolved = l.catalog.Resolve(&l.variant, key, hash, cost, now)
+		def = handleOf(resolved.Variant).def.Load()
 	}
 
 	open := !l.gone.Load() && !e.closed()
 	fitsBurst := cost > 0 && cost <= def.spec.Capacity
-	if open && ruled.blockedFor > 0 { // a blocked key gets neither a cell nor credit
-		if def.denyBlocked(d, key, cost, ruled.blockedFor) {
+	if open && resolved.BlockedFor > 0 { // a blocked key gets neither a cell nor credit
+		if def.denyBlocked(d, key, cost, resolved.BlockedFor) {
 			def.observe(d)
 			return nil
 		}
@@ -92,7 +93,7 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 		if cell := o.Cell(policy, partition, hash, key); cell != nil {
 			if out, decided := o.Take(cell, cost, now); decided {
 				d.OK = out.OK
-				d.RetryAfter = ruled.capWait(out.Wait, now)
+				d.RetryAfter = resolved.CapWait(out.Wait, now)
 				d.Source = def.ownSource
 				def.describe(d, grant.Balance{Remaining: out.Remaining, ResetAfter: out.Reset})
 				def.observe(d)
@@ -102,7 +103,7 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 
 		// 5. For a key of another node, spend credit. The next tick tells the owner.
 		if def.takeFromEscrow(d, key, hash, partition, cost, now) {
-			d.RetryAfter = ruled.capWait(d.RetryAfter, now)
+			d.RetryAfter = resolved.CapWait(d.RetryAfter, now)
 			def.observe(d)
 			return nil
 		}
@@ -112,7 +113,7 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 	// Another owner gets a message, and Finish waits. If the owner is silent, the limit's Fallback decides.
 	// For a blocked key nobody is asked.
 	var r request
-	r.ruling = ruled
+	r.resolved = resolved
 	r.purpose = purpose
 	r.deadline = e.deadlineOf(ctx)
 	r.Hash, r.Partition = hash, partition

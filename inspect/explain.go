@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/keys"
 )
@@ -271,7 +272,7 @@ func (s *search) addOwnKey() {
 			known := s.found[hybrid.KeyName{Limit: limit, Key: key}] != nil
 			switch {
 			case known:
-			case askedFor || origin != hybrid.NoOverride:
+			case askedFor || origin != spec.NoOverride:
 				s.add(limit, key)
 			case s.unsure:
 				s.add(limit, key).guess = true

@@ -80,15 +80,15 @@ func (k *look) findOverrides(n *Node, l *hybrid.Limit) {
 		}
 		return &Override{Limit: k.Limit, Override: o} // it has ended a moment ago
 	}
-	switch o, origin := l.AmountsOverrideFor(k.Key); origin {
-	case hybrid.InDefinition:
+	switch o, origin := l.QuotaOverrideFor(k.Key); origin {
+	case spec.InDefinition:
 		k.Source = FromDefinitionOverride
 		k.amountsBy = &Override{Limit: k.Limit, Override: o}
-	case hybrid.AtRunTime:
+	case spec.AtRunTime:
 		k.Source = FromOverride
 		k.amountsBy = withAuthor(o)
 		k.Override = k.amountsBy
-	case hybrid.NoOverride:
+	case spec.NoOverride:
 	}
 	if o, _ := l.OverrideFor(k.Key); o.Block {
 		k.Blocked = true
@@ -149,7 +149,7 @@ func (k *look) lastRefusals() *hybrid.Denials {
 // choosePlan returns the handle for the plan of a record or a refusal, as far as a caller can still choose it.
 // It sets Plan and Source.
 func (k *look) choosePlan(l *hybrid.Limit, q hybrid.Quota) *hybrid.Limit {
-	amounts := hybrid.RequestedAmounts(q)
+	amounts := hybrid.RequestedQuota(q)
 	if plan, ok := l.Plan(q.Plan); ok && q.Plan != "" {
 		l = plan
 		k.Plan = q.Plan

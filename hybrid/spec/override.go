@@ -15,6 +15,16 @@ import (
 // MaxNote is the length of the longest note of an override, in bytes.
 const MaxNote = 256
 
+// Origin tells where an override comes from.
+type Origin uint8
+
+// The origins of an override, in order of increasing precedence.
+const (
+	NoOverride   Origin = iota
+	InDefinition        // Spec.Overrides
+	AtRunTime           // set while the limit is in use
+)
+
 // OverrideError says what is wrong with an override. It wraps ErrInvalid, and for an unknown plan ErrUnknownPlan.
 type OverrideError struct {
 	Field  string // "key", "prefix", "plan", "rate", "rates", "burst", "max", "billing_day", "block", "until" or "note"

@@ -1,6 +1,6 @@
-// Package quota identifies the counts and the burst that apply to a key under a limit.
+// Package quota identifies the rates and the burst that apply to a key under a limit.
 //
-// Plans, overrides, per-request quotas and billing days are all values of one type, Quota. It has only what differs
+// Plans, overrides, per-request quotas and billing days are all values of one type, Quota. It holds only what differs
 // from the limit, so it keeps its meaning when the limit is redefined. Requests, records and reservation IDs carry it.
 package quota
 
@@ -9,20 +9,21 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// Source says who has chosen a quota.
+// Source tells who chose a quota.
 type Source uint8
 
 // The sources of a quota.
 const (
 	Defined    Source = iota // the limit or one of its plans, which the caller has named
-	Requested                // the caller has sent the counts with the request
+	Requested                // the caller has sent the quota with the request
 	Overridden               // an override of the key has replaced the caller's choice
 )
 
-// Quota is comparable, and its zero value is the limit's own quota. A field that is zero comes from Plan, or else from
+// Quota is comparable, and its zero value is the limit's default. A field that is zero comes from Plan, or else from
 // the limit. Nodes send this struct to each other, so add new fields at its end.
 type Quota struct {
 	Source     Source
@@ -30,6 +31,17 @@ type Quota struct {
 	Rates      Rates
 	Burst, Max int64
 	BillingDay int
+}
+
+// New returns the quota that applies fields on top of a plan.
+func New(source Source, plan string, fields spec.Plan) Quota {
+	return Quota{Source: source, Plan: plan, Rates: Pack(spec.RatesOf(fields)...), Burst: fields.Burst, Max: fields.Max,
+		BillingDay: fields.BillingDay}
+}
+
+// Fields returns what q applies on top of its plan.
+func (q Quota) Fields() spec.Plan {
+	return spec.Plan{Rates: q.Rates.List(), Burst: q.Burst, Max: q.Max, BillingDay: q.BillingDay}
 }
 
 // Encode returns the quota as bytes. They are empty for the zero value, which most records and requests have.
@@ -40,7 +52,7 @@ func (q Quota) Encode() string {
 	return string(wire.Marshal(q))
 }
 
-// Decode reads what Encode has returned.
+// Decode is the inverse of Encode.
 func Decode(encoded string) (q Quota, err error) {
 	if encoded != "" {
 		err = wire.Unmarshal([]byte(encoded), &q)
@@ -61,7 +73,7 @@ func Pack(rates ...bucket.Rate) Rates {
 	return Rates(packed)
 }
 
-// List is the reverse of Pack. It ignores a malformed rest.
+// List is the inverse of Pack. It ignores malformed trailing bytes.
 func (r Rates) List() (rates []bucket.Rate) {
 	for rest := []byte(r); ; {
 		count, n := binary.Uvarint(rest)

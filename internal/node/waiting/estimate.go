@@ -4,7 +4,6 @@ import (
 	"math"
 	"math/bits"
 
-	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
@@ -19,7 +18,7 @@ type estimator struct {
 func (qs *Queues) newEstimator(key string) estimator {
 	_, origin := qs.limit.OverrideFor(key)
 	s := qs.limit.Current()
-	amountsVary := qs.plan || len(s.Plans) > 0 || origin != hybrid.NoOverride
+	amountsVary := qs.plan || len(s.Plans) > 0 || origin != spec.NoOverride
 	if amountsVary || len(s.Rates) > 1 || s.Parent != "" {
 		return estimator{}
 	}

@@ -1,4 +1,4 @@
-package hybrid
+package catalog
 
 import (
 	"slices"
@@ -8,25 +8,25 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/index"
 )
 
-// overrideTable finds the overrides of a key without a lock. Only holders of Engine.defining change it.
-// A hash is that of definition.place, which a take needs anyway.
+// overrideTable finds the overrides of a key without a lock. It has one writer at a time. The caller supplies the hash
+// of the key, which a take needs anyway.
 type overrideTable struct {
-	keys     index.Index[[]*overrideEntry] // by hash; a list never changes, and nearly always has one entry
+	keys     index.Index[[]*entry] // by hash; a list is immutable, and nearly always has one entry
 	prefixes atomic.Pointer[prefixTree]
 }
 
-// overrideTest says whether an override is of some kind at a time, such as [overrideEntry.holds].
-type overrideTest func(o *overrideEntry, now int64) bool
+// filter selects entries, for example [entry.applies].
+type filter func(e *entry, now int64) bool
 
-// find returns the override of a key that wins among those which pass a test, or nil. t may be nil.
-func (t *overrideTable) find(key string, hash uint64, now int64, passes overrideTest) *overrideEntry {
+// find returns the accepted entry for the key itself, or else for its longest prefix, or nil. t may be nil.
+func (t *overrideTable) find(key string, hash uint64, now int64, accept filter) *entry {
 	if t == nil {
 		return nil
 	}
-	if own := t.ofKey(key, hash); own != nil && passes(own, now) {
+	if own := t.ofKey(key, hash); own != nil && accept(own, now) {
 		return own
 	}
-	return t.prefixes.Load().find(key, now, passes)
+	return t.prefixes.Load().find(key, now, accept)
 }
 
 // mayHave is a quick test that most keys without an override fail. t may be nil.
@@ -39,11 +39,11 @@ func (t *overrideTable) mayHave(key string, hash uint64) bool {
 }
 
 // ofKey returns the entry for exactly this key, or nil.
-func (t *overrideTable) ofKey(key string, hash uint64) *overrideEntry {
+func (t *overrideTable) ofKey(key string, hash uint64) *entry {
 	if list := t.keys.Get(hash); list != nil {
-		for _, entry := range *list {
-			if entry.override.Key == key {
-				return entry
+		for _, e := range *list {
+			if e.override.Key == key {
+				return e
 			}
 		}
 	}
@@ -51,13 +51,13 @@ func (t *overrideTable) ofKey(key string, hash uint64) *overrideEntry {
 }
 
 // setKey replaces the entry for a key. A nil entry removes it.
-func (t *overrideTable) setKey(key string, hash uint64, entry *overrideEntry) {
-	var list []*overrideEntry
+func (t *overrideTable) setKey(key string, hash uint64, e *entry) {
+	var list []*entry
 	if old := t.keys.Get(hash); old != nil {
-		list = slices.DeleteFunc(slices.Clone(*old), func(e *overrideEntry) bool { return e.override.Key == key })
+		list = slices.DeleteFunc(slices.Clone(*old), func(e *entry) bool { return e.override.Key == key })
 	}
-	if entry != nil {
-		list = append(list, entry)
+	if e != nil {
+		list = append(list, e)
 	}
 	if len(list) == 0 {
 		t.keys.Delete(hash)
@@ -77,18 +77,18 @@ func (t *overrideTable) orNil() *overrideTable {
 // prefixTree is a radix tree of the overrides for prefixes. A search takes at most one step for each byte of the key,
 // however many overrides there are. The nil tree is empty.
 //
-// A tree never changes. A change copies the nodes on one path, and shares all others.
+// A tree is immutable: an update copies the nodes on one path, and shares all others.
 type prefixTree struct {
 	label    string // the bytes between the parent and this node
 	firsts   string // the first byte of each child's label
 	children []*prefixTree
-	entry    *overrideEntry // for the text that leads from the root to the end of label; may be nil
+	entry    *entry // for the text that leads from the root to the end of label; may be nil
 }
 
-// find is overrideTable.find for prefixes. The longer prefix wins.
-func (t *prefixTree) find(key string, now int64, passes overrideTest) (winner *overrideEntry) {
+// find returns the accepted entry for the longest prefix of a key, or nil.
+func (t *prefixTree) find(key string, now int64, accept filter) (winner *entry) {
 	for t != nil && strings.HasPrefix(key, t.label) {
-		if t.entry != nil && passes(t.entry, now) {
+		if t.entry != nil && accept(t.entry, now) {
 			winner = t.entry
 		}
 		key = key[len(t.label):]
@@ -100,10 +100,7 @@ func (t *prefixTree) find(key string, now int64, passes overrideTest) (winner *o
 	return winner
 }
 
-// matches says that the tree has a prefix of a key.
-func (t *prefixTree) matches(key string) bool { return t.find(key, 0, (*overrideEntry).holds) != nil }
-
-// mayMatch looks only at the root. If it says false, no prefix matches the key.
+// mayMatch checks only the root. If it returns false, no prefix matches the key.
 func (t *prefixTree) mayMatch(key string) bool {
 	rest, ok := strings.CutPrefix(key, t.label)
 	return ok && (t.entry != nil || rest != "" && t.child(rest[0]) != nil)
@@ -116,17 +113,17 @@ func (t *prefixTree) child(first byte) *prefixTree {
 	return nil
 }
 
-// with returns a tree that has entry for a prefix, and the entry that was there. Both entries may be nil.
-func (t *prefixTree) with(prefix string, entry *overrideEntry) (next *prefixTree, old *overrideEntry) {
+// with returns a tree in which a prefix has the entry e, and the previous entry. Both entries may be nil.
+func (t *prefixTree) with(prefix string, e *entry) (next *prefixTree, old *entry) {
 	node := &prefixTree{label: prefix}
 	if t != nil {
 		node = t.cutAt(commonLength(t.label, prefix))
 	}
 	if rest := prefix[len(node.label):]; rest == "" {
-		old, node.entry = node.entry, entry
+		old, node.entry = node.entry, e
 	} else {
 		var child *prefixTree
-		child, old = node.child(rest[0]).with(rest, entry)
+		child, old = node.child(rest[0]).with(rest, e)
 		node.setChild(rest[0], child)
 	}
 	return node.compact(), old
@@ -165,7 +162,7 @@ func (t *prefixTree) setChild(first byte, child *prefixTree) {
 	}
 }
 
-// compact leaves out a node that has neither an override nor a fork.
+// compact removes a node that has no entry and fewer than two children.
 func (t *prefixTree) compact() *prefixTree {
 	if t.entry != nil || len(t.children) > 1 {
 		return t
@@ -177,3 +174,15 @@ func (t *prefixTree) compact() *prefixTree {
 	merged.label = t.label + merged.label
 	return &merged
 }
+
+// PrefixSet is a set of key prefixes. The zero value is empty, and a copy does not see later additions.
+type PrefixSet struct{ tree *prefixTree }
+
+// Add adds a prefix.
+func (s *PrefixSet) Add(prefix string) { s.tree, _ = s.tree.with(prefix, &entry{expiry: Never}) }
+
+// Empty reports whether the set has no prefix.
+func (s *PrefixSet) Empty() bool { return s.tree == nil }
+
+// Matches reports whether the set has a prefix of key.
+func (s *PrefixSet) Matches(key string) bool { return s.tree.find(key, 0, (*entry).applies) != nil }

@@ -1,0 +1,123 @@
+// Package catalog resolves a limit and a key to the quota that applies.
+//
+// A [Catalog] has one [Variant] for each quota of a limit that is in use. Plans, overrides, per-request quotas and
+// billing days differ only in what keeps their variant alive. [Inline] caches the limits and quotas that arrive with
+// requests. The package knows nothing of nodes or balances; the engine attaches its state to variants through [Host].
+//
+// # Invariants
+//
+//   - A catalog has at most one live variant per quota, detached ones aside, so variants can be compared by pointer.
+//   - An override has no effect from the moment it expires, whether or not [Catalog.Expire] has removed it.
+//   - A variant whose quota does not fit the current definition behaves like its plan, or like the limit. Overrides
+//     that refer to it have no effect until it fits again.
+//
+// # Concurrency
+//
+// Lookups take no lock and do not allocate, except for the first use of a billing day. The caller serializes Define,
+// SetOverrides and Expire with a lock of its own. The lock order is Inline.mu, the caller's lock, variantSet.mu.
+package catalog
+
+import (
+	"cmp"
+	"sync/atomic"
+
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
+	"github.com/jatah-io/jatah/hybrid/spec"
+)
+
+// Host is the engine's side of a catalog.
+type Host interface {
+	// NewVariant allocates a variant and sets its Handle.
+	NewVariant() *Variant
+	// Define makes a valid definition the current one of v, and returns it in compiled form.
+	Define(v *Variant, s spec.Spec) *spec.Compiled
+	// Hash returns the hash of a key that the host passes to lookups. It must not change with the definition.
+	Hash(key string) uint64
+}
+
+// Catalog holds the quotas and overrides of one limit. Call Init and Define before anything else.
+type Catalog struct {
+	// Every take reads these two.
+	defined atomic.Pointer[definedQuotas] // nil if the definition has neither plans nor overrides
+	active  atomic.Pointer[overrideTable] // the table of runTime, or nil while that is empty
+
+	runTime  atomic.Pointer[runTimeOverrides] // nil until the first SetOverrides
+	root     *Variant
+	variants *variantSet // a separate allocation, so that its cleanups do not keep the catalog alive
+	host     Host
+}
+
+// definedQuotas holds the plans and overrides of a definition. It is immutable.
+type definedQuotas struct {
+	plans     map[string]*Variant
+	overrides *overrideTable // nil if there are none
+}
+
+// Init prepares an empty catalog, and returns the variant for the limit's default quota.
+func (c *Catalog) Init(host Host) *Variant {
+	c.host = host
+	c.root = host.NewVariant()
+	c.variants = new(variantSet)
+	return c.root
+}
+
+// Define applies a valid definition, with its defaults, to the limit and all its variants. It keeps run-time overrides.
+func (c *Catalog) Define(s spec.Spec) {
+	c.define(c.root, s)
+	c.Each(c.derive)
+	if len(s.Plans) == 0 && len(s.Overrides) == 0 {
+		c.defined.Store(nil)
+		return
+	}
+	plans := make(map[string]*Variant, len(s.Plans))
+	for name := range s.Plans {
+		plans[name] = c.Variant(quota.Quota{Plan: name})
+	}
+	table := &overrideTable{}
+	var prefixes *prefixTree
+	for i := range s.Overrides {
+		o := &s.Overrides[i]
+		if o.Prefix != "" {
+			prefixes, _ = prefixes.with(o.Prefix, c.newEntry(o))
+		} else {
+			table.setKey(o.Key, c.host.Hash(o.Key), c.newEntry(o))
+		}
+	}
+	table.prefixes.Store(prefixes)
+	c.defined.Store(&definedQuotas{plans: plans, overrides: table.orNil()})
+}
+
+// Plan returns the variant for a plan of the current definition, or nil. The plan "" is the default quota.
+func (c *Catalog) Plan(name string) *Variant {
+	if name == "" {
+		return c.root
+	}
+	if defined := c.defined.Load(); defined != nil {
+		return defined.plans[name]
+	}
+	return nil
+}
+
+// Chosen returns the variant that the caller of a request under q had chosen, or nil if this node does not know it.
+// An override hides all of that choice but the billing day, so the default quota takes its place.
+func (c *Catalog) Chosen(q quota.Quota) *Variant {
+	switch q.Source {
+	case quota.Overridden:
+		return c.onDay(c.root, q.BillingDay)
+	case quota.Requested:
+		return c.Find(q)
+	case quota.Defined:
+		if plan := c.Plan(q.Plan); plan != nil {
+			return c.onDay(plan, q.BillingDay)
+		}
+	}
+	return nil
+}
+
+// DefaultFor returns the variant with the default quota and the billing day of q.
+func (c *Catalog) DefaultFor(q quota.Quota) *Variant {
+	return c.onDay(c.root, cmp.Or(q.BillingDay, c.planDay(q.Plan)))
+}
+
+// planDay returns the billing day that a plan sets, or 0.
+func (c *Catalog) planDay(plan string) int { return c.root.spec.Load().Plans[plan].BillingDay }

@@ -1,0 +1,176 @@
+package catalog
+
+import (
+	"log/slog"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"time"
+	"weak"
+
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
+	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/lazymap"
+)
+
+const (
+	// MaxInline bounds the entries of an Inline.
+	MaxInline = 10_000
+	// SweepInterval is the time between two sweeps of an Inline, in nanoseconds.
+	SweepInterval = int64(30 * time.Second)
+)
+
+// Inline caches the limits and the quotas that arrive with requests. Evicting one loses no usage, because every record
+// carries its own rule. Set the exported fields before use.
+type Inline struct {
+	Budget  *budget.Budget
+	Logger  *slog.Logger
+	ErrFull error // returned by Keep
+
+	// recent is indexed by what the request wrote. Several spellings may lead to the same variant.
+	recent lazymap.Map[Key, *Recent]
+	// alive is indexed by canonical key. An evicted variant stays here while a caller, a grant, a debt or a permit
+	// refers to it.
+	alive lazymap.Map[Key, weak.Pointer[Variant]]
+
+	mu      sync.Mutex // serializes changes to the maps, and guards the next two fields
+	bytes   int64      // an upper bound on the memory that recent keeps alive
+	warned  bool       // a rejection was logged since the last sweep
+	sweptAt int64      // only the caller of Sweep uses it
+}
+
+// Key identifies an inline limit by its Text, or a per-request quota by its Limit and Quota.
+type Key struct {
+	Text  string
+	Limit uint64 // a non-zero serial number; a pointer would make lookups allocate
+	Quota quota.Quota
+}
+
+// size estimates the memory of a variant with its handles. A long text implies many rates or costs.
+func (k Key) size() int64 {
+	const perQuota = 512 // its entry in a variantSet
+	size := 2048 + 32*len(k.Text)
+	if k.Limit != 0 {
+		size += perQuota + 32*(len(k.Quota.Plan)+len(k.Quota.Rates))
+	}
+	return int64(size)
+}
+
+// Recent keeps a variant alive until it has been idle from one sweep to the next.
+type Recent struct {
+	Variant *Variant
+	bytes   int64 // its part of Inline.bytes
+	idle    atomic.Bool
+}
+
+// Use returns the variant, and protects it from the next sweep.
+func (r *Recent) Use() *Variant {
+	if r.idle.Load() { // a store on every request would make cores contend for the cache line
+		r.idle.Store(false)
+	}
+	return r.Variant
+}
+
+// Age marks the entry as idle, and reports whether it already was.
+func (r *Recent) Age() (wasIdle bool) { return r.idle.Swap(true) }
+
+// Recent returns the entry for a key as a request wrote it, or nil. It takes no lock.
+func (c *Inline) Recent(written Key) *Recent {
+	r, _ := lazymap.Load(&c.recent, written)
+	return r
+}
+
+// Find returns the live variant with a canonical key, or nil. It takes no lock.
+func (c *Inline) Find(canonical Key) *Variant {
+	p, _ := lazymap.Load(&c.alive, canonical)
+	return p.Value()
+}
+
+// Keep finds or creates the variant with a canonical key, and caches it for requests that write it the same way.
+// If the variant is new and the cache is full, Keep returns ErrFull, and may log the name of the limit.
+func (c *Inline) Keep(limit string, written, canonical Key, create func() (*Variant, error)) (*Variant, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	size := canonical.size()
+	full := lazymap.Len(&c.recent) >= MaxInline || c.bytes+size > c.Budget.ForInline()
+	v := c.Find(canonical)
+	if v == nil {
+		if full {
+			c.warnFull(limit)
+			return nil, c.ErrFull
+		}
+		var err error
+		v, err = create()
+		if err != nil {
+			return nil, err
+		}
+		lazymap.Store(&c.alive, canonical, weak.Make(v))
+		// A permit may keep the variant long after its last request, so it counts until it is garbage collected.
+		c.Budget.Add(budget.Definitions, size)
+		runtime.AddCleanup(v, func(b *budget.Budget) { b.Add(budget.Definitions, -size) }, c.Budget)
+	}
+	if !full && c.Recent(written) == nil {
+		lazymap.Store(&c.recent, written, &Recent{Variant: v, bytes: size})
+		c.bytes += size
+	}
+	return v, nil
+}
+
+func (c *Inline) warnFull(limit string) {
+	if c.warned {
+		return
+	}
+	c.warned = true
+	c.Logger.Warn("the cache of inline limits is full: find the caller that sends so many, "+
+		"or define limits under names", "definitions", lazymap.Len(&c.recent), "rejected", limit)
+}
+
+// Limits returns the inline limits that may still be in use, in no particular order.
+func (c *Inline) Limits() []*Variant {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.limits()
+}
+
+// TryLimits is like Limits, but fails instead of waiting for a concurrent Keep.
+func (c *Inline) TryLimits() (limits []*Variant, ok bool) {
+	if !c.mu.TryLock() {
+		return nil, false
+	}
+	defer c.mu.Unlock()
+	return c.limits(), true
+}
+
+func (c *Inline) limits() (limits []*Variant) {
+	for key, p := range lazymap.All(&c.alive) {
+		if v := p.Value(); v != nil && key.Limit == 0 {
+			limits = append(limits, v)
+		}
+	}
+	return limits
+}
+
+// Empty reports whether a sweep would have nothing to evict.
+func (c *Inline) Empty() bool { return lazymap.Len(&c.recent) == 0 }
+
+// NextSweep returns when Sweep is due. It must not run concurrently with Sweep.
+func (c *Inline) NextSweep() int64 { return c.sweptAt + SweepInterval }
+
+// Sweep evicts the entries that have been idle since the previous sweep.
+func (c *Inline) Sweep(now int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.sweptAt = now
+	c.warned = false
+	for key, r := range lazymap.All(&c.recent) {
+		if wasIdle := r.Age(); wasIdle {
+			lazymap.Delete(&c.recent, key)
+			c.bytes -= r.bytes
+		}
+	}
+	for key, p := range lazymap.All(&c.alive) {
+		if p.Value() == nil {
+			lazymap.Delete(&c.alive, key)
+		}
+	}
+}

@@ -1,0 +1,159 @@
+package catalog
+
+import (
+	"cmp"
+	"math"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
+	"github.com/jatah-io/jatah/hybrid/spec"
+)
+
+// Never is the expiry of something that does not expire. All times are in Unix nanoseconds by the engine's clock.
+const Never = math.MaxInt64
+
+// Resolution is the combined effect of a key's overrides at one time.
+type Resolution struct {
+	Variant    *Variant      // a block does not change it
+	BlockedFor time.Duration // until no block applies: 0 if none does now, and possibly bucket.Never
+	Expiry     int64         // when an override expires and the key may get another quota, or Never
+}
+
+// CapWait limits the wait of a denial to the expiry of the quota that caused it.
+func (r Resolution) CapWait(wait time.Duration, now int64) time.Duration {
+	if r.Expiry == Never {
+		return wait
+	}
+	return min(wait, time.Duration(max(1, r.Expiry-now)))
+}
+
+// entry is an override in an overrideTable.
+type entry struct {
+	variant  *Variant // nil for a block; the default variant if onlyDay is set
+	expiry   int64
+	override *spec.Override
+	onlyDay  bool // the override sets nothing but a billing day
+	index    int  // in runTimeOverrides.expiries, unless expiry is Never
+}
+
+// newEntry returns an entry that never expires. Overrides with equal quotas share a variant, and therefore its
+// allowances. The billing day is not part of that quota; ResolveAt adds it.
+func (c *Catalog) newEntry(o *spec.Override) *entry {
+	e := &entry{expiry: Never, override: o, onlyDay: spec.OnlySetsDay(o)}
+	switch {
+	case e.onlyDay:
+		e.variant = c.root
+	case !o.Block:
+		e.variant = c.Variant(quota.New(quota.Overridden, o.Plan, spec.QuotaOf(o)))
+	}
+	return e
+}
+
+func (e *entry) isBlock() bool { return e.variant == nil }
+
+// applies reports whether the override blocks its keys or sets their quota.
+func (e *entry) applies(now int64) bool {
+	usable := e.isBlock() || !e.variant.Unfit()
+	return usable && !e.onlyDay && now < e.expiry
+}
+
+func (e *entry) setsQuota(now int64) bool { return !e.isBlock() && e.applies(now) }
+
+func (e *entry) setsDay(now int64) bool {
+	return e.override.BillingDay != 0 && now < e.expiry && !e.variant.Unfit()
+}
+
+// HasOverrides reports whether any key may have an override. It is cheap enough for every take.
+func (c *Catalog) HasOverrides() bool { return c.active.Load() != nil || c.defined.Load() != nil }
+
+// MayOverride reports whether a key may have an override. It is much cheaper than Resolve.
+func (c *Catalog) MayOverride(key string, hash uint64) bool {
+	if c.active.Load().mayHave(key, hash) {
+		return true
+	}
+	defined := c.defined.Load()
+	return defined != nil && defined.overrides.mayHave(key, hash)
+}
+
+// ResolveAt applies the overrides of a key to the variant that the caller has chosen.
+//
+// The quota and the billing day are resolved separately, so an override that raises a quota does not move the key's
+// month, and vice versa. The day comes from an override, or else from the plan that an override names, or else from
+// the chosen variant.
+func (c *Catalog) ResolveAt(chosen *Variant, key string, hash uint64, at int64) Resolution {
+	r := Resolution{Variant: chosen, Expiry: Never}
+	winner, _ := c.find(key, hash, at, (*entry).applies)
+	if winner != nil && winner.isBlock() {
+		r.BlockedFor = c.blockedFor(key, hash, winner, at)
+		winner, _ = c.find(key, hash, at, (*entry).setsQuota)
+	}
+	if winner != nil {
+		r.Variant, r.Expiry = winner.variant, winner.expiry
+	}
+	day := chosen.spec.Load().MonthStart
+	if day == 0 {
+		return r
+	}
+	if setter, _ := c.find(key, hash, at, (*entry).setsDay); setter != nil {
+		day = setter.override.BillingDay
+		r.Expiry = min(r.Expiry, setter.expiry)
+	} else if winner != nil {
+		day = cmp.Or(c.planDay(winner.override.Plan), day)
+	}
+	r.Variant = c.onDay(r.Variant, day)
+	return r
+}
+
+// Resolve is ResolveAt for a take. If the current quota can never admit the cost, Expiry is when the first quota that
+// can takes effect, or Never.
+func (c *Catalog) Resolve(chosen *Variant, key string, hash uint64, cost, now int64) Resolution {
+	r := c.ResolveAt(chosen, key, hash, now)
+	if r.Expiry == Never || r.Variant.Admits(cost) {
+		return r
+	}
+	for r.Expiry != Never {
+		next := c.ResolveAt(chosen, key, hash, r.Expiry)
+		if next.Variant.Admits(cost) {
+			break
+		}
+		r.Expiry = next.Expiry
+	}
+	return r
+}
+
+// Override returns the override that blocks a key or sets its quota. With skipBlocks, only the latter counts.
+func (c *Catalog) Override(key string, now int64, skipBlocks bool) (spec.Override, spec.Origin) {
+	accept := (*entry).applies
+	if skipBlocks {
+		accept = (*entry).setsQuota
+	}
+	if e, origin := c.find(key, c.host.Hash(key), now, accept); e != nil {
+		return *e.override, origin
+	}
+	return spec.Override{}, spec.NoOverride
+}
+
+// find returns the accepted override with the highest precedence, or nil. Run-time overrides come first.
+func (c *Catalog) find(key string, hash uint64, at int64, accept filter) (*entry, spec.Origin) {
+	if e := c.active.Load().find(key, hash, at, accept); e != nil {
+		return e, spec.AtRunTime
+	}
+	if defined := c.defined.Load(); defined != nil {
+		return defined.overrides.find(key, hash, at, accept), spec.InDefinition
+	}
+	return nil, spec.NoOverride
+}
+
+// blockedFor returns the time until no block applies to a key. When one block expires, that of a prefix may take over.
+func (c *Catalog) blockedFor(key string, hash uint64, block *entry, now int64) time.Duration {
+	table := c.active.Load()
+	for block.expiry != Never {
+		next := table.find(key, hash, block.expiry, (*entry).applies)
+		if next == nil || !next.isBlock() {
+			return time.Duration(block.expiry - now)
+		}
+		block = next
+	}
+	return bucket.Never
+}

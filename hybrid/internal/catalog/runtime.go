@@ -1,0 +1,177 @@
+package catalog
+
+import (
+	"container/heap"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid/spec"
+)
+
+// maxExpiries bounds the work of one call to Expire.
+const maxExpiries = 5000
+
+// runTimeOverrides holds the overrides that are not part of the definition.
+type runTimeOverrides struct {
+	table      overrideTable
+	expiries   expiryHeap
+	nextExpiry atomic.Int64 // a copy of expiries.first for readers without the lock
+}
+
+// Change describes the effect of SetOverrides or Expire.
+type Change struct {
+	Keys, Prefixes []string // whose quota or billing day may be different now
+	AddedVariant   bool     // a new override refers to a variant
+}
+
+// SetOverrides removes the run-time overrides with the Key or Prefix of an entry in remove, and then adds or replaces
+// those in set. Its cost depends only on the size of the change.
+func (c *Catalog) SetOverrides(set, remove []spec.Override, now int64) Change {
+	b := c.newBatch()
+	for i := range remove {
+		b.put(&remove[i], nil)
+	}
+	for _, o := range set {
+		o.Rates = slices.Clone(o.Rates)
+		b.put(&o, b.newEntry(&o, now))
+	}
+	return b.commit()
+}
+
+// Expire removes a bounded number of expired overrides.
+func (c *Catalog) Expire(now int64) Change {
+	b := c.newBatch()
+	for range maxExpiries {
+		if now < b.expiries.first() {
+			break
+		}
+		b.put(b.expiries[0].override, nil)
+	}
+	return b.commit()
+}
+
+// NextExpiry returns when the next override expires, or Never.
+func (c *Catalog) NextExpiry() int64 {
+	if all := c.runTime.Load(); all != nil {
+		return all.nextExpiry.Load()
+	}
+	return Never
+}
+
+// batch buffers changes to the table, so that no lookup sees a key between its removal and its new entry.
+type batch struct {
+	*runTimeOverrides
+	catalog  *Catalog
+	keys     map[string]*entry // a nil entry is a removal
+	prefixes *prefixTree
+	change   Change
+}
+
+func (c *Catalog) newBatch() *batch {
+	if c.runTime.Load() == nil {
+		c.runTime.Store(&runTimeOverrides{})
+	}
+	all := c.runTime.Load()
+	return &batch{runTimeOverrides: all, catalog: c, keys: map[string]*entry{}, prefixes: all.table.prefixes.Load()}
+}
+
+// newEntry returns the entry for an override, or nil if the override has expired or names no key.
+func (b *batch) newEntry(o *spec.Override, now int64) *entry {
+	expired := !o.Until.IsZero() && !o.Until.After(time.Unix(0, now))
+	if expired || o.Key+o.Prefix == "" {
+		return nil
+	}
+	e := b.catalog.newEntry(o)
+	if !o.Until.IsZero() && o.Until.Before(time.Unix(0, Never)) {
+		e.expiry = o.Until.UnixNano()
+		heap.Push(&b.expiries, e)
+	}
+	if !e.isBlock() {
+		b.change.AddedVariant = true
+	}
+	return e
+}
+
+// put replaces the entry for the Key or Prefix of o. A nil entry removes it.
+func (b *batch) put(o *spec.Override, e *entry) {
+	type effect struct {
+		variant *Variant
+		day     int
+	}
+	var before, after effect
+	if old := b.swap(o, e); old != nil {
+		before = effect{old.variant, old.override.BillingDay}
+		if old.expiry != Never {
+			heap.Remove(&b.expiries, old.index)
+		}
+	}
+	if e != nil {
+		after = effect{e.variant, e.override.BillingDay}
+	}
+	switch {
+	case before == after:
+	case o.Prefix != "":
+		b.change.Prefixes = append(b.change.Prefixes, o.Prefix)
+	default:
+		b.change.Keys = append(b.change.Keys, o.Key)
+	}
+}
+
+// swap buffers the new entry for the Key or Prefix of o, and returns the previous one. Both may be nil.
+func (b *batch) swap(o *spec.Override, e *entry) (old *entry) {
+	if o.Prefix != "" {
+		b.prefixes, old = b.prefixes.with(o.Prefix, e)
+		return old
+	}
+	old, buffered := b.keys[o.Key]
+	if !buffered {
+		old = b.table.ofKey(o.Key, b.catalog.host.Hash(o.Key))
+	}
+	b.keys[o.Key] = e
+	return old
+}
+
+// commit makes the batch visible to lookups.
+func (b *batch) commit() Change {
+	b.table.prefixes.Store(b.prefixes)
+	for key, e := range b.keys {
+		b.table.setKey(key, b.catalog.host.Hash(key), e)
+	}
+	b.catalog.active.Store(b.table.orNil())
+	b.nextExpiry.Store(b.expiries.first())
+	return b.change
+}
+
+// expiryHeap is a [heap.Interface] of the entries that expire.
+type expiryHeap []*entry
+
+// first returns the earliest expiry, or Never.
+func (h *expiryHeap) first() int64 {
+	if len(*h) == 0 {
+		return Never
+	}
+	return (*h)[0].expiry
+}
+
+func (h *expiryHeap) Len() int           { return len(*h) }
+func (h *expiryHeap) Less(i, j int) bool { return (*h)[i].expiry < (*h)[j].expiry }
+
+func (h *expiryHeap) Swap(i, j int) {
+	all := *h
+	all[i], all[j] = all[j], all[i]
+	all[i].index, all[j].index = i, j
+}
+
+func (h *expiryHeap) Push(x any) {
+	e, _ := x.(*entry)
+	e.index = len(*h)
+	*h = append(*h, e)
+}
+
+func (h *expiryHeap) Pop() any {
+	last := len(*h) - 1
+	e := (*h)[last]
+	*h = slices.Delete(*h, last, last+1)
+	return e
+}

@@ -1,0 +1,146 @@
+package catalog
+
+import (
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"weak"
+
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
+	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/lazymap"
+)
+
+// Variant is a limit under one quota.
+type Variant struct {
+	// Handle is the host's object for this variant.
+	Handle any
+
+	spec  atomic.Pointer[spec.Compiled]
+	unfit atomic.Bool                 // the quota does not fit the current definition
+	days  atomic.Pointer[dayVariants] // nil until another billing day is used
+	quota quota.Quota
+}
+
+// dayVariants keeps alive the variants that differ from one variant only in their billing day.
+type dayVariants [31]atomic.Pointer[Variant]
+
+// Quota returns the quota of v.
+func (v *Variant) Quota() quota.Quota { return v.quota }
+
+// Unfit reports whether the quota of v does not fit the current definition of its limit.
+func (v *Variant) Unfit() bool { return v.unfit.Load() }
+
+// Admits reports whether a full key can pay a cost.
+func (v *Variant) Admits(cost int64) bool {
+	s := v.spec.Load()
+	return s.FirstRate.Count > 0 && cost <= s.Capacity
+}
+
+// variantSet indexes the variants of a limit for as long as anything else refers to them.
+type variantSet struct {
+	// mu keeps a new variant from missing a concurrent redefinition. Its holder must not lock a partition.
+	mu      sync.Mutex
+	byQuota lazymap.Map[quota.Quota, weak.Pointer[Variant]]
+}
+
+func (s *variantSet) find(q quota.Quota) *Variant {
+	p, _ := lazymap.Load(&s.byQuota, q)
+	return p.Value()
+}
+
+// forget removes the entry of a variant that was garbage collected, unless it has been created again.
+func (s *variantSet) forget(q quota.Quota) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.find(q) == nil {
+		lazymap.Delete(&s.byQuota, q)
+	}
+}
+
+// Find returns the live variant for a quota other than the default, or nil.
+func (c *Catalog) Find(q quota.Quota) *Variant { return c.variants.find(q) }
+
+// Each calls f for every live variant other than the default. No variant is added meanwhile.
+func (c *Catalog) Each(f func(*Variant)) {
+	c.variants.mu.Lock()
+	defer c.variants.mu.Unlock()
+	for _, p := range lazymap.All(&c.variants.byQuota) {
+		if v := p.Value(); v != nil {
+			f(v)
+		}
+	}
+}
+
+// Variant finds or creates the variant for a quota. It follows all later definitions of the limit.
+func (c *Catalog) Variant(q quota.Quota) *Variant {
+	if q == (quota.Quota{}) {
+		return c.root
+	}
+	c.variants.mu.Lock()
+	defer c.variants.mu.Unlock()
+	v := c.Find(q)
+	if v == nil {
+		v = c.host.NewVariant()
+		v.quota = q
+		c.derive(v)
+		lazymap.Store(&c.variants.byQuota, q, weak.Make(v))
+		runtime.AddCleanup(v, c.variants.forget, q)
+	}
+	return v
+}
+
+// Detached returns a variant with a fixed, valid definition. The catalog does not keep it.
+func (c *Catalog) Detached(q quota.Quota, s spec.Spec) *Variant {
+	v := c.host.NewVariant()
+	v.quota = q
+	c.define(v, s)
+	return v
+}
+
+func (c *Catalog) define(v *Variant, s spec.Spec) { v.spec.Store(c.host.Define(v, s)) }
+
+// derive defines a variant from the current definition of its limit.
+func (c *Catalog) derive(v *Variant) {
+	s, err := c.Apply(v.quota)
+	c.define(v, s)
+	v.unfit.Store(err != nil)
+}
+
+// Apply returns the current definition under a quota. If the quota does not fit, Apply returns an error together with
+// the definition under the quota's plan, or under the default quota if there is no such plan.
+func (c *Catalog) Apply(q quota.Quota) (spec.Spec, error) {
+	limit := c.root.spec.Load()
+	plan, exists := limit.Plans[q.Plan]
+	base, _ := limit.Under(plan) // the plans of a valid definition fit
+	if q.Plan != "" && !exists {
+		return base, spec.ErrUnknownPlan
+	}
+	s, err := base.Under(q.Fields())
+	if err == nil && q.Source == quota.Requested {
+		err = spec.CheckRequested(base, s)
+	}
+	if err != nil {
+		return base, err
+	}
+	return s, nil
+}
+
+// onDay returns the variant that is like v, but whose months begin on the given day. It returns v if the limit has no
+// calendar months, or if day is not a day of the month.
+func (c *Catalog) onDay(v *Variant, day int) *Variant {
+	own := v.spec.Load().MonthStart
+	if own == 0 || own == day || day < 1 || day > len(dayVariants{}) {
+		return v
+	}
+	if v.days.Load() == nil {
+		v.days.CompareAndSwap(nil, new(dayVariants))
+	}
+	slot := &v.days.Load()[day-1]
+	if slot.Load() == nil {
+		q := v.quota
+		q.BillingDay = day
+		slot.Store(c.Variant(q))
+	}
+	return slot.Load()
+}
