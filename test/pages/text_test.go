@@ -49,7 +49,11 @@ func follow(t *testing.T, target string) error {
 	if anchor == "" {
 		return nil
 	}
-	for _, m := range heading.FindAllStringSubmatch(readPage(t, file).prose, -1) {
+	prose := readPage(t, file).prose
+	if strings.Contains(prose, `<a id="`+anchor+`">`) { // keeps the links to a renamed heading working
+		return nil
+	}
+	for _, m := range heading.FindAllStringSubmatch(prose, -1) {
 		if anchor == strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-") {
 			return nil
 		}
