@@ -38,7 +38,7 @@ var (
 	// ErrUndecided means that no owner could decide. The key may be within its limit, but the request must not pass.
 	// Repeat it after Decision.RetryAfter. FallbackWait gives this error while the owner is silent. A node that is
 	// not ready gives it with every fallback except FallbackAllow.
-	ErrUndecided = hybrid.ErrUndecided
+	ErrUndecided = hybrid.ErrUnavailable
 
 	// ErrUnreachable means that the key's owner did not answer a call such as Peek, Refund or Commit in time.
 	ErrUnreachable = hybrid.ErrUnreachable

@@ -57,7 +57,7 @@ func (r *request) fallBack(now int64) {
 
 // failUnavailable ends a request that must count only once. No other node would know of a decision by the fallback.
 func (r *request) failUnavailable() {
-	r.fail(ErrUndecided)
+	r.fail(ErrUnavailable)
 	r.result.Source = SourceDeny
 }
 
@@ -108,7 +108,7 @@ func (r *request) takeWithoutOwner(known failover.Balance, now int64) {
 	case choice == spec.FallbackWait || !started:
 		d.Source = SourceDeny
 		d.RetryAfter = e.cfg.Tick
-		d.Err = ErrUndecided
+		d.Err = ErrUnavailable
 	case choice == spec.FallbackDeny:
 		d.Source = SourceDeny
 		d.RetryAfter = e.cfg.Tick

@@ -31,7 +31,7 @@ func TestSilentOwner(t *testing.T) {
 	for f, want := range map[Fallback]Decision{
 		FallbackAllow: {OK: true, Source: SourceAllow},
 		FallbackDeny:  {Source: SourceDeny, RetryAfter: time.Duration(tick)},
-		FallbackWait:  {Source: SourceDeny, RetryAfter: time.Duration(tick), Err: ErrUndecided},
+		FallbackWait:  {Source: SourceDeny, RetryAfter: time.Duration(tick), Err: ErrUnavailable},
 	} {
 		w, n := outage(t, inMode(slow(5), Hybrid, f), 0)
 		for range 20 {

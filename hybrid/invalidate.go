@@ -62,20 +62,6 @@ func (e *Engine) serveForget(r *owner.Request) {
 	}
 }
 
-// resetShare refills this node's share of a key after a reset on another node.
-func (e *Engine) resetShare(notice *owner.Request, now int64) {
-	limit, key := notice.Policy.Limit, notice.Key
-	l := e.findOrDefault(limit, notice.Policy.Quota, key)
-	if l == nil {
-		return
-	}
-	var r request
-	ok := r.init(l, strings.Clone(notice.Key), owner.Reset, 0)
-	if ok && r.def.Split {
-		r.start(now, func(*request) {})
-	}
-}
-
 // invalidateDenials clears the cached denials of all nodes after a reset or a refund. The owner clears its own, so a
 // refund needs no message unless the owner has recently denied another node. In mode Split, a reset also refills the
 // share of every node.

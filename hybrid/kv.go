@@ -40,7 +40,7 @@ func (e *Engine) initValues() {
 		ForgetThrottle:  e.forgetThrottle,
 		ForgetThrottles: e.forgetThrottles,
 		ErrClosed:       ErrClosed,
-		ErrUnavailable:  ErrUndecided,
+		ErrUnavailable:  ErrUnavailable,
 		ErrUnreachable:  ErrUnreachable,
 	})
 }
@@ -94,7 +94,7 @@ func (e *Engine) Throttle(burst, count int64, period time.Duration, strict bool)
 	}
 	s := spec.Spec{Name: ThrottleLimit, Rate: bucket.Per(count, period), Burst: burst, Mode: t.mode}
 	if burst < 1 { // in a Spec, 0 would mean the default
-		return nil, spec.Errorf(&s, "burst is %d; it must be at least 1", burst)
+		return nil, spec.Errorf(s.Name, "burst is %d; it must be at least 1", burst)
 	}
 	if err := spec.Check(&s, nil, nil); err != nil {
 		return nil, err

@@ -78,8 +78,8 @@ func (catalogHost) Define(v *catalog.Variant, s spec.Spec) *spec.Compiled {
 
 func (h catalogHost) Hash(key string) uint64 { return h.hashOf(key) }
 
-// Define makes a limit, or changes the limit of the same name while it is in use. Usage carries over, capped at
-// the new capacity. The error wraps ErrSpec.
+// Define creates a limit, or redefines it while it is in use. Usage carries over, capped at the new capacity. The error
+// wraps spec.ErrLimit.
 func (e *Engine) Define(s spec.Spec) (*Limit, error) {
 	e.defining.Lock()
 	defer e.defining.Unlock()
@@ -91,14 +91,15 @@ func (e *Engine) Define(s spec.Spec) (*Limit, error) {
 	if !exists {
 		l = e.newLimit(stats.NewLimit(s.Name, e.Now()))
 	}
-	// The costs are kept apart, so that a change of costs alone ends no credit.
+	// Costs are stored separately, so that changing only them does not invalidate escrow.
 	l.costs.Store(costs.New(s.Costs))
 	s.Costs = nil
 	if d := l.def.Load(); exists && d.spec.Equal(s) && d.parent == l.Parent() {
 		return l, nil
 	}
-	if e.changesStanding(&s) {
-		// Once before, so that no node gets credit under the new definition too early. Once after, for the survey.
+	if e.affectsAllowances(&s) {
+		// Restart before, so that no node gets an allowance under the new definition too early, and again after, so
+		// that the low-balance set is rebuilt under it.
 		e.lowBalance.Restart()
 		defer e.loops.wake()
 		defer e.lowBalance.Restart()
@@ -109,13 +110,13 @@ func (e *Engine) Define(s spec.Spec) (*Limit, error) {
 	return l, nil
 }
 
-// changesStanding says that the standing credit of other nodes may not fit a new definition.
-func (e *Engine) changesStanding(s *spec.Spec) bool {
+// affectsAllowances reports whether a new definition may invalidate allowances that other nodes hold.
+func (e *Engine) affectsAllowances(s *spec.Spec) bool {
 	if e.lowBalance.Nodes() == 0 {
 		return false
 	}
 	if old, ok := e.Lookup(s.Name); ok {
-		return old.mayHaveStanding() || anyStanding(s)
+		return old.mayHaveAllowances() || supportsAllowances(s)
 	}
 	if isImplicit(s.Name) || s.Name == InlineLimits {
 		return false
@@ -123,9 +124,9 @@ func (e *Engine) changesStanding(s *spec.Spec) bool {
 	return e.acceptedUnknown.Load() || e.owner.Store.Has(s.Name)
 }
 
-// mayHaveStanding says that nodes may get standing credit under the limit, or under any of its plans.
-func (l *Limit) mayHaveStanding() bool {
-	return l.hadVariants.Load() || anyStanding(l.Current())
+// mayHaveAllowances reports whether nodes may hold allowances under any quota of the limit.
+func (l *Limit) mayHaveAllowances() bool {
+	return l.hadVariants.Load() || supportsAllowances(l.Current())
 }
 
 func (e *Engine) newLimit(counts *stats.Limit) *Limit {
@@ -139,20 +140,19 @@ func (e *Engine) newLimit(counts *stats.Limit) *Limit {
 
 // define installs a new definition for this handle.
 func (l *Limit) define(valid spec.Spec) *definition {
-	s, _ := spec.Compile(valid) // the definition has been checked
+	s, _ := spec.Compile(valid)
 	if s.DryRun {
 		l.e.overflow.hadDryRun.Store(true)
 	}
-	rule := s.Rule
-	d := &definition{Policy: owner.NewPolicy(s.Name, l.Quota(), rule), spec: s, limit: l}
+	d := &definition{Policy: owner.NewPolicy(s.Name, l.Quota(), s.Rule), spec: s, limit: l}
 	d.private = l.e.placesPrivately(s.Name)
 	if !l.e.alone() {
-		setStanding(&s, &d.Policy)
+		setAllowance(&s, &d.Policy)
 	}
-	// An average that hears of spent credit a tick late would keep its high speed for one more slice.
+	// A burst average that received deltas a tick late would keep its burst rate for one more slice.
 	averages := s.BurstTime > 0
-	// A grant costs a report in each tick. Beside standing credit, that pays only if each tick refills a token.
-	tooSlow := d.HasAllowance && rule.PerSecond()*l.e.cfg.Tick.Seconds() < 1
+	// A grant costs one report per tick. On top of an allowance, that pays only if each tick refills a token.
+	tooSlow := d.HasAllowance && s.Rule.PerSecond()*l.e.cfg.Tick.Seconds() < 1
 	d.givesGrants = s.Mode == spec.Hybrid && !averages && !tooSlow
 	d.NeedsBackup = s.Fallback == spec.FallbackWait && !l.e.alone()
 	d.Split = l.splits(&s)
@@ -168,7 +168,7 @@ func (l *Limit) define(valid spec.Spec) *definition {
 	return d
 }
 
-// Lookup finds a limit that was defined on this node.
+// Lookup returns a named or inline limit that is defined on this node.
 func (e *Engine) Lookup(name string) (*Limit, bool) {
 	if l, ok := lazymap.Load(&e.limits, name); ok {
 		return l, true
@@ -177,7 +177,7 @@ func (e *Engine) Lookup(name string) (*Limit, bool) {
 	return l, l != nil
 }
 
-// Names lists the names under which statistics count, in no order.
+// Names returns the names under which statistics are kept, in no particular order.
 func (e *Engine) Names() (names []string) {
 	for name := range lazymap.All(&e.limits) {
 		names = append(names, name)
@@ -185,7 +185,7 @@ func (e *Engine) Names() (names []string) {
 	return names
 }
 
-// Specs lists the definitions of all named limits, in no order.
+// Specs returns the definitions of all named limits, in no particular order.
 func (e *Engine) Specs() (specs []spec.Spec) {
 	for name, l := range lazymap.All(&e.limits) {
 		if !isImplicit(name) && name != InlineLimits {
@@ -195,21 +195,20 @@ func (e *Engine) Specs() (specs []spec.Spec) {
 	return specs
 }
 
-// Spec returns the limit's present definition, with its defaults.
+// Spec returns a copy of the current definition, with its defaults.
 func (l *Limit) Spec() spec.Spec {
 	s := spec.Clone(*l.Current())
 	s.Costs = l.Costs().Map()
 	return s
 }
 
-// Current is Spec without the copy, and without Costs. The caller must not change it. Another pointer means another
-// definition.
+// Current is like Spec, but shares its result and omits Costs. The pointer changes whenever the definition does.
 func (l *Limit) Current() *spec.Spec { return &l.def.Load().spec.Spec }
 
-// Costs returns the present costs of routes. Another pointer may mean other costs.
+// Costs returns the current costs of routes. The pointer changes whenever they do.
 func (l *Limit) Costs() *costs.Table { return l.costs.Load() }
 
-// Capacity is Spec.Capacity of the present definition.
+// Capacity returns Spec.Capacity of the current definition.
 func (l *Limit) Capacity() int64 { return l.def.Load().spec.Capacity }
 
 // find returns the handle that applies to a key under a quota, or nil if this node lacks the limit or the quota.
@@ -223,7 +222,7 @@ func (e *Engine) find(limit string, q Quota, key string) *Limit {
 	return nil
 }
 
-// findOrDefault is like find, but the limit's own quota stands in for an unknown one.
+// findOrDefault is like find, but uses the default quota in place of an unknown one.
 func (e *Engine) findOrDefault(limit string, q Quota, key string) *Limit {
 	if l := e.find(limit, q, key); l != nil {
 		return l
@@ -242,16 +241,16 @@ func (e *Engine) policyFor(limit string, q Quota, key string) *owner.Policy {
 	return nil
 }
 
-// removal is a limit that was removed here. Other nodes hear of that later, and may hand its records over until then.
+// removal is a limit that was removed on this node. Until the others remove it too, they may hand off its records.
 type removal struct {
 	name string
 	at   int64
 }
 
-// removalSpreads is more time than a removal needs to reach every node.
-const removalSpreads = int64(5 * time.Second)
+// removalDelay is an upper bound on the time that a removal takes to reach every node.
+const removalDelay = int64(5 * time.Second)
 
-// Remove forgets a limit and all its keys, without looking at them. Requests through an old handle get ErrClosed.
+// Remove deletes a limit and all its keys, without visiting them. Requests through an old handle get ErrClosed.
 func (e *Engine) Remove(name string) bool {
 	e.defining.Lock()
 	defer e.defining.Unlock()
@@ -261,7 +260,7 @@ func (e *Engine) Remove(name string) bool {
 	}
 	l.gone.Store(true)
 	e.grants.Close(&l.grants)
-	if l.mayHaveStanding() { // other nodes may go on for a moment, and a new definition must know of that
+	if l.mayHaveAllowances() { // other nodes may keep spending them, which matters to the next definition
 		e.acceptedUnknown.Store(true)
 	}
 	if l.def.Load().Permits {
@@ -290,7 +289,7 @@ func (e *Engine) tickLimits(now int64) {
 // maxDropsPerTick bounds the work of dropRemoved.
 const maxDropsPerTick = 100
 
-// dropRemoved drops the records of removed limits once more, because other nodes may have handed some over meanwhile.
+// dropRemoved drops the records of removed limits a second time, in case other nodes have sent some since.
 func (e *Engine) dropRemoved(now int64) {
 	if !e.defining.TryLock() { // a large definition takes long, and the tick must not wait for it
 		return
@@ -298,7 +297,7 @@ func (e *Engine) dropRemoved(now int64) {
 	defer e.defining.Unlock()
 	for range min(len(e.removed), maxDropsPerTick) {
 		oldest := e.removed[0]
-		if now < oldest.at+removalSpreads {
+		if now < oldest.at+removalDelay {
 			return
 		}
 		if _, definedAgain := e.Lookup(oldest.name); !definedAgain {
@@ -308,9 +307,9 @@ func (e *Engine) dropRemoved(now int64) {
 	}
 }
 
-// CheckAll returns the errors that Define would give if all specs were defined and the limits in gone removed.
-// It returns nil if all are good, and otherwise one entry for each. A name in both lists is removed first.
-// CheckAll changes nothing. The caller keeps others from defining limits until it has done so itself.
+// CheckAll returns the errors that Define would return if the limits in gone were removed and then all specs defined:
+// one entry per spec, or nil if all are valid. It changes nothing. The caller must prevent concurrent definitions until
+// it has applied its own.
 func (e *Engine) CheckAll(specs []spec.Spec, gone []string) []error {
 	next := make(map[string]*spec.Spec, len(specs)+len(gone))
 	for _, name := range gone {
@@ -341,35 +340,31 @@ func (e *Engine) CheckAll(specs []spec.Spec, gone []string) []error {
 	return errs
 }
 
-// Allowance returns the tokens of a key that each of so many nodes may spend without asking the key's owner.
-// The tokens are 0 if the burst is too small for the number of nodes. eligible is false if the limit has no standing
-// credit with any burst. Plans are not looked at.
+// Allowance returns how many tokens of a key each of the given number of nodes may spend without contacting the owner,
+// under the default quota. That is 0 if the burst is too small. eligible is false if no burst would be large enough.
 func Allowance(s spec.Spec, nodes int) (tokens int64, eligible bool) {
 	c, err := spec.Compile(s)
 	if err != nil {
 		return 0, false
 	}
 	policy := owner.NewPolicy(s.Name, Quota{}, c.Rule)
-	setStanding(&c, &policy)
+	setAllowance(&c, &policy)
 	return policy.Allowance(nodes), policy.HasAllowance
 }
 
-// anyStanding reports whether the limit or one of its plans is eligible for standing credit.
-func anyStanding(s *spec.Spec) bool {
-	if _, eligible := Allowance(*s, 0); eligible {
-		return true
-	}
-	for plan := range spec.Variants(s) {
-		if _, eligible := Allowance(plan, 0); eligible {
+// supportsAllowances reports whether any quota in a definition is eligible for allowances.
+func supportsAllowances(s *spec.Spec) bool {
+	for variant := range spec.Variants(s) {
+		if _, eligible := Allowance(variant, 0); eligible {
 			return true
 		}
 	}
 	return false
 }
 
-// setStanding says in the policy whether nodes get standing credit, and how much beyond the limit.
-func setStanding(c *spec.Compiled, policy *owner.Policy) {
-	policy.HasAllowance = c.Mode == spec.Hybrid && c.Fallback != spec.FallbackWait && owner.SupportsAllowance(policy.Rule)
+// setAllowance records in a policy whether nodes get allowances, and by how much these may exceed the limit.
+func setAllowance(c *spec.Compiled, policy *owner.Policy) {
+	policy.HasAllowance = c.Mode == spec.Hybrid && c.Fallback != spec.FallbackWait && owner.SupportsAllowance(c.Rule)
 	if policy.HasAllowance {
 		policy.Overshoot = int64(c.Overshoot * float64(c.Capacity))
 	}

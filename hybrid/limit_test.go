@@ -70,8 +70,8 @@ func TestAnotherAlgorithmKeepsWhatWasUsed(t *testing.T) {
 	})
 }
 
-func TestALowerLimitTakesCreditBack(t *testing.T) {
-	s := testSpec(1000, 1e6) // too large for standing credit
+func TestALowerLimitRecallsGrants(t *testing.T) {
+	s := testSpec(1000, 1e6) // too large for an allowance
 	s.Plans = map[string]Plan{"free": {Rate: slow(2).Rate, Burst: 2}}
 	for first := range 3 {
 		for _, c := range []struct {
@@ -97,7 +97,7 @@ func TestALowerLimitTakesCreditBack(t *testing.T) {
 	}
 }
 
-// The owner has changed to mode split. The other nodes have not heard of the change, and one of them holds credit.
+// The owner has changed to mode split. The other nodes have not received the change, and one of them holds a grant.
 func TestRecallDuringAChangeOfMode(t *testing.T) {
 	home, a, b := threeUsers(t, lending())
 	left, s := 900-b.borrow(), lending()
@@ -157,7 +157,7 @@ func TestPlansChangeLive(t *testing.T) {
 		u.change(s)
 		pro.has(0)
 		u.change(slow(10))
-		u.check(pro.on("new").refused(11).RetryAfter == bucket.Never, "a plan that is gone keeps its amounts")
+		u.check(pro.on("new").refused(11).RetryAfter == bucket.Never, "a plan that is gone keeps its quota")
 	})
 }
 
@@ -177,7 +177,7 @@ func TestAnOwnerDecidesForALimitThatItLacks(t *testing.T) {
 	home, a, _ := threeUsers(t, slow(90))
 	home.e.Remove("api")
 	a.passes(20)
-	a.w.sleep(2 * removalSpreads)
+	a.w.sleep(2 * removalDelay)
 	a.has(70)
 	a.define(slow(50))
 	a.has(30)
@@ -198,7 +198,7 @@ func TestADeploymentAddsAPlan(t *testing.T) {
 	}
 }
 
-// The backup hears of the removal first, and gets a record after that.
+// The backup receives the removal first, and gets a record after that.
 func TestRemoveLeavesNothing(t *testing.T) {
 	everywhere(t, lending(), func(t *testing.T, u user) {
 		u.takes(u.key, 100)
@@ -207,7 +207,7 @@ func TestRemoveLeavesNothing(t *testing.T) {
 			u.check(errors.Is(n.user(u.key).try(1).Err, ErrClosed), "an old handle still decides")
 			u.w.sleep(2 * tick)
 		}
-		u.w.sleep(removalSpreads + sec)
+		u.w.sleep(removalDelay + sec)
 		for _, n := range u.w.nodes {
 			u.check(usedForKeys(n.e.Memory()) == 0, "%s keeps %+v", n.name, n.e.Memory())
 		}
@@ -215,7 +215,7 @@ func TestRemoveLeavesNothing(t *testing.T) {
 	})
 }
 
-// That holds with fallback wait too, and at owners that got their keys by a hand-off.
+// That holds with fallback wait too, and at owners that got their keys by a handoff.
 func TestNewLimitsAndPlansStartFull(t *testing.T) {
 	for _, fallback := range []Fallback{FallbackShare, FallbackWait} {
 		w := usedWorld(t, 3, slow(90))

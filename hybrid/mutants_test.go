@@ -177,7 +177,7 @@ var mutants = []mutant{
 		" && def.Text == theirs.Text", "",
 		simulator("removals", "definitions", "no modes", "limit 100/m, fallback share")},
 	{"a change of the limit restarts the list", "limit.go",
-		"if e.changesStanding(&s) {", "if false {",
+		"if e.affectsAllowances(&s) {", "if false {",
 		simulator("removals", "definitions", "no modes", "limit 100/m, fallback share")},
 	{"a new owner assumes credit", "internal/lowbalance/holders.go",
 		"Member: m, until: s.leaseEnd(now)}", "Member: m}",
@@ -209,9 +209,9 @@ var mutants = []mutant{
 
 	// Overrides.
 	{"the owner recalls a key whose raise has ended", "override.go",
-		"l.e.lowBalance.RecallAll(l.e.Now())", "", scenario(".", "TestAKeyIsNearWhenItsRaiseEnds")},
+		"l.e.lowBalance.RecallAll(l.e.Now())", "", scenario(".", "TestAKeyHasALowBalanceWhenItsRaiseExpires")},
 	{"the owner looks at the keys of a prefix", "override.go",
-		"l.recheck(matches)", "", scenario(".", "TestAKeyIsNearWhenItsRaiseEnds")},
+		"l.recheck(matches)", "", scenario(".", "TestAKeyHasALowBalanceWhenItsRaiseExpires")},
 	{"a wait ends with the override", "internal/catalog/resolve.go",
 		"min(wait, time.Duration(max(1, r.Expiry-now)))", "wait", simulator("overrides", "floods", "rushes")},
 	{"a block comes before credit", "take.go",

@@ -27,7 +27,7 @@ import (
 func (r *request) count() {
 	s, d := r.limit.stats, &r.result
 	if d.Err != nil {
-		if errors.Is(d.Err, ErrUndecided) {
+		if errors.Is(d.Err, ErrUnavailable) {
 			r.limit.e.stats.Unavailable.Add(1)
 		}
 		if !r.def.dryRunAdmits(d.Err) {
@@ -83,7 +83,7 @@ func (def *definition) dryRunAdmits(err error) bool {
 	if !def.spec.DryRun {
 		return false
 	}
-	noOwner := errors.Is(err, ErrUndecided) || errors.Is(err, ErrUnreachable)
+	noOwner := errors.Is(err, ErrUnavailable) || errors.Is(err, ErrUnreachable)
 	return err == nil || noOwner || errors.Is(err, ErrOverflow)
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
-// plainOverrides is the twin of the table: a list that is searched from end to end.
+// plainOverrides is the reference model of the table: a list that is searched linearly.
 type plainOverrides []Override
 
 func (all plainOverrides) without(o Override) plainOverrides {
@@ -75,27 +75,27 @@ func TestOverridesAgreeWithAPlainList(t *testing.T) {
 		s.Overrides = []Override{{Prefix: "a", Rate: bucket.Per(20, time.Hour)},
 			{Prefix: "ab", Rate: bucket.Per(30, time.Hour)}, {Key: "ab", Rate: bucket.Per(40, time.Hour)}}
 		u := loneUser(t, s, Config{})
-		var twin plainOverrides
+		var model plainOverrides
 		for range 500 {
 			o := drawOverride(rng, u.in(0))
 			switch step := rng.IntN(10); {
 			case step < 4:
 				u.override(o)
-				twin = append(twin.without(o), o)
+				model = append(model.without(o), o)
 			case step < 9:
 				u.removeOverride(o)
-				twin = twin.without(o)
+				model = model.without(o)
 			default:
-				u.w.now += sec // no tick: an end must not need one
+				u.w.now += sec // no tick: an expiry must not need one
 			}
 			if rng.IntN(30) == 0 {
 				u.e.tick(u.e.Now())
 			}
 			for range 5 {
-				u.on(drawKey(rng)).agreesWith(twin, s.Overrides)
+				u.on(drawKey(rng)).agreesWith(model, s.Overrides)
 			}
 		}
-		u.setOverrides(nil, twin)
+		u.setOverrides(nil, model)
 		s.Overrides = nil
 		u.change(s)
 		isEmpty := !u.l.catalog.HasOverrides() && u.l.catalog.NextExpiry() == catalog.Never
@@ -176,7 +176,7 @@ func BenchmarkTakeWithOverrides(b *testing.B) {
 	}
 }
 
-// BenchmarkFlood compares the refusals by a block with those of an empty key, from all processors at once.
+// BenchmarkFlood compares the denials by a block with those of an empty key, from all processors at once.
 func BenchmarkFlood(b *testing.B) {
 	for _, o := range []Override{{Rate: bucket.Per(1, time.Minute)}, {Block: true}} {
 		b.Run(fmt.Sprint("blocked=", o.Block), func(b *testing.B) {

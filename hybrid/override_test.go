@@ -23,7 +23,7 @@ func (u user) setOverrides(set, remove []Override) {
 	}
 }
 
-// inMode returns the time in d by the user's clock.
+// in returns the time in d by the user's clock.
 func (u user) in(d int64) time.Time { return time.Unix(0, u.e.Now()+d) }
 
 func (u user) isBlocked(cost int64, wait time.Duration) {
@@ -33,7 +33,7 @@ func (u user) isBlocked(cost int64, wait time.Duration) {
 	u.check(d.Blocked && d.RetryAfter == wait && d.Remaining == 0 && u.w.now == before, "want a block: %#v", d)
 }
 
-// passing takes single tokens at the users in turn, until all are refused. It returns how many have passed.
+// passing takes single tokens at the users in turn, until all are denied. It returns how many have passed.
 func passing(users ...user) (tokens int) {
 	for more := true; more && tokens < 10_000; {
 		more = false
@@ -47,15 +47,15 @@ func passing(users ...user) (tokens int) {
 	return tokens
 }
 
-func TestAKeyKeepsItsUseThroughOverrides(t *testing.T) {
+func TestAKeyKeepsItsUsageThroughOverrides(t *testing.T) {
 	for _, algorithm := range plainAlgorithms {
-		amounts := func(n int64) Override { return Override{Key: "k", Rate: yearly(algorithm, n).Rate} }
+		quota := func(n int64) Override { return Override{Key: "k", Rate: yearly(algorithm, n).Rate} }
 		t.Run(algorithm, func(t *testing.T) {
 			everywhere(t, yearly(algorithm, 100), func(t *testing.T, u user) {
 				own := passing(u)
-				u.override(amounts(500))
+				u.override(quota(500))
 				raised := passing(u)
-				u.override(amounts(530))
+				u.override(quota(530))
 				changed := passing(u)
 				u.removeOverride(Override{Key: "k"})
 				expect(t, "passed", []int{own, raised, changed, passing(u), passing(u.on("k2"))}, 100, 400, 30, 0, 100)
@@ -64,14 +64,14 @@ func TestAKeyKeepsItsUseThroughOverrides(t *testing.T) {
 	}
 }
 
-func TestARaiseEndsRefusalsAndCreditAtEveryNode(t *testing.T) {
+func TestARaiseInvalidatesDenialsAndEscrowAtEveryNode(t *testing.T) {
 	for _, o := range []Override{{Key: "user"}, {Prefix: "us"}} {
 		w := leasedWorld(t, 3, perMinute(100))
 		var all []user
 		for _, n := range w.nodes {
 			all = append(all, n.user("user"))
 		}
-		own := passing(all...) + passing(all...) // the second round makes the nodes remember the refusal
+		own := passing(all...) + passing(all...) // the second round makes the nodes cache the denial
 		o.Rate = bucket.Per(500, time.Minute)
 		all[0].override(o)
 		for _, u := range all {
@@ -81,7 +81,7 @@ func TestARaiseEndsRefusalsAndCreditAtEveryNode(t *testing.T) {
 	}
 }
 
-func TestARaiseHoldsBeforeTheOwnerHasHeardOfIt(t *testing.T) {
+func TestARaiseAppliesBeforeTheOwnerReceivesIt(t *testing.T) {
 	_, a, _ := leasedUsers(t, perMinute(100))
 	own := passing(a)
 	a.l.SetOverrides([]Override{{Key: "k", Rate: bucket.Per(500, time.Minute)}}, nil)
@@ -100,17 +100,17 @@ func TestARaisedKeyRefillsAtItsNewRateAtOnce(t *testing.T) {
 	}
 }
 
-func TestKeysWithEqualOverridesShareStandingCredit(t *testing.T) {
+func TestKeysWithEqualOverridesShareAllowances(t *testing.T) {
 	_, a, _ := leasedUsers(t, perMinute(100))
 	others := a.neighbours(2)
 	rate := bucket.Per(400, time.Minute)
 	a.override(Override{Key: others[0].key, Rate: rate}, Override{Key: others[1].key, Rate: rate})
 	others[0].passes(1)
 	a.w.sleep(2 * tick)
-	expect(t, "standing credit", []int{others[1].spendAllowance()}, 100)
+	expect(t, "allowance", []int{others[1].spendAllowance()}, 100)
 }
 
-func TestAKeyIsNearWhenItsRaiseEnds(t *testing.T) {
+func TestAKeyHasALowBalanceWhenItsRaiseExpires(t *testing.T) {
 	for _, o := range []Override{{Key: "k"}, {Prefix: "k"}} {
 		for _, byTime := range []bool{false, true} {
 			home, a, _ := leasedUsers(t, perMinute(100))
@@ -126,11 +126,11 @@ func TestAKeyIsNearWhenItsRaiseEnds(t *testing.T) {
 				home.removeOverride(o)
 			}
 			a.w.sleep(2 * roundTrip)
-			home.check(!a.hasAllowance(), "%+v: the key has standing credit", o)
+			home.check(!a.hasAllowance(), "%+v: the key has an allowance", o)
 			a.w.lease()
-			expect(t, "standing credit", []int{a.spendAllowance(), a.neighbours(1)[0].spendAllowance()}, 0, 25)
+			expect(t, "allowance", []int{a.spendAllowance(), a.neighbours(1)[0].spendAllowance()}, 0, 25)
 			after, _ := home.e.lowBalance.Start()
-			home.check(after == start, "%+v has restarted the list", o)
+			home.check(after == start, "%+v has restarted the low-balance set", o)
 		}
 	}
 }
@@ -197,8 +197,8 @@ func TestABlockChangesNothingButTheDecision(t *testing.T) {
 		u.w.run(end)
 		u.passes(130)
 		u.e.CountAll()
-		_, refused := u.l.Top()
-		u.check(len(refused.Items) == 1, "top lacks the refusals: %+v", refused)
+		_, denied := u.l.Top()
+		u.check(len(denied.Items) == 1, "top lacks the denials: %+v", denied)
 		expect(t, "denied", []int{int(u.l.stats.Denied[SourceLocal].Load())}, 4)
 	})
 }
@@ -210,7 +210,7 @@ func TestAWaitEndsWithTheOverride(t *testing.T) {
 			u.override(Override{Key: "k", Rate: bucket.Per(count, day), Until: u.in(10 * sec)})
 			passing(u)
 			isTrue := func(wait time.Duration) bool { return int64(wait) == end-u.w.now }
-			for range 2 * hotLocal { // the key gets a cell, or a remembered refusal
+			for range 2 * hotLocal { // the key gets a cell, or a cached denial
 				d := u.refused(1)
 				u.check(isTrue(d.RetryAfter), "a take: %v", d)
 			}
@@ -248,7 +248,7 @@ func TestAFloodOfABlockedKeyIsCountedByTheTick(t *testing.T) {
 	})
 }
 
-func TestABlockComesBeforeCreditAndFallback(t *testing.T) {
+func TestABlockComesBeforeEscrowAndFallback(t *testing.T) {
 	_, a, _ := leasedUsers(t, perMinute(100))
 	a.passesAtOnce(1)
 	a.override(Override{Key: "k", Block: true})
@@ -281,7 +281,7 @@ func TestABlockStopsATakeAll(t *testing.T) {
 	parent.has(100)
 }
 
-func TestABlockRefusesOnlyNewPermits(t *testing.T) {
+func TestABlockDeniesOnlyNewPermits(t *testing.T) {
 	for _, dryRun := range []bool{false, true} {
 		_, u, _ := threeUsers(t, Spec{Name: "api", Algorithm: Concurrency, Max: 5, DryRun: dryRun})
 		held, _ := u.l.Acquire(u.ctx(), "k", 0)

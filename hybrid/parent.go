@@ -7,11 +7,11 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
-// ErrParent says that the parent of a limit was removed. Nothing passes under the limit until the parent is back.
+// ErrParent means that the parent of a limit was removed. The limit admits nothing until it is defined again.
 var ErrParent = fmt.Errorf("%w: the parent of the limit is not defined any more", spec.ErrLimit)
 
-// Parent is the limit that this one is under, or nil. Each take then also takes from one key of the parent, which
-// has the parent's name. The result may have been removed.
+// Parent returns the limit's parent, or nil. Each take also charges one key of the parent, which has the parent's name.
+// The parent may have been removed.
 func (l *Limit) Parent() *Limit {
 	p := l.def.Load().parent
 	if p != nil && p.gone.Load() {
@@ -22,12 +22,12 @@ func (l *Limit) Parent() *Limit {
 	return p
 }
 
-// hasParent says that Parent is not nil. It is cheap enough for each take.
+// hasParent reports whether Parent is non-nil. It is cheap enough for every take.
 func (l *Limit) hasParent() bool { return l.def.Load().parent != nil }
 
 // under merges the decision of a parent into d. The parent is not in dry run.
 func (d *Decision) under(parent Decision) {
-	if d.DryRun && !parent.OK { // only the parent refuses, so only its wait counts
+	if d.DryRun && !parent.OK { // only the parent denies, so only its wait counts
 		d.DryRun = false
 		d.Blocked = false
 		d.RetryAfter = 0
@@ -45,7 +45,7 @@ func (d *Decision) under(parent Decision) {
 		d.AsOf = parent.AsOf
 		d.MaxExcess = parent.MaxExcess
 		if parent.Mode == spec.Split && parent.RetryAfter == bucket.Never {
-			d.Mode = spec.Split // the cost may be within the burst, so the answer must name the cause
+			d.Mode = spec.Split // the cost may be within the burst, so the decision must name the cause
 		}
 	}
 	d.Remaining = min(d.Remaining, parent.Remaining)
@@ -55,12 +55,12 @@ func (d *Decision) under(parent Decision) {
 	}
 	d.ResetAfter = max(d.ResetAfter, parent.ResetAfter)
 	d.Delay = max(d.Delay, parent.Delay)
-	if !d.OK { // a parent that queues holds back all that is under it
+	if !d.OK { // a denied request does not wait in anybody's queue
 		d.Delay = 0
 	}
 }
 
-// specOf returns the present definition of a limit, or nil.
+// specOf returns the current definition of a limit, or nil.
 func (e *Engine) specOf(name string) *spec.Spec {
 	if l, ok := e.Lookup(name); ok {
 		return l.Current()

@@ -85,7 +85,7 @@ func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) 
 	case op.Has(owner.Admits) && r.resolved.BlockedFor > 0:
 		def.describeBlock(&r.result, r.resolved.BlockedFor)
 	case def.Split && l.e.members.Routes().Since == 0: // the size of a share is not known yet
-		r.fail(ErrUndecided)
+		r.fail(ErrUnavailable)
 	case op.Has(owner.NeedsRate) && def.spec.FirstRate.Count == 0: // the limit denies everything
 		r.result.RetryAfter = bucket.Never
 	default:

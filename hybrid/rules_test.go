@@ -137,8 +137,8 @@ func TestAnUndecidedTakeCostsNothing(t *testing.T) {
 	w := quiet(t, 3, 0, inMode(slow(100), Hybrid, FallbackWait))
 	o, _, n := w.roles("k")
 	w.cut[[2]int{o.id, n.id}] = true
-	if d := n.ask("k", 40); !errors.Is(d.Err, ErrUndecided) {
-		t.Fatalf("got %+v, want ErrUndecided", d)
+	if d := n.ask("k", 40); !errors.Is(d.Err, ErrUnavailable) {
+		t.Fatalf("got %+v, want ErrUnavailable", d)
 	}
 	w.isolate(n)
 	w.sleep(2 * sec)

@@ -106,7 +106,7 @@ func TestBacklogAtAnOwner(t *testing.T) {
 				a.take(u.key, 1, func(d Decision) {
 					decided++
 					u.check(d.OK && (d.Source == SourceOwner || !c.all) || !c.all &&
-						errors.Is(d.Err, ErrUndecided), "%+v", d)
+						errors.Is(d.Err, ErrUnavailable), "%+v", d)
 				})
 			}
 			a.check(seen.asks < 20, "%d messages have left before the first answer", seen.asks)

@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"strings"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/catalog"
@@ -10,11 +11,14 @@ import (
 	"github.com/jatah-io/jatah/ring"
 )
 
-// splits says that each node decides on its own share of a limit. A limit in mode Split with fewer tokens than nodes
-// works like mode Strict. Otherwise some nodes would admit nothing, or all together more than the burst.
+// In mode Split, each node owns a share of every key, and keeps its records in Engine.split. A request follows the
+// usual path with the share's policy, and with this node as the owner. There is no escrow, backup or failover.
+
+// splits reports whether each node decides on its own share. A limit in mode Split with fewer tokens than nodes works
+// like mode Strict. Otherwise some nodes would admit nothing, or all together more than the burst.
 //
-// All plans of a concurrency limit get the same answer. Shares and owners keep separate lists of permits, so a key
-// would otherwise lose sight of its permits when its plan changes.
+// All plans of a concurrency limit get the same answer. Shares and owners track permits separately, so a key would
+// otherwise lose its permits when its plan changes.
 func (l *Limit) splits(s *spec.Compiled) bool {
 	if s.Mode != spec.Split || l.e.alone() {
 		return false
@@ -33,14 +37,14 @@ func (l *Limit) splits(s *spec.Compiled) bool {
 	return least >= nodes
 }
 
-// followMembers defines anew the limits for which a new member table has changed the answer of splits.
-// It returns when it wants to be called again, or 0.
+// followMembers redefines the limits for which a new membership view has changed the result of splits. It returns when
+// to call it again, or 0.
 func (e *Engine) followMembers(now int64) (next int64) {
 	since := e.members.Routes().Since
 	if e.followed.Load() == since {
 		return 0
 	}
-	// A large definition takes long, and the poll must go on expiring timeouts meanwhile.
+	// A large definition takes long, and the poll must keep expiring timeouts meanwhile.
 	retryAt := now + int64(time.Millisecond)
 	if !e.defining.TryLock() {
 		return retryAt
@@ -77,7 +81,7 @@ func (e *Engine) shareFor(limit string, q Quota, key string) *owner.Policy {
 	return nil
 }
 
-// share returns this node's part of a limit in mode Split. The hash of the key says which nodes get the odd tokens.
+// share returns the policy for this node's share of a key. The key's hash selects the nodes that get the remainder.
 func (e *Engine) share(def *definition, hash uint64) *owner.Policy {
 	routes := e.members.Routes()
 	nodes := len(routes.Names)
@@ -93,4 +97,18 @@ func (e *Engine) share(def *definition, hash uint64) *owner.Policy {
 		return &(*shares)[0]
 	}
 	return &(*shares)[ring.Rank(routes.Names, e.cfg.Node, hash)]
+}
+
+// resetShare refills this node's share of a key after a reset on another node.
+func (e *Engine) resetShare(notice *owner.Request, now int64) {
+	limit, key := notice.Policy.Limit, notice.Key
+	l := e.findOrDefault(limit, notice.Policy.Quota, key)
+	if l == nil {
+		return
+	}
+	var r request
+	ok := r.init(l, strings.Clone(notice.Key), owner.Reset, 0)
+	if ok && r.def.Split {
+		r.start(now, func(*request) {})
+	}
 }

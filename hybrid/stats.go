@@ -43,7 +43,7 @@ type Stats struct {
 	Forwarded, Resent, TimedOut uint64 // requests forwarded to an owner, their retries, and those without an answer
 	Unresponsive                uint64 // requests that were not forwarded, because their owner was unresponsive
 	Canceled                    uint64 // requests whose context ended before the owner answered
-	Unavailable                 uint64 // requests that ended with ErrUndecided
+	Unavailable                 uint64 // requests that ended with ErrUnavailable
 	InFlight                    int    // gauge
 	ForwardLatency              Histogram
 

@@ -66,7 +66,7 @@ func (x *All) describeDenials(all *AllDecision) {
 func (x *All) failAll(all *AllDecision) {
 	all.RetryAfter = waitWithError(all.RetryAfter)
 	all.Violated = nil
-	if errors.Is(all.Err, ErrUndecided) {
+	if errors.Is(all.Err, ErrUnavailable) {
 		x.e.stats.Unavailable.Add(1)
 	}
 	for i := range x.parts {

@@ -118,8 +118,8 @@ func TestLostKeysAreUnavailable(t *testing.T) {
 	backup.kill()
 	n.paced("k", 100, 50*ms)
 	w.verifyUsed("k", 0, w.spec.Capacity())
-	if d := n.ask("k", 1); !errors.Is(d.Err, ErrUndecided) {
-		t.Errorf("got %+v, want ErrUndecided", d)
+	if d := n.ask("k", 1); !errors.Is(d.Err, ErrUnavailable) {
+		t.Errorf("got %+v, want ErrUnavailable", d)
 	}
 	w.sleep(int64(w.cfg.Grace))
 	if s := n.e.Stats(); s.HotKeys+s.Debts+s.InFlight > 0 || !n.ask("k", 1).OK {

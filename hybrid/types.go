@@ -7,37 +7,37 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
-// Errors that a [Decision] or a call of this package may carry.
+// Errors that a [Decision] may carry, or a function of this package may return.
 var (
-	// ErrInvalid is wrapped by every error about a wrong call.
+	// ErrInvalid is wrapped by every error about an invalid argument.
 	ErrInvalid = spec.ErrInvalid
-	// ErrNegativeCost says that a cost, refund or charge was below zero.
+	// ErrNegativeCost means that a cost, refund or charge is negative.
 	ErrNegativeCost = fmt.Errorf("%w: the cost must not be negative", ErrInvalid)
-	// ErrKeyEmpty says that a key has no bytes.
+	// ErrKeyEmpty means that a key is empty.
 	ErrKeyEmpty = fmt.Errorf("%w: the key is empty", ErrInvalid)
-	// ErrKeyTooLong says that a key has more than MaxKey bytes.
+	// ErrKeyTooLong means that a key is longer than MaxKey bytes.
 	ErrKeyTooLong = fmt.Errorf("%w: the key is longer than %d bytes", ErrInvalid, MaxKey)
-	// ErrClosed says that the engine has been closed.
+	// ErrClosed means that the engine is closed.
 	ErrClosed = errors.New("jatah: the node is closed")
-	// ErrUnreachable says that the owner of a key did not answer in time.
+	// ErrUnreachable means that the owner of a key did not respond in time.
 	ErrUnreachable = errors.New("jatah: the owner of the key did not answer")
-	// ErrUndecided says that no owner could decide a request, and the fallback does not let it in.
-	// The key may well be within its limit: try again after Decision.RetryAfter.
-	ErrUndecided = errors.New("jatah: undecided: no owner of the key can decide now; try again")
-	// ErrOverflow says that a new key found no room in a full table.
+	// ErrUnavailable means that no owner could decide a request, and the fallback does not admit it.
+	// The key may well be within its limit: retry after Decision.RetryAfter.
+	ErrUnavailable = errors.New("jatah: unavailable: no owner of the key can decide now; try again")
+	// ErrOverflow means that a new key cannot be stored, because the table is full.
 	ErrOverflow = errors.New("jatah: the table of keys is full")
 )
 
-// Source says how a decision was made.
+// Source tells how a decision was made.
 type Source uint8
 
 // The sources of a decision.
 const (
-	SourceLocal Source = iota // in local memory: credit, a repeated denial, or this node's own key or share
+	SourceLocal Source = iota // from escrow, a cached denial, or this node's own key or share
 	SourceOwner               // by another node as the owner; in a cluster in mode Strict, by any owner
-	SourceShare               // fallback: from the node's own bucket or a stand-in's; owed to the owner
+	SourceShare               // fallback: by an acting owner or the local share; charged to the owner later
 	SourceDeny                // fallback: deny
-	SourceAllow               // fallback: allow, or no room for the key with OverflowAllow
+	SourceAllow               // fallback: allow, or OverflowAllow with a full table
 	numSources
 )
 

@@ -219,7 +219,7 @@ func TestAFormerOwnerBringsNoOldValueBack(t *testing.T) {
 	w.sleep(2 * tick)
 	w.isolate(home)
 	w.sleep(3 * sec)
-	home.answers(ErrUndecided, "get {k}raised")
+	home.answers(ErrUnavailable, "get {k}raised")
 	a.answers(true, "del {k}deleted")
 	a.answers(6, "add {k}raised 100", 1000*sec)
 	w.sleep(int64(w.cfg.Grace))

@@ -34,7 +34,7 @@ func errUnknown(name []byte) string {
 // errEngine words an error of the engine. TRYAGAIN promises that the command has had no effect.
 func errEngine(err error) string {
 	switch {
-	case errors.Is(err, hybrid.ErrUndecided):
+	case errors.Is(err, hybrid.ErrUnavailable):
 		return "TRYAGAIN No owner of the key can decide now. The command was not carried out."
 	case errors.Is(err, kv.ErrNoHandler):
 		return "TRYAGAIN The owner of the key runs no Redis commands. An embedded node must call redisapi.New."

@@ -241,7 +241,7 @@ func (c *conn) askAgain(call *slotCall, units []byte, options byte, turns semaph
 	}
 	select {
 	case <-stopping:
-		call.Err = hybrid.ErrUndecided
+		call.Err = hybrid.ErrUnavailable
 	case turns <- struct{}{}:
 		c.start(call, units, options)
 		c.wait(call)

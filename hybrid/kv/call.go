@@ -25,7 +25,7 @@ type Call struct {
 	// Reply is the handler's answer. Its buffer is reused.
 	Reply []byte
 	// Err is hybrid.ErrUnreachable if the request may have been executed.
-	// It is ErrNoHandler, hybrid.ErrUndecided or hybrid.ErrClosed if it was not.
+	// It is ErrNoHandler, hybrid.ErrUnavailable or hybrid.ErrClosed if it was not.
 	Err error
 
 	waiting bool

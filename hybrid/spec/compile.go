@@ -7,19 +7,19 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 )
 
-// Compiled is a Spec with what the engine derives from it.
-// Read FirstRate and Capacity, because Spec.Rate and Spec.Burst are zero for some algorithms.
+// Compiled is a Spec with the values that the engine derives from it. Use FirstRate and Capacity, because Spec.Rate and
+// Spec.Burst are zero for some algorithms.
 type Compiled struct {
-	FirstRate  bucket.Rate // the count is 0 exactly if the limit denies everything
+	FirstRate  bucket.Rate // the count is 0 if and only if the limit denies everything
 	Capacity   int64       // the largest cost that can pass, under any algorithm
 	Spec                   // with its defaults
 	Rule       *bucket.Rule
 	MonthStart int // the day on which months begin; 0 unless the calendar is "month"
 }
 
-// Compile prepares the arithmetic of the limit's own amounts. The error comes from package bucket.
+// Compile builds the rule for the limit's default quota. The error comes from package bucket.
 func Compile(s Spec) (Compiled, error) {
-	s = s.withOwnDefaults()
+	s = s.withTopDefaults()
 	rates := s.rates()
 	rule, err := bucket.Compile(bucket.Spec{
 		Algorithm: s.Algorithm, Rates: rates, Burst: s.Burst,
@@ -31,10 +31,10 @@ func Compile(s Spec) (Compiled, error) {
 	if err != nil {
 		return Compiled{}, err
 	}
-	c := Compiled{Capacity: rule.Limit(), Spec: s, Rule: rule, MonthStart: s.billingDay()}
+	c := Compiled{Capacity: rule.Limit(), Spec: s, Rule: rule, MonthStart: s.monthStart()}
 	switch {
-	case s.permits():
-		c.FirstRate = bucket.Per(1, time.Second) // only says that the limit does not deny everything
+	case s.countsPermits():
+		c.FirstRate = bucket.Per(1, time.Second) // any non-zero count: the limit does not deny everything
 	case rule.DenyAll():
 		c.FirstRate = bucket.Per(0, rates[0].Per)
 	default:
@@ -49,12 +49,12 @@ func (s *Spec) rates() []bucket.Rate { return RatesOf(DefaultPlan(*s)) }
 // WithDefaults returns a copy of a valid definition, with the defaults of the limit, its plans and its overrides.
 // The copy shares only Costs with s.
 func (s Spec) WithDefaults() Spec {
-	s = Clone(s).withOwnDefaults()
+	s = Clone(s).withTopDefaults()
 	for name, plan := range s.Plans {
 		s.Plans[name] = s.planWithDefaults(plan)
 	}
 	for i := range s.Overrides {
-		if o := &s.Overrides[i]; o.hasAmounts() {
+		if o := &s.Overrides[i]; o.hasQuota() {
 			plan := s.planWithDefaults(QuotaOf(o))
 			o.Rate, o.Rates, o.Burst = plan.Rate, plan.Rates, plan.Burst
 		}
@@ -68,7 +68,7 @@ func (s Spec) WithDefaults() Spec {
 	return s
 }
 
-// planWithDefaults does not copy what a plan inherits, so the plan goes on following its limit.
+// planWithDefaults leaves inherited fields zero, so that the plan keeps following its limit.
 func (s *Spec) planWithDefaults(plan Plan) Plan {
 	switch len(plan.Rates) {
 	case 0:
@@ -82,8 +82,8 @@ func (s *Spec) planWithDefaults(plan Plan) Plan {
 	return plan
 }
 
-// withOwnDefaults fills in the defaults of all fields but Plans and Overrides. A single rate ends up in Rate.
-func (s Spec) withOwnDefaults() Spec {
+// withTopDefaults fills in the defaults of all fields but Plans and Overrides. A single rate ends up in Rate.
+func (s Spec) withTopDefaults() Spec {
 	s.Algorithm = cmp.Or(s.Algorithm, TokenBucket)
 	if len(s.Rates) == 1 && s.Rate == (bucket.Rate{}) {
 		s.Rate, s.Rates = s.Rates[0], nil
@@ -94,10 +94,10 @@ func (s Spec) withOwnDefaults() Spec {
 	if s.isPlainBucket() {
 		s.Burst = cmp.Or(s.Burst, s.Rate.Count)
 	}
-	if s.permits() {
+	if s.countsPermits() {
 		s.TTL = cmp.Or(s.TTL, DefaultTTL)
 	}
-	if s.queues() && s.Mode == Hybrid {
+	if s.Queued() && s.Mode == Hybrid {
 		s.Mode = Strict // a queue departs in the order of arrival, which only the owner knows
 	}
 	return s
@@ -106,8 +106,8 @@ func (s Spec) withOwnDefaults() Spec {
 // isPlainBucket reports whether a definition with its defaults is a token bucket with one rate.
 func (s *Spec) isPlainBucket() bool { return s.Algorithm == TokenBucket && len(s.Rates) == 0 }
 
-// billingDay returns the day on which the months of a definition begin, or 0 if it has no calendar months.
-func (s *Spec) billingDay() int {
+// monthStart returns the day on which the limit's months begin, or 0 if it has no calendar months.
+func (s *Spec) monthStart() int {
 	if s.Calendar != "month" {
 		return 0
 	}

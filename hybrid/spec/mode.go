@@ -5,25 +5,25 @@ import (
 	"slices"
 )
 
-// Mode says who decides a request. The zero value is Hybrid.
+// Mode determines which node decides a request. The zero value is Hybrid.
 type Mode uint8
 
 // The modes of a limit.
 const (
-	Hybrid Mode = iota // credit from the owner, spent locally
+	Hybrid Mode = iota // each node spends escrow locally, and forwards the request if it has none
 	Strict             // the owner decides each request
-	Split              // a node's own share, without talking to anybody
+	Split              // each node decides on its own share, without coordination
 )
 
-// Fallback says how a node decides when it has no credit and the owner of the key is silent.
-// The zero value is FallbackShare.
+// Fallback determines how a node decides when it has no escrow for a key and the key's owner is unresponsive. The zero
+// value is FallbackShare.
 type Fallback uint8
 
 // The fallbacks of a limit.
 const (
-	FallbackShare Fallback = iota // a stand-in, or a small bucket of the node's own; what they let in is owed
-	FallbackWait                  // refuse with ErrUndecided
-	FallbackDeny                  // refuse
+	FallbackShare Fallback = iota // an acting owner or the node's local share decides; the owner is charged later
+	FallbackWait                  // fail as unavailable
+	FallbackDeny                  // deny
 	FallbackAllow                 // admit
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/internal/errtext"
 )
 
-// MaxNote is the length of the longest note of an override, in bytes.
+// MaxNote is the maximum length of the note of an override, in bytes.
 const MaxNote = 256
 
 // Origin tells where an override comes from.
@@ -25,10 +25,10 @@ const (
 	AtRunTime           // set while the limit is in use
 )
 
-// OverrideError says what is wrong with an override. It wraps ErrInvalid, and for an unknown plan ErrUnknownPlan.
+// OverrideError describes an invalid override. It wraps ErrInvalid, or ErrUnknownPlan for an unknown plan.
 type OverrideError struct {
 	Field  string // "key", "prefix", "plan", "rate", "rates", "burst", "max", "billing_day", "block", "until" or "note"
-	Reason string // for people
+	Reason string // human-readable
 	class  error
 }
 
@@ -45,8 +45,8 @@ func badOverride(field, format string, args ...any) error {
 	return &OverrideError{Field: field, Reason: fmt.Sprintf(format, args...), class: ErrInvalid}
 }
 
-// CheckOverride says whether o may be set on this limit at the time now. The error is an [*OverrideError].
-// The definition must be valid.
+// CheckOverride returns an [*OverrideError] if o cannot be set on this limit at the time now. The definition must be
+// valid.
 func (s Spec) CheckOverride(o Override, now time.Time) error {
 	if err := o.checkKeys(); err != nil {
 		return err
@@ -65,7 +65,7 @@ func (s Spec) CheckOverride(o Override, now time.Time) error {
 	return cmp.Or(s.checkDay(&o), CheckEffect(&s, &o))
 }
 
-// checkKeys says whether the override names any key.
+// checkKeys checks that the override can match a key.
 func (o *Override) checkKeys() error {
 	parts, isParts := strings.CutPrefix(o.Prefix, "\x00")
 	switch {
@@ -86,7 +86,7 @@ func (o *Override) checkKeys() error {
 	return nil
 }
 
-// areWholeParts says that text is one or more parts of a joined key, each with its length before it.
+// areWholeParts reports whether text is one or more length-prefixed parts of a joined key.
 func areWholeParts(text string) bool {
 	for rest := []byte(text); len(rest) > 0; {
 		length, n := binary.Uvarint(rest)
@@ -101,16 +101,16 @@ func areWholeParts(text string) bool {
 	return text != ""
 }
 
-// CheckEffect says whether the override has one of a plan, amounts and a block, and whether that fits the limit.
+// CheckEffect checks that an override has exactly one of a plan, a quota and a block, or else only a billing day, and
+// that this fits the limit.
 func CheckEffect(s *Spec, o *Override) error {
-	hasPlan, hasAmounts := o.Plan != "", o.hasAmounts()
+	hasPlan, hasQuota := o.Plan != "", o.hasQuota()
 	_, planExists := s.Plans[o.Plan]
-	allowsSomething := hasPlan || hasAmounts
 	switch {
-	case o.Block && allowsSomething:
-		return badOverride("block", "a block has neither a plan nor amounts; give only one of them")
-	case hasPlan && hasAmounts:
-		return badOverride("plan", "the override has a plan and amounts; give only one of them")
+	case o.Block && (hasPlan || hasQuota):
+		return badOverride("block", "a block has neither a plan nor a quota; give only one of them")
+	case hasPlan && hasQuota:
+		return badOverride("plan", "the override has a plan and a quota; give only one of them")
 	case hasPlan && !planExists:
 		reason := fmt.Sprintf("limit %q has no plan %.80q", s.Name, o.Plan)
 		return &OverrideError{Field: "plan", Reason: reason, class: ErrUnknownPlan}
@@ -118,23 +118,23 @@ func CheckEffect(s *Spec, o *Override) error {
 		return nil
 	case OnlySetsDay(o):
 		return s.checkDay(o)
-	case !hasAmounts:
-		return badOverride("rate", "the override changes nothing; give amounts, a plan or a block")
+	case !hasQuota:
+		return badOverride("rate", "the override changes nothing; give a quota, a plan or a block")
 	}
 	if _, err := s.Under(QuotaOf(o)); err != nil {
-		return badOverride(s.amountsField(o), "the amounts do not fit limit %q: %s", s.Name, errtext.Plain(err))
+		return badOverride(s.quotaField(o), "the quota does not fit limit %q: %s", s.Name, errtext.Plain(err))
 	}
 	return nil
 }
 
-// amountsField names the field that is most likely wrong, if the amounts of an override do not fit the limit.
-func (s *Spec) amountsField(o *Override) string {
+// quotaField names the field that most likely keeps the quota of an override from fitting the limit.
+func (s *Spec) quotaField(o *Override) string {
 	withoutBurst := QuotaOf(o)
 	withoutBurst.Burst = 0
 	_, errWithoutBurst := s.Under(withoutBurst)
 	hasTokens := o.Rate != (bucket.Rate{}) || o.Rates != nil || o.Burst != 0
 	switch {
-	case !hasTokens, o.Max != 0 && !s.permits():
+	case !hasTokens, o.Max != 0 && !s.countsPermits():
 		return "max"
 	case errWithoutBurst == nil:
 		return "burst"
@@ -144,7 +144,7 @@ func (s *Spec) amountsField(o *Override) string {
 	return "rate"
 }
 
-// checkDay says whether the billing day of an override fits the limit.
+// checkDay checks that the billing day of an override fits the limit.
 func (s *Spec) checkDay(o *Override) error {
 	switch {
 	case o.BillingDay == 0:
@@ -153,7 +153,7 @@ func (s *Spec) checkDay(o *Override) error {
 		return badOverride("block", "a block has no billing day; give only one of them")
 	case o.BillingDay < 1 || o.BillingDay > 31:
 		return badOverride("billing_day", "the billing day is %d; give a day of the month, from 1 to 31", o.BillingDay)
-	case s.billingDay() == 0:
+	case s.monthStart() == 0:
 		return badOverride("billing_day", "a billing day needs a limit with the calendar month, and %q is none", s.Name)
 	}
 	return nil

@@ -15,15 +15,16 @@ import (
 	"github.com/jatah-io/jatah/internal/words"
 )
 
-// Anybody who may take can write a definition. These bounds keep such a caller from holding memory for years.
+// Any caller can send a definition with a request. These bounds keep it from pinning memory for years.
 const (
-	MaxText        = 256 // bytes
-	maxInlineRates = 8
-	maxInlineTime  = 70 * 24 * time.Hour // for which a use counts
+	// MaxText is the maximum length of a one-line definition, in bytes.
+	MaxText      = 256
+	maxRates     = 8
+	maxRetention = 70 * 24 * time.Hour
 )
 
-// Parse reads a definition in one line, such as "100/min,burst=20". The Name of the result is the canonical
-// spelling. The error wraps ErrLimit.
+// Parse parses a one-line definition, such as "100/min,burst=20". The Name of the result is its canonical form.
+// The error wraps ErrLimit.
 func Parse(text string) (Spec, error) {
 	s, err := readOptions(text)
 	if err != nil {
@@ -34,24 +35,24 @@ func Parse(text string) (Spec, error) {
 	if err := s.validateSettings(); err != nil {
 		return Spec{}, err
 	}
-	c, _ := Compile(s) // s has been checked
+	c, _ := Compile(s) // s is valid
 	s.Name = s.canonical(c.Rule)
 	switch {
-	case c.countsFor() > maxInlineTime:
-		return Spec{}, textError(text, "", "a use would count for more than 70 days: define such a limit under a name")
+	case c.retention() > maxRetention:
+		return Spec{}, textError(text, "", "usage would count for more than 70 days: define such a limit under a name")
 	case s.MaxLog > bucket.DefaultMaxLog:
 		return Spec{}, tooManyError(text, "max_log", bucket.DefaultMaxLog)
-	case len(s.Name) > MaxText: // answers show this spelling, and callers may send it back
+	case len(s.Name) > MaxText: // responses show the canonical form, and callers may send it back
 		return Spec{}, textError(text, "",
 			fmt.Sprintf("written in full, it has more than %d characters: define it under a name", MaxText))
 	}
 	return s, nil
 }
 
-// countsFor returns the longest time for which a key remembers one use.
-func (c *Compiled) countsFor() time.Duration {
+// retention returns the longest time for which a take counts against its key.
+func (c *Compiled) retention() time.Duration {
 	switch {
-	case c.permits():
+	case c.countsPermits():
 		return c.TTL
 	case c.Rule.DenyAll():
 		return 0
@@ -59,14 +60,14 @@ func (c *Compiled) countsFor() time.Duration {
 	return c.Rule.Retention()
 }
 
-// readOptions fills a Spec from a text. It returns the first mistake.
+// readOptions parses the options of a definition. It returns the first error.
 func readOptions(text string) (s Spec, err error) {
 	report := func(option, problem string) {
 		if err == nil {
 			err = textError(text, option, problem)
 		}
 	}
-	if len(text) > MaxText || strings.ContainsFunc(text, unfitForHeader) {
+	if len(text) > MaxText || strings.ContainsFunc(text, invalidInHeader) {
 		report("", fmt.Sprintf(`write at most %d ASCII characters, without " \ and ;`, MaxText))
 		return s, err
 	}
@@ -79,18 +80,18 @@ func readOptions(text string) (s Spec, err error) {
 	switch {
 	case err != nil: // report has set it
 		return s, err
-	case len(s.rates()) == 0 && !s.permits():
+	case len(s.rates()) == 0 && !s.countsPermits():
 		return s, textError(text, "", "the rate is missing: begin with it, as in 100/min,burst=20")
-	case len(s.Rates) > maxInlineRates:
-		return s, tooManyError(text, "rates", maxInlineRates)
+	case len(s.Rates) > maxRates:
+		return s, tooManyError(text, "rates", maxRates)
 	}
 	return s, nil
 }
 
-// unfitForHeader reports whether a character cannot stand in an HTTP header, where the name of a limit goes.
-func unfitForHeader(r rune) bool { return r < ' ' || r > '~' || strings.ContainsRune(`"\;`, r) }
+// invalidInHeader reports whether a character cannot appear in the HTTP headers that carry a limit's name.
+func invalidInHeader(r rune) bool { return r < ' ' || r > '~' || strings.ContainsRune(`"\;`, r) }
 
-// textError describes a mistake in a definition. option is "" if the mistake belongs to no single option.
+// textError returns a parse error. option is "" if the error belongs to no single option.
 func textError(text, option, problem string) error {
 	if option != "" {
 		problem = option + ": " + problem
@@ -102,7 +103,7 @@ func tooManyError(text, option string, most int) error {
 	return textError(text, option, fmt.Sprintf("for more than %d, define the limit under a name", most))
 }
 
-// fields has a pointer for each option of a definition.
+// fields maps the name of each option to a pointer to its field.
 func (s *Spec) fields() map[string]any {
 	return map[string]any{
 		"rate": &s.Rate, "rates": &s.Rates, "burst": &s.Burst, "algorithm": &s.Algorithm,
@@ -114,7 +115,7 @@ func (s *Spec) fields() map[string]any {
 	}
 }
 
-// setField parses a text into the field that the pointer stands for.
+// setField parses a text into the value that field points to.
 func setField(field any, text string) (err error) {
 	if text == "" {
 		return errors.New("the value is missing")
@@ -153,8 +154,8 @@ func setField(field any, text string) (err error) {
 	return err
 }
 
-// canonical writes a definition with its options in a fixed order, and without those that have their default.
-// The text names the limit's records on all nodes and in state files, so its form must not change.
+// canonical formats a definition with its options in a fixed order, omitting defaults. The text names the limit's
+// records on all nodes and in state files, so its form must not change.
 func (s *Spec) canonical(rule *bucket.Rule) string {
 	text := rule.String()
 	add := func(set bool, name string, value any) {
@@ -176,7 +177,7 @@ func (s *Spec) canonical(rule *bucket.Rule) string {
 	return strings.ReplaceAll(text, "µ", "u")
 }
 
-// normalize removes the differences between definitions that decide alike: the order of rates, and written defaults.
+// normalize removes the differences between equivalent definitions: the order of rates, and explicit defaults.
 func (s *Spec) normalize() {
 	if s.Timezone == "UTC" && s.Calendar != "" {
 		s.Timezone = ""
@@ -184,7 +185,7 @@ func (s *Spec) normalize() {
 	if s.MaxLog == bucket.DefaultMaxLog && s.Algorithm == SlidingLog {
 		s.MaxLog = 0
 	}
-	if s.Mode == Strict && s.queues() { // a queue is strict anyway
+	if s.Mode == Strict && s.Queued() { // a queue is strict anyway
 		s.Mode = Hybrid
 	}
 	sortable := s.Rates
@@ -204,8 +205,8 @@ func (s *Spec) normalize() {
 func CheckRequested(base, requested Spec) error {
 	before, _ := Compile(base)
 	after, _ := Compile(requested)
-	if after.countsFor() > max(maxInlineTime, before.countsFor()) {
-		return base.errorf("a use would count for more than 70 days, and for longer than under the limit; " +
+	if after.retention() > max(maxRetention, before.retention()) {
+		return Errorf(base.Name, "usage would count for more than 70 days, and for longer than under the limit; "+
 			"define a plan for them")
 	}
 	return nil

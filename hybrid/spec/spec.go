@@ -1,3 +1,8 @@
+// Package spec defines limits, plans and overrides, and parses, validates and compiles them.
+//
+// The package is pure: it has no state, no clock and no locks, and imports nothing of the engine. Package jatah exports
+// its main types as aliases, so their methods are public API. Helpers that only the engine needs are therefore
+// functions, and may change in any release.
 package spec
 
 import (
@@ -36,16 +41,16 @@ const (
 	FixedWindow    = "fixed_window"    // Rate.Count in each window of Rate.Per, from the Unix epoch or by Calendar
 	AnchoredWindow = "anchored_window" // like FixedWindow, but a window begins with the key's first use
 	SlidingWindow  = "sliding_window"  // like FixedWindow, but the previous window counts in part
-	SlidingLog     = "sliding_log"     // exactly Rate.Count in any Rate.Per; remembers each request
+	SlidingLog     = "sliding_log"     // exactly Rate.Count in any Rate.Per; stores each request
 	LeakyBucket    = "leaky_bucket"    // like TokenBucket; with Queue or MaxWait it spaces requests out
 	Concurrency    = "concurrency"     // Max permits held at once; no rate
 	BurstAverage   = "burst_average"   // BurstRate while the average is below BurstThreshold, then Rate
 )
 
-// Spec defines one limit. Programs know it as jatah.Limit, and the methods that its fields name are those of package
-// jatah. Most limits need only Name, Rate and Burst. Fields of other algorithms must be zero.
+// Spec defines a limit. Programs know it as jatah.Limit, and the methods named below are those of package jatah. Most
+// limits need only Name, Rate and Burst. Fields of other algorithms must be zero.
 //
-// Do not change the slices and maps of a Spec that you gave to a node, or got from one.
+// Do not modify the slices and maps of a Spec that you passed to a node or received from one.
 type Spec struct {
 	// Name has 1 to 64 characters: letters, digits and _ . - / :
 	Name string
@@ -55,18 +60,18 @@ type Spec struct {
 	Rates []bucket.Rate
 	// Burst is the number of tokens in a full key, for the first rate. Default: the count of that rate.
 	Burst int64
-	// Algorithm says how tokens come back over time. Default TokenBucket.
+	// Algorithm determines how tokens are replenished. Default TokenBucket.
 	Algorithm string
-	// Mode says which node decides. Default Hybrid. With a queue, Hybrid works like Strict.
+	// Mode determines which node decides. Default Hybrid. With a queue, Hybrid works like Strict.
 	Mode Mode
-	// Overshoot adds this part of Burst, 0 to 1, to the standing credit of all nodes together. It saves waits if Burst
-	// is small for the number of nodes. A key may exceed the limit by that many tokens, and then owes them.
-	// Overshoot has no effect on a limit that cannot get standing credit: see the documentation of package jatah.
+	// Overshoot adds this fraction of Burst, 0 to 1, to the combined allowances of all nodes. It reduces latency if Burst
+	// is small for the number of nodes. A key may exceed the limit by that many tokens, and then owes them. Overshoot has
+	// no effect on a limit that is not eligible for allowances: see the documentation of package jatah.
 	Overshoot float64
-	// Fallback says how to decide while the key's owner is silent. Default FallbackShare.
+	// Fallback determines how to decide while the key's owner is unresponsive. Default FallbackShare.
 	Fallback Fallback
-	// DryRun allows every request without delay, and counts the ones that the limit would deny. A parent in dry run
-	// has no part in the decisions of its children.
+	// DryRun allows every request without delay, and counts those that the limit would deny. A parent in dry run does not
+	// affect the decisions of its children.
 	DryRun bool
 
 	// Calendar aligns a FixedWindow to the "hour", "day", "week", "month" or "year". Rate.Per is the nominal length.
@@ -79,7 +84,7 @@ type Spec struct {
 
 	// Queue makes a LeakyBucket a queue in which this many tokens may wait. Decision.Delay says for how long.
 	Queue int64
-	// MaxWait makes a LeakyBucket a queue with this longest wait. Set Queue, MaxWait or both.
+	// MaxWait makes a LeakyBucket a queue with this maximum wait. Set Queue, MaxWait or both.
 	MaxWait time.Duration
 
 	// BurstRate is the rate of a BurstAverage limit during a burst.
@@ -89,13 +94,13 @@ type Spec struct {
 	// BurstTime is the time over which the average is taken.
 	BurstTime time.Duration
 
-	// Plans are other amounts for groups of users, such as "free" and "pro". Choose one with Limiter.Plan. A key has
-	// the plan of its last take. Used tokens stay used when the plan changes.
+	// Plans are named quotas for groups of users, such as "free" and "pro". Choose one with Limiter.Plan. A key is on the
+	// plan of its last take, and keeps its usage when the plan changes.
 	Plans map[string]Plan
-	// Overrides give some keys other amounts, whatever plan the caller chooses.
+	// Overrides give some keys another quota, whichever plan the caller chooses.
 	Overrides []Override
 
-	// MaxLog is how many requests a SlidingLog remembers per key. Beyond that it merges neighbours. Default 1024.
+	// MaxLog is how many requests a SlidingLog stores per key before it merges adjacent ones. Default 1024.
 	MaxLog int
 	// Parent names a limit that caps all keys together. Each take then charges both limits, or neither. All children
 	// share one key of the parent, which is the parent's name. A chain has at most eight parents.
@@ -106,11 +111,11 @@ type Spec struct {
 
 	// Max is how many permits of a Concurrency limit a key may hold at once, in the whole cluster.
 	Max int64
-	// TTL is the longest life of a permit that is not renewed. Default one minute.
+	// TTL is the maximum lifetime of a permit that is not renewed. Default one minute.
 	TTL time.Duration
 }
 
-// Plan has the counts and the burst for one group of users. The fields mean the same as in [Spec], and those that are
+// Plan is the quota of one group of users. The fields have the same meaning as in [Spec], and those that are
 // zero come from the limit. A plan cannot change the shape of its limit:
 //
 //   - A rate replaces the limit's rate with the same period, and the other rates stay. Any other period is an error.
@@ -126,12 +131,12 @@ type Plan struct {
 }
 
 // IsZero reports whether no field is set.
-func (p *Plan) IsZero() bool { return !p.hasAmounts() && p.BillingDay == 0 }
+func (p *Plan) IsZero() bool { return !p.hasQuota() && p.BillingDay == 0 }
 
 func (p *Plan) hasSingleRate() bool { return p.Rate != (bucket.Rate{}) }
 
-// hasAmounts reports whether a field other than BillingDay is set.
-func (p *Plan) hasAmounts() bool {
+// hasQuota reports whether a field other than BillingDay is set.
+func (p *Plan) hasQuota() bool {
 	return p.hasSingleRate() || len(p.Rates) > 0 || p.Burst != 0 || p.Max != 0
 }
 
@@ -143,33 +148,33 @@ func RatesOf(p Plan) []bucket.Rate {
 	return []bucket.Rate{p.Rate}
 }
 
-// Override gives one key, or all keys with a prefix, a fixed plan or a quota as in [Plan]. What it does not set
-// comes from the limit. A Key wins over a Prefix, and a longer prefix over a shorter one.
+// Override gives one key, or all keys with a prefix, a fixed plan or a quota as in [Plan]. Fields that are zero come
+// from the limit. A Key takes precedence over a Prefix, and a longer prefix over a shorter one.
 type Override struct {
 	Key    string // exactly this key
 	Prefix string // instead of Key: all keys that begin with this text
-	Plan   string // a name in Spec.Plans; or set the amounts below
+	Plan   string // a name in Spec.Plans; or set a quota below
 	Rate   bucket.Rate
 	Rates  []bucket.Rate
 	Burst  int64
 	Max    int64
 
-	// BillingDay is the day on which the months of the keys begin: see [Spec]. With 0, the keys keep the day that they
-	// would have without this override. If the override has nothing else, they keep their amounts in the same way.
+	// BillingDay is the day on which the months of the keys begin: see [Spec]. If it is 0, the override does not affect
+	// their billing day. If it is the only setting, the override does not affect their quota.
 	BillingDay int
 
 	// The fields below are for an override that is set at run time. They must be zero in Spec.Overrides.
 
-	Block bool      // instead of a plan or amounts: every request of the keys is refused
-	Until time.Time // when the override ends; zero: never
-	Note  string    // for people, at most 256 bytes; a refused caller never sees it
+	Block bool      // instead of a plan or a quota: deny every request for the keys
+	Until time.Time // when the override expires; zero means never
+	Note  string    // for operators, at most 256 bytes; never shown to a denied caller
 }
 
 // Capacity returns the largest cost that can ever pass, in tokens. That is the burst of a bucket, the count of a
 // window, or the length of a queue plus one. With several rates it is the smallest of them. It is 0 if the limit
 // denies everything. The definition must be valid.
 func (s Spec) Capacity() int64 {
-	if s.permits() {
+	if s.countsPermits() {
 		return s.Max
 	}
 	if len(s.Rates) == 0 {
@@ -189,7 +194,7 @@ func (s *Spec) rateCapacity(i int, rate bucket.Rate) int64 {
 		return 0
 	case i == 0 && s.Burst > 0:
 		return s.Burst
-	case s.queues():
+	case s.Queued():
 		return 1 + s.queueLength(rate)
 	case s.Algorithm == BurstAverage:
 		return 1
@@ -215,16 +220,10 @@ func (s *Spec) queueLength(rate bucket.Rate) int64 {
 }
 
 // Queued reports whether the limit is a queue, whose decisions can have a Delay.
-func (s Spec) Queued() bool { return s.queues() }
+func (s Spec) Queued() bool { return s.Algorithm == LeakyBucket && (s.Queue > 0 || s.MaxWait > 0) }
 
-// queues is Queued without a copy of s.
-func (s *Spec) queues() bool {
-	bounded := s.Queue > 0 || s.MaxWait > 0
-	return bounded && s.Algorithm == LeakyBucket
-}
-
-// permits reports whether the limit counts permits, and not tokens.
-func (s *Spec) permits() bool { return s.Algorithm == Concurrency }
+// countsPermits reports whether the limit counts permits rather than tokens.
+func (s *Spec) countsPermits() bool { return s.Algorithm == Concurrency }
 
 // Equal compares two definitions field by field. Nil costs equal empty costs.
 func (s Spec) Equal(other Spec) bool {
@@ -250,35 +249,38 @@ func Clone(s Spec) Spec {
 	return s
 }
 
-// Under returns the definition that applies under a plan. The result has no plans, overrides or costs.
-// The error wraps ErrLimit, and says why the plan does not fit the limit.
+// Under returns the definition that applies under a plan. The result has no plans, overrides or costs. The error wraps
+// ErrLimit, and explains why the plan does not fit the limit.
 func (s Spec) Under(plan Plan) (Spec, error) {
 	s.Plans, s.Overrides, s.Costs = nil, nil, nil
 	if plan.hasSingleRate() && len(plan.Rates) > 0 {
-		return Spec{}, s.errorf(RateAndRates)
+		return Spec{}, Errorf(s.Name, RateAndRates)
 	}
 	if rates := RatesOf(plan); len(rates) > 0 {
 		changed, err := bucket.Spec{Algorithm: s.Algorithm, Rates: s.rates(), Burst: s.Burst}.WithRates(rates)
 		if err != nil {
-			return Spec{}, s.errorf("%w", err)
+			return Spec{}, Errorf(s.Name, "%w", err)
 		}
 		s.Rate, s.Rates, s.Burst = bucket.Rate{}, changed.Rates, changed.Burst
 	}
 	s.Burst = cmp.Or(plan.Burst, s.Burst)
 	s.Max = cmp.Or(plan.Max, s.Max)
 	s.BillingDay = cmp.Or(plan.BillingDay, s.BillingDay)
-	return s.withOwnDefaults(), s.validateOwn()
+	return s.withTopDefaults(), s.validateTop()
 }
 
-// Variants yields the definitions that apply under the plans and overrides of a valid limit.
+// Variants yields the definitions that apply under the default quota, the plans and the overrides of a valid limit.
 func Variants(s *Spec) iter.Seq[Spec] {
 	plans := slices.Collect(maps.Values(s.Plans))
 	for _, o := range s.Overrides {
-		if o.hasAmounts() {
+		if o.hasQuota() {
 			plans = append(plans, QuotaOf(&o))
 		}
 	}
 	return func(yield func(Spec) bool) {
+		if !yield(*s) {
+			return
+		}
 		for _, plan := range plans {
 			if under, _ := s.Under(plan); !yield(under) {
 				return
@@ -287,7 +289,7 @@ func Variants(s *Spec) iter.Seq[Spec] {
 	}
 }
 
-// DefaultPlan returns the limit's own amounts.
+// DefaultPlan returns the limit's default quota as a plan.
 func DefaultPlan(s Spec) Plan {
 	return Plan{Rate: s.Rate, Rates: s.Rates, Burst: s.Burst, Max: s.Max, BillingDay: s.BillingDay}
 }
@@ -297,12 +299,12 @@ func QuotaOf(o *Override) Plan {
 	return Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max}
 }
 
-func (o *Override) hasAmounts() bool {
-	amounts := QuotaOf(o)
-	return amounts.hasAmounts()
+func (o *Override) hasQuota() bool {
+	quota := QuotaOf(o)
+	return quota.hasQuota()
 }
 
-// OnlySetsDay says that the override leaves the amounts of its keys alone.
+// OnlySetsDay reports whether an override sets a billing day and leaves the quota of its keys alone.
 func OnlySetsDay(o *Override) bool {
-	return o.BillingDay != 0 && o.Plan == "" && !o.hasAmounts() && !o.Block
+	return o.BillingDay != 0 && o.Plan == "" && !o.hasQuota() && !o.Block
 }

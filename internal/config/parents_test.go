@@ -44,7 +44,7 @@ func TestBadParentsAreRefused(t *testing.T) {
 			"  - {name: c, rate: 5/s, parent: a}\n",
 			[]string{`f.yaml:2:5: limits.a.parent: ... itself ... "a" under "b" under "a"`,
 				`f.yaml:3:5: limits.b.parent: ... itself ... "b" under "a" under "b"`,
-				`f.yaml:4:5: limits.c.parent: ... circle ... "c" under "a" under "b" under "a"`}},
+				`f.yaml:4:5: limits.c.parent: ... cycle ... "c" under "a" under "b" under "a"`}},
 		"one of permits": {"limits:\n  - {name: a, rate: 5/s, parent: b}\n" +
 			"  - {name: b, algorithm: concurrency, max: 2}\n  - {name: c, rate: 5/s, parent: a}\n",
 			[]string{`f.yaml:2:5: limits.a.parent: ... "b" ... permits`,

@@ -238,7 +238,7 @@ func TestASmallOverrideKeepsTheSplitPermitsOfItsKey(t *testing.T) {
 	})
 }
 
-func TestABlockRefusesOnlyNewPermits(t *testing.T) {
+func TestABlockDeniesOnlyNewPermits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startExporters(t, 3, exports(jatah.Hybrid, 2))
 		ids := c.fill("pro", "k", 10)

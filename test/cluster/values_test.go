@@ -216,7 +216,7 @@ func TestTheBackupOfTheValuesLacksOneTickAtMost(t *testing.T) {
 			time.Sleep(1050 * time.Millisecond)
 			c.Net.Isolate(testnode.Addr(1))
 			time.Sleep(3 * time.Second)
-			if _, _, err := busyCounters.on(c.Node(1)); !errors.Is(err, hybrid.ErrUndecided) {
+			if _, _, err := busyCounters.on(c.Node(1)); !errors.Is(err, hybrid.ErrUnavailable) {
 				t.Errorf("the former owner answers with %v", err)
 			}
 			c.Net.Heal()

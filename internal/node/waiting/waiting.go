@@ -175,7 +175,7 @@ type attempt struct {
 // outcome says whether a decision ends the wait, and with which error.
 func outcome(d hybrid.Decision) (final bool, err error) {
 	switch {
-	case d.Err != nil && !errors.Is(d.Err, hybrid.ErrUndecided): // an owner may answer the next try
+	case d.Err != nil && !errors.Is(d.Err, hybrid.ErrUnavailable): // an owner may answer the next try
 		return true, d.Err
 	case d.OK:
 		return true, nil
