@@ -11,36 +11,37 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
-// A share is 1/K of a key, and a user may send a whole burst to one node. So in the first seconds of an outage, the
-// nodes pool their shares at a stand-in: the owner if it answers but may not decide, or else the backup.
-// The stand-in only says yes or no. The node that asks owes the tokens, as if its share had let them in.
+// A share is 1/K of a limit, which is too little for a user who sends a whole burst to one node. So for the first
+// seconds of an outage, an acting owner decides for all nodes: the owner itself if it responds but has no lease,
+// otherwise the backup. It only allows or denies. The forwarding node owes the tokens, as if its share had allowed
+// them.
 
-// declined is the answer of a new owner or backup that cannot stand in, because it lacks the records.
-// After a new owner, the backup is asked. After a join, that is usually the former owner.
+// declined is the answer of a new owner or backup that cannot act, because it lacks the records. If a new owner
+// declines, the request goes to the backup, which after a join is usually the former owner.
 const declined = owner.Full
 
-// actingRequest is a request on its way to a stand-in.
+// actingRequest is a request on its way to an acting owner.
 type actingRequest struct {
 	e       *Engine
 	request owner.Request
 	fwd     forward.Request
-	take    *forwardedRequest // that waits for the answer; nil: nobody waits
+	take    *forwardedRequest // waits for the answer; nil: nobody does
 }
 
-// noteOutages tells the fallback which owners are available.
+// noteOutages records which partitions have no available owner.
 func (e *Engine) noteOutages(now int64) {
 	for partition, o := range e.members.Routes().Owners {
 		e.failover.NoteOwner(partition, e.members.Available(o, now), now)
 	}
 }
 
-// outageIsShort says that a stand-in may still decide for a partition. An idle node may miss an owner only seconds
-// after a cut. So the loss of this node's lease begins an outage of all partitions.
+// outageIsShort reports whether an acting owner may still decide for a partition. An idle node may notice an
+// unreachable owner only seconds late, so the loss of its own lease starts an outage of all partitions.
 func (e *Engine) outageIsShort(partition int, now int64) bool {
 	return e.members.WithoutLease(now) < int64(failover.ActingPeriod) && e.failover.OutageIsShort(partition, now)
 }
 
-// findActingOwner returns the node that stands in for the owner of the key, or nil.
+// findActingOwner returns the key's acting owner, or nil.
 func (r *request) findActingOwner(now int64) *membership.Peer {
 	e, m := r.limit.e, r.limit.e.members
 	hasShares := r.def.spec.Fallback == spec.FallbackShare && !r.def.Split && !r.def.Permits
@@ -53,15 +54,15 @@ func (r *request) findActingOwner(now int64) *membership.Peer {
 	if !m.Responsive(acting, now) || r.wentUnanswered(acting, now) {
 		acting = routes.Backup(r.Partition)
 	}
-	cutOff := acting == m.Self && !m.InContact(now) // the others have an owner or a stand-in of their own
+	cutOff := acting == m.Self && !m.InContact(now) // the others have an owner or an acting owner of their own
 	if cutOff || !m.Responsive(acting, now) {
 		return nil
 	}
 	return acting
 }
 
-// wentUnanswered says that the request has waited in vain for its first owner. Either an attempt still lacks its
-// answer, or that node said nothing in the second half of the time. A later owner may just have got its attempt.
+// wentUnanswered reports whether p is the request's first owner and has failed it: an attempt has timed out, or p sent
+// nothing in the second half of the wait. A later owner may only just have received its attempt.
 func (r *request) wentUnanswered(p *membership.Peer, now int64) bool {
 	m := r.limit.e.members
 	if p != r.to || p == m.Self || !m.Available(p, now) {
@@ -73,8 +74,8 @@ func (r *request) wentUnanswered(p *membership.Peer, now int64) bool {
 	return r.began != 0 && m.LastContact(p.Name) < r.began+(now-r.began)/2
 }
 
-// takeForActing returns the ask for a take that its owner has not decided.
-// It returns nil if there is no stand-in, or if this node knows that the take is refused.
+// takeForActing prepares a take for the acting owner. It returns nil if there is none, or if this node already knows
+// that the take must be denied.
 func (r *request) takeForActing(now int64) *actingRequest {
 	e := r.limit.e
 	if !r.mayUseActing() || e.closed() {
@@ -91,7 +92,7 @@ func (r *request) takeForActing(now int64) *actingRequest {
 	return r.copyForActing(acting, unanswered)
 }
 
-// notifyActing passes a refund or a charge on to the pool of the key. Nobody waits for the answer.
+// notifyActing applies a refund or a charge to the acting owner's bucket, without waiting for the answer.
 func (r *request) notifyActing(acting *membership.Peer, now int64) {
 	if acting == nil {
 		return
@@ -99,16 +100,16 @@ func (r *request) notifyActing(acting *membership.Peer, now int64) {
 	r.copyForActing(acting, r.unanswered()).start(nil, now)
 }
 
-// copyForActing returns an ask with a copy of the request. The copy may outlive the call.
+// copyForActing returns a copy of r that may outlive the call.
 func (r *request) copyForActing(acting *membership.Peer, unanswered owner.Unanswered) *actingRequest {
-	unanswered.Since -= acting.RoundTrip() // the stand-in reads this node's times late by up to that much
+	unanswered.Since -= acting.RoundTrip() // the receiver may convert this node's times that much too late
 	q := &actingRequest{e: r.limit.e, request: owner.Request{Acting: true, Policy: r.Policy, Key: strings.Clone(r.Key),
 		Partition: r.Partition, Op: r.Op, N: r.N, At: r.At, Reset: r.Reset, Unanswered: unanswered}}
 	q.fwd.To = acting
 	return q
 }
 
-// forwardToActing is request.ask for a take whose owner is not available. It returns nil if no stand-in is asked.
+// forwardToActing is like forward, for a take whose owner is unavailable. It returns nil if nothing was sent.
 func (r *request) forwardToActing(now int64, then func(*request)) *forwardedRequest {
 	q := r.takeForActing(now)
 	if q == nil {
@@ -120,8 +121,8 @@ func (r *request) forwardToActing(now int64, then func(*request)) *forwardedRequ
 	return s
 }
 
-// passToActing says whether a take goes on waiting, for a stand-in. The owner's answer still counts if it comes first.
-// awaited is the node that has yet to answer an attempt, or nil.
+// passToActing forwards a take to the acting owner, and reports whether it is now waiting for one. The owner's answer
+// still wins if it arrives first. awaited is the node that has an unanswered attempt, or nil.
 func (s *forwardedRequest) passToActing(awaited *membership.Peer, now int64) (waits bool) {
 	var q *actingRequest
 	s.mu.Lock()
@@ -139,7 +140,7 @@ func (s *forwardedRequest) passToActing(awaited *membership.Peer, now int64) (wa
 	return waits
 }
 
-// start sends the ask. take may be nil.
+// start sends the request. take may be nil.
 func (q *actingRequest) start(take *forwardedRequest, now int64) {
 	q.take = take
 	q.fwd = forward.Request{Body: &q.request, Handler: q, Class: forward.Acting, To: q.fwd.To}
@@ -149,7 +150,7 @@ func (q *actingRequest) start(take *forwardedRequest, now int64) {
 	}
 }
 
-// Answered ends the take, unless the stand-in has declined. Package forward calls it.
+// Answered implements forward.Handler. It ends the take, unless the acting owner has declined.
 func (q *actingRequest) Answered(d *owner.Decision, now int64) {
 	if q.take == nil {
 		return
@@ -175,14 +176,14 @@ func (q *actingRequest) Answered(d *owner.Decision, now int64) {
 	}
 }
 
-// TimedOut lets the share decide. Package forward calls it.
+// TimedOut implements forward.Handler. It leaves the take to the share.
 func (q *actingRequest) TimedOut(now int64) {
 	if q.take != nil {
 		q.take.giveUp(now)
 	}
 }
 
-// resend starts another ask for the same tokens.
+// resend starts another request for the same tokens.
 func (q *actingRequest) resend(op owner.Op, to *membership.Peer, take *forwardedRequest, now int64) {
 	next := &actingRequest{e: q.e, request: q.request}
 	next.request.Op = op
@@ -190,7 +191,8 @@ func (q *actingRequest) resend(op owner.Op, to *membership.Peer, take *forwarded
 	next.start(take, now)
 }
 
-// serveAsActingOwner decides a request from the pool of its key.
+// serveAsActingOwner decides a request from this node's copy of the key's record. It reserves what it allows in that
+// record, so that the tokens are not admitted again if this node becomes the owner.
 func (e *Engine) serveAsActingOwner(now int64, r *owner.Request, d *owner.Decision) {
 	e.useOwnPolicy(r, now)
 	if !r.Op.Has(owner.Acting) || r.Policy.Permits {

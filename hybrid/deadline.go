@@ -20,7 +20,7 @@ func (c *decideBy) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// DecideBy returns a context whose requests wait for owners only until at. Then they end as after Config.ForwardTimeout.
+// DecideBy returns a context whose requests wait for owners only until at. They then end as if they had timed out.
 func DecideBy(ctx context.Context, at time.Time) context.Context { return &decideBy{ctx, at} }
 
 // deadlineOf returns when a caller stops waiting: at the deadline of ctx or the time of DecideBy. It is 0 for never.
@@ -38,7 +38,7 @@ func (e *Engine) deadlineOf(ctx context.Context) int64 {
 	return e.Now() + int64(min(max(0, time.Until(at)), time.Hour)) // the bounds prevent an overflow
 }
 
-// overdue returns a channel that gets one value at the time of DecideBy. Without such a time it is nil.
+// overdue returns a channel that fires at the time of DecideBy, or nil if there is none.
 func overdue(ctx context.Context) <-chan time.Time {
 	by, ok := ctx.Value(decideByKey{}).(*decideBy)
 	if !ok {

@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// maxPayments bounds the debts that are on their way to one owner, so that new requests get through too.
+	// maxPayments bounds the debts in flight to one owner, so that new requests get through too.
 	maxPayments = 128
 	// maxPaymentsAtOnce bounds the work of one call of Engine.payDebts.
 	maxPaymentsAtOnce = 16 * maxPayments
@@ -27,7 +27,7 @@ func (e *Engine) owe(r owner.Request, now int64) {
 	e.loops.wake()
 }
 
-// payDebts tells owners what this node has decided without them.
+// payDebts reports to owners what this node has decided without them.
 func (e *Engine) payDebts(now int64) {
 	s := &e.payments
 	if e.failover.Debts() == 0 {
@@ -42,14 +42,14 @@ func (e *Engine) payDebts(now int64) {
 	for n := 0; n < len(owners) && left > 0; n++ {
 		s.turn = (s.turn + 1) % len(owners)
 		to := owners[s.turn]
-		// While an ask is overdue, its late answer may still show that the owner has counted a part of the debt.
+		// While a request is overdue, its late answer may show that the owner has already counted part of the debt.
 		if e.members.Available(to, now) && !e.forwarder.Overdue(to) {
 			left -= e.payPartition(s.turn, to, left, now)
 		}
 	}
 }
 
-// payPartition sends at most so many debts of a partition to its owner. It returns how many it has sent.
+// payPartition sends up to most debts of a partition to its owner, and returns how many it sent.
 func (e *Engine) payPartition(partition int, to *membership.Peer, most int, now int64) (sent int) {
 	for ; sent < most && to.DebtsInFlight.Load() < maxPayments; sent++ {
 		debt, ok := e.failover.Next(partition, now)

@@ -6,8 +6,8 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// decide lets this node's owner decide a request of any node. It makes room for a new key, and sends the recalls.
-// It returns true if credit has come back, so that a retry is worth it at once.
+// decide applies any node's request to a key that this node owns. It evicts if a new key does not fit, and sends
+// recalls. It returns true if this node's own grant was returned, so that an immediate retry may succeed.
 func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (grantReturned bool) {
 	o := e.owner
 	if r.Policy.Split {
@@ -41,7 +41,7 @@ func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (grantRe
 	return grantReturned
 }
 
-// recallGrant asks the holder of granted credit to return it. It says whether the credit is back already.
+// recallGrant asks the holder of a grant to return it, and reports whether it is back already.
 func (e *Engine) recallGrant(now int64, r *owner.Request, recall owner.Recall) (back bool) {
 	holder := e.members.Running(recall.Holder)
 	if holder == nil {
@@ -56,7 +56,7 @@ func (e *Engine) recallGrant(now int64, r *owner.Request, recall owner.Recall) (
 		return false
 	}
 	back = e.serveGrantRecall(now, r.Policy.Limit, r.Key, recall)
-	// After a change of mode the credit goes back to the other store, so a retry would find nothing new.
+	// After a change of mode the grant returns to the other store, so a retry would find nothing new.
 	sameStore := own.def.Load().Split == r.Policy.Split
 	return back && sameStore
 }

@@ -29,11 +29,11 @@ import (
 type (
 	// Network carries an engine's messages to other members.
 	Network = membership.Network
-	// Gossip is what gossip knows: which processes there are.
+	// Gossip lists the processes that gossip sees.
 	Gossip = membership.Gossip
 	// Lost is a node that gossip no longer sees alive.
 	Lost = membership.Lost
-	// Info is the member table and the lease as one node sees them.
+	// Info is the membership view and the lease as one node sees them.
 	Info = membership.Info
 	// MemberInfo is one member as this node sees it.
 	MemberInfo = membership.MemberInfo
@@ -43,18 +43,18 @@ type (
 type Config struct {
 	Node           string  // this member's name
 	Zone           string  // where it runs; backups and voters are spread over the zones; "": a zone of its own
-	Network        Network // nil: a node alone, which owns all keys
+	Network        Network // nil: a standalone node, which owns all keys
 	Ring           ring.Config
 	Tick           time.Duration // sync interval; 100 ms
-	ForwardTimeout time.Duration // the least wait for an owner, see Limit.Take; 50 ms
-	HandoffTimeout time.Duration // longest wait for a hand-off that makes no progress; 2 s
-	Grace          time.Duration // how long nodes without a majority wait to found a cluster; 60 s; negative: for ever
-	Expect         int           // if not 0, a cluster is founded only by more than half as many nodes
+	ForwardTimeout time.Duration // minimum wait for an owner; see package forward; 50 ms
+	HandoffTimeout time.Duration // longest wait for a handoff that makes no progress; 2 s
+	Grace          time.Duration // how long nodes without a majority wait to bootstrap a cluster; 60 s; negative: forever
+	Expect         int           // if not 0, bootstrapping needs more than half as many nodes
 	MaxMessage     int           // bytes; 1200
 	MaxKeys        int           // keys that this node owns; 1 << 20, or no bound if MaxMemory is set
 	MaxMemory      int64         // bytes of keys and what is stored of them; 0: no bound
-	Overflow       Overflow      // what a new key gets when there is no room
-	Saves          bool          // nodes have state files, which hold keys without room
+	Overflow       Overflow      // what a new key gets when memory is full
+	Saves          bool          // nodes have state files, which keep the keys that do not fit
 	Logger         *slog.Logger  // nil: discards
 
 	// SpreadValues places values and throttles on all members, by their slots. Otherwise one member owns them all.
@@ -85,10 +85,10 @@ func (c *Config) partitions() int {
 	return c.Ring.Partitions + kv.Partitions
 }
 
-// ttl is how long credit and leases last, in ns. With less than half a second, a busy processor would end them.
+// ttl is how long grants and leases last, in ns. Below half a second, scheduling delays would make them expire.
 func (c *Config) ttl() int64 { return int64(max(5*c.Tick, time.Second/2)) }
 
-// allowanceLease is how long a node may use standing credit without an answer of the owner, in ns: 2 s by default.
+// allowanceLease is how long a node may spend allowances without hearing from their owner, in ns: 2 s by default.
 func (c *Config) allowanceLease() int64 { return 4 * c.ttl() }
 
 // Engine decides for one node. It is safe for concurrent use, and must not be copied.
@@ -124,7 +124,7 @@ type Engine struct {
 
 	lastTick int64 // only the tick uses it
 
-	acceptedUnknown atomic.Bool // another node has got standing credit for a limit that is not defined here
+	acceptedUnknown atomic.Bool // another node holds an allowance for a limit that is not defined here
 
 	restored   atomic.Bool  // a state file was read
 	followed   atomic.Int64 // membership.Routes.Since at the last followMembers
@@ -133,7 +133,7 @@ type Engine struct {
 	closedAt   atomic.Int64 // from then on no new request is decided
 }
 
-// New makes an engine. Run starts its loops. Until SetGossip is called it has no members.
+// New returns an engine. Run starts it. It has no members until SetGossip is called.
 func New(cfg Config) *Engine { return newEngine(cfg, newLoops()) }
 
 func newEngine(cfg Config, loops driver) *Engine {
@@ -174,7 +174,7 @@ func (e *Engine) initMembers() {
 		Spawn:          e.loops.spawn,
 		Wake:           e.loops.wake,
 		OnView:         e.onView,
-		Recovered:      func(cause any) { e.Recovered("the election of the coordinator", cause) },
+		Recovered:      func(cause any) { e.Recovered("the leader election", cause) },
 	})
 	if !e.alone() {
 		cfg.Network = e.members.Network()
@@ -216,7 +216,7 @@ func (e *Engine) initOwners() {
 	}
 	e.split = owner.New(decide, store)
 
-	// Unlike a share, an owned key has the whole limit, a backup, and credit at other nodes.
+	// Unlike a share, an owned key has the whole limit, a backup, and escrow at other nodes.
 	decide.Policy = e.policyFor
 	if !e.alone() {
 		decide.LowBalance = e.lowBalance
@@ -260,7 +260,7 @@ func (e *Engine) initForwarding() {
 // Budget returns the account of this node's memory.
 func (e *Engine) Budget() *budget.Budget { return e.budget }
 
-// recallTimeout is how long an owner waits for recalled credit, in ns. It is half of what a request waits for the owner.
+// recallTimeout is how long an owner waits for recalled escrow, in ns: half as long as a request waits for the owner.
 func (e *Engine) recallTimeout(now int64) int64 {
 	wait := e.members.Farthest.Wait(int64(e.cfg.ForwardTimeout) / 2)
 	if e.members.Busy(now) {
@@ -302,8 +302,8 @@ func (def *definition) place(key string) (hash uint64, partition int) {
 	return hash, e.privatePartition(hash)
 }
 
-// placesPrivately says that no other node has to agree on the partitions of a limit's keys.
-// Then the quicker hash of package keytable will do.
+// placesPrivately reports whether no other node has to agree on the partitions of a limit's keys, so that the faster
+// hash of package keytable will do.
 func (e *Engine) placesPrivately(limit string) bool {
 	return e.alone() && e.cfg.Ring.Seed == 0 && !e.slots.Places(limit)
 }
@@ -321,21 +321,21 @@ func (e *Engine) messageSize() int { return int(e.maxMessage.Load()) }
 // SetGossip updates what gossip knows. The engine retains v. Call it from one goroutine at a time.
 func (e *Engine) SetGossip(v Gossip) { e.members.SetGossip(v) }
 
-// Ready is closed when the node is in the member table, has a lease and has got its keys.
+// Ready is closed once the node is in the membership view, holds a lease and has received its partitions.
 func (e *Engine) Ready() <-chan struct{} { return e.members.Ready() }
 
 // Info describes the members and the lease now.
 func (e *Engine) Info() Info { return e.members.Info(e.Now(), e.cfg.ttl()) }
 
-// Leave returns the credit that this node holds, and asks the coordinator to give its partitions to others.
-// The node goes on deciding. Close it when Left says so.
+// Leave returns this node's escrow, and asks the leader to move its partitions to other members. The node keeps
+// deciding. Call Close once Left returns true.
 func (e *Engine) Leave() {
 	e.returnEscrow()
 	e.members.Leave()
 }
 
-// Left says that the node has handed over its keys and its vote after Leave, or that nobody can take them.
-// New takes then end with ErrClosed. Those under way get their answers first, and debts are paid.
+// Left reports whether the node has handed off its keys and its vote after Leave, or has found nobody to take them. New
+// takes then fail with ErrClosed. Requests in flight are answered first, and debts are paid.
 func (e *Engine) Left() bool {
 	now := e.Now()
 	if e.members.Left() {
@@ -353,7 +353,7 @@ func (e *Engine) Left() bool {
 	return settled || now > e.closedAt.Load()+patience
 }
 
-// Close ends the loops, and the requests that wait. Call Leave first to hand the keys over.
+// Close stops the engine's goroutines and ends all waiting requests. Call Leave first to hand off the keys.
 func (e *Engine) Close() {
 	e.closedAt.CompareAndSwap(0, e.Now())
 	for _, l := range lazymap.All(&e.limits) {

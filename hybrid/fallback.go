@@ -12,8 +12,8 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
-// pairTimeout is how long one of two members goes without a lease before it uses the whole limit.
-// It cannot tell a dead host from a cut, and hosts die more often than links.
+// pairTimeout is how long one of two members goes without a lease before it enforces the whole limit. It cannot tell a
+// crash from a network partition, and hosts fail more often than links.
 const pairTimeout = int64(3 * time.Second)
 
 var errRefundUnknown = fmt.Errorf("%w; the refund will probably count, so do not repeat it", ErrUnreachable)
@@ -24,7 +24,7 @@ func (r *request) fallBack(now int64) {
 	if r.inBackground() {
 		return
 	}
-	if r.takeGranted(now) { // an answer has brought credit meanwhile
+	if r.takeGranted(now) { // an answer has brought a grant meanwhile
 		return
 	}
 	if e.closed() || r.limit.gone.Load() {
@@ -84,7 +84,7 @@ func (r *request) deferToOwner(now int64) {
 	}
 }
 
-// failUnreachable ends a request that only the owner can carry out. The answer has what this node knows, for a peek.
+// failUnreachable ends a request that only the owner can apply. For a peek, the answer holds the last known balance.
 func (r *request) failUnreachable(known failover.Balance, now int64) {
 	r.result.Err = ErrUnreachable
 	r.result.Source = SourceShare
@@ -117,7 +117,7 @@ func (r *request) takeWithoutOwner(known failover.Balance, now int64) {
 	}
 }
 
-// takeFromShare decides by this node's share of the limit, or follows a stand-in. What it lets in is a debt.
+// takeFromShare decides from this node's share of the limit, or follows an acting owner. Allowed tokens become a debt.
 func (r *request) takeFromShare(known failover.Balance, now int64) {
 	e, d := r.limit.e, &r.result
 	nodes := e.sharers(now)
@@ -160,7 +160,7 @@ func (e *Engine) sharers(now int64) int {
 // unanswered returns the tokens of the key that its owner may have counted without this node's knowledge.
 func (r *request) unanswered() owner.Unanswered {
 	u := r.limit.e.forwarder.Unanswered(&r.Request, cmp.Or(r.awaited, r.to))
-	// The answer may arrive on another goroutine just after the timeout. Its ask is then no longer on the way.
+	// The answer may arrive on another goroutine just after the timeout, so the forwarder may no longer list it.
 	mayGetAnswer := r.awaited != nil || r.route == abandoned
 	timedOut := r.Op == owner.Take && r.began != 0 && mayGetAnswer
 	if timedOut && u.Tokens < r.N {
@@ -169,9 +169,9 @@ func (r *request) unanswered() owner.Unanswered {
 	return u
 }
 
-// known returns the last balance that this node knows of the key, less the credit that it has spent since.
-// The newest of three sources counts: the fallback's table, a record of the key here, or the standing account.
-// The balance leaves out the unanswered tokens, so that no request is counted against itself.
+// known returns the key's last known balance, less the escrow that this node has spent since. It uses the newest of
+// three sources: the failover table, a local record of the key, and the allowance's account. Unanswered tokens are left
+// out, so that no request is counted against itself.
 func (r *request) known(unanswered owner.Unanswered, now int64) failover.Balance {
 	e := r.limit.e
 	heard := e.failover.Balance(&r.Request, now)
@@ -184,7 +184,7 @@ func (r *request) known(unanswered owner.Unanswered, now int64) failover.Balance
 		b.Free = b.Rule.Limit() - max(0, d.Used)
 		b.Next = d.Next
 		b.ResetAfter = d.ResetAfter
-		if at >= account.SpentAt { // the record may have the uses of a sync whose reply is lost
+		if at >= account.SpentAt { // the record may have the deltas of a sync whose reply is lost
 			spent = account.Unsent
 		}
 	}
@@ -215,7 +215,7 @@ func (r *request) known(unanswered owner.Unanswered, now int64) failover.Balance
 	return b
 }
 
-// describeKnown begins the result anew, with the numbers of a known balance.
+// describeKnown resets the result to the numbers of a known balance.
 func (r *request) describeKnown(b failover.Balance, now int64) {
 	r.result = Decision{}
 	r.def.describe(&r.result, grant.Balance{Remaining: b.Remaining(now), ResetAfter: b.Reset(now), AsOf: b.At})

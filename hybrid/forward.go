@@ -12,8 +12,8 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
-// forwardedRequest is a request that waits for an owner. The answer, a stand-in, the timeout and the caller's context race
-// to end it.
+// forwardedRequest is a request that waits for an owner. The owner's answer, an acting owner's answer, the timeout and
+// the caller's context race to end it.
 type forwardedRequest struct {
 	request
 	fwd     forward.Request
@@ -66,7 +66,7 @@ func (s *forwardedRequest) asPending() *Pending {
 	return &s.pending
 }
 
-// ask sends a copy of r to its owner. It returns nil if no owner is available.
+// forward sends a copy of r to its owner. It returns nil if no owner is available.
 func (r *request) forward(now int64, then func(*request)) *forwardedRequest {
 	e := r.limit.e
 	waitsLong := r.waitsForFailover(now)
@@ -99,7 +99,7 @@ func (r *request) copyToSend(then func(*request)) *forwardedRequest {
 	s := &forwardedRequest{request: *r, then: then}
 	s.route = forwarded
 	if r.Op != owner.Report {
-		s.Key = strings.Clone(r.Key) // the caller's key may lie in a buffer
+		s.Key = strings.Clone(r.Key) // the caller may reuse the key's memory
 	}
 	if then == nil {
 		s.done = make(chan struct{})
@@ -120,7 +120,7 @@ func (r *request) copyToSend(then func(*request)) *forwardedRequest {
 	return s
 }
 
-// mayUseActing says that a stand-in may decide the request: a take, also one of cost 0.
+// mayUseActing reports whether an acting owner may decide the request. Only takes qualify, including those of cost 0.
 func (r *request) mayUseActing() bool {
 	isTake := r.Op == owner.Take || r.checksOnly()
 	return isTake && r.Idempotency == nil && r.def.spec.Fallback == spec.FallbackShare
@@ -128,7 +128,7 @@ func (r *request) mayUseActing() bool {
 
 func (r *request) checksOnly() bool { return r.Op == owner.Check && r.N == 0 }
 
-// class says with which other requests this one may share a message.
+// class selects the lane, and so the requests with which this one may share a message.
 func (r *request) class() forward.Class {
 	switch {
 	case awaitsBackup(&r.Request):
@@ -139,7 +139,7 @@ func (r *request) class() forward.Class {
 	return forward.Plain
 }
 
-// wait returns the request with its result.
+// wait blocks until the request has its result, and returns it.
 func (s *forwardedRequest) wait(ctx context.Context) *request {
 	e := s.limit.e
 	switch e.loops.await(ctx, s.done) {
@@ -158,7 +158,7 @@ func (s *forwardedRequest) wait(ctx context.Context) *request {
 	return s.outcome
 }
 
-// end delivers the result that r has. r is the request of s, or a copy of it.
+// end delivers the result of r, which is the request of s or a copy of it.
 func (s *forwardedRequest) end(r *request, now int64) {
 	if r.answer.Status == owner.Full {
 		r.overflow(now)
@@ -176,7 +176,7 @@ func (s *forwardedRequest) end(r *request, now int64) {
 	}
 }
 
-// Answered takes in the outcome of an attempt. Package forward calls it.
+// Answered implements forward.Handler.
 func (s *forwardedRequest) Answered(d *owner.Decision, now int64) {
 	e := s.limit.e
 	s.learn(d, s.fwd.Sent, now)
@@ -202,7 +202,7 @@ func (s *forwardedRequest) Answered(d *owner.Decision, now int64) {
 	r.answer = *d
 	r.sent, r.at = s.fwd.Sent, s.fwd.Decided
 	fromGrant := false
-	if d.Status == owner.Denied { // another answer may have brought credit meanwhile
+	if d.Status == owner.Denied { // another answer may have brought a grant meanwhile
 		fromGrant = r.takeGranted(now)
 	}
 	switch {
@@ -231,30 +231,31 @@ func (s *forwardedRequest) resendRefund(now int64) {
 	e.owe(next, now)
 }
 
-// worthRetrying says that an attempt has decided nothing, and that the request still waits.
+// worthRetrying reports whether an attempt was inconclusive and its caller is still waiting.
 func (s *forwardedRequest) worthRetrying(outcome owner.Status) bool {
 	if outcome == owner.Unknown {
-		// The request may have been carried out, and a second refund would let too much in.
+		// The request may have been applied, and a second refund would admit too much.
 		mayRefundTwice := s.Op == owner.Refund && s.Idempotency == nil
 		return !mayRefundTwice && !s.reached(ending)
 	}
 	return outcome == owner.Retry && !s.reached(ending)
 }
 
-// TimedOut turns to a stand-in or the fallback, although the owner may still carry the request out.
-// Package forward calls it.
+// TimedOut implements forward.Handler. It turns to an acting owner or the fallback, although the owner may still apply
+// the request.
 func (s *forwardedRequest) TimedOut(now int64) {
 	if waits := s.passToActing(s.fwd.Awaited(), now); !waits {
 		s.giveUp(now)
 	}
 }
 
-// giveUp lets the fallback decide at once. A caller whose time of DecideBy has come calls it too.
+// giveUp lets the fallback decide at once. A caller that has reached its DecideBy time calls it too.
 func (s *forwardedRequest) giveUp(now int64) { s.endWithoutOwner(nil, &owner.Decision{}, now) }
 
-// endWithoutOwner ends a request with the decision of a stand-in, or without one. Only the first call counts.
+// endWithoutOwner ends a request by the fallback, with an acting owner's decision if there is one. Only the first call
+// has an effect.
 func (s *forwardedRequest) endWithoutOwner(acting *membership.Peer, d *owner.Decision, now int64) {
-	// A debt that timed out would be sent again, and might be paid twice. So it goes on waiting for its answer.
+	// A debt that timed out would be sent again and might be paid twice, so it keeps waiting for its answer.
 	keepsWaiting := s.inBackground() && !s.Op.Has(owner.Idempotent)
 	if keepsWaiting {
 		return
@@ -274,10 +275,10 @@ func (s *forwardedRequest) endWithoutOwner(acting *membership.Peer, d *owner.Dec
 	s.end(&r, now)
 }
 
-// correctLate corrects the owner's count after an outcome that nobody waits for any more.
-// The correction becomes a debt, which the engine sends to the owner in the background.
+// correctLate handles an answer that arrives after the request has ended. If the owner's count is now wrong, the
+// correction becomes a debt, which the engine sends in the background.
 func (s *forwardedRequest) correctLate(d *owner.Decision, now int64) {
-	if s.Idempotency != nil { // the outcome stays, for a repeat
+	if s.Idempotency != nil { // the outcome stays, for the caller's retry
 		return
 	}
 	e := s.limit.e
@@ -285,7 +286,7 @@ func (s *forwardedRequest) correctLate(d *owner.Decision, now int64) {
 	switch {
 	case s.Op == owner.Take && d.Status == owner.OK:
 		if s.def.spec.Fallback == spec.FallbackShare {
-			// If the fallback has let the request in, then the owner's count is right, and only the debt must go.
+			// If the share allowed the take, the owner's count is right, and the share's debt must not be paid.
 			if wasInDebt := e.failover.Cancel(&next, false, now); wasInDebt {
 				return
 			}

@@ -7,16 +7,16 @@ import (
 	"time"
 )
 
-// A driver gives an engine its time and its goroutines. The engine itself starts no timer and no goroutine.
-// So a simulation can drive whole clusters on one goroutine.
+// A driver provides an engine's clock and goroutines. The engine itself starts no timer and no goroutine, so a
+// simulation can run whole clusters on one goroutine.
 type driver interface {
 	// now is the time in ns since 1970. It never goes back.
 	now() int64
-	// run begins to call Engine.tick, Engine.poll and the tick of the lease, until close.
+	// run calls Engine.tick, Engine.poll and the lease's tick in the background, until close.
 	run(*Engine)
-	// wake asks for a call of Engine.poll.
+	// wake schedules a call of Engine.poll.
 	wake()
-	// resume asks for a call of Engine.tick, after Engine.fallAsleep has let the ticks pause.
+	// resume schedules a call of Engine.tick, after Engine.fallAsleep has suspended the ticks.
 	resume()
 	// spawn runs a function that may block.
 	spawn(func())
@@ -72,7 +72,7 @@ func (l *loops) now() int64 {
 	return l.anchor.Load() + int64(time.Since(l.epoch))
 }
 
-// addSuspension moves the clock on by the time for which the machine was suspended.
+// addSuspension advances the clock by the time for which the machine was suspended.
 func (l *loops) addSuspension() {
 	l.bootMu.Lock()
 	defer l.bootMu.Unlock()

@@ -12,8 +12,9 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 )
 
-// A key is busy after so many asks within a second. The node then keeps the owner's refusals, and asks for granted
-// credit. A key of this node gets no credit, and needs more asks, because asking for it is a function call.
+// A key becomes hot after this many takes within a second have needed its owner. The node then caches the owner's
+// denials and requests grants. The threshold is higher for the node's own keys, where the owner is a function call
+// away.
 const (
 	hotRemote = 2
 	hotLocal  = 32
@@ -24,34 +25,34 @@ type request struct {
 	owner.Request
 	limit    *Limit
 	def      *definition
-	to       *membership.Peer // who decides; nil: nobody yet
-	awaited  *membership.Peer // who has not answered an attempt in time; another node than to, if the key has moved
-	acting   *membership.Peer // who has decided in its place; nil: nobody
-	entry    *grant.Entry     // nil: the key is not busy
+	to       *membership.Peer // the owner; nil: none yet
+	awaited  *membership.Peer // the node whose attempt has timed out; it differs from to if the key has moved
+	acting   *membership.Peer // the acting owner that has decided; nil: none
+	entry    *grant.Entry     // nil: the key is not hot
 	purpose  Purpose
 	route    route
 	resolved catalog.Resolution // of the key's overrides, when the request began
 	answer   owner.Decision
 	deadline int64 // when the caller of a take stops waiting; 0: never
-	began    int64 // when the owner was first asked; 0: never
-	sent     int64 // when the owner was asked for the answer
+	began    int64 // when the request was first forwarded; 0: never
+	sent     int64 // when the answered attempt was sent
 	at       int64 // when the answer was decided
 	result   Decision
 }
 
-// route says how far a request has travelled for its result.
+// route records where a request got its result.
 type route uint8
 
 const (
 	local     route = iota // this node has decided it at once
 	forwarded              // it has waited for an owner or an acting owner
-	abandoned              // it has stopped waiting, but the owner may still carry it out
+	abandoned              // it has stopped waiting, but the owner may still apply it
 )
 
 // inBackground reports whether nobody waits for the result.
 func (r *request) inBackground() bool { return r.purpose >= background }
 
-// init prepares a request. It returns false if the result is clear without any state.
+// init prepares a request. It returns false if it has set the result, because that does not depend on the key's record.
 func (r *request) init(l *Limit, key string, op owner.Op, n int64) bool {
 	if q := &l.def.Load().Quota; q.Source == quota.Overridden { // a receipt may outlive the override of its take
 		l = handleOf(l.catalog.Chosen(*q))
@@ -129,7 +130,7 @@ func (r *request) fail(err error) {
 	r.result = Decision{Mode: r.def.spec.Mode, RetryAfter: r.limit.e.cfg.Tick, Err: err}
 }
 
-// here says that this node can decide without waiting for another one.
+// here reports whether this node can decide without waiting for another one.
 func (r *request) here() bool {
 	m := r.limit.e.members
 	if r.to != m.Self {
@@ -147,8 +148,8 @@ func (r *request) run(ctx context.Context) *request {
 	return r
 }
 
-// start lets the owner of the key decide a request. It returns nil if r has its result.
-// Otherwise a copy of r waits for the owner, and the callback then gets it. With a nil callback, use forwardedRequest.wait.
+// start has the key's owner decide a request, and returns nil if r has its result. Otherwise a copy of r is forwarded,
+// and is later passed to then. If then is nil, call wait on the returned request.
 func (r *request) start(now int64, then func(*request)) *forwardedRequest {
 	if r.cancelUnsent(now) {
 		return nil
@@ -188,12 +189,12 @@ func (r *request) startThen(now int64, then func(*request)) {
 	}
 }
 
-// mayUseAllowance says that standing credit may serve a take of another node's key.
+// mayUseAllowance reports whether the request is a take that this node's allowance may cover.
 func (r *request) mayUseAllowance() bool {
 	return r.Op == owner.Take && r.def.HasAllowance && r.Idempotency == nil && r.to != r.limit.e.members.Self
 }
 
-// takeAllowance spends standing credit for a take that is counted later.
+// takeAllowance allows a take from the allowance. The caller counts the decision.
 func (r *request) takeAllowance(now int64) bool {
 	if !r.mayUseAllowance() {
 		return false
@@ -221,7 +222,7 @@ func (r *request) cancelUnsent(now int64) bool {
 	return ok
 }
 
-// entryIfHot counts an ask. When that makes the key busy, it returns a new entry for granted credit and refusals.
+// entryIfHot counts a miss. If that makes the key hot, it returns a new entry for its grant and cached denial.
 func (l *Limit) entryIfHot(key string, hash uint64, busy int, now int64) *grant.Entry {
 	if l.def.Load().Transient {
 		return nil
@@ -233,7 +234,7 @@ func (l *Limit) entryIfHot(key string, hash uint64, busy int, now int64) *grant.
 	return l.e.grants.Add(&l.grants, key, now)
 }
 
-// noteMiss notes that credit has not served a take.
+// noteMiss records that escrow did not cover a take.
 func (r *request) noteMiss(busy int, now int64) {
 	if r.entry == nil && r.Idempotency == nil {
 		r.entry = r.limit.entryIfHot(r.Key, r.Hash, busy, now)
@@ -248,9 +249,9 @@ func (r *request) noteMiss(busy int, now int64) {
 	r.entry.Missed(&r.def.Policy, demand, now)
 }
 
-// report adds what the owner must know of this node's credit.
+// report attaches this node's unreported usage of the key's allowance and grant.
 func (r *request) report(now int64) {
-	if r.Idempotency != nil { // an owner reads nothing else of a repeat
+	if r.Idempotency != nil { // an owner would ignore it in a duplicate
 		return
 	}
 	e := r.limit.e
@@ -262,7 +263,7 @@ func (r *request) report(now int64) {
 	}
 }
 
-// wantsGrant says that the request of a busy key asks the owner for granted credit.
+// wantsGrant reports whether the request of a hot key should ask the owner for a grant.
 func (r *request) wantsGrant() bool {
 	e := r.limit.e
 	if !r.def.givesGrants || r.to == e.members.Self || e.leaving.Load() {
@@ -273,10 +274,10 @@ func (r *request) wantsGrant() bool {
 	return needsMore && r.entry.Policy() == &r.def.Policy
 }
 
-// decideHere asks this node's own owner. It returns false if the request has to wait after all.
+// decideHere decides a request for a key that this node owns. It returns false if the request must wait and retry.
 func (r *request) decideHere(now int64) bool {
 	e := r.limit.e
-	// A node alone has no standing credit. So it keeps track only of busy keys and of debts.
+	// A standalone node has no allowances, so it only tracks hot keys and debts.
 	keepsTrack := !e.alone() || r.entry != nil || e.failover.Debts() > 0
 	for {
 		if keepsTrack {
@@ -296,19 +297,19 @@ func (r *request) decideHere(now int64) bool {
 	}
 }
 
-// neverFits says that a take costs more than the burst.
+// neverFits reports whether a take costs more than the burst.
 func (r *request) neverFits() bool { return r.Op == owner.Check && r.N > r.def.spec.Capacity }
 
-// denyForever refuses a take that never fits, without asking the owner.
+// denyForever denies a take that can never fit, without forwarding it.
 func (r *request) denyForever(now int64) {
 	r.describeKnown(r.known(owner.Unanswered{}, now), now)
 	r.result.RetryAfter = bucket.Never
 }
 
-// hasCurrentEntry says that the key is busy, and that its credit and refusal come from the present definition.
+// hasCurrentEntry reports whether the key is hot, and its entry belongs to the current definition.
 func (r *request) hasCurrentEntry() bool { return r.entry != nil && r.entry.Policy() == &r.def.Policy }
 
-// takeGranted spends granted credit for a take that is counted later.
+// takeGranted allows a take from a grant. The caller counts the decision.
 func (r *request) takeGranted(now int64) bool {
 	if r.Op != owner.Take || !r.hasCurrentEntry() {
 		return false
@@ -322,15 +323,15 @@ func (r *request) takeGranted(now int64) bool {
 	return ok
 }
 
-// learn passes an answer to all parts that keep something of the key: standing credit, granted credit and the fallback.
-// A late answer is passed on too.
+// learn updates all that this node caches about the key from an answer, even a late one: the allowance, the grant and
+// the last known balance.
 func (r *request) learn(d *owner.Decision, sent, now int64) {
 	e := r.limit.e
-	if d.Status == owner.Full && r.entry != nil { // the owner has no record, so an earlier refusal is no longer true
+	if d.Status == owner.Full && r.entry != nil { // the owner has no record, so a cached denial is stale
 		r.entry.Invalidate(now)
 	}
 	decided := d.Status == owner.OK || d.Status == owner.Denied
-	if !decided || r.Idempotency != nil { // the answer to a repeat may be a minute old
+	if !decided || r.Idempotency != nil { // the answer to a duplicate may be a minute old
 		return
 	}
 	if !e.alone() && !r.def.Split {

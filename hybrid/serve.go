@@ -15,20 +15,21 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// The kinds of messages that the engine writes itself. Packages ask, replica and members have their own.
+// The kinds of messages that the engine writes itself. Packages forward, allowance, replica and membership have their
+// own.
 const (
 	kindRecall  = 'C'
 	kindPermit  = 'P'
 	kindRelease = 'F'
 )
 
-// ReceiveUrgent takes in what a member sent with Network.SendUrgent.
+// ReceiveUrgent handles a message sent with Network.SendUrgent.
 func (e *Engine) ReceiveUrgent(from string, msg []byte) { e.members.ReceiveUrgent(from, msg) }
 
-// Receive takes in what a member sent with Network.Send. It keeps nothing of msg.
+// Receive handles a message sent with Network.Send. It does not retain msg.
 func (e *Engine) Receive(from string, msg []byte) { e.Serve(from, msg, func([]byte) {}) }
 
-// Serve takes in what a member sent with Network.Request. It calls reply once, now or later. It keeps nothing of msg.
+// Serve handles a message sent with Network.Request. It calls reply once, now or later. It does not retain msg.
 func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 	now := e.Now()
 	in := wire.GetReader(msg)
@@ -79,7 +80,7 @@ func notice(kind uint64, write func(*wire.Writer)) []byte {
 	return slices.Clone(w.Bytes())
 }
 
-// receiveNotice takes in a message that needs no answer. Its kind has been read.
+// receiveNotice handles a one-way message whose kind has been read.
 func (e *Engine) receiveNotice(now int64, kind uint64, in *wire.Reader) {
 	defer in.End(in.Begin())
 	switch kind {
@@ -102,7 +103,7 @@ func (e *Engine) call(to *membership.Peer, msg []byte, done func([]byte, error))
 	return nil
 }
 
-// serveForwarded decides the requests of one message. The reply waits for the backups that have to confirm.
+// serveForwarded decides the requests of one message. The reply waits for any confirmations from backups.
 func (e *Engine) serveForwarded(now int64, in *wire.Reader, reply func([]byte)) {
 	store := e.owner.Store
 	w := wire.GetWriter()
@@ -114,7 +115,7 @@ func (e *Engine) serveForwarded(now int64, in *wire.Reader, reply func([]byte)) 
 		if unconfirmed.Add(-1) >= 0 {
 			return
 		}
-		if void.Load() { // an empty reply is like a lost one. The message has only requests that are safe to repeat.
+		if void.Load() { // an empty reply counts as lost; the message has only requests that are safe to retry.
 			w.Reset()
 		}
 		reply(w.Bytes())
@@ -149,8 +150,8 @@ func (e *Engine) stale(now, sent int64) bool {
 	return now-sent > e.replyTimeout()+e.members.HeartbeatTimeout()
 }
 
-// watchOwnership returns a function that says whether another owner may drop what this node does for a request.
-// A hand-off confirms a record too. But the next owner may have decided meanwhile, and then merges the record.
+// watchOwnership returns a function that reports whether a later owner may drop the effect of a request. A handoff also
+// confirms a record, but if the next owner has decided meanwhile, it merges the record instead of adopting it.
 func (e *Engine) watchOwnership(r *owner.Request) (mayBeDropped func() bool) {
 	if !r.DroppedByMerge() {
 		return func() bool { return false }
@@ -160,7 +161,7 @@ func (e *Engine) watchOwnership(r *owner.Request) (mayBeDropped func() bool) {
 	return func() bool { return e.owner.Store.OwnerEpoch(partition) != epoch }
 }
 
-// serveRequest decides one request of a message. It returns true if the answer must wait until the backup has the record.
+// serveRequest decides one forwarded request. It returns true if the answer must wait for the backup.
 func (e *Engine) serveRequest(now int64, r *owner.Request, d *owner.Decision) (waitsForBackup bool) {
 	r.Hash, r.Partition = e.place(r.Policy.Limit, r.Key)
 	if r.Op == owner.Forget {
@@ -193,7 +194,7 @@ func (e *Engine) serveRequest(now int64, r *owner.Request, d *owner.Decision) (w
 	if d.Status == owner.Denied && r.Policy.Quota != asked {
 		e.capWaitAtOwner(r, d, now)
 	}
-	if r.Op.Has(owner.ReturnsTokens) && d.Status == owner.OK { // a refusal that this node remembers may be wrong now
+	if r.Op.Has(owner.ReturnsTokens) && d.Status == owner.OK { // a cached denial may be stale now
 		e.serveForget(r)
 	}
 	if confirm && concernsBackup(r, d) {
@@ -206,8 +207,8 @@ func (e *Engine) serveRequest(now int64, r *owner.Request, d *owner.Decision) (w
 	return false
 }
 
-// capWaitAtOwner applies Resolution.CapWait for an override that the asking node does not follow. That node has not heard
-// of the override yet, or its clock is past the end already.
+// capWaitAtOwner caps the wait at the end of an override that the forwarding node does not apply, because it has not
+// received the override yet or its clock is already past the end.
 func (e *Engine) capWaitAtOwner(r *owner.Request, d *owner.Decision, now int64) {
 	if l, ok := e.Lookup(r.Policy.Limit); ok {
 		resolved := l.resolveAt(r.Key, now)
@@ -215,7 +216,7 @@ func (e *Engine) capWaitAtOwner(r *owner.Request, d *owner.Decision, now int64) 
 	}
 }
 
-// concernsBackup says that a decision may have changed the record, as the backup knows it.
+// concernsBackup reports whether the backup's copy of the record may lack the effect of a decision.
 func concernsBackup(r *owner.Request, d *owner.Decision) bool {
 	changed := d.Status == owner.OK && !r.Op.Has(owner.ReadOnly)
 	releasedBefore := d.Status == owner.Denied && r.Op == owner.Release // the backup may lack the earlier attempt
@@ -231,7 +232,7 @@ func (e *Engine) useOwnPolicy(r *owner.Request, now int64) {
 		return
 	}
 	if r.Policy.Quota.Source == quota.Overridden && own.Quota.Source != quota.Overridden {
-		return // this node may not have heard of the override yet, and does not know which plan the caller has chosen
+		return // this node may not have received the override yet, and does not know which plan the caller has chosen
 	}
 	debtOfOtherRule := len(r.Debt.Data) > 0 && own.Text != r.Policy.Text
 	if debtOfOtherRule {

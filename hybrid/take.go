@@ -31,7 +31,7 @@ type Purpose uint8
 // The purposes of a request.
 const (
 	Plain Purpose = iota
-	// InOrder is for the takes of a batch. They reach an owner in their order, unless packets are lost.
+	// InOrder is for the takes of a batch. They reach an owner in order, unless packets are lost.
 	InOrder
 
 	// Nobody waits for the result of these.
@@ -48,9 +48,9 @@ func (l *Limit) Take(ctx context.Context, key string, cost int64) (d Decision) {
 	return d
 }
 
-// Begin is the way of every take. It never waits for another node, so a caller can begin many takes at once.
-// Begin returns nil if it has written the decision to d, which must be zero. Otherwise pass the result to Finish,
-// with the same ctx. The owner gets half of the time that ctx leaves, so that an acting owner can still answer.
+// Begin is the path of every take. It never waits for another node, so a caller can begin many takes at once. It
+// returns nil if it has written the decision to d, which must be zero. Otherwise pass the result to Finish, with the
+// same ctx. The owner gets half of the time that ctx leaves, so that an acting owner can still answer.
 //
 // An ordinary take ends at step 4 or 5, without a lock and without an allocation.
 func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, purpose Purpose) *Pending {
@@ -66,7 +66,7 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 		return all.asPending()
 	}
 
-	// 3. Find the plan of the key, and its partition. The partition says which node owns the key.
+	// 3. Find the key's quota and its partition. The partition determines the owner.
 	e := l.e
 	now := e.Now()
 	def := l.def.Load()
@@ -79,13 +79,13 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 
 	open := !l.gone.Load() && !e.closed()
 	fitsBurst := cost > 0 && cost <= def.spec.Capacity
-	if open && resolved.BlockedFor > 0 { // a blocked key gets neither a cell nor credit
+	if open && resolved.BlockedFor > 0 { // a blocked key gets neither a cell nor escrow
 		if def.denyBlocked(d, key, cost, resolved.BlockedFor) {
 			def.observe(d)
 			return nil
 		}
 	} else if open && fitsBurst {
-		// 4. A key of this node that is in recent use has a cell. One compare-and-swap decides.
+		// 4. A recently used key that this node owns has a cell. One compare-and-swap decides.
 		o, policy := e.owner, &def.Policy
 		if def.Split {
 			o, policy = e.split, e.share(def, hash)
@@ -101,7 +101,7 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 			}
 		}
 
-		// 5. For a key of another node, spend credit. The next tick tells the owner.
+		// 5. For another node's key, spend from the allowance or a grant. The next tick reports the delta.
 		if def.takeFromEscrow(d, key, hash, partition, cost, now) {
 			d.RetryAfter = resolved.CapWait(d.RetryAfter, now)
 			def.observe(d)
@@ -109,9 +109,8 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 		}
 	}
 
-	// 6. Let the owner decide. If this node is the owner, it decides now, under the lock of the partition.
-	// Another owner gets a message, and Finish waits. If the owner is silent, the limit's Fallback decides.
-	// For a blocked key nobody is asked.
+	// 6. Let the owner decide. If that is this node, it decides now, under the partition's lock. Otherwise the request
+	// is forwarded, and Finish waits. If the owner is unresponsive, the limit's fallback decides.
 	var r request
 	r.resolved = resolved
 	r.purpose = purpose
@@ -122,7 +121,7 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 			return sent.asPending()
 		}
 	} else if r.result.Blocked {
-		r.noteMiss(hotLocal, now) // a flood makes the key busy, for denyBlocked
+		r.noteMiss(hotLocal, now) // a flood makes the key hot, for denyBlocked
 	}
 
 	// 7. Count the decision. A limit in dry run turns a denial into an admission here.
@@ -132,7 +131,7 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 
 // Pending is a take that Begin has started. Pass it to Limit.Finish once.
 //
-// Exactly one field is set. A Pending lies inside the struct that it points to, so it costs no allocation.
+// Exactly one field is set. A Pending is embedded in the struct that it points to, so it costs no allocation.
 type Pending struct {
 	single *forwardedRequest
 	chain  *All
@@ -147,10 +146,10 @@ func (l *Limit) Finish(ctx context.Context, p *Pending) (d Decision) {
 	return d
 }
 
-// HasReceipts says that the take charges parents too. Such a take is pending even if no other node is asked.
+// HasReceipts reports whether the take also charges parents. Such a take is pending even if nothing is forwarded.
 func (p *Pending) HasReceipts() bool { return p.chain != nil }
 
-// Receipts says what the take did at each limit, after Finish has said OK. It is nil for a limit without a parent.
+// Receipts returns what an allowed take has charged to each limit, after Finish. It is nil without a parent.
 func (p *Pending) Receipts() []Receipt {
 	if p.chain == nil {
 		return nil
@@ -158,7 +157,7 @@ func (p *Pending) Receipts() []Receipt {
 	return p.chain.Receipts(0)
 }
 
-// takeFromEscrow decides a take without the owner of its key, if it can. Only the opening of an account takes a lock.
+// takeFromEscrow decides a take from the allowance or a grant, if it can. Only opening an account takes a lock.
 func (def *definition) takeFromEscrow(d *Decision, key string, hash uint64, partition int, cost, now int64) bool {
 	if !def.HasAllowance || def.Transient {
 		return def.takeHot(d, key, cost, now)
@@ -174,7 +173,7 @@ func (def *definition) takeFromEscrow(d *Decision, key string, hash uint64, part
 	return def.spend(d, accounts.Open(&k, cost, now), cost, now)
 }
 
-// spend decides a take on standing credit, if the account covers it. account may be nil.
+// spend allows a take if the allowance covers it. account may be nil.
 func (def *definition) spend(d *Decision, account *allowance.Account, cost, now int64) bool {
 	if account == nil {
 		return false
@@ -187,7 +186,7 @@ func (def *definition) spend(d *Decision, account *allowance.Account, cost, now 
 	return ok
 }
 
-// takeHot decides a take of a busy key by granted credit, or by the owner's last refusal.
+// takeHot decides a take of a hot key from its grant, or from the owner's cached denial.
 func (def *definition) takeHot(d *Decision, key string, cost, now int64) bool {
 	entry := def.limit.grants.Find(key)
 	if entry == nil || entry.Policy() != &def.Policy {
@@ -208,7 +207,7 @@ func (def *definition) takeHot(d *Decision, key string, cost, now int64) bool {
 	return true
 }
 
-// denyBlocked refuses a take of a blocked key without a lock, if the key is busy. The next tick counts the refusal.
+// denyBlocked denies a take of a blocked key without a lock, if the key is hot. The next tick counts the denial.
 func (def *definition) denyBlocked(d *Decision, key string, cost int64, wait time.Duration) bool {
 	entry := def.limit.grants.Find(key)
 	if entry == nil || entry.Policy() != &def.Policy || cost < 0 { // a negative cost gets its error later
@@ -219,7 +218,7 @@ func (def *definition) denyBlocked(d *Decision, key string, cost int64, wait tim
 	return true
 }
 
-// describeBlock writes the refusal by a block to a decision.
+// describeBlock makes d the denial of a blocked key.
 func (def *definition) describeBlock(d *Decision, wait time.Duration) {
 	d.Mode = def.spec.Mode
 	d.Blocked = true
@@ -227,7 +226,7 @@ func (def *definition) describeBlock(d *Decision, wait time.Duration) {
 	d.ResetAfter = waitWithError(wait)
 }
 
-// describe writes what the limit and the balance of a key say to a decision.
+// describe fills in the fields of d that follow from the limit and the key's balance.
 func (def *definition) describe(d *Decision, b grant.Balance) {
 	d.Mode = def.spec.Mode
 	d.MaxExcess = def.Overshoot

@@ -8,10 +8,10 @@ import (
 // Now is the engine's clock, in ns since 1970. It reads the time of day once, at the start, and never goes back.
 func (e *Engine) Now() int64 { return e.loops.now() }
 
-// Run starts the loops that keep the engine going. Close ends them.
+// Run starts the engine's goroutines. Close stops them.
 func (e *Engine) Run() { e.loops.run(e) }
 
-// timedTick ticks, and counts the time that it took.
+// timedTick runs a tick and records its duration.
 func (e *Engine) timedTick() time.Duration {
 	start := e.Now()
 	e.tick(start)
@@ -21,7 +21,7 @@ func (e *Engine) timedTick() time.Duration {
 	return time.Duration(took)
 }
 
-// tick does what is due every sync interval. Engine.nextDue must know of each job that a node alone has here.
+// tick does the work of each sync interval. Engine.nextDue must cover every job that a standalone node has here.
 func (e *Engine) tick(now int64) {
 	e.noticePause(now)
 	e.foldCells(now)
@@ -39,13 +39,13 @@ func (e *Engine) tick(now int64) {
 	e.tickMemory(now)
 }
 
-// foldCells brings the records and the statistics up to date with the takes that took no lock.
+// foldCells applies the lock-free takes to the records and the statistics.
 func (e *Engine) foldCells(now int64) {
 	e.owner.Fold(now)
 	e.split.Fold(now)
 }
 
-// noticePause logs a gap between two ticks that is long enough to end credit and leases.
+// noticePause logs a gap between two ticks that is long enough for grants and leases to expire.
 func (e *Engine) noticePause(now int64) {
 	gap := now - cmp.Or(e.lastTick, now)
 	e.lastTick = now
