@@ -278,7 +278,7 @@ func (e *Engine) closed() bool { return e.closedAt.Load() != 0 }
 
 // place returns the hash and the partition of a key. They are the same on every node.
 func (e *Engine) place(limit, key string) (hash uint64, partition int) {
-	if limit == budget.MemoTable {
+	if limit == budget.IdempotencyTable {
 		return e.place(owner.KeyOfIdempotencyRecord(key))
 	}
 	if e.slots.Places(limit) { // by hash slot, so that a client can put several keys on one owner

@@ -13,7 +13,7 @@ func TestAKeyUsedOnceIsForwardedOnce(t *testing.T) {
 	for _, u := range a.neighbours(100) {
 		u.passes(1)
 	}
-	kept := a.e.budget.Part(budget.Credit)
+	kept := a.e.budget.Part(budget.Escrow)
 	a.w.sleep(10 * sec)
 	a.check(sent.asks == 100 && kept == 0, "100 keys cost %d messages, and %d bytes at the sender", sent.asks, kept)
 	a.check(home.e.Stats().Owned == 100, "the owner has %+v", home.e.Memory())

@@ -63,7 +63,7 @@ func (e *Engine) fallAsleep() time.Duration {
 
 // nextDue returns a time before which an unused standalone node has no work for the tick.
 func (e *Engine) nextDue(now int64) int64 {
-	hasCellsOrGrants := e.budget.Part(budget.Credit) > 0
+	hasCellsOrGrants := e.budget.Part(budget.Escrow) > 0
 	if hasCellsOrGrants || e.overflow.needsTick() || e.samplesTopKeys() {
 		return now
 	}

@@ -26,5 +26,5 @@ func (e *Engine) checkInvariants() error {
 	e.permits.Recount(&recount)
 	// Scripts and overrides are held outside the engine, and definitions are released by the garbage collector.
 	return e.budget.Audit(&recount,
-		budget.Records, budget.Owned, budget.Backups, budget.Credit, budget.Permits, budget.Denials)
+		budget.Records, budget.Owned, budget.Backups, budget.Escrow, budget.Permits, budget.Denials)
 }

@@ -24,7 +24,7 @@ func TestTheAuditFindsALeak(t *testing.T) {
 	if err := e.checkInvariants(); err != nil {
 		t.Fatal(err)
 	}
-	e.budget.Add(budget.Credit, 1)
+	e.budget.Add(budget.Escrow, 1)
 	if e.checkInvariants() == nil {
 		t.Error("the audit misses a leaked byte")
 	}

@@ -157,7 +157,7 @@ func TestBalancesLeaveMemoryForRecords(t *testing.T) {
 	w.cfg.MaxMemory = 1 << 20
 	n := w.start(3).nodes[0]
 	n.takeEach(1)
-	if got := n.e.budget.Part(budget.Credit); got > w.cfg.MaxMemory*3/10 {
+	if got := n.e.budget.Part(budget.Escrow); got > w.cfg.MaxMemory*3/10 {
 		t.Errorf("balances take %d bytes of %d", got, w.cfg.MaxMemory)
 	}
 }

@@ -1,7 +1,7 @@
 // Package budget bounds the keys and the bytes that the tables of a node hold together.
 //
-// A table asks before it allocates, so the bounds hold with any number of goroutines. Some records must always be
-// stored, such as those that another node hands over. They may exceed the bounds, and leave less room for new keys.
+// A table reserves before it allocates, so the bounds hold with any number of goroutines. Some records must always be
+// stored, such as those of a handoff. They may exceed the bounds, and leave less capacity for new keys.
 // shares.go says how much of the budget each kind of caller gets.
 package budget
 
@@ -18,7 +18,7 @@ type Part int
 // The parts. String returns their labels in metrics.
 const (
 	Records     Part = iota // records of keys that this node decides by itself
-	Credit                  // credit, refusals, and the balances and debts of the fallback
+	Escrow                  // grants, allowances, cells, cached denials, and the balances and debts of the fallback
 	Owned                   // records of keys that this node owns for the cluster
 	Backups                 // records that this node keeps as a backup
 	Permits                 // permits that this process holds
@@ -72,7 +72,7 @@ func (b *Budget) Take(p Part, n int64) bool {
 	return true
 }
 
-// Add takes n bytes without asking. A negative n gives bytes back.
+// Add takes n bytes, even beyond the bound. A negative n releases bytes.
 func (b *Budget) Add(p Part, n int64) {
 	if b == nil || n == 0 {
 		return
@@ -84,7 +84,7 @@ func (b *Budget) Add(p Part, n int64) {
 	}
 }
 
-// TakeKey takes room for a key if there is any. Only the keys of Records and Owned count.
+// TakeKey counts a key if it fits. Only the keys of Records and Owned count.
 func (b *Budget) TakeKey(p Part) bool {
 	if b == nil || !p.hasKeys() {
 		return true
@@ -92,7 +92,7 @@ func (b *Budget) TakeKey(p Part) bool {
 	return take(&b.keys, 1, b.keyBound())
 }
 
-// AddKeys takes room for n keys without asking. A negative n gives room back.
+// AddKeys counts n keys, even beyond the bound. A negative n releases keys.
 func (b *Budget) AddKeys(p Part, n int) {
 	if b != nil && n != 0 && p.hasKeys() {
 		b.keys.Add(int64(n))
@@ -123,7 +123,7 @@ func (b *Budget) Bytes() int64 { return b.bytes.Load() }
 // Part returns the bytes of one part.
 func (b *Budget) Part(p Part) int64 { return b.parts[p].Load() }
 
-// Tight reports whether there is no room for another key, or less than a 32nd of the bytes is left.
+// Tight reports whether no other key fits, or less than a 32nd of the bytes is left.
 func (b *Budget) Tight() bool {
 	return b.Keys() >= b.keyBound() || b.Bytes() > b.byteBound()-b.maxBytes/32
 }

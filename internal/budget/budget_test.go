@@ -9,15 +9,15 @@ import (
 
 func TestBytesEndAtTheBound(t *testing.T) {
 	b := New(0, 100)
-	if !b.Take(Credit, 95) || b.Take(Owned, 6) || !b.Take(Owned, 5) {
+	if !b.Take(Escrow, 95) || b.Take(Owned, 6) || !b.Take(Owned, 5) {
 		t.Errorf("%d bytes are taken, want 95 and 5 but not 6", b.Bytes())
 	}
 	b.Add(Backups, 50)
-	b.Add(Credit, -50)
-	if b.Bytes() != 100 || b.Part(Credit) != 45 || b.Part(Owned) != 5 || b.Part(Backups) != 50 {
-		t.Errorf("%d are used: %d, %d, %d", b.Bytes(), b.Part(Credit), b.Part(Owned), b.Part(Backups))
+	b.Add(Escrow, -50)
+	if b.Bytes() != 100 || b.Part(Escrow) != 45 || b.Part(Owned) != 5 || b.Part(Backups) != 50 {
+		t.Errorf("%d are used: %d, %d, %d", b.Bytes(), b.Part(Escrow), b.Part(Owned), b.Part(Backups))
 	}
-	if b.Take(Credit, 1) {
+	if b.Take(Escrow, 1) {
 		t.Error("what was added beyond the bound does not count")
 	}
 }
@@ -25,13 +25,13 @@ func TestBytesEndAtTheBound(t *testing.T) {
 func TestKeysEndAtTheBound(t *testing.T) {
 	b := New(2, 0)
 	if !b.TakeKey(Records) || !b.TakeKey(Owned) || b.TakeKey(Records) || !b.Tight() {
-		t.Fatalf("%d keys, want 2 and no room", b.Keys())
+		t.Fatalf("%d keys, want 2 and a full budget", b.Keys())
 	}
 	if b.AddKeys(Backups, 5); !b.TakeKey(Backups) || b.Keys() != 2 {
 		t.Error("the keys of a backup count")
 	}
 	if b.AddKeys(Records, -1); b.Tight() || !b.TakeKey(Records) {
-		t.Error("room that was given back is not there")
+		t.Error("released capacity is not available")
 	}
 }
 
@@ -45,7 +45,7 @@ func TestTightComesBeforeFull(t *testing.T) {
 	}
 }
 
-// Two callers never get the same room. Room that is given back can be used again.
+// Two callers never get the same capacity. Capacity that is released can be used again.
 func TestBoundsHoldBesideOthers(t *testing.T) {
 	b := New(50, 1000)
 	var most atomic.Int64

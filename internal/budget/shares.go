@@ -7,11 +7,11 @@ import (
 	"sync/atomic"
 )
 
-// The Redis port and the limits of a node share one budget, but neither can take all room from the other.
+// The Redis port and the limits of a node share one budget, but neither can starve the other.
 //
 // The records of the port take at most half of the keys and of the bytes: a quarter at their owners, and a quarter at
-// their backups. When a member fails, the others may get more than that. That excess takes no room from the limits.
-// When the limits have taken all room, the port may still own a 16th.
+// their backups. When a member fails, the others may get more than that. That excess is not taken from the limits.
+// When the limits have exhausted the budget, the port may still own a 16th.
 
 // The tables with the records of the Redis port. No limit can have these names.
 const (
@@ -19,8 +19,8 @@ const (
 	ThrottleTable = "(CL.THROTTLE)"
 )
 
-// MemoTable has what owners remember of requests with an idempotency key. Its records do not count as keys.
-const MemoTable = "\x00memos"
+// IdempotencyTable holds the idempotency records, which do not count as keys. Its name is part of the wire format.
+const IdempotencyTable = "\x00memos"
 
 // Spaces is the number of spaces of values and throttles.
 const Spaces = 16
@@ -95,8 +95,8 @@ func (b *Budget) ForValues(p Part) int64 {
 	return b.share(32)
 }
 
-// RoomForValues says whether the Redis port may store so many more keys and bytes in a part. It takes nothing.
-func (b *Budget) RoomForValues(p Part, keys, bytes int64) bool {
+// FitsValues says whether the Redis port may store so many more keys and bytes in a part. It takes nothing.
+func (b *Budget) FitsValues(p Part, keys, bytes int64) bool {
 	if keys > 0 && p.hasKeys() {
 		own := b.redis.keys.Load() + keys
 		free := b.Keys()+keys <= b.maxKeys || own <= b.maxKeys/16
@@ -109,9 +109,9 @@ func (b *Budget) RoomForValues(p Part, keys, bytes int64) bool {
 	return free && own <= b.ForValues(p)
 }
 
-// CrowdedForValues says that the Redis port has used half of its room in a part, or that half of all room is used.
+// CrowdedForValues says that the Redis port has used half of its share of a part, or that half of the budget is used.
 func (b *Budget) CrowdedForValues(p Part) bool {
-	return !b.RoomForValues(p, b.maxKeys/4, b.ForValues(p)/2) || b.Keys() > b.maxKeys/2 || b.Bytes() > b.maxBytes/2
+	return !b.FitsValues(p, b.maxKeys/4, b.ForValues(p)/2) || b.Keys() > b.maxKeys/2 || b.Bytes() > b.maxBytes/2
 }
 
 // ForScripts returns the bytes that the part Scripts may take.
@@ -120,12 +120,12 @@ func (b *Budget) ForScripts() int64 { return min(b.share(16), 16<<20) }
 // ForInline returns the bytes that the limits of recent requests may take.
 func (b *Budget) ForInline() int64 { return b.share(8) }
 
-// ForThrottles returns the bytes that the amounts of recent CL.THROTTLE commands may take.
+// ForThrottles returns the bytes that the quotas of recent CL.THROTTLE commands may take.
 func (b *Budget) ForThrottles() int64 { return min(b.share(32), 12<<20) }
 
-// RoomForBalance says whether the fallback may remember the balance of another key. Balances are only hints, and stay
-// for as long as their keys refill. So they must leave most of the room to the records.
-func (b *Budget) RoomForBalance() bool { return !b.Tight() && b.Part(Credit) < b.share(4) }
+// FitsBalance says whether the fallback may remember the balance of another key. Balances are only hints, and stay
+// for as long as their keys refill. So they must leave most of the budget to the records.
+func (b *Budget) FitsBalance() bool { return !b.Tight() && b.Part(Escrow) < b.share(4) }
 
 // ForDebts returns the bytes that the debts of the fallback may take although the budget is full.
 // A paid debt may become a record beyond the bounds. So the reserve ends when a node is a third beyond them.
@@ -136,8 +136,8 @@ func (b *Budget) ForDebts() int64 {
 	return b.share(32)
 }
 
-// ForMemos returns the bytes that the records of MemoTable may take at their owner. Their backups take as much again.
-func (b *Budget) ForMemos() int64 { return b.share(8) }
+// ForIdempotency returns the bytes that idempotency records may take at their owner. Their backups take as much again.
+func (b *Budget) ForIdempotency() int64 { return b.share(8) }
 
 // ForDenials returns the bytes that the part Denials may take, even if the budget is full.
 func (b *Budget) ForDenials() int64 { return min(b.share(64), 32<<20) }

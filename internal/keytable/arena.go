@@ -115,8 +115,8 @@ func (c *contents) count(kind uint32, records, bytes int) {
 		kindBytes -= int(k.size)
 	}
 	c.liveKinds += kindBytes
-	if k.isMemo {
-		c.memos += records
+	if k.isIdempotency {
+		c.unkeyed += records
 	}
 	if k.ofRedis {
 		c.redis.records += records

@@ -50,7 +50,7 @@ type contents struct {
 	freeSlots int      // how many more slots may be used
 	kinds     dictionary
 	records   int
-	memos     int   // of the records; the budget does not count them as keys
+	unkeyed   int   // idempotency records; the budget does not count them as keys
 	liveBytes int   // of the arena, without holes
 	liveKinds int   // bytes of the kinds that have records
 	redis     usage // of the records of the Redis port
@@ -78,7 +78,7 @@ func (t *Table) CountAs(part budget.Part) {
 func (t *Table) Len() int { return t.records }
 
 // keys returns the number of records that the budget counts as keys.
-func (t *Table) keys() int { return t.records - t.memos }
+func (t *Table) keys() int { return t.records - t.unkeyed }
 
 // Bytes returns the memory that the table takes.
 func (t *Table) Bytes() int64 { return t.counted }
@@ -135,7 +135,7 @@ func (t *Table) admit(r *Record, rule storedRule, known, force bool) bool {
 		return false
 	}
 	force = force || known // A record that only moves is never refused.
-	if r.Table == budget.MemoTable {
+	if r.Table == budget.IdempotencyTable {
 		return t.makeRoom(r, rule, force)
 	}
 	if force {

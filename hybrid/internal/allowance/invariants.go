@@ -41,7 +41,7 @@ func (t *Table) Audit(recount *budget.Recount) error {
 	defer t.mu.Unlock()
 	nodes := t.routes.Load().nodes
 	for a := range t.accounts {
-		recount.Add(budget.Credit, accountSize(a.key))
+		recount.Add(budget.Escrow, accountSize(a.key))
 		if most := a.policy.Allowance(nodes); a.ceiling.Load()-a.confirmed > most {
 			return fmt.Errorf("%q may spend %d unconfirmed tokens, but the allowance of one in %d nodes is %d",
 				a.key, a.ceiling.Load()-a.confirmed, nodes, most)

@@ -121,7 +121,7 @@ func (t *Table) move(old *Account, l *link, nodes int) {
 	a.forgetBalance()
 	l.accounts.Put(a.hash, a)
 	t.bytes += accountSize(a.key)
-	t.cfg.Budget.Add(budget.Credit, accountSize(a.key))
+	t.cfg.Budget.Add(budget.Escrow, accountSize(a.key))
 	a.close()
 	a.enqueue()
 	t.expedite(l)

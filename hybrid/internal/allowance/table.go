@@ -234,7 +234,7 @@ func (t *Table) account(l *link, k *Key, allowance, now int64) *Account {
 	if t.bytes+size > maxBytes || t.cfg.Budget.Tight() {
 		return nil
 	}
-	if !t.cfg.Budget.Take(budget.Credit, size) {
+	if !t.cfg.Budget.Take(budget.Escrow, size) {
 		return nil
 	}
 	t.bytes += size
@@ -254,7 +254,7 @@ func (t *Table) drop(a *Account) {
 	a.dropped = true
 	a.link.accounts.Delete(a.hash)
 	t.bytes -= accountSize(a.key)
-	t.cfg.Budget.Add(budget.Credit, -accountSize(a.key))
+	t.cfg.Budget.Add(budget.Escrow, -accountSize(a.key))
 }
 
 // Cancel applies a refund locally by subtracting it from the key's unsent usage, and returns the new balance. It fails

@@ -48,7 +48,7 @@ func (t *Table) debt(p *partition, r *owner.Request, now int64) *debt {
 		return owing
 	}
 	if r.Force {
-		t.budget.Add(budget.Credit, size(r.Key))
+		t.budget.Add(budget.Escrow, size(r.Key))
 	} else if !t.allocate(size(r.Key)) {
 		return nil
 	}
@@ -82,13 +82,13 @@ func (t *Table) allocate(bytes int64) bool {
 	if t.debts.Load() >= t.budget.MaxKeys() {
 		return false
 	}
-	if t.budget.Take(budget.Credit, bytes) {
+	if t.budget.Take(budget.Escrow, bytes) {
 		return true
 	}
 	if t.bytes.Load()+bytes > t.budget.ForDebts() {
 		return false
 	}
-	t.budget.Add(budget.Credit, bytes)
+	t.budget.Add(budget.Escrow, bytes)
 	return true
 }
 
@@ -224,7 +224,7 @@ func (t *Table) Paid(r *owner.Request, done bool, now int64) {
 		}
 		t.debts.Add(-1)
 		t.bytes.Add(-size(owing.key))
-		t.budget.Add(budget.Credit, -size(owing.key))
+		t.budget.Add(budget.Escrow, -size(owing.key))
 		return
 	case done: // more is to be sent
 	case r.Op == owner.Charge: // requeue the tokens ahead of those admitted in the meantime

@@ -7,10 +7,10 @@ func (t *Table) Recount(recount *budget.Recount) {
 	for i := range t.parts {
 		p := t.lock(i)
 		for _, owing := range p.debts {
-			recount.Add(budget.Credit, size(owing.key))
+			recount.Add(budget.Escrow, size(owing.key))
 		}
-		p.balances.Recount(recount, budget.Credit)
-		p.acting.Recount(recount, budget.Credit)
+		p.balances.Recount(recount, budget.Escrow)
+		p.acting.Recount(recount, budget.Escrow)
 		p.mu.Unlock()
 	}
 }

@@ -59,8 +59,8 @@ func nameOf(r *owner.Request) name { return name{r.Policy.Limit, r.Key} }
 func New(partitions int, b *budget.Budget) *Table {
 	t := &Table{budget: b, parts: make([]partition, partitions)}
 	for i := range t.parts {
-		t.parts[i].balances = keytable.New(b, budget.Credit)
-		t.parts[i].acting = keytable.New(b, budget.Credit)
+		t.parts[i].balances = keytable.New(b, budget.Escrow)
+		t.parts[i].acting = keytable.New(b, budget.Escrow)
 	}
 	return t
 }

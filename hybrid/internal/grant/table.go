@@ -140,7 +140,7 @@ func (c *Cache) Add(t *Table, key string, now int64) *Entry {
 	if int64(len(c.entries)) >= min(maxEntries, c.cfg.Budget.MaxKeys()) {
 		return nil
 	}
-	if !c.cfg.Budget.Take(budget.Credit, size(key)) {
+	if !c.cfg.Budget.Take(budget.Escrow, size(key)) {
 		return nil
 	}
 	c.lastID++
@@ -186,7 +186,7 @@ func (c *Cache) Tick(now int64, report func(*Entry)) {
 			return false
 		}
 		e.table.index.Delete(hashOf(e.Key))
-		c.cfg.Budget.Add(budget.Credit, -size(e.Key))
+		c.cfg.Budget.Add(budget.Escrow, -size(e.Key))
 		return true
 	})
 }

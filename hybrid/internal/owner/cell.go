@@ -309,7 +309,7 @@ func (o *Owner) openCell(k *key, r *Request) {
 	if thawed := c.thaw(k); !thawed {
 		return
 	}
-	if !o.budget.Take(budget.Credit, cellSize(c.key)) {
+	if !o.budget.Take(budget.Escrow, cellSize(c.key)) {
 		return
 	}
 	all.Put(c.hash, c)
@@ -322,7 +322,7 @@ func (o *Owner) openCell(k *key, r *Request) {
 func (o *Owner) removeCell(partition int, c *Cell) {
 	o.cells.byPartition[partition].Delete(c.hash)
 	o.cells.open.Add(-1)
-	o.budget.Add(budget.Credit, -cellSize(c.key))
+	o.budget.Add(budget.Escrow, -cellSize(c.key))
 }
 
 // Flush closes the cells of a locked partition, so that its records hold the entire state.

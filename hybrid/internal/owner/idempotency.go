@@ -146,7 +146,7 @@ func (o *Owner) beginIdempotent(p *replica.Partition, now int64, r *Request, d *
 		}
 		*d = Decision{Status: OK, Free: m.decision.Free, Used: m.decision.Used, ResetAfter: m.decision.ResetAfter}
 	case !known:
-		if !o.budget.Overdrawn() && o.cfg.Idempotency.fits(now, call.Scope, o.budget.ForMemos()) {
+		if !o.budget.Overdrawn() && o.cfg.Idempotency.fits(now, call.Scope, o.budget.ForIdempotency()) {
 			return m
 		}
 		d.Status = IdempotencyFull
@@ -203,7 +203,7 @@ func (o *Owner) finishIdempotent(p *replica.Partition, m *idempotencyRecord, k *
 // load reads the record named m.name, and reports whether it exists.
 func (m *idempotencyRecord) load(p *replica.Partition, now int64) bool {
 	var r replica.Record
-	return p.Get(budget.MemoTable, m.name, &r) && now < r.Expires && m.decode(&r)
+	return p.Get(budget.IdempotencyTable, m.name, &r) && now < r.Expires && m.decode(&r)
 }
 
 // store writes the record and ties it to its key. It returns the approximate size of the record.
@@ -216,7 +216,7 @@ func (m *idempotencyRecord) store(p *replica.Partition) int64 {
 }
 
 func (m *idempotencyRecord) tie(p *replica.Partition) {
-	p.Tie(budget.MemoTable, m.name)
+	p.Tie(budget.IdempotencyTable, m.name)
 	p.Tie(KeyOfIdempotencyRecord(m.name))
 }
 
@@ -239,7 +239,7 @@ func (m *idempotencyRecord) encode() *replica.Record {
 		w.Int(int64(x.reset))
 		w.End(group)
 	}
-	return &replica.Record{Table: budget.MemoTable, Key: m.name, Updated: m.last.at, Expires: m.expires,
+	return &replica.Record{Table: budget.IdempotencyTable, Key: m.name, Updated: m.last.at, Expires: m.expires,
 		Data: w.Bytes()}
 }
 

@@ -116,7 +116,7 @@ func (m *idempotencyRecord) countsTwice() bool {
 // before the record of its key waits in Owner.duplicates.
 func (o *Owner) Merged(p *replica.Partition, now int64, r *replica.Record) {
 	waiting := &o.duplicates[p.ID()]
-	if r.Table == budget.MemoTable {
+	if r.Table == budget.IdempotencyTable {
 		name := strings.Clone(r.Key)
 		done := o.undoEarlier(p, now, name)
 		if !done && !slices.Contains(*waiting, name) {
@@ -129,7 +129,7 @@ func (o *Owner) Merged(p *replica.Partition, now int64, r *replica.Record) {
 		if limit == r.Table && key == r.Key {
 			return o.undoEarlier(p, now, name)
 		}
-		return !p.Get(budget.MemoTable, name, new(replica.Record)) // it has expired
+		return !p.Get(budget.IdempotencyTable, name, new(replica.Record)) // it has expired
 	})
 }
 

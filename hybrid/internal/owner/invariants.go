@@ -54,7 +54,7 @@ func (o *Owner) auditCells(partition int, recount *budget.Recount) error {
 		return errors.New("it is closed, but has cells")
 	}
 	for c := range o.cells.byPartition[partition].All {
-		recount.Add(budget.Credit, cellSize(c.key))
+		recount.Add(budget.Escrow, cellSize(c.key))
 	}
 	return nil
 }

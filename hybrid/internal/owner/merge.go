@@ -28,7 +28,7 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 	if budget.IsValueTable(theirs.Table) {
 		return o.cfg.MergeValues(mine, theirs)
 	}
-	if theirs.Table == budget.MemoTable {
+	if theirs.Table == budget.IdempotencyTable {
 		return mergeIdempotency(mine, theirs)
 	}
 	newer, older := mine, theirs

@@ -200,7 +200,7 @@ func (o *Owner) Expires(p *replica.Partition, now int64, r *replica.Record) int6
 	if budget.IsValueTable(r.Table) {
 		return o.cfg.ValueExpires(p, now, r)
 	}
-	if r.Table == budget.MemoTable {
+	if r.Table == budget.IdempotencyTable {
 		return 0
 	}
 	if until := o.cellExpires(now, r); until != 0 {

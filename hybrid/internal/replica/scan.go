@@ -33,4 +33,4 @@ func (s *Store) Scan(ctx context.Context, partition int, f func(table, key strin
 }
 
 // IsInternal reports whether a table holds clearing marks or idempotency records instead of keys.
-func IsInternal(table string) bool { return table == clearedSpaces || table == budget.MemoTable }
+func IsInternal(table string) bool { return table == clearedSpaces || table == budget.IdempotencyTable }
