@@ -49,7 +49,7 @@ func TestTheNodesPoolTheirShares(t *testing.T) {
 		if w.slowest > 100*ms {
 			t.Errorf("a decision took %v", time.Duration(w.slowest))
 		}
-		w.mend()
+		w.restoreLinks()
 		w.sleep(sec)
 		w.verifyQuotas()
 	})
@@ -99,7 +99,7 @@ func TestANewOwnerHoldsBackWhatTheActingOwnerAdmitted(t *testing.T) {
 		o.kill()
 		w.sleep(sec)
 		expect(t, "passed at the new owner", []int{backup.takes("k", 90)}, 20)
-		w.mend()
+		w.restoreLinks()
 		w.sleep(sec)
 		expect(t, "counted after the debts", []int{int(w.counted("k")), int(w.peek("k").Outstanding)}, 90, 0)
 	})
@@ -111,7 +111,7 @@ func TestRepeatedStallsCountNoTokenTwice(t *testing.T) {
 	o := w.owner("k")
 	for range 2 {
 		expect(t, "passed in a stall", []int{third.burst("k", 25)}, 25)
-		w.mend()
+		w.restoreLinks()
 		w.sleep(sec / 2)
 		o.takes("k", 5)
 		w.sleep(2 * tick)
@@ -127,7 +127,7 @@ func TestSlowAnswersCountNoTokenTwice(t *testing.T) {
 		w := quiet(t, 5, 0, inMode(slow(90), Strict, FallbackShare))
 		w.sleep(offset)
 		for _, n := range w.others("k")[:2] {
-			n.askDelay = 60 * ms
+			n.forwardDelay = 60 * ms
 			n.take("k", 20, func(d Decision) {
 				if !d.OK {
 					t.Errorf("offset %v: a slow take was refused: %+v", time.Duration(offset), d)
@@ -146,7 +146,7 @@ func TestATakeThatFollowsItsKeyCountsOnce(t *testing.T) {
 		w := quiet(t, 5, 0, inMode(slow(90), Strict, FallbackShare))
 		o := w.owner("k")
 		w.pause(pause, o)
-		o.askDelay = 100 * ms
+		o.forwardDelay = 100 * ms
 		o.take("k", 20, func(Decision) {})
 		w.sleep(3 * tick)
 		w.expectInEachPool(fmt.Sprint("pause ", time.Duration(pause)), 70)
@@ -168,7 +168,7 @@ func (w *world) expectInEachPool(when string, tokens int64) {
 
 // Credit covers the second key of a take-all at first, and is gone when the wait for the first key ends.
 func TestATakeAllWaitsOnceForASilentOwner(t *testing.T) {
-	w := leasedWorld(t, 5, perMinute(100))
+	w := allowanceWorld(t, 5, perMinute(100))
 	o, _, third := w.roles("k")
 	first := third.user("k")
 	second := first.neighbours(1)[0]
@@ -226,19 +226,19 @@ func TestThePoolGetsTokensBack(t *testing.T) {
 	u.refund(50)
 	w.sleep(roundTrip)
 	u.passes(90)
-	u.refused(1)
+	u.denied(1)
 }
 
 // The stand-in says yes, but only after the share has refused.
 func TestALateYesOfAStandInCostsNothing(t *testing.T) {
 	w, backup, third := stall(t, slow(90), 0)
-	third.ask("k", 1)
+	third.takeSync("k", 1)
 	muted := w.lose
 	w.lose = func(from, to *simNode, kind byte) bool {
 		askOfBackup := from == backup && kind == forward.Kind
 		return muted(from, to, kind) || askOfBackup
 	}
-	if d := third.ask("k", 80); d.OK {
+	if d := third.takeSync("k", 80); d.OK {
 		t.Fatalf("the share has let 80 in: %+v", d)
 	}
 	w.lose = muted
@@ -333,7 +333,7 @@ func TestATimeoutThatOvertakesTheAnswerRefusesNobody(t *testing.T) {
 	for name, timeOut := range timeouts {
 		w := quiet(t, 5, 0, inMode(slow(90), Strict, FallbackShare))
 		_, _, third := w.roles("k")
-		third.askDelay = 70 * ms
+		third.forwardDelay = 70 * ms
 		var take request
 		var ended *request
 		take.init(third.limit, "k", owner.Take, 60)

@@ -15,7 +15,7 @@ func TestUsageDelayedByANetworkPartitionKeepsItsTime(t *testing.T) {
 }
 
 func delayUsage(t *testing.T, seed uint64) {
-	w := newWorld(t, seed, 5, limitOf("fixed_window", 100, 5*time.Second), 20).start(4).lease()
+	w := newWorld(t, seed, 5, limitOf("fixed_window", 100, 5*time.Second), 20).start(4).giveAllowances()
 	a := w.nodes[3]
 	w.isolate(a)
 	w.detect()
@@ -29,7 +29,7 @@ func delayUsage(t *testing.T, seed uint64) {
 	w.sever(a, w.nodes[4])
 	w.revive(w.nodes[4]) // one more view, which no longer contains the node
 	w.run(10*sec + tick)
-	w.mend()
+	w.restoreLinks()
 	w.sleep(3 * tick)
 	w.heal()
 	w.sleep(3 * sec)

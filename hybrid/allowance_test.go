@@ -61,8 +61,10 @@ func (w *world) countSent(kind byte) *int {
 	return sent
 }
 
-// leasedWorld is a quiet world in which all nodes have allowances.
-func leasedWorld(t testing.TB, nodes int, s Spec) *world { return quiet(t, nodes, 0, s).lease() }
+// allowanceWorld is a quiet world in which all nodes have allowances.
+func allowanceWorld(t testing.TB, nodes int, s Spec) *world {
+	return quiet(t, nodes, 0, s).giveAllowances()
+}
 
 // decides reports whether the node currently decides for a key.
 func (n *simNode) decides(key string) bool {
@@ -94,13 +96,13 @@ func TestUnconfirmedUsageIsBounded(t *testing.T) {
 	}{{2, 0, 50}, {3, 0, 25}, {10, 0, 5}, {3, 0.2, 35}} {
 		s := perMinute(100)
 		s.Overshoot = c.overshoot
-		w := leasedWorld(t, c.nodes, s)
+		w := allowanceWorld(t, c.nodes, s)
 		a := w.others("k")[0].user("k")
 		w.holdSyncs()
 		first := a.spendAllowance()
 		w.sleep(5 * tick)
 		unconfirmed := a.spendAllowance()
-		w.mend()
+		w.restoreLinks()
 		w.sleep(2 * tick)
 		expect(t, fmt.Sprint(c), []int{first, unconfirmed, a.spendAllowance()}, c.want, 0, c.want)
 	}
@@ -111,19 +113,19 @@ func TestOneSyncForEachOwnerAndTick(t *testing.T) {
 	w, users := a.w, a.neighbours(20)
 	a.passes(1)
 	w.sleep(2 * tick)
-	syncs, forwarded := w.countSent(allowance.KindSync), a.asked()
+	syncs, forwarded := w.countSent(allowance.KindSync), a.forwarded()
 	for range 20 {
 		for _, u := range users {
 			u.passesAtOnce(1)
 		}
 		w.sleep(tick / 2)
 	}
-	a.check(*syncs >= 9 && *syncs <= 11 && a.asked() == forwarded, "%d syncs in ten ticks", *syncs)
+	a.check(*syncs >= 9 && *syncs <= 11 && a.forwarded() == forwarded, "%d syncs in ten ticks", *syncs)
 }
 
 func TestAConfirmationDoesNotRenewALowBalanceKey(t *testing.T) {
 	t.Run("sync", func(t *testing.T) {
-		home, a, _ := leasedUsers(t, perMinute(100))
+		home, a, _ := allowanceUsers(t, perMinute(100))
 		home.passes(45)
 		a.passesAtOnce(10)
 		a.w.sleep(2 * tick)
@@ -131,7 +133,7 @@ func TestAConfirmationDoesNotRenewALowBalanceKey(t *testing.T) {
 		a.check(a.passes(1).Remaining == 44, "a low-balance key is not described exactly")
 	})
 	t.Run("forwarded request", func(t *testing.T) {
-		home, a, _ := leasedUsers(t, perMinute(100))
+		home, a, _ := allowanceUsers(t, perMinute(100))
 		a.w.holdSyncs()
 		a.spendAllowance()
 		home.passes(30)
@@ -141,7 +143,7 @@ func TestAConfirmationDoesNotRenewALowBalanceKey(t *testing.T) {
 }
 
 func TestAKeyLeavesTheLowBalanceSetAtThreeQuarters(t *testing.T) {
-	home, a, _ := leasedUsers(t, testSpec(10, 100))
+	home, a, _ := allowanceUsers(t, testSpec(10, 100))
 	a.keepSyncing()
 	home.passes(90)
 	a.w.sleep(6 * sec)
@@ -152,7 +154,7 @@ func TestAKeyLeavesTheLowBalanceSetAtThreeQuarters(t *testing.T) {
 
 func TestTheOwnerRecallsBeforeTheLastTokens(t *testing.T) {
 	for _, algorithm := range []string{"token_bucket", "fixed_window", "sliding_window", "sliding_log"} {
-		home, a, b := leasedUsers(t, limitOf(algorithm, 100, time.Minute))
+		home, a, b := allowanceUsers(t, limitOf(algorithm, 100, time.Minute))
 		a.w.holdSyncs()
 		recalls := a.w.countSent(allowance.KindRecall)
 		b.passesAtOnce(10)
@@ -162,7 +164,7 @@ func TestTheOwnerRecallsBeforeTheLastTokens(t *testing.T) {
 }
 
 func TestAnAllowanceEndsWithItsLease(t *testing.T) {
-	home, a, _ := leasedUsers(t, perMinute(100))
+	home, a, _ := allowanceUsers(t, perMinute(100))
 	w := a.w
 	a.passesAtOnce(1)
 	w.sleep(2 * tick)
@@ -178,12 +180,12 @@ func TestAnAllowanceEndsWithItsLease(t *testing.T) {
 }
 
 func TestAnUnresponsiveNodeIsChargedOnlyWhenItReports(t *testing.T) {
-	home, a, b := leasedUsers(t, perMinute(100))
+	home, a, b := allowanceUsers(t, perMinute(100))
 	w := a.w
 	w.mute(a.simNode)
 	expect(t, "passed", []int{a.spendAllowance(), b.takes("k", 200)}, 25, 100)
 	home.check(w.slowest < int64(home.e.cfg.ForwardTimeout), "a decision took %v", time.Duration(w.slowest))
-	w.mend()
+	w.restoreLinks()
 	w.sleep(3 * tick)
 	home.has(-25)
 }
@@ -192,7 +194,7 @@ func TestAnOwnerAcceptsOnlyItsOwnDefinition(t *testing.T) {
 	overshoots := perMinute(100)
 	overshoots.Overshoot = 0.5
 	for _, s := range []Spec{perMinute(1000), overshoots} {
-		_, a, b := leasedUsers(t, perMinute(100))
+		_, a, b := allowanceUsers(t, perMinute(100))
 		a.define(s)
 		for range 5 {
 			a.check(!a.hasAllowance() && b.hasAllowance(), "only the node with the owner's definition should have an allowance")
@@ -203,7 +205,7 @@ func TestAnOwnerAcceptsOnlyItsOwnDefinition(t *testing.T) {
 
 func TestAChangeOfTheLimitRevokesAllowances(t *testing.T) {
 	for _, tokens := range []int{60, 200} {
-		home, a, b := leasedUsers(t, perMinute(100))
+		home, a, b := allowanceUsers(t, perMinute(100))
 		a.w.holdSyncs()
 		a.spendAllowance()
 		b.passesAtOnce(10)
@@ -214,16 +216,16 @@ func TestAChangeOfTheLimitRevokesAllowances(t *testing.T) {
 }
 
 func TestALoweredLimitGivesIdleKeysALowBalance(t *testing.T) {
-	home, a, _ := leasedUsers(t, perMinute(100))
+	home, a, _ := allowanceUsers(t, perMinute(100))
 	home.passes(40)
 	home.change(perMinute(60))
 	a.w.sleep(2 * tick)
-	a.w.lease()
+	a.w.giveAllowances()
 	expect(t, "allowances", []int{a.spendAllowance(), a.neighbours(1)[0].spendAllowance()}, 0, 15)
 }
 
 func TestANewOwnerAssumesThatAllHoldAllowances(t *testing.T) {
-	w, spent := leasedWorld(t, 4, perMinute(100)), 0
+	w, spent := allowanceWorld(t, 4, perMinute(100)), 0
 	w.holdSyncs()
 	for _, n := range w.others("k") {
 		spent += n.user("k").spendAllowance()
@@ -233,11 +235,11 @@ func TestANewOwnerAssumesThatAllHoldAllowances(t *testing.T) {
 }
 
 func TestANewOwnerFindsTheLowBalanceKeysThatItGets(t *testing.T) {
-	w := leasedWorld(t, 4, perMinute(100))
+	w := allowanceWorld(t, 4, perMinute(100))
 	w.owner("k").user("k").passes(80)
 	w.retire(w.owner("k"), "k")
 	w.sleep(2 * sec)
-	for _, n := range w.lease().others("k") {
+	for _, n := range w.giveAllowances().others("k") {
 		u := n.user("k")
 		expect(t, n.name, []int{u.spendAllowance(), u.neighbours(1)[0].spendAllowance()}, 0, 25)
 	}
@@ -245,7 +247,7 @@ func TestANewOwnerFindsTheLowBalanceKeysThatItGets(t *testing.T) {
 
 func TestAHandoffCountsUsageOnce(t *testing.T) {
 	for _, lost := range []string{"syncs", "replies"} {
-		w := leasedWorld(t, 4, perMinute(100))
+		w := allowanceWorld(t, 4, perMinute(100))
 		home := w.owner("k")
 		w.lose = func(from, to *simNode, kind byte) bool {
 			return kind == allowance.KindSync && (lost == "syncs" && to == home || lost == "replies" && from == home)
@@ -270,12 +272,12 @@ func TestResetRefundAndChargeRecallFirst(t *testing.T) {
 		"charge": {func(u user) { u.charge(70) }, 10},
 	} {
 		t.Run(name, func(t *testing.T) {
-			home, a, _ := leasedUsers(t, perMinute(100))
+			home, a, _ := allowanceUsers(t, perMinute(100))
 			a.w.holdSyncs()
 			a.passesAtOnce(20)
 			c.do(home)
 			home.has(c.want)
-			a.w.mend()
+			a.w.restoreLinks()
 			a.w.sleep(3 * tick)
 			home.has(c.want)
 		})
@@ -284,7 +286,7 @@ func TestResetRefundAndChargeRecallFirst(t *testing.T) {
 
 // The node's own key denies only after a recall, by which time the other key has been charged.
 func TestADeniedTakeAllCancelsLocally(t *testing.T) {
-	home, a, _ := leasedUsers(t, perMinute(100))
+	home, a, _ := allowanceUsers(t, perMinute(100))
 	w, far := a.w, home
 	for i := 0; w.owner(far.key) == home.simNode; i++ {
 		far = home.on(fmt.Sprint("far-", i))
@@ -300,14 +302,14 @@ func TestADeniedTakeAllCancelsLocally(t *testing.T) {
 }
 
 func TestARefundFirstCancelsUnsentUsage(t *testing.T) {
-	_, a, _ := leasedUsers(t, ruledBy("100/min,algorithm=fixed_window"))
+	_, a, _ := allowanceUsers(t, ruledBy("100/min,algorithm=fixed_window"))
 	refund := func(n int64, d Decision, ago time.Duration) Decision {
 		return Correction{Refund: true, N: n, Ago: ago}.Apply(a.ctx(), Receipt{Limit: a.l, Key: a.key, Decision: d})
 	}
 	d := a.passesAtOnce(5)
-	asked := a.asked()
+	asked := a.forwarded()
 	got := refund(3, d, 0)
-	a.check(got.OK && got.Remaining == 98 && a.asked() == asked, "the refund was not local: %+v", got)
+	a.check(got.OK && got.Remaining == 98 && a.forwarded() == asked, "the refund was not local: %+v", got)
 	refund(2, d, time.Minute) // of another window
 	a.has(98)
 	a.check(refund(2, d, 0).Source == SourceOwner, "reported usage was cancelled locally")
@@ -315,7 +317,7 @@ func TestARefundFirstCancelsUnsentUsage(t *testing.T) {
 }
 
 func TestAFullOwnerNeitherConfirmsNorRenews(t *testing.T) {
-	home, a, _ := leasedUsers(t, perMinute(100))
+	home, a, _ := allowanceUsers(t, perMinute(100))
 	all := int(home.e.budget.MaxKeys())
 	home.untilAudit = math.MaxInt64 // no table holds these keys
 	home.e.budget.AddKeys(budget.Records, all)
@@ -332,7 +334,7 @@ func TestAFullOwnerNeitherConfirmsNorRenews(t *testing.T) {
 func TestAChangeOfPlanAddsAtMostHalfTheNewBurst(t *testing.T) {
 	s, pro := perMinute(100), perMinute(1000)
 	s.Plans = map[string]Plan{"pro": spec.DefaultPlan(pro)}
-	home, a, b := leasedUsers(t, s)
+	home, a, b := allowanceUsers(t, s)
 	home.as("pro").passes(100)
 	passed := 0
 	for range 5 {
@@ -344,7 +346,7 @@ func TestAChangeOfPlanAddsAtMostHalfTheNewBurst(t *testing.T) {
 }
 
 func TestAFullLowBalanceSetSuspendsTheLimit(t *testing.T) {
-	home, a, b := leasedUsers(t, limitOf("fixed_window", 100, 5*time.Second))
+	home, a, b := allowanceUsers(t, limitOf("fixed_window", 100, 5*time.Second))
 	w := a.w
 	b.keepSyncing()
 	for _, u := range home.neighbours(7100)[1:] {
@@ -360,7 +362,7 @@ func TestAFullLowBalanceSetSuspendsTheLimit(t *testing.T) {
 
 func TestALateReportCostsNoRefill(t *testing.T) {
 	for _, meanwhile := range []int64{0, 40} {
-		home, a, _ := leasedUsers(t, testSpec(10, 100))
+		home, a, _ := allowanceUsers(t, testSpec(10, 100))
 		a.w.holdSyncs()
 		a.passesAtOnce(5)
 		a.w.sleep(8 * tick)
@@ -372,7 +374,7 @@ func TestALateReportCostsNoRefill(t *testing.T) {
 
 func TestALateReportCountsInItsOwnWindow(t *testing.T) {
 	for _, meanwhile := range []int64{0, 40} {
-		home, a, _ := leasedUsers(t, limitOf("fixed_window", 100, time.Second))
+		home, a, _ := allowanceUsers(t, limitOf("fixed_window", 100, time.Second))
 		w := a.w
 		w.holdSyncs()
 		w.run(sec - tick)
@@ -380,7 +382,7 @@ func TestALateReportCountsInItsOwnWindow(t *testing.T) {
 		w.run(sec + tick)
 		a.check(!a.hasAllowance(), "one report would have the usage of two windows")
 		home.passes(meanwhile)
-		w.mend()
+		w.restoreLinks()
 		w.sleep(3 * tick)
 		home.has(float64(100 - meanwhile))
 		a.passesAtOnce(1)
@@ -390,7 +392,7 @@ func TestALateReportCountsInItsOwnWindow(t *testing.T) {
 func TestWhichLimitsHaveAllowances(t *testing.T) {
 	check := func(s Spec, want int) {
 		t.Helper()
-		_, a, _ := leasedUsers(t, s)
+		_, a, _ := allowanceUsers(t, s)
 		told, _ := Allowance(s, 3)
 		expect(t, fmt.Sprint(a.w.rule(s), s.Mode, s.Fallback), []int{a.spendAllowance(), int(told)}, want, want)
 	}
@@ -411,7 +413,7 @@ func TestWhichLimitsHaveAllowances(t *testing.T) {
 func TestAStallingNodeLeavesTheOthersLocal(t *testing.T) {
 	w := newWorld(t, scenarioSeed, 10, Spec{Name: "api", Rate: bucket.Per(100, time.Minute), Burst: 100}, 2000)
 	w.cfg.Ring.Partitions = 31
-	w.start(10).lease().load(1000)
+	w.start(10).giveAllowances().load(1000)
 	slow := w.owner("k")
 	w.waited, w.offered = 0, 0
 	for range 4 {
@@ -424,7 +426,7 @@ func TestAStallingNodeLeavesTheOthersLocal(t *testing.T) {
 }
 
 func TestATakeFromAnAllowanceAllocatesNothing(t *testing.T) {
-	_, a, _ := leasedUsers(t, perMinute(10000))
+	_, a, _ := allowanceUsers(t, perMinute(10000))
 	a.passesAtOnce(1)
 	allocs := testing.AllocsPerRun(2000, func() {
 		if !a.l.Take(context.Background(), a.key, 1).OK {

@@ -28,9 +28,9 @@ func TestDebtOfAnySizeIsPaid(t *testing.T) {
 	for range 12 {
 		n.limit.Charge(n.ctx(), "k", math.MaxInt64)
 	}
-	w.mend()
+	w.restoreLinks()
 	w.sleep(sec)
-	if d := n.ask("k", 1); d.OK || d.Err != nil || d.Source != SourceOwner || n.e.Stats().Debts > 0 {
+	if d := n.takeSync("k", 1); d.OK || d.Err != nil || d.Source != SourceOwner || n.e.Stats().Debts > 0 {
 		t.Errorf("a key in debt: %+v", d)
 	}
 }
@@ -39,7 +39,7 @@ func TestDebtOfAnySizeIsPaid(t *testing.T) {
 func TestDebtIsChargedRateByRate(t *testing.T) {
 	w, n := outage(t, ruledBy("30/s+150/24h"), 0)
 	during := n.paced("k", 60, sec/8)
-	w.mend()
+	w.restoreLinks()
 	w.sleep(sec / 2)
 	got := []int{during, n.takes("k", 30), n.paced("k", 100, sec/8)}
 	expect(t, "passed in the outage, at once after it, and later", got, 50, 30, 70)
@@ -50,7 +50,7 @@ func TestDebtIsPaidOnceThroughARestart(t *testing.T) {
 	expect(t, "passed by fallback", []int{n.takes("k", 10)}, 10)
 	o := w.owner("k")
 	o.kill()
-	w.mend()
+	w.restoreLinks()
 	w.revive(o)
 	w.sleep(3 * sec)
 	w.verifyQuotas()
@@ -63,10 +63,10 @@ func TestALateTakeCountsOnce(t *testing.T) {
 			w := quiet(t, 3, 0, slow(100))
 			o, _, n := w.roles("k")
 			w.lose = func(from, _ *simNode, kind byte) bool { return kind == forward.Kind && (from == o) == answer }
-			if d := n.ask("k", 10); !d.OK || d.Source != SourceShare {
+			if d := n.takeSync("k", 10); !d.OK || d.Source != SourceShare {
 				t.Fatalf("got %+v, want it allowed by share", d)
 			}
-			w.after(late, w.mend)
+			w.after(late, w.restoreLinks)
 			w.sleep(2 * sec)
 			w.verifyQuotas()
 		}
@@ -77,22 +77,22 @@ func TestALateTakeCountsOnce(t *testing.T) {
 func TestOvershootAddsToTheAllowance(t *testing.T) {
 	s := limitOf("fixed_window", 12, time.Minute)
 	s.Overshoot = 0.5
-	home, a, b := leasedUsers(t, s)
+	home, a, b := allowanceUsers(t, s)
 	home.passes(6)
 	for _, u := range []user{a, b} {
 		for range 6 {
 			u.check(u.passesAtOnce(1).MaxExcess == 6, "the decision does not name the overshoot")
 		}
 	}
-	a.refused(1)
-	home.refused(1)
+	a.denied(1)
+	home.denied(1)
 	home.has(-6)
 }
 
 func TestOvershootOfAllNodesAtOnce(t *testing.T) {
 	s := limitOf("fixed_window", 30, time.Minute)
 	s.Overshoot = 0.2
-	w := quiet(t, 3, 0, s).lease()
+	w := quiet(t, 3, 0, s).giveAllowances()
 	for range 20 {
 		for i := range 150 {
 			w.nodes[i%3].take("k", 1, func(Decision) {})
@@ -139,14 +139,14 @@ func TestAnUndoAfterTheFillTimeReturnsNothing(t *testing.T) {
 		o, _, n := w.roles("k")
 		if i%2 == 0 {
 			w.holdRecords()
-			o.ask("k", 10)
+			o.takeSync("k", 10)
 		} else {
 			w.lose = func(from, to *simNode, _ byte) bool { return from == o && to == n }
-			n.ask("k", 10)
+			n.takeSync("k", 10)
 		}
 		w.sleep(3 * sec)
 		o.charge("k", 10)
-		w.mend()
+		w.restoreLinks()
 		w.sleep(3 * tick)
 		if got := o.takes("k", 10); got > 4 {
 			t.Errorf("world %d: %d tokens are back after three ticks", i, got)
@@ -183,13 +183,13 @@ func TestARefundThatComesBackWithItsOwnerCountsOnce(t *testing.T) {
 	home, a, _ := threeUsers(t, slow(100))
 	a.passes(90)
 	a.w.sleep(2 * tick)
-	a.w.cut[[2]int{home.id, a.id}] = true
+	a.w.linkDown[[2]int{home.id, a.id}] = true
 	a.w.holdRecords()
 	a.l.Refund(a.ctx(), a.key, 30)
 	a.w.isolate(home.simNode)
 	a.w.lose = nil
 	a.w.sleep(35 * sec)
-	a.w.mend()
+	a.w.restoreLinks()
 	a.w.sleep(10 * sec)
 	a.has(40)
 }

@@ -46,7 +46,7 @@ func TestSilentOwner(t *testing.T) {
 			!errors.Is(all.Err, want.Err) {
 			t.Errorf("%v, a take-all: %+v", f, all)
 		}
-		w.mend()
+		w.restoreLinks()
 		w.sleep(3 * tick)
 		expect(t, f.String()+": passed afterwards", []int{n.takes("k", 10)}, 5)
 	}
@@ -58,12 +58,12 @@ func TestShareIsAPartOfTheLastBalance(t *testing.T) {
 			w, n := outage(t, s, used)
 			passed := n.takes("k", 100)
 			w.sleep(3 * sec)
-			d := n.ask("k", 1)
+			d := n.takeSync("k", 1)
 			if passed != share || d.OK || d.Err != nil || d.Source != SourceShare || d.RetryAfter <= 0 ||
 				(d.RetryAfter > time.Second) != (used == 90) {
 				t.Errorf("%d used: %d passed, want %d; then %+v", used, passed, share, d)
 			}
-			w.mend()
+			w.restoreLinks()
 			w.sleep(sec)
 			w.verifyQuotas()
 		}
@@ -89,7 +89,7 @@ func TestShareOfAWindowIsNewWithTheWindow(t *testing.T) {
 	old := n.takes("k", 100)
 	w.run(11 * sec)
 	next := n.takes("k", 100)
-	w.mend()
+	w.restoreLinks()
 	w.sleep(sec)
 	expect(t, "passed in the old window, the next, and at the owner", []int{old, next, n.takes("k", 100)}, 10, 30, 60)
 }
@@ -98,7 +98,7 @@ func TestShareOfAWindowIsNewWithTheWindow(t *testing.T) {
 func TestDearFirstRequest(t *testing.T) {
 	eachQuota(t, func(t *testing.T, s Spec) {
 		w, n := outage(t, s, 30)
-		if d := n.ask("k", 61); d.OK {
+		if d := n.takeSync("k", 61); d.OK {
 			t.Errorf("61 of 60: %+v", d)
 		}
 		w.mute(n)
@@ -111,10 +111,10 @@ func TestDearFirstRequest(t *testing.T) {
 				}
 			}
 		}
-		if dear, next := n.ask("k", 50), n.ask("k", 1); !dear.OK || dear.Source != SourceShare || next.OK {
+		if dear, next := n.takeSync("k", 50), n.takeSync("k", 1); !dear.OK || dear.Source != SourceShare || next.OK {
 			t.Errorf("50 of 60: %+v, and then %+v", dear, next)
 		}
-		w.mend()
+		w.restoreLinks()
 		w.sleep(sec)
 		w.verifyQuotas()
 	})
@@ -124,7 +124,7 @@ func TestDearFirstRequest(t *testing.T) {
 func TestDearRequestsPassAtTheRateOfTheShare(t *testing.T) {
 	w, n := outage(t, testSpec(30, 30), 0)
 	for i := range 9 {
-		if d := n.ask("k", 20); d.OK != (i%3 == 0) {
+		if d := n.takeSync("k", 20); d.OK != (i%3 == 0) {
 			t.Errorf("after %d ms: %+v", 700*i, d)
 		}
 		w.sleep(700 * ms)
@@ -136,7 +136,7 @@ func TestDryRunPassesWithoutAnOwner(t *testing.T) {
 		s := slow(5)
 		s.Fallback, s.DryRun = f, true
 		_, n := outage(t, s, 5)
-		if d := n.ask("k", 1); !d.OK || !d.DryRun || d.Err != nil {
+		if d := n.takeSync("k", 1); !d.OK || !d.DryRun || d.Err != nil {
 			t.Errorf("%v: %+v", f, d)
 		}
 		all := n.e.TakeAll(n.ctx(), []Take{{Limit: n.limit, Key: "k", Cost: 1}})
@@ -155,16 +155,16 @@ func TestShareIsNotGivenAgainUnderTheNextSilentOwner(t *testing.T) {
 	o.kill()
 	w.sleep(2 * sec)
 	expect(t, "passed under each owner", []int{first, n.takes("k", 100)}, 20, 0)
-	w.mend()
+	w.restoreLinks()
 	w.sleep(sec)
 	w.verifyQuotas()
 }
 
 func TestFallbackOfAQueueSpacesDepartures(t *testing.T) {
 	_, n := outage(t, ruledBy("30/s,algorithm=leaky_bucket,queue=30"), 0)
-	last := n.ask("k", 1).Delay
+	last := n.takeSync("k", 1).Delay
 	for range 5 {
-		d := n.ask("k", 1)
+		d := n.takeSync("k", 1)
 		if !d.OK || d.Source != SourceShare || d.Delay-last < 99*time.Millisecond {
 			t.Errorf("after one that departs in %v: %+v", last, d)
 		}
@@ -181,10 +181,10 @@ func TestTheShareFollowsRefundsAndCharges(t *testing.T) {
 	}
 	u.passes(1)
 	u.charge(89)
-	u.refused(1)
+	u.denied(1)
 	u.passes(0)
 	u.charge(10)
-	u.refused(0)
+	u.denied(0)
 }
 
 func TestAShortTickDoesNotShortenTheAskTimeout(t *testing.T) {
@@ -192,8 +192,8 @@ func TestAShortTickDoesNotShortenTheAskTimeout(t *testing.T) {
 	w.cfg.Tick = 10 * time.Millisecond
 	o, _, n := w.start(3).roles("k")
 	w.mute(o)
-	w.after(60*ms, w.mend)
-	if d := n.ask("k", 1); !d.OK {
+	w.after(60*ms, w.restoreLinks)
+	if d := n.takeSync("k", 1); !d.OK {
 		t.Errorf("%+v", d)
 	}
 }
@@ -208,11 +208,11 @@ func TestATakeIsNotCountedAgainstItself(t *testing.T) {
 		w.sleep(2 * tick)
 		w.lose = func(from, _ *simNode, kind byte) bool { return from == o && kind == forward.Kind }
 		for i, cost := range costs {
-			if d := backup.ask("k", cost); !d.OK {
+			if d := backup.takeSync("k", cost); !d.OK {
 				t.Errorf("take %d of %v, with 668 left: %+v", i, costs, d)
 			}
 		}
-		w.mend()
+		w.restoreLinks()
 		w.sleep(sec)
 		w.verifyQuotas()
 	}

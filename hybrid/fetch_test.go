@@ -21,7 +21,7 @@ func slowJoin(t testing.TB, s Spec) user {
 		former[key].charge(key, 40)
 	}
 	w.sleep(2 * tick)
-	w.handOffDelay = 60 * sec
+	w.handoffDelay = 60 * sec
 	w.join()
 	for _, key := range w.keys {
 		if o, backup, third := w.roles(key); o == w.nodes[3] && backup == former[key] {
@@ -34,7 +34,7 @@ func slowJoin(t testing.TB, s Spec) user {
 
 // endHandoff lets the records arrive.
 func (w *world) endHandoff() {
-	w.handOffDelay = 0
+	w.handoffDelay = 0
 	w.sleep(2 * sec)
 }
 
@@ -42,7 +42,7 @@ func (w *world) endHandoff() {
 func TestANewOwnerDecidesBeforeTheHandoffEnds(t *testing.T) {
 	test := func(t *testing.T, s Spec) {
 		u := slowJoin(t, s)
-		if d := u.ask(u.key, 30); !d.OK || d.Source != SourceOwner {
+		if d := u.takeSync(u.key, 30); !d.OK || d.Source != SourceOwner {
 			t.Errorf("the owner has not allowed the take: %+v", d)
 		}
 		u.w.sleep(longOutage)
@@ -70,8 +70,8 @@ func TestATakeWaitsForABusyNewBackup(t *testing.T) {
 	w.leave(backup, nil)
 	w.sleep(sec)
 	w.holdRecords()
-	w.after(3*tick/2, w.mend)
-	if d := third.ask("k", 1); !d.OK {
+	w.after(3*tick/2, w.restoreLinks)
+	if d := third.takeSync("k", 1); !d.OK {
 		t.Errorf("the take has not passed: %+v", d)
 	}
 }
@@ -82,8 +82,8 @@ func TestATakeWaitsForABusyBackupAfterALongHandoff(t *testing.T) {
 	u.w.sleep(5 * sec)
 	u.w.endHandoff()
 	u.w.holdRecords()
-	u.w.after(3*tick/2, u.w.mend)
-	if d := u.ask(u.key, 1); !d.OK {
+	u.w.after(3*tick/2, u.w.restoreLinks)
+	if d := u.takeSync(u.key, 1); !d.OK {
 		t.Errorf("the take has not passed: %+v", d)
 	}
 }
@@ -130,20 +130,20 @@ func busyWorld(t *testing.T, s Spec) *world {
 func TestATakeWaitsForAnOwnerThatCopiesManyKeys(t *testing.T) {
 	w := busyWorld(t, slow(90))
 	o, _, third := w.roles("k")
-	o.askDelay = 2 * tick
-	if d := third.ask("k", 1); d.Source != SourceOwner {
+	o.forwardDelay = 2 * tick
+	if d := third.takeSync("k", 1); d.Source != SourceOwner {
 		t.Errorf("the busy owner has not decided: %+v", d)
 	}
 
-	o.askDelay = sec
+	o.forwardDelay = sec
 	began := w.now
-	if d := third.ask("k", 1); !d.OK || w.now-began >= 4*tick {
+	if d := third.takeSync("k", 1); !d.OK || w.now-began >= 4*tick {
 		t.Errorf("a take has waited %v: %+v", time.Duration(w.now-began), d)
 	}
 
 	w.sleep(3 * sec)
 	began = w.now
-	if d := third.ask("k", 1); !d.OK || w.now-began > tick {
+	if d := third.takeSync("k", 1); !d.OK || w.now-began > tick {
 		t.Errorf("after the copy, a take has waited %v: %+v", time.Duration(w.now-began), d)
 	}
 }
@@ -170,9 +170,9 @@ func TestATakeDoesNotWaitForTheCopiesAfterACrash(t *testing.T) {
 	w.until(5*sec, "a copy to the new backup", func() bool { return o.e.members.Store.MovesBulk(o.e.Now()) })
 	w.sleep(sec / 2)
 	_, _, third := w.roles("k")
-	o.askDelay = 2 * tick
+	o.forwardDelay = 2 * tick
 	began := w.now
-	if d := third.ask("k", 1); !d.OK || w.now-began > tick {
+	if d := third.takeSync("k", 1); !d.OK || w.now-began > tick {
 		t.Errorf("a take has waited %v: %+v", time.Duration(w.now-began), d)
 	}
 }

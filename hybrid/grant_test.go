@@ -8,7 +8,7 @@ import (
 )
 
 func TestAKeyUsedOnceIsForwardedOnce(t *testing.T) {
-	home, a, _ := threeUsers(t, lending())
+	home, a, _ := threeUsers(t, granting())
 	sent := a.spy()
 	for _, u := range a.neighbours(100) {
 		u.passes(1)
@@ -20,18 +20,18 @@ func TestAKeyUsedOnceIsForwardedOnce(t *testing.T) {
 }
 
 func TestAGrantBeginsWithTheSecondTakeInASecond(t *testing.T) {
-	_, a, _ := threeUsers(t, lending())
+	_, a, _ := threeUsers(t, granting())
 	for i, pause := range []int64{0, 1100 * ms, 900 * ms} {
 		a.w.sleep(pause)
-		d, left := a.passes(1), a.credit(a.key)
+		d, left := a.passes(1), a.granted(a.key)
 		a.check(d.Source == SourceOwner && (left > 0) == (i == 2), "take %d: a grant of %d", i, left)
 	}
 	d := a.passes(1)
-	a.check(d.Source == SourceLocal && d.Remaining == 896 && a.asked() == 3, "from the grant: %+v", d)
+	a.check(d.Source == SourceLocal && d.Remaining == 896 && a.forwarded() == 3, "from the grant: %+v", d)
 }
 
 func TestAGrantIsAtMostWhatRefillsInASecond(t *testing.T) {
-	twoRates, strict := ruledBy("1000/s+7200/h"), lending()
+	twoRates, strict := ruledBy("1000/s+7200/h"), granting()
 	strict.Mode = Strict
 	wants := map[*Spec]int64{new(slow(1000)): 0, new(testSpec(50, 1e5)): 50, &twoRates: 2, &strict: 0}
 	for s, want := range wants {
@@ -39,7 +39,7 @@ func TestAGrantIsAtMostWhatRefillsInASecond(t *testing.T) {
 		var most int64
 		for range 200 {
 			a.passes(1)
-			most = max(most, a.credit(a.key))
+			most = max(most, a.granted(a.key))
 		}
 		a.check(most == want, "the node held up to %d, want %d", most, want)
 	}
@@ -48,15 +48,15 @@ func TestAGrantIsAtMostWhatRefillsInASecond(t *testing.T) {
 // Both other nodes hold grants, and one node wants all that is left. The first packets to a holder may be lost.
 func TestGrantsAreRecalled(t *testing.T) {
 	for i := range 6 {
-		home, a, b := threeUsers(t, lending())
-		left := 900 - a.borrow() - b.borrow() - 1
+		home, a, b := threeUsers(t, granting())
+		left := 900 - a.obtainGrant() - b.obtainGrant() - 1
 		a.passes(1)
 		if link, ok := map[int][2]int{1: {home.id, a.id}, 2: {a.id, home.id}}[i/2]; ok {
-			a.w.cut[link] = true
+			a.w.linkDown[link] = true
 			a.w.after(5*ms, a.w.heal)
 		}
 		[]user{home, b}[i%2].passes(left)
-		a.refused(1)
+		a.denied(1)
 		home.has(0)
 	}
 }
@@ -64,11 +64,11 @@ func TestGrantsAreRecalled(t *testing.T) {
 func TestAnUnspentGrantIsReturned(t *testing.T) {
 	for name, event := range map[string]func(user){
 		"idle":   func(a user) { a.w.sleep(9 * sec) },
-		"strict": func(a user) { a.w.spec.Mode = Strict; a.change(lending()) },
+		"strict": func(a user) { a.w.spec.Mode = Strict; a.change(granting()) },
 		"leave":  func(a user) { a.e.Leave(); a.w.after(roundTrip, a.kill) },
 	} {
-		home, a, _ := threeUsers(t, lending())
-		used := a.borrow() + 1
+		home, a, _ := threeUsers(t, granting())
+		used := a.obtainGrant() + 1
 		a.passes(1)
 		event(a)
 		a.w.sleep(2 * sec)
@@ -79,10 +79,10 @@ func TestAnUnspentGrantIsReturned(t *testing.T) {
 
 // The key still has tokens, so the denial must not tell the caller to wait for the end of the window.
 func TestWaitIsShortWhileAGrantIsUnreachable(t *testing.T) {
-	_, a, b := threeUsers(t, lending())
-	left := 900 - a.borrow()
+	_, a, b := threeUsers(t, granting())
+	left := 900 - a.obtainGrant()
 	a.paused = true
-	d := b.refused(left)
+	d := b.denied(left)
 	b.check(d.RetryAfter <= time.Second, "%+v", d)
 }
 

@@ -24,14 +24,14 @@ var changes = map[string]func(w *world, x *simNode){
 		w.join()
 		w.sleep(sec)
 		x.takeEach(7)
-		w.mend()
+		w.restoreLinks()
 	},
 	"handoff whose replies are lost": func(w *world, x *simNode) {
 		w.lose = func(from, _ *simNode, kind byte) bool { return from.id == 3 && kind == replica.Kind }
 		w.join()
 		x.takeEach(7)
 		w.leave(w.nodes[3], nil)
-		w.after(tick, w.mend)
+		w.after(tick, w.restoreLinks)
 	},
 	"crash": func(_ *world, x *simNode) { x.kill() },
 	"restart": func(w *world, x *simNode) {
@@ -44,7 +44,7 @@ var changes = map[string]func(w *world, x *simNode){
 		w.revive(w.nodes[3])
 	},
 	"newcomer dies at once": func(w *world, _ *simNode) {
-		w.word = 10 * ms
+		w.gossipDelay = 10 * ms
 		w.revive(w.nodes[3])
 		w.sleep(30 * ms)
 		w.nodes[3].kill()
@@ -102,11 +102,11 @@ func TestChangesOfOwnerKeepEveryBalance(t *testing.T) {
 func TestChangesOfOwnerKeepGrants(t *testing.T) {
 	for name, change := range changes {
 		t.Run(name, func(t *testing.T) {
-			keepsBalances(t, creditQuota(), func(w *world, x *simNode) {
+			keepsBalances(t, grantQuota(), func(w *world, x *simNode) {
 				n := w.nodes[(x.id+1)%3]
 				for _, key := range w.keys {
 					if w.owner(key) != n { // an owner needs no grant
-						n.borrow(key)
+						n.obtainGrant(key)
 					}
 				}
 				w.sleep(3 * tick)
@@ -122,11 +122,11 @@ func TestAResponseInFlightIsNotLost(t *testing.T) {
 	for _, what := range []string{"leave", "pause"} {
 		w := quiet(t, 3, 0, slow(90))
 		o, _, n := w.roles("k")
-		w.word, w.cut[[2]int{o.id, n.id}] = ms, true
+		w.gossipDelay, w.linkDown[[2]int{o.id, n.id}] = ms, true
 		var got Decision
 		n.take("k", 60, func(d Decision) { got = d })
 		w.sleep(roundTrip)
-		if w.mend(); what == "leave" {
+		if w.restoreLinks(); what == "leave" {
 			w.leave(o, nil)
 		} else {
 			w.pause(sec/2, n)
@@ -175,8 +175,8 @@ func TestWaitSitsOutRecordsThatTakeLong(t *testing.T) {
 		key = w.keys[w.rng.IntN(len(w.keys))]
 		return w.owner(key) == next
 	})
-	w.after(6*tick, w.mend)
-	if d := w.nodes[0].ask(key, 1); !d.OK {
+	w.after(6*tick, w.restoreLinks)
+	if d := w.nodes[0].takeSync(key, 1); !d.OK {
 		t.Errorf("%+v", d)
 	}
 }

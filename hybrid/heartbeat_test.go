@@ -127,7 +127,7 @@ func TestRequestsStopWaitingForAnUnreachableIdlePeer(t *testing.T) {
 	if !asker.sees(home).Unresponsive {
 		t.Error("the peer is responsive again")
 	}
-	w.mend()
+	w.restoreLinks()
 	w.sleep(2 * tick)
 	if asker.sees(home).Unresponsive {
 		t.Error("the peer is still unresponsive")

@@ -20,7 +20,7 @@ func (n *simNode) audit() {
 }
 
 func TestTheAuditFindsALeak(t *testing.T) {
-	e := quiet(t, 3, 0, testSpec(10, 100)).lease().nodes[0].e
+	e := quiet(t, 3, 0, testSpec(10, 100)).giveAllowances().nodes[0].e
 	if err := e.checkInvariants(); err != nil {
 		t.Fatal(err)
 	}

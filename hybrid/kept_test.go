@@ -141,14 +141,14 @@ func laterWorld(t *testing.T, s Spec, kinds map[byte]bool) *world {
 
 func TestNodesWorkWithTheMessagesOfALaterVersion(t *testing.T) {
 	kinds := map[byte]bool{}
-	for _, s := range []Spec{lending(), yearly("token_bucket", 900), limitOf("fixed_window", 900, 90*time.Second)} {
-		w := laterWorld(t, s, kinds).lease()
+	for _, s := range []Spec{granting(), yearly("token_bucket", 900), limitOf("fixed_window", 900, 90*time.Second)} {
+		w := laterWorld(t, s, kinds).giveAllowances()
 		home, a, b := w.owner("k").user("k"), w.others("k")[0].user("k"), w.others("k")[1].user("k")
 		for range 100 {
 			a.passes(1)
 		}
 		home.passes(799) // this recalls all escrow
-		b.refused(2)
+		b.denied(2)
 		w.sleep(sec)
 		home.kill()
 		w.sleep(10 * sec)

@@ -81,7 +81,7 @@ func TestALowerLimitRecallsGrants(t *testing.T) {
 		}{{slow(2), "", 2}, {testSpec(0, 0), "", 0}, {s, "free", 2}} {
 			w, passed := quiet(t, 3, 0, s), 0
 			for _, n := range w.others("k") {
-				n.user("k").borrow()
+				n.user("k").obtainGrant()
 			}
 			w.sleep(sec)
 			w.define(c.next)
@@ -99,11 +99,11 @@ func TestALowerLimitRecallsGrants(t *testing.T) {
 
 // The owner has changed to mode split. The other nodes have not received the change, and one of them holds a grant.
 func TestRecallDuringAChangeOfMode(t *testing.T) {
-	home, a, b := threeUsers(t, lending())
-	left, s := 900-b.borrow(), lending()
+	home, a, b := threeUsers(t, granting())
+	left, s := 900-b.obtainGrant(), granting()
 	s.Mode = Split
 	home.define(s)
-	a.refused(left + 1)
+	a.denied(left + 1)
 	a.passes(left)
 }
 
@@ -120,14 +120,14 @@ func TestAChangeOfPlanKeepsWhatWasUsed(t *testing.T) {
 	for _, algorithm := range plainAlgorithms {
 		everywhere(t, withPlans(algorithm), func(t *testing.T, u user) {
 			u.passes(7)
-			u.refused(4)
+			u.denied(4)
 			u.as("pro").passes(190)
 			u.check(u.has(3).Plan == "pro", "a peek does not show the plan of the key")
 			for range 3 {
-				u.refused(1)
+				u.denied(1)
 				u.as("pro").passes(1)
 			}
-			u.as("pro").refused(1)
+			u.as("pro").denied(1)
 		})
 	}
 }
@@ -135,12 +135,12 @@ func TestAChangeOfPlanKeepsWhatWasUsed(t *testing.T) {
 // The whole key counts first, then the longest prefix, whatever plan is named.
 func TestOverrides(t *testing.T) {
 	everywhere(t, withPlans("token_bucket"), func(t *testing.T, u user) {
-		u.as("pro").on("in:x").refused(11)
+		u.as("pro").on("in:x").denied(11)
 		for key, n := range map[string]int64{
 			"vip": 200, "in:": 200, "in:x2": 200, "in:x": 10, "in:test:a": 10, "VIP": 10,
 		} {
 			u.on(key).passes(n)
-			u.on(key).refused(1)
+			u.on(key).denied(1)
 		}
 	})
 }
@@ -157,7 +157,7 @@ func TestPlansChangeLive(t *testing.T) {
 		u.change(s)
 		pro.has(0)
 		u.change(slow(10))
-		u.check(pro.on("new").refused(11).RetryAfter == bucket.Never, "a plan that is gone keeps its quota")
+		u.check(pro.on("new").denied(11).RetryAfter == bucket.Never, "a plan that is gone keeps its quota")
 	})
 }
 
@@ -200,7 +200,7 @@ func TestADeploymentAddsAPlan(t *testing.T) {
 
 // The backup receives the removal first, and gets a record after that.
 func TestRemoveLeavesNothing(t *testing.T) {
-	everywhere(t, lending(), func(t *testing.T, u user) {
+	everywhere(t, granting(), func(t *testing.T, u user) {
 		u.takes(u.key, 100)
 		for _, n := range append(u.w.others(u.key), u.w.owner(u.key)) {
 			u.check(n.e.Remove("api") && !n.e.Remove("api"), "Remove does not say whether there was a limit")
@@ -226,7 +226,7 @@ func TestNewLimitsAndPlansStartFull(t *testing.T) {
 			w.define(s)
 			n.limit, _ = n.define(s).Plan(plan)
 			for _, key := range w.keys {
-				if !n.ask(what+key, burst).OK || n.ask(what+key, 1).OK {
+				if !n.takeSync(what+key, burst).OK || n.takeSync(what+key, 1).OK {
 					t.Fatalf("fallback %v: a new key of a %s has not exactly %d", fallback, what, burst)
 				}
 			}

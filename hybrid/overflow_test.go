@@ -81,6 +81,6 @@ func TestLogsDoNotOutgrowMaxMemory(t *testing.T) {
 			u.passes(1)
 		}
 	}
-	users[0].refused(1)
+	users[0].denied(1)
 	first.check(first.e.Memory().Used <= most*11/10, "%+v", first.e.Memory())
 }

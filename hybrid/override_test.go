@@ -29,7 +29,7 @@ func (u user) in(d int64) time.Time { return time.Unix(0, u.e.Now()+d) }
 func (u user) isBlocked(cost int64, wait time.Duration) {
 	u.w.t.Helper()
 	before := u.w.now
-	d := u.refused(cost)
+	d := u.denied(cost)
 	u.check(d.Blocked && d.RetryAfter == wait && d.Remaining == 0 && u.w.now == before, "want a block: %#v", d)
 }
 
@@ -66,7 +66,7 @@ func TestAKeyKeepsItsUsageThroughOverrides(t *testing.T) {
 
 func TestARaiseInvalidatesDenialsAndEscrowAtEveryNode(t *testing.T) {
 	for _, o := range []Override{{Key: "user"}, {Prefix: "us"}} {
-		w := leasedWorld(t, 3, perMinute(100))
+		w := allowanceWorld(t, 3, perMinute(100))
 		var all []user
 		for _, n := range w.nodes {
 			all = append(all, n.user("user"))
@@ -82,7 +82,7 @@ func TestARaiseInvalidatesDenialsAndEscrowAtEveryNode(t *testing.T) {
 }
 
 func TestARaiseAppliesBeforeTheOwnerReceivesIt(t *testing.T) {
-	_, a, _ := leasedUsers(t, perMinute(100))
+	_, a, _ := allowanceUsers(t, perMinute(100))
 	own := passing(a)
 	a.l.SetOverrides([]Override{{Key: "k", Rate: bucket.Per(500, time.Minute)}}, nil)
 	expect(t, "passed", []int{own, passing(a)}, 100, 400)
@@ -101,7 +101,7 @@ func TestARaisedKeyRefillsAtItsNewRateAtOnce(t *testing.T) {
 }
 
 func TestKeysWithEqualOverridesShareAllowances(t *testing.T) {
-	_, a, _ := leasedUsers(t, perMinute(100))
+	_, a, _ := allowanceUsers(t, perMinute(100))
 	others := a.neighbours(2)
 	rate := bucket.Per(400, time.Minute)
 	a.override(Override{Key: others[0].key, Rate: rate}, Override{Key: others[1].key, Rate: rate})
@@ -113,11 +113,11 @@ func TestKeysWithEqualOverridesShareAllowances(t *testing.T) {
 func TestAKeyHasALowBalanceWhenItsRaiseExpires(t *testing.T) {
 	for _, o := range []Override{{Key: "k"}, {Prefix: "k"}} {
 		for _, byTime := range []bool{false, true} {
-			home, a, _ := leasedUsers(t, perMinute(100))
+			home, a, _ := allowanceUsers(t, perMinute(100))
 			o.Rate, o.Until = bucket.Per(1000, time.Minute), home.in(5*tick)
 			home.override(o)
 			a.w.sleep(2 * tick)
-			a.w.lease()
+			a.w.giveAllowances()
 			home.passes(90)
 			start, _ := home.e.lowBalance.Start()
 			if byTime {
@@ -127,7 +127,7 @@ func TestAKeyHasALowBalanceWhenItsRaiseExpires(t *testing.T) {
 			}
 			a.w.sleep(2 * roundTrip)
 			home.check(!a.hasAllowance(), "%+v: the key has an allowance", o)
-			a.w.lease()
+			a.w.giveAllowances()
 			expect(t, "allowance", []int{a.spendAllowance(), a.neighbours(1)[0].spendAllowance()}, 0, 25)
 			after, _ := home.e.lowBalance.Start()
 			home.check(after == start, "%+v has restarted the low-balance set", o)
@@ -211,14 +211,14 @@ func TestAWaitEndsWithTheOverride(t *testing.T) {
 			passing(u)
 			isTrue := func(wait time.Duration) bool { return int64(wait) == end-u.w.now }
 			for range 2 * hotLocal { // the key gets a cell, or a cached denial
-				d := u.refused(1)
+				d := u.denied(1)
 				u.check(isTrue(d.RetryAfter), "a take: %v", d)
 			}
 			all := u.e.TakeAll(u.ctx(), []Take{{Limit: u.l, Key: "k", Cost: 1}})
 			u.check(isTrue(all.RetryAfter) && isTrue(all.Decisions[0].RetryAfter), "a take-all: %+v", all)
 			u.check(isTrue(u.has(0).RetryAfter), "a peek: %+v", u.has(0))
-			u.check(isTrue(u.refused(50).RetryAfter) && !u.l.NeverFits("k", 50), "a cost that fits later")
-			u.check(u.refused(101).RetryAfter == bucket.Never && u.l.NeverFits("k", 101), "a cost that never fits")
+			u.check(isTrue(u.denied(50).RetryAfter) && !u.l.NeverFits("k", 50), "a cost that fits later")
+			u.check(u.denied(101).RetryAfter == bucket.Never && u.l.NeverFits("k", 101), "a cost that never fits")
 			u.w.run(end)
 			u.passes(50)
 		})
@@ -229,7 +229,7 @@ func TestAnOwnerNamesTheEndOfAnOverrideThatOnlyItHas(t *testing.T) {
 	home, a, _ := threeUsers(t, inMode(slow(100), Strict, FallbackShare))
 	home.l.SetOverrides([]Override{{Key: "k", Rate: bucket.Per(1, day), Until: home.in(sec)}}, nil)
 	a.passes(1)
-	d := a.refused(1)
+	d := a.denied(1)
 	a.check(d.RetryAfter <= time.Second, "%v", d)
 }
 
@@ -249,15 +249,15 @@ func TestAFloodOfABlockedKeyIsCountedByTheTick(t *testing.T) {
 }
 
 func TestABlockComesBeforeEscrowAndFallback(t *testing.T) {
-	_, a, _ := leasedUsers(t, perMinute(100))
+	_, a, _ := allowanceUsers(t, perMinute(100))
 	a.passesAtOnce(1)
 	a.override(Override{Key: "k", Block: true})
 	a.isBlocked(1, bucket.Never)
 
-	s := lending()
+	s := granting()
 	s.Fallback = FallbackAllow
 	home, a, _ := threeUsers(t, s)
-	a.borrow()
+	a.obtainGrant()
 	a.override(Override{Key: "k", Block: true})
 	a.isBlocked(1, bucket.Never)
 	home.alive = false

@@ -71,9 +71,9 @@ func TestACrashFreesThePermitsOfItsProcessOnly(t *testing.T) {
 func TestALostAnswerLeaksNoPermit(t *testing.T) {
 	w := quiet(t, 3, 0, inMode(permitSpec(4, time.Hour), Hybrid, FallbackWait))
 	o, other, n := w.roles("k")
-	w.cut[[2]int{o.id, n.id}] = true
+	w.linkDown[[2]int{o.id, n.id}] = true
 	unanswered := n.acquires("k")
-	w.mend()
+	w.restoreLinks()
 	w.sleep(2 * sec)
 	expect(t, "acquired without an answer, and free later", []int{unanswered, other.acquires("k")}, 0, 4)
 }
@@ -85,7 +85,7 @@ func TestAReleaseElsewhereMayOvertakeAPermitOfTheFallback(t *testing.T) {
 		w.lose = func(from, to *simNode, _ byte) bool { return from == issuer && to == o }
 		p, _ := issuer.limit.AcquireFor(issuer.ctx(), "k", 0)
 		_ = other.limit.Release(other.ctx(), key, p.ID())
-		w.mend()
+		w.restoreLinks()
 		w.sleep(2 * sec)
 		expect(t, "free after a release for "+key, []int{other.acquires("k")}, free)
 	}
@@ -100,7 +100,7 @@ func TestAReleaseThatTheBackupMissedOutlastsItsOwner(t *testing.T) {
 	_ = o.limit.Release(o.ctx(), "k", first.ID())
 	w.sleep(3 * sec)
 	n.limit.AcquireFor(n.ctx(), "k", 0)
-	w.mend()
+	w.restoreLinks()
 	w.sleep(3 * sec)
 	expect(t, "free", []int{n.acquires("k")}, 3)
 }

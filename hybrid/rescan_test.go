@@ -20,7 +20,7 @@ func TestALargePartitionIsRescannedInSteps(t *testing.T) {
 	}
 	s.Mode = Hybrid
 	home.w.define(s)
-	home.w.lease()
+	home.w.giveAllowances()
 	for _, key := range keys { // a key that the rescan has missed would pass on its allowance
 		b.check(!b.on(key).try(3).OK, "key %s has passed its limit", key)
 	}

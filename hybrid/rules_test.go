@@ -22,7 +22,7 @@ func TestANewOwnerWaitsForTheRecords(t *testing.T) {
 		})
 	}
 	w.sleep(10 * ms)
-	w.mend()
+	w.restoreLinks()
 	w.sleep(sec)
 	w.verifyQuotas()
 }
@@ -41,7 +41,7 @@ func TestAnOwnerWithoutALeaseAdmitsNoCostAboveTheBurst(t *testing.T) {
 	o := w.owner("k")
 	w.isolate(o)
 	w.sleep(2 * sec)
-	if d := o.ask("k", 101); d.OK {
+	if d := o.takeSync("k", 101); d.OK {
 		t.Errorf("got %+v, want a denial", d)
 	}
 }
@@ -58,15 +58,15 @@ func TestAConfirmedTakeOutlivesItsOwner(t *testing.T) {
 func borrowed(t testing.TB, s Spec) (*world, *simNode) {
 	w := quiet(t, 3, 0, s)
 	_, _, n := w.roles("k")
-	n.borrow("k")
+	n.obtainGrant("k")
 	w.sleep(2 * tick)
 	return w, n
 }
 
 // The owner is asked for all that a key has left, while another node holds some of it.
 func TestCreditElsewhereIsReservedAndRecalled(t *testing.T) {
-	w, n := borrowed(t, creditQuota())
-	if d := w.owner("k").ask("k", w.spec.Capacity()-w.used["k"]); !d.OK {
+	w, n := borrowed(t, grantQuota())
+	if d := w.owner("k").takeSync("k", w.spec.Capacity()-w.used["k"]); !d.OK {
 		t.Errorf("the rest was refused: %+v", d)
 	}
 	expect(t, "passed at the holder afterwards", []int{n.takes("k", 100)}, 0)
@@ -74,8 +74,8 @@ func TestCreditElsewhereIsReservedAndRecalled(t *testing.T) {
 
 // The holder dies after it has spent its credit, and before it has said so.
 func TestTheCreditOfADeadNodeCountsAsUsed(t *testing.T) {
-	w, n := borrowed(t, creditQuota())
-	n.spend("k", n.credit("k"))
+	w, n := borrowed(t, grantQuota())
+	n.spend("k", n.granted("k"))
 	n.kill()
 	w.sleep(2 * sec)
 	w.verifyQuotas()
@@ -113,7 +113,7 @@ func TestOneOfTwoUsesTheWholeLimit(t *testing.T) {
 // The key has used the whole limit at the owner, and a share beside it.
 func TestAGreedyKeyPaysItsDebt(t *testing.T) {
 	w, n := outage(t, inMode(testSpec(30, 30), Strict, FallbackShare), 0)
-	w.after(5*sec, w.mend)
+	w.after(5*sec, w.restoreLinks)
 	passed := 0
 	for end := w.now + 10*sec; w.now < end; w.sleep(20 * ms) {
 		passed += w.owner("k").takes("k", 100) + n.takes("k", 100)
@@ -127,7 +127,7 @@ func TestAGreedyKeyPaysItsDebt(t *testing.T) {
 func TestAModestKeyPaysNothing(t *testing.T) {
 	for _, rule := range []string{"30/s", "30/s,algorithm=fixed_window", "30/s+3000/h"} {
 		w, n := outage(t, ruledBy(rule), 0)
-		w.after(10*sec, w.mend)
+		w.after(10*sec, w.restoreLinks)
 		expect(t, rule+": passed at 8/s", []int{n.paced("k", 100, sec/8)}, 100)
 	}
 }
@@ -136,13 +136,13 @@ func TestAModestKeyPaysNothing(t *testing.T) {
 func TestAnUndecidedTakeCostsNothing(t *testing.T) {
 	w := quiet(t, 3, 0, inMode(slow(100), Hybrid, FallbackWait))
 	o, _, n := w.roles("k")
-	w.cut[[2]int{o.id, n.id}] = true
-	if d := n.ask("k", 40); !errors.Is(d.Err, ErrUnavailable) {
+	w.linkDown[[2]int{o.id, n.id}] = true
+	if d := n.takeSync("k", 40); !errors.Is(d.Err, ErrUnavailable) {
 		t.Fatalf("got %+v, want ErrUnavailable", d)
 	}
 	w.isolate(n)
 	w.sleep(2 * sec)
-	w.mend()
+	w.restoreLinks()
 	w.sleep(3 * sec)
 	w.verifyQuotas()
 }

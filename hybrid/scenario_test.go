@@ -44,8 +44,8 @@ func eachQuota(t *testing.T, test func(*testing.T, Spec)) {
 	}
 }
 
-// creditQuota is a quota that grants credit. Its window outlasts a test, so balances are exact.
-func creditQuota() Spec { return ruledBy("7200/12m,algorithm=fixed_window") }
+// grantQuota is a quota that gives grants. Its window outlasts a test, so balances are exact.
+func grantQuota() Spec { return ruledBy("7200/12m,algorithm=fixed_window") }
 
 // usedWorld is a quiet world with one spare node. Each key has used another amount, and some are in debt.
 func usedWorld(t testing.TB, nodes int, s Spec) *world {
@@ -68,7 +68,7 @@ func (n *simNode) charge(key string, tokens int64) Decision {
 
 // spend is a take that must be allowed.
 func (n *simNode) spend(key string, cost int64) {
-	if d := n.ask(key, cost); !d.OK {
+	if d := n.takeSync(key, cost); !d.OK {
 		n.w.t.Helper()
 		n.w.t.Fatalf("%s denies %d tokens of %s: %+v", n.name, cost, key, d)
 	}
@@ -78,22 +78,22 @@ func (n *simNode) spend(key string, cost int64) {
 func (n *simNode) takeEach(cost int64) {
 	for _, key := range n.w.keys {
 		fits := n.w.used[key]+cost <= n.w.spec.Capacity()
-		if d := n.ask(key, cost); fits && !d.OK && d.Err == nil && d.Source <= SourceOwner {
+		if d := n.takeSync(key, cost); fits && !d.OK && d.Err == nil && d.Source <= SourceOwner {
 			n.w.t.Fatalf("%s denies %d tokens of %s, which has used %d: %+v", n.name, cost, key, n.w.used[key], d)
 		}
 	}
 }
 
-// borrow takes until the node has credit for a key.
-func (n *simNode) borrow(key string) {
-	for i := 0; n.credit(key) < 5; i++ {
-		if !n.ask(key, 1).OK || i == 200 {
-			n.w.t.Fatalf("%s gets no credit for %s", n.name, key)
+// obtainGrant takes until the node has a grant for a key.
+func (n *simNode) obtainGrant(key string) {
+	for i := 0; n.granted(key) < 5; i++ {
+		if !n.takeSync(key, 1).OK || i == 200 {
+			n.w.t.Fatalf("%s gets no grant for %s", n.name, key)
 		}
 	}
 }
 
-// paced asks so many times at even intervals, and returns how many requests passed.
+// paced sends so many requests at even intervals, and returns how many requests passed.
 func (n *simNode) paced(key string, requests int, every int64) (passed int) {
 	for range requests {
 		next := n.w.now + every
@@ -141,7 +141,7 @@ func (w *world) verifyQuotas() {
 		if got := w.counted(key); got != used {
 			w.t.Fatalf("%s has used %d, and %s counts %d", key, used, w.owner(key).name, got)
 		}
-		if rest := w.spec.Capacity() - used; rest > 0 && !n.ask(key, rest).OK || n.ask(key, 1).OK {
+		if rest := w.spec.Capacity() - used; rest > 0 && !n.takeSync(key, rest).OK || n.takeSync(key, 1).OK {
 			w.t.Fatalf("%s does not get exactly the %d that it has left", key, rest)
 		}
 	}

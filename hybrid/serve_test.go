@@ -113,7 +113,7 @@ func TestBacklogAtAnOwner(t *testing.T) {
 			if w.sleep(20 * ms); c.dies {
 				home.alive, home.hostDown = false, true
 			} else if c.all {
-				d := a.ask(a.key, 1)
+				d := a.takeSync(a.key, 1)
 				a.check(d.Source == SourceOwner && decided < keys/2, "a known key, after %d new ones: %+v", decided, d)
 			}
 			w.until(2*sec, "all decisions", func() bool { return decided == keys })
@@ -140,7 +140,7 @@ func converse(home, a user) {
 
 // No message makes a node panic or hang, and each gets one reply.
 func FuzzServe(f *testing.F) {
-	home, a, _ := threeUsers(f, lending())
+	home, a, _ := threeUsers(f, granting())
 	kinds := map[[2]int]bool{}
 	a.w.onPacket = func(msg []byte) {
 		if len(msg) > 0 && !kinds[[2]int{int(msg[0]), len(msg)}] {
@@ -150,9 +150,9 @@ func FuzzServe(f *testing.F) {
 	}
 	converse(home, a)
 	f.Fuzz(func(t *testing.T, msg []byte) {
-		home, a, _ := threeUsers(t, lending())
+		home, a, _ := threeUsers(t, granting())
 		replies := 0
-		a.borrow()
+		a.obtainGrant()
 		home.e.Serve(a.name, msg, func([]byte) { replies++ })
 		a.e.Serve(home.name, msg, func([]byte) { replies++ })
 		converse(home, a)
@@ -162,14 +162,14 @@ func FuzzServe(f *testing.F) {
 
 // No reply makes a node panic, or leaves a request undecided for ever.
 func FuzzReply(f *testing.F) {
-	home, a, _ := threeUsers(f, lending())
+	home, a, _ := threeUsers(f, granting())
 	seen := a.spy()
 	converse(home, a)
 	for _, reply := range seen.replies {
 		f.Add(reply)
 	}
 	f.Fuzz(func(t *testing.T, reply []byte) {
-		home, a, _ := threeUsers(t, lending())
+		home, a, _ := threeUsers(t, granting())
 		a.spy().forged = reply
 		converse(home, a)
 		a.w.isolate(a.simNode)

@@ -33,7 +33,7 @@ type incident struct {
 	name        string
 	row         row
 	from, until int64
-	cutUntil    int64            // of a partition
+	healsAt     int64            // when a network partition ends
 	crashed     int              // nodes
 	mayFound    bool             // a process without a cluster has reached most hosts
 	failed      int              // nodes that may take escrow along
@@ -51,9 +51,9 @@ func (f *incident) overlaps(from, until int64) bool {
 // owner". A short deadline "leaves time for the backup of a failed owner", but not for a handoff. A plan change
 // during a failover "leaves the key to the shares".
 func (f *incident) isolates(k *simKey, op *operation) bool {
-	cutOff := f.row >= lossy || slices.Contains(f.isolated, op.node)
+	isolated := f.row >= lossy || slices.Contains(f.isolated, op.node)
 	changed := slices.ContainsFunc(k.quotaChanges, func(at int64) bool { return f.overlaps(at, at) })
-	return f.overlaps(op.sent, op.done) && (cutOff || changed || k.limit.permits() || op.hurried && f.row == planned)
+	return f.overlaps(op.sent, op.done) && (isolated || changed || k.limit.permits() || op.hurried && f.row == planned)
 }
 
 // at returns the incident as it affects a key. An owner that has lost permits gives no answer until their holders have
@@ -67,10 +67,10 @@ func (f *incident) at(k *simKey) *incident {
 	return &longer
 }
 
-// decidedWhileCutOff says that an isolated node may have admitted a take as the owner, before its lease ended.
-func (f *incident) decidedWhileCutOff(op *operation) bool {
-	inCut := f.from <= op.done && op.sent < f.cutUntil
-	return inCut && op.result.Source <= SourceOwner && slices.Contains(f.isolated, op.node)
+// decidedWhileIsolated says that an isolated node may have admitted a take as the owner, before its lease ended.
+func (f *incident) decidedWhileIsolated(op *operation) bool {
+	inPartition := f.from <= op.done && op.sent < f.healsAt
+	return inPartition && op.result.Source <= SourceOwner && slices.Contains(f.isolated, op.node)
 }
 
 type opKind uint8
@@ -181,12 +181,12 @@ func (s *simulation) mayEndSo(k *simKey, op *operation) bool {
 		return true
 	case s.has("full memory") && op.source(k) == SourceAllow && s.cfg.Overflow == OverflowAllow:
 		return true
-	case op.kind == opTake && !slices.ContainsFunc(op.keys, (*simKey).mayGoUndecided) && failedClosed(d):
+	case op.kind == opTake && !slices.ContainsFunc(op.keys, (*simKey).mayBeUnavailable) && failedClosed(d):
 		return false
 	case errors.Is(d.Err, ErrPermit) && s.during(s.leastHarmful(op), op.began, op.began) != nil:
 		return true // a share has granted it, and the owner does not know it yet
 	case errors.Is(d.Err, ErrPermit) && s.during(oneFailure, op.sent, op.done) != nil:
-		return true // the node has repeated a release that the failed owner had carried out
+		return true // the node has retried a release that the failed owner had carried out
 	case errors.Is(d.Err, ErrUnknownReservation), errors.Is(d.Err, ErrPermit):
 		return s.during(bothLost, op.began, op.done) != nil
 	case d.OK && op.kind == opTake && op.source(k) > SourceOwner && op.source(k) != admitsBy[k.limit.Fallback]:
@@ -203,8 +203,8 @@ func failedClosed(d Decision) bool {
 	return !stopped && (d.Err != nil || d.Source == SourceDeny)
 }
 
-// mayGoUndecided says that the key's fallback does not admit, or that it has none.
-func (k *simKey) mayGoUndecided() bool {
+// mayBeUnavailable says that the key's fallback does not admit, or that it has none.
+func (k *simKey) mayBeUnavailable() bool {
 	_, admits := admitsBy[k.limit.Fallback]
 	return !admits || k.style == "reservations" || k.style == "retries"
 }
@@ -293,8 +293,8 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 	}
 	exact := k.confirmed() && k.style != "retries" && f.row < bothLost  // "0 when one node or zone fails"
 	if exact && k.limit.permits() && k.limit.Fallback != FallbackWait { // "an isolated owner can grant up to `max`"
-		cutOff := slices.DeleteFunc(slices.Clone(admitted), func(op *operation) bool { return !f.decidedWhileCutOff(op) })
-		shares += min(b, int64(len(cutOff)))
+		isolated := slices.DeleteFunc(slices.Clone(admitted), func(op *operation) bool { return !f.decidedWhileIsolated(op) })
+		shares += min(b, int64(len(isolated)))
 	}
 	if exact && f.row != planned { // "Refunds can add": a late take refills at an isolated owner, and returns in full
 		shares += k.refillOfLateTakes(rule, f)
@@ -310,7 +310,7 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 		}
 	}
 	failed := f.failed
-	if slices.ContainsFunc(admitted, f.decidedWhileCutOff) { // "An isolated owner ... adds the `a` of every node"
+	if slices.ContainsFunc(admitted, f.decidedWhileIsolated) { // "An isolated owner ... adds the `a` of every node"
 		failed = max(failed, f.nodes)
 	}
 	extra := shares + int64(failed)*k.allowance(f.nodes)
@@ -430,7 +430,7 @@ func (s *simulation) onlyShare(k *simKey, op *operation) bool {
 // One of two nodes "enforces the whole limit after 3 s" without a lease.
 func (s *simulation) sharers(k *simKey, op *operation) int {
 	f := s.during(lossy, op.sent, op.sent)
-	alone := f != nil && f.cutUntil > op.done && op.sent > f.from+4*sec
+	alone := f != nil && f.healsAt > op.done && op.sent > f.from+4*sec
 	if s.mostNodes == 2 && alone && k.limit.Mode != Split && !k.limit.permits() {
 		return 1
 	}
@@ -440,8 +440,8 @@ func (s *simulation) sharers(k *simKey, op *operation) int {
 // hasWholeLimit says that the share of a key is its whole limit, and has been since the key's first request.
 func (s *simulation) hasWholeLimit(k *simKey, op *operation) bool {
 	first := k.history[0]
-	sameCut := s.during(lossy, first.sent, first.sent) == s.during(lossy, op.sent, op.sent)
-	return s.mostNodes == 2 && sameCut && s.sharers(k, first) == 1 && s.sharers(k, op) == 1
+	samePartition := s.during(lossy, first.sent, first.sent) == s.during(lossy, op.sent, op.sent)
+	return s.mostNodes == 2 && samePartition && s.sharers(k, first) == 1 && s.sharers(k, op) == 1
 }
 
 // usedOffline returns the number of takes of a new token bucket during an isolation, if the isolated node has decided
@@ -457,7 +457,7 @@ func (s *simulation) usedOffline(k *simKey) (takes int) {
 	}
 	for ; takes < len(k.history) && k.history[takes].sent <= f.until+lag; takes++ {
 		op := k.history[takes]
-		atOnce := op.kind == opTake && len(op.keys) == 1 && op.done == op.sent && op.done < f.cutUntil
+		atOnce := op.kind == opTake && len(op.keys) == 1 && op.done == op.sent && op.done < f.healsAt
 		if !atOnce || op.result.Source != SourceShare || op.node != f.isolated[0] {
 			return 0
 		}
@@ -479,7 +479,7 @@ func (s *simulation) worstCase(k *simKey) (entries []entry) {
 			e.until = op.done + lag + s.skew
 		}
 		faulty := s.during(s.leastHarmful(op), op.sent, op.done) != nil
-		// "Tokens stay held if their answer or their refund is lost". A node also repeats a take by itself.
+		// "Tokens stay held if their answer or their refund is lost". A node also retries a take by itself.
 		lost := faulty && (op.unanswered || op.done > op.sent+50*ms)
 		switch {
 		case op.kind == opRefund:

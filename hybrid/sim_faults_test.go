@@ -284,10 +284,10 @@ func (c *client) join() {
 // A key can only be fetched ahead of its handoff if nothing else changes meanwhile.
 func (c *client) joinSlowly() {
 	if !c.has("overlapping faults") {
-		c.handOffDelay = tick + c.uniform(2*tick)
+		c.handoffDelay = tick + c.uniform(2*tick)
 	}
 	c.join()
-	c.handOffDelay = 0
+	c.handoffDelay = 0
 }
 
 func (c *client) leaveOne() {
@@ -409,12 +409,12 @@ func (c *client) stall() {
 func (c *client) block(links [][2]int, d int64) {
 	for _, link := range links {
 		c.blocks[link]++
-		c.cut[link] = true
+		c.linkDown[link] = true
 	}
 	c.sleep(d)
 	for _, link := range links {
 		if c.blocks[link]--; c.blocks[link] == 0 {
-			delete(c.cut, link)
+			delete(c.linkDown, link)
 		}
 	}
 }
@@ -435,7 +435,7 @@ func (c *client) failLink() {
 	c.close(f)
 }
 
-// failManyLinks is a partial partition that no relay mends.
+// failManyLinks is a partial partition that no relay can bypass.
 func (c *client) failManyLinks() {
 	var links [][2]int
 	nodes, part := c.alive(), pick(c.simulation, []float64{0.1, 0.3})
@@ -464,7 +464,7 @@ func (c *client) partition(name string, side []*simNode, d int64) {
 		}
 	}
 	f := c.open(name, oneFailure, side...)
-	if f.cutUntil = c.now + d; d > int64(c.cfg.Grace) {
+	if f.healsAt = c.now + d; d > int64(c.cfg.Grace) {
 		f.row = bothLost
 	}
 	c.block(links, d)
@@ -495,17 +495,17 @@ func (c *client) spreadRumour() {
 	c.close(f)
 }
 
-// probe is the failure detector of gossip at one node. It declares a member dead after some seconds of silence, and
-// finds it again within a second. Other members forward its probes, so only a cut in both directions is silence.
-func (s *simulation) probe(n *simNode, heardAt map[*simNode]int64, patience int64) {
+// probe is the failure detector of gossip at one node. It declares a member dead after some seconds without an
+// answer, and finds it again within a second. Other members forward its probes, so a link must fail both ways.
+func (s *simulation) probe(n *simNode, lastSeen map[*simNode]int64, patience int64) {
 	for _, o := range s.nodes {
-		silent := !o.alive || o.paused || s.cut[[2]int{n.id, o.id}] && s.cut[[2]int{o.id, n.id}]
-		if _, known := heardAt[o]; !silent || !known {
-			heardAt[o] = s.now
+		unresponsive := !o.alive || o.paused || s.linkDown[[2]int{n.id, o.id}] && s.linkDown[[2]int{o.id, n.id}]
+		if _, known := lastSeen[o]; !unresponsive || !known {
+			lastSeen[o] = s.now
 		}
-		if !silent && s.oneIn(2) {
+		if !unresponsive && s.oneIn(2) {
 			n.view[o.id] = o.process
-		} else if s.now > heardAt[o]+patience {
+		} else if s.now > lastSeen[o]+patience {
 			delete(n.view, o.id)
 		}
 	}

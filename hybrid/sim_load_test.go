@@ -291,7 +291,7 @@ func (c *client) attempt(op *operation, f func(context.Context, *simNode) Decisi
 	} else if op.kind == opTake && k.hurried && c.loaded {
 		timeout = 20 * ms
 	}
-	awaitsHandOff := c.handOffDelay > 0 && slices.ContainsFunc(op.keys, (*simKey).confirmed) // a fetch is not enough
+	awaitsHandOff := c.handoffDelay > 0 && slices.ContainsFunc(op.keys, (*simKey).confirmed) // a fetch is not enough
 	op.hurried = timeout == 20*ms || c.has("distance") || awaitsHandOff
 	if err := c.call(op.node, timeout, ending, func(ctx context.Context) { op.result = f(ctx, op.node) }); err != nil {
 		op.result = Decision{Err: err}

@@ -190,7 +190,7 @@ func (s *simulation) startCluster() {
 		}
 		s.nodes = append(s.nodes, n)
 	}
-	s.skew, s.word = 0, 10*ms
+	s.skew, s.gossipDelay = 0, 10*ms
 	if s.has("clock skew") {
 		s.skew = pick(s, []int64{5 * ms, 200 * ms})
 	}
@@ -227,8 +227,8 @@ func (s *simulation) configure(n *simNode) {
 			s.t.Fatal(err)
 		}
 	}
-	heardAt, patience := map[*simNode]int64{}, 4*sec+s.uniform(2*sec)
-	n.repeat(s.uniform(sec), func() int64 { s.probe(n, heardAt, patience); return 300 * ms })
+	lastSeen, patience := map[*simNode]int64{}, 4*sec+s.uniform(2*sec)
+	n.repeat(s.uniform(sec), func() int64 { s.probe(n, lastSeen, patience); return 300 * ms })
 	n.repeat(s.uniform(snapshotEvery), func() int64 { s.save(n); return snapshotEvery })
 }
 

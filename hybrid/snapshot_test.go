@@ -104,7 +104,7 @@ func TestAClusterStartsFromItsFiles(t *testing.T) {
 }
 
 func someSnapshot(t testing.TB) []byte {
-	u := loneUser(t, lending(), Config{})
+	u := loneUser(t, granting(), Config{})
 	u.passes(3)
 	u.under("log", yearly("sliding_log", 5)).passes(1)
 	u.under("jobs", atOnce(5)).l.AcquireFor(u.ctx(), u.key, 0)
@@ -112,7 +112,7 @@ func someSnapshot(t testing.TB) []byte {
 }
 
 func TestATruncatedSnapshotIsRejected(t *testing.T) {
-	u, snapshot := loneUser(t, lending(), Config{}), someSnapshot(t)
+	u, snapshot := loneUser(t, granting(), Config{}), someSnapshot(t)
 	for n := range snapshot {
 		err := u.e.Restore(time.Unix(0, worldEpoch), snapshot[:n])
 		u.check(errors.Is(err, ErrSnapshot) && u.e.Memory().Keys == 0, "%d of %d bytes: %v", n, len(snapshot), err)
@@ -122,12 +122,12 @@ func TestATruncatedSnapshotIsRejected(t *testing.T) {
 func FuzzRestore(f *testing.F) {
 	f.Add(someSnapshot(f))
 	f.Fuzz(func(t *testing.T, snapshot []byte) {
-		u := loneUser(t, lending(), Config{})
+		u := loneUser(t, granting(), Config{})
 		err := u.e.Restore(time.Unix(0, worldEpoch), snapshot)
 		u.check(err == nil || errors.Is(err, ErrSnapshot) && u.e.Memory().Keys == 0, "%v", err)
 		u.try(1)
 		u.under("log", slow(5)).try(1)
 		u.under("jobs", atOnce(5)).l.Acquire(u.ctx(), u.key, 0)
-		u.restarted(time.Hour, lending())
+		u.restarted(time.Hour, granting())
 	})
 }

@@ -195,7 +195,7 @@ func TestFilesOfASlowStopAddUp(t *testing.T) {
 func TestASlowStopFillsNoNodeBeyondItsBound(t *testing.T) {
 	const nodes, bound = 6, 1 << 20
 	w, saved := newWorld(t, scenarioSeed, nodes, slow(100), 0), files{}
-	w.cfg.MaxMemory, w.cfg.Saves, w.cfg.Ring.Partitions, w.word = bound, true, 61, ms
+	w.cfg.MaxMemory, w.cfg.Saves, w.cfg.Ring.Partitions, w.gossipDelay = bound, true, 61, ms
 	w.onBoot = saved.restorer(w)
 	for i := range 1500 {
 		w.keys = append(w.keys, fmt.Sprintf("%01000d", i))

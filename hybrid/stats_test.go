@@ -36,7 +36,7 @@ func TestTopCountsEachKindOfRequest(t *testing.T) {
 }
 
 func TestEachDecisionOfAHotKeyIsCounted(t *testing.T) {
-	s := lending()
+	s := granting()
 	for _, s.DryRun = range []bool{false, true} {
 		everywhere(t, s, func(t *testing.T, u user) {
 			for i := range 400 {

@@ -46,7 +46,7 @@ func followTwin(u user) {
 
 func TestWhatCanNeverPassAndWhatTakesNothing(t *testing.T) {
 	everywhere(t, slow(30), func(t *testing.T, u user) {
-		u.check(u.refused(31).RetryAfter == bucket.Never, "a cost above the burst is told to wait")
+		u.check(u.denied(31).RetryAfter == bucket.Never, "a cost above the burst is told to wait")
 		u.check(errors.Is(u.try(-1).Err, ErrNegativeCost), "a negative cost is no error")
 		for range 50 {
 			u.check(u.passes(0).Remaining == 30, "a look has taken tokens")
@@ -61,14 +61,14 @@ func TestChargeRefundAndReset(t *testing.T) {
 	for _, algorithm := range plainAlgorithms {
 		everywhere(t, yearly(algorithm, 20), func(t *testing.T, u user) {
 			u.charge(100)
-			u.refused(0)
+			u.denied(0)
 			u.refund(90)
 			u.has(10)
 			u.passes(0)
 			u.refund(math.MaxInt64)
 			u.has(20)
 			u.charge(math.MaxInt64)
-			u.refused(1)
+			u.denied(1)
 			u.reset()
 			u.passes(20)
 		})
@@ -92,7 +92,7 @@ func TestARefusalLetsCheaperRequestsPass(t *testing.T) {
 		u.passes(2)
 		for left := int64(3); left >= 0; left-- {
 			for range 2 * hotLocal {
-				d := u.refused(5)
+				d := u.denied(5)
 				days := d.RetryAfter.Round(time.Minute).Hours() / 24
 				u.check(d.Remaining == left && days == float64(5-left), "%+v", d)
 			}
@@ -107,7 +107,7 @@ func TestRetryAfterIsHonest(t *testing.T) {
 			var model account
 			rule := u.w.rule(u.w.spec)
 			take := func(cost int64) Decision {
-				d := u.ask(u.key, cost)
+				d := u.takeSync(u.key, cost)
 				if d.OK {
 					model.add(rule, u.w.now, cost)
 				}
@@ -133,13 +133,13 @@ func TestAFloodIsRefusedInMemory(t *testing.T) {
 	for _, s := range []Spec{slow(10), testSpec(10, 10), yearly("fixed_window", 10), yearly("sliding_log", 10)} {
 		everywhere(t, s, func(t *testing.T, u user) {
 			u.takes(u.key, 100)
-			most := u.asked() + 3*11 // one for each cost and tick
+			most := u.forwarded() + 3*11 // one for each cost and tick
 			for end := u.w.now + sec; u.w.now < end; u.w.sleep(ms) {
 				if u.try(1 + u.w.rng.Int64N(3)).OK {
 					most += 2
 				}
 			}
-			u.check(u.asked() <= most, "%d asks, want at most %d", u.asked(), most)
+			u.check(u.forwarded() <= most, "%d asks, want at most %d", u.forwarded(), most)
 		})
 	}
 }
@@ -196,8 +196,8 @@ func TestACanceledTakeCostsNothing(t *testing.T) {
 }
 
 func TestCloseEndsWhatWaits(t *testing.T) {
-	_, a, _ := threeUsers(t, lending())
-	a.borrow()
+	_, a, _ := threeUsers(t, granting())
+	a.obtainGrant()
 	waiting := a.l.Begin(context.Background(), new(Decision), a.neighbours(1)[0].key, 1, Plain)
 	a.e.Close()
 	a.e.Close()

@@ -35,12 +35,12 @@ func TestTakeAllChargesAllOrNothing(t *testing.T) {
 				a.check(d.RetryAfter == bucket.Never && d.Decisions[0].OK && d.Decisions[0].Remaining == 5, "%+v", d)
 				d = a.together("", a.wants(3), b.wants(3))
 				a.check(d.Decisions[0].Remaining == 2 && d.Decisions[1].Remaining == 0, "%+v", d)
-				forwards := a.asked()
+				forwards := a.forwarded()
 				for range 50 {
 					d = a.together("b", a.wants(2), b.wants(1))
 					a.check(d.RetryAfter > 23*time.Hour && d.Decisions[0].Remaining == 2, "%+v", d)
 				}
-				a.check(a.asked() <= forwards+3, "a known denial has cost %d forwards", a.asked()-forwards)
+				a.check(a.forwarded() <= forwards+3, "a known denial has cost %d forwards", a.forwarded()-forwards)
 				a.has(2)
 			}
 		})
@@ -67,7 +67,7 @@ func TestTakeAllOfOddRequests(t *testing.T) {
 // Take-alls of all nodes contend for the same keys. Each key is charged what those that passed wanted of it.
 func TestTakeAllIsNeverChargedInPart(t *testing.T) {
 	for i := range scale.Pick[uint64](3, 6) {
-		s := lending()
+		s := granting()
 		s.Mode = []Mode{Hybrid, Strict}[i%2]
 		w := newWorld(t, scenarioSeed+i, 3, s, 5).start(3)
 		w.loss = []float64{0, 0.05, 0.2}[i%3]
@@ -110,7 +110,7 @@ func TestTakeAllThatIsGivenUpCostsNothing(t *testing.T) {
 		t.Errorf("%+v", all)
 	}
 	n.settle()
-	w.after(2*tick, w.mend)
+	w.after(2*tick, w.restoreLinks)
 	w.sleep(sec)
 	w.verifyQuotas()
 }

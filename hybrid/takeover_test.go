@@ -88,10 +88,10 @@ func TestTwoFormerOwnersComeBack(t *testing.T) {
 		w.isolate(n)
 		w.sleep(2 * sec)
 	}
-	w.mend()
+	w.restoreLinks()
 	w.isolate(second)
 	w.sleep(2 * sec)
-	w.mend()
+	w.restoreLinks()
 	w.sleep(2 * sec)
 	w.verifyQuotas()
 }
@@ -110,29 +110,29 @@ func TestALimitDefinedLateAfterARestartIsNotNew(t *testing.T) {
 
 // With fallback wait, a key that has lost owner and backup is unavailable until grace is over, and gets no grant.
 func TestLostKeysAreUnavailable(t *testing.T) {
-	w := quiet(t, 5, 0, inMode(creditQuota(), Hybrid, FallbackWait))
+	w := quiet(t, 5, 0, inMode(grantQuota(), Hybrid, FallbackWait))
 	o, backup, n := w.roles("k")
 	n.spend("k", w.spec.Capacity()-50)
-	n.borrow("k")
+	n.obtainGrant("k")
 	o.kill()
 	backup.kill()
 	n.paced("k", 100, 50*ms)
 	w.verifyUsed("k", 0, w.spec.Capacity())
-	if d := n.ask("k", 1); !errors.Is(d.Err, ErrUnavailable) {
+	if d := n.takeSync("k", 1); !errors.Is(d.Err, ErrUnavailable) {
 		t.Errorf("got %+v, want ErrUnavailable", d)
 	}
 	w.sleep(int64(w.cfg.Grace))
-	if s := n.e.Stats(); s.HotKeys+s.Debts+s.InFlight > 0 || !n.ask("k", 1).OK {
+	if s := n.e.Stats(); s.HotKeys+s.Debts+s.InFlight > 0 || !n.takeSync("k", 1).OK {
 		t.Errorf("after grace the key is denied, or has left work behind: %+v", s)
 	}
 }
 
 // A node wakes up with a grant that was written off. The key gets back what the node did not spend.
 func TestPauseOfAHolder(t *testing.T) {
-	w, n := borrowed(t, creditQuota())
+	w, n := borrowed(t, grantQuota())
 	n.paused = true
 	w.sleep(2 * sec)
-	if got, want := w.counted("k"), w.used["k"]+n.credit("k"); got != want {
+	if got, want := w.counted("k"), w.used["k"]+n.granted("k"); got != want {
 		t.Errorf("the owner counts %d, want %d with the grant", got, want)
 	}
 	n.paused = false
@@ -170,11 +170,11 @@ func TestLateResponsesOfAFormerOwnerBringNoGrant(t *testing.T) {
 		w.sleep(w.uniform(100 * ms))
 		for _, a := range []int{0, 3} {
 			for _, b := range []int{1, 2, 4} {
-				w.cut[[2]int{a, b}], w.cut[[2]int{b, a}] = true, true
+				w.linkDown[[2]int{a, b}], w.linkDown[[2]int{b, a}] = true, true
 			}
 		}
 		w.sleep(300*ms + w.uniform(400*ms))
-		w.mend()
+		w.restoreLinks()
 		w.sleep(4 * sec)
 		for _, key := range w.keys {
 			expect(t, "passed after a rest", []int{w.nodes[0].takes(key, 80)}, 80)
@@ -187,7 +187,7 @@ func TestLateResponsesOfAFormerOwnerBringNoGrant(t *testing.T) {
 func TestOneCrashCostsOneBurst(t *testing.T) {
 	for i := range uint64(4) {
 		nodes, s := 3+int(i), inMode(ruledBy("100/h,algorithm=sliding_log"), Mode(i%2), FallbackShare)
-		w := newWorld(t, 8+i, nodes, s, 1).start(nodes).lease()
+		w := newWorld(t, 8+i, nodes, s, 1).start(nodes).giveAllowances()
 		w.sleep(tick + w.uniform(tick))
 		o := w.owner(w.keys[0])
 		expect(t, "passed at the owner", []int{o.takes(w.keys[0], 100)}, 100)

@@ -40,7 +40,7 @@ func BenchmarkTickActive(b *testing.B) {
 	for range 30 {
 		round()
 	}
-	asks := users[0].asked()
+	asks := users[0].forwarded()
 	w.onPacket = func(msg []byte) { size += len(msg) }
 	for b.Loop() {
 		round()
@@ -48,7 +48,7 @@ func BenchmarkTickActive(b *testing.B) {
 	uses := float64(b.N * len(users))
 	b.ReportMetric(float64(b.Elapsed())/uses, "ns/key")
 	b.ReportMetric(float64(size)/uses, "B/key")
-	b.ReportMetric(float64(users[0].asked()-asks)/uses, "asks/key")
+	b.ReportMetric(float64(users[0].forwarded()-asks)/uses, "asks/key")
 }
 
 // BenchmarkTickAtRest is one tick of a whole cluster without requests. ns/packet spreads it over the heartbeats.

@@ -126,7 +126,7 @@ func (tr *transcript) runCommand(args []string) {
 	case "delay-handoff":
 		d, err := time.ParseDuration(args[1])
 		check(err)
-		w.handOffDelay = int64(d)
+		w.handoffDelay = int64(d)
 	case "kill":
 		w.named(args[1]).kill()
 	case "isolate":

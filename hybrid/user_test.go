@@ -36,10 +36,10 @@ func threeUsers(t testing.TB, s Spec) (home, a, b user) {
 	return w.owner("k").user("k"), w.others("k")[0].user("k"), w.others("k")[1].user("k")
 }
 
-// leasedUsers are threeUsers whose nodes have standing credit.
-func leasedUsers(t testing.TB, s Spec) (home, a, b user) {
+// allowanceUsers are threeUsers whose nodes have an allowance.
+func allowanceUsers(t testing.TB, s Spec) (home, a, b user) {
 	home, a, b = threeUsers(t, s)
-	home.w.lease()
+	home.w.giveAllowances()
 	return home, a, b
 }
 
@@ -64,9 +64,9 @@ func limitOf(algorithm string, count int64, per time.Duration) Spec {
 // yearly gains next to nothing in a test.
 func yearly(algorithm string, count int64) Spec { return limitOf(algorithm, count, 365*24*time.Hour) }
 
-// lending has 900 tokens and grants a credit of 10. It gains nothing in the first 90 s of a world.
-// Its second rate makes it a quota, so it has no standing credit.
-func lending() Spec { return ruledBy("900/90s+1000000/h,algorithm=fixed_window") }
+// granting has 900 tokens and gives grants of 10. It gains nothing in the first 90 s of a world.
+// Its second rate makes it a quota, so it has no allowance.
+func granting() Spec { return ruledBy("900/90s+1000000/h,algorithm=fixed_window") }
 
 func (u user) on(key string) user { return user{u.simNode, u.l, key} }
 
@@ -118,7 +118,7 @@ func (u user) check(ok bool, format string, args ...any) {
 func (u user) passes(cost int64) Decision {
 	u.w.t.Helper()
 	d := u.try(cost)
-	u.check(d.OK, "a cost of %d is refused: %+v", cost, d)
+	u.check(d.OK, "a cost of %d is denied: %+v", cost, d)
 	return d
 }
 
@@ -131,14 +131,14 @@ func (u user) passesAtOnce(cost int64) Decision {
 	return d
 }
 
-func (u user) refused(cost int64) Decision {
+func (u user) denied(cost int64) Decision {
 	u.w.t.Helper()
 	d := u.try(cost)
-	u.check(!d.OK && d.Err == nil && d.RetryAfter > 0, "a cost of %d is not refused: %+v", cost, d)
+	u.check(!d.OK && d.Err == nil && d.RetryAfter > 0, "a cost of %d is not denied: %+v", cost, d)
 	return d
 }
 
-// has checks the tokens of the key, with the credit that is out. Below 0 is a debt.
+// has checks the tokens of the key, including outstanding grants. Below 0 is a debt.
 func (u user) has(tokens float64) State {
 	u.w.t.Helper()
 	st, err := u.l.Peek(u.ctx(), u.key)
@@ -147,14 +147,14 @@ func (u user) has(tokens float64) State {
 	return st
 }
 
-// borrow takes single tokens until the node has credit, and returns how many.
-func (u user) borrow() (taken int64) {
+// obtainGrant takes single tokens until the node has a grant, and returns how many.
+func (u user) obtainGrant() (taken int64) {
 	u.w.t.Helper()
-	for ; u.credit(u.key) == 0; taken++ {
+	for ; u.granted(u.key) == 0; taken++ {
 		u.passes(1)
-		u.check(taken < 2*hotLocal, "the node gets no credit")
+		u.check(taken < 2*hotLocal, "the node gets no grant")
 	}
 	return taken
 }
 
-func (u user) asked() uint64 { return u.e.stats.Forwarded.Load() }
+func (u user) forwarded() uint64 { return u.e.stats.Forwarded.Load() }

@@ -265,7 +265,7 @@ func TestThrottlesShareAKeyThatDeleteResets(t *testing.T) {
 	}
 	throttled(a, 5).passes(5)
 	throttled(b, 7).passes(2)
-	throttled(b, 7).refused(1)
+	throttled(b, 7).denied(1)
 	if keys := home.e.Stats().Owned; keys != 1 {
 		t.Errorf("the owner of the slot has %d keys", keys)
 	}
@@ -289,7 +289,7 @@ func TestAHotThrottleGetsAGrantAndReportsIt(t *testing.T) {
 	}
 	w.run(2 * sec)
 	left := user{b, lb, "k"}.passes(99_150).Remaining
-	u.check(u.asked() < 50 && left <= 52, "%d forwarded requests, %d tokens left", u.asked(), left)
+	u.check(u.forwarded() < 50 && left <= 52, "%d forwarded requests, %d tokens left", u.forwarded(), left)
 }
 
 // The slots of one partition have different locks, so an operation may overlap a Clear.

@@ -14,7 +14,7 @@ func TestWindowsFollowTheClockOfTheOwner(t *testing.T) {
 		w.run(17 * sec)
 		expect(t, "passed", []int{asker.takes("k", 20)}, 10)
 		for _, n := range w.nodes {
-			d := n.ask("k", 1)
+			d := n.takeSync("k", 1)
 			st, _ := n.limit.Peek(n.ctx(), "k")
 			for _, wait := range []time.Duration{d.RetryAfter, d.ResetAfter, st.RetryAfter, st.ResetAfter} {
 				if off := w.now + int64(wait) - 20*sec; off < 0 || off > 2*roundTrip {

@@ -4,11 +4,11 @@ import "cmp"
 
 // The steps from which scenarios build their faults. Random faults are in sim_faults_test.go.
 
-// gossip changes the view of each node that can hear the news, at a separate moment within d.
+// gossip changes the view of each node that the news can reach, at a separate moment within d.
 func (w *world) gossip(about int, d int64, change func(*simNode)) {
 	for _, n := range w.nodes {
-		w.after(w.uniform(cmp.Or(w.word, d)), func() {
-			if n.alive && !n.paused && (n.id == about || !w.cut[[2]int{about, n.id}]) {
+		w.after(w.uniform(cmp.Or(w.gossipDelay, d)), func() {
+			if n.alive && !n.paused && (n.id == about || !w.linkDown[[2]int{about, n.id}]) {
 				change(n)
 				n.push()
 			}
@@ -25,7 +25,7 @@ func (w *world) detect() {
 			}
 			for i := range n.view {
 				o := w.nodes[i]
-				if i != n.id && (!o.alive || o.paused || w.cut[[2]int{i, n.id}] && w.cut[[2]int{n.id, i}]) {
+				if i != n.id && (!o.alive || o.paused || w.linkDown[[2]int{i, n.id}] && w.linkDown[[2]int{n.id, i}]) {
 					delete(n.view, i)
 				}
 			}
@@ -34,7 +34,7 @@ func (w *world) detect() {
 	}
 }
 
-// meet spreads the word that a node is alive.
+// meet gossips that a node is alive.
 func (w *world) meet(id int) {
 	w.gossip(id, sec/2, func(n *simNode) {
 		if w.nodes[id].alive {
@@ -50,9 +50,9 @@ func (w *world) meet(id int) {
 	})
 }
 
-// heal ends all cuts.
+// heal ends all network partitions.
 func (w *world) heal() {
-	clear(w.cut)
+	clear(w.linkDown)
 	for i, o := range w.nodes {
 		if o.alive {
 			w.meet(i)
@@ -62,14 +62,14 @@ func (w *world) heal() {
 
 func (n *simNode) kill() { n.alive = false }
 
-// revive starts a process that knows who is alive, and lets the others hear of it.
+// revive starts a process that knows who is alive, and announces it to the others.
 func (w *world) revive(x *simNode) {
 	if x.alive {
 		return
 	}
 	x.boot()
 	for _, o := range w.nodes {
-		if !o.alive || o == x || w.cut[[2]int{o.id, x.id}] || w.cut[[2]int{x.id, o.id}] {
+		if !o.alive || o == x || w.linkDown[[2]int{o.id, x.id}] || w.linkDown[[2]int{x.id, o.id}] {
 			continue
 		}
 		x.view[o.id] = o.process // and what it knows of others, as members tell each other
@@ -108,7 +108,7 @@ func (w *world) leave(x *simNode, then func()) {
 			if x.process == process {
 				x.kill()
 				for _, n := range w.alive() { // a node that joined meanwhile is told of the leave by the others
-					if n.view[x.id] != 0 && !n.paused && len(w.cut) == 0 {
+					if n.view[x.id] != 0 && !n.paused && len(w.linkDown) == 0 {
 						n.left[process] = true
 						delete(n.view, x.id)
 						n.push()

@@ -30,18 +30,18 @@ func (n *simNode) push() {
 
 // reachesMost is Gossip.Reached.
 func (n *simNode) reachesMost() bool {
-	silent := 0
+	unreachable := 0
 	for _, o := range n.w.nodes[:n.w.seeds] {
 		if !n.reaches(o) {
-			silent++
+			unreachable++
 		}
 	}
-	return silent == 0 || 2*silent < n.w.seeds
+	return unreachable == 0 || 2*unreachable < n.w.seeds
 }
 
 // reaches says that a connection to another node's host is answered or refused.
 func (n *simNode) reaches(o *simNode) bool {
-	return !o.hostDown && !n.w.cut[[2]int{n.id, o.id}] && !n.w.cut[[2]int{o.id, n.id}]
+	return !o.hostDown && !n.w.linkDown[[2]int{n.id, o.id}] && !n.w.linkDown[[2]int{o.id, n.id}]
 }
 
 func (n *simNode) Dead(name string, process uint64) bool {
@@ -65,7 +65,7 @@ func (n *simNode) Send(to string, msg []byte) error {
 	return nil
 }
 
-// Request repeats and gives up as package cluster does.
+// Request retries and gives up as package cluster does.
 func (n *simNode) Request(to string, msg []byte, done func([]byte, error)) error {
 	o := n.w.named(to)
 	if o == nil {
@@ -151,16 +151,16 @@ func (n *simNode) deliver(to *simNode, process uint64, kind byte, msg []byte, re
 	if w.rewrite != nil {
 		msg = w.rewrite(kind, msg)
 	}
-	if !to.alive || w.cut[[2]int{n.id, to.id}] || w.loss > 0 && w.rng.Float64() < w.loss {
+	if !to.alive || w.linkDown[[2]int{n.id, to.id}] || w.loss > 0 && w.rng.Float64() < w.loss {
 		return
 	}
 	least := ms/5 + n.distance + to.distance
 	if kind == forward.Kind {
-		least += to.askDelay
+		least += to.forwardDelay
 	}
 	hasRecords := kind == replica.Kind && msg[0] == kind // the reply has none
-	if hasRecords && w.handOffDelay > 0 && n.e.Info().Handoffs > 0 {
-		least += w.handOffDelay
+	if hasRecords && w.handoffDelay > 0 && n.e.Info().Handoffs > 0 {
+		least += w.handoffDelay
 	}
 	if kind == kindLease {
 		least += to.leaseDelay
@@ -184,9 +184,9 @@ func (n *simNode) deliver(to *simNode, process uint64, kind byte, msg []byte, re
 	}
 }
 
-// sever cuts the link between two nodes, both ways. Nobody is told.
+// sever breaks the link between two nodes, both ways. Nobody is told.
 func (w *world) sever(a, b *simNode) {
-	w.cut[[2]int{a.id, b.id}], w.cut[[2]int{b.id, a.id}] = true, true
+	w.linkDown[[2]int{a.id, b.id}], w.linkDown[[2]int{b.id, a.id}] = true, true
 }
 
 // mute loses all packets from and to a node but those of leases. So the node keeps its keys.
@@ -194,14 +194,14 @@ func (w *world) mute(n *simNode) {
 	w.lose = func(from, to *simNode, _ byte) bool { return from == n || to == n }
 }
 
-// holdRecords loses all backups, hand-offs and fetches.
+// holdRecords loses all backups, handoffs and fetches.
 func (w *world) holdRecords() {
 	w.lose = func(_, _ *simNode, kind byte) bool { return kind == replica.Kind || kind == replica.KindFetch }
 }
 
-// mend ends all cuts, and mute and holdRecords. Nobody is told.
-func (w *world) mend() {
-	clear(w.cut)
+// restoreLinks undoes sever, isolate, mute and holdRecords. Nobody is told.
+func (w *world) restoreLinks() {
+	clear(w.linkDown)
 	w.lose = nil
 }
 

@@ -28,21 +28,21 @@ const (
 // A world runs engines in virtual time, on one goroutine. Everything in it follows from its seed.
 // The simulator (sim_test.go) builds on it, and so do the scenario tests.
 type world struct {
-	t       testing.TB
-	rng     *rand.Rand
-	now     int64 // since worldEpoch
-	queue   eventQueue
-	seq     int
-	instant int // events since the time has last moved
-	nodes   []*simNode
-	seeds   int // the first nodes are the seeds of all
-	spec    Spec
-	keys    []string
-	cut     map[[2]int]bool // from, to
-	loss    float64
-	lose    func(from, to *simNode, kind byte) bool // loses more packets, but none of leases; may be nil
+	t        testing.TB
+	rng      *rand.Rand
+	now      int64 // since worldEpoch
+	queue    eventQueue
+	seq      int
+	instant  int // events since the time has last moved
+	nodes    []*simNode
+	seeds    int // the first nodes are the seeds of all
+	spec     Spec
+	keys     []string
+	linkDown map[[2]int]bool // from, to
+	loss     float64
+	lose     func(from, to *simNode, kind byte) bool // loses more packets, but none of leases; may be nil
 
-	handOffDelay int64 // of all records from a node that hands partitions off
+	handoffDelay int64 // of all records from a node that hands partitions off
 
 	onPacket func([]byte)                       // sees each packet that leaves; may be nil
 	rewrite  func(kind byte, msg []byte) []byte // changes each packet on its way; may be nil
@@ -54,8 +54,9 @@ type world struct {
 	steady bool          // no jitter: each random delay takes its mean, so an extra packet shifts no other event
 	cfg    Config        // of each engine
 	skew   int64         // clocks differ by up to so much
-	word   int64         // the longest time in which nodes hear of a join or leave; 0: as slowly as by gossip
 	onBoot func(*Engine) // may be nil
+
+	gossipDelay int64 // the longest time until all nodes know of a join or a leave; 0: as in real gossip
 
 	waited, messages int
 
@@ -71,7 +72,7 @@ func newWorld(t testing.TB, seed uint64, nodes int, spec Spec, keys int) *world 
 	if scale.Race {
 		t.Skip("a world is one goroutine: there is nothing to race, and the detector makes it slow")
 	}
-	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 7)), cut: map[[2]int]bool{}, spec: spec,
+	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 7)), linkDown: map[[2]int]bool{}, spec: spec,
 		used: map[string]int64{}, cfg: Config{Ring: ring.Config{Partitions: 5}, Grace: 20 * time.Second}}
 	if spec.Algorithm == "" { // only windows need the time of day
 		w.skew = 1000 * sec
@@ -114,14 +115,14 @@ func (w *world) bootSeeds(nodes int) {
 	}
 }
 
-// lease gives each node standing credit for the world's limit from every owner, and returns the world.
-func (w *world) lease() *world {
+// giveAllowances gives each node an allowance for the world's limit from every owner, and returns the world.
+func (w *world) giveAllowances() *world {
 	for _, n := range w.alive() {
-		asked := map[string]bool{}
+		contacted := map[string]bool{}
 		for i := range 10 * w.cfg.Ring.Partitions {
 			key := fmt.Sprint("lease-", w.now, "-", n.id, "-", i)
-			if o := n.ownerOf(w.spec.Name, key); !asked[o] && n.serves() {
-				asked[o] = true
+			if o := n.ownerOf(w.spec.Name, key); !contacted[o] && n.serves() {
+				contacted[o] = true
 				n.begin(n.limit, key, 1, func(Decision) {})
 			}
 		}
@@ -134,7 +135,7 @@ func testSpec(rate, burst int64) Spec {
 	return Spec{Name: "api", Rate: bucket.Per(rate, time.Second), Burst: burst}
 }
 
-// slow is a limit that gains next to nothing in a test, so that balances are exact. It gives no credit.
+// slow is a limit that gains next to nothing in a test, so that balances are exact. It gives no escrow.
 func slow(burst int64) Spec {
 	return Spec{Name: "api", Rate: bucket.Per(1, 24*time.Hour), Burst: burst}
 }
@@ -289,7 +290,7 @@ type simNode struct {
 	driver        *simDriver
 	limit         *Limit
 	alive, paused bool
-	hostDown      bool // of a dead node: its address is silent, so there is no proof
+	hostDown      bool // of a dead node: its host does not answer, so nothing proves the crash
 	process       uint64
 	view          map[int]uint64  // the processes that it sees
 	left          map[uint64]bool // the processes that it has seen leave
@@ -297,8 +298,8 @@ type simNode struct {
 	untilAudit    int64           // steps
 	distance      int64           // delays all packets from and to this node
 	leaseDelay    int64           // of the lease packets to this node
-	askDelay      int64           // likewise for asks and their answers
-	acting        string          // who has stood in for the decision that begin is delivering
+	forwardDelay  int64           // likewise for forwarded requests and their answers
+	acting        string          // the acting owner of the decision that begin is delivering
 	pollAt        int64           // by the engine's clock; 0: no poll is due
 	calls         []*call         // of clients that wait for this node
 }
@@ -400,7 +401,7 @@ func (n *simNode) define(s Spec) *Limit {
 // serves says that the node takes requests.
 func (n *simNode) serves() bool { return n.alive && !n.paused && !n.e.closed() }
 
-// ownerOf names the owner of a key by this node's table; "" if there is none.
+// ownerOf names the owner of a key in this node's membership view; "" if there is none.
 func (n *simNode) ownerOf(limit, key string) string {
 	_, partition := n.e.place(limit, key)
 	if p := n.e.members.Routes().Owners[partition]; p != nil {
@@ -450,17 +451,17 @@ func (n *simNode) take(key string, cost int64, then func(Decision)) {
 	})
 }
 
-// ask takes, and runs the world until the decision is there.
-func (n *simNode) ask(key string, cost int64) Decision {
+// takeSync takes, and runs the world until the decision is there.
+func (n *simNode) takeSync(key string, cost int64) Decision {
 	var got *Decision
 	n.take(key, cost, func(d Decision) { got = &d })
 	n.w.until(2*sec, "a decision", func() bool { return got != nil })
 	return *got
 }
 
-// takes asks one by one until the first refusal, at most most times, and returns how many passed.
+// takes takes single tokens until the first denial, at most most times, and returns how many passed.
 func (n *simNode) takes(key string, most int) (ok int) {
-	for ok < most && n.ask(key, 1).OK {
+	for ok < most && n.takeSync(key, 1).OK {
 		ok++
 	}
 	return ok
@@ -492,8 +493,8 @@ func (w *world) peek(key string) State {
 	return st
 }
 
-// credit returns the node's credit for a key.
-func (n *simNode) credit(key string) int64 {
+// granted returns the tokens that are left of the node's grant for a key.
+func (n *simNode) granted(key string) int64 {
 	if entry := n.limit.grants.Find(key); entry != nil {
 		return entry.Left()
 	}

@@ -10,7 +10,7 @@ import (
 //
 //   - Owners keep to b + r*t. A new owner may admit again what a lost owner had not copied; see [Key.Uncopied].
 //   - A node that cannot ask the owner keeps to its share, ceil(b/K) + r*t/K; see [Key.BeyondShares].
-//   - In the first seconds of an outage, each stand-in keeps to b + r*t. Its decisions look like those of a share.
+//   - In the first seconds of an outage, each acting owner keeps to b + r*t. Its decisions look like a share's.
 //
 // The sum of the parts has a tighter bound than the sum of these bounds; see [Key.BeyondTotal].
 //
