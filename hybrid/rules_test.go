@@ -152,5 +152,5 @@ func TestTheBackupKeepsBalancesThroughACrash(t *testing.T) {
 }
 
 func TestALateHandOffIsMerged(t *testing.T) {
-	keepsBalances(t, slow(90), changes["late hand-off"])
+	keepsBalances(t, slow(90), changes["late handoff"])
 }
