@@ -1,66 +1,58 @@
-// Package hybrid decides requests for one node: on credit, at the owner of the key, or by fallback.
-// docs/why/protocol.md explains the protocol, and docs/reference/guarantees.md has its promises.
+// Package hybrid is the engine of one node. It decides requests from escrow, at the key's owner, or by fallback.
+// docs/why/protocol.md explains the protocol, docs/reference/guarantees.md states its guarantees, and the transcripts
+// in testdata show its messages.
 //
-// The exported names of this package are no promise to users: they may change in any release. Use package jatah.
+// The exported names of this package may change in any release. Applications use package jatah.
 //
-// # The way of a take
+// # Where to start
 //
-// [Limit.Begin] in take.go tells it in seven steps. Read that function first.
-// A node alone owns all keys. In mode [Split] each node owns its share of every key. Both go the same way.
+// [Limit.Begin] in take.go is the path of a take, in seven steps. A request that needs the key's owner continues in
+// request.go and forward.go, arrives in serve.go, and is applied in decide.go. If the owner does not answer, acting.go
+// and then fallback.go decide, and debt.go reports the result later. tick.go lists the periodic work.
+// Take-all, reservations and permits are built on the same request.
 //
-// # The files
+// A standalone node owns all keys, and in split mode each node owns its share of every key. Both take the same path.
 //
-// A request, from the caller to the owner and back:
+// The engine has no I/O except its [Network], and gets its clock and goroutines from a driver, so tests can run whole
+// clusters from a seed. It trusts all messages: the network must keep strangers out.
 //
-//   - take.go: a take. adjust.go: a refund, a charge, a reset and a peek. permit.go, permit_held.go: permits.
-//   - takeall.go, takeall_result.go: several takes as one. parent.go and receipt.go: limits under a parent.
-//   - reserve.go: a reservation, from its making to its settling. ticket.go: its id.
-//   - once.go: requests that count once, however often they are repeated.
-//   - request.go: an operation that needs the owner. pending.go: the wait for an owner on another node.
-//   - serve.go: the messages of other nodes. decide.go: this node decides as the owner.
-//   - fallback.go: a decision without the owner. debt.go: the owner is told of it later.
-//     standin.go: another node decides in a short outage.
-//   - forget.go: the nodes forget their refusals after a reset or a refund.
-//   - override_day.go: the billing day of a key.
-//   - decision.go and types.go: what callers get.
+// # Packages
 //
-// The work between requests:
+//   - spec: definitions, with their parsing and validation.
+//   - internal/catalog, internal/quota: plans and overrides. They resolve a limit and a key to a quota.
+//   - internal/owner: applies an operation to a key's record, and merges two records.
+//   - internal/allowance, internal/lowbalance: allowances, at their holder and at the owner.
+//   - internal/grant: the grants that this node holds for hot keys. internal/index finds them without a lock.
+//   - internal/forward: requests on their way to an owner, and their timeouts.
+//   - internal/failover: the acting owner's buckets, this node's shares, and their debts.
+//   - internal/replica: the records, with backup, handoff and snapshots.
+//   - internal/membership, internal/lease: heartbeats, the membership view, leases and the leader election.
+//   - internal/permit, internal/reservation: the permits that this node has issued, and reservation IDs.
+//   - internal/stats: counters, top keys and the denial history.
+//   - kv: the values of the Redis port.
 //
-//   - engine.go makes the parts. tick.go lists the periodic work, loops.go runs it, and idle.go lets it sleep.
-//     boot_linux.go tells the clock how long the machine was suspended.
-//   - report.go reports granted credit. sync.go counts the standing credit that other nodes have spent.
-//   - overflow.go: eviction, and new keys without room. snapshot.go: the contents of the state file.
-//   - counts.go and durations.go count. stats.go reports the counts. scan.go lists keys.
-//     refusals.go remembers who was refused.
-//   - invariants.go: the audit that simulations run.
+// # Goroutines
 //
-// Limits, and what else an engine stores:
+// [Engine.Run] starts three loops, and [Engine.Close] waits for them:
 //
-//   - spec.go: a definition. check.go validates it, spec_compile.go makes its rule, and spec_text.go parses it.
-//   - limit.go: a limit in use. quota.go: its plans and other quotas. inline.go: limits in requests.
-//   - override.go: which override holds for a key. override_table.go finds it, and override_check.go validates it.
-//     override_set.go changes the overrides, and override_follow.go then looks at the keys concerned.
-//   - split.go: mode Split.
-//   - values.go, values_call.go, values_room.go, throttle.go: values and throttles, for the Redis port.
+//   - The tick runs Engine.tick once per sync interval. On an idle standalone node it sleeps.
+//   - The poller runs Engine.poll when it is woken or a timeout is due: retries, replication and debts.
+//   - In a cluster, the lease loop renews the lease, so that a slow tick cannot cost the node its partitions.
 //
-// # The parts
+// Short-lived goroutines probe a suspected member, run a batch of Redis commands, scan the keys under a changed prefix
+// override, and correct several keys in parallel. Everything else runs on a caller's goroutine or on the network's.
 //
-// Each package in internal has one job:
+// # Lock order
 //
-//   - standing: the few tokens of every key that this node may spend without asking, and the syncs that report them.
-//   - near: the owner's side of standing credit. It lists the keys near their limits, and knows who has heard of them.
-//   - credit: the tokens of busy keys that owners have granted to this node.
-//   - index: the table in which a take finds a cell or an account without a lock.
-//   - quota: the one type for plans, overrides, per-request quotas and billing days.
-//   - ask: requests on their way to an owner.
-//   - owner: a key at its owner. It applies a rule of package bucket, keeps the cells, and grants credit.
-//   - value: records of opaque bytes at their owner. [Values] runs operations on them.
-//   - replica: the records of keys, and their way to the backup, the next owner and the state file.
-//   - fallback: this node's share of a key while the owner is silent, the debt, and the pools of a stand-in.
-//   - members: who owns a partition, and whether that node answers.
-//   - lease: the member table and the right to decide.
+// A goroutine that holds a lock acquires only locks of later levels:
 //
-// The engine has no I/O but its [Network]. A driver gives it time and goroutines.
-// So tests play whole clusters from a seed.
-// Messages are trusted: the network must keep strangers out.
+//  1. Engine.takingAll (its stripes in ascending order), payments.mu, catalog.Inline.mu
+//  2. Engine.defining, overflowState.evicting, forwardedRequest.mu
+//  3. membership.Members.mu
+//  4. replica.Store.mu
+//  5. replica.Partition.mu (one at a time, except in a commit of package kv, which locks in ascending order)
+//  6. allowance.Table.mu, grant.Entry.mu
+//  7. all other locks, which are leaves
+//
+// An ordinary take acquires none of them.
 package hybrid
