@@ -64,13 +64,13 @@ func TestWrongAmountsAreRefusedAndTakeNothing(t *testing.T) {
 		{`"burst":0`, "burst", "at least 1"},
 		{`"burst":1.5`, "burst", "whole number"},
 		{`"billing_day":32`, "billing_day", "1 to 31"},
-		{`"billing_day":3`, "billing_day", `do not fit limit "api"`},
+		{`"billing_day":3`, "billing_day", `does not fit limit "api"`},
 		{`"max":3`, "max", "no field"},
 	} {
 		wantProblem(t, a.take(`{"limit":"api","key":"u",`+c.fields+`}`), 400, "bad-field", c.field, c.says)
 	}
 	wantProblem(t, a.call("GET", "/v1/peek?limit=api&key=u&burst=1&burst=2", ""), 400, "bad-query", "burst", "twice")
-	wantProblem(t, a.call("GET", "/v1/peek?limit=api&key=u&max=2", ""), 400, "bad-query", "max", "do not fit")
+	wantProblem(t, a.call("GET", "/v1/peek?limit=api&key=u&max=2", ""), 400, "bad-query", "max", "does not fit")
 	if got := a.remaining("api", "u"); got != 4 {
 		t.Errorf("remaining %d, want 4", got)
 	}

@@ -42,12 +42,12 @@ func (l *Limit) BlockedFor(key string) time.Duration { return l.resolveAt(key, l
 
 // OverrideFor returns the override that now applies to a key, which may be a block. Do not modify its Rates.
 func (l *Limit) OverrideFor(key string) (spec.Override, spec.Origin) {
-	return l.catalog.Override(key, l.e.Now(), false)
+	return l.catalog.Override(key, l.hashOf(key), l.e.Now(), false)
 }
 
 // QuotaOverrideFor is like OverrideFor, but ignores blocks.
 func (l *Limit) QuotaOverrideFor(key string) (spec.Override, spec.Origin) {
-	return l.catalog.Override(key, l.e.Now(), true)
+	return l.catalog.Override(key, l.hashOf(key), l.e.Now(), true)
 }
 
 // CheckEffect returns a [*spec.OverrideError] if an override has no effect under the current definition, because its

@@ -123,12 +123,12 @@ func (c *Catalog) Resolve(chosen *Variant, key string, hash uint64, cost, now in
 }
 
 // Override returns the override that blocks a key or sets its quota. With skipBlocks, only the latter counts.
-func (c *Catalog) Override(key string, now int64, skipBlocks bool) (spec.Override, spec.Origin) {
+func (c *Catalog) Override(key string, hash uint64, now int64, skipBlocks bool) (spec.Override, spec.Origin) {
 	accept := (*entry).applies
 	if skipBlocks {
 		accept = (*entry).setsQuota
 	}
-	if e, origin := c.find(key, c.host.Hash(key), now, accept); e != nil {
+	if e, origin := c.find(key, hash, now, accept); e != nil {
 		return *e.override, origin
 	}
 	return spec.Override{}, spec.NoOverride
