@@ -75,12 +75,18 @@ func (r *Recent) Use() *Variant {
 func (r *Recent) Age() (wasIdle bool) { return r.idle.Swap(true) }
 
 // Recent returns the entry for a key as a request wrote it, or nil. It takes no lock.
+//
+// If it were inlined into another package, the compiler would assume that the key escapes, and callers would allocate.
+//
+//go:noinline
 func (c *Inline) Recent(written Key) *Recent {
 	r, _ := lazymap.Load(&c.recent, written)
 	return r
 }
 
-// Find returns the live variant with a canonical key, or nil. It takes no lock.
+// Find returns the live variant with a canonical key, or nil. It takes no lock. For the directive, see Recent.
+//
+//go:noinline
 func (c *Inline) Find(canonical Key) *Variant {
 	p, _ := lazymap.Load(&c.alive, canonical)
 	return p.Value()
