@@ -15,6 +15,10 @@ import (
 // seconds of an outage, an acting owner decides for all nodes: the owner itself if it responds but has no lease,
 // otherwise the backup. It only allows or denies. The forwarding node owes the tokens, as if its share had allowed
 // them.
+//
+// When an owner crashes, the takes in flight time out and go to the backup (passToActing), and later ones go there
+// directly (forwardToActing). If the backup does not answer either, or after failover.ActingPeriod, the share decides
+// (takeFromShare). Once a new view has promoted the backup, takes are forwarded as usual, and payDebts charges it.
 
 // declined is the answer of a new owner or backup that cannot act, because it lacks the records. If a new owner
 // declines, the request goes to the backup, which after a join is usually the former owner.
@@ -23,6 +27,7 @@ const declined = owner.Full
 // actingRequest is a request on its way to an acting owner.
 type actingRequest struct {
 	e       *Engine
+	to      *membership.Peer
 	request owner.Request
 	fwd     forward.Request
 	take    *forwardedRequest // waits for the answer; nil: nobody does
@@ -54,8 +59,8 @@ func (r *request) findActingOwner(now int64) *membership.Peer {
 	if !m.Responsive(acting, now) || r.wentUnanswered(acting, now) {
 		acting = routes.Backup(r.Partition)
 	}
-	cutOff := acting == m.Self && !m.InContact(now) // the others have an owner or an acting owner of their own
-	if cutOff || !m.Responsive(acting, now) {
+	isolated := acting == m.Self && !m.InContact(now) // the others have an owner or an acting owner of their own
+	if isolated || !m.Responsive(acting, now) {
 		return nil
 	}
 	return acting
@@ -74,9 +79,9 @@ func (r *request) wentUnanswered(p *membership.Peer, now int64) bool {
 	return r.began != 0 && m.LastContact(p.Name) < r.began+(now-r.began)/2
 }
 
-// takeForActing prepares a take for the acting owner. It returns nil if there is none, or if this node already knows
+// prepareForActing prepares a take for the acting owner. It returns nil if there is none, or if this node already knows
 // that the take must be denied.
-func (r *request) takeForActing(now int64) *actingRequest {
+func (r *request) prepareForActing(now int64) *actingRequest {
 	e := r.limit.e
 	if !r.mayUseActing() || e.closed() {
 		return nil
@@ -94,24 +99,22 @@ func (r *request) takeForActing(now int64) *actingRequest {
 
 // notifyActing applies a refund or a charge to the acting owner's bucket, without waiting for the answer.
 func (r *request) notifyActing(acting *membership.Peer, now int64) {
-	if acting == nil {
-		return
+	if acting != nil {
+		r.copyForActing(acting, r.unanswered()).start(nil, now)
 	}
-	r.copyForActing(acting, r.unanswered()).start(nil, now)
 }
 
 // copyForActing returns a copy of r that may outlive the call.
 func (r *request) copyForActing(acting *membership.Peer, unanswered owner.Unanswered) *actingRequest {
 	unanswered.Since -= acting.RoundTrip() // the receiver may convert this node's times that much too late
-	q := &actingRequest{e: r.limit.e, request: owner.Request{Acting: true, Policy: r.Policy, Key: strings.Clone(r.Key),
-		Partition: r.Partition, Op: r.Op, N: r.N, At: r.At, Reset: r.Reset, Unanswered: unanswered}}
-	q.fwd.To = acting
-	return q
+	return &actingRequest{e: r.limit.e, to: acting, request: owner.Request{Acting: true, Policy: r.Policy,
+		Key: strings.Clone(r.Key), Partition: r.Partition, Op: r.Op, N: r.N, At: r.At, Reset: r.Reset,
+		Unanswered: unanswered}}
 }
 
 // forwardToActing is like forward, for a take whose owner is unavailable. It returns nil if nothing was sent.
 func (r *request) forwardToActing(now int64, then func(*request)) *forwardedRequest {
-	q := r.takeForActing(now)
+	q := r.prepareForActing(now)
 	if q == nil {
 		return nil
 	}
@@ -128,8 +131,8 @@ func (s *forwardedRequest) passToActing(awaited *membership.Peer, now int64) (wa
 	s.mu.Lock()
 	if s.phase == awaitingOwner {
 		s.awaited = awaited
-		if q = s.takeForActing(now); q != nil {
-			s.advanceLocked(awaitingActing)
+		if q = s.prepareForActing(now); q != nil {
+			s.phase = awaitingActing
 		}
 	}
 	waits = s.phase == awaitingActing
@@ -143,8 +146,8 @@ func (s *forwardedRequest) passToActing(awaited *membership.Peer, now int64) (wa
 // start sends the request. take may be nil.
 func (q *actingRequest) start(take *forwardedRequest, now int64) {
 	q.take = take
-	q.fwd = forward.Request{Body: &q.request, Handler: q, Class: forward.Acting, To: q.fwd.To}
-	q.fwd.Deadline = now + q.e.forwarder.Timeout(q.fwd.To) // the take has waited long enough for a backlog
+	q.fwd = forward.Request{Body: &q.request, Handler: q, Class: forward.Acting, To: q.to}
+	q.fwd.Deadline = now + q.e.forwarder.Timeout(q.to) // the take has waited long enough for a backlog
 	if started := q.e.forwarder.Start(&q.fwd, now); !started {
 		q.TimedOut(now)
 	}
@@ -159,13 +162,13 @@ func (q *actingRequest) Answered(d *owner.Decision, now int64) {
 	case owner.OK, owner.Denied:
 		tokensAreUnused := d.Status == owner.OK && q.take.reached(denied) // the answer has come too late
 		if tokensAreUnused {
-			q.resend(owner.Refund, q.fwd.To, nil, now)
+			q.resend(owner.Refund, q.to, nil, now)
 		}
-		q.take.endWithoutOwner(q.fwd.To, d, now)
+		q.take.endWithoutOwner(q.to, d, now)
 	case declined:
 		m := q.e.members
 		backup := m.Routes().Backup(q.request.Partition)
-		backupMayAct := backup != q.fwd.To && m.Responsive(backup, now)
+		backupMayAct := backup != q.to && m.Responsive(backup, now)
 		if backupMayAct && !q.take.reached(ending) {
 			q.resend(q.request.Op, backup, q.take, now)
 			return
@@ -185,9 +188,8 @@ func (q *actingRequest) TimedOut(now int64) {
 
 // resend starts another request for the same tokens.
 func (q *actingRequest) resend(op owner.Op, to *membership.Peer, take *forwardedRequest, now int64) {
-	next := &actingRequest{e: q.e, request: q.request}
+	next := &actingRequest{e: q.e, to: to, request: q.request}
 	next.request.Op = op
-	next.fwd.To = to
 	next.start(take, now)
 }
 
@@ -203,9 +205,9 @@ func (e *Engine) serveAsActingOwner(now int64, r *owner.Request, d *owner.Decisi
 		d.Status = declined
 		return
 	}
-	var pool bucket.State
-	*d, pool = e.failover.Act(r, record, e.members.IdleInterval(), now)
+	var state bucket.State
+	*d, state = e.failover.Act(r, record, e.members.IdleInterval(), now)
 	if d.Status == owner.OK && r.N > 0 {
-		e.owner.EscrowActing(now, r, pool, now+int64(min(d.ResetAfter, failover.ActingPeriod)))
+		e.owner.EscrowActing(now, r, state, now+int64(min(d.ResetAfter, failover.ActingPeriod)))
 	}
 }

@@ -65,10 +65,8 @@ func (def *definition) covers(theirs *owner.Policy) bool {
 // rescan continues to rebuild the low-balance set after a restart. It returns when it should be called again, or 0 if
 // it is done or blocked. In the latter case, tickAllowances schedules the next call.
 func (e *Engine) rescan(now int64) (next int64) {
-	if e.lowBalance.Nodes() > 0 {
-		if more := e.owner.Rescan(now, rescanStep); more {
-			next = now + int64(time.Millisecond)
-		}
+	if e.lowBalance.Nodes() > 0 && e.owner.Rescan(now, rescanStep) {
+		next = now + int64(time.Millisecond)
 	}
 	e.syncs.SendRecalls()
 	return next

@@ -1,8 +1,6 @@
 package hybrid
 
 import (
-	"sync"
-
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
@@ -14,12 +12,6 @@ const (
 	maxPaymentsAtOnce = 16 * maxPayments
 )
 
-// payments is the state of Engine.payDebts.
-type payments struct {
-	mu   sync.Mutex
-	turn int // the partition that was served last
-}
-
 // owe queues a correction for the owner of its key, which must store it even if its memory is full.
 func (e *Engine) owe(r owner.Request, now int64) {
 	r.Force = true
@@ -27,24 +19,24 @@ func (e *Engine) owe(r owner.Request, now int64) {
 	e.loops.wake()
 }
 
-// payDebts reports to owners what this node has decided without them.
+// payDebts reports to owners what this node has decided without them. A debt goes to whoever owns its key now, which
+// after a crash is the promoted backup.
 func (e *Engine) payDebts(now int64) {
-	s := &e.payments
 	if e.failover.Debts() == 0 {
 		return
 	}
-	if !s.mu.TryLock() {
+	if !e.paying.TryLock() {
 		return
 	}
-	defer s.mu.Unlock()
+	defer e.paying.Unlock()
 	owners := e.members.Routes().Owners
 	left := maxPaymentsAtOnce
 	for n := 0; n < len(owners) && left > 0; n++ {
-		s.turn = (s.turn + 1) % len(owners)
-		to := owners[s.turn]
+		e.lastPaid = (e.lastPaid + 1) % len(owners)
+		to := owners[e.lastPaid]
 		// While a request is overdue, its late answer may show that the owner has already counted part of the debt.
 		if e.members.Available(to, now) && !e.forwarder.Overdue(to) {
-			left -= e.payPartition(s.turn, to, left, now)
+			left -= e.payPartition(e.lastPaid, to, left, now)
 		}
 	}
 }
@@ -70,14 +62,13 @@ func (e *Engine) payPartition(partition int, to *membership.Peer, most int, now 
 
 // payOne sends one debt. then learns whether the debt is settled, or must be sent again.
 func (e *Engine) payOne(debt owner.Request, now int64, then func(done bool)) {
-	l := e.findOrDefault(debt.Policy.Limit, debt.Policy.Quota, debt.Key)
-	obsolete := l == nil || !sameUnit(&l.def.Load().Policy, debt.Policy)
+	r := &request{Request: debt}
+	defined := r.initBackground(e, debt.Policy, debt.Key)
+	obsolete := !defined || r.def.Permits != debt.Policy.Permits
 	if obsolete {
 		then(true)
 		return
 	}
-	r := &request{Request: debt, limit: l, def: l.def.Load(), purpose: background}
-	r.locate(debt.Key)
 	e.refreshDebt(&r.Request, now)
 	if len(debt.Debt.Data) > 0 {
 		r.Debt.Data = append([]byte(nil), debt.Debt.Data...)
@@ -86,7 +77,7 @@ func (e *Engine) payOne(debt owner.Request, now int64, then func(done bool)) {
 	r.startThen(now, func(r *request) {
 		current := r.Request
 		e.refreshDebt(&current, e.Now()) // it may have changed while it was in flight
-		told := !mustResend(r.Op, r.answer.Status)
+		told := !mayResend(&r.Request, r.answer.Status)
 		then(told && current.Op == r.Op)
 	})
 }

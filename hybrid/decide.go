@@ -23,8 +23,9 @@ func (e *Engine) decide(now int64, r *owner.Request, d *owner.Decision) (grantRe
 			return d.Status != owner.Full
 		})
 	}
-	if r.Op == owner.Refund || r.Op == owner.Reset {
-		e.overflow.resumeSearches() // the key may be full before its time
+	if r.Op == owner.Refund || r.Op == owner.Reset { // the key may be evictable before its time, so end the backoff
+		e.overflow.retryAt.Store(0)
+		e.overflow.dryRunRetryAt.Store(0)
 	}
 	if d.Status == owner.Full {
 		e.overflow.lastAt.Store(now)

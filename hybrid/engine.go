@@ -88,7 +88,7 @@ func (c *Config) partitions() int {
 // ttl is how long grants and leases last, in ns. Below half a second, scheduling delays would make them expire.
 func (c *Config) ttl() int64 { return int64(max(5*c.Tick, time.Second/2)) }
 
-// allowanceLease is how long a node may spend allowances without hearing from their owner, in ns: 2 s by default.
+// allowanceLease is how long a node may spend allowances without a reply from their owner, in ns: 2 s by default.
 func (c *Config) allowanceLease() int64 { return 4 * c.ttl() }
 
 // Engine decides for one node. It is safe for concurrent use, and must not be copied.
@@ -117,7 +117,8 @@ type Engine struct {
 	removed   []removal // under defining
 	takingAll keyLocks
 	permits   *permit.Table[*Limit]
-	payments  payments
+	paying    sync.Mutex
+	lastPaid  int // under paying: the partition that payDebts served last
 	overflow  overflowState
 	stats     stats.Node
 	idle      idleState
@@ -338,12 +339,9 @@ func (e *Engine) Leave() {
 // takes then fail with ErrClosed. Requests in flight are answered first, and debts are paid.
 func (e *Engine) Left() bool {
 	now := e.Now()
-	if e.members.Left() {
-		first := e.closedAt.CompareAndSwap(0, now)
-		if first {
-			e.returnEscrow()
-			e.payDebts(now)
-		}
+	if e.members.Left() && e.closedAt.CompareAndSwap(0, now) {
+		e.returnEscrow()
+		e.payDebts(now)
 	}
 	if !e.closed() {
 		return false

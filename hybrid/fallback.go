@@ -18,7 +18,7 @@ const pairTimeout = int64(3 * time.Second)
 
 var errRefundUnknown = fmt.Errorf("%w; the refund will probably count, so do not repeat it", ErrUnreachable)
 
-// fallBack decides a request without its owner.
+// fallBack decides a request without its owner. If an acting owner has answered, r.acting and r.answer say so.
 func (r *request) fallBack(now int64) {
 	e := r.limit.e
 	if r.inBackground() {
@@ -31,15 +31,15 @@ func (r *request) fallBack(now int64) {
 		r.fail(ErrClosed)
 		return
 	}
-	if r.Idempotency != nil {
-		r.failUnavailable()
+	mustCountOnce := r.Idempotency != nil || r.Op.Has(owner.Admits) && countsOnce(&r.Request)
+	if mustCountOnce { // no other node would know of a decision by the fallback
+		r.fail(ErrUnavailable)
+		r.result.Source = SourceDeny
 		return
 	}
 	known := r.known(r.unanswered(), now)
 	r.describeKnown(known, now)
 	switch {
-	case r.Op.Has(owner.Admits) && countsOnce(&r.Request):
-		r.failUnavailable()
 	case r.Op.Has(owner.Admits):
 		r.takeWithoutOwner(known, now)
 	case r.Op == owner.Check:
@@ -53,12 +53,6 @@ func (r *request) fallBack(now int64) {
 	default:
 		r.failUnreachable(known, now)
 	}
-}
-
-// failUnavailable ends a request that must count only once. No other node would know of a decision by the fallback.
-func (r *request) failUnavailable() {
-	r.fail(ErrUnavailable)
-	r.result.Source = SourceDeny
 }
 
 // deferToOwner accepts a charge, a refund or a release, and keeps it as a debt for the owner.
@@ -174,8 +168,8 @@ func (r *request) unanswered() owner.Unanswered {
 // out, so that no request is counted against itself.
 func (r *request) known(unanswered owner.Unanswered, now int64) failover.Balance {
 	e := r.limit.e
-	heard := e.failover.Balance(&r.Request, now)
-	b := heard
+	observed := e.failover.Balance(&r.Request, now)
+	b := observed
 	account := e.allowances.Known(&r.Request, now)
 	spent := account.Spent
 	if d, at := e.owner.Look(now, r.Request); at > b.At {
@@ -200,8 +194,8 @@ func (r *request) known(unanswered owner.Unanswered, now int64) failover.Balance
 	}
 	if mayHaveCounted > 0 {
 		most := b.Rule.Limit()
-		if heard.At != 0 && heard.At < unanswered.Since { // the key had no more than this before
-			most = heard.Remaining(b.At)
+		if observed.At != 0 && observed.At < unanswered.Since { // the key had no more than this before
+			most = observed.Remaining(b.At)
 		}
 		b.Free = max(b.Free, min(b.Free+mayHaveCounted, most))
 	}

@@ -26,7 +26,7 @@ type forwardedRequest struct {
 	phase phase
 }
 
-// phase is the state of a forwarded request. It only grows, and only in advance:
+// phase is the state of a forwarded request. It only grows:
 //
 //	awaitingOwner --timeout--> awaitingActing --answer, timeout or cancel--> ending --> allowed or denied
 //
@@ -46,10 +46,6 @@ const (
 func (s *forwardedRequest) advance(to phase) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.advanceLocked(to)
-}
-
-func (s *forwardedRequest) advanceLocked(to phase) bool {
 	first := s.phase < to
 	s.phase = max(s.phase, to)
 	return first
@@ -122,11 +118,9 @@ func (r *request) copyToSend(then func(*request)) *forwardedRequest {
 
 // mayUseActing reports whether an acting owner may decide the request. Only takes qualify, including those of cost 0.
 func (r *request) mayUseActing() bool {
-	isTake := r.Op == owner.Take || r.checksOnly()
+	isTake := r.Op == owner.Take || r.Op == owner.Check && r.N == 0
 	return isTake && r.Idempotency == nil && r.def.spec.Fallback == spec.FallbackShare
 }
-
-func (r *request) checksOnly() bool { return r.Op == owner.Check && r.N == 0 }
 
 // class selects the lane, and so the requests with which this one may share a message.
 func (r *request) class() forward.Class {
@@ -183,13 +177,13 @@ func (s *forwardedRequest) Answered(d *owner.Decision, now int64) {
 	if s.Op == owner.Refund && d.Status == owner.Unknown {
 		s.resendRefund(now)
 	}
-	if s.worthRetrying(d.Status) {
-		if repeated := e.forwarder.Retry(&s.fwd, now); repeated {
+	if mayResend(&s.Request, d.Status) && !s.reached(ending) {
+		if retried := e.forwarder.Retry(&s.fwd, now); retried {
 			return
 		}
 	}
-	undecided := d.Status == owner.Retry || d.Status == owner.Unknown
-	if undecided {
+	inconclusive := d.Status == owner.Retry || d.Status == owner.Unknown
+	if inconclusive {
 		if waits := s.passToActing(nil, now); waits {
 			return
 		}
@@ -201,22 +195,25 @@ func (s *forwardedRequest) Answered(d *owner.Decision, now int64) {
 	r := &s.request
 	r.answer = *d
 	r.sent, r.at = s.fwd.Sent, s.fwd.Decided
-	fromGrant := false
-	if d.Status == owner.Denied { // another answer may have brought a grant meanwhile
-		fromGrant = r.takeGranted(now)
-	}
 	switch {
-	case fromGrant: // takeGranted has written the result
-	case undecided:
+	case d.Status == owner.Denied && r.takeGranted(now): // another answer has brought a grant meanwhile
+	case inconclusive:
 		r.countIn(&e.stats.TimedOut)
 		r.fallBack(now)
 	default:
 		r.conclude(now)
 		if !r.inBackground() {
-			e.stats.ForwardLatency.Observe(now - s.fwd.Began)
+			e.stats.ForwardLatency.Observe(now - s.began)
 		}
 	}
 	s.end(r, now)
+}
+
+// mayResend reports whether an attempt was inconclusive, and another one is safe. After owner.Unknown the request may
+// have been applied, and a second refund would admit too much.
+func mayResend(r *owner.Request, outcome owner.Status) bool {
+	mayRefundTwice := r.Op == owner.Refund && r.Idempotency == nil
+	return outcome == owner.Retry || outcome == owner.Unknown && !mayRefundTwice
 }
 
 // resendRefund passes a refund from a dead owner on to the next one, which drops it if its record may include it.
@@ -231,16 +228,6 @@ func (s *forwardedRequest) resendRefund(now int64) {
 	e.owe(next, now)
 }
 
-// worthRetrying reports whether an attempt was inconclusive and its caller is still waiting.
-func (s *forwardedRequest) worthRetrying(outcome owner.Status) bool {
-	if outcome == owner.Unknown {
-		// The request may have been applied, and a second refund would admit too much.
-		mayRefundTwice := s.Op == owner.Refund && s.Idempotency == nil
-		return !mayRefundTwice && !s.reached(ending)
-	}
-	return outcome == owner.Retry && !s.reached(ending)
-}
-
 // TimedOut implements forward.Handler. It turns to an acting owner or the fallback, although the owner may still apply
 // the request.
 func (s *forwardedRequest) TimedOut(now int64) {
@@ -249,7 +236,7 @@ func (s *forwardedRequest) TimedOut(now int64) {
 	}
 }
 
-// giveUp lets the fallback decide at once. A caller that has reached its DecideBy time calls it too.
+// giveUp lets the fallback decide at once, without an acting owner.
 func (s *forwardedRequest) giveUp(now int64) { s.endWithoutOwner(nil, &owner.Decision{}, now) }
 
 // endWithoutOwner ends a request by the fallback, with an acting owner's decision if there is one. Only the first call
@@ -297,18 +284,12 @@ func (s *forwardedRequest) correctLate(d *owner.Decision, now int64) {
 		next.Op = owner.Refund
 		next.At = s.fwd.Decided
 		next.Reset = d.ResetAfter
-	case s.Op.Has(owner.Deferrable) && mustResend(s.Op, d.Status): // send it again as it is
-	default:
-		s.correctLateOp(d, now)
-		return
+		e.owe(next, now)
+	case s.Op.Has(owner.Deferrable) && mayResend(&s.Request, d.Status):
+		e.owe(next, now)
+	case s.def.Permits:
+		s.correctLatePermit(d, now)
+	case s.Op == owner.Reserve && d.Status == owner.OK:
+		s.cancellation(d).start(now, func(*request) {}) // if this fails too, the reservation expires
 	}
-	e.owe(next, now)
-}
-
-// mustResend reports whether a debt with this outcome has to be sent again.
-func mustResend(op owner.Op, outcome owner.Status) bool {
-	if op == owner.Refund { // a duplicate would admit too much
-		return outcome == owner.Retry
-	}
-	return outcome == owner.Retry || outcome == owner.Unknown
 }

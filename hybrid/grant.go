@@ -20,22 +20,15 @@ func (e *Engine) tickGrants(now int64) {
 // initReport prepares the report for a hot key. It returns false if the limit has been removed.
 func (r *request) initReport(e *Engine, entry *grant.Entry) bool {
 	policy := entry.Policy()
-	if policy == nil {
+	if policy == nil || !r.initBackground(e, policy, entry.Key) {
 		return false
 	}
-	r.limit = e.findOrDefault(policy.Limit, policy.Quota, entry.Key)
-	if r.limit == nil {
-		return false
-	}
-	r.def = r.limit.def.Load()
 	if policy != &r.def.Policy { // the limit has changed, which ends its grants
 		entry.Return(owner.Recall{})
 	}
-	r.locate(entry.Key)
 	r.Op = owner.Report
 	r.Force = true
 	r.entry = entry
-	r.purpose = background
 	return true
 }
 
@@ -60,10 +53,7 @@ func (e *Engine) serveGrantRecall(now int64, limit, key string, recall owner.Rec
 		return false
 	}
 	entry := l.grants.Find(key)
-	if entry == nil {
-		return false
-	}
-	if repeated := entry.DuplicateRecall(recall, now); repeated {
+	if entry == nil || entry.DuplicateRecall(recall, now) {
 		return false
 	}
 	return e.returnGrant(entry, recall, now)

@@ -64,11 +64,19 @@ func (e *Engine) fallAsleep() time.Duration {
 // nextDue returns a time before which an unused standalone node has no work for the tick.
 func (e *Engine) nextDue(now int64) int64 {
 	hasCellsOrGrants := e.budget.Part(budget.Escrow) > 0
-	if hasCellsOrGrants || e.overflow.needsTick() || e.samplesTopKeys() {
+	hasOverflowToLog := e.overflow.lastAt.Load() != 0 || e.overflow.dryRunDropped.Load()
+	if hasCellsOrGrants || hasOverflowToLog || e.samplesTopKeys() {
 		return now
 	}
-	expires := min(e.firstExpiry(e.owner.Store, now), e.firstExpiry(e.split.Store, now))
-	due := min(expires, math.MaxInt64-keepFull) + keepFull
+	expires := math.MaxInt64 - keepFull
+	for _, store := range []*replica.Store{e.owner.Store, e.split.Store} {
+		for i := range e.cfg.partitions() {
+			p, _ := store.Lock(i, now)
+			expires = min(expires, p.Earliest())
+			p.Unlock()
+		}
+	}
+	due := expires + keepFull
 	if !e.inline.Empty() || lazymap.Len(&e.throttles.handles) > 0 {
 		due = min(due, e.inline.NextSweep())
 	}
@@ -76,17 +84,6 @@ func (e *Engine) nextDue(now int64) int64 {
 		due = min(due, l.catalog.NextExpiry())
 	}
 	return min(due, e.permits.Due())
-}
-
-// firstExpiry returns a time before which no record of a store expires.
-func (e *Engine) firstExpiry(store *replica.Store, now int64) int64 {
-	first := int64(math.MaxInt64)
-	for i := range e.cfg.partitions() {
-		p, _ := store.Lock(i, now)
-		first = min(first, p.Earliest())
-		p.Unlock()
-	}
-	return first
 }
 
 // samplesTopKeys reports whether any top-keys counter is sampling. It needs idle ticks to become exact again.

@@ -47,9 +47,9 @@ type loops struct {
 
 	tickNow, pollNow chan struct{}
 
-	mu      sync.Mutex
-	closed  bool
-	done    chan struct{}
+	mu      sync.Mutex // orders spawn and close
+	ctx     context.Context
+	cancel  context.CancelFunc
 	running sync.WaitGroup
 }
 
@@ -59,8 +59,8 @@ func newLoops() *loops {
 		boot:    newBootClock(),
 		tickNow: make(chan struct{}, 1),
 		pollNow: make(chan struct{}, 1),
-		done:    make(chan struct{}),
 	}
+	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.anchor.Store(l.epoch.UnixNano())
 	return l
 }
@@ -83,12 +83,16 @@ func (l *loops) run(e *Engine) {
 	l.repeat(e.cfg.Tick, l.tickNow, func() time.Duration {
 		l.addSuspension()
 		l.clockStale.Store(false)
-		took := e.timedTick()
+		start := l.now()
+		e.tick(start)
+		took := l.now() - start
+		e.stats.LastTick.Store(took)
+		e.stats.Ticks.Observe(took)
 		if sleep := e.fallAsleep(); sleep > 0 {
 			l.clockStale.Store(true)
 			return sleep
 		}
-		return e.cfg.Tick - took
+		return e.cfg.Tick - time.Duration(took)
 	})
 	l.repeat(0, l.pollNow, func() time.Duration {
 		now := l.now()
@@ -113,7 +117,7 @@ func (l *loops) repeat(first time.Duration, woken <-chan struct{}, f func() time
 	l.spawn(func() {
 		for {
 			select {
-			case <-l.done:
+			case <-l.ctx.Done():
 				return
 			case <-woken:
 			case <-t.C:
@@ -142,7 +146,7 @@ func signal(c chan<- struct{}) {
 func (l *loops) spawn(f func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.closed {
+	if l.ctx.Err() == nil {
 		l.running.Go(f)
 	}
 }
@@ -169,10 +173,7 @@ func (*loops) concurrently(n int, f func(i int)) {
 
 func (l *loops) close() {
 	l.mu.Lock()
-	if !l.closed {
-		close(l.done)
-	}
-	l.closed = true
+	l.cancel()
 	l.mu.Unlock()
 	l.running.Wait()
 }

@@ -36,15 +36,6 @@ func ParseOverflow(s string) (Overflow, error) {
 	return Overflow(i), err
 }
 
-// MarshalText implements encoding.TextMarshaler.
-func (o Overflow) MarshalText() ([]byte, error) { return []byte(o.String()), nil }
-
-// UnmarshalText implements encoding.TextUnmarshaler.
-func (o *Overflow) UnmarshalText(b []byte) (err error) {
-	*o, err = ParseOverflow(string(b))
-	return err
-}
-
 // overflowState paces eviction and warnings while memory is full.
 type overflowState struct {
 	evicting sync.Mutex // lets one caller evict at a time; acquired before the lock of any table
@@ -63,15 +54,6 @@ type overflowState struct {
 	dryRunLogAt int64  // the earliest time of the next warning about dry runs
 	rejected    uint64 // replica.Store.Rejected at the last warning
 	rejectedAt  int64
-}
-
-// needsTick reports whether there is an overflow for the tick to watch or log.
-func (o *overflowState) needsTick() bool { return o.lastAt.Load() != 0 || o.dryRunDropped.Load() }
-
-// resumeSearches ends the backoff after unsuccessful searches.
-func (o *overflowState) resumeSearches() {
-	o.retryAt.Store(0)
-	o.dryRunRetryAt.Store(0)
 }
 
 func (e *Engine) inDryRun(limit string) bool {
@@ -170,8 +152,7 @@ func (e *Engine) tickMemory(now int64) {
 	// Spread a pass over one second. Examining all records on every tick would cost more than the decisions do.
 	e.evictFull(now, max(1, int(time.Second/e.cfg.Tick)))
 	e.failover.Evict(now-keepFull, evictPerTick)
-	e.logRejectedPartitions(now)
-	e.logDroppedDryRuns(now)
+	e.logLosses(now)
 	e.logOverflow(now)
 }
 
@@ -188,23 +169,15 @@ const (
 	overflowEndsAfter = int64(10 * time.Second)
 )
 
-func (e *Engine) logRejectedPartitions(now int64) {
+// logLosses warns of the partitions and the keys in dry run that did not fit into memory.
+func (e *Engine) logLosses(now int64) {
 	o := &e.overflow
-	rejected := e.owner.Store.Rejected.Load()
-	if rejected == o.rejected || now-o.rejectedAt < warnEvery {
-		return
+	if rejected := e.owner.Store.Rejected.Load(); rejected != o.rejected && now-o.rejectedAt >= warnEvery {
+		o.rejected, o.rejectedAt = rejected, now
+		e.cfg.Logger.Warn("no memory for more partitions: some keys have no backup, or are only in the state file of a "+
+			"node that has left; start more nodes, or raise max_memory", "bytes", e.budget.Bytes())
 	}
-	o.rejected, o.rejectedAt = rejected, now
-	e.cfg.Logger.Warn("no memory for more partitions: some keys have no backup, or are only in the state file of a "+
-		"node that has left; start more nodes, or raise max_memory", "bytes", e.budget.Bytes())
-}
-
-func (e *Engine) logDroppedDryRuns(now int64) {
-	o := &e.overflow
-	if now < o.dryRunLogAt {
-		return
-	}
-	if dropped := o.dryRunDropped.Swap(false); dropped {
+	if now >= o.dryRunLogAt && o.dryRunDropped.Swap(false) {
 		o.dryRunLogAt = now + warnEvery
 		e.cfg.Logger.Warn("evicted the keys of limits in dry run, because enforced limits need the memory; " +
 			"raise max_keys or max_memory")

@@ -10,6 +10,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // A key becomes hot after this many takes within a second have needed its owner. The node then caches the owner's
@@ -76,9 +77,11 @@ func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) 
 	r.Op, r.N = op, n
 	r.result.Mode = def.spec.Mode
 	r.findOwner(key)
-	switch unsupported := def.checkOp(op); {
-	case unsupported != nil:
-		r.result.Err = fmt.Errorf("%w: %q", unsupported, def.Limit)
+	switch {
+	case def.Permits && op.Has(owner.OnTokens):
+		r.result.Err = fmt.Errorf("%w: %q", ErrConcurrency, def.Limit)
+	case def.spec.Mode == spec.Split && op.Has(owner.OnReservation):
+		r.result.Err = fmt.Errorf("%w: %q", ErrSplit, def.Limit)
 	case n < 0:
 		r.result.Err = fmt.Errorf("%w: %d", ErrNegativeCost, n)
 	case l.gone.Load() || l.e.closed():
@@ -100,13 +103,20 @@ func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) 
 	return false
 }
 
-// locate finds who decides for a key, and under which policy.
-func (r *request) locate(key string) {
+// initBackground prepares a report or a debt that arose under a policy. It returns false if the limit is gone.
+func (r *request) initBackground(e *Engine, policy *owner.Policy, key string) bool {
+	r.limit = e.findOrDefault(policy.Limit, policy.Quota, key)
+	if r.limit == nil {
+		return false
+	}
+	r.def = r.limit.def.Load()
+	r.purpose = background
 	r.Hash, r.Partition = r.def.place(key)
 	r.findOwner(key)
+	return true
 }
 
-// findOwner is locate for a request that has its Hash and Partition.
+// findOwner finds who decides for a key, and under which policy. Hash and Partition must be set.
 func (r *request) findOwner(key string) {
 	e := r.limit.e
 	r.Key = key
@@ -222,22 +232,12 @@ func (r *request) cancelUnsent(now int64) bool {
 	return ok
 }
 
-// entryIfHot counts a miss. If that makes the key hot, it returns a new entry for its grant and cached denial.
-func (l *Limit) entryIfHot(key string, hash uint64, busy int, now int64) *grant.Entry {
-	if l.def.Load().Transient {
-		return nil
-	}
-	uses := l.e.grants.Touch(hash, now, busy)
-	if uses != busy {
-		return nil
-	}
-	return l.e.grants.Add(&l.grants, key, now)
-}
-
-// noteMiss records that escrow did not cover a take.
-func (r *request) noteMiss(busy int, now int64) {
-	if r.entry == nil && r.Idempotency == nil {
-		r.entry = r.limit.entryIfHot(r.Key, r.Hash, busy, now)
+// noteMiss records that escrow did not cover a take. After hot misses, the key gets an entry for a grant and a denial.
+func (r *request) noteMiss(hot int, now int64) {
+	l := r.limit
+	mayBecomeHot := r.entry == nil && r.Idempotency == nil && !l.def.Load().Transient
+	if mayBecomeHot && l.e.grants.Touch(r.Hash, now, hot) {
+		r.entry = l.e.grants.Add(&l.grants, r.Key, now)
 	}
 	if r.entry == nil {
 		return
@@ -263,7 +263,7 @@ func (r *request) report(now int64) {
 	}
 }
 
-// wantsGrant reports whether the request of a hot key should ask the owner for a grant.
+// wantsGrant reports whether the request of a hot key should request a grant.
 func (r *request) wantsGrant() bool {
 	e := r.limit.e
 	if !r.def.givesGrants || r.to == e.members.Self || e.leaving.Load() {
@@ -345,9 +345,9 @@ func (r *request) learn(d *owner.Decision, sent, now int64) {
 	}
 	mayOwe := !r.def.Split && e.failover.Debts() > 0
 	if r.to != e.members.Self || mayOwe {
-		heard := *d
-		heard.Used = r.usedByOthers(d)
-		e.failover.Observe(&r.Request, &heard, r.entry != nil, now)
+		observed := *d
+		observed.Used = r.usedByOthers(d)
+		e.failover.Observe(&r.Request, &observed, r.entry != nil, now)
 	}
 }
 
@@ -377,8 +377,8 @@ func (r *request) conclude(now int64) {
 	case d.Status == owner.OK && r.Op.Has(owner.TakesTokens):
 		r.result.Delay = d.Wait
 	case d.Status == owner.Denied && r.Op.Has(owner.TakesTokens) && r.entry != nil:
-		othersAsk := !r.def.Split && len(r.limit.e.members.Routes().Names) > 1
-		r.result.RetryAfter = r.entry.CacheDenial(&r.def.Policy, r.N, d, othersAsk, r.sent, now)
+		othersForward := !r.def.Split && len(r.limit.e.members.Routes().Names) > 1
+		r.result.RetryAfter = r.entry.CacheDenial(&r.def.Policy, r.N, d, othersForward, r.sent, now)
 	case d.Status == owner.Denied:
 		r.result.RetryAfter = d.Wait
 	}
@@ -408,9 +408,12 @@ func (r *request) overflow(now int64) {
 	e.stats.Overflowed[choice].Add(1)
 	e.overflow.lastAt.Store(now)
 	r.answer.Status = owner.Retry // no longer Full, so that the overflow is handled only once
-	if choice == OverflowAllow {
+	switch {
+	case choice == OverflowAllow:
 		r.result = Decision{OK: true, Mode: r.def.spec.Mode, Source: SourceAllow, MaxExcess: r.def.Overshoot}
-		return
+	case r.Op == owner.Reserve:
+		r.fail(errReservationsFull)
+	default:
+		r.fail(ErrOverflow)
 	}
-	r.fail(overflowError(r.Op))
 }

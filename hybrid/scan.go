@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -17,10 +18,7 @@ type KeyName struct{ Limit, Key string }
 
 // Compare orders names by limit, and then by the bytes of the key. No hash is involved, so all processes agree.
 func (a KeyName) Compare(b KeyName) int {
-	if a.Limit != b.Limit {
-		return strings.Compare(a.Limit, b.Limit)
-	}
-	return strings.Compare(a.Key, b.Key)
+	return cmp.Or(strings.Compare(a.Limit, b.Limit), strings.Compare(a.Key, b.Key))
 }
 
 // ScanQuery selects the keys for [Engine.Scan].

@@ -182,7 +182,7 @@ func (e *Engine) serveRequest(now int64, r *owner.Request, d *owner.Decision) (w
 			return false // d says Retry
 		}
 	}
-	asked := r.Policy.Quota
+	theirs := r.Policy.Quota
 	e.useOwnPolicy(r, now)
 	for {
 		grantReturned := e.decide(now, r, d)
@@ -191,7 +191,7 @@ func (e *Engine) serveRequest(now int64, r *owner.Request, d *owner.Decision) (w
 			break
 		}
 	}
-	if d.Status == owner.Denied && r.Policy.Quota != asked {
+	if d.Status == owner.Denied && r.Policy.Quota != theirs {
 		e.capWaitAtOwner(r, d, now)
 	}
 	if r.Op.Has(owner.ReturnsTokens) && d.Status == owner.OK { // a cached denial may be stale now
@@ -228,7 +228,7 @@ func concernsBackup(r *owner.Request, d *owner.Decision) bool {
 // useOwnPolicy replaces the request's policy by this node's, if it defines a limit of the same kind.
 func (e *Engine) useOwnPolicy(r *owner.Request, now int64) {
 	own := e.policyFor(r.Policy.Limit, r.Policy.Quota, r.Key)
-	if own == nil || !sameUnit(own, r.Policy) || own.Split || r.Policy.Split {
+	if own == nil || own.Permits != r.Policy.Permits || own.Split || r.Policy.Split {
 		return
 	}
 	if r.Policy.Quota.Source == quota.Overridden && own.Quota.Source != quota.Overridden {

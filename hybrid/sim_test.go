@@ -317,7 +317,7 @@ func (s *simulation) expectOneDecider() {
 // definitions differ. An owner that changes its definition revokes all allowances, and waits until that has arrived.
 func (s *simulation) expectReservedAllowances() {
 	for _, n := range s.alive() {
-		for a := range n.e.allowances.Allowances(n.e.Now()) {
+		for _, a := range n.e.allowances.Allowances(n.e.Now()) {
 			o := s.named(a.Owner.Name)
 			l, defined := o.e.Lookup(a.Policy.Limit)
 			revokedAt, view := o.e.lowBalance.Start()

@@ -11,16 +11,6 @@ func (e *Engine) Now() int64 { return e.loops.now() }
 // Run starts the engine's goroutines. Close stops them.
 func (e *Engine) Run() { e.loops.run(e) }
 
-// timedTick runs a tick and records its duration.
-func (e *Engine) timedTick() time.Duration {
-	start := e.Now()
-	e.tick(start)
-	took := e.Now() - start
-	e.stats.LastTick.Store(took)
-	e.stats.Ticks.Observe(took)
-	return time.Duration(took)
-}
-
 // tick does the work of each sync interval. Engine.nextDue must cover every job that a standalone node has here.
 func (e *Engine) tick(now int64) {
 	e.noticePause(now)
@@ -65,17 +55,14 @@ func (e *Engine) poll(now int64) int64 {
 	e.allowances.Poll(now)
 	rescan := e.rescan(now)
 	e.payDebts(now)
-	asks := e.forwarder.Poll(now)
-	return earliest(records, copies, limits, rescan, asks)
+	forwarded := e.forwarder.Poll(now)
+	return earliest(records, copies, limits, rescan, forwarded)
 }
 
 // earliest returns the earliest of some times. 0 means never.
 func earliest(times ...int64) (first int64) {
 	for _, t := range times {
-		if t == 0 {
-			continue
-		}
-		if first == 0 || t < first {
+		if first == 0 || t != 0 && t < first {
 			first = t
 		}
 	}

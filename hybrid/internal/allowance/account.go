@@ -111,7 +111,12 @@ func (a *Account) spend(n, now int64) (used int64, ok bool) {
 func (a *Account) markDirty(used, n int64) {
 	table := a.link.table
 	if !a.onStack.Load() && !a.onStack.Swap(true) { // most calls need only the load, which is cheaper
-		table.push(a)
+		for { // a lock-free stack (Treiber, 1986)
+			a.next = table.dirty.Load()
+			if table.dirty.CompareAndSwap(a.next, a) {
+				break
+			}
+		}
 	}
 	confirmed := a.ceiling.Load() - a.allowance // a.confirmed would need the lock
 	unconfirmed := used - confirmed
@@ -201,9 +206,6 @@ func (a *Account) close() {
 		a.link.closed = append(a.link.closed, a)
 	}
 }
-
-// reopen undoes close.
-func (a *Account) reopen() { a.used.And(^int64(closed)) }
 
 func (a *Account) isClosed() bool { return a.used.Load()&closed != 0 }
 

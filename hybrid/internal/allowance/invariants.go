@@ -2,7 +2,6 @@ package allowance
 
 import (
 	"fmt"
-	"iter"
 
 	"github.com/jatah-io/jatah/hybrid/internal/lowbalance"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
@@ -18,21 +17,19 @@ type Allowance struct {
 	Received lowbalance.Position // of the owner's low-balance set
 }
 
-// Allowances yields the recently used allowances, so that a simulation can compare them with the owners' reserves.
-func (t *Table) Allowances(now int64) iter.Seq[Allowance] {
-	return func(yield func(Allowance) bool) {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		routes := t.routes.Load()
-		for _, l := range routes.links {
-			for _, policy := range l.recent {
-				usable := l.accepted[idOf(policy)] && now < l.until.Load()
-				if usable && !yield(Allowance{policy, l.owner, routes.view, l.cursor}) {
-					return
-				}
+// Allowances returns the recently used allowances, so that a simulation can compare them with the owners' reserves.
+func (t *Table) Allowances(now int64) (all []Allowance) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	routes := t.routes.Load()
+	for _, l := range routes.links {
+		for _, policy := range l.recent {
+			if l.accepted[idOf(policy)] && now < l.until.Load() {
+				all = append(all, Allowance{policy, l.owner, routes.view, l.cursor})
 			}
 		}
 	}
+	return all
 }
 
 // Audit checks that no account can spend more than its owner reserves for it, and adds the accounts to the recount.

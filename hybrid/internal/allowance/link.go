@@ -45,10 +45,6 @@ func idOf(policy *owner.Policy) policyID {
 	return policyID{policy.Limit, policy.Text, policy.Overshoot}
 }
 
-func newLink(t *Table, m replica.Member) *link {
-	return &link{table: t, owner: m, low: map[uint64]bool{}, accepted: map[policyID]bool{}}
-}
-
 // want makes the next sync request a lease for a policy. At most once per tick, it expedites that sync.
 func (l *link) want(policy *owner.Policy, now int64) {
 	l.addWanted(policy)
@@ -113,14 +109,18 @@ func (l *link) closeAll() {
 
 // apply updates the copy of the low-balance set. It returns false if there is a gap before the update.
 func (l *link) apply(update *lowbalance.Update) bool {
-	changes, ok := update.After(l.cursor)
-	if !ok || update.End <= l.cursor {
-		return ok
-	}
-	if update.Snapshot {
+	changes := update.Changes
+	switch missing := update.End - l.cursor; {
+	case update.End <= l.cursor:
+		return true
+	case update.Snapshot:
 		l.closeAll()
 		l.low, l.restarted = map[uint64]bool{}, update.End
 		clear(l.accepted)
+	case missing > lowbalance.Position(len(changes)):
+		return false
+	default:
+		changes = changes[len(changes)-int(missing):]
 	}
 	l.cursor = update.End
 	for _, c := range changes {

@@ -9,16 +9,6 @@ import (
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
-// push adds an account to the lock-free stack of dirty accounts (Treiber, 1986).
-func (t *Table) push(a *Account) {
-	for {
-		a.next = t.dirty.Load()
-		if t.dirty.CompareAndSwap(a.next, a) {
-			return
-		}
-	}
-}
-
 // collect drains the dirty accounts, adds their decisions to the statistics and queues them for the next sync.
 func (t *Table) collect(now int64) {
 	for a := t.dirty.Swap(nil); a != nil; {
@@ -77,7 +67,7 @@ func (t *Table) SetView(now int64, c *replica.Change, nodes int) {
 	for p := range next.byPartition {
 		m := c.Owner(p)
 		if links[m] == nil && m != (replica.Member{}) {
-			links[m] = newLink(t, m)
+			links[m] = &link{table: t, owner: m, low: map[uint64]bool{}, accepted: map[policyID]bool{}}
 			next.links = append(next.links, links[m])
 		}
 		next.byPartition[p] = links[m]

@@ -120,9 +120,7 @@ func (t *Table) finish(f *flight, reply []byte) {
 		return // SetView has redirected the usage to the new owners
 	}
 	// Apply the low-balance set first, or a confirmation could replenish the allowance of a key in it.
-	if ok {
-		ok = l.apply(&r.update)
-	}
+	ok = ok && l.apply(&r.update)
 	if ok && !r.leased { // such a reply has no update, so the copy of the set may be stale
 		l.until.Store(0)
 		l.revokedAt = t.cfg.Now()

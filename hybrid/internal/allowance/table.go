@@ -207,7 +207,7 @@ func (t *Table) open(k *Key, n, now int64) *Account {
 		l.want(k.Policy, now)
 	}
 	if accepted && !l.low[k.Hash] {
-		a.reopen()
+		a.used.And(^int64(closed)) // reopen it
 	}
 	// A report covers a single window, so the account moves to the next one only when all usage is confirmed.
 	if a.unconfirmed() == 0 {

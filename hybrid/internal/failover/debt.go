@@ -128,10 +128,9 @@ func (t *Table) Owe(r owner.Request, now int64) bool {
 	}
 	// A refund cancels out locally if its take is still part of the debt.
 	takenSinceDebt := r.At == 0 || r.At >= owing.since
-	if r.Op == owner.Refund && takenSinceDebt && r.FirstSent == 0 {
-		if canceled := owing.cancel(&r, true, now); canceled {
-			return true
-		}
+	mayCancel := r.Op == owner.Refund && takenSinceDebt && r.FirstSent == 0
+	if mayCancel && owing.cancel(&r, true, now) {
+		return true
 	}
 	r.Key = owing.key
 	r.Grant = owner.GrantReport{}

@@ -162,8 +162,14 @@ func (c *Client) Poll(now int64) (next int64) {
 	for _, r := range unanswered {
 		r.Handler.TimedOut(now)
 	}
+	// The outcome at a dead owner is unknown: the backup may have a request whose reply was lost. That is rare. Opaque
+	// requests would fail on an unknown outcome, so they count as not carried out.
 	for _, b := range dead {
-		c.abandon(b)
+		if b.lane.class.opaque() {
+			c.finish(b, nil, owner.Retry)
+		} else {
+			c.finish(b, nil, owner.Unknown)
+		}
 	}
 	for _, r := range unsent {
 		r.Handler.Answered(&owner.Decision{Status: owner.Retry}, now)
@@ -195,7 +201,7 @@ func (c *Client) keepWaiting(r *Request, now int64) bool {
 	case r.state == backoff:
 		return now < r.retryAt || c.enqueue(r, now)
 	}
-	// An unresponsive owner may still answer, and a dead one's batches are abandoned. Either allows a retry.
+	// An unresponsive owner may still answer, and Poll ends a dead one's batches. Either allows a retry.
 	outcomeWillCome := r.lane.to == c.target(r) || r.lane.to.Dead.Load()
 	return r.Patience == Persistent && outcomeWillCome || c.mayWaitFor(r, r.lane.to, now)
 }

@@ -29,6 +29,8 @@ const (
 	Acting                  // for an acting owner
 )
 
+func (c Class) opaque() bool { return c == Calls || c == SlowCalls }
+
 const (
 	// window is how many requests of a lane may be in flight. The windows of several nodes fit into a socket buffer.
 	window = 256
@@ -117,7 +119,7 @@ func (l *lane) pop() {
 // Only an ordered lane writes larger messages. A policy is written at its first use.
 func (c *Client) write(l *lane, now int64) *batch {
 	w := wire.GetWriter()
-	if l.class == Calls || l.class == SlowCalls {
+	if l.class.opaque() {
 		w.Uint(KindCalls)
 	} else {
 		w.Uint(Kind)
@@ -220,7 +222,7 @@ func (c *Client) finish(b *batch, reply []byte, failure owner.Status) {
 	l := b.lane
 	c.mu.Lock()
 	i := slices.Index(l.batches, b)
-	if i < 0 { // the batch has ended already: see abandon
+	if i < 0 { // Poll has ended the batch, because its owner is dead
 		c.mu.Unlock()
 		return
 	}
@@ -270,14 +272,4 @@ func (c *Client) deliver(b *batch, reply []byte, failure owner.Status, now int64
 		r.Handler.Answered(&d, now)
 	}
 	in.Release()
-}
-
-// abandon ends a batch for a dead owner. The outcome is unknown: the backup may have a request whose reply was lost.
-// That is rare. Opaque requests would fail on an unknown outcome, so they count as not carried out.
-func (c *Client) abandon(b *batch) {
-	if b.lane.class == Calls || b.lane.class == SlowCalls {
-		c.finish(b, nil, owner.Retry)
-	} else {
-		c.finish(b, nil, owner.Unknown)
-	}
 }

@@ -61,7 +61,6 @@ type Request struct {
 	Patience Patience
 	Deadline int64 // 0: Start sets it to the longest wait
 
-	Began         int64 // when Start was called
 	Sent, Decided int64 // of the last attempt
 
 	state      state
@@ -124,7 +123,7 @@ func (c *Client) FailoverTimeout() int64 {
 
 // startTimer sets the timeout of a new request, and bounds its deadline.
 func (c *Client) startTimer(r *Request, now int64) {
-	r.Began, r.progressAt = now, now
+	r.progressAt = now
 	r.timeout = c.Timeout(c.target(r))
 	if r.Patience != Normal {
 		r.timeout = c.FailoverTimeout()

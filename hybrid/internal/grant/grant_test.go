@@ -141,7 +141,7 @@ func TestKeysThatShareASlotBothBecomeHot(t *testing.T) {
 	b, hot := NewCache(Config{}), map[uint64]bool{}
 	for i := range int64(40) {
 		hash := uint64(1+i%2) << 40
-		hot[hash] = hot[hash] || b.Touch(hash, start+i, 2) == 2
+		hot[hash] = hot[hash] || b.Touch(hash, start+i, 2)
 	}
 	if !hot[1<<40] || !hot[2<<40] {
 		t.Errorf("the hot keys are %v", hot)

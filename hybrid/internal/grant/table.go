@@ -98,36 +98,31 @@ const (
 	timeShift  = 20 // the unit of that time is about a millisecond
 )
 
-// Touch records a request for the key with this hash, and returns the number of its requests within about a second. The
-// count restarts when it reaches hot, which must be below 256. It may be too low, because keys share slots.
-func (c *Cache) Touch(hash uint64, now int64, hot int) int {
+// Touch records a request for the key with this hash, and reports whether that makes hot requests within about a
+// second. The count then restarts. It may be too low, because keys share slots. hot must be from 2 to 255.
+func (c *Cache) Touch(hash uint64, now int64, hot int) bool {
 	slot := &c.recent[(hash>>16)%uint64(len(c.recent))]
 	old := slot.Load()
 	at := uint32(now >> timeShift)
 	first := (hash>>tagShift)<<tagShift | oneUse | uint64(at)
 	count := int(uint8(old >> countShift))
-	age := at - uint32(old)
-	if age > uint32(time.Second>>timeShift) {
-		slot.Store(first)
-		return 1
-	}
-	if sameKey := old>>tagShift == hash>>tagShift; sameKey {
-		if count+1 >= hot {
-			slot.Store(first)
-			return hot
-		}
-		slot.Store(old + oneUse)
-		return count + 1
-	}
+	sameKey := old>>tagShift == hash>>tagShift
 	random := ((hash ^ uint64(now)) * 0x9e3779b97f4a7c15) >> 61 // 0 to 7
-	switch {
+	switch age := at - uint32(old); {
+	case age > uint32(time.Second>>timeShift):
+		slot.Store(first)
+	case sameKey && count+1 >= hot:
+		slot.Store(first)
+		return true
+	case sameKey:
+		slot.Store(old + oneUse)
 	case count < 2 && random < 4:
 		// Choose between two new keys at random, or alternating keys would evict each other forever.
 		slot.Store(first)
 	case random == 0: // a hot key gradually displaces a cold one from its slot
 		slot.Store(old - oneUse)
 	}
-	return 1
+	return false
 }
 
 // Add returns the entry of a key, creating it if necessary. It returns nil if the cache is full.

@@ -220,9 +220,9 @@ func (s *Set) update(cursor Position) Update {
 	if inLog {
 		return Update{End: s.end, Changes: s.log[cursor-first:]}
 	}
-	n := Update{End: s.end, Snapshot: true}
+	u := Update{End: s.end, Snapshot: true}
 	for _, hash := range slices.Sorted(maps.Keys(s.keys)) {
-		n.Changes = append(n.Changes, Change{Hash: hash, Low: true})
+		u.Changes = append(u.Changes, Change{Hash: hash, Low: true})
 	}
-	return n
+	return u
 }

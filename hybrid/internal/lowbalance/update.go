@@ -17,43 +17,30 @@ type Update struct {
 	Changes  []Change
 }
 
-// After returns the changes that a node at cursor is missing. ok is false if the update starts after cursor.
-func (n *Update) After(cursor Position) (changes []Change, ok bool) {
-	switch {
-	case cursor >= n.End:
-		return nil, true
-	case n.Snapshot:
-		return n.Changes, true
-	case n.End-cursor > Position(len(n.Changes)):
-		return nil, false
-	}
-	return n.Changes[len(n.Changes)-int(n.End-cursor):], true
-}
-
 // Write encodes the update. Changes are many and small, so they are not wrapped in groups; a new field needs an array
 // of its own.
-func (n *Update) Write(w *wire.Writer) {
+func (u *Update) Write(w *wire.Writer) {
 	defer w.End(w.Begin())
-	w.Uint(uint64(n.End))
-	w.Bool(n.Snapshot)
-	w.Array(len(n.Changes))
-	for _, c := range n.Changes {
+	w.Uint(uint64(u.End))
+	w.Bool(u.Snapshot)
+	w.Array(len(u.Changes))
+	for _, c := range u.Changes {
 		w.Uint(c.Hash)
-		if !n.Snapshot {
+		if !u.Snapshot {
 			w.Bool(c.Low)
 		}
 	}
 }
 
 // Read decodes what Write encoded.
-func (n *Update) Read(in *wire.Reader) {
+func (u *Update) Read(in *wire.Reader) {
 	defer in.End(in.Begin())
-	*n = Update{End: Position(in.Uint()), Snapshot: in.Bool()}
+	*u = Update{End: Position(in.Uint()), Snapshot: in.Bool()}
 	for range in.Array() {
 		c := Change{Hash: in.Uint(), Low: true}
-		if !n.Snapshot {
+		if !u.Snapshot {
 			c.Low = in.Bool()
 		}
-		n.Changes = append(n.Changes, c)
+		u.Changes = append(u.Changes, c)
 	}
 }
