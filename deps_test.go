@@ -39,7 +39,7 @@ const testNode = "internal/testkit/testnode"
 // layers is the whole architecture: each package, and which of ours it may import. The first row that matches counts.
 // "." is the root. A name that ends in /... stands for a package and those below it, which may import each other.
 var layers = []struct{ pkg, may string }{
-	// Floor 1: building blocks. They know nothing of a node.
+	// Layer 1: building blocks. They know nothing of a node.
 	{"bucket", "internal/errtext"},
 	{"ring", ""},
 	{"internal/budget", "internal/invariant"},
@@ -58,7 +58,7 @@ var layers = []struct{ pkg, may string }{
 	{"internal/words", ""},
 	{"internal/yamltree", "internal/decode"},
 
-	// Floor 2: cluster carries bytes and hybrid decides. Neither knows the other.
+	// Layer 2: cluster carries bytes and hybrid decides. Neither knows the other.
 	{"cluster", "ring cluster/internal/... internal/connections internal/errtext internal/roundtrip internal/wire"},
 	{"cluster/fanout", "cluster internal/lazymap"},
 	{"cluster/internal/datagram", ""},
@@ -87,13 +87,13 @@ var layers = []struct{ pkg, may string }{
 	{"hybrid/kv", blocks + " bucket ring hybrid/internal/forward hybrid/internal/membership hybrid/internal/owner " +
 		"hybrid/internal/quota hybrid/internal/replica hybrid/internal/stats"},
 
-	// Floor 3: the node.
+	// Layer 3: the node.
 	{"internal/node/...", engine + " internal/lazymap internal/wire"},
 	{"inspect", engine + " internal/node/... internal/topk internal/wire internal/words"},
 	{".", engine + " inspect internal/node/... internal/budget internal/costs internal/lazymap " +
 		"internal/wire internal/words"},
 
-	// Floor 4: the ways to a node. The middleware and its helpers use only the public API.
+	// Layer 4: the ways to a node. The middleware and its helpers use only the public API.
 	{"client", "internal/errtext internal/web/bodies"},
 	{"internal/web/bodies", ""},
 	{"internal/web/problems", ""},
@@ -117,7 +117,7 @@ var layers = []struct{ pkg, may string }{
 		"redisapi/internal/keyspace redisapi/internal/command redisapi/internal/resp"},
 	{"redisapi/internal/store", "hybrid/kv ring redisapi/internal/keyspace redisapi/internal/resp"},
 
-	// Floor 5: the program.
+	// Layer 5: the program.
 	{"internal/accesslog", ""},
 	{"internal/licenses", ""},
 	{"internal/advise", "bucket middleware/clientip internal/accesslog internal/web/uplot"},
