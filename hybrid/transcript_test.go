@@ -19,7 +19,6 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/wire"
-	"github.com/jatah-io/jatah/ring"
 )
 
 var update = flag.Bool("update", false, "rewrite the output in testdata/*.txt")
@@ -209,13 +208,9 @@ func (tr *transcript) statusOf(n *simNode) []string {
 			members = append(members, m.Name)
 		}
 	}
-	r, err := ring.New(tr.w.cfg.Ring, members)
-	if err != nil {
-		tr.t.Fatal(err)
-	}
-	backup, _ := r.Backup(0)
+	routes := n.e.members.Routes()
 	status := []string{fmt.Sprintf("view epoch=%d members=%v owner=%s backup=%s",
-		info.Epoch, members, n.ownerOf(tr.w.spec.Name, ""), backup)}
+		info.Epoch, members, routes.Owners[0].Name, routes.Backup(0).Name)}
 	if info.Leader == n.name {
 		status = append(status, "is the leader")
 	}
