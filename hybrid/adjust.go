@@ -21,36 +21,7 @@ func (l *Limit) do(ctx context.Context, op owner.Request) request {
 	return *r.run(ctx)
 }
 
-// Refund returns n tokens to a key, up to its burst. If the owner is known to be unavailable, it receives the refund
-// later. If the refund was sent and the owner did not answer in time, the error is ErrUnreachable.
-func (l *Limit) Refund(ctx context.Context, key string, n int64) Decision {
-	return l.refund(ctx, key, n, bucket.Taken{}, nil)
-}
-
-// refund is Refund for the tokens of a known take. Nothing is returned if the take is too old: see bucket.Rule.Refund.
-func (l *Limit) refund(ctx context.Context, key string, n int64, taken bucket.Taken, once *Idempotency) Decision {
-	op := owner.Request{Op: owner.Refund, Key: key, N: n, Idempotency: once}
-	if taken != (bucket.Taken{}) {
-		op.At = l.e.Now() - int64(taken.Ago)
-		op.Reset = taken.Reset
-	}
-	r := l.do(ctx, op)
-	r.invalidateDenials(ctx)
-	return r.corrected()
-}
-
-// Charge takes n tokens from a key after the fact, even if that leaves it in debt. Otherwise it is like Refund.
-func (l *Limit) Charge(ctx context.Context, key string, n int64) Decision {
-	return l.charge(ctx, key, n, nil)
-}
-
-func (l *Limit) charge(ctx context.Context, key string, n int64, once *Idempotency) Decision {
-	r := l.do(ctx, owner.Request{Op: owner.Charge, Key: key, N: n, Idempotency: once})
-	r.countCharge(n)
-	return r.corrected()
-}
-
-// ChargeNow is like Charge, but the owner drops the charge if its tokens no longer count when it arrives.
+// ChargeNow charges like a [Correction], but the owner drops the charge if its tokens no longer count when it arrives.
 func (l *Limit) ChargeNow(ctx context.Context, key string, n int64) Decision {
 	r := new(request)
 	if r.init(l, key, owner.Charge, n) {

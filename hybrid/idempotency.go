@@ -50,12 +50,11 @@ func digest(b []byte) uint64 {
 }
 
 // setIdempotency gives an initialized request an idempotency key, which may be nil.
-func (r *request) setIdempotency(once *Idempotency) {
-	if once == nil {
-		return
+func (r *request) setIdempotency(call *Idempotency) {
+	if call != nil {
+		r.Idempotency = call
+		r.entry = nil // neither a grant nor a cached denial may answer it
 	}
-	r.Idempotency = once
-	r.entry = nil // neither a grant nor a cached denial may answer it
 }
 
 // countsOnce reports whether a request may be retried at the next owner, and must not count twice there.
@@ -81,15 +80,4 @@ func (r *request) waitsForFailover(now int64) bool {
 	}
 	e := r.limit.e
 	return e.alone() || e.members.WithoutLease(now) <= e.forwarder.FailoverTimeout()
-}
-
-// idempotencyError returns the error for an owner's answer that concerns the idempotency key, or nil.
-func idempotencyError(outcome owner.Status) error {
-	switch outcome {
-	case owner.Conflict:
-		return ErrKeyReused
-	case owner.IdempotencyFull:
-		return ErrIdempotencyFull
-	}
-	return nil
 }

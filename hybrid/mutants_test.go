@@ -113,7 +113,7 @@ var mutants = []mutant{
 	{"an acting owner needs the records", "acting.go",
 		"if !complete {", "if _ = complete; false {", scenario(".", "TestANewBackupDoesNotActAsOwner")},
 	{"that escrow survives a merge", "internal/owner/merge.go",
-		"; !mayHaveDebts {", "; false && mayHaveDebts {",
+		"&& !mayHaveDebts {", "&& false && mayHaveDebts {",
 		scenario("./internal/owner", "TestMergeKeepsTheEscrowOfAnActingOwner")},
 	{"a refund is sent again only if it cannot have counted", "internal/owner/failover.go",
 		"r.FirstSent == 0", "true", scenario(".", "TestARefundWhoseReplyIsLostCountsOnce")},

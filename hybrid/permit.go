@@ -7,6 +7,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 	"time"
 
@@ -114,7 +115,7 @@ func (l *Limit) newPermit(key string, ttl time.Duration, bound bool) (p *Permit,
 func (p *Permit) acquired(r *request) (*Permit, Decision) {
 	e, d := r.limit.e, &r.result
 	if d.OK { // before count, which turns a denial in dry run into an admission
-		e.permits.Issue(p.entry.Number)
+		e.permits.Issue(p.entry.Key, p.entry.Number, math.MaxInt64)
 	}
 	withoutOwner := d.Source == SourceShare || d.Source == SourceAllow
 	if d.OK && withoutOwner {

@@ -17,7 +17,7 @@ import (
 // permits that other nodes did not hold when the owner last answered.
 func (r *request) acquireFromShare(unused int64, nodes int) owner.Decision {
 	share := (r.def.spec.Capacity + int64(nodes) - 1) / int64(nodes) // rounded up
-	free := r.limit.e.permits.IssueWithin(r.limit.permitKey(r.Key), r.Permit, min(share, unused))
+	free := r.limit.e.permits.Issue(r.limit.permitKey(r.Key), r.Permit, min(share, unused))
 	if free <= 0 {
 		return owner.Decision{Status: owner.Denied}
 	}

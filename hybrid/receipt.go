@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
@@ -82,7 +82,9 @@ func Attribute(chain []Receipt, merged Decision) {
 
 func (r *Receipt) definition() *definition { return r.Limit.For(r.Key).def.Load() }
 
-// Correction changes the cost of a take after the fact.
+// Correction changes the cost of a take after the fact. A refund fills a key at most to its burst, and a charge may
+// leave it in debt. If the owner is known to be unavailable, it receives the correction later. If the correction was
+// sent and the owner did not answer in time, the error is ErrUnreachable.
 type Correction struct {
 	Refund      bool          // refund the tokens instead of charging them
 	N           int64         // tokens
@@ -99,18 +101,25 @@ func Correct(taken, actual int64, ago time.Duration) Correction {
 }
 
 // Apply corrects the take of one receipt. A take that passed only by dry run cost nothing, and is not corrected.
-// A take that passed without a check is not refunded.
-func (c Correction) Apply(ctx context.Context, r Receipt) Decision {
-	switch {
-	case r.Decision.DryRun:
-		return r.Decision
-	case !c.Refund:
-		return r.Limit.charge(ctx, r.Key, c.N, c.Idempotency)
-	case r.Decision.Source == SourceAllow:
-		return r.Decision
+// A take that passed without a check is not refunded, nor is one that is too old: see bucket.Rule.Refund.
+func (c Correction) Apply(ctx context.Context, take Receipt) Decision {
+	if take.Decision.DryRun || c.Refund && take.Decision.Source == SourceAllow {
+		return take.Decision
 	}
-	taken := bucket.Taken{Ago: c.Ago + r.Age, Reset: r.Decision.ResetAfter}
-	return r.Limit.refund(ctx, r.Key, c.N, taken, c.Idempotency)
+	l := take.Limit
+	op := owner.Request{Op: owner.Charge, Key: take.Key, N: c.N, Idempotency: c.Idempotency}
+	if !c.Refund {
+		r := l.do(ctx, op)
+		r.countCharge(c.N)
+		return r.corrected()
+	}
+	op.Op, op.Reset = owner.Refund, take.Decision.ResetAfter
+	if ago := c.Ago + take.Age; ago != 0 || op.Reset != 0 { // otherwise the take is unknown
+		op.At = l.e.Now() - int64(ago)
+	}
+	r := l.do(ctx, op)
+	r.invalidateDenials(ctx)
+	return r.corrected()
 }
 
 // ApplyAll corrects a take at all limits of its chain concurrently.
@@ -120,10 +129,9 @@ func (c Correction) ApplyAll(ctx context.Context, chain []Receipt) Decision {
 	chain[0].Limit.e.loops.concurrently(len(chain), func(i int) { results[i] = c.Apply(ctx, chain[i]) })
 	d, above := results[0], results[1:]
 	for i, r := range chain[1:] {
-		if r.Limit.gone.Load() || r.Limit.Current().DryRun || r.Decision.DryRun {
-			continue
+		if !r.Limit.gone.Load() && !r.Limit.Current().DryRun && !r.Decision.DryRun {
+			d.under(above[i])
 		}
-		d.under(above[i])
 	}
 	return d
 }

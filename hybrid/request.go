@@ -358,8 +358,12 @@ func (r *request) conclude(now int64) {
 	if uncounted && d.Status == owner.Denied {
 		r.noteMiss(hotRemote, now) // so that the denial is cached once the key is hot
 	}
-	if err := idempotencyError(d.Status); err != nil {
-		r.fail(err)
+	switch d.Status {
+	case owner.Conflict:
+		r.fail(ErrKeyReused)
+		return
+	case owner.IdempotencyFull:
+		r.fail(ErrIdempotencyFull)
 		return
 	}
 	remaining := d.Free

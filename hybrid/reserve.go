@@ -64,8 +64,8 @@ func ParseReservationID(text string) (*ReservationID, error) {
 func (e *Engine) Reserve(ctx context.Context, takes []Take, ttl time.Duration) (*ReservationID, AllDecision) {
 	x := e.newAll(owner.Reserve, takes)
 	id := &ReservationID{Nonce: rand.Uint64(), Takes: x.reservedTakes(takes)}
-	if once := takes[0].Idempotency; once != nil { // a retry must return the same ID
-		id.Nonce = binary.LittleEndian.Uint64(once.ID[:])
+	if call := takes[0].Idempotency; call != nil { // a retry must return the same ID
+		id.Nonce = binary.LittleEndian.Uint64(call.ID[:])
 	}
 	number := id.Number()
 	for _, p := range x.order {
@@ -156,7 +156,13 @@ func (e *Engine) Settle(ctx context.Context, id *ReservationID, limits []*Limit,
 	}
 	s.Repeated = s.Repeated && !changed && s.Err == nil
 	for _, chain := range chains {
-		s.Decisions = append(s.Decisions, mergeChain(chain))
+		d := chain[0].result
+		for _, parent := range chain[1:] {
+			if !parent.result.DryRun && !parent.limit.Current().DryRun {
+				d.under(parent.result)
+			}
+		}
+		s.Decisions = append(s.Decisions, d)
 	}
 	return s
 }
@@ -216,15 +222,4 @@ func (k *reservedKey) settle(ctx context.Context, number uint64) {
 	}
 	k.result = r.corrected()
 	k.duplicate = r.answer.Duplicate
-}
-
-// mergeChain merges the decision of a take's own key with those of its parents, ignoring parents in dry run.
-func mergeChain(chain []*reservedKey) Decision {
-	d := chain[0].result
-	for _, parent := range chain[1:] {
-		if !parent.result.DryRun && !parent.limit.Current().DryRun {
-			d.under(parent.result)
-		}
-	}
-	return d
 }

@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"context"
 	"maps"
 	"math"
 	"slices"
@@ -161,4 +162,14 @@ func expect(t testing.TB, what string, got []int, want ...int) {
 	if !slices.Equal(got, want) {
 		t.Errorf("%s: got %v, want %v", what, got, want)
 	}
+}
+
+// Refund returns n tokens of an unknown take to a key, and none to its parents.
+func (l *Limit) Refund(ctx context.Context, key string, n int64) Decision {
+	return Correction{Refund: true, N: n}.Apply(ctx, Receipt{Limit: l, Key: key})
+}
+
+// Charge takes n tokens from a key after the fact, and none from its parents.
+func (l *Limit) Charge(ctx context.Context, key string, n int64) Decision {
+	return Correction{N: n}.Apply(ctx, Receipt{Limit: l, Key: key})
 }

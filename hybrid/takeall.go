@@ -36,7 +36,7 @@ type AllDecision struct {
 // ordered to make such a rollback rare:
 //
 //  1. precheck: if this node already knows that a key denies, nothing is taken.
-//  2. takeRemote: the takes that need another node are forwarded, all at once.
+//  2. remote takes: those that need another node are forwarded, all at once.
 //  3. takeLocal: the rest is taken from escrow, or from this node's own keys.
 //  4. rollBack: if a key has denied, the others are refunded.
 //
@@ -92,15 +92,10 @@ func (x *All) begin() {
 	e.takingAll.each(keys, (*sync.Mutex).Lock)
 	defer e.takingAll.each(keys, (*sync.Mutex).Unlock)
 	x.precheck(e.Now())
-	x.takeRemote()
-}
-
-func (x *All) takeRemote() {
 	x.take((*part).remote, x.takeLocal)
-	x.arrived(x.takeLocal)
 }
 
-// remote reports whether takeRemote takes the part. With an idempotency key it takes all parts: see All.take.
+// remote reports whether step 2 takes the part. With an idempotency key it takes all parts: see All.take.
 func (p *part) remote() bool {
 	needsOtherNode := !p.covered && !p.here()
 	return needsOtherNode || p.Idempotency != nil
@@ -123,7 +118,6 @@ func (x *All) skipUnresponsiveOwners() {
 func (x *All) takeLocal() {
 	x.skipUnresponsiveOwners()
 	x.take(func(*part) bool { return true }, x.rollBack)
-	x.arrived(x.rollBack)
 }
 
 // rollBack refunds what was taken, unless all parts have passed. The caller waits for the refunds, so that its next
@@ -177,12 +171,12 @@ func (p *part) refunded(r *request) {
 }
 
 // undoKey returns the idempotency key for the refund of a part, which tells the owner why its take is undone.
-// once is the key of the take, and may be nil.
-func (x *All) undoKey(once *Idempotency) *Idempotency {
-	if once == nil {
+// take is the key of that take, and may be nil.
+func (x *All) undoKey(take *Idempotency) *Idempotency {
+	if take == nil {
 		return nil
 	}
-	undo := *once
+	undo := *take
 	undo.Undo = owner.UndoFailed
 	deniedByOwner := func(p *part) bool { return p.answer.Status == owner.Denied && !p.def.spec.DryRun }
 	if slices.ContainsFunc(x.order, deniedByOwner) {
@@ -220,22 +214,19 @@ func (x *All) arrived(next func()) {
 	}
 }
 
-// take starts the takes of the parts that pick selects, and stops at the first immediate denial.
+// take is a step that starts the takes of the parts that pick selects. It stops at the first immediate denial.
 // With an idempotency key it starts them all, because an earlier attempt may have left any of them charged.
 func (x *All) take(pick func(*part) bool, next func()) {
-	if x.failed() {
-		return
-	}
+	stop := x.failed()
 	for _, p := range x.order {
-		if p.decided || !pick(p) {
+		if stop || p.decided || !pick(p) {
 			continue
 		}
 		r := p.request
 		waits := x.run(&r, p.took, next)
-		if !waits && p.denied() && p.Idempotency == nil {
-			return
-		}
+		stop = !waits && p.denied() && p.Idempotency == nil
 	}
+	x.arrived(next)
 }
 
 // took stores the result of the part's take.

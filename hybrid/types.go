@@ -38,11 +38,9 @@ const (
 	SourceShare               // fallback: by an acting owner or the local share; charged to the owner later
 	SourceDeny                // fallback: deny
 	SourceAllow               // fallback: allow, or OverflowAllow with a full table
-	numSources
-)
 
-// Sources is the number of different sources, for tables indexed by Source.
-const Sources = int(numSources)
+	Sources int = iota // the number of sources, for tables indexed by Source
+)
 
 var sources = spec.Enum{Kind: "source", Names: []string{
 	SourceLocal: "local", SourceOwner: "owner", SourceShare: "share", SourceDeny: "deny", SourceAllow: "allow",

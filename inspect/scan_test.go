@@ -20,7 +20,7 @@ func TestASearchFindsWholePartsInAllLimits(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, key := range []string{"bob", "bobby", keys.Join("org", "bob"), keys.Join("org", "bobby")} {
-			l.Charge(t.Context(), key, 1)
+			hybrid.Correction{N: 1}.Apply(t.Context(), hybrid.Receipt{Limit: l, Key: key})
 		}
 		want = append(want, hybrid.KeyName{Limit: limit, Key: keys.Join("org", "bob")},
 			hybrid.KeyName{Limit: limit, Key: "bob"})

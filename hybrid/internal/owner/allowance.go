@@ -49,13 +49,6 @@ type receipt struct {
 	at      int64  // when the usage was counted
 }
 
-func (x receipt) laterThan(y receipt) bool {
-	if x.account != y.account {
-		return x.account > y.account
-	}
-	return x.total > y.total
-}
-
 // maxIdle bounds key.idle. Usage arrives later than that only after a fault.
 const maxIdle = int64(time.Second)
 
@@ -210,7 +203,8 @@ func (k *key) adoptReceipts(other *key) {
 		switch {
 		case i < 0:
 			k.receipts = append(k.receipts, theirs)
-		case theirs.laterThan(k.receipts[i]):
+		case theirs.account > k.receipts[i].account,
+			theirs.account == k.receipts[i].account && theirs.total > k.receipts[i].total:
 			k.receipts[i] = theirs
 		}
 	}

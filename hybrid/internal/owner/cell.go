@@ -235,10 +235,8 @@ func (o *Owner) updateCell(c *Cell, k *key, r *Request, d *Decision) {
 		outdated := k.policy.Text != c.policy.Text || k.now >= c.until
 		suitsTake := c.policy == r.Policy && c.withholds == (k.withheld > 0)
 		unsuitable := ownTake && !suitsTake
-		if possible && !outdated && !unsuitable {
-			if thawed := c.thaw(k); thawed {
-				return
-			}
+		if possible && !outdated && !unsuitable && c.thaw(k) {
+			return
 		}
 		o.removeCell(r.Partition, c)
 	}
@@ -306,10 +304,7 @@ func (o *Owner) openCell(k *key, r *Request) {
 	} else {
 		c.key = strings.Clone(r.Key)
 	}
-	if thawed := c.thaw(k); !thawed {
-		return
-	}
-	if !o.budget.Take(budget.Escrow, cellSize(c.key)) {
+	if !c.thaw(k) || !o.budget.Take(budget.Escrow, cellSize(c.key)) {
 		return
 	}
 	all.Put(c.hash, c)

@@ -32,7 +32,6 @@ func (o *Owner) Describe(now int64, limit, key string) (d Decision, decides bool
 	} else {
 		k.describe(&r, &d)
 	}
-	d.Quota = k.policy.Quota
 	return d, true
 }
 

@@ -53,19 +53,11 @@ func (o *Owner) EscrowActing(now int64, r *Request, acting bucket.State, ends in
 	}
 }
 
-// actingEscrow returns a copy of the acting owner's grant, if the key has one.
-func (k *key) actingEscrow() []grant {
-	if i := slices.IndexFunc(k.grants, grant.isActing); i >= 0 {
-		return []grant{k.grants[i]}
-	}
-	return nil
-}
-
 // withEscrow returns r if it has an acting owner's grant, and otherwise a copy of r with g.
 func (o *Owner) withEscrow(r *replica.Record, g grant) *replica.Record {
 	k := o.newKey(r.Updated)
 	defer k.free()
-	if k.record = *r; !k.decode(nil) || k.actingEscrow() != nil {
+	if k.record = *r; !k.decode(nil) || slices.ContainsFunc(k.grants, grant.isActing) {
 		return r
 	}
 	k.grants = append(k.grants, g)
@@ -130,8 +122,8 @@ func (o *Owner) lost(p *replica.Partition, now int64, r *Request) bool {
 	if grace := o.cfg.Node.Grace(); grace >= 0 && ago >= grace {
 		return false
 	}
-	if r.Policy.Permits {
-		return o.awaitsPermitHolders(ago)
+	if r.Policy.Permits { // holders register their permits with the new owner, provided that they can reach it
+		return int64(ago) < 2*o.cfg.GrantTTL || o.cfg.Node.HasNonMembers()
 	}
 	return ago < r.Policy.Rule.Retention() // lost usage may count for that long
 }

@@ -170,32 +170,29 @@ func (k *key) grantLimit(g *grant) int64 {
 	return most
 }
 
-// recallAll recalls every grant, and reports whether a reply may still arrive in time.
-func (k *key) recallAll() (coming bool) {
-	for i := range k.grants {
-		inTime := k.recall(&k.grants[i])
-		coming = coming || inTime
-	}
-	return coming
-}
+func (k *key) recallAll() (coming bool) { return k.recall(false) }
 
-// recall recalls one grant, and reports whether the reply may still arrive in time. Each waiting request sends the
-// recall again, because it may be lost.
-func (k *key) recall(g *grant) (coming bool) {
-	if g.outstanding() == 0 {
-		return false
-	}
-	wait := k.owner.cfg.RecallWait(k.now)
-	if g.state == held {
-		g.state = recalled
-		g.recalledAt = k.now
-		// Otherwise other nodes would be granted the tokens again before the waiting request is retried.
-		k.noGrantUntil = k.now + wait
-		k.changed = true
-	}
-	coming = k.now < g.recalledAt+wait
-	if coming {
-		k.recalls = append(k.recalls, Recall{Holder: g.holder, ID: g.id, Granted: g.granted})
+// recall recalls all grants, or only that of this node, and reports whether a reply may still arrive in time.
+// Each waiting request sends the recalls again, because they may be lost.
+func (k *key) recall(onlyOwn bool) (coming bool) {
+	cfg := &k.owner.cfg
+	for i := range k.grants {
+		g := &k.grants[i]
+		if g.outstanding() == 0 || onlyOwn && g.holder != cfg.Node.Process() {
+			continue
+		}
+		wait := cfg.RecallWait(k.now)
+		if g.state == held {
+			g.state = recalled
+			g.recalledAt = k.now
+			// Otherwise other nodes would be granted the tokens again before the waiting request is retried.
+			k.noGrantUntil = k.now + wait
+			k.changed = true
+		}
+		if k.now < g.recalledAt+wait {
+			coming = true
+			k.recalls = append(k.recalls, Recall{Holder: g.holder, ID: g.id, Granted: g.granted})
+		}
 	}
 	return coming
 }
@@ -205,41 +202,26 @@ func (k *key) recall(g *grant) (coming bool) {
 // To keep an overload from causing a flood of recalls, other nodes keep small grants for a tick after a denial. That
 // applies only to buckets, which soon refill the difference. In a window, the request would wait for the next window.
 func (k *key) awaitsGrants() (coming bool) {
-	cfg := &k.owner.cfg
 	if len(k.grants) == 0 {
 		return false
 	}
-	refillOfTwoTicks := k.policy.Rule.PerSecond() * time.Duration(2*cfg.Tick).Seconds()
+	refillOfTwoTicks := k.policy.Rule.PerSecond() * time.Duration(2*k.owner.cfg.Tick).Seconds()
 	small := float64(k.outstanding()) <= refillOfTwoTicks
 	overloaded := k.now < k.overloadedUntil
 	refillsSteadily := k.policy.Interval > 0
-	mayKeep := small && overloaded && refillsSteadily
-	for i := range k.grants {
-		g := &k.grants[i]
-		if mayKeep && g.holder != cfg.Node.Process() {
-			continue
-		}
-		inTime := k.recall(g)
-		coming = coming || inTime
-	}
-	return coming
+	othersKeep := small && overloaded && refillsSteadily
+	return k.recall(othersKeep)
 }
 
 // deny records an overload for awaitsGrants, and returns the wait for n tokens, assuming that all grants are spent now.
 func (k *key) deny(n int64) time.Duration {
 	rule, cfg := k.policy.Rule, &k.owner.cfg
-	if n > rule.Limit() {
-		return rule.Wait(k.state, k.now, n)
-	}
 	overloaded := k.available() < 1 // an oversized cost says nothing about smaller requests
 	hasGranted := slices.ContainsFunc(k.grants, func(g grant) bool { return g.granted > 0 })
 	if overloaded && hasGranted && k.now >= k.overloadedUntil {
 		k.overloadedUntil = k.now + cfg.Tick
 		k.noGrantUntil = 0
 		k.changed = true
-	}
-	if k.outstanding() == 0 {
-		return rule.Wait(k.state, k.now, n)
 	}
 	wait := rule.Wait(k.withGrantsSpent(), k.now, n)
 	if k.remaining() >= n { // the grants may return unspent at any moment

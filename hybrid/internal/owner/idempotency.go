@@ -108,18 +108,6 @@ func KeyOfIdempotencyRecord(name string) (limit, key string) {
 	return rest[:n], rest[n:]
 }
 
-// decideIdempotent is Decide for a request with an idempotency key.
-func (o *Owner) decideIdempotent(p *replica.Partition, now int64, r *Request, d *Decision, lost bool) []Recall {
-	m := o.beginIdempotent(p, now, r, d)
-	if m == nil {
-		return nil
-	}
-	k := o.apply(p, now, r, d, lost)
-	defer k.free()
-	o.finishIdempotent(p, m, k, r, d)
-	return k.recalls
-}
-
 // beginIdempotent looks up the idempotency record of a request. If the request must be applied, it returns the record
 // for finishIdempotent. Otherwise it writes the reply to d and returns nil.
 func (o *Owner) beginIdempotent(p *replica.Partition, now int64, r *Request, d *Decision) *idempotencyRecord {

@@ -19,12 +19,9 @@ import (
 // count in the version vector, and neither does a reservation. A merge drops such a request if only A has applied it,
 // and its idempotency record is then void: see outcomeOf.
 
-// uncountedInMerge reports whether the tokens of a request must stay out of the version vector.
-func (r *Request) uncountedInMerge() bool { return r.Idempotency != nil && r.Op == Refund }
-
 // DroppedByMerge reports whether a request is lost if only a former owner has applied it.
 func (r *Request) DroppedByMerge() bool {
-	return r.Op.Has(OnReservation) || r.uncountedInMerge()
+	return r.Op.Has(OnReservation) || r.Op == Refund && r.Idempotency != nil
 }
 
 // outcome is what has become of a recorded request.
@@ -51,10 +48,13 @@ func (o *Owner) outcomeOf(p *replica.Partition, now int64, m *idempotencyRecord)
 	if i := k.versionIndex(m.last.epoch); i >= 0 && m.last.serial > k.versions[i].complete() {
 		return reverted
 	}
-	if m.op == Refund {
+	switch signature := m.decision.Signature; {
+	case m.op == Refund || k.findOpen(signature) >= 0:
 		return inForce
+	case k.findEnded(signature) >= 0 || !k.hasReservations():
+		return reverted
 	}
-	return k.outcomeOfReservation(m.decision.Signature)
+	return committed
 }
 
 // mergeIdempotency is Owner.Merge for idempotency records.

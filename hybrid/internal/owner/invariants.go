@@ -1,7 +1,6 @@
 package owner
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/jatah-io/jatah/internal/budget"
@@ -32,29 +31,20 @@ func (k *key) assertEscrowCovered(what string, n int64) {
 	}
 }
 
-// Audit checks the cells, and adds them and the records to the recount.
+// Audit adds the cells and the records to the recount. It checks that only an open partition has cells, because
+// Owner.Take reads only the cell and the lease.
 func (o *Owner) Audit(recount *budget.Recount) error {
 	for i := range o.cells.byPartition {
-		if o.cells.byPartition[i].Empty() {
-			continue
-		}
-		if err := o.auditCells(i, recount); err != nil {
-			return fmt.Errorf("partition %d: %w", i, err)
+		for c := range o.cells.byPartition[i].All {
+			recount.Add(budget.Escrow, cellSize(c.key))
+			p, _ := o.Store.Lock(i, 0)
+			open := p.IsOpen()
+			p.Unlock()
+			if !open {
+				return fmt.Errorf("partition %d: it is closed, but has cells", i)
+			}
 		}
 	}
 	o.Store.Recount(recount)
-	return nil
-}
-
-// auditCells checks that only an open partition has cells. Owner.Take relies on that, as it reads only cell and lease.
-func (o *Owner) auditCells(partition int, recount *budget.Recount) error {
-	p, _ := o.Store.Lock(partition, 0)
-	defer p.Unlock()
-	if !p.IsOpen() {
-		return errors.New("it is closed, but has cells")
-	}
-	for c := range o.cells.byPartition[partition].All {
-		recount.Add(budget.Escrow, cellSize(c.key))
-	}
 	return nil
 }

@@ -25,10 +25,10 @@ func TestKeptBytesOfRequests(t *testing.T) {
 			Debt: bucket.State{Updated: 996, Data: []byte("debt")}},
 		"settle": {Op: Settle, Key: "k", N: 1, Reservation: 2, TTL: 3, Signature: 4,
 			Idempotency: &Idempotency{ID: [16]byte{5}, Scope: 6, Digest: 7, Attempt: 8, Undo: UndoDenied}},
-		"acquire":  {Op: Acquire, Key: "k", N: 1, Permit: 2, Bound: true},
-		"renew":    {Op: Renew, Key: "k", N: 1, Permit: 2},
-		"run":      {Op: Run, Body: []byte("body")},
-		"stand-in": {Op: Take, Key: "k", N: 1, Acting: true, Unanswered: Unanswered{Tokens: 2, Since: 997}},
+		"acquire": {Op: Acquire, Key: "k", N: 1, Permit: 2, Bound: true},
+		"renew":   {Op: Renew, Key: "k", N: 1, Permit: 2},
+		"run":     {Op: Run, Body: []byte("body")},
+		"acting":  {Op: Take, Key: "k", N: 1, Acting: true, Unanswered: Unanswered{Tokens: 2, Since: 997}},
 	} {
 		write := func(w *wire.Writer) { r.Write(w, keptNow) }
 		kept.Fields(t, "request-"+name, r, write, func(in *wire.Reader) (got Request) {
@@ -96,12 +96,12 @@ func TestKeptBytesOfPolicies(t *testing.T) {
 
 func TestKeptBytesOfAnIdempotencyRecord(t *testing.T) {
 	r := &Request{Policy: &Policy{Limit: "api"}, Key: "k", Idempotency: &Idempotency{ID: [16]byte{1}}}
-	kept.Value(t, "memo-name", idempotencyName(r))
+	kept.Value(t, "idempotency-name", idempotencyName(r))
 	m := idempotencyRecord{changes: 1, digest: 2, attempt: 3, undone: true, op: Charge,
 		decision: Decision{Status: OK, Free: 5},
 		last:     execution{epoch: 6, serial: 7, spent: 8, at: keptNow, reset: 9},
 		earlier:  []execution{{epoch: 10, serial: 11, spent: 12, at: 987, reset: 14}}}
-	kept.Both(t, "memo", m.encode().Data, m, func(b []byte) (got idempotencyRecord, err error) {
+	kept.Both(t, "idempotency-record", m.encode().Data, m, func(b []byte) (got idempotencyRecord, err error) {
 		if !got.decode(&replica.Record{Updated: keptNow, Data: b}) {
 			err = wire.ErrMalformed
 		}

@@ -45,7 +45,7 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 	if ok := m.older.decode(m.newer.policy); !ok {
 		return newer
 	}
-	escrows := slices.Concat(m.newer.actingEscrow(), m.older.actingEscrow())
+	grants := slices.Concat(m.newer.grants, m.older.grants)
 	m.compare()
 
 	var result *replica.Record
@@ -59,8 +59,8 @@ func (o *Owner) Merge(now int64, mine, theirs *replica.Record) *replica.Record {
 	default:
 		result = m.join()
 	}
-	for _, g := range escrows { // rule 6
-		if mayHaveDebts := newer.Updated > g.recalledAt; !mayHaveDebts {
+	for _, g := range grants { // rule 6
+		if mayHaveDebts := newer.Updated > g.recalledAt; g.isActing() && !mayHaveDebts {
 			result = o.withEscrow(result, g)
 		}
 	}

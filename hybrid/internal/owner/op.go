@@ -43,7 +43,7 @@ const (
 	NeedsRecord                     // it fails if the owner cannot store the key, whatever the overflow policy says
 )
 
-var traits = [numOps + 1]Trait{ // the last entry is for operations of a later version
+var traits = [numOps]Trait{
 	Take:    OnTokens | NeedsRate | Admits | TakesTokens | SetsPlan | Acting,
 	Check:   OnTokens | NeedsRate | SetsPlan | ReadOnly | Acting,
 	Peek:    ReadOnly,

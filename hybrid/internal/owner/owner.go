@@ -87,23 +87,26 @@ func (o *Owner) Decide(now int64, r *Request, d *Decision) (recalls []Recall) {
 	}
 	lacksRecords := p.LostAt() != 0
 	lost := lacksRecords && o.lost(p, now, r)
-	mayExceedLimit := lost && r.Op.Has(Admits)
-	if !decides || mayExceedLimit {
-		return nil
-	}
-	if lacksRecords && o.undoesLostTake(p, now, r) {
-		return nil
-	}
-	if o.cfg.LowBalance != nil && o.awaitsRestart(now, r) {
-		return nil
+	switch {
+	case !decides,
+		lost && r.Op.Has(Admits), // it could exceed the limit
+		lacksRecords && o.undoesLostTake(p, now, r),
+		o.cfg.LowBalance != nil && o.awaitsRestart(now, r):
+		return nil // the status is Retry
 	}
 	if invariant.Enabled {
 		o.Store.AssertLeaseholder(p, now, r.Policy.Limit, r.Key)
 	}
+	var m *idempotencyRecord
 	if r.Idempotency != nil {
-		return o.decideIdempotent(p, now, r, d, lost)
+		if m = o.beginIdempotent(p, now, r, d); m == nil {
+			return nil
+		}
 	}
 	k := o.apply(p, now, r, d, lost)
+	if m != nil {
+		o.finishIdempotent(p, m, k, r, d)
+	}
 	recalls = k.recalls
 	k.free()
 	return recalls
@@ -152,7 +155,7 @@ func (o *Owner) apply(p *replica.Partition, now int64, r *Request, d *Decision, 
 	if r.Op == Settle && o.settlesLostReservation(p, now, d) {
 		d.Status = Retry
 	}
-	if r.uncountedInMerge() {
+	if r.Op == Refund && r.Idempotency != nil { // it stays out of the version vector: see DroppedByMerge
 		k.spent = 0
 	}
 

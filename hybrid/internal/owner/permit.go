@@ -109,12 +109,6 @@ func (k *key) supersedeLostPermit(p *replica.Partition, r *Request) {
 	}
 }
 
-// awaitsPermitHolders reports whether permits that were lost some time ago may still be unknown. Their holders register
-// them with the new owner, provided that they can reach it.
-func (o *Owner) awaitsPermitHolders(ago time.Duration) bool {
-	return int64(ago) < 2*o.cfg.GrantTTL || o.cfg.Node.HasNonMembers()
-}
-
 // adoptPermits adds the permits of another record of the key. It skips those that are bound to a process, because that
 // process tells the owner which ones it still holds.
 func (k *key) adoptPermits(other *key) {

@@ -74,8 +74,12 @@ func (k *key) encodeHead(b []byte) []byte {
 	if len(k.grants) > 0 {
 		b = appendVarints(b, max(0, k.noGrantUntil-k.now), max(0, k.overloadedUntil-k.now))
 	}
-	for i := range k.grants {
-		b = k.grants[i].encode(b, k.now)
+	for _, g := range k.grants {
+		b = appendVarints(b, int64(g.holder), int64(g.id), g.granted, g.used, g.returned, g.recounted)
+		b = appendVarints(b, g.ends-k.now, int64(g.state))
+		if g.state == recalled {
+			b = appendVarints(b, g.recalledAt-k.now)
+		}
 	}
 	return b
 }
@@ -118,15 +122,6 @@ func (k *key) encodeReservations(b []byte) []byte {
 	return b
 }
 
-func (g *grant) encode(b []byte, now int64) []byte {
-	b = appendVarints(b, int64(g.holder), int64(g.id), g.granted, g.used, g.returned, g.recounted)
-	b = appendVarints(b, g.ends-now, int64(g.state))
-	if g.state == recalled {
-		b = appendVarints(b, g.recalledAt-now)
-	}
-	return b
-}
-
 // decode decodes k.record. If the record is corrupt, it clears the key and returns false.
 // likely, if not nil, is the policy that the record probably has, which saves parsing it.
 func (k *key) decode(likely *Policy) (ok bool) {
@@ -161,14 +156,25 @@ func (k *key) decodeHead(in *headReader) {
 	k.fullAt = in.time()
 	k.state.Updated = in.time()
 	for range versions {
-		k.versions = append(k.versions, in.version(partial))
+		v := version{epoch: uint32(in.number()), serial: uint64(in.number()), spent: in.number(),
+			first: in.time(), at: in.time()}
+		if partial {
+			v.partial = uint64(in.number())
+		}
+		k.versions = append(k.versions, v)
 	}
 	if grants > 0 {
 		k.noGrantUntil = in.time()
 		k.overloadedUntil = in.time()
 	}
 	for i := int64(0); i < grants && !in.damaged; i++ {
-		k.grants = append(k.grants, in.grant())
+		g := grant{holder: uint64(in.number()), id: uint64(in.number()),
+			granted: in.number(), used: in.number(), returned: in.number(), recounted: in.number(),
+			ends: in.time(), state: grantState(in.number())}
+		if g.state == recalled {
+			g.recalledAt = in.time()
+		}
+		k.grants = append(k.grants, g)
 	}
 }
 
@@ -190,7 +196,8 @@ func (k *key) decodeTags(in *headReader) (lengths int64, partial bool) {
 	if next == tagReceipts {
 		k.idle = maxIdle - min(max(0, in.number()), maxIdle)
 		for n := in.number(); n > 0 && !in.damaged; n-- {
-			k.receipts = append(k.receipts, in.receipt())
+			x := receipt{holder: uint64(in.number()), account: uint64(in.number()), total: in.number(), at: in.time()}
+			k.receipts = append(k.receipts, x)
 		}
 		next = in.number()
 	}
@@ -207,7 +214,8 @@ func (k *key) decodeReservations(in *headReader) {
 		k.secrets = append(k.secrets, secret{key: in.word(), issued: uint64(in.number())})
 	}
 	for n := in.number(); n > 0 && !in.damaged; n-- {
-		k.open = append(k.open, in.reservation())
+		k.open = append(k.open, reservation{id: in.word(), signature: in.word(), estimate: max(0, in.number()),
+			at: in.time(), until: in.time(), end: in.time()})
 	}
 	for n := in.number(); n > 0 && !in.damaged; n-- {
 		k.ended = append(k.ended, endedReservation{signature: in.word(), end: in.updated + int64(in.word())})
@@ -250,35 +258,4 @@ func (in *headReader) word() uint64 {
 	return n
 }
 
-func (in *headReader) reservation() reservation {
-	x := reservation{id: in.word(), signature: in.word(), estimate: max(0, in.number())}
-	x.at, x.until, x.end = in.time(), in.time(), in.time()
-	return x
-}
-
 func (in *headReader) time() int64 { return in.updated + in.number() }
-
-func (in *headReader) receipt() receipt {
-	return receipt{holder: uint64(in.number()), account: uint64(in.number()), total: in.number(), at: in.time()}
-}
-
-func (in *headReader) version(partial bool) version {
-	v := version{epoch: uint32(in.number()), serial: uint64(in.number()), spent: in.number(),
-		first: in.time(), at: in.time()}
-	if partial {
-		v.partial = uint64(in.number())
-	}
-	return v
-}
-
-func (in *headReader) grant() grant {
-	g := grant{
-		holder: uint64(in.number()), id: uint64(in.number()),
-		granted: in.number(), used: in.number(), returned: in.number(), recounted: in.number(),
-		ends: in.time(), state: grantState(in.number()),
-	}
-	if g.state == recalled {
-		g.recalledAt = in.time()
-	}
-	return g
-}

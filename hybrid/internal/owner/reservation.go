@@ -166,17 +166,6 @@ func (k *key) excess(r *Request) int64 {
 	return 0
 }
 
-// outcomeOfReservation returns what has become of the reservation with a signature.
-func (rs *reservations) outcomeOfReservation(signature uint64) outcome {
-	switch {
-	case rs.findOpen(signature) >= 0:
-		return inForce
-	case rs.findEnded(signature) >= 0 || !rs.hasReservations():
-		return reverted
-	}
-	return committed
-}
-
 // refundReservation refunds n tokens of a reservation.
 func (k *key) refundReservation(x reservation, n int64) {
 	if n > 0 {
@@ -305,7 +294,9 @@ func (k *key) attachOpen(open []reservation) {
 // canAdoptReservations reports whether other has reservations of a different origin, and they fit into k. A record
 // of the same origin has only outdated reservations, or ones that were never answered.
 func (k *key) canAdoptReservations(other *key) bool {
-	sameOrigin := slices.ContainsFunc(other.secrets, k.hasSecret)
+	sameOrigin := slices.ContainsFunc(other.secrets, func(s secret) bool {
+		return slices.ContainsFunc(k.secrets, func(own secret) bool { return own.key == s.key })
+	})
 	fits := len(k.open)+len(other.open) <= 2*MaxOpen
 	return other.hasReservations() && !sameOrigin && fits
 }
@@ -367,10 +358,6 @@ func (rs *reservations) hasSigned(id, signature uint64) bool {
 		return rs.open[i].id == id
 	}
 	return slices.ContainsFunc(rs.secrets, func(s secret) bool { return signature-s.firstSignature(id) < s.issued })
-}
-
-func (rs *reservations) hasSecret(s secret) bool {
-	return slices.ContainsFunc(rs.secrets, func(own secret) bool { return own.key == s.key })
 }
 
 // addSecrets appends secrets, and evicts the oldest if there are too many.

@@ -84,21 +84,19 @@ func (k *key) decide(r *Request, d *Decision) {
 func (k *key) takeBesideGrants(r *Request, d *Decision) {
 	rule := k.policy.Rule
 	freeOfCost := r.N == 0 && k.remaining() >= 0 // it passes unless the key is in debt
-	if freeOfCost || k.available() >= r.N {
+	switch {
+	case freeOfCost || k.available() >= r.N:
 		if r.Op != Check {
 			k.charge(r.N)
 			d.Wait = rule.Delay(k.state, k.now)
 		}
-		return
+	case r.N > rule.Limit():
+		d.Status, d.Wait = Denied, bucket.Never
+	case k.awaitsGrants():
+		d.Status = Retry
+	default:
+		d.Status, d.Wait = Denied, k.deny(r.N)
 	}
-	if r.N <= rule.Limit() {
-		if coming := k.awaitsGrants(); coming {
-			d.Status = Retry
-			return
-		}
-	}
-	d.Status = Denied
-	d.Wait = k.deny(r.N)
 }
 
 // remaining returns the key's tokens, including those that are granted.
@@ -171,7 +169,8 @@ func (k *key) describeAs(r *Request, d *Decision, remaining int64, reset time.Du
 	d.Free = remaining - k.outstanding()
 	d.Used = rule.Limit() - remaining
 	d.ResetAfter = reset
-	if d.Used > 0 && k.wantsNext(r) {
+	// Only the caller of a Peek reads Decision.Next, and another node for its fallback.
+	if d.Used > 0 && (r.Op == Peek || r.From != k.owner.cfg.Node.Process()) {
 		next := max(0, remaining) + 1
 		d.Next = k.waitWithExpiries(rule.Wait(k.state, k.now, next), next)
 	}
@@ -182,6 +181,3 @@ func (k *key) describeAs(r *Request, d *Decision, remaining int64, reset time.Du
 		d.Balance = rule.Tokens(k.state, k.now)
 	}
 }
-
-// wantsNext reports whether anyone reads Decision.Next: the caller of a Peek, or another node for its fallback.
-func (k *key) wantsNext(r *Request) bool { return r.Op == Peek || r.From != k.owner.cfg.Node.Process() }

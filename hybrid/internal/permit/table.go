@@ -75,29 +75,17 @@ func (t *Table[L]) Add(p *Entry[L], ends int64) bool {
 	return true
 }
 
-// Issue marks a permit as issued.
-func (t *Table[L]) Issue(number uint64) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.issue(t.byNumber[number])
-}
-
-// IssueWithin is like Issue, unless the key has reached limit. It returns how many permits were free before the call.
-func (t *Table[L]) IssueWithin(key Key[L], number uint64, limit int64) (free int64) {
+// Issue marks a permit of a key as issued, unless the key has reached limit. It returns how many permits were free
+// before the call.
+func (t *Table[L]) Issue(key Key[L], number uint64, limit int64) (free int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	free = limit - t.issued[key]
-	if free > 0 {
-		t.issue(t.byNumber[number])
-	}
-	return free
-}
-
-func (t *Table[L]) issue(p *Entry[L]) {
-	if p != nil && !p.issued {
+	if p := t.byNumber[number]; free > 0 && p != nil && !p.issued {
 		p.issued = true
 		t.issued[p.Key]++
 	}
+	return free
 }
 
 // Issued returns the number of issued permits of a key.
