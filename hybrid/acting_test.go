@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 )
 
-// stall is a cluster of five in which the owner of "k" has just fallen silent. The key has used so many tokens there.
+// stall is a cluster of five in which the owner of "k" has just stalled. The key has used so many tokens there.
 func stall(t testing.TB, s Spec, used int64) (w *world, backup, third *simNode) {
 	w = quiet(t, 5, 0, s)
 	o, backup, third := w.roles("k")
@@ -35,8 +35,8 @@ func (n *simNode) burst(key string, takes int) (passed int) {
 	return passed
 }
 
-// One node gets more than its share, and all nodes together no more than the balance. No share follows the pool.
-func TestTheNodesPoolTheirShares(t *testing.T) {
+// One node gets more than its share, and all nodes together no more than the balance. No share adds to that.
+func TestAnActingOwnerDecidesForAllNodes(t *testing.T) {
 	eachQuota(t, func(t *testing.T, s Spec) {
 		w, backup, third := stall(t, s, 30)
 		expect(t, "passed at two nodes", []int{third.burst("k", 40), backup.burst("k", 40)}, 40, 20)
@@ -55,7 +55,7 @@ func TestTheNodesPoolTheirShares(t *testing.T) {
 	})
 }
 
-// A new backup has not got the records when the owner falls silent. It must not take the key for a full one.
+// A new backup has not got the records when the owner stalls. It must not take the key for a full one.
 func TestANewBackupDoesNotActAsOwner(t *testing.T) {
 	w := quiet(t, 5, 0, slow(100))
 	o, backup, _ := w.roles("k")
@@ -105,7 +105,7 @@ func TestANewOwnerHoldsBackWhatTheActingOwnerAdmitted(t *testing.T) {
 	})
 }
 
-// Between the stalls, the debts reach the backup's record, and the owner lets more in. The pool is still there.
+// Between the stalls, the debts reach the backup's record, and the owner admits more. The acting bucket remains.
 func TestRepeatedStallsCountNoTokenTwice(t *testing.T) {
 	w, _, third := stall(t, slow(90), 0)
 	o := w.owner("k")
@@ -120,8 +120,8 @@ func TestRepeatedStallsCountNoTokenTwice(t *testing.T) {
 	expect(t, "passed in the last stall", []int{third.burst("k", 90)}, 30)
 }
 
-// The owner has let two takes in, but its answers are slow. Later it must stand in for a third take, as in a join.
-// Its pool begins with the record, so the first two takes must not count there a second time.
+// The owner has admitted two takes, but its answers are slow. Later it is the acting owner for a third, as in a join.
+// Its bucket begins with the record, so the first two takes must not count there a second time.
 func TestSlowAnswersCountNoTokenTwice(t *testing.T) {
 	for offset := int64(0); offset < tick; offset += 5 * ms { // the owner's heartbeat comes at any time of the wait
 		w := quiet(t, 5, 0, inMode(slow(90), Strict, FallbackShare))
@@ -130,16 +130,16 @@ func TestSlowAnswersCountNoTokenTwice(t *testing.T) {
 			n.forwardDelay = 60 * ms
 			n.take("k", 20, func(d Decision) {
 				if !d.OK {
-					t.Errorf("offset %v: a slow take was refused: %+v", time.Duration(offset), d)
+					t.Errorf("offset %v: a slow take was denied: %+v", time.Duration(offset), d)
 				}
 			})
 		}
 		w.sleep(tick)
-		w.expectInEachPool(fmt.Sprint("offset ", time.Duration(offset)), 50)
+		w.expectAtEachActingOwner(fmt.Sprint("offset ", time.Duration(offset)), 50)
 	}
 }
 
-// An owner wakes from a pause, and begins a take before it hears that the key has moved. The new owner counts the
+// An owner wakes from a pause, and begins a take before it learns that the key has moved. The new owner counts the
 // take, but its answer is slow.
 func TestATakeThatFollowsItsKeyCountsOnce(t *testing.T) {
 	for pause := 400 * ms; pause < 1500*ms; pause += 50 * ms {
@@ -149,25 +149,25 @@ func TestATakeThatFollowsItsKeyCountsOnce(t *testing.T) {
 		o.forwardDelay = 100 * ms
 		o.take("k", 20, func(Decision) {})
 		w.sleep(3 * tick)
-		w.expectInEachPool(fmt.Sprint("pause ", time.Duration(pause)), 70)
+		w.expectAtEachActingOwner(fmt.Sprint("pause ", time.Duration(pause)), 70)
 	}
 }
 
-// expectInEachPool fails if some node would refuse so many tokens of "k" as a stand-in.
-func (w *world) expectInEachPool(when string, tokens int64) {
+// expectAtEachActingOwner fails if some node would deny so many tokens of "k" as the acting owner.
+func (w *world) expectAtEachActingOwner(when string, tokens int64) {
 	w.t.Helper()
 	for _, n := range w.nodes {
 		var r request
 		r.init(n.limit, "k", owner.Take, tokens)
 		n.e.serveAsActingOwner(n.e.Now(), &r.Request, &r.answer)
 		if r.answer.Status == owner.Denied {
-			w.t.Errorf("%s: the pool of %s has %d tokens, not %d", when, n.name, r.answer.Free, tokens)
+			w.t.Errorf("%s: the bucket of %s has %d tokens, not %d", when, n.name, r.answer.Free, tokens)
 		}
 	}
 }
 
-// Credit covers the second key of a take-all at first, and is gone when the wait for the first key ends.
-func TestATakeAllWaitsOnceForASilentOwner(t *testing.T) {
+// Escrow covers the second key of a take-all at first, and is gone when the wait for the first key ends.
+func TestATakeAllWaitsOnceForAnUnresponsiveOwner(t *testing.T) {
 	w := allowanceWorld(t, 5, perMinute(100))
 	o, _, third := w.roles("k")
 	first := third.user("k")
@@ -181,18 +181,18 @@ func TestATakeAllWaitsOnceForASilentOwner(t *testing.T) {
 	}
 }
 
-func TestAFloodDoesNotReachTheStandIn(t *testing.T) {
+func TestAFloodDoesNotReachTheActingOwner(t *testing.T) {
 	w, backup, third := stall(t, slow(90), 0)
 	backup.burst("k", 90)
 	w.sleep(5 * tick)
 	before := w.waited
 	expect(t, "passed", []int{third.paced("k", 500, ms)}, 0)
-	if asked := w.waited - before; asked > 6 {
-		t.Errorf("%d of 500 requests in half a second have waited", asked)
+	if waited := w.waited - before; waited > 6 {
+		t.Errorf("%d of 500 requests in half a second have waited", waited)
 	}
 }
 
-func TestTheShareDecidesIfTheStandInIsSilentToo(t *testing.T) {
+func TestTheShareDecidesIfTheActingOwnerIsUnresponsiveToo(t *testing.T) {
 	w, _, third := stall(t, slow(90), 0)
 	w.mute(third)
 	expect(t, "passed", []int{third.burst("k", 90)}, 18)
@@ -201,27 +201,27 @@ func TestTheShareDecidesIfTheStandInIsSilentToo(t *testing.T) {
 	}
 }
 
-func TestANodeThatHearsNobodyDoesNotStandIn(t *testing.T) {
+func TestAnIsolatedNodeDoesNotActAsOwner(t *testing.T) {
 	w, backup, _ := stall(t, slow(90), 0)
 	w.isolate(backup)
 	w.sleep(5 * tick)
 	expect(t, "passed", []int{backup.burst("k", 90)}, 18)
 }
 
-// Neither a refused take-all nor a refund leaves tokens in the pool.
-func TestThePoolGetsTokensBack(t *testing.T) {
+// Neither a denied take-all nor a refund leaves the acting owner's bucket charged.
+func TestTheActingOwnerGetsTokensBack(t *testing.T) {
 	w, _, third := stall(t, slow(90), 0)
 	w.sleep(5 * tick)
 	u := third.user("k")
 	elsewhere := u.under("empty", slow(10))
-	unfit := []string{u.name, w.owner("k").name} // another node must refuse, after the stand-in was asked
+	unfit := []string{u.name, w.owner("k").name} // another node must deny, after the acting owner
 	for i := 0; slices.Contains(unfit, u.ownerOf("empty", elsewhere.key)); i++ {
 		elsewhere.key = fmt.Sprint(i)
 	}
 	elsewhere.passes(10)
 	all := third.e.TakeAll(third.ctx(), []Take{u.wants(50), elsewhere.wants(1)})
 	u.check(!all.OK && all.Decisions[0].Source == SourceShare, "%+v", all)
-	w.sleep(roundTrip) // nobody waits until the stand-in has the tokens back
+	w.sleep(roundTrip) // nobody waits until the acting owner has the tokens back
 	u.passes(50)
 	u.refund(50)
 	w.sleep(roundTrip)
@@ -229,8 +229,8 @@ func TestThePoolGetsTokensBack(t *testing.T) {
 	u.denied(1)
 }
 
-// The stand-in says yes, but only after the share has refused.
-func TestALateYesOfAStandInCostsNothing(t *testing.T) {
+// The acting owner allows the take, but only after the share has denied it.
+func TestALateAdmissionByAnActingOwnerCostsNothing(t *testing.T) {
 	w, backup, third := stall(t, slow(90), 0)
 	third.takeSync("k", 1)
 	muted := w.lose
@@ -247,7 +247,7 @@ func TestALateYesOfAStandInCostsNothing(t *testing.T) {
 }
 
 // A node has joined, and its records do not arrive. It must not take the keys for full.
-func TestANewOwnerWithoutRecordsDoesNotStandIn(t *testing.T) {
+func TestANewOwnerWithoutRecordsDoesNotActAsOwner(t *testing.T) {
 	w := newWorld(t, scenarioSeed, 4, slow(90), 40)
 	w.cfg.Ring.Partitions = 31
 	w.start(3)
@@ -283,8 +283,8 @@ func expectOnlyShares(t *testing.T, nodes []*simNode, key string) {
 	}
 }
 
-// Idle nodes notice a silent owner one after the other. The last of them must still find the first pool.
-func TestAnOutageThatIsNoticedLateBringsNoSecondPool(t *testing.T) {
+// Idle nodes notice an outage one after the other. The last of them must still find the acting owner's first bucket.
+func TestAnOutageThatIsNoticedLateBringsNoSecondBucket(t *testing.T) {
 	w, asker, home, key := idleFleet(t)
 	w.mute(home)
 	expect(t, "passed at first", []int{asker.burst(key, 100)}, 100)
@@ -292,12 +292,12 @@ func TestAnOutageThatIsNoticedLateBringsNoSecondPool(t *testing.T) {
 	expectOnlyShares(t, w.others(key), key)
 }
 
-// The smaller side of a cut has the backup. Its nodes lose their leases, also those that do not miss the owner yet.
-func TestANodeLongWithoutLeaseAsksNoStandIn(t *testing.T) {
+// The minority of a network partition has the backup. Its nodes lose their leases, even if they do not miss the owner.
+func TestANodeLongWithoutLeaseUsesNoActingOwner(t *testing.T) {
 	w, _, home, key := idleFleet(t)
 	_, backup, _ := w.roles(key)
-	coordinator := w.named(home.e.Info().Leader)
-	rest := slices.DeleteFunc(w.others(key), func(n *simNode) bool { return n == backup || n == coordinator })
+	leader := w.named(home.e.Info().Leader)
+	rest := slices.DeleteFunc(w.others(key), func(n *simNode) bool { return n == backup || n == leader })
 	side := append(rest[:10], backup)
 	for _, a := range side {
 		for _, b := range w.nodes {
@@ -325,7 +325,7 @@ func (o overtaken) Answered(d *owner.Decision, now int64) {
 	o.take.Answered(d, now)
 }
 
-func TestATimeoutThatOvertakesTheAnswerRefusesNobody(t *testing.T) {
+func TestATimeoutThatOvertakesTheAnswerDeniesNobody(t *testing.T) {
 	timeouts := map[string]func(*forwardedRequest, int64){
 		"ForwardTimeout": (*forwardedRequest).TimedOut,
 		"DecideBy":       (*forwardedRequest).giveUp,

@@ -307,9 +307,9 @@ func TestARefundFirstCancelsUnsentUsage(t *testing.T) {
 		return Correction{Refund: true, N: n, Ago: ago}.Apply(a.ctx(), Receipt{Limit: a.l, Key: a.key, Decision: d})
 	}
 	d := a.passesAtOnce(5)
-	asked := a.forwarded()
+	forwarded := a.forwarded()
 	got := refund(3, d, 0)
-	a.check(got.OK && got.Remaining == 98 && a.forwarded() == asked, "the refund was not local: %+v", got)
+	a.check(got.OK && got.Remaining == 98 && a.forwarded() == forwarded, "the refund was not local: %+v", got)
 	refund(2, d, time.Minute) // of another window
 	a.has(98)
 	a.check(refund(2, d, 0).Source == SourceOwner, "reported usage was cancelled locally")

@@ -11,10 +11,10 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/forward"
 )
 
-// longOutage is a time after which the nodes have noticed an outage, and ask no stand-in any more.
+// longOutage is a time after which the nodes have noticed an outage, and use no acting owner any more.
 const longOutage = int64(failover.ActingPeriod) + 5*tick
 
-// outage is a cluster of three in which the owner of "k" has been silent for longOutage, but keeps its lease.
+// outage is a cluster of three in which the owner of "k" has been unresponsive for longOutage, but keeps its lease.
 // The returned node has no backup of the key. It has used so many tokens of it before, in a row.
 func outage(t testing.TB, s Spec, used int) (*world, *simNode) {
 	w := quiet(t, 3, 0, s)
@@ -27,7 +27,7 @@ func outage(t testing.TB, s Spec, used int) (*world, *simNode) {
 }
 
 // The fallbacks that keep no bucket answer at once, and owe nothing.
-func TestSilentOwner(t *testing.T) {
+func TestUnresponsiveOwner(t *testing.T) {
 	for f, want := range map[Fallback]Decision{
 		FallbackAllow: {OK: true, Source: SourceAllow},
 		FallbackDeny:  {Source: SourceDeny, RetryAfter: time.Duration(tick)},
@@ -146,7 +146,7 @@ func TestDryRunPassesWithoutAnOwner(t *testing.T) {
 	}
 }
 
-func TestShareIsNotGivenAgainUnderTheNextSilentOwner(t *testing.T) {
+func TestShareIsNotGivenAgainUnderTheNextUnresponsiveOwner(t *testing.T) {
 	w := quiet(t, 4, 0, slow(80))
 	o, _, n := w.roles("k")
 	w.mute(n)

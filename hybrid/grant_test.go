@@ -15,7 +15,7 @@ func TestAKeyUsedOnceIsForwardedOnce(t *testing.T) {
 	}
 	kept := a.e.budget.Part(budget.Escrow)
 	a.w.sleep(10 * sec)
-	a.check(sent.asks == 100 && kept == 0, "100 keys cost %d messages, and %d bytes at the sender", sent.asks, kept)
+	a.check(sent.forwards == 100 && kept == 0, "100 keys cost %d messages and %d bytes at the sender", sent.forwards, kept)
 	a.check(home.e.Stats().Owned == 100, "the owner has %+v", home.e.Memory())
 }
 

@@ -51,7 +51,7 @@ func TestKeptBytesOfForwardedRequests(t *testing.T) {
 		owner.Request{Policy: policy, Key: "a", N: 1}, owner.Request{Policy: policy, Key: "b", N: 2})
 	want := []string{"77 api a 1", "77 api b 2"}
 	var reply wire.Writer
-	kept.Both(t, "asks", now, want, func(b []byte) (got []string, err error) {
+	kept.Both(t, "forward", now, want, func(b []byte) (got []string, err error) {
 		var in wire.Reader
 		in.Reset(b[1:])
 		reply.Reset()

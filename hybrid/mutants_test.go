@@ -146,7 +146,7 @@ var mutants = []mutant{
 		"balanceAt < u.Since", "true", scenario(".", "TestATakeIsNotCountedAgainstItself")},
 	{"nor is a take whose answer comes with its timeout", "fallback.go",
 		"timedOut && u.Tokens", "false && timedOut && u.Tokens",
-		scenario(".", "TestATimeoutThatOvertakesTheAnswerRefusesNobody")},
+		scenario(".", "TestATimeoutThatOvertakesTheAnswerDeniesNobody")},
 	{"a debt is paid", "debt.go",
 		"if obsolete {", "if obsolete || true {",
 		simulator("isolation", "floods", "no modes", "no overlapping faults", "limit 1000/d, fallback share")},

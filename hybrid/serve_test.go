@@ -13,10 +13,10 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// spy stands between an engine and its network. It sees asks and news of permits.
+// spy stands between an engine and its network. It sees forwarded requests and notices about permits.
 type spy struct {
 	*simNode
-	asks          int // messages
+	forwards      int // messages
 	sent, replies [][]byte
 	forged        []byte // if not nil, it replaces the first replies
 	perByte       int64  // the time that the receiver needs
@@ -31,7 +31,7 @@ func (n *simNode) spy() *spy {
 
 func (s *spy) Request(to string, msg []byte, done func([]byte, error)) error {
 	if msg = bytes.Clone(msg); msg[0] == forward.Kind {
-		s.asks++
+		s.forwards++
 	}
 	s.sent, s.freeAt = append(s.sent, msg), max(s.freeAt, s.w.now)+int64(len(msg))*s.perByte
 	s.after(s.freeAt-s.w.now, func() {
@@ -45,18 +45,18 @@ func (s *spy) Request(to string, msg []byte, done func([]byte, error)) error {
 	return nil
 }
 
-func TestAsksShareMessagesThatFitAPacket(t *testing.T) {
+func TestForwardedRequestsShareMessagesThatFitAPacket(t *testing.T) {
 	for _, s := range []Spec{slow(5), limitOf("fixed_window", spec.MaxBurst, 1000*time.Hour)} {
 		_, a, _ := threeUsers(t, s)
 		seen := a.spy()
 		for i, u := range a.neighbours(200) {
 			a.take(u.key, s.Capacity()/2, func(Decision) {})
 			if i == 0 {
-				a.check(seen.asks == 1 && len(seen.sent[0]) < 110, "a lone ask has left as %q", seen.sent)
+				a.check(seen.forwards == 1 && len(seen.sent[0]) < 110, "a lone request has left as %q", seen.sent)
 			}
 		}
 		a.w.sleep(2 * roundTrip)
-		a.check(a.w.sources[SourceOwner] == 200 && seen.asks <= 12, "%v in %d messages", a.w.sources, seen.asks)
+		a.check(a.w.sources[SourceOwner] == 200 && seen.forwards <= 12, "%v in %d messages", a.w.sources, seen.forwards)
 		for i := range 200 {
 			a.take(strings.Repeat("k", i*4), 1, func(Decision) {})
 		}
@@ -67,19 +67,19 @@ func TestAsksShareMessagesThatFitAPacket(t *testing.T) {
 	}
 }
 
-func TestAsksBehindLostOnesLeaveSoon(t *testing.T) {
+func TestRequestsBehindLostOnesLeaveSoon(t *testing.T) {
 	home, a, _ := threeUsers(t, slow(5))
 	seen := a.spy()
 	a.w.sever(a.simNode, home.simNode)
 	for _, u := range a.neighbours(5) {
 		a.take(u.key, 1, func(Decision) {})
 	}
-	before := seen.asks
+	before := seen.forwards
 	a.w.sleep(5 * ms)
-	a.check(seen.asks == before+1, "%d messages at once, and %d after 5 ms", before, seen.asks)
+	a.check(seen.forwards == before+1, "%d messages at once, and %d after 5 ms", before, seen.forwards)
 }
 
-// A node asks a slow owner for thousands of new keys at once.
+// A node forwards thousands of new keys to a slow owner at once.
 func TestBacklogAtAnOwner(t *testing.T) {
 	const keys = 4000
 	for name, c := range map[string]struct {
@@ -109,7 +109,7 @@ func TestBacklogAtAnOwner(t *testing.T) {
 						errors.Is(d.Err, ErrUnavailable), "%+v", d)
 				})
 			}
-			a.check(seen.asks < 20, "%d messages have left before the first answer", seen.asks)
+			a.check(seen.forwards < 20, "%d messages have left before the first answer", seen.forwards)
 			if w.sleep(20 * ms); c.dies {
 				home.alive, home.hostDown = false, true
 			} else if c.all {
@@ -160,7 +160,7 @@ func FuzzServe(f *testing.F) {
 	})
 }
 
-// No reply makes a node panic, or leaves a request undecided for ever.
+// No reply makes a node panic, or leaves a request waiting forever.
 func FuzzReply(f *testing.F) {
 	home, a, _ := threeUsers(f, granting())
 	seen := a.spy()

@@ -35,7 +35,7 @@ func followTwin(u user) {
 		if d.OK {
 			state, left = rule.Charge(state, now, cost), left-cost
 		}
-		if d.AsOf != 0 { // a repeated refusal has the balance of its time
+		if d.AsOf != 0 { // a cached denial has the balance of its time
 			left = min(left, d.Remaining)
 		}
 		reset := rule.Reset(state, now)
@@ -87,7 +87,7 @@ func TestHugeNumbersAreHandedOver(t *testing.T) {
 	a.has(3)
 }
 
-func TestARefusalLetsCheaperRequestsPass(t *testing.T) {
+func TestADenialLetsCheaperRequestsPass(t *testing.T) {
 	everywhere(t, slow(5), func(t *testing.T, u user) {
 		u.passes(2)
 		for left := int64(3); left >= 0; left-- {
@@ -122,14 +122,14 @@ func TestRetryAfterIsHonest(t *testing.T) {
 					exact := rule.Wait(model.State, worldEpoch+u.w.now, cost)
 					u.check((d.RetryAfter-exact).Abs() < 3*time.Millisecond, "want a wait of %v: %+v", exact, d)
 					u.w.sleep(int64(d.RetryAfter))
-					u.check(take(cost).OK, "%d are refused after the wait of %+v", cost, d)
+					u.check(take(cost).OK, "%d are denied after the wait of %+v", cost, d)
 				}
 			}
 		})
 	}
 }
 
-func TestAFloodIsRefusedInMemory(t *testing.T) {
+func TestAFloodIsDeniedLocally(t *testing.T) {
 	for _, s := range []Spec{slow(10), testSpec(10, 10), yearly("fixed_window", 10), yearly("sliding_log", 10)} {
 		everywhere(t, s, func(t *testing.T, u user) {
 			u.takes(u.key, 100)
@@ -139,20 +139,20 @@ func TestAFloodIsRefusedInMemory(t *testing.T) {
 					most += 2
 				}
 			}
-			u.check(u.forwarded() <= most, "%d asks, want at most %d", u.forwarded(), most)
+			u.check(u.forwarded() <= most, "%d forwarded, want at most %d", u.forwarded(), most)
 		})
 	}
 }
 
-func TestNewsLiftsARefusalWithinATick(t *testing.T) {
-	for _, news := range []func(home user){
+func TestAChangeLiftsADenialWithinATick(t *testing.T) {
+	for _, change := range []func(home user){
 		user.reset,
 		func(home user) { home.refund(2) },
 		func(home user) { home.define(testSpec(1000, 5)) },
 	} {
 		home, a, _ := threeUsers(t, slow(5))
 		a.takes(a.key, 10)
-		news(home)
+		change(home)
 		a.w.sleep(tick)
 		a.passes(2)
 	}
@@ -214,7 +214,7 @@ func TestLocalDecisionsAllocateNothing(t *testing.T) {
 				u.try(1)
 			}
 			if ok && u.w.spec.Mode != Strict {
-				u.w.sleep(tick) // fills the credit up
+				u.w.sleep(tick) // replenishes the escrow
 			}
 			if !ok || u.w.spec.Mode != Strict {
 				n := testing.AllocsPerRun(100, func() {

@@ -26,7 +26,7 @@ func BenchmarkTickIdle(b *testing.B) {
 	}
 }
 
-// BenchmarkTickActive is one tick in which each of 10 000 keys was used on credit.
+// BenchmarkTickActive is one tick in which each of 10 000 keys was used from escrow.
 // It has the work of both nodes: takes, reports, answers and backups.
 func BenchmarkTickActive(b *testing.B) {
 	w := onDefaultRing(b, 2, testSpec(1e6, 1e6))
@@ -40,7 +40,7 @@ func BenchmarkTickActive(b *testing.B) {
 	for range 30 {
 		round()
 	}
-	asks := users[0].forwarded()
+	forwards := users[0].forwarded()
 	w.onPacket = func(msg []byte) { size += len(msg) }
 	for b.Loop() {
 		round()
@@ -48,7 +48,7 @@ func BenchmarkTickActive(b *testing.B) {
 	uses := float64(b.N * len(users))
 	b.ReportMetric(float64(b.Elapsed())/uses, "ns/key")
 	b.ReportMetric(float64(size)/uses, "B/key")
-	b.ReportMetric(float64(users[0].forwarded()-asks)/uses, "asks/key")
+	b.ReportMetric(float64(users[0].forwarded()-forwards)/uses, "forwards/key")
 }
 
 // BenchmarkTickAtRest is one tick of a whole cluster without requests. ns/packet spreads it over the heartbeats.
