@@ -56,7 +56,7 @@ var mutants = []mutant{
 		"m.aloneSince == 0 && leased", "m.aloneSince == 0",
 		scenario("./internal/lease", "TestOneDecider/the_last_one_needs_a_lease")},
 	{"the last member waits for leases", "internal/lease/quorum.go",
-		"m.since(m.aloneSince) <= m.expiry", "false",
+		"m.since(m.aloneSince) > m.expiry", "true",
 		scenario("./internal/lease", "TestOneDecider/the_last_one_waits_for_leases")},
 	{"a new owner waits for the former one", "internal/lease/world_test.go",
 		"p.Status().Adopted {", "true {",

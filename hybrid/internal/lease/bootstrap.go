@@ -122,16 +122,16 @@ func (m *Member) reincarnate() {
 }
 
 // noteCluster handles a message from a live cluster. This process joins it, unless its own cluster is live and older.
-func (m *Member) noteCluster(n *message) {
+func (m *Member) noteCluster(msg *message) {
 	own := m.known
-	sameCluster := own != nil && own.Cluster == n.cluster
+	sameCluster := own != nil && own.Cluster == msg.cluster
 	if own == nil || sameCluster {
 		m.clusterSeenAt, m.waitedGrace = m.now, false
 	}
-	if sameCluster || n.body == nil || m.leaveAt != 0 {
+	if sameCluster || msg.body == nil || m.leaveAt != 0 {
 		return
 	}
-	st := m.wire.decodeState(n.body, n.cluster)
+	st := m.wire.decodeState(msg.body, msg.cluster)
 	if st == nil {
 		return
 	}

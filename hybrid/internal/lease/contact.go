@@ -189,13 +189,21 @@ func (m *Member) receiveStatus(c *contact, msg *message) (news bool) {
 	fresh := msg.echo >= m.incarnatedAt && m.since(msg.echo) < m.ttl
 	wasUnresponsive := m.since(c.lastContact) > 3*m.tick
 	isBack := fresh && wasUnresponsive
-	justElected := c.showsElection(msg)
+	ledThisTerm := c.last.isLeader && msg.term <= c.last.term
+	justElected := c.isNewer(msg) && msg.isLeader && !ledThisTerm
 	if c.isNewer(msg) {
 		news = wasUnresponsive || msg.changedSince(&c.last)
 	}
 	c.note(msg, fresh, m.now)
 
-	learned := m.learnFrom(c, msg, fresh)
+	known, term := m.known, m.term
+	if clusterLives := msg.givesLeases && fresh && c.diedAt == 0; clusterLives {
+		m.noteCluster(msg) // this process may join that cluster here
+	}
+	if m.inSameCluster(msg) {
+		m.follow(c, msg)
+	}
+	learned := m.known != known || m.term != term
 
 	if msg.kind == kindRequest {
 		mayEarnLease := m.inSameCluster(msg) && fresh && c.isLatest(msg)
@@ -218,12 +226,6 @@ func (m *Member) receiveStatus(c *contact, msg *message) (news bool) {
 	return news
 }
 
-// showsElection reports whether msg is the first message that its sender has sent as the leader of its term.
-func (c *contact) showsElection(msg *message) bool {
-	ledThisTerm := c.last.isLeader && msg.term <= c.last.term
-	return c.isNewer(msg) && msg.isLeader && !ledThisTerm
-}
-
 // note records the status of a message's sender. See receiveStatus for fresh.
 func (c *contact) note(msg *message, fresh bool, now int64) {
 	if fresh {
@@ -239,20 +241,6 @@ func (c *contact) note(msg *message, fresh bool, now int64) {
 	}
 }
 
-// learnFrom applies what a message says about the sender's cluster. It reports whether the state or the term changed.
-func (m *Member) learnFrom(c *contact, msg *message, fresh bool) (learned bool) {
-	known, term := m.known, m.term
-	clusterLives := msg.givesLeases && fresh && c.diedAt == 0
-	if clusterLives {
-		m.noteCluster(msg) // this process may join that cluster here
-	}
-	if m.inSameCluster(msg) {
-		m.follow(c, msg)
-	}
-	return m.known != known || m.term != term
-}
-
-// inSameCluster reports whether this process and the sender of msg belong to the same cluster.
 func (m *Member) inSameCluster(msg *message) bool {
 	return m.known != nil && msg.cluster == m.known.Cluster
 }
@@ -285,8 +273,7 @@ func (m *Member) follow(c *contact, msg *message) {
 			m.extend(msg.echo + min(msg.lease, m.ttl))
 		}
 	}
-	t := m.status.View
-	sameView := t != nil && t.Epoch == msg.epoch
+	sameView := m.status.View != nil && m.status.View.Epoch == msg.epoch
 	// A leaseholder trusts only the leader. Other members may be unable to reach it, so they trust anyone.
 	trusted := fromLeader || m.now >= m.leaseEnd
 	if msg.adopted && sameView && c.isLatest(msg) && trusted {

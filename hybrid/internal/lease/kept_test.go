@@ -10,12 +10,12 @@ import (
 
 func TestKeptBytesOfMessages(t *testing.T) {
 	for name, sample := range map[string]message{
-		"question": {kind: kindRequest, process: 2, incarnation: 3, to: 4, seq: 5, clock: 6, echo: 7, zone: "a",
+		"request": {kind: kindRequest, process: 2, incarnation: 3, to: 4, seq: 5, clock: 6, echo: 7, zone: "a",
 			leaving: true, moving: true, reached: true, started: 8, founder: 9},
-		"answer": {kind: kindResponse, process: 1, cluster: 3, body: []byte("state"), isLeader: true, moving: true,
+		"response": {kind: kindResponse, process: 1, cluster: 3, body: []byte("state"), isLeader: true, moving: true,
 			adopted: true, index: 4, epoch: 5, acked: 6, term: 7, leader: Peer{"n1", 8}, lease: 9},
-		"answer-other-flags": {kind: kindResponse, givesLeases: true, adopted: true, reached: true},
-		"raft":               {kind: kindRaft, process: 1, incarnation: 2, to: 4, cluster: 5, body: []byte("raft")},
+		"response-other-flags": {kind: kindResponse, givesLeases: true, adopted: true, reached: true},
+		"raft":                 {kind: kindRaft, process: 1, incarnation: 2, to: 4, cluster: 5, body: []byte("raft")},
 	} {
 		var w codec
 		kept.Both(t, name, w.encodeMessage(&sample), sample, func(b []byte) (got message, err error) {

@@ -23,7 +23,7 @@ type Config struct {
 
 // Gossip is what the gossip layer knows about the other processes.
 type Gossip struct {
-	Peers   []Peer        // the other processes that seem alive, one for each name
+	Peers   []Peer        // the processes that seem alive, one for each name, in any order
 	Reached bool          // most seed hosts have responded or refused the connection
 	Grace   time.Duration // how long to wait for a quorum; negative means forever
 }
@@ -47,7 +47,7 @@ const origin = int64(1) << 56
 type Member struct {
 	cfg  Config
 	rng  *rand.Rand
-	wire *codec
+	wire codec
 
 	tick           int64
 	beat           int64 // a quarter of a tick
@@ -104,7 +104,6 @@ func New(cfg Config, now int64) *Member {
 	ttl := 5 * tick
 	m := &Member{
 		cfg:              cfg,
-		wire:             new(codec),
 		tick:             tick,
 		beat:             tick / 4,
 		ttl:              ttl,
@@ -192,11 +191,11 @@ func (m *Member) Died(now int64, p Peer) {
 	}
 }
 
-// Ack reports that the caller has adopted t, and whether it still has handoffs pending.
-func (m *Member) Ack(now int64, t *View, moving bool) {
+// Ack reports that the caller has adopted v, and whether it still has handoffs pending.
+func (m *Member) Ack(now int64, v *View, moving bool) {
 	m.advance(now)
-	if t != m.acked || moving != m.moving {
-		m.acked, m.moving = t, moving
+	if v != m.acked || moving != m.moving {
+		m.acked, m.moving = v, moving
 		m.request(m.leader)
 		m.react(true)
 	}
@@ -243,9 +242,7 @@ func (m *Member) mayStop() bool {
 	triedEnough := m.since(m.leaveAt) >= int64(time.Second)
 	isolated := m.since(m.leaseEnd) >= int64(time.Second/2)
 	switch {
-	case st == nil:
-		return true
-	case triedEnough && isolated:
+	case st == nil, triedEnough && isolated:
 		return true
 	case st.has(m.self):
 		return len(st.Members) == 1
@@ -274,13 +271,13 @@ func (m *Member) learn(st *state) {
 	m.findNonMembers()
 }
 
-// replacesView reports whether Status should show t. The first view that it shows must contain this process.
-func (m *Member) replacesView(t *View) bool {
+// replacesView reports whether Status should show v. The first view that it shows must contain this process.
+func (m *Member) replacesView(v *View) bool {
 	old := m.status.View
 	if old == nil {
 		return m.admitted
 	}
-	return old.Cluster != t.Cluster || old.Epoch < t.Epoch
+	return old.Cluster != v.Cluster || old.Epoch < v.Epoch
 }
 
 func (m *Member) findNonMembers() {

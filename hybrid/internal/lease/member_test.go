@@ -214,7 +214,7 @@ func TestMoreMembersThanVoters(t *testing.T) {
 	scale.SkipUnderRace(t)
 	w := newWorld(t, 1, setup{loss: 0.02})
 	for i := range maxVoters + 3 {
-		w.start("a-name-that-makes-the-table-large-" + string(rune('A'+i)))
+		w.start("a-name-that-makes-the-state-large-" + string(rune('A'+i)))
 	}
 	w.settle().kill(w.leader())
 	if w.await("a new leader", 2*sec, w.whole); w.twice+w.apart > 0 || w.gap > sec {

@@ -31,7 +31,12 @@ func (m *Member) watchQuorum() {
 	}
 	switch {
 	case m.aloneSince != 0:
-		m.continueAlone()
+		// The last survivor first waits for one lease, which a newcomer that it does not know of may hold.
+		if m.since(m.aloneSince) > m.expiry {
+			m.reincarnate()
+			m.bootstrap([]Entry{m.self})
+			m.react(true)
+		}
 	case m.since(max(m.clusterSeenAt, m.resumedAt)) < m.ttl: // the cluster granted leases a moment ago
 	case lost || !m.admitted:
 		m.reincarnate()
@@ -40,17 +45,6 @@ func (m *Member) watchQuorum() {
 		m.reincarnate()
 		m.waitedGrace = true
 	}
-}
-
-// continueAlone lets the last survivor bootstrap a cluster of its own. It first waits for one lease, which a newcomer
-// that it does not know of may hold.
-func (m *Member) continueAlone() {
-	if m.since(m.aloneSince) <= m.expiry {
-		return
-	}
-	m.reincarnate()
-	m.bootstrap([]Entry{m.self})
-	m.react(true)
 }
 
 // probeSome probes the unresponsive ones in a batch of entries. Each tick takes the next batch.

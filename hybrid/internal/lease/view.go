@@ -47,24 +47,24 @@ type View struct {
 
 // Seniority returns the names of the members in the order in which they joined, and by name within an epoch. As an
 // exception, the first two members that are not leaving are from different zones if possible.
-func (t *View) Seniority() []string {
-	names := make([]string, len(t.seniority))
-	for i, place := range t.seniority {
-		names[i] = t.Members[place].Name
+func (v *View) Seniority() []string {
+	names := make([]string, len(v.seniority))
+	for i, place := range v.seniority {
+		names[i] = v.Members[place].Name
 	}
 	return names
 }
 
 // seniorityAfter returns the seniority of the next view, given its members.
-func (t *View) seniorityAfter(members []Entry) []int {
+func (v *View) seniorityAfter(members []Entry) []int {
 	var places []int
-	for _, name := range t.Seniority() {
+	for _, name := range v.Seniority() {
 		if place, ok := search(members, name); ok {
 			places = append(places, place)
 		}
 	}
 	for place, e := range members {
-		if _, known := search(t.Members, e.Name); !known {
+		if _, known := search(v.Members, e.Name); !known {
 			places = append(places, place)
 		}
 	}
@@ -81,9 +81,9 @@ func search(sorted []Entry, name string) (int, bool) {
 }
 
 // has reports whether this incarnation of e is a member.
-func (t *View) has(e Entry) bool {
-	i, ok := search(t.Members, e.Name)
-	return ok && t.Members[i].id == e.id
+func (v *View) has(e Entry) bool {
+	i, ok := search(v.Members, e.Name)
+	return ok && v.Members[i].id == e.id
 }
 
 func withID(id uint64, lists ...[]Entry) (Entry, bool) {

@@ -19,7 +19,6 @@ const (
 type voter struct {
 	*raft.RawNode
 	log        *raft.MemoryStorage
-	conf       *raftpb.ConfState
 	agreed     *state // nil before the first snapshot
 	applied    uint64 // the index of the last entry that agreed includes
 	term       uint64
@@ -59,9 +58,9 @@ func decodeTime(b []byte) int64 {
 func (m *Member) startVoter(first *state) {
 	v := &voter{log: raft.NewMemoryStorage(), agreed: first, confirmedLeaderAt: m.now, countdown: 2 * electionBeats}
 	if first != nil {
-		v.conf = &raftpb.ConfState{Voters: []uint64{m.self.id}}
+		conf := &raftpb.ConfState{Voters: []uint64{m.self.id}}
 		v.applied = first.index
-		at := &raftpb.SnapshotMetadata{ConfState: v.conf, Index: new(first.index), Term: new(uint64(1))}
+		at := &raftpb.SnapshotMetadata{ConfState: conf, Index: new(first.index), Term: new(uint64(1))}
 		check(v.log.ApplySnapshot(&raftpb.Snapshot{Data: first.encoded, Metadata: at}))
 	}
 	node, err := raft.NewRawNode(&raft.Config{
@@ -104,9 +103,7 @@ func (m *Member) handle(rd raft.Ready) {
 	}
 	if !raft.IsEmptySnap(rd.Snapshot) {
 		check(v.log.ApplySnapshot(rd.Snapshot))
-		at := rd.Snapshot.GetMetadata()
-		v.conf = at.GetConfState()
-		v.applied = at.GetIndex()
+		v.applied = rd.Snapshot.GetMetadata().GetIndex()
 		v.agreed = m.mustDecode(rd.Snapshot.GetData())
 	}
 	check(v.log.Append(rd.Entries))
@@ -147,19 +144,20 @@ func (m *Member) apply(e *raftpb.Entry) {
 	v.applied = e.GetIndex()
 	next := *v.agreed
 	next.index = v.applied
+	var conf *raftpb.ConfState // nil keeps that of the last snapshot
 	if e.GetType() == raftpb.EntryConfChangeV2 {
 		change := new(raftpb.ConfChangeV2)
 		check(proto.Unmarshal(e.GetData(), change))
-		v.conf = v.ApplyConfChange(change)
-		next.voters = v.entries(v.conf.GetVoters())
-		next.outgoing = v.entries(v.conf.GetVotersOutgoing())
+		conf = v.ApplyConfChange(change)
+		next.voters = v.entries(conf.GetVoters())
+		next.outgoing = v.entries(conf.GetVotersOutgoing())
 		v.agreed = m.wire.encodeState(next)
 	} else if len(e.GetData()) > 0 {
 		next.View = m.mustDecode(e.GetData()).View
 		v.agreed = m.wire.encodeState(next)
 	}
 	// Make a snapshot after each entry. A new voter would reject a snapshot that does not list it as a voter.
-	_, err := v.log.CreateSnapshot(v.applied, v.conf, v.agreed.encoded)
+	_, err := v.log.CreateSnapshot(v.applied, conf, v.agreed.encoded)
 	check(err)
 	if first, _ := v.log.FirstIndex(); v.applied > first+2*keptEntries {
 		check(v.log.Compact(v.applied - keptEntries))

@@ -68,14 +68,12 @@ func (w *codec) write() {
 	w.out.Reset()
 }
 
-func (w *codec) bad() bool { return w.in.Err() != nil }
-
 // require fails the decoding unless ok, and reports whether there has been no error so far.
 func (w *codec) require(ok bool) bool {
 	if !ok {
 		w.in.Fail(wire.ErrMalformed)
 	}
-	return !w.bad()
+	return w.in.Err() == nil
 }
 
 // group begins a group of fields, and returns the function that ends it.
@@ -149,19 +147,19 @@ func list[T any](w *codec, items *[]T, each func(*T)) {
 	}
 }
 
-func (w *codec) message(n *message) {
+func (w *codec) message(msg *message) {
 	defer w.group()()
-	numbers(w, &n.kind, &n.process, &n.incarnation, &n.to, &n.cluster)
-	w.bytes(&n.body)
-	if n.kind == kindRaft {
+	numbers(w, &msg.kind, &msg.process, &msg.incarnation, &msg.to, &msg.cluster)
+	w.bytes(&msg.body)
+	if msg.kind == kindRaft {
 		return
 	}
-	w.require(n.kind == kindRequest || n.kind == kindResponse)
-	w.flags(&n.isLeader, &n.givesLeases, &n.leaving, &n.moving, &n.adopted, &n.handedOff, &n.reached)
-	numbers(w, &n.seq, &n.founder, &n.index, &n.epoch, &n.acked, &n.term, &n.leader.Process)
-	numbers(w, &n.clock, &n.echo, &n.started, &n.lease)
-	w.name(&n.leader.Name)
-	w.name(&n.zone)
+	w.require(msg.kind == kindRequest || msg.kind == kindResponse)
+	w.flags(&msg.isLeader, &msg.givesLeases, &msg.leaving, &msg.moving, &msg.adopted, &msg.handedOff, &msg.reached)
+	numbers(w, &msg.seq, &msg.founder, &msg.index, &msg.epoch, &msg.acked, &msg.term, &msg.leader.Process)
+	numbers(w, &msg.clock, &msg.echo, &msg.started, &msg.lease)
+	w.name(&msg.leader.Name)
+	w.name(&msg.zone)
 }
 
 func (w *codec) entry(e *Entry) {
@@ -219,7 +217,7 @@ func (w *codec) encodeMessage(msg *message) []byte {
 func (w *codec) decodeMessage(b []byte, msg *message) bool {
 	w.read(b)
 	w.message(msg)
-	valid := !w.bad()
+	valid := w.in.Err() == nil
 	w.in.Reset(nil) // this also clears the error
 	return valid
 }
@@ -241,7 +239,7 @@ func (w *codec) decodeState(b []byte, cluster uint64) *state {
 	w.require(validMembers(st.Members))
 	w.require(isPermutation(st.seniority, len(st.Members)))
 	w.require(len(st.Previous) == 0 || validMembers(st.Previous))
-	if w.bad() {
+	if w.in.Err() != nil {
 		return nil
 	}
 	return st

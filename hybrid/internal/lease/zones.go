@@ -26,8 +26,8 @@ func seatsFor(candidates []Entry) seats {
 	sizes := zoneSizes(candidates)
 	most := min(len(candidates)-1+len(candidates)%2, maxVoters)
 	for voters := most; voters >= 3; voters -= 2 {
-		if q := evenSeats(sizes, voters); 2*q.perZone < voters {
-			return q
+		if s := evenSeats(sizes, voters); 2*s.perZone < voters {
+			return s
 		}
 	}
 	return evenSeats(sizes, most)
@@ -35,16 +35,16 @@ func seatsFor(candidates []Entry) seats {
 
 // evenSeats spreads the voters as evenly as the sizes of the zones allow. The zones must have enough members.
 func evenSeats(sizes map[zone]int, voters int) seats {
-	q := seats{voters: voters}
+	s := seats{voters: voters}
 	for taken := 0; taken < voters; {
-		q.perZone++
+		s.perZone++
 		for _, size := range sizes {
-			if size >= q.perZone {
+			if size >= s.perZone {
 				taken++
 			}
 		}
 	}
-	return q
+	return s
 }
 
 func zoneSizes(entries []Entry) map[zone]int {
@@ -55,27 +55,27 @@ func zoneSizes(entries []Entry) map[zone]int {
 	return sizes
 }
 
-// filledBy reports whether voters has the number and the spread that q requires.
-func (q seats) filledBy(voters []Entry) bool {
+// filledBy reports whether voters has the number and the spread that s requires.
+func (s seats) filledBy(voters []Entry) bool {
 	for _, size := range zoneSizes(voters) {
-		if size > q.perZone {
+		if size > s.perZone {
 			return false
 		}
 	}
-	return len(voters) == q.voters
+	return len(voters) == s.voters
 }
 
 // chooseVoters fills the seats with the earliest candidates that fit. The first candidate always gets a seat.
 func chooseVoters(candidates []Entry) (voters []Entry) {
-	q := seatsFor(candidates)
+	s := seatsFor(candidates)
 	taken := map[zone]int{}
 	for _, e := range candidates {
-		if z := zoneOf(e); taken[z] < q.perZone {
+		if z := zoneOf(e); taken[z] < s.perZone {
 			taken[z]++
 			voters = append(voters, e)
 		}
 	}
-	return voters[:q.voters]
+	return voters[:s.voters]
 }
 
 // secondFromAnotherZone reorders a seniority so that, if possible, the first two members that are not leaving are in
