@@ -47,9 +47,9 @@ func (e *Engine) Serve(from string, msg []byte, reply func([]byte)) {
 	case allowance.KindRecall:
 		answer = e.allowances.Recalled(now, from, in)
 	case replica.Kind:
-		answer = e.owner.Store.Receive(now, from, in, e.members.LocalTime(from, now))
+		answer = e.owner.Store.Receive(now, from, in)
 	case replica.KindSnapshot:
-		answer = e.owner.Store.ReceiveSnapshot(now, from, in, e.members.LocalTime(from, now))
+		answer = e.owner.Store.ReceiveSnapshot(now, from, in)
 	case replica.KindFetch:
 		answer = e.owner.Store.ServeFetch(now, in)
 	case membership.Kind:

@@ -16,36 +16,30 @@ import (
 // ErrSnapshot is wrapped by every error about a malformed snapshot.
 var ErrSnapshot = errors.New("jatah: not a snapshot")
 
-// A snapshot consists of its version, a group with its time and placement, and the partitions of two stores. A reader
-// ignores anything after them. The version changes only if an older release must not read the snapshot.
+// A snapshot consists of its version, a header, and the partitions of two stores. A reader ignores anything after
+// them. The version changes only if an older release must not read the snapshot.
 const snapshotVersion = 8
 
-// placement holds the settings that determine the partition of a key.
-type placement struct {
-	partitions, seed uint64
-	private          bool // see Engine.placesPrivately
-	spread           bool // see Config.SpreadValues
+// snapshotHeader holds the time of a snapshot, and the settings that determine the partition of a key.
+type snapshotHeader struct {
+	WrittenAt        int64 // Unix ns
+	Partitions, Seed uint64
+	Private          bool // see Engine.placesPrivately
+	Spread           bool // see Config.SpreadValues
 }
 
-func (e *Engine) placement() placement {
-	return placement{
-		partitions: uint64(e.cfg.partitions()), seed: e.cfg.Ring.Seed, private: e.alone(), spread: e.cfg.SpreadValues,
-	}
+func (e *Engine) snapshotHeader(writtenAt int64) snapshotHeader {
+	return snapshotHeader{WrittenAt: writtenAt, Partitions: uint64(e.cfg.partitions()), Seed: e.cfg.Ring.Seed,
+		Private: e.alone(), Spread: e.cfg.SpreadValues}
 }
 
 // WriteSnapshot writes all records of this node for Restore, without blocking requests. wall is the wall-clock time.
 func (e *Engine) WriteSnapshot(to io.Writer, wall time.Time) error {
-	now, placement := e.Now(), e.placement()
+	now := e.Now()
 	e.foldCells(now)
 	var w wire.Writer
 	w.Uint(snapshotVersion)
-	head := w.Begin()
-	w.Int(wall.UnixNano())
-	w.Uint(placement.partitions)
-	w.Uint(placement.seed)
-	w.Bool(placement.private)
-	w.Bool(placement.spread)
-	w.End(head)
+	w.Value(e.snapshotHeader(wall.UnixNano()))
 	if _, err := to.Write(w.Bytes()); err != nil {
 		return err
 	}
@@ -65,13 +59,11 @@ func (e *Engine) Restore(wall time.Time, snapshot []byte) error {
 	if version := in.Uint(); version != snapshotVersion {
 		in.Fail(fmt.Errorf("version %d, this node understands %d", version, snapshotVersion))
 	}
-	head := in.Begin()
-	writtenAt := in.Int()
-	saved := placement{partitions: in.Uint(), seed: in.Uint(), private: in.Bool(), spread: in.Bool()}
-	in.End(head)
-	age := max(0, wall.UnixNano()-writtenAt)
+	var saved snapshotHeader
+	in.Value(&saved)
+	age := max(0, wall.UnixNano()-saved.WrittenAt)
 	at := max(0, now-age) // of the snapshot, by the engine's clock
-	partitions := int(min(saved.partitions, math.MaxInt32))
+	partitions := int(min(saved.Partitions, math.MaxInt32))
 	owned := replica.ReadSnapshots(&in, at, partitions)
 	shares := replica.ReadSnapshots(&in, at, partitions)
 	if in.Err() != nil {
@@ -85,10 +77,10 @@ func (e *Engine) Restore(wall time.Time, snapshot []byte) error {
 		e.split.Store.RestoreRecords(now, shares, place, 0)
 	}
 	switch {
-	case saved.private: // a standalone node has no history, so a checksum identifies its snapshots
+	case saved.Private: // a standalone node has no history, so a checksum identifies its snapshots
 		sum := sha256.Sum256(snapshot)
 		e.owner.Store.RestoreRecords(now, owned, place, binary.LittleEndian.Uint64(sum[:]))
-	case saved == e.placement():
+	case saved == e.snapshotHeader(saved.WrittenAt): // keys have the same partitions as then
 		e.owner.Store.RestoreSnapshots(now, owned)
 	default:
 		e.owner.Store.RestoreRecords(now, owned, place, 0)
@@ -98,10 +90,7 @@ func (e *Engine) Restore(wall time.Time, snapshot []byte) error {
 }
 
 // Restoring reports whether restored records are still moving to their owners, and whether some wait for capacity.
-func (e *Engine) Restoring() (moving, waiting bool) {
-	m, w := e.owner.Store.Restoring()
-	return m > 0, w > 0
-}
+func (e *Engine) Restoring() (moving, waiting bool) { return e.owner.Store.Restoring() }
 
 // CanRestore reports whether this node has memory for another snapshot. Earlier ones are freed soon after delivery.
 func (e *Engine) CanRestore() bool { return e.owner.Store.CanRestore() }

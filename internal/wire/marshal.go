@@ -21,9 +21,12 @@ var unknownType = reflect.TypeFor[Unknown]()
 // v must consist of structs, slices, strings, numbers and booleans.
 func Marshal(v any) []byte {
 	var w Writer
-	w.value(reflect.Indirect(reflect.ValueOf(v)))
+	w.Value(v)
 	return w.Bytes()
 }
+
+// Value is Marshal for a part of a message.
+func (w *Writer) Value(v any) { w.value(reflect.Indirect(reflect.ValueOf(v))) }
 
 func (w *Writer) value(v reflect.Value) {
 	switch kind := v.Kind(); {
@@ -74,9 +77,12 @@ func eachField(v reflect.Value, f func(reflect.Value)) {
 func Unmarshal(b []byte, pointer any) error {
 	var r Reader
 	r.Reset(b)
-	r.value(reflect.ValueOf(pointer).Elem())
+	r.Value(pointer)
 	return r.Err()
 }
+
+// Value is Unmarshal for a part of a message.
+func (r *Reader) Value(pointer any) { r.value(reflect.ValueOf(pointer).Elem()) }
 
 func (r *Reader) value(v reflect.Value) {
 	switch kind := v.Kind(); {

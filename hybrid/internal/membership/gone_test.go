@@ -17,11 +17,8 @@ func TestMessagesDelayedByANetworkPartitionDoNotLookNew(t *testing.T) {
 		m.publish(*m.Routes())
 	}
 	receive := func(sent int64) {
-		var w wire.Writer
-		h := heartbeat{process: process, sent: sent, isResponse: true}
-		h.write(&w)
 		var r wire.Reader
-		r.Reset(w.Bytes())
+		r.Reset(heartbeat{Process: process, Sent: sent, IsResponse: true}.encode())
 		r.Uint() // the kind
 		m.Receive(now, &r)
 	}
@@ -32,7 +29,7 @@ func TestMessagesDelayedByANetworkPartitionDoNotLookNew(t *testing.T) {
 		if age := now - m.SentAt(process, partitionedAt, now); age < 7*second {
 			t.Errorf("%s: a request of 8 s ago has the age %v", when, time.Duration(age))
 		}
-		if age := now - m.LocalTime("b", now)(partitionedAt); age < 7*second {
+		if age := now - m.LocalTime("b", partitionedAt, now); age < 7*second {
 			t.Errorf("%s: a record of 8 s ago has the age %v", when, time.Duration(age))
 		}
 	}

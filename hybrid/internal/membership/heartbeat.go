@@ -20,33 +20,17 @@ const (
 	replicationTimeouts = 5
 )
 
+// heartbeat follows Kind on the wire.
 type heartbeat struct {
-	process    uint64 // of the sender
-	sent, echo int64  // the sender's clock, and the receiver's clock in its last heartbeat
-	unleased   bool
-	held       int64 // how long the sender held the echo
-	isResponse bool
-	movesBulk  bool // see replica.Store.MovesBulk
+	Process    uint64 // of the sender
+	Sent, Echo int64  // the sender's clock, and the receiver's clock in its last heartbeat
+	Unleased   bool
+	Held       int64 // how long the sender held the echo
+	IsResponse bool
+	MovesBulk  bool // see replica.Store.MovesBulk
 }
 
-func (h *heartbeat) write(w *wire.Writer) {
-	w.Uint(Kind)
-	defer w.End(w.Begin())
-	w.Uint(h.process)
-	w.Int(h.sent)
-	w.Int(h.echo)
-	w.Bool(h.unleased)
-	w.Int(h.held)
-	w.Bool(h.isResponse)
-	w.Bool(h.movesBulk)
-}
-
-// readHeartbeat reads what heartbeat.write wrote after the kind.
-func readHeartbeat(r *wire.Reader) heartbeat {
-	defer r.End(r.Begin())
-	return heartbeat{process: r.Uint(), sent: r.Int(), echo: r.Int(), unleased: r.Bool(), held: r.Int(),
-		isResponse: r.Bool(), movesBulk: r.Bool()}
-}
+func (h heartbeat) encode() []byte { return append([]byte{Kind}, wire.Marshal(h)...) }
 
 // Network wraps Config.Network to track which peers are in use. The engine must send through it.
 func (m *Members) Network() Network { return watchedNetwork{Network: m.cfg.Network, m: m} }
@@ -66,20 +50,29 @@ func (n watchedNetwork) Request(to string, msg []byte, done func([]byte, error))
 	return n.Network.Request(to, msg, done)
 }
 
-// SendRecords is Network.Request for replication and handoffs. A reply counts as contact, because a new member may be
-// too busy receiving records to respond to heartbeats in time.
-func (m *Members) SendRecords(to string, msg []byte, done func([]byte, error)) error {
+// SendRecords is the Send of the replica store. A reply counts as contact, because a new member may be too busy
+// receiving records to respond to heartbeats in time.
+func (m *Members) SendRecords(to string, msg []byte, done func(reply []byte)) {
 	p := m.Peer(to)
-	if p == nil {
-		return m.cfg.Network.Request(to, msg, done)
+	if p != nil {
+		p.gotRecords.Store(true)
 	}
-	p.gotRecords.Store(true)
-	return m.cfg.Network.Request(to, msg, func(reply []byte, err error) {
-		if err == nil {
+	m.request(to, p, msg, done)
+}
+
+// request sends a request, and notes a reply as contact with p, which may be nil. done gets nil after a failure.
+func (m *Members) request(to string, p *Peer, msg []byte, done func(reply []byte)) {
+	err := m.cfg.Network.Request(to, msg, func(reply []byte, err error) {
+		if err != nil {
+			reply = nil
+		} else if p != nil {
 			p.NoteContact(m.cfg.Now())
 		}
-		done(reply, err)
+		done(reply)
 	})
+	if err != nil {
+		done(nil)
+	}
 }
 
 // use marks a peer as in use. It is on the request path, so it reads no clock and writes at most once a tick.
@@ -125,7 +118,6 @@ func (m *Members) Tick(now int64, leaving bool) {
 	m.tickSelf(now, leaving)
 	others := m.Routes().others
 	m.nextIdle = (m.nextIdle + 1) % max(1, len(others))
-	var w wire.Writer
 	for i, p := range others {
 		p.extendUse(now, m.HeartbeatTimeout())
 		awaited := p.missed.Load() > 0
@@ -140,64 +132,47 @@ func (m *Members) Tick(now int64, leaving bool) {
 			continue
 		}
 		p.missed.Add(1)
-		m.writeHeartbeat(&w, p, now, false)
-		m.sendHeartbeat(p, w.Bytes(), overdue)
-	}
-}
-
-func (m *Members) writeHeartbeat(w *wire.Writer, p *Peer, now int64, isResponse bool) {
-	w.Reset()
-	h := heartbeat{process: m.Process(), sent: now, echo: p.sent.Load(), unleased: m.Self.unleased.Load(),
-		held: now - p.arrived.Load(), isResponse: isResponse, movesBulk: m.Store.MovesBulk(now)}
-	h.write(w)
-}
-
-// sendHeartbeat sends a one-way message while the peer responds. Once a response is overdue it sends requests, one at a
-// time. The network retries those, so a few lost packets do not make the peer look unresponsive.
-func (m *Members) sendHeartbeat(p *Peer, msg []byte, overdue bool) {
-	probes := overdue && p.probing.CompareAndSwap(false, true)
-	if !probes {
-		_ = m.cfg.Network.Send(p.Name, msg) // another follows unless the peer responds
-		return
-	}
-	done := func(_ []byte, err error) {
-		p.probing.Store(false)
-		if err == nil {
-			p.NoteContact(m.cfg.Now())
+		msg := m.heartbeatFor(p, now, false)
+		// The network retries requests, so a few lost packets do not make an overdue peer look unresponsive.
+		if overdue && p.probing.CompareAndSwap(false, true) {
+			m.request(p.Name, p, msg, func([]byte) { p.probing.Store(false) })
+		} else {
+			_ = m.cfg.Network.Send(p.Name, msg) // another follows unless the peer responds
 		}
 	}
-	if err := m.cfg.Network.Request(p.Name, msg, done); err != nil {
-		done(nil, err)
-	}
+}
+
+func (m *Members) heartbeatFor(p *Peer, now int64, isResponse bool) []byte {
+	return heartbeat{Process: m.Process(), Sent: now, Echo: p.sent.Load(), Unleased: m.Self.unleased.Load(),
+		Held: now - p.arrived.Load(), IsResponse: isResponse, MovesBulk: m.Store.MovesBulk(now)}.encode()
 }
 
 // Receive handles a heartbeat whose kind has already been read.
 func (m *Members) Receive(now int64, r *wire.Reader) {
-	h := readHeartbeat(r)
-	p := m.Running(h.process)
+	var h heartbeat
+	r.Value(&h)
+	p := m.Running(h.Process)
 	if r.Err() != nil || p == nil || p == m.Self {
 		return
 	}
-	if h.sent <= p.sent.Load() { // a later heartbeat has overtaken this one
+	if h.Sent <= p.sent.Load() { // a later heartbeat has overtaken this one
 		return
 	}
-	p.offset.Store(p.nextOffset(h.sent, h.echo, now))
+	p.offset.Store(p.nextOffset(h.Sent, h.Echo, now))
 	p.arrived.Store(now)
-	p.sent.Store(h.sent)
-	if h.movesBulk {
+	p.sent.Store(h.Sent)
+	if h.MovesBulk {
 		m.bulkAt.Store(now)
 	}
 	newcomer := now-p.joinedAt.Load() < m.HeartbeatTimeout() // its first lease is on the way
-	p.unleased.Store(h.unleased && !newcomer)
-	if h.echo > p.echoed.Load() && h.echo <= now {
-		p.echoed.Store(h.echo)
-		p.trip.Add(now-h.echo-h.held, now)
+	p.unleased.Store(h.Unleased && !newcomer)
+	if h.Echo > p.echoed.Load() && h.Echo <= now {
+		p.echoed.Store(h.Echo)
+		p.trip.Add(now-h.Echo-h.Held, now)
 		p.NoteContact(now)
 	}
 	needsEcho := !m.watches(p, now) || p.RoundTrip() == 0 // responses yield the first samples sooner
-	if !h.isResponse && needsEcho {
-		var w wire.Writer
-		m.writeHeartbeat(&w, p, now, true)
-		_ = m.cfg.Network.Send(p.Name, w.Bytes()) // the peer retries
+	if !h.IsResponse && needsEcho {
+		_ = m.cfg.Network.Send(p.Name, m.heartbeatFor(p, now, true)) // the peer retries
 	}
 }

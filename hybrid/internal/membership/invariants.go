@@ -15,17 +15,17 @@ func (m *Members) assertStatus(s lease.Status, now int64) {
 	if now < s.Until && !has(s.View, m.self()) {
 		invariant.Violated("%q has a lease, but is not in its membership view", m.cfg.Node)
 	}
-	old, t := m.status.View, s.View
-	if old == nil || old == t || old.Cluster != t.Cluster {
+	old, v := m.status.View, s.View
+	if old == nil || old == v || old.Cluster != v.Cluster {
 		return
 	}
-	if t.Epoch <= old.Epoch {
-		invariant.Violated("the membership view goes from epoch %d to %d", old.Epoch, t.Epoch)
+	if v.Epoch <= old.Epoch {
+		invariant.Violated("the membership view goes from epoch %d to %d", old.Epoch, v.Epoch)
 	}
 	// Consensus: whoever made the next view has started from the same members as this node.
 	samePeer := func(a, b lease.Entry) bool { return a.Peer == b.Peer && a.Leaving == b.Leaving }
-	if t.Epoch == old.Epoch+1 && !slices.EqualFunc(t.Previous, old.Members, samePeer) {
-		invariant.Violated("there are two membership views with epoch %d: %v and %v", old.Epoch, old.Members, t.Previous)
+	if v.Epoch == old.Epoch+1 && !slices.EqualFunc(v.Previous, old.Members, samePeer) {
+		invariant.Violated("there are two membership views with epoch %d: %v and %v", old.Epoch, old.Members, v.Previous)
 	}
 }
 
@@ -34,21 +34,21 @@ func (m *Members) assertStatus(s lease.Status, now int64) {
 func (m *Members) Audit(now int64) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	t := m.status.View
-	if t == nil {
+	v := m.status.View
+	if v == nil {
 		return nil
 	}
 	if m.Store.Leased(now) && now >= m.status.Until {
 		return errors.New("the store has a lease that the leader has not given")
 	}
-	id := replica.ViewID{Cluster: t.Cluster, Epoch: t.Epoch}
-	isMember := has(t, m.self())
+	id := replica.ViewID{Cluster: v.Cluster, Epoch: v.Epoch}
+	isMember := has(v, m.self())
 	for i, owner := range m.Routes().Owners {
 		p, _ := m.Store.Lock(i, now)
 		owned, current := p.OwnedUnder(id)
 		p.Unlock()
 		if !current || owned != (isMember && owner == m.Self) {
-			return fmt.Errorf("partition %d does not have the role that view %d gives it", i, t.Epoch)
+			return fmt.Errorf("partition %d does not have the role that view %d gives it", i, v.Epoch)
 		}
 	}
 	return nil

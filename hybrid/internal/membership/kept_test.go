@@ -10,14 +10,15 @@ import (
 )
 
 func TestKeptBytesOfAHeartbeat(t *testing.T) {
-	read := func(in *wire.Reader) heartbeat {
-		in.Uint() // the kind
-		return readHeartbeat(in)
+	for name, sample := range map[string]heartbeat{
+		"heartbeat":            {Process: 1, Sent: 2, Echo: 3, Unleased: true, Held: 4},
+		"heartbeat-moves-bulk": {Process: 1, Sent: 2, MovesBulk: true},
+	} {
+		kept.Both(t, name, sample.encode(), sample, func(b []byte) (got heartbeat, err error) {
+			err = wire.Unmarshal(b[1:], &got) // after the kind
+			return got, err
+		})
 	}
-	sample := heartbeat{process: 1, sent: 2, echo: 3, unleased: true, held: 4}
-	kept.Fields(t, "heartbeat", sample, sample.write, read)
-	busy := heartbeat{process: 1, sent: 2, movesBulk: true}
-	kept.Fields(t, "heartbeat-moves-bulk", busy, busy.write, read)
 }
 
 // Each node works out owners and backups by itself, so all versions must place alike.

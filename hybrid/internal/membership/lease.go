@@ -1,9 +1,7 @@
 package membership
 
 import (
-	"maps"
 	"math"
-	"slices"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/lease"
@@ -27,10 +25,8 @@ func (m *Members) SetGossip(g Gossip) {
 	}
 	m.mu.Unlock()
 	known := lease.Gossip{Reached: g.Reached, Grace: m.Grace()}
-	for _, name := range slices.Sorted(maps.Keys(g.Alive)) {
-		if name != m.cfg.Node {
-			known.Peers = append(known.Peers, lease.Peer{Name: name, Process: g.Alive[name]})
-		}
+	for name, process := range g.Alive {
+		known.Peers = append(known.Peers, lease.Peer{Name: name, Process: process})
 	}
 	m.withMember(func(l *lease.Member, now int64) { l.SetGossip(now, known) })
 }
@@ -178,10 +174,7 @@ func (m *Members) Leave() { m.withMember((*lease.Member).Leave) }
 func (m *Members) Left() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.member == nil {
-		return true
-	}
-	return m.status.Left && m.progress.Awaited == 0
+	return m.member == nil || m.status.Left && m.progress.Awaited == 0
 }
 
 // Close stops taking part in the lease protocol.

@@ -124,7 +124,7 @@ type Routes struct {
 	peers   map[string]*Peer // the members, and the live nodes that may become members
 	alive   map[uint64]*Peer // the same by process
 	others  []*Peer          // sorted by name, starting after this node so that nodes take different turns
-	gone    map[uint64]gone  // the peers dropped in the last minute, by process; see Members.SentAt
+	gone    map[uint64]*Peer // the peers dropped in the last minute, by process; see Members.SentAt
 }
 
 // Backup returns the backup of a partition, or nil. It may take a lock, so keep it off the fast path.
@@ -139,7 +139,8 @@ func (r *Routes) Backup(partition int) *Peer {
 func New(cfg Config) *Members {
 	m := &Members{cfg: cfg, Self: &Peer{Name: cfg.Node}, ready: make(chan struct{})}
 	r := &Routes{Owners: make([]*Peer, cfg.Partitions), Names: []string{cfg.Node}, process: cfg.Process,
-		grace: cfg.Grace, peers: map[string]*Peer{cfg.Node: m.Self}, alive: map[uint64]*Peer{cfg.Process: m.Self}}
+		grace: cfg.Grace, peers: map[string]*Peer{cfg.Node: m.Self}, alive: map[uint64]*Peer{cfg.Process: m.Self},
+		gone: map[uint64]*Peer{}}
 	if cfg.Network == nil {
 		r.Owners = slices.Repeat([]*Peer{m.Self}, len(r.Owners))
 		close(m.ready)
@@ -181,8 +182,7 @@ func (m *Members) InContact(now int64) bool {
 
 // Last reports whether all other members are leaving and no node is about to join.
 func (m *Members) Last() bool {
-	r := m.Routes()
-	for _, p := range r.peers {
+	for _, p := range m.Routes().peers {
 		if !p.admitted.Load() {
 			return false
 		}

@@ -32,6 +32,7 @@ type Peer struct {
 	echoed      atomic.Int64 // the latest local time that the peer has echoed
 	arrived     atomic.Int64 // when that last heartbeat arrived; written before sent, and read after it
 	trip        roundtrip.Path
+	goneAt      int64 // when it was dropped; written once, before Routes.gone publishes the peer
 
 	used        atomic.Bool  // the engine has sent the peer a message since the last tick
 	gotRecords  atomic.Bool  // likewise for records

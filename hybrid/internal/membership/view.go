@@ -9,28 +9,28 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
 )
 
-func entries(t *lease.View) []lease.Entry {
-	if t == nil {
+func entries(v *lease.View) []lease.Entry {
+	if v == nil {
 		return nil
 	}
-	return t.Members
+	return v.Members
 }
 
-func has(t *lease.View, p lease.Peer) bool {
-	return slices.ContainsFunc(entries(t), func(e lease.Entry) bool { return e.Peer == p })
+func has(v *lease.View, p lease.Peer) bool {
+	return slices.ContainsFunc(entries(v), func(e lease.Entry) bool { return e.Peer == p })
 }
 
 // adopt switches from the view old to m.status.View. The store gets its roles before the new routes are published.
 func (m *Members) adopt(old *lease.View, now int64) {
-	t, r := m.status.View, *m.Routes()
-	placed := m.placementOf(t.Members, t.Seniority())
+	v, r := m.status.View, *m.Routes()
+	placed := m.placementOf(v.Members, v.Seniority())
 	c := m.describeChange(old, r.placement, placed)
 	m.noteDeaths(old, &c)
 	if len(c.Crashes) > 0 {
 		m.crashAt.Store(now)
 	}
 	var all []replica.Member
-	for _, e := range t.Members {
+	for _, e := range v.Members {
 		all = append(all, replica.Member(e.Peer))
 	}
 	m.soleOwner.Store(slices.Equal(placed.seniors, []string{m.cfg.Node}))
@@ -39,52 +39,52 @@ func (m *Members) adopt(old *lease.View, now int64) {
 
 	r.Since, r.placement = now, placed
 	m.publish(r)
-	for _, e := range t.Members {
+	for _, e := range v.Members {
 		m.Peer(e.Name).admitted.Store(true)
 		if !c.Stayed || !has(old, e.Peer) {
 			m.Peer(e.Name).resetContact(now)
 		}
 	}
-	for _, name := range t.Lapsed {
+	for _, name := range v.Lapsed {
 		if p := m.Peer(name); p != nil { // gossip takes seconds longer to notice, and operators should see it now
 			p.suspectedAt.Store(now)
 		}
 	}
-	m.cfg.Log.Debug("new membership view", "epoch", t.Epoch, "members", len(t.Members),
-		"owners", placed.seniors, "removed_as_unresponsive", t.Lapsed)
+	m.cfg.Log.Debug("new membership view", "epoch", v.Epoch, "members", len(v.Members),
+		"owners", placed.seniors, "removed_as_unresponsive", v.Lapsed)
 	m.cfg.Wake()
 }
 
 // describeChange describes the step from the view old to the current one. old and oldPlacement are nil at the first.
 func (m *Members) describeChange(old *lease.View, oldPlacement, placed *placement) replica.Change {
-	t, self := m.status.View, m.self()
-	isNext := old != nil && old.Cluster == t.Cluster && old.Epoch == t.Epoch-1
+	v, self := m.status.View, m.self()
+	isNext := old != nil && old.Cluster == v.Cluster && old.Epoch == v.Epoch-1
 	c := replica.Change{
-		View:         replica.ViewID{Cluster: t.Cluster, Epoch: t.Epoch},
+		View:         replica.ViewID{Cluster: v.Cluster, Epoch: v.Epoch},
 		Self:         replica.Member(self),
-		Stayed:       isNext && has(old, self) && has(t, self),
-		Bootstrapped: len(t.Previous) == 0,
-		Leaving:      slices.ContainsFunc(t.Members, func(e lease.Entry) bool { return e.Peer == self && e.Leaving }),
+		Stayed:       isNext && has(old, self) && has(v, self),
+		Bootstrapped: len(v.Previous) == 0,
+		Leaving:      slices.ContainsFunc(v.Members, func(e lease.Entry) bool { return e.Peer == self && e.Leaving }),
 		LeaseEnd:     m.leaseEnd.Load(),
 	}
 	previous := oldPlacement
 	if !c.Stayed { // this node may have missed views
 		// The current seniority lacks the removed members. Former may then name a member that the new owner need not wait
 		// for, which is harmless.
-		previous = m.placementOf(t.Previous, t.Seniority())
+		previous = m.placementOf(v.Previous, v.Seniority())
 	}
 	members := map[string]replica.Member{}
-	for _, e := range t.Members {
+	for _, e := range v.Members {
 		members[e.Name] = replica.Member(e.Peer)
 	}
 	staying := map[string]string{} // the other members of both views; any other name yields ""
-	for _, e := range t.Previous {
-		if has(t, e.Peer) && e.Peer != self {
+	for _, e := range v.Previous {
+		if has(v, e.Peer) && e.Peer != self {
 			staying[e.Name] = e.Name
 		}
 	}
 	for _, e := range entries(old) {
-		if crashed(t, e) {
+		if crashed(v, e) {
 			c.Crashes = append(c.Crashes, e.Name)
 		}
 	}
@@ -96,10 +96,10 @@ func (m *Members) describeChange(old *lease.View, oldPlacement, placed *placemen
 	return c
 }
 
-// crashed reports whether a member of an earlier view is missing from t without having left gracefully.
-func crashed(t *lease.View, e lease.Entry) bool {
-	leftInOrder := e.Leaving && !slices.Contains(t.Lapsed, e.Name)
-	return !has(t, e.Peer) && !leftInOrder
+// crashed reports whether a member of an earlier view is missing from v without having left gracefully.
+func crashed(v *lease.View, e lease.Entry) bool {
+	leftGracefully := e.Leaving && !slices.Contains(v.Lapsed, e.Name)
+	return !has(v, e.Peer) && !leftGracefully
 }
 
 // noteDeaths records the members that the current view has removed on proof of death.
@@ -107,9 +107,9 @@ func (m *Members) noteDeaths(old *lease.View, c *replica.Change) {
 	if !c.Stayed && !c.Bootstrapped { // a view that this node missed may have removed them as merely unresponsive
 		return
 	}
-	t := m.status.View
+	v := m.status.View
 	for _, e := range entries(old) {
-		if !crashed(t, e) || slices.Contains(t.Lapsed, e.Name) {
+		if !crashed(v, e) || slices.Contains(v.Lapsed, e.Name) {
 			continue
 		}
 		m.dead = append(m.dead, e.Process)
@@ -138,7 +138,7 @@ func (m *Members) publish(r Routes) {
 		if p == nil {
 			p = &Peer{Name: name}
 			p.resetContact(m.cfg.Now())
-			p.inheritClock(r.gone[process].peer)
+			p.inheritClock(r.gone[process])
 		}
 		r.peers[name], r.alive[process] = p, p
 	}

@@ -55,16 +55,12 @@ func (s *Store) ClearSpaces(p *Partition, now int64, tables []string) {
 		return
 	}
 	for _, table := range tables {
-		p.markCleared(now, table)
+		// The clock orders the generations of two clusters that know nothing of each other.
+		last, _ := strconv.ParseInt(p.Generation(table), 16, 64) // 0 without a mark
+		generation := max(last+1, now/int64(time.Millisecond))
+		p.Put(&Record{Table: clearedSpaces, Key: table, Rule: fmt.Sprintf("%016x", generation),
+			Updated: now, Expires: now + markLife, Data: []byte(Tombstone)}, true)
 	}
-}
-
-func (p *Partition) markCleared(now int64, table string) {
-	// The clock orders the generations of two clusters that know nothing of each other.
-	last, _ := strconv.ParseInt(p.Generation(table), 16, 64) // 0 without a mark
-	generation := max(last+1, now/int64(time.Millisecond))
-	p.Put(&Record{Table: clearedSpaces, Key: table, Rule: fmt.Sprintf("%016x", generation),
-		Updated: now, Expires: now + markLife, Data: []byte(Tombstone)}, true)
 }
 
 // ConfirmClearing is Confirm for the last ClearSpaces of a table.
@@ -72,7 +68,6 @@ func (s *Store) ConfirmClearing(partition int, table string, done func()) {
 	s.Confirm(partition, clearedSpaces, table, done)
 }
 
-// deleteIf deletes the records for which match is true.
 func (s *Store) deleteIf(p *Partition, match func(*Record) bool) {
 	s.cfg.Contents.Flush(p)
 	p.Each(func(r *Record) {
@@ -97,8 +92,8 @@ func (s *Store) putMark(p *Partition, mark *Record) {
 }
 
 // takeMarks stores the marks of a snapshot. Call it before storing the snapshot's other records.
-func (s *Store) takeMarks(p *Partition, c *Snapshot) {
-	_ = c.each(func(r *Record) { // validated when it was read
+func (s *Store) takeMarks(p *Partition, snap *Snapshot) {
+	_ = snap.each(func(r *Record) { // validated when it was read
 		if r.Table == clearedSpaces {
 			s.putMark(p, r)
 		}

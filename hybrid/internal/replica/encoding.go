@@ -50,16 +50,16 @@ func newEncoder(now int64, size int) *encoder {
 
 func (e *encoder) full() bool { return e.Len() >= e.capacity }
 
-func writeHeader(w *wire.Writer, kind uint64, now int64, t ViewID) {
+func writeHeader(w *wire.Writer, kind uint64, now int64, view ViewID) {
 	w.Uint(kind)
 	defer w.End(w.Begin())
 	w.Int(now)
-	w.Uint(t.Cluster)
-	w.Uint(t.Epoch)
+	w.Uint(view.Cluster)
+	w.Uint(view.Epoch)
 }
 
 // readHeader reads what writeHeader wrote after the kind. sent is a time of the sender's clock.
-func readHeader(in *wire.Reader) (sent int64, t ViewID) {
+func readHeader(in *wire.Reader) (sent int64, view ViewID) {
 	defer in.End(in.Begin())
 	return in.Int(), ViewID{in.Uint(), in.Uint()}
 }
@@ -136,14 +136,14 @@ type decoder struct {
 	names []names
 }
 
-// end reads what encoder.end wrote, up to the history.
-func (d *decoder) end() (newest bool, lostAt int64) {
+// end reads what encoder.end wrote.
+func (d *decoder) end() (newest bool, lostAt int64, h history) {
 	newest = d.Bool()
 	lostAt = d.Int()
 	if lostAt != 0 && lostAt != unknown {
 		lostAt = max(1, d.at-max(0, lostAt))
 	}
-	return newest && lostAt != unknown, lostAt
+	return newest && lostAt != unknown, lostAt, readHistory(d.Reader, d.at)
 }
 
 // record reads into r, which then points into the message.

@@ -67,10 +67,7 @@ func (s *Store) Fetch(now int64, partition int, table, key string) {
 	w.String(key)
 	w.End(group)
 	hash := hashOf(table, key)
-	done := func(reply []byte, _ error) { s.finishFetch(p, epoch, hash, reply) }
-	if err := s.cfg.Send(source, w.Bytes(), done); err != nil {
-		done(nil, err)
-	}
+	s.cfg.Send(source, w.Bytes(), func(reply []byte) { s.finishFetch(p, epoch, hash, reply) })
 }
 
 // beginFetch marks a fetch as in flight. It returns false if none is needed, or if a bound has been reached.
@@ -130,7 +127,7 @@ type fetched struct {
 }
 
 // readFetched reads a reply of ServeFetch. ok is false for any other bytes, and if the source may lack records.
-func readFetched(reply []byte, localTime func(int64) int64) (f fetched, ok bool) {
+func (s *Store) readFetched(now int64, from string, reply []byte) (f fetched, ok bool) {
 	in := decoder{Reader: new(wire.Reader)}
 	in.Reset(reply)
 	if in.Uint() != KindFetch {
@@ -138,13 +135,12 @@ func readFetched(reply []byte, localTime func(int64) int64) (f fetched, ok bool)
 	}
 	var sent int64
 	sent, f.view = readHeader(in.Reader)
-	in.at = localTime(sent)
+	in.at = s.cfg.LocalTime(from, sent, now)
 	for in.More() && in.Err() == nil {
 		item := in.Begin()
 		switch tag := in.Uint(); {
 		case tag == tagEnd:
-			ok, f.lostAt = in.end()
-			f.history = readHistory(in.Reader, in.at)
+			ok, f.lostAt, f.history = in.end()
 		case tag >= tagRecord:
 			f.record = new(Record)
 			in.record(tag, f.record)
@@ -165,8 +161,10 @@ func (s *Store) finishFetch(p *Partition, epoch uint32, hash uint64, reply []byt
 	if p.ownerEpoch != epoch || !p.fetches.inUse() {
 		return
 	}
-	f, ok := readFetched(reply, s.cfg.LocalTime(p.fetches.source, now))
-	if !ok || f.view != p.view || p.hasSnapshotBeyond(f.history) {
+	f, ok := s.readFetched(now, p.fetches.source, reply)
+	// A pending snapshot may have usage that the source lacks.
+	hasNews := func(r *restored) bool { return r.awaited() && !f.history.includes(r.history) }
+	if !ok || f.view != p.view || slices.ContainsFunc(p.restored, hasNews) {
 		delete(p.fetches.arrived, hash)
 		return
 	}
@@ -175,9 +173,4 @@ func (s *Store) finishFetch(p *Partition, epoch uint32, hash uint64, reply []byt
 	}
 	p.fetches.arrived[hash] = true
 	p.fetches.lostAt = f.lostAt
-}
-
-// hasSnapshotBeyond reports whether a pending snapshot may have usage that a member with history h lacks.
-func (p *Partition) hasSnapshotBeyond(h history) bool {
-	return slices.ContainsFunc(p.restored, func(r *restored) bool { return r.awaited() && !h.includes(r.history) })
 }

@@ -10,18 +10,16 @@ import (
 )
 
 // midHandoff is a trio in which c has just become the owner, and a its backup. The handoff waits for trio.run.
-// Fetches are answered at once. The key "0" has a record.
+// Fetches get their replies at once. The key "0" has a record.
 func midHandoff(t *testing.T) *trio {
 	c := newTrio(t)
 	c.put("a", 1, "x")
 	c.settle()
 	c.change("c", "a", "")
-	c.stores["c"].cfg.LocalTime = func(string, int64) func(int64) int64 { return func(sent int64) int64 { return sent } }
-	c.stores["c"].cfg.Send = func(to string, msg []byte, done func([]byte, error)) error {
+	c.stores["c"].cfg.Send = func(to string, msg []byte, done func([]byte)) {
 		if msg[0] == KindFetch {
-			done(c.serveFetch(to, msg), nil)
+			done(c.serveFetch(to, msg))
 		}
-		return nil
 	}
 	return c
 }
@@ -92,14 +90,13 @@ func TestFetchedKeysHaveABound(t *testing.T) {
 func TestKeptBytesOfAFetch(t *testing.T) {
 	c := midHandoff(t)
 	var request []byte
-	c.stores["c"].cfg.Send = func(_ string, msg []byte, _ func([]byte, error)) error {
+	c.stores["c"].cfg.Send = func(_ string, msg []byte, _ func([]byte)) {
 		request = bytes.Clone(msg)
-		return nil
 	}
 	c.fetch("0", false)
 	kept.Both(t, "fetch", request, true, func(b []byte) (bool, error) { return c.serveFetch("a", b) != nil, nil })
 	kept.Both(t, "fetched", c.serveFetch("a", request), *keptRecord("0"), func(b []byte) (Record, error) {
-		f, ok := readFetched(b, func(sent int64) int64 { return sent })
+		f, ok := c.stores["c"].readFetched(c.now, "a", b)
 		if !ok || f.record == nil {
 			return Record{}, fmt.Errorf("no record in %+q", b)
 		}

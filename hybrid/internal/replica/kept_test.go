@@ -33,7 +33,7 @@ func TestKeptBytesOfChanges(t *testing.T) {
 		c := newTrio(t)
 		var in wire.Reader
 		in.Reset(msg[1:])
-		reply := c.stores["b"].Receive(hour+7, "a", &in, func(sent int64) int64 { return sent })
+		reply := c.stores["b"].Receive(hour+7, "a", &in)
 		if v, _ := readReply(reply); v != accepted {
 			t.Errorf("%+q is not taken: %v", msg, in.Err())
 		}
@@ -42,7 +42,7 @@ func TestKeptBytesOfChanges(t *testing.T) {
 }
 
 func TestKeptBytesOfReplies(t *testing.T) {
-	kept.Value(t, "verdicts", []result{failed, accepted, nothingNew, noCapacity})
+	kept.Value(t, "results", []result{failed, accepted, nothingNew, noCapacity})
 	kept.Both(t, "reply", accepted.reply(5, 6), []int{int(accepted), 5, 6}, func(b []byte) ([]int, error) {
 		v, rejected := readReply(b)
 		return append([]int{int(v)}, rejected...), nil
@@ -62,7 +62,7 @@ func TestKeptBytesOfSnapshots(t *testing.T) {
 		all []Record
 	}
 	want := unpacked{Snapshot{partition: 2, history: keptHistory, at: hour}, []Record{*keptRecord("2")}}
-	kept.Fields(t, "copies", want, write, func(in *wire.Reader) (got unpacked) {
+	kept.Fields(t, "snapshots", want, write, func(in *wire.Reader) (got unpacked) {
 		for _, got.Snapshot = range ReadSnapshots(in, hour+7, partitions) {
 			in.Fail(got.each(func(r *Record) { got.all = append(got.all, *r) }))
 		}
@@ -71,9 +71,8 @@ func TestKeptBytesOfSnapshots(t *testing.T) {
 	})
 
 	s := newTrio(t).stores["b"]
-	s.cfg.Send = func(_ string, msg []byte, _ func([]byte, error)) error {
+	s.cfg.Send = func(_ string, msg []byte, _ func([]byte)) {
 		kept.Written(t, "fragment", bytes.Clone(msg))
-		return nil
 	}
 	s.packFragment(&s.parts[2], &restored{Snapshot: c, delivery: sending}, hour+7)()
 }

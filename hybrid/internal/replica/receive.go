@@ -16,40 +16,28 @@ const (
 	noCapacity // likewise
 )
 
-// reply encodes a reply with the numbers of the rejected partitions.
-func (v result) reply(rejected ...int) []byte {
-	var w wire.Writer
-	group := w.Begin()
-	w.Uint(uint64(v))
-	w.Array(len(rejected))
-	for _, id := range rejected {
-		w.Int(int64(id))
-	}
-	w.End(group)
-	return w.Bytes()
+// response is the reply to a replication message or a fragment of a snapshot.
+type response struct {
+	Result   result
+	Rejected []int // partitions
 }
 
-// readReply decodes a reply. A malformed one counts as failed.
-func readReply(reply []byte) (v result, rejected []int) {
-	var in wire.Reader
-	in.Reset(reply)
-	defer in.End(in.Begin())
-	v = result(in.Uint())
-	for range in.Array() {
-		rejected = append(rejected, int(in.Int()))
-	}
-	if in.Err() != nil {
+func (res result) reply(rejected ...int) []byte { return wire.Marshal(response{res, rejected}) }
+
+// readReply decodes a reply. A missing or malformed one counts as failed.
+func readReply(reply []byte) (res result, rejected []int) {
+	var r response
+	if err := wire.Unmarshal(reply, &r); err != nil {
 		return failed, nil
 	}
-	return v, rejected
+	return r.Result, r.Rejected
 }
 
-// Receive handles a replication message whose kind has already been read. localTime converts times from the sender's
-// clock. The message fails unless the sender has the same view.
-func (s *Store) Receive(now int64, from string, r *wire.Reader, localTime func(int64) int64) (reply []byte) {
+// Receive handles a replication message whose kind has already been read. It fails unless the sender has the same view.
+func (s *Store) Receive(now int64, from string, r *wire.Reader) (reply []byte) {
 	sent, view := readHeader(r)
-	x := receiver{s: s, now: now, from: from, view: view, in: decoder{Reader: r, at: localTime(sent)}}
-	x.sent = position{x.view.Epoch, sent}
+	in := decoder{Reader: r, at: s.cfg.LocalTime(from, sent, now)}
+	x := receiver{s: s, now: now, from: from, view: view, sent: sent, in: in}
 	sameView := x.view != ViewID{}
 	for sameView && r.More() && r.Err() == nil {
 		sameView = x.item()
@@ -66,7 +54,7 @@ type receiver struct {
 	now        int64
 	from       string
 	view       ViewID // of the sender
-	sent       position
+	sent       int64  // by the sender's clock
 	in         decoder
 	rejections []int // the partitions whose offers this node has rejected
 
@@ -88,8 +76,7 @@ func (x *receiver) item() (sameView bool) {
 		x.in.Fail(errNoPartition)
 		return true
 	case tag == tagEnd:
-		newest, lostAt := x.in.end()
-		h := readHistory(x.in.Reader, x.in.at)
+		newest, lostAt, h := x.in.end()
 		if x.in.Err() != nil || x.rejected {
 			return true
 		}
@@ -121,7 +108,7 @@ func (x *receiver) partitionItem(id int64) (sameView bool) {
 	case id >= 0 && id < int64(len(x.s.parts)):
 		x.p = &x.s.parts[id]
 		x.rejected = false
-		return x.withRole(func() { x.s.beginSection(x.p, x.now, x.sent, x.in.at) })
+		return x.withRole(x.beginSection)
 	case x.p != nil && id == drop:
 		name := x.in.View()
 		return x.p.inView(x.view, func() {
@@ -149,14 +136,14 @@ func (x *receiver) withRole(f func()) bool {
 	return x.p.inView(x.view, f)
 }
 
-// beginSection records that records of a partition are arriving. They were sent at a position, at local time sentAt.
-func (s *Store) beginSection(p *Partition, now int64, sent position, sentAt int64) {
-	p.recordsArrive()
-	if p.state.owns() {
-		s.movedAt = now
+// beginSection notes that records of the current partition are arriving.
+func (x *receiver) beginSection() {
+	x.p.recordsArrive()
+	if x.p.state.owns() {
+		x.s.movedAt = x.now
 	}
-	if p.state == inSync {
-		p.history.advance(p.view.Cluster, sent, sentAt)
+	if x.p.state == inSync {
+		x.p.history.advance(x.view.Cluster, position{x.view.Epoch, x.sent}, x.in.at)
 	}
 }
 

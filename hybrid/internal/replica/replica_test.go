@@ -2,7 +2,6 @@ package replica
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -60,11 +59,11 @@ func newTrio(t *testing.T) *trio {
 		c.stores[name] = New(Config{Partitions: partitions, Budget: budget.New(0, 0), Contents: letters{}, Tick: tick,
 			Now: func() int64 { return c.now }, MaxMessage: func() int { return packet }, Wake: func() {},
 			LastContact: func(string) int64 { return 0 }, ShuttingDown: func() bool { return false },
-			Send: func(to string, msg []byte, done func([]byte, error)) error {
+			LocalTime: func(_ string, sent, _ int64) int64 { return sent },
+			Send: func(to string, msg []byte, done func([]byte)) {
 				msg, c.largest = bytes.Clone(msg), max(c.largest, len(msg))
 				c.bytes += len(msg)
 				c.inFlight = append(c.inFlight, func() { done(c.deliver(name, to, msg)) })
-				return nil
 			}})
 		c.stores[name].SetLease(math.MaxInt64)
 	}
@@ -73,7 +72,7 @@ func newTrio(t *testing.T) *trio {
 	return c
 }
 
-func (c *trio) deliver(from, to string, msg []byte) ([]byte, error) {
+func (c *trio) deliver(from, to string, msg []byte) (reply []byte) {
 	if c.rng.IntN(5) > 0 {
 		var in wire.Reader
 		in.Reset(msg[1:])
@@ -81,12 +80,12 @@ func (c *trio) deliver(from, to string, msg []byte) ([]byte, error) {
 		if msg[0] == KindSnapshot {
 			receive = c.stores[to].ReceiveSnapshot
 		}
-		reply := receive(c.now, from, &in, func(sent int64) int64 { return sent })
+		reply := receive(c.now, from, &in)
 		if clear(msg); c.rng.IntN(5) > 0 {
-			return reply, nil
+			return reply
 		}
 	}
-	return nil, errors.New("lost")
+	return nil
 }
 
 // change gives a new view to all stores but the owner that has crashed, if there is one.
@@ -348,10 +347,7 @@ func TestNoConfirmationWaitsForDedicatedPartitions(t *testing.T) {
 	s := New(Config{Partitions: all, Dedicated: dedicated, Budget: budget.New(0, 0), Contents: letters{}, Tick: tick,
 		Now: func() int64 { return hour }, MaxMessage: func() int { return packet }, Wake: func() {},
 		LastContact: func(string) int64 { return 0 },
-		Send: func(string, []byte, func([]byte, error)) error {
-			sent++
-			return nil
-		}})
+		Send:        func(string, []byte, func([]byte)) { sent++ }})
 	put := func(partition int) {
 		p, _ := s.Lock(partition, hour)
 		p.Put(&Record{Table: "t", Key: "k", Updated: hour, Expires: 2 * hour, Data: make([]byte, packet/2)}, true)

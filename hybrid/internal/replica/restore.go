@@ -55,14 +55,14 @@ type arrival struct {
 	partition int
 }
 
-// keep adds a snapshot to a partition unless another one includes it, and drops those that it includes. The caller
-// holds s.mu and p.mu.
-func (s *Store) keep(p *Partition, c Snapshot, now int64) {
-	if slices.ContainsFunc(p.restored, func(r *restored) bool { return r.history.includes(c.history) }) {
+// addSnapshot adds a snapshot to a partition unless another one includes it, and drops those that it includes. The
+// caller holds s.mu and p.mu.
+func (s *Store) addSnapshot(p *Partition, snap Snapshot, now int64) {
+	if slices.ContainsFunc(p.restored, func(r *restored) bool { return r.history.includes(snap.history) }) {
 		return
 	}
-	s.dropSnapshots(p, func(r *restored) bool { return c.history.includes(r.history) })
-	p.restored = append(p.restored, &restored{Snapshot: c})
+	s.dropSnapshots(p, func(r *restored) bool { return snap.history.includes(r.history) })
+	p.restored = append(p.restored, &restored{Snapshot: snap})
 	s.snapshots++
 	s.movedAt = now
 }
@@ -93,18 +93,15 @@ func (s *Store) tickSnapshots(p *Partition) {
 	s.dropSnapshots(p, func(r *restored) bool { return r.idleTicks >= keepSnapshotTicks })
 }
 
-// Restoring counts the snapshots that are being delivered, and those for which the owner has no capacity.
-func (s *Store) Restoring() (moving, rejected int) {
+// Restoring reports whether snapshots are being delivered, and whether some wait for capacity at their owner.
+func (s *Store) Restoring() (moving, waiting bool) {
 	s.each(func(p *Partition) {
 		for _, r := range p.restored {
-			if r.awaited() {
-				moving++
-			} else if r.delivery == ownerFull {
-				rejected++
-			}
+			moving = moving || r.awaited()
+			waiting = waiting || r.delivery == ownerFull
 		}
 	})
-	return moving, rejected
+	return moving, waiting
 }
 
 // CanRestore reports whether the pending snapshots take at most a quarter of the memory limit.
@@ -174,9 +171,7 @@ func (s *Store) packFragment(p *Partition, r *restored, now int64) func() {
 		size = bulkBytes
 	}
 	fragment := r.records[r.sent:min(len(r.records), r.sent+size)]
-	to := p.owner.Name
-	view := p.view
-	offset := r.sent
+	to, view, offset := p.owner.Name, p.view, r.sent
 	r.inFlight = true
 	return func() {
 		var w wire.Writer
@@ -187,28 +182,19 @@ func (s *Store) packFragment(p *Partition, r *restored, now int64) func() {
 		w.Uint(uint64(len(r.records)))
 		w.Blob(fragment)
 		w.End(group)
-		done := func(reply []byte, err error) {
-			v := failed
-			if err == nil {
-				v, _ = readReply(reply)
-			}
-			s.finishFragment(r, len(fragment), v)
-		}
-		if err := s.cfg.Send(to, w.Bytes(), done); err != nil {
-			done(nil, err)
-		}
+		s.cfg.Send(to, w.Bytes(), func(reply []byte) { s.finishFragment(r, len(fragment), reply) })
 	}
 }
 
-// finishFragment handles the reply to a fragment.
-func (s *Store) finishFragment(r *restored, size int, reply result) {
+// finishFragment handles the reply to a fragment of the given size.
+func (s *Store) finishFragment(r *restored, size int, reply []byte) {
 	now := s.cfg.Now()
 	defer s.cfg.Wake()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r.inFlight = false
 	r.delivery = offering
-	switch reply {
+	switch outcome, _ := readReply(reply); outcome {
 	case accepted:
 		r.sent += size
 		r.delivery = sending
@@ -234,44 +220,42 @@ func (s *Store) finishFragment(r *restored, size int, reply result) {
 }
 
 // ReceiveSnapshot is Receive for a fragment of a snapshot.
-func (s *Store) ReceiveSnapshot(now int64, from string, in *wire.Reader, localTime func(int64) int64) (reply []byte) {
+func (s *Store) ReceiveSnapshot(now int64, from string, in *wire.Reader) (reply []byte) {
 	sent, view := readHeader(in)
-	c := readHead(in, localTime(sent), len(s.parts))
+	snap := readHead(in, s.cfg.LocalTime(from, sent, now), len(s.parts))
 	defer in.End(in.Begin())
-	offset := in.Uint()
-	size := in.Uint()
-	fragment := in.Blob()
-	p := &s.parts[c.partition]
+	offset, size, fragment := in.Uint(), in.Uint(), in.Blob()
+	p := &s.parts[snap.partition]
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	id := arrival{from, p.id}
 	if offset > 0 { // at offset 0 the sender starts over, and earlier fragments are dropped
-		c.records = s.arriving[id]
+		snap.records = s.arriving[id]
 	}
 	delete(s.arriving, id)
 	isOwner := p.view == view && p.state.owns()
-	inOrder := offset == uint64(len(c.records))
+	inOrder := offset == uint64(len(snap.records))
 	switch {
 	case in.Err() != nil || !isOwner || !inOrder:
 		return failed.reply()
-	case p.history.includes(c.history):
+	case p.history.includes(snap.history):
 		return nothingNew.reply()
 	case s.cfg.ShuttingDown() || s.overCapacity(s.cfg.Budget.Part(budget.Owned)):
 		return noCapacity.reply()
 	}
-	c.records = append(c.records, fragment...)
+	snap.records = append(snap.records, fragment...)
 	s.movedAt = now
-	if uint64(len(c.records)) < size {
-		s.arriving[id] = c.records
+	if uint64(len(snap.records)) < size {
+		s.arriving[id] = snap.records
 		return accepted.reply()
 	}
-	if err := c.check(); err != nil {
+	if err := snap.check(); err != nil {
 		in.Fail(err)
 		return failed.reply()
 	}
-	s.keep(p, c, now)
+	s.addSnapshot(p, snap, now)
 	s.cfg.Wake()
 	return accepted.reply()
 }
@@ -324,11 +308,11 @@ func (s *Store) nextSnapshot(p *Partition, now int64) *restored {
 //   - This node has seen the snapshot's record, which is skipped.
 //   - The snapshot has seen the local record, and its own replaces it. If it has none, the key is deleted.
 //   - Neither has seen the other's record, and the two are merged.
-func (s *Store) merge(p *Partition, now int64, c *Snapshot) {
+func (s *Store) merge(p *Partition, now int64, snap *Snapshot) {
 	s.cfg.Contents.Flush(p)
-	s.takeMarks(p, c)
-	seenHere := p.history.knows(c.history)
-	seenBySnapshot := c.history.knows(p.history)
+	s.takeMarks(p, snap)
+	seenHere := p.history.knows(snap.history)
+	seenBySnapshot := snap.history.knows(p.history)
 	// The loop removes the snapshot's keys from outdated. Those that remain have been deleted.
 	outdated := map[recordName]bool{}
 	p.Each(func(r *Record) {
@@ -337,7 +321,7 @@ func (s *Store) merge(p *Partition, now int64, c *Snapshot) {
 		}
 	})
 	var scratch Record
-	_ = c.each(func(r *Record) { // validated when it was read
+	_ = snap.each(func(r *Record) { // validated when it was read
 		id := recordName{r.Table, r.Key}
 		if r.Table == clearedSpaces || p.clearedLater(r) {
 			return
@@ -357,5 +341,5 @@ func (s *Store) merge(p *Partition, now int64, c *Snapshot) {
 		r := Record{Table: gone.table, Key: gone.key, Updated: 1, Expires: now + replicationLag, Data: []byte(Tombstone)}
 		p.Put(&r, true)
 	}
-	p.history = p.history.with(c.history...)
+	p.history = p.history.with(snap.history...)
 }

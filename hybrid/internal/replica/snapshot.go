@@ -22,9 +22,9 @@ func (s *Store) Save(now int64, to io.Writer) error {
 	var w wire.Writer
 	e := newUnboundedEncoder(now)
 	for i := range s.parts {
-		for _, c := range s.snapshotsOf(&s.parts[i], e) {
+		for _, snap := range s.snapshotsOf(&s.parts[i], e) {
 			w.Reset()
-			c.write(&w, now)
+			snap.write(&w, now)
 			if _, err := to.Write(w.Bytes()); err != nil {
 				return err
 			}
@@ -61,18 +61,18 @@ func (s *Store) snapshotsOf(p *Partition, e *encoder) (snapshots []Snapshot) {
 }
 
 // write appends the snapshot to a sequence for ReadSnapshots. A false ends the sequence.
-func (c *Snapshot) write(w *wire.Writer, now int64) {
+func (snap *Snapshot) write(w *wire.Writer, now int64) {
 	w.Bool(true)
-	c.writeHead(w, now)
-	w.Blob(c.records)
+	snap.writeHead(w, now)
+	w.Blob(snap.records)
 }
 
 // writeHead appends everything but the records.
-func (c *Snapshot) writeHead(w *wire.Writer, now int64) {
+func (snap *Snapshot) writeHead(w *wire.Writer, now int64) {
 	defer w.End(w.Begin())
-	w.Uint(uint64(c.partition))
-	w.Int(now - c.at)
-	c.history.write(w, now)
+	w.Uint(uint64(snap.partition))
+	w.Int(now - snap.at)
+	snap.history.write(w, now)
 }
 
 // readHead reads what writeHead wrote at the time at.
@@ -90,21 +90,21 @@ func readHead(in *wire.Reader, at int64, partitions int) Snapshot {
 // snapshots point into the reader's bytes.
 func ReadSnapshots(in *wire.Reader, at int64, partitions int) (snapshots []Snapshot) {
 	for in.Bool() {
-		c := readHead(in, at, partitions)
-		c.records = in.Blob()
-		if err := c.check(); err != nil {
+		snap := readHead(in, at, partitions)
+		snap.records = in.Blob()
+		if err := snap.check(); err != nil {
 			in.Fail(err)
 		}
-		snapshots = append(snapshots, c)
+		snapshots = append(snapshots, snap)
 	}
 	return snapshots
 }
 
 // each calls f for each record, up to the first error.
-func (c *Snapshot) each(f func(*Record)) error {
-	d := decoder{Reader: new(wire.Reader), at: c.at}
+func (snap *Snapshot) each(f func(*Record)) error {
+	d := decoder{Reader: new(wire.Reader), at: snap.at}
 	var r Record
-	d.Reset(c.records)
+	d.Reset(snap.records)
 	for d.More() {
 		item := d.Begin()
 		if d.record(d.Uint(), &r) {
@@ -116,17 +116,17 @@ func (c *Snapshot) each(f func(*Record)) error {
 }
 
 // check returns an error unless all records can be decoded.
-func (c *Snapshot) check() error { return c.each(func(*Record) {}) }
+func (snap *Snapshot) check() error { return snap.each(func(*Record) {}) }
 
 // RestoreSnapshots queues snapshots for the owners of their partitions. They must have been written with this store's
 // partitioning, and the store must not be standalone.
 func (s *Store) RestoreSnapshots(now int64, snapshots []Snapshot) {
-	for _, c := range snapshots {
-		c.records = bytes.Clone(c.records) // or the last snapshot would keep the whole file in memory
-		p := &s.parts[c.partition]
+	for _, snap := range snapshots {
+		snap.records = bytes.Clone(snap.records) // or the last snapshot would keep the whole file in memory
+		p := &s.parts[snap.partition]
 		s.mu.Lock()
 		p.mu.Lock()
-		s.keep(p, c, now)
+		s.addSnapshot(p, snap, now)
 		p.mu.Unlock()
 		s.mu.Unlock()
 	}
@@ -142,12 +142,12 @@ func (s *Store) RestoreRecords(now int64, snapshots []Snapshot, place func(*Reco
 	}
 	sorted := make([]*encoder, len(s.parts))
 	var h history
-	for _, c := range snapshots {
+	for _, snap := range snapshots {
 		if origin != 0 { // so that the owners recognize this file if it is read again
-			h = history{{cluster: origin, since: 1, until: c.at}}
+			h = history{{cluster: origin, since: 1, until: snap.at}}
 		}
-		_ = c.each(func(r *Record) { // validated when it was read
-			i := c.partition % len(s.parts) // a mark has no key to place, so it only works if the partition matches
+		_ = snap.each(func(r *Record) { // validated when it was read
+			i := snap.partition % len(s.parts) // a mark has no key to place, so it only works if the partition matches
 			if r.Table != clearedSpaces {
 				i = place(r)
 			}
@@ -166,13 +166,13 @@ func (s *Store) RestoreRecords(now int64, snapshots []Snapshot, place func(*Reco
 }
 
 func (s *Store) restoreAlone(now int64, snapshots []Snapshot, place func(*Record) int) {
-	for _, c := range snapshots {
-		p, _ := s.Lock(c.partition%len(s.parts), now)
-		s.takeMarks(p, &c)
+	for _, snap := range snapshots {
+		p, _ := s.Lock(snap.partition%len(s.parts), now)
+		s.takeMarks(p, &snap)
 		p.Unlock()
 	}
-	for _, c := range snapshots {
-		_ = c.each(func(r *Record) { // validated when it was read
+	for _, snap := range snapshots {
+		_ = snap.each(func(r *Record) { // validated when it was read
 			if r.Table != clearedSpaces {
 				s.Restore(now, place(r), r)
 			}

@@ -144,7 +144,6 @@ func (r *role) recordsComplete() {
 	}
 }
 
-// formerStopped notes that the former owner no longer decides.
 func (r *role) formerStopped() { r.former = "" }
 
 // tryOpen takes the steps towards open that nothing holds back. A state file that is read later does not close the
@@ -191,8 +190,8 @@ type sender struct {
 // resendEnd makes the receiver get another end marker, which carries the history and the time of any loss.
 func (s *sender) resendEnd() { s.progress = min(s.progress, sendingEnd) }
 
-// confirmed applies the receiver's reply to a section.
-func (s *sender) confirmed(sec section) {
+// acknowledge applies the receiver's reply to a section.
+func (s *sender) acknowledge(sec section) {
 	s.drops = s.drops[sec.drops:]
 	switch {
 	case sec.rejected:

@@ -87,26 +87,25 @@ type Config struct {
 
 	Tick       int64
 	Now        func() int64
-	MaxMessage func() int                                                            // the size of a packet
-	Send       func(to string, msg []byte, done func(reply []byte, err error)) error // to the member's Store.Receive
-	Wake       func()                                                                // schedules Open and Flush
+	MaxMessage func() int // the size of a packet
+	Wake       func()     // schedules Open and Flush
 
-	// LocalTime returns a function that converts times from a member's clock to this node's.
-	LocalTime func(member string, now int64) func(int64) int64
+	// Send sends a request to another store. It calls done once, perhaps before it returns, and with nil after a failure.
+	Send func(to string, msg []byte, done func(reply []byte))
 
-	LastContact   func(member string) int64 // when the member last responded
-	ShuttingDown  func() bool               // all members are leaving, so this node need not take more partitions
+	LocalTime     func(member string, sent, now int64) int64 // converts from a member's clock to this node's
+	LastContact   func(member string) int64                  // when the member last responded
+	ShuttingDown  func() bool                                // all members are leaving, so accept no more partitions
 	HasStateFiles bool
 }
 
 // Store holds the records of one node. It is safe for concurrent use.
 type Store struct {
-	// HandoffsIn, HandoffsOut and HandoffsLate count partitions. Evicted counts records.
-	HandoffsIn, HandoffsOut, HandoffsLate, Evicted atomic.Uint64
-	// Rejected counts the offers of whole partitions for which this node had no capacity.
-	Rejected atomic.Uint64
-	// Arrivals counts the whole partitions and the snapshots received. Their senders drop them soon afterwards.
-	Arrivals atomic.Uint64
+	HandoffsIn, HandoffsOut, HandoffsLate atomic.Uint64 // partitions
+
+	Evicted  atomic.Uint64 // records
+	Rejected atomic.Uint64 // offers of whole partitions for which this node had no capacity
+	Arrivals atomic.Uint64 // whole partitions and snapshots received, which their senders drop soon afterwards
 
 	cfg       Config
 	parts     []Partition
@@ -169,9 +168,9 @@ func (s *Store) alone() bool { return s.cfg.Send == nil }
 // overCapacity reports whether a node that uses this much memory should reject a whole partition. New keys stop at the
 // memory limit, and the margin above it is for their backups and for partitions that move.
 func (s *Store) overCapacity(bytes int64) bool {
-	bound := s.cfg.Budget.MaxBytes()
-	margin := bound / 4
-	return bytes-margin > bound
+	limit := s.cfg.Budget.MaxBytes()
+	margin := limit / 4
+	return bytes-margin > limit
 }
 
 // SetLease sets until when this node may decide for the partitions that it owns.
@@ -258,22 +257,17 @@ func (s *Store) each(f func(p *Partition)) {
 // Evict drops expired records, and stops after examining about maxRecords. due is the next expiry in the partitions
 // that it has visited, and is later than now.
 func (s *Store) Evict(now int64, maxRecords int) (evicted int, due int64) {
-	return s.sweep(now, now, maxRecords, len(s.parts))
+	return s.EvictSome(now, now, maxRecords, 1)
 }
 
-// EvictSome is Evict for the next few partitions, so that the given number of calls covers all of them. It drops only
-// records that had expired by the time before.
-func (s *Store) EvictSome(now, before int64, maxRecords, calls int) {
-	partitions := (len(s.parts) + calls - 1) / calls // rounded up
-	s.sweep(now, before, maxRecords, partitions)
-}
-
-// maxCostly bounds the costly records that one sweep checks. A client can make all of them expire at once in one
+// maxCostly bounds the costly records that one eviction checks. A client can make all of them expire at once in one
 // partition, which must not stall the tick.
 const maxCostly = 1000
 
-// sweep implements Evict and EvictSome for the given number of partitions.
-func (s *Store) sweep(now, before int64, maxRecords, partitions int) (evicted int, due int64) {
+// EvictSome is Evict for the next few partitions, so that the given number of calls covers all of them. It drops only
+// records that had expired by the time before.
+func (s *Store) EvictSome(now, before int64, maxRecords, calls int) (evicted int, due int64) {
+	partitions := (len(s.parts) + calls - 1) / calls // rounded up
 	due = math.MaxInt64
 	costly := 0
 	var p *Partition
@@ -307,10 +301,7 @@ func (s *Store) Drop(table string, since int64) {
 	s.each(func(p *Partition) {
 		ownedBefore := p.state.owns() && p.since < since
 		waitsForOwner := p.state == inSync
-		if ownedBefore || waitsForOwner {
-			return
-		}
-		if !p.Has(table) {
+		if ownedBefore || waitsForOwner || !p.Has(table) {
 			return
 		}
 		s.cfg.Contents.Flush(p)

@@ -56,8 +56,8 @@ type section struct {
 
 // waiter waits until a second member has the record of a key.
 type waiter struct {
-	table, key string
-	done       func()
+	recordName
+	done func()
 }
 
 // sendAllTo restarts replication with a member that has none of the records. The zero Member means nobody.
@@ -71,7 +71,15 @@ func (s *Store) sendAllTo(p *Partition, m Member) {
 		s.confirm(p, len(p.waiters))
 		return
 	}
-	s.joinStream(p, m)
+	dedicated := p.id >= len(s.parts)-s.cfg.Dedicated
+	i := slices.IndexFunc(s.streams, func(t *stream) bool { return t.member == m && t.dedicated == dedicated })
+	if i < 0 {
+		i = len(s.streams)
+		s.streams = append(s.streams, &stream{member: m, dedicated: dedicated})
+	}
+	p.to = s.streams[i]
+	p.to.users++
+	p.to.backoff, p.to.resumeAt = 0, 0
 }
 
 // leaveStream removes a partition from its stream, and deletes the stream with its last partition.
@@ -87,19 +95,6 @@ func (s *Store) leaveStream(p *Partition) {
 	}
 }
 
-// joinStream adds a partition to the stream to a member, and resets that stream's backoff.
-func (s *Store) joinStream(p *Partition, m Member) {
-	dedicated := p.id >= len(s.parts)-s.cfg.Dedicated
-	i := slices.IndexFunc(s.streams, func(t *stream) bool { return t.member == m && t.dedicated == dedicated })
-	if i < 0 {
-		i = len(s.streams)
-		s.streams = append(s.streams, &stream{member: m, dedicated: dedicated})
-	}
-	p.to = s.streams[i]
-	p.to.users++
-	p.to.backoff, p.to.resumeAt = 0, 0
-}
-
 // Confirm runs done when the backup or the next owner has the key's record, or when there is no other member. Call
 // Flush afterwards. Confirm retains both strings.
 func (s *Store) Confirm(partition int, table, key string, done func()) {
@@ -107,7 +102,7 @@ func (s *Store) Confirm(partition int, table, key string, done func()) {
 	defer s.mu.Unlock()
 	p, _ := s.Lock(partition, 0)
 	defer p.Unlock()
-	p.waiters = append(p.waiters, waiter{table, key, done})
+	p.waiters = append(p.waiters, waiter{recordName{table, key}, done})
 	if p.to == nil {
 		s.confirm(p, len(p.waiters))
 	}
@@ -154,7 +149,7 @@ func (p *Partition) enqueue() {
 		return
 	}
 	hasNews := p.progress != sendingChanges || p.Unsent()
-	sendsRecords := p.complete() && hasNews
+	sendsRecords := p.mayEnd() && hasNews
 	sendsFetched := p.fetches.inUse() && len(p.ties.records) > 0
 	if len(p.waiters) > 0 || len(p.drops) > 0 || sendsRecords || sendsFetched {
 		p.to.queue = append(p.to.queue, p)
@@ -162,11 +157,10 @@ func (p *Partition) enqueue() {
 	}
 }
 
-// complete reports whether this node expects no more records of the partition, and so may send an end marker.
-func (p *Partition) complete() bool { return p.state == open || p.handsOff() }
+// mayEnd reports whether this node expects no more records of the partition, and so may send an end marker.
+func (p *Partition) mayEnd() bool { return p.state == open || p.handsOff() }
 
-// Flush sends as much as the windows allow, and runs the confirmed waiters. It returns the time of the next retry, or
-// 0.
+// Flush sends what the windows allow, and runs the confirmed waiters. It returns the time of the next retry, or 0.
 func (s *Store) Flush(now int64) (next int64) {
 	var flights []*flight
 	s.mu.Lock()
@@ -190,13 +184,7 @@ func (s *Store) Flush(now int64) (next int64) {
 		w.done()
 	}
 	for _, f := range flights {
-		done := func(reply []byte, err error) {
-			ok := err == nil && f.readReply(reply)
-			s.finish(f, ok)
-		}
-		if err := s.cfg.Send(f.stream.member.Name, f.encoder.Bytes(), done); err != nil {
-			done(nil, err)
-		}
+		s.cfg.Send(f.stream.member.Name, f.encoder.Bytes(), func(reply []byte) { s.finish(f, reply) })
 		encoders.Put(f.encoder)
 	}
 	return next
@@ -283,7 +271,7 @@ func (s *Store) packSection(p *Partition, f *flight) section {
 	}
 	p.Collect(func(r *Record) bool { return p.isTied(r) || written[recordName{r.Table, r.Key}] || e.record(r) })
 	sec.more = p.Unsent()
-	if p.complete() && p.progress != sendingChanges && !sec.more {
+	if p.mayEnd() && p.progress != sendingChanges && !sec.more {
 		s.updateHistory(p, e.now, s.leaseEnd.Load())
 		nothingElse := len(f.sections) == 0 && len(e.tags) == 0
 		sec.last = e.end(p.handoff.newest(), p.lostAt, p.history, nothingElse)
@@ -301,14 +289,13 @@ func (p *Partition) writeAwaited(e *encoder, sec *section) (written map[recordNa
 	var left []waiter
 	fits := true
 	for _, w := range p.waiters {
-		name := recordName{w.table, w.key}
-		if fits && !written[name] {
+		if fits && !written[w.recordName] {
 			r := new(Record)
 			if fits = !p.Get(w.table, w.key, r) || p.isTied(r) || e.record(r); fits {
-				written[name] = true
+				written[w.recordName] = true
 			}
 		}
-		if written[name] {
+		if written[w.recordName] {
 			p.waiters[sec.waiters] = w
 			sec.waiters++
 		} else {
@@ -319,17 +306,10 @@ func (p *Partition) writeAwaited(e *encoder, sec *section) (written map[recordNa
 	return written
 }
 
-// readReply reports whether the receiver has accepted the message, and marks the sections that it has rejected.
-func (f *flight) readReply(reply []byte) bool {
-	v, rejected := readReply(reply)
-	for i := range f.sections {
-		f.sections[i].rejected = slices.Contains(rejected, f.sections[i].p.id)
-	}
-	return v == accepted
-}
-
-// finish handles the outcome of a message, and sends the next ones.
-func (s *Store) finish(f *flight, ok bool) {
+// finish handles the reply to a message, and sends the next ones.
+func (s *Store) finish(f *flight, reply []byte) {
+	outcome, rejected := readReply(reply)
+	ok := outcome == accepted
 	now, t := s.cfg.Now(), f.stream
 	s.mu.Lock()
 	if f.bulk {
@@ -348,6 +328,7 @@ func (s *Store) finish(f *flight, ok bool) {
 		if sec.p.flight != f { // replication has restarted: see sendAllTo
 			continue
 		}
+		sec.rejected = slices.Contains(rejected, sec.p.id)
 		if ok && !sec.rejected && sec.p.handsOff() {
 			s.movedAt = now
 		}
@@ -371,7 +352,7 @@ func (s *Store) finishSection(sec section, ok bool, now int64) {
 	if ok {
 		s.confirm(p, sec.waiters)
 		p.ties.untie(sec.tied)
-		p.confirmed(sec)
+		p.acknowledge(sec)
 	}
 	if stored && sec.last {
 		s.noteMove(p, now)

@@ -56,9 +56,14 @@ func (p *Partition) isTied(r *Record) bool {
 
 // writeTied writes all tied records, whether they fit or not. It returns the number for untie.
 func (p *Partition) writeTied(e *encoder) (upTo uint64) {
+	if len(p.ties.records) == 0 {
+		return p.ties.calls
+	}
 	capacity := e.capacity
 	e.capacity = math.MaxInt
-	for _, name := range p.ties.inOrder() {
+	// Map order would make simulations nondeterministic.
+	byCall := func(a, b recordName) int { return cmp.Compare(p.ties.records[a].number, p.ties.records[b].number) }
+	for _, name := range slices.SortedFunc(maps.Keys(p.ties.records), byCall) {
 		var r Record
 		if found := p.Get(name.table, name.key, &r); found {
 			e.record(&r)
@@ -66,16 +71,6 @@ func (p *Partition) writeTied(e *encoder) (upTo uint64) {
 	}
 	e.capacity = capacity
 	return p.ties.calls
-}
-
-// inOrder returns the names in the order of the calls to Tie. Map order would make simulations nondeterministic.
-func (t *ties) inOrder() []recordName {
-	if len(t.records) == 0 {
-		return nil
-	}
-	return slices.SortedFunc(maps.Keys(t.records), func(a, b recordName) int {
-		return cmp.Compare(t.records[a].number, t.records[b].number)
-	})
 }
 
 // untie releases the records that the receiver has confirmed.
