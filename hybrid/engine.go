@@ -105,7 +105,6 @@ type Engine struct {
 	forwarder  *forward.Client
 	failover   *failover.Table
 	budget     *budget.Budget
-	slots      kv.Layout
 	values     kv.Values
 	throttles  throttles
 	started    int64
@@ -142,7 +141,7 @@ func newEngine(cfg Config, loops driver) *Engine {
 	e := &Engine{
 		cfg:     cfg,
 		loops:   loops,
-		slots:   kv.Layout{Ring: cfg.Ring, Spread: cfg.SpreadValues},
+		values:  kv.Values{Layout: kv.Layout{Ring: cfg.Ring, Spread: cfg.SpreadValues}},
 		started: loops.now(),
 		budget:  budget.New(int64(cfg.MaxKeys), cfg.MaxMemory),
 	}
@@ -282,8 +281,8 @@ func (e *Engine) place(limit, key string) (hash uint64, partition int) {
 	if limit == budget.IdempotencyTable {
 		return e.place(owner.KeyOfIdempotencyRecord(key))
 	}
-	if e.slots.Places(limit) { // by hash slot, so that a client can put several keys on one owner
-		return ring.Hash(e.cfg.Ring.Seed, limit, key), e.slots.Partition(limit, key)
+	if budget.OfValues(limit) { // by hash slot, so that a client can put several keys on one owner
+		return ring.Hash(e.cfg.Ring.Seed, limit, key), e.values.Partition(limit, key)
 	}
 	if e.placesPrivately(limit) {
 		hash = keytable.HashOf(key).In(keytable.HashOf(limit))
@@ -306,7 +305,7 @@ func (def *definition) place(key string) (hash uint64, partition int) {
 // placesPrivately reports whether no other node has to agree on the partitions of a limit's keys, so that the faster
 // hash of package keytable will do.
 func (e *Engine) placesPrivately(limit string) bool {
-	return e.alone() && e.cfg.Ring.Seed == 0 && !e.slots.Places(limit)
+	return e.alone() && e.cfg.Ring.Seed == 0 && !budget.OfValues(limit)
 }
 
 // privatePartition scales the lowest 16 bits of a hash to the number of partitions. keytable needs the other bits.

@@ -21,7 +21,6 @@ func (e *Engine) Values() *kv.Values { return &e.values }
 
 func (e *Engine) initValues() {
 	e.values.Init(kv.Config{
-		Layout:          e.slots,
 		Network:         e.cfg.Network,
 		Members:         e.members,
 		Owner:           e.owner,

@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"bytes"
 	"errors"
 	"sync/atomic"
 
@@ -79,11 +80,13 @@ type forwardedCall struct {
 func (v *Values) send(c *Call) {
 	cfg := &v.cfg
 	now := cfg.Now()
-	body := encode(func(w *wire.Writer) {
-		defer w.End(w.Begin())
-		w.Uint(uint64(c.Slot))
-		w.Blob(c.Request)
-	})
+	w := wire.GetWriter()
+	group := w.Begin()
+	w.Uint(uint64(c.Slot))
+	w.Blob(c.Request)
+	w.End(group)
+	body := bytes.Clone(w.Bytes())
+	w.Release()
 	p := &forwardedCall{cfg: cfg, call: c}
 	p.request = owner.Request{Op: owner.Run, Policy: anyPolicy, Body: body, Partition: v.firstOfSlot(c.Slot)}
 	p.fwd = forward.Request{Body: &p.request, Handler: p, Class: forward.Calls, Patience: forward.Persistent}

@@ -68,14 +68,6 @@ func (v *Values) fits(partition, keys, bytes int) bool {
 	return size <= free && v.cfg.Budget.FitsValues(v.part(), int64(keys), size)
 }
 
-// fitsAfterEviction is like fits, but evicts keys if that helps. The caller must hold no lock of the store.
-func (v *Values) fitsAfterEviction(partition, keys, bytes int, now int64) bool {
-	if v.fits(partition, keys, bytes) { // the closure below allocates
-		return true
-	}
-	return v.cfg.Evict(func() bool { return v.fits(partition, keys, bytes) }, now)
-}
-
 // halfFull reports whether capacity is so scarce that deleted and expired values must not hold it for long.
 func (v *Values) halfFull(partition int) bool {
 	free, share := v.freeAtBackup(partition)

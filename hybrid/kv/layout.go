@@ -1,9 +1,6 @@
 package kv
 
-import (
-	"github.com/jatah-io/jatah/internal/budget"
-	"github.com/jatah-io/jatah/ring"
-)
+import "github.com/jatah-io/jatah/ring"
 
 // Partitions is the number of extra partitions that hold the values unless they are spread. No operation covers more.
 // With a million values, a rebuild or a save of one partition holds its lock for about 16,000 records.
@@ -16,9 +13,6 @@ type Layout struct {
 	// and are hashed to the extra partitions that follow those of the ring. One member owns all of these.
 	Spread bool
 }
-
-// Places reports whether the layout applies to the records of a table.
-func (*Layout) Places(table string) bool { return budget.OfValues(table) }
 
 // Partition returns the partition of a record. A part is in the partition of its head.
 func (l *Layout) Partition(table, key string) int {

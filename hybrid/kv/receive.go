@@ -23,70 +23,55 @@ func (v *Values) Receive(kind uint64, msg []byte, reply func([]byte)) {
 		v.cfg.Spawn(func() { v.serveCalls(calls, reply) }) // a Handler may be slow, and must not delay other packets
 		return
 	}
-	v.decode(msg, func(in *wire.Reader) {
-		in.Uint() // the kind
-		defer in.End(in.Begin())
-		if kind == KindReset {
-			v.ForgetThrottle(in.View())
-			return
-		}
-		space, first, count := int(in.Uint()%Spaces), int(in.Uint()), int(in.Uint())
-		if in.Err() == nil {
-			v.forgetThrottlesIn(space, first, count)
-		}
-	})
-	reply(nil)
+	defer reply(nil)
+	in := wire.GetReader(msg)
+	defer v.release(in)
+	in.Uint() // the kind
+	in.Begin()
+	if kind == KindReset {
+		v.ForgetThrottle(in.View())
+		return
+	}
+	space, first, count := int(in.Uint()%Spaces), int(in.Uint()), int(in.Uint())
+	if in.Err() == nil {
+		v.forgetThrottlesIn(space, first, count)
+	}
 }
 
 // serveCalls executes the calls of one message. A call that it skips keeps the status Retry.
 func (v *Values) serveCalls(msg []byte, reply func([]byte)) {
 	now := v.cfg.Now()
-	w := wire.GetWriter()
+	in, w := wire.GetReader(msg), wire.GetWriter()
 	defer w.Release()
-	v.decode(msg, func(in *wire.Reader) {
-		in.Uint() // the kind
-		forward.Read(in, w, v.cfg.Members, now, func(r *owner.Request, d *owner.Decision, sent int64) {
-			if v.cfg.Stale(now, sent) {
-				v.cfg.Stats.Stale.Add(1)
-			} else if w.Len() < MaxCallBytes {
-				v.serveCall(r, d)
-			}
-		})
+	in.Uint() // the kind
+	forward.Read(in, w, v.cfg.Members, now, func(r *owner.Request, d *owner.Decision, sent int64) {
+		if v.cfg.Stale(now, sent) {
+			v.cfg.Stats.Stale.Add(1)
+		} else if w.Len() < MaxCallBytes {
+			v.serveCall(r, d)
+		}
 	})
+	v.release(in)
 	reply(w.Bytes())
 }
 
 func (v *Values) serveCall(r *owner.Request, d *owner.Decision) {
-	var slot uint64
-	var request []byte
-	ok := v.decode(r.Body, func(in *wire.Reader) {
-		defer in.End(in.Begin())
-		slot = in.Uint()
-		request = in.Blob()
-		if slot >= ring.Slots {
-			in.Fail(wire.ErrMalformed)
-		}
-	})
-	if ok {
+	in := wire.GetReader(r.Body)
+	defer v.release(in)
+	in.Begin()
+	slot, request := in.Uint(), in.Blob()
+	if slot >= ring.Slots {
+		in.Fail(wire.ErrMalformed)
+	}
+	if in.Err() == nil {
 		d.Body, d.Status = v.handle(int(slot), request, nil)
 	}
 }
 
-// encode returns what write writes.
-func encode(write func(*wire.Writer)) []byte {
-	w := wire.GetWriter()
-	defer w.Release()
-	write(w)
-	return bytes.Clone(w.Bytes())
-}
-
-// decode calls read with a reader of msg. If msg is malformed, it counts that and returns false.
-func (v *Values) decode(msg []byte, read func(*wire.Reader)) (ok bool) {
-	in := wire.GetReader(msg)
-	defer in.Release()
-	read(in)
+// release returns a reader to its pool, and counts its message if that was malformed.
+func (v *Values) release(in *wire.Reader) {
 	if in.Err() != nil {
 		v.cfg.Stats.Malformed.Add(1)
 	}
-	return in.Err() == nil
+	in.Release()
 }

@@ -1,6 +1,8 @@
 package kv
 
 import (
+	"math/bits"
+	"strings"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
@@ -19,6 +21,8 @@ const (
 // Records holds no lock between its calls, so a slow operation delays neither limits nor replication.
 // The caller must serialize operations on the same key. Records is not safe for concurrent use.
 type Records struct {
+	LookedAt int // the records that Scan and Count have looked at in this operation
+
 	v            *Values
 	store        *replica.Store
 	first, count int          // the partitions that the operation covers; they have one owner and one backup
@@ -27,11 +31,18 @@ type Records struct {
 	epoch        uint32 // of this node as the owner; see replica.Partition.Write
 	moved        bool   // this node may not decide for a partition, or has not owned it continuously
 	buffer       []byte
-	lookedAt     int    // see LookedAt
 	cleared      []int  // the spaces of Clear
-	clearings    uint32 // see clearedMeanwhile
+	clearings    uint32 // at Begin; a Clear by another operation since then invalidates the reads
+}
 
-	held [Partitions]*replica.Partition // during Commit: the touched partitions, from first on
+// partitionSet has bit i for the partition Records.first+i.
+type partitionSet uint64
+
+// each yields the numbers of the bits in ascending order.
+func (s partitionSet) each(yield func(int) bool) {
+	for s != 0 && yield(bits.TrailingZeros64(uint64(s))) {
+		s &= s - 1
+	}
 }
 
 // Begin prepares r for one operation on the keys of a slot. It reuses the memory of r's previous operation.
@@ -46,6 +57,31 @@ func (v *Values) Begin(r *Records, slot int) {
 
 // Now is the time at which the operation began.
 func (r *Records) Now() int64 { return r.now }
+
+// partitionOf returns the partition of a key that the operation covers.
+func (r *Records) partitionOf(space int, key string) int {
+	if r.count == 1 {
+		return r.first
+	}
+	return r.v.Partition(tableOf(space), key)
+}
+
+// touch makes Commit lock and check a partition.
+func (r *Records) touch(partition int) { r.touched |= 1 << (partition - r.first) }
+
+// lock locks a partition, and notes whether this node has owned it since the operation's first read.
+// The partitions of one operation change their owner together, so they have the same epoch.
+func (r *Records) lock(partition int) *replica.Partition {
+	r.touch(partition)
+	p, decides := r.store.Lock(partition, r.now)
+	epoch, _ := p.Write()
+	ownerChanged := r.epoch != 0 && r.epoch != epoch
+	if !decides || ownerChanged {
+		r.moved = true
+	}
+	r.epoch = epoch
+	return p
+}
 
 // Read returns the record of a key, and the bytes that it takes in the store. size is 0 if the store has no record.
 // The record's Data is a copy. It reuses spare if it fits.
@@ -67,9 +103,14 @@ func (r *Records) Read(space int, key string, spare []byte) (record Record, size
 	return record, len(stored.Data)
 }
 
-// Fits reports whether so many more keys and bytes may be stored. Commit itself does not check the capacity.
+// Fits reports whether so many more keys and bytes may be stored, and evicts keys if that helps.
+// Commit itself does not check the capacity.
 func (r *Records) Fits(keys, bytes int) bool {
-	return r.v.fitsAfterEviction(r.first, keys, bytes, r.now)
+	v, partition := r.v, r.first
+	if v.fits(partition, keys, bytes) { // the closure below allocates
+		return true
+	}
+	return v.cfg.Evict(func() bool { return v.fits(partition, keys, bytes) }, r.now)
 }
 
 // Change is the new state of one key.
@@ -96,29 +137,58 @@ func (r *Records) Commit(changes []Change) bool {
 			r.v.resetThrottle(ThrottleKey(c.Space, c.Key))
 		}
 		if c.Urgent && r.replicated() {
-			r.v.replicateNow(r.partitionOf(c.Space, c.Key), tableOf(c.Space), c.Key)
+			r.replicateNow(c)
 		}
 	}
 	return true
 }
 
+// replicateNow sends a change to the backup before the next tick, unless the backup lags.
+func (r *Records) replicateNow(c *Change) {
+	cfg, partition := &r.v.cfg, r.partitionOf(c.Space, c.Key)
+	if r.store.Lag(partition, cfg.Now()) < cfg.ReplyTimeout() {
+		r.store.Confirm(partition, tableOf(c.Space), strings.Clone(c.Key), func() {})
+		cfg.Wake()
+	}
+}
+
 // replicated reports whether other nodes may have copies of the partition's records.
 func (r *Records) replicated() bool { return r.epoch != 0 }
 
+// writeAll applies Clear and the changes under the locks of all touched partitions. It cannot deadlock: no other code
+// holds two partitions, and it locks them in ascending order.
 func (r *Records) writeAll(changes []Change) bool {
 	for i := range changes {
 		r.touch(r.partitionOf(changes[i].Space, changes[i].Key))
 	}
-	r.lockTouched()
-	defer r.unlockTouched()
+	if r.touched == 0 { // only the owner may answer, even without a key
+		r.touch(r.first)
+	}
+	var held [Partitions]*replica.Partition
+	for i := range r.touched.each {
+		held[i] = r.lock(r.first + i)
+	}
+	defer func() {
+		for i := range r.touched.each {
+			held[i].Unlock()
+		}
+	}()
 	leased := r.store.Leased(r.v.cfg.Now()) // the operation may have taken long
-	if r.moved || !leased || r.clearedMeanwhile() {
+	if r.moved || !leased || r.store.Clearings(r.first) != r.clearings {
 		return false
 	}
-	r.clearHeld()
+	if len(r.cleared) > 0 {
+		var tables []string
+		for _, space := range r.cleared {
+			tables = append(tables, tableOf(space))
+		}
+		for _, p := range held[:r.count] {
+			r.store.ClearSpaces(p, r.now, tables)
+		}
+	}
 	for i := range changes {
 		c := &changes[i]
-		p := r.held[r.partitionOf(c.Space, c.Key)-r.first]
+		p := held[r.partitionOf(c.Space, c.Key)-r.first]
 		if invariant.Enabled {
 			r.store.AssertLeaseholder(p, r.now, tableOf(c.Space), c.Key)
 		}

@@ -32,9 +32,6 @@ func (r *Records) CursorOf(key string) uint64 {
 	return uint64(r.partitionOf(0, key)-r.first)<<CursorBits | scanHash(key)
 }
 
-// LookedAt counts the records that Scan and Count have looked at in this operation.
-func (r *Records) LookedAt() int { return r.lookedAt }
-
 // Count returns the number of values in a space. It looks at all records, in one partition at a time.
 func (r *Records) Count(space int) (n int) {
 	for i := range r.count {
@@ -53,7 +50,7 @@ func (r *Records) each(p *replica.Partition, table string, f func(*replica.Recor
 	if !p.Has(table) {
 		return
 	}
-	r.lookedAt += p.Len()
+	r.LookedAt += p.Len()
 	p.Each(func(stored *replica.Record) {
 		if stored.Table == table {
 			f(stored)
@@ -79,9 +76,9 @@ type scanned struct {
 // visit runs without a lock, and may keep the key.
 func (r *Records) Scan(space int, cursor uint64, count int, visit func(key string, tag byte)) (next uint64) {
 	maxBytes := maxScanBytes
-	maxLookedAt := r.lookedAt + maxScanRecords
+	maxLookedAt := r.LookedAt + maxScanRecords
 	for cursor>>CursorBits < uint64(r.count) {
-		if count <= 0 || maxBytes <= 0 || r.lookedAt > maxLookedAt {
+		if count <= 0 || maxBytes <= 0 || r.LookedAt > maxLookedAt {
 			return cursor
 		}
 		from := cursor % (1 << CursorBits)

@@ -101,21 +101,12 @@ func (v *Values) forgetThrottlesIn(space, first, count int) {
 }
 
 func resetMessage(key string) []byte {
-	return encode(func(w *wire.Writer) {
-		w.Uint(KindReset)
-		defer w.End(w.Begin())
-		w.String(key)
-	})
+	return append([]byte{KindReset}, wire.Marshal(struct{ Key string }{key})...)
 }
 
 func clearMessage(space, first, count int) []byte {
-	return encode(func(w *wire.Writer) {
-		w.Uint(KindClear)
-		defer w.End(w.Begin())
-		w.Uint(uint64(space))
-		w.Uint(uint64(first))
-		w.Uint(uint64(count))
-	})
+	fields := struct{ Space, First, Count uint }{uint(space), uint(first), uint(count)}
+	return append([]byte{KindClear}, wire.Marshal(fields)...)
 }
 
 // broadcast sends a message to all other members.

@@ -23,7 +23,6 @@
 package kv
 
 import (
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -36,7 +35,6 @@ import (
 
 // Config is what Values needs from the engine.
 type Config struct {
-	Layout  Layout
 	Network membership.Network // nil on a node alone
 	Members *membership.Members
 	Owner   *owner.Owner
@@ -66,7 +64,8 @@ type Config struct {
 
 // Values is one node's part of the store. Get it from hybrid.Engine.Values. It is safe for concurrent use.
 type Values struct {
-	Layout
+	Layout // the engine sets it before Init
+
 	cfg      Config
 	handler  atomic.Pointer[Handler]      // nil before Serve
 	save     atomic.Pointer[func() error] // nil without a state file
@@ -76,11 +75,8 @@ type Values struct {
 	throttlesFullAt atomic.Int64                   // when a new key of a throttle last did not fit
 }
 
-// Init prepares a zero Values. Only the engine calls it.
-func (v *Values) Init(cfg Config) {
-	v.Layout = cfg.Layout
-	v.cfg = cfg
-}
+// Init connects v to the engine. Only the engine calls it.
+func (v *Values) Init(cfg Config) { v.cfg = cfg }
 
 // A Handler executes a request at the owner of a slot, and appends its answer to reply. It may run concurrently.
 //
@@ -110,25 +106,6 @@ func (v *Values) handle(slot int, request, reply []byte) ([]byte, owner.Status) 
 
 // SaveWith sets the function that writes the node's state file. Records.AwaitClear calls it, perhaps concurrently.
 func (v *Values) SaveWith(save func() error) { v.save.Store(&save) }
-
-// saveClear writes the state file after a Clear.
-// It skips spread values, which are cleared one partition at a time and would cause too many writes.
-func (v *Values) saveClear() error {
-	save := v.save.Load()
-	if save == nil || v.Spread {
-		return nil
-	}
-	return (*save)()
-}
-
-// replicateNow sends a key to its backup before the next tick, unless the backup lags.
-func (v *Values) replicateNow(partition int, table, key string) {
-	store := v.cfg.Owner.Store
-	if store.Lag(partition, v.cfg.Now()) < v.cfg.ReplyTimeout() {
-		store.Confirm(partition, table, strings.Clone(key), func() {})
-		v.cfg.Wake()
-	}
-}
 
 // WaitForStart blocks while the node joins its cluster, at most as long as a Call would wait.
 // Call it before a take from a throttle, which has no fallback until then.

@@ -56,9 +56,9 @@ func (t *tx) changedKeys(yield func(*key) bool) {
 func (t *tx) Size() (n int) {
 	seesRecords := t.flushes[t.db] == 0
 	if seesRecords {
-		before := t.records.LookedAt()
+		before := t.records.LookedAt
 		n = t.records.Count(t.db)
-		t.work += workPerRecord * (t.records.LookedAt() - before)
+		t.work += workPerRecord * (t.records.LookedAt - before)
 	}
 	for k := range t.changedKeys {
 		if seesRecords && k.existed {
@@ -77,13 +77,13 @@ func (t *tx) Scan(cursor uint64, count int, visit func(key string, kind byte)) (
 		visit(name, kind)
 	}
 	if t.flushes[t.db] == 0 {
-		before := t.records.LookedAt()
+		before := t.records.LookedAt
 		next = t.records.Scan(t.db, cursor, count, func(name string, kind byte) {
 			if k := t.find(t.db, name); k == nil || !t.changed(k) {
 				show(name, kind)
 			}
 		})
-		t.work += workPerRecord * (t.records.LookedAt() - before)
+		t.work += workPerRecord * (t.records.LookedAt - before)
 	}
 	for k := range t.changedKeys {
 		at := t.records.CursorOf(k.Key)
