@@ -2,6 +2,7 @@ package stats
 
 import (
 	"math"
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -46,10 +47,7 @@ func (d *Durations) init(bounds ...time.Duration) {
 // buckets never lack an observation that the coarse ones have.
 func (d *Durations) Observe(ns int64) {
 	d.fine[fineIndex(ns)].Add(1)
-	i := 0
-	for i < len(d.bounds) && time.Duration(ns) > d.bounds[i] {
-		i++
-	}
+	i, _ := slices.BinarySearch(d.bounds, time.Duration(ns))
 	d.sum.Add(max(0, ns))
 	d.counts[i].Add(1)
 }

@@ -290,10 +290,10 @@ func (h *History) eachShard(do func(*shard)) {
 	}
 }
 
-// queue is a doubly linked list of entries, oldest first.
+// queue is a circular doubly linked list of entries, oldest first. container/list would allocate for each push.
 type queue struct {
-	first, last *entry
-	len         int
+	first *entry
+	len   int
 }
 
 func (e *entry) queue() *queue {
@@ -304,26 +304,20 @@ func (e *entry) queue() *queue {
 }
 
 func (q *queue) push(e *entry) {
-	e.prev, e.next = q.last, nil
-	if q.last == nil {
-		q.first = e
-	} else {
-		q.last.next = e
+	if q.first == nil {
+		q.first, e.prev = e, e
 	}
-	q.last = e
+	e.prev, e.next = q.first.prev, q.first
+	e.prev.next, e.next.prev = e, e
 	q.len++
 }
 
 func (q *queue) remove(e *entry) {
-	if e.prev == nil {
-		q.first = e.next
-	} else {
-		e.prev.next = e.next
-	}
-	if e.next == nil {
-		q.last = e.prev
-	} else {
-		e.next.prev = e.prev
-	}
+	e.prev.next, e.next.prev = e.next, e.prev
 	q.len--
+	if q.len == 0 {
+		q.first = nil
+	} else if q.first == e {
+		q.first = e.next
+	}
 }
