@@ -80,7 +80,7 @@ func (e *Engine) newInline(s spec.Spec, counts *stats.Limit, wrap func(*Limit) a
 
 // InlineHandles returns all inline limits that may still be in use, in no particular order.
 func (e *Engine) InlineHandles() (limits []*Limit) {
-	for _, v := range e.inline.Limits() {
+	for v := range e.inline.Limits {
 		limits = append(limits, handleOf(v))
 	}
 	return limits
@@ -92,12 +92,4 @@ func (e *Engine) InlineSpecs() (specs []spec.Spec) {
 		specs = append(specs, l.Spec())
 	}
 	return specs
-}
-
-// tickInline evicts idle inline limits and throttles.
-func (e *Engine) tickInline(now int64) {
-	if now >= e.inline.NextSweep() {
-		e.inline.Sweep(now)
-		e.throttles.sweep(e.budget)
-	}
 }

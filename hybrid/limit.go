@@ -278,7 +278,10 @@ func (e *Engine) Remove(name string) bool {
 }
 
 func (e *Engine) tickLimits(now int64) {
-	e.tickInline(now)
+	if now >= e.inline.NextSweep() {
+		e.inline.Sweep(now)
+		e.throttles.sweep(e.budget)
+	}
 	for _, l := range lazymap.All(&e.limits) {
 		l.expireOverrides(now)
 	}

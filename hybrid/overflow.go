@@ -25,15 +25,15 @@ const (
 // Overflows is the number of policies, for arrays indexed by Overflow.
 const Overflows = int(numOverflows)
 
-var overflows = spec.Enum{Kind: "overflow", Names: []string{OverflowDeny: "deny", OverflowAllow: "allow"}}
+var overflows = spec.Enum[Overflow]{Kind: "overflow", Names: []string{OverflowDeny: "deny", OverflowAllow: "allow"}}
 
 // String returns the name of the policy.
-func (o Overflow) String() string { return overflows.Name(int(o)) }
+func (o Overflow) String() string { return overflows.Name(o) }
 
 // ParseOverflow parses "deny" or "allow".
-func ParseOverflow(s string) (Overflow, error) {
-	i, err := overflows.Parse(s)
-	return Overflow(i), err
+func ParseOverflow(s string) (o Overflow, err error) {
+	err = overflows.Parse(s, &o)
+	return o, err
 }
 
 // overflowState paces eviction and warnings while memory is full.

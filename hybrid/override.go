@@ -63,7 +63,7 @@ func (l *Limit) OnOverridesChanged(f func()) { l.onOverrides.Store(&f) }
 // The overrides survive a redefinition, but not Engine.Remove. One that does not fit the definition has no effect until
 // it fits: see CheckEffect.
 func (l *Limit) SetOverrides(set, remove []spec.Override) {
-	if len(set) == 0 && len(remove) == 0 { // a limit without overrides allocates no table
+	if len(set) == 0 && len(remove) == 0 {
 		return
 	}
 	l.e.defining.Lock()

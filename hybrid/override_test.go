@@ -174,7 +174,7 @@ func TestOverridesFollowTheDefinition(t *testing.T) {
 	u.change(withPro(300))
 	expect(t, "both again", capacities(), 300, 7)
 	u.setOverrides(nil, []Override{pro, burst})
-	u.change(s) // HasOverrides also counts plans
+	u.change(s)
 	u.check(!u.l.catalog.HasOverrides(), "something is left of the overrides")
 }
 

@@ -18,9 +18,6 @@ import (
 // Quota identifies the rates, the burst and the billing day that apply to a key. The zero value is the limit's default.
 type Quota = quota.Quota
 
-// ErrQuota means that the quota of a request does not fit its limit.
-var ErrQuota = fmt.Errorf("%w: bad quota", ErrInvalid)
-
 // RequestedQuota returns the quota that a request has sent, or the zero Plan if q has another source.
 func RequestedQuota(q Quota) spec.Plan {
 	if q.Source != quota.Requested {
@@ -50,7 +47,7 @@ func (l *Limit) ForQuota(q Quota, key string) *Limit {
 }
 
 // With returns the handle for a per-request quota. Fields that are zero come from l. The handle is cached with the
-// inline limits, and counts toward their bound. The error wraps ErrQuota, or is ErrTooManyInline.
+// inline limits, and counts toward their bound. The error wraps ErrInvalid, or is ErrTooManyInline.
 // For wrap, see DefineInline.
 func (l *Limit) With(fields spec.Plan, wrap func(*Limit) any) (*Limit, error) {
 	q, err := l.requested(fields)
@@ -116,5 +113,5 @@ func (l *Limit) doesNotFit(err error) error {
 
 func quotaError(format string, args ...any) error {
 	reason := fmt.Sprintf(format, args...)
-	return errtext.With(fmt.Errorf("%w: %s", ErrQuota, reason), reason)
+	return errtext.With(fmt.Errorf("%w: bad quota: %s", ErrInvalid, reason), reason)
 }

@@ -90,7 +90,7 @@ func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) 
 		def.describeBlock(&r.result, r.resolved.BlockedFor)
 	case def.Split && l.e.members.Routes().Since == 0: // the size of a share is not known yet
 		r.fail(ErrUnavailable)
-	case op.Has(owner.NeedsRate) && def.spec.FirstRate.Count == 0: // the limit denies everything
+	case op.Has(owner.NeedsRate) && def.Rule.DenyAll():
 		r.result.RetryAfter = bucket.Never
 	default:
 		onlyChecks := op == owner.Take && n == 0

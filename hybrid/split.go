@@ -26,7 +26,7 @@ func (l *Limit) splits(s *spec.Compiled) bool {
 	nodes := int64(len(l.e.members.Routes().Names))
 	switch {
 	case s.Algorithm != spec.Concurrency:
-		return s.FirstRate.Count == 0 || s.Capacity >= nodes
+		return s.Rule.DenyAll() || s.Capacity >= nodes
 	case l != l.root:
 		return l.root.def.Load().Split
 	}
@@ -50,8 +50,7 @@ func (e *Engine) followMembers(now int64) (next int64) {
 		return retryAt
 	}
 	defer e.defining.Unlock()
-	inline, ok := e.inline.TryLimits() // waiting would invert the lock order
-	if !ok {
+	if e.inline.Busy() { // waiting would invert the lock order
 		return retryAt
 	}
 	e.followed.Store(since)
@@ -59,7 +58,7 @@ func (e *Engine) followMembers(now int64) (next int64) {
 		updateSplit(&l.variant)
 		l.catalog.Each(updateSplit)
 	}
-	for _, v := range inline {
+	for v := range e.inline.Limits {
 		updateSplit(v)
 	}
 	return 0

@@ -42,9 +42,9 @@ const (
 	Sources int = iota // the number of sources, for tables indexed by Source
 )
 
-var sources = spec.Enum{Kind: "source", Names: []string{
+var sources = spec.Enum[Source]{Kind: "source", Names: []string{
 	SourceLocal: "local", SourceOwner: "owner", SourceShare: "share", SourceDeny: "deny", SourceAllow: "allow",
 }}
 
 // String returns the name of the source.
-func (s Source) String() string { return sources.Name(int(s)) }
+func (s Source) String() string { return sources.Name(s) }

@@ -2,17 +2,15 @@ package spec
 
 import (
 	"cmp"
-	"time"
 
 	"github.com/jatah-io/jatah/bucket"
 )
 
-// Compiled is a Spec with the values that the engine derives from it. Use FirstRate and Capacity, because Spec.Rate and
+// Compiled is a Spec with the values that the engine derives from it. Use Rule and Capacity, because Spec.Rate and
 // Spec.Burst are zero for some algorithms.
 type Compiled struct {
-	FirstRate  bucket.Rate // the count is 0 if and only if the limit denies everything
-	Capacity   int64       // the largest cost that can pass, under any algorithm
-	Spec                   // with its defaults
+	Capacity   int64 // the largest cost that can pass, under any algorithm
+	Spec             // with its defaults
 	Rule       *bucket.Rule
 	MonthStart int // the day on which months begin; 0 unless the calendar is "month"
 }
@@ -20,9 +18,8 @@ type Compiled struct {
 // Compile builds the rule for the limit's default quota. The error comes from package bucket.
 func Compile(s Spec) (Compiled, error) {
 	s = s.withTopDefaults()
-	rates := s.rates()
 	rule, err := bucket.Compile(bucket.Spec{
-		Algorithm: s.Algorithm, Rates: rates, Burst: s.Burst,
+		Algorithm: s.Algorithm, Rates: s.rates(), Burst: s.Burst,
 		Calendar: s.Calendar, Timezone: s.Timezone, BillingDay: s.BillingDay,
 		Queue: s.Queue, MaxWait: s.MaxWait,
 		BurstRate: s.BurstRate, BurstThreshold: s.BurstThreshold, BurstTime: s.BurstTime,
@@ -31,16 +28,7 @@ func Compile(s Spec) (Compiled, error) {
 	if err != nil {
 		return Compiled{}, err
 	}
-	c := Compiled{Capacity: rule.Limit(), Spec: s, Rule: rule, MonthStart: s.monthStart()}
-	switch {
-	case s.countsPermits():
-		c.FirstRate = bucket.Per(1, time.Second) // any non-zero count: the limit does not deny everything
-	case rule.DenyAll():
-		c.FirstRate = bucket.Per(0, rates[0].Per)
-	default:
-		c.FirstRate = rates[0]
-	}
-	return c, nil
+	return Compiled{Capacity: rule.Limit(), Spec: s, Rule: rule, MonthStart: s.monthStart()}, nil
 }
 
 // rates returns Rate or Rates as a list. The list is empty if neither is set.

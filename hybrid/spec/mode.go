@@ -28,56 +28,50 @@ const (
 )
 
 var (
-	modes     = Enum{Kind: "mode", Names: []string{Hybrid: "hybrid", Strict: "strict", Split: "split"}}
-	fallbacks = Enum{Kind: "fallback", Names: []string{
+	modes     = Enum[Mode]{Kind: "mode", Names: []string{Hybrid: "hybrid", Strict: "strict", Split: "split"}}
+	fallbacks = Enum[Fallback]{Kind: "fallback", Names: []string{
 		FallbackShare: "share", FallbackWait: "wait", FallbackDeny: "deny", FallbackAllow: "allow",
 	}}
 )
 
 // String returns the name of the mode.
-func (m Mode) String() string { return modes.Name(int(m)) }
+func (m Mode) String() string { return modes.Name(m) }
 
 // MarshalText returns the name of the mode.
 func (m Mode) MarshalText() ([]byte, error) { return []byte(m.String()), nil }
 
 // UnmarshalText parses "hybrid", "strict" or "split".
-func (m *Mode) UnmarshalText(b []byte) error {
-	i, err := modes.Parse(string(b))
-	*m = Mode(i)
-	return err
-}
+func (m *Mode) UnmarshalText(b []byte) error { return modes.Parse(string(b), m) }
 
 // String returns the name of the fallback.
-func (f Fallback) String() string { return fallbacks.Name(int(f)) }
+func (f Fallback) String() string { return fallbacks.Name(f) }
 
 // MarshalText returns the name of the fallback.
 func (f Fallback) MarshalText() ([]byte, error) { return []byte(f.String()), nil }
 
 // UnmarshalText parses "share", "wait", "deny" or "allow".
-func (f *Fallback) UnmarshalText(b []byte) error {
-	i, err := fallbacks.Parse(string(b))
-	*f = Fallback(i)
-	return err
-}
+func (f *Fallback) UnmarshalText(b []byte) error { return fallbacks.Parse(string(b), f) }
 
 // Enum maps the values of an enumerated type to their names.
-type Enum struct {
+type Enum[T ~uint8] struct {
 	Kind  string   // what error messages call the type
 	Names []string // indexed by value
 }
 
 // Name returns the name of a value.
-func (e Enum) Name(value int) string {
-	if value < len(e.Names) {
+func (e Enum[T]) Name(value T) string {
+	if int(value) < len(e.Names) {
 		return e.Names[value]
 	}
 	return fmt.Sprintf("invalid(%d)", value)
 }
 
-// Parse returns the value with the given name. The error wraps ErrLimit.
-func (e Enum) Parse(name string) (int, error) {
-	if value := slices.Index(e.Names, name); value >= 0 {
-		return value, nil
+// Parse sets value to the one with the given name. The error wraps ErrLimit.
+func (e Enum[T]) Parse(name string, value *T) error {
+	i := slices.Index(e.Names, name)
+	*value = T(max(0, i))
+	if i < 0 {
+		return limitError("%s %q does not exist; use one of %v", e.Kind, name, e.Names)
 	}
-	return 0, limitError("%s %q does not exist; use one of %v", e.Kind, name, e.Names)
+	return nil
 }

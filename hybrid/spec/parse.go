@@ -2,6 +2,7 @@ package spec
 
 import (
 	"cmp"
+	"encoding"
 	"errors"
 	"fmt"
 	"maps"
@@ -68,8 +69,7 @@ func readOptions(text string) (s Spec, err error) {
 		}
 	}
 	if len(text) > MaxText || strings.ContainsFunc(text, invalidInHeader) {
-		report("", fmt.Sprintf(`write at most %d ASCII characters, without " \ and ;`, MaxText))
-		return s, err
+		return s, textError(text, "", fmt.Sprintf(`write at most %d ASCII characters, without " \ and ;`, MaxText))
 	}
 	fields := s.fields()
 	for _, option := range words.Options(text, slices.Sorted(maps.Keys(fields)), report) {
@@ -138,15 +138,11 @@ func setField(field any, text string) (err error) {
 		}
 	case *time.Duration:
 		*f, err = bucket.ParseDuration(text)
-	case *bucket.Rate:
-		*f, err = bucket.ParseRate(text)
 	case *[]bucket.Rate:
 		rate, err := bucket.ParseRate(text)
 		*f = append(*f, rate)
 		return err
-	case *Mode:
-		err = f.UnmarshalText([]byte(text))
-	case *Fallback:
+	case encoding.TextUnmarshaler:
 		err = f.UnmarshalText([]byte(text))
 	case *map[string]int64:
 		*f, err = words.Costs(text)

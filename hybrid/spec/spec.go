@@ -299,10 +299,7 @@ func QuotaOf(o *Override) Plan {
 	return Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max}
 }
 
-func (o *Override) hasQuota() bool {
-	quota := QuotaOf(o)
-	return quota.hasQuota()
-}
+func (o *Override) hasQuota() bool { return new(QuotaOf(o)).hasQuota() }
 
 // OnlySetsDay reports whether an override sets a billing day and leaves the quota of its keys alone.
 func OnlySetsDay(o *Override) bool {

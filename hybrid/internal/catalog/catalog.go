@@ -38,19 +38,18 @@ type Host interface {
 // Catalog holds the quotas and overrides of one limit. Call Init and Define before anything else.
 type Catalog struct {
 	// Every take reads these two.
-	defined atomic.Pointer[definedQuotas] // nil if the definition has neither plans nor overrides
-	active  atomic.Pointer[overrideTable] // the table of runTime, or nil while that is empty
+	defined atomic.Pointer[overrideTable] // the overrides of the definition, or nil; immutable
+	active  atomic.Pointer[overrideTable] // &runTime, or nil while that is empty
 
-	runTime  atomic.Pointer[runTimeOverrides] // nil until the first SetOverrides
+	plans atomic.Pointer[map[string]*Variant] // of the definition; immutable
+
+	runTime    overrideTable // the overrides that are not part of the definition
+	expiries   expiryHeap    // of runTime
+	nextExpiry atomic.Int64  // a copy of expiries.first for readers without the lock
+
 	root     *Variant
 	variants *variantSet // a separate allocation, so that its cleanups do not keep the catalog alive
 	host     Host
-}
-
-// definedQuotas holds the plans and overrides of a definition. It is immutable.
-type definedQuotas struct {
-	plans     map[string]*Variant
-	overrides *overrideTable // nil if there are none
 }
 
 // Init prepares an empty catalog, and returns the variant for the limit's default quota.
@@ -58,6 +57,7 @@ func (c *Catalog) Init(host Host) *Variant {
 	c.host = host
 	c.root = host.NewVariant()
 	c.variants = new(variantSet)
+	c.nextExpiry.Store(Never)
 	return c.root
 }
 
@@ -65,10 +65,6 @@ func (c *Catalog) Init(host Host) *Variant {
 func (c *Catalog) Define(s spec.Spec) {
 	c.define(c.root, s)
 	c.Each(c.derive)
-	if len(s.Plans) == 0 && len(s.Overrides) == 0 {
-		c.defined.Store(nil)
-		return
-	}
 	plans := make(map[string]*Variant, len(s.Plans))
 	for name := range s.Plans {
 		plans[name] = c.Variant(quota.Quota{Plan: name})
@@ -84,7 +80,8 @@ func (c *Catalog) Define(s spec.Spec) {
 		}
 	}
 	table.prefixes.Store(prefixes)
-	c.defined.Store(&definedQuotas{plans: plans, overrides: table.orNil()})
+	c.defined.Store(table.orNil())
+	c.plans.Store(&plans)
 }
 
 // Plan returns the variant for a plan of the current definition, or nil. The plan "" is the default quota.
@@ -92,10 +89,7 @@ func (c *Catalog) Plan(name string) *Variant {
 	if name == "" {
 		return c.root
 	}
-	if defined := c.defined.Load(); defined != nil {
-		return defined.plans[name]
-	}
-	return nil
+	return (*c.plans.Load())[name]
 }
 
 // Chosen returns the variant that the caller of a request under q had chosen, or nil if this node does not know it.

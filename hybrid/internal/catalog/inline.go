@@ -27,7 +27,7 @@ type Inline struct {
 	Logger  *slog.Logger
 	ErrFull error // returned by Keep
 
-	// recent is indexed by what the request wrote. Several spellings may lead to the same variant.
+	// recent is indexed by what the request wrote. Equivalent texts lead to the same variant.
 	recent lazymap.Map[Key, *Recent]
 	// alive is indexed by canonical key. An evicted variant stays here while a caller, a grant, a debt or a permit
 	// refers to it.
@@ -102,7 +102,11 @@ func (c *Inline) Keep(limit string, written, canonical Key, create func() (*Vari
 	v := c.Find(canonical)
 	if v == nil {
 		if full {
-			c.warnFull(limit)
+			if !c.warned {
+				c.Logger.Warn("the cache of inline limits is full: find the caller that sends so many, "+
+					"or define limits under names", "definitions", lazymap.Len(&c.recent), "rejected", limit)
+			}
+			c.warned = true
 			return nil, c.ErrFull
 		}
 		var err error
@@ -122,38 +126,22 @@ func (c *Inline) Keep(limit string, written, canonical Key, create func() (*Vari
 	return v, nil
 }
 
-func (c *Inline) warnFull(limit string) {
-	if c.warned {
-		return
-	}
-	c.warned = true
-	c.Logger.Warn("the cache of inline limits is full: find the caller that sends so many, "+
-		"or define limits under names", "definitions", lazymap.Len(&c.recent), "rejected", limit)
-}
-
-// Limits returns the inline limits that may still be in use, in no particular order.
-func (c *Inline) Limits() []*Variant {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.limits()
-}
-
-// TryLimits is like Limits, but fails instead of waiting for a concurrent Keep.
-func (c *Inline) TryLimits() (limits []*Variant, ok bool) {
-	if !c.mu.TryLock() {
-		return nil, false
-	}
-	defer c.mu.Unlock()
-	return c.limits(), true
-}
-
-func (c *Inline) limits() (limits []*Variant) {
+// Limits yields the inline limits that may still be in use, in no particular order. It takes no lock.
+func (c *Inline) Limits(yield func(*Variant) bool) {
 	for key, p := range lazymap.All(&c.alive) {
-		if v := p.Value(); v != nil && key.Limit == 0 {
-			limits = append(limits, v)
+		if v := p.Value(); v != nil && key.Limit == 0 && !yield(v) {
+			return
 		}
 	}
-	return limits
+}
+
+// Busy reports whether a concurrent Keep may have created a limit that Limits does not yield yet.
+func (c *Inline) Busy() bool {
+	if !c.mu.TryLock() {
+		return true
+	}
+	c.mu.Unlock()
+	return false
 }
 
 // Empty reports whether a sweep would have nothing to evict.

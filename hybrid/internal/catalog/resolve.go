@@ -34,7 +34,7 @@ type entry struct {
 	expiry   int64
 	override *spec.Override
 	onlyDay  bool // the override sets nothing but a billing day
-	index    int  // in runTimeOverrides.expiries, unless expiry is Never
+	index    int  // in Catalog.expiries, unless expiry is Never
 }
 
 // newEntry returns an entry that never expires. Overrides with equal quotas share a variant, and therefore its
@@ -69,11 +69,7 @@ func (c *Catalog) HasOverrides() bool { return c.active.Load() != nil || c.defin
 
 // MayOverride reports whether a key may have an override. It is much cheaper than Resolve.
 func (c *Catalog) MayOverride(key string, hash uint64) bool {
-	if c.active.Load().mayHave(key, hash) {
-		return true
-	}
-	defined := c.defined.Load()
-	return defined != nil && defined.overrides.mayHave(key, hash)
+	return c.active.Load().mayHave(key, hash) || c.defined.Load().mayHave(key, hash)
 }
 
 // ResolveAt applies the overrides of a key to the variant that the caller has chosen.
@@ -109,10 +105,7 @@ func (c *Catalog) ResolveAt(chosen *Variant, key string, hash uint64, at int64) 
 // can takes effect, or Never.
 func (c *Catalog) Resolve(chosen *Variant, key string, hash uint64, cost, now int64) Resolution {
 	r := c.ResolveAt(chosen, key, hash, now)
-	if r.Expiry == Never || r.Variant.Admits(cost) {
-		return r
-	}
-	for r.Expiry != Never {
+	for r.Expiry != Never && !r.Variant.Admits(cost) {
 		next := c.ResolveAt(chosen, key, hash, r.Expiry)
 		if next.Variant.Admits(cost) {
 			break
@@ -139,10 +132,7 @@ func (c *Catalog) find(key string, hash uint64, at int64, accept filter) (*entry
 	if e := c.active.Load().find(key, hash, at, accept); e != nil {
 		return e, spec.AtRunTime
 	}
-	if defined := c.defined.Load(); defined != nil {
-		return defined.overrides.find(key, hash, at, accept), spec.InDefinition
-	}
-	return nil, spec.NoOverride
+	return c.defined.Load().find(key, hash, at, accept), spec.InDefinition
 }
 
 // blockedFor returns the time until no block applies to a key. When one block expires, that of a prefix may take over.

@@ -3,7 +3,6 @@ package catalog
 import (
 	"container/heap"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/spec"
@@ -11,13 +10,6 @@ import (
 
 // maxExpiries bounds the work of one call to Expire.
 const maxExpiries = 5000
-
-// runTimeOverrides holds the overrides that are not part of the definition.
-type runTimeOverrides struct {
-	table      overrideTable
-	expiries   expiryHeap
-	nextExpiry atomic.Int64 // a copy of expiries.first for readers without the lock
-}
 
 // Change describes the effect of SetOverrides or Expire.
 type Change struct {
@@ -34,7 +26,7 @@ func (c *Catalog) SetOverrides(set, remove []spec.Override, now int64) Change {
 	}
 	for _, o := range set {
 		o.Rates = slices.Clone(o.Rates)
-		b.put(&o, b.newEntry(&o, now))
+		b.put(&o, b.newExpiring(&o, now))
 	}
 	return b.commit()
 }
@@ -52,37 +44,27 @@ func (c *Catalog) Expire(now int64) Change {
 }
 
 // NextExpiry returns when the next override expires, or Never.
-func (c *Catalog) NextExpiry() int64 {
-	if all := c.runTime.Load(); all != nil {
-		return all.nextExpiry.Load()
-	}
-	return Never
-}
+func (c *Catalog) NextExpiry() int64 { return c.nextExpiry.Load() }
 
 // batch buffers changes to the table, so that no lookup sees a key between its removal and its new entry.
 type batch struct {
-	*runTimeOverrides
-	catalog  *Catalog
+	*Catalog
 	keys     map[string]*entry // a nil entry is a removal
 	prefixes *prefixTree
 	change   Change
 }
 
 func (c *Catalog) newBatch() *batch {
-	if c.runTime.Load() == nil {
-		c.runTime.Store(&runTimeOverrides{})
-	}
-	all := c.runTime.Load()
-	return &batch{runTimeOverrides: all, catalog: c, keys: map[string]*entry{}, prefixes: all.table.prefixes.Load()}
+	return &batch{Catalog: c, keys: map[string]*entry{}, prefixes: c.runTime.prefixes.Load()}
 }
 
-// newEntry returns the entry for an override, or nil if the override has expired or names no key.
-func (b *batch) newEntry(o *spec.Override, now int64) *entry {
+// newExpiring is newEntry with the expiry of an override, or nil if the override has expired or names no key.
+func (b *batch) newExpiring(o *spec.Override, now int64) *entry {
 	expired := !o.Until.IsZero() && !o.Until.After(time.Unix(0, now))
 	if expired || o.Key+o.Prefix == "" {
 		return nil
 	}
-	e := b.catalog.newEntry(o)
+	e := b.newEntry(o)
 	if !o.Until.IsZero() && o.Until.Before(time.Unix(0, Never)) {
 		e.expiry = o.Until.UnixNano()
 		heap.Push(&b.expiries, e)
@@ -126,7 +108,7 @@ func (b *batch) swap(o *spec.Override, e *entry) (old *entry) {
 	}
 	old, buffered := b.keys[o.Key]
 	if !buffered {
-		old = b.table.ofKey(o.Key, b.catalog.host.Hash(o.Key))
+		old = b.runTime.ofKey(o.Key, b.host.Hash(o.Key))
 	}
 	b.keys[o.Key] = e
 	return old
@@ -134,11 +116,11 @@ func (b *batch) swap(o *spec.Override, e *entry) (old *entry) {
 
 // commit makes the batch visible to lookups.
 func (b *batch) commit() Change {
-	b.table.prefixes.Store(b.prefixes)
+	b.runTime.prefixes.Store(b.prefixes)
 	for key, e := range b.keys {
-		b.table.setKey(key, b.catalog.host.Hash(key), e)
+		b.runTime.setKey(key, b.host.Hash(key), e)
 	}
-	b.catalog.active.Store(b.table.orNil())
+	b.active.Store(b.runTime.orNil())
 	b.nextExpiry.Store(b.expiries.first())
 	return b.change
 }

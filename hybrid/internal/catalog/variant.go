@@ -34,7 +34,7 @@ func (v *Variant) Unfit() bool { return v.unfit.Load() }
 // Admits reports whether a full key can pay a cost.
 func (v *Variant) Admits(cost int64) bool {
 	s := v.spec.Load()
-	return s.FirstRate.Count > 0 && cost <= s.Capacity
+	return !s.Rule.DenyAll() && cost <= s.Capacity
 }
 
 // variantSet indexes the variants of a limit for as long as anything else refers to them.
