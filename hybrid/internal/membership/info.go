@@ -29,9 +29,8 @@ type Info struct {
 type MemberInfo struct {
 	Name         string
 	Zone         string // empty if the member has none, or is not in the view
-	Present      bool
-	Lost         bool // gossip no longer lists it, or it is proven dead
-	Left         bool // gracefully
+	Lost         bool   // gossip no longer lists it, or it is proven dead
+	Left         bool   // gracefully
 	InView       bool
 	Voter        bool          // it takes part in Raft
 	Leaving      bool          // it is handing off its keys
@@ -62,7 +61,7 @@ func (m *Members) Info(now, longest int64) Info {
 		byName[name] = MemberInfo{Name: name, Lost: true} // unless it is a peer, it has been proven dead
 	}
 	for name, p := range r.peers {
-		x := MemberInfo{Name: name, Present: true, Partitions: owns[p], Voter: slices.Contains(m.status.Voters, name),
+		x := MemberInfo{Name: name, Partitions: owns[p], Voter: slices.Contains(m.status.Voters, name),
 			Leased: i.Lease > 0}
 		if j := slices.IndexFunc(members, func(e lease.Entry) bool { return e.Name == name }); j >= 0 {
 			x.InView, x.Leaving = true, members[j].Leaving
