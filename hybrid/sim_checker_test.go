@@ -293,7 +293,10 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 	}
 	exact := k.confirmed() && k.style != "retries" && f.row < bothLost  // "0 when one node or zone fails"
 	if exact && k.limit.permits() && k.limit.Fallback != FallbackWait { // "an isolated owner can grant up to `max`"
-		isolated := slices.DeleteFunc(slices.Clone(admitted), func(op *operation) bool { return !f.decidedWhileIsolated(op) })
+		isolated := slices.DeleteFunc(slices.Clone(admitted), func(op *operation) bool {
+			anyOwner := f.row == lossy && f.overlaps(op.sent, op.done) && op.result.Source <= SourceOwner
+			return !anyOwner && !f.decidedWhileIsolated(op)
+		})
 		shares += min(b, int64(len(isolated)))
 	}
 	if exact && f.row != planned { // "Refunds can add": a late take refills at an isolated owner, and returns in full
