@@ -49,9 +49,8 @@ func (e *Engine) outageIsShort(partition int, now int64) bool {
 // findActingOwner returns the key's acting owner, or nil.
 func (r *request) findActingOwner(now int64) *membership.Peer {
 	e, m := r.limit.e, r.limit.e.members
-	hasShares := r.def.spec.Fallback == spec.FallbackShare && !r.def.Split && !r.def.Permits
-	inCluster := !e.alone() && m.Started()
-	if !hasShares || !inCluster || !e.outageIsShort(r.Partition, now) {
+	hasShares := r.def.spec.Fallback == spec.FallbackShare && !r.def.unshared && !r.def.Permits
+	if !hasShares || !m.Started() || !e.outageIsShort(r.Partition, now) {
 		return nil
 	}
 	routes := m.Routes()

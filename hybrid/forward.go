@@ -66,7 +66,7 @@ func (s *forwardedRequest) asPending() *Pending {
 func (r *request) forward(now int64, then func(*request)) *forwardedRequest {
 	e := r.limit.e
 	waitsLong := r.waitsForFailover(now)
-	worthForwarding := waitsLong || r.def.Split || e.members.Available(r.to, now)
+	worthForwarding := waitsLong || r.def.unshared || e.members.Available(r.to, now)
 	waitedAlready := r.awaited != nil && r.awaited == r.to && r.mayUseActing() // see All.skipUnresponsiveOwners
 	if !worthForwarding || waitedAlready {
 		r.countIn(&e.stats.Unresponsive)
@@ -78,7 +78,7 @@ func (r *request) forward(now int64, then func(*request)) *forwardedRequest {
 	if waitsLong {
 		s.fwd.Patience = forward.Persistent
 	}
-	if r.deadline != 0 && r.mayUseActing() && !r.def.Split {
+	if r.deadline != 0 && r.mayUseActing() && !r.def.unshared {
 		// The other half is for the acting owner. But a distant owner gets the time that its answer needs.
 		s.fwd.Deadline = now + max((r.deadline-now)/2, r.to.RoundTrip()*3/2)
 	}
@@ -110,7 +110,7 @@ func (r *request) copyToSend(then func(*request)) *forwardedRequest {
 	if r.inBackground() && r.Op.Has(owner.Idempotent) { // a timeout would only send it again, to an owner that is slow
 		s.fwd.Patience = forward.Long
 	}
-	if r.def.Split {
+	if r.def.unshared {
 		s.fwd.To = r.to
 	}
 	return s

@@ -58,6 +58,7 @@ type definition struct {
 	limit       *Limit // keeps an inline limit alive while a debt refers to this policy
 	parent      *Limit
 	private     bool                           // see Engine.placesPrivately
+	unshared    bool                           // this node alone decides on its records: it is standalone, or the limit is split
 	ownSource   Source                         // of a decision that this node makes as the key's owner
 	givesGrants bool                           // owners may issue grants for hot keys
 	shares      atomic.Pointer[[]owner.Policy] // see Engine.share
@@ -156,7 +157,8 @@ func (l *Limit) define(valid spec.Spec) *definition {
 	d.givesGrants = s.Mode == spec.Hybrid && !averages && !tooSlow
 	d.NeedsBackup = s.Fallback == spec.FallbackWait && !l.e.alone()
 	d.Split = l.splits(&s)
-	if s.Mode != spec.Hybrid && !d.Split && !l.e.alone() {
+	d.unshared = d.Split || l.e.alone()
+	if s.Mode != spec.Hybrid && !d.unshared {
 		d.ownSource = SourceOwner
 	}
 	d.parent, _ = l.e.Lookup(s.Parent)

@@ -255,7 +255,7 @@ func (r *request) report(now int64) {
 		return
 	}
 	e := r.limit.e
-	if !e.alone() && !r.def.Split {
+	if !r.def.unshared {
 		r.Usage = e.allowances.Report(&r.Request, now)
 	}
 	if r.entry != nil {
@@ -334,7 +334,7 @@ func (r *request) learn(d *owner.Decision, sent, now int64) {
 	if !decided || r.Idempotency != nil { // the answer to a duplicate may be a minute old
 		return
 	}
-	if !e.alone() && !r.def.Split {
+	if !r.def.unshared {
 		e.allowances.Apply(&r.Request, d, sent)
 	}
 	if r.entry != nil {
@@ -373,7 +373,7 @@ func (r *request) conclude(now int64) {
 	r.result = Decision{}
 	r.result.OK = d.Status == owner.OK
 	r.result.Source = SourceOwner
-	if r.def.Split || r.here() {
+	if r.def.unshared || r.here() {
 		r.result.Source = r.def.ownSource
 	}
 	r.def.describe(&r.result, grant.Balance{Remaining: remaining, ResetAfter: d.ResetAfter})
@@ -381,7 +381,7 @@ func (r *request) conclude(now int64) {
 	case d.Status == owner.OK && r.Op.Has(owner.TakesTokens):
 		r.result.Delay = d.Wait
 	case d.Status == owner.Denied && r.Op.Has(owner.TakesTokens) && r.entry != nil:
-		othersForward := !r.def.Split && len(r.limit.e.members.Routes().Names) > 1
+		othersForward := !r.def.unshared && len(r.limit.e.members.Routes().Names) > 1
 		r.result.RetryAfter = r.entry.CacheDenial(&r.def.Policy, r.N, d, othersForward, r.sent, now)
 	case d.Status == owner.Denied:
 		r.result.RetryAfter = d.Wait

@@ -8,7 +8,8 @@
 // A request times out one timeout after its last sign of progress: its own start, a reply to the requests ahead of it
 // in the lane, or the end of a pause of this node. During a handoff the timeout is at least the heartbeat timeout, and
 // a request that no fallback can allow also counts the transfer of records as progress. No request waits for longer
-// than 20 timeouts, beyond its deadline, or for a node that is unresponsive. [Client.expiry] is that rule.
+// than 20 timeouts or beyond its deadline. Client.expiry is that rule. Only a [Persistent] request waits for an owner
+// that is known to be unresponsive.
 //
 // # Locking
 //
