@@ -65,15 +65,11 @@ type Config struct {
 	// all nodes.
 	SyncInterval time.Duration
 	// AskTimeout is how long a decision waits for an owner before the fallback decides. Default 50 ms.
-	// A decision waits longer in these cases:
+	// With FallbackShare, it may then wait as long again for the key's backup.
 	//
-	//   - The limit has FallbackShare, and another node stands in for the owner: 4/5 of AskTimeout more.
-	//   - Members are far apart: up to seven times the longest round trip, which each node measures.
-	//   - The backup must confirm, as with FallbackWait and permits: twice as long.
-	//   - The owner works through a backlog: up to 20 times AskTimeout.
-	//   - The limit has FallbackWait, and the member table has just changed: three sync intervals but at least 0.3 s,
-	//     or up to 20 timeouts while records are handed over.
-	//   - This process stood still: the wait begins again, once.
+	// The timeout doubles if the backup must confirm, as with FallbackWait and permits. It grows to seven times the
+	// longest round trip between members, and to 0.3 s during a large handoff. It restarts while the owner works
+	// through a backlog and after a pause of this process, but no decision waits for more than 20 timeouts.
 	//
 	// [DecideBy] shortens the wait of one call.
 	AskTimeout time.Duration
