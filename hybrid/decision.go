@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"time"
@@ -112,3 +113,45 @@ type State struct {
 	ResetAfter  time.Duration // the time until the key is full again
 	Age         time.Duration // the time since this node last received the balance
 }
+
+// Errors that a [Decision] may carry, or a function of this package may return.
+var (
+	// ErrInvalid is wrapped by every error about an invalid argument.
+	ErrInvalid = spec.ErrInvalid
+	// ErrNegativeCost means that a cost, refund or charge is negative.
+	ErrNegativeCost = fmt.Errorf("%w: the cost must not be negative", ErrInvalid)
+	// ErrKeyEmpty means that a key is empty.
+	ErrKeyEmpty = fmt.Errorf("%w: the key is empty", ErrInvalid)
+	// ErrKeyTooLong means that a key is longer than MaxKey bytes.
+	ErrKeyTooLong = fmt.Errorf("%w: the key is longer than %d bytes", ErrInvalid, MaxKey)
+	// ErrClosed means that the engine is closed.
+	ErrClosed = errors.New("jatah: the node is closed")
+	// ErrUnreachable means that the owner of a key did not respond in time.
+	ErrUnreachable = errors.New("jatah: the owner of the key did not answer")
+	// ErrUnavailable means that no owner could decide a request, and the fallback does not admit it.
+	// The key may well be within its limit: retry after Decision.RetryAfter.
+	ErrUnavailable = errors.New("jatah: unavailable: no owner of the key can decide now; try again")
+	// ErrOverflow means that a new key cannot be stored, because the table is full.
+	ErrOverflow = errors.New("jatah: the table of keys is full")
+)
+
+// Source tells how a decision was made.
+type Source uint8
+
+// The sources of a decision.
+const (
+	SourceLocal Source = iota // from escrow, a cached denial, or this node's own key or share
+	SourceOwner               // by another node as the owner; in a cluster in mode Strict, by any owner
+	SourceShare               // fallback: by an acting owner or the local share; charged to the owner later
+	SourceDeny                // fallback: deny
+	SourceAllow               // fallback: allow, or OverflowAllow with a full table
+
+	Sources int = iota // the number of sources, for tables indexed by Source
+)
+
+var sources = spec.Enum[Source]{Kind: "source", Names: []string{
+	SourceLocal: "local", SourceOwner: "owner", SourceShare: "share", SourceDeny: "deny", SourceAllow: "allow",
+}}
+
+// String returns the name of the source.
+func (s Source) String() string { return sources.Name(s) }

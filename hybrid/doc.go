@@ -46,7 +46,7 @@
 //
 // A goroutine that holds a lock acquires only locks of later levels:
 //
-//  1. Engine.takingAll (its stripes in ascending order), payments.mu, catalog.Inline.mu
+//  1. Engine.takingAll (its stripes in ascending order), Engine.paying, catalog.Inline.mu
 //  2. Engine.defining, overflowState.evicting, forwardedRequest.mu
 //  3. membership.Members.mu
 //  4. replica.Store.mu

@@ -287,9 +287,7 @@ func (s *forwardedRequest) correctLate(d *owner.Decision, now int64) {
 		e.owe(next, now)
 	case s.Op.Has(owner.Deferrable) && mayResend(&s.Request, d.Status):
 		e.owe(next, now)
-	case s.def.Permits:
-		s.correctLatePermit(d, now)
-	case s.Op == owner.Reserve && d.Status == owner.OK:
-		s.cancellation(d).start(now, func(*request) {}) // if this fails too, the reservation expires
+	default:
+		s.releaseLate(d, now)
 	}
 }

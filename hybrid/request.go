@@ -10,7 +10,6 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
-	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // A key becomes hot after this many takes within a second have needed its owner. The node then caches the owner's
@@ -77,11 +76,9 @@ func (r *request) initPlaced(def *definition, key string, op owner.Op, n int64) 
 	r.Op, r.N = op, n
 	r.result.Mode = def.spec.Mode
 	r.findOwner(key)
-	switch {
-	case def.Permits && op.Has(owner.OnTokens):
-		r.result.Err = fmt.Errorf("%w: %q", ErrConcurrency, def.Limit)
-	case def.spec.Mode == spec.Split && op.Has(owner.OnReservation):
-		r.result.Err = fmt.Errorf("%w: %q", ErrSplit, def.Limit)
+	switch unsupported := def.check(op); {
+	case unsupported != nil:
+		r.result.Err = fmt.Errorf("%w: %q", unsupported, def.Limit)
 	case n < 0:
 		r.result.Err = fmt.Errorf("%w: %d", ErrNegativeCost, n)
 	case l.gone.Load() || l.e.closed():
@@ -412,12 +409,9 @@ func (r *request) overflow(now int64) {
 	e.stats.Overflowed[choice].Add(1)
 	e.overflow.lastAt.Store(now)
 	r.answer.Status = owner.Retry // no longer Full, so that the overflow is handled only once
-	switch {
-	case choice == OverflowAllow:
+	if choice == OverflowAllow {
 		r.result = Decision{OK: true, Mode: r.def.spec.Mode, Source: SourceAllow, MaxExcess: r.def.Overshoot}
-	case r.Op == owner.Reserve:
-		r.fail(errReservationsFull)
-	default:
-		r.fail(ErrOverflow)
+	} else {
+		r.fail(overflowError(r.Op))
 	}
 }

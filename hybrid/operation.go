@@ -21,6 +21,43 @@ func (l *Limit) do(ctx context.Context, op owner.Request) request {
 	return *r.run(ctx)
 }
 
+// check returns the error for an operation that the limit does not support, or nil.
+func (def *definition) check(op owner.Op) error {
+	switch {
+	case def.Permits && op.Has(owner.OnTokens):
+		return ErrConcurrency
+	case def.spec.Mode == spec.Split && op.Has(owner.OnReservation):
+		return ErrSplit
+	}
+	return nil
+}
+
+// overflowError returns the error for an operation that needs more memory than its owner has.
+func overflowError(op owner.Op) error {
+	if op == owner.Reserve {
+		return errReservationsFull
+	}
+	return ErrOverflow
+}
+
+// releaseLate corrects the owner's list of reservations or permits after an answer that came too late for its caller.
+func (s *forwardedRequest) releaseLate(d *owner.Decision, now int64) {
+	next := s.Request
+	mayBeCounted := d.Status == owner.OK || d.Status == owner.Unknown
+	switch {
+	case s.Op == owner.Reserve && d.Status == owner.OK:
+		s.cancellation(d).start(now, func(*request) {}) // if this fails too, the reservation expires
+		return
+	case s.Op == owner.Acquire && mayBeCounted:
+		next.Op = owner.Hold // refreshDebt makes it a release, unless the fallback has issued the permit
+	case s.Op == owner.Hold && (mayBeCounted || d.Status == owner.Retry): // the permit may have ended meanwhile
+	case s.Op == owner.Release: // send it again in any case: its owner may have been replaced meanwhile
+	default:
+		return
+	}
+	s.limit.e.owe(next, now)
+}
+
 // ChargeNow charges like a [Correction], but the owner drops the charge if its tokens no longer count when it arrives.
 func (l *Limit) ChargeNow(ctx context.Context, key string, n int64) Decision {
 	r := new(request)
