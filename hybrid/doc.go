@@ -9,27 +9,12 @@
 // [Limit.Begin] in take.go is the path of a take, in seven steps. A request that needs the key's owner continues in
 // request.go and forward.go, arrives in serve.go, and is applied in decide.go. If the owner does not answer, acting.go
 // and then fallback.go decide, and debt.go reports the result later. tick.go lists the periodic work.
-// Take-all, reservations and permits are built on the same request.
+// Take-all, reservations and permits are built on the same request. ARCHITECTURE.md lists the other packages.
 //
 // A standalone node owns all keys, and in split mode each node owns its share of every key. Both take the same path.
 //
 // The engine has no I/O except its [Network], and gets its clock and goroutines from a driver, so tests can run whole
 // clusters from a seed. It trusts all messages: the network must keep strangers out.
-//
-// # Packages
-//
-//   - spec: definitions, with their parsing and validation.
-//   - internal/catalog, internal/quota: plans and overrides. They resolve a limit and a key to a quota.
-//   - internal/owner: applies an operation to a key's record, and merges two records.
-//   - internal/allowance, internal/lowbalance: allowances, at their holder and at the owner.
-//   - internal/grant: the grants that this node holds for hot keys. internal/index finds them without a lock.
-//   - internal/forward: requests on their way to an owner, and their timeouts.
-//   - internal/failover: the acting owner's buckets, this node's shares, and their debts.
-//   - internal/replica: the records, with backup, handoff and snapshots.
-//   - internal/membership, internal/lease: heartbeats, the membership view, leases and the leader election.
-//   - internal/permit, internal/reservation: the permits that this node has issued, and reservation IDs.
-//   - internal/stats: counters, top keys and the denial history.
-//   - kv: the values of the Redis port.
 //
 // # Goroutines
 //
