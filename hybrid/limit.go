@@ -58,7 +58,7 @@ type definition struct {
 	limit       *Limit // keeps an inline limit alive while a debt refers to this policy
 	parent      *Limit
 	private     bool                           // see Engine.placesPrivately
-	unshared    bool                           // this node alone decides on its records: it is standalone, or the limit is split
+	unshared    bool                           // only this node decides: it is standalone, or splits the limit
 	ownSource   Source                         // of a decision that this node makes as the key's owner
 	givesGrants bool                           // owners may issue grants for hot keys
 	shares      atomic.Pointer[[]owner.Policy] // see Engine.share
