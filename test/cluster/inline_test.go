@@ -122,7 +122,7 @@ func TestDefinitionsAreBoundedAndIdleOnesMakeRoom(t *testing.T) {
 			}
 		}
 		synctest.Wait()
-		if n := log.Count(slog.LevelWarn, "definitions", "refused"); n != 1 {
+		if n := log.Count(slog.LevelWarn, "definitions", "rejected"); n != 1 {
 			t.Errorf("%d warnings, want 1", n)
 		}
 		time.Sleep(61 * time.Second)
