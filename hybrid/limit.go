@@ -36,13 +36,13 @@ func handleOf(v *catalog.Variant) *Limit {
 type family struct {
 	e       *Engine
 	root    *Limit // the handle for the default quota
-	gone    atomic.Bool
 	catalog catalog.Catalog
 	grants  grant.Table
 	stats   *stats.Limit
 	costs   atomic.Pointer[costs.Table]
 	serial  uint64 // from 1; changes if the limit is removed and defined again
 
+	gone        atomic.Bool // the limit was removed
 	hadVariants atomic.Bool // some node has used a quota that the definition does not list
 	scan        prefixScan
 

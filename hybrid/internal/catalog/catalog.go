@@ -56,6 +56,7 @@ type Catalog struct {
 func (c *Catalog) Init(host Host) *Variant {
 	c.host = host
 	c.root = host.NewVariant()
+	c.root.quota = &defaultQuota
 	c.variants = new(variantSet)
 	c.nextExpiry.Store(Never)
 	return c.root
@@ -65,7 +66,10 @@ func (c *Catalog) Init(host Host) *Variant {
 func (c *Catalog) Define(s spec.Spec) {
 	c.define(c.root, s)
 	c.Each(c.derive)
-	plans := make(map[string]*Variant, len(s.Plans))
+	var plans map[string]*Variant
+	if len(s.Plans) > 0 {
+		plans = map[string]*Variant{}
+	}
 	for name := range s.Plans {
 		plans[name] = c.Variant(quota.Quota{Plan: name})
 	}
@@ -115,3 +119,6 @@ func (c *Catalog) DefaultFor(q quota.Quota) *Variant {
 
 // planDay returns the billing day that a plan sets, or 0.
 func (c *Catalog) planDay(plan string) int { return c.root.spec.Load().Plans[plan].BillingDay }
+
+// defaultQuota is shared by the root variants of all limits, of which a service may have one for each tenant.
+var defaultQuota quota.Quota

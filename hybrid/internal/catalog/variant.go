@@ -19,14 +19,14 @@ type Variant struct {
 	spec  atomic.Pointer[spec.Compiled]
 	unfit atomic.Bool                 // the quota does not fit the current definition
 	days  atomic.Pointer[dayVariants] // nil until another billing day is used
-	quota quota.Quota
+	quota *quota.Quota
 }
 
 // dayVariants keeps alive the variants that differ from one variant only in their billing day.
 type dayVariants [31]atomic.Pointer[Variant]
 
 // Quota returns the quota of v.
-func (v *Variant) Quota() quota.Quota { return v.quota }
+func (v *Variant) Quota() quota.Quota { return *v.quota }
 
 // Unfit reports whether the quota of v does not fit the current definition of its limit.
 func (v *Variant) Unfit() bool { return v.unfit.Load() }
@@ -82,7 +82,7 @@ func (c *Catalog) Variant(q quota.Quota) *Variant {
 	v := c.Find(q)
 	if v == nil {
 		v = c.host.NewVariant()
-		v.quota = q
+		v.quota = new(q)
 		c.derive(v)
 		lazymap.Store(&c.variants.byQuota, q, weak.Make(v))
 		runtime.AddCleanup(v, c.variants.forget, q)
@@ -93,7 +93,7 @@ func (c *Catalog) Variant(q quota.Quota) *Variant {
 // Detached returns a variant with a fixed, valid definition. The catalog does not keep it.
 func (c *Catalog) Detached(q quota.Quota, s spec.Spec) *Variant {
 	v := c.host.NewVariant()
-	v.quota = q
+	v.quota = new(q)
 	c.define(v, s)
 	return v
 }
@@ -102,7 +102,7 @@ func (c *Catalog) define(v *Variant, s spec.Spec) { v.spec.Store(c.host.Define(v
 
 // derive defines a variant from the current definition of its limit.
 func (c *Catalog) derive(v *Variant) {
-	s, err := c.Apply(v.quota)
+	s, err := c.Apply(*v.quota)
 	c.define(v, s)
 	v.unfit.Store(err != nil)
 }
@@ -138,7 +138,7 @@ func (c *Catalog) onDay(v *Variant, day int) *Variant {
 	}
 	slot := &v.days.Load()[day-1]
 	if slot.Load() == nil {
-		q := v.quota
+		q := *v.quota
 		q.BillingDay = day
 		slot.Store(c.Variant(q))
 	}

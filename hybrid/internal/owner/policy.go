@@ -28,13 +28,14 @@ type Policy struct {
 	Transient    bool   // made for one request; no cell, allowance or grant may retain it
 	Overshoot    int64  // tokens of the allowances that the reserve does not cover
 	Since        int64  // when this policy replaced another on this node; 0 if it is the first
-	hadAllowance bool   // an earlier policy had allowances
-	parsed       bool   // it comes from a message or a record, not from a definition of this node
 
 	Interval time.Duration // see bucket.Rule.Interval
 	NameHash keytable.Hash // of Limit
 	gcra     bucket.GCRA
 	hasGCRA  bool
+
+	hadAllowance bool // an earlier policy had allowances
+	parsed       bool // it comes from a message or a record, not from a definition of this node
 }
 
 // NewPolicy returns the policy of one quota of a limit.
