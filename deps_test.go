@@ -19,7 +19,7 @@ const module = "github.com/jatah-io/jatah"
 
 // blocks are the building blocks that the parts of hybrid share.
 const blocks = "internal/budget internal/invariant internal/keytable internal/lazymap internal/roundtrip " +
-	"internal/wire hybrid/internal/index"
+	"internal/wire hybrid/internal/index hybrid/internal/varint"
 
 // engine is what a node is made of.
 const engine = "bucket ring cluster cluster/fanout hybrid hybrid/spec internal/errtext"
@@ -68,6 +68,7 @@ var layers = []struct{ pkg, may string }{
 	{"hybrid", blocks + " hybrid/internal/... hybrid/kv hybrid/spec bucket ring " +
 		"internal/costs internal/errtext internal/topk internal/words"},
 	{"hybrid/internal/index", ""},
+	{"hybrid/internal/varint", ""},
 	{"hybrid/internal/quota", "bucket hybrid/spec internal/wire"},
 	{"hybrid/internal/catalog", blocks + " bucket hybrid/spec hybrid/internal/quota"},
 	{"hybrid/internal/stats", "internal/budget internal/topk hybrid/internal/quota"},

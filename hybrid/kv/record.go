@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/hybrid/internal/varint"
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
@@ -30,8 +31,6 @@ const (
 	ms = int64(time.Millisecond)
 	// longest is a duration that can be added to a time.
 	longest = math.MaxInt64 / 2
-	// ageError bounds the error in the age of a record that was sent to another node.
-	ageError = 100 * ms
 )
 
 // A stored record is one byte with the tag and these flags, the version, the TTL in ms, and the data.
@@ -100,51 +99,27 @@ func (r *Record) encode(b []byte, now int64) []byte {
 // decode unpacks a stored record. Data then points into it. An expired or corrupt value does not exist.
 func (r *Record) decode(stored *replica.Record, now int64) {
 	head := stored.Data[0]
-	in := varints{rest: stored.Data[1:]}
-	*r = Record{Exists: true, Tag: head & tagMask, version: in.next()}
-	if ttl := in.next(); ttl >= 0 {
+	in := varint.Reader{Rest: stored.Data[1:]}
+	*r = Record{Exists: true, Tag: head & tagMask, version: in.Int()}
+	if ttl := in.Int(); ttl >= 0 {
 		updated := stored.Updated / ms
 		r.Expires = updated + min(ttl, math.MaxInt64-updated)
 	}
 	if head&flagLater != 0 {
-		in.skip(in.next())
+		in.SkipBytes()
 	}
-	r.Data = in.rest
+	r.Data = in.Rest
 	deleted := head&flagDeleted != 0
 	expired := now >= r.expiresAt(stored.Updated)
-	if in.corrupt || deleted || expired {
+	if in.Corrupt || deleted || expired {
 		r.Clear()
 	}
-}
-
-// varints reads the numbers at the start of a record.
-type varints struct {
-	rest    []byte
-	corrupt bool
-}
-
-func (in *varints) next() int64 {
-	n, size := binary.Varint(in.rest)
-	if size <= 0 {
-		in.corrupt = true
-		return 0
-	}
-	in.rest = in.rest[size:]
-	return n
-}
-
-func (in *varints) skip(n int64) {
-	if n < 0 || n > int64(len(in.rest)) {
-		in.corrupt = true
-		return
-	}
-	in.rest = in.rest[n:]
 }
 
 // Merge chooses between two records of one value. The last write wins, because values cannot be added like usage.
 func Merge(mine, theirs *replica.Record) *replica.Record {
 	ahead := theirs.Updated - mine.Updated
-	aboutTheSameAge := -ageError < ahead && ahead < ageError
+	aboutTheSameAge := -replica.AgeError < ahead && ahead < replica.AgeError
 	if aboutTheSameAge {
 		ahead = versionOf(theirs) - versionOf(mine)
 	}
@@ -155,6 +130,6 @@ func Merge(mine, theirs *replica.Record) *replica.Record {
 }
 
 func versionOf(stored *replica.Record) int64 {
-	in := varints{rest: stored.Data[1:]}
-	return in.next()
+	in := varint.Reader{Rest: stored.Data[1:]}
+	return in.Int()
 }

@@ -31,7 +31,7 @@ func (s *Server) ServeSync(now int64, in *wire.Reader) []byte {
 		switch {
 		case r.Policy == nil:
 			d = owner.Decision{Status: owner.Unsupported}
-		case !s.knowsClockOf(r.From):
+		case !s.Members.KnowsClockOf(r.From):
 			// The sync may have been held up by a network partition, and belong to a window that ended long ago.
 			d = owner.Decision{Status: owner.Retry}
 		default:
@@ -69,10 +69,6 @@ func (s *Server) localTime(process uint64, t, now int64) int64 {
 		return min(t, now)
 	}
 	return s.Members.Running(process).LocalTime(t, now)
-}
-
-func (s *Server) knowsClockOf(process uint64) bool {
-	return process == s.Members.Process() || s.Members.Running(process).ClockKnown()
 }
 
 // SendRecalls sends the recalls that are due. It takes no lock if there are none.

@@ -167,8 +167,7 @@ func Read(in *wire.Reader, reply *wire.Writer, m *membership.Members, now int64,
 	decide func(r *owner.Request, d *owner.Decision, sent int64)) {
 	head := in.Begin()
 	from := in.Uint()
-	peer := m.Running(from)
-	ageKnown := peer == m.Self || peer.ClockKnown()
+	ageKnown := m.KnowsClockOf(from)
 	sent := m.SentAt(from, in.Int(), now)
 	in.End(head)
 	replyHead := reply.Begin()

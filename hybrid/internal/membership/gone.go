@@ -42,6 +42,12 @@ func (m *Members) SentAt(process uint64, sent, now int64) int64 {
 	return cmp.Or(r.alive[process], r.gone[process]).LocalTime(sent, now)
 }
 
+// KnowsClockOf reports whether a process is this one, or a peer whose clock is known.
+func (m *Members) KnowsClockOf(process uint64) bool {
+	p := m.Running(process)
+	return p == m.Self || p.ClockKnown()
+}
+
 // LocalTime is like SentAt, but takes the sender's name. A record that looked more recent than it is would lose the
 // refill of the time for which it was delayed.
 func (m *Members) LocalTime(name string, sent, now int64) int64 {

@@ -3,6 +3,8 @@ package owner
 import (
 	"encoding/binary"
 	"slices"
+
+	"github.com/jatah-io/jatah/hybrid/internal/varint"
 )
 
 // The data of a record is a header of signed varints, followed by the rule's state or by the permits. The secrets, IDs
@@ -125,10 +127,10 @@ func (k *key) encodeReservations(b []byte) []byte {
 // decode decodes k.record. If the record is corrupt, it clears the key and returns false.
 // likely, if not nil, is the policy that the record probably has, which saves parsing it.
 func (k *key) decode(likely *Policy) (ok bool) {
-	in := headReader{rest: k.record.Data, updated: k.record.Updated}
+	in := headReader{Reader: varint.Reader{Rest: k.record.Data}, updated: k.record.Updated}
 	k.now = max(k.now, in.updated) // another goroutine may have read the clock later but locked first
-	if len(in.rest) > 0 && in.rest[0] == bareByte {
-		in.rest = in.rest[1:]
+	if len(in.Rest) > 0 && in.Rest[0] == bareByte {
+		in.Rest = in.Rest[1:]
 		k.fullAt, k.state.Updated = in.updated, in.updated
 	} else {
 		k.decodeHead(&in)
@@ -138,14 +140,14 @@ func (k *key) decode(likely *Policy) (ok bool) {
 		k.policy = parse(k.record.Rule)
 	}
 	switch {
-	case in.damaged || k.policy == nil:
+	case in.Corrupt || k.policy == nil:
 		k.clear()
 		return false
 	case k.policy.Permits:
-		whole := len(in.rest) - len(in.rest)%permitSize
-		k.permits = append(k.permits, in.rest[:whole]...)
+		whole := len(in.Rest) - len(in.Rest)%permitSize
+		k.permits = append(k.permits, in.Rest[:whole]...)
 	default:
-		k.state.Data = append(k.state.Data, in.rest...)
+		k.state.Data = append(k.state.Data, in.Rest...)
 	}
 	return true
 }
@@ -156,10 +158,10 @@ func (k *key) decodeHead(in *headReader) {
 	k.fullAt = in.time()
 	k.state.Updated = in.time()
 	for range versions {
-		v := version{epoch: uint32(in.number()), serial: uint64(in.number()), spent: in.number(),
+		v := version{epoch: uint32(in.Int()), serial: uint64(in.Int()), spent: in.Int(),
 			first: in.time(), at: in.time()}
 		if partial {
-			v.partial = uint64(in.number())
+			v.partial = uint64(in.Int())
 		}
 		k.versions = append(k.versions, v)
 	}
@@ -167,10 +169,10 @@ func (k *key) decodeHead(in *headReader) {
 		k.noGrantUntil = in.time()
 		k.overloadedUntil = in.time()
 	}
-	for i := int64(0); i < grants && !in.damaged; i++ {
-		g := grant{holder: uint64(in.number()), id: uint64(in.number()),
-			granted: in.number(), used: in.number(), returned: in.number(), recounted: in.number(),
-			ends: in.time(), state: grantState(in.number())}
+	for i := int64(0); i < grants && !in.Corrupt; i++ {
+		g := grant{holder: uint64(in.Int()), id: uint64(in.Int()),
+			granted: in.Int(), used: in.Int(), returned: in.Int(), recounted: in.Int(),
+			ends: in.time(), state: grantState(in.Int())}
 		if g.state == recalled {
 			g.recalledAt = in.time()
 		}
@@ -180,82 +182,53 @@ func (k *key) decodeHead(in *headReader) {
 
 // decodeTags reads what encodeTags wrote, and the lengths that follow.
 func (k *key) decodeTags(in *headReader) (lengths int64, partial bool) {
-	next := in.number()
+	next := in.Int()
 	if next == tagReserved {
 		k.decodeReservations(in)
-		next = in.number()
+		next = in.Int()
 	}
 	if next == tagPartial {
 		partial = true
-		next = in.number()
+		next = in.Int()
 	}
 	if next == tagReset {
 		k.resetAt = in.time()
-		next = in.number()
+		next = in.Int()
 	}
 	if next == tagReceipts {
-		k.idle = maxIdle - min(max(0, in.number()), maxIdle)
-		for n := in.number(); n > 0 && !in.damaged; n-- {
-			x := receipt{holder: uint64(in.number()), account: uint64(in.number()), total: in.number(), at: in.time()}
+		k.idle = maxIdle - min(max(0, in.Int()), maxIdle)
+		for n := in.Int(); n > 0 && !in.Corrupt; n-- {
+			x := receipt{holder: uint64(in.Int()), account: uint64(in.Int()), total: in.Int(), at: in.time()}
 			k.receipts = append(k.receipts, x)
 		}
-		next = in.number()
+		next = in.Int()
 	}
 	for next <= tagLater {
-		in.skip(in.number())
-		next = in.number()
+		in.SkipBytes()
+		next = in.Int()
 	}
 	return next, partial
 }
 
 func (k *key) decodeReservations(in *headReader) {
 	k.retainUntil = in.time()
-	for n := in.number(); n > 0 && !in.damaged; n-- {
-		k.secrets = append(k.secrets, secret{key: in.word(), issued: uint64(in.number())})
+	for n := in.Int(); n > 0 && !in.Corrupt; n-- {
+		k.secrets = append(k.secrets, secret{key: in.Word(), issued: uint64(in.Int())})
 	}
-	for n := in.number(); n > 0 && !in.damaged; n-- {
-		k.open = append(k.open, reservation{id: in.word(), signature: in.word(), estimate: max(0, in.number()),
+	for n := in.Int(); n > 0 && !in.Corrupt; n-- {
+		k.open = append(k.open, reservation{id: in.Word(), signature: in.Word(), estimate: max(0, in.Int()),
 			at: in.time(), until: in.time(), end: in.time()})
 	}
-	for n := in.number(); n > 0 && !in.damaged; n-- {
-		k.ended = append(k.ended, endedReservation{signature: in.word(), end: in.updated + int64(in.word())})
+	for n := in.Int(); n > 0 && !in.Corrupt; n-- {
+		k.ended = append(k.ended, endedReservation{signature: in.Word(), end: in.updated + int64(in.Word())})
 	}
-	in.damaged = in.damaged || !k.hasReservations()
+	in.Corrupt = in.Corrupt || !k.hasReservations()
 }
 
-// headReader reads the numbers of a header. A missing or malformed number reads as 0, and sets damaged.
+// headReader reads the numbers and the times of a header.
 type headReader struct {
-	rest    []byte
+	varint.Reader
 	updated int64 // see Record.Updated
-	damaged bool
 }
 
-func (in *headReader) number() int64 {
-	n, size := binary.Varint(in.rest)
-	if size <= 0 {
-		in.damaged = true
-		return 0
-	}
-	in.rest = in.rest[size:]
-	return n
-}
-
-func (in *headReader) skip(n int64) {
-	if n < 0 || n > int64(len(in.rest)) {
-		in.damaged = true
-		return
-	}
-	in.rest = in.rest[n:]
-}
-
-func (in *headReader) word() uint64 {
-	if len(in.rest) < 8 {
-		in.damaged = true
-		return 0
-	}
-	n := binary.LittleEndian.Uint64(in.rest)
-	in.rest = in.rest[8:]
-	return n
-}
-
-func (in *headReader) time() int64 { return in.updated + in.number() }
+func (in *headReader) time() int64 { return in.updated + in.Int() }

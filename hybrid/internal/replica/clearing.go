@@ -85,7 +85,7 @@ func (s *Store) putMark(p *Partition, mark *Record) {
 	}
 	if p.Has(mark.Key) || p.Has(budget.ThrottleTable) {
 		s.deleteIf(p, func(r *Record) bool {
-			return budget.ClearedWith(r.Table, r.Key) == mark.Key && covers(mark, r, ageError)
+			return budget.ClearedWith(r.Table, r.Key) == mark.Key && covers(mark, r, AgeError)
 		})
 	}
 	p.Put(mark, true)
@@ -103,7 +103,7 @@ func (s *Store) takeMarks(p *Partition, snap *Snapshot) {
 // clearedLater reports whether the space of an incoming record was cleared after the record's last change.
 func (p *Partition) clearedLater(r *Record) bool {
 	var mark Record
-	return p.markOf(budget.ClearedWith(r.Table, r.Key), &mark) && covers(&mark, r, -ageError)
+	return p.markOf(budget.ClearedWith(r.Table, r.Key), &mark) && covers(&mark, r, -AgeError)
 }
 
 // covers reports whether a record in a mark's space is older than the mark. A throttle has no generation, and counts as
@@ -113,5 +113,5 @@ func covers(mark, r *Record, throttleMargin int64) bool {
 		return r.Updated < mark.Updated+throttleMargin
 	}
 	// An owner that has lost the mark writes new values with an old generation, so check the age too.
-	return r.Rule < mark.Rule && r.Updated < mark.Updated+ageError
+	return r.Rule < mark.Rule && r.Updated < mark.Updated+AgeError
 }

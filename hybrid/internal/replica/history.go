@@ -16,8 +16,8 @@ import (
 const (
 	// maxSpans bounds a history. Each cluster adds a span, and so does each loss of the partition.
 	maxSpans = 16
-	// ageError bounds the error in the age of a record after its transfer to another node.
-	ageError = int64(100 * time.Millisecond)
+	// AgeError bounds the error in the age of a record after its transfer to another node.
+	AgeError = int64(100 * time.Millisecond)
 )
 
 // position is a point in the life of a partition in one cluster. A view gives a partition one owner, whose clock orders
@@ -93,7 +93,7 @@ func (h history) advance(cluster uint64, to position, until int64) {
 func (h history) seen(s span) (until int64, all bool) {
 	for _, t := range h {
 		if t.touches(s) && t.from <= s.from {
-			return min(s.until, t.until) - ageError, t.to.compare(s.to) >= 0
+			return min(s.until, t.until) - AgeError, t.to.compare(s.to) >= 0
 		}
 	}
 	// A full history has dropped its oldest spans, so anything older than those that remain counts as seen.
@@ -118,13 +118,13 @@ func (h history) knows(other history) func(*Record) bool {
 	for i, s := range other {
 		until, all := h.seen(s)
 		if all {
-			until = s.until + ageError
+			until = s.until + AgeError
 		}
 		seenUntil[i] = until
 	}
 	return func(r *Record) (known bool) {
 		for i, s := range other {
-			if r.Updated < s.since-ageError || r.Updated > s.until+ageError {
+			if r.Updated < s.since-AgeError || r.Updated > s.until+AgeError {
 				continue
 			}
 			if r.Updated > seenUntil[i] {
