@@ -111,8 +111,8 @@ type Engine struct {
 
 	limits    lazymap.Map[string, *Limit]
 	inline    catalog.Inline
-	serials   atomic.Uint64 // the last family.serial
 	defining  sync.Mutex
+	serials   uint64    // under defining: the last family.serial
 	removed   []removal // under defining
 	takingAll keyLocks
 	permits   *permit.Table[*Limit]
@@ -123,11 +123,11 @@ type Engine struct {
 	idle      idleState
 
 	lastTick int64 // only the tick uses it
+	followed int64 // membership.Routes.Since at the last followMembers; only the poller uses it
 
 	acceptedUnknown atomic.Bool // another node holds an allowance for a limit that is not defined here
 
-	restored   atomic.Bool  // a state file was read
-	followed   atomic.Int64 // membership.Routes.Since at the last followMembers
+	restored   atomic.Bool // a state file was read
 	maxMessage atomic.Int64
 	leaving    atomic.Bool
 	closedAt   atomic.Int64 // from then on no new request is decided

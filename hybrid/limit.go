@@ -131,7 +131,8 @@ func (l *Limit) mayHaveAllowances() bool {
 }
 
 func (e *Engine) newLimit(counts *stats.Limit) *Limit {
-	f := &family{e: e, serial: e.serials.Add(1), stats: counts}
+	e.serials++
+	f := &family{e: e, serial: e.serials, stats: counts}
 	l := handleOf(f.catalog.Init(catalogHost{f}))
 	l.root = l
 	l.grants.Count = l.countLocal

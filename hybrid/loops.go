@@ -42,12 +42,10 @@ type loops struct {
 	anchor     atomic.Int64 // the Unix time of epoch, plus the time for which the machine was suspended
 	clockStale atomic.Bool  // no loop looks for a suspension of the machine at present
 
-	bootMu sync.Mutex
-	boot   bootClock
-
 	tickNow, pollNow chan struct{}
 
-	mu      sync.Mutex // orders spawn and close
+	mu      sync.Mutex // guards boot, and orders spawn and close
+	boot    bootClock
 	ctx     context.Context
 	cancel  context.CancelFunc
 	running sync.WaitGroup
@@ -74,8 +72,8 @@ func (l *loops) now() int64 {
 
 // addSuspension advances the clock by the time for which the machine was suspended.
 func (l *loops) addSuspension() {
-	l.bootMu.Lock()
-	defer l.bootMu.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	l.anchor.Add(int64(l.boot.suspended()))
 }
 

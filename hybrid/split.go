@@ -41,7 +41,7 @@ func (l *Limit) splits(s *spec.Compiled) bool {
 // to call it again, or 0.
 func (e *Engine) followMembers(now int64) (next int64) {
 	since := e.members.Routes().Since
-	if e.followed.Load() == since {
+	if e.followed == since {
 		return 0
 	}
 	// A large definition takes long, and the poll must keep expiring timeouts meanwhile.
@@ -53,7 +53,7 @@ func (e *Engine) followMembers(now int64) (next int64) {
 	if e.inline.Busy() { // waiting would invert the lock order
 		return retryAt
 	}
-	e.followed.Store(since)
+	e.followed = since
 	for _, l := range lazymap.All(&e.limits) {
 		updateSplit(&l.variant)
 		l.catalog.Each(updateSplit)

@@ -37,7 +37,7 @@ type Entry struct {
 	table   *Table
 	cfg     *Config
 	id      uint64
-	dropped atomic.Bool
+	dropped bool // set by the tick under mu, so the tick itself may read it without
 
 	mu                sync.Mutex
 	granted, returned int64                          // running totals
@@ -149,7 +149,7 @@ func (e *Entry) Report(wantsMore bool, now int64) owner.GrantReport {
 	defer e.mu.Unlock()
 	e.flushStats()
 	c := owner.GrantReport{Granted: e.granted, Used: e.used(), Returned: e.returned, Counted: e.answered.used}
-	if wantsMore && !e.idle(now) && !e.dropped.Load() {
+	if wantsMore && !e.idle(now) && !e.dropped {
 		c.Want = 3 * (max(e.demand, e.peak) + e.cost)
 	}
 	if c.Want > 0 || !e.settled() {
@@ -209,7 +209,7 @@ func refillStep(policy *owner.Policy) float64 {
 
 // expired reports whether the grant must be returned now, before the owner writes it off.
 func (e *Entry) expired(now int64) bool {
-	return e.dropped.Load() || e.endsBeforeNextTick(e.renewedAt, now)
+	return e.dropped || e.endsBeforeNextTick(e.renewedAt, now)
 }
 
 // endsBeforeNextTick reports whether a grant that was requested at the time sent expires within a tick.
@@ -310,7 +310,7 @@ func (e *Entry) tick(now int64) bool {
 	finished := idle && nothingToReport
 	if finished || e.table.closed.Load() {
 		e.flushStats()
-		e.dropped.Store(true)
+		e.dropped = true
 		return false
 	}
 	if e.reporting {

@@ -163,13 +163,14 @@ func (c *Cache) Entries() []*Entry {
 
 // Tick returns grants that are idle or expired, and drops the entries of keys that have gone cold. It calls report for
 // each entry that has something to tell its owner. The caller must then call Entry.Reported once.
+// Call Tick from one goroutine at a time.
 func (c *Cache) Tick(now int64, report func(*Entry)) {
 	dropped := false
 	for _, e := range c.Entries() {
 		if e.tick(now) {
 			report(e)
 		}
-		dropped = dropped || e.dropped.Load()
+		dropped = dropped || e.dropped
 	}
 	if !dropped {
 		return
@@ -177,7 +178,7 @@ func (c *Cache) Tick(now int64, report func(*Entry)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.entries = slices.DeleteFunc(slices.Clone(c.entries), func(e *Entry) bool {
-		if !e.dropped.Load() {
+		if !e.dropped {
 			return false
 		}
 		e.table.index.Delete(hashOf(e.Key))
