@@ -9,26 +9,17 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/stats"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/costs"
+	"github.com/jatah-io/jatah/internal/errtext"
 )
 
 // InlineLimits is the reserved name under which statistics count all inline limits.
 const InlineLimits = "(inline)"
 
 // ErrTooManyInline means that the cache of inline limits and per-request quotas is full. It wraps ErrOverflow.
-var ErrTooManyInline error = tooManyInline{}
-
-type tooManyInline struct{}
-
-func (tooManyInline) Unwrap() error { return ErrOverflow }
-
-func (e tooManyInline) Error() string { return "jatah: " + e.Plain() }
-
-// Plain is for package errtext.
-func (tooManyInline) Plain() string {
-	return fmt.Sprintf("requests have brought %d different limits or quotas in the last minute, "+
-		"or as many as an 8th of max_memory holds; use fewer different quotas, or define limits under names",
-		catalog.MaxInline)
-}
+var ErrTooManyInline = errtext.In("jatah", fmt.Errorf(
+	"requests have brought %d different limits or quotas in the last minute, "+
+		"or as many as an 8th of max_memory holds; use fewer different quotas, or define limits under names%.0w",
+	catalog.MaxInline, ErrOverflow)) // the precision 0 leaves the text of ErrOverflow out
 
 // Wrapper returns the result of the wrap function of DefineInline or With. It is nil for any other handle.
 func (l *Limit) Wrapper() any { return l.wrapper }
@@ -84,12 +75,4 @@ func (e *Engine) InlineHandles() (limits []*Limit) {
 		limits = append(limits, handleOf(v))
 	}
 	return limits
-}
-
-// InlineSpecs returns the definitions of InlineHandles.
-func (e *Engine) InlineSpecs() (specs []spec.Spec) {
-	for _, l := range e.InlineHandles() {
-		specs = append(specs, l.Spec())
-	}
-	return specs
 }

@@ -50,7 +50,7 @@ func (e *Engine) evictForValues(fits func() bool, now int64) bool {
 		return true
 	}
 	e.overflow.lastAt.Store(now)
-	e.stats.Overflowed[OverflowDeny].Add(1)
+	e.overflow.counts[OverflowDeny].Add(1)
 	return false
 }
 
@@ -152,7 +152,7 @@ func (e *Engine) forgetThrottles(match func(key string) bool) {
 	if !ok || e.alone() {
 		return
 	}
-	e.allowances.DropKeys(ThrottleLimit, match)
+	e.allowances.Drop(ThrottleLimit, match)
 	for _, entry := range e.grants.Entries() {
 		if l.grants.Find(entry.Key) == entry && match(entry.Key) {
 			e.values.ForgetThrottle(entry.Key)

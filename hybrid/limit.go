@@ -136,7 +136,6 @@ func (e *Engine) newLimit(counts *stats.Limit) *Limit {
 	l := handleOf(f.catalog.Init(catalogHost{f}))
 	l.root = l
 	l.grants.Count = l.countLocal
-	l.grants.CountBlocked = l.countBlocked
 	return l
 }
 
@@ -273,7 +272,7 @@ func (e *Engine) Remove(name string) bool {
 	if !e.alone() {
 		e.split.Store.Drop(name, 0)
 		e.failover.Drop(name)
-		e.allowances.Drop(name)
+		e.allowances.Drop(name, func(string) bool { return true })
 		e.removed = append(e.removed, removal{name, e.Now()})
 	}
 	e.markActive()

@@ -204,7 +204,7 @@ var mutants = []mutant{
 	{"a report has one window", "internal/allowance/account.go",
 		" && now < a.windowEnd.Load()", "", scenario(".", "TestALateReportCountsInItsOwnWindow")},
 	{"usage of unknown age waits", "internal/allowance/server.go",
-		"!s.knowsClockOf(r.From)", "false",
+		"!s.Members.KnowsClockOf(r.From)", "false",
 		scenario(".", "TestUsageDelayedByANetworkPartitionKeepsItsTime")},
 
 	// Overrides.

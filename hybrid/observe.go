@@ -18,8 +18,8 @@ import (
 // Every decision reaches the statistics through this file, in one of two ways:
 //
 //   - request.count counts a decision of the slow path at once.
-//   - A lock-free decision is counted in its cell, allowance or grant, which the tick flushes to definition.Count,
-//     Limit.countLocal or Limit.countBlocked.
+//   - A lock-free decision is counted in its cell, allowance or grant, which the tick flushes to definition.Count
+//     or Limit.countLocal.
 //
 // Dry run is applied here too, because a denial must be counted before it is turned into an admission.
 
@@ -100,18 +100,14 @@ func (def *definition) Count(key string, allowed, tokens, denied int64) {
 	def.recordDenials(key, denied, stats.ByQuota)
 }
 
-// countLocal adds the decisions that a grant or a cached denial has made for one key.
-func (l *Limit) countLocal(policy *owner.Policy, key string, allowed, tokens, denied int64) {
-	l.stats.Add(int(SourceLocal), key, allowed, tokens, denied)
-	if denied > 0 {
-		cmp.Or(handleOf(l.catalog.Find(policy.Quota)), l).def.Load().recordDenials(key, denied, stats.ByQuota)
+// countLocal adds the decisions that a grant, a cached denial or a block has made for one key.
+func (l *Limit) countLocal(policy *owner.Policy, key string, allowed, tokens, denied, blocked int64) {
+	l.stats.Add(int(SourceLocal), key, allowed, tokens, denied+blocked)
+	if denied+blocked > 0 {
+		def := cmp.Or(handleOf(l.catalog.Find(policy.Quota)), l).def.Load()
+		def.recordDenials(key, denied, stats.ByQuota)
+		def.recordDenials(key, blocked, stats.ByBlock)
 	}
-}
-
-// countBlocked adds the lock-free denials of a blocked key.
-func (l *Limit) countBlocked(policy *owner.Policy, key string, denied int64) {
-	l.stats.Add(int(SourceLocal), key, 0, 0, denied)
-	cmp.Or(handleOf(l.catalog.Find(policy.Quota)), l).def.Load().recordDenials(key, denied, stats.ByBlock)
 }
 
 // recordDenials adds n denials of a key to the history.

@@ -19,11 +19,9 @@ type Overflow uint8
 const (
 	OverflowDeny  Overflow = iota // denied with ErrOverflow
 	OverflowAllow                 // admitted without being counted
-	numOverflows
-)
 
-// Overflows is the number of policies, for arrays indexed by Overflow.
-const Overflows = int(numOverflows)
+	Overflows int = iota // the number of policies, for arrays indexed by Overflow
+)
 
 var overflows = spec.Enum[Overflow]{Kind: "overflow", Names: []string{OverflowDeny: "deny", OverflowAllow: "allow"}}
 
@@ -44,9 +42,10 @@ type overflowState struct {
 	// separately, so that they cannot delay enforced limits.
 	retryAt, dryRunRetryAt atomic.Int64
 
-	lastAt        atomic.Int64 // when a key last overflowed; 0: not recently
-	hadDryRun     atomic.Bool  // a limit was defined in dry run
-	dryRunDropped atomic.Bool  // since the last warning
+	counts        [Overflows]atomic.Uint64 // see Memory.Overflowed
+	lastAt        atomic.Int64             // when a key last overflowed; 0: not recently
+	hadDryRun     atomic.Bool              // a limit was defined in dry run
+	dryRunDropped atomic.Bool              // since the last warning
 
 	// Used only by the tick.
 	logged      bool // the current overflow has been logged
@@ -117,8 +116,8 @@ func (e *Engine) evictUntil(dryRun bool, store func() bool) bool {
 // enforced limit, it sacrifices the keys of dry runs before it gives up.
 func (e *Engine) evict(dryRun bool, now int64) (found bool, next int64) {
 	e.failover.Evict(now, evictPerSearch)
-	owned, ownedDue := e.owner.Store.Evict(now, evictPerSearch)
-	split, splitDue := e.split.Store.Evict(now, evictPerSearch)
+	owned, ownedDue := e.owner.Store.Evict(now, now, evictPerSearch, 1)
+	split, splitDue := e.split.Store.Evict(now, now, evictPerSearch, 1)
 	found = owned+split > 0
 	if !found && !dryRun {
 		found = e.dropDryRuns()
@@ -158,8 +157,8 @@ func (e *Engine) tickMemory(now int64) {
 
 // evictFull evicts keys that have been full for keepFull. It visits all partitions in the given number of calls.
 func (e *Engine) evictFull(now int64, calls int) {
-	e.owner.Store.EvictSome(now, now-keepFull, evictPerTick, calls)
-	e.split.Store.EvictSome(now, now-keepFull, evictPerTick, calls)
+	e.owner.Store.Evict(now, now-keepFull, evictPerTick, calls)
+	e.split.Store.Evict(now, now-keepFull, evictPerTick, calls)
 }
 
 const (
@@ -229,7 +228,7 @@ func (e *Engine) Memory() Memory {
 		m.Parts[p.String()] = b.Part(p)
 	}
 	for i := range m.Overflowed {
-		m.Overflowed[i] = e.stats.Overflowed[i].Load()
+		m.Overflowed[i] = e.overflow.counts[i].Load()
 	}
 	return m
 }

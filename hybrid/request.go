@@ -406,7 +406,7 @@ func (r *request) overflow(now int64) {
 	if r.Force || r.Op.Has(owner.NeedsRecord) {
 		choice = OverflowDeny
 	}
-	e.stats.Overflowed[choice].Add(1)
+	e.overflow.counts[choice].Add(1)
 	e.overflow.lastAt.Store(now)
 	r.answer.Status = owner.Retry // no longer Full, so that the overflow is handled only once
 	if choice == OverflowAllow {

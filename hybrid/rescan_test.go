@@ -53,12 +53,13 @@ func withManyRules(t *testing.T) *simNode {
 func TestRulesThatMustBeParsedAreSweptInSteps(t *testing.T) {
 	e := withManyRules(t).e
 	later := e.Now() + int64(2*time.Hour)
-	gone, _ := e.owner.Store.Evict(later, 10*manyRules)
+	gone, _ := e.owner.Store.Evict(later, later, 10*manyRules, 1)
 	if gone == manyRules {
 		t.Errorf("one sweep has parsed at least %d rules", manyRules-cachedRules)
 	}
 	for i := range int64(10) {
-		more, _ := e.owner.Store.Evict(later+(i+1)*int64(time.Second), 10*manyRules)
+		now := later + (i+1)*int64(time.Second)
+		more, _ := e.owner.Store.Evict(now, now, 10*manyRules, 1)
 		gone += more
 	}
 	if gone != manyRules {

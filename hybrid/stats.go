@@ -10,11 +10,8 @@ import (
 	"github.com/jatah-io/jatah/internal/words"
 )
 
-// These fail to compile if an enum outgrows its array in package stats.
-const (
-	_ = uint(stats.Sources - Sources)
-	_ = uint(stats.Overflows - Overflows)
-)
+// This fails to compile if Source outgrows the arrays of package stats.
+const _ = uint(stats.Sources - Sources)
 
 type (
 	// Histogram is a distribution of durations.

@@ -60,8 +60,11 @@ func (n *Node) Doctor(ctx context.Context) (Diagnosis, error) {
 	}
 	wg.Wait()
 	w := review{asker: n.parts.Name, info: n.Info(), expect: n.parts.Expect,
-		specs: append(n.parts.Engine.Specs(), n.parts.Engine.InlineSpecs()...), waited: map[string]uint64{},
+		specs: n.parts.Engine.Specs(), waited: map[string]uint64{},
 		reports: map[string]*checkup{}, missing: map[string]error{}}
+	for _, l := range n.parts.Engine.InlineHandles() {
+		w.specs = append(w.specs, l.Spec())
+	}
 	for _, l := range n.parts.Engine.Stats().Limits {
 		w.waited[l.Name] = l.Waited
 	}

@@ -78,7 +78,7 @@ func (v *Values) halfFull(partition int) bool {
 func (v *Values) ThrottleFits(partition, bytes int, now int64) bool {
 	fits := v.fits(partition, 1, bytes)
 	if !fits {
-		v.throttlesFullAt.Store(now)
+		v.throttlesFullUntil.Store(now + throttlesFullFor)
 	}
 	return fits
 }
@@ -88,7 +88,4 @@ const throttlesFullFor = int64(10 * time.Second)
 
 // ThrottlesFull reports whether a new key of a throttle recently did not fit. The owner must then give no allowance
 // for throttles, because it could not store the usage.
-func (v *Values) ThrottlesFull(now int64) bool {
-	at := v.throttlesFullAt.Load()
-	return at != 0 && now < at+throttlesFullFor
-}
+func (v *Values) ThrottlesFull(now int64) bool { return now < v.throttlesFullUntil.Load() }

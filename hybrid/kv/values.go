@@ -71,8 +71,8 @@ type Values struct {
 	save     atomic.Pointer[func() error] // nil without a state file
 	servedAt int64                        // when Serve was called
 
-	backupGroups    atomic.Pointer[[]*backupGroup] // by partition; nil before the first membership view
-	throttlesFullAt atomic.Int64                   // when a new key of a throttle last did not fit
+	backupGroups       atomic.Pointer[[]*backupGroup] // by partition; nil before the first membership view
+	throttlesFullUntil atomic.Int64                   // see ThrottlesFull
 }
 
 // Init connects v to the engine. Only the engine calls it.

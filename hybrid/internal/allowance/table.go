@@ -285,11 +285,8 @@ func (t *Table) Forget(r *owner.Request) {
 	}
 }
 
-// Drop discards the accounts of a limit.
-func (t *Table) Drop(limit string) { t.DropKeys(limit, func(string) bool { return true }) }
-
-// DropKeys discards the accounts of a limit whose keys match.
-func (t *Table) DropKeys(limit string, match func(key string) bool) {
+// Drop discards the accounts of a limit whose keys match.
+func (t *Table) Drop(limit string, match func(key string) bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for a := range t.accounts {

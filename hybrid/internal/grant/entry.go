@@ -276,7 +276,7 @@ func (e *Entry) FlushStats() {
 func (e *Entry) flushStats() {
 	if e.blocked.Load() != 0 {
 		e.demand++ // the key is in use, but needs no tokens
-		e.table.CountBlocked(e.Policy(), e.Key, e.blocked.Swap(0))
+		e.table.Count(e.Policy(), e.Key, 0, 0, 0, e.blocked.Swap(0))
 	}
 	if e.word.Load()&maxTakes == 0 && e.denied.Load() == 0 {
 		return
@@ -288,7 +288,7 @@ func (e *Entry) flushStats() {
 	tokens := used - e.counted
 	e.counted += tokens
 	e.demand += tokens + min(denied*e.cost, owner.MaxGrant)
-	e.table.Count(e.Policy(), e.Key, takes, tokens, denied)
+	e.table.Count(e.Policy(), e.Key, takes, tokens, denied, 0)
 }
 
 // tick returns an idle grant, marks a finished entry as dropped, and reports whether a report is due.

@@ -28,7 +28,7 @@ func newHotKey(t *testing.T) *hotKey {
 		t.Fatal(err)
 	}
 	k := &hotKey{cache: NewCache(Config{Tick: tick, TTL: 5 * tick, Budget: budget.New(0, 0)})}
-	k.Entry = k.cache.Add(&Table{Count: func(_ *owner.Policy, _ string, allowed, tokens, denied int64) {
+	k.Entry = k.cache.Add(&Table{Count: func(_ *owner.Policy, _ string, allowed, tokens, denied, _ int64) {
 		k.allowed, k.tokens, k.denied = k.allowed+allowed, k.tokens+tokens, k.denied+denied
 	}}, "k", start)
 	k.Missed(new(owner.NewPolicy("api", quota.Quota{}, rule)), 1, start)

@@ -12,7 +12,7 @@
 // # Locking
 //
 // [Table.Find], [Entry.Spend] and [Entry.CachedDenial] take no lock. Cache.mu is a leaf lock, and is never held
-// together with Entry.mu. The callbacks of a Table run under Entry.mu, and acquire the locks of the statistics.
+// together with Entry.mu. Table.Count runs under Entry.mu, and acquires the locks of the statistics.
 //
 // All times are nanoseconds on this node's clock.
 package grant
@@ -58,10 +58,8 @@ func NewCache(cfg Config) *Cache { return &Cache{cfg: cfg} }
 
 // Table indexes the entries of one limit. It is safe for concurrent use.
 type Table struct {
-	// Count receives the lock-free decisions of a key, within a tick.
-	Count func(policy *owner.Policy, key string, allowed, tokens, denied int64)
-	// CountBlocked does the same for the denials counted by Entry.CountBlocked.
-	CountBlocked func(policy *owner.Policy, key string, denied int64)
+	// Count receives the lock-free decisions of a key, within a tick. denied does not include blocked.
+	Count func(policy *owner.Policy, key string, allowed, tokens, denied, blocked int64)
 
 	index  index.Index[Entry] // writes are guarded by Cache.mu
 	closed atomic.Bool

@@ -79,14 +79,9 @@ func (c *Cell) hasKey(key string) bool {
 
 // cells are the cells of one owner.
 type cells struct {
-	byPartition []index.Index[Cell] // written under the lock of the partition
-	open        atomic.Int32
-	saturatedAt atomic.Int64 // when manyCells were last open, or 0
-}
-
-func (c *cells) saturated(now int64) bool {
-	at := c.saturatedAt.Load()
-	return at != 0 && now < at+recentUse
+	byPartition    []index.Index[Cell] // written under the lock of the partition
+	open           atomic.Int32
+	saturatedUntil atomic.Int64 // see manyCells
 }
 
 func cellSize(key string) int64 {
@@ -248,7 +243,7 @@ func (o *Owner) updateCell(c *Cell, k *key, r *Request, d *Decision) {
 // worthCell reports whether a key is in recent use, after a take with the decision d.
 func (o *Owner) worthCell(k *key, d *Decision) bool {
 	sinceUse := k.now - k.record.Updated
-	if o.cells.saturated(k.now) {
+	if k.now < o.cells.saturatedUntil.Load() {
 		return sinceUse < hotUse
 	}
 	return sinceUse < recentUse || d.Status == Denied // a denial does not update the record
@@ -309,7 +304,7 @@ func (o *Owner) openCell(k *key, r *Request) {
 	}
 	all.Put(c.hash, c)
 	if open := o.cells.open.Add(1); open >= manyCells {
-		o.cells.saturatedAt.Store(k.now)
+		o.cells.saturatedUntil.Store(k.now + recentUse)
 	}
 }
 
@@ -330,7 +325,7 @@ func (o *Owner) Flush(p *replica.Partition) {
 
 // Fold writes all cells to their records and to the statistics, and closes the cells that no longer pay off.
 func (o *Owner) Fold(now int64) {
-	saturated := o.cells.saturated(now)
+	saturated := now < o.cells.saturatedUntil.Load()
 	for i := range o.cells.byPartition {
 		all := &o.cells.byPartition[i]
 		if all.Empty() {

@@ -336,12 +336,12 @@ func TestReservationsCountAgainstTheMemory(t *testing.T) {
 		t.Errorf("%d reservations fit into %d bytes", n, most)
 	}
 	k.pass(time.Hour + LateCommit)
-	k.o.Store.Evict(k.now, 100)
+	k.o.Store.Evict(k.now, k.now, 100, 1)
 	if d := k.settle(first, 1); d.Status != OK || d.Duplicate {
 		t.Errorf("a late commit with full memory, after an eviction: %+v", d)
 	}
 	k.pass(2 * time.Minute)
-	k.o.Store.Evict(k.now, 100)
+	k.o.Store.Evict(k.now, k.now, 100, 1)
 	if k.record() != nil || b.Keys() != 0 {
 		t.Error("the record outlives its reservations")
 	}

@@ -254,19 +254,14 @@ func (s *Store) each(f func(p *Partition)) {
 	}
 }
 
-// Evict drops expired records, and stops after examining about maxRecords. due is the next expiry in the partitions
-// that it has visited, and is later than now.
-func (s *Store) Evict(now int64, maxRecords int) (evicted int, due int64) {
-	return s.EvictSome(now, now, maxRecords, 1)
-}
-
 // maxCostly bounds the costly records that one eviction checks. A client can make all of them expire at once in one
 // partition, which must not stall the tick.
 const maxCostly = 1000
 
-// EvictSome is Evict for the next few partitions, so that the given number of calls covers all of them. It drops only
-// records that had expired by the time before.
-func (s *Store) EvictSome(now, before int64, maxRecords, calls int) (evicted int, due int64) {
+// Evict drops the records that had expired by the time before. It visits the next few partitions, so that the given
+// number of calls covers all of them, and stops after examining about maxRecords. due is the next expiry in those
+// partitions.
+func (s *Store) Evict(now, before int64, maxRecords, calls int) (evicted int, due int64) {
 	partitions := (len(s.parts) + calls - 1) / calls // rounded up
 	due = math.MaxInt64
 	costly := 0

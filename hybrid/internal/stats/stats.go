@@ -17,18 +17,14 @@ import (
 	"github.com/jatah-io/jatah/internal/topk"
 )
 
-// The sizes of the arrays that are indexed by a hybrid.Source and by a hybrid.Overflow.
-const (
-	Sources   = 5
-	Overflows = 2
-)
+// Sources is the size of the arrays that are indexed by a hybrid.Source.
+const Sources = 5
 
 // Node has the statistics of an engine that belong to no single limit. hybrid.Stats documents the counters.
 type Node struct {
 	Forwarded, TimedOut, Unresponsive, Canceled, Unavailable, Fallbacks atomic.Uint64 // requests
 	Unsent, Malformed, Stale                                            atomic.Uint64 // messages
 	Pauses, Panics                                                      atomic.Uint64
-	Overflowed                                                          [Overflows]atomic.Uint64
 
 	ForwardLatency, Ticks Durations
 	LastTick              atomic.Int64 // its duration in ns
