@@ -149,7 +149,8 @@ func (l *Limiter) Peek(ctx context.Context, key string) (State, error) {
 	if err := hybrid.CheckKey(key); err != nil {
 		return State{Limit: l.limit.Current().Name, Key: key}, err
 	}
-	return l.limit.Peek(ctx, key)
+	state, _, err := l.limit.Peek(ctx, key)
+	return state, err
 }
 
 // Refund gives n tokens back to a key and its parents, never above the burst, and leaves the key's plan as it is. An

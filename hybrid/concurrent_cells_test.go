@@ -39,7 +39,7 @@ func TestConcurrentCellsAddUp(t *testing.T) {
 							l.Refund(ctx, "k", 2)
 						}
 					case 20:
-						_, _ = l.Peek(ctx, "k")
+						_, _, _ = l.Peek(ctx, "k")
 					case 40:
 						l.e.Stats()
 					}

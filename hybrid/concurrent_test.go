@@ -113,7 +113,7 @@ func mixedTake(t *testing.T, l *Limit, i int) bool {
 			l.Refund(ctx, "k", 2)
 		}
 	case 60:
-		_, _ = l.Peek(ctx, "k")
+		_, _, _ = l.Peek(ctx, "k")
 		l.e.Snapshot(time.Now())
 		l.e.Stats()
 	case 10, 30, 50:

@@ -57,11 +57,6 @@ func (s *forwardedRequest) reached(p phase) bool {
 	return s.phase >= p
 }
 
-func (s *forwardedRequest) asPending() *Pending {
-	s.pending.single = s
-	return &s.pending
-}
-
 // forward sends a copy of r to its owner. It returns nil if no owner is available.
 func (r *request) forward(now int64, then func(*request)) *forwardedRequest {
 	e := r.limit.e

@@ -32,14 +32,6 @@ func (def *definition) check(op owner.Op) error {
 	return nil
 }
 
-// overflowError returns the error for an operation that needs more memory than its owner has.
-func overflowError(op owner.Op) error {
-	if op == owner.Reserve {
-		return errReservationsFull
-	}
-	return ErrOverflow
-}
-
 // releaseLate corrects the owner's list of reservations or permits after an answer that came too late for its caller.
 func (s *forwardedRequest) releaseLate(d *owner.Decision, now int64) {
 	next := s.Request
@@ -94,14 +86,9 @@ func (l *Limit) Reset(ctx context.Context, key string) error {
 	return r.result.Err
 }
 
-// Peek returns the state of a key at its owner. With ErrUnreachable, it returns the last state that this node knows.
-func (l *Limit) Peek(ctx context.Context, key string) (State, error) {
-	state, _, err := l.PeekQuota(ctx, key)
-	return state, err
-}
-
-// PeekQuota is like Peek, and also returns the quota of the key's last take.
-func (l *Limit) PeekQuota(ctx context.Context, key string) (State, Quota, error) {
+// Peek returns the state of a key at its owner, and the quota of the key's last take. With ErrUnreachable, it returns
+// the last state that this node knows.
+func (l *Limit) Peek(ctx context.Context, key string) (State, Quota, error) {
 	r := l.do(ctx, owner.Request{Op: owner.Peek, Key: key})
 	return r.state(key), r.answer.Quota, r.result.Err
 }

@@ -18,7 +18,7 @@ func TestAPermitIsRenewedAndReleasedAtAnyNode(t *testing.T) {
 			issuer, u := w.nodes[i/3].user("k"), w.nodes[i%3].user("k")
 			held := func(want int) {
 				t.Helper()
-				st, _ := issuer.l.Peek(issuer.ctx(), "k")
+				st, _, _ := issuer.l.Peek(issuer.ctx(), "k")
 				issued := issuer.e.Stats().Limits[0].Permits
 				u.check(int(st.Held) == want && issued == want, "%s has issued %d: %+v", issuer.name, issued, st)
 			}

@@ -409,9 +409,12 @@ func (r *request) overflow(now int64) {
 	e.overflow.counts[choice].Add(1)
 	e.overflow.lastAt.Store(now)
 	r.answer.Status = owner.Retry // no longer Full, so that the overflow is handled only once
-	if choice == OverflowAllow {
+	switch {
+	case choice == OverflowAllow:
 		r.result = Decision{OK: true, Mode: r.def.spec.Mode, Source: SourceAllow, MaxExcess: r.def.Overshoot}
-	} else {
-		r.fail(overflowError(r.Op))
+	case r.Op == owner.Reserve:
+		r.fail(errReservationsFull)
+	default:
+		r.fail(ErrOverflow)
 	}
 }

@@ -425,7 +425,7 @@ func (c *client) peek(k *simKey) {
 		if c.oneIn(2) {
 			return n.handle(k).Take(ctx, k.name, 0)
 		}
-		_, err := n.handle(k).Peek(ctx, k.name)
+		_, _, err := n.handle(k).Peek(ctx, k.name)
 		return Decision{Err: err}
 	})
 }

@@ -63,7 +63,8 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 	// 2. Under a parent, all limits of the chain are charged, or none. That is a take-all.
 	if l.hasParent() {
 		all := l.e.BeginAll(ctx, []Take{{Limit: l, Key: key, Cost: cost}})
-		return all.asPending()
+		all.pending.chain = all
+		return &all.pending
 	}
 
 	// 3. Find the key's quota and its partition. The partition determines the owner.
@@ -118,7 +119,8 @@ func (l *Limit) Begin(ctx context.Context, d *Decision, key string, cost int64, 
 	r.Hash, r.Partition = hash, partition
 	if r.initPlaced(def, key, owner.Take, cost) {
 		if sent := r.start(now, nil); sent != nil {
-			return sent.asPending()
+			sent.pending.single = sent
+			return &sent.pending
 		}
 	} else if r.result.Blocked {
 		r.noteMiss(hotLocal, now) // a flood makes the key hot, for denyBlocked
@@ -146,16 +148,9 @@ func (l *Limit) Finish(ctx context.Context, p *Pending) (d Decision) {
 	return d
 }
 
-// HasReceipts reports whether the take also charges parents. Such a take is pending even if nothing is forwarded.
-func (p *Pending) HasReceipts() bool { return p.chain != nil }
-
-// Receipts returns what an allowed take has charged to each limit, after Finish. It is nil without a parent.
-func (p *Pending) Receipts() []Receipt {
-	if p.chain == nil {
-		return nil
-	}
-	return p.chain.Receipts(0)
-}
+// Chain returns the take-all of a take that also charges parents, or nil. Such a take is pending even if nothing
+// is forwarded.
+func (p *Pending) Chain() *All { return p.chain }
 
 // takeFromEscrow decides a take from the allowance or a grant, if it can. Only opening an account takes a lock.
 func (def *definition) takeFromEscrow(d *Decision, key string, hash uint64, partition int, cost, now int64) bool {

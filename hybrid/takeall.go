@@ -54,11 +54,6 @@ type All struct {
 	pending     Pending
 }
 
-func (x *All) asPending() *Pending {
-	x.pending.chain = x
-	return &x.pending
-}
-
 // The states of an All. It leaves running at most once, by compare-and-swap, so the last step and a caller who cancels
 // agree on whether the tokens are kept. A denied take-all stays in running.
 const (

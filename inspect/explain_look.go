@@ -100,7 +100,7 @@ func (k *look) findOverrides(n *Node, l *hybrid.Limit) {
 // peek asks the owner of the key. A key in use has its plan in its record. A full key has no record, so the plan of
 // its last refusal is the best that is known.
 func (k *look) peek(ctx context.Context, l *hybrid.Limit) {
-	state, quota, err := l.PeekQuota(ctx, k.Key)
+	state, quota, err := l.Peek(ctx, k.Key)
 	k.Silent = err != nil
 	hasRecord := !k.Silent && state.ResetAfter > 0
 	k.InUse = k.InUse || hasRecord
@@ -114,7 +114,7 @@ func (k *look) peek(ctx context.Context, l *hybrid.Limit) {
 		k.planIsOld = k.Source != FromLimit
 	}
 	if k.planIsOld && !k.Silent {
-		state, err = l.Peek(ctx, k.Key)
+		state, _, err = l.Peek(ctx, k.Key)
 		k.Silent = err != nil
 	}
 	amounts := l.For(k.Key).Current()
@@ -177,7 +177,7 @@ func (k *look) peekAtParents(ctx context.Context, l *hybrid.Limit) {
 		if l.Current().DryRun {
 			continue
 		}
-		state, err := l.Peek(ctx, name)
+		state, _, err := l.Peek(ctx, name)
 		wait := l.BlockedFor(name)
 		switch {
 		case errors.Is(err, hybrid.ErrClosed): // the parent was removed

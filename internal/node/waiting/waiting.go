@@ -146,12 +146,12 @@ func (qs *Queues) Admit(ctx context.Context, key string, cost int64, chain *[]hy
 func (qs *Queues) begin(ctx context.Context, key string, cost int64,
 	chain *[]hybrid.Receipt) (d hybrid.Decision, p *hybrid.Pending) {
 	p = qs.limit.Begin(ctx, &d, key, cost, hybrid.Plain)
-	if p == nil || !p.HasReceipts() {
+	if p == nil || p.Chain() == nil {
 		return d, p
 	}
 	d = qs.limit.Finish(ctx, p)
 	if d.Delay > 0 {
-		*chain = p.Receipts()
+		*chain = p.Chain().Receipts(0)
 	}
 	return d, nil
 }
