@@ -23,9 +23,8 @@ type (
 	DenialGap = stats.Gap
 )
 
-// The values of Denials.Cause.
+// The values of Denials.Cause, other than the usual one: the key had too few tokens.
 const (
-	DeniedByQuota    = stats.ByQuota
 	DeniedByCost     = stats.ByCost
 	DeniedByParent   = stats.ByParent
 	DeniedByFallback = stats.ByFallback

@@ -62,13 +62,9 @@ const (
 	canceled
 )
 
-// TakeAll decides several requests together: either all are charged or none, even if their keys have different owners.
-// The parents of each limit are included. It waits like [Limit.Take], for all owners concurrently.
-func (e *Engine) TakeAll(ctx context.Context, takes []Take) AllDecision {
-	return e.BeginAll(ctx, takes).Finish(ctx)
-}
-
-// BeginAll starts a TakeAll. The costs of takes with the same limit and key are added up.
+// BeginAll starts to decide several requests together: either all are charged or none, even if their keys have
+// different owners. The parents of each limit are included, and the costs of takes with the same limit and key are
+// added up. [All.Finish] waits like [Limit.Take], for all owners concurrently.
 func (e *Engine) BeginAll(ctx context.Context, takes []Take) *All {
 	x := e.newAll(owner.Take, takes)
 	deadline := e.deadlineOf(ctx)
