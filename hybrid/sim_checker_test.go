@@ -245,6 +245,9 @@ func (s *simulation) overAdmission(k *simKey, rule *bucket.Rule) (*operation, fl
 		case op.kind == opTake && (op.unanswered || len(op.keys) > 1) && rule.Linear():
 			// It may have been refunded: "denied take-alls and takes whose answer came too late". A bucket refills meanwhile.
 			entries = append(entries, change(e.from, e.from, e.tokens), change(e.from, s.effectiveBy(op), -e.tokens))
+		case op.kind == opTake && op.unanswered && k.limit.Algorithm == FixedWindow:
+			// "Within a round trip of a window's end, a refund may count in the next window."
+			entries = append(entries, change(e.from, e.from, e.tokens), change(e.from, e.until+tick/2, -e.tokens))
 		case op.kind == opRefund: // "Refunds return in full, capped at the burst"
 			entries = append(entries, change(e.from, s.effectiveBy(op), -e.tokens))
 		case op.kind == opCharge && (k.limit.Mode == Split || k.limit.Algorithm == AnchoredWindow):
