@@ -100,7 +100,10 @@ func (k *key) applyReport(r *Request) *grant {
 	k.changed = k.changed || g.unsettled() > 0
 	if g.state == writtenOff { // the whole rest was charged, so refund what the holder has not used
 		counted := min(used, g.unsettled())
-		k.refund(g.unsettled()-counted, taken(k.now, g.ends, 0))
+		// What has refilled since must not return a second time: the bucket may have been full in between.
+		rule := k.policy.Rule
+		stillCharged := rule.Limit() - rule.Remaining(rule.Charge(bucket.State{}, g.ends, g.unsettled()), k.now)
+		k.refund(min(g.unsettled()-counted, stillCharged), taken(k.now, g.ends, 0))
 		used -= counted
 		g.state = recalled
 		g.recalledAt = k.now

@@ -33,6 +33,8 @@ func TestGrantLifecycle(t *testing.T) {
 		"the holder dies": {
 			{740 * ms, peek, OK, 0, 90, 0}, {20 * ms, peek, OK, 10, 90, 0}, {1000 * ms, peek, OK, 0, 100, 0}},
 		"the holder comes back": {{760 * ms, report(3, 7), OK, 3, 97, 0}, {0, report(3, 7), OK, 3, 97, 0}},
+		"the holder comes back after its grant has refilled": {
+			{2000 * ms, costly, OK, 95, 5, 0}, {0, report(0, 10), OK, 95, 5, 0}},
 		"a report names a grant that was lost": {
 			{0, Request{Op: Report, From: 3, Grant: GrantReport{ID: 1, Granted: 9, Used: 5, Counted: 3}}, OK, 2, 84, 0}},
 		"a lost owner has granted and counted more": {
