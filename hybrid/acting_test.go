@@ -70,16 +70,16 @@ func TestANewBackupDoesNotActAsOwner(t *testing.T) {
 	}
 }
 
-// A node has flooded the owner of an exhausted key, which had died. The record has changed since, but only by a charge.
+// A node has flooded an owner that had died. The record has changed since, but only at the new owner.
 func TestTakesThatADeadOwnerNeverSawAreNotReturned(t *testing.T) {
 	w := quiet(t, 5, 0, slow(100))
 	o, backup, _ := w.roles("k")
-	o.charge("k", 100)
+	o.charge("k", 50)
 	w.sleep(2 * tick)
 	unanswered := owner.Unanswered{Tokens: 100, Since: backup.e.Now()}
 	o.kill()
 	w.sleep(sec)
-	backup.charge("k", 1)
+	backup.charge("k", 50)
 
 	var r request
 	r.init(backup.limit, "k", owner.Take, 1)

@@ -64,7 +64,7 @@ func (o *Owner) Look(now int64, r Request) (d Decision, at int64) {
 // complete reports whether this node has the partition's records.
 //
 // The record may have counted this very request, if the owner's answer was lost. So the request's unanswered tokens
-// are returned, but no more than the owners that were active since then have spent.
+// are returned, but no more than other owners that were active since then have spent.
 func (o *Owner) State(now int64, r Request) (s bucket.State, complete bool) {
 	p, decides := o.Store.Lock(r.Partition, now)
 	defer p.Unlock()
@@ -77,7 +77,7 @@ func (o *Owner) State(now int64, r Request) (s bucket.State, complete bool) {
 	}
 	var spent int64
 	for _, v := range k.versions {
-		if v.at >= r.Unanswered.Since {
+		if v.at >= r.Unanswered.Since && v.epoch != p.OwnerEpoch() {
 			spent += v.spent
 		}
 	}
