@@ -35,6 +35,7 @@ type incident struct {
 	from, until int64
 	healsAt     int64            // when a network partition ends
 	crashed     int              // nodes
+	ofLink      bool             // its ends can lose their leases, but still get requests from all others
 	mayFound    bool             // a process without a cluster has reached most hosts
 	failed      int              // nodes that may take escrow along
 	isolated    []*simNode       // in the row oneFailure; in the later rows, all are
@@ -297,7 +298,7 @@ func (s *simulation) extra(k *simKey, rule *bucket.Rule, f *incident, entries []
 	exact := k.confirmed() && k.style != "retries" && f.row < bothLost  // "0 when one node or zone fails"
 	if exact && k.limit.permits() && k.limit.Fallback != FallbackWait { // "an isolated owner can grant up to `max`"
 		isolated := slices.DeleteFunc(slices.Clone(admitted), func(op *operation) bool {
-			anyOwner := f.row == lossy && f.overlaps(op.sent, op.done) && op.result.Source <= SourceOwner
+			anyOwner := (f.row == lossy || f.ofLink) && f.overlaps(op.sent, op.done) && op.result.Source <= SourceOwner
 			return !anyOwner && !f.decidedWhileIsolated(op)
 		})
 		shares += min(b, int64(len(isolated)))
@@ -349,7 +350,7 @@ func (k *simKey) refillOfLateTakes(rule *bucket.Rule, f *incident) (tokens int64
 			tokens += op.tokens
 		}
 	}
-	return min(tokens, new(account).drain(rule, f.from, f.until+lag)-rule.Limit())
+	return min(tokens, new(account).drain(rule, f.from, f.until+lag)-rule.Limit()+1) // rounded up
 }
 
 // shares is "m · (max(cost, b/K) + r·t/K)", for the isolated nodes that have admitted by fallback.

@@ -427,7 +427,7 @@ func (c *client) failLink() {
 		return
 	}
 	f := c.open("link from "+nodes[0].name+" to", oneFailure, nodes[1])
-	f.failed, f.isolated = 2, append(nodes, f.isolated...)
+	f.ofLink, f.failed, f.isolated = true, 2, append(nodes, f.isolated...)
 	links := [][2]int{{nodes[0].id, nodes[1].id}, {nodes[1].id, nodes[0].id}}
 	links, relayAfter := links[:1+c.rng.IntN(2)], 2*sec+c.uniform(sec)
 	c.spawn(func(c *client) { c.block(links, relayAfter) })
