@@ -90,7 +90,7 @@ var mutants = []mutant{
 	{"the owner recalls a grant", "internal/owner/grant.go",
 		"len(k.grants) == 0", "true", simulator()},
 	{"the grant of an unresponsive node is written off", "internal/owner/grant.go",
-		"g.ends, g.unsettled())", "g.ends, 0)",
+		"k.state, g.ends, g.unsettled())", "k.state, g.ends, 0)",
 		simulator("isolation", "no rushes", "no modes", "no full memory", "no overlapping faults",
 			"limit 1000000/d, fallback wait")},
 	{"old usage of a grant is not charged again", "internal/owner/grant.go",
