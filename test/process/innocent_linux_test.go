@@ -221,5 +221,6 @@ func TestInnocentsInAFloodOfNewKeys(t *testing.T) {
 	stop()
 	fresh.wantAllAllowed(t, "new keys")
 	known.wantAllAllowed(t, "known users")
-	greedy.judgeExcess(t, "flood of new keys", perUser, 3, paused(servers), nil)
+	// The flood itself is a stall: an overloaded node may answer a recall too late, long before it would log a pause.
+	greedy.judgeExcess(t, "flood of new keys", perUser, 3, 1+paused(servers), nil)
 }
