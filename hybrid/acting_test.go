@@ -89,6 +89,17 @@ func TestTakesThatADeadOwnerNeverSawAreNotReturned(t *testing.T) {
 	}
 }
 
+// Most of a flood was sent after the record's last change, so the owner cannot have counted it.
+func TestAnActingOwnerReturnsOnlyTheCostOfOneUnansweredTake(t *testing.T) {
+	w, backup, _ := stall(t, slow(100), 100)
+	var r request
+	r.init(backup.limit, "k", owner.Take, 1)
+	r.Unanswered = owner.Unanswered{Tokens: 100, Since: backup.e.Now() - sec}
+	if backup.e.serveAsActingOwner(backup.e.Now(), &r.Request, &r.answer); r.answer.Free > 0 {
+		w.t.Errorf("got %+v, want no tokens left", r.answer)
+	}
+}
+
 // The debts are late, so only the escrow tells the new owner what has passed. They must then not count a second time.
 func TestANewOwnerHoldsBackWhatTheActingOwnerAdmitted(t *testing.T) {
 	eachQuota(t, func(t *testing.T, s Spec) {

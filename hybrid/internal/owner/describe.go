@@ -63,8 +63,8 @@ func (o *Owner) Look(now int64, r Request) (d Decision, at int64) {
 // If this node decides, its grants count as spent, so that it admits no token both as owner and as acting owner.
 // complete reports whether this node has the partition's records.
 //
-// The record may have counted this very request, if the owner's answer was lost. So the request's unanswered tokens
-// are returned, but no more than other owners that were active since then have spent.
+// If another owner has changed the record since the request was sent to it, only its answer may have been lost. The
+// request's own cost is then returned, so that it is not counted against itself.
 func (o *Owner) State(now int64, r Request) (s bucket.State, complete bool) {
 	p, decides := o.Store.Lock(r.Partition, now)
 	defer p.Unlock()
@@ -75,14 +75,12 @@ func (o *Owner) State(now int64, r Request) (s bucket.State, complete bool) {
 	if decides {
 		s = k.withGrantsSpent()
 	}
-	var spent int64
-	for _, v := range k.versions {
-		if v.at >= r.Unanswered.Since && v.epoch != p.OwnerEpoch() {
-			spent += v.spent
-		}
-	}
 	s = bucket.State{Updated: s.Updated, Data: slices.Clone(s.Data)}
-	return r.Policy.Rule.Refund(s, now, min(spent, r.Unanswered.Tokens), bucket.Taken{}), p.HasAll()
+	mayHaveCounted := func(v version) bool { return v.at >= r.Unanswered.Since && v.epoch != p.OwnerEpoch() }
+	if slices.ContainsFunc(k.versions, mayHaveCounted) {
+		s = r.Policy.Rule.Refund(s, now, min(r.N, r.Unanswered.Tokens), bucket.Taken{})
+	}
+	return s, p.HasAll()
 }
 
 // loadFolded is load for a reader. It folds the key's cell, as the next tick would, but does not freeze it.
