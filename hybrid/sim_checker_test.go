@@ -477,6 +477,19 @@ func (s *simulation) countsOnce(op *operation) bool {
 	return op.keys[0].style == "retries" && !s.has("full memory") && s.during(bothLost, op.sent, op.done) == nil
 }
 
+// convertedBy returns the latest time as of which a redefinition applies to a key. An idle key is converted at its next
+// use, and an owner that has started meanwhile dates the new definition from its own start.
+func (s *simulation) convertedBy(k *simKey, redefined int64) int64 {
+	by := redefined
+	for _, f := range s.incidents {
+		usedBefore := func(op *operation) bool { return op.result.OK && op.sent > redefined+lag && op.done+lag < f.from }
+		if !slices.ContainsFunc(k.history, usedBefore) {
+			by = max(by, f.until)
+		}
+	}
+	return by
+}
+
 // worstCase returns the entries of the pessimistic ledger.
 func (s *simulation) worstCase(k *simKey) (entries []entry) {
 	offline := s.usedOffline(k)
@@ -507,7 +520,7 @@ func (s *simulation) worstCase(k *simKey) (entries []entry) {
 		}
 	}
 	for _, at := range k.limit.redefined { // capped usage counts as taken at that time
-		entries = append(entries, change(at, at+lag, k.limit.lower.Limit()))
+		entries = append(entries, change(at, s.convertedBy(k, at)+lag, k.limit.lower.Limit()))
 	}
 	for _, f := range s.incidents {
 		if grant := k.largestGrant(); f.failed > 0 && grant > 0 { // "were granted to a failed node"
