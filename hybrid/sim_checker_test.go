@@ -278,11 +278,21 @@ func (s *simulation) overAdmission(k *simKey, rule *bucket.Rule) (*operation, fl
 		if s.has("full memory") { // "A full owner cannot store what nodes have spent of their allowances"
 			burst += float64(k.allowance(2))
 		}
-		if extra := l.usage(now, now) - burst; extra > 1e-6 {
+		if extra := l.usage(now, now) - burst; extra > 1e-6 && extra > float64(k.chargedDuring(op)) {
 			return op, extra
 		}
 	}
 	return nil, 0
+}
+
+// chargedDuring returns the charges that may have followed a take, although they ended before its answer arrived.
+func (k *simKey) chargedDuring(take *operation) (tokens int64) {
+	for _, op := range k.history {
+		if op.kind == opCharge && op.done > take.sent && op.done+lag <= take.done {
+			tokens += op.tokens
+		}
+	}
+	return tokens
 }
 
 // extra is the column "extra tokens admitted, at most", for one incident.
