@@ -167,10 +167,13 @@ func (n *simNode) isFull() bool { return n.e.Now() < n.e.overflow.lastAt.Load()+
 func (s *simulation) watch() {
 	for _, n := range s.alive() {
 		routes := n.e.members.Routes()
-		if routes.Since == 0 {
+		outlivedItsPeers := len(n.view) == 1 && n.e.members.WithoutLease(n.e.Now()) > 0
+		if routes.Since == 0 || outlivedItsPeers {
 			if f := s.during(bothLost, s.now, s.now); f != nil && n.reachesMost() {
 				f.mayFound = true
 			}
+		}
+		if routes.Since == 0 {
 			continue
 		}
 		view := strings.Join(routes.Names, " ")
