@@ -69,7 +69,8 @@ type Config struct {
 	//
 	// The timeout doubles if the backup must confirm, as with FallbackWait and permits. It grows to seven times the
 	// longest round trip between members, and to 0.3 s during a large handoff. It restarts while the owner works
-	// through a backlog and after a pause of this process, but no decision waits for more than 20 timeouts.
+	// through a backlog and after a pause of this process, up to 20 timeouts in all. Reservations and requests with
+	// an idempotency key have no fallback, and use a longer timeout that outlasts a failover: 1.5 s by default.
 	//
 	// [DecideBy] shortens the wait of one call.
 	AskTimeout time.Duration

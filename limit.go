@@ -61,7 +61,7 @@ type Fallback = spec.Fallback
 
 // The fallbacks of a limit.
 const (
-	FallbackShare = spec.FallbackShare // a stand-in or this node's share decides; charged later; the default
+	FallbackShare = spec.FallbackShare // an acting owner or this node's share decides; the default
 	FallbackWait  = spec.FallbackWait  // fail with ErrUndecided until an owner answers
 	FallbackDeny  = spec.FallbackDeny  // deny every request
 	FallbackAllow = spec.FallbackAllow // allow every request

@@ -14,11 +14,11 @@ import (
 func idleFleet(t *testing.T) (w *world, asker, home *simNode, key string) {
 	w = newWorld(t, scenarioSeed, 31, inMode(slow(100), Strict, FallbackShare), 20).start(31)
 	w.sleep(2 * sec)
-	coordinator := w.named(w.nodes[0].e.Info().Leader)
-	key = w.keys[slices.IndexFunc(w.keys, func(key string) bool { return w.owner(key) != coordinator })]
+	leader := w.named(w.nodes[0].e.Info().Leader)
+	key = w.keys[slices.IndexFunc(w.keys, func(key string) bool { return w.owner(key) != leader })]
 	home = w.owner(key)
 	others := w.others(key)
-	asker = others[slices.IndexFunc(others, func(n *simNode) bool { return n != coordinator })]
+	asker = others[slices.IndexFunc(others, func(n *simNode) bool { return n != leader })]
 	return w, asker, home, key
 }
 

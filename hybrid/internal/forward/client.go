@@ -203,7 +203,8 @@ func (c *Client) keepWaiting(r *Request, now int64) bool {
 	}
 	// An unresponsive owner may still answer, and Poll ends a dead one's batches. Either allows a retry.
 	outcomeWillCome := r.lane.to == c.target(r) || r.lane.to.Dead.Load()
-	return r.Patience == Persistent && outcomeWillCome || c.mayWaitFor(r, r.lane.to, now)
+	outlastsOwner := r.Patience == Persistent && outcomeWillCome
+	return outlastsOwner || c.mayWaitFor(r, r.lane.to, now)
 }
 
 // Overdue reports whether a node may still answer requests that have timed out.
