@@ -29,6 +29,7 @@ type encoder struct {
 	now      int64
 	capacity int // bytes
 	tags     map[names]uint64
+	begun    bool // a record has taken some of the capacity
 }
 
 var encoders = sync.Pool{New: func() any { return &encoder{tags: map[names]uint64{}} }}
@@ -44,7 +45,7 @@ func newEncoder(now int64, size int) *encoder {
 	e := encoders.Get().(*encoder)
 	e.Reset()
 	clear(e.tags)
-	e.now, e.capacity = now, size-spare
+	e.now, e.capacity, e.begun = now, size-spare, false
 	return e
 }
 
@@ -110,7 +111,8 @@ func (e *encoder) fits(start int) bool {
 
 // record writes r if it fits. The first record of a message always fits.
 func (e *encoder) record(r *Record) bool {
-	start, first := e.Len(), len(e.tags) == 0
+	start, first := e.Len(), !e.begun
+	e.begun = true
 	tag, known := e.tags[names{r.Table, r.Rule}]
 	if !known {
 		tag = tagRecord + uint64(len(e.tags))

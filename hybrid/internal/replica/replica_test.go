@@ -223,6 +223,30 @@ func TestOneCopyOfARecordConfirmsAllItsWaiters(t *testing.T) {
 	}
 }
 
+// A key that fills a packet is tied anew before every message, as under a stream of idempotent requests.
+func TestTiedRecordsDoNotStarveTheirPartition(t *testing.T) {
+	c, confirmed := newTrio(t), false
+	c.settle()
+	a := c.stores["a"]
+	c.put("a", 1+2*partitions, strings.Repeat("x", 5*packet))
+	a.Confirm(0, "sets", strconv.Itoa(partitions), func() { confirmed = true })
+	tie := func() {
+		p, _ := a.Lock(0, c.now)
+		p.Tie("sets", "0")
+		p.Unlock()
+	}
+	tie()
+	for range 50 {
+		a.Tick(c.now)
+		c.inFlight = slices.Insert(c.inFlight, 0, tie) // before any reply arrives
+		c.roundTrip()
+	}
+	if !confirmed {
+		t.Error("another key of the partition was never confirmed")
+	}
+	c.has("b", 1+2*partitions, strings.Repeat("x", 5*packet), false)
+}
+
 // restore gives a store the file of another one, as if they had never been in one cluster.
 func (c *trio) restore(store string, from *Store) {
 	var file bytes.Buffer

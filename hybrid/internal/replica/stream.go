@@ -257,7 +257,9 @@ func (s *Store) packSection(p *Partition, f *flight) section {
 		e.drop(table)
 		sec.drops++
 	}
-	sec.tied = p.writeTied(e)
+	sec.tied = p.ties.calls
+	tiedBytes := p.writeTied(e)
+	defer func() { e.capacity -= tiedBytes }() // further partitions must not grow the message without bound
 	written := p.writeAwaited(e, &sec)
 	if p.fetches.inUse() { // see the top of fetch.go
 		return sec
@@ -273,7 +275,7 @@ func (s *Store) packSection(p *Partition, f *flight) section {
 	sec.more = p.Unsent()
 	if p.mayEnd() && p.progress != sendingChanges && !sec.more {
 		s.updateHistory(p, e.now, s.leaseEnd.Load())
-		nothingElse := len(f.sections) == 0 && len(e.tags) == 0
+		nothingElse := len(f.sections) == 0 && !e.begun
 		sec.last = e.end(p.handoff.newest(), p.lostAt, p.history, nothingElse)
 	}
 	return sec

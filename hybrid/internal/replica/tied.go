@@ -54,12 +54,13 @@ func (p *Partition) isTied(r *Record) bool {
 	return tied
 }
 
-// writeTied writes all tied records, whether they fit or not. It returns the number for untie.
-func (p *Partition) writeTied(e *encoder) (upTo uint64) {
+// writeTied writes all tied records, whether they fit or not, and returns their size. It adds that to the capacity:
+// otherwise a key that is tied again and again would keep all other records of its partition from the backup.
+func (p *Partition) writeTied(e *encoder) (bytes int) {
 	if len(p.ties.records) == 0 {
-		return p.ties.calls
+		return 0
 	}
-	capacity := e.capacity
+	start, capacity, begun := e.Len(), e.capacity, e.begun
 	e.capacity = math.MaxInt
 	// Map order would make simulations nondeterministic.
 	byCall := func(a, b recordName) int { return cmp.Compare(p.ties.records[a].number, p.ties.records[b].number) }
@@ -69,8 +70,9 @@ func (p *Partition) writeTied(e *encoder) (upTo uint64) {
 			e.record(&r)
 		}
 	}
-	e.capacity = capacity
-	return p.ties.calls
+	bytes = e.Len() - start
+	e.capacity, e.begun = capacity+bytes, begun
+	return bytes
 }
 
 // untie releases the records that the receiver has confirmed.
