@@ -50,11 +50,13 @@ func (f *incident) overlaps(from, until int64) bool {
 
 // isolates says that a request may reach neither the owner nor an acting owner. A concurrency limit "has no acting
 // owner". A short deadline "leaves time for the backup of a failed owner", but not for a handoff. A plan change
-// during a failover "leaves the key to the shares".
+// during a failover "leaves the key to the shares". At a distance, the promotion of a backup is a handoff too, which
+// may outlast the timeouts for the owner and the acting owner.
 func (f *incident) isolates(k *simKey, op *operation) bool {
 	isolated := f.row >= lossy || slices.Contains(f.isolated, op.node)
 	changed := slices.ContainsFunc(k.quotaChanges, func(at int64) bool { return f.overlaps(at, at) })
-	return f.overlaps(op.sent, op.done) && (isolated || changed || k.limit.permits() || op.hurried && f.row == planned)
+	missedHandoff := op.hurried && (f.row == planned || op.done-op.sent > 2*50*ms)
+	return f.overlaps(op.sent, op.done) && (isolated || changed || k.limit.permits() || missedHandoff)
 }
 
 // at returns the incident as it affects a key. An owner that has lost permits gives no answer until their holders have
