@@ -56,7 +56,7 @@ var layers = []struct{ pkg, may string }{
 	{"internal/topk", ""},
 	{"internal/wire", ""},
 	{"internal/words", ""},
-	{"internal/yamltree", "internal/decode"},
+	{"server/internal/yamltree", "internal/decode"},
 
 	// Layer 2: cluster carries bytes and hybrid decides. Neither knows the other.
 	{"cluster", "ring cluster/internal/... internal/connections internal/errtext internal/roundtrip internal/wire"},
@@ -98,40 +98,40 @@ var layers = []struct{ pkg, may string }{
 	{"client", "internal/errtext internal/web/bodies"},
 	{"internal/web/bodies", ""},
 	{"internal/web/problems", ""},
-	{"internal/web/uplot", ""},
+	{"server/internal/uplot", ""},
 	{"internal/web/...", public},
 	{"middleware/clientip", ""},
 	{"middleware", public + " " + middlewareHelpers},
 	{"contrib/prometheus", public + " middleware"},
-	{"dashboard", public + " internal/web/problems internal/web/uplot"},
+	{"server/dashboard", public + " internal/web/problems server/internal/uplot"},
 	{"internal/limitspec", node + " bucket internal/decode"},
 	{"httpapi", node + " middleware internal/web/... internal/connections internal/decode internal/limitspec " +
 		"hybrid hybrid/spec internal/node/keys"},
-	{"envoyapi/rules", ". bucket internal/decode internal/yamltree"},
-	{"envoyapi", public + " envoyapi/rules internal/connections"},
-	{"redisapi", node + " bucket hybrid hybrid/kv ring internal/connections redisapi/internal/..."},
-	{"redisapi/internal/keyspace/...", ""},
-	{"redisapi/internal/socket", "internal/connections"},
-	{"redisapi/internal/resp", "redisapi/internal/keyspace"},
-	{"redisapi/internal/command", "redisapi/internal/keyspace redisapi/internal/resp"},
-	{"redisapi/internal/script", "ring internal/budget " +
-		"redisapi/internal/keyspace redisapi/internal/command redisapi/internal/resp"},
-	{"redisapi/internal/store", "hybrid/kv ring redisapi/internal/keyspace redisapi/internal/resp"},
+	{"server/envoy/rules", ". bucket internal/decode server/internal/yamltree"},
+	{"server/envoy", public + " server/envoy/rules internal/connections"},
+	{"server/redis", node + " bucket hybrid hybrid/kv ring internal/connections server/redis/internal/..."},
+	{"server/redis/internal/keyspace/...", ""},
+	{"server/redis/internal/socket", "internal/connections"},
+	{"server/redis/internal/resp", "server/redis/internal/keyspace"},
+	{"server/redis/internal/command", "server/redis/internal/keyspace server/redis/internal/resp"},
+	{"server/redis/internal/script", "ring internal/budget " +
+		"server/redis/internal/keyspace server/redis/internal/command server/redis/internal/resp"},
+	{"server/redis/internal/store", "hybrid/kv ring server/redis/internal/keyspace server/redis/internal/resp"},
 
 	// Layer 5: the program.
-	{"internal/accesslog", ""},
-	{"internal/licenses", ""},
-	{"internal/advise", "bucket middleware/clientip internal/accesslog internal/web/uplot"},
-	{"internal/config", node + " cluster httpapi middleware/... internal/decode internal/limitspec " +
-		"envoyapi/rules internal/yamltree"},
-	{"internal/server", node + " cluster contrib/prometheus dashboard envoyapi httpapi middleware redisapi " +
-		"internal/config internal/connections"},
-	{"internal/doctor", ". cluster internal/config internal/openfiles internal/server internal/web/bodies"},
-	{"internal/demo", ". bucket internal/testkit/..."},
-	{"internal/cli", node + " bucket client cluster middleware internal/config internal/decode internal/demo " +
-		"envoyapi/rules internal/doctor internal/licenses internal/server internal/web/bodies " +
-		"internal/accesslog internal/advise"},
-	{"cmd/...", "internal/cli"},
+	{"server/advise/accesslog", ""},
+	{"server/internal/licenses", ""},
+	{"server/advise", "bucket middleware/clientip server/advise/accesslog server/internal/uplot"},
+	{"server/config", node + " cluster httpapi middleware/... internal/decode internal/limitspec " +
+		"server/envoy/rules server/internal/yamltree"},
+	{"server", node + " cluster contrib/prometheus server/dashboard server/envoy httpapi middleware server/redis " +
+		"server/config internal/connections"},
+	{"server/doctor", ". cluster server/config internal/openfiles server internal/web/bodies"},
+	{"server/demo", ". bucket internal/testkit/..."},
+	{"server/cli", node + " bucket client cluster middleware server/config internal/decode server/demo " +
+		"server/envoy/rules server/doctor server/internal/licenses server internal/web/bodies " +
+		"server/advise/accesslog server/advise"},
+	{"cmd/...", "server/cli"},
 
 	// Apart: tools for tests, tests, and examples. Examples use only what any program can use.
 	{testNode, ". cluster/simnet internal/node/errs"},
@@ -144,14 +144,14 @@ var layers = []struct{ pkg, may string }{
 // importers says which of our packages may import a library.
 var importers = map[string]string{
 	"github.com/buraksezer/consistent": "ring",
-	"github.com/envoyproxy/...":        "envoyapi",
-	"google.golang.org/grpc/...":       "envoyapi",
+	"github.com/envoyproxy/...":        "server/envoy",
+	"google.golang.org/grpc/...":       "server/envoy",
 	"github.com/getkin/...":            "", // for tests only
-	"github.com/goccy/go-yaml/...":     "internal/cli internal/yamltree",
+	"github.com/goccy/go-yaml/...":     "server/cli server/internal/yamltree",
 	"github.com/hashicorp/memberlist":  ". cluster/...",
-	"github.com/prometheus/...":        "contrib/prometheus internal/server examples/...",
-	"github.com/spf13/...":             "internal/cli",
-	"github.com/yuin/gopher-lua/...":   "redisapi/internal/script",
+	"github.com/prometheus/...":        "contrib/prometheus server examples/...",
+	"github.com/spf13/...":             "server/cli",
+	"github.com/yuin/gopher-lua/...":   "server/redis/internal/script",
 	"go.etcd.io/raft/...":              "hybrid/internal/lease",
 	"math/rand":                        "", // use math/rand/v2
 }
@@ -160,7 +160,7 @@ var importers = map[string]string{
 const withoutIO = "bucket ring hybrid/... internal/testkit/envelope internal/testkit/judge"
 
 // withGRPC are the packages that may link gRPC: Envoy's service and the program. A program that embeds a node does not.
-const withGRPC = "envoyapi internal/server internal/doctor internal/cli cmd/..."
+const withGRPC = "server/envoy server server/doctor server/cli cmd/..."
 
 // withTesting are the packages that may need package testing.
 const withTesting = testNode + " internal/testkit/kept internal/testkit/scale"

@@ -100,7 +100,7 @@ func (n *Node) Inspect() *inspect.Node { return n.inspect }
 func WithActor(ctx context.Context, who string) context.Context { return node.WithActor(ctx, who) }
 
 // Engine returns the engine that makes the node's decisions. A server for another protocol may need it, as package
-// redisapi does. The node runs and closes the engine. Define limits through the node.
+// server/redis does. The node runs and closes the engine. Define limits through the node.
 func (n *Node) Engine() *hybrid.Engine { return n.parts.Engine }
 
 // Topics lets a program put its own questions to all members of the cluster, and answer them. It also works on a node

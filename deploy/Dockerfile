@@ -20,13 +20,13 @@ ARG TARGETOS TARGETARCH
 # There is no .git here, so the version is stamped. Static: a scratch image has no C library.
 RUN CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH \
     go build -trimpath -buildvcs=false \
-    -ldflags "-s -w -X github.com/jatah-io/jatah/internal/cli.stamped=$VERSION" -o /out/jatah ./cmd/jatah
+    -ldflags "-s -w -X github.com/jatah-io/jatah/server/cli.stamped=$VERSION" -o /out/jatah ./cmd/jatah
 
 # All of the image but the program.
 FROM scratch AS runtime
 # Only commands such as `jatah take --addr https://...` use these certificates. Time zones are in the program.
 COPY --from=base /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
-COPY LICENSE internal/licenses/licenses.txt /licenses/
+COPY LICENSE server/internal/licenses/licenses.txt /licenses/
 COPY --from=base /usr/share/doc/ca-certificates/copyright /licenses/ca-certificates.txt
 # A volume that is made new takes over owner and mode of this directory.
 COPY --from=base --chown=65532:65532 /out/state /var/lib/jatah

@@ -22,7 +22,7 @@ type RedisStats struct {
 	Unsupported map[string]uint64
 }
 
-// SetRedisStats names the source of Stats.Redis. redisapi.New calls it. stats must be safe for concurrent use.
+// SetRedisStats names the source of Stats.Redis. redis.New calls it. stats must be safe for concurrent use.
 func (n *Node) SetRedisStats(stats func() RedisStats) { n.redis.Store(&stats) }
 
 func (n *Node) redisStats() RedisStats {
@@ -53,7 +53,7 @@ func (w *review) checkRedis() {
 		switch s := &w.reports[name].Redis; {
 		case len(ports) > 0 && !s.Serving:
 			w.problem("redis", []string{name}, name+" owns keys of the Redis port, but runs no Redis commands.",
-				"Update the node. If it is embedded in a program, call redisapi.New there.")
+				"Update the node. If it is embedded in a program, call redis.New there.")
 		case ports[name] != "":
 			w.describePort(name, ports[name], s)
 		}

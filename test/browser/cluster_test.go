@@ -13,9 +13,9 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/dashboard"
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
+	"github.com/jatah-io/jatah/server/dashboard"
 )
 
 // site is a cluster on a network in memory. Its first node serves HTTP.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/goccy/go-yaml"
 
-	"github.com/jatah-io/jatah/internal/config"
+	"github.com/jatah-io/jatah/server/config"
 )
 
 const (
@@ -216,7 +216,7 @@ func TestTheImageIsPinnedAndHasLicences(t *testing.T) {
 			t.Errorf("no digest: %s", line)
 		}
 	}
-	if !strings.Contains(string(text), " internal/licenses/licenses.txt /licenses/") {
+	if !strings.Contains(string(text), " server/internal/licenses/licenses.txt /licenses/") {
 		t.Error("the licences are not copied")
 	}
 }

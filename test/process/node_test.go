@@ -23,8 +23,8 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/cli"
 	"github.com/jatah-io/jatah/internal/testkit/proc"
+	"github.com/jatah-io/jatah/server/cli"
 )
 
 type decision = client.Decision

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster"
-	"github.com/jatah-io/jatah/internal/config"
+	"github.com/jatah-io/jatah/server/config"
 )
 
 // Three processes change their secret while they decide. No step is made before all members have the last one.

@@ -8,7 +8,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/kept"
 )
 
-// Whole files are kept in package redisapi, where they can have values too.
+// Whole files are kept in package redis, where they can have values too.
 func TestKeptBytesOfAFrame(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "n1.limits")
 	if err := os.WriteFile(path, nil, 0o600); err != nil {

@@ -1,8 +1,0 @@
-// Package server runs the node of `jatah serve`.
-//
-// [Run] opens the ports for HTTP, Redis and Envoy, joins the cluster, reloads the configuration, and stops
-// gracefully.
-// The package knows no flags: internal/cli reads the command line, and internal/config reads the files.
-//
-// server.go tells the start and the stop. reload.go polls the files, and applies their changes.
-package server

@@ -1,0 +1,104 @@
+package cli
+
+import (
+	"bytes"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/jatah-io/jatah/server/config"
+)
+
+func TestLocalURL(t *testing.T) {
+	for listen, want := range map[string]string{
+		"0.0.0.0:8080": "http://127.0.0.1:8080", ":8080": "http://127.0.0.1:8080", "[::]:8080": "http://127.0.0.1:8080",
+		"10.0.0.1:80": "http://10.0.0.1:80", "[::1]:80": "http://[::1]:80", "n1:80": "http://n1:80",
+		"127.0.0.1:0": "", "nonsense": "",
+	} {
+		if got := localURL(&config.Config{HTTP: listen}); got != want {
+			t.Errorf("%s: %q, want %q", listen, got, want)
+		}
+	}
+}
+
+// Text from other nodes cannot control the terminal or reverse a line. Letters of all languages stay.
+func TestWhatOthersSayIsPrintable(t *testing.T) {
+	for text, want := range map[string]string{
+		"n1 über 節点":           "n1 über 節点",
+		"a\x1b[2Jb\n\x7f":      "a?[2Jb??",
+		"c1 \u009b2J":          "c1 ?2J", // CSI in one character
+		"\u202etxt.exe\u2066x": "?txt.exe?x",
+	} {
+		if got := printable(text); got != want {
+			t.Errorf("%q is printed as %q, want %q", text, got, want)
+		}
+	}
+}
+
+func TestEscapeCodesOnlyForATerminal(t *testing.T) {
+	device, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0) // a character device
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer device.Close()
+	for _, c := range []struct {
+		out           io.Writer
+		noColor, term string
+		want          bool
+	}{
+		{device, "", "xterm", true},
+		{device, "1", "xterm", false},
+		{device, "", "dumb", false},
+		{&bytes.Buffer{}, "", "xterm", false},
+	} {
+		t.Setenv("NO_COLOR", c.noColor)
+		t.Setenv("TERM", c.term)
+		if got := isTerminal(c.out); got != c.want {
+			t.Errorf("%+v: terminal %v", c, got)
+		}
+	}
+}
+
+func TestEveryCommandExplainsItself(t *testing.T) {
+	for _, name := range commandNames(newRoot()) {
+		for _, args := range [][]string{{name, "-h"}, {"help", name}, {name, "word", "--help"}} {
+			var out bytes.Buffer
+			root := newRoot()
+			root.SetArgs(args)
+			root.SetOut(&out)
+			if err := root.Execute(); err != nil || !strings.Contains(out.String(), "\n  jatah "+name) {
+				t.Errorf("%q: %v, %q", args, err, &out)
+			}
+		}
+	}
+}
+
+func TestALargeDefinitionIsRefused(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "limit.yaml")
+	if err := os.WriteFile(file, []byte("name: api\n"+strings.Repeat("#", maxDefinition)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, _, err := readDefinition(file); err == nil {
+		t.Error("the file was read")
+	}
+}
+
+// Files from Windows end their lines with CR LF.
+func TestARotationCopesWithCarriageReturns(t *testing.T) {
+	f := keyFlags{file: filepath.Join(t.TempDir(), "secret")}
+	if err := os.WriteFile(f.file, []byte("# ours\r\nMDEyMzQ1Njc4OWFiY2RlZg==\r\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for range rotationSteps {
+		if err := f.rotate(t.Context(), io.Discard); err != nil {
+			t.Fatal(err)
+		}
+	}
+	data, err := os.ReadFile(f.file)
+	if err != nil || !regexp.MustCompile(`^# ours\r\n\S{44}\n$`).Match(data) {
+		t.Errorf("%q, %v", data, err)
+	}
+}

@@ -1,0 +1,69 @@
+package cli
+
+import (
+	"cmp"
+
+	"github.com/spf13/pflag"
+
+	"github.com/jatah-io/jatah/server/config"
+)
+
+// switches has the help texts of the flags without a value.
+var switches = map[string]string{
+	"cluster.insecure":  "allow a cluster port beyond loopback without a secret",
+	"envoy.all_or_none": "if one descriptor of Envoy's call refuses, do not charge those with room",
+	"envoy.headers":     "tell Envoy to add RateLimit headers to its responses",
+	"insecure_admin":    "without tokens_file, open admin calls to everybody",
+	"log_refusals":      "log refused keys, at most one line a second for each limit",
+}
+
+// purposes has the help texts of the flags whose field describes only the form of a value.
+var purposes = map[string]string{
+	"http":         "the address of the HTTP API and the dashboard (default " + config.DefaultHTTP + ")",
+	"node":         "a name that is unique in the cluster (default the host name)",
+	"cluster.name": "the cluster's name; other clusters are ignored (default jatah)",
+	"cluster.bind": "the address for UDP and TCP between nodes (in a cluster, default " + config.DefaultBind +
+		")",
+	"cluster.sync_interval": "the time between reports to owners; equal on all nodes (default 100ms)",
+	"cluster.ask_timeout":   "the least wait for a key's owner; it grows with the round trip (default 50ms)",
+	"cluster.grace": "how long nodes without a majority wait before they start their own cluster, " +
+		"or never (default 60s)",
+	"tls.client_auth": "with --tls-client-ca: require a certificate, or only request one",
+	"tls.min_version": "the oldest allowed version of TLS: 1.2 or 1.3",
+}
+
+// settings collects the flags of serve that are fields of the configuration.
+type settings struct{ given []config.Setting }
+
+// add records one use of a flag. It joins the uses of a list into one value. Limits stay apart, so a repeated limit is
+// noticed.
+func (s *settings) add(f config.Flag, value string) {
+	if f.List && f.Name != "limit" {
+		for i := range s.given {
+			if s.given[i].Field == f.Path {
+				s.given[i].Value += "," + value
+				return
+			}
+		}
+	}
+	s.given = append(s.given, config.Setting{Flag: "--" + f.Name, Field: f.Path, Value: value})
+}
+
+// register adds a flag for each field of the configuration that has one.
+func (s *settings) register(flags *pflag.FlagSet) {
+	for _, f := range config.Flags() {
+		set := func(value string) error {
+			s.add(f, value)
+			return nil // package config checks the values, and reports all mistakes together
+		}
+		if f.Bool {
+			flags.BoolFunc(f.Name, switches[f.Path], set)
+			continue
+		}
+		usage := cmp.Or(purposes[f.Path], f.Want)
+		if f.List {
+			usage += "; may be repeated"
+		}
+		flags.Func(f.Name, usage, set)
+	}
+}

@@ -1,0 +1,332 @@
+package config
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/jatah-io/jatah/server/internal/yamltree"
+)
+
+// Sources is a snapshot of the configuration files, with the environment and the flags. [Read] makes it. It is not safe
+// for concurrent use.
+type Sources struct {
+	environ []string
+	flags   []Setting
+
+	path     string // of the configuration file; "": none
+	main     *Document
+	mainErr  error
+	mainOnce bool // the file can be read only once, as a pipe can
+	streams  *streams
+
+	secretFile string // "": none
+	secret     []byte // its content, unless it can be read only once
+	secretErr  error
+
+	limitsDir   yamlFiles
+	envoyFiles  []yamlFiles               // one for each path of envoy.config
+	credentials map[string]credentialFile // by path
+
+	limitAt map[string]place // as Config found them
+	fieldAt map[string]place // likewise
+}
+
+// streams remembers files that can be read only once, such as pipes. All snapshots share it.
+type streams struct {
+	secretPath string // of the secret file, if that is a stream
+	secret     []byte // its content
+	closed     bool   // the node has started, and reads no more streams
+}
+
+// Read reads the file at path, if any, and the files that the settings name. Config reports read errors. Read repeats
+// until two snapshots are equal, so that it does not mix old and new files.
+func Read(path string, environ []string, flags []Setting) *Sources {
+	s := &Sources{path: path, environ: environ, flags: flags, streams: &streams{}}
+	if path != "" {
+		s.mainOnce = isStream(path)
+		s.readMain()
+	}
+	s.findFiles()
+	s.readNamedFiles()
+	if s.limitsDir.path == "" && len(s.envoyFiles) == 0 && len(s.credentials) == 0 {
+		return s
+	}
+	for range maxSnapshots {
+		again := s.Again()
+		if again.Fingerprint() == s.Fingerprint() {
+			break
+		}
+		s = again
+	}
+	return s
+}
+
+// maxSnapshots bounds the attempts, in case the files never stop changing.
+const maxSnapshots = 10
+
+// Again takes a new snapshot of the same configuration.
+func (s *Sources) Again() *Sources {
+	next := *s
+	next.limitAt = nil
+	next.fieldAt = nil
+	if s.mainMayChange() {
+		next.readMain()
+	}
+	if !bytes.Equal(next.content(), s.content()) { // reading YAML is more work than reading files
+		next.findFiles()
+	}
+	next.readNamedFiles()
+	return &next
+}
+
+func (s *Sources) content() []byte {
+	if s.main == nil {
+		return nil
+	}
+	return s.main.Data
+}
+
+func (s *Sources) readMain() {
+	read := readFile
+	if s.mainOnce {
+		read = readStream
+	}
+	data, err := read(s.path)
+	if err != nil {
+		s.main = nil
+		s.mainErr = fmt.Errorf("config: %w%s", err,
+			ifAbsent(err, "name an existing file, or use only flags and variables"))
+		return
+	}
+	s.main = &Document{Name: s.path, Data: data}
+	s.mainErr = nil
+}
+
+// findFiles collects the paths that the settings name.
+func (s *Sources) findFiles() {
+	l := merge(s.main, s.environ, s.flags)
+	l.resolvePaths()
+	s.limitsDir = yamlFiles{path: l.cfg.LimitsDir, at: l.at[limitsDirPath]}
+	s.envoyFiles = nil
+	for _, path := range l.cfg.Envoy.Config {
+		s.envoyFiles = append(s.envoyFiles, yamlFiles{path: path, at: l.at[envoyConfigPath]})
+	}
+	s.secretFile = l.cfg.SecretFile
+	s.credentials = map[string]credentialFile{}
+	for _, path := range l.cfg.credentialFiles() {
+		s.credentials[*path] = credentialFile{}
+	}
+}
+
+// readNamedFiles reads the files that findFiles has found. It changes nothing that an earlier snapshot shares.
+func (s *Sources) readNamedFiles() {
+	s.secret, s.secretErr = s.snapshotSecret()
+	s.limitsDir = readYAMLDir(limitsDirPath, s.limitsDir.path, s.limitsDir.at, s.path)
+	s.envoyFiles = slices.Clone(s.envoyFiles)
+	for i, old := range s.envoyFiles {
+		s.envoyFiles[i] = readYAMLPath(envoyConfigPath, old.path, old.at, s.path)
+	}
+	credentials := make(map[string]credentialFile, len(s.credentials))
+	for path := range s.credentials {
+		credentials[path] = readCredentialFile(path)
+	}
+	s.credentials = credentials
+}
+
+// allYAMLFiles returns limits_dir and the paths of envoy.config.
+func (s *Sources) allYAMLFiles() []yamlFiles {
+	return append([]yamlFiles{s.limitsDir}, s.envoyFiles...)
+}
+
+// snapshotSecret reads the secret file. It leaves a stream to secretContent.
+func (s *Sources) snapshotSecret() ([]byte, error) {
+	if s.secretFile == "" || s.secretFile == s.streams.secretPath {
+		return nil, nil
+	}
+	if !s.streams.closed && isStream(s.secretFile) {
+		return nil, nil
+	}
+	return readFile(s.secretFile)
+}
+
+// secretContent returns the content of the secret file. A stream is read once, at the start. A stream that appears
+// later is refused, because it may never get a writer.
+func (s *Sources) secretContent(path string) ([]byte, error) {
+	inSnapshot := s.secret != nil || s.secretErr != nil
+	switch {
+	case path == s.streams.secretPath:
+		return s.streams.secret, nil
+	case path == s.secretFile && inSnapshot:
+		return s.secret, s.secretErr
+	case s.streams.closed || !isStream(path):
+		return readFile(path)
+	}
+	data, err := readStream(path)
+	if err == nil {
+		s.streams.secretPath = path
+		s.streams.secret = data
+	}
+	return data, err
+}
+
+// Config merges and checks the sources. The node's name defaults to the host name. The error is [Problems], or a read
+// error.
+func (s *Sources) Config() (Config, error) {
+	if s.mainErr != nil {
+		return Config{}, s.mainErr
+	}
+	l := merge(s.main, s.environ, s.flags, s.limitsDir.files...)
+	l.problems = append(l.problems, s.limitsDir.problems...)
+	l.readEnvoyRules(s.envoyFiles)
+	s.limitAt = l.limitAt
+	s.fieldAt = l.at
+	l.resolvePaths()
+	l.readSecretFile(s.secretContent)
+	s.streams.closed = true
+	if l.cfg.TLS != nil {
+		l.readTLS(l.cfg.TLS, s.credentials)
+	}
+	if l.cfg.TokensFile != "" {
+		l.readTokens(s.credentials[l.cfg.TokensFile])
+	}
+	if s.Emptied() != nil {
+		l.warn("%s is empty, so it sets nothing: check that it is the right file, or write `limits: []`", s.path)
+	}
+	cfg, err := l.finish()
+	if err != nil {
+		return Config{}, err
+	}
+	if cfg.Node.Node == "" {
+		host, err := os.Hostname()
+		if err != nil || host == "" {
+			return Config{},
+				errors.New("config: this machine has no host name: give the node a name with --node or JATAH_NODE")
+		}
+		cfg.Node.Node = host
+	}
+	return cfg, nil
+}
+
+// Given reports whether a field, by its path such as cluster.bind, was set anywhere. Call it after Config.
+func (s *Sources) Given(path string) bool {
+	_, ok := s.fieldAt[path]
+	return ok
+}
+
+// InFile reports whether a field's final value comes from the configuration file. Call it after Config.
+func (s *Sources) InFile(path string) bool {
+	at, ok := s.fieldAt[path]
+	return ok && at.layer == inFile
+}
+
+// Path returns the path of the configuration file, or "".
+func (s *Sources) Path() string { return s.path }
+
+// Fingerprint hashes the names, contents and read errors of all files.
+func (s *Sources) Fingerprint() [sha256.Size]byte {
+	h := sha256.New()
+	add := func(b []byte) {
+		_ = binary.Write(h, binary.BigEndian, uint64(len(b))) // writing to a hash never fails
+		h.Write(b)
+	}
+	if s.mainErr != nil {
+		add([]byte(s.mainErr.Error()))
+	}
+	add(s.content())
+	add([]byte(s.secretFile))
+	add(s.secret)
+	if s.secretErr != nil {
+		add([]byte(s.secretErr.Error()))
+	}
+	for _, group := range s.allYAMLFiles() {
+		for _, d := range group.files {
+			add([]byte(d.Name))
+			add(d.Data)
+		}
+		for _, p := range group.problems {
+			add([]byte(p.Error()))
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.credentials)) {
+		add([]byte(name))
+		if file := s.credentials[name]; file.err != nil {
+			add([]byte(file.err.Error()))
+		} else {
+			add(file.data)
+		}
+	}
+	return [sha256.Size]byte(h.Sum(nil))
+}
+
+// Starved returns an error if a file could not be read for lack of file descriptors or memory. Such a snapshot says
+// nothing about the files.
+func (s *Sources) Starved() error {
+	errs := []error{s.mainErr, s.secretErr}
+	for _, group := range s.allYAMLFiles() {
+		errs = append(errs, group.starved)
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.credentials)) {
+		errs = append(errs, s.credentials[name].err)
+	}
+	if i := slices.IndexFunc(errs, isOutOfResources); i >= 0 {
+		return errs[i]
+	}
+	return nil
+}
+
+// mainMayChange reports whether there is a configuration file that may change.
+func (s *Sources) mainMayChange() bool { return s.path != "" && !s.mainOnce }
+
+// secretMayChange reports whether there is a secret file that may change.
+func (s *Sources) secretMayChange() bool {
+	return s.secretFile != "" && s.secretFile != s.streams.secretPath && !isStream(s.secretFile)
+}
+
+// Paths returns the files and the directories that a reload reads again. They need not exist.
+func (s *Sources) Paths() (paths []string) {
+	if s.mainMayChange() {
+		paths = append(paths, s.path)
+	}
+	if s.secretMayChange() {
+		paths = append(paths, s.secretFile)
+	}
+	if s.limitsDir.path != "" {
+		paths = append(paths, s.limitsDir.path)
+	}
+	paths = append(paths, slices.Sorted(maps.Keys(s.credentials))...)
+	for _, group := range s.envoyFiles {
+		paths = append(paths, group.path)
+		paths = append(paths, group.entries...)
+	}
+	return append(paths, s.limitsDir.entries...)
+}
+
+// LimitFiles are the names of the files that were read in limits_dir.
+func (s *Sources) LimitFiles() (names []string) {
+	for _, d := range s.limitsDir.files {
+		names = append(names, filepath.Base(d.Name))
+	}
+	return names
+}
+
+// Emptied returns an error if the configuration file exists but sets nothing. A full disk or an interrupted save leaves
+// such a file.
+func (s *Sources) Emptied() error {
+	if s.main == nil {
+		return nil
+	}
+	for line := range bytes.Lines(bytes.TrimPrefix(s.main.Data, []byte(yamltree.ByteOrderMark))) {
+		line, _, _ = bytes.Cut(line, []byte("#"))
+		if !slices.Contains([]string{"", "---", "...", "{}", "null", "~"}, string(bytes.TrimSpace(line))) {
+			return nil
+		}
+	}
+	return Problems{startOf(s.path).problem("", "the file is empty: to remove all settings, write `limits: []`")}
+}

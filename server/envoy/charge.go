@@ -1,0 +1,91 @@
+package envoy
+
+import (
+	"context"
+	"hash/maphash"
+	"sync/atomic"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/server/envoy/rules"
+)
+
+// chargeTime is the time that a charge gets to reach another node before its window ends.
+const chargeTime = 50 * time.Millisecond
+
+// countsRefusal says that the hits of a descriptor are charged although they were refused.
+//
+// More than one hit may report work that is done, such as the tokens of a model. Such hits count, so that the budget
+// closes. A single hit counts only under a window of the rules, as in envoyproxy/ratelimit.
+func (c call) countsRefusal(d *descriptor) bool {
+	decision := &d.decision
+	if !d.over() || d.hits == 0 || decision.Err != nil || decision.Blocked {
+		return false
+	}
+	if d.Kind == rules.Named {
+		return d.hits > 1
+	}
+	byFallback := decision.Source == jatah.SourceShare || decision.Source == jatah.SourceDeny
+	if byFallback && d.hits == 1 { // the key may well have room
+		return false
+	}
+	neverFits := decision.RetryAfter == jatah.Never
+	ownedHere := decision.Source == jatah.SourceLocal && decision.AsOf == 0 && !neverFits
+	left := untilWindowEnds(d.limit, c.began) - time.Since(c.began)
+	if ownedHere {
+		return left > 0
+	}
+	knownToBeOver := (decision.Remaining == 0 || neverFits) && c.server.charged.has(d, c.began)
+	return left > chargeTime && !knownToBeOver
+}
+
+func (c call) charge(ctx context.Context, d *descriptor) {
+	if d.Kind == rules.Named {
+		d.limiter.Charge(ctx, d.Key, d.hits)
+		return
+	}
+	charged := d.limiter.ChargeNow(ctx, d.Key, d.hits)
+	if charged.OK && charged.Source != jatah.SourceLocal {
+		c.server.charged.add(d, c.began)
+	}
+}
+
+// untilWindowEnds returns the rest of a fixed window, counted from the Unix epoch. With several rates the first counts.
+func untilWindowEnds(limit *jatah.KeyLimit, now time.Time) time.Duration {
+	length := limit.Rate.Per
+	if len(limit.Rates) > 0 {
+		length = limit.Rates[0].Per
+	}
+	if length <= 0 {
+		return 0
+	}
+	return length - time.Duration(now.UnixNano())%length
+}
+
+// chargedKeys remembers the keys of other nodes that this node has charged beyond their limit in the present second.
+// More charges would change no answer, and would take a flood of refusals to the owner.
+//
+// It is a table of hashes. A key that loses its place to another one is only charged once more.
+type chargedKeys [1 << 14]atomic.Uint64
+
+var chargedSeed = maphash.MakeSeed()
+
+func (t *chargedKeys) place(d *descriptor, now time.Time) (slot *atomic.Uint64, hash uint64) {
+	type mark struct {
+		limit, key string
+		count      uint32
+		second     int64
+	}
+	hash = maphash.Comparable(chargedSeed, mark{d.Limit, d.Key, d.Count, now.Unix()})
+	return &t[hash%uint64(len(t))], hash
+}
+
+func (t *chargedKeys) add(d *descriptor, now time.Time) {
+	slot, hash := t.place(d, now)
+	slot.Store(hash)
+}
+
+func (t *chargedKeys) has(d *descriptor, now time.Time) bool {
+	slot, hash := t.place(d, now)
+	return slot.Load() == hash
+}

@@ -1,0 +1,275 @@
+package envoy
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	rlsv3 "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/jatah-io/jatah"
+)
+
+// call is one call of ShouldRateLimit.
+type call struct {
+	server   *Server
+	began    time.Time
+	answerBy time.Time // all waiting ends then
+}
+
+// advisory says that the descriptor never refuses the call.
+func (d *descriptor) advisory() bool { return d.Shadow || d.Quota }
+
+// takes says that the descriptor needs a decision.
+func (d *descriptor) takes() bool { return d.limiter != nil && !d.refund }
+
+// over says that the key had no room for the hits, even if the call may pass.
+func (d *descriptor) over() bool { return d.takes() && (!d.decision.OK || d.decision.DryRun) }
+
+// refuses says that the call must not pass because of this descriptor.
+func (d *descriptor) refuses() bool { return d.takes() && !d.decision.OK && !d.advisory() }
+
+func (d *descriptor) request() jatah.Request {
+	return jatah.Request{Limiter: d.limiter, Key: d.Key, Cost: d.hits}
+}
+
+// decide gives each descriptor with a limit its decision.
+func (c call) decide(ctx context.Context, all []descriptor) {
+	if c.server.cfg.AllOrNone {
+		c.takeAllOrNone(ctx, all)
+		c.correct(ctx, all)
+	} else {
+		for rest := all; len(rest) > 0; {
+			n := distinct(rest)
+			c.takeEach(ctx, rest[:n], (*descriptor).takes)
+			c.correct(ctx, rest[:n])
+			rest = rest[n:]
+		}
+	}
+	c.waitInQueues(ctx, all)
+}
+
+// decideRemoved follows a reload during the call. A descriptor whose limit was removed has taken nothing, and is
+// decided again under the new rules.
+func (c call) decideRemoved(ctx context.Context, req *rlsv3.RateLimitRequest, all []descriptor) error {
+	var removed []int
+	for i := range all {
+		if errors.Is(all[i].decision.Err, jatah.ErrClosed) {
+			removed = append(removed, i)
+		}
+	}
+	if len(removed) == 0 {
+		return nil
+	}
+	fresh, _, err := c.server.read(ctx, req)
+	if err != nil {
+		return err
+	}
+	again := make([]descriptor, len(removed))
+	for n, i := range removed {
+		again[n] = fresh[i]
+	}
+	c.decide(ctx, again)
+	for n, i := range removed {
+		all[i] = again[n]
+	}
+	return nil
+}
+
+// distinct returns how many descriptors come before the first one that repeats a key. A repeat must find the key as the
+// earlier descriptor has left it, with the charge for a refusal.
+func distinct(all []descriptor) int {
+	for i := range all {
+		for j := range i {
+			if all[i].sharesKey(&all[j]) {
+				return i
+			}
+		}
+	}
+	return len(all)
+}
+
+func (d *descriptor) sharesKey(other *descriptor) bool {
+	return d.limiter != nil && other.limiter != nil && d.Key == other.Key && d.Limit == other.Limit
+}
+
+// takeEach decides the chosen descriptors independently. They wait for their owners at the same time.
+func (c call) takeEach(ctx context.Context, all []descriptor, chosen func(*descriptor) bool) {
+	batch := make([]*descriptor, 0, 8)
+	requests := make([]jatah.Request, 0, 8)
+	var others []func()
+	for i := range all {
+		d := &all[i]
+		switch {
+		case !chosen(d):
+		case d.limit.Parent != "" || d.limit.Queued(): // only TakeAll names the parent that refuses, and has receipts
+			others = append(others, func() { c.takeAll(ctx, []*descriptor{d}) })
+		default:
+			batch = append(batch, d)
+			requests = append(requests, d.request())
+		}
+	}
+	wait := start(others)
+	for i, decision := range c.server.node.AppendBatch(ctx, make([]jatah.Decision, 0, 8), requests) {
+		batch[i].decision = decision
+	}
+	wait()
+}
+
+// start runs each job in a goroutine, and returns a function that waits for all of them.
+func start(jobs []func()) (wait func()) {
+	if len(jobs) == 0 {
+		return func() {}
+	}
+	var running sync.WaitGroup
+	for _, job := range jobs {
+		running.Go(job)
+	}
+	return running.Wait
+}
+
+// takeAllOrNone charges the descriptors only if none refuses. Those that cannot refuse follow the others.
+func (c call) takeAllOrNone(ctx context.Context, all []descriptor) {
+	var binding []*descriptor
+	for i := range all {
+		if d := &all[i]; d.takes() && !d.advisory() {
+			binding = append(binding, d)
+		}
+	}
+	passed := c.takeAll(ctx, binding)
+	follows := func(d *descriptor) bool { return d.takes() && d.advisory() }
+	for i := range all {
+		if d := &all[i]; !passed && follows(d) {
+			d.hits = 0
+		}
+	}
+	c.takeEach(ctx, all, follows)
+}
+
+// takeAll charges all descriptors or none, and says which.
+func (c call) takeAll(ctx context.Context, group []*descriptor) (passed bool) {
+	requests := make([]jatah.Request, len(group))
+	for i, d := range group {
+		requests[i] = d.request()
+	}
+	result := c.server.node.TakeAll(ctx, requests)
+	for i, d := range group {
+		d.decision = result.Decisions[i]
+		switch {
+		case result.Err != nil: // nothing was taken, and no key is known to be over its limit
+			d.decision.Err = result.Err
+		case !d.decision.OK:
+			d.limit = c.violated(d.limit, result.Violated)
+		case result.OK && d.decision.Delay > 0:
+			d.receipt = new(result.Receipt(i))
+		}
+	}
+	return result.OK
+}
+
+// violated returns the first of a limit and its parents that is among the names.
+func (c call) violated(own *jatah.KeyLimit, names []string) *jatah.KeyLimit {
+	limit := own
+	for range jatah.MaxParents + 1 {
+		if slices.Contains(names, limit.Name) {
+			return limit
+		}
+		parent, ok := c.server.node.Lookup(limit.Parent)
+		if !ok {
+			break
+		}
+		limit = parent.LimitFor(limit.Parent) // all children share the key that is the parent's name
+	}
+	return own
+}
+
+// correct charges the refused hits that count, and gives negative hits back. They wait for their owners together.
+func (c call) correct(ctx context.Context, all []descriptor) {
+	var jobs []func()
+	for i := range all {
+		d := &all[i]
+		switch {
+		case d.limiter != nil && d.refund:
+			jobs = append(jobs, func() { d.decision = d.limiter.Refund(ctx, d.Key, d.hits) })
+		case c.countsRefusal(d):
+			jobs = append(jobs, func() { c.charge(ctx, d) })
+		}
+	}
+	if len(jobs) > 0 {
+		wait := start(jobs[1:])
+		jobs[0]()
+		wait()
+	}
+}
+
+// waitInQueues holds the answer back until the call has its turn in all queues. If that is too late for the deadline,
+// the queue refuses. A call that does not pass gives its places back.
+func (c call) waitInQueues(ctx context.Context, all []descriptor) {
+	var longest time.Duration
+	refused := false
+	for i := range all {
+		d := &all[i]
+		if d.receipt != nil && !d.advisory() {
+			delay := d.decision.Delay
+			if delay > time.Until(c.answerBy) {
+				d.decision.OK = false
+				d.decision.RetryAfter = delay
+			}
+			longest = max(longest, delay)
+		}
+		refused = refused || d.refuses()
+	}
+	if longest == 0 {
+		return
+	}
+	if !refused {
+		select {
+		case <-time.After(longest):
+			return
+		case <-ctx.Done():
+		}
+	}
+	for i := range all {
+		if d := &all[i]; d.receipt != nil {
+			d.limiter.Settle(context.WithoutCancel(ctx), *d.receipt, 0, time.Since(c.began))
+			d.decision.Err = ctx.Err()
+		}
+	}
+}
+
+// failure returns the error of a call that could not be decided. One refusal is enough for a decision.
+// A key that finds no room is refused, because Config.Overflow says so.
+func failure(all []descriptor) error {
+	var first error
+	for i := range all {
+		d := &all[i]
+		if !d.refuses() {
+			continue
+		}
+		if d.decision.Err == nil || errors.Is(d.decision.Err, jatah.ErrOverflow) {
+			return nil
+		}
+		first = cmp.Or(first, d.decision.Err)
+	}
+	return statusOf(first)
+}
+
+// statusOf turns an error of the node into one of gRPC.
+func statusOf(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
+		return status.FromContextError(err).Err()
+	case errors.Is(err, jatah.ErrOverflow):
+		return status.Error(codes.ResourceExhausted, err.Error())
+	case errors.Is(err, jatah.ErrInvalid), errors.Is(err, jatah.ErrLimit): // the rules do not fit the node's limits
+		return status.Error(codes.FailedPrecondition, err.Error())
+	}
+	return status.Error(codes.Unavailable, err.Error())
+}

@@ -1,0 +1,177 @@
+package envoy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/status"
+
+	"github.com/jatah-io/jatah/internal/connections"
+)
+
+// The bounds of the port. Sizes are in bytes.
+const (
+	maxStreams = 256 // concurrent calls of a connection; Envoy opens another connection for more
+	maxHeaders = 8 << 10
+	maxMessage = 64 << 10
+
+	// greetingTime is for the handshakes of TLS and HTTP/2.
+	greetingTime = 5 * time.Second
+	// lastGreetingTime replaces greetingTime in a shutdown. gRPC sends no GOAWAY before all handshakes have ended.
+	lastGreetingTime = 250 * time.Millisecond
+	// slowCall is how long a client may take to send a call and to read the answer. It may get up to twice as long.
+	slowCall = 15 * time.Second
+	// idleTime is how long a connection without calls stays. It ends with GOAWAY, so no call fails.
+	idleTime = 10 * time.Minute
+	// A client that is silent for pingAfter gets a ping, and must answer within pingTime.
+	pingAfter, pingTime = time.Minute, 20 * time.Second
+	// minPingInterval is the shortest time between the pings of an idle client. The default of gRPC is five minutes,
+	// which would cut off an Envoy with connection_keepalive.
+	minPingInterval = 100 * time.Millisecond
+)
+
+const (
+	bufferSize = 16 << 10 // of reads and of writes
+	// streamWorkers is the number of goroutines that are kept for calls. A new goroutine would have to grow its stack
+	// in each call. Further calls get new goroutines, so none waits.
+	streamWorkers = 64
+)
+
+// port is the part of a Server that listens. The zero value has not served yet.
+type port struct {
+	auth    atomic.Pointer[Auth]
+	leaving atomic.Bool
+	warned  atomic.Int64 // when the last warning was logged, in Unix seconds
+
+	mu      sync.Mutex
+	grpc    *grpc.Server      // made by the first Serve
+	ownPool *connections.Pool // for connections whose listener has no pool
+	conns   map[*conn]struct{}
+	stopped bool
+}
+
+// Serve answers the rate limit service and gRPC health on ln, and closes ln at the end. It returns nil after Shutdown.
+// The connections count against the bounds of an httpapi.Listener. Any other listener gets its default bounds.
+func (s *Server) Serve(ln net.Listener) error {
+	server := s.grpcServer()
+	if server == nil {
+		_ = ln.Close()
+		return nil
+	}
+	err := server.Serve(listener{ln, s})
+	if err != nil && !errors.Is(err, grpc.ErrServerStopped) {
+		return fmt.Errorf("envoy: serving on %s: %w", ln.Addr(), err)
+	}
+	return nil
+}
+
+// grpcServer returns nil after Shutdown.
+func (s *Server) grpcServer() *grpc.Server {
+	p := &s.port
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.stopped {
+		return nil
+	}
+	if p.grpc == nil {
+		p.conns = map[*conn]struct{}{}
+		p.grpc = grpc.NewServer(s.options()...)
+		s.Register(p.grpc)
+		healthv1.RegisterHealthServer(p.grpc, health{server: s})
+	}
+	return p.grpc
+}
+
+func (s *Server) options() []grpc.ServerOption {
+	return []grpc.ServerOption{
+		grpc.Creds(handshaker{server: s}),
+		grpc.InTapHandle(s.admit),
+		grpc.UnaryInterceptor(s.survive),
+
+		grpc.MaxConcurrentStreams(maxStreams),
+		grpc.MaxHeaderListSize(maxHeaders),
+		grpc.MaxRecvMsgSize(maxMessage),
+		grpc.ConnectionTimeout(greetingTime),
+		grpc.KeepaliveParams(keepalive.ServerParameters{
+			MaxConnectionIdle: idleTime, Time: pingAfter, Timeout: pingTime,
+		}),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{
+			MinTime: minPingInterval, PermitWithoutStream: true,
+		}),
+
+		// With fixed windows, gRPC sends no pings to measure the bandwidth.
+		grpc.StaticStreamWindowSize(maxMessage),
+		grpc.StaticConnWindowSize(1 << 20),
+		grpc.ReadBufferSize(bufferSize),
+		grpc.WriteBufferSize(bufferSize),
+		grpc.NumStreamWorkers(streamWorkers),
+	}
+}
+
+// survive turns a panic into the error of one call, as net/http does. gRPC would let it end the process.
+func (s *Server) survive(
+	ctx context.Context, req any, _ *grpc.UnaryServerInfo, h grpc.UnaryHandler,
+) (_ any, err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			s.node.Engine().Recovered("a call of Envoy", cause)
+			err = status.Error(codes.Internal, "the call has met a bug; the node's log has the details")
+		}
+	}()
+	return h(ctx, req)
+}
+
+// Leave makes the health service say NOT_SERVING from now on. Calls are still decided.
+// Call it a moment before Shutdown, so that balancers can move their traffic.
+func (s *Server) Leave() { s.port.leaving.Store(true) }
+
+// Shutdown stops accepting, tells the clients to go elsewhere, and answers the calls that they have sent until then.
+// If ctx ends first, Shutdown cuts the connections and returns the error of ctx. Call it before the node's Shutdown.
+func (s *Server) Shutdown(ctx context.Context) error {
+	s.Leave()
+	p := &s.port
+	p.mu.Lock()
+	p.stopped = true
+	server := p.grpc
+	p.mu.Unlock()
+	if server == nil {
+		return nil
+	}
+	hurry := time.AfterFunc(lastGreetingTime, func() { p.eachConn((*conn).closeUnlessGreeted) })
+	defer hurry.Stop()
+	cancelCut := context.AfterFunc(ctx, func() { p.eachConn((*conn).cut) })
+	server.GracefulStop()
+	if inTime := cancelCut(); !inTime {
+		return ctx.Err()
+	}
+	return nil
+}
+
+// eachConn calls f without the lock, so f may close the connection.
+func (p *port) eachConn(f func(*conn)) {
+	p.mu.Lock()
+	all := slices.Collect(maps.Keys(p.conns))
+	p.mu.Unlock()
+	for _, c := range all {
+		f(c)
+	}
+}
+
+// warn logs at most one line a second, because any client can cause warnings.
+func (s *Server) warn(message string, args ...any) {
+	now := time.Now().Unix()
+	if last := s.port.warned.Swap(now); last != now {
+		s.cfg.Logger.Warn(message, args...)
+	}
+}

@@ -1,0 +1,334 @@
+package envoy
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"io"
+	"log/slog"
+	"net"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	commonv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
+	rlsv3 "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/test/bufconn"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/server/envoy/rules"
+)
+
+var portCall = &rlsv3.RateLimitRequest{Domain: "shop", Descriptors: []*commonv3.RateLimitDescriptor{
+	{Entries: []*commonv3.RateLimitDescriptor_Entry{{Key: "user", Value: "alice"}}},
+}}
+
+// servePort serves one node on ln until the test ends.
+func servePort(t testing.TB, ln net.Listener) *Server {
+	const file = "domain: shop\ndescriptors: [{key: user, rate_limit: {unit: second, requests_per_unit: 1000000000}}]"
+	set, err := rules.Parse(rules.File{Name: "shop.yaml", Data: []byte(file)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	quiet := slog.New(slog.DiscardHandler)
+	node, err := jatah.Start(t.Context(), jatah.Config{Limits: set.Limits(), Logger: quiet})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := New(node, Config{Rules: set, Logger: quiet})
+	served := make(chan error)
+	go func() { served <- s.Serve(ln) }()
+	t.Cleanup(func() {
+		_ = s.Shutdown(t.Context()) // the context has ended, so it cuts
+		if err := errors.Join(<-served, node.Close()); err != nil {
+			t.Error(err)
+		}
+	})
+	return s
+}
+
+// portRig is a port in memory, for a bubble.
+type portRig struct {
+	*Server
+	t    *testing.T
+	ln   *bufconn.Listener
+	pool *connections.Pool
+}
+
+func onPort(t *testing.T, test func(*testing.T, portRig)) {
+	synctest.Test(t, func(t *testing.T) {
+		ln := bufconn.Listen(1 << 20)
+		pool := connections.New(connections.Config{MaxMemory: 1, Logger: slog.New(slog.DiscardHandler)})
+		test(t, portRig{servePort(t, pool.Listen(ln, connections.Envoy)), t, ln, pool})
+		time.Sleep(time.Second) // evicted connections end
+	})
+}
+
+func dialPort(t testing.TB, dial func(context.Context) (net.Conn, error)) *grpc.ClientConn {
+	c, err := grpc.NewClient("passthrough:///port", grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithStaticStreamWindowSize(1<<20), grpc.WithStaticConnWindowSize(1<<20),
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return dial(ctx) }))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	return c
+}
+
+// raw sends bytes. The result has all that the port sends, once the port has closed the connection.
+func (r portRig) raw(first []byte) (net.Conn, <-chan []byte) {
+	c, err := r.ln.Dial()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	r.t.Cleanup(func() { c.Close() })
+	got := make(chan []byte, 1)
+	go func() {
+		all, _ := io.ReadAll(c)
+		got <- all
+	}()
+	c.Write(first)
+	synctest.Wait()
+	return c, got
+}
+
+const settingsFrame, pingFrame, endHeadersFlag = 4, 6, 4
+
+func rawFrame(kind, flags byte, stream uint32, payload string) []byte {
+	b := binary.BigEndian.AppendUint32(nil, uint32(len(payload))<<8|uint32(kind))
+	return append(binary.BigEndian.AppendUint32(append(b, flags), stream), payload...)
+}
+
+func rawGreeting(settings string) []byte {
+	return append([]byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), rawFrame(settingsFrame, 0, 0, settings)...)
+}
+
+func rawHeaders(stream uint32) []byte {
+	field := func(name, value string) string {
+		return "\x00" + string(rune(len(name))) + name + string(rune(len(value))) + value
+	}
+	return rawFrame(headersFrame, endHeadersFlag, stream, field(":method", "POST")+field(":authority", "x")+
+		field(":path", rlsv3.RateLimitService_ShouldRateLimit_FullMethodName)+field("content-type", "application/grpc"))
+}
+
+func rawMessage(stream uint32) []byte {
+	message, _ := proto.Marshal(portCall)
+	prefix := binary.BigEndian.AppendUint32([]byte{0}, uint32(len(message)))
+	return rawFrame(dataFrame, endStreamFlag, stream, string(prefix)+string(message))
+}
+
+func TestFramesAreFoundHoweverTheyAreSplit(t *testing.T) {
+	in := slices.Concat(rawGreeting(""), rawHeaders(1), rawHeaders(3), rawHeaders(5), rawFrame(dataFrame, 0, 3, "abc"),
+		rawFrame(resetFrame, 0, 5, "1234"), rawFrame(dataFrame, 0, 5, "late"), rawHeaders(5))
+	out := slices.Concat(rawFrame(headersFrame, 0, 3, "h"), rawFrame(headersFrame, endStreamFlag, 1, "trailer"))
+	for size := 1; size <= len(in); size++ {
+		c := newCalls()
+		for part := range slices.Chunk(in, size) {
+			c.received(part)
+		}
+		for part := range slices.Chunk(out, size) {
+			c.sent(part)
+		}
+		if want := callBytes + 3*decodedBytes; c.bytes != want || len(c.open) != 1 {
+			t.Fatalf("in parts of %d: %d bytes for %v, want %d", size, c.bytes, c.open, want)
+		}
+	}
+}
+
+func TestSlowClientsAreCountedAndCutOff(t *testing.T) {
+	const noWindow = "\x00\x04\x00\x00\x00\x00"
+	for name, tc := range map[string]struct {
+		settings string
+		message  func(uint32) []byte
+	}{
+		"half a message":   {"", func(stream uint32) []byte { return rawFrame(dataFrame, 0, stream, "\x00") }},
+		"an unread answer": {noWindow, rawMessage},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onPort(t, func(t *testing.T, r portRig) {
+				sent := rawGreeting(tc.settings)
+				for i := range uint32(100) {
+					sent = slices.Concat(sent, rawHeaders(2*i+1), tc.message(2*i+1))
+				}
+				r.raw(sent)
+				time.Sleep(slowCall)
+				if got := r.pool.Stats().Bytes; got < 100*callBytes {
+					t.Errorf("100 calls count %d bytes", got)
+				}
+				time.Sleep(slowCall + time.Second)
+				if got := r.pool.Stats(); got.Open != 0 || got.Bytes != 0 {
+					t.Errorf("afterwards: %+v", got)
+				}
+			})
+		})
+	}
+}
+
+func TestAFloodEvictsOnlyItself(t *testing.T) {
+	onPort(t, func(t *testing.T, r portRig) {
+		quiet, closed := r.raw(rawGreeting(""))
+		flood := rawGreeting("")
+		for i := range uint32(maxStreams) {
+			flood = append(flood, rawHeaders(2*i+1)...)
+		}
+		for i := range uint32(8) {
+			r.raw(flood)
+			quiet.Write(slices.Concat(rawHeaders(2*i+1), rawMessage(2*i+1)))
+		}
+		time.Sleep(time.Second)
+		if got := r.pool.Stats(); got.EvictedForMemory == 0 || got.Bytes > got.MaxBytes || len(closed) > 0 {
+			t.Errorf("%+v; the quiet client was cut off: %v", got, len(closed) > 0)
+		}
+	})
+}
+
+func TestPingsKeepAConnectionAndSilenceEndsIt(t *testing.T) {
+	onPort(t, func(t *testing.T, r portRig) {
+		_, mute := r.raw(nil)
+		_, silent := r.raw(rawGreeting(""))
+		c, pinging := r.raw(slices.Concat(rawGreeting(""), rawHeaders(1), rawMessage(1)))
+		for range 120 {
+			time.Sleep(time.Second)
+			c.Write(rawFrame(pingFrame, 0, 0, "12345678"))
+		}
+		if len(mute) != 1 || len(silent) != 1 || len(pinging) != 0 {
+			t.Errorf("closed: mute %d, silent %d, pinging %d", len(mute), len(silent), len(pinging))
+		}
+	})
+}
+
+func TestShutdownAnswersACallThatHasBegun(t *testing.T) {
+	onPort(t, func(t *testing.T, r portRig) {
+		client := dialPort(t, r.ln.DialContext)
+		call, err := client.NewStream(t.Context(), &grpc.StreamDesc{}, rlsv3.RateLimitService_ShouldRateLimit_FullMethodName)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.raw(nil) // a connection that never speaks must not hold up the others
+
+		r.Leave()
+		state, err := healthv1.NewHealthClient(client).Check(t.Context(), &healthv1.HealthCheckRequest{})
+		if state.GetStatus() != healthv1.HealthCheckResponse_NOT_SERVING {
+			t.Errorf("health after Leave: %v, %v", state, err)
+		}
+		if _, err := rlsv3.NewRateLimitServiceClient(client).ShouldRateLimit(t.Context(), portCall); err != nil {
+			t.Errorf("a call after Leave: %v", err)
+		}
+
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		done := make(chan error, 1)
+		go func() { done <- r.Shutdown(ctx) }()
+		time.Sleep(time.Second)
+		var answer rlsv3.RateLimitResponse
+		err = errors.Join(call.SendMsg(portCall), call.RecvMsg(&answer), <-done)
+		if err != nil || answer.GetOverallCode() != rlsv3.RateLimitResponse_OK {
+			t.Errorf("%v, %v", &answer, err)
+		}
+	})
+}
+
+func TestShutdownCutsWhenItsTimeIsOver(t *testing.T) {
+	onPort(t, func(t *testing.T, r portRig) {
+		_, got := r.raw(slices.Concat(rawGreeting(""), rawHeaders(1)))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		began := time.Now()
+		if err := r.Shutdown(ctx); !errors.Is(err, context.DeadlineExceeded) || time.Since(began) > 2*time.Second {
+			t.Errorf("%v after %v", err, time.Since(began))
+		}
+		if !bytes.Contains(<-got, []byte("graceful_stop")) {
+			t.Error("the client was not told to go")
+		}
+	})
+}
+
+func TestACallIsBounded(t *testing.T) {
+	onPort(t, func(t *testing.T, r portRig) {
+		client := rlsv3.NewRateLimitServiceClient(dialPort(t, r.ln.DialContext))
+		for _, tc := range []struct {
+			domain, descriptors, entries int
+			want                         codes.Code
+		}{
+			{1, maxDescriptors, maxEntries, codes.OK},
+			{1, maxDescriptors + 1, 1, codes.InvalidArgument},
+			{1, 1, maxEntries + 1, codes.InvalidArgument},
+			{maxMessage, 1, 1, codes.ResourceExhausted},
+		} {
+			d := &commonv3.RateLimitDescriptor{Entries: slices.Repeat(portCall.Descriptors[0].Entries, tc.entries)}
+			_, err := client.ShouldRateLimit(t.Context(), &rlsv3.RateLimitRequest{
+				Domain:      strings.Repeat("x", tc.domain),
+				Descriptors: slices.Repeat([]*commonv3.RateLimitDescriptor{d}, tc.descriptors),
+			})
+			if status.Code(err) != tc.want {
+				t.Errorf("%+v: %v", tc, err)
+			}
+		}
+	})
+}
+
+// farListener makes its clients seem to be on another machine.
+type farListener struct{ net.Listener }
+
+type farConn struct{ net.Conn }
+
+func (l farListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	return farConn{c}, err
+}
+
+func (farConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 1} }
+
+func TestWithoutTokensOtherMachinesAreRefused(t *testing.T) {
+	ln := bufconn.Listen(1 << 20)
+	servePort(t, farListener{ln})
+	_, err := rlsv3.NewRateLimitServiceClient(dialPort(t, ln.DialContext)).ShouldRateLimit(t.Context(), portCall)
+	if status.Code(err) != codes.PermissionDenied {
+		t.Error(err)
+	}
+}
+
+// BenchmarkPort includes the client, which runs in the same process.
+func BenchmarkPort(b *testing.B) {
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		b.Fatal(err)
+	}
+	servePort(b, ln)
+	client := rlsv3.NewRateLimitServiceClient(dialPort(b, func(ctx context.Context) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "tcp", ln.Addr().String())
+	}))
+	b.SetParallelism(16)
+	b.ResetTimer()
+	b.RunParallel(func(pb *testing.PB) {
+		for pb.Next() {
+			if _, err := client.ShouldRateLimit(b.Context(), portCall); err != nil {
+				b.Error(err)
+			}
+		}
+	})
+}
+
+func TestAReloadBetweenTheRuleAndItsLimitFailsNoCall(t *testing.T) {
+	onPort(t, func(t *testing.T, r portRig) {
+		reloadAndAllow := func(limit string) bool { // a call checks its scope just before it looks the limit up
+			r.SetRules(nil)
+			r.node.RemoveLimit(limit)
+			return true
+		}
+		answer, err := r.ShouldRateLimit(context.WithValue(t.Context(), scopeKey{}, reloadAndAllow), portCall)
+		if answer.GetOverallCode() != rlsv3.RateLimitResponse_OK {
+			t.Errorf("%v, %v", answer, err)
+		}
+	})
+}

@@ -1,0 +1,260 @@
+// Package envoy answers the rate limit service of Envoy, envoy.service.ratelimit.v3, with a node. Package rules
+// reads the files of envoyproxy/ratelimit, which say what limit a descriptor has. See docs/reference/envoy.md.
+//
+// A call goes through three steps:
+//
+//  1. service.go finds the limit and the key of each descriptor.
+//  2. decide.go takes the hits. charge.go charges those that count although they were refused.
+//  3. answer.go writes the statuses and the headers.
+//
+// server.go has the port. Its parts are conn.go, frames.go, auth.go and health.go.
+package envoy
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"log/slog"
+	"math"
+	"sync/atomic"
+	"time"
+
+	commonv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/common/ratelimit/v3"
+	rlsv3 "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/server/envoy/rules"
+)
+
+// The bounds of a call: its descriptors, and the entries of each.
+const maxDescriptors, maxEntries = 64, 32
+
+// maxCallTime replaces a later deadline, or none. It is below slowCall, so a long queue cannot end a connection.
+const maxCallTime = 10 * time.Second
+
+// Config has the settings of a [Server].
+type Config struct {
+	// Rules say what limit a descriptor has. The node must define [rules.Set.Limits]. With nil, nothing is limited.
+	Rules *rules.Set
+	// AllOrNone says that a descriptor with room is not charged if another descriptor of the call refuses.
+	// By default each descriptor is charged by itself.
+	AllOrNone bool
+	// Headers makes Envoy add RateLimit-Limit, RateLimit-Remaining and RateLimit-Reset to its response. They describe
+	// the limit that has refused, or else the one with the smallest remainder.
+	Headers bool
+	// Auth checks the tokens of calls to [Server.Serve]. With nil, a client needs no token. It must then be on this
+	// machine, or show a certificate that TLS has verified.
+	Auth Auth
+	// TLS, if not nil, is required of all clients of [Server.Serve].
+	TLS *tls.Config
+	// Logger gets the warnings. Default [slog.Default].
+	Logger *slog.Logger
+}
+
+// Server answers the calls of Envoy. Make it with [New]. It is safe for concurrent use, and must not be copied.
+type Server struct {
+	node    *jatah.Node
+	cfg     Config
+	rules   atomic.Pointer[ruleSet]
+	charged chargedKeys
+	port    port
+}
+
+// ruleSet has the rules, and the Limiters for their counts. It keeps these Limiters, so that the own limits of
+// descriptors cannot use up the node's room for them.
+type ruleSet struct {
+	set      *rules.Set
+	limiters map[amounts]*jatah.Limiter
+}
+
+// amounts are the arguments of Limiter.With.
+type amounts struct {
+	limit *jatah.Limiter
+	rate  jatah.Rate
+}
+
+// New returns a server that decides with the node. It does not listen yet.
+func New(node *jatah.Node, cfg Config) *Server {
+	cfg.Logger = cmp.Or(cfg.Logger, slog.Default())
+	s := &Server{node: node, cfg: cfg}
+	s.SetRules(cfg.Rules)
+	s.SetAuth(cfg.Auth)
+	return s
+}
+
+// SetRules replaces Config.Rules for the next call. Keys keep their use.
+// Define the limits of the new rules before, and remove those of the old rules afterwards. Then no call fails.
+func (s *Server) SetRules(set *rules.Set) {
+	next := &ruleSet{set: set, limiters: map[amounts]*jatah.Limiter{}}
+	for _, rule := range set.Rules() {
+		limit, ok := s.node.Lookup(rule.Limit)
+		if !ok || rule.Kind != rules.Window {
+			continue
+		}
+		key := amounts{limit, rule.Rate()}
+		if limit.Limit().Rate == key.rate {
+			next.limiters[key] = limit
+			continue
+		}
+		with, err := limit.With(jatah.Plan{Rate: key.rate})
+		if err == nil { // otherwise each call tries again
+			next.limiters[key] = with
+		}
+	}
+	s.rules.Store(next)
+}
+
+// Register adds the rate limit service to a gRPC server of your own. That server must see to TLS and tokens.
+func (s *Server) Register(server grpc.ServiceRegistrar) {
+	rlsv3.RegisterRateLimitServiceServer(server, s)
+}
+
+// ShouldRateLimit decides one call. It waits for owners and in queues during three quarters of the time that ctx has,
+// and for at most 7.5 s. Then the fallback of each limit decides, and a queue refuses.
+//
+// The error is a gRPC status. Its code is InvalidArgument for a wrong call, and FailedPrecondition if the node lacks a
+// limit of the rules. It is ResourceExhausted if there is no room for the own limit of a descriptor. It is Unavailable
+// if the node is not ready or closed, or if the owner is silent under FallbackWait.
+func (s *Server) ShouldRateLimit(ctx context.Context, req *rlsv3.RateLimitRequest) (*rlsv3.RateLimitResponse, error) {
+	switch {
+	case req.GetDomain() == "":
+		return nil, status.Error(codes.InvalidArgument, "the call has no domain: set one in Envoy's rate limit filter")
+	case len(req.GetDescriptors()) == 0:
+		return nil, status.Error(codes.InvalidArgument, "the call has no descriptors: send at least one")
+	case len(req.GetDescriptors()) > maxDescriptors:
+		return nil, status.Errorf(codes.InvalidArgument,
+			"the call has too many descriptors: send at most %d", maxDescriptors)
+	}
+	c := call{server: s, began: time.Now()}
+	callTime := maxCallTime
+	if deadline, ok := ctx.Deadline(); ok {
+		callTime = min(callTime, deadline.Sub(c.began))
+	}
+	c.answerBy = c.began.Add(callTime - callTime/4) // the rest is for the way back
+	ctx = jatah.DecideBy(ctx, c.answerBy)
+
+	descriptors, used, err := s.read(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	c.decide(ctx, descriptors)
+	if reloaded := s.rules.Load() != used; reloaded {
+		if err := c.decideRemoved(ctx, req, descriptors); err != nil {
+			return nil, err
+		}
+	}
+	if err := failure(descriptors); err != nil {
+		return nil, err
+	}
+	return c.answer(descriptors), nil
+}
+
+// descriptor is one descriptor of a call, from its rule to its decision.
+type descriptor struct {
+	rules.Match
+	hits    int64           // 0 only checks
+	refund  bool            // the hits go back to the key
+	limiter *jatah.Limiter  // nil: nothing limits the descriptor
+	limit   *jatah.KeyLimit // as it applies to the key; that of a parent, if only the parent has refused
+
+	decision jatah.Decision
+	receipt  *jatah.Receipt // of a take that has to wait in a queue
+}
+
+// read finds the limit of each descriptor, and returns the rules that it has used. It charges nothing, so a wrong call
+// has no effect. A reload may remove a limit meanwhile. Then read begins again with the new rules.
+func (s *Server) read(ctx context.Context, req *rlsv3.RateLimitRequest) ([]descriptor, *ruleSet, error) {
+	for {
+		current := s.rules.Load()
+		all, err := s.readUnder(ctx, current, req)
+		if err == nil || s.rules.Load() == current {
+			return all, current, err
+		}
+	}
+}
+
+func (s *Server) readUnder(ctx context.Context, current *ruleSet, req *rlsv3.RateLimitRequest) ([]descriptor, error) {
+	all := make([]descriptor, len(req.GetDescriptors()))
+	for i, sent := range req.GetDescriptors() {
+		d := &all[i]
+		if err := d.match(current.set, req.GetDomain(), sent); err != nil {
+			return nil, err
+		}
+		d.hits = int64(max(1, req.GetHitsAddend()))
+		if hits := sent.GetHitsAddend(); hits != nil {
+			d.hits = int64(min(hits.GetValue(), math.MaxInt64))
+		}
+		d.refund = sent.GetIsNegativeHits() && d.hits > 0
+	}
+	replaced := replacedNames(all)
+	for i := range all {
+		d := &all[i]
+		counts := d.Kind == rules.Window || d.Kind == rules.Named
+		if !counts || replaced[d.Name] {
+			continue
+		}
+		if err := checkScope(ctx, d.Limit); err != nil {
+			return nil, err
+		}
+		limiter, err := s.limiterOf(current, d)
+		if err != nil {
+			return nil, err
+		}
+		d.limiter = limiter
+		d.limit = limiter.LimitFor(d.Key)
+	}
+	return all, nil
+}
+
+func (d *descriptor) match(set *rules.Set, domain string, sent *commonv3.RateLimitDescriptor) error {
+	if len(sent.GetEntries()) > maxEntries {
+		return status.Errorf(codes.InvalidArgument, "a descriptor has too many entries: send at most %d", maxEntries)
+	}
+	var own *rules.Rate
+	if limit := sent.GetLimit(); limit != nil {
+		own = &rules.Rate{Count: limit.GetRequestsPerUnit(), Unit: rules.Unit(limit.GetUnit())}
+	}
+	entries := make([]rules.Entry, 0, 8)
+	for _, entry := range sent.GetEntries() {
+		entries = append(entries, rules.Entry{Key: entry.GetKey(), Value: entry.GetValue()})
+	}
+	d.Match = set.Match(domain, entries, own)
+	if d.Kind == rules.BadUnit {
+		return status.Errorf(codes.InvalidArgument,
+			"the limit of a descriptor has the unit %v: use SECOND, MINUTE, HOUR, DAY, MONTH or YEAR", sent.GetLimit().GetUnit())
+	}
+	return nil
+}
+
+// replacedNames returns the names of the rules that give way to other rules of the call. It is usually nil.
+func replacedNames(all []descriptor) (names map[string]bool) {
+	for i := range all {
+		for _, name := range all[i].Replaces {
+			if names == nil {
+				names = map[string]bool{}
+			}
+			names[name] = true
+		}
+	}
+	return names
+}
+
+func (s *Server) limiterOf(current *ruleSet, d *descriptor) (*jatah.Limiter, error) {
+	limiter, ok := s.node.Lookup(d.Limit)
+	if !ok {
+		return nil, status.Errorf(codes.FailedPrecondition, "the rules need the limit %q: define it on this node", d.Limit)
+	}
+	if d.Kind == rules.Named {
+		plan, err := limiter.Plan(d.Plan)
+		return plan, statusOf(err)
+	}
+	key := amounts{limiter, d.Rate()}
+	if kept, ok := current.limiters[key]; ok {
+		return kept, nil
+	}
+	limiter, err := limiter.With(jatah.Plan{Rate: key.rate})
+	return limiter, statusOf(err)
+}

@@ -1,0 +1,292 @@
+package redis
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+	"github.com/jatah-io/jatah/ring"
+)
+
+// fill sets the keys prefix0, prefix1 and so on.
+func (c *client) fill(prefix string, n int) {
+	c.t.Helper()
+	for from := 0; from < n; from += 100 {
+		var lines strings.Builder
+		for i := from; i < min(n, from+100); i++ {
+			fmt.Fprintf(&lines, "SET %s%d 1 -> OK\n", prefix, i)
+		}
+		c.expect(lines.String())
+	}
+}
+
+// nodeOf returns the number of the node that owns a key.
+func (r *rig) nodeOf(key string) int {
+	owners := r.server(0).values.Owners()
+	return int(owners[ring.SlotPartition(ring.Slot(key), len(owners))][1] - '1')
+}
+
+func TestFlushStaysDone(t *testing.T) {
+	t.Parallel()
+	faults := map[string]func(r *rig, owner int, flush func()){
+		"crash right after the reply": func(r *rig, owner int, flush func()) {
+			flush()
+			r.kill(owner)
+			time.Sleep(5 * time.Second)
+		},
+		"rolling restart": func(r *rig, _ int, flush func()) {
+			flush()
+			for i := range 3 {
+				r.restart(i)
+			}
+		},
+		"the former owner was cut off": func(r *rig, owner int, flush func()) {
+			r.nodes.Net.Isolate(testnode.Addr(owner + 1))
+			time.Sleep(5 * time.Second)
+			flush()
+			r.nodes.Net.Heal()
+			r.waitForAll()
+		},
+	}
+	for name, fault := range faults {
+		t.Run(name, func(t *testing.T) {
+			inModesByScale(t, 3, Config{Strict: true}, func(r *rig) { flushThrough(r, fault) })
+		})
+	}
+}
+
+func flushThrough(r *rig, fault func(r *rig, owner int, flush func())) {
+	owner := r.nodeOf("t")
+	other := (owner + 1) % 3
+	c := r.dial(other)
+	c.fill("old", 200)
+	c.expect("CL.THROTTLE t 0 1 3600 -> [0...")
+	time.Sleep(time.Second)
+	fault(r, owner, func() { c.expect("FLUSHDB -> OK") })
+	r.dial(other).expect("KEYS * -> []\nDBSIZE -> 0\nCL.THROTTLE t 0 1 3600 -> [0...")
+}
+
+func TestKeysWrittenRightAfterAFlushSurvive(t *testing.T) {
+	t.Parallel()
+	inModesByScale(t, 3, Config{Strict: true}, func(r *rig) {
+		owner := r.nodeOf("k0")
+		c := r.dial((owner + 1) % 3)
+		for _, n := range []int{80, 50} {
+			c.expect("FLUSHALL -> OK")
+			c.fill("k", n)
+		}
+		c.expect("CL.THROTTLE t 0 1 3600 -> [0...")
+		time.Sleep(time.Second)
+		r.kill(owner)
+		time.Sleep(5 * time.Second)
+		r.start(owner)
+		r.waitForAll()
+		r.restart((owner + 2) % 3)
+		c.expect("DBSIZE -> 50\nCL.THROTTLE t 0 1 3600 -> [1...")
+	})
+}
+
+// The new cluster has never seen the old keys, so only the mark of the flush can keep them out.
+func TestLateStateFileDoesNotUndoAFlush(t *testing.T) {
+	t.Parallel()
+	inModesByScale(t, 3, Config{}, func(r *rig) {
+		r.stateDir = r.t.TempDir()
+		for i := range 3 {
+			r.restart(i)
+		}
+		r.dial(0).fill("old", 200)
+		time.Sleep(time.Second)
+		saved := r.stateDir
+		r.replaceCluster(r.t.TempDir())
+		c := r.dial(0)
+		c.expect("DBSIZE -> 0\nFLUSHDB -> OK\nSET old0 new -> OK")
+		r.stateDir = saved
+		for i := range 3 {
+			r.restart(i)
+		}
+		r.dial(0).expect("KEYS * -> [old0]\nGET old0 -> new")
+	})
+}
+
+// A copy of the files at the moment of the reply is what a crash of all nodes would leave.
+func TestFlushOutlivesACrashOfAllNodes(t *testing.T) {
+	for _, nodes := range []int{1, 3} {
+		inCluster(t, nodes, Config{}, func(r *rig) {
+			r.replaceCluster(r.t.TempDir())
+			c := r.dial(0)
+			c.fill("old", 200)
+			c.expect("SELECT 1 -> OK\nSET other 1 -> OK\nSELECT 0 -> OK")
+			time.Sleep(11 * time.Second) // all nodes save the keys
+			c.expect("FLUSHDB -> OK")
+			crashed := r.t.TempDir()
+			if err := os.CopyFS(crashed, os.DirFS(r.stateDir)); err != nil {
+				r.t.Fatal(err)
+			}
+			r.replaceCluster(crashed)
+			r.dial(0).expect("DBSIZE -> 0\nSELECT 1 -> OK\nGET other -> 1")
+		})
+	}
+}
+
+// replaceCluster ends all nodes at once, and starts them with another folder for their state files.
+func (r *rig) replaceCluster(stateDir string) {
+	var all sync.WaitGroup
+	for i := range r.servers {
+		all.Go(func() { r.kill(i) })
+	}
+	all.Wait()
+	time.Sleep(time.Second)
+	r.stateDir = stateDir
+	for i := range r.servers {
+		r.start(i)
+	}
+	r.waitForAll()
+}
+
+func TestFlushWithoutABackupIsNotOK(t *testing.T) {
+	inCluster(t, 3, Config{}, func(r *rig) {
+		owner := r.nodeOf("k")
+		r.nodes.Net.Isolate(testnode.Addr(owner + 1))
+		r.dial(owner).expect("FLUSHDB -> CLUSTERDOWN...")
+	})
+}
+
+func TestFlushResetsThrottlesButNoLimit(t *testing.T) {
+	t.Parallel()
+	inModesByScale(t, 3, Config{}, func(r *rig) {
+		native, err := r.server(0).node.Limit(jatah.Limit{Name: "native", Rate: jatah.PerDay(1)})
+		if err != nil || !native.Take(r.t.Context(), "k", 1).OK {
+			r.t.Fatal("the first take fails:", err)
+		}
+		clients := []*client{r.dial(0), r.dial(1), r.dial(2)}
+		take := func(calls int) (allowed int) {
+			for i := range calls {
+				if clients[i%3].do("CL.THROTTLE k 999 200 60")[1] == '0' {
+					allowed++
+				}
+			}
+			return allowed
+		}
+		for _, before := range []int{300, 1200} { // the nodes hold credit, and then refusals
+			take(before)
+			clients[1].expect("FLUSHALL -> OK")
+			time.Sleep(time.Millisecond)
+			const refilled = 10
+			if allowed := take(1200); allowed < 1000 || allowed > 1000+refilled {
+				r.t.Errorf("after %d calls and a flush, %d pass; want 1000", before, allowed)
+			}
+			clients[2].expect("FLUSHDB -> OK")
+		}
+		if native.Take(r.t.Context(), "k", 1).OK {
+			r.t.Error("a flush has reset a native limit")
+		}
+	})
+}
+
+func TestFlushAllResetsTheThrottlesOfEachDatabase(t *testing.T) {
+	inCluster(t, 3, Config{}, func(r *rig) {
+		c := r.dial(1)
+		for range 2 {
+			for _, db := range []string{"0", "7", "15"} {
+				c.expect("SELECT " + db + " -> OK\nINCR k -> 1\nCL.THROTTLE t 0 1 3600 -> [0...")
+			}
+			c.expect("FLUSHALL -> OK")
+		}
+	})
+}
+
+func TestFlushKeepsToItsDatabase(t *testing.T) {
+	inCluster(t, 3, Config{}, func(r *rig) {
+		const used = "SET k 1 -> OK\nCL.THROTTLE t 0 1 3600 -> [0...\n"
+		r.dial(1).expect(used + "SELECT 3 -> OK\n" + used + `
+			FLUSHDB -> OK
+			DBSIZE -> 0
+			CL.THROTTLE t 0 1 3600 -> [0...
+			SELECT 0 -> OK
+			DBSIZE -> 1
+			CL.THROTTLE t 0 1 3600 -> [1...
+			MULTI -> OK
+			CL.THROTTLE u 0 1 3600 -> QUEUED
+			FLUSHDB -> QUEUED
+			EXEC -> [[0...
+			CL.THROTTLE u 0 1 3600 -> [0...`[1:])
+	})
+}
+
+func TestWhereWholeDatabasesAreRefused(t *testing.T) {
+	inCluster(t, 1, Config{NoFlush: true}, func(r *rig) {
+		r.dial(0).expect(`
+			SET k 1 -> OK
+			FLUSHDB -> ERR FLUSHDB and FLUSHALL are turned off...
+			EVAL return(redis.call('flushall')) 0 -> ERR FLUSHDB and FLUSHALL are turned off...
+			DBSIZE -> 1`)
+	})
+	inSpreadCluster(t, 1, Config{}, func(r *rig) {
+		r.dial(0).expect(`
+			EVAL return(redis.call('dbsize')) 1 k -> ERR with 'redis.cluster: true'...
+			MULTI -> OK
+			FLUSHDB -> ERR with 'redis.cluster: true'...`)
+	})
+}
+
+func TestScanFindsEachKeyThroughGrowthAndANewOwner(t *testing.T) {
+	inBothModes(t, 3, Config{}, func(r *rig) {
+		const keys = 5000 // with one tag, so that a partition takes several steps in both modes
+		r.dial(0).fill("{k}", keys)
+		var found []string
+		for i, cursor := 0, "0"; i == 0 || cursor != "0"; i++ {
+			c := r.dial(i % 3)
+			words := strings.Fields(strings.NewReplacer("[", " ", "]", " ").Replace(c.do("SCAN " + cursor + " MATCH {k}*")))
+			cursor = words[0]
+			found = append(found, words[1:]...)
+			c.fill(fmt.Sprint("new{k}", i, ":"), 40)
+			c.Close()
+			if i == 20 {
+				r.restart(r.nodeOf("k"))
+			}
+		}
+		slices.Sort(found)
+		if all, different := len(found), len(slices.Compact(found)); all != keys || different != keys {
+			r.t.Errorf("the scan has found %d keys, of which %d differ; want %d", all, different, keys)
+		}
+	})
+}
+
+func TestManyKeysNeedScan(t *testing.T) {
+	inCluster(t, 1, Config{}, func(r *rig) {
+		c := r.dial(0)
+		c.fill(strings.Repeat("k", 1000), 2500)
+		c.expect(`
+			SET short 1 PX 10 -> OK
+			KEYS s* -> [short]
+			KEYS * -> ERR there are too many keys for KEYS; use SCAN
+			MULTI -> OK
+			KEYS * -> QUEUED
+			EXEC -> [ERR there are too many keys for KEYS; use SCAN]
+			SCAN 0 COUNT 99999 -> [...`)
+		time.Sleep(20 * time.Millisecond)
+		c.expect("DBSIZE -> 2500\nKEYS s* -> []")
+	})
+}
+
+func TestFlushInALateStateFileSparesLaterKeys(t *testing.T) {
+	inCluster(t, 3, Config{}, func(r *rig) {
+		saved := r.t.TempDir()
+		r.replaceCluster(saved)
+		r.dial(0).expect("SET old 1 -> OK\nFLUSHDB -> OK\nSET saved 1 -> OK")
+		time.Sleep(time.Second)
+		r.replaceCluster(r.t.TempDir())
+		r.dial(0).expect("SET later 1 -> OK")
+		r.stateDir = saved
+		for i := range 3 {
+			r.restart(i)
+		}
+		r.dial(0).expect("MGET old saved later -> [nil 1 1]")
+	})
+}

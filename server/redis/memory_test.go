@@ -1,0 +1,163 @@
+package redis
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
+)
+
+const smallMemory = jatah.MinMemory
+
+// inBoundedCluster is inCluster with bounds on each node.
+func inBoundedCluster(t *testing.T, spread bool, nodes, maxKeys int, maxMemory int64, test func(*rig)) {
+	inClusterAt(t, time.Time{}, spread, nodes, Config{}, func(r *rig) {
+		r.maxKeys, r.maxMemory = maxKeys, maxMemory
+		for i := range nodes {
+			r.restart(i)
+		}
+		test(r)
+	})
+}
+
+func (r *rig) memory(i int) hybrid.Memory { return r.server(i).node.Engine().Memory() }
+
+// fill sends a command for new keys, until 30 in a row have found no room.
+func (r *rig) fill(format string) {
+	c := r.dial(0)
+	for i, full := 0, 0; full < 30; i++ {
+		if full++; !strings.HasPrefix(c.do(fmt.Sprintf(format, i)), "OOM") {
+			full = 0
+		}
+		if i == 100_000 {
+			r.t.Fatalf("%.60s always finds room", format)
+		}
+	}
+}
+
+// setLarge is a format for fill, with values of that size.
+func setLarge(size int) string {
+	return fmt.Sprintf("EVAL return(redis.call('set',KEYS[1],('x'):rep(%d))) 1 %d:%%d", size, size)
+}
+
+// newUsers returns how many of n new keys pass a limit at one node.
+func (r *rig) newUsers(node int, prefix string, n int) (passed int) {
+	l, err := r.server(node).node.Resolve("1/h")
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	for i := range n {
+		if d := l.Take(r.t.Context(), fmt.Sprint(prefix, i), 1); d.OK && d.Source != jatah.SourceShare {
+			passed++
+		}
+	}
+	return passed
+}
+
+func TestAFullPortLeavesRoomForLimits(t *testing.T) {
+	t.Parallel()
+	longKey := strings.Repeat("k", 1000)
+	largeValues := []string{setLarge(200_000), setLarge(10_000), setLarge(500)}
+	cases := map[string]struct {
+		spread    bool
+		maxKeys   int
+		maxMemory int64
+		formats   []string
+	}{
+		"large values":   {false, 0, smallMemory, largeValues},
+		"spread values":  {true, 0, smallMemory, largeValues},
+		"many values":    {false, 800, 0, []string{"SET k%d 1"}},
+		"long keys":      {false, 0, smallMemory, []string{"INCR " + strings.Repeat("k", 30_000) + "%d"}},
+		"long throttles": {true, 0, smallMemory, []string{"CL.THROTTLE " + longKey + "%d 5 1 3600"}},
+		"many throttles": {false, 800, 0, []string{"CL.THROTTLE k%d 5 1 3600"}},
+	}
+	for _, name := range scale.Rows(2, "large values", "many throttles", "spread values", "many values", "long keys",
+		"long throttles") {
+		c := cases[name]
+		t.Run(name, func(t *testing.T) {
+			inBoundedCluster(t, c.spread, 3, c.maxKeys, c.maxMemory, func(r *rig) {
+				check := func(when string) {
+					time.Sleep(time.Second)
+					if n := r.newUsers(1, when+longKey, 100); n != 100 {
+						t.Errorf("%s: %d of 100 new users pass; %+v", when, n, r.memory(1))
+					}
+				}
+				for _, format := range c.formats {
+					r.fill(format)
+				}
+				check("full")
+				r.restart(2)
+				check("restart")
+				r.kill(0)
+				time.Sleep(5 * time.Second)
+				check("crash")
+			})
+		})
+	}
+}
+
+func TestOwnersCannotOverfillOneBackup(t *testing.T) {
+	scale.SkipUnderRace(t)
+	t.Parallel()
+	inBoundedCluster(t, true, 5, 0, smallMemory, func(r *rig) {
+		backups := func() int64 { return r.memory(4).Parts["standby"] }
+		c, tags := r.dial(0), []int{}
+		for tag := range 60 { // find slots whose backup is the last node
+			before := backups()
+			c.expect(fmt.Sprintf(setLarge(5000), tag) + " -> OK")
+			if time.Sleep(200 * time.Millisecond); backups() > before+4000 {
+				tags = append(tags, tag)
+			}
+		}
+		for _, tag := range tags {
+			r.fill(fmt.Sprintf("EVAL return(redis.call('set',KEYS[1],('x'):rep(50000))) 1 {5000:%d}%%d", tag))
+		}
+		time.Sleep(time.Second)
+		if n := backups(); n < smallMemory/8 || n > smallMemory/3 {
+			t.Errorf("the backups of %d slots take %d of %d bytes", len(tags), n, smallMemory)
+		}
+	})
+}
+
+func TestFullLimitsLeaveRoomForThePort(t *testing.T) {
+	for _, bounds := range []hybrid.Memory{{MaxKeys: 800}, {Limit: smallMemory}} {
+		inBoundedCluster(t, false, 1, int(bounds.MaxKeys), bounds.Limit, func(r *rig) {
+			if r.newUsers(0, strings.Repeat("k", 1000), 10_000) == 10_000 {
+				t.Fatal("the memory is not full")
+			}
+			for i := range 20 {
+				r.dial(0).expect(fmt.Sprintf(setLarge(10_000)+" -> OK\nCL.THROTTLE t%[1]d 5 1 60 -> [0 ...", i))
+			}
+		})
+	}
+}
+
+func TestAFullPortEndsOnlyItsOwnStandingCredit(t *testing.T) {
+	inBoundedCluster(t, false, 3, 800, 0, func(r *rig) {
+		c := r.dial(0)
+		l, _ := r.server(0).node.Resolve("1000/s")
+		play := func(phase string) (throttled, asked int) {
+			for i := range 100 {
+				if !strings.HasPrefix(c.do(fmt.Sprintf("CL.THROTTLE %s%d 99 100 60", phase, i)), "OOM") {
+					throttled++
+				}
+				if l.Take(r.t.Context(), fmt.Sprint(i%10), 1).Source != jatah.SourceLocal {
+					asked++
+				}
+				time.Sleep(10 * time.Millisecond)
+			}
+			return throttled, asked
+		}
+		play("room")
+		time.Sleep(6 * time.Second) // those keys refill
+		r.fill("SET k%d 1")
+		play("filled")
+		if throttled, asked := play("full"); throttled+asked > 0 {
+			t.Errorf("%d throttles pass without room, and %d takes of a limit ask their owners", throttled, asked)
+		}
+	})
+}

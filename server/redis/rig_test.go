@@ -1,0 +1,242 @@
+package redis
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
+	"github.com/jatah-io/jatah/server/redis/internal/resp"
+)
+
+var silent = slog.New(slog.DiscardHandler)
+
+// rig is a cluster in virtual time. Clients reach its ports through net.Pipe.
+type rig struct {
+	t         *testing.T
+	nodes     *testnode.Cluster // server i has host i+1
+	cfg       Config
+	spread    bool   // jatah.Config.RedisCluster
+	stateDir  string // if set, each node has a directory in it
+	maxKeys   int    // of the nodes that start from now on
+	maxMemory int64  // the same
+	runs      int    // of transcripts
+	servers   []atomic.Pointer[Server]
+}
+
+// modes has the values of jatah.Config.RedisCluster, by the names of their subtests.
+var modes = map[string]bool{"single": false, "spread": true}
+
+// inCluster runs a test in the default mode, in which one node owns all keys.
+func inCluster(t *testing.T, nodes int, cfg Config, test func(*rig)) {
+	inClusterAt(t, time.Time{}, false, nodes, cfg, test)
+}
+
+func inSpreadCluster(t *testing.T, nodes int, cfg Config, test func(*rig)) {
+	inClusterAt(t, time.Time{}, true, nodes, cfg, test)
+}
+
+func inBothModes(t *testing.T, nodes int, cfg Config, test func(*rig)) {
+	for name, spread := range modes {
+		t.Run(name, func(t *testing.T) { inClusterAt(t, time.Time{}, spread, nodes, cfg, test) })
+	}
+}
+
+// inModesByScale is for slow tests: it is inCluster at the default scale, and inBothModes at any other.
+func inModesByScale(t *testing.T, nodes int, cfg Config, test func(*rig)) {
+	scale.Pick(inCluster, inBothModes)(t, nodes, cfg, test)
+}
+
+// inClusterAt moves the virtual clock forward to start, before the nodes begin.
+func inClusterAt(t *testing.T, start time.Time, spread bool, nodes int, cfg Config, test func(*rig)) {
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(start))
+		cfg.Logger = silent
+		r := &rig{t: t, nodes: testnode.NewCluster(t, 1), cfg: cfg, servers: make([]atomic.Pointer[Server], nodes)}
+		r.spread = spread
+		r.nodes.Net.Set(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 700 * time.Microsecond})
+		t.Cleanup(func() {
+			for i := range nodes {
+				r.kill(i)
+			}
+		})
+		for i := range nodes {
+			r.start(i)
+		}
+		r.waitForAll()
+		test(r)
+	})
+}
+
+func (r *rig) server(i int) *Server { return r.servers[i].Load() }
+
+func (r *rig) start(i int) {
+	cfg := jatah.Config{Node: fmt.Sprint("n", i+1), Redis: "0.0.0.0:6379", MaxKeys: r.maxKeys, MaxMemory: r.maxMemory}
+	cfg.RedisCluster = r.spread
+	if r.stateDir != "" {
+		cfg.StateDir = filepath.Join(r.stateDir, cfg.Node)
+	}
+	var node *jatah.Node
+	if len(r.servers) == 1 {
+		node = testnode.Open(r.t, cfg)
+	} else {
+		cfg.Expect = len(r.servers)
+		cfg.Join = []string{testnode.Addr(1), testnode.Addr(2)}
+		node = r.nodes.Open(i+1, cfg)
+	}
+	r.servers[i].Store(New(node, r.cfg))
+}
+
+// waitForAll returns when every node is ready and knows that every node owns partitions.
+func (r *rig) waitForAll() {
+	deadline := time.Now().Add(2 * time.Minute)
+	for i := 0; i < len(r.servers); time.Sleep(100 * time.Millisecond) {
+		owners := map[string]bool{}
+		for _, m := range r.server(i).node.Inspect().Info().Members {
+			if m.Partitions > 0 {
+				owners[m.Name] = true
+			}
+		}
+		if len(owners) == len(r.servers) && r.server(i).node.Ready() == nil {
+			i++
+		} else if time.Now().After(deadline) {
+			r.t.Fatalf("node %d knows the owners %v", i, owners)
+		}
+	}
+	time.Sleep(2 * time.Second) // for voters and backups
+}
+
+func (r *rig) kill(i int) {
+	r.nodes.Net.Crash(testnode.Addr(i + 1))
+	ended, cancel := context.WithCancel(context.Background())
+	cancel()
+	var both sync.WaitGroup
+	both.Go(func() { r.server(i).Shutdown(ended) })
+	both.Go(func() { r.server(i).node.Shutdown(ended) })
+	both.Wait()
+}
+
+func (r *rig) restart(i int) {
+	r.stop(i)
+	r.start(i)
+	r.waitForAll()
+}
+
+func (r *rig) stop(i int) {
+	if err := r.server(i).Shutdown(r.t.Context()); err != nil {
+		r.t.Error(err)
+	}
+	if err := r.server(i).node.Shutdown(r.t.Context()); err != nil {
+		r.t.Error(err)
+	}
+}
+
+// owner returns the node that owns slot 0, and so all keys in the default mode.
+func (r *rig) owner() int {
+	name := r.server(0).values.Owners()[0]
+	return int(name[1] - '1')
+}
+
+// smallPool gives the connections of a node the bound that the least max_memory has.
+func (r *rig) smallPool(i int) *connections.Pool {
+	pool := connections.New(connections.Config{MaxMemory: 8 << 20, Logger: silent})
+	r.server(i).ownPool = func() *connections.Pool { return pool }
+	return pool
+}
+
+func (r *rig) dial(i int) *client {
+	near, far := net.Pipe()
+	r.server(i).open(far)
+	return &client{t: r.t, Conn: near}
+}
+
+// client sends commands as lines, and shows replies as text.
+type client struct {
+	net.Conn
+	t      testing.TB
+	unread []byte
+}
+
+// closed stands for the replies that a connection did not give.
+const closed = "(closed)"
+
+// send writes all commands at once, and then reads their replies.
+func (c *client) send(commands ...string) (replies []string) {
+	var request []byte
+	for _, command := range commands {
+		var args [][]byte
+		for arg := range strings.FieldsSeq(command) {
+			args = append(args, []byte(arg))
+		}
+		request = resp.AppendCommand(request, args...)
+	}
+	c.Write(request) // an error shows as closed
+	for range commands {
+		replies = append(replies, c.read())
+	}
+	return replies
+}
+
+func (c *client) do(command string) string { return c.send(command)[0] }
+
+func (c *client) read() string {
+	for {
+		reply, n, err := resp.ParseReply(c.unread)
+		if err != nil {
+			return err.Error()
+		}
+		if c.unread = c.unread[n:]; n > 0 {
+			return show(reply)
+		}
+		more := make([]byte, 512+len(c.unread))
+		if n, _ = c.Read(more); n == 0 {
+			return closed
+		}
+		c.unread = append(c.unread, more[:n]...)
+	}
+}
+
+func show(r resp.Reply) string {
+	switch {
+	case r.Type == '_':
+		return "null"
+	case r.Null:
+		return "nil"
+	case r.Type == ':':
+		return fmt.Sprint(r.Int)
+	case r.Type == '*' || r.Type == '%':
+		var items []string
+		for _, item := range r.Items {
+			items = append(items, show(item))
+		}
+		return fmt.Sprint(items)
+	}
+	return string(r.Text)
+}
+
+// expect sends lines of the form "command -> reply" as one pipeline. A reply may end with "...".
+func (c *client) expect(transcript string) {
+	c.t.Helper()
+	var commands, want []string
+	for line := range strings.Lines(strings.TrimSpace(transcript)) {
+		command, reply, _ := strings.Cut(strings.TrimSpace(line), " -> ")
+		commands, want = append(commands, command), append(want, reply)
+	}
+	for i, got := range c.send(commands...) {
+		if start, cut := strings.CutSuffix(want[i], "..."); got != want[i] && !(cut && strings.HasPrefix(got, start)) {
+			c.t.Fatalf("line %d, %.80s: got %.200q, want %.200q", i+1, commands[i], got, want[i])
+		}
+	}
+}

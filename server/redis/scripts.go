@@ -1,0 +1,142 @@
+package redis
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah/cluster/fanout"
+	"github.com/jatah-io/jatah/server/redis/internal/script"
+)
+
+// Every node keeps the source of all scripts, and compiles those that it runs.
+// A node sends a new script to the others, and a node that starts fetches theirs.
+// A node that has missed a script all the same asks the others before it answers NOSCRIPT.
+const (
+	topicAdd   = "redis.script.add"   // the question is a body from EVAL
+	topicKeep  = "redis.script.keep"  // the question is a body from SCRIPT LOAD
+	topicBody  = "redis.script.body"  // the question is a name; the answer is the body, or empty
+	topicNames = "redis.script.names" // the answer is script.Cache.Names
+	topicFlush = "redis.script.flush"
+
+	// askTime is the longest wait for the other nodes. Only a node that has just failed takes so long.
+	askTime = 500 * time.Millisecond
+	// maxAsking bounds the questions that a node asks at once, because the others refuse too many.
+	maxAsking = 4
+)
+
+// shareScripts answers the questions of other nodes, and starts to fetch their scripts.
+func (s *Server) shareScripts() {
+	for _, topic := range []string{topicAdd, topicKeep, topicBody, topicNames, topicFlush} {
+		s.topics.Handle(topic, func(_ context.Context, _ string, question []byte) ([]byte, error) {
+			return s.answer(topic, question), nil
+		})
+	}
+	s.running.Go(func() {
+		select {
+		case <-s.node.Engine().Ready(): // clients may come before the backups are complete
+		case <-s.stopping.Done():
+			return
+		}
+		for _, reply := range s.askAll(topicNames, nil) {
+			for name := range slices.Chunk(reply.Body, script.SHALen) {
+				s.findScript(name)
+			}
+		}
+	})
+}
+
+// answer carries out a question of another node.
+func (s *Server) answer(topic string, question []byte) []byte {
+	switch topic {
+	case topicAdd, topicKeep:
+		sc, err := s.scripts.Add(question)
+		if err == nil && topic == topicKeep {
+			sc.Keep()
+		}
+	case topicBody:
+		if sc := s.scripts.Find(question); sc != nil {
+			return []byte(sc.Body)
+		}
+	case topicNames:
+		return s.scripts.Names()
+	case topicFlush:
+		s.scripts.Flush()
+	}
+	return nil
+}
+
+// askAll returns the replies of all nodes. A node that did not answer in time has an empty answer.
+func (s *Server) askAll(topic string, question []byte) []fanout.Reply {
+	ctx, cancel := context.WithTimeout(s.stopping, askTime)
+	defer cancel()
+	select {
+	case s.asking <- struct{}{}:
+		defer func() { <-s.asking }()
+		return s.topics.CallAll(ctx, topic, slices.Clone(question))
+	case <-ctx.Done():
+		return nil
+	}
+}
+
+// findScript returns the script with this name if any node has it, else nil.
+func (s *Server) findScript(name []byte) *script.Script {
+	if len(name) != script.SHALen {
+		return nil
+	}
+	if sc := s.scripts.Find(name); sc != nil {
+		return sc
+	}
+	for _, reply := range s.askAll(topicBody, name) {
+		if len(reply.Body) > 0 {
+			s.answer(topicAdd, reply.Body)
+		}
+	}
+	return s.scripts.Find(name)
+}
+
+var scriptCommands = subcommands{
+	"load":   {3, (*conn).scriptLoad},
+	"exists": {-3, (*conn).scriptExists},
+	"flush":  {-2, (*conn).scriptFlush},
+	"kill":   {2, func(c *conn, _ [][]byte) { c.fail("NOTBUSY No scripts in execution right now.") }},
+}
+
+func (c *conn) scriptLoad(args [][]byte) {
+	sc, isNew, err := c.server.scripts.Load(args[2])
+	if err != nil {
+		c.fail(err.Error())
+		return
+	}
+	sc.Keep()
+	if isNew {
+		c.server.askAll(topicKeep, args[2])
+	}
+	c.out.String(sc.SHA)
+}
+
+func (c *conn) scriptExists(args [][]byte) {
+	c.out.Array(len(args) - 2)
+	for _, name := range args[2:] {
+		if !c.countMemory() { // each name may take long, and an evicted connection must end
+			return
+		}
+		if c.server.findScript(name) != nil {
+			c.out.Int(1)
+		} else {
+			c.out.Int(0)
+		}
+	}
+}
+
+func (c *conn) scriptFlush(args [][]byte) {
+	badOption := len(args) == 3 && !is(args[2], "sync") && !is(args[2], "async")
+	if len(args) > 3 || badOption {
+		c.fail("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
+		return
+	}
+	c.drain() // an earlier EVAL would bring its script back
+	c.server.scripts.Flush()
+	c.server.askAll(topicFlush, nil)
+	c.ok(nil)
+}

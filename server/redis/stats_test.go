@@ -1,0 +1,51 @@
+package redis
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestDoctorListsEachUnsupportedCommand(t *testing.T) {
+	inCluster(t, 3, Config{}, func(r *rig) {
+		for node := range 3 {
+			r.dial(node).send("CLIENT CAPA redirect", "SENTINEL MASTERS", "SUBSCRIBE __Booksleeve_MasterChanged",
+				"GET", "SET k v EX never", "SET k ifeq EX 1")
+		}
+		expectProblems(r)
+		for node := range 3 {
+			r.dial(node).send("watch k", "MULTI", "WATCH k", "EXEC")
+		}
+		r.dial(0).send("CLIENT PAUSE 1", "CLIENT TRACKING ON", "SUBSCRIBE news", "SET k v IFEQ w",
+			"EVAL return(redis.call('sadd',KEYS[1],1)) 1 k",
+			"MULTI", "EVAL redis.pcall('sadd',KEYS[1],1);redis.pcall('set',KEYS[1],1,'ifeq',2) 1 k", "EXEC")
+		expectProblems(r, `"WATCH". Failed calls: 6.`, `"SADD". Failed calls: 2.`, `"SET IFEQ". Failed calls: 2.`,
+			`"CLIENT PAUSE". Failed calls: 1.`, `"CLIENT TRACKING". Failed calls: 1.`, `"SUBSCRIBE". Failed calls: 1.`)
+	})
+}
+
+func TestDoctorListsWhatClusterModeLacks(t *testing.T) {
+	inSpreadCluster(t, 3, Config{}, func(r *rig) {
+		r.dial(0).send("SELECT 0", "SELECT 1", "MSET a 1 b 2", "MULTI", "INCR a", "INCR b", "EXEC",
+			"EVAL redis.pcall('incr','b') 1 a")
+		expectProblems(r, "The Redis port refuses keys of several slots (CROSSSLOT). Failed calls: 3.",
+			`"SELECT". Failed calls: 1.`)
+	})
+}
+
+// expectProblems compares the doctor's problems with the Redis port, without their common beginning.
+func expectProblems(r *rig, want ...string) {
+	r.t.Helper()
+	time.Sleep(2 * time.Second) // a node repeats its last report for a second
+	diagnosis, err := r.server(1).node.Inspect().Doctor(r.t.Context())
+	var got []string
+	for _, f := range diagnosis.Findings {
+		if f.Check == "redis" && !f.Note {
+			got = append(got, strings.TrimPrefix(f.Problem, "The Redis port does not support "))
+		}
+	}
+	if err != nil || !slices.Equal(got, want) {
+		r.t.Errorf("got %q, %v; want %q", got, err, want)
+	}
+}

@@ -1,0 +1,280 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster"
+	jatahprom "github.com/jatah-io/jatah/contrib/prometheus"
+	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/middleware"
+	"github.com/jatah-io/jatah/server/config"
+	"github.com/jatah-io/jatah/server/dashboard"
+)
+
+// A stop may take 10 seconds. These steps leave one second to spare.
+const (
+	// noticeTime is how long the node keeps accepting connections after /readyz has turned to 503. Balancers need that
+	// time to move their traffic.
+	noticeTime = 500 * time.Millisecond
+	// drainTime is for requests that are running.
+	drainTime = 3 * time.Second
+	// leaveTime is for handing off the node's keys and leaving the cluster.
+	leaveTime = 5500 * time.Millisecond
+)
+
+// restartDelay lets other nodes notice that this one is gone, and lets its address become free.
+const restartDelay = 200 * time.Millisecond
+
+// Options are the inputs of [Run]. Every field is needed.
+type Options struct {
+	Sources *config.Sources  // the files, variables and flags, for reloads
+	Config  config.Config    // the result of Sources.Config
+	Version string           // is shown to the other members and in the metrics
+	Hangup  <-chan os.Signal // each value asks for a reload
+	Logger  *slog.Logger
+}
+
+// Run serves until ctx ends or serving fails. After a graceful stop, it returns nil.
+//
+// If the node meets an older cluster that it must join, Run starts the node again. The new node uses the last applied
+// configuration, because tokens, secrets and certificates may have changed.
+func Run(ctx context.Context, o Options) error {
+	var seeds []string
+	for {
+		s := &server{Options: o, extraSeeds: seeds}
+		err := s.run(ctx)
+		var apart *cluster.HashSeedError
+		if !errors.As(err, &apart) || ctx.Err() != nil {
+			return err
+		}
+		o.Logger.Warn("starting again, to join the older cluster", "member", apart.Node, "address", apart.Addr)
+		if reloaded := s.reloaded.Load(); reloaded != nil {
+			o.Config = *reloaded
+		}
+		if !slices.Contains(seeds, apart.Addr) {
+			seeds = append(seeds, apart.Addr)
+		}
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(restartDelay):
+		}
+	}
+}
+
+// server is one node with its ports, from its start to its end.
+type server struct {
+	Options
+	// extraSeeds are members that earlier nodes of this process have met. They stay out of Config, or a reload would
+	// see a change of cluster.join.
+	extraSeeds []string
+	reloaded   atomic.Pointer[config.Config] // the last reloaded configuration, or nil
+
+	pool       *connections.Pool
+	certs      *certificates // nil without TLS
+	gate       gate
+	http       *http.Server
+	httpAddr   string
+	httpFailed chan error
+	redis      *redisPort
+	envoy      *envoyPort
+	node       *jatah.Node
+	api        *httpapi.Handler
+}
+
+// run serves until ctx ends or serving fails. The ports open first, so that /healthz answers while the node joins.
+func (s *server) run(ctx context.Context) error {
+	s.pool = newPool(s.Config, s.Logger)
+	if err := s.serveHTTP(); err != nil {
+		return err
+	}
+	defer s.http.Close()
+	logWarnings(s.Config, s.Logger)
+
+	var err error
+	if s.redis, err = listenRedis(s.Config.Redis, s.pool); err != nil {
+		return err
+	}
+	defer s.redis.close()
+	if s.envoy, err = listenEnvoy(s.Config.Envoy, s.pool); err != nil {
+		return err
+	}
+	defer s.envoy.close()
+
+	s.node, err = startNode(connections.NewContext(ctx, s.pool), s.nodeConfig())
+	switch {
+	case err != nil && ctx.Err() != nil:
+		s.Logger.Info("stopped before the node had joined")
+		return nil
+	case err != nil:
+		return err
+	}
+	s.redis.start(s.node, s.Config, s.certs, s.Logger)
+	s.envoy.start(s.node, s.Config, s.certs, s.Logger)
+	limitMemory(s.Config.Node.MaxMemory, s.Logger)
+
+	background, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go paceCollector(background)
+	if s.certs != nil {
+		go s.certs.run(background)
+	}
+
+	page := dashboard.New(s.node)
+	defer page.Close()
+	s.http.RegisterOnShutdown(page.Close) // open streams would delay the shutdown
+	reload := newReloader(s.node, s.Sources, s.Config, s.Logger)
+	reload.onApplied = func(next config.Config) { s.reloaded.Store(&next) }
+	s.api = s.newAPI(page, reload.counters)
+	edge := &edgePart{api: s.api, node: s.node, log: s.Logger, logRefusals: s.Config.LogRefusals}
+	if err := edge.set(s.Config.Edge); err != nil {
+		return errors.Join(err, s.node.Close())
+	}
+	reload.parts = s.reloadParts(edge)
+	stopReloads := reload.start(ctx, s.Hangup)
+	defer stopReloads()
+
+	s.gate.open(s.api)
+	return s.wait(ctx)
+}
+
+// serveHTTP opens the HTTP port. The gate answers there until the API exists.
+func (s *server) serveHTTP() error {
+	ln, err := net.Listen("tcp", s.Config.HTTP)
+	if err != nil {
+		return ExplainListen(err, s.Config.HTTP, "--http, JATAH_HTTP or http in the file")
+	}
+	bounded := s.pool.Listen(ln, connections.HTTP)
+	s.httpAddr = ln.Addr().String()
+	s.http = httpapi.NewServer(&s.gate, s.Logger)
+	if s.Config.TLS != nil {
+		s.certs = newCertificates(s.Config.TLS, s.Logger)
+		s.http.TLSConfig = s.certs.config()
+	}
+	s.httpFailed = make(chan error, 1)
+	go func() { s.httpFailed <- serveOn(s.http, bounded) }()
+	s.Logger.Info("answering HTTP", "http", s.httpAddr, "tls", s.Config.TLS != nil)
+	return nil
+}
+
+// serveOn answers until the server is closed.
+func serveOn(srv *http.Server, ln net.Listener) error {
+	if srv.TLSConfig != nil {
+		return srv.ServeTLS(ln, "", "")
+	}
+	return srv.Serve(ln)
+}
+
+// nodeConfig adds to the configuration what is known only once the ports are open.
+func (s *server) nodeConfig() config.Config {
+	cfg := s.Config
+	cfg.Node.Join = slices.Concat(cfg.Node.Join, s.extraSeeds)
+	cfg.Node.HTTP = s.httpAddr
+	cfg.Node.Redis = s.redis.advertised
+	cfg.Node.Version = s.Version
+	cfg.Node.Logger = s.Logger
+	return cfg
+}
+
+// startNode joins the cluster with the limits defined. It does not wait until the node is ready.
+func startNode(ctx context.Context, cfg config.Config) (*jatah.Node, error) {
+	cfg.Node.Limits = cfg.Limits
+	node, err := jatah.Open(ctx, cfg.Node)
+	if err != nil {
+		return nil, ExplainListen(err, cfg.Node.Bind, "--bind, JATAH_CLUSTER_BIND or bind under cluster in the file")
+	}
+	return node, nil
+}
+
+// newAPI returns the HTTP API with the dashboard and all metrics.
+func (s *server) newAPI(page http.Handler, reloads prometheus.Collector) *httpapi.Handler {
+	// Only the API scrapes the collectors, so s.api is set before they read it.
+	collectors := []prometheus.Collector{
+		reloads,
+		jatahprom.NewEdgeCollector(func() *middleware.Edge { return s.api.Edge() }),
+		newAccessMetrics(s.pool, func() *httpapi.Handler { return s.api }),
+	}
+	if s.certs != nil {
+		collectors = append(collectors, s.certs)
+	}
+	return httpapi.New(s.node, httpapi.Config{
+		Dashboard:   page,
+		Metrics:     jatahprom.Handler(s.node, s.Version, collectors...),
+		Logger:      s.Logger,
+		LogRefusals: s.Config.LogRefusals,
+		Access:      s.Config.Access(),
+	})
+}
+
+// reloadParts lists all that a reload changes besides the limits.
+func (s *server) reloadParts(edge *edgePart) []part {
+	var parts []part
+	if s.certs != nil {
+		parts = append(parts, s.certs.prepare)
+	}
+	return append(parts, edge.prepare, changeAccess(s.api, s.Logger), s.redis.prepare, s.envoy.prepare,
+		changeSecrets(s.node, s.Logger))
+}
+
+// wait returns when the node has ended, for whatever reason.
+func (s *server) wait(ctx context.Context) error {
+	name := s.node.Name()
+	s.Logger.Info("joined", "node", name, "cluster", cmp.Or(s.node.Addr(), "none"), "limits", len(s.Config.Limits))
+	if err := s.node.WaitReady(ctx); err == nil { // otherwise the node or ctx has ended, see below
+		s.Logger.Info("ready", "node", name, "http", s.httpAddr)
+	}
+	select {
+	case <-s.node.Done():
+		return errors.Join(s.node.Err(), s.node.Close())
+	case err := <-s.httpFailed:
+		return errors.Join(fmt.Errorf("serving HTTP on %s: %w", s.httpAddr, err), s.node.Close())
+	case <-ctx.Done():
+		s.stop()
+		return nil
+	}
+}
+
+// stop tells the balancers, lets running requests finish, and leaves.
+func (s *server) stop() {
+	s.Logger.Info("stopping: /readyz says 503")
+	s.envoy.server.Leave()
+	s.gate.leave()
+	s.http.SetKeepAlivesEnabled(false)
+	time.Sleep(noticeTime)
+
+	drain, cancel := context.WithTimeout(context.Background(), drainTime)
+	defer cancel()
+	var redisErr, envoyErr error
+	var draining sync.WaitGroup
+	draining.Go(func() { redisErr = s.redis.server.Shutdown(drain) })
+	draining.Go(func() { envoyErr = s.envoy.server.Shutdown(drain) })
+	httpErr := s.http.Shutdown(drain)
+	draining.Wait()
+	if err := errors.Join(httpErr, redisErr, envoyErr); err != nil {
+		s.Logger.Warn("requests were cut off", "after", drainTime, "error", err)
+		s.http.Close()
+	}
+
+	leave, cancel := context.WithTimeout(context.Background(), leaveTime)
+	defer cancel()
+	if err := s.node.Shutdown(leave); err != nil {
+		// The members will notice that the node is gone. The service manager asked for this stop, so it is no failure.
+		s.Logger.Warn("stopped before all usage was handed over or saved", "error", err)
+	}
+	s.Logger.Info("stopped")
+}

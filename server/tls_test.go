@@ -1,0 +1,236 @@
+package server
+
+import (
+	"context"
+	"crypto/tls"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/testca"
+	"github.com/jatah-io/jatah/internal/testkit/testlog"
+	"github.com/jatah-io/jatah/server/config"
+)
+
+// load reads a configuration in the folder of the authority.
+func load(t *testing.T, a *testca.Authority, yaml string) (config.Config, error) {
+	file := filepath.Join(a.Dir, "jatah.yaml")
+	if err := os.WriteFile(file, []byte(yaml), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return config.Read(file, nil, nil).Config()
+}
+
+func mustLoad(t *testing.T, a *testca.Authority, yaml string) config.Config {
+	t.Helper()
+	cfg, err := load(t, a, yaml)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return cfg
+}
+
+func TestANewCertificateIsShownToNewConnectionsOnly(t *testing.T) {
+	a := testca.New(t, t.TempDir(), "ca.pem")
+	const yaml = "tls: {cert_file: n1.pem, key_file: n1-key.pem}\n"
+	first := a.Sign("n1", time.Now().Add(time.Hour))
+	c := newCertificates(mustLoad(t, a, yaml).TLS, slog.New(slog.DiscardHandler))
+	srv := httpapi.NewServer(http.HandlerFunc(func(w http.ResponseWriter,
+		r *http.Request) {
+		io.WriteString(w, r.Proto)
+	}), slog.New(slog.DiscardHandler))
+	srv.TLSConfig = c.config()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	go serveOn(srv, ln)
+	defer srv.Close()
+	// ask is the serial number of the certificate that the server shows.
+	ask := func(tr *http.Transport) int64 {
+		t.Helper()
+		resp, err := (&http.Client{Transport: tr}).Get("https://" + ln.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+		body, _ := io.ReadAll(resp.Body)
+		if string(body) != "HTTP/2.0" {
+			t.Errorf("spoken is %q", body)
+		}
+		return resp.TLS.PeerCertificates[0].SerialNumber.Int64()
+	}
+	pool := func() *http.Transport {
+		return &http.Transport{TLSClientConfig: &tls.Config{RootCAs: a.Pool()}, ForceAttemptHTTP2: true}
+	}
+	old := pool()
+	defer old.CloseIdleConnections()
+	if got := ask(old); got != first {
+		t.Fatalf("serial %d, want %d", got, first)
+	}
+	second := a.Sign("n1", time.Now().Add(2*time.Hour))
+	change, err := c.prepare(mustLoad(t, a, yaml))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if fresh := pool(); ask(fresh) != first {
+		t.Error("preparing a change has made it")
+	}
+	change()
+	fresh := pool()
+	defer fresh.CloseIdleConnections()
+	if got := ask(fresh); got != second {
+		t.Errorf("a new connection: serial %d, want %d", got, second)
+	}
+	if got := ask(old); got != first {
+		t.Errorf("the old connection was not kept: serial %d", got)
+	}
+	for _, v := range []uint16{tls.VersionTLS10, tls.VersionTLS11} {
+		conn, err := tls.Dial("tcp", ln.Addr().String(), &tls.Config{RootCAs: a.Pool(), MinVersion: v, MaxVersion: v})
+		if err == nil {
+			conn.Close()
+			t.Errorf("%s is spoken", tls.VersionName(v))
+		}
+	}
+	// A pair that does not fit together is refused before it gets here.
+	if err := os.Rename(filepath.Join(a.Dir, "ca.pem"), filepath.Join(a.Dir, "n1.pem")); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := load(t, a, yaml); err == nil || !facts.In(err.Error(), "cert_file ... n1.pem ... n1-key.pem") {
+		t.Errorf("a broken pair: %v", err)
+	}
+}
+
+func TestCertificatesOfClients(t *testing.T) {
+	dir := t.TempDir()
+	a, other := testca.New(t, dir, "ca.pem"), testca.New(t, dir, "other.pem")
+	a.Sign("n1", time.Now().Add(time.Hour))
+	a.Sign("good", time.Now().Add(time.Hour))
+	a.Sign("old", time.Unix(1000, 0))
+	other.Sign("bad", time.Now().Add(time.Hour))
+	for auth, want := range map[string]map[string]bool{
+		"":                       {"": false, "good": true, "bad": false, "old": false},
+		", client_auth: require": {"": false, "good": true, "bad": false, "old": false},
+		", client_auth: request": {"": true, "good": true, "bad": false, "old": false},
+	} {
+		c := newCertificates(
+			mustLoad(t, a, "tls: {cert_file: n1.pem, key_file: n1-key.pem, client_ca_file: ca.pem"+auth+
+				"}\n").TLS,
+			slog.New(slog.DiscardHandler),
+		)
+		srv := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+		srv.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
+		srv.TLS = c.config()
+		srv.StartTLS()
+		for client, may := range want {
+			t.Run(auth+client, func(t *testing.T) {
+				cfg := &tls.Config{RootCAs: a.Pool(), ClientSessionCache: tls.NewLRUClientSessionCache(1)}
+				if client != "" {
+					pair, err := tls.LoadX509KeyPair(filepath.Join(dir, client+".pem"),
+						filepath.Join(dir, client+"-key.pem"))
+					if err != nil {
+						t.Fatal(err)
+					}
+					// Send the certificate even if the server does not list its authority.
+					cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate,
+						error) {
+						return &pair, nil
+					}
+				}
+				for range 2 {
+					tr := &http.Transport{TLSClientConfig: cfg, DisableKeepAlives: true}
+					resp, err := (&http.Client{Transport: tr}).Get(srv.URL)
+					if (err == nil) != may {
+						t.Errorf("error %v", err)
+					}
+					if err == nil {
+						if resp.Body.Close(); resp.TLS.DidResume {
+							t.Error("a session was resumed, for which no certificate is shown")
+						}
+					}
+				}
+			})
+		}
+		srv.Close()
+	}
+}
+
+func TestCertificatesThatExpireAreToldEachDay(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		var log testlog.Log
+		a := testca.New(t, dir, "ca.pem")
+		begin := time.Now()
+		until := begin.Add(15*24*time.Hour + time.Hour)
+		a.Sign("n1", until)
+		c := newCertificates(
+			mustLoad(t, a, "tls: {cert_file: n1.pem, key_file: n1-key.pem, client_ca_file: ca.pem}\n").TLS,
+			log.Logger(),
+		)
+		done := make(chan struct{})
+		ctx, cancel := context.WithCancel(t.Context())
+		defer func() { cancel(); <-done }()
+		go func() { c.run(ctx); close(done) }()
+		time.Sleep(24 * time.Hour)
+		synctest.Wait()
+		if got := log.String(); got != "" {
+			t.Errorf("15 days before: %s", got)
+		}
+		time.Sleep(24*time.Hour + time.Second)
+		synctest.Wait()
+		if got := log.String(); strings.Count(got, "\n") != 1 ||
+			log.Count(slog.LevelWarn, "certificate=server", "left=313h0m0s") != 1 {
+			t.Errorf("13 days before: %s", got)
+		}
+		time.Sleep(14 * 24 * time.Hour)
+		synctest.Wait()
+		if log.Count(slog.LevelWarn, "left") != 14 || log.Count(slog.LevelError, "expired") != 1 {
+			t.Errorf("afterwards: %s", &log)
+		}
+		reg := prometheus.NewRegistry()
+		reg.MustRegister(c)
+		families, err := reg.Gather()
+		if err != nil || len(families) != 1 || len(families[0].Metric) != 2 ||
+			families[0].Metric[1].GetGauge().GetValue() != float64(until.Unix()) {
+			t.Errorf("%v %v", err, families)
+		}
+	})
+}
+
+func TestAdviceOnWhoMayCall(t *testing.T) {
+	some := &httpapi.Tokens{}
+	https := &config.TLS{}
+	both := &config.TLS{ClientAuth: config.RequireCertificate}
+	for _, c := range []struct {
+		cfg  config.Config
+		want string
+	}{
+		{config.Config{HTTP: "127.0.0.1:1"}, ""},
+		{config.Config{HTTP: "localhost:1", InsecureAdmin: true}, ""},
+		{config.Config{HTTP: "[::1]:1", Tokens: some}, ""},
+		{config.Config{HTTP: ":1"}, "no tokens_file: whoever reaches"},
+		{config.Config{HTTP: "10.0.0.1:1"}, "no tokens_file: whoever reaches"},
+		{config.Config{HTTP: "0.0.0.0:1", TLS: https}, "no tokens_file: whoever reaches"},
+		{config.Config{HTTP: "0.0.0.0:1", TLS: both}, ""},
+		{config.Config{HTTP: "n1.example:1", InsecureAdmin: true}, "insecure_admin: whoever reaches"},
+		{config.Config{HTTP: "10.0.0.1:1", Tokens: some}, "tokens without tls"},
+		{config.Config{HTTP: "10.0.0.1:1", Tokens: some, TLS: https}, ""},
+		{config.Config{HTTP: "127.0.0.1:1", Warnings: []string{"x"}}, "x"},
+	} {
+		if got := strings.Join(Warnings(c.cfg), "|"); !strings.HasPrefix(got, c.want) || (got == "") != (c.want == "") {
+			t.Errorf("%+v: %q, want %q", c.cfg, got, c.want)
+		}
+	}
+}
