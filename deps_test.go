@@ -43,14 +43,13 @@ var layers = []struct{ pkg, may string }{
 	{"bucket", "internal/errtext"},
 	{"ring", ""},
 	{"internal/budget", "internal/invariant"},
-	{"internal/connections", "internal/openfiles"},
+	{"internal/connections", ""},
 	{"internal/costs", "internal/spelling"},
 	{"internal/decode", "bucket internal/errtext internal/words"},
 	{"internal/errtext", ""},
 	{"internal/invariant", ""},
 	{"internal/keytable", "internal/budget internal/words"},
 	{"internal/lazymap", ""},
-	{"internal/openfiles", ""},
 	{"internal/roundtrip", ""},
 	{"internal/spelling", ""},
 	{"internal/topk", ""},
@@ -62,7 +61,7 @@ var layers = []struct{ pkg, may string }{
 	{"cluster", "ring cluster/internal/... internal/connections internal/errtext internal/roundtrip internal/wire"},
 	{"cluster/fanout", "cluster internal/lazymap"},
 	{"cluster/internal/datagram", ""},
-	{"cluster/internal/transport", "cluster/internal/datagram internal/connections internal/lazymap internal/openfiles"},
+	{"cluster/internal/transport", "cluster/internal/datagram internal/connections internal/lazymap"},
 	{"cluster/simnet", ""},
 	{"hybrid/spec", "bucket internal/costs internal/errtext internal/words"},
 	{"hybrid", blocks + " hybrid/internal/... hybrid/kv hybrid/spec bucket ring " +
@@ -126,7 +125,7 @@ var layers = []struct{ pkg, may string }{
 		"server/envoy/rules server/internal/yamltree"},
 	{"server", node + " cluster contrib/prometheus server/dashboard server/envoy httpapi middleware server/redis " +
 		"server/config internal/connections"},
-	{"server/doctor", ". cluster server/config internal/openfiles server internal/web/bodies"},
+	{"server/doctor", ". cluster server/config internal/connections server internal/web/bodies"},
 	{"server/demo", ". bucket internal/testkit/..."},
 	{"server/cli", node + " bucket client cluster middleware server/config internal/decode server/demo " +
 		"server/envoy/rules server/doctor server/internal/licenses server internal/web/bodies " +
@@ -135,7 +134,7 @@ var layers = []struct{ pkg, may string }{
 
 	// Apart: tools for tests, tests, and examples. Examples use only what any program can use.
 	{testNode, ". cluster/simnet internal/node/errs"},
-	{"internal/testkit/kept", "internal/wire"},
+	{"internal/testkit/golden", "internal/wire"},
 	{"internal/testkit/...", "bucket"},
 	{"test/...", ""},
 	{"examples/...", public + " client cluster/simnet contrib/... httpapi middleware"},
@@ -163,7 +162,7 @@ const withoutIO = "bucket ring hybrid/... internal/testkit/envelope internal/tes
 const withGRPC = "server/envoy server server/doctor server/cli cmd/..."
 
 // withTesting are the packages that may need package testing.
-const withTesting = testNode + " internal/testkit/kept internal/testkit/scale"
+const withTesting = testNode + " internal/testkit/golden internal/testkit/scale"
 
 // goPackage has the fields that we need from go list -json.
 type goPackage struct {

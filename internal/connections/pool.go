@@ -19,8 +19,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/jatah-io/jatah/internal/openfiles"
 )
 
 const (
@@ -123,7 +121,7 @@ type Pool struct {
 func New(cfg Config) *Pool {
 	p := &Pool{maxBytes: cfg.MaxBytes(), perAddress: cfg.PerAddress, log: cmp.Or(cfg.Logger, slog.Default())}
 	p.maxConns = int64(cmp.Or(cfg.Max, DefaultMax))
-	if room := int64(openfiles.ForClients()); p.maxConns > room {
+	if room := int64(FilesForClients()); p.maxConns > room {
 		p.log.Warn("max_connections is lowered to fit the limit of open files; raise ulimit -n or LimitNOFILE for more",
 			"max_connections", p.maxConns, "lowered_to", room)
 		p.maxConns = room

@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/cluster"
-	"github.com/jatah-io/jatah/internal/openfiles"
+	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/server"
 	"github.com/jatah-io/jatah/server/config"
 )
@@ -31,7 +31,7 @@ func Preflight(ctx context.Context, cfg config.Config) (warnings []string, err e
 			warnings = append(warnings, fmt.Sprintf("serve would fail on this host: %v", err))
 		}
 	}
-	if most := openfiles.ForClients(); cfg.MaxConnections > most {
+	if most := connections.FilesForClients(); cfg.MaxConnections > most {
 		warnings = append(warnings, fmt.Sprintf(
 			"max_connections: the limit of open files allows only %d here; raise ulimit -n or LimitNOFILE", most))
 	}

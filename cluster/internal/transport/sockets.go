@@ -14,7 +14,6 @@ import (
 
 	"github.com/jatah-io/jatah/cluster/internal/datagram"
 	"github.com/jatah-io/jatah/internal/connections"
-	"github.com/jatah-io/jatah/internal/openfiles"
 )
 
 const (
@@ -156,7 +155,7 @@ func (t *sockets) readPackets() {
 }
 
 func (t *sockets) acceptStreams() {
-	streams := &streamLimiter{limit: min(maxIncoming, openfiles.ForCluster())}
+	streams := &streamLimiter{limit: min(maxIncoming, connections.FilesForCluster())}
 	for {
 		tcp, err := t.tcp.AcceptTCP()
 		if err == nil {

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/testkit/kept"
+	"github.com/jatah-io/jatah/internal/testkit/golden"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -87,15 +87,15 @@ func TestFetchedKeysHaveABound(t *testing.T) {
 	}
 }
 
-func TestKeptBytesOfAFetch(t *testing.T) {
+func TestGoldenOfAFetch(t *testing.T) {
 	c := midHandoff(t)
 	var request []byte
 	c.stores["c"].cfg.Send = func(_ string, msg []byte, _ func([]byte)) {
 		request = bytes.Clone(msg)
 	}
 	c.fetch("0", false)
-	kept.Both(t, "fetch", request, true, func(b []byte) (bool, error) { return c.serveFetch("a", b) != nil, nil })
-	kept.Both(t, "fetched", c.serveFetch("a", request), *keptRecord("0"), func(b []byte) (Record, error) {
+	golden.Both(t, "fetch", request, true, func(b []byte) (bool, error) { return c.serveFetch("a", b) != nil, nil })
+	golden.Both(t, "fetched", c.serveFetch("a", request), *keptRecord("0"), func(b []byte) (Record, error) {
 		f, ok := c.stores["c"].readFetched(c.now, "a", b)
 		if !ok || f.record == nil {
 			return Record{}, fmt.Errorf("no record in %+q", b)

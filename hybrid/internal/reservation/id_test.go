@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
-	"github.com/jatah-io/jatah/internal/testkit/kept"
+	"github.com/jatah-io/jatah/internal/testkit/golden"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -34,16 +34,16 @@ func TestAnIDSurvivesOnlyUnchanged(t *testing.T) {
 }
 
 // Callers hold IDs during an upgrade.
-func TestKeptBytesOfAnID(t *testing.T) {
+func TestGoldenOfAnID(t *testing.T) {
 	id := someID()
-	kept.Both(t, "id", wire.Marshal(id), id, func(b []byte) (*ID, error) {
+	golden.Both(t, "id", wire.Marshal(id), id, func(b []byte) (*ID, error) {
 		if id := Parse(encode(b)); id != nil {
 			return id, nil
 		}
 		return nil, errors.New("malformed")
 	})
-	kept.Value(t, "id-text", encode([]byte("fields")))
-	kept.Value(t, "id-number", id.Number())
+	golden.Value(t, "id-text", encode([]byte("fields")))
+	golden.Value(t, "id-number", id.Number())
 }
 
 // The target reads its input as the text of an ID, and as the fields of an ID with a correct checksum.

@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/testkit/kept"
+	"github.com/jatah-io/jatah/internal/testkit/golden"
 )
 
 // keepJSON checks that the kept JSON of a name still gives the sample.
@@ -14,14 +14,14 @@ func keepJSON[T any](t *testing.T, name string, sample T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	kept.Read(t, name, now, sample, func(b []byte) (got T, err error) {
+	golden.Read(t, name, now, sample, func(b []byte) (got T, err error) {
 		err = json.Unmarshal(b, &got)
 		return got, err
 	})
 }
 
-func TestKeptBytesOfPenalties(t *testing.T) {
-	kept.Value(t, "penalties-topic", penaltiesTopic)
+func TestGoldenOfPenalties(t *testing.T) {
+	golden.Value(t, "penalties-topic", penaltiesTopic)
 	keepJSON(t, "penalties-question", penaltyQuestion{Lift: true, Rule: "login", Key: []byte("k"), N: 1})
 	item := penaltyItem{Rule: "login", Key: []byte("k"), Left: 1, Level: 2, Refusals: 3}
 	keepJSON(t, "penalties-answer", penaltyAnswer{Lifted: true, Penalties: []penaltyItem{item}})

@@ -7,14 +7,14 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
-	"github.com/jatah-io/jatah/internal/testkit/kept"
+	"github.com/jatah-io/jatah/internal/testkit/golden"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
 const keptNow = 1000
 
-func TestKeptBytesOfRequests(t *testing.T) {
-	kept.Value(t, "operations", []Op{Take, Check, Peek, Report, Charge, Refund, Reset, Reserve, Settle, Acquire, Hold,
+func TestGoldenOfRequests(t *testing.T) {
+	golden.Value(t, "operations", []Op{Take, Check, Peek, Report, Charge, Refund, Reset, Reserve, Settle, Acquire, Hold,
 		Renew, Release, Run, Forget})
 	for name, r := range map[string]Request{
 		"take": {Op: Take, Key: "k", N: 1,
@@ -31,7 +31,7 @@ func TestKeptBytesOfRequests(t *testing.T) {
 		"acting":  {Op: Take, Key: "k", N: 1, Acting: true, Unanswered: Unanswered{Tokens: 2, Since: 997}},
 	} {
 		write := func(w *wire.Writer) { r.Write(w, keptNow) }
-		kept.Fields(t, "request-"+name, r, write, func(in *wire.Reader) (got Request) {
+		golden.Fields(t, "request-"+name, r, write, func(in *wire.Reader) (got Request) {
 			got.Read(in, keptNow)
 			return got
 		})
@@ -52,8 +52,8 @@ func TestALaterOperationMayHaveAnyFields(t *testing.T) {
 	}
 }
 
-func TestKeptBytesOfDecisions(t *testing.T) {
-	kept.Value(t, "statuses", []Status{Retry, OK, Denied, Full, Conflict, IdempotencyFull, Unsupported})
+func TestGoldenOfDecisions(t *testing.T) {
+	golden.Value(t, "statuses", []Status{Retry, OK, Denied, Full, Conflict, IdempotencyFull, Unsupported})
 	for name, c := range map[string]struct {
 		op Op
 		d  Decision
@@ -66,14 +66,14 @@ func TestKeptBytesOfDecisions(t *testing.T) {
 		"run":     {Run, Decision{Status: OK, Body: []byte("body")}},
 	} {
 		write := func(w *wire.Writer) { c.d.Write(w, c.op) }
-		kept.Fields(t, "decision-"+name, c.d, write, func(in *wire.Reader) (got Decision) {
+		golden.Fields(t, "decision-"+name, c.d, write, func(in *wire.Reader) (got Decision) {
 			got.Read(in, c.op)
 			return got
 		})
 	}
 }
 
-func TestKeptBytesOfPolicies(t *testing.T) {
+func TestGoldenOfPolicies(t *testing.T) {
 	type sent struct {
 		limit, plan, text             string
 		needsBackup, split, allowance bool
@@ -89,19 +89,19 @@ func TestKeptBytesOfPolicies(t *testing.T) {
 	p := NewPolicy("api", quota.Quota{Plan: "pro"}, newFixture(t, tenASecond).policy.Rule)
 	p.HasAllowance = true
 	p.Overshoot = 1
-	kept.Fields(t, "policy", of(&p), p.Write, read)
+	golden.Fields(t, "policy", of(&p), p.Write, read)
 	p.NeedsBackup = true
-	kept.Fields(t, "policy-with-backup", of(&p), p.Write, read)
+	golden.Fields(t, "policy-with-backup", of(&p), p.Write, read)
 }
 
-func TestKeptBytesOfAnIdempotencyRecord(t *testing.T) {
+func TestGoldenOfAnIdempotencyRecord(t *testing.T) {
 	r := &Request{Policy: &Policy{Limit: "api"}, Key: "k", Idempotency: &Idempotency{ID: [16]byte{1}}}
-	kept.Value(t, "idempotency-name", idempotencyName(r))
+	golden.Value(t, "idempotency-name", idempotencyName(r))
 	m := idempotencyRecord{changes: 1, digest: 2, attempt: 3, undone: true, op: Charge,
 		decision: Decision{Status: OK, Free: 5},
 		last:     execution{epoch: 6, serial: 7, spent: 8, at: keptNow, reset: 9},
 		earlier:  []execution{{epoch: 10, serial: 11, spent: 12, at: 987, reset: 14}}}
-	kept.Both(t, "idempotency-record", m.encode().Data, m, func(b []byte) (got idempotencyRecord, err error) {
+	golden.Both(t, "idempotency-record", m.encode().Data, m, func(b []byte) (got idempotencyRecord, err error) {
 		if !got.decode(&replica.Record{Updated: keptNow, Data: b}) {
 			err = wire.ErrMalformed
 		}
@@ -134,14 +134,14 @@ func decodeKey(policy *Policy, data []byte) (k key, err error) {
 	return k, err
 }
 
-func TestKeptBytesOfARecord(t *testing.T) {
+func TestGoldenOfARecord(t *testing.T) {
 	policy := &newFixture(t, tenASecond).policy
 	k := keyWithAllParts(policy)
-	kept.Both(t, "record", k.encode(nil), k, func(b []byte) (key, error) { return decodeKey(policy, b) })
+	golden.Both(t, "record", k.encode(nil), k, func(b []byte) (key, error) { return decodeKey(policy, b) })
 
 	tags := k.encodeTags(nil, true)
 	laterParts := appendVarints(nil, tagLater, 2, -1, -2, tagLater-5, 0)
-	kept.Read(t, "record", k.encode(nil), k, func(b []byte) (key, error) {
+	golden.Read(t, "record", k.encode(nil), k, func(b []byte) (key, error) {
 		return decodeKey(policy, bytes.Join([][]byte{b[:len(tags)], b[len(tags):]}, laterParts))
 	})
 }

@@ -1,9 +1,9 @@
-// Package kept tests messages and files against the bytes that the version before has written.
+// Package golden tests messages and files against the bytes that the version before has written.
 //
-// The bytes lie in testdata/kept of each package, as quoted lines. The names of the tests begin with TestKeptBytes.
-// With KEEP_BYTES=new in the environment, they write the files that are missing. With KEEP_BYTES=all, they replace all.
+// The bytes lie in testdata/golden of each package, as quoted lines. The names of the tests begin with TestGolden.
+// With UPDATE_GOLDEN=new in the environment, they write the files that are missing. With UPDATE_GOLDEN=all, they replace all.
 // CONTRIBUTING.md says when that is right.
-package kept
+package golden
 
 import (
 	"errors"
@@ -21,11 +21,11 @@ import (
 )
 
 // advice ends each failure.
-const advice = `Nodes of the previous release write and read the kept bytes, so do not replace them.
+const advice = `Nodes of the previous release write and read the golden bytes, so do not replace them.
 Leave the existing fields as they are, and add new ones at the end of their group. Test a new field with a new sample.
 See "Add a field" in CONTRIBUTING.md.`
 
-// Written checks that an encoder still writes the kept bytes of a name. It may have added fields to their groups.
+// Written checks that an encoder still writes the golden bytes of a name. It may have added fields to their groups.
 func Written(t testing.TB, name string, now []byte) {
 	t.Helper()
 	if old := Bytes(t, name, now); !extends(now, old) {
@@ -33,7 +33,7 @@ func Written(t testing.TB, name string, now []byte) {
 	}
 }
 
-// Read checks that a decoder finds want in the kept bytes of a name. now is what this version writes for want.
+// Read checks that a decoder finds want in the golden bytes of a name. now is what this version writes for want.
 // The decoder must also find want after [Later] has added fields to now.
 func Read[T any](t testing.TB, name string, now []byte, want T, decode func([]byte) (T, error)) {
 	t.Helper()
@@ -76,20 +76,20 @@ func Fields[T any](t testing.TB, name string, want T, write func(*wire.Writer), 
 	})
 }
 
-// Bytes returns the kept bytes of a name. now is what this version writes. Only KEEP_BYTES makes use of it.
+// Bytes returns the golden bytes of a name. now is what this version writes. Only UPDATE_GOLDEN makes use of it.
 func Bytes(t testing.TB, name string, now []byte) (old []byte) {
 	t.Helper()
-	path := filepath.Join("testdata", "kept", name)
+	path := filepath.Join("testdata", "golden", name)
 	text, err := os.ReadFile(path)
 	missing := errors.Is(err, fs.ErrNotExist)
-	mode := os.Getenv("KEEP_BYTES")
+	mode := os.Getenv("UPDATE_GOLDEN")
 	addsIt := missing && mode == "new"
 	if addsIt || mode == "all" {
 		save(t, path, now)
 		return slices.Clone(now)
 	}
 	if err != nil {
-		t.Fatalf("%v; for a new sample, run this test once with KEEP_BYTES=new", err)
+		t.Fatalf("%v; for a new sample, run this test once with UPDATE_GOLDEN=new", err)
 	}
 	for line := range strings.Lines(string(text)) {
 		part, err := strconv.Unquote(strings.TrimSpace(line))

@@ -1,11 +1,11 @@
 //go:build unix
 
-package openfiles
+package connections
 
 import "syscall"
 
-// limit returns the soft limit. The Go runtime has raised it as far as the hard limit allows.
-func limit() int {
+// fileLimit returns the soft limit. The Go runtime has raised it as far as the hard limit allows.
+func fileLimit() int {
 	var l syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l); err != nil {
 		return unlimited

@@ -5,16 +5,16 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
-	"github.com/jatah-io/jatah/internal/testkit/kept"
+	"github.com/jatah-io/jatah/internal/testkit/golden"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-func TestKeptBytesOfNotices(t *testing.T) {
-	kept.Written(t, "throttle-reset", resetMessage("k"))
-	kept.Written(t, "throttles-cleared", clearMessage(1, 2, 3))
+func TestGoldenOfNotices(t *testing.T) {
+	golden.Written(t, "throttle-reset", resetMessage("k"))
+	golden.Written(t, "throttles-cleared", clearMessage(1, 2, 3))
 }
 
-func TestKeptBytesOfACall(t *testing.T) {
+func TestGoldenOfACall(t *testing.T) {
 	var v Values
 	v.Init(Config{Now: func() int64 { return now }})
 	v.Serve(func(slot int, request, _ []byte) ([]byte, bool) {
@@ -24,7 +24,7 @@ func TestKeptBytesOfACall(t *testing.T) {
 		Slot    int
 		Request []byte
 	}{7, []byte("GET")})
-	kept.Read(t, "call", call, "7 GET", func(b []byte) (string, error) {
+	golden.Read(t, "call", call, "7 GET", func(b []byte) (string, error) {
 		var d owner.Decision
 		v.serveCall(&owner.Request{Body: b}, &d)
 		return string(d.Body), nil

@@ -11,12 +11,12 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/membership"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
-	"github.com/jatah-io/jatah/internal/testkit/kept"
+	"github.com/jatah-io/jatah/internal/testkit/golden"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-func TestKeptBytesOfNotices(t *testing.T) {
-	kept.Value(t, "kinds", []int{forward.Kind, forward.KindCalls, allowance.KindSync, allowance.KindRecall,
+func TestGoldenOfNotices(t *testing.T) {
+	golden.Value(t, "kinds", []int{forward.Kind, forward.KindCalls, allowance.KindSync, allowance.KindRecall,
 		replica.Kind, replica.KindSnapshot, membership.Kind})
 	home, a, _ := threeUsers(t, slow(5))
 	e, peer := home.e, home.e.members.Peer(a.name)
@@ -24,11 +24,11 @@ func TestKeptBytesOfNotices(t *testing.T) {
 	var last []byte
 	home.w.onPacket = func(msg []byte) { last = bytes.Clone(msg) }
 	e.sendGrantRecall(peer, r, owner.Recall{Holder: 1, ID: 2, Granted: 3})
-	kept.Written(t, "recall", last)
+	golden.Written(t, "recall", last)
 	e.notifyIssuer(peer, 1, e.Now(), 2)
-	kept.Written(t, "permit", last)
+	golden.Written(t, "permit", last)
 	e.releaseAtIssuer(peer, "api", "k", 1)
-	kept.Written(t, "release", last)
+	golden.Written(t, "release", last)
 }
 
 // forwardMessage encodes requests as the forward.Client of process 77 does.
@@ -44,14 +44,14 @@ func forwardMessage(now int64, requests ...owner.Request) []byte {
 	return w.Bytes()
 }
 
-func TestKeptBytesOfForwardedRequests(t *testing.T) {
+func TestGoldenOfForwardedRequests(t *testing.T) {
 	u := loneUser(t, slow(5), Config{})
 	policy := &u.l.def.Load().Policy
 	now := forwardMessage(1000,
 		owner.Request{Policy: policy, Key: "a", N: 1}, owner.Request{Policy: policy, Key: "b", N: 2})
 	want := []string{"77 api a 1", "77 api b 2"}
 	var reply wire.Writer
-	kept.Both(t, "forward", now, want, func(b []byte) (got []string, err error) {
+	golden.Both(t, "forward", now, want, func(b []byte) (got []string, err error) {
 		var in wire.Reader
 		in.Reset(b[1:])
 		reply.Reset()
@@ -61,13 +61,13 @@ func TestKeptBytesOfForwardedRequests(t *testing.T) {
 		})
 		return got, in.Err()
 	})
-	kept.Written(t, "decisions", reply.Bytes())
+	golden.Written(t, "decisions", reply.Bytes())
 }
 
 // Callers hold idempotency keys across an upgrade.
-func TestKeptBytesOfIdempotencyKeys(t *testing.T) {
+func TestGoldenOfIdempotencyKeys(t *testing.T) {
 	once := NewIdempotency("scope", "take", "key", []Take{loneUser(t, slow(5), Config{}).wants(2)})
-	kept.Value(t, "idempotency", fmt.Sprintf("%x %x %x", once.ID, once.Scope, once.Digest))
+	golden.Value(t, "idempotency", fmt.Sprintf("%x %x %x", once.ID, once.Scope, once.Digest))
 }
 
 func (u user) serve(msg []byte) (reply []byte) {
@@ -122,7 +122,7 @@ func laterWorld(t *testing.T, s Spec, kinds map[byte]bool) *world {
 	w := newWorld(t, scenarioSeed, 3, s, 1)
 	w.onBoot = serveCounters
 	w.rewrite = func(kind byte, msg []byte) []byte {
-		later := kept.Later(msg)
+		later := golden.Later(msg)
 		if len(msg) > 0 && len(later) == len(msg) {
 			t.Fatalf("%+q cannot gain fields", msg)
 		}
@@ -163,7 +163,7 @@ func TestNodesWorkWithTheMessagesOfALaterVersion(t *testing.T) {
 	saved.passes(60)
 	wall := time.Unix(0, saved.e.Now())
 	for _, n := range w.others("k") {
-		if err := n.e.Restore(wall, kept.Later(saved.e.Snapshot(wall))); err != nil {
+		if err := n.e.Restore(wall, golden.Later(saved.e.Snapshot(wall))); err != nil {
 			t.Fatal(err)
 		}
 	}

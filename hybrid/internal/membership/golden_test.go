@@ -5,16 +5,16 @@ import (
 	"hash/crc32"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/testkit/kept"
+	"github.com/jatah-io/jatah/internal/testkit/golden"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-func TestKeptBytesOfAHeartbeat(t *testing.T) {
+func TestGoldenOfAHeartbeat(t *testing.T) {
 	for name, sample := range map[string]heartbeat{
 		"heartbeat":            {Process: 1, Sent: 2, Echo: 3, Unleased: true, Held: 4},
 		"heartbeat-moves-bulk": {Process: 1, Sent: 2, MovesBulk: true},
 	} {
-		kept.Both(t, name, sample.encode(), sample, func(b []byte) (got heartbeat, err error) {
+		golden.Both(t, name, sample.encode(), sample, func(b []byte) (got heartbeat, err error) {
 			err = wire.Unmarshal(b[1:], &got) // after the kind
 			return got, err
 		})
@@ -22,13 +22,13 @@ func TestKeptBytesOfAHeartbeat(t *testing.T) {
 }
 
 // Each node works out owners and backups by itself, so all versions must place alike.
-func TestKeptBytesOfPlacements(t *testing.T) {
+func TestGoldenOfPlacements(t *testing.T) {
 	for _, zones := range []string{"---", "aabbcc", "aa--", "aabcdef", "aaabbcdefg"} {
 		p := place(inZones(zones))
 		var names []byte
 		for i := range p.ring.Partitions() + 1 {
 			names = fmt.Append(names, p.owner(i), p.backup(i))
 		}
-		kept.Value(t, "placement-"+zones, crc32.ChecksumIEEE(names))
+		golden.Value(t, "placement-"+zones, crc32.ChecksumIEEE(names))
 	}
 }

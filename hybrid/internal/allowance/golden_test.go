@@ -9,7 +9,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
-	"github.com/jatah-io/jatah/internal/testkit/kept"
+	"github.com/jatah-io/jatah/internal/testkit/golden"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -37,7 +37,7 @@ func readWholeSync(b []byte) (got wholeSync, err error) {
 	return got, in.Err()
 }
 
-func TestKeptBytesOfASync(t *testing.T) {
+func TestGoldenOfASync(t *testing.T) {
 	rule, err := bucket.Parse("10/s")
 	if err != nil {
 		t.Fatal(err)
@@ -53,19 +53,19 @@ func TestKeptBytesOfASync(t *testing.T) {
 		usage := owner.Usage{Account: 5, Total: 7, Confirmed: 6, RefilledAt: 1008, Sent: 1000}
 		want.keys = append(want.keys, keyUsage{"api", key, usage})
 	}
-	kept.Both(t, "sync", f.msg.Bytes(), want, readWholeSync)
+	golden.Both(t, "sync", f.msg.Bytes(), want, readWholeSync)
 
-	kept.Read(t, "sync", f.msg.Bytes(), want, func(b []byte) (wholeSync, error) {
+	golden.Read(t, "sync", f.msg.Bytes(), want, func(b []byte) (wholeSync, error) {
 		return readWholeSync(slices.Concat(b, wire.Marshal(newPolicy-1), wire.Marshal(struct{ NewItem int }{1})))
 	})
 }
 
-func TestKeptBytesOfAReplyAndARecall(t *testing.T) {
+func TestGoldenOfAReplyAndARecall(t *testing.T) {
 	reply := syncReply{results: []result{{ok: true, used: 1, resetAfter: 2}, {used: 3}}, accepted: []bool{true, false},
 		leased: true, update: lowbalance.Update{End: 4, Changes: []lowbalance.Change{{Hash: 5, Low: true}, {Hash: 6}}}}
 	var w wire.Writer
 	reply.write(&w)
-	kept.Both(t, "reply", w.Bytes(), reply, func(b []byte) (syncReply, error) {
+	golden.Both(t, "reply", w.Bytes(), reply, func(b []byte) (syncReply, error) {
 		got, ok := readReply(b, &flight{items: make([]item, 2), policies: make([]*owner.Policy, 2)})
 		if !ok {
 			return got, wire.ErrMalformed
@@ -76,7 +76,7 @@ func TestKeptBytesOfAReplyAndARecall(t *testing.T) {
 	recall := lowbalance.Recall{View: someView, Update: lowbalance.Update{End: 4, Snapshot: true,
 		Changes: []lowbalance.Change{{Hash: 5, Low: true}}}}
 	write := func(w *wire.Writer) { writeRecall(w, &recall) }
-	kept.Fields(t, "recall", recall, write, func(in *wire.Reader) (got lowbalance.Recall) {
+	golden.Fields(t, "recall", recall, write, func(in *wire.Reader) (got lowbalance.Recall) {
 		in.Uint() // the kind
 		got.View, got.Update = readRecall(in)
 		return got

@@ -5,11 +5,11 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/testkit/kept"
+	"github.com/jatah-io/jatah/internal/testkit/golden"
 )
 
 // Whole files are kept in package redis, where they can have values too.
-func TestKeptBytesOfAFrame(t *testing.T) {
+func TestGoldenOfAFrame(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "n1.limits")
 	if err := os.WriteFile(path, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -21,7 +21,7 @@ func TestKeptBytesOfAFrame(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	kept.Both(t, "frame", now, "a change", func(b []byte) (string, error) {
+	golden.Both(t, "frame", now, "a change", func(b []byte) (string, error) {
 		content, _, _ := cutFrame(b)
 		return string(content), nil
 	})

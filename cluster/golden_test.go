@@ -7,36 +7,36 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/internal/datagram"
-	"github.com/jatah-io/jatah/internal/testkit/kept"
+	"github.com/jatah-io/jatah/internal/testkit/golden"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-func TestKeptBytesOfMembers(t *testing.T) {
+func TestGoldenOfMembers(t *testing.T) {
 	m := meta{Format: metaVersion, State: leaving, Incarnation: 7 << 24, Claim: 3, Started: 4, Protocol: 13,
 		HTTP: "a:1", Version: "v0.1.0", Partitions: 271, Seed: 5, Load: 1.25, Replication: 20, Sync: 6, Settle: 7,
 		Grace: 8, Newest: 14, SeedCreated: 9, SeedPending: true, Secrets: "prints", Moves: 10, Addr: "b:2",
 		Redis: "c:3", RedisCluster: true}
-	kept.Both(t, "meta", m.encode(), m, func(b []byte) (meta, error) {
+	golden.Both(t, "meta", m.encode(), m, func(b []byte) (meta, error) {
 		_, got, err := decodeMeta("n1/0000000007", b)
 		return got, err
 	})
-	kept.Value(t, "shared-state", sharedState{
+	golden.Value(t, "shared-state", sharedState{
 		Lost:      []sharedLost{{Name: "n2", Addr: "a:1", Incarnation: 1, Claim: 2, Age: time.Hour, Left: true}},
 		Forgotten: []sharedName{{Name: "n3", Proc: 3}},
 	})
-	kept.Value(t, "control", control{Op: opPing, Name: "n2", Addr: "a:1", Proc: 1 << 39, Data: []byte("data")})
-	kept.Value(t, "control-operations",
+	golden.Value(t, "control", control{Op: opPing, Name: "n2", Addr: "a:1", Proc: 1 << 39, Data: []byte("data")})
+	golden.Value(t, "control-operations",
 		[]op{opLeave, opForget, opMeta, opDigest, opPing, opPush, opPull, opFetch})
-	kept.Value(t, "digest-answer", digestResponse{Digest: 1 << 60})
-	kept.Value(t, "ping-answer", pingResponse{Alive: true})
+	golden.Value(t, "digest-answer", digestResponse{Digest: 1 << 60})
+	golden.Value(t, "ping-answer", pingResponse{Alive: true})
 }
 
-func TestKeptBytesOfPackets(t *testing.T) {
-	kept.Value(t, "frame-kinds", []kind{kindMsg, kindUrgent, kindRequest, kindCall, kindControl, kindResponse, kindError,
+func TestGoldenOfPackets(t *testing.T) {
+	golden.Value(t, "frame-kinds", []kind{kindMsg, kindUrgent, kindRequest, kindCall, kindControl, kindResponse, kindError,
 		kindPoll, kindAck, kindFragment, kindEcho, kindRelayPing, kindUseRelay, kindRelayPong})
 	p := newPacket(1<<40, 2<<40, frame{kindRequest, firstID, []byte("first")})
 	frame{kindAck, firstID + 1, nil}.write(&p.Writer)
-	kept.Written(t, "packet", p.Bytes())
+	golden.Written(t, "packet", p.Bytes())
 
 	for name, secrets := range map[string][][]byte{"datagram": nil, "datagram-sealed": {secret('a', 32)}} {
 		codec, err := datagram.New("jatah", secrets)
@@ -44,7 +44,7 @@ func TestKeptBytesOfPackets(t *testing.T) {
 			t.Fatal(err)
 		}
 		now := codec.Encode(append(make([]byte, codec.HeaderSize()), "a packet"...))
-		if got, ok := codec.Decode(kept.Bytes(t, name, now)); !ok || string(got) != "a packet" {
+		if got, ok := codec.Decode(golden.Bytes(t, name, now)); !ok || string(got) != "a packet" {
 			t.Errorf("%s of the previous release: %q, %v", name, got, ok)
 		}
 	}
@@ -55,23 +55,23 @@ var keptRecords = []record{
 	{Name: "old", Version: 3, Origin: 4, Deleted: true},
 }
 
-func TestKeptBytesOfTheRegister(t *testing.T) {
+func TestGoldenOfTheRegister(t *testing.T) {
 	now := encodeRecords([]*record{&keptRecords[0], &keptRecords[1]})
-	kept.Both(t, "records", now, keptRecords, func(b []byte) ([]record, error) {
+	golden.Both(t, "records", now, keptRecords, func(b []byte) ([]record, error) {
 		list, err := decodeRecords(b)
 		for i := range list {
 			list[i].Later = nil
 		}
 		return list, err
 	})
-	kept.Value(t, "record-sums", []uint64{keptRecords[0].hash(), uint64(shardOf("api")), groups, perGroup})
-	kept.Value(t, "pull-answer", pullResponse{Sums: []shardSum{{Shard: 1, Sum: 2}}})
-	kept.Value(t, "page-query", pageQuery{Shards: []int{1, 2}, After: "api"})
-	kept.Value(t, "page", page{Records: []byte("records"), Last: "api"})
+	golden.Value(t, "record-sums", []uint64{keptRecords[0].hash(), uint64(shardOf("api")), groups, perGroup})
+	golden.Value(t, "pull-answer", pullResponse{Sums: []shardSum{{Shard: 1, Sum: 2}}})
+	golden.Value(t, "page-query", pageQuery{Shards: []int{1, 2}, After: "api"})
+	golden.Value(t, "page", page{Records: []byte("records"), Last: "api"})
 }
 
 func TestRegisterPreservesUnknownFields(t *testing.T) {
-	later := kept.Later(encodeRecords([]*record{&keptRecords[0]}))
+	later := golden.Later(encodeRecords([]*record{&keptRecords[0]}))
 	r := NewRegister(nil)
 	restore(t, r, later)
 	if got := r.Encode(); !bytes.Equal(got, later) {

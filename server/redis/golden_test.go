@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/kept"
+	"github.com/jatah-io/jatah/internal/testkit/golden"
 )
 
 // keptLimits has each algorithm. One key has used 3 of the 10 tokens of each.
@@ -116,7 +116,7 @@ func laterFile(t *testing.T, file []byte) []byte {
 	if err := json.Unmarshal(line, &header); err != nil {
 		t.Fatal(err)
 	}
-	later := kept.Later(payload)
+	later := golden.Later(payload)
 	if len(later) == len(payload) {
 		t.Fatalf("the file with the header %s cannot gain fields", line)
 	}
@@ -132,20 +132,20 @@ func laterFile(t *testing.T, file []byte) []byte {
 }
 
 // A failure means that an upgrade would lose state. See "Add a field" in CONTRIBUTING.md.
-func TestKeptBytesOfStateFiles(t *testing.T) {
+func TestGoldenOfStateFiles(t *testing.T) {
 	files := map[string][]byte{"n1.state": nil, "n1.limits": nil}
 	var reservation string
 	inCluster(t, 1, Config{}, func(r *rig) {
 		r.stateDir = t.TempDir()
 		r.restart(0)
-		reservation = string(kept.Bytes(r.t, "reservation", []byte(fillState(r))))
+		reservation = string(golden.Bytes(r.t, "reservation", []byte(fillState(r))))
 		r.stop(0)
 		for name := range files {
 			now, err := os.ReadFile(filepath.Join(r.stateDir, "n1", name))
 			if err != nil {
 				r.t.Fatal(err)
 			}
-			files[name] = kept.Bytes(r.t, name, now)
+			files[name] = golden.Bytes(r.t, name, now)
 		}
 	})
 	check := func(t *testing.T) {
@@ -171,7 +171,7 @@ func TestKeptBytesOfStateFiles(t *testing.T) {
 	t.Run("with added fields", check)
 }
 
-func TestKeptBytesOfARequest(t *testing.T) {
+func TestGoldenOfARequest(t *testing.T) {
 	request := []byte{optionRESP3, optionLongReply, optionLongRun, requestHeader}
-	kept.Written(t, "request", appendTransaction(request, 2, []byte("commands")))
+	golden.Written(t, "request", appendTransaction(request, 2, []byte("commands")))
 }

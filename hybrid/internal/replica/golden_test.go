@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/testkit/kept"
+	"github.com/jatah-io/jatah/internal/testkit/golden"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -16,7 +16,7 @@ func keptRecord(key string) *Record {
 	return &Record{Table: "sets", Key: key, Rule: "letters", Updated: hour, Expires: 2 * hour, Data: []byte("x")}
 }
 
-func TestKeptBytesOfChanges(t *testing.T) {
+func TestGoldenOfChanges(t *testing.T) {
 	e := newUnboundedEncoder(hour + 7)
 	writeHeader(&e.Writer, Kind, hour+7, ViewID{1, 1})
 	e.partition(0)
@@ -25,11 +25,11 @@ func TestKeptBytesOfChanges(t *testing.T) {
 	e.partition(offer)
 	e.record(keptRecord("3"))
 	e.end(true, hour-8, keptHistory, true)
-	kept.Written(t, "changes", e.Bytes())
+	golden.Written(t, "changes", e.Bytes())
 
-	old := kept.Bytes(t, "changes", e.Bytes())
+	old := golden.Bytes(t, "changes", e.Bytes())
 	newItem := wire.Marshal(struct{ Tag, ID, More int }{tagPartition, drop - 1, 9})
-	for _, msg := range [][]byte{old, kept.Later(old), slices.Concat(old, newItem)} {
+	for _, msg := range [][]byte{old, golden.Later(old), slices.Concat(old, newItem)} {
 		c := newTrio(t)
 		var in wire.Reader
 		in.Reset(msg[1:])
@@ -41,15 +41,15 @@ func TestKeptBytesOfChanges(t *testing.T) {
 	}
 }
 
-func TestKeptBytesOfReplies(t *testing.T) {
-	kept.Value(t, "results", []result{failed, accepted, nothingNew, noCapacity})
-	kept.Both(t, "reply", accepted.reply(5, 6), []int{int(accepted), 5, 6}, func(b []byte) ([]int, error) {
+func TestGoldenOfReplies(t *testing.T) {
+	golden.Value(t, "results", []result{failed, accepted, nothingNew, noCapacity})
+	golden.Both(t, "reply", accepted.reply(5, 6), []int{int(accepted), 5, 6}, func(b []byte) ([]int, error) {
 		v, rejected := readReply(b)
 		return append([]int{int(v)}, rejected...), nil
 	})
 }
 
-func TestKeptBytesOfSnapshots(t *testing.T) {
+func TestGoldenOfSnapshots(t *testing.T) {
 	e := newUnboundedEncoder(hour)
 	e.record(keptRecord("2"))
 	c := Snapshot{partition: 2, history: keptHistory, at: hour, records: e.Bytes()}
@@ -62,7 +62,7 @@ func TestKeptBytesOfSnapshots(t *testing.T) {
 		all []Record
 	}
 	want := unpacked{Snapshot{partition: 2, history: keptHistory, at: hour}, []Record{*keptRecord("2")}}
-	kept.Fields(t, "snapshots", want, write, func(in *wire.Reader) (got unpacked) {
+	golden.Fields(t, "snapshots", want, write, func(in *wire.Reader) (got unpacked) {
 		for _, got.Snapshot = range ReadSnapshots(in, hour+7, partitions) {
 			in.Fail(got.each(func(r *Record) { got.all = append(got.all, *r) }))
 		}
@@ -72,7 +72,7 @@ func TestKeptBytesOfSnapshots(t *testing.T) {
 
 	s := newTrio(t).stores["b"]
 	s.cfg.Send = func(_ string, msg []byte, _ func([]byte)) {
-		kept.Written(t, "fragment", bytes.Clone(msg))
+		golden.Written(t, "fragment", bytes.Clone(msg))
 	}
 	s.packFragment(&s.parts[2], &restored{Snapshot: c, delivery: sending}, hour+7)()
 }

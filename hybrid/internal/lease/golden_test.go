@@ -4,11 +4,11 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/testkit/kept"
+	"github.com/jatah-io/jatah/internal/testkit/golden"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-func TestKeptBytesOfMessages(t *testing.T) {
+func TestGoldenOfMessages(t *testing.T) {
 	for name, sample := range map[string]message{
 		"request": {kind: kindRequest, process: 2, incarnation: 3, to: 4, seq: 5, clock: 6, echo: 7, zone: "a",
 			leaving: true, moving: true, reached: true, started: 8, founder: 9},
@@ -18,7 +18,7 @@ func TestKeptBytesOfMessages(t *testing.T) {
 		"raft":                 {kind: kindRaft, process: 1, incarnation: 2, to: 4, cluster: 5, body: []byte("raft")},
 	} {
 		var w codec
-		kept.Both(t, name, w.encodeMessage(&sample), sample, func(b []byte) (got message, err error) {
+		golden.Both(t, name, w.encodeMessage(&sample), sample, func(b []byte) (got message, err error) {
 			if !w.decodeMessage(b, &got) {
 				err = wire.ErrMalformed
 			}
@@ -28,7 +28,7 @@ func TestKeptBytesOfMessages(t *testing.T) {
 }
 
 // A state is also an entry of Raft's log, and its snapshot.
-func TestKeptBytesOfAState(t *testing.T) {
+func TestGoldenOfAState(t *testing.T) {
 	n1, n2, gone := newEntry(Peer{"n1", 11}, 1), newEntry(Peer{"n2", 12}, 2), newEntry(Peer{"n3", 13}, 0)
 	n1.Zone = "a"
 	n2.Leaving = true
@@ -36,7 +36,7 @@ func TestKeptBytesOfAState(t *testing.T) {
 		Lapsed: []string{"n3"}, seniority: []int{1, 0}}
 	want := state{View: view, createdAt: 7, index: 8, voters: []Entry{n1}, outgoing: []Entry{n2, gone}}
 	var w codec
-	kept.Both(t, "state", w.encodeState(want).encoded, want, func(b []byte) (state, error) {
+	golden.Both(t, "state", w.encodeState(want).encoded, want, func(b []byte) (state, error) {
 		got := w.decodeState(b, 5)
 		if got == nil {
 			return state{}, wire.ErrMalformed
@@ -53,8 +53,8 @@ func TestKeptBytesOfAState(t *testing.T) {
 		}
 		return *got, nil
 	})
-	kept.Value(t, "raft-id", n1.id)
-	kept.Written(t, "raft-context", encodeTime(1e18))
+	golden.Value(t, "raft-id", n1.id)
+	golden.Written(t, "raft-context", encodeTime(1e18))
 }
 
 func TestAFieldOfALaterVersionDoesNotMakeAMemberLeave(t *testing.T) {

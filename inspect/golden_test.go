@@ -6,45 +6,45 @@ import (
 
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/testkit/kept"
+	"github.com/jatah-io/jatah/internal/testkit/golden"
 	"github.com/jatah-io/jatah/internal/topk"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-func TestKeptBytesOfQuestionsAndAnswers(t *testing.T) {
-	kept.Value(t, "topics",
+func TestGoldenOfQuestionsAndAnswers(t *testing.T) {
+	golden.Value(t, "topics",
 		[]string{statsTopic, topTopic, refusalsTopic, adoptTopic, changesTopic, scanTopic, doctorTopic})
 
 	used := topk.Summary{Span: 1, Sample: 2, Floor: 3, Items: []topk.Item{{Key: "k", Count: 4, Error: 5}}}
-	kept.Value(t, "top-question", topQuestion{Limit: "api"})
-	kept.Value(t, "top-answer", topAnswer{Limits: []topLimit{{Name: "api", Used: used}}})
+	golden.Value(t, "top-question", topQuestion{Limit: "api"})
+	golden.Value(t, "top-answer", topAnswer{Limits: []topLimit{{Name: "api", Used: used}}})
 
 	refusals := []hybrid.Denials{
 		{Limit: "api", Key: "k", DryRun: true, Quota: hybrid.Quota{Plan: "pro"},
 			Cause: 1, Count: 2, First: 3, Last: 4},
 	}
-	kept.Value(t, "refusals-question", ExplainQuery{Key: "k", Limit: "api"})
-	kept.Value(t, "refusals-answer", refusalsAnswer{Refusals: refusals, More: true,
+	golden.Value(t, "refusals-question", ExplainQuery{Key: "k", Limit: "api"})
+	golden.Value(t, "refusals-answer", refusalsAnswer{Refusals: refusals, More: true,
 		Gaps: []hybrid.DenialGap{{Group: "g", Until: 5}}, Since: 6})
-	kept.Value(t, "adopt-question", adoptQuestion{Refusals: refusals})
+	golden.Value(t, "adopt-question", adoptQuestion{Refusals: refusals})
 
-	kept.Value(t, "changes-question", changesQuestion{Changes: []changeEvent{{Kind: "limit", Text: "changed"}}})
+	golden.Value(t, "changes-question", changesQuestion{Changes: []changeEvent{{Kind: "limit", Text: "changed"}}})
 
 	name := hybrid.KeyName{Limit: "api", Key: "k"}
-	kept.Value(t, "scan-question", scanQuestion{Limit: "api", Text: "part", Whole: true, After: name, Count: 1})
-	kept.Value(t, "scan-answer", hybrid.Scanned{Last: name, Owned: []int{4, 5},
+	golden.Value(t, "scan-question", scanQuestion{Limit: "api", Text: "part", Whole: true, After: name, Count: 1})
+	golden.Value(t, "scan-answer", hybrid.Scanned{Last: name, Owned: []int{4, 5},
 		Keys: []hybrid.ScannedKey{{Name: name, Plan: "pro", Used: 1, Burst: 2, ResetAfter: 3, Share: true}}})
 }
 
 // The lists of counters may grow, so only the reader is checked.
-func TestKeptBytesOfStats(t *testing.T) {
+func TestGoldenOfStats(t *testing.T) {
 	want := someStats()
-	kept.Read(t, "stats-answer", wire.Marshal(wireOf(&want)), want, func(b []byte) (NodeStats, error) {
+	golden.Read(t, "stats-answer", wire.Marshal(wireOf(&want)), want, func(b []byte) (NodeStats, error) {
 		return readStats("n2", b)
 	})
 }
 
-func TestKeptBytesOfACheckup(t *testing.T) {
+func TestGoldenOfACheckup(t *testing.T) {
 	want := &checkup{Version: "v0.1.0", Addr: "a:1", Protocol: 13, Members: []string{"n1"},
 		Limits: map[string]string{"api": "digest"}, Settings: map[string]string{"grace": "1s"},
 		Links: []link{{To: "n2", Addr: "b:2", Reach: cluster.LinkStatus{Packet: true, Full: true, Stream: true, RoundTrip: 1},
@@ -58,8 +58,8 @@ func TestKeptBytesOfACheckup(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	kept.Read(t, "checkup", now, want, readCheckup)
-	kept.Read(t, "checkup", now, want, func(b []byte) (*checkup, error) {
+	golden.Read(t, "checkup", now, want, readCheckup)
+	golden.Read(t, "checkup", now, want, func(b []byte) (*checkup, error) {
 		return readCheckup(append([]byte(`{"Later":[1],`), b[1:]...))
 	})
 }

@@ -1,0 +1,20 @@
+package jatah
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/testkit/golden"
+)
+
+func TestGoldenOfSwaps(t *testing.T) {
+	golden.Value(t, "swap-topic", swapTopic)
+	golden.Value(t, "swap-question", swapQuestion{Name: "api", Actor: "ann", Old: []byte("sum"), Next: []byte("next")})
+	golden.Value(t, "swap-answer", swapAnswer{Class: 1, Text: "why"})
+	var classes []int
+	for _, class := range []error{ErrChanged, errs.ErrFull, errs.ErrNotSaved} {
+		classes = append(classes, slices.Index(swapErrors, class))
+	}
+	golden.Value(t, "swap-classes", classes)
+}

@@ -1,0 +1,5 @@
+//go:build !unix
+
+package connections
+
+func fileLimit() int { return unlimited }
