@@ -9,7 +9,7 @@
 # Remove those if your clients run in the network "nodes".
 
 x-environment: &environment
-  JATAH_REDIS: 0.0.0.0:6379
+  JATAH_REDIS_BIND: 0.0.0.0:6379
   JATAH_TOKENS_FILE: /run/secrets/tokens
 
 services:

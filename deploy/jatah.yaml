@@ -5,7 +5,7 @@
 # Limits count as soon as this file is saved, or after SIGHUP; the rest after a restart.
 
 http: 10.0.0.1:8080           # for services and the proxy; keep it on a private network
-# redis: 10.0.0.1:6379        # for limiters that speak to Redis; beyond loopback it needs tokens_file
+# redis: {bind: 10.0.0.1:6379} # for limiters that speak to Redis; beyond loopback it needs tokens_file
 node: n1                      # default: the host's name
 state_dir: /var/lib/jatah     # keeps the usage over a stop of all nodes; set it on every node
 max_memory: 512MiB            # for keys; the process takes more, see docs/how-to/bound-memory.md
@@ -22,9 +22,9 @@ cluster:
   # zone: eu-west-1a          # backups then lie in another zone; set it on all nodes or on none
   bind: 10.0.0.1:7946         # UDP and TCP between the nodes
   join: [10.0.0.1:7946, 10.0.0.2:7946, 10.0.0.3:7946]
-  secret_file: /etc/jatah/secret # (umask 077; jatah key new > /etc/jatah/secret); change it with: jatah key rotate
+  secret_file: /etc/jatah/secret # (umask 077; jatah secret new > /etc/jatah/secret); change it with: jatah secret rotate
   sync_interval: 100ms
-  ask_timeout: 50ms           # the least wait for an owner; a far or busy owner gets longer
+  forward_timeout: 50ms       # the least wait for an owner; a far or busy owner gets longer
   expect: 3                   # it takes two nodes to found a cluster, so a cut never makes a second one
   grace: 60s                  # nodes without a majority wait so long before they try to found a cluster
 

@@ -20,12 +20,12 @@ type envoyPort struct {
 
 // listenEnvoy binds the port. Its connections count against the bounds of pool.
 func listenEnvoy(cfg config.Envoy, pool *connections.Pool) (*envoyPort, error) {
-	if cfg.Listen == "" {
+	if cfg.Bind == "" {
 		return &envoyPort{}, nil
 	}
-	ln, err := net.Listen("tcp", cfg.Listen)
+	ln, err := net.Listen("tcp", cfg.Bind)
 	if err != nil {
-		return nil, ExplainListen(err, cfg.Listen, "--envoy, JATAH_ENVOY or listen under envoy in the file")
+		return nil, ExplainListen(err, cfg.Bind, "--envoy, JATAH_ENVOY_BIND or envoy.bind in the file")
 	}
 	return &envoyPort{ln: pool.Listen(ln, connections.Envoy)}, nil
 }

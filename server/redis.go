@@ -23,12 +23,12 @@ type redisPort struct {
 
 // listenRedis binds the port. Its connections count against the bounds of pool.
 func listenRedis(cfg config.Redis, pool *connections.Pool) (*redisPort, error) {
-	if cfg.Address == "" {
+	if cfg.Bind == "" {
 		return &redisPort{}, nil
 	}
-	ln, err := net.Listen("tcp", cfg.Address)
+	ln, err := net.Listen("tcp", cfg.Bind)
 	if err != nil {
-		return nil, ExplainListen(err, cfg.Address, "--redis, JATAH_REDIS or redis in the file")
+		return nil, ExplainListen(err, cfg.Bind, "--redis, JATAH_REDIS_BIND or redis.bind in the file")
 	}
 	return &redisPort{
 		ln:         pool.Listen(ln, connections.Redis),

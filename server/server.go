@@ -196,7 +196,7 @@ func startNode(ctx context.Context, cfg config.Config) (*jatah.Node, error) {
 	cfg.Node.Limits = cfg.Limits
 	node, err := jatah.Open(ctx, cfg.Node)
 	if err != nil {
-		return nil, ExplainListen(err, cfg.Node.Bind, "--bind, JATAH_CLUSTER_BIND or bind under cluster in the file")
+		return nil, ExplainListen(err, cfg.Node.Bind, "--bind, JATAH_CLUSTER_BIND or cluster.bind in the file")
 	}
 	return node, nil
 }

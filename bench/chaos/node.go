@@ -133,7 +133,7 @@ func (n *node) writeConfig(join []string, secret string, limits []string, churn 
 	fmt.Fprintf(&b, "http: %s\nnode: %s\nstate_dir: %s\ninsecure_admin: true\n", n.http, n.member, n.state())
 	fmt.Fprintf(&b, "cluster:\n  bind: %s\n  join: [%s]\n  secret_file: %s\n  expect: %d\n", n.bind,
 		strings.Join(join, ", "), secret, expect)
-	fmt.Fprintf(&b, "redis: %s\n", n.redis)
+	fmt.Fprintf(&b, "redis:\n  bind: %s\n", n.redis)
 	b.WriteString("limits:\n")
 	for _, l := range limits {
 		fmt.Fprintf(&b, "  - %s\n", l)

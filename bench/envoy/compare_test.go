@@ -80,7 +80,7 @@ func peerOnRedis(t *testing.T, s setup) *service {
 }
 
 // patient keeps a node on a busy machine from answering by the fallback.
-const patient = "cluster: {ask_timeout: 1s}\n"
+const patient = "cluster: {forward_timeout: 1s}\n"
 
 func jatah(t *testing.T, s setup, nodes int) *service {
 	cluster := newService(t, s)

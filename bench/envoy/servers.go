@@ -153,7 +153,7 @@ func (s *service) startRatelimit(ctx context.Context, redis string, env ...strin
 }
 
 const nodeSettings = `envoy:
-  listen: %s
+  bind: %s
   config: [%q]
   all_or_none: %t
   headers: %t

@@ -74,14 +74,14 @@ func check(ctx context.Context, w io.Writer, path string, flags settings) error 
 func describeConfig(w io.Writer, sources *config.Sources, cfg config.Config) error {
 	fmt.Fprintf(w, "node %s, HTTP on %s, %s\n", cfg.Node.Node, cfg.HTTP, describeCluster(cfg))
 	describeRedis(w, cfg.Redis)
-	if cfg.Envoy.Listen != "" {
-		fmt.Fprintf(w, "Envoy port on %s\n", cfg.Envoy.Listen)
+	if cfg.Envoy.Bind != "" {
+		fmt.Fprintf(w, "Envoy port on %s\n", cfg.Envoy.Bind)
 	}
 	describeAccess(w, cfg)
 	if files := sources.LimitFiles(); cfg.LimitsDir != "" {
 		fmt.Fprintf(w, "limits also from %s: %s\n", cfg.LimitsDir, cmp.Or(strings.Join(files, ", "), "no files yet"))
 	}
-	if len(cfg.Limits) == 0 && cfg.Redis.Address == "" {
+	if len(cfg.Limits) == 0 && cfg.Redis.Bind == "" {
 		fmt.Fprintln(w, "no limits: each take must bring its own definition, such as 100/min,burst=20")
 	}
 	fromRules := len(cfg.Envoy.Rules.Limits()) // these come last, and describeEnvoyRules shows them
@@ -135,12 +135,12 @@ func describeAccess(w io.Writer, cfg config.Config) {
 
 // describeRedis is what check says of the port.
 func describeRedis(w io.Writer, port config.Redis) {
-	if port.Address == "" {
+	if port.Bind == "" {
 		return
 	}
 	mode := jatah.Hybrid
 	if port.Strict {
 		mode = jatah.Strict
 	}
-	fmt.Fprintf(w, "Redis port on %s, mode %s\n", port.Address, mode)
+	fmt.Fprintf(w, "Redis port on %s, mode %s\n", port.Bind, mode)
 }

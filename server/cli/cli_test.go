@@ -88,7 +88,7 @@ func TestALargeDefinitionIsRefused(t *testing.T) {
 
 // Files from Windows end their lines with CR LF.
 func TestARotationCopesWithCarriageReturns(t *testing.T) {
-	f := keyFlags{file: filepath.Join(t.TempDir(), "secret")}
+	f := secretFlags{file: filepath.Join(t.TempDir(), "secret")}
 	if err := os.WriteFile(f.file, []byte("# ours\r\nMDEyMzQ1Njc4OWFiY2RlZg==\r\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -25,9 +24,9 @@ The exit code is 1 if too much was admitted, or if a user within the limit was w
 const shortestDemo = 5 * time.Second
 
 type demoFlags struct {
-	limit, mode string
-	duration    time.Duration
-	plain       bool
+	limit    string
+	duration time.Duration
+	plain    bool
 }
 
 func demoCommand() *cobra.Command {
@@ -44,15 +43,13 @@ func demoCommand() *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&f.limit, "limit", "api=200/s,burst=200", "the `limit`, for each user")
-	flags.StringVar(&f.mode, "mode", "hybrid", "the limit's `mode`: hybrid, strict or split")
 	flags.Var((*durationFlag)(&f.duration), "duration", "time of the load, at least 5s")
 	flags.BoolVar(&f.plain, "plain", false, "print plain lines instead of an animation")
-	completeWith(cmd, "mode", "hybrid", "strict", "split")
 	return cmd
 }
 
 func (f *demoFlags) run(ctx context.Context, w io.Writer) error {
-	limit, err := demoLimit(f.limit, f.mode)
+	limit, err := demoLimit(f.limit)
 	if err != nil {
 		return usageError{err}
 	}
@@ -81,11 +78,8 @@ func (f *demoFlags) run(ctx context.Context, w io.Writer) error {
 	return nil
 }
 
-// demoLimit returns the limit that the flags define. A mode inside the limit wins over the separate flag.
-func demoLimit(text, mode string) (jatah.Limit, error) {
-	if !strings.Contains(text, "mode=") {
-		text += ",mode=" + mode
-	}
+// demoLimit parses --limit, and rejects what the demo cannot verify.
+func demoLimit(text string) (jatah.Limit, error) {
 	cfg, err := config.Merge(nil, nil, []config.Setting{{Flag: "--limit", Field: "limits", Value: text}})
 	if err != nil {
 		return jatah.Limit{}, err

@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/words"
 )
 
 // noArguments checks that a command was given only flags.
@@ -65,12 +66,13 @@ func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
 	given := spelling(cmd, err)
 	var known []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) { known = append(known, "--"+f.Name) })
-	hint := didYouMean(given, known)
-	takesArguments := cmd.Use != cmd.Name()
-	if hint == "" && takesArguments {
-		hint = "; write -- before an argument that begins with a dash"
+	if near := words.Nearest(given, known); near != "" {
+		return usagef("there is no flag %s: did you mean %s?", given, near)
 	}
-	return usagef("there is no flag %s%s", given, hint)
+	if takesArguments := cmd.Use != cmd.Name(); takesArguments {
+		return usagef("there is no flag %s; write -- before an argument that begins with a dash", given)
+	}
+	return usagef("there is no flag %s", given)
 }
 
 // spelling returns an unknown flag as the user wrote it.

@@ -4,8 +4,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-
-	"github.com/jatah-io/jatah/internal/words"
 )
 
 // helpCommand replaces that of cobra, which exits with 0 for an unknown command.
@@ -44,50 +42,12 @@ func commandNames(parent *cobra.Command) (names []string) {
 }
 
 func unknownCommand(parent *cobra.Command, name string) error {
-	switch name {
-	case "unblock": // the nearest word would suggest the opposite
-		return usagef("there is no command %q: `jatah overrides remove LIMIT KEY` ends a block", name)
-	case "math":
-		return usagef("there is no command %q: use `jatah advise --limit 10/s,burst=100 --arrivals 50/s`", name)
+	if name == "unblock" { // the nearest word would suggest the opposite
+		return usagef("there is no command %q: `jatah override remove LIMIT KEY` ends a block", name)
 	}
-	return usagef("there is no command %q%s", name, didYouMean(name, commandNames(parent)))
-}
-
-// didYouMean suggests the nearest known word, or returns "".
-func didYouMean(word string, known []string) string {
-	if near := words.Nearest(word, known); near != "" {
-		return ": did you mean " + near + "?"
+	parent.SuggestionsMinimumDistance = 2
+	if near := parent.SuggestionsFor(name); len(near) > 0 {
+		return usagef("there is no command %q: did you mean %s?", name, strings.Join(near, " or "))
 	}
-	return ""
-}
-
-const completionHelp = `Prints a script that completes the commands and flags of jatah. Load it when your shell starts:
-
-  bash, in ~/.bashrc:                   source <(jatah completion bash)
-  zsh, in ~/.zshrc after compinit:      source <(jatah completion zsh)
-  fish, in ~/.config/fish/config.fish:  jatah completion fish | source
-
-Bash needs the package bash-completion.`
-
-func completionCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:       "completion SHELL",
-		Short:     "print the completion script for bash, zsh or fish",
-		Long:      completionHelp,
-		Args:      exactly("SHELL"),
-		ValidArgs: []string{"bash", "zsh", "fish"},
-		RunE: func(cmd *cobra.Command, args []string) error {
-			const withDescriptions = true
-			out := cmd.OutOrStdout()
-			switch args[0] {
-			case "bash":
-				return cmd.Root().GenBashCompletionV2(out, withDescriptions)
-			case "zsh":
-				return cmd.Root().GenZshCompletion(out)
-			case "fish":
-				return cmd.Root().GenFishCompletion(out, withDescriptions)
-			}
-			return usagef("%q is not one of: %s", args[0], strings.Join(cmd.ValidArgs, ", "))
-		},
-	}
+	return usagef("there is no command %q", name)
 }

@@ -20,7 +20,7 @@ import (
 
 const keysHelp = `Lists the keys of a limit that are not full, with their use in the whole cluster.
 It prints each page as it arrives. A key that is in use all the time appears exactly once.
-For the secrets that nodes encrypt with, see "jatah key".`
+For the secrets that nodes encrypt with, see "jatah secret".`
 
 const (
 	// pageTries is how often a page is asked for while a node answers 503. A crashed owner is replaced sooner.

@@ -27,7 +27,7 @@ If a configuration file defines the limit, edit that file instead.`
 
 type limitsFlags struct {
 	node        api
-	put, delete string
+	put, remove string
 	asJSON      bool
 }
 
@@ -41,12 +41,12 @@ func limitsCommand() *cobra.Command {
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			switch {
-			case f.put != "" && f.delete != "":
-				return usagef("--put and --delete are both set: give one of them")
+			case f.put != "" && f.remove != "":
+				return usagef("--put and --remove are both set: give one of them")
 			case f.put != "":
 				return f.putLimit(cmd.Context(), cmd.OutOrStdout())
-			case f.delete != "":
-				return f.deleteLimit(cmd.Context(), cmd.OutOrStdout())
+			case f.remove != "":
+				return f.removeLimit(cmd.Context(), cmd.OutOrStdout())
 			}
 			return f.list(cmd.Context(), cmd.OutOrStdout())
 		},
@@ -54,7 +54,7 @@ func limitsCommand() *cobra.Command {
 	f.node.register(cmd)
 	cmd.Flags().StringVar(&f.put, "put", "",
 		"define or change the limit in this YAML or JSON `file`; - is standard input")
-	cmd.Flags().StringVar(&f.delete, "delete", "", "remove the limit of this `name`")
+	cmd.Flags().StringVar(&f.remove, "remove", "", "remove the limit of this `name`")
 	cmd.Flags().BoolVar(&f.asJSON, "json", false, "print the node's answer as JSON")
 	return cmd
 }
@@ -82,11 +82,11 @@ func printChange(w io.Writer, verb, name string) {
 	fmt.Fprintf(w, "%s %s on all reachable nodes; the others follow when they reconnect\n", verb, name)
 }
 
-func (f *limitsFlags) deleteLimit(ctx context.Context, w io.Writer) error {
-	if _, _, err := f.node.call(ctx, http.MethodDelete, limitPath(f.delete), nil, http.StatusNoContent); err != nil {
+func (f *limitsFlags) removeLimit(ctx context.Context, w io.Writer) error {
+	if _, _, err := f.node.call(ctx, http.MethodDelete, limitPath(f.remove), nil, http.StatusNoContent); err != nil {
 		return err
 	}
-	printChange(w, "removed", f.delete)
+	printChange(w, "removed", f.remove)
 	return nil
 }
 

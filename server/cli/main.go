@@ -103,7 +103,6 @@ func newRoot() *cobra.Command {
 		DisableFlagParsing: true,
 		RunE:               runRoot,
 	}
-	root.Flags().Bool("version", false, "print the version")
 	root.SetFlagErrorFunc(explainFlagError)
 	root.SetHelpCommand(helpCommand())
 	root.AddCommand(
@@ -111,9 +110,9 @@ func newRoot() *cobra.Command {
 		explainCommand(),
 		takeCommand(), clusterCommand(), topCommand(), keysCommand(),
 		limitsCommand(), doctorCommand(), healthCommand(),
-		blockCommand(), overrideCommand(), overridesCommand(), resetCommand(),
-		forgetCommand(), keyCommand(),
-		adviseCommand(), demoCommand(), versionCommand(), completionCommand(),
+		blockCommand(), overrideCommand(), resetCommand(),
+		forgetCommand(), secretCommand(),
+		adviseCommand(), demoCommand(), versionCommand(),
 	)
 	return root
 }
@@ -124,12 +123,8 @@ func runRoot(cmd *cobra.Command, args []string) error {
 		fmt.Fprintf(cmd.ErrOrStderr(), "%s\n\n%s", rootHelp, cmd.UsageString())
 		return exitError{code: exitUsage}
 	}
-	switch args[0] {
-	case "-h", "-help", "--help":
+	if args[0] == "-h" || args[0] == "--help" {
 		return showHelp(cmd, args[1:])
-	case "-version", "--version":
-		readVersion().print(cmd.OutOrStdout())
-		return nil
 	}
 	return unknownCommand(cmd, args[0])
 }

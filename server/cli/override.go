@@ -25,7 +25,7 @@ import (
 const overridesPath = "/v1/overrides"
 
 const blockHelp = `Refuses all requests of KEY under LIMIT, on all nodes. Several arguments are the parts of one key.
-A block is an override. It replaces an earlier override of the key, and "jatah overrides" lists and removes it.`
+A block is an override. It replaces an earlier override of the key, and "jatah override remove" ends it.`
 
 const blockExamples = `  jatah block api user:42 --for 1h --note "ticket 1234"
   jatah block api acme bob              # the key of the two parts acme and bob
@@ -38,7 +38,7 @@ A rate replaces the limit's rate with the same period. Only a bucket with one ra
 With --billing-day alone, the key keeps its amounts. Without --billing-day, it keeps its billing day.
 
 The override wins over the limit's definition and the request's plan. The key keeps what it has used.
-The override replaces an earlier one of the key, also a block. "jatah overrides" lists and removes it.`
+The override replaces an earlier one of the key, also a block.`
 
 const overrideExamples = `  jatah override api user:42 500/min --for 1d --note "ticket 1234"
   jatah override api user:42 10/s+5000/h,burst=50
@@ -101,6 +101,7 @@ func overrideCommand() *cobra.Command {
 	cmd.Flags().StringVar(&f.plan, "plan", "", "the `name` of a plan of the limit, instead of AMOUNTS")
 	cmd.Flags().Int64Var(&f.max, "max", 0, "the `permits` under a concurrency limit, instead of AMOUNTS")
 	cmd.Flags().IntVar(&f.day, "billing-day", 0, "the `day` on which the key's calendar months begin, 1 to 31")
+	cmd.AddCommand(listCommand(&f.node), removeCommand(&f.node))
 	return cmd
 }
 

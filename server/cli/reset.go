@@ -28,7 +28,7 @@ func resetCommand() *cobra.Command {
 			}
 			w := cmd.OutOrStdout()
 			fmt.Fprintf(w, "Under %s, %s is full again. This cannot be undone.\n", t.limit, t)
-			fmt.Fprintln(w, "A block or an override of the key still holds, if it has one: see `jatah overrides`.")
+			fmt.Fprintln(w, "A block or an override of the key still holds, if it has one: see `jatah override list`.")
 			return nil
 		},
 	}

@@ -14,7 +14,7 @@ var switches = map[string]string{
 	"envoy.all_or_none": "if one descriptor of Envoy's call refuses, do not charge those with room",
 	"envoy.headers":     "tell Envoy to add RateLimit headers to its responses",
 	"insecure_admin":    "without tokens_file, open admin calls to everybody",
-	"log_refusals":      "log refused keys, at most one line a second for each limit",
+	"log_denials":       "log refused keys, at most one line a second for each limit",
 }
 
 // purposes has the help texts of the flags whose field describes only the form of a value.
@@ -24,8 +24,8 @@ var purposes = map[string]string{
 	"cluster.name": "the cluster's name; other clusters are ignored (default jatah)",
 	"cluster.bind": "the address for UDP and TCP between nodes (in a cluster, default " + config.DefaultBind +
 		")",
-	"cluster.sync_interval": "the time between reports to owners; equal on all nodes (default 100ms)",
-	"cluster.ask_timeout":   "the least wait for a key's owner; it grows with the round trip (default 50ms)",
+	"cluster.sync_interval":   "the time between reports to owners; equal on all nodes (default 100ms)",
+	"cluster.forward_timeout": "the least wait for a key's owner; it grows with the round trip (default 50ms)",
 	"cluster.grace": "how long nodes without a majority wait before they start their own cluster, " +
 		"or never (default 60s)",
 	"tls.client_auth": "with --tls-client-ca: require a certificate, or only request one",

@@ -89,7 +89,7 @@ func (t target) commandToRestore(cmd *cobra.Command, earlier *bodies.LiveOverrid
 	var flags []string
 	switch {
 	case earlier == nil:
-		verb = "overrides remove"
+		verb = "override remove"
 	case earlier.Block:
 		verb = "block"
 	case earlier.PlanName != "":
@@ -126,7 +126,8 @@ func (t target) commandToRestore(cmd *cobra.Command, earlier *bodies.LiveOverrid
 func commandLine(args, flags []string) string {
 	all := slices.Concat(args, flags)
 	looksLikeFlag := func(arg string) bool { return strings.HasPrefix(arg, "-") }
-	if slices.ContainsFunc(args, looksLikeFlag) {
+	looksLikeSubcommand := args[0] == "list" || args[0] == "remove"
+	if looksLikeSubcommand || slices.ContainsFunc(args, looksLikeFlag) {
 		all = slices.Concat(flags, []string{"--"}, args)
 	}
 	for i, word := range all {

@@ -18,7 +18,7 @@ const wholeFile = `
 http: 127.0.0.1:9090
 node: n1
 state_dir: /var/lib/jatah
-log_refusals: true
+log_denials: true
 max_keys: 5000000
 max_memory: 512MiB
 overflow: allow
@@ -29,7 +29,7 @@ cluster:
   join: [10.0.0.2:7946, "dns+srv://_jatah._tcp.example"]
   secret: "MDEyMzQ1Njc4OWFiY2RlZg=="
   sync_interval: 200ms
-  ask_timeout: 20ms
+  forward_timeout: 20ms
   expect: 3
   grace: never
 limits:
@@ -161,15 +161,14 @@ func TestFlagsBeatEnvironmentBeatFile(t *testing.T) {
 func TestEveryFieldHasAVariable(t *testing.T) {
 	values := map[string]string{
 		"http": "127.0.0.1:1", "node": "n", "state_dir": "d", "limits_dir": "l",
-		"log_refusals": "true", "max_keys": "7", "max_memory": "64MiB", "overflow": "allow", "cluster.name": "c",
+		"log_denials": "true", "max_keys": "7", "max_memory": "64MiB", "overflow": "allow", "cluster.name": "c",
 		"cluster.bind":      "127.0.0.1:2",
 		"cluster.advertise": "127.0.0.1:3", "cluster.join": "a", "cluster.secret": "MDEyMzQ1Njc4OWFiY2RlZg==",
-		"cluster.secrets":     "MDEyMzQ1Njc4OWFiY2RlZg==",
 		"cluster.secret_file": "s", "cluster.insecure": "true", "cluster.sync_interval": "1s",
-		"cluster.ask_timeout": "1s", "cluster.expect": "1", "cluster.grace": "1s", "cluster.zone": "a",
-		"redis": "127.0.0.1:4", "redis.mode": "strict", "redis.advertise": "a:5", "redis.cluster": "true",
+		"cluster.forward_timeout": "1s", "cluster.expect": "1", "cluster.grace": "1s", "cluster.zone": "a",
+		"redis.bind": "127.0.0.1:4", "redis.mode": "strict", "redis.advertise": "a:5", "redis.cluster": "true",
 		"redis.flush": "false",
-		"envoy":       "127.0.0.1:5", "envoy.config": "a,b", "envoy.all_or_none": "true", "envoy.headers": "true",
+		"envoy.bind":  "127.0.0.1:5", "envoy.config": "a,b", "envoy.all_or_none": "true", "envoy.headers": "true",
 		"tokens_file": "t", "insecure_admin": "true", "max_connections": "5", "max_connections_per_address": "5",
 		"tls.cert_file": "c", "tls.key_file": "k", "tls.client_ca_file": "a", "tls.client_auth": "request",
 		"tls.min_version":      "1.3",

@@ -80,9 +80,11 @@ func suggestVariable(name string, known []string) string {
 	if near := words.Nearest(word, trimmed); near != "" {
 		return "did you mean " + variablePrefix + near + "?"
 	}
-	// JATAH_JOIN for JATAH_CLUSTER_JOIN.
-	if slices.Contains(trimmed, "CLUSTER_"+word) {
-		return "did you mean " + variablePrefix + "CLUSTER_" + word + "?"
+	// JATAH_JOIN for JATAH_CLUSTER_JOIN, and JATAH_REDIS for JATAH_REDIS_BIND.
+	for _, whole := range []string{"CLUSTER_" + word, word + "_BIND"} {
+		if slices.Contains(trimmed, whole) {
+			return "did you mean " + variablePrefix + whole + "?"
+		}
 	}
 	return "docs/reference/configuration.md lists the variables"
 }

@@ -12,7 +12,7 @@ import (
 
 // Envoy describes the port for Envoy's rate limit calls.
 type Envoy struct {
-	Listen    string     // host:port to listen on; "": the port is off
+	Bind      string     // host:port to listen on; "": the port is off
 	Config    []string   // the files and directories of the rules
 	AllOrNone bool       // a descriptor with room is not charged if another one of the call refuses
 	Headers   bool       // answers have headers for Envoy's response
@@ -28,7 +28,7 @@ func checkEnvoyPath(path string) error {
 
 // checkEnvoy allows rules without a port. Such a node still owns keys of their limits.
 func (l *loader) checkEnvoy() {
-	address := l.cfg.Envoy.Listen
+	address := l.cfg.Envoy.Bind
 	if address == "" {
 		return
 	}
@@ -39,7 +39,7 @@ func (l *loader) checkEnvoy() {
 	switch {
 	case isLoopback(address):
 	case l.cfg.TokensFile == "" && !certified:
-		l.problem(l.at[envoyPath], envoyPath, "other machines can reach %s, so Envoy must prove who it is: "+
+		l.problem(l.at[envoyBindPath], envoyBindPath, "other machines can reach %s, so Envoy must prove who it is: "+
 			"set tokens_file with a token of the role take, or tls.client_ca_file, or listen on 127.0.0.1", address)
 	case l.cfg.TLS == nil:
 		l.warn("envoy without tls: Envoy sends its token to %s in the clear", address)

@@ -2,6 +2,7 @@ package config
 
 import (
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/jatah-io/jatah/internal/decode"
@@ -17,14 +18,13 @@ const (
 	bindPath       = "cluster.bind"
 	advertisePath  = "cluster.advertise"
 	secretPath     = "cluster.secret"
-	secretsPath    = "cluster.secrets"
 	secretFilePath = "cluster.secret_file"
 
-	redisPath          = "redis"
+	redisBindPath      = "redis.bind"
 	redisModePath      = "redis.mode"
 	redisAdvertisePath = "redis.advertise"
 
-	envoyPath       = "envoy"
+	envoyBindPath   = "envoy.bind"
 	envoyConfigPath = "envoy.config"
 
 	tlsPath        = "tls"
@@ -63,11 +63,7 @@ func listNodeFields() (fields []field) {
 	for _, top := range fileFields.Fields {
 		add(top, nil, top.Name)
 		for _, f := range top.Fields {
-			if f.Short {
-				add(f, top, top.Name)
-			} else {
-				add(f, top, top.Name+"."+f.Name)
-			}
+			add(f, top, top.Name+"."+f.Name)
 		}
 	}
 	return fields
@@ -96,26 +92,27 @@ func (f field) find(file decode.Node) decode.Node {
 	if f.section == nil {
 		return file.Field(f.Name)
 	}
-	section := file.Field(f.section.Name)
-	if f.Short && section.Shape != decode.Group {
-		return section
-	}
-	return section.Field(f.Name)
+	return file.Field(f.section.Name).Field(f.Name)
 }
 
 func (f field) inSection(name string) bool { return strings.HasPrefix(f.path, name+".") }
 
-// adviseOnSection says where a field belongs that stands in the wrong section. It returns "" for an unknown name.
-func adviseOnSection(name string) (advice string) {
+// adviseOnSection says where a misplaced field belongs. It returns "" for an unknown name.
+func adviseOnSection(name string) string {
+	var sections []string
 	for _, f := range nodeFields {
 		switch {
 		case f.path == name:
 			return "it belongs at the top level, not indented"
 		case f.Name == name:
-			advice = "it belongs under " + f.section.Name
+			sections = append(sections, f.section.Name)
 		}
 	}
-	return advice
+	if len(sections) == 0 {
+		return ""
+	}
+	slices.Sort(sections)
+	return "it belongs under " + strings.Join(sections, " or ")
 }
 
 // Flag describes the flag of a field. Path is the field's path, and Name is the flag without dashes. Want describes a

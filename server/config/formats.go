@@ -35,6 +35,8 @@ func formats() map[string]decode.Format {
 		"envoy":        {Check: checkListen, Want: "an address for Envoy's rate limit calls, such as 127.0.0.1:8081"},
 		"envoy_config": {Check: checkEnvoyPath, Want: "files of envoyproxy/ratelimit, or directories with such files"},
 
+		"forward_timeout": {Want: "a duration such as 50ms"},
+
 		"join":   {Check: checkJoin},
 		"expect": {Want: "the number of nodes the cluster is meant to have, such as 3"},
 		"advertise": {Check: checkAdvertise,

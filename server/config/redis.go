@@ -4,8 +4,8 @@ import "fmt"
 
 // Redis describes the Redis port.
 type Redis struct {
-	Address   string // host:port to listen on; "": the port is off
-	Advertise string // host:port that cluster clients are sent to; "": Address
+	Bind      string // host:port to listen on; "": the port is off
+	Advertise string // host:port that cluster clients are sent to; "": Bind
 	Strict    bool   // the owner decides every CL.THROTTLE
 	NoFlush   bool   // forbids FLUSHDB and FLUSHALL
 }
@@ -19,16 +19,16 @@ func checkRedisAdvertise(s string) error {
 }
 
 func (l *loader) checkRedis() {
-	address := l.cfg.Redis.Address
+	address := l.cfg.Redis.Bind
 	for _, path := range []string{redisModePath, redisAdvertisePath} {
 		if at, given := l.at[path]; given && address == "" {
-			l.problem(at, path, "needs the address of the port: set address under redis, --redis or JATAH_REDIS")
+			l.problem(at, path, "needs the address of the port: set redis.bind, --redis or JATAH_REDIS_BIND")
 		}
 	}
 	switch {
 	case address == "" || isLoopback(address):
 	case l.cfg.TokensFile == "":
-		l.problem(l.at[redisPath], redisPath, "other machines can reach %s, so clients need a password: "+
+		l.problem(l.at[redisBindPath], redisBindPath, "other machines can reach %s, so clients need a password: "+
 			"set tokens_file with a token of the role take, or listen on 127.0.0.1", address)
 	case l.cfg.TLS == nil:
 		l.warn("redis without tls: clients send their tokens to %s in the clear", address)

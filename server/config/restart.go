@@ -14,12 +14,12 @@ func NeedRestart(started, next Config) (fields []string) {
 		same bool
 	}{
 		{"http", started.HTTP == next.HTTP},
-		{redisPath, started.Redis.Address == next.Redis.Address},
+		{redisBindPath, started.Redis.Bind == next.Redis.Bind},
 		{redisModePath, started.Redis.Strict == next.Redis.Strict},
 		{redisAdvertisePath, started.Redis.Advertise == next.Redis.Advertise},
 		{"redis.flush", started.Redis.NoFlush == next.Redis.NoFlush},
 		{"redis.cluster", a.RedisCluster == b.RedisCluster},
-		{envoyPath, started.Envoy.Listen == next.Envoy.Listen},
+		{envoyBindPath, started.Envoy.Bind == next.Envoy.Bind},
 		{"envoy.all_or_none", started.Envoy.AllOrNone == next.Envoy.AllOrNone},
 		{"envoy.headers", started.Envoy.Headers == next.Envoy.Headers},
 		{"node", a.Node == b.Node},
@@ -27,7 +27,7 @@ func NeedRestart(started, next Config) (fields []string) {
 		{"max_connections", started.MaxConnections == next.MaxConnections},
 		{"max_connections_per_address", started.MaxConnectionsPerAddress == next.MaxConnectionsPerAddress},
 		{tlsPath, (started.TLS == nil) == (next.TLS == nil)}, // only turning TLS on or off needs a restart
-		{"log_refusals", started.LogRefusals == next.LogRefusals},
+		{"log_denials", started.LogRefusals == next.LogRefusals},
 		{"max_keys", a.MaxKeys == b.MaxKeys},
 		{"max_memory", a.MaxMemory == b.MaxMemory},
 		{"overflow", cmp.Or(a.Overflow, "deny") == cmp.Or(b.Overflow, "deny")},
@@ -39,7 +39,7 @@ func NeedRestart(started, next Config) (fields []string) {
 		{secretPath, (len(a.Secrets) == 0) == (len(b.Secrets) == 0)}, // new secrets need no restart
 		{"cluster.insecure", a.Insecure == b.Insecure},
 		{"cluster.sync_interval", a.SyncInterval == b.SyncInterval},
-		{"cluster.ask_timeout", a.AskTimeout == b.AskTimeout},
+		{"cluster.forward_timeout", a.AskTimeout == b.AskTimeout},
 		{"cluster.expect", a.Expect == b.Expect},
 		{"cluster.grace", a.Grace == b.Grace},
 	} {
@@ -56,14 +56,14 @@ func NeedRestart(started, next Config) (fields []string) {
 // the ports differ, no protection ends. held names the fields that wait for the restart.
 func Reloaded(running, next Config) (applied Config, held []string) {
 	sameTLS := (running.TLS == nil) == (next.TLS == nil)
-	samePorts := running.HTTP == next.HTTP && running.Redis.Address == next.Redis.Address &&
-		running.Envoy.Listen == next.Envoy.Listen
+	samePorts := running.HTTP == next.HTTP && running.Redis.Bind == next.Redis.Bind &&
+		running.Envoy.Bind == next.Envoy.Bind
 	if sameTLS && samePorts {
 		return next, nil
 	}
 	next.HTTP = running.HTTP
 	next.Redis = running.Redis
-	next.Envoy.Listen = running.Envoy.Listen
+	next.Envoy.Bind = running.Envoy.Bind
 	if running.Tokens != nil && next.Tokens == nil {
 		next.Tokens = running.Tokens
 		held = append(held, tokensFilePath)

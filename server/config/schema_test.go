@@ -86,7 +86,8 @@ func TestTheSchemaAcceptsValidConfigurations(t *testing.T) {
 		valid[string(mustRead(t, filepath.Join(repository, path)))] = path
 	}
 	for _, text := range []string{
-		wholeFile, edgeFile, anchoredFile, "", "cluster:\nlimits:\n", "max_keys: 1e6", "redis: localhost:6379",
+		wholeFile, edgeFile, anchoredFile, "", "cluster:\nlimits:\n", "max_keys: 1e6",
+		"redis: {bind: localhost:6379}",
 		"tls: {min_version: 1.3}", `tls: {min_version: "1.3"}`, `edge: {answer: {jitter: "0"}}`,
 		"cluster: {grace: 1min30s, sync_interval: 0.5 seconds}",
 	} {
@@ -113,7 +114,7 @@ func TestTheSchemaAndANodeRefuseTypicalMistakes(t *testing.T) {
 		"redis: {addrss: localhost:6379}",
 		"cluster: {join: n2:7946}",
 		"cluster: {grace: 60}",
-		"cluster: {ask_timeout: fast}",
+		"cluster: {forward_timeout: fast}",
 		"cluster: {insecure: yes}",
 		"limits: {api: {rate: 5/s}}",
 		"limits: [{rate: 5/s}]",

@@ -11,24 +11,16 @@ import (
 	"github.com/jatah-io/jatah/cluster"
 )
 
-// secret is a key of the cluster, written in base64. An empty text means no secret.
-type secret []byte
-
-// UnmarshalText implements encoding.TextUnmarshaler.
-func (s *secret) UnmarshalText(text []byte) (err error) {
-	if len(text) > 0 {
-		*s, err = decodeSecret(string(text))
-	}
-	return err
-}
-
 // keyring holds secrets. The first encrypts, and all decrypt.
 type keyring [][]byte
 
-// UnmarshalList implements decode.ListUnmarshaler.
+// UnmarshalList implements decode.ListUnmarshaler. It skips empty texts, which templates write for no secret.
 func (k *keyring) UnmarshalList(texts []string) error {
 	*k = nil
 	for i, text := range texts {
+		if text == "" {
+			continue
+		}
 		if err := k.add(text); err != nil {
 			return fmt.Errorf("secret %d %w", i+1, err)
 		}
@@ -53,7 +45,7 @@ func ParseSecrets(data []byte) ([][]byte, error) {
 		}
 	}
 	if len(secrets) == 0 {
-		return nil, errors.New("has no secret in it: write one on a line of its own (make one with: jatah key new)")
+		return nil, errors.New("has no secret in it: write one on a line of its own (make one with: jatah secret new)")
 	}
 	return secrets, nil
 }
@@ -75,7 +67,7 @@ func (k *keyring) add(text string) error {
 func decodeSecret(s string) ([]byte, error) {
 	secret, err := base64.StdEncoding.DecodeString(s)
 	// The value itself must not reach a log through the message.
-	const want = "16, 24 or 32 bytes in base64 (make one with: jatah key new)"
+	const want = "16, 24 or 32 bytes in base64 (make one with: jatah secret new)"
 	if err != nil {
 		return nil, errors.New("is not base64: it must be " + want)
 	}
@@ -86,43 +78,21 @@ func decodeSecret(s string) ([]byte, error) {
 	return nil, fmt.Errorf("has %d bytes: it must be %s", len(secret), want)
 }
 
-// secretField returns the secret field of the highest layer, or "". rival is another secret field in that layer, which
-// is a mistake.
-func (l *loader) secretField() (path, rival string) {
-	for _, candidate := range []string{secretPath, secretsPath, secretFilePath} {
-		at, set := l.at[candidate]
-		switch {
-		case !set:
-		case at.layer > l.at[path].layer:
-			path = candidate
-			rival = ""
-		case at.layer == l.at[path].layer:
-			rival = candidate
-		}
-	}
-	return path, rival
-}
-
-// chooseSecrets takes the secrets, or the name of their file, from the highest layer that has one of the three fields.
+// chooseSecrets takes cluster.secret or cluster.secret_file, whichever was set in the higher layer.
 func (l *loader) chooseSecrets() {
-	given := &l.settings.Cluster
-	path, rival := l.secretField()
+	inline, file := l.at[secretPath], l.at[secretFilePath]
 	switch {
-	case rival != "": // checkSecrets reports it
-	case path == secretPath && given.Secret != nil:
-		l.cfg.Node.Secrets = [][]byte{given.Secret}
-	case path == secretsPath:
-		l.cfg.Node.Secrets = given.Secrets
-	case path == secretFilePath:
-		l.cfg.SecretFile = given.SecretFile
+	case inline.layer > file.layer:
+		l.cfg.Node.Secrets = l.settings.Cluster.Secret
+	case inline.layer < file.layer:
+		l.cfg.SecretFile = l.settings.Cluster.SecretFile
+	case file.layer != 0:
+		l.problem(file, secretFilePath, "%s is given too, at %s: keep one of the two", secretPath, inline)
 	}
 }
 
-// checkSecrets refuses two sources of secrets in one layer, and a cluster port beyond loopback without a secret.
+// checkSecrets rejects a cluster port beyond loopback without a secret.
 func (l *loader) checkSecrets() {
-	if path, rival := l.secretField(); rival != "" {
-		l.problem(l.at[rival], rival, "%s is given too, at %s: keep one of the two", path, l.at[path])
-	}
 	hasSecret := len(l.cfg.Node.Secrets) > 0 || l.cfg.SecretFile != ""
 	aboutSecret := func(p Problem) bool { return strings.HasPrefix(p.Field, secretPath) }
 	secretRefused := slices.ContainsFunc(l.problems, aboutSecret)
@@ -134,7 +104,7 @@ func (l *loader) checkSecrets() {
 			continue
 		}
 		l.problem(l.at[port.Field], port.Field, "%s can be reached from the network, where anyone could join: "+
-			"set cluster.secret (make one with: jatah key new) or cluster.secret_file, "+
+			"set cluster.secret (make one with: jatah secret new) or cluster.secret_file, "+
 			"use 127.0.0.1, or say insecure: true under cluster", port.Address)
 		return // one message is enough
 	}
@@ -150,7 +120,7 @@ func (l *loader) readSecretFile(read func(path string) ([]byte, error)) {
 	data, err := read(path)
 	if err != nil {
 		l.problem(at, secretFilePath, "%v%s", err,
-			ifAbsent(err, "copy it from another node, or make the first with: (umask 077; jatah key new > "+path+")"))
+			ifAbsent(err, "copy it from another node, or make the first with: (umask 077; jatah secret new > "+path+")"))
 		return
 	}
 	l.cfg.Node.Secrets, err = ParseSecrets(data)

@@ -24,17 +24,17 @@ type settings struct {
 	// A directory of *.yaml or *.yml files, each with only the field limits.
 	LimitsDir string `yaml:"limits_dir" flag:"limits-dir" format:"limits_dir"`
 	// Logs refused keys, at most one line a second for each limit.
-	LogRefusals bool `yaml:"log_refusals" flag:"log-refusals"`
+	LogRefusals bool `yaml:"log_denials" flag:"log-denials"`
 	// The most keys that this node owns. The default is 1048576, or no bound with max_memory.
 	MaxKeys int `yaml:"max_keys" flag:"max-keys" min:"1" max:"2147483647" format:"max_keys"`
 	// The most memory for keys, such as 512MiB. It must be at least 8MiB.
 	MaxMemory memory `yaml:"max_memory" flag:"max-memory" want:"the most memory for keys, such as 512MiB"`
 	// The answer to a new key when there is no room for it. The default is deny.
 	Overflow string `yaml:"overflow" flag:"overflow" enum:"deny,allow" format:"overflow"`
-	// The Redis port: its address, or a section. The port is off by default.
-	Redis redisSettings `yaml:"redis"`
+	// The Redis port. It is off by default.
+	Redis redisSettings `yaml:"redis" want:"fields, as in {bind: 127.0.0.1:6379}"`
 	// Envoy's rate limit service. The port is off by default.
-	Envoy envoySettings `yaml:"envoy"`
+	Envoy envoySettings `yaml:"envoy" want:"fields, as in {bind: 127.0.0.1:8081}"`
 	// A file with the tokens of callers.
 	TokensFile string `yaml:"tokens_file" flag:"tokens-file" want:"the name of a file with the tokens of callers"`
 	// Without tokens, opens admin calls to everybody.
@@ -55,7 +55,7 @@ type settings struct {
 
 type redisSettings struct {
 	// The address of the Redis port. Beyond loopback, it needs tokens_file.
-	Address string `yaml:"address,short" flag:"redis" format:"redis"`
+	Bind string `yaml:"bind" flag:"redis" format:"redis"`
 	// strict makes the replies of CL.THROTTLE exact. The default is hybrid.
 	Mode string `yaml:"mode" flag:"redis-mode" enum:"hybrid,strict" format:"redis_mode"`
 	// The address that cluster clients dial. The default is the address of the port.
@@ -68,7 +68,7 @@ type redisSettings struct {
 
 type envoySettings struct {
 	// The address of the gRPC port. Beyond loopback, it needs tokens_file or client certificates.
-	Listen string `yaml:"listen,short" flag:"envoy" format:"envoy"`
+	Bind string `yaml:"bind" flag:"envoy" format:"envoy"`
 	// Files in the format of envoyproxy/ratelimit, or directories of such *.yaml or *.yml files.
 	Config []string `yaml:"config" flag:"envoy-config" format:"envoy_config"`
 	// If one descriptor of a call refuses, those with room are not charged.
@@ -89,10 +89,8 @@ type clusterSettings struct {
 	Join []string `yaml:"join" flag:"join" format:"join" want:"addresses of other nodes, such as 10.0.0.6:7946"`
 	// The zone or rack of this node. The backup of a key is in another zone than its owner.
 	Zone string `yaml:"zone" flag:"zone" format:"short_name" want:"the zone or rack of this node, such as eu-west-1a"`
-	// 16, 24 or 32 bytes in base64, from "jatah key new".
-	Secret secret `yaml:"secret,secret" want:"16, 24 or 32 bytes in base64"`
-	// Up to 8 secrets. The first encrypts, and all decrypt.
-	Secrets keyring `yaml:"secrets,secret" want:"secrets, each 16, 24 or 32 bytes in base64"`
+	// A secret from "jatah secret new", or a list of up to 8. The first encrypts, and all decrypt.
+	Secret keyring `yaml:"secret,single,secret" want:"secrets, each 16, 24 or 32 bytes in base64"`
 	// A file with up to 8 secrets, one a line.
 	SecretFile string `yaml:"secret_file" flag:"secret-file" format:"secret_file"`
 	// Allows a cluster beyond loopback without a secret.
@@ -100,7 +98,7 @@ type clusterSettings struct {
 	// The time between reports to owners. It must be equal on all nodes. The default is 100ms.
 	Sync time.Duration `yaml:"sync_interval" flag:"sync-interval" min:"10ms" max:"1m" want:"a duration such as 100ms"`
 	// The least wait for an owner. It grows with the round trip. The default is 50ms.
-	AskTimeout time.Duration `yaml:"ask_timeout" flag:"ask-timeout" min:"1ms" want:"a duration such as 50ms"`
+	ForwardTimeout time.Duration `yaml:"forward_timeout" flag:"forward-timeout" min:"1ms" format:"forward_timeout"`
 	// The planned number of nodes. A new cluster needs more than half of them.
 	Expect int `yaml:"expect" flag:"expect" max:"100000" format:"expect"`
 	// Nodes without a majority wait this long before they start a new cluster. It may be never. The default is 60s.
@@ -140,13 +138,13 @@ func (s *settings) config() Config {
 	return Config{
 		HTTP: s.HTTP,
 		Redis: Redis{
-			Address:   s.Redis.Address,
+			Bind:      s.Redis.Bind,
 			Advertise: s.Redis.Advertise,
 			Strict:    s.Redis.Mode == "strict",
 			NoFlush:   s.Redis.Flush != nil && !*s.Redis.Flush,
 		},
 		Envoy: Envoy{
-			Listen:    s.Envoy.Listen,
+			Bind:      s.Envoy.Bind,
 			Config:    s.Envoy.Config,
 			AllOrNone: s.Envoy.AllOrNone,
 			Headers:   s.Envoy.Headers,
@@ -165,7 +163,7 @@ func (s *settings) config() Config {
 			Zone:         s.Cluster.Zone,
 			Insecure:     s.Cluster.Insecure,
 			SyncInterval: s.Cluster.Sync,
-			AskTimeout:   s.Cluster.AskTimeout,
+			AskTimeout:   s.Cluster.ForwardTimeout,
 			Expect:       s.Cluster.Expect,
 			Grace:        time.Duration(s.Cluster.Grace),
 		},

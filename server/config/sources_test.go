@@ -246,7 +246,7 @@ func TestFieldsThatNeedARestartAreNamed(t *testing.T) {
 		t.Fatal(err)
 	}
 	values := map[string]string{"cluster.join": "a", "cluster.secret": "MDEyMzQ1Njc4OWFiY2RlZg==",
-		"cluster.insecure": "true", "cluster.expect": "7", "log_refusals": "true", "redis.cluster": "true",
+		"cluster.insecure": "true", "cluster.expect": "7", "log_denials": "true", "redis.cluster": "true",
 		"max_keys": "7", "max_memory": "1.5GiB", "overflow": "allow", "redis.mode": "strict", "redis.flush": "false",
 		"envoy.all_or_none": "true", "envoy.headers": "true"}
 	for _, f := range nodeFields {
@@ -256,7 +256,7 @@ func TestFieldsThatNeedARestartAreNamed(t *testing.T) {
 			continue
 		}
 		// These fields need no restart of their own.
-		if f.path == limitsDirPath || f.path == secretFilePath || f.path == secretsPath || f.path == envoyConfigPath {
+		if f.path == limitsDirPath || f.path == secretFilePath || f.path == envoyConfigPath {
 			continue
 		}
 		value := values[f.path]

@@ -58,10 +58,8 @@ func fileWithSecret(sources *config.Sources, cfg *config.Config) (path, field st
 	if cfg.SecretFile != "" {
 		return cfg.SecretFile, "cluster.secret_file"
 	}
-	for _, field := range []string{"cluster.secret", "cluster.secrets"} {
-		if sources.InFile(field) {
-			return sources.Path(), field
-		}
+	if sources.InFile("cluster.secret") {
+		return sources.Path(), "cluster.secret"
 	}
 	return "", ""
 }
@@ -105,8 +103,9 @@ func clusterFindings(cfg *config.Config) (all []Finding) {
 				n.Grace))
 	}
 	if n.AskTimeout > longAsk {
-		all = append(all, Problemf("ask_timeout", "Leave ask_timeout at 50ms: the wait follows the round trip.",
-			"ask_timeout is %v: requests wait that long when an owner does not answer.", n.AskTimeout))
+		all = append(all, Problemf("forward_timeout",
+			"Leave forward_timeout at 50ms: the wait follows the round trip.",
+			"forward_timeout is %v: requests wait that long when an owner does not answer.", n.AskTimeout))
 	}
 	if n.Expect > 0 && len(n.Join) > n.Expect {
 		all = append(all,

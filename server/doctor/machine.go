@@ -26,17 +26,17 @@ func Machine(ctx context.Context, cfg *config.Config) (all []Finding) {
 		all = append(all, Notef("config", "Run jatah check as the user and on the host of the node.", "%s", warning))
 	}
 	all = append(all, portFindings("tcp", cfg.HTTP, "http")...)
-	if cfg.Redis.Address != "" {
-		all = append(all, portFindings("tcp", cfg.Redis.Address, "redis")...)
+	if cfg.Redis.Bind != "" {
+		all = append(all, portFindings("tcp", cfg.Redis.Bind, "redis")...)
 	}
-	if cfg.Envoy.Listen != "" {
-		all = append(all, portFindings("tcp", cfg.Envoy.Listen, "listen under envoy")...)
+	if cfg.Envoy.Bind != "" {
+		all = append(all, portFindings("tcp", cfg.Envoy.Bind, "envoy.bind")...)
 	}
 	if cfg.Node.Bind == "" {
 		return all
 	}
-	all = append(all, portFindings("tcp", cfg.Node.Bind, "bind under cluster")...)
-	all = append(all, portFindings("udp", cfg.Node.Bind, "bind under cluster")...)
+	all = append(all, portFindings("tcp", cfg.Node.Bind, "cluster.bind")...)
+	all = append(all, portFindings("udp", cfg.Node.Bind, "cluster.bind")...)
 	return append(all, seedFindings(ctx, cfg)...)
 }
 

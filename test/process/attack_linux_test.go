@@ -103,8 +103,8 @@ func (s *siege) start(t *testing.T) {
 	file("secret", "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=")
 	file("rules.yaml", "domain: d\ndescriptors: [{key: k, rate_limit: {unit: day, requests_per_unit: 1}}]\n")
 	settings := fmt.Sprintf("max_memory: %dMiB\n", chartValue(t, `(?m)^maxMemory: (\d+)MiB`)) +
-		"http: 127.0.0.1:0\nredis: 127.0.0.1:0\ncluster: {secret_file: secret}\n" +
-		"envoy: {listen: 127.0.0.1:0, config: [rules.yaml]}\n" +
+		"http: 127.0.0.1:0\nredis: {bind: 127.0.0.1:0}\ncluster: {secret_file: secret}\n" +
+		"envoy: {bind: 127.0.0.1:0, config: [rules.yaml]}\n" +
 		"limits: [{name: quiet, rate: 1/day, burst: 10000}, {name: api, rate: 1/day}]\n"
 	if s.tokens {
 		file("tokens", "tokens: [{name: attacker, role: admin, token: "+attackerToken+"}, "+

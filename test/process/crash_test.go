@@ -112,7 +112,7 @@ func TestWithWaitAKilledOwnerLetsNothingThroughTwice(t *testing.T) {
 // The table drops a killed member before it has missed three heartbeats. Requests must still stop waiting for it.
 func TestNoRequestWaitsOutALongTimeoutForAKilledOwner(t *testing.T) {
 	besideOthers(t)
-	nodes := startCluster(t, 3, "--ask-timeout", "1m", "--limit", "api=1000/d")
+	nodes := startCluster(t, 3, "--forward-timeout", "1m", "--limit", "api=1000/d")
 	key := nodes[0].keyOf("api", "n3")
 	nodes[2].kill()
 	// The network itself gives up after 30 s.

@@ -91,7 +91,7 @@ func (f envoyFiles) rules(count int) {
 }
 
 func (f envoyFiles) config(more string) string {
-	return f.write("jatah.yaml", "envoy: {listen: 127.0.0.1:0, config: [rules.yaml]}\n"+more)
+	return f.write("jatah.yaml", "envoy: {bind: 127.0.0.1:0, config: [rules.yaml]}\n"+more)
 }
 
 func TestEnvoyPortWithTLSTokensAndReloads(t *testing.T) {
@@ -199,7 +199,7 @@ func TestEnvoyCallsWhileANodeIsKilled(t *testing.T) {
 	files := envoyFiles{t, t.TempDir()}
 	files.rules(limit)
 	// With a long timeout, a busy machine does not make the fallback decide.
-	nodes := startCluster(t, 3, "--config", files.config(""), "--ask-timeout", "2s")
+	nodes := startCluster(t, 3, "--config", files.config(""), "--forward-timeout", "2s")
 	user := nodes[0].keyOf("envoy:shop:user:year", "n1")
 	var clients []envoyClient
 	for _, s := range nodes {

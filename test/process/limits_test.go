@@ -74,7 +74,7 @@ func TestLimitsOverTheAPI(t *testing.T) {
 			t.Errorf("after a restart: %d %s", status, answer)
 		}
 	}
-	code, out, stderr = program(t, "limits", "--addr", nodes[0].http, "--delete", "api")
+	code, out, stderr = program(t, "limits", "--addr", nodes[0].http, "--remove", "api")
 	if code != 0 || !strings.Contains(out, "removed api") {
 		t.Errorf("%d %q %q", code, out, stderr)
 	}

@@ -169,7 +169,7 @@ func startApp(t *testing.T) string {
 func startNodesBehindProxy(t *testing.T) []*server {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "jatah.yaml")
-	if err := os.WriteFile(file, []byte("cluster: {ask_timeout: 20s}"+behindProxies), 0o644); err != nil {
+	if err := os.WriteFile(file, []byte("cluster: {forward_timeout: 20s}"+behindProxies), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	return startCluster(t, 3, "--config", file)

@@ -49,7 +49,7 @@ func TestRedisPortOfARunningNode(t *testing.T) {
 	file("tokens", "tokens: [{name: a, role: take, token: app...}, {name: b, role: read, token: reader...},"+
 		" {name: c, role: take, token: scoped..., limits: [api]}]")
 	s := launch(t, "--http", "127.0.0.1:0", "--config", file("jatah.yaml",
-		"redis: 127.0.0.1:0\ntokens_file: tokens\ntls: {cert_file: n1.pem, key_file: n1-key.pem}\n"))
+		"redis: {bind: 127.0.0.1:0}\ntokens_file: tokens\ntls: {cert_file: n1.pem, key_file: n1-key.pem}\n"))
 	s.http, _ = s.waitLog("answering HTTP")["http"].(string)
 	address, _ := s.waitLog("answering Redis")["redis"].(string)
 	s.waitLog("ready")

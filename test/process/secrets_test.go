@@ -61,7 +61,7 @@ func TestRunningNodesChangeTheirSecret(t *testing.T) {
 	}()
 	addr := "http://" + servers[2].http
 	rotate := func() (int, string, string) {
-		return program(t, "key", "rotate", "--file", files[0], "--addr", addr)
+		return program(t, "secret", "rotate", "--file", files[0], "--addr", addr)
 	}
 	for step := range 3 {
 		wait(t, "all having the last step", func() bool {
@@ -91,7 +91,7 @@ func TestRunningNodesChangeTheirSecret(t *testing.T) {
 	}
 	last := secretsIn(t, files[0])
 	wait(t, "all having the new one only", func() bool {
-		_, out, _ := program(t, "key", "list", "--addr", addr)
+		_, out, _ := program(t, "secret", "list", "--addr", addr)
 		return strings.Count(out, last[0]+"  -") == 3
 	})
 	ended.Store(true)
@@ -124,7 +124,7 @@ func rotateWouldDo(t *testing.T, file, addr string) (int, string, string) {
 		return exitFailed, "", err.Error()
 	}
 	defer os.Remove(tmp)
-	return program(t, "key", "rotate", "--file", tmp, "--addr", addr)
+	return program(t, "secret", "rotate", "--file", tmp, "--addr", addr)
 }
 
 func newSecret() string {

@@ -59,7 +59,7 @@ redis:
   cluster: false # true spreads the keys over all pods. To change it, stop all pods first.
 
 # Envoy's rate limit service, port 8081 of the service: docs/reference/envoy.md. It needs tokens.
-# The chart sets envoy.listen and envoy.config. Put the other settings of the port under config.envoy.
+# The chart sets envoy.bind and envoy.config. Put the other settings of the port under config.envoy.
 envoy:
   enabled: false
   # The rule files, by name. Changed files apply a minute or two after the upgrade, without a restart. For example:

@@ -112,12 +112,12 @@ spec:
             {{- end }}
             {{- if .Values.redis.enabled }}
             {{- $_ := required "the Redis port needs tokens: set tokens.secretName" .Values.tokens.secretName }}
-            - {name: JATAH_REDIS, value: "0.0.0.0:6379"}
+            - {name: JATAH_REDIS_BIND, value: "0.0.0.0:6379"}
             - {name: JATAH_REDIS_MODE, value: {{ .Values.redis.mode }}}
             {{- end }}
             {{- if .Values.envoy.enabled }}
             {{- $_ := required "the Envoy port needs tokens: set tokens.secretName" .Values.tokens.secretName }}
-            - {name: JATAH_ENVOY, value: "0.0.0.0:8081"}
+            - {name: JATAH_ENVOY_BIND, value: "0.0.0.0:8081"}
             - {name: JATAH_ENVOY_CONFIG, value: /etc/jatah-envoy}
             {{- end }}
             {{- with .Values.maxMemory }}

@@ -14,26 +14,27 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 )
 
-const keyHelp = `Makes and changes the secrets that encrypt the traffic between nodes.
+const secretHelp = `Makes and changes the secrets that encrypt the traffic between nodes.
 For the keys that a limit counts, see "jatah keys".
 
 A rotation has three steps: add a new secret, move it to the front, and remove the old one.
 Make each step on one machine, and copy the file to all nodes before the next step. Running nodes reload it.
 With --addr or JATAH_ADDR, the command refuses a step that would cut a member off.`
 
-// keyFlags are the flags of new, list and rotate.
-type keyFlags struct {
+// secretFlags are the flags of new, list and rotate.
+type secretFlags struct {
 	node api
 	file string
 }
 
-func keyCommand() *cobra.Command {
-	var f keyFlags
+func secretCommand() *cobra.Command {
+	var f secretFlags
 	cmd := &cobra.Command{
-		Use:   "key",
-		Short: "make and change the secrets that nodes encrypt with",
-		Long:  keyHelp,
-		Args:  cobra.ArbitraryArgs,
+		Use:        "secret",
+		SuggestFor: []string{"key"},
+		Short:      "make and change the secrets that nodes encrypt with",
+		Long:       secretHelp,
+		Args:       cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				return unknownCommand(cmd, args[0])
@@ -66,7 +67,7 @@ func printNewSecret(_ context.Context, w io.Writer) error {
 }
 
 // members returns the members that the node sees alive.
-func (f *keyFlags) members(ctx context.Context) (alive []client.Member, err error) {
+func (f *secretFlags) members(ctx context.Context) (alive []client.Member, err error) {
 	answer, err := f.node.get(ctx, "/v1/cluster")
 	if err != nil {
 		return nil, err
@@ -88,7 +89,7 @@ func (f *keyFlags) members(ctx context.Context) (alive []client.Member, err erro
 	return alive, nil
 }
 
-func (f *keyFlags) list(ctx context.Context, w io.Writer) error {
+func (f *secretFlags) list(ctx context.Context, w io.Writer) error {
 	if f.file == "" && !f.node.given {
 		return usagef("needs --file, --addr (or JATAH_ADDR), or both")
 	}
@@ -128,7 +129,7 @@ func (f *keyFlags) list(ctx context.Context, w io.Writer) error {
 }
 
 // rotate makes the next step of a rotation. If it knows a node, it first checks that all members have the last step.
-func (f *keyFlags) rotate(ctx context.Context, w io.Writer) error {
+func (f *secretFlags) rotate(ctx context.Context, w io.Writer) error {
 	if f.file == "" {
 		return usagef("needs --file with the path of secret_file")
 	}
@@ -138,7 +139,7 @@ func (f *keyFlags) rotate(ctx context.Context, w io.Writer) error {
 	}
 	if len(s.secrets) > 2 {
 		return fmt.Errorf("%s has %d secrets: rotate replaces only one; remove the unused secrets by hand "+
-			"(`jatah key list --addr` shows which are in use)", f.file, len(s.secrets))
+			"(`jatah secret list --addr` shows which are in use)", f.file, len(s.secrets))
 	}
 	if f.node.given {
 		members, err := f.members(ctx)
@@ -162,7 +163,7 @@ func (f *keyFlags) rotate(ctx context.Context, w io.Writer) error {
 	}
 	fmt.Fprintf(w, "step %d of %d: %s.\n", step.number, rotationSteps, step.result)
 	fmt.Fprintf(w,
-		"Now copy %s to every other node. Wait until `jatah key list --addr ADDRESS` shows it everywhere. Then %s.\n",
+		"Now copy %s to every other node. Wait until `jatah secret list --addr ADDRESS` shows it everywhere. Then %s.\n",
 		f.file, next)
 	return nil
 }

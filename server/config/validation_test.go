@@ -58,14 +58,14 @@ var refusals = []struct {
 		want: []string{`f.yaml:1:40: limits[0].burst:`}},
 	{name: "a text for true or false", file: "cluster: {insecure: yes}\n",
 		want: []string{`f.yaml:1:21: cluster.insecure:`}},
-	{name: "a duration without a unit", file: "cluster:\n  grace: 60\n  ask_timeout: fast\n  sync_interval: -1s\n",
+	{name: "a duration without a unit", file: "cluster:\n  grace: 60\n  forward_timeout: fast\n  sync_interval: -1s\n",
 		want: []string{`f.yaml:2:10: cluster.grace:`,
-			`f.yaml:3:16: cluster.ask_timeout:`,
+			`f.yaml:3:20: cluster.forward_timeout:`,
 			`f.yaml:4:18: cluster.sync_interval:`}},
-	{name: "durations below what works", file: "cluster: {sync_interval: 1ms, ask_timeout: 1us, grace: 1ms}\n",
+	{name: "durations below what works", file: "cluster: {sync_interval: 1ms, forward_timeout: 1us, grace: 1ms}\n",
 		want: []string{`f.yaml:1:26: cluster.sync_interval:`,
-			`f.yaml:1:44: cluster.ask_timeout:`,
-			`f.yaml:1:56: cluster.grace:`}},
+			`f.yaml:1:48: cluster.forward_timeout:`,
+			`f.yaml:1:60: cluster.grace:`}},
 	{name: "a name with a space", file: "node: a b\ncluster: {name: \"\"}\n",
 		want: []string{
 			`f.yaml:1:7: node:`,
@@ -166,6 +166,7 @@ func expectProblems(t *testing.T, err error, want ...string) {
 func TestAnUnknownVariableOnlyWarns(t *testing.T) {
 	for name, meant := range map[string]string{
 		"JATAH_CLUSTER_JION": "JATAH_CLUSTER_JOIN", "JATAH_BIND": "JATAH_CLUSTER_BIND", "JATAH_COLOUR_SCHEME": "",
+		"JATAH_REDIS": "JATAH_REDIS_BIND",
 	} {
 		cfg, err := Merge(nil, []string{name + "=topsecret"}, nil)
 		if err != nil || len(cfg.Warnings) != 1 {

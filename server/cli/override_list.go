@@ -15,28 +15,24 @@ import (
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
-const overridesHelp = `Lists the blocks and overrides of LIMIT, or of all limits.
+const listHelp = `Lists the blocks and overrides of LIMIT, or of all limits.
 "jatah block" and "jatah override" set them.
 The list leaves out those that have ended, and those in the definition of a limit.`
 
 const removeHelp = `Removes a block or an override on all nodes. Name the key or the prefix as when it was set.
 The key keeps what it has used.`
 
-func overridesCommand() *cobra.Command {
-	var (
-		node   api
-		asJSON bool
-	)
+func listCommand(node *api) *cobra.Command {
+	var asJSON bool
 	cmd := &cobra.Command{
-		Use:               "overrides [LIMIT]",
-		Short:             "list or remove blocks and overrides",
-		Long:              overridesHelp,
+		Use:               "list [LIMIT]",
+		Short:             "list blocks and overrides",
+		Long:              listHelp,
 		Args:              cobra.ArbitraryArgs,
 		ValidArgsFunction: node.completeLimit,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 {
-				return usagef("takes at most a LIMIT, was given %q; "+
-					"`jatah override` sets an override, and `jatah overrides remove` removes it", args)
+				return usagef("takes at most a LIMIT, was given %q", args)
 			}
 			all, err := node.overrides(cmd.Context(), url.Values{"limit": args})
 			switch {
@@ -48,9 +44,7 @@ func overridesCommand() *cobra.Command {
 			return printOverrides(cmd.OutOrStdout(), all)
 		},
 	}
-	node.register(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the whole list as JSON")
-	cmd.AddCommand(removeCommand(&node))
 	return cmd
 }
 
@@ -95,7 +89,7 @@ func printOverrides(w io.Writer, all []bodies.LiveOverride) error {
 	return tab.Flush()
 }
 
-// keysOf names the keys of an override as "jatah overrides remove" takes them.
+// keysOf names the keys of an override as "jatah override remove" takes them.
 func keysOf(o *bodies.LiveOverride) string {
 	switch prefix := o.Prefix.(type) {
 	case nil:
