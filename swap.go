@@ -55,7 +55,7 @@ func (n *Node) CompareAndPublish(ctx context.Context, name string, old, next *Li
 	if len(question) > fanout.MaxRequest {
 		return errs.Explain(errs.ErrFull, "the definition has %d bytes; make it smaller", len(q.Next))
 	}
-	coordinator := n.inspect.Info().Coordinator
+	coordinator := n.inspect.Info().Leader
 	if coordinator == "" {
 		return errs.Explain(ErrUnreachable, "this node knows of no coordinator, which must compare the limit")
 	}
@@ -115,7 +115,7 @@ func (n *Node) answerSwap(ctx context.Context, _ string, question []byte) ([]byt
 	if err := wire.Unmarshal(question, &q); err != nil {
 		return nil, err
 	}
-	if !n.parts.Settled() || n.inspect.Info().Coordinator != n.cfg.Node {
+	if !n.parts.Settled() || n.inspect.Info().Leader != n.cfg.Node {
 		return nil, errors.New("it is not the coordinator now")
 	}
 	err := n.swap(WithActor(ctx, q.Actor), q)

@@ -129,35 +129,35 @@ func limitPath(name string) string { return "/v1/limits/" + url.PathEscape(name)
 
 // Cluster is how one node sees the cluster.
 type Cluster struct {
-	Node        string // the node that answered
-	Ready       bool
-	Reason      string // why the node is not ready
-	K           int    // members in the table
-	Partitions  int
-	Coordinator string        // the member that gives the leases; "" if unknown
-	Table       uint64        // version of the member table; 0: the node has none
-	Lease       time.Duration // rest of the node's lease; 0 without a lease, Never if the node runs alone
-	Settle      time.Duration // how long a new owner waits for a stalled hand-off
-	Grace       time.Duration // time until nodes without a majority form their own cluster; may be Never
-	Handing     int           // partitions that the node is handing over
-	Members     []Member      // sorted by name
+	Node           string // the node that answered
+	Ready          bool
+	Reason         string // why the node is not ready
+	K              int    // members in the membership view
+	Partitions     int
+	Leader         string        // the member that gives the leases; "" if unknown
+	Epoch          uint64        // of the membership view; 0: the node has none
+	Lease          time.Duration // rest of the node's lease; 0 without a lease, Never if the node runs alone
+	HandoffTimeout time.Duration // how long a new owner waits for a stalled handoff
+	Grace          time.Duration // time until nodes without a majority form their own cluster; may be Never
+	Handoffs       int           // partitions that the node is handing off
+	Members        []Member      // sorted by name
 }
 
 // Member is one node in a [Cluster].
 type Member struct {
 	Name, Addr, HTTP, Version string
-	Zone                      string // empty if it names none, or is not in the member table
+	Zone                      string // empty if it names none, or is not in the membership view
 	State                     string // alive, failed or left
 	Incarnation               string
 	Self                      bool          // the node that answered
 	Since                     time.Time     // when it failed or left; zero if it did not
 	Partitions                int           // number of partitions that it owns
-	InTable                   bool          // it is in the member table
-	Voter                     bool          // it votes on the table and the coordinator
-	Leaving                   bool          // it hands over its keys before it leaves the table
+	InView                    bool          // it is in the membership view
+	Voter                     bool          // it votes on the membership view and the leader
+	Leaving                   bool          // it hands off its keys before it leaves the view
 	Leased                    bool          // it has a lease, as far as the node that answered knows
-	Silent                    bool          // it does not answer
-	Heard                     time.Duration // time since its last answer
+	Unresponsive              bool          // it does not answer
+	SinceContact              time.Duration // time since its last answer
 	Protocol                  int           // newest version shared with the answering node; 0 if unknown
 	Secrets                   []string      // fingerprints of the accepted secrets, the active one first; may be empty
 }
@@ -170,16 +170,16 @@ func (v *Cluster) UnmarshalJSON(data []byte) error {
 	}
 	*v = Cluster{
 		Node: b.Node, Ready: b.Ready, Reason: b.Reason, K: b.K, Partitions: b.Partitions,
-		Coordinator: b.Coordinator, Table: b.Table, Lease: wait(b.LeaseMS),
-		Settle: wait(&b.SettleMS), Grace: wait(b.GraceMS), Handing: b.Handing,
+		Leader: b.Leader, Epoch: b.Epoch, Lease: wait(b.LeaseMS),
+		HandoffTimeout: wait(&b.HandoffTimeoutMS), Grace: wait(b.GraceMS), Handoffs: b.Handoffs,
 		Members: make([]Member, len(b.Members)),
 	}
 	for i, m := range b.Members {
 		v.Members[i] = Member{
 			Name: m.Name, Addr: m.Addr, HTTP: m.HTTP, Version: m.Version, State: m.State, Incarnation: m.Incarnation,
-			Self: m.Self, Since: m.Since, Partitions: m.Partitions, Silent: m.Silent,
-			Zone: m.Zone, InTable: m.InTable, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased,
-			Heard: wait(&m.HeardMS), Protocol: m.Protocol, Secrets: m.Secrets,
+			Self: m.Self, Since: m.Since, Partitions: m.Partitions, Unresponsive: m.Unresponsive,
+			Zone: m.Zone, InView: m.InView, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased,
+			SinceContact: wait(&m.SinceContactMS), Protocol: m.Protocol, Secrets: m.Secrets,
 		}
 	}
 	return nil

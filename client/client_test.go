@@ -312,11 +312,12 @@ func TestDefinitionsAndMembers(t *testing.T) {
 		t.Error(err)
 	}
 	v, err := c.Cluster(t.Context())
-	if err != nil || v.Node != "n1" || !v.Ready || v.K != 1 || v.Settle != 2*time.Second || v.Grace != time.Minute ||
+	if err != nil || v.Node != "n1" || !v.Ready || v.K != 1 || v.HandoffTimeout != 2*time.Second ||
+		v.Grace != time.Minute ||
 		len(v.Members) != 1 {
 		t.Fatalf("%+v, %v", v, err)
 	}
-	if m := v.Members[0]; m.Name != "n1" || !m.Self || m.State != "alive" || !m.InTable || !m.Leased ||
+	if m := v.Members[0]; m.Name != "n1" || !m.Self || m.State != "alive" || !m.InView || !m.Leased ||
 		m.Partitions == 0 || m.Incarnation == "" {
 		t.Errorf("%+v", m)
 	}

@@ -20,13 +20,13 @@ type KeysQuery struct {
 
 // KeyPage is one page of a listing. It may be short or empty before the end.
 type KeyPage struct {
-	Keys    []KeyUse
+	Keys    []KeyUsage
 	Next    string   // the cursor of the next page; "": this is the last
 	Missing []string // in mode split, the silent members, whose shares the page lacks
 }
 
-// KeyUse is one key that is not full. Amounts are tokens, or permits of a concurrency limit.
-type KeyUse struct {
+// KeyUsage is one key that is not full. Amounts are tokens, or permits of a concurrency limit.
+type KeyUsage struct {
 	Key                    Key    // the exact bytes, also if they are not UTF-8
 	Plan                   string // "": the amounts of the limit or of an override
 	Used, Remaining, Burst int64
@@ -58,9 +58,9 @@ func (c *Client) keyPage(ctx context.Context, q KeysQuery) (KeyPage, error) {
 	if err := c.get(ctx, "/v1/keys?"+query.Encode(), "a page of keys", &b); err != nil {
 		return KeyPage{}, err
 	}
-	page := KeyPage{Keys: make([]KeyUse, len(b.Keys)), Next: b.Next, Missing: b.Missing}
+	page := KeyPage{Keys: make([]KeyUsage, len(b.Keys)), Next: b.Next, Missing: b.Missing}
 	for i, k := range b.Keys {
-		page.Keys[i] = KeyUse{Key: k.Parts(), Plan: k.Plan, Used: k.Used, Remaining: k.Remaining, Burst: k.Burst,
+		page.Keys[i] = KeyUsage{Key: k.Parts(), Plan: k.Plan, Used: k.Used, Remaining: k.Remaining, Burst: k.Burst,
 			ResetAfter: wait(k.ResetAfterMS)}
 	}
 	return page, nil

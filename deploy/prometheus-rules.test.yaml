@@ -3,54 +3,54 @@ rule_files: [prometheus-rules.yaml]
 evaluation_interval: 1m
 
 tests:
-  # Refusals rise from 1 % to half of ten requests a second.
+  # Denials rise from 1 % to half of ten requests a second.
   - interval: 1m
     input_series:
       - {series: 'jatah_decisions_total{job="jatah", instance="a", limit="api", result="allowed", source="local"}', values: '0+594x120 71280+300x30'}
       - {series: 'jatah_decisions_total{job="jatah", instance="a", limit="api", result="denied", source="local"}', values: '0+6x120 720+300x30'}
       - {series: 'jatah_dry_run_denied_total{job="jatah", instance="a", limit="api"}', values: '0x200'}
     alert_rule_test:
-      - alertname: JatahRefusalSpike
+      - alertname: JatahDenialSpike
         eval_time: 110m
         exp_alerts: []
-      - alertname: JatahRefusalSpike
+      - alertname: JatahDenialSpike
         eval_time: 122m
         exp_alerts: []
-      - alertname: JatahRefusalSpike
+      - alertname: JatahDenialSpike
         eval_time: 140m
         exp_alerts:
           - exp_labels: {limit: api, job: jatah, severity: warning}
             exp_annotations:
-              summary: '50% of the requests under limit api are refused; an hour ago it was less than a third of that.'
-              description: "To see who is refused, run jatah top or GET /v1/top?limit=api. One key is usually a faulty
+              summary: '50% of the requests under limit api are denied; an hour ago it was less than a third of that.'
+              description: "To see who is denied, run jatah top or GET /v1/top?limit=api. One key is usually a faulty
                 client or an attack. Many keys mean that the limit is too low."
       - alertname: JatahFallbackInUse
         eval_time: 140m
         exp_alerts: []
-  # Half of all requests are refused all the time: that is what the limit is for.
+  # Half of all requests are denied all the time: that is what the limit is for.
   - interval: 1m
     input_series:
       - {series: 'jatah_decisions_total{job="jatah", instance="a", limit="api", result="allowed", source="local"}', values: '0+300x200'}
       - {series: 'jatah_decisions_total{job="jatah", instance="a", limit="api", result="denied", source="local"}', values: '0+300x200'}
       - {series: 'jatah_dry_run_denied_total{job="jatah", instance="a", limit="api"}', values: '0x200'}
     alert_rule_test:
-      - alertname: JatahRefusalSpike
+      - alertname: JatahDenialSpike
         eval_time: 180m
         exp_alerts: []
-  # A new limit refuses most from its first minute on.
+  # A new limit denies most from its first minute on.
   - interval: 1m
     input_series:
       - {series: 'jatah_decisions_total{job="jatah", instance="a", limit="api", result="allowed", source="local"}', values: '0+60x30'}
       - {series: 'jatah_decisions_total{job="jatah", instance="a", limit="api", result="denied", source="local"}', values: '0+540x30'}
       - {series: 'jatah_dry_run_denied_total{job="jatah", instance="a", limit="api"}', values: '0x200'}
     alert_rule_test:
-      - alertname: JatahRefusalSpike
+      - alertname: JatahDenialSpike
         eval_time: 20m
         exp_alerts:
           - exp_labels: {limit: api, job: jatah, severity: warning}
             exp_annotations:
-              summary: '90% of the requests under limit api are refused; an hour ago it was less than a third of that.'
-              description: "To see who is refused, run jatah top or GET /v1/top?limit=api. One key is usually a faulty
+              summary: '90% of the requests under limit api are denied; an hour ago it was less than a third of that.'
+              description: "To see who is denied, run jatah top or GET /v1/top?limit=api. One key is usually a faulty
                 client or an attack. Many keys mean that the limit is too low."
   # A limit in dry run denies half, and lets it pass.
   - interval: 1m
@@ -59,17 +59,17 @@ tests:
       - {series: 'jatah_decisions_total{job="jatah", instance="a", limit="api", result="denied", source="local"}', values: '0+300x30'}
       - {series: 'jatah_dry_run_denied_total{job="jatah", instance="a", limit="api"}', values: '0+300x30'}
     alert_rule_test:
-      - alertname: JatahRefusalSpike
+      - alertname: JatahDenialSpike
         eval_time: 20m
         exp_alerts: []
-  # One request a minute is refused: too few to say anything.
+  # One request a minute is denied: too few to say anything.
   - interval: 1m
     input_series:
       - {series: 'jatah_decisions_total{job="jatah", instance="a", limit="api", result="allowed", source="local"}', values: '0+0x30'}
       - {series: 'jatah_decisions_total{job="jatah", instance="a", limit="api", result="denied", source="local"}', values: '0+1x30'}
       - {series: 'jatah_dry_run_denied_total{job="jatah", instance="a", limit="api"}', values: '0x200'}
     alert_rule_test:
-      - alertname: JatahRefusalSpike
+      - alertname: JatahDenialSpike
         eval_time: 20m
         exp_alerts: []
   # The node decides by fallback for three minutes.
@@ -88,9 +88,9 @@ tests:
           - exp_labels: {limit: api, source: share, job: jatah, severity: warning}
             exp_annotations:
               summary: '0.6 decisions a second under limit api are made by fallback (share), because owners of keys are
-                silent.'
-              description: "A node is down, paused, or cut off from others: look at JatahNodeMissing,
-                JatahMembersDisagree, jatah_members_silent and jatah_ask_failures_total."
+                unresponsive.'
+              description: "A node is down, paused, or unreachable: look at JatahNodeMissing,
+                JatahMembersDisagree, jatah_members_unresponsive and jatah_forward_failures_total."
       - alertname: JatahFallbackInUse
         eval_time: 20m
         exp_alerts: []
@@ -137,7 +137,7 @@ tests:
           - exp_labels: {job: jatah, severity: warning}
             exp_annotations:
               summary: '1 members of jatah failed, and did not leave gracefully.'
-              description: "The others take over their keys, as long as they have a coordinator. Start them again; if
+              description: "The others take over their keys, as long as they have a leader. Start them again; if
                 they are gone for good: jatah forget NODE."
       - alertname: JatahNodeMissing
         eval_time: 18m
@@ -171,7 +171,7 @@ tests:
           - exp_labels: {job: jatah, severity: critical}
             exp_annotations:
               summary: 'Nodes of jatah see different members: one sees 3, another fewer.'
-              description: "The network between them is cut, or some have another secret or cluster name. After grace
+              description: "The network is partitioned, or some have another secret or cluster name. After grace
                 each side uses the whole of every limit."
   # A node is ready after two minutes, another never.
   - interval: 1m
@@ -224,25 +224,25 @@ tests:
               summary: 'a drops 2 packets a second: foreign.'
               description: "foreign: another secret or cluster name, or somebody probes the port. malformed: another
                 version, or damage. newer: an upgrade is under way, and this node still has the old version. busy: the
-                node is overloaded. unsent: the socket or the network refuses. See docs/reference/metrics.md."
+                node is overloaded. unsent: the socket or the network rejects them. See docs/reference/metrics.md."
   # a loses a tenth of its questions, b one in a thousand and what its callers cancel.
   - interval: 1m
     input_series:
-      - {series: 'jatah_ask_failures_total{job="jatah", instance="a", reason="timeout"}', values: '0+60x30'}
-      - {series: 'jatah_asks_total{job="jatah", instance="a"}', values: '0+600x30'}
-      - {series: 'jatah_ask_failures_total{job="jatah", instance="b", reason="timeout"}', values: '0+1x30'}
-      - {series: 'jatah_ask_failures_total{job="jatah", instance="b", reason="canceled"}', values: '0+600x30'}
-      - {series: 'jatah_asks_total{job="jatah", instance="b"}', values: '0+1000x30'}
+      - {series: 'jatah_forward_failures_total{job="jatah", instance="a", reason="timeout"}', values: '0+60x30'}
+      - {series: 'jatah_forwards_total{job="jatah", instance="a"}', values: '0+600x30'}
+      - {series: 'jatah_forward_failures_total{job="jatah", instance="b", reason="timeout"}', values: '0+1x30'}
+      - {series: 'jatah_forward_failures_total{job="jatah", instance="b", reason="canceled"}', values: '0+600x30'}
+      - {series: 'jatah_forwards_total{job="jatah", instance="b"}', values: '0+1000x30'}
     alert_rule_test:
-      - alertname: JatahAsksTimeOut
+      - alertname: JatahForwardsTimeOut
         eval_time: 3m
         exp_alerts: []
-      - alertname: JatahAsksTimeOut
+      - alertname: JatahForwardsTimeOut
         eval_time: 15m
         exp_alerts:
           - exp_labels: {job: jatah, instance: a, severity: warning}
             exp_annotations:
-              summary: 'More than 5 % of the requests from a to owners are not answered in time.'
+              summary: 'More than 5 % of the requests that a forwards time out.'
               description: "Packets are lost, or an owner is overloaded or stalls. Run jatah doctor."
   # The disk is full from 5m to 8m.
   - interval: 1m
@@ -269,17 +269,17 @@ tests:
     input_series:
       - {series: 'jatah_config_last_reload_successful{job="jatah", instance="a"}', values: '1x2 0x6 1x20'}
     alert_rule_test:
-      - alertname: JatahConfigReloadRefused
+      - alertname: JatahConfigReloadRejected
         eval_time: 2m
         exp_alerts: []
-      - alertname: JatahConfigReloadRefused
+      - alertname: JatahConfigReloadRejected
         eval_time: 6m
         exp_alerts:
           - exp_labels: {job: jatah, instance: a, severity: warning}
             exp_annotations:
-              summary: 'a refused its configuration and keeps the previous one.'
+              summary: 'a rejected its configuration and keeps the previous one.'
               description: "Its log says line and column; jatah check FILE does too. A restart would fail."
-      - alertname: JatahConfigReloadRefused
+      - alertname: JatahConfigReloadRejected
         eval_time: 15m
         exp_alerts: []
   # Of the syncs of a 2 % take between 50 and 100 ms, none of b.
@@ -303,13 +303,13 @@ tests:
               summary: 'One sync in a hundred takes 75ms or longer on a; the sync interval is 100 ms by default.'
               description: "The processor is throttled, or the node has too many active keys: give it more processor, or
                 more nodes. A node that is late by more than 250 ms counts as paused."
-  # One pause, a few requests without room, a hand-off that was lost.
+  # One pause, a few requests without room, a handoff that was lost.
   - interval: 1m
     input_series:
       - {series: 'jatah_pauses_total{job="jatah", instance="a"}', values: '0x5 1x30'}
       - {series: 'jatah_overflow_decisions_total{job="jatah", instance="a", policy="allow"}', values: '0x5 7 20 30x30'}
-      - {series: 'jatah_hand_offs_total{job="jatah", instance="a", result="lost"}', values: '0x5 1x30'}
-      - {series: 'jatah_hand_offs_total{job="jatah", instance="a", result="sent"}', values: '0+9x30'}
+      - {series: 'jatah_handoffs_total{job="jatah", instance="a", result="lost"}', values: '0x5 1x30'}
+      - {series: 'jatah_handoffs_total{job="jatah", instance="a", result="sent"}', values: '0+9x30'}
     alert_rule_test:
       - alertname: JatahPaused
         eval_time: 5m
@@ -319,7 +319,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: jatah, instance: a, severity: warning}
             exp_annotations:
-              summary: 'a noticed that it was paused, so its credit expired.'
+              summary: 'a noticed that it was paused, so its allowances and grants expired.'
               description: "The machine was suspended or migrated, the container throttled or short of memory."
       - alertname: JatahPaused
         eval_time: 30m
@@ -332,47 +332,47 @@ tests:
         exp_alerts:
           - exp_labels: {job: jatah, instance: a, policy: allow, severity: critical}
             exp_annotations:
-              summary: 'a has no room for new keys.'
+              summary: 'a has no capacity for new keys.'
               description: "Requests of new keys are decided by overflow: allow. Raise the bound on keys or memory, or
                 choose a key with fewer distinct values."
       - alertname: JatahTableFull
         eval_time: 30m
         exp_alerts: []
-      - alertname: JatahHandOffsLost
+      - alertname: JatahHandoffsLost
         eval_time: 5m
         exp_alerts: []
-      - alertname: JatahHandOffsLost
+      - alertname: JatahHandoffsLost
         eval_time: 7m
         exp_alerts:
           - exp_labels: {job: jatah, instance: a, result: lost, severity: warning}
             exp_annotations:
-              summary: 'a could not hand over keys that it owned.'
+              summary: 'a could not hand off keys that it owned.'
               description: "The new owners have not taken its records for a minute. The node goes on trying. Run jatah
                 doctor."
-      - alertname: JatahHandOffsLost
+      - alertname: JatahHandoffsLost
         eval_time: 30m
         exp_alerts: []
-  # a coordinates until 5m. Then its lease lapses again and again, and ends. b has never been ready.
+  # a is the leader until 5m. Then its lease lapses again and again, and ends. b has never been ready.
   - interval: 1m
     input_series:
-      - {series: 'jatah_coordinator{job="jatah", instance="a"}', values: '1x4 0x9'}
-      - {series: 'jatah_coordinator{job="jatah", instance="b"}', values: '0x14'}
+      - {series: 'jatah_leader{job="jatah", instance="a"}', values: '1x4 0x9'}
+      - {series: 'jatah_leader{job="jatah", instance="b"}', values: '0x14'}
       - {series: 'jatah_leased{job="jatah", instance="a"}', values: '1x6 0x7'}
       - {series: 'jatah_leased{job="jatah", instance="b"}', values: '0x14'}
       - {series: 'jatah_ready{job="jatah", instance="a"}', values: '1x14'}
       - {series: 'jatah_ready{job="jatah", instance="b"}', values: '0x14'}
       - {series: 'jatah_lease_lapses_total{job="jatah", instance="a"}', values: '0 1x3 4 8 9x7'}
     alert_rule_test:
-      - alertname: JatahNoCoordinator
+      - alertname: JatahNoLeader
         eval_time: 4m
         exp_alerts: []
-      - alertname: JatahNoCoordinator
+      - alertname: JatahNoLeader
         eval_time: 10m
         exp_alerts:
           - exp_labels: {job: jatah, severity: critical}
             exp_annotations:
-              summary: 'No node of jatah is the coordinator, so fallback decides every request.'
-              description: 'Most voters are dead or cut off. Start them, or repair the network; jatah doctor says more.'
+              summary: 'No node of jatah is the leader, so fallback decides every request.'
+              description: 'Most voters are dead or unreachable. Start them, or repair the network; jatah doctor says more.'
       - alertname: JatahNoLease
         eval_time: 4m
         exp_alerts: []
@@ -382,7 +382,7 @@ tests:
           - exp_labels: {job: jatah, instance: a, severity: critical}
             exp_annotations:
               summary: 'a has no lease, so it decides for no key.'
-              description: 'It does not reach a coordinator. jatah doctor names the broken link.'
+              description: 'It does not reach a leader. jatah doctor names the broken link.'
       - alertname: JatahLeasesLapse
         eval_time: 4m
         exp_alerts: []
@@ -392,21 +392,21 @@ tests:
           - exp_labels: {job: jatah, instance: a, severity: warning}
             exp_annotations:
               summary: 'The lease of a has lapsed more than five times in ten minutes.'
-              description: 'Packets are lost, or the processor of this node or of the coordinator is throttled.'
+              description: 'Packets are lost, or the processor of this node or of the leader is throttled.'
   # a is undecided for minutes, b for one moment.
   - interval: 30s
     input_series:
-      - {series: 'jatah_undecided_total{job="jatah", instance="a"}', values: '0+5x20'}
-      - {series: 'jatah_undecided_total{job="jatah", instance="b"}', values: '0x9 500x10'}
+      - {series: 'jatah_unavailable_total{job="jatah", instance="a"}', values: '0+5x20'}
+      - {series: 'jatah_unavailable_total{job="jatah", instance="b"}', values: '0x9 500x10'}
     alert_rule_test:
-      - alertname: JatahUndecided
+      - alertname: JatahUnavailable
         eval_time: 2m
         exp_alerts: []
-      - alertname: JatahUndecided
+      - alertname: JatahUnavailable
         eval_time: 6m
         exp_alerts:
           - exp_labels: {job: jatah, instance: a, severity: warning}
             exp_annotations:
-              summary: 'a keeps refusing requests as undecided.'
+              summary: 'a keeps failing requests as unavailable.'
               description: 'No owner answers for limits with fallback wait, or the node gets traffic before it is
                 ready.'

@@ -5,14 +5,14 @@ groups:
     rules:
       - record: job_limit:jatah_decisions:rate5m
         expr: sum by (job, limit) (rate(jatah_decisions_total[5m]))
-      - record: job_limit:jatah_refusals:rate5m
-        expr: | # Denials in a dry run are not refusals.
+      - record: job_limit:jatah_denials:rate5m
+        expr: | # Dry-run denials are excluded.
           clamp_min(
             sum by (job, limit) (rate(jatah_decisions_total{result="denied"}[5m]))
               - sum by (job, limit) (rate(jatah_dry_run_denied_total[5m])),
             0)
-      - record: job_limit:jatah_refusals:ratio_rate5m
-        expr: job_limit:jatah_refusals:rate5m / (job_limit:jatah_decisions:rate5m > 0)
+      - record: job_limit:jatah_denials:ratio_rate5m
+        expr: job_limit:jatah_denials:rate5m / (job_limit:jatah_decisions:rate5m > 0)
       - record: job_limit_source:jatah_fallback_decisions:rate5m
         expr: sum by (job, limit, source) (rate(jatah_decisions_total{source=~"share|deny|allow"}[5m]))
       - record: job_instance:jatah_tick_duration_seconds:p99_5m
@@ -20,16 +20,16 @@ groups:
 
   - name: jatah
     rules:
-      - alert: JatahRefusalSpike
+      - alert: JatahDenialSpike
         expr: |
-          (job_limit:jatah_refusals:ratio_rate5m > 0.1 and job_limit:jatah_decisions:rate5m > 1)
-            unless job_limit:jatah_refusals:ratio_rate5m <= 3 * (job_limit:jatah_refusals:ratio_rate5m offset 1h)
+          (job_limit:jatah_denials:ratio_rate5m > 0.1 and job_limit:jatah_decisions:rate5m > 1)
+            unless job_limit:jatah_denials:ratio_rate5m <= 3 * (job_limit:jatah_denials:ratio_rate5m offset 1h)
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $value | humanizePercentage }} of the requests under limit {{ $labels.limit }} are refused; an
+          summary: '{{ $value | humanizePercentage }} of the requests under limit {{ $labels.limit }} are denied; an
             hour ago it was less than a third of that.'
-          description: "To see who is refused, run jatah top or GET /v1/top?limit={{ $labels.limit }}. One key is
+          description: "To see who is denied, run jatah top or GET /v1/top?limit={{ $labels.limit }}. One key is
             usually a faulty client or an attack. Many keys mean that the limit is too low."
       - alert: JatahFallbackInUse
         expr: | # A few lost packets must not fire this alert.
@@ -40,16 +40,16 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $value | printf "%.3g" }} decisions a second under limit {{ $labels.limit }} are made by fallback
-            ({{ $labels.source }}), because owners of keys are silent.'
-          description: 'A node is down, paused, or cut off from others: look at JatahNodeMissing, JatahMembersDisagree,
-            jatah_members_silent and jatah_ask_failures_total.'
+            ({{ $labels.source }}), because owners of keys are unresponsive.'
+          description: 'A node is down, paused, or unreachable: look at JatahNodeMissing, JatahMembersDisagree,
+            jatah_members_unresponsive and jatah_forward_failures_total.'
       - alert: JatahNodeMissing
         expr: max by (job) (jatah_members{state="failed"}) > 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: '{{ $value }} members of {{ $labels.job }} failed, and did not leave gracefully.'
-          description: 'The others take over their keys, as long as they have a coordinator. Start them again; if they
+          description: 'The others take over their keys, as long as they have a leader. Start them again; if they
             are gone for good: jatah forget NODE.'
       - alert: JatahNodeDown
         expr: up{job=~".*jatah.*"} == 0
@@ -64,35 +64,35 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'Nodes of {{ $labels.job }} see different members: one sees {{ $value }}, another fewer.'
-          description: 'The network between them is cut, or some have another secret or cluster name. After grace each
+          description: 'The network is partitioned, or some have another secret or cluster name. After grace each
             side uses the whole of every limit.'
-      - alert: JatahNoCoordinator
-        expr: max by (job) (jatah_coordinator) == 0
+      - alert: JatahNoLeader
+        expr: max by (job) (jatah_leader) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: 'No node of {{ $labels.job }} is the coordinator, so fallback decides every request.'
-          description: 'Most voters are dead or cut off. Start them, or repair the network; jatah doctor says more.'
+          summary: 'No node of {{ $labels.job }} is the leader, so fallback decides every request.'
+          description: 'Most voters are dead or unreachable. Start them, or repair the network; jatah doctor says more.'
       - alert: JatahNoLease
         expr: jatah_leased == 0 and jatah_ready == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} has no lease, so it decides for no key.'
-          description: 'It does not reach a coordinator. jatah doctor names the broken link.'
+          description: 'It does not reach a leader. jatah doctor names the broken link.'
       - alert: JatahLeasesLapse
         expr: increase(jatah_lease_lapses_total[10m]) > 5
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: 'The lease of {{ $labels.instance }} has lapsed more than five times in ten minutes.'
-          description: 'Packets are lost, or the processor of this node or of the coordinator is throttled.'
-      - alert: JatahUndecided
-        expr: rate(jatah_undecided_total[2m]) > 0
+          description: 'Packets are lost, or the processor of this node or of the leader is throttled.'
+      - alert: JatahUnavailable
+        expr: rate(jatah_unavailable_total[2m]) > 0
         for: 3m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} keeps refusing requests as undecided.'
+          summary: '{{ $labels.instance }} keeps failing requests as unavailable.'
           description: 'No owner answers for limits with fallback wait, or the node gets traffic before it is ready.'
       - alert: JatahNotReady
         expr: jatah_ready == 0
@@ -118,15 +118,15 @@ groups:
           summary: '{{ $labels.instance }} drops {{ $value | printf "%.3g" }} packets a second: {{ $labels.reason }}.'
           description: 'foreign: another secret or cluster name, or somebody probes the port. malformed: another
             version, or damage. newer: an upgrade is under way, and this node still has the old version. busy: the node
-            is overloaded. unsent: the socket or the network refuses. See docs/reference/metrics.md.'
-      - alert: JatahAsksTimeOut
+            is overloaded. unsent: the socket or the network rejects them. See docs/reference/metrics.md.'
+      - alert: JatahForwardsTimeOut
         expr: |
-          sum by (job, instance) (rate(jatah_ask_failures_total{reason="timeout"}[5m]))
-            > 0.05 * sum by (job, instance) (rate(jatah_asks_total[5m]))
+          sum by (job, instance) (rate(jatah_forward_failures_total{reason="timeout"}[5m]))
+            > 0.05 * sum by (job, instance) (rate(jatah_forwards_total[5m]))
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: 'More than 5 % of the requests from {{ $labels.instance }} to owners are not answered in time.'
+          summary: 'More than 5 % of the requests that {{ $labels.instance }} forwards time out.'
           description: 'Packets are lost, or an owner is overloaded or stalls. Run jatah doctor.'
       - alert: JatahStateWritesFail
         expr: increase(jatah_state_writes_total{result="failed"}[5m]) > 0
@@ -136,12 +136,12 @@ groups:
           summary: '{{ $labels.instance }} cannot write its state file.'
           description: 'Its log says why; the disk may be full. Until it can, a stop of the whole cluster forgets what
             was used since.'
-      - alert: JatahConfigReloadRefused
+      - alert: JatahConfigReloadRejected
         expr: jatah_config_last_reload_successful == 0
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} refused its configuration and keeps the previous one.'
+          summary: '{{ $labels.instance }} rejected its configuration and keeps the previous one.'
           description: 'Its log says line and column; jatah check FILE does too. A restart would fail.'
       - alert: JatahTickSlow
         expr: job_instance:jatah_tick_duration_seconds:p99_5m > 0.05
@@ -156,20 +156,20 @@ groups:
         expr: increase(jatah_pauses_total[10m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} noticed that it was paused, so its credit expired.'
+          summary: '{{ $labels.instance }} noticed that it was paused, so its allowances and grants expired.'
           description: 'The machine was suspended or migrated, the container throttled or short of memory.'
       - alert: JatahTableFull
         expr: sum by (job, instance, policy) (increase(jatah_overflow_decisions_total[5m])) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: '{{ $labels.instance }} has no room for new keys.'
+          summary: '{{ $labels.instance }} has no capacity for new keys.'
           description: 'Requests of new keys are decided by overflow: {{ $labels.policy }}. Raise the bound on keys or
             memory, or choose a key with fewer distinct values.'
-      - alert: JatahHandOffsLost
-        expr: increase(jatah_hand_offs_total{result="lost"}[10m]) > 0
+      - alert: JatahHandoffsLost
+        expr: increase(jatah_handoffs_total{result="lost"}[10m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} could not hand over keys that it owned.'
+          summary: '{{ $labels.instance }} could not hand off keys that it owned.'
           description: 'The new owners have not taken its records for a minute. The node goes on trying. Run jatah
             doctor.'

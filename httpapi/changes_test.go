@@ -128,7 +128,7 @@ func TestOfConditionalChangesAtAllNodesOneWins(t *testing.T) {
 		for round := range 6 {
 			if round == 3 { // the coordinator's own call is the fastest, so let the others race alone too
 				apis = slices.DeleteFunc(apis, func(a *api) bool {
-					return a.node.Name() == c.Node(1).Inspect().Info().Coordinator
+					return a.node.Name() == c.Node(1).Inspect().Info().Leader
 				})
 			}
 			won := make(chan string, len(apis))

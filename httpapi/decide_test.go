@@ -360,17 +360,17 @@ func TestClusterShowsTheNodeAndItsShare(t *testing.T) {
 func TestClusterOfLostMembers(t *testing.T) {
 	failed := time.Date(2026, 1, 2, 3, 4, 5, 6e8, time.UTC)
 	got, err := json.Marshal(clusterOf(inspect.Info{
-		Node: "n1", Reason: "leaving", K: 2, Partitions: 271, Settle: 2 * time.Second, Grace: jatah.Never,
-		Coordinator: "n1", Table: 7, Lease: 1500 * time.Microsecond,
+		Node: "n1", Reason: "leaving", K: 2, Partitions: 271, HandoffTimeout: 2 * time.Second, Grace: jatah.Never,
+		Leader: "n1", Epoch: 7, Lease: 1500 * time.Microsecond,
 		Members: []inspect.MemberInfo{{Name: "n2", Addr: "10.0.0.2:7946", State: inspect.Failed, Incarnation: "0a",
 			Since: failed, Partitions: 3,
-			Zone: "a", InTable: true, Voter: true, Silent: true, Heard: time.Second}},
+			Zone: "a", InView: true, Voter: true, Unresponsive: true, SinceContact: time.Second}},
 	}))
-	want := `{"node":"n1","ready":false,"reason":"leaving","k":2,"coordinator":"n1","table":7,"lease_ms":2,` +
-		`"partitions":271,"settle_ms":2000,"grace_ms":null,"handing":0,"members":[` +
+	want := `{"node":"n1","ready":false,"reason":"leaving","k":2,"leader":"n1","epoch":7,"lease_ms":2,` +
+		`"partitions":271,"handoff_timeout_ms":2000,"grace_ms":null,"handoffs":0,"members":[` +
 		`{"name":"n2","addr":"10.0.0.2:7946","http":"","version":"","zone":"a","state":"failed","incarnation":"0a",` +
 		`"self":false,"since":"2026-01-02T03:04:05Z","partitions":3,` +
-		`"in_table":true,"voter":true,"leaving":false,"leased":false,"silent":true,"heard_ms":1000}]}`
+		`"in_view":true,"voter":true,"leaving":false,"leased":false,"unresponsive":true,"since_contact_ms":1000}]}`
 	if err != nil || string(got) != want {
 		t.Errorf("%v\n got %s\nwant %s", err, got, want)
 	}

@@ -89,17 +89,17 @@ func addPauses(all *inspect.Explanations, pauses []pause) {
 func explanationsOf(key string, all *inspect.Explanations) bodies.Explanations {
 	b := bodies.Explanations{
 		Key: keyBody(inspect.SplitKey(key)), Explanations: make([]bodies.Explanation, len(all.Explanations)),
-		More: all.More, Missing: append([]string{}, all.Missing...), RefusalsSince: all.RefusalsSince.UTC(),
+		More: all.More, Missing: append([]string{}, all.Missing...), DenialsSince: all.DenialsSince.UTC(),
 		Text: all.Text,
 	}
 	for i, e := range all.Explanations {
 		b.Explanations[i] = bodies.Explanation{
 			Limit: e.Limit, Key: keyBody(inspect.SplitKey(e.Key)), Algorithm: e.Algorithm,
-			Amounts: e.Amounts, Source: e.Source, Plan: e.Plan,
-			Blocked: e.Blocked, DryRun: e.DryRun, InUse: e.InUse, Silent: e.Silent,
+			Quota: e.Quota, Source: e.Source, Plan: e.Plan,
+			Blocked: e.Blocked, DryRun: e.DryRun, InUse: e.InUse, Unresponsive: e.Unresponsive,
 			Remaining: e.Remaining, Burst: e.Burst, Spent: e.Spent, Held: e.Held,
 			RetryAfterMS: millis(e.RetryAfter), ResetAfterMS: millis(e.ResetAfter),
-			LastRefused: e.LastRefused.UTC(), Refusals: e.Refusals, Text: e.Text,
+			LastDenied: e.LastDenied.UTC(), Denials: e.Denials, Text: e.Text,
 		}
 		if e.Override != nil {
 			b.Explanations[i].Override = new(overrideBody(*e.Override))

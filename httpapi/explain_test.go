@@ -33,7 +33,7 @@ func TestExplain(t *testing.T) {
 		if e := b.Explanations[0]; !e.Blocked || e.Override.Note != "fraud" || e.RetryAfterMS != nil {
 			t.Errorf("%+v", e)
 		}
-		if e := b.Explanations[1]; e.Refusals != 1 || !e.LastRefused.Equal(time.Now()) || *e.RetryAfterMS != 3600_000 {
+		if e := b.Explanations[1]; e.Denials != 1 || !e.LastDenied.Equal(time.Now()) || *e.RetryAfterMS != 3600_000 {
 			t.Errorf("%+v", e)
 		}
 		if b := a.explain("?key=acme&key=ann&limit=api"); len(b.Explanations) != 1 || !b.Explanations[0].InUse {

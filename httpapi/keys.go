@@ -69,12 +69,12 @@ func (h *Handler) readKeysQuery(r *http.Request) (q inspect.KeysQuery, p *proble
 }
 
 func keysOf(limit string, page *inspect.KeyPage) bodies.Keys {
-	b := bodies.Keys{Limit: limit, Keys: make([]bodies.KeyUse, len(page.Keys)), Next: page.Next,
+	b := bodies.Keys{Limit: limit, Keys: make([]bodies.KeyUsage, len(page.Keys)), Next: page.Next,
 		Missing: append([]string{}, page.Missing...)}
 	notUTF8 := func(part string) bool { return !utf8.ValidString(part) }
 	for i, k := range page.Keys {
 		parts := inspect.SplitKey(k.Key)
-		b.Keys[i] = bodies.KeyUse{Key: keyBody(parts), Plan: k.Plan, Used: k.Used, Remaining: k.Remaining,
+		b.Keys[i] = bodies.KeyUsage{Key: keyBody(parts), Plan: k.Plan, Used: k.Used, Remaining: k.Remaining,
 			Burst: k.Burst, ResetAfterMS: millis(k.ResetAfter)}
 		if slices.ContainsFunc(parts, notUTF8) {
 			b.Keys[i].KeyQuery = bodies.KeyQuery(parts)

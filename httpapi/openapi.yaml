@@ -362,7 +362,7 @@ paths:
       operationId: listKeys
       summary: List the keys of a limit that are not full
       description: >-
-        A key that is in use during the whole listing appears exactly once. The status is 503 while an owner is silent.
+        A key that is in use during the whole listing appears exactly once. The status is 503 while an owner is down.
         Ask again with the same cursor then.
       tags: [limits]
       x-role: read
@@ -575,7 +575,7 @@ paths:
           schema: {type: string}
       responses:
         "200":
-          description: The keys that are in use, were refused or have an override.
+          description: The keys that are in use, were denied or have an override.
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Explanations"}
@@ -599,7 +599,7 @@ paths:
           schema: {type: integer, minimum: 1, maximum: 100, default: 10}
       responses:
         "200":
-          description: The keys that use most, and those that are refused most.
+          description: The keys that use most, and those that are denied most.
           content:
             application/json:
               schema: {$ref: "#/components/schemas/Top"}
@@ -1279,50 +1279,50 @@ components:
 
     Cluster:
       type: object
-      required: [node, ready, k, coordinator, table, lease_ms, partitions, settle_ms, grace_ms, handing, members]
+      required: [node, ready, k, leader, epoch, lease_ms, partitions, handoff_timeout_ms, grace_ms, handoffs, members]
       properties:
         node: {type: string, description: The node that has answered.}
         ready: {type: boolean}
         reason: {type: string, description: Why the node is not ready.}
-        k: {type: integer, description: The size of the member table.}
-        coordinator: {type: string, description: The member that gives leases. It is empty if unknown.}
-        table: {type: integer, format: int64, description: The version of the member table.}
+        k: {type: integer, description: The size of the membership view.}
+        leader: {type: string, description: The member that gives leases. It is empty if unknown.}
+        epoch: {type: integer, format: int64, description: The version of the membership view.}
         lease_ms: {$ref: "#/components/schemas/Wait"}
         partitions: {type: integer}
-        settle_ms: {$ref: "#/components/schemas/Millis"}
+        handoff_timeout_ms: {$ref: "#/components/schemas/Millis"}
         grace_ms: {$ref: "#/components/schemas/Wait"}
-        handing: {type: integer, description: The partitions that this node is handing over.}
+        handoffs: {type: integer, description: The partitions that this node is handing off.}
         members:
           type: array
           items: {$ref: "#/components/schemas/Member"}
     Member:
       type: object
       required:
-        [name, addr, http, version, state, incarnation, self, partitions, in_table, voter, leaving, leased, silent,
-         heard_ms]
+        [name, addr, http, version, state, incarnation, self, partitions, in_view, voter, leaving, leased,
+         unresponsive, since_contact_ms]
       properties:
         name: {type: string}
         addr: {type: string}
         http: {type: string}
         redis: {type: string}
         version: {type: string}
-        zone: {type: string, description: Missing if the member names no zone or is not in the table.}
+        zone: {type: string, description: Missing if the member names no zone or is not in the membership view.}
         state: {type: string, enum: [alive, failed, left]}
         incarnation: {type: string}
         self: {type: boolean}
         since: {type: string, format: date-time, description: When the member failed or left.}
         partitions: {type: integer, description: The partitions that the member owns.}
-        in_table: {type: boolean}
+        in_view: {type: boolean}
         voter: {type: boolean}
         leaving: {type: boolean}
         leased: {type: boolean}
-        silent: {type: boolean, description: The member has stopped answering.}
-        heard_ms: {$ref: "#/components/schemas/Millis"}
+        unresponsive: {type: boolean, description: The member has stopped answering.}
+        since_contact_ms: {$ref: "#/components/schemas/Millis"}
         protocol: {type: integer, description: The newest protocol that both nodes speak.}
         secrets: {$ref: "#/components/schemas/Names"}
     Explanations:
       type: object
-      required: [key, explanations, more, missing, refusals_since, text]
+      required: [key, explanations, more, missing, denials_since, text]
       properties:
         key: {$ref: "#/components/schemas/Key"}
         explanations:
@@ -1331,32 +1331,32 @@ components:
           items: {$ref: "#/components/schemas/Explanation"}
         more: {type: boolean, description: Some keys are left out.}
         missing: {$ref: "#/components/schemas/Names"}
-        refusals_since: {type: string, format: date-time, description: Earlier refusals may be forgotten.}
+        denials_since: {type: string, format: date-time, description: Earlier denials may be forgotten.}
         text: {$ref: "#/components/schemas/Sentences"}
     Explanation:
       type: object
-      required: [limit, key, algorithm, amounts, source, blocked, dry_run, in_use, silent, remaining, burst,
-        spent, held, retry_after_ms, reset_after_ms, refusals, text]
+      required: [limit, key, algorithm, quota, source, blocked, dry_run, in_use, unresponsive, remaining, burst,
+        spent, held, retry_after_ms, reset_after_ms, denials, text]
       properties:
         limit: {$ref: "#/components/schemas/LimitName"}
         key: {$ref: "#/components/schemas/Key"}
         algorithm: {type: string, description: Empty if the node does not have the limit.}
-        amounts: {type: string, description: "For people, such as `500/min, burst 100`."}
+        quota: {type: string, description: "For people, such as `500/min, burst 100`."}
         source: {type: string, enum: [limit, plan, request, definition_override, override]}
         plan: {type: string}
         override: {$ref: "#/components/schemas/LiveOverride"}
         blocked: {type: boolean}
         dry_run: {type: boolean}
         in_use: {type: boolean, description: The key is not full.}
-        silent: {type: boolean, description: "The owner did not answer, so what is left is not known."}
+        unresponsive: {type: boolean, description: "The owner did not answer, so what is left is not known."}
         remaining: {$ref: "#/components/schemas/Count"}
         burst: {$ref: "#/components/schemas/Count"}
         spent: {$ref: "#/components/schemas/Spent"}
         held: {$ref: "#/components/schemas/Held"}
         retry_after_ms: {$ref: "#/components/schemas/Wait"}
         reset_after_ms: {$ref: "#/components/schemas/Wait"}
-        last_refused: {type: string, format: date-time}
-        refusals: {$ref: "#/components/schemas/Count"}
+        last_denied: {type: string, format: date-time}
+        denials: {$ref: "#/components/schemas/Count"}
         text: {$ref: "#/components/schemas/Sentences"}
     Sentences:
       type: array
@@ -1373,7 +1373,7 @@ components:
         missing: {$ref: "#/components/schemas/Names"}
     TopLimit:
       type: object
-      required: [limit, span_ms, sample, used, refused]
+      required: [limit, span_ms, sample, used, denied]
       properties:
         limit: {$ref: "#/components/schemas/LimitName"}
         span_ms: {$ref: "#/components/schemas/Millis"}
@@ -1381,7 +1381,7 @@ components:
         used:
           type: array
           items: {$ref: "#/components/schemas/TopKey"}
-        refused:
+        denied:
           type: array
           items: {$ref: "#/components/schemas/TopKey"}
     Keys:
@@ -1395,7 +1395,7 @@ components:
         next: {type: string, description: The cursor of the next page. It is empty on the last page.}
         missing:
           type: array
-          description: In mode split, the silent members, whose shares the page lacks.
+          description: In mode split, the unresponsive members, whose shares the page lacks.
           items: {type: string}
     KeyUse:
       type: object
@@ -1411,15 +1411,15 @@ components:
     TopKey:
       type: object
       description: A true count may be higher by its error.
-      required: [key, used, used_per_second, used_error, refused, refused_per_second, refused_error]
+      required: [key, used, used_per_second, used_error, denied, denied_per_second, denied_error]
       properties:
         key: {$ref: "#/components/schemas/Key"}
         used: {$ref: "#/components/schemas/Count"}
         used_per_second: {type: number}
         used_error: {$ref: "#/components/schemas/Count"}
-        refused: {$ref: "#/components/schemas/Count"}
-        refused_per_second: {type: number}
-        refused_error: {$ref: "#/components/schemas/Count"}
+        denied: {$ref: "#/components/schemas/Count"}
+        denied_per_second: {type: number}
+        denied_error: {$ref: "#/components/schemas/Count"}
     Diagnosis:
       type: object
       required: [node, answered, missing, findings]

@@ -177,7 +177,7 @@ func (h *Handler) liftPenalty(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case len(lifted) > 0:
 		h.node.Inspect().NoteChange(r.Context(),
-			inspect.Change{Action: inspect.PenaltyLifted, Key: string(key), Text: "rule " + quote(rule)})
+			inspect.Change{Action: inspect.BanLifted, Key: string(key), Text: "rule " + quote(rule)})
 		writeJSON(w, map[string]any{"lifted": lifted, "missing": missing})
 	case len(missing) > 0:
 		writeProblem(w,

@@ -77,7 +77,7 @@ func topOf(t *inspect.Top) bodies.Top {
 		Missing: append([]string{}, t.Missing...)}
 	for i, l := range t.Limits {
 		b.Limits[i] = bodies.TopLimit{Limit: l.Limit, SpanMS: ceilDiv(l.Span, time.Millisecond), Sample: l.Sample,
-			Used: topKeysOf(l.Used), Refused: topKeysOf(l.Refused)}
+			Used: topKeysOf(l.Used), Denied: topKeysOf(l.Denied)}
 	}
 	return b
 }
@@ -88,7 +88,7 @@ func topKeysOf(ks []inspect.TopKey) []bodies.TopKey {
 		bs[i] = bodies.TopKey{
 			Key:  keyBody(inspect.SplitKey(k.Key)),
 			Used: k.Used, UsedRate: thousandths(k.UsedRate), UsedError: k.UsedError,
-			Refused: k.Refused, RefusedRate: thousandths(k.RefusedRate), RefusedError: k.RefusedError,
+			Denied: k.Denied, DeniedRate: thousandths(k.DeniedRate), DeniedError: k.DeniedError,
 		}
 	}
 	return bs

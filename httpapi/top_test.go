@@ -34,7 +34,7 @@ func TestTop(t *testing.T) {
 		a.take(`{"limit":"api","key":"<b>\u001b\"","cost":5}`)
 	}
 	b := a.top("?limit=api")
-	if len(b.Limits) != 1 || len(b.Limits[0].Used) != 10 || len(b.Limits[0].Refused) != 1 || len(b.Answered) != 1 ||
+	if len(b.Limits) != 1 || len(b.Limits[0].Used) != 10 || len(b.Limits[0].Denied) != 1 || len(b.Answered) != 1 ||
 		b.Missing == nil || len(b.Missing) != 0 {
 		t.Fatalf("%+v", b)
 	}
@@ -43,8 +43,8 @@ func TestTop(t *testing.T) {
 		t.Errorf("%+v", l)
 	}
 	first := l.Used[0]
-	if first.Key != "<b>\x1b\"" || first.Used != 10 || first.Refused != 10 || first.UsedRate <= 0 ||
-		first != l.Refused[0] {
+	if first.Key != "<b>\x1b\"" || first.Used != 10 || first.Denied != 10 || first.UsedRate <= 0 ||
+		first != l.Denied[0] {
 		t.Errorf("%+v", first)
 	}
 	if k, ok := l.Used[1].Key.([]any); !ok || len(k) != 2 || k[0] != "org" || k[1] != "u7" || l.Used[1].Used != 8 {

@@ -86,8 +86,8 @@ func undecidedUntil(t *testing.T, node *jatah.Node, mend func()) {
 	if w := askOnce(h, "/v1/take", `{"limit":"trial","key":"k"}`); w.Code != 200 {
 		t.Errorf("a dry run refuses: %d %s", w.Code, w.Body)
 	}
-	if p := h.Edge().Penalties("", 0); len(p) > 0 || node.Inspect().Stats().Undecided < uint64(len(calls)) {
-		t.Errorf("penalties %+v, %d counted as undecided", p, node.Inspect().Stats().Undecided)
+	if p := h.Edge().Penalties("", 0); len(p) > 0 || node.Inspect().Stats().Unavailable < uint64(len(calls)) {
+		t.Errorf("penalties %+v, %d counted as undecided", p, node.Inspect().Stats().Unavailable)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()

@@ -21,7 +21,7 @@ const (
 	LimitPublished  = "limit published"
 	LimitRemoved    = "limit removed"
 	MemberForgotten = "member forgotten"
-	PenaltyLifted   = "penalty lifted"
+	BanLifted       = "ban lifted"
 )
 
 const (

@@ -80,8 +80,8 @@ func (n *Node) examine(ctx context.Context) checkup {
 		c.MemoryGo = uint64(limit)
 	}
 	s := n.Stats()
-	c.Asks = s.Ask.Sent
-	c.AsksTimedOut = s.Ask.TimedOut
+	c.Asks = s.Forward.Sent
+	c.AsksTimedOut = s.Forward.TimedOut
 	c.StateFailures = s.StateFailures
 	c.Redis = s.Redis
 	if n.parts.Cluster == nil {

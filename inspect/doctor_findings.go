@@ -86,7 +86,7 @@ func (w *review) checkMembers() {
 			failed = m.Name + " failed at " + m.Since.UTC().Format(time.RFC3339)
 		}
 		advice := fmt.Sprintf("Start it again; if it is gone for good, run: jatah forget %s.", m.Name)
-		if m.InTable {
+		if m.InView {
 			w.problem("members", []string{m.Name}, failed+" and is still in the member table.", advice)
 		} else if m.Since.IsZero() || time.Since(m.Since) < w.info.Grace {
 			w.note("members", []string{m.Name}, failed+"; the others have taken over its keys.", advice)

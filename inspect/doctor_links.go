@@ -58,7 +58,7 @@ func (w *review) checkLink(from string, l *link) {
 		w.problem("streams", both, fmt.Sprintf("TCP from %s to %s is closed; UDP packets arrive.", from, l.To),
 			fmt.Sprintf("Open TCP from %s to %s: joins and long messages need it.", w.addressOf(from), addr))
 	case l.Reach.Packet && l.Silent > 0 && backMayWork:
-		w.problem("silence", both, fmt.Sprintf("%s has answered no report of %s for %v, though packets pass both ways.",
+		w.problem("unresponsive", both, fmt.Sprintf("%s has answered no report of %s for %v, though packets pass both ways.",
 			l.To, from, l.Silent.Round(100*time.Millisecond)),
 			fmt.Sprintf("If it lasts, %s is overloaded or was paused: check its CPU usage, "+
 				"its CPU limit and jatah_pauses_total.", l.To))

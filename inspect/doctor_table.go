@@ -31,7 +31,7 @@ func (n *Node) tableStatus() *tableStatus {
 
 // checkSize looks at the number of members in the asker's table.
 func (w *review) checkSize() {
-	if w.info.Table == 0 {
+	if w.info.Epoch == 0 {
 		return
 	}
 	if w.info.K < w.expect {
@@ -39,7 +39,7 @@ func (w *review) checkSize() {
 			fmt.Sprintf("The member table has %d of the %d nodes that are expected.", w.info.K, w.expect),
 			"Start the others, or correct cluster.expect. If they run, their logs say why they do not join.")
 	}
-	outside := func(m MemberInfo) bool { return m.State == Alive && !m.InTable }
+	outside := func(m MemberInfo) bool { return m.State == Alive && !m.InView }
 	if w.info.K == 2 && !slices.ContainsFunc(w.info.Members, outside) {
 		w.note("two_nodes", nil,
 			"Two nodes cannot tell a dead host from a network partition. If the coordinator stops answering, "+
@@ -59,7 +59,7 @@ func (w *review) checkLargeCluster() {
 	}
 	withoutKeys := 0
 	for _, m := range w.info.Members {
-		if m.InTable && m.Partitions == 0 {
+		if m.InView && m.Partitions == 0 {
 			withoutKeys++
 		}
 	}
@@ -100,14 +100,14 @@ func (w *review) checkTables() {
 		switch s := w.reports[name].TableStatus; {
 		case s == nil:
 		case !s.Leased && !slices.Contains(newest.Members, name):
-			w.problem("table", []string{name}, name+" is alive but not in the member table, so it owns no keys.",
+			w.problem("membership", []string{name}, name+" is alive but not in the member table, so it owns no keys.",
 				advice)
 		default:
 			tables[name] = fmt.Sprintf("version %d (%s)", s.Table, list(s.Members))
 		}
 	}
 	if groups, text := grouped(tables); groups > 1 {
-		w.problem("table", slices.Sorted(maps.Keys(tables)), "The member tables differ: "+text+".", advice)
+		w.problem("membership", slices.Sorted(maps.Keys(tables)), "The member tables differ: "+text+".", advice)
 	}
 }
 
@@ -151,7 +151,7 @@ func (w *review) checkLeases() {
 		}
 	}
 	if len(leaderless) > 0 {
-		w.problem("coordinator", leaderless, fmt.Sprintf("No coordinator is known to %s.", list(leaderless)),
+		w.problem("leader", leaderless, fmt.Sprintf("No coordinator is known to %s.", list(leaderless)),
 			"A coordinator needs a majority of the voters. Start the missing nodes, or repair the network. "+
 				"If a node is gone for good, run: jatah forget NODE.")
 	}

@@ -89,11 +89,11 @@ func TestFindingsOfANode(t *testing.T) {
 		}, "streams", false, "TCP ... n2 to n1"},
 		{"silent", func(_ *review, c *checkup) {
 			c.Links[0].Silent = 4 * time.Second
-		}, "silence", false, "n1 ... n2 ... 4s"},
+		}, "unresponsive", false, "n1 ... n2 ... 4s"},
 		{"not ready", func(w *review, _ *checkup) { w.info.Ready, w.info.Reason = false, "leaving" }, "members", false,
 			"not ready ... leaving"},
 		{"no coordinator", func(_ *review, c *checkup) { c.TableStatus.Coordinator, c.TableStatus.Leased = "", false },
-			"coordinator", false, "n2"},
+			"leader", false, "n2"},
 		{"no lease", func(_ *review, c *checkup) { c.TableStatus.Leased = false },
 			"lease", false, "n2 ... no lease ... n1"},
 		{"backups", func(_ *review, c *checkup) { c.TableStatus.UnderReplicated = 7 },
@@ -105,10 +105,10 @@ func TestFindingsOfANode(t *testing.T) {
 		}, "", false, ""},
 		{"outside", func(w *review, c *checkup) {
 			w.reports["n1"].TableStatus.Members, c.TableStatus = []string{"n1"}, &tableStatus{}
-		}, "table", false, "n2 ... not in"},
+		}, "membership", false, "n2 ... not in"},
 		{"tables", func(_ *review, c *checkup) { c.TableStatus.Table, c.TableStatus.Members = 1, []string{"n2"} },
-			"table", false, "n1: version 4 (n1 and n2); n2: version 1 (n2)"},
-		{"two nodes", func(w *review, _ *checkup) { w.info.Table = 4 }, "two_nodes", true, "third node"},
+			"membership", false, "n1: version 4 (n1 and n2); n2: version 1 (n2)"},
+		{"two nodes", func(w *review, _ *checkup) { w.info.Epoch = 4 }, "two_nodes", true, "third node"},
 		{"100 nodes", func(w *review, _ *checkup) { w.info.K = 100 }, "", false, ""},
 		{"many nodes", func(w *review, _ *checkup) { w.info.K, w.info.Members[0].Partitions = 101, 3 },
 			"many_nodes", true, "101 nodes ... 1 of them ... 200 or more"},
@@ -123,8 +123,8 @@ func TestFindingsOfANode(t *testing.T) {
 		}, "versions", true, "n3 ... cannot report"},
 	} {
 		w := review{asker: "n1", info: Info{Ready: true, K: 2,
-			Members: []MemberInfo{{Name: "n1", State: Alive, InTable: true},
-				{Name: "n2", State: Alive, InTable: true}}},
+			Members: []MemberInfo{{Name: "n1", State: Alive, InView: true},
+				{Name: "n2", State: Alive, InView: true}}},
 			reports: map[string]*checkup{"n1": well(), "n2": well()}, missing: map[string]error{}}
 		w.reports["n1"].Links = []link{{To: "n2", Addr: "10.0.0.2:7946", Reach: reach}}
 		w.reports["n2"].Links = []link{{To: "n1", Addr: "10.0.0.1:7946", Reach: reach}}

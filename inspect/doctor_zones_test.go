@@ -26,7 +26,7 @@ func TestFindingsOfZones(t *testing.T) {
 	} {
 		w := review{info: Info{K: len(c.zones), Members: []MemberInfo{{Name: "gone", State: Failed}}}}
 		for i, letter := range c.zones {
-			w.info.Members = append(w.info.Members, MemberInfo{Name: fmt.Sprint("n", i+1), InTable: true,
+			w.info.Members = append(w.info.Members, MemberInfo{Name: fmt.Sprint("n", i+1), InView: true,
 				Zone: strings.Trim(strings.ToLower(string(letter)), "x"), Voter: unicode.IsUpper(letter)})
 		}
 		w.checkZones()

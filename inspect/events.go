@@ -24,22 +24,22 @@ const (
 
 // Kinds of the events that a node records itself.
 const (
-	EventStarted   = "started"
-	EventReady     = "ready"     // this node can decide
-	EventJoined    = "joined"    // a member is new, or is back
-	EventLeft      = "left"      // a member has left in good order
-	EventFailed    = "failed"    // a member has gone without leaving
-	EventForgotten = "forgotten" // a failed member was dropped by jatah.Node.Forget
-	EventSilent    = "silent"    // a member does not answer this node
-	EventAnswers   = "answers"   // a silent member answers again
-	EventPartition = "partition" // several members fell silent or failed at once: the network may be cut
-	EventHealed    = "healed"    // all of them are back, have left or were forgotten
-	EventHandOff   = "hand-off"  // records went to new owners
-	EventPaused    = "paused"    // this process or its machine stood still
+	EventStarted      = "started"
+	EventReady        = "ready"        // this node can decide
+	EventJoined       = "joined"       // a member is new, or is back
+	EventLeft         = "left"         // a member has left in good order
+	EventFailed       = "failed"       // a member has gone without leaving
+	EventForgotten    = "forgotten"    // a failed member was dropped by jatah.Node.Forget
+	EventUnresponsive = "unresponsive" // a member does not answer this node
+	EventResponsive   = "responsive"   // a silent member answers again
+	EventPartition    = "partition"    // several members fell silent or failed at once: the network may be cut
+	EventHealed       = "healed"       // all of them are back, have left or were forgotten
+	EventHandoff      = "handoff"      // records went to new owners
+	EventPaused       = "paused"       // this process or its machine stood still
 
-	EventCoordinator = "coordinator" // another member gives the leases, or none does
-	EventTable       = "table"       // the member table has changed
-	EventLease       = "lease"       // this node's lease has run out, or is back
+	EventLeader     = "leader"     // another member gives the leases, or none does
+	EventMembership = "membership" // the member table has changed
+	EventLease      = "lease"      // this node's lease has run out, or is back
 )
 
 // Event is one change of a node or its cluster.

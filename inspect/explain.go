@@ -58,11 +58,11 @@ func (q ExplainQuery) Matcher() func(key string) bool {
 
 // Explanations is the result of [Node.Explain].
 type Explanations struct {
-	Explanations  []Explanation // blocked keys first, then those that must wait, were refused, and are in use
-	More          bool          // some keys are left out
-	Missing       []string      // members that did not answer, sorted
-	RefusalsSince time.Time     // earlier refusals may be forgotten
-	Text          []string      // sentences on the whole answer, such as the limits that know nothing of the key
+	Explanations []Explanation // blocked keys first, then those that must wait, were refused, and are in use
+	More         bool          // some keys are left out
+	Missing      []string      // members that did not answer, sorted
+	DenialsSince time.Time     // earlier refusals may be forgotten
+	Text         []string      // sentences on the whole answer, such as the limits that know nothing of the key
 }
 
 // The values of Explanation.Source.
@@ -76,26 +76,26 @@ const (
 
 // Explanation says how one limit treats one key. Amounts are tokens, or permits of a concurrency limit.
 type Explanation struct {
-	Limit, Key string
-	Algorithm  string
-	Amounts    string    // such as "500/min, burst 100"
-	Source     string    // where the amounts come from
-	Plan       string    // "": none, or not known
-	Override   *Override // the block, or else the override of SetOverride that gives the amounts; may be nil
-	Blocked    bool
-	DryRun     bool // the limit lets every request pass
-	InUse      bool // the key is not full
-	Silent     bool // the owner did not answer, so Remaining and the waits are not known
-	Remaining  int64
-	Burst      int64
-	Spent      int64 // tokens that are used, without Held
-	Held       int64 // tokens of open reservations, or permits
+	Limit, Key   string
+	Algorithm    string
+	Quota        string    // such as "500/min, burst 100"
+	Source       string    // where the amounts come from
+	Plan         string    // "": none, or not known
+	Override     *Override // the block, or else the override of SetOverride that gives the amounts; may be nil
+	Blocked      bool
+	DryRun       bool // the limit lets every request pass
+	InUse        bool // the key is not full
+	Unresponsive bool // the owner did not answer, so Remaining and the waits are not known
+	Remaining    int64
+	Burst        int64
+	Spent        int64 // tokens that are used, without Held
+	Held         int64 // tokens of open reservations, or permits
 	// RetryAfter is the wait for one token, with regard to blocks and parents. It may be jatah.Never.
-	RetryAfter  time.Duration
-	ResetAfter  time.Duration // until the key is full; may be jatah.Never
-	LastRefused time.Time     // zero: no member remembers a refusal
-	Refusals    int64         // that the members remember, without those of a dry run
-	Text        []string      // all of this in sentences, without control characters
+	RetryAfter time.Duration
+	ResetAfter time.Duration // until the key is full; may be jatah.Never
+	LastDenied time.Time     // zero: no member remembers a refusal
+	Denials    int64         // that the members remember, without those of a dry run
+	Text       []string      // all of this in sentences, without control characters
 }
 
 // rank is lower for what a person on call should read sooner.
@@ -105,9 +105,9 @@ func (e *Explanation) rank() int {
 		return 0
 	case e.RetryAfter > 0:
 		return 1
-	case e.Refusals > 0:
+	case e.Denials > 0:
 		return 2
-	case e.Silent:
+	case e.Unresponsive:
 		return 3
 	case e.InUse:
 		return 4
@@ -140,7 +140,7 @@ func (n *Node) Explain(ctx context.Context, q ExplainQuery) (Explanations, error
 	looks := s.lookAtAll(ctx)
 
 	now := time.Now()
-	all := Explanations{More: s.more, Missing: s.missing, RefusalsSince: s.memory.completeSince(q.Limit)}
+	all := Explanations{More: s.more, Missing: s.missing, DenialsSince: s.memory.completeSince(q.Limit)}
 	for _, k := range looks {
 		k.Text = k.sentences(now)
 		all.Explanations = append(all.Explanations, k.Explanation)
@@ -311,7 +311,7 @@ func (s *search) lookAtAll(ctx context.Context) []*look {
 }
 
 func compareLooks(a, b *look) int {
-	return cmp.Or(a.rank()-b.rank(), trueFirst(a.own, b.own), b.LastRefused.Compare(a.LastRefused),
+	return cmp.Or(a.rank()-b.rank(), trueFirst(a.own, b.own), b.LastDenied.Compare(a.LastDenied),
 		cmp.Compare(a.Limit, b.Limit), cmp.Compare(a.Key, b.Key))
 }
 

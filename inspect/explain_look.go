@@ -43,8 +43,8 @@ func (k *look) addRefusals(r *hybrid.Denials) {
 		sum.Add(r)
 	}
 	if !r.DryRun {
-		k.Refusals = sum.Count
-		k.LastRefused = time.Unix(0, sum.Last)
+		k.Denials = sum.Count
+		k.LastDenied = time.Unix(0, sum.Last)
 	}
 }
 
@@ -101,8 +101,8 @@ func (k *look) findOverrides(n *Node, l *hybrid.Limit) {
 // its last refusal is the best that is known.
 func (k *look) peek(ctx context.Context, l *hybrid.Limit) {
 	state, quota, err := l.Peek(ctx, k.Key)
-	k.Silent = err != nil
-	hasRecord := !k.Silent && state.ResetAfter > 0
+	k.Unresponsive = err != nil
+	hasRecord := !k.Unresponsive && state.ResetAfter > 0
 	k.InUse = k.InUse || hasRecord
 	switch {
 	case k.amountsBy != nil:
@@ -113,18 +113,18 @@ func (k *look) peek(ctx context.Context, l *hybrid.Limit) {
 		l = k.choosePlan(l, k.lastRefusals().Quota)
 		k.planIsOld = k.Source != FromLimit
 	}
-	if k.planIsOld && !k.Silent {
+	if k.planIsOld && !k.Unresponsive {
 		state, _, err = l.Peek(ctx, k.Key)
-		k.Silent = err != nil
+		k.Unresponsive = err != nil
 	}
 	amounts := l.For(k.Key).Current()
 	if used := l.ForQuota(quota, k.Key); hasRecord && used != nil { // it has the billing day of the last request
 		amounts = used.Current()
 	}
-	k.Amounts = amountsText(amounts)
+	k.Quota = amountsText(amounts)
 	k.Burst = amounts.Capacity()
 	k.state = state
-	if k.Silent {
+	if k.Unresponsive {
 		return
 	}
 	k.Remaining = state.Remaining

@@ -82,8 +82,8 @@ func TestExplainLeavesOutACostOfZero(t *testing.T) {
 			t.Fatal("5 tokens are no debt under a burst of 2")
 		}
 		time.Sleep(3 * time.Second) // the key is full, so only its refusal knows the plan
-		if e := explainOne(t, n, "ada"); e.Refusals != refused || e.Plan != "pro" {
-			t.Errorf("%d refusals under the plan %q, want %d under pro", e.Refusals, e.Plan, refused)
+		if e := explainOne(t, n, "ada"); e.Denials != refused || e.Plan != "pro" {
+			t.Errorf("%d refusals under the plan %q, want %d under pro", e.Denials, e.Plan, refused)
 		}
 	})
 }
@@ -100,7 +100,7 @@ func TestExplainCountsTheRefusalsOfAllNodes(t *testing.T) {
 			}
 			for _, n := range c.Nodes() { // no look changes what the next one sees
 				e := explainOne(t, n, "ann")
-				if e.Refusals != want || e.Plan != "pro" || e.Source != inspect.FromPlan || e.Burst != 5 ||
+				if e.Denials != want || e.Plan != "pro" || e.Source != inspect.FromPlan || e.Burst != 5 ||
 					e.Remaining != 0 || e.RetryAfter.Round(time.Minute) != 12*time.Minute {
 					t.Errorf("want %d refusals: %+v", want, e)
 				}
@@ -116,12 +116,12 @@ func TestExplainKnowsThePlanOfAFullKeyFromItsRefusal(t *testing.T) {
 		refusedAt := time.Now()
 		time.Sleep(5 * time.Hour)
 		e := explainOne(t, n, "ann")
-		lag := e.LastRefused.Sub(refusedAt).Abs() // the tick notes the refusal
+		lag := e.LastDenied.Sub(refusedAt).Abs() // the tick notes the refusal
 		if e.InUse || e.Plan != "pro" || e.Remaining != 5 || e.RetryAfter != 0 || lag > 100*time.Millisecond {
 			t.Errorf("%+v", e)
 		}
 		time.Sleep(22 * time.Hour)
-		if all := explain(t, n, "ann"); len(all.Explanations) != 0 || time.Since(all.RefusalsSince) != 24*time.Hour {
+		if all := explain(t, n, "ann"); len(all.Explanations) != 0 || time.Since(all.DenialsSince) != 24*time.Hour {
 			t.Errorf("%+v", all)
 		}
 	})
@@ -159,7 +159,7 @@ func TestExplainNamesOverridesAndTheLaterWait(t *testing.T) {
 			set(jatah.Override{Prefix: jatah.KeyPrefix("acme"), Block: true, Until: time.Now().Add(block)})
 			refusalsOf(t, n, jatah.Request{Limit: "api", Key: ann}, 1)
 			e = explainOne(t, n, "acme")
-			if !e.Blocked || !e.Override.Block || e.Refusals == 0 || e.RetryAfter != max(block, 30*time.Minute) {
+			if !e.Blocked || !e.Override.Block || e.Denials == 0 || e.RetryAfter != max(block, 30*time.Minute) {
 				t.Errorf("%+v", e)
 			}
 		}
@@ -176,12 +176,12 @@ func TestExplainCoversParentsPermitsAndDryRun(t *testing.T) {
 				Plans: map[string]jatah.Plan{"pro": {Max: 2}}})
 		refusalsOf(t, n, jatah.Request{Limit: "child", Key: "greedy"}, 1)
 		refusalsOf(t, n, jatah.Request{Limit: "child", Key: "ann"}, 2)
-		if e := explainOne(t, n, "ann"); e.Refusals != 2 || e.Remaining != 9 || e.RetryAfter != time.Hour {
+		if e := explainOne(t, n, "ann"); e.Denials != 2 || e.Remaining != 9 || e.RetryAfter != time.Hour {
 			t.Errorf("%+v", e)
 		}
 
 		refusalsOf(t, n, jatah.Request{Limit: "trial", Key: "bob"}, 8)
-		if e := explainOne(t, n, "bob"); e.Refusals != 0 || e.RetryAfter != 0 || !mentions(e.Text, "7 times") {
+		if e := explainOne(t, n, "bob"); e.Denials != 0 || e.RetryAfter != 0 || !mentions(e.Text, "7 times") {
 			t.Errorf("%+v", e)
 		}
 
@@ -191,7 +191,7 @@ func TestExplainCoversParentsPermitsAndDryRun(t *testing.T) {
 			pro.AcquireDetached(t.Context(), "cy", time.Minute)
 		}
 		e := explainOne(t, n, "cy")
-		if e.Refusals != 1 || e.Plan != "pro" || e.Burst != 2 || e.Remaining != 0 || e.RetryAfter == jatah.Never {
+		if e.Denials != 1 || e.Plan != "pro" || e.Burst != 2 || e.Remaining != 0 || e.RetryAfter == jatah.Never {
 			t.Errorf("%+v", e)
 		}
 	})
@@ -219,7 +219,7 @@ func TestExplainFindsPartsAndPutsRefusedKeysFirst(t *testing.T) {
 		}
 
 		refusalsOf(t, n, jatah.Request{Limit: "api", Key: "2001:db8:1:2::/64"}, 3)
-		if e := explainOne(t, n, "2001:DB8:1:2::7"); e.Refusals != 1 {
+		if e := explainOne(t, n, "2001:DB8:1:2::7"); e.Denials != 1 {
 			t.Errorf("%+v", e)
 		}
 	})
@@ -235,11 +235,11 @@ func TestExplainSaysHowFarAFloodHasCutTheMemory(t *testing.T) {
 		for i := range 10_000 {
 			refusalsOf(t, n, jatah.Request{Limit: "closed", Key: fmt.Sprint(i)}, 1)
 		}
-		if all := explain(t, n, "ann"); len(all.Explanations) != 1 || !all.RefusalsSince.Equal(time.Now()) {
+		if all := explain(t, n, "ann"); len(all.Explanations) != 1 || !all.DenialsSince.Equal(time.Now()) {
 			t.Errorf("%+v", all)
 		}
 		all, err := n.Inspect().Explain(t.Context(), inspect.ExplainQuery{Key: "ann", Limit: "api"})
-		if err != nil || len(all.Explanations) != 1 || all.RefusalsSince.After(started) {
+		if err != nil || len(all.Explanations) != 1 || all.DenialsSince.After(started) {
 			t.Errorf("%+v, %v", all, err)
 		}
 	})
@@ -262,11 +262,11 @@ func TestRefusalsOutliveARollingRestart(t *testing.T) {
 			c.Restart(i)
 			time.Sleep(2 * time.Second)
 		}
-		if e := explainOne(t, c.Node(2), "ann"); e.Refusals != want {
-			t.Errorf("%d refusals, want %d", e.Refusals, want)
+		if e := explainOne(t, c.Node(2), "ann"); e.Denials != want {
+			t.Errorf("%d refusals, want %d", e.Denials, want)
 		}
-		if e := explainOne(t, c.Node(2), fmt.Sprintf("%0500d", 399)); e.Refusals != 1 {
-			t.Errorf("%d refusals, want 1", e.Refusals)
+		if e := explainOne(t, c.Node(2), fmt.Sprintf("%0500d", 399)); e.Denials != 1 {
+			t.Errorf("%d refusals, want 1", e.Denials)
 		}
 	})
 }
@@ -286,7 +286,7 @@ func TestExplainTellsOfASilentOwner(t *testing.T) {
 		c.Net.Partition([]string{testnode.Addr(1)}, []string{testnode.Addr(2)}, []string{testnode.Addr(3)})
 		time.Sleep(time.Second)
 		refused := refusalsOf(t, c.Node(1), jatah.Request{Limit: "api", Key: ofN3[0]}, 3)
-		if e := explainOne(t, c.Node(1), ofN3[0]); !e.Silent || e.Refusals != refused || refused == 0 {
+		if e := explainOne(t, c.Node(1), ofN3[0]); !e.Unresponsive || e.Denials != refused || refused == 0 {
 			t.Errorf("%+v", e)
 		}
 		all := explain(t, c.Node(1), ofN3[1])

@@ -53,7 +53,7 @@ func (k *look) tellNext(t *text) {
 	next := "The next request passes in " + spanText(k.RetryAfter) + "."
 	if k.RetryAfter == bucket.Never {
 		next = "Waiting will not help."
-	} else if k.Silent {
+	} else if k.Unresponsive {
 		next = "No request passes for at least " + spanText(k.RetryAfter) + "."
 	}
 	switch {
@@ -65,7 +65,7 @@ func (k *look) tellNext(t *text) {
 		t.addf("The next request passes, but only because the limit is in dry run.")
 	case k.DryRun:
 		t.addf("The next request passes. The limit is in dry run, and refuses nobody.")
-	case k.Silent || len(k.silentParents) > 0:
+	case k.Unresponsive || len(k.silentParents) > 0:
 		t.addf("It is not known whether the next request passes.")
 	case k.lacksPermit():
 		t.addf("Refused now. The next request passes when a permit comes back.")
@@ -84,7 +84,7 @@ func (k *look) tellNext(t *text) {
 
 func (k *look) tellLeft(t *text) {
 	switch s := &k.state; {
-	case k.Silent:
+	case k.Unresponsive:
 		t.addf("The key's owner (%s) did not answer, so what is left is not known. Meanwhile the fallback %q decides.",
 			cmp.Or(s.Owner, "none at present"), k.limit.Fallback)
 	case k.Algorithm == spec.Concurrency:
@@ -94,10 +94,10 @@ func (k *look) tellLeft(t *text) {
 	default:
 		t.addf("%d of %d are left. All are back in %s.", s.Remaining, s.Burst, spanText(s.ResetAfter))
 	}
-	if !k.Silent && k.state.Reserved > 0 {
+	if !k.Unresponsive && k.state.Reserved > 0 {
 		t.addf("%d are spent, and open reservations hold %d.", k.Spent, k.Held)
 	}
-	if debt := k.state.Spent + k.state.Reserved - k.state.Burst; !k.Silent && debt > 0 {
+	if debt := k.state.Spent + k.state.Reserved - k.state.Burst; !k.Unresponsive && debt > 0 {
 		t.addf("The key is in debt by %d.", debt)
 	}
 	if k.limit.Mode == spec.Split {
@@ -106,7 +106,7 @@ func (k *look) tellLeft(t *text) {
 }
 
 func (k *look) tellAmounts(t *text, now time.Time) {
-	amounts := "Allowed: " + k.Amounts
+	amounts := "Allowed: " + k.Quota
 	switch {
 	case k.Source == FromOverride:
 		t.addf("%s, from an override. The limit itself has %s.", amounts, amountsText(k.limit))
@@ -122,7 +122,7 @@ func (k *look) tellAmounts(t *text, now time.Time) {
 		t.addf("%s, from the plan %s, which the key had at its last refusal.", amounts, k.Plan)
 	case k.Source == FromPlan:
 		t.addf("%s, from the plan %s.", amounts, k.Plan)
-	case len(k.limit.Plans) > 0 && (!k.InUse || k.Silent):
+	case len(k.limit.Plans) > 0 && (!k.InUse || k.Unresponsive):
 		t.addf("%s, from the limit, unless the next request names a plan (%s).", amounts,
 			list(slices.Sorted(maps.Keys(k.limit.Plans))))
 	case len(k.limit.Plans) > 0:
@@ -260,7 +260,7 @@ func (s *search) tellOtherLimits(t *text) {
 	for _, k := range s.found {
 		if !k.foundNothing() {
 			explained[k.Limit] = true
-		} else if k.Silent {
+		} else if k.Unresponsive {
 			unanswered[k.Limit] = true
 		}
 	}

@@ -23,18 +23,18 @@ const (
 // owner. One member, the coordinator, gives the others short leases. An owner decides only while it has a lease.
 // A node that runs alone is its own coordinator. It has no table, and its lease never ends.
 type Info struct {
-	Node        string
-	Ready       bool
-	Reason      string // why it is not ready
-	Members     []MemberInfo
-	Partitions  int
-	K           int           // members in the table
-	Coordinator string        // the member that gives the leases; "": this node knows of none
-	Table       uint64        // version of the member table; 0: this node has none
-	Lease       time.Duration // the rest of this node's lease; 0: none; jatah.Never: the node runs alone
-	Settle      time.Duration // how long a new owner waits for a stalled hand-off
-	Grace       time.Duration // see jatah.Config.Grace
-	Handing     int           // partitions that the node is handing over
+	Node           string
+	Ready          bool
+	Reason         string // why it is not ready
+	Members        []MemberInfo
+	Partitions     int
+	K              int           // members in the table
+	Leader         string        // the member that gives the leases; "": this node knows of none
+	Epoch          uint64        // version of the member table; 0: this node has none
+	Lease          time.Duration // the rest of this node's lease; 0: none; jatah.Never: the node runs alone
+	HandoffTimeout time.Duration // how long a new owner waits for a stalled hand-off
+	Grace          time.Duration // see jatah.Config.Grace
+	Handoffs       int           // partitions that the node is handing over
 
 	// UnderReplicated counts the partitions that this node owns and whose backup has not got all records yet, or has
 	// stopped answering. It includes the partitions of the Redis port. It is 0 if no other member could be a backup.
@@ -51,12 +51,12 @@ type MemberInfo struct {
 	Self                 bool
 	Since                time.Time     // when it failed or left; zero until gossip has noticed that
 	Partitions           int           // the number of partitions that it owns
-	InTable              bool          // it is in this node's member table
+	InView               bool          // it is in this node's member table
 	Voter                bool          // it votes on the table and the coordinator
 	Leaving              bool          // it hands over its keys before it leaves the table
 	Leased               bool          // it has a lease, as far as this node knows
-	Silent               bool          // it has not answered for three sync intervals, and at least 0.3 s
-	Heard                time.Duration // the time since its last answer
+	Unresponsive         bool          // it has not answered for three sync intervals, and at least 0.3 s
+	SinceContact         time.Duration // the time since its last answer
 	Protocol             int           // the newest common version; 0: it is gone, or this node is alone
 	Secrets              []string      // fingerprints of its secrets; it sends with the first
 }
@@ -64,8 +64,8 @@ type MemberInfo struct {
 // Info describes the cluster as this node sees it.
 func (n *Node) Info() Info {
 	h := n.parts.Engine.Info()
-	i := Info{Node: n.parts.Name, Partitions: h.Partitions, K: h.K, Coordinator: h.Leader, Table: h.Epoch,
-		Lease: h.Lease, Settle: h.HandoffTimeout, Grace: neverIfNegative(h.Grace), Handing: h.Handoffs,
+	i := Info{Node: n.parts.Name, Partitions: h.Partitions, K: h.K, Leader: h.Leader, Epoch: h.Epoch,
+		Lease: h.Lease, HandoffTimeout: h.HandoffTimeout, Grace: neverIfNegative(h.Grace), Handoffs: h.Handoffs,
 		UnderReplicated: n.parts.Engine.UnderReplicated()}
 	if err := n.parts.Ready(); err != nil {
 		i.Reason = errtext.Plain(err)
@@ -75,9 +75,9 @@ func (n *Node) Info() Info {
 	if n.parts.Cluster == nil {
 		i.Members = []MemberInfo{{Name: n.parts.Name, HTTP: n.parts.HTTP, Redis: n.parts.Redis, Version: n.parts.Version,
 			State: Alive, Self: true,
-			Incarnation: fmt.Sprintf("%016x", h.Process), Partitions: h.Partitions, InTable: true, Leased: true}}
-		i.Coordinator = n.parts.Name
-		i.Table = 0
+			Incarnation: fmt.Sprintf("%016x", h.Process), Partitions: h.Partitions, InView: true, Leased: true}}
+		i.Leader = n.parts.Name
+		i.Epoch = 0
 		i.Lease = bucket.Never
 		return i
 	}
@@ -91,7 +91,7 @@ func (n *Node) Info() Info {
 
 func (n *Node) member(v *cluster.View, m hybrid.MemberInfo) MemberInfo {
 	x := MemberInfo{Name: m.Name, State: Alive, Self: m.Name == n.parts.Name, Partitions: m.Partitions,
-		Silent: m.Unresponsive, Heard: m.SinceContact, InTable: m.InView,
+		Unresponsive: m.Unresponsive, SinceContact: m.SinceContact, InView: m.InView,
 		Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased}
 	x.Zone = m.Zone
 	if c, ok := v.Member(m.Name); ok {

@@ -39,13 +39,13 @@ type KeysQuery struct {
 
 // KeyPage is the result of [Node.Keys]. A page may be short or empty before the end.
 type KeyPage struct {
-	Keys    []KeyUse // sorted by the bytes of the key
-	Next    string   // the cursor of the next page; "": this is the last
-	Missing []string // in mode split, the silent members, whose shares the page lacks; sorted
+	Keys    []KeyUsage // sorted by the bytes of the key
+	Next    string     // the cursor of the next page; "": this is the last
+	Missing []string   // in mode split, the silent members, whose shares the page lacks; sorted
 }
 
 // KeyUse is one key that is not full. Amounts are tokens, or permits of a concurrency limit.
-type KeyUse struct {
+type KeyUsage struct {
 	Key        string // see [SplitKey]
 	Plan       string // "": the amounts of the limit or of an override
 	Used       int64  // above Burst in a debt
@@ -84,7 +84,7 @@ func (n *Node) Keys(ctx context.Context, q KeysQuery) (KeyPage, error) {
 		page.Next = cursorAfter(s.last)
 	}
 	for _, k := range s.keys {
-		page.Keys = append(page.Keys, KeyUse{Key: k.Name.Key, Plan: k.Plan, Used: k.Used,
+		page.Keys = append(page.Keys, KeyUsage{Key: k.Name.Key, Plan: k.Plan, Used: k.Used,
 			Remaining: max(0, k.Burst-k.Used), Burst: k.Burst, ResetAfter: k.ResetAfter})
 	}
 	return page, nil

@@ -20,7 +20,7 @@ import (
 var slowLimit = jatah.Limit{Name: "api", Rate: jatah.PerDay(1), Burst: 100}
 
 // listKeys returns all pages of a query.
-func listKeys(tb testing.TB, node *jatah.Node, q inspect.KeysQuery) (all []inspect.KeyUse) {
+func listKeys(tb testing.TB, node *jatah.Node, q inspect.KeysQuery) (all []inspect.KeyUsage) {
 	tb.Helper()
 	for {
 		page, err := node.Inspect().Keys(tb.Context(), q)
@@ -169,10 +169,10 @@ func TestAListingShowsWhatAPeekShows(t *testing.T) {
 			}
 			_ = l.Reset(t.Context(), "reset")
 			all := listKeys(t, node, inspect.KeysQuery{Limit: "api"})
-			var want []inspect.KeyUse
-			for _, k := range []inspect.KeyUse{{Key: "free"}, {Key: "own"}, {Key: "pro", Plan: "pro"}} {
+			var want []inspect.KeyUsage
+			for _, k := range []inspect.KeyUsage{{Key: "free"}, {Key: "own"}, {Key: "pro", Plan: "pro"}} {
 				st, _ := l.Peek(t.Context(), k.Key)
-				want = append(want, inspect.KeyUse{Key: k.Key, Plan: k.Plan, Used: st.Burst - st.Remaining,
+				want = append(want, inspect.KeyUsage{Key: k.Key, Plan: k.Plan, Used: st.Burst - st.Remaining,
 					Remaining: st.Remaining, Burst: st.Burst, ResetAfter: st.ResetAfter})
 			}
 			if !slices.Equal(all, want) {
@@ -224,7 +224,7 @@ func TestAListingCountsPermits(t *testing.T) {
 	l.AcquireDetached(t.Context(), "busy", 0)
 	done, _ := l.Acquire(t.Context(), "done", 0)
 	_ = done.Release(t.Context())
-	want := []inspect.KeyUse{{Key: "busy", Used: 2, Remaining: 3, Burst: 5, ResetAfter: jatah.Never}}
+	want := []inspect.KeyUsage{{Key: "busy", Used: 2, Remaining: 3, Burst: 5, ResetAfter: jatah.Never}}
 	if all := listKeys(t, node, inspect.KeysQuery{Limit: "api"}); !slices.Equal(all, want) {
 		t.Errorf("%+v", all)
 	}

@@ -114,7 +114,7 @@ type adoptQuestion struct{ Refusals []hybrid.Denials }
 func (n *Node) handOverRefusals(ctx context.Context) {
 	members := n.Info().Members
 	heir := slices.IndexFunc(members, func(m MemberInfo) bool {
-		return m.State == Alive && !m.Self && !m.Leaving && !m.Silent
+		return m.State == Alive && !m.Self && !m.Leaving && !m.Unresponsive
 	})
 	if heir < 0 {
 		return

@@ -11,14 +11,14 @@ import (
 
 // Stats is a snapshot of a node's counters. Gauges go up and down. All other numbers only grow.
 type Stats struct {
-	Limits []LimitStats // sorted by name
-	Ask    AskStats
-	Redis  RedisStats
+	Limits  []LimitStats // sorted by name
+	Forward ForwardStats
+	Redis   RedisStats
 
 	Members, MembersFailed int // gauges
 
 	TrackedKeys int // gauge: keys that are busy at this node, or for which it owes something
-	BusyKeys    int // gauge: of these, the busy ones
+	HotKeys     int // gauge: of these, the busy ones
 	OwnedKeys   int // gauge: records of keys that this node owns in a cluster
 	LocalKeys   int // gauge: records of a node alone, and of mode split
 
@@ -28,10 +28,10 @@ type Stats struct {
 	Pauses               uint64 // times that this node noticed it had been paused
 	Panics               uint64 // panics that this node has survived; the log has their stacks
 	LeaseLapses          uint64 // times that this node's lease ran out
-	Undecided            uint64 // requests that ended with ErrUndecided
-	HandOffsIn           uint64
-	HandOffsOut          uint64
-	HandOffsLost         uint64
+	Unavailable          uint64 // requests that ended with ErrUndecided
+	HandoffsIn           uint64
+	HandoffsOut          uint64
+	HandoffsLost         uint64
 
 	PacketsIn, PacketsOut uint64
 	BytesIn, BytesOut     uint64
@@ -55,7 +55,7 @@ type LimitStats struct {
 	Mode      spec.Mode
 	Decisions []DecisionCount // every combination that occurred
 	DryRun    uint64          // denials that dry run turned into admissions
-	Near      uint64          // allowed requests that left less than a fifth of the burst
+	NearLimit uint64          // allowed requests that left less than a fifth of the burst
 	Waited    uint64          // of Decisions, those that waited for another node
 	Keys      int             // gauge: records that this node owns
 	Merged    uint64          // times that a full sliding log merged entries: see Limit.MaxLog
@@ -70,9 +70,9 @@ type DecisionCount struct {
 }
 
 // AskStats counts the requests that waited for an owner.
-type AskStats struct {
+type ForwardStats struct {
 	Sent, Resent, TimedOut uint64 // requests; times that one was asked again; requests given up
-	Silent                 uint64 // requests that did not ask, because the owner was silent
+	Unresponsive           uint64 // requests that did not ask, because the owner was silent
 	Canceled               uint64 // requests whose context ended before the owner answered
 	InFlight               int    // gauge
 	Latency                Histogram
@@ -86,23 +86,23 @@ type Histogram = hybrid.Histogram
 func (n *Node) Stats() Stats {
 	h := n.parts.Engine.Stats()
 	s := Stats{
-		Ask: AskStats{
-			Sent: h.Forwarded, Resent: h.Resent, TimedOut: h.TimedOut, Silent: h.Unresponsive, Canceled: h.Canceled,
+		Forward: ForwardStats{
+			Sent: h.Forwarded, Resent: h.Resent, TimedOut: h.TimedOut, Unresponsive: h.Unresponsive, Canceled: h.Canceled,
 			InFlight: h.InFlight, Latency: h.ForwardLatency,
 		},
 		Members: 1,
 
-		TrackedKeys: h.HotKeys + h.Debts, BusyKeys: h.HotKeys, OwnedKeys: h.Owned, LocalKeys: h.Local,
+		TrackedKeys: h.HotKeys + h.Debts, HotKeys: h.HotKeys, OwnedKeys: h.Owned, LocalKeys: h.Local,
 		Evictions: h.Evictions, Overflows: h.Memory.Overflowed[hybrid.OverflowDeny], Memory: h.Memory,
 
-		Debt: h.Charged, Pauses: h.Pauses, Panics: h.Panics, LeaseLapses: h.LeaseLapses, Undecided: h.Unavailable,
-		HandOffsIn: h.HandoffsIn, HandOffsOut: h.HandoffsOut, HandOffsLost: h.HandoffsLost,
+		Debt: h.Charged, Pauses: h.Pauses, Panics: h.Panics, LeaseLapses: h.LeaseLapses, Unavailable: h.Unavailable,
+		HandoffsIn: h.HandoffsIn, HandoffsOut: h.HandoffsOut, HandoffsLost: h.HandoffsLost,
 
 		Dropped: map[string]uint64{"malformed": h.Malformed, "stale": h.Stale, "unsent": h.Unsent},
 		Tick:    h.Tick, Ticks: h.Ticks,
 	}
 	for _, l := range h.Limits {
-		x := LimitStats{Name: l.Name, Mode: l.Mode, DryRun: l.DryRun, Near: l.NearLimit, Waited: l.Waited, Keys: l.Keys,
+		x := LimitStats{Name: l.Name, Mode: l.Mode, DryRun: l.DryRun, NearLimit: l.NearLimit, Waited: l.Waited, Keys: l.Keys,
 			Merged: l.Merged, Permits: l.Permits}
 		for src := range hybrid.Sources {
 			x.addDecisions(true, hybrid.Source(src), l.Allowed[src])

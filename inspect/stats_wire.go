@@ -91,16 +91,16 @@ type wireAsk struct {
 
 // gaugesOf lists the plain counters in their order on the wire.
 func gaugesOf(s *Stats) []*uint64 {
-	return []*uint64{&s.Evictions, &s.Overflows, &s.Debt, &s.Pauses, &s.HandOffsIn, &s.HandOffsOut, &s.HandOffsLost,
+	return []*uint64{&s.Evictions, &s.Overflows, &s.Debt, &s.Pauses, &s.HandoffsIn, &s.HandoffsOut, &s.HandoffsLost,
 		&s.PacketsIn, &s.PacketsOut, &s.BytesIn, &s.BytesOut,
-		&s.Ask.Silent, &s.Ask.Canceled, &s.Rejoins, &s.RejoinErrors, &s.LookupErrors, &s.LeaseLapses, &s.Undecided,
-		&s.Redis.Connections, &s.Redis.Commands, &s.Redis.Failed, &s.Panics}
+		&s.Forward.Unresponsive, &s.Forward.Canceled, &s.Rejoins, &s.RejoinErrors, &s.LookupErrors,
+		&s.LeaseLapses, &s.Unavailable, &s.Redis.Connections, &s.Redis.Commands, &s.Redis.Failed, &s.Panics}
 }
 
 // levelsOf lists the numbers that may fall. On the wire they come before those of gaugesOf.
 // So this list must not grow: a new one would shift all counters for the previous release.
 func levelsOf(s *Stats) []*int {
-	return []*int{&s.Members, &s.MembersFailed, &s.TrackedKeys, &s.BusyKeys, &s.OwnedKeys, &s.LocalKeys}
+	return []*int{&s.Members, &s.MembersFailed, &s.TrackedKeys, &s.HotKeys, &s.OwnedKeys, &s.LocalKeys}
 }
 
 func wireOf(n *NodeStats) statsAnswer {
@@ -113,9 +113,9 @@ func wireOf(n *NodeStats) statsAnswer {
 	for _, v := range gaugesOf(s) {
 		a.Gauges = append(a.Gauges, *v)
 	}
-	h := &s.Ask.Latency
-	a.Ask = wireAsk{Sent: s.Ask.Sent, Resent: s.Ask.Resent, TimedOut: s.Ask.TimedOut,
-		InFlight: uint64(max(0, s.Ask.InFlight)), Sum: uint64(max(0, h.Sum)), Counts: h.Counts}
+	h := &s.Forward.Latency
+	a.Ask = wireAsk{Sent: s.Forward.Sent, Resent: s.Forward.Resent, TimedOut: s.Forward.TimedOut,
+		InFlight: uint64(max(0, s.Forward.InFlight)), Sum: uint64(max(0, h.Sum)), Counts: h.Counts}
 	for _, d := range h.Bounds {
 		a.Ask.Bounds = append(a.Ask.Bounds, uint64(d))
 	}
@@ -169,14 +169,14 @@ func readStats(node string, b []byte) (NodeStats, error) {
 		return NodeStats{}, fmt.Errorf("%w: %w", fanout.ErrBadResponse, errStats)
 	}
 	s := &n.Stats
-	s.Ask = AskStats{Sent: a.Ask.Sent, Resent: a.Ask.Resent, TimedOut: a.Ask.TimedOut,
+	s.Forward = ForwardStats{Sent: a.Ask.Sent, Resent: a.Ask.Resent, TimedOut: a.Ask.TimedOut,
 		InFlight: int(min(a.Ask.InFlight, math.MaxInt32))}
-	s.Ask.Latency = Histogram{Counts: a.Ask.Counts, Sum: time.Duration(a.Ask.Sum)}
+	s.Forward.Latency = Histogram{Counts: a.Ask.Counts, Sum: time.Duration(a.Ask.Sum)}
 	for _, d := range a.Ask.Bounds {
-		s.Ask.Latency.Bounds = append(s.Ask.Latency.Bounds, time.Duration(d))
+		s.Forward.Latency.Bounds = append(s.Forward.Latency.Bounds, time.Duration(d))
 	}
 	for _, c := range a.Ask.Counts {
-		s.Ask.Latency.Count += c
+		s.Forward.Latency.Count += c
 	}
 	// An older version sends fewer numbers. The rest stay zero.
 	at := 0

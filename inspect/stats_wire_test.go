@@ -21,21 +21,21 @@ import (
 
 func someStats() NodeStats {
 	return NodeStats{Node: "n2", Ready: true, K: 3, Stats: Stats{
-		LeaseLapses: 41, Undecided: 42, Panics: 43,
+		LeaseLapses: 41, Unavailable: 42, Panics: 43,
 		Limits: []LimitStats{
 			{Name: "api", Mode: spec.Strict,
 				Decisions: []DecisionCount{{true, hybrid.SourceLocal, 7}, {false, hybrid.SourceLocal, 8},
 					{true, hybrid.SourceAllow, 9}}, DryRun: 1, Keys: 2, Merged: 3, Permits: 4, Waited: 5},
 			{Name: "idle"},
 		},
-		Ask: AskStats{Sent: 1, Resent: 2, TimedOut: 3, Silent: 27, Canceled: 28, InFlight: 4,
+		Forward: ForwardStats{Sent: 1, Resent: 2, TimedOut: 3, Unresponsive: 27, Canceled: 28, InFlight: 4,
 			// concurrent waits add up
 			Latency: Histogram{Bounds: []time.Duration{10, 20}, Counts: []uint64{5, 6, 7}, Sum: 2000 * 24 * time.Hour,
 				Count: 18}},
-		Members: 3, MembersFailed: 1, TrackedKeys: 11, BusyKeys: 12, OwnedKeys: 13, LocalKeys: 14, Evictions: 15,
+		Members: 3, MembersFailed: 1, TrackedKeys: 11, HotKeys: 12, OwnedKeys: 13, LocalKeys: 14, Evictions: 15,
 		Overflows: 16,
 		Debt:      17, Pauses: 18,
-		HandOffsIn: 19, HandOffsOut: 20, HandOffsLost: 21, PacketsIn: 22, PacketsOut: 23, BytesIn: 24,
+		HandoffsIn: 19, HandoffsOut: 20, HandoffsLost: 21, PacketsIn: 22, PacketsOut: 23, BytesIn: 24,
 		BytesOut: 25, Tick: 26,
 		Rejoins: 29, RejoinErrors: 30, LookupErrors: 31,
 	}}
@@ -72,7 +72,7 @@ func TestStatsOfOtherVersions(t *testing.T) {
 	a = wireOf(&want)
 	a.Gauges = a.Gauges[:3]
 	got, err := readStats("n2", wire.Marshal(&a))
-	if err != nil || got.Stats.TrackedKeys != 11 || got.Stats.BusyKeys != 0 || got.Stats.BytesOut != 0 {
+	if err != nil || got.Stats.TrackedKeys != 11 || got.Stats.HotKeys != 0 || got.Stats.BytesOut != 0 {
 		t.Errorf("earlier: %+v, %v", got, err)
 	}
 }
@@ -128,7 +128,7 @@ func FuzzStatsAnswer(f *testing.F) {
 		a := wireOf(&got)
 		again, err := readStats("n2", wire.Marshal(&a))
 		if err != nil || len(again.Stats.Limits) != len(got.Stats.Limits) ||
-			again.Stats.Ask.Latency.Count != got.Stats.Ask.Latency.Count {
+			again.Stats.Forward.Latency.Count != got.Stats.Forward.Latency.Count {
 			t.Errorf("%+v was read again as %+v, %v", got, again, err)
 		}
 	})

@@ -33,22 +33,22 @@ type Top struct {
 // count plus the error. Above 20000 requests a second per limit, a node counts only one request in Sample. That adds
 // an error of about sqrt(count*Sample).
 type LimitTop struct {
-	Limit   string
-	Span    time.Duration
-	Sample  int64    // 1: everything was counted
-	Used    []TopKey // sorted by used tokens, highest first
-	Refused []TopKey // sorted by refusals, highest first
+	Limit  string
+	Span   time.Duration
+	Sample int64    // 1: everything was counted
+	Used   []TopKey // sorted by used tokens, highest first
+	Denied []TopKey // sorted by refusals, highest first
 }
 
 // TopKey is one key of LimitTop. Rates are per second.
 type TopKey struct {
-	Key          string // as given to Take; see SplitKey
-	Used         int64  // tokens or permits; refunds are not subtracted
-	UsedRate     float64
-	UsedError    int64
-	Refused      int64 // requests, also those that a dry run let pass
-	RefusedRate  float64
-	RefusedError int64
+	Key         string // as given to Take; see SplitKey
+	Used        int64  // tokens or permits; refunds are not subtracted
+	UsedRate    float64
+	UsedError   int64
+	Denied      int64 // requests, also those that a dry run let pass
+	DeniedRate  float64
+	DeniedError int64
 }
 
 // Top asks every member for the top keys of a limit in the last minute. Each list has up to count keys, 1 to MaxTop.
@@ -111,12 +111,12 @@ func mergeTop(name string, used, refused []topk.Summary, count int) LimitTop {
 			ks = append(ks, TopKey{
 				Key:  x.Key,
 				Used: use.Count, UsedRate: use.Rate, UsedError: use.Error,
-				Refused: refusals.Count, RefusedRate: refusals.Rate, RefusedError: refusals.Error,
+				Denied: refusals.Count, DeniedRate: refusals.Rate, DeniedError: refusals.Error,
 			})
 		}
 		return ks
 	}
-	t.Used, t.Refused = list(&u), list(&r)
+	t.Used, t.Denied = list(&u), list(&r)
 	return t
 }
 

@@ -54,8 +54,8 @@ func FuzzTopAnswer(f *testing.F) {
 		for _, l := range a.Limits {
 			s := l.Used
 			top := mergeTop(l.Name, []topk.Summary{s, s}, []topk.Summary{l.Refused}, MaxTop)
-			for _, x := range append(top.Used, top.Refused...) {
-				if x.Used < 0 || x.UsedError < 0 || x.Refused < 0 || x.RefusedError < 0 || !(x.UsedRate >= 0) {
+			for _, x := range append(top.Used, top.Denied...) {
+				if x.Used < 0 || x.UsedError < 0 || x.Denied < 0 || x.DeniedError < 0 || !(x.UsedRate >= 0) {
 					t.Errorf("%+v", x)
 				}
 			}

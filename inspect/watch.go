@@ -209,13 +209,13 @@ func (w *watcher) look(s hybrid.Health, ready bool, now time.Time) {
 		w.events.note(Event{Kind: EventReady, Text: "this node is ready to decide"})
 	}
 	if in := s.HandoffsIn - before.HandoffsIn; in > 0 {
-		w.events.note(Event{Kind: EventHandOff, Text: "took over the records of " + partitionsText(in)})
+		w.events.note(Event{Kind: EventHandoff, Text: "took over the records of " + partitionsText(in)})
 	}
 	if out := s.HandoffsOut - before.HandoffsOut; out > 0 {
-		w.events.note(Event{Kind: EventHandOff, Text: "handed over the records of " + partitionsText(out)})
+		w.events.note(Event{Kind: EventHandoff, Text: "handed over the records of " + partitionsText(out)})
 	}
 	if lost := s.HandoffsLost - before.HandoffsLost; lost > 0 {
-		w.events.note(Event{Kind: EventHandOff, Text: "the hand-off of " + partitionsText(lost) + " is a minute late",
+		w.events.note(Event{Kind: EventHandoff, Text: "the hand-off of " + partitionsText(lost) + " is a minute late",
 			Warn: true})
 	}
 	w.noteSilence(s.Unresponsive, paused, now)
@@ -238,15 +238,15 @@ func (w *watcher) noteTable(before, s *hybrid.Health) {
 	switch s.Leader {
 	case before.Leader:
 	case "":
-		w.events.note(Event{Kind: EventCoordinator, Text: "this node knows of no coordinator", Warn: true})
+		w.events.note(Event{Kind: EventLeader, Text: "this node knows of no coordinator", Warn: true})
 	default:
-		w.events.note(Event{Kind: EventCoordinator, Node: s.Leader, Text: s.Leader +
+		w.events.note(Event{Kind: EventLeader, Node: s.Leader, Text: s.Leader +
 			" is the coordinator now"})
 	}
 	changed := s.Epoch != before.Epoch || !slices.Equal(s.Members, before.Members)
 	if s.Epoch != 0 && changed {
 		names := someNames(slices.Clone(s.Members))
-		w.events.note(Event{Kind: EventTable, Text: "the keys are spread over " + names})
+		w.events.note(Event{Kind: EventMembership, Text: "the keys are spread over " + names})
 	}
 }
 
@@ -296,7 +296,7 @@ func (w *watcher) noteSilence(silent []string, paused bool, now time.Time) {
 		}
 	}
 	w.suspected = suspected
-	w.noteMembers(EventSilent, fell, "does not answer this node", true)
-	w.noteMembers(EventAnswers, answer, "answers again", false)
+	w.noteMembers(EventUnresponsive, fell, "does not answer this node", true)
+	w.noteMembers(EventResponsive, answer, "answers again", false)
 	w.notePartition(now)
 }

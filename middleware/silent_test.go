@@ -85,7 +85,7 @@ func TestASilentOwnerIsNoReachedLimit(t *testing.T) {
 					if got := len(e.Penalties("", 0)) > 0; got != c.hit {
 						t.Errorf("a client has refusals on its account: %v, want %v", got, c.hit)
 					}
-					counted := node.Inspect().Stats().Undecided
+					counted := node.Inspect().Stats().Unavailable
 					for _, d := range node.Inspect().Stats().Limits[0].Decisions {
 						if d.Source == c.source {
 							counted += d.Count

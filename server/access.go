@@ -78,11 +78,11 @@ func newAccessMetrics(pool *connections.Pool, api func() *httpapi.Handler) *acce
 		bytes:    def("connections_bytes", "Memory that the connections of all ports hold now."),
 		maxBytes: def("connections_max_bytes", "The bound on that memory."),
 		accepted: def("connections_accepted_total", "Connections that were accepted."),
-		refused: def("connections_refused_total",
+		refused: def("connections_rejected_total",
 			"Connections that were closed at a bound: on all connections, on one address, or on their memory.",
 			"bound"),
-		denied: def("calls_refused_total",
-			"Refused calls, by reason: no token (missing), wrong token (unknown), wrong role or limit (forbidden), "+
+		denied: def("calls_rejected_total",
+			"Rejected calls, by reason: no token (missing), wrong token (unknown), wrong role or limit (forbidden), "+
 				"remote admin call without tokens_file (not_local), sent by a page of another site (cross_site).",
 			"reason"),
 	}

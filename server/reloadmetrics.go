@@ -23,7 +23,7 @@ func newReloadCounters(started time.Time) *reloadCounters {
 		reloads: prometheus.NewDesc("jatah_config_reloads_total",
 			"Reloads of the configuration, by result.", []string{"result"}, nil),
 		last: prometheus.NewDesc("jatah_config_last_reload_successful",
-			"1: the last configuration was applied. 0: it was refused, and the previous one stays in force.",
+			"1: the last configuration was applied. 0: it was rejected, and the previous one stays in force.",
 			nil, nil),
 		when: prometheus.NewDesc("jatah_config_last_reload_success_timestamp_seconds",
 			"When the configuration that is in force was read, in Unix time.", nil, nil),
@@ -54,7 +54,7 @@ func (c *reloadCounters) Collect(ch chan<- prometheus.Metric) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	ch <- prometheus.MustNewConstMetric(c.reloads, prometheus.CounterValue, float64(c.applied), "applied")
-	ch <- prometheus.MustNewConstMetric(c.reloads, prometheus.CounterValue, float64(c.refused), "refused")
+	ch <- prometheus.MustNewConstMetric(c.reloads, prometheus.CounterValue, float64(c.refused), "rejected")
 	last := 0.0
 	if c.successful {
 		last = 1

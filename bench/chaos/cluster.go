@@ -213,7 +213,7 @@ func settled(v client.Cluster, members int) error {
 		if m.State == "alive" {
 			alive++
 		}
-		if m.State == "alive" && m.Silent {
+		if m.State == "alive" && m.Unresponsive {
 			return fmt.Errorf("%s is silent", m.Name)
 		}
 	}
@@ -226,8 +226,8 @@ func settled(v client.Cluster, members int) error {
 		return fmt.Errorf("has a table of %d, not of %d", v.K, members)
 	case v.Lease == 0:
 		return errors.New("has no lease")
-	case v.Handing > 0:
-		return fmt.Errorf("%d hand-offs are under way", v.Handing)
+	case v.Handoffs > 0:
+		return fmt.Errorf("%d hand-offs are under way", v.Handoffs)
 	}
 	return nil
 }

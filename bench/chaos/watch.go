@@ -28,7 +28,7 @@ const (
 	mFiles    = "process_open_fds"
 	mPauses   = "jatah_pauses_total"
 	mApplied  = `jatah_config_reloads_total{result="applied"}`
-	mRefused  = `jatah_config_reloads_total{result="refused"}`
+	mRefused  = `jatah_config_reloads_total{result="rejected"}`
 	mWrites   = `jatah_state_writes_total{result="ok"}`
 	mFailures = `jatah_state_writes_total{result="failed"}`
 	mBusy     = `jatah_table_entries{kind="account"}`

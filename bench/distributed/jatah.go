@@ -98,7 +98,7 @@ func awaitMembers(ctx context.Context, node *jatah.Node, members int, deadline t
 	}
 	for ctx.Err() == nil {
 		info := node.Inspect().Info()
-		settled := info.Lease > 0 && info.Handing == 0
+		settled := info.Lease > 0 && info.Handoffs == 0
 		if settled && info.K == members {
 			return nil
 		}

@@ -209,13 +209,13 @@ func settled(address string, nodes int) func(context.Context) error {
 		}
 		defer response.Body.Close()
 		var view struct {
-			K, Handing int
-			Lease      int `json:"lease_ms"`
+			K, Handoffs int
+			Lease       int `json:"lease_ms"`
 		}
 		if err := json.NewDecoder(response.Body).Decode(&view); err != nil {
 			return err
 		}
-		if view.K != nodes || view.Lease <= 0 || view.Handing > 0 {
+		if view.K != nodes || view.Lease <= 0 || view.Handoffs > 0 {
 			return fmt.Errorf("the cluster has not settled: %+v", view)
 		}
 		return nil

@@ -23,9 +23,9 @@ func settle(ctx context.Context, g *servers.Group) error {
 		}
 		err = g.Procs[i].WaitReady(ctx, func(ctx context.Context) error {
 			view, err := node.Cluster(ctx)
-			settled := view.K == len(g.HTTP) && view.Lease > 0 && view.Handing == 0
+			settled := view.K == len(g.HTTP) && view.Lease > 0 && view.Handoffs == 0
 			if err == nil && !settled {
-				return fmt.Errorf("%s has a table of %d and %d hand-offs", addr, view.K, view.Handing)
+				return fmt.Errorf("%s has a table of %d and %d hand-offs", addr, view.K, view.Handoffs)
 			}
 			return err
 		})

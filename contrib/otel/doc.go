@@ -13,10 +13,11 @@
 // each histogram:
 //
 //	jatah.decisions  jatah.decisions.waited  jatah.decisions.near_limit  jatah.decisions.dry_run_denied
-//	jatah.limit.keys  jatah.limit.permits  jatah.asks  jatah.asks.resent  jatah.ask.failures  jatah.ask.answers
-//	jatah.ask.duration  jatah.members  jatah.members.counted  jatah.members.silent  jatah.members.outside_table
-//	jatah.member_table.version  jatah.ready  jatah.leased  jatah.coordinator  jatah.coordinator.known
-//	jatah.lease.lapses  jatah.undecided  jatah.partitions.owned  jatah.hand_offs  jatah.debt  jatah.pauses
+//	jatah.limit.keys  jatah.limit.permits  jatah.forwards  jatah.forwards.resent  jatah.forward.failures
+//	jatah.forward.answers  jatah.forward.duration  jatah.members  jatah.members.counted
+//	jatah.members.unresponsive  jatah.members.outside_view
+//	jatah.membership.epoch  jatah.ready  jatah.leased  jatah.leader  jatah.leader.known
+//	jatah.lease.lapses  jatah.unavailable  jatah.partitions.owned  jatah.handoffs  jatah.debt  jatah.pauses
 //	jatah.panics  jatah.partitions.under_replicated
 //	jatah.network.packets  jatah.network.io  jatah.network.packets.dropped  jatah.table.entries
 //	jatah.table.evictions  jatah.table.overflows  jatah.syncs  jatah.sync.duration  jatah.state.writes
@@ -36,7 +37,8 @@
 //   - several takes in one call: jatah.takes and jatah.takes.allowed. The first 32 are events named jatah.take.
 //   - jatah.key, but only with [Config.Key], because keys are often personal data.
 //
-// The event jatah.ask shows that the request needed the key's owner. Its jatah.ask.outcome is answered or unanswered.
+// The event jatah.forward shows that the request needed the key's owner.
+// Its jatah.forward.outcome is answered or unanswered.
 //
 // A recorded span costs much more than a decision from memory, so sample your traces.
 package jatahotel

@@ -108,7 +108,7 @@ func (i *instruments) ofLimits() observer {
 				count(o, decisions, d.Count, "limit", l.Name, "result", result(d.Allowed), "source", d.Source.String())
 			}
 			count(o, waited, l.Waited, "limit", l.Name)
-			count(o, near, l.Near, "limit", l.Name)
+			count(o, near, l.NearLimit, "limit", l.Name)
 			count(o, dryRun, l.DryRun, "limit", l.Name)
 			count(o, keys, uint64(l.Keys), "limit", l.Name)
 			count(o, permits, uint64(l.Permits), "limit", l.Name)
@@ -117,21 +117,21 @@ func (i *instruments) ofLimits() observer {
 }
 
 func (i *instruments) ofAsks() observer {
-	asks := i.counter("jatah.asks", "{request}", "Requests that waited for the owner of a key.")
-	resent := i.counter("jatah.asks.resent", "{request}", "Retries of requests that no owner could decide.")
-	failures := i.counter("jatah.ask.failures", "{request}", "Requests that their owner did not answer.")
-	answers := i.counter("jatah.ask.answers", "{request}", "Requests that their owner answered.")
-	waiting := i.seconds("jatah.ask.duration",
-		"Total time that requests waited for an owner's answer: divide by jatah.ask.answers.")
+	asks := i.counter("jatah.forwards", "{request}", "Requests that waited for the owner of a key.")
+	resent := i.counter("jatah.forwards.resent", "{request}", "Retries of requests that no owner could decide.")
+	failures := i.counter("jatah.forward.failures", "{request}", "Requests that their owner did not answer.")
+	answers := i.counter("jatah.forward.answers", "{request}", "Requests that their owner answered.")
+	waiting := i.seconds("jatah.forward.duration",
+		"Total time that requests waited for an owner's answer: divide by jatah.forward.answers.")
 
 	return func(o metric.Observer, s *inspect.Stats, _ *inspect.Info) {
-		count(o, asks, s.Ask.Sent)
-		count(o, resent, s.Ask.Resent)
-		count(o, failures, s.Ask.TimedOut, "reason", "timeout")
-		count(o, failures, s.Ask.Silent, "reason", "silent")
-		count(o, failures, s.Ask.Canceled, "reason", "canceled")
-		count(o, answers, s.Ask.Latency.Count)
-		o.ObserveFloat64(waiting, s.Ask.Latency.Sum.Seconds())
+		count(o, asks, s.Forward.Sent)
+		count(o, resent, s.Forward.Resent)
+		count(o, failures, s.Forward.TimedOut, "reason", "timeout")
+		count(o, failures, s.Forward.Unresponsive, "reason", "unresponsive")
+		count(o, failures, s.Forward.Canceled, "reason", "canceled")
+		count(o, answers, s.Forward.Latency.Count)
+		o.ObserveFloat64(waiting, s.Forward.Latency.Sum.Seconds())
 	}
 }
 
@@ -143,7 +143,7 @@ func (i *instruments) ofMemory() observer {
 
 	return func(o metric.Observer, s *inspect.Stats, _ *inspect.Info) {
 		count(o, entries, uint64(s.TrackedKeys), "kind", "account")
-		count(o, entries, uint64(s.BusyKeys), "kind", "active")
+		count(o, entries, uint64(s.HotKeys), "kind", "active")
 		count(o, entries, uint64(s.OwnedKeys), "kind", "ledger")
 		count(o, entries, uint64(s.LocalKeys), "kind", "bucket")
 		count(o, evictions, s.Evictions)
@@ -156,8 +156,8 @@ func (i *instruments) ofCluster() observer {
 	pauses := i.counter("jatah.pauses", "{pause}", "Times that the node noticed that it had been paused.")
 	panics := i.counter("jatah.panics", "{panic}", "Panics that the node has survived. The log has their stacks.")
 	lapses := i.counter("jatah.lease.lapses", "{lapse}", "Times that the node's lease ran out.")
-	undecided := i.counter("jatah.undecided", "{request}", "Requests that were refused because no owner could decide.")
-	handOffs := i.counter("jatah.hand_offs", "{hand_off}", "Partitions that were handed over between nodes.")
+	undecided := i.counter("jatah.unavailable", "{request}", "Requests that were refused because no owner could decide.")
+	handOffs := i.counter("jatah.handoffs", "{handoff}", "Partitions that were handed over between nodes.")
 	ticks := i.counter("jatah.syncs", "{sync}", "Syncs.")
 	ticking := i.seconds("jatah.sync.duration", "Total time of syncs: divide by jatah.syncs.")
 	writes := i.counter("jatah.state.writes", "{write}", "Attempts to write the state file, by result.")
@@ -167,10 +167,10 @@ func (i *instruments) ofCluster() observer {
 		count(o, pauses, s.Pauses)
 		count(o, panics, s.Panics)
 		count(o, lapses, s.LeaseLapses)
-		count(o, undecided, s.Undecided)
-		count(o, handOffs, s.HandOffsIn, "result", "received")
-		count(o, handOffs, s.HandOffsOut, "result", "sent")
-		count(o, handOffs, s.HandOffsLost, "result", "lost")
+		count(o, undecided, s.Unavailable)
+		count(o, handOffs, s.HandoffsIn, "result", "received")
+		count(o, handOffs, s.HandoffsOut, "result", "sent")
+		count(o, handOffs, s.HandoffsLost, "result", "lost")
 		count(o, ticks, s.Ticks.Count)
 		o.ObserveFloat64(ticking, s.Ticks.Sum.Seconds())
 		count(o, writes, s.StateWrites, "result", "ok")
@@ -225,12 +225,12 @@ func result(allowed bool) string {
 func (i *instruments) ofMembers() observer {
 	members := i.gauge("jatah.members", "{node}", "Members as the node sees them.")
 	counted := i.gauge("jatah.members.counted", "{node}", "Members in the member table.")
-	silent := i.gauge("jatah.members.silent", "{node}", "Members that have not answered the node for three syncs.")
+	silent := i.gauge("jatah.members.unresponsive", "{node}", "Members that have not answered the node for three syncs.")
 	ready := i.gauge("jatah.ready", "1", "1: the node is ready. 0: it is joining or leaving.")
-	outside := i.gauge("jatah.members.outside_table", "{node}", "Members that are alive and not in the member table.")
-	table := i.gauge("jatah.member_table.version", "{version}", "Version of the node's member table; 0: it has none.")
-	coordinator := i.gauge("jatah.coordinator", "1", "1: the node is the coordinator, which gives the leases.")
-	known := i.gauge("jatah.coordinator.known", "1", "1: the node knows who the coordinator is.")
+	outside := i.gauge("jatah.members.outside_view", "{node}", "Members that are alive and not in the member table.")
+	table := i.gauge("jatah.membership.epoch", "{version}", "Version of the node's member table; 0: it has none.")
+	coordinator := i.gauge("jatah.leader", "1", "1: the node is the coordinator, which gives the leases.")
+	known := i.gauge("jatah.leader.known", "1", "1: the node knows who the coordinator is.")
 	leased := i.gauge("jatah.leased", "1", "1: the node has a lease, so it decides for the keys that it owns.")
 	owned := i.sum("jatah.partitions.owned", "{partition}", "Partitions whose keys the node owns.")
 	underReplicated := i.sum("jatah.partitions.under_replicated", "{partition}",
@@ -240,8 +240,8 @@ func (i *instruments) ofMembers() observer {
 		var quiet, out float64
 		var own int
 		for _, m := range info.Members {
-			quiet += oneIf(m.Silent)
-			out += oneIf(m.State == inspect.Alive && !m.InTable)
+			quiet += oneIf(m.Unresponsive)
+			out += oneIf(m.State == inspect.Alive && !m.InView)
 			if m.Self {
 				own = m.Partitions
 			}
@@ -252,9 +252,9 @@ func (i *instruments) ofMembers() observer {
 		o.ObserveFloat64(silent, quiet)
 		o.ObserveFloat64(ready, oneIf(info.Ready))
 		o.ObserveFloat64(outside, out)
-		o.ObserveFloat64(table, float64(info.Table))
-		o.ObserveFloat64(coordinator, oneIf(info.Coordinator == info.Node))
-		o.ObserveFloat64(known, oneIf(info.Coordinator != ""))
+		o.ObserveFloat64(table, float64(info.Epoch))
+		o.ObserveFloat64(coordinator, oneIf(info.Leader == info.Node))
+		o.ObserveFloat64(known, oneIf(info.Leader != ""))
 		o.ObserveFloat64(leased, oneIf(info.Lease > 0))
 		o.ObserveInt64(owned, int64(own))
 		o.ObserveInt64(underReplicated, int64(info.UnderReplicated))

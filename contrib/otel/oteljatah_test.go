@@ -281,18 +281,18 @@ func TestQuestionsToOwnersAreEvents(t *testing.T) {
 		}
 		tracer.Take(t.Context(), l, remote, 1)
 		if _, got := only(t, spans); got != "jatah take limit=api allowed=true source=owner mode=strict cost=1; "+
-			"jatah.ask ask.outcome=answered" {
+			"jatah.forward ask.outcome=answered" {
 			t.Errorf("asked, it is %s", got)
 		}
 		c.Net.Isolate("10.0.0.2:7946")
 		tracer.Take(t.Context(), l, remote, 1)
 		if _, got := only(t, spans); got != "jatah take limit=api allowed=false source=deny mode=strict cost=1; "+
-			"jatah.ask ask.outcome=unanswered" {
+			"jatah.forward ask.outcome=unanswered" {
 			t.Errorf("without an owner it is %s", got)
 		}
 		got := collect(t, nodes[0])
-		if got["jatah.ask.failures{reason=timeout}"] != 1 ||
-			got["jatah.decisions{limit=api,result=denied,source=deny}"] != 1 || got["jatah.ask.answers{}"] < 1 {
+		if got["jatah.forward.failures{reason=timeout}"] != 1 ||
+			got["jatah.decisions{limit=api,result=denied,source=deny}"] != 1 || got["jatah.forward.answers{}"] < 1 {
 			t.Errorf("the metrics are %v", got)
 		}
 	})

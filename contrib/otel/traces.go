@@ -49,7 +49,7 @@ func (t *Tracer) Take(ctx context.Context, l *jatah.Limiter, key string, cost in
 }
 
 // Wait is l.Wait with a span "jatah wait", which lasts until the request is allowed or refused. The span has no event
-// jatah.ask, because a wait may ask many times.
+// jatah.forward, because a wait may ask many times.
 func (t *Tracer) Wait(ctx context.Context, l *jatah.Limiter, key string, cost int64) (jatah.Decision, error) {
 	ctx, span := t.tracer.Start(ctx, "jatah wait")
 	defer span.End()
@@ -181,7 +181,7 @@ func readable(text string) string {
 	return strconv.QuoteToASCII(text)
 }
 
-// asked adds the event jatah.ask if the decision needed the key's owner.
+// asked adds the event jatah.forward if the decision needed the key's owner.
 func asked(span trace.Span, d *jatah.Decision) {
 	if d.Err != nil || d.Source == jatah.SourceLocal {
 		return
@@ -190,7 +190,7 @@ func asked(span trace.Span, d *jatah.Decision) {
 	if d.Source == jatah.SourceOwner {
 		outcome = "answered"
 	}
-	span.AddEvent("jatah.ask", trace.WithAttributes(attribute.String("jatah.ask.outcome", outcome)))
+	span.AddEvent("jatah.forward", trace.WithAttributes(attribute.String("jatah.forward.outcome", outcome)))
 }
 
 func fail(span trace.Span, err error) {

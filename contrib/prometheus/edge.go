@@ -24,7 +24,7 @@ func NewEdgeCollector(current func() *middleware.Edge) *EdgeCollector {
 		current:  current,
 		requests: def("requests_total", "Requests that a rule of the edge decided.", "rule", "result"),
 		events: def("events_total",
-			"Special outcomes of these requests, such as would_refuse in a dry run.", "rule", "event"),
+			"Special outcomes of these requests, such as would_deny in a dry run.", "rule", "event"),
 		candidates: def("candidate_requests_total",
 			"What a candidate limit would have decided.", "rule", "candidate", "result"),
 		missed: def("candidate_missed_total", "Requests that were not measured.", "rule", "candidate"),
@@ -49,10 +49,10 @@ func (c *EdgeCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	for _, r := range e.Stats() {
 		count(c.requests, r.Admitted, r.Rule, "admitted")
-		count(c.requests, r.Refused, r.Rule, "refused")
+		count(c.requests, r.Refused, r.Rule, "denied")
 		for event, n := range map[string]uint64{
-			"would_refuse": r.WouldRefuse, "undecided": r.Undecided, "bad_request": r.BadRequests,
-			"soft": r.Soft, "paused": r.Paused, "dropped": r.Dropped,
+			"would_deny": r.WouldRefuse, "unavailable": r.Undecided, "bad_request": r.BadRequests,
+			"soft": r.Soft, "banned": r.Paused, "dropped": r.Dropped,
 		} {
 			count(c.events, n, r.Rule, event)
 		}
@@ -68,7 +68,7 @@ func (c *EdgeCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	for name, r := range sums {
 		count(c.candidates, r.Requests-min(r.Refused, r.Requests), name[0], name[1], "admitted")
-		count(c.candidates, r.Refused, name[0], name[1], "refused")
+		count(c.candidates, r.Refused, name[0], name[1], "denied")
 		count(c.missed, r.Missed, name[0], name[1])
 	}
 }

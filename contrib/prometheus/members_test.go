@@ -9,9 +9,9 @@ import (
 )
 
 func TestAMemberThatHasLostItsLease(t *testing.T) {
-	info := inspect.Info{Node: "n1", Ready: true, K: 2, Table: 7, Coordinator: "n2", Members: []inspect.MemberInfo{
-		{Name: "n1", State: inspect.Alive, Self: true, InTable: true},
-		{Name: "n2", State: inspect.Alive, InTable: true, Silent: true},
+	info := inspect.Info{Node: "n1", Ready: true, K: 2, Epoch: 7, Leader: "n2", Members: []inspect.MemberInfo{
+		{Name: "n1", State: inspect.Alive, Self: true, InView: true},
+		{Name: "n2", State: inspect.Alive, InView: true, Unresponsive: true},
 		{Name: "n3", State: inspect.Alive},
 		{Name: "n4", State: inspect.Failed},
 	}}

@@ -80,11 +80,11 @@ func NewCollector(node *jatah.Node) *Collector {
 			merged: def("logs_merged_total",
 				"Sliding logs that were full, so that neighbouring entries were merged.", "limit"),
 			permits:  def("permits", "Permits from this node that are held now.", "limit"),
-			asks:     def("asks_total", "Requests that waited for the owner of a key."),
-			resent:   def("asks_resent_total", "Retries of requests that no owner could decide."),
-			timedOut: def("asks_timed_out_total", "Requests to owners that were not answered in time."),
-			inFlight: def("asks_in_flight", "Requests to owners that wait for an answer now."),
-			wait:     def("ask_seconds", "Time from a request to the owner's answer."),
+			asks:     def("forwards_total", "Requests that waited for the owner of a key."),
+			resent:   def("forwards_resent_total", "Retries of requests that no owner could decide."),
+			timedOut: def("forwards_timed_out_total", "Requests to owners that were not answered in time."),
+			inFlight: def("forwards_in_flight", "Requests to owners that wait for an answer now."),
+			wait:     def("forward_seconds", "Time from a request to the owner's answer."),
 			members:  def("members", "Nodes as this one sees them.", "state"),
 			entries: def("table_entries", "Keys in memory: account (busy or in debt here), "+
 				"active (busy here), ledger (records owned for the cluster), bucket (records of this node alone).",
@@ -95,16 +95,16 @@ func NewCollector(node *jatah.Node) *Collector {
 			pauses:    def("pauses_total", "Times that this node noticed that it had been paused."),
 			panics:    def("panics_total", "Panics that this node has survived. The log has their stacks."),
 			lapses:    def("lease_lapses_total", "Times that this node's lease ran out."),
-			undecided: def("undecided_total",
+			undecided: def("unavailable_total",
 				"Requests that were refused as undecided, because no owner could decide."),
-			handOffs: def("hand_offs_total", "Partitions that were handed over between nodes.", "result"),
+			handOffs: def("handoffs_total", "Partitions that were handed over between nodes.", "result"),
 			packets:  def("packets_total", "Packets between nodes.", "direction"),
 			bytes:    def("packet_bytes_total", "Bytes in packets between nodes.", "direction"),
 			dropped:  def("packets_dropped_total", "Packets that were not used.", "reason"),
 			state:    def("state_writes_total", "Attempts to write the state file, by result.", "result"),
 			tick:     def("tick_seconds", "How long the last sync took."),
 			near:     def("near_limit_total", "Allowed requests that left less than 20 % of the burst.", "limit"),
-			failures: def("ask_failures_total", "Requests that got no answer from the key's owner.", "reason"),
+			failures: def("forward_failures_total", "Requests that got no answer from the key's owner.", "reason"),
 			ticks:    def("tick_duration_seconds", "How long syncs took."),
 			rejoins:  def("rejoins_total", "Attempts to reach seeds and lost members.", "result"),
 			lookup:   def("join_lookup_errors_total", "Names of seeds that could not be looked up."),
@@ -146,23 +146,23 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 		}
 		count(d.waited, l.Waited, l.Name)
 		count(d.dryRun, l.DryRun, l.Name)
-		count(d.near, l.Near, l.Name)
+		count(d.near, l.NearLimit, l.Name)
 		gauge(d.keys, float64(l.Keys), l.Name)
 		count(d.merged, l.Merged, l.Name)
 		gauge(d.permits, float64(l.Permits), l.Name)
 	}
-	count(d.asks, s.Ask.Sent)
-	count(d.resent, s.Ask.Resent)
-	count(d.timedOut, s.Ask.TimedOut)
-	count(d.failures, s.Ask.TimedOut, "timeout")
-	count(d.failures, s.Ask.Silent, "silent")
-	count(d.failures, s.Ask.Canceled, "canceled")
-	gauge(d.inFlight, float64(s.Ask.InFlight))
-	ch <- histogram(d.wait, s.Ask.Latency)
+	count(d.asks, s.Forward.Sent)
+	count(d.resent, s.Forward.Resent)
+	count(d.timedOut, s.Forward.TimedOut)
+	count(d.failures, s.Forward.TimedOut, "timeout")
+	count(d.failures, s.Forward.Unresponsive, "unresponsive")
+	count(d.failures, s.Forward.Canceled, "canceled")
+	gauge(d.inFlight, float64(s.Forward.InFlight))
+	ch <- histogram(d.wait, s.Forward.Latency)
 	gauge(d.members, float64(s.Members), inspect.Alive)
 	gauge(d.members, float64(s.MembersFailed), inspect.Failed)
 	gauge(d.entries, float64(s.TrackedKeys), "account")
-	gauge(d.entries, float64(s.BusyKeys), "active")
+	gauge(d.entries, float64(s.HotKeys), "active")
 	gauge(d.entries, float64(s.OwnedKeys), "ledger")
 	gauge(d.entries, float64(s.LocalKeys), "bucket")
 	count(d.evictions, s.Evictions)
@@ -170,9 +170,9 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	count(d.debt, s.Debt)
 	count(d.pauses, s.Pauses)
 	count(d.panics, s.Panics)
-	count(d.handOffs, s.HandOffsIn, "received")
-	count(d.handOffs, s.HandOffsOut, "sent")
-	count(d.handOffs, s.HandOffsLost, "lost")
+	count(d.handOffs, s.HandoffsIn, "received")
+	count(d.handOffs, s.HandoffsOut, "sent")
+	count(d.handOffs, s.HandoffsLost, "lost")
 	count(d.packets, s.PacketsIn, "in")
 	count(d.packets, s.PacketsOut, "out")
 	count(d.bytes, s.BytesIn, "in")
@@ -188,7 +188,7 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	count(d.rejoins, s.RejoinErrors, "failed")
 	count(d.lookup, s.LookupErrors)
 	count(d.lapses, s.LeaseLapses)
-	count(d.undecided, s.Undecided)
+	count(d.undecided, s.Unavailable)
 	c.members.collect(c.node.Inspect().Info(), gauge)
 	c.memory.collect(ch, &s.Memory)
 	c.redis.collect(ch, &s.Redis)

@@ -63,7 +63,7 @@ func printCluster(w io.Writer, v client.Cluster) {
 	if !v.Ready {
 		state = "not ready: " + v.Reason
 	}
-	fmt.Fprintf(w, "as %s sees it (%s): %s, grace %s\n\n", v.Node, state, tableOf(v), grace)
+	fmt.Fprintf(w, "as %s sees it (%s): %s, grace %s\n\n", v.Node, state, describeView(v), grace)
 	tab := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	hasZones := slices.ContainsFunc(v.Members, func(m client.Member) bool { return m.Zone != "" })
 	first := "NODE"
@@ -88,31 +88,31 @@ func printCluster(w io.Writer, v client.Cluster) {
 			lease = "yes"
 		}
 		fmt.Fprintf(tab, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s\n",
-			name, state, m.Addr, m.HTTP, m.Partitions, roleOf(m, v.Coordinator), lease, m.Version)
+			name, state, m.Addr, m.HTTP, m.Partitions, roleOf(m, v.Leader), lease, m.Version)
 	}
 	tab.Flush()
 }
 
-// tableOf describes the member table and its coordinator.
-func tableOf(v client.Cluster) string {
+// describeView describes the membership view and its leader.
+func describeView(v client.Cluster) string {
 	switch {
 	case v.Lease == client.Never:
 		return "it runs alone"
-	case v.Table == 0:
-		return "it is in no member table"
+	case v.Epoch == 0:
+		return "it is in no membership view"
 	}
 	members := count(v.K, "member")
-	return fmt.Sprintf("%s in table %d, %s coordinates", members, v.Table, cmp.Or(v.Coordinator, "nobody"))
+	return fmt.Sprintf("%s in epoch %d, leader %s", members, v.Epoch, cmp.Or(v.Leader, "unknown"))
 }
 
-func roleOf(m client.Member, coordinator string) string {
+func roleOf(m client.Member, leader string) string {
 	switch {
-	case !m.InTable:
-		return "not in the table"
+	case !m.InView:
+		return "not in the view"
 	case m.Leaving:
 		return "leaving"
-	case m.Name == coordinator:
-		return "coordinator"
+	case m.Name == leader:
+		return "leader"
 	case m.Voter:
 		return "voter"
 	}

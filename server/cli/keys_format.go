@@ -19,7 +19,7 @@ import (
 // keysFormat says how a list of keys is printed. Callers choose keys, so no format prints a control character.
 type keysFormat struct {
 	head, between, tail string
-	row                 func(w *bufio.Writer, k *bodies.KeyUse)
+	row                 func(w *bufio.Writer, k *bodies.KeyUsage)
 }
 
 // keysTableRow has fixed widths, so that all pages line up. The key comes last, because it may be long.
@@ -32,7 +32,7 @@ var (
 	keysAsCSV  = keysFormat{row: printKeyCSV, head: "key,plan,used,remaining,burst,reset_after_ms,key_query\n"}
 )
 
-func printKeyRow(w *bufio.Writer, k *bodies.KeyUse) {
+func printKeyRow(w *bufio.Writer, k *bodies.KeyUsage) {
 	fullIn := "-"
 	if k.ResetAfterMS != nil {
 		wait := time.Duration(*k.ResetAfterMS) * time.Millisecond
@@ -45,7 +45,7 @@ func printKeyRow(w *bufio.Writer, k *bodies.KeyUse) {
 }
 
 // printKeyJSON also escapes the characters that JSON allows and a terminal obeys, such as U+009B.
-func printKeyJSON(w *bufio.Writer, k *bodies.KeyUse) {
+func printKeyJSON(w *bufio.Writer, k *bodies.KeyUsage) {
 	line, _ := json.Marshal(k) // k came from JSON
 	fmt.Fprintln(w)
 	for _, r := range string(line) {
@@ -59,7 +59,7 @@ func printKeyJSON(w *bufio.Writer, k *bodies.KeyUse) {
 	}
 }
 
-func printKeyCSV(w *bufio.Writer, k *bodies.KeyUse) {
+func printKeyCSV(w *bufio.Writer, k *bodies.KeyUsage) {
 	reset := ""
 	if k.ResetAfterMS != nil {
 		reset = strconv.FormatInt(*k.ResetAfterMS, 10)

@@ -18,7 +18,7 @@ import (
 // leastWatch is the shortest interval of --watch. Each refresh asks all nodes.
 const leastWatch = 500 * time.Millisecond
 
-const topHelp = `Shows the busiest and the most refused keys of the last minute, in the whole cluster.
+const topHelp = `Shows the busiest and the most denied keys of the last minute, in the whole cluster.
 A count of 7+3 means at least 7 and at most 10.`
 
 type topFlags struct {
@@ -33,7 +33,7 @@ func topCommand() *cobra.Command {
 	var f topFlags
 	cmd := &cobra.Command{
 		Use:               "top",
-		Short:             "show the busiest and the most refused keys",
+		Short:             "show the busiest and the most denied keys",
 		Long:              topHelp,
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -99,7 +99,7 @@ func printTop(w io.Writer, v *bodies.Top) {
 	fmt.Fprintln(w)
 	quiet := true
 	for _, l := range v.Limits {
-		if len(l.Used)+len(l.Refused) == 0 {
+		if len(l.Used)+len(l.Denied) == 0 {
 			continue
 		}
 		quiet = false
@@ -110,11 +110,11 @@ func printTop(w io.Writer, v *bodies.Top) {
 		fmt.Fprintln(w)
 		tab := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 		printTopKeys(tab, "USES MOST", l.Used)
-		printTopKeys(tab, "REFUSED MOST", l.Refused)
+		printTopKeys(tab, "DENIED MOST", l.Denied)
 		tab.Flush()
 	}
 	if quiet {
-		fmt.Fprintln(w, "nothing was used or refused in the last minute")
+		fmt.Fprintln(w, "nothing was used or denied in the last minute")
 	}
 }
 
@@ -122,10 +122,10 @@ func printTopKeys(w io.Writer, title string, keys []bodies.TopKey) {
 	if len(keys) == 0 {
 		return
 	}
-	fmt.Fprintf(w, "%s\tUSED\tPER SECOND\tREFUSED\tPER SECOND\n", title)
+	fmt.Fprintf(w, "%s\tUSED\tPER SECOND\tDENIED\tPER SECOND\n", title)
 	for _, k := range keys {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", showKey(k.Key), counted(k.Used, k.UsedError), perSecond(k.UsedRate),
-			counted(k.Refused, k.RefusedError), perSecond(k.RefusedRate))
+			counted(k.Denied, k.DeniedError), perSecond(k.DeniedRate))
 	}
 }
 

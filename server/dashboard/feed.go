@@ -16,17 +16,17 @@ const sampleWeight = 0.4
 
 // feed turns counters into rates, for one scope. Its lock is held for moments only.
 type feed struct {
-	mu     sync.Mutex
-	past   *history
-	last   map[string]*nodeCounts // by node
-	rates  map[string]*traffic    // by limit, smoothed
-	nodes  []inspect.NodeStats    // of the last sample
-	state  totals
-	asks   []float64       // a histogram of the latencies of about the last ten seconds
-	bounds []time.Duration // the bounds of asks
-	at     time.Time       // of the last sample; zero: none yet
-	next   chan struct{}   // closed by the next sample
-	n      int             // samples so far
+	mu       sync.Mutex
+	past     *history
+	last     map[string]*nodeCounts // by node
+	rates    map[string]*traffic    // by limit, smoothed
+	nodes    []inspect.NodeStats    // of the last sample
+	state    totals
+	forwards []float64       // a histogram of the latencies of about the last ten seconds
+	bounds   []time.Duration // the bounds of asks
+	at       time.Time       // of the last sample; zero: none yet
+	next     chan struct{}   // closed by the next sample
+	n        int             // samples so far
 }
 
 // nodeCounts holds the counters from a node's last answer.
@@ -48,7 +48,7 @@ type traffic struct {
 	waited  float64 // decisions per second that waited for another node
 	sources map[jatah.Source]*rate
 	allowed uint64 // since the nodes started
-	refused uint64
+	denied  uint64
 	keys    int
 	permits int
 	mode    jatah.Mode
@@ -96,8 +96,8 @@ func (f *feed) take(now time.Time, nodes []inspect.NodeStats) {
 	first := f.n == 0
 	second := f.n == 1
 	f.n++
-	for i := range f.asks {
-		f.asks[i] *= 0.9
+	for i := range f.forwards {
+		f.forwards[i] *= 0.9
 	}
 	fresh := map[string]*traffic{}
 	for i := range nodes {
@@ -116,7 +116,7 @@ func (f *feed) take(now time.Time, nodes []inspect.NodeStats) {
 			active[name] = u.now
 		}
 		total.allowed += u.now.allowed
-		total.refused += u.now.refused
+		total.denied += u.now.denied
 	}
 	f.state.now = total
 	if !second {
@@ -167,10 +167,10 @@ func (f *feed) node(now time.Time, n *inspect.NodeStats, fresh map[string]*traff
 			}
 			return float64(now-before) / span
 		}
-		t.timedOut += perSecond(s.Ask.TimedOut, was.stats.Ask.TimedOut)
+		t.timedOut += perSecond(s.Forward.TimedOut, was.stats.Forward.TimedOut)
 		t.redis.Commands += perSecond(s.Redis.Commands, was.stats.Redis.Commands)
 		t.redis.Errors += perSecond(s.Redis.Failed, was.stats.Redis.Failed)
-		f.latencies(&s.Ask.Latency, &was.stats.Ask.Latency)
+		f.latencies(&s.Forward.Latency, &was.stats.Forward.Latency)
 	}
 	var sum rate
 	for _, l := range s.Limits {
@@ -191,7 +191,7 @@ func (f *feed) node(now time.Time, n *inspect.NodeStats, fresh map[string]*traff
 	}
 	is.rate = sum
 	if was != nil && was.hasRate {
-		is.rate = rate{smooth(was.rate.allowed, sum.allowed), smooth(was.rate.refused, sum.refused)}
+		is.rate = rate{smooth(was.rate.allowed, sum.allowed), smooth(was.rate.denied, sum.denied)}
 	}
 	is.stats.Limits = nil // they are in is.limits
 	f.last[n.Node] = is
@@ -228,25 +228,25 @@ func (u *traffic) add(
 			s.allowed += r
 			sum.allowed += r
 		} else {
-			u.refused += d.Count
-			u.now.refused += r
-			s.refused += r
-			sum.refused += r
+			u.denied += d.Count
+			u.now.denied += r
+			s.denied += r
+			sum.denied += r
 		}
 	}
 	if known {
 		u.waited += perSecond(l.Waited, before.Waited)
 	}
 	// The counters list a dry run's denials as refused, but these requests passed.
-	passed := min(l.DryRun, u.refused)
+	passed := min(l.DryRun, u.denied)
 	u.allowed += passed
-	u.refused -= passed
+	u.denied -= passed
 	if known {
-		dry := min(perSecond(l.DryRun, before.DryRun), u.now.refused, sum.refused)
+		dry := min(perSecond(l.DryRun, before.DryRun), u.now.denied, sum.denied)
 		u.dry += dry
 		for _, r := range []*rate{&u.now, sum} {
 			r.allowed += dry
-			r.refused -= dry
+			r.denied -= dry
 		}
 	}
 }
@@ -272,19 +272,19 @@ func (u *traffic) blend(before *traffic) {
 	if before == nil {
 		return
 	}
-	u.smooth = rate{smooth(before.smooth.allowed, u.now.allowed), smooth(before.smooth.refused, u.now.refused)}
+	u.smooth = rate{smooth(before.smooth.allowed, u.now.allowed), smooth(before.smooth.denied, u.now.denied)}
 	u.dry = smooth(before.dry, u.dry)
 	u.waited = smooth(before.waited, u.waited)
 	for src, r := range u.sources {
 		if b := before.sources[src]; b != nil {
-			*r = rate{smooth(b.allowed, r.allowed), smooth(b.refused, r.refused)}
+			*r = rate{smooth(b.allowed, r.allowed), smooth(b.denied, r.denied)}
 		}
 	}
 }
 
 // partWaited returns the part of the recent decisions that waited for another node, from 0 to 1.
 func (u *traffic) partWaited() float64 {
-	all := u.smooth.allowed + u.smooth.refused
+	all := u.smooth.allowed + u.smooth.denied
 	if all == 0 {
 		return 0
 	}
@@ -295,14 +295,14 @@ func (u *traffic) partWaited() float64 {
 func (f *feed) latencies(now, before *inspect.Histogram) {
 	if f.bounds == nil {
 		f.bounds = now.Bounds
-		f.asks = make([]float64, len(now.Counts))
+		f.forwards = make([]float64, len(now.Counts))
 	}
-	if !slices.Equal(f.bounds, now.Bounds) || len(now.Counts) != len(f.asks) || len(before.Counts) != len(f.asks) {
+	if !slices.Equal(f.bounds, now.Bounds) || len(now.Counts) != len(f.forwards) || len(before.Counts) != len(f.forwards) {
 		return
 	}
 	for i, n := range now.Counts {
 		if n > before.Counts[i] {
-			f.asks[i] += float64(n - before.Counts[i])
+			f.forwards[i] += float64(n - before.Counts[i])
 		}
 	}
 }
@@ -311,7 +311,7 @@ func (f *feed) latencies(now, before *inspect.Histogram) {
 // asks.
 func (f *feed) quantile(q float64) (time.Duration, bool) {
 	var all float64
-	for _, n := range f.asks {
+	for _, n := range f.forwards {
 		all += n
 	}
 	if all < 0.5 {
@@ -319,7 +319,7 @@ func (f *feed) quantile(q float64) (time.Duration, bool) {
 	}
 	want := q * all
 	var low time.Duration
-	for i, n := range f.asks {
+	for i, n := range f.forwards {
 		if i == len(f.bounds) {
 			break
 		}
@@ -337,7 +337,7 @@ func (f *feed) byFallback() (sum float64) {
 	for _, u := range f.rates {
 		for source, r := range u.sources {
 			if source != jatah.SourceLocal && source != jatah.SourceOwner {
-				sum += r.allowed + r.refused
+				sum += r.allowed + r.denied
 			}
 		}
 	}
@@ -350,10 +350,10 @@ func (f *feed) busiest() []string {
 	for name := range f.rates {
 		names = append(names, name)
 	}
-	all := func(name string) float64 { return f.rates[name].smooth.allowed + f.rates[name].smooth.refused }
+	all := func(name string) float64 { return f.rates[name].smooth.allowed + f.rates[name].smooth.denied }
 	slices.SortFunc(names, func(a, b string) int {
-		refused := cmp.Compare(f.rates[b].smooth.refused, f.rates[a].smooth.refused)
-		return cmp.Or(refused, cmp.Compare(all(b), all(a)), cmp.Compare(a, b))
+		denied := cmp.Compare(f.rates[b].smooth.denied, f.rates[a].smooth.denied)
+		return cmp.Or(denied, cmp.Compare(all(b), all(a)), cmp.Compare(a, b))
 	})
 	return names
 }

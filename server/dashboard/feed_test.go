@@ -12,11 +12,11 @@ import (
 )
 
 // nodeStats are the counters of a node with one limit.
-func nodeStats(name string, limit string, allowed, refused uint64) inspect.NodeStats {
+func nodeStats(name string, limit string, allowed, denied uint64) inspect.NodeStats {
 	return inspect.NodeStats{Node: name,
 		Stats: inspect.Stats{Limits: []inspect.LimitStats{{Name: limit, Decisions: []inspect.DecisionCount{
 			{Allowed: true, Source: jatah.SourceLocal, Count: allowed},
-			{Allowed: false, Source: jatah.SourceOwner, Count: refused}}}}}}
+			{Allowed: false, Source: jatah.SourceOwner, Count: denied}}}}}}
 }
 
 func near(a, b float64) bool { return math.Abs(a-b) < 1e-9 }
@@ -50,16 +50,16 @@ func TestRatesAreOfEachNode(t *testing.T) {
 		default:
 			t.Errorf("step %d: who waits was not told", i)
 		}
-		if got := f.state.now; !near(got.allowed, step.want.allowed) || !near(got.refused, step.want.refused) {
+		if got := f.state.now; !near(got.allowed, step.want.allowed) || !near(got.denied, step.want.denied) {
 			t.Errorf("step %d: %+v, want %+v", i, got, step.want)
 		}
 	}
 	p := f.pastOf("api")
-	if len(p.Times) != 6 || p.Allowed[0] != 110 || p.Refused[5] != 0 || !p.Recorded {
+	if len(p.Times) != 6 || p.Allowed[0] != 110 || p.Denied[5] != 0 || !p.Recorded {
 		t.Errorf("the history is %+v", p)
 	}
 	u := f.rates["api"]
-	if u.allowed != 1058 || u.refused != 522 || u.sources[jatah.SourceOwner] == nil {
+	if u.allowed != 1058 || u.denied != 522 || u.sources[jatah.SourceOwner] == nil {
 		t.Errorf("the counters of api: %+v", u)
 	}
 }
@@ -73,7 +73,7 @@ func TestADryRunRefusesNobody(t *testing.T) {
 		f.take(now.Add(time.Duration(i)*time.Second), []inspect.NodeStats{s, nodeStats("n2", "api", 3*i, 2*i)})
 	}
 	u := f.rates["api"]
-	if u.now != (rate{20, 2}) || u.dry != 7 || u.allowed != 170 || u.refused != 2 || f.state.now != (rate{20, 2}) ||
+	if u.now != (rate{20, 2}) || u.dry != 7 || u.allowed != 170 || u.denied != 2 || f.state.now != (rate{20, 2}) ||
 		f.last["n1"].rate != (rate{17, 0}) {
 		t.Errorf("%+v, all together %+v, n1 %+v", u, f.state.now, f.last["n1"].rate)
 	}
@@ -82,8 +82,8 @@ func TestADryRunRefusesNobody(t *testing.T) {
 // The part that waited is of the recent decisions of all nodes, and not of those since the start.
 func TestThePartThatWaited(t *testing.T) {
 	f, now := newFeed(), time.Unix(1e9, 0)
-	node := func(name string, allowed, refused, waited uint64) inspect.NodeStats {
-		s := nodeStats(name, "api", allowed, refused)
+	node := func(name string, allowed, denied, waited uint64) inspect.NodeStats {
+		s := nodeStats(name, "api", allowed, denied)
 		s.Stats.Limits[0].Waited = waited
 		return s
 	}
@@ -178,7 +178,7 @@ func TestHistoryIsInTheOrderOfTime(t *testing.T) {
 	}
 	p := h.of("")
 	if want := []int64{941_000, 942_000}; !slices.Equal(p.Times, want) || !slices.Equal(p.Allowed, []float32{5, 6}) ||
-		len(p.Refused) != 2 {
+		len(p.Denied) != 2 {
 		t.Errorf("the history is %+v, want the times %v", p, want)
 	}
 }
@@ -187,7 +187,7 @@ func TestQuantilesOfAsks(t *testing.T) {
 	f, now := newFeed(), time.Unix(1e9, 0)
 	asks := func(node string, bounds []time.Duration, counts ...uint64) inspect.NodeStats {
 		s := nodeStats(node, "api", 0, 0)
-		s.Stats.Ask.Latency = inspect.Histogram{Bounds: bounds, Counts: counts}
+		s.Stats.Forward.Latency = inspect.Histogram{Bounds: bounds, Counts: counts}
 		return s
 	}
 	ms := []time.Duration{time.Millisecond, 10 * time.Millisecond}

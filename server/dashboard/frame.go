@@ -16,29 +16,29 @@ const maxLimits = 200
 
 // frame holds the page's data for one second. Rates are per second, and times are Unix milliseconds.
 type frame struct {
-	Time        int64    `json:"time"`
-	Scope       string   `json:"scope"`
-	First       bool     `json:"first"` // the first sample, which has no rates yet
-	Node        string   `json:"node"`
-	Version     string   `json:"version"`
-	Ready       bool     `json:"ready"`
-	Reason      string   `json:"reason,omitempty"`
-	K           int      `json:"k"`
-	Coordinator string   `json:"coordinator"` // empty: the node knows of none
-	LeaseMS     *int64   `json:"lease_ms"`    // time left; 0: no lease; null: the node runs alone
-	Partitions  int      `json:"partitions"`
-	Members     []member `json:"members"`
-	Missing     []string `json:"missing"` // cluster: members that did not answer
-	Unknown     []string `json:"unknown"` // cluster: members whose version is too old
+	Time       int64    `json:"time"`
+	Scope      string   `json:"scope"`
+	First      bool     `json:"first"` // the first sample, which has no rates yet
+	Node       string   `json:"node"`
+	Version    string   `json:"version"`
+	Ready      bool     `json:"ready"`
+	Reason     string   `json:"reason,omitempty"`
+	K          int      `json:"k"`
+	Leader     string   `json:"leader"`   // empty: the node knows of none
+	LeaseMS    *int64   `json:"lease_ms"` // time left; 0: no lease; null: the node runs alone
+	Partitions int      `json:"partitions"`
+	Members    []member `json:"members"`
+	Missing    []string `json:"missing"` // cluster: members that did not answer
+	Unknown    []string `json:"unknown"` // cluster: members whose version is too old
 
-	Now         rateBody `json:"now"`
-	Ask         askBody  `json:"ask"`
-	Fallback    float64  `json:"fallback"` // decisions that a fallback made
-	Keys        int      `json:"keys"`
-	Overflows   uint64   `json:"overflows"`
-	Limits      []limit  `json:"limits"`
-	LimitsTotal int      `json:"limits_total"` // including those that do not match
-	Matching    int      `json:"limits_matching"`
+	Now         rateBody    `json:"now"`
+	Forward     forwardBody `json:"forward"`
+	Fallback    float64     `json:"fallback"` // decisions that a fallback made
+	Keys        int         `json:"keys"`
+	Overflows   uint64      `json:"overflows"`
+	Limits      []limit     `json:"limits"`
+	LimitsTotal int         `json:"limits_total"` // including those that do not match
+	Matching    int         `json:"limits_matching"`
 
 	Redis *redisBody `json:"redis"` // null: no member has a Redis port
 
@@ -47,10 +47,10 @@ type frame struct {
 
 type rateBody struct {
 	Allowed float64 `json:"allowed"`
-	Refused float64 `json:"refused"`
+	Denied  float64 `json:"denied"`
 }
 
-func (r rate) body() rateBody { return rateBody{roundRate(r.allowed), roundRate(r.refused)} }
+func (r rate) body() rateBody { return rateBody{roundRate(r.allowed), roundRate(r.denied)} }
 
 type redisBody struct {
 	Connections uint64  `json:"connections"`
@@ -58,31 +58,31 @@ type redisBody struct {
 	Errors      float64 `json:"errors"`
 }
 
-type askBody struct {
+type forwardBody struct {
 	TimedOut float64  `json:"timed_out"`
 	P50MS    *float64 `json:"p50_ms"` // null: nothing was asked lately
 	P99MS    *float64 `json:"p99_ms"`
 }
 
 type member struct {
-	Name       string    `json:"name"`
-	State      string    `json:"state"` // alive, failed or left
-	Self       bool      `json:"self"`
-	Silent     bool      `json:"silent"`
-	Addr       string    `json:"addr"`
-	HTTP       string    `json:"http"`
-	Version    string    `json:"version"`
-	Zone       string    `json:"zone,omitempty"`
-	Partitions int       `json:"partitions"`
-	InTable    bool      `json:"in_table"`
-	Voter      bool      `json:"voter"`
-	Leaving    bool      `json:"leaving"`
-	Leased     bool      `json:"leased"`
-	HeardMS    int64     `json:"heard_ms"`
-	Since      int64     `json:"since,omitempty"`
-	Answered   string    `json:"answered"` // yes, no, unknown; node: empty
-	Rates      *rateBody `json:"rates"`    // null: not known
-	K          int       `json:"k"`        // 0: not known
+	Name           string    `json:"name"`
+	State          string    `json:"state"` // alive, failed or left
+	Self           bool      `json:"self"`
+	Unresponsive   bool      `json:"unresponsive"`
+	Addr           string    `json:"addr"`
+	HTTP           string    `json:"http"`
+	Version        string    `json:"version"`
+	Zone           string    `json:"zone,omitempty"`
+	Partitions     int       `json:"partitions"`
+	InView         bool      `json:"in_view"`
+	Voter          bool      `json:"voter"`
+	Leaving        bool      `json:"leaving"`
+	Leased         bool      `json:"leased"`
+	SinceContactMS int64     `json:"since_contact_ms"`
+	Since          int64     `json:"since,omitempty"`
+	Answered       string    `json:"answered"` // yes, no, unknown; node: empty
+	Rates          *rateBody `json:"rates"`    // null: not known
+	K              int       `json:"k"`        // 0: not known
 }
 
 type limit struct {
@@ -100,7 +100,7 @@ type limit struct {
 	Dry        float64  `json:"dry"`
 	Waited     float64  `json:"waited"`  // the part of Smooth that waited for another node, 0 to 1
 	Allowed    uint64   `json:"allowed"` // since the start
-	Refused    uint64   `json:"refused"`
+	Denied     uint64   `json:"denied"`
 	Keys       int      `json:"keys"`
 	Permits    int      `json:"permits"`
 	Sources    []source `json:"sources"`
@@ -151,7 +151,7 @@ func (h *Handler) frame(f *feed, v view, who answers) (fr frame, ok bool) {
 	in := h.node.Inspect().Info()
 	fr = frame{
 		Scope: v.scope, Node: in.Node, Ready: in.Ready, Reason: in.Reason, K: in.K, Partitions: in.Partitions,
-		Coordinator: in.Coordinator, LeaseMS: millisOrNil(in.Lease),
+		Leader: in.Leader, LeaseMS: millisOrNil(in.Lease),
 		Missing: append([]string{}, who.missing...), Unknown: append([]string{}, who.unknown...),
 		Members: []member{}, Limits: []limit{}, Events: []event{},
 	}
@@ -171,7 +171,7 @@ func (h *Handler) frame(f *feed, v view, who answers) (fr frame, ok bool) {
 	s := &f.state
 	fr.Now = s.now.body()
 	fr.Fallback = roundRate(f.byFallback())
-	fr.Ask = askBody{TimedOut: roundRate(s.timedOut), P50MS: f.quantileMS(0.5), P99MS: f.quantileMS(0.99)}
+	fr.Forward = forwardBody{TimedOut: roundRate(s.timedOut), P50MS: f.quantileMS(0.5), P99MS: f.quantileMS(0.99)}
 	fr.Keys = s.keys
 	fr.Overflows = s.overflow
 	if slices.ContainsFunc(in.Members, func(m inspect.MemberInfo) bool { return m.Redis != "" }) {
@@ -191,9 +191,9 @@ func (f *feed) quantileMS(q float64) *float64 {
 }
 
 func (h *Handler) member(f *feed, m *inspect.MemberInfo, v view, who *answers) member {
-	x := member{Name: m.Name, State: m.State, Self: m.Self, Silent: m.Silent, Addr: m.Addr, HTTP: m.HTTP,
+	x := member{Name: m.Name, State: m.State, Self: m.Self, Unresponsive: m.Unresponsive, Addr: m.Addr, HTTP: m.HTTP,
 		Version: m.Version, Zone: m.Zone, Partitions: m.Partitions,
-		InTable: m.InTable, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased, HeardMS: millis(m.Heard)}
+		InView: m.InView, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased, SinceContactMS: millis(m.SinceContact)}
 	if !m.Since.IsZero() {
 		x.Since = m.Since.UnixMilli()
 	}
@@ -242,7 +242,7 @@ func (h *Handler) addLimits(fr *frame, f *feed, v view) {
 
 func (h *Handler) limit(name string, u *traffic) limit {
 	l := limit{Name: name, Mode: u.mode.String(), Now: u.now.body(), Smooth: u.smooth.body(), Dry: roundRate(u.dry),
-		Allowed: u.allowed, Refused: u.refused, Keys: u.keys, Permits: u.permits, Sources: []source{},
+		Allowed: u.allowed, Denied: u.denied, Keys: u.keys, Permits: u.permits, Sources: []source{},
 		Waited: u.partWaited()}
 	if x, err := h.node.Preview(name); err == nil {
 		d := x.Limit()

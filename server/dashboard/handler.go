@@ -139,10 +139,10 @@ func uncached(serve http.HandlerFunc) http.HandlerFunc {
 }
 
 func notFound(w http.ResponseWriter) {
-	refuse(w, "unknown-path", http.StatusNotFound, "There is no such part of the dashboard; the page is at /.")
+	writeProblem(w, "unknown-path", http.StatusNotFound, "There is no such part of the dashboard; the page is at /.")
 }
 
-func refuse(w http.ResponseWriter, slug string, status int, detail string) {
+func writeProblem(w http.ResponseWriter, slug string, status int, detail string) {
 	w.Header().Set("Content-Type", problems.ContentType)
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(status)

@@ -175,7 +175,7 @@ func TestStreamOfANode(t *testing.T) {
 		defer end()
 		var p past
 		r.next("history", &p)
-		if len(p.Times) != 4 || p.Allowed[1] != 10 || p.Refused[1] != 5 {
+		if len(p.Times) != 4 || p.Allowed[1] != 10 || p.Denied[1] != 5 {
 			t.Errorf("the history is %+v", p)
 		}
 		var f frame
@@ -184,7 +184,7 @@ func TestStreamOfANode(t *testing.T) {
 			f.First || len(f.Members) != 1 || f.Members[0].Rates == nil {
 			t.Errorf("%+v", f)
 		}
-		if len(f.Limits) != 1 || f.Limits[0].Name != "api" || f.Limits[0].Allowed != 10 || f.Limits[0].Refused != 5 ||
+		if len(f.Limits) != 1 || f.Limits[0].Name != "api" || f.Limits[0].Allowed != 10 || f.Limits[0].Denied != 5 ||
 			f.Limits[0].Rate != "10/h" || f.LimitsTotal != 3 || f.Matching != 1 {
 			t.Errorf("%d of %d limits: %+v", f.Matching, f.LimitsTotal, f.Limits)
 		}

@@ -11,13 +11,13 @@ const (
 
 // series is the rate of admissions and refusals, per second, in a ring.
 type series struct {
-	allowed, refused [samples]float32
-	used             int // the last sample with traffic
+	allowed, denied [samples]float32
+	used            int // the last sample with traffic
 }
 
 func (s *series) set(at int, r rate) {
 	s.allowed[at] = float32(r.allowed)
-	s.refused[at] = float32(r.refused)
+	s.denied[at] = float32(r.denied)
 }
 
 // history keeps the rates of the last samples. It is not safe for concurrent use.
@@ -32,7 +32,7 @@ type history struct {
 func newHistory() *history { return &history{limits: map[string]*series{}} }
 
 // rate holds decisions per second.
-type rate struct{ allowed, refused float64 }
+type rate struct{ allowed, denied float64 }
 
 // add takes one sample. Limits that are not in it were not used.
 func (h *history) add(now time.Time, total rate, limits map[string]rate) {
@@ -71,12 +71,12 @@ type past struct {
 	Limit    string    `json:"limit"` // "": all
 	Times    []int64   `json:"times"` // Unix, ms; each is later than the one before
 	Allowed  []float32 `json:"allowed"`
-	Refused  []float32 `json:"refused"`
+	Denied   []float32 `json:"denied"`
 	Recorded bool      `json:"recorded"` // false: there are more limits in use than are recorded
 }
 
 func (h *history) of(limit string) past {
-	p := past{Limit: limit, Times: []int64{}, Allowed: []float32{}, Refused: []float32{}, Recorded: true}
+	p := past{Limit: limit, Times: []int64{}, Allowed: []float32{}, Denied: []float32{}, Recorded: true}
 	s := &h.total
 	if limit != "" {
 		s = h.limits[limit]
@@ -90,11 +90,11 @@ func (h *history) of(limit string) past {
 		if n := len(p.Times); n > 0 && at <= p.Times[n-1] { // The clock was set back, so drop the older samples.
 			p.Times = p.Times[:0]
 			p.Allowed = p.Allowed[:0]
-			p.Refused = p.Refused[:0]
+			p.Denied = p.Denied[:0]
 		}
 		p.Times = append(p.Times, at)
 		p.Allowed = append(p.Allowed, s.allowed[i%samples])
-		p.Refused = append(p.Refused, s.refused[i%samples])
+		p.Denied = append(p.Denied, s.denied[i%samples])
 	}
 	return p
 }

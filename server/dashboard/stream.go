@@ -26,7 +26,7 @@ const (
 func (h *Handler) stream(w http.ResponseWriter, r *http.Request) {
 	v, wrong := readView(r, "scope", "find", "limit")
 	if wrong != "" {
-		refuse(w, "bad-query", http.StatusBadRequest, wrong)
+		writeProblem(w, "bad-query", http.StatusBadRequest, wrong)
 		return
 	}
 	select {
@@ -34,7 +34,7 @@ func (h *Handler) stream(w http.ResponseWriter, r *http.Request) {
 		defer func() { <-h.slots }()
 	default:
 		w.Header().Set("Retry-After", "10")
-		refuse(w, "too-many-streams", http.StatusServiceUnavailable, "There are "+strconv.Itoa(maxStreams)+
+		writeProblem(w, "too-many-streams", http.StatusServiceUnavailable, "There are "+strconv.Itoa(maxStreams)+
 			" dashboards open at this node; close some, or use another node.")
 		return
 	}
@@ -116,7 +116,7 @@ func write(out *http.ResponseController, w http.ResponseWriter, b []byte) error 
 func (h *Handler) history(w http.ResponseWriter, r *http.Request) {
 	v, wrong := readView(r, "scope", "limit")
 	if wrong != "" {
-		refuse(w, "bad-query", http.StatusBadRequest, wrong)
+		writeProblem(w, "bad-query", http.StatusBadRequest, wrong)
 		return
 	}
 	f, done := h.sampler.watch(v.scope)

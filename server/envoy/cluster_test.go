@@ -59,7 +59,7 @@ func TestAFloodOfRefusalsHardlyAsksTheOwner(t *testing.T) {
 				c, s := startShop(t, envoy.Config{AllOrNone: allOrNone})
 				user := "user=" + ownedBy(t, c.Node(2), userLimit)
 				wantAnswer(t, s, user+"+10", "OK 0 of 10/MINUTE 60s")
-				before := c.Node(1).Inspect().Stats().Ask.Sent
+				before := c.Node(1).Inspect().Stats().Forward.Sent
 				const calls = 3000
 				for range calls {
 					if got := answerTo(t, s, user+hits); !strings.HasPrefix(got, "OVER_LIMIT") {
@@ -67,7 +67,7 @@ func TestAFloodOfRefusalsHardlyAsksTheOwner(t *testing.T) {
 					}
 					time.Sleep(time.Millisecond)
 				}
-				if asks := c.Node(1).Inspect().Stats().Ask.Sent - before; asks > calls/50 {
+				if asks := c.Node(1).Inspect().Stats().Forward.Sent - before; asks > calls/50 {
 					t.Errorf("hits %s, all or none %t: %d calls made %d asks", hits, allOrNone, calls, asks)
 				}
 				wantAnswer(t, s, user+"+0", "OVER_LIMIT 0 of 10/MINUTE 57s")

@@ -197,6 +197,6 @@ func (c *conn) clusterInfo([][]byte) {
 	c.out.Verbatim(pairs{
 		"cluster_state", state, "cluster_slots_assigned", ring.Slots, "cluster_slots_ok", ring.Slots,
 		"cluster_slots_pfail", 0, "cluster_slots_fail", 0, "cluster_known_nodes", len(all), "cluster_size", len(all),
-		"cluster_current_epoch", info.Table, "cluster_my_epoch", info.Table,
+		"cluster_current_epoch", info.Epoch, "cluster_my_epoch", info.Epoch,
 	}.lines())
 }

@@ -144,7 +144,7 @@ func (x *tab) click(selector string) { x.Helper(); x.run(chromedp.Click(chromedp
 
 func (x *tab) focus(selector string) { x.Helper(); x.run(chromedp.Focus(chromedp.CSS(selector))) }
 
-// choose presses the button of a limit. The rows move with their refusals, so a click at a position could miss.
+// choose presses the button of a limit. The rows move with their denials, so a click at a position could miss.
 func (x *tab) choose(limit string) {
 	x.Helper()
 	js[bool](x, "(document.querySelector("+quoted("#limits-rows [title="+quoted(limit)+"]")+").click(), true)")
@@ -260,7 +260,7 @@ func TestEmpty(t *testing.T) {
 	x.says("#events", "n1 started")
 	x.says("#traffic .overlay", "No decisions")
 	x.fits()
-	x.until(`!document.querySelector("#refusals-empty").hidden`)
+	x.until(`!document.querySelector("#denials-empty").hidden`)
 	x.clean()
 }
 
@@ -296,7 +296,7 @@ func TestUnderLoad(t *testing.T) {
 
 	phone := open(t, s, 360, "dark")
 	phone.says("#limits-rows .who", "api")
-	phone.says("#refusals .name", "acme")
+	phone.says("#denials .name", "acme")
 	phone.fits()
 	phone.picture("phone-dark")
 	phone.clean()
@@ -317,12 +317,12 @@ func (x *tab) keyboard() {
 		}
 		seen[at] = true
 	}
-	for _, want := range []string{"scope", "theme", "events", "find", "sort", "pick", "tab-refused", "keys-panel"} {
+	for _, want := range []string{"scope", "theme", "events", "find", "sort", "pick", "tab-denied", "keys-panel"} {
 		if !seen[want] {
 			x.Errorf("the keyboard never came to %q, only to %v", want, seen)
 		}
 	}
-	x.focus("#tab-refused")
+	x.focus("#tab-denied")
 	x.run(chromedp.KeyEvent(kb.ArrowRight))
 	x.until(`document.activeElement.id === "tab-used" &&
 			document.activeElement.getAttribute("aria-selected") === "true"`)
@@ -346,7 +346,7 @@ func TestOneNodeDead(t *testing.T) {
 	x.says("#notices", "did not answer: n3")
 	x.says("#members .chip", "failed")
 	x.says("#members .role", "takes no part")
-	x.says("#members .role", "coordinator")
+	x.says("#members .role", "leader")
 	x.until(`[...document.querySelectorAll("#members .lease")].every(e => !e.textContent)`)
 	x.says("#tiles", "2 of 3")
 	x.says("#events", "n3 does not answer any more")
@@ -376,7 +376,7 @@ func TestTenNodesWithLongNamesAndMarkup(t *testing.T) {
 	x.says("#limits-rows .who", limit)
 	x.choose(limit)
 	x.says("#keys .name", evil)
-	x.says("#refusals .name", evil)
+	x.says("#denials .name", evil)
 	x.says("#events .kind", "<b>odd</b>")
 	if js[bool](x, `Boolean(window.hurt) || document.querySelector("main img, main script, main b.odd") !== null`) {
 		t.Error("markup in a name became a part of the page")

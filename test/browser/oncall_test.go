@@ -20,7 +20,7 @@ const (
 
 var bob = jatah.Key("acme", "bob")
 
-// onCallSite has three nodes whose limit api has refused bob. The limit refills too slowly to matter in a test.
+// onCallSite has three nodes whose limit api has denied bob. The limit refills too slowly to matter in a test.
 func onCallSite(t *testing.T) *site {
 	s := newSite(t, nil, "n1", "n2", "n3")
 	s.define(
@@ -162,7 +162,7 @@ func (h hand) explain() {
 	h.fill("#key-query", "bob")
 	h.activate("#key-search button")
 	h.focused("#explain-h")
-	h.says(".explanation h3", "acme / bob in apirefused now")
+	h.says(".explanation h3", "acme / bob in apidenied now")
 	h.says(".explanation li", "5/d")
 	h.until(`location.search === "?key=bob"`)
 	if h.mouse {
@@ -236,7 +236,7 @@ func TestRaiseToAPlanAndToMorePermits(t *testing.T) {
 	s := onCallSite(t)
 	x := open(t, s, 1280, "dark")
 	x.says("#plans", "pro20/d")
-	x.click("#refusals a")
+	x.click("#denials a")
 	x.click(".explanation .raise")
 	x.focused("#change-plan")
 	x.press(kb.ArrowDown)

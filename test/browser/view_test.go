@@ -9,7 +9,7 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// refusingSite has a busy limit that refuses nobody, a dry run, and a limit that has refused mallory at another node.
+// refusingSite has a busy limit that denies nobody, a dry run, and a limit that has denied mallory at another node.
 func refusingSite(t *testing.T) *site {
 	s := newSite(t, nil, "n1", "n2")
 	s.define(
@@ -28,16 +28,16 @@ func refusingSite(t *testing.T) *site {
 	return s
 }
 
-func TestTheFirstScreenShowsWhoIsRefusedInTheCluster(t *testing.T) {
+func TestTheFirstScreenShowsWhoIsDeniedInTheCluster(t *testing.T) {
 	x := open(t, refusingSite(t), 1280, "light")
 	x.says(".tile.allowed", "whole cluster")
-	x.says("#refusals tr:first-child", "mallorylogin")
+	x.says("#denials tr:first-child", "mallorylogin")
 	x.says("#limits-rows tr:first-child", "login")
-	x.until(`document.querySelectorAll("#refusals tr").length === 1`) // The dry run refuses nobody.
-	x.until(`document.querySelector("#refusals").getBoundingClientRect().bottom < innerHeight`)
-	x.click("#refusals .pick")
+	x.until(`document.querySelectorAll("#denials tr").length === 1`) // The dry run denies nobody.
+	x.until(`document.querySelector("#denials").getBoundingClientRect().bottom < innerHeight`)
+	x.click("#denials .pick")
 	x.says("#keys", "mallory")
-	x.says("#keys-count", "Refusals")
+	x.says("#keys-count", "Denials")
 	x.clean()
 }
 
@@ -81,7 +81,7 @@ func TestTheViewIsInTheAddress(t *testing.T) {
 
 	js[bool](x, "(history.go(-4), true)")
 	x.says(".tile.allowed", "whole cluster")
-	x.says(`[aria-selected="true"]`, "Refused most")
+	x.says(`[aria-selected="true"]`, "Denied most")
 	x.until(`document.querySelectorAll("#limits-rows tr").length === 3`)
 
 	x.run(chromedp.Navigate(s.url + "?scope=x&sort=x&keys=x&limit=gone&find=" + strings.Repeat("x", 200)))

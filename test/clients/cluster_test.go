@@ -100,11 +100,11 @@ func (c *cluster) waitForAll(t *testing.T) {
 		c.ready[i].Store(true)
 		eventually(t, "the cluster has settled", func() bool {
 			var view struct {
-				K, Handing int
-				Lease      int `json:"lease_ms"`
+				K, Handoffs int
+				Lease       int `json:"lease_ms"`
 			}
 			check(t, json.Unmarshal(c.get(t, i, "/v1/cluster"), &view))
-			return view.K == nodes && view.Lease > 0 && view.Handing == 0
+			return view.K == nodes && view.Lease > 0 && view.Handoffs == 0
 		})
 	}
 }

@@ -215,7 +215,7 @@ func TestLooksShowTheAmountsAndChangeNothing(t *testing.T) {
 				t.Fatalf("explain: %+v, %v", all, err)
 			}
 			e := all.Explanations[0]
-			if e.Source != inspect.FromRequest || e.Amounts != "5/month, burst 9" || e.Plan != "pro" || e.Remaining != 3 {
+			if e.Source != inspect.FromRequest || e.Quota != "5/month, burst 9" || e.Plan != "pro" || e.Remaining != 3 {
 				t.Errorf("explain: %+v", e)
 			}
 		}

@@ -18,7 +18,7 @@ func TestQuestionsThatFailAreCountedByReason(t *testing.T) {
 		c := testnode.StartCluster(t, 2, jatah.Config{AskTimeout: 50 * time.Millisecond,
 			Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerHour(1000), Mode: jatah.Strict}}})
 		nodes := c.Nodes()
-		if nodes[0].Inspect().Info().Coordinator == "n1" { // the coordinator would take the keys of the silent one
+		if nodes[0].Inspect().Info().Leader == "n1" { // the coordinator would take the keys of the silent one
 			slices.Reverse(nodes)
 		}
 		l, _ := nodes[0].Lookup("api")
@@ -30,10 +30,10 @@ func TestQuestionsThatFailAreCountedByReason(t *testing.T) {
 		}
 		expect := func(when string, timedOut, silent, canceled uint64) {
 			t.Helper()
-			a := nodes[0].Inspect().Stats().Ask
-			if a.TimedOut != timedOut || a.Silent != silent || a.Canceled != canceled {
+			a := nodes[0].Inspect().Stats().Forward
+			if a.TimedOut != timedOut || a.Unresponsive != silent || a.Canceled != canceled {
 				t.Errorf("%s: %d timed out, %d of silent owners, %d canceled; want %d, %d, %d",
-					when, a.TimedOut, a.Silent, a.Canceled, timedOut, silent, canceled)
+					when, a.TimedOut, a.Unresponsive, a.Canceled, timedOut, silent, canceled)
 			}
 		}
 		if d := l.Take(t.Context(), key, 1); d.Source != jatah.SourceOwner {
@@ -47,7 +47,7 @@ func TestQuestionsThatFailAreCountedByReason(t *testing.T) {
 		l.Take(ctx, key, 1)
 		expect("when the context has ended", 0, 0, 1)
 		time.Sleep(100 * time.Millisecond) // the previous ask goes on without its caller
-		asked := nodes[0].Inspect().Stats().Ask.TimedOut
+		asked := nodes[0].Inspect().Stats().Forward.TimedOut
 		time.Sleep(time.Second)
 		for range 3 {
 			l.Take(t.Context(), key, 1)

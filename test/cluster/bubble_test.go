@@ -362,7 +362,7 @@ func (b *bubble) find(key string) *host {
 // coordinator is the host whose node gives the leases, as the first host that is up knows.
 func (b *bubble) coordinator() *host {
 	b.t.Helper()
-	name := b.up()[0].node().Inspect().Info().Coordinator
+	name := b.up()[0].node().Inspect().Info().Leader
 	i := slices.IndexFunc(b.hosts, func(h *host) bool { return h.name == name })
 	if i < 0 {
 		b.t.Fatalf("seed %d: the coordinator is %q", b.seed, name)

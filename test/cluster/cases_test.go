@@ -127,7 +127,7 @@ func TestSilentOwnerIsReplacedByShares(t *testing.T) {
 						if got := h.takes(key, 200); got != want[i] {
 							t.Errorf("%s admits %d, want %d", h.name, got, want[i])
 						}
-						counted := h.node().Inspect().Stats().Undecided
+						counted := h.node().Inspect().Stats().Unavailable
 						for _, c := range h.node().Inspect().Stats().Limits[0].Decisions {
 							if c.Source != jatah.SourceLocal && c.Source != jatah.SourceOwner {
 								counted += c.Count
@@ -169,14 +169,14 @@ func TestNodeAloneKeepsNothingToReport(t *testing.T) {
 		for range 20 {
 			time.Sleep(time.Second)
 			s := b.hosts[0].node().Inspect().Stats()
-			if s.BusyKeys > 1 || s.Ask.InFlight > 0 || s.Ask.TimedOut > 0 || s.Overflows > 0 || s.Debt > 0 {
+			if s.HotKeys > 1 || s.Forward.InFlight > 0 || s.Forward.TimedOut > 0 || s.Overflows > 0 || s.Debt > 0 {
 				t.Errorf("%+v", s)
 			}
 		}
 		b.offer(0)
 		time.Sleep(9 * time.Second) // idle credit goes back after 8 s
-		if s := b.hosts[0].node().Inspect().Stats(); s.BusyKeys != 0 {
-			t.Errorf("%d keys have something to report", s.BusyKeys)
+		if s := b.hosts[0].node().Inspect().Stats(); s.HotKeys != 0 {
+			t.Errorf("%d keys have something to report", s.HotKeys)
 		}
 		if n := b.admitted("key-0"); n < 20*1000*98/100 || b.excess() > tolerance {
 			t.Errorf("%d admitted in 20 s, excess %v", n, b.excess())

@@ -180,8 +180,8 @@ func TestQuietClusterHoldsNothing(t *testing.T) {
 		b.offer(0)
 		time.Sleep(15 * time.Second)
 		for _, h := range b.hosts {
-			if s := h.node().Inspect().Stats(); s.BusyKeys != 0 || s.OwnedKeys != 0 {
-				t.Errorf("%s: %d keys are busy, and %d keys are not full", h.name, s.BusyKeys, s.OwnedKeys)
+			if s := h.node().Inspect().Stats(); s.HotKeys != 0 || s.OwnedKeys != 0 {
+				t.Errorf("%s: %d keys are busy, and %d keys are not full", h.name, s.HotKeys, s.OwnedKeys)
 			}
 		}
 	})

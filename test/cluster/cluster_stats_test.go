@@ -96,7 +96,7 @@ func TestClusterStatsOfACluster(t *testing.T) {
 			}
 			var yes, no, asks uint64
 			for _, n := range c.Nodes {
-				asks += n.Stats.Ask.Latency.Count
+				asks += n.Stats.Forward.Latency.Count
 				for _, d := range n.Stats.Limits[0].Decisions {
 					if d.Allowed {
 						yes += d.Count

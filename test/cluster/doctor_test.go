@@ -165,7 +165,7 @@ func TestDoctorNamesTheWayThatIsClosed(t *testing.T) {
 					// A closed way to or from the coordinator also costs a lease; see the next test.
 					d.Findings = slices.DeleteFunc(d.Findings, func(f inspect.Finding) bool {
 						return c.want[0] == "packets" &&
-							slices.Contains([]string{"coordinator", "lease", "table"}, f.Check)
+							slices.Contains([]string{"leader", "lease", "membership"}, f.Check)
 					})
 					if len(d.Missing) > 0 { // the member that this node cannot ask
 						d.Findings = slices.DeleteFunc(d.Findings, func(f inspect.Finding) bool {
@@ -188,7 +188,7 @@ func TestDoctorNamesWhoGetsNoLease(t *testing.T) {
 	inBubble(t, 2, doctorLimit, 1, func(b *bubble) {
 		sieves := b.sieves()
 		b.start(3)
-		coordinator := b.hosts[0].node().Inspect().Info().Coordinator
+		coordinator := b.hosts[0].node().Inspect().Info().Leader
 		others := slices.DeleteFunc(slices.Clone(b.hosts), func(h *host) bool { return h.name == coordinator })
 		deaf := others[0]
 		drop := func(to string, packet []byte) bool { return to == deaf.addr || isForARelay(packet) }
@@ -197,7 +197,7 @@ func TestDoctorNamesWhoGetsNoLease(t *testing.T) {
 		b.found(others[1].doctor(),
 			[2]string{"lease", deaf.name + " ... no lease ... " + coordinator},
 			[2]string{"packets", "at " + deaf.name},
-			[2]string{"table", deaf.name + " ... not in"})
+			[2]string{"membership", deaf.name + " ... not in"})
 	})
 }
 

@@ -38,13 +38,13 @@ func TestAnIdleClusterIsQuiet(t *testing.T) {
 			rate := (after[i] - before[i]) / seconds
 			all += rate
 			info := node.Inspect().Info()
-			if info.Coordinator == info.Node {
+			if info.Leader == info.Node {
 				coordinator = rate
 			} else {
 				busiest = max(busiest, rate)
 			}
 			for _, m := range info.Members {
-				if m.Silent || !m.Leased {
+				if m.Unresponsive || !m.Leased {
 					t.Errorf("%s takes an idle member for ill: %+v", info.Node, m)
 				}
 			}

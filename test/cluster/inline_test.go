@@ -136,7 +136,7 @@ func TestDefinitionsAreBoundedAndIdleOnesMakeRoom(t *testing.T) {
 		if again, _ := node.Resolve("2/24h"); again != kept || kept.Take(t.Context(), "k", 1).OK {
 			t.Error("a Limiter that was kept has lost its place or its keys")
 		}
-		if top, err := node.Inspect().Top(t.Context(), "2/d", 1); err != nil || len(top.Limits[0].Refused) != 1 {
+		if top, err := node.Inspect().Top(t.Context(), "2/d", 1); err != nil || len(top.Limits[0].Denied) != 1 {
 			t.Errorf("top keys: %+v, %v", top, err)
 		}
 		if len(node.Limits()) != 0 {

@@ -144,7 +144,7 @@ func (f linkFault) cut(b *bubble, from, to *host) {
 	}
 }
 
-func epochAt(h *host) uint64 { return h.node().Inspect().Info().Table }
+func epochAt(h *host) uint64 { return h.node().Inspect().Info().Epoch }
 
 // linkKeys is enough keys for some to have their owner and their backup at the ends of the link.
 const linkKeys = 100

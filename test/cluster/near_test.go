@@ -51,8 +51,8 @@ func TestNearIsWhatDecisionsSaid(t *testing.T) {
 					}
 				}
 				for _, l := range node.Inspect().Stats().Limits {
-					if l.Near != want[l.Name] {
-						t.Errorf("%s: %d decisions count as near the limit, want %d", l.Name, l.Near, want[l.Name])
+					if l.NearLimit != want[l.Name] {
+						t.Errorf("%s: %d decisions count as near the limit, want %d", l.Name, l.NearLimit, want[l.Name])
 					}
 				}
 			})
@@ -82,8 +82,8 @@ func TestNearIsNeverMoreThanAdmitted(t *testing.T) {
 				admitted += n.Count
 			}
 		}
-		if l.Near > admitted {
-			t.Errorf("%d near the limit, and %d admitted", l.Near, admitted)
+		if l.NearLimit > admitted {
+			t.Errorf("%d near the limit, and %d admitted", l.NearLimit, admitted)
 		}
 	}
 	stop()

@@ -140,7 +140,7 @@ type spell struct {
 func sharers(i inspect.Info) float64 {
 	k := 0.0
 	for _, m := range i.Members {
-		if m.InTable || m.Self {
+		if m.InView || m.Self {
 			k++
 		}
 	}

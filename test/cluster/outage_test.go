@@ -50,7 +50,7 @@ func TestOutageIsReportedByKeyAndInFull(t *testing.T) {
 			if want := int64(len(theirs) * each); passed != want || len(theirs) != keys {
 				b.t.Errorf("%d of %d requests for %d keys passed", passed, want, len(theirs))
 			}
-			if s := node.node().Inspect().Stats(); s.TrackedKeys > keys || s.BusyKeys > keys || s.OwnedKeys > keys ||
+			if s := node.node().Inspect().Stats(); s.TrackedKeys > keys || s.HotKeys > keys || s.OwnedKeys > keys ||
 				s.Overflows+s.Evictions > 0 {
 				b.t.Errorf("%d keys: %+v", keys, s)
 			}

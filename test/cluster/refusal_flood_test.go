@@ -34,7 +34,7 @@ func TestAFloodOfRefusalsHardlyAsksTheOwner(t *testing.T) {
 					flooded = b.hosts[1]
 				}
 				allowed, denied := flood(b.t, flooded.life.Load().lim, flooders, seconds*time.Second)
-				asks := int64(flooded.node().Inspect().Stats().Ask.Sent)
+				asks := int64(flooded.node().Inspect().Stats().Forward.Sent)
 				b.t.Logf("%d allowed, %d denied, %d asks", allowed, denied, asks)
 
 				// Each admission and each expired denial may cause an ask. All clients ask until the first denial

@@ -59,7 +59,7 @@ func playStalls(t *testing.T, size int, coordinator bool, stalls []time.Duration
 	for round, stall := range stalls {
 		time.Sleep(pageGap)
 		nodes := c.Nodes()
-		leader := nodes[0].Inspect().Info().Coordinator
+		leader := nodes[0].Inspect().Info().Leader
 		i := slices.IndexFunc(nodes, func(n *jatah.Node) bool { return (n.Name() == leader) == coordinator })
 		slow := nodes[i].Name()
 		others := slices.Delete(nodes, i, i+1)

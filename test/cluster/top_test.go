@@ -44,21 +44,21 @@ func TestTopAlone(t *testing.T) {
 		t.Fatalf("%+v", top)
 	}
 	l := top.Limits[0]
-	if l.Limit != "api" || l.Sample != 1 || l.Span < time.Second || len(l.Used) != 2 || len(l.Refused) != 1 {
+	if l.Limit != "api" || l.Sample != 1 || l.Span < time.Second || len(l.Used) != 2 || len(l.Denied) != 1 {
 		t.Fatalf("%+v", l)
 	}
-	for i, want := range []inspect.TopKey{{Key: "c", Used: 28, Refused: 1}, {Key: jatah.Key("a", "b"), Used: 3}} {
-		if x := l.Used[i]; x.Key != want.Key || x.Used != want.Used || x.Refused != want.Refused || x.UsedError != 0 ||
+	for i, want := range []inspect.TopKey{{Key: "c", Used: 28, Denied: 1}, {Key: jatah.Key("a", "b"), Used: 3}} {
+		if x := l.Used[i]; x.Key != want.Key || x.Used != want.Used || x.Denied != want.Denied || x.UsedError != 0 ||
 			x.UsedRate != float64(x.Used)/l.Span.Seconds() {
 			t.Errorf("place %d: %+v, want %+v", i, x, want)
 		}
 	}
-	if l.Refused[0] != l.Used[0] {
-		t.Errorf("%+v", l.Refused[0])
+	if l.Denied[0] != l.Used[0] {
+		t.Errorf("%+v", l.Denied[0])
 	}
 	all := topOf(t, n, "", 1)
 	if len(all.Limits) != 3 || all.Limits[0].Limit != "api" || len(all.Limits[0].Used) != 1 ||
-		len(all.Limits[1].Used) != 0 || all.Limits[2].Refused[0].Key != "x" {
+		len(all.Limits[1].Used) != 0 || all.Limits[2].Denied[0].Key != "x" {
 		t.Errorf("%+v", all)
 	}
 	for _, keys := range []int{-1, 0, inspect.MaxTop + 1} {
@@ -123,13 +123,13 @@ func TestTopOfACluster(t *testing.T) {
 				b.t.Fatalf("%v answered, %v are missing", top.Answered, top.Missing)
 			}
 			l := top.Limits[0]
-			if len(l.Used) != 30 || len(l.Refused) == 0 || l.Used[0].Used != most(used) ||
-				l.Refused[0].Refused != most(refused) {
+			if len(l.Used) != 30 || len(l.Denied) == 0 || l.Used[0].Used != most(used) ||
+				l.Denied[0].Denied != most(refused) {
 				b.t.Errorf("%d and %d keys, the first with %d of %d and %d of %d",
-					len(l.Used), len(l.Refused), l.Used[0].Used, most(used), l.Refused[0].Refused, most(refused))
+					len(l.Used), len(l.Denied), l.Used[0].Used, most(used), l.Denied[0].Denied, most(refused))
 			}
 			for i, x := range l.Used {
-				if x.Used != used[x.Key] || x.Refused != refused[x.Key] || x.UsedError != 0 || x.RefusedError != 0 ||
+				if x.Used != used[x.Key] || x.Denied != refused[x.Key] || x.UsedError != 0 || x.DeniedError != 0 ||
 					i > 0 && x.Used > l.Used[i-1].Used {
 					b.t.Errorf("%s: %+v; %d were used, %d refused", h.name, x, used[x.Key], refused[x.Key])
 				}

@@ -187,9 +187,9 @@ func (r *rig) waitAlive(m *member, n int) {
 func (r *rig) coordinator() (i int) {
 	r.t.Helper()
 	wait(r.t, "a coordinator", func() bool {
-		var view struct{ Coordinator string }
+		var view struct{ Leader string }
 		err := r.nodes[0].server().read("/v1/cluster", &view)
-		i = slices.IndexFunc(r.nodes, func(m *member) bool { return m.name == view.Coordinator })
+		i = slices.IndexFunc(r.nodes, func(m *member) bool { return m.name == view.Leader })
 		return err == nil && i >= 0
 	})
 	return i

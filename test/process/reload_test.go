@@ -32,7 +32,7 @@ func (s *server) get(path string) string {
 
 const (
 	appliedSeries = `jatah_config_reloads_total{result="applied"}`
-	refusedSeries = `jatah_config_reloads_total{result="refused"}`
+	refusedSeries = `jatah_config_reloads_total{result="rejected"}`
 	successSeries = `jatah_config_last_reload_successful`
 	whenSeries    = `jatah_config_last_reload_success_timestamp_seconds`
 )

@@ -88,41 +88,41 @@ type Peek struct {
 
 // Cluster is the answer of GET /v1/cluster.
 type Cluster struct {
-	Node        string   `json:"node"`
-	Ready       bool     `json:"ready"`
-	Reason      string   `json:"reason,omitempty"` // why it is not ready
-	K           int      `json:"k"`                // members in the table
-	Coordinator string   `json:"coordinator"`      // empty: the node knows of none
-	Table       uint64   `json:"table"`            // version of the member table; 0: none
-	LeaseMS     *int64   `json:"lease_ms"`         // left of the node's lease; 0: none; nil: it runs alone
-	Partitions  int      `json:"partitions"`
-	SettleMS    int64    `json:"settle_ms"`
-	GraceMS     *int64   `json:"grace_ms"`
-	Handing     int      `json:"handing"` // partitions that the node is handing over
-	Members     []Member `json:"members"`
+	Node             string   `json:"node"`
+	Ready            bool     `json:"ready"`
+	Reason           string   `json:"reason,omitempty"` // why it is not ready
+	K                int      `json:"k"`                // members in the membership view
+	Leader           string   `json:"leader"`           // empty: the node knows of none
+	Epoch            uint64   `json:"epoch"`            // of the membership view; 0: none
+	LeaseMS          *int64   `json:"lease_ms"`         // left of the node's lease; 0: none; nil: it runs alone
+	Partitions       int      `json:"partitions"`
+	HandoffTimeoutMS int64    `json:"handoff_timeout_ms"`
+	GraceMS          *int64   `json:"grace_ms"`
+	Handoffs         int      `json:"handoffs"` // partitions that the node is handing off
+	Members          []Member `json:"members"`
 }
 
 // Member is one node of a Cluster.
 type Member struct {
-	Name        string    `json:"name"`
-	Addr        string    `json:"addr"`
-	HTTP        string    `json:"http"`
-	Redis       string    `json:"redis,omitempty"`
-	Version     string    `json:"version"`
-	Zone        string    `json:"zone,omitempty"`
-	State       string    `json:"state"`
-	Incarnation string    `json:"incarnation"`
-	Self        bool      `json:"self"`
-	Since       time.Time `json:"since,omitzero"` // when it failed or left, in whole seconds and UTC
-	Partitions  int       `json:"partitions"`     // that it owns
-	InTable     bool      `json:"in_table"`
-	Voter       bool      `json:"voter"`
-	Leaving     bool      `json:"leaving"`
-	Leased      bool      `json:"leased"`
-	Silent      bool      `json:"silent"`
-	HeardMS     int64     `json:"heard_ms"`           // since it last answered
-	Protocol    int       `json:"protocol,omitempty"` // the newest that it and the answering node speak
-	Secrets     []string  `json:"secrets,omitempty"`  // fingerprints of those it accepts, the one it uses first
+	Name           string    `json:"name"`
+	Addr           string    `json:"addr"`
+	HTTP           string    `json:"http"`
+	Redis          string    `json:"redis,omitempty"`
+	Version        string    `json:"version"`
+	Zone           string    `json:"zone,omitempty"`
+	State          string    `json:"state"`
+	Incarnation    string    `json:"incarnation"`
+	Self           bool      `json:"self"`
+	Since          time.Time `json:"since,omitzero"` // when it failed or left, in whole seconds and UTC
+	Partitions     int       `json:"partitions"`     // that it owns
+	InView         bool      `json:"in_view"`
+	Voter          bool      `json:"voter"`
+	Leaving        bool      `json:"leaving"`
+	Leased         bool      `json:"leased"`
+	Unresponsive   bool      `json:"unresponsive"`
+	SinceContactMS int64     `json:"since_contact_ms"`   // since it last answered
+	Protocol       int       `json:"protocol,omitempty"` // the newest that it and the answering node speak
+	Secrets        []string  `json:"secrets,omitempty"`  // fingerprints of those it accepts, the one it uses first
 }
 
 // Top is the answer of GET /v1/top.
@@ -134,22 +134,22 @@ type Top struct {
 
 // TopLimit lists the busiest keys of one limit.
 type TopLimit struct {
-	Limit   string   `json:"limit"`
-	SpanMS  int64    `json:"span_ms"` // the time that the counts cover
-	Sample  int64    `json:"sample"`  // 1: everything was counted; n: one in n, n times
-	Used    []TopKey `json:"used"`
-	Refused []TopKey `json:"refused"`
+	Limit  string   `json:"limit"`
+	SpanMS int64    `json:"span_ms"` // the time that the counts cover
+	Sample int64    `json:"sample"`  // 1: everything was counted; n: one in n, n times
+	Used   []TopKey `json:"used"`
+	Denied []TopKey `json:"denied"`
 }
 
 // TopKey holds the counts of one key. A true count may be higher by at most its error.
 type TopKey struct {
-	Key          any     `json:"key"`
-	Used         int64   `json:"used"`
-	UsedRate     float64 `json:"used_per_second"`
-	UsedError    int64   `json:"used_error"`
-	Refused      int64   `json:"refused"`
-	RefusedRate  float64 `json:"refused_per_second"`
-	RefusedError int64   `json:"refused_error"`
+	Key         any     `json:"key"`
+	Used        int64   `json:"used"`
+	UsedRate    float64 `json:"used_per_second"`
+	UsedError   int64   `json:"used_error"`
+	Denied      int64   `json:"denied"`
+	DeniedRate  float64 `json:"denied_per_second"`
+	DeniedError int64   `json:"denied_error"`
 }
 
 // Diagnosis is the answer of GET /v1/doctor.

@@ -7,14 +7,14 @@ import (
 
 // Keys is the answer of GET /v1/keys.
 type Keys struct {
-	Limit   string   `json:"limit"`
-	Keys    []KeyUse `json:"keys"`
-	Next    string   `json:"next"`    // the cursor of the next page; "": this is the last
-	Missing []string `json:"missing"` // mode split: members whose shares are not in it
+	Limit   string     `json:"limit"`
+	Keys    []KeyUsage `json:"keys"`
+	Next    string     `json:"next"`    // the cursor of the next page; "": this is the last
+	Missing []string   `json:"missing"` // mode split: members whose shares are not in it
 }
 
-// KeyUse is one key that is not full.
-type KeyUse struct {
+// KeyUsage is one key that is not full.
+type KeyUsage struct {
 	Key          any    `json:"key"`
 	KeyQuery     string `json:"key_query,omitempty"` // only if the key is not UTF-8, which JSON cannot carry
 	Plan         string `json:"plan,omitempty"`      // "": the amounts of the limit or of an override
@@ -28,7 +28,7 @@ type KeyUse struct {
 func KeyQuery(parts []string) string { return url.Values{"key": parts}.Encode() }
 
 // Parts returns the exact parts of a key that was read from JSON.
-func (k *KeyUse) Parts() (parts []string) {
+func (k *KeyUsage) Parts() (parts []string) {
 	if exact, err := url.ParseQuery(k.KeyQuery); err == nil && exact.Has("key") {
 		return exact["key"]
 	}

@@ -4,13 +4,13 @@
 const choices = {
 	scope: ["cluster", "node"],
 	limit: null,
-	keys: ["refused", "used"],
+	keys: ["denied", "used"],
 	find: null,
 	in: null, // the limit in which a key is explained
-	sort: ["refused", "allowed", "part", "waited", "keys", "name"].flatMap((column) => ["-" + column, column]),
+	sort: ["denied", "allowed", "part", "waited", "keys", "name"].flatMap((column) => ["-" + column, column]),
 };
 
-// The node refuses longer names in a query.
+// The node rejects longer names in a query.
 const maxBytes = 128;
 
 // readView returns the view of the address. A value that makes no sense becomes the default.

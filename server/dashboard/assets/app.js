@@ -1,9 +1,9 @@
 // The page follows one stream of frames. It asks separately for keys, and for the history of the limit on show.
 import { put, count, rate } from "/dashboard/format.js";
-import { Stream, get, getLimit, setToken, hasToken, Refused } from "/dashboard/stream.js";
+import { Stream, get, getLimit, setToken, hasToken, ApiError } from "/dashboard/stream.js";
 import { Chart } from "/dashboard/chart.js";
 import { tiles, members, Events, notices } from "/dashboard/views.js";
-import { Limits, definition, plans, sources, keys, refusals } from "/dashboard/limits.js";
+import { Limits, definition, plans, sources, keys, denials } from "/dashboard/limits.js";
 import { readView, addressOf } from "/dashboard/address.js";
 import { Explanation } from "/dashboard/explain.js";
 import { KeySearch } from "/dashboard/search.js";
@@ -12,7 +12,7 @@ import { ChangeForm } from "/dashboard/change.js";
 
 const $ = (id) => document.getElementById(id);
 
-// view is what the user chose. page.limit is the limit on show: the chosen one, or else the one that refuses most.
+// view is what the user chose. page.limit is the limit on show: the chosen one, or else the one that denies most.
 let view = {};
 const page = { limit: "", frame: null, top: null, quiet: 0, dryRuns: new Set() };
 
@@ -138,27 +138,27 @@ function show(f) {
 	tiles(f);
 	members(f);
 	events.add(f.events);
-	if (!f.first) traffic.add(f.time, f.now.allowed, f.now.refused);
+	if (!f.first) traffic.add(f.time, f.now.allowed, f.now.denied);
 	for (const l of f.limits) {
 		if (l.dry_run) page.dryRuns.add(l.name);
 		else page.dryRuns.delete(l.name);
 	}
-	askRefusals();
+	askDenials();
 	const l = showLimits(f);
 	if (f.events.length) {
 		// An event may tell of a new override or a new definition.
 		overrides.load();
 		askPlans();
 	}
-	if (l && detail.ready && !f.first) detail.add(f.time, l.now.allowed, l.now.refused);
+	if (l && detail.ready && !f.first) detail.add(f.time, l.now.allowed, l.now.denied);
 }
 
-const byRefusals = (a, b) => b.smooth.refused - a.smooth.refused || b.refused - a.refused || b.allowed - a.allowed;
+const byDenials = (a, b) => b.smooth.denied - a.smooth.denied || b.denied - a.denied || b.allowed - a.allowed;
 
 // showLimits draws the list of limits and one limit in detail. It returns that limit, if there is one.
 function showLimits(f) {
 	let l = f.limits.find((x) => x.name === (view.limit || page.limit));
-	if (!l && !view.limit) l = [...f.limits].sort(byRefusals)[0];
+	if (!l && !view.limit) l = [...f.limits].sort(byDenials)[0];
 	if (!l && view.limit !== page.pinned) return open(); // A frame has only the busiest limits, so ask by name.
 	const name = l ? l.name : "";
 	if (name !== page.limit) select(name);
@@ -168,8 +168,8 @@ function showLimits(f) {
 	put($("no-limit"), `There is no limit “${view.limit}”. Choose one from the list.`);
 	if (!l) return;
 	const parts = [definition(l)];
-	if (l.dry_run) parts.push(`dry run: nothing is refused, ${rate(l.dry)}/s would be`);
-	parts.push(`${count(l.allowed)} allowed and ${count(l.refused)} refused since the start`);
+	if (l.dry_run) parts.push(`dry run: nothing is denied, ${rate(l.dry)}/s would be`);
+	parts.push(`${count(l.allowed)} allowed and ${count(l.denied)} denied since the start`);
 	put($("detail-h"), name);
 	put($("definition"), parts.join(" · "));
 	sources(l);
@@ -230,7 +230,7 @@ async function top() {
 		keys(page.top, view.keys);
 		put($("keys-note"), coverage(t));
 	} catch (err) {
-		if (err instanceof Refused && page.limit === name) put($("keys-note"), "Keys cannot be shown: " + err.message);
+		if (err instanceof ApiError && page.limit === name) put($("keys-note"), "Keys cannot be shown: " + err.message);
 	}
 }
 setInterval(top, 3000);
@@ -243,18 +243,18 @@ function coverage(t) {
 	return t.missing.length ? `${text}, without ${t.missing.join(", ")}` : text;
 }
 
-// askRefusals fills "Who is refused". The answer covers all limits, so the pause grows with their number.
-let refusalsDue = 0;
-async function askRefusals() {
-	if (document.hidden || performance.now() < refusalsDue) return;
-	refusalsDue = performance.now() + 2500 + 10 * page.frame.limits_total;
+// askDenials fills "Who is denied". The answer covers all limits, so the pause grows with their number.
+let denialsDue = 0;
+async function askDenials() {
+	if (document.hidden || performance.now() < denialsDue) return;
+	denialsDue = performance.now() + 2500 + 10 * page.frame.limits_total;
 	try {
 		const t = await get("/v1/top?n=6");
 		const enforced = t.limits.filter((l) => !page.dryRuns.has(l.limit));
-		refusals(enforced, go);
-		put($("refusals-note"), coverage(t));
+		denials(enforced, go);
+		put($("denials-note"), coverage(t));
 	} catch (err) {
-		put($("refusals-note"), "cannot be updated: " + err.message);
+		put($("denials-note"), "cannot be updated: " + err.message);
 	}
 }
 
@@ -298,7 +298,7 @@ $("other-token").addEventListener("click", () => {
 	link("token", "");
 });
 
-const tabs = ["refused", "used"];
+const tabs = ["denied", "used"];
 for (const name of tabs) {
 	const tab = $("tab-" + name);
 	tab.addEventListener("click", () => go({ keys: name }));

@@ -1,6 +1,6 @@
 // The form that blocks, raises or resets a key, or removes an override. No update of the page touches it.
-import { put, focusIsLost, keyText, amounts, moment, visible } from "/dashboard/format.js";
-import { getLimit, send, query, reason, Refused } from "/dashboard/stream.js";
+import { put, focusIsLost, keyText, quota, moment, visible } from "/dashboard/format.js";
+import { getLimit, send, query, reason, ApiError } from "/dashboard/stream.js";
 import { hasOwnOverride } from "/dashboard/explain.js";
 import { subject, effect } from "/dashboard/overrides.js";
 
@@ -55,7 +55,7 @@ function showError(err) {
 		input(name).focus();
 		return;
 	}
-	const doubt = err instanceof Refused ? "" : " The change may have been made.";
+	const doubt = err instanceof ApiError ? "" : " The change may have been made.";
 	put($("change-error"), reason(err) + doubt);
 }
 
@@ -88,7 +88,7 @@ export class ChangeForm {
 			verb: "Block",
 			done: "Blocked",
 			what: `${keyText(e.key)} in ${e.limit}`,
-			about: "All nodes refuse every request of this key." + replaces(e),
+			about: "All nodes deny every request of this key." + replaces(e),
 			fields: ["for", "note"],
 			span: "1h",
 			run: () => send("PUT", "/v1/overrides", { limit: e.limit, key: e.key, block: true, ...entered() }),
@@ -99,8 +99,8 @@ export class ChangeForm {
 		const limit = await getLimit(e.limit).catch(() => ({})); // Without the definition, the form has no plans.
 		if ($("change").open) return; // The user has begun something else meanwhile.
 		const plans = Object.entries(limit.plans || {});
-		const choices = plans.map(([name, plan]) => new Option(`${name}: ${amounts(plan)}`, name));
-		input("plan").replaceChildren(new Option("No plan: enter the amounts", ""), ...choices);
+		const choices = plans.map(([name, plan]) => new Option(`${name}: ${quota(plan)}`, name));
+		input("plan").replaceChildren(new Option("No plan: enter the quota", ""), ...choices);
 		const names = [e.algorithm === "concurrency" ? "max" : "rate", "for", "note"];
 		if (limit.burst && !limit.max) names.push("burst");
 		if (plans.length) names.push("plan");
@@ -108,7 +108,7 @@ export class ChangeForm {
 			verb: "Raise",
 			done: "Raised",
 			what: `${keyText(e.key)} in ${e.limit}`,
-			about: (e.blocked ? "The key is blocked now." : `The key gets ${e.amounts} now.`) + replaces(e),
+			about: (e.blocked ? "The key is blocked now." : `The key gets ${e.quota} now.`) + replaces(e),
 			fields: names,
 			span: "24h",
 			run: () => send("PUT", "/v1/overrides", { limit: e.limit, key: e.key, ...entered() }),

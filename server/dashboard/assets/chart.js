@@ -1,4 +1,4 @@
-// A chart of what was allowed and refused in the last five minutes.
+// A chart of what was allowed and denied in the last five minutes.
 import { el, put, rate, count, time } from "/dashboard/format.js";
 
 const span = 300; // seconds that are kept
@@ -17,13 +17,13 @@ export class Chart {
 		legend.replaceChildren();
 		this.at = el("span", "at");
 		this.allowed = el("b", "", "0");
-		this.refused = el("b", "", "0");
+		this.denied = el("b", "", "0");
 		const item = (kind, name, value) => {
 			const e = el("span", "key " + kind);
 			e.append(el("i"), el("span", "", name), value);
 			return e;
 		};
-		legend.append(this.at, item("allowed", "allowed", this.allowed), item("refused", "refused", this.refused));
+		legend.append(this.at, item("allowed", "allowed", this.allowed), item("denied", "denied", this.denied));
 		this.none = el("p", "overlay");
 		this.none.hidden = true;
 		new ResizeObserver(() => this.resize()).observe(box);
@@ -37,11 +37,11 @@ export class Chart {
 
 	// fill takes a history: times in ms.
 	fill(past) {
-		this.data = [past.times.map((t) => t / 1000), past.allowed, past.refused];
+		this.data = [past.times.map((t) => t / 1000), past.allowed, past.denied];
 		this.draw();
 	}
 
-	add(ms, allowed, refused) {
+	add(ms, allowed, denied) {
 		const [t, a, r] = this.data;
 		const now = ms / 1000;
 		// A second may come twice, or the node's clock may have been set back.
@@ -58,7 +58,7 @@ export class Chart {
 		}
 		t.push(now);
 		a.push(allowed);
-		r.push(refused);
+		r.push(denied);
 		while (t.length && t[0] < now - span - 5) {
 			t.shift();
 			a.shift();
@@ -128,8 +128,8 @@ export class Chart {
 						points: { show: false },
 					},
 					{
-						label: "refused",
-						stroke: colour("--refused"),
+						label: "denied",
+						stroke: colour("--denied"),
 						width: 1.75,
 						dash: [5, 3],
 						points: { show: false },
@@ -171,7 +171,7 @@ export class Chart {
 				: last;
 		put(this.at, i >= 0 && i !== last ? time(t[i] * 1000) : "");
 		put(this.allowed, i >= 0 ? rate(a[i] || 0) : "0");
-		put(this.refused, i >= 0 ? rate(r[i] || 0) : "0");
+		put(this.denied, i >= 0 ? rate(r[i] || 0) : "0");
 		const most = Math.max(0, ...a.map(Number), ...r.map(Number));
 		this.none.hidden = most > 0;
 		put(this.none, t.length ? "No decisions in this time" : "Waiting for the first second");
@@ -184,7 +184,7 @@ export class Chart {
 						rate(a[last] || 0) +
 						" allowed and " +
 						rate(r[last] || 0) +
-						" refused, at most " +
+						" denied, at most " +
 						rate(most),
 		);
 	}

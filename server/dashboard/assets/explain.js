@@ -23,8 +23,8 @@ export function hasOwnOverride(e) {
 function verdict(e) {
 	if (e.blocked) return ["blocked", "bad"];
 	if (e.dry_run) return ["dry run", "off"];
-	if (e.silent) return ["unknown", "off"];
-	return e.retry_after_ms === 0 ? ["allowed now", "ok"] : ["refused now", "warn"];
+	if (e.unresponsive) return ["unknown", "off"];
+	return e.retry_after_ms === 0 ? ["allowed now", "ok"] : ["denied now", "warn"];
 }
 
 // summary says in few words what was found. It has no times, so a screen reader does not repeat it at each update.

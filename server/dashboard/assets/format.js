@@ -90,8 +90,8 @@ export const partsOf = (key) => [key].flat();
 
 export const keyText = (key) => visible(partsOf(key).join(" / "));
 
-// amounts describes a plan, or the amounts of an override.
-export function amounts({ rate, rates, burst, max, billing_day: day }) {
+// quota describes a plan, or the quota of an override.
+export function quota({ rate, rates, burst, max, billing_day: day }) {
 	if (max) return `${count(max)} ${max === 1 ? "permit" : "permits"} at once`;
 	const parts = [...(rates || [rate]), burst && "burst " + count(burst), day && "billing day " + day];
 	return parts.filter(Boolean).join(", ");

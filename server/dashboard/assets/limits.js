@@ -1,5 +1,5 @@
 // The parts of the page that show limits and their keys.
-import { el, put, toggle, count, rate, percent, amounts, rows } from "/dashboard/format.js";
+import { el, put, toggle, count, rate, percent, quota, rows } from "/dashboard/format.js";
 import { keyLink } from "/dashboard/explain.js";
 import { cell } from "/dashboard/views.js";
 
@@ -9,7 +9,7 @@ const meanings = {
 	local: "in the node's own memory",
 	owner: "by asking the node that has the key",
 	share: "by fallback, and counted later",
-	deny: "refused by fallback",
+	deny: "denied by fallback",
 	allow: "let through by fallback",
 };
 
@@ -39,15 +39,15 @@ export function plans(byName = {}) {
 			row.append(el("dt", "", name), el("dd"));
 			return row;
 		},
-		(row, [, plan]) => put(row.lastChild, amounts(plan)),
+		(row, [, plan]) => put(row.lastChild, quota(plan)),
 	);
 }
 
 export function sources(l) {
-	const all = l.sources.map((s) => ({ ...s, sum: s.allowed + s.refused }));
+	const all = l.sources.map((s) => ({ ...s, sum: s.allowed + s.denied }));
 	const total = all.reduce((sum, s) => sum + s.sum, 0);
 	const busy = all.filter((s) => s.sum > 0);
-	const list = busy.length ? busy : [{ source: "local", allowed: 0, refused: 0, sum: 0 }];
+	const list = busy.length ? busy : [{ source: "local", allowed: 0, denied: 0, sum: 0 }];
 	rows(
 		$("sources"),
 		list,
@@ -67,7 +67,7 @@ export function sources(l) {
 		},
 		(li, s) => {
 			li.querySelector("i.a").style.width = (total ? (100 * s.allowed) / total : 0) + "%";
-			li.querySelector("i.r").style.width = (total ? (100 * s.refused) / total : 0) + "%";
+			li.querySelector("i.r").style.width = (total ? (100 * s.denied) / total : 0) + "%";
 			put(li.querySelector(".val"), total ? percent(s.sum / total) + " · " + rate(s.sum) + "/s" : "idle");
 		},
 	);
@@ -76,12 +76,12 @@ export function sources(l) {
 const columns = [
 	{ id: "name", name: "Limit", of: (l) => l.name },
 	{ id: "allowed", name: "Allowed/s", n: true, of: (l) => l.smooth.allowed },
-	{ id: "refused", name: "Refused/s", n: true, of: (l) => l.smooth.refused },
+	{ id: "denied", name: "Denied/s", n: true, of: (l) => l.smooth.denied },
 	{
 		id: "part",
-		name: "Refused",
+		name: "Denied",
 		n: true,
-		of: (l) => l.smooth.refused / Math.max(1e-9, l.smooth.allowed + l.smooth.refused),
+		of: (l) => l.smooth.denied / Math.max(1e-9, l.smooth.allowed + l.smooth.denied),
 	},
 	{ id: "waited", name: "Waited", hint: "Decisions that waited for another node", n: true, of: (l) => l.waited },
 	{ id: "keys", name: "Keys", n: true, of: (l) => l.keys },
@@ -174,17 +174,17 @@ export class Limits {
 				return tr;
 			},
 			(tr, l) => {
-				const all = l.smooth.allowed + l.smooth.refused;
+				const all = l.smooth.allowed + l.smooth.denied;
 				put(
 					tr.querySelector(".tag"),
-					l.dry_run ? "dry run" + (l.dry > 0 ? ", would refuse " + rate(l.dry) + "/s" : "") : "",
+					l.dry_run ? "dry run" + (l.dry > 0 ? ", would deny " + rate(l.dry) + "/s" : "") : "",
 				);
 				put(tr.querySelector(".sub"), definition(l, true));
 				put(tr.querySelector(".allowed"), rate(l.smooth.allowed));
-				put(tr.querySelector(".refused"), rate(l.smooth.refused));
-				put(tr.querySelector(".part .val"), all ? percent(l.smooth.refused / all) : "idle");
+				put(tr.querySelector(".denied"), rate(l.smooth.denied));
+				put(tr.querySelector(".part .val"), all ? percent(l.smooth.denied / all) : "idle");
 				tr.querySelector("i.a").style.width = (all ? (100 * l.smooth.allowed) / all : 0) + "%";
-				tr.querySelector("i.r").style.width = (all ? (100 * l.smooth.refused) / all : 0) + "%";
+				tr.querySelector("i.r").style.width = (all ? (100 * l.smooth.denied) / all : 0) + "%";
 				put(tr.querySelector(".waited"), all ? percent(l.waited) : "–");
 				put(tr.querySelector(".keys"), count(l.keys) + (l.permits ? " · " + count(l.permits) + " held" : ""));
 				toggle(tr, "chosen", l.name === this.chosen);
@@ -198,46 +198,46 @@ export class Limits {
 function keyCell(key, limit) {
 	const th = el("th", "who");
 	th.scope = "row";
-	const track = el("span", "track refused");
+	const track = el("span", "track denied");
 	track.setAttribute("aria-hidden", "true");
 	track.append(el("i"));
 	th.append(keyLink(key, limit), track);
 	return th;
 }
 
-// refusals draws the keys that were refused most, over all the given limits of /v1/top.
-export function refusals(limits, go) {
-	const all = limits.flatMap((l) => l.refused.map((k) => ({ ...k, limit: l.limit })));
-	const list = all.sort((a, b) => b.refused - a.refused).slice(0, 6);
-	$("refusals-empty").hidden = list.length > 0;
+// denials draws the keys that were denied most, over all the given limits of /v1/top.
+export function denials(limits, go) {
+	const all = limits.flatMap((l) => l.denied.map((k) => ({ ...k, limit: l.limit })));
+	const list = all.sort((a, b) => b.denied - a.denied).slice(0, 6);
+	$("denials-empty").hidden = list.length > 0;
 	rows(
-		$("refusals"),
+		$("denials"),
 		list,
 		(k) => JSON.stringify([k.limit, k.key]),
 		(k) => {
 			const button = el("button", "pick", k.limit);
 			button.type = "button";
-			button.addEventListener("click", () => go({ limit: k.limit, keys: "refused" }));
+			button.addEventListener("click", () => go({ limit: k.limit, keys: "denied" }));
 			const tr = el("tr");
 			tr.append(keyCell(k.key, k.limit), el("td"), el("td", "n"));
 			tr.cells[1].append(button);
 			return tr;
 		},
 		(tr, k) => {
-			tr.querySelector("i").style.width = (100 * k.refused) / list[0].refused + "%";
-			put(tr.cells[2], count(k.refused));
+			tr.querySelector("i").style.width = (100 * k.denied) / list[0].denied + "%";
+			put(tr.cells[2], count(k.denied));
 		},
 	);
 }
 
-// keys draws the keys of one limit of /v1/top. which is "refused" or "used".
+// keys draws the keys of one limit of /v1/top. which is "denied" or "used".
 export function keys(l, which) {
 	const list = l ? l[which] : [];
-	put($("keys-count"), which === "used" ? "Tokens" : "Refusals");
+	put($("keys-count"), which === "used" ? "Tokens" : "Denials");
 	$("keys-empty").hidden = list.length > 0;
 	put(
 		$("keys-empty"),
-		which === "used" ? "Nobody used this limit in the last minute." : "Nobody was refused in the last minute.",
+		which === "used" ? "Nobody used this limit in the last minute." : "Nobody was denied in the last minute.",
 	);
 	const most = Math.max(1, ...list.map((k) => k[which]));
 	rows(

@@ -1,5 +1,5 @@
 // The list of overrides. The page holds only one page of them.
-import { el, put, count, duration, moment, keyText, visible, amounts, options, rows } from "/dashboard/format.js";
+import { el, put, count, duration, moment, keyText, visible, quota, options, rows } from "/dashboard/format.js";
 import { get, query, reason } from "/dashboard/stream.js";
 import { cell } from "/dashboard/views.js";
 import { keyLink } from "/dashboard/explain.js";
@@ -17,7 +17,7 @@ export function subject(o) {
 // effect says what an override gives to its keys.
 export function effect(o) {
 	if (o.block) return "blocked";
-	return [o.plan && "plan " + o.plan, amounts(o)].filter(Boolean).join(", ");
+	return [o.plan && "plan " + o.plan, quota(o)].filter(Boolean).join(", ");
 }
 
 export class Overrides {

@@ -25,7 +25,7 @@ export function setToken(t) {
 	}
 }
 
-export class Refused extends Error {
+export class ApiError extends Error {
 	// field names the part of the request that is wrong, if the node says so.
 	constructor(status, detail, field) {
 		super(detail);
@@ -40,7 +40,7 @@ async function call(path, request) {
 	const r = await fetch(path, { ...request, headers, cache: "no-store", credentials: "same-origin" });
 	if (r.ok) return r;
 	const problem = await r.json().catch(() => ({})); // The error of a proxy is not JSON.
-	throw new Refused(r.status, problem.detail || r.status + " " + r.statusText, problem.field);
+	throw new ApiError(r.status, problem.detail || r.status + " " + r.statusText, problem.field);
 }
 
 export async function get(path, signal) {
@@ -59,7 +59,7 @@ export function query(parameters) {
 }
 
 // reason says why a request failed.
-export const reason = (err) => (err instanceof Refused ? err.message : "The node does not answer.");
+export const reason = (err) => (err instanceof ApiError ? err.message : "The node does not answer.");
 
 // getLimit returns the definition of a limit.
 export const getLimit = (name) => get("/v1/limits/" + encodeURIComponent(name));
@@ -119,11 +119,11 @@ export class Stream {
 				});
 			} catch (err) {
 				if (signal.aborted) return;
-				if (err instanceof Refused && (err.status === 401 || err.status === 403)) {
+				if (err instanceof ApiError && (err.status === 401 || err.status === 403)) {
 					this.state("token", err.message);
 					return;
 				}
-				if (err instanceof Refused) why = err.message;
+				if (err instanceof ApiError) why = err.message;
 				else why = "the node does not answer";
 			}
 			if (signal.aborted) return;

@@ -7,14 +7,14 @@ const alone = (f) => f.lease_ms === null;
 
 function role(f, m) {
 	if (alone(f)) return "decides alone";
-	if (!m.in_table) return m.state === "alive" ? "joining" : "takes no part";
+	if (!m.in_view) return m.state === "alive" ? "joining" : "takes no part";
 	if (m.leaving) return "leaving";
-	return m.name === f.coordinator ? "coordinator" : m.voter ? "voter" : "member";
+	return m.name === f.leader ? "leader" : m.voter ? "voter" : "member";
 }
 
 function nodesTile(f) {
 	const all = f.members.filter((m) => m.state !== "left");
-	const down = all.filter((m) => m.state !== "alive" || m.silent).length;
+	const down = all.filter((m) => m.state !== "alive" || m.unresponsive).length;
 	return {
 		name: "Nodes up",
 		value: `${all.length - down} of ${all.length}`,
@@ -36,14 +36,14 @@ function redisTile({ connections, commands, errors }) {
 
 // tiles draws the numbers at the top. A tile's warning replaces its second line.
 export function tiles(f) {
-	const requests = f.now.refused + f.now.allowed;
+	const requests = f.now.denied + f.now.allowed;
 	const list = [
 		{
-			name: "Refused",
-			kind: "refused",
-			value: rate(f.now.refused),
+			name: "Denied",
+			kind: "denied",
+			value: rate(f.now.denied),
 			unit: "/s",
-			more: requests ? `${percent(f.now.refused / requests)} of all requests` : "no requests",
+			more: requests ? `${percent(f.now.denied / requests)} of all requests` : "no requests",
 		},
 		{
 			name: "Allowed",
@@ -61,9 +61,9 @@ export function tiles(f) {
 		},
 		{
 			name: "Wait for another node",
-			value: millis(f.ask.p50_ms),
-			more: f.ask.p50_ms === null ? "no request had to wait" : `99\u202f% within ${millis(f.ask.p99_ms)}`,
-			warn: f.ask.timed_out > 0 && `${rate(f.ask.timed_out)}/s got no answer`,
+			value: millis(f.forward.p50_ms),
+			more: f.forward.p50_ms === null ? "no request had to wait" : `99\u202f% within ${millis(f.forward.p99_ms)}`,
+			warn: f.forward.timed_out > 0 && `${rate(f.forward.timed_out)}/s got no answer`,
 		},
 		{
 			name: "Decided by fallback",
@@ -97,7 +97,7 @@ export function tiles(f) {
 
 const states = {
 	alive: ["alive", "ok"],
-	silent: ["silent", "warn"],
+	unresponsive: ["unresponsive", "warn"],
 	failed: ["failed", "bad"],
 	left: ["left", "off"],
 };
@@ -110,7 +110,7 @@ export function cell(row, label, className) {
 }
 
 export function members(f) {
-	const state = (m) => (m.state === "alive" && m.silent ? "silent" : m.state);
+	const state = (m) => (m.state === "alive" && m.unresponsive ? "unresponsive" : m.state);
 	const present = f.members.filter((m) => m.state === "alive");
 	put(
 		$("members-note"),
@@ -137,7 +137,7 @@ export function members(f) {
 			cell(tr, "Role").append(el("span", "role"), el("span", "sub lease"));
 			for (const [label, name] of [
 				["Allowed/s", "allowed"],
-				["Refused/s", "refused"],
+				["Denied/s", "denied"],
 			])
 				cell(tr, label, "n " + name);
 			return tr;
@@ -155,7 +155,7 @@ export function members(f) {
 			else if (m.answered === "no") sub = "numbers missing";
 			else if (m.answered === "unknown") sub = "numbers unknown";
 			else if (m.k && m.k !== f.k) sub = `sees ${m.k} members`;
-			else if (m.state === "alive" && !m.self) sub = "heard " + millis(m.heard_ms) + " ago";
+			else if (m.state === "alive" && !m.self) sub = "heard " + millis(m.since_contact_ms) + " ago";
 			put(at("td .sub"), sub);
 			at("th .name").title = m.name;
 			const part = f.partitions ? m.partitions / f.partitions : 0;
@@ -163,15 +163,15 @@ export function members(f) {
 			put(at(".owns .val"), percent(part));
 			const gone = m.state !== "alive";
 			put(at(".role"), role(f, m));
-			put(at(".lease"), alone(f) || !m.in_table || m.leased ? "" : "cannot decide now");
+			put(at(".lease"), alone(f) || !m.in_view || m.leased ? "" : "cannot decide now");
 			put(at(".allowed"), m.rates ? rate(m.rates.allowed) : "–");
-			put(at(".refused"), m.rates ? rate(m.rates.refused) : "–");
+			put(at(".denied"), m.rates ? rate(m.rates.denied) : "–");
 			toggle(tr, "gone", gone);
 		},
 	);
 }
 
-const good = new Set(["ready", "joined", "answers", "healed", "started"]);
+const good = new Set(["ready", "joined", "responsive", "healed", "started"]);
 
 export class Events {
 	constructor() {
@@ -216,22 +216,22 @@ export function notices(f) {
 	const list = [];
 	const fallback = " Each limit's fallback decides for keys whose node does not answer.";
 	if (!f.ready) list.push(["wait", "This node is not ready: " + f.reason + "."]);
-	else if (!f.coordinator) list.push(["bad", "This node cannot reach a majority of the cluster." + fallback]);
+	else if (!f.leader) list.push(["bad", "This node cannot reach a majority of the cluster." + fallback]);
 	else if (f.lease_ms === 0)
-		list.push(["bad", "This node cannot reach the coordinator " + f.coordinator + "." + fallback]);
-	const silent = f.members.filter((m) => m.state === "alive" && m.silent && !m.self).map((m) => m.name);
+		list.push(["bad", "This node cannot reach the leader " + f.leader + "." + fallback]);
+	const unresponsive = f.members.filter((m) => m.state === "alive" && m.unresponsive && !m.self).map((m) => m.name);
 	const failed = f.members.filter((m) => m.state === "failed").map((m) => m.name);
-	if (silent.length + failed.length > 1)
+	if (unresponsive.length + failed.length > 1)
 		list.push([
 			"bad",
-			silent.length +
+			unresponsive.length +
 				failed.length +
 				" members are out of reach: " +
-				short([...failed, ...silent]) +
+				short([...failed, ...unresponsive]) +
 				". The network may be cut.",
 		]);
 	else if (failed.length) list.push(failure(f.members.find((m) => m.name === failed[0])));
-	else if (silent.length) list.push(["warn", silent[0] + " does not answer this node."]);
+	else if (unresponsive.length) list.push(["warn", unresponsive[0] + " does not answer this node."]);
 	if (f.missing.length)
 		list.push(["warn", "Not in these numbers, because they did not answer: " + short(f.missing) + "."]);
 	if (f.unknown.length)
@@ -246,9 +246,9 @@ export function notices(f) {
 }
 
 function failure(m) {
-	const keys = m.in_table ? "No other node has taken over its keys yet." : "The others have taken over its keys.";
+	const keys = m.in_view ? "No other node has taken over its keys yet." : "The others have taken over its keys.";
 	const advice = "If it is gone for good, run “jatah forget " + m.name + "”.";
-	return [m.in_table ? "bad" : "warn", m.name + " has failed. " + keys + " " + advice];
+	return [m.in_view ? "bad" : "warn", m.name + " has failed. " + keys + " " + advice];
 }
 
 function short(names) {
