@@ -31,7 +31,7 @@ const node = ". inspect cluster/fanout internal/errtext internal/node/errs inter
 const public = ". inspect"
 
 // middlewareHelpers are the packages that the middleware may use beside the public API.
-const middlewareHelpers = "middleware/clientip internal/web/... internal/spelling"
+const middlewareHelpers = "middleware/clientip internal/web/... internal/normalize"
 
 // testNode starts nodes for tests.
 const testNode = "internal/testkit/testnode"
@@ -44,14 +44,14 @@ var layers = []struct{ pkg, may string }{
 	{"ring", ""},
 	{"internal/budget", "internal/invariant"},
 	{"internal/connections", ""},
-	{"internal/costs", "internal/spelling"},
+	{"internal/costs", "internal/normalize"},
 	{"internal/decode", "bucket internal/errtext internal/words"},
 	{"internal/errtext", ""},
 	{"internal/invariant", ""},
 	{"internal/keytable", "internal/budget internal/words"},
 	{"internal/lazymap", ""},
 	{"internal/roundtrip", ""},
-	{"internal/spelling", ""},
+	{"internal/normalize", ""},
 	{"internal/topk", ""},
 	{"internal/wire", ""},
 	{"internal/words", ""},

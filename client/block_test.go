@@ -49,7 +49,7 @@ func TestWaitEndsSoonAfterABlockIsRemoved(t *testing.T) {
 func TestAPauseEndsSoonAfterABlockIsRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e, err := middleware.New(blockedForAMinute(t), middleware.Config{Rules: []middleware.Rule{
-			{Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Text("k")}}}}}})
+			{Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.Constant("k")}}}}}})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -69,6 +69,6 @@ edge:                         # for a proxy that asks about each request: docs/s
     - name: export
       for: authenticated
       path: /export/*
-      use: [{limit: export, key: account}, {limit: api, key: account}] # charges both or none
-    - {name: known, for: authenticated, use: [{limit: api, key: account}]}
-    - {name: visitors, use: [{limit: address, key: address}]}
+      limits: [{limit: export, key: account}, {limit: api, key: account}] # charges both or none
+    - {name: known, for: authenticated, limits: [{limit: api, key: account}]}
+    - {name: visitors, limits: [{limit: address, key: address}]}

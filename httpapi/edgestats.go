@@ -9,8 +9,8 @@ import (
 )
 
 // edges returns the rules of forward auth and those of the program's middleware.
-func (h *Handler) edges() []*middleware.Edge {
-	all := []*middleware.Edge{h.edge.Load()}
+func (h *Handler) edges() []*middleware.RuleSet {
+	all := []*middleware.RuleSet{h.edge.Load()}
 	if h.cfg.Edges != nil {
 		for _, e := range h.cfg.Edges() {
 			if !slices.Contains(all, e) {
@@ -18,7 +18,7 @@ func (h *Handler) edges() []*middleware.Edge {
 			}
 		}
 	}
-	return slices.DeleteFunc(all, func(e *middleware.Edge) bool { return e == nil })
+	return slices.DeleteFunc(all, func(e *middleware.RuleSet) bool { return e == nil })
 }
 
 type edgeBody struct {
@@ -34,7 +34,7 @@ type ruleBody struct {
 	Undecided   uint64 `json:"undecided"`
 	BadRequests uint64 `json:"bad_requests"`
 	Soft        uint64 `json:"soft"`
-	Paused      uint64 `json:"paused"`
+	Banned      uint64 `json:"banned"`
 	Dropped     uint64 `json:"dropped"`
 }
 
@@ -60,15 +60,15 @@ func (h *Handler) edgeStats(w http.ResponseWriter, r *http.Request) {
 	for _, e := range h.edges() {
 		for _, s := range e.Stats() {
 			b.Rules = append(b.Rules, ruleBody{
-				Rule: s.Rule, Admitted: s.Admitted, Refused: s.Refused, WouldRefuse: s.WouldRefuse,
-				Undecided:   s.Undecided,
-				BadRequests: s.BadRequests, Soft: s.Soft, Paused: s.Paused, Dropped: s.Dropped,
+				Rule: s.Rule, Admitted: s.Admitted, Refused: s.Denied, WouldRefuse: s.WouldDeny,
+				Undecided:   s.Unavailable,
+				BadRequests: s.BadRequests, Soft: s.Soft, Banned: s.Banned, Dropped: s.Dropped,
 			})
 		}
 		for _, c := range e.Candidates() {
 			one := candidateBody{
-				Rule: c.Rule, Limit: c.Limit, Candidate: c.Candidate, Requests: c.Requests, Refused: c.Refused,
-				Live: c.RefusedLive, Missed: c.Missed,
+				Rule: c.Rule, Limit: c.Limit, Candidate: c.Candidate, Requests: c.Requests, Refused: c.Denied,
+				Live: c.DeniedLive, Missed: c.Missed,
 			}
 			refused, live := c.Percent()
 			one.RefusedPercent = hundredths(refused)

@@ -36,7 +36,7 @@ func forwardAuthPrefix(r *http.Request) string {
 //
 // SetEdge is safe to call while requests are served. The usage of limits belongs to the node and stays. Set
 // middleware.Config.Before to keep pauses and counters too.
-func (h *Handler) SetEdge(e *middleware.Edge) error {
+func (h *Handler) SetEdge(e *middleware.RuleSet) error {
 	if e != nil {
 		if err := e.CheckForwardAuth(); err != nil {
 			return err
@@ -47,7 +47,7 @@ func (h *Handler) SetEdge(e *middleware.Edge) error {
 }
 
 // Edge returns the current rules of forward auth, or nil.
-func (h *Handler) Edge() *middleware.Edge { return h.edge.Load() }
+func (h *Handler) Edge() *middleware.RuleSet { return h.edge.Load() }
 
 // Proxies describe the client's request in these headers. Caddy and Traefik use X-Forwarded-*. nginx setups often use
 // X-Original-*.
@@ -91,11 +91,11 @@ func (h *Handler) forwardAuth(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusOK)
 		return
 	}
-	if v.Undecided() {
-		v.Refuse(w, r) // 503, whatever deny_status says
+	if v.Unavailable() {
+		v.Deny(w, r) // 503, whatever deny_status says
 		return
 	}
-	v.Refuse(&statusRewriter{ResponseWriter: w, status: asked.deny, envoy: asked.envoy}, r)
+	v.Deny(&statusRewriter{ResponseWriter: w, status: asked.deny, envoy: asked.envoy}, r)
 }
 
 // untrusted answers an untrusted peer with an error that the operator will notice. Treating the peer as the client
@@ -123,7 +123,7 @@ type question struct {
 }
 
 // readQuestion reads the client's request from the headers, or from the request line if the proxy is Envoy.
-func readQuestion(e *middleware.Edge, r *http.Request) (q question, p *problem) {
+func readQuestion(e *middleware.RuleSet, r *http.Request) (q question, p *problem) {
 	prefix := forwardAuthPrefix(r)
 	rest := r.URL.Path[len(prefix):]
 	pathIsAppended := rest != "" && !hasAny(r, methodHeaders) && !hasAny(r, targetHeaders)
@@ -247,7 +247,7 @@ func askedDeny(r *http.Request) (int, *problem) {
 }
 
 // askedRules parses the rule names in the path. nil means all rules. Unlike the query, this path comes from the proxy.
-func askedRules(e *middleware.Edge, given string) ([]string, *problem) {
+func askedRules(e *middleware.RuleSet, given string) ([]string, *problem) {
 	if given == "" {
 		return nil, nil
 	}

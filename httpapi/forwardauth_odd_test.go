@@ -12,7 +12,7 @@ import (
 // nginx can be set to fail open on any status but 2xx, 401 and 403. A client must not be able to provoke such a status.
 func TestNoClientMakesItsQuestionUndecided(t *testing.T) {
 	costly := middleware.Rule{Name: "costly", When: []middleware.Condition{middleware.Path("/search/*")},
-		Uses: []middleware.Use{{Limit: "address", Key: []middleware.Part{middleware.Address()},
+		Limits: []middleware.RuleLimit{{Limit: "address", Key: []middleware.KeyPart{middleware.ByIP},
 			Cost: middleware.Query("rows").Per(500, middleware.Bounds{})}}}
 	a := gateAPI(t, Config{}, health, costly)
 	for _, target := range []string{
@@ -37,7 +37,7 @@ var shopLogin = middleware.Rule{
 		middleware.Path("/login"),
 		middleware.HeaderIs("Host", "shop.example"),
 	},
-	Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Address()}, Cost: middleware.Fixed(3)}},
+	Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByIP}, Cost: middleware.Fixed(3)}},
 }
 
 func TestAPathAndAURLAreComparedByMeaning(t *testing.T) {

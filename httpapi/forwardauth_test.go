@@ -38,7 +38,7 @@ func gateAPI(t *testing.T, cfg Config, rules ...middleware.Rule) *api {
 	return a
 }
 
-func (a *api) newEdge(rules ...middleware.Rule) *middleware.Edge {
+func (a *api) newEdge(rules ...middleware.Rule) *middleware.RuleSet {
 	a.t.Helper()
 	proxies, err := clientip.ParseProxies([]string{"192.0.2.1"})
 	if err != nil {
@@ -77,11 +77,11 @@ func (a *api) ask(target, client string, head ...string) *httptest.ResponseRecor
 var (
 	known = middleware.Rule{
 		Name: "known", When: []middleware.Condition{middleware.Authenticated()},
-		Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Account()}}},
+		Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByAccount}}},
 	}
 	byAddress = middleware.Rule{
-		Name: "address",
-		Uses: []middleware.Use{{Limit: "address", Key: []middleware.Part{middleware.Address()}}},
+		Name:   "address",
+		Limits: []middleware.RuleLimit{{Limit: "address", Key: []middleware.KeyPart{middleware.ByIP}}},
 	}
 	health = middleware.Rule{
 		Name: "health",
@@ -149,8 +149,8 @@ func TestForwardAuthIsAboutTheRequestOfTheClient(t *testing.T) {
 		return middleware.Rule{
 			Name: "one",
 			When: c,
-			Uses: []middleware.Use{
-				{Limit: "api", Key: []middleware.Part{middleware.Text("all")}, Cost: middleware.Fixed(3)},
+			Limits: []middleware.RuleLimit{
+				{Limit: "api", Key: []middleware.KeyPart{middleware.Constant("all")}, Cost: middleware.Fixed(3)},
 			},
 		}
 	}
@@ -269,7 +269,7 @@ func TestARefusalNeverLooksLikeAFailure(t *testing.T) {
 		{"/v1/ext-authz/", 503, 429, "503"},
 		{"/v1/ext-authz/", 420, 420, ""},
 	} {
-		own := middleware.Rule{Name: "own", Uses: byAddress.Uses, Answer: &middleware.Answer{Status: c.rule}}
+		own := middleware.Rule{Name: "own", Limits: byAddress.Limits, Response: &middleware.Response{Status: c.rule}}
 		a := gateAPI(t, Config{}, own)
 		var w *httptest.ResponseRecorder
 		for range 4 {
@@ -316,20 +316,20 @@ func TestAPathNamesTheRulesToChooseFrom(t *testing.T) {
 
 func TestRulesThatNeedTheEndOfARequestAreRefused(t *testing.T) {
 	a := gateAPI(t, Config{}, byAddress)
-	key := []middleware.Part{middleware.Address()}
+	key := []middleware.KeyPart{middleware.ByIP}
 	for name, test := range map[string]struct {
-		use  middleware.Use
+		use  middleware.RuleLimit
 		want string
 	}{
-		"permits": {middleware.Use{Limit: "jobs", Key: key}, `"jobs" ... in flight`},
-		"counts": {middleware.Use{Limit: "api", Key: key, Counts: func(status int) bool { return status >= 400 }},
+		"permits": {middleware.RuleLimit{Limit: "jobs", Key: key}, `"jobs" ... in flight`},
+		"counts": {middleware.RuleLimit{Limit: "api", Key: key, Counts: func(status int) bool { return status >= 400 }},
 			`charges ... "api"`},
-		"after": {middleware.Use{Limit: "api", Key: key,
+		"after": {middleware.RuleLimit{Limit: "api", Key: key,
 			After: []middleware.After{func(*middleware.Request, middleware.Outcome) int64 { return 1 }}},
 			`charges ... "api"`},
-		"queue": {middleware.Use{Limit: "mail", Key: key}, "queue"},
+		"queue": {middleware.RuleLimit{Limit: "mail", Key: key}, "queue"},
 	} {
-		err := a.h.SetEdge(a.newEdge(middleware.Rule{Name: "r", Uses: []middleware.Use{test.use}}))
+		err := a.h.SetEdge(a.newEdge(middleware.Rule{Name: "r", Limits: []middleware.RuleLimit{test.use}}))
 		if !errors.Is(err, middleware.ErrConfig) || !facts.In(err.Error(), test.want) ||
 			!strings.Contains(err.Error(), `rule "r"`) {
 			t.Errorf("%s: %v", name, err)
@@ -386,12 +386,12 @@ func TestRulesAndCandidatesAreCounted(t *testing.T) {
 		a.setEdge(
 			middleware.Rule{
 				Name: "trial", When: []middleware.Condition{middleware.Path("/trial")}, DryRun: true,
-				Uses: []middleware.Use{{Limit: "trial", Key: []middleware.Part{middleware.Address()}}},
+				Limits: []middleware.RuleLimit{{Limit: "trial", Key: []middleware.KeyPart{middleware.ByIP}}},
 			},
 			middleware.Rule{
 				Name: "address",
-				Uses: []middleware.Use{
-					{Limit: "address", Key: []middleware.Part{middleware.Address()}, Candidates: []string{"five"}},
+				Limits: []middleware.RuleLimit{
+					{Limit: "address", Key: []middleware.KeyPart{middleware.ByIP}, Candidates: []string{"five"}},
 				},
 			},
 		)
@@ -403,9 +403,9 @@ func TestRulesAndCandidatesAreCounted(t *testing.T) {
 		}
 		const want = `{"rules":[` +
 			`{"rule":"trial","admitted":3,"refused":0,"would_refuse":2,"undecided":0,"bad_requests":0,"soft":0,` +
-			`"paused":0,"dropped":0},` +
+			`"banned":0,"dropped":0},` +
 			`{"rule":"address","admitted":3,"refused":5,"would_refuse":0,"undecided":0,"bad_requests":0,"soft":0,` +
-			`"paused":0,"dropped":0}],` +
+			`"banned":0,"dropped":0}],` +
 			`"candidates":[{"rule":"address","limit":"address","candidate":"five","requests":8,"refused":3,` +
 			`"refused_percent":37.5,` +
 			`"refused_live":5,"refused_live_percent":62.5,"missed":0}]}` + "\n"

@@ -41,7 +41,7 @@ type Config struct {
 
 	// Edges returns the current rules of the program's middleware, for /v1/edge and /v1/penalties. Forward auth uses
 	// [Handler.SetEdge] instead. The function must be safe for concurrent use. It may be nil.
-	Edges func() []*middleware.Edge
+	Edges func() []*middleware.RuleSet
 
 	// Access holds the first access rules. [Handler.SetAccess] changes them.
 	Access Access
@@ -66,7 +66,7 @@ type Handler struct {
 	batches scratchPool
 	refused *refusals.Log // nil: refusals are not logged
 	json    []string      // Content-Type, shared by all responses
-	edge    atomic.Pointer[middleware.Edge]
+	edge    atomic.Pointer[middleware.RuleSet]
 	texts   fields.Cache[limitText]
 	take    http.HandlerFunc
 	gate    gatekeeper

@@ -1451,7 +1451,7 @@ components:
           items: {$ref: "#/components/schemas/CandidateCounts"}
     RuleCounts:
       type: object
-      required: [rule, admitted, refused, would_refuse, undecided, bad_requests, soft, paused, dropped]
+      required: [rule, admitted, refused, would_refuse, undecided, bad_requests, soft, banned, dropped]
       properties:
         rule: {type: string}
         admitted: {$ref: "#/components/schemas/Count"}
@@ -1460,7 +1460,7 @@ components:
         undecided: {$ref: "#/components/schemas/Count"}
         bad_requests: {$ref: "#/components/schemas/Count"}
         soft: {$ref: "#/components/schemas/Count"}
-        paused: {$ref: "#/components/schemas/Count"}
+        banned: {$ref: "#/components/schemas/Count"}
         dropped: {$ref: "#/components/schemas/Count"}
     CandidateCounts:
       type: object

@@ -56,16 +56,16 @@ func (h *Handler) answerPenalties(_ context.Context, _ string, question []byte) 
 	matches := inspect.ExplainQuery{Key: string(q.Key)}.Matcher()
 	for _, e := range h.edges() {
 		if q.Lift {
-			if e.Lift(q.Rule, string(q.Key)) {
+			if e.Unban(q.Rule, string(q.Key)) {
 				a.Lifted = true
 			}
 			continue
 		}
-		all := slices.DeleteFunc(e.Penalties(q.Rule, 0), func(p middleware.Penalty) bool {
+		all := slices.DeleteFunc(e.Bans(q.Rule, 0), func(p middleware.BanState) bool {
 			return len(q.Key) > 0 && !matches(p.Key)
 		})
 		for _, p := range all[:min(len(all), n)] {
-			item := penaltyItem{Rule: p.Rule, Key: []byte(p.Key), Level: p.Level, Refusals: p.Refusals}
+			item := penaltyItem{Rule: p.Rule, Key: []byte(p.Key), Level: p.Level, Refusals: p.Denials}
 			if !p.Until.IsZero() {
 				item.Left = max(0, p.Until.Sub(now))
 			}

@@ -19,8 +19,8 @@ import (
 
 // pausing pauses at the first refusal.
 var pausing = middleware.Rule{
-	Name: "login", Pause: &middleware.Pause{After: 1, Base: time.Minute},
-	Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Header("X-User"), middleware.Text("x")}}},
+	Name: "login", Ban: &middleware.Ban{After: 1, Base: time.Minute},
+	Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByHeader("X-User"), middleware.Constant("x")}}},
 }
 
 // refuse has a user refused by a node's edge.
@@ -30,7 +30,7 @@ func (a *api) refuse(user string) {
 	r := httptest.NewRequestWithContext(a.t.Context(), "GET", "/", nil)
 	r.Header.Set("X-User", user)
 	for range 50 {
-		if v := e.Decide(a.t.Context(), e.RequestOf(r)); !v.OK && v.Paused {
+		if v := e.Decide(a.t.Context(), e.RequestOf(r)); !v.OK && v.Banned {
 			return
 		}
 	}
@@ -152,10 +152,10 @@ func TestPenaltiesOfAllNodes(t *testing.T) {
 // Login rules count failures, so they run in the program's middleware. The API must show their penalties too.
 func TestEdgesOfMiddlewareAreToldOf(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var own *middleware.Edge
+		var own *middleware.RuleSet
 		a := newAPI(
 			t,
-			Config{Edges: func() []*middleware.Edge { return []*middleware.Edge{nil, own, own} }},
+			Config{Edges: func() []*middleware.RuleSet { return []*middleware.RuleSet{nil, own, own} }},
 			perHour("api", 2),
 			perHour("wrong", 2),
 		)
@@ -164,10 +164,10 @@ func TestEdgesOfMiddlewareAreToldOf(t *testing.T) {
 			t.Errorf("without an edge: %+v", b)
 		}
 		login := middleware.Rule{
-			Name:  "passwords",
-			Pause: &middleware.Pause{After: 1, Base: time.Hour},
-			Uses: []middleware.Use{
-				{Limit: "wrong", Key: []middleware.Part{middleware.Text("bob")}, Counts: middleware.Failures()},
+			Name: "passwords",
+			Ban:  &middleware.Ban{After: 1, Base: time.Hour},
+			Limits: []middleware.RuleLimit{
+				{Limit: "wrong", Key: []middleware.KeyPart{middleware.Constant("bob")}, Counts: middleware.Failures()},
 			},
 		}
 		own = a.newEdge(login)

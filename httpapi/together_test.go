@@ -57,8 +57,8 @@ func throughEdge(t *testing.T, node *jatah.Node, costs map[string]int64, limits 
 	t.Helper()
 	var rule middleware.Rule
 	for _, l := range limits {
-		rule.Uses = append(rule.Uses, middleware.Use{
-			Limit: l, Key: []middleware.Part{middleware.Text("u")}, Cost: middleware.Fixed(max(1, costs[l])),
+		rule.Limits = append(rule.Limits, middleware.RuleLimit{
+			Limit: l, Key: []middleware.KeyPart{middleware.Constant("u")}, Cost: middleware.Fixed(max(1, costs[l])),
 		})
 	}
 	e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{rule}})
@@ -198,8 +198,8 @@ func TestShortWaitsAreASecondAndEndlessOnesAreNotTold(t *testing.T) {
 			}
 			time.Sleep(c.pause)
 			rule := middleware.Rule{
-				Uses: []middleware.Use{
-					{Limit: c.limit, Key: []middleware.Part{middleware.Text("u")}, Cost: middleware.Fixed(c.cost)},
+				Limits: []middleware.RuleLimit{
+					{Limit: c.limit, Key: []middleware.KeyPart{middleware.Constant("u")}, Cost: middleware.Fixed(c.cost)},
 				},
 			}
 			e, err := middleware.New(a.node, middleware.Config{Rules: []middleware.Rule{rule}})

@@ -86,7 +86,7 @@ func undecidedUntil(t *testing.T, node *jatah.Node, mend func()) {
 	if w := askOnce(h, "/v1/take", `{"limit":"trial","key":"k"}`); w.Code != 200 {
 		t.Errorf("a dry run refuses: %d %s", w.Code, w.Body)
 	}
-	if p := h.Edge().Penalties("", 0); len(p) > 0 || node.Inspect().Stats().Unavailable < uint64(len(calls)) {
+	if p := h.Edge().Bans("", 0); len(p) > 0 || node.Inspect().Stats().Unavailable < uint64(len(calls)) {
 		t.Errorf("penalties %+v, %d counted as undecided", p, node.Inspect().Stats().Unavailable)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -128,10 +128,10 @@ func failingOpen(t *testing.T, node *jatah.Node) *Handler {
 	}
 	e, err := middleware.New(node, middleware.Config{Client: proxies, FailOpen: true, Rules: []middleware.Rule{
 		{
-			Uses: []middleware.Use{
-				{Limit: "api", Key: []middleware.Part{middleware.Text("k")}},
+			Limits: []middleware.RuleLimit{
+				{Limit: "api", Key: []middleware.KeyPart{middleware.Constant("k")}},
 			},
-			Pause: &middleware.Pause{After: 1},
+			Ban: &middleware.Ban{After: 1},
 		},
 	}})
 	if err != nil {

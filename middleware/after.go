@@ -18,11 +18,11 @@ func HandlerTime(per time.Duration) After {
 	return func(_ *Request, o Outcome) int64 { return int64(o.Took / per) }
 }
 
-// Failures counts the responses 401 and 403, for Use.Counts. Other errors say nothing about a wrong password. If your
+// Failures counts the responses 401 and 403, for RuleLimit.Counts. Other errors say nothing about a wrong password. If your
 // login answers a wrong password with another status, use [Statuses].
 func Failures() func(status int) bool { return Statuses(401, 403) }
 
-// Statuses counts responses with one of the given statuses, for Use.Counts.
+// Statuses counts responses with one of the given statuses, for RuleLimit.Counts.
 func Statuses(codes ...int) func(status int) bool {
 	set := make(map[int]bool, len(codes))
 	for _, c := range codes {

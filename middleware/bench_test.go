@@ -43,23 +43,23 @@ func measured(tb testing.TB) (all []struct {
 			h      http.Handler
 		}{name, status, h})
 	}
-	limited := func(name string, status int, uses ...middleware.Use) {
+	limited := func(name string, status int, uses ...middleware.RuleLimit) {
 		for i := range uses {
-			uses[i].Key = []middleware.Part{middleware.Address()}
+			uses[i].Key = []middleware.KeyPart{middleware.ByIP}
 		}
-		e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Uses: uses}}})
+		e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Limits: uses}}})
 		if err != nil {
 			tb.Fatal(err)
 		}
 		add(name, status, e.Middleware(bare))
 	}
 	add("bare", 200, bare)
-	limited("admit", 200, middleware.Use{Limit: "coarse"})
-	limited("refuse", 429, middleware.Use{Limit: "none"})
-	limited("two-limits", 200, middleware.Use{Limit: "coarse"}, middleware.Use{Limit: "fine"})
-	limited("two-limits-refuse", 429, middleware.Use{Limit: "coarse"}, middleware.Use{Limit: "none"})
-	limited("permit", 200, middleware.Use{Limit: "flight"})
-	limited("observed", 200, middleware.Use{Limit: "coarse", Counts: func(int) bool { return true }})
+	limited("admit", 200, middleware.RuleLimit{Limit: "coarse"})
+	limited("deny", 429, middleware.RuleLimit{Limit: "none"})
+	limited("two-limits", 200, middleware.RuleLimit{Limit: "coarse"}, middleware.RuleLimit{Limit: "fine"})
+	limited("two-limits-deny", 429, middleware.RuleLimit{Limit: "coarse"}, middleware.RuleLimit{Limit: "none"})
+	limited("permit", 200, middleware.RuleLimit{Limit: "flight"})
+	limited("observed", 200, middleware.RuleLimit{Limit: "coarse", Counts: func(int) bool { return true }})
 	return all
 }
 
@@ -74,7 +74,7 @@ func BenchmarkMiddleware(b *testing.B) {
 	for _, m := range measured(b) {
 		b.Run(m.name, func(b *testing.B) {
 			w, r := newGet()
-			m.h.ServeHTTP(w, r) // uses up the limit of those that are to be refused
+			m.h.ServeHTTP(w, r) // uses up the limit of those that are to be denied
 			b.ReportAllocs()
 			for b.Loop() {
 				clear(w.head)

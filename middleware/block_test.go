@@ -13,7 +13,7 @@ import (
 	"github.com/jatah-io/jatah/middleware"
 )
 
-func TestABlockRefusesUntilItIsRemoved(t *testing.T) {
+func TestABlockDeniesUntilItIsRemoved(t *testing.T) {
 	limits := []jatah.Limit{
 		{Name: "api", Rate: jatah.PerMinute(100)},
 		{Name: "other", Rate: jatah.PerMinute(100)},
@@ -33,11 +33,11 @@ func TestABlockRefusesUntilItIsRemoved(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 				limit := c.uses[len(c.uses)-1]
-				rule := middleware.Rule{Pause: &middleware.Pause{Limit: limit, After: 1, Base: time.Minute},
-					Soft: &middleware.Soft{From: 0.5}, Answer: &middleware.Answer{PermitStatus: 503}}
+				rule := middleware.Rule{Ban: &middleware.Ban{Limit: limit, After: 1, Base: time.Minute},
+					Soft: &middleware.Soft{From: 0.5}, Response: &middleware.Response{PermitStatus: 503}}
 				for _, use := range c.uses {
-					rule.Uses = append(rule.Uses,
-						middleware.Use{Limit: use, Key: []middleware.Part{middleware.Text("k")}})
+					rule.Limits = append(rule.Limits,
+						middleware.RuleLimit{Limit: use, Key: []middleware.KeyPart{middleware.Constant("k")}})
 				}
 				e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{rule}, FailOpen: true})
 				h := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
@@ -70,9 +70,9 @@ func TestABlockRefusesUntilItIsRemoved(t *testing.T) {
 func TestFailOpenDoesNotAdmitABlockedKey(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(100)}, {Name: "other", Rate: jatah.PerMinute(100)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		key := []middleware.Part{middleware.Text("k")}
+		key := []middleware.KeyPart{middleware.Constant("k")}
 		e := mustNew(t, node, middleware.Config{FailOpen: true, Rules: []middleware.Rule{
-			{Uses: []middleware.Use{{Limit: "other", Key: key}, {Limit: "api", Key: key}}}}})
+			{Limits: []middleware.RuleLimit{{Limit: "other", Key: key}, {Limit: "api", Key: key}}}}})
 		node.RemoveLimit("other") // it comes back with permits, so each take of it fails
 		if _, err := node.Limit(jatah.Limit{Name: "other", Algorithm: jatah.Concurrency, Max: 1}); err != nil {
 			t.Fatal(err)

@@ -35,7 +35,7 @@ type tracked struct {
 func (b *tracked) Close() error { b.closed++; return nil }
 
 func TestTheHandlerGetsTheBodyAgain(t *testing.T) {
-	e := anEdge(t)
+	e := emptyRuleSet(t)
 	seed := scale.FirstSeed()
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 300 {
@@ -77,7 +77,7 @@ func TestTheHandlerGetsTheBodyAgain(t *testing.T) {
 }
 
 func TestNoMoreOfABodyIsReadThanSaid(t *testing.T) {
-	e := anEdge(t)
+	e := emptyRuleSet(t)
 	endless := &tracked{Reader: rand.NewChaCha8([32]byte{1})}
 	r := httptest.NewRequest("POST", "/", endless)
 	counted := &counting{Reader: endless}
@@ -113,7 +113,7 @@ func (c *counting) Read(p []byte) (int, error) { n, err := c.Reader.Read(p); c.n
 func (c *counting) Close() error               { return nil }
 
 func TestAClosedBodyIsNotRead(t *testing.T) {
-	e := anEdge(t)
+	e := emptyRuleSet(t)
 	r := httptest.NewRequest("POST", "/", strings.NewReader(`{"rows":1}`))
 	_, _ = middleware.Body("rows").Per(1, middleware.Bounds{})(e.RequestOf(r))
 	r.Body.Close()
@@ -124,7 +124,7 @@ func TestAClosedBodyIsNotRead(t *testing.T) {
 
 // A transport closes a body while another goroutine reads it.
 func TestABodyIsClosedWhileItIsRead(t *testing.T) {
-	e := anEdge(t)
+	e := emptyRuleSet(t)
 	for range 200 {
 		r := httptest.NewRequest("POST", "/", strings.NewReader(`{"rows":1}`))
 		_, _ = middleware.Body("rows").Per(1, middleware.Bounds{})(e.RequestOf(r))
@@ -137,7 +137,7 @@ func TestABodyIsClosedWhileItIsRead(t *testing.T) {
 
 // overHTTP serves a handler that prices a request by its body, and then sends the body back.
 func overHTTP(t *testing.T) *httptest.Server {
-	e := anEdge(t)
+	e := emptyRuleSet(t)
 	cost := middleware.Body("rows").Per(500, middleware.Bounds{Max: 100})
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		length := r.ContentLength

@@ -11,40 +11,40 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// maxMeasuring bounds the concurrent calls to candidates. Further requests count as missed, so a silent owner costs
+// maxMeasuring bounds the concurrent calls to candidates. Further requests count as missed, so a unresponsive owner costs
 // neither time nor memory.
 const maxMeasuring = 256
 
 // candidate is a limit that is measured beside the live limit.
 type candidate struct {
-	limit                           string
-	limiter                         *jatah.Limiter // see rule.limiters
-	requests, refused, live, missed atomic.Uint64
+	limit                          string
+	limiter                        *jatah.Limiter // see rule.limiters
+	requests, denied, live, missed atomic.Uint64
 }
 
-// CandidateReport counts a candidate's decisions since [New]. See Use.Candidates.
+// CandidateReport counts a candidate's decisions since [New]. See RuleLimit.Candidates.
 type CandidateReport struct {
 	Rule, Limit string // the rule and its live limit
 	Candidate   string // the limit that is measured
 	Requests    uint64 // requests that were measured
-	Refused     uint64 // measured requests that the candidate would have refused
-	RefusedLive uint64 // measured requests that the live limit or its pause refused, also in dry run
+	Denied      uint64 // measured requests that the candidate would have denied
+	DeniedLive  uint64 // measured requests that the live limit or its ban denied, also in dry run
 	Missed      uint64 // requests not measured, because the candidate failed or was too busy
 }
 
-// Percent returns the percentages of requests refused by the candidate and by the live limit.
+// Percent returns the percentages of requests denied by the candidate and by the live limit.
 func (r CandidateReport) Percent() (candidate, live float64) {
 	if r.Requests == 0 {
 		return 0, 0
 	}
-	return 100 * float64(r.Refused) / float64(r.Requests), 100 * float64(r.RefusedLive) / float64(r.Requests)
+	return 100 * float64(r.Denied) / float64(r.Requests), 100 * float64(r.DeniedLive) / float64(r.Requests)
 }
 
 // String compares the two percentages in one sentence.
 func (r CandidateReport) String() string {
 	candidate, live := r.Percent()
 	var b strings.Builder
-	fmt.Fprintf(&b, "rule %s: with %s %.1f %% of %d requests would have been refused; with %s it is %.1f %%",
+	fmt.Fprintf(&b, "rule %s: with %s %.1f %% of %d requests would have been denied; with %s it is %.1f %%",
 		r.Rule, r.Candidate, candidate, r.Requests, r.Limit, live)
 	if r.Missed > 0 {
 		fmt.Fprintf(&b, " (%d were not measured)", r.Missed)
@@ -53,14 +53,14 @@ func (r CandidateReport) String() string {
 }
 
 // Candidates returns a report for each candidate, in the order of the rules.
-func (e *Edge) Candidates() (all []CandidateReport) {
-	for _, r := range e.rules {
+func (rs *RuleSet) Candidates() (all []CandidateReport) {
+	for _, r := range rs.rules {
 		for i, cs := range r.candidates {
 			for _, c := range cs {
 				all = append(all, CandidateReport{
-					Rule: r.Name, Limit: r.Uses[i].Limit, Candidate: c.limit, Requests: c.requests.Load(),
-					Refused:     c.refused.Load(),
-					RefusedLive: c.live.Load(), Missed: c.missed.Load(),
+					Rule: r.Name, Limit: r.Limits[i].Limit, Candidate: c.limit, Requests: c.requests.Load(),
+					Denied:     c.denied.Load(),
+					DeniedLive: c.live.Load(), Missed: c.missed.Load(),
 				})
 			}
 		}
@@ -69,9 +69,9 @@ func (e *Edge) Candidates() (all []CandidateReport) {
 }
 
 // addCandidates checks the candidates of a rule's uses.
-func (e *Edge) addCandidates(r *rule) error {
-	for i := range r.Uses {
-		all, err := e.candidatesOf(r.Name, &r.Uses[i])
+func (rs *RuleSet) addCandidates(r *rule) error {
+	for i := range r.Limits {
+		all, err := rs.candidatesOf(r.Name, &r.Limits[i])
 		if err != nil {
 			return err
 		}
@@ -79,21 +79,21 @@ func (e *Edge) addCandidates(r *rule) error {
 			continue
 		}
 		if r.candidates == nil {
-			r.candidates = make([][]*candidate, len(r.Uses))
+			r.candidates = make([][]*candidate, len(r.Limits))
 		}
 		r.candidates[i] = all
 	}
 	return nil
 }
 
-func (e *Edge) candidatesOf(rule string, u *Use) (all []*candidate, err error) {
+func (rs *RuleSet) candidatesOf(rule string, u *RuleLimit) (all []*candidate, err error) {
 	bad := func(name, format string, args ...any) error {
 		return fmt.Errorf("%w: rule %q cannot measure %q beside the limit %q: %s",
 			ErrConfig, rule, name, u.Limit, fmt.Sprintf(format, args...))
 	}
-	live, _ := e.node.Lookup(u.Limit)
+	live, _ := rs.node.Lookup(u.Limit)
 	for _, name := range u.Candidates {
-		l, err := e.node.Resolve(name)
+		l, err := rs.node.Resolve(name)
 		switch {
 		case errors.Is(err, jatah.ErrUnknownLimit):
 			return nil, bad(name, "it is not defined: define it on the node first")
@@ -114,21 +114,21 @@ func (e *Edge) candidatesOf(rule string, u *Use) (all []*candidate, err error) {
 }
 
 // settlesLate reports whether the final cost is known only when the request is over.
-func (u *Use) settlesLate() bool { return u.Counts != nil || len(u.After) > 0 }
+func (u *RuleLimit) settlesLate() bool { return u.Counts != nil || len(u.After) > 0 }
 
 // measureNow asks the candidates if the request's cost is already final. Otherwise settleCosts asks them later.
 func (v *Verdict) measureNow(passed bool) {
 	if v.rule.candidates == nil || v.Err != nil {
 		return
 	}
-	if v.Paused && !v.priced { // the pause came before the cost
+	if v.Banned && !v.priced { // the ban came before the cost
 		if !v.price() {
 			v.Err = nil
 			return
 		}
 	}
 	for _, i := range v.rule.tokens {
-		if !passed || !v.rule.Uses[i].settlesLate() {
+		if !passed || !v.rule.Limits[i].settlesLate() {
 			v.measure(i, v.Takes[i].Cost)
 		}
 	}
@@ -137,14 +137,14 @@ func (v *Verdict) measureNow(passed bool) {
 // measure asks the candidates of a use in the background.
 func (v *Verdict) measure(i int, actual int64) {
 	t := &v.Takes[i]
-	e := v.edge
-	live := t.refused || t.Decision.DryRun
+	rs := v.set
+	live := t.denied || t.Decision.DryRun
 	for _, c := range v.rule.candidates[i] {
 		select {
-		case e.measuring <- struct{}{}:
+		case rs.measuring <- struct{}{}:
 			go func(key, plan string, cost int64) {
-				defer func() { <-e.measuring }()
-				c.ask(e.node, key, plan, cost, actual, live)
+				defer func() { <-rs.measuring }()
+				c.ask(rs.node, key, plan, cost, actual, live)
 			}(t.Key, t.Plan, t.Cost)
 		default:
 			c.missed.Add(1)
@@ -175,7 +175,7 @@ func (c *candidate) ask(node *jatah.Node, key, plan string, cost, actual int64, 
 		c.live.Add(1)
 	}
 	if !d.OK || d.DryRun {
-		c.refused.Add(1)
+		c.denied.Add(1)
 		return
 	}
 	if actual != cost {

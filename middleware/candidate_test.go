@@ -13,7 +13,7 @@ import (
 )
 
 // report waits for all measurements and returns the only report.
-func report(t *testing.T, e *middleware.Edge) middleware.CandidateReport {
+func report(t *testing.T, e *middleware.RuleSet) middleware.CandidateReport {
 	t.Helper()
 	synctest.Wait()
 	all := e.Candidates()
@@ -29,7 +29,7 @@ func TestACandidateIsMeasuredAndChangesNothing(t *testing.T) {
 			{Name: "api", Rate: jatah.PerHour(100)}, {Name: "api-50", Rate: jatah.PerHour(50), DryRun: dry},
 		}
 		inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-			e := mustNew(t, node, aUse(func(u *middleware.Use) { u.Candidates = []string{"api-50"} }))
+			e := mustNew(t, node, oneLimit(func(u *middleware.RuleLimit) { u.Candidates = []string{"api-50"} }))
 			passed := 0
 			for range 120 {
 				if decide(t, e, request("GET", "/", someone)).OK {
@@ -38,7 +38,7 @@ func TestACandidateIsMeasuredAndChangesNothing(t *testing.T) {
 			}
 			r := report(t, e)
 			if passed != 100 || r != (middleware.CandidateReport{Rule: "rule-1", Limit: "api", Candidate: "api-50",
-				Requests: 120, Refused: 70, RefusedLive: 20}) {
+				Requests: 120, Denied: 70, DeniedLive: 20}) {
 				t.Errorf("%d passed; %+v", passed, r)
 			}
 			got := r.String()
@@ -49,21 +49,21 @@ func TestACandidateIsMeasuredAndChangesNothing(t *testing.T) {
 	}
 }
 
-// A looser candidate shows how many refused requests would pass.
+// A looser candidate shows how many denied requests would pass.
 func TestALooserCandidate(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerSecond(1)}, {Name: "api-9", Rate: jatah.PerHour(9)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		cfg := aUse(func(u *middleware.Use) {
+		cfg := oneLimit(func(u *middleware.RuleLimit) {
 			u.Candidates, u.Cost = []string{"api-9"}, middleware.Query("cost").Per(1, middleware.Bounds{})
 		})
-		cfg.Rules[0].Pause = &middleware.Pause{After: 3, Base: time.Minute}
+		cfg.Rules[0].Ban = &middleware.Ban{After: 3, Base: time.Minute}
 		e := mustNew(t, node, cfg)
-		for range 8 { // one passes, three are refused, four are in the pause
+		for range 8 { // one passes, three are denied, four are in the ban
 			decide(t, e, request("GET", "/", someone))
 		}
-		decide(t, e, request("GET", "/?cost=2", someone)) // in the pause too
+		decide(t, e, request("GET", "/?cost=2", someone)) // in the ban too
 		decide(t, e, request("GET", "/?cost=x", someone)) // what has no cost is not measured
-		if r := report(t, e); r.Requests != 9 || r.Refused != 1 || r.RefusedLive != 8 || r.Missed != 0 {
+		if r := report(t, e); r.Requests != 9 || r.Denied != 1 || r.DeniedLive != 8 || r.Missed != 0 {
 			t.Errorf("%+v", r)
 		}
 	})
@@ -73,7 +73,7 @@ func TestALooserCandidate(t *testing.T) {
 func TestACandidateIsSettled(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerDay(20)}, {Name: "other", Rate: jatah.PerDay(10)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node, aUse(func(u *middleware.Use) {
+		e := mustNew(t, node, oneLimit(func(u *middleware.RuleLimit) {
 			u.Candidates, u.Counts, u.After = []string{
 				"other",
 			}, middleware.Failures(), []middleware.After{
@@ -92,13 +92,13 @@ func TestACandidateIsSettled(t *testing.T) {
 			t.Errorf("%v tokens of the candidate are left, want 10-1-5", got)
 		}
 		one(middleware.Outcome{Status: 200, Bytes: 12}) // into debt
-		// The candidate would have refused the next request, so it does not owe for it.
+		// The candidate would have denied the next request, so it does not owe for it.
 		one(middleware.Outcome{Status: 200, Bytes: 1})
 		if got, live := left(t, node, "other", "203.0.113.7"), left(t, node, "api", "203.0.113.7"); got != -8 ||
 			live != 20-6-12-1 {
 			t.Errorf("%v tokens of the candidate are left and %v of the limit", got, live)
 		}
-		if r := report(t, e); r.Requests != 5 || r.Refused != 1 || r.RefusedLive != 0 {
+		if r := report(t, e); r.Requests != 5 || r.Denied != 1 || r.DeniedLive != 0 {
 			t.Errorf("%+v", r)
 		}
 	})
@@ -107,7 +107,7 @@ func TestACandidateIsSettled(t *testing.T) {
 func TestACandidateThatIsGoneIsMissed(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerDay(20)}, {Name: "other", Rate: jatah.PerDay(10)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node, aUse(func(u *middleware.Use) { u.Candidates = []string{"other"} }))
+		e := mustNew(t, node, oneLimit(func(u *middleware.RuleLimit) { u.Candidates = []string{"other"} }))
 		decide(t, e, request("GET", "/", someone))
 		if r := report(t, e); r.Requests != 1 {
 			t.Errorf("%+v", r)
@@ -125,7 +125,7 @@ func TestACandidateThatIsGoneIsMissed(t *testing.T) {
 	})
 }
 
-func TestWrongCandidatesAreRefused(t *testing.T) {
+func TestWrongCandidatesAreDenied(t *testing.T) {
 	limits := []jatah.Limit{
 		{Name: "api", Rate: jatah.PerDay(20)}, {Name: "other", Rate: jatah.PerDay(10)},
 		{Name: "open", Algorithm: jatah.Concurrency, Max: 5},
@@ -136,15 +136,15 @@ func TestWrongCandidatesAreRefused(t *testing.T) {
 			"not defined": {"none"}, "decides": {"api"}, "twice": {"other", "other"}, "in flight": {"open"},
 			"parent": {"child"},
 		} {
-			_, err := middleware.New(node, aUse(func(u *middleware.Use) { u.Candidates = names }))
+			_, err := middleware.New(node, oneLimit(func(u *middleware.RuleLimit) { u.Candidates = names }))
 			if !errors.Is(err, middleware.ErrConfig) || !strings.Contains(err.Error(), want) {
 				t.Errorf("%v: %v", names, err)
 			}
 		}
 		_, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{
 			{
-				Uses: []middleware.Use{
-					{Limit: "open", Key: []middleware.Part{middleware.Address()}, Candidates: []string{"other"}},
+				Limits: []middleware.RuleLimit{
+					{Limit: "open", Key: []middleware.KeyPart{middleware.ByIP}, Candidates: []string{"other"}},
 				},
 			},
 		}})
@@ -154,11 +154,11 @@ func TestWrongCandidatesAreRefused(t *testing.T) {
 	})
 }
 
-func TestAnotherSpellingOfTheLiveLimitIsNoCandidate(t *testing.T) {
+func TestAnotherVariantOfTheLiveLimitIsNoCandidate(t *testing.T) {
 	inBubble(t, nil, func(t *testing.T, node *jatah.Node) {
 		for candidate, want := range map[string]error{"4/h": nil, "5/60m": middleware.ErrConfig} {
 			_, err := middleware.New(node,
-				aUse(func(u *middleware.Use) { u.Limit, u.Candidates = "5/h", []string{candidate} }))
+				oneLimit(func(u *middleware.RuleLimit) { u.Limit, u.Candidates = "5/h", []string{candidate} }))
 			if !errors.Is(err, want) {
 				t.Errorf("%s: %v, want %v", candidate, err, want)
 			}

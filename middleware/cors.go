@@ -60,10 +60,10 @@ func (q *Request) expose(head http.Header) {
 	}
 }
 
-// shareRefusal lets a page of another origin read a refusal, which the application's CORS handler never sees.
+// shareDenial lets a page of another origin read a denial, which the application's CORS handler never sees.
 // Browsers accept "*" only for requests without cookies, so no site learns anything about a visitor's session.
 // If a CORS handler around the middleware has already decided, its decision stays.
-func (q *Request) shareRefusal(head http.Header) {
+func (q *Request) shareDenial(head http.Header) {
 	if len(q.Header["Origin"]) == 0 || len(head[allowOrigin]) > 0 {
 		return
 	}

@@ -23,11 +23,11 @@ func preflight(headers ...string) *http.Request {
 
 func TestOnlyRealPreflightsAreFree(t *testing.T) {
 	when := func(c ...middleware.Condition) middleware.Rule {
-		return middleware.Rule{When: c, Uses: []middleware.Use{forAll("api")}}
+		return middleware.Rule{When: c, Limits: []middleware.RuleLimit{forAll("api")}}
 	}
 	keyedBy := func(header string) middleware.Rule {
 		return middleware.Rule{
-			Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Header(header)}}},
+			Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByHeader(header)}}},
 		}
 	}
 	chunked, get := preflight(), preflight()
@@ -66,10 +66,10 @@ func TestOnlyRealPreflightsAreFree(t *testing.T) {
 	}
 }
 
-func TestAPageGetsItsWholeLimitAndReadsTheRefusal(t *testing.T) {
+func TestAPageGetsItsWholeLimitAndReadsTheDenial(t *testing.T) {
 	const allow = "Access-Control-Allow-Origin"
 	inBubble(t, threeAnHour, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Uses: []middleware.Use{forAll("api")}}}})
+		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{forAll("api")}}}})
 		h := e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Length", "6")
 			io.WriteString(w, "secret") // for any method

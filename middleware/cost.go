@@ -7,10 +7,10 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/spelling"
+	"github.com/jatah-io/jatah/internal/normalize"
 )
 
-// Cost returns a request's cost in tokens, before the request is served. An error that wraps ErrRequest refuses the
+// Cost returns a request's cost in tokens, before the request is served. An error that wraps ErrRequest denies the
 // request with 400. It is called concurrently.
 type Cost func(*Request) (int64, error)
 
@@ -81,7 +81,7 @@ func ByPath(costs map[string]int64) Cost {
 	}
 }
 
-// listedCost returns the highest cost that the limit's Costs have for any spelling of the path.
+// listedCost returns the highest cost that the limit's Costs have for any variant of the path.
 func (q *Request) listedCost(l *jatah.Limiter) (int64, error) {
 	if len(l.LimitFor("").Costs) == 0 { // as for most limits, so the path need not be read
 		return 1, nil
@@ -174,7 +174,7 @@ func (f Field) Table(costs map[string]int64) Cost {
 	}
 }
 
-func folded(value string) string { return spelling.Fold(strings.TrimSpace(value)) }
+func folded(value string) string { return normalize.Fold(strings.TrimSpace(value)) }
 
 // number reads a non-negative whole number. An empty text is 0, and an overflow saturates.
 func number(text string) (n int64, ok bool) {

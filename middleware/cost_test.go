@@ -17,8 +17,8 @@ import (
 	"github.com/jatah-io/jatah/middleware"
 )
 
-// priced returns a request's cost, or the constant refused for a 400.
-func priced(t *testing.T, e *middleware.Edge, cost middleware.Cost, r *http.Request) int64 {
+// priced returns a request's cost, or the constant denied for a 400.
+func priced(t *testing.T, e *middleware.RuleSet, cost middleware.Cost, r *http.Request) int64 {
 	t.Helper()
 	c, err := cost(e.RequestOf(r))
 	if err == nil && c < 0 {
@@ -28,21 +28,21 @@ func priced(t *testing.T, e *middleware.Edge, cost middleware.Cost, r *http.Requ
 		if !errors.Is(err, middleware.ErrRequest) {
 			t.Errorf("%s %s: the error %v does not say that it is the request's", r.Method, r.URL, err)
 		}
-		return refused
+		return denied
 	}
 	return c
 }
 
-const refused = -1
+const denied = -1
 
-// anEdge returns an edge without rules.
-func anEdge(t *testing.T) *middleware.Edge {
+// emptyRuleSet returns a rule set without rules.
+func emptyRuleSet(t *testing.T) *middleware.RuleSet {
 	node := testnode.Start(t, jatah.Config{})
 	return mustNew(t, node, middleware.Config{})
 }
 
 func TestACostByANumberInTheQuery(t *testing.T) {
-	e := anEdge(t)
+	e := emptyRuleSet(t)
 	plain := middleware.Query("rows").Per(500, middleware.Bounds{})
 	bounded := middleware.Query("rows").Per(500, middleware.Bounds{Min: 2, Max: 100, Missing: 10})
 	for _, c := range []struct {
@@ -76,16 +76,16 @@ func TestACostByANumberInTheQuery(t *testing.T) {
 		{"rows=1;rows=5000", 10, 10},
 		{"a=%zz&rows=5000", 10, 10},
 		// These values are invalid, but some programs accept them.
-		{"rows=-1", refused, refused},
-		{"rows=-0", refused, refused},
-		{"rows=5e3", refused, refused},
-		{"rows=5000.0", refused, refused},
-		{"rows=0x1388", refused, refused},
-		{"rows=5_000", refused, refused},
-		{"rows=many", refused, refused},
-		{"rows=%zz", refused, refused},
-		{"rows=1&rows=x", refused, refused},
-		{"rows=%D9%A5", refused, refused}, // an Arabic five
+		{"rows=-1", denied, denied},
+		{"rows=-0", denied, denied},
+		{"rows=5e3", denied, denied},
+		{"rows=5000.0", denied, denied},
+		{"rows=0x1388", denied, denied},
+		{"rows=5_000", denied, denied},
+		{"rows=many", denied, denied},
+		{"rows=%zz", denied, denied},
+		{"rows=1&rows=x", denied, denied},
+		{"rows=%D9%A5", denied, denied}, // an Arabic five
 	} {
 		r := request("GET", "/export", someone)
 		r.URL.RawQuery = c.query
@@ -99,7 +99,7 @@ func TestACostByANumberInTheQuery(t *testing.T) {
 }
 
 func TestACostByAValue(t *testing.T) {
-	e := anEdge(t)
+	e := emptyRuleSet(t)
 	deep := middleware.Query("deep_scan").Table(map[string]int64{"true": 5, "false": 1})
 	format := middleware.Query("format").Table(map[string]int64{"": 2, "csv": 0, "pdf": 40, "broken": -3})
 	for _, c := range []struct {
@@ -114,7 +114,7 @@ func TestACostByAValue(t *testing.T) {
 		{"deep_scan=yes&format=other", 5, 40},
 		{"deep_scan=false&deep_scan=true&format=csv&format=pdf", 5, 40},
 		{"deep_scan=&format=broken", 1, 0},
-		{"deep_scan=%zz&format=%zz", refused, refused},
+		{"deep_scan=%zz&format=%zz", denied, denied},
 	} {
 		r := request("GET", "/scan", someone)
 		r.URL.RawQuery = c.query
@@ -128,7 +128,7 @@ func TestACostByAValue(t *testing.T) {
 }
 
 func TestACostByAFieldOfTheBody(t *testing.T) {
-	e := anEdge(t)
+	e := emptyRuleSet(t)
 	const (
 		jsonType = "application/json"
 		formType = "application/x-www-form-urlencoded"
@@ -165,15 +165,15 @@ func TestACostByAFieldOfTheBody(t *testing.T) {
 			`{"rows":5000,"options":{"x":{"rows":5000}},"more":[{"rows":1}],"options.rows":5000}`, 7, 7},
 		{"a scalar above", jsonType, `{"options":"rows"}`, 7, 7},
 		{"nothing of that kind", jsonType, `17`, 7, 7},
-		{"below zero", jsonType, `{"options":{"rows":-5}}`, refused, refused},
-		{"an exponent", jsonType, `{"options":{"rows":5e3}}`, refused, refused},
-		{"a fraction", jsonType, `{"options":{"rows":0.5}}`, refused, refused},
-		{"a truth", jsonType, `{"options":{"rows":true}}`, refused, refused},
-		{"an object", jsonType, `{"options":{"rows":{"from":1,"to":5000}}}`, refused, refused},
-		{"one of two", jsonType, `{"options":{"rows":1,"rows":"all"}}`, refused, refused},
-		{"no JSON", jsonType, `{options:{rows:5000}}`, refused, refused},
-		{"JSON and more", jsonType, `{"options":{"rows":1}} {"options":{"rows":5000}}`, refused, refused},
-		{"cut off", jsonType, `{"options":{"rows":5000}`, refused, refused},
+		{"below zero", jsonType, `{"options":{"rows":-5}}`, denied, denied},
+		{"an exponent", jsonType, `{"options":{"rows":5e3}}`, denied, denied},
+		{"a fraction", jsonType, `{"options":{"rows":0.5}}`, denied, denied},
+		{"a truth", jsonType, `{"options":{"rows":true}}`, denied, denied},
+		{"an object", jsonType, `{"options":{"rows":{"from":1,"to":5000}}}`, denied, denied},
+		{"one of two", jsonType, `{"options":{"rows":1,"rows":"all"}}`, denied, denied},
+		{"no JSON", jsonType, `{options:{rows:5000}}`, denied, denied},
+		{"JSON and more", jsonType, `{"options":{"rows":1}} {"options":{"rows":5000}}`, denied, denied},
+		{"cut off", jsonType, `{"options":{"rows":5000}`, denied, denied},
 		{"no type", "", `{"options":{"rows":5000}}`, 10, 10},
 		{"a wrong type", "text/plain", `{"options":{"rows":5000}}`, 10, 10},
 		{"JSON that says it is a form", formType, `{"options":{"rows":5000}}`, 10, 10},
@@ -184,9 +184,9 @@ func TestACostByAFieldOfTheBody(t *testing.T) {
 		{"parts", parts, part("x", "1") + part("options.rows", "5000") + "--zz--\r\n", 10, 10},
 		{"parts, twice", parts, part("options.rows", "1") + part("Options.rows", "5000") + "--zz--\r\n", 10, 10},
 		{"parts without it", parts, part("x", "1") + "--zz--\r\n", 7, 7},
-		{"parts that are none", parts, "options.rows=5000", refused, refused},
-		{"parts without end", parts, part("options.rows", "1"), refused, refused},
-		{"longer than is read", jsonType, `{"options":{"rows":1},"x":"` + long + `"}`, 100, refused},
+		{"parts that are none", parts, "options.rows=5000", denied, denied},
+		{"parts without end", parts, part("options.rows", "1"), denied, denied},
+		{"longer than is read", jsonType, `{"options":{"rows":1},"x":"` + long + `"}`, 100, denied},
 		{"just as long", jsonType, `{"options":{"rows":1},"x":"` + long[:middleware.BodyBytes-29] + `"}`, 1, 1},
 	} {
 		for _, chunked := range []bool{false, true} {
@@ -211,7 +211,7 @@ func TestACostByAFieldOfTheBody(t *testing.T) {
 }
 
 func TestABodyThatCannotBeSeenCostsTheMost(t *testing.T) {
-	e := anEdge(t)
+	e := emptyRuleSet(t)
 	byNumber, byValue := middleware.Body("rows").Per(500, middleware.Bounds{Max: 100}),
 		middleware.Body("deep").Table(map[string]int64{"true": 5})
 	strict := middleware.Body("rows").Per(500, middleware.Bounds{})
@@ -225,7 +225,7 @@ func TestABodyThatCannotBeSeenCostsTheMost(t *testing.T) {
 		"compressed": packed, "broken off": broken, "announced as long": long,
 	} {
 		if a, b, c := priced(t, e, byNumber, r), priced(t, e, byValue, r), priced(t, e, strict, r); a != 100 ||
-			b != 5 || c != refused {
+			b != 5 || c != denied {
 			t.Errorf("%s: costs %d by number, %d by value, %d without a most", name, a, b, c)
 		}
 	}
@@ -247,9 +247,9 @@ func TestABodyThatCannotBeSeenCostsTheMost(t *testing.T) {
 	}
 }
 
-// A handler before the edge may have read the form.
+// A handler before the rule set may have read the form.
 func TestAFormThatWasReadBeforeIsNotForgotten(t *testing.T) {
-	e := anEdge(t)
+	e := emptyRuleSet(t)
 	r := httptest.NewRequest("POST", "/?rows=1", strings.NewReader("rows=5000"))
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	if err := r.ParseForm(); err != nil {
@@ -261,7 +261,7 @@ func TestAFormThatWasReadBeforeIsNotForgotten(t *testing.T) {
 }
 
 func TestCostsAreJoined(t *testing.T) {
-	e := anEdge(t)
+	e := emptyRuleSet(t)
 	minus := func(*middleware.Request) (int64, error) { return -50, nil }
 	bad := func(*middleware.Request) (int64, error) { return 0, fmt.Errorf("%w: no", middleware.ErrRequest) }
 	rows := middleware.Query("rows").Per(500, middleware.Bounds{})
@@ -279,8 +279,8 @@ func TestCostsAreJoined(t *testing.T) {
 			math.MaxInt64},
 		{"max", middleware.Max(middleware.Fixed(3), rows, minus), 10},
 		{"max of those below zero", middleware.Max(minus), 0},
-		{"bad", middleware.Sum(middleware.Fixed(1), bad), refused},
-		{"bad in max", middleware.Max(bad, middleware.Fixed(1)), refused},
+		{"bad", middleware.Sum(middleware.Fixed(1), bad), denied},
+		{"bad in max", middleware.Max(bad, middleware.Fixed(1)), denied},
 	} {
 		if got := priced(t, e, c.cost, request("GET", "/?rows=5000", someone)); got != c.want {
 			t.Errorf("%s: %d, want %d", c.name, got, c.want)
@@ -289,7 +289,7 @@ func TestCostsAreJoined(t *testing.T) {
 }
 
 func TestACostByPath(t *testing.T) {
-	e := anEdge(t)
+	e := emptyRuleSet(t)
 	cost := middleware.ByPath(map[string]int64{
 		"/export": 100, "/export/*": 50, "/export/small/*": 2, "/health": 0, "/users/*/photo": 3, "/odd": -1,
 	})
@@ -306,13 +306,13 @@ func TestACostByPath(t *testing.T) {
 	}
 }
 
-// A limit's cost for a path also applies to other spellings of that path.
+// A limit's cost for a path also applies to other variants of that path.
 func TestTheCostsOfALimitHoldForCleanedPaths(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerHour(100), Costs: map[string]int64{"/export": 60}}},
 		func(t *testing.T, node *jatah.Node) {
 			e := mustNew(t, node, middleware.Config{
 				Rules: []middleware.Rule{
-					{Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Address()}}}},
+					{Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByIP}}}},
 				},
 			})
 			r := request("GET", "/", someone)
@@ -324,8 +324,8 @@ func TestTheCostsOfALimitHoldForCleanedPaths(t *testing.T) {
 }
 
 func TestAPartOfAKeyFromTheBodyIsNoWayAroundTheRule(t *testing.T) {
-	e := anEdge(t)
-	part := middleware.Body("user").Part()
+	e := emptyRuleSet(t)
+	part := middleware.Body("user").Key()
 	for body, want := range map[string]string{
 		"user=bob": "bob", "user=%20Bob": "bob", "USER=bob": "bob",
 		"": "?", "user=": "?", "user=bob&user=eve": "?", "user=bob&User=bob": "?", "user=%zz": "?", "x=1": "?",
@@ -340,13 +340,13 @@ func TestAPartOfAKeyFromTheBodyIsNoWayAroundTheRule(t *testing.T) {
 	}
 }
 
-func TestABadCostRefusesWith400AndTakesNothing(t *testing.T) {
+func TestABadCostDeniesWith400AndTakesNothing(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerHour(10)}}, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, middleware.Config{FailOpen: true, Rules: []middleware.Rule{{
-			Uses: []middleware.Use{
+			Limits: []middleware.RuleLimit{
 				{
 					Limit: "api",
-					Key:   []middleware.Part{middleware.Address()},
+					Key:   []middleware.KeyPart{middleware.ByIP},
 					Cost:  middleware.Query("rows").Per(500, middleware.Bounds{}),
 				},
 			},
@@ -373,7 +373,7 @@ func FuzzFieldsOfQueries(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, raw string) {
-		e := &middleware.Edge{}
+		e := &middleware.RuleSet{}
 		r := &http.Request{Method: "GET", URL: &url.URL{Path: "/", RawQuery: raw}, Header: http.Header{}}
 		values, _ := url.ParseQuery(raw)
 		want := int64(1)
@@ -400,7 +400,7 @@ func FuzzFieldsOfBodies(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, body string) {
-		e := &middleware.Edge{}
+		e := &middleware.RuleSet{}
 		r := httptest.NewRequest("POST", "/", strings.NewReader(body))
 		c, err := middleware.Body("options.rows").Per(1, middleware.Bounds{})(e.RequestOf(r))
 		var v struct {

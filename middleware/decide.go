@@ -13,23 +13,23 @@ import (
 
 // Decide finds the request's rule and takes its cost. It may wait like [jatah.Limiter.Take], once for all tokens and
 // once for each permit. If a limit has a queue, Decide also waits for the request's turn. If the verdict is OK, call
-// its Settle when the request is over. [Edge.Middleware] does all of this.
-func (e *Edge) Decide(ctx context.Context, q *Request) *Verdict {
+// its Settle when the request is over. [RuleSet.Middleware] does all of this.
+func (rs *RuleSet) Decide(ctx context.Context, q *Request) *Verdict {
 	v := new(Verdict)
-	e.decide(ctx, v, q)
+	rs.decide(ctx, v, q)
 	return v
 }
 
 // decide is Decide with a verdict that the caller has allocated.
-func (e *Edge) decide(ctx context.Context, v *Verdict, q *Request) {
-	*v = Verdict{OK: true, edge: e, request: q}
+func (rs *RuleSet) decide(ctx context.Context, v *Verdict, q *Request) {
+	*v = Verdict{OK: true, set: rs, request: q}
 	v.Violated = v.names[:0]
-	v.match(e.rules)
+	v.match(rs.rules)
 	if v.rule == nil {
 		return
 	}
 	var began time.Time
-	if e.cfg.Decided != nil {
+	if rs.cfg.Decided != nil {
 		began = time.Now()
 	}
 	v.decide(ctx)
@@ -37,14 +37,14 @@ func (e *Edge) decide(ctx context.Context, v *Verdict, q *Request) {
 		v.began = time.Now()
 	}
 	v.rule.counts.note(v)
-	if e.refusals != nil && !v.OK {
-		v.log(e.refusals)
+	if rs.denials != nil && !v.OK {
+		v.log(rs.denials)
 	}
 	if v.OK {
 		v.warnIfNear(ctx)
 	}
-	if e.cfg.Decided != nil {
-		e.cfg.Decided(ctx, began, v)
+	if rs.cfg.Decided != nil {
+		rs.cfg.Decided(ctx, began, v)
 	}
 }
 
@@ -54,14 +54,14 @@ func (v *Verdict) decide(ctx context.Context) {
 		v.measureNow(true)
 		return
 	}
-	if v.Blocked { // the refusal is certain, so FailOpen must not admit it for the error of another limit
+	if v.Blocked { // the denial is certain, so FailOpen must not admit it for the error of another limit
 		v.Err = nil
 	}
 	v.releasePermits(ctx)
-	v.countRefusal()
+	v.countDenial()
 	v.measureNow(false)
 	if v.rule.DryRun {
-		v.WouldRefuse = v.Err == nil && !v.Undecided()
+		v.WouldDeny = v.Err == nil && !v.Unavailable()
 		return
 	}
 	v.OK = v.failsOpen()
@@ -73,7 +73,7 @@ func (v *Verdict) admit(ctx context.Context) bool {
 	if v.Err != nil {
 		return false
 	}
-	if v.refuseIfPaused() {
+	if v.denyIfBanned() {
 		return false
 	}
 	if !v.price() {
@@ -92,7 +92,7 @@ func (v *Verdict) admit(ctx context.Context) bool {
 
 // failsOpen reports whether Config.FailOpen admits the request in spite of its error.
 func (v *Verdict) failsOpen() bool {
-	if v.Err == nil || !v.edge.cfg.FailOpen {
+	if v.Err == nil || !v.set.cfg.FailOpen {
 		return false
 	}
 	return !errors.Is(v.Err, ErrRequest) && !errors.Is(v.Err, jatah.ErrUndecided)
@@ -102,9 +102,9 @@ func (v *Verdict) failsOpen() bool {
 func (v *Verdict) price() bool {
 	v.priced = true
 	for i := range v.Takes {
-		u := &v.rule.Uses[i]
+		u := &v.rule.Limits[i]
 		t := &v.Takes[i]
-		l, ok := v.edge.node.Lookup(u.Limit)
+		l, ok := v.set.node.Lookup(u.Limit)
 		if !ok {
 			v.Err = fmt.Errorf("%w: %q", jatah.ErrUnknownLimit, u.Limit)
 			return false
@@ -114,8 +114,8 @@ func (v *Verdict) price() bool {
 		if u.Plan != nil {
 			t.selectPlan(u.Plan(v.request))
 		}
-		if u.Amounts != nil {
-			l, v.Err = t.limiter.With(u.Amounts(v.request))
+		if u.Quota != nil {
+			l, v.Err = t.limiter.With(u.Quota(v.request))
 			if v.Err != nil {
 				return false
 			}
@@ -132,10 +132,10 @@ func (v *Verdict) price() bool {
 	return true
 }
 
-// log records a refusal.
+// log records a denial.
 func (v *Verdict) log(to *refusals.Log) {
 	for i := range v.Takes {
-		if t := &v.Takes[i]; t.refused {
+		if t := &v.Takes[i]; t.denied {
 			to.Note(t.Name, t.Key, v.RetryAfter)
 		}
 	}
@@ -180,7 +180,7 @@ func (v *Verdict) take(ctx context.Context) bool {
 		t := &v.Takes[i]
 		reqs[n] = jatah.Request{Limiter: t.limiter, Key: t.Key, Cost: t.Cost, SkipParents: v.rule.listsParents}
 	}
-	res := v.edge.node.TakeAll(ctx, reqs)
+	res := v.set.node.TakeAll(ctx, reqs)
 	for n, i := range tokens {
 		v.Takes[i].Decision = res.Decisions[n]
 		v.record(&v.Takes[i])
@@ -196,7 +196,7 @@ func (v *Verdict) take(ctx context.Context) bool {
 
 func (t *Taken) hasParent() bool { return t.keyLimit().Parent != "" }
 
-// awaitTurn holds a request back until its queues let it depart. A request whose context ends first is refused.
+// awaitTurn holds a request back until its queues let it depart. A request whose context ends first is denied.
 func (v *Verdict) awaitTurn(ctx context.Context) bool {
 	if v.rule.DryRun {
 		return true
@@ -225,7 +225,7 @@ func (v *Verdict) awaitTurn(ctx context.Context) bool {
 	return v.record(slowest)
 }
 
-// record notes a take's refusal or error in the verdict. It reports whether the take was allowed.
+// record notes a take's denial or error in the verdict. It reports whether the take was allowed.
 func (v *Verdict) record(t *Taken) bool {
 	switch d := &t.Decision; {
 	case d.Err != nil:
@@ -234,7 +234,7 @@ func (v *Verdict) record(t *Taken) bool {
 		}
 		return false
 	case !d.OK:
-		t.refused = true
+		t.denied = true
 		v.Blocked = v.Blocked || d.Blocked
 		v.RetryAfter = max(v.RetryAfter, d.RetryAfter)
 		v.Violated = append(v.Violated, t.Name)

@@ -29,7 +29,7 @@ func inBubble(t *testing.T, limits []jatah.Limit, f func(t *testing.T, node *jat
 	})
 }
 
-func mustNew(t *testing.T, node *jatah.Node, cfg middleware.Config) *middleware.Edge {
+func mustNew(t *testing.T, node *jatah.Node, cfg middleware.Config) *middleware.RuleSet {
 	t.Helper()
 	if cfg.Logger == nil {
 		cfg.Logger = quiet()
@@ -52,7 +52,7 @@ func request(method, target, from string, headers ...string) *http.Request {
 }
 
 // decide decides and settles at once.
-func decide(t *testing.T, e *middleware.Edge, r *http.Request) *middleware.Verdict {
+func decide(t *testing.T, e *middleware.RuleSet, r *http.Request) *middleware.Verdict {
 	t.Helper()
 	v := e.Decide(t.Context(), e.RequestOf(r))
 	if v.OK {
@@ -76,14 +76,14 @@ func TestTheFirstRuleThatIsForARequestDecides(t *testing.T) {
 		e := mustNew(t, node, middleware.Config{Account: byHeader, Rules: []middleware.Rule{
 			{Name: "health", When: []middleware.Condition{middleware.Path("/healthz")}},
 			{Name: "login", When: []middleware.Condition{middleware.Method("POST"), middleware.Path("/login")},
-				Uses: []middleware.Use{{Limit: "login", Key: []middleware.Part{middleware.Address()}}}},
+				Limits: []middleware.RuleLimit{{Limit: "login", Key: []middleware.KeyPart{middleware.ByIP}}}},
 			// This rule applies only to requests with the header.
 			{
-				Name: "key",
-				Uses: []middleware.Use{{Limit: "account", Key: []middleware.Part{middleware.Header("X-Api-Key")}}},
+				Name:   "key",
+				Limits: []middleware.RuleLimit{{Limit: "account", Key: []middleware.KeyPart{middleware.ByHeader("X-Api-Key")}}},
 			},
-			{Uses: []middleware.Use{{Limit: "account", Key: []middleware.Part{middleware.Account()}}}},
-			{Uses: []middleware.Use{{Limit: "anonymous", Key: []middleware.Part{middleware.Address()}}},
+			{Limits: []middleware.RuleLimit{{Limit: "account", Key: []middleware.KeyPart{middleware.ByAccount}}}},
+			{Limits: []middleware.RuleLimit{{Limit: "anonymous", Key: []middleware.KeyPart{middleware.ByIP}}},
 				When: []middleware.Condition{middleware.Anonymous(), middleware.Not(middleware.Path("/open/*"))}},
 		}})
 		for _, c := range []struct {
@@ -108,7 +108,7 @@ func TestTheFirstRuleThatIsForARequestDecides(t *testing.T) {
 					c.r.Method, c.r.URL, v.OK, v.Rule, key, c.rule, c.key)
 			}
 		}
-		if s := e.Stats(); s[4].Admitted != 2 || s[0].Admitted != 1 || s[4].Refused != 0 {
+		if s := e.Stats(); s[4].Admitted != 2 || s[0].Admitted != 1 || s[4].Denied != 0 {
 			t.Errorf("the counters are %+v", s)
 		}
 	})
@@ -124,21 +124,21 @@ func TestAnOfficeBehindOneAddressIsCountedByItsAccount(t *testing.T) {
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, middleware.Config{Account: byHeader, Rules: []middleware.Rule{
 			{Name: "known", When: []middleware.Condition{middleware.Authenticated()},
-				Uses: []middleware.Use{{Limit: "account", Key: []middleware.Part{middleware.Account()}}}},
-			{Name: "unknown", Uses: []middleware.Use{{Limit: "address", Key: []middleware.Part{middleware.Address()}}}},
+				Limits: []middleware.RuleLimit{{Limit: "account", Key: []middleware.KeyPart{middleware.ByAccount}}}},
+			{Name: "unknown", Limits: []middleware.RuleLimit{{Limit: "address", Key: []middleware.KeyPart{middleware.ByIP}}}},
 		}})
-		refused := 0
+		denied := 0
 		for range 200 { // somebody in the office who is not signed in uses up what the address has
 			if !decide(t, e, request("GET", "/", someone)).OK {
-				refused++
+				denied++
 			}
 		}
-		if refused != 180 {
-			t.Errorf("%d of 200 anonymous requests were refused, want 180", refused)
+		if denied != 180 {
+			t.Errorf("%d of 200 anonymous requests were denied, want 180", denied)
 		}
 		for range 800 { // 8 % of the quota
 			if v := decide(t, e, request("GET", "/", someone, "Test-Account", "office")); !v.OK {
-				t.Fatalf("the account was refused by %v", v.Violated)
+				t.Fatalf("the account was denied by %v", v.Violated)
 			}
 		}
 	})
@@ -151,8 +151,8 @@ func TestAllUsesOfARuleAreChargedOrNone(t *testing.T) {
 	}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, middleware.Config{Account: byHeader, Rules: []middleware.Rule{{
-			Uses: []middleware.Use{{Limit: "coarse", Key: []middleware.Part{middleware.Address()}}, {
-				Limit: "fine", Key: []middleware.Part{middleware.Account(), middleware.Text("x")},
+			Limits: []middleware.RuleLimit{{Limit: "coarse", Key: []middleware.KeyPart{middleware.ByIP}}, {
+				Limit: "fine", Key: []middleware.KeyPart{middleware.ByAccount, middleware.Constant("x")},
 			}},
 		}}})
 		var last *middleware.Verdict
@@ -163,40 +163,40 @@ func TestAllUsesOfARuleAreChargedOrNone(t *testing.T) {
 			}
 		}
 		if len(last.Violated) != 1 || last.Violated[0] != "fine" || last.RetryAfter != 20*time.Second {
-			t.Errorf("refused by %v for %v, want fine for 20s", last.Violated, last.RetryAfter)
+			t.Errorf("denied by %v for %v, want fine for 20s", last.Violated, last.RetryAfter)
 		}
 		coarse, _ := node.Lookup("coarse")
 		if st, err := coarse.Peek(t.Context(), "203.0.113.7"); err != nil || st.Remaining != 97 {
-			t.Errorf("coarse has %d left (%v), want 97: the refused must not have paid", st.Remaining, err)
+			t.Errorf("coarse has %d left (%v), want 97: the denied must not have paid", st.Remaining, err)
 		}
 	})
 }
 
-func TestDryRunRefusesNothing(t *testing.T) {
+func TestDryRunDeniesNothing(t *testing.T) {
 	limits := []jatah.Limit{
 		{Name: "api", Rate: jatah.PerMinute(3)}, {Name: "flight", Algorithm: jatah.Concurrency, Max: 1},
 	}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{DryRun: true,
-			Uses: []middleware.Use{
+			Limits: []middleware.RuleLimit{
 				{
 					Limit: "flight",
-					Key:   []middleware.Part{middleware.Text("all")},
+					Key:   []middleware.KeyPart{middleware.Constant("all")},
 				},
-				{Limit: "api", Key: []middleware.Part{middleware.Address()}},
+				{Limit: "api", Key: []middleware.KeyPart{middleware.ByIP}},
 			}}}})
 		would := 0
 		for range 10 {
 			v := decide(t, e, request("GET", "/", someone))
 			if !v.OK {
-				t.Fatal("refused in dry run")
+				t.Fatal("denied in dry run")
 			}
-			if v.WouldRefuse {
+			if v.WouldDeny {
 				would++
 			}
 		}
-		if s := e.Stats()[0]; would != 7 || s.WouldRefuse != 7 || s.Admitted != 10 || s.Refused != 0 {
-			t.Errorf("%d would have been refused, counters %+v, want 7", would, s)
+		if s := e.Stats()[0]; would != 7 || s.WouldDeny != 7 || s.Admitted != 10 || s.Denied != 0 {
+			t.Errorf("%d would have been denied, counters %+v, want 7", would, s)
 		}
 		if n := held(t, node, "flight", "all"); n != 0 {
 			t.Errorf("%d permits are held", n)
@@ -217,7 +217,7 @@ func held(t *testing.T, node *jatah.Node, limit, key string) int64 {
 
 func TestWhatCannotBeDecided(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(3)}}
-	rules := []middleware.Rule{{Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Address()}}}}}
+	rules := []middleware.Rule{{Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByIP}}}}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		closed := mustNew(t, node, middleware.Config{Rules: rules})
 		open := mustNew(t, node, middleware.Config{Rules: rules, FailOpen: true})
@@ -234,7 +234,7 @@ func TestWhatCannotBeDecided(t *testing.T) {
 		if v := decide(t, closed, request("GET", "/", someone)); !v.OK || v.Err != nil {
 			t.Errorf("after the limit came back: OK %v, %v", v.OK, v.Err)
 		}
-		if s := closed.Stats()[0]; s.Undecided != 1 || s.Admitted != 1 || s.Refused != 0 {
+		if s := closed.Stats()[0]; s.Unavailable != 1 || s.Admitted != 1 || s.Denied != 0 {
 			t.Errorf("counters %+v", s)
 		}
 	})
@@ -250,7 +250,7 @@ func TestACostThatCannotBeReadIsABadRequest(t *testing.T) {
 			e := mustNew(t, node, middleware.Config{
 				FailOpen: true,
 				Rules: []middleware.Rule{
-					{Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Address()}, Cost: cost}}},
+					{Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByIP}, Cost: cost}}},
 				},
 			})
 			if v := decide(t, e, request("GET", "/", someone)); v.OK || !errors.Is(v.Err, middleware.ErrRequest) ||
@@ -269,7 +269,7 @@ func TestPlansAndCostsOfPaths(t *testing.T) {
 		e := mustNew(t, node, middleware.Config{
 			Account: byHeader,
 			Rules: []middleware.Rule{
-				{Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Account()}, Plan: plan}}},
+				{Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByAccount}, Plan: plan}}},
 			},
 		})
 		for _, c := range []struct {
@@ -288,9 +288,9 @@ func TestARuleTakesAmountsFromTheRequest(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerDay(1)}, {Name: "all", Rate: jatah.PerDay(100)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		var amounts jatah.Plan
-		key := []middleware.Part{middleware.Header("Key")}
-		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Uses: []middleware.Use{
-			{Limit: "api", Key: key, Amounts: func(*middleware.Request) jatah.Plan { return amounts }},
+		key := []middleware.KeyPart{middleware.ByHeader("Key")}
+		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{
+			{Limit: "api", Key: key, Quota: func(*middleware.Request) jatah.Plan { return amounts }},
 			{Limit: "all", Key: key},
 		}}}})
 		for _, c := range []struct{ burst, remaining int64 }{{5, 4}, {8, 6}} {
@@ -308,7 +308,7 @@ func TestKeysAreBounded(t *testing.T) {
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, middleware.Config{
 			Rules: []middleware.Rule{
-				{Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Header("Key")}}}},
+				{Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByHeader("Key")}}}},
 			},
 		})
 		long := strings.Repeat("x", 5000)
@@ -322,24 +322,24 @@ func TestKeysAreBounded(t *testing.T) {
 	})
 }
 
-func TestWrongRulesAreRefused(t *testing.T) {
+func TestWrongRulesAreDenied(t *testing.T) {
 	limits := []jatah.Limit{
 		{Name: "api", Rate: jatah.PerMinute(1)}, {Name: "flight", Algorithm: jatah.Concurrency, Max: 1},
 	}
-	key := []middleware.Part{middleware.Address()}
+	key := []middleware.KeyPart{middleware.ByIP}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		for _, c := range []struct {
 			want  string
 			rules []middleware.Rule
 		}{
 			{`the limit "nope", which is not defined`,
-				[]middleware.Rule{{Uses: []middleware.Use{{Limit: "nope", Key: key}}}}},
-			{`no key for the limit "api"`, []middleware.Rule{{Uses: []middleware.Use{{Limit: "api"}}}}},
+				[]middleware.Rule{{Limits: []middleware.RuleLimit{{Limit: "nope", Key: key}}}}},
+			{`no key for the limit "api"`, []middleware.Rule{{Limits: []middleware.RuleLimit{{Limit: "api"}}}}},
 			{`two rules are named "a"`, []middleware.Rule{{Name: "a"}, {Name: "a"}}},
 			{`in flight: remove it`,
-				[]middleware.Rule{{Uses: []middleware.Use{{Limit: "flight", Key: key, Cost: middleware.Fixed(1)}}}}},
+				[]middleware.Rule{{Limits: []middleware.RuleLimit{{Limit: "flight", Key: key, Cost: middleware.Fixed(1)}}}}},
 			{`"flight" twice`,
-				[]middleware.Rule{{Uses: []middleware.Use{{Limit: "flight", Key: key}, {Limit: "flight", Key: key}}}}},
+				[]middleware.Rule{{Limits: []middleware.RuleLimit{{Limit: "flight", Key: key}, {Limit: "flight", Key: key}}}}},
 		} {
 			_, err := middleware.New(node, middleware.Config{Rules: c.rules})
 			if !errors.Is(err, middleware.ErrConfig) || !strings.Contains(err.Error(), c.want) {
@@ -382,15 +382,17 @@ func TestCountingTheKnownByTheirAddressIsWarnedOfOnce(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(100)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		var log bytes.Buffer
-		use := func(parts ...middleware.Part) []middleware.Use { return []middleware.Use{{Limit: "api", Key: parts}} }
+		use := func(parts ...middleware.KeyPart) []middleware.RuleLimit {
+			return []middleware.RuleLimit{{Limit: "api", Key: parts}}
+		}
 		e := mustNew(t, node, middleware.Config{Account: byHeader, Logger: slog.New(slog.NewTextHandler(&log, nil)),
 			Client: trusting(t, "192.0.2.1"), Rules: []middleware.Rule{
 				{
-					Name: "both",
-					When: []middleware.Condition{middleware.Path("/both")},
-					Uses: use(middleware.Address(), middleware.Account()),
+					Name:   "both",
+					When:   []middleware.Condition{middleware.Path("/both")},
+					Limits: use(middleware.ByIP, middleware.ByAccount),
 				},
-				{Name: "all", Uses: use(middleware.Address())},
+				{Name: "all", Limits: use(middleware.ByIP)},
 			}})
 		decide(t, e, request("GET", "/", someone))
 		decide(t, e, request("GET", "/both", someone, "Test-Account", "bob"))
@@ -406,16 +408,16 @@ func TestCountingTheKnownByTheirAddressIsWarnedOfOnce(t *testing.T) {
 	})
 }
 
-func TestRefusalsAreLoggedAtMostOnceASecond(t *testing.T) {
+func TestDenialsAreLoggedAtMostOnceASecond(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerHour(3)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		var log bytes.Buffer
 		e := mustNew(t, node, middleware.Config{
-			LogRefusals: true,
-			Logger:      slog.New(slog.NewTextHandler(&log, nil)),
-			Client:      trusting(t, "192.0.2.1"),
+			LogDenials: true,
+			Logger:     slog.New(slog.NewTextHandler(&log, nil)),
+			Client:     trusting(t, "192.0.2.1"),
 			Rules: []middleware.Rule{
-				{Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Header("Key")}}}},
+				{Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByHeader("Key")}}}},
 			},
 		})
 		for range 1000 {
@@ -435,9 +437,9 @@ func TestAnEmptyPartIsAKey(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerHour(1)}}
 	empty := func(*middleware.Request) (string, bool) { return "", true }
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		for name, key := range map[string][]middleware.Part{"one": {empty}, "two": {empty, empty}} {
+		for name, key := range map[string][]middleware.KeyPart{"one": {empty}, "two": {empty, empty}} {
 			e := mustNew(t, node,
-				middleware.Config{Rules: []middleware.Rule{{Uses: []middleware.Use{{Limit: "api", Key: key}}}}})
+				middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{{Limit: "api", Key: key}}}}})
 			first, second := decide(t, e, request("GET", "/", someone)), decide(t, e, request("GET", "/", someone))
 			if !first.OK || first.Rule == "" || second.OK {
 				t.Errorf("%s: %v by %q, then %v; want one of two to pass", name, first.OK, first.Rule, second.OK)

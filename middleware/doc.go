@@ -1,22 +1,22 @@
 // Package middleware limits incoming HTTP requests by rules.
 //
 // It offers middleware for net/http. Forward auth, gRPC and other frameworks use the same decisions through
-// [Edge.Decide]. The package uses only the public API of a node, so you can write another middleware in the same way.
+// [RuleSet.Decide]. The package uses only the public API of a node, so you can write another middleware in the same way.
 //
 // # Words
 //
-// An [Edge] holds the rules, like the section edge of the configuration file.
+// A [RuleSet] holds the rules, like the section rule set of the configuration file.
 //
 // A rule has conditions, uses and an answer. A use names a limit, a key and a cost. The first rule whose conditions
-// hold and whose key parts all exist decides. A rule without Uses exempts the request. Requests that match no rule are
+// hold and whose key parts all exist decides. A rule without Limits exempts the request. Requests that match no rule are
 // allowed. A verdict is the decision on one request. It is settled when the request is over.
 //
-// # Readings
+// # Variants
 //
 // Applications differ in how they read a request. To some, /LOGIN is /login, and a POST with _method=DELETE is a
-// DELETE. The middleware finds the rule and the keys for each such reading, and charges them all or none.
-// The earliest of these rules gives the verdict its name, its answer and its pause. A request is exempt only if it is
-// exempt in every reading. It pays the highest cost of any reading.
+// DELETE. The middleware finds the rule and the keys for each such variant, and charges them all or none.
+// The earliest of these rules gives the verdict its name, its answer and its ban. A request is exempt only if it is
+// exempt in every variant. It pays the highest cost of any variant.
 //
 // A body that the middleware cannot search could hide a method or a field. [Method] and [Query] say what it is charged.
 //
@@ -29,8 +29,8 @@
 //
 // middleware.go takes a request, and calls decide.go. That finds the rule with match.go, and asks the node.
 // answer.go writes the response, and settle.go corrects the costs afterwards.
-// edge.go and rule.go compile the rules. when.go has the conditions, key.go the keys, and cost.go the costs.
-// reading.go lists the readings of a request, and union.go joins their charges.
+// rule set.go and rule.go compile the rules. when.go has the conditions, key.go the keys, and cost.go the costs.
+// variant.go lists the variants of a request, and union.go joins their charges.
 //
 // # Guarantees
 //

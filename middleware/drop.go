@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// Drop stops answering a key that ignores its refusals. Only [Edge.Middleware] drops, by a panic with
+// Drop stops answering a key that ignores its denials. Only [RuleSet.Middleware] drops, by a panic with
 // http.ErrAbortHandler. That closes an HTTP/1 connection or resets an HTTP/2 stream.
 type Drop struct {
-	// After is how many refusals of a key are answered in the period Within. Further ones are dropped. It must be
+	// After is how many denials of a key are answered in the period Within. Further ones are dropped. It must be
 	// positive.
 	After int
 	// Within is the period for After. It must be positive.
@@ -22,7 +22,7 @@ func (d *Drop) check(where string) error {
 		return nil
 	}
 	if d.After < 1 || d.Within <= 0 || int64(d.Within) < int64(d.After) {
-		return fmt.Errorf("%w: %s drops connections after %d refusals within %v: give a number and a time above 0, "+
+		return fmt.Errorf("%w: %s drops connections after %d denials within %v: give a number and a time above 0, "+
 			"such as 100 within a minute",
 			ErrConfig, where, d.After, d.Within)
 	}
@@ -34,9 +34,9 @@ const (
 	dropWays = 4
 )
 
-// drops reports whether this refusal gets no response.
+// drops reports whether this denial gets no response.
 func (v *Verdict) drops() bool {
-	d := v.rule.answer.Drop
+	d := v.rule.response.Drop
 	if d == nil || v.Err != nil {
 		return false
 	}
@@ -44,10 +44,10 @@ func (v *Verdict) drops() bool {
 	tooMany := false
 	for i := range v.Takes {
 		t := &v.Takes[i]
-		if !t.refused || t.ownerSilent() {
+		if !t.denied || t.ownerUnresponsive() {
 			continue
 		}
-		if v.edge.drops.refused(t.Name, t.Key, d, now) {
+		if v.set.drops.denied(t.Name, t.Key, d, now) {
 			tooMany = true
 		}
 	}
@@ -57,8 +57,8 @@ func (v *Verdict) drops() bool {
 	return tooMany
 }
 
-// drops tracks often refused keys in fixed memory. The hash has a secret seed, so clients cannot force collisions. A
-// new key evicts the least refused key of its set. Too many keys therefore cause more responses, and never a drop of an
+// drops tracks often denied keys in fixed memory. The hash has a secret seed, so clients cannot force collisions. A
+// new key evicts the least denied key of its set. Too many keys therefore cause more responses, and never a drop of an
 // innocent key.
 type drops struct {
 	seed  maphash.Seed
@@ -69,23 +69,23 @@ type drops struct {
 type dropSet struct {
 	mu    sync.Mutex
 	hash  [dropWays]uint64
-	until [dropWays]time.Duration // when the refusals expire, since the epoch; each adds Within/After
+	until [dropWays]time.Duration // when the denials expire, since the epoch; each adds Within/After
 }
 
 func newDrops() *drops { return &drops{seed: maphash.MakeSeed(), epoch: time.Now()} }
 
-// refused counts a refusal and reports whether to drop it.
-func (s *drops) refused(limit, key string, d *Drop, at time.Time) bool {
+// denied counts a denial and reports whether to drop it.
+func (s *drops) denied(limit, key string, d *Drop, at time.Time) bool {
 	var h maphash.Hash
 	h.SetSeed(s.seed)
 	h.WriteString(limit)
 	h.WriteByte(0) // a separator that no limit's name contains
 	h.WriteString(key)
 	sum := h.Sum64()
-	return s.sets[sum%dropSets].refused(sum, d, at.Sub(s.epoch))
+	return s.sets[sum%dropSets].denied(sum, d, at.Sub(s.epoch))
 }
 
-func (s *dropSet) refused(sum uint64, d *Drop, now time.Duration) bool {
+func (s *dropSet) denied(sum uint64, d *Drop, now time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	at := 0

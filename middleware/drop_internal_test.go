@@ -14,14 +14,14 @@ func TestDropsAreExact(t *testing.T) {
 		{1000, time.Hour}, {9, 10}} {
 		s, now := newDrops(), time.Now()
 		for i := 1; i <= 3*d.After; i++ {
-			if got := s.refused("l", "k", &d, now); got != (i > d.After) {
-				t.Fatalf("%+v: refusal %d at once is dropped: %v", d, i, got)
+			if got := s.denied("l", "k", &d, now); got != (i > d.After) {
+				t.Fatalf("%+v: denial %d at once is dropped: %v", d, i, got)
 			}
 		}
 		now = now.Add(d.Within)
 		for i := 1; i <= d.After; i++ {
-			if s.refused("l", "k", &d, now) {
-				t.Fatalf("%+v: refusal %d after %v is dropped", d, i, d.Within)
+			if s.denied("l", "k", &d, now) {
+				t.Fatalf("%+v: denial %d after %v is dropped", d, i, d.Within)
 			}
 		}
 	}
@@ -34,20 +34,20 @@ func TestDropsWithMoreKeysThanPlaces(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	s, now, d := newDrops(), time.Now(), Drop{After: 20, Within: time.Minute}
 	keys := 20 * dropSets * dropWays
-	refused := make([]int, keys)
+	denied := make([]int, keys)
 	dropped := 0
 	for i := range 150_000 {
 		k := rng.IntN(keys)
-		refused[k]++
-		if s.refused("l", fmt.Sprint(k), &d, now) && refused[k] <= d.After {
-			t.Fatalf("key %d is dropped after %d refusals", k, refused[k])
+		denied[k]++
+		if s.denied("l", fmt.Sprint(k), &d, now) && denied[k] <= d.After {
+			t.Fatalf("key %d is dropped after %d denials", k, denied[k])
 		}
-		if i%10 == 0 && s.refused("l", "flood", &d, now) {
+		if i%10 == 0 && s.denied("l", "flood", &d, now) {
 			dropped++
 		}
 	}
 	if dropped < 7_500 {
-		t.Errorf("of a flood of 15000 refusals %d were dropped", dropped)
+		t.Errorf("of a flood of 15000 denials %d were dropped", dropped)
 	}
 }
 
@@ -55,6 +55,6 @@ func BenchmarkDrops(b *testing.B) {
 	s, now, d := newDrops(), time.Now(), Drop{After: 20, Within: time.Minute}
 	b.ReportAllocs()
 	for b.Loop() {
-		s.refused("limit", "203.0.113.7", &d, now)
+		s.denied("limit", "203.0.113.7", &d, now)
 	}
 }

@@ -16,14 +16,14 @@ import (
 	"github.com/jatah-io/jatah/middleware"
 )
 
-func TestWhoIsRefusedFarTooOftenIsDropped(t *testing.T) {
+func TestWhoIsDeniedFarTooOftenIsDropped(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(2)}}, func(t *testing.T, node *jatah.Node) {
-		use := middleware.Use{Limit: "api", Key: []middleware.Part{middleware.Header("Key")}}
+		use := middleware.RuleLimit{Limit: "api", Key: []middleware.KeyPart{middleware.ByHeader("Key")}}
 		e := mustNew(
 			t,
 			node,
-			middleware.Config{Answer: middleware.Answer{Drop: &middleware.Drop{After: 10, Within: time.Minute}},
-				Rules: []middleware.Rule{{Uses: []middleware.Use{use}}}},
+			middleware.Config{Response: middleware.Response{Drop: &middleware.Drop{After: 10, Within: time.Minute}},
+				Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{use}}}},
 		)
 		s := serveHTTP(t, e.Middleware(hello))
 		// status returns 0 for a dropped connection. It uses POST, which net/http does not retry.
@@ -46,7 +46,7 @@ func TestWhoIsRefusedFarTooOftenIsDropped(t *testing.T) {
 			return answers
 		}
 		if got := count("flood", 100, 0); got[200] != 2 || got[429] != 10 || got[0] != 88 {
-			t.Errorf("a flood: %v, want 2 admitted, 10 refused, 88 dropped", got)
+			t.Errorf("a flood: %v, want 2 admitted, 10 denied, 88 dropped", got)
 		}
 		if got := count("other", 12, 0); got[200] != 2 || got[429] != 10 {
 			t.Errorf("another key: %v", got)
@@ -56,13 +56,13 @@ func TestWhoIsRefusedFarTooOftenIsDropped(t *testing.T) {
 		}
 		time.Sleep(7 * time.Second) // more than a tenth of the minute
 		if got := status("flood"); got == 0 {
-			t.Error("after a pause: dropped, want an answer")
+			t.Error("after a ban: dropped, want an answer")
 		}
 		// A client within the allowance is never dropped.
 		if got := count("patient", 200, 6*time.Second); got[0] != 0 || got[429] < 100 {
 			t.Errorf("a patient client: %v", got)
 		}
-		if s := e.Stats()[0]; s.Dropped < 88 || s.Refused < s.Dropped {
+		if s := e.Stats()[0]; s.Dropped < 88 || s.Denied < s.Dropped {
 			t.Errorf("counters %+v", s)
 		}
 	})
@@ -72,8 +72,8 @@ func TestWhoIsRefusedFarTooOftenIsDropped(t *testing.T) {
 func TestADropOverHTTP2(t *testing.T) {
 	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "closed", Rate: jatah.PerSecond(0)})
 	e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{
-		When: []middleware.Condition{middleware.Path("/closed")}, Uses: []middleware.Use{forAll("closed")},
-		Answer: &middleware.Answer{Drop: &middleware.Drop{After: 1, Within: time.Hour}},
+		When: []middleware.Condition{middleware.Path("/closed")}, Limits: []middleware.RuleLimit{forAll("closed")},
+		Response: &middleware.Response{Drop: &middleware.Drop{After: 1, Within: time.Hour}},
 	}}})
 	srv := httptest.NewUnstartedServer(e.Middleware(hello))
 	srv.EnableHTTP2 = true
@@ -109,10 +109,10 @@ func TestADropOverHTTP2(t *testing.T) {
 	}
 }
 
-// Only a refusal by a limit is dropped.
+// Only a denial by a limit is dropped.
 func TestWhatCannotBeDecidedIsAnswered(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "gone", Rate: jatah.PerMinute(2)}}, func(t *testing.T, node *jatah.Node) {
-		h := limiting(t, node, middleware.Answer{Drop: &middleware.Drop{After: 1, Within: time.Minute}}, "gone")(hello)
+		h := limiting(t, node, middleware.Response{Drop: &middleware.Drop{After: 1, Within: time.Minute}}, "gone")(hello)
 		node.RemoveLimit("gone")
 		for range 5 {
 			if got := serve(h, request("GET", "/", someone)); got != http.StatusServiceUnavailable {

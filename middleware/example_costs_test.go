@@ -29,8 +29,8 @@ func Example_export() {
 	defer node.Close()
 	e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{
 		Name: "reports", When: []middleware.Condition{middleware.Path("/reports/*")},
-		Uses: []middleware.Use{{
-			Limit: "reports", Key: []middleware.Part{middleware.Address()},
+		Limits: []middleware.RuleLimit{{
+			Limit: "reports", Key: []middleware.KeyPart{middleware.ByIP},
 			Cost:  middleware.Query("rows").Per(500, middleware.Bounds{Max: 40, Missing: 2}),
 			After: []middleware.After{middleware.ResponseBytes(1 << 20)},
 		}},
@@ -53,7 +53,7 @@ func Example_export() {
 	// 400
 }
 
-// Only wrong passwords count, by account and address. A client that keeps guessing is paused.
+// Only wrong passwords count, by account and address. A client that keeps guessing is banned.
 func Example_login() {
 	node := start(
 		jatah.Limit{Name: "login", Rate: jatah.PerHour(5)},
@@ -62,15 +62,15 @@ func Example_login() {
 	)
 	defer node.Close()
 	name := middleware.Body("user")
-	user := name.Part()
+	user := name.Key()
 	e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{
 		Name: "login", When: []middleware.Condition{middleware.Method("POST"), middleware.Path("/login")},
-		Uses: []middleware.Use{
-			{Limit: "login", Key: []middleware.Part{user, middleware.Address()}, Counts: middleware.Failures()},
-			{Limit: "login-address", Key: []middleware.Part{middleware.Address()}, Counts: middleware.Failures()},
-			{Limit: "login-account", Key: []middleware.Part{user}, Counts: middleware.Failures()},
+		Limits: []middleware.RuleLimit{
+			{Limit: "login", Key: []middleware.KeyPart{user, middleware.ByIP}, Counts: middleware.Failures()},
+			{Limit: "login-address", Key: []middleware.KeyPart{middleware.ByIP}, Counts: middleware.Failures()},
+			{Limit: "login-account", Key: []middleware.KeyPart{user}, Counts: middleware.Failures()},
 		},
-		Pause: &middleware.Pause{After: 3, Base: time.Hour, Max: 24 * time.Hour},
+		Ban: &middleware.Ban{After: 3, Base: time.Hour, Max: 24 * time.Hour},
 	}}})
 	if err != nil {
 		log.Fatal(err)
@@ -93,13 +93,13 @@ func Example_login() {
 		fmt.Print(try("198.51.100.66", "guess"), " ")
 	}
 	fmt.Println(try("203.0.113.7", "right"))
-	for _, p := range e.Penalties("login", 10) {
-		fmt.Printf("%q paused for %v\n", p.Key, time.Until(p.Until).Round(time.Minute))
-		fmt.Println("lifted:", e.Lift(p.Rule, p.Key))
+	for _, p := range e.Bans("login", 10) {
+		fmt.Printf("%q banned for %v\n", p.Key, time.Until(p.Until).Round(time.Minute))
+		fmt.Println("lifted:", e.Unban(p.Rule, p.Key))
 	}
 	// Output:
 	// 401 401 401 401 401 429 429 429 429 200
-	// "\x00\x05alice\r198.51.100.66" paused for 1h0m0s
+	// "\x00\x05alice\r198.51.100.66" banned for 1h0m0s
 	// lifted: true
 }
 
@@ -111,8 +111,8 @@ func Example_candidate() {
 	e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{
 		{
 			Name: "api",
-			Uses: []middleware.Use{
-				{Limit: "api", Key: []middleware.Part{middleware.Address()}, Candidates: []string{"api-50"}},
+			Limits: []middleware.RuleLimit{
+				{Limit: "api", Key: []middleware.KeyPart{middleware.ByIP}, Candidates: []string{"api-50"}},
 			},
 		},
 	}})
@@ -127,5 +127,5 @@ func Example_candidate() {
 		time.Sleep(time.Millisecond)
 	}
 	fmt.Println(e.Candidates()[0])
-	// Output: rule api: with api-50 37.5 % of 80 requests would have been refused; with api it is 0.0 %
+	// Output: rule api: with api-50 37.5 % of 80 requests would have been denied; with api it is 0.0 %
 }

@@ -42,9 +42,9 @@ func asShown(ctx context.Context, addr string, mux http.Handler) error {
 		Account: middleware.AccountFromContext(account{}), // where your authentication puts it, as a string
 		Rules: []middleware.Rule{
 			{Name: "known", When: []middleware.Condition{middleware.Authenticated()},
-				Uses: []middleware.Use{{Limit: "account", Key: []middleware.Part{middleware.Account()}}}},
+				Limits: []middleware.RuleLimit{{Limit: "account", Key: []middleware.KeyPart{middleware.ByAccount}}}},
 			{Name: "visitors",
-				Uses: []middleware.Use{{Limit: "address", Key: []middleware.Part{middleware.Address()}}}},
+				Limits: []middleware.RuleLimit{{Limit: "address", Key: []middleware.KeyPart{middleware.ByIP}}}},
 		},
 	})
 	if err != nil {

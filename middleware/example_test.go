@@ -21,8 +21,8 @@ func ExampleEdge_Middleware() {
 	}
 	defer node.Close()
 	e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{
-		When: []middleware.Condition{middleware.Anonymous()},
-		Uses: []middleware.Use{{Limit: "visitors", Key: []middleware.Part{middleware.Address()}}},
+		When:   []middleware.Condition{middleware.Anonymous()},
+		Limits: []middleware.RuleLimit{{Limit: "visitors", Key: []middleware.KeyPart{middleware.ByIP}}},
 	}}})
 	if err != nil {
 		panic(err)

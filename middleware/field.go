@@ -10,7 +10,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/jatah-io/jatah/internal/spelling"
+	"github.com/jatah-io/jatah/internal/normalize"
 )
 
 // Field locates a value in a request. Make it with [Query] or [Body], and turn it into a cost with Per or Table.
@@ -176,13 +176,13 @@ var (
 func (f Field) isNamed(name string) bool {
 	name = strings.TrimSpace(name)
 	if !strings.ContainsAny(name, "[]. ") && !strings.Contains(f.name, "[") {
-		return spelling.Same(f.name, name)
+		return normalize.Same(f.name, name)
 	}
-	if spelling.Same(f.name, underscored.Replace(name)) {
+	if normalize.Same(f.name, underscored.Replace(name)) {
 		return true
 	}
-	want := spelling.Fold(dotted.Replace(f.name))
-	have := spelling.Fold(dotted.Replace(strings.TrimLeft(name, "[")))
+	want := normalize.Fold(dotted.Replace(f.name))
+	have := normalize.Fold(dotted.Replace(strings.TrimLeft(name, "[")))
 	indexed := strings.Contains(name, "[") && strings.HasPrefix(have, want+".")
 	return have == want || indexed
 }

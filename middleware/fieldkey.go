@@ -14,12 +14,12 @@ type keyField struct {
 	err    error
 }
 
-// Part uses the field as a key part, such as the user name of a login. It ignores case and surrounding spaces. The
+// KeyPart uses the field as a key part, such as the user name of a login. It ignores case and surrounding spaces. The
 // client chooses the value, so the rule should count the address too. Let the handler read [Field.Value].
 //
 // If the query and the body have different values, the request counts for both. A field that is repeated in one of
 // them, or cannot be read, gets 400. Requests without the field share one key.
-func (f Field) Part() Part {
+func (f Field) Key() KeyPart {
 	return func(q *Request) (string, bool) {
 		k := q.keyField(f)
 		if k == nil {
@@ -34,7 +34,7 @@ func (f Field) Part() Part {
 	}
 }
 
-// Value returns the value that [Field.Part] has counted, in lower case and without surrounding spaces. ctx is the
+// Value returns the value that [Field.Key] has counted, in lower case and without surrounding spaces. ctx is the
 // context of a request inside the middleware. Value is "" if the field is missing, or if no rule has read it.
 //
 // A handler that looks up this value cannot be tricked into checking another account than the rule has counted.

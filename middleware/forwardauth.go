@@ -8,10 +8,10 @@ import (
 
 // CheckForwardAuth returns nil if no rule needs to see the end of a request. Otherwise the error wraps
 // ErrConfig and names a rule that holds permits, has a queue, or charges or refunds afterwards.
-func (e *Edge) CheckForwardAuth() error {
-	for _, r := range e.rules {
-		for _, u := range r.Uses {
-			l, ok := e.node.Lookup(u.Limit)
+func (rs *RuleSet) CheckForwardAuth() error {
+	for _, r := range rs.rules {
+		for _, u := range r.Limits {
+			l, ok := rs.node.Lookup(u.Limit)
 			switch {
 			case ok && l.Limit().Queued():
 				return fmt.Errorf("%w: rule %q uses the limit %q, which has a queue, and a proxy does not wait: "+
@@ -24,19 +24,19 @@ func (e *Edge) CheckForwardAuth() error {
 		if len(r.permits) > 0 {
 			return fmt.Errorf("%w: rule %q uses the limit %q, which counts requests in flight, "+
 				"but forward auth does not see when a request ends: use a limit that has a rate, or the middleware",
-				ErrConfig, r.Name, r.Uses[r.permits[0]].Limit)
+				ErrConfig, r.Name, r.Limits[r.permits[0]].Limit)
 		}
 	}
 	return nil
 }
 
 // FromProxy reports whether a request comes directly from a trusted proxy.
-func (e *Edge) FromProxy(r *http.Request) bool { return e.client.Trusted(r) }
+func (rs *RuleSet) FromProxy(r *http.Request) bool { return rs.client.Trusted(r) }
 
 // Rules returns the names of the rules, in order.
-func (e *Edge) Rules() []string {
-	names := make([]string, len(e.rules))
-	for i, r := range e.rules {
+func (rs *RuleSet) Rules() []string {
+	names := make([]string, len(rs.rules))
+	for i, r := range rs.rules {
 		names[i] = r.Name
 	}
 	return names

@@ -58,7 +58,7 @@ func (q *Request) someLine(name string, passes func(line string) bool) bool {
 	return !mixed || !q.suppose(question("other line of "+name))
 }
 
-// headerValue returns the value of a header in the current reading, or "".
+// headerValue returns the value of a header in the current variant, or "".
 func (q *Request) headerValue(name string) string {
 	values := make([]string, 0, 3)
 	for _, line := range q.lines(name) {
@@ -92,7 +92,7 @@ func plainHost(host string) string {
 	return strings.ToLower(strings.Trim(host, "[]."))
 }
 
-// cookies returns the values of a cookie in the current reading. net/http skips cookies that other servers accept.
+// cookies returns the values of a cookie in the current variant. net/http skips cookies that other servers accept.
 func (q *Request) cookies(name string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for _, line := range q.Header["Cookie"] {
@@ -109,7 +109,7 @@ func (q *Request) cookies(name string) iter.Seq[string] {
 	}
 }
 
-// cookie returns the value of a cookie in the current reading, or "".
+// cookie returns the value of a cookie in the current variant, or "".
 func (q *Request) cookie(name string) string {
 	values := make([]string, 0, 3)
 	for value := range q.cookies(name) {

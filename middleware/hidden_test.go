@@ -16,10 +16,10 @@ import (
 var tooLong = strings.Repeat(" ", middleware.BodyBytes)
 
 // chargesAhead is charges for forward auth, which sees no body.
-func chargesAhead(t *testing.T, e *middleware.Edge, show func(middleware.Taken) string, want map[string]string) {
+func chargesAhead(t *testing.T, e *middleware.RuleSet, show func(middleware.Taken) string, want map[string]string) {
 	t.Helper()
 	for text, want := range want {
-		r := spelled(text)
+		r := parseRequest(text)
 		q, err := e.Describe(t.Context(), r.Method, r.Host, r.RequestURI, r.RemoteAddr, r.Header)
 		if err != nil {
 			t.Fatal(err)
@@ -85,14 +85,14 @@ func TestABodyDoesNotHideAMethod(t *testing.T) {
 
 func TestAHiddenMethodCountsOnlyForRulesThatNameIt(t *testing.T) {
 	inBubble(t, perDay(1000, "api"), func(t *testing.T, node *jatah.Node) {
-		byRoute := []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Route()}}}
+		byRoute := []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByRoute}}}
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
-			{When: []middleware.Condition{middleware.Path("/a"), middleware.Method("DELETE")}, Uses: byRoute},
+			{When: []middleware.Condition{middleware.Path("/a"), middleware.Method("DELETE")}, Limits: byRoute},
 			{
-				When: []middleware.Condition{middleware.Path("/b"), middleware.Not(middleware.Method("POST"))},
-				Uses: byRoute,
+				When:   []middleware.Condition{middleware.Path("/b"), middleware.Not(middleware.Method("POST"))},
+				Limits: byRoute,
 			},
-			{When: []middleware.Condition{middleware.Path("/c")}, Uses: byRoute},
+			{When: []middleware.Condition{middleware.Path("/c")}, Limits: byRoute},
 		}})
 		chargesAhead(t, e, keyText, map[string]string{
 			"POST /a|" + asForm: "DELETE /a", "POST /b|" + asForm: "", "POST /c|" + asForm: "POST /c",
@@ -104,7 +104,7 @@ func TestAStreamIsNotReadForItsMethod(t *testing.T) {
 	inBubble(t, perDay(1000, "erase"), func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node,
 			middleware.Config{Rules: []middleware.Rule{ruleFor("erase", middleware.Method(http.MethodDelete))}})
-		r := spelled("POST /|Content-Type: application/connect+json")
+		r := parseRequest("POST /|Content-Type: application/connect+json")
 		stream := io.NopCloser(iotest.ErrReader(errors.New("the client waits")))
 		r.Body, r.ContentLength = stream, -1
 		if got := charged(decide(t, e, r), limitName); got != "erase" || r.Body != stream {
@@ -115,8 +115,8 @@ func TestAStreamIsNotReadForItsMethod(t *testing.T) {
 
 func TestABodyDoesNotHideAFieldOfTheQuery(t *testing.T) {
 	inBubble(t, perDay(100000, "api"), func(t *testing.T, node *jatah.Node) {
-		costing := func(c middleware.Cost) *middleware.Edge {
-			return mustNew(t, node, aUse(func(u *middleware.Use) { u.Cost = c }))
+		costing := func(c middleware.Cost) *middleware.RuleSet {
+			return mustNew(t, node, oneLimit(func(u *middleware.RuleLimit) { u.Cost = c }))
 		}
 		rows, bounds := middleware.Query("rows"), middleware.Bounds{Max: 100}
 		e := costing(rows.Per(1, bounds))
@@ -143,16 +143,16 @@ func TestABodyDoesNotHideAFieldOfTheQuery(t *testing.T) {
 		chargesAhead(t, costing(rows.Only().Per(1, bounds)), costText, map[string]string{posted: "2"})
 
 		user := middleware.Query("user")
-		charges(t, keyedBy(t, node, user.Part()), keyText, map[string]string{
+		charges(t, keyedBy(t, node, user.Key()), keyText, map[string]string{
 			"POST /?user=decoy|" + asJSON + `||{"user":"ada"}`:            "decoy, ada",
 			"POST /?user=decoy|" + asJSON + `||{"user":"ada"}` + tooLong:  "400",
 			"POST /|" + asParts + "||" + onePart("user", "ada") + tooLong: "400",
 			"POST /?USER=decoy|" + asParts + "||a" + tooLong:              "400",
 		})
-		chargesAhead(t, keyedBy(t, node, user.Part()), keyText, map[string]string{
+		chargesAhead(t, keyedBy(t, node, user.Key()), keyText, map[string]string{
 			"POST /?user=decoy|" + asForm: "400", "GET /?user=ada": "ada",
 		})
-		charges(t, keyedBy(t, node, user.Only().Part()), keyText, map[string]string{
+		charges(t, keyedBy(t, node, user.Only().Key()), keyText, map[string]string{
 			"POST /?user=ada|" + asJSON + `||{"user":"eve"}` + tooLong: "ada",
 		})
 	})

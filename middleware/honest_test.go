@@ -15,9 +15,9 @@ func TestTheHandlerGetsTheLettersOfAName(t *testing.T) {
 		user := middleware.Body("user")
 		var got string
 		login := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { got = user.Value(r.Context()) })
-		e := keyedBy(t, node, user.Part())
+		e := keyedBy(t, node, user.Key())
 		for name, want := range map[string]string{"Yıldız": "yıldız", "Νίκος": "νίκος"} {
-			if serve(e.Middleware(login), spelled("POST /|"+asForm+"||user="+name)); got != want {
+			if serve(e.Middleware(login), parseRequest("POST /|"+asForm+"||user="+name)); got != want {
 				t.Errorf("the handler gets %q, want %q", got, want)
 			}
 		}
@@ -41,17 +41,17 @@ func TestAConditionAcceptsACookieWithManyValues(t *testing.T) {
 	})
 }
 
-func TestAFieldOfTheQueryDoesNotRefuseAnOddUpload(t *testing.T) {
+func TestAFieldOfTheQueryDoesNotDenyAnOddUpload(t *testing.T) {
 	inBubble(t, perDay(1000, "api"), func(t *testing.T, node *jatah.Node) {
 		const unquotedBoundary = "|Content-Type: multipart/form-data; boundary=--=_Part_1||"
 		upload := strings.ReplaceAll(onePart("file", "text"), "--x", "----=_Part_1")
-		charges(t, keyedBy(t, node, middleware.Query("user").Part()), keyText, map[string]string{
+		charges(t, keyedBy(t, node, middleware.Query("user").Key()), keyText, map[string]string{
 			"POST /?user=ada" + unquotedBoundary + upload: "ada",
 		})
 		rows := mustNew(
 			t,
 			node,
-			aUse(func(u *middleware.Use) { u.Cost = middleware.Query("rows").Per(1, middleware.Bounds{}) }),
+			oneLimit(func(u *middleware.RuleLimit) { u.Cost = middleware.Query("rows").Per(1, middleware.Bounds{}) }),
 		)
 		charges(t, rows, costText, map[string]string{
 			"POST /?rows=2" + unquotedBoundary + upload:                "2",

@@ -102,16 +102,16 @@ func (a answer) lists(name string) string { return strings.Join(a.Header.Values(
 var hello = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "hello") })
 
 // forAll is a use of a limit by which all requests share a key.
-func forAll(limit string) middleware.Use {
-	return middleware.Use{Limit: limit, Key: []middleware.Part{middleware.Text("all")}}
+func forAll(limit string) middleware.RuleLimit {
+	return middleware.RuleLimit{Limit: limit, Key: []middleware.KeyPart{middleware.Constant("all")}}
 }
 
 // limiting is the middleware of one rule, which uses limits for all requests together.
-func limiting(t *testing.T, node *jatah.Node, a middleware.Answer, limits ...string) func(http.Handler) http.Handler {
+func limiting(t *testing.T, node *jatah.Node, a middleware.Response, limits ...string) func(http.Handler) http.Handler {
 	t.Helper()
 	r := middleware.Rule{}
 	for _, l := range limits {
-		r.Uses = append(r.Uses, forAll(l))
+		r.Limits = append(r.Limits, forAll(l))
 	}
-	return mustNew(t, node, middleware.Config{Answer: a, Rules: []middleware.Rule{r}}).Middleware
+	return mustNew(t, node, middleware.Config{Response: a, Rules: []middleware.Rule{r}}).Middleware
 }

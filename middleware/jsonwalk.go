@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"strings"
 
-	"github.com/jatah-io/jatah/internal/spelling"
+	"github.com/jatah-io/jatah/internal/normalize"
 )
 
 // walk finds fields in valid JSON. encoding/json cannot report a repeated name without decoding every value.
@@ -21,7 +21,7 @@ func (w *walk) value(path []string, l leaf) (r finding) {
 		for w.more('}') {
 			name := w.text()
 			w.accept(':')
-			if len(path) > 0 && spelling.Same(path[0], name) {
+			if len(path) > 0 && normalize.Same(path[0], name) {
 				r.larger(w.value(path[1:], l).certainIf(name == path[0]))
 			} else {
 				w.skip()

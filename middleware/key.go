@@ -6,36 +6,32 @@ import (
 	"net/http"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/spelling"
+	"github.com/jatah-io/jatah/internal/normalize"
 )
 
-// Part returns one part of a key. If ok is false, the rule does not match the request. An empty part with ok true is a
-// normal value. It is called concurrently, and once for each reading of the request.
-type Part func(*Request) (part string, ok bool)
+// KeyPart returns one part of a key. If ok is false, the rule does not match the request. An empty part with ok true is a
+// normal value. It is called concurrently, and once for each variant of the request.
+type KeyPart func(*Request) (part string, ok bool)
 
-// Account is the authenticated account. Anonymous requests do not have this part.
-func Account() Part {
-	return func(q *Request) (string, bool) {
-		q.keyHasAccount = true
-		return q.Account, q.Account != ""
-	}
+// ByAccount is the authenticated account. Anonymous requests do not have this part.
+func ByAccount(q *Request) (string, bool) {
+	q.keyHasAccount = true
+	return q.Account, q.Account != ""
 }
 
-// Address is the client's address, or its network for IPv6; see Config.Client. Clients without an address share one
+// ByIP is the client's address, or its network for IPv6; see Config.Client. Clients without an address share one
 // key.
-func Address() Part {
-	return func(q *Request) (string, bool) {
-		q.keyHasAddress = true
-		return q.edge.client.Key(q.Client()), true
-	}
+func ByIP(q *Request) (string, bool) {
+	q.keyHasAddress = true
+	return q.set.client.Key(q.Client()), true
 }
 
-// Header is the value of a header, such as an API key. A client can invent values to get new keys. Limit the address in
+// ByHeader is the value of a header, such as an API key. A client can invent values to get new keys. Limit the address in
 // the same rule, unless the value was verified before.
 //
 // Case matters, except in a host and in the scheme of Authorization. A host loses its port and its final dot. A request
 // with two different values counts for both. With more it gets 400.
-func Header(name string) Part {
+func ByHeader(name string) KeyPart {
 	name = http.CanonicalHeaderKey(name)
 	return func(q *Request) (string, bool) {
 		v := q.headerValue(name)
@@ -44,36 +40,34 @@ func Header(name string) Part {
 	}
 }
 
-// Cookie is the value of a cookie, such as a session, without quotes and escapes. What [Header] says about invented and
+// ByCookie is the value of a cookie, such as a session, without quotes and escapes. What [ByHeader] says about invented and
 // repeated values applies here too.
-func Cookie(name string) Part {
+func ByCookie(name string) KeyPart {
 	return func(q *Request) (string, bool) {
 		v := q.cookie(name)
 		return v, v != ""
 	}
 }
 
-// Route is the matched pattern if the middleware runs inside an http.ServeMux. Otherwise it is [MethodPart] and the
+// ByRoute is the matched pattern if the middleware runs inside an http.ServeMux. Otherwise it is [ByMethod] and the
 // path in lower case, without a trailing slash and without a suffix such as .json. If paths contain ids, group them
-// with conditions and [Text] instead.
-func Route() Part {
-	return func(q *Request) (string, bool) {
-		if q.HTTP != nil && q.HTTP.Pattern != "" {
-			return q.HTTP.Pattern, true
-		}
-		return q.methodKey() + " " + spelling.Fold(spelling.Stem(q.path())), true
+// with conditions and [Constant] instead.
+func ByRoute(q *Request) (string, bool) {
+	if q.HTTP != nil && q.HTTP.Pattern != "" {
+		return q.HTTP.Pattern, true
 	}
+	return q.methodKey() + " " + normalize.Fold(normalize.Stem(q.path())), true
 }
 
-// MethodPart is the method in capitals. HEAD counts as GET. Methods beyond those of net/http share the part OTHER,
+// ByMethod is the method in capitals. HEAD counts as GET. Methods beyond those of net/http share the part OTHER,
 // because a client can invent them.
-func MethodPart() Part { return func(q *Request) (string, bool) { return q.methodKey(), true } }
+func ByMethod(q *Request) (string, bool) { return q.methodKey(), true }
 
-// Text is a constant part. It separates keys, or lets all requests share one key.
-func Text(s string) Part { return func(*Request) (string, bool) { return s, true } }
+// Constant is a constant part. It separates keys, or lets all requests share one key.
+func Constant(s string) KeyPart { return func(*Request) (string, bool) { return s, true } }
 
 // keyOf joins the parts. It hashes a key that is too long for the node, so a long key cannot evade the limit.
-func keyOf(q *Request, parts []Part) (key string, ok bool) {
+func keyOf(q *Request, parts []KeyPart) (key string, ok bool) {
 	if len(parts) == 1 {
 		key, ok = parts[0](q)
 		if !ok {

@@ -30,11 +30,11 @@ func TestStrangersShareNoKey(t *testing.T) {
 			{"x", []string{jatah.Key("aa", "b")}}, // what others' parts are encoded as
 			{"x", []string{"\xff\xfe"}}, {"x", []string{"\xff", "\xfe"}},
 		} {
-			u := middleware.Use{Limit: c.limit}
+			u := middleware.RuleLimit{Limit: c.limit}
 			for _, p := range c.parts {
-				u.Key = append(u.Key, middleware.Text(p))
+				u.Key = append(u.Key, middleware.Constant(p))
 			}
-			e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Uses: []middleware.Use{u}}}})
+			e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{u}}}})
 			if v := decide(t, e, request("GET", "/%c0", someone)); !v.OK || v.Takes[0].Decision.Remaining != 0 {
 				t.Errorf("%s by %q was counted with another: %+v", c.limit, c.parts, v.Takes[0])
 			}
@@ -58,8 +58,8 @@ func TestPlantedAddressesMakeNoKeys(t *testing.T) {
 				t.Fatal(err)
 			}
 			e := mustNew(t, node, middleware.Config{
-				Client: client, Rules: []middleware.Rule{{Uses: []middleware.Use{{Limit: "address",
-					Key: []middleware.Part{middleware.Text(header), middleware.Address()}}}}},
+				Client: client, Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{{Limit: "address",
+					Key: []middleware.KeyPart{middleware.Constant(header), middleware.ByIP}}}}},
 			})
 			for i := range 51 {
 				var planted []string

@@ -6,13 +6,13 @@ import (
 	"slices"
 )
 
-// match is the rule of a request in one reading.
+// match is the rule of a request in one variant.
 type match struct {
 	rule  *rule   // nil: no rule matches
 	takes []Taken // one for each use, with its key
 	err   error   // why the rule cannot count the request; it wraps ErrRequest
 
-	byMethod bool // the rule names the method of the reading
+	byMethod bool // the rule names the method of the variant
 }
 
 // wantsHidden reports whether a POST with this match counts for hidden methods too. A rule that names POST says what
@@ -23,7 +23,7 @@ func (m match) wantsHidden() bool { return !m.byMethod || m.rule.DryRun }
 func (v *Verdict) match(rules []*rule) {
 	q := v.request
 	m := q.findFirst(rules, v.inline[:0])
-	if len(q.readings.questions) > 0 || q.mayHideMethod {
+	if len(q.variants.questions) > 0 || q.mayHideMethod {
 		all := q.findAll(rules, m)
 		if q.mayHideMethod && slices.ContainsFunc(all, match.wantsHidden) {
 			all = append(all, q.hiddenMatches(rules)...)
@@ -39,20 +39,20 @@ func (v *Verdict) match(rules []*rule) {
 	v.Err = m.err
 }
 
-// findFirst is find for the first reading.
+// findFirst is find for the first variant.
 func (q *Request) findFirst(rules []*rule, room []Taken) match {
-	q.readings = readings{}
+	q.variants = variants{}
 	return q.find(rules, room)
 }
 
-// find returns the first rule that matches in the current reading. It appends the rule's takes to room.
+// find returns the first rule that matches in the current variant. It appends the rule's takes to room.
 func (q *Request) find(rules []*rule, room []Taken) match {
 	preflight := q.preflight()
 	for _, r := range rules {
 		if !q.allows(r) {
 			continue
 		}
-		q.freePreflight = preflight && len(r.Uses) > 0 // a condition or a key part may clear it
+		q.freePreflight = preflight && len(r.Limits) > 0 // a condition or a key part may clear it
 		holds, err := q.conditionsHold(r)
 		if !holds {
 			continue
@@ -66,7 +66,7 @@ func (q *Request) find(rules []*rule, room []Taken) match {
 			continue
 		}
 		if q.Account != "" && q.keyHasAddress && !q.keyHasAccount {
-			q.edge.warnAddress(r)
+			q.set.warnAddress(r)
 		}
 		return match{rule: r, takes: takes, err: cmp.Or(err, q.unclear), byMethod: q.byMethod}
 	}
@@ -74,9 +74,9 @@ func (q *Request) find(rules []*rule, room []Taken) match {
 }
 
 // conditionsHold reports whether the rule's conditions hold. An unclear condition holds only for a rule that enforces.
-// err is then the reason to refuse the request.
+// err is then the reason to deny the request.
 func (q *Request) conditionsHold(r *rule) (ok bool, err error) {
-	q.exempting = len(r.Uses) == 0
+	q.exempting = len(r.Limits) == 0
 	defer func() { q.exempting = false }()
 	q.byMethod = false
 	for _, condition := range r.When {
@@ -98,13 +98,13 @@ func (q *Request) keys(r *rule, takes []Taken) (_ []Taken, complete bool) {
 	q.keyHasAccount = false
 	q.keyHasAddress = false
 	q.unclear = nil
-	for i := range r.Uses {
-		key, ok := keyOf(q, r.Uses[i].Key)
-		mustRefuse := q.unclear != nil && r.strictness() == enforces
-		if !ok && !mustRefuse {
+	for i := range r.Limits {
+		key, ok := keyOf(q, r.Limits[i].Key)
+		mustDeny := q.unclear != nil && r.strictness() == enforces
+		if !ok && !mustDeny {
 			return nil, false
 		}
-		takes = append(takes, Taken{Name: r.Uses[i].Limit, Key: key})
+		takes = append(takes, Taken{Name: r.Limits[i].Limit, Key: key})
 	}
 	return takes, true
 }
@@ -112,18 +112,18 @@ func (q *Request) keys(r *rule, takes []Taken) (_ []Taken, complete bool) {
 var errUnclearPath = fmt.Errorf("%w: its path has an element .. or an encoded slash, "+
 	"so it is unclear which limit applies", ErrRequest)
 
-// findAll returns the first match, and those of the readings after the first.
+// findAll returns the first match, and those of the variants after the first.
 func (q *Request) findAll(rules []*rule, first match) []match {
 	all := []match{first}
-	for q.readings.next() {
+	for q.variants.next() {
 		all = append(all, q.find(rules, nil))
 	}
-	q.readings.choose(0)
+	q.variants.choose(0)
 	// No honest client needs a path whose rule depends on .. or %2F.
-	suspect := q.readings.bit(keepsDots) | q.readings.bit(keepsEncoded)
+	suspect := q.variants.bit(keepsDots) | q.variants.bit(keepsEncoded)
 	for i, m := range all {
-		plainReading := i &^ suspect // the same reading, with no to both questions
-		if m.rule != all[plainReading].rule {
+		plainVariant := i &^ suspect // the same variant, with no to both questions
+		if m.rule != all[plainVariant].rule {
 			for k := range all {
 				all[k].err = errUnclearPath
 			}
@@ -133,7 +133,7 @@ func (q *Request) findAll(rules []*rule, first match) []match {
 	return all
 }
 
-// strictest joins the matches of all readings. The request counts for all of them, so that a client can neither escape
+// strictest joins the matches of all variants. The request counts for all of them, so that a client can neither escape
 // a rule nor choose a more generous one.
 func (q *Request) strictest(all []match) match {
 	top := slices.MaxFunc(all, func(a, b match) int { return a.rule.strictness() - b.rule.strictness() })

@@ -17,7 +17,7 @@ var (
 	errOverrides = fmt.Errorf("%w: it has different method overrides: send one", ErrRequest)
 )
 
-// method returns the method in the current reading.
+// method returns the method in the current variant.
 func (q *Request) method() string {
 	if q.hiddenMethod != "" {
 		return q.hiddenMethod

@@ -38,32 +38,32 @@ func (c *verdictContext) Value(key any) any {
 // the middleware sees the panic. For a [Drop], the middleware itself panics with http.ErrAbortHandler.
 //
 // You can nest several middlewares. Each adds its limits to the headers.
-func (e *Edge) Middleware(next http.Handler) http.Handler {
+func (rs *RuleSet) Middleware(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if clean := e.withoutSoft(r); clean != r {
+		if clean := rs.withoutSoft(r); clean != r {
 			defer copyBack(r, clean)
 			r = clean
 		}
-		f := e.statePool.Get().(*requestState)
-		e.describe(&f.request, r)
+		f := rs.statePool.Get().(*requestState)
+		rs.describe(&f.request, r)
 		v := &f.verdict
-		e.decide(r.Context(), v, &f.request)
+		rs.decide(r.Context(), v, &f.request)
 		if f.request.skippedRule && len(v.Takes) == 0 {
 			w = &bodyless{ResponseWriter: w}
 		}
 		switch {
 		case v.rule == nil:
-			e.statePool.Put(f)
+			rs.statePool.Put(f)
 			next.ServeHTTP(w, r)
 		case v.OK:
 			f.serve(next, w, r)
 		default:
 			drop := v.drops()
 			if !drop {
-				v.Refuse(w, r)
+				v.Deny(w, r)
 			}
-			if v.rule.answer.Handler == nil {
-				e.statePool.Put(f)
+			if v.rule.response.Handler == nil {
+				rs.statePool.Put(f)
 			}
 			if drop {
 				panic(http.ErrAbortHandler)

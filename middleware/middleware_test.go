@@ -34,7 +34,7 @@ func TestAPanicGoesOnAsItWas(t *testing.T) {
 	limits := []jatah.Limit{{Name: "flight", Algorithm: jatah.Concurrency, Max: 1}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		for _, want := range []any{"broken", http.ErrAbortHandler, errors.New("x")} {
-			h := limiting(t, node, middleware.Answer{},
+			h := limiting(t, node, middleware.Response{},
 				"flight")(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(want) }))
 			if got := panicOf(func() {
 				h.ServeHTTP(httptest.NewRecorder(), request("GET", "/", someone))
@@ -52,7 +52,7 @@ func TestAPanicGoesOnAsItWas(t *testing.T) {
 func TestAHijackedConnectionHoldsItsPermit(t *testing.T) {
 	limits := []jatah.Limit{{Name: "flight", Algorithm: jatah.Concurrency, Max: 1, TTL: 5 * time.Second}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		s := serveHTTP(t, limiting(t, node, middleware.Answer{PermitStatus: 503},
+		s := serveHTTP(t, limiting(t, node, middleware.Response{PermitStatus: 503},
 			"flight")(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			conn, rw, err := http.NewResponseController(w).Hijack()
 			if err != nil {
@@ -97,9 +97,9 @@ type unread struct{ t *testing.T }
 func (u unread) Read([]byte) (int, error) { u.t.Error("the body was read"); return 0, io.EOF }
 func (u unread) Close() error             { return nil }
 
-func TestTheBodyOfARefusedRequestIsNotRead(t *testing.T) {
+func TestTheBodyOfADeniedRequestIsNotRead(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "closed", Rate: jatah.PerSecond(0)}}, func(t *testing.T, node *jatah.Node) {
-		h := limiting(t, node, middleware.Answer{}, "closed")(hello)
+		h := limiting(t, node, middleware.Response{}, "closed")(hello)
 		r := request("POST", "/", someone)
 		r.Body, r.ContentLength = unread{t}, 1<<40
 		if got := serve(h, r); got != 429 {
@@ -127,7 +127,7 @@ func TestAHandlerSeesItsVerdict(t *testing.T) {
 		type key struct{}
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
 			{Name: "exempt", When: []middleware.Condition{middleware.Path("/exempt")}},
-			{Name: "r", When: []middleware.Condition{middleware.Path("/api")}, Uses: []middleware.Use{forAll("api")}},
+			{Name: "r", When: []middleware.Condition{middleware.Path("/api")}, Limits: []middleware.RuleLimit{forAll("api")}},
 		}})
 		var got *middleware.Verdict
 		h := e.Middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -153,7 +153,7 @@ func TestAHandlerSeesItsVerdict(t *testing.T) {
 				t.Errorf("%s: %+v", path, got)
 			}
 		}
-		outer := limiting(t, node, middleware.Answer{}, "outer")
+		outer := limiting(t, node, middleware.Response{}, "outer")
 		outer(h).ServeHTTP(httptest.NewRecorder(), func() *http.Request {
 			r := request("GET", "/api", someone)
 			return r.WithContext(context.WithValue(r.Context(), key{}, "kept"))
@@ -169,7 +169,7 @@ func TestAVerdictStaysWithItsRequest(t *testing.T) {
 	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.Per(100, 24*time.Hour)})
 	e := mustNew(t, node, middleware.Config{
 		Rules: []middleware.Rule{
-			{Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Header("Key")}}}},
+			{Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByHeader("Key")}}}},
 		},
 	})
 	var left sync.WaitGroup
@@ -207,7 +207,7 @@ func TestWhatTheServerNeedsOfARequestIsHandedBack(t *testing.T) {
 			}
 		})
 		e := mustNew(t, node, middleware.Config{
-			Rules: []middleware.Rule{{Soft: &middleware.Soft{From: 0.9}, Uses: []middleware.Use{forAll("api")}}},
+			Rules: []middleware.Rule{{Soft: &middleware.Soft{From: 0.9}, Limits: []middleware.RuleLimit{forAll("api")}}},
 		})
 		h := e.Middleware(mux)
 		for _, headers := range [][]string{nil, {"Jatah-Soft", "made up"}} { // with and without a copy of the request
@@ -242,7 +242,7 @@ func TestEventsAreStreamed(t *testing.T) {
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		use := forAll("api")
 		use.Counts = func(int) bool { return true } // so that the writer is wrapped
-		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Uses: []middleware.Use{use}}}})
+		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{use}}}})
 		s := serveHTTP(t, e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			for range 3 {
 				_, _ = io.WriteString(w, "tick\n")
@@ -275,7 +275,7 @@ func TestTheOutcomeIsThatOfTheHandler(t *testing.T) {
 		use.After = []middleware.After{
 			func(_ *middleware.Request, o middleware.Outcome) int64 { got = o; return o.Bytes },
 		}
-		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Uses: []middleware.Use{use}}}})
+		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{use}}}})
 		var h http.HandlerFunc
 		s := serveHTTP(t, e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { h(w, r) })))
 		for _, c := range []struct {
@@ -321,7 +321,7 @@ func TestTheOutcomeIsThatOfTheHandler(t *testing.T) {
 	})
 }
 
-func TestRefusingAllocatesNoMoreThanAdmitting(t *testing.T) {
+func TestDenyingAllocatesNoMoreThanAdmitting(t *testing.T) {
 	scale.SkipUnderRace(t)
 	allocs := map[string]float64{}
 	for _, m := range measured(t) {
@@ -335,10 +335,10 @@ func TestRefusingAllocatesNoMoreThanAdmitting(t *testing.T) {
 			t.Fatalf("%s: status %d", m.name, w.status)
 		}
 	}
-	// A refusal allocates the key and the header values. An admission also allocates the verdict and a copy of the
+	// A denial allocates the key and the header values. An admission also allocates the verdict and a copy of the
 	// request.
-	if allocs["refuse"] > 3 || allocs["admit"] > 5 || allocs["observed"] > allocs["admit"] ||
-		allocs["two-limits-refuse"] > allocs["two-limits"] {
+	if allocs["deny"] > 3 || allocs["admit"] > 5 || allocs["observed"] > allocs["admit"] ||
+		allocs["two-limits-deny"] > allocs["two-limits"] {
 		t.Errorf("allocations: %v", allocs)
 	}
 }

@@ -13,11 +13,11 @@ import (
 func TestJSONThatIsSentAsSomethingElseIsNotCheap(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(100000)}}, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node,
-			aUse(func(u *middleware.Use) { u.Cost = middleware.Body("rows").Per(1, middleware.Bounds{}) }))
+			oneLimit(func(u *middleware.RuleLimit) { u.Cost = middleware.Body("rows").Per(1, middleware.Bounds{}) }))
 		const form, parts = "application/x-www-form-urlencoded", "multipart/form-data; boundary=x"
 		for _, c := range []struct {
 			kind, body string
-			cost       int64 // 0: refused
+			cost       int64 // 0: denied
 		}{
 			{form, `{"rows":500}`, 500},
 			{form, `{"rows":500} x`, 500},

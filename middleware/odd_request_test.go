@@ -15,7 +15,7 @@ import (
 func TestAHEADRequestIsNotChargedForBytesThatAreNotSent(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(50)}}, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node,
-			aUse(func(u *middleware.Use) { u.After = []middleware.After{middleware.ResponseBytes(10)} }))
+			oneLimit(func(u *middleware.RuleLimit) { u.After = []middleware.After{middleware.ResponseBytes(10)} }))
 		h := e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			_, _ = w.Write(make([]byte, 100))
 		}))
@@ -33,7 +33,7 @@ func TestAHEADRequestIsNotChargedForBytesThatAreNotSent(t *testing.T) {
 // A request counts if its client hangs up, however the handler reports that.
 func TestAHandlerThatSaysNothingWhenTheClientHangsUpCounts(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(50)}}, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node, aUse(func(u *middleware.Use) { u.Counts = middleware.Failures() }))
+		e := mustNew(t, node, oneLimit(func(u *middleware.RuleLimit) { u.Counts = middleware.Failures() }))
 		h := e.Middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -48,7 +48,7 @@ func TestAHandlerThatSaysNothingWhenTheClientHangsUpCounts(t *testing.T) {
 func TestAHandlerMayAskForCloseNotify(t *testing.T) {
 	node := start(jatah.Limit{Name: "api", Rate: jatah.PerDay(50)})
 	defer node.Close()
-	e := mustNew(t, node, aUse(func(u *middleware.Use) { u.Counts = middleware.Failures() }))
+	e := mustNew(t, node, oneLimit(func(u *middleware.RuleLimit) { u.Counts = middleware.Failures() }))
 	closed := make(chan struct{})
 	srv := httptest.NewServer(e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		n := w.(interface{ CloseNotify() <-chan bool }).CloseNotify()
@@ -110,9 +110,9 @@ func TestADescribedTargetWithAFragmentIsNone(t *testing.T) {
 func TestAFieldThatIsSentAsAnArrayCounts(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(100000)}}, func(t *testing.T, node *jatah.Node) {
 		query := mustNew(t, node,
-			aUse(func(u *middleware.Use) { u.Cost = middleware.Query("rows").Per(1, middleware.Bounds{}) }))
+			oneLimit(func(u *middleware.RuleLimit) { u.Cost = middleware.Query("rows").Per(1, middleware.Bounds{}) }))
 		body := mustNew(t, node,
-			aUse(func(u *middleware.Use) { u.Cost = middleware.Body("rows").Per(1, middleware.Bounds{}) }))
+			oneLimit(func(u *middleware.RuleLimit) { u.Cost = middleware.Body("rows").Per(1, middleware.Bounds{}) }))
 		for text, cost := range map[string]int64{
 			"rows[]=500": 500, "rows%5B%5D=500": 500, "Rows[0]=5&rows[1]=500": 500, "rows=1&rows[a][b]=500": 500,
 			"a[rows]=500": 1, "rowsx[]=500": 1, "=5": 1,
@@ -134,8 +134,8 @@ func TestAFieldThatIsSentAsAnArrayCounts(t *testing.T) {
 func TestHostIsAHeader(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(50)}}, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{
-			When: []middleware.Condition{middleware.HasHeader("Host"), middleware.HeaderIs("host", "shop.example")},
-			Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Header("Host")}}},
+			When:   []middleware.Condition{middleware.HasHeader("Host"), middleware.HeaderIs("host", "shop.example")},
+			Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByHeader("Host")}}},
 		}}})
 		if v := decide(t, e, request("GET", "http://shop.example/", someone)); v.Rule == "" ||
 			v.Takes[0].Key != "shop.example" {

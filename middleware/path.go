@@ -5,24 +5,24 @@ import (
 	"path"
 	"strings"
 
-	"github.com/jatah-io/jatah/internal/spelling"
+	"github.com/jatah-io/jatah/internal/normalize"
 )
 
 // twice escapes an encoded slash again, so that it survives unescaping.
 var twice = strings.NewReplacer("%2F", "%252F", "%2f", "%252F")
 
-// knownPath is the path in one reading.
+// knownPath is the path in one variant.
 type knownPath struct {
 	path    string
 	unclear error
 	set     bool
 }
 
-// path returns the path in the current reading. It is computed once for all rules, because it may be long.
+// path returns the path in the current variant. It is computed once for all rules, because it may be long.
 func (q *Request) path() string {
-	known := &q.readings.path
+	known := &q.variants.path
 	if q.exempting {
-		known = &q.readings.exemptPath
+		known = &q.variants.exemptPath
 	}
 	if !known.set {
 		before := q.unclear
@@ -84,7 +84,7 @@ func withoutEmpty(p string) string {
 	return b.String()
 }
 
-// under reports whether the path p matches a pattern in the current reading.
+// under reports whether the path p matches a pattern in the current variant.
 func (q *Request) under(pattern, p string) bool {
 	for {
 		if pattern == "/*" || pattern == "*" {
@@ -119,11 +119,11 @@ func (q *Request) sameElement(want, have string, last bool) bool {
 		return true
 	case want == "" || q.exempting:
 		return false
-	case spelling.Same(want, have):
+	case normalize.Same(want, have):
 		return q.suppose(ignoresCase)
 	case last && len(have) > len(want):
 		stem, next := have[:len(want)], have[len(want)]
-		hasSuffix := strings.IndexByte(spelling.SuffixStarts, next) >= 0
+		hasSuffix := strings.IndexByte(normalize.SuffixStarts, next) >= 0
 		return hasSuffix && q.sameElement(want, stem, false) && q.suppose(ignoresSuffix)
 	}
 	return false

@@ -17,22 +17,22 @@ func TestAPathThatIsReadInTwoWays(t *testing.T) {
 		{Name: "login", Rate: jatah.PerDay(1000)}, {Name: "rest", Rate: jatah.PerDay(1000)},
 	}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		use := func(limit string) []middleware.Use {
-			return []middleware.Use{{Limit: limit, Key: []middleware.Part{middleware.Address()}}}
+		use := func(limit string) []middleware.RuleLimit {
+			return []middleware.RuleLimit{{Limit: limit, Key: []middleware.KeyPart{middleware.ByIP}}}
 		}
 		e := mustNew(t, node, middleware.Config{FailOpen: true, Rules: []middleware.Rule{
 			{Name: "health", When: []middleware.Condition{middleware.Path("/health")}},
 			{Name: "static", When: []middleware.Condition{middleware.Path("/static/*")}},
-			{Name: "search", When: []middleware.Condition{middleware.Path("/search/*")}, Uses: use("search")},
-			{Name: "login", When: []middleware.Condition{middleware.Path("/login/")}, Uses: use("login")},
-			{Name: "export", When: []middleware.Condition{middleware.Path("/v1/*/export")}, Uses: use("login")},
+			{Name: "search", When: []middleware.Condition{middleware.Path("/search/*")}, Limits: use("search")},
+			{Name: "login", When: []middleware.Condition{middleware.Path("/login/")}, Limits: use("login")},
+			{Name: "export", When: []middleware.Condition{middleware.Path("/v1/*/export")}, Limits: use("login")},
 			{
 				Name:   "tried",
 				When:   []middleware.Condition{middleware.Path("/tried/*")},
 				DryRun: true,
-				Uses:   use("login"),
+				Limits: use("login"),
 			},
-			{Name: "rest", When: []middleware.Condition{middleware.Not(middleware.Path("/free/*"))}, Uses: use("rest")},
+			{Name: "rest", When: []middleware.Condition{middleware.Not(middleware.Path("/free/*"))}, Limits: use("rest")},
 		}})
 		for _, c := range []struct {
 			target, rule string

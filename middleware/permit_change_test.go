@@ -15,11 +15,11 @@ func TestAPermitOutlivesAChangeOfItsLimit(t *testing.T) {
 	for _, ttl := range []time.Duration{2 * time.Second, time.Minute} {
 		inBubble(t, []jatah.Limit{{Name: "flight", Algorithm: jatah.Concurrency, Max: 1, TTL: 30 * time.Second}},
 			func(t *testing.T, node *jatah.Node) {
-				all := []middleware.Part{middleware.Text("all")}
+				all := []middleware.KeyPart{middleware.Constant("all")}
 				e := mustNew(
 					t,
 					node,
-					middleware.Config{Rules: []middleware.Rule{{Uses: []middleware.Use{{Limit: "flight", Key: all}}}}},
+					middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{{Limit: "flight", Key: all}}}}},
 				)
 				h := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 					time.Sleep(10 * time.Minute)
@@ -49,11 +49,11 @@ func TestAPermitOutlivesAChangeOfItsLimit(t *testing.T) {
 func TestAPermitWhoseLimitIsGone(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "flight", Algorithm: jatah.Concurrency, Max: 1, TTL: 3 * time.Second}},
 		func(t *testing.T, node *jatah.Node) {
-			all := []middleware.Part{middleware.Text("all")}
+			all := []middleware.KeyPart{middleware.Constant("all")}
 			e := mustNew(
 				t,
 				node,
-				middleware.Config{Rules: []middleware.Rule{{Uses: []middleware.Use{{Limit: "flight", Key: all}}}}},
+				middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{{Limit: "flight", Key: all}}}}},
 			)
 			h := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(time.Minute) }))
 			status := make(chan int, 1)

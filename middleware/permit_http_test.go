@@ -13,7 +13,7 @@ import (
 )
 
 // A permit is free exactly when the handler has ended, also after a panic or a hang-up. A request that another limit
-// refuses holds no permit.
+// denies holds no permit.
 func TestAPlaceIsFreeWhenTheHandlerHasEnded(t *testing.T) {
 	limits := []jatah.Limit{
 		{Name: "flight", Algorithm: jatah.Concurrency, Max: 1}, {Name: "none", Rate: jatah.PerSecond(0)},
@@ -45,19 +45,19 @@ func TestAPlaceIsFreeWhenTheHandlerHasEnded(t *testing.T) {
 				When: []middleware.Condition{
 					middleware.Path("/closed"),
 				},
-				Uses: []middleware.Use{forAll("flight"), forAll("none")},
+				Limits: []middleware.RuleLimit{forAll("flight"), forAll("none")},
 			}
 			inner := http.Handler(work)
 			if nested {
-				both.Uses = both.Uses[:1]
+				both.Limits = both.Limits[:1]
 				inner = mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{When: both.When,
-					Uses: []middleware.Use{forAll("none")}}}}).Middleware(work)
+					Limits: []middleware.RuleLimit{forAll("none")}}}}).Middleware(work)
 			}
 			s := serveHTTP(t, mustNew(
 				t,
 				node,
 				middleware.Config{
-					Rules: []middleware.Rule{both, {Uses: []middleware.Use{forAll("flight")}}},
+					Rules: []middleware.Rule{both, {Limits: []middleware.RuleLimit{forAll("flight")}}},
 				},
 			).Middleware(inner))
 
@@ -99,7 +99,7 @@ func TestAPlaceIsFreeWhenTheHandlerHasEnded(t *testing.T) {
 				if a := s.do("GET", "/closed", nil); a.StatusCode != 429 {
 					t.Errorf("on the route that is closed: %d", a.StatusCode)
 				}
-				inFlight("after a refusal by the other limit", 0)
+				inFlight("after a denial by the other limit", 0)
 			}
 			at(3.1)
 			if a := s.get(); a.StatusCode != 200 {

@@ -29,8 +29,8 @@ func TestARuleHoldsPermitsUnderThePlanOfTheClient(t *testing.T) {
 		Plans: map[string]jatah.Plan{"pro": {Max: 10}}}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		plan := ""
-		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Uses: []middleware.Use{{Limit: "flight",
-			Key:  []middleware.Part{middleware.Text("all")},
+		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{{Limit: "flight",
+			Key:  []middleware.KeyPart{middleware.Constant("all")},
 			Plan: func(*middleware.Request) string { return plan }}}}}})
 		h := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(time.Second) }))
 		for name, most := range map[string]int64{"pro": 10, "unknown": 2} {
@@ -57,11 +57,11 @@ func TestAPermitLivesAsLongAsTheHandler(t *testing.T) {
 		{Name: "none", Rate: jatah.PerSecond(0)},
 	}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		all := []middleware.Part{middleware.Text("all")}
+		all := []middleware.KeyPart{middleware.Constant("all")}
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
 			{When: []middleware.Condition{middleware.Path("/closed")},
-				Uses: []middleware.Use{{Limit: "flight", Key: all}, {Limit: "none", Key: all}}},
-			{Uses: []middleware.Use{{Limit: "flight", Key: all}}},
+				Limits: []middleware.RuleLimit{{Limit: "flight", Key: all}, {Limit: "none", Key: all}}},
+			{Limits: []middleware.RuleLimit{{Limit: "flight", Key: all}}},
 		}})
 		var work func()
 		h := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { work() }))
@@ -96,7 +96,7 @@ func TestAPermitLivesAsLongAsTheHandler(t *testing.T) {
 		}
 
 		work = func() {}
-		for range 5 { // refused by the other limit of the rule
+		for range 5 { // denied by the other limit of the rule
 			if got := serve(h, request("GET", "/closed", someone)); got != http.StatusTooManyRequests {
 				t.Errorf("status %d, want 429", got)
 			}

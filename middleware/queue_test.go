@@ -19,7 +19,7 @@ func TestTheMiddlewareWaitsForATurnInAQueue(t *testing.T) {
 		e := mustNew(
 			t,
 			node,
-			middleware.Config{FailOpen: true, Rules: []middleware.Rule{{Uses: []middleware.Use{forAll("api")}}}},
+			middleware.Config{FailOpen: true, Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{forAll("api")}}}},
 		)
 		began, served := time.Now(), []float64{}
 		h := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
@@ -41,7 +41,7 @@ func TestASlowRequestGivesNothingToTheNextWindow(t *testing.T) {
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		use := forAll("api")
 		use.Counts = func(int) bool { return false }
-		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Uses: []middleware.Use{use}}}})
+		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{use}}}})
 		api, _ := node.Lookup("api")
 		var key string
 		e.Middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {

@@ -23,21 +23,21 @@ func TestEverythingChangesWhileRequestsRun(t *testing.T) {
 	inBubble(t, []jatah.Limit{permits, {Name: "b", Rate: jatah.PerSecond(50)}, {Name: "c", Rate: jatah.PerSecond(5)}},
 		func(t *testing.T, node *jatah.Node) {
 			rng := rand.New(rand.NewPCG(seed, 0))
-			var current atomic.Pointer[middleware.Edge]
-			key := []middleware.Part{middleware.Header("K"), middleware.Address()}
+			var current atomic.Pointer[middleware.RuleSet]
+			key := []middleware.KeyPart{middleware.ByHeader("K"), middleware.ByIP}
 			build := func() {
 				e, err := middleware.New(node,
-					middleware.Config{FailOpen: rng.IntN(2) == 0, Before: current.Load(), MaxPenalties: 64,
+					middleware.Config{FailOpen: rng.IntN(2) == 0, Before: current.Load(), MaxBans: 64,
 						Rules: []middleware.Rule{
 							{
-								Name:  "r",
-								Pause: &middleware.Pause{After: 2, Base: 10 * time.Millisecond, Max: time.Second},
-								Soft:  &middleware.Soft{From: 0.5},
-								Uses: []middleware.Use{
-									{Limit: "a", Key: []middleware.Part{middleware.Text("all")}},
+								Name: "r",
+								Ban:  &middleware.Ban{After: 2, Base: 10 * time.Millisecond, Max: time.Second},
+								Soft: &middleware.Soft{From: 0.5},
+								Limits: []middleware.RuleLimit{
+									{Limit: "a", Key: []middleware.KeyPart{middleware.Constant("all")}},
 									{Limit: "b", Key: key, Candidates: []string{"c"}},
 								},
-								Answer: &middleware.Answer{Drop: &middleware.Drop{After: 3, Within: time.Second}},
+								Response: &middleware.Response{Drop: &middleware.Drop{After: 3, Within: time.Second}},
 							},
 						}, Logger: quiet()})
 				if err == nil { // else a is not there, or b has become something that it cannot be
@@ -95,7 +95,7 @@ func TestEverythingChangesWhileRequestsRun(t *testing.T) {
 			if got != http.StatusNotFound {
 				t.Errorf("at the end: status %d", got)
 			}
-			if n := len(current.Load().Penalties("", 0)); n > 64 {
+			if n := len(current.Load().Bans("", 0)); n > 64 {
 				t.Errorf("%d keys are known, at most 64 should be", n)
 			}
 		})

@@ -24,7 +24,7 @@ type Request struct {
 	Account string
 
 	ctx           context.Context
-	edge          *Edge
+	set           *RuleSet
 	only          []string // names of rules; empty: all
 	rawPath       string   // the escaped path if unescaping loses information, or ""
 	rawQuery      string
@@ -39,7 +39,7 @@ type Request struct {
 	skippedRule   bool // a rule was skipped for that reason
 	body          *bodyPeek
 
-	readings  readings
+	variants  variants
 	unclear   error // why the condition, key or cost being tried cannot be read
 	exempting bool  // the condition being tried would exempt the request, so it takes the request literally
 	byMethod  bool  // a Method condition of the rule being tried holds
@@ -57,15 +57,15 @@ type Request struct {
 }
 
 // RequestOf describes a request of a net/http server.
-func (e *Edge) RequestOf(r *http.Request) *Request {
+func (rs *RuleSet) RequestOf(r *http.Request) *Request {
 	q := new(Request)
-	e.describe(q, r)
+	rs.describe(q, r)
 	return q
 }
 
-func (e *Edge) describe(q *Request, r *http.Request) {
+func (rs *RuleSet) describe(q *Request, r *http.Request) {
 	*q = Request{
-		Method: r.Method, Path: r.URL.Path, Host: r.Host, Header: r.Header, HTTP: r, ctx: r.Context(), edge: e,
+		Method: r.Method, Path: r.URL.Path, Host: r.Host, Header: r.Header, HTTP: r, ctx: r.Context(), set: rs,
 		rawQuery: r.URL.RawQuery,
 		rawPath:  rawPath(r.URL),
 		peer:     r.RemoteAddr, hasHTTP: true,
@@ -75,7 +75,7 @@ func (e *Edge) describe(q *Request, r *http.Request) {
 
 // Describe builds a Request for forward auth or another protocol. target is the path and query. peer is the
 // connection's host:port. The error means that target is invalid.
-func (e *Edge) Describe(ctx context.Context, method, host, target, peer string, header http.Header) (*Request, error) {
+func (rs *RuleSet) Describe(ctx context.Context, method, host, target, peer string, header http.Header) (*Request, error) {
 	u, err := url.ParseRequestURI(target)
 	if err != nil {
 		return nil, err
@@ -88,7 +88,7 @@ func (e *Edge) Describe(ctx context.Context, method, host, target, peer string, 
 		header = http.Header{}
 	}
 	q := &Request{
-		Method: method, Path: u.Path, Host: host, Header: header, ctx: ctx, edge: e, rawQuery: u.RawQuery, peer: peer,
+		Method: method, Path: u.Path, Host: host, Header: header, ctx: ctx, set: rs, rawQuery: u.RawQuery, peer: peer,
 		rawPath: rawPath(u),
 	}
 	q.identify()
@@ -104,8 +104,8 @@ func rawPath(u *url.URL) string {
 }
 
 func (q *Request) identify() {
-	if q.edge.cfg.Account != nil {
-		q.Account = q.edge.cfg.Account(q)
+	if q.set.cfg.Account != nil {
+		q.Account = q.set.cfg.Account(q)
 	}
 }
 
@@ -115,14 +115,14 @@ func (q *Request) Context() context.Context { return q.ctx }
 // Client returns the client's address as Config.Client resolves it. The result is invalid if the address is unknown.
 func (q *Request) Client() netip.Addr {
 	if !q.resolved {
-		q.client = q.edge.client.AddrOf(q.peer, q.Header)
+		q.client = q.set.client.AddrOf(q.peer, q.Header)
 		q.resolved = true
 	}
 	return q.client
 }
 
 // FromProxy reports whether the direct peer is a trusted proxy.
-func (q *Request) FromProxy() bool { return q.edge.client.TrustedPeer(q.peer) }
+func (q *Request) FromProxy() bool { return q.set.client.TrustedPeer(q.peer) }
 
 // Query returns the parsed query, without malformed pairs.
 func (q *Request) Query() url.Values {

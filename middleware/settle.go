@@ -11,7 +11,7 @@ import (
 // settleCosts corrects the takes to the request's final cost. gone means that the client has left. The client still
 // pays, so ctx must outlive the request.
 func (v *Verdict) settleCosts(ctx context.Context, o Outcome, gone bool) {
-	if !v.OK || v.WouldRefuse || v.Err != nil {
+	if !v.OK || v.WouldDeny || v.Err != nil {
 		return // nothing was taken
 	}
 	unsure := resultUnknown(o, gone)
@@ -22,7 +22,7 @@ func (v *Verdict) settleCosts(ctx context.Context, o Outcome, gone bool) {
 		o.Took = time.Since(v.began)
 	}
 	for _, i := range v.rule.tokens {
-		u := &v.rule.Uses[i]
+		u := &v.rule.Limits[i]
 		t := &v.Takes[i]
 		if !u.settlesLate() {
 			continue

@@ -52,7 +52,7 @@ func TestTooManyCandidatesAtOnceAreMissed(t *testing.T) {
 			t.Fatal(err)
 		}
 		e, err := New(node, Config{
-			Rules: []Rule{{Uses: []Use{{Limit: "api", Key: []Part{Text("k")}, Candidates: []string{"other"}}}}},
+			Rules: []Rule{{Limits: []RuleLimit{{Limit: "api", Key: []KeyPart{Constant("k")}, Candidates: []string{"other"}}}}},
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -69,12 +69,12 @@ func TestTooManyCandidatesAtOnceAreMissed(t *testing.T) {
 		}
 		for range 2 {
 			if !decide() {
-				t.Error("refused")
+				t.Error("denied")
 			}
 		}
 		<-e.measuring
 		if !decide() {
-			t.Error("refused")
+			t.Error("denied")
 		}
 		synctest.Wait()
 		if r := e.Candidates()[0]; r.Requests != 1 || r.Missed != 2 || len(e.measuring) != maxMeasuring-1 {

@@ -32,25 +32,25 @@ func left(t *testing.T, node *jatah.Node, limit, key string) float64 {
 	return s.Balance
 }
 
-// aUse returns a use of the limit api by address.
-func aUse(change func(*middleware.Use)) middleware.Config {
-	u := middleware.Use{Limit: "api", Key: []middleware.Part{middleware.Address()}}
+// oneLimit returns a use of the limit api by address.
+func oneLimit(change func(*middleware.RuleLimit)) middleware.Config {
+	u := middleware.RuleLimit{Limit: "api", Key: []middleware.KeyPart{middleware.ByIP}}
 	change(&u)
-	return middleware.Config{Rules: []middleware.Rule{{Uses: []middleware.Use{u}}}}
+	return middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{u}}}}
 }
 
 func TestWhatARequestHasCostInTheEnd(t *testing.T) {
-	failures := func(u *middleware.Use) { u.Counts, u.Cost = middleware.Failures(), middleware.Fixed(3) }
-	after := func(u *middleware.Use) {
+	failures := func(u *middleware.RuleLimit) { u.Counts, u.Cost = middleware.Failures(), middleware.Fixed(3) }
+	after := func(u *middleware.RuleLimit) {
 		u.After = []middleware.After{
 			middleware.ResponseBytes(1000), middleware.HandlerTime(time.Second),
 			func(*middleware.Request, middleware.Outcome) int64 { return -7 },
 		}
 	}
-	both := func(u *middleware.Use) { failures(u); after(u) }
+	both := func(u *middleware.RuleLimit) { failures(u); after(u) }
 	for _, c := range []struct {
 		name   string
-		use    func(*middleware.Use)
+		use    func(*middleware.RuleLimit)
 		gone   bool
 		o      middleware.Outcome
 		charge float64
@@ -80,7 +80,7 @@ func TestWhatARequestHasCostInTheEnd(t *testing.T) {
 		{"a failure that was large", both, false, middleware.Outcome{Status: 401, Bytes: 2000}, 5},
 	} {
 		inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(50)}}, func(t *testing.T, node *jatah.Node) {
-			e := mustNew(t, node, aUse(c.use))
+			e := mustNew(t, node, oneLimit(c.use))
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			v := e.Decide(ctx, e.RequestOf(request("GET", "/", someone)))
@@ -99,7 +99,7 @@ func TestWhatARequestHasCostInTheEnd(t *testing.T) {
 func TestTheTimeOfAHandlerIsMeasured(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(50)}}, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node,
-			aUse(func(u *middleware.Use) { u.After = []middleware.After{middleware.HandlerTime(time.Second)} }))
+			oneLimit(func(u *middleware.RuleLimit) { u.After = []middleware.After{middleware.HandlerTime(time.Second)} }))
 		served := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 			time.Sleep(4500 * time.Millisecond)
 		}))
@@ -112,7 +112,7 @@ func TestTheTimeOfAHandlerIsMeasured(t *testing.T) {
 
 // Tokens that were not taken are not refunded.
 func TestWhatWasNotTakenDoesNotComeBack(t *testing.T) {
-	everything := func(u *middleware.Use) {
+	everything := func(u *middleware.RuleLimit) {
 		u.Counts, u.Cost, u.After = middleware.Statuses(), middleware.Fixed(
 			5,
 		), []middleware.After{
@@ -122,14 +122,14 @@ func TestWhatWasNotTakenDoesNotComeBack(t *testing.T) {
 	for name, dryRule := range map[string]bool{"a limit in dry run": false, "a rule in dry run": true} {
 		inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(12), DryRun: !dryRule}},
 			func(t *testing.T, node *jatah.Node) {
-				cfg := aUse(everything)
+				cfg := oneLimit(everything)
 				cfg.Rules[0].DryRun = dryRule
 				e := mustNew(t, node, cfg)
 				var open []*middleware.Verdict
 				for i := range 5 { // 2 of them pass
 					v := e.Decide(t.Context(), e.RequestOf(request("GET", "/", someone)))
-					if !v.OK || dryRule && v.WouldRefuse != (i >= 2) {
-						t.Fatalf("%s: request %d: OK %v, would be refused %v", name, i, v.OK, v.WouldRefuse)
+					if !v.OK || dryRule && v.WouldDeny != (i >= 2) {
+						t.Fatalf("%s: request %d: OK %v, would be denied %v", name, i, v.OK, v.WouldDeny)
 					}
 					open = append(open, v)
 				}
@@ -149,10 +149,10 @@ func TestWhatWasNotTakenDoesNotComeBack(t *testing.T) {
 	}
 }
 
-func TestARefusalSettlesNothing(t *testing.T) {
+func TestADenialSettlesNothing(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(5)}}, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node,
-			aUse(func(u *middleware.Use) { u.Counts, u.Cost = middleware.Failures(), middleware.Fixed(4) }))
+			oneLimit(func(u *middleware.RuleLimit) { u.Counts, u.Cost = middleware.Failures(), middleware.Fixed(4) }))
 		decide := func() *middleware.Verdict { return e.Decide(t.Context(), e.RequestOf(request("GET", "/", someone))) }
 		first, second := decide(), decide()
 		second.Settle(t.Context(), middleware.Outcome{Status: 200})
@@ -166,8 +166,8 @@ func TestAllLimitsOfARuleAreSettled(t *testing.T) {
 	limits := []jatah.Limit{{Name: "a", Rate: jatah.PerDay(10)}, {Name: "b", Rate: jatah.PerDay(10),
 		Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerDay(40)}}}, {Name: "c", Rate: jatah.PerDay(10)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		key := []middleware.Part{middleware.Text("k")}
-		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Uses: []middleware.Use{
+		key := []middleware.KeyPart{middleware.Constant("k")}
+		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{
 			{Limit: "a", Key: key, Counts: middleware.Failures()},
 			{Limit: "b", Key: key, Plan: func(*middleware.Request) string { return "pro" },
 				After: []middleware.After{middleware.ResponseBytes(1)}},
@@ -194,7 +194,7 @@ func TestAllLimitsOfARuleAreSettled(t *testing.T) {
 func TestHeavyExportsDoNotPassAsRequests(t *testing.T) {
 	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerDay(100)})
 	e := mustNew(t, node,
-		aUse(func(u *middleware.Use) { u.After = []middleware.After{middleware.ResponseBytes(1 << 10)} }))
+		oneLimit(func(u *middleware.RuleLimit) { u.After = []middleware.After{middleware.ResponseBytes(1 << 10)} }))
 	heavy := make([]byte, 30<<10)
 	s := httptest.NewServer(e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
@@ -246,14 +246,14 @@ type login struct {
 	mu     sync.Mutex
 }
 
-func newLogin(t *testing.T, node *jatah.Node, pause *middleware.Pause) *login {
-	account, counts := middleware.Body("user").Part(), middleware.Failures()
+func newLogin(t *testing.T, node *jatah.Node, ban *middleware.Ban) *login {
+	account, counts := middleware.Body("user").Key(), middleware.Failures()
 	e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{
-		Name: "login", When: []middleware.Condition{middleware.Method("POST"), middleware.Path("/login")}, Pause: pause,
-		Uses: []middleware.Use{
-			{Limit: "login", Key: []middleware.Part{account, middleware.Address()}, Counts: counts},
-			{Limit: "login-address", Key: []middleware.Part{middleware.Address()}, Counts: counts},
-			{Limit: "login-account", Key: []middleware.Part{account}, Counts: counts},
+		Name: "login", When: []middleware.Condition{middleware.Method("POST"), middleware.Path("/login")}, Ban: ban,
+		Limits: []middleware.RuleLimit{
+			{Limit: "login", Key: []middleware.KeyPart{account, middleware.ByIP}, Counts: counts},
+			{Limit: "login-address", Key: []middleware.KeyPart{middleware.ByIP}, Counts: counts},
+			{Limit: "login-account", Key: []middleware.KeyPart{account}, Counts: counts},
 		},
 	}}})
 	l := &login{t: t, node: node}
@@ -292,7 +292,7 @@ const (
 	owner    = "203.0.113.7:4711"
 )
 
-func TestLoginsThatFailAreRefusedAndThoseThatWorkCostNothing(t *testing.T) {
+func TestLoginsThatFailAreDeniedAndThoseThatWorkCostNothing(t *testing.T) {
 	inBubble(t, loginLimits, func(t *testing.T, node *jatah.Node) {
 		l := newLogin(t, node, nil)
 		for i := range 50 {
@@ -367,7 +367,7 @@ func TestAnAccountIsSlowedAndNotLocked(t *testing.T) {
 // Neither the responses nor their timing reveal whether an account exists.
 func TestAnAccountThatDoesNotExistIsAnsweredTheSame(t *testing.T) {
 	inBubble(t, loginLimits, func(t *testing.T, node *jatah.Node) {
-		l := newLogin(t, node, &middleware.Pause{After: 3})
+		l := newLogin(t, node, &middleware.Ban{After: 3})
 		type answer struct {
 			status int
 			head   string
@@ -400,7 +400,7 @@ func TestAnAccountThatDoesNotExistIsAnsweredTheSame(t *testing.T) {
 // A client that closes its connection is still charged.
 func TestAClientThatHangsUpIsCharged(t *testing.T) {
 	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerDay(100)})
-	e := mustNew(t, node, aUse(func(u *middleware.Use) {
+	e := mustNew(t, node, oneLimit(func(u *middleware.RuleLimit) {
 		u.Counts, u.After = middleware.Failures(), []middleware.After{
 			func(*middleware.Request, middleware.Outcome) int64 { return 7 },
 		}
@@ -437,7 +437,7 @@ func TestAParentInDryRunChangesNoSettlement(t *testing.T) {
 	}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node,
-			aUse(func(u *middleware.Use) { u.Counts, u.Cost = middleware.Failures(), middleware.Fixed(5) }))
+			oneLimit(func(u *middleware.RuleLimit) { u.Counts, u.Cost = middleware.Failures(), middleware.Fixed(5) }))
 		e.Decide(t.Context(), e.RequestOf(request("GET", "/", someone))).
 			Settle(t.Context(), middleware.Outcome{Status: 200})
 		if got := left(t, node, "api", "203.0.113.7"); got != 12 {

@@ -27,7 +27,7 @@ type Soft struct {
 }
 
 // compileSoft validates a rule's Soft and records its header.
-func (e *Edge) compileSoft(c *rule) error {
+func (rs *RuleSet) compileSoft(c *rule) error {
 	if c.Soft == nil {
 		return nil
 	}
@@ -47,8 +47,8 @@ func (e *Edge) compileSoft(c *rule) error {
 			ErrConfig, c.Name, soft.Header)
 	}
 	soft.Header = textproto.CanonicalMIMEHeaderKey(soft.Header)
-	if !slices.Contains(e.softHeaders, soft.Header) {
-		e.softHeaders = append(e.softHeaders, soft.Header)
+	if !slices.Contains(rs.softHeaders, soft.Header) {
+		rs.softHeaders = append(rs.softHeaders, soft.Header)
 	}
 	return nil
 }
@@ -60,14 +60,14 @@ func isHeaderName(s string) bool {
 }
 
 // withoutSoft returns the request without forged soft headers. It does not change the caller's request.
-func (e *Edge) withoutSoft(r *http.Request) *http.Request {
-	for _, name := range e.softHeaders {
+func (rs *RuleSet) withoutSoft(r *http.Request) *http.Request {
+	for _, name := range rs.softHeaders {
 		if _, ok := r.Header[name]; !ok {
 			continue
 		}
 		clean := *r
 		clean.Header = maps.Clone(r.Header)
-		for _, name := range e.softHeaders {
+		for _, name := range rs.softHeaders {
 			delete(clean.Header, name)
 		}
 		return &clean

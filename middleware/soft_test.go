@@ -19,7 +19,7 @@ func seen(name string) http.Handler {
 	})
 }
 
-func TestASofterStepBeforeRefusal(t *testing.T) {
+func TestASofterStepBeforeDenial(t *testing.T) {
 	limits := []jatah.Limit{{Name: "login", Rate: jatah.PerMinute(10)}, {Name: "daily", Rate: jatah.PerDay(1000)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		var hooked atomic.Int64
@@ -33,7 +33,7 @@ func TestASofterStepBeforeRefusal(t *testing.T) {
 			{
 				Name: "login",
 				When: []middleware.Condition{middleware.Path("/login")},
-				Uses: []middleware.Use{
+				Limits: []middleware.RuleLimit{
 					forAll("login"),
 					forAll("daily"),
 				},
@@ -47,7 +47,7 @@ func TestASofterStepBeforeRefusal(t *testing.T) {
 			r := request("POST", "/login", someone, "Jatah-Soft", "made up")
 			h.ServeHTTP(w, r)
 			want := ""
-			if i >= 7 && i <= 10 { // 70 % of 10; then refused
+			if i >= 7 && i <= 10 { // 70 % of 10; then denied
 				want = "login"
 			}
 			if got := w.Header().Get("Jatah-Soft"); got != want || w.Header().Get("Seen") != want ||
@@ -84,7 +84,7 @@ func TestASofterStepInDryRunIsOnlyCounted(t *testing.T) {
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
 			{
 				DryRun: true,
-				Uses:   []middleware.Use{forAll("api")},
+				Limits: []middleware.RuleLimit{forAll("api")},
 				Soft:   &middleware.Soft{From: 0.5, Header: "x-near", Hook: hook},
 			},
 		}})
@@ -108,7 +108,7 @@ func TestAHookThatPanicsReleasesPermits(t *testing.T) {
 			hook := func(*middleware.Request, *middleware.Verdict) { panic("hook") }
 			e := mustNew(t, node, middleware.Config{
 				Rules: []middleware.Rule{
-					{Uses: []middleware.Use{forAll("flight")}, Soft: &middleware.Soft{From: 0.5, Hook: hook}},
+					{Limits: []middleware.RuleLimit{forAll("flight")}, Soft: &middleware.Soft{From: 0.5, Hook: hook}},
 				},
 			})
 			if got := panicOf(func() {
@@ -126,7 +126,7 @@ func TestALimitInDryRunNeitherWarnsNorHidesAnEnforcedOne(t *testing.T) {
 	limits := []jatah.Limit{{Name: "dry", Rate: jatah.PerDay(1), DryRun: true}, {Name: "api", Rate: jatah.PerDay(50)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
-			{Uses: []middleware.Use{forAll("dry"), forAll("api")}, Soft: &middleware.Soft{From: 0.5}},
+			{Limits: []middleware.RuleLimit{forAll("dry"), forAll("api")}, Soft: &middleware.Soft{From: 0.5}},
 		}})
 		w := httptest.NewRecorder()
 		e.Middleware(seen(middleware.SoftHeader)).ServeHTTP(w, request("GET", "/", someone))

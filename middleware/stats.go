@@ -9,17 +9,17 @@ import (
 type RuleStats struct {
 	Rule        string
 	Admitted    uint64 // includes requests admitted by a dry run or FailOpen
-	Refused     uint64
-	WouldRefuse uint64 // admitted in dry run only
-	Undecided   uint64 // the node could not decide: refused, or admitted with Config.FailOpen
-	BadRequests uint64 // refused with 400
+	Denied      uint64
+	WouldDeny   uint64 // admitted in dry run only
+	Unavailable uint64 // the node could not decide: denied, or admitted with Config.FailOpen
+	BadRequests uint64 // denied with 400
 	Soft        uint64 // admitted with a Soft warning, also in dry run
-	Paused      uint64 // refused by a Pause, also in dry run
-	Dropped     uint64 // refused, and the connection ended without an answer
+	Banned      uint64 // denied by a Ban, also in dry run
+	Dropped     uint64 // denied, and the connection ended without an answer
 }
 
 type counters struct {
-	admitted, refused, wouldRefuse, undecided, bad, soft, paused, dropped atomic.Uint64
+	admitted, denied, wouldDeny, unavailable, bad, soft, banned, dropped atomic.Uint64
 }
 
 func (c *counters) note(v *Verdict) {
@@ -27,31 +27,31 @@ func (c *counters) note(v *Verdict) {
 	case v.Err == nil && v.OK && !v.rule.DryRun: // the usual case needs no further test
 	case errors.Is(v.Err, ErrRequest):
 		c.bad.Add(1)
-	case v.Undecided():
-		c.undecided.Add(1)
+	case v.Unavailable():
+		c.unavailable.Add(1)
 	}
 	switch {
 	case v.OK:
 		c.admitted.Add(1)
-	case v.Err == nil && !v.Undecided():
-		c.refused.Add(1)
+	case v.Err == nil && !v.Unavailable():
+		c.denied.Add(1)
 	}
-	if v.WouldRefuse {
-		c.wouldRefuse.Add(1)
+	if v.WouldDeny {
+		c.wouldDeny.Add(1)
 	}
-	if v.Paused {
-		c.paused.Add(1)
+	if v.Banned {
+		c.banned.Add(1)
 	}
 }
 
 // Stats returns the counters of the rules, in order.
-func (e *Edge) Stats() []RuleStats {
-	all := make([]RuleStats, len(e.rules))
-	for i, r := range e.rules {
+func (rs *RuleSet) Stats() []RuleStats {
+	all := make([]RuleStats, len(rs.rules))
+	for i, r := range rs.rules {
 		c := r.counts
 		all[i] = RuleStats{
-			Rule: r.Name, Admitted: c.admitted.Load(), Refused: c.refused.Load(), WouldRefuse: c.wouldRefuse.Load(),
-			Undecided: c.undecided.Load(), BadRequests: c.bad.Load(), Soft: c.soft.Load(), Paused: c.paused.Load(),
+			Rule: r.Name, Admitted: c.admitted.Load(), Denied: c.denied.Load(), WouldDeny: c.wouldDeny.Load(),
+			Unavailable: c.unavailable.Load(), BadRequests: c.bad.Load(), Soft: c.soft.Load(), Banned: c.banned.Load(),
 			Dropped: c.dropped.Load(),
 		}
 	}

@@ -23,14 +23,14 @@ func TestHandlersThatAreLeftBehind(t *testing.T) {
 	limits := []jatah.Limit{{Name: "flight", Algorithm: jatah.Concurrency, Max: 1000, TTL: time.Minute},
 		{Name: "api", Rate: jatah.PerDay(1000)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		user := middleware.Use{
-			Limit: "api", Key: []middleware.Part{middleware.Body("user").Part()}, Counts: middleware.Failures(),
+		user := middleware.RuleLimit{
+			Limit: "api", Key: []middleware.KeyPart{middleware.Body("user").Key()}, Counts: middleware.Failures(),
 			After: []middleware.After{middleware.ResponseBytes(1)},
 		}
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
 			{
-				Uses: []middleware.Use{
-					{Limit: "flight", Key: []middleware.Part{middleware.Text("all")}},
+				Limits: []middleware.RuleLimit{
+					{Limit: "flight", Key: []middleware.KeyPart{middleware.Constant("all")}},
 					user,
 				},
 				Soft: &middleware.Soft{From: 0.5},

@@ -28,7 +28,7 @@ func behindTunnel(t *testing.T, client *clientip.Resolver, log *slog.Logger) str
 		Client: client,
 		Logger: log,
 		Rules: []middleware.Rule{
-			{Uses: []middleware.Use{{Limit: "address", Key: []middleware.Part{middleware.Address()}}}},
+			{Limits: []middleware.RuleLimit{{Limit: "address", Key: []middleware.KeyPart{middleware.ByIP}}}},
 		},
 	})
 	app := httptest.NewServer(e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})))

@@ -7,17 +7,17 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// charge is a use with its key in one reading.
+// charge is a use with its key in one variant.
 type charge struct {
-	use     Use
+	use     RuleLimit
 	key     string
 	limiter *jatah.Limiter
 }
 
 // union returns the first match, extended by the uses of the others. Its rule serves this request only.
 func (q *Request) union(all []match) match {
-	readings := q.charges(all)
-	charges, shared := q.mergeWithParents(readings)
+	variants := q.charges(all)
+	charges, shared := q.mergeWithParents(variants)
 	first := all[0].rule
 	r := *first
 	r.clearUses()
@@ -35,14 +35,14 @@ func (q *Request) union(all []match) match {
 }
 
 // charges returns the charges of each match. A use computes its cost once for all its keys, because a cost may go
-// through all readings itself.
+// through all variants itself.
 func (q *Request) charges(all []match) [][]charge {
-	costs := map[*Use]Cost{}
-	readings := make([][]charge, len(all))
+	costs := map[*RuleLimit]Cost{}
+	variants := make([][]charge, len(all))
 	for n, m := range all {
 		for i, t := range m.takes {
-			u := &m.rule.Uses[i]
-			l, ok := q.edge.node.Lookup(u.Limit)
+			u := &m.rule.Limits[i]
+			l, ok := q.set.node.Lookup(u.Limit)
 			if !ok {
 				l = m.rule.limiters[i] // price will report that the limit is gone
 			}
@@ -51,10 +51,10 @@ func (q *Request) charges(all []match) [][]charge {
 			}
 			c := charge{use: *u, key: t.Key, limiter: l}
 			c.use.Cost = costs[u]
-			readings[n] = append(readings[n], c)
+			variants[n] = append(variants[n], c)
 		}
 	}
-	return readings
+	return variants
 }
 
 // costOnce returns a Cost that remembers the cost of this request.
@@ -63,16 +63,16 @@ func (q *Request) costOnce(cost Cost, l *jatah.Limiter) Cost {
 	return func(*Request) (int64, error) { return once() }
 }
 
-// mergeWithParents is merge. A take-all charges a parent once for each child. So if readings share a parent, the result
+// mergeWithParents is merge. A take-all charges a parent once for each child. So if variants share a parent, the result
 // lists all parents as charges of their own, and shared is true.
-func (q *Request) mergeWithParents(readings [][]charge) (_ []charge, shared bool) {
-	children := merge(readings)
+func (q *Request) mergeWithParents(variants [][]charge) (_ []charge, shared bool) {
+	children := merge(variants)
 	apart := q.withParents(children)
 	if len(apart) == len(children) {
 		return children, false
 	}
-	whole := make([][]charge, len(readings))
-	for n, charges := range readings {
+	whole := make([][]charge, len(variants))
+	for n, charges := range variants {
 		whole[n] = q.withParents(charges)
 	}
 	if together := merge(whole); len(together) < len(apart) {
@@ -93,9 +93,9 @@ func (q *Request) withParents(charges []charge) []charge {
 			}
 			c.use.Limit = name
 			c.use.Plan = nil
-			c.use.Amounts = nil
+			c.use.Quota = nil
 			c.key = name // the key of a parent is its name
-			parent, ok := q.edge.node.Lookup(name)
+			parent, ok := q.set.node.Lookup(name)
 			if !ok {
 				all = append(all, c) // price will report that the limit is gone
 				break
@@ -107,12 +107,12 @@ func (q *Request) withParents(charges []charge) []charge {
 	return all
 }
 
-// merge joins the charges of several readings, so that they pay once for a limit and key. One reading may use a key
-// twice, and then pays twice. The charges of the first reading keep their places.
-func merge(readings [][]charge) (all []charge) {
+// merge joins the charges of several variants, so that they pay once for a limit and key. One variant may use a key
+// twice, and then pays twice. The charges of the first variant keep their places.
+func merge(variants [][]charge) (all []charge) {
 	type limitKey struct{ limit, key string }
 	places := map[limitKey][]int{} // in all
-	for _, charges := range readings {
+	for _, charges := range variants {
 		seen := map[limitKey]int{}
 		for _, c := range charges {
 			k := limitKey{c.use.Limit, c.key}
@@ -131,7 +131,7 @@ func merge(readings [][]charge) (all []charge) {
 
 // stricter joins two uses of one limit and key, so that the request pays once. It pays the higher cost, and counts if
 // it counts for either. The plan is that of a.
-func stricter(a, b Use) Use {
+func stricter(a, b RuleLimit) RuleLimit {
 	a.Cost = Max(a.Cost, b.Cost)
 	if len(a.After) == 0 {
 		a.After = b.After

@@ -9,7 +9,7 @@ import (
 	"github.com/jatah-io/jatah/middleware"
 )
 
-func TestAllReadingsChargeASharedParentOnce(t *testing.T) {
+func TestAllVariantsChargeASharedParentOnce(t *testing.T) {
 	limits := []jatah.Limit{
 		{Name: "site", Rate: jatah.PerDay(9)},
 		{Name: "auth", Rate: jatah.PerDay(100), Parent: "site"},
@@ -17,15 +17,15 @@ func TestAllReadingsChargeASharedParentOnce(t *testing.T) {
 		{Name: "rest", Rate: jatah.PerDay(100), Parent: "site"},
 	}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		key := []middleware.Part{middleware.Header("X-Key")}
+		key := []middleware.KeyPart{middleware.ByHeader("X-Key")}
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
-			{When: []middleware.Condition{middleware.Path("/login")}, Uses: []middleware.Use{
+			{When: []middleware.Condition{middleware.Path("/login")}, Limits: []middleware.RuleLimit{
 				{Limit: "login", Key: key, Cost: middleware.Fixed(3), Counts: middleware.Failures()},
 			}},
-			{When: []middleware.Condition{middleware.Path("/twice")}, Uses: []middleware.Use{
+			{When: []middleware.Condition{middleware.Path("/twice")}, Limits: []middleware.RuleLimit{
 				{Limit: "rest", Key: key}, {Limit: "rest", Key: key},
 			}},
-			{Uses: []middleware.Use{{Limit: "rest", Key: key}}},
+			{Limits: []middleware.RuleLimit{{Limit: "rest", Key: key}}},
 		}})
 		h := e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(http.StatusUnauthorized)
@@ -41,7 +41,7 @@ func TestAllReadingsChargeASharedParentOnce(t *testing.T) {
 			{"GET /LOGIN|X-Key: a|X-Key: b", 401, 0, 94}, // the last tokens suffice
 			{"GET /LOGIN|X-Key: a", 429, 0, 94},
 		} {
-			status := serve(h, spelled(step.request))
+			status := serve(h, parseRequest(step.request))
 			site, auth := left(t, node, "site", "site"), left(t, node, "auth", "auth")
 			if status != step.status || site != step.site || auth != step.auth {
 				t.Errorf("%+v: status %d, site has %v, auth has %v", step, status, site, auth)
@@ -50,16 +50,16 @@ func TestAllReadingsChargeASharedParentOnce(t *testing.T) {
 	})
 }
 
-func TestAllReadingsRefundASharedParentOnce(t *testing.T) {
+func TestAllVariantsRefundASharedParentOnce(t *testing.T) {
 	limits := []jatah.Limit{
 		{Name: "site", Rate: jatah.PerDay(10)}, {Name: "api", Rate: jatah.PerDay(100), Parent: "site"},
 	}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node, aUse(func(u *middleware.Use) {
-			u.Key, u.Counts = []middleware.Part{middleware.Header("X-Key")}, middleware.Failures()
+		e := mustNew(t, node, oneLimit(func(u *middleware.RuleLimit) {
+			u.Key, u.Counts = []middleware.KeyPart{middleware.ByHeader("X-Key")}, middleware.Failures()
 		}))
 		for _, status := range []int{401, 401, 200} {
-			v := e.Decide(t.Context(), e.RequestOf(spelled("GET /|X-Key: a|X-Key: b")))
+			v := e.Decide(t.Context(), e.RequestOf(parseRequest("GET /|X-Key: a|X-Key: b")))
 			v.Settle(t.Context(), middleware.Outcome{Status: status})
 		}
 		if n := left(t, node, "site", "site"); n != 8 {
@@ -68,20 +68,20 @@ func TestAllReadingsRefundASharedParentOnce(t *testing.T) {
 	})
 }
 
-func TestAUseIsPricedOnceForAllReadings(t *testing.T) {
+func TestAUseIsPricedOnceForAllVariants(t *testing.T) {
 	inBubble(t, perDay(1000, "api"), func(t *testing.T, node *jatah.Node) {
 		calls := 0
-		e := mustNew(t, node, aUse(func(u *middleware.Use) {
-			u.Key = []middleware.Part{middleware.Route()}
+		e := mustNew(t, node, oneLimit(func(u *middleware.RuleLimit) {
+			u.Key = []middleware.KeyPart{middleware.ByRoute}
 			u.Cost = func(*middleware.Request) (int64, error) { calls++; return 1, nil }
 		}))
-		if v := decide(t, e, spelled("GET //h/a%5Cb;c/d")); len(v.Takes) != 8 || calls != 1 {
+		if v := decide(t, e, parseRequest("GET //h/a%5Cb;c/d")); len(v.Takes) != 8 || calls != 1 {
 			t.Errorf("%d keys, priced %d times, want 8 and 1", len(v.Takes), calls)
 		}
 	})
 }
 
-func TestALongPathHasFewReadings(t *testing.T) {
+func TestALongPathHasFewVariants(t *testing.T) {
 	inBubble(t, perDay(1000, "login", "rest"), func(t *testing.T, node *jatah.Node) {
 		e := mustNew(
 			t,
@@ -98,21 +98,21 @@ func TestALongPathHasFewReadings(t *testing.T) {
 func TestAPathIsNotReadForALimitWithoutCosts(t *testing.T) {
 	inBubble(t, perDay(1000, "api"), func(t *testing.T, node *jatah.Node) {
 		odd := "GET //h/a%5Cb;c" + strings.Repeat("/a", 3000)
-		charges(t, keyedBy(t, node, middleware.Address()), costText, map[string]string{odd: "1"})
+		charges(t, keyedBy(t, node, middleware.ByIP), costText, map[string]string{odd: "1"})
 	})
 }
 
-func TestAnInnerEdgeDoesNotHideTheNameThatWasCounted(t *testing.T) {
+func TestAnInnerRuleSetDoesNotHideTheNameThatWasCounted(t *testing.T) {
 	inBubble(t, perDay(1000, "api"), func(t *testing.T, node *jatah.Node) {
 		user, shop := middleware.Body("user"), middleware.Query("shop")
 		var got string
 		var h http.Handler = http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 			got = user.Value(r.Context()) + " at " + shop.Value(r.Context())
 		})
-		for _, part := range []middleware.Part{middleware.Address(), shop.Part(), user.Part()} {
+		for _, part := range []middleware.KeyPart{middleware.ByIP, shop.Key(), user.Key()} {
 			h = keyedBy(t, node, part).Middleware(h)
 		}
-		if serve(h, spelled("POST /?shop=one|"+asForm+"||user=ada")); got != "ada at one" {
+		if serve(h, parseRequest("POST /?shop=one|"+asForm+"||user=ada")); got != "ada at one" {
 			t.Errorf("the handler gets %q", got)
 		}
 	})

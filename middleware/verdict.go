@@ -13,27 +13,27 @@ import (
 type Verdict struct {
 	// OK is true if the request may be served.
 	OK bool
-	// WouldRefuse is true if the request passes only because the rule is in dry run.
-	WouldRefuse bool
+	// WouldDeny is true if the request passes only because the rule is in dry run.
+	WouldDeny bool
 	// Soft is true if a limit has reached the rule's Soft threshold.
 	Soft bool
 	// Rule names the rule that decided. It is "" if no rule matched.
 	Rule string
-	// Takes has one entry for each use of the rule, also after a refusal. If the request has several readings, the
+	// Takes has one entry for each use of the rule, also after a denial. If the request has several variants, the
 	// entries for their other rules and keys follow. If these share a parent, the parents have entries too.
 	Takes []Taken
-	// Violated names the limits known to refuse.
+	// Violated names the limits known to deny.
 	Violated []string
 	// RetryAfter is the longest wait of the violated limits. jatah.Never means that waiting does not help.
 	RetryAfter time.Duration
-	// Paused is true if the key is in a [Pause]. RetryAfter then covers at least the rest of the pause.
-	Paused bool
-	// Blocked is true if a block has refused a key. RetryAfter then covers the block, which may be removed earlier.
+	// Banned is true if the key is in a [Ban]. RetryAfter then covers at least the rest of the ban.
+	Banned bool
+	// Blocked is true if a block has denied a key. RetryAfter then covers the block, which may be removed earlier.
 	Blocked bool
 	// Err says why nothing could be decided, or what is wrong with the request (ErrRequest).
 	Err error
 
-	edge     *Edge
+	set      *RuleSet
 	rule     *rule
 	request  *Request
 	waited   time.Duration // time spent in a queue
@@ -56,7 +56,7 @@ type Taken struct {
 	limiter *jatah.Limiter
 	receipt *jatah.Receipt // nil without a parent
 	permit  *heldPermit
-	refused bool // by this limit, or because the key is paused
+	denied  bool // by this limit, or because the key is banned
 }
 
 // Limit returns the definition that applies to the key. It is the zero value if the limit was not found.
@@ -74,28 +74,28 @@ func (t *Taken) keyLimit() *jatah.KeyLimit {
 	return t.limiter.LimitFor(t.Key)
 }
 
-// Undecided reports whether the request could not be admitted although no limit is known to be reached. Either Err has
-// the cause, or the keys' owners are silent under jatah.FallbackDeny.
-func (v *Verdict) Undecided() bool {
+// Unavailable reports whether the request could not be admitted although no limit is known to be reached. Either Err has
+// the cause, or the keys' owners are unresponsive under jatah.FallbackDeny.
+func (v *Verdict) Unavailable() bool {
 	if v.Err != nil {
 		return !errors.Is(v.Err, ErrRequest)
 	}
-	silent := false
+	unresponsive := false
 	for i := range v.Takes {
 		t := &v.Takes[i]
-		if !t.refused {
+		if !t.denied {
 			continue
 		}
-		if !t.ownerSilent() {
+		if !t.ownerUnresponsive() {
 			return false
 		}
-		silent = true
+		unresponsive = true
 	}
-	return silent
+	return unresponsive
 }
 
-// ownerSilent reports whether the limit refused only because the key's owner is silent.
-func (t *Taken) ownerSilent() bool { return t.refused && t.Decision.Source == jatah.SourceDeny }
+// ownerUnresponsive reports whether the limit denied only because the key's owner is unresponsive.
+func (t *Taken) ownerUnresponsive() bool { return t.denied && t.Decision.Source == jatah.SourceDeny }
 
 // ErrRequest means that the request's path, method, key or cost cannot be read. The client sees the text of
 // an error that wraps ErrRequest, so the text does not name this package.
@@ -109,7 +109,7 @@ type Outcome struct {
 	Failed bool          // the handler panicked; nothing is refunded, and After is charged
 }
 
-// Settle releases the request's permits and charges or refunds the final cost. It does nothing for a refusal or on a
+// Settle releases the request's permits and charges or refunds the final cost. It does nothing for a denial or on a
 // second call. For each use it may wait as long as a take, even if ctx has ended.
 func (v *Verdict) Settle(ctx context.Context, o Outcome) {
 	if v.settled || v.rule == nil {
@@ -124,7 +124,7 @@ func (v *Verdict) Settle(ctx context.Context, o Outcome) {
 
 type contextKey struct{}
 
-// NewContext returns a context that carries the verdict. [Edge.Middleware] does this for you.
+// NewContext returns a context that carries the verdict. [RuleSet.Middleware] does this for you.
 func NewContext(ctx context.Context, v *Verdict) context.Context {
 	return context.WithValue(ctx, contextKey{}, v)
 }

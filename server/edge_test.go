@@ -46,8 +46,8 @@ func TestTheEdgeIsReplacedWhileTheNodeRuns(t *testing.T) {
 	}
 	rules := func(limit, more string) string {
 		return "limits: [{name: a, rate: 1/h, burst: 2}, {name: " + limit + ", rate: 1/h, burst: 2" + more + "}]\n" +
-			"edge: {trusted_proxies: [192.0.2.1], rules: [{name: r, use: [{limit: " + limit +
-			", key: address}]}, {name: other, use: [{limit: a, key: address, candidates: [" + limit + "]}]}]}\n"
+			"edge: {trusted_proxies: [192.0.2.1], rules: [{name: r, limits: [{limit: " + limit +
+			", key: address}]}, {name: other, limits: [{limit: a, key: address, candidates: [" + limit + "]}]}]}\n"
 	}
 	for _, step := range []struct {
 		what, text string

@@ -206,7 +206,7 @@ func (s *server) newAPI(page http.Handler, reloads prometheus.Collector) *httpap
 	// Only the API scrapes the collectors, so s.api is set before they read it.
 	collectors := []prometheus.Collector{
 		reloads,
-		jatahprom.NewEdgeCollector(func() *middleware.Edge { return s.api.Edge() }),
+		jatahprom.NewEdgeCollector(func() *middleware.RuleSet { return s.api.Edge() }),
 		newAccessMetrics(s.pool, func() *httpapi.Handler { return s.api }),
 	}
 	if s.certs != nil {

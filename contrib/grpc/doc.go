@@ -16,6 +16,6 @@
 //
 // # The end of a call
 //
-// A permit is held until the handler returns. Use.Counts and Use.After see the usual HTTP status for the code, such as
+// A permit is held until the handler returns. RuleLimit.Counts and RuleLimit.After see the usual HTTP status for the code, such as
 // 401 for UNAUTHENTICATED. They see the size of the sent messages as bytes.
 package jatahgrpc

@@ -27,7 +27,7 @@ func TestCallsAndStreamsWaitForATurnInAQueue(t *testing.T) {
 				node,
 				s,
 				[]middleware.Rule{
-					{Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Text("all")}}}},
+					{Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.Constant("all")}}}},
 				},
 			)
 			if side == "client" {

@@ -65,7 +65,7 @@ func TestClientsStillRetry(t *testing.T) {
 			}
 			node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1), Burst: c.burst})
 			rules := []middleware.Rule{
-				{Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Text("all")}}}},
+				{Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.Constant("all")}}}},
 			}
 			client := serve(t, node, s, rules, grpc.WithDefaultServiceConfig(retryPolicy))
 			for i := range 2 {

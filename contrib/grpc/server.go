@@ -23,7 +23,7 @@ import (
 )
 
 // UnaryServer limits the unary calls of a server.
-func UnaryServer(e *middleware.Edge) grpc.UnaryServerInterceptor {
+func UnaryServer(e *middleware.RuleSet) grpc.UnaryServerInterceptor {
 	return func(
 		ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
 	) (resp any, err error) {
@@ -50,7 +50,7 @@ func UnaryServer(e *middleware.Edge) grpc.UnaryServerInterceptor {
 }
 
 // StreamServer limits the streams of a server: a stream counts once, when it begins.
-func StreamServer(e *middleware.Edge) grpc.StreamServerInterceptor {
+func StreamServer(e *middleware.RuleSet) grpc.StreamServerInterceptor {
 	return func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
 		ctx := ss.Context()
 		v, fields, err := begin(ctx, e, info.FullMethod)
@@ -98,7 +98,7 @@ func (s *stream) SendMsg(m any) error {
 }
 
 // begin decides a call and returns its rate limit fields. The error is the status of a refusal.
-func begin(ctx context.Context, e *middleware.Edge, method string) (*middleware.Verdict, metadata.MD, error) {
+func begin(ctx context.Context, e *middleware.RuleSet, method string) (*middleware.Verdict, metadata.MD, error) {
 	from := ""
 	if p, ok := peer.FromContext(ctx); ok && p.Addr != nil {
 		from = p.Addr.String()
@@ -150,7 +150,7 @@ func refusal(v *middleware.Verdict) error {
 	switch {
 	case errors.Is(v.Err, middleware.ErrRequest):
 		return status.Error(codes.InvalidArgument, v.Err.Error())
-	case v.Undecided():
+	case v.Unavailable():
 		return status.Error(codes.Unavailable, "the call is undecided; try again")
 	}
 	st := status.New(codes.ResourceExhausted, "too many requests")

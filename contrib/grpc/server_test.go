@@ -106,7 +106,7 @@ func TestCallsAreLimitedByAccount(t *testing.T) {
 	c := serve(t, node, s, []middleware.Rule{{Name: "calls", When: []middleware.Condition{
 		middleware.Path("/grpc.health.v1.Health/*"), middleware.Method("POST"),
 	},
-		Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Account(), middleware.Route()}}}}})
+		Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByAccount, middleware.ByRoute}}}}})
 	var header metadata.MD
 	for i := range 3 {
 		if err := check(as(t.Context(), "ann"), c, grpc.Header(&header)); err != nil {
@@ -156,7 +156,7 @@ func TestAPermitIsHeldWhileTheCallRuns(t *testing.T) {
 		t,
 		node,
 		s,
-		[]middleware.Rule{{Uses: []middleware.Use{{Limit: "flight", Key: []middleware.Part{middleware.Text("all")}}}}},
+		[]middleware.Rule{{Limits: []middleware.RuleLimit{{Limit: "flight", Key: []middleware.KeyPart{middleware.Constant("all")}}}}},
 	)
 	for range 3 { // each gives back what it held
 		if err := check(t.Context(), c); status.Code(err) != codes.Internal {
@@ -189,7 +189,7 @@ func TestFailuresAreCounted(t *testing.T) {
 		t,
 		node,
 		s,
-		[]middleware.Rule{{Uses: []middleware.Use{{Limit: "login", Key: []middleware.Part{middleware.Account()},
+		[]middleware.Rule{{Limits: []middleware.RuleLimit{{Limit: "login", Key: []middleware.KeyPart{middleware.ByAccount},
 			Counts: func(status int) bool { return status == 401 }}}}},
 	)
 	answer = codes.OK
@@ -248,8 +248,8 @@ func TestABlockedCallIsToldTheEndOfItsBlock(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := serve(t, node, &service{}, []middleware.Rule{{Uses: []middleware.Use{
-		{Limit: "api", Key: []middleware.Part{middleware.Header("Test-Account")}}}}})
+	c := serve(t, node, &service{}, []middleware.Rule{{Limits: []middleware.RuleLimit{
+		{Limit: "api", Key: []middleware.KeyPart{middleware.ByHeader("Test-Account")}}}}})
 	for account, want := range map[string]time.Duration{"ever": 0, "day": 24 * time.Hour} {
 		var trailer metadata.MD
 		st := status.Convert(check(as(t.Context(), account), c, grpc.Trailer(&trailer)))

@@ -239,7 +239,7 @@ func TestVerdictsAreSpans(t *testing.T) {
 	tracer, _, spans := recording(t, jatahotel.Config{})
 	e, err := middleware.New(node, middleware.Config{Decided: tracer.Verdict, Logger: quiet, Rules: []middleware.Rule{
 		{Name: "free", When: []middleware.Condition{middleware.Path("/free")}},
-		{Name: "all", Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Header("Key")}}}},
+		{Name: "all", Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByHeader("Key")}}}},
 	}})
 	if err != nil {
 		t.Fatal(err)

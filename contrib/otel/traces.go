@@ -114,7 +114,7 @@ func (t *Tracer) Verdict(ctx context.Context, began time.Time, v *middleware.Ver
 	}
 	t.describeAll(span, takes)
 	span.SetAttributes(attribute.String("jatah.rule", v.Rule), attribute.Bool("jatah.allowed", v.OK))
-	if v.Undecided() {
+	if v.Unavailable() {
 		fail(span, v.Err)
 	}
 }

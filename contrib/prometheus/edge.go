@@ -6,17 +6,17 @@ import (
 	"github.com/jatah-io/jatah/middleware"
 )
 
-// EdgeCollector exports the counters of a [middleware.Edge]. Make it with [NewEdgeCollector].
+// EdgeCollector exports the counters of a [middleware.RuleSet]. Make it with [NewEdgeCollector].
 // It is safe for concurrent use.
 type EdgeCollector struct {
-	current                              func() *middleware.Edge
+	current                              func() *middleware.RuleSet
 	requests, events, candidates, missed *prometheus.Desc
 }
 
 // NewEdgeCollector makes a collector that calls current at each scrape. If current returns nil, there are no series.
 // The labels are names of rules and limits. After a reload of the rules, the counters of rules continue, and the
 // counters of candidates restart.
-func NewEdgeCollector(current func() *middleware.Edge) *EdgeCollector {
+func NewEdgeCollector(current func() *middleware.RuleSet) *EdgeCollector {
 	def := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("jatah_edge_"+name, help, labels, nil)
 	}
@@ -49,10 +49,10 @@ func (c *EdgeCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	for _, r := range e.Stats() {
 		count(c.requests, r.Admitted, r.Rule, "admitted")
-		count(c.requests, r.Refused, r.Rule, "denied")
+		count(c.requests, r.Denied, r.Rule, "denied")
 		for event, n := range map[string]uint64{
-			"would_deny": r.WouldRefuse, "unavailable": r.Undecided, "bad_request": r.BadRequests,
-			"soft": r.Soft, "banned": r.Paused, "dropped": r.Dropped,
+			"would_deny": r.WouldDeny, "unavailable": r.Unavailable, "bad_request": r.BadRequests,
+			"soft": r.Soft, "banned": r.Banned, "dropped": r.Dropped,
 		} {
 			count(c.events, n, r.Rule, event)
 		}
@@ -62,13 +62,13 @@ func (c *EdgeCollector) Collect(ch chan<- prometheus.Metric) {
 		name := [2]string{r.Rule, r.Candidate}
 		sum := sums[name]
 		sum.Requests += r.Requests
-		sum.Refused += r.Refused
+		sum.Denied += r.Denied
 		sum.Missed += r.Missed
 		sums[name] = sum
 	}
 	for name, r := range sums {
-		count(c.candidates, r.Requests-min(r.Refused, r.Requests), name[0], name[1], "admitted")
-		count(c.candidates, r.Refused, name[0], name[1], "denied")
+		count(c.candidates, r.Requests-min(r.Denied, r.Requests), name[0], name[1], "admitted")
+		count(c.candidates, r.Denied, name[0], name[1], "denied")
 		count(c.missed, r.Missed, name[0], name[1])
 	}
 }

@@ -18,8 +18,8 @@ import (
 func TestWhatTheRulesOfTheEdgeDid(t *testing.T) {
 	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerHour(3)},
 		jatah.Limit{Name: "api-1", Rate: jatah.PerHour(1)})
-	var current *middleware.Edge
-	h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "v", NewEdgeCollector(func() *middleware.Edge {
+	var current *middleware.RuleSet
+	h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "v", NewEdgeCollector(func() *middleware.RuleSet {
 		return current
 	}))})
 	ofEdge := func() map[string]float64 {
@@ -30,14 +30,14 @@ func TestWhatTheRulesOfTheEdgeDid(t *testing.T) {
 	if got := ofEdge(); len(got) != 0 {
 		t.Errorf("without an edge there are %v", got)
 	}
-	open := func(before *middleware.Edge) *middleware.Edge {
+	open := func(before *middleware.RuleSet) *middleware.RuleSet {
 		e, err := middleware.New(node, middleware.Config{Before: before, Rules: []middleware.Rule{
-			{Name: "first", Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Header("Key")},
+			{Name: "first", Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByHeader("Key")},
 				Candidates: []string{"api-1"}}}},
 			{
 				Name:   "rest",
 				DryRun: true,
-				Uses:   []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Text("all")}}},
+				Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.Constant("all")}}},
 			},
 		}})
 		if err != nil {
@@ -94,16 +94,16 @@ func TestRequestsMakeNoSeries(t *testing.T) {
 		jatah.Limit{Name: "address", Rate: jatah.PerSecond(1000)})
 	e, err := middleware.New(
 		node,
-		middleware.Config{Rules: []middleware.Rule{{Name: "known", Pause: &middleware.Pause{},
-			Soft: &middleware.Soft{From: 0.5}, Uses: []middleware.Use{
-				{Limit: "api", Key: []middleware.Part{middleware.Header("Key"), middleware.Route()}},
-				{Limit: "address", Key: []middleware.Part{middleware.Address()}},
+		middleware.Config{Rules: []middleware.Rule{{Name: "known", Ban: &middleware.Ban{},
+			Soft: &middleware.Soft{From: 0.5}, Limits: []middleware.RuleLimit{
+				{Limit: "api", Key: []middleware.KeyPart{middleware.ByHeader("Key"), middleware.ByRoute}},
+				{Limit: "address", Key: []middleware.KeyPart{middleware.ByIP}},
 			}}}},
 	)
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "v", NewEdgeCollector(func() *middleware.Edge {
+	h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "v", NewEdgeCollector(func() *middleware.RuleSet {
 		return e
 	}))})
 	site := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))

@@ -29,9 +29,9 @@ func TestADroppedRequestIsNotServed(t *testing.T) {
 			}
 			defer node.Close()
 			e, err := middleware.New(node, middleware.Config{
-				Answer: middleware.Answer{Drop: &middleware.Drop{After: 1, Within: time.Hour}},
+				Response: middleware.Response{Drop: &middleware.Drop{After: 1, Within: time.Hour}},
 				Rules: []middleware.Rule{{Name: "login",
-					Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Address()}}}}},
+					Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByIP}}}}},
 			})
 			if err != nil {
 				t.Fatal(err)
@@ -74,12 +74,12 @@ func TestGinStreamsBehindTheEdge(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer node.Close()
-	use := middleware.Use{
+	use := middleware.RuleLimit{
 		Limit: "api",
-		Key:   []middleware.Part{middleware.Address()},
+		Key:   []middleware.KeyPart{middleware.ByIP},
 		After: []middleware.After{middleware.ResponseBytes(1)},
 	}
-	e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Uses: []middleware.Use{use}}}})
+	e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{use}}}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,7 +12,7 @@ import (
 //
 // echo.WrapMiddleware(e.Middleware) is enough if no rule has Counts or After. Those rules need the status. But echo
 // turns a handler's error into a response only after all middleware has returned.
-func Echo(e *middleware.Edge) echo.MiddlewareFunc {
+func Echo(e *middleware.RuleSet) echo.MiddlewareFunc {
 	return func(next echo.HandlerFunc) echo.HandlerFunc {
 		return func(c *echo.Context) (err error) {
 			outer := c.Response()

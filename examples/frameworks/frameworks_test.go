@@ -23,9 +23,9 @@ import (
 
 // site has the same routes in all frameworks. POST /login answers 401, or 200 with ?ok=1. GET /panic panics. /open has
 // no limit.
-type site func(e *middleware.Edge, called func(r *http.Request)) http.Handler
+type site func(e *middleware.RuleSet, called func(r *http.Request)) http.Handler
 
-func ginSite(e *middleware.Edge, called func(*http.Request)) http.Handler {
+func ginSite(e *middleware.RuleSet, called func(*http.Request)) http.Handler {
 	gin.SetMode(gin.ReleaseMode)
 	r := gin.New()
 	r.Use(gin.CustomRecoveryWithWriter(io.Discard, func(c *gin.Context, _ any) {
@@ -45,7 +45,7 @@ func ginSite(e *middleware.Edge, called func(*http.Request)) http.Handler {
 	return r
 }
 
-func echoSite(e *middleware.Edge, called func(*http.Request)) http.Handler {
+func echoSite(e *middleware.RuleSet, called func(*http.Request)) http.Handler {
 	r := echo.New()
 	r.Logger = slog.New(slog.DiscardHandler)
 	r.Use(echomiddleware.Recover())
@@ -62,7 +62,7 @@ func echoSite(e *middleware.Edge, called func(*http.Request)) http.Handler {
 	return r
 }
 
-func chiSite(e *middleware.Edge, called func(*http.Request)) http.Handler {
+func chiSite(e *middleware.RuleSet, called func(*http.Request)) http.Handler {
 	r := chi.NewRouter()
 	r.Use(chimiddleware.Recoverer)
 	r.Get("/open", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "open") })
@@ -97,13 +97,13 @@ func TestLoginsThatFailAreCounted(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer node.Close()
-			key := []middleware.Part{middleware.Address()}
+			key := []middleware.KeyPart{middleware.ByIP}
 			e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{
-				{Name: "login", When: []middleware.Condition{middleware.Path("/login")}, Uses: []middleware.Use{
+				{Name: "login", When: []middleware.Condition{middleware.Path("/login")}, Limits: []middleware.RuleLimit{
 					{Limit: "login", Key: key, Counts: middleware.Failures()}, {Limit: "flight", Key: key},
 				}},
 				{Name: "panic", When: []middleware.Condition{middleware.Path("/panic")},
-					Uses: []middleware.Use{{Limit: "flight", Key: key}}},
+					Limits: []middleware.RuleLimit{{Limit: "flight", Key: key}}},
 			}})
 			if err != nil {
 				t.Fatal(err)
@@ -162,7 +162,7 @@ func TestAllOfARouterIsLimited(t *testing.T) {
 		e, err := middleware.New(
 			node,
 			middleware.Config{
-				Rules: []middleware.Rule{{Uses: []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Text(name)}}}}},
+				Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.Constant(name)}}}}},
 			},
 		)
 		if err != nil {
@@ -195,9 +195,9 @@ func TestRequestsWaitForATurnInAQueue(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer node.Close()
-			key := []middleware.Part{middleware.Address()}
-			uses := []middleware.Use{{Limit: "total", Key: key}, {Limit: "queue", Key: key}}
-			e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Uses: uses}}})
+			key := []middleware.KeyPart{middleware.ByIP}
+			uses := []middleware.RuleLimit{{Limit: "total", Key: key}, {Limit: "queue", Key: key}}
+			e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Limits: uses}}})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -9,7 +9,7 @@ import (
 )
 
 // Gin returns gin middleware for an engine or a group: r.Use(frameworks.Gin(e)). Add it after gin.Recovery.
-func Gin(e *middleware.Edge) gin.HandlerFunc {
+func Gin(e *middleware.RuleSet) gin.HandlerFunc {
 	return func(c *gin.Context) {
 		served := false
 		defer func() {

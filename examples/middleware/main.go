@@ -76,8 +76,8 @@ func run(cfg jatah.Config, addr, adminAddr string) (err error) {
 
 	// Operators see here who is limited or paused, what the rules did, and the metrics.
 	admin := httpapi.New(node, httpapi.Config{
-		Edges:   func() []*middleware.Edge { return []*middleware.Edge{e} },
-		Metrics: jatahprom.Handler(node, "1.0", jatahprom.NewEdgeCollector(func() *middleware.Edge { return e })),
+		Edges:   func() []*middleware.RuleSet { return []*middleware.RuleSet{e} },
+		Metrics: jatahprom.Handler(node, "1.0", jatahprom.NewEdgeCollector(func() *middleware.RuleSet { return e })),
 	})
 	public := http.NewServeMux()
 	public.Handle("/", shop(e))
@@ -117,8 +117,8 @@ var limits = []jatah.Limit{
 var userField = middleware.Body("user")
 
 // newEdge makes the rules that use the limits.
-func newEdge(node *jatah.Node) (*middleware.Edge, error) {
-	user := userField.Part()
+func newEdge(node *jatah.Node) (*middleware.RuleSet, error) {
+	user := userField.Key()
 	return middleware.New(node, middleware.Config{
 		Account: middleware.AccountFromContext(account{}),
 		// The first rule that matches a request decides.
@@ -126,28 +126,28 @@ func newEdge(node *jatah.Node) (*middleware.Edge, error) {
 			{
 				Name: "login",
 				When: []middleware.Condition{middleware.Method("POST"), middleware.Path("/login")},
-				Uses: []middleware.Use{
-					{Limit: "login", Key: []middleware.Part{user, middleware.Address()}, Counts: middleware.Failures()},
-					{Limit: "login-address", Key: []middleware.Part{middleware.Address()}, Counts: middleware.Failures()},
-					{Limit: "login-account", Key: []middleware.Part{user}, Counts: middleware.Failures()},
+				Limits: []middleware.RuleLimit{
+					{Limit: "login", Key: []middleware.KeyPart{user, middleware.ByIP}, Counts: middleware.Failures()},
+					{Limit: "login-address", Key: []middleware.KeyPart{middleware.ByIP}, Counts: middleware.Failures()},
+					{Limit: "login-account", Key: []middleware.KeyPart{user}, Counts: middleware.Failures()},
 				},
-				Pause: &middleware.Pause{After: 10, Base: time.Second, Max: 15 * time.Minute},
+				Ban: &middleware.Ban{After: 10, Base: time.Second, Max: 15 * time.Minute},
 			},
 			{
 				Name: "export",
 				When: []middleware.Condition{middleware.Authenticated(), middleware.Path("/export")},
-				Uses: []middleware.Use{{
-					Limit: "export", Key: []middleware.Part{middleware.Account()},
+				Limits: []middleware.RuleLimit{{
+					Limit: "export", Key: []middleware.KeyPart{middleware.ByAccount},
 					Cost:  middleware.Query("rows").Per(500, middleware.Bounds{Max: 100, Missing: 2}),
 					After: []middleware.After{middleware.ResponseBytes(1 << 20)},
 				}},
 			},
 			{
-				Name: "known",
-				When: []middleware.Condition{middleware.Authenticated()},
-				Uses: []middleware.Use{{Limit: "account", Key: []middleware.Part{middleware.Account()}}},
+				Name:   "known",
+				When:   []middleware.Condition{middleware.Authenticated()},
+				Limits: []middleware.RuleLimit{{Limit: "account", Key: []middleware.KeyPart{middleware.ByAccount}}},
 			},
-			{Name: "visitors", Uses: []middleware.Use{{Limit: "address", Key: []middleware.Part{middleware.Address()}}}},
+			{Name: "visitors", Limits: []middleware.RuleLimit{{Limit: "address", Key: []middleware.KeyPart{middleware.ByIP}}}},
 		},
 	})
 }
@@ -168,7 +168,7 @@ func signedIn(next http.Handler) http.Handler {
 	})
 }
 
-func shop(e *middleware.Edge) http.Handler {
+func shop(e *middleware.RuleSet) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /login", func(w http.ResponseWriter, r *http.Request) {
 		// Check the name that was counted. A second reading of the request could find another name.

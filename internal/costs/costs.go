@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jatah-io/jatah/internal/spelling"
+	"github.com/jatah-io/jatah/internal/normalize"
 )
 
 // MaxRoute is the longest route in Limit.Costs, in bytes.
@@ -39,7 +39,7 @@ func New(costs map[string]int64) *Table {
 	folded := map[string]int64{}
 	longest := 0
 	for route, cost := range costs {
-		route = strings.TrimSuffix(spelling.Fold(route), "/")
+		route = strings.TrimSuffix(normalize.Fold(route), "/")
 		folded[route] = max(folded[route], cost)
 		longest = max(longest, len(route))
 	}
@@ -102,14 +102,14 @@ func (t *Table) Highest(path string) int64 {
 	if _, listed := t.literal.exact[path]; listed || len(t.costs) == 0 {
 		return highest
 	}
-	path = spelling.Fold(path)
-	stem := spelling.Stem(path)
+	path = normalize.Fold(path)
+	stem := normalize.Stem(path)
 	whole := strings.TrimSuffix(path, "/")
 	highest = max(highest, t.folded.exact[whole])
 	// A route may have a suffix of its own, so cut the path before each suffix.
 	lastCut := min(len(whole)-1, t.longest)
 	for end := len(stem); end <= lastCut; end++ {
-		if startsSuffix := strings.IndexByte(spelling.SuffixStarts, whole[end]) >= 0; startsSuffix {
+		if startsSuffix := strings.IndexByte(normalize.SuffixStarts, whole[end]) >= 0; startsSuffix {
 			highest = max(highest, t.folded.exact[whole[:end]])
 		}
 	}

@@ -28,7 +28,7 @@ func describeEdge(cfg config.Config) []string {
 	}
 	for i := range e.Rules {
 		r := &e.Rules[i]
-		lines = append(lines, fmt.Sprintf("  rule %s: %s: %s", r.Name, describeWhen(r), describeUses(r, cfg.Limits)))
+		lines = append(lines, fmt.Sprintf("  rule %s: %s: %s", r.Name, describeWhen(r), describeRuleLimits(r, cfg.Limits)))
 	}
 	return lines
 }
@@ -68,12 +68,12 @@ func describeMatch(m *config.EdgeMatch, not string) (parts []string) {
 	return parts
 }
 
-func describeUses(r *config.EdgeRule, limits []jatah.Limit) string {
-	if len(r.Use) == 0 {
+func describeRuleLimits(r *config.EdgeRule, limits []jatah.Limit) string {
+	if len(r.Limits) == 0 {
 		return "nothing is counted"
 	}
 	var uses []string
-	for _, u := range r.Use {
+	for _, u := range r.Limits {
 		cost := "1"
 		hasCosts := func(l jatah.Limit) bool { return l.Name == u.Limit && len(l.Costs) > 0 }
 		switch {
@@ -99,8 +99,8 @@ func describeUses(r *config.EdgeRule, limits []jatah.Limit) string {
 		text += fmt.Sprintf("; above %g of a limit, sets the header %s", r.Soft.From,
 			cmp.Or(r.Soft.Header, middleware.SoftHeader))
 	}
-	if r.Pause != nil {
-		text += "; repeated refusals cause growing pauses"
+	if r.Ban != nil {
+		text += "; repeated refusals cause growing bans"
 	}
 	if r.DryRun {
 		text += "; dry run"

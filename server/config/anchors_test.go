@@ -24,8 +24,8 @@ edge:
       path: &paths
         - /a
         - /b
-      use: [&use {limit: api, key: address}]
-    - {name: b, not: {path: *paths}, use: [{<<: *use, limit: login}, *use]}
+      limits: [&use {limit: api, key: address}]
+    - {name: b, not: {path: *paths}, limits: [{<<: *use, limit: login}, *use]}
 `
 
 func TestAnchorsMeanTheSameAsTheirValuesWrittenOut(t *testing.T) {
@@ -37,8 +37,8 @@ limits:
   - {name: export, rate: 5/min, plans: {pro: {rate: 10/s}}}
 edge:
   rules:
-    - {name: a, path: [/a, /b], use: [{limit: api, key: address}]}
-    - {name: b, not: {path: [/a, /b]}, use: [{limit: login, key: address}, {limit: api, key: address}]}
+    - {name: a, path: [/a, /b], limits: [{limit: api, key: address}]}
+    - {name: b, not: {path: [/a, /b]}, limits: [{limit: login, key: address}, {limit: api, key: address}]}
 `
 	want, err := Merge(&Document{"f.yaml", []byte(writtenOut)}, nil, nil)
 	if err != nil {

@@ -24,7 +24,7 @@ type Edge struct {
 	// Passes requests that the node cannot decide.
 	FailOpen bool `yaml:"fail_open"`
 	// How the rules refuse, and which headers they set.
-	Answer *EdgeAnswer `yaml:"answer"`
+	Response *EdgeResponse `yaml:"response"`
 	// The first rule whose conditions hold decides. A request that matches no rule is allowed.
 	Rules []EdgeRule `yaml:"rules" noun:"a rule" format:"rules"`
 }
@@ -49,17 +49,17 @@ type EdgeRule struct {
 	// Conditions that must not match.
 	Not EdgeMatch `yaml:"not,nonempty" want:"fields, as in {path: [/health]}"`
 	// The limits that a request is charged to. All are charged, or none.
-	Use []EdgeUse `yaml:"use,nonempty" noun:"a use" want:"a list, as in [{limit: api, key: [address]}]"`
+	Limits []EdgeLimit `yaml:"limits,nonempty" noun:"a use" want:"a list, as in [{limit: api, key: [address]}]"`
 	// Counts nothing. It stands instead of use.
 	Exempt bool `yaml:"exempt"`
 	// Counts and reports what would be refused, and refuses nothing.
 	DryRun bool `yaml:"dry_run"`
 	// Warns the application with a header before a key reaches its limit.
 	Soft *middleware.Soft `yaml:"soft"`
-	// Pauses a key for growing times after repeated refusals.
-	Pause *middleware.Pause `yaml:"pause"`
-	// Replaces edge.answer as a whole.
-	Answer *EdgeAnswer `yaml:"answer"`
+	// Bans a key for growing times after repeated refusals.
+	Ban *middleware.Ban `yaml:"ban"`
+	// Replaces edge.response as a whole.
+	Response *EdgeResponse `yaml:"response"`
 }
 
 // EdgeMatch holds conditions. A list matches if one of its elements does.
@@ -74,11 +74,11 @@ type EdgeMatch struct {
 	Cookie []string `yaml:"cookie,single,nonempty" format:"cookie"`
 }
 
-// planHeaderPrefix begins an EdgeUse.Plan that names a header.
+// planHeaderPrefix begins an EdgeLimit.Plan that names a header.
 const planHeaderPrefix = "header:"
 
-// EdgeUse describes how a request is charged to one limit.
-type EdgeUse struct {
+// EdgeLimit describes how a request is charged to one limit.
+type EdgeLimit struct {
 	// The name of a limit, or a definition such as 100/min.
 	Limit string `yaml:"limit,required,nonempty" want:"the name of a limit, such as api"`
 	// The parts of the key: account, address, route, method, header:NAME, cookie:NAME or text:WORD.
@@ -108,8 +108,8 @@ type EdgeCost struct {
 	Values map[string]int64 `yaml:"values,nonempty" want:"values with their costs, as in {\"true\": 5}"`
 }
 
-// EdgeAnswer is how a rule refuses, and which headers it sets.
-type EdgeAnswer struct {
+// EdgeResponse is how a rule refuses, and which headers it sets.
+type EdgeResponse struct {
 	// The status of a refusal, but not 401. The default is 429.
 	Status int `yaml:"status" min:"400" max:"599" want:"a status such as 429"`
 	// Sends the headers RateLimit and RateLimit-Policy. The default is true.

@@ -36,7 +36,7 @@ func (*Edge) Advice(unknown string) string { return adviseOnSection(unknown) }
 func (*EdgeRule) Advice(unknown string) string { return adviseOnGoOnly(unknown) }
 
 // Advice implements [decode.Adviser].
-func (*EdgeUse) Advice(unknown string) string { return adviseOnGoOnly(unknown) }
+func (*EdgeLimit) Advice(unknown string) string { return adviseOnGoOnly(unknown) }
 
 // Advice implements [decode.Adviser].
 func (*EdgeCost) Advice(unknown string) string { return adviseOnGoOnly(unknown) }
@@ -62,17 +62,17 @@ func (r *EdgeRule) Check(n decode.Node) {
 	if !n.Valid() {
 		return
 	}
-	shapesRefusals := n.Has("dry_run") || n.Has("soft") || n.Has("pause") || n.Has("answer")
+	shapesRefusals := n.Has("dry_run") || n.Has("soft") || n.Has("ban") || n.Has("response")
 	switch {
-	case r.Exempt && n.Has("use"):
+	case r.Exempt && n.Has("limits"):
 		n.Field("exempt").ReportName("the rule uses limits too: keep either exempt or use")
-	case !r.Exempt && !n.Has("use"):
-		n.Report("uses no limit: add `use: [{limit: ..., key: [address]}]`, or `exempt: true` to count nothing")
+	case !r.Exempt && !n.Has("limits"):
+		n.Report("uses no limit: add `limits: [{limit: ..., key: [address]}]`, or `exempt: true` to count nothing")
 	case r.Exempt && shapesRefusals:
-		n.Report("refuses nobody, because it is exempt: remove dry_run, soft, pause and answer")
+		n.Report("refuses nobody, because it is exempt: remove dry_run, soft, ban and answer")
 	default:
 		r.checkSoft(n.Field("soft"))
-		r.checkPause(n.Field("pause"))
+		r.checkBan(n.Field("ban"))
 	}
 }
 
@@ -91,15 +91,15 @@ func (r *EdgeRule) checkSoft(n decode.Node) {
 	}
 }
 
-func (r *EdgeRule) checkPause(n decode.Node) {
-	p := r.Pause
+func (r *EdgeRule) checkBan(n decode.Node) {
+	p := r.Ban
 	if p == nil {
 		return
 	}
 	if p.Max > 0 && p.Base > p.Max {
 		n.Report("begins with %v, which is longer than its max of %v", p.Base, p.Max)
 	}
-	used := slices.ContainsFunc(r.Use, func(u EdgeUse) bool { return u.Limit == p.Limit })
+	used := slices.ContainsFunc(r.Limits, func(u EdgeLimit) bool { return u.Limit == p.Limit })
 	if p.Limit != "" && !used {
 		n.ReportName("counts refusals by %q, which the rule does not use: name one of its limits",
 			words.Shorten(p.Limit))
@@ -123,7 +123,7 @@ func (c *EdgeCost) Check(n decode.Node) {
 }
 
 // Check implements [decode.Checker].
-func (a *EdgeAnswer) Check(n decode.Node) {
+func (a *EdgeResponse) Check(n decode.Node) {
 	if a.Status == http.StatusUnauthorized {
 		n.Field("status").Report("401 is not a status for refusals: write 429, or another status from 400 to 599")
 	}
@@ -136,7 +136,7 @@ func (a *EdgeAnswer) Check(n decode.Node) {
 func (l *loader) edge() *Edge {
 	edge := l.settings.Edge
 	_, hasField := l.lastInSection(edgePath)
-	if hasField || edge.Answer != nil || edge.Rules != nil {
+	if hasField || edge.Response != nil || edge.Rules != nil {
 		return &edge
 	}
 	return nil
@@ -155,16 +155,16 @@ func (l *loader) checkEdge() {
 		}
 	}
 	for i, rule := range edge.Rules {
-		uses := l.rules.Item(i).Field("use")
-		for j, use := range rule.Use {
+		uses := l.rules.Item(i).Field("limits")
+		for j, use := range rule.Limits {
 			if n := uses.Item(j); n.Valid() {
-				l.checkUse(use, n)
+				l.checkRuleLimit(use, n)
 			}
 		}
 	}
 }
 
-func (l *loader) checkUse(use EdgeUse, n decode.Node) {
+func (l *loader) checkRuleLimit(use EdgeLimit, n decode.Node) {
 	for _, name := range use.Candidates {
 		l.findLimit(name, n.Field("candidates"))
 	}

@@ -13,10 +13,10 @@ import (
 // or nil. A nil logger means slog.Default. logRefusals is [Config.LogRefusals].
 func (e *Edge) Open(
 	node *jatah.Node,
-	before *middleware.Edge,
+	before *middleware.RuleSet,
 	log *slog.Logger,
 	logRefusals bool,
-) (*middleware.Edge, error) {
+) (*middleware.RuleSet, error) {
 	client, err := clientip.New(clientip.Config{
 		TrustedProxies: e.TrustedProxies, Header: e.ClientHeader, IPv6Prefix: e.IPv6Prefix, Logger: log,
 	})
@@ -24,13 +24,13 @@ func (e *Edge) Open(
 		return nil, err
 	}
 	cfg := middleware.Config{
-		Client: client, FailOpen: e.FailOpen, Before: before, Logger: log, LogRefusals: logRefusals,
+		Client: client, FailOpen: e.FailOpen, Before: before, Logger: log, LogDenials: logRefusals,
 	}
 	if e.AccountHeader != "" {
 		cfg.Account = middleware.AccountFromHeader(e.AccountHeader)
 	}
-	if e.Answer != nil {
-		cfg.Answer = *e.Answer.answer()
+	if e.Response != nil {
+		cfg.Response = *e.Response.response()
 	}
 	for _, r := range e.Rules {
 		cfg.Rules = append(cfg.Rules, r.rule())
@@ -39,7 +39,7 @@ func (e *Edge) Open(
 }
 
 func (r *EdgeRule) rule() middleware.Rule {
-	out := middleware.Rule{Name: r.Name, DryRun: r.DryRun, Soft: r.Soft, Pause: r.Pause, Answer: r.Answer.answer()}
+	out := middleware.Rule{Name: r.Name, DryRun: r.DryRun, Soft: r.Soft, Ban: r.Ban, Response: r.Response.response()}
 	switch r.For {
 	case "anonymous":
 		out.When = append(out.When, middleware.Anonymous())
@@ -50,12 +50,12 @@ func (r *EdgeRule) rule() middleware.Rule {
 	for _, c := range r.Not.conditions() {
 		out.When = append(out.When, middleware.Not(c))
 	}
-	for _, u := range r.Use {
-		use := middleware.Use{Limit: u.Limit, Plan: u.plan(), Cost: u.Cost.cost(), Candidates: u.Candidates}
+	for _, u := range r.Limits {
+		use := middleware.RuleLimit{Limit: u.Limit, Plan: u.plan(), Cost: u.Cost.cost(), Candidates: u.Candidates}
 		for _, part := range u.Key {
 			use.Key = append(use.Key, keyPart(part))
 		}
-		out.Uses = append(out.Uses, use)
+		out.Limits = append(out.Limits, use)
 	}
 	return out
 }
@@ -93,7 +93,7 @@ func headerCondition(text string) middleware.Condition {
 	return middleware.HasHeader(text)
 }
 
-func (u *EdgeUse) plan() func(*middleware.Request) string {
+func (u *EdgeLimit) plan() func(*middleware.Request) string {
 	if u.Plan == "" {
 		return nil
 	}
@@ -120,26 +120,26 @@ func (c *EdgeCost) cost() middleware.Cost {
 	return field.Table(c.Values)
 }
 
-func keyPart(s string) middleware.Part {
+func keyPart(s string) middleware.KeyPart {
 	kind, name, _ := strings.Cut(s, ":")
 	switch kind {
 	case "account":
-		return middleware.Account()
+		return middleware.ByAccount
 	case "address":
-		return middleware.Address()
+		return middleware.ByIP
 	case "route":
-		return middleware.Route()
+		return middleware.ByRoute
 	case "method":
-		return middleware.MethodPart()
+		return middleware.ByMethod
 	case "header":
-		return middleware.Header(name)
+		return middleware.ByHeader(name)
 	case "cookie":
-		return middleware.Cookie(name)
+		return middleware.ByCookie(name)
 	}
-	return middleware.Text(name)
+	return middleware.Constant(name)
 }
 
-func (a *EdgeAnswer) answer() *middleware.Answer {
+func (a *EdgeResponse) response() *middleware.Response {
 	if a == nil {
 		return nil
 	}
@@ -147,7 +147,7 @@ func (a *EdgeAnswer) answer() *middleware.Answer {
 	if a.Page != "" {
 		page = []byte(a.Page)
 	}
-	return &middleware.Answer{
+	return &middleware.Response{
 		Status:         a.Status,
 		OmitRateLimit:  isFalse(a.RateLimit),
 		OmitXRateLimit: isFalse(a.XRateLimit),

@@ -20,7 +20,7 @@ edge:
   ipv6_prefix: 56
   account_header: X-User
   fail_open: true
-  answer: {legacy: true, jitter: 5s}
+  response: {legacy: true, jitter: 5s}
   rules:
     - name: health
       path: /health
@@ -32,16 +32,16 @@ edge:
       header: [X-Api-Key, X-Env=test]
       cookie: sid
       not: {path: /api/status, header: X-Internal}
-      use:
+      limits:
         - {limit: api, key: [account, header:X-Api-Key, "text:a b"], plan: pro, cost: 7, candidates: [other]}
         - {limit: address, key: address, cost: {query: rows, per: 500, min: 2, max: 10, missing: 3}}
         - {limit: address, key: text:all, cost: {query: deep_scan, query_only: true, values: {"true": 5, "": 2}}}
       dry_run: true
       soft: {from: 0.8, header: X-Soft}
-      pause: {limit: address, after: 5, base: 2s, max: 1m, factor: 1.5, forget: 30s}
-      answer: {status: 503, ratelimit: false, x_ratelimit: false, reset: epoch,
+      ban: {limit: address, after: 5, base: 2s, max: 1m, factor: 1.5, forget: 30s}
+      response: {status: 503, ratelimit: false, x_ratelimit: false, reset: epoch,
         page: "<h1>Slow down</h1>", content_type: text/html}
-    - {name: rest, for: everyone, use: [{limit: api, key: [route, method, cookie:sid], plan: header:X-Plan}]}
+    - {name: rest, for: everyone, limits: [{limit: api, key: [route, method, cookie:sid], plan: header:X-Plan}]}
 `
 
 func TestEveryFieldOfTheEdgeIsRead(t *testing.T) {
@@ -55,7 +55,7 @@ func TestEveryFieldOfTheEdgeIsRead(t *testing.T) {
 	}
 	want := &Edge{
 		TrustedProxies: proxies, ClientHeader: "Forwarded", IPv6Prefix: 56, AccountHeader: "X-User", FailOpen: true,
-		Answer: &EdgeAnswer{Legacy: true, Jitter: 5 * time.Second},
+		Response: &EdgeResponse{Legacy: true, Jitter: 5 * time.Second},
 		Rules: []EdgeRule{
 			{Name: "health", When: EdgeMatch{Path: []string{"/health"}}, Exempt: true},
 			{
@@ -65,7 +65,7 @@ func TestEveryFieldOfTheEdgeIsRead(t *testing.T) {
 					Header: []string{"X-Api-Key", "X-Env=test"}, Cookie: []string{"sid"},
 				},
 				Not: EdgeMatch{Path: []string{"/api/status"}, Header: []string{"X-Internal"}},
-				Use: []EdgeUse{
+				Limits: []EdgeLimit{
 					{Limit: "api", Key: []string{"account", "header:X-Api-Key", "text:a b"}, Plan: "pro",
 						Cost: &EdgeCost{Tokens: 7}, Candidates: []string{"other"}},
 					{Limit: "address", Key: []string{"address"},
@@ -77,17 +77,17 @@ func TestEveryFieldOfTheEdgeIsRead(t *testing.T) {
 				},
 				DryRun: true,
 				Soft:   &middleware.Soft{From: 0.8, Header: "X-Soft"},
-				Pause: &middleware.Pause{
+				Ban: &middleware.Ban{
 					Limit: "address", After: 5, Base: 2 * time.Second, Max: time.Minute, Factor: 1.5,
 					Forget: 30 * time.Second,
 				},
-				Answer: &EdgeAnswer{
+				Response: &EdgeResponse{
 					Status: 503, RateLimit: new(false), XRateLimit: new(false), Reset: "epoch",
 					Page: "<h1>Slow down</h1>", ContentType: "text/html",
 				},
 			},
 			{Name: "rest", For: "everyone",
-				Use: []EdgeUse{{Limit: "api", Key: []string{"route", "method", "cookie:sid"}, Plan: "header:X-Plan"}}},
+				Limits: []EdgeLimit{{Limit: "api", Key: []string{"route", "method", "cookie:sid"}, Plan: "header:X-Plan"}}},
 		},
 	}
 	if !reflect.DeepEqual(got.Edge, want) {
@@ -132,7 +132,7 @@ var edgeRefusals = []struct{ name, edge, want string }{
 		`f.yaml:6:8: edge.rules[1].name: ... line 5 of f.yaml`},
 	{"a rule that does nothing", "edge:\n  rules:\n    - {name: a, path: /x}\n",
 		`f.yaml:5:7: edge.rules[0]:`},
-	{"exempt and used", "edge:\n  rules:\n    - {name: a, exempt: true, use: [{limit: api, key: address}]}\n",
+	{"exempt and used", "edge:\n  rules:\n    - {name: a, exempt: true, limits: [{limit: api, key: address}]}\n",
 		`f.yaml:5:17: edge.rules[0].exempt:`},
 	{"exempt in dry run", "edge:\n  rules:\n    - {name: a, exempt: true, dry_run: true}\n",
 		`f.yaml:5:7: edge.rules[0]:`},
@@ -154,74 +154,74 @@ var edgeRefusals = []struct{ name, edge, want string }{
 		`f.yaml:5:22: edge.rules[0].not:`},
 	{"not for whom", "edge:\n  rules:\n    - {name: a, not: {for: anonymous}, exempt: true}\n",
 		`f.yaml:5:23: edge.rules[0].not.for:`},
-	{"a limit that is none", "edge:\n  rules:\n    - {name: a, use: [{limit: apo, key: address}]}\n",
-		`f.yaml:5:31: edge.rules[0].use[0].limit: ... did you mean "api"`},
-	{"no limit", "edge:\n  rules:\n    - {name: a, use: [{key: address}]}\n",
-		`f.yaml:5:23: edge.rules[0].use[0]:`},
-	{"no key", "edge:\n  rules:\n    - {name: a, use: [{limit: api}]}\n",
-		`f.yaml:5:23: edge.rules[0].use[0]:`},
-	{"a part that is none", "edge:\n  rules:\n    - {name: a, use: [{limit: api, key: [addrss]}]}\n",
-		`f.yaml:5:42: edge.rules[0].use[0].key: ... did you mean "address"`},
-	{"a header of no name", "edge:\n  rules:\n    - {name: a, use: [{limit: api, key: \"header:\"}]}\n",
-		`f.yaml:5:41: edge.rules[0].use[0].key:`},
-	{"a plan that is none", "edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address, plan: por}]}\n",
-		`f.yaml:5:56: edge.rules[0].use[0].plan: ... did you mean "pro"`},
-	{"a cost that never passes", "edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address, cost: 51}]}\n",
-		`f.yaml:5:56: edge.rules[0].use[0].cost:`},
-	{"requests in flight", "edge:\n  rules:\n    - {name: a, use: [{limit: jobs, key: address}]}\n",
-		`f.yaml:5:31: edge.rules[0].use[0].limit:`},
-	{"a queue", "edge:\n  rules:\n    - {name: a, use: [{limit: mail, key: address}]}\n",
-		`f.yaml:5:31: edge.rules[0].use[0].limit:`},
-	{"a charge afterwards", "edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address, after: 1}]}\n",
-		`f.yaml:5:50: edge.rules[0].use[0].after: ... middleware`},
-	{"a cost by nothing", "edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address, cost: {per: 5}}]}\n",
-		`f.yaml:5:56: edge.rules[0].use[0].cost:`},
-	{"a cost by a body", "edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address, cost: {body: rows}}]}\n",
-		`f.yaml:5:57: edge.rules[0].use[0].cost.body: ... middleware`},
+	{"a limit that is none", "edge:\n  rules:\n    - {name: a, limits: [{limit: apo, key: address}]}\n",
+		`f.yaml:5:34: edge.rules[0].limits[0].limit: ... did you mean "api"`},
+	{"no limit", "edge:\n  rules:\n    - {name: a, limits: [{key: address}]}\n",
+		`f.yaml:5:26: edge.rules[0].limits[0]:`},
+	{"no key", "edge:\n  rules:\n    - {name: a, limits: [{limit: api}]}\n",
+		`f.yaml:5:26: edge.rules[0].limits[0]:`},
+	{"a part that is none", "edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: [addrss]}]}\n",
+		`f.yaml:5:45: edge.rules[0].limits[0].key: ... did you mean "address"`},
+	{"a header of no name", "edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: \"header:\"}]}\n",
+		`f.yaml:5:44: edge.rules[0].limits[0].key:`},
+	{"a plan that is none", "edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address, plan: por}]}\n",
+		`f.yaml:5:59: edge.rules[0].limits[0].plan: ... did you mean "pro"`},
+	{"a cost that never passes", "edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address, cost: 51}]}\n",
+		`f.yaml:5:59: edge.rules[0].limits[0].cost:`},
+	{"requests in flight", "edge:\n  rules:\n    - {name: a, limits: [{limit: jobs, key: address}]}\n",
+		`f.yaml:5:34: edge.rules[0].limits[0].limit:`},
+	{"a queue", "edge:\n  rules:\n    - {name: a, limits: [{limit: mail, key: address}]}\n",
+		`f.yaml:5:34: edge.rules[0].limits[0].limit:`},
+	{"a charge afterwards", "edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address, after: 1}]}\n",
+		`f.yaml:5:53: edge.rules[0].limits[0].after: ... middleware`},
+	{"a cost by nothing", "edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address, cost: {per: 5}}]}\n",
+		`f.yaml:5:59: edge.rules[0].limits[0].cost:`},
+	{"a cost by a body", "edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address, cost: {body: rows}}]}\n",
+		`f.yaml:5:60: edge.rules[0].limits[0].cost.body: ... middleware`},
 	{"a cost in two ways", "edge:\n  rules:\n" +
-		"    - {name: a, use: [{limit: api, key: address, cost: {query: q, per: 1, values: {a: 2}}}]}\n",
-		`f.yaml:5:56: edge.rules[0].use[0].cost:`},
+		"    - {name: a, limits: [{limit: api, key: address, cost: {query: q, per: 1, values: {a: 2}}}]}\n",
+		`f.yaml:5:59: edge.rules[0].limits[0].cost:`},
 	{"a cost that is no number",
-		"edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address, cost: {query: q, values: {a: b}}}]}\n",
-		`f.yaml:5:79: edge.rules[0].use[0].cost.values.a:`},
+		"edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address, cost: {query: q, values: {a: b}}}]}\n",
+		`f.yaml:5:82: edge.rules[0].limits[0].cost.values.a:`},
 	{"a table that never passes",
-		"edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address, cost: {query: q, values: {a: 51}}}]}\n",
-		`f.yaml:5:56: edge.rules[0].use[0].cost:`},
+		"edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address, cost: {query: q, values: {a: 51}}}]}\n",
+		`f.yaml:5:59: edge.rules[0].limits[0].cost:`},
 	{"bounds that cross", "edge:\n  rules:\n" +
-		"    - {name: a, use: [{limit: api, key: address, cost: {query: q, per: 5, min: 3, max: 2}}]}\n",
-		`f.yaml:5:56: edge.rules[0].use[0].cost:`},
+		"    - {name: a, limits: [{limit: api, key: address, cost: {query: q, per: 5, min: 3, max: 2}}]}\n",
+		`f.yaml:5:59: edge.rules[0].limits[0].cost:`},
 	{"a wrong definition as a candidate",
-		"edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address, candidates: [5/s, 1/year]}]}\n",
-		`f.yaml:5:62: edge.rules[0].use[0].candidates:`},
+		"edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address, candidates: [5/s, 1/year]}]}\n",
+		`f.yaml:5:65: edge.rules[0].limits[0].candidates:`},
 	{"a candidate that is none",
-		"edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address, candidates: [apo]}]}\n",
-		`f.yaml:5:62: edge.rules[0].use[0].candidates: ... did you mean "api"`},
-	{"a pause of another limit",
-		"edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address}], pause: {limit: mail}}\n",
-		`f.yaml:5:52: edge.rules[0].pause:`},
-	{"a pause that shrinks",
-		"edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address}], pause: {factor: 0.5}}\n",
-		`f.yaml:5:68: edge.rules[0].pause.factor:`},
-	{"a pause longer than the longest",
-		"edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address}], pause: {base: 1h, max: 1m}}\n",
-		`f.yaml:5:59: edge.rules[0].pause:`},
+		"edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address, candidates: [apo]}]}\n",
+		`f.yaml:5:65: edge.rules[0].limits[0].candidates: ... did you mean "api"`},
+	{"a ban of another limit",
+		"edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address}], ban: {limit: mail}}\n",
+		`f.yaml:5:55: edge.rules[0].ban:`},
+	{"a ban that shrinks",
+		"edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address}], ban: {factor: 0.5}}\n",
+		`f.yaml:5:69: edge.rules[0].ban.factor:`},
+	{"a ban longer than the longest",
+		"edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address}], ban: {base: 1h, max: 1m}}\n",
+		`f.yaml:5:60: edge.rules[0].ban:`},
 	{"a softer step from nowhere",
-		"edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address}], soft: {header: X-Soft}}\n",
-		`f.yaml:5:58: edge.rules[0].soft:`},
+		"edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address}], soft: {header: X-Soft}}\n",
+		`f.yaml:5:61: edge.rules[0].soft:`},
 	{"a softer step at the end",
-		"edge:\n  rules:\n    - {name: a, use: [{limit: api, key: address}], soft: {from: 1}}\n",
-		`f.yaml:5:65: edge.rules[0].soft.from:`},
-	{"a status that is no refusal", "edge: {answer: {status: 200}}\n",
-		`f.yaml:3:25: edge.answer.status:`},
-	{"a status that asks for a password", "edge: {answer: {status: 401}}\n", `f.yaml:3:25: edge.answer.status:`},
-	{"a type that is none", "edge: {answer: {page: x, content_type: html/}}\n",
-		`f.yaml:3:40: edge.answer.content_type:`},
-	{"a type of no page", "edge: {answer: {content_type: text/plain}}\n",
-		`f.yaml:3:16: edge.answer:`},
-	{"an empty page", "edge: {answer: {page: ''}}\n", `f.yaml:3:23: edge.answer.page:`},
-	{"a reset that is none", "edge: {answer: {reset: unix}}\n",
-		`f.yaml:3:24: edge.answer.reset:`},
-	{"an answer that is none", "edge: {answer: 403}\n", `f.yaml:3:16: edge.answer:`},
+		"edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address}], soft: {from: 1}}\n",
+		`f.yaml:5:68: edge.rules[0].soft.from:`},
+	{"a status that is no refusal", "edge: {response: {status: 200}}\n",
+		`f.yaml:3:27: edge.response.status:`},
+	{"a status that asks for a password", "edge: {response: {status: 401}}\n", `f.yaml:3:27: edge.response.status:`},
+	{"a type that is none", "edge: {response: {page: x, content_type: html/}}\n",
+		`f.yaml:3:42: edge.response.content_type:`},
+	{"a type of no page", "edge: {response: {content_type: text/plain}}\n",
+		`f.yaml:3:18: edge.response:`},
+	{"an empty page", "edge: {response: {page: ''}}\n", `f.yaml:3:25: edge.response.page:`},
+	{"a reset that is none", "edge: {response: {reset: unix}}\n",
+		`f.yaml:3:26: edge.response.reset:`},
+	{"an answer that is none", "edge: {response: 403}\n", `f.yaml:3:18: edge.response:`},
 }
 
 func TestMistakesOfTheEdgeAreToldAtTheirPlace(t *testing.T) {

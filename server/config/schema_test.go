@@ -88,7 +88,7 @@ func TestTheSchemaAcceptsValidConfigurations(t *testing.T) {
 	for _, text := range []string{
 		wholeFile, edgeFile, anchoredFile, "", "cluster:\nlimits:\n", "max_keys: 1e6",
 		"redis: {bind: localhost:6379}",
-		"tls: {min_version: 1.3}", `tls: {min_version: "1.3"}`, `edge: {answer: {jitter: "0"}}`,
+		"tls: {min_version: 1.3}", `tls: {min_version: "1.3"}`, `edge: {response: {jitter: "0"}}`,
 		"cluster: {grace: 1min30s, sync_interval: 0.5 seconds}",
 	} {
 		valid[text] = text
@@ -124,9 +124,9 @@ func TestTheSchemaAndANodeRefuseTypicalMistakes(t *testing.T) {
 		"limits: [{name: a, rate: 5/s, burst: 0}]",
 		"limits: [{name: a, rate: 5/s, algorithm: fixed-window}]",
 		"limits: [{name: a, rate: 5/s, plans: {pro: {rate: 9/s, mode: strict}}}]",
-		"edge: {rules: [{name: a, use: [{limit: 5/s}]}]}",
-		"edge: {rules: [{name: a, use: [{limit: 5/s, key: address}], pause: {factor: 0.5}}]}",
-		"edge: {answer: {status: 200}}",
+		"edge: {rules: [{name: a, limits: [{limit: 5/s}]}]}",
+		"edge: {rules: [{name: a, limits: [{limit: 5/s, key: address}], ban: {factor: 0.5}}]}",
+		"edge: {response: {status: 200}}",
 	} {
 		if validate(text) == nil {
 			t.Errorf("the schema accepts %s", text)

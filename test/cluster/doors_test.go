@@ -36,8 +36,8 @@ func openDoors(t *testing.T, node *jatah.Node) map[string]door {
 	if err != nil {
 		t.Fatal(err)
 	}
-	byHeader := []middleware.Part{middleware.Header("User")}
-	rules, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Uses: []middleware.Use{
+	byHeader := []middleware.KeyPart{middleware.ByHeader("User")}
+	rules, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{
 		{Limit: "api", Key: byHeader}, {Limit: "site", Key: byHeader}}}}})
 	if err != nil {
 		t.Fatal(err)

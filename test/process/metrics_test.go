@@ -33,7 +33,7 @@ limits:
 edge:
   trusted_proxies: [127.0.0.1]
   rules:
-    - {name: known, use: [{limit: api, key: address, candidates: [lower]}]}
+    - {name: known, limits: [{limit: api, key: address, candidates: [lower]}]}
 `
 
 const metricsPage = "../../docs/reference/metrics.md"

@@ -107,7 +107,7 @@ func TestEnvoyRecipe(t *testing.T) {
 // Each page's configuration gets the headers that its balancer sends, through a proxy on the node's host.
 func TestCloudBalancerRecipes(t *testing.T) {
 	besideOthers(t)
-	const rest = "  rules: [{name: all, use: [{limit: api, key: address}]}]\nlimits: [{name: api, rate: 2/d}]\n"
+	const rest = "  rules: [{name: all, limits: [{limit: api, key: address}]}]\nlimits: [{name: api, rate: 2/d}]\n"
 	for _, c := range []struct {
 		page          string
 		block         int
@@ -186,6 +186,6 @@ edge:
   account_header: X-User
   rules:
     - {name: health, path: /health, exempt: true}
-    - {name: known, for: authenticated, use: [{limit: account, key: account}]}
-    - {name: rest, use: [{limit: address, key: address}], soft: {from: 0.5}}
+    - {name: known, for: authenticated, limits: [{limit: account, key: account}]}
+    - {name: rest, limits: [{limit: address, key: address}], soft: {from: 0.5}}
 `

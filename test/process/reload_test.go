@@ -296,12 +296,12 @@ func TestTheRulesOfTheEdgeAreReloaded(t *testing.T) {
 	answers(http.StatusNotFound)
 	write("edge: {rules: []}\n")
 	answers(http.StatusBadRequest) // nobody is trusted
-	write("edge: {trusted_proxies: [127.0.0.1], rules: [{name: r, use: [{limit: a, key: address}]}]}\n")
+	write("edge: {trusted_proxies: [127.0.0.1], rules: [{name: r, limits: [{limit: a, key: address}]}]}\n")
 	answers(http.StatusTooManyRequests) // the second time
-	write("edge: {trusted_proxies: [127.0.0.1], rules: [{name: r, use: [{limit: b, key: address}]}]}\n")
+	write("edge: {trusted_proxies: [127.0.0.1], rules: [{name: r, limits: [{limit: b, key: address}]}]}\n")
 	s.waitLog("configuration refused")
 	text := fmt.Sprint(s.findLog("configuration refused")["error"])
-	if !facts.In(text, file+`:2:70: edge.rules[0].use[0].limit: ... "b"`) {
+	if !facts.In(text, file+`:2:70: edge.rules[0].limits[0].limit: ... "b"`) {
 		t.Errorf("the log says %q", text)
 	}
 	if got := ask(); got != http.StatusTooManyRequests {

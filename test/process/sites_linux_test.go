@@ -28,8 +28,8 @@ edge:
   trusted_proxies: [127.0.0.1]
   rules:
     - {name: health, path: /health, exempt: true}
-    - {name: busy, path: /busy, use: [{limit: busy, key: address}], answer: {status: 503}}
-    - {name: rest, use: [{limit: address, key: address}]}
+    - {name: busy, path: /busy, limits: [{limit: busy, key: address}], response: {status: 503}}
+    - {name: rest, limits: [{limit: address, key: address}]}
 `
 
 const upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\n"

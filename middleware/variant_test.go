@@ -19,8 +19,8 @@ const (
 	asJSON  = "Content-Type: application/json"
 )
 
-// spelled makes a request from a text such as "POST /path|Name: value||body".
-func spelled(text string) *http.Request {
+// parseRequest makes a request from a text such as "POST /path|Name: value||body".
+func parseRequest(text string) *http.Request {
 	head, body, _ := strings.Cut(text, "||")
 	lines := strings.Split(head, "|")
 	method, target, _ := strings.Cut(lines[0], " ")
@@ -51,17 +51,17 @@ func perDay(n int64, names ...string) (limits []jatah.Limit) {
 // ruleFor is a rule that charges the limit of its own name, by address.
 func ruleFor(name string, when ...middleware.Condition) middleware.Rule {
 	return middleware.Rule{
-		Name: name,
-		When: when,
-		Uses: []middleware.Use{{Limit: name, Key: []middleware.Part{middleware.Address()}}},
+		Name:   name,
+		When:   when,
+		Limits: []middleware.RuleLimit{{Limit: name, Key: []middleware.KeyPart{middleware.ByIP}}},
 	}
 }
 
 // charges checks what each request is charged. show describes one take. A request that cannot be read gives "400".
-func charges(t *testing.T, e *middleware.Edge, show func(middleware.Taken) string, want map[string]string) {
+func charges(t *testing.T, e *middleware.RuleSet, show func(middleware.Taken) string, want map[string]string) {
 	t.Helper()
 	for text, want := range want {
-		if got := charged(decide(t, e, spelled(text)), show); got != want {
+		if got := charged(decide(t, e, parseRequest(text)), show); got != want {
 			t.Errorf("%.200q: %q, want %q", text, got, want)
 		}
 	}
@@ -72,7 +72,7 @@ func charged(v *middleware.Verdict, show func(middleware.Taken) string) string {
 	case !v.OK && errors.Is(v.Err, middleware.ErrRequest):
 		return "400"
 	case !v.OK:
-		return "refused"
+		return "denied"
 	}
 	var takes []string
 	for _, take := range v.Takes {
@@ -85,7 +85,7 @@ func limitName(t middleware.Taken) string { return t.Name }
 func keyText(t middleware.Taken) string   { return t.Key }
 func costText(t middleware.Taken) string  { return fmt.Sprint(t.Cost) }
 
-func TestNoSpellingOfAPathEscapesItsRule(t *testing.T) {
+func TestNoVariantOfAPathEscapesItsRule(t *testing.T) {
 	inBubble(t, perDay(1000, "login", "signup", "static", "rest"), func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
 			ruleFor("login", middleware.Path("/auth/login")),
@@ -117,7 +117,7 @@ func TestNoSpellingOfAPathEscapesItsRule(t *testing.T) {
 	})
 }
 
-func TestNoSpellingOfAMethodEscapesItsRule(t *testing.T) {
+func TestNoVariantOfAMethodEscapesItsRule(t *testing.T) {
 	inBubble(t, perDay(1000, "read", "write", "erase"), func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
 			ruleFor("read", middleware.Method("get")),
@@ -147,7 +147,7 @@ func TestNoSpellingOfAMethodEscapesItsRule(t *testing.T) {
 	})
 }
 
-func TestNoSpellingWidensAnExemption(t *testing.T) {
+func TestNoVariantWidensAnExemption(t *testing.T) {
 	inBubble(t, perDay(1000, "rest"), func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
 			{When: []middleware.Condition{middleware.Method("GET"), middleware.Path("/health", "/static/*")}},
@@ -181,7 +181,7 @@ func TestNoSpellingWidensAnExemption(t *testing.T) {
 	})
 }
 
-func TestNoSpellingOfAHeaderEscapesItsRule(t *testing.T) {
+func TestNoVariantOfAHeaderEscapesItsRule(t *testing.T) {
 	inBubble(t, perDay(1000, "shop", "bulk", "gold", "rest"), func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
 			ruleFor("shop", middleware.HeaderIs("Host", "shop.example")),
@@ -202,19 +202,19 @@ func TestNoSpellingOfAHeaderEscapesItsRule(t *testing.T) {
 	})
 }
 
-// keyedBy is an edge with one rule, which has this key.
-func keyedBy(t *testing.T, node *jatah.Node, part middleware.Part) *middleware.Edge {
-	return mustNew(t, node, aUse(func(u *middleware.Use) { u.Key = []middleware.Part{part} }))
+// keyedBy is a rule set with one rule, which has this key.
+func keyedBy(t *testing.T, node *jatah.Node, part middleware.KeyPart) *middleware.RuleSet {
+	return mustNew(t, node, oneLimit(func(u *middleware.RuleLimit) { u.Key = []middleware.KeyPart{part} }))
 }
 
-func TestAllSpellingsOfARouteShareItsLimit(t *testing.T) {
+func TestAllVariantsOfARouteShareItsLimit(t *testing.T) {
 	inBubble(t, perDay(3, "api"), func(t *testing.T, node *jatah.Node) {
-		e, passed := keyedBy(t, node, middleware.Route()), 0
+		e, passed := keyedBy(t, node, middleware.ByRoute), 0
 		for _, method := range []string{"GET", "HEAD", "get"} {
 			for _, path := range []string{
 				"/a/b", "/a/b/", "/a//b", "/A/%62", "/a/b.json", "/a;1/b", "/a/b;2", "/a%5Cb",
 			} {
-				if decide(t, e, spelled(method+" "+path)).OK {
+				if decide(t, e, parseRequest(method+" "+path)).OK {
 					passed++
 				}
 			}
@@ -224,14 +224,14 @@ func TestAllSpellingsOfARouteShareItsLimit(t *testing.T) {
 		}
 		charges(t, e, keyText, map[string]string{
 			"GET /": "GET /", "POST /a/b": "POST /a/b", "GET /a/c": "GET /a/c", "INVENTED /a/b": "OTHER /a/b",
-			"POST /a/b?_method=GET": "refused",
+			"POST /a/b?_method=GET": "denied",
 		})
 	})
 }
 
-func TestAllSpellingsOfAValueShareItsKey(t *testing.T) {
+func TestAllVariantsOfAValueShareItsKey(t *testing.T) {
 	inBubble(t, perDay(1000, "api"), func(t *testing.T, node *jatah.Node) {
-		charges(t, keyedBy(t, node, middleware.Header("x-api-key")), keyText, map[string]string{
+		charges(t, keyedBy(t, node, middleware.ByHeader("x-api-key")), keyText, map[string]string{
 			"GET /|X-Api-Key:  kK\t":                       "kK",
 			"GET /|X-Api-Key: k|X-Api-Key: k":              "k",
 			"GET /|X-Api-Key: decoy|X-Api-Key: k":          "decoy, k",
@@ -240,17 +240,17 @@ func TestAllSpellingsOfAValueShareItsKey(t *testing.T) {
 			"GET /|X_Api_Key: k":                           "400",
 			"GET /|X.Api.Key: k":                           "400",
 		})
-		charges(t, keyedBy(t, node, middleware.Header("api_key")), keyText, map[string]string{
+		charges(t, keyedBy(t, node, middleware.ByHeader("api_key")), keyText, map[string]string{
 			"GET /|API_KEY: k": "k", "GET /|Api-Key: k": "400",
 		})
-		charges(t, keyedBy(t, node, middleware.Header("Authorization")), keyText, map[string]string{
+		charges(t, keyedBy(t, node, middleware.ByHeader("Authorization")), keyText, map[string]string{
 			"GET /|Authorization: Bearer aB": "Bearer aB", "GET /|Authorization: bEARER \t aB": "Bearer aB",
 		})
-		charges(t, keyedBy(t, node, middleware.Header("Host")), keyText, map[string]string{
+		charges(t, keyedBy(t, node, middleware.ByHeader("Host")), keyText, map[string]string{
 			"GET /|Host: Shop.Example.:080": "shop.example", "GET /|Host: [::1]:80": "::1", "GET /|Host: [::1]": "::1",
 			"GET /|Host: shop.example:1:2": "shop.example", "GET /|Host: [::1]:1:2": "::1",
 		})
-		charges(t, keyedBy(t, node, middleware.Cookie("sid")), keyText, map[string]string{
+		charges(t, keyedBy(t, node, middleware.ByCookie("sid")), keyText, map[string]string{
 			"GET /|Cookie: a=b; sid=ab":          "ab",
 			"GET /|Cookie: sid=%61b":             "ab",
 			`GET /|Cookie: sid="\141\b"`:         "ab",
@@ -262,7 +262,7 @@ func TestAllSpellingsOfAValueShareItsKey(t *testing.T) {
 		})
 		charges(
 			t,
-			keyedBy(t, node, middleware.MethodPart()),
+			keyedBy(t, node, middleware.ByMethod),
 			keyText,
 			map[string]string{"head /": "GET", "X1 /": "OTHER"},
 		)
@@ -272,7 +272,7 @@ func TestAllSpellingsOfAValueShareItsKey(t *testing.T) {
 func TestADecoyDoesNotHideTheNameOfALogin(t *testing.T) {
 	inBubble(t, perDay(1000, "api"), func(t *testing.T, node *jatah.Node) {
 		padding := "&x=" + strings.Repeat("x", middleware.BodyBytes)
-		charges(t, keyedBy(t, node, middleware.Body("user").Part()), keyText, map[string]string{
+		charges(t, keyedBy(t, node, middleware.Body("user").Key()), keyText, map[string]string{
 			"POST /?user=ada|" + asForm + "||user=Ada":                    "ada",
 			"POST /?user=ada|" + asForm + "||password=x":                  "ada",
 			"POST /?user=ada|" + asForm + "||USER=decoy":                  "decoy, ada",
@@ -286,12 +286,12 @@ func TestADecoyDoesNotHideTheNameOfALogin(t *testing.T) {
 			"POST /|" + asForm + `,a;a||{"user":"x","y":"&user=ada&"}`:    "400",
 			"POST /|" + asForm + "||password=x":                           "?",
 		})
-		charges(t, keyedBy(t, node, middleware.Query("user").Part()), keyText, map[string]string{
+		charges(t, keyedBy(t, node, middleware.Query("user").Key()), keyText, map[string]string{
 			"POST /?user=decoy|" + asForm + "||user=ada":           "decoy, ada",
 			"POST /?user=decoy|" + asForm + "||user=ada" + padding: "400",
 			"POST /?user=ada|" + asParts + "||" + padding:          "ada",
 		})
-		charges(t, keyedBy(t, node, middleware.Body("user.name").Part()), keyText, map[string]string{
+		charges(t, keyedBy(t, node, middleware.Body("user.name").Key()), keyText, map[string]string{
 			"POST /|" + asForm + "||user[name]=ada&user[password]=x": "ada",
 			"POST /|" + asForm + "||user[name]=ada&user.name=decoy":  "400",
 		})
@@ -303,27 +303,27 @@ func TestTheHandlerGetsTheNameThatWasCounted(t *testing.T) {
 		user := middleware.Body("user")
 		var got string
 		login := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { got = user.Value(r.Context()) })
-		if serve(login, spelled("POST /?user=ada")); got != "" {
+		if serve(login, parseRequest("POST /?user=ada")); got != "" {
 			t.Errorf("without the middleware, the handler gets %q", got)
 		}
-		h := keyedBy(t, node, user.Part()).Middleware(login)
+		h := keyedBy(t, node, user.Key()).Middleware(login)
 		for text, want := range map[string]string{
 			"POST /?user=eve|" + asForm + "||USER=+Ada": "ada", "POST /?user=Bob": "bob", "POST /": "",
 		} {
-			if status := serve(h, spelled(text)); status != 200 || got != want {
+			if status := serve(h, parseRequest(text)); status != 200 || got != want {
 				t.Errorf("%q: status %d, and the handler gets %q, want %q", text, status, got, want)
 			}
 		}
 	})
 }
 
-func TestNoSpellingMakesARequestCheap(t *testing.T) {
+func TestNoVariantMakesARequestCheap(t *testing.T) {
 	costs := map[string]int64{"/export": 50, "/reportAll/": 40, "/search/*": 5, "/health": 0, "/static/*": 0,
 		"/all.csv": 30}
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerDay(100000), Costs: costs}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		costing := func(c middleware.Cost) *middleware.Edge {
-			return mustNew(t, node, aUse(func(u *middleware.Use) { u.Cost = c }))
+		costing := func(c middleware.Cost) *middleware.RuleSet {
+			return mustNew(t, node, oneLimit(func(u *middleware.RuleLimit) { u.Cost = c }))
 		}
 		for _, cost := range []middleware.Cost{nil, middleware.ByPath(costs)} {
 			charges(t, costing(cost), costText, map[string]string{
@@ -348,17 +348,17 @@ func TestNoSpellingMakesARequestCheap(t *testing.T) {
 	})
 }
 
-func TestTheRulesOfAllReadingsAreChargedOnceOrNotAtAll(t *testing.T) {
+func TestTheRulesOfAllVariantsAreChargedOnceOrNotAtAll(t *testing.T) {
 	limits := append(perDay(100, "api"), jatah.Limit{Name: "export", Rate: jatah.PerDay(1)},
 		jatah.Limit{Name: "flight", Algorithm: jatah.Concurrency, Max: 1})
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		key := []middleware.Part{middleware.Text("k")}
+		key := []middleware.KeyPart{middleware.Constant("k")}
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
-			{Name: "export", When: []middleware.Condition{middleware.Path("/export")}, Uses: []middleware.Use{
+			{Name: "export", When: []middleware.Condition{middleware.Path("/export")}, Limits: []middleware.RuleLimit{
 				{Limit: "export", Key: key},
 				{Limit: "api", Key: key, Cost: middleware.Fixed(2), Counts: middleware.Failures()},
 			}},
-			{Uses: []middleware.Use{{Limit: "api", Key: key, Cost: middleware.Fixed(10)}, {Limit: "flight", Key: key}}},
+			{Limits: []middleware.RuleLimit{{Limit: "api", Key: key, Cost: middleware.Fixed(10)}, {Limit: "flight", Key: key}}},
 		}})
 		h := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 			if n := held(t, node, "flight", "k"); n != 1 {
@@ -366,18 +366,18 @@ func TestTheRulesOfAllReadingsAreChargedOnceOrNotAtAll(t *testing.T) {
 			}
 		}))
 		for _, want := range []int{200, 429} {
-			status := serve(h, spelled("GET /EXPORT"))
+			status := serve(h, parseRequest("GET /EXPORT"))
 			if tokens := left(t, node, "api", "k"); status != want || tokens != 90 {
 				t.Errorf("status %d with %v left, want %d with 90", status, tokens, want)
 			}
 		}
-		if s := e.Stats()[0]; s.Admitted != 1 || s.Refused != 1 || held(t, node, "flight", "k") != 0 {
+		if s := e.Stats()[0]; s.Admitted != 1 || s.Denied != 1 || held(t, node, "flight", "k") != 0 {
 			t.Errorf("the counters are %+v, or a permit is still held", s)
 		}
 	})
 }
 
-func TestTheReadingsOfARequestAreBounded(t *testing.T) {
+func TestTheVariantsOfARequestAreBounded(t *testing.T) {
 	inBubble(t, perDay(1000, "tried", "login"), func(t *testing.T, node *jatah.Node) {
 		calls := 0
 		count := func(*middleware.Request) bool { calls++; return true }
@@ -387,14 +387,14 @@ func TestTheReadingsOfARequestAreBounded(t *testing.T) {
 			middleware.Config{Rules: []middleware.Rule{tried, ruleFor("login", count, middleware.Path("/a/login"))}})
 		charges(t, e, limitName, map[string]string{"post //h/a%5CLOGIN.json;x?_method=get": "400"})
 		if calls > 32 {
-			t.Errorf("%d readings were tried", calls)
+			t.Errorf("%d variants were tried", calls)
 		}
 		// A rule in dry run does not capture a request that it cannot read.
 		charges(t, e, limitName, map[string]string{"GET /a/login?_method=PUT,GET": "login", "PUT /": "tried"})
 	})
 }
 
-func TestALongRequestHasFewerReadings(t *testing.T) {
+func TestALongRequestHasFewerVariants(t *testing.T) {
 	inBubble(t, perDay(1000, "login", "rest"), func(t *testing.T, node *jatah.Node) {
 		calls := 0
 		count := func(*middleware.Request) bool { calls++; return true }
@@ -405,7 +405,7 @@ func TestALongRequestHasFewerReadings(t *testing.T) {
 		long := strings.Repeat("/a;", 10_000)
 		charges(t, e, limitName, map[string]string{fourWays + long: "400"})
 		if calls > 8 {
-			t.Errorf("%d readings were tried", calls)
+			t.Errorf("%d variants were tried", calls)
 		}
 		charges(t, e, limitName, map[string]string{
 			fourWays: "rest", "GET /LOGIN.json|Cookie: a=" + long: "login, rest",
@@ -419,7 +419,7 @@ func TestAPathIsReadOnceForAllRules(t *testing.T) {
 		allocations := func(rules int) float64 {
 			other := middleware.Rule{When: []middleware.Condition{middleware.Path("/other")}}
 			e := mustNew(t, node, middleware.Config{Rules: slices.Repeat([]middleware.Rule{other}, rules)})
-			r := spelled("GET //h/a%5Cb/../c%2Fd;e")
+			r := parseRequest("GET //h/a%5Cb/../c%2Fd;e")
 			return testing.AllocsPerRun(3, func() { decide(t, e, r) })
 		}
 		if one, many := allocations(1), allocations(50); many > 2*one {

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jatah-io/jatah/internal/spelling"
+	"github.com/jatah-io/jatah/internal/normalize"
 )
 
-// Condition reports whether a rule matches a request. It is called concurrently, and once for each reading of
+// Condition reports whether a rule matches a request. It is called concurrently, and once for each variant of
 // the request.
 type Condition func(*Request) bool
 
@@ -37,8 +37,8 @@ func HeaderIs(name, value string) Condition {
 			if line == value {
 				return true
 			}
-			similar := !q.exempting && spelling.Same(plain, plainValue(name, line))
-			return similar && q.suppose(question("spelling of "+name))
+			similar := !q.exempting && normalize.Same(plain, plainValue(name, line))
+			return similar && q.suppose(question("variant of "+name))
 		})
 		if holds && name == preflightHeader {
 			q.freePreflight = false
@@ -79,7 +79,7 @@ func Method(methods ...string) Condition {
 // Path matches the given patterns. /api/* matches /api and everything below it. Any other * matches one element.
 //
 // A rule that limits /login also counts /login/, //login, /LOGIN, /login;x and /login.json. A rule that exempts
-// /health exempts no such spelling, and neither does Not(Path("/health")) in a rule that limits.
+// /health exempts no such variant, and neither does Not(Path("/health")) in a rule that limits.
 //
 // Servers disagree about ".." and the encoded slash %2F. If the choice of rule depends on how these are read, the
 // request gets 400. To allow encoded slashes, list both forms: Path("/projects/*/export", "/projects/*/*/export").

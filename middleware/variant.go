@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// A question is a point on which applications differ, such as whether /LOGIN is /login. A reading of a request answers
+// A question is a point on which applications differ, such as whether /LOGIN is /login. A variant of a request answers
 // each question with yes or no. Conditions and key parts ask only if the answer matters, so nearly all requests have
-// one reading.
+// one variant.
 type question string
 
 const (
@@ -26,44 +26,44 @@ const (
 // maxQuestions bounds the work for one request. Honest requests raise two or three.
 const maxQuestions = 5
 
-// maxReadBytes bounds the size of the target and the headers, times the number of readings.
+// maxReadBytes bounds the size of the target and the headers, times the number of variants.
 const maxReadBytes = 256 << 10
 
-// maxPathBytes bounds the size of the path, times the number of readings. Each reading rebuilds the path several times.
-// A path of any size may have two readings.
+// maxPathBytes bounds the size of the path, times the number of variants. Each variant rebuilds the path several times.
+// A path of any size may have two variants.
 const maxPathBytes = 8 << 10
 
-// readings counts through the readings of a request. The zero value is the first reading, which answers no to all.
-type readings struct {
+// variants counts through the variants of a request. The zero value is the first variant, which answers no to all.
+type variants struct {
 	questions []question // in the order in which they were first asked
 	current   int        // bit i is the answer to question i
 
-	path, exemptPath knownPath // in the current reading; see Request.exempting
+	path, exemptPath knownPath // in the current variant; see Request.exempting
 }
 
-// choose makes a reading the current one.
-func (r *readings) choose(reading int) { *r = readings{questions: r.questions, current: reading} }
+// choose makes a variant the current one.
+func (r *variants) choose(variant int) { *r = variants{questions: r.questions, current: variant} }
 
-// next goes to the next reading. A new question gets a higher bit than all before it, so no reading is missed.
-func (r *readings) next() bool {
+// next goes to the next variant. A new question gets a higher bit than all before it, so no variant is missed.
+func (r *variants) next() bool {
 	r.choose(r.current + 1)
 	return r.current < 1<<len(r.questions)
 }
 
 // bit returns the bit of a question, or 0 if it was not asked.
-func (r *readings) bit(about question) int {
+func (r *variants) bit(about question) int {
 	if i := slices.Index(r.questions, about); i >= 0 {
 		return 1 << i
 	}
 	return 0
 }
 
-// suppose returns the current reading's answer to a question.
+// suppose returns the current variant's answer to a question.
 func (q *Request) suppose(about question) bool {
-	r := &q.readings
+	r := &q.variants
 	if r.bit(about) == 0 {
 		if !q.affords(len(r.questions) + 1) {
-			q.unclear = errTooManyReadings
+			q.unclear = errTooManyVariants
 			return false
 		}
 		r.questions = append(r.questions, about)
@@ -73,12 +73,12 @@ func (q *Request) suppose(about question) bool {
 
 // affords reports whether the request is short enough for that many questions.
 func (q *Request) affords(questions int) bool {
-	readings := 1 << questions
-	pathFits := questions == 1 || len(q.Path) <= maxPathBytes/readings
-	return questions <= maxQuestions && pathFits && q.size() <= maxReadBytes/readings
+	variants := 1 << questions
+	pathFits := questions == 1 || len(q.Path) <= maxPathBytes/variants
+	return questions <= maxQuestions && pathFits && q.size() <= maxReadBytes/variants
 }
 
-var errTooManyReadings = fmt.Errorf("%w: it can be read in too many ways for its size: "+
+var errTooManyVariants = fmt.Errorf("%w: it can be read in too many ways for its size: "+
 	"send a plain path, and each header once", ErrRequest)
 
 // size returns the bytes of the target and the headers.
@@ -95,7 +95,7 @@ func (q *Request) size() int {
 	return q.bytes
 }
 
-// oneOf returns the current reading's choice among the different values of a header, cookie or field. Some applications
+// oneOf returns the current variant's choice among the different values of a header, cookie or field. Some applications
 // take the first value, and others the last.
 func (q *Request) oneOf(kind, name string, values []string) string {
 	if len(values) == 0 {
@@ -110,7 +110,7 @@ func (q *Request) oneOf(kind, name string, values []string) string {
 	return values[0]
 }
 
-// appendNew collects different values for oneOf. It stops at three, because oneOf refuses that many.
+// appendNew collects different values for oneOf. It stops at three, because oneOf denies that many.
 func appendNew(values []string, value string) []string {
 	if len(values) > 2 || slices.Contains(values, value) {
 		return values
@@ -118,13 +118,13 @@ func appendNew(values []string, value string) []string {
 	return append(values, value)
 }
 
-// highest returns the highest cost of the path over all its readings.
+// highest returns the highest cost of the path over all its variants.
 func (q *Request) highest(cost func(path string) int64) (most int64, err error) {
-	q.readings = readings{}
+	q.variants = variants{}
 	q.unclear = nil
-	for more := true; more; more = q.readings.next() {
+	for more := true; more; more = q.variants.next() {
 		most = max(most, cost(q.path()))
 	}
-	q.readings = readings{}
+	q.variants = variants{}
 	return most, q.unclear
 }

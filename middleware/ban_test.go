@@ -12,117 +12,117 @@ import (
 	"github.com/jatah-io/jatah/middleware"
 )
 
-func TestAKeyThatGoesOnIsPaused(t *testing.T) {
+func TestAKeyThatGoesOnIsBanned(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerSecond(1)}, {Name: "all", Rate: jatah.PerHour(1000)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
-			{Name: "r", Pause: &middleware.Pause{After: 3, Base: 10 * time.Second, Max: 30 * time.Second,
-				Forget: time.Minute}, Uses: []middleware.Use{
+			{Name: "r", Ban: &middleware.Ban{After: 3, Base: 10 * time.Second, Max: 30 * time.Second,
+				Forget: time.Minute}, Limits: []middleware.RuleLimit{
 				{
 					Limit: "api",
-					Key:   []middleware.Part{middleware.Address()},
+					Key:   []middleware.KeyPart{middleware.ByIP},
 				},
-				{Limit: "all", Key: []middleware.Part{middleware.Text("all")}},
+				{Limit: "all", Key: []middleware.KeyPart{middleware.Constant("all")}},
 			}},
 		}})
 		ask := func() *middleware.Verdict { return decide(t, e, request("GET", "/", someone)) }
 		for i := range 4 {
-			if v := ask(); v.OK != (i == 0) || v.Paused != (i == 3) {
-				t.Fatalf("request %d: OK %v, paused %v", i, v.OK, v.Paused)
-			} else if v.Paused && v.RetryAfter != 10*time.Second {
-				t.Errorf("the pause is told as %v", v.RetryAfter)
+			if v := ask(); v.OK != (i == 0) || v.Banned != (i == 3) {
+				t.Fatalf("request %d: OK %v, banned %v", i, v.OK, v.Banned)
+			} else if v.Banned && v.RetryAfter != 10*time.Second {
+				t.Errorf("the ban is told as %v", v.RetryAfter)
 			}
 		}
 		time.Sleep(4 * time.Second)
 		before := left(t, node, "all", "all")
 		for range 20 {
 			v := ask()
-			if v.OK || !v.Paused || v.RetryAfter != 6*time.Second || len(v.Violated) != 1 ||
+			if v.OK || !v.Banned || v.RetryAfter != 6*time.Second || len(v.Violated) != 1 ||
 				v.Violated[0] != "api" || v.Err != nil {
-				t.Fatalf("in the pause: %+v", v)
+				t.Fatalf("in the ban: %+v", v)
 			}
 			if d := v.Takes[0].Decision; d.OK || d.RetryAfter != 6*time.Second || v.Takes[0].Limit().Name != "api" {
-				t.Fatalf("in the pause the decision is %+v", d)
+				t.Fatalf("in the ban the decision is %+v", d)
 			}
 		}
 		if v := decide(t, e, request("GET", "/", "203.0.113.8:1")); !v.OK {
-			t.Error("another address is paused too")
+			t.Error("another address is banned too")
 		}
 		if got := left(t, node, "all", "all"); got != before-1 {
-			t.Errorf("a pause takes: %v tokens were left, now %v", before, got)
+			t.Errorf("a ban takes: %v tokens were left, now %v", before, got)
 		}
-		if got := e.Penalties("", 10); len(got) != 1 || got[0].Key != "203.0.113.7" || got[0].Rule != "r" ||
+		if got := e.Bans("", 10); len(got) != 1 || got[0].Key != "203.0.113.7" || got[0].Rule != "r" ||
 			got[0].Level != 1 || got[0].Until != time.Now().Add(6*time.Second).Round(0) {
-			t.Errorf("the penalties are %+v", got)
+			t.Errorf("the bans are %+v", got)
 		}
 		time.Sleep(6 * time.Second) // 20 requests in it did not make it longer
 		for i := range 4 {
 			if v := ask(); v.OK != (i == 0) || i == 3 && v.RetryAfter != 20*time.Second {
-				t.Fatalf("after the pause, request %d: %+v", i, v)
+				t.Fatalf("after the ban, request %d: %+v", i, v)
 			}
 		}
-		if e.Lift("r", "203.0.113.8") || e.Lift("x", "203.0.113.7") || !e.Lift("r", "203.0.113.7") ||
-			e.Lift("r", "203.0.113.7") {
+		if e.Unban("r", "203.0.113.8") || e.Unban("x", "203.0.113.7") || !e.Unban("r", "203.0.113.7") ||
+			e.Unban("r", "203.0.113.7") {
 			t.Error("lifted what is not there, or did not lift what is")
 		}
 		time.Sleep(time.Second)
-		if v := ask(); !v.OK || len(e.Penalties("", 0)) != 0 {
-			t.Errorf("after it was lifted: %+v, %+v", v, e.Penalties("", 0))
+		if v := ask(); !v.OK || len(e.Bans("", 0)) != 0 {
+			t.Errorf("after it was lifted: %+v, %+v", v, e.Bans("", 0))
 		}
 	})
 }
 
-// The limit may ask for a longer wait than the pause, or say that none helps.
+// The limit may ask for a longer wait than the ban, or say that none helps.
 func TestTheLongerWaitIsTold(t *testing.T) {
 	limits := []jatah.Limit{{Name: "slow", Rate: jatah.PerHour(1)}, {Name: "never", Rate: jatah.PerHour(0)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		for limit, want := range map[string]time.Duration{"slow": time.Hour, "never": jatah.Never} {
 			e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{
-				Pause: &middleware.Pause{After: 1, Base: time.Minute}, Uses: []middleware.Use{
-					{Limit: limit, Key: []middleware.Part{middleware.Address()}},
+				Ban: &middleware.Ban{After: 1, Base: time.Minute}, Limits: []middleware.RuleLimit{
+					{Limit: limit, Key: []middleware.KeyPart{middleware.ByIP}},
 				},
 			}}})
 			if limit == "slow" {
 				decide(t, e, request("GET", "/", someone))
 			}
-			if v := decide(t, e, request("GET", "/", someone)); v.OK || !v.Paused || v.RetryAfter != want {
+			if v := decide(t, e, request("GET", "/", someone)); v.OK || !v.Banned || v.RetryAfter != want {
 				t.Errorf("%s: %+v", limit, v)
 			}
 			time.Sleep(20 * time.Second)
-			// During a pause the limit's last wait still applies. A wait of Never applied only to that one request.
+			// During a ban the limit's last wait still applies. A wait of Never applied only to that one request.
 			if want -= 20 * time.Second; limit == "never" {
 				want = 40 * time.Second
 			}
-			if v := decide(t, e, request("GET", "/", someone)); v.OK || !v.Paused || v.RetryAfter != want {
-				t.Errorf("%s, in the pause: %+v", limit, v)
+			if v := decide(t, e, request("GET", "/", someone)); v.OK || !v.Banned || v.RetryAfter != want {
+				t.Errorf("%s, in the ban: %+v", limit, v)
 			}
 		}
 	})
 }
 
-// Only refusals by the pause's limit count. Undecided requests do not.
-func TestWhatMakesAPause(t *testing.T) {
+// Only denials by the ban's limit count. Unavailable requests do not.
+func TestWhatMakesABan(t *testing.T) {
 	limits := []jatah.Limit{
 		{Name: "mine", Rate: jatah.PerHour(2)}, {Name: "all", Rate: jatah.PerHour(1)},
 		{Name: "open", Algorithm: jatah.Concurrency, Max: 1},
 		{Name: "dry", Rate: jatah.PerHour(1), DryRun: true},
 	}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		mine, all := middleware.Use{Limit: "mine", Key: []middleware.Part{middleware.Address()}}, middleware.Use{
-			Limit: "all", Key: []middleware.Part{middleware.Text("all")},
+		mine, all := middleware.RuleLimit{Limit: "mine", Key: []middleware.KeyPart{middleware.ByIP}}, middleware.RuleLimit{
+			Limit: "all", Key: []middleware.KeyPart{middleware.Constant("all")},
 		}
-		open, dry := middleware.Use{Limit: "open", Key: []middleware.Part{middleware.Address()}}, middleware.Use{
-			Limit: "dry", Key: []middleware.Part{middleware.Address()},
+		open, dry := middleware.RuleLimit{Limit: "open", Key: []middleware.KeyPart{middleware.ByIP}}, middleware.RuleLimit{
+			Limit: "dry", Key: []middleware.KeyPart{middleware.ByIP},
 		}
 		bad := mine
 		bad.Cost = middleware.Query("rows").Per(1, middleware.Bounds{})
 		rules := []middleware.Rule{
-			{Name: "other", Pause: &middleware.Pause{After: 1}, Uses: []middleware.Use{mine, all}},
-			{Name: "that", Pause: &middleware.Pause{After: 1, Limit: "all"}, Uses: []middleware.Use{mine, all}},
-			{Name: "open", Pause: &middleware.Pause{After: 1}, Uses: []middleware.Use{open}},
-			{Name: "dry", Pause: &middleware.Pause{After: 1}, Uses: []middleware.Use{dry}},
-			{Name: "bad", Pause: &middleware.Pause{After: 1}, Uses: []middleware.Use{bad}},
-			{Name: "dry rule", Pause: &middleware.Pause{After: 1}, DryRun: true, Uses: []middleware.Use{all}},
+			{Name: "other", Ban: &middleware.Ban{After: 1}, Limits: []middleware.RuleLimit{mine, all}},
+			{Name: "that", Ban: &middleware.Ban{After: 1, Limit: "all"}, Limits: []middleware.RuleLimit{mine, all}},
+			{Name: "open", Ban: &middleware.Ban{After: 1}, Limits: []middleware.RuleLimit{open}},
+			{Name: "dry", Ban: &middleware.Ban{After: 1}, Limits: []middleware.RuleLimit{dry}},
+			{Name: "bad", Ban: &middleware.Ban{After: 1}, Limits: []middleware.RuleLimit{bad}},
+			{Name: "dry rule", Ban: &middleware.Ban{After: 1}, DryRun: true, Limits: []middleware.RuleLimit{all}},
 		}
 		for i := range rules {
 			rules[i].When = []middleware.Condition{middleware.HeaderIs("Rule", rules[i].Name)}
@@ -132,43 +132,43 @@ func TestWhatMakesAPause(t *testing.T) {
 			return e.Decide(t.Context(), e.RequestOf(request("GET", "/"+query, someone, "Rule", rule)))
 		}
 		if v := ask("other", ""); !v.OK {
-			t.Fatal("the first request is refused")
+			t.Fatal("the first request is denied")
 		}
 		for range 3 {
-			if v := ask("other", ""); v.OK || v.Paused || len(e.Penalties("other", 0)) > 0 {
-				t.Errorf("refused by another limit: %+v", v)
+			if v := ask("other", ""); v.OK || v.Banned || len(e.Bans("other", 0)) > 0 {
+				t.Errorf("denied by another limit: %+v", v)
 			}
 		}
-		if v := ask("that", ""); v.OK || !v.Paused || e.Penalties("that", 0)[0].Key != "all" {
-			t.Errorf("refused by that limit: %+v", v)
+		if v := ask("that", ""); v.OK || !v.Banned || e.Bans("that", 0)[0].Key != "all" {
+			t.Errorf("denied by that limit: %+v", v)
 		}
 		first := ask("open", "")
-		if v := ask("open", ""); !first.OK || v.OK || !v.Paused {
-			t.Errorf("refused by a limit of permits: %+v", v)
+		if v := ask("open", ""); !first.OK || v.OK || !v.Banned {
+			t.Errorf("denied by a limit of permits: %+v", v)
 		}
 		first.Settle(t.Context(), middleware.Outcome{})
-		if ask("dry", ""); !ask("dry", "").OK || len(e.Penalties("dry", 0)) > 0 {
-			t.Error("a limit in dry run pauses")
+		if ask("dry", ""); !ask("dry", "").OK || len(e.Bans("dry", 0)) > 0 {
+			t.Error("a limit in dry run bans")
 		}
 		for range 2 {
-			if v := ask("bad", "?rows=x"); v.Paused || !errors.Is(v.Err, middleware.ErrRequest) {
+			if v := ask("bad", "?rows=x"); v.Banned || !errors.Is(v.Err, middleware.ErrRequest) {
 				t.Errorf("a bad request: %+v", v)
 			}
 		}
 		for range 2 {
-			if v := ask("dry rule", ""); !v.OK || !v.Paused || !v.WouldRefuse {
+			if v := ask("dry rule", ""); !v.OK || !v.Banned || !v.WouldDeny {
 				t.Errorf("a rule in dry run: %+v", v)
 			}
 		}
 	})
 }
 
-// A paused client gets a normal refusal.
-func TestAPauseOverHTTP(t *testing.T) {
+// A banned client gets a normal denial.
+func TestABanOverHTTP(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerSecond(1)}}, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{
-			Pause: &middleware.Pause{After: 1, Base: 40 * time.Second}, Uses: []middleware.Use{
-				{Limit: "api", Key: []middleware.Part{middleware.Address()}},
+			Ban: &middleware.Ban{After: 1, Base: 40 * time.Second}, Limits: []middleware.RuleLimit{
+				{Limit: "api", Key: []middleware.KeyPart{middleware.ByIP}},
 			},
 		}}})
 		served := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
@@ -188,24 +188,24 @@ func TestAPauseOverHTTP(t *testing.T) {
 	})
 }
 
-func TestWrongPausesAreRefused(t *testing.T) {
+func TestWrongBansAreDenied(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerSecond(1)}}, func(t *testing.T, node *jatah.Node) {
-		uses := []middleware.Use{{Limit: "api", Key: []middleware.Part{middleware.Address()}}}
-		for want, p := range map[string]middleware.Pause{
+		uses := []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByIP}}}
+		for want, p := range map[string]middleware.Ban{
 			"does not use":        {Limit: "other"},
 			"below 0":             {After: -1},
 			"below 0: ":           {Forget: -1},
 			"longer than its Max": {Base: time.Hour, Max: time.Minute},
 			"1 or more":           {Factor: 0.5},
 		} {
-			_, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Uses: uses, Pause: &p}}})
+			_, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Limits: uses, Ban: &p}}})
 			if !errors.Is(err, middleware.ErrConfig) || !strings.Contains(err.Error(), strings.TrimSuffix(want, ": ")) {
 				t.Errorf("%+v: %v", p, err)
 			}
 		}
 		if _, err := middleware.New(
 			node,
-			middleware.Config{Rules: []middleware.Rule{{Pause: &middleware.Pause{}}}},
+			middleware.Config{Rules: []middleware.Rule{{Ban: &middleware.Ban{}}}},
 		); !errors.Is(
 			err,
 			middleware.ErrConfig,
@@ -215,17 +215,17 @@ func TestWrongPausesAreRefused(t *testing.T) {
 	})
 }
 
-// A reload does not end a pause.
-func TestPausesGoOnInTheNextEdge(t *testing.T) {
+// A reload does not end a ban.
+func TestBansGoOnInTheNextEdge(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerSecond(1)}}, func(t *testing.T, node *jatah.Node) {
-		cfg := aUse(func(*middleware.Use) {})
-		cfg.Rules[0].Pause = &middleware.Pause{After: 1, Base: time.Minute}
+		cfg := oneLimit(func(*middleware.RuleLimit) {})
+		cfg.Rules[0].Ban = &middleware.Ban{After: 1, Base: time.Minute}
 		old := mustNew(t, node, cfg)
 		decide(t, old, request("GET", "/", someone))
 		decide(t, old, request("GET", "/", someone))
 		time.Sleep(20 * time.Second)
 		cfg.Before = old
-		cfg.Rules[0].Pause = &middleware.Pause{After: 1, Base: time.Second, Max: time.Second}
+		cfg.Rules[0].Ban = &middleware.Ban{After: 1, Base: time.Second, Max: time.Second}
 		e := mustNew(t, node, cfg)
 		if v := decide(t, e, request("GET", "/", someone)); v.OK || v.RetryAfter != 40*time.Second {
 			t.Errorf("after a reload: %+v", v)
@@ -233,7 +233,7 @@ func TestPausesGoOnInTheNextEdge(t *testing.T) {
 		time.Sleep(40 * time.Second)
 		decide(t, e, request("GET", "/", someone))
 		if v := decide(t, e, request("GET", "/", someone)); v.OK || v.RetryAfter != time.Second {
-			t.Errorf("a pause by the new rule: %+v", v)
+			t.Errorf("a ban by the new rule: %+v", v)
 		}
 	})
 }

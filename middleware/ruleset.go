@@ -19,7 +19,7 @@ import (
 // ErrConfig means that the configuration is wrong. The text says how to fix it.
 var ErrConfig = errors.New("middleware: bad configuration")
 
-// Config says what an [Edge] does. The zero value limits nothing.
+// Config says what a [RuleSet] does. The zero value limits nothing.
 type Config struct {
 	// Rules are tried in order, and the first match decides. Requests that match no rule are allowed.
 	Rules []Rule
@@ -28,42 +28,42 @@ type Config struct {
 	Account func(*Request) string
 	// Client finds the client's address. The default trusts no proxy and uses the connection's address.
 	Client *clientip.Resolver
-	// Answer is the default for rules without their own Answer.
-	Answer Answer
+	// Response is the default for rules without their own Response.
+	Response Response
 	// FailOpen admits a request that the node cannot decide, instead of answering 503. That happens if the node is
 	// closing, its memory for keys is full, or a limit was removed.
 	//
 	// While no owner of a key answers, only the limit's Fallback decides. jatah.FallbackWait, jatah.FallbackDeny and a
 	// node that is not ready always answer 503.
 	FailOpen bool
-	// MaxPenalties bounds the keys that are tracked for a [Pause]. Beyond that, the least important keys are forgotten.
-	// The default is DefaultPenalties, and the minimum is 64. Each key needs a few hundred bytes plus its length.
+	// MaxBans bounds the keys that are tracked for a [Ban]. Beyond that, the least important keys are forgotten.
+	// The default is DefaultBans, and the minimum is 64. Each key needs a few hundred bytes plus its length.
 	// Fewer keys are tracked if they have more than 128 bytes on average.
-	MaxPenalties int
-	// Before is the Edge that the new one replaces, as in a reload. Rules with the same name keep their pauses and
-	// counters. MaxPenalties keeps its old value. It is optional.
-	Before *Edge
+	MaxBans int
+	// Before is the RuleSet that the new one replaces, as in a reload. Rules with the same name keep their bans and
+	// counters. MaxBans keeps its old value. It is optional.
+	Before *RuleSet
 	// Decided is an optional hook for tracing. It gets every verdict of a rule before the verdict takes effect. began
 	// is the start of the decision. The hook runs concurrently, on each request's goroutine. It must not keep or change
 	// the verdict.
 	Decided func(ctx context.Context, began time.Time, v *Verdict)
-	// LogRefusals logs refused keys, escaped and shortened. It writes at most one line a second for each limit.
-	LogRefusals bool
+	// LogDenials logs denied keys, escaped and shortened. It writes at most one line a second for each limit.
+	LogDenials bool
 	// Logger gets warnings. The default is slog.Default.
 	Logger *slog.Logger
 }
 
-// Edge is a checked set of rules, which decides HTTP requests. Use [New]. It is safe for concurrent use.
-type Edge struct {
-	node     *jatah.Node
-	cfg      Config
-	client   *clientip.Resolver
-	rules    []*rule
-	log      *slog.Logger
-	refusals *refusals.Log // nil: refusals are not logged
-	start    time.Time     // the epoch for times of penalties
+// RuleSet is a checked set of rules, which decides HTTP requests. Use [New]. It is safe for concurrent use.
+type RuleSet struct {
+	node    *jatah.Node
+	cfg     Config
+	client  *clientip.Resolver
+	rules   []*rule
+	log     *slog.Logger
+	denials *refusals.Log // nil: denials are not logged
+	start   time.Time     // the epoch for times of bans
 
-	penalties *penalties
+	bans      *banTable
 	measuring chan struct{} // semaphore for calls to candidates
 
 	softHeaders []string // canonical names of all rules' soft headers
@@ -71,19 +71,19 @@ type Edge struct {
 	statePool   sync.Pool
 	scratch     sync.Pool
 	headerCache fields.Cache[fields.Fixed] // cached header values of limits
-	noStore     []string                   // values of headers that all refusals share
+	noStore     []string                   // values of headers that all denials share
 	problem     []string
 }
 
 // New checks the rules. The node must have their limits and must outlive the result. Errors wrap ErrConfig.
-func New(node *jatah.Node, cfg Config) (*Edge, error) {
-	e := &Edge{
+func New(node *jatah.Node, cfg Config) (*RuleSet, error) {
+	rs := &RuleSet{
 		node:      node,
 		cfg:       cfg,
 		client:    cfg.Client,
 		log:       cmp.Or(cfg.Logger, slog.Default()),
 		start:     time.Now(),
-		penalties: newPenalties(cfg.MaxPenalties),
+		bans:      newBanTable(cfg.MaxBans),
 		measuring: make(chan struct{}, maxMeasuring),
 		noStore:   []string{"no-store"},
 		problem:   []string{problems.ContentType},
@@ -93,24 +93,24 @@ func New(node *jatah.Node, cfg Config) (*Edge, error) {
 		for _, r := range b.rules {
 			before[r.Name] = r.counts
 		}
-		e.penalties = b.penalties
-		e.start = b.start
-		e.cfg.Before = nil // or a chain of reloads would never be freed
+		rs.bans = b.bans
+		rs.start = b.start
+		rs.cfg.Before = nil // or a chain of reloads would never be freed
 	}
-	if cfg.LogRefusals {
-		e.refusals = refusals.New(e.log, 0)
+	if cfg.LogDenials {
+		rs.denials = refusals.New(rs.log, 0)
 	}
-	e.statePool.New = func() any { return new(requestState) }
-	e.scratch.New = func() any { return new(scratch) }
-	if e.client == nil {
+	rs.statePool.New = func() any { return new(requestState) }
+	rs.scratch.New = func() any { return new(scratch) }
+	if rs.client == nil {
 		var err error
-		if e.client, err = clientip.New(clientip.Config{Logger: e.log}); err != nil {
+		if rs.client, err = clientip.New(clientip.Config{Logger: rs.log}); err != nil {
 			return nil, err
 		}
 	}
 	names := map[string]bool{}
 	for i, r := range cfg.Rules {
-		c, err := e.compile(i, r)
+		c, err := rs.compile(i, r)
 		if err != nil {
 			return nil, err
 		}
@@ -122,7 +122,7 @@ func New(node *jatah.Node, cfg Config) (*Edge, error) {
 		if c.counts == nil {
 			c.counts = new(counters)
 		}
-		e.rules = append(e.rules, c)
+		rs.rules = append(rs.rules, c)
 	}
-	return e, nil
+	return rs, nil
 }

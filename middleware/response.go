@@ -14,42 +14,42 @@ import (
 	"github.com/jatah-io/jatah/internal/web/problems"
 )
 
-// Answer configures a rule's refusals and headers.
-type Answer struct {
-	// Status is the status of a refusal by a rate limit, from 400 to 599. The default is 429.
+// Response configures a rule's denials and headers.
+type Response struct {
+	// Status is the status of a denial by a rate limit, from 400 to 599. The default is 429.
 	Status int
-	// PermitStatus is the status of a refusal by a concurrency limit, from 400 to 599. The default is 429.
+	// PermitStatus is the status of a denial by a concurrency limit, from 400 to 599. The default is 429.
 	PermitStatus int
 	// OmitRateLimit leaves out RateLimit and RateLimit-Policy, OmitXRateLimit the X-RateLimit-* headers. Legacy adds
 	// the older RateLimit-Limit, -Remaining and -Reset. ResetEpoch makes resets Unix times in seconds instead of
 	// seconds from now.
 	OmitRateLimit, OmitXRateLimit, Legacy, ResetEpoch bool
-	// Jitter is the longest random time added to Retry-After. It keeps refused clients from returning together.
+	// Jitter is the longest random time added to Retry-After. It keeps denied clients from returning together.
 	Jitter time.Duration
-	// Page is the body of refusals. The default is problem+json, which undecided and bad requests always get.
+	// Page is the body of denials. The default is problem+json, which unavailable and bad requests always get.
 	// ContentType is the page's type, by default text/html; charset=utf-8.
 	Page        []byte
 	ContentType string
-	// Handler writes all refusals if it is set. It runs after the rate limit headers are set, and gets the verdict from
+	// Handler writes all denials if it is set. It runs after the rate limit headers are set, and gets the verdict from
 	// [FromContext]. If it sets no status, the rule's status applies. It must set Access-Control-Allow-Origin itself.
 	Handler http.Handler
-	// Drop closes connections without a response while a key is refused far too often. It is optional.
+	// Drop closes connections without a response while a key is denied far too often. It is optional.
 	Drop *Drop
 }
 
 // These problem types are stable, so clients may compare them.
 const (
-	slugLimited   = "rate-limited"
-	slugInFlight  = "too-many-in-flight"
-	slugUndecided = "undecided"
-	slugBad       = "bad-request"
+	slugLimited     = "rate-limited"
+	slugInFlight    = "too-many-in-flight"
+	slugUnavailable = "undecided"
+	slugBad         = "bad-request"
 )
 
-func (a *Answer) check(where string) error {
+func (a *Response) check(where string) error {
 	for _, status := range []int{a.Status, a.PermitStatus} {
 		isError := 400 <= status && status <= 599
 		if status != 0 && !isError {
-			return fmt.Errorf("%w: %s refuses with the status %d: give one from 400 to 599, or 0 for 429",
+			return fmt.Errorf("%w: %s denies with the status %d: give one from 400 to 599, or 0 for 429",
 				ErrConfig, where, status)
 		}
 	}
@@ -59,22 +59,22 @@ func (a *Answer) check(where string) error {
 	return a.Drop.check(where)
 }
 
-func (a *Answer) fields() fields.Options {
+func (a *Response) fields() fields.Options {
 	return fields.Options{
 		OmitRateLimit: a.OmitRateLimit, OmitXRateLimit: a.OmitXRateLimit, Legacy: a.Legacy, ResetEpoch: a.ResetEpoch,
 	}
 }
 
-// compileAnswer checks how a rule answers.
-func (e *Edge) compileAnswer(c *rule) error {
-	if err := c.answer.check(fmt.Sprintf("rule %q", c.Name)); err != nil {
+// compileResponse checks how a rule answers.
+func (rs *RuleSet) compileResponse(c *rule) error {
+	if err := c.response.check(fmt.Sprintf("rule %q", c.Name)); err != nil {
 		return err
 	}
-	c.pageType = []string{cmp.Or(c.answer.ContentType, "text/html; charset=utf-8")}
-	if c.answer.Drop != nil && e.drops == nil {
-		e.drops = newDrops()
+	c.pageType = []string{cmp.Or(c.response.ContentType, "text/html; charset=utf-8")}
+	if c.response.Drop != nil && rs.drops == nil {
+		rs.drops = newDrops()
 	}
-	return e.compileSoft(c)
+	return rs.compileSoft(c)
 }
 
 // scratch is pooled memory for rendering an answer.
@@ -84,7 +84,7 @@ type scratch struct {
 	body  []byte
 }
 
-// decided reports whether the limit was asked and answered. A rule stops at the first refused permit.
+// decided reports whether the limit was asked and answered. A rule stops at the first denied permit.
 func decided(d *jatah.Decision) bool {
 	asked := d.OK || d.RetryAfter > 0
 	return asked && d.Err == nil
@@ -96,7 +96,7 @@ func (v *Verdict) render(s *scratch, length int, wait time.Duration) *fields.Val
 	if v.rule.DryRun {
 		return s.set.Values()
 	}
-	o := v.rule.answer.fields()
+	o := v.rule.response.fields()
 	items := s.items[:0]
 	var one *Taken
 	for i := range v.Takes {
@@ -106,7 +106,7 @@ func (v *Verdict) render(s *scratch, length int, wait time.Duration) *fields.Val
 		}
 	}
 	if len(items) == 1 && one.limiter != nil {
-		s.set.One(o, time.Now, v.edge.headerCache.Of(one.keyLimit(), fixedOf), &one.Decision)
+		s.set.One(o, time.Now, v.set.headerCache.Of(one.keyLimit(), fixedOf), &one.Decision)
 	} else {
 		s.set.Add(o, time.Now, items...)
 	}
@@ -118,9 +118,9 @@ func fixedOf(t *jatah.KeyLimit) *fields.Fixed {
 	return &f
 }
 
-// SetHeaders sets the rate limit headers, the soft header and, for a refusal, Retry-After. It exposes the rate limit
+// SetHeaders sets the rate limit headers, the soft header and, for a denial, Retry-After. It exposes the rate limit
 // headers to pages of other origins. It appends to the lists of other limiters, and the tightest limit wins in the
-// other fields. Call it before the response is written. Refuse sets these headers itself.
+// other fields. Call it before the response is written. Deny sets these headers itself.
 func (v *Verdict) SetHeaders(head http.Header) {
 	if v.rule == nil {
 		return
@@ -137,32 +137,32 @@ func (v *Verdict) SetHeaders(head http.Header) {
 	}
 	v.markBlocked(head)
 	v.request.expose(head)
-	s := v.edge.borrow()
-	v.render(s, -1, wait).Merge(head, v.rule.answer.fields())
-	v.edge.giveBack(s)
+	s := v.set.borrow()
+	v.render(s, -1, wait).Merge(head, v.rule.response.fields())
+	v.set.giveBack(s)
 }
 
-// markBlocked tells the client that the refusal may end long before its Retry-After.
+// markBlocked tells the client that the denial may end long before its Retry-After.
 func (v *Verdict) markBlocked(head http.Header) {
 	if v.Blocked {
 		head.Set(bodies.BlockedHeader, "true")
 	}
 }
 
-// Refuse writes the refusal as the rule's Answer says. The verdict must not be OK. Refuse does not read the request's
+// Deny writes the denial as the rule's Response says. The verdict must not be OK. Deny does not read the request's
 // body. For a request with an Origin it adds "Access-Control-Allow-Origin: *", unless a CORS handler has already run.
 //
-// The problem's type ends in rate-limited, too-many-in-flight, undecided or bad-request. "violated" names the limits.
+// The problem's type ends in rate-limited, too-many-in-flight, unavailable or bad-request. "violated" names the limits.
 // "retry_after_ms" is the wait, or null if waiting does not help. A block adds "blocked":true, and the header
 // Jatah-Blocked.
-func (v *Verdict) Refuse(w http.ResponseWriter, r *http.Request) {
-	a := v.rule.answer
-	s := v.edge.borrow()
-	defer v.edge.giveBack(s)
+func (v *Verdict) Deny(w http.ResponseWriter, r *http.Request) {
+	a := v.rule.response
+	s := v.set.borrow()
+	defer v.set.giveBack(s)
 	status := v.status()
 	wait := v.wait()
 	head := w.Header()
-	head["Cache-Control"] = v.edge.noStore
+	head["Cache-Control"] = v.set.noStore
 	for _, name := range staleHeaders {
 		delete(head, name)
 	}
@@ -177,12 +177,12 @@ func (v *Verdict) Refuse(w http.ResponseWriter, r *http.Request) {
 		}
 		return
 	}
-	v.request.shareRefusal(head)
+	v.request.shareDenial(head)
 	body := a.Page
-	if body != nil && v.Err == nil && !v.Undecided() {
+	if body != nil && v.Err == nil && !v.Unavailable() {
 		head["Content-Type"] = v.rule.pageType
 	} else {
-		head["Content-Type"] = v.edge.problem
+		head["Content-Type"] = v.set.problem
 		s.body = v.appendProblem(s.body[:0], status, wait)
 		body = s.body
 	}
@@ -196,17 +196,17 @@ func (v *Verdict) Refuse(w http.ResponseWriter, r *http.Request) {
 // staleHeaders lists headers that an outer handler may have set for the normal response.
 var staleHeaders = [...]string{"Content-Encoding", "Etag", "Last-Modified"}
 
-// status returns the status of a refusal.
+// status returns the status of a denial.
 func (v *Verdict) status() int {
 	switch {
 	case errors.Is(v.Err, ErrRequest):
 		return http.StatusBadRequest
-	case v.Undecided():
+	case v.Unavailable():
 		return http.StatusServiceUnavailable
 	case v.inFlight():
-		return cmp.Or(v.rule.answer.PermitStatus, http.StatusTooManyRequests)
+		return cmp.Or(v.rule.response.PermitStatus, http.StatusTooManyRequests)
 	}
-	return cmp.Or(v.rule.answer.Status, http.StatusTooManyRequests)
+	return cmp.Or(v.rule.response.Status, http.StatusTooManyRequests)
 }
 
 // inFlight says whether a concurrency limit has no free permit.
@@ -231,19 +231,19 @@ func (v *Verdict) wait() time.Duration {
 		return time.Second
 	}
 	wait := max(1, v.RetryAfter)
-	if jitter := v.rule.answer.Jitter; jitter > 0 && wait < jatah.Never-jitter {
+	if jitter := v.rule.response.Jitter; jitter > 0 && wait < jatah.Never-jitter {
 		wait += rand.N(jitter + 1)
 	}
 	return wait
 }
 
-// appendProblem writes the body of a refusal. The body reveals neither the client nor whether an account exists.
+// appendProblem writes the body of a denial. The body reveals neither the client nor whether an account exists.
 func (v *Verdict) appendProblem(b []byte, status int, wait time.Duration) []byte {
 	switch {
 	case errors.Is(v.Err, ErrRequest):
 		return append(problems.Append(b, slugBad, status, badDetail(v.Err)), "}\n"...)
-	case v.Undecided():
-		b = problems.Append(b, slugUndecided, status, "The request could not be decided; try again.")
+	case v.Unavailable():
+		b = problems.Append(b, slugUnavailable, status, "The request could not be decided; try again.")
 		return append(fields.AppendMillis(append(b, `,"retry_after_ms":`...), wait), "}\n"...)
 	case v.Blocked:
 		b = problems.Append(b, slugLimited, status, "The operator of this service has blocked these requests.")
@@ -275,10 +275,10 @@ func badDetail(err error) string {
 	if len(text) > most {
 		text = text[:most] + "..."
 	}
-	return "Refused, because " + text + "."
+	return "Denied, because " + text + "."
 }
 
 // borrow takes scratch memory; give it back when nothing refers to it any more.
-func (e *Edge) borrow() *scratch { return e.scratch.Get().(*scratch) }
+func (rs *RuleSet) borrow() *scratch { return rs.scratch.Get().(*scratch) }
 
-func (e *Edge) giveBack(s *scratch) { e.scratch.Put(s) }
+func (rs *RuleSet) giveBack(s *scratch) { rs.scratch.Put(s) }

@@ -1,5 +1,5 @@
-// Package spelling reduces the spellings that applications take for one name, or for one route, to one.
-package spelling
+// Package normalize reduces the spellings that applications take for one name, or for one route, to one.
+package normalize
 
 import (
 	"strings"

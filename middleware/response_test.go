@@ -22,7 +22,7 @@ func TestRetryAfterIsWholeSecondsRoundedUpAndTrue(t *testing.T) {
 	for _, row := range []struct {
 		rate   jatah.Rate
 		passes int
-		pause  time.Duration
+		ban    time.Duration
 		want   string
 	}{
 		{jatah.Per(10, time.Second), 10, 30 * time.Millisecond, "1"}, // 0.07 s are left
@@ -31,14 +31,14 @@ func TestRetryAfterIsWholeSecondsRoundedUpAndTrue(t *testing.T) {
 		{jatah.Per(2, 20*time.Second), 2, 500 * time.Millisecond, "10"}, // 9.5 s
 	} {
 		inBubble(t, []jatah.Limit{{Name: "x", Rate: row.rate}}, func(t *testing.T, node *jatah.Node) {
-			s := serveHTTP(t, limiting(t, node, middleware.Answer{}, "x")(hello))
+			s := serveHTTP(t, limiting(t, node, middleware.Response{}, "x")(hello))
 			for range row.passes {
 				if a := s.get(); a.StatusCode != 200 || a.Header["Retry-After"] != nil || a.body != "hello" {
 					t.Fatalf("%v: %d with Retry-After %q, want 200 without",
 						row.rate, a.StatusCode, a.Header["Retry-After"])
 				}
 			}
-			time.Sleep(row.pause)
+			time.Sleep(row.ban)
 			a := s.get()
 			got := a.Header.Get("Retry-After")
 			if a.StatusCode != 429 || got != row.want || !digits.MatchString(got) {
@@ -59,17 +59,17 @@ func TestHeadersOfSeveralLimits(t *testing.T) {
 		{Name: "burst", Algorithm: jatah.FixedWindow, Rate: jatah.Per(100, time.Minute)},
 		{Name: "daily", Algorithm: jatah.FixedWindow, Rate: jatah.Per(1000, 24*time.Hour)},
 	}
-	on := middleware.Answer{Legacy: true}
+	on := middleware.Response{Legacy: true}
 	for _, nested := range []bool{false, true} {
 		inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 			h := limiting(t, node, on, "burst", "daily")(hello)
 			policies := `"burst";q=100;w=60, "daily";q=1000;w=86400`
-			first, refused := `"burst";r=99;t=50, "daily";r=999;t=86390`, `"burst";r=0;t=50, "daily";r=900;t=86390`
+			first, denied := `"burst";r=99;t=50, "daily";r=999;t=86390`, `"burst";r=0;t=50, "daily";r=900;t=86390`
 			if nested {
 				h = limiting(t, node, on, "daily")(limiting(t, node, on, "burst")(hello))
 				policies = `"daily";q=1000;w=86400, "burst";q=100;w=60`
 				// The outer middleware has seen 101 requests.
-				first, refused = `"daily";r=999;t=86390, "burst";r=99;t=50`, `"daily";r=899;t=86390, "burst";r=0;t=50`
+				first, denied = `"daily";r=999;t=86390, "burst";r=99;t=50`, `"daily";r=899;t=86390, "burst";r=0;t=50`
 			}
 			s := serveHTTP(t, h)
 			time.Sleep(10 * time.Second) // the bubble begins at midnight
@@ -93,7 +93,7 @@ func TestHeadersOfSeveralLimits(t *testing.T) {
 			for range 100 {
 				a = s.get()
 			}
-			want(429, refused, "100 0 50")
+			want(429, denied, "100 0 50")
 			if got := a.Header.Values("Retry-After"); len(got) != 1 || got[0] != "50" {
 				t.Errorf("nested %v: Retry-After %q, want 50, when the window ends", nested, got)
 			}
@@ -109,15 +109,15 @@ func TestHeadersCanBeChosen(t *testing.T) {
 		}
 		epoch := strconv.FormatInt(time.Now().Unix()+1, 10)
 		for _, c := range []struct {
-			a    middleware.Answer
+			a    middleware.Response
 			want string
 		}{
-			{middleware.Answer{}, `"api";r=1;t=1|"api";q=2;w=1|2|1||`},
-			{middleware.Answer{OmitRateLimit: true}, `||2|1||`},
-			{middleware.Answer{OmitXRateLimit: true, Legacy: true}, `"api";r=1;t=1|"api";q=2;w=1|||2|1`},
-			{middleware.Answer{Legacy: true, ResetEpoch: true},
+			{middleware.Response{}, `"api";r=1;t=1|"api";q=2;w=1|2|1||`},
+			{middleware.Response{OmitRateLimit: true}, `||2|1||`},
+			{middleware.Response{OmitXRateLimit: true, Legacy: true}, `"api";r=1;t=1|"api";q=2;w=1|||2|1`},
+			{middleware.Response{Legacy: true, ResetEpoch: true},
 				`"api";r=1;t=1|"api";q=2;w=1|2|` + epoch + `|2|` + epoch},
-			{middleware.Answer{OmitRateLimit: true, OmitXRateLimit: true}, `|||||`},
+			{middleware.Response{OmitRateLimit: true, OmitXRateLimit: true}, `|||||`},
 		} {
 			w := httptest.NewRecorder()
 			l, _ := node.Lookup("api")
@@ -142,18 +142,18 @@ func TestHeadersOnlyWhereARuleApplies(t *testing.T) {
 			{When: []middleware.Condition{middleware.Path("/exempt")}},
 			{
 				When:   []middleware.Condition{middleware.Path("/dry")},
-				Uses:   []middleware.Use{forAll("api")},
+				Limits: []middleware.RuleLimit{forAll("api")},
 				DryRun: true,
 			},
-			{When: []middleware.Condition{middleware.Path("/api", "/silent")}, Uses: []middleware.Use{forAll("api")}},
+			{When: []middleware.Condition{middleware.Path("/api", "/unresponsive")}, Limits: []middleware.RuleLimit{forAll("api")}},
 		}})
 		h := e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if r.URL.Path == "/silent" {
+			if r.URL.Path == "/unresponsive" {
 				w.Header().Del("RateLimit")
 			}
 		}))
 		for path, want := range map[string]bool{
-			"/exempt": false, "/none": false, "/dry": false, "/api": true, "/silent": false,
+			"/exempt": false, "/none": false, "/dry": false, "/api": true, "/unresponsive": false,
 		} {
 			w := httptest.NewRecorder()
 			h.ServeHTTP(w, request("GET", path, someone))
@@ -164,15 +164,15 @@ func TestHeadersOnlyWhereARuleApplies(t *testing.T) {
 	})
 }
 
-// refusalBody has the fields of a refusal's body.
-type refusalBody struct {
+// denialBody has the fields of a denial's body.
+type denialBody struct {
 	Type, Title, Detail string
 	Status              int
 	Violated            []string
 	RetryAfterMS        *int64 `json:"retry_after_ms"`
 }
 
-func TestRefusalsAsProblems(t *testing.T) {
+func TestDenialsAsProblems(t *testing.T) {
 	limits := []jatah.Limit{
 		{Name: "api", Rate: jatah.PerMinute(1)}, {Name: "other", Rate: jatah.PerHour(1)},
 		{Name: "closed", Rate: jatah.PerSecond(0)},
@@ -185,13 +185,13 @@ func TestRefusalsAsProblems(t *testing.T) {
 		}
 		odd := forAll("api")
 		odd.Cost = func(*middleware.Request) (int64, error) { return 0, errors.New("secret of the application") }
-		rule := func(path string, uses ...middleware.Use) middleware.Rule {
-			return middleware.Rule{When: []middleware.Condition{middleware.Path(path)}, Uses: uses}
+		rule := func(path string, uses ...middleware.RuleLimit) middleware.Rule {
+			return middleware.Rule{When: []middleware.Condition{middleware.Path(path)}, Limits: uses}
 		}
 		e := mustNew(
 			t,
 			node,
-			middleware.Config{Answer: middleware.Answer{Status: 420, PermitStatus: 503}, Rules: []middleware.Rule{
+			middleware.Config{Response: middleware.Response{Status: 420, PermitStatus: 503}, Rules: []middleware.Rule{
 				rule("/tokens", forAll("api"), forAll("other")), rule("/closed", forAll("closed")),
 				rule("/flight", forAll("flight")),
 				rule("/broken", broken), rule("/odd", odd), rule("/gone", forAll("gone")),
@@ -223,7 +223,7 @@ func TestRefusalsAsProblems(t *testing.T) {
 			{"/gone", 503, "undecided", "", "1", "try again"},
 		} {
 			a := s.do("GET", c.path, nil, "X-Secret", "k-123")
-			var p refusalBody
+			var p denialBody
 			if err := json.Unmarshal([]byte(a.body), &p); err != nil {
 				t.Fatalf("%s: %v in %s", c.path, err, a.body)
 			}
@@ -251,12 +251,12 @@ func TestRefusalsAsProblems(t *testing.T) {
 	})
 }
 
-// An account that exists is refused with the same bytes as one that does not.
-func TestARefusalDoesNotTellWhetherThereIsSuchAnAccount(t *testing.T) {
+// An account that exists is denied with the same bytes as one that does not.
+func TestADenialDoesNotTellWhetherThereIsSuchAnAccount(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "login", Rate: jatah.PerMinute(1)}}, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, middleware.Config{
 			Rules: []middleware.Rule{
-				{Uses: []middleware.Use{{Limit: "login", Key: []middleware.Part{middleware.Header("User")}}}},
+				{Limits: []middleware.RuleLimit{{Limit: "login", Key: []middleware.KeyPart{middleware.ByHeader("User")}}}},
 			},
 		})
 		s := serveHTTP(t,
@@ -277,13 +277,13 @@ func TestARefusalDoesNotTellWhetherThereIsSuchAnAccount(t *testing.T) {
 func TestJitterNeverShortensAWait(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(1)}, {Name: "closed", Rate: jatah.PerSecond(0)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		h := limiting(t, node, middleware.Answer{Jitter: 20 * time.Second}, "api")(hello)
+		h := limiting(t, node, middleware.Response{Jitter: 20 * time.Second}, "api")(hello)
 		seen := map[int]bool{}
 		serve(h, request("GET", "/", someone))
 		for range 200 {
 			w := httptest.NewRecorder()
 			h.ServeHTTP(w, request("GET", "/", someone))
-			var p refusalBody
+			var p denialBody
 			if err := json.Unmarshal(w.Body.Bytes(), &p); err != nil {
 				t.Fatal(err)
 			}
@@ -299,7 +299,7 @@ func TestJitterNeverShortensAWait(t *testing.T) {
 			t.Errorf("200 waits were of %d lengths only", len(seen))
 		}
 		w := httptest.NewRecorder()
-		limited := limiting(t, node, middleware.Answer{Jitter: time.Minute}, "closed")(hello)
+		limited := limiting(t, node, middleware.Response{Jitter: time.Minute}, "closed")(hello)
 		limited.ServeHTTP(w, request("GET", "/", someone))
 		if got := w.Header()["Retry-After"]; w.Code != 429 || got != nil {
 			t.Errorf("%d, Retry-After %q where waiting will not help", w.Code, got)
@@ -307,15 +307,15 @@ func TestJitterNeverShortensAWait(t *testing.T) {
 	})
 }
 
-func TestAPageOrAHandlerRefuses(t *testing.T) {
+func TestAPageOrAHandlerDenies(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "closed", Rate: jatah.PerSecond(0)}, {Name: "gone", Rate: jatah.PerSecond(1)}},
 		func(t *testing.T, node *jatah.Node) {
 			page := []byte("<h1>Slow down</h1>")
 			var own http.HandlerFunc
-			handler := middleware.Answer{
+			handler := middleware.Response{
 				Status: 418, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { own(w, r) }),
 			}
-			undecided := limiting(t, node, middleware.Answer{Page: page}, "gone")(hello)
+			unavailable := limiting(t, node, middleware.Response{Page: page}, "gone")(hello)
 			node.RemoveLimit("gone")
 			for _, c := range []struct {
 				name, method string
@@ -324,13 +324,13 @@ func TestAPageOrAHandlerRefuses(t *testing.T) {
 				status       int
 				kind, body   string
 			}{
-				{"a page", "GET", limiting(t, node, middleware.Answer{Page: page}, "closed")(hello), nil, 429,
+				{"a page", "GET", limiting(t, node, middleware.Response{Page: page}, "closed")(hello), nil, 429,
 					"text/html; charset=utf-8", string(page)},
-				{"a page of a type", "GET", limiting(t, node, middleware.Answer{Page: page, ContentType: "text/plain"},
+				{"a page of a type", "GET", limiting(t, node, middleware.Response{Page: page, ContentType: "text/plain"},
 					"closed")(hello), nil, 429, "text/plain", string(page)},
-				{"HEAD", "HEAD", limiting(t, node, middleware.Answer{Page: page}, "closed")(hello), nil, 429,
+				{"HEAD", "HEAD", limiting(t, node, middleware.Response{Page: page}, "closed")(hello), nil, 429,
 					"text/html; charset=utf-8", ""},
-				{"a page is not for what cannot be decided", "GET", undecided, nil, 503, "application/problem+json",
+				{"a page is not for what cannot be decided", "GET", unavailable, nil, 503, "application/problem+json",
 					`{"type":"urn:jatah:problem:undecided",`},
 				{"a handler that names no status", "GET", limiting(t, node, handler, "closed")(hello),
 					func(w http.ResponseWriter, r *http.Request) {
@@ -355,24 +355,24 @@ func TestAPageOrAHandlerRefuses(t *testing.T) {
 		})
 }
 
-func TestWrongAnswersAreRefused(t *testing.T) {
+func TestWrongAnswersAreDenied(t *testing.T) {
 	inBubble(t, nil, func(t *testing.T, node *jatah.Node) {
 		for _, c := range []struct {
 			want string
-			a    middleware.Answer
+			a    middleware.Response
 			soft *middleware.Soft
 		}{
-			{"refuses with the status 200", middleware.Answer{Status: 200}, nil},
-			{"refuses with the status 99", middleware.Answer{PermitStatus: 99}, nil},
-			{"jitter of -1s", middleware.Answer{Jitter: -time.Second}, nil},
-			{"after 0 refusals", middleware.Answer{Drop: &middleware.Drop{Within: time.Second}}, nil},
-			{"within 0s", middleware.Answer{Drop: &middleware.Drop{After: 5}}, nil},
-			{"soft threshold of 80", middleware.Answer{}, &middleware.Soft{From: 80}},
-			{"soft threshold of 0:", middleware.Answer{}, &middleware.Soft{}},
-			{`the header "a b"`, middleware.Answer{}, &middleware.Soft{From: 0.5, Header: "a b"}},
+			{"denies with the status 200", middleware.Response{Status: 200}, nil},
+			{"denies with the status 99", middleware.Response{PermitStatus: 99}, nil},
+			{"jitter of -1s", middleware.Response{Jitter: -time.Second}, nil},
+			{"after 0 denials", middleware.Response{Drop: &middleware.Drop{Within: time.Second}}, nil},
+			{"within 0s", middleware.Response{Drop: &middleware.Drop{After: 5}}, nil},
+			{"soft threshold of 80", middleware.Response{}, &middleware.Soft{From: 80}},
+			{"soft threshold of 0:", middleware.Response{}, &middleware.Soft{}},
+			{`the header "a b"`, middleware.Response{}, &middleware.Soft{From: 0.5, Header: "a b"}},
 		} {
 			_, err := middleware.New(node,
-				middleware.Config{Answer: c.a, Rules: []middleware.Rule{{Name: "r", Soft: c.soft}}})
+				middleware.Config{Response: c.a, Rules: []middleware.Rule{{Name: "r", Soft: c.soft}}})
 			if !errors.Is(err, middleware.ErrConfig) || !strings.Contains(err.Error(), c.want) ||
 				!strings.Contains(err.Error(), `rule "r"`) {
 				t.Errorf("%v, want ... %s", err, c.want)

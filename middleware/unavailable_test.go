@@ -14,16 +14,16 @@ import (
 )
 
 // All three nodes are cut off from each other, so no majority can replace the owner of a key. The other two nodes get
-// 200 requests each. Fallback share admits a third on each and answers 429. Deny and wait answer 503, which pauses or
+// 200 requests each. Fallback share admits a third on each and answers 429. Deny and wait answer 503, which bans or
 // drops no client. Nobody is kept waiting.
-func TestASilentOwnerIsNoReachedLimit(t *testing.T) {
+func TestAUnresponsiveOwnerIsNoReachedLimit(t *testing.T) {
 	for _, c := range []struct {
-		fallback       jatah.Fallback
-		least, most    int // that pass at each node
-		status         int // of what does not
-		slug           string
-		source         jatah.Source
-		undecided, hit bool
+		fallback         jatah.Fallback
+		least, most      int // that pass at each node
+		status           int // of what does not
+		slug             string
+		source           jatah.Source
+		unavailable, hit bool
 	}{
 		{jatah.FallbackShare, 33, 34, 429, "rate-limited", jatah.SourceShare, false, true},
 		{jatah.FallbackAllow, 200, 200, 0, "", jatah.SourceAllow, false, false},
@@ -52,8 +52,8 @@ func TestASilentOwnerIsNoReachedLimit(t *testing.T) {
 						continue
 					}
 					e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{
-						Uses: []middleware.Use{forAll("api")}, Pause: &middleware.Pause{After: 1000},
-						Answer: &middleware.Answer{Drop: &middleware.Drop{After: 1000, Within: time.Minute}},
+						Limits: []middleware.RuleLimit{forAll("api")}, Ban: &middleware.Ban{After: 1000},
+						Response: &middleware.Response{Drop: &middleware.Drop{After: 1000, Within: time.Minute}},
 					}}})
 					h, here := e.Middleware(hello), 0
 					for range 200 {
@@ -66,7 +66,7 @@ func TestASilentOwnerIsNoReachedLimit(t *testing.T) {
 							here++
 							continue
 						}
-						var p refusalBody
+						var p denialBody
 						wait, _ := strconv.Atoi(w.Header().Get("Retry-After"))
 						if err := json.Unmarshal(w.Body.Bytes(), &p); err != nil || w.Code != c.status ||
 							p.Type != "urn:jatah:problem:"+c.slug || wait < 1 {
@@ -78,12 +78,12 @@ func TestASilentOwnerIsNoReachedLimit(t *testing.T) {
 						t.Errorf("%s admits %d, want %d to %d", node.Name(), here, c.least, c.most)
 					}
 					s := e.Stats()[0]
-					if c.undecided && (s.Undecided != 200 || s.Refused != 0) ||
-						!c.undecided && (s.Undecided != 0 || s.Admitted+s.Refused != 200) {
+					if c.unavailable && (s.Unavailable != 200 || s.Denied != 0) ||
+						!c.unavailable && (s.Unavailable != 0 || s.Admitted+s.Denied != 200) {
 						t.Errorf("counted as %+v", s)
 					}
-					if got := len(e.Penalties("", 0)) > 0; got != c.hit {
-						t.Errorf("a client has refusals on its account: %v, want %v", got, c.hit)
+					if got := len(e.Bans("", 0)) > 0; got != c.hit {
+						t.Errorf("a client has denials on its account: %v, want %v", got, c.hit)
 					}
 					counted := node.Inspect().Stats().Unavailable
 					for _, d := range node.Inspect().Stats().Limits[0].Decisions {

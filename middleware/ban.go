@@ -1,0 +1,201 @@
+package middleware
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/jatah-io/jatah"
+)
+
+// Ban is a growing ban for a key that keeps sending after denials. A banned key is denied from local memory,
+// without asking the limit. The first ban lasts Base. Each further ban is Factor times longer, up to Max. Requests
+// during a ban do not extend it, so a client that blindly retries gets out again.
+//
+// Each instance keeps its own bans. The limits hold for the whole cluster regardless.
+type Ban struct {
+	// Limit names the use whose denials count and whose key is banned. The default is the first use. Its key should
+	// contain the address or a verified account, so that attackers cannot ban other people.
+	Limit string `yaml:"limit,nonempty" want:"the name of one of the limits of the rule"`
+	// After is the number of denials before each ban. The default is 10.
+	After int `yaml:"after" min:"1" want:"how many denials make a ban, such as 10"`
+	// Base is the first ban, by default a second.
+	Base time.Duration `yaml:"base" min:"1ms"`
+	// Max is the longest ban, by default 15 minutes.
+	Max time.Duration `yaml:"max" min:"1ms"`
+	// Factor multiplies the ban at each step. It is at least 1, and the default is 2.
+	Factor float64 `yaml:"factor" min:"1" want:"a factor such as 2"`
+	// Forget is the quiet time after which the denials are forgotten and the next ban is one step shorter. A key is
+	// quiet while it is neither denied nor banned. The default is Max.
+	Forget time.Duration `yaml:"forget" min:"1ms"`
+}
+
+// ban is a Ban that has been checked.
+type banPolicy struct {
+	use     int
+	after   int32
+	lengths []int64 // ns for each step; the last one repeats
+	forget  int64   // ns
+}
+
+// maxLevels bounds the steps of a ban. A Factor just above 1 needs many steps to reach Max.
+const maxLevels = 1000
+
+// addBan checks the ban of a rule, if it has one.
+func (r *rule) addBan() error {
+	if r.Ban == nil {
+		return nil
+	}
+	p := r.Ban.withDefaults()
+	use := slices.IndexFunc(r.Limits, func(u RuleLimit) bool { return p.Limit == "" || u.Limit == p.Limit })
+	bad := func(format string, args ...any) error {
+		return fmt.Errorf("%w: the ban of rule %q %s", ErrConfig, r.Name, fmt.Sprintf(format, args...))
+	}
+	switch {
+	case len(r.Limits) == 0:
+		return bad("has nothing to count: the rule has no limit that could deny")
+	case use < 0:
+		return bad("counts denials by the limit %q, which the rule does not use: name one of its limits", p.Limit)
+	case p.After < 0 || p.Base < 0 || p.Max < 0 || p.Forget < 0:
+		return bad("has a number below 0: After, Base, Max and Forget must be positive, or 0 for the default")
+	case p.Base > p.Max:
+		return bad("begins with %v, which is longer than its Max of %v", p.Base, p.Max)
+	case p.Factor < 1 || math.IsNaN(p.Factor):
+		return bad("has the factor %v; it must be 1 or more", p.Factor)
+	}
+	r.ban = &banPolicy{use: use, after: int32(min(p.After, math.MaxInt32)), lengths: p.lengths(), forget: int64(p.Forget)}
+	return nil
+}
+
+func (p Ban) withDefaults() Ban {
+	p.After = cmp.Or(p.After, 10)
+	p.Base = cmp.Or(p.Base, time.Second)
+	p.Max = cmp.Or(p.Max, max(15*time.Minute, p.Base))
+	p.Factor = cmp.Or(p.Factor, 2)
+	p.Forget = cmp.Or(p.Forget, p.Max)
+	return p
+}
+
+// lengths returns the ban of each step, in nanoseconds.
+func (p Ban) lengths() (all []int64) {
+	for length := float64(p.Base); length < float64(p.Max) && len(all) < maxLevels; length *= p.Factor {
+		all = append(all, int64(length))
+		if p.Factor == 1 {
+			return all
+		}
+	}
+	return append(all, int64(p.Max))
+}
+
+// ban is the ban state of one key.
+type banEntry struct {
+	settings *banPolicy
+	until    int64 // end of the last ban
+	opens    int64 // when the limit would admit the last denied request
+	quiet    int64 // start of the quiet time: the last denial or the end of the ban
+	level    int32 // how many steps it has climbed
+	denials  int32 // since the last ban
+}
+
+// age lowers the ban by the quiet time that has passed.
+func (entry *banEntry) age(now int64) {
+	steps := (now - entry.quiet) / entry.settings.forget
+	if steps < 1 {
+		return // also during a ban, when quiet is in the future
+	}
+	entry.denials = 0
+	entry.level -= int32(min(steps, int64(entry.level)))
+	entry.quiet += steps * entry.settings.forget
+}
+
+// over reports whether the entry can be deleted.
+func (entry *banEntry) over(now int64) bool {
+	return entry.level == 0 && entry.denials == 0 && entry.until <= now
+}
+
+// deny notes a denial by the limit, and returns the rest of the ban, 0 if there is none.
+func (entry *banEntry) deny(now int64) int64 {
+	if entry.until > now {
+		return entry.until - now // decided before the ban began
+	}
+	entry.age(now)
+	entry.denials++
+	entry.quiet = now
+	if entry.denials < entry.settings.after {
+		return 0
+	}
+	rest := entry.settings.lengths[min(int(entry.level), len(entry.settings.lengths)-1)]
+	entry.denials = 0
+	entry.until = now + rest
+	entry.quiet = entry.until
+	entry.level = min(entry.level+1, int32(max(1, len(entry.settings.lengths)-1)))
+	return rest
+}
+
+// less reports whether entry should be evicted before o. Keys that are not banned go first, ordered by steps, denials
+// and age. Among banned keys, the shorter ban goes first.
+func (entry *banEntry) less(o *banEntry, now int64) bool {
+	if a, b := max(0, entry.until-now), max(0, o.until-now); a != b {
+		return a < b
+	}
+	if entry.level != o.level {
+		return entry.level < o.level
+	}
+	if entry.denials != o.denials {
+		return entry.denials < o.denials
+	}
+	return entry.quiet < o.quiet
+}
+
+// denyIfBanned denies the request if its key is banned, and reports whether it has done so.
+func (v *Verdict) denyIfBanned() bool {
+	p := v.rule.ban
+	if p == nil {
+		return false
+	}
+	t := &v.Takes[p.use]
+	rs := v.set
+	rest, opens := rs.bans.rest(rs.since(), v.Rule, t.Key)
+	if rest == 0 {
+		return false
+	}
+	wait := time.Duration(max(rest, opens)) // the client must not return before the limit admits it
+	v.Banned = true
+	v.RetryAfter = wait
+	v.Violated = append(v.Violated, t.Name)
+	t.denied = true
+	t.Decision = jatah.Decision{RetryAfter: wait, ResetAfter: wait}
+	if l, ok := rs.node.Lookup(t.Name); ok {
+		t.limiter = l
+		t.Decision.Mode = l.Limit().Mode
+	}
+	return true
+}
+
+// countDenial counts a denial by the limit whose key can be banned. A block does not count, because the ban
+// would go on after the block is removed.
+func (v *Verdict) countDenial() {
+	p := v.rule.ban
+	if p == nil || v.Err != nil || v.Banned || v.Blocked {
+		return
+	}
+	t := &v.Takes[p.use]
+	rs := v.set
+	if !t.denied || t.ownerUnresponsive() {
+		return // another limit denied, or the request is unavailable
+	}
+	wait := t.Decision.RetryAfter
+	if wait == jatah.Never {
+		wait = 0 // a cheaper request may pass
+	}
+	rest := rs.bans.deny(rs.since(), v.Rule, t.Key, int64(wait), p)
+	if rest > 0 {
+		v.Banned = true
+		v.RetryAfter = max(v.RetryAfter, time.Duration(rest))
+	}
+}
+
+// since returns the clock for bans, in nanoseconds.
+func (rs *RuleSet) since() int64 { return int64(time.Since(rs.start)) }

@@ -1,0 +1,187 @@
+package middleware
+
+import (
+	"cmp"
+	"hash/maphash"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// BanState is the state of a key that was denied or is banned. See [Ban].
+type BanState struct {
+	Rule, Key string
+	Until     time.Time // the end of the ban; zero: it is not banned now
+	Level     int       // how many steps longer than the first its next ban will be
+	Denials   int       // since its last ban
+}
+
+// DefaultBans is the default of Config.MaxBans.
+const DefaultBans = 16384
+
+const banShards = 64 // a power of two
+
+// meanBanKey is the room for each key, in bytes. A shard holds fewer keys if they are longer on average.
+const meanBanKey = 128
+
+// bans are the keys that were denied, in bounded memory.
+type banTable struct {
+	seed    maphash.Seed
+	most    int          // capacity of each shard
+	entries atomic.Int64 // total entries; while it is 0, no request takes a lock
+	shards  [banShards]banShard
+}
+
+type banShard struct {
+	mu    sync.Mutex
+	keys  map[banKey]*banEntry
+	bytes int      // of the keys
+	_     [40]byte // so that neighbours do not share a cache line
+}
+
+type banKey struct{ rule, key string }
+
+func newBanTable(most int) *banTable {
+	if most <= 0 {
+		most = DefaultBans
+	}
+	t := &banTable{seed: maphash.MakeSeed(), most: max(1, most/banShards)}
+	for i := range t.shards {
+		t.shards[i].keys = make(map[banKey]*banEntry)
+	}
+	return t
+}
+
+// shard uses a secret hash, so a client cannot flood one shard to evict its own keys.
+func (t *banTable) shard(k banKey) *banShard {
+	return &t.shards[maphash.Comparable(t.seed, k)%banShards]
+}
+
+// rest returns the rest of the key's ban, and the time until the limit would admit the last denied request.
+func (t *banTable) rest(now int64, rule, key string) (rest, opens int64) {
+	if t.entries.Load() == 0 {
+		return 0, 0
+	}
+	k := banKey{rule, key}
+	s := t.shard(k)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	entry := s.keys[k]
+	if entry == nil {
+		return 0, 0
+	}
+	return max(0, entry.until-now), max(0, entry.opens-now)
+}
+
+// deny records a denial by the limit. It returns the rest of the key's ban, or 0.
+func (t *banTable) deny(now int64, rule, key string, wait int64, p *banPolicy) int64 {
+	k := banKey{rule, key}
+	s := t.shard(k)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	entry := s.keys[k]
+	if entry == nil {
+		for t.full(s, key) {
+			t.makeRoom(s, key, now)
+		}
+		entry = &banEntry{settings: p, quiet: now}
+		k.key = strings.Clone(key) // it may be part of a large header
+		s.keys[k] = entry
+		s.bytes += len(key)
+		t.entries.Add(1)
+	}
+	entry.opens = saturatingAdd(now, wait)
+	entry.settings = p // a reload may have changed the settings
+	return entry.deny(now)
+}
+
+// full says that a shard has no room for a new key. An empty shard has room for any key.
+func (t *banTable) full(s *banShard, key string) bool {
+	tooLong := len(s.keys) > 0 && s.bytes+len(key) > t.most*meanBanKey
+	return tooLong || len(s.keys) >= t.most
+}
+
+// makeRoom deletes expired entries, or else the least important one.
+func (t *banTable) makeRoom(s *banShard, key string, now int64) {
+	var least banKey
+	var worst *banEntry
+	for k, entry := range s.keys {
+		entry.age(now)
+		if entry.over(now) {
+			t.drop(s, k)
+		} else if worst == nil || entry.less(worst, now) {
+			least, worst = k, entry
+		}
+	}
+	if t.full(s, key) {
+		t.drop(s, least)
+	}
+}
+
+func (t *banTable) drop(s *banShard, k banKey) {
+	delete(s.keys, k)
+	s.bytes -= len(k.key)
+	t.entries.Add(-1)
+}
+
+// lift forgets a key, and says whether there was anything to forget.
+func (t *banTable) lift(now int64, rule, key string) bool {
+	k := banKey{rule, key}
+	s := t.shard(k)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	entry := s.keys[k]
+	if entry == nil {
+		return false
+	}
+	entry.age(now)
+	t.drop(s, k)
+	return !entry.over(now)
+}
+
+// list returns the bans of a rule, the longest bans first. "" means all rules.
+func (t *banTable) list(now int64, rule string, at func(int64) time.Time) (all []BanState) {
+	for i := range t.shards {
+		s := &t.shards[i]
+		s.mu.Lock()
+		for k, entry := range s.keys {
+			entry.age(now)
+			if entry.over(now) {
+				t.drop(s, k)
+				continue
+			}
+			if rule != "" && rule != k.rule {
+				continue
+			}
+			p := BanState{Rule: k.rule, Key: k.key, Level: int(entry.level), Denials: int(entry.denials)}
+			if entry.until > now {
+				p.Until = at(entry.until)
+			}
+			all = append(all, p)
+		}
+		s.mu.Unlock()
+	}
+	slices.SortFunc(all, func(a, b BanState) int {
+		return cmp.Or(b.Until.Compare(a.Until), cmp.Compare(b.Level, a.Level), cmp.Compare(b.Denials, a.Denials),
+			cmp.Compare(a.Rule, b.Rule), cmp.Compare(a.Key, b.Key))
+	})
+	return all
+}
+
+// Bans returns up to n keys that rs has banned or denied, the longest bans first. The rule "" means all
+// rules. An n of 0 or less means all keys.
+func (rs *RuleSet) Bans(rule string, n int) []BanState {
+	all := rs.bans.list(rs.since(), rule, func(ns int64) time.Time {
+		return rs.start.Add(time.Duration(ns)).Round(0)
+	})
+	if n > 0 && len(all) > n {
+		all = slices.Clone(all[:n])
+	}
+	return all
+}
+
+// Unban ends a key's ban at rs and forgets its denials. It reports whether there were any. It returns no
+// tokens; use jatah.Limiter.Reset for that.
+func (rs *RuleSet) Unban(rule, key string) bool { return rs.bans.lift(rs.since(), rule, key) }
