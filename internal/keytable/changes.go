@@ -36,6 +36,7 @@ func (t *Table) Collect(take func(*Record) bool) {
 		for place := range t.entries {
 			t.enqueue(place)
 		}
+		t.settle() // the queue has changed even if there are no records
 	}
 	for ; c.inFlight < len(c.queue); c.inFlight++ {
 		e := t.at(c.queue[c.inFlight])
