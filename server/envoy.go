@@ -25,21 +25,17 @@ func listenEnvoy(cfg config.Envoy, pool *connections.Pool) (*envoyPort, error) {
 	}
 	ln, err := net.Listen("tcp", cfg.Bind)
 	if err != nil {
-		return nil, ExplainListen(err, cfg.Bind, "--envoy, JATAH_ENVOY_BIND or envoy.bind in the file")
+		return nil, explainListen(err, "envoy.bind", "--envoy")
 	}
 	return &envoyPort{ln: pool.Listen(ln, connections.Envoy)}, nil
 }
 
 // start begins to serve. certs is nil without TLS.
 func (p *envoyPort) start(node *jatah.Node, cfg config.Config, certs *certificates, log *slog.Logger) {
-	settings := envoy.Config{
+	p.server = envoy.New(node, envoy.Config{
 		Rules: cfg.Envoy.Rules, AllOrNone: cfg.Envoy.AllOrNone, Headers: cfg.Envoy.Headers,
-		Auth: envoyAuth(cfg.Tokens), Logger: log,
-	}
-	if certs != nil {
-		settings.TLS = certs.config()
-	}
-	p.server = envoy.New(node, settings)
+		Auth: envoyAuth(cfg.Tokens), TLS: certs.config(), Logger: log,
+	})
 	if p.ln != nil {
 		log.Info("answering Envoy", "envoy", p.ln.Addr().String(), "tls", certs != nil)
 		go func() {
@@ -55,14 +51,6 @@ func envoyAuth(tokens *httpapi.Tokens) envoy.Auth {
 		return nil
 	}
 	return tokens.Taker
-}
-
-// prepare is a part of a reload.
-func (p *envoyPort) prepare(next config.Config) (change func(), err error) {
-	return func() {
-		p.server.SetAuth(envoyAuth(next.Tokens))
-		p.server.SetRules(next.Envoy.Rules)
-	}, nil
 }
 
 // close cuts all connections at once.

@@ -7,16 +7,7 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
-
-	"github.com/jatah-io/jatah/internal/connections"
-	"github.com/jatah-io/jatah/server/config"
 )
-
-// newPool returns the bounds that the connections of all ports share.
-func newPool(cfg config.Config, log *slog.Logger) *connections.Pool {
-	return connections.New(connections.Config{Max: cfg.MaxConnections, PerAddress: cfg.MaxConnectionsPerAddress,
-		MaxMemory: cfg.Node.MaxMemory, Logger: log})
-}
 
 // limitMemory derives Go's soft memory limit from max_memory, unless GOMEMLIMIT is set. It adds a quarter for garbage,
 // and a fixed amount for everything but keys. A container needs 40 MiB more: for the program's code, and for what a

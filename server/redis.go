@@ -3,7 +3,6 @@ package server
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"log/slog"
 	"net"
 
@@ -28,7 +27,7 @@ func listenRedis(cfg config.Redis, pool *connections.Pool) (*redisPort, error) {
 	}
 	ln, err := net.Listen("tcp", cfg.Bind)
 	if err != nil {
-		return nil, ExplainListen(err, cfg.Bind, "--redis, JATAH_REDIS_BIND or redis.bind in the file")
+		return nil, explainListen(err, "redis.bind", "--redis")
 	}
 	return &redisPort{
 		ln:         pool.Listen(ln, connections.Redis),
@@ -38,12 +37,9 @@ func listenRedis(cfg config.Redis, pool *connections.Pool) (*redisPort, error) {
 
 // start begins to serve. certs is nil without TLS.
 func (p *redisPort) start(node *jatah.Node, cfg config.Config, certs *certificates, log *slog.Logger) {
-	var secure *tls.Config
-	if certs != nil {
-		secure = certs.config()
-	}
 	p.server = redis.New(node, redis.Config{
-		Strict: cfg.Redis.Strict, NoFlush: cfg.Redis.NoFlush, Auth: redisAuth(cfg.Tokens), TLS: secure, Logger: log,
+		Strict: cfg.Redis.Strict, NoFlush: cfg.Redis.NoFlush, Auth: redisAuth(cfg.Tokens),
+		TLS: certs.config(), Logger: log,
 	})
 	if p.ln != nil {
 		log.Info("answering Redis", "redis", p.ln.Addr().String(), "tls", certs != nil)
@@ -56,11 +52,6 @@ func redisAuth(tokens *httpapi.Tokens) redis.Auth {
 		return nil
 	}
 	return tokens.MayTakeAny
-}
-
-// prepare is a part of a reload.
-func (p *redisPort) prepare(next config.Config) (change func(), err error) {
-	return func() { p.server.SetAuth(redisAuth(next.Tokens)) }, nil
 }
 
 // close cuts all connections at once.

@@ -31,13 +31,13 @@ const (
 type part func(next config.Config) (change func(), err error)
 
 // reloader applies changed files to a running node. It checks everything first, so a mistake changes nothing. Apart
-// from the counters, only the goroutine of run uses it.
+// from the metrics, only the goroutine of run uses it.
 type reloader struct {
 	node      *jatah.Node
 	log       *slog.Logger
 	parts     []part
 	onApplied func(config.Config) // is called with each applied configuration; may be nil
-	counters  *reloadCounters
+	metrics   reloadMetrics
 
 	started config.Config   // the first configuration; some fields need a restart
 	current config.Config   // the last applied configuration, with the ports that are open
@@ -51,7 +51,7 @@ type reloader struct {
 
 func newReloader(node *jatah.Node, sources *config.Sources, cfg config.Config, log *slog.Logger) *reloader {
 	return &reloader{
-		node: node, log: log, counters: newReloadCounters(time.Now()),
+		node: node, log: log, metrics: newReloadMetrics(),
 		started: cfg, current: cfg, last: sources,
 	}
 }
@@ -59,7 +59,7 @@ func newReloader(node *jatah.Node, sources *config.Sources, cfg config.Config, l
 // start runs the reloader until ctx ends or stop is called. stop waits for at most stopTime. Without files, start does
 // nothing.
 func (r *reloader) start(ctx context.Context, hangup <-chan os.Signal) (stop func()) {
-	if len(r.last.Paths()) == 0 {
+	if !r.last.Reloadable() {
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -124,7 +124,7 @@ func (r *reloader) dropCandidate() {
 
 // reloadForHangup reloads at once, even if nothing has changed. If the files cannot be read, the SIGHUP stays pending.
 func (r *reloader) reloadForHangup() {
-	s := r.readConsistent()
+	s := r.last.Stable()
 	if !r.checkReadable(s) {
 		return
 	}
@@ -149,26 +149,13 @@ func (r *reloader) checkReadable(s *config.Sources) bool {
 
 func same(a, b *config.Sources) bool { return a.Fingerprint() == b.Fingerprint() }
 
-// readConsistent reads until two snapshots are equal, so that it does not mix old and new files.
-func (r *reloader) readConsistent() *config.Sources {
-	s := r.last.Again()
-	for range maxUnstableReads {
-		again := r.last.Again()
-		if same(again, s) {
-			break
-		}
-		s = again
-	}
-	return s
-}
-
 // reload applies a snapshot, or logs why it cannot.
 func (r *reloader) reload(why string, s *config.Sources) {
 	r.last = s
 	r.dropCandidate()
 	before := r.current
 	needRestart, err := r.apply(s)
-	r.counters.record(time.Now(), err == nil)
+	r.metrics.record(err)
 	if err != nil {
 		r.logRefusal(why, err)
 		// The role read sees events, and the error may quote a file that has secrets.

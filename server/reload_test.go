@@ -15,6 +15,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
+
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/testca"
@@ -94,11 +97,8 @@ func (g *reloadRig) save(name, content string) {
 // expect checks the reloads so far, and the configuration in use.
 func (g *reloadRig) expect(what string, applied, refused uint64, limits ...string) {
 	g.t.Helper()
-	c := g.counters
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.applied != applied || c.refused != refused {
-		g.t.Errorf("%s: %d reloads and %d refusals, want %d and %d", what, c.applied, c.refused, applied, refused)
+	if a, r := g.outcomes(); a != applied || r != refused {
+		g.t.Errorf("%s: %d reloads applied and %d rejected, want %d and %d", what, a, r, applied, refused)
 	}
 	var have []string
 	for _, l := range g.node.Limits() {
@@ -275,8 +275,8 @@ func TestARefusedConfigurationChangesNothing(t *testing.T) {
 				if got := g.node.Limits(); !slices.EqualFunc(got, defined, jatah.Limit.Equal) {
 					t.Errorf("the limits are now %+v", got)
 				}
-				if g.counters.refused != 1 || g.counters.applied != 0 || g.counters.successful {
-					t.Errorf("counted as %+v", g.counters)
+				if applied, rejected := g.outcomes(); applied != 0 || rejected != 1 || g.successful() {
+					t.Errorf("%d applied, %d rejected, successful: %v", applied, rejected, g.successful())
 				}
 				for _, want := range c.want {
 					if !facts.In(g.refusals(), want) {
@@ -298,7 +298,7 @@ func TestARefusedConfigurationChangesNothing(t *testing.T) {
 					!strings.HasPrefix(events[1], "reload: ") || !facts.In(events[1], "a test ... added: api") {
 					t.Errorf("the events are %q", events)
 				}
-				if len(g.node.Limits()) != 2 || !g.counters.successful {
+				if len(g.node.Limits()) != 2 || !g.successful() {
 					t.Errorf("a good file after the bad one is not taken: %+v", g.node.Limits())
 				}
 			})
@@ -364,17 +364,24 @@ func TestALimitThatGoesDoesNotStandInTheWay(t *testing.T) {
 	inReloadRig(t, chain(1)+"  - {name: leaf, rate: 1/s, parent: c0}\n", func(t *testing.T, g *reloadRig) {
 		g.save("jatah.yaml", chain(8))
 		g.reload("a test", g.last.Again())
-		if g.counters.applied != 1 || len(g.node.Limits()) != 9 {
-			t.Errorf("counted as %+v, with the limits %+v", g.counters, g.node.Limits())
+		if applied, _ := g.outcomes(); applied != 1 || len(g.node.Limits()) != 9 {
+			t.Errorf("%d applied, with the limits %+v", applied, g.node.Limits())
 		}
 	})
 }
 
 func (g *reloadRig) outcomes() (applied, refused uint64) {
-	g.counters.mu.Lock()
-	defer g.counters.mu.Unlock()
-	return g.counters.applied, g.counters.refused
+	return uint64(valueOf(g.metrics.applied)), uint64(valueOf(g.metrics.rejected))
 }
+
+// valueOf returns the value of a counter or gauge.
+func valueOf(m prometheus.Metric) float64 {
+	var sample dto.Metric
+	_ = m.Write(&sample) // never fails for these types
+	return sample.GetCounter().GetValue() + sample.GetGauge().GetValue()
+}
+
+func (g *reloadRig) successful() bool { return valueOf(g.metrics.successful) == 1 }
 
 // The rules of a file suit the ports of that file. The ports that are open may need stricter ones.
 func TestAReloadDoesNotLoosenAPortThatStaysOpen(t *testing.T) {

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -84,6 +85,7 @@ type server struct {
 	// see a change of cluster.join.
 	extraSeeds []string
 	reloaded   atomic.Pointer[config.Config] // the last reloaded configuration, or nil
+	secrets    [][]byte                      // the last reloaded secrets, or nil
 
 	pool       *connections.Pool
 	certs      *certificates // nil without TLS
@@ -99,12 +101,14 @@ type server struct {
 
 // run serves until ctx ends or serving fails. The ports open first, so that /healthz answers while the node joins.
 func (s *server) run(ctx context.Context) error {
-	s.pool = newPool(s.Config, s.Logger)
+	s.pool = connections.New(connections.Config{
+		Max: s.Config.MaxConnections, MaxMemory: s.Config.Node.MaxMemory, Logger: s.Logger,
+	})
 	if err := s.serveHTTP(); err != nil {
 		return err
 	}
 	defer s.http.Close()
-	logWarnings(s.Config, s.Logger)
+	s.logWarnings(s.Config)
 
 	var err error
 	if s.redis, err = listenRedis(s.Config.Redis, s.pool); err != nil {
@@ -140,12 +144,12 @@ func (s *server) run(ctx context.Context) error {
 	s.http.RegisterOnShutdown(page.Close) // open streams would delay the shutdown
 	reload := newReloader(s.node, s.Sources, s.Config, s.Logger)
 	reload.onApplied = func(next config.Config) { s.reloaded.Store(&next) }
-	s.api = s.newAPI(page, reload.counters)
+	s.api = s.newAPI(page, reload.metrics)
 	edge := &edgePart{api: s.api, node: s.node, log: s.Logger, logRefusals: s.Config.LogRefusals}
 	if err := edge.set(s.Config.Edge); err != nil {
 		return errors.Join(err, s.node.Close())
 	}
-	reload.parts = s.reloadParts(edge)
+	reload.parts = []part{edge.prepare, s.prepareReload}
 	stopReloads := reload.start(ctx, s.Hangup)
 	defer stopReloads()
 
@@ -157,7 +161,7 @@ func (s *server) run(ctx context.Context) error {
 func (s *server) serveHTTP() error {
 	ln, err := net.Listen("tcp", s.Config.HTTP)
 	if err != nil {
-		return ExplainListen(err, s.Config.HTTP, "--http, JATAH_HTTP or http in the file")
+		return explainListen(err, "http", "--http")
 	}
 	bounded := s.pool.Listen(ln, connections.HTTP)
 	s.httpAddr = ln.Addr().String()
@@ -196,21 +200,30 @@ func startNode(ctx context.Context, cfg config.Config) (*jatah.Node, error) {
 	cfg.Node.Limits = cfg.Limits
 	node, err := jatah.Open(ctx, cfg.Node)
 	if err != nil {
-		return nil, ExplainListen(err, cfg.Node.Bind, "--bind, JATAH_CLUSTER_BIND or cluster.bind in the file")
+		return nil, explainListen(err, "cluster.bind", "--bind")
 	}
 	return node, nil
 }
 
+// explainListen adds the setting to change if err comes from a failed listen. It returns other errors unchanged.
+func explainListen(err error, field, flag string) error {
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "listen" {
+		return fmt.Errorf("%w; choose another address with %s, %s or %s in the file",
+			op, flag, config.Variable(field), field)
+	}
+	return err
+}
+
 // newAPI returns the HTTP API with the dashboard and all metrics.
-func (s *server) newAPI(page http.Handler, reloads prometheus.Collector) *httpapi.Handler {
-	// Only the API scrapes the collectors, so s.api is set before they read it.
+func (s *server) newAPI(page http.Handler, reloads reloadMetrics) *httpapi.Handler {
+	// The collectors read s.api when the API scrapes them, and so only after it is set.
 	collectors := []prometheus.Collector{
-		reloads,
+		reloads.applied, reloads.rejected, reloads.successful, reloads.successTime,
 		jatahprom.NewEdgeCollector(func() *middleware.RuleSet { return s.api.Edge() }),
-		newAccessMetrics(s.pool, func() *httpapi.Handler { return s.api }),
+		accessMetrics(s.pool, s.accessStats),
 	}
 	if s.certs != nil {
-		collectors = append(collectors, s.certs)
+		collectors = append(collectors, s.certs.expiry)
 	}
 	return httpapi.New(s.node, httpapi.Config{
 		Dashboard:   page,
@@ -221,14 +234,47 @@ func (s *server) newAPI(page http.Handler, reloads prometheus.Collector) *httpap
 	})
 }
 
-// reloadParts lists all that a reload changes besides the limits.
-func (s *server) reloadParts(edge *edgePart) []part {
-	var parts []part
-	if s.certs != nil {
-		parts = append(parts, s.certs.prepare)
+// accessStats returns zeros until the API exists, because registering a collector already calls it once.
+func (s *server) accessStats() httpapi.AccessStats {
+	if s.api == nil {
+		return httpapi.AccessStats{}
 	}
-	return append(parts, edge.prepare, changeAccess(s.api, s.Logger), s.redis.prepare, s.envoy.prepare,
-		changeSecrets(s.node, s.Logger))
+	return s.api.AccessStats()
+}
+
+// prepareReload is the [part] for certificates, tokens, secrets and Envoy's rules. They are validated already.
+func (s *server) prepareReload(next config.Config) (change func(), err error) {
+	return func() {
+		if s.certs != nil {
+			s.certs.reload(next.TLS)
+		}
+		s.api.SetAccess(next.Access())
+		s.redis.server.SetAuth(redisAuth(next.Tokens))
+		s.envoy.server.SetAuth(envoyAuth(next.Tokens))
+		s.envoy.server.SetRules(next.Envoy.Rules)
+		s.reloadSecrets(next)
+		s.logWarnings(next)
+	}, nil
+}
+
+// reloadSecrets applies changed secrets. Turning encryption on or off needs a restart.
+func (s *server) reloadSecrets(next config.Config) {
+	secrets := next.Node.Secrets
+	encrypted := len(secrets) > 0 && next.Node.Bind != ""
+	if !encrypted || slices.EqualFunc(s.secrets, secrets, bytes.Equal) {
+		return
+	}
+	if err := s.node.SetSecrets(secrets...); err != nil {
+		s.Logger.Error("the secrets were not changed", "error", err)
+		return
+	}
+	s.secrets = secrets
+}
+
+func (s *server) logWarnings(cfg config.Config) {
+	for _, text := range cfg.Warnings {
+		s.Logger.Warn(text)
+	}
 }
 
 // wait returns when the node has ended, for whatever reason.

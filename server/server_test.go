@@ -18,11 +18,11 @@ import (
 // The node's start can fail at its port and at its files, with the same errors of the system.
 func TestOnlyAFailedListenIsBlamedOnTheAddress(t *testing.T) {
 	file := fmt.Errorf("state_dir: %w", &fs.PathError{Op: "mkdir", Path: "/var/lib/jatah", Err: syscall.EACCES})
-	if err := ExplainListen(file, ":80", "--bind"); !errors.Is(err, file) {
+	if err := explainListen(file, "cluster.bind", "--bind"); !errors.Is(err, file) {
 		t.Errorf("a directory that is not writable: %v", err)
 	}
-	port := fmt.Errorf("bind: %w", &net.OpError{Op: "listen", Err: syscall.EACCES})
-	if err := ExplainListen(port, ":80", "--bind"); !facts.In(err.Error(), ":80 ... 1024 ... --bind") {
+	port := fmt.Errorf("bind: %w", &net.OpError{Op: "listen", Addr: &net.TCPAddr{Port: 80}, Err: syscall.EACCES})
+	if err := explainListen(port, "cluster.bind", "--bind"); !facts.In(err.Error(), ":80 ... denied ... --bind") {
 		t.Errorf("a privileged port: %v", err)
 	}
 }

@@ -24,7 +24,7 @@ type certificates struct {
 	log *slog.Logger
 	now atomic.Pointer[served]
 
-	expiry *prometheus.Desc
+	expiry *prometheus.GaugeVec
 }
 
 // served is one version of the settings. It never changes.
@@ -34,9 +34,10 @@ type served struct {
 }
 
 func newCertificates(t *config.TLS, log *slog.Logger) *certificates {
-	c := &certificates{log: log, expiry: prometheus.NewDesc("jatah_tls_certificate_expiry_timestamp_seconds",
-		"Expiry of the HTTP API's certificate and of the earliest client CA, in Unix time.",
-		[]string{"certificate"}, nil)}
+	c := &certificates{log: log, expiry: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+		Name: "jatah_tls_certificate_expiry_timestamp_seconds",
+		Help: "Expiry of the HTTP API's certificate and of the earliest client CA, in Unix time.",
+	}, []string{"certificate"})}
 	c.set(t)
 	return c
 }
@@ -44,34 +45,38 @@ func newCertificates(t *config.TLS, log *slog.Logger) *certificates {
 func (c *certificates) set(t *config.TLS) {
 	c.now.Store(&served{of: t, config: &tls.Config{
 		Certificates: []tls.Certificate{t.Certificate},
-		MinVersion:   max(t.MinVersion, tls.VersionTLS12),
+		MinVersion:   tls.VersionTLS12,
 		ClientAuth:   t.ClientAuth, ClientCAs: t.ClientCAs,
 		NextProtos: []string{"h2", "http/1.1"},
 		// A resumed session shows no certificate, so it would outlive the removal of its authority.
 		SessionTicketsDisabled: t.ClientCAs != nil,
 	}})
+	c.expiry.DeleteLabelValues("client_ca") // the new settings may have none
+	for what, until := range c.expiries() {
+		c.expiry.WithLabelValues(what).Set(float64(until.Unix()))
+	}
 	c.remind(time.Now())
 }
 
-// config returns the server's configuration. Each new connection gets the current settings.
+// config returns a configuration that gives each new connection the current settings. It returns nil if c is nil.
 func (c *certificates) config() *tls.Config {
+	if c == nil {
+		return nil
+	}
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS12,
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return c.now.Load().config, nil },
 	}
 }
 
-// prepare is a part of a reload. The files were read and checked before.
-func (c *certificates) prepare(next config.Config) (change func(), err error) {
-	before := c.now.Load().of
-	if next.TLS == nil || next.TLS.Same(before) {
-		return func() {}, nil
+// reload switches to the settings in next if they differ. Established connections are not affected.
+func (c *certificates) reload(next *config.TLS) {
+	if next == nil || next.Same(c.now.Load().of) {
+		return
 	}
-	return func() {
-		c.set(next.TLS)
-		c.log.Info("the certificate of the HTTP API was replaced", "until", next.TLS.Certificate.Leaf.NotAfter,
-			"serial", next.TLS.Certificate.Leaf.SerialNumber)
-	}, nil
+	c.set(next)
+	c.log.Info("the certificate of the HTTP API was replaced", "until", next.Certificate.Leaf.NotAfter,
+		"serial", next.Certificate.Leaf.SerialNumber)
 }
 
 // expiries returns the expiry times of the server's certificate and of the client authorities.
@@ -109,15 +114,5 @@ func (c *certificates) run(ctx context.Context) {
 		case now := <-ticker.C:
 			c.remind(now)
 		}
-	}
-}
-
-// Describe implements prometheus.Collector.
-func (c *certificates) Describe(ch chan<- *prometheus.Desc) { ch <- c.expiry }
-
-// Collect implements prometheus.Collector.
-func (c *certificates) Collect(ch chan<- prometheus.Metric) {
-	for what, until := range c.expiries() {
-		ch <- prometheus.MustNewConstMetric(c.expiry, prometheus.GaugeValue, float64(until.Unix()), what)
 	}
 }

@@ -81,14 +81,7 @@ func TestANewCertificateIsShownToNewConnectionsOnly(t *testing.T) {
 		t.Fatalf("serial %d, want %d", got, first)
 	}
 	second := a.Sign("n1", time.Now().Add(2*time.Hour))
-	change, err := c.prepare(mustLoad(t, a, yaml))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if fresh := pool(); ask(fresh) != first {
-		t.Error("preparing a change has made it")
-	}
-	change()
+	c.reload(mustLoad(t, a, yaml).TLS)
 	fresh := pool()
 	defer fresh.CloseIdleConnections()
 	if got := ask(fresh); got != second {
@@ -200,37 +193,11 @@ func TestCertificatesThatExpireAreToldEachDay(t *testing.T) {
 			t.Errorf("afterwards: %s", &log)
 		}
 		reg := prometheus.NewRegistry()
-		reg.MustRegister(c)
+		reg.MustRegister(c.expiry)
 		families, err := reg.Gather()
 		if err != nil || len(families) != 1 || len(families[0].Metric) != 2 ||
 			families[0].Metric[1].GetGauge().GetValue() != float64(until.Unix()) {
 			t.Errorf("%v %v", err, families)
 		}
 	})
-}
-
-func TestAdviceOnWhoMayCall(t *testing.T) {
-	some := &httpapi.Tokens{}
-	https := &config.TLS{}
-	both := &config.TLS{ClientAuth: config.RequireCertificate}
-	for _, c := range []struct {
-		cfg  config.Config
-		want string
-	}{
-		{config.Config{HTTP: "127.0.0.1:1"}, ""},
-		{config.Config{HTTP: "localhost:1", InsecureAdmin: true}, ""},
-		{config.Config{HTTP: "[::1]:1", Tokens: some}, ""},
-		{config.Config{HTTP: ":1"}, "no tokens_file: whoever reaches"},
-		{config.Config{HTTP: "10.0.0.1:1"}, "no tokens_file: whoever reaches"},
-		{config.Config{HTTP: "0.0.0.0:1", TLS: https}, "no tokens_file: whoever reaches"},
-		{config.Config{HTTP: "0.0.0.0:1", TLS: both}, ""},
-		{config.Config{HTTP: "n1.example:1", InsecureAdmin: true}, "insecure_admin: whoever reaches"},
-		{config.Config{HTTP: "10.0.0.1:1", Tokens: some}, "tokens without tls"},
-		{config.Config{HTTP: "10.0.0.1:1", Tokens: some, TLS: https}, ""},
-		{config.Config{HTTP: "127.0.0.1:1", Warnings: []string{"x"}}, "x"},
-	} {
-		if got := strings.Join(Warnings(c.cfg), "|"); !strings.HasPrefix(got, c.want) || (got == "") != (c.want == "") {
-			t.Errorf("%+v: %q, want %q", c.cfg, got, c.want)
-		}
-	}
 }

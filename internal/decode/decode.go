@@ -221,8 +221,6 @@ func (n Node) decodeScalar(f *Field, target reflect.Value) {
 // accepts reports whether a value has a shape that the scalar field allows.
 func (f *Field) accepts(v Value) bool {
 	switch {
-	case f.Enum != nil: // a word such as 1.2 looks like a number
-		return v.isScalar()
 	case f.Kind == Integer: // YAML takes 1e6 for a text, JSON for a fraction
 		return v.Shape == Whole || words.WithExponent.MatchString(v.Text)
 	case f.Kind == Number:

@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/server"
 	"github.com/jatah-io/jatah/server/config"
 	"github.com/jatah-io/jatah/server/doctor"
 )
@@ -128,7 +127,7 @@ func describeAccess(w io.Writer, cfg config.Config) {
 	if cfg.Tokens != nil {
 		fmt.Fprintf(w, "callers need one of %d tokens\n", cfg.Tokens.Len())
 	}
-	for _, text := range server.Warnings(cfg) {
+	for _, text := range cfg.Warnings {
 		fmt.Fprintf(w, "warning: %s\n", text)
 	}
 }

@@ -118,10 +118,7 @@ func (a *api) completeLimit(cmd *cobra.Command, args []string, _ string) (names 
 	a.readVariables() // completion runs no PersistentPreRun
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTime)
 	defer cancel()
-	var list bodies.Limits
-	if answer, err := a.get(ctx, "/v1/limits"); err == nil {
-		_ = json.Unmarshal(answer, &list) // a shell has no place for an error, so it gets no names
-	}
+	list, _ := fetch[bodies.Limits](ctx, a, "/v1/limits") // a shell cannot show an error, so it gets no names
 	for _, l := range list.Limits {
 		names = append(names, l.Name)
 	}
@@ -176,12 +173,39 @@ func (a *api) get(ctx context.Context, path string) ([]byte, error) {
 	return answer, err
 }
 
-// decode reads an answer. what names the expected content, for the error.
-func (a *api) decode(answer []byte, what string, into any) error {
+// decode parses a response body.
+func (a *api) decode(answer []byte, into any) error {
 	if err := json.Unmarshal(answer, into); err != nil {
-		return fmt.Errorf("the answer of %s is not %s: %w", a.base, what, err)
+		return fmt.Errorf("unexpected response from %s: %w", a.base, err)
 	}
 	return nil
+}
+
+// fetch gets path and parses the response.
+func fetch[T any](ctx context.Context, node *api, path string) (v T, err error) {
+	answer, err := node.get(ctx, path)
+	if err == nil {
+		err = node.decode(answer, &v)
+	}
+	return v, err
+}
+
+// show gets path and prints the response, either unchanged or with format.
+func show[T any](
+	ctx context.Context, w io.Writer, node *api, path string, asJSON bool, format func(io.Writer, T),
+) error {
+	if asJSON {
+		answer, err := node.get(ctx, path)
+		if err == nil {
+			printAnswer(w, answer)
+		}
+		return err
+	}
+	v, err := fetch[T](ctx, node, path)
+	if err == nil {
+		format(w, v)
+	}
+	return err
 }
 
 // printAnswer prints an answer as it is, for --json.

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -29,29 +28,12 @@ func clusterCommand() *cobra.Command {
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return showCluster(cmd.Context(), cmd.OutOrStdout(), &node, asJSON)
+			return show(cmd.Context(), cmd.OutOrStdout(), &node, "/v1/cluster", asJSON, printCluster)
 		},
 	}
 	node.register(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the node's answer as JSON")
 	return cmd
-}
-
-func showCluster(ctx context.Context, w io.Writer, node *api, asJSON bool) error {
-	answer, err := node.get(ctx, "/v1/cluster")
-	if err != nil {
-		return err
-	}
-	if asJSON {
-		printAnswer(w, answer)
-		return nil
-	}
-	var v client.Cluster
-	if err := node.decode(answer, "a view of the cluster", &v); err != nil {
-		return err
-	}
-	printCluster(w, v)
-	return nil
 }
 
 func printCluster(w io.Writer, v client.Cluster) {

@@ -26,7 +26,6 @@ const shortestDemo = 5 * time.Second
 type demoFlags struct {
 	limit    string
 	duration time.Duration
-	plain    bool
 }
 
 func demoCommand() *cobra.Command {
@@ -44,7 +43,6 @@ func demoCommand() *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVar(&f.limit, "limit", "api=200/s,burst=200", "the `limit`, for each user")
 	flags.Var((*durationFlag)(&f.duration), "duration", "time of the load, at least 5s")
-	flags.BoolVar(&f.plain, "plain", false, "print plain lines instead of an animation")
 	return cmd
 }
 
@@ -67,7 +65,7 @@ func (f *demoFlags) run(ctx context.Context, w io.Writer) error {
 		Executable: executable,
 		Environ:    slices.DeleteFunc(os.Environ(), isSetting), // the nodes must not read the shell's settings
 		Out:        w,
-		Terminal:   !f.plain && isTerminal(w),
+		Terminal:   isTerminal(w),
 	})
 	switch {
 	case err != nil:

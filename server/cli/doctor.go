@@ -91,14 +91,14 @@ func (f *doctorFlags) examine(ctx context.Context) (*diagnosis, error) {
 	case err == nil:
 	case f.config == "" || f.addrGiven:
 		return nil, err
-	case errors.As(err, &running): // so its ports are in use, as they should be
+	case errors.As(err, &running):
 		d.add(doctor.Problemf("members", "Check --token-file, --ca, --cert, --key and --addr, and try again.",
 			"The node at %s is running but did not report its health: %v.", d.Addr, err))
 	default:
 		d.add(doctor.Notef("members", "Start it, and ask again.",
 			"No node answers at %s, so only the file and this machine were checked.", d.Addr))
 		if cfg != nil {
-			d.add(doctor.Machine(ctx, cfg)...)
+			d.add(doctor.Startup(ctx, cfg)...)
 		}
 	}
 	return d, nil
@@ -152,7 +152,7 @@ func (d *diagnosis) readConfig(path string) (*config.Config, error) {
 	case errors.As(err, &unreadable) && unreadable.Path == path:
 		return nil, err
 	case err != nil:
-		d.add(doctor.Mistakes(err)...)
+		d.add(doctor.Invalid(err)...)
 		return nil, nil
 	}
 	d.add(doctor.Config(sources, &cfg)...)

@@ -48,18 +48,10 @@ func (f *explainFlags) show(ctx context.Context, w io.Writer, key []string) erro
 	if f.limit != "" {
 		query.Set("limit", f.limit)
 	}
-	answer, err := f.node.get(ctx, "/v1/explain?"+query.Encode())
-	if err != nil {
-		return err
-	}
-	if f.asJSON {
-		printAnswer(w, answer)
-		return nil
-	}
-	var all bodies.Explanations
-	if err := f.node.decode(answer, "an explanation", &all); err != nil {
-		return err
-	}
+	return show(ctx, w, &f.node, "/v1/explain?"+query.Encode(), f.asJSON, printExplanations)
+}
+
+func printExplanations(w io.Writer, all bodies.Explanations) {
 	for _, e := range all.Explanations {
 		fmt.Fprintf(w, "limit %s, key %s\n", e.Limit, showKey(e.Key))
 		for _, sentence := range e.Text {
@@ -70,5 +62,4 @@ func (f *explainFlags) show(ctx context.Context, w io.Writer, key []string) erro
 	for _, sentence := range all.Text {
 		fmt.Fprintln(w, sentence)
 	}
-	return nil
 }

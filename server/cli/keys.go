@@ -105,7 +105,7 @@ func (f *keysFlags) page(ctx context.Context, limit, cursor string) (page bodies
 	for try := 1; ; try++ {
 		status, answer, err := f.node.call(ctx, http.MethodGet, "/v1/keys?"+query.Encode(), nil, http.StatusOK)
 		if err == nil {
-			err = f.node.decode(answer, "a page of keys", &page)
+			err = f.node.decode(answer, &page)
 			return page, err
 		}
 		if status != http.StatusServiceUnavailable || try == pageTries {

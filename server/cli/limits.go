@@ -48,7 +48,7 @@ func limitsCommand() *cobra.Command {
 			case f.remove != "":
 				return f.removeLimit(cmd.Context(), cmd.OutOrStdout())
 			}
-			return f.list(cmd.Context(), cmd.OutOrStdout())
+			return show(cmd.Context(), cmd.OutOrStdout(), &f.node, "/v1/limits", f.asJSON, printLimits)
 		},
 	}
 	f.node.register(cmd)
@@ -57,23 +57,6 @@ func limitsCommand() *cobra.Command {
 	cmd.Flags().StringVar(&f.remove, "remove", "", "remove the limit of this `name`")
 	cmd.Flags().BoolVar(&f.asJSON, "json", false, "print the node's answer as JSON")
 	return cmd
-}
-
-func (f *limitsFlags) list(ctx context.Context, w io.Writer) error {
-	answer, err := f.node.get(ctx, "/v1/limits")
-	if err != nil {
-		return err
-	}
-	if f.asJSON {
-		printAnswer(w, answer)
-		return nil
-	}
-	var list bodies.Limits
-	if err := f.node.decode(answer, "a list of limits", &list); err != nil {
-		return err
-	}
-	printLimits(w, list.Limits)
-	return nil
 }
 
 func limitPath(name string) string { return "/v1/limits/" + url.PathEscape(name) }
@@ -129,10 +112,10 @@ func readDefinition(file string) (body []byte, name string, err error) {
 	return body, named.Name, nil
 }
 
-func printLimits(w io.Writer, all []bodies.Limit) {
+func printLimits(w io.Writer, list bodies.Limits) {
 	tab := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(tab, "NAME\tRATE\tBURST\tALGORITHM\tPARENT\tDEFINED BY")
-	all, folded := foldEnvoyLimits(all)
+	all, folded := foldEnvoyLimits(list.Limits)
 	for _, l := range all {
 		rate := l.Rate
 		if len(l.Rates) > 0 {

@@ -1,15 +1,16 @@
 package cli
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"net/http"
+	"reflect"
 	"slices"
-	"strings"
 )
 
 // putLimit sends the limit in a file, and prints what that has changed. The node reports any mistakes.
@@ -48,18 +49,14 @@ func (f *limitsFlags) putLimit(ctx context.Context, w io.Writer) error {
 	return nil
 }
 
-// printDifferences prints each field in which two definitions differ. Both are as the node writes them, so another
-// spelling of the same value is no difference.
+// printDifferences prints the fields in which two definitions differ. The node has normalized both, so equal values
+// have equal JSON.
 func printDifferences(w io.Writer, name string, oldJSON, newJSON []byte) error {
-	before, err := fieldsOf(oldJSON)
-	if err != nil {
-		return err
+	var before, after map[string]json.RawMessage
+	if err := errors.Join(json.Unmarshal(oldJSON, &before), json.Unmarshal(newJSON, &after)); err != nil {
+		return fmt.Errorf("the response is not the definition of a limit: %w", err)
 	}
-	after, err := fieldsOf(newJSON)
-	if err != nil {
-		return err
-	}
-	if maps.Equal(before, after) {
+	if reflect.DeepEqual(before, after) {
 		fmt.Fprintf(w, "%s is unchanged\n", name)
 		return nil
 	}
@@ -67,69 +64,9 @@ func printDifferences(w io.Writer, name string, oldJSON, newJSON []byte) error {
 	all := maps.Clone(before)
 	maps.Copy(all, after)
 	for _, field := range slices.Sorted(maps.Keys(all)) {
-		was, existed := before[field]
-		is, exists := after[field]
-		switch {
-		case !existed:
-			fmt.Fprintf(w, "  %s: added, %s\n", field, is)
-		case !exists:
-			fmt.Fprintf(w, "  %s: removed, was %s\n", field, was)
-		case was != is:
-			fmt.Fprintf(w, "  %s: %s -> %s\n", field, was, is)
+		if was, is := string(before[field]), string(after[field]); was != is {
+			fmt.Fprintf(w, "  %s: %s -> %s\n", field, cmp.Or(was, "none"), cmp.Or(is, "none"))
 		}
 	}
 	return nil
-}
-
-// fieldsOf returns the fields of a definition as texts. Each plan, override and cost is a field of its own.
-func fieldsOf(definition []byte) (map[string]string, error) {
-	var limit map[string]any
-	d := json.NewDecoder(bytes.NewReader(definition))
-	d.UseNumber()
-	if err := d.Decode(&limit); err != nil {
-		return nil, fmt.Errorf("the answer of the node is not the definition of a limit: %w", err)
-	}
-	fields := map[string]string{}
-	for name, value := range limit {
-		members, isGroup := value.(map[string]any)
-		items, isList := value.([]any)
-		switch {
-		case isGroup: // plans or costs
-			for member, value := range members {
-				fields[fmt.Sprintf("%s %q", strings.TrimSuffix(name, "s"), member)] = textOf(value)
-			}
-		case isList && name == "overrides":
-			for _, item := range items {
-				override, _ := item.(map[string]any)
-				by := "key"
-				if override["prefix"] != nil {
-					by = "prefix"
-				}
-				field := fmt.Sprintf("override of %s %q", by, override[by])
-				delete(override, by)
-				fields[field] = textOf(override)
-			}
-		default:
-			fields[name] = textOf(value)
-		}
-	}
-	return fields, nil
-}
-
-// textOf writes a JSON value for people, such as {burst: 20, rate: 5/min}.
-func textOf(value any) string {
-	var texts []string
-	switch value := value.(type) {
-	case []any:
-		for _, item := range value {
-			texts = append(texts, textOf(item))
-		}
-		return "[" + strings.Join(texts, ", ") + "]"
-	case map[string]any:
-		for _, name := range slices.Sorted(maps.Keys(value)) {
-			texts = append(texts, name+": "+textOf(value[name]))
-		}
-		return "{" + strings.Join(texts, ", ") + "}"
-	}
-	return fmt.Sprint(value)
 }

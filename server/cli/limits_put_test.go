@@ -40,11 +40,10 @@ func TestPutPrintsItsChangesAndUndoesNoOtherChange(t *testing.T) {
 	for _, step := range []struct{ definition, want string }{
 		{`{name: api, rate: 5/min, plans: {pro: {rate: 1/s}}, overrides: [{key: vip, plan: pro}]}`, "defined api"},
 		{last, `
-  cost "/a": added, 2
-  override of key "vip": removed, was {plan: pro}
-  plan "pro": removed, was {burst: 1, rate: 1/s}
-  plan "team": added, {burst: 3, rate: 3/s}
-  rate: 5/min -> 9/min
+  costs: none -> {"/a":2}
+  overrides: [{"key":"vip","plan":"pro"}] -> none
+  plans: {"pro":{"rate":"1/s","burst":1}} -> {"team":{"rate":"3/s","burst":3}}
+  rate: "5/min" -> "9/min"
 `},
 		{last, "api is unchanged"},
 	} {

@@ -194,7 +194,7 @@ func (f *overrideFlags) put(cmd *cobra.Command, args []string, o bodies.LiveOver
 		return err
 	}
 	var change bodies.OverrideSet
-	if err := f.node.decode(answer, "an override", &change); err != nil {
+	if err := f.node.decode(answer, &change); err != nil {
 		return err
 	}
 	if f.asJSON {
@@ -260,12 +260,7 @@ func outlasts(a, b *bodies.LiveOverride) bool {
 
 // warnOfDryRun warns if the limit refuses nobody. The change is made already, so a failed look is no error.
 func (a *api) warnOfDryRun(ctx context.Context, w io.Writer, limit string) {
-	answer, err := a.get(ctx, limitPath(limit))
-	if err != nil {
-		return
-	}
-	var l bodies.Limit
-	if err := a.decode(answer, "a limit", &l); err == nil && l.DryRun {
+	if l, err := fetch[bodies.Limit](ctx, a, limitPath(limit)); err == nil && l.DryRun {
 		fmt.Fprintf(w, "warning: %s is in dry run, so it refuses nobody. Turn off dry_run to enforce this.\n", limit)
 	}
 }

@@ -52,12 +52,8 @@ func listCommand(node *api) *cobra.Command {
 func (a *api) overrides(ctx context.Context, query url.Values) ([]bodies.LiveOverride, error) {
 	all := []bodies.LiveOverride{} // not nil: an empty list is [] in JSON
 	for {
-		answer, err := a.get(ctx, overridesPath+"?"+query.Encode())
+		page, err := fetch[bodies.Overrides](ctx, a, overridesPath+"?"+query.Encode())
 		if err != nil {
-			return nil, err
-		}
-		var page bodies.Overrides
-		if err := a.decode(answer, "a list of overrides", &page); err != nil {
 			return nil, err
 		}
 		all = append(all, page.Overrides...)
@@ -130,7 +126,7 @@ func removeCommand(node *api) *cobra.Command {
 				return err
 			}
 			var v bodies.OverrideRemoved
-			if err := node.decode(answer, "a removed override", &v); err != nil {
+			if err := node.decode(answer, &v); err != nil {
 				return err
 			}
 			w := cmd.OutOrStdout()

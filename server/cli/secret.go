@@ -68,12 +68,8 @@ func printNewSecret(_ context.Context, w io.Writer) error {
 
 // members returns the members that the node sees alive.
 func (f *secretFlags) members(ctx context.Context) (alive []client.Member, err error) {
-	answer, err := f.node.get(ctx, "/v1/cluster")
+	v, err := fetch[client.Cluster](ctx, &f.node, "/v1/cluster")
 	if err != nil {
-		return nil, err
-	}
-	var v client.Cluster
-	if err := f.node.decode(answer, "a view of the cluster", &v); err != nil {
 		return nil, err
 	}
 	for _, m := range v.Members {

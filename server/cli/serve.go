@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"log/slog"
 	"os"
@@ -53,7 +54,7 @@ func serve(ctx context.Context, path string, flags settings, log *slog.Logger) e
 	signal.Notify(hangup, syscall.SIGHUP)
 	defer signal.Stop(hangup)
 	sources := config.Read(path, os.Environ(), flags.given)
-	if len(sources.Paths()) == 0 {
+	if !sources.Reloadable() {
 		signal.Stop(hangup) // there is nothing to reload, so SIGHUP ends the node
 	}
 	cfg, err := sources.Config()
@@ -61,7 +62,8 @@ func serve(ctx context.Context, path string, flags settings, log *slog.Logger) e
 		return err
 	}
 	return server.Run(ctx, server.Options{
-		Sources: sources, Config: cfg, Version: readVersion().short(), Hangup: hangup, Logger: log,
+		Sources: sources, Config: cfg, Hangup: hangup, Logger: log,
+		Version: fmt.Sprintf("%.64s", version()), // other members accept at most 64 bytes
 	})
 }
 

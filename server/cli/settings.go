@@ -13,6 +13,7 @@ var switches = map[string]string{
 	"cluster.insecure":  "allow a cluster port beyond loopback without a secret",
 	"envoy.all_or_none": "if one descriptor of Envoy's call refuses, do not charge those with room",
 	"envoy.headers":     "tell Envoy to add RateLimit headers to its responses",
+	"redis.cluster":     "spread the keys of the Redis port over all nodes, as Redis Cluster does",
 	"insecure_admin":    "without tokens_file, open admin calls to everybody",
 	"log_denials":       "log refused keys, at most one line a second for each limit",
 }
@@ -29,7 +30,6 @@ var purposes = map[string]string{
 	"cluster.grace": "how long nodes without a majority wait before they start their own cluster, " +
 		"or never (default 60s)",
 	"tls.client_auth": "with --tls-client-ca: require a certificate, or only request one",
-	"tls.min_version": "the oldest allowed version of TLS: 1.2 or 1.3",
 }
 
 // settings collects the flags of serve that are fields of the configuration.

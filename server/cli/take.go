@@ -53,7 +53,7 @@ func (f *takeFlags) run(ctx context.Context, w io.Writer, limit string, key clie
 		return err
 	}
 	var d client.Decision
-	if err := f.node.decode(answer, "a decision", &d); err != nil {
+	if err := f.node.decode(answer, &d); err != nil {
 		return err
 	}
 	if f.asJSON {

@@ -15,9 +15,6 @@ import (
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
-// leastWatch is the shortest interval of --watch. Each refresh asks all nodes.
-const leastWatch = 500 * time.Millisecond
-
 const topHelp = `Shows the busiest and the most denied keys of the last minute, in the whole cluster.
 A count of 7+3 means at least 7 and at most 10.`
 
@@ -25,7 +22,6 @@ type topFlags struct {
 	node   api
 	limit  string
 	n      int
-	watch  time.Duration
 	asJSON bool
 }
 
@@ -38,36 +34,14 @@ func topCommand() *cobra.Command {
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			switch {
-			case f.watch == 0:
-				return f.show(cmd.Context(), cmd.OutOrStdout())
-			case f.watch < leastWatch:
-				return usagef("--watch %v is too short: write %v or more", f.watch, leastWatch)
-			}
-			return f.showRepeatedly(cmd.Context(), cmd.OutOrStdout())
+			return f.show(cmd.Context(), cmd.OutOrStdout())
 		},
 	}
 	f.node.register(cmd)
 	cmd.Flags().StringVar(&f.limit, "limit", "", "show only the limit of this `name`")
 	cmd.Flags().IntVarP(&f.n, "n", "n", 10, "`count` of keys to show, at most 100")
-	cmd.Flags().Var((*durationFlag)(&f.watch), "watch", "refresh after this time, such as 2s, until interrupted")
 	cmd.Flags().BoolVar(&f.asJSON, "json", false, "print the node's answer as JSON")
 	return cmd
-}
-
-// showRepeatedly refreshes until ctx ends. That end is no failure.
-func (f *topFlags) showRepeatedly(ctx context.Context, w io.Writer) error {
-	for {
-		if err := f.show(ctx, w); err != nil && ctx.Err() == nil {
-			return err
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(f.watch):
-			fmt.Fprintln(w)
-		}
-	}
 }
 
 func (f *topFlags) show(ctx context.Context, w io.Writer) error {
@@ -75,23 +49,10 @@ func (f *topFlags) show(ctx context.Context, w io.Writer) error {
 	if f.limit != "" {
 		path += "&limit=" + url.QueryEscape(f.limit)
 	}
-	answer, err := f.node.get(ctx, path)
-	if err != nil {
-		return err
-	}
-	if f.asJSON {
-		printAnswer(w, answer)
-		return nil
-	}
-	var v bodies.Top
-	if err := f.node.decode(answer, "a list of top keys", &v); err != nil {
-		return err
-	}
-	printTop(w, &v)
-	return nil
+	return show(ctx, w, &f.node, path, f.asJSON, printTop)
 }
 
-func printTop(w io.Writer, v *bodies.Top) {
+func printTop(w io.Writer, v bodies.Top) {
 	fmt.Fprintf(w, "counted by %d of %d nodes", len(v.Answered), len(v.Answered)+len(v.Missing))
 	if len(v.Missing) > 0 {
 		fmt.Fprintf(w, "; no answer from %s", strings.Join(v.Missing, ", "))

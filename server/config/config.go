@@ -37,8 +37,8 @@ type Config struct {
 	Tokens     *httpapi.Tokens
 	// InsecureAdmin lets everybody do everything where there are no tokens.
 	InsecureAdmin bool
-	// MaxConnections and MaxConnectionsPerAddress bound the connections of clients, on all ports together.
-	MaxConnections, MaxConnectionsPerAddress int
+	// MaxConnections bounds the connections of clients, on all ports together.
+	MaxConnections int
 	// Warnings describe settings that are valid but risky.
 	Warnings []string
 	// Limits are in the order of their first definition. The limits of Envoy.Rules come last.

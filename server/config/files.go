@@ -32,8 +32,7 @@ func readFile(path string) ([]byte, error) {
 	return readBounded(f, path)
 }
 
-var errIrregular = errors.New(
-	"it is not a regular file; only the configuration and the secret may be pipes, and only at the start")
+var errIrregular = errors.New("it is not a regular file; only the configuration may be a pipe, and only at startup")
 
 // readStream reads a file of any kind, once.
 func readStream(path string) ([]byte, error) {
@@ -62,7 +61,7 @@ func isStream(path string) bool {
 	return err == nil && !info.Mode().IsRegular() && !info.IsDir()
 }
 
-// credentialFile is the content of a file with tokens, certificates or a key.
+// credentialFile is the content of a file with secrets, tokens, certificates or a key.
 type credentialFile struct {
 	data          []byte
 	err           error
@@ -77,9 +76,9 @@ func readCredentialFile(path string) (file credentialFile) {
 	return file
 }
 
-// credentialFiles returns the paths of the token and TLS files that are set, by field.
+// credentialFiles returns the paths of the secret, token and TLS files that are set, by field.
 func (c *Config) credentialFiles() map[string]*string {
-	paths := map[string]*string{tokensFilePath: &c.TokensFile}
+	paths := map[string]*string{tokensFilePath: &c.TokensFile, secretFilePath: &c.SecretFile}
 	if t := c.TLS; t != nil {
 		paths[certPath] = &t.CertFile
 		paths[keyPath] = &t.KeyFile

@@ -45,7 +45,6 @@ func formats() map[string]decode.Format {
 			Want: "the name of a file with a secret in base64 on each line: the first is used, all are accepted"},
 
 		"connections":    {Want: "the most connections of clients, such as 10000"},
-		"per_ip":         {Want: "the most connections from one address, such as 100; 0 for any number"},
 		"cert_file":      {Want: "the name of a file with the certificate of the HTTP API, in PEM"},
 		"client_ca_file": {Want: "the name of a file with the CAs that sign client certificates, in PEM"},
 		"role":           {Check: checkRole, Want: "roles (take, read or admin)"},

@@ -125,22 +125,13 @@ func (l *loader) checkParents() {
 		child := l.limits[l.limitIndex(refused.Limit)]
 		text := errtext.Plain(refused.Err)
 		if _, known := l.limitAt[child.Parent]; !known {
-			text = fmt.Sprintf("no limit is named %q: %s", words.Shorten(child.Parent), l.suggestParent(child))
+			others := slices.Sorted(maps.Keys(l.limitAt))
+			others = slices.DeleteFunc(others, func(name string) bool { return name == child.Name })
+			text = fmt.Sprintf("no limit is named %q: %s", words.Shorten(child.Parent),
+				suggest(child.Parent, others, "define it too"))
 		}
 		l.problem(l.limitAt[child.Name], limitPath(child.Name)+".parent", "%s", text)
 	}
-}
-
-func (l *loader) suggestParent(child jatah.Limit) string {
-	names := slices.Sorted(maps.Keys(l.limitAt))
-	others := slices.DeleteFunc(names, func(name string) bool { return name == child.Name })
-	if len(others) == 0 {
-		return "define it too"
-	}
-	if near := words.Nearest(child.Parent, others); near != "" {
-		return fmt.Sprintf("did you mean %q?", near)
-	}
-	return fmt.Sprintf("there are %s; define it too", strings.Join(others, ", "))
 }
 
 // Blame turns the errors of [jatah.Node.SetLimits] into [Problems] with the places of the limits. It returns other

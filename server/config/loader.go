@@ -122,6 +122,7 @@ func (l *loader) finish() (Config, error) {
 	l.checkAddresses()
 	l.checkSecrets()
 	l.checkTLS()
+	l.checkHTTP()
 	l.checkRedis()
 	l.checkEnvoy()
 	l.checkTokenVariables()
@@ -140,7 +141,6 @@ func (l *loader) resolvePaths() {
 	paths := l.cfg.credentialFiles()
 	paths["state_dir"] = &l.cfg.Node.StateDir
 	paths[limitsDirPath] = &l.cfg.LimitsDir
-	paths[secretFilePath] = &l.cfg.SecretFile
 	for field, path := range paths {
 		l.resolvePath(field, path)
 	}

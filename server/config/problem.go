@@ -1,13 +1,9 @@
 package config
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 )
-
-// ErrInvalid matches every refused configuration, with errors.Is.
-var ErrInvalid = errors.New("config: invalid")
 
 // Problem is one mistake and what to do about it. A plain value.
 type Problem struct {
@@ -46,9 +42,6 @@ func (ps Problems) Error() string {
 	}
 	return strings.Join(lines, "\n")
 }
-
-// Is makes errors.Is(err, ErrInvalid) true.
-func (ps Problems) Is(target error) bool { return target == ErrInvalid }
 
 // place is where a value was written.
 type place struct {

@@ -25,7 +25,6 @@ func NeedRestart(started, next Config) (fields []string) {
 		{"node", a.Node == b.Node},
 		{"state_dir", a.StateDir == b.StateDir},
 		{"max_connections", started.MaxConnections == next.MaxConnections},
-		{"max_connections_per_address", started.MaxConnectionsPerAddress == next.MaxConnectionsPerAddress},
 		{tlsPath, (started.TLS == nil) == (next.TLS == nil)}, // only turning TLS on or off needs a restart
 		{"log_denials", started.LogRefusals == next.LogRefusals},
 		{"max_keys", a.MaxKeys == b.MaxKeys},
@@ -97,7 +96,6 @@ func Reloaded(running, next Config) (applied Config, held []string) {
 
 // keepClientRules returns next with what running requires of clients.
 func keepClientRules(running *TLS, next TLS) *TLS {
-	next.MinVersion = max(next.MinVersion, running.MinVersion)
 	if running.requiresCertificate() {
 		next.ClientAuth = running.ClientAuth
 		next.ClientCAs = running.ClientCAs

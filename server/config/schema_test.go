@@ -88,7 +88,7 @@ func TestTheSchemaAcceptsValidConfigurations(t *testing.T) {
 	for _, text := range []string{
 		wholeFile, edgeFile, anchoredFile, "", "cluster:\nlimits:\n", "max_keys: 1e6",
 		"redis: {bind: localhost:6379}",
-		"tls: {min_version: 1.3}", `tls: {min_version: "1.3"}`, `edge: {response: {jitter: "0"}}`,
+		`edge: {response: {jitter: "0"}}`,
 		"cluster: {grace: 1min30s, sync_interval: 0.5 seconds}",
 	} {
 		valid[text] = text

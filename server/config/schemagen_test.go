@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -193,26 +192,12 @@ func withBounds(f *decode.Field, schema object) object {
 	return schema
 }
 
-// enumSchema allows a word such as 1.2 as a number too. Helm takes "1.2" and 1.2 in one enum for a repetition.
-func enumSchema(words []string) object {
-	var numbers []float64
-	for _, word := range words {
-		if number, err := strconv.ParseFloat(word, 64); err == nil {
-			numbers = append(numbers, number)
-		}
-	}
-	if numbers == nil {
-		return object{"enum": words}
-	}
-	return object{"anyOf": []object{{"enum": words}, {"enum": numbers}}}
-}
-
 func textSchema(f *decode.Field) object {
 	if f.Format == "algorithm" {
 		return object{"enum": bucket.Algorithms()}
 	}
 	if f.Enum != nil {
-		return enumSchema(f.Enum)
+		return object{"enum": f.Enum}
 	}
 	schema := object{"type": "string"}
 	if pattern, ok := patterns[f.Go.Type]; ok {

@@ -110,21 +110,16 @@ func (l *loader) checkSecrets() {
 	}
 }
 
-// readSecretFile sets the secrets from cfg.SecretFile, if there is one. read returns the file's content.
-func (l *loader) readSecretFile(read func(path string) ([]byte, error)) {
-	path := l.cfg.SecretFile
-	if path == "" {
+// readSecretFile sets the secrets from the content of cluster.secret_file.
+func (l *loader) readSecretFile(file credentialFile) {
+	path, at := l.cfg.SecretFile, l.at[secretFilePath]
+	if file.err != nil {
+		remedy := "copy it from another node, or make the first with: (umask 077; jatah secret new > " + path + ")"
+		l.problem(at, secretFilePath, "%v%s", file.err, ifAbsent(file.err, remedy))
 		return
 	}
-	at := l.at[secretFilePath]
-	data, err := read(path)
-	if err != nil {
-		l.problem(at, secretFilePath, "%v%s", err,
-			ifAbsent(err, "copy it from another node, or make the first with: (umask 077; jatah secret new > "+path+")"))
-		return
-	}
-	l.cfg.Node.Secrets, err = ParseSecrets(data)
-	if err != nil {
+	var err error
+	if l.cfg.Node.Secrets, err = ParseSecrets(file.data); err != nil {
 		l.problem(at, secretFilePath, "%s: %v", path, err)
 	}
 }

@@ -65,14 +65,14 @@ func TestCertificatesAndTokensAreReadFromFilesBesideTheConfiguration(t *testing.
 	cert, key := pair(t, until)
 	other, _ := pair(t, until.Add(-time.Hour))
 	dir := inDir(t, map[string]string{"c.pem": cert, "k.pem": key, "ca.pem": cert + other, "tokens": goodTokens,
-		"jatah.yaml": "tls: {cert_file: c.pem, key_file: k.pem, client_ca_file: ca.pem, min_version: \"1.3\"}\n" +
+		"jatah.yaml": "tls: {cert_file: c.pem, key_file: k.pem, client_ca_file: ca.pem}\n" +
 			"tokens_file: tokens\nmax_connections: 7\n"})
 	cfg, err := Read(filepath.Join(dir, "jatah.yaml"), nil, nil).Config()
 	if err != nil {
 		t.Fatal(err)
 	}
 	tl := cfg.TLS
-	if tl.ClientAuth != tls.RequireAndVerifyClientCert || tl.MinVersion != tls.VersionTLS13 ||
+	if tl.ClientAuth != tls.RequireAndVerifyClientCert ||
 		!tl.Certificate.Leaf.NotAfter.Equal(until) ||
 		tl.ClientCAs == nil || !tl.ClientCAsUntil.Equal(until.Add(-time.Hour)) {
 		t.Errorf("%+v", tl)
@@ -157,7 +157,7 @@ func TestMistakesInTokensAreToldWithoutTheToken(t *testing.T) {
 	} {
 		file := write(t, filepath.Join(t.TempDir(), "tokens"), content)
 		_, err := Read("", []string{"JATAH_TOKENS_FILE=" + file}, nil).Config()
-		if !errors.Is(err, ErrInvalid) || !facts.In(err.Error(), want) || !strings.Contains(err.Error(), file) {
+		if !errors.As(err, new(Problems)) || !facts.In(err.Error(), want) || !strings.Contains(err.Error(), file) {
 			t.Errorf("%q: %v, want %q", content, err, want)
 		} else if strings.Contains(err.Error(), "0123456789abcdef") || strings.Contains(err.Error(), "1234567890123") {
 			t.Errorf("%q: the token is shown: %v", content, err)
@@ -170,9 +170,8 @@ func TestMistakesInTLSAreRefused(t *testing.T) {
 	_, otherKey := pair(t, time.Now().Add(time.Hour))
 	dir := inDir(t, map[string]string{"c": cert, "k": key, "other": otherKey, "none": "hello", "mixed": cert + key})
 	for content, want := range map[string]string{
-		"tls: {cert_file: c}":     "1:18: tls.key_file: is missing",
-		"tls: {key_file: k}":      "tls.cert_file: is missing",
-		"tls: {min_version: 1.3}": "tls.cert_file: is missing",
+		"tls: {cert_file: c}": "1:18: tls.key_file: is missing",
+		"tls: {key_file: k}":  "tls.cert_file: is missing",
 		"tls: {cert_file: c, key_file: other}": "1:18: tls.cert_file: " + dir + "/c ... " + dir +
 			"/other ... matching",
 		"tls: {cert_file: none, key_file: k}": "matching",
@@ -182,14 +181,13 @@ func TestMistakesInTLSAreRefused(t *testing.T) {
 		"tls: {cert_file: c, key_file: k, client_ca_file: none}":              "has no certificate in PEM",
 		"tls: {cert_file: c, key_file: k, client_ca_file: mixed}":             `has a "PRIVATE KEY" in it`,
 		"tls: {cert_file: c, key_file: k, client_ca_file: c, client_auth: x}": "tls.client_auth: ",
-		"tls: {cert_file: c, key_file: k, min_version: 1.1}":                  "tls.min_version: ",
 		"tls: {cert: c}":           `"cert" ... not a field`,
 		"max_connections: -1":      "max_connections",
 		"max_connections: 9999999": "at most 1000000",
 		"tokens_file: gone":        "1:14: tokens_file: open",
 	} {
 		file := write(t, filepath.Join(dir, "jatah.yaml"), content+"\n")
-		if _, err := Read(file, nil, nil).Config(); !errors.Is(err, ErrInvalid) ||
+		if _, err := Read(file, nil, nil).Config(); !errors.As(err, new(Problems)) ||
 			!facts.In(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", content, err, want)
 		} else if strings.Contains(err.Error(), "MHcC") || strings.Contains(err.Error(), "MIG") {
@@ -208,10 +206,6 @@ func TestChangedCertificatesAndTokensChangeTheFingerprint(t *testing.T) {
 		"c": cert, "k": key, "t": goodTokens, "jatah.yaml": "tls: {cert_file: c, key_file: k}\ntokens_file: t\n",
 	})
 	s := Read(filepath.Join(dir, "jatah.yaml"), nil, nil)
-	if got := strings.Join(s.Paths(), " "); !strings.Contains(got, "/c ") || !strings.Contains(got, "/k ") ||
-		!strings.HasSuffix(got, "/t") {
-		t.Errorf("watched: %s", got)
-	}
 	if again := s.Again(); again.Fingerprint() != s.Fingerprint() {
 		t.Error("nothing has changed")
 	}
@@ -252,5 +246,28 @@ func TestVariablesOfClientsAreNoSettings(t *testing.T) {
 	}
 	if _, err := Merge(nil, environ, []Setting{{"--tokens-file", "tokens_file", "t"}}); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestAnExposedAPIGetsAWarning(t *testing.T) {
+	const https = "\ntls: {cert_file: c, key_file: k}"
+	for file, want := range map[string]string{
+		"http: 127.0.0.1:1":                        "",
+		"http: localhost:1\ninsecure_admin: true":  "",
+		"http: '[::1]:1'\ntokens_file: t":          "",
+		"http: ':1'":                               "no tokens_file: whoever reaches",
+		"http: 10.0.0.1:1":                         "no tokens_file: whoever reaches",
+		"http: 0.0.0.0:1" + https:                  "no tokens_file: whoever reaches",
+		"http: n1.example:1\ninsecure_admin: true": "insecure_admin: whoever reaches",
+		"http: 10.0.0.1:1\ntokens_file: t":         "tokens without tls",
+		"http: 10.0.0.1:1\ntokens_file: t" + https: "",
+
+		"http: 0.0.0.0:1\ntls: {cert_file: c, key_file: k, client_ca_file: a}": "",
+	} {
+		cfg, err := Merge(&Document{"f.yaml", []byte(file)}, nil, nil)
+		got := strings.Join(cfg.Warnings, "|")
+		if err != nil || !strings.HasPrefix(got, want) || (got == "") != (want == "") {
+			t.Errorf("%s: %q, %v; want %q", file, got, err, want)
+		}
 	}
 }

@@ -41,8 +41,6 @@ type settings struct {
 	InsecureAdmin bool `yaml:"insecure_admin" flag:"insecure-admin"`
 	// The most connections of clients, on all ports together. The default is 10000.
 	MaxConnections int `yaml:"max_connections" flag:"max-connections" max:"1000000" format:"connections"`
-	// The most connections from one IPv4 address or IPv6 /64. The default 0 allows any number.
-	PerAddress int `yaml:"max_connections_per_address" flag:"max-connections-per-address" max:"1000000" format:"per_ip"`
 	// The cluster. A node runs alone unless one of these fields is set.
 	Cluster clusterSettings `yaml:"cluster"`
 	// TLS for the HTTP API, the Redis port and the port for Envoy.
@@ -114,8 +112,6 @@ type tlsSettings struct {
 	ClientCAFile string `yaml:"client_ca_file" flag:"tls-client-ca" format:"client_ca_file"`
 	// With client_ca_file, request also admits clients without a certificate. The default is require.
 	ClientAuth string `yaml:"client_auth" flag:"tls-client-auth" enum:"require,request"`
-	// The oldest allowed version of TLS. The default is 1.2.
-	MinVersion string `yaml:"min_version" flag:"tls-min-version" enum:"1.2,1.3"`
 }
 
 // Advice implements [decode.Adviser].
@@ -167,13 +163,12 @@ func (s *settings) config() Config {
 			Expect:       s.Cluster.Expect,
 			Grace:        time.Duration(s.Cluster.Grace),
 		},
-		LimitsDir:                s.LimitsDir,
-		LogRefusals:              s.LogRefusals,
-		TLS:                      s.TLS.config(),
-		TokensFile:               s.TokensFile,
-		InsecureAdmin:            s.InsecureAdmin,
-		MaxConnections:           s.MaxConnections,
-		MaxConnectionsPerAddress: s.PerAddress,
+		LimitsDir:      s.LimitsDir,
+		LogRefusals:    s.LogRefusals,
+		TLS:            s.TLS.config(),
+		TokensFile:     s.TokensFile,
+		InsecureAdmin:  s.InsecureAdmin,
+		MaxConnections: s.MaxConnections,
 	}
 }
 
@@ -188,12 +183,6 @@ func (s tlsSettings) config() *TLS {
 		t.ClientAuth = tls.VerifyClientCertIfGiven
 	case s.ClientAuth == "require", s.ClientCAFile != "":
 		t.ClientAuth = RequireCertificate
-	}
-	switch s.MinVersion {
-	case "1.2":
-		t.MinVersion = tls.VersionTLS12
-	case "1.3":
-		t.MinVersion = tls.VersionTLS13
 	}
 	return t
 }

@@ -23,53 +23,42 @@ type Sources struct {
 	path     string // of the configuration file; "": none
 	main     *Document
 	mainErr  error
-	mainOnce bool // the file can be read only once, as a pipe can
-	streams  *streams
-
-	secretFile string // "": none
-	secret     []byte // its content, unless it can be read only once
-	secretErr  error
+	mainOnce bool // the file can be read only once, like a pipe
 
 	limitsDir   yamlFiles
 	envoyFiles  []yamlFiles               // one for each path of envoy.config
-	credentials map[string]credentialFile // by path
+	credentials map[string]credentialFile // the secret, token and TLS files, by path
 
 	limitAt map[string]place // as Config found them
 	fieldAt map[string]place // likewise
 }
 
-// streams remembers files that can be read only once, such as pipes. All snapshots share it.
-type streams struct {
-	secretPath string // of the secret file, if that is a stream
-	secret     []byte // its content
-	closed     bool   // the node has started, and reads no more streams
-}
-
-// Read reads the file at path, if any, and the files that the settings name. Config reports read errors. Read repeats
-// until two snapshots are equal, so that it does not mix old and new files.
+// Read reads the file at path, if any, and the files that the settings name. Read errors are reported by Config.
 func Read(path string, environ []string, flags []Setting) *Sources {
-	s := &Sources{path: path, environ: environ, flags: flags, streams: &streams{}}
+	s := &Sources{path: path, environ: environ, flags: flags}
 	if path != "" {
 		s.mainOnce = isStream(path)
 		s.readMain()
 	}
 	s.findFiles()
 	s.readNamedFiles()
-	if s.limitsDir.path == "" && len(s.envoyFiles) == 0 && len(s.credentials) == 0 {
-		return s
-	}
+	return s.Stable()
+}
+
+// Stable takes snapshots until two in a row are equal, so that the result does not mix old and new files.
+func (s *Sources) Stable() *Sources {
 	for range maxSnapshots {
 		again := s.Again()
 		if again.Fingerprint() == s.Fingerprint() {
-			break
+			return again
 		}
 		s = again
 	}
 	return s
 }
 
-// maxSnapshots bounds the attempts, in case the files never stop changing.
-const maxSnapshots = 10
+// maxSnapshots bounds the attempts of Stable, in case the files never stop changing.
+const maxSnapshots = 20
 
 // Again takes a new snapshot of the same configuration.
 func (s *Sources) Again() *Sources {
@@ -118,7 +107,6 @@ func (s *Sources) findFiles() {
 	for _, path := range l.cfg.Envoy.Config {
 		s.envoyFiles = append(s.envoyFiles, yamlFiles{path: path, at: l.at[envoyConfigPath]})
 	}
-	s.secretFile = l.cfg.SecretFile
 	s.credentials = map[string]credentialFile{}
 	for _, path := range l.cfg.credentialFiles() {
 		s.credentials[*path] = credentialFile{}
@@ -127,7 +115,6 @@ func (s *Sources) findFiles() {
 
 // readNamedFiles reads the files that findFiles has found. It changes nothing that an earlier snapshot shares.
 func (s *Sources) readNamedFiles() {
-	s.secret, s.secretErr = s.snapshotSecret()
 	s.limitsDir = readYAMLDir(limitsDirPath, s.limitsDir.path, s.limitsDir.at, s.path)
 	s.envoyFiles = slices.Clone(s.envoyFiles)
 	for i, old := range s.envoyFiles {
@@ -145,37 +132,6 @@ func (s *Sources) allYAMLFiles() []yamlFiles {
 	return append([]yamlFiles{s.limitsDir}, s.envoyFiles...)
 }
 
-// snapshotSecret reads the secret file. It leaves a stream to secretContent.
-func (s *Sources) snapshotSecret() ([]byte, error) {
-	if s.secretFile == "" || s.secretFile == s.streams.secretPath {
-		return nil, nil
-	}
-	if !s.streams.closed && isStream(s.secretFile) {
-		return nil, nil
-	}
-	return readFile(s.secretFile)
-}
-
-// secretContent returns the content of the secret file. A stream is read once, at the start. A stream that appears
-// later is refused, because it may never get a writer.
-func (s *Sources) secretContent(path string) ([]byte, error) {
-	inSnapshot := s.secret != nil || s.secretErr != nil
-	switch {
-	case path == s.streams.secretPath:
-		return s.streams.secret, nil
-	case path == s.secretFile && inSnapshot:
-		return s.secret, s.secretErr
-	case s.streams.closed || !isStream(path):
-		return readFile(path)
-	}
-	data, err := readStream(path)
-	if err == nil {
-		s.streams.secretPath = path
-		s.streams.secret = data
-	}
-	return data, err
-}
-
 // Config merges and checks the sources. The node's name defaults to the host name. The error is [Problems], or a read
 // error.
 func (s *Sources) Config() (Config, error) {
@@ -188,8 +144,9 @@ func (s *Sources) Config() (Config, error) {
 	s.limitAt = l.limitAt
 	s.fieldAt = l.at
 	l.resolvePaths()
-	l.readSecretFile(s.secretContent)
-	s.streams.closed = true
+	if l.cfg.SecretFile != "" {
+		l.readSecretFile(s.credentials[l.cfg.SecretFile])
+	}
 	if l.cfg.TLS != nil {
 		l.readTLS(l.cfg.TLS, s.credentials)
 	}
@@ -214,12 +171,6 @@ func (s *Sources) Config() (Config, error) {
 	return cfg, nil
 }
 
-// Given reports whether a field, by its path such as cluster.bind, was set anywhere. Call it after Config.
-func (s *Sources) Given(path string) bool {
-	_, ok := s.fieldAt[path]
-	return ok
-}
-
 // InFile reports whether a field's final value comes from the configuration file. Call it after Config.
 func (s *Sources) InFile(path string) bool {
 	at, ok := s.fieldAt[path]
@@ -240,11 +191,6 @@ func (s *Sources) Fingerprint() [sha256.Size]byte {
 		add([]byte(s.mainErr.Error()))
 	}
 	add(s.content())
-	add([]byte(s.secretFile))
-	add(s.secret)
-	if s.secretErr != nil {
-		add([]byte(s.secretErr.Error()))
-	}
 	for _, group := range s.allYAMLFiles() {
 		for _, d := range group.files {
 			add([]byte(d.Name))
@@ -268,7 +214,7 @@ func (s *Sources) Fingerprint() [sha256.Size]byte {
 // Starved returns an error if a file could not be read for lack of file descriptors or memory. Such a snapshot says
 // nothing about the files.
 func (s *Sources) Starved() error {
-	errs := []error{s.mainErr, s.secretErr}
+	errs := []error{s.mainErr}
 	for _, group := range s.allYAMLFiles() {
 		errs = append(errs, group.starved)
 	}
@@ -284,28 +230,9 @@ func (s *Sources) Starved() error {
 // mainMayChange reports whether there is a configuration file that may change.
 func (s *Sources) mainMayChange() bool { return s.path != "" && !s.mainOnce }
 
-// secretMayChange reports whether there is a secret file that may change.
-func (s *Sources) secretMayChange() bool {
-	return s.secretFile != "" && s.secretFile != s.streams.secretPath && !isStream(s.secretFile)
-}
-
-// Paths returns the files and the directories that a reload reads again. They need not exist.
-func (s *Sources) Paths() (paths []string) {
-	if s.mainMayChange() {
-		paths = append(paths, s.path)
-	}
-	if s.secretMayChange() {
-		paths = append(paths, s.secretFile)
-	}
-	if s.limitsDir.path != "" {
-		paths = append(paths, s.limitsDir.path)
-	}
-	paths = append(paths, slices.Sorted(maps.Keys(s.credentials))...)
-	for _, group := range s.envoyFiles {
-		paths = append(paths, group.path)
-		paths = append(paths, group.entries...)
-	}
-	return append(paths, s.limitsDir.entries...)
+// Reloadable reports whether there is any file or directory that a reload could read again.
+func (s *Sources) Reloadable() bool {
+	return s.mainMayChange() || s.limitsDir.path != "" || len(s.envoyFiles) > 0 || len(s.credentials) > 0
 }
 
 // LimitFiles are the names of the files that were read in limits_dir.

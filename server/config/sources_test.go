@@ -193,9 +193,8 @@ func TestFingerprintChangesWithTheContentOnly(t *testing.T) {
 			t.Errorf("%s: changed is %v", step.what, got)
 		}
 		fresh := Read(filepath.Join(dir, "jatah.yaml"), nil, nil)
-		if fresh.Fingerprint() != again.Fingerprint() || !slices.Equal(fresh.Paths(), again.Paths()) {
-			t.Errorf("%s: reading again is not the same as reading anew: %q, %q",
-				step.what, again.Paths(), fresh.Paths())
+		if fresh.Fingerprint() != again.Fingerprint() {
+			t.Errorf("%s: reading again is not the same as reading anew", step.what)
 		}
 		s = again
 	}

@@ -3,7 +3,6 @@
 package config
 
 import (
-	"encoding/base64"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,38 +11,12 @@ import (
 	"testing"
 )
 
-// pipe makes a named pipe, and writes content into it once. Without content there is no writer, so opening the pipe
-// blocks.
-func pipe(t *testing.T, path, content string) string {
+// pipe makes a named pipe. It has no writer, so opening it blocks.
+func pipe(t *testing.T, path string) {
 	t.Helper()
 	_ = os.Remove(path)
 	if err := syscall.Mkfifo(path, 0o600); err != nil {
 		t.Fatal(err)
-	}
-	if content != "" {
-		go func() { _ = os.WriteFile(path, []byte(content), 0o600) }()
-	}
-	return path
-}
-
-// A node reads a secret from a pipe only at the start, and keeps that secret while it runs.
-func TestASecretFromAPipeIsReadOnce(t *testing.T) {
-	dir := t.TempDir()
-	secret := []byte("0123456789abcdef")
-	pipe(t, filepath.Join(dir, "secret"), base64.StdEncoding.EncodeToString(secret))
-	s := Read(write(t, filepath.Join(dir, "jatah.yaml"), "cluster: {bind: 0.0.0.0:7946, secret_file: secret}\n"), nil,
-		nil)
-	for range 3 {
-		cfg, err := s.Config()
-		if err != nil || len(cfg.Node.Secrets) != 1 || !slices.Equal(cfg.Node.Secrets[0], secret) {
-			t.Fatalf("%q, %v", cfg.Node.Secrets, err)
-		}
-		s = s.Again()
-	}
-	pipe(t, filepath.Join(dir, "other"), "")
-	write(t, filepath.Join(dir, "jatah.yaml"), "cluster: {bind: 0.0.0.0:7946, secret_file: other}\n")
-	if _, err := s.Again().Config(); err == nil || !strings.Contains(err.Error(), "not a regular file") {
-		t.Errorf("another pipe: %v", err)
 	}
 }
 
@@ -57,7 +30,7 @@ func TestPipesAndDevicesAreNotWaitedFor(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	pipe(t, filepath.Join(limits, "pipe.yaml"), "")
+	pipe(t, filepath.Join(limits, "pipe.yaml"))
 	if err := os.Symlink("/dev/zero", filepath.Join(limits, "zero.yaml")); err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +42,7 @@ func TestPipesAndDevicesAreNotWaitedFor(t *testing.T) {
 	if _, err := readFile(filepath.Join(limits, "pipe.yaml")); err == nil { // A pipe may replace a file at any moment.
 		t.Error("a pipe is read")
 	}
-	pipe(t, main, "")
+	pipe(t, main)
 	if _, err := s.Again().Config(); err == nil || !strings.Contains(err.Error(), "jatah.yaml") ||
 		!strings.Contains(err.Error(), "not a regular file") {
 		t.Errorf("instead of the configuration file: %v", err)

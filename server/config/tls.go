@@ -18,7 +18,6 @@ const RequireCertificate = tls.RequireAndVerifyClientCert
 type TLS struct {
 	CertFile, KeyFile, ClientCAFile string
 	ClientAuth                      tls.ClientAuthType // applies only with ClientCAFile
-	MinVersion                      uint16             // 0: TLS 1.2
 
 	// [Read] loads the following fields from the files.
 	Certificate tls.Certificate // with its Leaf
@@ -110,5 +109,5 @@ func (t *TLS) requiresCertificate() bool { return t != nil && t.ClientAuth == Re
 func (t *TLS) Same(o *TLS) bool {
 	sameChain := slices.EqualFunc(t.Certificate.Certificate, o.Certificate.Certificate, bytes.Equal)
 	sameClients := t.ClientAuth == o.ClientAuth && t.ClientCAs.Equal(o.ClientCAs) // Equal accepts nil
-	return sameChain && sameClients && t.MinVersion == o.MinVersion
+	return sameChain && sameClients
 }

@@ -128,6 +128,21 @@ func (l *loader) readTokens(file credentialFile) {
 	}
 }
 
+// checkHTTP warns of an API that other machines can reach without adequate protection.
+func (l *loader) checkHTTP() {
+	c := &l.cfg
+	switch {
+	case isLoopback(c.HTTP):
+	case c.TokensFile == "" && c.InsecureAdmin:
+		l.warn("insecure_admin: whoever reaches %s may change limits, reset keys and forget members", c.HTTP)
+	case c.TokensFile == "" && !c.TLS.requiresCertificate():
+		l.warn("no tokens_file: whoever reaches %s may take and read; admin calls are answered on this machine only",
+			c.HTTP)
+	case c.TokensFile != "" && c.TLS == nil:
+		l.warn("tokens without tls: clients send their tokens to %s in the clear", c.HTTP)
+	}
+}
+
 // Access returns the access rules of the HTTP API.
 func (c *Config) Access() httpapi.Access {
 	return httpapi.Access{

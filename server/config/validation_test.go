@@ -148,7 +148,7 @@ var refusals = []struct {
 func expectProblems(t *testing.T, err error, want ...string) {
 	t.Helper()
 	problems, _ := errors.AsType[Problems](err)
-	if !errors.Is(err, ErrInvalid) || len(problems) != len(want) {
+	if len(problems) != len(want) {
 		t.Fatalf("got\n%v\nwant %q", err, want)
 	}
 	for i, problem := range problems {

@@ -15,7 +15,6 @@ type yamlFiles struct {
 	at   place  // where the path was set
 
 	files    []Document // in the order of their names
-	entries  []string   // the paths of all YAML files, for Sources.Paths
 	problems Problems   // about files that cannot be read
 	starved  error      // a lack of resources that kept a file from being read
 }
@@ -42,7 +41,6 @@ func readYAMLDir(field, path string, at place, configFile string) yamlFiles {
 			continue
 		}
 		file := filepath.Join(path, entry.Name())
-		dir.entries = append(dir.entries, file)
 		info, err := os.Stat(file)
 		if err != nil {
 			dir.cannotRead(place{source: file}, "", err, "fix or remove it")

@@ -1,7 +1,7 @@
-// Package doctor finds problems of a configuration, and of the machine where a node is to start.
+// Package doctor checks a configuration before a node starts with it.
 //
-// [Preflight] finds what would make the start fail. [Config] and [Machine] find the risks that remain. The checks of a
-// running cluster are in package inspect. What a running node counts is left to the alerts in deploy/.
+// [Preflight] finds what would make the start fail on this host. [Config] and [Startup] report the remaining risks.
+// Package inspect diagnoses a running cluster. Neither gives advice on tuning the host.
 package doctor
 
 import (
@@ -34,15 +34,15 @@ func Notef(check, advice, format string, args ...any) Finding {
 	return f
 }
 
-// Mistakes returns one finding for each mistake in an error of config.Sources.Config or [Preflight].
-func Mistakes(err error) (all []Finding) {
+// Invalid returns one finding for each validation error from config.Sources.Config or [Preflight].
+func Invalid(err error) (all []Finding) {
 	const advice = "Correct the configuration, and verify it with jatah check."
-	var mistakes config.Problems
-	if !errors.As(err, &mistakes) {
+	var problems config.Problems
+	if !errors.As(err, &problems) {
 		return []Finding{Problemf("config", advice, "%v", err)}
 	}
-	for _, mistake := range mistakes {
-		all = append(all, Problemf("config", advice, "%v", mistake))
+	for _, problem := range problems {
+		all = append(all, Problemf("config", advice, "%v", problem))
 	}
 	return all
 }

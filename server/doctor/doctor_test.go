@@ -2,8 +2,6 @@ package doctor
 
 import (
 	"errors"
-	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -28,9 +26,9 @@ func examine(t *testing.T, dir, text string) (all []Finding, summary string) {
 	sources := config.Read(write(t, filepath.Join(dir, "jatah.yaml"), text, 0o600), nil, nil)
 	cfg, err := sources.Config()
 	if err != nil {
-		all = Mistakes(err)
+		all = Invalid(err)
 	} else {
-		all = append(Config(sources, &cfg), Machine(t.Context(), &cfg)...)
+		all = append(Config(sources, &cfg), Startup(t.Context(), &cfg)...)
 	}
 	var found []string
 	for _, f := range all {
@@ -77,31 +75,5 @@ func TestEachRiskIsFoundByItself(t *testing.T) {
 	}
 	if left, err := filepath.Glob(filepath.Join(dir, ".jatah-*")); err != nil || len(left) > 0 {
 		t.Errorf("left behind: %v, %v", left, err)
-	}
-}
-
-func TestAPortInUseIsFoundWithItsProcess(t *testing.T) {
-	tcp, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer tcp.Close()
-	udp, err := net.ListenPacket("udp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer udp.Close()
-	all, got := examine(t, t.TempDir(), fmt.Sprintf(
-		"http: %s\ncluster: {bind: '%s', join: [127.0.0.1:1, 127.0.0.1:2]}", tcp.Addr(), udp.LocalAddr()))
-	if !strings.HasPrefix(got, "problem ports, problem ports") {
-		t.Fatalf("found %+v", all)
-	}
-	for address, f := range map[string]Finding{tcp.Addr().String(): all[0], udp.LocalAddr().String(): all[len(all)-1]} {
-		if !strings.Contains(f.Problem, address) {
-			t.Errorf("%q does not name %s", f.Problem, address)
-		}
-		if runtime.GOOS == "linux" && !strings.Contains(f.Problem, fmt.Sprintf("(process %d)", os.Getpid())) {
-			t.Errorf("%q does not name this process", f.Problem)
-		}
 	}
 }

@@ -12,8 +12,6 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/cluster"
-	"github.com/jatah-io/jatah/internal/connections"
-	"github.com/jatah-io/jatah/server"
 	"github.com/jatah-io/jatah/server/config"
 )
 
@@ -30,10 +28,6 @@ func Preflight(ctx context.Context, cfg config.Config) (warnings []string, err e
 		if err := cluster.CheckAddresses(ctx, c); err != nil {
 			warnings = append(warnings, fmt.Sprintf("serve would fail on this host: %v", err))
 		}
-	}
-	if most := connections.FilesForClients(); cfg.MaxConnections > most {
-		warnings = append(warnings, fmt.Sprintf(
-			"max_connections: the limit of open files allows only %d here; raise ulimit -n or LimitNOFILE", most))
 	}
 	if dir := cfg.Node.StateDir; dir != "" {
 		err := tryWriting(dir)
@@ -53,7 +47,7 @@ func tryAddresses(ctx context.Context, cfg config.Config) error {
 		host, _, _ := net.SplitHostPort(l.Address)
 		ln, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(host, "0")) // a node may have the port
 		if err != nil {
-			return server.ExplainListen(err, l.Address, l.Field)
+			return fmt.Errorf("%s: cannot listen on %s: %w", l.Field, l.Address, errors.Unwrap(err))
 		}
 		ln.Close()
 	}

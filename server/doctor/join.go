@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -16,60 +15,19 @@ import (
 // dialTime is how long a seed may take to answer a connection.
 const dialTime = 2 * time.Second
 
-// Machine checks the machine of a node that does not run yet: [Preflight], and then the ports and the seeds.
-func Machine(ctx context.Context, cfg *config.Config) (all []Finding) {
+// Startup checks whether a node that is not running yet could start on this host and reach its seeds.
+func Startup(ctx context.Context, cfg *config.Config) (all []Finding) {
 	warnings, err := Preflight(ctx, *cfg)
 	if err != nil {
-		return Mistakes(err)
+		return Invalid(err)
 	}
 	for _, warning := range warnings {
 		all = append(all, Notef("config", "Run jatah check as the user and on the host of the node.", "%s", warning))
 	}
-	all = append(all, portFindings("tcp", cfg.HTTP, "http")...)
-	if cfg.Redis.Bind != "" {
-		all = append(all, portFindings("tcp", cfg.Redis.Bind, "redis")...)
-	}
-	if cfg.Envoy.Bind != "" {
-		all = append(all, portFindings("tcp", cfg.Envoy.Bind, "envoy.bind")...)
-	}
-	if cfg.Node.Bind == "" {
-		return all
-	}
-	all = append(all, portFindings("tcp", cfg.Node.Bind, "cluster.bind")...)
-	all = append(all, portFindings("udp", cfg.Node.Bind, "cluster.bind")...)
 	return append(all, seedFindings(ctx, cfg)...)
 }
 
-// portFindings tries to listen where a node would.
-func portFindings(network, address, setting string) []Finding {
-	err := tryListening(network, address)
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, syscall.EADDRINUSE):
-		who := cmp.Or(whoListens(network, address), "another process")
-		return []Finding{Problemf("ports", "Stop it, or choose another address with "+setting+".",
-			"%s listens on %s (%s), but does not answer as a Jatah node.", who, address, network)}
-	}
-	return []Finding{Problemf("ports", "Choose another address with "+setting+".", "%v.", err)}
-}
-
-func tryListening(network, address string) error {
-	if network == "udp" {
-		conn, err := net.ListenPacket(network, address)
-		if err != nil {
-			return err
-		}
-		return conn.Close()
-	}
-	ln, err := net.Listen(network, address)
-	if err != nil {
-		return err
-	}
-	return ln.Close()
-}
-
-// seedFindings looks names up and connects to the other nodes.
+// seedFindings resolves and dials the addresses in cluster.join, concurrently.
 func seedFindings(ctx context.Context, cfg *config.Config) []Finding {
 	found := make([][]Finding, len(cfg.Node.Join))
 	var wg sync.WaitGroup
