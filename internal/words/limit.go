@@ -1,5 +1,5 @@
-// Package words reads what people write: numbers, and a limit in one line, such as "100/min,burst=20".
-// Files, flags and requests all use it, so they have one grammar. Errors say what to write instead.
+// Package words parses numbers and one-line limit definitions, such as "100/min,burst=20", and suggests corrections.
+// Files, flags and requests all use it, so they share one grammar.
 package words
 
 import (
@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// MeantAsDefinition says that a text looks more like the definition of a limit than like a name. It may be wrong.
+// MeantAsDefinition reports whether text looks more like a limit definition than like a name. It is a heuristic.
 func MeantAsDefinition(text string) bool {
 	if hasOptions := strings.ContainsAny(text, ",="); hasOptions {
 		return true
@@ -23,7 +23,7 @@ func MeantAsDefinition(text string) bool {
 type Option struct{ Name, Value string }
 
 // Options splits a limit in one line. The rates come first, with + between them. known are the names of the fields.
-// A mistake is reported to problem, with the name of its field or "", and is left out of the result.
+// A validation error is reported to problem, with the name of its field or "", and is left out of the result.
 func Options(text string, known []string, problem func(field, text string)) (options []Option) {
 	parts := List(text, ",")
 	seen := map[string]bool{"name": true} // the name stands before the text, so it is never an option

@@ -23,7 +23,7 @@ func ParseBool(s string) (bool, error) {
 // WithExponent matches numbers such as 1e6. Helm writes every number from a million up in this way.
 var WithExponent = regexp.MustCompile(`^\d{1,20}(\.\d{1,20})?[eE]\+?\d{1,2}$`)
 
-// ParseWhole reads a whole number, such as 20 or 1e6. It refuses one that is smaller than least.
+// ParseWhole reads a whole number, such as 20 or 1e6. It rejects one that is smaller than least.
 func ParseWhole(s string, least int64) (int64, error) {
 	digits := s
 	if WithExponent.MatchString(s) {
@@ -42,7 +42,7 @@ func ParseWhole(s string, least int64) (int64, error) {
 	return n, nil
 }
 
-// Shorten cuts a long text for a message.
+// Shorten truncates a long text for a message.
 func Shorten(s string) string {
 	if len(s) > 40 {
 		return strings.ToValidUTF8(s[:40], "") + "..."

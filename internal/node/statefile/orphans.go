@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/gofrs/flock"
 )
 
 // An orphan is a state file of this cluster whose node does not run. A node takes an orphan over in three steps.
@@ -225,7 +227,7 @@ func (d *Dir) lockHolder(f stateFile) (unlock func(), err error) {
 		return nil, err
 	}
 	return func() {
-		_ = os.Remove(lock.Name()) // an old lock file does no harm
+		_ = os.Remove(lock.Path()) // an old lock file does no harm
 		lock.Close()
 	}, nil
 }
@@ -302,7 +304,7 @@ func (d *Dir) retireLimitsOf(f stateFile) {
 
 // lockWithRetries is lockFile for the node's own lock. Another node holds that lock for a moment while it takes the
 // node's file for an orphan.
-func lockWithRetries(path string) (lock *os.File, err error) {
+func lockWithRetries(path string) (lock *flock.Flock, err error) {
 	for range lockRetries {
 		lock, err = lockFile(path)
 		if !errors.Is(err, errLocked) {

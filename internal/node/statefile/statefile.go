@@ -26,6 +26,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gofrs/flock"
+
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node/errs"
@@ -49,7 +51,7 @@ type Config struct {
 type Dir struct {
 	cfg  Config
 	path string
-	lock *os.File
+	lock *flock.Flock
 	stop chan struct{}
 	done sync.WaitGroup
 
@@ -105,7 +107,7 @@ func Open(cfg Config) (*Dir, error) {
 	lock, err := lockWithRetries(name + ".lock")
 	switch {
 	case errors.Is(err, errLocked):
-		return nil, fmt.Errorf("%w: %s is in use by another process (%s says which); stop it, "+
+		return nil, fmt.Errorf("%w: %s is in use by another process, which has locked %s; stop it, "+
 			"or give this node another name or StateDir (state_dir)", errs.ErrStateLocked, name, name+".lock")
 	case err != nil:
 		return nil, notWritable(err)
