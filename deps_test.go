@@ -156,7 +156,7 @@ var importers = map[string]string{
 }
 
 // withoutIO are the packages that must not need package net, so that tests can give them time and messages.
-const withoutIO = "bucket ring hybrid/... internal/testkit/envelope internal/testkit/judge"
+const withoutIO = "bucket ring hybrid/... internal/testkit/envelope internal/testkit/checker"
 
 // withGRPC are the packages that may link gRPC: Envoy's service and the program. A program that embeds a node does not.
 const withGRPC = "server/envoy server server/doctor server/cli cmd/..."

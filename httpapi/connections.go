@@ -51,7 +51,7 @@ func (l *Listener) Share(other net.Listener) *Listener {
 func (l *Listener) Stats() ConnectionStats {
 	s := l.pool.Stats()
 	return ConnectionStats{Open: s.Open, Accepted: s.Accepted, RefusedTotal: s.EvictedForCount + s.EvictedForMemory,
-		RefusedByAddress: s.RefusedByAddress}
+		RefusedByAddress: s.RejectedByAddress}
 }
 
 // Accept returns the next connection that is within the bounds.

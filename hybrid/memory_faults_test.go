@@ -113,7 +113,7 @@ func TestAFullNodeLosesNoUsage(t *testing.T) {
 }
 
 // usedForKeys returns the bytes in use apart from the denial history, which is meant to outlast its keys.
-func usedForKeys(m Memory) int64 { return m.Used - m.Parts["refusals"] }
+func usedForKeys(m Memory) int64 { return m.Used - m.Parts["denials"] }
 
 func TestBackupsForgetARemovedLimit(t *testing.T) {
 	w := usedWorld(t, 3, slow(90))

@@ -145,8 +145,8 @@ func (n *Node) answerTop(_ context.Context, _ string, question []byte) ([]byte, 
 			continue
 		}
 		used, refused := l.Top()
-		used.Cut(math.MaxInt, bytesPerList)
-		refused.Cut(math.MaxInt, bytesPerList)
+		used.Truncate(math.MaxInt, bytesPerList)
+		refused.Truncate(math.MaxInt, bytesPerList)
 		a.Limits = append(a.Limits, topLimit{Name: name, Used: used, Refused: refused})
 	}
 	return wire.Marshal(&a), nil

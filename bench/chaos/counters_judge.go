@@ -51,10 +51,10 @@ func (r *run) portRules() (p portRules) {
 		}
 		l := loss{span: span{e.from, e.to}, empty: e.losesBackups()}
 		lost := max(e.from, e.lost().from)
-		l.copied = lost - envelope.CopyAge
+		l.copied = lost - envelope.ReplicationLag
 		for _, stall := range stalls { // a stalled owner copies nothing
 			if stall.meets(l.copied, lost) {
-				l.copied = min(l.copied, stall.from-envelope.CopyAge)
+				l.copied = min(l.copied, stall.from-envelope.ReplicationLag)
 			}
 		}
 		p.losses = append(p.losses, l)

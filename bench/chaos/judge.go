@@ -16,9 +16,9 @@ import (
 type finding struct {
 	rule             rule
 	admitted, denied int
-	raw              envelope.Excess // beyond b + r·t, whatever happened
-	beyond           envelope.Excess // beyond that and what the events allow
-	flash            float64         // the worst raw excess of a key that a flash met
+	raw              envelope.OverAdmission // beyond b + r·t, whatever happened
+	beyond           envelope.OverAdmission // beyond that and what the events allow
+	flash            float64                // the worst raw excess of a key that a flash met
 	flashKey         string
 	use, worst       float64 // of r·t in all quiet periods together, and in the worst
 	worstAt          time.Duration
@@ -115,8 +115,8 @@ func (r *run) find(t *track, events []event) finding {
 	rate, burst := float64(t.rule.rate), float64(t.rule.burst)
 	f := finding{
 		rule: t.rule, admitted: len(t.admitted), denied: t.refused, sources: t.sources,
-		raw:    envelope.WorstExcess(t.admitted, rate, burst),
-		beyond: envelope.WorstExcess(t.parts.Owned, rate, burst, t.allowances(events, r.o.Nodes)...),
+		raw:    envelope.Worst(t.admitted, rate, burst),
+		beyond: envelope.Worst(t.parts.Owned, rate, burst, t.allowances(events, r.o.Nodes)...),
 	}
 	who := "owners"
 	if e := t.parts.BeyondShares(rate, burst, fewest(r.o.Nodes)); e.Tokens > f.beyond.Tokens {
@@ -125,7 +125,7 @@ func (r *run) find(t *track, events []event) finding {
 	}
 	if t.rule.fallback == "share" { // otherwise the owners have admitted everything
 		rows := r.rows(total{rate, burst, t.rule.hasStanding(), t.fallbacks}, events)
-		if e := envelope.WorstExcess(t.admitted, rate, burst, rows...); e.Tokens > f.beyond.Tokens {
+		if e := envelope.Worst(t.admitted, rate, burst, rows...); e.Tokens > f.beyond.Tokens {
 			f.beyond = e
 			who = "all nodes together"
 		}

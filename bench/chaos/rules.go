@@ -142,18 +142,18 @@ func (e event) unheard(burst int64, nodes int) float64 {
 }
 
 // allowances are what the events allow the owners of a track.
-func (t *track) allowances(events []event, nodes int) (all []envelope.Allowance) {
+func (t *track) allowances(events []event, nodes int) (all []envelope.Tolerance) {
 	if t.rule.refunded { // refunds can add one burst, with or without a fault
-		all = append(all, envelope.Allowance{To: math.MaxInt64, Tokens: float64(t.rule.burst)})
+		all = append(all, envelope.Tolerance{To: math.MaxInt64, Tokens: float64(t.rule.burst)})
 	}
 	for _, e := range events {
-		uncopied := t.parts.Uncopied(e.lost().from, e.lost().to, float64(t.rule.burst))
+		uncopied := t.parts.Unreplicated(e.lost().from, e.lost().to, float64(t.rule.burst))
 		n := t.rule.promise(e, uncopied, nodes)
 		if t.rule.hasStanding() {
 			n += e.unheard(t.rule.burst, nodes)
 		}
 		if n > 0 {
-			all = append(all, envelope.Allowance{From: e.from, To: e.to, Tokens: n})
+			all = append(all, envelope.Tolerance{From: e.from, To: e.to, Tokens: n})
 		}
 	}
 	return all

@@ -19,17 +19,17 @@ type total struct {
 // rows returns the over-admission that the table allows a key for each fault.
 //
 // A fallback outside of all faults shows that an owner did not answer in time. It counts as a stall of the machine.
-func (r *run) rows(key total, events []event) (all []envelope.Allowance) {
+func (r *run) rows(key total, events []event) (all []envelope.Tolerance) {
 	faults := slices.DeleteFunc(slices.Clone(events), func(e event) bool { return !traitOf(e.kind).loses })
 	for _, a := range key.fallbacks {
 		if !slices.ContainsFunc(faults, func(e event) bool { return e.overlaps(a.from, a.to) }) {
-			faults = append(faults, event{from: a.from, to: a.to + envelope.StandInFor, kind: Pause, times: 1})
+			faults = append(faults, event{from: a.from, to: a.to + envelope.FailoverWindow, kind: Pause, times: 1})
 		}
 	}
 	for _, e := range faults {
 		during := slices.DeleteFunc(slices.Clone(key.fallbacks), func(a answer) bool { return !a.meets(e.from, e.to) })
 		tokens := key.failover(e, extent(during), r.o.Nodes) + r.shares(key, e, during)
-		all = append(all, envelope.Allowance{From: e.from, To: e.to, Tokens: tokens})
+		all = append(all, envelope.Tolerance{From: e.from, To: e.to, Tokens: tokens})
 	}
 	return all
 }
@@ -43,7 +43,7 @@ func (key total) failover(e event, fallback span, nodes int) float64 {
 	}
 	twoDecide := fallback.to - fallback.from
 	if e.kind != Loss { // under packet loss, one outage follows another
-		twoDecide = min(twoDecide, time.Duration(failures)*envelope.StandInFor)
+		twoDecide = min(twoDecide, time.Duration(failures)*envelope.FailoverWindow)
 	}
 	tokens := float64(failures)*key.burst + key.rate*twoDecide.Seconds()
 	if e.losesBackups() {
@@ -62,7 +62,7 @@ func (r *run) shares(key total, e event, fallbacks []answer) (tokens float64) {
 	k := float64(fewest(r.o.Nodes))
 	bursts := make(map[int]float64)
 	for _, a := range fallbacks {
-		noActingOwner := a.from > outage.from+envelope.StandInFor
+		noActingOwner := a.from > outage.from+envelope.FailoverWindow
 		if e.isolates(a.node) || noActingOwner || r.stalledAround(a.span) {
 			bursts[a.node] = max(bursts[a.node], float64(a.Cost), math.Ceil(key.burst/k))
 		}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/testkit/judge"
+	"github.com/jatah-io/jatah/internal/testkit/checker"
 )
 
 // quota is how many tokens a user has for a day. The plan "pro" has twice as many.
@@ -56,8 +56,8 @@ func exact(algorithm string, rate bucket.Rate) *bucket.Rule {
 // user is one key from its first request to its last. It sends one request at a time, except in a rush.
 type user struct {
 	span
-	verdict  judge.Judge // of this user alone, so that the memory goes with the user
-	key      *judge.Key
+	verdict  checker.Checker // of this user alone, so that the memory goes with the user
+	key      *checker.Key
 	request  client.Request
 	waits    bool    // the limit has the fallback wait
 	standing bool    // the limit has standing credit
@@ -93,7 +93,7 @@ func (u *user) answered(now int64, a answer, owner int) {
 	u.answers = append(u.answers, a)
 	s := &u.shares[a.node]
 	why := wronged
-	s.known = min(s.known, u.key.Room(now))
+	s.known = min(s.known, u.key.Balance(now))
 	switch {
 	case a.Source == "deny" && u.waits:
 		why = undecided
@@ -114,7 +114,7 @@ func (u *user) answered(now int64, a answer, owner int) {
 	u.key.Excuse(a.Cost)
 	if u.verdict.Excused > before { // the user is innocent
 		u.refusals = append(u.refusals, refusal{a.span, u.request.Limit, a.node, owner, why,
-			fmt.Sprintf("%s has %.1f left, owner %s%s", u.request.Key, u.key.Room(now), nodeName(owner), u.trail(6))})
+			fmt.Sprintf("%s has %.1f left, owner %s%s", u.request.Key, u.key.Balance(now), nodeName(owner), u.trail(6))})
 	}
 }
 
@@ -244,7 +244,7 @@ type call struct {
 
 // send notes that a request of the user begins.
 func (u *user) send(now int64) {
-	u.beyond = u.beyond || u.key.Room(now) < float64(u.request.Cost)
+	u.beyond = u.beyond || u.key.Balance(now) < float64(u.request.Cost)
 	u.key.Send(now, u.request.Cost)
 }
 

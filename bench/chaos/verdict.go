@@ -37,7 +37,7 @@ func (t *tally) add(u *user) {
 		t.beyond++
 		t.used += v.Utilization()
 	}
-	if v.Excess > tolerance {
+	if v.OverAdmission > tolerance {
 		t.over = append(t.over, u)
 	}
 }
@@ -79,7 +79,7 @@ func (u *user) bound(events []event, nodes int) (tokens float64) {
 			continue
 		}
 		if traitOf(e.kind).loses {
-			pools += envelope.StandIns * (b + u.shares[0].rate*envelope.StandInFor.Seconds())
+			pools += envelope.ActingOwners * (b + u.shares[0].rate*envelope.FailoverWindow.Seconds())
 		}
 		tokens += rule{burst: int64(b)}.promise(e, min(u.uncopied(e), b), nodes)
 		if u.standing {
@@ -105,7 +105,7 @@ func (u *user) bound(events []event, nodes int) (tokens float64) {
 		covered := min(cost, left[a.node])
 		tokens += covered
 		left[a.node] -= covered
-		if a.from < began[a.node]+envelope.StandInFor {
+		if a.from < began[a.node]+envelope.FailoverWindow {
 			pooled := min(cost-covered, pools)
 			tokens += pooled
 			pools -= pooled
@@ -119,7 +119,7 @@ func (u *user) uncopied(e event) (tokens float64) {
 	lost := e.lost()
 	for _, a := range u.answers {
 		byOwner := a.Allowed && a.Source != "share"
-		if byOwner && a.meets(lost.from-envelope.CopyAge, lost.to+envelope.Lease) {
+		if byOwner && a.meets(lost.from-envelope.ReplicationLag, lost.to+envelope.Lease) {
 			tokens += float64(a.Cost)
 		}
 	}
@@ -141,12 +141,12 @@ func (r *run) neverTooMuch() string {
 	events := r.events()
 	worst := 0.0
 	for _, u := range t.over {
-		worst = max(worst, u.verdict.Excess)
+		worst = max(worst, u.verdict.OverAdmission)
 		bound := min(u.bound(events, r.o.Nodes), r.totalBound(u, events))
-		if u.verdict.Excess > bound+tolerance {
+		if u.verdict.OverAdmission > bound+tolerance {
 			r.tooMuch++
 			r.brokenf("limit %s, key %s: an excess of %.0f tokens where %.0f are allowed (%s)%s",
-				u.request.Limit, u.request.Key, u.verdict.Excess, bound, r.around(u.from, u.to), u.trail(16))
+				u.request.Limit, u.request.Key, u.verdict.OverAdmission, bound, r.around(u.from, u.to), u.trail(16))
 		}
 	}
 	return fmt.Sprintf("Never too much: %s. %d keys went beyond their bound. %d users asked for more than their "+

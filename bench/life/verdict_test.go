@@ -7,7 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/testkit/judge"
+	"github.com/jatah-io/jatah/internal/testkit/checker"
 )
 
 // verdict follows the decisions of one class. send and answer are safe for concurrent use.
@@ -15,16 +15,16 @@ type verdict struct {
 	rules map[string]*bucket.Rule // by limit
 
 	mu       sync.Mutex
-	judge    judge.Judge
+	judge    checker.Checker
 	keys     map[[2]string]*key // by limit and key
 	waited   int
 	innocent int // refused requests of which each key was innocent
 }
 
 type key struct {
-	*judge.Key
+	*checker.Key
 	rule     *bucket.Rule
-	admitted []judge.Admission
+	admitted []checker.Admission
 }
 
 func newVerdict(t *testing.T, limits []jatah.Limit) *verdict {
@@ -75,7 +75,7 @@ func (v *verdict) answer(parts []jatah.Request, asked int64, passed bool) {
 			continue
 		}
 		k.Admit(now, part.Cost)
-		k.admitted = append(k.admitted, judge.Admission{Asked: asked, Answered: now, Cost: part.Cost})
+		k.admitted = append(k.admitted, checker.Admission{Sent: asked, Done: now, Cost: part.Cost})
 	}
 	if v.judge.Excused-before == len(parts) {
 		v.innocent++
@@ -85,7 +85,7 @@ func (v *verdict) answer(parts []jatah.Request, asked int64, passed bool) {
 // excess is the deepest debt of any key, in tokens.
 func (v *verdict) excess() (worst float64) {
 	for _, k := range v.keys {
-		worst = max(worst, judge.Excess(k.rule, k.admitted))
+		worst = max(worst, checker.OverAdmission(k.rule, k.admitted))
 	}
 	return worst
 }

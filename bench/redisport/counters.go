@@ -54,7 +54,7 @@ func (c *counter) compare(value int, crash interval) (lost int, age time.Duratio
 	if lost > 0 {
 		age = crash.from.Sub(before[len(before)-lost].to)
 	}
-	if age > envelope.CopyAge {
+	if age > envelope.ReplicationLag {
 		return 0, 0, fmt.Errorf("has lost a change from %v before the crash", age)
 	}
 	return lost, age, nil

@@ -1,8 +1,7 @@
-// Package budget bounds the keys and the bytes that the tables of a node hold together.
+// Package budget bounds the total number of keys and bytes that the tables of a node hold.
 //
-// A table reserves before it allocates, so the bounds hold with any number of goroutines. Some records must always be
-// stored, such as those of a handoff. They may exceed the bounds, and leave less capacity for new keys.
-// shares.go says how much of the budget each kind of caller gets.
+// A table reserves memory before it allocates, so the bounds hold under concurrency. Some records, such as those
+// received in a handoff, must always be stored. They may exceed the bounds, which leaves less capacity for new keys.
 package budget
 
 import (
@@ -12,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah/internal/invariant"
 )
 
-// Part says what bytes are for.
+// Part is a category of memory use.
 type Part int
 
 // The parts. String returns their labels in metrics.
@@ -40,8 +39,8 @@ func (p Part) String() string {
 // hasKeys reports whether the keys of a part count against the bound.
 func (p Part) hasKeys() bool { return p == Records || p == Owned }
 
-// Budget has the bounds and what is used of them. It is safe for concurrent use.
-// The methods that take and add also work on a nil Budget, which has no bounds.
+// Budget tracks usage against the bounds. It is safe for concurrent use. The Take and Add methods also work on a nil
+// Budget, which is unbounded.
 type Budget struct {
 	maxKeys, maxBytes int64
 	keys, bytes       atomic.Int64
@@ -60,7 +59,7 @@ func New(maxKeys, maxBytes int64) *Budget {
 	return &Budget{maxKeys: maxKeys, maxBytes: maxBytes}
 }
 
-// Take takes n bytes if there are that many.
+// Take reserves n bytes and reports whether they were available.
 func (b *Budget) Take(p Part, n int64) bool {
 	if b == nil {
 		return true
@@ -72,7 +71,7 @@ func (b *Budget) Take(p Part, n int64) bool {
 	return true
 }
 
-// Add takes n bytes, even beyond the bound. A negative n releases bytes.
+// Add reserves n bytes, even beyond the bound. A negative n releases bytes.
 func (b *Budget) Add(p Part, n int64) {
 	if b == nil || n == 0 {
 		return
@@ -123,7 +122,7 @@ func (b *Budget) Bytes() int64 { return b.bytes.Load() }
 // Part returns the bytes of one part.
 func (b *Budget) Part(p Part) int64 { return b.parts[p].Load() }
 
-// Tight reports whether no other key fits, or less than a 32nd of the bytes is left.
+// Tight reports whether the key bound is reached or less than 1/32 of the bytes remain.
 func (b *Budget) Tight() bool {
 	return b.Keys() >= b.keyBound() || b.Bytes() > b.byteBound()-b.maxBytes/32
 }

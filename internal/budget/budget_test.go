@@ -77,7 +77,7 @@ func TestBoundsHoldBesideOthers(t *testing.T) {
 func TestNoBudgetHasNoBounds(t *testing.T) {
 	var b *Budget
 	if !b.TakeKey(Records) || !b.Take(Records, math.MaxInt64) {
-		t.Error("it refuses")
+		t.Error("a reservation failed")
 	}
 	b.AddKeys(Records, -1)
 	b.Add(Records, -5)

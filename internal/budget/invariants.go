@@ -2,7 +2,7 @@ package budget
 
 import "fmt"
 
-// Recount sums up what the tables of a node hold, for comparison with their budget. The zero value is empty.
+// Recount totals what the tables of a node hold, for comparison with their budget. The zero value is empty.
 type Recount struct {
 	keys  int64
 	bytes [Parts]int64

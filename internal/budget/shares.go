@@ -9,9 +9,9 @@ import (
 
 // The Redis port and the limits of a node share one budget, but neither can starve the other.
 //
-// The records of the port take at most half of the keys and of the bytes: a quarter at their owners, and a quarter at
-// their backups. When a member fails, the others may get more than that. That excess is not taken from the limits.
-// When the limits have exhausted the budget, the port may still own a 16th.
+// The port's records take at most half of the keys and bytes: a quarter on their owners and a quarter on their backups.
+// When a member fails, the others may inherit more than that, but the overage is not charged to the limits. Even when
+// the limits have exhausted the budget, the port may own 1/16 of it.
 
 // The tables with the records of the Redis port. No limit can have these names.
 const (
@@ -48,10 +48,10 @@ func ClearedWith(table, key string) string {
 	return ValueTable
 }
 
-// IsValueTable says whether a table holds values.
+// IsValueTable reports whether a table holds values.
 func IsValueTable(table string) bool { return strings.HasPrefix(table, ValueTable) }
 
-// OfValues says whether the records of a table belong to the Redis port.
+// OfValues reports whether the records of a table belong to the Redis port.
 func OfValues(table string) bool { return IsValueTable(table) || table == ThrottleTable }
 
 // redisUse is the part of the keys and bytes that belongs to the Redis port.
@@ -60,7 +60,7 @@ type redisUse struct {
 	parts       [Parts]atomic.Int64
 }
 
-// AddRedis notes that keys and bytes, which are counted already, belong to the Redis port. They may be negative.
+// AddRedis attributes keys and bytes that are already counted to the Redis port. Both may be negative.
 func (b *Budget) AddRedis(p Part, keys, bytes int64) {
 	if b == nil {
 		return
@@ -72,11 +72,11 @@ func (b *Budget) AddRedis(p Part, keys, bytes int64) {
 	}
 }
 
-// keyBound and byteBound are the bounds, raised by the excess of the Redis port.
+// keyBound and byteBound return the bounds, raised by the overage of the Redis port.
 func (b *Budget) keyBound() int64  { return b.maxKeys + max(0, b.redis.keys.Load()-b.maxKeys/2) }
 func (b *Budget) byteBound() int64 { return b.maxBytes + max(0, b.redis.bytes.Load()-b.maxBytes/2) }
 
-// share returns the nth part of the bound on bytes. A budget without that bound has the shares of 2 GiB.
+// share returns 1/n of the byte bound, or of 2 GiB if there is none.
 func (b *Budget) share(n int64) int64 {
 	if b.maxBytes == math.MaxInt64 {
 		return 2 << 30 / n
@@ -95,7 +95,7 @@ func (b *Budget) ForValues(p Part) int64 {
 	return b.share(32)
 }
 
-// FitsValues says whether the Redis port may store so many more keys and bytes in a part. It takes nothing.
+// FitsValues reports whether the Redis port may store the additional keys and bytes in a part. It reserves nothing.
 func (b *Budget) FitsValues(p Part, keys, bytes int64) bool {
 	if keys > 0 && p.hasKeys() {
 		own := b.redis.keys.Load() + keys
@@ -109,7 +109,7 @@ func (b *Budget) FitsValues(p Part, keys, bytes int64) bool {
 	return free && own <= b.ForValues(p)
 }
 
-// CrowdedForValues says that the Redis port has used half of its share of a part, or that half of the budget is used.
+// CrowdedForValues reports whether the Redis port has used half of its share of a part, or half of the budget is used.
 func (b *Budget) CrowdedForValues(p Part) bool {
 	return !b.FitsValues(p, b.maxKeys/4, b.ForValues(p)/2) || b.Keys() > b.maxKeys/2 || b.Bytes() > b.maxBytes/2
 }
@@ -123,12 +123,12 @@ func (b *Budget) ForInline() int64 { return b.share(8) }
 // ForThrottles returns the bytes that the quotas of recent CL.THROTTLE commands may take.
 func (b *Budget) ForThrottles() int64 { return min(b.share(32), 12<<20) }
 
-// FitsBalance says whether the fallback may remember the balance of another key. Balances are only hints, and stay
-// for as long as their keys refill. So they must leave most of the budget to the records.
+// FitsBalance reports whether the fallback may track the balance of another key. Balances are only hints and are
+// retained until their keys refill, so they must leave most of the budget to the records.
 func (b *Budget) FitsBalance() bool { return !b.Tight() && b.Part(Escrow) < b.share(4) }
 
-// ForDebts returns the bytes that the debts of the fallback may take although the budget is full.
-// A paid debt may become a record beyond the bounds. So the reserve ends when a node is a third beyond them.
+// ForDebts returns the bytes reserved for fallback debts when the budget is full. A repaid debt may become a record
+// beyond the bounds, so the reserve ends once a node exceeds them by a third.
 func (b *Budget) ForDebts() int64 {
 	if b.Bytes()-b.byteBound() > b.maxBytes/3 {
 		return 0
@@ -154,7 +154,7 @@ func (b *Budget) ForTop() int64 { return max(b.share(16), 2<<20) }
 // ShortRuns returns how many commands and short scripts of the Redis port may run at once. Each holds about 4 MiB.
 func (b *Budget) ShortRuns() int { return int(max(2, b.share(5)>>22)) }
 
-// Overdrawn says that the records that must always be stored have taken a 16th more than the bounds allow.
+// Overdrawn reports whether records that must always be stored have exceeded the bounds by 1/16.
 func (b *Budget) Overdrawn() bool {
 	const leastKeys = 1024
 	tooManyKeys := b.Keys()-b.keyBound() > max(leastKeys, b.maxKeys/16)

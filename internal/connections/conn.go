@@ -20,13 +20,13 @@ const (
 	framing = 512
 )
 
-// ErrEvicted says that the pool has evicted a connection.
+// ErrEvicted is returned for a connection that the pool has evicted.
 var ErrEvicted = errors.New("connections: the node is full, and this caller holds most")
 
 // Conn is a connection of a Pool. It is safe for concurrent use.
 //
-// An eviction interrupts its reads and writes. Later reads fail, and later writes have a moment to send an error.
-// Then the pool closes the connection. Its server must still call Close, and set each Hold to 0.
+// Eviction interrupts pending reads and writes. Later reads fail, while writes get a short grace period to send an
+// error before the pool closes the connection. The server must still call Close and set each Hold to 0.
 type Conn struct {
 	net.Conn
 	pool    *Pool
@@ -72,7 +72,7 @@ func newConn(p *Pool, nc net.Conn, port Port) *Conn {
 // Unwrap lets a server make its own system calls.
 func (c *Conn) Unwrap() net.Conn { return c.Conn }
 
-// Evicted returns a channel that an eviction closes.
+// Evicted returns a channel that is closed on eviction.
 func (c *Conn) Evicted() <-chan struct{} { return c.evicted }
 
 // Err returns ErrEvicted after an eviction, and nil before.
@@ -83,7 +83,7 @@ func (c *Conn) Err() error {
 	return nil
 }
 
-// interrupt is called with Pool.mu held, so it must not wait. Close and log may wait, and run later.
+// interrupt is called with Pool.mu held, so it must not block. Closing and logging may block, and run later.
 func (c *Conn) interrupt(log func()) {
 	c.isOut.Store(true)
 	_ = c.Conn.SetDeadline(time.Unix(1, 0))
@@ -95,10 +95,10 @@ func (c *Conn) interrupt(log func()) {
 	})
 }
 
-// Used notes that a whole request has arrived.
+// Used records that a complete request has arrived.
 func (c *Conn) Used() { c.used.Store(c.pool.clock.Load()) }
 
-// Identify moves the connection to the caller of a token that the server has checked.
+// Identify attributes the connection to a token that the server has authenticated.
 func (c *Conn) Identify(token string) {
 	if shown := c.shown.Load(); shown == nil || *shown != token {
 		c.move(token)
@@ -118,7 +118,7 @@ func (c *Conn) move(token string) {
 	}
 }
 
-// AddFixed counts more bytes until Close. They are the price of a protocol, so they do not make the connection large.
+// AddFixed counts additional bytes until Close. They are protocol overhead and do not affect the eviction order.
 func (c *Conn) AddFixed(bytes int64) {
 	p := c.pool
 	p.lockFor(c.port)
@@ -130,29 +130,29 @@ func (c *Conn) addFixed(bytes int64) {
 	if c.caller != nil {
 		c.fixed += bytes
 		c.pool.count(c, usage{bytes: bytes})
-		c.pool.makeRoom(0)
+		c.pool.evictFor(0)
 	}
 }
 
-// Hold is one amount that a connection holds, such as the size of a buffer. It is not safe for concurrent use.
+// Hold accounts for one allocation of a connection, such as a buffer. It is not safe for concurrent use.
 type Hold struct {
 	conn  *Conn
 	bytes int
 }
 
-// Hold returns a new amount, which is 0.
+// Hold returns a new Hold of zero bytes.
 func (c *Conn) Hold() Hold { return Hold{conn: c} }
 
-// Set changes the amount. Call it before you allocate, if you can. Growth may evict connections, and may wait for them
-// to end. Set returns ErrEvicted if this connection is evicted. The amount counts even then.
+// Set changes the size of the Hold, preferably before the allocation. Growing may evict connections and block until
+// they close. If this connection is evicted, Set returns ErrEvicted, and the bytes still count.
 func (h *Hold) Set(bytes int) error {
 	if h.SetAtOnce(bytes) {
-		h.conn.AwaitRoom()
+		h.conn.AwaitCapacity()
 	}
 	return h.conn.Err()
 }
 
-// SetAtOnce is Set for a caller that holds a lock: it does not wait. If the amount grew, call Conn.AwaitRoom later.
+// SetAtOnce is a non-blocking Set for callers that hold a lock. After growing, call [Conn.AwaitCapacity] later.
 func (h *Hold) SetAtOnce(bytes int) (grew bool) {
 	bytes -= bytes % step
 	more := bytes - h.bytes
@@ -169,12 +169,12 @@ func (c *Conn) add(bytes int64) {
 	defer p.mu.Unlock()
 	p.count(c, usage{bytes: bytes})
 	if bytes > 0 && c.caller != nil {
-		p.makeRoom(0)
+		p.evictFor(0)
 	}
 }
 
-// AwaitRoom lets a large connection wait while evicted connections still hold much memory.
-func (c *Conn) AwaitRoom() {
+// AwaitCapacity blocks a large connection while evicted connections still hold too much memory.
+func (c *Conn) AwaitCapacity() {
 	p := c.pool
 	p.lockFor(c.port)
 	defer p.mu.Unlock()
@@ -189,8 +189,8 @@ func (c *Conn) Tight() bool {
 	return p.total.bytes > p.maxBytes/2
 }
 
-// MeterInput lets each byte that Read returns count perByte bytes, up to most in all, until Consume.
-// MeterInput(0, 0) ends that.
+// MeterInput charges perByte bytes for each byte that Read returns, up to a total of most, until Consume is called.
+// MeterInput(0, 0) turns metering off.
 func (c *Conn) MeterInput(perByte, most int) {
 	in := &c.input
 	in.mu.Lock()
@@ -199,7 +199,7 @@ func (c *Conn) MeterInput(perByte, most int) {
 	in.set(0)
 }
 
-// Consume says that the server has taken n bytes of metered input, and now counts them itself.
+// Consume records that the server has taken n bytes of metered input and now accounts for them itself.
 func (c *Conn) Consume(n int) {
 	in := &c.input
 	in.mu.Lock()
@@ -216,7 +216,7 @@ func (in *input) set(unconsumed int) {
 	_ = in.hold.Set(in.unconsumed * in.perByte) // the next Read fails
 }
 
-// Read fails like a broken network after an eviction. net/http would blame any other error on the request.
+// Read returns a network error after an eviction, because net/http would blame any other error on the request.
 func (c *Conn) Read(b []byte) (int, error) {
 	c.endTurn()
 	if c.Err() != nil {
@@ -275,7 +275,7 @@ func (c *Conn) Close() error {
 	return err
 }
 
-// release leaves only the amounts of Hold, which count as closing until they are 0.
+// release frees everything but the Holds, which count as closing until they are set to 0.
 func (c *Conn) release() {
 	p := c.pool
 	p.lockFor(c.port)

@@ -12,11 +12,11 @@ import (
 // tlsBytes is what a connection with TLS adds: its keys, and the buffers for one record each way.
 const tlsBytes = 40 << 10
 
-// BeginHandshake says that the connection speaks TLS, and counts the memory for that.
+// BeginHandshake marks the connection as TLS and accounts for the additional memory.
 //
-// A handshake costs a server far more processor time than a client that repeats a recorded hello. So until
-// EndHandshake, a Read that has got input waits for a turn. The turn lasts until the next Read, Write or Close.
-// The server must not wait for anything else meanwhile.
+// A handshake costs the server far more CPU time than it costs a client that replays a recorded hello. Until
+// EndHandshake, a Read that has received input therefore waits for a turn, which lasts until the next Read, Write or
+// Close. The server must not block on anything else during a turn.
 func (c *Conn) BeginHandshake() {
 	c.handshake.granted = make(chan struct{}, 1)
 	c.handshake.running.Store(true)
@@ -42,10 +42,11 @@ type handshake struct {
 
 func (c *Conn) turns() *turns { return &c.pool.turns[c.port] }
 
-// turns lets only a few handshakes of a port compute at once. Go's scheduler has no priorities: a thousand runnable
-// handshakes would delay the listener, the probes and the lease by a thousand signatures.
+// turns limits the concurrent handshakes of a port. Go's scheduler has no priorities, so a thousand runnable handshakes
+// would delay the listener, the probes and the lease by a thousand signatures.
 //
-// The addresses are served round robin. The oldest connection of an address goes first, so what has begun is finished.
+// Addresses are served round robin. Within an address the oldest connection goes first, so that handshakes in progress
+// finish.
 type turns struct {
 	mu      sync.Mutex
 	free    int
@@ -113,7 +114,7 @@ func (c *Conn) endTurn() {
 	}
 }
 
-// cancel ends the wait of c. A turn that c has goes on, because c still computes.
+// cancel ends the wait of c. If c already has a turn it keeps it, because it is still computing.
 func (t *turns) cancel(c *Conn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -122,7 +123,7 @@ func (t *turns) cancel(c *Conn) {
 	}
 }
 
-// wake removes a connection from the queue of an address, and lets it go on. It is called with mu held.
+// wake removes a connection from the queue of an address and unblocks it. It is called with mu held.
 func (t *turns) wake(address netip.Addr, i int) {
 	queue := t.waiting[address]
 	queue[i].handshake.granted <- struct{}{}

@@ -1,13 +1,13 @@
-// Package connections bounds the number and the memory of the connections of a process, on all its ports together.
+// Package connections bounds the number and the memory of a process's connections across all its ports.
 //
-// Each connection counts a fixed amount. Its server adds what the connection holds beyond that, such as an unfinished
-// request or an unsent reply. Beyond a bound, the pool evicts a connection of whoever holds most. It picks the port
-// that holds most, there the token, there the address, and there the largest connection. Among equals it picks the
-// connection that has been idle longest. So the shares are max-min fair, and a quiet newcomer always gets in.
+// Each connection is charged a fixed size, and its server adds whatever it holds beyond that, such as a partial request
+// or an unsent reply. When a bound is reached, the pool evicts from the heaviest user: it selects the largest port,
+// then the largest token, address and connection within it, breaking ties by idle time. Shares are therefore max-min
+// fair, and a new client with little traffic is always admitted.
 //
-// The TLS handshakes of a port take turns at the processors, round robin by address.
+// The TLS handshakes of a port are scheduled round robin by address.
 //
-// The amounts are estimates of the Go heap. They leave out the kernel's socket buffers.
+// All sizes are estimates of the Go heap and exclude the kernel's socket buffers.
 package connections
 
 import (
@@ -27,7 +27,7 @@ const (
 	// Base is what every connection counts, in bytes: its goroutine and its first buffers.
 	Base = 32 << 10
 
-	// Amounts are compared in these steps. So a few connections or one small request do not single out a caller.
+	// Usage is compared in these steps, so that a few connections or one small request do not single out a caller.
 	addressBytesStep = 512 << 10
 	addressConnsStep = 8
 	connBytesStep    = 128 << 10
@@ -35,10 +35,10 @@ const (
 	small = 64 << 10
 )
 
-// Port names a door of the process.
+// Port identifies a listener of the process.
 type Port int
 
-// The ports. Streams of the cluster count only by their memory, because they have their own share of the open files.
+// The ports. Cluster streams count only by their memory, because they have their own share of the open files.
 const (
 	HTTP Port = iota
 	Redis
@@ -50,7 +50,7 @@ const (
 // String returns the name of the port in logs.
 func (p Port) String() string { return [ports]string{"http", "redis", "envoy", "cluster"}[p] }
 
-// Config has the bounds of a Pool. The zero value gives the defaults.
+// Config sets the bounds of a Pool. The zero value selects the defaults.
 type Config struct {
 	// Max bounds the connections of clients; 0 means DefaultMax. It is lowered to fit the limit of open files.
 	Max int
@@ -71,17 +71,17 @@ func (c Config) MaxBytes() int64 {
 	return min(forAll, 32<<20+c.MaxMemory/5)
 }
 
-// Stats has the counts of a Pool.
+// Stats is a snapshot of a Pool's counters.
 type Stats struct {
-	Open             int    // connections of clients, now
-	Bytes, MaxBytes  int64  // of all connections
-	Accepted         uint64 // connections of clients, since the start
-	EvictedForCount  uint64
-	EvictedForMemory uint64
-	RefusedByAddress uint64 // closed at once
+	Open              int    // connections of clients, now
+	Bytes, MaxBytes   int64  // of all connections
+	Accepted          uint64 // connections of clients, since the start
+	EvictedForCount   uint64
+	EvictedForMemory  uint64
+	RejectedByAddress uint64 // closed at once
 }
 
-// usage is what some connections hold together.
+// usage is the total that a set of connections holds.
 type usage struct{ bytes, conns int64 }
 
 func (u *usage) add(more usage) {
@@ -89,14 +89,14 @@ func (u *usage) add(more usage) {
 	u.conns += more.conns
 }
 
-// caller has the connections of one token at one port. All connections without a token are one caller.
+// caller groups the connections of one token on one port. Connections without a token share one caller.
 type caller struct {
 	usage
 	conns     map[*Conn]struct{}
 	addresses map[netip.Addr]*usage
 }
 
-// Pool has the connections of a process. It is safe for concurrent use.
+// Pool tracks the connections of a process. It is safe for concurrent use.
 type Pool struct {
 	maxConns, maxBytes int64
 	perAddress         int
@@ -121,10 +121,10 @@ type Pool struct {
 func New(cfg Config) *Pool {
 	p := &Pool{maxBytes: cfg.MaxBytes(), perAddress: cfg.PerAddress, log: cmp.Or(cfg.Logger, slog.Default())}
 	p.maxConns = int64(cmp.Or(cfg.Max, DefaultMax))
-	if room := int64(FilesForClients()); p.maxConns > room {
+	if files := int64(FilesForClients()); p.maxConns > files {
 		p.log.Warn("max_connections is lowered to fit the limit of open files; raise ulimit -n or LimitNOFILE for more",
-			"max_connections", p.maxConns, "lowered_to", room)
-		p.maxConns = room
+			"max_connections", p.maxConns, "lowered_to", files)
+		p.maxConns = files
 	}
 	p.freed.L = &p.mu
 	p.byAddress = map[netip.Addr]int{}
@@ -136,8 +136,8 @@ func New(cfg Config) *Pool {
 	return p
 }
 
-// lockFor locks mu for a connection. In a flood, hundreds wait for mu. They line up by port first, so that neither
-// a listener nor another port waits behind them.
+// lockFor locks mu on behalf of a connection. During a flood hundreds of goroutines contend for mu, so they queue by
+// port first, and neither a listener nor another port waits behind them.
 func (p *Pool) lockFor(port Port) {
 	p.queues[port].Lock()
 	defer p.queues[port].Unlock()
@@ -146,7 +146,7 @@ func (p *Pool) lockFor(port Port) {
 
 type poolKey struct{}
 
-// NewContext returns a context that brings p to the cluster port of a node that starts.
+// NewContext returns a context that carries p to the cluster port of a starting node.
 func NewContext(ctx context.Context, p *Pool) context.Context {
 	return context.WithValue(ctx, poolKey{}, p)
 }
@@ -194,12 +194,12 @@ func (l *listener) Accept() (net.Conn, error) {
 	}
 }
 
-// Admit counts a connection until it is closed, and evicts others to make room.
-// If the connection's address has too many, Admit closes the connection and returns nil.
+// Admit tracks a connection until it is closed, evicting others if the pool is full. If the connection's address is at
+// its bound, Admit closes the connection and returns nil.
 func (p *Pool) Admit(nc net.Conn, port Port) *Conn {
 	c := newConn(p, nc, port)
 	if !p.admit(c) {
-		p.warn("a connection was refused, because its address has too many", c, "most", p.perAddress)
+		p.warn("a connection was rejected, because its address has too many", c, "most", p.perAddress)
 		_ = nc.Close()
 		return nil
 	}
@@ -211,7 +211,7 @@ func (p *Pool) admit(c *Conn) bool {
 	defer p.mu.Unlock()
 	if c.port != Cluster {
 		if p.perAddress > 0 && p.byAddress[c.address] >= p.perAddress {
-			p.stats.RefusedByAddress++
+			p.stats.RejectedByAddress++
 			return false
 		}
 		p.byAddress[c.address]++
@@ -224,7 +224,7 @@ func (p *Pool) admit(c *Conn) bool {
 		p.stats.EvictedForCount++
 		p.evict(p.largest(Envoy, func(u *usage) int64 { return u.conns }, addressConnsStep), "max_connections")
 	}
-	p.makeRoom(Base)
+	p.evictFor(Base)
 	p.join(c)
 	p.count(c, usage{bytes: Base, conns: 1})
 	return true
@@ -248,7 +248,7 @@ func (p *Pool) join(c *Conn) {
 	c.ofAddress = of.addresses[c.address]
 }
 
-// leave takes c from its caller, and returns what c has held there.
+// leave removes c from its caller and returns what c held.
 func (p *Pool) leave(c *Conn) usage {
 	held := c.held
 	p.count(c, usage{-held.bytes, -held.conns})
@@ -279,8 +279,8 @@ func (p *Pool) count(c *Conn, more usage) {
 	}
 }
 
-// mustNotAdmit and mustNotGrow report whether a port must wait for its evicted connections to end.
-// Otherwise a flood could come faster than they end. No port waits for another.
+// mustNotAdmit and mustNotGrow report whether a port must wait for its evicted connections to close, so that a flood
+// cannot outpace them. No port waits for another.
 func (p *Pool) mustNotAdmit(port Port) bool {
 	const few = 4 // the open files have that many to spare
 	return p.closing[port].conns > max(few, min(p.maxConns/32, p.maxBytes/8/Base))
@@ -288,7 +288,7 @@ func (p *Pool) mustNotAdmit(port Port) bool {
 
 func (p *Pool) mustNotGrow(port Port) bool { return p.closing[port].bytes > p.maxBytes/8 }
 
-// awaitClosing lets a connection that has grown wait, unless it is small, evicted or closed.
+// awaitClosing blocks a connection that has grown, unless it is small, evicted or closed.
 func (p *Pool) awaitClosing(c *Conn) {
 	for p.mustNotGrow(c.port) && c.held.bytes-c.fixed > small && c.caller != nil {
 		c.waiters++
@@ -297,15 +297,15 @@ func (p *Pool) awaitClosing(c *Conn) {
 	}
 }
 
-// makeRoom evicts connections until there is room for more bytes.
-func (p *Pool) makeRoom(bytes int64) {
+// evictFor evicts connections until the additional bytes fit.
+func (p *Pool) evictFor(bytes int64) {
 	for p.total.bytes+bytes > p.maxBytes {
 		p.stats.EvictedForMemory++
 		p.evict(p.largest(Cluster, func(u *usage) int64 { return u.bytes }, addressBytesStep), "memory")
 	}
 }
 
-// largest returns the connection to evict, of the ports up to last. These must hold something.
+// largest returns the connection to evict among the ports up to last, which must not all be empty.
 func (p *Pool) largest(last Port, measure func(*usage) int64, addressStep int64) *Conn {
 	port := HTTP
 	for other := range last + 1 {

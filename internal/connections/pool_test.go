@@ -214,7 +214,7 @@ func TestAnEvictionInterruptsAReadAndLetsAnErrorOut(t *testing.T) {
 	})
 }
 
-func TestAWaitForRoomEndsWithItsConnection(t *testing.T) {
+func TestAWaitForCapacityEndsWithItsConnection(t *testing.T) {
 	for name, end := range map[string]func(*Conn){
 		"a close":     func(c *Conn) { c.Close() },
 		"an eviction": func(c *Conn) { c.AddFixed(100 * mib) },

@@ -1,7 +1,7 @@
 // Package errtext gives an error a second, plain text for operators and for callers of the HTTP API.
 //
-// The text of a Go error begins with the name of a package, which means nothing to those readers. The code that makes
-// the error also makes the plain text, so no other code has to cut words out of a message.
+// A Go error message begins with a package name, which means nothing to those readers. The code that creates the error
+// also supplies the plain text, so nothing has to parse messages.
 package errtext
 
 import (

@@ -5,13 +5,13 @@ import (
 	"math/bits"
 )
 
-// A rebuilt table has room for a quarter more. If the budget cannot give that, a 32nd will do.
+// A rebuilt table has 1/4 spare capacity, or 1/32 if the budget does not allow that.
 const (
-	roomy = 4
-	tight = 32
+	generous = 4
+	tight    = 32
 )
 
-// A table below smallTable bytes gets room for as much again. Otherwise each few new keys would cause a rebuild.
+// A table below smallTable bytes doubles instead, because otherwise every few keys would cause a rebuild.
 const smallTable = 8 << 10
 
 // placeOf returns the place of the entry at an offset in the arena. No place is 0.
@@ -86,7 +86,7 @@ func (c *contents) freeSlot(hash uint64) int {
 	return slot
 }
 
-// allocate appends an entry of a kind to the arena, which has room, and lets a slot lead to it.
+// allocate appends an entry of a kind to the arena, which must have capacity, and points a slot at it.
 func (c *contents) allocate(slot int, hash uint64, size int, kind uint32) entry {
 	if c.index[slot] == 0 {
 		c.freeSlots--
@@ -125,13 +125,13 @@ func (c *contents) count(kind uint32, records, bytes int) {
 	}
 }
 
-// hasManyDeadKinds says that a rebuild is due, because kinds without records take more than the spare room would.
+// hasManyDeadKinds reports whether unused kinds take more than the spare capacity would, so that a rebuild is due.
 func (c *contents) hasManyDeadKinds() bool {
-	return c.kinds.bytes-c.liveKinds > smallTable+(c.liveBytes+c.liveKinds)/roomy
+	return c.kinds.bytes-c.liveKinds > smallTable+(c.liveBytes+c.liveKinds)/generous
 }
 
-// makeRoom prepares the table for a new entry. It returns false if the budget is against that.
-func (t *Table) makeRoom(r *Record, rule storedRule, force bool) bool {
+// ensureCapacity prepares the table for a new entry. It returns false if the budget is exhausted.
+func (t *Table) ensureCapacity(r *Record, rule storedRule, force bool) bool {
 	need := entrySize(r, rule.inEntry)
 	forKind := 0
 	if _, known := t.kinds.find(r.Table, rule.inKind); !known {
@@ -141,7 +141,7 @@ func (t *Table) makeRoom(r *Record, rule storedRule, force bool) bool {
 	if fits && !t.hasManyDeadKinds() {
 		return force || t.reserve(forKind)
 	}
-	for _, spare := range [...]int{roomy, tight} {
+	for _, spare := range [...]int{generous, tight} {
 		bytes, slots := t.sizeFor(need, spare)
 		growth := bytes - cap(t.arena) + 4*(slots-len(t.index))
 		if force || t.reserve(forKind+growth) {
@@ -152,9 +152,9 @@ func (t *Table) makeRoom(r *Record, rule storedRule, force bool) bool {
 	return false
 }
 
-// sizeFor returns the sizes of arena and index for the records, one more of need bytes, and a part to spare.
+// sizeFor returns the arena and index sizes for the records, one more of need bytes, and 1/spare extra capacity.
 func (c *contents) sizeFor(need, spare int) (bytes, slots int) {
-	if spare == roomy && c.liveBytes < smallTable {
+	if spare == generous && c.liveBytes < smallTable {
 		spare = 1
 	}
 	bytes = c.liveBytes + c.liveBytes/spare + need
@@ -162,7 +162,7 @@ func (c *contents) sizeFor(need, spare int) (bytes, slots int) {
 	return bytes, records*4/3 + 4
 }
 
-// shrink gives memory back if a third of the arena is unused. A small table may keep more.
+// shrink releases memory if a third of the arena is unused. A small table may keep more.
 func (t *Table) shrink() {
 	if t.records == 0 && t.arena != nil {
 		t.Clear()
@@ -170,7 +170,7 @@ func (t *Table) shrink() {
 	}
 	maxUnused := max(t.liveBytes/2, 2*min(t.liveBytes, smallTable))
 	if cap(t.arena) > t.liveBytes+maxUnused || t.hasManyDeadKinds() {
-		t.rebuild(t.sizeFor(0, roomy))
+		t.rebuild(t.sizeFor(0, generous))
 		t.settle()
 	}
 }
@@ -219,7 +219,7 @@ func (c *contents) allocated() int64 {
 	return int64(cap(c.arena) + 4*len(c.index) + 4*cap(c.changes.queue) + c.kinds.bytes)
 }
 
-// settle tells the budget what the table has allocated.
+// settle reports the table's allocation to the budget.
 func (t *Table) settle() {
 	bytes := t.allocated()
 	t.budget.Add(t.part, bytes-t.counted)

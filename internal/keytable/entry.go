@@ -57,8 +57,8 @@ func (e entry) expires() int64 { return int64(le.Uint64(e[atExpires:])) }
 func (e entry) kind() uint32   { return le.Uint32(e[atKind:]) >> flagBits }
 func (e entry) dataLen() int   { return int(le.Uint32(e[atDataLen:])) }
 func (e entry) keyLen() int    { return int(le.Uint16(e[atKeyLen:])) }
-func (e entry) room() int      { return e.dataLen() + int(le.Uint16(e[atSlack:])) }
-func (e entry) size() int      { return headerSize + e.keyLen() + e.room() }
+func (e entry) capacity() int  { return e.dataLen() + int(le.Uint16(e[atSlack:])) }
+func (e entry) size() int      { return headerSize + e.keyLen() + e.capacity() }
 
 func (e entry) key() string {
 	n := e.keyLen()
@@ -94,7 +94,7 @@ func (e entry) mark(flag byte, on bool) {
 	}
 }
 
-// init writes the key of a new entry, and its own rule if it has one. The rest of the slice becomes the room for data.
+// init writes the key of a new entry and its own rule, if any. The rest of the slice becomes its data capacity.
 func (e entry) init(key, rule string) {
 	n := len(key) + ruleSize(rule)
 	le.PutUint16(e[atKeyLen:], uint16(n))
@@ -107,21 +107,21 @@ func (e entry) init(key, rule string) {
 	}
 }
 
-// fits reports whether the entry has room for data, and not far too much.
+// fits reports whether data fits into the entry without wasting too much space.
 func (e entry) fits(data []byte) bool {
-	slack := e.room() - len(data)
+	slack := e.capacity() - len(data)
 	return slack >= 0 && slack <= min(128+len(data), math.MaxUint16)
 }
 
 // write stores the times and the data, which must fit.
 func (e entry) write(updated, expires int64, data []byte) {
-	le.PutUint16(e[atSlack:], uint16(e.room()-len(data)))
+	le.PutUint16(e[atSlack:], uint16(e.capacity()-len(data)))
 	le.PutUint32(e[atDataLen:], uint32(len(data)))
 	le.PutUint64(e[atUpdated:], uint64(updated))
 	e.setExpires(expires)
 	copy(e[headerSize+e.keyLen():], data)
 }
 
-// forward notes in an entry of a discarded arena where its copy is.
+// forward stores the location of its copy in an entry of a discarded arena.
 func (e entry) forward(place uint32) { le.PutUint32(e[atUpdated:], place) }
 func (e entry) forwarded() uint32    { return le.Uint32(e[atUpdated:]) }

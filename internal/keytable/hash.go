@@ -5,7 +5,7 @@ import "hash/maphash"
 // seed is the same for all tables of a process, so that a take hashes its key only once.
 var seed = maphash.MakeSeed()
 
-// Hash is the hash of a key or of a table's name. Only this process knows it, so nobody can choose keys that collide.
+// Hash is the hash of a key or a table name. Its seed is random, so clients cannot choose keys that collide.
 type Hash uint64
 
 // HashOf hashes a key or a table's name.

@@ -24,8 +24,8 @@ type kind struct {
 
 type name struct{ table, rule string }
 
-// sizeOfKind is about what a kind takes. The partitions share the strings of a limit that has a name.
-// Where a request brings the limit, each record may have strings of its own.
+// sizeOfKind estimates the memory of a kind. Partitions share the strings of a named limit, whereas each record of an
+// inline limit may have its own.
 func sizeOfKind(table, rule string) int {
 	const inDictionary, ofItsOwn = 120, 320
 	if table == budget.ThrottleTable || words.MeantAsDefinition(table) {
@@ -55,13 +55,13 @@ func (d *dictionary) find(table, rule string) (kind uint32, ok bool) {
 	return 0, false
 }
 
-// maxRules is how many rules of one table get a kind. Callers can bring another rule for each key.
+// maxRules bounds the kinds per table, because callers can supply a different rule for each key.
 const maxRules = 16
 
 // storedRule is the rule of a new entry. One of the fields is empty.
 type storedRule struct{ inKind, inEntry string }
 
-// place says where the rule of a record goes.
+// place decides where the rule of a record is stored.
 func (d *dictionary) place(r *Record) storedRule {
 	n := d.newest[r.Table]
 	fewRules := n == 0 || d.all[n-1].rank < maxRules
@@ -113,7 +113,7 @@ func (d *dictionary) copyFrom(old *dictionary) []uint32 {
 	return numbers
 }
 
-// drop forgets the kinds of a table for good. It calls each with their numbers.
+// drop permanently removes the kinds of a table and calls each with their numbers.
 func (d *dictionary) drop(table string, each func(kind uint32)) {
 	for n := d.newest[table]; n > 0; n = d.all[n-1].older {
 		each(n - 1)

@@ -15,8 +15,8 @@ import (
 
 type id struct{ table, key string }
 
-// A twin does to maps what it does to a table.
-type twin struct {
+// A model applies each operation to a table and to reference maps.
+type model struct {
 	*testing.T
 	*rand.Rand
 	table            *Table
@@ -30,7 +30,7 @@ func TestTableAgreesWithAMap(t *testing.T) {
 	for seed := range 24 {
 		t.Run(strconv.Itoa(seed), func(t *testing.T) {
 			b := budget.New(int64(seed%2*100), int64(seed%3*20_000))
-			w := twin{T: t, Rand: rand.New(rand.NewPCG(uint64(seed), 0)), table: New(b, budget.Records),
+			w := model{T: t, Rand: rand.New(rand.NewPCG(uint64(seed), 0)), table: New(b, budget.Records),
 				keys: 1 + seed*seed, records: map[id]Record{}, unsent: map[id]bool{}, inFlight: map[id]bool{}}
 			for range 5000 {
 				w.step()
@@ -45,7 +45,7 @@ func TestTableAgreesWithAMap(t *testing.T) {
 	}
 }
 
-func (w *twin) step() {
+func (w *model) step() {
 	n := w.IntN(w.keys)
 	k := id{strconv.Itoa(w.IntN(3)), strings.Repeat(strconv.Itoa(n), n%7)}
 	switch op := w.IntN(1000); {
@@ -78,13 +78,13 @@ func (w *twin) step() {
 	}
 }
 
-func (w *twin) forget(k id) {
+func (w *model) forget(k id) {
 	delete(w.records, k)
 	delete(w.unsent, k)
 	delete(w.inFlight, k)
 }
 
-func (w *twin) compare(r *Record) id {
+func (w *model) compare(r *Record) id {
 	k := id{r.Table, strings.Clone(r.Key)}
 	if !reflect.DeepEqual(*r, w.records[k]) {
 		w.Fatalf("got %v, want %v", *r, w.records[k])
@@ -92,7 +92,7 @@ func (w *twin) compare(r *Record) id {
 	return k
 }
 
-func (w *twin) put(k id) {
+func (w *model) put(k id) {
 	var r Record
 	_, known := w.records[k]
 	if w.table.Get(k.table, k.key, &r) != known {
@@ -110,11 +110,11 @@ func (w *twin) put(k id) {
 			w.unsent[k] = true
 		}
 	} else if known || force {
-		w.Fatalf("no room for %v", k)
+		w.Fatalf("no capacity for %v", k)
 	}
 }
 
-func (w *twin) track(on bool) {
+func (w *model) track(on bool) {
 	w.table.Track(on)
 	clear(w.unsent)
 	clear(w.inFlight)
@@ -125,7 +125,7 @@ func (w *twin) track(on bool) {
 	}
 }
 
-func (w *twin) collect(most int) {
+func (w *model) collect(most int) {
 	if len(w.unsent) > 0 && !w.table.Unsent() {
 		w.Fatalf("the table does not know of %d unsent records", len(w.unsent))
 	}
@@ -145,7 +145,7 @@ func (w *twin) collect(most int) {
 	}
 }
 
-func (w *twin) sweep(before int64) {
+func (w *model) sweep(before int64) {
 	_, evicted := w.table.Sweep(before, func(r *Record) int64 { return 2 * w.records[w.compare(r)].Expires })
 	for k, r := range w.records {
 		if 2*r.Expires <= before {
@@ -161,7 +161,7 @@ func (w *twin) sweep(before int64) {
 	}
 }
 
-func (w *twin) compareAll() {
+func (w *model) compareAll() {
 	want, seen, counts := map[string]int{}, map[string]int{}, map[string]int{}
 	for k := range w.records {
 		want[k.table]++

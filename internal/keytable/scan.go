@@ -1,15 +1,15 @@
 package keytable
 
-// Position says where a scan goes on. The zero value is the start.
+// Position is the cursor of a scan. The zero value is the start.
 type Position struct {
 	arena  uint64 // see Table.arenas
 	offset int
 }
 
-// Scan shows the names of the next few records to f, and moves at behind them. It looks at no more than most entries.
+// Scan passes the names of the next records to f and advances at. It visits at most most entries.
 //
-// The table may change between two calls. A record that exists all the time is shown at least once: a record that moves
-// goes to the end of the arena, and the scan of a rebuilt table begins anew.
+// The table may change between calls. A record that exists throughout the scan is visited at least once, because a
+// record that moves goes to the end of the arena, and the scan restarts after a rebuild.
 func (t *Table) Scan(at *Position, most int, f func(table, key string)) (done bool) {
 	if at.arena != t.arenas {
 		*at = Position{arena: t.arenas}

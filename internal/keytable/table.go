@@ -1,9 +1,9 @@
-// Package keytable holds the records of one partition in memory that the garbage collector does not look into.
+// Package keytable stores the records of one partition in memory that the garbage collector does not scan.
 //
-// Records lie one after the other in a byte slice, the arena. An index with open addressing leads to them. Its hash
-// has a random seed, so nobody outside can choose keys that collide. A record changes in place while it fits. A record
-// that is deleted or has moved leaves a hole. When arena or index is full, or a sweep finds the arena mostly holes,
-// the table is rebuilt: the records are copied to an arena of the right size, and the index is made anew.
+// Records are laid out consecutively in a byte slice, the arena, and found through an open-addressing index. The hash
+// has a random seed, so clients cannot choose keys that collide. A record is updated in place while it fits; deleting
+// or moving it leaves a hole. When the arena or the index is full, or a sweep finds mostly holes, the table is rebuilt
+// by copying the records to a new arena and indexing them again.
 package keytable
 
 import (
@@ -16,7 +16,7 @@ import (
 // MaxKey is the length of the longest key that a table stores.
 const MaxKey = math.MaxUint16
 
-// Record is what a table knows of a key.
+// Record is the stored state of a key.
 type Record struct {
 	Table, Key       string // the identity
 	Rule             string // says how to read Data
@@ -26,8 +26,8 @@ type Record struct {
 
 // Table is a set of records. It is not safe for concurrent use.
 //
-// The Data that it hands out, and the Key in callbacks, are views that are good until the next change. Table and Rule
-// are safe to keep. A callback may call Get and Delete, and must not change the table in other ways.
+// The Data that it returns, and the Key in callbacks, are only valid until the next modification; Table and Rule may be
+// retained. A callback may call Get and Delete, but must not modify the table otherwise.
 type Table struct {
 	contents
 	tracking bool
@@ -41,7 +41,7 @@ type Table struct {
 	redisBytes   atomic.Int64 // its size
 }
 
-// contents is the part of a table that Clear forgets.
+// contents is the part of a table that Clear resets.
 type contents struct {
 	arena     []byte
 	index     []uint32 // 0 is a free slot; any other has a place, and bits of the hash above it
@@ -99,8 +99,8 @@ func (t *Table) GetHashed(hash uint64, table, key string, r *Record) bool {
 	return true
 }
 
-// Put stores a copy of r. It returns false if the key is new and the budget has no room, unless force is set.
-// It never stores a key that is longer than MaxKey.
+// Put stores a copy of r. It returns false if the key is new and the budget is full, unless force is set. It never
+// stores a key that is longer than MaxKey.
 func (t *Table) Put(r *Record, force bool) bool {
 	hash := hashOf(r.Table, r.Key)
 	_, e := t.find(hash, r.Table, r.Key)
@@ -114,8 +114,8 @@ func (t *Table) Put(r *Record, force bool) bool {
 	return t.Rewrite(r.Updated, r.Expires, r.Data)
 }
 
-// Rewrite is a quicker Put for the record that Get has just found, if its rule stays.
-// It does nothing and returns false if the data does not fit into the record's place.
+// Rewrite is a faster Put for the record that Get has just found, provided that its rule is unchanged. It does nothing
+// and returns false if the data does not fit in place.
 func (t *Table) Rewrite(updated, expires int64, data []byte) bool {
 	e := t.at(t.last)
 	if !e.fits(data) {
@@ -129,21 +129,21 @@ func (t *Table) Rewrite(updated, expires int64, data []byte) bool {
 	return true
 }
 
-// admit counts one more key and makes room for its entry.
+// admit counts one more key and ensures capacity for its entry.
 func (t *Table) admit(r *Record, rule storedRule, known, force bool) bool {
 	if len(r.Key) > MaxKey {
 		return false
 	}
-	force = force || known // A record that only moves is never refused.
+	force = force || known // A record that only moves is never rejected.
 	if r.Table == budget.IdempotencyTable {
-		return t.makeRoom(r, rule, force)
+		return t.ensureCapacity(r, rule, force)
 	}
 	if force {
 		t.budget.AddKeys(t.part, 1)
 	} else if !t.budget.TakeKey(t.part) {
 		return false
 	}
-	if !t.makeRoom(r, rule, force) {
+	if !t.ensureCapacity(r, rule, force) {
 		t.budget.AddKeys(t.part, -1)
 		return false
 	}
@@ -161,7 +161,7 @@ func (t *Table) insert(hash uint64, r *Record, rule storedRule) {
 	t.settle()
 }
 
-// Delete forgets the record of a key.
+// Delete removes the record of a key.
 func (t *Table) Delete(table, key string) {
 	if _, e := t.find(hashOf(table, key), table, key); e != nil {
 		t.remove(e)
@@ -176,7 +176,7 @@ func (t *Table) remove(e entry) {
 	t.settleRedis()
 }
 
-// Drop forgets all records of a table without looking at them. Sweep frees their memory.
+// Drop removes all records of a table without visiting them. Sweep frees their memory.
 func (t *Table) Drop(table string) {
 	t.kinds.drop(table, func(kind uint32) { // the entries of a kind without records are holes
 		k := &t.kinds.all[kind]
@@ -187,7 +187,7 @@ func (t *Table) Drop(table string) {
 	t.settleRedis()
 }
 
-// Clear forgets all records and frees their memory. Tracking stays on or off.
+// Clear removes all records and frees their memory. It does not affect change tracking.
 func (t *Table) Clear() {
 	t.budget.AddKeys(t.part, -t.keys())
 	t.contents = contents{}
@@ -196,7 +196,7 @@ func (t *Table) Clear() {
 	t.settle()
 }
 
-// Has says whether there may be records of a table. It looks at none of them.
+// Has reports whether there may be records of a table, without visiting any.
 func (t *Table) Has(table string) bool { return t.kinds.newest[table] > 0 }
 
 // Counts calls each once for every table that has records.
@@ -209,8 +209,9 @@ func (t *Table) Each(f func(*Record)) {
 	}
 }
 
-// Sweep evicts the records with Expires <= before, and gives spare memory back. It looks at no record if it knows that
-// none is due. If keep is not nil, it sees each due record first. A result above before becomes the new Expires.
+// Sweep evicts the records with Expires <= before and releases spare memory. It skips the scan if no record can have
+// expired. If keep is not nil, it is called for each expired record first, and a result above before becomes the new
+// Expires.
 func (t *Table) Sweep(before int64, keep func(*Record) (expires int64)) (looked, evicted int) {
 	if t.earliest <= before {
 		looked = t.records

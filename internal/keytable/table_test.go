@@ -54,7 +54,7 @@ func TestAFloodEndsAtTheBoundAndItsMemoryGoesBack(t *testing.T) {
 	}
 	table.Sweep(int64(table.Len()/10), nil)
 	if !table.Put(user(5000), false) {
-		t.Error("the room of evicted keys is not used again")
+		t.Error("the memory of evicted keys is not used again")
 	}
 	if table.Sweep(4999, nil); table.Len() != 1 || b.Bytes() > 500 {
 		t.Errorf("%d records take %d bytes", table.Len(), b.Bytes())
@@ -158,7 +158,7 @@ func TestALimitForEachKeyIsCounted(t *testing.T) {
 	runtime.KeepAlive(table)
 }
 
-func TestLimitsThatAreGoneTakeLittleRoom(t *testing.T) {
+func TestRemovedLimitsUseLittleMemory(t *testing.T) {
 	table := fill(New(nil, budget.Records), 20_000)
 	before, r := table.Bytes(), user(0)
 	for i := range 5000 {

@@ -7,13 +7,13 @@ type usage struct {
 	kinds   int // bytes of their kinds
 }
 
-// size estimates the memory, with a fair part of the index and of the spare room.
+// size estimates the memory, including a proportional share of the index and the spare capacity.
 func (u usage) size() int64 {
 	const inIndex = 8
-	return int64(u.bytes + u.bytes/roomy + inIndex*u.records + u.kinds)
+	return int64(u.bytes + u.bytes/generous + inIndex*u.records + u.kinds)
 }
 
-// Size estimates the memory for new records whose keys and data have so many bytes together.
+// Size estimates the memory for new records whose keys and data total the given bytes.
 func Size(records, bytes int) int64 {
 	return usage{records: records, bytes: records*(headerSize+align) + bytes + min(bytes/8, records*maxSlack)}.size()
 }
@@ -21,7 +21,7 @@ func Size(records, bytes int) int64 {
 // ValueBytes estimates the memory for the records of the Redis port. Unlike other methods, it may run at any time.
 func (t *Table) ValueBytes() int64 { return t.redisBytes.Load() }
 
-// settleRedis tells the budget what the records of the Redis port take.
+// settleRedis reports the usage of the Redis port's records to the budget.
 func (t *Table) settleRedis() { t.countRedis(t.redis) }
 
 func (t *Table) countRedis(u usage) {

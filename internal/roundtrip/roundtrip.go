@@ -1,7 +1,7 @@
-// Package roundtrip measures how far other nodes are, so that the waits for their answers can follow.
+// Package roundtrip estimates the round-trip time to other nodes, so that timeouts can adapt to it.
 //
-// A round trip is the time of a message to a node and back, on the path alone. Queues, stalls and lost packets do not
-// count, because a wait that grew with them would hide a fault. All times are nanoseconds.
+// The estimate covers only the network path. It excludes queueing, stalls and packet loss, because a timeout that grew
+// with them would hide a fault. All times are nanoseconds.
 package roundtrip
 
 import (
@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// Max is the longest round trip that waits follow. A node that answers more slowly counts as failing.
+	// Max is the longest round trip that timeouts adapt to. A node that answers more slowly counts as failing.
 	Max = int64(400 * time.Millisecond)
 	// A round trip rises only after riseSamples longer samples in a row, which span riseTime.
 	// A stall of either node spoils the samples of one moment, however long it lasts.
@@ -34,7 +34,7 @@ type Path struct {
 	since  int64 // when the first of them came
 }
 
-// Add takes in the time between a message and its answer.
+// Add records the time between a request and its response.
 func (p *Path) Add(sample, now int64) {
 	sample = min(max(sample, 1), Max)
 	p.mu.Lock()
@@ -65,7 +65,7 @@ func (p *Path) Add(sample, now int64) {
 // It is 0 before the fourth sample, because one slow packet must not count.
 func (p *Path) Load() int64 { return p.value.Load() }
 
-// Settled says that the round trip is known, and that the last sample was not much longer.
+// Settled reports whether the round trip is known and the last sample was not much longer.
 func (p *Path) Settled() bool { return p.settled.Load() }
 
 // Farthest is the longest round trip to any member of the cluster. One goroutine stores it, and all may read it.
@@ -84,5 +84,5 @@ func (f *Farthest) Load() int64 {
 }
 
 // Wait returns how long to wait for a member that answers at once. The result is least or more.
-// Three round trips leave time to miss one packet, and to repeat it.
+// Three round trips leave time to detect a lost packet and retry.
 func (f *Farthest) Wait(least int64) int64 { return max(least, 3*f.Load()) }

@@ -19,7 +19,7 @@ const (
 	maxEvery = 1 << 40
 )
 
-// Recent counts by key over the last minute. Make it with NewRecent. It is safe for concurrent use and must not be
+// Recent counts by key over the last minute. Create it with NewRecent. It is safe for concurrent use and must not be
 // copied.
 //
 // Times are nanoseconds on the caller's clock. Memory grows with the keys of the last two minutes, up to 50 KB and 512
@@ -88,14 +88,14 @@ func (r *Recent) Tick(now int64) {
 // Sampling reports whether Note records only a sample at present.
 func (r *Recent) Sampling() bool { return r.every.Load() > 1 }
 
-// Bytes returns about the memory that the counts take.
+// Bytes estimates the memory that the counts use.
 func (r *Recent) Bytes() int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.current.bytes() + r.previous.bytes()
 }
 
-// Restart forgets all counts. Summaries then cover the time since now.
+// Restart discards all counts. Summaries then cover the time since now.
 func (r *Recent) Restart(now int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

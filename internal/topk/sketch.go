@@ -64,7 +64,7 @@ func (s *Sketch) insert(key string, n int64) {
 	s.down(0)
 }
 
-// bytes returns about the memory of a sketch, which may be nil.
+// bytes estimates the memory of a sketch, which may be nil.
 func (s *Sketch) bytes() int64 {
 	if s == nil {
 		return 0

@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
-// exact is the twin: every key has a counter.
+// exact is the reference model: every key has a counter.
 type exact map[string]int64
 
 func (x exact) add(key string, n int64) { x[key] += n }
@@ -44,10 +44,10 @@ func TestSketchBounds(t *testing.T) {
 	rng := seeded(t)
 	for range 15 {
 		k, keys := 1+rng.IntN(300), 1+rng.IntN(5000)
-		s, twin := NewSketch(k), exact{}
+		s, model := NewSketch(k), exact{}
 		stream(rng, 1.01+rng.Float64(), keys, 20_000, 1+rng.IntN(50), func(key string, n int64) {
 			s.Add(key, n)
-			twin.add(key, n)
+			model.add(key, n)
 		})
 		if len(s.slots) > k || len(s.index) != len(s.slots) || len(s.heap) != len(s.slots) {
 			t.Fatalf("k %d: %d slots, %d in the index, %d in the heap", k, len(s.slots), len(s.index), len(s.heap))
@@ -60,16 +60,16 @@ func TestSketchBounds(t *testing.T) {
 				t.Fatalf("k %d: slot %d is out of place", k, i)
 			}
 		}
-		if total := twin.total(); sum != total || s.Floor() > total/int64(k) {
+		if total := model.total(); sum != total || s.Floor() > total/int64(k) {
 			t.Fatalf("k %d: the counts add up to %d of %d, the floor is %d", k, sum, total, s.Floor())
 		}
-		for key, n := range twin {
+		for key, n := range model {
 			least, most := s.bounds(key)
 			if n < least || n > most {
 				t.Fatalf("k %d: %s counts %d, said to be from %d to %d", k, key, n, least, most)
 			}
-			if n > twin.total()/int64(k) && !s.has(key) {
-				t.Fatalf("k %d: %s counts %d of %d and is not kept", k, key, n, twin.total())
+			if n > model.total()/int64(k) && !s.has(key) {
+				t.Fatalf("k %d: %s counts %d of %d and is not kept", k, key, n, model.total())
 			}
 		}
 	}
@@ -88,13 +88,13 @@ func TestRecentBounds(t *testing.T) {
 		for range nodes {
 			r := NewRecent(0)
 			tick := int64(0)
-			note := func(twin exact) func(string, int64) {
+			note := func(model exact) func(string, int64) {
 				return func(key string, n int64) {
 					if tick++; tick%(Budget/2) == 0 {
 						r.Tick(r.start) // no more than the budget in one
 					}
 					r.Note(key, n)
-					twin.add(key, n)
+					model.add(key, n)
 				}
 			}
 			stream(rng, 1.1, 3000, 20_000, 10, note(was))
@@ -105,7 +105,7 @@ func TestRecentBounds(t *testing.T) {
 				t.Fatalf("round %d: sample %d, span %v", round, s.Sample, s.Span)
 			}
 			if rng.IntN(2) == 0 {
-				s.Cut(1+rng.IntN(2*Keys), 1<<20)
+				s.Truncate(1+rng.IntN(2*Keys), 1<<20)
 			}
 			all = append(all, s)
 		}
@@ -140,12 +140,12 @@ func TestRecentBounds(t *testing.T) {
 func TestRecentSamples(t *testing.T) {
 	scale.SkipUnderRace(t)
 	rng := seeded(t)
-	r, twin := NewRecent(0), exact{}
+	r, model := NewRecent(0), exact{}
 	const ticks, each = 10, 50_000
 	taken := 0
 	for i := range ticks {
 		stream(rng, 1.5, 1000, each, 1, func(key string, n int64) {
-			twin.add(key, n)
+			model.add(key, n)
 			r.Note(key, n)
 		})
 		r.mu.Lock()
@@ -164,7 +164,7 @@ func TestRecentSamples(t *testing.T) {
 	}
 	for i := range 5 { // the largest keys
 		key := fmt.Sprint("k", i)
-		n, x := twin[key], s.Find(key)
+		n, x := model[key], s.Find(key)
 		if far := math.Abs(float64(n - x.Count)); far > 6*math.Sqrt(float64(n)*float64(s.Sample))+float64(x.Error) {
 			t.Errorf("%s counts %d, said to be %d, and at most %d more", key, n, x.Count, x.Error)
 		}
@@ -220,7 +220,7 @@ func TestFloodOfKeys(t *testing.T) {
 	}
 	s := r.Summary(now)
 	if len(s.Items) > Keys || len(r.current.index) > Keys || cap(r.current.slots) > 2*Keys {
-		t.Errorf("%d keys are listed, %d kept, room for %d", len(s.Items), len(r.current.index), cap(r.current.slots))
+		t.Errorf("%d keys are listed, %d kept, capacity for %d", len(s.Items), len(r.current.index), cap(r.current.slots))
 	}
 	if x := s.Items[0]; x.Key != "attacker" || x.Count < int64(n/100) || x.Count > int64(n/33) {
 		t.Errorf("first comes %.20q with %d; the attacker had %d", x.Key, x.Count, n/50)
@@ -255,15 +255,15 @@ func TestCountsSaturate(t *testing.T) {
 func TestCut(t *testing.T) {
 	s := Summary{Floor: 1, Items: []Item{{Key: "a", Count: 9}, {Key: "bb", Count: 5, Error: 3}, {Key: "c", Count: 4}}}
 	one := s
-	if one.Cut(1, 1000); len(one.Items) != 1 || one.Floor != 8 {
+	if one.Truncate(1, 1000); len(one.Items) != 1 || one.Floor != 8 {
 		t.Errorf("%+v", one)
 	}
 	small := s
-	if small.Cut(3, 90); len(small.Items) != 2 || small.Floor != 4 {
+	if small.Truncate(3, 90); len(small.Items) != 2 || small.Floor != 4 {
 		t.Errorf("%+v", small)
 	}
 	all := s
-	if all.Cut(5, 1000); len(all.Items) != 3 || all.Floor != 1 {
+	if all.Truncate(5, 1000); len(all.Items) != 3 || all.Floor != 1 {
 		t.Errorf("%+v", all)
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// Summary holds the counts of a span of time that ends now.
-// It travels between nodes as it is, so a new field must come last, here and in Item.
+// Summary holds the counts of a time span that ends now. It is sent between nodes, so new fields must be appended, here
+// and in Item.
 type Summary struct {
 	Span   time.Duration // the time that the counts cover, at most Window
 	Sample int64         // 1: exact. N: one in N was recorded, so a count is off by about sqrt(count*N)
@@ -36,9 +36,9 @@ func (s *Summary) sort() {
 	})
 }
 
-// Cut keeps the largest items: at most n, and at most limit bytes as measured by Size. It raises Floor to cover the
-// dropped items.
-func (s *Summary) Cut(n, limit int) {
+// Truncate keeps the largest items: at most n, and at most limit bytes as measured by Size. It raises Floor to cover
+// the dropped items.
+func (s *Summary) Truncate(n, limit int) {
 	keep := 0
 	for size := 0; keep < min(n, len(s.Items)); keep++ {
 		size += s.Items[keep].Size()
@@ -52,7 +52,7 @@ func (s *Summary) Cut(n, limit int) {
 	s.Items = s.Items[:keep:keep]
 }
 
-// Size is about how many bytes an item needs in a message.
+// Size estimates the encoded size of an item in bytes.
 func (x *Item) Size() int { return len(x.Key) + 40 }
 
 // Find returns the count and the error of one key.

@@ -6,13 +6,13 @@ import (
 	"slices"
 )
 
-// GroupCode is the first byte of a group. msgpack has no use for it. The length of the group follows as a varint.
+// GroupCode is the first byte of a group, followed by its length as a varint. msgpack leaves this code unused.
 const GroupCode = 0xc1
 
 // NotSupported is the whole reply to a message of an unknown kind. The message was not carried out.
 const NotSupported = "\xc0"
 
-// ErrNotSupported means that a message asks for something that only a later version knows.
+// ErrNotSupported means that a message requires a feature of a later version.
 var ErrNotSupported = errors.New("not supported by this version")
 
 // Begin opens a group of fields. Pass the result to End. Groups may be nested.
@@ -33,7 +33,7 @@ func (w *Writer) End(start int) {
 	w.buf = slices.Replace(w.buf, start-1, start, length[:n]...)
 }
 
-// Outer is where a Reader goes on after a group.
+// Outer is the position at which a Reader resumes after a group.
 type Outer struct {
 	rest    []byte
 	inGroup bool

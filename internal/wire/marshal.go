@@ -10,15 +10,15 @@ import (
 	"github.com/vmihailenco/msgpack/v5/msgpcode"
 )
 
-// Unknown has the fields that a later version has added to a struct. A struct needs it as its last exported field only
-// if a node passes the struct on, and these fields must arrive.
+// Unknown holds the fields that a later version has added to a struct. A struct needs it, as its last exported field,
+// only if nodes relay the struct and must preserve those fields.
 type Unknown []byte
 
 var unknownType = reflect.TypeFor[Unknown]()
 
-// Marshal encodes a message that is not hot. A struct becomes the group of its exported fields, so a later version may
-// add fields at its end. A field with the tag `msgpack:"-"` is left out.
-// v must consist of structs, slices, strings, numbers and booleans.
+// Marshal encodes a message by reflection, so it is not for hot paths. A struct becomes a group of its exported fields,
+// to which a later version may append. Fields tagged `msgpack:"-"` are omitted. v must consist of structs, slices,
+// strings, numbers and booleans.
 func Marshal(v any) []byte {
 	var w Writer
 	w.Value(v)
@@ -62,7 +62,7 @@ func isBytes(v reflect.Value) bool {
 	return v.Kind() == reflect.Slice && v.Type().Elem().Kind() == reflect.Uint8
 }
 
-// eachField calls f for the fields of a struct that travel.
+// eachField calls f for the encoded fields of a struct.
 func eachField(v reflect.Value, f func(reflect.Value)) {
 	for i := range v.NumField() {
 		field := v.Type().Field(i)
@@ -110,7 +110,7 @@ func (r *Reader) value(v reflect.Value) {
 	}
 }
 
-// list grows a slice one item at a time, because its length may be a lie.
+// list grows a slice one item at a time, because the declared length is untrusted.
 func (r *Reader) list(v reflect.Value) {
 	for i := range r.Array() {
 		if !r.More() {
@@ -123,7 +123,7 @@ func (r *Reader) list(v reflect.Value) {
 	}
 }
 
-// skip passes over n values. It needs no stack, however deep they are.
+// skip passes over n values without recursion, however deeply they are nested.
 func (r *Reader) skip(n int) {
 	for ; n > 0 && r.err == nil; n-- {
 		switch c := read(r, (*msgpack.Decoder).PeekCode); {

@@ -1,14 +1,14 @@
-// Package wire writes and reads the msgpack of all messages and files.
+// Package wire encodes and decodes all messages and files as msgpack.
 //
-// It wraps the encoder and the decoder of vmihailenco/msgpack. Writing cannot fail. A Reader keeps its first error, so
-// the caller checks once, at the end. A Reader believes no length that exceeds its input, so any bytes are safe.
+// It wraps vmihailenco/msgpack. Writing cannot fail. A Reader retains its first error, so callers check once at the
+// end, and it rejects any length that exceeds its input, so it is safe on untrusted data.
 //
 // # Adding fields
 //
-// Fields have no names: their place says what they are. They stand in groups, which know their length. See
-// [Writer.Begin]. Each message, each item of a list and each struct of [Marshal] is such a group. So one rule lets two
-// versions read each other: a new field goes to the end of its group, and zero means what the version before it did.
-// The older reader skips the field. The newer reader gets zero from the older writer.
+// Fields are positional and are enclosed in length-prefixed groups; see [Writer.Begin]. Every message, list item and
+// struct passed to [Marshal] is a group. Two versions stay compatible if a new field is appended to its group and its
+// zero value means the previous behavior: an older reader skips the field, and a newer reader gets zero from an older
+// writer.
 package wire
 
 import (
@@ -56,13 +56,13 @@ func (w *Writer) encoder() *msgpack.Encoder {
 // Reset empties the buffer and keeps its memory.
 func (w *Writer) Reset() { w.Truncate(0) }
 
-// Grow makes room for n more bytes.
+// Grow ensures capacity for n more bytes.
 func (w *Writer) Grow(n int) { w.buf = slices.Grow(w.buf, n) }
 
 // Truncate keeps the first n bytes.
 func (w *Writer) Truncate(n int) { w.buf = w.buf[:n] }
 
-// Bytes is what was written. It is valid until the next Reset or Truncate.
+// Bytes returns the encoded data, which is valid until the next Reset or Truncate.
 func (w *Writer) Bytes() []byte { return w.buf }
 
 // Len is the number of bytes written.
@@ -89,7 +89,7 @@ func (w *Writer) Blob(b []byte) {
 	w.Raw(b)
 }
 
-// Array says that n values follow, in 1 to 5 bytes.
+// Array writes the header of n values, in 1 to 5 bytes.
 func (w *Writer) Array(n int) { _ = w.encoder().EncodeArrayLen(n) }
 
 // Raw appends b as it is, such as the values of another Writer.
@@ -106,7 +106,7 @@ type Reader struct {
 	inGroup bool
 }
 
-// Reset begins to read b, and forgets the error.
+// Reset starts reading b and clears the error.
 func (r *Reader) Reset(b []byte) {
 	r.err = nil
 	r.inGroup = false
@@ -121,13 +121,13 @@ func (r *Reader) use(b []byte) {
 
 func (r *Reader) unread() []byte { return r.all[len(r.all)-r.src.Len():] }
 
-// More says that bytes are left and no error has occurred.
+// More reports whether input remains and no error has occurred.
 func (r *Reader) More() bool { return r.src.Len() > 0 }
 
-// Err is the first error.
+// Err returns the first error.
 func (r *Reader) Err() error { return r.err }
 
-// Fail ends the reading with err, unless err is nil or an error came before it.
+// Fail stops reading with err, unless err is nil or an error has already occurred.
 func (r *Reader) Fail(err error) {
 	if r.err == nil && err != nil {
 		r.err = err

@@ -52,7 +52,7 @@ func TestCutInputFailsForGood(t *testing.T) {
 	}
 }
 
-func TestLengthsBeyondTheInputAreRefused(t *testing.T) {
+func TestLengthsBeyondTheInputAreRejected(t *testing.T) {
 	var r Reader
 	if r.Reset([]byte{0xdd, 0x7f, 0, 0, 0, 1}); r.Array() != 0 || r.Err() == nil {
 		t.Error("an array passes")

@@ -9,8 +9,8 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/testkit/checker"
 	"github.com/jatah-io/jatah/internal/testkit/envelope"
-	"github.com/jatah-io/jatah/internal/testkit/judge"
 )
 
 // phases are before the kill, while the node is gone, and after its return.
@@ -74,7 +74,7 @@ func (v *verdict) broken(format string, args ...any) {
 }
 
 // wholeTokens drops the fraction of a token that the edge of an interval causes.
-func wholeTokens(e envelope.Excess) int { return int(max(e.Tokens, 0) + 1e-6) }
+func wholeTokens(e envelope.OverAdmission) int { return int(max(e.Tokens, 0) + 1e-6) }
 
 // addExcess adds by how much one user's worst excess over b + r*t grew in each phase.
 func (s *scenario) addExcess(beyond *[phases]int, records []record) {
@@ -86,7 +86,7 @@ func (s *scenario) addExcess(beyond *[phases]int, records []record) {
 				admissions = append(admissions, envelope.Admission{Sent: r.sent, Done: r.done})
 			}
 		}
-		worst := wholeTokens(envelope.WorstExcess(admissions, perSecond(s.Limit.Rate), float64(burst(s.Limit))))
+		worst := wholeTokens(envelope.Worst(admissions, perSecond(s.Limit.Rate), float64(burst(s.Limit))))
 		beyond[phase] += worst - before
 		before = worst
 	}
@@ -107,15 +107,15 @@ func (v *verdict) judgeExcess(s *scenario, name string, records []record) {
 	}
 	rate := perSecond(l.Rate)
 	b := float64(burst(l))
-	kill := envelope.Allowance{From: f.killed, To: math.MaxInt64, Tokens: key.Uncopied(f.killed, f.killed, b)}
+	kill := envelope.Tolerance{From: f.killed, To: math.MaxInt64, Tokens: key.Unreplicated(f.killed, f.killed, b)}
 	if l.Mode == jatah.Split { // K changes twice
 		kill.Tokens = 2 * b
 	} else if l.Fallback == jatah.FallbackWait { // the backup has confirmed each answer
 		kill.Tokens = 0
 	}
 	kill.Tokens += float64(f.pauses-f.pausesBefore) * b
-	for _, e := range []envelope.Excess{
-		envelope.WorstExcess(key.Owned, rate, b*(1+l.Overshoot+float64(f.pausesBefore)), kill),
+	for _, e := range []envelope.OverAdmission{
+		envelope.Worst(key.Owned, rate, b*(1+l.Overshoot+float64(f.pausesBefore)), kill),
 		key.BeyondShares(rate, b, nodes-1),
 	} {
 		if wholeTokens(e) > 0 {
@@ -153,12 +153,12 @@ func (in *innocents) add(s *scenario, records []record) error {
 		moments = append(moments, moment{r.sent, nil}, moment{r.done, &r})
 	}
 	slices.SortStableFunc(moments, func(a, b moment) int { return cmp.Compare(a.at, b.at) })
-	j := judge.Judge{Lag: 200 * time.Millisecond} // two ticks
+	j := checker.Checker{Lag: 200 * time.Millisecond} // two ticks
 	key := j.Key("", exact)
 	for _, m := range moments {
 		now := s.journal.start.Add(m.at).UnixNano()
 		servedBefore := j.Served
-		refusedBefore := j.Refused + j.Excused
+		refusedBefore := j.FalseDenials + j.Excused
 		switch r := m.answer; {
 		case r == nil:
 			key.Send(now, 1)
@@ -168,15 +168,15 @@ func (in *innocents) add(s *scenario, records []record) error {
 		case r.byFallback, s.Limit.Mode == jatah.Split:
 			key.Excuse(1)
 		default:
-			key.Refuse(now, 1, 0, "")
+			key.Deny(now, 1, 0, "")
 		}
 		newlyServed := j.Served - servedBefore
-		newlyRefused := j.Refused + j.Excused - refusedBefore
+		newlyRefused := j.FalseDenials + j.Excused - refusedBefore
 		phase := s.fault.phase(m.at)
 		in.sent[phase] += newlyServed + newlyRefused
 		in.refused[phase] += newlyRefused
 	}
 	in.excused += j.Excused
-	in.unexcused += j.Refused
+	in.unexcused += j.FalseDenials
 	return nil
 }

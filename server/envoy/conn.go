@@ -91,7 +91,7 @@ func (c *conn) Read(b []byte) (int, error) {
 	grew := c.count()
 	c.mu.Unlock()
 	if grew {
-		c.pooled.AwaitRoom()
+		c.pooled.AwaitCapacity()
 	}
 	return n, err
 }

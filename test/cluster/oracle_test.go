@@ -10,8 +10,8 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/testkit/checker"
 	"github.com/jatah-io/jatah/internal/testkit/envelope"
-	"github.com/jatah-io/jatah/internal/testkit/judge"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -20,7 +20,7 @@ import (
 // meter records the tokens that the whole cluster has allowed for one key.
 type meter struct {
 	rule       *bucket.Rule
-	admissions []judge.Admission
+	admissions []checker.Admission
 	admitted   int64
 
 	owners   *meter        // the same without the tokens of fallback share
@@ -31,11 +31,11 @@ type meter struct {
 
 func (m *meter) admit(took time.Duration, cost int64) {
 	now := time.Now().UnixNano()
-	m.admissions = append(m.admissions, judge.Admission{Asked: now - int64(took), Answered: now, Cost: cost})
+	m.admissions = append(m.admissions, checker.Admission{Sent: now - int64(took), Done: now, Cost: cost})
 	m.admitted += cost
 }
 
-func (m *meter) worst() float64 { return judge.Excess(m.rule, m.admissions) }
+func (m *meter) worst() float64 { return checker.OverAdmission(m.rule, m.admissions) }
 
 // take asks for cost tokens at one host, waits for the decision and tells the oracle.
 func (h *host) take(key string, cost int64) (d jatah.Decision) {
@@ -168,7 +168,7 @@ func (b *bubble) allowShare(l *life, key string) {
 	if !ok {
 		last.began = b.now()
 	}
-	if b.now() < last.began+envelope.StandInFor {
+	if b.now() < last.began+envelope.FailoverWindow {
 		b.allowPools(m)
 	}
 	b.spells[spell{l, key}] = shared{last.began, b.now(), k}
@@ -176,7 +176,7 @@ func (b *bubble) allowShare(l *life, key string) {
 
 // allowPools counts the outages of a key, and adds r while an acting owner may decide beside another node.
 func (b *bubble) allowPools(m *meter) {
-	if gap := b.now() - m.pooledAt; m.pooledAt != 0 && gap < envelope.StandInFor {
+	if gap := b.now() - m.pooledAt; m.pooledAt != 0 && gap < envelope.FailoverWindow {
 		m.shares += perSecond(b.limit) * gap.Seconds()
 	} else {
 		m.outages++

@@ -11,7 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/internal/testkit/judge"
+	"github.com/jatah-io/jatah/internal/testkit/checker"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -27,12 +27,12 @@ type users struct {
 // judged is a limit with its judge.
 type judged struct {
 	def   jatah.Limit
-	judge judge.Judge
+	judge checker.Checker
 	users map[string]*user
 }
 
 type user struct {
-	key      *judge.Key
+	key      *checker.Key
 	paused   time.Duration       // users.paused when the user came
 	mostUsed float64             // of the exact bucket, at any time
 	shares   map[*life]*ownShare // one K-th of the limit for each process, charged with what its fallback let in
@@ -47,7 +47,7 @@ func (b *bubble) users(limits ...jatah.Limit) *users {
 }
 
 func (u *users) add(l jatah.Limit) {
-	j := judge.Judge{Lag: 300 * time.Millisecond} // a report comes with the next tick, and again to a new owner
+	j := checker.Checker{Lag: 300 * time.Millisecond} // a report comes with the next tick, and again to a new owner
 	u.limits = append(u.limits, &judged{def: l, judge: j, users: map[string]*user{}})
 }
 
@@ -126,7 +126,7 @@ func (u *users) take(h *host, l *judged, key string, cost int64) (d jatah.Decisi
 	switch now := time.Now().UnixNano(); {
 	case d.OK:
 		x.key.Admit(now, cost)
-		x.mostUsed = max(x.mostUsed, float64(u.rule(l.def).Limit())-x.key.Room(now))
+		x.mostUsed = max(x.mostUsed, float64(u.rule(l.def).Limit())-x.key.Balance(now))
 		if d.Source == jatah.SourceShare {
 			share, _ := u.share(at, l, x)
 			share.charge(cost)
@@ -135,7 +135,7 @@ func (u *users) take(h *host, l *judged, key string, cost int64) (d jatah.Decisi
 		u.excused(at, l, key, cost, d):
 		x.key.Excuse(cost)
 	default:
-		x.key.Refuse(now, cost, d.RetryAfter-(u.paused-x.paused),
+		x.key.Deny(now, cost, d.RetryAfter-(u.paused-x.paused),
 			fmt.Sprintf("after %v at %s (owner %s, source %v, took %v, error %v)",
 				b.now(), at.node.Name(), ownerOf(at.node, l.def.Name, key), d.Source, time.Since(sent), d.Err))
 	}
@@ -189,7 +189,7 @@ func (u *users) check(planned bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, l := range u.limits {
-		if j := &l.judge; j.Refused > 0 || j.LongWaits > 0 || planned && j.Excess > tolerance {
+		if j := &l.judge; j.FalseDenials > 0 || j.LongWaits > 0 || planned && j.OverAdmission > tolerance {
 			b.t.Errorf("seed %d: %s breaks a promise: %v", b.seed, l.def.Name, j)
 		} else {
 			b.t.Logf("%s: %v", l.def.Name, j)

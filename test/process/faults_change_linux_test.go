@@ -160,7 +160,7 @@ func judgeSlow(t *testing.T, r *rig, keys []*slow) {
 		}
 		admitted, asked = admitted+len(k.admitted), asked+len(k.admitted)+k.refused
 		allowed += perHour + perHour*(k.last-k.first).Hours()
-		over := envelope.WorstExcess(k.admitted, perHour/3600.0, perHour).Tokens
+		over := envelope.Worst(k.admitted, perHour/3600.0, perHour).Tokens
 		worst = max(worst, over)
 		if over > bound {
 			t.Errorf("%s: %d admitted, %.1f beyond b + r·t", k.key, len(k.admitted), over)

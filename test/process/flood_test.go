@@ -141,16 +141,16 @@ func (f *flood) judgeExcess(t *testing.T, fault string, l rule, nodes, pauses in
 	}
 	rate, burst := float64(l.rate), float64(l.burst)
 	bound := 1 + float64(pauses)*burst
-	perFailure := burst + rate*envelope.StandInFor.Seconds() // two nodes may decide for that long
+	perFailure := burst + rate*envelope.FailoverWindow.Seconds() // two nodes may decide for that long
 	total := 1 + float64(pauses)*perFailure
-	var failures []envelope.Allowance
+	var failures []envelope.Tolerance
 	for _, lost := range losses {
-		failures = append(failures, envelope.Allowance{From: lost.from, To: math.MaxInt64, Tokens: perFailure})
+		failures = append(failures, envelope.Tolerance{From: lost.from, To: math.MaxInt64, Tokens: perFailure})
 		if l.fallback != "wait" { // there the backup confirms each answer
-			bound += f.parts.Uncopied(lost.from, lost.to, burst)
+			bound += f.parts.Unreplicated(lost.from, lost.to, burst)
 		}
 	}
-	if e := envelope.WorstExcess(f.parts.Owned, rate, burst); e.Tokens > bound {
+	if e := envelope.Worst(f.parts.Owned, rate, burst); e.Tokens > bound {
 		t.Errorf("%s, %s: owners admitted too much: %+v, want at most %.0f", fault, l.name, e, bound)
 	}
 	if e := f.parts.BeyondShares(rate, burst, nodes-1); e.Tokens > 1 { // the table may lack one node
@@ -163,9 +163,9 @@ func (f *flood) judgeExcess(t *testing.T, fault string, l rule, nodes, pauses in
 
 // excess logs one line of a table, and returns the worst excess.
 func excess(t *testing.T, fault string, l rule, admitted []envelope.Admission, seconds float64,
-	more string) envelope.Excess {
+	more string) envelope.OverAdmission {
 	t.Helper()
-	worst := envelope.WorstExcess(admitted, float64(l.rate), float64(l.burst))
+	worst := envelope.Worst(admitted, float64(l.rate), float64(l.burst))
 	allowed := float64(l.burst) + float64(l.rate)*seconds
 	t.Logf("| %s | %s | %s | admitted %d | allowed %.1f | used %.1f %% | worst excess %.2f | %s",
 		fault, l.mode, l.fallback,

@@ -11,7 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/client"
-	"github.com/jatah-io/jatah/internal/testkit/judge"
+	"github.com/jatah-io/jatah/internal/testkit/checker"
 )
 
 // A crowd may get up to mostRefused refusals within afterKill of a kill, and none at other times.
@@ -29,7 +29,7 @@ type crowd struct {
 	workers sync.WaitGroup
 
 	mu      sync.Mutex
-	verdict judge.Judge
+	verdict checker.Checker
 	sent    int
 	kills   []*aftermath
 }
@@ -64,7 +64,7 @@ func (r *rig) crowd() *crowd {
 
 // play sends one user's requests at a steady pace. At most four are under way at once. So a machine that stalls
 // cannot press them into a burst, and the user stays innocent.
-func (c *crowd) play(name string, key *judge.Key, first int, pace time.Duration) {
+func (c *crowd) play(name string, key *checker.Key, first int, pace time.Duration) {
 	tick := time.NewTicker(pace)
 	defer tick.Stop()
 	slots := make(chan struct{}, 4)
@@ -78,7 +78,7 @@ func (c *crowd) play(name string, key *judge.Key, first int, pace time.Duration)
 	}
 }
 
-func (c *crowd) request(name string, key *judge.Key, turn int) {
+func (c *crowd) request(name string, key *checker.Key, turn int) {
 	c.mu.Lock()
 	sent := time.Now()
 	key.Send(sent.UnixNano(), 1)
@@ -112,7 +112,7 @@ func (c *crowd) request(name string, key *judge.Key, turn int) {
 		kill.refused++
 	default:
 		where := fmt.Sprintf("%s at %s, source %q, error %v", sent.Format(time.StampMilli), at.http, d.Source, err)
-		key.Refuse(now, 1, d.RetryAfter, where)
+		key.Deny(now, 1, d.RetryAfter, where)
 	}
 }
 

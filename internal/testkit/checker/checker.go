@@ -1,12 +1,13 @@
-// Package judge checks the second promise of a cluster from outside: nobody innocent is refused.
+// Package checker detects false denials and over-admission from outside a cluster.
 //
-// A [Judge] plays each key against one exact bucket, and charges that bucket with what the cluster admitted. A key is
-// innocent while the bucket had room for each of its requests. No request of an innocent key may be refused.
-// It serves the tests and programs that run whole nodes. The simulator in package hybrid has its own checker.
+// A [Checker] replays each key against a reference bucket, which it charges with what the cluster admitted. A key is
+// within its limit as long as that bucket had enough tokens for each of its requests, and any denial of such a key is a
+// false denial. The package serves tests and programs that run whole nodes; the simulator in package hybrid has its own
+// checker.
 //
-// Times are nanoseconds since the Unix epoch. Call the methods in the order of their times.
-// Nothing here is safe for concurrent use.
-package judge
+// Times are nanoseconds since the Unix epoch, and methods must be called in time order. Nothing here is safe for
+// concurrent use.
+package checker
 
 import (
 	"fmt"
@@ -18,74 +19,74 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 )
 
-// Judge collects the verdict over many keys. The zero value is ready.
-type Judge struct {
-	// Lag is how late an owner may hear of a token that was spent on credit. The token begins to refill only then.
-	// So the whole tokens that refill in Lag do not count as room, and a wait may be too long by Lag.
-	// A limit of hours refills no whole token in that time: it is judged to the token.
+// Checker accumulates the results of many keys. The zero value is ready to use.
+type Checker struct {
+	// Lag is how late an owner may receive the usage of escrowed tokens, which begin to refill only then. Whole tokens
+	// that refill within Lag are therefore not considered available, and a wait may be too long by Lag. A limit of hours
+	// refills no whole token in that time and is checked exactly.
 	Lag time.Duration
 
-	Served    int      // requests of innocent keys that passed
-	Refused   int      // requests of innocent keys that were refused: each breaks the promise
-	Excused   int      // requests of innocent keys that were refused, and that the caller does not count
-	LongWaits int      // denials of other keys that named a longer wait than the exact bucket needs
-	Excess    float64  // the deepest deficit of any exact bucket, in tokens, up to 8 limits: the first promise
-	Examples  []string // the first of Refused and of LongWaits, in words
+	Served        int      // admitted requests of keys within their limit
+	FalseDenials  int      // denied requests of keys within their limit
+	Excused       int      // false denials that the caller has chosen not to count
+	LongWaits     int      // denials of other keys with a longer wait than the reference bucket needs
+	OverAdmission float64  // the largest deficit of any reference bucket, in tokens, up to 8 limits
+	Examples      []string // descriptions of the first false denials and long waits
 
 	keys []*Key
 }
 
 // Key is one key of one limit.
 type Key struct {
-	judge   *Judge
-	name    string
-	rule    *bucket.Rule
-	exact   bucket.State // charged with what the cluster admitted
-	alone   bucket.State // decides by itself, as one node would
-	burst   float64      // at the start
-	margin  float64      // whole tokens that refill in Judge.Lag
-	pending int64        // tokens of requests that have no answer yet
-	guilty  bool
+	checker   *Checker
+	name      string
+	rule      *bucket.Rule
+	exact     bucket.State // charged with what the cluster admitted
+	alone     bucket.State // decides by itself, as one node would
+	burst     float64      // at the start
+	margin    float64      // whole tokens that refill in Checker.Lag
+	pending   int64        // tokens of requests that have no answer yet
+	overLimit bool
 
 	admitted, admittedAlone int64 // tokens
 }
 
-// Key begins a key that has used nothing. The name appears in Examples.
-func (j *Judge) Key(name string, rule *bucket.Rule) *Key {
-	k := &Key{judge: j, name: name, rule: rule, margin: j.margin(rule), burst: float64(max(1, rule.Limit()))}
-	j.keys = append(j.keys, k)
+// Key adds an unused key. The name appears in Examples.
+func (c *Checker) Key(name string, rule *bucket.Rule) *Key {
+	k := &Key{checker: c, name: name, rule: rule, margin: c.margin(rule), burst: float64(max(1, rule.Limit()))}
+	c.keys = append(c.keys, k)
 	return k
 }
 
-func (j *Judge) margin(rule *bucket.Rule) (tokens float64) {
+func (c *Checker) margin(rule *bucket.Rule) (tokens float64) {
 	for _, r := range rule.Spec().Rates {
-		tokens = max(tokens, math.Floor(float64(r.Count)*float64(j.Lag)/float64(r.Per)))
+		tokens = max(tokens, math.Floor(float64(r.Count)*float64(c.Lag)/float64(r.Per)))
 	}
 	return tokens
 }
 
-// Room returns the tokens that the exact bucket has.
-func (k *Key) Room(now int64) float64 {
+// Balance returns the tokens in the reference bucket.
+func (k *Key) Balance(now int64) float64 {
 	return k.rule.Tokens(k.exact, now)
 }
 
-// Change gives the key another rule. newPlan says that the key changes its plan. Otherwise the limit changes.
+// Change switches the key to another rule, because of a new plan if newPlan is set, and a redefined limit otherwise.
 func (k *Key) Change(now int64, rule *bucket.Rule, newPlan bool) {
 	k.exact = rule.Convert(k.exact, now, k.rule, newPlan)
 	k.alone = rule.Convert(k.alone, now, k.rule, newPlan)
 	k.rule = rule
-	k.margin = k.judge.margin(rule)
+	k.margin = k.checker.margin(rule)
 }
 
-// Send notes a request. Admit, Refuse or Excuse must follow. Until then the request counts as if it had passed,
-// because the cluster may decide requests in any order.
+// Send records a request. Admit, Deny or Excuse must follow. Until then the request counts as admitted, because the
+// cluster may decide requests in any order.
 func (k *Key) Send(now, cost int64) {
-	room := k.Room(now) - float64(k.pending)
+	balance := k.Balance(now) - float64(k.pending)
 	if k.admitted > 0 {
-		room -= k.margin
+		balance -= k.margin
 	}
-	if room < float64(cost) {
-		k.guilty = true
+	if balance < float64(cost) {
+		k.overLimit = true
 	}
 	k.pending += cost
 	if k.rule.Remaining(k.alone, now) >= cost {
@@ -94,57 +95,57 @@ func (k *Key) Send(now, cost int64) {
 	}
 }
 
-// Admit notes that a request passed.
+// Admit records that a request was admitted.
 func (k *Key) Admit(now, cost int64) {
-	k.judge.Excess = max(k.judge.Excess, float64(cost)-k.Room(now))
+	k.checker.OverAdmission = max(k.checker.OverAdmission, float64(cost)-k.Balance(now))
 	k.exact = k.rule.Charge(k.exact, now, cost)
 	k.pending -= cost
 	k.admitted += cost
-	if !k.guilty {
-		k.judge.Served++
+	if !k.overLimit {
+		k.checker.Served++
 	}
 }
 
-// Excuse notes a refusal that does not count: the key's owner was paused or dead, or the node was not ready.
+// Excuse records a denial that does not count, because the key's owner was paused or dead, or the node was not ready.
 func (k *Key) Excuse(cost int64) {
 	k.pending -= cost
-	if !k.guilty {
-		k.judge.Excused++
+	if !k.overLimit {
+		k.checker.Excused++
 	}
 }
 
-// maxExamples is how many refusals, and how many long waits, Examples describes.
+// maxExamples bounds the false denials, and the long waits, that Examples describes.
 const maxExamples = 4
 
-// Refuse notes that a request was refused and told to wait. where describes the request for Examples.
-func (k *Key) Refuse(now, cost int64, wait time.Duration, where string) {
-	j := k.judge
-	room := k.Room(now)
+// Deny records that a request was denied with the given wait. where describes the request for Examples.
+func (k *Key) Deny(now, cost int64, wait time.Duration, where string) {
+	c := k.checker
+	balance := k.Balance(now)
 	k.pending -= cost
 	after := bucket.State{Updated: k.exact.Updated, Data: slices.Clone(k.exact.Data)}
 	exact := k.rule.Wait(k.rule.Charge(after, now, k.pending), now, cost)
-	count := &j.Refused
-	if k.guilty {
-		count = &j.LongWaits
-		if wait-j.Lag <= exact {
+	count := &c.FalseDenials
+	if k.overLimit {
+		count = &c.LongWaits
+		if wait-c.Lag <= exact {
 			return
 		}
 	}
 	*count++
 	if *count <= maxExamples {
-		j.Examples = append(j.Examples, fmt.Sprintf(
-			"%s: %s has used %d and has %.2f left; a cost of %d was told to wait %v, the exact bucket says %v",
-			where, k.name, k.admitted, room, cost, wait, exact))
+		c.Examples = append(c.Examples, fmt.Sprintf(
+			"%s: %s has used %d and has %.2f left; a cost of %d was told to wait %v, the reference bucket says %v",
+			where, k.name, k.admitted, balance, cost, wait, exact))
 	}
 }
 
-// Utilization returns how much of the limit the keys got that are not innocent: the tokens that the cluster admitted,
-// divided by the tokens that one node alone would have admitted. It is 1 if all keys are innocent.
-// Tokens count as parts of their key's burst, so that large limits do not hide small ones.
-func (j *Judge) Utilization() float64 {
+// Utilization returns, for the keys over their limit, the tokens that the cluster admitted divided by the tokens that a
+// single node would have admitted. It is 1 if there are no such keys. Tokens are weighted by their key's burst, so that
+// large limits do not hide small ones.
+func (c *Checker) Utilization() float64 {
 	var admitted, alone float64
-	for _, k := range j.keys {
-		if k.guilty {
+	for _, k := range c.keys {
+		if k.overLimit {
 			admitted += float64(k.admitted) / k.burst
 			alone += float64(k.admittedAlone) / k.burst
 		}
@@ -155,9 +156,10 @@ func (j *Judge) Utilization() float64 {
 	return admitted / alone
 }
 
-// String returns the verdict in one line, followed by the examples.
-func (j *Judge) String() string {
-	line := fmt.Sprintf("innocent: %d served, %d refused, %d excused; others: %.1f %% used, %d long waits; excess %.2f",
-		j.Served, j.Refused, j.Excused, 100*j.Utilization(), j.LongWaits, j.Excess)
-	return strings.Join(append([]string{line}, j.Examples...), "\n")
+// String returns a one-line summary, followed by the examples.
+func (c *Checker) String() string {
+	line := fmt.Sprintf("within the limit: %d served, %d denied, %d excused; "+
+		"over the limit: %.1f %% used, %d long waits; over-admission %.2f",
+		c.Served, c.FalseDenials, c.Excused, 100*c.Utilization(), c.LongWaits, c.OverAdmission)
+	return strings.Join(append([]string{line}, c.Examples...), "\n")
 }

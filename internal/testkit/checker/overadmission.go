@@ -1,4 +1,4 @@
-package judge
+package checker
 
 import (
 	"cmp"
@@ -7,29 +7,29 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 )
 
-// Admission is a request that passed. It was decided at some moment from Asked to Answered, in ns since 1970.
-type Admission struct{ Asked, Answered, Cost int64 }
+// Admission is an admitted request. It was decided between Sent and Done, in nanoseconds since the Unix epoch.
+type Admission struct{ Sent, Done, Cost int64 }
 
-// Excess returns the deepest debt, in tokens, that the admissions have certainly left in one exact bucket.
-// It looks at the moment of each answer. All that is answered by then counts from the moment of its question.
-func Excess(rule *bucket.Rule, admissions []Admission) (worst float64) {
+// OverAdmission returns the largest debt, in tokens, that the admissions must have caused in a reference bucket. At the
+// time of each response, it charges every completed request as of the time it was sent.
+func OverAdmission(rule *bucket.Rule, admissions []Admission) (worst float64) {
 	open := slices.SortedFunc(slices.Values(admissions), func(a, b Admission) int {
-		return cmp.Compare(a.Asked, b.Asked)
+		return cmp.Compare(a.Sent, b.Sent)
 	})
 	var answers []int64
 	for _, a := range admissions {
-		answers = append(answers, a.Answered)
+		answers = append(answers, a.Done)
 	}
 	slices.Sort(answers)
 	var settled tally // all before open
 	for _, now := range slices.Compact(answers) {
-		for ; len(open) > 0 && open[0].Answered <= now; open = open[1:] {
+		for ; len(open) > 0 && open[0].Done <= now; open = open[1:] {
 			settled.add(rule, open[0])
 		}
 		all := settled
 		all.Data = slices.Clone(all.Data)
-		for i := 0; i < len(open) && open[i].Asked <= now; i++ {
-			if open[i].Answered <= now {
+		for i := 0; i < len(open) && open[i].Sent <= now; i++ {
+			if open[i].Done <= now {
 				all.add(rule, open[i])
 			}
 		}
@@ -38,16 +38,16 @@ func Excess(rule *bucket.Rule, admissions []Admission) (worst float64) {
 	return worst
 }
 
-// tally is an exact bucket whose debt has no bound.
+// tally is an reference bucket whose debt has no bound.
 type tally struct {
 	bucket.State
-	forgiven float64 // a rule bounds debts, but the tokens beyond that bound are excess too
+	forgiven float64 // a rule bounds debts, but the tokens beyond that bound are over-admission too
 }
 
 func (t *tally) add(rule *bucket.Rule, a Admission) {
-	want := rule.Tokens(t.State, a.Asked) - float64(a.Cost)
-	t.State = rule.Charge(t.State, a.Asked, a.Cost)
+	want := rule.Tokens(t.State, a.Sent) - float64(a.Cost)
+	t.State = rule.Charge(t.State, a.Sent, a.Cost)
 	if want < 0 {
-		t.forgiven += rule.Tokens(t.State, a.Asked) - want
+		t.forgiven += rule.Tokens(t.State, a.Sent) - want
 	}
 }

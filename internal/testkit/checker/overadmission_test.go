@@ -1,4 +1,4 @@
-package judge
+package checker
 
 import (
 	"testing"
@@ -6,7 +6,7 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 )
 
-func TestExcess(t *testing.T) {
+func TestOverAdmission(t *testing.T) {
 	rule, err := bucket.Parse("1/s,burst=2")
 	if err != nil {
 		t.Fatal(err)
@@ -22,8 +22,8 @@ func TestExcess(t *testing.T) {
 		"a slow one overtaken":   {[]Admission{{s, s, 2}, {s, 3 * s, 1}, {2 * s, 2 * s, 1}}, 0},
 		"beyond a debt's bounds": {[]Admission{{s, s, 100}}, 98},
 	} {
-		if got := Excess(rule, c.admissions); got != c.want {
-			t.Errorf("%s: excess %v, want %v", name, got, c.want)
+		if got := OverAdmission(rule, c.admissions); got != c.want {
+			t.Errorf("%s: over-admission %v, want %v", name, got, c.want)
 		}
 	}
 }

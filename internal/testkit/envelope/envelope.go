@@ -1,13 +1,9 @@
-// Package envelope judges, from outside, whether a limit was kept: in any
-// interval of length t at most b + r*t tokens may be admitted.
+// Package envelope checks from outside that a limit was enforced: any interval of length t may admit at most b + r*t
+// tokens. Tokens beyond that bound are over-admission.
 //
-// An admission has two moments: when the request was sent, and when its answer arrived. The decision lies between them.
-// The excess of an interval is the tokens that were admitted in it beyond b + r*t.
-//
-// [WorstExcess] counts an admission for an interval only if both moments lie within the interval. So a reported excess
-// is real, however slow the answers or the observer were.
-//
-// A small excess may stay hidden: up to r times the time that an answer takes.
+// A decision happens at an unknown time between the request and its response, so [Worst] counts an admission toward an
+// interval only if both lie within it. Reported over-admission is therefore real, however slow the responses or the
+// observer were. In return, up to r times the latency may go undetected.
 package envelope
 
 import (
@@ -22,26 +18,25 @@ type Admission struct {
 	Sent, Done time.Duration
 }
 
-// Excess is the worst interval that was found. A plain value.
-type Excess struct {
+// OverAdmission describes the worst interval that was found.
+type OverAdmission struct {
 	// Tokens is the admitted amount beyond b + r*t. It is negative if the interval stayed below the limit, and minus
 	// infinity without admissions.
 	Tokens   float64
 	From, To time.Duration
 }
 
-// Allowance is the excess that a fault may cause. An interval may admit Tokens more if it touches the time from From to
-// To, both included.
-type Allowance struct {
+// Tolerance is the over-admission that a fault may cause. An interval that overlaps [From, To] may admit Tokens more.
+type Tolerance struct {
 	From, To time.Duration
 	Tokens   float64
 }
 
-// WorstExcess finds the interval with the largest excess over a limit and its allowances. The rate is in tokens per
-// second. Several allowances in one interval add up. WorstExcess does not change its arguments, and takes O(n log n)
-// for n admissions and allowances.
-func WorstExcess(admissions []Admission, rate, burst float64, besides ...Allowance) Excess {
-	worst := Excess{Tokens: math.Inf(-1)}
+// Worst finds the interval with the largest over-admission beyond a limit and its tolerances, which add up within an
+// interval. The rate is in tokens per second. Worst does not modify its arguments, and takes O(n log n) time for n
+// admissions and tolerances.
+func Worst(admissions []Admission, rate, burst float64, tolerances ...Tolerance) OverAdmission {
+	worst := OverAdmission{Tokens: math.Inf(-1)}
 	if len(admissions) == 0 {
 		return worst
 	}
@@ -52,32 +47,32 @@ func WorstExcess(admissions []Admission, rate, burst float64, besides ...Allowan
 	slices.Sort(starts)
 	starts = slices.Compact(starts)
 
-	// For an interval [A, B] the excess is n(A, B) + r*A - r*B - b. The loop visits the ends B in order, and the tree
-	// holds n(A, B) + r*A for every start A. Only starts up to the sending of B's admission matter. For a later start,
-	// an earlier B would do as well.
+	// For an interval [A, B] the over-admission is n(A, B) + r*A - r*B - b. The loop visits the ends B in order, and the
+	// tree holds n(A, B) + r*A for every start A. Only starts up to the sending of B's admission matter. For a later
+	// start, an earlier B would do as well.
 	tree := newPrefixTree(starts, rate)
 	byEnd := slices.Clone(admissions)
 	// A difference of the times would overflow an int of 32 bits.
 	slices.SortFunc(byEnd, func(a, b Admission) int { return cmp.Compare(a.Done, b.Done) })
-	besides = slices.Clone(besides)
-	slices.SortFunc(besides, func(a, b Allowance) int { return cmp.Compare(a.From, b.From) })
+	tolerances = slices.Clone(tolerances)
+	slices.SortFunc(tolerances, func(a, b Tolerance) int { return cmp.Compare(a.From, b.From) })
 	for _, a := range byEnd {
-		// An allowance is met by the intervals that end after it begins, if they begin before it ends.
-		for len(besides) > 0 && besides[0].From <= a.Done {
-			until, in := slices.BinarySearch(starts, besides[0].To)
+		// An tolerance is met by the intervals that end after it begins, if they begin before it ends.
+		for len(tolerances) > 0 && tolerances[0].From <= a.Done {
+			until, in := slices.BinarySearch(starts, tolerances[0].To)
 			if !in {
 				until--
 			}
 			if until >= 0 {
-				tree.add(until, -besides[0].Tokens)
+				tree.add(until, -tolerances[0].Tokens)
 			}
-			besides = besides[1:]
+			tolerances = tolerances[1:]
 		}
 		last, _ := slices.BinarySearch(starts, a.Sent)
 		tree.add(last, 1)
 		value, first := tree.maximum(last)
-		if excess := value - rate*a.Done.Seconds() - burst; excess > worst.Tokens {
-			worst = Excess{Tokens: excess, From: starts[first], To: a.Done}
+		if over := value - rate*a.Done.Seconds() - burst; over > worst.Tokens {
+			worst = OverAdmission{Tokens: over, From: starts[first], To: a.Done}
 		}
 	}
 	return worst

@@ -19,7 +19,7 @@ func at(moments ...time.Duration) []Admission {
 	return out
 }
 
-func TestFullBurstThenTheRateIsNoExcess(t *testing.T) {
+func TestFullBurstThenTheRateIsNoOverAdmission(t *testing.T) {
 	var all []Admission
 	for range 10 {
 		all = append(all, at(0)...)
@@ -27,42 +27,42 @@ func TestFullBurstThenTheRateIsNoExcess(t *testing.T) {
 	for i := range 100 {
 		all = append(all, at(time.Duration(i+1)*100*ms)...)
 	}
-	if e := WorstExcess(all, 10, 10); math.Abs(e.Tokens) > 1e-9 {
-		t.Errorf("excess %v, want 0", e)
+	if e := Worst(all, 10, 10); math.Abs(e.Tokens) > 1e-9 {
+		t.Errorf("over-admission %v, want 0", e)
 	}
 	all = append(all, at(5050*ms)...)
-	if e := WorstExcess(all, 10, 10); math.Abs(e.Tokens-1) > 1e-9 {
-		t.Errorf("excess %v after one token too many, want 1", e)
+	if e := Worst(all, 10, 10); math.Abs(e.Tokens-1) > 1e-9 {
+		t.Errorf("over-admission %v after one token too many, want 1", e)
 	}
 }
 
-func TestAnExcessLaterThanAPauseIsFound(t *testing.T) {
+func TestAnOverAdmissionLaterThanAPauseIsFound(t *testing.T) {
 	all := at(0, 10*time.Second, 10*time.Second, 10*time.Second+ms, 10*time.Second+2*ms)
-	e := WorstExcess(all, 1, 2)
+	e := Worst(all, 1, 2)
 	if want := 4 - 2 - 0.002; math.Abs(e.Tokens-want) > 1e-9 || e.From != 10*time.Second ||
 		e.To != 10*time.Second+2*ms {
-		t.Errorf("excess %+v, want %v in the interval from 10s to 10.002s", e, want)
+		t.Errorf("over-admission %+v, want %v in the interval from 10s to 10.002s", e, want)
 	}
 }
 
 // Twenty tokens over two seconds of which all the answers come at once.
-func TestLateAnswersAreNoExcess(t *testing.T) {
+func TestLateAnswersAreNoOverAdmission(t *testing.T) {
 	var all []Admission
 	for i := range 20 {
 		all = append(all, Admission{Sent: time.Duration(i) * 100 * ms, Done: 2 * time.Second})
 	}
-	if e := WorstExcess(all, 10, 1); e.Tokens > 0 {
-		t.Errorf("excess %+v, want none", e)
+	if e := Worst(all, 10, 1); e.Tokens > 0 {
+		t.Errorf("over-admission %+v, want none", e)
 	}
 }
 
-func TestNothingAdmittedIsNoExcess(t *testing.T) {
-	if e := WorstExcess(nil, 10, 1); e.Tokens > 0 {
-		t.Errorf("excess %+v, want none", e)
+func TestNothingAdmittedIsNoOverAdmission(t *testing.T) {
+	if e := Worst(nil, 10, 1); e.Tokens > 0 {
+		t.Errorf("over-admission %+v, want none", e)
 	}
 }
 
-func TestWorstExcessIsThatOfAllIntervals(t *testing.T) {
+func TestWorstIsThatOfAllIntervals(t *testing.T) {
 	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
@@ -87,13 +87,13 @@ func TestWorstExcessIsThatOfAllIntervals(t *testing.T) {
 				}
 			}
 		}
-		if got := WorstExcess(all, rate, burst).Tokens; math.Abs(got-worst) > 1e-6 {
+		if got := Worst(all, rate, burst).Tokens; math.Abs(got-worst) > 1e-6 {
 			t.Fatalf("rate %v burst %v: got %v, want %v, of %v", rate, burst, got, worst, all)
 		}
 	}
 }
 
-func TestAnAllowanceIsForIntervalsThatMeetIt(t *testing.T) {
+func TestAToleranceIsForIntervalsThatMeetIt(t *testing.T) {
 	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
@@ -104,10 +104,10 @@ func TestAnAllowanceIsForIntervalsThatMeetIt(t *testing.T) {
 			sent := time.Duration(rng.IntN(2000)) * ms
 			all[i] = Admission{sent, sent + time.Duration(rng.IntN(100))*ms}
 		}
-		besides := make([]Allowance, rng.IntN(4))
-		for i := range besides {
+		tolerances := make([]Tolerance, rng.IntN(4))
+		for i := range tolerances {
 			from := time.Duration(rng.IntN(2200)-100) * ms
-			besides[i] = Allowance{from, from + time.Duration(rng.IntN(300))*ms, float64(rng.IntN(6))}
+			tolerances[i] = Tolerance{from, from + time.Duration(rng.IntN(300))*ms, float64(rng.IntN(6))}
 		}
 		worst := math.Inf(-1)
 		for _, from := range all {
@@ -121,7 +121,7 @@ func TestAnAllowanceIsForIntervalsThatMeetIt(t *testing.T) {
 				if n == 0 || to.Done < from.Sent {
 					continue
 				}
-				for _, b := range besides {
+				for _, b := range tolerances {
 					if from.Sent <= b.To && to.Done >= b.From {
 						n -= b.Tokens
 					}
@@ -129,8 +129,8 @@ func TestAnAllowanceIsForIntervalsThatMeetIt(t *testing.T) {
 				worst = max(worst, n-rate*(to.Done-from.Sent).Seconds()-burst)
 			}
 		}
-		if got := WorstExcess(all, rate, burst, besides...).Tokens; math.Abs(got-worst) > 1e-6 {
-			t.Fatalf("got %v, want %v, of %v with %v", got, worst, all, besides)
+		if got := Worst(all, rate, burst, tolerances...).Tokens; math.Abs(got-worst) > 1e-6 {
+			t.Fatalf("got %v, want %v, of %v with %v", got, worst, all, tolerances)
 		}
 	}
 }

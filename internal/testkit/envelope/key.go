@@ -6,17 +6,17 @@ import (
 	"time"
 )
 
-// Key sorts the admissions of one key by who decided them, because each part has its own bound:
+// Key groups the admissions of one key by who decided them, because each group has its own bound:
 //
-//   - Owners keep to b + r*t. A new owner may admit again what a lost owner had not copied; see [Key.Uncopied].
-//   - A node that cannot ask the owner keeps to its share, ceil(b/K) + r*t/K; see [Key.BeyondShares].
+//   - Owners keep to b + r*t. A new owner may admit again what a lost owner had not replicated; see [Key.Unreplicated].
+//   - A node that cannot reach the owner keeps to its share, ceil(b/K) + r*t/K; see [Key.BeyondShares].
 //   - In the first seconds of an outage, each acting owner keeps to b + r*t. Its decisions look like a share's.
 //
-// The sum of the parts has a tighter bound than the sum of these bounds; see [Key.BeyondTotal].
+// The total has a tighter bound than the sum of these bounds; see [Key.BeyondTotal].
 //
-// The zero value is ready. A Key is not safe for concurrent use.
+// The zero value is ready to use. A Key is not safe for concurrent use.
 type Key struct {
-	Owned []Admission // decided by an owner, or on its credit
+	Owned []Admission // decided by an owner, or from its escrow
 
 	outages [][]Admission   // what one node admitted from its share, with no other decision in between
 	nodes   map[string]bool // that have an outage in outages
@@ -47,24 +47,25 @@ func (k *Key) Add(node string, a Admission, allowed, byShare bool) {
 	}
 }
 
-// A key has StandIns stand-ins: its owner and its backup. A node asks them for StandInFor after its first decision
-// without the owner: 3 s, and two ticks in which it notices the outage.
+// A key has two acting owners: its owner and its backup. A node forwards to them for FailoverWindow after its first
+// decision without the owner: 3 s, and two ticks in which it notices the outage.
 const (
-	StandIns   = 2
-	StandInFor = 3200 * time.Millisecond
+	ActingOwners   = 2
+	FailoverWindow = 3200 * time.Millisecond
 )
 
-// BeyondShares returns the worst excess over the shares, in a table of so many members. In the first StandInFor of its
-// outage, a node counts together with the others, against their shares and the stand-ins. Later it has only its share.
-func (k *Key) BeyondShares(rate, burst float64, members int) Excess {
-	worst := Excess{Tokens: math.Inf(-1)}
+// BeyondShares returns the worst over-admission over the shares, in a cluster of the given size. In the first
+// FailoverWindow of its outage, a node counts together with the others, against their shares and the acting owners.
+// Later it has only its share.
+func (k *Key) BeyondShares(rate, burst float64, members int) OverAdmission {
+	worst := OverAdmission{Tokens: math.Inf(-1)}
 	shareRate := rate / float64(members)
 	shareBurst := math.Ceil(burst / float64(members))
 	var pooled []Admission
-	var shares []Allowance
+	var shares []Tolerance
 	for _, outage := range k.outages {
 		var late []Admission
-		until := outage[0].Done + StandInFor
+		until := outage[0].Done + FailoverWindow
 		for _, a := range outage {
 			if a.Sent < until {
 				pooled = append(pooled, a)
@@ -73,45 +74,45 @@ func (k *Key) BeyondShares(rate, burst float64, members int) Excess {
 			}
 		}
 		end := min(until, outage[len(outage)-1].Done)
-		shares = append(shares, Allowance{From: outage[0].Sent, To: end, Tokens: shareBurst})
-		worst = worse(worst, WorstExcess(late, shareRate, shareBurst))
+		shares = append(shares, Tolerance{From: outage[0].Sent, To: end, Tokens: shareBurst})
+		worst = worse(worst, Worst(late, shareRate, shareBurst))
 	}
-	pooledRate := StandIns*rate + float64(len(k.nodes))*shareRate
-	return worse(worst, WorstExcess(pooled, pooledRate, StandIns*burst, shares...))
+	pooledRate := ActingOwners*rate + float64(len(k.nodes))*shareRate
+	return worse(worst, Worst(pooled, pooledRate, ActingOwners*burst, shares...))
 }
 
-// BeyondTotal returns the worst excess of all admissions together, over the limit, the shares and the given failures.
-// The allowance of a failure is one burst, plus r*t while two nodes decide.
-func (k *Key) BeyondTotal(rate, burst float64, members int, failures ...Allowance) Excess {
-	all, besides := slices.Clone(k.Owned), slices.Clone(failures)
+// BeyondTotal returns the worst over-admission of all admissions together, over the limit, the shares and the given
+// failures. The tolerance of a failure is one burst, plus r*t while two nodes decide.
+func (k *Key) BeyondTotal(rate, burst float64, members int, failures ...Tolerance) OverAdmission {
+	all, tolerances := slices.Clone(k.Owned), slices.Clone(failures)
 	for _, outage := range k.outages {
 		from, to := outage[0].Sent, outage[len(outage)-1].Done
 		share := math.Ceil(burst/float64(members)) + rate*(to-from).Seconds()/float64(members)
 		all = append(all, outage...)
-		besides = append(besides, Allowance{From: from, To: to, Tokens: min(share, float64(len(outage)))})
+		tolerances = append(tolerances, Tolerance{From: from, To: to, Tokens: min(share, float64(len(outage)))})
 	}
-	return WorstExcess(all, rate, burst, besides...)
+	return Worst(all, rate, burst, tolerances...)
 }
 
-func worse(a, b Excess) Excess {
+func worse(a, b OverAdmission) OverAdmission {
 	if b.Tokens > a.Tokens {
 		return b
 	}
 	return a
 }
 
-// The last copy of a lost owner is up to CopyAge old: two ticks. An owner that is cut off decides for one more Lease.
+// The last copy of a lost owner is up to ReplicationLag old: two ticks. A partitioned owner decides for one more Lease.
 const (
-	CopyAge = 200 * time.Millisecond
-	Lease   = 500 * time.Millisecond
+	ReplicationLag = 200 * time.Millisecond
+	Lease          = 500 * time.Millisecond
 )
 
-// Uncopied returns what a backup may not know of an owner that was lost at some moment between from and to.
+// Unreplicated returns what a backup may not know of an owner that was lost at some moment between from and to.
 // That is what owners admitted around that time, and at most the burst.
-func (k *Key) Uncopied(from, to time.Duration, burst float64) float64 {
+func (k *Key) Unreplicated(from, to time.Duration, burst float64) float64 {
 	var tokens float64
 	for _, a := range k.Owned {
-		if a.Done >= from-CopyAge && a.Sent <= to+Lease {
+		if a.Done >= from-ReplicationLag && a.Sent <= to+Lease {
 			tokens++
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// A share is 4 tokens, and each stand-in has 10.
+// A share is 4 tokens, and each acting owner has 10.
 func TestEachNodeHasOneShareInEachOutage(t *testing.T) {
 	var k Key
 	take := func(node string, at time.Duration, n int, want float64) {
@@ -15,7 +15,7 @@ func TestEachNodeHasOneShareInEachOutage(t *testing.T) {
 			k.Add(node, Admission{at, at}, true, true)
 		}
 		if got := k.BeyondShares(9, 10, 3).Tokens; math.Abs(got-want) > 1e-6 {
-			t.Errorf("after %d more at %s: an excess of %v, want %v", n, node, got, want)
+			t.Errorf("after %d more at %s: an over-admission of %v, want %v", n, node, got, want)
 		}
 	}
 	take("a", 0, 24, 0)
@@ -24,8 +24,8 @@ func TestEachNodeHasOneShareInEachOutage(t *testing.T) {
 	take("a", 0, 4, 0)
 	k.Add("b", Admission{}, false, true)
 	take("b", 0, 1, 1)
-	take("a", StandInFor, 4, 1)
-	take("a", StandInFor, 2, 2)
+	take("a", FailoverWindow, 4, 1)
+	take("a", FailoverWindow, 2, 2)
 }
 
 // The old owner, the acting owner and the new owner each admit a burst of 10. The table allows two, and a share of 4.
@@ -34,19 +34,19 @@ func TestOneFailureAddsOneBurstInTotal(t *testing.T) {
 	for i := range 30 {
 		k.Add("a", Admission{}, true, i/10 == 1)
 	}
-	if got := k.BeyondTotal(1, 10, 3, Allowance{Tokens: 10}).Tokens; got != 6 {
-		t.Errorf("an excess of %v, want 6", got)
+	if got := k.BeyondTotal(1, 10, 3, Tolerance{Tokens: 10}).Tokens; got != 6 {
+		t.Errorf("an over-admission of %v, want 6", got)
 	}
 }
 
-func TestUncopiedIsWhatOwnersAdmittedAroundTheLoss(t *testing.T) {
+func TestUnreplicatedIsWhatOwnersAdmittedAroundTheLoss(t *testing.T) {
 	var k Key
 	for at := time.Duration(0); at < 3*time.Second; at += 100 * time.Millisecond {
 		k.Add("a", Admission{at, at}, true, false)
 		k.Add("b", Admission{at, at}, true, true)
 	}
 	for burst, want := range map[float64]float64{100: 8, 5: 5} {
-		if got := k.Uncopied(time.Second, time.Second, burst); got != want {
+		if got := k.Unreplicated(time.Second, time.Second, burst); got != want {
 			t.Errorf("burst %v: %v tokens, want %v", burst, got, want)
 		}
 	}

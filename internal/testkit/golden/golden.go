@@ -1,8 +1,8 @@
-// Package golden tests messages and files against the bytes that the version before has written.
+// Package golden tests messages and files against golden files that the previous version wrote.
 //
-// The bytes lie in testdata/golden of each package, as quoted lines. The names of the tests begin with TestGolden.
-// With UPDATE_GOLDEN=new in the environment, they write the files that are missing. With UPDATE_GOLDEN=all, they replace all.
-// CONTRIBUTING.md says when that is right.
+// The files are in testdata/golden of each package, as quoted lines. The names of the tests begin with TestGolden.
+// With UPDATE_GOLDEN=new in the environment, they write the files that are missing. With UPDATE_GOLDEN=all, they
+// replace all. CONTRIBUTING.md says when that is right.
 package golden
 
 import (

@@ -51,7 +51,7 @@ func New(pooled *connections.Conn) *Conn {
 func (c *Conn) Write(b []byte) (int, error) {
 	queued, err := c.sendOrEnqueue(b)
 	if queued {
-		c.AwaitRoom() // without the lock, so that the backlog can drain meanwhile
+		c.AwaitCapacity() // without the lock, so that the backlog can drain meanwhile
 	}
 	return len(b), err
 }
