@@ -122,8 +122,8 @@ func (a *analysis) measure() error {
 	return nil
 }
 
-// demand finds the smallest burst with which a token bucket refuses nothing of one user. That is the longest that a
-// queue of the requests would get, if it were served at the rate of the bucket.
+// demand finds the smallest burst with which a token bucket admits all requests of one user. It equals the maximum
+// length of a queue of those requests that is served at the bucket's rate.
 type demand struct {
 	profile
 	queue, maxQueue float64

@@ -65,13 +65,13 @@ func TestTheAdviceFindsTheKnownUsers(t *testing.T) {
 		o := sitelog.Options{Seed: scale.FirstSeed() + uint64(i), People: 150 + i/3*600, Format: formats[i%3]}
 		t.Run(fmt.Sprint(o), func(t *testing.T) {
 			log := generate(t, o)
-			judgeByAddress(t, adviceFor(t, log, Options{}), o.People)
-			judgeByAccount(t, adviceFor(t, log, Options{Key: ByAccount}))
+			checkByAddress(t, adviceFor(t, log, Options{}), o.People)
+			checkByAccount(t, adviceFor(t, log, Options{Key: ByAccount}))
 		})
 	}
 }
 
-func judgeByAddress(t *testing.T, r *Report, people int) {
+func checkByAddress(t *testing.T, r *Report, people int) {
 	want := map[string]Kind{sitelog.OfficeAddress: Shared, sitelog.RobotAddress: Steady,
 		sitelog.GuesserAddress: Failing}
 	if got := kindsOf(r); !maps.Equal(got, want) {
@@ -85,26 +85,26 @@ func judgeByAddress(t *testing.T, r *Report, people int) {
 	}
 }
 
-func judgeByAccount(t *testing.T, r *Report) {
+func checkByAccount(t *testing.T, r *Report) {
 	guesser := keylessPrefix + sitelog.GuesserAddress
 	want := map[string]Kind{sitelog.RobotAccount: Steady, guesser: Failing}
 	if got := kindsOf(r); !maps.Equal(got, want) {
 		t.Errorf("outliers by account: %v, want %v", got, want)
 	}
-	var refused []string
-	for _, u := range r.Trials[0].MostRefused {
-		refused = append(refused, u.Key)
+	var denied []string
+	for _, u := range r.Trials[0].MostDenied {
+		denied = append(denied, u.Key)
 	}
-	if !slices.Equal(refused, []string{sitelog.RobotAccount, guesser}) || r.Trials[0].Users != 2 {
-		t.Errorf("%s refuses %q, want only the robot and the guesser", r.Proposal.Limit, refused)
+	if !slices.Equal(denied, []string{sitelog.RobotAccount, guesser}) || r.Trials[0].Users != 2 {
+		t.Errorf("%s denies %q, want only the robot and the guesser", r.Proposal.Limit, denied)
 	}
 	if len(r.Warnings) > 0 {
 		t.Errorf("warnings by account: %q", r.Warnings)
 	}
 }
 
-// twins decide a request from the times of the requests that have passed, without package bucket.
-var twins = map[string]func(passed []time.Time, now time.Time) bool{
+// models decide a request from the times of the requests that have passed, without package bucket.
+var models = map[string]func(passed []time.Time, now time.Time) bool{
 	"30/min,burst=12": func(passed []time.Time, now time.Time) bool {
 		for i, at := range passed {
 			if len(passed)-i+1 > 12+int(now.Sub(at)/(2*time.Second)) {
@@ -136,10 +136,10 @@ func timesByUser(t *testing.T, log []byte) map[string][]time.Time {
 	return users
 }
 
-func TestTheReplayAgreesWithAPlainTwin(t *testing.T) {
+func TestTheReplayAgreesWithAReferenceModel(t *testing.T) {
 	log := generate(t, sitelog.Options{Seed: 7, People: 150, Format: sitelog.Caddy})
 	users := timesByUser(t, log)
-	limits := slices.Sorted(maps.Keys(twins))
+	limits := slices.Sorted(maps.Keys(models))
 	r := adviceFor(t, log, Options{Limits: rulesOf(t, limits...)})
 	for i, limit := range limits {
 		trial := r.Trials[1+i]
@@ -148,58 +148,58 @@ func TestTheReplayAgreesWithAPlainTwin(t *testing.T) {
 		for j := range timeline {
 			timeline[j].At = trial.Timeline[0].At.Add(time.Duration(j) * length)
 		}
-		refused := make(map[string]int64)
+		denied := make(map[string]int64)
 		var total int64
 		for key, times := range users {
 			var passed []time.Time
 			for _, now := range times {
 				slot := &timeline[now.Sub(timeline[0].At)/length]
 				slot.Requests++
-				if twins[limit](passed, now) {
+				if models[limit](passed, now) {
 					passed = append(passed, now)
 					continue
 				}
-				slot.Refused++
-				refused[key]++
+				slot.Denied++
+				denied[key]++
 				total++
 			}
 		}
-		if trial.Requests != total || trial.Users != int64(len(refused)) || trial.NormalUsers != trial.Users-3 {
-			t.Errorf("%s refuses %d requests of %d users (%d normal), the twin %d of %d", limit, trial.Requests,
-				trial.Users, trial.NormalUsers, total, len(refused))
+		if trial.Requests != total || trial.Users != int64(len(denied)) || trial.NormalUsers != trial.Users-3 {
+			t.Errorf("%s denies %d requests of %d users (%d normal), the model %d of %d", limit, trial.Requests,
+				trial.Users, trial.NormalUsers, total, len(denied))
 		}
 		if !slices.Equal(trial.Timeline, timeline) {
-			t.Errorf("%s: the timeline differs from the twin's", limit)
+			t.Errorf("%s: the timeline differs from the model's", limit)
 		}
-		most := slices.Sorted(maps.Values(refused))
+		most := slices.Sorted(maps.Values(denied))
 		slices.Reverse(most)
-		for rank := range mostRefused {
-			u := trial.MostRefused[rank]
-			if u.Refused != refused[u.Key] || u.Refused != most[rank] {
-				t.Errorf("%s refuses %d of %s, the twin %d, and %d at that rank", limit, u.Refused, u.Key,
-					refused[u.Key], most[rank])
+		for rank := range mostDenied {
+			u := trial.MostDenied[rank]
+			if u.Denied != denied[u.Key] || u.Denied != most[rank] {
+				t.Errorf("%s denies %d of %s, the model %d, and %d at that rank", limit, u.Denied, u.Key,
+					denied[u.Key], most[rank])
 			}
 			checkCourse(t, u)
 		}
 	}
 }
 
-// checkCourse checks that thinning has lost no refusal and no empty bucket.
+// checkCourse checks that thinning has lost no denial and no empty bucket.
 func checkCourse(t *testing.T, u User) {
 	t.Helper()
-	var refused int64
+	var denied int64
 	for _, p := range u.Bucket {
-		refused += p.Refused
-		if p.Refused > 0 && p.Tokens >= 1 {
-			t.Errorf("%s is refused at %v, but has %v tokens", u.Key, p.At, p.Tokens)
+		denied += p.Denied
+		if p.Denied > 0 && p.Tokens >= 1 {
+			t.Errorf("%s is denied at %v, but has %v tokens", u.Key, p.At, p.Tokens)
 		}
 	}
-	if refused != u.Refused || len(u.Bucket) > maxSpans {
-		t.Errorf("%s: %d points show %d of %d refusals", u.Key, len(u.Bucket), refused, u.Refused)
+	if denied != u.Denied || len(u.Bucket) > maxSpans {
+		t.Errorf("%s: %d points show %d of %d denials", u.Key, len(u.Bucket), denied, u.Denied)
 	}
 }
 
-func TestRatesAndPeaksAgreeWithAPlainTwin(t *testing.T) {
+func TestRatesAndPeaksAgreeWithAReferenceModel(t *testing.T) {
 	log := generate(t, sitelog.Options{Seed: 8, People: 197})
 	busiest := func(length time.Duration) Percentiles {
 		var all []int64
@@ -223,7 +223,7 @@ func TestRatesAndPeaksAgreeWithAPlainTwin(t *testing.T) {
 	}
 }
 
-func TestTheReportDoesNotDependOnTheRoomForUsers(t *testing.T) {
+func TestTheReportDoesNotDependOnTheUserCapacity(t *testing.T) {
 	log := generate(t, sitelog.Options{Seed: 9, People: 400})
 	o := Options{Limits: rulesOf(t, "10/min")}
 	tight, err := run(sourcesOf(log), o, 1)
@@ -236,8 +236,8 @@ func TestTheReportDoesNotDependOnTheRoomForUsers(t *testing.T) {
 }
 
 func TestMemoryHoldsABoundedNumberOfUsers(t *testing.T) {
-	const keys, room = 20_000, 10
-	s, err := newSpool(room)
+	const keys, capacity = 20_000, 10
+	s, err := newSpool(capacity)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -262,7 +262,7 @@ func TestMemoryHoldsABoundedNumberOfUsers(t *testing.T) {
 			whole++
 		}
 	})
-	if err != nil || most != room || whole != keys {
-		t.Errorf("%d users at once, and %d with both requests; want %d and %d; error %v", most, whole, room, keys, err)
+	if err != nil || most != capacity || whole != keys {
+		t.Errorf("%d users at once, and %d with both requests; want %d and %d; error %v", most, whole, capacity, keys, err)
 	}
 }

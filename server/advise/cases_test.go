@@ -76,7 +76,7 @@ func TestEachWarningComesOnlyWhereItFits(t *testing.T) {
 		{"no accounts", from("192.0.2.", 200, ""), Options{Key: ByAccount}, "all count by address"},
 		{"scanners", append(reader, from("192.0.2.", 200, "")...), Options{}, "pull the proposal down"},
 		{"a guesser at the login", append(guesser, from("192.0.2.", 200, "")...), Options{}, ""},
-		{"programs", append(programs, from("192.0.2.", 100, "")...), Options{}, "refuses 20 of 120 users"},
+		{"programs", append(programs, from("192.0.2.", 100, "")...), Options{}, "denies 20 of 120 users"},
 		{"slow limit", bursts, Options{Limits: rulesOf(t, "5/min")}, ""},
 		{"fast limit", bursts, Options{Limits: rulesOf(t, "5/s")}, "whole seconds"},
 	} {
@@ -114,9 +114,9 @@ func TestKeysAreThoseOfTheMiddleware(t *testing.T) {
 	addresses := []string{"2001:db8::1", "2001:db8::2", "2001:db8:0:1::1", "192.0.2.1", "::ffff:192.0.2.1"}
 	r := adviceFor(t, logOf(len(addresses), func(i int) logLine { return logLine{address: addresses[i]} }),
 		Options{Limits: rulesOf(t, "1/min")})
-	refused := r.Trials[1].MostRefused
-	if r.Users != 3 || len(refused) != 2 || refused[0].Key != "192.0.2.1" || refused[1].Key != "2001:db8::/64" {
-		t.Errorf("%d users, refused %v", r.Users, refused)
+	denied := r.Trials[1].MostDenied
+	if r.Users != 3 || len(denied) != 2 || denied[0].Key != "192.0.2.1" || denied[1].Key != "2001:db8::/64" {
+		t.Errorf("%d users, denied %v", r.Users, denied)
 	}
 }
 
@@ -154,15 +154,15 @@ func TestHostileKeysAreEscapedAndStayApart(t *testing.T) {
 
 func TestEveryRateAlgorithmIsReplayed(t *testing.T) {
 	log := logOf(30, func(int) logLine { return logLine{address: "192.0.2.1"} })
-	for limit, refused := range map[string]int64{
+	for limit, denied := range map[string]int64{
 		"0/s":                                 30,
 		"100/s+10/h":                          20,
 		"10/min,algorithm=sliding_window":     20,
 		"10/s,algorithm=leaky_bucket,queue=5": 24, // one passes at once, and five wait
 	} {
 		r := adviceFor(t, log, Options{Limits: rulesOf(t, limit)})
-		if _, err := json.Marshal(r); err != nil || r.Trials[1].Requests != refused {
-			t.Errorf("%s refuses %d, want %d; error %v", limit, r.Trials[1].Requests, refused, err)
+		if _, err := json.Marshal(r); err != nil || r.Trials[1].Requests != denied {
+			t.Errorf("%s denies %d, want %d; error %v", limit, r.Trials[1].Requests, denied, err)
 		}
 	}
 	_, err := Run(sourcesOf(log), Options{Limits: rulesOf(t, "algorithm=concurrency,max=3")})

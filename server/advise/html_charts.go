@@ -16,7 +16,7 @@ type chart struct {
 
 // plot is what assets/report.js draws. It holds no text of the log.
 type plot struct {
-	Kind  string      `json:"kind"` // "users", "refusals" or "bucket"
+	Kind  string      `json:"kind"` // "users", "denials" or "bucket"
 	X     []float64   `json:"x"`    // the edges of the bars, so one more than of Y; times in Unix seconds
 	Y     [][]float64 `json:"y"`    // for each series
 	XUnit string      `json:"xUnit"`
@@ -33,8 +33,8 @@ type mark struct {
 // trialCharts is a trial with its charts.
 type trialCharts struct {
 	Trial
-	Refusals *chart // nil without a timeline
-	Buckets  []chart
+	Denials *chart // nil without a timeline
+	Buckets []chart
 }
 
 // distributions returns the charts of the users' rates and peaks, with every limit drawn in.
@@ -78,9 +78,9 @@ func histogramPlot(bins []Bin, unit string) plot {
 func (r *Report) chartsOf(t Trial) trialCharts {
 	c := trialCharts{Trial: t}
 	if len(t.Timeline) > 0 {
-		c.Refusals = r.refusalsChart(t.Timeline)
+		c.Denials = r.denialsChart(t.Timeline)
 	}
-	for _, u := range t.MostRefused {
+	for _, u := range t.MostDenied {
 		if len(u.Bucket) > 0 {
 			c.Buckets = append(c.Buckets, bucketChart(u, t.Burst))
 		}
@@ -88,26 +88,26 @@ func (r *Report) chartsOf(t Trial) trialCharts {
 	return c
 }
 
-func (r *Report) refusalsChart(slots []Slot) *chart {
+func (r *Report) denialsChart(slots []Slot) *chart {
 	width := max(time.Second, r.To.Sub(slots[0].At))
 	if len(slots) > 1 {
 		width = slots[1].At.Sub(slots[0].At)
 	}
-	var edges, requests, refused []float64
+	var edges, requests, denied []float64
 	for _, s := range slots {
 		edges = append(edges, unixSeconds(s.At))
 		requests = append(requests, float64(s.Requests))
-		refused = append(refused, float64(s.Refused))
+		denied = append(denied, float64(s.Denied))
 	}
 	edges = append(edges, unixSeconds(slots[len(slots)-1].At.Add(width)))
 
-	text := "No request was refused at any time."
-	worst := slices.MaxFunc(slots, func(a, b Slot) int { return cmp.Compare(a.Refused, b.Refused) })
-	if worst.Refused > 0 {
-		text = fmt.Sprintf("The bar with the most refusals begins at %s UTC: %d of %s.",
-			utc(worst.At), worst.Refused, count(worst.Requests, "request"))
+	text := "No request was denied at any time."
+	worst := slices.MaxFunc(slots, func(a, b Slot) int { return cmp.Compare(a.Denied, b.Denied) })
+	if worst.Denied > 0 {
+		text = fmt.Sprintf("The bar with the most denials begins at %s UTC: %d of %s.",
+			utc(worst.At), worst.Denied, count(worst.Requests, "request"))
 	}
-	return &chart{"Refusals over time", text, plot{Kind: "refusals", X: edges, Y: [][]float64{requests, refused},
+	return &chart{"Denials over time", text, plot{Kind: "denials", X: edges, Y: [][]float64{requests, denied},
 		XUnit: "time (UTC)", YUnit: "requests per " + slotName(width)}}
 }
 
@@ -120,20 +120,20 @@ func bucketChart(u User, burst int64) chart {
 	lead := width * time.Duration(1+len(u.Bucket)/20)
 	times := []float64{unixSeconds(u.Bucket[0].At.Add(-lead))}
 	tokens := []float64{float64(burst)}
-	refused := []float64{0}
+	denied := []float64{0}
 	for _, p := range u.Bucket {
 		times = append(times, unixSeconds(p.At))
 		tokens = append(tokens, math.Round(p.Tokens*100)/100)
-		refused = append(refused, float64(p.Refused))
+		denied = append(denied, float64(p.Denied))
 	}
 	times = append(times, times[len(times)-1]+width.Seconds())
 	who := "A normal user."
 	if u.Kind != "" {
 		who = "Stands out: " + kindWords[u.Kind] + "."
 	}
-	text := fmt.Sprintf("Refused %d of %s (%s). %s", u.Refused, count(u.Requests, "request"),
-		share(u.Refused, u.Requests), who)
-	return chart{u.Key, text, plot{Kind: "bucket", X: times, Y: [][]float64{tokens, refused},
+	text := fmt.Sprintf("Denied %d of %s (%s). %s", u.Denied, count(u.Requests, "request"),
+		share(u.Denied, u.Requests), who)
+	return chart{u.Key, text, plot{Kind: "bucket", X: times, Y: [][]float64{tokens, denied},
 		XUnit: "time (UTC)", YUnit: "tokens left"}}
 }
 

@@ -21,8 +21,8 @@ func reportWith(text string) *Report {
 		Warnings: []string{text},
 		Trials: []Trial{{
 			Limit: text, PerMinute: 5, Burst: 5, Requests: 4, Users: 1,
-			Timeline:    []Slot{{At: at, Requests: 9, Refused: 4}},
-			MostRefused: []User{{Key: text, Requests: 9, Refused: 4, Bucket: []Point{{At: at, Refused: 4}}}},
+			Timeline:   []Slot{{At: at, Requests: 9, Denied: 4}},
+			MostDenied: []User{{Key: text, Requests: 9, Denied: 4, Bucket: []Point{{At: at, Denied: 4}}}},
 		}},
 	}
 }

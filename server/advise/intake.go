@@ -119,7 +119,7 @@ func (in *intake) addressKey(entry *accesslog.Entry) string {
 	return in.resolver.Key(address)
 }
 
-// shorten cuts a text to maxText bytes. A hash at the end keeps different texts apart.
+// shorten truncates a text to maxText bytes, ending it with a hash that keeps different texts distinct.
 func shorten(text string) string {
 	if len(text) <= maxText {
 		return text

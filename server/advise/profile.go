@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// The rules of thumb that make a user an outlier.
+// The heuristics that make a user an outlier.
 const (
 	manyAccounts = 5   // a family or a tester has fewer
 	maxAccounts  = 100 // counting stops here

@@ -8,28 +8,28 @@ import (
 )
 
 const (
-	mostRefused = 5   // users that a trial names
-	maxSpans    = 200 // of a timeline, and of the course of a bucket
+	mostDenied = 5   // users that a trial names
+	maxSpans   = 200 // of a timeline, and of the course of a bucket
 )
 
 // trial is a Trial while it is counted.
 type trial struct {
 	Trial
 	rule   *bucket.Rule
-	top    []refusedUser
-	shared []refusedUser // the most refused of those with many accounts
+	top    []deniedUser
+	shared []deniedUser // the most denied of those with many accounts
 
-	innocent int64 // refused users who neither guess nor share a key
+	ordinary int64 // denied users who neither guess nor share a key
 }
 
-type refusedUser struct {
+type deniedUser struct {
 	User
 	key         string // as in the spool
 	first, last int64  // times of requests
 }
 
-func moreRefusedFirst(a, b refusedUser) int {
-	return cmp.Or(cmp.Compare(b.Refused, a.Refused), cmp.Compare(a.key, b.key))
+func moreDeniedFirst(a, b deniedUser) int {
+	return cmp.Or(cmp.Compare(b.Denied, a.Denied), cmp.Compare(a.key, b.key))
 }
 
 // player is one user during the replay. It has a bucket for each trial.
@@ -39,8 +39,8 @@ type player struct {
 }
 
 type playerBucket struct {
-	state   bucket.State
-	refused int64
+	state  bucket.State
+	denied int64
 }
 
 // replay decides every request under every rule.
@@ -66,12 +66,12 @@ func (a *analysis) replay(rules []*bucket.Rule) error {
 			slot.Requests++
 			outcome, _ := t.rule.Take(&p.buckets[i].state, e.at, 1)
 			if !outcome.OK {
-				slot.Refused++
-				p.buckets[i].refused++
+				slot.Denied++
+				p.buckets[i].denied++
 			}
 		}
 	}
-	if err := eachUser(a.spool, play, a.countRefusals); err != nil {
+	if err := eachUser(a.spool, play, a.countDenials); err != nil {
 		return err
 	}
 
@@ -82,38 +82,38 @@ func (a *analysis) replay(rules []*bucket.Rule) error {
 				return err
 			}
 			u.Bucket = course
-			t.MostRefused = append(t.MostRefused, u.User)
+			t.MostDenied = append(t.MostDenied, u.User)
 		}
 		a.Trials = append(a.Trials, t.Trial)
 	}
 	return nil
 }
 
-func (a *analysis) countRefusals(key string, p *player) {
+func (a *analysis) countDenials(key string, p *player) {
 	for i, t := range a.trials {
-		refused := p.buckets[i].refused
-		if refused == 0 {
+		denied := p.buckets[i].denied
+		if denied == 0 {
 			continue
 		}
-		u := refusedUser{key: key, first: p.first, last: p.last, User: User{Key: printable(key),
-			Kind: p.kind(a.heavyRate), Requests: p.requests, Refused: refused, Accounts: len(p.accounts)}}
-		t.Requests += refused
+		u := deniedUser{key: key, first: p.first, last: p.last, User: User{Key: printable(key),
+			Kind: p.kind(a.heavyRate), Requests: p.requests, Denied: denied, Accounts: len(p.accounts)}}
+		t.Requests += denied
 		t.Users++
-		t.top = keepTop(t.top, u, mostRefused, moreRefusedFirst)
+		t.top = keepTop(t.top, u, mostDenied, moreDeniedFirst)
 		if u.Kind == "" {
 			t.NormalUsers++
 		}
 		if u.Kind != Shared && u.Kind != Failing {
-			t.innocent++
+			t.ordinary++
 		}
 		if u.Kind == Shared {
-			t.shared = keepTop(t.shared, u, 1, moreRefusedFirst)
+			t.shared = keepTop(t.shared, u, 1, moreDeniedFirst)
 		}
 	}
 }
 
 // course replays one user again, and returns the lowest level of the bucket in each span of time.
-func (a *analysis) course(rule *bucket.Rule, u refusedUser) ([]Point, error) {
+func (a *analysis) course(rule *bucket.Rule, u deniedUser) ([]Point, error) {
 	spans := divide(u.first, u.last)
 	var points []Point
 	var state bucket.State
@@ -128,7 +128,7 @@ func (a *analysis) course(rule *bucket.Rule, u refusedUser) ([]Point, error) {
 		point := &points[len(points)-1]
 		outcome, _ := rule.Take(&state, e.at, 1)
 		if !outcome.OK {
-			point.Refused++
+			point.Denied++
 		}
 		point.Tokens = min(point.Tokens, rule.Tokens(state, e.at))
 		return nil

@@ -13,7 +13,7 @@ const (
 	ByAccount = "account"
 )
 
-// Options say whose requests count together, and which limits to try.
+// Options selects how requests are grouped into users, and which limits to try.
 type Options struct {
 	Key    string         // ByAddress (also ""), ByAccount, or the name of a field of the log
 	Path   string         // only requests whose path begins with this count
@@ -95,33 +95,33 @@ type Trial struct {
 	Limit       string  `json:"limit"`
 	PerMinute   float64 `json:"per_minute"` // its slowest rate
 	Burst       int64   `json:"burst"`      // tokens of a full bucket
-	Requests    int64   `json:"refused_requests"`
-	Users       int64   `json:"refused_users"`
-	NormalUsers int64   `json:"refused_normal_users"` // those of Users who are no outliers
-	MostRefused []User  `json:"most_refused"`
+	Requests    int64   `json:"denied_requests"`
+	Users       int64   `json:"denied_users"`
+	NormalUsers int64   `json:"denied_normal_users"` // those of Users who are no outliers
+	MostDenied  []User  `json:"most_denied"`
 	Timeline    []Slot  `json:"timeline"` // slots of equal length, without gaps
 }
 
-// User is a user whom a limit refuses.
+// User is a user whom a limit denies.
 type User struct {
 	Key      string  `json:"key"`
 	Kind     Kind    `json:"kind,omitempty"` // "" for a normal user
 	Requests int64   `json:"requests"`
-	Refused  int64   `json:"refused"`
+	Denied   int64   `json:"denied"`
 	Accounts int     `json:"accounts"` // counted up to 100
 	Bucket   []Point `json:"bucket"`   // equal spans from the user's first request to the last
 }
 
 // Point describes a bucket from At until the next point.
 type Point struct {
-	At      time.Time `json:"at"`
-	Tokens  float64   `json:"tokens"` // the lowest level
-	Refused int64     `json:"refused"`
+	At     time.Time `json:"at"`
+	Tokens float64   `json:"tokens"` // the lowest level
+	Denied int64     `json:"denied"`
 }
 
 // Slot counts the requests from At until the next slot.
 type Slot struct {
 	At       time.Time `json:"at"`
 	Requests int64     `json:"requests"`
-	Refused  int64     `json:"refused"`
+	Denied   int64     `json:"denied"`
 }

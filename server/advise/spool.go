@@ -48,8 +48,8 @@ func (e *event) decode(b []byte) (rest []byte) {
 	return b[end:]
 }
 
-// spool keeps events in a temporary file. All events of a key are in one part, in the order in which they came.
-// So the parts can be worked through one by one, as in a partitioned hash join.
+// spool stores events in a temporary file. All events of a key are in one part, in arrival order, so the parts can be
+// processed one at a time, as in a partitioned hash join.
 type spool struct {
 	file    *os.File
 	size    int64
@@ -82,7 +82,7 @@ func (s *spool) close() {
 }
 
 func spoolError(err error) error {
-	return fmt.Errorf("the replay needs a temporary file; set TMPDIR to a folder with room: %w", err)
+	return fmt.Errorf("the replay needs a temporary file; set TMPDIR to a directory with free space: %w", err)
 }
 
 func (s *spool) partOf(key []byte) *part {
@@ -130,7 +130,7 @@ func eachUser[T any](s *spool, add func(*T, *event), done func(key string, user 
 	users := make(map[string]*T)
 	for i := range s.parts {
 		for p := &s.parts[i]; len(p.tail) > 0; {
-			later := new(part) // the events of users for whom this round has no room
+			later := new(part) // the events of users for whom this round has no capacity
 			err := s.read(p, func(e *event) error {
 				u := users[string(e.key)]
 				if u == nil && len(users) == s.maxLive {

@@ -72,23 +72,23 @@ func (r *Report) writeUsers(w io.Writer) {
 func (r *Report) writeProposal(w io.Writer) {
 	p := r.Proposal
 	fmt.Fprintf(w, "\nProposal: --limit %s=%s\n  %s\n", limitName(r.Path), p.Limit, p.Reason)
-	fmt.Fprintf(w, "  An empty bucket is full again after %s. To try it without refusing anybody:\n\n%s",
+	fmt.Fprintf(w, "  An empty bucket is full again after %s. To try it without denying anybody:\n\n%s",
 		durationText(time.Duration(p.Recovery*float64(time.Second))), p.YAML)
 }
 
 func (r *Report) writeTrials(w io.Writer) {
 	for _, t := range r.Trials {
 		if t.Requests == 0 {
-			fmt.Fprintf(w, "\n%s would have refused nothing.\n", t.Limit)
+			fmt.Fprintf(w, "\n%s would have denied nothing.\n", t.Limit)
 			continue
 		}
-		fmt.Fprintf(w, "\n%s would have refused %s (%.2f%%) of %s, %d of them normal:\n", t.Limit,
+		fmt.Fprintf(w, "\n%s would have denied %s (%.2f%%) of %s, %d of them normal:\n", t.Limit,
 			count(t.Requests, "request"), 100*float64(t.Requests)/float64(r.Requests), count(t.Users, "user"),
 			t.NormalUsers)
-		for _, u := range t.MostRefused {
-			fmt.Fprintf(w, "  %s\t%d of %d\t%s\n", u.Key, u.Refused, u.Requests, kindWords[u.Kind])
+		for _, u := range t.MostDenied {
+			fmt.Fprintf(w, "  %s\t%d of %d\t%s\n", u.Key, u.Denied, u.Requests, kindWords[u.Kind])
 		}
-		if more := t.Users - int64(len(t.MostRefused)); more > 0 {
+		if more := t.Users - int64(len(t.MostDenied)); more > 0 {
 			fmt.Fprintf(w, "  and %d more\n", more)
 		}
 	}

@@ -46,7 +46,7 @@ func (a *analysis) sharedWarning() string {
 	for _, t := range a.trials {
 		if len(t.shared) > 0 {
 			u := t.shared[0]
-			return fmt.Sprintf("%s refuses %s, which has %s behind it, like an office. "+
+			return fmt.Sprintf("%s denies %s, which has %s behind it, like an office. "+
 				"Try --key account, or give this key an override.", t.Limit, u.Key, accountsText(u.Accounts))
 		}
 	}
@@ -64,23 +64,23 @@ func (a *analysis) sizeWarning() string {
 
 // idleWarning covers a site whose real users are so few among its visitors that they look like outliers.
 func (a *analysis) idleWarning() string {
-	if a.Rates.P95 > 2 || a.trials[0].innocent == 0 {
+	if a.Rates.P95 > 2 || a.trials[0].ordinary == 0 {
 		return ""
 	}
 	return "Nearly all users send only a request or two, like scanners, and pull the proposal down. " +
-		"Look at who is refused, and try --path or --key account."
+		"Look at who is denied, and try --path or --key account."
 }
 
 // outlierWarning covers a site whose customers are programs, which look like robots.
 func (a *analysis) outlierWarning() string {
 	proposal := a.trials[0]
-	refused := proposal.Users - proposal.NormalUsers
+	denied := proposal.Users - proposal.NormalUsers
 	switch {
 	case a.noneNormal:
 		return "Every user stands out, so the proposal rests on the outliers."
-	case 10*refused > a.Users:
-		return fmt.Sprintf("The proposal refuses %d of %d users as outliers. "+
-			"If they are your customers, it is too low: try a higher --limit.", refused, a.Users)
+	case 10*denied > a.Users:
+		return fmt.Sprintf("The proposal denies %d of %d users as outliers. "+
+			"If they are your customers, it is too low: try a higher --limit.", denied, a.Users)
 	}
 	return ""
 }
@@ -96,7 +96,7 @@ func (a *analysis) coarseWarning(in *intake) string {
 			perSecond := float64(rate.Count) / rate.Per.Seconds()
 			if t.Requests > 0 && perSecond >= max(float64(t.Burst)/10, 2) {
 				return fmt.Sprintf("The log has whole seconds, so the requests of a second seem to come at once. "+
-					"%s may refuse fewer than shown. Log milliseconds to be sure.", t.Limit)
+					"%s may deny fewer than shown. Log milliseconds to be sure.", t.Limit)
 			}
 		}
 	}

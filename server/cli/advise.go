@@ -25,7 +25,7 @@ import (
 )
 
 const adviseHelp = `Reads access logs, shows what users really do, and proposes a limit. Then it replays the logs
-against the proposal and each --limit, and shows who would have been refused. It needs no node.
+against the proposal and each --limit, and shows who would have been denied. It needs no node.
 
 It reads the combined format of nginx and Apache, and the JSON lines of Caddy and Traefik, also
 compressed with gzip. It reads standard input if LOG is -, or if you pipe a log to it.
@@ -51,7 +51,7 @@ func adviseCommand() *cobra.Command {
 	var f adviseFlags
 	cmd := &cobra.Command{
 		Use:   "advise [LOG...]",
-		Short: "propose a limit from access logs, and show whom a limit would refuse",
+		Short: "propose a limit from access logs, and show whom a limit would deny",
 		Long:  adviseHelp,
 		RunE:  f.run,
 	}

@@ -18,7 +18,7 @@ func printBursts(w io.Writer, rules []*bucket.Rule, arrivals bucket.Rate, asJSON
 		queues := rule.Spec().Queue > 0 || rule.Spec().MaxWait > 0
 		switch {
 		case rule.DenyAll():
-			return usagef("--limit %s refuses everything, so it has no burst", rule)
+			return usagef("--limit %s denies everything, so it has no burst", rule)
 		case queues, !rule.Linear():
 			return usagef("--limit %s: only a token bucket with one rate has a formula; name a log to try others", rule)
 		}

@@ -35,7 +35,7 @@ func played(fallback jatah.Fallback, admittedPerSecond int, extra ...record) *sc
 	for at := second / time.Duration(admittedPerSecond); at < 10*second; at += second / time.Duration(
 		admittedPerSecond) {
 		s.journal.add(record{sent: at, done: at, key: 0, outcome: admitted})
-		s.journal.add(record{sent: at, done: at + time.Millisecond, key: 0, outcome: refused})
+		s.journal.add(record{sent: at, done: at + time.Millisecond, key: 0, outcome: denied})
 	}
 	for _, r := range extra {
 		s.journal.add(r)
@@ -60,7 +60,7 @@ func TestVerdictKeepsWhatIsWithinThePromise(t *testing.T) {
 	}
 }
 
-func TestVerdictIsBrokenByAnExcessBeforeTheKill(t *testing.T) {
+func TestVerdictIsBrokenByOverAdmissionBeforeTheKill(t *testing.T) {
 	v := conclude(played(jatah.FallbackShare, 20))
 	if text := strings.Join(v.lines, "\n"); v.kept || !strings.Contains(text, "BROKEN") {
 		t.Errorf("kept:\n%s", text)
@@ -73,25 +73,25 @@ func TestVerdictCountsBothPromisesInEachPhase(t *testing.T) {
 		return slices.Repeat([]record{r}, n)
 	}
 	const share, wait, allow = jatah.FallbackShare, jatah.FallbackWait, jatah.FallbackAllow
-	byFallback, no := record{node: 1, byFallback: true}, record{key: 1, outcome: refused}
+	byFallback, no := record{node: 1, byFallback: true}, record{key: 1, outcome: denied}
 	for name, c := range map[string]struct {
 		fallback jatah.Fallback
 		extra    []record
 		kept     bool
 		want     string
 	}{
-		"a share":           {share, at(5*second, 4, byFallback), true, "beyond the limit 0 4 0"},
-		"two stand-ins too": {share, at(5*second, 25, byFallback), true, "beyond the limit 0 25 0"},
-		"more than these":   {share, at(5*second, 27, byFallback), false, "beyond the limit 0 27 0"},
-		"wait has no share": {wait, at(second, 4, byFallback), false, "beyond the limit 4 0 0"},
-		"allow":             {allow, at(5*second, 15, byFallback), true, "not judged"},
-		"confirmed":         {wait, at(5*second, 2, record{}), false, "ada got 2 more than promised"},
-		"not copied":        {share, at(5*second, 2, record{}), true, "beyond the limit 0 2 0"},
-		"all is forgotten":  {wait, at(5*second, 10, record{}), false, "beyond the limit 0 10 0"},
-		"an innocent":       {share, at(9*second, 1, no), false, "refused 0 of 0 0 of 0 1 of 1"},
-		"not innocent":      {share, append(at(0, 10, record{key: 1}), at(1, 1, no)...), true, "refused 0 of 8 0"},
-		"undecided": {wait, at(5*second, 1, record{key: 1, outcome: refused, byFallback: true}), true,
-			"1 request of innocent users"},
+		"a share":               {share, at(5*second, 4, byFallback), true, "beyond the limit 0 4 0"},
+		"two acting owners too": {share, at(5*second, 25, byFallback), true, "beyond the limit 0 25 0"},
+		"more than these":       {share, at(5*second, 27, byFallback), false, "beyond the limit 0 27 0"},
+		"wait has no share":     {wait, at(second, 4, byFallback), false, "beyond the limit 4 0 0"},
+		"allow":                 {allow, at(5*second, 15, byFallback), true, "not checked"},
+		"confirmed":             {wait, at(5*second, 2, record{}), false, "ada got 2 more than promised"},
+		"not copied":            {share, at(5*second, 2, record{}), true, "beyond the limit 0 2 0"},
+		"all is forgotten":      {wait, at(5*second, 10, record{}), false, "beyond the limit 0 10 0"},
+		"a false denial":        {share, at(9*second, 1, no), false, "denials 0 of 0 0 of 0 1 of 1"},
+		"over the limit":        {share, append(at(0, 10, record{key: 1}), at(1, 1, no)...), true, "denials 0 of 8 0"},
+		"unavailable": {wait, at(5*second, 1, record{key: 1, outcome: denied, byFallback: true}), true,
+			"1 request within the limit"},
 	} {
 		if v := conclude(played(c.fallback, 10, c.extra...)); v.kept != c.kept || !strings.Contains(words(v), c.want) {
 			t.Errorf("%s: kept is %v; want %v and %q in\n%s", name, v.kept, c.kept, c.want, strings.Join(v.lines, "\n"))
@@ -99,13 +99,13 @@ func TestVerdictCountsBothPromisesInEachPhase(t *testing.T) {
 	}
 }
 
-func TestVerdictJudgesEveryUser(t *testing.T) {
+func TestVerdictChecksEveryUser(t *testing.T) {
 	var other []record
 	for range 12 {
 		other = append(other, record{sent: second, done: second, key: 3, outcome: admitted})
 	}
 	if v := conclude(played(jatah.FallbackShare, 10, other...)); v.kept {
-		t.Errorf("an excess of another user is not seen:\n%s", strings.Join(v.lines, "\n"))
+		t.Errorf("over-admission of another user is not seen:\n%s", strings.Join(v.lines, "\n"))
 	}
 }
 
@@ -136,7 +136,7 @@ func TestSummaryCountsAndRanks(t *testing.T) {
 	records = append(records, record{done: time.Hour, outcome: failed})
 	s := summarize(records, func(record) bool { return true })
 	want := summary{
-		admitted: 50, refused: 50, failed: 1, p50: 51 * time.Millisecond, p99: 100 * time.Millisecond,
+		admitted: 50, denied: 50, failed: 1, p50: 51 * time.Millisecond, p99: 100 * time.Millisecond,
 		slowest: 100 * time.Millisecond,
 	}
 	if s != want || s.offered() != 101 {

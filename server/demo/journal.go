@@ -44,11 +44,11 @@ func (j *journal) all() []record { return j.since(0) }
 
 // summary counts decisions. Latencies are those of answered requests.
 type summary struct {
-	admitted, refused, failed int
-	p50, p99, slowest         time.Duration
+	admitted, denied, failed int
+	p50, p99, slowest        time.Duration
 }
 
-func (s summary) offered() int { return s.admitted + s.refused + s.failed }
+func (s summary) offered() int { return s.admitted + s.denied + s.failed }
 
 // summarize counts the records that want accepts.
 func summarize(records []record, want func(record) bool) summary {
@@ -61,8 +61,8 @@ func summarize(records []record, want func(record) bool) summary {
 		switch r.outcome {
 		case admitted:
 			s.admitted++
-		case refused:
-			s.refused++
+		case denied:
+			s.denied++
 		case failed:
 			s.failed++
 			continue

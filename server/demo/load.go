@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// workers bounds the concurrent requests. At the default load, that covers an owner that is silent for a second.
+// workers bounds the concurrent requests. At the default load, that covers an owner that is unresponsive for a second.
 const workers = 192
 
 // load sends requests at a steady pace and does not wait for answers. Like a balancer, it avoids a dead service.

@@ -26,19 +26,19 @@ func (f fault) phase(at time.Duration) int {
 	return 2
 }
 
-// judgePromises ends the verdict with both promises, for each phase.
-func (v *verdict) judgePromises(s *scenario, records []record) {
+// checkPromises ends the verdict with both promises, for each phase.
+func (v *verdict) checkPromises(s *scenario, records []record) {
 	var beyond [phases]int
-	var in innocents
+	var in compliant
 	for key, name := range users {
 		own := slices.DeleteFunc(slices.Clone(records), func(r record) bool { return r.key != key })
-		s.addExcess(&beyond, own)
-		v.judgeExcess(s, name, own)
+		s.addOverAdmission(&beyond, own)
+		v.checkOverAdmission(s, name, own)
 		if key == 0 {
 			continue
 		}
 		if err := in.add(s, own); err != nil {
-			v.broken("%s cannot be judged: %v", name, err)
+			v.broken("%s cannot be checked: %v", name, err)
 		}
 	}
 	if n := s.fault.pauses; n > 0 {
@@ -51,18 +51,18 @@ func (v *verdict) judgePromises(s *scenario, records []record) {
 	v.say("")
 	v.say(row, "", "before", "while "+s.name(s.victim)+" was gone", "after")
 	v.say(row, "admitted beyond the limit", beyond[0], beyond[1], beyond[2])
-	v.say(row, "innocent requests refused", in.cell(0), in.cell(1), in.cell(2))
+	v.say(row, "false denials", in.cell(0), in.cell(1), in.cell(2))
 	v.say("")
 	if v.kept && beyond != [phases]int{} {
-		v.say("The excess is within what this limit's fallback and overshoot allow.")
+		v.say("The over-admission is within what this limit's fallback and overshoot allow.")
 	}
 	switch {
 	case !v.kept:
 		v.say("A promise was BROKEN.")
 	case s.Limit.Fallback == jatah.FallbackAllow:
-		v.say("Requests that fallback allow admits are not judged: it promises no limit.")
+		v.say("Requests that fallback allow admits are not checked: it promises no limit.")
 	case in.excused > 0:
-		v.say("The limit was kept. With no owner, nodes refused %s of innocent users.", count(in.excused, "request"))
+		v.say("The limit was kept. With no owner, nodes denied %s within the limit.", count(in.excused, "request"))
 	default:
 		v.say("Both promises were kept.")
 	}
@@ -76,8 +76,8 @@ func (v *verdict) broken(format string, args ...any) {
 // wholeTokens drops the fraction of a token that the edge of an interval causes.
 func wholeTokens(e envelope.OverAdmission) int { return int(max(e.Tokens, 0) + 1e-6) }
 
-// addExcess adds by how much one user's worst excess over b + r*t grew in each phase.
-func (s *scenario) addExcess(beyond *[phases]int, records []record) {
+// addOverAdmission adds the growth of one user's worst over-admission in each phase.
+func (s *scenario) addOverAdmission(beyond *[phases]int, records []record) {
 	var admissions []envelope.Admission
 	before := 0
 	for phase := range phases {
@@ -92,8 +92,8 @@ func (s *scenario) addExcess(beyond *[phases]int, records []record) {
 	}
 }
 
-// judgeExcess checks both bounds of an [envelope.Key] for one user.
-func (v *verdict) judgeExcess(s *scenario, name string, records []record) {
+// checkOverAdmission checks both bounds of an [envelope.Key] for one user.
+func (v *verdict) checkOverAdmission(s *scenario, name string, records []record) {
 	l := s.Limit
 	f := s.fault
 	shares := l.Fallback == jatah.FallbackShare && l.Mode != jatah.Split
@@ -125,19 +125,19 @@ func (v *verdict) judgeExcess(s *scenario, name string, records []record) {
 	}
 }
 
-// innocents counts the requests of users within their limit.
-type innocents struct {
-	sent, refused [phases]int
-	excused       int // refused by a node that could not ask the owner
-	unexcused     int // refused otherwise
+// compliant counts the requests of users within their limit.
+type compliant struct {
+	sent, denied [phases]int
+	excused      int // denied by a node that could not reach the owner
+	unexcused    int // denied otherwise
 }
 
-func (in *innocents) cell(phase int) string {
-	return fmt.Sprintf("%d of %d", in.refused[phase], in.sent[phase])
+func (in *compliant) cell(phase int) string {
+	return fmt.Sprintf("%d of %d", in.denied[phase], in.sent[phase])
 }
 
-// add plays one user's requests against an exact bucket. A request without an answer counts as charged.
-func (in *innocents) add(s *scenario, records []record) error {
+// add plays one user's requests against a reference bucket. A request without an answer counts as charged.
+func (in *compliant) add(s *scenario, records []record) error {
 	exact, err := bucket.Compile(bucket.Spec{
 		Rates: []bucket.Rate{bucket.Per(s.Limit.Rate.Count, s.Limit.Rate.Per)}, Burst: burst(s.Limit),
 	})
@@ -158,7 +158,7 @@ func (in *innocents) add(s *scenario, records []record) error {
 	for _, m := range moments {
 		now := s.journal.start.Add(m.at).UnixNano()
 		servedBefore := j.Served
-		refusedBefore := j.FalseDenials + j.Excused
+		deniedBefore := j.FalseDenials + j.Excused
 		switch r := m.answer; {
 		case r == nil:
 			key.Send(now, 1)
@@ -171,10 +171,10 @@ func (in *innocents) add(s *scenario, records []record) error {
 			key.Deny(now, 1, 0, "")
 		}
 		newlyServed := j.Served - servedBefore
-		newlyRefused := j.FalseDenials + j.Excused - refusedBefore
+		newlyDenied := j.FalseDenials + j.Excused - deniedBefore
 		phase := s.fault.phase(m.at)
-		in.sent[phase] += newlyServed + newlyRefused
-		in.refused[phase] += newlyRefused
+		in.sent[phase] += newlyServed + newlyDenied
+		in.denied[phase] += newlyDenied
 	}
 	in.excused += j.Excused
 	in.unexcused += j.FalseDenials

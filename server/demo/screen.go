@@ -47,7 +47,7 @@ func (s *plainScreen) show(p picture) {
 		p.hot.admitted, p.hot.allowed, p.hot.lastSecond)
 	for _, r := range p.rows {
 		fmt.Fprintf(&b, " | %s %s: %d in, %d ok, %d no, p99 %s", r.name, r.state, r.last.offered(), r.last.admitted,
-			r.last.refused, short(r.last.p99))
+			r.last.denied, short(r.last.p99))
 	}
 	s.note(b.String())
 }
@@ -119,7 +119,7 @@ func drawPicture(p picture) []string {
 	lines := []string{
 		"",
 		fmt.Sprintf("%s%-4s %-8s %8s %8s %8s %9s %9s%s  in the last second", bold, "node", "", "requests", "admitted",
-			"refused", "p50", "p99", normal),
+			"denied", "p50", "p99", normal),
 	}
 	for _, r := range p.rows {
 		color := yellow
@@ -130,7 +130,7 @@ func drawPicture(p picture) []string {
 			color = red
 		}
 		lines = append(lines, fmt.Sprintf("%-4s %s%-8s%s %8d %8d %8d %9s %9s  %s%s%s", r.name, color, r.state, normal,
-			r.last.offered(), r.last.admitted, r.last.refused, short(r.last.p50), short(r.last.p99), faint, r.note,
+			r.last.offered(), r.last.admitted, r.last.denied, short(r.last.p50), short(r.last.p99), faint, r.note,
 			normal))
 	}
 	h := p.hot

@@ -19,7 +19,7 @@ type outcome uint8
 
 const (
 	admitted outcome = iota
-	refused
+	denied
 	failed // the node did not answer
 )
 
@@ -28,7 +28,7 @@ type record struct {
 	sent, done time.Duration
 	node, key  int
 	outcome    outcome
-	byFallback bool // neither credit nor the owner has decided
+	byFallback bool // decided neither from escrow nor by the owner
 }
 
 // service is a small web application in front of one node. It greets users who are within the limit.
@@ -73,11 +73,11 @@ func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case err != nil:
 		rec.outcome = failed
 		http.Error(w, "the limiter does not answer", http.StatusBadGateway)
-	case d.undecided:
-		rec.outcome = refused
+	case d.unavailable:
+		rec.outcome = denied
 		http.Error(w, "the limiter cannot decide now", http.StatusServiceUnavailable)
 	case !d.Allowed:
-		rec.outcome = refused
+		rec.outcome = denied
 		http.Error(w, "too many requests", http.StatusTooManyRequests)
 	default:
 		fmt.Fprintf(w, "hello %s, %d left\n", user, d.Remaining)
@@ -88,10 +88,10 @@ func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // decision is the part of the node's answer that a service needs.
 type decision struct {
-	Allowed   bool   `json:"allowed"`
-	Remaining int64  `json:"remaining"`
-	Source    string `json:"source"`
-	undecided bool
+	Allowed     bool   `json:"allowed"`
+	Remaining   int64  `json:"remaining"`
+	Source      string `json:"source"`
+	unavailable bool
 }
 
 func (s *service) take(ctx context.Context, key string) (decision, error) {
@@ -105,16 +105,16 @@ func (s *service) take(ctx context.Context, key string) (decision, error) {
 	}
 	req.Header.Set("Content-Type", "application/json")
 	var d decision
-	status, err := s.ask(req, &d)
-	d.undecided = status == http.StatusServiceUnavailable
+	status, err := s.call(req, &d)
+	d.unavailable = status == http.StatusServiceUnavailable
 	decided := status == http.StatusOK || status == http.StatusTooManyRequests
-	if err == nil && !decided && !d.undecided {
+	if err == nil && !decided && !d.unavailable {
 		err = fmt.Errorf("the node answered with status %d", status)
 	}
 	return d, err
 }
 
-// owner asks the node who owns a key.
+// owner returns the owner of a key, according to the node.
 func (s *service) owner(ctx context.Context, key string) (string, error) {
 	query := url.Values{"limit": {s.limit}, "key": {key}}.Encode()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, s.api+"/v1/peek?"+query, nil)
@@ -122,7 +122,7 @@ func (s *service) owner(ctx context.Context, key string) (string, error) {
 		return "", err
 	}
 	var state struct{ Owner, Detail string }
-	status, err := s.ask(req, &state)
+	status, err := s.call(req, &state)
 	switch {
 	case err != nil:
 		return "", err
@@ -132,7 +132,7 @@ func (s *service) owner(ctx context.Context, key string) (string, error) {
 	return state.Owner, nil
 }
 
-func (s *service) ask(req *http.Request, answer any) (int, error) {
+func (s *service) call(req *http.Request, answer any) (int, error) {
 	resp, err := s.client.Do(req)
 	if err != nil {
 		return 0, err

@@ -22,9 +22,9 @@ func conclude(s *scenario) verdict {
 	v := verdict{kept: true}
 	v.say("")
 	v.say("verdict")
-	v.judgeHotKey(s, records, s.fault, s.length)
+	v.checkHotKey(s, records, s.fault, s.length)
 	v.describeFault(s, records, s.fault, s.length)
-	v.judgePromises(s, records)
+	v.checkPromises(s, records)
 	return v
 }
 
@@ -32,8 +32,8 @@ func hotIn(from, to time.Duration) func(record) bool {
 	return func(r record) bool { return r.key == 0 && r.done >= from && r.done < to }
 }
 
-// judgeHotKey compares the hot key's admissions with b + r*t.
-func (v *verdict) judgeHotKey(s *scenario, records []record, f fault, end time.Duration) {
+// checkHotKey compares the hot key's admissions with b + r*t.
+func (v *verdict) checkHotKey(s *scenario, records []record, f fault, end time.Duration) {
 	r := perSecond(s.Limit.Rate)
 	b := float64(burst(s.Limit))
 	last := end

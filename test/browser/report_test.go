@@ -60,17 +60,17 @@ const paints = `((box, name) => {
 func (x *tab) drawn(report *advise.Report) {
 	x.Helper()
 	// Both distributions have the proposal drawn in.
-	showsRefusals := []bool{true, true}
+	showsDenials := []bool{true, true}
 	for _, trial := range report.Trials {
-		showsRefusals = append(showsRefusals, trial.Requests > 0)
-		for range trial.MostRefused {
-			showsRefusals = append(showsRefusals, true)
+		showsDenials = append(showsDenials, trial.Requests > 0)
+		for range trial.MostDenied {
+			showsDenials = append(showsDenials, true)
 		}
 	}
-	x.until(fmt.Sprintf(`document.querySelectorAll(".chart[aria-label] canvas").length === %d`, len(showsRefusals)))
-	for i, want := range showsRefusals {
+	x.until(fmt.Sprintf(`document.querySelectorAll(".chart[aria-label] canvas").length === %d`, len(showsDenials)))
+	for i, want := range showsDenials {
 		box := fmt.Sprintf(`document.querySelectorAll(".chart")[%d]`, i)
-		x.until(fmt.Sprintf(`%[1]s(%[2]s, "--allowed") && %[1]s(%[2]s, "--refused") === %[3]t`, paints, box, want))
+		x.until(fmt.Sprintf(`%[1]s(%[2]s, "--allowed") && %[1]s(%[2]s, "--denied") === %[3]t`, paints, box, want))
 	}
 	x.fits()
 }

@@ -1,8 +1,7 @@
-// Package accesslog reads the access logs of web servers, and yields their requests in the order of time.
+// Package accesslog parses the access logs of web servers and yields their requests in time order.
 //
-// It reads the combined and common formats of nginx and Apache, and the JSON lines of Caddy and Traefik.
-// Its memory does not grow with the length of a log. Logs are hostile input: a string from this package may hold
-// any bytes, so escape it before you show it.
+// It reads the combined and common formats of nginx and Apache, and the JSON lines of Caddy and Traefik, in constant
+// memory. Logs are untrusted: a string from this package may contain any bytes, so escape it before displaying it.
 package accesslog
 
 import (
@@ -16,13 +15,13 @@ import (
 )
 
 var (
-	// ErrUnknownFormat says that a source has lines, but none of the first 1000 is a request.
+	// ErrUnknownFormat means that none of the first 1000 lines of a source is a request.
 	ErrUnknownFormat = errors.New("unknown log format")
-	// ErrNoField says that no request has a value for Options.Field.
+	// ErrNoField means that no request has a value for Options.Field.
 	ErrNoField = errors.New("no line has the field")
 )
 
-// Entry is one request. A string is empty if the log has no value for it, and is cut after 2048 bytes.
+// Entry is one request. Strings are empty if the log has no value for them, and are truncated to 2048 bytes.
 type Entry struct {
 	Time      time.Time // in UTC. It is the start of the request, except for nginx, which logs the end.
 	Address   string    // without a port
@@ -41,7 +40,7 @@ type Source struct {
 	Reader io.Reader
 }
 
-// Options says what to read beside the usual fields.
+// Options selects what to read in addition to the usual fields.
 type Options struct {
 	// Field fills Entry.Field. For JSON it is a path with dots, in any case, such as request.headers.X-Api-Key.
 	// For the combined format it is user_agent, referer, forwarded or host.
@@ -58,7 +57,7 @@ type Summary struct {
 	Formats         []string `json:"formats"` // of "combined", "common", "Caddy" and "Traefik"
 }
 
-// Line is a line of a source. The first has the number 1. Text is cut after 300 bytes.
+// Line is a line of a source, numbered from 1. Text is truncated to 300 bytes.
 type Line struct {
 	Name string `json:"name"`
 	Line int64  `json:"line"`
@@ -142,7 +141,7 @@ func (w *window) add(e *Entry) error {
 	return w.release(len(w.held) / 2)
 }
 
-// release hands on the n oldest entries.
+// release emits the n oldest entries.
 func (w *window) release(n int) error {
 	slices.SortFunc(w.held, func(a, b held) int {
 		if a.time != b.time {

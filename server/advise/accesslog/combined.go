@@ -74,11 +74,11 @@ func (p *parser) readStamp(stamp []byte, r *record) bool {
 	return true
 }
 
-// readClient reads what stands before the time, and returns the virtual host.
+// readClient parses the fields before the time and returns the virtual host.
 func readClient(head []byte, r *record) (host []byte, ok bool) {
 	address, rest, _ := cut(head, ' ')
 	ident, rest, ok := cut(rest, ' ')
-	// Servers no longer ask for the ident. So a second word other than "-" is the address, if two more words follow.
+	// Servers no longer look up the ident, so a second word other than "-" is the address if two more words follow.
 	if string(ident) != "-" && bytes.HasPrefix(rest, []byte("- ")) {
 		host = withoutPort(address)
 		address = ident

@@ -18,7 +18,7 @@ const (
 	maxShown   = 300     // bytes of an unreadable line
 	patience   = 1000    // lines of a source before its format counts as unknown
 	batch      = 64      // entries that a source gives in one turn
-	lookahead  = 9       // entries that judge the time of the entry before them
+	lookahead  = 9       // entries against which the time of the entry before them is checked
 )
 
 // file reads the entries of one source in the order of its lines.
@@ -72,8 +72,8 @@ func (f *file) feed(w *window) error {
 	return f.fill()
 }
 
-// stray reports whether the time t cannot be true between the time before it and the entries after it.
-// A pause of the server is no such case: the lines after the pause agree with each other.
+// stray reports whether t is implausible given the preceding time and the following entries. A gap in the log is not,
+// because the lines after it agree with each other.
 func stray(t, before time.Time, after []*Entry) bool {
 	const (
 		slack   = time.Hour
@@ -102,7 +102,7 @@ func medianTime(entries []*Entry) time.Time {
 	return sorted[len(sorted)/2].Time
 }
 
-// fill reads lines until the queue holds a batch and the entries that judge it.
+// fill reads lines until the queue holds a batch and its lookahead.
 func (f *file) fill() error {
 	for !f.ended && len(f.queue) < batch+lookahead {
 		line, err := f.readLine()

@@ -38,7 +38,7 @@ function drawMarks(u, marks) {
 		const x = Math.round(u.valToPos(mark.at, "x", true));
 		const y = (4 + 16 * row) * px;
 		const toTheLeft = x > bbox.left + bbox.width / 2;
-		ctx.fillStyle = ctx.strokeStyle = colour(row === 0 ? "refused" : "text");
+		ctx.fillStyle = ctx.strokeStyle = colour(row === 0 ? "denied" : "text");
 		ctx.lineWidth = (row === 0 ? 2 : 1) * px;
 		ctx.setLineDash(row === 0 ? [] : [4 * px, 3 * px]);
 		ctx.beginPath();
@@ -105,7 +105,7 @@ function options(plot) {
 		paths: uPlot.paths.stepped({ align: 1 }), stroke: colour("allowed"), fill: colour("allowed-fill"),
 		width: 1.5, points: { show: false },
 	};
-	const refusals = bars("refused-fill", { fullHeight: true });
+	const denials = bars("denied-fill", { fullHeight: true });
 	const bottom = plot.kind === "bucket" ? -0.04 * top : 0; // The line of an empty bucket stays in sight.
 	const whole = (u, ticks) => ticks.map((v) => (Number.isInteger(v) ? compact(v) : ""));
 	return {
@@ -116,7 +116,7 @@ function options(plot) {
 			axis(plot.xUnit, { values: clock, space: spaceOfTicks, size: 36 }),
 			axis(plot.yUnit, { values: whole, space: 24 }),
 		],
-		series: plot.kind === "bucket" ? [{}, level, refusals] : [{}, bars("allowed-fill"), bars("refused")],
+		series: plot.kind === "bucket" ? [{}, level, denials] : [{}, bars("allowed-fill"), bars("denied")],
 	};
 }
 
