@@ -64,7 +64,7 @@ func TestParseKinds(t *testing.T) {
 	}
 }
 
-func TestOptionsThatShowNothingAreRefused(t *testing.T) {
+func TestOptionsThatShowNothingAreRejected(t *testing.T) {
 	if err := Defaults().check(); err != nil {
 		t.Fatal(err)
 	}
@@ -84,7 +84,7 @@ func TestOptionsThatShowNothingAreRefused(t *testing.T) {
 	}
 }
 
-// The judge must not let more pass than docs/reference/guarantees.md allows.
+// The checker must not let more pass than docs/reference/guarantees.md allows.
 func TestPromises(t *testing.T) {
 	ruleOf := func(name string) rule {
 		all := ruleSet(100)
@@ -108,21 +108,21 @@ func TestPromises(t *testing.T) {
 	}
 }
 
-// Each of five nodes has 12 tokens of a burst of 100. Only a silent node may add them to the limit.
-func TestUnheardStandingCredit(t *testing.T) {
+// Each of five nodes has 12 tokens of a burst of 100. Only an unresponsive node may add them to the limit.
+func TestUnreportedAllowance(t *testing.T) {
 	for kind, want := range map[Kind]float64{
 		Kill: 12, Gone: 12, Pause: 12, Isolate: 12, Corner: 12, Halves: 24, Blackout: 48,
 		Restart: 0, Rolling: 0, Join: 0, Limits: 0, Clock: 0,
 	} {
 		e := event{kind: kind, times: 1, nodes: []int{0, 1}}
-		if got := e.unheard(100, 5); got != want {
+		if got := e.unreported(100, 5); got != want {
 			t.Errorf("%s allows %.0f tokens, want %.0f", kind, got, want)
 		}
 	}
 }
 
-// The judge finds a single extra token outside of events. It accepts the excess of an event only once.
-func TestTheJudgeFindsExcess(t *testing.T) {
+// The checker finds a single extra token outside of events. It accepts the over-admission of an event only once.
+func TestTheCheckerFindsOverAdmission(t *testing.T) {
 	r := &run{o: Options{Log: func(string, ...any) {}, Nodes: 5}, load: newLoad(nil, nil), watch: newWatch(nil, nil)}
 	share := rule{name: "s", mode: "hybrid", fallback: "share", rate: 10, burst: 20}
 	at := func(n int, when time.Duration) (all []envelope.Admission) {
@@ -131,7 +131,7 @@ func TestTheJudgeFindsExcess(t *testing.T) {
 		}
 		return all
 	}
-	cut := event{from: 9 * time.Second, to: 12 * time.Second, kind: Halves, step: 1, times: 1}
+	partition := event{from: 9 * time.Second, to: 12 * time.Second, kind: Halves, step: 1, times: 1}
 	for _, c := range []struct {
 		name   string
 		many   []envelope.Admission
@@ -139,9 +139,9 @@ func TestTheJudgeFindsExcess(t *testing.T) {
 	}{
 		{"a burst", at(20, time.Second), false},
 		{"three too many in quiet", at(23, time.Second), true},
-		{"another burst in a cut", at(40, 10*time.Second), false},
-		{"two more in a cut", at(60, 10*time.Second), true},
-		{"a burst and one ahead, the second after the cut",
+		{"another burst in a partition", at(40, 10*time.Second), false},
+		{"two more in a partition", at(60, 10*time.Second), true},
+		{"a burst and one ahead, the second after the partition",
 			slices.Concat(at(20, 8*time.Second), at(20, 12*time.Second)), false},
 		{"the same long after",
 			slices.Concat(at(20, 20*time.Second), at(20, 20*time.Second+100*time.Millisecond)), true},
@@ -149,7 +149,7 @@ func TestTheJudgeFindsExcess(t *testing.T) {
 		r.broken = nil
 		tr := newTrack(share, "k")
 		tr.parts.Owned = c.many
-		r.find(tr, []event{cut})
+		r.find(tr, []event{partition})
 		if (len(r.broken) > 0) != c.broken {
 			t.Errorf("%s: broken %v", c.name, r.broken)
 		}
@@ -198,7 +198,7 @@ func TestTheTotalOfAKey(t *testing.T) {
 func TestRefundsOfTakeAllsMayAddOneBurst(t *testing.T) {
 	for _, l := range ruleSet(100) {
 		var got, want float64
-		for _, a := range newTrack(l, "k").allowances(nil, 5) {
+		for _, a := range newTrack(l, "k").tolerances(nil, 5) {
 			got += a.Tokens
 		}
 		if strings.HasPrefix(l.name, "all-") {

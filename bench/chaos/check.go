@@ -12,20 +12,20 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/envelope"
 )
 
-// finding is the judge's result for one limit.
+// finding is the checker's result for one limit.
 type finding struct {
 	rule             rule
 	admitted, denied int
 	raw              envelope.OverAdmission // beyond b + r·t, whatever happened
 	beyond           envelope.OverAdmission // beyond that and what the events allow
-	flash            float64                // the worst raw excess of a key that a flash met
+	flash            float64                // the worst raw over-admission of a key that a flash met
 	flashKey         string
 	use, worst       float64 // of r·t in all quiet periods together, and in the worst
 	worstAt          time.Duration
 	sources          map[string]int
 }
 
-// tolerance is one token: time is cut somewhere.
+// tolerance is one token, for rounding at the ends of an interval.
 const tolerance = 1
 
 // events are the steps, and the pauses that the machine made.
@@ -50,8 +50,8 @@ func (r *run) events() (all []event) {
 	return all
 }
 
-// judge checks all limits, and records each broken promise.
-func (r *run) judge() (all []finding) {
+// check checks all limits and records each violation.
+func (r *run) check() (all []finding) {
 	events := r.events()
 	r.load.mu.Lock()
 	flashes := slices.Clone(r.load.flashes)
@@ -71,7 +71,7 @@ func (r *run) judge() (all []finding) {
 			}
 		}
 		all = append(all, f)
-		if r.judgesUse() && f.rule.judged && f.use < leastUse {
+		if r.checksUse() && f.rule.checked && f.use < leastUse {
 			r.brokenf("limit %s: in all quiet periods together %s of r·t were used, less than %s",
 				f.rule.name, percent(f.use), percent(leastUse))
 		}
@@ -79,14 +79,14 @@ func (r *run) judge() (all []finding) {
 	return all
 }
 
-// leastUse is of r·t, and more than noise takes away: 0.99 is promised on a machine that has time.
+// leastUse is the minimum utilization, as a fraction of r·t. It leaves a margin for noise below the guaranteed 0.99.
 const leastUse = 0.95
 
-// judgesUse is false where quiet periods are too short to tell.
-func (r *run) judgesUse() bool { return r.o.Soak == 0 && r.o.Quiet >= 5*time.Second }
+// checksUse is false where quiet periods are too short to tell.
+func (r *run) checksUse() bool { return r.o.Soak == 0 && r.o.Quiet >= 5*time.Second }
 
-// judgeErrors checks that nodes without a fault gave no errors, except while the machine stalled.
-func (r *run) judgeErrors() (all []failure) {
+// checkErrors checks that nodes without a fault gave no errors, except while the machine stalled.
+func (r *run) checkErrors() (all []failure) {
 	r.load.mu.Lock()
 	all = slices.Clone(r.load.wrong)
 	r.load.mu.Unlock()
@@ -108,15 +108,15 @@ func (r *run) pausedAround(f failure) bool {
 	return r.machinePaused(f.at-2*tryTimeout, f.at+tryTimeout, f.node)
 }
 
-// find judges the excess of one track.
+// find measures the over-admission of one track.
 func (r *run) find(t *track, events []event) finding {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	rate, burst := float64(t.rule.rate), float64(t.rule.burst)
 	f := finding{
-		rule: t.rule, admitted: len(t.admitted), denied: t.refused, sources: t.sources,
+		rule: t.rule, admitted: len(t.admitted), denied: t.denied, sources: t.sources,
 		raw:    envelope.Worst(t.admitted, rate, burst),
-		beyond: envelope.Worst(t.parts.Owned, rate, burst, t.allowances(events, r.o.Nodes)...),
+		beyond: envelope.Worst(t.parts.Owned, rate, burst, t.tolerances(events, r.o.Nodes)...),
 	}
 	who := "owners"
 	if e := t.parts.BeyondShares(rate, burst, fewest(r.o.Nodes)); e.Tokens > f.beyond.Tokens {
@@ -124,7 +124,7 @@ func (r *run) find(t *track, events []event) finding {
 		who = "a share"
 	}
 	if t.rule.fallback == "share" { // otherwise the owners have admitted everything
-		rows := r.rows(total{rate, burst, t.rule.hasStanding(), t.fallbacks}, events)
+		rows := r.rows(total{rate, burst, t.rule.hasAllowance(), t.fallbacks}, events)
 		if e := envelope.Worst(t.admitted, rate, burst, rows...); e.Tokens > f.beyond.Tokens {
 			f.beyond = e
 			who = "all nodes together"
@@ -188,12 +188,12 @@ func (r *run) machinePaused(from, to time.Duration, nodes ...int) bool {
 	r.watch.mu.Lock()
 	defer r.watch.mu.Unlock()
 	return slices.ContainsFunc(r.watch.paused, func(p event) bool {
-		asked := len(nodes) == 0 || slices.Contains(nodes, p.nodes[0])
-		return asked && p.overlaps(from, to)
+		entry := len(nodes) == 0 || slices.Contains(nodes, p.nodes[0])
+		return entry && p.overlaps(from, to)
 	})
 }
 
-// heldAtOnce judges the permits.
+// heldAtOnce checks the permits.
 func (r *run) heldAtOnce() (n int, at time.Duration) {
 	events := r.events()
 	r.load.mu.Lock()

@@ -38,7 +38,7 @@ func (b *injector) clock(ctx context.Context, n *node, s Step) error {
 // clockIs waits until the header Date of a node shows the offset.
 func (b *injector) clockIs(ctx context.Context, n *node, offset time.Duration) error {
 	return b.c.await(ctx, changeTime, func() error { // the header is made once a second
-		a, err := n.ask.Do(ctx, "GET", "/v1/limits", nil)
+		a, err := n.client.Do(ctx, "GET", "/v1/limits", nil)
 		if err != nil {
 			return err
 		}
@@ -59,7 +59,7 @@ type vdso struct {
 	mem        *os.File
 	begin, end uint64
 	entry      uint64 // of clock_gettime
-	room       uint64 // where there is nothing
+	spare      uint64 // where there is nothing
 	before     []byte // what was at the entry
 }
 
@@ -91,7 +91,7 @@ func openVDSO(pid int) (*vdso, error) {
 	return v, nil
 }
 
-// find finds the entry, and room for a stub behind the last byte that is used.
+// find finds the entry, and space for a stub behind the last byte that is used.
 func (v *vdso) find(image []byte) error {
 	f, err := elf.NewFile(bytes.NewReader(image))
 	if err != nil {
@@ -108,11 +108,11 @@ func (v *vdso) find(image []byte) error {
 		}
 	}
 	used := len(bytes.TrimRight(image, "\x00"))
-	room := (used + 63) / 64 * 64
-	if v.entry == 0 || room+len(stub(0)) > len(image) {
-		return errors.New("chaos: the vDSO has no clock_gettime, or no room for another")
+	spare := (used + 63) / 64 * 64
+	if v.entry == 0 || spare+len(stub(0)) > len(image) {
+		return errors.New("chaos: the vDSO has no clock_gettime, or no space for another")
 	}
-	v.room = v.begin + uint64(room)
+	v.spare = v.begin + uint64(spare)
 	return nil
 }
 
@@ -133,9 +133,9 @@ func stub(seconds int64) []byte {
 
 // step makes the clock differ.
 func (v *vdso) step(seconds int64) error {
-	jump := binary.LittleEndian.AppendUint32([]byte{0xe9}, uint32(int32(int64(v.room)-int64(v.entry)-jumpSize)))
+	jump := binary.LittleEndian.AppendUint32([]byte{0xe9}, uint32(int32(int64(v.spare)-int64(v.entry)-jumpSize)))
 	return v.halted(func() error {
-		if _, err := v.mem.WriteAt(stub(seconds), int64(v.room)); err != nil {
+		if _, err := v.mem.WriteAt(stub(seconds), int64(v.spare)); err != nil {
 			return fmt.Errorf("chaos: writing the vDSO: %w", err)
 		}
 		if _, err := v.mem.WriteAt(jump, int64(v.entry)); err != nil {

@@ -35,7 +35,7 @@ type cluster struct {
 	ring atomic.Pointer[ring.Ring] // who owns a key while no member is missing
 }
 
-// tryTimeout is how long a try may take, and so how long a node need not answer after it was paused.
+// tryTimeout is the timeout of one attempt, and so how long a node may be unresponsive after a pause.
 const tryTimeout = 2 * time.Second
 
 // newCluster prepares a cluster in a directory, without starting it. With disks, each node gets a small disk if the
@@ -105,7 +105,7 @@ func (c *cluster) prepare(n *node) error {
 		c.disks = err == nil
 	}
 	var err error
-	n.ask, err = client.New(client.Config{
+	n.client, err = client.New(client.Config{
 		Addrs: []string{n.http},
 		// The timeout of net/http comes first, because kindOf can tell its error by type.
 		HTTP:    &http.Client{Transport: c.web, Timeout: tryTimeout},
@@ -156,13 +156,13 @@ func (c *cluster) start(ctx context.Context) error {
 	return c.define(ctx, dailyLimits()[0])
 }
 
-// await asks until there is no error, and returns the last one when it takes too long.
-func (c *cluster) await(ctx context.Context, most time.Duration, ask func() error) error {
+// await polls until there is no error, and returns the last error on timeout.
+func (c *cluster) await(ctx context.Context, most time.Duration, try func() error) error {
 	end := time.Now().Add(most)
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		err := ask()
+		err := try()
 		switch {
 		case err == nil:
 			return nil
@@ -178,7 +178,7 @@ func (c *cluster) await(ctx context.Context, most time.Duration, ask func() erro
 	}
 }
 
-// healthy returns nil when every running node is ready, hears all others, and has a lease and a complete table.
+// healthy returns nil when every running node is ready, reaches all others, and has a lease and a complete view.
 func (c *cluster) healthy(ctx context.Context) error {
 	running := 0
 	for _, n := range c.nodes {
@@ -194,7 +194,7 @@ func (c *cluster) healthy(ctx context.Context) error {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
-		v, err := n.ask.Cluster(ctx)
+		v, err := n.client.Cluster(ctx)
 		cancel()
 		if err != nil {
 			return fmt.Errorf("%s: %w", n.name, err)
@@ -214,7 +214,7 @@ func settled(v client.Cluster, members int) error {
 			alive++
 		}
 		if m.State == "alive" && m.Unresponsive {
-			return fmt.Errorf("%s is silent", m.Name)
+			return fmt.Errorf("%s is unresponsive", m.Name)
 		}
 	}
 	switch {
@@ -223,11 +223,11 @@ func settled(v client.Cluster, members int) error {
 	case alive != members:
 		return fmt.Errorf("sees %d of %d members", alive, members)
 	case v.K != members:
-		return fmt.Errorf("has a table of %d, not of %d", v.K, members)
+		return fmt.Errorf("has a view of %d, not of %d", v.K, members)
 	case v.Lease == 0:
 		return errors.New("has no lease")
 	case v.Handoffs > 0:
-		return fmt.Errorf("%d hand-offs are under way", v.Handoffs)
+		return fmt.Errorf("%d handoffs are under way", v.Handoffs)
 	}
 	return nil
 }

@@ -20,7 +20,7 @@ type increment struct {
 	err error
 }
 
-// counter is a key of the Redis port with one writer, who asks all nodes in turn. So each reply follows from the last.
+// counter is a Redis key with a single writer that uses all nodes in turn, so each reply follows from the last.
 type counter struct {
 	key   string
 	multi bool

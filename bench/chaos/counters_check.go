@@ -22,7 +22,7 @@ type portRules struct {
 	losses   []loss
 }
 
-// loss is an event that may take the owner of the counters away without a hand-off.
+// loss is an event that may take the owner of the counters away without a handoff.
 type loss struct {
 	span
 	copied time.Duration // the backup has all changes that were answered before this time
@@ -106,14 +106,14 @@ func (v *counterVerdict) brokenf(c *counter, call increment, format string, a ..
 	v.broken = append(v.broken, fmt.Sprintf("key %s at %.3f s: ", c.key, call.from.Seconds())+fmt.Sprintf(format, a...))
 }
 
-// judge follows the replies of a counter. Without a loss, each reply is the last one plus 1, plus failed calls.
-func (v *counterVerdict) judge(c *counter, p portRules) {
+// check follows the replies of a counter. Without a loss, each reply is the last one plus 1, plus failed calls.
+func (v *counterVerdict) check(c *counter, p portRules) {
 	answered := []increment{{}} // the counter begins at 0
 	var doubts []time.Duration  // for each increment that failed calls may still make: until when
 	var highest int64
 	for _, call := range c.calls {
 		if call.err != nil {
-			doubts = append(doubts, v.judgeFailure(c, call, p)...)
+			doubts = append(doubts, v.checkFailure(c, call, p)...)
 			continue
 		}
 		v.answered++
@@ -143,8 +143,8 @@ func (v *counterVerdict) judge(c *counter, p portRules) {
 	}
 }
 
-// judgeFailure checks that a failed call has a reason. It returns one deadline for each time that the call may count.
-func (v *counterVerdict) judgeFailure(c *counter, call increment, p portRules) []time.Duration {
+// checkFailure checks that a failed call has a reason. It returns one deadline for each time that the call may count.
+func (v *counterVerdict) checkFailure(c *counter, call increment, p portRules) []time.Duration {
 	v.failed++
 	end, inTrouble := p.troubleEnd(call.span)
 	ofBusyMachine := errors.Is(call.err, os.ErrDeadlineExceeded)
@@ -157,12 +157,12 @@ func (v *counterVerdict) judgeFailure(c *counter, call increment, p portRules) [
 	return []time.Duration{end + afterEffects, end + afterEffects}
 }
 
-// judgeCounters judges the Redis port, and returns a line for the page.
-func (r *run) judgeCounters() string {
+// checkCounters checks the Redis port and returns a line for the report.
+func (r *run) checkCounters() string {
 	var v counterVerdict
 	rules := r.portRules()
 	for _, c := range r.counters {
-		v.judge(c, rules)
+		v.check(c, rules)
 	}
 	for _, text := range v.broken[:min(len(v.broken), mostExamples)] {
 		r.brokenf("the Redis port, %s", text)

@@ -12,8 +12,8 @@ type tryAgain struct{}
 func (tryAgain) Error() string { return "TRYAGAIN No owner" }
 func (tryAgain) RedisError()   {}
 
-func TestJudgeOfCounters(t *testing.T) {
-	const failed, refused, torn = -1, -2, -3
+func TestCounterChecker(t *testing.T) {
+	const failed, rejected, torn = -1, -2, -3
 	// Call i takes 10 ms from i·100 ms on. The fault begins at 450 ms, so the backup has the first three calls.
 	for _, c := range []struct {
 		name    string
@@ -24,12 +24,12 @@ func TestJudgeOfCounters(t *testing.T) {
 		{"calm", Step{}, []int64{6, 7}, true},
 		{"a loss without a fault", Step{}, []int64{5}, false},
 		{"twice without a fault", Step{}, []int64{7}, false},
-		{"an error without a fault", Step{}, []int64{refused, 6}, false},
+		{"an error without a fault", Step{}, []int64{rejected, 6}, false},
 		{"half a transaction", Step{}, []int64{torn}, false},
 		{"a restart loses", Step{Kind: Rolling}, []int64{5}, false},
 		{"a failed call counts", Step{Kind: Rolling}, []int64{failed, 6, 8}, true},
 		{"a failed call counts three times", Step{Kind: Rolling}, []int64{failed, 8, 10}, false},
-		{"TRYAGAIN counts", Step{Kind: Rolling}, []int64{refused, 7}, false},
+		{"TRYAGAIN counts", Step{Kind: Rolling}, []int64{rejected, 7}, false},
 		{"a crash loses a tick", Step{Kind: Kill}, []int64{4, 5}, true},
 		{"a crash loses more", Step{Kind: Kill}, []int64{3}, false},
 		{"twice in a crash", Step{Kind: Kill}, []int64{7}, true},
@@ -50,7 +50,7 @@ func TestJudgeOfCounters(t *testing.T) {
 			switch reply {
 			case failed:
 				call.err = io.EOF
-			case refused:
+			case rejected:
 				call.err = tryAgain{}
 			case torn:
 				call.value = 6
@@ -59,7 +59,7 @@ func TestJudgeOfCounters(t *testing.T) {
 			key.calls = append(key.calls, call)
 		}
 		var v counterVerdict
-		v.judge(&key, r.portRules())
+		v.check(&key, r.portRules())
 		if kept := len(v.broken) == 0; kept != c.kept {
 			t.Errorf("%s: got %q, want kept: %v", c.name, v.broken, c.kept)
 		}

@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// refusal is a request of an innocent user that did not pass.
-type refusal struct {
+// denial is a denied request of a user within the limit.
+type denial struct {
 	span
 	limit       string
-	node, owner int // the node that was asked, and the key's owner while no member is missing
+	node, owner int // the node that got the request, and the key's owner while no member is missing
 	cause       cause
 	text        string
 }
@@ -20,13 +20,13 @@ type span struct{ from, to time.Duration }
 
 func (s span) meets(from, to time.Duration) bool { return s.from <= to && from <= s.to }
 
-// cause says who refused.
+// cause is the source of a denial.
 type cause string
 
 const (
 	wronged     cause = "wronged"          // an owner, or a node that had not served its share: nothing excuses that
-	beyondShare cause = "beyond the share" // a node that could not ask the owner, and had served its share
-	undecided   cause = "undecided"        // a node that could not ask the owner, with the 503 of wait
+	beyondShare cause = "beyond the share" // a node that could not reach the owner, and had served its share
+	unavailable cause = "unavailable"      // a node that could not reach the owner, with the 503 of wait
 )
 
 const (
@@ -34,21 +34,21 @@ const (
 	failOver = 2 * time.Second
 	// relayTime is how long a cluster may take to relay around a failed link.
 	relayTime = 10 * time.Second
-	// askTimeout is how long nodes wait for an owner.
-	askTimeout = 50 * time.Millisecond
+	// forwardTimeout is how long nodes wait for an owner.
+	forwardTimeout = 50 * time.Millisecond
 )
 
-// separates reports whether the event may have kept the node that refused from the key's owner.
-// Restarts and joins in good order separate nobody.
-func (e event) separates(f refusal) bool {
+// separates reports whether the event may have kept the denying node from reaching the key's owner. Graceful restarts
+// and joins never do.
+func (e event) separates(f denial) bool {
 	if !traitOf(e.kind).loses {
 		return false
 	}
 	until := failOver
-	if f.cause == undecided && e.losesBackups() {
-		until += time.Second // the key is undecided until it has refilled
+	if f.cause == unavailable && e.losesBackups() {
+		until += time.Second // the key is unavailable until it has refilled
 	}
-	if f.meets(e.injected.from, e.injected.to+until) { // all leases may end with a coordinator
+	if f.meets(e.injected.from, e.injected.to+until) { // all leases may end with a leader
 		return true
 	}
 	if !f.meets(e.injected.from, e.over+until) {
@@ -66,15 +66,15 @@ func (e event) separates(f refusal) bool {
 	return false
 }
 
-// The rulings on a refusal.
+// The rulings on a denial.
 const (
 	counted  = "counted"
 	inFault  = "in a fault"
 	inAStall = "in a stall"
 )
 
-// ruling says whether a refusal counts.
-func (r *run) ruling(f refusal) string {
+// ruling decides whether a denial counts as a false denial.
+func (r *run) ruling(f denial) string {
 	separates := func(d done) bool { return d.event.separates(f) }
 	switch {
 	case f.cause == wronged:
@@ -94,7 +94,7 @@ func (r *run) stalledAround(request span) bool {
 	})
 }
 
-// stalled returns the part of the run in which a stall would excuse a refusal.
+// stalled returns the part of the run in which a stall would excuse a denial.
 func (r *run) stalled() float64 {
 	var sum, until time.Duration
 	byStart := func(a, b span) int { return cmp.Compare(a.from, b.from) }
@@ -108,7 +108,7 @@ func (r *run) stalled() float64 {
 	return sum.Seconds() / r.ended.Seconds()
 }
 
-// share is the least that one node must serve a user while it cannot ask the owner.
+// share is the minimum that one node must serve a user while it cannot reach the owner.
 type share struct {
 	rate, burst float64 // of the user's limit
 	members     float64

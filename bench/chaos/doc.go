@@ -1,31 +1,27 @@
-// Package chaos puts real processes under load, breaks them at random, and checks both promises from outside.
+// Package chaos puts real processes under load, injects random faults, and checks from outside that there is neither
+// over-admission nor a false denial.
 //
-// # Words
+// The seed determines a schedule of steps, each one fault with its victims and duration. An event lasts from just
+// before a fault until the cluster has recovered; a stall of the machine is an event too. A track records the
+// admissions of one key, with the times of each request and response.
 //
-//   - A kind is a type of fault. A step is one fault with its victims and its length.
-//   - A schedule is the list of steps that the seed draws.
-//   - A quiet period begins when the cluster has recovered from a step, and lasts until the next step.
-//   - A track records the admissions of one key, each with the times of its request and its answer.
-//   - In a rush, an idle user asks all nodes at once for the whole limit.
-//   - An event lasts from just before a fault until the recovery. A stall of the machine is an event too.
+// # What is checked
 //
-// # What is judged
-//
-//   - In every interval, a track admits at most b + r·t plus the excess that its events allow (see promise and
-//     unheard). An admission counts only if the interval holds its request and its answer, so a reported excess is
-//     real.
-//   - Owners, acting owners and shares together stay within the sum of the rows of docs/reference/guarantees.md that
-//     apply (see run.rows).
-//   - No innocent user is refused. A node that cannot reach the owner must serve its share, and may refuse the rest
-//     (see run.ruling). Other users get at most their bound (see user.bound).
+//   - In every interval, a track admits at most b + r·t plus the over-admission that its events allow (see promise and
+//     unreported). An admission counts only if the interval contains both its request and its response, so reported
+//     over-admission is real.
+//   - Owners, acting owners and shares together stay within the sum of the applicable rows of
+//     docs/reference/guarantees.md (see run.rows).
+//   - No user within the limit is denied. A node that cannot reach the owner must serve its share, and may deny the
+//     rest (see run.ruling). Other users get at most their bound (see user.bound).
 //   - A key holds no more permits than its limit.
-//   - A counter of the Redis port is exact, except for what docs/reference/redis.md allows for a fault. Transactions
-//     are atomic (see counterVerdict.judge).
-//   - Nodes that no fault has touched answer without errors.
+//   - A counter of the Redis port is exact, except for what docs/reference/redis.md allows after a fault, and
+//     transactions are atomic (see counterVerdict.check).
+//   - Nodes that no fault has affected respond without errors.
 //   - The cluster recovers within two minutes of every fault.
-//   - Nodes end only on SIGTERM, with code 0 and within 10 seconds. No log has a panic or a data race.
-//   - Changed limits and reloads arrive.
-//   - Saturated limits are used fully in quiet periods, if the limit promises that.
+//   - Nodes exit only on SIGTERM, with code 0 and within 10 seconds. No log contains a panic or a data race.
+//   - Changed limits and reloads reach every node.
+//   - Saturated limits are fully used between faults, if the limit guarantees that.
 //
-// The same seed draws the same schedule. Processes do not replay: what a fault meets differs from run to run.
+// The same seed gives the same schedule, but real processes never repeat exactly.
 package chaos

@@ -16,7 +16,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/netlab"
 )
 
-// injector causes the faults. Its methods return an error if a promise is broken, or if the run cannot go on.
+// injector injects the faults. Its methods return an error if a guarantee is violated or the run cannot continue.
 type injector struct {
 	c        *cluster
 	load     *load
@@ -27,7 +27,7 @@ type injector struct {
 	note     func(format string, a ...any)
 }
 
-// do does a step, and returns when the fault is over; the cluster may still have to recover.
+// do executes a step and returns when the fault is over; the cluster may still have to recover.
 func (b *injector) do(ctx context.Context, s Step) error {
 	victims := make([]*node, len(s.Nodes))
 	for i, n := range s.Nodes {
@@ -108,7 +108,7 @@ func (b *injector) up(ctx context.Context, n *node) error {
 		if err := n.died(); err != nil {
 			return err
 		}
-		return n.ask.Ready(ctx)
+		return n.client.Ready(ctx)
 	})
 	n.troubled.Add(-1)
 	n.ready.Store(err == nil)
@@ -184,7 +184,7 @@ func (b *injector) restart(ctx context.Context, n *node) error {
 	return b.up(ctx, n)
 }
 
-// stop ends a node in good order.
+// stop shuts a node down gracefully.
 func (b *injector) stop(n *node) error {
 	n.troubled.Add(1)
 	took, err := n.stop()
@@ -226,7 +226,7 @@ func (b *injector) blackout(ctx context.Context, s Step) error {
 	return errors.Join(err, each(func(n *node) error { return b.up(ctx, n) }))
 }
 
-// visit lets one more node come, stay, and leave in good order, or be killed for good.
+// visit adds a node for a while, and then stops it gracefully or kills it permanently.
 func (b *injector) visit(ctx context.Context, s Step) error {
 	n := b.c.guest()
 	n.troubled.Add(1)
@@ -243,7 +243,7 @@ func (b *injector) visit(ctx context.Context, s Step) error {
 	return b.inject(n.kill)
 }
 
-// disk fills the disk of a node, and defines and removes a limit there, which wants to write.
+// disk fills the disk of a node, and then publishes and removes a limit there to force a write.
 func (b *injector) disk(ctx context.Context, n *node, length time.Duration) error {
 	free, err := fillDisk(n.state())
 	if err != nil {
@@ -252,7 +252,7 @@ func (b *injector) disk(ctx context.Context, n *node, length time.Duration) erro
 	end := time.Now().Add(length)
 	var said []error
 	for i := 0; time.Now().Before(end) && ctx.Err() == nil; i++ {
-		_, err := n.ask.PutLimit(ctx, client.Limit{Name: "full-disk", Rate: fmt.Sprintf("%d/s", i+1)})
+		_, err := n.client.PutLimit(ctx, client.Limit{Name: "full-disk", Rate: fmt.Sprintf("%d/s", i+1)})
 		said = append(said, err)
 		pause(ctx, 500*time.Millisecond)
 	}
@@ -260,14 +260,14 @@ func (b *injector) disk(ctx context.Context, n *node, length time.Duration) erro
 		return err
 	}
 	if err := errors.Join(said...); err != nil {
-		b.note("with a full disk limits were refused: %v", said[len(said)-1])
+		b.note("with a full disk limits were rejected: %v", said[len(said)-1])
 	}
 	// It writes again when it can.
 	return b.c.await(ctx, recoverTime, func() error {
-		if _, err := n.ask.PutLimit(ctx, client.Limit{Name: "full-disk", Rate: "1/s"}); err != nil {
+		if _, err := n.client.PutLimit(ctx, client.Limit{Name: "full-disk", Rate: "1/s"}); err != nil {
 			return err
 		}
-		return n.ask.DeleteLimit(ctx, "full-disk")
+		return n.client.DeleteLimit(ctx, "full-disk")
 	})
 }
 
@@ -296,14 +296,14 @@ func (b *injector) files(ctx context.Context, n *node, length time.Duration) err
 	return err
 }
 
-// reload changes a limit in all files, at first to something that is refused.
+// reload changes a limit in all files, starting with an invalid value that must be rejected.
 func (b *injector) reload(ctx context.Context) error {
 	rate := b.c.churn
 	b.c.churn = -1 // which no rate may be
 	before := make([]float64, len(b.c.nodes))
 	for _, n := range b.c.regular() {
 		var err error
-		if before[n.index], err = b.watch.value(ctx, n, mRefused); err != nil {
+		if before[n.index], err = b.watch.value(ctx, n, mRejected); err != nil {
 			return err
 		}
 		if err := b.c.write(n); err != nil {
@@ -313,9 +313,9 @@ func (b *injector) reload(ctx context.Context) error {
 	var broken []error
 	for _, n := range b.c.regular() {
 		broken = append(broken, b.c.await(ctx, changeTime, func() error {
-			refused, err := b.watch.value(ctx, n, mRefused)
-			if err != nil || refused <= before[n.index] {
-				return errors.Join(err, fmt.Errorf("%s has not refused a file that is wrong", n.name))
+			rejected, err := b.watch.value(ctx, n, mRejected)
+			if err != nil || rejected <= before[n.index] {
+				return errors.Join(err, fmt.Errorf("%s has not rejected an invalid file", n.name))
 			}
 			return nil
 		}))
@@ -339,7 +339,7 @@ func (b *injector) reload(ctx context.Context) error {
 }
 
 func hasRate(ctx context.Context, n *node, name, want string) error {
-	l, err := n.ask.Limit(ctx, name)
+	l, err := n.client.Limit(ctx, name)
 	if err == nil && l.Rate != want {
 		err = fmt.Errorf("chaos: %s has %s with %s, not %s", n.name, name, l.Rate, want)
 	}
@@ -352,24 +352,24 @@ func (b *injector) limits(ctx context.Context, s Step) error {
 	all := b.c.regular()
 	at := func(i int) *node { return all[(s.Number+i)%len(all)] }
 	for i, rate := range []string{"7/s", "9/s"} {
-		if _, err := at(i).ask.PutLimit(ctx, client.Limit{Name: name, Rate: rate}); err != nil {
+		if _, err := at(i).client.PutLimit(ctx, client.Limit{Name: name, Rate: rate}); err != nil {
 			return err
 		}
 		for _, n := range all {
 			if err := b.c.await(ctx, changeTime, func() error { return hasRate(ctx, n, name, rate) }); err != nil {
 				return err
 			}
-			if _, err := n.ask.Take(ctx, client.Request{Limit: name, Key: client.Key{"k"}, Cost: 1}); err != nil {
+			if _, err := n.client.Take(ctx, client.Request{Limit: name, Key: client.Key{"k"}, Cost: 1}); err != nil {
 				return err
 			}
 		}
 	}
-	if err := at(2).ask.DeleteLimit(ctx, name); err != nil {
+	if err := at(2).client.DeleteLimit(ctx, name); err != nil {
 		return err
 	}
 	for _, n := range all {
 		err := b.c.await(ctx, changeTime, func() error {
-			if _, err := n.ask.Limit(ctx, name); !errors.Is(err, client.ErrUnknownLimit) {
+			if _, err := n.client.Limit(ctx, name); !errors.Is(err, client.ErrUnknownLimit) {
 				return errors.Join(err, fmt.Errorf("chaos: %s still has the limit %s", n.name, name))
 			}
 			return nil
@@ -392,7 +392,7 @@ func (b *injector) keys(ctx context.Context, s Step) error {
 			}
 		}
 		at := b.c.regular()[n%b.c.size]
-		for _, r := range at.ask.Batch(ctx, requests) {
+		for _, r := range at.client.Batch(ctx, requests) {
 			if r.Err != nil {
 				b.load.failed(ctx, at, false, r.Err)
 			}

@@ -10,10 +10,10 @@ import (
 	"time"
 )
 
-// Kind is a way to break something.
+// Kind is a type of fault.
 type Kind string
 
-// The kinds. Those that cut or lose packets need root.
+// The kinds. Those that partition the network or drop packets need root.
 const (
 	Kill     Kind = "kill"     // kill -9; started again later
 	Pause    Kind = "pause"    // SIGSTOP, later SIGCONT
@@ -46,7 +46,7 @@ type trait struct {
 	network bool // needs a lab
 	root    bool
 	victims int
-	loses   bool // the cluster may lose an owner without a hand-off
+	loses   bool // the cluster may lose an owner without a handoff
 }
 
 // traits are those of all kinds.

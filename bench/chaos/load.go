@@ -26,7 +26,7 @@ type track struct {
 	admitted  []envelope.Admission
 	parts     envelope.Key
 	fallbacks []answer // admitted by an acting owner or a share
-	refused   int
+	denied    int
 	sources   map[string]int
 }
 
@@ -44,7 +44,7 @@ func (t *track) add(n *node, sent, done time.Duration, d client.Decision) {
 	if d.Allowed {
 		t.admitted = append(t.admitted, envelope.Admission{Sent: sent, Done: done})
 	} else {
-		t.refused++
+		t.denied++
 	}
 	if d.Allowed && byShare {
 		t.fallbacks = append(t.fallbacks, answer{span{sent, done}, d, n.index})
@@ -79,12 +79,12 @@ type load struct {
 	errors    map[string]int                  // at nodes that had trouble, by kind
 	wrong     []failure                       // at others
 	latencies [2]map[string]*report.Histogram // by request: in quiet periods, and in faults
-	// In a stall, an untouched node took half of askTimeout for a request that needs no other node.
-	stalls    []span
-	undecided int
-	permits   []holding
-	held      int // permits taken in all
-	denied    int
+	// In a stall, an untouched node took half of forwardTimeout for a request that needs no other node.
+	stalls      []span
+	unavailable int
+	permits     []holding
+	held        int // permits taken in all
+	denied      int
 }
 
 func newLoad(nodes []*node, rules []rule) *load {
@@ -109,13 +109,13 @@ func (l *load) track(name string) *track {
 	return nil
 }
 
-// How often each stream asks. In a soak less often, and for more at once: it shall leave the machine to others.
+// How often each stream sends. A soak sends larger batches less often, to leave CPU time to the nodes.
 const (
 	chaosPace = 50 * time.Millisecond
 	soakPace  = 200 * time.Millisecond
 )
 
-// run asks until ctx ends. Every node has a stream for each limit.
+// run sends requests until ctx ends. Every node has a stream for each limit.
 func (l *load) run(ctx context.Context) {
 	var streams sync.WaitGroup
 	defer streams.Wait()
@@ -145,7 +145,7 @@ func (l *load) run(ctx context.Context) {
 	}
 }
 
-// stream asks one node for a number of takes at every tick. Fractions add up to a take at a later tick.
+// stream sends a number of takes to one node at every tick. Fractions carry over to later ticks.
 func (l *load) stream(ctx context.Context, t *track, n *node, each float64, pace time.Duration) {
 	tick := time.NewTicker(pace)
 	defer tick.Stop()
@@ -165,7 +165,7 @@ func (l *load) stream(ctx context.Context, t *track, n *node, each float64, pace
 	}
 }
 
-// takes asks for one key of a limit several times, in one request.
+// takes sends several takes for one key in a single request.
 func (l *load) takes(ctx context.Context, t *track, n *node, times int) {
 	if t.rule.with != "" {
 		for range times {
@@ -179,7 +179,7 @@ func (l *load) takes(ctx context.Context, t *track, n *node, times int) {
 	}
 	troubled := n.troubled.Load() > 0
 	sent := l.now()
-	results := n.ask.Batch(ctx, requests)
+	results := n.client.Batch(ctx, requests)
 	done := l.now()
 	for _, r := range results {
 		if r.Err != nil {
@@ -189,7 +189,7 @@ func (l *load) takes(ctx context.Context, t *track, n *node, times int) {
 		l.decided(t, n, sent, done, r.Decision)
 	}
 	l.took("batch "+t.rule.mode, done-sent)
-	slowAlone := t.rule.mode == "split" && done-sent > askTimeout/2 // split asks no other node
+	slowAlone := t.rule.mode == "split" && done-sent > forwardTimeout/2 // split forwards nothing
 	untouched := !troubled && n.troubled.Load() == 0
 	if slowAlone && untouched {
 		l.mu.Lock()
@@ -201,7 +201,7 @@ func (l *load) takes(ctx context.Context, t *track, n *node, times int) {
 func (l *load) takeAll(ctx context.Context, a, b *track, n *node) {
 	troubled := n.troubled.Load() > 0
 	sent := l.now()
-	all, err := n.ask.TakeAll(ctx, []client.Request{a.rule.request(a.key), b.rule.request(b.key)})
+	all, err := n.client.TakeAll(ctx, []client.Request{a.rule.request(a.key), b.rule.request(b.key)})
 	done := l.now()
 	if err != nil {
 		l.failed(ctx, n, troubled, err)
@@ -233,7 +233,7 @@ func (l *load) probe(ctx context.Context, n *node) {
 			t := l.tracks[i%len(l.tracks)]
 			troubled := n.troubled.Load() > 0
 			sent := l.now()
-			d, err := n.ask.Take(ctx, t.rule.request(t.key))
+			d, err := n.client.Take(ctx, t.rule.request(t.key))
 			done := l.now()
 			if err != nil {
 				l.failed(ctx, n, troubled, err)
@@ -249,7 +249,7 @@ func (l *load) probe(ctx context.Context, n *node) {
 	}
 }
 
-// flash asks all nodes at once for the same new keys. Full keys are the worst case for nodes that reach no owner.
+// flash requests the same new keys at all nodes at once. Full keys are the worst case for nodes that reach no owner.
 func (l *load) flash(ctx context.Context, name string, length time.Duration, rules []rule) {
 	var streams sync.WaitGroup
 	ctx, cancel := context.WithTimeout(ctx, length)
@@ -260,7 +260,7 @@ func (l *load) flash(ctx context.Context, name string, length time.Duration, rul
 		l.flashes = append(l.flashes, t)
 		l.mu.Unlock()
 		for _, n := range l.nodes {
-			// All nodes together ask for five times the burst within a quarter of a second.
+			// Together the nodes receive five times the burst within a quarter of a second.
 			each := 5 * float64(r.burst) / float64(len(l.nodes)) / 10
 			streams.Go(func() { l.stream(ctx, t, n, each, chaosPace/2) })
 		}
@@ -284,7 +284,7 @@ func (l *load) took(what string, d time.Duration) {
 	h.Add(d)
 }
 
-// failed records that there was no decision. troubled: the node had trouble when it was asked.
+// failed records a request without a decision. troubled reports whether a fault affected the node at the time.
 func (l *load) failed(ctx context.Context, n *node, troubled bool, err error) {
 	if ctx.Err() != nil {
 		return // the load ends
@@ -293,7 +293,7 @@ func (l *load) failed(ctx context.Context, n *node, troubled bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if errors.Is(err, client.ErrUndecided) { // the users show whether that happens outside faults
-		l.undecided++
+		l.unavailable++
 		l.lastFallback.Store(int64(l.now()))
 		return
 	}

@@ -29,7 +29,7 @@ type node struct {
 	dir               string // of its files
 	program           string
 	place             func(func()) error // runs a function in the node's network
-	ask               *client.Client     // of this node only, without a second try
+	client            *client.Client     // of this node only, without a second try
 
 	// troubled is above 0 while the node need not answer, because it is down or paused, or was so a moment ago.
 	troubled atomic.Int32
@@ -129,7 +129,7 @@ func (n *node) died() error {
 // writeConfig writes the file of a node. churn is the rate of the limit that reloads change.
 func (n *node) writeConfig(join []string, secret string, limits []string, churn int, expect int) error {
 	var b strings.Builder
-	// The judge asks from another namespace, and has no token: limits are defined.
+	// The checker connects from another namespace, and has no token: limits are defined.
 	fmt.Fprintf(&b, "http: %s\nnode: %s\nstate_dir: %s\ninsecure_admin: true\n", n.http, n.member, n.state())
 	fmt.Fprintf(&b, "cluster:\n  bind: %s\n  join: [%s]\n  secret_file: %s\n  expect: %d\n", n.bind,
 		strings.Join(join, ", "), secret, expect)

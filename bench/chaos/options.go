@@ -14,7 +14,7 @@ type Options struct {
 	Quiet    time.Duration // after each recovery
 	Longest  time.Duration // of a fault
 	Faults   []Kind        // nil: all that are possible here
-	Rate     int64         // of each judged limit, per second
+	Rate     int64         // of each checked limit, per second
 	Race     bool          // build the nodes with the race detector
 	Program  string        // of a node that is built already, instead of building it
 	Out      string        // a directory for the page and, below it, logs and plots

@@ -42,13 +42,13 @@ func (c *cluster) owner(q client.Request) int {
 func (c *cluster) define(ctx context.Context, l client.Limit) error {
 	return c.await(ctx, changeTime, func() error {
 		if hasRate(ctx, c.nodes[0], l.Name, l.Rate) != nil {
-			if _, err := c.nodes[0].ask.PutLimit(ctx, l); err != nil {
+			if _, err := c.nodes[0].client.PutLimit(ctx, l); err != nil {
 				return err
 			}
 		}
 		for _, n := range c.regular() {
 			q := client.Request{Limit: l.Name, Key: client.Key{n.name}}
-			s, err := n.ask.Peek(ctx, q)
+			s, err := n.client.Peek(ctx, q)
 			if err != nil {
 				return err
 			}

@@ -34,7 +34,7 @@ func (o Options) command() string {
 	return b.String()
 }
 
-// write judges the run, and writes the page and its plots. It keeps the logs too if a promise was broken.
+// write checks the run, and writes the page and its plots. It keeps the logs too if a promise was broken.
 func (r *run) write(m report.Meta) (page string, err error) {
 	what := "chaos"
 	if r.o.Soak > 0 {
@@ -100,7 +100,7 @@ func (r *run) head(w io.Writer, m report.Meta, what string) {
 		m.Kernel, m.Go, m.LoadBefore, m.LoadAfter)
 	network := "a network namespace for each node; faults of the network by iptables"
 	if r.c.lab == nil {
-		network = "**all on the loopback interface: nothing was cut off or lost**"
+		network = "**all on the loopback interface: nothing was partitioned or lost**"
 	}
 	fmt.Fprintf(w, "- network: %s\n", network)
 	for _, l := range r.leftOut {
@@ -109,17 +109,17 @@ func (r *run) head(w io.Writer, m report.Meta, what string) {
 }
 
 func (r *run) body(w *strings.Builder, dir, stem string) error {
-	findings := r.judge()
+	findings := r.check()
 	held, at := r.heldAtOnce()
-	wrong := r.judgeErrors()
+	wrong := r.checkErrors()
 	fmt.Fprintf(w, "\n%d nodes, %d steps, %d decisions in %v.\n",
 		r.o.Nodes, len(r.steps), r.load.decisions.Load(), (r.ended - r.started).Round(time.Second))
-	excessTable(w, findings)
+	overAdmissionTable(w, findings)
 	fmt.Fprintf(w, "\nPermits: at most %d of %d were certainly held at once "+
-		"(at %.1f s; outside of halves, loss and blackout), %d taken, %d refused.\n",
+		"(at %.1f s; outside of halves, loss and blackout), %d taken, %d denied.\n",
 		held, maxPermits, at.Seconds(), r.load.held, r.load.denied)
 	if r.o.Soak == 0 { // a soak has no load for the Redis port
-		fmt.Fprintf(w, "\n%s\n", r.judgeCounters())
+		fmt.Fprintf(w, "\n%s\n", r.checkCounters())
 	}
 	useTable(w, findings)
 	r.errorTable(w, wrong)
@@ -129,12 +129,12 @@ func (r *run) body(w *strings.Builder, dir, stem string) error {
 	return r.plots(w, dir, stem)
 }
 
-func excessTable(w io.Writer, findings []finding) {
-	fmt.Fprint(w, "\n## Excess\n\nBeyond b + r·t in the worst interval: of the key that is asked for all the time, "+
-		"and of the new keys of which one is asked for by all nodes as each fault begins and ends. "+
+func overAdmissionTable(w io.Writer, findings []finding) {
+	fmt.Fprint(w, "\n## Over-admission\n\nBeyond b + r·t in the worst interval: of the key that is requested all the time, "+
+		"and of the new keys of which one is requested by all nodes as each fault begins and ends. "+
 		"`beyond` is what is left when what the promise gives for events is taken away: above 1 it is broken. "+
 		"Below 0: by how much it stayed below.\n\n"+
-		"| limit | r, b | admitted | refused | worst | from – to | beyond | worst of a new key |\n"+
+		"| limit | r, b | admitted | denied | worst | from – to | beyond | worst of a new key |\n"+
 		"|---|---|---|---|---|---|---|---|\n")
 	for _, f := range findings {
 		flash := "–"
@@ -182,7 +182,7 @@ func (r *run) errorTable(w io.Writer, wrong []failure) {
 	r.load.mu.Lock()
 	defer r.load.mu.Unlock()
 	fmt.Fprint(w, "\n## Requests without a decision\n\n")
-	fmt.Fprintf(w, "Undecided (503), of the load on saturated keys and permits: %d.\n\n", r.load.undecided)
+	fmt.Fprintf(w, "Unavailable (503), of the load on saturated keys and permits: %d.\n\n", r.load.unavailable)
 	kinds := make(map[string]int)
 	lines := make(map[string]int)
 	var order []string
@@ -311,7 +311,7 @@ func (r *run) processTable(w io.Writer) {
 	fmt.Fprint(w, "\nMemory in MiB. The live heap is half of where the next collection is due.\n")
 }
 
-// timeline has a line for each fault, stall and refusal of an innocent user. `sort -n` puts them in order.
+// timeline has a line for each fault, stall and false denial. `sort -n` puts them in order.
 func (r *run) timeline() []byte {
 	text := fmt.Appendf(nil, "0 s is %s\n", r.load.begin.Format(time.RFC3339Nano))
 	for _, d := range r.steps {
@@ -322,7 +322,7 @@ func (r *run) timeline() []byte {
 	for _, s := range r.load.stalls {
 		text = fmt.Appendf(text, "%.3f s, stall of %s\n", s.from.Seconds(), short(s.to-s.from))
 	}
-	for _, f := range r.tally.refusals {
+	for _, f := range r.tally.denials {
 		text = fmt.Appendf(text, "%s: %s\n", r.describe(f), r.ruling(f))
 	}
 	return text

@@ -10,7 +10,7 @@ import (
 	"github.com/jatah-io/jatah/client"
 )
 
-// holding is when a permit was certainly held: from the answer that gave it until before it was asked to be released.
+// holding is the time for which a permit was certainly held: from its grant until just before the release request.
 type holding struct {
 	from, to time.Duration
 }
@@ -35,7 +35,7 @@ func (l *load) hold(ctx context.Context, n *node) {
 func (l *load) holdOne(ctx context.Context, n *node) bool {
 	troubled := n.troubled.Load() > 0
 	sent := l.now()
-	p, d, err := n.ask.Acquire(ctx, permits, client.Key{permitKey}, permitTTL)
+	p, d, err := n.client.Acquire(ctx, permits, client.Key{permitKey}, permitTTL)
 	done := l.now()
 	if err != nil {
 		l.failed(ctx, n, troubled, err)

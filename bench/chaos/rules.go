@@ -14,20 +14,20 @@ import (
 type rule struct {
 	name, algorithm, mode, fallback string
 	rate, burst                     int64   // per second; tokens
-	offered                         float64 // how many times the rate is asked for, all nodes together
+	offered                         float64 // how many times the rate is requested, all nodes together
 	even                            bool    // the same at each node
 	with                            string  // taken together with this one, as take-all
 	refunded                        bool    // a denied take-all returns its tokens
-	judged                          bool    // its use in quiet periods is a promise
+	checked                         bool    // its use in quiet periods is a promise
 }
 
-// ruleSet are the limits that are judged, each with b = 2 s of its rate.
+// ruleSet returns the limits under test, each with a burst of 2 s of its rate.
 func ruleSet(rate int64) []rule {
 	b := 2 * rate
 	return []rule{
-		{name: "hybrid-wait", mode: "hybrid", fallback: "wait", rate: rate, burst: b, offered: 2.5, judged: true},
+		{name: "hybrid-wait", mode: "hybrid", fallback: "wait", rate: rate, burst: b, offered: 2.5, checked: true},
 		{name: "hybrid-share", mode: "hybrid", fallback: "share", rate: rate, burst: b, offered: 2.5},
-		{name: "strict-wait", mode: "strict", fallback: "wait", rate: rate, burst: b, offered: 2.5, judged: true},
+		{name: "strict-wait", mode: "strict", fallback: "wait", rate: rate, burst: b, offered: 2.5, checked: true},
 		{name: "strict-share", mode: "strict", fallback: "share", rate: rate, burst: b, offered: 2.5},
 		{name: "split", mode: "split", fallback: "wait", rate: rate, burst: b, offered: 2.5, even: true},
 		{name: "window", algorithm: "sliding_window", mode: "hybrid", fallback: "wait", rate: rate,
@@ -39,7 +39,7 @@ func ruleSet(rate int64) []rule {
 	}
 }
 
-// Limits besides, of which the use is not judged.
+// Further limits, whose utilization is not checked.
 const (
 	permits    = "permits" // of the algorithm concurrency
 	maxPermits = 12
@@ -73,7 +73,7 @@ type event struct {
 	step     int // 0: the machine paused a node
 	times    int // how many events of the promise it stands for
 	nodes    []int
-	injected span          // when the node was killed or stopped, or the cut was made
+	injected span          // when the node was killed or stopped, or the network was partitioned
 	over     time.Duration // when the fault ended
 }
 
@@ -91,15 +91,15 @@ func (e event) lost() span {
 	return e.injected
 }
 
-// promise is what owners may admit beyond b + r·t for an event, in a cluster of so many nodes.
+// promise returns what owners may admit beyond b + r·t for an event, in a cluster of the given size.
 //
-//   - A lost owner: uncopied, which is what it admitted since its last copy. With wait nothing, because
-//     the backup confirms each answer.
-//   - An owner and its backup lost together: b. With wait nothing more is admitted, because such a key is undecided
-//     until it has refilled. Only a stop of all nodes may forget that too.
-//   - A pause: b, for that and for the credit that the node held. With wait nothing.
-//   - With split: b when K changes. The m nodes that are cut off for t seconds keep their parts: m·r·t/K more.
-func (r rule) promise(e event, uncopied float64, nodes int) float64 {
+//   - A lost owner: what it admitted but had not replicated. With fallback wait nothing, because the backup confirms
+//     each response.
+//   - An owner and its backup lost together: b. With wait nothing, because such a key is unavailable until it has
+//     refilled. Only a stop of all nodes may lose that knowledge too.
+//   - A pause: b, which also covers the node's escrow. With wait nothing.
+//   - With split: b when K changes. The m nodes that are partitioned for t seconds keep their shares: m·r·t/K more.
+func (r rule) promise(e event, unreplicated float64, nodes int) float64 {
 	b := float64(r.burst)
 	t := traitOf(e.kind)
 	pauseWithoutWait := e.kind == Pause && r.fallback != "wait"
@@ -108,8 +108,8 @@ func (r rule) promise(e event, uncopied float64, nodes int) float64 {
 	case slices.Contains([]Kind{Disk, Files, Clock, Reload, Limits, Keys}, e.kind):
 		return 0
 	case r.mode == "split" && t.network:
-		cutOff := float64(max(1, len(e.nodes)))
-		return b + cutOff*float64(r.rate)*(e.to-e.from).Seconds()/float64(nodes)
+		isolated := float64(max(1, len(e.nodes)))
+		return b + isolated*float64(r.rate)*(e.to-e.from).Seconds()/float64(nodes)
 	case r.mode == "split", pauseWithoutWait:
 		return float64(e.times) * b
 	case !t.loses, backupKnowsAll:
@@ -117,40 +117,40 @@ func (r rule) promise(e event, uncopied float64, nodes int) float64 {
 	case e.losesBackups():
 		return b
 	}
-	return uncopied
+	return unreplicated
 }
 
-// hasStanding reports whether nodes spend tokens of the limit without asking. Each rule refills within seconds.
-func (r rule) hasStanding() bool { return r.mode == "hybrid" && r.fallback != "wait" }
+// hasAllowance reports whether nodes spend tokens of the limit without forwarding. Each rule refills within seconds.
+func (r rule) hasAllowance() bool { return r.mode == "hybrid" && r.fallback != "wait" }
 
-// unheard is the standing credit that owners may not hear of in time, because of an event. It is m·a for m dead, paused
-// or cut-off nodes. Each of K nodes has a = floor(b/2 / (K-1)) tokens of a key with the burst b.
-func (e event) unheard(burst int64, nodes int) float64 {
-	silent := 0
+// unreported returns the allowance whose usage may not reach the owners in time because of an event. It is m·a for m
+// dead, paused or partitioned nodes, where each of K nodes has a = floor(b/2 / (K-1)) tokens of a key with burst b.
+func (e event) unreported(burst int64, nodes int) float64 {
+	unresponsive := 0
 	switch e.kind {
 	case Kill, Replace, Gone, Isolate, OneWay, Corner:
-		silent = 1
+		unresponsive = 1
 	case Pause:
-		silent = e.times
+		unresponsive = e.times
 	case Halves:
-		silent = len(e.nodes)
+		unresponsive = len(e.nodes)
 	case Loss, Blackout:
-		silent = nodes - 1
+		unresponsive = nodes - 1
 	}
 	each := burst / 2 / int64(nodes-1)
-	return float64(silent) * float64(each)
+	return float64(unresponsive) * float64(each)
 }
 
-// allowances are what the events allow the owners of a track.
-func (t *track) allowances(events []event, nodes int) (all []envelope.Tolerance) {
+// tolerances returns the over-admission that the events allow the owners of a track.
+func (t *track) tolerances(events []event, nodes int) (all []envelope.Tolerance) {
 	if t.rule.refunded { // refunds can add one burst, with or without a fault
 		all = append(all, envelope.Tolerance{To: math.MaxInt64, Tokens: float64(t.rule.burst)})
 	}
 	for _, e := range events {
-		uncopied := t.parts.Unreplicated(e.lost().from, e.lost().to, float64(t.rule.burst))
-		n := t.rule.promise(e, uncopied, nodes)
-		if t.rule.hasStanding() {
-			n += e.unheard(t.rule.burst, nodes)
+		unreplicated := t.parts.Unreplicated(e.lost().from, e.lost().to, float64(t.rule.burst))
+		n := t.rule.promise(e, unreplicated, nodes)
+		if t.rule.hasAllowance() {
+			n += e.unreported(t.rule.burst, nodes)
 		}
 		if n > 0 {
 			all = append(all, envelope.Tolerance{From: e.from, To: e.to, Tokens: n})
@@ -159,5 +159,5 @@ func (t *track) allowances(events []event, nodes int) (all []envelope.Tolerance)
 	return all
 }
 
-// fewest is the size of the smallest table in a cluster of so many nodes: a majority.
+// fewest returns the size of the smallest membership view in a cluster of the given size: a majority.
 func fewest(nodes int) int { return nodes/2 + 1 }

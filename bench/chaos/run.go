@@ -41,7 +41,7 @@ type run struct {
 	ended   time.Duration
 	mu      sync.Mutex
 	tally   tally
-	tooMuch int // keys with more excess than is promised
+	tooMuch int // keys with more over-admission than is promised
 
 	counters []*counter
 	// After a stop of all nodes, clients of the Redis port must wait until all nodes are back.
@@ -163,7 +163,7 @@ func (r *run) possible() (all []Kind) {
 // chaos starts the cluster, loads it, breaks it until the time is over, and ends it.
 func (r *run) chaos(ctx context.Context) error {
 	if r.c.lab == nil {
-		r.o.Log("not root, or no network namespaces: all nodes are on the loopback interface, and nothing is cut off")
+		r.o.Log("not root, or no network namespaces: all nodes are on the loopback interface, and nothing is partitioned")
 	}
 	if err := r.c.start(ctx); err != nil {
 		return err
@@ -300,7 +300,7 @@ func (r *run) step(ctx context.Context, s Step) error {
 	return ctx.Err()
 }
 
-// flashRules are the limits whose new keys are asked for at the beginning and the end of faults.
+// flashRules are the limits for which new keys are requested at the start and end of each fault.
 func (r *run) flashRules() (all []rule) {
 	for _, l := range r.rules {
 		if slices.Contains([]string{"hybrid-wait", "hybrid-share", "strict-wait"}, l.name) {
@@ -310,7 +310,7 @@ func (r *run) flashRules() (all []rule) {
 	return all
 }
 
-// endAll ends all nodes in good order, at once.
+// endAll stops all nodes gracefully, at once.
 func (r *run) endAll() {
 	var ending sync.WaitGroup
 	for _, n := range r.c.nodes {

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	roundTime = 250 * time.Second // in which all keys are asked for once; in half of it while records age
+	roundTime = 250 * time.Second // in which all keys are requested once; in half of it while records age
 	restTime  = 30 * time.Second  // for which a plateau is sampled
 )
 
@@ -24,7 +24,7 @@ const (
 // seven owners: see maxVersions in package owner.
 const deployments = 6
 
-// warmUp is how many plateaus are not judged: that of fresh records, and that after the deployments.
+// warmUp is how many plateaus are not checked: that of fresh records, and that after the deployments.
 const warmUp = 2
 
 // plateau holds medians over restTime, summed over the nodes. It is measured after every key has been used again.
@@ -34,7 +34,7 @@ type plateau struct {
 	values   map[string]float64
 }
 
-// The flatness that is judged.
+// The growth that a soak tolerates.
 const (
 	flat      = 0.05
 	flatFloor = 15 // goroutines or files of all nodes: what the connections of clients make
@@ -188,7 +188,7 @@ func (r *run) rest(ctx context.Context, after string) {
 	}
 	r.plateaus = append(r.plateaus, p)
 	r.o.Log("%7.1f s  %d rounds; resident %.0f MiB, live heap %.0f MiB, goroutines %.0f, files %.0f, "+
-		"busy keys %.0f, records %.0f", p.to.Seconds(), r.walk.passes.Load(),
+		"hot keys %.0f, records %.0f", p.to.Seconds(), r.walk.passes.Load(),
 		p.values[mResident]/(1<<20), p.values[mNextGC]/(2<<20), p.values[mRoutines], p.values[mFiles], p.values[mBusy],
 		p.values[mRecords])
 }
@@ -203,19 +203,19 @@ func mean(v []float64) float64 {
 
 // memory describes how much use the keys remember at the end of a soak.
 type memory struct {
-	asked, unknown int
-	less, more     int   // keys that have less, or more, tokens than what is known to have been taken leaves
-	most           int64 // tokens that a key has too many
+	checked, unknown int
+	less, more       int   // keys that have less, or more, tokens than what is known to have been taken leaves
+	most             int64 // tokens that a key has too many
 }
 
 // remembered checks for some keys that all admitted requests were charged.
 func (r *run) remembered(ctx context.Context) (m memory) {
 	rng := rand.New(rand.NewPCG(r.o.Seed, 3))
-	pause(ctx, 3*time.Second) // credit comes back to the owner
+	pause(ctx, 3*time.Second) // grants return to the owner
 	for range 2000 {
 		i := rng.IntN(r.o.Keys)
-		st, err := r.c.nodes[rng.IntN(r.o.Nodes)].ask.Peek(ctx, client.Request{Limit: keptLimit, Key: walkKey(i)})
-		m.asked++
+		st, err := r.c.nodes[rng.IntN(r.o.Nodes)].client.Peek(ctx, client.Request{Limit: keptLimit, Key: walkKey(i)})
+		m.checked++
 		if err != nil {
 			m.unknown++
 			continue
@@ -236,22 +236,22 @@ func (r *run) remembered(ctx context.Context) (m memory) {
 }
 
 func (r *run) soakBody(w *strings.Builder, dir, stem string) error {
-	r.judgeFlat(w)
+	r.checkFlat(w)
 	fmt.Fprintf(w, "\n%d keys were looked at in the end: %d had more tokens than their use leaves, by at most %d; "+
 		"%d had less; %d could not be told.\n",
-		r.lost.asked, r.lost.more, r.lost.most, r.lost.less, r.lost.unknown)
-	if wrong := r.lost.more + r.lost.less + r.lost.unknown; float64(wrong) > mostWrong*float64(r.lost.asked) {
-		r.brokenf("%d of %d keys do not show their use", wrong, r.lost.asked)
+		r.lost.checked, r.lost.more, r.lost.most, r.lost.less, r.lost.unknown)
+	if wrong := r.lost.more + r.lost.less + r.lost.unknown; float64(wrong) > mostWrong*float64(r.lost.checked) {
+		r.brokenf("%d of %d keys do not show their use", wrong, r.lost.checked)
 	}
 	return r.body(w, dir, stem)
 }
 
-// judgeFlat compares the first plateaus after warm-up with the last.
-func (r *run) judgeFlat(w io.Writer) {
+// checkFlat compares the first plateaus after warm-up with the last.
+func (r *run) checkFlat(w io.Writer) {
 	fmt.Fprintf(w, "\n%d nodes, %d keys that stay, %d rounds of these keys, and %d keys that came once.\n",
 		r.o.Nodes, r.o.Keys, r.walk.passes.Load(), r.walk.once)
 	fmt.Fprintf(w, "%d restarts and crashes. One node ran all the time.\n", len(r.steps))
-	fmt.Fprintf(w, "\n## Memory\n\nA plateau is sampled when every key has been asked for since the last node came "+
+	fmt.Fprintf(w, "\n## Memory\n\nA plateau is sampled when every key has been requested since the last node came "+
 		"back, so that every node knows again what it is to know: medians over %v, summed over the "+
 		"nodes. A turn is one restart of each other node, in the same order and manner as the turn before. "+
 		"A record has an entry for each of its last seven owners, so it grows with the first restarts. "+
@@ -262,7 +262,7 @@ func (r *run) judgeFlat(w io.Writer) {
 	for _, m := range resources {
 		fmt.Fprintf(w, " %s |", m.name)
 	}
-	fmt.Fprint(w, " busy keys | records |\n|---|---|---|---|---|---|---|---|\n")
+	fmt.Fprint(w, " hot keys | records |\n|---|---|---|---|---|---|---|---|\n")
 	for i, p := range r.plateaus {
 		warm := ""
 		if i < warmUp {
@@ -278,7 +278,7 @@ func (r *run) judgeFlat(w io.Writer) {
 	fmt.Fprintln(w)
 	n := r.turn()
 	if len(warm) < 2*n {
-		fmt.Fprintf(w, "%d plateaus after warm-up are too few to judge growth; it takes two turns, %d.\n",
+		fmt.Fprintf(w, "%d plateaus after warm-up are too few to check growth; it takes two turns, %d.\n",
 			len(warm), 2*n)
 		return
 	}

@@ -11,9 +11,9 @@ import (
 // total is a key with the fallback share, as the table in docs/reference/guarantees.md sees it. All admissions of the
 // key together must stay within the sum of the rows that apply, whoever decided them.
 type total struct {
-	rate, burst float64
-	standing    bool     // nodes have allowances
-	fallbacks   []answer // admitted by an acting owner or a share, which look alike from outside; oldest first
+	rate, burst  float64
+	hasAllowance bool     // nodes have allowances
+	fallbacks    []answer // admitted by an acting owner or a share, which look alike from outside; oldest first
 }
 
 // rows returns the over-admission that the table allows a key for each fault.
@@ -49,8 +49,8 @@ func (key total) failover(e event, fallback span, nodes int) float64 {
 	if e.losesBackups() {
 		tokens += key.burst
 	}
-	if key.standing {
-		tokens += e.unheard(int64(key.burst), nodes)
+	if key.hasAllowance {
+		tokens += e.unreported(int64(key.burst), nodes)
 	}
 	return tokens
 }

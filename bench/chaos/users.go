@@ -33,7 +33,7 @@ func dailyLimits() []client.Limit {
 // steadyRate is the rate a second and the burst of steadyLimits.
 const steadyRate = 20
 
-// steadyLimits are the limits of users who ask all the time.
+// steadyLimits are the limits of users who send requests continuously.
 func steadyLimits() []client.Limit {
 	rate := fmt.Sprintf("%d/s", steadyRate)
 	return []client.Limit{{Name: "steady-share", Rate: rate}, {Name: "steady-wait", Rate: rate, Fallback: "wait"}}
@@ -41,7 +41,7 @@ func steadyLimits() []client.Limit {
 
 const day = 24 * time.Hour
 
-// longestRefill is the longest time in which a limit with standing credit refills.
+// longestRefill is the longest refill time of a limit with an allowance.
 const longestRefill = 10 * time.Minute
 
 // exact returns the exact rule for a rate.
@@ -56,14 +56,14 @@ func exact(algorithm string, rate bucket.Rate) *bucket.Rule {
 // user is one key from its first request to its last. It sends one request at a time, except in a rush.
 type user struct {
 	span
-	verdict  checker.Checker // of this user alone, so that the memory goes with the user
-	key      *checker.Key
-	request  client.Request
-	waits    bool    // the limit has the fallback wait
-	standing bool    // the limit has standing credit
-	shares   []share // by node
-	answers  []answer
-	refusals []refusal
+	verdict      checker.Checker // of this user alone, so that the memory goes with the user
+	key          *checker.Key
+	request      client.Request
+	waits        bool    // the limit has the fallback wait
+	hasAllowance bool    // the limit has an allowance
+	shares       []share // by node
+	answers      []answer
+	denials      []denial
 	// held are the tokens of requests whose answer from the owner may have been lost. The owner may have counted them.
 	held   float64
 	beyond bool // the user asked for more than the limit
@@ -79,7 +79,7 @@ type answer struct {
 func newUser(l client.Limit, rate bucket.Rate, name string, nodes int, now time.Duration) *user {
 	u := &user{request: client.Request{Limit: l.Name, Key: client.Key{name}, Cost: 1}, waits: l.Fallback == "wait"}
 	u.from = now
-	u.standing = !u.waits && l.Mode != "strict" && rate.Per <= longestRefill
+	u.hasAllowance = !u.waits && l.Mode != "strict" && rate.Per <= longestRefill
 	u.verdict.Lag = 200 * time.Millisecond // two ticks
 	u.key = u.verdict.Key(l.Name+" "+name, exact(l.Algorithm, rate))
 	b := float64(rate.Count)
@@ -88,7 +88,7 @@ func newUser(l client.Limit, rate bucket.Rate, name string, nodes int, now time.
 	return u
 }
 
-// answered notes the decision of the user's request. The run judges refusals at its end, when it knows all faults.
+// answered records the decision for the user's request. Denials are checked at the end, when all faults are known.
 func (u *user) answered(now int64, a answer, owner int) {
 	u.answers = append(u.answers, a)
 	s := &u.shares[a.node]
@@ -96,7 +96,7 @@ func (u *user) answered(now int64, a answer, owner int) {
 	s.known = min(s.known, u.key.Balance(now))
 	switch {
 	case a.Source == "deny" && u.waits:
-		why = undecided
+		why = unavailable
 	case a.Source == "share" && !u.waits:
 		u.held += float64(a.Cost)
 		if !s.decided(a.span, float64(a.Cost), u.held, a.Allowed) {
@@ -112,8 +112,8 @@ func (u *user) answered(now int64, a answer, owner int) {
 	}
 	before := u.verdict.Excused
 	u.key.Excuse(a.Cost)
-	if u.verdict.Excused > before { // the user is innocent
-		u.refusals = append(u.refusals, refusal{a.span, u.request.Limit, a.node, owner, why,
+	if u.verdict.Excused > before { // the user is within its limit
+		u.denials = append(u.denials, denial{a.span, u.request.Limit, a.node, owner, why,
 			fmt.Sprintf("%s has %.1f left, owner %s%s", u.request.Key, u.key.Balance(now), nodeName(owner), u.trail(6))})
 	}
 }
@@ -121,7 +121,7 @@ func (u *user) answered(now int64, a answer, owner int) {
 // trail returns the last n answers in words.
 func (u *user) trail(n int) (text string) {
 	for _, a := range u.answers[max(0, len(u.answers)-n):] {
-		outcome := "refused"
+		outcome := "denied"
 		if a.Allowed {
 			outcome = "admitted"
 		}
@@ -157,8 +157,8 @@ func (r *run) users(ctx context.Context) {
 	}
 }
 
-// stay plays a user who sends 200 requests at so many percent of the limit.
-// Every other user keeps to one node. The rest ask the nodes in turn.
+// stay simulates a user who sends 200 requests at the given percentage of the limit. Every other user sticks to one
+// node, and the rest use the nodes in turn.
 func (r *run) stay(ctx context.Context, l client.Limit, percent, number int) {
 	name := fmt.Sprintf("u%d-at-%d", number, percent)
 	u := newUser(l, bucket.Per(steadyRate, time.Second), name, len(r.c.nodes), r.load.now())
@@ -212,8 +212,8 @@ func (r *run) live(ctx context.Context, l client.Limit, number int) {
 		pause(ctx, time.Duration(rng.Int64N(int64(h.mostGap))))
 	}
 	r.tally.add(u)
-	if r.o.Soak > 0 { // a soak judges the memory of nodes, which would grow with each user
-		_ = r.c.nodes[number%r.c.size].ask.Reset(ctx, l.Name, u.request.Key) // few fail, and those keys stay
+	if r.o.Soak > 0 { // a soak checks the memory of nodes, which would grow with each user
+		_ = r.c.nodes[number%r.c.size].client.Reset(ctx, l.Name, u.request.Key) // few fail, and those keys stay
 	}
 }
 
@@ -227,7 +227,7 @@ func (r *run) take(ctx context.Context, u *user, turn int) {
 	troubled := n.troubled.Load() > 0
 	sent := r.load.now()
 	u.send(time.Now().UnixNano())
-	d, err := n.ask.Take(ctx, u.request)
+	d, err := n.client.Take(ctx, u.request)
 	r.record(ctx, u, call{span{sent, r.load.now()}, n, troubled}, d, err)
 }
 
@@ -239,7 +239,7 @@ func (r *run) readyNodes() []*node {
 type call struct {
 	span
 	node     *node
-	troubled bool // the node had trouble when it was asked
+	troubled bool // the node had trouble at the time of the request
 }
 
 // send notes that a request of the user begins.
@@ -256,7 +256,7 @@ func (r *run) record(ctx context.Context, u *user, c call, d client.Decision, er
 		d = client.Decision{Cost: u.request.Cost, Source: "deny"}
 		err = nil
 	}
-	if err != nil { // the request may have been charged, so it stays pending for the judge
+	if err != nil { // the request may have been charged, so it stays pending for the checker
 		u.shares[n.index].lost += float64(u.request.Cost)
 		u.held += float64(u.request.Cost)
 		r.load.failed(ctx, n, c.troubled, err)

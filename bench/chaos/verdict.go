@@ -9,18 +9,18 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/envelope"
 )
 
-// The thresholds of the second promise.
+// The thresholds for false denials.
 const (
-	leastCounted = 5    // requests of innocent users for each second of the run
+	leastCounted = 5    // requests within the limit for each second of the run
 	mostStalled  = 0.01 // the part of them that stalls of the machine may excuse
-	mostExamples = 10   // refusals of each limit that the report describes
+	mostExamples = 10   // denials of each limit that the report describes
 )
 
 // tally sums up the users that are done. Only add is safe for concurrent use.
 type tally struct {
 	mu       sync.Mutex
-	served   int // requests of innocent users
-	refusals []refusal
+	served   int // requests within the limit
+	denials  []denial
 	examples []string
 	beyond   int     // users that asked for more than their limit
 	used     float64 // the sum of their utilizations
@@ -32,7 +32,7 @@ func (t *tally) add(u *user) {
 	defer t.mu.Unlock()
 	v := &u.verdict
 	t.served += v.Served
-	t.refusals = append(t.refusals, u.refusals...)
+	t.denials = append(t.denials, u.denials...)
 	if u.beyond {
 		t.beyond++
 		t.used += v.Utilization()
@@ -52,7 +52,7 @@ func (u *user) burst() float64 {
 
 // totalBound is the sum of the rows of the guarantees that apply in the user's life.
 func (r *run) totalBound(u *user, events []event) (tokens float64) {
-	key := total{rate: u.shares[0].rate, burst: u.burst(), standing: u.standing}
+	key := total{rate: u.shares[0].rate, burst: u.burst(), hasAllowance: u.hasAllowance}
 	for _, a := range u.answers {
 		if a.Allowed && a.Source == "share" {
 			key.fallbacks = append(key.fallbacks, a)
@@ -66,10 +66,10 @@ func (r *run) totalBound(u *user, events []event) (tokens float64) {
 	return tokens
 }
 
-// bound is the excess that the user's answers can explain.
-// Owners have what rule.promise gives for each event in the user's life. Standing credit adds what event.unheard gives.
-// Each node has what it admitted from its share, up to max(cost, ceil(b/K)) + r·t/K in each outage.
-// If an event may have taken an owner away, each stand-in adds up to b + r·t in the first seconds of an outage.
+// bound returns the over-admission that the user's responses can explain. Owners get rule.promise for each event in the
+// user's life, and allowances add event.unreported. Each node gets what it admitted from its share, up to max(cost,
+// ceil(b/K)) + r·t/K per outage. If an event may have removed an owner, each acting owner adds up to b + r·t in the
+// first seconds of an outage.
 func (u *user) bound(events []event, nodes int) (tokens float64) {
 	b := u.burst()
 	k := float64(fewest(nodes))
@@ -81,9 +81,9 @@ func (u *user) bound(events []event, nodes int) (tokens float64) {
 		if traitOf(e.kind).loses {
 			pools += envelope.ActingOwners * (b + u.shares[0].rate*envelope.FailoverWindow.Seconds())
 		}
-		tokens += rule{burst: int64(b)}.promise(e, min(u.uncopied(e), b), nodes)
-		if u.standing {
-			tokens += e.unheard(int64(b), nodes)
+		tokens += rule{burst: int64(b)}.promise(e, min(u.unreplicated(e), b), nodes)
+		if u.hasAllowance {
+			tokens += e.unreported(int64(b), nodes)
 		}
 	}
 	left := make(map[int]float64) // of the share of each node that is in an outage
@@ -114,8 +114,8 @@ func (u *user) bound(events []event, nodes int) (tokens float64) {
 	return tokens
 }
 
-// uncopied returns the tokens that owners admitted so near to the event that a backup may not know of them.
-func (u *user) uncopied(e event) (tokens float64) {
+// unreplicated returns the tokens that owners admitted so close to the event that a backup may not have them.
+func (u *user) unreplicated(e event) (tokens float64) {
 	lost := e.lost()
 	for _, a := range u.answers {
 		byOwner := a.Allowed && a.Source != "share"
@@ -126,8 +126,8 @@ func (u *user) uncopied(e event) (tokens float64) {
 	return tokens
 }
 
-// promises judges the users, and returns one line for each promise. Call it after judge.
-func (r *run) promises() []string { return []string{r.neverTooMuch(), r.nobodyInnocent()} }
+// promises checks the users and returns one line for each guarantee. Call it after check.
+func (r *run) promises() []string { return []string{r.neverTooMuch(), r.noFalseDenials()} }
 
 func keptOrBroken(kept bool) string {
 	if kept {
@@ -145,7 +145,7 @@ func (r *run) neverTooMuch() string {
 		bound := min(u.bound(events, r.o.Nodes), r.totalBound(u, events))
 		if u.verdict.OverAdmission > bound+tolerance {
 			r.tooMuch++
-			r.brokenf("limit %s, key %s: an excess of %.0f tokens where %.0f are allowed (%s)%s",
+			r.brokenf("limit %s, key %s: over-admission of %.0f tokens where %.0f are allowed (%s)%s",
 				u.request.Limit, u.request.Key, u.verdict.OverAdmission, bound, r.around(u.from, u.to), u.trail(16))
 		}
 	}
@@ -154,12 +154,12 @@ func (r *run) neverTooMuch() string {
 		keptOrBroken(r.tooMuch == 0), r.tooMuch, t.beyond, percent(t.used/float64(t.beyond)), len(t.over), worst)
 }
 
-func (r *run) nobodyInnocent() string {
+func (r *run) noFalseDenials() string {
 	t := &r.tally
 	before := len(r.broken)
 	sums := map[string]map[cause]int{counted: {}, inFault: {}, inAStall: {}}
 	byLimit := make(map[string]int)
-	for _, f := range t.refusals {
+	for _, f := range t.denials {
 		ruling := r.ruling(f)
 		sums[ruling][f.cause]++
 		if ruling != counted {
@@ -172,24 +172,24 @@ func (r *run) nobodyInnocent() string {
 		}
 	}
 	if len(byLimit) > 0 {
-		r.brokenf("requests of innocent users were refused: %s", counts(byLimit))
+		r.brokenf("requests within the limit were denied: %s", counts(byLimit))
 	}
 	if least := max(1, int(leastCounted*(r.ended-r.started).Seconds())); t.served < least {
-		r.brokenf("only %d requests of innocent users were served, and a verdict needs %d", t.served, least)
+		r.brokenf("only %d requests within the limit were served, and a verdict needs %d", t.served, least)
 	}
-	all := t.served + len(t.refusals)
+	all := t.served + len(t.denials)
 	stalled := sums[inAStall]
-	if part := float64(stalled[beyondShare]+stalled[undecided]) / float64(all); part > mostStalled {
-		r.brokenf("%s of the requests of innocent users were refused while a node stalled", percent(part))
+	if part := float64(stalled[beyondShare]+stalled[unavailable]) / float64(all); part > mostStalled {
+		r.brokenf("%s of the requests within the limit were denied while a node stalled", percent(part))
 	}
-	return fmt.Sprintf("Nobody innocent is refused: %s. Of %d requests %d were refused, and %d were undecided "+
-		"outside faults. Not counted, while a fault kept a node from the owner: %d refusals beyond the node's share, "+
+	return fmt.Sprintf("No false denials: %s. Of %d requests %d were denied, and %d were unavailable "+
+		"outside faults. Not counted, while a fault kept a node from the owner: %d denials beyond the node's share, "+
 		"and %d times 503 with `wait`. The same while a node stalled on this machine (%s of the time): %d and %d.",
 		keptOrBroken(len(r.broken) == before), all, sums[counted][wronged]+sums[counted][beyondShare],
-		sums[counted][undecided], sums[inFault][beyondShare], sums[inFault][undecided],
-		percent(r.stalled()), stalled[beyondShare], stalled[undecided])
+		sums[counted][unavailable], sums[inFault][beyondShare], sums[inFault][unavailable],
+		percent(r.stalled()), stalled[beyondShare], stalled[unavailable])
 }
 
-func (r *run) describe(f refusal) string {
+func (r *run) describe(f denial) string {
 	return fmt.Sprintf("%.3f s, %s, %s (%s): %s", f.from.Seconds(), f.limit, f.cause, r.around(f.from, f.to), f.text)
 }

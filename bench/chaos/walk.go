@@ -53,8 +53,8 @@ func (w *walk) run(ctx context.Context, perSecond float64) {
 
 func walkKey(i int) client.Key { return client.Key{fmt.Sprintf("user-%08d", i)} }
 
-// batch takes from count keys that stay, and from some new ones. It always asks the same node for the same keys.
-// It skips them while that node is down.
+// batch takes from count persistent keys and from some new ones. It always uses the same node for the same keys, and
+// skips them while that node is down.
 func (w *walk) batch(ctx context.Context, first, count int) {
 	n := w.nodes[first/walkBatch%len(w.nodes)]
 	if n.running() == nil || n.troubled.Load() > 0 {
@@ -69,7 +69,7 @@ func (w *walk) batch(ctx context.Context, first, count int) {
 		w.once++
 	}
 	sent := w.load.now()
-	for i, r := range n.ask.Batch(ctx, requests) {
+	for i, r := range n.client.Batch(ctx, requests) {
 		switch {
 		case r.Err != nil:
 			w.load.failed(ctx, n, false, r.Err)

@@ -28,7 +28,7 @@ const (
 	mFiles    = "process_open_fds"
 	mPauses   = "jatah_pauses_total"
 	mApplied  = `jatah_config_reloads_total{result="applied"}`
-	mRefused  = `jatah_config_reloads_total{result="rejected"}`
+	mRejected = `jatah_config_reloads_total{result="rejected"}`
 	mWrites   = `jatah_state_writes_total{result="ok"}`
 	mFailures = `jatah_state_writes_total{result="failed"}`
 	mBusy     = `jatah_table_entries{kind="account"}`
@@ -133,7 +133,7 @@ func (w *watch) read(ctx context.Context, n *node) (map[string]float64, error) {
 
 func kept(name string) bool {
 	switch name {
-	case mResident, mNextGC, mHeap, mRoutines, mFiles, mPauses, mApplied, mRefused, mWrites, mFailures, mBusy, mRecords:
+	case mResident, mNextGC, mHeap, mRoutines, mFiles, mPauses, mApplied, mRejected, mWrites, mFailures, mBusy, mRecords:
 		return true
 	}
 	return false

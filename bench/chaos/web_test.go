@@ -20,7 +20,7 @@ func TestASilentNodeIsLate(t *testing.T) {
 	if err := c.prepare(n); err != nil {
 		t.Fatal(err)
 	}
-	_, err = n.ask.Take(t.Context(), rule{name: "api"}.request("k"))
+	_, err = n.client.Take(t.Context(), rule{name: "api"}.request("k"))
 	if kind := kindOf(err); kind != late {
 		t.Errorf("%v, of kind %s", err, kind)
 	}
@@ -44,7 +44,7 @@ func TestABrokenConnectionIsTheServersDoing(t *testing.T) {
 		}
 	}()
 	w := newWeb(new(net.Dialer).DialContext)
-	ask := func() error {
+	try := func() error {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+ln.Addr().String(),
 			bytes.NewReader([]byte("x")))
 		if err != nil {
@@ -56,14 +56,14 @@ func TestABrokenConnectionIsTheServersDoing(t *testing.T) {
 		}
 		return err
 	}
-	if err := ask(); err == nil || errors.Is(err, errUnused) || kindOf(err) != "connection broken" {
+	if err := try(); err == nil || errors.Is(err, errUnused) || kindOf(err) != "connection broken" {
 		t.Errorf("%v, of kind %s, of a connection that was new", err, kindOf(err))
 	}
 
 	// A failure on an old, unused connection may be no fault of the node.
 	w = newWeb(new(net.Dialer).DialContext)
 	w.young = 0
-	if err := ask(); !errors.Is(err, errUnused) || kindOf(err) != unused {
+	if err := try(); !errors.Is(err, errUnused) || kindOf(err) != unused {
 		t.Errorf("%v, of kind %s, of a connection that is older than any request", err, kindOf(err))
 	}
 }

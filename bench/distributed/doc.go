@@ -7,7 +7,7 @@
 //   - A client is the connection pool or the embedded node of one service instance.
 //   - A caller is a goroutine that asks again as soon as it has an answer.
 //   - In a flood, many callers of three clients ask for one key, far above its limit.
-//   - The bound is burst + rate*t. The excess is the most that was admitted above the bound in any interval.
+//   - The bound is burst + rate*t. The over-admission is the most that was admitted above the bound in any interval.
 //
 // There are four suites. [Speed] measures how long a decision takes and how many fit in a second. [Flood] compares
 // what is admitted with the limit. [Once] measures what a key costs that is used once. [Embedded] measures an

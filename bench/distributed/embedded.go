@@ -223,9 +223,9 @@ func (c contender) load(ctx context.Context, rng *rand.Rand, length time.Duratio
 			client := rng.IntN(c.clients)
 			keys := []string{keyName(rng.IntN(embeddedUsers))}
 			calls.Go(func() {
-				asked := time.Now()
+				sent := time.Now()
 				a, err := c.take(ctx, client, keys)
-				took := time.Since(asked)
+				took := time.Since(sent)
 				mu.Lock()
 				defer mu.Unlock()
 				got.latency.Add(took)
@@ -260,7 +260,7 @@ func (t *turn) emit(ofLoad time.Duration, emit func(report.Sample)) {
 	figure("denied", "%", 100*float64(t.denied)/float64(t.calls), t.uncounted(true))
 }
 
-// mostWaited is a percentage that no noise explains. The goal is 1, and without standing credit it is above 50.
+// mostWaited is a percentage that no noise explains. The goal is 1, and without an allowance it is above 50.
 const mostWaited = 10
 
 // checkEmbedded looks at three nodes. It leaves out processor time, which a busy machine changes too much.

@@ -16,8 +16,8 @@ const floodDoc = `Three clients ask for one key, far above its limit of 1000 a s
 The key is new in each round, so its bucket is full. The bound is burst + rate × time.
 
 - "admitted/limit" is what was admitted, divided by the bound. Above 1 is too many. Below 1, tokens were left unused.
-- "excess/burst" is the most that was admitted above the bound in any interval, in bursts.
-- "asked/s" is the load that was reached. Each client has eight callers, and offers up to 10 000 requests a second.
+- "over-admission/burst" is the most that was admitted above the bound in any interval, in bursts.
+- "offered/s" is the load that was reached. Each client has eight callers, and offers up to 10 000 requests a second.
 
 A client of Redis is a pool of connections. A client of gubernator is a connection to one of three processes.
 A client of Jatah is one of three nodes, embedded in this program or asked over HTTP.
@@ -75,10 +75,10 @@ func floodOf(ctx context.Context, t *target, l load, key string, emit func(repor
 		Case: "admitted", Peer: t.name, Unit: "admitted/limit", Values: []float64{a.ratio()}, Note: t.note,
 	})
 	emit(report.Sample{
-		Case: "worst interval", Peer: t.name, Unit: "excess/burst", Values: []float64{a.excess / float64(tight.burst)},
+		Case: "worst interval", Peer: t.name, Unit: "over-admission/burst", Values: []float64{a.overAdmission / float64(tight.burst)},
 	})
 	emit(report.Sample{
-		Case: "asked", Peer: t.name, Unit: "asked/s", Values: []float64{float64(s.calls) / took.Seconds()},
+		Case: "offered", Peer: t.name, Unit: "offered/s", Values: []float64{float64(s.calls) / took.Seconds()},
 		Note: s.uncounted(false),
 	})
 	return nil

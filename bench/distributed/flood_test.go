@@ -19,22 +19,22 @@ func TestAccountOf(t *testing.T) {
 		return ds
 	}
 	for _, one := range []struct {
-		name          string
-		admissions    []time.Duration
-		length        time.Duration
-		bound, excess float64
+		name                 string
+		admissions           []time.Duration
+		length               time.Duration
+		bound, overAdmission float64
 	}{
 		{"nothing", nil, time.Second, 15, 0},
 		{"the burst at once", at(0, 0, 0, 0, 0), 0, 5, 0},
 		{"two more", at(0, 0, 0, 0, 0, 0, 0), 0, 5, 2},
 		{"the burst and what was refilled, in any order", at(0.2, 0, 0, 0.1, 0, 0, 0), 200 * time.Millisecond, 7, 0},
 		{"a full bucket does not get fuller", at(1, 1, 1, 1, 1, 1, 1, 1), time.Second, 15, 3},
-		{"debt is repaid before the next excess", at(0, 0, 0, 0, 0, 0, 0, 0.3, 0.3), 300 * time.Millisecond, 8, 2},
+		{"debt is repaid before the next over-admission", at(0, 0, 0, 0, 0, 0, 0, 0.3, 0.3), 300 * time.Millisecond, 8, 2},
 	} {
 		a := accountOf(r, one.length, one.admissions)
 		if a.admitted != len(one.admissions) || math.Abs(a.bound-one.bound) > 1e-9 ||
-			math.Abs(a.excess-one.excess) > 1e-9 {
-			t.Errorf("%s: %+v, want bound %v, excess %v", one.name, a, one.bound, one.excess)
+			math.Abs(a.overAdmission-one.overAdmission) > 1e-9 {
+			t.Errorf("%s: %+v, want bound %v, over-admission %v", one.name, a, one.bound, one.overAdmission)
 		}
 	}
 }
@@ -68,13 +68,13 @@ func TestFloodCountsWhatLimitersAdmit(t *testing.T) {
 	exact := new(bucket)
 	var each [3]bucket
 	var mu sync.Mutex
-	var asked int
+	var offered int
 	windows := make(map[int64]int)
 	for _, one := range []struct {
-		name                 string
-		take                 func(client int) (answer, error)
-		ratio, excess        float64
-		ratioWide, excesWide float64 // how far off they may be
+		name                         string
+		take                         func(client int) (answer, error)
+		ratio, overAdmission         float64
+		ratioWide, overAdmissionWide float64 // how far off they may be
 	}{
 		{"an exact bucket", func(int) (answer, error) { return one(exact.take()), nil }, 1, 0, 0.01, 0.01},
 		{"a bucket for each client", func(c int) (answer, error) { return one(each[c].take()), nil }, 3,
@@ -82,8 +82,8 @@ func TestFloodCountsWhatLimitersAdmit(t *testing.T) {
 		{"the first 1500, half of them by a fallback", func(int) (answer, error) {
 			mu.Lock()
 			defer mu.Unlock()
-			asked++
-			if a := one(asked <= 1500); asked%2 == 1 {
+			offered++
+			if a := one(offered <= 1500); offered%2 == 1 {
 				return a, nil
 			} else {
 				return a.asFallback(), nil
@@ -117,9 +117,9 @@ func TestFloodCountsWhatLimitersAdmit(t *testing.T) {
 				t.Errorf("%s: %d calls, want %d", one.name, s.calls, n)
 			}
 			a := accountOf(tight, took, admissions)
-			if excess := a.excess / float64(tight.burst); math.Abs(a.ratio()-one.ratio) > one.ratioWide ||
-				math.Abs(excess-one.excess) > one.excesWide {
-				t.Errorf("%s: ratio %v, excess %v; want %v, %v", one.name, a.ratio(), excess, one.ratio, one.excess)
+			if overAdmission := a.overAdmission / float64(tight.burst); math.Abs(a.ratio()-one.ratio) > one.ratioWide ||
+				math.Abs(overAdmission-one.overAdmission) > one.overAdmissionWide {
+				t.Errorf("%s: ratio %v, over-admission %v; want %v, %v", one.name, a.ratio(), overAdmission, one.ratio, one.overAdmission)
 			}
 		})
 	}
@@ -158,12 +158,12 @@ func TestFloodRunsInShortForm(t *testing.T) {
 		"redis token bucket",
 	} {
 		got, ok := set.Median("flood", "admitted", "admitted/limit", peer)
-		excess, _ := set.Median("flood", "worst interval", "excess/burst", peer)
-		asked, _ := set.Median("flood", "asked", "asked/s", peer)
-		if !ok || got <= 0 || asked <= 0 {
-			t.Errorf("%s: admitted/limit %v, asked/s %v", peer, got, asked)
+		overAdmission, _ := set.Median("flood", "worst interval", "over-admission/burst", peer)
+		offered, _ := set.Median("flood", "offered", "offered/s", peer)
+		if !ok || got <= 0 || offered <= 0 {
+			t.Errorf("%s: admitted/limit %v, offered/s %v", peer, got, offered)
 		}
-		t.Logf("%-24s admitted/limit %.3f, excess/burst %.3f, asked/s %.0f", peer, got, excess, asked)
+		t.Logf("%-24s admitted/limit %.3f, over-admission/burst %.3f, offered/s %.0f", peer, got, overAdmission, offered)
 	}
 	// These checks hold on any machine, for Jatah and for peers that count exactly in one process.
 	for _, peer := range []string{"redis_rate", "redis token bucket", "jatah strict", "jatah hybrid", "jatah split"} {

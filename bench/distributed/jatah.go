@@ -110,7 +110,7 @@ func awaitMembers(ctx context.Context, node *jatah.Node, members int, deadline t
 	return ctx.Err()
 }
 
-// stop closes all nodes, and always returns nil. A hand-off that fails after the measurement matters to nobody.
+// stop closes all nodes, and always returns nil. A handoff that fails after the measurement matters to nobody.
 func (e *embedded) stop() error {
 	for i := len(e.nodes) - 1; i >= 0; i-- {
 		_ = e.nodes[i].Close()

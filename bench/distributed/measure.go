@@ -44,7 +44,7 @@ func (s *tally) merge(o tally) {
 // decisions counts the regular decisions. It leaves out fallbacks, and denials by an ample limit.
 func (s *tally) decisions() int { return s.allowed }
 
-// check refuses a measurement in which nothing was decided.
+// check denies a measurement in which nothing was decided.
 func (s *tally) check(t *target) error {
 	switch {
 	case s.decisions() > 0:

@@ -95,7 +95,7 @@ func (s *store) measure(ctx context.Context, users int, emit func(report.Sample)
 	if err != nil {
 		return err
 	}
-	got, err := s.askEach(ctx, users)
+	got, err := s.takeEach(ctx, users)
 	if err != nil {
 		return err
 	}
@@ -118,8 +118,8 @@ func (s *store) measure(ctx context.Context, users int, emit func(report.Sample)
 	return nil
 }
 
-// askEach takes one token for each user.
-func (s *store) askEach(ctx context.Context, users int) (sum answer, err error) {
+// takeEach takes one token for each user.
+func (s *store) takeEach(ctx context.Context, users int) (sum answer, err error) {
 	var callers sync.WaitGroup
 	var answers [onceCallers]answer
 	var errs [onceCallers]error
@@ -167,8 +167,8 @@ func (s *store) usage() (u usage, err error) {
 }
 
 func startThreeNodes(ctx context.Context, dir string, all *cleanup) (*servers.Group, error) {
-	const room = "JATAH_MAX_KEYS=4000000" // one node owns all keys of the Redis port, which gets half of max_keys
-	return startNodes(ctx, dir, 3, []string{"daily=5/24h"}, all, room)
+	const maxKeys = "JATAH_MAX_KEYS=4000000" // one node owns all keys of the Redis port, which gets half of max_keys
+	return startNodes(ctx, dir, 3, []string{"daily=5/24h"}, all, maxKeys)
 }
 
 func threeNodes(ctx context.Context, dir string, batch int, all *cleanup) (*store, error) {

@@ -28,10 +28,10 @@ func Speed() report.Suite {
 	return report.Suite{
 		Name: "distributed", Doc: speedDoc, Baseline: "jatah strict", Modules: modules, Run: runSpeed,
 		Summary: report.Summary{
-			Title: "Three nodes beside Redis: busy keys",
+			Title: "Three nodes beside Redis: hot keys",
 			Conditions: "1000 keys, a limit that denies nothing, on loopback. Jatah is embedded, " +
 				"or asked over HTTP.\n" +
-				"Mode `hybrid` spends credit here. Quotas, which refill slowly, cost as much as `strict`.",
+				"Mode `hybrid` spends grants here. Quotas, which refill slowly, cost as much as `strict`.",
 			Ours:   []string{"jatah hybrid", "jatah strict", "jatah HTTP hybrid"},
 			Others: []string{"redis INCR+EXPIRE", "redis_rate"},
 			Columns: []report.Column{
@@ -116,7 +116,7 @@ func speedOf(ctx context.Context, t *target, p speedPlan, emit func(report.Sampl
 		}
 		if i == 0 {
 			one.Note = t.note
-		} else if i == 1 && uncounted != "" { // a sample has room for one note only
+		} else if i == 1 && uncounted != "" { // a sample has only one note
 			one.Note = "one caller: " + uncounted
 		}
 		emit(one)

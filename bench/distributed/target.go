@@ -30,7 +30,7 @@ var tight = rule{"tight", 1000, time.Second, 1000}
 type answer struct {
 	allowed int
 	denied  int
-	// Decisions by fallback, while the owner was silent. The counts above do not include them.
+	// Decisions by fallback, while the owner was unresponsive. The counts above do not include them.
 	fallbackAllowed int
 	fallbackDenied  int
 }

@@ -141,17 +141,17 @@ func TestRandomCallsGetThePeersAnswers(t *testing.T) {
 				for i := range min(episodes, rival.most) {
 					withinOneHour(t, func() error { return c.play(t.Context(), newEpisode(firstSeed+i)) })
 				}
-				t.Logf("%d calls agree, of which %d are refused. Left out: %v", c.agreed, c.refused, c.leftOut)
+				t.Logf("%d calls agree, of which %d are denied. Left out: %v", c.agreed, c.denied, c.leftOut)
 			})
 		}
 	}
 }
 
 type comparison struct {
-	peer, rival     *service
-	view            view
-	agreed, refused int
-	leftOut         map[string]int // calls, by the difference that they would meet
+	peer, rival    *service
+	view           view
+	agreed, denied int
+	leftOut        map[string]int // calls, by the difference that they would meet
 }
 
 // play sends each call of an episode to both services, and stops at the first difference.
@@ -178,7 +178,7 @@ func (c *comparison) play(ctx context.Context, e *episode) error {
 		}
 		c.agreed++
 		if want.GetOverallCode() == rls.RateLimitResponse_OVER_LIMIT {
-			c.refused++
+			c.denied++
 		}
 	}
 	return nil
@@ -189,7 +189,7 @@ type view func(*rls.RateLimitResponse) *rls.RateLimitResponse
 
 func wholeAnswer(answer *rls.RateLimitResponse) *rls.RateLimitResponse { return answer }
 
-// codes leaves out the remainders. A node of a cluster does not know what the others have spent of their credit.
+// codes leaves out the remainders. A node of a cluster does not know what the others have spent of their escrow.
 func codes(answer *rls.RateLimitResponse) *rls.RateLimitResponse {
 	part := &rls.RateLimitResponse{OverallCode: answer.OverallCode}
 	for _, s := range answer.Statuses {

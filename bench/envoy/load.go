@@ -53,10 +53,10 @@ func nextRequest() *rls.RateLimitRequest {
 type tally struct {
 	processor time.Duration // used by all processes of the service
 
-	mu      sync.Mutex
-	waits   []time.Duration // one for each call
-	refused int
-	err     error // of the first call that failed
+	mu     sync.Mutex
+	waits  []time.Duration // one for each call
+	denied int
+	err    error // of the first call that failed
 }
 
 func (t *tally) perProcessorSecond() float64 { return float64(len(t.waits)) / t.processor.Seconds() }
@@ -75,7 +75,7 @@ func (s *service) send(ctx context.Context, t *tally) {
 	t.waits = append(t.waits, wait)
 	t.err = cmp.Or(t.err, err)
 	if answer.GetOverallCode() == rls.RateLimitResponse_OVER_LIMIT {
-		t.refused++
+		t.denied++
 	}
 }
 

@@ -97,15 +97,15 @@ func (t *target) turn(ctx context.Context, phase time.Duration, rate int) error 
 func printTable(targets []*target, rate int) {
 	fmt.Printf("%d cores, shared by the servers and the callers. The fixed rate is %d calls a second.\n\n",
 		runtime.NumCPU(), rate)
-	fmt.Println("| server | full load: calls per processor second | ratio | refused " +
+	fmt.Println("| server | full load: calls per processor second | ratio | denied " +
 		"| fixed rate: calls per processor second | p50 | p99 |")
 	fmt.Println("|---|--:|--:|--:|--:|--:|--:|")
 	for _, t := range targets {
 		waits := slices.Sorted(slices.Values(t.fixed.waits))
 		millis := func(percent int) float64 { return waits[len(waits)*percent/100].Seconds() * 1000 }
 		ratio := t.full.perProcessorSecond() / targets[0].full.perProcessorSecond()
-		refused := 100 * t.full.refused / len(t.full.waits)
+		denied := 100 * t.full.denied / len(t.full.waits)
 		fmt.Printf("| %s | %.0f | %.1f | %d %% | %.0f | %.2f ms | %.2f ms |\n",
-			t.name, t.full.perProcessorSecond(), ratio, refused, t.fixed.perProcessorSecond(), millis(50), millis(99))
+			t.name, t.full.perProcessorSecond(), ratio, denied, t.fixed.perProcessorSecond(), millis(50), millis(99))
 	}
 }

@@ -26,7 +26,7 @@ func (c *comparison) onPurpose(ctx context.Context, e *episode, r *rls.RateLimit
 	}
 	isCluster := len(c.rival.conns) > 1
 	seen := map[string]bool{}
-	refusals := 0
+	denials := 0
 	for i, d := range r.Descriptors {
 		status := before.Statuses[i]
 		if status.CurrentLimit == nil {
@@ -37,26 +37,26 @@ func (c *comparison) onPurpose(ctx context.Context, e *episode, r *rls.RateLimit
 		hits := hitsOf(r, d)
 		isAdvisory := status.CurrentLimit.Name == advisory
 		mayBeOver := isAdvisory && status.LimitRemaining == 0 // its code is always OK
-		lacksRoom := hits > uint64(status.LimitRemaining) || status.Code == rls.RateLimitResponse_OVER_LIMIT || mayBeOver
-		if lacksRoom {
-			refusals++
+		lacksTokens := hits > uint64(status.LimitRemaining) || status.Code == rls.RateLimitResponse_OVER_LIMIT || mayBeOver
+		if lacksTokens {
+			denials++
 		}
 		overAt, wasOver := e.overAt[counter]
 		switch {
 		case count == 0 && hits == 0:
 			return "a check under a limit of 0"
-		case e.ownLimits && lacksRoom && e.sent[counter]+hits > mostUse*uint64(count):
+		case e.ownLimits && lacksTokens && e.sent[counter]+hits > mostUse*uint64(count):
 			return "hits beyond nine times a count that may rise"
 		case c.peer.allOrNone && seen[counter]:
 			return "all_or_none: one counter twice"
-		case c.peer.allOrNone && isAdvisory && lacksRoom && len(r.Descriptors) > 1:
+		case c.peer.allOrNone && isAdvisory && lacksTokens && len(r.Descriptors) > 1:
 			return "all_or_none: an advisory rule is over"
-		case c.peer.allOrNone && isCluster && refusals > 1:
-			return "all_or_none in a cluster: a second refusal"
+		case c.peer.allOrNone && isCluster && denials > 1:
+			return "all_or_none in a cluster: a second denial"
 		case isCluster && e.ownLimits && wasOver && count > overAt:
-			return "in a cluster: a count rises after refusals"
+			return "in a cluster: a count rises after denials"
 		}
-		if lacksRoom || seen[counter] {
+		if lacksTokens || seen[counter] {
 			e.overAt[counter] = count
 		}
 		e.sent[counter] += hits

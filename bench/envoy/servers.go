@@ -196,7 +196,7 @@ func (s *service) startJatah(ctx context.Context, nodes int, more string) error 
 	return nil
 }
 
-// settled succeeds when a node has a table of all nodes, a lease, and no hand-off.
+// settled succeeds when a node has a view of all nodes, a lease, and no handoff.
 func settled(address string, nodes int) func(context.Context) error {
 	return func(ctx context.Context) error {
 		request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/v1/cluster", nil)

@@ -51,9 +51,9 @@ type step struct {
 }
 
 func knownAnswers(allOrNone bool) []step {
-	besideARefusal := "9/10"
+	besideADenial := "9/10"
 	if allOrNone {
-		besideARefusal = "10/10"
+		besideADenial = "10/10"
 	}
 	return []step{
 		// No hits in the request charge 1. No hits in a descriptor only check.
@@ -67,9 +67,9 @@ func knownAnswers(allOrNone bool) []step {
 		// A limit that is exactly used up passes a check.
 		{shop(10, user("cy")), "OK: OK 0/10"},
 		{onlyCheck("cy"), "OK: OK 0/10"},
-		// One descriptor refuses, and another has room.
-		{shop(1, user("cy"), user("dee")), "OVER_LIMIT: OVER_LIMIT 0/10, OK " + besideARefusal},
-		{onlyCheck("dee"), "OK: OK " + besideARefusal},
+		// One descriptor denies, and another has tokens left.
+		{shop(1, user("cy"), user("dee")), "OVER_LIMIT: OVER_LIMIT 0/10, OK " + besideADenial},
+		{onlyCheck("dee"), "OK: OK " + besideADenial},
 		// An exact value wins, then a wildcard, then a bare key. A match without a limit exempts.
 		{shop(1, descriptor("path", "/api/login")), "OK: OK 9/10"},
 		{shop(1, descriptor("path", "/api/cart")), "OK: OK 19/20"},

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 )
 
-// ErrFull means that the table has no room for another key.
+// ErrFull means that the table has no capacity for another key.
 var ErrFull = errors.New("floor: the table is full")
 
 // ErrKey: the key is empty or longer than MaxKey.
@@ -26,12 +26,12 @@ const (
 
 // slot is one key: where its bytes are, and how many tokens it has.
 type slot struct {
-	// ref is tag<<placeBits | place, or 0 in a free slot. It is written last, which publishes the key and its credit.
+	// ref is tag<<placeBits | place, or 0 in a free slot. It is written last, which publishes the key and its tokens.
 	ref    atomic.Uint64
-	credit atomic.Int64
+	tokens atomic.Int64
 }
 
-// Table holds a fixed number of keys, each with its credit. Make it with New, and do not copy it.
+// Table holds a fixed number of keys, each with its tokens. Make it with New, and do not copy it.
 type Table struct {
 	seed  maphash.Seed
 	mask  uint64
@@ -65,11 +65,11 @@ func (t *Table) Take(key string, cost int64) bool {
 		return false
 	}
 	for {
-		have := s.credit.Load()
+		have := s.tokens.Load()
 		if have < cost {
 			return false
 		}
-		if s.credit.CompareAndSwap(have, have-cost) {
+		if s.tokens.CompareAndSwap(have, have-cost) {
 			return true
 		}
 	}
@@ -85,7 +85,7 @@ func (t *Table) Give(key string, n int64) error {
 	defer t.adding.Unlock()
 	s := t.find(h, key)
 	if s.ref.Load() != 0 {
-		s.credit.Add(n)
+		s.tokens.Add(n)
 		return nil
 	}
 	if t.keys == t.most || t.used+lengthBytes+len(key) > len(t.arena) {
@@ -96,7 +96,7 @@ func (t *Table) Give(key string, n int64) error {
 	copy(t.arena[place+lengthBytes:], key)
 	t.used += lengthBytes + len(key)
 	t.keys++
-	s.credit.Store(n)
+	s.tokens.Store(n)
 	s.ref.Store(tag(h) | uint64(place))
 	return nil
 }

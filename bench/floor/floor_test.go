@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestEachKeyHasItsOwnCredit(t *testing.T) {
+func TestEachKeyHasItsOwnTokens(t *testing.T) {
 	const keys = 5000
 	tab := New(keys, keys*8)
 	for i := range keys {

@@ -41,7 +41,7 @@ func classes() []class {
 	sliding := jatah.Limit{Rate: jatah.PerMinute(100), Algorithm: jatah.SlidingWindow}
 	browsers := crowd{users: 820, gap: 15 * time.Second, requests: 10}
 	busy := crowd{users: 3, gap: 10 * time.Millisecond, requests: 1}
-	// The greedy user goes beyond the limit. Without that user, an excess could not show.
+	// The greedy user goes beyond the limit. Without that user, over-admission could not show.
 	greedy := crowd{users: 1, gap: 30 * time.Millisecond, requests: 1}
 	mixed := []crowd{browsers, greedy}
 	return []class{

@@ -1,7 +1,7 @@
 // Package life plays the traffic of a web service against embedded nodes, in virtual time.
 //
 // A class is one kind of traffic with its limits. For each class, the package counts the decisions that wait for the
-// network and the packets that they cost. It also judges both promises against one exact bucket for each key.
+// network and the packets that they cost. It also checks both promises against one exact bucket for each key.
 //
 // Virtual time exists only in a test. So TestLife plays the traffic, and [Suite] runs that test and reads its samples.
 // The figures do not depend on the speed of the machine.

@@ -25,15 +25,15 @@ The other classes are browsers too. For each node they have one more user, who a
 - two-limits also takes from a group of users with 1000/s, in one TakeAll.
 
 A decision waits if virtual time passes during the call. The packets of an idle cluster are subtracted.
-The excess is the deepest debt of one exact bucket that is charged with what the cluster admitted.
-A user is innocent while that bucket has had room for each request.`
+The over-admission is the deepest debt of one exact bucket that is charged with what the cluster admitted.
+A user is within the limit while that bucket had enough tokens for each request.`
 
 // The units of the figures. Each class is a peer, and each size of the cluster is a case.
 const (
-	waitUnit     = "% that wait"
-	packetUnit   = "packets/request"
-	excessUnit   = "tokens of excess"
-	innocentUnit = "innocent refused"
+	waitUnit          = "% that wait"
+	packetUnit        = "packets/request"
+	overAdmissionUnit = "tokens of over-admission"
+	falseDenialsUnit  = "false denials"
 )
 
 func caseOf(nodes int) string { return fmt.Sprintf("%d nodes", nodes) }
@@ -99,7 +99,7 @@ type bound struct {
 
 // boundsOf returns what a class must keep in a cluster of so many nodes.
 func boundsOf(c class, nodes int) []bound {
-	promises := []bound{{excessUnit, 0}, {innocentUnit, 0}}
+	promises := []bound{{overAdmissionUnit, 0}, {falseDenialsUnit, 0}}
 	switch {
 	case !c.local:
 		return promises

@@ -14,11 +14,11 @@ import (
 type verdict struct {
 	rules map[string]*bucket.Rule // by limit
 
-	mu       sync.Mutex
-	judge    checker.Checker
-	keys     map[[2]string]*key // by limit and key
-	waited   int
-	innocent int // refused requests of which each key was innocent
+	mu           sync.Mutex
+	checker      checker.Checker
+	keys         map[[2]string]*key // by limit and key
+	waited       int
+	falseDenials int // denied requests of which each key was within its limit
 }
 
 type key struct {
@@ -43,47 +43,47 @@ func (v *verdict) key(part jatah.Request) *key {
 	name := [2]string{part.Limit, part.Key}
 	if v.keys[name] == nil {
 		rule := v.rules[part.Limit]
-		v.keys[name] = &key{Key: v.judge.Key(part.Key, rule), rule: rule}
+		v.keys[name] = &key{Key: v.checker.Key(part.Key, rule), rule: rule}
 	}
 	return v.keys[name]
 }
 
 // send notes that a request begins, and returns the time.
-func (v *verdict) send(parts []jatah.Request) (asked int64) {
+func (v *verdict) send(parts []jatah.Request) (sent int64) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	asked = time.Now().UnixNano()
+	sent = time.Now().UnixNano()
 	for _, part := range parts {
-		v.key(part).Send(asked, part.Cost)
+		v.key(part).Send(sent, part.Cost)
 	}
-	return asked
+	return sent
 }
 
 // answer notes the decision of a request.
-func (v *verdict) answer(parts []jatah.Request, asked int64, passed bool) {
+func (v *verdict) answer(parts []jatah.Request, sent int64, passed bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	now := time.Now().UnixNano()
-	if now > asked {
+	if now > sent {
 		v.waited++
 	}
-	before := v.judge.Excused
+	before := v.checker.Excused
 	for _, part := range parts {
 		k := v.key(part)
 		if !passed {
-			k.Excuse(part.Cost) // counts the key if it is innocent; another key of the request may be guilty
+			k.Excuse(part.Cost) // counts the key if it is within its limit; another key of the request may be over its limit
 			continue
 		}
 		k.Admit(now, part.Cost)
-		k.admitted = append(k.admitted, checker.Admission{Sent: asked, Done: now, Cost: part.Cost})
+		k.admitted = append(k.admitted, checker.Admission{Sent: sent, Done: now, Cost: part.Cost})
 	}
-	if v.judge.Excused-before == len(parts) {
-		v.innocent++
+	if v.checker.Excused-before == len(parts) {
+		v.falseDenials++
 	}
 }
 
-// excess is the deepest debt of any key, in tokens.
-func (v *verdict) excess() (worst float64) {
+// overAdmission is the deepest debt of any key, in tokens.
+func (v *verdict) overAdmission() (worst float64) {
 	for _, k := range v.keys {
 		worst = max(worst, checker.OverAdmission(k.rule, k.admitted))
 	}
@@ -101,12 +101,12 @@ func TestTheVerdictFindsBrokenPromises(t *testing.T) {
 	}
 	decide(true, 10, "spent")
 	decide(false, 1, "spent", "new")
-	if v.innocent != 0 || v.excess() != 0 {
-		t.Errorf("after right decisions: %d innocent refused, excess %v", v.innocent, v.excess())
+	if v.falseDenials != 0 || v.overAdmission() != 0 {
+		t.Errorf("after right decisions: %d false denials, over-admission %v", v.falseDenials, v.overAdmission())
 	}
 	decide(false, 1, "new")
 	decide(true, 1, "spent")
-	if v.innocent != 1 || v.excess() < 0.9 {
-		t.Errorf("after wrong decisions: %d innocent refused, excess %v; want 1 and 1", v.innocent, v.excess())
+	if v.falseDenials != 1 || v.overAdmission() < 0.9 {
+		t.Errorf("after wrong decisions: %d false denials, over-admission %v; want 1 and 1", v.falseDenials, v.overAdmission())
 	}
 }

@@ -81,13 +81,13 @@ func TestRivalsAreNeitherOursNorTheFloor(t *testing.T) {
 // A turn counts every take once, for each goroutine, and finds wrong answers.
 func TestTurn(t *testing.T) {
 	for _, goroutines := range []int{1, 2} {
-		asked := int64(7)
-		s := &subject{take: func(key string) bool { return key == "user:0" }, notLocal: func() int64 { return asked }}
+		forwarded := int64(7)
+		s := &subject{take: func(key string) bool { return key == "user:0" }, notLocal: func() int64 { return forwarded }}
 		c, err := s.turn(draw(1, uniform), goroutines, 5*time.Millisecond)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if c.ops < chunk || c.ops%chunk != 0 || c.allowed != c.ops || c.asked != asked || c.clock < 5*time.Millisecond {
+		if c.ops < chunk || c.ops%chunk != 0 || c.allowed != c.ops || c.forwarded != forwarded || c.clock < 5*time.Millisecond {
 			t.Errorf("%d goroutines: %+v", goroutines, c)
 		}
 		if err := c.expect(ample); err != nil {

@@ -1,6 +1,6 @@
 // Package local measures Jatah and other limiters as libraries in one process.
 //
-// Its suites are local, keys, memory, credit and latency. bench/README.md describes them.
+// Its suites are local, keys, memory, escrow and latency. bench/README.md describes them.
 //
 // # Guarantees
 //

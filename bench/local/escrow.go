@@ -10,11 +10,11 @@ import (
 	"github.com/jatah-io/jatah/bench/report"
 )
 
-func creditSuite() report.Suite {
+func escrowSuite() report.Suite {
 	return report.Suite{
-		Name: "credit", Run: runCredit,
+		Name: "escrow", Run: runEscrow,
 		Doc: "One token of a hot key at one of three nodes in this process, which talk over the loopback interface: " +
-			"a key that the node owns, and one that another node owns, whose credit it spends. seq and par as in the " +
+			"a key that the node owns, and one that another node owns, whose grant it spends. seq and par as in the " +
 			"suite local. cpu ns/op has the work of all three nodes in it. No peer does this.",
 	}
 }
@@ -22,7 +22,7 @@ func creditSuite() report.Suite {
 // nodes of the cluster.
 const nodes = 3
 
-func runCredit(ctx context.Context, o report.Options, emit func(report.Sample)) error {
+func runEscrow(ctx context.Context, o report.Options, emit func(report.Sample)) error {
 	limits, stop, err := openCluster(ctx, nodes)
 	if err != nil {
 		return err
@@ -33,14 +33,14 @@ func runCredit(ctx context.Context, o report.Options, emit func(report.Sample)) 
 		own  bool
 	}{{"own key", true}, {"key of another node", false}} {
 		key, err := ownedKey(ctx, limits[0], which.own)
-		if err == nil && !which.own { // an owner needs no credit
-			err = obtainCredit(ctx, limits[0], key)
+		if err == nil && !which.own { // an owner needs no grant
+			err = obtainGrant(ctx, limits[0], key)
 		}
 		if err != nil {
 			return err
 		}
 		for range o.Rounds {
-			if err := spendCredit(ctx, limits[0], key, which.name, o, emit); err != nil {
+			if err := spendEscrow(ctx, limits[0], key, which.name, o, emit); err != nil {
 				return fmt.Errorf("%s: %w", which.name, err)
 			}
 		}
@@ -48,8 +48,8 @@ func runCredit(ctx context.Context, o report.Options, emit func(report.Sample)) 
 	return nil
 }
 
-// obtainCredit takes tokens until one comes from memory.
-func obtainCredit(ctx context.Context, l *jatah.Limiter, key string) error {
+// obtainGrant takes tokens until one comes from memory.
+func obtainGrant(ctx context.Context, l *jatah.Limiter, key string) error {
 	var d jatah.Decision
 	for range 1000 {
 		if d = l.Take(ctx, key, 1); d.Err != nil {
@@ -59,14 +59,14 @@ func obtainCredit(ctx context.Context, l *jatah.Limiter, key string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("local: no credit for %q after 1000 takes; the last was decided by %v", key, d.Source)
+	return fmt.Errorf("local: no grant for %q after 1000 takes; the last was decided by %v", key, d.Source)
 }
 
-// spendCredit measures decisions on one key.
-func spendCredit(
+// spendEscrow measures decisions on one key.
+func spendEscrow(
 	ctx context.Context, l *jatah.Limiter, key, name string, o report.Options, emit func(report.Sample),
 ) error {
-	s := onCredit(ctx, l)
+	s := fromEscrow(ctx, l)
 	for _, how := range ways() {
 		got, err := s.turn(drawOne(key), how.goroutines, turnLength(o.Short))
 		if err == nil {

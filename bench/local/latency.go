@@ -154,7 +154,7 @@ func joinLatency(
 	if err != nil {
 		return nil, nil, err
 	}
-	// The limit comes before the lease: once others see the node as an owner they ask it.
+	// The limit comes before the lease: once others see the node as an owner they forward to it.
 	l, err := node.Limit(jatah.Limit{Name: "bench", Rate: jatah.Per(ample.tokens, ample.per)})
 	if err == nil {
 		err = node.WaitReady(ctx)

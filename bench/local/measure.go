@@ -48,12 +48,12 @@ func (s *subject) know(key string) error {
 
 // cost is the measurement of one turn of a peer.
 type cost struct {
-	ops     int64
-	allowed int64
-	asked   int64 // not decided in memory
-	clock   time.Duration
-	cpu     time.Duration // of the whole process, with what the peer does in the background
-	mallocs uint64
+	ops       int64
+	allowed   int64
+	forwarded int64 // not decided in memory
+	clock     time.Duration
+	cpu       time.Duration // of the whole process, with what the peer does in the background
+	mallocs   uint64
 }
 
 // chunk is the number of takes between two looks at the clock.
@@ -104,7 +104,7 @@ func (s *subject) turn(d *draws, goroutines int, length time.Duration) (cost, er
 		c.allowed += r.allowed
 	}
 	if s.notLocal != nil {
-		c.asked = s.notLocal()
+		c.forwarded = s.notLocal()
 	}
 	return c, nil
 }
@@ -145,7 +145,7 @@ func (c cost) expect(q quota) error {
 }
 
 // inMemory is the part of the operations that were decided in memory.
-func (c cost) inMemory() float64 { return 1 - float64(c.asked)/float64(c.ops) }
+func (c cost) inMemory() float64 { return 1 - float64(c.forwarded)/float64(c.ops) }
 
 // per is the time for each operation, in nanoseconds.
 func (c cost) per(d time.Duration) float64 { return float64(d) / float64(c.ops) }

@@ -64,18 +64,18 @@ func openJatah(ctx context.Context, cfg jatah.Config, limit jatah.Limit, keys in
 	}, nil
 }
 
-// onCredit counts the decisions that were not made in memory.
-func onCredit(ctx context.Context, l *jatah.Limiter) *subject {
-	var asked atomic.Int64
+// fromEscrow counts the decisions that were not made in memory.
+func fromEscrow(ctx context.Context, l *jatah.Limiter) *subject {
+	var forwarded atomic.Int64
 	return &subject{
 		take: func(key string) bool {
 			d := l.Take(ctx, key, 1)
 			if d.Source != jatah.SourceLocal {
-				asked.Add(1)
+				forwarded.Add(1)
 			}
 			return d.OK
 		},
-		notLocal: func() int64 { return asked.Swap(0) },
+		notLocal: func() int64 { return forwarded.Swap(0) },
 		close:    func() {},
 	}
 }

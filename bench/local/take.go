@@ -10,7 +10,7 @@ import (
 
 // Suites are the suites of this package.
 func Suites() []report.Suite {
-	return []report.Suite{takeSuite(), keysSuite(), memorySuite(), creditSuite(), latencySuite()}
+	return []report.Suite{takeSuite(), keysSuite(), memorySuite(), escrowSuite(), latencySuite()}
 }
 
 // modules are those of the peers.

@@ -48,9 +48,9 @@ func (r *rpc) measure(ctx context.Context, length time.Duration) (measurement, e
 		wg.Go(func() {
 			unfinished := func() bool { return time.Since(start) < length || seen[i].Count() == 0 }
 			for at := i; failed[i] == nil && unfinished(); at++ {
-				asked := time.Now()
+				sent := time.Now()
 				failed[i] = expectAllowed(ctx, r.calls[at%len(r.calls)])
-				seen[i].Add(time.Since(asked))
+				seen[i].Add(time.Since(sent))
 			}
 		})
 	}

@@ -170,24 +170,24 @@ func start(ctx context.Context, o report.Options, running *[]*proc.Process) ([]t
 type endpoint struct {
 	name, note, addr string
 	process          *proc.Process
-	ask              workload
+	load             workload
 }
 
 // caseTargets returns the targets of one case: the endpoints, and then gubernator unless g is nil.
 func caseTargets(
 	ctx context.Context, o report.Options, name string, g *servers.Group, endpoints []endpoint,
 ) ([]target, error) {
-	size := endpoints[0].ask.size
+	size := endpoints[0].load.size
 	if g != nil {
-		ask := gubernatorQuestions(size, keys)
-		if _, err := ask.sample(ctx, g.HTTP[0]); err != nil {
+		load := gubernatorQuestions(size, keys)
+		if _, err := load.sample(ctx, g.HTTP[0]); err != nil {
 			return nil, err
 		}
-		endpoints = append(endpoints, endpoint{"gubernator HTTP", "its gateway; " + g.Note, g.HTTP[0], g.Procs[0], ask})
+		endpoints = append(endpoints, endpoint{"gubernator HTTP", "its gateway; " + g.Note, g.HTTP[0], g.Procs[0], load})
 	}
 	var ts []target
 	for _, e := range endpoints {
-		file, err := writeScript(o.Dir, fmt.Sprintf("%s-%d", filepath.Base(e.ask.path), size), e.ask.path, e.ask.bodies)
+		file, err := writeScript(o.Dir, fmt.Sprintf("%s-%d", filepath.Base(e.load.path), size), e.load.path, e.load.bodies)
 		if err != nil {
 			return nil, err
 		}

@@ -32,7 +32,7 @@ func TestParseWrk(t *testing.T) {
 	}
 }
 
-func TestParseWrkRefusesARunWithFailures(t *testing.T) {
+func TestParseWrkRejectsARunWithFailures(t *testing.T) {
 	for _, line := range []string{
 		"  Non-2xx or 3xx responses: 12", "  Socket errors: connect 0, read 3, write 0, timeout 0",
 	} {
@@ -97,7 +97,7 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-func TestRequestsAskForEachKeyOnce(t *testing.T) {
+func TestRequestsCoverEachKeyOnce(t *testing.T) {
 	for _, size := range []int{1, 100} {
 		for _, a := range []workload{questions(size, 1000), gubernatorQuestions(size, 1000)} {
 			if len(a.bodies) != 1000/size {
@@ -106,7 +106,7 @@ func TestRequestsAskForEachKeyOnce(t *testing.T) {
 			all := strings.Join(a.bodies, "")
 			for i := range 1000 {
 				if n := strings.Count(all, `"`+keyName(i)+`"`); n != 1 {
-					t.Fatalf("%s with %d items: %s is asked for %d times", a.path, size, keyName(i), n)
+					t.Fatalf("%s with %d items: %s is requested %d times", a.path, size, keyName(i), n)
 				}
 			}
 		}

@@ -63,8 +63,8 @@ func Million(ctx context.Context, dir string, keys int, out io.Writer) (err erro
 	if err != nil {
 		return err
 	}
-	room := fmt.Sprint("JATAH_MAX_KEYS=", max(4*keys, 1_000_000))
-	g, err := servers.NodesWith(ctx, dir, program, nodes, []string{room}, "api=1000/s")
+	maxKeys := fmt.Sprint("JATAH_MAX_KEYS=", max(4*keys, 1_000_000))
+	g, err := servers.NodesWith(ctx, dir, program, nodes, []string{maxKeys}, "api=1000/s")
 	if err != nil {
 		return err
 	}

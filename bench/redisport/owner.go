@@ -14,7 +14,7 @@ import (
 	jatah "github.com/jatah-io/jatah/client"
 )
 
-// settle waits until every node has a lease, a table with all members, and no hand-off.
+// settle waits until every node has a lease, a view with all members, and no handoff.
 func settle(ctx context.Context, g *servers.Group) error {
 	for i, addr := range g.HTTP {
 		node, err := jatah.New(jatah.Config{Addrs: []string{addr}})
@@ -25,7 +25,7 @@ func settle(ctx context.Context, g *servers.Group) error {
 			view, err := node.Cluster(ctx)
 			settled := view.K == len(g.HTTP) && view.Lease > 0 && view.Handoffs == 0
 			if err == nil && !settled {
-				return fmt.Errorf("%s has a table of %d and %d hand-offs", addr, view.K, view.Handoffs)
+				return fmt.Errorf("%s has a view of %d and %d handoffs", addr, view.K, view.Handoffs)
 			}
 			return err
 		})

@@ -17,7 +17,7 @@ const baseline = "Redis"
 const doc = `redis-benchmark asks each peer in turn, over loopback TCP. Clients and servers share the machine's cores.
 The processor time is that of all servers of a peer, backups included. The latency is that of a whole pipeline.
 
-- *busy key*: one key with a limit of 1 000 000 a second. Calls beyond the limit are refused, and count as calls.
+- *hot key*: one key with a limit of 1 000 000 a second. Calls beyond the limit are denied, and count as calls.
 - *100 000 keys*: random keys with a limit of 100 a minute.
 - *script*: 100 000 keys, and a script with the commands of rate-limiter-flexible: SET NX, INCRBY and PTTL.
 
@@ -74,8 +74,8 @@ func rows(t *targets) (all []*row) {
 	const throttle = ", CL.THROTTLE"
 	busy := []target{t.alone, t.oneOfThree, t.allThree}
 	many := []target{t.alone, t.owner, t.oneOfThree, t.spread, t.cluster}
-	add("busy key", "", "INCREX i UBOUND 1000000 EX 1 ENX", slices.Insert(busy, 0, t.redis)...)
-	add("busy key", throttle, "CL.THROTTLE t 999999 1000000 1", busy...)
+	add("hot key", "", "INCREX i UBOUND 1000000 EX 1 ENX", slices.Insert(busy, 0, t.redis)...)
+	add("hot key", throttle, "CL.THROTTLE t 999999 1000000 1", busy...)
 	add("100 000 keys", "", "INCREX {tag}i:__rand_int__ UBOUND 100 EX 60 ENX",
 		slices.Insert(many, 0, t.redis, t.redisCluster)...)
 	add("100 000 keys", throttle, "CL.THROTTLE {tag}t:__rand_int__ 99 100 60", many...)

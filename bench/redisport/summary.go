@@ -8,7 +8,7 @@ var summary = report.Summary{
 		"Jatah gets all calls at *one of three* nodes, or at the owners from a *cluster client*.",
 	Ours: []string{"one of three", "cluster client"}, Others: []string{baseline, "Redis Cluster"},
 	Columns: []report.Column{
-		throughput("INCREX, a busy key", "busy key"),
+		throughput("INCREX, a hot key", "hot key"),
 		throughput("INCREX, 100 000 keys", "100 000 keys"),
 		throughput("a Lua script", "script"),
 	},

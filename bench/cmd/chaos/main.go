@@ -45,7 +45,7 @@ func parse(args []string, stderr io.Writer) (chaos.Options, error) {
 		"nodes of the cluster; one more comes and goes. A soak has 3 unless you say otherwise")
 	f.DurationVar(&o.Quiet, "quiet-period", o.Quiet, "after each recovery")
 	f.DurationVar(&o.Longest, "longest", o.Longest, "of a fault")
-	f.Int64Var(&o.Rate, "rate", o.Rate, "of each limit that is judged, per second")
+	f.Int64Var(&o.Rate, "rate", o.Rate, "of each limit that is checked, per second")
 	f.BoolVar(&o.Race, "race", o.Race, "build the nodes with the race detector")
 	f.StringVar(&o.Program, "program", o.Program, "a `file` to run as nodes, instead of building one from this module")
 	f.StringVar(&o.Out, "o", o.Out, "write the page and its plots into this `directory`")
