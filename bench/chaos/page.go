@@ -130,7 +130,8 @@ func (r *run) body(w *strings.Builder, dir, stem string) error {
 }
 
 func overAdmissionTable(w io.Writer, findings []finding) {
-	fmt.Fprint(w, "\n## Over-admission\n\nBeyond b + r·t in the worst interval: of the key that is requested all the time, "+
+	fmt.Fprint(w, "\n## Over-admission\n\nBeyond b + r·t in the worst interval: "+
+		"of the key that is requested all the time, "+
 		"and of the new keys of which one is requested by all nodes as each fault begins and ends. "+
 		"`beyond` is what is left when what the promise gives for events is taken away: above 1 it is broken. "+
 		"Below 0: by how much it stayed below.\n\n"+

@@ -66,7 +66,7 @@ type user struct {
 	denials      []denial
 	// held are the tokens of requests whose answer from the owner may have been lost. The owner may have counted them.
 	held   float64
-	beyond bool // the user asked for more than the limit
+	beyond bool // the user requested more than the limit
 }
 
 // answer is a node's decision. The source "deny" stands for 503.
@@ -187,7 +187,7 @@ func drawHabit(rng *rand.Rand) habit {
 	switch rng.IntN(10) {
 	case 0, 1, 2: // these come back, and stay within the limit
 		return habit{requests: 4, mostCost: quota / 4, mostGap: 8 * time.Second}
-	case 3: // these ask for several times the limit
+	case 3: // these request several times the limit
 		return habit{requests: 16, mostCost: quota / 3, mostGap: 500 * time.Millisecond}
 	default: // most users come once
 		return habit{requests: 1, mostCost: quota, mostGap: time.Millisecond}

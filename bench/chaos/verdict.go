@@ -22,7 +22,7 @@ type tally struct {
 	served   int // requests within the limit
 	denials  []denial
 	examples []string
-	beyond   int     // users that asked for more than their limit
+	beyond   int     // users that requested more than their limit
 	used     float64 // the sum of their utilizations
 	over     []*user // users that got more than their limit: a few for each fault
 }
@@ -149,7 +149,7 @@ func (r *run) neverTooMuch() string {
 				u.request.Limit, u.request.Key, u.verdict.OverAdmission, bound, r.around(u.from, u.to), u.trail(16))
 		}
 	}
-	return fmt.Sprintf("Never too much: %s. %d keys went beyond their bound. %d users asked for more than their "+
+	return fmt.Sprintf("Never too much: %s. %d keys went beyond their bound. %d users requested more than their "+
 		"limit, and got %s of what one node admits. %d of them got too much, by at most %.0f tokens.",
 		keptOrBroken(r.tooMuch == 0), r.tooMuch, t.beyond, percent(t.used/float64(t.beyond)), len(t.over), worst)
 }

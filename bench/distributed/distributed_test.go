@@ -33,7 +33,7 @@ func runShort(t *testing.T, s report.Suite) report.Set {
 	return report.Collect(samples)
 }
 
-var peers = []string{
+var expectedPeers = []string{
 	"jatah strict", "jatah hybrid", "jatah split", "jatah HTTP strict", "jatah HTTP strict, batches of 100",
 	"jatah HTTP hybrid", "jatah HTTP hybrid, batches of 100",
 	"redis_rate", "redis INCR+EXPIRE", "redis token bucket",
@@ -41,7 +41,7 @@ var peers = []string{
 
 func TestSpeedRunsInShortForm(t *testing.T) {
 	set := runShort(t, Speed())
-	for _, peer := range peers {
+	for _, peer := range expectedPeers {
 		for _, one := range []struct{ name, unit string }{
 			{"latency p50", "µs"}, {"latency p99", "µs"}, {"decisions callers=64", "decisions/s"},
 			{"processor time of a decision callers=64", "µs"},

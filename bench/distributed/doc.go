@@ -3,10 +3,10 @@
 //
 // # Words
 //
-//   - A target is one way to ask one peer.
+//   - A target is one way to call one peer.
 //   - A client is the connection pool or the embedded node of one service instance.
-//   - A caller is a goroutine that asks again as soon as it has an answer.
-//   - In a flood, many callers of three clients ask for one key, far above its limit.
+//   - A caller is a goroutine that calls again as soon as it has an answer.
+//   - In a flood, many callers of three clients request one key, far above its limit.
 //   - The bound is burst + rate*t. The over-admission is the most that was admitted above the bound in any interval.
 //
 // There are four suites. [Speed] measures how long a decision takes and how many fit in a second. [Flood] compares

@@ -28,8 +28,8 @@ The processor time of Redis is that of the server and of this process, which has
 The load itself costs time to sleep and to wake, the same for all peers. Each round measures that time with a peer that
 does nothing. The row "no limiter" shows it, and it is subtracted from the other rows.
 
-Two more rows show what no cluster can go below. In "jatah, 3 idle nodes" the nodes run, but the load asks nobody.
-In "go-limiter" the load asks a library in this process, which counts for no other process.
+Two more rows show what no cluster can go below. In "jatah, 3 idle nodes" the nodes run, but the load calls nobody.
+In "go-limiter" the load calls a library in this process, which counts for no other process.
 
 A fallback decides when an owner is late. If that happens often, the machine is too small for so many nodes.`
 

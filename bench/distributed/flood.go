@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/bench/report"
 )
 
-const floodDoc = `Three clients ask for one key, far above its limit of 1000 a second with a burst of 1000.
+const floodDoc = `Three clients request one key, far above its limit of 1000 a second with a burst of 1000.
 The key is new in each round, so its bucket is full. The bound is burst + rate Ã— time.
 
 - "admitted/limit" is what was admitted, divided by the bound. Above 1 is too many. Below 1, tokens were left unused.
@@ -20,7 +20,7 @@ The key is new in each round, so its bucket is full. The bound is burst + rate Ã
 - "offered/s" is the load that was reached. Each client has eight callers, and offers up to 10 000 requests a second.
 
 A client of Redis is a pool of connections. A client of gubernator is a connection to one of three processes.
-A client of Jatah is one of three nodes, embedded in this program or asked over HTTP.
+A client of Jatah is one of three nodes, embedded in this program or called over HTTP.
 
 The token bucket of gubernator fills all at once when a second is over. INCR+EXPIRE starts anew in each second of the
 clock. So both may admit up to one burst more, if a flood ends in a second that has just begun.`
@@ -75,7 +75,8 @@ func floodOf(ctx context.Context, t *target, l load, key string, emit func(repor
 		Case: "admitted", Peer: t.name, Unit: "admitted/limit", Values: []float64{a.ratio()}, Note: t.note,
 	})
 	emit(report.Sample{
-		Case: "worst interval", Peer: t.name, Unit: "over-admission/burst", Values: []float64{a.overAdmission / float64(tight.burst)},
+		Case: "worst interval", Peer: t.name, Unit: "over-admission/burst",
+		Values: []float64{a.overAdmission / float64(tight.burst)},
 	})
 	emit(report.Sample{
 		Case: "offered", Peer: t.name, Unit: "offered/s", Values: []float64{float64(s.calls) / took.Seconds()},
@@ -84,7 +85,7 @@ func floodOf(ctx context.Context, t *target, l load, key string, emit func(repor
 	return nil
 }
 
-// flood asks for one key. It returns the counts, the times of the admissions, and the duration. Admissions by a
+// flood requests one key. It returns the counts, the times of the admissions, and the duration. Admissions by a
 // fallback count too.
 func flood(
 	ctx context.Context, t *target, l load, key string,

@@ -101,7 +101,7 @@ func TestFloodCountsWhatLimitersAdmit(t *testing.T) {
 			target := &target{name: one.name, clients: 3, batch: 1,
 				take: func(_ context.Context, client int, keys []string) (answer, error) {
 					if len(keys) != 1 || keys[0] != "k" {
-						t.Errorf("asked for %q", keys)
+						t.Errorf("requested %q", keys)
 					}
 					return one.take(client)
 				}}
@@ -119,7 +119,8 @@ func TestFloodCountsWhatLimitersAdmit(t *testing.T) {
 			a := accountOf(tight, took, admissions)
 			if overAdmission := a.overAdmission / float64(tight.burst); math.Abs(a.ratio()-one.ratio) > one.ratioWide ||
 				math.Abs(overAdmission-one.overAdmission) > one.overAdmissionWide {
-				t.Errorf("%s: ratio %v, over-admission %v; want %v, %v", one.name, a.ratio(), overAdmission, one.ratio, one.overAdmission)
+				t.Errorf("%s: ratio %v, over-admission %v; want %v, %v",
+					one.name, a.ratio(), overAdmission, one.ratio, one.overAdmission)
 			}
 		})
 	}

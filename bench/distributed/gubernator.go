@@ -9,7 +9,7 @@ import (
 	"github.com/jatah-io/jatah/bench/internal/servers"
 )
 
-// gubernatorTargets asks a cluster with three behaviours; each client asks one process of it.
+// gubernatorTargets calls a cluster with three behaviours; each client calls one process of it.
 func gubernatorTargets(ctx context.Context, d driver.Gubernator, g *servers.Group, r rule) ([]*target, error) {
 	var clients []driver.Client
 	for _, addr := range g.GRPC {

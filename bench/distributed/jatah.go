@@ -118,7 +118,7 @@ func (e *embedded) stop() error {
 	return nil
 }
 
-// targets asks the nodes themselves, in each mode. procs are the other nodes of the cluster.
+// targets calls the nodes themselves, in each mode. procs are the other nodes of the cluster.
 func (e *embedded) targets(ctx context.Context, procs []*proc.Process, note string) ([]*target, error) {
 	var ts []*target
 	for at, m := range modes {
@@ -155,7 +155,7 @@ func (e *embedded) targets(ctx context.Context, procs []*proc.Process, note stri
 	return ts, nil
 }
 
-// overHTTP asks nodes with the client of the API, each client one node.
+// overHTTP calls nodes with the client of the API, each client one node.
 func overHTTP(ctx context.Context, g *servers.Group, r rule, modes []jatah.Mode, batches []int) ([]*target, error) {
 	clients, err := clientsOf(g)
 	if err != nil {
@@ -174,7 +174,7 @@ func overHTTP(ctx context.Context, g *servers.Group, r rule, modes []jatah.Mode,
 		for _, batch := range batches {
 			t := &target{
 				clients: len(clients), batch: batch, keys: keys, procs: g.Procs, note: fmt.Sprintf(
-					"mode %s, the client for Go; %s, asked at a node that does not own the key", m, g.Note),
+					"mode %s, the client for Go; %s, sent to a node that does not own the key", m, g.Note),
 			}
 			if batch == 1 {
 				t.name = fmt.Sprintf("jatah HTTP %s", m)

@@ -81,7 +81,7 @@ func (s *tally) uncounted(ample bool) string {
 // patience is how long a measurement waits for a caller's first decision on a busy machine.
 const patience = 20 * time.Second
 
-// timed has one caller ask for a while and counts how long each call took.
+// timed has one caller run for a while and counts how long each call took.
 func timed(ctx context.Context, t *target, length time.Duration) (*report.Histogram, tally, error) {
 	c := callersOf(t, 1)[0]
 	h := new(report.Histogram)
@@ -108,7 +108,7 @@ type speed struct {
 	tally
 }
 
-// together has callers ask at once for a while, and each until it got a decision.
+// together has callers run at once for a while, and each until it got a decision.
 func together(ctx context.Context, t *target, callers int, length time.Duration) (speed, error) {
 	var stop atomic.Bool
 	var wg sync.WaitGroup

@@ -20,9 +20,10 @@ import (
 )
 
 //nolint:lll // the text goes into the report with these line breaks
-const onceDoc = `A million users, each once, under a limit of 5 a day. Three nodes are asked in turn, over HTTP or at their
+const onceDoc = `A million users, each once, under a limit of 5 a day.
+Three nodes are called in turn, over HTTP or at their
 Redis ports. They keep each key twice, and one Redis keeps it once. The servers are new for each measurement, and 12
-callers ask them at once. Single requests are measured with a tenth of the users.
+callers call them at once. Single requests are measured with a tenth of the users.
 The nodes have max_keys: 4000000, because one node owns all keys of the Redis port.
 
 Processor time and memory are those of all servers together, without the callers, until a second after the last answer.

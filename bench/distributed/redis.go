@@ -27,7 +27,7 @@ redis.call('PEXPIRE', KEYS[1], math.ceil(burst / rate * 1000) + 1000)
 return allowed and 1 or 0
 `)
 
-// redisTargets asks one server in three ways, each client with a pool of its own.
+// redisTargets calls one server in three ways, each client with a pool of its own.
 func redisTargets(ctx context.Context, g *servers.Group, r rule, clients int) (ts []*target, stop func(), err error) {
 	var dbs []*redis.Client
 	var rates []*redis_rate.Limiter

@@ -15,10 +15,10 @@ import (
 
 const speedDoc = `This suite measures decisions that count for several processes: the latency for one caller, and the
 throughput for many. All peers get the same 1000 keys in the same order, and the limits deny nothing. If a peer has
-owners of keys, the caller asks a node that owns none of them. That is the peer's worst case.
+owners of keys, the caller calls a node that owns none of them. That is the peer's worst case.
 
 Redis and gubernator are processes on the loopback interface. One Jatah node is embedded in this program, and two are
-processes. The HTTP rows ask one of these two. All peers run all the time, but only one is asked at a time.
+processes. The HTTP rows call one of these two. All peers run all the time, but only one is called at a time.
 
 Processor time is that of the peer's processes and of this program. Each latency includes two readings of the clock.
 No traffic is encrypted. Failures, denials and decisions of a fallback do not count, and a note reports them.`
@@ -30,7 +30,7 @@ func Speed() report.Suite {
 		Summary: report.Summary{
 			Title: "Three nodes beside Redis: hot keys",
 			Conditions: "1000 keys, a limit that denies nothing, on loopback. Jatah is embedded, " +
-				"or asked over HTTP.\n" +
+				"or called over HTTP.\n" +
 				"Mode `hybrid` spends grants here. Quotas, which refill slowly, cost as much as `strict`.",
 			Ours:   []string{"jatah hybrid", "jatah strict", "jatah HTTP hybrid"},
 			Others: []string{"redis INCR+EXPIRE", "redis_rate"},

@@ -57,7 +57,7 @@ func one(allowed bool) answer {
 	return answer{denied: 1}
 }
 
-// target is one way to ask one peer.
+// target is one way to call one peer.
 type target struct {
 	name    string
 	note    string
@@ -65,7 +65,7 @@ type target struct {
 	batch   int // keys of one call
 	// keys are the keys that a caller uses. The first client's node owns none of them.
 	keys []string
-	// take decides one token for each of the keys, asked by a client.
+	// take decides one token for each of the keys, through one client.
 	take func(ctx context.Context, client int, keys []string) (answer, error)
 	// procs are the processes that work for it, besides this one.
 	procs []*proc.Process
@@ -116,7 +116,7 @@ func (t *target) drawn() []string {
 	return order
 }
 
-// caller asks for keys in turn.
+// caller takes keys in turn.
 type caller struct {
 	t     *target
 	order []string

@@ -60,7 +60,7 @@ func compare(ctx context.Context, rounds int, phase time.Duration, rate int) err
 	defer three.stop()
 	var targets []*target
 	if withPeer {
-		// With this cache, the peer denies a key that is over its limit without asking Redis.
+		// With this cache, the peer denies a key that is over its limit without calling Redis.
 		if err := peer.startWithRedis(ctx, "LOCAL_CACHE_SIZE_IN_BYTES=10000000"); err != nil {
 			return err
 		}

@@ -14,7 +14,7 @@ import (
 const mostUse = 9
 
 // onPurpose names the difference of docs/reference/envoy.md that a call would meet, or returns "". Such a call is not
-// sent, because the counters would differ from then on. Only the peer is asked, with a check that charges nothing.
+// sent, because the counters would differ from then on. Only the peer is called, with a check that charges nothing.
 func (c *comparison) onPurpose(ctx context.Context, e *episode, r *rls.RateLimitRequest) string {
 	probe := proto.CloneOf(r)
 	for _, d := range probe.Descriptors {

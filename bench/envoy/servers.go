@@ -81,7 +81,7 @@ func (s *service) stop() {
 	}
 }
 
-// call asks server number n, modulo the number of servers.
+// call sends a request to server number n, modulo the number of servers.
 func (s *service) call(ctx context.Context, n int, r *rls.RateLimitRequest) (*rls.RateLimitResponse, error) {
 	return rls.NewRateLimitServiceClient(s.conns[n%len(s.conns)]).ShouldRateLimit(ctx, r)
 }

@@ -19,7 +19,7 @@ type class struct {
 	limit    jatah.Limit // of each user; it gets the name of the class
 	crowds   []crowd
 	local    bool  // the waits and packets have bounds: see boundsOf
-	sticky   bool  // a user always asks the same node
+	sticky   bool  // a user always uses the same node
 	mostCost int64 // a request costs 1 to mostCost tokens; 0: always 1
 	grouped  bool  // a request also counts for the user's group, under groupLimit
 }

@@ -16,11 +16,11 @@ Each class brings each node about 300 requests a second, for 8 s. A request goes
 
 - browsers have 100/min. They load a page of 1 to 10 requests about every 15 s.
 - api-keys have 10/s with a burst of 50, and use 2/s. tenants have 1000/s, and use 100/s.
-- quota is 5000 a day. abusers have 100/min, and ask 100 times a second.
+- quota is 5000 a day. abusers have 100/min, and send 100 requests a second.
 
-The other classes are browsers too. For each node they have one more user, who asks 33 times a second.
+The other classes are browsers too. For each node they have one more user, who sends 33 requests a second.
 
-- sticky users always ask the same node. With mixed-costs, a request costs 1 to 5 tokens.
+- sticky users always use the same node. With mixed-costs, a request costs 1 to 5 tokens.
 - fixed-window and sliding-window cross the edge of a window after 4 s.
 - two-limits also takes from a group of users with 1000/s, in one TakeAll.
 

@@ -107,6 +107,7 @@ func TestTheVerdictFindsBrokenPromises(t *testing.T) {
 	decide(false, 1, "new")
 	decide(true, 1, "spent")
 	if v.falseDenials != 1 || v.overAdmission() < 0.9 {
-		t.Errorf("after wrong decisions: %d false denials, over-admission %v; want 1 and 1", v.falseDenials, v.overAdmission())
+		t.Errorf("after wrong decisions: %d false denials, over-admission %v; want 1 and 1",
+			v.falseDenials, v.overAdmission())
 	}
 }

@@ -87,7 +87,8 @@ func TestTurn(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if c.ops < chunk || c.ops%chunk != 0 || c.allowed != c.ops || c.forwarded != forwarded || c.clock < 5*time.Millisecond {
+		if c.ops < chunk || c.ops%chunk != 0 || c.allowed != c.ops || c.forwarded != forwarded ||
+			c.clock < 5*time.Millisecond {
 			t.Errorf("%d goroutines: %+v", goroutines, c)
 		}
 		if err := c.expect(ample); err != nil {

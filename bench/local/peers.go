@@ -51,7 +51,7 @@ type peer struct {
 
 // subject is an open peer.
 type subject struct {
-	// take asks for one token of a key, and says whether it got it.
+	// take requests one token of a key, and says whether it got it.
 	take func(key string) bool
 	// learn makes a key known, which may cost a token. Nil: a take does.
 	learn func(key string) error

@@ -39,7 +39,7 @@ func takeSuite() report.Suite {
 			Title: "One process",
 			Conditions: "Nanoseconds for a decision with `jatah.Config{}` and a burst of 100, " +
 				"beside other libraries.\n" +
-				"One goroutine asks, unless the table says otherwise.",
+				"One goroutine takes, unless the table says otherwise.",
 			Ours: []string{baseline}, Others: rivals(),
 			Columns: []report.Column{
 				{Label: "1 key", Case: "hot1/seq", Unit: "ns/op"},
@@ -142,7 +142,7 @@ func (g group) measure(
 	return nil
 }
 
-// way is how many ask at once.
+// way is the number of concurrent callers.
 type way struct {
 	name       string
 	goroutines int

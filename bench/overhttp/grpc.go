@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/proc"
 )
 
-// rpc asks gubernator over gRPC, with as many callers as wrk has connections.
+// rpc loads gubernator over gRPC, with as many callers as wrk has connections.
 type rpc struct {
 	of    *proc.Process
 	calls []driver.Call

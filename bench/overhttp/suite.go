@@ -17,7 +17,7 @@ import (
 const doc = `One process answers requests with one decision, and requests with 100 decisions.
 The peer "bare net/http" decides nothing, and sends a copy of the node's answer. It shows what net/http can do here.
 
-wrk asks with one thread and 32 connections, which takes processor time from all servers alike. This program asks over
+wrk runs with one thread and 32 connections, which takes processor time from all servers alike. This program calls over
 gRPC, with 32 callers on one connection, so the numbers for gRPC are those of another client.
 Requests use 1000 keys in turn, and the limit never denies. Processor time is that of the server, for one request.`
 
@@ -58,7 +58,7 @@ func check(s report.Set) []error {
 	return nil
 }
 
-// target is one way to ask one server.
+// target is one way to call one server.
 type target struct {
 	caseName, name, note string
 	decisions            int // of one request
@@ -166,7 +166,7 @@ func start(ctx context.Context, o report.Options, running *[]*proc.Process) ([]t
 	return ts, nil
 }
 
-// endpoint is a server that wrk asks, with the requests for it.
+// endpoint is a server that wrk calls, with the requests for it.
 type endpoint struct {
 	name, note, addr string
 	process          *proc.Process
@@ -203,7 +203,7 @@ func caseTargets(
 	if err != nil {
 		return nil, err
 	}
-	note := "asked by this program instead of wrk; " + g.Note
+	note := "called by this program instead of wrk; " + g.Note
 	return append(ts, target{name, "gubernator gRPC", note, size, rpc.measure}), nil
 }
 

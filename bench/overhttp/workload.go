@@ -13,13 +13,13 @@ import (
 type workload struct {
 	path    string
 	bodies  []string
-	size    int    // decisions that one asks for
+	size    int    // decisions per request
 	allowed string // what the answer says for each that is allowed
 }
 
 func keyName(i int) string { return fmt.Sprintf("user:%d", 10_000+i) }
 
-// itemsOf returns the items of requests that together ask for all keys once.
+// itemsOf returns the items of requests that together cover all keys once.
 func itemsOf(size, keys int, item func(key string) string) [][]string {
 	var all [][]string
 	for at := 0; at < keys; at += size {
@@ -61,7 +61,7 @@ func gubernatorQuestions(size, keys int) workload {
 	return a
 }
 
-// sample asks once, checks that all is allowed and returns the answer as it was on the wire.
+// sample sends one request, checks that all is allowed and returns the answer as it was on the wire.
 func (a workload) sample(ctx context.Context, addr string) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+addr+a.path, strings.NewReader(a.bodies[0]))
 	if err != nil {
@@ -78,7 +78,7 @@ func (a workload) sample(ctx context.Context, addr string) ([]byte, error) {
 		return nil, fmt.Errorf("overhttp: %w", err)
 	}
 	if resp.StatusCode != http.StatusOK || bytes.Count(body, []byte(a.allowed)) != a.size {
-		return nil, fmt.Errorf("overhttp: asked for %d decisions, %s answers %s: %s",
+		return nil, fmt.Errorf("overhttp: requested %d decisions, %s answers %s: %s",
 			a.size, addr+a.path, resp.Status, body)
 	}
 	resp.Body = io.NopCloser(bytes.NewReader(body))

@@ -64,7 +64,7 @@ var (
 	wrkTrouble   = regexp.MustCompile(`(Non-2xx|Socket errors).*`)
 )
 
-// runWrk asks the server at an address for whole seconds.
+// runWrk calls the server at an address for whole seconds.
 func runWrk(ctx context.Context, file, addr string, of *proc.Process, length time.Duration) (measurement, error) {
 	before, err := of.CPU()
 	if err != nil {

@@ -198,7 +198,7 @@ func (t *trial) write(ctx context.Context, writer int, w *waits) error {
 	return nil
 }
 
-// take asks a native limit over HTTP, up to 500 times a second, until ctx ends.
+// take uses a native limit over HTTP, up to 500 times a second, until ctx ends.
 func (t *trial) take(ctx context.Context, w *waits) error {
 	for ; ctx.Err() == nil; time.Sleep(2 * time.Millisecond) {
 		request := jatah.Request{Limit: "api", Key: jatah.Key{strconv.Itoa(rand.IntN(100))}, Cost: 1}

@@ -14,7 +14,7 @@ import (
 
 const baseline = "Redis"
 
-const doc = `redis-benchmark asks each peer in turn, over loopback TCP. Clients and servers share the machine's cores.
+const doc = `redis-benchmark calls each peer in turn, over loopback TCP. Clients and servers share the machine's cores.
 The processor time is that of all servers of a peer, backups included. The latency is that of a whole pipeline.
 
 - *hot key*: one key with a limit of 1 000 000 a second. Calls beyond the limit are denied, and count as calls.

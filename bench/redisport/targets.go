@@ -15,7 +15,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/proc"
 )
 
-// target is a group of servers, and the way in which clients ask it.
+// target is a group of servers, and the way in which clients call it.
 type target struct {
 	name, note string
 	group      *servers.Group

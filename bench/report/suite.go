@@ -28,7 +28,7 @@ type Suite struct {
 
 // Options are for one run of a suite.
 type Options struct {
-	// Short asks for seconds instead of minutes: fewer cases, fewer keys. The numbers need not mean much.
+	// Short runs for seconds instead of minutes: fewer cases, fewer keys. The numbers need not mean much.
 	Short  bool
 	Rounds int                           // at least 1: how often each peer has its turn
 	Dir    string                        // an empty directory for scratch files, removed afterwards

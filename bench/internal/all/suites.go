@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah/bench/report"
 )
 
-// suites are all that there are, in the order in which they run and stand in the report.
+// suites are all that there are, in the order in which they run and appear in the report.
 func suites() []report.Suite {
 	return slices.Concat(
 		local.Suites(),

@@ -70,7 +70,7 @@ func Redis(ctx context.Context, dir string, flags ...string) (*Group, error) {
 	g := &Group{Procs: []*proc.Process{p}, Addr: addrs[0]}
 	info, err := db.InfoMap(ctx, "server").Result()
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("servers: asking Redis for its version: %w", err), g.Stop())
+		return nil, errors.Join(fmt.Errorf("servers: reading the version of Redis: %w", err), g.Stop())
 	}
 	g.Note = "redis-server " + info["Server"]["redis_version"] + ", loopback TCP, nothing written to disk"
 	return g, nil
@@ -130,7 +130,7 @@ func (g *Group) StartAgain(ctx context.Context, i int) error {
 	return p.WaitReady(ctx, nodeReady(g.HTTP[i], len(g.HTTP)))
 }
 
-// nodeReady asks whether a node is ready and counts as many members as there are.
+// nodeReady calls whether a node is ready and counts as many members as there are.
 func nodeReady(addr string, members int) func(context.Context) error {
 	ready := proc.HTTPReady("http://" + addr + "/readyz")
 	return func(ctx context.Context) error {
