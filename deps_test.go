@@ -150,6 +150,7 @@ var importers = map[string]string{
 	"github.com/hashicorp/memberlist":  ". cluster/...",
 	"github.com/prometheus/...":        "contrib/prometheus server examples/...",
 	"github.com/spf13/...":             "server/cli",
+	"github.com/tidwall/gjson":         "middleware",
 	"github.com/yuin/gopher-lua/...":   "server/redis/internal/script",
 	"go.etcd.io/raft/...":              "hybrid/internal/lease",
 	"math/rand":                        "", // use math/rand/v2

@@ -64,7 +64,7 @@ core.register_action("jatah", { "http-req" }, function(txn)
 				txn:set_var("txn.jatah_" .. name:gsub("-", "_"), value) -- haproxy.cfg adds them to the response
 			end
 		end
-		-- For the application: that a limit is nearly used up (soft in the rules).
+		-- For the application: that a limit is nearly used up (soft_limit in the rules).
 		for _, value in pairs(headers["jatah-soft"] or {}) do
 			txn.http:req_set_header("jatah-soft", value)
 		end

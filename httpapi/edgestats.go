@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"math"
 	"net/http"
 	"slices"
 
@@ -22,8 +21,7 @@ func (h *Handler) edges() []*middleware.RuleSet {
 }
 
 type edgeBody struct {
-	Rules      []ruleBody      `json:"rules"`
-	Candidates []candidateBody `json:"candidates"`
+	Rules []ruleBody `json:"rules"`
 }
 
 type ruleBody struct {
@@ -35,48 +33,23 @@ type ruleBody struct {
 	BadRequests uint64 `json:"bad_requests"`
 	Soft        uint64 `json:"soft"`
 	Banned      uint64 `json:"banned"`
-	Dropped     uint64 `json:"dropped"`
 }
 
-type candidateBody struct {
-	Rule           string  `json:"rule"`
-	Limit          string  `json:"limit"`
-	Candidate      string  `json:"candidate"`
-	Requests       uint64  `json:"requests"`
-	Refused        uint64  `json:"refused"` // by the candidate, if it had decided
-	RefusedPercent float64 `json:"refused_percent"`
-	Live           uint64  `json:"refused_live"`
-	LivePercent    float64 `json:"refused_live_percent"`
-	Missed         uint64  `json:"missed"`
-}
-
-// edgeStats serves the counters of this node's rules and candidates.
+// edgeStats serves the counters of this node's rules.
 func (h *Handler) edgeStats(w http.ResponseWriter, r *http.Request) {
 	if _, p := readQuery(r); p != nil {
 		writeProblem(w, p)
 		return
 	}
-	b := edgeBody{Rules: []ruleBody{}, Candidates: []candidateBody{}} // not nil: an empty list is [], not null
+	b := edgeBody{Rules: []ruleBody{}} // not nil: an empty list is [], not null
 	for _, e := range h.edges() {
 		for _, s := range e.Stats() {
 			b.Rules = append(b.Rules, ruleBody{
 				Rule: s.Rule, Admitted: s.Admitted, Refused: s.Denied, WouldRefuse: s.WouldDeny,
 				Undecided:   s.Unavailable,
-				BadRequests: s.BadRequests, Soft: s.Soft, Banned: s.Banned, Dropped: s.Dropped,
+				BadRequests: s.BadRequests, Soft: s.Soft, Banned: s.Banned,
 			})
-		}
-		for _, c := range e.Candidates() {
-			one := candidateBody{
-				Rule: c.Rule, Limit: c.Limit, Candidate: c.Candidate, Requests: c.Requests, Refused: c.Denied,
-				Live: c.DeniedLive, Missed: c.Missed,
-			}
-			refused, live := c.Percent()
-			one.RefusedPercent = hundredths(refused)
-			one.LivePercent = hundredths(live)
-			b.Candidates = append(b.Candidates, one)
 		}
 	}
 	writeJSON(w, b)
 }
-
-func hundredths(f float64) float64 { return math.Round(100*f) / 100 }

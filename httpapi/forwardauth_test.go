@@ -372,15 +372,14 @@ func TestWhatCannotBeDecidedIsNoDenial(t *testing.T) {
 	}
 }
 
-func TestRulesAndCandidatesAreCounted(t *testing.T) {
+func TestRulesAreCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newAPI(t, Config{}, perHour("address", 3), perHour("five", 5), perHour("trial", 1))
+		a := newAPI(t, Config{}, perHour("address", 3), perHour("trial", 1))
 		defer a.node.Close()
 		body := func() string {
-			synctest.Wait() // candidates are asked beside the request
 			return a.call("GET", "/v1/edge", "").Body.String()
 		}
-		if got, want := body(), `{"rules":[],"candidates":[]}`+"\n"; got != want {
+		if got, want := body(), `{"rules":[]}`+"\n"; got != want {
 			t.Errorf("without an edge: got %s, want %s", got, want)
 		}
 		a.setEdge(
@@ -391,7 +390,7 @@ func TestRulesAndCandidatesAreCounted(t *testing.T) {
 			middleware.Rule{
 				Name: "address",
 				Limits: []middleware.RuleLimit{
-					{Limit: "address", Key: []middleware.KeyPart{middleware.ByIP}, Candidates: []string{"five"}},
+					{Limit: "address", Key: []middleware.KeyPart{middleware.ByIP}},
 				},
 			},
 		)
@@ -403,12 +402,9 @@ func TestRulesAndCandidatesAreCounted(t *testing.T) {
 		}
 		const want = `{"rules":[` +
 			`{"rule":"trial","admitted":3,"refused":0,"would_refuse":2,"undecided":0,"bad_requests":0,"soft":0,` +
-			`"banned":0,"dropped":0},` +
+			`"banned":0},` +
 			`{"rule":"address","admitted":3,"refused":5,"would_refuse":0,"undecided":0,"bad_requests":0,"soft":0,` +
-			`"banned":0,"dropped":0}],` +
-			`"candidates":[{"rule":"address","limit":"address","candidate":"five","requests":8,"refused":3,` +
-			`"refused_percent":37.5,` +
-			`"refused_live":5,"refused_live_percent":62.5,"missed":0}]}` + "\n"
+			`"banned":0}]}` + "\n"
 		if got := body(); got != want {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}

@@ -1441,17 +1441,14 @@ components:
         advice: {type: string}
     RuleCounters:
       type: object
-      required: [rules, candidates]
+      required: [rules]
       properties:
         rules:
           type: array
           items: {$ref: "#/components/schemas/RuleCounts"}
-        candidates:
-          type: array
-          items: {$ref: "#/components/schemas/CandidateCounts"}
     RuleCounts:
       type: object
-      required: [rule, admitted, refused, would_refuse, undecided, bad_requests, soft, banned, dropped]
+      required: [rule, admitted, refused, would_refuse, undecided, bad_requests, soft, banned]
       properties:
         rule: {type: string}
         admitted: {$ref: "#/components/schemas/Count"}
@@ -1461,21 +1458,6 @@ components:
         bad_requests: {$ref: "#/components/schemas/Count"}
         soft: {$ref: "#/components/schemas/Count"}
         banned: {$ref: "#/components/schemas/Count"}
-        dropped: {$ref: "#/components/schemas/Count"}
-    CandidateCounts:
-      type: object
-      description: A candidate is a limit that is measured beside the live limit.
-      required: [rule, limit, candidate, requests, refused, refused_percent, refused_live, refused_live_percent, missed]
-      properties:
-        rule: {type: string}
-        limit: {type: string}
-        candidate: {type: string}
-        requests: {$ref: "#/components/schemas/Count"}
-        refused: {$ref: "#/components/schemas/Count"}
-        refused_percent: {type: number}
-        refused_live: {$ref: "#/components/schemas/Count"}
-        refused_live_percent: {type: number}
-        missed: {$ref: "#/components/schemas/Count"}
     Penalties:
       type: object
       required: [penalties, answered, missing]

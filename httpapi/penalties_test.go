@@ -167,7 +167,7 @@ func TestEdgesOfMiddlewareAreToldOf(t *testing.T) {
 			Name: "passwords",
 			Ban:  &middleware.Ban{After: 1, Base: time.Hour},
 			Limits: []middleware.RuleLimit{
-				{Limit: "wrong", Key: []middleware.KeyPart{middleware.Constant("bob")}, Counts: middleware.Failures()},
+				{Limit: "wrong", Key: []middleware.KeyPart{middleware.Constant("bob")}, Counts: middleware.Failures},
 			},
 		}
 		own = a.newEdge(login)

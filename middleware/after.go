@@ -1,6 +1,9 @@
 package middleware
 
-import "time"
+import (
+	"net/http"
+	"time"
+)
 
 // After returns extra tokens to charge when a request is over. They are charged as debt, so later requests wait. It is
 // called concurrently, even if the client has left or the handler has panicked.
@@ -18,15 +21,8 @@ func HandlerTime(per time.Duration) After {
 	return func(_ *Request, o Outcome) int64 { return int64(o.Took / per) }
 }
 
-// Failures counts the responses 401 and 403, for RuleLimit.Counts. Other errors say nothing about a wrong password. If your
-// login answers a wrong password with another status, use [Statuses].
-func Failures() func(status int) bool { return Statuses(401, 403) }
-
-// Statuses counts responses with one of the given statuses, for RuleLimit.Counts.
-func Statuses(codes ...int) func(status int) bool {
-	set := make(map[int]bool, len(codes))
-	for _, c := range codes {
-		set[c] = true
-	}
-	return func(status int) bool { return set[status] }
+// Failures is a value for RuleLimit.Counts that counts only the responses 401 and 403, as a login limit should. Other
+// errors say nothing about a wrong password.
+func Failures(status int) bool {
+	return status == http.StatusUnauthorized || status == http.StatusForbidden
 }

@@ -10,14 +10,15 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// Ban is a growing ban for a key that keeps sending after denials. A banned key is denied from local memory,
-// without asking the limit. The first ban lasts Base. Each further ban is Factor times longer, up to Max. Requests
-// during a ban do not extend it, so a client that blindly retries gets out again.
+// A Ban temporarily locks out a key that keeps sending requests after it was denied. A banned key is denied from local
+// memory, without consulting the limit. The first ban lasts Base, and each further ban twice as long, up to Max.
+// Requests during a ban do not extend it, so a client that retries blindly still recovers.
 //
-// Each instance keeps its own bans. The limits hold for the whole cluster regardless.
+// Each instance keeps its own bans, for up to 16,384 keys. Beyond that, it evicts the keys with the mildest history.
+// The limits hold for the whole cluster regardless.
 type Ban struct {
-	// Limit names the use whose denials count and whose key is banned. The default is the first use. Its key should
-	// contain the address or a verified account, so that attackers cannot ban other people.
+	// Limit names the limit whose denials count and whose key is banned. The default is the rule's first limit. The key
+	// should contain the address or a verified account, so that attackers cannot get other people banned.
 	Limit string `yaml:"limit,nonempty" want:"the name of one of the limits of the rule"`
 	// After is the number of denials before each ban. The default is 10.
 	After int `yaml:"after" min:"1" want:"how many denials make a ban, such as 10"`
@@ -25,47 +26,42 @@ type Ban struct {
 	Base time.Duration `yaml:"base" min:"1ms"`
 	// Max is the longest ban, by default 15 minutes.
 	Max time.Duration `yaml:"max" min:"1ms"`
-	// Factor multiplies the ban at each step. It is at least 1, and the default is 2.
-	Factor float64 `yaml:"factor" min:"1" want:"a factor such as 2"`
 	// Forget is the quiet time after which the denials are forgotten and the next ban is one step shorter. A key is
 	// quiet while it is neither denied nor banned. The default is Max.
 	Forget time.Duration `yaml:"forget" min:"1ms"`
 }
 
-// ban is a Ban that has been checked.
+// banPolicy is a validated Ban.
 type banPolicy struct {
-	use     int
+	limit   int // index into Rule.Limits
 	after   int32
 	lengths []int64 // ns for each step; the last one repeats
 	forget  int64   // ns
 }
 
-// maxLevels bounds the steps of a ban. A Factor just above 1 needs many steps to reach Max.
-const maxLevels = 1000
-
-// addBan checks the ban of a rule, if it has one.
+// addBan validates the ban of a rule, if it has one.
 func (r *rule) addBan() error {
 	if r.Ban == nil {
 		return nil
 	}
 	p := r.Ban.withDefaults()
-	use := slices.IndexFunc(r.Limits, func(u RuleLimit) bool { return p.Limit == "" || u.Limit == p.Limit })
+	limit := slices.IndexFunc(r.Limits, func(u RuleLimit) bool { return p.Limit == "" || u.Limit == p.Limit })
 	bad := func(format string, args ...any) error {
 		return fmt.Errorf("%w: the ban of rule %q %s", ErrConfig, r.Name, fmt.Sprintf(format, args...))
 	}
 	switch {
 	case len(r.Limits) == 0:
 		return bad("has nothing to count: the rule has no limit that could deny")
-	case use < 0:
+	case limit < 0:
 		return bad("counts denials by the limit %q, which the rule does not use: name one of its limits", p.Limit)
 	case p.After < 0 || p.Base < 0 || p.Max < 0 || p.Forget < 0:
 		return bad("has a number below 0: After, Base, Max and Forget must be positive, or 0 for the default")
 	case p.Base > p.Max:
 		return bad("begins with %v, which is longer than its Max of %v", p.Base, p.Max)
-	case p.Factor < 1 || math.IsNaN(p.Factor):
-		return bad("has the factor %v; it must be 1 or more", p.Factor)
 	}
-	r.ban = &banPolicy{use: use, after: int32(min(p.After, math.MaxInt32)), lengths: p.lengths(), forget: int64(p.Forget)}
+	r.ban = &banPolicy{
+		limit: limit, after: int32(min(p.After, math.MaxInt32)), lengths: p.lengths(), forget: int64(p.Forget),
+	}
 	return nil
 }
 
@@ -73,23 +69,19 @@ func (p Ban) withDefaults() Ban {
 	p.After = cmp.Or(p.After, 10)
 	p.Base = cmp.Or(p.Base, time.Second)
 	p.Max = cmp.Or(p.Max, max(15*time.Minute, p.Base))
-	p.Factor = cmp.Or(p.Factor, 2)
 	p.Forget = cmp.Or(p.Forget, p.Max)
 	return p
 }
 
 // lengths returns the ban of each step, in nanoseconds.
 func (p Ban) lengths() (all []int64) {
-	for length := float64(p.Base); length < float64(p.Max) && len(all) < maxLevels; length *= p.Factor {
+	for length := uint64(p.Base); length < uint64(p.Max); length *= 2 { // unsigned, so that doubling cannot overflow
 		all = append(all, int64(length))
-		if p.Factor == 1 {
-			return all
-		}
 	}
 	return append(all, int64(p.Max))
 }
 
-// ban is the ban state of one key.
+// banEntry is the state of one key.
 type banEntry struct {
 	settings *banPolicy
 	until    int64 // end of the last ban
@@ -99,7 +91,7 @@ type banEntry struct {
 	denials  int32 // since the last ban
 }
 
-// age lowers the ban by the quiet time that has passed.
+// age lowers the level by the quiet time that has passed.
 func (entry *banEntry) age(now int64) {
 	steps := (now - entry.quiet) / entry.settings.forget
 	if steps < 1 {
@@ -155,7 +147,7 @@ func (v *Verdict) denyIfBanned() bool {
 	if p == nil {
 		return false
 	}
-	t := &v.Takes[p.use]
+	t := &v.Takes[p.limit]
 	rs := v.set
 	rest, opens := rs.bans.rest(rs.since(), v.Rule, t.Key)
 	if rest == 0 {
@@ -181,7 +173,7 @@ func (v *Verdict) countDenial() {
 	if p == nil || v.Err != nil || v.Banned || v.Blocked {
 		return
 	}
-	t := &v.Takes[p.use]
+	t := &v.Takes[p.limit]
 	rs := v.set
 	if !t.denied || t.ownerUnresponsive() {
 		return // another limit denied, or the request is unavailable

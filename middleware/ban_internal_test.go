@@ -23,7 +23,7 @@ func compiled(t *testing.T, p Ban) *banPolicy {
 func TestBansGrowAndEndByThemselves(t *testing.T) {
 	const s = int64(time.Second)
 	p := compiled(t, Ban{After: 3, Base: time.Second, Max: 5 * time.Second, Forget: time.Minute})
-	all := newBanTable(0)
+	all := newBanTable(maxBans)
 	for _, c := range []struct {
 		at   int64 // seconds
 		want int64 // the rest of the ban, in seconds, after one more denial
@@ -59,9 +59,6 @@ func TestTheStepsOfABan(t *testing.T) {
 	}{
 		{Ban{Base: time.Second, Max: 5 * time.Second},
 			[]time.Duration{time.Second, 2 * time.Second, 4 * time.Second, 5 * time.Second}},
-		{Ban{Base: time.Second, Max: 9 * time.Second, Factor: 3},
-			[]time.Duration{time.Second, 3 * time.Second, 9 * time.Second}},
-		{Ban{Base: time.Second, Max: 9 * time.Second, Factor: 1}, []time.Duration{time.Second}},
 		{Ban{Base: time.Second, Max: time.Second}, []time.Duration{time.Second}},
 		{Ban{Base: time.Hour}, []time.Duration{time.Hour}},
 	} {
@@ -81,21 +78,18 @@ func TestTheStepsOfABan(t *testing.T) {
 		p.forget != int64(15*time.Minute) {
 		t.Errorf("the zero value is %+v", p)
 	}
-	if n := len(compiled(t, Ban{Factor: 1.0000001}).lengths); n > maxLevels+1 {
-		t.Errorf("%d steps", n)
-	}
 }
 
-// twin simulates a Ban one nanosecond at a time.
-type twin struct {
+// model simulates a Ban one nanosecond at a time.
+type model struct {
 	after, base, most, forget int64
 	now                       int64
-	keys                      map[string]*twinKey
+	keys                      map[string]*modelKey
 }
 
-type twinKey struct{ level, denials, bannedFor, quietFor int64 }
+type modelKey struct{ level, denials, bannedFor, quietFor int64 }
 
-func (w *twin) pass() {
+func (w *model) pass() {
 	w.now++
 	for _, k := range w.keys {
 		if k.bannedFor > 0 {
@@ -108,7 +102,7 @@ func (w *twin) pass() {
 	}
 }
 
-func (w *twin) length(level int64) int64 {
+func (w *model) length(level int64) int64 {
 	l := w.base
 	for range level {
 		if l *= 2; l > w.most {
@@ -118,10 +112,10 @@ func (w *twin) length(level int64) int64 {
 	return l
 }
 
-func (w *twin) deny(key string) int64 {
+func (w *model) deny(key string) int64 {
 	k := w.keys[key]
 	if k == nil {
-		k = &twinKey{}
+		k = &modelKey{}
 		w.keys[key] = k
 	}
 	if k.bannedFor > 0 {
@@ -137,7 +131,7 @@ func (w *twin) deny(key string) int64 {
 	return k.bannedFor
 }
 
-func TestBansAreWhatATwinSays(t *testing.T) {
+func TestBansMatchTheReferenceModel(t *testing.T) {
 	for i := range uint64(scale.Times(40)) {
 		seed := scale.FirstSeed() + i
 		rng := rand.New(rand.NewPCG(seed, 0))
@@ -146,11 +140,11 @@ func TestBansAreWhatATwinSays(t *testing.T) {
 		p := compiled(t, Ban{
 			After: after, Base: time.Duration(base), Max: time.Duration(most), Forget: time.Duration(forget),
 		})
-		w := &twin{
+		w := &model{
 			after: int64(after), base: int64(base), most: int64(most), forget: int64(forget),
-			keys: map[string]*twinKey{},
+			keys: map[string]*modelKey{},
 		}
-		all := newBanTable(0)
+		all := newBanTable(maxBans)
 		busy := rng.IntN(2) == 0
 		for step := range 1000 {
 			key := fmt.Sprint(rng.IntN(3))
@@ -159,19 +153,19 @@ func TestBansAreWhatATwinSays(t *testing.T) {
 				busy = !busy
 			case busy && rng.IntN(2) == 0:
 				if got, want := all.deny(w.now, "r", key, 0, p), w.deny(key); got != want {
-					t.Fatalf("seed %d at %d: a denial of %s leaves %d, the twin says %d", seed, w.now, key, got, want)
+					t.Fatalf("seed %d at %d: a denial of %s leaves %d, the model says %d", seed, w.now, key, got, want)
 				}
 			case rng.IntN(200) == 0:
 				k := w.keys[key]
 				known := k != nil && (k.level > 0 || k.denials > 0 || k.bannedFor > 0)
-				if got := all.lift(w.now, "r", key); got != known {
-					t.Fatalf("seed %d at %d: lifted %s: %v, the twin says %v", seed, w.now, key, got, known)
+				if got := all.remove(w.now, "r", key); got != known {
+					t.Fatalf("seed %d at %d: lifted %s: %v, the model says %v", seed, w.now, key, got, known)
 				}
 				delete(w.keys, key)
 			}
 			for k, x := range w.keys {
 				if rest, _ := all.rest(w.now, "r", k); rest != x.bannedFor {
-					t.Fatalf("seed %d at %d: the rest of %s is %d, the twin says %d", seed, w.now, k, rest, x.bannedFor)
+					t.Fatalf("seed %d at %d: the rest of %s is %d, the model says %d", seed, w.now, k, rest, x.bannedFor)
 				}
 			}
 			for range rng.IntN(3) {
@@ -180,22 +174,22 @@ func TestBansAreWhatATwinSays(t *testing.T) {
 			if step%10 != 0 {
 				continue
 			}
-			listed := map[string]twinKey{}
+			listed := map[string]modelKey{}
 			for _, x := range all.list(w.now, "", func(ns int64) time.Time { return time.Unix(0, ns) }) {
-				k := twinKey{level: int64(x.Level), denials: int64(x.Denials)}
+				k := modelKey{level: int64(x.Level), denials: int64(x.Denials)}
 				if !x.Until.IsZero() {
 					k.bannedFor = x.Until.UnixNano() - w.now
 				}
 				listed[x.Key] = k
 			}
-			want := map[string]twinKey{}
+			want := map[string]modelKey{}
 			for key, k := range w.keys {
 				if k.level > 0 || k.denials > 0 || k.bannedFor > 0 {
-					want[key] = twinKey{level: k.level, denials: k.denials, bannedFor: k.bannedFor}
+					want[key] = modelKey{level: k.level, denials: k.denials, bannedFor: k.bannedFor}
 				}
 			}
 			if !reflect.DeepEqual(listed, want) {
-				t.Fatalf("seed %d at %d: listed are %v, the twin has %v", seed, w.now, listed, want)
+				t.Fatalf("seed %d at %d: listed are %v, the model has %v", seed, w.now, listed, want)
 			}
 			if int(all.entries.Load()) != len(listed) {
 				t.Fatalf("seed %d at %d: %d are kept and %d listed", seed, w.now, all.entries.Load(), len(listed))
@@ -273,7 +267,7 @@ func TestWhichBanIsForgottenFirst(t *testing.T) {
 
 func TestBansOfRulesAreKeptApart(t *testing.T) {
 	p := compiled(t, Ban{After: 1})
-	all := newBanTable(0)
+	all := newBanTable(maxBans)
 	if all.deny(0, "a", "k", 0, p) == 0 {
 		t.Error("no ban")
 	}
@@ -281,8 +275,8 @@ func TestBansOfRulesAreKeptApart(t *testing.T) {
 		t.Error("a ban by one rule holds for another")
 	}
 	at := func(ns int64) time.Time { return time.Unix(0, ns) }
-	if len(all.list(0, "a", at)) != 1 || len(all.list(0, "b", at)) != 0 || all.lift(0, "b", "k") ||
-		!all.lift(0, "a", "k") || all.lift(0, "a", "k") {
+	if len(all.list(0, "a", at)) != 1 || len(all.list(0, "b", at)) != 0 || all.remove(0, "b", "k") ||
+		!all.remove(0, "a", "k") || all.remove(0, "a", "k") {
 		t.Error("lists or lifts of one rule reach another")
 	}
 }

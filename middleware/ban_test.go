@@ -196,7 +196,6 @@ func TestWrongBansAreDenied(t *testing.T) {
 			"below 0":             {After: -1},
 			"below 0: ":           {Forget: -1},
 			"longer than its Max": {Base: time.Hour, Max: time.Minute},
-			"1 or more":           {Factor: 0.5},
 		} {
 			_, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Limits: uses, Ban: &p}}})
 			if !errors.Is(err, middleware.ErrConfig) || !strings.Contains(err.Error(), strings.TrimSuffix(want, ": ")) {

@@ -18,20 +18,20 @@ type BanState struct {
 	Denials   int       // since its last ban
 }
 
-// DefaultBans is the default of Config.MaxBans.
-const DefaultBans = 16384
+// maxBans bounds the number of keys that a RuleSet tracks for its bans.
+const maxBans = 16384
 
 const banShards = 64 // a power of two
 
-// meanBanKey is the room for each key, in bytes. A shard holds fewer keys if they are longer on average.
-const meanBanKey = 128
+// meanKeyBytes is the budget for each key, in bytes. A shard holds fewer keys if they are longer on average.
+const meanKeyBytes = 128
 
-// bans are the keys that were denied, in bounded memory.
+// banTable tracks denied keys in bounded memory.
 type banTable struct {
-	seed    maphash.Seed
-	most    int          // capacity of each shard
-	entries atomic.Int64 // total entries; while it is 0, no request takes a lock
-	shards  [banShards]banShard
+	seed     maphash.Seed
+	capacity int          // of each shard, in keys
+	entries  atomic.Int64 // total entries; while it is 0, no request takes a lock
+	shards   [banShards]banShard
 }
 
 type banShard struct {
@@ -43,11 +43,8 @@ type banShard struct {
 
 type banKey struct{ rule, key string }
 
-func newBanTable(most int) *banTable {
-	if most <= 0 {
-		most = DefaultBans
-	}
-	t := &banTable{seed: maphash.MakeSeed(), most: max(1, most/banShards)}
+func newBanTable(capacity int) *banTable {
+	t := &banTable{seed: maphash.MakeSeed(), capacity: max(1, capacity/banShards)}
 	for i := range t.shards {
 		t.shards[i].keys = make(map[banKey]*banEntry)
 	}
@@ -84,7 +81,7 @@ func (t *banTable) deny(now int64, rule, key string, wait int64, p *banPolicy) i
 	entry := s.keys[k]
 	if entry == nil {
 		for t.full(s, key) {
-			t.makeRoom(s, key, now)
+			t.evict(s, key, now)
 		}
 		entry = &banEntry{settings: p, quiet: now}
 		k.key = strings.Clone(key) // it may be part of a large header
@@ -97,14 +94,14 @@ func (t *banTable) deny(now int64, rule, key string, wait int64, p *banPolicy) i
 	return entry.deny(now)
 }
 
-// full says that a shard has no room for a new key. An empty shard has room for any key.
+// full reports whether a new key would exceed the capacity of a shard. An empty shard accepts any key.
 func (t *banTable) full(s *banShard, key string) bool {
-	tooLong := len(s.keys) > 0 && s.bytes+len(key) > t.most*meanBanKey
-	return tooLong || len(s.keys) >= t.most
+	tooLong := len(s.keys) > 0 && s.bytes+len(key) > t.capacity*meanKeyBytes
+	return tooLong || len(s.keys) >= t.capacity
 }
 
-// makeRoom deletes expired entries, or else the least important one.
-func (t *banTable) makeRoom(s *banShard, key string, now int64) {
+// evict deletes expired entries, or else the least important one.
+func (t *banTable) evict(s *banShard, key string, now int64) {
 	var least banKey
 	var worst *banEntry
 	for k, entry := range s.keys {
@@ -126,8 +123,8 @@ func (t *banTable) drop(s *banShard, k banKey) {
 	t.entries.Add(-1)
 }
 
-// lift forgets a key, and says whether there was anything to forget.
-func (t *banTable) lift(now int64, rule, key string) bool {
+// remove forgets a key, and reports whether there was anything to forget.
+func (t *banTable) remove(now int64, rule, key string) bool {
 	k := banKey{rule, key}
 	s := t.shard(k)
 	s.mu.Lock()
@@ -170,7 +167,7 @@ func (t *banTable) list(now int64, rule string, at func(int64) time.Time) (all [
 	return all
 }
 
-// Bans returns up to n keys that rs has banned or denied, the longest bans first. The rule "" means all
+// Bans returns up to n keys that are banned or denied, the longest bans first. The rule "" means all
 // rules. An n of 0 or less means all keys.
 func (rs *RuleSet) Bans(rule string, n int) []BanState {
 	all := rs.bans.list(rs.since(), rule, func(ns int64) time.Time {
@@ -182,6 +179,6 @@ func (rs *RuleSet) Bans(rule string, n int) []BanState {
 	return all
 }
 
-// Unban ends a key's ban at rs and forgets its denials. It reports whether there were any. It returns no
+// Unban ends a key's ban in this rule set and forgets its denials. It reports whether there were any. It returns no
 // tokens; use jatah.Limiter.Reset for that.
-func (rs *RuleSet) Unban(rule, key string) bool { return rs.bans.lift(rs.since(), rule, key) }
+func (rs *RuleSet) Unban(rule, key string) bool { return rs.bans.remove(rs.since(), rule, key) }

@@ -34,7 +34,7 @@ func TestABlockDeniesUntilItIsRemoved(t *testing.T) {
 			inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 				limit := c.uses[len(c.uses)-1]
 				rule := middleware.Rule{Ban: &middleware.Ban{Limit: limit, After: 1, Base: time.Minute},
-					Soft: &middleware.Soft{From: 0.5}, Response: &middleware.Response{PermitStatus: 503}}
+					SoftLimit: 0.5}
 				for _, use := range c.uses {
 					rule.Limits = append(rule.Limits,
 						middleware.RuleLimit{Limit: use, Key: []middleware.KeyPart{middleware.Constant("k")}})

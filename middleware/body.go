@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 )
 
-// bodyPeek holds the part of a body that was read to find the cost.
+// bodyPeek holds the part of a body that has been buffered to find a field.
 type bodyPeek struct {
 	data []byte
 	rest io.ReadCloser // the unread part
@@ -72,14 +72,8 @@ func (r *replay) Close() error {
 	return r.peek.rest.Close()
 }
 
-const (
-	formKind      = "application/x-www-form-urlencoded"
-	multipartKind = "multipart/form-data"
-	jsonKind      = "application/json"
-)
-
-// bodyKind returns the media type of the body. Like PHP, it accepts anything after the type.
-func (q *Request) bodyKind() string {
+// mediaType returns the media type of the body. Like PHP, it accepts anything after the type.
+func (q *Request) mediaType() string {
 	kind := strings.TrimSpace(q.Header.Get("Content-Type"))
 	if i := strings.IndexAny(kind, ";, \t"); i >= 0 {
 		kind = kind[:i]
@@ -87,40 +81,7 @@ func (q *Request) bodyKind() string {
 	return strings.ToLower(kind)
 }
 
-// parameterKind returns the media type as which a framework may read parameters from the body, or "" if none does.
-func (q *Request) parameterKind() string {
-	types := q.Header["Content-Type"]
-	switch kind := q.bodyKind(); {
-	case !q.mayHaveBody():
-		return ""
-	case kind == formKind || len(types) > 1:
-		return formKind
-	case strings.HasPrefix(kind, "multipart/"):
-		return multipartKind
-	case len(types) == 1 && mentionsJSON(types[0]):
-		return jsonKind
-	case kind == "" && q.hasHTTP && q.isPost(): // Rack takes it for a form
-		return formKind
-	}
-	return ""
-}
-
-// mayHaveBody reports whether the request can have a body. Proxies do not tell forward auth its length, and many
-// clients send a Content-Type with every GET.
-func (q *Request) mayHaveBody() bool {
-	if q.hasHTTP {
-		return q.HTTP.Body != nil && q.HTTP.Body != http.NoBody
-	}
-	return q.Method != http.MethodGet && q.Method != http.MethodHead
-}
-
-// mentionsJSON reports whether Laravel takes a Content-Type for JSON. It searches the parameters too.
-func mentionsJSON(contentType string) bool {
-	contentType = strings.ToLower(contentType)
-	return strings.Contains(contentType, "/json") || strings.Contains(contentType, "+json")
-}
-
-// opaqueBody reports whether an application may decode the body to something else than the middleware sees.
+// opaqueBody reports whether an application may decode the body to something other than the middleware sees.
 func (q *Request) opaqueBody() bool {
 	for _, coding := range q.Header.Values("Content-Encoding") {
 		if !strings.EqualFold(strings.TrimSpace(coding), "identity") {

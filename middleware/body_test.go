@@ -86,8 +86,7 @@ func TestNoMoreOfABodyIsReadThanSaid(t *testing.T) {
 		Within(1000).
 		Per(1, middleware.Bounds{Max: 9})(
 		e.RequestOf(r),
-	); c != 9 ||
-		err != nil {
+	); !errors.Is(err, middleware.ErrRequest) {
 		t.Errorf("costs %d, %v", c, err)
 	}
 	if counted.n > 1001 {
@@ -143,8 +142,8 @@ func overHTTP(t *testing.T) *httptest.Server {
 		length := r.ContentLength
 		c, err := cost(e.RequestOf(r))
 		body, bad := io.ReadAll(r.Body)
-		fmt.Fprintf(w, "cost %d %v, length %d, %d bytes, %v, trailer %s\n",
-			c, err, length, len(body), bad, r.Trailer.Get("Sum"))
+		fmt.Fprintf(w, "cost %d, rejected %v, length %d, %d bytes, %v, trailer %s\n",
+			c, err != nil, length, len(body), bad, r.Trailer.Get("Sum"))
 	}))
 	t.Cleanup(s.Close)
 	return s
@@ -158,16 +157,16 @@ func TestBodiesOverHTTP(t *testing.T) {
 	}
 	for _, c := range []struct{ name, head, body, want string }{
 		{"small", fmt.Sprintf("Content-Length: %d", len(small)), small,
-			"cost 10 <nil>, length 13, 13 bytes, <nil>, trailer \n"},
+			"cost 10, rejected false, length 13, 13 bytes, <nil>, trailer \n"},
 		{"large", fmt.Sprintf("Content-Length: %d", len(large)), large,
-			fmt.Sprintf("cost 100 <nil>, length %d, %[1]d bytes, <nil>, trailer \n", len(large))},
+			fmt.Sprintf("cost 0, rejected true, length %d, %[1]d bytes, <nil>, trailer \n", len(large))},
 		{"chunked", "Transfer-Encoding: chunked\r\nTrailer: Sum", chunked(small),
-			"cost 10 <nil>, length -1, 13 bytes, <nil>, trailer 7\n"},
+			"cost 10, rejected false, length -1, 13 bytes, <nil>, trailer 7\n"},
 		{"large and chunked", "Transfer-Encoding: chunked\r\nTrailer: Sum", chunked(large),
-			fmt.Sprintf("cost 100 <nil>, length -1, %d bytes, <nil>, trailer 7\n", len(large))},
-		{"none", "Content-Length: 0", "", "cost 1 <nil>, length 0, 0 bytes, <nil>, trailer \n"},
+			fmt.Sprintf("cost 0, rejected true, length -1, %d bytes, <nil>, trailer 7\n", len(large))},
+		{"none", "Content-Length: 0", "", "cost 1, rejected false, length 0, 0 bytes, <nil>, trailer \n"},
 		{"a broken chunk", "Transfer-Encoding: chunked", "5\r\n{\"row\r\nZZ\r\n",
-			"cost 100 <nil>, length -1, 5 bytes, invalid byte in chunk length, trailer \n"},
+			"cost 0, rejected true, length -1, 5 bytes, invalid byte in chunk length, trailer \n"},
 	} {
 		conn, err := net.Dial("tcp", s.Listener.Addr().String())
 		if err != nil {
@@ -205,7 +204,7 @@ func TestAClientThatWaitsForContinue(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if text, _ := io.ReadAll(res.Body); !strings.HasPrefix(string(text), "cost 10 <nil>, length 13, 13 bytes, <nil>") {
+	if text, _ := io.ReadAll(res.Body); !strings.HasPrefix(string(text), "cost 10, rejected false, length 13, 13 bytes") {
 		t.Errorf("%s", text)
 	}
 }

@@ -54,12 +54,9 @@ func HasCookie(name string) Condition {
 
 // Method matches the given methods. GET includes HEAD. With OPTIONS, the rule also counts CORS preflights.
 //
-// A request also counts under its method in capitals, and under a method override. An override is the header
-// X-HTTP-Method-Override, X-HTTP-Method or X-Method-Override, or the field _method in the query or in the body of a
-// POST. The middleware reads a form or a JSON body of up to [BodyBytes] for that.
-//
-// A form or JSON body that cannot be searched could ask for PUT, PATCH or DELETE. Such a POST also counts for the
-// rules that name these methods, unless its own rule names POST.
+// The rule also applies to the method in another case, and to a method override. An override is the header
+// X-HTTP-Method-Override, X-HTTP-Method or X-Method-Override, or the query parameter _method. The body is not read:
+// if your application accepts _method in a form, add POST to the rule.
 func Method(methods ...string) Condition {
 	methods = slices.Clone(methods)
 	for i, m := range methods {
@@ -70,9 +67,7 @@ func Method(methods ...string) Condition {
 	}
 	return func(q *Request) bool {
 		q.freePreflight = q.freePreflight && !slices.Contains(methods, http.MethodOptions)
-		holds := slices.Contains(methods, q.method())
-		q.byMethod = q.byMethod || holds
-		return holds
+		return slices.Contains(methods, q.method())
 	}
 }
 

@@ -41,7 +41,7 @@ func (rs *RuleSet) decide(ctx context.Context, v *Verdict, q *Request) {
 		v.log(rs.denials)
 	}
 	if v.OK {
-		v.warnIfNear(ctx)
+		v.checkSoftLimit()
 	}
 	if rs.cfg.Decided != nil {
 		rs.cfg.Decided(ctx, began, v)
@@ -51,7 +51,6 @@ func (rs *RuleSet) decide(ctx context.Context, v *Verdict, q *Request) {
 // decide applies the rule that has matched.
 func (v *Verdict) decide(ctx context.Context) {
 	if v.admit(ctx) {
-		v.measureNow(true)
 		return
 	}
 	if v.Blocked { // the denial is certain, so FailOpen must not admit it for the error of another limit
@@ -59,7 +58,6 @@ func (v *Verdict) decide(ctx context.Context) {
 	}
 	v.releasePermits(ctx)
 	v.countDenial()
-	v.measureNow(false)
 	if v.rule.DryRun {
 		v.WouldDeny = v.Err == nil && !v.Unavailable()
 		return
@@ -100,7 +98,6 @@ func (v *Verdict) failsOpen() bool {
 
 // price looks up the limits and computes the request's costs.
 func (v *Verdict) price() bool {
-	v.priced = true
 	for i := range v.Takes {
 		u := &v.rule.Limits[i]
 		t := &v.Takes[i]
@@ -164,7 +161,7 @@ func (q *Request) price(cost Cost, l *jatah.Limiter) (int64, error) {
 	return tokens, err
 }
 
-// take takes the tokens of all uses, or none.
+// take takes the tokens of all rate limits, or none.
 func (v *Verdict) take(ctx context.Context) bool {
 	tokens := v.rule.tokens
 	if len(tokens) == 0 {
@@ -178,7 +175,7 @@ func (v *Verdict) take(ctx context.Context) bool {
 	reqs := make([]jatah.Request, len(tokens))
 	for n, i := range tokens {
 		t := &v.Takes[i]
-		reqs[n] = jatah.Request{Limiter: t.limiter, Key: t.Key, Cost: t.Cost, SkipParents: v.rule.listsParents}
+		reqs[n] = jatah.Request{Limiter: t.limiter, Key: t.Key, Cost: t.Cost}
 	}
 	res := v.set.node.TakeAll(ctx, reqs)
 	for n, i := range tokens {

@@ -23,7 +23,7 @@ func start(limits ...jatah.Limit) *jatah.Node {
 	return node
 }
 
-// A report costs one token for every 500 requested rows, and one for every MiB, and is killed if it exceeds response.
+// A report costs one token for every 500 requested rows, and one for every MiB of the response.
 func Example_export() {
 	node := start(jatah.Limit{Name: "reports", Rate: jatah.PerHour(100)})
 	defer node.Close()
@@ -66,9 +66,9 @@ func Example_login() {
 	e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{
 		Name: "login", When: []middleware.Condition{middleware.Method("POST"), middleware.Path("/login")},
 		Limits: []middleware.RuleLimit{
-			{Limit: "login", Key: []middleware.KeyPart{user, middleware.ByIP}, Counts: middleware.Failures()},
-			{Limit: "login-address", Key: []middleware.KeyPart{middleware.ByIP}, Counts: middleware.Failures()},
-			{Limit: "login-account", Key: []middleware.KeyPart{user}, Counts: middleware.Failures()},
+			{Limit: "login", Key: []middleware.KeyPart{user, middleware.ByIP}, Counts: middleware.Failures},
+			{Limit: "login-address", Key: []middleware.KeyPart{middleware.ByIP}, Counts: middleware.Failures},
+			{Limit: "login-account", Key: []middleware.KeyPart{user}, Counts: middleware.Failures},
 		},
 		Ban: &middleware.Ban{After: 3, Base: time.Hour, Max: 24 * time.Hour},
 	}}})
@@ -101,31 +101,4 @@ func Example_login() {
 	// 401 401 401 401 401 429 429 429 429 200
 	// "\x00\x05alice\r198.51.100.66" banned for 1h0m0s
 	// lifted: true
-}
-
-// A limit of 50 is measured beside one of 100.
-func Example_candidate() {
-	node := start(jatah.Limit{Name: "api", Rate: jatah.PerHour(100)},
-		jatah.Limit{Name: "api-50", Rate: jatah.PerHour(50)})
-	defer node.Close()
-	e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{
-		{
-			Name: "api",
-			Limits: []middleware.RuleLimit{
-				{Limit: "api", Key: []middleware.KeyPart{middleware.ByIP}, Candidates: []string{"api-50"}},
-			},
-		},
-	}})
-	if err != nil {
-		log.Fatal(err)
-	}
-	api := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-	for range 80 {
-		api.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil))
-	}
-	for e.Candidates()[0].Requests < 80 { // candidates are asked beside the requests
-		time.Sleep(time.Millisecond)
-	}
-	fmt.Println(e.Candidates()[0])
-	// Output: rule api: with api-50 37.5 % of 80 requests would have been denied; with api it is 0.0 %
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // Anonymous visitors get three requests a day for each address.
-func ExampleEdge_Middleware() {
+func ExampleRuleSet_Middleware() {
 	node, err := jatah.Start(context.Background(), jatah.Config{
 		Limits: []jatah.Limit{{Name: "visitors", Rate: jatah.PerDay(3)}},
 	})

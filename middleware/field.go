@@ -2,7 +2,9 @@ package middleware
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"mime"
@@ -13,81 +15,77 @@ import (
 	"github.com/jatah-io/jatah/internal/normalize"
 )
 
-// Field locates a value in a request. Make it with [Query] or [Body], and turn it into a cost with Per or Table.
+// A Field locates a value in a request. Create one with [Query] or [Body]. [Field.Key] turns it into a key part, and
+// [Field.Per] and [Field.Table] turn it into a cost.
 //
-// Many handlers read the query and the body as one, as Request.FormValue does. So a field of the body is also looked
-// for in the query, and a field of the query in a form or a JSON body. [Field.Only] turns that off. Names are matched
-// without regard to case, as in encoding/json. In a form, user[name] also means user.name.
+// Names are matched case-insensitively, as in encoding/json. In a query or a form, user[name] also matches user.name.
 type Field struct {
-	name  string
-	path  []string
-	body  bool
-	only  bool
-	bound int64
+	name     string
+	body     bool
+	path     []string // of a body field in JSON
+	maxBytes int64    // of the body
 }
 
-// Query is a field of the query. A form or JSON body that cannot be searched counts as with [Body], because it could
-// repeat the field. The exception is a multipart upload whose query has the field.
-func Query(name string) Field {
-	f := Body(name)
-	f.body = false
-	return f
-}
+// Query returns a query parameter. The body is never read for it. If the handler also accepts the parameter in the
+// body, as http.Request.FormValue does, use [Body] instead.
+func Query(name string) Field { return Field{name: name} }
 
-// BodyBytes is how much of a body is read to find a field, unless Field.Within says otherwise.
+// BodyBytes is the default size limit for a body that contains a [Body] field.
 const BodyBytes = 64 << 10
 
-// Body is a field of a JSON body, such as "options.rows", or the form field with that whole name. Array elements are
-// added up, so "queries.rows" is the sum over all queries. Any other kind of body gets 400.
+// Body returns the field of a JSON body at a dotted path such as "options.rows", or the form field of that name. Array
+// elements are added up, so "queries.rows" is the sum over all queries. Many handlers merge the query with the body,
+// so the field is looked up in the query too.
 //
-// The middleware reads up to [BodyBytes] before it decides. The handler gets the body unchanged. A longer body is not
-// searched, because its unread part could repeat the field. A compressed body is not searched either. Forward auth and
-// gRPC have no body.
+// The middleware buffers the body before it decides, so the server should have a ReadTimeout. The handler receives the
+// body unchanged. An unreadable body would let a client evade the rule, so the request is rejected with 400 if its
+// body is larger than [BodyBytes], compressed, malformed, or neither JSON nor a form. Forward auth and gRPC do not see
+// the body, and reject every request that needs it.
 func Body(path string) Field {
-	f := Field{name: path, body: true, bound: BodyBytes}
+	f := Field{name: path, body: true, maxBytes: BodyBytes}
 	if path != "" {
 		f.path = strings.Split(path, ".")
 	}
 	return f
 }
 
-// Within sets the most bytes to read from a body. It ignores a value below 1.
+// Within returns a copy of f that accepts bodies of up to n bytes. An n below 1 is ignored.
 func (f Field) Within(n int64) Field {
 	if n > 0 {
-		f.bound = n
+		f.maxBytes = n
 	}
 	return f
 }
 
-// Only says that the application reads the field in its own place only. The middleware then ignores the body for a
-// [Query], and the query for a [Body].
-func (f Field) Only() Field {
-	f.only = true
-	return f
-}
+// The reasons why a field cannot be read. Clients see them.
+var (
+	errNoBody        = errors.New("the rate limiter does not receive the body")
+	errEncodedBody   = errors.New("the body is compressed or not UTF-8, or has several content types")
+	errMalformedBody = errors.New("the body is neither valid JSON nor a valid form")
+	errDeepBody      = errors.New("the body is nested too deeply")
+	errBadValue      = errors.New("its value is invalid")
+	errNotANumber    = errors.New("its value is not a non-negative integer")
+	errRepeated      = errors.New("it is repeated")
+)
 
-// finding is the result of looking for a field.
+// A finding is the result of looking for a field.
 type finding struct {
-	cost       int64
-	found      bool
-	certain    bool // every application finds the field, because it has its exact name and place
-	malformed  bool // the field is present but unreadable
-	unsearched bool // the body cannot be searched
+	cost    int64
+	certain bool  // the field has its exact name and place, so every application finds it
+	err     error // why the field cannot be read
 }
 
-// larger keeps the more expensive finding of a repeated field.
-func (r *finding) larger(o finding) {
+// keepLarger merges another occurrence of the field. The higher cost wins.
+func (r *finding) keepLarger(o finding) {
 	r.cost = max(r.cost, o.cost)
-	r.found = r.found || o.found
 	r.certain = r.certain || o.certain
-	r.malformed = r.malformed || o.malformed
-	r.unsearched = r.unsearched || o.unsearched
+	r.err = cmp.Or(r.err, o.err)
 }
 
-// plus adds the finding of another element.
-func (r *finding) plus(o finding) {
+// add merges another element of an array.
+func (r *finding) add(o finding) {
 	o.cost = saturatingAdd(r.cost, o.cost)
-	r.larger(o)
+	r.keepLarger(o)
 }
 
 // certainIf returns the finding, which stays certain only if exact is true.
@@ -96,49 +94,19 @@ func (r finding) certainIf(exact bool) finding {
 	return r
 }
 
-// leaf returns the cost of a value. ok is false if the value is unreadable.
-type leaf func(text string) (cost int64, ok bool)
+// A leaf returns the cost of one value of a field.
+type leaf func(text string) (cost int64, err error)
 
 func (l leaf) of(text string) finding {
-	cost, ok := l(text)
-	return finding{cost: cost, found: true, certain: true, malformed: !ok}
+	cost, err := l(text)
+	return finding{cost: cost, certain: true, err: err}
 }
 
-// read looks for the field in the query and in the body.
+// read looks for the field in the query and, for a body field, in the body.
 func (f Field) read(q *Request, l leaf) finding {
-	r := f.inPlace(q, l)
-	r.larger(f.elsewhere(q, l, r.certain).certainIf(false))
-	return r
-}
-
-// inPlace looks for the field where it belongs.
-func (f Field) inPlace(q *Request, l leaf) finding {
+	r := f.ofPairs(q.rawQuery, l).certainIf(!f.body)
 	if f.body {
-		return f.ofBody(q, q.bodyKind(), l)
-	}
-	return f.ofPairs(q.rawQuery, l)
-}
-
-// elsewhere looks for a field of the body in the query, and for a field of the query in a body with parameters.
-// placed says that the field has been found where it belongs.
-func (f Field) elsewhere(q *Request, l leaf, placed bool) finding {
-	switch {
-	case f.only:
-		return finding{}
-	case f.body:
-		return f.ofPairs(q.rawQuery, l)
-	}
-	kind := q.parameterKind()
-	if kind == "" {
-		return finding{}
-	}
-	r := f.ofBody(q, kind, l)
-	if r.malformed && !r.found { // the application's parser may be more lenient
-		r = finding{unsearched: true}
-	}
-	// Honest uploads are long, and not all are well-formed. Request.FormValue prefers the query to an upload.
-	if placed && q.hasHTTP && kind == multipartKind {
-		r.unsearched = false
+		r.keepLarger(f.ofBody(q, l))
 	}
 	return r
 }
@@ -157,16 +125,16 @@ func (f Field) ofPairs(raw string, l leaf) (r finding) {
 			}
 			text, err := url.QueryUnescape(value)
 			if err != nil {
-				r.larger(finding{found: true, malformed: true})
+				r.keepLarger(finding{err: errBadValue})
 				continue
 			}
-			r.larger(l.of(text).certainIf(name == f.name && pair == group))
+			r.keepLarger(l.of(text).certainIf(name == f.name && pair == group))
 		}
 	}
 	return r
 }
 
-// These replacers give the name of a form field as frameworks understand it.
+// These replacers normalize the name of a form field as web frameworks do.
 var (
 	dotted      = strings.NewReplacer("[", ".", "]", "")            // user[name] is user.name
 	underscored = strings.NewReplacer("[", "_", ".", "_", " ", "_") // to PHP, user.name is user_name
@@ -187,57 +155,54 @@ func (f Field) isNamed(name string) bool {
 	return have == want || indexed
 }
 
-// ofBody looks for the field in the body, which it reads as the given media type.
-func (f Field) ofBody(q *Request, kind string, l leaf) (r finding) {
-	if !q.hasHTTP {
-		return finding{unsearched: true}
+// ofBody looks for the field in the body.
+func (f Field) ofBody(q *Request, l leaf) (r finding) {
+	if q.HTTP == nil {
+		return finding{err: errNoBody}
 	}
-	// A handler before the middleware may have read a form already.
+	// An outer handler may have parsed the form, and consumed the body.
+	parsed := false
 	for name, values := range q.HTTP.PostForm {
-		if f.isNamed(name) {
-			for _, text := range values {
-				r.larger(l.of(text).certainIf(name == f.name))
-			}
+		if !f.isNamed(name) {
+			continue
+		}
+		parsed = true
+		for _, text := range values {
+			r.keepLarger(l.of(text).certainIf(name == f.name))
 		}
 	}
-	if r.found {
+	if parsed {
 		return r
 	}
-	data, whole := q.peek(f.bound)
+	data, whole := q.peek(f.maxBytes)
 	switch {
-	case whole && len(data) == 0:
+	case !whole:
+		return finding{err: fmt.Errorf("the body is incomplete or larger than %d bytes", f.maxBytes)}
+	case len(data) == 0:
 		return finding{}
-	case !whole || q.opaqueBody():
-		return finding{unsearched: true}
+	case q.opaqueBody():
+		return finding{err: errEncodedBody}
 	}
-	switch kind {
-	case multipartKind:
+	switch mediaType := q.mediaType(); mediaType {
+	case "multipart/form-data":
 		_, params, _ := mime.ParseMediaType(q.Header.Get("Content-Type"))
 		r = f.ofParts(data, params["boundary"], l)
-	case formKind:
+	case "application/x-www-form-urlencoded":
 		r = f.ofPairs(string(data), l)
 	default:
-		return f.ofJSON(data, json.Valid(data), l).certainIf(strings.HasSuffix(kind, "json"))
+		return findInJSON(data, f.path, l).certainIf(strings.HasSuffix(mediaType, "json"))
 	}
 	// Many handlers decode the first JSON value, whatever the Content-Type says. So look for JSON in a form too.
 	data = bytes.TrimLeft(bytes.TrimPrefix(data, bom), " \t\r\n")
 	if bytes.HasPrefix(data, []byte("{")) || bytes.HasPrefix(data, []byte("[")) {
 		var first json.RawMessage
-		err := json.NewDecoder(bytes.NewReader(data)).Decode(&first)
-		r.larger(f.ofJSON(first, err == nil, l).certainIf(false))
+		_ = json.NewDecoder(bytes.NewReader(data)).Decode(&first) // an error leaves first empty, which is invalid
+		r.keepLarger(findInJSON(first, f.path, l).certainIf(false))
 	}
 	return r
 }
 
 var bom = []byte("\xef\xbb\xbf")
-
-func (f Field) ofJSON(data []byte, valid bool, l leaf) finding {
-	if !valid {
-		return finding{malformed: true}
-	}
-	w := walk{b: data}
-	return w.value(f.path, l)
-}
 
 // ofParts reads a multipart form.
 func (f Field) ofParts(data []byte, boundary string, l leaf) (r finding) {
@@ -253,27 +218,15 @@ func (f Field) ofParts(data []byte, boundary string, l leaf) (r finding) {
 		}
 		switch {
 		case err != nil:
-			r.malformed = true
+			r.err = errMalformedBody
 			return r
 		case f.isNamed(p.FormName()):
-			r.larger(l.of(string(text)).certainIf(p.FormName() == f.name && p.FileName() == ""))
+			r.keepLarger(l.of(string(text)).certainIf(p.FormName() == f.name && p.FileName() == ""))
 		}
 	}
 }
 
-// unreadable returns the error for a field that cannot be read. purpose says what the field does.
-func (f Field) unreadable(r finding, purpose, want string) error {
-	where := "the query field"
-	if f.body {
-		where = "the field of the body"
-	}
-	if r.unsearched && !f.body {
-		return fmt.Errorf("%w: %s %q %s, and the body could repeat it but cannot be searched: "+
-			"send no such body, or let the rule read the query only", ErrRequest, where, f.name, purpose)
-	}
-	if r.unsearched {
-		return fmt.Errorf("%w: %s %q %s, so the body must be uncompressed UTF-8 of at most %d bytes",
-			ErrRequest, where, f.name, purpose, f.bound)
-	}
-	return fmt.Errorf("%w: %s %q %s and must be %s", ErrRequest, where, f.name, purpose, want)
+// rejection returns the error for a request whose field cannot be read. purpose is "key" or "cost".
+func (f Field) rejection(purpose string, reason error) error {
+	return fmt.Errorf("%w: the field %q determines the %s, but %w", ErrRequest, f.name, purpose, reason)
 }

@@ -9,16 +9,17 @@ import (
 // keyField is a field of a request that is a part of a key.
 type keyField struct {
 	field  Field
-	values []string // folded; the value in the field's own place comes first
+	values []string // folded; the body's value comes first
 	first  string   // the first value in lower case. Folding would turn a letter such as the final sigma into another.
 	err    error
 }
 
-// KeyPart uses the field as a key part, such as the user name of a login. It ignores case and surrounding spaces. The
-// client chooses the value, so the rule should count the address too. Let the handler read [Field.Value].
+// Key returns the field as a key part, such as the user name of a login. Case and surrounding spaces are ignored. The
+// client chooses the value, so the rule should also have a limit that is keyed [ByIP]. The handler should read the
+// value with [Field.Value].
 //
-// If the query and the body have different values, the request counts for both. A field that is repeated in one of
-// them, or cannot be read, gets 400. Requests without the field share one key.
+// If a [Body] field has different values in the query and the body, the request is charged to both keys. A field that
+// is repeated within either is rejected with 400. Requests without the field share one key.
 func (f Field) Key() KeyPart {
 	return func(q *Request) (string, bool) {
 		k := q.keyField(f)
@@ -50,9 +51,7 @@ func (f Field) Value(ctx context.Context) string {
 // keyField returns what was read of a field, or nil.
 func (q *Request) keyField(f Field) *keyField {
 	for _, k := range q.fields {
-		samePlace := k.field.name == f.name && k.field.body == f.body
-		sameOptions := k.field.only == f.only && k.field.bound == f.bound
-		if samePlace && sameOptions {
+		if k.field.name == f.name && k.field.body == f.body && k.field.maxBytes == f.maxBytes {
 			return k
 		}
 	}
@@ -61,25 +60,31 @@ func (q *Request) keyField(f Field) *keyField {
 
 func (f Field) readKey(q *Request) *keyField {
 	k := &keyField{field: f}
-	placed := false
-	elsewhere := func(q *Request, l leaf) finding { return f.elsewhere(q, l, placed) }
-	for _, look := range []func(*Request, leaf) finding{f.inPlace, elsewhere} {
-		times, value := 0, ""
-		r := look(q, func(text string) (int64, bool) {
-			times++
-			value = strings.ToLower(strings.TrimSpace(text))
-			return 0, true
-		})
-		placed = r.certain
-		bodyless := f.body && !q.hasHTTP // without the middleware, no client can show a field of the body
-		hidden := r.unsearched && !bodyless
-		if times > 1 || r.malformed || hidden {
-			return &keyField{field: f, err: f.unreadable(r, "is a part of the key", "one value")}
+	var err error
+	if f.body {
+		err = f.ofBody(q, k.collector()).err
+	}
+	if err == nil {
+		err = f.ofPairs(q.rawQuery, k.collector()).err
+	}
+	if err != nil {
+		return &keyField{field: f, err: f.rejection("key", err)}
+	}
+	return k
+}
+
+// collector returns a leaf that adds one value to k, and fails on a second.
+func (k *keyField) collector() leaf {
+	seen := false
+	return func(text string) (int64, error) {
+		if seen {
+			return 0, errRepeated
 		}
-		if value != "" {
+		seen = true
+		if value := strings.ToLower(strings.TrimSpace(text)); value != "" {
 			k.first = cmp.Or(k.first, value)
 			k.values = appendNew(k.values, folded(value))
 		}
+		return 0, nil
 	}
-	return k
 }

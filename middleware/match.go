@@ -9,26 +9,17 @@ import (
 // match is the rule of a request in one variant.
 type match struct {
 	rule  *rule   // nil: no rule matches
-	takes []Taken // one for each use, with its key
+	takes []Taken // one for each of its limits, with its key
 	err   error   // why the rule cannot count the request; it wraps ErrRequest
-
-	byMethod bool // the rule names the method of the variant
 }
-
-// wantsHidden reports whether a POST with this match counts for hidden methods too. A rule that names POST says what
-// the operator wants for it, unless the rule is in dry run.
-func (m match) wantsHidden() bool { return !m.byMethod || m.rule.DryRun }
 
 // match finds the request's rule and keys.
 func (v *Verdict) match(rules []*rule) {
 	q := v.request
-	m := q.findFirst(rules, v.inline[:0])
-	if len(q.variants.questions) > 0 || q.mayHideMethod {
-		all := q.findAll(rules, m)
-		if q.mayHideMethod && slices.ContainsFunc(all, match.wantsHidden) {
-			all = append(all, q.hiddenMatches(rules)...)
-		}
-		m = q.strictest(all)
+	q.variants = variants{}
+	m := q.find(rules, v.inline[:0])
+	if len(q.variants.questions) > 0 {
+		m = q.strictest(q.findAll(rules, m))
 	}
 	if m.rule == nil {
 		return
@@ -39,14 +30,8 @@ func (v *Verdict) match(rules []*rule) {
 	v.Err = m.err
 }
 
-// findFirst is find for the first variant.
-func (q *Request) findFirst(rules []*rule, room []Taken) match {
-	q.variants = variants{}
-	return q.find(rules, room)
-}
-
-// find returns the first rule that matches in the current variant. It appends the rule's takes to room.
-func (q *Request) find(rules []*rule, room []Taken) match {
+// find returns the first rule that matches in the current variant. It appends the rule's takes to buf.
+func (q *Request) find(rules []*rule, buf []Taken) match {
 	preflight := q.preflight()
 	for _, r := range rules {
 		if !q.allows(r) {
@@ -57,7 +42,7 @@ func (q *Request) find(rules []*rule, room []Taken) match {
 		if !holds {
 			continue
 		}
-		takes, complete := q.keys(r, room)
+		takes, complete := q.keys(r, buf)
 		if !complete {
 			continue
 		}
@@ -68,17 +53,16 @@ func (q *Request) find(rules []*rule, room []Taken) match {
 		if q.Account != "" && q.keyHasAddress && !q.keyHasAccount {
 			q.set.warnAddress(r)
 		}
-		return match{rule: r, takes: takes, err: cmp.Or(err, q.unclear), byMethod: q.byMethod}
+		return match{rule: r, takes: takes, err: cmp.Or(err, q.unclear)}
 	}
 	return match{}
 }
 
-// conditionsHold reports whether the rule's conditions hold. An unclear condition holds only for a rule that enforces.
-// err is then the reason to deny the request.
+// conditionsHold reports whether the rule's conditions hold. An ambiguous condition holds only for an enforcing rule,
+// and err is then the reason to reject the request.
 func (q *Request) conditionsHold(r *rule) (ok bool, err error) {
 	q.exempting = len(r.Limits) == 0
 	defer func() { q.exempting = false }()
-	q.byMethod = false
 	for _, condition := range r.When {
 		q.unclear = nil
 		holds := condition(q)
@@ -93,15 +77,15 @@ func (q *Request) conditionsHold(r *rule) (ok bool, err error) {
 	return true, err
 }
 
-// keys appends a take for each use of the rule. complete is false if the request lacks a part of a key.
+// keys appends a take for each limit of the rule. complete is false if the request lacks a part of a key.
 func (q *Request) keys(r *rule, takes []Taken) (_ []Taken, complete bool) {
 	q.keyHasAccount = false
 	q.keyHasAddress = false
 	q.unclear = nil
 	for i := range r.Limits {
 		key, ok := keyOf(q, r.Limits[i].Key)
-		mustDeny := q.unclear != nil && r.strictness() == enforces
-		if !ok && !mustDeny {
+		mustReject := q.unclear != nil && r.strictness() == enforces
+		if !ok && !mustReject {
 			return nil, false
 		}
 		takes = append(takes, Taken{Name: r.Limits[i].Limit, Key: key})
@@ -119,7 +103,7 @@ func (q *Request) findAll(rules []*rule, first match) []match {
 		all = append(all, q.find(rules, nil))
 	}
 	q.variants.choose(0)
-	// No honest client needs a path whose rule depends on .. or %2F.
+	// No legitimate client needs a path whose rule depends on .. or %2F.
 	suspect := q.variants.bit(keepsDots) | q.variants.bit(keepsEncoded)
 	for i, m := range all {
 		plainVariant := i &^ suspect // the same variant, with no to both questions

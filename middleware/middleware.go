@@ -31,13 +31,13 @@ func (c *verdictContext) Value(key any) any {
 // Middleware limits the requests to next. It sets the headers before it calls next, so next may change them. next gets
 // the verdict from [FromContext].
 //
-// If a rule needs the response, the ResponseWriter is wrapped. It still supports Flush, Hijack, ReadFrom, Push and
-// http.ResponseController. The response to a free CORS preflight loses its body.
+// If a rule needs the response, the ResponseWriter is wrapped. The wrapper supports http.ResponseController,
+// http.Flusher and http.Hijacker. The response to an uncounted CORS preflight loses its body.
 //
-// If next panics, the middleware releases the permits and lets the panic continue. Put your recovery outside, so that
-// the middleware sees the panic. For a [Drop], the middleware itself panics with http.ErrAbortHandler.
+// If next panics, the middleware releases the permits and lets the panic continue. Put your recovery handler outside,
+// so that the middleware sees the panic.
 //
-// You can nest several middlewares. Each adds its limits to the headers.
+// Middlewares can be nested. Each adds its limits to the headers.
 func (rs *RuleSet) Middleware(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if clean := rs.withoutSoft(r); clean != r {
@@ -58,47 +58,41 @@ func (rs *RuleSet) Middleware(next http.Handler) http.Handler {
 		case v.OK:
 			f.serve(next, w, r)
 		default:
-			drop := v.drops()
-			if !drop {
-				v.Deny(w, r)
-			}
+			v.Deny(w, r)
 			if v.rule.response.Handler == nil {
 				rs.statePool.Put(f)
-			}
-			if drop {
-				panic(http.ErrAbortHandler)
 			}
 		}
 	})
 }
 
-// serve lets the handler serve an admitted request, and settles.
+// serve passes an admitted request to the handler, and settles it afterwards.
 func (f *requestState) serve(next http.Handler, w http.ResponseWriter, r *http.Request) {
 	v := &f.verdict
 	v.SetHeaders(w.Header())
 	f.ctx = verdictContext{r.Context(), v}
 	served := r.WithContext(&f.ctx)
-	if v.near != "" {
+	if v.softLimits != "" {
 		served.Header = maps.Clone(r.Header)
-		served.Header[v.rule.Soft.Header] = []string{v.near}
+		served.Header[SoftHeader] = []string{v.softLimits}
 	}
 	if v.rule.needsResponse {
-		w = f.writer.wrap(w, 0)
+		f.writer.ResponseWriter = w
+		w = &f.writer
 	}
 	done := false
 	defer func() {
 		copyBack(r, served)
-		o := v.answered
+		o := v.reported
 		if o.Status == 0 {
-			o.Status = f.writer.status
-			o.Bytes = f.writer.bytes
+			o = Outcome{Status: f.writer.status, Bytes: f.writer.bytes}
 		}
 		if r.Method == http.MethodHead {
 			o.Bytes = 0 // the server sends no body
 		}
 		o.Failed = !done
 		if o.Failed && v.rule.needsResponse && o.Status == 0 {
-			o.Status = http.StatusInternalServerError // nothing was answered, and nothing will be
+			o.Status = http.StatusInternalServerError // the handler panicked before it responded
 		}
 		v.Settle(r.Context(), o)
 	}()
@@ -106,10 +100,10 @@ func (f *requestState) serve(next http.Handler, w http.ResponseWriter, r *http.R
 	done = true
 }
 
-// Answered reports the response to the middleware. Frameworks such as gin need it, because they bypass the given
-// ResponseWriter. Call it before next returns.
-func (v *Verdict) Answered(status int, bytes int64) {
-	v.answered = Outcome{Status: status, Bytes: max(0, bytes)}
+// ReportResponse tells the middleware the status and size of the response. Frameworks such as gin need it, because
+// they bypass the given ResponseWriter. Call it before next returns.
+func (v *Verdict) ReportResponse(status int, bytes int64) {
+	v.reported = Outcome{Status: status, Bytes: max(0, bytes)}
 }
 
 // copyBack copies results from the handler's request to the original. Outer handlers read the pattern there, and the

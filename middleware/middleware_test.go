@@ -52,7 +52,7 @@ func TestAPanicGoesOnAsItWas(t *testing.T) {
 func TestAHijackedConnectionHoldsItsPermit(t *testing.T) {
 	limits := []jatah.Limit{{Name: "flight", Algorithm: jatah.Concurrency, Max: 1, TTL: 5 * time.Second}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		s := serveHTTP(t, limiting(t, node, middleware.Response{PermitStatus: 503},
+		s := serveHTTP(t, limiting(t, node, middleware.Response{Status: 503},
 			"flight")(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			conn, rw, err := http.NewResponseController(w).Hijack()
 			if err != nil {
@@ -207,7 +207,7 @@ func TestWhatTheServerNeedsOfARequestIsHandedBack(t *testing.T) {
 			}
 		})
 		e := mustNew(t, node, middleware.Config{
-			Rules: []middleware.Rule{{Soft: &middleware.Soft{From: 0.9}, Limits: []middleware.RuleLimit{forAll("api")}}},
+			Rules: []middleware.Rule{{SoftLimit: 0.9, Limits: []middleware.RuleLimit{forAll("api")}}},
 		})
 		h := e.Middleware(mux)
 		for _, headers := range [][]string{nil, {"Jatah-Soft", "made up"}} { // with and without a copy of the request
@@ -304,7 +304,9 @@ func TestTheOutcomeIsThatOfTheHandler(t *testing.T) {
 				_ = conn.Close()
 			}, middleware.Outcome{Status: 101}},
 			{"a framework",
-				func(_ http.ResponseWriter, r *http.Request) { middleware.FromContext(r.Context()).Answered(418, 7) },
+				func(_ http.ResponseWriter, r *http.Request) {
+					middleware.FromContext(r.Context()).ReportResponse(418, 7)
+				},
 				middleware.Outcome{Status: 418, Bytes: 7}},
 		} {
 			h, got = c.h, middleware.Outcome{}

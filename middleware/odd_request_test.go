@@ -33,7 +33,7 @@ func TestAHEADRequestIsNotChargedForBytesThatAreNotSent(t *testing.T) {
 // A request counts if its client hangs up, however the handler reports that.
 func TestAHandlerThatSaysNothingWhenTheClientHangsUpCounts(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(50)}}, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node, oneLimit(func(u *middleware.RuleLimit) { u.Counts = middleware.Failures() }))
+		e := mustNew(t, node, oneLimit(func(u *middleware.RuleLimit) { u.Counts = middleware.Failures }))
 		h := e.Middleware(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -48,7 +48,7 @@ func TestAHandlerThatSaysNothingWhenTheClientHangsUpCounts(t *testing.T) {
 func TestAHandlerMayAskForCloseNotify(t *testing.T) {
 	node := start(jatah.Limit{Name: "api", Rate: jatah.PerDay(50)})
 	defer node.Close()
-	e := mustNew(t, node, oneLimit(func(u *middleware.RuleLimit) { u.Counts = middleware.Failures() }))
+	e := mustNew(t, node, oneLimit(func(u *middleware.RuleLimit) { u.Counts = middleware.Failures }))
 	closed := make(chan struct{})
 	srv := httptest.NewServer(e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		n := w.(interface{ CloseNotify() <-chan bool }).CloseNotify()

@@ -20,24 +20,23 @@ func TestEverythingChangesWhileRequestsRun(t *testing.T) {
 	t.Logf("seed %d", seed)
 	permits := jatah.Limit{Name: "a", Algorithm: jatah.Concurrency, Max: 5, TTL: time.Second}
 	tokens := jatah.Limit{Name: "a", Rate: jatah.PerSecond(100)}
-	inBubble(t, []jatah.Limit{permits, {Name: "b", Rate: jatah.PerSecond(50)}, {Name: "c", Rate: jatah.PerSecond(5)}},
+	inBubble(t, []jatah.Limit{permits, {Name: "b", Rate: jatah.PerSecond(50)}},
 		func(t *testing.T, node *jatah.Node) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			var current atomic.Pointer[middleware.RuleSet]
 			key := []middleware.KeyPart{middleware.ByHeader("K"), middleware.ByIP}
 			build := func() {
 				e, err := middleware.New(node,
-					middleware.Config{FailOpen: rng.IntN(2) == 0, Before: current.Load(), MaxBans: 64,
+					middleware.Config{FailOpen: rng.IntN(2) == 0, Before: current.Load(),
 						Rules: []middleware.Rule{
 							{
-								Name: "r",
-								Ban:  &middleware.Ban{After: 2, Base: 10 * time.Millisecond, Max: time.Second},
-								Soft: &middleware.Soft{From: 0.5},
+								Name:      "r",
+								Ban:       &middleware.Ban{After: 2, Base: 10 * time.Millisecond, Max: time.Second},
+								SoftLimit: 0.5,
 								Limits: []middleware.RuleLimit{
 									{Limit: "a", Key: []middleware.KeyPart{middleware.Constant("all")}},
-									{Limit: "b", Key: key, Candidates: []string{"c"}},
+									{Limit: "b", Key: key},
 								},
-								Response: &middleware.Response{Drop: &middleware.Drop{After: 3, Within: time.Second}},
 							},
 						}, Logger: quiet()})
 				if err == nil { // else a is not there, or b has become something that it cannot be
@@ -94,9 +93,6 @@ func TestEverythingChangesWhileRequestsRun(t *testing.T) {
 			got := serve(current.Load().Middleware(http.NotFoundHandler()), request("GET", "/", someone, "K", "new"))
 			if got != http.StatusNotFound {
 				t.Errorf("at the end: status %d", got)
-			}
-			if n := len(current.Load().Bans("", 0)); n > 64 {
-				t.Errorf("%d keys are known, at most 64 should be", n)
 			}
 		})
 }

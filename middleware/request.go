@@ -28,13 +28,12 @@ type Request struct {
 	only          []string // names of rules; empty: all
 	rawPath       string   // the escaped path if unescaping loses information, or ""
 	rawQuery      string
-	query         url.Values // parsed from rawQuery when first asked for
+	query         url.Values // parsed from rawQuery on first use
 	peer          string
 	client        netip.Addr
 	resolved      bool
 	keyHasAccount bool // the current rule's keys contain the account
 	keyHasAddress bool // they contain the address
-	hasHTTP       bool // HTTP is the request itself, so that its body may be read
 	freePreflight bool // the request is a preflight, and the rule being tried does not count it
 	skippedRule   bool // a rule was skipped for that reason
 	body          *bodyPeek
@@ -42,18 +41,14 @@ type Request struct {
 	variants  variants
 	unclear   error // why the condition, key or cost being tried cannot be read
 	exempting bool  // the condition being tried would exempt the request, so it takes the request literally
-	byMethod  bool  // a Method condition of the rule being tried holds
-
-	hiddenMethod string // the method that the body is supposed to ask for; see hiddenMatches
 
 	// The following is read from the request once, when first needed.
-	hasOverrides  bool     // overrides is set
-	mayHideMethod bool     // the request is a POST whose body could have _method, and was not searched
-	hasAliases    bool     // aliases is set
-	overrides     []string // the methods that the request asks for in place of its own
-	aliases       []string // the names of headers that have an underscore or a dot
-	fields        []*keyField
-	bytes         int // see size
+	hasOverrides bool     // overrides is set
+	hasAliases   bool     // aliases is set
+	overrides    []string // see methodOverrides
+	aliases      []string // the names of headers that have an underscore or a dot
+	fields       []*keyField
+	bytes        int // see size
 }
 
 // RequestOf describes a request of a net/http server.
@@ -68,7 +63,7 @@ func (rs *RuleSet) describe(q *Request, r *http.Request) {
 		Method: r.Method, Path: r.URL.Path, Host: r.Host, Header: r.Header, HTTP: r, ctx: r.Context(), set: rs,
 		rawQuery: r.URL.RawQuery,
 		rawPath:  rawPath(r.URL),
-		peer:     r.RemoteAddr, hasHTTP: true,
+		peer:     r.RemoteAddr,
 	}
 	q.identify()
 }
@@ -81,7 +76,7 @@ func (rs *RuleSet) Describe(ctx context.Context, method, host, target, peer stri
 		return nil, err
 	}
 	if strings.Contains(target, "#") {
-		// Servers disagree on whether "#" ends the path. Honest clients never send it.
+		// Servers disagree on whether "#" ends the path. Legitimate clients never send it.
 		return nil, errors.New("it has a fragment")
 	}
 	if header == nil {

@@ -14,27 +14,20 @@ import (
 	"github.com/jatah-io/jatah/internal/web/problems"
 )
 
-// Response configures a rule's denials and headers.
+// Response configures a rule's denials and rate limit headers.
 type Response struct {
-	// Status is the status of a denial by a rate limit, from 400 to 599. The default is 429.
+	// Status is the status code of a denial, from 400 to 599. The default is 429.
 	Status int
-	// PermitStatus is the status of a denial by a concurrency limit, from 400 to 599. The default is 429.
-	PermitStatus int
 	// OmitRateLimit leaves out RateLimit and RateLimit-Policy, OmitXRateLimit the X-RateLimit-* headers. Legacy adds
 	// the older RateLimit-Limit, -Remaining and -Reset. ResetEpoch makes resets Unix times in seconds instead of
 	// seconds from now.
 	OmitRateLimit, OmitXRateLimit, Legacy, ResetEpoch bool
 	// Jitter is the longest random time added to Retry-After. It keeps denied clients from returning together.
 	Jitter time.Duration
-	// Page is the body of denials. The default is problem+json, which unavailable and bad requests always get.
-	// ContentType is the page's type, by default text/html; charset=utf-8.
-	Page        []byte
-	ContentType string
-	// Handler writes all denials if it is set. It runs after the rate limit headers are set, and gets the verdict from
-	// [FromContext]. If it sets no status, the rule's status applies. It must set Access-Control-Allow-Origin itself.
+	// Handler optionally writes denials, instead of the default problem+json body. It runs after the rate limit headers
+	// are set, and gets the verdict from [FromContext]. If it sets no status code, Status applies. It is not called for
+	// invalid requests (400), or when the node is unavailable (503).
 	Handler http.Handler
-	// Drop closes connections without a response while a key is denied far too often. It is optional.
-	Drop *Drop
 }
 
 // These problem types are stable, so clients may compare them.
@@ -45,18 +38,16 @@ const (
 	slugBad         = "bad-request"
 )
 
-func (a *Response) check(where string) error {
-	for _, status := range []int{a.Status, a.PermitStatus} {
-		isError := 400 <= status && status <= 599
-		if status != 0 && !isError {
-			return fmt.Errorf("%w: %s denies with the status %d: give one from 400 to 599, or 0 for 429",
-				ErrConfig, where, status)
-		}
+func (a *Response) check(rule string) error {
+	isError := 400 <= a.Status && a.Status <= 599
+	if a.Status != 0 && !isError {
+		return fmt.Errorf("%w: rule %q denies with the status %d: give one from 400 to 599, or 0 for 429",
+			ErrConfig, rule, a.Status)
 	}
 	if a.Jitter < 0 {
-		return fmt.Errorf("%w: %s has a jitter of %v: give 0 or more", ErrConfig, where, a.Jitter)
+		return fmt.Errorf("%w: rule %q has a jitter of %v: give 0 or more", ErrConfig, rule, a.Jitter)
 	}
-	return a.Drop.check(where)
+	return nil
 }
 
 func (a *Response) fields() fields.Options {
@@ -65,29 +56,17 @@ func (a *Response) fields() fields.Options {
 	}
 }
 
-// compileResponse checks how a rule answers.
-func (rs *RuleSet) compileResponse(c *rule) error {
-	if err := c.response.check(fmt.Sprintf("rule %q", c.Name)); err != nil {
-		return err
-	}
-	c.pageType = []string{cmp.Or(c.response.ContentType, "text/html; charset=utf-8")}
-	if c.response.Drop != nil && rs.drops == nil {
-		rs.drops = newDrops()
-	}
-	return rs.compileSoft(c)
-}
-
-// scratch is pooled memory for rendering an answer.
+// scratch is pooled memory for rendering a response.
 type scratch struct {
 	set   fields.Set
 	items [4]fields.Item
 	body  []byte
 }
 
-// decided reports whether the limit was asked and answered. A rule stops at the first denied permit.
+// decided reports whether the limit was consulted and made a decision. A rule stops at the first denied permit.
 func decided(d *jatah.Decision) bool {
-	asked := d.OK || d.RetryAfter > 0
-	return asked && d.Err == nil
+	consulted := d.OK || d.RetryAfter > 0
+	return consulted && d.Err == nil
 }
 
 // render builds the values of the rate limit headers. A rule in dry run does not reveal its limits.
@@ -125,8 +104,8 @@ func (v *Verdict) SetHeaders(head http.Header) {
 	if v.rule == nil {
 		return
 	}
-	if v.near != "" {
-		head[v.rule.Soft.Header] = []string{v.near}
+	if v.softLimits != "" {
+		head[SoftHeader] = []string{v.softLimits}
 	}
 	if len(v.Takes) == 0 || v.rule.DryRun {
 		return
@@ -137,9 +116,9 @@ func (v *Verdict) SetHeaders(head http.Header) {
 	}
 	v.markBlocked(head)
 	v.request.expose(head)
-	s := v.set.borrow()
+	s := v.set.scratch.Get().(*scratch)
 	v.render(s, -1, wait).Merge(head, v.rule.response.fields())
-	v.set.giveBack(s)
+	v.set.scratch.Put(s)
 }
 
 // markBlocked tells the client that the denial may end long before its Retry-After.
@@ -157,8 +136,8 @@ func (v *Verdict) markBlocked(head http.Header) {
 // Jatah-Blocked.
 func (v *Verdict) Deny(w http.ResponseWriter, r *http.Request) {
 	a := v.rule.response
-	s := v.set.borrow()
-	defer v.set.giveBack(s)
+	s := v.set.scratch.Get().(*scratch)
+	defer v.set.scratch.Put(s)
 	status := v.status()
 	wait := v.wait()
 	head := w.Header()
@@ -168,28 +147,20 @@ func (v *Verdict) Deny(w http.ResponseWriter, r *http.Request) {
 	}
 	v.markBlocked(head)
 	v.request.expose(head)
-	if a.Handler != nil {
+	v.request.shareDenial(head)
+	if a.Handler != nil && v.Err == nil && !v.Unavailable() {
 		v.render(s, -1, wait).Merge(head, a.fields())
-		var answered writer
-		a.Handler.ServeHTTP(answered.wrap(w, status), r.WithContext(NewContext(r.Context(), v)))
-		if answered.status == 0 {
-			w.WriteHeader(status)
-		}
+		denial := &writer{ResponseWriter: w, defaultStatus: status}
+		a.Handler.ServeHTTP(denial, r.WithContext(NewContext(r.Context(), v)))
+		denial.begin() // in case the handler has written nothing
 		return
 	}
-	v.request.shareDenial(head)
-	body := a.Page
-	if body != nil && v.Err == nil && !v.Unavailable() {
-		head["Content-Type"] = v.rule.pageType
-	} else {
-		head["Content-Type"] = v.set.problem
-		s.body = v.appendProblem(s.body[:0], status, wait)
-		body = s.body
-	}
-	v.render(s, len(body), wait).Merge(head, a.fields())
+	head["Content-Type"] = v.set.problem
+	s.body = v.appendProblem(s.body[:0], status, wait)
+	v.render(s, len(s.body), wait).Merge(head, a.fields())
 	w.WriteHeader(status)
 	if r.Method != http.MethodHead {
-		_, _ = w.Write(body) // an error means that the client has left
+		_, _ = w.Write(s.body) // an error means that the client has left
 	}
 }
 
@@ -203,13 +174,11 @@ func (v *Verdict) status() int {
 		return http.StatusBadRequest
 	case v.Unavailable():
 		return http.StatusServiceUnavailable
-	case v.inFlight():
-		return cmp.Or(v.rule.response.PermitStatus, http.StatusTooManyRequests)
 	}
 	return cmp.Or(v.rule.response.Status, http.StatusTooManyRequests)
 }
 
-// inFlight says whether a concurrency limit has no free permit.
+// inFlight reports whether a concurrency limit has no free permit.
 func (v *Verdict) inFlight() bool {
 	if v.Blocked {
 		return false
@@ -268,17 +237,12 @@ func (v *Verdict) appendProblem(b []byte, status int, wait time.Duration) []byte
 	return append(b, "}\n"...)
 }
 
-// badDetail says what is wrong with a request.
+// badDetail describes why a request is invalid.
 func badDetail(err error) string {
-	const most = 230
+	const maxLen = 230
 	text := err.Error()
-	if len(text) > most {
-		text = text[:most] + "..."
+	if len(text) > maxLen {
+		text = text[:maxLen] + "..."
 	}
-	return "Denied, because " + text + "."
+	return "Rejected, because " + text + "."
 }
-
-// borrow takes scratch memory; give it back when nothing refers to it any more.
-func (rs *RuleSet) borrow() *scratch { return rs.scratch.Get().(*scratch) }
-
-func (rs *RuleSet) giveBack(s *scratch) { rs.scratch.Put(s) }

@@ -191,7 +191,7 @@ func TestDenialsAsProblems(t *testing.T) {
 		e := mustNew(
 			t,
 			node,
-			middleware.Config{Response: middleware.Response{Status: 420, PermitStatus: 503}, Rules: []middleware.Rule{
+			middleware.Config{Response: middleware.Response{Status: 420}, Rules: []middleware.Rule{
 				rule("/tokens", forAll("api"), forAll("other")), rule("/closed", forAll("closed")),
 				rule("/flight", forAll("flight")),
 				rule("/broken", broken), rule("/odd", odd), rule("/gone", forAll("gone")),
@@ -217,7 +217,7 @@ func TestDenialsAsProblems(t *testing.T) {
 		}{
 			{"/tokens", 420, "rate-limited", "api other", "3600", "Too many requests"},
 			{"/closed", 420, "rate-limited", "closed", "", "waiting will not help"},
-			{"/flight", 503, "too-many-in-flight", "flight", "1", "at once"},
+			{"/flight", 420, "too-many-in-flight", "flight", "1", "at once"},
 			{"/broken", 400, "bad-request", "", "", "cannot be read: rows is not a number."},
 			{"/odd", 503, "undecided", "", "1", "try again"},
 			{"/gone", 503, "undecided", "", "1", "try again"},
@@ -307,15 +307,14 @@ func TestJitterNeverShortensAWait(t *testing.T) {
 	})
 }
 
-func TestAPageOrAHandlerDenies(t *testing.T) {
+func TestAHandlerWritesTheDenial(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "closed", Rate: jatah.PerSecond(0)}, {Name: "gone", Rate: jatah.PerSecond(1)}},
 		func(t *testing.T, node *jatah.Node) {
-			page := []byte("<h1>Slow down</h1>")
 			var own http.HandlerFunc
 			handler := middleware.Response{
 				Status: 418, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { own(w, r) }),
 			}
-			unavailable := limiting(t, node, middleware.Response{Page: page}, "gone")(hello)
+			unavailable := limiting(t, node, handler, "gone")(hello)
 			node.RemoveLimit("gone")
 			for _, c := range []struct {
 				name, method string
@@ -324,13 +323,7 @@ func TestAPageOrAHandlerDenies(t *testing.T) {
 				status       int
 				kind, body   string
 			}{
-				{"a page", "GET", limiting(t, node, middleware.Response{Page: page}, "closed")(hello), nil, 429,
-					"text/html; charset=utf-8", string(page)},
-				{"a page of a type", "GET", limiting(t, node, middleware.Response{Page: page, ContentType: "text/plain"},
-					"closed")(hello), nil, 429, "text/plain", string(page)},
-				{"HEAD", "HEAD", limiting(t, node, middleware.Response{Page: page}, "closed")(hello), nil, 429,
-					"text/html; charset=utf-8", ""},
-				{"a page is not for what cannot be decided", "GET", unavailable, nil, 503, "application/problem+json",
+				{"the node is unavailable", "GET", unavailable, nil, 503, "application/problem+json",
 					`{"type":"urn:jatah:problem:undecided",`},
 				{"a handler that names no status", "GET", limiting(t, node, handler, "closed")(hello),
 					func(w http.ResponseWriter, r *http.Request) {
@@ -355,24 +348,19 @@ func TestAPageOrAHandlerDenies(t *testing.T) {
 		})
 }
 
-func TestWrongAnswersAreDenied(t *testing.T) {
+func TestInvalidResponsesAreRejected(t *testing.T) {
 	inBubble(t, nil, func(t *testing.T, node *jatah.Node) {
 		for _, c := range []struct {
 			want string
 			a    middleware.Response
-			soft *middleware.Soft
+			soft float64
 		}{
-			{"denies with the status 200", middleware.Response{Status: 200}, nil},
-			{"denies with the status 99", middleware.Response{PermitStatus: 99}, nil},
-			{"jitter of -1s", middleware.Response{Jitter: -time.Second}, nil},
-			{"after 0 denials", middleware.Response{Drop: &middleware.Drop{Within: time.Second}}, nil},
-			{"within 0s", middleware.Response{Drop: &middleware.Drop{After: 5}}, nil},
-			{"soft threshold of 80", middleware.Response{}, &middleware.Soft{From: 80}},
-			{"soft threshold of 0:", middleware.Response{}, &middleware.Soft{}},
-			{`the header "a b"`, middleware.Response{}, &middleware.Soft{From: 0.5, Header: "a b"}},
+			{"denies with the status 200", middleware.Response{Status: 200}, 0},
+			{"jitter of -1s", middleware.Response{Jitter: -time.Second}, 0},
+			{"soft limit of 80", middleware.Response{}, 80},
 		} {
 			_, err := middleware.New(node,
-				middleware.Config{Response: c.a, Rules: []middleware.Rule{{Name: "r", Soft: c.soft}}})
+				middleware.Config{Response: c.a, Rules: []middleware.Rule{{Name: "r", SoftLimit: c.soft}}})
 			if !errors.Is(err, middleware.ErrConfig) || !strings.Contains(err.Error(), c.want) ||
 				!strings.Contains(err.Error(), `rule "r"`) {
 				t.Errorf("%v, want ... %s", err, c.want)

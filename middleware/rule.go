@@ -9,31 +9,33 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// Rule selects requests, names their limits and configures their denials.
+// A Rule selects requests and lists the limits that they are charged to.
 type Rule struct {
-	// Name appears in metrics, logs and reports. The default is the position, such as "rule-1".
+	// Name identifies the rule in metrics and logs. The default is its position, such as "rule-1".
 	Name string
-	// When lists conditions that must all hold. An empty list always holds.
+	// When lists conditions that must all hold. An empty list matches every request.
 	When []Condition
-	// Limits lists the limits to charge, all or none. A rule without Limits exempts the request.
+	// Limits are charged atomically: all of them, or none. A rule without limits exempts the request.
 	Limits []RuleLimit
-	// DryRun counts denials but admits every request.
+	// DryRun admits every request, and counts those that the rule would have denied.
 	DryRun bool
-	// Ban is an optional, growing ban for a key that keeps sending after denials.
+	// Ban optionally bans keys that keep sending requests after they were denied.
 	Ban *Ban
-	// Soft optionally warns the application before a limit is reached.
-	Soft *Soft
-	// Response configures denials. The default is Config.Response.
+	// SoftLimit is a fraction between 0 and 1, or 0 for none. Once a key has used that fraction of one of the limits,
+	// its requests still pass, but have [Verdict].Soft and [SoftHeader] set. The application can then require a second
+	// factor, or serve from a cache.
+	SoftLimit float64
+	// Response configures denials and headers. The default is Config.Response.
 	Response *Response
 }
 
-// RuleLimit describes how a request is charged to one limit.
+// A RuleLimit describes how a request is charged to one limit.
 type RuleLimit struct {
 	// Limit is the limit's name. It must be defined on the node before [New] is called.
 	Limit string
-	// Plan optionally returns the client's plan. For "" or an unknown plan, the limit's own amounts apply.
+	// Plan optionally returns the client's plan. For "" or an unknown plan, the limit's default quota applies.
 	Plan func(*Request) string
-	// Quota optionally returns the client's own amounts, as for [jatah.Limiter.With]. The zero value changes nothing.
+	// Quota optionally returns the client's own quota, as for [jatah.Limiter.With]. The zero value changes nothing.
 	// An error of With becomes the error of the request's Verdict.
 	Quota func(*Request) jatah.Plan
 	// Key lists the parts of the key, at least one. If a request lacks a part, the rule does not match.
@@ -46,31 +48,29 @@ type RuleLimit struct {
 	Counts func(status int) bool
 	// After lists extra costs that are charged as debt when the request is over.
 	After []After
-	// Candidates names limits to measure beside Limit; see [RuleSet.Candidates]. They get the same keys and costs, and
-	// their decisions have no effect. They must be defined on the node, count tokens, have no parent and have no other
-	// use.
-	Candidates []string
 }
 
-// rule is a Rule that has been checked.
+// settlesLate reports whether the final cost is known only when the request has ended.
+func (rl *RuleLimit) settlesLate() bool { return rl.Counts != nil || len(rl.After) > 0 }
+
+// rule is a validated Rule.
 type rule struct {
 	Rule
-	// limiters has the limit of each use. While a rule holds them, a flood of other definitions cannot evict them.
-	limiters []*jatah.Limiter
-	tokens   []int // the uses that take tokens
-	permits  []int // the uses that hold permits
-	// needsResponse is true if a cost depends on the response.
-	needsResponse bool
-	response      *Response
-	pageType      []string // the Content-Type of Response.Page
-	counts        *counters
-	ban           *banPolicy
-	// candidates has a list for each use. It is nil if no use has candidates.
-	candidates [][]*candidate
-	warned     *atomic.Bool // warnAddress has logged
-	position   int          // in Config.Rules
-	// listsParents is true if Limits has the parents of its limits too, so that a take must not add them.
-	listsParents bool
+	compiledLimits
+	response *Response
+	counts   *counters
+	ban      *banPolicy
+	warned   *atomic.Bool // warnAddress has logged
+	position int          // in Config.Rules
+}
+
+// compiledLimits is what a rule derives from Rule.Limits.
+type compiledLimits struct {
+	// limiters parallels Rule.Limits. While a rule references them, a flood of other definitions cannot evict them.
+	limiters      []*jatah.Limiter
+	tokens        []int // indexes of the rate limits
+	permits       []int // indexes of the concurrency limits
+	needsResponse bool  // a cost depends on the response
 }
 
 // warnAddress warns once that a rule counts accounts by address. A whole office would then share one visitor's limit.
@@ -107,22 +107,22 @@ func (rs *RuleSet) compile(i int, r Rule) (*rule, error) {
 		}
 		holdsPermit := l.Limit().Algorithm == jatah.Concurrency
 		if holdsPermit && slices.Contains(c.limiters, l) {
-			return nil, fmt.Errorf("%w: rule %q uses the limit %q twice: a request holds one permit; remove one use",
+			return nil, fmt.Errorf("%w: rule %q uses the limit %q twice: a request holds one permit; remove one of them",
 				ErrConfig, c.Name, u.Limit)
 		}
 		hasCost := u.Cost != nil || u.Counts != nil || u.After != nil
-		needsTokens := hasCost || u.Candidates != nil
-		if holdsPermit && needsTokens {
-			return nil, fmt.Errorf("%w: rule %q has a cost or a candidate for the limit %q, "+
+		if holdsPermit && hasCost {
+			return nil, fmt.Errorf("%w: rule %q has a cost for the limit %q, "+
 				"which counts requests in flight: remove it", ErrConfig, c.Name, u.Limit)
 		}
 		c.add(u, l)
 	}
-	if err := rs.compileResponse(c); err != nil {
+	if err := c.response.check(c.Name); err != nil {
 		return nil, err
 	}
-	if err := rs.addCandidates(c); err != nil {
-		return nil, err
+	if isFraction := c.SoftLimit >= 0 && c.SoftLimit < 1; !isFraction { // false for NaN too
+		return nil, fmt.Errorf("%w: rule %q has a soft limit of %v: give a number between 0 and 1, such as 0.8",
+			ErrConfig, c.Name, c.SoftLimit)
 	}
 	if err := c.addBan(); err != nil {
 		return nil, err
@@ -130,7 +130,7 @@ func (rs *RuleSet) compile(i int, r Rule) (*rule, error) {
 	return c, nil
 }
 
-// add appends a use of the limit l, without its candidates.
+// add appends a RuleLimit, whose limiter is l.
 func (r *rule) add(u RuleLimit, l *jatah.Limiter) {
 	if l.Limit().Algorithm == jatah.Concurrency {
 		r.permits = append(r.permits, len(r.Limits))
@@ -142,16 +142,7 @@ func (r *rule) add(u RuleLimit, l *jatah.Limiter) {
 	r.needsResponse = r.needsResponse || u.settlesLate()
 }
 
-// clearUses removes all uses, with their candidates.
-func (r *rule) clearUses() {
-	r.Limits = nil
-	r.limiters = nil
-	r.tokens = nil
-	r.permits = nil
-	r.candidates = nil
-}
-
-// The levels of strictness.
+// The levels of strictness, in ascending order.
 const (
 	exempts = iota // also if no rule matches
 	observes

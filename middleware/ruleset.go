@@ -16,10 +16,10 @@ import (
 	"github.com/jatah-io/jatah/middleware/clientip"
 )
 
-// ErrConfig means that the configuration is wrong. The text says how to fix it.
-var ErrConfig = errors.New("middleware: bad configuration")
+// ErrConfig is wrapped by the errors for an invalid configuration.
+var ErrConfig = errors.New("middleware: invalid configuration")
 
-// Config says what a [RuleSet] does. The zero value limits nothing.
+// Config configures a [RuleSet]. The zero value limits nothing.
 type Config struct {
 	// Rules are tried in order, and the first match decides. Requests that match no rule are allowed.
 	Rules []Rule
@@ -30,18 +30,14 @@ type Config struct {
 	Client *clientip.Resolver
 	// Response is the default for rules without their own Response.
 	Response Response
-	// FailOpen admits a request that the node cannot decide, instead of answering 503. That happens if the node is
+	// FailOpen admits a request that the node cannot decide, instead of responding with 503. That happens if the node is
 	// closing, its memory for keys is full, or a limit was removed.
 	//
 	// While no owner of a key answers, only the limit's Fallback decides. jatah.FallbackWait, jatah.FallbackDeny and a
-	// node that is not ready always answer 503.
+	// node that is not ready always cause a 503.
 	FailOpen bool
-	// MaxBans bounds the keys that are tracked for a [Ban]. Beyond that, the least important keys are forgotten.
-	// The default is DefaultBans, and the minimum is 64. Each key needs a few hundred bytes plus its length.
-	// Fewer keys are tracked if they have more than 128 bytes on average.
-	MaxBans int
 	// Before is the RuleSet that the new one replaces, as in a reload. Rules with the same name keep their bans and
-	// counters. MaxBans keeps its old value. It is optional.
+	// counters. It is optional.
 	Before *RuleSet
 	// Decided is an optional hook for tracing. It gets every verdict of a rule before the verdict takes effect. began
 	// is the start of the decision. The hook runs concurrently, on each request's goroutine. It must not keep or change
@@ -53,7 +49,7 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// RuleSet is a checked set of rules, which decides HTTP requests. Use [New]. It is safe for concurrent use.
+// A RuleSet decides HTTP requests by an ordered list of rules. Create one with [New]. It is safe for concurrent use.
 type RuleSet struct {
 	node    *jatah.Node
 	cfg     Config
@@ -63,30 +59,27 @@ type RuleSet struct {
 	denials *refusals.Log // nil: denials are not logged
 	start   time.Time     // the epoch for times of bans
 
-	bans      *banTable
-	measuring chan struct{} // semaphore for calls to candidates
+	bans *banTable
 
-	softHeaders []string // canonical names of all rules' soft headers
-	drops       *drops   // nil: no rule drops
-	statePool   sync.Pool
-	scratch     sync.Pool
-	headerCache fields.Cache[fields.Fixed] // cached header values of limits
-	noStore     []string                   // values of headers that all denials share
-	problem     []string
+	hasSoftLimit bool // some rule has one
+	statePool    sync.Pool
+	scratch      sync.Pool
+	headerCache  fields.Cache[fields.Fixed] // cached header values of limits
+	noStore      []string                   // values of headers that all denials share
+	problem      []string
 }
 
-// New checks the rules. The node must have their limits and must outlive the result. Errors wrap ErrConfig.
+// New validates the rules. The node must define their limits and must outlive the result. Errors wrap ErrConfig.
 func New(node *jatah.Node, cfg Config) (*RuleSet, error) {
 	rs := &RuleSet{
-		node:      node,
-		cfg:       cfg,
-		client:    cfg.Client,
-		log:       cmp.Or(cfg.Logger, slog.Default()),
-		start:     time.Now(),
-		bans:      newBanTable(cfg.MaxBans),
-		measuring: make(chan struct{}, maxMeasuring),
-		noStore:   []string{"no-store"},
-		problem:   []string{problems.ContentType},
+		node:    node,
+		cfg:     cfg,
+		client:  cfg.Client,
+		log:     cmp.Or(cfg.Logger, slog.Default()),
+		start:   time.Now(),
+		bans:    newBanTable(maxBans),
+		noStore: []string{"no-store"},
+		problem: []string{problems.ContentType},
 	}
 	before := map[string]*counters{}
 	if b := cfg.Before; b != nil {
@@ -122,6 +115,7 @@ func New(node *jatah.Node, cfg Config) (*RuleSet, error) {
 		if c.counts == nil {
 			c.counts = new(counters)
 		}
+		rs.hasSoftLimit = rs.hasSoftLimit || c.SoftLimit > 0
 		rs.rules = append(rs.rules, c)
 	}
 	return rs, nil

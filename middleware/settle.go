@@ -35,9 +35,6 @@ func (v *Verdict) settleCosts(ctx context.Context, o Outcome, gone bool) {
 			actual = saturatingAdd(actual, max(0, after(v.request, o)))
 		}
 		t.commit(ctx, actual, time.Since(v.began)+v.waited)
-		if v.rule.candidates != nil {
-			v.measure(i, actual)
-		}
 	}
 }
 

@@ -40,7 +40,7 @@ func oneLimit(change func(*middleware.RuleLimit)) middleware.Config {
 }
 
 func TestWhatARequestHasCostInTheEnd(t *testing.T) {
-	failures := func(u *middleware.RuleLimit) { u.Counts, u.Cost = middleware.Failures(), middleware.Fixed(3) }
+	failures := func(u *middleware.RuleLimit) { u.Counts, u.Cost = middleware.Failures, middleware.Fixed(3) }
 	after := func(u *middleware.RuleLimit) {
 		u.After = []middleware.After{
 			middleware.ResponseBytes(1000), middleware.HandlerTime(time.Second),
@@ -113,7 +113,7 @@ func TestTheTimeOfAHandlerIsMeasured(t *testing.T) {
 // Tokens that were not taken are not refunded.
 func TestWhatWasNotTakenDoesNotComeBack(t *testing.T) {
 	everything := func(u *middleware.RuleLimit) {
-		u.Counts, u.Cost, u.After = middleware.Statuses(), middleware.Fixed(
+		u.Counts, u.Cost, u.After = func(int) bool { return false }, middleware.Fixed(
 			5,
 		), []middleware.After{
 			middleware.ResponseBytes(1000),
@@ -152,7 +152,7 @@ func TestWhatWasNotTakenDoesNotComeBack(t *testing.T) {
 func TestADenialSettlesNothing(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerDay(5)}}, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node,
-			oneLimit(func(u *middleware.RuleLimit) { u.Counts, u.Cost = middleware.Failures(), middleware.Fixed(4) }))
+			oneLimit(func(u *middleware.RuleLimit) { u.Counts, u.Cost = middleware.Failures, middleware.Fixed(4) }))
 		decide := func() *middleware.Verdict { return e.Decide(t.Context(), e.RequestOf(request("GET", "/", someone))) }
 		first, second := decide(), decide()
 		second.Settle(t.Context(), middleware.Outcome{Status: 200})
@@ -168,7 +168,7 @@ func TestAllLimitsOfARuleAreSettled(t *testing.T) {
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		key := []middleware.KeyPart{middleware.Constant("k")}
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{
-			{Limit: "a", Key: key, Counts: middleware.Failures()},
+			{Limit: "a", Key: key, Counts: middleware.Failures},
 			{Limit: "b", Key: key, Plan: func(*middleware.Request) string { return "pro" },
 				After: []middleware.After{middleware.ResponseBytes(1)}},
 			{Limit: "c", Key: key},
@@ -247,7 +247,7 @@ type login struct {
 }
 
 func newLogin(t *testing.T, node *jatah.Node, ban *middleware.Ban) *login {
-	account, counts := middleware.Body("user").Key(), middleware.Failures()
+	account, counts := middleware.Body("user").Key(), middleware.Failures
 	e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{
 		Name: "login", When: []middleware.Condition{middleware.Method("POST"), middleware.Path("/login")}, Ban: ban,
 		Limits: []middleware.RuleLimit{
@@ -401,7 +401,7 @@ func TestAnAccountThatDoesNotExistIsAnsweredTheSame(t *testing.T) {
 func TestAClientThatHangsUpIsCharged(t *testing.T) {
 	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerDay(100)})
 	e := mustNew(t, node, oneLimit(func(u *middleware.RuleLimit) {
-		u.Counts, u.After = middleware.Failures(), []middleware.After{
+		u.Counts, u.After = middleware.Failures, []middleware.After{
 			func(*middleware.Request, middleware.Outcome) int64 { return 7 },
 		}
 	}))
@@ -437,7 +437,7 @@ func TestAParentInDryRunChangesNoSettlement(t *testing.T) {
 	}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node,
-			oneLimit(func(u *middleware.RuleLimit) { u.Counts, u.Cost = middleware.Failures(), middleware.Fixed(5) }))
+			oneLimit(func(u *middleware.RuleLimit) { u.Counts, u.Cost = middleware.Failures, middleware.Fixed(5) }))
 		e.Decide(t.Context(), e.RequestOf(request("GET", "/", someone))).
 			Settle(t.Context(), middleware.Outcome{Status: 200})
 		if got := left(t, node, "api", "203.0.113.7"); got != 12 {

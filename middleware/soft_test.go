@@ -4,7 +4,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -19,16 +18,9 @@ func seen(name string) http.Handler {
 	})
 }
 
-func TestASofterStepBeforeDenial(t *testing.T) {
+func TestASoftLimitBeforeDenial(t *testing.T) {
 	limits := []jatah.Limit{{Name: "login", Rate: jatah.PerMinute(10)}, {Name: "daily", Rate: jatah.PerDay(1000)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		var hooked atomic.Int64
-		hook := func(q *middleware.Request, v *middleware.Verdict) {
-			if q.Path != "/login" || !v.Soft || !v.OK {
-				t.Errorf("the hook got %s, soft %v, OK %v", q.Path, v.Soft, v.OK)
-			}
-			hooked.Add(1)
-		}
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
 			{
 				Name: "login",
@@ -37,7 +29,7 @@ func TestASofterStepBeforeDenial(t *testing.T) {
 					forAll("login"),
 					forAll("daily"),
 				},
-				Soft: &middleware.Soft{From: 0.7, Hook: hook},
+				SoftLimit: 0.7,
 			},
 			{Name: "exempt", When: []middleware.Condition{middleware.Path("/exempt")}},
 		}})
@@ -59,8 +51,8 @@ func TestASofterStepBeforeDenial(t *testing.T) {
 				t.Error("the request of the caller was changed")
 			}
 		}
-		if s := e.Stats()[0]; hooked.Load() != 4 || s.Soft != 4 || s.Admitted != 10 {
-			t.Errorf("the hook was called %d times, counters %+v, want 4", hooked.Load(), s)
+		if s := e.Stats()[0]; s.Soft != 4 || s.Admitted != 10 {
+			t.Errorf("counters %+v, want 4 soft", s)
 		}
 		for _, path := range []string{"/exempt", "/none"} { // what is made up is believed nowhere
 			w := httptest.NewRecorder()
@@ -78,20 +70,19 @@ func TestASofterStepBeforeDenial(t *testing.T) {
 	})
 }
 
-func TestASofterStepInDryRunIsOnlyCounted(t *testing.T) {
+func TestASoftLimitInDryRunIsOnlyCounted(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(4)}}, func(t *testing.T, node *jatah.Node) {
-		hook := func(*middleware.Request, *middleware.Verdict) { t.Error("the hook was called") }
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
 			{
-				DryRun: true,
-				Limits: []middleware.RuleLimit{forAll("api")},
-				Soft:   &middleware.Soft{From: 0.5, Header: "x-near", Hook: hook},
+				DryRun:    true,
+				Limits:    []middleware.RuleLimit{forAll("api")},
+				SoftLimit: 0.5,
 			},
 		}})
 		for range 4 {
 			w := httptest.NewRecorder()
-			e.Middleware(seen("X-Near")).ServeHTTP(w, request("GET", "/", someone, "X-Near", "made up"))
-			if w.Header().Get("Seen") != "" || w.Header().Get("X-Near") != "" {
+			e.Middleware(seen("Jatah-Soft")).ServeHTTP(w, request("GET", "/", someone, "Jatah-Soft", "made up"))
+			if w.Header().Get("Seen") != "" || w.Header().Get("Jatah-Soft") != "" {
 				t.Errorf("headers %v", w.Header())
 			}
 		}
@@ -101,32 +92,11 @@ func TestASofterStepInDryRunIsOnlyCounted(t *testing.T) {
 	})
 }
 
-// A hook that panics leaves nothing held.
-func TestAHookThatPanicsReleasesPermits(t *testing.T) {
-	inBubble(t, []jatah.Limit{{Name: "flight", Algorithm: jatah.Concurrency, Max: 2}},
-		func(t *testing.T, node *jatah.Node) {
-			hook := func(*middleware.Request, *middleware.Verdict) { panic("hook") }
-			e := mustNew(t, node, middleware.Config{
-				Rules: []middleware.Rule{
-					{Limits: []middleware.RuleLimit{forAll("flight")}, Soft: &middleware.Soft{From: 0.5, Hook: hook}},
-				},
-			})
-			if got := panicOf(func() {
-				e.Middleware(hello).ServeHTTP(httptest.NewRecorder(), request("GET", "/", someone))
-			}); got != "hook" {
-				t.Errorf("the panic is %v", got)
-			}
-			if n := held(t, node, "flight", "all"); n != 0 {
-				t.Errorf("%d permits are held", n)
-			}
-		})
-}
-
 func TestALimitInDryRunNeitherWarnsNorHidesAnEnforcedOne(t *testing.T) {
 	limits := []jatah.Limit{{Name: "dry", Rate: jatah.PerDay(1), DryRun: true}, {Name: "api", Rate: jatah.PerDay(50)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
-			{Limits: []middleware.RuleLimit{forAll("dry"), forAll("api")}, Soft: &middleware.Soft{From: 0.5}},
+			{Limits: []middleware.RuleLimit{forAll("dry"), forAll("api")}, SoftLimit: 0.5},
 		}})
 		w := httptest.NewRecorder()
 		e.Middleware(seen(middleware.SoftHeader)).ServeHTTP(w, request("GET", "/", someone))

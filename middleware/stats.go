@@ -12,14 +12,13 @@ type RuleStats struct {
 	Denied      uint64
 	WouldDeny   uint64 // admitted in dry run only
 	Unavailable uint64 // the node could not decide: denied, or admitted with Config.FailOpen
-	BadRequests uint64 // denied with 400
-	Soft        uint64 // admitted with a Soft warning, also in dry run
+	BadRequests uint64 // rejected with 400
+	Soft        uint64 // admitted above the soft limit, also in dry run
 	Banned      uint64 // denied by a Ban, also in dry run
-	Dropped     uint64 // denied, and the connection ended without an answer
 }
 
 type counters struct {
-	admitted, denied, wouldDeny, unavailable, bad, soft, banned, dropped atomic.Uint64
+	admitted, denied, wouldDeny, unavailable, bad, soft, banned atomic.Uint64
 }
 
 func (c *counters) note(v *Verdict) {
@@ -52,7 +51,6 @@ func (rs *RuleSet) Stats() []RuleStats {
 		all[i] = RuleStats{
 			Rule: r.Name, Admitted: c.admitted.Load(), Denied: c.denied.Load(), WouldDeny: c.wouldDeny.Load(),
 			Unavailable: c.unavailable.Load(), BadRequests: c.bad.Load(), Soft: c.soft.Load(), Banned: c.banned.Load(),
-			Dropped: c.dropped.Load(),
 		}
 	}
 	return all

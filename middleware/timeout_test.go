@@ -24,7 +24,7 @@ func TestHandlersThatAreLeftBehind(t *testing.T) {
 		{Name: "api", Rate: jatah.PerDay(1000)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		user := middleware.RuleLimit{
-			Limit: "api", Key: []middleware.KeyPart{middleware.Body("user").Key()}, Counts: middleware.Failures(),
+			Limit: "api", Key: []middleware.KeyPart{middleware.Body("user").Key()}, Counts: middleware.Failures,
 			After: []middleware.After{middleware.ResponseBytes(1)},
 		}
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
@@ -33,7 +33,7 @@ func TestHandlersThatAreLeftBehind(t *testing.T) {
 					{Limit: "flight", Key: []middleware.KeyPart{middleware.Constant("all")}},
 					user,
 				},
-				Soft: &middleware.Soft{From: 0.5},
+				SoftLimit: 0.5,
 			},
 		}})
 		slow := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -53,7 +53,6 @@ func TestAUnresponsiveOwnerIsNoReachedLimit(t *testing.T) {
 					}
 					e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{
 						Limits: []middleware.RuleLimit{forAll("api")}, Ban: &middleware.Ban{After: 1000},
-						Response: &middleware.Response{Drop: &middleware.Drop{After: 1000, Within: time.Minute}},
 					}}})
 					h, here := e.Middleware(hello), 0
 					for range 200 {

@@ -9,66 +9,35 @@ import (
 	"github.com/jatah-io/jatah/middleware"
 )
 
-func TestAllVariantsChargeASharedParentOnce(t *testing.T) {
+func TestVariantsShareALimitButEachKeyChargesTheParent(t *testing.T) {
 	limits := []jatah.Limit{
-		{Name: "site", Rate: jatah.PerDay(9)},
-		{Name: "auth", Rate: jatah.PerDay(100), Parent: "site"},
-		{Name: "login", Rate: jatah.PerDay(100), Parent: "auth"},
-		{Name: "rest", Rate: jatah.PerDay(100), Parent: "site"},
+		{Name: "site", Rate: jatah.PerDay(100)}, {Name: "api", Rate: jatah.PerDay(100), Parent: "site"},
 	}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		key := []middleware.KeyPart{middleware.ByHeader("X-Key")}
+		api := middleware.RuleLimit{Limit: "api", Key: []middleware.KeyPart{middleware.ByHeader("X-Key")}}
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
-			{When: []middleware.Condition{middleware.Path("/login")}, Limits: []middleware.RuleLimit{
-				{Limit: "login", Key: key, Cost: middleware.Fixed(3), Counts: middleware.Failures()},
-			}},
-			{When: []middleware.Condition{middleware.Path("/twice")}, Limits: []middleware.RuleLimit{
-				{Limit: "rest", Key: key}, {Limit: "rest", Key: key},
-			}},
-			{Limits: []middleware.RuleLimit{{Limit: "rest", Key: key}}},
+			{When: []middleware.Condition{middleware.Path("/once")}, Limits: []middleware.RuleLimit{api}},
+			{When: []middleware.Condition{middleware.Path("/twice")}, Limits: []middleware.RuleLimit{api, api}},
+			{Limits: []middleware.RuleLimit{api}},
 		}})
-		h := e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			w.WriteHeader(http.StatusUnauthorized)
-		}))
 		for _, step := range []struct {
-			request    string
-			status     int
-			site, auth float64 // tokens left
+			request   string
+			site, api float64 // tokens left
 		}{
-			{"GET /LOGIN|X-Key: a", 401, 6, 97},
-			{"GET /|X-Key: a|X-Key: b", 401, 5, 97},
-			{"GET /TWICE|X-Key: a", 401, 3, 97},
-			{"GET /LOGIN|X-Key: a|X-Key: b", 401, 0, 94}, // the last tokens suffice
-			{"GET /LOGIN|X-Key: a", 429, 0, 94},
+			{"GET /ONCE|X-Key: a", 99, 99},
+			{"GET /TWICE|X-Key: a", 97, 97},
+			{"GET /|X-Key: a|X-Key: b", 95, 96},
 		} {
-			status := serve(h, parseRequest(step.request))
-			site, auth := left(t, node, "site", "site"), left(t, node, "auth", "auth")
-			if status != step.status || site != step.site || auth != step.auth {
-				t.Errorf("%+v: status %d, site has %v, auth has %v", step, status, site, auth)
+			status := serve(e.Middleware(hello), parseRequest(step.request))
+			site, api := left(t, node, "site", "site"), left(t, node, "api", "a")
+			if status != 200 || site != step.site || api != step.api {
+				t.Errorf("%+v: status %d, site has %v, api has %v", step, status, site, api)
 			}
 		}
 	})
 }
 
-func TestAllVariantsRefundASharedParentOnce(t *testing.T) {
-	limits := []jatah.Limit{
-		{Name: "site", Rate: jatah.PerDay(10)}, {Name: "api", Rate: jatah.PerDay(100), Parent: "site"},
-	}
-	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		e := mustNew(t, node, oneLimit(func(u *middleware.RuleLimit) {
-			u.Key, u.Counts = []middleware.KeyPart{middleware.ByHeader("X-Key")}, middleware.Failures()
-		}))
-		for _, status := range []int{401, 401, 200} {
-			v := e.Decide(t.Context(), e.RequestOf(parseRequest("GET /|X-Key: a|X-Key: b")))
-			v.Settle(t.Context(), middleware.Outcome{Status: status})
-		}
-		if n := left(t, node, "site", "site"); n != 8 {
-			t.Errorf("the parent has %v, want 8", n)
-		}
-	})
-}
-
-func TestAUseIsPricedOnceForAllVariants(t *testing.T) {
+func TestARuleLimitIsPricedOnceForAllVariants(t *testing.T) {
 	inBubble(t, perDay(1000, "api"), func(t *testing.T, node *jatah.Node) {
 		calls := 0
 		e := mustNew(t, node, oneLimit(func(u *middleware.RuleLimit) {

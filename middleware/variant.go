@@ -5,9 +5,9 @@ import (
 	"slices"
 )
 
-// A question is a point on which applications differ, such as whether /LOGIN is /login. A variant of a request answers
-// each question with yes or no. Conditions and key parts ask only if the answer matters, so nearly all requests have
-// one variant.
+// A question is a point on which applications normalize requests differently, such as whether /LOGIN is /login. A
+// variant of a request answers each question with yes or no. Conditions and key parts raise a question only if the
+// answer matters, so nearly all requests have a single variant.
 type question string
 
 const (
@@ -23,7 +23,7 @@ const (
 	obeysOverride   question = "obeys _method"   // Rails, Laravel, and middleware for most frameworks
 )
 
-// maxQuestions bounds the work for one request. Honest requests raise two or three.
+// maxQuestions bounds the work for one request. Legitimate requests raise two or three.
 const maxQuestions = 5
 
 // maxReadBytes bounds the size of the target and the headers, times the number of variants.
@@ -33,7 +33,7 @@ const maxReadBytes = 256 << 10
 // A path of any size may have two variants.
 const maxPathBytes = 8 << 10
 
-// variants counts through the variants of a request. The zero value is the first variant, which answers no to all.
+// variants iterates over the variants of a request. The zero value is the first variant, which answers no to all.
 type variants struct {
 	questions []question // in the order in which they were first asked
 	current   int        // bit i is the answer to question i
@@ -110,7 +110,7 @@ func (q *Request) oneOf(kind, name string, values []string) string {
 	return values[0]
 }
 
-// appendNew collects different values for oneOf. It stops at three, because oneOf denies that many.
+// appendNew collects different values for oneOf. It stops at three, because oneOf rejects that many.
 func appendNew(values []string, value string) []string {
 	if len(values) > 2 || slices.Contains(values, value) {
 		return values

@@ -15,12 +15,12 @@ type Verdict struct {
 	OK bool
 	// WouldDeny is true if the request passes only because the rule is in dry run.
 	WouldDeny bool
-	// Soft is true if a limit has reached the rule's Soft threshold.
+	// Soft is true if a limit has reached Rule.SoftLimit.
 	Soft bool
 	// Rule names the rule that decided. It is "" if no rule matched.
 	Rule string
-	// Takes has one entry for each use of the rule, also after a denial. If the request has several variants, the
-	// entries for their other rules and keys follow. If these share a parent, the parents have entries too.
+	// Takes has one entry for each limit of the rule, also after a denial. If the request has several variants, the
+	// entries for their other rules and keys follow.
 	Takes []Taken
 	// Violated names the limits known to deny.
 	Violated []string
@@ -30,20 +30,19 @@ type Verdict struct {
 	Banned bool
 	// Blocked is true if a block has denied a key. RetryAfter then covers the block, which may be removed earlier.
 	Blocked bool
-	// Err says why nothing could be decided, or what is wrong with the request (ErrRequest).
+	// Err is the reason why the node could not decide. It wraps ErrRequest if the request is invalid.
 	Err error
 
-	set      *RuleSet
-	rule     *rule
-	request  *Request
-	waited   time.Duration // time spent in a queue
-	began    time.Time     // set if the rule needs the response
-	settled  bool
-	answered Outcome   // set by Answered
-	priced   bool      // the costs are computed
-	near     string    // the limits that reached the Soft threshold
-	inline   [2]Taken  // memory for Takes, enough for most rules
-	names    [2]string // memory for Violated
+	set        *RuleSet
+	rule       *rule
+	request    *Request
+	waited     time.Duration // time spent in a queue
+	began      time.Time     // set if the rule needs the response
+	settled    bool
+	reported   Outcome   // set by ReportResponse
+	softLimits string    // the value of SoftHeader, or ""
+	inline     [2]Taken  // memory for Takes, enough for most rules
+	names      [2]string // memory for Violated
 }
 
 // Taken describes a request's take from one limit.

@@ -21,7 +21,8 @@ func through(t *testing.T, defaultStatus int, h http.HandlerFunc) (res *http.Res
 	done := make(chan struct{})
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		defer close(done)
-		h(noted.wrap(w, defaultStatus), r)
+		noted = writer{ResponseWriter: w, defaultStatus: defaultStatus}
+		h(&noted, r)
 	}))
 	defer srv.Close()
 	res, err := srv.Client().Get(srv.URL)
@@ -127,94 +128,20 @@ func (c *copied) ReadFrom(r io.Reader) (int64, error) { c.calls++; return io.Cop
 
 func TestReadFromReachesTheWriterBelow(t *testing.T) {
 	below := &copied{ResponseWriter: httptest.NewRecorder()}
-	var noted writer
-	if n, err := io.Copy(noted.wrap(below, 0), io.LimitReader(strings.NewReader("hello, world"), 5)); n != 5 ||
+	noted := &writer{ResponseWriter: below}
+	if n, err := io.Copy(noted, io.LimitReader(strings.NewReader("hello, world"), 5)); n != 5 ||
 		err != nil || below.calls != 1 || noted.bytes != 5 {
 		t.Errorf("%d bytes (%v), %d calls, noted %d", n, err, below.calls, noted.bytes)
 	}
 }
 
-// These underlying writers have different abilities.
-type (
-	plainW struct{ http.ResponseWriter }
-	flushW struct {
-		plainW
-		http.Flusher
-	}
-	hijackW struct {
-		plainW
-		http.Hijacker
-	}
-	bothW struct {
-		plainW
-		http.Flusher
-		http.Hijacker
-	}
-	wrappedW struct{ http.ResponseWriter }
-	pushW    struct {
-		plainW
-		pushed string
-	}
-)
-
-func (w wrappedW) Unwrap() http.ResponseWriter { return w.ResponseWriter }
-
-func (w *pushW) Push(target string, _ *http.PushOptions) error { w.pushed = target; return nil }
-
-type noHijack struct{}
-
-var errHijack = errors.New("no connection here")
-
-func (noHijack) Hijack() (net.Conn, *bufio.ReadWriter, error) { return nil, nil, errHijack }
-
-// A type assertion succeeds only if the underlying writer has the ability.
-func TestNoMoreIsPromisedThanTheWriterBelowCanDo(t *testing.T) {
-	rec := httptest.NewRecorder()
-	plain := plainW{rec}
-	for _, c := range []struct {
-		name          string
-		below         http.ResponseWriter
-		flush, hijack bool
-	}{
-		{"plain", plain, false, false},
-		{"flusher", flushW{plain, rec}, true, false},
-		{"hijacker", hijackW{plain, noHijack{}}, false, true},
-		{"both", bothW{plain, rec, noHijack{}}, true, true},
-		{"both, wrapped", wrappedW{bothW{plain, rec, noHijack{}}}, true, true},
-		{"plain, wrapped", wrappedW{plain}, false, false},
-	} {
-		var noted writer
-		w := noted.wrap(c.below, 0)
-		_, flush := w.(http.Flusher)
-		h, hijack := w.(http.Hijacker)
-		if flush != c.flush || hijack != c.hijack {
-			t.Errorf("%s: flush %v, hijack %v", c.name, flush, hijack)
-		}
-		if hijack {
-			if _, _, err := h.Hijack(); !errors.Is(err, errHijack) || noted.status != 0 {
-				t.Errorf("%s: %v, noted %d", c.name, err, noted.status)
-			}
-		}
-		if err := w.(http.Pusher).Push("/x", nil); !errors.Is(err, http.ErrNotSupported) {
-			t.Errorf("%s: push: %v", c.name, err)
-		}
-	}
-	below := &pushW{plainW: plain}
-	var noted writer
-	if err := noted.wrap(wrappedW{below}, 0).(http.Pusher).Push("/style.css", nil); err != nil ||
-		below.pushed != "/style.css" {
-		t.Errorf("push: %v, %q", err, below.pushed)
-	}
-}
-
 func TestHTTP2CanBeFlushedAndNotHijacked(t *testing.T) {
-	var noted writer
 	srv := httptest.NewUnstartedServer(http.HandlerFunc(func(below http.ResponseWriter, _ *http.Request) {
-		w := noted.wrap(below, 0)
-		if _, ok := w.(http.Hijacker); ok {
-			t.Error("a stream of HTTP/2 is said to be a connection")
+		w := &writer{ResponseWriter: below}
+		if _, _, err := w.Hijack(); !errors.Is(err, http.ErrNotSupported) || w.status != 0 {
+			t.Errorf("hijacking an HTTP/2 stream: %v, status %d", err, w.status)
 		}
-		w.(http.Flusher).Flush()
+		w.Flush()
 		fmt.Fprint(w, "hello")
 	}))
 	srv.EnableHTTP2 = true
@@ -227,14 +154,5 @@ func TestHTTP2CanBeFlushedAndNotHijacked(t *testing.T) {
 	defer res.Body.Close()
 	if body, err := io.ReadAll(res.Body); err != nil || string(body) != "hello" || res.ProtoMajor != 2 {
 		t.Errorf("%q over %s, %v", body, res.Proto, err)
-	}
-}
-
-func TestWrappingAllocatesNothing(t *testing.T) {
-	var noted writer
-	below := bothW{plainW{httptest.NewRecorder()}, httptest.NewRecorder(), noHijack{}}
-	var w http.ResponseWriter = below
-	if n := testing.AllocsPerRun(100, func() { noted.wrap(w, 0).WriteHeader(200) }); n != 0 {
-		t.Errorf("%v allocations", n)
 	}
 }

@@ -45,9 +45,9 @@ func TestTheEdgeIsReplacedWhileTheNodeRuns(t *testing.T) {
 		return nil
 	}
 	rules := func(limit, more string) string {
-		return "limits: [{name: a, rate: 1/h, burst: 2}, {name: " + limit + ", rate: 1/h, burst: 2" + more + "}]\n" +
+		return "limits: [{name: a, rate: 1/h, burst: 2}, {name: " + limit + ", rate: 1/h, burst: 2}]\n" +
 			"edge: {trusted_proxies: [192.0.2.1], rules: [{name: r, limits: [{limit: " + limit +
-			", key: address}]}, {name: other, limits: [{limit: a, key: address, candidates: [" + limit + "]}]}]}\n"
+			", key: address}]}, {name: other, limits: [{limit: a, key: address}]" + more + "}]}\n"
 	}
 	for _, step := range []struct {
 		what, text string
@@ -58,7 +58,7 @@ func TestTheEdgeIsReplacedWhileTheNodeRuns(t *testing.T) {
 		{"no edge", "limits: [{name: a, rate: 1/h, burst: 2}]\n", "", 404, ""},
 		{"an edge with a limit that is new", rules("b", ""), "", 200, `"b";r=1`},
 		{"the same once more", rules("b", ""), "", 200, `"b";r=0`},
-		{"an edge that cannot be made", rules("c", ", parent: a"), "has a parent", 429, `"b";r=0`},
+		{"an edge that cannot be made", rules("c", ", ban: {max: 1ms}"), "longer than", 429, `"b";r=0`},
 		{"another limit", rules("c", ""), "", 200, `"c";r=1`},
 		{"what was used is still used", rules("b", ""), "", 429, `"b";r=0`},
 		{"no edge any more", "", "", 404, ""},

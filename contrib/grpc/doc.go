@@ -4,18 +4,18 @@
 //
 // Rules see a call as POST /package.Service/Method, with the metadata as headers. So middleware.Path("/shop.Orders/*")
 // matches a whole service. middleware.AccountFromContext reads the account that an earlier interceptor has stored.
-// Costs from body fields do not work. A limit with a queue delays the call until its turn.
+// Rules that read a body reject the call. A limit with a queue delays the call until its turn.
 //
-// # Answers
+// # Responses
 //
-// A refusal is RESOURCE_EXHAUSTED. It has a RetryInfo detail if waiting helps. An undecided call is UNAVAILABLE, and a
-// bad request is INVALID_ARGUMENT. No answer reveals whether an account exists.
+// A denial is RESOURCE_EXHAUSTED, with a RetryInfo detail if waiting helps. A call that the node cannot decide is
+// UNAVAILABLE, and an invalid one is INVALID_ARGUMENT. No response reveals whether an account exists.
 //
-// The trailer has ratelimit and ratelimit-policy, and retry-after for a refusal. The header has these fields only if
+// The trailer has ratelimit and ratelimit-policy, and retry-after for a denial. The header has these fields only if
 // the call sends a message or a header of its own. A header on a failed call would switch off the client's retries.
 //
 // # The end of a call
 //
-// A permit is held until the handler returns. RuleLimit.Counts and RuleLimit.After see the usual HTTP status for the code, such as
-// 401 for UNAUTHENTICATED. They see the size of the sent messages as bytes.
+// A permit is held until the handler returns. RuleLimit.Counts and RuleLimit.After see the usual HTTP status for the
+// code, such as 401 for UNAUTHENTICATED. They see the size of the sent messages as bytes.
 package jatahgrpc

@@ -46,8 +46,8 @@ func TestClientsStillRetry(t *testing.T) {
 	}{
 		{"a call that fails", checkOnce, 2, 100},
 		{"a stream that fails", watchOnce, 2, 100},
-		{"a call that is refused", checkOnce, 0, 1},
-		{"a stream that is refused", watchOnce, 0, 1},
+		{"a call that is denied", checkOnce, 0, 1},
+		{"a stream that is denied", watchOnce, 0, 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := &service{check: func(context.Context) error {

@@ -97,7 +97,7 @@ func (s *stream) SendMsg(m any) error {
 	return err
 }
 
-// begin decides a call and returns its rate limit fields. The error is the status of a refusal.
+// begin decides a call and returns its rate limit fields. The error is the status of a denial.
 func begin(ctx context.Context, e *middleware.RuleSet, method string) (*middleware.Verdict, metadata.MD, error) {
 	from := ""
 	if p, ok := peer.FromContext(ctx); ok && p.Addr != nil {
@@ -114,7 +114,7 @@ func begin(ctx context.Context, e *middleware.RuleSet, method string) (*middlewa
 	if v.OK {
 		return v, fieldsOf(v), nil
 	}
-	return v, fieldsOf(v), refusal(v)
+	return v, fieldsOf(v), denial(v)
 }
 
 // headerOf converts the metadata to headers, without pseudo-headers and binary values.
@@ -146,12 +146,12 @@ func fieldsOf(v *middleware.Verdict) metadata.MD {
 	return md
 }
 
-func refusal(v *middleware.Verdict) error {
+func denial(v *middleware.Verdict) error {
 	switch {
 	case errors.Is(v.Err, middleware.ErrRequest):
 		return status.Error(codes.InvalidArgument, v.Err.Error())
 	case v.Unavailable():
-		return status.Error(codes.Unavailable, "the call is undecided; try again")
+		return status.Error(codes.Unavailable, "the rate limiter is unavailable; try again")
 	}
 	st := status.New(codes.ResourceExhausted, "too many requests")
 	if v.Blocked {

@@ -9,13 +9,12 @@ import (
 // EdgeCollector exports the counters of a [middleware.RuleSet]. Make it with [NewEdgeCollector].
 // It is safe for concurrent use.
 type EdgeCollector struct {
-	current                              func() *middleware.RuleSet
-	requests, events, candidates, missed *prometheus.Desc
+	current          func() *middleware.RuleSet
+	requests, events *prometheus.Desc
 }
 
 // NewEdgeCollector makes a collector that calls current at each scrape. If current returns nil, there are no series.
-// The labels are names of rules and limits. After a reload of the rules, the counters of rules continue, and the
-// counters of candidates restart.
+// The labels are the names of rules. A rule's counters continue after a reload.
 func NewEdgeCollector(current func() *middleware.RuleSet) *EdgeCollector {
 	def := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("jatah_edge_"+name, help, labels, nil)
@@ -25,17 +24,13 @@ func NewEdgeCollector(current func() *middleware.RuleSet) *EdgeCollector {
 		requests: def("requests_total", "Requests that a rule of the edge decided.", "rule", "result"),
 		events: def("events_total",
 			"Special outcomes of these requests, such as would_deny in a dry run.", "rule", "event"),
-		candidates: def("candidate_requests_total",
-			"What a candidate limit would have decided.", "rule", "candidate", "result"),
-		missed: def("candidate_missed_total", "Requests that were not measured.", "rule", "candidate"),
 	}
 }
 
 // Describe implements prometheus.Collector.
 func (c *EdgeCollector) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{c.requests, c.events, c.candidates, c.missed} {
-		ch <- d
-	}
+	ch <- c.requests
+	ch <- c.events
 }
 
 // Collect implements prometheus.Collector.
@@ -52,23 +47,9 @@ func (c *EdgeCollector) Collect(ch chan<- prometheus.Metric) {
 		count(c.requests, r.Denied, r.Rule, "denied")
 		for event, n := range map[string]uint64{
 			"would_deny": r.WouldDeny, "unavailable": r.Unavailable, "bad_request": r.BadRequests,
-			"soft": r.Soft, "banned": r.Banned, "dropped": r.Dropped,
+			"soft": r.Soft, "banned": r.Banned,
 		} {
 			count(c.events, n, r.Rule, event)
 		}
-	}
-	sums := map[[2]string]middleware.CandidateReport{} // a rule may measure a candidate beside several limits
-	for _, r := range e.Candidates() {
-		name := [2]string{r.Rule, r.Candidate}
-		sum := sums[name]
-		sum.Requests += r.Requests
-		sum.Denied += r.Denied
-		sum.Missed += r.Missed
-		sums[name] = sum
-	}
-	for name, r := range sums {
-		count(c.candidates, r.Requests-min(r.Denied, r.Requests), name[0], name[1], "admitted")
-		count(c.candidates, r.Denied, name[0], name[1], "denied")
-		count(c.missed, r.Missed, name[0], name[1])
 	}
 }

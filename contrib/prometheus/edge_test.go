@@ -16,8 +16,7 @@ import (
 )
 
 func TestWhatTheRulesOfTheEdgeDid(t *testing.T) {
-	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerHour(3)},
-		jatah.Limit{Name: "api-1", Rate: jatah.PerHour(1)})
+	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerHour(3)})
 	var current *middleware.RuleSet
 	h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "v", NewEdgeCollector(func() *middleware.RuleSet {
 		return current
@@ -32,8 +31,7 @@ func TestWhatTheRulesOfTheEdgeDid(t *testing.T) {
 	}
 	open := func(before *middleware.RuleSet) *middleware.RuleSet {
 		e, err := middleware.New(node, middleware.Config{Before: before, Rules: []middleware.Rule{
-			{Name: "first", Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByHeader("Key")},
-				Candidates: []string{"api-1"}}}},
+			{Name: "first", Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByHeader("Key")}}}},
 			{
 				Name:   "rest",
 				DryRun: true,
@@ -58,21 +56,13 @@ func TestWhatTheRulesOfTheEdgeDid(t *testing.T) {
 		ask("\xff\xfe{}\"\n")
 		ask("")
 	}
-	for _, c := range current.Candidates() {
-		for c.Requests+c.Missed < 5 { // measured beside the requests
-			c = current.Candidates()[0]
-		}
-	}
 	got := ofEdge()
 	for series, want := range map[string]float64{
-		"jatah_edge_requests_total{result=admitted,rule=first}":                           3,
-		"jatah_edge_requests_total{result=refused,rule=first}":                            2,
-		"jatah_edge_requests_total{result=admitted,rule=rest}":                            5,
-		"jatah_edge_events_total{event=would_deny,rule=rest}":                             2,
-		"jatah_edge_events_total{event=would_deny,rule=first}":                            0,
-		"jatah_edge_candidate_requests_total{candidate=api-1,result=admitted,rule=first}": 1,
-		"jatah_edge_candidate_requests_total{candidate=api-1,result=refused,rule=first}":  4,
-		"jatah_edge_candidate_missed_total{candidate=api-1,rule=first}":                   0,
+		"jatah_edge_requests_total{result=admitted,rule=first}": 3,
+		"jatah_edge_requests_total{result=denied,rule=first}":   2,
+		"jatah_edge_requests_total{result=admitted,rule=rest}":  5,
+		"jatah_edge_events_total{event=would_deny,rule=rest}":   2,
+		"jatah_edge_events_total{event=would_deny,rule=first}":  0,
 	} {
 		if n, ok := got[series]; !ok || n != want {
 			t.Errorf("%s is %v (%v), want %v", series, n, ok, want)
@@ -83,7 +73,7 @@ func TestWhatTheRulesOfTheEdgeDid(t *testing.T) {
 	}
 
 	current = open(current) // as a reload does
-	if n := ofEdge()["jatah_edge_requests_total{result=refused,rule=first}"]; n != 2 {
+	if n := ofEdge()["jatah_edge_requests_total{result=denied,rule=first}"]; n != 2 {
 		t.Errorf("after a reload the counter of refusals is %v, want 2 still", n)
 	}
 }
@@ -95,7 +85,7 @@ func TestRequestsMakeNoSeries(t *testing.T) {
 	e, err := middleware.New(
 		node,
 		middleware.Config{Rules: []middleware.Rule{{Name: "known", Ban: &middleware.Ban{},
-			Soft: &middleware.Soft{From: 0.5}, Limits: []middleware.RuleLimit{
+			SoftLimit: 0.5, Limits: []middleware.RuleLimit{
 				{Limit: "api", Key: []middleware.KeyPart{middleware.ByHeader("Key"), middleware.ByRoute}},
 				{Limit: "address", Key: []middleware.KeyPart{middleware.ByIP}},
 			}}}},
@@ -141,7 +131,7 @@ func TestRequestsMakeNoSeries(t *testing.T) {
 		}
 	}
 	if n := after["jatah_edge_requests_total{result=admitted,rule=known}"] +
-		after["jatah_edge_requests_total{result=refused,rule=known}"]; n != float64(many()+30) {
+		after["jatah_edge_requests_total{result=denied,rule=known}"]; n != float64(many()+30) {
 		t.Errorf("%v requests were decided, want %d", n, many()+30)
 	}
 }

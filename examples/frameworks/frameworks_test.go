@@ -100,7 +100,7 @@ func TestLoginsThatFailAreCounted(t *testing.T) {
 			key := []middleware.KeyPart{middleware.ByIP}
 			e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{
 				{Name: "login", When: []middleware.Condition{middleware.Path("/login")}, Limits: []middleware.RuleLimit{
-					{Limit: "login", Key: key, Counts: middleware.Failures()}, {Limit: "flight", Key: key},
+					{Limit: "login", Key: key, Counts: middleware.Failures}, {Limit: "flight", Key: key},
 				}},
 				{Name: "panic", When: []middleware.Condition{middleware.Path("/panic")},
 					Limits: []middleware.RuleLimit{{Limit: "flight", Key: key}}},
@@ -137,7 +137,7 @@ func TestLoginsThatFailAreCounted(t *testing.T) {
 			if calls != 8 {
 				t.Errorf("the handler was called %d times, want 8", calls)
 			}
-			if s := e.Stats()[0]; s.Admitted != 8 || s.Refused != 2 {
+			if s := e.Stats()[0]; s.Admitted != 8 || s.Denied != 2 {
 				t.Errorf("counters %+v", s)
 			}
 		})

@@ -69,7 +69,7 @@ func run(cfg jatah.Config, addr, adminAddr string) (err error) {
 	// Close runs after the last request. It hands this node's counts to the other instances.
 	defer func() { err = errors.Join(err, node.Close()) }()
 
-	e, err := newEdge(node)
+	e, err := newRules(node)
 	if err != nil {
 		return err
 	}
@@ -116,8 +116,8 @@ var limits = []jatah.Limit{
 // userField names the account of a login, for the rules and for the handler.
 var userField = middleware.Body("user")
 
-// newEdge makes the rules that use the limits.
-func newEdge(node *jatah.Node) (*middleware.RuleSet, error) {
+// newRules makes the rules that use the limits.
+func newRules(node *jatah.Node) (*middleware.RuleSet, error) {
 	user := userField.Key()
 	return middleware.New(node, middleware.Config{
 		Account: middleware.AccountFromContext(account{}),
@@ -127,9 +127,9 @@ func newEdge(node *jatah.Node) (*middleware.RuleSet, error) {
 				Name: "login",
 				When: []middleware.Condition{middleware.Method("POST"), middleware.Path("/login")},
 				Limits: []middleware.RuleLimit{
-					{Limit: "login", Key: []middleware.KeyPart{user, middleware.ByIP}, Counts: middleware.Failures()},
-					{Limit: "login-address", Key: []middleware.KeyPart{middleware.ByIP}, Counts: middleware.Failures()},
-					{Limit: "login-account", Key: []middleware.KeyPart{user}, Counts: middleware.Failures()},
+					{Limit: "login", Key: []middleware.KeyPart{user, middleware.ByIP}, Counts: middleware.Failures},
+					{Limit: "login-address", Key: []middleware.KeyPart{middleware.ByIP}, Counts: middleware.Failures},
+					{Limit: "login-account", Key: []middleware.KeyPart{user}, Counts: middleware.Failures},
 				},
 				Ban: &middleware.Ban{After: 10, Base: time.Second, Max: 15 * time.Minute},
 			},
@@ -158,7 +158,7 @@ type account struct{}
 // sessions maps cookies to users. A real service has its own session store.
 var sessions = map[string]string{"5e55": "alice"}
 
-// signedIn is the authentication of the service. It comes before the edge, so that the rules know who is asking.
+// signedIn is the authentication of the service. It comes before the middleware, so that the rules know who is asking.
 func signedIn(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if c, err := r.Cookie("session"); err == nil && sessions[c.Value] != "" {

@@ -21,7 +21,7 @@ func describeEdge(cfg config.Config) []string {
 	e := cfg.Edge
 	lines := []string{"edge: " + describeTrust(e)}
 	if e.FailOpen {
-		lines = append(lines, "  undecided requests pass")
+		lines = append(lines, "  requests pass while the node is unavailable")
 	}
 	if len(e.Rules) == 0 {
 		lines = append(lines, "  no rules: every request passes")
@@ -35,7 +35,7 @@ func describeEdge(cfg config.Config) []string {
 
 func describeTrust(e *config.Edge) string {
 	if len(e.TrustedProxies) == 0 {
-		return "no proxy is trusted, so forward auth refuses every caller: name your proxies in trusted_proxies"
+		return "no proxy is trusted, so forward auth rejects every caller: name your proxies in trusted_proxies"
 	}
 	var proxies []string
 	for _, p := range e.TrustedProxies {
@@ -72,7 +72,7 @@ func describeRuleLimits(r *config.EdgeRule, limits []jatah.Limit) string {
 	if len(r.Limits) == 0 {
 		return "nothing is counted"
 	}
-	var uses []string
+	var charges []string
 	for _, u := range r.Limits {
 		cost := "1"
 		hasCosts := func(l jatah.Limit) bool { return l.Name == u.Limit && len(l.Costs) > 0 }
@@ -86,21 +86,17 @@ func describeRuleLimits(r *config.EdgeRule, limits []jatah.Limit) string {
 		if u.Plan != "" {
 			text += ", plan " + u.Plan
 		}
-		if len(u.Candidates) > 0 {
-			text += ", compared with " + strings.Join(u.Candidates, " and ")
-		}
-		uses = append(uses, text)
+		charges = append(charges, text)
 	}
-	text := strings.Join(uses, "; ")
-	if len(uses) > 1 {
+	text := strings.Join(charges, "; ")
+	if len(charges) > 1 {
 		text += "; all or none"
 	}
-	if r.Soft != nil {
-		text += fmt.Sprintf("; above %g of a limit, sets the header %s", r.Soft.From,
-			cmp.Or(r.Soft.Header, middleware.SoftHeader))
+	if r.SoftLimit > 0 {
+		text += fmt.Sprintf("; above %g of a limit, sets the header %s", r.SoftLimit, middleware.SoftHeader)
 	}
 	if r.Ban != nil {
-		text += "; repeated refusals cause growing bans"
+		text += "; repeated denials cause a ban"
 	}
 	if r.DryRun {
 		text += "; dry run"

@@ -9,7 +9,7 @@ import (
 )
 
 // Conditions, key parts and costs are functions in package middleware. The types here hold them as data, which a file
-// can say and "jatah check" can print. The comments of the fields are the descriptions in jatah.schema.json.
+// can contain and "jatah check" can print. The comments of the fields are the descriptions in jatah.schema.json.
 
 // Edge holds the trusted proxies and the rules of forward auth. [Edge.Open] builds them. Copies share their slices.
 type Edge struct {
@@ -21,9 +21,9 @@ type Edge struct {
 	IPv6Prefix int `yaml:"ipv6_prefix" min:"1" max:"128" want:"how many bits of an IPv6 address count, such as 64"`
 	// The header with the user's name. The proxy must always set or remove it. Without it, everybody is anonymous.
 	AccountHeader string `yaml:"account_header" format:"header" want:"a header such as X-User"`
-	// Passes requests that the node cannot decide.
+	// Admits requests that the node cannot decide.
 	FailOpen bool `yaml:"fail_open"`
-	// How the rules refuse, and which headers they set.
+	// How the rules deny requests, and which headers they set.
 	Response *EdgeResponse `yaml:"response"`
 	// The first rule whose conditions hold decides. A request that matches no rule is allowed.
 	Rules []EdgeRule `yaml:"rules" noun:"a rule" format:"rules"`
@@ -38,25 +38,25 @@ func (n *Networks) UnmarshalList(texts []string) (err error) {
 	return err
 }
 
-// EdgeRule is one rule, as it is written.
+// EdgeRule is a rule as it appears in the file.
 type EdgeRule struct {
 	// The rule's name in metrics and logs.
 	Name string `yaml:"name,required,nonempty" format:"name" want:"a word for metrics and logs, such as api"`
-	// Whom the rule is for. The default is everyone.
+	// The clients that the rule applies to. The default is everyone.
 	For string `yaml:"for" enum:"anonymous,authenticated,everyone"`
 	// Each list that is not empty must match.
 	When EdgeMatch `yaml:",inline"`
 	// Conditions that must not match.
 	Not EdgeMatch `yaml:"not,nonempty" want:"fields, as in {path: [/health]}"`
 	// The limits that a request is charged to. All are charged, or none.
-	Limits []EdgeLimit `yaml:"limits,nonempty" noun:"a use" want:"a list, as in [{limit: api, key: [address]}]"`
-	// Counts nothing. It stands instead of use.
+	Limits []EdgeLimit `yaml:"limits,nonempty" noun:"a limit of a rule" want:"a list, as in [{limit: api, key: [address]}]"`
+	// Exempts matching requests. It replaces limits.
 	Exempt bool `yaml:"exempt"`
-	// Counts and reports what would be refused, and refuses nothing.
+	// Admits every request, and counts those that would have been denied.
 	DryRun bool `yaml:"dry_run"`
-	// Warns the application with a header before a key reaches its limit.
-	Soft *middleware.Soft `yaml:"soft"`
-	// Bans a key for growing times after repeated refusals.
+	// The fraction of a limit from which the application gets the header Jatah-Soft.
+	SoftLimit float64 `yaml:"soft_limit" want:"a fraction of the limit, such as 0.8"`
+	// Bans a key after repeated denials, for exponentially longer periods.
 	Ban *middleware.Ban `yaml:"ban"`
 	// Replaces edge.response as a whole.
 	Response *EdgeResponse `yaml:"response"`
@@ -87,8 +87,6 @@ type EdgeLimit struct {
 	Plan string `yaml:"plan,nonempty" format:"plan"`
 	// A number of tokens, or how the query gives it. The default is the path's entry in the limit's costs, or 1.
 	Cost *EdgeCost `yaml:"cost" noun:"a cost"`
-	// Limits that are measured beside this one. Their answers are ignored.
-	Candidates []string `yaml:"candidates,single,nonempty" want:"names of limits"`
 }
 
 // EdgeCost is the cost of a request. It is Tokens, unless Query names a parameter to compute it from.
@@ -97,8 +95,6 @@ type EdgeCost struct {
 	Tokens int64 `yaml:",short" want:"a whole number of tokens, or {query: rows, per: 500}"`
 	// The parameter of the query that gives the cost.
 	Query string `yaml:"query,required,nonempty" want:"the name of a parameter, such as rows"`
-	// Says that the application does not read the parameter from a body.
-	QueryOnly bool `yaml:"query_only"`
 	// This many units cost one token, rounded up.
 	Per int64 `yaml:"per" min:"1" want:"the amount that costs one token, such as 500"`
 
@@ -108,9 +104,9 @@ type EdgeCost struct {
 	Values map[string]int64 `yaml:"values,nonempty" want:"values with their costs, as in {\"true\": 5}"`
 }
 
-// EdgeResponse is how a rule refuses, and which headers it sets.
+// EdgeResponse configures a rule's denials and rate limit headers.
 type EdgeResponse struct {
-	// The status of a refusal, but not 401. The default is 429.
+	// The status of a denial, but not 401. The default is 429.
 	Status int `yaml:"status" min:"400" max:"599" want:"a status such as 429"`
 	// Sends the headers RateLimit and RateLimit-Policy. The default is true.
 	RateLimit *bool `yaml:"ratelimit"`
@@ -122,7 +118,7 @@ type EdgeResponse struct {
 	Reset string `yaml:"reset" enum:"seconds,epoch"`
 	// The longest random time added to Retry-After.
 	Jitter time.Duration `yaml:"jitter"`
-	// The body of a refusal. The default is problem+json.
+	// The body of a denial. The default is problem+json.
 	Page string `yaml:"page,nonempty" want:"the page itself, as text"`
 	// The type of the page. The default is HTML.
 	ContentType string `yaml:"content_type,nonempty" format:"content_type"`

@@ -41,7 +41,7 @@ func (*EdgeLimit) Advice(unknown string) string { return adviseOnGoOnly(unknown)
 // Advice implements [decode.Adviser].
 func (*EdgeCost) Advice(unknown string) string { return adviseOnGoOnly(unknown) }
 
-// Check implements [decode.Checker]. It refuses two rules of one name.
+// Check implements [decode.Checker]. It rejects duplicate rule names.
 func (e *Edge) Check(n decode.Node) {
 	first := map[string]decode.Node{}
 	for i, r := range e.Rules {
@@ -62,32 +62,23 @@ func (r *EdgeRule) Check(n decode.Node) {
 	if !n.Valid() {
 		return
 	}
-	shapesRefusals := n.Has("dry_run") || n.Has("soft") || n.Has("ban") || n.Has("response")
+	configuresDenials := n.Has("dry_run") || n.Has("soft_limit") || n.Has("ban") || n.Has("response")
 	switch {
 	case r.Exempt && n.Has("limits"):
-		n.Field("exempt").ReportName("the rule uses limits too: keep either exempt or use")
+		n.Field("exempt").ReportName("the rule has limits too: keep either exempt or limits")
 	case !r.Exempt && !n.Has("limits"):
-		n.Report("uses no limit: add `limits: [{limit: ..., key: [address]}]`, or `exempt: true` to count nothing")
-	case r.Exempt && shapesRefusals:
-		n.Report("refuses nobody, because it is exempt: remove dry_run, soft, ban and answer")
+		n.Report("has no limits: add `limits: [{limit: ..., key: [address]}]`, or `exempt: true` to count nothing")
+	case r.Exempt && configuresDenials:
+		n.Report("denies nothing, because it is exempt: remove dry_run, soft_limit, ban and response")
 	default:
-		r.checkSoft(n.Field("soft"))
+		r.checkSoftLimit(n.Field("soft_limit"))
 		r.checkBan(n.Field("ban"))
 	}
 }
 
-func (r *EdgeRule) checkSoft(n decode.Node) {
-	if r.Soft == nil {
-		return
-	}
-	if r.Soft.From <= 0 || r.Soft.From >= 1 {
-		n.Field("from").Report("%g is not a fraction of a limit: write more than 0 and less than 1, such as 0.8",
-			r.Soft.From)
-	}
-	if header := n.Field("header"); header.Given() {
-		if err := checkHeader(r.Soft.Header); err != nil {
-			header.Report("%v", err)
-		}
+func (r *EdgeRule) checkSoftLimit(n decode.Node) {
+	if n.Given() && (r.SoftLimit <= 0 || r.SoftLimit >= 1) {
+		n.Report("%g is not a fraction of a limit: write more than 0 and less than 1, such as 0.8", r.SoftLimit)
 	}
 }
 
@@ -101,7 +92,7 @@ func (r *EdgeRule) checkBan(n decode.Node) {
 	}
 	used := slices.ContainsFunc(r.Limits, func(u EdgeLimit) bool { return u.Limit == p.Limit })
 	if p.Limit != "" && !used {
-		n.ReportName("counts refusals by %q, which the rule does not use: name one of its limits",
+		n.ReportName("counts denials by %q, which the rule does not use: name one of its limits",
 			words.Shorten(p.Limit))
 	}
 }
@@ -125,7 +116,7 @@ func (c *EdgeCost) Check(n decode.Node) {
 // Check implements [decode.Checker].
 func (a *EdgeResponse) Check(n decode.Node) {
 	if a.Status == http.StatusUnauthorized {
-		n.Field("status").Report("401 is not a status for refusals: write 429, or another status from 400 to 599")
+		n.Field("status").Report("401 is not a status for denials: write 429, or another status from 400 to 599")
 	}
 	if a.ContentType != "" && !n.Has("page") {
 		n.Report("content_type needs a page: add page, or remove content_type")
@@ -142,7 +133,7 @@ func (l *loader) edge() *Edge {
 	return nil
 }
 
-// checkEdge checks what depends on all layers: the proxies, and the limits that the rules use.
+// checkEdge checks what depends on all layers: the proxies, and the limits that the rules rl.
 func (l *loader) checkEdge() {
 	edge := l.cfg.Edge
 	if edge == nil {
@@ -155,44 +146,41 @@ func (l *loader) checkEdge() {
 		}
 	}
 	for i, rule := range edge.Rules {
-		uses := l.rules.Item(i).Field("limits")
-		for j, use := range rule.Limits {
-			if n := uses.Item(j); n.Valid() {
-				l.checkRuleLimit(use, n)
+		limits := l.rules.Item(i).Field("limits")
+		for j, rl := range rule.Limits {
+			if n := limits.Item(j); n.Valid() {
+				l.checkRuleLimit(rl, n)
 			}
 		}
 	}
 }
 
-func (l *loader) checkRuleLimit(use EdgeLimit, n decode.Node) {
-	for _, name := range use.Candidates {
-		l.findLimit(name, n.Field("candidates"))
-	}
-	limit, found := l.findLimit(use.Limit, n.Field("limit"))
+func (l *loader) checkRuleLimit(rl EdgeLimit, n decode.Node) {
+	limit, found := l.findLimit(rl.Limit, n.Field("limit"))
 	switch {
 	case !found:
 		return
 	case limit.Algorithm == jatah.Concurrency:
 		n.Field("limit").Report("%q counts requests in flight, but forward auth does not see when a request ends: "+
-			"use a limit that has a rate, or the middleware in Go", use.Limit)
+			"use a limit that has a rate, or the middleware in Go", rl.Limit)
 		return
 	case limit.Queued():
-		n.Field("limit").Report("%q has a queue, and a proxy does not wait: use a limit without a queue", use.Limit)
+		n.Field("limit").Report("%q has a queue, and a proxy does not wait: use a limit without a queue", rl.Limit)
 		return
 	}
-	namesPlan := use.Plan != "" && !strings.HasPrefix(use.Plan, planHeaderPrefix)
-	if _, exists := limit.Plans[use.Plan]; namesPlan && !exists {
+	namesPlan := rl.Plan != "" && !strings.HasPrefix(rl.Plan, planHeaderPrefix)
+	if _, exists := limit.Plans[rl.Plan]; namesPlan && !exists {
 		plans := slices.Sorted(maps.Keys(limit.Plans))
 		n.Field("plan").Report("the limit %q has no plan %q: %s",
-			use.Limit, words.Shorten(use.Plan), suggest(use.Plan, plans, "it has no plans"))
+			rl.Limit, words.Shorten(rl.Plan), suggest(rl.Plan, plans, "it has no plans"))
 	}
-	if capacity := largestCapacity(limit); use.Cost != nil && use.Cost.highest() > capacity {
+	if capacity := largestCapacity(limit); rl.Cost != nil && rl.Cost.highest() > capacity {
 		n.Field("cost").Report("the limit %q never lets more than %d pass at once: write that or less",
-			use.Limit, capacity)
+			rl.Limit, capacity)
 	}
 }
 
-// findLimit finds a limit by its name, or parses its definition. Otherwise it reports a mistake at n.
+// findLimit finds a limit by its name, or parses its definition. Otherwise it reports a validation error at n.
 func (l *loader) findLimit(name string, n decode.Node) (jatah.Limit, bool) {
 	if i := l.limitIndex(name); i >= 0 {
 		return l.limits[i], true

@@ -1,7 +1,11 @@
 package config
 
 import (
+	"cmp"
+	"io"
 	"log/slog"
+	"net/http"
+	"strconv"
 	"strings"
 
 	"github.com/jatah-io/jatah"
@@ -9,8 +13,8 @@ import (
 	"github.com/jatah-io/jatah/middleware/clientip"
 )
 
-// Open builds the edge. The node must have the limits, and must outlive the edge. before is the edge that is replaced,
-// or nil. A nil logger means slog.Default. logRefusals is [Config.LogRefusals].
+// Open builds the rule set. The node must define the limits, and must outlive it. before is the rule set that it
+// replaces, or nil. A nil logger means slog.Default. logRefusals is [Config.LogRefusals].
 func (e *Edge) Open(
 	node *jatah.Node,
 	before *middleware.RuleSet,
@@ -39,7 +43,9 @@ func (e *Edge) Open(
 }
 
 func (r *EdgeRule) rule() middleware.Rule {
-	out := middleware.Rule{Name: r.Name, DryRun: r.DryRun, Soft: r.Soft, Ban: r.Ban, Response: r.Response.response()}
+	out := middleware.Rule{
+		Name: r.Name, DryRun: r.DryRun, SoftLimit: r.SoftLimit, Ban: r.Ban, Response: r.Response.response(),
+	}
 	switch r.For {
 	case "anonymous":
 		out.When = append(out.When, middleware.Anonymous())
@@ -51,11 +57,11 @@ func (r *EdgeRule) rule() middleware.Rule {
 		out.When = append(out.When, middleware.Not(c))
 	}
 	for _, u := range r.Limits {
-		use := middleware.RuleLimit{Limit: u.Limit, Plan: u.plan(), Cost: u.Cost.cost(), Candidates: u.Candidates}
+		rl := middleware.RuleLimit{Limit: u.Limit, Plan: u.plan(), Cost: u.Cost.cost()}
 		for _, part := range u.Key {
-			use.Key = append(use.Key, keyPart(part))
+			rl.Key = append(rl.Key, keyPart(part))
 		}
-		out.Limits = append(out.Limits, use)
+		out.Limits = append(out.Limits, rl)
 	}
 	return out
 }
@@ -111,9 +117,6 @@ func (c *EdgeCost) cost() middleware.Cost {
 		return middleware.Fixed(c.Tokens)
 	}
 	field := middleware.Query(c.Query)
-	if c.QueryOnly {
-		field = field.Only()
-	}
 	if c.Per > 0 {
 		return field.Per(c.Per, c.Bounds)
 	}
@@ -143,10 +146,6 @@ func (a *EdgeResponse) response() *middleware.Response {
 	if a == nil {
 		return nil
 	}
-	var page []byte
-	if a.Page != "" {
-		page = []byte(a.Page)
-	}
 	return &middleware.Response{
 		Status:         a.Status,
 		OmitRateLimit:  isFalse(a.RateLimit),
@@ -154,9 +153,20 @@ func (a *EdgeResponse) response() *middleware.Response {
 		Legacy:         a.Legacy,
 		ResetEpoch:     a.Reset == "epoch",
 		Jitter:         a.Jitter,
-		Page:           page,
-		ContentType:    a.ContentType,
+		Handler:        a.page(),
 	}
+}
+
+// page returns a handler that serves the configured page, or nil if there is none.
+func (a *EdgeResponse) page() http.Handler {
+	if a.Page == "" {
+		return nil
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", cmp.Or(a.ContentType, "text/html; charset=utf-8"))
+		w.Header().Set("Content-Length", strconv.Itoa(len(a.Page)))
+		_, _ = io.WriteString(w, a.Page) // an error means that the client has left
+	})
 }
 
 // isFalse reports whether a switch that is on by default has been turned off.

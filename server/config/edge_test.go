@@ -13,7 +13,6 @@ const edgeFile = `
 limits:
   - {name: api, rate: 100/min, plans: {pro: {rate: 1000/min}}}
   - {name: address, rate: 10/min}
-  - {name: other, rate: 10/min}
 edge:
   trusted_proxies: [10.0.0.0/8, "::1", loopback]
   client_header: Forwarded
@@ -33,12 +32,12 @@ edge:
       cookie: sid
       not: {path: /api/status, header: X-Internal}
       limits:
-        - {limit: api, key: [account, header:X-Api-Key, "text:a b"], plan: pro, cost: 7, candidates: [other]}
+        - {limit: api, key: [account, header:X-Api-Key, "text:a b"], plan: pro, cost: 7}
         - {limit: address, key: address, cost: {query: rows, per: 500, min: 2, max: 10, missing: 3}}
-        - {limit: address, key: text:all, cost: {query: deep_scan, query_only: true, values: {"true": 5, "": 2}}}
+        - {limit: address, key: text:all, cost: {query: deep_scan, values: {"true": 5, "": 2}}}
       dry_run: true
-      soft: {from: 0.8, header: X-Soft}
-      ban: {limit: address, after: 5, base: 2s, max: 1m, factor: 1.5, forget: 30s}
+      soft_limit: 0.8
+      ban: {limit: address, after: 5, base: 2s, max: 1m, forget: 30s}
       response: {status: 503, ratelimit: false, x_ratelimit: false, reset: epoch,
         page: "<h1>Slow down</h1>", content_type: text/html}
     - {name: rest, for: everyone, limits: [{limit: api, key: [route, method, cookie:sid], plan: header:X-Plan}]}
@@ -67,18 +66,18 @@ func TestEveryFieldOfTheEdgeIsRead(t *testing.T) {
 				Not: EdgeMatch{Path: []string{"/api/status"}, Header: []string{"X-Internal"}},
 				Limits: []EdgeLimit{
 					{Limit: "api", Key: []string{"account", "header:X-Api-Key", "text:a b"}, Plan: "pro",
-						Cost: &EdgeCost{Tokens: 7}, Candidates: []string{"other"}},
+						Cost: &EdgeCost{Tokens: 7}},
 					{Limit: "address", Key: []string{"address"},
 						Cost: &EdgeCost{Query: "rows", Per: 500,
 							Bounds: middleware.Bounds{Min: 2, Max: 10, Missing: 3}}},
 					{Limit: "address", Key: []string{"text:all"},
-						Cost: &EdgeCost{Query: "deep_scan", QueryOnly: true,
+						Cost: &EdgeCost{Query: "deep_scan",
 							Values: map[string]int64{"true": 5, "": 2}}},
 				},
-				DryRun: true,
-				Soft:   &middleware.Soft{From: 0.8, Header: "X-Soft"},
+				DryRun:    true,
+				SoftLimit: 0.8,
 				Ban: &middleware.Ban{
-					Limit: "address", After: 5, Base: 2 * time.Second, Max: time.Minute, Factor: 1.5,
+					Limit: "address", After: 5, Base: 2 * time.Second, Max: time.Minute,
 					Forget: 30 * time.Second,
 				},
 				Response: &EdgeResponse{
@@ -107,8 +106,8 @@ func TestTheEnvironmentBeatsTheEdgeOfTheFile(t *testing.T) {
 	}
 }
 
-// edgeRefusals are edges with mistakes, below two limits on the first two lines, and their problems.
-var edgeRefusals = []struct{ name, edge, want string }{
+// invalidEdges are invalid edge sections, below two limits on the first two lines, and their problems.
+var invalidEdges = []struct{ name, edge, want string }{
 	{"a field that is none", "edge:\n  trusted_proxy: [10.0.0.1]\n",
 		`f.yaml:4:3: edge.trusted_proxy: ... did you mean "trusted_proxies"`},
 	{"a field of the top level", "edge: {limits: []}\n",
@@ -190,28 +189,19 @@ var edgeRefusals = []struct{ name, edge, want string }{
 	{"bounds that cross", "edge:\n  rules:\n" +
 		"    - {name: a, limits: [{limit: api, key: address, cost: {query: q, per: 5, min: 3, max: 2}}]}\n",
 		`f.yaml:5:59: edge.rules[0].limits[0].cost:`},
-	{"a wrong definition as a candidate",
-		"edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address, candidates: [5/s, 1/year]}]}\n",
-		`f.yaml:5:65: edge.rules[0].limits[0].candidates:`},
-	{"a candidate that is none",
-		"edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address, candidates: [apo]}]}\n",
-		`f.yaml:5:65: edge.rules[0].limits[0].candidates: ... did you mean "api"`},
+	{"an invalid inline definition",
+		"edge:\n  rules:\n    - {name: a, limits: [{limit: 1/year, key: address}]}\n",
+		`f.yaml:5:34: edge.rules[0].limits[0].limit:`},
 	{"a ban of another limit",
 		"edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address}], ban: {limit: mail}}\n",
 		`f.yaml:5:55: edge.rules[0].ban:`},
-	{"a ban that shrinks",
-		"edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address}], ban: {factor: 0.5}}\n",
-		`f.yaml:5:69: edge.rules[0].ban.factor:`},
 	{"a ban longer than the longest",
 		"edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address}], ban: {base: 1h, max: 1m}}\n",
 		`f.yaml:5:60: edge.rules[0].ban:`},
-	{"a softer step from nowhere",
-		"edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address}], soft: {header: X-Soft}}\n",
-		`f.yaml:5:61: edge.rules[0].soft:`},
-	{"a softer step at the end",
-		"edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address}], soft: {from: 1}}\n",
-		`f.yaml:5:68: edge.rules[0].soft.from:`},
-	{"a status that is no refusal", "edge: {response: {status: 200}}\n",
+	{"a soft limit of 1",
+		"edge:\n  rules:\n    - {name: a, limits: [{limit: api, key: address}], soft_limit: 1}\n",
+		`f.yaml:5:67: edge.rules[0].soft_limit:`},
+	{"a status that is no denial", "edge: {response: {status: 200}}\n",
 		`f.yaml:3:27: edge.response.status:`},
 	{"a status that asks for a password", "edge: {response: {status: 401}}\n", `f.yaml:3:27: edge.response.status:`},
 	{"a type that is none", "edge: {response: {page: x, content_type: html/}}\n",
@@ -221,14 +211,14 @@ var edgeRefusals = []struct{ name, edge, want string }{
 	{"an empty page", "edge: {response: {page: ''}}\n", `f.yaml:3:25: edge.response.page:`},
 	{"a reset that is none", "edge: {response: {reset: unix}}\n",
 		`f.yaml:3:26: edge.response.reset:`},
-	{"an answer that is none", "edge: {response: 403}\n", `f.yaml:3:18: edge.response:`},
+	{"a response that is none", "edge: {response: 403}\n", `f.yaml:3:18: edge.response:`},
 }
 
-func TestMistakesOfTheEdgeAreToldAtTheirPlace(t *testing.T) {
+func TestEdgeErrorsHaveAPosition(t *testing.T) {
 	const limits = "limits: [{name: api, rate: 10/min, plans: {pro: {rate: 50/min}}}, " +
 		"{name: jobs, algorithm: concurrency, max: 3},\n" +
 		" {name: mail, rate: 1/s, algorithm: leaky_bucket, queue: 5}]\n"
-	for _, one := range edgeRefusals {
+	for _, one := range invalidEdges {
 		t.Run(one.name, func(t *testing.T) {
 			_, err := Merge(&Document{"f.yaml", []byte(limits + one.edge)}, nil, nil)
 			expectProblems(t, err, one.want)

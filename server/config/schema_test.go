@@ -125,7 +125,7 @@ func TestTheSchemaAndANodeRefuseTypicalMistakes(t *testing.T) {
 		"limits: [{name: a, rate: 5/s, algorithm: fixed-window}]",
 		"limits: [{name: a, rate: 5/s, plans: {pro: {rate: 9/s, mode: strict}}}]",
 		"edge: {rules: [{name: a, limits: [{limit: 5/s}]}]}",
-		"edge: {rules: [{name: a, limits: [{limit: 5/s, key: address}], ban: {factor: 0.5}}]}",
+		"edge: {rules: [{name: a, limits: [{limit: 5/s, key: address}], ban: {after: 0}}]}",
 		"edge: {response: {status: 200}}",
 	} {
 		if validate(text) == nil {

@@ -28,12 +28,11 @@ import (
 const everything = `
 limits:
   - {name: api, rate: 100/s}
-  - {name: lower, rate: 50/s}
   - {name: uploads, algorithm: concurrency, max: 5}
 edge:
   trusted_proxies: [127.0.0.1]
   rules:
-    - {name: known, limits: [{limit: api, key: address, candidates: [lower]}]}
+    - {name: known, limits: [{limit: api, key: address}]}
 `
 
 const metricsPage = "../../docs/reference/metrics.md"

@@ -187,5 +187,5 @@ edge:
   rules:
     - {name: health, path: /health, exempt: true}
     - {name: known, for: authenticated, limits: [{limit: account, key: account}]}
-    - {name: rest, limits: [{limit: address, key: address}], soft: {from: 0.5}}
+    - {name: rest, limits: [{limit: address, key: address}], soft_limit: 0.5}
 `

@@ -2,7 +2,6 @@ package middleware_test
 
 import (
 	"net/http"
-	"strings"
 	"testing"
 
 	"github.com/jatah-io/jatah"
@@ -37,25 +36,6 @@ func TestAConditionAcceptsACookieWithManyValues(t *testing.T) {
 			"GET /|Cookie: sid=a; sid=b; sid=c":       "known",
 			"GET /|Cookie: sid=a; sid=b; sid=c; sid=": "known, rest",
 			`GET /|Cookie: sid=""`:                    "rest",
-		})
-	})
-}
-
-func TestAFieldOfTheQueryDoesNotDenyAnOddUpload(t *testing.T) {
-	inBubble(t, perDay(1000, "api"), func(t *testing.T, node *jatah.Node) {
-		const unquotedBoundary = "|Content-Type: multipart/form-data; boundary=--=_Part_1||"
-		upload := strings.ReplaceAll(onePart("file", "text"), "--x", "----=_Part_1")
-		charges(t, keyedBy(t, node, middleware.Query("user").Key()), keyText, map[string]string{
-			"POST /?user=ada" + unquotedBoundary + upload: "ada",
-		})
-		rows := mustNew(
-			t,
-			node,
-			oneLimit(func(u *middleware.RuleLimit) { u.Cost = middleware.Query("rows").Per(1, middleware.Bounds{}) }),
-		)
-		charges(t, rows, costText, map[string]string{
-			"POST /?rows=2" + unquotedBoundary + upload:                "2",
-			"POST /?rows=2|" + asParts + "||" + onePart("rows", "1e9"): "400",
 		})
 	})
 }

@@ -17,7 +17,7 @@ import (
 )
 
 // One node of three founds no cluster, so no key has an owner.
-func TestUndecidedCallsAreUnavailable(t *testing.T) {
+func TestUnavailableCallsAreUnavailable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := testnode.NewCluster(t, 1).Open(1, jatah.Config{Expect: 3,
 			Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerHour(3)}}})
