@@ -79,13 +79,9 @@ func (c *Cluster) PacketsFrom(name string) uint64 {
 	return 0
 }
 
-// ReceiveBuffer returns the requested and the actual size of the UDP receive buffer, in bytes. Both are 0 if the size
-// is unknown, as with a Transport.
-func (c *Cluster) ReceiveBuffer() (wanted, given int) { return c.transport.ReceiveBuffer() }
-
 // logSmallBuffer logs once if the receive buffer is smaller than requested.
 func (c *Cluster) logSmallBuffer() {
-	if wanted, given := c.ReceiveBuffer(); given < wanted && !c.Addr().Addr().IsLoopback() {
+	if wanted, given := c.transport.ReceiveBuffer(); given < wanted && !c.Addr().Addr().IsLoopback() {
 		c.log.Info("cluster: the UDP receive buffer is smaller than requested, "+
 			"so packets may be dropped; raise the sysctl net.core.rmem_max",
 			"wanted", wanted, "given", given)
@@ -94,6 +90,3 @@ func (c *Cluster) logSmallBuffer() {
 
 // PacketSize is the largest UDP payload that this node sends, in bytes.
 func (c *Cluster) PacketSize() int { return c.cfg.PacketSize }
-
-// BoundPort returns the port of this node's sockets, or 0 with a Transport. It may differ from the advertised port.
-func (c *Cluster) BoundPort() uint16 { return c.transport.BoundPort() }

@@ -103,7 +103,7 @@ func TestCheckLinkDistinguishesFaults(t *testing.T) {
 // ReceiveBuffer reports the size that the kernel gave, or 0.
 func TestReceiveBufferReportsTheActualSize(t *testing.T) {
 	c := startReal(t, Config{Name: "n1", Bind: "127.0.0.1:0"}, Events{})
-	if wanted, given := c.ReceiveBuffer(); wanted != 0 && (wanted != 4<<20 || given < 2048) {
+	if wanted, given := c.transport.ReceiveBuffer(); wanted != 0 && (wanted != 4<<20 || given < 2048) {
 		t.Errorf("wanted %d, given %d", wanted, given)
 	}
 }

@@ -7,9 +7,6 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
-	"math"
-	"runtime/debug"
-	"runtime/metrics"
 	"strconv"
 	"sync"
 	"time"
@@ -34,16 +31,10 @@ type checkup struct {
 	Took time.Duration // from the question to the answer
 	Step time.Duration // how far the wall clock has jumped since the start
 
-	PacketSize                int    // bytes
-	BufferWanted, BufferGiven int    // bytes; 0: not known
-	BufferDrops               uint64 // packets that the kernel dropped because the buffer was full
-	Files, FilesMax           uint64 // open, and the bound; 0: not known
-	MemoryUsed                uint64 // by Go, bytes
-	MemoryMax                 uint64 // of the container or service, bytes; 0: there is none, or it is not known
-	MemoryGo                  uint64 // GOMEMLIMIT, bytes; 0: there is none
-	Asks, AsksTimedOut        uint64
-	StateFailures             uint64
-	Redis                     RedisStats
+	PacketSize         int // bytes
+	Asks, AsksTimedOut uint64
+	StateFailures      uint64
+	Redis              RedisStats
 
 	ahead, uncertainty time.Duration // how far its clock is ahead of the asker's, and the uncertainty
 }
@@ -73,12 +64,6 @@ func (n *Node) examine(ctx context.Context) checkup {
 	for _, l := range n.parts.Engine.Specs() {
 		c.Limits[l.Name] = digestLimit(l)
 	}
-	c.Files, c.FilesMax = openFiles()
-	c.MemoryUsed = goMemory()
-	c.MemoryMax = memoryBound()
-	if limit := debug.SetMemoryLimit(-1); limit < math.MaxInt64 {
-		c.MemoryGo = uint64(limit)
-	}
 	s := n.Stats()
 	c.Asks = s.Forward.Sent
 	c.AsksTimedOut = s.Forward.TimedOut
@@ -91,10 +76,6 @@ func (n *Node) examine(ctx context.Context) checkup {
 	c.TableStatus = n.tableStatus()
 	c.Addr = n.parts.Cluster.Addr().String()
 	c.PacketSize = n.parts.Cluster.PacketSize()
-	c.BufferWanted, c.BufferGiven = n.parts.Cluster.ReceiveBuffer()
-	if c.BufferWanted > 0 {
-		c.BufferDrops = droppedByKernel(n.parts.Cluster.BoundPort())
-	}
 	v := n.parts.Cluster.View()
 	c.Members = c.Members[:0]
 	for _, m := range v.Members {
@@ -215,14 +196,4 @@ func dropZero(fields map[string]any) {
 // clockStep returns how much more the wall clock has moved than the monotonic clock.
 func clockStep(from, to time.Time) time.Duration {
 	return to.Round(0).Sub(from.Round(0)) - to.Sub(from)
-}
-
-// goMemory returns the memory that the Go runtime holds, in bytes.
-func goMemory() uint64 {
-	s := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
-	metrics.Read(s)
-	if s[0].Value.Kind() != metrics.KindUint64 || s[1].Value.Kind() != metrics.KindUint64 {
-		return 0
-	}
-	return s[0].Value.Uint64() - s[1].Value.Uint64()
 }

@@ -61,7 +61,7 @@ func (w *review) findings() []Finding {
 	w.checkRedis()
 	for _, name := range w.names() {
 		w.checkClock(name, w.reports[name])
-		w.checkResources(name, w.reports[name])
+		w.checkFailures(name, w.reports[name])
 	}
 	return ordered(w.out)
 }

@@ -19,9 +19,7 @@ import (
 func well() *checkup {
 	return &checkup{Version: "v1", Addr: "10.0.0.1:7946", Protocol: 2, Members: []string{"n1", "n2"}, PacketSize: 1400,
 		TableStatus: &tableStatus{Coordinator: "n1", Table: 4, Members: []string{"n1", "n2"}, Leased: true,
-			Uptime: time.Minute},
-		BufferWanted: 4 << 20, BufferGiven: 4 << 20, Files: 30, FilesMax: 1024, MemoryUsed: 100 << 20,
-		MemoryMax: 500 << 20, MemoryGo: 450 << 20}
+			Uptime: time.Minute}}
 }
 
 // Each case breaks one thing on n2, in a cluster of n1 and n2.
@@ -42,27 +40,6 @@ func TestFindingsOfANode(t *testing.T) {
 			c.ahead, c.uncertainty = 900*time.Millisecond, 450*time.Millisecond
 		}, "", false, ""},
 		{"step", func(_ *review, c *checkup) { c.Step = -2 * time.Second }, "clock", true, "set back by 2s"},
-		{"small buffer", func(_ *review, c *checkup) {
-			c.BufferGiven = 208 << 10
-		}, "buffer", true, "4096 KiB ... 208 KiB ... no packet"},
-		{"too small buffer", func(_ *review, c *checkup) {
-			c.BufferGiven, c.BufferDrops = 208<<10, 7
-		}, "buffer", false, "dropped 7 packets"},
-		{"late reader", func(_ *review, c *checkup) { c.BufferDrops = 7 }, "buffer", true, "dropped 7 packets"},
-		{"no buffer known", func(_ *review, c *checkup) { c.BufferGiven, c.BufferWanted = 0, 0 }, "", false, ""},
-		{"files", func(_ *review, c *checkup) { c.Files = 900 }, "files", false, "900 files"},
-		{"no GOMEMLIMIT", func(_ *review, c *checkup) {
-			c.MemoryGo = 0
-		}, "memory", true, "450MiB"},
-		{"no GOMEMLIMIT and half used", func(_ *review, c *checkup) {
-			c.MemoryGo, c.MemoryUsed = 0, 300<<20
-		}, "memory", false, "GOMEMLIMIT is not set"},
-		{"GOMEMLIMIT above", func(_ *review, c *checkup) {
-			c.MemoryGo = 600 << 20
-		}, "memory", false, "600 MiB, is above"},
-		{"full", func(_ *review, c *checkup) {
-			c.MemoryUsed = 490 << 20
-		}, "memory", false, "490 MiB ... 500 MiB"},
 		{"asks", func(_ *review, c *checkup) { c.Asks, c.AsksTimedOut = 2000, 300 }, "asks", true, "300 of 2000"},
 		{"next zone", func(_ *review, c *checkup) { c.TableStatus.Farthest = 3 * time.Millisecond }, "", false, ""},
 		{"another region", func(_ *review, c *checkup) {
@@ -210,7 +187,7 @@ func TestACheckupOfALaterVersionIsRead(t *testing.T) {
 	}
 	later := append([]byte(`{"Novel":[{"x":1}],`), b[1:]...)
 	c, err := readCheckup(append(later, slices.Repeat([]byte{' '}, 2000)...))
-	if err != nil || c.Files != 30 || !slices.Equal(c.Members, well().Members) {
+	if err != nil || c.PacketSize != 1400 || !slices.Equal(c.Members, well().Members) {
 		t.Errorf("%+v, %v", c, err)
 	}
 	for _, bad := range []string{"", "{", `{"Links":7}`, "[]"} {

@@ -51,8 +51,7 @@ func TestGoldenOfACheckup(t *testing.T) {
 			Heard: 2, Silent: 3}},
 		TableStatus: &tableStatus{Coordinator: "n1", Table: 1, Members: []string{"n1"}, Leased: true, Lapses: 2,
 			Uptime: 3},
-		Wall: 4, Took: 5, Step: 6, PacketSize: 7, BufferWanted: 8, BufferGiven: 9,
-		BufferDrops: 10, Files: 11, FilesMax: 12, MemoryUsed: 13, MemoryMax: 14, MemoryGo: 15, Asks: 16,
+		Wall: 4, Took: 5, Step: 6, PacketSize: 7, Asks: 16,
 		AsksTimedOut: 17, StateFailures: 18}
 	now, err := json.Marshal(want)
 	if err != nil {

@@ -51,16 +51,13 @@ func (b *bubble) sieves() map[string]*packetSieve {
 	return all
 }
 
-// doctor returns a node's findings, except those about the machine that runs the test.
+// doctor returns a node's findings.
 func (h *host) doctor() inspect.Diagnosis {
 	h.b.t.Helper()
 	d, err := h.node().Inspect().Doctor(h.b.t.Context())
 	if err != nil {
 		h.b.t.Fatal(err)
 	}
-	d.Findings = slices.DeleteFunc(d.Findings, func(f inspect.Finding) bool {
-		return f.Check == "memory" || f.Check == "files"
-	})
 	return d
 }
 

@@ -141,14 +141,6 @@ func (t *Transport) SendDatagram(b []byte, to netip.AddrPort, node memberlist.Ad
 // Advertised returns the address that was advertised at startup.
 func (t *Transport) Advertised() netip.AddrPort { return t.advertise }
 
-// BoundPort returns the port of the sockets, or 0 for a wrapped transport.
-func (t *Transport) BoundPort() uint16 {
-	if t.sockets == nil {
-		return 0
-	}
-	return t.sockets.port()
-}
-
 // ReceiveBuffer returns the requested and the actual size of the UDP receive buffer, in bytes.
 // Both are 0 if the size is unknown.
 func (t *Transport) ReceiveBuffer() (wanted, given int) {
