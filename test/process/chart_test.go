@@ -113,7 +113,6 @@ const numbersAsNames = `jatah:
   tokens: {secretName: "4711", key: "4711"}
   persistence: {storageClass: "4711"}
   priorityClassName: "4711"
-  zone: "4711"
   serviceAccount: {create: false, name: "4711"}
   serviceMonitor: {enabled: true, tokenSecret: {name: "4711", key: "4711"}}
 `

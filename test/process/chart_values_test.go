@@ -81,8 +81,6 @@ var chartCases = []struct {
 		"StatefulSet.metadata.name":                "limits",
 		"StatefulSet.spec.serviceName":             "limits-peers",
 		nodeSpec + "env.JATAH_CLUSTER_JOIN.value":  "limits-peers:7946",
-		zoneValue + "value":                        "eu-1a",
-		zoneValue + "valueFrom.fieldRef.fieldPath": "",
 		podSpec + "securityContext.runAsUser":      "4000",
 		podSpec + "securityContext.fsGroup":        "5000",
 		podSpec + "volumes.limits.configMap.name":  "more-limits",

@@ -172,15 +172,18 @@ func TestABoundOnMemoryLeavesRoomForAllThatIsNotKeys(t *testing.T) {
 		"compose.yaml": {`mem_limit: (\d+)m`, `JATAH_MAX_MEMORY: (\d+)MiB`, `GOMEMLIMIT: (\d+)MiB`},
 		"kubernetes/sidecar.yaml": {`limits: {memory: (\d+)Mi}`, `JATAH_MAX_MEMORY, value: (\d+)MiB`,
 			`GOMEMLIMIT, value: (\d+)MiB`},
-		"helm/jatah/values.yaml": {`limits: {memory: (\d+)Mi}`, `(?m)^maxMemory: (\d+)MiB`,
-			`(?m)^goMemLimit: (\d+)MiB`},
-		"jatah.service": {`MemoryMax=(\d+)M`, `JATAH_MAX_MEMORY=(\d+)MiB`, `GOMEMLIMIT=(\d+)MiB`},
+		"helm/jatah/values.yaml": {`limits: {memory: (\d+)Mi}`, `(?m)^maxMemory: (\d+)MiB`},
+		"jatah.service":          {`MemoryMax=(\d+)M`, `JATAH_MAX_MEMORY=(\d+)MiB`, `GOMEMLIMIT=(\d+)MiB`},
 	} {
 		b, err := os.ReadFile(filepath.Join("../../deploy", path))
 		if err != nil {
 			t.Fatal(err)
 		}
-		limit, keys, collector := number(string(b), forms[0]), number(string(b), forms[1]), number(string(b), forms[2])
+		limit, keys := number(string(b), forms[0]), number(string(b), forms[1])
+		collector := keys*5/4 + 110 // what the node derives without GOMEMLIMIT
+		if forms[2] != "" {
+			collector = number(string(b), forms[2])
+		}
 		if keys == 0 || keys*5/4+150 > limit || collector >= limit || collector < limit/5*4 || keys*5/4+64 > collector {
 			t.Errorf("%s: of %d MiB %d for keys, and the collector works from %d on", path, limit, keys, collector)
 		}

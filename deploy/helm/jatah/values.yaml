@@ -30,7 +30,6 @@ expect: -1
 # The field of the pod that names its zone. Kubernetes 1.35 and later copy this label from the pod's machine.
 # A pod without the label has no zone. See "Zones" in README.md.
 zoneFieldPath: metadata.labels['topology.kubernetes.io/zone']
-zone: "" # One zone for all pods, in place of that field.
 
 # The Secret that encrypts the traffic between nodes, and the key in it. Create it first:
 #   kubectl create secret generic jatah --from-literal=secret="$(openssl rand -base64 32)"
@@ -53,10 +52,10 @@ tokens:
   key: tokens.yaml
 
 # The Redis port, 6379 of the service: docs/reference/redis.md. It needs tokens; a token is the password.
+# The chart sets redis.bind. Put the other settings of the port under config.redis. To change config.redis.cluster,
+# stop all pods first.
 redis:
   enabled: false
-  mode: hybrid # or strict
-  cluster: false # true spreads the keys over all pods. To change it, stop all pods first.
 
 # Envoy's rate limit service, port 8081 of the service: docs/reference/envoy.md. It needs tokens.
 # The chart sets envoy.bind and envoy.config. Put the other settings of the port under config.envoy.
@@ -79,9 +78,8 @@ service:
 
 resources:
   requests: {cpu: 250m, memory: 256Mi}
-  limits: {memory: 256Mi} # Set no CPU limit. A node that is throttled for 0.3 s counts as paused.
+  limits: {memory: 256Mi} # Set no CPU limit. A node that is throttled for 0.3 s counts as stalled.
 maxMemory: 80MiB # The bound for keys: 0.8 * (memory limit - 150 MiB). See docs/how-to/bound-memory.md.
-goMemLimit: 210MiB # The rest of the limit is for the program's code, and for bursts.
 
 podDisruptionBudget:
   enabled: true

@@ -2,11 +2,11 @@
 fullnameOverride: limits
 replicas: 5
 image: {pullSecrets: [registry]}
-zone: eu-1a
 secret: AAAAAAAAAAAAAAAAAAAAAA==
 tls: {secretName: limits-tls, clientCA: true, clientAuth: require}
 tokens: {secretName: limits-tokens}
-redis: {enabled: true, cluster: true}
+redis: {enabled: true}
+config: {redis: {cluster: true}}
 envoy:
   enabled: true
   files: {shop.yaml: "domain: shop"}

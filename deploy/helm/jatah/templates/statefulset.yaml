@@ -87,9 +87,7 @@ spec:
             - {name: JATAH_CLUSTER_ADVERTISE, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             - {name: JATAH_CLUSTER_JOIN, value: "{{ include "jatah.fullname" . }}-peers:7946"}
             - {name: JATAH_CLUSTER_EXPECT, value: {{ include "jatah.expect" . | quote }}}
-            {{- if .Values.zone }}
-            - {name: JATAH_CLUSTER_ZONE, value: {{ .Values.zone | quote }}}
-            {{- else if .Values.zoneFieldPath }}
+            {{- if .Values.zoneFieldPath }}
             - {name: JATAH_CLUSTER_ZONE, valueFrom: {fieldRef: {fieldPath: {{ .Values.zoneFieldPath | quote }}}}}
             {{- end }}
             - {name: JATAH_CLUSTER_SECRET_FILE, value: "/etc/jatah-secret/{{ .Values.secretKey }}"}
@@ -107,13 +105,9 @@ spec:
             {{- if .Values.tokens.secretName }}
             - {name: JATAH_TOKENS_FILE, value: "/etc/jatah-tokens/{{ .Values.tokens.key }}"}
             {{- end }}
-            {{- if .Values.redis.cluster }}
-            - {name: JATAH_REDIS_CLUSTER, value: "true"}
-            {{- end }}
             {{- if .Values.redis.enabled }}
             {{- $_ := required "the Redis port needs tokens: set tokens.secretName" .Values.tokens.secretName }}
             - {name: JATAH_REDIS_BIND, value: "0.0.0.0:6379"}
-            - {name: JATAH_REDIS_MODE, value: {{ .Values.redis.mode }}}
             {{- end }}
             {{- if .Values.envoy.enabled }}
             {{- $_ := required "the Envoy port needs tokens: set tokens.secretName" .Values.tokens.secretName }}
@@ -122,9 +116,6 @@ spec:
             {{- end }}
             {{- with .Values.maxMemory }}
             - {name: JATAH_MAX_MEMORY, value: {{ . | quote }}}
-            {{- end }}
-            {{- with .Values.goMemLimit }}
-            - {name: GOMEMLIMIT, value: {{ . | quote }}}
             {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
