@@ -30,7 +30,7 @@
 //
 // Buckets and windows in mode [Hybrid] get standing credit if they refill completely within ten minutes.
 // Queues, [AnchoredWindow], [BurstAverage], [Concurrency] and limits with [FallbackWait] get none.
-// On credit, Decision.Remaining is an estimate. See docs/reference/configuration.md#standing-credit.
+// On credit, Decision.Remaining is an estimate. See docs/reference/configuration.md#allowance.
 //
 // # What to call
 //

@@ -1,4 +1,4 @@
-# The image holds the program, its licences and the certificates of authorities. It has no shell and no libraries.
+# The image holds the binary, its licences and the certificates of authorities. It has no shell and no libraries.
 #
 #   docker build -f deploy/Dockerfile --build-arg VERSION=v0.1.0 -t jatah .
 #   docker run --rm --read-only -p 127.0.0.1:8080:8080 jatah serve --http 0.0.0.0:8080 --limit api=100/min,burst=20
@@ -22,9 +22,9 @@ RUN CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH \
     go build -trimpath -buildvcs=false \
     -ldflags "-s -w -X github.com/jatah-io/jatah/server/cli.stamped=$VERSION" -o /out/jatah ./cmd/jatah
 
-# All of the image but the program.
+# All of the image but the binary.
 FROM scratch AS runtime
-# Only commands such as `jatah take --addr https://...` use these certificates. Time zones are in the program.
+# Only commands such as `jatah take --addr https://...` use these certificates. Time zones are in the binary.
 COPY --from=base /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 COPY LICENSE server/internal/licenses/licenses.txt /licenses/
 COPY --from=base /usr/share/doc/ca-certificates/copyright /licenses/ca-certificates.txt
@@ -35,14 +35,14 @@ USER 65532:65532
 VOLUME /var/lib/jatah
 # The HTTP API, and the traffic between nodes, which needs both.
 EXPOSE 8080/tcp 7946/tcp 7946/udp
-# A node hands over what it owns, and leaves, within 10 seconds: docker stop waits for as long.
+# A node hands off what it owns, and leaves, within 10 seconds: docker stop waits for as long.
 STOPSIGNAL SIGTERM
 # Not ready while it joins, for up to 60 s more while backups are copied, and while it leaves.
 HEALTHCHECK --interval=10s --timeout=3s --start-period=80s --retries=3 CMD ["/jatah", "health"]
 ENTRYPOINT ["/jatah"]
 CMD ["serve", "--config", "/etc/jatah/jatah.yaml"]
 
-# goreleaser builds this target, with the same program as in the archives of the release.
+# goreleaser builds this target, with the same binary as in the archives of the release.
 FROM runtime AS released
 COPY jatah /jatah
 

@@ -1,20 +1,20 @@
 -- For haproxy.cfg beside this file: asks a node of Jatah whether a request may pass.
 
--- Where haproxy.cfg has its frontend for questions. With deny_status, a rule that refuses with 503 does not look like a
+-- Where haproxy.cfg has its frontend for questions. With deny_status, a rule that denies with 503 does not look like a
 -- node that fails. The client gets the rule's status from the header Jatah-Status.
 local url = "http://127.0.0.1:8079/v1/forward-auth?deny_status=400"
 
 -- A request with more header fields gets 431. HAProxy 2.6 crashes if a question has about tune.http.maxhdr (101).
 local max_fields = 90
 
--- true: requests pass while no node can decide, also under fallback wait or deny; false: they are refused with 503.
+-- true: requests pass while no node can decide, also under fallback wait or deny; false: they are denied with 503.
 local open = false
 
 -- true: keep the X-Forwarded-For of a load balancer in front. Add that balancer to trusted_proxies on the nodes.
 local behind_balancer = false
 
--- What a client is told of an answer.
-local told = {
+-- The response headers that are passed on to the client.
+local passed_on = {
 	"content-type", "cache-control", "retry-after", "ratelimit", "ratelimit-policy",
 	"x-ratelimit-limit", "x-ratelimit-remaining", "x-ratelimit-reset",
 	"ratelimit-limit", "ratelimit-remaining", "ratelimit-reset",
@@ -32,12 +32,12 @@ local ours = {
 }
 
 core.register_action("jatah", { "http-req" }, function(txn)
-	local ask, fields = {}, 0
+	local check_headers, fields = {}, 0
 	for name, values in pairs(txn.http:req_get_headers()) do
 		if not ours[name] then
-			ask[name] = {}
+			check_headers[name] = {}
 			for _, value in pairs(values) do
-				table.insert(ask[name], value)
+				table.insert(check_headers[name], value)
 				fields = fields + 1
 			end
 		end
@@ -46,17 +46,17 @@ core.register_action("jatah", { "http-req" }, function(txn)
 		txn:done(txn:reply({ status = 431 }))
 		return
 	end
-	ask["x-forwarded-method"] = { txn.f:method() }
-	ask["x-forwarded-uri"] = { txn.f:pathq() }
-	ask["x-forwarded-host"] = { txn.f:req_hdr("host") or "" }
-	ask["x-forwarded-for"] = { txn.f:src() }
+	check_headers["x-forwarded-method"] = { txn.f:method() }
+	check_headers["x-forwarded-uri"] = { txn.f:pathq() }
+	check_headers["x-forwarded-host"] = { txn.f:req_hdr("host") or "" }
+	check_headers["x-forwarded-for"] = { txn.f:src() }
 	if behind_balancer then
-		ask["x-forwarded-for"] = { (txn.f:req_fhdr("x-forwarded-for", -1) or "") .. ", " .. txn.f:src() }
+		check_headers["x-forwarded-for"] = { (txn.f:req_fhdr("x-forwarded-for", -1) or "") .. ", " .. txn.f:src() }
 	end
 
 	txn.http:req_del_header("jatah-soft")
 
-	local answer = core.httpclient():get({ url = url, headers = ask, timeout = 2000 })
+	local answer = core.httpclient():get({ url = url, headers = check_headers, timeout = 2000 })
 	local headers = answer.headers or {}
 	if answer.status == 200 then
 		for _, name in ipairs({ "ratelimit", "ratelimit-policy" }) do
@@ -83,7 +83,7 @@ core.register_action("jatah", { "http-req" }, function(txn)
 		status = tonumber(value)
 	end
 	local reply = txn:reply({ status = status, body = answer.body or "" })
-	for _, name in ipairs(told) do
+	for _, name in ipairs(passed_on) do
 		for _, value in pairs(headers[name] or {}) do
 			reply:add_header(name, value)
 		end

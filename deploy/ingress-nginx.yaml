@@ -12,9 +12,9 @@ metadata:
       auth_request_set $jatah_status $upstream_status;
       auth_request_set $jatah_retry $upstream_http_retry_after;
       auth_request_set $jatah_ratelimit $upstream_http_ratelimit;
-      error_page 403 = @refused;
+      error_page 403 = @denied;
     nginx.ingress.kubernetes.io/server-snippet: |
-      location @refused {
+      location @denied {
         if ($jatah_status ~ "403$") {
           add_header Retry-After $jatah_retry always;
           add_header RateLimit $jatah_ratelimit always;

@@ -24,15 +24,15 @@ cluster:
   join: [10.0.0.1:7946, 10.0.0.2:7946, 10.0.0.3:7946]
   secret_file: /etc/jatah/secret # (umask 077; jatah secret new > /etc/jatah/secret); change it with: jatah secret rotate
   sync_interval: 100ms
-  forward_timeout: 50ms       # the least wait for an owner; a far or busy owner gets longer
-  expect: 3                   # it takes two nodes to found a cluster, so a cut never makes a second one
+  forward_timeout: 50ms       # minimum timeout of a forwarded request; a distant or overloaded owner gets longer
+  expect: 3                   # it takes two nodes to found a cluster, so a network partition never makes a second one
   grace: 60s                  # nodes without a majority wait so long before they try to found a cluster
 
 limits:
   - name: api
     rate: 100/min
     burst: 20
-    plans:                    # other amounts, for requests that name one
+    plans:                    # another quota, for requests that name one
       pro: {rate: 10/s, burst: 50}
     overrides:                # whatever a request names
       - {key: vip, plan: pro}
@@ -44,7 +44,7 @@ limits:
   - name: export
     rate: 1000/d
     burst: 100
-    dry_run: true             # counted, and not refused
+    dry_run: true             # counted, and not denied
     costs: {"/export": 100, "/export/preview/*": 5} # of routes, for takes that name one; others cost 1
   - name: search
     rates: [10/s, 500/h]      # all of them hold

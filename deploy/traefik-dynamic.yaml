@@ -1,4 +1,4 @@
-# Traefik that asks a node of Jatah about each request, before the application sees it.
+# Traefik that checks with a Jatah node for each request, before the application sees it.
 # This is a dynamic configuration for the file provider. It expects an entry point named web.
 # Do not name it traefik.yaml: Traefik would read it as its static configuration.
 #

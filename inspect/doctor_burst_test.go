@@ -78,7 +78,7 @@ func TestASmallBurstIsANoteWithNumbers(t *testing.T) {
 	}
 }
 
-// The advice agrees with the formula of docs/reference/configuration.md#standing-credit.
+// The advice agrees with the formula of docs/reference/configuration.md#allowance.
 func TestTheAdvisedSettingsAreTheLeastThatHelp(t *testing.T) {
 	for nodes := 2; nodes <= scale.Pick(12, 40); nodes++ {
 		others := int64(nodes - 1)

@@ -1,8 +1,6 @@
-// Package server runs the node of `jatah serve`.
+// Package server is the standalone server behind `jatah serve`.
 //
-// [Run] opens the ports for HTTP, Redis and Envoy, joins the cluster, reloads the configuration, and stops
-// gracefully.
-// The package knows no flags: server/cli reads the command line, and server/config reads the files.
-//
-// server.go tells the start and the stop. reload.go polls the files, and applies their changes.
+// [Run] opens the ports for HTTP, Redis and Envoy, joins the cluster, reloads the configuration when its files change,
+// and shuts down gracefully. A reload is validated completely before any part of it is applied. Flags are parsed by
+// server/cli, and files by server/config.
 package server

@@ -17,8 +17,8 @@ type edgePart struct {
 	node *jatah.Node
 	log  *slog.Logger
 
-	logRefusals bool
-	current     *config.Edge // the rules in use, or nil
+	logDenials bool
+	current    *config.Edge // the rules in use, or nil
 }
 
 // set builds the rules and puts them to use. After an error, nothing has changed.
@@ -27,7 +27,7 @@ func (p *edgePart) set(e *config.Edge) error {
 		p.current = nil
 		return p.api.SetEdge(nil)
 	}
-	made, err := e.Open(p.node, p.api.Edge(), p.log, p.logRefusals)
+	made, err := e.Open(p.node, p.api.Edge(), p.log, p.logDenials)
 	if err != nil {
 		return err
 	}

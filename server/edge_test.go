@@ -51,7 +51,7 @@ func TestTheEdgeIsReplacedWhileTheNodeRuns(t *testing.T) {
 	}
 	for _, step := range []struct {
 		what, text string
-		refused    string
+		rejected   string
 		code       int
 		ratelimit  string
 	}{
@@ -64,9 +64,9 @@ func TestTheEdgeIsReplacedWhileTheNodeRuns(t *testing.T) {
 		{"no edge any more", "", "", 404, ""},
 	} {
 		err := next(step.text)
-		if step.refused == "" && err != nil ||
-			step.refused != "" && (err == nil || !strings.Contains(err.Error(), step.refused)) {
-			t.Errorf("%s: %v, want %q", step.what, err, step.refused)
+		if step.rejected == "" && err != nil ||
+			step.rejected != "" && (err == nil || !strings.Contains(err.Error(), step.rejected)) {
+			t.Errorf("%s: %v, want %q", step.what, err, step.rejected)
 		}
 		if code, head := ask(); code != step.code || !strings.HasPrefix(head, step.ratelimit) {
 			t.Errorf("%s: %d %s, want %d %s", step.what, code, head, step.code, step.ratelimit)

@@ -10,7 +10,7 @@ import (
 )
 
 // limitMemory derives Go's soft memory limit from max_memory, unless GOMEMLIMIT is set. It adds a quarter for garbage,
-// and a fixed amount for everything but keys. A container needs 40 MiB more: for the program's code, and for what a
+// and a fixed amount for everything but keys. A container needs 40 MiB more: for the binary's code, and for what a
 // flood allocates during one collection.
 func limitMemory(keys int64, log *slog.Logger) {
 	if keys == 0 || os.Getenv("GOMEMLIMIT") != "" {

@@ -22,7 +22,7 @@ const (
 	maxUnstableReads = 20
 	// stopTime bounds the wait for a reload at the end of the process. A network file system may block for ever.
 	stopTime = time.Second
-	// maxLogged bounds the names of each kind in a log line, and the logged mistakes of a file.
+	// maxLogged bounds the names of each kind in a log line, and the logged errors of a file.
 	maxLogged = 20
 )
 
@@ -30,7 +30,7 @@ const (
 // function that cannot fail. The reloader calls that function while both the old and the new limits exist.
 type part func(next config.Config) (change func(), err error)
 
-// reloader applies changed files to a running node. It checks everything first, so a mistake changes nothing. Apart
+// reloader applies changed files to a running node. It checks everything first, so an error changes nothing. Apart
 // from the metrics, only the goroutine of run uses it.
 type reloader struct {
 	node      *jatah.Node
@@ -41,7 +41,7 @@ type reloader struct {
 
 	started config.Config   // the first configuration; some fields need a restart
 	current config.Config   // the last applied configuration, with the ports that are open
-	last    *config.Sources // the last snapshot that was applied or refused
+	last    *config.Sources // the last snapshot that was applied or rejected
 
 	candidate     *config.Sources // a changed snapshot that the next poll must confirm, or nil
 	unstableReads int             // polls in a row that have found a new change
@@ -133,7 +133,7 @@ func (r *reloader) reloadForHangup() {
 }
 
 // checkReadable reports whether a snapshot is usable, and logs when that changes. A lack of resources is no reason to
-// refuse the files.
+// reject the files.
 func (r *reloader) checkReadable(s *config.Sources) bool {
 	err := s.Starved()
 	switch {
@@ -157,10 +157,10 @@ func (r *reloader) reload(why string, s *config.Sources) {
 	needRestart, err := r.apply(s)
 	r.metrics.record(err)
 	if err != nil {
-		r.logRefusal(why, err)
+		r.logRejection(why, err)
 		// The role read sees events, and the error may quote a file that has secrets.
-		r.node.Inspect().Note(inspect.Event{Kind: "reload refused", Warn: true,
-			Text: "the configuration was refused and nothing changed; the node's log says why"})
+		r.node.Inspect().Note(inspect.Event{Kind: "reload rejected", Warn: true,
+			Text: "the configuration was rejected and nothing changed; the node's log says why"})
 		return
 	}
 	diff := diffLimits(before.Limits, r.current.Limits)
@@ -173,8 +173,8 @@ func (r *reloader) reload(why string, s *config.Sources) {
 	}
 }
 
-// logRefusal logs one line for each mistake.
-func (r *reloader) logRefusal(why string, err error) {
+// logRejection logs one line for each error.
+func (r *reloader) logRejection(why string, err error) {
 	lines := []string{err.Error()}
 	var all config.Problems
 	if errors.As(err, &all) {
@@ -183,11 +183,11 @@ func (r *reloader) logRefusal(why string, err error) {
 			lines = append(lines, p.Error())
 		}
 		if more := len(all) - len(lines); more > 0 {
-			lines = append(lines, fmt.Sprintf("%d more mistakes; `jatah check` shows all", more))
+			lines = append(lines, fmt.Sprintf("%d more errors; `jatah check` shows all", more))
 		}
 	}
 	for _, line := range lines {
-		r.log.Error("configuration refused, nothing was changed", "why", why, "error", line)
+		r.log.Error("configuration rejected, nothing was changed", "why", why, "error", line)
 	}
 }
 
@@ -231,7 +231,7 @@ func (r *reloader) setLimits(next []jatah.Limit, changes []func()) error {
 	}
 	err := r.node.SetLimits(both...)
 	if err != nil && len(gone) > 0 {
-		// A removed limit may not fit under its changed parent. That is no reason to refuse the new limits.
+		// A removed limit may not fit under its changed parent. That is no reason to reject the new limits.
 		err = r.node.SetLimits(next...)
 	}
 	if err != nil {

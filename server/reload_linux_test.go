@@ -29,8 +29,8 @@ func withoutDescriptors(t *testing.T, f func()) {
 	f()
 }
 
-// A process without file descriptors knows nothing of its files: they have neither changed nor are they refused.
-func TestWithoutDescriptorsNothingIsRefused(t *testing.T) {
+// A process without file descriptors knows nothing of its files: they have neither changed nor are they rejected.
+func TestWithoutDescriptorsNothingIsRejected(t *testing.T) {
 	for _, content := range []string{oneLimit, "limits_dir: " + t.TempDir() + "\n" + oneLimit} {
 		inReloadRig(t, content, func(t *testing.T, g *reloadRig) {
 			g.running()
@@ -46,7 +46,7 @@ func TestWithoutDescriptorsNothingIsRefused(t *testing.T) {
 			time.Sleep(time.Minute)
 			g.expect("nothing has changed", 0, 0, "api=5/min")
 			if g.logged.Count(slog.LevelError) != 0 || g.logged.Count(slog.LevelInfo, "why") != 0 {
-				t.Errorf("the log tells of a refusal or a reload: %s", g.logged)
+				t.Errorf("the log tells of a rejection or a reload: %s", g.logged)
 			}
 			if g.logged.Count(slog.LevelInfo) != notes+1 {
 				t.Errorf("the log does not tell once that the files are readable again: %s", g.logged)

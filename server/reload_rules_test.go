@@ -52,8 +52,8 @@ func TestRulesOfEnvoyAreReloaded(t *testing.T) {
 		before := g.current.Envoy.Rules
 		g.mountRules("..3", "{unit: days, requests_per_unit: 100}")
 		takeLeaves(5)
-		if g.current.Envoy.Rules != before || !strings.Contains(g.refusals(), "shop.yaml:3:") {
-			t.Errorf("a bad file must keep the rules, and be logged: %q", g.refusals())
+		if g.current.Envoy.Rules != before || !strings.Contains(g.rejections(), "shop.yaml:3:") {
+			t.Errorf("a bad file must keep the rules, and be logged: %q", g.rejections())
 		}
 
 		g.mountRules("..4", "{unlimited: true}")

@@ -57,8 +57,8 @@ func newReloadRig(t *testing.T, dir string) *reloadRig {
 	return &reloadRig{newReloader(node, sources, cfg, log), t, dir, logged, make(chan os.Signal, 1)}
 }
 
-// refusals returns the errors that the log gives for refused configurations, one in each line.
-func (g *reloadRig) refusals() string {
+// rejections returns the errors that the log gives for rejected configurations, one in each line.
+func (g *reloadRig) rejections() string {
 	var text strings.Builder
 	for _, r := range g.logged.Find(slog.LevelError, "why") {
 		fmt.Fprintln(&text, r.Attrs["error"])
@@ -95,10 +95,10 @@ func (g *reloadRig) save(name, content string) {
 }
 
 // expect checks the reloads so far, and the configuration in use.
-func (g *reloadRig) expect(what string, applied, refused uint64, limits ...string) {
+func (g *reloadRig) expect(what string, applied, rejected uint64, limits ...string) {
 	g.t.Helper()
-	if a, r := g.outcomes(); a != applied || r != refused {
-		g.t.Errorf("%s: %d reloads applied and %d rejected, want %d and %d", what, a, r, applied, refused)
+	if a, r := g.outcomes(); a != applied || r != rejected {
+		g.t.Errorf("%s: %d reloads applied and %d rejected, want %d and %d", what, a, r, applied, rejected)
 	}
 	var have []string
 	for _, l := range g.node.Limits() {
@@ -183,7 +183,7 @@ func TestAChangeIsFoundWithinTwoPolls(t *testing.T) {
 	})
 }
 
-// A file may be missing for a moment. If it stays missing, the reload is refused once. The file is read when it is
+// A file may be missing for a moment. If it stays missing, the reload is rejected once. The file is read when it is
 // back.
 func TestAFileThatIsMissing(t *testing.T) {
 	inReloadRig(t, oneLimit, func(t *testing.T, g *reloadRig) {
@@ -202,7 +202,7 @@ func TestAFileThatIsMissing(t *testing.T) {
 		remove()
 		time.Sleep(time.Minute)
 		g.expect("deleted", 0, 1, "api=5/min")
-		if !facts.In(g.refusals(), g.file("jatah.yaml")) {
+		if !facts.In(g.rejections(), g.file("jatah.yaml")) {
 			t.Error("the log does not name the missing file")
 		}
 		g.save("jatah.yaml", oneLimit)
@@ -239,16 +239,16 @@ func TestSIGHUPReloadsWhateverHasChanged(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 		}
 		time.Sleep(time.Minute)
-		applied, refused := g.outcomes()
-		if applied < 5 || applied > 7 || refused != 0 {
-			t.Errorf("%d reloads and %d refusals, with a file that changed for 20 seconds", applied, refused)
+		applied, rejected := g.outcomes()
+		if applied < 5 || applied > 7 || rejected != 0 {
+			t.Errorf("%d reloads and %d rejections, with a file that changed for 20 seconds", applied, rejected)
 		}
 		g.expect("in the end", applied, 0, "api=50/min", "other=299/min")
 	})
 }
 
 // Whatever is wrong with a new configuration, nothing of it counts, and the log has the place.
-func TestARefusedConfigurationChangesNothing(t *testing.T) {
+func TestARejectedConfigurationChangesNothing(t *testing.T) {
 	const start = "limits:\n  - {name: jobs, algorithm: concurrency, max: 2}\n"
 	for _, c := range []struct {
 		name, content string
@@ -256,14 +256,14 @@ func TestARefusedConfigurationChangesNothing(t *testing.T) {
 	}{
 		{"a bad value after good ones", twoLimits + "  - name: bad\n    rate: abc\n",
 			[]string{`jatah.yaml:7:11: limits[2].rate: `}},
-		{"two mistakes", "limits:\n  - name: api\n    rate: 5\n  - name: b\n    rte: 5/s\n",
+		{"two errors", "limits:\n  - name: api\n    rate: 5\n  - name: b\n    rte: 5/s\n",
 			[]string{`jatah.yaml:3:11: limits[0].rate: `, `jatah.yaml:5:5: limits[1].rte: `}},
 		{"an unknown parent", twoLimits + "    parent: apo\n", []string{`jatah.yaml:4:5: limits.other.parent: `}},
 		{"nothing at all", "", []string{`jatah.yaml:1:1: ... empty`}},
 		{"a field of the node", "htp: x\n" + twoLimits, []string{`jatah.yaml:1:1: htp: `}},
 		{"permits that become tokens", twoLimits + "  - name: jobs\n    rate: 5/s\n",
 			[]string{`jatah.yaml:6:5: limits.jobs: ... concurrency`}},
-		{"many mistakes", "limits:\n" + strings.Repeat("  - {name: a, rate: 5}\n", maxLogged+7), append(slices.Repeat(
+		{"many errors", "limits:\n" + strings.Repeat("  - {name: a, rate: 5}\n", maxLogged+7), append(slices.Repeat(
 			[]string{"limits[0].rate: "}, maxLogged), "7 more ... jatah check")},
 		{"a directory that is not there", twoLimits + "limits_dir: none\n", []string{`jatah.yaml:6:13: limits_dir: `}},
 	} {
@@ -279,12 +279,12 @@ func TestARefusedConfigurationChangesNothing(t *testing.T) {
 					t.Errorf("%d applied, %d rejected, successful: %v", applied, rejected, g.successful())
 				}
 				for _, want := range c.want {
-					if !facts.In(g.refusals(), want) {
+					if !facts.In(g.rejections(), want) {
 						t.Errorf("the log does not say %s", want)
 					}
 				}
 				if n := g.logged.Count(slog.LevelError); n != len(c.want) {
-					t.Errorf("%d mistakes are told, want %d", n, len(c.want))
+					t.Errorf("%d errors are told, want %d", n, len(c.want))
 				}
 				g.save("jatah.yaml", start+"  - {name: api, rate: 1/s}\n")
 				g.reload("a test", g.last.Again())
@@ -294,7 +294,7 @@ func TestARefusedConfigurationChangesNothing(t *testing.T) {
 						events = append(events, e.Kind+": "+e.Text)
 					}
 				}
-				if len(events) != 2 || !strings.HasPrefix(events[0], "reload refused: ") ||
+				if len(events) != 2 || !strings.HasPrefix(events[0], "reload rejected: ") ||
 					!strings.HasPrefix(events[1], "reload: ") || !facts.In(events[1], "a test ... added: api") {
 					t.Errorf("the events are %q", events)
 				}
@@ -326,8 +326,8 @@ func TestSettingsThatNeedARestartAreNamed(t *testing.T) {
 // Parts are asked before anything changes, and change while the limits of both configurations are there.
 func TestPartsChangeWithTheLimits(t *testing.T) {
 	inReloadRig(t, oneLimit+"  - {name: old, rate: 1/s}\n", func(t *testing.T, g *reloadRig) {
-		refuse, present := errors.New("the rules are wrong"), ""
-		verdict := refuse
+		reject, present := errors.New("the rules are wrong"), ""
+		verdict := reject
 		g.parts = []part{func(next config.Config) (func(), error) {
 			if len(next.Limits) != 2 {
 				t.Errorf("the part sees %+v", next.Limits)
@@ -340,9 +340,9 @@ func TestPartsChangeWithTheLimits(t *testing.T) {
 		}}
 		g.save("jatah.yaml", twoLimits)
 		g.reload("a test", g.last.Again())
-		g.expect("a part refuses", 0, 1, "api=5/min", "old=1/s")
-		if present != "" || !facts.In(g.refusals(), refuse.Error()) {
-			t.Errorf("a part that refused has changed: %q", present)
+		g.expect("a part rejects", 0, 1, "api=5/min", "old=1/s")
+		if present != "" || !facts.In(g.rejections(), reject.Error()) {
+			t.Errorf("a part that rejected has changed: %q", present)
 		}
 		verdict = nil
 		g.reload("a test", g.last.Again())
@@ -370,7 +370,7 @@ func TestALimitThatGoesDoesNotStandInTheWay(t *testing.T) {
 	})
 }
 
-func (g *reloadRig) outcomes() (applied, refused uint64) {
+func (g *reloadRig) outcomes() (applied, rejected uint64) {
 	return uint64(valueOf(g.metrics.applied)), uint64(valueOf(g.metrics.rejected))
 }
 
@@ -453,7 +453,7 @@ func rulesOf(cfg config.Config) string {
 }
 
 // The role read sees the events, but must not see the files.
-func TestARefusedReloadQuotesNoFileInItsEvent(t *testing.T) {
+func TestARejectedReloadQuotesNoFileInItsEvent(t *testing.T) {
 	inReloadRig(t, oneLimit, func(t *testing.T, g *reloadRig) {
 		g.save("jatah.yaml", oneLimit+"hunter2: pasted into the wrong window\n")
 		g.reload("a test", g.last.Again())

@@ -46,7 +46,7 @@ type Options struct {
 	Sources *config.Sources  // the files, variables and flags, for reloads
 	Config  config.Config    // the result of Sources.Config
 	Version string           // is shown to the other members and in the metrics
-	Hangup  <-chan os.Signal // each value asks for a reload
+	Hangup  <-chan os.Signal // each value triggers a reload
 	Logger  *slog.Logger
 }
 
@@ -145,7 +145,7 @@ func (s *server) run(ctx context.Context) error {
 	reload := newReloader(s.node, s.Sources, s.Config, s.Logger)
 	reload.onApplied = func(next config.Config) { s.reloaded.Store(&next) }
 	s.api = s.newAPI(page, reload.metrics)
-	edge := &edgePart{api: s.api, node: s.node, log: s.Logger, logRefusals: s.Config.LogRefusals}
+	edge := &edgePart{api: s.api, node: s.node, log: s.Logger, logDenials: s.Config.LogDenials}
 	if err := edge.set(s.Config.Edge); err != nil {
 		return errors.Join(err, s.node.Close())
 	}
@@ -229,7 +229,7 @@ func (s *server) newAPI(page http.Handler, reloads reloadMetrics) *httpapi.Handl
 		Dashboard:   page,
 		Metrics:     jatahprom.Handler(s.node, s.Version, collectors...),
 		Logger:      s.Logger,
-		LogRefusals: s.Config.LogRefusals,
+		LogRefusals: s.Config.LogDenials,
 		Access:      s.Config.Access(),
 	})
 }
@@ -320,7 +320,7 @@ func (s *server) stop() {
 	defer cancel()
 	if err := s.node.Shutdown(leave); err != nil {
 		// The members will notice that the node is gone. The service manager asked for this stop, so it is no failure.
-		s.Logger.Warn("stopped before all usage was handed over or saved", "error", err)
+		s.Logger.Warn("stopped before all usage was handed off or saved", "error", err)
 	}
 	s.Logger.Info("stopped")
 }

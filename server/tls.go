@@ -94,7 +94,7 @@ func (c *certificates) remind(now time.Time) {
 	for what, until := range c.expiries() {
 		switch left := until.Sub(now); {
 		case left <= 0:
-			c.log.Error("a certificate has expired, so clients refuse it: replace the file, and the node reloads it",
+			c.log.Error("a certificate has expired, so clients reject it: replace the file, and the node reloads it",
 				"certificate", what, "expired", until)
 		case left < soon:
 			c.log.Warn("a certificate expires soon: replace the file, and the node reloads it",

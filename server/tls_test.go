@@ -97,7 +97,7 @@ func TestANewCertificateIsShownToNewConnectionsOnly(t *testing.T) {
 			t.Errorf("%s is spoken", tls.VersionName(v))
 		}
 	}
-	// A pair that does not fit together is refused before it gets here.
+	// A pair that does not fit together is rejected before it gets here.
 	if err := os.Rename(filepath.Join(a.Dir, "ca.pem"), filepath.Join(a.Dir, "n1.pem")); err != nil {
 		t.Fatal(err)
 	}

@@ -24,7 +24,7 @@ spec:
             "@type": type.googleapis.com/envoy.extensions.filters.http.ratelimit.v3.RateLimit
             domain: shop
             timeout: 0.1s
-            failure_mode_deny: true # If no node answers, refuse. With false, such requests pass without a limit.
+            failure_mode_deny: true # If no node answers, deny. With false, such requests pass without a limit.
             status_on_error: {code: ServiceUnavailable}
             enable_x_ratelimit_headers: DRAFT_VERSION_03
             rate_limit_service:

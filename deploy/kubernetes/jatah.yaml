@@ -196,7 +196,6 @@ spec:
             - {name: JATAH_CLUSTER_SECRET_FILE, value: "/etc/jatah-secret/secret"}
             - {name: JATAH_STATE_DIR, value: /var/lib/jatah}
             - {name: JATAH_MAX_MEMORY, value: "80MiB"}
-            - {name: GOMEMLIMIT, value: "210MiB"}
           ports:
             - {name: http, containerPort: 8080, protocol: TCP}
             - {name: cluster-tcp, containerPort: 7946, protocol: TCP}

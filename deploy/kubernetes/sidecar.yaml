@@ -69,7 +69,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             # This bound keeps a flood of keys within the memory limit: see docs/how-to/bound-memory.md.
             - {name: JATAH_MAX_MEMORY, value: 32MiB}
-            - {name: GOMEMLIMIT, value: 152MiB} # The rest is for the program's code, and for bursts.
+            - {name: GOMEMLIMIT, value: 152MiB} # The rest is for the binary's code, and for bursts.
           ports:
             - {name: cluster-tcp, containerPort: 7946, protocol: TCP}
             - {name: cluster-udp, containerPort: 7946, protocol: UDP}

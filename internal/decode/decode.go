@@ -10,13 +10,13 @@ import (
 )
 
 // Decode reads the node into the struct that f describes and that target points to. It returns false if it has reported
-// a mistake. The fields without a mistake are set even then, and a list of structs has an element for each item.
+// an error. The fields without an error are set even then, and a list of structs has an element for each item.
 func (n Node) Decode(f *Field, target any) bool {
 	return n.decode(f, reflect.ValueOf(target).Elem())
 }
 
 func (n Node) decode(f *Field, target reflect.Value) bool {
-	before := n.doc.mistakes
+	before := n.doc.problems
 	n.secret = n.secret || f.Secret
 	if target.Kind() == reflect.Pointer {
 		target.Set(reflect.New(target.Type().Elem()))
@@ -35,9 +35,9 @@ func (n Node) decode(f *Field, target reflect.Value) bool {
 	return n.validSince(before)
 }
 
-// validSince reports whether the count of mistakes has stayed the same. If not, it marks the node as invalid.
-func (n Node) validSince(mistakes int) bool {
-	if n.doc.mistakes == mistakes {
+// validSince reports whether the count of errors has stayed the same. If not, it marks the node as invalid.
+func (n Node) validSince(problems int) bool {
+	if n.doc.problems == problems {
 		return true
 	}
 	n.invalidate()
@@ -52,7 +52,7 @@ func (n Node) decodeStruct(f *Field, target reflect.Value) {
 	if !n.isGroup(f) {
 		return
 	}
-	before := n.doc.mistakes
+	before := n.doc.problems
 	for member := range n.members {
 		field := f.Field(member.Name())
 		if field == nil {
@@ -112,7 +112,7 @@ func (n Node) decodeMap(f *Field, target reflect.Value) {
 	}
 }
 
-// isGroup reports a mistake unless the node is a group. Null counts as an empty group, because all lines of a section
+// isGroup reports an error unless the node is a group. Null counts as an empty group, because all lines of a section
 // may be commented out.
 func (n Node) isGroup(f *Field) bool {
 	switch n.Shape {
@@ -125,7 +125,7 @@ func (n Node) isGroup(f *Field) bool {
 	return false
 }
 
-// allowEmpty reports a mistake unless the field may be empty.
+// allowEmpty reports an error unless the field may be empty.
 func (n Node) allowEmpty(f *Field) bool {
 	if f.NonEmpty {
 		n.Report("is empty: write %s, or remove the line", f.wantWhole())
@@ -177,7 +177,7 @@ func (n Node) decodeList(f *Field, target reflect.Value) {
 		return
 	}
 	var texts []string
-	before := n.doc.mistakes
+	before := n.doc.problems
 	n.decodeItems(items, f.Elem, reflect.ValueOf(&texts).Elem())
 	if !n.validSince(before) {
 		return

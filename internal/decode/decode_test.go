@@ -30,7 +30,7 @@ func decodeShop(t *testing.T, text string) (got shop, wrongPaths []string) {
 		Problem: func(_ Value, path, _ string) { wrongPaths = append(wrongPaths, path) },
 	}
 	if ok := doc.Root(v, "shop").Decode(Compile[shop]("a shop", nil), &got); ok != (wrongPaths == nil) {
-		t.Errorf("%s: Decode returns %v after mistakes in %q", text, ok, wrongPaths)
+		t.Errorf("%s: Decode returns %v after errors in %q", text, ok, wrongPaths)
 	}
 	return got, wrongPaths
 }
@@ -39,11 +39,11 @@ func TestDecodeFillsAStruct(t *testing.T) {
 	got, wrong := decodeShop(t, `{"name":"a","wait":"1min","tags":"x","items":[3,{"count":1e0,"size":"large"}]}`)
 	want := shop{Name: "a", Wait: time.Minute, Tags: []string{"x"}, Items: []item{{3, ""}, {1, "large"}}}
 	if wrong != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("got %+v and mistakes in %q, want %+v", got, wrong, want)
+		t.Errorf("got %+v and errors in %q, want %+v", got, wrong, want)
 	}
 }
 
-func TestDecodeReportsEveryMistake(t *testing.T) {
+func TestDecodeReportsEveryError(t *testing.T) {
 	for text, want := range map[string][]string{
 		`{}`:                                {"shop"},
 		`{"nam":"a"}`:                       {"shop.nam"},
@@ -54,7 +54,7 @@ func TestDecodeReportsEveryMistake(t *testing.T) {
 		},
 	} {
 		if _, got := decodeShop(t, text); !slices.Equal(got, want) {
-			t.Errorf("%s: mistakes in %q, want %q", text, got, want)
+			t.Errorf("%s: errors in %q, want %q", text, got, want)
 		}
 	}
 }

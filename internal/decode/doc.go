@@ -1,7 +1,7 @@
-// Package decode fills tagged structs from a parsed YAML or JSON document, and reports every mistake with its place.
+// Package decode fills tagged structs from a parsed YAML or JSON document, and reports every error with its place.
 //
 // A parser turns a document into a tree of [Value]. [Compile] turns a struct type into a tree of [Field].
-// [Node.Decode] walks both trees. It refuses unknown fields, repeated fields and wrong types.
+// [Node.Decode] walks both trees. It rejects unknown fields, repeated fields and wrong types.
 //
 // docs/adr/0021-our-own-walk-over-the-configuration.md says why no library fills the structs.
 //
@@ -10,7 +10,7 @@
 // Only a field with the tag yaml is read. That tag has the field's name, and then these options:
 //
 //	required  the field must be given
-//	nonempty  an empty value, text or list is a mistake
+//	nonempty  an empty value, text or list is an error
 //	single    one value may stand for a list of one
 //	short     this field's value may stand for the whole struct
 //	inline    the fields of this struct belong to the outer struct

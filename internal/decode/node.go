@@ -5,15 +5,15 @@ import (
 	"slices"
 )
 
-// Document receives the mistakes of one document. It is not safe for concurrent use.
+// Document receives the errors of one document. It is not safe for concurrent use.
 type Document struct {
-	// Problem gets each mistake: its value, the path of its field, and a sentence without a full stop.
+	// Problem gets each error: its value, the path of its field, and a sentence without a full stop.
 	Problem func(at Value, path, text string)
 	// Place describes the position of a value, for messages about two places.
 	Place func(Value) string
 
-	mistakes int
-	invalid  map[any]bool // has Value.At of each value with a mistake in it or below it
+	problems int
+	invalid  map[any]bool // has Value.At of each value with an error in it or below it
 }
 
 // Root returns the node of the document's outermost value. Messages call that value path, which may be "".
@@ -35,7 +35,7 @@ type Node struct {
 // Given reports whether the document has the value.
 func (n Node) Given() bool { return n.doc != nil }
 
-// Valid reports whether the value is given, and Decode has found no mistake in it or below it.
+// Valid reports whether the value is given, and Decode has found no error in it or below it.
 func (n Node) Valid() bool { return n.Given() && !n.doc.invalid[n.At] }
 
 // Has reports whether a group has a member of this name.
@@ -72,14 +72,14 @@ func (n Node) Name() string { return n.name.Text }
 // Place describes where the member or element begins.
 func (n Node) Place() string { return n.doc.Place(n.name) }
 
-// Report reports a mistake at the value. The node must be given.
+// Report reports an error at the value. The node must be given.
 func (n Node) Report(format string, args ...any) { n.reportAt(n.Value, format, args...) }
 
-// ReportName reports a mistake at the member's name. The node must be given.
+// ReportName reports an error at the member's name. The node must be given.
 func (n Node) ReportName(format string, args ...any) { n.reportAt(n.name, format, args...) }
 
 func (n Node) reportAt(at Value, format string, args ...any) {
-	n.doc.mistakes++
+	n.doc.problems++
 	n.invalidate()
 	n.doc.Problem(at, n.Path, fmt.Sprintf(format, args...))
 }

@@ -134,7 +134,7 @@ func (f *Field) parseDuration(text string) (time.Duration, error) {
 	return d, err
 }
 
-// ParseDuration reads a duration in the grammar of bucket.ParseDuration. It refuses one that is shorter than least.
+// ParseDuration reads a duration in the grammar of bucket.ParseDuration. It rejects one that is shorter than least.
 func ParseDuration(text string, least time.Duration) (time.Duration, error) {
 	d, err := bucket.ParseDuration(text)
 	if err != nil {

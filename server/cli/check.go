@@ -17,7 +17,7 @@ import (
 	"github.com/jatah-io/jatah/server/doctor"
 )
 
-const checkHelp = `Reads the file, the variables and the flags as serve does. It prints the settings, or every mistake.
+const checkHelp = `Reads the file, the variables and the flags as serve does. It prints the settings, or every error.
 Run it where the node will run, because it tries the addresses and the state directory.
 For advice on a valid configuration, run: jatah doctor --config FILE`
 

@@ -76,7 +76,7 @@ func TestEveryCommandExplainsItself(t *testing.T) {
 	}
 }
 
-func TestALargeDefinitionIsRefused(t *testing.T) {
+func TestALargeDefinitionIsRejected(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "limit.yaml")
 	if err := os.WriteFile(file, []byte("name: api\n"+strings.Repeat("#", maxDefinition)), 0o600); err != nil {
 		t.Fatal(err)

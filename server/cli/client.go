@@ -211,7 +211,7 @@ func show[T any](
 // printAnswer prints an answer as it is, for --json.
 func printAnswer(w io.Writer, answer []byte) { fmt.Fprintf(w, "%s\n", bytes.TrimSpace(answer)) }
 
-// explainProblem names the flag that helps if the node has refused the caller.
+// explainProblem names the flag that helps if the node has rejected the caller.
 func (a *api) explainProblem(p *client.Problem) error {
 	text := errtext.Plain(p)
 	sentToken := a.token != "" || a.tokenFile != ""
@@ -251,7 +251,7 @@ func (a *api) explainTLS(err error) error {
 	case errors.As(err, &notTLS), errors.Is(err, http.ErrSchemeMismatch):
 		return fmt.Errorf("%s does not use TLS: write http:// in --addr", a.base)
 	}
-	// A refused client certificate shows as an alert or as a closed connection, whichever arrives first.
+	// A rejected client certificate shows as an alert or as a closed connection, whichever arrives first.
 	return fmt.Errorf("%s; if the node requires a certificate signed by its client_ca_file, "+
 		"give one with --cert and --key", text)
 }

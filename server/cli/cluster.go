@@ -15,7 +15,7 @@ import (
 	"github.com/jatah-io/jatah/client"
 )
 
-const clusterHelp = `Shows the members, their partitions and leases, and the coordinator.
+const clusterHelp = `Shows the members, their partitions and leases, and the leader.
 This is the view of one node.`
 
 func clusterCommand() *cobra.Command {

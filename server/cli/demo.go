@@ -18,7 +18,7 @@ import (
 
 const demoHelp = `Starts three nodes on this machine, and sends far more than the limit allows.
 It kills one node, restarts it, and prints its measurements.
-The exit code is 1 if too much was admitted, or if a user within the limit was wrongly refused.`
+The exit code is 1 if too much was admitted, or if a user within the limit was falsely denied.`
 
 // shortestDemo leaves time to kill a node and to bring it back.
 const shortestDemo = 5 * time.Second
@@ -57,7 +57,7 @@ func (f *demoFlags) run(ctx context.Context, w io.Writer) error {
 	}
 	executable, err := os.Executable()
 	if err != nil {
-		return fmt.Errorf("demo: finding this program's file to run it as a node: %w", err)
+		return fmt.Errorf("demo: finding this executable to run it as a node: %w", err)
 	}
 	kept, err := demo.Run(ctx, demo.Options{
 		Limit:      limit,

@@ -74,7 +74,7 @@ func burstOf(l jatah.Limit) (burst int64, ok bool) {
 
 // describeParts returns one line for each plan, override and cost.
 func describeParts(l jatah.Limit) (lines []string) {
-	amounts := func(p jatah.Plan) string {
+	quota := func(p jatah.Plan) string {
 		if l.Algorithm == jatah.Concurrency {
 			return fmt.Sprintf("at most %d at once", p.Max)
 		}
@@ -88,7 +88,7 @@ func describeParts(l jatah.Limit) (lines []string) {
 		return describeRates(one)
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.Plans)) {
-		lines = append(lines, "plan "+name+": "+amounts(l.Plans[name])+andBillingDay(l.Plans[name].BillingDay))
+		lines = append(lines, "plan "+name+": "+quota(l.Plans[name])+andBillingDay(l.Plans[name].BillingDay))
 	}
 	for _, o := range l.Overrides {
 		whom := fmt.Sprintf("key %q", o.Key)
@@ -100,9 +100,9 @@ func describeParts(l jatah.Limit) (lines []string) {
 		case o.Plan != "":
 			what = "plan " + o.Plan
 		case o.Rate != (jatah.Rate{}) || len(o.Rates) > 0 || o.Burst > 0 || o.Max > 0:
-			what = amounts(jatah.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max})
+			what = quota(jatah.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max})
 		case o.BillingDay > 0:
-			what = "the same amounts"
+			what = "the same quota"
 		}
 		lines = append(lines, whom+": "+what+andBillingDay(o.BillingDay))
 	}
@@ -112,7 +112,7 @@ func describeParts(l jatah.Limit) (lines []string) {
 	return lines
 }
 
-// andBillingDay returns the words that follow amounts with a billing day, or "" for the day 0.
+// andBillingDay returns the words that follow a quota with a billing day, or "" for the day 0.
 func andBillingDay(day int) string {
 	if day == 0 {
 		return ""

@@ -1,4 +1,4 @@
-// Package cli is the command line of the program jatah.
+// Package cli implements the jatah command.
 //
 // A command reads its flags, calls another package, and prints the result. server runs the node,
 // server/doctor has the checks, and package client calls a running node.

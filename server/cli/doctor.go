@@ -70,7 +70,7 @@ func (f *doctorFlags) run(ctx context.Context, w io.Writer) error {
 	return nil
 }
 
-// examine checks the file, and asks the node. If no node runs there, it checks the machine instead. An error means
+// examine checks the file, and queries the node. If no node runs there, it checks the machine instead. An error means
 // that it could not check what it was asked to.
 func (f *doctorFlags) examine(ctx context.Context) (*diagnosis, error) {
 	d := &diagnosis{Config: f.config, Answered: []string{}, Missing: []string{}, Findings: []doctor.Finding{}}
@@ -85,7 +85,7 @@ func (f *doctorFlags) examine(ctx context.Context) (*diagnosis, error) {
 		f.node.base = cmp.Or(localURL(cfg), f.node.base)
 	}
 	d.Addr = f.node.base
-	err := d.ask(ctx, &f.node)
+	err := d.query(ctx, &f.node)
 	var running runningError
 	switch {
 	case err == nil:
@@ -95,7 +95,7 @@ func (f *doctorFlags) examine(ctx context.Context) (*diagnosis, error) {
 		d.add(doctor.Problemf("members", "Check --token-file, --ca, --cert, --key and --addr, and try again.",
 			"The node at %s is running but did not report its health: %v.", d.Addr, err))
 	default:
-		d.add(doctor.Notef("members", "Start it, and ask again.",
+		d.add(doctor.Notef("members", "Start it, and try again.",
 			"No node answers at %s, so only the file and this machine were checked.", d.Addr))
 		if cfg != nil {
 			d.add(doctor.Startup(ctx, cfg)...)
@@ -122,7 +122,7 @@ func localURL(cfg *config.Config) string {
 // diagnosis is the result of one run of doctor, as --json prints it.
 type diagnosis struct {
 	Config   string           `json:"config,omitempty"` // the file that was checked
-	Addr     string           `json:"addr"`             // the address that was asked
+	Addr     string           `json:"addr"`             // the address that was queried
 	Node     string           `json:"node,omitempty"`   // the node that answered there, or ""
 	Answered []string         `json:"answered"`
 	Missing  []string         `json:"missing"`
@@ -143,7 +143,7 @@ func (d *diagnosis) byLevel() (problems, notes []doctor.Finding) {
 	return problems, notes
 }
 
-// readConfig checks the file. If it has mistakes, readConfig adds them as findings and returns nil.
+// readConfig checks the file. If it has errors, readConfig adds them as findings and returns nil.
 func (d *diagnosis) readConfig(path string) (*config.Config, error) {
 	sources := config.Read(path, os.Environ(), nil)
 	cfg, err := sources.Config()
@@ -159,12 +159,12 @@ func (d *diagnosis) readConfig(path string) (*config.Config, error) {
 	return &cfg, nil
 }
 
-// ask adds the findings of the cluster.
-func (d *diagnosis) ask(ctx context.Context, node *api) error {
+// query adds the findings of the cluster.
+func (d *diagnosis) query(ctx context.Context, node *api) error {
 	status, answer, err := node.call(ctx, http.MethodGet, "/v1/doctor", nil, http.StatusOK)
 	switch {
 	case status == http.StatusServiceUnavailable:
-		d.add(doctor.Problemf("members", "Wait until /readyz says 200, and ask again.",
+		d.add(doctor.Problemf("members", "Wait until /readyz says 200, and try again.",
 			"The node at %s is starting or stopping: %v.", node.base, err))
 		return nil
 	case status == http.StatusNotFound:
@@ -192,7 +192,7 @@ func (d *diagnosis) print(w io.Writer) {
 		fmt.Fprintf(w, "looked at %s and this machine\n", d.Config)
 	}
 	if d.Node != "" {
-		fmt.Fprintf(w, "asked %s at %s; %d of %d nodes answered", printable(d.Node), d.Addr, len(d.Answered),
+		fmt.Fprintf(w, "queried %s at %s; %d of %d nodes answered", printable(d.Node), d.Addr, len(d.Answered),
 			len(d.Answered)+len(d.Missing))
 		if len(d.Missing) > 0 {
 			fmt.Fprintf(w, ", not %s", printable(strings.Join(d.Missing, ", ")))

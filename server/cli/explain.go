@@ -11,8 +11,8 @@ import (
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
-const explainHelp = `Says why a key is refused: its amounts and where they come from, what is left,
-when the next request passes, and when it was last refused. It changes nothing.
+const explainHelp = `Says why a key is denied: its quota and where that comes from, what is left,
+when the next request passes, and when it was last denied. It changes nothing.
 
 It looks through all limits, also for keys that have KEY as one of their parts.
 Several arguments are the parts of one key.`
@@ -27,7 +27,7 @@ func explainCommand() *cobra.Command {
 	var f explainFlags
 	cmd := &cobra.Command{
 		Use:               "explain KEY...",
-		Short:             "say why a key is refused, and what it has left",
+		Short:             "say why a key is denied, and what it has left",
 		Long:              explainHelp,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, key []string) error {

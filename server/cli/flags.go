@@ -63,7 +63,7 @@ func explainFlagError(cmd *cobra.Command, err error) error {
 }
 
 func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
-	given := spelling(cmd, err)
+	given := flagAsWritten(cmd, err)
 	var known []string
 	cmd.Flags().VisitAll(func(f *pflag.Flag) { known = append(known, "--"+f.Name) })
 	if near := words.Nearest(given, known); near != "" {
@@ -75,8 +75,8 @@ func unknownFlag(cmd *cobra.Command, err *pflag.NotExistError) error {
 	return usagef("there is no flag %s", given)
 }
 
-// spelling returns an unknown flag as the user wrote it.
-func spelling(cmd *cobra.Command, err *pflag.NotExistError) string {
+// flagAsWritten returns an unknown flag as the user wrote it.
+func flagAsWritten(cmd *cobra.Command, err *pflag.NotExistError) string {
 	letters := err.GetSpecifiedShortnames()
 	switch {
 	case letters == "":

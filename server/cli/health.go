@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-const healthHelp = `Asks a node whether it is ready. Use it as the health check of a container.
+const healthHelp = `Checks whether a node is ready. Use it as the health check of a container.
 The exit code is 0 if the node is ready, and 1 if not.`
 
 func healthCommand() *cobra.Command {
@@ -14,7 +14,7 @@ func healthCommand() *cobra.Command {
 	var live bool
 	cmd := &cobra.Command{
 		Use:               "health",
-		Short:             "ask whether a node is ready: for containers",
+		Short:             "check whether a node is ready, for containers",
 		Long:              healthHelp,
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -31,6 +31,6 @@ func healthCommand() *cobra.Command {
 		},
 	}
 	node.register(cmd)
-	cmd.Flags().BoolVar(&live, "live", false, "ask only whether the process runs")
+	cmd.Flags().BoolVar(&live, "live", false, "check only whether the process runs")
 	return cmd
 }

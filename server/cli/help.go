@@ -19,7 +19,7 @@ func helpCommand() *cobra.Command {
 	}
 }
 
-// showHelp prints the help of the command that the arguments name, or that of the program.
+// showHelp prints the help of the command that the arguments name, or the general help.
 func showHelp(cmd *cobra.Command, args []string) error {
 	found, rest, err := cmd.Root().Find(args)
 	if err != nil {

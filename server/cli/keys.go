@@ -18,14 +18,14 @@ import (
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
-const keysHelp = `Lists the keys of a limit that are not full, with their use in the whole cluster.
+const keysHelp = `Lists the keys of a limit that are not full, with their usage in the whole cluster.
 It prints each page as it arrives. A key that is in use all the time appears exactly once.
 For the secrets that nodes encrypt with, see "jatah secret".`
 
 const (
-	// pageTries is how often a page is asked for while a node answers 503. A crashed owner is replaced sooner.
-	pageTries = 5
-	pagePause = time.Second
+	// pageTries is how often a page is requested while a node answers 503. A crashed owner is replaced sooner.
+	pageTries      = 5
+	pageRetryDelay = time.Second
 )
 
 type keysFlags struct {
@@ -38,7 +38,7 @@ func keysCommand() *cobra.Command {
 	var f keysFlags
 	cmd := &cobra.Command{
 		Use:               "keys LIMIT",
-		Short:             "list the keys of a limit, with their use",
+		Short:             "list the keys of a limit, with their usage",
 		Long:              keysHelp,
 		Args:              exactly("LIMIT"),
 		ValidArgsFunction: f.node.completeLimit,
@@ -98,7 +98,7 @@ func (f *keysFlags) list(ctx context.Context, to io.Writer, limit string, format
 	return nil
 }
 
-// page asks for one page. It asks again while an owner is silent.
+// page fetches one page. It retries while an owner is unresponsive.
 func (f *keysFlags) page(ctx context.Context, limit, cursor string) (page bodies.Keys, err error) {
 	query := url.Values{"limit": {limit}, "contains": {f.contains}, "cursor": {cursor},
 		"count": {strconv.Itoa(inspect.MaxKeys)}}
@@ -112,7 +112,7 @@ func (f *keysFlags) page(ctx context.Context, limit, cursor string) (page bodies
 			return page, err
 		}
 		select {
-		case <-time.After(pagePause):
+		case <-time.After(pageRetryDelay):
 		case <-ctx.Done():
 			return page, err
 		}

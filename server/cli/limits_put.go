@@ -13,7 +13,7 @@ import (
 	"slices"
 )
 
-// putLimit sends the limit in a file, and prints what that has changed. The node reports any mistakes.
+// putLimit sends the limit in a file, and prints what that has changed. The node reports any errors.
 func (f *limitsFlags) putLimit(ctx context.Context, w io.Writer) error {
 	body, name, err := readDefinition(f.put)
 	if err != nil {

@@ -30,7 +30,7 @@ func (e usageError) Unwrap() error { return e.error }
 
 func usagef(format string, args ...any) error { return usageError{fmt.Errorf(format, args...)} }
 
-// exitError ends the program with its own exit code. Without an error, the command has printed its result already.
+// exitError ends the process with its own exit code. Without an error, the command has printed its result already.
 type exitError struct {
 	code int
 	err  error
@@ -64,7 +64,7 @@ func report(cmd *cobra.Command, err error) int {
 	var (
 		exit     exitError
 		usage    usageError
-		mistakes config.Problems
+		problems config.Problems
 	)
 	switch {
 	case err == nil:
@@ -77,8 +77,8 @@ func report(cmd *cobra.Command, err error) int {
 	case errors.As(err, &usage):
 		fmt.Fprintf(w, "%s: %v\nsee: %[1]s -h\n", cmd.CommandPath(), err)
 		return exitUsage
-	case errors.As(err, &mistakes) && len(mistakes) > 1:
-		fmt.Fprintln(w, err) // one line for each mistake; without a prefix, editors can jump to the places
+	case errors.As(err, &problems) && len(problems) > 1:
+		fmt.Fprintln(w, err) // one line for each error; without a prefix, editors can jump to the places
 	default:
 		fmt.Fprintf(w, "jatah: %s\n", strings.TrimPrefix(err.Error(), "jatah: ")) // the library has the same prefix
 	}
@@ -90,7 +90,7 @@ const rootHelp = `Jatah enforces rate limits across many nodes.
 New here? See it work:  jatah demo
 Then run one node:      jatah serve --limit api=100/min,burst=20`
 
-// newRoot returns the program with all its commands.
+// newRoot returns the root command with all its subcommands.
 func newRoot() *cobra.Command {
 	cobra.EnableCommandSorting = false
 	root := &cobra.Command{
@@ -99,7 +99,7 @@ func newRoot() *cobra.Command {
 		Args:          cobra.ArbitraryArgs,
 		SilenceErrors: true, // report prints them
 		SilenceUsage:  true,
-		// After a misspelt command, the command is the mistake to report. Parsed flags would hide it, even -h.
+		// After a misspelt command, the command is the error to report. Parsed flags would hide it, even -h.
 		DisableFlagParsing: true,
 		RunE:               runRoot,
 	}

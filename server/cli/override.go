@@ -24,7 +24,7 @@ import (
 
 const overridesPath = "/v1/overrides"
 
-const blockHelp = `Refuses all requests of KEY under LIMIT, on all nodes. Several arguments are the parts of one key.
+const blockHelp = `Denies all requests of KEY under LIMIT, on all nodes. Several arguments are the parts of one key.
 A block is an override. It replaces an earlier override of the key, and "jatah override remove" ends it.`
 
 const blockExamples = `  jatah block api user:42 --for 1h --note "ticket 1234"
@@ -32,10 +32,10 @@ const blockExamples = `  jatah block api user:42 --for 1h --note "ticket 1234"
   jatah block api acme --prefix         # all keys whose first part is acme
   jatah block api trial: --text-prefix  # all keys of one part that begin with trial:`
 
-const overrideHelp = `Gives KEY other amounts under LIMIT, on all nodes. Several arguments are the parts of one key.
-AMOUNTS are rates, a burst, or both. Leave them out if you give --plan or --max.
+const overrideHelp = `Gives KEY another quota under LIMIT, on all nodes. Several arguments are the parts of one key.
+QUOTA is one or more rates, a burst, or both. Leave it out if you give --plan or --max.
 A rate replaces the limit's rate with the same period. Only a bucket with one rate accepts another period.
-With --billing-day alone, the key keeps its amounts. Without --billing-day, it keeps its billing day.
+With --billing-day alone, the key keeps its quota. Without --billing-day, it keeps its billing day.
 
 The override wins over the limit's definition and the request's plan. The key keeps what it has used.
 The override replaces an earlier one of the key, also a block.`
@@ -46,8 +46,8 @@ const overrideExamples = `  jatah override api user:42 500/min --for 1d --note "
   jatah override exports user:42 --max 10
   jatah override tokens acme --billing-day 15`
 
-// looksLikeAmounts matches amounts, also with a mistake in them. An address such as 10.0.0.0/8 does not match.
-var looksLikeAmounts = regexp.MustCompile(`^\d[^/.:]*/|^\d*\.\d+/|^(rates?|burst)=`)
+// looksLikeQuota matches a quota, even a malformed one. An address such as 10.0.0.0/8 does not match.
+var looksLikeQuota = regexp.MustCompile(`^\d[^/.:]*/|^\d*\.\d+/|^(rates?|burst)=`)
 
 // overrideFlags are the flags of block and override.
 type overrideFlags struct {
@@ -67,7 +67,7 @@ func (f *overrideFlags) register(cmd *cobra.Command) {
 	cmd.ValidArgsFunction = f.node.completeLimit
 	flags := cmd.Flags()
 	flags.Var((*durationFlag)(&f.lasts), "for", "end after this time, such as 30min or 1d (default no end)")
-	flags.StringVar(&f.note, "note", "", "`text` for other operators, such as the reason; refused callers never see it")
+	flags.StringVar(&f.note, "note", "", "`text` for other operators, such as the reason; denied callers never see it")
 	flags.BoolVar(&f.asJSON, "json", false, "print the node's answer as JSON")
 }
 
@@ -75,7 +75,7 @@ func blockCommand() *cobra.Command {
 	var f overrideFlags
 	cmd := &cobra.Command{
 		Use:     "block LIMIT KEY...",
-		Short:   "refuse all requests of a key, on all nodes",
+		Short:   "deny all requests of a key, on all nodes",
 		Long:    blockHelp,
 		Example: blockExamples,
 		Args:    limitAndKey,
@@ -90,16 +90,16 @@ func blockCommand() *cobra.Command {
 func overrideCommand() *cobra.Command {
 	var f overrideFlags
 	cmd := &cobra.Command{
-		Use:     "override LIMIT KEY... [AMOUNTS]",
-		Short:   "give a key other amounts or a plan, on all nodes",
+		Use:     "override LIMIT KEY... [QUOTA]",
+		Short:   "give a key another quota or a plan, on all nodes",
 		Long:    overrideHelp,
 		Example: overrideExamples,
 		Args:    limitAndKey,
 		RunE:    f.runOverride,
 	}
 	f.register(cmd)
-	cmd.Flags().StringVar(&f.plan, "plan", "", "the `name` of a plan of the limit, instead of AMOUNTS")
-	cmd.Flags().Int64Var(&f.max, "max", 0, "the `permits` under a concurrency limit, instead of AMOUNTS")
+	cmd.Flags().StringVar(&f.plan, "plan", "", "the `name` of a plan of the limit, instead of QUOTA")
+	cmd.Flags().Int64Var(&f.max, "max", 0, "the `permits` under a concurrency limit, instead of QUOTA")
 	cmd.Flags().IntVar(&f.day, "billing-day", 0, "the `day` on which the key's calendar months begin, 1 to 31")
 	cmd.AddCommand(listCommand(&f.node), removeCommand(&f.node))
 	return cmd
@@ -110,9 +110,9 @@ func (f *overrideFlags) runOverride(cmd *cobra.Command, args []string) error {
 	hasKeyBeforeLast := last >= 2
 	hasPlan, hasMax := cmd.Flags().Changed("plan"), cmd.Flags().Changed("max")
 	hasDay := cmd.Flags().Changed("billing-day")
-	amounts, err := parseAmounts(args[last])
-	// A mistake in the amounts must not turn them into a part of the key.
-	endsInAmounts := hasKeyBeforeLast && (err == nil || looksLikeAmounts.MatchString(args[last]))
+	quota, err := parseQuota(args[last])
+	// A malformed quota must not be taken for a part of the key.
+	endsInQuota := hasKeyBeforeLast && (err == nil || looksLikeQuota.MatchString(args[last]))
 	isDayOfMonth := f.day >= 1 && f.day <= 31
 	switch {
 	case hasDay && !isDayOfMonth:
@@ -122,24 +122,24 @@ func (f *overrideFlags) runOverride(cmd *cobra.Command, args []string) error {
 	case hasPlan && f.plan == "":
 		return usagef("--plan needs the name of a plan, such as pro")
 	case hasMax && f.max < 1:
-		return usagef("--max must be 1 or more; `jatah block` refuses all requests of a key")
+		return usagef("--max must be 1 or more; `jatah block` denies all requests of a key")
 	case hasPlan || hasMax:
 		if hasKeyBeforeLast && err == nil {
-			return usagef("%q are amounts: give only one of amounts, --plan and --max", args[last])
+			return usagef("%q is a quota: give only one of a quota, --plan and --max", args[last])
 		}
 		return f.put(cmd, args, bodies.LiveOverride{PlanName: f.plan, Plan: bodies.Plan{Max: f.max}})
-	case hasDay && !endsInAmounts:
+	case hasDay && !endsInQuota:
 		return f.put(cmd, args, bodies.LiveOverride{})
 	case !hasKeyBeforeLast:
-		return usagef("needs LIMIT, KEY, and then amounts such as 500/min, or --plan, or --max")
+		return usagef("needs LIMIT, KEY, and then a quota such as 500/min, or --plan, or --max")
 	case err != nil:
-		return usagef("the last argument must be amounts, such as 500/min or 500/min,burst=50: %s", errtext.Plain(err))
+		return usagef("the last argument must be a quota, such as 500/min or 500/min,burst=50: %s", errtext.Plain(err))
 	}
-	return f.put(cmd, args[:last], amounts)
+	return f.put(cmd, args[:last], quota)
 }
 
-// parseAmounts reads rates and a burst, such as 10/s+5000/h,burst=50.
-func parseAmounts(text string) (o bodies.LiveOverride, err error) {
+// parseQuota reads rates and a burst, such as 10/s+5000/h,burst=50.
+func parseQuota(text string) (o bodies.LiveOverride, err error) {
 	options := words.Options(text, []string{"burst"}, func(field, problem string) {
 		err = errors.New(strings.TrimSpace(field + " " + problem))
 	})
@@ -258,10 +258,10 @@ func outlasts(a, b *bodies.LiveOverride) bool {
 	return a.Until.IsZero() || a.Until.After(b.Until)
 }
 
-// warnOfDryRun warns if the limit refuses nobody. The change is made already, so a failed look is no error.
+// warnOfDryRun warns if the limit denies nobody. The change is made already, so a failed lookup is ignored.
 func (a *api) warnOfDryRun(ctx context.Context, w io.Writer, limit string) {
 	if l, err := fetch[bodies.Limit](ctx, a, limitPath(limit)); err == nil && l.DryRun {
-		fmt.Fprintf(w, "warning: %s is in dry run, so it refuses nobody. Turn off dry_run to enforce this.\n", limit)
+		fmt.Fprintf(w, "warning: %s is in dry run, so it denies nobody. Turn off dry_run to enforce this.\n", limit)
 	}
 }
 
@@ -285,14 +285,14 @@ func effectOf(o *bodies.LiveOverride) string {
 		return "the plan " + printable(o.PlanName) + andBillingDay(o.BillingDay)
 	case o.Max > 0:
 		return fmt.Sprintf("max %d", o.Max)
-	case amountsOf(o) == "":
+	case quotaOf(o) == "":
 		return fmt.Sprintf("billing day %d", o.BillingDay)
 	}
-	return amountsOf(o) + andBillingDay(o.BillingDay)
+	return quotaOf(o) + andBillingDay(o.BillingDay)
 }
 
-// amountsOf is the reverse of parseAmounts.
-func amountsOf(o *bodies.LiveOverride) string {
+// quotaOf is the reverse of parseQuota.
+func quotaOf(o *bodies.LiveOverride) string {
 	text := cmp.Or(o.Rate, strings.Join(o.Rates, "+"))
 	if o.Burst != nil && *o.Burst > 0 {
 		text += fmt.Sprintf(",burst=%d", *o.Burst)

@@ -64,7 +64,7 @@ func TestTheListOfOverridesHasAllPages(t *testing.T) {
 	}
 }
 
-func TestABillingDayGoesWithAmountsOrStandsAlone(t *testing.T) {
+func TestABillingDayGoesWithQuotaOrStandsAlone(t *testing.T) {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if body, _ := io.ReadAll(r.Body); len(body) > 0 {
 			fmt.Fprintf(w, `{"override":%s,"replaced":{"limit":"x","billing_day":9}}`, body)
@@ -77,7 +77,7 @@ func TestABillingDayGoesWithAmountsOrStandsAlone(t *testing.T) {
 		"u 5/month --billing-day 15":    "now has 5/month, billing day 15,",
 		"u --plan pro --billing-day 15": "now has the plan pro, billing day 15,",
 		"u 5/month":                     "To undo: jatah override x u --billing-day 9",
-		"u 5/mnth --billing-day 15":     "the last argument must be amounts",
+		"u 5/mnth --billing-day 15":     "the last argument must be a quota",
 		"u --billing-day 0":             "from 1 to 31",
 	} {
 		var out strings.Builder

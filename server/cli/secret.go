@@ -19,7 +19,7 @@ For the keys that a limit counts, see "jatah keys".
 
 A rotation has three steps: add a new secret, move it to the front, and remove the old one.
 Make each step on one machine, and copy the file to all nodes before the next step. Running nodes reload it.
-With --addr or JATAH_ADDR, the command refuses a step that would cut a member off.`
+With --addr or JATAH_ADDR, the command rejects a step that would cut a member off.`
 
 // secretFlags are the flags of new, list and rotate.
 type secretFlags struct {

@@ -11,11 +11,11 @@ import (
 // switches has the help texts of the flags without a value.
 var switches = map[string]string{
 	"cluster.insecure":  "allow a cluster port beyond loopback without a secret",
-	"envoy.all_or_none": "if one descriptor of Envoy's call refuses, do not charge those with room",
+	"envoy.all_or_none": "if one descriptor of Envoy's call is denied, do not charge the others",
 	"envoy.headers":     "tell Envoy to add RateLimit headers to its responses",
 	"redis.cluster":     "spread the keys of the Redis port over all nodes, as Redis Cluster does",
 	"insecure_admin":    "without tokens_file, open admin calls to everybody",
-	"log_denials":       "log refused keys, at most one line a second for each limit",
+	"log_denials":       "log denied keys, at most one line a second for each limit",
 }
 
 // purposes has the help texts of the flags whose field describes only the form of a value.
@@ -26,7 +26,7 @@ var purposes = map[string]string{
 	"cluster.bind": "the address for UDP and TCP between nodes (in a cluster, default " + config.DefaultBind +
 		")",
 	"cluster.sync_interval":   "the time between reports to owners; equal on all nodes (default 100ms)",
-	"cluster.forward_timeout": "the least wait for a key's owner; it grows with the round trip (default 50ms)",
+	"cluster.forward_timeout": "the minimum timeout of a forwarded request; grows with the round trip (default 50ms)",
 	"cluster.grace": "how long nodes without a majority wait before they start their own cluster, " +
 		"or never (default 60s)",
 	"tls.client_auth": "with --tls-client-ca: require a certificate, or only request one",
@@ -54,7 +54,7 @@ func (s *settings) register(flags *pflag.FlagSet) {
 	for _, f := range config.Flags() {
 		set := func(value string) error {
 			s.add(f, value)
-			return nil // package config checks the values, and reports all mistakes together
+			return nil // package config checks the values, and reports all errors together
 		}
 		if f.Bool {
 			flags.BoolFunc(f.Name, switches[f.Path], set)

@@ -12,7 +12,7 @@ import (
 	"github.com/jatah-io/jatah/client"
 )
 
-const takeHelp = `Asks a node whether KEY may have COST tokens of LIMIT, and takes them if so.
+const takeHelp = `Takes COST tokens of LIMIT for KEY, if the limit allows that.
 Several arguments are the parts of one key. The exit code is 0 if allowed, and 3 if denied.`
 
 type takeFlags struct {
@@ -26,7 +26,7 @@ func takeCommand() *cobra.Command {
 	var f takeFlags
 	cmd := &cobra.Command{
 		Use:               "take LIMIT KEY...",
-		Short:             "ask a node for a decision",
+		Short:             "request a decision from a node",
 		Long:              takeHelp,
 		Args:              limitAndKey,
 		ValidArgsFunction: f.node.completeLimit,

@@ -82,7 +82,7 @@ func (t target) String() string {
 }
 
 // commandToRestore returns the command line that gives the target an earlier override back. With nil, the command
-// removes the target's override. It asks the same node in the same way as cmd.
+// removes the target's override. It calls the same node in the same way as cmd.
 func (t target) commandToRestore(cmd *cobra.Command, earlier *bodies.LiveOverride) string {
 	verb := "override"
 	args := append([]string{t.limit}, t.parts...)
@@ -96,8 +96,8 @@ func (t target) commandToRestore(cmd *cobra.Command, earlier *bodies.LiveOverrid
 		flags = append(flags, "--plan", earlier.PlanName)
 	case earlier.Max > 0:
 		flags = append(flags, "--max", strconv.FormatInt(earlier.Max, 10))
-	case amountsOf(earlier) != "":
-		args = append(args, amountsOf(earlier))
+	case quotaOf(earlier) != "":
+		args = append(args, quotaOf(earlier))
 	}
 	if earlier != nil && earlier.BillingDay > 0 {
 		flags = append(flags, "--billing-day", strconv.Itoa(earlier.BillingDay))

@@ -15,7 +15,7 @@ import (
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
-const topHelp = `Shows the busiest and the most denied keys of the last minute, in the whole cluster.
+const topHelp = `Shows the hottest and the most denied keys of the last minute, in the whole cluster.
 A count of 7+3 means at least 7 and at most 10.`
 
 type topFlags struct {
@@ -29,7 +29,7 @@ func topCommand() *cobra.Command {
 	var f topFlags
 	cmd := &cobra.Command{
 		Use:               "top",
-		Short:             "show the busiest and the most denied keys",
+		Short:             "show the hottest and the most denied keys",
 		Long:              topHelp,
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -70,8 +70,8 @@ func printTop(w io.Writer, v bodies.Top) {
 		}
 		fmt.Fprintln(w)
 		tab := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-		printTopKeys(tab, "USES MOST", l.Used)
-		printTopKeys(tab, "DENIED MOST", l.Denied)
+		printTopKeys(tab, "MOST USED", l.Used)
+		printTopKeys(tab, "MOST DENIED", l.Denied)
 		tab.Flush()
 	}
 	if quiet {

@@ -41,6 +41,6 @@ func versionCommand() *cobra.Command {
 			return nil
 		},
 	}
-	cmd.Flags().BoolVar(&withLicenses, "licenses", false, "also print the licences of everything in this program")
+	cmd.Flags().BoolVar(&withLicenses, "licenses", false, "also print the licences of everything in this binary")
 	return cmd
 }

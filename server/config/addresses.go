@@ -9,8 +9,6 @@ import (
 	"strings"
 )
 
-// This file refuses the addresses that cannot work on any machine.
-
 // Listener is a TCP address that a node listens on, and the field that sets it.
 type Listener struct{ Field, Address string }
 
@@ -95,7 +93,7 @@ func checkJoin(s string) error {
 	return nil
 }
 
-// checkAddresses refuses addresses that are valid alone, but not together.
+// checkAddresses rejects addresses that are valid alone, but not together.
 func (l *loader) checkAddresses() {
 	all := l.cfg.Listeners()
 	for i := range all {

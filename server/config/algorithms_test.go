@@ -72,7 +72,7 @@ func TestEveryAlgorithmCanBeDefinedInEveryPlace(t *testing.T) {
 }
 
 // Each case has a line of a file, and the column and path of the wrong field.
-func TestMistakesInAlgorithmsAreShownWhereTheyAre(t *testing.T) {
+func TestErrorsInAlgorithmsAreShownWhereTheyAre(t *testing.T) {
 	for _, c := range []struct{ line, want string }{
 		{"{name: a, rate: 5/s, algorithm: fixed_window, burst: 3}",
 			`:51: limits[0].burst:`},

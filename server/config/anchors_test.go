@@ -50,7 +50,7 @@ edge:
 	}
 }
 
-func TestMistakesWithAnchorsHaveTheirPlace(t *testing.T) {
+func TestErrorsWithAnchorsHaveTheirPlace(t *testing.T) {
 	for name, c := range map[string]struct{ file, want string }{
 		"no anchor":            {"node: *a\n", "f.yaml:1:7: "},
 		"a value in itself":    {"limits: &a [*a]\n", "f.yaml:1:13: "},

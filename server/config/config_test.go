@@ -50,7 +50,7 @@ func TestEveryFieldOfTheFileIsRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := Config{
-		HTTP: "127.0.0.1:9090", LogRefusals: true,
+		HTTP: "127.0.0.1:9090", LogDenials: true,
 		Node: jatah.Config{
 			Node: "n1", StateDir: "/var/lib/jatah", MaxKeys: 5_000_000, MaxMemory: 512 << 20, Overflow: "allow",
 			Cluster: "blue", Bind: "10.0.0.1:7946", Advertise: "192.0.2.1:7946",
@@ -96,7 +96,7 @@ func TestABurstIsJudgedByTheRateOfItsLimit(t *testing.T) {
 	}
 	if _, err := Merge(nil, nil, []Setting{{"--limit", "limits", "api=1/s,burst=5000000000"}}); err == nil ||
 		!strings.Contains(err.Error(), "more than 100 years") {
-		t.Errorf("a burst that takes 158 years to fill: %v; want it refused for that", err)
+		t.Errorf("a burst that takes 158 years to fill: %v; want it rejected for that", err)
 	}
 }
 

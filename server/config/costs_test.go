@@ -34,7 +34,7 @@ func TestCostsOfRoutes(t *testing.T) {
 	}
 }
 
-func TestMistakesInCostsAreRefusedAtTheirPlace(t *testing.T) {
+func TestErrorsInCostsAreRejectedAtTheirPlace(t *testing.T) {
 	for _, c := range []struct {
 		name, costs string // what follows costs: in the fourth line of a limit with burst 20
 		want        []string

@@ -9,10 +9,8 @@
 // fills the structs. Variables, flags and jatah.schema.json come from the same structs. To add a field, add it to its
 // struct and to docs/reference/configuration.md, and run go generate.
 //
-// sources.go reads the files, and loader.go merges the layers. restart.go says which changes need a restart.
-//
-// One mistake makes the whole configuration invalid. The package reports every mistake with its place and with advice.
-// It refuses unknown fields, repeated keys, wrong types and a second document. An unknown variable is only a warning. A
+// One error makes the whole configuration invalid. The package reports every error with its place and with advice.
+// It rejects unknown fields, repeated keys, wrong types and a second document. An unknown variable is only a warning. A
 // secret never appears in a message.
 //
 // The package does not test whether this machine can bind or reach an address.

@@ -61,7 +61,7 @@ func (l *loader) readEnvironment(environ []string) {
 	}
 }
 
-// checkTokenVariables refuses JATAH_TOKEN_FILE without tokens_file. The user may have meant JATAH_TOKENS_FILE, and the
+// checkTokenVariables rejects JATAH_TOKEN_FILE without tokens_file. The user may have meant JATAH_TOKENS_FILE, and the
 // node would be open.
 func (l *loader) checkTokenVariables() {
 	if l.hasClientTokenFile && l.cfg.TokensFile == "" {

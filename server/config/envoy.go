@@ -14,7 +14,7 @@ import (
 type Envoy struct {
 	Bind      string     // host:port to listen on; "": the port is off
 	Config    []string   // the files and directories of the rules
-	AllOrNone bool       // a descriptor with room is not charged if another one of the call refuses
+	AllOrNone bool       // if one descriptor of a call is denied, the others are not charged
 	Headers   bool       // answers have headers for Envoy's response
 	Rules     *rules.Set // what [Read] has found in Config; nil without Config. Its limits are in Config.Limits
 }
@@ -62,8 +62,8 @@ func (l *loader) readEnvoyRules(paths []yamlFiles) {
 		}
 	}
 	set, err := rules.Parse(files...)
-	if mistakes, ok := errors.AsType[rules.Problems](err); ok {
-		for _, m := range mistakes {
+	if problems, ok := errors.AsType[rules.Problems](err); ok {
+		for _, m := range problems {
 			l.problem(filePlace(m.Place), "", "%s", m.Text)
 		}
 		return

@@ -13,7 +13,7 @@ import (
 // maxFile bounds the size of a configuration file. Ten thousand limits fit.
 const maxFile = 4 << 20
 
-// readFile reads a regular file. It refuses other files, because a pipe may block for ever.
+// readFile reads a regular file. It rejects other files, because a pipe may block for ever.
 func readFile(path string) ([]byte, error) {
 	// Without O_NONBLOCK, opening a pipe blocks until it has a writer. A pipe may replace the file at any time, so
 	// check the type after opening.

@@ -24,8 +24,8 @@ func formats() map[string]decode.Format {
 		"state_dir":  {Want: "a directory that keeps usage over restarts, such as /var/lib/jatah"},
 		"limits_dir": {Want: "a directory with files of limits, such as /etc/jatah/limits.d"},
 		"limits":     {Want: "a list, each limit beginning with `- name: `"},
-		"max_keys":   {Want: "the most keys that this node owns, such as 1000000"},
-		"overflow":   {Want: "the answer to a new key when memory is full: deny or allow"},
+		"max_keys":   {Want: "the maximum number of keys that this node owns, such as 1000000"},
+		"overflow":   {Want: "the decision for a new key when memory is full: deny or allow"},
 
 		"redis":      {Check: checkListen, Want: "an address for clients of Redis, such as 127.0.0.1:6379"},
 		"redis_mode": {Want: "hybrid, or strict for exact numbers from CL.THROTTLE"},
@@ -44,7 +44,7 @@ func formats() map[string]decode.Format {
 		"secret_file": {
 			Want: "the name of a file with a secret in base64 on each line: the first is used, all are accepted"},
 
-		"connections":    {Want: "the most connections of clients, such as 10000"},
+		"connections":    {Want: "the maximum number of client connections, such as 10000"},
 		"cert_file":      {Want: "the name of a file with the certificate of the HTTP API, in PEM"},
 		"client_ca_file": {Want: "the name of a file with the CAs that sign client certificates, in PEM"},
 		"role":           {Check: checkRole, Want: "roles (take, read or admin)"},
@@ -76,7 +76,7 @@ func checkName(maxBytes int) func(string) error {
 	}
 }
 
-// checkPath refuses a pattern that middleware.Path would misread.
+// checkPath rejects a pattern that middleware.Path would misread.
 func checkPath(s string) error {
 	shown := words.Shorten(s)
 	if !strings.HasPrefix(s, "/") || strings.ContainsAny(s, "?#") {

@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah/internal/limitspec"
 )
 
-// JSON is YAML too. So the same text is the same limit, or has the same mistakes, in a file and in the body of a call.
+// JSON is YAML too. So the same text is the same limit, or has the same errors, in a file and in the body of a call.
 func TestJSONMeansWhatTheFileMeans(t *testing.T) {
 	good := 0
 	for _, body := range []string{

@@ -48,7 +48,7 @@ func (l *loader) readLimitsFile(file Document) {
 	l.addLimits(content.Limits, list)
 }
 
-// addLimits adds the specs that have been read from list without a mistake.
+// addLimits adds the specs that have been read from list without an error.
 func (l *loader) addLimits(specs []limitspec.Spec, list decode.Node) {
 	for i := range specs {
 		if item := list.Item(i); item.Valid() {
@@ -57,7 +57,7 @@ func (l *loader) addLimits(specs []limitspec.Spec, list decode.Node) {
 	}
 }
 
-// addLimit adds a valid limit. It replaces a limit of the same name from a lower layer, and refuses a second one in the
+// addLimit adds a valid limit. It replaces a limit of the same name from a lower layer, and rejects a second one in the
 // same layer.
 func (l *loader) addLimit(at place, limit jatah.Limit) {
 	first, known := l.limitAt[limit.Name]
@@ -115,15 +115,15 @@ func (l *loader) addCompactLimit(at place, text string) {
 	l.addLimit(at, limit)
 }
 
-// checkParents reports each parent that a node would refuse, at the place of its child.
+// checkParents reports each parent that a node would reject, at the place of its child.
 func (l *loader) checkParents() {
 	for _, err := range splitErrors(jatah.CheckLimits(l.limits...)) {
-		refused, ok := errors.AsType[*errs.LimitError](err)
+		invalid, ok := errors.AsType[*errs.LimitError](err)
 		if !ok {
 			continue
 		}
-		child := l.limits[l.limitIndex(refused.Limit)]
-		text := errtext.Plain(refused.Err)
+		child := l.limits[l.limitIndex(invalid.Limit)]
+		text := errtext.Plain(invalid.Err)
 		if _, known := l.limitAt[child.Parent]; !known {
 			others := slices.Sorted(maps.Keys(l.limitAt))
 			others = slices.DeleteFunc(others, func(name string) bool { return name == child.Name })
@@ -139,12 +139,12 @@ func (l *loader) checkParents() {
 func (s *Sources) Blame(err error) error {
 	var problems Problems
 	for _, one := range splitErrors(err) {
-		refused, ok := errors.AsType[*errs.LimitError](one)
+		invalid, ok := errors.AsType[*errs.LimitError](one)
 		if !ok {
 			return err
 		}
-		at := s.limitAt[refused.Limit]
-		problems = append(problems, at.problem(limitPath(refused.Limit), errtext.Plain(refused.Err)))
+		at := s.limitAt[invalid.Limit]
+		problems = append(problems, at.problem(limitPath(invalid.Limit), errtext.Plain(invalid.Err)))
 	}
 	return problems
 }

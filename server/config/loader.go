@@ -11,7 +11,7 @@ import (
 	"github.com/jatah-io/jatah/internal/words"
 )
 
-// loader gathers values and mistakes from all layers.
+// loader gathers values and errors from all layers.
 type loader struct {
 	settings settings // what the layers have written
 	cfg      Config   // the result; merge fills it from settings

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// Very deep nesting is refused before parsing, in the configuration file and in the files of limits_dir.
-func TestWhatIsNestedWithoutEndIsRefused(t *testing.T) {
+// Very deep nesting is rejected before parsing, in the configuration file and in the files of limits_dir.
+func TestWhatIsNestedWithoutEndIsRejected(t *testing.T) {
 	for _, text := range []string{
 		strings.Repeat("[", 2<<20), "\n\nlimits: " + strings.Repeat("{a: ", 1<<20), strings.Repeat("- ", 2<<20),
 		"limits:\n" + strings.Repeat("? ", 1<<20),

@@ -27,7 +27,7 @@ func TestParentsMayFollowTheirChildren(t *testing.T) {
 	}
 }
 
-func TestBadParentsAreRefused(t *testing.T) {
+func TestBadParentsAreRejected(t *testing.T) {
 	for name, row := range map[string]struct {
 		file string
 		want []string // see expectProblems
@@ -59,7 +59,7 @@ func TestBadParentsAreRefused(t *testing.T) {
 	}
 }
 
-// A chain that a node would refuse is refused in the file, and the longest that it takes is not.
+// A chain that a node would reject is rejected in the file, and the longest that it takes is not.
 func TestLongestChainOfParents(t *testing.T) {
 	for n, want := range map[int]string{8: "",
 		9: `f.yaml:11:5: limits.l9.parent: ... 8 parents ... "l9" under "l8"`} {

@@ -54,7 +54,7 @@ limits:
 	}
 }
 
-func TestMistakesInPlansAreRefusedAtTheirPlace(t *testing.T) {
+func TestErrorsInPlansAreRejectedAtTheirPlace(t *testing.T) {
 	for _, c := range []struct {
 		name, more string // what follows the second field of a limit of 5/s with burst 20, from the fifth line on
 		want       []string
@@ -75,7 +75,7 @@ func TestMistakesInPlansAreRefusedAtTheirPlace(t *testing.T) {
 			[]string{`f.yaml:7:7: limits[0].plans.a: ... line 6 of f.yaml`}},
 		{"a name with a space", "    plans:\n      a: {rate: 1/s}\n      b c: {rate: 2/s}\n",
 			[]string{`f.yaml:7:7: limits[0].plans.b c:`}},
-		{"amounts that cannot be", "    plans:\n      a: {rate: 1/s, rates: [1/s, 9/h]}\n      b: {rate: 1/year, " +
+		{"impossible quotas", "    plans:\n      a: {rate: 1/s, rates: [1/s, 9/h]}\n      b: {rate: 1/year, " +
 			"burst: 1000000000000}\n    overrides:\n      - {key: x, rate: 1/year, burst: 1000000000000}\n", []string{
 			`f.yaml:6:7: limits[0].plans.a:`,
 			`f.yaml:7:7: limits[0].plans.b: `,

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Problem is one mistake and what to do about it. A plain value.
+// Problem is one validation error, with its position and a remedy.
 type Problem struct {
 	Source string // the file, or the variable or flag ("--http")
 	Line   int    // 1-based; 0 for variables and flags
@@ -30,11 +30,11 @@ func (p Problem) Error() string {
 	return b.String()
 }
 
-// Problems are all mistakes of one configuration, in the order of the layers, then of the lines. Mistakes that involve
+// Problems are all errors of one configuration, in the order of the layers, then of the lines. Errors that involve
 // several layers come last.
 type Problems []Problem
 
-// Error returns one line for each mistake.
+// Error returns one line for each error.
 func (ps Problems) Error() string {
 	lines := make([]string, len(ps))
 	for i, p := range ps {
@@ -51,7 +51,7 @@ type place struct {
 	column int
 }
 
-// startOf is the place of a mistake that concerns a whole file.
+// startOf is the place of an error that concerns a whole file.
 func startOf(file string) place { return place{layer: inFile, source: file, line: 1, column: 1} }
 
 func (p place) problem(field, text string) Problem {

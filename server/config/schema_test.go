@@ -103,7 +103,7 @@ func TestTheSchemaAcceptsValidConfigurations(t *testing.T) {
 	}
 }
 
-func TestTheSchemaAndANodeRefuseTypicalMistakes(t *testing.T) {
+func TestTheSchemaAndANodeRejectTypicalErrors(t *testing.T) {
 	validate := validator(t, schemaFile)
 	for _, text := range []string{
 		"htp: localhost:8080",

@@ -95,8 +95,8 @@ func (l *loader) chooseSecrets() {
 func (l *loader) checkSecrets() {
 	hasSecret := len(l.cfg.Node.Secrets) > 0 || l.cfg.SecretFile != ""
 	aboutSecret := func(p Problem) bool { return strings.HasPrefix(p.Field, secretPath) }
-	secretRefused := slices.ContainsFunc(l.problems, aboutSecret)
-	if hasSecret || secretRefused || l.cfg.Node.Insecure {
+	secretInvalid := slices.ContainsFunc(l.problems, aboutSecret)
+	if hasSecret || secretInvalid || l.cfg.Node.Insecure {
 		return
 	}
 	for _, port := range []Listener{{bindPath, l.cfg.Node.Bind}, {advertisePath, l.cfg.Node.Advertise}} {

@@ -115,7 +115,7 @@ func TestFilesThatEverybodyCanReadAreWarnedOf(t *testing.T) {
 }
 
 // No error message shows a token, or text that may be a token.
-func TestMistakesInTokensAreToldWithoutTheToken(t *testing.T) {
+func TestErrorsInTokensAreToldWithoutTheToken(t *testing.T) {
 	for content, want := range map[string]string{
 		"":                    "the list is empty",
 		webToken:              "1:1: ... `tokens:`",
@@ -165,7 +165,7 @@ func TestMistakesInTokensAreToldWithoutTheToken(t *testing.T) {
 	}
 }
 
-func TestMistakesInTLSAreRefused(t *testing.T) {
+func TestErrorsInTLSAreRejected(t *testing.T) {
 	cert, key := pair(t, time.Now().Add(time.Hour))
 	_, otherKey := pair(t, time.Now().Add(time.Hour))
 	dir := inDir(t, map[string]string{"c": cert, "k": key, "other": otherKey, "none": "hello", "mixed": cert + key})

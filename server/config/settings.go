@@ -23,13 +23,13 @@ type settings struct {
 	StateDir string `yaml:"state_dir" flag:"state-dir" format:"state_dir"`
 	// A directory of *.yaml or *.yml files, each with only the field limits.
 	LimitsDir string `yaml:"limits_dir" flag:"limits-dir" format:"limits_dir"`
-	// Logs refused keys, at most one line a second for each limit.
-	LogRefusals bool `yaml:"log_denials" flag:"log-denials"`
-	// The most keys that this node owns. The default is 1048576, or no bound with max_memory.
+	// Logs denied keys, at most one line a second for each limit.
+	LogDenials bool `yaml:"log_denials" flag:"log-denials"`
+	// The maximum number of keys that this node owns. The default is 1048576, or no bound with max_memory.
 	MaxKeys int `yaml:"max_keys" flag:"max-keys" min:"1" max:"2147483647" format:"max_keys"`
-	// The most memory for keys, such as 512MiB. It must be at least 8MiB.
-	MaxMemory memory `yaml:"max_memory" flag:"max-memory" want:"the most memory for keys, such as 512MiB"`
-	// The answer to a new key when there is no room for it. The default is deny.
+	// The maximum memory for keys, such as 512MiB. It must be at least 8MiB.
+	MaxMemory memory `yaml:"max_memory" flag:"max-memory" want:"the maximum memory for keys, such as 512MiB"`
+	// The decision for a new key when the node is full. The default is deny.
 	Overflow string `yaml:"overflow" flag:"overflow" enum:"deny,allow" format:"overflow"`
 	// The Redis port. It is off by default.
 	Redis redisSettings `yaml:"redis" want:"fields, as in {bind: 127.0.0.1:6379}"`
@@ -39,7 +39,7 @@ type settings struct {
 	TokensFile string `yaml:"tokens_file" flag:"tokens-file" want:"the name of a file with the tokens of callers"`
 	// Without tokens, opens admin calls to everybody.
 	InsecureAdmin bool `yaml:"insecure_admin" flag:"insecure-admin"`
-	// The most connections of clients, on all ports together. The default is 10000.
+	// The maximum number of client connections, on all ports together. The default is 10000.
 	MaxConnections int `yaml:"max_connections" flag:"max-connections" max:"1000000" format:"connections"`
 	// The cluster. A node runs alone unless one of these fields is set.
 	Cluster clusterSettings `yaml:"cluster"`
@@ -69,7 +69,7 @@ type envoySettings struct {
 	Bind string `yaml:"bind" flag:"envoy" format:"envoy"`
 	// Files in the format of envoyproxy/ratelimit, or directories of such *.yaml or *.yml files.
 	Config []string `yaml:"config" flag:"envoy-config" format:"envoy_config"`
-	// If one descriptor of a call refuses, those with room are not charged.
+	// If one descriptor of a call is denied, the others are not charged.
 	AllOrNone bool `yaml:"all_or_none" flag:"envoy-all-or-none"`
 	// Tells Envoy to add RateLimit headers to its responses.
 	Headers bool `yaml:"headers" flag:"envoy-headers"`
@@ -95,7 +95,7 @@ type clusterSettings struct {
 	Insecure bool `yaml:"insecure" flag:"insecure"`
 	// The time between reports to owners. It must be equal on all nodes. The default is 100ms.
 	Sync time.Duration `yaml:"sync_interval" flag:"sync-interval" min:"10ms" max:"1m" want:"a duration such as 100ms"`
-	// The least wait for an owner. It grows with the round trip. The default is 50ms.
+	// The minimum timeout for a request that is forwarded to its owner. It grows with the round trip. The default is 50ms.
 	ForwardTimeout time.Duration `yaml:"forward_timeout" flag:"forward-timeout" min:"1ms" format:"forward_timeout"`
 	// The planned number of nodes. A new cluster needs more than half of them.
 	Expect int `yaml:"expect" flag:"expect" max:"100000" format:"expect"`
@@ -164,7 +164,7 @@ func (s *settings) config() Config {
 			Grace:        time.Duration(s.Cluster.Grace),
 		},
 		LimitsDir:      s.LimitsDir,
-		LogRefusals:    s.LogRefusals,
+		LogDenials:     s.LogDenials,
 		TLS:            s.TLS.config(),
 		TokensFile:     s.TokensFile,
 		InsecureAdmin:  s.InsecureAdmin,

@@ -90,7 +90,7 @@ func TestDirectoryOfLimits(t *testing.T) {
 	}
 }
 
-func TestMistakesInADirectoryOfLimitsAreToldWithTheirPlace(t *testing.T) {
+func TestErrorsInADirectoryOfLimitsAreToldWithTheirPlace(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		main  string
@@ -216,7 +216,7 @@ func TestEmptiedFile(t *testing.T) {
 	}
 }
 
-func TestWhatANodeRefusesIsToldWithItsPlace(t *testing.T) {
+func TestWhatANodeRejectsIsToldWithItsPlace(t *testing.T) {
 	dir := tree(t, t.TempDir(), "d/a.yaml", loginFile, "d/b.yaml",
 		"limits:\n  - name: api\n    algorithm: concurrency\n    max: 2\n")
 	node := testnode.Start(t, jatah.Config{Node: "n"})

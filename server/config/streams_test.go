@@ -20,7 +20,7 @@ func pipe(t *testing.T, path string) {
 	}
 }
 
-// A pipe or a device that takes the place of a file is refused, and never waited for.
+// A pipe or a device that takes the place of a file is rejected, and never waited for.
 func TestPipesAndDevicesAreNotWaitedFor(t *testing.T) {
 	dir := t.TempDir()
 	main := write(t, filepath.Join(dir, "jatah.yaml"), "limits_dir: d\n")

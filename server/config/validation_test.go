@@ -8,8 +8,8 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 )
 
-// refusals are sources with mistakes and their problems, in order.
-var refusals = []struct {
+// invalidSources lists configurations with their expected problems, in order.
+var invalidSources = []struct {
 	name  string
 	file  string
 	env   []string
@@ -108,7 +108,7 @@ var refusals = []struct {
 	{name: "a tab", file: "cluster:\n\tname: a\n", want: []string{`f.yaml:2:1: this is not YAML: `}},
 	{name: "no UTF-8", file: "node: a\ncluster: {name: \xff}\n",
 		want: []string{`f.yaml:2:17: the file is not UTF-8 text`}},
-	{name: "several mistakes at once",
+	{name: "several errors at once",
 		file: "htp: a\ncluster:\n  grace: soon\nlimits:\n  - name: api\n    rate: 100/fortnight\n",
 		want: []string{`f.yaml:1:1: htp: `, `f.yaml:3:10: cluster.grace:`,
 			`f.yaml:6:11: limits[0].rate: `}},
@@ -182,8 +182,8 @@ func TestAnUnknownVariableOnlyWarns(t *testing.T) {
 	}
 }
 
-func TestMistakesAreRefusedWithPlaceAndAdvice(t *testing.T) {
-	for _, c := range refusals {
+func TestErrorsAreRejectedWithPlaceAndAdvice(t *testing.T) {
+	for _, c := range invalidSources {
 		t.Run(c.name, func(t *testing.T) {
 			_, err := Merge(&Document{"f.yaml", []byte(c.file)}, c.env, c.flags)
 			expectProblems(t, err, c.want...)
@@ -233,7 +233,7 @@ func TestAnOpenPortIsAcceptedOnceItIsGuardedOrMeant(t *testing.T) {
 }
 
 func FuzzMerge(f *testing.F) {
-	for _, c := range refusals {
+	for _, c := range invalidSources {
 		f.Add([]byte(c.file), strings.Join(c.env, "\n"))
 	}
 	f.Add([]byte("limits: [{name: api, rate: 9/min, plans: {pro: {rates: [9/s, 99/d]}}, "+

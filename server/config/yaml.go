@@ -6,11 +6,11 @@ import (
 )
 
 // parseYAML returns the one document of a file. The node is absent if the file is empty or is not YAML. The node
-// reports its mistakes to the loader.
+// reports its errors to the loader.
 func (l *loader) parseYAML(file Document) decode.Node {
-	tree, mistake := yamltree.Parse(file.Name, file.Data)
-	if mistake != nil {
-		l.problem(filePlace(mistake.Place), "", "%s", mistake.Text)
+	tree, problem := yamltree.Parse(file.Name, file.Data)
+	if problem != nil {
+		l.problem(filePlace(problem.Place), "", "%s", problem.Text)
 	}
 	if tree.Second != nil {
 		l.problem(filePlace(*tree.Second), "", "a second document begins here: keep one, without a line ---")

@@ -14,8 +14,8 @@ import (
 const (
 	// shortGrace is too short for a restart. Noticing a crash alone takes up to eight seconds.
 	shortGrace = 15 * time.Second
-	// longAsk is longer than callers of a limiter are willing to wait.
-	longAsk = time.Second
+	// longForwardTimeout is longer than callers of a limiter are willing to wait.
+	longForwardTimeout = time.Second
 	// longLimit is the period from which a limit's usage should survive a stop of all nodes.
 	longLimit = time.Hour
 )
@@ -102,7 +102,7 @@ func clusterFindings(cfg *config.Config) (all []Finding) {
 				"grace is %v: after a network partition of that length, each side may admit the whole limit by itself.",
 				n.Grace))
 	}
-	if n.AskTimeout > longAsk {
+	if n.AskTimeout > longForwardTimeout {
 		all = append(all, Problemf("forward_timeout",
 			"Leave forward_timeout at 50ms: the wait follows the round trip.",
 			"forward_timeout is %v: requests wait that long when an owner does not answer.", n.AskTimeout))

@@ -49,12 +49,12 @@ func TestEachRiskIsFoundByItself(t *testing.T) {
 	write(t, filepath.Join(dir, "public"), secret, 0o644)
 	for _, c := range []struct{ name, text, want string }{
 		{"well", ofTwo + "  secret_file: private\nlimits: [{name: api, rate: 100/min}]", ""},
-		{"mistakes", "https: x\nlimits: [{name: api, rate: abc}]", "problem config, problem config"},
+		{"errors", "https: x\nlimits: [{name: api, rate: abc}]", "problem config, problem config"},
 		{"public secret", ofTwo + "  secret_file: public", "problem secret"},
 		{"insecure", ofTwo + "  insecure: true", "problem secret"},
 		{"insecure and encrypted", ofTwo + "  insecure: true\n  secret: [" + secret + "]", ""},
 		{"short grace", ofTwo + "  grace: 5s", "problem grace"},
-		{"long ask", ofTwo + "  forward_timeout: 3s", "problem forward_timeout"},
+		{"long timeout", ofTwo + "  forward_timeout: 3s", "problem forward_timeout"},
 		{"more seeds than expected", ofTwo + "  expect: 1", "problem expect"},
 		{"no expect", cluster + "  join: [127.0.0.1:1]", "note expect"},
 		{"no seeds", cluster, "note join"},

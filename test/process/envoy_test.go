@@ -133,7 +133,7 @@ func TestEnvoyPortWithTLSTokensAndReloads(t *testing.T) {
 
 	files.write("rules.yaml", "domain: shop\ndescriptors: [{key: user, rate_limit: {unit: fortnight}}]\n")
 	s.signal(syscall.SIGHUP)
-	s.waitLog("configuration refused")
+	s.waitLog("configuration rejected")
 	oldCertificate := expect("app"+tail, "user", codes.OK, 3)
 
 	ca.Sign("n1", time.Now().Add(2*time.Hour))

@@ -118,7 +118,7 @@ func TestNewConfigurationsCountWithoutARestart(t *testing.T) {
 
 			way.place(t, dir, badVersion)
 			wait(t, "the refusal", func() bool { return s.metric(t, refusedSeries) == 1 })
-			refusal, _ := s.waitLog("configuration refused")["error"].(string)
+			refusal, _ := s.waitLog("configuration rejected")["error"].(string)
 			if !strings.Contains(refusal, "jatah.yaml:3:50: limits[1].rate: ") {
 				t.Errorf("the log says %q", refusal)
 			}
@@ -235,7 +235,7 @@ func TestSIGHUPWhileRequestsRun(t *testing.T) {
 	}
 	write("b.yaml", "limits: [{name: api, rate: 1/h}]\n")
 	s.signal(syscall.SIGHUP)
-	text, _ := s.waitLog("configuration refused")["error"].(string)
+	text, _ := s.waitLog("configuration rejected")["error"].(string)
 	if !strings.Contains(text, "b.yaml:1:10: limits.api: ") || !strings.Contains(text, "a.yaml") {
 		t.Errorf("a limit in two files: the log says %q", text)
 	}
@@ -299,8 +299,8 @@ func TestTheRulesOfTheEdgeAreReloaded(t *testing.T) {
 	write("edge: {trusted_proxies: [127.0.0.1], rules: [{name: r, limits: [{limit: a, key: address}]}]}\n")
 	answers(http.StatusTooManyRequests) // the second time
 	write("edge: {trusted_proxies: [127.0.0.1], rules: [{name: r, limits: [{limit: b, key: address}]}]}\n")
-	s.waitLog("configuration refused")
-	text := fmt.Sprint(s.findLog("configuration refused")["error"])
+	s.waitLog("configuration rejected")
+	text := fmt.Sprint(s.findLog("configuration rejected")["error"])
 	if !facts.In(text, file+`:2:70: edge.rules[0].limits[0].limit: ... "b"`) {
 		t.Errorf("the log says %q", text)
 	}

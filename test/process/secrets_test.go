@@ -83,7 +83,7 @@ func TestRunningNodesChangeTheirSecret(t *testing.T) {
 		if step == 1 {
 			write(files[2], "nonsense") // stays as it was
 			wait(t, "a bad file being refused", func() bool {
-				return servers[2].findLog("configuration refused") != nil
+				return servers[2].findLog("configuration rejected") != nil
 			})
 		}
 		write(files[1], string(data))

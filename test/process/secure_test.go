@@ -75,7 +75,7 @@ func TestCertificatesAndTokensOfARunningNode(t *testing.T) {
 	}
 	file("n1-key.pem", string(old))
 	s.signal(syscall.SIGHUP)
-	text, _ := s.waitLog("configuration refused, nothing was changed")["error"].(string)
+	text, _ := s.waitLog("configuration rejected, nothing was changed")["error"].(string)
 	if !facts.In(text, "cert_file ... n1.pem ... n1-key.pem") {
 		t.Errorf("the log says %q", text)
 	}

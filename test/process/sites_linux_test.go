@@ -232,7 +232,7 @@ func TestNginxServesFiles(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(root, "files", "index.html"), []byte("file"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	const limited = "auth_request /_jatah; error_page 403 = @refused; error_page 500 = @undecided;"
+	const limited = "auth_request /_jatah; error_page 403 = @denied; error_page 500 = @unavailable;"
 	site := strings.ReplaceAll(`root `+root+`;
 		add_header X-Frame-Options DENY;
 		proxy_cache pages; proxy_cache_key $request_uri; proxy_cache_valid 1h;

@@ -28,8 +28,8 @@ func (p Place) String() string { return fmt.Sprintf("%s:%d:%d", p.File, p.Line, 
 // PlaceOf returns the place of a value that comes from Parse.
 func PlaceOf(v decode.Value) Place { return *v.At.(*Place) }
 
-// Mistake says why a file cannot be read, and what to do.
-type Mistake struct {
+// Problem says why a file cannot be read, and what to do.
+type Problem struct {
 	Place
 	Text string
 }
@@ -44,15 +44,15 @@ type File struct {
 const ByteOrderMark = "\ufeff"
 
 // Parse reads a file. A group keeps its repeated keys, so that the caller can name both places.
-func Parse(name string, data []byte) (File, *Mistake) {
-	bodies, mistake := parseBodies(name, data)
+func Parse(name string, data []byte) (File, *Problem) {
+	bodies, problem := parseBodies(name, data)
 	if len(bodies) == 0 {
-		return File{}, mistake
+		return File{}, problem
 	}
 	c := converter{file: name, anchors: map[string]anchor{}}
 	file := File{Root: new(c.convert(bodies[0]))}
-	if c.mistake != nil {
-		return File{}, c.mistake
+	if c.problem != nil {
+		return File{}, c.problem
 	}
 	if len(bodies) > 1 {
 		file.Second = new(nodePlace(name, bodies[1]))
@@ -61,23 +61,23 @@ func Parse(name string, data []byte) (File, *Mistake) {
 }
 
 // parseBodies returns the syntax trees of the documents that are not empty.
-func parseBodies(name string, data []byte) ([]ast.Node, *Mistake) {
+func parseBodies(name string, data []byte) ([]ast.Node, *Problem) {
 	if i := invalidUTF8(data); i >= 0 {
 		line := 1 + bytes.Count(data[:i], []byte("\n"))
 		column := i - bytes.LastIndexByte(data[:i], '\n')
-		return nil, &Mistake{Place{name, line, column}, "the file is not UTF-8 text: save it as UTF-8"}
+		return nil, &Problem{Place{name, line, column}, "the file is not UTF-8 text: save it as UTF-8"}
 	}
 	data = bytes.TrimPrefix(data, []byte(ByteOrderMark))
 	if line := tooDeep(data); line > 0 {
 		text := fmt.Sprintf("more than %d lists and groups are nested: check that this is the right file", maxDepth)
-		return nil, &Mistake{Place{name, line, 1}, text}
+		return nil, &Problem{Place{name, line, 1}, text}
 	}
 	parsed, err := parser.ParseBytes(data, 0, parser.AllowDuplicateMapKey())
 	if syntax, ok := errors.AsType[yaml.Error](err); ok {
-		return nil, &Mistake{tokenPlace(name, syntax.GetToken()), "this is not YAML: " + syntax.GetMessage()}
+		return nil, &Problem{tokenPlace(name, syntax.GetToken()), "this is not YAML: " + syntax.GetMessage()}
 	}
 	if err != nil {
-		return nil, &Mistake{Place{name, 1, 1}, "this is not YAML: " + err.Error()}
+		return nil, &Problem{Place{name, 1, 1}, "this is not YAML: " + err.Error()}
 	}
 	var bodies []ast.Node
 	for _, doc := range parsed.Docs {

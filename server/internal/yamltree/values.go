@@ -21,7 +21,7 @@ type converter struct {
 	anchors  map[string]anchor
 	expanded int      // the size of all values so far
 	aliased  int      // the part of expanded that comes from aliases
-	mistake  *Mistake // the first mistake; after it, the values mean nothing
+	problem  *Problem // the first error; after it, the values mean nothing
 }
 
 // anchor is a value with a name, as in &name.
@@ -31,8 +31,8 @@ type anchor struct {
 }
 
 func (c *converter) fail(at ast.Node, text string) {
-	if c.mistake == nil {
-		c.mistake = &Mistake{nodePlace(c.file, at), text}
+	if c.problem == nil {
+		c.problem = &Problem{nodePlace(c.file, at), text}
 	}
 }
 

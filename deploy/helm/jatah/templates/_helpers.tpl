@@ -39,7 +39,7 @@ The name of a Service must begin with a letter and have no dot. The name of a re
 
 {{/*
 The node reads its Secrets and writes its volume as a member of fsGroup, whatever its user id is.
-OpenShift chooses that group itself, and refuses a pod that names another.
+OpenShift chooses that group itself, and rejects a pod that names another.
 */}}
 {{- define "jatah.podSecurityContext" -}}
 {{- $context := deepCopy .Values.podSecurityContext -}}
