@@ -94,8 +94,8 @@ var layers = []struct{ pkg, may string }{
 		"internal/wire internal/words"},
 
 	// Layer 4: the ways to a node. The middleware and its helpers use only the public API.
-	{"client", "internal/errtext internal/web/bodies"},
-	{"internal/web/bodies", ""},
+	{"client", "internal/errtext internal/web/problems"},
+	{"internal/web/bodies", "client"},
 	{"internal/web/problems", ""},
 	{"server/internal/uplot", ""},
 	{"internal/web/...", public},
@@ -105,7 +105,7 @@ var layers = []struct{ pkg, may string }{
 	{"server/dashboard", public + " internal/web/problems server/internal/uplot"},
 	{"internal/limitspec", node + " bucket internal/decode"},
 	{"httpapi", node + " middleware internal/web/... internal/connections internal/decode internal/limitspec " +
-		"hybrid hybrid/spec internal/node/keys"},
+		"client hybrid hybrid/spec internal/node/keys"},
 	{"server/envoy/rules", ". bucket internal/decode server/internal/yamltree"},
 	{"server/envoy", public + " server/envoy/rules internal/connections"},
 	{"server/redis", node + " bucket hybrid hybrid/kv ring internal/connections server/redis/internal/..."},

@@ -12,39 +12,111 @@ import (
 const (
 	// maxItems is a node's default bound for a batch or take-all.
 	maxItems = 1000
-	// maxBody keeps a batch below the 1 MiB that a node reads.
+	// maxBody is the largest body that a node reads.
 	maxBody = 1 << 20
+	// emptyBatch is the body of a batch without its items.
+	emptyBatch = `{"takes":[]}`
 )
 
-// Batch lets concurrent takes share HTTP requests. The zero value turns sharing off.
-//
-// While fewer than Calls requests are under way, a take is sent at once and alone. Otherwise it joins the next request.
-// The node decides the takes in order and independently.
-//
-// Sharing saves requests under high load. A slow take delays the others in its request, and all takes if Calls is 1.
-// A take with an Idempotency-Key is never shared.
-type Batch struct {
-	// Max is the most takes in one request, up to 1000. 0 turns sharing off.
-	Max int
-	// Calls is how many requests may be under way at a time. The default is 1.
-	Calls int
+// Batch decides independent requests in order, in as few HTTP requests as possible, and returns one Decision for each.
+// If an HTTP request fails, its takes and all later ones get that error.
+func (c *Client) Batch(ctx context.Context, reqs []Request) []Decision {
+	takes := encodeTakes(reqs)
+	decisions := make([]Decision, 0, len(reqs))
+	for len(takes) > 0 {
+		n := batchLen(takes)
+		resp, err := c.do(ctx, batchCall(takes[:n]))
+		var items []attempt
+		if err == nil {
+			items, err = splitBatch(resp, n)
+		}
+		if err != nil {
+			return append(decisions, failedResult(reqs[len(decisions):], err).Decisions...)
+		}
+		for _, item := range items {
+			d := Decision{Err: item.err}
+			switch {
+			case item.outcome == unknown:
+				d.Err = fmt.Errorf("%w: %w", ErrUncertain, item.err)
+			case item.err == nil:
+				d = item.resp.decision(reqs[len(decisions)].Key)
+			}
+			decisions = append(decisions, d)
+		}
+		takes = takes[n:]
+	}
+	return decisions
 }
 
-// batcher shares requests among takes.
+// batchLen returns how many of the takes fit into one request, but at least 1.
+func batchLen(takes []json.RawMessage) int {
+	size := len(emptyBatch)
+	for i, take := range takes {
+		size += len(take) + 1
+		if i == maxItems || size > maxBody {
+			return max(i, 1)
+		}
+	}
+	return len(takes)
+}
+
+func batchCall(takes []json.RawMessage) *call {
+	return &call{method: http.MethodPost, path: "/v1/batch", body: encode(takesBody{Takes: takes})}
+}
+
+// splitBatch turns the response to a batch of n takes into an attempt for each.
+func splitBatch(resp Response, n int) ([]attempt, error) {
+	const what = "a result for each take"
+	var body struct{ Results []json.RawMessage }
+	err := resp.decode(what, &body)
+	if err == nil && len(body.Results) != n {
+		err = resp.unexpected(what)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrUncertain, err)
+	}
+	items := make([]attempt, n)
+	for i, result := range body.Results {
+		items[i].resp = Response{Addr: resp.Addr, Body: result}
+		items[i].classifyItem()
+	}
+	return items, nil
+}
+
+// classifyItem sets the outcome and the error of one item of a batch.
+func (a *attempt) classifyItem() {
+	if !bytes.HasPrefix(a.resp.Body, []byte(`{"error"`)) {
+		return // a decision, which its caller decodes
+	}
+	var body struct{ Error json.RawMessage }
+	if a.err = a.resp.decode("the result of a take", &body); a.err != nil {
+		return
+	}
+	p := parseProblem(a.resp.Addr, body.Error)
+	a.err = p
+	switch {
+	case p.noOwner():
+		a.outcome = unsent
+	case p.Is(ErrUnavailable):
+		a.outcome = unknown
+	}
+}
+
+// batcher coalesces concurrent takes. It has at most one request in flight. Each caller does its own retries.
 type batcher struct {
-	c          *Client
-	max, calls int
+	c   *Client
+	max int
 
 	mu       sync.Mutex
-	inFlight int     // requests under way
-	waiting  []*item // in order of arrival; includes takes whose callers have left
+	inFlight bool
+	queue    []*queuedTake // in order of arrival; includes takes whose callers have left
 }
 
-// item is one take that waits to be sent with others.
-type item struct {
+// queuedTake is a take that waits to be sent with others.
+type queuedTake struct {
 	ctx    context.Context
 	k      *call
-	result chan try // buffered, so that the sender never waits for a caller that has left
+	result chan attempt // buffered, so that the sender never waits for a caller that has left
 
 	// The batcher's lock guards the following fields.
 
@@ -54,301 +126,112 @@ type item struct {
 
 // sharedRequest carries several takes. It is cancelled when its last caller leaves.
 type sharedRequest struct {
-	cancel context.CancelFunc
-	left   int // callers that wait
+	cancel  context.CancelFunc
+	waiters int
 }
 
-func newBatcher(c *Client, cfg Batch) (*batcher, error) {
-	callsWithoutMax := cfg.Calls > 0 && cfg.Max == 0
-	switch {
-	case cfg.Max < 0 || cfg.Max > maxItems:
-		return nil, fmt.Errorf("%w: Batch.Max: %d is not from 0 to %d", ErrConfig, cfg.Max, maxItems)
-	case cfg.Calls < 0 || callsWithoutMax:
-		return nil, fmt.Errorf("%w: Batch.Calls: %d; it must not be negative, and needs Batch.Max",
-			ErrConfig, cfg.Calls)
-	case cfg.Max == 0:
-		return nil, nil
-	}
-	return &batcher{c: c, max: cfg.Max, calls: max(1, cfg.Calls)}, nil
-}
-
-// take decides one request, perhaps together with others. Each caller has its own retries and pauses.
-func (b *batcher) take(ctx context.Context, r Request) (Decision, error) {
-	body, err := appendRequest(nil, &r)
-	if err != nil {
-		return Decision{}, err
-	}
-	k := b.c.chargingCall(ctx, "/v1/take", body)
-	t := b.c.withRetries(ctx, k, func(at int) try {
-		if k.idempotencyKey != "" { // a batch has no such keys
-			return b.c.round(ctx, k, at)
-		}
-		return b.round(ctx, k, at)
-	})
-	if t.err != nil {
-		return Decision{}, t.err
-	}
-	d, err := readDecision(t.answer)
-	if err != nil {
-		return Decision{}, err
-	}
-	return d.decision(r.Key), nil
-}
-
-// round sends a take at once, or queues it for the next shared request.
-func (b *batcher) round(ctx context.Context, k *call, at int) try {
+// round sends a take at once if no request is in flight, and otherwise queues it for the next one.
+func (b *batcher) round(ctx context.Context, k *call, at int) attempt {
 	b.mu.Lock()
-	if b.inFlight < b.calls {
-		b.inFlight++
+	if !b.inFlight {
+		b.inFlight = true
 		b.mu.Unlock()
-		defer b.finished()
+		defer b.sendNext()
 		return b.c.round(ctx, k, at)
 	}
-	it := &item{ctx: ctx, k: k, result: make(chan try, 1)}
-	b.waiting = append(b.waiting, it)
+	take := &queuedTake{ctx: ctx, k: k, result: make(chan attempt, 1)}
+	b.queue = append(b.queue, take)
 	b.mu.Unlock()
 	select {
-	case t := <-it.result:
-		return t
+	case a := <-take.result:
+		return a
 	case <-ctx.Done():
-		return b.leave(it, at)
+		return b.leave(take, at)
 	}
 }
 
 // leave removes a caller whose context has ended. The other takes in its request go on.
-func (b *batcher) leave(it *item, at int) try {
+func (b *batcher) leave(take *queuedTake, at int) attempt {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	select {
-	case t := <-it.result: // the answer came at the same moment
-		return t
+	case a := <-take.result: // the response arrived at the same moment
+		return a
 	default:
 	}
-	it.gone = true
-	t := try{outcome: unsent, at: at, err: errorf("no answer: %w", it.ctx.Err())}
-	if f := it.request; f != nil {
-		t.outcome = unknown
-		f.left--
-		if f.left == 0 {
-			f.cancel()
+	take.gone = true
+	a := attempt{outcome: unsent, at: at, err: errorf("no response: %w", take.ctx.Err())}
+	if request := take.request; request != nil {
+		a.outcome = unknown
+		request.waiters--
+		if request.waiters == 0 {
+			request.cancel()
 		}
 	}
-	return t
+	return a
 }
 
-// finished records that a request has returned. It sends the next request if takes are waiting.
-func (b *batcher) finished() {
+// sendNext is called when a request has returned. It starts the next one if takes are queued.
+func (b *batcher) sendNext() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.inFlight--
-	group := b.group()
-	if len(group) == 0 {
-		return
-	}
-	b.inFlight++
-	if len(group) == 1 {
-		group[0].request = &sharedRequest{cancel: func() {}, left: 1} // its own context ends it
+	group := b.dequeue()
+	switch len(group) {
+	case 0:
+		b.inFlight = false
+	case 1:
+		group[0].request = &sharedRequest{cancel: func() {}, waiters: 1} // its own context ends it
 		go b.sendAlone(group[0])
-		return
+	default:
+		ctx, cancel := context.WithCancel(context.Background()) // no single caller may cancel the request
+		request := &sharedRequest{cancel, len(group)}
+		for _, take := range group {
+			take.request = request
+		}
+		go b.sendGroup(ctx, request, group)
 	}
-	ctx, cancel := context.WithCancel(context.Background()) // no single caller may cancel the request
-	f := &sharedRequest{cancel, len(group)}
-	for _, it := range group {
-		it.request = f
-	}
-	go b.sendGroup(ctx, f, group)
 }
 
-// group removes the takes for the next request from the queue.
-func (b *batcher) group() (group []*item) {
-	size := len(`{"takes":[]}`)
-	i := 0
-	for ; i < len(b.waiting) && len(group) < b.max; i++ {
-		it := b.waiting[i]
-		b.waiting[i] = nil
-		if it.gone {
-			continue
+// dequeue removes the takes for the next request from the queue.
+func (b *batcher) dequeue() (group []*queuedTake) {
+	size := len(emptyBatch)
+	for len(b.queue) > 0 && len(group) < b.max {
+		if take := b.queue[0]; !take.gone {
+			size += len(take.k.body) + 1
+			if size > maxBody && len(group) > 0 {
+				break
+			}
+			group = append(group, take)
 		}
-		size += len(it.k.body) + 1
-		if size > maxBody && len(group) > 0 {
-			b.waiting[i] = it
-			break
-		}
-		group = append(group, it)
-	}
-	b.waiting = b.waiting[i:]
-	if len(b.waiting) == 0 {
-		b.waiting = nil
+		b.queue[0] = nil
+		b.queue = b.queue[1:]
 	}
 	return group
 }
 
-func (b *batcher) sendAlone(it *item) {
-	defer b.finished()
-	it.result <- b.c.round(it.ctx, it.k, int(b.c.at.Load()))
+func (b *batcher) sendAlone(take *queuedTake) {
+	defer b.sendNext()
+	take.result <- b.c.round(take.ctx, take.k, int(b.c.at.Load()))
 }
 
-func (b *batcher) sendGroup(ctx context.Context, f *sharedRequest, group []*item) {
-	defer b.finished()
-	defer f.cancel()
-	bodies := make([][]byte, len(group))
-	for i, it := range group {
-		bodies[i] = it.k.body
+func (b *batcher) sendGroup(ctx context.Context, request *sharedRequest, group []*queuedTake) {
+	defer b.sendNext()
+	defer request.cancel()
+	takes := make([]json.RawMessage, len(group))
+	for i, take := range group {
+		takes[i] = take.k.body
 	}
-	k := &call{method: http.MethodPost, path: "/v1/batch", body: joinTakes(bodies)}
-	t := b.c.round(ctx, k, int(b.c.at.Load()))
-	var results []json.RawMessage
-	if t.outcome == done && t.err == nil {
-		results, t.err = readResults(t.answer, len(group))
-		if t.err != nil {
-			t.err = fmt.Errorf("%w: %w", ErrUncertain, t.err)
+	whole := b.c.round(ctx, batchCall(takes), int(b.c.at.Load()))
+	var items []attempt
+	if whole.outcome == done && whole.err == nil {
+		items, whole.err = splitBatch(whole.resp, len(group))
+	}
+	for i, take := range group {
+		a := whole
+		if items != nil {
+			a = items[i]
+			a.at = whole.at
 		}
+		take.result <- a
 	}
-	for i, it := range group {
-		own := t
-		if results != nil {
-			own.answer.body = results[i]
-			own.classifyItem()
-		}
-		it.result <- own
-	}
-}
-
-// classifyItem says what the answer to one item means.
-func (t *try) classifyItem() {
-	if !bytes.HasPrefix(t.answer.body, []byte(`{"error"`)) {
-		return // a decision, which its caller reads
-	}
-	var b struct{ Error json.RawMessage }
-	if t.err = t.answer.read("the result of a take", &b); t.err != nil {
-		return
-	}
-	p := parseProblem(b.Error)
-	p.Addr = t.answer.addr
-	t.err = p
-	switch {
-	case p.noOwner():
-		t.outcome = unsent
-	case p.Is(ErrUndecided):
-		t.outcome = unknown
-	}
-}
-
-func joinTakes(bodies [][]byte) []byte {
-	n := 16
-	for _, body := range bodies {
-		n += len(body) + 1
-	}
-	b := append(make([]byte, 0, n), `{"takes":[`...)
-	for i, body := range bodies {
-		if i > 0 {
-			b = append(b, ',')
-		}
-		b = append(b, body...)
-	}
-	return append(b, "]}"...)
-}
-
-func appendTakes(rs []Request) ([]byte, error) {
-	bodies := make([][]byte, len(rs))
-	for i := range rs {
-		var err error
-		if bodies[i], err = appendRequest(nil, &rs[i]); err != nil {
-			return nil, err
-		}
-	}
-	return joinTakes(bodies), nil
-}
-
-// readResults splits the answer to a batch of n.
-func readResults(a answer, n int) ([]json.RawMessage, error) {
-	var b struct{ Results []json.RawMessage }
-	if err := a.read("the result of a batch", &b); err != nil {
-		return nil, err
-	}
-	if len(b.Results) != n {
-		return nil, unexpected(a.addr, "a batch with one result for each take", nil)
-	}
-	return b.Results, nil
-}
-
-// Result is the answer to one request of a batch: a decision or an error.
-type Result struct {
-	Decision
-	Err error
-}
-
-// Batch decides many requests in order and independently, in as few calls as possible. The results have the order of
-// the requests. If a call fails, all its requests get that error and no further calls are made.
-func (c *Client) Batch(ctx context.Context, rs []Request) []Result {
-	results := make([]Result, len(rs))
-	for from := 0; from < len(rs); {
-		n, body := chunk(rs[from:], results[from:])
-		if n == 0 { // a request that cannot be sent; it has its error
-			from++
-			continue
-		}
-		if err := c.batch(ctx, body, rs[from:from+n], results[from:from+n]); err != nil {
-			for i := from; i < len(rs); i++ {
-				results[i].Err = err
-			}
-			return results
-		}
-		from += n
-	}
-	return results
-}
-
-// chunk makes the body of as many requests as one call holds.
-func chunk(rs []Request, results []Result) (n int, body []byte) {
-	var bodies [][]byte
-	size := len(`{"takes":[]}`)
-	for i := range rs {
-		b, err := appendRequest(nil, &rs[i])
-		if err != nil {
-			if i == 0 { // a later one gets its error when it begins a chunk
-				results[0].Err = err
-			}
-			break
-		}
-		size += len(b) + 1
-		tooLarge := size > maxBody && i > 0
-		if i == maxItems || tooLarge {
-			break
-		}
-		bodies = append(bodies, b)
-	}
-	return len(bodies), joinTakes(bodies)
-}
-
-func (c *Client) batch(ctx context.Context, body []byte, rs []Request, results []Result) error {
-	a, err := c.do(ctx, &call{method: http.MethodPost, path: "/v1/batch", body: body})
-	if err != nil {
-		return err
-	}
-	all, err := readResults(a, len(rs))
-	if err != nil {
-		return fmt.Errorf("%w: %w", ErrUncertain, err)
-	}
-	for i := range rs {
-		results[i] = resultOf(answer{addr: a.addr, body: all[i]}, rs[i].Key)
-	}
-	return nil
-}
-
-// resultOf reads the answer to one item of a batch.
-func resultOf(a answer, key Key) Result {
-	t := try{answer: a}
-	t.classifyItem()
-	if t.outcome == unknown {
-		return Result{Err: fmt.Errorf("%w: %w", ErrUncertain, t.err)}
-	}
-	if t.err != nil {
-		return Result{Err: t.err}
-	}
-	d, err := readDecision(a)
-	if err != nil {
-		return Result{Err: err}
-	}
-	return Result{Decision: d.decision(key)}
 }

@@ -46,75 +46,73 @@ func (s *slow) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func TestSharedTakesComeBackToTheirCallers(t *testing.T) {
 	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)
-	for _, calls := range []int{1, 3} {
-		synctest.Test(t, func(t *testing.T) {
-			l := newLab(t)
-			s := &slow{next: api(node(t, perMinute("api", 1, 1000)))}
-			random := rand.New(rand.NewPCG(seed, uint64(calls)))
-			var mu sync.Mutex
-			pick := func(n int) int { mu.Lock(); defer mu.Unlock(); return random.IntN(n) }
-			s.delay = func() time.Duration { return time.Duration(pick(3000)) * time.Microsecond }
-			l.serve("n1", s)
-			c := l.client(client.Config{Batch: client.Batch{Max: 16, Calls: calls}}, "n1")
-			var wg sync.WaitGroup
-			var gone, refused, decided atomic.Int64
-			for i := range 300 {
-				pause, kind := time.Duration(pick(30_000))*time.Microsecond, pick(10)
-				wg.Go(func() {
-					time.Sleep(pause)
-					r := client.Request{Limit: "api", Key: key("u" + strconv.Itoa(i)), Cost: int64(i) + 1}
-					ctx := t.Context()
-					switch kind {
-					case 0:
-						r.Limit = "no" + strconv.Itoa(i)
-					case 1:
-						r.Key = key("")
-					case 2:
-						short, cancel := context.WithTimeout(ctx, time.Duration(pick(2000))*time.Microsecond)
-						defer cancel()
-						ctx = short
+	synctest.Test(t, func(t *testing.T) {
+		l := newLab(t)
+		s := &slow{next: api(node(t, perMinute("api", 1, 1000)))}
+		random := rand.New(rand.NewPCG(seed, 1))
+		var mu sync.Mutex
+		pick := func(n int) int { mu.Lock(); defer mu.Unlock(); return random.IntN(n) }
+		s.delay = func() time.Duration { return time.Duration(pick(3000)) * time.Microsecond }
+		l.serve("n1", s)
+		c := l.client(client.Config{MaxBatch: 16}, "n1")
+		var wg sync.WaitGroup
+		var gone, rejected, decided atomic.Int64
+		for i := range 300 {
+			pause, kind := time.Duration(pick(30_000))*time.Microsecond, pick(10)
+			wg.Go(func() {
+				time.Sleep(pause)
+				limit, k, cost := "api", key("u"+strconv.Itoa(i)), int64(i)+1
+				ctx := t.Context()
+				switch kind {
+				case 0:
+					limit = "no" + strconv.Itoa(i)
+				case 1:
+					k = key("")
+				case 2:
+					short, cancel := context.WithTimeout(ctx, time.Duration(pick(2000))*time.Microsecond)
+					defer cancel()
+					ctx = short
+				}
+				d := c.Limiter(limit).Take(ctx, k, cost)
+				var p *client.Problem
+				switch {
+				case kind == 0:
+					if !errors.Is(d.Err, client.ErrUnknownLimit) ||
+						!strings.Contains(d.Err.Error(), strconv.Quote(limit)) || !errors.As(d.Err, &p) ||
+						p.Addr != "http://n1" {
+						t.Errorf("%d: %+v", i, d)
 					}
-					d, err := c.Take(ctx, r)
-					var p *client.Problem
-					switch {
-					case kind == 0:
-						if !errors.Is(err, client.ErrUnknownLimit) ||
-							!strings.Contains(err.Error(), strconv.Quote(r.Limit)) || !errors.As(err, &p) ||
-							p.Addr != "http://n1" {
-							t.Errorf("%d: %+v, %v", i, d, err)
-						}
-						refused.Add(1)
-					case kind == 1:
-						if !errors.As(err, &p) || p.Field != "key" || p.Status != 400 {
-							t.Errorf("%d: %+v, %v", i, d, err)
-						}
-						refused.Add(1)
-					case kind == 2 && err != nil:
-						if !errors.Is(err, context.DeadlineExceeded) {
-							t.Errorf("%d: %v", i, err)
-						}
-						gone.Add(1)
-					case err != nil || !d.Allowed || d.Cost != r.Cost || d.Remaining != 1000-r.Cost ||
-						d.Key[0] != r.Key[0]:
-						t.Errorf("%d: %+v, %v", i, d, err)
-					default:
-						decided.Add(1)
+					rejected.Add(1)
+				case kind == 1:
+					if !errors.As(d.Err, &p) || p.Field != "key" || p.Status != 400 {
+						t.Errorf("%d: %+v", i, d)
 					}
-				})
-			}
-			wg.Wait()
-			if gone.Load() == 0 || refused.Load() == 0 || decided.Load() < 150 {
-				t.Errorf("%d gone, %d refused, %d decided: that tests nothing",
-					gone.Load(), refused.Load(), decided.Load())
-			}
-			s.mu.Lock() // a request whose callers have all gone may still be on its way
-			defer s.mu.Unlock()
-			if n := s.calls["/v1/take"] + s.calls["/v1/batch"]; s.most < 2 || s.most > 16 || n > 200 {
-				t.Errorf("%d requests, the largest with %d takes", n, s.most)
-			}
-			t.Logf("calls %d: %v, the largest of %d", calls, s.calls, s.most)
-		})
-	}
+					rejected.Add(1)
+				case kind == 2 && d.Err != nil:
+					if !errors.Is(d.Err, context.DeadlineExceeded) {
+						t.Errorf("%d: %v", i, d.Err)
+					}
+					gone.Add(1)
+				case !d.OK || d.Cost != cost || d.Remaining != 1000-cost ||
+					d.Key[0] != k[0]:
+					t.Errorf("%d: %+v", i, d)
+				default:
+					decided.Add(1)
+				}
+			})
+		}
+		wg.Wait()
+		if gone.Load() == 0 || rejected.Load() == 0 || decided.Load() < 150 {
+			t.Errorf("%d gone, %d rejected, %d decided: that tests nothing",
+				gone.Load(), rejected.Load(), decided.Load())
+		}
+		s.mu.Lock() // a request whose callers have all gone may still be on its way
+		defer s.mu.Unlock()
+		if n := s.calls["/v1/take"] + s.calls["/v1/batch"]; s.most < 2 || s.most > 16 || n > 200 {
+			t.Errorf("%d requests, the largest with %d takes", n, s.most)
+		}
+		t.Logf("%v, the largest of %d", s.calls, s.most)
+	})
 }
 
 // The first take is sent at once. The takes that come meanwhile share the next request.
@@ -123,7 +121,7 @@ func TestNobodyWaitsForCompany(t *testing.T) {
 		l := newLab(t)
 		s := &slow{next: api(node(t, perMinute("api", 1, 1000))), delay: func() time.Duration { return 10 * ms }}
 		l.serve("n1", s)
-		c := l.client(client.Config{Batch: client.Batch{Max: 50}}, "n1")
+		c := l.client(client.Config{MaxBatch: 50}, "n1")
 		var wg sync.WaitGroup
 		begin := time.Now()
 		for i := range 41 {
@@ -133,7 +131,7 @@ func TestNobodyWaitsForCompany(t *testing.T) {
 				if i == 0 {
 					want = 10 * ms
 				}
-				if _, err := take1(t.Context(), c); err != nil || time.Since(begin) != want {
+				if err := take1(t.Context(), c).Err; err != nil || time.Since(begin) != want {
 					t.Errorf("%d: after %v, %v", i, time.Since(begin), err)
 				}
 			})
@@ -159,7 +157,7 @@ func group(t *testing.T, c *client.Client, ctxs ...context.Context) []error {
 	synctest.Wait()
 	for i, ctx := range ctxs {
 		wg.Go(func() {
-			_, errs[i] = c.Take(ctx, client.Request{Limit: "api", Key: key(strconv.Itoa(i)), Cost: 1})
+			errs[i] = c.Limiter("api").Take(ctx, key(strconv.Itoa(i)), 1).Err
 		})
 		synctest.Wait() // until it is in the queue, so that they are there in order
 	}
@@ -188,7 +186,7 @@ func TestWhoGoesAwayDoesNotCancelTheOthers(t *testing.T) {
 				cancelled.Store(true)
 			}
 		}))
-		c := l.client(client.Config{Batch: client.Batch{Max: 10}}, "n1")
+		c := l.client(client.Config{MaxBatch: 10}, "n1")
 		within := func(d time.Duration) context.Context {
 			ctx, cancel := context.WithTimeout(t.Context(), d)
 			t.Cleanup(cancel)
@@ -222,16 +220,16 @@ func TestFaultsOfSharedTakes(t *testing.T) {
 		return says(200, `{"results":[`+allowed+strings.Repeat(","+allowed, n-1)+"]}")
 	}
 	mixed := says(200,
-		`{"results":[{"error":{"type":"urn:jatah:problem:undecided","status":503,"detail":"Who knows."}},`+allowed+"]}")
+		`{"results":[{"error":{"type":"urn:jatah:problem:unavailable","status":503,"detail":"Who knows."}},`+allowed+"]}")
 	for name, c := range map[string]struct {
 		steps []http.HandlerFunc // after the first, which is alone
 		want  []error            // of the two that are together; nil: none
 		tries int
 	}{
-		"fine":             {[]http.HandlerFunc{both(2)}, []error{nil, nil}, 1},
-		"cut off":          {[]http.HandlerFunc{cut}, []error{client.ErrUncertain, client.ErrUncertain}, 1},
-		"one is undecided": {[]http.HandlerFunc{mixed}, []error{client.ErrUncertain, nil}, 1},
-		"an item too few":  {[]http.HandlerFunc{both(1)}, []error{client.ErrAnswer, client.ErrAnswer}, 1},
+		"fine":               {[]http.HandlerFunc{both(2)}, []error{nil, nil}, 1},
+		"cut off":            {[]http.HandlerFunc{cut}, []error{client.ErrUncertain, client.ErrUncertain}, 1},
+		"one is unavailable": {[]http.HandlerFunc{mixed}, []error{client.ErrUncertain, nil}, 1},
+		"an item too few":    {[]http.HandlerFunc{both(1)}, []error{client.ErrResponse, client.ErrResponse}, 1},
 		"another answer": {[]http.HandlerFunc{says(200, "hello")},
 			[]error{client.ErrUncertain, client.ErrUncertain}, 1},
 		"a bad whole":       {[]http.HandlerFunc{problem(400, "bad-body")}, []error{errProblem, errProblem}, 1},
@@ -248,7 +246,7 @@ func TestFaultsOfSharedTakes(t *testing.T) {
 					}}, c.steps...),
 				}
 				l.serve("n1", s)
-				errs := group(t, l.client(client.Config{Batch: client.Batch{Max: 10}}, "n1"), t.Context(), t.Context())
+				errs := group(t, l.client(client.Config{MaxBatch: 10}, "n1"), t.Context(), t.Context())
 				for i, err := range errs {
 					var p *client.Problem
 					if errors.Is(c.want[i], errProblem) && !errors.As(err, &p) ||
@@ -256,7 +254,7 @@ func TestFaultsOfSharedTakes(t *testing.T) {
 						t.Errorf("%d: %v, want %v", i, err, c.want[i])
 					}
 				}
-				if got := s.requests(); len(got) != c.tries+1 || got[1].uri != "/v1/batch" || got[1].repeat != "" {
+				if got := s.requests(); len(got) != c.tries+1 || got[1].uri != "/v1/batch" || got[1].idempotencyKey != "" {
 					t.Errorf("%+v", got)
 				}
 			})
@@ -270,12 +268,12 @@ func TestALoneTakeIsRepeatedAlone(t *testing.T) {
 		l := newLab(t)
 		s := &script{steps: []http.HandlerFunc{cut, yes}}
 		l.serve("n1", s)
-		c := l.client(client.Config{Batch: client.Batch{Max: 10}}, "n1")
-		if _, err := take1(keyed(t.Context()), c); err != nil {
+		c := l.client(client.Config{MaxBatch: 10}, "n1")
+		if err := take1(keyed(t.Context()), c).Err; err != nil {
 			t.Error(err)
 		}
-		if got := s.requests(); len(got) != 2 || got[0].uri != "/v1/take" || got[0].repeat == "" ||
-			got[1].repeat != got[0].repeat || got[1].body != got[0].body {
+		if got := s.requests(); len(got) != 2 || got[0].uri != "/v1/take" || got[0].idempotencyKey == "" ||
+			got[1].idempotencyKey != got[0].idempotencyKey || got[1].body != got[0].body {
 			t.Errorf("%+v", got)
 		}
 	})
@@ -297,11 +295,11 @@ func TestSharedRequestsAreNotTooLarge(t *testing.T) {
 			}
 			io.WriteString(w, `{"results":[`+allowed+strings.Repeat(","+allowed, len(b.Takes)-1)+"]}")
 		}))
-		c := l.client(client.Config{Batch: client.Batch{Max: 1000}}, "n1")
+		c := l.client(client.Config{MaxBatch: 1000}, "n1")
 		var wg sync.WaitGroup
 		for range 300 {
 			wg.Go(func() {
-				_, err := c.Take(t.Context(), client.Request{Limit: "api", Key: key(strings.Repeat("\x01", 1024))})
+				err := c.Limiter("api").Take(t.Context(), key(strings.Repeat("\x01", 1024)), 0).Err
 				if err != nil {
 					t.Error(err)
 				}

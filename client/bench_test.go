@@ -27,8 +27,8 @@ func benchmarkTake(b *testing.B, callers int, cfg client.Config) {
 	for range callers {
 		wg.Go(func() {
 			for left.Add(-1) >= 0 {
-				if d, err := take1(context.Background(), c); err != nil || !d.Allowed {
-					b.Errorf("%+v, %v", d, err)
+				if d := take1(context.Background(), c); !d.OK {
+					b.Errorf("%+v", d)
 					return
 				}
 			}
@@ -40,9 +40,9 @@ func benchmarkTake(b *testing.B, callers int, cfg client.Config) {
 func BenchmarkTake(b *testing.B) {
 	once := client.Retry{Attempts: 1}
 	b.Run("alone", func(b *testing.B) { benchmarkTake(b, 1, client.Config{}) })
-	b.Run("alone, no repeats", func(b *testing.B) { benchmarkTake(b, 1, client.Config{Retry: once}) })
+	b.Run("alone, no retries", func(b *testing.B) { benchmarkTake(b, 1, client.Config{Retry: once}) })
 	b.Run("64 callers", func(b *testing.B) { benchmarkTake(b, 64, client.Config{Retry: once}) })
 	b.Run("64 callers, batched", func(b *testing.B) {
-		benchmarkTake(b, 64, client.Config{Retry: once, Batch: client.Batch{Max: 64}})
+		benchmarkTake(b, 64, client.Config{Retry: once, MaxBatch: 64})
 	})
 }

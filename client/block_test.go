@@ -36,11 +36,11 @@ func TestWaitEndsSoonAfterABlockIsRemoved(t *testing.T) {
 		began := time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Minute)
 		defer cancel()
-		d, err := limiter.Wait(ctx, key("k"), 1)
-		if !errors.Is(err, client.ErrDeadline) || !d.Blocked || d.RetryAfter != time.Hour || time.Since(began) != 0 {
-			t.Errorf("with a deadline before the end of the block: %+v, %v", d, err)
+		d := limiter.Wait(ctx, key("k"), 1)
+		if !errors.Is(d.Err, client.ErrDeadline) || !d.Blocked || d.RetryAfter != time.Hour || time.Since(began) != 0 {
+			t.Errorf("with a deadline before the end of the block: %+v", d)
 		}
-		if _, err := limiter.Wait(t.Context(), key("k"), 1); err != nil || time.Since(began) > 70*time.Second {
+		if err := limiter.Wait(t.Context(), key("k"), 1).Err; err != nil || time.Since(began) > 70*time.Second {
 			t.Errorf("%v after %v", err, time.Since(began))
 		}
 	})

@@ -23,26 +23,26 @@ func TestADecisionIsWhatTheNodeSays(t *testing.T) {
 		c := cluster(t, client.Config{}, perMinute("api", 100, 20))
 		l := c.Limiter("api")
 		want := client.Decision{
-			Allowed: true, Limit: "api", Key: key("u1"), Cost: 5, Remaining: 15, ResetAfter: 3 * time.Second,
+			OK: true, Limit: "api", Key: key("u1"), Cost: 5, Remaining: 15, ResetAfter: 3 * time.Second,
 			Mode: "hybrid", Source: "local",
 		}
-		if d, err := l.Take(t.Context(), key("u1"), 5); err != nil || !reflect.DeepEqual(d, want) {
-			t.Errorf("take: %+v, %v", d, err)
+		if d := l.Take(t.Context(), key("u1"), 5); d.Err != nil || !reflect.DeepEqual(d, want) {
+			t.Errorf("take: %+v", d)
 		}
-		want.Allowed, want.Cost, want.RetryAfter = false, 16, 600*time.Millisecond
-		if d, err := l.Take(t.Context(), key("u1"), 16); err != nil || !reflect.DeepEqual(d, want) {
-			t.Errorf("a denial: %+v, %v", d, err)
+		want.OK, want.Cost, want.RetryAfter = false, 16, 600*time.Millisecond
+		if d := l.Take(t.Context(), key("u1"), 16); d.Err != nil || !reflect.DeepEqual(d, want) {
+			t.Errorf("a denial: %+v", d)
 		}
 		want.Cost, want.RetryAfter, want.Reason = 21, client.Never,
 			"the cost 21 exceeds the burst 20; the request can never pass"
-		if d, err := l.Take(t.Context(), key("u1"), 21); err != nil || !reflect.DeepEqual(d, want) {
-			t.Errorf("never: %+v, %v", d, err)
+		if d := l.Take(t.Context(), key("u1"), 21); d.Err != nil || !reflect.DeepEqual(d, want) {
+			t.Errorf("never: %+v", d)
 		}
-		if d, err := l.Refund(t.Context(), key("u1"), 2); err != nil || !d.Allowed || d.Remaining != 17 {
-			t.Errorf("refund: %+v, %v", d, err)
+		if d := l.Refund(t.Context(), key("u1"), 2); !d.OK || d.Remaining != 17 {
+			t.Errorf("refund: %+v", d)
 		}
-		if d, err := l.Charge(t.Context(), key("u1"), 18); err != nil || !d.Allowed || d.Remaining > 0 {
-			t.Errorf("charge: %+v, %v", d, err)
+		if d := l.Charge(t.Context(), key("u1"), 18); !d.OK || d.Remaining > 0 {
+			t.Errorf("charge: %+v", d)
 		}
 		st, err := l.Peek(t.Context(), key("u1"))
 		if err != nil || st.Balance != -1 || st.Burst != 20 || st.Owner != "n1" ||
@@ -52,8 +52,8 @@ func TestADecisionIsWhatTheNodeSays(t *testing.T) {
 		if err := l.Reset(t.Context(), key("u1")); err != nil {
 			t.Error(err)
 		}
-		if d, err := l.Take(t.Context(), key("u1"), 0); err != nil || d.Remaining != 20 {
-			t.Errorf("a look after the reset: %+v, %v", d, err)
+		if d := l.Take(t.Context(), key("u1"), 0); d.Err != nil || d.Remaining != 20 {
+			t.Errorf("a look after the reset: %+v", d)
 		}
 	})
 }
@@ -69,23 +69,23 @@ func TestKeysAreCountedApart(t *testing.T) {
 	}
 	for i, k := range keys {
 		cost := int64(i + 1)
-		if d, err := c.Take(t.Context(), client.Request{Limit: "api", Key: k, Cost: cost}); err != nil ||
+		if d := c.Limiter("api").Take(t.Context(), k, cost); d.Err != nil ||
 			d.Remaining != 1000-cost || !reflect.DeepEqual(d.Key, k) {
-			t.Errorf("%v: %+v, %v", k, d, err)
+			t.Errorf("%v: %+v", k, d)
 		}
 	}
 	var batch []client.Request
 	for _, k := range keys {
-		batch = append(batch, client.Request{Limit: "api", Key: k})
+		batch = append(batch, client.Request{Limiter: c.Limiter("api"), Key: k})
 	}
 	results := c.Batch(t.Context(), batch)
-	all, err := c.TakeAll(t.Context(), batch)
-	if err != nil || !all.Allowed {
-		t.Fatalf("%+v, %v", all, err)
+	all := c.TakeAll(t.Context(), batch)
+	if !all.OK {
+		t.Fatalf("%+v", all)
 	}
 	for i, k := range keys {
 		left := 1000 - int64(i+1)
-		st, err := c.Peek(t.Context(), client.Request{Limit: "api", Key: k})
+		st, err := c.Limiter("api").Peek(t.Context(), k)
 		if err != nil || st.Remaining != left {
 			t.Errorf("peek %v: %+v, %v; want %d", k, st, err, left)
 		}
@@ -100,53 +100,56 @@ func FuzzRequestsAreJSON(f *testing.F) {
 	f.Add("api", "a", "b", "/x", int64(0))
 	f.Add("\x00\"\\", "\xff", "\u2028<>", "", int64(-1))
 	f.Fuzz(func(t *testing.T, limit, a, b, route string, cost int64) {
-		if route != "" {
-			cost = 0
+		l := new(client.Client).Limiter(limit).Route(route).Plan(route)
+		body := client.Encode(client.Request{Limiter: l, Key: key(a, b), Cost: cost})
+		if !json.Valid(body) {
+			t.Fatalf("%q", body)
 		}
-		r := client.Request{Limit: limit, Key: key(a, b), Cost: cost, Route: route, Plan: b}
-		body, err := client.AppendRequest(nil, &r)
-		if err != nil || !json.Valid(body) {
-			t.Fatalf("%q, %v", body, err)
-		}
-		if !utf8.Valid(body) {
+		if !utf8.ValidString(limit+" "+route) || !utf8.Valid(body) {
 			return
 		}
-		var got client.Request
-		if err := json.Unmarshal(body, &got); err != nil || !reflect.DeepEqual(got, r) {
-			t.Fatalf("%q is read as %+v, %v; want %+v", body, got, err, r)
+		type take struct {
+			Limit, Route, Plan string
+			Key                client.Key
+			Cost               int64
+		}
+		var got take
+		if err := json.Unmarshal(body, &got); !reflect.DeepEqual(got, take{limit, route, route, key(a, b), cost}) {
+			t.Fatalf("%q is read as %+v, %v", body, got, err)
 		}
 	})
 }
 
 func TestTakeAllAndBatch(t *testing.T) {
 	c := cluster(t, client.Config{}, perMinute("a", 1, 10), perMinute("b", 1, 2))
-	rs := []client.Request{{Limit: "a", Key: key("u"), Cost: 3}, {Limit: "b", Key: key("u"), Cost: 3}}
-	all, err := c.TakeAll(t.Context(), rs)
-	if err != nil || all.Allowed || !reflect.DeepEqual(all.Violated, []string{"b"}) || !all.Decisions[0].Allowed ||
-		all.Decisions[1].Allowed {
-		t.Errorf("denied: %+v, %v", all, err)
+	a, b := c.Limiter("a"), c.Limiter("b")
+	rs := []client.Request{{Limiter: a, Key: key("u"), Cost: 3}, {Limiter: b, Key: key("u"), Cost: 3}}
+	all := c.TakeAll(t.Context(), rs)
+	if all.Err != nil || all.OK || !reflect.DeepEqual(all.Violated, []string{"b"}) || !all.Decisions[0].OK ||
+		all.Decisions[1].OK {
+		t.Errorf("denied: %+v", all)
 	}
 	rs[1].Cost = 2
-	if all, err = c.TakeAll(t.Context(), rs); err != nil || !all.Allowed || all.Decisions[0].Remaining != 7 {
-		t.Errorf("allowed: %+v, %v", all, err)
+	if all = c.TakeAll(t.Context(), rs); !all.OK || all.Decisions[0].Remaining != 7 {
+		t.Errorf("allowed: %+v", all)
 	}
-	rs[1].Limit = "nope"
-	if _, err = c.TakeAll(t.Context(), rs); !errors.Is(err, client.ErrUnknownLimit) ||
+	rs[1].Limiter = c.Limiter("nope")
+	if err := c.TakeAll(t.Context(), rs).Err; !errors.Is(err, client.ErrUnknownLimit) ||
 		!strings.Contains(err.Error(), "takes[1].limit") {
 		t.Errorf("an unknown limit: %v", err)
 	}
-	results := c.Batch(t.Context(), append(rs, client.Request{Limit: "a", Key: key("u"), Cost: 1, Route: "/x"},
-		client.Request{Limit: "a", Key: key("u"), Cost: 4}))
-	if r := results[0]; r.Err != nil || !r.Allowed || r.Remaining != 4 {
+	results := c.Batch(t.Context(), append(rs, client.Request{Limiter: a.Route("/x"), Key: key("u"), Cost: 1},
+		client.Request{Limiter: a, Key: key("u"), Cost: 4}))
+	if r := results[0]; r.Err != nil || !r.OK || r.Remaining != 4 {
 		t.Errorf("0: %+v", r)
 	}
 	if r := results[1]; !errors.Is(r.Err, client.ErrUnknownLimit) {
 		t.Errorf("1: %+v", r)
 	}
-	if r := results[2]; r.Err == nil || !facts.In(r.Err.Error(), "cost 1 ... route") {
+	if r := results[2]; !errors.Is(r.Err, client.ErrInvalid) || !facts.In(r.Err.Error(), "cost ... route") {
 		t.Errorf("2: %+v", r)
 	}
-	if r := results[3]; r.Err != nil || !r.Allowed || r.Remaining != 0 {
+	if r := results[3]; r.Err != nil || !r.OK || r.Remaining != 0 {
 		t.Errorf("3: %+v", r)
 	}
 	if got := c.Batch(t.Context(), nil); len(got) != 0 {
@@ -156,12 +159,13 @@ func TestTakeAllAndBatch(t *testing.T) {
 
 func TestALargeBatchIsSplit(t *testing.T) {
 	c := cluster(t, client.Config{}, perMinute("api", 1, 1_000_000))
+	l := c.Limiter("api")
 	var many []client.Request
 	for range 1300 {
-		many = append(many, client.Request{Limit: "api", Key: key("few bytes"), Cost: 1})
+		many = append(many, client.Request{Limiter: l, Key: key("few bytes"), Cost: 1})
 	}
 	for range 200 { // in JSON each needs 6 KiB
-		many = append(many, client.Request{Limit: "api", Key: key(strings.Repeat("\x01", 1024)), Cost: 1})
+		many = append(many, client.Request{Limiter: l, Key: key(strings.Repeat("\x01", 1024)), Cost: 1})
 	}
 	for i, r := range c.Batch(t.Context(), many) {
 		want := int64(1_000_000 - i - 1)
@@ -174,17 +178,17 @@ func TestALargeBatchIsSplit(t *testing.T) {
 	}
 }
 
-func TestRequestsBringAmounts(t *testing.T) {
+func TestRequestsBringAQuota(t *testing.T) {
 	l := cluster(t, client.Config{}, perMinute("api", 100, 20)).Limiter("api")
-	if d, err := l.With(client.Plan{Rate: "10/day"}).Take(t.Context(), key("k"), 9); err != nil || d.Remaining != 1 {
-		t.Errorf("%+v, %v", d, err)
+	if d := l.With(client.Plan{Rate: "10/day"}).Take(t.Context(), key("k"), 9); d.Err != nil || d.Remaining != 1 {
+		t.Errorf("%+v", d)
 	}
 	upgraded := l.With(client.Plan{Rates: []string{"15/day"}, Burst: new(int64(20))})
 	if st, err := upgraded.Peek(t.Context(), key("k")); err != nil || st.Remaining != 11 {
 		t.Errorf("%+v, %v", st, err)
 	}
-	if d, err := upgraded.Take(t.Context(), key("k"), 1); err != nil || d.Remaining != 10 {
-		t.Errorf("%+v, %v", d, err)
+	if d := upgraded.Take(t.Context(), key("k"), 1); d.Err != nil || d.Remaining != 10 {
+		t.Errorf("%+v", d)
 	}
 }
 
@@ -194,14 +198,14 @@ func TestPlansAndRoutes(t *testing.T) {
 	limit.Costs = map[string]int64{"/export": 7}
 	c := cluster(t, client.Config{}, limit)
 	l := c.Limiter("api")
-	if d, err := l.Plan("pro").Take(t.Context(), key("p"), 30); err != nil || d.Plan != "pro" || d.Remaining != 20 {
-		t.Errorf("%+v, %v", d, err)
+	if d := l.Plan("pro").Take(t.Context(), key("p"), 30); d.Err != nil || d.Plan != "pro" || d.Remaining != 20 {
+		t.Errorf("%+v", d)
 	}
-	if _, err := l.Plan("gold").Take(t.Context(), key("p"), 30); !errors.Is(err, client.ErrUnknownPlan) {
+	if err := l.Plan("gold").Take(t.Context(), key("p"), 30).Err; !errors.Is(err, client.ErrInvalid) {
 		t.Errorf("%v", err)
 	}
-	if d, err := l.TakeRoute(t.Context(), key("r"), "/export"); err != nil || d.Cost != 7 || d.Remaining != 13 {
-		t.Errorf("%+v, %v", d, err)
+	if d := l.Route("/export").Take(t.Context(), key("r"), 0); d.Err != nil || d.Cost != 7 || d.Remaining != 13 {
+		t.Errorf("%+v", d)
 	}
 	if st, err := l.Plan("pro").Peek(t.Context(), key("new")); err != nil || st.Plan != "pro" || st.Burst != 50 {
 		t.Errorf("%+v, %v", st, err)
@@ -212,14 +216,14 @@ func TestPermits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := cluster(t, client.Config{}, jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1,
 			TTL: 30 * time.Second}, perSecond("api", 1, 1))
-		p, d, err := c.Acquire(t.Context(), "jobs", key("u"), 10*time.Second)
-		if err != nil || !d.Allowed || p.ID() == "" || d.ResetAfter != client.Never ||
+		p, d := c.Limiter("jobs").Acquire(t.Context(), key("u"), 10*time.Second)
+		if !d.OK || p.ID() == "" || d.ResetAfter != client.Never ||
 			time.Until(p.Expires()) != 10*time.Second {
-			t.Fatalf("%+v, %+v, %v", p, d, err)
+			t.Fatalf("%+v, %+v", p, d)
 		}
-		none, d, err := c.Acquire(t.Context(), "jobs", key("u"), 0)
-		if err != nil || d.Allowed || none != nil || none.Release(t.Context()) != nil {
-			t.Errorf("a second: %+v, %+v, %v", none, d, err)
+		none, d := c.Limiter("jobs").Acquire(t.Context(), key("u"), 0)
+		if d.Err != nil || d.OK || none != nil || none.Release(t.Context()) != nil {
+			t.Errorf("a second: %+v, %+v", none, d)
 		}
 		if left, err := p.Renew(t.Context(), 0); err != nil || left != 30*time.Second ||
 			time.Until(p.Expires()) != left {
@@ -233,24 +237,24 @@ func TestPermits(t *testing.T) {
 		if err := p.Release(t.Context()); err != nil {
 			t.Errorf("released twice: %v", err)
 		}
-		if err := c.Release(t.Context(), "jobs", key("u"), p.ID()); !errors.Is(err, client.ErrUnknownPermit) {
+		if err := c.Limiter("jobs").Permit(key("u"), p.ID()).Release(t.Context()); !errors.Is(err, client.ErrPermit) {
 			t.Errorf("released by its id: %v", err)
 		}
-		p, _, err = c.Acquire(t.Context(), "jobs", key("u"), 0)
-		if err != nil || p == nil {
-			t.Fatalf("after the release: %v, %v", p, err)
+		p, d = c.Limiter("jobs").Acquire(t.Context(), key("u"), 0)
+		if d.Err != nil || p == nil {
+			t.Fatalf("after the release: %v, %v", p, d.Err)
 		}
 		var pr *client.Problem
-		if _, _, err := c.Acquire(t.Context(), "jobs", key("u"), -time.Second); !errors.As(err, &pr) ||
+		if _, d := c.Limiter("jobs").Acquire(t.Context(), key("u"), -time.Second); !errors.As(d.Err, &pr) ||
 			pr.Field != "ttl_ms" {
-			t.Errorf("a negative ttl: %v", err)
+			t.Errorf("a negative ttl: %v", d.Err)
 		}
-		if _, _, err := c.Acquire(t.Context(), "api", key("u"), 0); !errors.As(err, &pr) || pr.Status != 400 ||
+		if _, d := c.Limiter("api").Acquire(t.Context(), key("u"), 0); !errors.As(d.Err, &pr) || pr.Status != 400 ||
 			pr.Field != "limit" {
-			t.Errorf("a limit of tokens: %v", err)
+			t.Errorf("a limit of tokens: %v", d.Err)
 		}
 		time.Sleep(31 * time.Second)
-		if err := p.Release(t.Context()); !errors.Is(err, client.ErrUnknownPermit) {
+		if err := p.Release(t.Context()); !errors.Is(err, client.ErrPermit) {
 			t.Errorf("released after it expired: %v", err)
 		}
 	})
@@ -261,9 +265,9 @@ func TestPermitsUnderAPlan(t *testing.T) {
 		c := cluster(t, client.Config{}, jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1,
 			Plans: map[string]jatah.Plan{"pro": {Max: 10}}, Overrides: []jatah.Override{{Key: "acme", Max: 25}}})
 		ctx, jobs := t.Context(), c.Limiter("jobs")
-		p, d, err := jobs.Plan("pro").Acquire(ctx, key("u"), 0)
-		if err != nil || d.Plan != "pro" || d.Remaining != 9 {
-			t.Fatalf("%+v, %v", d, err)
+		p, d := jobs.Plan("pro").Acquire(ctx, key("u"), 0)
+		if d.Err != nil || d.Plan != "pro" || d.Remaining != 9 {
+			t.Fatalf("%+v", d)
 		}
 		if _, err := p.Renew(ctx, 0); err != nil {
 			t.Error(err)
@@ -271,14 +275,14 @@ func TestPermitsUnderAPlan(t *testing.T) {
 		if st, err := jobs.Peek(ctx, key("u")); err != nil || st.Plan != "pro" || st.Burst != 10 || st.Held != 1 {
 			t.Errorf("%+v, %v", st, err)
 		}
-		if _, d, err := jobs.Acquire(ctx, key("u"), 0); err != nil || d.Allowed {
-			t.Errorf("without the plan: %+v, %v", d, err)
+		if _, d := jobs.Acquire(ctx, key("u"), 0); d.Err != nil || d.OK {
+			t.Errorf("without the plan: %+v", d)
 		}
 		if err := p.Release(ctx); err != nil {
 			t.Error(err)
 		}
-		if _, _, err := jobs.Plan("gold").Acquire(ctx, key("u"), 0); !errors.Is(err, client.ErrUnknownPlan) {
-			t.Errorf("an unknown plan: %v", err)
+		if _, d := jobs.Plan("gold").Acquire(ctx, key("u"), 0); !errors.Is(d.Err, client.ErrInvalid) {
+			t.Errorf("an unknown plan: %v", d.Err)
 		}
 		all, err := c.Limits(ctx)
 		if err != nil || all[0].Plans["pro"].Max != 10 || all[0].Overrides[0].Max != 25 {
@@ -297,24 +301,24 @@ func TestDefinitionsAndMembers(t *testing.T) {
 	burst, fifty, nine := int64(20), int64(50), int64(9)
 	want := client.Limit{
 		Name: "team/api", Rate: "100/min", Burst: &burst, Algorithm: "token_bucket", Mode: "hybrid", Fallback: "share",
-		Plans: map[string]client.Plan{"pro": {Rate: "10/s", Burst: &fifty}},
+		Origin: "local", Plans: map[string]client.Plan{"pro": {Rate: "10/s", Burst: &fifty}},
 		Overrides: []client.Override{
 			{Key: "vip", PlanName: "pro"}, {Prefix: "in:", Plan: client.Plan{Rate: "9/s", Burst: &nine}},
 		},
 	}
-	if l, err := c.Limit(t.Context(), "team/api"); err != nil || !reflect.DeepEqual(l, want) {
-		t.Errorf("%+v, %v", l, err)
-	}
 	if ls, err := c.Limits(t.Context()); err != nil || len(ls) != 1 || !reflect.DeepEqual(ls[0], want) {
 		t.Errorf("%+v, %v", ls, err)
 	}
-	if _, err := c.Limit(t.Context(), "nope"); !errors.Is(err, client.ErrUnknownLimit) {
+	l, err := c.Limiter("team/api").Limit(t.Context())
+	if want.ETag = l.ETag; err != nil || !reflect.DeepEqual(l, want) {
+		t.Errorf("%+v, %v", l, err)
+	}
+	if _, err := c.Limiter("nope").Limit(t.Context()); !errors.Is(err, client.ErrUnknownLimit) {
 		t.Error(err)
 	}
 	v, err := c.Cluster(t.Context())
-	if err != nil || v.Node != "n1" || !v.Ready || v.K != 1 || v.HandoffTimeout != 2*time.Second ||
-		v.Grace != time.Minute ||
-		len(v.Members) != 1 {
+	if err != nil || v.Node != "n1" || !v.Ready || v.K != 1 || v.HandoffTimeout.Seconds() != 2 ||
+		v.Grace.Duration != time.Minute || len(v.Members) != 1 {
 		t.Fatalf("%+v, %v", v, err)
 	}
 	if m := v.Members[0]; m.Name != "n1" || !m.Self || m.State != "alive" || !m.InView || !m.Leased ||
@@ -348,23 +352,23 @@ func TestLimitsAreWrittenAsTheAPIWantsThem(t *testing.T) {
 		Name: "a/b", Rate: "5/s", Burst: &burst,
 		Overrides: []client.Override{{Key: "x", PlanName: "p"}, {Prefix: "y", Plan: client.Plan{Rate: "1/s"}}},
 	}
-	for i, want := range []bool{true, false} {
-		if created, err := c.PutLimit(t.Context(), limit); err != nil || created != want {
-			t.Errorf("put %d: %v, %v", i, created, err)
+	for range 2 {
+		if err := c.Publish(t.Context(), limit); err != nil {
+			t.Error(err)
 		}
 	}
-	if _, err := c.PutLimit(t.Context(), limit); !errors.Is(err, client.ErrConflict) {
+	if err := c.Publish(t.Context(), limit); !errors.Is(err, client.ErrConflict) {
 		t.Error(err)
 	}
-	if err := c.DeleteLimit(t.Context(), "a/b"); err != nil {
+	if err := c.Unpublish(t.Context(), "a/b"); err != nil {
 		t.Error(err)
 	}
-	if err := c.DeleteLimit(t.Context(), "a/b"); !errors.Is(err, client.ErrConflict) {
+	if err := c.Unpublish(t.Context(), "a/b"); !errors.Is(err, client.ErrConflict) {
 		t.Error(err)
 	}
 	got := s.requests()
-	const body = `{"name":"a/b","rate":"5/s","burst":0,"overrides":[{"key":"x","plan":"p"},` +
-		`{"prefix":"y","rate":"1/s"}]}`
+	const body = `{"name":"a/b","rate":"5/s","burst":0,"overshoot":0,"dry_run":false,` +
+		`"overrides":[{"key":"x","plan":"p"},{"prefix":"y","rate":"1/s"}]}`
 	if got[0].method != "PUT" || got[0].uri != "/v1/limits/a%2Fb" || got[0].body != body || got[3].method != "DELETE" ||
 		got[3].uri != got[0].uri {
 		t.Errorf("%+v", got)
@@ -373,14 +377,14 @@ func TestLimitsAreWrittenAsTheAPIWantsThem(t *testing.T) {
 
 func TestProblemsAreMatched(t *testing.T) {
 	c := cluster(t, client.Config{}, perSecond("api", 1, 1))
-	_, err := c.Take(t.Context(), client.Request{Limit: "apo", Key: key("u")})
+	err := c.Limiter("apo").Take(t.Context(), key("u"), 0).Err
 	var p *client.Problem
 	if !errors.As(err, &p) || p.Status != 404 || p.Type != "urn:jatah:problem:unknown-limit" ||
 		p.Title != "Not Found" || p.Field != "limit" ||
 		p.Addr != "http://n1" || !strings.Contains(p.Detail, "api") {
 		t.Errorf("%+v", p)
 	}
-	if !errors.Is(err, client.ErrUnknownLimit) || errors.Is(err, client.ErrUnknownPlan) ||
+	if !errors.Is(err, client.ErrUnknownLimit) || errors.Is(err, client.ErrInvalid) ||
 		errors.Is(err, client.ErrConflict) || errors.Is(err, client.ErrUncertain) {
 		t.Error(err)
 	}
@@ -388,10 +392,10 @@ func TestProblemsAreMatched(t *testing.T) {
 		t.Errorf("%q", err)
 	}
 	for _, r := range []client.Request{
-		{Limit: "api", Key: key("u"), Cost: -1}, {Limit: "api", Key: key("")}, {Limit: "api", Key: key()},
-		{Limit: "api", Key: key(strings.Repeat("x", 1025))},
+		{Key: key("u"), Cost: -1}, {Key: key("")}, {Key: key()}, {Key: key(strings.Repeat("x", 1025))},
 	} {
-		if _, err := c.Take(t.Context(), r); !errors.As(err, &p) || p.Status != 400 || p.Field == "" {
+		err := c.Limiter("api").Take(t.Context(), r.Key, r.Cost).Err
+		if !errors.Is(err, client.ErrInvalid) || !errors.As(err, &p) || p.Field == "" {
 			t.Errorf("%+v: %v", r, err)
 		}
 	}
@@ -409,9 +413,7 @@ func TestBadSettings(t *testing.T) {
 		{client.Config{Addrs: []string{"http://x?y=z"}}, `"http://x?y=z"`},
 		{client.Config{Addrs: ok, Timeout: -1}, "Timeout"},
 		{client.Config{Addrs: ok, Retry: client.Retry{Attempts: -1}}, "Retry"},
-		{client.Config{Addrs: ok, Retry: client.Retry{Jitter: 7}}, "Retry.Jitter"},
-		{client.Config{Addrs: ok, Batch: client.Batch{Max: 1001}}, "Batch.Max"},
-		{client.Config{Addrs: ok, Batch: client.Batch{Calls: 1}}, "Batch.Calls"},
+		{client.Config{Addrs: ok, MaxBatch: 1001}, "MaxBatch"},
 	} {
 		if _, err := client.New(c.cfg); !errors.Is(err, client.ErrConfig) || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%+v: %v, want %q", c.cfg, err, c.want)

@@ -4,114 +4,152 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
+	"strconv"
 	"time"
 )
 
-// Never as a wait means that waiting does not help.
+// Never is the duration of a wait that does not end.
 const Never time.Duration = math.MaxInt64
 
-// Decision is the answer to a take, refund or charge.
+// A Decision is the outcome of one request. Let the request pass only if OK is true.
 type Decision struct {
-	Allowed bool
-	Limit   string
-	Key     Key
-	Plan    string // the plan that applied; "" for the amounts of the limit or an override
-	Cost    int64  // tokens, even if the request named a route
+	// OK reports whether the request may pass.
+	OK bool
+	// Err is the reason why no decision was made. It is nil for a denial.
+	Err error
 
-	// Remaining is the number of whole tokens left. In a cluster in mode hybrid it is an estimate. The estimate may be
-	// too high until the node learns that less than half of the burst is left.
+	// Remaining is the number of whole tokens left. In hybrid mode it is an estimate, which may be too high until the
+	// node learns that less than half of the burst is left.
 	Remaining int64
-	// RetryAfter is the time until the same request would pass. It is 0 if allowed, and Never if waiting does not help.
+	// RetryAfter is the shortest wait after which a denied request can pass, or Never.
 	RetryAfter time.Duration
 	// ResetAfter is the time until the key is full again, or Never.
 	ResetAfter time.Duration
 	// Delay is how long an allowed request must wait for its turn in the queue of a leaky bucket.
 	Delay time.Duration
 
-	Mode    string // of the limit: hybrid, strict, split
-	Source  string // how it was decided: local, owner, or by a fallback: share, deny, allow
+	Limit string
+	Key   Key
+	Plan  string // the plan that applied, if any
+	Cost  int64  // in tokens, even if the request named a route
+
+	Mode    string // the limit's mode: hybrid, strict or split
+	Source  string // who decided: local, owner, or one of the fallbacks share, deny and allow
 	DryRun  bool   // the request passed only because the limit is in dry run
-	Blocked bool   // an operator has blocked the key; RetryAfter is the time until the block ends, or Never
-	Reason  string // why waiting does not help; otherwise ""
+	Blocked bool   // an override blocks the key; RetryAfter is the time until the block ends
+	Reason  string // why the request can never pass, if so
 }
 
-// final reports whether a denial is permanent. A fallback's denial ends when the owner answers again.
-func (d *Decision) final() bool {
+// permanent reports whether waiting cannot end a denial. A denial by a fallback ends when the owner responds again.
+func (d *Decision) permanent() bool {
 	byLimit := d.Source == "local" || d.Source == "owner"
 	return byLimit && d.RetryAfter == Never
 }
 
-// UnmarshalJSON reads the answer to a take, refund or charge.
+// UnmarshalJSON decodes a decision of the HTTP API.
 func (d *Decision) UnmarshalJSON(data []byte) error {
-	var b decisionBody
-	if err := json.Unmarshal(data, &b); err != nil {
+	type fields Decision // without this method
+	body := struct {
+		fields
+		Allowed    *bool
+		DryRun     bool     `json:"dry_run"`
+		RetryAfter Duration `json:"retry_after_ms"`
+		ResetAfter Duration `json:"reset_after_ms"`
+		Delay      Duration `json:"delay_ms"`
+	}{}
+	if err := json.Unmarshal(data, &body); err != nil {
 		return err
 	}
-	if b.Allowed == nil {
-		return fmt.Errorf("%w: it is not a decision", ErrAnswer)
+	if body.Allowed == nil {
+		return fmt.Errorf("%w: the field allowed is missing", ErrResponse)
 	}
-	*d = b.decision(b.Key)
+	*d = Decision(body.fields)
+	d.OK, d.DryRun = *body.Allowed, body.DryRun
+	d.RetryAfter, d.ResetAfter, d.Delay = body.RetryAfter.Duration, body.ResetAfter.Duration, body.Delay.Duration
 	return nil
 }
 
-type decisionBody struct {
-	Allowed      *bool  `json:"allowed"` // nil: this is no decision
-	Limit        string `json:"limit"`
-	Key          Key    `json:"key"`
-	Plan         string `json:"plan"`
-	Cost         int64  `json:"cost"`
-	Remaining    int64  `json:"remaining"`
-	RetryAfterMS *int64 `json:"retry_after_ms"`
-	ResetAfterMS *int64 `json:"reset_after_ms"`
-	DelayMS      int64  `json:"delay_ms"`
-	Mode         string `json:"mode"`
-	Source       string `json:"source"`
-	DryRun       bool   `json:"dry_run"`
-	Blocked      bool   `json:"blocked"`
-	Reason       string `json:"reason"`
-	Permit       string `json:"permit"`
-	ExpiresInMS  int64  `json:"expires_in_ms"`
+// decision decodes a response that must be a decision. It keeps the caller's key, whose bytes JSON may have changed.
+func (r *Response) decision(key Key) (d Decision) {
+	if err := r.decode("a decision", &d); err != nil {
+		return Decision{Err: err}
+	}
+	d.Key = key
+	return d
 }
 
-// decision converts a body. It keeps the caller's key, because JSON may change its bytes.
-func (b *decisionBody) decision(key Key) Decision {
-	return Decision{
-		Allowed: *b.Allowed, Limit: b.Limit, Key: key, Plan: b.Plan, Cost: b.Cost, Remaining: b.Remaining,
-		RetryAfter: wait(b.RetryAfterMS), ResetAfter: wait(b.ResetAfterMS), Delay: wait(&b.DelayMS),
-		Mode: b.Mode, Source: b.Source, DryRun: b.DryRun, Blocked: b.Blocked, Reason: b.Reason,
-	}
+// A Result is the outcome of [Client.TakeAll] or [Client.ReserveAll].
+type Result struct {
+	// OK reports whether all requests were allowed and charged. Otherwise none was charged.
+	OK bool
+	// Err is the reason why no decision was made. Each of the Decisions has it too.
+	Err error
+	// Violated names the limits that are known to deny.
+	Violated []string
+	// RetryAfter is the longest RetryAfter of the Decisions.
+	RetryAfter time.Duration
+	// Decisions has one entry for each request. An entry is OK if that request alone would have passed.
+	Decisions []Decision
 }
 
-// wait converts milliseconds. nil becomes Never.
-func wait(ms *int64) time.Duration {
-	if ms == nil || *ms > math.MaxInt64/int64(time.Millisecond) {
-		return Never
+func failedResult(reqs []Request, err error) Result {
+	result := Result{Err: err, Decisions: make([]Decision, len(reqs))}
+	for i := range result.Decisions {
+		result.Decisions[i].Err = err
 	}
-	return time.Duration(*ms) * time.Millisecond
+	return result
 }
 
-// readDecision decodes an answer that must be a decision.
-func readDecision(a answer) (b decisionBody, err error) {
-	if err := a.read("a decision", &b); err != nil {
-		return b, err
+// result decodes a response that must have a decision for each of reqs.
+func (r *Response) result(reqs []Request) Result {
+	const what = "a decision for each request"
+	var body struct {
+		Allowed  bool
+		Violated []string
+		Results  []Decision
 	}
-	if b.Allowed == nil {
-		return b, unexpected(a.addr, "a decision", nil)
+	if err := r.decode(what, &body); err != nil {
+		return failedResult(reqs, err)
 	}
-	return b, nil
+	if len(body.Results) != len(reqs) {
+		return failedResult(reqs, r.unexpected(what))
+	}
+	result := Result{OK: body.Allowed, Violated: body.Violated, Decisions: body.Results}
+	for i, d := range result.Decisions {
+		result.Decisions[i].Key = reqs[i].Key
+		result.RetryAfter = max(result.RetryAfter, d.RetryAfter)
+	}
+	return result
 }
 
-// read decodes an answer. what names the expected content in errors.
-func (a *answer) read(what string, into any) error {
-	if err := json.Unmarshal(a.body, into); err != nil {
-		return unexpected(a.addr, what, err)
+// A Duration is a time.Duration in the form of the HTTP API: milliseconds, rounded up, or null for [Never].
+type Duration struct{ time.Duration }
+
+// MarshalJSON implements [json.Marshaler].
+func (d Duration) MarshalJSON() ([]byte, error) {
+	if d.Duration == Never {
+		return []byte("null"), nil
 	}
-	return nil
+	return strconv.AppendInt(nil, ceilMillis(d.Duration), 10), nil
 }
 
-func unexpected(addr, what string, err error) error {
-	if err == nil {
-		return fmt.Errorf("%w: the answer of %s is not %s", ErrAnswer, addr, what)
+// UnmarshalJSON implements [json.Unmarshaler].
+func (d *Duration) UnmarshalJSON(data []byte) error {
+	d.Duration = Never
+	if string(data) == "null" {
+		return nil
 	}
-	return fmt.Errorf("%w: the answer of %s is not %s: %w", ErrAnswer, addr, what, err)
+	ms, err := strconv.ParseInt(string(data), 10, 64)
+	if ms <= Never.Milliseconds() {
+		d.Duration = time.Duration(ms) * time.Millisecond
+	}
+	return err
+}
+
+func ceilMillis(d time.Duration) int64 {
+	ms := d.Milliseconds()
+	if d%time.Millisecond > 0 {
+		ms++
+	}
+	return ms
 }

@@ -1,28 +1,35 @@
-// Package client calls Jatah nodes over HTTP, for services that do not embed a node. It also has a [Transport] that
-// paces calls to other APIs. It needs no other module.
+// Package client calls a Jatah cluster over HTTP, for services that do not embed a node. It mirrors the API of package
+// jatah, and depends only on the standard library.
 //
-// # Words
+//	c, err := client.New(client.Config{Addrs: []string{"n1:8080", "n2:8080"}})
+//	if err != nil {
+//		return err
+//	}
+//	d := c.Limiter("api").Take(ctx, client.Key{user}, 1)
+//	switch {
+//	case d.Err != nil: // no decision was made
+//	case !d.OK: // denied; retry after d.RetryAfter
+//	}
 //
-// A [Decision] is the answer to a take, refund or charge. A denial has Allowed false and a nil error. An error response
-// of a node or proxy is a [*Problem]. A try is one HTTP request. A call is all tries until there is an answer.
-// [ErrUncertain] means that a failed call may have been carried out.
+// A [Limiter] makes the calls for one limit. A [Client] decides several requests at once, and manages limits,
+// overrides and the cluster. A [Transport] paces your own calls to other APIs.
 //
-// # Guarantees
+// # Errors
 //
-//   - Different keys are counted separately, whatever bytes they hold.
-//   - A call that charges is carried out at most once. All tries of a refund, charge or reserve carry one
-//     Idempotency-Key. After an uncertain try, the call goes on at any node, and stops before the key is forgotten.
-//   - A call fails with [ErrDeadline] as soon as it cannot meet its deadline. It ends at once when its context ends.
-//   - A [Reservation] is settled once, however often it is committed. Commit and Cancel outlive their context.
-//   - Each caller in a shared request (see [Batch]) gets its own decision or error.
-//   - A [Transport] sends nothing for a paused key.
+// Calls that decide return a [Decision], [Result] or [Settlement] with the fields OK and Err. A denial is not an
+// error. Other calls return an error. Match errors with [errors.Is]; an error response of a node is a [*Problem].
 //
-// # Not guaranteed
+// The client has no fallback: while no node responds, the caller chooses whether to fail open or closed.
 //
-//   - An Acquire whose answer is lost is not repeated. It may hold a permit until the permit expires.
-//   - A take whose answer is lost is not repeated, unless it has a key from [WithIdempotencyKey]. It fails with
-//     ErrUncertain.
-//   - Under a limit in mode split, a repeat at another node counts at that node too.
-//   - The client does not balance load. It starts with a random node and stays there while that node answers.
-//   - The client has no fallback. The caller decides what passes while no node answers.
+// # Retries
+//
+// The client starts at a random node and stays there until that node fails. It retries a call, at any node, only if
+// the call cannot be applied twice:
+//
+//   - Refund, Charge and Reserve carry an idempotency key, and are retried until shortly before the key expires.
+//   - Take and TakeAll are retried after a lost response only with [WithIdempotencyKey]. Acquire and Batch never are.
+//   - A call that may have been applied, but was not confirmed, fails with [ErrUncertain].
+//   - Under a limit in split mode, a retry at another node also counts at that node.
+//
+// A call returns as soon as its context ends, and fails early with [ErrDeadline] if it cannot meet the deadline.
 package client

@@ -39,11 +39,11 @@ func Example() {
 	}
 	api := c.Limiter("api")
 	for range 2 {
-		d, err := api.Take(context.Background(), client.Key{"tenant-7", "alice"}, 2)
+		d := api.Take(context.Background(), client.Key{"tenant-7", "alice"}, 2)
 		switch {
-		case err != nil: // nobody decided: let it pass or not, as the service prefers
-			log.Fatal(err)
-		case d.Allowed:
+		case d.Err != nil: // no decision: fail open or closed, as the service prefers
+			log.Fatal(d.Err)
+		case d.OK:
 			fmt.Println("allowed,", d.Remaining, "left")
 		default:
 			fmt.Println("denied, retry in", d.RetryAfter.Round(100*time.Millisecond))
@@ -61,7 +61,7 @@ func ExampleProblem() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	_, err = c.Limiter("apo").Take(context.Background(), client.Key{"alice"}, 1)
+	err = c.Limiter("apo").Take(context.Background(), client.Key{"alice"}, 1).Err
 	var p *client.Problem
 	if errors.As(err, &p) {
 		fmt.Println(p.Status, p.Detail)
@@ -72,7 +72,7 @@ func ExampleProblem() {
 	// true
 }
 
-func ExampleClient_Acquire() {
+func ExampleLimiter_Acquire() {
 	addr, stop := standalone()
 	defer stop()
 	c, err := client.New(client.Config{Addrs: []string{addr}})
@@ -81,9 +81,9 @@ func ExampleClient_Acquire() {
 	}
 	ctx := context.Background()
 	work := func() {
-		p, d, err := c.Acquire(ctx, "jobs", client.Key{"alice"}, 0)
-		if err != nil || !d.Allowed {
-			fmt.Println("busy", err)
+		p, d := c.Limiter("jobs").Acquire(ctx, client.Key{"alice"}, 0)
+		if !d.OK {
+			fmt.Println("busy", d.Err)
 			return
 		}
 		defer p.Release(ctx)
@@ -104,8 +104,11 @@ func ExampleTransport() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	// With an embedded node: Limit: client.Waiting(limiter.Wait).
-	transport, err := client.NewTransport(nil, client.TransportConfig{Limit: c.Limiter("api").Waiter()})
+	transport, err := client.NewTransport(nil, client.TransportConfig{
+		Wait: func(r *http.Request, host string) error {
+			return c.Limiter("api").Wait(r.Context(), client.Key{host}, 1).Err
+		},
+	})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -3,19 +3,44 @@ package client
 import (
 	"context"
 	"net/url"
-
-	"github.com/jatah-io/jatah/internal/web/bodies"
+	"time"
 )
 
-type (
-	// Explanations is the result of [Client.Explain]. It has the fields of the answer to GET /v1/explain.
-	Explanations = bodies.Explanations
-	// Explanation says how one limit treats one key. Its Text has that in sentences.
-	Explanation = bodies.Explanation
-)
+// Explanations is the result of [Client.Explain].
+type Explanations struct {
+	Key          Key           `json:"key"`
+	Explanations []Explanation `json:"explanations"`  // the most relevant first
+	More         bool          `json:"more"`          // some keys were omitted
+	Missing      []string      `json:"missing"`       // members that did not respond
+	DenialsSince time.Time     `json:"denials_since"` // earlier denials may have been evicted
+	Text         []string      `json:"text"`          // a summary for people
+}
 
-// Explain says how the limits treat a key, and the keys that have it as a part. It changes nothing.
-// The limit "" means all limits. The error is ErrUnknownLimit for another limit that the node does not have.
+// An Explanation describes how one limit treats one key.
+type Explanation struct {
+	Limit        string    `json:"limit"`
+	Key          Key       `json:"key"`
+	Algorithm    string    `json:"algorithm"`
+	Quota        string    `json:"quota"`
+	Source       string    `json:"source"` // of the quota: limit, plan, request, definition_override or override
+	Plan         string    `json:"plan,omitempty"`
+	Override     *Override `json:"override,omitempty"` // the block, or else the override that sets the quota
+	Blocked      bool      `json:"blocked"`
+	DryRun       bool      `json:"dry_run"`
+	InUse        bool      `json:"in_use"`
+	Unresponsive bool      `json:"unresponsive"` // the owner did not respond, so Remaining and the waits are unknown
+	Remaining    int64     `json:"remaining"`
+	Burst        int64     `json:"burst"`
+	Spent        int64     `json:"spent"`
+	Held         int64     `json:"held"`           // tokens of open reservations, or permits
+	RetryAfter   Duration  `json:"retry_after_ms"` // takes blocks and parents into account
+	ResetAfter   Duration  `json:"reset_after_ms"`
+	LastDenied   time.Time `json:"last_denied,omitzero"`
+	Denials      int64     `json:"denials"`
+	Text         []string  `json:"text"` // the same for people
+}
+
+// Explain describes how a limit treats a key, and the keys that have it as a part. The limit "" means all limits.
 func (c *Client) Explain(ctx context.Context, key Key, limit string) (all Explanations, err error) {
 	query := url.Values{"key": key}
 	if limit != "" {

@@ -12,7 +12,7 @@ func TestExplain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := cluster(t, client.Config{}, perMinute("api", 1, 10))
 		key := client.Key{"org", "a&b"}
-		if _, err := c.Take(t.Context(), client.Request{Limit: "api", Key: key, Cost: 10}); err != nil {
+		if err := c.Limiter("api").Take(t.Context(), key, 10).Err; err != nil {
 			t.Fatal(err)
 		}
 		all, err := c.Explain(t.Context(), key, "")

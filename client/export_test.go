@@ -3,10 +3,13 @@ package client
 // Current is the index of the address that is asked first.
 func Current(c *Client) int { return int(c.at.Load()) }
 
-var (
-	RetryAfter    = retryAfter
-	AppendRequest = appendRequest
-)
+var RetryAfter = retryAfter
+
+// Encode returns the body of a take.
+func Encode(r Request) []byte { return encode(r.body()) }
+
+// SetMaxPaused bounds the keys that a transport remembers.
+func SetMaxPaused(t *Transport, n int) { t.pauses.max = n }
 
 // Paused is how many keys a transport remembers.
 func Paused(t *Transport) int {

@@ -14,7 +14,7 @@ func TestKeysYieldsAllPagesWithExactKeys(t *testing.T) {
 		c := cluster(t, client.Config{}, perMinute("api", 1, 10))
 		want := []client.Key{{"org", "\xff"}, {"a"}, {"b\xfe"}}
 		for _, key := range want {
-			if _, err := c.Take(t.Context(), client.Request{Limit: "api", Key: key, Cost: 3}); err != nil {
+			if err := c.Limiter("api").Take(t.Context(), key, 3).Err; err != nil {
 				t.Fatal(err)
 			}
 		}

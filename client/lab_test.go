@@ -146,9 +146,9 @@ type script struct {
 }
 
 type seen struct {
-	at           time.Time
-	method, uri  string
-	body, repeat string
+	at                   time.Time
+	method, uri          string
+	body, idempotencyKey string
 }
 
 func (s *script) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -200,11 +200,11 @@ func cut(w http.ResponseWriter, _ *http.Request) {
 	panic(http.ErrAbortHandler)
 }
 
-// silent answers when it is too late.
-func silent(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
+// unresponsive answers when it is too late.
+func unresponsive(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
 
-func take1(ctx context.Context, c *client.Client) (client.Decision, error) {
-	return c.Take(ctx, client.Request{Limit: "api", Key: client.Key{"u1"}, Cost: 1})
+func take1(ctx context.Context, c *client.Client) client.Decision {
+	return c.Limiter("api").Take(ctx, client.Key{"u1"}, 1)
 }
 
 func perSecond(name string, n, burst int64) jatah.Limit {

@@ -5,130 +5,109 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
+	"strconv"
 	"time"
-
-	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
-// Limiter calls the client's methods for one limit and, optionally, one plan. Get it from [Client.Limiter]. It may be
-// copied and is safe for concurrent use.
+// A Limiter makes the calls for one limit. It is immutable, and safe for concurrent use.
 type Limiter struct {
-	c           *Client
-	limit, plan string
-	amounts     Plan
+	c     *Client
+	name  string
+	plan  string
+	quota Plan
+	route string
 }
 
-// Limiter returns a handle for a limit without contacting a node. Its calls fail if the limit does not exist.
-func (c *Client) Limiter(limit string) Limiter { return Limiter{c: c, limit: limit} }
+// Limiter returns the Limiter of the named limit without contacting a node. If the limit does not exist, its calls
+// fail with ErrUnknownLimit.
+func (c *Client) Limiter(name string) *Limiter { return &Limiter{c: c, name: name} }
 
-// Plan returns a Limiter that uses the named plan.
-func (l Limiter) Plan(name string) Limiter {
-	l.plan = name
-	return l
+// Plan returns a Limiter that applies the named plan. If the limit has no such plan, its calls fail with ErrInvalid.
+func (l *Limiter) Plan(name string) *Limiter {
+	derived := *l
+	derived.plan = name
+	return &derived
 }
 
-// With returns a Limiter whose requests bring these amounts; see Request.Amounts.
-func (l Limiter) With(amounts Plan) Limiter {
-	l.amounts = amounts
-	return l
+// With returns a Limiter that applies the given quota instead of that of the limit or plan. Keys keep their usage.
+func (l *Limiter) With(quota Plan) *Limiter {
+	derived := *l
+	derived.quota = quota
+	return &derived
 }
 
-func (l Limiter) request(key Key, cost int64) Request {
-	return Request{Limit: l.limit, Key: key, Cost: cost, Plan: l.plan, Amounts: l.amounts}
+// Route returns a Limiter whose calls cost what [Limit.Costs] lists for the route. Pass them a cost of 0.
+func (l *Limiter) Route(route string) *Limiter {
+	derived := *l
+	derived.route = route
+	return &derived
 }
 
-// Take decides a request; see [Client.Take].
-func (l Limiter) Take(ctx context.Context, key Key, cost int64) (Decision, error) {
-	return l.c.Take(ctx, l.request(key, cost))
+// Take charges cost tokens to the key if it has them, and denies the request otherwise. A cost of 0 only checks
+// the key.
+func (l *Limiter) Take(ctx context.Context, key Key, cost int64) Decision {
+	return l.decide(ctx, "/v1/take", Request{l, key, cost}.body())
 }
 
-// TakeRoute is Take with the cost that the definition of the limit gives the route.
-func (l Limiter) TakeRoute(ctx context.Context, key Key, route string) (Decision, error) {
-	return l.c.Take(ctx, Request{Limit: l.limit, Key: key, Route: route, Plan: l.plan, Amounts: l.amounts})
+// Refund returns n tokens to the key, up to its burst. The Decision is OK unless it has an Err.
+func (l *Limiter) Refund(ctx context.Context, key Key, n int64) Decision {
+	return l.decide(ctx, "/v1/refund", Request{l, key, n}.body())
 }
 
-// Refund returns tokens; see [Client.Refund].
-func (l Limiter) Refund(ctx context.Context, key Key, cost int64) (Decision, error) {
-	return l.c.Refund(ctx, l.request(key, cost))
+// Charge takes n tokens for work that is already done, even if that puts the key into debt. The Decision is OK unless
+// it has an Err.
+func (l *Limiter) Charge(ctx context.Context, key Key, n int64) Decision {
+	return l.decide(ctx, "/v1/charge", Request{l, key, n}.body())
 }
 
-// Charge takes tokens for finished work; see [Client.Charge].
-func (l Limiter) Charge(ctx context.Context, key Key, cost int64) (Decision, error) {
-	return l.c.Charge(ctx, l.request(key, cost))
+func (l *Limiter) decide(ctx context.Context, path string, body *requestBody) Decision {
+	resp, err := l.c.do(ctx, l.c.chargingCall(ctx, path, body))
+	if err != nil {
+		return Decision{Err: err}
+	}
+	return resp.decision(Key(body.Key))
 }
 
-// Reserve holds an estimated cost; see [Client.Reserve].
-func (l Limiter) Reserve(
-	ctx context.Context, key Key, estimate int64, ttl time.Duration,
-) (Reservation, Decision, error) {
-	return l.c.Reserve(ctx, l.request(key, estimate), ttl)
-}
-
-// Wait waits until a request passes; see [Client.Wait].
-func (l Limiter) Wait(ctx context.Context, key Key, cost int64) (Decision, error) {
-	return l.c.Wait(ctx, l.request(key, cost))
-}
-
-// Peek looks at a key; see [Client.Peek].
-func (l Limiter) Peek(ctx context.Context, key Key) (State, error) {
-	return l.c.Peek(ctx, l.request(key, 0))
-}
-
-// Reset makes a key full again; see [Client.Reset].
-func (l Limiter) Reset(ctx context.Context, key Key) error { return l.c.Reset(ctx, l.limit, key) }
-
-// Acquire takes a permit under the plan and the amounts of l; see [Client.Acquire].
-func (l Limiter) Acquire(ctx context.Context, key Key, ttl time.Duration) (*Permit, Decision, error) {
-	return l.c.acquire(ctx, l.request(key, 0), ttl)
-}
-
-// Waiter adapts the limit for a [Transport].
-func (l Limiter) Waiter() Waiter {
-	return WaitFunc(func(ctx context.Context, key string, cost int64) error {
-		_, err := l.Wait(ctx, Key{key}, cost)
-		return err
-	})
-}
-
-// Wait repeats Take until the request passes, and then waits for its Delay. After a denial it sleeps for RetryAfter
-// plus a random backoff. It keeps trying while no owner of the key answers. Waiters are not served in order. The error
-// is nil only if the request passed. During a block it asks again after five seconds, plus the backoff.
+// Wait is like Take, but blocks until the request passes, including its Delay. It retries after RetryAfter plus a
+// random backoff, so waiters are not served in order. It keeps retrying while the key's owner is unavailable, and polls
+// a blocked key every five seconds.
 //
-// Wait fails at once with ErrDeadline and the last denial if the next try would miss the deadline. It fails with
-// ErrImpossible if waiting cannot help. Nothing was taken in these cases, or if ctx ends between two tries. If ctx ends
-// during a try, the error also wraps ErrUncertain.
-func (c *Client) Wait(ctx context.Context, r Request) (Decision, error) {
-	ctx = WithIdempotencyKey(ctx, "") // with a key, each try would get the first denial
+// The Decision is OK, or it has an Err and describes the last denial. Wait fails at once with ErrDeadline if the next
+// attempt would miss the deadline, and with ErrImpossible if waiting cannot help. After a failure nothing was taken,
+// unless Err is also ErrUncertain.
+func (l *Limiter) Wait(ctx context.Context, key Key, cost int64) Decision {
+	ctx = WithIdempotencyKey(ctx, "") // with a key, every attempt would get the first denial
 	for n := 0; ; n++ {
-		d, err := c.Take(ctx, r)
-		p, isProblem := errors.AsType[*Problem](err)
-		mayRepeat := !errors.Is(err, ErrUncertain) && !errors.Is(err, ErrDeadline)
+		d := l.Take(ctx, key, cost)
+		p, isProblem := errors.AsType[*Problem](d.Err)
+		mayRetry := !errors.Is(d.Err, ErrUncertain) && !errors.Is(d.Err, ErrDeadline)
+		after, cause := d.RetryAfter, errDenied
 		switch {
-		case isProblem && p.noOwner() && mayRepeat:
-			// An item of a batch has no Retry-After.
-			if err := c.retry.pause(ctx, max(p.RetryAfter, time.Second), n, p); err != nil {
-				return d, err
-			}
-			continue
-		case err != nil:
-			return d, err
-		case d.Allowed:
-			return c.delayed(ctx, r, d)
-		case d.final():
-			return d, fmt.Errorf("%w: %s", ErrImpossible, d.Reason)
-		}
-		after := d.RetryAfter
-		if after == Never { // a fallback denies until the owner answers
+		case isProblem && p.noOwner() && mayRetry:
+			after, cause = max(p.RetryAfter, time.Second), p // an item of a batch has no Retry-After
+		case d.Err != nil:
+			return d
+		case d.OK:
+			return l.waitInQueue(ctx, d)
+		case d.permanent():
+			d.Err = fmt.Errorf("%w: %s", ErrImpossible, d.Reason)
+			return d
+		case after == Never: // a fallback denies until the owner responds
 			after = 0
-		}
-		if d.Blocked && endsInTime(ctx, after) {
+		case d.Blocked && endsInTime(ctx, after):
 			after = min(after, blockedPause)
 		}
-		if err := c.retry.pause(ctx, after, n, errDenied); err != nil {
-			return d, err
+		if d.Err = l.c.retry.pause(ctx, after, n, cause); d.Err != nil {
+			return d
 		}
 	}
 }
+
+var (
+	errDenied = errors.New("client: denied")
+	errQueue  = errors.New("client: the wait in the queue is too long")
+)
 
 // endsInTime reports whether a wait ends before the deadline of ctx.
 func endsInTime(ctx context.Context, wait time.Duration) bool {
@@ -136,75 +115,89 @@ func endsInTime(ctx context.Context, wait time.Duration) bool {
 	return !ends || wait < time.Until(end)
 }
 
-var errDenied = errors.New("client: denied")
-
-// delayed waits for the request's turn in a queue. If it cannot wait that long, it gives the place back.
-func (c *Client) delayed(ctx context.Context, r Request, d Decision) (Decision, error) {
+// waitInQueue sleeps for the Delay of an allowed request. If ctx does not last that long, it refunds the take.
+func (l *Limiter) waitInQueue(ctx context.Context, d Decision) Decision {
 	began := time.Now()
-	var err error
 	if end, ends := ctx.Deadline(); ends && time.Until(end) < d.Delay {
-		err = tooLate(d.Delay, time.Until(end), errQueue)
+		d.Err = tooLate(d.Delay, time.Until(end), errQueue)
 	} else if d.Delay > 0 {
-		err = sleep(ctx, d.Delay)
+		d.Err = sleep(ctx, d.Delay)
 	}
-	if err == nil {
-		return d, nil
+	if d.Err == nil {
+		return d
 	}
-	r.Cost = d.Cost
-	r.Route = ""
-	r.take = fmt.Sprintf(`,"ago_ms":%d,"reset_after_ms":%d,"delay_ms":%d`,
-		time.Since(began).Milliseconds(), d.ResetAfter.Milliseconds(), d.Delay.Milliseconds())
-	d.Allowed = false
+	d.OK = false
 	d.RetryAfter = d.Delay
-	if _, failed := c.Refund(context.WithoutCancel(ctx), r); failed != nil {
-		err = fmt.Errorf("%w; its place in the queue could not be given back: %w", err, failed)
+
+	body := Request{l.Route(""), d.Key, d.Cost}.body()
+	body.Ago = new(time.Since(began).Milliseconds())
+	body.ResetAfter = new(d.ResetAfter.Milliseconds())
+	body.Delay = new(d.Delay.Milliseconds())
+	if refund := l.decide(context.WithoutCancel(ctx), "/v1/refund", body); refund.Err != nil {
+		d.Err = fmt.Errorf("%w; its place in the queue could not be refunded: %w", d.Err, refund.Err)
 	}
-	return d, err
+	return d
 }
 
-var errQueue = errors.New("client: the wait in the queue is too long")
-
-// State is the owner's view of a key. It may lack other nodes' uses of the last 0.1 s.
+// State describes a key as its owner sees it. It may lack the last 100 ms of usage at other nodes.
 type State struct {
 	Limit string
 	Key   Key
-	Plan  string // the plan that applies; "" for the amounts of the limit or an override
-	Owner string // the node that answered for the key
-	Mode  string
+	Plan  string // the plan that applies, if any
+	Owner string // the node that owns the key
+	Mode  string // the limit's mode
 
-	Burst       int64
+	Burst       int64   // tokens of a full key
 	Remaining   int64   // tokens that all nodes together may still admit at once
 	Balance     float64 // tokens at the owner; negative when in debt
-	Outstanding int64   // granted credit, which nodes spend without asking
-	Credit      int64   // the part of Outstanding at the node that was asked
-	Spent       int64   // tokens that are used, without Held; above Burst when in debt
+	Outstanding int64   // tokens in the grants of all nodes
+	Granted     int64   // tokens in the grant of the node that responded
+	Spent       int64   // tokens used, not counting Held; above Burst when in debt
 	Held        int64   // tokens of open reservations, or the permits in use for a concurrency limit
 
-	RetryAfter time.Duration // for a cost of 1; Never: no wait helps
-	ResetAfter time.Duration // until the key is full; Never if that is not known
-	Age        time.Duration // time since the owner sent this state
+	RetryAfter time.Duration // the wait for one token, or Never
+	ResetAfter time.Duration // the time until the key is full, or Never
+	Age        time.Duration // the time since the owner sent this state
 }
 
-// Peek returns the exact state of a key and changes nothing. It ignores Cost and Route of the request.
-func (c *Client) Peek(ctx context.Context, r Request) (State, error) {
-	var b bodies.Peek
-	if err := c.get(ctx, "/v1/peek?"+r.query(), "the state of a key", &b); err != nil {
+// Peek returns the state of a key without changing it.
+func (l *Limiter) Peek(ctx context.Context, key Key) (State, error) {
+	var body struct {
+		State
+		RetryAfter Duration `json:"retry_after_ms"`
+		ResetAfter Duration `json:"reset_after_ms"`
+		Age        Duration `json:"age_ms"`
+	}
+	if err := l.c.get(ctx, "/v1/peek?"+l.query(key), "the state of a key", &body); err != nil {
 		return State{}, err
 	}
-	state := State{
-		Limit: b.Limit, Key: r.Key, Plan: b.Plan, Owner: b.Owner, Mode: b.Mode,
-		Burst: b.Burst, Remaining: b.Remaining, Balance: b.Balance, Outstanding: b.Outstanding, Credit: b.Credit,
-		Held: b.Held, RetryAfter: wait(b.RetryAfterMS), ResetAfter: wait(b.ResetAfterMS), Age: wait(&b.AgeMS),
+	s := body.State
+	s.Key = key
+	s.RetryAfter, s.ResetAfter, s.Age = body.RetryAfter.Duration, body.ResetAfter.Duration, body.Age.Duration
+	return s, nil
+}
+
+// query encodes the limit, key, plan and quota for a URL.
+func (l *Limiter) query(key Key) string {
+	q := url.Values{"limit": {l.name}, "key": key, "rates": l.quota.Rates}
+	set := func(given bool, name string, value any) {
+		if given {
+			q.Set(name, fmt.Sprint(value))
+		}
 	}
-	if b.Spent != nil {
-		state.Spent = *b.Spent
+	set(l.plan != "", "plan", l.plan)
+	set(l.quota.Rate != "", "rate", l.quota.Rate)
+	set(l.quota.Max != 0, "max", l.quota.Max)
+	set(l.quota.BillingDay != 0, "billing_day", l.quota.BillingDay)
+	if l.quota.Burst != nil {
+		q.Set("burst", strconv.FormatInt(*l.quota.Burst, 10))
 	}
-	return state, nil
+	return q.Encode()
 }
 
 // Reset makes a key full again.
-func (c *Client) Reset(ctx context.Context, limit string, key Key) error {
-	r := Request{Limit: limit, Key: key}
-	_, err := c.do(ctx, &call{method: http.MethodDelete, path: "/v1/keys?" + r.query(), safe: true})
+func (l *Limiter) Reset(ctx context.Context, key Key) error {
+	query := url.Values{"limit": {l.name}, "key": key}
+	_, err := l.c.do(ctx, &call{method: http.MethodDelete, path: "/v1/keys?" + query.Encode(), safe: true})
 	return err
 }

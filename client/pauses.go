@@ -7,7 +7,10 @@ import (
 	"time"
 )
 
-// maxPause bounds a pause, so that a remote's mistake does not block a key for ever.
+// maxPausedKeys bounds the memory of a Transport.
+const maxPausedKeys = 4096
+
+// maxPause bounds a pause, so that a misconfigured server does not block a key forever.
 const maxPause = 24 * time.Hour
 
 // blockedPause is the time after which a blocked key tries again. An operator can remove a block long before its end.
@@ -22,28 +25,28 @@ type pauses struct {
 	keys map[string]*pause
 }
 
-// pause is the state of a refused key. To count refusals in a row, it stays until a request passes or it is evicted.
+// pause is the state of a throttled key. It stays until a request passes or it is evicted, to keep the backoff.
 type pause struct {
 	begin, until time.Time
-	strikes      int // refusals in a row; concurrent requests count as one
+	strikes      int // consecutive throttled requests; concurrent ones count as one
 }
 
-func newPauses(retry *Retry, most int) *pauses {
-	return &pauses{retry: retry, max: most, keys: make(map[string]*pause)}
+func newPauses(retry *Retry) *pauses {
+	return &pauses{retry: retry, max: maxPausedKeys, keys: make(map[string]*pause)}
 }
 
 // longest returns the longest pause that a request waits for, including the backoff.
 func (p *pauses) longest() time.Duration { return saturatingAdd(p.retry.MaxRetryAfter, p.retry.Max) }
 
-// refused pauses a key and returns the length of the pause. A request that was sent before the pause began does not
+// throttled pauses a key and returns the length of the pause. A request that was sent before the pause began does not
 // raise the backoff, but its Retry-After can extend the pause.
-func (p *pauses) refused(key string, sent, now time.Time, after time.Duration) time.Duration {
+func (p *pauses) throttled(key string, sent, now time.Time, after time.Duration) time.Duration {
 	after = min(after, maxPause)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	e := p.keys[key]
 	if e == nil {
-		p.makeRoom(now)
+		p.evict(now)
 		e = &pause{}
 		p.keys[key] = e
 	}
@@ -58,7 +61,7 @@ func (p *pauses) refused(key string, sent, now time.Time, after time.Duration) t
 	return e.until.Sub(now)
 }
 
-// passed records that the remote accepted a request. It ignores requests sent before the pause ended.
+// passed records that the server accepted a request. It ignores requests sent before the pause ended.
 func (p *pauses) passed(key string, sent time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -67,8 +70,8 @@ func (p *pauses) passed(key string, sent time.Time) {
 	}
 }
 
-// makeRoom forgets the pause that ends first when there are too many.
-func (p *pauses) makeRoom(now time.Time) {
+// evict makes space in a full table: it removes expired pauses, or else the one that ends first.
+func (p *pauses) evict(now time.Time) {
 	if len(p.keys) < p.max {
 		return
 	}
@@ -86,7 +89,7 @@ func (p *pauses) makeRoom(now time.Time) {
 	}
 }
 
-// left is how long a key is paused.
+// left returns how long a key is paused.
 func (p *pauses) left(key string) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -111,7 +114,7 @@ func (p *pauses) wait(ctx context.Context, key string) error {
 		if end, ends := ctx.Deadline(); ends {
 			remaining := time.Until(end)
 			if remaining <= left {
-				return fmt.Errorf("%w: the remote paused %q for %v, but only %v remain",
+				return fmt.Errorf("%w: the server paused %q for %v, but only %v remain",
 					ErrDeadline, key, left, max(0, remaining))
 			}
 			jitter = min(jitter, (remaining-left)/2) // leaves time for the request

@@ -2,141 +2,111 @@ package client
 
 import (
 	"context"
+	"fmt"
 	"net/http"
-	"strconv"
 	"time"
 )
 
-// settleFor bounds all tries of a commit or a cancel. A cluster replaces a crashed owner in much less time.
-const settleFor = 30 * time.Second
+// settleTimeout bounds all attempts of a commit or a cancel. A cluster replaces a crashed owner in much less time.
+const settleTimeout = 30 * time.Second
 
-// Reservation holds estimated costs until they are settled with Commit or Cancel. The first Commit counts, also after
-// a Cancel. It may be copied and is safe for concurrent use. The zero value holds nothing, and
-// settling it does nothing.
+// A Reservation holds tokens for work whose cost is known only later. Only its first Commit counts, even after a
+// Cancel. It may be copied, and is safe for concurrent use. The zero value holds nothing.
 type Reservation struct {
 	c  *Client
 	id string
 }
 
-// Settlement is the answer to a commit or a cancel.
+// A Settlement is the outcome of [Reservation.Commit] or [Reservation.Cancel].
 type Settlement struct {
-	Decisions []Decision // one for each request of the reservation; it describes the key afterwards
-	Repeated  bool       // the call has changed nothing, perhaps because an earlier try of it has counted
+	// OK reports whether the reservation is settled at all of its keys.
+	OK bool
+	// Err is the reason why it is not.
+	Err error
+	// Repeated reports that the call changed nothing, perhaps because an earlier attempt had succeeded.
+	Repeated bool
+	// Decisions has one entry for each request of the reservation, which describes the key afterwards.
+	Decisions []Decision
 }
 
-// Reserve holds the cost of a request as an estimate, if the key has the tokens. The Reservation is the zero value
-// unless the Decision is Allowed. The tokens come back after ttl unless the reservation is settled. ttl is rounded up
-// to milliseconds, and may be at most 24 hours. A ttl of 0 means 5 minutes.
+// Reserve holds an estimated cost if the key has the tokens. They return to the key after ttl unless the reservation
+// is settled. The ttl is at most 24 hours; 0 means 5 minutes. The Reservation holds nothing unless the Decision is OK.
 //
-//	r, d, err := c.Reserve(ctx, client.Request{Limit: "tokens", Key: client.Key{user}, Cost: 400}, time.Minute)
-//	if err != nil || !d.Allowed {
+//	r, d := tokens.Reserve(ctx, client.Key{user}, 400, time.Minute)
+//	if !d.OK {
 //		...
 //	}
 //	used := callTheModel(ctx)
-//	_, err = r.Commit(ctx, used) // works even after ctx has ended
+//	s := r.Commit(ctx, used)
 //
-// The error is ErrUndecided while no owner of the key answers. After an error, the estimate may stay held until ttl.
-func (c *Client) Reserve(ctx context.Context, r Request, ttl time.Duration) (Reservation, Decision, error) {
-	reservation, all, err := c.ReserveAll(ctx, []Request{r}, ttl)
-	if err != nil {
-		return Reservation{}, Decision{}, err
-	}
-	return reservation, all.Decisions[0], nil
+// Err is ErrUnavailable while the key's owner is unresponsive. After an error, the tokens may stay held for ttl.
+func (l *Limiter) Reserve(ctx context.Context, key Key, estimate int64, ttl time.Duration) (Reservation, Decision) {
+	r, result := l.c.ReserveAll(ctx, []Request{{l, key, estimate}}, ttl)
+	return r, result.Decisions[0]
 }
 
-// ReserveAll is Reserve for several requests: one Reservation holds all of them, or none is held.
-func (c *Client) ReserveAll(ctx context.Context, rs []Request, ttl time.Duration) (Reservation, All, error) {
-	body, err := appendTakes(rs)
+// ReserveAll is like [Limiter.Reserve] for several requests: one Reservation holds all of them, or none is held.
+func (c *Client) ReserveAll(ctx context.Context, reqs []Request, ttl time.Duration) (Reservation, Result) {
+	resp, err := c.do(ctx, c.chargingCall(ctx, "/v1/reserve", takesBody{encodeTakes(reqs), ceilMillis(ttl)}))
 	if err != nil {
-		return Reservation{}, All{}, err
+		return Reservation{}, failedResult(reqs, err)
 	}
-	unclosed := body[:len(body)-1]
-	body = append(appendTTL(unclosed, ttl), '}')
-	a, err := c.do(ctx, c.chargingCall(ctx, "/v1/reserve", body))
-	if err != nil {
-		return Reservation{}, All{}, err
+	result := resp.result(reqs)
+	if !result.OK {
+		return Reservation{}, result
 	}
-	all, err := readAll(a, rs)
-	if err != nil || !all.Allowed {
-		return Reservation{}, all, err
+	var body struct{ Reservation string }
+	if resp.decode("a reservation", &body) != nil || body.Reservation == "" {
+		return Reservation{}, failedResult(reqs, resp.unexpected("a reservation"))
 	}
-	const what = "a reservation"
-	var b struct{ Reservation string }
-	if err := a.read(what, &b); err != nil {
-		return Reservation{}, All{}, err
-	}
-	if b.Reservation == "" {
-		return Reservation{}, All{}, unexpected(a.addr, what, nil)
-	}
-	return c.Reservation(b.Reservation), all, nil
+	return c.Reservation(body.Reservation), result
 }
 
-// Reservation returns the reservation with an id, such as one that another process has made. It contacts no node.
+// Reservation returns the reservation with the given ID, which another process may have made. It contacts no node.
 func (c *Client) Reservation(id string) Reservation { return Reservation{c: c, id: id} }
 
-// ID names the reservation at every node of the cluster. It is URL-safe text, and "" for the zero value.
+// ID identifies the reservation at every node of the cluster. It is safe in a URL, and "" for the zero value.
 func (r Reservation) ID() string { return r.id }
 
-// Commit settles the reservation at the actual costs, in tokens. It needs one cost for each request, in their order.
-// Unused tokens come back. A cost above the estimate counts in full, even if the key goes into debt.
+// Commit settles the reservation at its actual costs, one for each request, in order. Unused tokens are refunded, and
+// a cost above the estimate is charged in full, even if that puts the key into debt.
 //
-// Commit ignores the end of ctx and Retry.Attempts, because the work is already done. It tries the nodes for up to 30
-// seconds. After an error, call Commit again with the same costs. A Cancel would drop the costs that have not arrived.
+// Because the work is already done, Commit ignores the end of ctx and Retry.Attempts, and retries for up to 30 seconds.
+// After an error, call it again with the same costs: a Cancel would drop the costs that have not arrived.
 //
-// A commit after the ttl still counts. An hour later the error is ErrReservationExpired. The error is
-// ErrUnknownReservation if the cluster does not know the id.
-func (r Reservation) Commit(ctx context.Context, costs ...int64) (Settlement, error) {
-	fields := []byte(`,"costs":[`)
-	for i, cost := range costs {
-		if i > 0 {
-			fields = append(fields, ',')
-		}
-		fields = strconv.AppendInt(fields, cost, 10)
-	}
-	return r.settle(ctx, "/v1/commit", append(fields, ']'))
+// A commit counts until an hour after the ttl, and then fails with ErrReservationExpired. Err is ErrUnknownReservation
+// if the cluster does not know the ID.
+func (r Reservation) Commit(ctx context.Context, costs ...int64) Settlement {
+	return r.settle(ctx, "/v1/commit", map[string]any{"reservation": r.id, "costs": append([]int64{}, costs...)})
 }
 
-// Cancel is Commit with costs of 0.
-func (r Reservation) Cancel(ctx context.Context) (Settlement, error) {
-	return r.settle(ctx, "/v1/cancel", nil)
+// Cancel is like Commit with costs of 0. After a successful Commit it changes nothing, so it can be deferred.
+func (r Reservation) Cancel(ctx context.Context) Settlement {
+	return r.settle(ctx, "/v1/cancel", map[string]any{"reservation": r.id})
 }
 
-// settle sends a commit or a cancel. fields is the JSON that follows the id.
-func (r Reservation) settle(ctx context.Context, path string, fields []byte) (Settlement, error) {
+func (r Reservation) settle(ctx context.Context, path string, body any) Settlement {
 	if r.c == nil {
-		return Settlement{}, nil
+		return Settlement{Err: fmt.Errorf("%w: nothing was reserved", ErrUnknownReservation)}
 	}
-	body := appendString([]byte(`{"reservation":`), r.id)
-	body = append(append(body, fields...), '}')
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleFor)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
 	defer cancel()
-	a, err := r.c.do(ctx, &call{method: http.MethodPost, path: path, body: body, safe: true, untilDeadline: true})
+	k := &call{method: http.MethodPost, path: path, body: encode(body), safe: true, untilDeadline: true}
+	resp, err := r.c.do(ctx, k)
 	if err != nil {
-		return Settlement{}, err
+		return Settlement{Err: err}
 	}
-	return readSettlement(a)
-}
-
-// readSettlement decodes the answer to a commit or a cancel, which is one decision or a list of them.
-func readSettlement(a answer) (Settlement, error) {
-	const what = "a settlement"
-	var b struct {
-		decisionBody
-		Results  []decisionBody
+	var settled struct {
+		Results  []Decision
 		Repeated bool
 	}
-	if err := a.read(what, &b); err != nil {
-		return Settlement{}, err
+	err = resp.decode("a settlement", &settled)
+	if err == nil && len(settled.Results) == 0 { // the response for a single request is its decision
+		settled.Results = make([]Decision, 1)
+		err = resp.decode("a settlement", &settled.Results[0])
 	}
-	if len(b.Results) == 0 {
-		b.Results = []decisionBody{b.decisionBody}
+	if err != nil {
+		return Settlement{Err: err}
 	}
-	s := Settlement{Repeated: b.Repeated}
-	for _, result := range b.Results {
-		if result.Allowed == nil {
-			return Settlement{}, unexpected(a.addr, what, nil)
-		}
-		s.Decisions = append(s.Decisions, result.decision(result.Key))
-	}
-	return s, nil
+	return Settlement{OK: true, Repeated: settled.Repeated, Decisions: settled.Results}
 }

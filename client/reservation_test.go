@@ -25,31 +25,31 @@ func TestAReservationIsSettledOnceAlsoByItsID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := cluster(t, client.Config{}, budget)
 		ctx, key := t.Context(), client.Key{"u1"}
-		r, d, err := c.Limiter("budget").Reserve(ctx, key, 400, time.Minute)
-		if err != nil || d.Remaining != 600 {
-			t.Fatal(d, err)
+		r, d := c.Limiter("budget").Reserve(ctx, key, 400, time.Minute)
+		if d.Err != nil || d.Remaining != 600 {
+			t.Fatal(d)
 		}
 		wantUse(t, c, 0, 400)
-		denied, d, err := c.Limiter("budget").Reserve(ctx, key, 601, 0)
-		if err != nil || d.Allowed || denied.ID() != "" {
-			t.Error(denied, d, err)
+		denied, d := c.Limiter("budget").Reserve(ctx, key, 601, 0)
+		if d.Err != nil || d.OK || denied.ID() != "" {
+			t.Error(denied, d)
 		}
-		if _, err := denied.Cancel(ctx); err != nil {
+		if err := denied.Cancel(ctx).Err; !errors.Is(err, client.ErrUnknownReservation) {
 			t.Errorf("cancelling the zero value: %v", err)
 		}
-		s, err := c.Reservation(r.ID()).Commit(ctx, 150)
-		if err != nil || s.Repeated || s.Decisions[0].Remaining != 850 {
-			t.Error(s, err)
+		s := c.Reservation(r.ID()).Commit(ctx, 150)
+		if s.Err != nil || s.Repeated || s.Decisions[0].Remaining != 850 {
+			t.Error(s)
 		}
-		if s, err := r.Cancel(ctx); err != nil || !s.Repeated || s.Decisions[0].Remaining != 850 {
-			t.Error(s, err)
+		if s := r.Cancel(ctx); s.Err != nil || !s.Repeated || s.Decisions[0].Remaining != 850 {
+			t.Error(s)
 		}
 		wantUse(t, c, 150, 0)
-		if _, err := c.Reservation("nonsense").Cancel(ctx); !errors.Is(err, client.ErrUnknownReservation) {
+		if err := c.Reservation("nonsense").Cancel(ctx).Err; !errors.Is(err, client.ErrUnknownReservation) {
 			t.Error(err)
 		}
 		time.Sleep(time.Hour + 2*time.Minute)
-		if _, err := r.Commit(ctx, 150); !errors.Is(err, client.ErrReservationExpired) {
+		if err := r.Commit(ctx, 150).Err; !errors.Is(err, client.ErrReservationExpired) {
 			t.Error(err)
 		}
 	})
@@ -69,15 +69,16 @@ func TestACommitOutlivesItsContextAndALostAnswer(t *testing.T) {
 		l.serve("n2", h)
 		c := l.client(client.Config{}, "n1", "n2")
 		ctx, cancel := testContext(t)
-		r, all, err := c.ReserveAll(ctx, []client.Request{
-			{Limit: "api", Key: client.Key{"u1"}, Cost: 1}, {Limit: "budget", Key: client.Key{"u1"}, Cost: 400},
+		r, all := c.ReserveAll(ctx, []client.Request{
+			{Limiter: c.Limiter("api"), Key: client.Key{"u1"}, Cost: 1},
+			{Limiter: c.Limiter("budget"), Key: client.Key{"u1"}, Cost: 400},
 		}, 0)
 		cancel()
-		if err != nil || !all.Allowed {
-			t.Fatal(all, err)
+		if !all.OK {
+			t.Fatal(all)
 		}
-		if s, err := r.Commit(ctx, 1, 500); err != nil || !s.Repeated || len(s.Decisions) != 2 {
-			t.Error(s, err)
+		if s := r.Commit(ctx, 1, 500); s.Err != nil || !s.Repeated || len(s.Decisions) != 2 {
+			t.Error(s)
 		}
 		wantUse(t, c, 500, 0)
 	})
@@ -88,13 +89,13 @@ func TestACommitTriesAllNodesForABoundedTime(t *testing.T) {
 		l := newLab(t)
 		var nodes [2]script
 		for i, host := range []string{"n1", "n2"} {
-			nodes[i].steps = []http.HandlerFunc{problem(503, "undecided", "Retry-After", "1")}
+			nodes[i].steps = []http.HandlerFunc{problem(503, "unavailable", "Retry-After", "1")}
 			l.serve(host, &nodes[i])
 		}
 		began := time.Now()
-		_, err := l.client(client.Config{}, "n1", "n2").Reservation("id").Commit(t.Context(), 1)
+		err := l.client(client.Config{}, "n1", "n2").Reservation("id").Commit(t.Context(), 1).Err
 		took := time.Since(began)
-		if !errors.Is(err, client.ErrUndecided) || took < 29*time.Second || took > 30*time.Second {
+		if !errors.Is(err, client.ErrUnavailable) || took < 29*time.Second || took > 30*time.Second {
 			t.Errorf("after %v: %v", took, err)
 		}
 		if len(nodes[0].requests()) < 3 || len(nodes[1].requests()) < 3 {

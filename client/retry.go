@@ -9,36 +9,24 @@ import (
 	"github.com/jatah-io/jatah/internal/errtext"
 )
 
-// Jitter selects the random part of a pause. It keeps clients that failed together from retrying together.
-type Jitter uint8
-
-const (
-	FullJitter  Jitter = iota // from 0 to the whole pause
-	EqualJitter               // from half of the pause to the whole
-)
-
-// Retry configures retries. The pause before try n+1 is random, up to min(Max, Base*2^(n-1)). A Retry-After is added to
-// that pause. Zero values mean the defaults.
+// Retry configures exponential backoff with full jitter. The pause before attempt n+1 is random, up to
+// min(Max, Base*2^(n-1)), and is added to any Retry-After. Zero fields take their defaults.
 type Retry struct {
-	// Attempts is the most tries, including the first. The default is 4. With 1, the client makes up no
-	// Idempotency-Key, so nodes need not remember its calls.
+	// Attempts bounds the number of attempts, including the first. The default is 4. With 1, the client generates no
+	// idempotency keys, so nodes need not remember its calls.
 	Attempts int
 	// Base is the longest pause after the first failure. The default is 50 ms.
 	Base time.Duration
 	// Max bounds the growing pause. The default is 5 s.
-	Max    time.Duration
-	Jitter Jitter
-	// MaxRetryAfter is the longest Retry-After that a call waits for. A longer one fails the call at once. The default
-	// is a minute in a Config, and an hour in a TransportConfig.
+	Max time.Duration
+	// MaxRetryAfter is the longest Retry-After that a call waits for. A longer one fails the call with ErrPaused.
+	// The default is a minute in a Config, and an hour in a TransportConfig.
 	MaxRetryAfter time.Duration
 }
 
 func (r Retry) withDefaults(maxRetryAfter time.Duration) (Retry, error) {
-	switch {
-	case r.Attempts < 0 || r.Base < 0 || r.Max < 0 || r.MaxRetryAfter < 0:
+	if r.Attempts < 0 || r.Base < 0 || r.Max < 0 || r.MaxRetryAfter < 0 {
 		return r, errtext.Errorf("%w: Retry: no field may be negative; use 0 for the default", ErrConfig)
-	case r.Jitter > EqualJitter:
-		return r, errtext.Errorf("%w: Retry.Jitter: %d is neither FullJitter nor EqualJitter", ErrConfig, r.Jitter)
 	}
 	if r.Attempts == 0 {
 		r.Attempts = 4
@@ -55,14 +43,11 @@ func (r Retry) withDefaults(maxRetryAfter time.Duration) (Retry, error) {
 	return r, nil
 }
 
-// backoff is a pause after n+1 failures.
+// backoff returns the pause after n+1 failures.
 func (r *Retry) backoff(n int) time.Duration {
 	whole := r.Max
 	if n < 63 && r.Base <= r.Max>>n {
 		whole = r.Base << n
-	}
-	if r.Jitter == EqualJitter {
-		return whole - whole/2 + random(whole/2)
 	}
 	return random(whole)
 }
@@ -74,7 +59,7 @@ func random(d time.Duration) time.Duration {
 	return rand.N(d)
 }
 
-// pause sleeps for after plus a backoff. Its error wraps cause, the failure of the last try.
+// pause sleeps for after plus a backoff. Its error wraps cause, the failure of the last attempt.
 func (r *Retry) pause(ctx context.Context, after time.Duration, n int, cause error) error {
 	backoff := r.backoff(n)
 	if end, ends := ctx.Deadline(); ends {
@@ -82,10 +67,10 @@ func (r *Retry) pause(ctx context.Context, after time.Duration, n int, cause err
 		if left <= after {
 			return tooLate(after, left, cause)
 		}
-		backoff = min(backoff, (left-after)/2) // leaves time for the next try
+		backoff = min(backoff, (left-after)/2) // leaves time for the next attempt
 	}
 	if err := sleep(ctx, saturatingAdd(after, backoff)); err != nil {
-		return errorf("waiting for the next try: %w; the last one: %w", err, cause)
+		return errorf("waiting for the next attempt: %w; the last one: %w", err, cause)
 	}
 	return nil
 }
@@ -105,7 +90,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// tooLate is ErrDeadline with its numbers.
+// tooLate returns an ErrDeadline that says how much time is missing.
 func tooLate(needs, left time.Duration, cause error) error {
 	return errtext.Errorf("%w: it needs at least %v, but only %v remain: %w", ErrDeadline, needs, max(0, left), cause)
 }

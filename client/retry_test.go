@@ -29,7 +29,7 @@ func pausesOf(t *testing.T, got []seen, want ...[2]time.Duration) {
 
 const ms = time.Millisecond
 
-func TestWhatWasRefusedIsTriedAgain(t *testing.T) {
+func TestRejectedCallsAreRetried(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		steps []http.HandlerFunc
@@ -44,38 +44,36 @@ func TestWhatWasRefusedIsTriedAgain(t *testing.T) {
 			want: [][2]time.Duration{{2 * time.Second, 2050 * ms}, {0, 100 * ms}}},
 		{name: "not ready", steps: []http.HandlerFunc{problem(503, "not-ready", "Retry-After", "1"), yes},
 			want: [][2]time.Duration{{time.Second, 1050 * ms}}},
-		{name: "undecided, an Idempotency-Key", steps: []http.HandlerFunc{problem(503, "undecided", "Retry-After", "1"),
+		{name: "unavailable, an Idempotency-Key", steps: []http.HandlerFunc{problem(503, "unavailable", "Retry-After", "1"),
 			yes}, want: [][2]time.Duration{{time.Second, 1050 * ms}}},
 		{name: "cut off, an Idempotency-Key", steps: []http.HandlerFunc{cut, yes},
 			want: [][2]time.Duration{{0, 50 * ms}}},
 		{name: "of a gateway", steps: []http.HandlerFunc{says(502, ""), says(504, ""), yes},
 			want: [][2]time.Duration{{0, 50 * ms}, {0, 100 * ms}}},
-		{name: "silent", steps: []http.HandlerFunc{silent, yes},
+		{name: "unresponsive", steps: []http.HandlerFunc{unresponsive, yes},
 			want: [][2]time.Duration{{5 * time.Second, 5050 * ms}}},
 		{name: "a denial is an answer", steps: []http.HandlerFunc{denied("1000"), yes}},
 		{name: "a denial by fallback is an answer", steps: []http.HandlerFunc{says(503,
 			strings.Replace(allowed, "true", "false", 1), "Retry-After", "1"), yes}},
-		{name: "equal jitter", steps: []http.HandlerFunc{says(503, ""), says(503, ""), says(503, ""), yes},
-			retry: client.Retry{Base: time.Second, Max: 3 * time.Second, Jitter: client.EqualJitter},
-			want: [][2]time.Duration{
-				{500 * ms, time.Second}, {time.Second, 2 * time.Second}, {1500 * ms, 3 * time.Second},
-			}},
-		{name: "too often", steps: []http.HandlerFunc{problem(503, "undecided")}, retry: client.Retry{Attempts: 3},
-			want: [][2]time.Duration{{0, 50 * ms}, {0, 100 * ms}}, fails: client.ErrUndecided},
+		{name: "growing pauses", steps: []http.HandlerFunc{says(503, ""), says(503, ""), says(503, ""), yes},
+			retry: client.Retry{Base: time.Second, Max: 3 * time.Second},
+			want:  [][2]time.Duration{{0, time.Second}, {0, 2 * time.Second}, {0, 3 * time.Second}}},
+		{name: "too often", steps: []http.HandlerFunc{problem(503, "unavailable")}, retry: client.Retry{Attempts: 3},
+			want: [][2]time.Duration{{0, 50 * ms}, {0, 100 * ms}}, fails: client.ErrUnavailable},
 		{name: "once", steps: []http.HandlerFunc{says(503, "")}, retry: client.Retry{Attempts: 1}, fails: errProblem},
 		{name: "for too long", steps: []http.HandlerFunc{says(503, "", "Retry-After", "61")}, fails: client.ErrPaused},
 		{name: "for ever", steps: []http.HandlerFunc{says(503, "", "Retry-After", "99999999999999999999")},
 			fails: client.ErrPaused},
-		{name: "a mistake", steps: []http.HandlerFunc{problem(400, "bad-field")}, fails: errProblem},
-		{name: "no decision", steps: []http.HandlerFunc{says(200, "hello")}, fails: client.ErrAnswer},
-		{name: "another object", steps: []http.HandlerFunc{says(200, "{}")}, fails: client.ErrAnswer},
+		{name: "an invalid field", steps: []http.HandlerFunc{problem(400, "bad-field")}, fails: errProblem},
+		{name: "no decision", steps: []http.HandlerFunc{says(200, "hello")}, fails: client.ErrResponse},
+		{name: "another object", steps: []http.HandlerFunc{says(200, "{}")}, fails: client.ErrResponse},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l := newLab(t)
 				s := &script{steps: c.steps}
 				l.serve("n1", s)
-				_, err := take1(keyed(t.Context()), l.client(client.Config{Retry: c.retry}, "n1"))
+				err := take1(keyed(t.Context()), l.client(client.Config{Retry: c.retry}, "n1")).Err
 				var p *client.Problem
 				if errors.Is(c.fails, errProblem) && !errors.As(err, &p) ||
 					!errors.Is(c.fails, errProblem) && !errors.Is(err, c.fails) {
@@ -84,7 +82,7 @@ func TestWhatWasRefusedIsTriedAgain(t *testing.T) {
 				got := s.requests()
 				pausesOf(t, got, c.want...)
 				for _, r := range got {
-					if r.repeat != "k" || r.body != `{"limit":"api","key":"u1","cost":1}` {
+					if r.idempotencyKey != "k" || r.body != `{"limit":"api","key":"u1","cost":1}` {
 						t.Errorf("%+v after %+v", r, got[0])
 					}
 				}
@@ -113,21 +111,20 @@ func TestALostAnswerIsChargedOnce(t *testing.T) {
 		}))
 		c := l.client(client.Config{}, "n1")
 		api := c.Limiter("api")
-		for i, call := range []func(context.Context, client.Key, int64) (client.Decision, error){api.Take,
-			api.Charge, api.Refund} {
+		for i, call := range []func(context.Context, client.Key, int64) client.Decision{api.Take, api.Charge, api.Refund} {
 			lose = 1
 			ctx := t.Context()
 			if i == 0 { // the other calls get a key from the client
 				ctx = keyed(ctx)
 			}
-			if d, err := call(ctx, key("u"), 10); err != nil || !d.Allowed {
-				t.Errorf("%d: %+v, %v", i, d, err)
+			if d := call(ctx, key("u"), 10); !d.OK {
+				t.Errorf("%d: %+v", i, d)
 			}
 		}
 		lose = 2
-		all, err := c.TakeAll(keyed(t.Context()), []client.Request{{Limit: "api", Key: key("u"), Cost: 5}})
-		if err != nil || !all.Allowed || all.Decisions[0].Remaining != 85 {
-			t.Errorf("%+v, %v", all, err)
+		all := c.TakeAll(keyed(t.Context()), []client.Request{{Limiter: c.Limiter("api"), Key: key("u"), Cost: 5}})
+		if !all.OK || all.Decisions[0].Remaining != 85 {
+			t.Errorf("%+v", all)
 		}
 		if st, err := api.Peek(t.Context(), key("u")); err != nil || st.Remaining != 85 {
 			t.Errorf("%+v, %v; want 100-10-10+10-5 left", st, err)
@@ -142,17 +139,17 @@ func (d *deaf) Header() http.Header         { return d.head }
 func (d *deaf) WriteHeader(int)             {}
 func (d *deaf) Write(b []byte) (int, error) { return len(b), nil }
 
-func TestAnotherNodeIsAskedOnlyIfThatCountsOnce(t *testing.T) {
-	charging := func(c *client.Client, ctx context.Context) error { _, err := take1(ctx, c); return err }
+func TestAnotherNodeIsTriedOnlyIfThatCountsOnce(t *testing.T) {
+	charging := func(c *client.Client, ctx context.Context) error { return take1(ctx, c).Err }
 	withKey := func(c *client.Client, ctx context.Context) error { return charging(c, keyed(ctx)) }
 	looking := func(c *client.Client, ctx context.Context) error { _, err := c.Limits(ctx); return err }
 	acquiring := func(c *client.Client, ctx context.Context) error {
-		_, _, err := c.Acquire(ctx, "api", key("u"), 0)
-		return err
+		_, d := c.Limiter("api").Acquire(ctx, key("u"), 0)
+		return d.Err
 	}
 	permit := says(200, strings.TrimSuffix(allowed, "}")+`,"permit":"p","expires_in_ms":1}`)
 	batching := func(c *client.Client, ctx context.Context) error {
-		return c.Batch(ctx, []client.Request{{Limit: "api", Key: key("u")}})[0].Err
+		return c.Batch(ctx, []client.Request{{Limiter: c.Limiter("api"), Key: key("u")}})[0].Err
 	}
 	batched := says(200, `{"results":[`+allowed+`]}`)
 	list := says(200, `{"limits":[]}`)
@@ -174,15 +171,15 @@ func TestAnotherNodeIsAskedOnlyIfThatCountsOnce(t *testing.T) {
 			n2: []http.HandlerFunc{yes}, want1: 1, fails: true, uncertain: true},
 		{name: "with a key, cut off and gone", call: withKey, n1: []http.HandlerFunc{cut}, n2: []http.HandlerFunc{yes},
 			want1: 1, want2: 1, goneDuring: true},
-		{name: "with a key, undecided", call: withKey, n1: []http.HandlerFunc{problem(503, "undecided")},
+		{name: "with a key, unavailable", call: withKey, n1: []http.HandlerFunc{problem(503, "unavailable")},
 			n2: []http.HandlerFunc{yes}, want1: 1, want2: 1},
 		{name: "take, busy", call: charging, n1: []http.HandlerFunc{says(503, ""), yes},
 			n2: []http.HandlerFunc{yes}, want1: 2},
-		{name: "with a key, a refusal after a lost answer", call: withKey,
+		{name: "with a key, a rejection after a lost answer", call: withKey,
 			n1: []http.HandlerFunc{cut, problem(404, "unknown-limit")}, want1: 2, fails: true, uncertain: true},
 		{name: "look, cut off", call: looking, n1: []http.HandlerFunc{cut}, n2: []http.HandlerFunc{list},
 			want1: 1, want2: 1},
-		{name: "look, undecided", call: looking, n1: []http.HandlerFunc{problem(503, "undecided")},
+		{name: "look, unavailable", call: looking, n1: []http.HandlerFunc{problem(503, "unavailable")},
 			n2: []http.HandlerFunc{list}, want1: 1, want2: 1},
 		{name: "acquire, refused", call: acquiring, n2: []http.HandlerFunc{permit}, want2: 1},
 		{name: "acquire, cut off", call: acquiring, n1: []http.HandlerFunc{cut, permit}, n2: []http.HandlerFunc{permit},
@@ -228,20 +225,20 @@ func TestAnotherNodeIsAskedOnlyIfThatCountsOnce(t *testing.T) {
 func TestANodeThatHangsIsLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		hangs, works := &script{steps: []http.HandlerFunc{silent}}, &script{steps: []http.HandlerFunc{yes}}
+		hangs, works := &script{steps: []http.HandlerFunc{unresponsive}}, &script{steps: []http.HandlerFunc{yes}}
 		l.serve("n1", hangs)
 		l.serve("n2", works)
 		c := l.client(client.Config{}, "n1", "n2")
 		ctx, cancel := context.WithTimeout(t.Context(), 100*ms)
 		defer cancel()
 		begin := time.Now()
-		if _, err := take1(ctx, c); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, client.ErrUncertain) {
+		if err := take1(ctx, c).Err; !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, client.ErrUncertain) {
 			t.Error(err)
 		}
 		if d := time.Since(begin); d != 100*ms {
 			t.Errorf("it took %v", d)
 		}
-		if _, err := take1(t.Context(), c); err != nil || len(works.requests()) != 1 || len(hangs.requests()) != 1 {
+		if err := take1(t.Context(), c).Err; err != nil || len(works.requests()) != 1 || len(hangs.requests()) != 1 {
 			t.Errorf("%v: %d, %d", err, len(hangs.requests()), len(works.requests()))
 		}
 	})
@@ -257,7 +254,7 @@ func TestWhatCannotBeInTimeFailsAtOnce(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 1500*ms)
 			defer cancel()
 			begin := time.Now()
-			_, err := take1(ctx, c)
+			err := take1(ctx, c).Err
 			took := time.Since(begin)
 			var p *client.Problem
 			if retryAfter == "2" && (!errors.Is(err, client.ErrDeadline) || !errors.As(err, &p) ||
@@ -279,7 +276,7 @@ func TestAContextThatEndsEndsTheWait(t *testing.T) {
 		ctx, cancel := testContext(t)
 		time.AfterFunc(time.Second, cancel)
 		begin := time.Now()
-		_, err := take1(ctx, c)
+		err := take1(ctx, c).Err
 		var p *client.Problem
 		if !errors.Is(err, context.Canceled) || !errors.As(err, &p) || errors.Is(err, client.ErrUncertain) ||
 			time.Since(begin) != time.Second {
@@ -295,8 +292,8 @@ func TestNothingIsSentWhenTheContextHasEnded(t *testing.T) {
 		l.serve("n1", s)
 		ended, cancel := testContext(t)
 		cancel()
-		for _, cfg := range []client.Config{{}, {Batch: client.Batch{Max: 9}}} {
-			_, err := take1(ended, l.client(cfg, "n1"))
+		for _, cfg := range []client.Config{{}, {MaxBatch: 9}} {
+			err := take1(ended, l.client(cfg, "n1")).Err
 			if !errors.Is(err, context.Canceled) || errors.Is(err, client.ErrUncertain) || len(s.requests()) != 0 {
 				t.Errorf("%v, %d requests", err, len(s.requests()))
 			}
@@ -305,16 +302,16 @@ func TestNothingIsSentWhenTheContextHasEnded(t *testing.T) {
 }
 
 // A retry does not fail because an earlier try has done the work.
-func TestARepeatThatFindsItDoneIsNoError(t *testing.T) {
+func TestARetryThatFindsItDoneIsNoError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for name, c := range map[string]struct {
 			slug string
 			call func(*client.Client) error
 		}{
 			"release": {"unknown-permit", func(c *client.Client) error {
-				return c.Release(t.Context(), "jobs", key("u"), "x")
+				return c.Limiter("jobs").Permit(key("u"), "x").Release(t.Context())
 			}},
-			"delete": {"unknown-limit", func(c *client.Client) error { return c.DeleteLimit(t.Context(), "x") }},
+			"delete": {"unknown-limit", func(c *client.Client) error { return c.Unpublish(t.Context(), "x") }},
 			"forget": {"unknown-node", func(c *client.Client) error { return c.Forget(t.Context(), "x") }},
 		} {
 			l := newLab(t)
@@ -337,10 +334,10 @@ func TestReadyIfAnyNodeIs(t *testing.T) {
 			problem(503, "not-ready", "Retry-After", "1"), problem(503, "not-ready"), says(200, "{}"),
 		}})
 		c := l.client(client.Config{}, "n1", "n2")
-		if err := c.Ready(t.Context()); !errors.Is(err, client.ErrNotReady) {
+		if err := c.Ready(t.Context()); !errors.Is(err, client.ErrUnavailable) {
 			t.Error(err)
 		}
-		if err := c.Ready(t.Context()); !errors.Is(err, client.ErrNotReady) {
+		if err := c.Ready(t.Context()); !errors.Is(err, client.ErrUnavailable) {
 			t.Error(err)
 		}
 		if err := c.Ready(t.Context()); err != nil {
@@ -351,8 +348,8 @@ func TestReadyIfAnyNodeIs(t *testing.T) {
 
 func TestBackoffStaysInItsBounds(t *testing.T) {
 	for _, r := range []client.Retry{
-		{}, {Jitter: client.EqualJitter}, {Base: 1, Max: 1}, {Base: time.Hour},
-		{Base: 3, Max: math.MaxInt64, Jitter: client.EqualJitter}, {Base: 10, Max: 3},
+		{}, {Base: 1, Max: 1}, {Base: time.Hour},
+		{Base: 3, Max: math.MaxInt64}, {Base: 10, Max: 3},
 	} {
 		base := int64(max(r.Base, 0))
 		if base == 0 {
@@ -364,12 +361,8 @@ func TestBackoffStaysInItsBounds(t *testing.T) {
 			if f := float64(base) * math.Pow(2, float64(n)); f < float64(most) {
 				whole = int64(f)
 			}
-			low := int64(0)
-			if r.Jitter == client.EqualJitter {
-				low = whole / 2
-			}
-			if d < low || d > whole {
-				t.Errorf("%+v: pause %d is %d, want %d to %d", r, n, d, low, whole)
+			if d < 0 || d > whole {
+				t.Errorf("%+v: pause %d is %d, want 0 to %d", r, n, d, whole)
 			}
 		}
 	}
@@ -416,9 +409,9 @@ func TestErrorsDoNotNameTheKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newLab(t).client(client.Config{}, "n1")
 		for i, err := range []error{
-			c.Reset(t.Context(), "api", key("secret")),
+			c.Limiter("api").Reset(t.Context(), key("secret")),
 			func() error {
-				_, err := c.Peek(t.Context(), client.Request{Limit: "api", Key: key("secret")})
+				_, err := c.Limiter("api").Peek(t.Context(), key("secret"))
 				return err
 			}(),
 		} {

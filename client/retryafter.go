@@ -8,23 +8,23 @@ import (
 	"time"
 )
 
-// refusal reports whether a response tells the client to slow down, and for how long. The wait is 0 if it is unknown.
-func refusal(resp *http.Response, now time.Time) (wait time.Duration, refused bool) {
+// throttling reports whether a response tells the client to slow down, and for how long. The wait is 0 if unknown.
+func throttling(resp *http.Response, now time.Time) (wait time.Duration, throttled bool) {
 	switch resp.StatusCode {
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable, http.StatusForbidden:
 	case http.StatusTeapot, 420, 529: // some large APIs use these for "slow down" and "overloaded"
 	default:
 		return 0, false
 	}
-	wait, told := retryAfter(resp.Header, now)
-	if !told {
-		wait, told = quotaReset(resp.Header, now)
+	wait, found := retryAfter(resp.Header, now)
+	if !found {
+		wait, found = quotaReset(resp.Header, now)
 	}
-	return wait, told || resp.StatusCode == http.StatusTooManyRequests
+	return wait, found || resp.StatusCode == http.StatusTooManyRequests
 }
 
 // retryAfter returns the longest wait in Retry-After and in its variants that count milliseconds.
-func retryAfter(head http.Header, now time.Time) (wait time.Duration, told bool) {
+func retryAfter(head http.Header, now time.Time) (wait time.Duration, found bool) {
 	var values []string
 	for _, line := range head["Retry-After"] {
 		values = append(values, line)                        // a date contains a comma
@@ -34,8 +34,8 @@ func retryAfter(head http.Header, now time.Time) (wait time.Duration, told bool)
 	return longestWait(values, head, now)
 }
 
-// quotaReset returns the time until all quotas that the headers call used up have been reset.
-func quotaReset(head http.Header, now time.Time) (wait time.Duration, told bool) {
+// quotaReset returns the time until all quotas that the headers report as exhausted have been reset.
+func quotaReset(head http.Header, now time.Time) (wait time.Duration, found bool) {
 	var values []string
 	for _, prefix := range []string{"X-RateLimit-", "X-Rate-Limit-", "RateLimit-"} {
 		if left, err := strconv.ParseFloat(head.Get(prefix+"Remaining"), 64); err == nil && left == 0 { // also "0.0"
@@ -54,17 +54,17 @@ func quotaReset(head http.Header, now time.Time) (wait time.Duration, told bool)
 }
 
 // longestWait skips unreadable values. It compares times with the response's Date, so the clocks need not agree.
-func longestWait(values []string, head http.Header, now time.Time) (longest time.Duration, told bool) {
+func longestWait(values []string, head http.Header, now time.Time) (longest time.Duration, found bool) {
 	if sent, err := http.ParseTime(head.Get("Date")); err == nil {
 		now = sent
 	}
 	for _, value := range values {
 		if wait, ok := parseWait(strings.Trim(value, " \t\""), now); ok {
 			longest = max(longest, wait)
-			told = true
+			found = true
 		}
 	}
-	return longest, told
+	return longest, found
 }
 
 // parseWait reads a number, a duration such as 1m30s, or a date. The wait is negative for a time in the past.

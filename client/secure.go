@@ -33,7 +33,7 @@ type credential struct {
 	read time.Time
 }
 
-// newCredential is nil if no token is to be sent.
+// newCredential returns nil if no token is to be sent.
 func newCredential(cfg *Config) (*credential, error) {
 	switch {
 	case cfg.Token != "" && cfg.TokenFile != "":
@@ -89,13 +89,13 @@ func (c *credential) header() []string {
 }
 
 // renewed reports whether the file now holds a token other than the rejected one.
-func (c *credential) renewed(refused []string) bool {
+func (c *credential) renewed(rejected []string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.file != "" && c.head[0] == refused[0] {
+	if c.file != "" && c.head[0] == rejected[0] {
 		c.reload(time.Now())
 	}
-	return c.head[0] != refused[0]
+	return c.head[0] != rejected[0]
 }
 
 // reload reads the file again. If that fails, the old token stays.
@@ -106,7 +106,7 @@ func (c *credential) reload(now time.Time) {
 	}
 }
 
-// transport is the client's own pool, with the authorities and certificates of cfg if there are any.
+// transport returns the client's own pool, with the authorities and certificates of cfg if there are any.
 func transport(cfg *Config) (http.RoundTripper, error) {
 	if cfg.CAFile == "" && cfg.CertFile == "" && cfg.KeyFile == "" {
 		return newPool(nil), nil

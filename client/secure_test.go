@@ -68,8 +68,6 @@ func replace(t *testing.T, path, content string) {
 	}
 }
 
-var one = client.Request{Limit: "api", Key: client.Key{"u"}, Cost: 1}
-
 func TestATokenFromAFileIsReplacedWithoutAFailure(t *testing.T) {
 	path := tokenFile(t, "first\n")
 	synctest.Test(t, func(t *testing.T) {
@@ -81,7 +79,7 @@ func TestATokenFromAFileIsReplacedWithoutAFailure(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		take := func() error { _, err := c.Take(t.Context(), one); return err }
+		take := func() error { return take1(t.Context(), c).Err }
 		d.change("first")
 		if err := take(); err != nil {
 			t.Fatal(err)
@@ -144,7 +142,7 @@ func TestATokenGoesNowhereElse(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = c.Take(t.Context(), one)
+		err = take1(t.Context(), c).Err
 		if len(d.heard) != want || (err == nil) != (want == 1) {
 			t.Errorf("to %s: %v, heard %q", target, err, d.heard)
 		}
@@ -186,7 +184,7 @@ func TestAClientTrustsTheAuthorityItIsGiven(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.Take(t.Context(), one); err != nil {
+	if err := take1(t.Context(), c).Err; err != nil {
 		t.Error(err)
 	}
 	c, err = client.New(client.Config{Addrs: []string{srv.URL}, Token: "secret", Retry: client.Retry{Attempts: 1}})
@@ -194,7 +192,7 @@ func TestAClientTrustsTheAuthorityItIsGiven(t *testing.T) {
 		t.Fatal(err)
 	}
 	var unknown *tls.CertificateVerificationError
-	if _, err := c.Take(t.Context(), one); !errors.As(err, &unknown) || len(d.heard) != 1 {
+	if err := take1(t.Context(), c).Err; !errors.As(err, &unknown) || len(d.heard) != 1 {
 		t.Errorf("without it: %v, heard %q", err, d.heard)
 	}
 }
@@ -233,7 +231,7 @@ func TestWhoIsNotLetInHasDoneNothing(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.Take(t.Context(), one); err == nil || errors.Is(err, client.ErrUncertain) != uncertain {
+		if err := take1(t.Context(), c).Err; err == nil || errors.Is(err, client.ErrUncertain) != uncertain {
 			t.Errorf("%v: %v", alert, err)
 		}
 	}

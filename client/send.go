@@ -18,169 +18,154 @@ import (
 	"github.com/jatah-io/jatah/internal/errtext"
 )
 
-// maxAnswer bounds an answer, in bytes. Batches of long keys have the largest answers.
-const maxAnswer = 16 << 20
+// maxResponse bounds a response, in bytes. Batches of long keys have the largest responses.
+const maxResponse = 16 << 20
 
-// idempotencyWindow is how long the client relies on an Idempotency-Key. Nodes keep it for a minute, and the last
-// try needs some time. A later retry could be carried out twice.
+// idempotencyWindow is how long the client relies on an idempotency key. Nodes keep it for a minute, and the last
+// attempt needs some time. A later retry could be applied twice.
 const idempotencyWindow = 50 * time.Second
 
-// call is one call of the API, however many tries it takes.
+// call is one call of the API, however many attempts it takes.
 type call struct {
-	method, path   string      // path with the query
-	body           []byte      // nil: none
-	header         http.Header // beside those of the client; may be nil
-	idempotencyKey string      // "": none
-	safe           bool        // the call may be repeated at any node
-	denies         bool        // 429 or 503 may be a decision
-	untilDeadline  bool        // the context's deadline bounds the tries, and Retry.Attempts does not
-	already        error       // the error that a repeat of a successful try gets, if any
+	method, path   string // path includes the query
+	body           []byte // may be nil
+	ifMatch        string // may be empty
+	idempotencyKey string // may be empty
+	safe           bool   // the call may be retried at any node
+	denies         bool   // a 429 or 503 may be a decision
+	batchable      bool   // the call may be an item of /v1/batch
+	untilDeadline  bool   // the context's deadline bounds the attempts, and Retry.Attempts does not
+	already        error  // the error that a retry gets after a successful attempt, if any
 }
 
-// answer is a response that was read.
-type answer struct {
-	addr   string
-	status int
-	head   http.Header
-	body   []byte
-}
-
-// outcome says what has become of a try.
+// outcome is what became of an attempt.
 type outcome uint8
 
 const (
-	done    outcome = iota // a final result or error
-	unsent                 // no node got the request; another may be asked at once
-	refused                // the node did nothing; a later try may succeed
-	unknown                // it may have been carried out
+	done     outcome = iota // a final result or error
+	unsent                  // no node got the request; another may be tried at once
+	rejected                // the node did nothing; a later attempt may succeed
+	unknown                 // the request may have been applied
 )
 
-// try is one request and its outcome.
-type try struct {
+// attempt is one HTTP request and its outcome.
+type attempt struct {
 	outcome outcome
 	at      int // index of the address
-	answer  answer
+	resp    Response
 	err     error         // nil if there is a result
 	after   time.Duration // the response's Retry-After, or 0
 }
 
-// do makes a call.
-func (c *Client) do(ctx context.Context, k *call) (answer, error) {
-	t := c.withRetries(ctx, k, func(at int) try { return c.round(ctx, k, at) })
-	return t.answer, t.err
-}
-
-// withRetries calls round until there is an answer or no try is left. round starts at the address at and may move on to
-// others.
-func (c *Client) withRetries(ctx context.Context, k *call, round func(at int) try) try {
+// do makes a call, and retries it until it has a result or must give up.
+func (c *Client) do(ctx context.Context, k *call) (Response, error) {
+	round := c.round
+	if k.batchable && c.batcher != nil {
+		round = c.batcher.round
+	}
 	at := int(c.at.Load())
 	begin := time.Now()
-	lost := false   // an answer was lost
-	unsure := false // the call may have been carried out, and only its Idempotency-Key makes a repeat safe
-	fail := func(t try, err error) try {
-		t.err = err
-		if unsure {
-			t.err = errtext.Errorf("%w: %w", ErrUncertain, err)
+	lost := false      // a response was lost
+	uncertain := false // the call may have been applied, and only its idempotency key makes a retry safe
+	fail := func(err error) (Response, error) {
+		if uncertain {
+			err = errtext.Errorf("%w: %w", ErrUncertain, err)
 		}
-		return t
+		return Response{}, err
 	}
 	for n := 0; ; n++ {
-		t := round(at)
-		at = t.at
-		earlierTryWorked := lost && k.already != nil && errors.Is(t.err, k.already)
-		if t.outcome == done && earlierTryWorked {
-			t.err = nil
+		a := round(ctx, k, at)
+		at = a.at
+		alreadyApplied := lost && k.already != nil && errors.Is(a.err, k.already)
+		if a.outcome == done && (a.err == nil || alreadyApplied) {
+			return a.resp, nil
 		}
-		if t.outcome == done && t.err == nil {
-			return t
-		}
-		lost = lost || t.outcome == unknown
-		unsure = lost && !k.safe
-		wasLastTry := n+1 >= c.retry.Attempts && !k.untilDeadline
+		lost = lost || a.outcome == unknown
+		uncertain = lost && !k.safe
+		wasLast := n+1 >= c.retry.Attempts && !k.untilDeadline
 		switch {
-		case t.outcome == done:
-			return fail(t, t.err)
+		case a.outcome == done:
+			return fail(a.err)
 		case ctx.Err() != nil:
-			if !errors.Is(t.err, ctx.Err()) {
-				t.err = errorf("%w; the last try: %w", ctx.Err(), t.err)
+			if !errors.Is(a.err, ctx.Err()) {
+				a.err = errorf("%w; the last attempt: %w", ctx.Err(), a.err)
 			}
-			return fail(t, t.err)
-		case !k.mayRepeat(t), wasLastTry:
-			return fail(t, t.err)
-		case t.after > c.retry.MaxRetryAfter:
-			return fail(t, errtext.Errorf("%w for %v, which is longer than the client may wait: %w",
-				ErrPaused, t.after, t.err))
+			return fail(a.err)
+		case !k.mayRetry(a), wasLast:
+			return fail(a.err)
+		case a.after > c.retry.MaxRetryAfter:
+			return fail(errtext.Errorf("%w for %v, which is longer than the client may wait: %w",
+				ErrPaused, a.after, a.err))
+		case uncertain && a.after > idempotencyWindow-time.Since(begin):
+			return fail(a.err)
 		}
-		if unsure && t.after > idempotencyWindow-time.Since(begin) {
-			return fail(t, t.err)
+		if err := c.retry.pause(ctx, a.after, n, a.err); err != nil {
+			return fail(err)
 		}
-		if err := c.retry.pause(ctx, t.after, n, t.err); err != nil {
-			return fail(t, err)
+		if uncertain && time.Since(begin) > idempotencyWindow {
+			return fail(a.err)
 		}
-		if unsure && time.Since(begin) > idempotencyWindow {
-			return fail(t, t.err)
-		}
-		if k.safe || unsure {
+		if k.safe || uncertain {
 			at = int(c.at.Load())
 		}
 	}
 }
 
-// mayRepeat reports whether another try after t cannot carry out the call twice.
-func (k *call) mayRepeat(t try) bool {
-	if k.safe || t.outcome != unknown {
+// mayRetry reports whether another attempt after a cannot apply the call twice.
+func (k *call) mayRetry(a attempt) bool {
+	if k.safe || a.outcome != unknown {
 		return true
 	}
 	return k.idempotencyKey != ""
 }
 
 // round tries the addresses in turn until one is reached.
-func (c *Client) round(ctx context.Context, k *call, at int) (t try) {
+func (c *Client) round(ctx context.Context, k *call, at int) (a attempt) {
 	for range c.addrs {
 		if err := ctx.Err(); err != nil { // net/http would not say that nothing was sent
-			return try{outcome: unsent, at: at, err: errtext.In("client", err)}
+			return attempt{outcome: unsent, at: at, err: errtext.In("client", err)}
 		}
-		t = c.try(ctx, k, at)
-		if t.outcome == done || t.outcome == refused || errors.Is(ctx.Err(), context.Canceled) {
-			return t
+		a = c.attempt(ctx, k, at)
+		if a.outcome == done || a.outcome == rejected || errors.Is(ctx.Err(), context.Canceled) {
+			return a
 		}
 		next := at
-		unusable := t.answer.status == 0 || t.outcome == unsent
-		repeatsElsewhere := t.outcome == unknown && k.idempotencyKey != ""
-		if unusable || k.safe || repeatsElsewhere {
-			next = c.moveOn(at) // later calls benefit, even if this one has no time left
+		unusable := a.resp.Status == 0 || a.outcome == unsent
+		retriesElsewhere := a.outcome == unknown && k.idempotencyKey != ""
+		if unusable || k.safe || retriesElsewhere {
+			next = c.failOver(at) // later calls benefit, even if this one has no time left
 		}
-		if t.outcome == unknown || ctx.Err() != nil {
-			return t
+		if a.outcome == unknown || ctx.Err() != nil {
+			return a
 		}
 		at = next
 	}
-	return t
+	return a
 }
 
-// moveOn leaves an address that does not answer, and returns the next one.
-func (c *Client) moveOn(at int) (next int) {
+// failOver abandons an unresponsive address, and returns the next one.
+func (c *Client) failOver(at int) (next int) {
 	next = (at + 1) % len(c.addrs)
-	c.at.CompareAndSwap(int32(at), int32(next)) // fails if another call has moved on already
+	c.at.CompareAndSwap(int32(at), int32(next)) // fails if another call has already failed over
 	return next
 }
 
-// try sends one request. It sends it again if the node rejected a token that has since been replaced.
-func (c *Client) try(ctx context.Context, k *call, at int) try {
+// attempt sends one request. It sends it again if the node rejected a token that has since been replaced.
+func (c *Client) attempt(ctx context.Context, k *call, at int) attempt {
 	if c.token == nil {
 		return c.send(ctx, k, at, nil)
 	}
 	head := c.token.header()
-	t := c.send(ctx, k, at, head)
-	if t.answer.status == http.StatusUnauthorized && c.token.renewed(head) {
-		t = c.send(ctx, k, at, c.token.header())
+	a := c.send(ctx, k, at, head)
+	if a.resp.Status == http.StatusUnauthorized && c.token.renewed(head) {
+		a = c.send(ctx, k, at, c.token.header())
 	}
-	return t
+	return a
 }
 
 // send sends one request. token is the value of Authorization, nil for none.
-func (c *Client) send(ctx context.Context, k *call, at int, token []string) try {
-	t := try{at: at, answer: answer{addr: c.shown[at]}}
+func (c *Client) send(ctx context.Context, k *call, at int, token []string) attempt {
+	a := attempt{at: at, resp: Response{Addr: c.shown[at]}}
 	limited, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
 	var w connTrace
@@ -191,11 +176,13 @@ func (c *Client) send(ctx context.Context, k *call, at int, token []string) try 
 	traced := httptrace.WithClientTrace(limited, w.trace())
 	req, err := http.NewRequestWithContext(traced, k.method, c.addrs[at]+k.path, body)
 	if err != nil {
-		t.err = errtext.In("client", err)
-		return t
+		a.err = errtext.In("client", err)
+		return a
 	}
 	maps.Copy(req.Header, c.header)
-	maps.Copy(req.Header, k.header)
+	if k.ifMatch != "" {
+		req.Header.Set("If-Match", k.ifMatch)
+	}
 	if token != nil {
 		req.Header["Authorization"] = token
 	}
@@ -207,76 +194,76 @@ func (c *Client) send(ctx context.Context, k *call, at int, token []string) try 
 	}
 	resp, err := c.http.Do(req)
 	if err != nil {
-		t.outcome = w.outcomeOf(err)
-		if limited.Err() != nil && ctx.Err() == nil { // the try's timeout, not the caller's deadline
-			t.err = errorf("no answer from %s within %v", t.answer.addr, c.timeout)
+		a.outcome = w.outcomeOf(err)
+		if limited.Err() != nil && ctx.Err() == nil { // the attempt's timeout, not the caller's deadline
+			a.err = errorf("no response from %s within %v", a.resp.Addr, c.timeout)
 		} else {
-			t.err = noAnswer(t.answer.addr, err)
+			a.err = noResponse(a.resp.Addr, err)
 		}
-		return t
+		return a
 	}
 	defer resp.Body.Close()
-	t.answer.status = resp.StatusCode
-	t.answer.head = resp.Header
-	t.answer.body, err = io.ReadAll(io.LimitReader(resp.Body, maxAnswer+1))
+	a.resp.Status = resp.StatusCode
+	a.resp.Header = resp.Header
+	a.resp.Body, err = io.ReadAll(io.LimitReader(resp.Body, maxResponse+1))
 	switch {
 	case err != nil:
-		t.outcome = unknown
-		t.err = errorf("the answer of %s was cut off: %w", t.answer.addr, err)
-	case len(t.answer.body) > maxAnswer:
-		t.err = errtext.Errorf("%w: the answer of %s is larger than 16 MiB", ErrAnswer, t.answer.addr)
+		a.outcome = unknown
+		a.err = errorf("the response of %s was truncated: %w", a.resp.Addr, err)
+	case len(a.resp.Body) > maxResponse:
+		a.err = errtext.Errorf("%w: the response of %s is larger than 16 MiB", ErrResponse, a.resp.Addr)
 	default:
-		t.classify(k)
+		a.classify(k)
 	}
-	return t
+	return a
 }
 
 var jsonType = []string{"application/json"}
 
-// classify says what an answer means.
-func (t *try) classify(k *call) {
-	a := &t.answer
-	if a.status/100 == 2 {
+// classify sets the outcome and the error from the response.
+func (a *attempt) classify(k *call) {
+	r := &a.resp
+	if r.Status/100 == 2 {
 		return
 	}
-	// Fallback deny answers 503 while the owner is silent.
-	denial := a.status == http.StatusTooManyRequests || a.status == http.StatusServiceUnavailable
-	if denial && k.denies && isDecision(a.body) {
+	// The fallback deny responds with 503 while the owner is unresponsive.
+	denial := r.Status == http.StatusTooManyRequests || r.Status == http.StatusServiceUnavailable
+	if denial && k.denies && isDecision(r.Body) {
 		return
 	}
-	p := problemOf(a.addr, a.status, a.head, a.body)
-	t.err = p
-	t.after = p.RetryAfter
-	switch a.status {
+	p := r.problem()
+	a.err = p
+	a.after = p.RetryAfter
+	switch r.Status {
 	case http.StatusTooManyRequests: // from a proxy
-		t.outcome = refused
+		a.outcome = rejected
 	case http.StatusServiceUnavailable:
 		switch {
-		case p.noOwner() && k.idempotencyKey != "": // an owner keeps what it has counted, for the repeat
-			t.outcome = unknown
-		case p.Is(ErrNotReady), p.noOwner():
-			t.outcome = unsent
-		case p.Is(ErrUndecided):
-			t.outcome = unknown
+		case p.noOwner() && k.idempotencyKey != "": // an owner keeps what it has counted, for the retry
+			a.outcome = unknown
+		case p.slug() == "not-ready", p.noOwner():
+			a.outcome = unsent
+		case p.Is(ErrUnavailable):
+			a.outcome = unknown
 		default: // from a proxy that reaches no node
-			t.outcome = refused
+			a.outcome = rejected
 		}
 	case http.StatusBadGateway, http.StatusGatewayTimeout:
-		t.outcome = unknown
+		a.outcome = unknown
 	}
 }
 
 // isDecision tells a denial from the 429 or 503 of a proxy.
 func isDecision(body []byte) bool {
-	return bytes.HasPrefix(bytes.TrimLeft(body, " \t\r\n"), []byte("{")) && bytes.Contains(body, []byte(`"allowed":`))
+	return bytes.HasPrefix(bytes.TrimLeft(body, " \a\r\n"), []byte("{")) && bytes.Contains(body, []byte(`"allowed":`))
 }
 
-// connTrace sees whether a request got a connection.
-type connTrace struct{ asked, got atomic.Bool }
+// connTrace records whether a request got a connection.
+type connTrace struct{ wanted, got atomic.Bool }
 
 func (w *connTrace) trace() *httptrace.ClientTrace {
 	return &httptrace.ClientTrace{
-		GetConn: func(string) { w.asked.Store(true) },
+		GetConn: func(string) { w.wanted.Store(true) },
 		GotConn: func(httptrace.GotConnInfo) { w.got.Store(true) },
 	}
 }
@@ -284,7 +271,7 @@ func (w *connTrace) trace() *httptrace.ClientTrace {
 // outcomeOf classifies an error of net/http. A custom transport may not report connections. Then only a dial error
 // proves that nothing was sent.
 func (w *connTrace) outcomeOf(err error) outcome {
-	neededConnection := w.asked.Load() || isDialError(err)
+	neededConnection := w.wanted.Load() || isDialError(err)
 	if neededConnection && !w.got.Load() {
 		return unsent
 	}
@@ -321,11 +308,11 @@ func rejectsCertificate(err error) bool {
 	return alert.CanUint() && slices.Contains(certificateAlerts, alert.Uint())
 }
 
-// noAnswer removes the URL from an error of net/http, because the query may contain the key.
-func noAnswer(addr string, err error) error {
+// noResponse removes the URL from an error of net/http, because the query may contain the key.
+func noResponse(addr string, err error) error {
 	var u *url.Error
 	if errors.As(err, &u) {
 		err = u.Err
 	}
-	return errorf("no answer from %s: %w", addr, err)
+	return errorf("no response from %s: %w", addr, err)
 }

@@ -2,66 +2,39 @@ package client
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"net/http"
 	"strings"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/internal/web/problems"
 )
 
-// Waiter lets requests pass as fast as a limit allows.
-type Waiter interface {
-	// Wait returns nil when the request may be sent. Otherwise it returns an error, at the latest when ctx ends.
-	Wait(ctx context.Context, key string, cost int64) error
-}
-
-// WaitFunc adapts a function to a [Waiter].
-type WaitFunc func(ctx context.Context, key string, cost int64) error
-
-// Wait calls the function.
-func (f WaitFunc) Wait(ctx context.Context, key string, cost int64) error { return f(ctx, key, cost) }
-
-// Waiting adapts a Wait method that also returns a decision:
-//
-//	client.Waiting(limiter.Wait) // limiter is a *jatah.Limiter
-//
-// For a limit that is asked over HTTP, use [Limiter.Waiter].
-func Waiting[D any](wait func(ctx context.Context, key string, cost int64) (D, error)) Waiter {
-	return WaitFunc(func(ctx context.Context, key string, cost int64) error {
-		_, err := wait(ctx, key, cost)
-		return err
-	})
-}
-
-// TransportConfig configures a [Transport]. With the zero value, only the remote's refusals slow requests down.
+// TransportConfig configures a [Transport]. With the zero value, requests are slowed down only by the server.
 type TransportConfig struct {
-	// Limit paces all requests, including retries. It is optional.
-	Limit Waiter
+	// Wait, if set, blocks until a request may be sent, and is called again before each retry. Its error fails the
+	// request. With the Limiter of an embedded node:
+	//
+	//	func(r *http.Request, key string) error { return limiter.Wait(r.Context(), key, 1).Err }
+	Wait func(r *http.Request, key string) error
 	// Key groups the requests that are paced and paused together. The default is the URL's host and port.
 	Key func(*http.Request) string
-	// Cost returns a request's cost in tokens. The default is 1.
-	Cost func(*http.Request) int64
-	// Retry bounds tries and pauses.
+	// Retry bounds retries and pauses.
 	Retry Retry
-	// MaxKeys bounds the number of paused keys. The default is 4096. Beyond that, the pause that ends first is
-	// forgotten.
-	MaxKeys int
 }
 
-// Transport is an http.RoundTripper that paces outgoing requests by a limit and obeys the remote's refusals. Use
-// [NewTransport]. It is safe for concurrent use.
+// A Transport is an [http.RoundTripper] that paces outgoing requests by a limit, and backs off when the server
+// throttles them. It is safe for concurrent use.
 //
-// A refusal is a 429, or a 403, 418, 420, 503 or 529 that names a wait. The wait comes from Retry-After: seconds with
-// or without a fraction, a duration, a date or a Unix time. Without that header, it is the reset of a used-up quota in
-// the rate limit headers. A refusal pauses all requests of the key for that wait plus a backoff, which grows with each
-// refusal in a row. The limit also holds after a pause: a request whose turn came meanwhile pays for a new turn.
-// If Jatah's middleware refuses a blocked key, the wait is at most five seconds, because a block can be removed.
+// A request is throttled if it gets a 429, or a 403, 418, 420, 503 or 529 that names a wait. The wait comes from
+// Retry-After (seconds, a duration, a date or a Unix time), or else from the reset of an exhausted quota in the rate
+// limit headers. All requests of the key then pause for that wait plus an exponential backoff. The limit still holds
+// afterwards: a request whose turn came during the pause waits for a new turn. If Jatah's middleware reports a blocked
+// key, the wait is at most five seconds, because a block can be removed. At most 4096 keys are paused at a time.
 //
-// A refused request is sent again, up to Retry.Attempts times in all. It needs an idempotent method or an
-// Idempotency-Key, and a GetBody if it has a body. Otherwise the caller gets the refusal. The same happens if the pause
-// exceeds the deadline or Retry.MaxRetryAfter. Errors of the base transport are returned unchanged.
+// A throttled request is retried if it has an idempotent method or an Idempotency-Key, and a GetBody if it has a body.
+// The caller gets the response if the request cannot be retried, if Retry.Attempts is reached, or if the pause exceeds
+// the deadline or Retry.MaxRetryAfter. Errors of the base transport are returned unchanged.
 //
 // A new request fails at once with ErrDeadline if the pause outlasts its deadline, and with ErrPaused if the pause
 // exceeds Retry.MaxRetryAfter.
@@ -79,30 +52,20 @@ func NewTransport(base http.RoundTripper, cfg TransportConfig) (*Transport, erro
 	if cfg.Key == nil {
 		cfg.Key = hostOf
 	}
-	if cfg.Cost == nil {
-		cfg.Cost = func(*http.Request) int64 { return 1 }
-	}
-	switch {
-	case cfg.MaxKeys < 0:
-		return nil, fmt.Errorf("%w: MaxKeys must not be negative; leave it 0 for 4096", ErrConfig)
-	case cfg.MaxKeys == 0:
-		cfg.MaxKeys = 4096
-	}
 	var err error
 	if cfg.Retry, err = cfg.Retry.withDefaults(time.Hour); err != nil {
 		return nil, err
 	}
-	return &Transport{base: base, cfg: cfg, pauses: newPauses(&cfg.Retry, cfg.MaxKeys)}, nil
+	return &Transport{base: base, cfg: cfg, pauses: newPauses(&cfg.Retry)}, nil
 }
 
 func hostOf(r *http.Request) string { return strings.ToLower(r.URL.Host) }
 
-// RoundTrip waits for the request's turn, sends it, and retries after a refusal if it can.
+// RoundTrip waits for the request's turn, sends it, and retries it if it is throttled.
 func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	key := t.cfg.Key(r)
-	cost := t.cfg.Cost(r)
 	for n := 1; ; n++ {
-		if err := t.admit(r.Context(), key, cost); err != nil {
+		if err := t.admit(r, key); err != nil {
 			closeBody(r)
 			return nil, err
 		}
@@ -111,8 +74,8 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		if err != nil {
 			return nil, err
 		}
-		pause, refused := t.note(key, sent, resp)
-		if !refused || n >= t.cfg.Retry.Attempts || !t.worthWaiting(r.Context(), pause) {
+		pause, throttled := t.observe(key, sent, resp)
+		if !throttled || n >= t.cfg.Retry.Attempts || !t.worthWaiting(r.Context(), pause) {
 			return resp, nil
 		}
 		again := replay(r)
@@ -124,41 +87,38 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 }
 
-// note pauses the key if the response is a refusal, and returns the length of the pause.
-func (t *Transport) note(key string, sent time.Time, resp *http.Response) (pause time.Duration, refused bool) {
+// observe pauses the key if the request was throttled, and returns the length of the pause.
+func (t *Transport) observe(key string, sent time.Time, resp *http.Response) (pause time.Duration, throttled bool) {
 	now := time.Now()
-	after, refused := refusal(resp, now)
-	if !refused {
+	after, throttled := throttling(resp, now)
+	if !throttled {
 		t.pauses.passed(key, sent)
 		return 0, false
 	}
-	if resp.Header.Get(bodies.BlockedHeader) != "" {
+	if resp.Header.Get(problems.BlockedHeader) != "" {
 		after = min(after, blockedPause)
 	}
-	return t.pauses.refused(key, sent, now, after), true
+	return t.pauses.throttled(key, sent, now, after), true
 }
 
-// worthWaiting says whether a request may wait for so long.
+// worthWaiting reports whether a request may wait for so long.
 func (t *Transport) worthWaiting(ctx context.Context, pause time.Duration) bool {
-	if end, ends := ctx.Deadline(); ends && time.Until(end) <= pause {
-		return false
-	}
-	return pause <= t.pauses.longest() && ctx.Err() == nil
+	return endsInTime(ctx, pause) && pause <= t.pauses.longest() && ctx.Err() == nil
 }
 
 // admit waits for the key's pause and for the limit.
 //
 // A request whose turn comes during a pause waits for a new turn. If it kept its turn, all such requests would leave
 // together at the end of the pause.
-func (t *Transport) admit(ctx context.Context, key string, cost int64) error {
+func (t *Transport) admit(r *http.Request, key string) error {
 	for {
-		if err := t.pauses.wait(ctx, key); err != nil {
+		if err := t.pauses.wait(r.Context(), key); err != nil {
 			return err
 		}
-		if t.cfg.Limit == nil {
+		if t.cfg.Wait == nil {
 			return nil
 		}
-		if err := t.cfg.Limit.Wait(ctx, key, cost); err != nil {
+		if err := t.cfg.Wait(r, key); err != nil {
 			return errorf("pacing %q: %w", key, err)
 		}
 		if t.pauses.left(key) <= 0 {
@@ -167,7 +127,7 @@ func (t *Transport) admit(ctx context.Context, key string, cost int64) error {
 	}
 }
 
-// replay returns the request for a retry, or nil if the request cannot be repeated.
+// replay returns the request for a retry, or nil if the request cannot be retried.
 func replay(r *http.Request) *http.Request {
 	switch r.Method {
 	case "", http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodTrace, http.MethodPut, http.MethodDelete:

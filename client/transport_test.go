@@ -40,18 +40,25 @@ func get(ctx context.Context, t *testing.T, c *http.Client, url string) (int, er
 	return resp.StatusCode, nil
 }
 
+type waiter = func(*http.Request, string) error
+
+func waitFor(l *jatah.Limiter) waiter {
+	return func(r *http.Request, key string) error { _, err := l.Wait(r.Context(), key, 1); return err }
+}
+
 func TestRequestsArePacedByALimit(t *testing.T) {
 	limit := perSecond("out", 2, 1)
-	for name, waiter := range map[string]func(*testing.T) client.Waiter{
-		"of a node that is embedded": func(t *testing.T) client.Waiter {
+	for name, newWaiter := range map[string]func(*testing.T) waiter{
+		"of a node that is embedded": func(t *testing.T) waiter {
 			l, ok := node(t, limit).Lookup("out")
 			if !ok {
 				t.Fatal("no limit")
 			}
-			return client.Waiting(l.Wait)
+			return waitFor(l)
 		},
-		"of a cluster": func(t *testing.T) client.Waiter {
-			return cluster(t, client.Config{}, limit).Limiter("out").Waiter()
+		"of a cluster": func(t *testing.T) waiter {
+			l := cluster(t, client.Config{}, limit).Limiter("out")
+			return func(r *http.Request, host string) error { return l.Wait(r.Context(), key(host), 1).Err }
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -60,7 +67,7 @@ func TestRequestsArePacedByALimit(t *testing.T) {
 				one, two := &script{steps: []http.HandlerFunc{yes}}, &script{steps: []http.HandlerFunc{yes}}
 				l.serve("one", one)
 				l.serve("two", two)
-				c, _ := paced(l, client.TransportConfig{Limit: waiter(t)})
+				c, _ := paced(l, client.TransportConfig{Wait: newWaiter(t)})
 				var wg sync.WaitGroup
 				for _, url := range []string{"http://one/a", "http://ONE/b", "http://one/c", "http://two/"} {
 					wg.Go(func() {
@@ -86,20 +93,20 @@ func TestRequestsArePacedByALimit(t *testing.T) {
 	}
 }
 
-func TestCostAndKeyAreToChoose(t *testing.T) {
+func TestWaitGetsTheRequestAndItsKey(t *testing.T) {
 	var got []string
 	l := newLab(t)
 	l.serve("one", &script{steps: []http.HandlerFunc{yes}})
 	c, _ := paced(l, client.TransportConfig{
-		Limit: client.WaitFunc(func(_ context.Context, key string, cost int64) error {
+		Wait: func(r *http.Request, key string) error {
+			cost := len(r.URL.Path)
 			got = append(got, fmt.Sprint(key, " ", cost))
 			if cost > 2 {
 				return io.ErrNoProgress
 			}
 			return nil
-		}),
-		Key:  func(r *http.Request) string { return r.URL.Path },
-		Cost: func(r *http.Request) int64 { return int64(len(r.URL.Path)) },
+		},
+		Key: func(r *http.Request) string { return r.URL.Path },
 	})
 	if status, err := get(t.Context(), t, c, "http://one/a"); status != 200 {
 		t.Error(status, err)
@@ -112,14 +119,14 @@ func TestCostAndKeyAreToChoose(t *testing.T) {
 	}
 }
 
-// A refusal pauses all requests to its host, and no others.
-func TestARefusalPausesTheHost(t *testing.T) {
+// A denial pauses all requests to its host, and no others.
+func TestADenialPausesTheHost(t *testing.T) {
 	date := func(d time.Duration) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) {
 			says(429, "", "Retry-After", time.Now().Add(d).UTC().Format(http.TimeFormat))(w, r)
 		}
 	}
-	for name, refusal := range map[string]http.HandlerFunc{
+	for name, denial := range map[string]http.HandlerFunc{
 		"429 and seconds": says(429, "slow down", "Retry-After", "30"),
 		"503 and seconds": says(503, "slow down", "Retry-After", "30"),
 		"a date":          date(30 * time.Second),
@@ -127,7 +134,7 @@ func TestARefusalPausesTheHost(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l := newLab(t)
-				one, two := &script{steps: []http.HandlerFunc{refusal, yes}}, &script{steps: []http.HandlerFunc{yes}}
+				one, two := &script{steps: []http.HandlerFunc{denial, yes}}, &script{steps: []http.HandlerFunc{yes}}
 				l.serve("one", one)
 				l.serve("two", two)
 				c, tr := paced(l, client.TransportConfig{})
@@ -183,7 +190,7 @@ func TestTheLimitHoldsAfterAPause(t *testing.T) {
 			l := newLab(t)
 			s := &script{steps: []http.HandlerFunc{yes, yes, says(429, "", "Retry-After", seconds), yes}}
 			l.serve("one", s)
-			c, _ := paced(l, client.TransportConfig{Limit: client.Waiting(out.Wait)})
+			c, _ := paced(l, client.TransportConfig{Wait: waitFor(out)})
 			var wg sync.WaitGroup
 			for range 40 {
 				wg.Go(func() {
@@ -285,32 +292,36 @@ func TestALongPauseFailsAtOnce(t *testing.T) {
 	})
 }
 
-// Without Retry-After, pauses grow with each refusal in a row. An accepted request resets them.
+// Without Retry-After, pauses grow with each denial in a row. An accepted request resets them.
 func TestPausesGrow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
-		no := says(429, "")
-		s := &script{steps: []http.HandlerFunc{no, no, no, no, no, yes, no, yes}}
-		l.serve("one", s)
-		c, _ := paced(l, client.TransportConfig{
-			Retry: client.Retry{Attempts: 9, Base: time.Second, Max: 6 * time.Second, Jitter: client.EqualJitter},
-		})
-		for range 2 {
-			if status, err := get(t.Context(), t, c, "http://one/"); status != 200 {
-				t.Error(status, err)
+	var longest time.Duration
+	for range 40 { // pauses are random
+		synctest.Test(t, func(t *testing.T) {
+			l := newLab(t)
+			no := says(429, "")
+			s := &script{steps: []http.HandlerFunc{no, no, no, no, no, yes, no, yes}}
+			l.serve("one", s)
+			retry := client.Retry{Attempts: 9, Base: time.Second, Max: 6 * time.Second}
+			c, _ := paced(l, client.TransportConfig{Retry: retry})
+			for range 2 {
+				if status, err := get(t.Context(), t, c, "http://one/"); status != 200 {
+					t.Error(status, err)
+				}
 			}
-		}
-		// Waiters continue up to Base after the end of a pause.
-		pausesOf(t, s.requests(), [2]time.Duration{500 * ms, 2 * time.Second},
-			[2]time.Duration{time.Second, 3 * time.Second},
-			[2]time.Duration{2 * time.Second, 5 * time.Second}, [2]time.Duration{3 * time.Second, 7 * time.Second},
-			[2]time.Duration{3 * time.Second, 7 * time.Second}, [2]time.Duration{0, 0},
-			[2]time.Duration{500 * ms, 2 * time.Second})
-	})
+			// Waiters continue up to Base after the end of a pause.
+			upTo := func(seconds time.Duration) [2]time.Duration { return [2]time.Duration{0, seconds * time.Second} }
+			got := s.requests()
+			pausesOf(t, got, upTo(2), upTo(3), upTo(5), upTo(7), upTo(7), upTo(0), upTo(2))
+			longest = max(longest, got[4].at.Sub(got[3].at), got[5].at.Sub(got[4].at))
+		})
+	}
+	if longest < 5*time.Second {
+		t.Errorf("the longest pause was %v", longest)
+	}
 }
 
-// Concurrent refusals raise the backoff only once.
-func TestRefusalsTogetherAreOne(t *testing.T) {
+// Concurrent denials raise the backoff only once.
+func TestDenialsTogetherAreOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
 		no := func(w http.ResponseWriter, r *http.Request) {
@@ -320,7 +331,7 @@ func TestRefusalsTogetherAreOne(t *testing.T) {
 		s := &script{steps: []http.HandlerFunc{no, no, no, no, no, no, no, no, no, no, yes}}
 		l.serve("one", s)
 		c, _ := paced(l, client.TransportConfig{
-			Retry: client.Retry{Base: time.Second, Max: time.Hour, Jitter: client.EqualJitter},
+			Retry: client.Retry{Base: time.Second, Max: time.Hour},
 		})
 		begin := time.Now()
 		var wg sync.WaitGroup
@@ -341,8 +352,9 @@ func TestTheMemoryForPausesIsBounded(t *testing.T) {
 		s := &script{steps: []http.HandlerFunc{says(429, "", "Retry-After", "60")}}
 		l.serve("one", s)
 		c, tr := paced(l, client.TransportConfig{
-			MaxKeys: 8, Key: func(r *http.Request) string { return r.URL.Path }, Retry: client.Retry{Attempts: 1},
+			Key: func(r *http.Request) string { return r.URL.Path }, Retry: client.Retry{Attempts: 1},
 		})
+		client.SetMaxPaused(tr, 8)
 		for i := range 40 {
 			get(t.Context(), t, c, fmt.Sprintf("http://one/%d", i))
 			if n := client.Paused(tr); n > 8 {
@@ -370,18 +382,18 @@ func TestTheMemoryForPausesIsBounded(t *testing.T) {
 func TestBodiesAreClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for name, c := range map[string]struct {
-			limit client.Waiter
+			limit waiter
 			url   string
 			want  error
 		}{
-			"not let in": {client.WaitFunc(func(context.Context, string, int64) error { return io.ErrNoProgress }),
+			"not let in": {func(*http.Request, string) error { return io.ErrNoProgress },
 				"http://one/", io.ErrNoProgress},
 			"not there": {nil, "http://nowhere/", errAny},
 			"answered":  {nil, "http://one/", nil},
 		} {
 			l := newLab(t)
 			l.serve("one", &script{steps: []http.HandlerFunc{yes}})
-			_, tr := paced(l, client.TransportConfig{Limit: c.limit})
+			_, tr := paced(l, client.TransportConfig{Wait: c.limit})
 			body := &closer{Reader: strings.NewReader("text")}
 			r, err := http.NewRequestWithContext(t.Context(), "POST", c.url, body)
 			if err != nil {
@@ -424,7 +436,7 @@ func (c *closer) isClosed() bool {
 }
 
 func TestBadSettingsOfATransport(t *testing.T) {
-	for _, cfg := range []client.TransportConfig{{MaxKeys: -1}, {Retry: client.Retry{Max: -1}}} {
+	for _, cfg := range []client.TransportConfig{{Retry: client.Retry{Max: -1}}} {
 		if _, err := client.NewTransport(nil, cfg); !errors.Is(err, client.ErrConfig) {
 			t.Errorf("%+v: %v", cfg, err)
 		}

@@ -18,9 +18,9 @@ func TestWaitPassesWhenTheLimitLetsIt(t *testing.T) {
 		api := cluster(t, client.Config{}, perSecond("api", 1, 2)).Limiter("api")
 		begin := time.Now()
 		for i, earliest := range []time.Duration{0, 0, time.Second, 2 * time.Second} {
-			d, err := api.Wait(t.Context(), key("u"), 1)
-			if took := time.Since(begin); err != nil || !d.Allowed || took < earliest || took > earliest+100*ms {
-				t.Errorf("%d: after %v, %+v, %v", i, took, d, err)
+			d := api.Wait(t.Context(), key("u"), 1)
+			if took := time.Since(begin); !d.OK || took < earliest || took > earliest+100*ms {
+				t.Errorf("%d: after %v, %+v", i, took, d)
 			}
 		}
 	})
@@ -30,26 +30,26 @@ func TestWaitFailsAtOnceWhenItCannotSucceed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		api := cluster(t, client.Config{}, perSecond("api", 1, 10)).Limiter("api")
 		begin := time.Now()
-		if d, err := api.Wait(t.Context(), key("u"), 11); !errors.Is(err, client.ErrImpossible) || d.Reason == "" {
-			t.Errorf("%+v, %v", d, err)
+		if d := api.Wait(t.Context(), key("u"), 11); !errors.Is(d.Err, client.ErrImpossible) || d.Reason == "" {
+			t.Errorf("%+v", d)
 		}
 		api.Take(t.Context(), key("u"), 10)
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
-		if d, err := api.Wait(ctx, key("u"), 5); !errors.Is(err, client.ErrDeadline) || d.RetryAfter != 5*time.Second {
-			t.Errorf("%+v, %v", d, err)
+		if d := api.Wait(ctx, key("u"), 5); !errors.Is(d.Err, client.ErrDeadline) || d.RetryAfter != 5*time.Second {
+			t.Errorf("%+v", d)
 		}
 		if time.Since(begin) != 0 {
 			t.Errorf("it took %v", time.Since(begin))
 		}
-		if d, err := api.Take(ctx, key("u"), 0); err != nil || d.Remaining != 0 {
-			t.Errorf("%+v, %v", d, err)
+		if d := api.Take(ctx, key("u"), 0); d.Err != nil || d.Remaining != 0 {
+			t.Errorf("%+v", d)
 		}
 		time.AfterFunc(time.Second, cancel)
-		if _, err := api.Wait(ctx, key("u"), 2); !errors.Is(err, context.Canceled) || time.Since(begin) != time.Second {
+		if err := api.Wait(ctx, key("u"), 2).Err; !errors.Is(err, context.Canceled) || time.Since(begin) != time.Second {
 			t.Errorf("%v after %v", err, time.Since(begin))
 		}
-		if _, err := api.Wait(t.Context(), key(""), 1); err == nil {
+		if err := api.Wait(t.Context(), key(""), 1).Err; err == nil {
 			t.Error("a problem is an error")
 		}
 	})
@@ -63,14 +63,14 @@ func TestWaitOutlastsAFallback(t *testing.T) {
 			`"reset_after_ms":null,"mode":"hybrid","source":"deny"}`
 		s := &script{steps: []http.HandlerFunc{says(429, body), says(429, body), denied("700"), yes}}
 		l.serve("n1", s)
-		if d, err := l.client(client.Config{}, "n1").Limiter("api").Wait(keyed(t.Context()), key("u1"), 1); err != nil ||
-			!d.Allowed {
-			t.Errorf("%+v, %v", d, err)
+		if d := l.client(client.Config{}, "n1").Limiter("api").Wait(keyed(t.Context()), key("u1"), 1); d.Err != nil ||
+			!d.OK {
+			t.Errorf("%+v", d)
 		}
 		got := s.requests()
 		pausesOf(t, got, [2]time.Duration{0, 50 * ms}, [2]time.Duration{0, 100 * ms},
 			[2]time.Duration{700 * ms, 900 * ms})
-		if got[0].repeat != "" {
+		if got[0].idempotencyKey != "" {
 			t.Error("a take of Wait has an Idempotency-Key")
 		}
 	})
@@ -79,13 +79,13 @@ func TestWaitOutlastsAFallback(t *testing.T) {
 // All waiters of a key pass in the end, and no faster than the limit allows.
 func TestManyWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		api := cluster(t, client.Config{Batch: client.Batch{Max: 20}}, perSecond("api", 10, 1)).Limiter("api")
+		api := cluster(t, client.Config{MaxBatch: 20}, perSecond("api", 10, 1)).Limiter("api")
 		begin := time.Now()
 		var wg sync.WaitGroup
 		for range 30 {
 			wg.Go(func() {
-				if d, err := api.Wait(t.Context(), key("u"), 1); err != nil || !d.Allowed {
-					t.Errorf("%+v, %v", d, err)
+				if d := api.Wait(t.Context(), key("u"), 1); !d.OK {
+					t.Errorf("%+v", d)
 				}
 			})
 		}
@@ -102,21 +102,21 @@ func TestWaitWaitsOutADelay(t *testing.T) {
 			Rate: jatah.Per(1, time.Second), Queue: 5}).Limiter("calls")
 		begin := time.Now()
 		for i := range 2 {
-			if d, err := calls.Take(t.Context(), key("u"), 1); err != nil || !d.Allowed ||
+			if d := calls.Take(t.Context(), key("u"), 1); !d.OK ||
 				d.Delay != time.Duration(i)*time.Second {
-				t.Errorf("%+v, %v", d, err)
+				t.Errorf("%+v", d)
 			}
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if d, err := calls.Wait(ctx, key("u"), 1); !errors.Is(err, client.ErrDeadline) || d.Allowed ||
+		if d := calls.Wait(ctx, key("u"), 1); !errors.Is(d.Err, client.ErrDeadline) || d.OK ||
 			d.RetryAfter != 2*time.Second || time.Since(begin) != 0 {
-			t.Errorf("%+v, %v after %v", d, err, time.Since(begin))
+			t.Errorf("%+v after %v", d, time.Since(begin))
 		}
 		// The failed waiter gave its place back, so this waiter gets it.
-		if d, err := calls.Wait(t.Context(), key("u"), 1); err != nil || !d.Allowed ||
+		if d := calls.Wait(t.Context(), key("u"), 1); !d.OK ||
 			time.Since(begin) != 2*time.Second {
-			t.Errorf("%+v, %v after %v", d, err, time.Since(begin))
+			t.Errorf("%+v after %v", d, time.Since(begin))
 		}
 	})
 }

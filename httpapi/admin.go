@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/node/errs"
@@ -85,11 +86,11 @@ func (h *Handler) peek(w http.ResponseWriter, r *http.Request) {
 	}
 	writeJSON(w, bodies.Peek{
 		Spent: spent, Held: held,
-		Limit: l.Limit().Name, Key: keyBody(parts), Plan: st.Plan, Owner: st.Owner, Mode: l.Limit().Mode.String(),
+		Limit: l.Limit().Name, Key: parts, Plan: st.Plan, Owner: st.Owner, Mode: l.Limit().Mode.String(),
 		Burst: st.Burst, Remaining: st.Remaining, Balance: finite(st.Balance), Outstanding: st.Outstanding,
-		Credit:       st.Credit,
-		RetryAfterMS: millis(st.RetryAfter), ResetAfterMS: millis(st.ResetAfter),
-		AgeMS: ceilDiv(st.Age, time.Millisecond),
+		Granted:    st.Credit,
+		RetryAfter: client.Duration{Duration: st.RetryAfter}, ResetAfter: client.Duration{Duration: st.ResetAfter},
+		Age: client.Duration{Duration: st.Age},
 	})
 }
 
@@ -101,15 +102,6 @@ func ownerSilent(st jatah.State) *problem {
 			st.Remaining)
 	}
 	return p
-}
-
-// millis is a wait in whole milliseconds, rounded up; nil: never.
-func millis(d time.Duration) *int64 {
-	if d == jatah.Never {
-		return nil
-	}
-	ms := ceilDiv(d, time.Millisecond)
-	return &ms
 }
 
 // resetKey makes one key full again.
@@ -140,7 +132,7 @@ func (h *Handler) listLimits(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	limits := h.node.Limits()
-	all := make([]bodies.Limit, len(limits)) // not nil: an empty list is [], not null
+	all := make([]client.Limit, len(limits)) // not nil: an empty list is [], not null
 	for i, l := range limits {
 		all[i] = h.bodyOf(l)
 	}

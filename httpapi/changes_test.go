@@ -164,7 +164,7 @@ func TestOfConditionalChangesAtAllNodesOneWins(t *testing.T) {
 		for _, wait := range []time.Duration{0, 10 * time.Second} {
 			time.Sleep(wait)
 			w := apis[0].call("PUT", "/v1/limits/api", `{"rate":"1/h"}`, condition...)
-			wantProblem(t, w, 503, "undecided", "", "coordinator")
+			wantProblem(t, w, 503, "unavailable", "", "coordinator")
 		}
 		if w := apis[1].call("DELETE", "/v1/limits/api", "", condition...); w.Code != 204 {
 			t.Errorf("at the majority: %d %s", w.Code, w.Body)

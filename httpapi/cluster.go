@@ -4,8 +4,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 // cluster shows the leader, the membership view and the leases as this node sees them.
@@ -17,19 +17,20 @@ func (h *Handler) cluster(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, clusterOf(h.node.Inspect().Info()))
 }
 
-func clusterOf(in inspect.Info) bodies.Cluster {
-	c := bodies.Cluster{
+func clusterOf(in inspect.Info) client.Cluster {
+	c := client.Cluster{
 		Node: in.Node, Ready: in.Ready, Reason: in.Reason, K: in.K, Partitions: in.Partitions,
-		Leader: in.Leader, Epoch: in.Epoch, LeaseMS: millis(in.Lease),
-		HandoffTimeoutMS: ceilDiv(in.HandoffTimeout, time.Millisecond),
-		GraceMS:          millis(in.Grace), Handoffs: in.Handoffs, Members: make([]bodies.Member, len(in.Members)),
+		Leader: in.Leader, Epoch: in.Epoch, Lease: client.Duration{Duration: in.Lease},
+		HandoffTimeout: client.Duration{Duration: in.HandoffTimeout},
+		Grace:          client.Duration{Duration: in.Grace}, Handoffs: in.Handoffs,
+		Members: make([]client.Member, len(in.Members)),
 	}
 	for i, m := range in.Members {
-		c.Members[i] = bodies.Member{
+		c.Members[i] = client.Member{
 			Name: m.Name, Addr: m.Addr, HTTP: m.HTTP, Redis: m.Redis, Version: m.Version,
 			Zone: m.Zone, State: m.State, Incarnation: m.Incarnation, Self: m.Self,
 			Partitions: m.Partitions, InView: m.InView, Voter: m.Voter, Leaving: m.Leaving, Leased: m.Leased,
-			Unresponsive: m.Unresponsive, SinceContactMS: ceilDiv(m.SinceContact, time.Millisecond),
+			Unresponsive: m.Unresponsive, SinceContact: client.Duration{Duration: m.SinceContact},
 			Protocol: m.Protocol, Secrets: m.Secrets, Since: m.Since.UTC().Truncate(time.Second),
 		}
 	}

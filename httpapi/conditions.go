@@ -8,18 +8,18 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/node/errs"
-	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 // tagOf returns the ETag of a definition. It depends only on the content, so all nodes give the same tag.
-func tagOf(b bodies.Limit) string {
+func tagOf(b client.Limit) string {
 	text, _ := json.Marshal(b) // cannot fail for a valid limit; sorts the names of maps
 	sum := sha256.Sum256(text)
 	return fmt.Sprintf(`"%x"`, sum[:12])
 }
 
-func writeLimit(w http.ResponseWriter, status int, b bodies.Limit) {
+func writeLimit(w http.ResponseWriter, status int, b client.Limit) {
 	w.Header().Set("ETag", tagOf(b))
 	writeJSONAs(w, status, b)
 }

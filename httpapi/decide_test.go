@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
-	"github.com/jatah-io/jatah/internal/web/bodies"
 	"github.com/jatah-io/jatah/internal/web/fields"
 )
 
@@ -301,7 +301,7 @@ func TestPeekAndResetOfOneKey(t *testing.T) {
 		const key = "limit=api&key=a&key=b+c"
 		w := a.call("GET", "/v1/peek?"+key, "")
 		want := `{"limit":"api","key":["a","b c"],"owner":"` + a.node.Name() +
-			`","mode":"hybrid","burst":10,"remaining":6,"balance":6,"outstanding":0,"credit":0,` +
+			`","mode":"hybrid","burst":10,"remaining":6,"balance":6,"outstanding":0,"granted":0,` +
 			`"spent":4,"held":0,"retry_after_ms":0,` +
 			`"reset_after_ms":4000,"age_ms":0}` + "\n"
 		if w.Code != 200 || w.Body.String() != want {
@@ -345,14 +345,14 @@ func TestDefinitionsClusterAndHealth(t *testing.T) {
 func TestClusterShowsTheNodeAndItsShare(t *testing.T) {
 	a := newAPI(t, Config{})
 	w := a.call("GET", "/v1/cluster", "")
-	var got bodies.Cluster
+	var got client.Cluster
 	dec := json.NewDecoder(w.Body)
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(&got); err != nil || w.Code != 200 {
 		t.Fatalf("%v: %d", err, w.Code)
 	}
-	if got.Node != a.node.Name() || !got.Ready || got.K != 1 || got.LeaseMS != nil || len(got.Members) != 1 ||
-		!got.Members[0].Self || got.Members[0].State != "alive" {
+	if got.Node != a.node.Name() || !got.Ready || got.K != 1 || got.Lease.Duration != client.Never ||
+		len(got.Members) != 1 || !got.Members[0].Self || got.Members[0].State != "alive" {
 		t.Errorf("got %+v", got)
 	}
 }
@@ -386,16 +386,16 @@ func TestErrorsOfTheNodeHaveAProblemEach(t *testing.T) {
 	}{
 		{a.h.problemOf(jatah.ErrUnknownLimit, "x"), 404, "unknown-limit", `"x" ... api`},
 		{a.h.problemOf(jatah.ErrClosed, "removed"), 404, "unknown-limit", `"removed"`},
-		{a.h.problemOf(fmt.Errorf("now: %w", jatah.ErrOverflow), "api"), 503, "undecided",
+		{a.h.problemOf(fmt.Errorf("now: %w", jatah.ErrOverflow), "api"), 503, "unavailable",
 			"max_keys ... max_memory"},
-		{a.h.problemOf(context.DeadlineExceeded, "api"), 503, "undecided", "before it was decided"},
-		{a.h.problemOf(errors.New("odd"), "api"), 503, "undecided", "odd"},
+		{a.h.problemOf(context.DeadlineExceeded, "api"), 503, "unavailable", "before it was decided"},
+		{a.h.problemOf(errors.New("odd"), "api"), 503, "unavailable", "odd"},
 		{a.h.problemOf(errs.ErrNegativeCost, "api"), 400, "bad-field", "negative"},
-		{ownerSilent(jatah.State{}), 503, "undecided", "did not answer; try again."},
-		{ownerSilent(jatah.State{Age: 1234567 * time.Microsecond, Remaining: 7}), 503, "undecided",
+		{ownerSilent(jatah.State{}), 503, "unavailable", "did not answer; try again."},
+		{ownerSilent(jatah.State{Age: 1234567 * time.Microsecond, Remaining: 7}), 503, "unavailable",
 			"1.235s ... 7 tokens"},
 		{forgetProblem(fmt.Errorf("%w: alive", errs.ErrAlive), "n2"), 409, "cannot-forget", "stop it first"},
-		{forgetProblem(context.Canceled, "n2"), 503, "undecided", "was not forgotten"},
+		{forgetProblem(context.Canceled, "n2"), 503, "unavailable", "was not forgotten"},
 	} {
 		if row.p.status != row.status || row.p.slug != row.slug || !facts.In(row.p.detail, row.says) {
 			t.Errorf("got %+v, want %+v", row.p, row)
@@ -410,7 +410,7 @@ func TestClosedNodeSaysSoEverywhere(t *testing.T) {
 		a.take(`{"limit":"api","key":"u"}`),
 		a.call("POST", "/v1/charge", `{"limit":"api","key":"u"}`, "Idempotency-Key", "k"),
 	} {
-		wantProblem(t, w, 503, "undecided", "", "shutting down")
+		wantProblem(t, w, 503, "unavailable", "", "shutting down")
 	}
 	wantProblem(t, a.call("GET", "/readyz", ""), 503, "not-ready", "", "leaving")
 	if w := a.call("GET", "/healthz", ""); w.Code != 200 {

@@ -18,7 +18,7 @@
 //
 // # Guarantees
 //
-//   - A request that ends in a problem was not charged. Only after "undecided" is that unknown.
+//   - A request that ends in a problem was not charged. Only after "unavailable" is that unknown.
 //   - Different keys are counted separately, whatever bytes they hold. A key never appears in a header or a label.
 //     It appears in the log only with Config.LogRefusals, or when an admin changes it.
 //   - Waits are rounded up, so a client that obeys them is never early. A denial never has Retry-After: 0.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 // maxPauses is how many pauses of one node an explanation names.
@@ -86,19 +86,19 @@ func addPauses(all *inspect.Explanations, pauses []pause) {
 	}
 }
 
-func explanationsOf(key string, all *inspect.Explanations) bodies.Explanations {
-	b := bodies.Explanations{
-		Key: keyBody(inspect.SplitKey(key)), Explanations: make([]bodies.Explanation, len(all.Explanations)),
+func explanationsOf(key string, all *inspect.Explanations) client.Explanations {
+	b := client.Explanations{
+		Key: inspect.SplitKey(key), Explanations: make([]client.Explanation, len(all.Explanations)),
 		More: all.More, Missing: append([]string{}, all.Missing...), DenialsSince: all.DenialsSince.UTC(),
 		Text: all.Text,
 	}
 	for i, e := range all.Explanations {
-		b.Explanations[i] = bodies.Explanation{
-			Limit: e.Limit, Key: keyBody(inspect.SplitKey(e.Key)), Algorithm: e.Algorithm,
+		b.Explanations[i] = client.Explanation{
+			Limit: e.Limit, Key: inspect.SplitKey(e.Key), Algorithm: e.Algorithm,
 			Quota: e.Quota, Source: e.Source, Plan: e.Plan,
 			Blocked: e.Blocked, DryRun: e.DryRun, InUse: e.InUse, Unresponsive: e.Unresponsive,
 			Remaining: e.Remaining, Burst: e.Burst, Spent: e.Spent, Held: e.Held,
-			RetryAfterMS: millis(e.RetryAfter), ResetAfterMS: millis(e.ResetAfter),
+			RetryAfter: client.Duration{Duration: e.RetryAfter}, ResetAfter: client.Duration{Duration: e.ResetAfter},
 			LastDenied: e.LastDenied.UTC(), Denials: e.Denials, Text: e.Text,
 		}
 		if e.Override != nil {

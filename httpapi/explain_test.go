@@ -7,10 +7,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/client"
 )
 
-func (a *api) explain(query string) (b bodies.Explanations) {
+func (a *api) explain(query string) (b client.Explanations) {
 	a.t.Helper()
 	w := a.call("GET", "/v1/explain"+query, "")
 	if err := json.Unmarshal(w.Body.Bytes(), &b); err != nil || w.Code != 200 || b.Explanations == nil {
@@ -30,10 +30,10 @@ func TestExplain(t *testing.T) {
 		if len(b.Explanations) != 2 {
 			t.Fatalf("%+v", b)
 		}
-		if e := b.Explanations[0]; !e.Blocked || e.Override.Note != "fraud" || e.RetryAfterMS != nil {
+		if e := b.Explanations[0]; !e.Blocked || e.Override.Note != "fraud" || e.RetryAfter.Duration != client.Never {
 			t.Errorf("%+v", e)
 		}
-		if e := b.Explanations[1]; e.Denials != 1 || !e.LastDenied.Equal(time.Now()) || *e.RetryAfterMS != 3600_000 {
+		if e := b.Explanations[1]; e.Denials != 1 || !e.LastDenied.Equal(time.Now()) || e.RetryAfter.Hours() != 1 {
 			t.Errorf("%+v", e)
 		}
 		if b := a.explain("?key=acme&key=ann&limit=api"); len(b.Explanations) != 1 || !b.Explanations[0].InUse {

@@ -4,15 +4,16 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"net/url"
 	"slices"
 	"time"
 	"unicode/utf8"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/node/errs"
-	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 // keysTime bounds the wait for the owners. It ends before a try of the Go client does.
@@ -68,16 +69,16 @@ func (h *Handler) readKeysQuery(r *http.Request) (q inspect.KeysQuery, p *proble
 	return q, p
 }
 
-func keysOf(limit string, page *inspect.KeyPage) bodies.Keys {
-	b := bodies.Keys{Limit: limit, Keys: make([]bodies.KeyUsage, len(page.Keys)), Next: page.Next,
+func keysOf(limit string, page *inspect.KeyPage) client.KeyPage {
+	b := client.KeyPage{Limit: limit, Keys: make([]client.KeyUsage, len(page.Keys)), Next: page.Next,
 		Missing: append([]string{}, page.Missing...)}
 	notUTF8 := func(part string) bool { return !utf8.ValidString(part) }
 	for i, k := range page.Keys {
 		parts := inspect.SplitKey(k.Key)
-		b.Keys[i] = bodies.KeyUsage{Key: keyBody(parts), Plan: k.Plan, Used: k.Used, Remaining: k.Remaining,
-			Burst: k.Burst, ResetAfterMS: millis(k.ResetAfter)}
+		b.Keys[i] = client.KeyUsage{Key: parts, Plan: k.Plan, Used: k.Used, Remaining: k.Remaining,
+			Burst: k.Burst, ResetAfter: client.Duration{Duration: k.ResetAfter}}
 		if slices.ContainsFunc(parts, notUTF8) {
-			b.Keys[i].KeyQuery = bodies.KeyQuery(parts)
+			b.Keys[i].KeyQuery = url.Values{"key": parts}.Encode()
 		}
 	}
 	return b

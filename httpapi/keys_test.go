@@ -2,11 +2,12 @@ package httpapi
 
 import (
 	"encoding/json"
+	"net/url"
 	"reflect"
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/client"
 )
 
 func TestKeysComeInPagesAndCanBeNamedAgain(t *testing.T) {
@@ -16,18 +17,18 @@ func TestKeysComeInPagesAndCanBeNamedAgain(t *testing.T) {
 	}
 	var got [][]string
 	for cursor := ""; len(got) == 0 || cursor != ""; {
-		var page bodies.Keys
+		var page client.KeyPage
 		w := a.call("GET", "/v1/keys?limit=api&count=1&cursor="+cursor, "")
 		if err := json.Unmarshal(w.Body.Bytes(), &page); err != nil || len(page.Keys) != 1 || page.Missing == nil {
 			t.Fatalf("%d %s", w.Code, w.Body)
 		}
 		k := page.Keys[0]
-		if k.Used != 4 || k.Remaining != 6 || k.Burst != 10 || *k.ResetAfterMS <= 0 {
+		if k.Used != 4 || k.Remaining != 6 || k.Burst != 10 || k.ResetAfter.Duration <= 0 {
 			t.Errorf("%s", w.Body)
 		}
-		got = append(got, k.Parts())
+		got = append(got, k.Key)
 		cursor = page.Next
-		a.call("DELETE", "/v1/keys?limit=api&"+bodies.KeyQuery(k.Parts()), "")
+		a.call("DELETE", "/v1/keys?limit=api&"+url.Values{"key": k.Key}.Encode(), "")
 	}
 	if want := [][]string{{"org", "u"}, {"b"}, {"c\xff"}}; !reflect.DeepEqual(got, want) {
 		t.Errorf("got %q, want %q", got, want)

@@ -5,12 +5,12 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/client"
 )
 
 // bodyOf writes a definition as in the configuration file. It leaves Origin empty.
-func bodyOf(l jatah.Limit) bodies.Limit {
-	b := bodies.Limit{
+func bodyOf(l jatah.Limit) client.Limit {
+	b := client.Limit{
 		Name: l.Name, Algorithm: cmp.Or(l.Algorithm, jatah.TokenBucket), Burst: burstOf(l),
 		Mode: l.Mode.String(), Overshoot: l.Overshoot, Fallback: l.Fallback.String(), DryRun: l.DryRun,
 		Parent:   l.Parent,
@@ -35,17 +35,20 @@ func bodyOf(l jatah.Limit) bodies.Limit {
 	return b
 }
 
-func plansOf(l jatah.Limit) map[string]bodies.Plan {
-	plans := make(map[string]bodies.Plan, len(l.Plans))
+func plansOf(l jatah.Limit) map[string]client.Plan {
+	plans := make(map[string]client.Plan, len(l.Plans))
 	for name, p := range l.Plans {
 		plans[name] = amountsOf(l, p)
 	}
 	return plans
 }
 
-func overridesOf(l jatah.Limit) (all []bodies.Override) {
+func overridesOf(l jatah.Limit) (all []client.Override) {
 	for _, o := range l.Overrides {
-		override := bodies.Override{Key: o.Key, Prefix: o.Prefix, PlanName: o.Plan}
+		override := client.Override{Key: o.Key, PlanName: o.Plan}
+		if o.Key == "" {
+			override.Key, override.Prefix = nil, o.Prefix
+		}
 		hasAmounts := o.Rate != (jatah.Rate{}) || len(o.Rates) > 0 || o.Burst > 0 || o.Max > 0
 		if hasAmounts {
 			override.Plan = amountsOf(l, jatah.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max})
@@ -57,8 +60,8 @@ func overridesOf(l jatah.Limit) (all []bodies.Override) {
 }
 
 // amountsOf returns what a plan of the limit l sets. With the limit's only rate, it also sets the burst.
-func amountsOf(l jatah.Limit, p jatah.Plan) bodies.Plan {
-	b := bodies.Plan{Rate: rateOf(p.Rate), Max: p.Max, BillingDay: p.BillingDay}
+func amountsOf(l jatah.Limit, p jatah.Plan) client.Plan {
+	b := client.Plan{Rate: rateOf(p.Rate), Max: p.Max, BillingDay: p.BillingDay}
 	for _, r := range p.Rates {
 		b.Rates = append(b.Rates, r.String())
 	}

@@ -932,7 +932,7 @@ components:
             properties:
               status: {type: string, enum: [ok, ready]}
     Problem:
-      description: An error. Nothing was charged, except perhaps after `undecided`.
+      description: An error. Nothing was charged, except perhaps after `unavailable`.
       headers:
         Retry-After: {$ref: "#/components/headers/RetryAfter"}
       content:
@@ -1159,7 +1159,7 @@ components:
     KeyState:
       type: object
       required:
-        [limit, key, owner, mode, burst, remaining, balance, outstanding, credit, held, retry_after_ms,
+        [limit, key, owner, mode, burst, remaining, balance, outstanding, granted, held, retry_after_ms,
          reset_after_ms, age_ms]
       properties:
         limit: {$ref: "#/components/schemas/LimitName"}
@@ -1171,7 +1171,7 @@ components:
         remaining: {$ref: "#/components/schemas/Count"}
         balance: {type: number, description: The tokens at the owner. A debt is negative.}
         outstanding: {type: integer, format: int64, description: The tokens that nodes hold as granted credit.}
-        credit: {type: integer, format: int64, description: This node's part of `outstanding`.}
+        granted: {type: integer, format: int64, description: This node's part of `outstanding`.}
         spent: {$ref: "#/components/schemas/Spent"}
         held: {$ref: "#/components/schemas/Held"}
         retry_after_ms: {$ref: "#/components/schemas/Wait"}

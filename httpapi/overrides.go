@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/errtext"
@@ -21,9 +22,9 @@ import (
 const overridesPerPage = 1000
 
 // overrideBody writes an override as PUT reads it, and adds who has set it.
-func overrideBody(o inspect.Override) bodies.LiveOverride {
-	b := bodies.LiveOverride{
-		Limit: o.Limit, PlanName: o.Plan, Plan: bodies.Plan{Rate: rateOf(o.Rate), Max: o.Max, BillingDay: o.BillingDay},
+func overrideBody(o inspect.Override) client.Override {
+	b := client.Override{
+		Limit: o.Limit, PlanName: o.Plan, Plan: client.Plan{Rate: rateOf(o.Rate), Max: o.Max, BillingDay: o.BillingDay},
 		Block: o.Block, Until: o.Until.UTC(), Note: o.Note, By: o.By, At: o.At.UTC(), Unused: o.Unused,
 	}
 	for _, rate := range o.Rates {
@@ -163,7 +164,7 @@ func (h *Handler) listOverrides(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, unknownAmong(q.limit, h.limitNames()))
 		return
 	}
-	answer := bodies.Overrides{Overrides: []bodies.LiveOverride{}, Total: page.Total}
+	answer := client.OverridePage{Overrides: []client.Override{}, Total: page.Total}
 	for _, o := range page.Overrides {
 		answer.Overrides = append(answer.Overrides, overrideBody(o))
 	}

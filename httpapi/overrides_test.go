@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/client"
 )
 
 func apiWithPlans(t *testing.T) *api {
@@ -136,9 +136,9 @@ func TestPagesOfOverridesSkipNoneWhileOthersAreRemoved(t *testing.T) {
 			}
 		}
 	}
-	for page := (bodies.Overrides{}); page.Next != "" || got == nil; {
+	for page := (client.OverridePage{}); page.Next != "" || got == nil; {
 		w := a.call("GET", "/v1/overrides?count=3&cursor="+page.Next, "")
-		page = bodies.Overrides{}
+		page = client.OverridePage{}
 		if err := json.Unmarshal(w.Body.Bytes(), &page); err != nil || len(page.Overrides) == 0 {
 			t.Fatal(err, w.Body)
 		}

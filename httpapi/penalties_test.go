@@ -144,7 +144,7 @@ func TestPenaltiesOfAllNodes(t *testing.T) {
 		if b := nodes[0].penalties(""); fmt.Sprint(b.Answered, b.Missing) != "[n1 n3] [n2]" {
 			t.Errorf("%+v", b)
 		}
-		wantProblem(t, nodes[0].call("DELETE", "/v1/penalties?rule=login&key=eve&key=x", ""), 503, "undecided", "",
+		wantProblem(t, nodes[0].call("DELETE", "/v1/penalties?rule=login&key=eve&key=x", ""), 503, "unavailable", "",
 			"n2 did not answer")
 	})
 }

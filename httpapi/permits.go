@@ -119,7 +119,7 @@ func (h *Handler) release(w http.ResponseWriter, r *http.Request) {
 // permitProblem is problemOf for a renewal or a release.
 func (h *Handler) permitProblem(err error, limit string) *problem {
 	p := h.problemOf(err, limit)
-	if p.slug == "undecided" {
+	if p.slug == "unavailable" {
 		p.detail = "The owner of the key did not answer; try again."
 	}
 	return p

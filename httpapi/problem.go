@@ -50,7 +50,7 @@ func badQuery(field, format string, args ...any) *problem {
 
 // undecided is the problem of a request that the node could not decide.
 func undecided(format string, args ...any) *problem {
-	return &problem{slug: "undecided", status: http.StatusServiceUnavailable, detail: fmt.Sprintf(format, args...),
+	return &problem{slug: "unavailable", status: http.StatusServiceUnavailable, detail: fmt.Sprintf(format, args...),
 		retry: time.Second}
 }
 

@@ -93,7 +93,7 @@ func TestAProfileEndsWithItsRequest(t *testing.T) {
 	for range 2 { // the second call would get 409 if the first had left the profiler on
 		w := httptest.NewRecorder()
 		a.h.ServeHTTP(w, httptest.NewRequestWithContext(ctx, "GET", "/debug/pprof/profile?seconds=25", nil))
-		wantProblem(t, w, 503, "undecided", "", "")
+		wantProblem(t, w, 503, "unavailable", "", "")
 	}
 }
 

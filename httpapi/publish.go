@@ -8,11 +8,11 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/limitspec"
 	"github.com/jatah-io/jatah/internal/node/errs"
-	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 // The values of the field origin.
@@ -21,7 +21,7 @@ const (
 	originAPI   = "api"   // PUT, here or at another node
 )
 
-func (h *Handler) bodyOf(l jatah.Limit) bodies.Limit {
+func (h *Handler) bodyOf(l jatah.Limit) client.Limit {
 	b := bodyOf(l)
 	b.Origin = originLocal
 	if h.node.Inspect().Published(l.Name) {

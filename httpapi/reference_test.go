@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
@@ -57,7 +58,7 @@ func TestTheReferenceListsExactlyTheCalls(t *testing.T) {
 }
 
 func TestTheReferenceListsExactlyTheProblems(t *testing.T) {
-	slug := regexp.MustCompile(`(?:slug:|slug\w* +=|conflict\(|refuse\(w,) ?"([a-z-]+)"`)
+	slug := regexp.MustCompile(`(?:slug:|slug\w* +=|conflict\(|writeProblem\(w,) ?"([a-z-]+)"`)
 	var types []string
 	for _, dir := range []string{".", "../server/dashboard", "../middleware"} {
 		files, _ := filepath.Glob(dir + "/*.go")
@@ -72,7 +73,7 @@ func TestTheReferenceListsExactlyTheProblems(t *testing.T) {
 
 func TestTheReferenceNamesTheFields(t *testing.T) {
 	names := slices.Clone(fieldNames)
-	for _, body := range []any{bodies.Peek{}, bodies.Cluster{}, bodies.Member{}} {
+	for _, body := range []any{bodies.Peek{}, client.Cluster{}, client.Member{}} {
 		for field := range reflect.TypeOf(body).Fields() {
 			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
 			names = append(names, name)

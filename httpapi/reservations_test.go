@@ -221,7 +221,7 @@ func TestReservationsAre503WhileNoOwnerAnswers(t *testing.T) {
 			at[2].call("POST", "/v1/commit", commitBody(id, 150)),
 		} {
 			if w.Code != 503 || w.Header().Get("Retry-After") != "1" ||
-				!strings.Contains(w.Body.String(), "problem:undecided") {
+				!strings.Contains(w.Body.String(), "problem:unavailable") {
 				t.Errorf("%d %v %s", w.Code, w.Header(), w.Body)
 			}
 		}

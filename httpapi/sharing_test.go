@@ -26,8 +26,8 @@ type told struct {
 	Error     *struct{ Detail string }
 }
 
-// client uses its own keys and costs, and checks that it never gets another client's answer.
-type client struct {
+// testClient uses its own keys and costs, and checks that it never gets another client's answer.
+type testClient struct {
 	t     *testing.T
 	h     http.Handler
 	id    int
@@ -36,7 +36,7 @@ type client struct {
 	says  []string
 }
 
-func (c *client) body() (body string, want told) {
+func (c *testClient) body() (body string, want told) {
 	want = told{
 		Allowed: true, Limit: "api", Key: fmt.Sprintf("client %d key %d", c.id, c.rng.IntN(4)),
 		Cost: int64(1000*(c.id+1) + c.rng.IntN(1000)),
@@ -53,7 +53,7 @@ func (c *client) body() (body string, want told) {
 	return fmt.Sprintf(`{"key":%q,"limit":%q,"cost":%d}`, want.Key, want.Limit, want.Cost), want
 }
 
-func (c *client) ask(path, body string) *httptest.ResponseRecorder {
+func (c *testClient) ask(path, body string) *httptest.ResponseRecorder {
 	w := httptest.NewRecorder()
 	c.h.ServeHTTP(w, httptest.NewRequest("POST", path, strings.NewReader(body)))
 	if w.Header().Get("Content-Length") != strconv.Itoa(w.Body.Len()) {
@@ -64,14 +64,14 @@ func (c *client) ask(path, body string) *httptest.ResponseRecorder {
 	return w
 }
 
-func (c *client) check(sent string, got, want told) {
+func (c *testClient) check(sent string, got, want told) {
 	rest := got.Remaining
 	if got.Remaining = 0; got != want || rest <= 0 {
 		c.t.Errorf("%s\ngot  %+v\nwant %+v", sent, got, want)
 	}
 }
 
-func (c *client) take() {
+func (c *testClient) take() {
 	body, want := c.body()
 	w := c.ask("/v1/take", body)
 	var got told
@@ -87,7 +87,7 @@ func (c *client) take() {
 
 // several sends a batch or a take-all. Bad items of a batch get errors in their places. A truncated body is refused,
 // and must not leak into another request.
-func (c *client) several(path string, bad bool) {
+func (c *testClient) several(path string, bad bool) {
 	var bodies []string
 	var wants []told
 	for range 1 + c.rng.IntN(20) {
@@ -131,7 +131,7 @@ func TestNoAnswerHasAnythingOfAnother(t *testing.T) {
 	var all sync.WaitGroup
 	for id := range 8 {
 		all.Go(func() {
-			c := &client{t: t, h: a.h, id: id, rng: rand.New(rand.NewPCG(seed, uint64(id)))}
+			c := &testClient{t: t, h: a.h, id: id, rng: rand.New(rand.NewPCG(seed, uint64(id)))}
 			for range scale.Pick(100, 400) {
 				switch c.rng.IntN(4) {
 				case 0:

@@ -113,7 +113,7 @@ func TestTakesUnderAParentTakeOfBoth(t *testing.T) {
 			t.Error(w.Body)
 		}
 		a.h.node.RemoveLimit("total")
-		wantProblem(t, a.call("POST", "/v1/take", `{"limit":"child","key":"x"}`), 503, "undecided", "",
+		wantProblem(t, a.call("POST", "/v1/take", `{"limit":"child","key":"x"}`), 503, "unavailable", "",
 			`"child" under "total"`)
 	})
 }

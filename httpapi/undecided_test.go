@@ -47,7 +47,7 @@ func cutOff(t *testing.T, c *testnode.Cluster, fallback jatah.Fallback) (node *j
 	time.Sleep(5 * time.Second)
 	c.Net.Partition([]string{testnode.Addr(1), testnode.Addr(2)}, []string{testnode.Addr(3)})
 	time.Sleep(time.Second)
-	if view := clusterOf(node.Inspect().Info()); !view.Ready || *view.LeaseMS != 0 {
+	if view := clusterOf(node.Inspect().Info()); !view.Ready || view.Lease.Duration != 0 {
 		t.Fatalf("a node that is cut off stays ready and loses its lease: %+v", view)
 	}
 	return node
@@ -77,7 +77,7 @@ func undecidedUntil(t *testing.T, node *jatah.Node, mend func()) {
 	}
 	for _, c := range calls {
 		w := askOnce(h, c.path, c.body)
-		if w.Code != c.status || !strings.Contains(w.Body.String(), "problem:undecided") ||
+		if w.Code != c.status || !strings.Contains(w.Body.String(), "problem:unavailable") ||
 			c.status == 503 && w.Header().Get("Retry-After") != "1" ||
 			c.body != "" && !strings.Contains(w.Body.String(), `"reason":"no-owner"`) {
 			t.Errorf("%s %s: %d %v %s", c.path, c.body, w.Code, w.Header(), w.Body)
@@ -109,7 +109,7 @@ func undecidedUntil(t *testing.T, node *jatah.Node, mend func()) {
 	}
 	time.Sleep(5 * time.Second)
 	for _, c := range calls {
-		if w := askOnce(h, c.path, c.body); w.Code != 200 || strings.Contains(w.Body.String(), "undecided") {
+		if w := askOnce(h, c.path, c.body); w.Code != 200 || strings.Contains(w.Body.String(), "unavailable") {
 			t.Errorf("afterwards, %s %s: %d %s", c.path, c.body, w.Code, w.Body)
 		}
 	}

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/web/bodies"
 	"github.com/jatah-io/jatah/internal/web/fields"
 	"github.com/jatah-io/jatah/internal/web/problems"
 )
@@ -34,7 +33,7 @@ type Response struct {
 const (
 	slugLimited     = "rate-limited"
 	slugInFlight    = "too-many-in-flight"
-	slugUnavailable = "undecided"
+	slugUnavailable = "unavailable"
 	slugBad         = "bad-request"
 )
 
@@ -124,7 +123,7 @@ func (v *Verdict) SetHeaders(head http.Header) {
 // markBlocked tells the client that the denial may end long before its Retry-After.
 func (v *Verdict) markBlocked(head http.Header) {
 	if v.Blocked {
-		head.Set(bodies.BlockedHeader, "true")
+		head.Set(problems.BlockedHeader, "true")
 	}
 }
 

@@ -219,8 +219,8 @@ func TestDenialsAsProblems(t *testing.T) {
 			{"/closed", 420, "rate-limited", "closed", "", "waiting will not help"},
 			{"/flight", 420, "too-many-in-flight", "flight", "1", "at once"},
 			{"/broken", 400, "bad-request", "", "", "cannot be read: rows is not a number."},
-			{"/odd", 503, "undecided", "", "1", "try again"},
-			{"/gone", 503, "undecided", "", "1", "try again"},
+			{"/odd", 503, "unavailable", "", "1", "try again"},
+			{"/gone", 503, "unavailable", "", "1", "try again"},
 		} {
 			a := s.do("GET", c.path, nil, "X-Secret", "k-123")
 			var p denialBody
@@ -324,7 +324,7 @@ func TestAHandlerWritesTheDenial(t *testing.T) {
 				kind, body   string
 			}{
 				{"the node is unavailable", "GET", unavailable, nil, 503, "application/problem+json",
-					`{"type":"urn:jatah:problem:undecided",`},
+					`{"type":"urn:jatah:problem:unavailable",`},
 				{"a handler that names no status", "GET", limiting(t, node, handler, "closed")(hello),
 					func(w http.ResponseWriter, r *http.Request) {
 						_, _ = io.WriteString(w, strings.Join(middleware.FromContext(r.Context()).Violated, " "))

@@ -27,8 +27,8 @@ func TestAUnresponsiveOwnerIsNoReachedLimit(t *testing.T) {
 	}{
 		{jatah.FallbackShare, 33, 34, 429, "rate-limited", jatah.SourceShare, false, true},
 		{jatah.FallbackAllow, 200, 200, 0, "", jatah.SourceAllow, false, false},
-		{jatah.FallbackDeny, 0, 0, 503, "undecided", jatah.SourceDeny, true, false},
-		{jatah.FallbackWait, 0, 0, 503, "undecided", jatah.SourceDeny, true, false},
+		{jatah.FallbackDeny, 0, 0, 503, "unavailable", jatah.SourceDeny, true, false},
+		{jatah.FallbackWait, 0, 0, 503, "unavailable", jatah.SourceDeny, true, false},
 	} {
 		t.Run(c.fallback.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -183,7 +183,7 @@ func TestTheTotalOfAKey(t *testing.T) {
 		tr := newTrack(rule{name: "s", mode: "hybrid", fallback: "share", rate: 1, burst: 100}, "k")
 		for source, tokens := range map[string]int{"owner": c.owners, "share": c.fallback} {
 			for range tokens {
-				tr.add(&node{name: source}, at, at, client.Decision{Allowed: true, Cost: 1, Source: source})
+				tr.add(&node{name: source}, at, at, client.Decision{OK: true, Cost: 1, Source: source})
 			}
 		}
 		fault := event{from: at, to: 2 * at, injected: span{at, at}, kind: c.kind, step: 1, times: 1, nodes: []int{0}}

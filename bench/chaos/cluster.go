@@ -224,7 +224,7 @@ func settled(v client.Cluster, members int) error {
 		return fmt.Errorf("sees %d of %d members", alive, members)
 	case v.K != members:
 		return fmt.Errorf("has a view of %d, not of %d", v.K, members)
-	case v.Lease == 0:
+	case v.Lease.Duration == 0:
 		return errors.New("has no lease")
 	case v.Handoffs > 0:
 		return fmt.Errorf("%d handoffs are under way", v.Handoffs)

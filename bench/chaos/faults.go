@@ -252,7 +252,7 @@ func (b *injector) disk(ctx context.Context, n *node, length time.Duration) erro
 	end := time.Now().Add(length)
 	var said []error
 	for i := 0; time.Now().Before(end) && ctx.Err() == nil; i++ {
-		_, err := n.client.PutLimit(ctx, client.Limit{Name: "full-disk", Rate: fmt.Sprintf("%d/s", i+1)})
+		err := n.client.Publish(ctx, client.Limit{Name: "full-disk", Rate: fmt.Sprintf("%d/s", i+1)})
 		said = append(said, err)
 		pause(ctx, 500*time.Millisecond)
 	}
@@ -264,10 +264,10 @@ func (b *injector) disk(ctx context.Context, n *node, length time.Duration) erro
 	}
 	// It writes again when it can.
 	return b.c.await(ctx, recoverTime, func() error {
-		if _, err := n.client.PutLimit(ctx, client.Limit{Name: "full-disk", Rate: "1/s"}); err != nil {
+		if err := n.client.Publish(ctx, client.Limit{Name: "full-disk", Rate: "1/s"}); err != nil {
 			return err
 		}
-		return n.client.DeleteLimit(ctx, "full-disk")
+		return n.client.Unpublish(ctx, "full-disk")
 	})
 }
 
@@ -339,7 +339,7 @@ func (b *injector) reload(ctx context.Context) error {
 }
 
 func hasRate(ctx context.Context, n *node, name, want string) error {
-	l, err := n.client.Limit(ctx, name)
+	l, err := n.client.Limiter(name).Limit(ctx)
 	if err == nil && l.Rate != want {
 		err = fmt.Errorf("chaos: %s has %s with %s, not %s", n.name, name, l.Rate, want)
 	}
@@ -352,24 +352,24 @@ func (b *injector) limits(ctx context.Context, s Step) error {
 	all := b.c.regular()
 	at := func(i int) *node { return all[(s.Number+i)%len(all)] }
 	for i, rate := range []string{"7/s", "9/s"} {
-		if _, err := at(i).client.PutLimit(ctx, client.Limit{Name: name, Rate: rate}); err != nil {
+		if err := at(i).client.Publish(ctx, client.Limit{Name: name, Rate: rate}); err != nil {
 			return err
 		}
 		for _, n := range all {
 			if err := b.c.await(ctx, changeTime, func() error { return hasRate(ctx, n, name, rate) }); err != nil {
 				return err
 			}
-			if _, err := n.client.Take(ctx, client.Request{Limit: name, Key: client.Key{"k"}, Cost: 1}); err != nil {
+			if err := n.client.Limiter(name).Take(ctx, client.Key{"k"}, 1).Err; err != nil {
 				return err
 			}
 		}
 	}
-	if err := at(2).client.DeleteLimit(ctx, name); err != nil {
+	if err := at(2).client.Unpublish(ctx, name); err != nil {
 		return err
 	}
 	for _, n := range all {
 		err := b.c.await(ctx, changeTime, func() error {
-			if _, err := n.client.Limit(ctx, name); !errors.Is(err, client.ErrUnknownLimit) {
+			if _, err := n.client.Limiter(name).Limit(ctx); !errors.Is(err, client.ErrUnknownLimit) {
 				return errors.Join(err, fmt.Errorf("chaos: %s still has the limit %s", n.name, name))
 			}
 			return nil
@@ -386,12 +386,13 @@ func (b *injector) keys(ctx context.Context, s Step) error {
 	end := time.Now().Add(s.For)
 	requests := make([]client.Request, 500)
 	for n := 0; time.Now().Before(end) && ctx.Err() == nil; n++ {
+		at := b.c.regular()[n%b.c.size]
+		flood := at.client.Limiter(floodLimit)
 		for i := range requests {
 			requests[i] = client.Request{
-				Limit: floodLimit, Key: client.Key{fmt.Sprintf("%d-%d-%d", s.Number, n, i)}, Cost: 1,
+				Limiter: flood, Key: client.Key{fmt.Sprintf("%d-%d-%d", s.Number, n, i)}, Cost: 1,
 			}
 		}
-		at := b.c.regular()[n%b.c.size]
 		for _, r := range at.client.Batch(ctx, requests) {
 			if r.Err != nil {
 				b.load.failed(ctx, at, false, r.Err)

@@ -40,13 +40,13 @@ func (t *track) add(n *node, sent, done time.Duration, d client.Decision) {
 	defer t.mu.Unlock()
 	t.sources[d.Source]++
 	byShare := d.Source == "share" && t.rule.fallback == "share"
-	t.parts.Add(n.name, envelope.Admission{Sent: sent, Done: done}, d.Allowed, byShare)
-	if d.Allowed {
+	t.parts.Add(n.name, envelope.Admission{Sent: sent, Done: done}, d.OK, byShare)
+	if d.OK {
 		t.admitted = append(t.admitted, envelope.Admission{Sent: sent, Done: done})
 	} else {
 		t.denied++
 	}
-	if d.Allowed && byShare {
+	if d.OK && byShare {
 		t.fallbacks = append(t.fallbacks, answer{span{sent, done}, d, n.index})
 	}
 }
@@ -175,7 +175,7 @@ func (l *load) takes(ctx context.Context, t *track, n *node, times int) {
 	}
 	requests := make([]client.Request, times)
 	for i := range requests {
-		requests[i] = t.rule.request(t.key)
+		requests[i] = t.rule.request(n, t.key)
 	}
 	troubled := n.troubled.Load() > 0
 	sent := l.now()
@@ -186,7 +186,7 @@ func (l *load) takes(ctx context.Context, t *track, n *node, times int) {
 			l.failed(ctx, n, troubled, r.Err)
 			continue
 		}
-		l.decided(t, n, sent, done, r.Decision)
+		l.decided(t, n, sent, done, r)
 	}
 	l.took("batch "+t.rule.mode, done-sent)
 	slowAlone := t.rule.mode == "split" && done-sent > forwardTimeout/2 // split forwards nothing
@@ -201,15 +201,15 @@ func (l *load) takes(ctx context.Context, t *track, n *node, times int) {
 func (l *load) takeAll(ctx context.Context, a, b *track, n *node) {
 	troubled := n.troubled.Load() > 0
 	sent := l.now()
-	all, err := n.client.TakeAll(ctx, []client.Request{a.rule.request(a.key), b.rule.request(b.key)})
+	all := n.client.TakeAll(ctx, []client.Request{a.rule.request(n, a.key), b.rule.request(n, b.key)})
 	done := l.now()
-	if err != nil {
-		l.failed(ctx, n, troubled, err)
+	if all.Err != nil {
+		l.failed(ctx, n, troubled, all.Err)
 		return
 	}
 	for i, t := range []*track{a, b} {
 		d := all.Decisions[i]
-		d.Allowed = all.Allowed // or it would have passed alone, and was not charged
+		d.OK = all.OK // or it would have passed alone, and was not charged
 		l.decided(t, n, sent, done, d)
 	}
 	l.took("take-all", done-sent)
@@ -233,10 +233,10 @@ func (l *load) probe(ctx context.Context, n *node) {
 			t := l.tracks[i%len(l.tracks)]
 			troubled := n.troubled.Load() > 0
 			sent := l.now()
-			d, err := n.client.Take(ctx, t.rule.request(t.key))
+			d := n.client.Limiter(t.rule.name).Take(ctx, client.Key{t.key}, 1)
 			done := l.now()
-			if err != nil {
-				l.failed(ctx, n, troubled, err)
+			if d.Err != nil {
+				l.failed(ctx, n, troubled, d.Err)
 			} else {
 				l.decided(t, n, sent, done, d)
 				l.took("take "+t.rule.mode, done-sent)
@@ -292,7 +292,7 @@ func (l *load) failed(ctx context.Context, n *node, troubled bool, err error) {
 	kind := kindOf(err)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if errors.Is(err, client.ErrUndecided) { // the users show whether that happens outside faults
+	if isUnavailable(err) { // the users show whether that happens outside faults
 		l.unavailable++
 		l.lastFallback.Store(int64(l.now()))
 		return

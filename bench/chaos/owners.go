@@ -31,7 +31,7 @@ func (c *cluster) updateRing() error {
 }
 
 // owner returns the index of the node that owns a key while no member is missing.
-func (c *cluster) owner(q client.Request) int {
+func (c *cluster) owner(q request) int {
 	r := c.ring.Load()
 	member, _ := r.Owner(r.Partition(r.Hash(q.Limit, q.Key[0])))
 	name, _, _ := strings.Cut(member, "-")
@@ -42,13 +42,13 @@ func (c *cluster) owner(q client.Request) int {
 func (c *cluster) define(ctx context.Context, l client.Limit) error {
 	return c.await(ctx, changeTime, func() error {
 		if hasRate(ctx, c.nodes[0], l.Name, l.Rate) != nil {
-			if _, err := c.nodes[0].client.PutLimit(ctx, l); err != nil {
+			if err := c.nodes[0].client.Publish(ctx, l); err != nil {
 				return err
 			}
 		}
 		for _, n := range c.regular() {
-			q := client.Request{Limit: l.Name, Key: client.Key{n.name}}
-			s, err := n.client.Peek(ctx, q)
+			q := request{Limit: l.Name, Key: client.Key{n.name}}
+			s, err := q.limiter(n).Peek(ctx, q.Key)
 			if err != nil {
 				return err
 			}

@@ -35,15 +35,15 @@ func (l *load) hold(ctx context.Context, n *node) {
 func (l *load) holdOne(ctx context.Context, n *node) bool {
 	troubled := n.troubled.Load() > 0
 	sent := l.now()
-	p, d, err := n.client.Acquire(ctx, permits, client.Key{permitKey}, permitTTL)
+	p, d := n.client.Limiter(permits).Acquire(ctx, client.Key{permitKey}, permitTTL)
 	done := l.now()
-	if err != nil {
-		l.failed(ctx, n, troubled, err)
+	if d.Err != nil {
+		l.failed(ctx, n, troubled, d.Err)
 		return false
 	}
 	l.took("acquire", done-sent)
 	l.decisions.Add(1)
-	if !d.Allowed {
+	if !d.OK {
 		l.mu.Lock()
 		l.denied++
 		l.mu.Unlock()

@@ -62,8 +62,8 @@ func (r rule) definition() string {
 		r.name, r.rate, r.burst, r.mode, r.fallback)
 }
 
-func (r rule) request(key string) client.Request {
-	return client.Request{Limit: r.name, Key: client.Key{key}, Cost: 1}
+func (r rule) request(n *node, key string) client.Request {
+	return client.Request{Limiter: n.client.Limiter(r.name), Key: client.Key{key}, Cost: 1}
 }
 
 // event is a disturbance of the cluster. Its times count from the start of the run.

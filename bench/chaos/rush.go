@@ -29,7 +29,7 @@ func (r *run) rush(ctx context.Context, number int) {
 func (r *run) wave(ctx context.Context, u *user) {
 	ready := r.readyNodes()
 	calls := make([]call, len(ready))
-	results := make([][]client.Result, len(ready))
+	results := make([][]client.Decision, len(ready))
 	var wg sync.WaitGroup
 	for i, n := range ready {
 		part := (int(rushRate.Count) + i) / len(ready) // the parts add up to the limit
@@ -38,7 +38,8 @@ func (r *run) wave(ctx context.Context, u *user) {
 		}
 		wg.Go(func() {
 			calls[i] = call{span{from: r.load.now()}, n, n.troubled.Load() > 0}
-			results[i] = n.client.Batch(ctx, slices.Repeat([]client.Request{u.request}, part))
+			take := client.Request{Limiter: u.request.limiter(n), Key: u.request.Key, Cost: u.request.Cost}
+			results[i] = n.client.Batch(ctx, slices.Repeat([]client.Request{take}, part))
 			calls[i].to = r.load.now()
 		})
 	}
@@ -46,7 +47,7 @@ func (r *run) wave(ctx context.Context, u *user) {
 	for i, c := range calls {
 		for _, result := range results[i] {
 			u.shares[c.node.index].known = 0 // the node may have heard that the others took the rest
-			r.record(ctx, u, c, result.Decision, result.Err)
+			r.record(ctx, u, c, result)
 		}
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bench/report"
-	"github.com/jatah-io/jatah/client"
 )
 
 const (
@@ -187,7 +186,7 @@ func (r *run) rest(ctx context.Context, after string) {
 		}
 	}
 	r.plateaus = append(r.plateaus, p)
-	r.o.Log("%7.1f s  %d rounds; resident %.0f MiB, live heap %.0f MiB, goroutines %.0f, files %.0f, "+
+	r.o.Log("%7.1f s %d rounds; resident %.0f MiB, live heap %.0f MiB, goroutines %.0f, files %.0f, "+
 		"hot keys %.0f, records %.0f", p.to.Seconds(), r.walk.passes.Load(),
 		p.values[mResident]/(1<<20), p.values[mNextGC]/(2<<20), p.values[mRoutines], p.values[mFiles], p.values[mBusy],
 		p.values[mRecords])
@@ -214,7 +213,7 @@ func (r *run) remembered(ctx context.Context) (m memory) {
 	pause(ctx, 3*time.Second) // grants return to the owner
 	for range 2000 {
 		i := rng.IntN(r.o.Keys)
-		st, err := r.c.nodes[rng.IntN(r.o.Nodes)].client.Peek(ctx, client.Request{Limit: keptLimit, Key: walkKey(i)})
+		st, err := r.c.nodes[rng.IntN(r.o.Nodes)].client.Limiter(keptLimit).Peek(ctx, walkKey(i))
 		m.checked++
 		if err != nil {
 			m.unknown++

@@ -58,7 +58,7 @@ type user struct {
 	span
 	verdict      checker.Checker // of this user alone, so that the memory goes with the user
 	key          *checker.Key
-	request      client.Request
+	request      request
 	waits        bool    // the limit has the fallback wait
 	hasAllowance bool    // the limit has an allowance
 	shares       []share // by node
@@ -77,7 +77,7 @@ type answer struct {
 }
 
 func newUser(l client.Limit, rate bucket.Rate, name string, nodes int, now time.Duration) *user {
-	u := &user{request: client.Request{Limit: l.Name, Key: client.Key{name}, Cost: 1}, waits: l.Fallback == "wait"}
+	u := &user{request: request{Limit: l.Name, Key: client.Key{name}, Cost: 1}, waits: l.Fallback == "wait"}
 	u.from = now
 	u.hasAllowance = !u.waits && l.Mode != "strict" && rate.Per <= longestRefill
 	u.verdict.Lag = 200 * time.Millisecond // two ticks
@@ -99,14 +99,14 @@ func (u *user) answered(now int64, a answer, owner int) {
 		why = unavailable
 	case a.Source == "share" && !u.waits:
 		u.held += float64(a.Cost)
-		if !s.decided(a.span, float64(a.Cost), u.held, a.Allowed) {
+		if !s.decided(a.span, float64(a.Cost), u.held, a.OK) {
 			why = beyondShare
 		}
 	default:
 		s.known = float64(a.Remaining)
 		s.outage = false
 	}
-	if a.Allowed {
+	if a.OK {
 		u.key.Admit(now, a.Cost)
 		return
 	}
@@ -122,7 +122,7 @@ func (u *user) answered(now int64, a answer, owner int) {
 func (u *user) trail(n int) (text string) {
 	for _, a := range u.answers[max(0, len(u.answers)-n):] {
 		outcome := "denied"
-		if a.Allowed {
+		if a.OK {
 			outcome = "admitted"
 		}
 		text += fmt.Sprintf("; %.2f s at %s: %d %s by %s, %d left",
@@ -213,7 +213,7 @@ func (r *run) live(ctx context.Context, l client.Limit, number int) {
 	}
 	r.tally.add(u)
 	if r.o.Soak > 0 { // a soak checks the memory of nodes, which would grow with each user
-		_ = r.c.nodes[number%r.c.size].client.Reset(ctx, l.Name, u.request.Key) // few fail, and those keys stay
+		_ = r.c.nodes[number%r.c.size].client.Limiter(l.Name).Reset(ctx, u.request.Key) // few fail, and those keys stay
 	}
 }
 
@@ -227,8 +227,8 @@ func (r *run) take(ctx context.Context, u *user, turn int) {
 	troubled := n.troubled.Load() > 0
 	sent := r.load.now()
 	u.send(time.Now().UnixNano())
-	d, err := n.client.Take(ctx, u.request)
-	r.record(ctx, u, call{span{sent, r.load.now()}, n, troubled}, d, err)
+	d := u.request.limiter(n).Take(ctx, u.request.Key, u.request.Cost)
+	r.record(ctx, u, call{span{sent, r.load.now()}, n, troubled}, d)
 }
 
 func (r *run) readyNodes() []*node {
@@ -242,6 +242,21 @@ type call struct {
 	troubled bool // the node had trouble at the time of the request
 }
 
+// request is a take that may be sent to any node.
+type request struct {
+	Limit, Plan string
+	Key         client.Key
+	Cost        int64
+}
+
+func (q request) limiter(n *node) *client.Limiter { return n.client.Limiter(q.Limit).Plan(q.Plan) }
+
+// isUnavailable reports whether a node that has started could not decide.
+func isUnavailable(err error) bool {
+	p, ok := errors.AsType[*client.Problem](err)
+	return ok && p.Type == "urn:jatah:problem:unavailable"
+}
+
 // send notes that a request of the user begins.
 func (u *user) send(now int64) {
 	u.beyond = u.beyond || u.key.Balance(now) < float64(u.request.Cost)
@@ -249,17 +264,16 @@ func (u *user) send(now int64) {
 }
 
 // record notes how a request of the user ended.
-func (r *run) record(ctx context.Context, u *user, c call, d client.Decision, err error) {
+func (r *run) record(ctx context.Context, u *user, c call, d client.Decision) {
 	n := c.node
 	u.to = max(u.to, c.to)
-	if errors.Is(err, client.ErrUndecided) && n.ready.Load() {
+	if isUnavailable(d.Err) && n.ready.Load() {
 		d = client.Decision{Cost: u.request.Cost, Source: "deny"}
-		err = nil
 	}
-	if err != nil { // the request may have been charged, so it stays pending for the checker
+	if d.Err != nil { // the request may have been charged, so it stays pending for the checker
 		u.shares[n.index].lost += float64(u.request.Cost)
 		u.held += float64(u.request.Cost)
-		r.load.failed(ctx, n, c.troubled, err)
+		r.load.failed(ctx, n, c.troubled, d.Err)
 		return
 	}
 	r.load.decisions.Add(1)

@@ -54,7 +54,7 @@ func (u *user) burst() float64 {
 func (r *run) totalBound(u *user, events []event) (tokens float64) {
 	key := total{rate: u.shares[0].rate, burst: u.burst(), hasAllowance: u.hasAllowance}
 	for _, a := range u.answers {
-		if a.Allowed && a.Source == "share" {
+		if a.OK && a.Source == "share" {
 			key.fallbacks = append(key.fallbacks, a)
 		}
 	}
@@ -93,7 +93,7 @@ func (u *user) bound(events []event, nodes int) (tokens float64) {
 			delete(left, a.node)
 			continue
 		}
-		if !a.Allowed {
+		if !a.OK {
 			continue
 		}
 		cost := float64(a.Cost)
@@ -118,7 +118,7 @@ func (u *user) bound(events []event, nodes int) (tokens float64) {
 func (u *user) unreplicated(e event) (tokens float64) {
 	lost := e.lost()
 	for _, a := range u.answers {
-		byOwner := a.Allowed && a.Source != "share"
+		byOwner := a.OK && a.Source != "share"
 		if byOwner && a.meets(lost.from-envelope.ReplicationLag, lost.to+envelope.Lease) {
 			tokens += float64(a.Cost)
 		}

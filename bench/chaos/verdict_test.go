@@ -64,7 +64,7 @@ func TestTheVerdictOnUsers(t *testing.T) {
 		}
 		for _, q := range c.requests {
 			if u.key.Send(now, q.cost); q.answer != lost {
-				d := client.Decision{Allowed: q.answer == yes, Cost: q.cost, Source: q.source}
+				d := client.Decision{OK: q.answer == yes, Cost: q.cost, Source: q.source}
 				d.Remaining = max(0, int64(u.key.Balance(now))-q.cost)
 				u.answered(now, answer{Decision: d}, 0)
 			}

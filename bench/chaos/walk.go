@@ -60,12 +60,13 @@ func (w *walk) batch(ctx context.Context, first, count int) {
 	if n.running() == nil || n.troubled.Load() > 0 {
 		return
 	}
+	kept, once := n.client.Limiter(keptLimit), n.client.Limiter(onceLimit)
 	requests := make([]client.Request, 0, count+onceBatch)
 	for i := range count {
-		requests = append(requests, client.Request{Limit: keptLimit, Key: walkKey(first + i), Cost: 1})
+		requests = append(requests, client.Request{Limiter: kept, Key: walkKey(first + i), Cost: 1})
 	}
 	for range onceBatch {
-		requests = append(requests, client.Request{Limit: onceLimit, Key: walkKey(w.once), Cost: 1})
+		requests = append(requests, client.Request{Limiter: once, Key: walkKey(w.once), Cost: 1})
 		w.once++
 	}
 	sent := w.load.now()
@@ -73,7 +74,7 @@ func (w *walk) batch(ctx context.Context, first, count int) {
 		switch {
 		case r.Err != nil:
 			w.load.failed(ctx, n, false, r.Err)
-		case r.Allowed && i < count:
+		case r.OK && i < count:
 			w.took[first+i]++
 		}
 	}

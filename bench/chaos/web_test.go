@@ -20,7 +20,7 @@ func TestASilentNodeIsLate(t *testing.T) {
 	if err := c.prepare(n); err != nil {
 		t.Fatal(err)
 	}
-	_, err = n.client.Take(t.Context(), rule{name: "api"}.request("k"))
+	err = n.client.Limiter("api").Take(t.Context(), walkKey(0), 1).Err
 	if kind := kindOf(err); kind != late {
 		t.Errorf("%v, of kind %s", err, kind)
 	}

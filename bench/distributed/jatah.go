@@ -165,7 +165,7 @@ func overHTTP(ctx context.Context, g *servers.Group, r rule, modes []jatah.Mode,
 	for _, m := range modes {
 		limit := fmt.Sprintf("%s-%s", r.name, m)
 		keys, err := firstKeys(ctx, func(key string) (bool, error) {
-			s, err := clients[0].Peek(ctx, client.Request{Limit: limit, Key: client.Key{key}, Cost: 1})
+			s, err := clients[0].Limiter(limit).Peek(ctx, client.Key{key})
 			return s.Owner != "s1", err
 		})
 		if err != nil {
@@ -190,7 +190,7 @@ func overHTTP(ctx context.Context, g *servers.Group, r rule, modes []jatah.Mode,
 }
 
 func ofHTTP(d client.Decision) answer {
-	a := one(d.Allowed)
+	a := one(d.OK)
 	if d.Source != "local" && d.Source != "owner" {
 		return a.asFallback()
 	}
@@ -199,9 +199,9 @@ func ofHTTP(d client.Decision) answer {
 
 func httpTake(clients []*client.Client, limit string) func(context.Context, int, []string) (answer, error) {
 	return func(ctx context.Context, at int, keys []string) (answer, error) {
-		d, err := clients[at].Take(ctx, client.Request{Limit: limit, Key: client.Key{keys[0]}, Cost: 1})
-		if err != nil {
-			return answer{}, err
+		d := clients[at].Limiter(limit).Take(ctx, client.Key{keys[0]}, 1)
+		if d.Err != nil {
+			return answer{}, d.Err
 		}
 		return ofHTTP(d), nil
 	}
@@ -209,16 +209,17 @@ func httpTake(clients []*client.Client, limit string) func(context.Context, int,
 
 func httpBatch(clients []*client.Client, limit string) func(context.Context, int, []string) (answer, error) {
 	return func(ctx context.Context, at int, keys []string) (answer, error) {
+		limiter := clients[at].Limiter(limit)
 		rs := make([]client.Request, len(keys))
 		for i, key := range keys {
-			rs[i] = client.Request{Limit: limit, Key: client.Key{key}, Cost: 1}
+			rs[i] = client.Request{Limiter: limiter, Key: client.Key{key}, Cost: 1}
 		}
 		var sum answer
 		for _, res := range clients[at].Batch(ctx, rs) {
 			if res.Err != nil {
 				return sum, res.Err
 			}
-			sum = sum.plus(ofHTTP(res.Decision))
+			sum = sum.plus(ofHTTP(res))
 		}
 		return sum, nil
 	}

@@ -201,10 +201,9 @@ func (t *trial) write(ctx context.Context, writer int, w *waits) error {
 // take uses a native limit over HTTP, up to 500 times a second, until ctx ends.
 func (t *trial) take(ctx context.Context, w *waits) error {
 	for ; ctx.Err() == nil; time.Sleep(2 * time.Millisecond) {
-		request := jatah.Request{Limit: "api", Key: jatah.Key{strconv.Itoa(rand.IntN(100))}, Cost: 1}
+		key := jatah.Key{strconv.Itoa(rand.IntN(100))}
 		err := t.repeat(w, func(node int) error {
-			_, err := t.apis[node].Take(context.WithoutCancel(ctx), request)
-			return err
+			return t.apis[node].Limiter("api").Take(context.WithoutCancel(ctx), key, 1).Err
 		})
 		if err != nil {
 			return err

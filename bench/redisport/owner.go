@@ -23,7 +23,7 @@ func settle(ctx context.Context, g *servers.Group) error {
 		}
 		err = g.Procs[i].WaitReady(ctx, func(ctx context.Context) error {
 			view, err := node.Cluster(ctx)
-			settled := view.K == len(g.HTTP) && view.Lease > 0 && view.Handoffs == 0
+			settled := view.K == len(g.HTTP) && view.Lease.Duration > 0 && view.Handoffs == 0
 			if err == nil && !settled {
 				return fmt.Errorf("%s has a view of %d and %d handoffs", addr, view.K, view.Handoffs)
 			}

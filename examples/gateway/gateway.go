@@ -43,7 +43,7 @@ type chat struct {
 
 type gateway struct {
 	jatah         *client.Client
-	customers     map[string]customer // by API key; a real gateway asks its database
+	customers     map[string]customer // by API key; a real gateway queries its database
 	upstreamURL   string
 	upstreamToken string
 	answerTime    time.Duration // the longest answer, also after a hang-up
@@ -68,14 +68,14 @@ func (g *gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	estimate := int64(len(body))/4 + c.MaxTokens // about 4 bytes are a token
 
 	ctx := context.WithoutCancel(r.Context()) // A hang-up must not stop the work: the usage is still to come.
-	reservation, held, err := g.reserve(ctx, who, estimate)
-	if err != nil {
-		slog.Error("no decision", "error", err)
+	reservation, held := g.reserve(ctx, who, estimate)
+	if held.Err != nil {
+		slog.Error("no decision", "error", held.Err)
 		http.Error(w, "cannot check the budget; try again", http.StatusServiceUnavailable)
 		return
 	}
-	if !held.Allowed {
-		refuse(w, held)
+	if !held.OK {
+		deny(w, held)
 		return
 	}
 	cost, err := g.relay(ctx, w, c, estimate)
@@ -86,29 +86,29 @@ func (g *gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // reserve holds the estimate under all three limits, or under none.
-func (g *gateway) reserve(ctx context.Context, who customer, estimate int64) (client.Reservation, client.All, error) {
+func (g *gateway) reserve(ctx context.Context, who customer, estimate int64) (client.Reservation, client.Result) {
 	ctx, cancel := context.WithTimeout(ctx, reserveTime)
 	defer cancel()
 	key := client.Key{who.Name}
 	own := client.Plan{Rate: fmt.Sprintf("%d/month", who.MonthlyTokens), BillingDay: who.BillingDay}
 	ttl := reserveTime + g.answerTime + writeTime + settleTime
 	return g.jatah.ReserveAll(ctx, []client.Request{
-		{Limit: "requests", Key: key, Cost: 1},
-		{Limit: "tokens", Key: key, Cost: estimate},
-		{Limit: "budget", Key: key, Cost: estimate, Amounts: own},
+		{Limiter: g.jatah.Limiter("requests"), Key: key, Cost: 1},
+		{Limiter: g.jatah.Limiter("tokens"), Key: key, Cost: estimate},
+		{Limiter: g.jatah.Limiter("budget").With(own), Key: key, Cost: estimate},
 	}, ttl)
 }
 
 // settle replaces the estimate by the cost. A call without any output is free.
 func settle(ctx context.Context, reservation client.Reservation, cost int64) {
-	var err error
+	var s client.Settlement
 	if cost == 0 {
-		_, err = reservation.Cancel(ctx)
+		s = reservation.Cancel(ctx)
 	} else {
-		_, err = reservation.Commit(ctx, 1, cost, cost)
+		s = reservation.Commit(ctx, 1, cost, cost)
 	}
-	if err != nil { // A commit still counts until an hour after the ttl.
-		slog.Error("not settled", "reservation", reservation.ID(), "cost", cost, "error", err)
+	if !s.OK { // A commit still counts until an hour after the ttl.
+		slog.Error("not settled", "reservation", reservation.ID(), "cost", cost, "error", s.Err)
 	}
 }
 
@@ -116,7 +116,7 @@ func settle(ctx context.Context, reservation client.Reservation, cost int64) {
 func (g *gateway) relay(ctx context.Context, w http.ResponseWriter, c chat, estimate int64) (cost int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, g.answerTime)
 	defer cancel()
-	answer, err := g.ask(ctx, c)
+	answer, err := g.send(ctx, c)
 	if err != nil {
 		http.Error(w, "the upstream failed", http.StatusBadGateway)
 		return 0, err
@@ -137,8 +137,8 @@ func (g *gateway) relay(ctx context.Context, w http.ResponseWriter, c chat, esti
 	return cost, lines.Err()
 }
 
-// ask calls the upstream, and returns the body of its answer.
-func (g *gateway) ask(ctx context.Context, c chat) (io.ReadCloser, error) {
+// send calls the upstream, and returns the body of its answer.
+func (g *gateway) send(ctx context.Context, c chat) (io.ReadCloser, error) {
 	c.Stream = true
 	c.StreamOptions = map[string]bool{"include_usage": true}
 	body, err := json.Marshal(c)
@@ -184,12 +184,8 @@ func costAfter(line []byte, cost, estimate int64) int64 {
 	return cost
 }
 
-func refuse(w http.ResponseWriter, held client.All) {
-	var wait time.Duration
-	for _, d := range held.Decisions {
-		wait = max(wait, d.RetryAfter)
-	}
-	if wait != client.Never {
+func deny(w http.ResponseWriter, held client.Result) {
+	if wait := held.RetryAfter; wait != client.Never {
 		w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(wait.Seconds()))))
 	}
 	http.Error(w, "over the limit: "+strings.Join(held.Violated, ", "), http.StatusTooManyRequests)

@@ -38,7 +38,7 @@ func clusterCommand() *cobra.Command {
 
 func printCluster(w io.Writer, v client.Cluster) {
 	grace := "never"
-	if v.Grace != client.Never {
+	if v.Grace.Duration != client.Never {
 		grace = v.Grace.String()
 	}
 	state := "ready"
@@ -78,7 +78,7 @@ func printCluster(w io.Writer, v client.Cluster) {
 // describeView describes the membership view and its leader.
 func describeView(v client.Cluster) string {
 	switch {
-	case v.Lease == client.Never:
+	case v.Lease.Duration == client.Never:
 		return "it runs alone"
 	case v.Epoch == 0:
 		return "it is in no membership view"

@@ -6,13 +6,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/server/envoy/rules"
 )
 
 // foldEnvoyLimits takes out the limits that each of Envoy's domains has for each unit, because their rates mean
 // nothing. folded has their names without the unit, such as "envoy:shop:".
-func foldEnvoyLimits(all []bodies.Limit) (rest []bodies.Limit, folded []string) {
+func foldEnvoyLimits(all []client.Limit) (rest []client.Limit, folded []string) {
 	for _, l := range all {
 		prefix, ofDomain := rules.CutDomainLimit(l.Name)
 		switch {

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/server/envoy/rules"
 )
 
@@ -16,9 +16,9 @@ func TestTheListFoldsOnlyTheLimitsOfWholeDomains(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var all []bodies.Limit
+	var all []client.Limit
 	for _, l := range set.Limits() {
-		var body bodies.Limit
+		var body client.Limit
 		body.Name, body.Rate = l.Name, l.Rate.String()
 		all = append(all, body)
 	}

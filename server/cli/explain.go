@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/client"
 )
 
 const explainHelp = `Says why a key is denied: its quota and where that comes from, what is left,
@@ -51,7 +51,7 @@ func (f *explainFlags) show(ctx context.Context, w io.Writer, key []string) erro
 	return show(ctx, w, &f.node, "/v1/explain?"+query.Encode(), f.asJSON, printExplanations)
 }
 
-func printExplanations(w io.Writer, all bodies.Explanations) {
+func printExplanations(w io.Writer, all client.Explanations) {
 	for _, e := range all.Explanations {
 		fmt.Fprintf(w, "limit %s, key %s\n", e.Limit, showKey(e.Key))
 		for _, sentence := range e.Text {

@@ -14,8 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 const keysHelp = `Lists the keys of a limit that are not full, with their usage in the whole cluster.
@@ -99,7 +99,7 @@ func (f *keysFlags) list(ctx context.Context, to io.Writer, limit string, format
 }
 
 // page fetches one page. It retries while an owner is unresponsive.
-func (f *keysFlags) page(ctx context.Context, limit, cursor string) (page bodies.Keys, err error) {
+func (f *keysFlags) page(ctx context.Context, limit, cursor string) (page client.KeyPage, err error) {
 	query := url.Values{"limit": {limit}, "contains": {f.contains}, "cursor": {cursor},
 		"count": {strconv.Itoa(inspect.MaxKeys)}}
 	for try := 1; ; try++ {

@@ -6,6 +6,7 @@ import (
 	"encoding/csv"
 	"encoding/json"
 	"fmt"
+	"net/url"
 	"regexp"
 	"strconv"
 	"strings"
@@ -13,13 +14,13 @@ import (
 	"unicode"
 	"unicode/utf16"
 
-	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/client"
 )
 
 // keysFormat says how a list of keys is printed. Callers choose keys, so no format prints a control character.
 type keysFormat struct {
 	head, between, tail string
-	row                 func(w *bufio.Writer, k *bodies.KeyUsage)
+	row                 func(w *bufio.Writer, k *client.KeyUsage)
 }
 
 // keysTableRow has fixed widths, so that all pages line up. The key comes last, because it may be long.
@@ -32,20 +33,19 @@ var (
 	keysAsCSV  = keysFormat{row: printKeyCSV, head: "key,plan,used,remaining,burst,reset_after_ms,key_query\n"}
 )
 
-func printKeyRow(w *bufio.Writer, k *bodies.KeyUsage) {
+func printKeyRow(w *bufio.Writer, k *client.KeyUsage) {
 	fullIn := "-"
-	if k.ResetAfterMS != nil {
-		wait := time.Duration(*k.ResetAfterMS) * time.Millisecond
+	if wait := k.ResetAfter.Duration; wait != client.Never {
 		if wait > time.Minute {
 			wait = wait.Round(time.Second)
 		}
 		fullIn = wait.String()
 	}
-	fmt.Fprintf(w, keysTableRow, k.Used, k.Remaining, k.Burst, fullIn, cmp.Or(k.Plan, "-"), harmlessKey(k.Parts()))
+	fmt.Fprintf(w, keysTableRow, k.Used, k.Remaining, k.Burst, fullIn, cmp.Or(k.Plan, "-"), harmlessKey(k.Key))
 }
 
 // printKeyJSON also escapes the characters that JSON allows and a terminal obeys, such as U+009B.
-func printKeyJSON(w *bufio.Writer, k *bodies.KeyUsage) {
+func printKeyJSON(w *bufio.Writer, k *client.KeyUsage) {
 	line, _ := json.Marshal(k) // k came from JSON
 	fmt.Fprintln(w)
 	for _, r := range string(line) {
@@ -59,15 +59,16 @@ func printKeyJSON(w *bufio.Writer, k *bodies.KeyUsage) {
 	}
 }
 
-func printKeyCSV(w *bufio.Writer, k *bodies.KeyUsage) {
+func printKeyCSV(w *bufio.Writer, k *client.KeyUsage) {
 	reset := ""
-	if k.ResetAfterMS != nil {
-		reset = strconv.FormatInt(*k.ResetAfterMS, 10)
+	if k.ResetAfter.Duration != client.Never {
+		reset = strconv.FormatInt(k.ResetAfter.Milliseconds(), 10)
 	}
-	parts := k.Parts()
+	parts := k.Key
 	// The CSV writer uses w as its buffer. An error stays in w, and the next Flush returns it.
 	_ = csv.NewWriter(w).Write([]string{harmlessKey(parts), k.Plan, strconv.FormatInt(k.Used, 10),
-		strconv.FormatInt(k.Remaining, 10), strconv.FormatInt(k.Burst, 10), reset, bodies.KeyQuery(parts)})
+		strconv.FormatInt(k.Remaining, 10), strconv.FormatInt(k.Burst, 10), reset,
+		url.Values{"key": parts}.Encode()})
 }
 
 // plainKey matches the keys that need no quotes. A spreadsheet runs a cell that begins with =, +, - or @.

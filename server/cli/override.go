@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 	"github.com/jatah-io/jatah/internal/words"
@@ -80,7 +81,7 @@ func blockCommand() *cobra.Command {
 		Example: blockExamples,
 		Args:    limitAndKey,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return f.put(cmd, args, bodies.LiveOverride{Block: true})
+			return f.put(cmd, args, client.Override{Block: true})
 		},
 	}
 	f.register(cmd)
@@ -127,9 +128,9 @@ func (f *overrideFlags) runOverride(cmd *cobra.Command, args []string) error {
 		if hasKeyBeforeLast && err == nil {
 			return usagef("%q is a quota: give only one of a quota, --plan and --max", args[last])
 		}
-		return f.put(cmd, args, bodies.LiveOverride{PlanName: f.plan, Plan: bodies.Plan{Max: f.max}})
+		return f.put(cmd, args, client.Override{PlanName: f.plan, Plan: client.Plan{Max: f.max}})
 	case hasDay && !endsInQuota:
-		return f.put(cmd, args, bodies.LiveOverride{})
+		return f.put(cmd, args, client.Override{})
 	case !hasKeyBeforeLast:
 		return usagef("needs LIMIT, KEY, and then a quota such as 500/min, or --plan, or --max")
 	case err != nil:
@@ -139,7 +140,7 @@ func (f *overrideFlags) runOverride(cmd *cobra.Command, args []string) error {
 }
 
 // parseQuota reads rates and a burst, such as 10/s+5000/h,burst=50.
-func parseQuota(text string) (o bodies.LiveOverride, err error) {
+func parseQuota(text string) (o client.Override, err error) {
 	options := words.Options(text, []string{"burst"}, func(field, problem string) {
 		err = errors.New(strings.TrimSpace(field + " " + problem))
 	})
@@ -171,7 +172,7 @@ func parseQuota(text string) (o bodies.LiveOverride, err error) {
 }
 
 // put sets an override for the limit and the key in args, and says what now holds.
-func (f *overrideFlags) put(cmd *cobra.Command, args []string, o bodies.LiveOverride) error {
+func (f *overrideFlags) put(cmd *cobra.Command, args []string, o client.Override) error {
 	t, err := f.target.read(args)
 	if err != nil {
 		return err
@@ -251,7 +252,7 @@ func doubtAbout(part string) string {
 }
 
 // outlasts reports whether a ends after b.
-func outlasts(a, b *bodies.LiveOverride) bool {
+func outlasts(a, b *client.Override) bool {
 	if b.Until.IsZero() {
 		return false
 	}
@@ -260,13 +261,13 @@ func outlasts(a, b *bodies.LiveOverride) bool {
 
 // warnOfDryRun warns if the limit denies nobody. The change is made already, so a failed lookup is ignored.
 func (a *api) warnOfDryRun(ctx context.Context, w io.Writer, limit string) {
-	if l, err := fetch[bodies.Limit](ctx, a, limitPath(limit)); err == nil && l.DryRun {
+	if l, err := fetch[client.Limit](ctx, a, limitPath(limit)); err == nil && l.DryRun {
 		fmt.Fprintf(w, "warning: %s is in dry run, so it denies nobody. Turn off dry_run to enforce this.\n", limit)
 	}
 }
 
 // describeOverride says what an override does, how long, who has set it, and why.
-func describeOverride(o *bodies.LiveOverride) string {
+func describeOverride(o *client.Override) string {
 	text := effectOf(o) + ", " + endOf(o)
 	if o.By != "" {
 		text += ", set by " + printable(o.By)
@@ -277,7 +278,7 @@ func describeOverride(o *bodies.LiveOverride) string {
 	return text
 }
 
-func effectOf(o *bodies.LiveOverride) string {
+func effectOf(o *client.Override) string {
 	switch {
 	case o.Block:
 		return "a block"
@@ -292,7 +293,7 @@ func effectOf(o *bodies.LiveOverride) string {
 }
 
 // quotaOf is the reverse of parseQuota.
-func quotaOf(o *bodies.LiveOverride) string {
+func quotaOf(o *client.Override) string {
 	text := cmp.Or(o.Rate, strings.Join(o.Rates, "+"))
 	if o.Burst != nil && *o.Burst > 0 {
 		text += fmt.Sprintf(",burst=%d", *o.Burst)
@@ -300,7 +301,7 @@ func quotaOf(o *bodies.LiveOverride) string {
 	return strings.TrimPrefix(text, ",")
 }
 
-func endOf(o *bodies.LiveOverride) string {
+func endOf(o *client.Override) string {
 	if o.Until.IsZero() {
 		return "without an end"
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
@@ -39,7 +40,7 @@ func listCommand(node *api) *cobra.Command {
 			case err != nil:
 				return err
 			case asJSON:
-				return json.NewEncoder(cmd.OutOrStdout()).Encode(bodies.Overrides{Overrides: all, Total: len(all)})
+				return json.NewEncoder(cmd.OutOrStdout()).Encode(client.OverridePage{Overrides: all, Total: len(all)})
 			}
 			return printOverrides(cmd.OutOrStdout(), all)
 		},
@@ -49,10 +50,10 @@ func listCommand(node *api) *cobra.Command {
 }
 
 // overrides reads all pages of the list.
-func (a *api) overrides(ctx context.Context, query url.Values) ([]bodies.LiveOverride, error) {
-	all := []bodies.LiveOverride{} // not nil: an empty list is [] in JSON
+func (a *api) overrides(ctx context.Context, query url.Values) ([]client.Override, error) {
+	all := []client.Override{} // not nil: an empty list is [] in JSON
 	for {
-		page, err := fetch[bodies.Overrides](ctx, a, overridesPath+"?"+query.Encode())
+		page, err := fetch[client.OverridePage](ctx, a, overridesPath+"?"+query.Encode())
 		if err != nil {
 			return nil, err
 		}
@@ -64,7 +65,7 @@ func (a *api) overrides(ctx context.Context, query url.Values) ([]bodies.LiveOve
 	}
 }
 
-func printOverrides(w io.Writer, all []bodies.LiveOverride) error {
+func printOverrides(w io.Writer, all []client.Override) error {
 	if len(all) == 0 {
 		_, err := fmt.Fprintln(w, "There are no overrides.")
 		return err
@@ -86,7 +87,7 @@ func printOverrides(w io.Writer, all []bodies.LiveOverride) error {
 }
 
 // keysOf names the keys of an override as "jatah override remove" takes them.
-func keysOf(o *bodies.LiveOverride) string {
+func keysOf(o *client.Override) string {
 	switch prefix := o.Prefix.(type) {
 	case nil:
 		return commandLine(partsOf(o.Key), nil)

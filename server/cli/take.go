@@ -61,7 +61,7 @@ func (f *takeFlags) run(ctx context.Context, w io.Writer, limit string, key clie
 	} else {
 		fmt.Fprintln(w, describeDecision(d))
 	}
-	if !d.Allowed {
+	if !d.OK {
 		return exitError{code: exitDenied}
 	}
 	return nil
@@ -72,7 +72,7 @@ func describeDecision(d client.Decision) string {
 	var b strings.Builder
 	word := "denied"
 	switch {
-	case d.Allowed:
+	case d.OK:
 		word = "allowed"
 	case d.Blocked:
 		word = "blocked"
@@ -86,11 +86,11 @@ func describeDecision(d client.Decision) string {
 		fmt.Fprintf(&b, ", go on in %v", d.Delay)
 	}
 	switch {
-	case d.Allowed && d.ResetAfter > 0 && d.ResetAfter != client.Never:
+	case d.OK && d.ResetAfter > 0 && d.ResetAfter != client.Never:
 		fmt.Fprintf(&b, ", full in %v", d.ResetAfter)
-	case !d.Allowed && d.RetryAfter != client.Never:
+	case !d.OK && d.RetryAfter != client.Never:
 		fmt.Fprintf(&b, ", retry in %v", d.RetryAfter)
-	case !d.Allowed:
+	case !d.OK:
 		b.WriteString(", waiting will not help")
 		if d.Reason != "" {
 			b.WriteString(": " + d.Reason)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/client"
 )
 
 // targetFlags say how to read the arguments KEY of a command.
@@ -44,7 +44,7 @@ func (f *targetFlags) read(args []string) (target, error) {
 }
 
 // setIn names the target in the body of a request.
-func (t target) setIn(o *bodies.LiveOverride) {
+func (t target) setIn(o *client.Override) {
 	o.Limit = t.limit
 	switch {
 	case t.firstParts:
@@ -83,7 +83,7 @@ func (t target) String() string {
 
 // commandToRestore returns the command line that gives the target an earlier override back. With nil, the command
 // removes the target's override. It calls the same node in the same way as cmd.
-func (t target) commandToRestore(cmd *cobra.Command, earlier *bodies.LiveOverride) string {
+func (t target) commandToRestore(cmd *cobra.Command, earlier *client.Override) string {
 	verb := "override"
 	args := append([]string{t.limit}, t.parts...)
 	var flags []string

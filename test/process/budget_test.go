@@ -27,22 +27,22 @@ type spending struct {
 }
 
 // call reserves the estimate, and commits the cost. It calls work between the two.
-func (s *spending) call(ctx context.Context, l client.Limiter, key client.Key, cost int64, work func()) error {
+func (s *spending) call(ctx context.Context, l *client.Limiter, key client.Key, cost int64, work func()) error {
 	for {
 		began := time.Now()
-		r, d, err := l.Reserve(ctx, key, estimate, reservationTTL)
+		r, d := l.Reserve(ctx, key, estimate, reservationTTL)
 		switch {
-		case err != nil && ctx.Err() == nil: // a lost reservation ends after its ttl
+		case d.Err != nil && ctx.Err() == nil: // a lost reservation ends after its ttl
 			time.Sleep(100 * time.Millisecond)
 			continue
-		case err != nil:
-			return err
-		case !d.Allowed:
+		case d.Err != nil:
+			return d.Err
+		case !d.OK:
 			s.refusals.Add(1)
 			return nil
 		}
 		work()
-		if _, err := r.Commit(ctx, cost); err != nil {
+		if err := r.Commit(ctx, cost).Err; err != nil {
 			return err
 		}
 		s.commits.Add(1)
@@ -61,7 +61,7 @@ func TestABudgetHoldsThoughItsOwnerIsKilled(t *testing.T) {
 	key := client.Key{nodes[0].keyOf("budget", "n1")}
 	pool := &http.Transport{MaxConnsPerHost: 64, MaxIdleConnsPerHost: 64, IdleConnTimeout: spareTime}
 	defer pool.CloseIdleConnections()
-	var limiters []client.Limiter
+	var limiters []*client.Limiter
 	for range 30 { // each client begins at a random node
 		c, err := client.New(client.Config{
 			Addrs: []string{nodes[0].http, nodes[1].http, nodes[2].http}, HTTP: &http.Client{Transport: pool},
@@ -73,8 +73,8 @@ func TestABudgetHoldsThoughItsOwnerIsKilled(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
-	if _, d, err := limiters[0].Reserve(ctx, key, estimate, reservationTTL); !d.Allowed { // is never settled
-		t.Fatal(d, err)
+	if _, d := limiters[0].Reserve(ctx, key, estimate, reservationTTL); !d.OK { // is never settled
+		t.Fatal(d)
 	}
 
 	var s spending

@@ -38,9 +38,9 @@ func TestAPermitOverHTTPOutlivesItsNode(t *testing.T) {
 	victim, survivor := nodes[0].client(), nodes[1].client()
 	acquire := func(c *client.Client, key string) (p *client.Permit) {
 		wait(t, "a decision about "+key, func() bool {
-			var err error
-			p, _, err = c.Acquire(t.Context(), "jobs", client.Key{key}, 0)
-			return err == nil
+			var d client.Decision
+			p, d = c.Limiter("jobs").Acquire(t.Context(), client.Key{key}, 0)
+			return d.Err == nil
 		})
 		return p
 	}
@@ -67,7 +67,7 @@ func TestAPermitOverHTTPOutlivesItsNode(t *testing.T) {
 		if acquire(survivor, key) != nil {
 			t.Fatalf("key %s got a second permit, and max is 1", key)
 		}
-		if err := survivor.Release(t.Context(), "jobs", client.Key{key}, id); err != nil {
+		if err := survivor.Limiter("jobs").Permit(client.Key{key}, id).Release(t.Context()); err != nil {
 			t.Fatalf("releasing the permit of %s at another node: %v", key, err)
 		}
 		obtain(survivor, key)
@@ -93,7 +93,7 @@ func TestWithWaitAKilledOwnerLetsNothingThroughTwice(t *testing.T) {
 					unanswered.Add(1)
 					s = nodes[1]
 					time.Sleep(100 * time.Millisecond)
-				case !d.Allowed:
+				case !d.OK:
 					return
 				case admitted.Add(1) == quota/2:
 					nodes[0].kill()
@@ -116,7 +116,7 @@ func TestNoRequestWaitsOutALongTimeoutForAKilledOwner(t *testing.T) {
 	key := nodes[0].keyOf("api", "n3")
 	nodes[2].kill()
 	// The network itself gives up after 30 s.
-	if d, err := nodes[0].ask(&http.Client{Timeout: 20 * time.Second}, "api", key); err != nil || !d.Allowed {
+	if d, err := nodes[0].ask(&http.Client{Timeout: 20 * time.Second}, "api", key); err != nil || !d.OK {
 		t.Errorf("%+v, %v", d, err)
 	}
 }

@@ -259,7 +259,7 @@ func (s *server) backUp(limit, key string, spent int64) {
 	})
 	// The owner answers a take with an idempotency key only when its backup has the record.
 	ctx := client.WithIdempotencyKey(s.t.Context(), "backup")
-	if d, err := limiter.Take(ctx, client.Key{key}, 1); err != nil || !d.Allowed {
-		s.t.Fatalf("a take that waits for the backup: %+v, %v", d, err)
+	if d := limiter.Take(ctx, client.Key{key}, 1); !d.OK {
+		s.t.Fatalf("a take that waits for the backup: %+v", d)
 	}
 }

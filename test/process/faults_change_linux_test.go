@@ -39,10 +39,10 @@ func (k *slow) take(r *rig, m *member, cost int) (bool, error) {
 	}
 	a := envelope.Admission{Sent: sent, Done: time.Since(r.begin)}
 	k.add(m.server(), a, d, err)
-	for i := 1; i < cost && err == nil && d.Allowed; i++ {
+	for i := 1; i < cost && err == nil && d.OK; i++ {
 		k.add(m.server(), a, d, nil)
 	}
-	return d.Allowed, err
+	return d.OK, err
 }
 
 // askFor takes tokens over HTTP.
@@ -182,8 +182,8 @@ func TestSecretsBeyondLoopback(t *testing.T) {
 			d, err = r.nodes[i%2].server().ask(client, "api", "user")
 			return err == nil
 		})
-		if d.Allowed != want {
-			t.Errorf("take %d of a burst of 2, at either node in turn: allowed %v", i+1, d.Allowed)
+		if d.OK != want {
+			t.Errorf("take %d of a burst of 2, at either node in turn: allowed %v", i+1, d.OK)
 		}
 	}
 

@@ -77,8 +77,8 @@ func (f *flood) add(at *server, a envelope.Admission, d decision, err error) {
 	}
 	f.slowest = max(f.slowest, a.Done-a.Sent)
 	f.sources[d.Source]++
-	f.parts.Add(at.http, a, d.Allowed, byShare(d))
-	if d.Allowed {
+	f.parts.Add(at.http, a, d.OK, byShare(d))
+	if d.OK {
 		f.admitted = append(f.admitted, a)
 	} else {
 		f.refused++
@@ -117,7 +117,7 @@ func byShare(d decision) bool { return d.Source == "share" }
 
 // spentAhead returns the excess that a decision may cause: one token if the owner did not answer in time.
 func spentAhead(d decision) int {
-	if d.Allowed && byShare(d) {
+	if d.OK && byShare(d) {
 		return 1
 	}
 	return 0

@@ -211,7 +211,7 @@ func (g *gatewayRig) budget(t *testing.T) (state client.State) {
 	own := client.Plan{Rate: fmt.Sprint(chatBudget, "/month"), BillingDay: g.billing.Day()}
 	wait(t, "a look at the budget", func() bool {
 		var err error
-		state, err = g.node.Peek(t.Context(), client.Request{Limit: "budget", Key: client.Key{g.customer}, Amounts: own})
+		state, err = g.node.Limiter("budget").With(own).Peek(t.Context(), client.Key{g.customer})
 		return err == nil
 	})
 	return state

@@ -105,7 +105,7 @@ func (c *crowd) request(name string, key *checker.Key, turn int) {
 		kill.sent++
 	}
 	switch now := time.Now().UnixNano(); {
-	case d.Allowed:
+	case d.OK:
 		key.Admit(now, 1)
 	case kill != nil:
 		key.Excuse(1)
@@ -207,10 +207,10 @@ func TestInnocentsInAFloodOfNewKeys(t *testing.T) {
 			batch := make([]client.Request, 1000)
 			for round := range 20 {
 				for j := range batch {
-					batch[j] = client.Request{Limit: "daily", Key: client.Key{fmt.Sprint(i, round, j)}, Cost: 1}
+					batch[j] = client.Request{Limiter: c.Limiter("daily"), Key: client.Key{fmt.Sprint(i, round, j)}, Cost: 1}
 				}
 				for _, r := range c.Batch(t.Context(), batch) {
-					fresh.add(r.Decision, r.Err)
+					fresh.add(r, r.Err)
 				}
 			}
 		})

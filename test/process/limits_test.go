@@ -44,7 +44,7 @@ func TestLimitsOverTheAPI(t *testing.T) {
 	for _, s := range nodes {
 		wait(t, "a token of the new limit", func() bool {
 			d, err := s.ask(http.DefaultClient, "api", "u")
-			return err == nil && d.Allowed
+			return err == nil && d.OK
 		})
 	}
 	if status, answer := nodes[0].send(t, "PUT", "/v1/limits/own", `{"rate":"1/s"}`); status != 409 {

@@ -31,7 +31,7 @@ func (a *answers) add(d decision, err error) {
 		a.unavailable.Add(1)
 	case err != nil:
 		a.failed.Add(1)
-	case d.Allowed:
+	case d.OK:
 		a.allowed.Add(1)
 	default:
 		a.refused.Add(1)
@@ -116,7 +116,7 @@ func logins(t *testing.T, servers []*server, tries int, want bool) {
 	t.Helper()
 	for try := range tries {
 		for user := range 12 {
-			if d := servers[(user+try)%len(servers)].decided("login", fmt.Sprint("user-", user)); d.Allowed != want {
+			if d := servers[(user+try)%len(servers)].decided("login", fmt.Sprint("user-", user)); d.OK != want {
 				t.Errorf("login %d of user %d: %+v", try+1, user, d)
 			}
 		}
@@ -171,7 +171,7 @@ func TestInnocentsWhenANodeStallsRepeatedly(t *testing.T) {
 	servers[1].kill()
 	servers = []*server{servers[0], servers[2]}
 	for i := range 60 {
-		if d := servers[i%2].decided("login", fmt.Sprint("after-", i)); !d.Allowed {
+		if d := servers[i%2].decided("login", fmt.Sprint("after-", i)); !d.OK {
 			t.Errorf("a new user after a kill: %+v", d)
 		}
 	}

@@ -102,7 +102,7 @@ func TestNewConfigurationsCountWithoutARestart(t *testing.T) {
 			s.waitReady()
 			take := func(remaining int64) {
 				t.Helper()
-				if d, err := s.ask(http.DefaultClient, "api", "u"); err != nil || !d.Allowed ||
+				if d, err := s.ask(http.DefaultClient, "api", "u"); err != nil || !d.OK ||
 					d.Remaining != remaining {
 					t.Errorf("%+v, %v, want %d left", d, err, remaining)
 				}

@@ -53,7 +53,7 @@ func TestRunningNodesChangeTheirSecret(t *testing.T) {
 	go func() {
 		defer close(finished)
 		for i := 0; !ended.Load(); i++ {
-			if d, err := servers[i%3].ask(servers[i%3].web, "api", fmt.Sprint(i%50)); err != nil || !d.Allowed {
+			if d, err := servers[i%3].ask(servers[i%3].web, "api", fmt.Sprint(i%50)); err != nil || !d.OK {
 				t.Errorf("n%d: %+v %v", i%3+1, d, err)
 			}
 			time.Sleep(5 * time.Millisecond)

@@ -33,11 +33,11 @@ func TestQuotaOutlivesAFullStop(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if d.Allowed {
+		if d.OK {
 			admitted[limit]++
 		}
 		ahead[limit] += spentAhead(d)
-		return d.Allowed
+		return d.OK
 	}
 	first := begin()
 	for _, limit := range limits {

@@ -141,7 +141,7 @@ func (u *upgradeRig) use(n *upgradeNode, user int) error {
 	n.serving.RLock()
 	defer n.serving.RUnlock()
 	for _, limit := range []string{"quota", "api"} {
-		if d, err := n.ask(http.DefaultClient, limit, fmt.Sprint("user-", user)); err != nil || !d.Allowed {
+		if d, err := n.ask(http.DefaultClient, limit, fmt.Sprint("user-", user)); err != nil || !d.OK {
 			return errors.Join(err, fmt.Errorf("%s refuses user %d: %+v", limit, user, d))
 		}
 	}
@@ -208,7 +208,7 @@ func (u *upgradeRig) has(limit, key string, want int64) {
 		var state client.State
 		var err error
 		for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-			state, err = u.nodes[i].api.Peek(u.Context(), client.Request{Limit: limit, Key: client.Key{key}})
+			state, err = u.nodes[i].api.Limiter(limit).Peek(u.Context(), client.Key{key})
 			if err == nil && state.Remaining == want {
 				break
 			}
@@ -223,21 +223,18 @@ func (u *upgradeRig) has(limit, key string, want int64) {
 func (u *upgradeRig) survives(name string, change func()) {
 	u.Log(name)
 	ctx, api := u.Context(), u.nodes[0].api
-	_, err := api.PutLimit(ctx, client.Limit{Name: name, Rate: "10/d"})
-	u.must(err)
-	override := client.LiveOverride{Limit: name, Key: "vip"}
+	u.must(api.Publish(ctx, client.Limit{Name: name, Rate: "10/d"}))
+	override := client.Override{Key: "vip"}
 	override.Rate = "50/d"
-	_, err = api.SetOverride(ctx, override)
-	u.must(err)
-	held, _, err := api.Reserve(ctx, client.Request{Limit: name, Key: client.Key{"job"}, Cost: 8}, time.Hour)
-	u.must(err)
+	u.must(api.SetOverride(ctx, name, override))
+	held, d := api.Limiter(name).Reserve(ctx, client.Key{"job"}, 8, time.Hour)
+	u.must(d.Err)
 
 	change()
 
 	u.has(name, "vip", 50)
 	u.has(name, "job", 2)
-	_, err = u.nodes[1].api.Reservation(held.ID()).Commit(ctx, 3)
-	u.must(err)
+	u.must(u.nodes[1].api.Reservation(held.ID()).Commit(ctx, 3).Err)
 	u.has(name, "job", 7)
 	for user := range u.used {
 		u.has("quota", fmt.Sprint("user-", user), quotaBurst-u.used[user].Load())

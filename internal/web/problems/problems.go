@@ -13,6 +13,9 @@ const Type = "urn:jatah:problem:"
 // ContentType is the media type of a problem.
 const ContentType = "application/problem+json"
 
+// BlockedHeader marks the middleware's denial of a blocked key. Its value is "true".
+const BlockedHeader = "Jatah-Blocked"
+
 // Append writes the common members of a problem. It omits the closing brace, so that the caller can add members. detail
 // is a sentence that says what to do.
 func Append(b []byte, slug string, status int, detail string) []byte {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -43,15 +44,13 @@ func TestNothingIsChargedTwiceAfterALongPause(t *testing.T) {
 						real.ServeHTTP(w, r)
 					}
 				}))
-				retry := client.Retry{
-					Attempts: 30, Max: 30 * time.Second, Base: 20 * time.Second, Jitter: client.EqualJitter,
-				}
+				retry := client.Retry{Attempts: 30, Max: 30 * time.Second, Base: 20 * time.Second}
 				if name == "told to wait" {
 					retry.Max, retry.Base = 5*time.Second, 5*time.Second
 				}
 				c := l.client(client.Config{Retry: retry}, "n1")
 				begin := time.Now()
-				_, err := c.Take(keyed(t.Context()), client.Request{Limit: "api", Key: key("a"), Cost: 1})
+				err := c.Limiter("api").Take(keyed(t.Context()), key("a"), 1).Err
 				lim, _ := n.Lookup("api")
 				s, _ := lim.Peek(t.Context(), "a")
 				if s.Balance < 999 || s.Balance >= 1000 || err == nil || !errors.Is(err, client.ErrUncertain) {
@@ -69,8 +68,8 @@ func (discarded) Header() http.Header         { return http.Header{} }
 func (discarded) Write(b []byte) (int, error) { return len(b), nil }
 func (discarded) WriteHeader(int)             {}
 
-// A refusal with an endless body does not block the retry.
-func TestARefusalWithoutEndIsNotReadToItsEnd(t *testing.T) {
+// A denial with an endless body does not block the retry.
+func TestADenialWithoutEndIsNotReadToItsEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
 		calls := 0
@@ -121,50 +120,47 @@ func TestIdleConnectionsOfTheBaseAreClosed(t *testing.T) {
 }
 
 // An invalid take does not affect the others in its request.
-func TestAnOddTakeSpoilsNoOther(t *testing.T) {
+func TestAnInvalidTakeSpoilsNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
 		s := &slow{next: api(node(t, perMinute("api", 1, 1000))), delay: func() time.Duration { return time.Second }}
 		l.serve("n1", s)
-		c := l.client(client.Config{Batch: client.Batch{Max: 100}}, "n1")
+		c := l.client(client.Config{MaxBatch: 100}, "n1")
+		api := c.Limiter("api")
 		odd := []client.Request{
-			{Limit: "api", Key: key("first"), Cost: 1}, // alone
-			{Limit: "api", Key: nil, Cost: 1},
-			{Limit: "api", Key: client.Key{}, Cost: 1},
-			{Limit: "", Key: key("x"), Cost: 1},
-			{Limit: "api", Key: key("x"), Cost: -1},
-			{Limit: "api", Key: key(strings.Repeat("k", 5000)), Cost: 1},
-			{Limit: strings.Repeat("l", 5000), Key: key("x"), Cost: 1},
-			{Limit: "a\"}]}{[", Key: key("x"), Cost: 1},
-			{Limit: "api", Key: key("x"), Cost: 1, Plan: "\x00\xff"},
-			{Limit: "api", Key: key("x"), Route: "\xff\u2028\\"},                             // good
-			{Limit: "api", Key: client.Key{"\xff", "\x00", "\"", "\u2029", "\x7f"}, Cost: 1}, // good
-			{Limit: "api", Key: key("x"), Cost: 1 << 62},                                     // denied
+			{Limiter: api, Key: key("first"), Cost: 1}, // alone
+			{Limiter: api, Key: nil, Cost: 1},
+			{Limiter: api, Key: client.Key{}, Cost: 1},
+			{Limiter: c.Limiter(""), Key: key("x"), Cost: 1},
+			{Limiter: api, Key: key("x"), Cost: -1},
+			{Limiter: api, Key: key(strings.Repeat("k", 5000)), Cost: 1},
+			{Limiter: c.Limiter(strings.Repeat("l", 5000)), Key: key("x"), Cost: 1},
+			{Limiter: c.Limiter("a\"}]}{["), Key: key("x"), Cost: 1},
+			{Limiter: api.Plan("\x00\xff"), Key: key("x"), Cost: 1},
+			{Limiter: api.Route("\xff\u2028\\"), Key: key("x")},                              // good
+			{Limiter: api, Key: client.Key{"\xff", "\x00", "\"", "\u2029", "\x7f"}, Cost: 1}, // good
+			{Limiter: api, Key: key("x"), Cost: 1 << 62},                                     // denied
 		}
 		type result struct {
-			i   int
-			d   client.Decision
-			err error
+			i int
+			d client.Decision
 		}
 		results := make(chan result)
 		for i, r := range odd {
-			go func() { d, err := c.Take(t.Context(), r); results <- result{i, d, err} }()
+			go func() { results <- result{i, r.Limiter.Take(t.Context(), r.Key, r.Cost)} }()
 			go func() {
-				k := key("good" + r.Limit + r.Key.String())
-				if len(k[0]) > 1000 {
-					k[0] = "good long"
-				}
-				d, err := c.Take(t.Context(), client.Request{Limit: "api", Key: k, Cost: int64(i)})
-				if err != nil || !d.Allowed || d.Cost != int64(i) {
-					t.Errorf("a good one beside %d: %+v, %v", i, d, err)
+				k := key("good", strconv.Itoa(i))
+				d := c.Limiter("api").Take(t.Context(), k, int64(i))
+				if !d.OK || d.Cost != int64(i) {
+					t.Errorf("a good one beside %d: %+v", i, d)
 				}
 			}()
 			synctest.Wait()
 		}
 		for range odd {
 			r := <-results
-			if good := r.i == 0 || r.i >= 9; good != (r.err == nil) || (r.i == 11) == r.d.Allowed && good {
-				t.Errorf("%d: %+v, %v", r.i, r.d, r.err)
+			if good := r.i == 0 || r.i >= 9; good != (r.d.Err == nil) || (r.i == 11) == r.d.OK && good {
+				t.Errorf("%d: %+v", r.i, r.d)
 			}
 		}
 	})
@@ -182,7 +178,7 @@ func TestAPasswordIsNotShown(t *testing.T) {
 	l.serve("n1", &script{steps: statuses})
 	for _, host := range []string{"n1", "nobody"} {
 		c := l.client(client.Config{Retry: client.Retry{Attempts: 1}}, "http://me:s3cret@"+host)
-		_, err := c.Take(t.Context(), client.Request{Limit: "api", Key: key("a"), Cost: 1})
+		err := c.Limiter("api").Take(t.Context(), key("a"), 1).Err
 		if err == nil || strings.Contains(err.Error(), "s3cret") || !strings.Contains(err.Error(), "me:xxxxx@"+host) {
 			t.Error(err)
 		}

@@ -17,7 +17,7 @@ func ownerlessFor(d time.Duration) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		status, body, item := 200, allowed, allowed
 		if time.Now().Before(end) {
-			status, body = 503, `{"type":"urn:jatah:problem:undecided","status":503,"reason":"no-owner"}`
+			status, body = 503, `{"type":"urn:jatah:problem:unavailable","status":503,"reason":"no-owner"}`
 			item = `{"error":` + body + "}"
 		}
 		if r.URL.Path == "/v1/batch" {
@@ -33,25 +33,25 @@ func TestANodeThatReachesNoOwner(t *testing.T) {
 		l := newLab(t)
 		l.serve("n1", ownerlessFor(time.Minute))
 		l.serve("n2", ownerlessFor(0))
-		if d, err := l.client(cfg, "n1", "n2").Limiter("api").Take(t.Context(), key("u"), 1); !d.Allowed {
-			t.Errorf("the other node was not asked: %v", err)
+		if d := l.client(cfg, "n1", "n2").Limiter("api").Take(t.Context(), key("u"), 1); !d.OK {
+			t.Errorf("the other node was not asked: %v", d.Err)
 		}
 		api := l.client(cfg, "n1").Limiter("api")
-		_, err := api.Take(t.Context(), key("u"), 1)
-		if !errors.Is(err, client.ErrUndecided) || errors.Is(err, client.ErrUncertain) {
+		err := api.Take(t.Context(), key("u"), 1).Err
+		if !errors.Is(err, client.ErrUnavailable) || errors.Is(err, client.ErrUncertain) {
 			t.Errorf("take: %v", err)
 		}
-		item := l.client(cfg, "n1").Batch(t.Context(), []client.Request{{Limit: "api", Key: key("u"), Cost: 1}})[0]
-		if !errors.Is(item.Err, client.ErrUndecided) || errors.Is(item.Err, client.ErrUncertain) {
+		item := l.client(cfg, "n1").Batch(t.Context(), []client.Request{{Limiter: api, Key: key("u"), Cost: 1}})[0]
+		if !errors.Is(item.Err, client.ErrUnavailable) || errors.Is(item.Err, client.ErrUncertain) {
 			t.Errorf("batch: %v", item.Err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		if _, err := api.Wait(ctx, key("u"), 1); !errors.Is(err, client.ErrDeadline) {
+		if err := api.Wait(ctx, key("u"), 1).Err; !errors.Is(err, client.ErrDeadline) {
 			t.Errorf("a short wait: %v", err)
 		}
-		if d, err := api.Wait(t.Context(), key("u"), 1); !d.Allowed {
-			t.Errorf("a long wait: %v", err)
+		if d := api.Wait(t.Context(), key("u"), 1); !d.OK {
+			t.Errorf("a long wait: %v", d.Err)
 		}
 	})
 }
