@@ -101,7 +101,8 @@ var layers = []struct{ pkg, may string }{
 	{"internal/web/...", public},
 	{"middleware/clientip", ""},
 	{"middleware", public + " " + middlewareHelpers},
-	{"contrib/prometheus", public + " middleware"},
+	{"contrib/internal/metrics", "inspect hybrid"},
+	{"contrib/prometheus", public + " middleware contrib/internal/metrics"},
 	{"server/dashboard", public + " internal/web/problems server/internal/uplot"},
 	{"internal/limitspec", node + " bucket internal/decode"},
 	{"httpapi", node + " middleware internal/web/... internal/connections internal/decode internal/limitspec " +

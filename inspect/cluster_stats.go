@@ -1,37 +1,46 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 
 	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// ClusterStats are the counters of all members.
+const (
+	statsTopic = "jatah.stats"
+	// statsBytes is the part of a response that the limits may fill.
+	statsBytes = fanout.MaxResponse * 3 / 4
+	// limitBytes bounds the encoded size of a LimitStats without its name: each number takes at most 9 bytes.
+	limitBytes = 8 + 9*(2*hybrid.Sources+7)
+)
+
+// ClusterStats is the result of [Node.ClusterStats].
 type ClusterStats struct {
-	Nodes   []NodeStats // the members that answered, sorted by name
-	Missing []string    // members that were silent, or failed within Config.Grace; sorted
-	Unknown []string    // members whose version does not know the question; sorted
+	Nodes   []NodeStats // the members that responded, sorted by name
+	Missing []string    // members that did not respond, or failed within Config.Grace; sorted
+	Unknown []string    // members whose version does not support the request; sorted
 }
 
-// NodeStats are the counters of one member.
+// NodeStats holds the statistics of one member.
 type NodeStats struct {
-	Node    string
+	Node    string `msgpack:"-"`
 	Ready   bool
-	K       int // the number of members in its member table
-	Omitted int // the number of little-used limits that did not fit into the answer
-	// In ClusterStats, Stats lacks Memory, Ticks, StateWrites, StateFailures, Dropped, LimitStats.Near and
-	// Histogram.Fine.
-	Stats Stats
+	K       int   // the size of its membership view
+	Omitted int   // the number of little-used limits that did not fit into the response
+	Stats   Stats // in ClusterStats, without Memory, Ticks, Histogram.Fine and the maps
 }
 
-// ClusterStats asks every member for its counters. It waits until all have answered or ctx ends. Without a deadline it
-// waits at most 2 s. The only error is jatah.ErrClosed.
+// ClusterStats collects the statistics of all members. It waits until all have responded or ctx ends, and for at most
+// 2 s if ctx has no deadline. The only error is jatah.ErrClosed.
 //
-// Counters restart at 0 with each process, so compute differences for each node before you add them. An answer has
-// room for about 3000 limits.
+// Counters restart at 0 with each process, so compute rates per node before you sum them. Each member reports about
+// 3000 limits at most.
 func (n *Node) ClusterStats(ctx context.Context) (ClusterStats, error) {
 	if n.parts.Leaving.Load() {
 		return ClusterStats{}, hybrid.ErrClosed
@@ -61,10 +70,55 @@ func (n *Node) NodeStats() NodeStats {
 	return NodeStats{Node: n.parts.Name, Ready: n.parts.Ready() == nil, K: h.K, Stats: n.Stats()}
 }
 
-// answerStats sends this node's counters. It ignores the question, which later versions may use.
+// answerStats sends this node's statistics. It ignores the request, which later versions may use.
 func (n *Node) answerStats(context.Context, string, []byte) ([]byte, error) {
 	s := n.NodeStats()
-	a := wireOf(&s)
-	a.omitIdlestLimits()
-	return wire.Marshal(&a), nil
+	s.Stats.Forward.Latency.Fine = nil // it would rarely fit into a packet
+	if limits := s.Stats.Limits; fitting(limits) < len(limits) {
+		slices.SortStableFunc(limits, func(a, b LimitStats) int { return cmp.Compare(decisions(&b), decisions(&a)) })
+		s.Stats.Limits = limits[:fitting(limits)]
+		s.Omitted = len(limits) - len(s.Stats.Limits)
+		slices.SortFunc(s.Stats.Limits, compareNames)
+	}
+	return wire.Marshal(&s), nil
+}
+
+// fitting returns how many of the first limits fit into a response.
+func fitting(limits []LimitStats) int {
+	size := 0
+	for i := range limits {
+		size += len(limits[i].Name) + limitBytes
+		if size > statsBytes {
+			return i
+		}
+	}
+	return len(limits)
+}
+
+func decisions(l *LimitStats) (n uint64) {
+	for source := range l.Allowed {
+		n += l.Allowed[source] + l.Denied[source]
+	}
+	return n
+}
+
+func compareNames(a, b LimitStats) int { return cmp.Compare(a.Name, b.Name) }
+
+// readStats decodes and validates a response of answerStats.
+func readStats(node string, b []byte) (NodeStats, error) {
+	s := NodeStats{Node: node}
+	if err := wire.Unmarshal(b, &s); err != nil {
+		return NodeStats{}, fmt.Errorf("%w: malformed statistics: %w", fanout.ErrBadResponse, err)
+	}
+	if h := &s.Stats.Forward.Latency; len(h.Counts) != len(h.Bounds)+1 || !slices.IsSorted(h.Bounds) {
+		return NodeStats{}, fmt.Errorf("%w: malformed histogram", fanout.ErrBadResponse)
+	}
+	previous := ""
+	for _, l := range s.Stats.Limits {
+		if l.Name <= previous || len(l.Name) > maxEventWord {
+			return NodeStats{}, fmt.Errorf("%w: invalid or duplicate limit %.80q", fanout.ErrBadResponse, l.Name)
+		}
+		previous = l.Name
+	}
+	return s, nil
 }

@@ -145,12 +145,12 @@ func TestAPartitionIsSuspected(t *testing.T) {
 	x.look(0, "n2", "n3")
 	x.expect("a packet may have been lost")
 	x.look(0, "n2", "n3")
-	x.expect("two fall silent", "silent n2!", "silent n3!", "partition!")
+	x.expect("two fall silent", "unresponsive n2!", "unresponsive n3!", "partition!")
 	x.view("n1", "-n2", "n3", "n4")
 	x.look(0, "n3")
 	x.expect("the detector notices", "failed n2!")
 	x.look(0)
-	x.expect("one answers", "answers n3")
+	x.expect("one answers", "responsive n3")
 	x.now = x.now.Add(time.Minute)
 	x.view("n1", "-n2", "-n3", "n4")
 	x.expect("it goes on", "failed n3!")
@@ -165,7 +165,7 @@ func TestAPartitionIsSuspected(t *testing.T) {
 	x.look(1, "n2", "n3", "n4")
 	x.expect("who was paused heard nobody", "paused!")
 	x.look(1, "n2", "n3", "n4")
-	x.expect("but then somebody should answer", "silent n2!", "silent n3!", "silent n4!", "partition!")
+	x.expect("but then somebody should answer", "unresponsive n2!", "unresponsive n3!", "unresponsive n4!", "partition!")
 }
 
 func TestHandOffsAreNoted(t *testing.T) {
@@ -173,7 +173,7 @@ func TestHandOffsAreNoted(t *testing.T) {
 	x.w.look(hybrid.Health{}, false, x.now)
 	x.w.look(hybrid.Health{Counters: hybrid.Counters{HandoffsIn: 2, HandoffsOut: 1, HandoffsLost: 1}}, false, x.now)
 	x.w.look(hybrid.Health{Counters: hybrid.Counters{HandoffsIn: 2, HandoffsOut: 1, HandoffsLost: 1}}, false, x.now)
-	x.expect("hand-offs", "hand-off", "hand-off", "hand-off!")
+	x.expect("handoffs", "handoff", "handoff", "handoff!")
 }
 
 func TestCoordinatorTableAndLeaseAreNoted(t *testing.T) {
@@ -187,12 +187,12 @@ func TestCoordinatorTableAndLeaseAreNoted(t *testing.T) {
 	x.expect("before a cluster is founded")
 	look("n2", 1, true, 0)
 	look("n2", 1, true, 0)
-	x.expect("it is founded", "coordinator n2", "table")
+	x.expect("it is founded", "leader n2", "membership")
 	look("", 1, false, 1)
 	look("", 1, false, 1)
-	x.expect("the coordinator is lost", "coordinator!", "lease!")
+	x.expect("the coordinator is lost", "leader!", "lease!")
 	look("n3", 2, true, 1)
-	x.expect("another takes over", "coordinator n3", "table", "lease")
+	x.expect("another takes over", "leader n3", "membership", "lease")
 	look("n3", 2, true, 2)
 	x.expect("a lapse between two looks", "lease!")
 }

@@ -36,10 +36,9 @@ func TestGoldenOfQuestionsAndAnswers(t *testing.T) {
 		Keys: []hybrid.ScannedKey{{Name: name, Plan: "pro", Used: 1, Burst: 2, ResetAfter: 3, Share: true}}})
 }
 
-// The lists of counters may grow, so only the reader is checked.
 func TestGoldenOfStats(t *testing.T) {
 	want := someStats()
-	golden.Read(t, "stats-answer", wire.Marshal(wireOf(&want)), want, func(b []byte) (NodeStats, error) {
+	golden.Both(t, "stats-answer", wire.Marshal(&want), want, func(b []byte) (NodeStats, error) {
 		return readStats("n2", b)
 	})
 }

@@ -16,10 +16,10 @@ type RedisStats struct {
 	Accepted    uint64            // connections
 	Commands    uint64            // read from this node's clients
 	Failed      uint64            // error replies
-	Errors      map[string]uint64 // error replies by their code, such as "ERR"
+	Errors      map[string]uint64 `msgpack:"-"` // error replies by their code, such as "ERR"
 	// Unsupported counts the commands that failed because the port lacks them, by names such as "CLIENT PAUSE".
 	// The name "CROSSSLOT" stands for keys of several slots. The owner of the keys counts the commands of scripts.
-	Unsupported map[string]uint64
+	Unsupported map[string]uint64 `msgpack:"-"`
 }
 
 // SetRedisStats names the source of Stats.Redis. redis.New calls it. stats must be safe for concurrent use.

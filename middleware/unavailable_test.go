@@ -84,15 +84,9 @@ func TestAUnresponsiveOwnerIsNoReachedLimit(t *testing.T) {
 					if got := len(e.Bans("", 0)) > 0; got != c.hit {
 						t.Errorf("a client has denials on its account: %v, want %v", got, c.hit)
 					}
-					counted := node.Inspect().Stats().Unavailable
-					for _, d := range node.Inspect().Stats().Limits[0].Decisions {
-						if d.Source == c.source {
-							counted += d.Count
-						}
-					}
-					if counted == 0 {
-						t.Errorf("the node counts no decision by %v: %+v",
-							c.source, node.Inspect().Stats().Limits[0].Decisions)
+					stats := node.Inspect().Stats()
+					if l := stats.Limits[0]; stats.Unavailable+l.Allowed[c.source]+l.Denied[c.source] == 0 {
+						t.Errorf("the node counts no decision by %v: %+v", c.source, l)
 					}
 				}
 				if c.fallback == jatah.FallbackShare && passed > 2*34 { // each bucket holds ceil(100/3)

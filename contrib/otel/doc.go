@@ -30,7 +30,7 @@
 //	e, err := middleware.New(node, middleware.Config{Decided: tracer.Verdict, Rules: rules})
 //
 // A span is a child of the span in the context. Wrap your handler in otelhttp to continue the traces of callers.
-// A span has an error only if there was no decision: a refusal is not an error. Spans have these attributes:
+// A span has an error only if there was no decision: a denial is not an error. Spans have these attributes:
 //
 //   - the request: jatah.limit, jatah.mode, jatah.cost, and jatah.rule if a rule has decided.
 //   - the decision: jatah.allowed, jatah.source, jatah.remaining, jatah.retry_after in seconds, jatah.dry_run.

@@ -3,7 +3,6 @@ package jatahotel
 import (
 	"context"
 	"errors"
-	"strconv"
 	"time"
 	"unicode/utf8"
 
@@ -13,6 +12,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/contrib/internal/metrics"
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/middleware"
 )
@@ -48,8 +48,8 @@ func (t *Tracer) Take(ctx context.Context, l *jatah.Limiter, key string, cost in
 	return d
 }
 
-// Wait is l.Wait with a span "jatah wait", which lasts until the request is allowed or refused. The span has no event
-// jatah.forward, because a wait may ask many times.
+// Wait is l.Wait with a span "jatah wait", which lasts until the request is allowed or denied. The span has no event
+// jatah.forward, because a wait may forward many requests.
 func (t *Tracer) Wait(ctx context.Context, l *jatah.Limiter, key string, cost int64) (jatah.Decision, error) {
 	ctx, span := t.tracer.Start(ctx, "jatah wait")
 	defer span.End()
@@ -134,7 +134,7 @@ func (t *Tracer) describeAll(span trace.Span, takes []httpapi.DecidedTake) {
 	if len(takes) == 1 {
 		k := &takes[0]
 		span.SetAttributes(t.attributes(k.Limit, k.Key, k.Cost, &k.Decision)...)
-		asked(span, &k.Decision)
+		noteForward(span, &k.Decision)
 		fail(span, k.Decision.Err)
 		return
 	}
@@ -153,7 +153,7 @@ func (t *Tracer) describeAll(span trace.Span, takes []httpapi.DecidedTake) {
 
 func (t *Tracer) attributes(limit, key string, cost int64, d *jatah.Decision) []attribute.KeyValue {
 	all := []attribute.KeyValue{
-		attribute.String("jatah.limit", readable(limit)),
+		attribute.String("jatah.limit", metrics.ValidUTF8(limit)),
 		attribute.Bool("jatah.allowed", d.OK),
 		attribute.String("jatah.source", d.Source.String()),
 		attribute.String("jatah.mode", d.Mode.String()),
@@ -167,26 +167,17 @@ func (t *Tracer) attributes(limit, key string, cost int64, d *jatah.Decision) []
 		all = append(all, attribute.Float64("jatah.retry_after", d.RetryAfter.Seconds()))
 	}
 	if t.key {
-		all = append(all, attribute.String("jatah.key", readable(key)))
+		all = append(all, attribute.String("jatah.key", metrics.ValidUTF8(key)))
 	}
 	return all
 }
 
-// readable quotes a string that is not UTF-8, such as some results of jatah.Key. One such string would make an OTLP
-// exporter drop its whole batch.
-func readable(text string) string {
-	if utf8.ValidString(text) {
-		return text
-	}
-	return strconv.QuoteToASCII(text)
-}
-
-// asked adds the event jatah.forward if the decision needed the key's owner.
-func asked(span trace.Span, d *jatah.Decision) {
+// noteForward adds the event jatah.forward if the decision needed the key's owner.
+func noteForward(span trace.Span, d *jatah.Decision) {
 	if d.Err != nil || d.Source == jatah.SourceLocal {
 		return
 	}
-	outcome := "unanswered" // This includes an owner that was already silent and so was not asked.
+	outcome := "unanswered" // This includes an owner that was already unresponsive, so that nothing was sent.
 	if d.Source == jatah.SourceOwner {
 		outcome = "answered"
 	}
@@ -198,7 +189,7 @@ func fail(span trace.Span, err error) {
 		return
 	}
 	if text := err.Error(); !utf8.ValidString(text) {
-		err = errors.New(readable(text))
+		err = errors.New(metrics.ValidUTF8(text))
 	}
 	span.RecordError(err)
 	span.SetStatus(codes.Error, err.Error())

@@ -1,18 +1,9 @@
-// Package jatahprom shows the counters of a [jatah.Node] to Prometheus.
+// Package jatahprom exports the metrics of a [jatah.Node] to Prometheus. docs/reference/metrics.md lists them.
 //
-// # Guarantees
+// Labels never hold keys, so cardinality does not grow with traffic. Every series is present from the first scrape on.
+// Histograms are classic, and also native for scrapers that support them.
 //
-//   - Labels are fixed words or names of limits and members. They never come from a request, so the number of series
-//     does not grow with the number of keys.
-//   - Every series is there from the first scrape on, with 0, so that rates are right from the start.
-//   - A scrape reads counters; it stops no decision. Counters count since the start of the node.
-//   - Histograms are classic ones, and native ones too for scrapers that ask for them.
-//
-// docs/reference/metrics.md lists all metrics.
-//
-// # No guarantees
-//
-//   - The counters of one scrape were not read at one instant.
+// A scrape does not block decisions, so its counters are not an atomic snapshot.
 package jatahprom
 
 import (
@@ -24,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/contrib/internal/metrics"
 	"github.com/jatah-io/jatah/inspect"
 )
 
@@ -43,171 +35,57 @@ func Handler(node *jatah.Node, version string, more ...prometheus.Collector) htt
 	return promhttp.HandlerFor(reg, promhttp.HandlerOpts{MaxRequestsInFlight: 4})
 }
 
-// Collector reads node.Inspect().Stats() and node.Inspect().Info() at each scrape. Use [NewCollector]; it is
-// safe for concurrent use and holds no counters itself.
+// Collector reads the statistics of a node at each scrape. Create it with [NewCollector]. It is safe for concurrent
+// use.
 type Collector struct {
-	node    *jatah.Node
-	desc    descs
-	memory  memoryDescs
-	redis   redisDescs
-	members memberDescs
+	node            *jatah.Node
+	descs           []*prometheus.Desc // in the order of metrics.Of; nil for a metric that is only for OpenTelemetry
+	forwards, ticks *prometheus.Desc
 }
 
-// descs are the metrics.
-type descs struct {
-	decisions, waited, dryRun, keys            *prometheus.Desc
-	merged, permits                            *prometheus.Desc
-	asks, resent, timedOut, inFlight, wait     *prometheus.Desc
-	members, entries                           *prometheus.Desc
-	evictions, overflows, debt, pauses, panics *prometheus.Desc
-	handOffs, packets, bytes, dropped          *prometheus.Desc
-	tick, state, lapses, undecided             *prometheus.Desc
-	near, failures, ticks, rejoins, lookup     *prometheus.Desc
-}
-
-// NewCollector makes a collector for your own registry. A registry can hold the collector of only one node.
+// NewCollector returns a collector for your own registry. A registry can hold the collector of only one node.
 func NewCollector(node *jatah.Node) *Collector {
-	def := func(name, help string, labels ...string) *prometheus.Desc {
-		return prometheus.NewDesc("jatah_"+name, help, labels, nil)
+	all := metrics.Of(inspect.Stats{}, inspect.Info{})
+	c := &Collector{
+		node:     node,
+		descs:    make([]*prometheus.Desc, len(all)),
+		forwards: prometheus.NewDesc("jatah_forward_seconds", "Latency of forwarded requests.", nil, nil),
+		ticks:    prometheus.NewDesc("jatah_tick_duration_seconds", "Duration of syncs.", nil, nil),
 	}
-	return &Collector{node: node, members: newMemberDescs(), memory: newMemoryDescs(),
-		redis: newRedisDescs(), desc: descs{
-			decisions: def("decisions_total", "Decisions, by result and source.", "limit", "result", "source"),
-			waited:    def("decisions_waited_total", "Decisions that waited for another node.", "limit"),
-			dryRun: def("dry_run_denied_total",
-				"Requests that passed only because the limit is in dry run.", "limit"),
-			keys: def("limit_keys", "Keys whose records this node owns.", "limit"),
-			merged: def("logs_merged_total",
-				"Sliding logs that were full, so that neighbouring entries were merged.", "limit"),
-			permits:  def("permits", "Permits from this node that are held now.", "limit"),
-			asks:     def("forwards_total", "Requests that waited for the owner of a key."),
-			resent:   def("forwards_resent_total", "Retries of requests that no owner could decide."),
-			timedOut: def("forwards_timed_out_total", "Requests to owners that were not answered in time."),
-			inFlight: def("forwards_in_flight", "Requests to owners that wait for an answer now."),
-			wait:     def("forward_seconds", "Time from a request to the owner's answer."),
-			members:  def("members", "Nodes as this one sees them.", "state"),
-			entries: def("table_entries", "Keys in memory: account (busy or in debt here), "+
-				"active (busy here), ledger (records owned for the cluster), bucket (records of this node alone).",
-				"kind"),
-			evictions: def("evictions_total", "Records and backups that were dropped because their keys had refilled."),
-			overflows: def("overflows_total", "Requests that were refused because the memory for keys was full."),
-			debt:      def("debt_tokens_total", "Tokens that this node, as owner, counted after they were spent."),
-			pauses:    def("pauses_total", "Times that this node noticed that it had been paused."),
-			panics:    def("panics_total", "Panics that this node has survived. The log has their stacks."),
-			lapses:    def("lease_lapses_total", "Times that this node's lease ran out."),
-			undecided: def("unavailable_total",
-				"Requests that were refused as undecided, because no owner could decide."),
-			handOffs: def("handoffs_total", "Partitions that were handed over between nodes.", "result"),
-			packets:  def("packets_total", "Packets between nodes.", "direction"),
-			bytes:    def("packet_bytes_total", "Bytes in packets between nodes.", "direction"),
-			dropped:  def("packets_dropped_total", "Packets that were not used.", "reason"),
-			state:    def("state_writes_total", "Attempts to write the state file, by result.", "result"),
-			tick:     def("tick_seconds", "How long the last sync took."),
-			near:     def("near_limit_total", "Allowed requests that left less than 20 % of the burst.", "limit"),
-			failures: def("forward_failures_total", "Requests that got no answer from the key's owner.", "reason"),
-			ticks:    def("tick_duration_seconds", "How long syncs took."),
-			rejoins:  def("rejoins_total", "Attempts to reach seeds and lost members.", "result"),
-			lookup:   def("join_lookup_errors_total", "Names of seeds that could not be looked up."),
-		}}
+	for i, m := range all {
+		if m.Prometheus != "" {
+			c.descs[i] = prometheus.NewDesc("jatah_"+m.Prometheus, m.Help, m.Labels, nil)
+		}
+	}
+	return c
 }
 
 // Describe implements prometheus.Collector.
 func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
-	d := &c.desc
-	for _, desc := range []*prometheus.Desc{
-		d.decisions, d.dryRun, d.keys, d.merged, d.permits, d.asks, d.resent, d.timedOut, d.inFlight, d.wait,
-		d.members, d.entries,
-		d.evictions, d.overflows, d.debt, d.pauses, d.handOffs, d.packets, d.bytes, d.dropped, d.state, d.tick,
-		d.panics,
-		d.near, d.failures, d.ticks, d.rejoins, d.lookup, d.lapses, d.undecided, d.waited,
-	} {
-		ch <- desc
+	ch <- c.forwards
+	ch <- c.ticks
+	for _, desc := range c.descs {
+		if desc != nil {
+			ch <- desc
+		}
 	}
-	c.members.describe(ch)
-	c.memory.describe(ch)
-	c.redis.describe(ch)
 }
 
 // Collect implements prometheus.Collector.
 func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	s := c.node.Inspect().Stats()
-	d := &c.desc
-	count := func(desc *prometheus.Desc, n uint64, labels ...string) {
-		ch <- prometheus.MustNewConstMetric(desc, prometheus.CounterValue, float64(n), labels...)
-	}
-	gauge := func(desc *prometheus.Desc, v float64, labels ...string) {
-		ch <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, v, labels...)
-	}
-	for i := range s.Limits {
-		l := &s.Limits[i]
-		for src, n := range decisions(l) {
-			count(d.decisions, n.allowed, l.Name, "allowed", jatah.Source(src).String())
-			count(d.decisions, n.denied, l.Name, "denied", jatah.Source(src).String())
+	ch <- histogram(c.forwards, s.Forward.Latency)
+	ch <- histogram(c.ticks, s.Ticks)
+	for i, m := range metrics.Of(s, c.node.Inspect().Info()) {
+		if c.descs[i] == nil {
+			continue
 		}
-		count(d.waited, l.Waited, l.Name)
-		count(d.dryRun, l.DryRun, l.Name)
-		count(d.near, l.NearLimit, l.Name)
-		gauge(d.keys, float64(l.Keys), l.Name)
-		count(d.merged, l.Merged, l.Name)
-		gauge(d.permits, float64(l.Permits), l.Name)
-	}
-	count(d.asks, s.Forward.Sent)
-	count(d.resent, s.Forward.Resent)
-	count(d.timedOut, s.Forward.TimedOut)
-	count(d.failures, s.Forward.TimedOut, "timeout")
-	count(d.failures, s.Forward.Unresponsive, "unresponsive")
-	count(d.failures, s.Forward.Canceled, "canceled")
-	gauge(d.inFlight, float64(s.Forward.InFlight))
-	ch <- histogram(d.wait, s.Forward.Latency)
-	gauge(d.members, float64(s.Members), inspect.Alive)
-	gauge(d.members, float64(s.MembersFailed), inspect.Failed)
-	gauge(d.entries, float64(s.TrackedKeys), "account")
-	gauge(d.entries, float64(s.HotKeys), "active")
-	gauge(d.entries, float64(s.OwnedKeys), "ledger")
-	gauge(d.entries, float64(s.LocalKeys), "bucket")
-	count(d.evictions, s.Evictions)
-	count(d.overflows, s.Overflows)
-	count(d.debt, s.Debt)
-	count(d.pauses, s.Pauses)
-	count(d.panics, s.Panics)
-	count(d.handOffs, s.HandoffsIn, "received")
-	count(d.handOffs, s.HandoffsOut, "sent")
-	count(d.handOffs, s.HandoffsLost, "lost")
-	count(d.packets, s.PacketsIn, "in")
-	count(d.packets, s.PacketsOut, "out")
-	count(d.bytes, s.BytesIn, "in")
-	count(d.bytes, s.BytesOut, "out")
-	for reason, n := range s.Dropped { // The names of the reasons are fixed.
-		count(d.dropped, n, reason)
-	}
-	count(d.state, s.StateWrites, "ok")
-	count(d.state, s.StateFailures, "failed")
-	gauge(d.tick, s.Tick.Seconds())
-	ch <- histogram(d.ticks, s.Ticks)
-	count(d.rejoins, s.Rejoins-min(s.Rejoins, s.RejoinErrors), "ok")
-	count(d.rejoins, s.RejoinErrors, "failed")
-	count(d.lookup, s.LookupErrors)
-	count(d.lapses, s.LeaseLapses)
-	count(d.undecided, s.Unavailable)
-	c.members.collect(c.node.Inspect().Info(), gauge)
-	c.memory.collect(ch, &s.Memory)
-	c.redis.collect(ch, &s.Redis)
-}
-
-// results are the decisions of one source.
-type results struct{ allowed, denied uint64 }
-
-// decisions returns the counts of all sources, including zeros. rate() would miss the first decision of a series that
-// appears only then.
-func decisions(l *inspect.LimitStats) (by [jatah.SourceAllow + 1]results) {
-	for _, n := range l.Decisions {
-		switch {
-		case int(n.Source) >= len(by):
-		case n.Allowed:
-			by[n.Source].allowed += n.Count
-		default:
-			by[n.Source].denied += n.Count
+		kind := prometheus.GaugeValue
+		if m.Kind == metrics.Counter {
+			kind = prometheus.CounterValue
+		}
+		for _, sample := range m.Samples {
+			ch <- prometheus.MustNewConstMetric(c.descs[i], kind, sample.Value, sample.Labels...)
 		}
 	}
-	return by
 }

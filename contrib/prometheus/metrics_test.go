@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/common/model"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/contrib/internal/metrics"
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
@@ -174,7 +175,7 @@ func TestSeriesDoNotGrowWithKeys(t *testing.T) {
 }
 
 func TestHistogramIsCumulative(t *testing.T) {
-	m := histogram(NewCollector(testnode.Start(t, jatah.Config{})).desc.wait, inspect.Histogram{
+	m := histogram(NewCollector(testnode.Start(t, jatah.Config{})).forwards, inspect.Histogram{
 		Bounds: []time.Duration{time.Millisecond, 10 * time.Millisecond}, Counts: []uint64{3, 4, 5}, Sum: time.Second,
 		Count: 12,
 	})
@@ -223,7 +224,7 @@ func TestScrapesBesideDecisions(t *testing.T) {
 func TestHistogramHasBothForms(t *testing.T) {
 	fine := make([]uint64, 201)
 	fine[0], fine[160], fine[161], fine[200] = 2, 3, 4, 1 // up to 1 µs, 1 s, a little above it, above 32 s
-	m := histogram(NewCollector(testnode.Start(t, jatah.Config{})).desc.wait, inspect.Histogram{
+	m := histogram(NewCollector(testnode.Start(t, jatah.Config{})).forwards, inspect.Histogram{
 		Bounds: []time.Duration{time.Second}, Counts: []uint64{5, 5}, Sum: 40 * time.Second, Count: 10, Fine: fine,
 		FineFirst: -160,
 	})
@@ -257,7 +258,7 @@ func TestHistogramHasBothForms(t *testing.T) {
 
 func TestMembersAreGoodLabels(t *testing.T) {
 	for name, want := range map[string]string{"n1": "n1", "knoten-ö": "knoten-ö", "\xff\xfe": `"\xff\xfe"`} {
-		if got := labelOf(name); got != want {
+		if got := metrics.ValidUTF8(name); got != want {
 			t.Errorf("the label of %q is %q, want %q", name, got, want)
 		}
 	}

@@ -18,7 +18,7 @@ var unknownType = reflect.TypeFor[Unknown]()
 
 // Marshal encodes a message by reflection, so it is not for hot paths. A struct becomes a group of its exported fields,
 // to which a later version may append. Fields tagged `msgpack:"-"` are omitted. v must consist of structs, slices,
-// strings, numbers and booleans.
+// arrays, strings, numbers and booleans.
 func Marshal(v any) []byte {
 	var w Writer
 	w.Value(v)
@@ -40,7 +40,7 @@ func (w *Writer) value(v reflect.Value) {
 		w.String(v.String())
 	case isBytes(v):
 		w.Blob(v.Bytes())
-	case kind == reflect.Slice:
+	case kind == reflect.Slice, kind == reflect.Array:
 		w.Array(v.Len())
 		for i := range v.Len() {
 			w.value(v.Index(i))
@@ -99,6 +99,10 @@ func (r *Reader) value(v reflect.Value) {
 		v.SetBytes(bytes.Clone(r.Blob()))
 	case kind == reflect.Slice:
 		r.list(v)
+	case kind == reflect.Array: // another version may have more or fewer items
+		items := reflect.New(reflect.SliceOf(v.Type().Elem())).Elem()
+		r.list(items)
+		reflect.Copy(v, items)
 	case v.CanInt():
 		v.SetInt(r.Int())
 	case v.CanUint():

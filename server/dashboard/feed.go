@@ -46,7 +46,7 @@ type traffic struct {
 	smooth  rate
 	dry     float64 // requests per second that only a dry run allowed
 	waited  float64 // decisions per second that waited for another node
-	sources map[jatah.Source]*rate
+	sources map[jatah.Source]rate
 	allowed uint64 // since the nodes started
 	denied  uint64
 	keys    int
@@ -115,8 +115,7 @@ func (f *feed) take(now time.Time, nodes []inspect.NodeStats) {
 		if u.now != (rate{}) {
 			active[name] = u.now
 		}
-		total.allowed += u.now.allowed
-		total.denied += u.now.denied
+		total = total.plus(u.now)
 	}
 	f.state.now = total
 	if !second {
@@ -177,7 +176,7 @@ func (f *feed) node(now time.Time, n *inspect.NodeStats, fresh map[string]*traff
 		is.limits[l.Name] = l
 		u := fresh[l.Name]
 		if u == nil {
-			u = &traffic{sources: map[jatah.Source]*rate{}, mode: l.Mode}
+			u = &traffic{sources: map[jatah.Source]rate{}, mode: l.Mode}
 			fresh[l.Name] = u
 		}
 		var before inspect.LimitStats
@@ -191,7 +190,7 @@ func (f *feed) node(now time.Time, n *inspect.NodeStats, fresh map[string]*traff
 	}
 	is.rate = sum
 	if was != nil && was.hasRate {
-		is.rate = rate{smooth(was.rate.allowed, sum.allowed), smooth(was.rate.denied, sum.denied)}
+		is.rate = was.rate.toward(sum)
 	}
 	is.stats.Limits = nil // they are in is.limits
 	f.last[n.Node] = is
@@ -204,35 +203,20 @@ func (u *traffic) add(
 	u.keys += l.Keys
 	u.permits += l.Permits
 	known = known && decisions(l) >= decisions(before) // Lower counts mean a restart.
-	count := func(ds []inspect.DecisionCount, d inspect.DecisionCount) uint64 {
-		for _, x := range ds {
-			if x.Allowed == d.Allowed && x.Source == d.Source {
-				return x.Count
-			}
+	for source := range l.Allowed {
+		if l.Allowed[source]+l.Denied[source] == 0 {
+			continue
 		}
-		return 0
-	}
-	for _, d := range l.Decisions {
-		r := 0.0
+		u.allowed += l.Allowed[source]
+		u.denied += l.Denied[source]
+		var r rate
 		if known {
-			r = perSecond(d.Count, count(before.Decisions, d))
+			r.allowed = perSecond(l.Allowed[source], before.Allowed[source])
+			r.denied = perSecond(l.Denied[source], before.Denied[source])
 		}
-		s := u.sources[d.Source]
-		if s == nil {
-			s = new(rate)
-			u.sources[d.Source] = s
-		}
-		if d.Allowed {
-			u.allowed += d.Count
-			u.now.allowed += r
-			s.allowed += r
-			sum.allowed += r
-		} else {
-			u.denied += d.Count
-			u.now.denied += r
-			s.denied += r
-			sum.denied += r
-		}
+		u.sources[jatah.Source(source)] = u.sources[jatah.Source(source)].plus(r)
+		u.now = u.now.plus(r)
+		*sum = sum.plus(r)
 	}
 	if known {
 		u.waited += perSecond(l.Waited, before.Waited)
@@ -244,17 +228,15 @@ func (u *traffic) add(
 	if known {
 		dry := min(perSecond(l.DryRun, before.DryRun), u.now.denied, sum.denied)
 		u.dry += dry
-		for _, r := range []*rate{&u.now, sum} {
-			r.allowed += dry
-			r.denied -= dry
-		}
+		u.now = u.now.plus(rate{dry, -dry})
+		*sum = sum.plus(rate{dry, -dry})
 	}
 }
 
 // decisions returns the total of a limit's decisions.
 func decisions(l *inspect.LimitStats) (n uint64) {
-	for _, d := range l.Decisions {
-		n += d.Count
+	for source := range l.Allowed {
+		n += l.Allowed[source] + l.Denied[source]
 	}
 	return n
 }
@@ -272,12 +254,12 @@ func (u *traffic) blend(before *traffic) {
 	if before == nil {
 		return
 	}
-	u.smooth = rate{smooth(before.smooth.allowed, u.now.allowed), smooth(before.smooth.denied, u.now.denied)}
+	u.smooth = before.smooth.toward(u.now)
 	u.dry = smooth(before.dry, u.dry)
 	u.waited = smooth(before.waited, u.waited)
 	for src, r := range u.sources {
-		if b := before.sources[src]; b != nil {
-			*r = rate{smooth(b.allowed, r.allowed), smooth(b.denied, r.denied)}
+		if b, ok := before.sources[src]; ok {
+			u.sources[src] = b.toward(r)
 		}
 	}
 }

@@ -13,10 +13,9 @@ import (
 
 // nodeStats are the counters of a node with one limit.
 func nodeStats(name string, limit string, allowed, denied uint64) inspect.NodeStats {
-	return inspect.NodeStats{Node: name,
-		Stats: inspect.Stats{Limits: []inspect.LimitStats{{Name: limit, Decisions: []inspect.DecisionCount{
-			{Allowed: true, Source: jatah.SourceLocal, Count: allowed},
-			{Allowed: false, Source: jatah.SourceOwner, Count: denied}}}}}}
+	l := inspect.LimitStats{Name: limit}
+	l.Allowed[jatah.SourceLocal], l.Denied[jatah.SourceOwner] = allowed, denied
+	return inspect.NodeStats{Node: name, Stats: inspect.Stats{Limits: []inspect.LimitStats{l}}}
 }
 
 func near(a, b float64) bool { return math.Abs(a-b) < 1e-9 }
@@ -59,7 +58,7 @@ func TestRatesAreOfEachNode(t *testing.T) {
 		t.Errorf("the history is %+v", p)
 	}
 	u := f.rates["api"]
-	if u.allowed != 1058 || u.denied != 522 || u.sources[jatah.SourceOwner] == nil {
+	if u.allowed != 1058 || u.denied != 522 || len(u.sources) != 2 {
 		t.Errorf("the counters of api: %+v", u)
 	}
 }
@@ -218,8 +217,8 @@ func TestQuantilesOfAsks(t *testing.T) {
 func TestFallbacksAreSummedAndRefusalsComeFirst(t *testing.T) {
 	f, now := newFeed(), time.Unix(1e9, 0)
 	for i := range uint64(2) {
-		cutOff := nodeStats("n1", "login", 10*i, 3*i)
-		cutOff.Stats.Limits[0].Decisions[0].Source = jatah.SourceShare
+		cutOff := nodeStats("n1", "login", 0, 3*i)
+		cutOff.Stats.Limits[0].Allowed[jatah.SourceShare] = 10 * i
 		f.take(now.Add(time.Duration(i)*time.Second), []inspect.NodeStats{cutOff, nodeStats("n2", "api", 500*i, 0)})
 	}
 	if got := f.byFallback(); got != 10 {

@@ -34,6 +34,13 @@ func newHistory() *history { return &history{limits: map[string]*series{}} }
 // rate holds decisions per second.
 type rate struct{ allowed, denied float64 }
 
+func (r rate) plus(o rate) rate { return rate{r.allowed + o.allowed, r.denied + o.denied} }
+
+// toward moves a smoothed rate toward a new sample.
+func (r rate) toward(o rate) rate {
+	return rate{smooth(r.allowed, o.allowed), smooth(r.denied, o.denied)}
+}
+
 // add takes one sample. Limits that are not in it were not used.
 func (h *history) add(now time.Time, total rate, limits map[string]rate) {
 	at := h.n % samples

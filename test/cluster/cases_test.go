@@ -128,10 +128,9 @@ func TestSilentOwnerIsReplacedByShares(t *testing.T) {
 							t.Errorf("%s admits %d, want %d", h.name, got, want[i])
 						}
 						counted := h.node().Inspect().Stats().Unavailable
-						for _, c := range h.node().Inspect().Stats().Limits[0].Decisions {
-							if c.Source != jatah.SourceLocal && c.Source != jatah.SourceOwner {
-								counted += c.Count
-							}
+						l := h.node().Inspect().Stats().Limits[0]
+						for _, source := range []jatah.Source{jatah.SourceShare, jatah.SourceDeny, jatah.SourceAllow} {
+							counted += l.Allowed[source] + l.Denied[source]
 						}
 						if counted < 200 {
 							t.Errorf("%s counts %d decisions by fallback, want 200", h.name, counted)

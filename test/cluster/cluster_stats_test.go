@@ -37,9 +37,8 @@ func TestClusterStatsAlone(t *testing.T) {
 	if err != nil || len(c.Nodes) != 1 || c.Missing != nil || c.Unknown != nil {
 		t.Fatalf("%+v, %v", c, err)
 	}
-	want := []inspect.LimitStats{{Name: "api",
-		Decisions: []inspect.DecisionCount{{Allowed: true, Source: jatah.SourceLocal, Count: 2},
-			{Allowed: false, Source: jatah.SourceLocal, Count: 1}}, Keys: 1}}
+	want := []inspect.LimitStats{{Name: "api", Keys: 1}}
+	want[0].Allowed[jatah.SourceLocal], want[0].Denied[jatah.SourceLocal] = 2, 1
 	if x := c.Nodes[0]; x.Node != n.Name() || !x.Ready || x.K != 1 || x.Omitted != 0 ||
 		!reflect.DeepEqual(x.Stats.Limits, want) || x.Stats.Members != 1 {
 		t.Errorf("%+v", x)
@@ -97,12 +96,9 @@ func TestClusterStatsOfACluster(t *testing.T) {
 			var yes, no, asks uint64
 			for _, n := range c.Nodes {
 				asks += n.Stats.Forward.Latency.Count
-				for _, d := range n.Stats.Limits[0].Decisions {
-					if d.Allowed {
-						yes += d.Count
-					} else {
-						no += d.Count
-					}
+				for source, allowed := range n.Stats.Limits[0].Allowed {
+					yes += allowed
+					no += n.Stats.Limits[0].Denied[source]
 				}
 				if !n.Ready || n.K != 4 || n.Stats.Members != 4 || n.Stats.PacketsOut == 0 {
 					b.t.Errorf("%s of %s: %+v", h.name, n.Node, n)

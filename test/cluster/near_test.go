@@ -77,10 +77,8 @@ func TestNearIsNeverMoreThanAdmitted(t *testing.T) {
 	for range 200 {
 		l := node.Inspect().Stats().Limits[0]
 		var admitted uint64
-		for _, n := range l.Decisions {
-			if n.Allowed {
-				admitted += n.Count
-			}
+		for _, n := range l.Allowed {
+			admitted += n
 		}
 		if l.NearLimit > admitted {
 			t.Errorf("%d near the limit, and %d admitted", l.NearLimit, admitted)

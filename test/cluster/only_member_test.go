@@ -17,12 +17,9 @@ import (
 func decisions(n *jatah.Node, limit string) (allowed, denied, dry uint64) {
 	for _, l := range n.Inspect().Stats().Limits {
 		if l.Name == limit {
-			for _, c := range l.Decisions {
-				if c.Allowed {
-					allowed += c.Count
-				} else {
-					denied += c.Count
-				}
+			for source := range l.Allowed {
+				allowed += l.Allowed[source]
+				denied += l.Denied[source]
 			}
 			dry = l.DryRun
 		}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"reflect"
 	"runtime"
 	"strings"
 	"testing"
@@ -24,8 +23,8 @@ func someStats() NodeStats {
 		LeaseLapses: 41, Unavailable: 42, Panics: 43,
 		Limits: []LimitStats{
 			{Name: "api", Mode: spec.Strict,
-				Decisions: []DecisionCount{{true, hybrid.SourceLocal, 7}, {false, hybrid.SourceLocal, 8},
-					{true, hybrid.SourceAllow, 9}}, DryRun: 1, Keys: 2, Merged: 3, Permits: 4, Waited: 5},
+				Allowed: [hybrid.Sources]uint64{hybrid.SourceLocal: 7, hybrid.SourceAllow: 9},
+				Denied:  [hybrid.Sources]uint64{hybrid.SourceLocal: 8}, DryRun: 1, Keys: 2, Merged: 3, Permits: 4, Waited: 5},
 			{Name: "idle"},
 		},
 		Forward: ForwardStats{Sent: 1, Resent: 2, TimedOut: 3, Unresponsive: 27, Canceled: 28, InFlight: 4,
@@ -41,58 +40,31 @@ func someStats() NodeStats {
 	}}
 }
 
-func TestStatsAreReadAsTheyWereWritten(t *testing.T) {
-	want := someStats()
-	a := wireOf(&want)
-	got, err := readStats("n2", wire.Marshal(&a))
-	if err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("%v\ngot  %+v\nwant %+v", err, got, want)
-	}
-}
-
-// A later version has more fields, sources and counters. An earlier version has fewer counters.
+// Another version may know more or fewer sources.
 func TestStatsOfOtherVersions(t *testing.T) {
-	want := someStats()
-	a := wireOf(&want)
-	type flat struct {
-		Ready   bool
-		K       int
-		Limits  []wireLimit
-		Omitted int
-		Ask     wireAsk
-		Gauges  []uint64
-		More    []string
-	}
-	l := flat{a.Ready, a.K, a.Limits, a.Omitted, a.Ask, append(a.Gauges[:len(a.Gauges):len(a.Gauges)], 1, 2, 3),
-		[]string{"x", "y"}}
-	l.Limits[0].Counts = append(l.Limits[0].Counts, 5, 6)
-	if got, err := readStats("n2", wire.Marshal(&l)); err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("later: %v\ngot  %+v\nwant %+v", err, got, want)
-	}
-	a = wireOf(&want)
-	a.Gauges = a.Gauges[:3]
-	got, err := readStats("n2", wire.Marshal(&a))
-	if err != nil || got.Stats.TrackedKeys != 11 || got.Stats.HotKeys != 0 || got.Stats.BytesOut != 0 {
-		t.Errorf("earlier: %+v, %v", got, err)
+	var got LimitStats
+	err := wire.Unmarshal(wire.Marshal(struct {
+		Name            string
+		Mode            int
+		Allowed, Denied []uint64
+		DryRun          uint64
+	}{"api", 0, []uint64{1, 2, 3, 4, 5, 6, 7}, []uint64{8}, 9}), &got)
+	if err != nil || got.Allowed[1] != 2 || got.Denied != [hybrid.Sources]uint64{8} || got.DryRun != 9 {
+		t.Errorf("%+v, %v", got, err)
 	}
 }
 
 func TestStatsThatCannotBe(t *testing.T) {
-	for name, spoil := range map[string]func(a *statsAnswer){
-		"twice":         func(a *statsAnswer) { a.Limits[1].Name = "api" },
-		"no name":       func(a *statsAnswer) { a.Limits[0].Name = "" },
-		"long name":     func(a *statsAnswer) { a.Limits[0].Name = strings.Repeat("x", maxEventWord+1) },
-		"negative":      func(a *statsAnswer) { a.K = -1 },
-		"much":          func(a *statsAnswer) { a.Limits[0].Counts[0] = 1 << 60 },
-		"many waits":    func(a *statsAnswer) { a.Limits[0].Waited = 1 << 60 },
-		"many counters": func(a *statsAnswer) { a.Gauges = make([]uint64, maxListLength+1) },
-		"bounds":        func(a *statsAnswer) { a.Ask.Bounds = []uint64{20, 10} },
-		"no bounds":     func(a *statsAnswer) { a.Ask.Bounds = nil },
+	for name, spoil := range map[string]func(a *Stats){
+		"twice":     func(a *Stats) { a.Limits[1].Name = "api" },
+		"no name":   func(a *Stats) { a.Limits[0].Name = "" },
+		"long name": func(a *Stats) { a.Limits[0].Name = strings.Repeat("x", maxEventWord+1) },
+		"bounds":    func(a *Stats) { a.Forward.Latency.Bounds = []time.Duration{20, 10} },
+		"no bounds": func(a *Stats) { a.Forward.Latency.Bounds = nil },
 	} {
 		s := someStats()
-		a := wireOf(&s)
-		spoil(&a)
-		if got, err := readStats("n2", wire.Marshal(&a)); !errors.Is(err, fanout.ErrBadResponse) {
+		spoil(&s.Stats)
+		if got, err := readStats("n2", wire.Marshal(&s)); !errors.Is(err, fanout.ErrBadResponse) {
 			t.Errorf("%s: %v, %+v", name, err, got)
 		}
 	}
@@ -114,9 +86,8 @@ func TestStatsOfAMemberThatCannotTell(t *testing.T) {
 
 func FuzzStatsAnswer(f *testing.F) {
 	s := someStats()
-	a := wireOf(&s)
-	f.Add(wire.Marshal(&a))
-	f.Add(wire.Marshal(&statsAnswer{}))
+	f.Add(wire.Marshal(&s))
+	f.Add(wire.Marshal(&NodeStats{}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		got, err := readStats("n2", b)
 		if err != nil {
@@ -125,8 +96,7 @@ func FuzzStatsAnswer(f *testing.F) {
 			}
 			return
 		}
-		a := wireOf(&got)
-		again, err := readStats("n2", wire.Marshal(&a))
+		again, err := readStats("n2", wire.Marshal(&got))
 		if err != nil || len(again.Stats.Limits) != len(got.Stats.Limits) ||
 			again.Stats.Forward.Latency.Count != got.Stats.Forward.Latency.Count {
 			t.Errorf("%+v was read again as %+v, %v", got, again, err)
@@ -178,7 +148,7 @@ func TestStatsAreBounded(t *testing.T) {
 		t.Fatalf("%d limits, %d omitted, %v", len(s.Stats.Limits), s.Omitted, err)
 	}
 	if last := s.Stats.Limits[len(s.Stats.Limits)-1]; !strings.HasSuffix(last.Name, "05999") ||
-		len(last.Decisions) != 1 {
+		decisions(&last) != 1 {
 		t.Errorf("the one that is used is not among them: the last is %+v", last)
 	}
 }

@@ -1,0 +1,31 @@
+package metrics
+
+import (
+	"testing"
+
+	"github.com/jatah-io/jatah/inspect"
+)
+
+func TestAMemberThatHasLostItsLease(t *testing.T) {
+	info := inspect.Info{Node: "n1", Ready: true, K: 2, Epoch: 7, Leader: "n2", Members: []inspect.MemberInfo{
+		{Name: "n1", State: inspect.Alive, Self: true, InView: true},
+		{Name: "n2", State: inspect.Alive, InView: true, Unresponsive: true},
+		{Name: "n3", State: inspect.Alive},
+		{Name: "n4", State: inspect.Failed},
+	}}
+	info.UnderReplicated = 5
+	got := map[string]float64{}
+	for _, m := range Of(inspect.Stats{}, info) {
+		for _, sample := range m.Samples {
+			got[m.Prometheus] = sample.Value
+		}
+	}
+	for name, want := range map[string]float64{
+		"ready": 1, "leased": 0, "leader": 0, "leader_known": 1, "membership_epoch": 7, "members_counted": 2,
+		"members_outside_view": 1, "members_unresponsive": 1, "partitions_under_replicated": 5,
+	} {
+		if v, ok := got[name]; !ok || v != want {
+			t.Errorf("%v is %v, want %v", name, v, want)
+		}
+	}
+}
