@@ -38,7 +38,7 @@ func startNodes(
 	if err != nil {
 		return nil, err
 	}
-	g, err := servers.NodesWith(ctx, dir, program, n, env, limits...)
+	g, err := servers.Nodes(ctx, dir, program, n, env, limits...)
 	if err != nil {
 		return nil, err
 	}

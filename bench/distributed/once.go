@@ -4,10 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"os/exec"
-	"regexp"
 	"strconv"
 	"sync"
 	"time"
@@ -17,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah/bench/internal/servers"
 	"github.com/jatah-io/jatah/bench/report"
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/proc"
 )
 
 //nolint:lll // the text goes into the report with these line breaks
@@ -186,7 +184,7 @@ func threeNodes(ctx context.Context, dir string, batch int, all *cleanup) (*stor
 	if batch == 1 {
 		t.take = httpTake(clients, "daily")
 	}
-	return &store{t, func() (float64, error) { return countedByNodes(g) }}, nil
+	return &store{t, func() (float64, error) { return countedByNodes(ctx, g) }}, nil
 }
 
 func clientsOf(g *servers.Group) (clients []*client.Client, err error) {
@@ -200,25 +198,13 @@ func clientsOf(g *servers.Group) (clients []*client.Client, err error) {
 	return clients, nil
 }
 
-var memoryMetric = regexp.MustCompile(`(?m)^jatah_memory_bytes\{.*\} (\S+)$`)
-
-func countedByNodes(g *servers.Group) (sum float64, err error) {
+func countedByNodes(ctx context.Context, g *servers.Group) (sum float64, err error) {
 	for _, addr := range g.HTTP {
-		resp, err := http.Get("http://" + addr + "/metrics")
+		bytes, err := proc.Metric(ctx, addr, "jatah_memory_bytes")
 		if err != nil {
 			return 0, err
 		}
-		page, err := io.ReadAll(resp.Body)
-		if err = errors.Join(err, resp.Body.Close()); err != nil {
-			return 0, err
-		}
-		for _, match := range memoryMetric.FindAllSubmatch(page, -1) {
-			bytes, err := strconv.ParseFloat(string(match[1]), 64)
-			if err != nil {
-				return 0, err
-			}
-			sum += bytes
-		}
+		sum += bytes
 	}
 	return sum, nil
 }
@@ -229,7 +215,7 @@ func threeRedisPorts(ctx context.Context, dir string, batch int, all *cleanup) (
 		return nil, err
 	}
 	t, _ := counting(onceRedisPort, g, g.Redis, batch, all)
-	return &store{t, func() (float64, error) { return countedByNodes(g) }}, nil
+	return &store{t, func() (float64, error) { return countedByNodes(ctx, g) }}, nil
 }
 
 func oneRedis(ctx context.Context, dir string, batch int, all *cleanup) (*store, error) {

@@ -2,11 +2,9 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -199,20 +197,11 @@ func (s *service) startJatah(ctx context.Context, nodes int, more string) error 
 // settled succeeds when a node has a view of all nodes, a lease, and no handoff.
 func settled(address string, nodes int) func(context.Context) error {
 	return func(ctx context.Context) error {
-		request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/v1/cluster", nil)
-		if err != nil {
-			return err
-		}
-		response, err := http.DefaultClient.Do(request)
-		if err != nil {
-			return err
-		}
-		defer response.Body.Close()
 		var view struct {
 			K, Handoffs int
 			Lease       int `json:"lease_ms"`
 		}
-		if err := json.NewDecoder(response.Body).Decode(&view); err != nil {
+		if err := proc.GetJSON(ctx, "http://"+address+"/v1/cluster", &view); err != nil {
 			return err
 		}
 		if view.K != nodes || view.Lease <= 0 || view.Handoffs > 0 {

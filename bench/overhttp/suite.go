@@ -121,7 +121,7 @@ func start(ctx context.Context, o report.Options, running *[]*proc.Process) ([]t
 	if err != nil {
 		return nil, err
 	}
-	node, err := servers.Nodes(ctx, o.Dir, program, 1, "api=1000000000/s,burst=1000000000")
+	node, err := servers.Nodes(ctx, o.Dir, program, 1, nil, "api=1000000000/s,burst=1000000000")
 	if err != nil {
 		return nil, err
 	}

@@ -64,7 +64,7 @@ func Million(ctx context.Context, dir string, keys int, out io.Writer) (err erro
 		return err
 	}
 	maxKeys := fmt.Sprint("JATAH_MAX_KEYS=", max(4*keys, 1_000_000))
-	g, err := servers.NodesWith(ctx, dir, program, nodes, []string{maxKeys}, "api=1000/s")
+	g, err := servers.Nodes(ctx, dir, program, nodes, []string{maxKeys}, "api=1000/s")
 	if err != nil {
 		return err
 	}

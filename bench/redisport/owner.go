@@ -4,14 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
-	"regexp"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/jatah-io/jatah/bench/internal/servers"
 	jatah "github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/internal/testkit/proc"
 )
 
 // settle waits until every node has a lease, a view with all members, and no handoff.
@@ -36,8 +34,6 @@ func settle(ctx context.Context, g *servers.Group) error {
 	return nil
 }
 
-var ownsKeys = regexp.MustCompile(`(?m)^jatah_redis_keys [1-9]`)
-
 // findOwner returns the index of the node that owns all keys in the default mode.
 func findOwner(ctx context.Context, g *servers.Group) (owner int, err error) {
 	if err := settle(ctx, g); err != nil {
@@ -50,8 +46,8 @@ func findOwner(ctx context.Context, g *servers.Group) (owner int, err error) {
 			return err
 		}
 		for i, addr := range g.HTTP {
-			metrics, err := readMetrics(ctx, addr)
-			if err != nil || ownsKeys.Match(metrics) {
+			keys, err := proc.Metric(ctx, addr, "jatah_redis_keys")
+			if err != nil || keys > 0 {
 				owner = i
 				return err
 			}
@@ -59,17 +55,4 @@ func findOwner(ctx context.Context, g *servers.Group) (owner int, err error) {
 		return errors.New("no node owns a key")
 	})
 	return owner, err
-}
-
-func readMetrics(ctx context.Context, addr string) ([]byte, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+"/metrics", nil)
-	if err != nil {
-		return nil, err
-	}
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return nil, err
-	}
-	defer response.Body.Close()
-	return io.ReadAll(response.Body)
 }

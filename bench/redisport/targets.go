@@ -106,7 +106,7 @@ func (t *targets) startNodes(ctx context.Context, dir string) error {
 		{&t.cluster, "cluster client", 3, []string{spread}},
 		{&t.allThree, "all three", 3, nil},
 	} {
-		g, err := servers.NodesWith(ctx, dir, program, c.nodes, c.env)
+		g, err := servers.Nodes(ctx, dir, program, c.nodes, c.env)
 		if err != nil {
 			return err
 		}

@@ -1,11 +1,7 @@
 package demo
 
 import (
-	"bufio"
 	"context"
-	"net/http"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/jatah-io/jatah/internal/testkit/proc"
@@ -31,17 +27,8 @@ func (p *process) ready(ctx context.Context) error {
 
 // pauses reads from the node's metrics how often the process stood still. It returns 0 if the node does not answer.
 func (p *process) pauses() int {
-	client := &http.Client{Timeout: 2 * time.Second}
-	resp, err := client.Get("http://" + p.http + "/metrics")
-	if err != nil {
-		return 0
-	}
-	defer resp.Body.Close()
-	for lines := bufio.NewScanner(resp.Body); lines.Scan(); {
-		if value, ok := strings.CutPrefix(lines.Text(), "jatah_pauses_total "); ok {
-			n, _ := strconv.ParseFloat(value, 64)
-			return int(n)
-		}
-	}
-	return 0
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+	defer cancel()
+	n, _ := proc.Metric(ctx, p.http, "jatah_pauses_total")
+	return int(n)
 }

@@ -54,7 +54,7 @@ func gubernatorReady(addr string, peers int) func(context.Context) error {
 			Status string `json:"status"`
 			Peers  int    `json:"peer_count"`
 		}
-		if err := getJSON(ctx, "http://"+addr+"/v1/HealthCheck", &health); err != nil {
+		if err := proc.GetJSON(ctx, "http://"+addr+"/v1/HealthCheck", &health); err != nil {
 			return err
 		}
 		if health.Status != "healthy" || health.Peers < peers {

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"os"
 	"os/exec"
 	"slices"
@@ -77,13 +76,8 @@ func Redis(ctx context.Context, dir string, flags ...string) (*Group, error) {
 }
 
 // Nodes starts n nodes "s1", "s2"... and waits until all have a lease. The limits have the form of the flag --limit. A
-// single node runs without a cluster.
-func Nodes(ctx context.Context, dir, program string, n int, limits ...string) (*Group, error) {
-	return NodesWith(ctx, dir, program, n, nil, limits...)
-}
-
-// NodesWith is Nodes with more environment variables, each "NAME=value".
-func NodesWith(ctx context.Context, dir, program string, n int, env []string, limits ...string) (*Group, error) {
+// single node runs without a cluster. env holds additional environment variables, each "NAME=value".
+func Nodes(ctx context.Context, dir, program string, n int, env []string, limits ...string) (*Group, error) {
 	addrs, err := proc.Addresses(3 * n)
 	if err != nil {
 		return nil, err
@@ -140,7 +134,7 @@ func nodeReady(addr string, members int) func(context.Context) error {
 		var seen struct {
 			Members []json.RawMessage `json:"members"`
 		}
-		if err := getJSON(ctx, "http://"+addr+"/v1/cluster", &seen); err != nil {
+		if err := proc.GetJSON(ctx, "http://"+addr+"/v1/cluster", &seen); err != nil {
 			return err
 		}
 		if len(seen.Members) != members {
@@ -148,23 +142,4 @@ func nodeReady(addr string, members int) func(context.Context) error {
 		}
 		return nil
 	}
-}
-
-func getJSON(ctx context.Context, url string, into any) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return err
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s answers %s", url, resp.Status)
-	}
-	if err := json.NewDecoder(resp.Body).Decode(into); err != nil {
-		return fmt.Errorf("%s: %w", url, err)
-	}
-	return nil
 }

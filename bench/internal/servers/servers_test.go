@@ -39,7 +39,7 @@ func TestNodes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	g, err := Nodes(t.Context(), dir, program, 2, "api=100/s,burst=10")
+	g, err := Nodes(t.Context(), dir, program, 2, nil, "api=100/s,burst=10")
 	if err != nil {
 		t.Fatal(err)
 	}
