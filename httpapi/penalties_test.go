@@ -20,7 +20,9 @@ import (
 // pausing pauses at the first refusal.
 var pausing = middleware.Rule{
 	Name: "login", Ban: &middleware.Ban{After: 1, Base: time.Minute},
-	Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByHeader("X-User"), middleware.Constant("x")}}},
+	Limits: []middleware.RuleLimit{
+		{Limit: "api", Key: []middleware.KeyPart{middleware.ByHeader("X-User"), middleware.Constant("x")}},
+	},
 }
 
 // refuse has a user refused by a node's edge.

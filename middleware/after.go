@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// After returns extra tokens to charge when a request is over. They are charged as debt, so later requests wait. It is
-// called concurrently, even if the client has left or the handler has panicked.
+// After returns extra tokens to charge when a request has ended. They are charged as debt, so later requests wait. It
+// is called concurrently, even if the client has disconnected or the handler has panicked.
 type After func(*Request, Outcome) int64
 
 // ResponseBytes charges one token for every per bytes of the response body, rounded down.

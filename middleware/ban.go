@@ -102,12 +102,12 @@ func (entry *banEntry) age(now int64) {
 	entry.quiet += steps * entry.settings.forget
 }
 
-// over reports whether the entry can be deleted.
-func (entry *banEntry) over(now int64) bool {
+// expired reports whether the entry can be deleted.
+func (entry *banEntry) expired(now int64) bool {
 	return entry.level == 0 && entry.denials == 0 && entry.until <= now
 }
 
-// deny notes a denial by the limit, and returns the rest of the ban, 0 if there is none.
+// deny records a denial by the limit, and returns the rest of the ban, 0 if there is none.
 func (entry *banEntry) deny(now int64) int64 {
 	if entry.until > now {
 		return entry.until - now // decided before the ban began

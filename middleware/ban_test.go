@@ -188,16 +188,16 @@ func TestABanOverHTTP(t *testing.T) {
 	})
 }
 
-func TestWrongBansAreDenied(t *testing.T) {
+func TestInvalidBansAreRejected(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerSecond(1)}}, func(t *testing.T, node *jatah.Node) {
-		uses := []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByIP}}}
+		ruleLimits := []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByIP}}}
 		for want, p := range map[string]middleware.Ban{
 			"does not use":        {Limit: "other"},
 			"below 0":             {After: -1},
 			"below 0: ":           {Forget: -1},
 			"longer than its Max": {Base: time.Hour, Max: time.Minute},
 		} {
-			_, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Limits: uses, Ban: &p}}})
+			_, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Limits: ruleLimits, Ban: &p}}})
 			if !errors.Is(err, middleware.ErrConfig) || !strings.Contains(err.Error(), strings.TrimSuffix(want, ": ")) {
 				t.Errorf("%+v: %v", p, err)
 			}
@@ -215,7 +215,7 @@ func TestWrongBansAreDenied(t *testing.T) {
 }
 
 // A reload does not end a ban.
-func TestBansGoOnInTheNextEdge(t *testing.T) {
+func TestBansSurviveAReload(t *testing.T) {
 	inBubble(t, []jatah.Limit{{Name: "api", Rate: jatah.PerSecond(1)}}, func(t *testing.T, node *jatah.Node) {
 		cfg := oneLimit(func(*middleware.RuleLimit) {})
 		cfg.Rules[0].Ban = &middleware.Ban{After: 1, Base: time.Minute}

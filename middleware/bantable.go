@@ -106,7 +106,7 @@ func (t *banTable) evict(s *banShard, key string, now int64) {
 	var worst *banEntry
 	for k, entry := range s.keys {
 		entry.age(now)
-		if entry.over(now) {
+		if entry.expired(now) {
 			t.drop(s, k)
 		} else if worst == nil || entry.less(worst, now) {
 			least, worst = k, entry
@@ -135,7 +135,7 @@ func (t *banTable) remove(now int64, rule, key string) bool {
 	}
 	entry.age(now)
 	t.drop(s, k)
-	return !entry.over(now)
+	return !entry.expired(now)
 }
 
 // list returns the bans of a rule, the longest bans first. "" means all rules.
@@ -145,7 +145,7 @@ func (t *banTable) list(now int64, rule string, at func(int64) time.Time) (all [
 		s.mu.Lock()
 		for k, entry := range s.keys {
 			entry.age(now)
-			if entry.over(now) {
+			if entry.expired(now) {
 				t.drop(s, k)
 				continue
 			}

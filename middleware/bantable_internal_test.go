@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestLongKeysTakeTheRoomOfSeveralBans(t *testing.T) {
+func TestLongKeysTakeTheCapacityOfSeveralBans(t *testing.T) {
 	all, p := newBanTable(maxBans), compiled(t, Ban{After: 3, Base: time.Second, Max: time.Minute, Forget: time.Minute})
 	for i := range maxBans / 2 {
 		all.deny(0, "rule", fmt.Sprintf("%01024d", i), 1, p)

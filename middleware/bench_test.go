@@ -43,11 +43,11 @@ func measured(tb testing.TB) (all []struct {
 			h      http.Handler
 		}{name, status, h})
 	}
-	limited := func(name string, status int, uses ...middleware.RuleLimit) {
-		for i := range uses {
-			uses[i].Key = []middleware.KeyPart{middleware.ByIP}
+	limited := func(name string, status int, ruleLimits ...middleware.RuleLimit) {
+		for i := range ruleLimits {
+			ruleLimits[i].Key = []middleware.KeyPart{middleware.ByIP}
 		}
-		e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Limits: uses}}})
+		e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Limits: ruleLimits}}})
 		if err != nil {
 			tb.Fatal(err)
 		}

@@ -20,7 +20,7 @@ func TestABlockDeniesUntilItIsRemoved(t *testing.T) {
 		{Name: "flight", Algorithm: jatah.Concurrency, Max: 1},
 	}
 	for name, c := range map[string]struct {
-		uses       []string // the last one has the block
+		ruleLimits []string // the last one has the block
 		lasts      time.Duration
 		retryAfter string
 	}{
@@ -32,10 +32,10 @@ func TestABlockDeniesUntilItIsRemoved(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-				limit := c.uses[len(c.uses)-1]
+				limit := c.ruleLimits[len(c.ruleLimits)-1]
 				rule := middleware.Rule{Ban: &middleware.Ban{Limit: limit, After: 1, Base: time.Minute},
 					SoftLimit: 0.5}
-				for _, use := range c.uses {
+				for _, use := range c.ruleLimits {
 					rule.Limits = append(rule.Limits,
 						middleware.RuleLimit{Limit: use, Key: []middleware.KeyPart{middleware.Constant("k")}})
 				}

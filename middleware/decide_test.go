@@ -144,7 +144,7 @@ func TestAnOfficeBehindOneAddressIsCountedByItsAccount(t *testing.T) {
 	})
 }
 
-func TestAllUsesOfARuleAreChargedOrNone(t *testing.T) {
+func TestAllLimitsOfARuleAreChargedOrNone(t *testing.T) {
 	limits := []jatah.Limit{
 		{Name: "coarse", Rate: jatah.PerMinute(100)},
 		{Name: "fine", Rate: jatah.PerMinute(3)},
@@ -217,7 +217,9 @@ func held(t *testing.T, node *jatah.Node, limit, key string) int64 {
 
 func TestWhatCannotBeDecided(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(3)}}
-	rules := []middleware.Rule{{Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByIP}}}}}
+	rules := []middleware.Rule{{Limits: []middleware.RuleLimit{
+		{Limit: "api", Key: []middleware.KeyPart{middleware.ByIP}},
+	}}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		closed := mustNew(t, node, middleware.Config{Rules: rules})
 		open := mustNew(t, node, middleware.Config{Rules: rules, FailOpen: true})
@@ -284,17 +286,17 @@ func TestPlansAndCostsOfPaths(t *testing.T) {
 	})
 }
 
-func TestARuleTakesAmountsFromTheRequest(t *testing.T) {
+func TestARuleTakesAQuotaFromTheRequest(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerDay(1)}, {Name: "all", Rate: jatah.PerDay(100)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		var amounts jatah.Plan
+		var quota jatah.Plan
 		key := []middleware.KeyPart{middleware.ByHeader("Key")}
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{
-			{Limit: "api", Key: key, Quota: func(*middleware.Request) jatah.Plan { return amounts }},
+			{Limit: "api", Key: key, Quota: func(*middleware.Request) jatah.Plan { return quota }},
 			{Limit: "all", Key: key},
 		}}}})
 		for _, c := range []struct{ burst, remaining int64 }{{5, 4}, {8, 6}} {
-			amounts.Burst = c.burst
+			quota.Burst = c.burst
 			v := decide(t, e, request("GET", "/", someone, "Key", "k"))
 			if !v.OK || v.Takes[0].Decision.Remaining != c.remaining {
 				t.Errorf("%+v: OK %v, %d left", c, v.OK, v.Takes[0].Decision.Remaining)
@@ -322,7 +324,7 @@ func TestKeysAreBounded(t *testing.T) {
 	})
 }
 
-func TestWrongRulesAreDenied(t *testing.T) {
+func TestInvalidRulesAreRejected(t *testing.T) {
 	limits := []jatah.Limit{
 		{Name: "api", Rate: jatah.PerMinute(1)}, {Name: "flight", Algorithm: jatah.Concurrency, Max: 1},
 	}

@@ -31,7 +31,7 @@ func (rs *RuleSet) CheckForwardAuth() error {
 }
 
 // FromProxy reports whether a request comes directly from a trusted proxy.
-func (rs *RuleSet) FromProxy(r *http.Request) bool { return rs.client.Trusted(r) }
+func (rs *RuleSet) FromProxy(r *http.Request) bool { return rs.client.TrustedPeer(r.RemoteAddr) }
 
 // Rules returns the names of the rules, in order.
 func (rs *RuleSet) Rules() []string {

@@ -9,8 +9,8 @@ import (
 	"github.com/jatah-io/jatah/internal/normalize"
 )
 
-// KeyPart returns one part of a key. If ok is false, the rule does not match the request. An empty part with ok true is a
-// normal value. It is called concurrently, and once for each variant of the request.
+// A KeyPart returns one part of a key. If ok is false, the rule does not match the request. An empty part with ok true
+// is an ordinary value. It is called concurrently, and once for each variant of the request.
 type KeyPart func(*Request) (part string, ok bool)
 
 // ByAccount is the authenticated account. Anonymous requests do not have this part.
@@ -19,15 +19,16 @@ func ByAccount(q *Request) (string, bool) {
 	return q.Account, q.Account != ""
 }
 
-// ByIP is the client's address, or its network for IPv6; see Config.Client. Clients without an address share one
-// key.
+// ByIP is the client's IP address, or its /64 network for IPv6. By default that is the address of the connection, so
+// behind a proxy, all clients share one key until Config.Client trusts the proxy. Clients without an address share one
+// key too.
 func ByIP(q *Request) (string, bool) {
 	q.keyHasAddress = true
 	return q.set.client.Key(q.Client()), true
 }
 
-// ByHeader is the value of a header, such as an API key. A client can invent values to get new keys. Limit the address in
-// the same rule, unless the value was verified before.
+// ByHeader is the value of a header, such as an API key. A client can invent values to get new keys, so also apply a
+// limit [ByIP], unless the value has been verified before.
 //
 // Case matters, except in a host and in the scheme of Authorization. A host loses its port and its final dot. A request
 // with two different values counts for both. With more it gets 400.
@@ -40,8 +41,8 @@ func ByHeader(name string) KeyPart {
 	}
 }
 
-// ByCookie is the value of a cookie, such as a session, without quotes and escapes. What [ByHeader] says about invented and
-// repeated values applies here too.
+// ByCookie is the value of a cookie, such as a session ID, without quotes and escapes. The notes on invented and
+// repeated values in [ByHeader] apply here too.
 func ByCookie(name string) KeyPart {
 	return func(q *Request) (string, bool) {
 		v := q.cookie(name)
@@ -59,7 +60,7 @@ func ByRoute(q *Request) (string, bool) {
 	return q.methodKey() + " " + normalize.Fold(normalize.Stem(q.path())), true
 }
 
-// ByMethod is the method in capitals. HEAD counts as GET. Methods beyond those of net/http share the part OTHER,
+// ByMethod is the method in upper case. HEAD counts as GET. Methods beyond those of net/http share the part OTHER,
 // because a client can invent them.
 func ByMethod(q *Request) (string, bool) { return q.methodKey(), true }
 

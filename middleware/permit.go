@@ -60,10 +60,10 @@ func (h *heldPermit) release(ctx context.Context) {
 	h.permit = nil
 	h.timer.Stop()
 	h.mu.Unlock()
-	_ = p.Release(ctx) // an error says that it has expired; a nil permit holds nothing
+	_ = p.Release(ctx) // an error means that it has expired; a nil permit holds nothing
 }
 
-// acquire takes the permit of a use. A limit in dry run may admit without a permit.
+// acquire takes the permit of a concurrency limit. A limit in dry run may admit without a permit.
 func (v *Verdict) acquire(ctx context.Context, i int) bool {
 	t := &v.Takes[i]
 	p, d := t.limiter.Acquire(ctx, t.Key, 0)

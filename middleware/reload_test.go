@@ -14,7 +14,7 @@ import (
 	"github.com/jatah-io/jatah/middleware"
 )
 
-// Limits and edges change while requests run. Nothing panics, and no permit stays held.
+// Limits and rule sets change while requests run. Nothing panics, and no permit stays held.
 func TestEverythingChangesWhileRequestsRun(t *testing.T) {
 	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)

@@ -28,7 +28,6 @@ type Request struct {
 	only          []string // names of rules; empty: all
 	rawPath       string   // the escaped path if unescaping loses information, or ""
 	rawQuery      string
-	query         url.Values // parsed from rawQuery on first use
 	peer          string
 	client        netip.Addr
 	resolved      bool
@@ -70,7 +69,9 @@ func (rs *RuleSet) describe(q *Request, r *http.Request) {
 
 // Describe builds a Request for forward auth or another protocol. target is the path and query. peer is the
 // connection's host:port. The error means that target is invalid.
-func (rs *RuleSet) Describe(ctx context.Context, method, host, target, peer string, header http.Header) (*Request, error) {
+func (rs *RuleSet) Describe(
+	ctx context.Context, method, host, target, peer string, header http.Header,
+) (*Request, error) {
 	u, err := url.ParseRequestURI(target)
 	if err != nil {
 		return nil, err
@@ -118,14 +119,3 @@ func (q *Request) Client() netip.Addr {
 
 // FromProxy reports whether the direct peer is a trusted proxy.
 func (q *Request) FromProxy() bool { return q.set.client.TrustedPeer(q.peer) }
-
-// Query returns the parsed query, without malformed pairs.
-func (q *Request) Query() url.Values {
-	if q.query == nil {
-		q.query, _ = url.ParseQuery(q.rawQuery)
-		if q.query == nil {
-			q.query = url.Values{}
-		}
-	}
-	return q.query
-}

@@ -145,15 +145,15 @@ func TestHeadersOnlyWhereARuleApplies(t *testing.T) {
 				Limits: []middleware.RuleLimit{forAll("api")},
 				DryRun: true,
 			},
-			{When: []middleware.Condition{middleware.Path("/api", "/unresponsive")}, Limits: []middleware.RuleLimit{forAll("api")}},
+			{When: []middleware.Condition{middleware.Path("/api", "/quiet")}, Limits: []middleware.RuleLimit{forAll("api")}},
 		}})
 		h := e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if r.URL.Path == "/unresponsive" {
+			if r.URL.Path == "/quiet" {
 				w.Header().Del("RateLimit")
 			}
 		}))
 		for path, want := range map[string]bool{
-			"/exempt": false, "/none": false, "/dry": false, "/api": true, "/unresponsive": false,
+			"/exempt": false, "/none": false, "/dry": false, "/api": true, "/quiet": false,
 		} {
 			w := httptest.NewRecorder()
 			h.ServeHTTP(w, request("GET", path, someone))
@@ -185,8 +185,8 @@ func TestDenialsAsProblems(t *testing.T) {
 		}
 		odd := forAll("api")
 		odd.Cost = func(*middleware.Request) (int64, error) { return 0, errors.New("secret of the application") }
-		rule := func(path string, uses ...middleware.RuleLimit) middleware.Rule {
-			return middleware.Rule{When: []middleware.Condition{middleware.Path(path)}, Limits: uses}
+		rule := func(path string, ruleLimits ...middleware.RuleLimit) middleware.Rule {
+			return middleware.Rule{When: []middleware.Condition{middleware.Path(path)}, Limits: ruleLimits}
 		}
 		e := mustNew(
 			t,

@@ -365,7 +365,7 @@ func TestAnAccountIsSlowedAndNotLocked(t *testing.T) {
 }
 
 // Neither the responses nor their timing reveal whether an account exists.
-func TestAnAccountThatDoesNotExistIsAnsweredTheSame(t *testing.T) {
+func TestAnAccountThatDoesNotExistGetsTheSameResponse(t *testing.T) {
 	inBubble(t, loginLimits, func(t *testing.T, node *jatah.Node) {
 		l := newLogin(t, node, &middleware.Ban{After: 3})
 		type answer struct {

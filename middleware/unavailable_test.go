@@ -16,7 +16,7 @@ import (
 // All three nodes are cut off from each other, so no majority can replace the owner of a key. The other two nodes get
 // 200 requests each. Fallback share admits a third on each and answers 429. Deny and wait answer 503, which bans or
 // drops no client. Nobody is kept waiting.
-func TestAUnresponsiveOwnerIsNoReachedLimit(t *testing.T) {
+func TestAnUnresponsiveOwnerIsNoReachedLimit(t *testing.T) {
 	for _, c := range []struct {
 		fallback         jatah.Fallback
 		least, most      int // that pass at each node

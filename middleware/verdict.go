@@ -73,8 +73,8 @@ func (t *Taken) keyLimit() *jatah.KeyLimit {
 	return t.limiter.LimitFor(t.Key)
 }
 
-// Unavailable reports whether the request could not be admitted although no limit is known to be reached. Either Err has
-// the cause, or the keys' owners are unresponsive under jatah.FallbackDeny.
+// Unavailable reports whether the request could not be admitted although no limit is known to be exceeded. Either Err
+// has the cause, or the keys' owners are unresponsive under jatah.FallbackDeny.
 func (v *Verdict) Unavailable() bool {
 	if v.Err != nil {
 		return !errors.Is(v.Err, ErrRequest)
@@ -109,7 +109,7 @@ type Outcome struct {
 }
 
 // Settle releases the request's permits and charges or refunds the final cost. It does nothing for a denial or on a
-// second call. For each use it may wait as long as a take, even if ctx has ended.
+// second call. For each limit it may wait as long as a take, even if ctx has ended.
 func (v *Verdict) Settle(ctx context.Context, o Outcome) {
 	if v.settled || v.rule == nil {
 		return

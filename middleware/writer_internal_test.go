@@ -38,7 +38,7 @@ func through(t *testing.T, defaultStatus int, h http.HandlerFunc) (res *http.Res
 	return res, string(text), noted
 }
 
-func TestWhatAHandlerAnswersIsNoted(t *testing.T) {
+func TestTheResponseIsRecorded(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, bytes.Repeat([]byte("x"), 100_000), 0o600); err != nil {
 		t.Fatal(err)

@@ -46,7 +46,9 @@ func TestTheNameOfAMethodIsNotUnescaped(t *testing.T) {
 // A caller that hangs up still pays for the handler's work.
 func TestACallThatIsCancelledCountsAsAFailure(t *testing.T) {
 	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "tries", Rate: jatah.PerDay(10)})
-	use := middleware.RuleLimit{Limit: "tries", Key: []middleware.KeyPart{middleware.Constant("k")}, Counts: middleware.Failures}
+	use := middleware.RuleLimit{
+		Limit: "tries", Key: []middleware.KeyPart{middleware.Constant("k")}, Counts: middleware.Failures,
+	}
 	e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{use}}}})
 	if err != nil {
 		t.Fatal(err)

@@ -156,7 +156,9 @@ func TestAPermitIsHeldWhileTheCallRuns(t *testing.T) {
 		t,
 		node,
 		s,
-		[]middleware.Rule{{Limits: []middleware.RuleLimit{{Limit: "flight", Key: []middleware.KeyPart{middleware.Constant("all")}}}}},
+		[]middleware.Rule{{Limits: []middleware.RuleLimit{
+			{Limit: "flight", Key: []middleware.KeyPart{middleware.Constant("all")}},
+		}}},
 	)
 	for range 3 { // each gives back what it held
 		if err := check(t.Context(), c); status.Code(err) != codes.Internal {

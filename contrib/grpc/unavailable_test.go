@@ -22,7 +22,9 @@ func TestUnavailableCallsAreUnavailable(t *testing.T) {
 		node := testnode.NewCluster(t, 1).Open(1, jatah.Config{Expect: 3,
 			Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerHour(3)}}})
 		api, _ := node.Lookup("api")
-		rules := []middleware.Rule{{Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByRoute}}}}}
+		rules := []middleware.Rule{{Limits: []middleware.RuleLimit{
+			{Limit: "api", Key: []middleware.KeyPart{middleware.ByRoute}},
+		}}}
 		for side, opts := range map[string][]grpc.DialOption{
 			"server": nil, "client": {grpc.WithUnaryInterceptor(jatahgrpc.UnaryClient(api, nil))},
 		} {

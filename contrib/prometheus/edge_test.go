@@ -31,7 +31,9 @@ func TestWhatTheRulesOfTheEdgeDid(t *testing.T) {
 	}
 	open := func(before *middleware.RuleSet) *middleware.RuleSet {
 		e, err := middleware.New(node, middleware.Config{Before: before, Rules: []middleware.Rule{
-			{Name: "first", Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByHeader("Key")}}}},
+			{Name: "first", Limits: []middleware.RuleLimit{
+				{Limit: "api", Key: []middleware.KeyPart{middleware.ByHeader("Key")}},
+			}},
 			{
 				Name:   "rest",
 				DryRun: true,

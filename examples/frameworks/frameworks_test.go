@@ -162,7 +162,9 @@ func TestAllOfARouterIsLimited(t *testing.T) {
 		e, err := middleware.New(
 			node,
 			middleware.Config{
-				Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.Constant(name)}}}}},
+				Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{
+					{Limit: "api", Key: []middleware.KeyPart{middleware.Constant(name)}},
+				}}},
 			},
 		)
 		if err != nil {

@@ -95,7 +95,7 @@ func (t *Table) Of(route string) int64 {
 	return 1
 }
 
-// Highest is Of for a path that a client has spelled. Unless the path itself is listed, it costs at least as much as
+// Highest is Of for a path that a client has supplied. Unless the path itself is listed, it costs at least as much as
 // the routes that differ from it in case, in a trailing slash or in a suffix.
 func (t *Table) Highest(path string) int64 {
 	highest := t.Of(path)

@@ -1,4 +1,4 @@
-// Package normalize reduces the spellings that applications take for one name, or for one route, to one.
+// Package normalize maps the variants of a name or a route that applications treat as equal to one canonical form.
 package normalize
 
 import (
@@ -7,7 +7,7 @@ import (
 	"unicode/utf8"
 )
 
-// Fold returns s in lower case. Letters with the same capital become the same letter, such as s and the long s.
+// Fold returns s in lower case. Letters with the same upper case become the same letter, such as s and the long s.
 func Fold(s string) string { return strings.Map(fold, s) }
 
 func fold(r rune) rune { return unicode.ToLower(unicode.ToUpper(r)) }

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// ErrConfig means that a setting is wrong. The text says how to fix it.
+// ErrConfig is wrapped by the errors for an invalid configuration.
 var ErrConfig = errors.New("clientip: bad configuration")
 
 // Unknown is the key of requests whose peer has no readable address, such as those over a unix socket. No address
@@ -70,7 +70,7 @@ func New(c Config) (*Resolver, error) {
 				"want one such as X-Forwarded-For or CF-Connecting-IP",
 				ErrConfig, c.Header)
 		}
-		if !r.trustsAnybody() {
+		if !r.trustsAny() {
 			return nil, fmt.Errorf("%w: Header %q has no effect while no proxy is trusted: "+
 				"name your proxies in TrustedProxies (trusted_proxies), or leave it out", ErrConfig, c.Header)
 		}
@@ -97,7 +97,7 @@ func (r *Resolver) Addr(req *http.Request) netip.Addr { return r.AddrOf(req.Remo
 func (r *Resolver) AddrOf(peer string, h http.Header) netip.Addr {
 	addr, _ := readAddr(peer)
 	if !r.trusts(peer, addr) {
-		r.warn.untrusted(addr, h, r.trustsAnybody())
+		r.warn.untrusted(addr, h, r.trustsAny())
 		if !r.warn.untrustedOnce.Load() && r.warn.samples() {
 			r.warn.hiddenProxy(addr, r.lastOf(h[r.header]))
 		}
@@ -155,16 +155,14 @@ func (r *Resolver) Key(a netip.Addr) string {
 	return string(netip.PrefixFrom(a, r.bits).Masked().AppendTo(buf[:0]))
 }
 
-// Trusted reports whether the peer is a trusted proxy. It cannot tell whether that proxy overwrites a client's headers.
-func (r *Resolver) Trusted(req *http.Request) bool { return r.TrustedPeer(req.RemoteAddr) }
-
-// TrustedPeer is Trusted without a request. The peer is an address with or without a port.
+// TrustedPeer reports whether a peer, an address with or without a port, is a trusted proxy. It cannot tell whether
+// that proxy overwrites a client's headers.
 func (r *Resolver) TrustedPeer(peer string) bool {
 	addr, _ := readAddr(peer)
 	return r.trusts(peer, addr)
 }
 
-func (r *Resolver) trustsAnybody() bool { return r.unix || len(r.proxies) > 0 }
+func (r *Resolver) trustsAny() bool { return r.unix || len(r.proxies) > 0 }
 
 func (r *Resolver) trusts(peer string, addr netip.Addr) bool {
 	if addr.IsValid() && r.proxies.has(addr) {

@@ -184,8 +184,8 @@ func TestNobodyIsTrustedByDefault(t *testing.T) {
 		for _, name := range []string{"Forwarded", "X-Real-IP", "CF-Connecting-IP"} {
 			req.Header.Set(name, "for=6.6.6.6")
 		}
-		if got := r.Addr(req); got != netip.MustParseAddrPort(peer).Addr() || r.Trusted(req) {
-			t.Errorf("%s: %s, trusted %v", peer, got, r.Trusted(req))
+		if got := r.Addr(req); got != netip.MustParseAddrPort(peer).Addr() || r.TrustedPeer(req.RemoteAddr) {
+			t.Errorf("%s: %s, trusted %v", peer, got, r.TrustedPeer(req.RemoteAddr))
 		}
 	}
 }
@@ -226,9 +226,9 @@ func TestPeers(t *testing.T) {
 			}
 			req := request(c.peer, "X-Forwarded-For", "203.0.113.9")
 			got := r.Addr(req)
-			if got.String() != c.client || r.Key(got) != c.key || r.Trusted(req) != c.trusted {
+			if got.String() != c.client || r.Key(got) != c.key || r.TrustedPeer(req.RemoteAddr) != c.trusted {
 				t.Errorf("unix %v: %q: %s, key %s, trusted %v; want %s, %s, %v",
-					unix, c.peer, got, r.Key(got), r.Trusted(req),
+					unix, c.peer, got, r.Key(got), r.TrustedPeer(req.RemoteAddr),
 					c.client, c.key, c.trusted)
 			}
 			if of := r.AddrOf(c.peer, req.Header); of != got || r.TrustedPeer(c.peer) != c.trusted {

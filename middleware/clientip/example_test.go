@@ -28,7 +28,7 @@ func Example() {
 
 	// Now the same visitor connects directly.
 	r.RemoteAddr = "[2001:db8:1:2::7]:50000"
-	fmt.Println(clients.Addr(r), clients.Trusted(r))
+	fmt.Println(clients.Addr(r), clients.TrustedPeer(r.RemoteAddr))
 	// Output:
 	// 2001:db8:1:2::7
 	// 2001:db8:1:2::/64

@@ -39,7 +39,7 @@ func ParseProxies(list []string) ([]netip.Prefix, error) {
 	return out, nil
 }
 
-// proxyError says what is wrong with an entry of the trusted proxies. It wraps ErrConfig.
+// proxyError describes an invalid entry in the trusted proxies. It wraps ErrConfig.
 type proxyError struct{ reason string }
 
 func proxyErrorf(format string, args ...any) error {
@@ -129,7 +129,7 @@ func (s proxySet) has(a netip.Addr) bool {
 	return low > 0 && s[low-1].Contains(a)
 }
 
-// hasEverybody says whether all addresses of IPv4 or of IPv6 are in the set.
+// hasEverybody reports whether all addresses of IPv4 or of IPv6 are in the set.
 func (s proxySet) hasEverybody() bool {
 	return slices.ContainsFunc(s, func(p netip.Prefix) bool { return p.Bits() == 0 })
 }

@@ -49,7 +49,7 @@ type EdgeRule struct {
 	// Conditions that must not match.
 	Not EdgeMatch `yaml:"not,nonempty" want:"fields, as in {path: [/health]}"`
 	// The limits that a request is charged to. All are charged, or none.
-	Limits []EdgeLimit `yaml:"limits,nonempty" noun:"a limit of a rule" want:"a list, as in [{limit: api, key: [address]}]"`
+	Limits []EdgeLimit `yaml:"limits,nonempty" noun:"a limit" want:"a list, as in [{limit: api, key: [address]}]"`
 	// Exempts matching requests. It replaces limits.
 	Exempt bool `yaml:"exempt"`
 	// Admits every request, and counts those that would have been denied.

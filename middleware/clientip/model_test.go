@@ -11,21 +11,21 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
-// This file has a slow, independent twin of the walk.
+// This file has a slow, independent model of the walk.
 
 var (
-	twinToken   = "[!#$%&'*+.^_`|~0-9A-Za-z-]+"
-	twinQuoted  = `"(?:[^"\\\x00-\x08\x0a-\x1f\x7f]|\\[^\x00-\x08\x0a-\x1f\x7f])*"`
-	twinPair    = `(?:` + twinToken + `=(?:` + twinToken + `|` + twinQuoted + `))`
-	twinElement = regexp.MustCompile(`^[ \t]*` + twinPair + `?(?:[ \t]*;[ \t]*` + twinPair + `?)*[ \t]*$`)
-	twinPairs   = regexp.MustCompile(`(` + twinToken + `)=(` + twinToken + `|` + twinQuoted + `)`)
-	twinEscape  = regexp.MustCompile(`(?s)\\(.)`)
-	twinNode    = regexp.MustCompile(`(?s)^([^:\[\]]*|\[[^\]]*\])(?::(?:[0-9]{1,5}|_[A-Za-z0-9._-]+))?$`)
-	twinPort    = regexp.MustCompile(`:([0-9]{1,5})$`)
-	twinEntry   = regexp.MustCompile(`(?s)^([^:\[\]]*|\[[^\]]*\])(?::[0-9]{1,5})?$`)
+	modelToken   = "[!#$%&'*+.^_`|~0-9A-Za-z-]+"
+	modelQuoted  = `"(?:[^"\\\x00-\x08\x0a-\x1f\x7f]|\\[^\x00-\x08\x0a-\x1f\x7f])*"`
+	modelPair    = `(?:` + modelToken + `=(?:` + modelToken + `|` + modelQuoted + `))`
+	modelElement = regexp.MustCompile(`^[ \t]*` + modelPair + `?(?:[ \t]*;[ \t]*` + modelPair + `?)*[ \t]*$`)
+	modelPairs   = regexp.MustCompile(`(` + modelToken + `)=(` + modelToken + `|` + modelQuoted + `)`)
+	modelEscape  = regexp.MustCompile(`(?s)\\(.)`)
+	modelNode    = regexp.MustCompile(`(?s)^([^:\[\]]*|\[[^\]]*\])(?::(?:[0-9]{1,5}|_[A-Za-z0-9._-]+))?$`)
+	modelPort    = regexp.MustCompile(`:([0-9]{1,5})$`)
+	modelEntry   = regexp.MustCompile(`(?s)^([^:\[\]]*|\[[^\]]*\])(?::[0-9]{1,5})?$`)
 )
 
-func twinAddr(host string) (netip.Addr, bool) {
+func modelAddr(host string) (netip.Addr, bool) {
 	if bare, ok := strings.CutPrefix(host, "["); ok {
 		host = strings.TrimSuffix(bare, "]")
 		if !strings.Contains(host, ":") {
@@ -39,8 +39,8 @@ func twinAddr(host string) (netip.Addr, bool) {
 	return a.Unmap(), ok
 }
 
-func twinPortInRange(s string) bool {
-	m := twinPort.FindStringSubmatch(s)
+func modelPortInRange(s string) bool {
+	m := modelPort.FindStringSubmatch(s)
 	if m == nil {
 		return true
 	}
@@ -48,21 +48,21 @@ func twinPortInRange(s string) bool {
 	return err == nil
 }
 
-// twinForwardedFor accepts a plain address or a match of twinEntry.
-func twinForwardedFor(e string) (netip.Addr, bool) {
-	if a, ok := twinAddr(e); ok && !strings.HasPrefix(e, "[") {
+// modelForwardedFor accepts a plain address or a match of modelEntry.
+func modelForwardedFor(e string) (netip.Addr, bool) {
+	if a, ok := modelAddr(e); ok && !strings.HasPrefix(e, "[") {
 		return a, true
 	}
-	m := twinEntry.FindStringSubmatch(e)
-	if m == nil || !twinPortInRange(e) {
+	m := modelEntry.FindStringSubmatch(e)
+	if m == nil || !modelPortInRange(e) {
 		return netip.Addr{}, false
 	}
-	return twinAddr(m[1])
+	return modelAddr(m[1])
 }
 
-func twinForwarded(e string) (netip.Addr, bool) {
+func modelForwarded(e string) (netip.Addr, bool) {
 	value, found := "", 0
-	for _, m := range twinPairs.FindAllStringSubmatch(e, -1) {
+	for _, m := range modelPairs.FindAllStringSubmatch(e, -1) {
 		if strings.ToLower(m[1]) == "for" {
 			value, found = m[2], found+1
 		}
@@ -71,36 +71,36 @@ func twinForwarded(e string) (netip.Addr, bool) {
 		return netip.Addr{}, false
 	}
 	if strings.HasPrefix(value, `"`) {
-		text := twinEscape.ReplaceAllString(value[1:len(value)-1], "$1")
+		text := modelEscape.ReplaceAllString(value[1:len(value)-1], "$1")
 		if strings.Contains(value, `\`) && len(text) > 64 {
 			return netip.Addr{}, false
 		}
 		value = text
 	}
-	m := twinNode.FindStringSubmatch(value)
-	if m == nil || !twinPortInRange(value) {
+	m := modelNode.FindStringSubmatch(value)
+	if m == nil || !modelPortInRange(value) {
 		return netip.Addr{}, false
 	}
-	return twinAddr(m[1])
+	return modelAddr(m[1])
 }
 
-// twinElements splits a line of Forwarded by cutting off the shortest valid suffix again and again. An invalid rest is
+// modelElements splits a line of Forwarded by cutting off the shortest valid suffix again and again. An invalid rest is
 // one entry.
-func twinElements(line string) []string {
+func modelElements(line string) []string {
 	for i := len(line); i >= 0; i-- {
-		if i > 0 && line[i-1] != ',' || !twinElement.MatchString(line[i:]) {
+		if i > 0 && line[i-1] != ',' || !modelElement.MatchString(line[i:]) {
 			continue
 		}
 		if i == 0 {
 			return []string{line}
 		}
-		return append(twinElements(line[:i-1]), line[i:])
+		return append(modelElements(line[:i-1]), line[i:])
 	}
 	return []string{"malformed"}
 }
 
-// twin walks over the entries of all lines, already taken apart, in the order in which they were written.
-func twin(trusted []netip.Prefix, peer netip.Addr, entries []string, read func(string) (netip.Addr, bool)) netip.Addr {
+// model walks over the entries of all lines, already taken apart, in the order in which they were written.
+func model(trusted []netip.Prefix, peer netip.Addr, entries []string, read func(string) (netip.Addr, bool)) netip.Addr {
 	path := []netip.Addr{peer}
 	for len(entries) > 0 && len(path) <= 64 {
 		e := strings.Trim(entries[len(entries)-1], " \t")
@@ -124,13 +124,13 @@ func twin(trusted []netip.Prefix, peer netip.Addr, entries []string, read func(s
 	return path[len(path)-1]
 }
 
-const twinPeer = "10.0.0.5:4000"
+const modelPeer = "10.0.0.5:4000"
 
 func compareForwardedFor(t *testing.T, r *Resolver, lines ...string) {
 	t.Helper()
-	peer := netip.MustParseAddrPort(twinPeer).Addr()
-	want := twin(r.proxies, peer, strings.Split(strings.Join(lines, ","), ","), twinForwardedFor)
-	if got := r.Addr(request(twinPeer, "X-Forwarded-For", lines...)); got != want {
+	peer := netip.MustParseAddrPort(modelPeer).Addr()
+	want := model(r.proxies, peer, strings.Split(strings.Join(lines, ","), ","), modelForwardedFor)
+	if got := r.Addr(request(modelPeer, "X-Forwarded-For", lines...)); got != want {
 		t.Fatalf("X-Forwarded-For: %q: %s, want %s", lines, got, want)
 	}
 }
@@ -139,10 +139,10 @@ func compareForwarded(t *testing.T, r *Resolver, lines ...string) {
 	t.Helper()
 	var entries []string
 	for _, line := range lines {
-		entries = append(entries, twinElements(line)...)
+		entries = append(entries, modelElements(line)...)
 	}
-	want := twin(r.proxies, netip.MustParseAddrPort(twinPeer).Addr(), entries, twinForwarded)
-	if got := r.Addr(request(twinPeer, "Forwarded", lines...)); got != want {
+	want := model(r.proxies, netip.MustParseAddrPort(modelPeer).Addr(), entries, modelForwarded)
+	if got := r.Addr(request(modelPeer, "Forwarded", lines...)); got != want {
 		t.Fatalf("Forwarded: %q: %s, want %s", lines, got, want)
 	}
 }
@@ -153,7 +153,7 @@ func plant(t *testing.T, r *Resolver, header, want, a, b string, appended ...str
 	t.Helper()
 	for _, own := range appended {
 		for _, lines := range [][]string{{a, b, own}, {a, b + ", " + own}, {a + "," + b + "," + own}} {
-			if got := r.Addr(request(twinPeer, header, lines...)); got.String() != want {
+			if got := r.Addr(request(modelPeer, header, lines...)); got.String() != want {
 				t.Fatalf("%s: %q: %s, want %s", header, lines, got, want)
 			}
 		}
@@ -199,7 +199,7 @@ func FuzzForwardedFor(f *testing.F) {
 	r := resolver(f, "", "10.0.0.0/8", "fd00::/8")
 	f.Fuzz(func(t *testing.T, a, b string) {
 		if len(a)+len(b) > 4000 {
-			t.Skip("the twin is slow")
+			t.Skip("the model is slow")
 		}
 		compareForwardedFor(t, r, a, b)
 		plantForwardedFor(t, r, a, b)
@@ -211,7 +211,7 @@ func FuzzForwarded(f *testing.F) {
 	r := resolver(f, "Forwarded", "10.0.0.0/8", "fd00::/8")
 	f.Fuzz(func(t *testing.T, a, b string) {
 		if len(a)+len(b) > 1000 {
-			t.Skip("the twin is slow")
+			t.Skip("the model is slow")
 		}
 		compareForwarded(t, r, a, b)
 		plantForwarded(t, r, a, b)
@@ -219,7 +219,7 @@ func FuzzForwarded(f *testing.F) {
 }
 
 // Lines made of realistic pieces reach rare cases sooner than random bytes.
-func TestTheWalksAgreeWithTheirTwin(t *testing.T) {
+func TestTheWalksAgreeWithTheReferenceModel(t *testing.T) {
 	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)
 	rnd := rand.New(rand.NewPCG(seed, 0))
@@ -264,7 +264,7 @@ func TestTheWalksAgreeWithTheirTwin(t *testing.T) {
 	}
 }
 
-func TestTheTwinAlsoStopsAfterSoManyHops(t *testing.T) {
+func TestTheModelAlsoStopsAfterSoManyHops(t *testing.T) {
 	r := resolver(t, "", "10.0.0.0/8")
 	for _, n := range []int{63, 64, 65, 70} {
 		compareForwardedFor(t, r, "10.9.9.9,"+strings.Repeat("10.1.1.1,", n))
