@@ -1,22 +1,62 @@
 package jatah
 
 import (
+	"log/slog"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/node"
 )
 
-// Decision is the answer to one request. Let the request pass only if OK is true. A denial by the limit has no Err.
-// A request that could not be decided has one. Most programs need these fields:
-//
-//	OK         bool          // the request may pass
-//	Remaining  int64         // whole tokens that the key has left, as far as this node knows
-//	RetryAfter time.Duration // the shortest wait after which a denied request can pass; may be Never
-//	ResetAfter time.Duration // the time until the key is full again
-//	Err        error         // why the request could not be decided
-//
-// [hybrid.Decision] describes all fields. A Decision prints as a phrase, such as "denied, retry after 600ms".
-type Decision = hybrid.Decision
+// Decision is the answer to one request. Let the request pass only if OK is true.
+// A denial by the limit has no Err. A request that could not be decided has one.
+type Decision struct {
+	// OK reports whether the request may pass.
+	OK bool
+	// DryRun reports that OK is true only because the limit is in dry run. A parent in dry run does not set it.
+	DryRun bool
+	// Blocked reports that the key is blocked. RetryAfter is then the time until its last block ends.
+	// In dry run, a blocked request passes with Blocked set.
+	Blocked bool
+	// Source is how the decision was made.
+	Source Source
+	// Mode is the mode of the limit. It is also Split if the cost never fits a parent in that mode.
+	Mode Mode
+	// Remaining is the number of whole tokens that the key has left, as far as this node knows. It is an estimate if
+	// the request was decided locally. On an allowance, the node subtracts its own usage from the last balance that
+	// it received, or from the burst, so the estimate may be too high. Once the node learns that less than half of the
+	// burst is left, Remaining is the owner's number. It is always exact in mode Strict and on a single node.
+	Remaining int64
+	// RetryAfter is the shortest wait after which a denied request can pass. It is [Never] if the cost is
+	// above the burst, or the rate is 0. In mode Split, this node's share of the burst counts.
+	// If the quota comes from an override that expires sooner, it is the time until then.
+	// It is 0 with an Err that waiting does not cure, so check Err before you retry.
+	RetryAfter time.Duration
+	// ResetAfter is the time until the key is full again, if no more requests come.
+	ResetAfter time.Duration
+	// MaxExcess is the number of tokens that Limit.Overshoot may add to the limit, at all nodes together. Overshoot
+	// adds none to a limit without allowances. If FallbackShare has decided, the number is one burst higher.
+	// That is an estimate, and docs/reference/guarantees.md has the bound. FallbackAllow makes it math.MaxInt64.
+	MaxExcess int64
+	// Delay is how long an allowed request must wait for its turn. Only a LeakyBucket with a queue sets it.
+	Delay time.Duration
+	// Err is the reason why the request could not be decided.
+	Err error
+	// AsOf is the time of the balance that Remaining counts from, in Unix nanoseconds. It is 0 if the balance is
+	// current. It is never 0 if Remaining is an estimate from an allowance.
+	AsOf int64
+}
+
+// String describes the decision for people, such as "allowed, 19 left" or "denied, retry after 600ms".
+// If Err is set, String returns its text.
+func (d Decision) String() string { return hybrid.Decision(d).String() }
+
+// LogValue makes all handlers of [log/slog] write the text of [Decision.String].
+func (d Decision) LogValue() slog.Value { return hybrid.Decision(d).LogValue() }
+
+func decisionsOf(list []hybrid.Decision) []Decision {
+	return convertAll(list, func(d hybrid.Decision) Decision { return Decision(d) })
+}
 
 // Source says how a decision was made. It prints as local, owner, share, deny or allow.
 type Source = hybrid.Source
@@ -25,14 +65,14 @@ type Source = hybrid.Source
 const (
 	SourceLocal = hybrid.SourceLocal // this node decided in its memory; in mode Hybrid also as the key's owner
 	SourceOwner = hybrid.SourceOwner // the key's owner decided this request
-	SourceShare = hybrid.SourceShare // the owner is silent, and FallbackShare decided, here or at a stand-in
-	SourceDeny  = hybrid.SourceDeny  // the owner is silent, and FallbackDeny or FallbackWait refused
+	SourceShare = hybrid.SourceShare // the owner is unresponsive, and FallbackShare decided
+	SourceDeny  = hybrid.SourceDeny  // the owner is unresponsive, and FallbackDeny or FallbackWait denied
 	SourceAllow = hybrid.SourceAllow // FallbackAllow or Config.Overflow let the request pass unchecked
 )
 
-// Result is the answer of [Node.TakeAll] and of [Node.Reserve].
+// Result is the answer of [Node.TakeAll] and [Node.ReserveAll].
 type Result struct {
-	// OK says that all requests were charged. Otherwise none was.
+	// OK reports that all requests were charged. Otherwise none was.
 	OK bool
 	// Violated names the limits that are known to deny, parents included.
 	Violated []string
@@ -41,23 +81,34 @@ type Result struct {
 	// Decisions has one entry for each request. If the Result is a denial, a request that would have passed is OK
 	// here, and shows its key as not charged.
 	Decisions []Decision
-	// Err says why the requests could not be decided. The Decision of the failed request has it too.
+	// Err is the reason why the requests could not be decided. The Decision of the failed request has it too.
 	Err error
-
-	takes []hybrid.Take
-	all   *hybrid.All
 }
 
-// Receipt returns the receipt of the i-th request, for [Limiter.Settle]. If the Result is not OK, nothing was taken.
-// The receipt is then the zero value, which Settle refuses. So is the receipt of a reservation.
-func (r *Result) Receipt(i int) Receipt {
-	if !r.OK || r.all == nil {
-		return Receipt{}
+func resultOf(r node.Result) Result {
+	return Result{
+		OK: r.OK, Violated: r.Violated, RetryAfter: r.RetryAfter, Decisions: decisionsOf(r.Decisions), Err: r.Err,
 	}
-	take := &r.takes[i]
-	return Receipt{Key: take.Key, Cost: take.Cost, Decision: r.Decisions[i], chain: r.all.Receipts(i), knowsChain: true}
 }
 
-// State describes one key: its balance, its owner and its plan. [Limiter.Peek] returns it. [hybrid.State] describes
-// the fields.
-type State = hybrid.State
+// State describes one key. [Limiter.Peek] returns it. Quantities are in tokens.
+// They may not include what other nodes have spent from their allowances in the last 0.1 s (Config.SyncInterval).
+type State struct {
+	Limit       string        // the name of the limit
+	Key         string        // as passed to Peek
+	Plan        string        // the key's plan; "": the quota of the limit, or of an override
+	Owner       string        // the node that owns the key
+	Mode        Mode          // the mode of the limit
+	Source      Source        // where these numbers come from
+	Balance     float64       // tokens at the owner; a negative balance is a debt
+	Burst       int64         // tokens of a full key
+	Outstanding int64         // tokens in the grants of all nodes
+	Spent       int64         // tokens that are used, without Reserved; above Burst in a debt
+	Reserved    int64         // tokens that open reservations hold; not included in Remaining
+	Held        int64         // permits in use, for a Concurrency limit
+	Granted     int64         // tokens in this node's grant
+	Remaining   int64         // whole tokens at the owner plus all grants; at least 0
+	RetryAfter  time.Duration // the wait for one token
+	ResetAfter  time.Duration // the time until the key is full again
+	Age         time.Duration // the time since this node last received the balance
+}

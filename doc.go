@@ -1,69 +1,88 @@
 // Package jatah limits rates in one process, or across many processes without a database between them.
 //
-//	node, err := jatah.Start(ctx, jatah.Config{}) // one node, no network
+// Start a [Node] with your limits, look up a [Limiter], and take tokens for each request:
+//
+//	node, err := jatah.Start(ctx, jatah.Config{Limits: []jatah.Limit{
+//		{Name: "api", Rate: jatah.PerMinute(100), Burst: 20},
+//	}})
 //	if err != nil {
 //		return err
 //	}
 //	defer node.Close()
+//	api, _ := node.Lookup("api")
 //
-//	api, err := node.Limit(jatah.Limit{Name: "api", Rate: jatah.PerMinute(100), Burst: 20})
-//	if err != nil {
-//		return err
-//	}
 //	if d := api.Take(ctx, "user:42", 1); !d.OK {
 //		fmt.Println(d) // denied, retry after 600ms
 //	}
 //
-// To share the limit between processes, set Bind, Join and Secret in the [Config]. The other code stays the same.
+// A [Limit] counts separately for each key, such as a user or an address. A key starts with Burst tokens, and regains
+// them at the Rate. Every call that decides returns its error inside the result, so check OK first: if it is false,
+// the request must not pass, and Err is nil unless the request could not be decided.
 //
-// # Words
+// Package [github.com/jatah-io/jatah/middleware] does this for net/http, with response headers.
 //
-// A [Limit] is a named rule. It counts separately for each key, such as a user or an address. A key starts with
-// Burst tokens, and gains tokens at the Rate until it is full again. Each request has a cost in tokens.
+// # Quotas and plans
 //
-// A [Node] is your process's member of the cluster. Each key has one node as its owner, and another as its backup.
-// If the owner does not answer, the limit's [Fallback] decides.
+// A quota that resets at midnight is a [FixedWindow] with a Calendar. The limit's own rate is the default plan:
 //
-// Standing credit is a few tokens of each key that a node may spend without asking. The node reports its uses to the
-// owner every 100 ms. A key with less than half of its burst left is near its limit, and then the node asks the owner.
-// The owner grants credit for a busy key that standing credit cannot serve.
+//	{Name: "daily", Algorithm: jatah.FixedWindow, Calendar: "day", Rate: jatah.PerDay(1000),
+//		Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerDay(50_000)}}}
 //
-// Buckets and windows in mode [Hybrid] get standing credit if they refill completely within ten minutes.
-// Queues, [AnchoredWindow], [BurstAverage], [Concurrency] and limits with [FallbackWait] get none.
-// On credit, Decision.Remaining is an estimate. See docs/reference/configuration.md#allowance.
+// When keys need different quotas, the choice depends on where the numbers come from:
 //
-// # What to call
+//   - A few tiers, and your program knows each user's tier: Limit.Plans and [Limiter.Plan].
+//   - Numbers for each customer in your database: [Limiter.With].
+//   - An exception or a block that the caller knows nothing about: [Node.SetOverride].
 //
-//   - [Limiter.Take] allows or denies a request. [Limiter.Wait] blocks until it is allowed.
-//   - [Limiter.Reserve] holds an estimate, and settles the real cost later.
-//   - [Limiter.Acquire] bounds how many requests run at the same time.
-//   - [Node.TakeAll] charges several limits, all or none.
-//   - [Node.Publish] defines a limit on all nodes.
-//   - [Node.Inspect] shows members, counters and the busiest keys.
+// # Several limits on one request
 //
-// Package [github.com/jatah-io/jatah/middleware] has middleware for net/http.
+//   - One key has several rates, such as 10 per second and 1000 per hour: Limit.Rates.
+//   - All keys share a total, such as the capacity of a backend: Limit.Parent.
+//   - The limits have different keys or algorithms: [Node.TakeAll].
+//
+// In each case a denied request is charged to none of them. Login protection, for example, limits both the account
+// and the address. It takes before it checks the password, so that parallel guesses count, and refunds on success:
+//
+//	r := node.TakeAll(ctx, []jatah.Request{
+//		{Limiter: accounts, Key: user, Cost: 1},
+//		{Limiter: addresses, Key: ip, Cost: 1},
+//	})
+//	if r.OK && passwordMatches(user, password) {
+//		accounts.Refund(ctx, user, 1)
+//		addresses.Refund(ctx, ip, 1)
+//	}
+//
+// # Costs that are known only afterwards
+//
+// If the work is short, take an estimate and correct it with [Limiter.Refund] or [Limiter.Charge]. If the tokens must
+// come back even when your process crashes, or the correction must count exactly once, use [Limiter.Reserve], which
+// costs a round trip to the key's owner.
+//
+// To block instead of being denied, use [Limiter.Wait]. To bound concurrent requests, use [Limiter.Acquire].
+//
+// # Clusters
+//
+// To share limits between processes, set Bind, Join and Secret in the [Config]. The rest of the code stays the same.
+// Limits that ship with your program belong in Config.Limits, the same on every node, and [Node.SetLimits] reloads
+// them. Limits that are created at run time go through [Node.Publish], which sends them to all nodes.
+//
+// Each key has one node as its owner and another as its backup. Most requests never wait for the owner: each node may
+// spend a few tokens of a key, its allowance, and reports the usage every 100 ms. Once less than half of the burst is
+// left, nodes forward their requests to the owner, which may issue grants for a hot key. If the owner does not respond,
+// the limit's [Fallback] decides.
+//
+// Buckets and windows in mode [Hybrid] get allowances if they refill completely within ten minutes. Queues,
+// [AnchoredWindow], [BurstAverage], [Concurrency] and limits with [FallbackWait] get none.
+//
 // Package [github.com/jatah-io/jatah/cluster/simnet] lets you test your limits under network faults.
-//
-// # Your own middleware or server
-//
-// Our middleware uses only this API, so you can write one like it. The example of [Limiter.Settle] shows how.
-//
-//   - [Node.Resolve] finds a limit by its name or definition. [ParseLimit] only reads a definition.
-//   - [Limiter.LimitFor] returns the amounts of one key, for example for response headers.
-//   - [Limiter.HighestCost] finds the cost of a path that a client has written.
-//   - [Result.Receipt] and [Limiter.Settle] correct the costs of a TakeAll after the work is done.
-//   - [Node.AppendBatch] and Request.Limiter decide many requests without allocating.
-//   - [DecideBy] lets the fallback decide before the deadline of your caller.
-//   - [Limiter.AcquireDetached], [Limiter.Renew] and [Limiter.Release] hold permits for other processes.
-//   - [Node.Topics] asks all members your own questions. [Node.Engine] is for servers of other protocols.
 //
 // # Guarantees
 //
 //   - In any interval t, all nodes together allow at most Burst + Rate*t tokens for a key. This also holds while
-//     packets are lost, and while nodes join, leave and restart in good order.
+//     packets are lost, and while nodes join, leave and restart gracefully.
 //     Limit.Overshoot, crashes and the [Fallback] can add to it.
 //   - With an algorithm other than the token bucket, the cluster allows at most as much as one node would.
 //     For windows, that holds in each window.
-//   - Take waits for an owner no longer than Config.AskTimeout, except in the cases listed there.
+//   - Take waits for an owner no longer than Config.ForwardTimeout, except in the cases listed there.
 //   - A single node counts in integers, without drift. Its decisions are exact.
 package jatah

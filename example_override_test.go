@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node/parts"
 )
 
 func ExampleNode_SetOverride() {
@@ -18,7 +19,7 @@ func ExampleNode_SetOverride() {
 	defer node.Close()
 	api, _ := node.Lookup("api")
 
-	err = node.SetOverride(jatah.WithActor(ctx, "ann"), "api",
+	err = node.SetOverride(parts.WithActor(ctx, "ann"), "api",
 		jatah.Override{Key: "ada", Rate: jatah.PerHour(500), Until: time.Now().Add(24 * time.Hour)},
 		jatah.Override{Key: "eve", Block: true, Note: "scrapes the catalog"})
 	if err != nil {

@@ -1,6 +1,7 @@
 package jatah
 
 import (
+	"slices"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
@@ -9,11 +10,8 @@ import (
 )
 
 // Never is the largest Duration. As Decision.RetryAfter it means that no wait helps. As Config.Grace it means that
-// nodes wait without end.
+// nodes wait indefinitely.
 const Never = bucket.Never
-
-// MaxParents is the most limits that can be above a limit: see Limit.Parent.
-const MaxParents = spec.MaxParents
 
 // Rate is a number of tokens (Count) per duration (Per). It prints and marshals as text, such as "100/min".
 type Rate = bucket.Rate
@@ -33,7 +31,7 @@ func PerHour(n int64) Rate { return bucket.Per(n, time.Hour) }
 // PerDay returns the rate of n tokens per 24 hours.
 func PerDay(n int64) Rate { return bucket.Per(n, 24*time.Hour) }
 
-// ParseRate reads a rate such as "7/s", "100/min", "5/10s" or "5r/m".
+// ParseRate parses a rate such as "7/s", "100/min", "5/10s" or "5r/m".
 func ParseRate(s string) (Rate, error) {
 	r, err := bucket.ParseRate(s)
 	if err != nil {
@@ -47,12 +45,12 @@ type Mode = spec.Mode
 
 // The modes of a limit.
 const (
-	Hybrid = spec.Hybrid // a node decides on credit if it can, and otherwise asks the key's owner; the default
+	Hybrid = spec.Hybrid // a node decides locally if it can, and otherwise forwards to the owner; the default
 	Strict = spec.Strict // the key's owner decides each request, so Decision.Remaining is exact
-	Split  = spec.Split  // each of N nodes has 1/N of the limit, and asks nobody; like Strict if Burst is below N
+	Split  = spec.Split  // each of N nodes has 1/N of the limit, and never forwards; like Strict if Burst is below N
 )
 
-// Fallback says how a node decides when it has no credit and the key's owner does not answer in time. It prints and
+// Fallback says how a node decides when it must forward a request and the owner does not respond in time. It prints and
 // marshals as share, wait, deny or allow.
 //
 // FallbackShare and FallbackAllow keep serving, and may exceed the limit meanwhile: see Decision.MaxExcess. With any
@@ -62,7 +60,7 @@ type Fallback = spec.Fallback
 // The fallbacks of a limit.
 const (
 	FallbackShare = spec.FallbackShare // an acting owner or this node's share decides; the default
-	FallbackWait  = spec.FallbackWait  // fail with ErrUndecided until an owner answers
+	FallbackWait  = spec.FallbackWait  // fail with ErrUnavailable until an owner responds
 	FallbackDeny  = spec.FallbackDeny  // deny every request
 	FallbackAllow = spec.FallbackAllow // allow every request
 )
@@ -79,25 +77,161 @@ const (
 	BurstAverage   = spec.BurstAverage   // BurstRate while the average is below BurstThreshold, then Rate
 )
 
-// Limit defines one limit. Most limits need only the first three of these fields:
+// A Limit is a named rule that counts separately for each key. Most limits need only Name, Rate and Burst. Fields that
+// belong to other algorithms must be zero.
 //
-//	Name      string   // 1 to 64 characters: letters, digits and _ . - / :
-//	Rate      Rate     // how fast a key gains tokens, such as PerMinute(100)
-//	Burst     int64    // the tokens of a full key; default: the count of Rate
-//	Algorithm string   // how tokens come back over time; default TokenBucket
-//	Mode      Mode     // which node decides; default Hybrid
-//	Fallback  Fallback // how to decide while the key's owner is silent; default FallbackShare
-//	DryRun    bool     // allow every request, and count those that the limit would deny
-//
-// [spec.Spec] describes all fields, such as Rates, Plans, Overrides, Parent, Costs and the settings of each
-// algorithm. It also describes the methods, such as Validate and Capacity. To read it, run:
-//
-//	go doc github.com/jatah-io/jatah/hybrid/spec.Spec
-type Limit = spec.Spec
+// Do not modify the slices and maps of a Limit that you passed to a node or received from one.
+type Limit struct {
+	// Name has 1 to 64 characters: letters, digits and _ . - / :
+	Name string
+	// Rate is how fast a key gains tokens. PerSecond(0) denies everything, and allows no Burst.
+	Rate Rate
+	// Rates replaces Rate if there are several, such as 10/s and 1000/h. A request must pass all of them.
+	Rates []Rate
+	// Burst is the number of tokens in a full key, for the first rate. Default: the count of that rate.
+	Burst int64
+	// Algorithm determines how tokens are replenished. Default TokenBucket.
+	Algorithm string
+	// Mode determines which node decides. Default Hybrid. With a queue, Hybrid works like Strict.
+	Mode Mode
+	// Overshoot adds this fraction of Burst, 0 to 1, to the combined allowances of all nodes. It reduces latency if Burst
+	// is small for the number of nodes. A key may exceed the limit by that many tokens, and then owes them. Overshoot has
+	// no effect on a limit that is not eligible for allowances: see the package documentation.
+	Overshoot float64
+	// Fallback determines how to decide while the key's owner is unresponsive. Default FallbackShare.
+	Fallback Fallback
+	// DryRun allows every request without delay, and counts those that the limit would deny. A parent in dry run does not
+	// affect the decisions of its children.
+	DryRun bool
 
-// Plan has the Rate or Rates, the Burst and the BillingDay for one group of users. It is an entry of Limit.Plans.
-type Plan = spec.Plan
+	// Calendar aligns a FixedWindow to the "hour", "day", "week", "month" or "year". Rate.Per is the nominal length.
+	Calendar string
+	// Timezone is the zone of the Calendar, such as "Europe/Berlin". Default UTC.
+	Timezone string
+	// BillingDay is the day on which each window of the Calendar "month" begins, 1 to 31. In a month that has no such
+	// day, the window begins on the last day. Default 1.
+	BillingDay int
 
-// Override gives one Key, or all keys with a Prefix, a fixed Plan or their own Rate, Rates, Burst and BillingDay.
-// It is an entry of Limit.Overrides. [spec.Override] describes the fields.
-type Override = spec.Override
+	// Queue makes a LeakyBucket a queue in which this many tokens may wait. Decision.Delay says for how long.
+	Queue int64
+	// MaxWait makes a LeakyBucket a queue with this maximum wait. Set Queue, MaxWait or both.
+	MaxWait time.Duration
+
+	// BurstRate is the rate of a BurstAverage limit during a burst.
+	BurstRate Rate
+	// BurstThreshold is the average rate at which that burst ends.
+	BurstThreshold Rate
+	// BurstTime is the time over which the average is taken.
+	BurstTime time.Duration
+
+	// Plans are named quotas for groups of users, such as "free" and "pro". Choose one with [Limiter.Plan].
+	// A key is on the plan of its last take, and keeps its usage when the plan changes.
+	Plans map[string]Plan
+	// Overrides give some keys another quota, whichever plan the caller chooses.
+	Overrides []Override
+
+	// MaxLog is how many requests a SlidingLog stores per key before it merges adjacent ones. Default 1024.
+	MaxLog int
+	// Parent names a limit that caps all keys together. Each take then charges both limits, or neither. All children
+	// share one key of the parent, which is the parent's name. A chain has at most eight parents.
+	Parent string
+	// Costs maps routes to tokens, for the middleware and the HTTP API. A route has at most 1024 bytes, and a final "*"
+	// makes it a prefix. A cost is 0 to the largest burst of the limit and its plans. Other routes cost 1.
+	Costs map[string]int64
+
+	// Max is how many permits of a Concurrency limit a key may hold at once, in the whole cluster.
+	Max int64
+	// TTL is the maximum lifetime of a permit that is not renewed. Default one minute.
+	TTL time.Duration
+}
+
+// Plan is the quota of one group of users. The fields have the same meaning as in [Limit], and those that are
+// zero come from the limit. A plan cannot change the shape of its limit:
+//
+//   - A rate replaces the limit's rate with the same period, and the other rates stay. Any other period is an error.
+//   - A bucket with one rate accepts any one rate. Every limit accepts a rate of 0, which denies everything.
+//   - Burst belongs to the limit's first rate. If a plan replaces that rate, the default is the new count.
+type Plan struct {
+	Rate       Rate   // how fast a key gains tokens
+	Rates      []Rate // instead of Rate, if there are several
+	Burst      int64  // the tokens of a full key
+	Max        int64  // the permits of a key, for a Concurrency limit
+	BillingDay int    // the day on which each window of the Calendar "month" begins
+}
+
+// Override gives one key, or all keys with a prefix, a fixed plan or a quota as in [Plan]. Fields that are zero come
+// from the limit. A Key takes precedence over a Prefix, and a longer prefix over a shorter one.
+type Override struct {
+	Key    string // exactly this key
+	Prefix string // instead of Key: all keys that begin with this text
+	Plan   string // a name in Limit.Plans; or set a quota below
+	Rate   Rate   // how fast a key gains tokens
+	Rates  []Rate // instead of Rate, if there are several
+	Burst  int64  // the tokens of a full key
+	Max    int64  // the permits of a key, for a Concurrency limit
+
+	// BillingDay is the day on which the months of the keys begin: see [Limit]. If it is 0, the override does not affect
+	// their billing day. If it is the only setting, the override does not affect their quota.
+	BillingDay int
+
+	// The fields below are for [Node.SetOverride]. They must be zero in Limit.Overrides.
+
+	Block bool      // instead of a plan or a quota: deny every request for the keys
+	Until time.Time // when the override expires; zero means never
+	Note  string    // for operators, at most 256 bytes; never shown to a denied caller
+}
+
+// Validate reports whether the limit is valid by itself. The error wraps [ErrLimit]. [Start], [Node.SetLimits] and
+// [Node.Publish] also check the parents.
+func (l Limit) Validate() error { return l.spec().Validate() }
+
+// Capacity returns the largest cost that can ever pass, in tokens: the burst of a bucket, the count of a window, or the
+// length of a queue plus one. With several rates it is the smallest of them. The limit must be valid.
+func (l Limit) Capacity() int64 { return l.spec().Capacity() }
+
+func (l Limit) spec() spec.Spec {
+	return spec.Spec{
+		Name: l.Name, Rate: l.Rate, Rates: l.Rates, Burst: l.Burst, Algorithm: l.Algorithm,
+		Mode: l.Mode, Overshoot: l.Overshoot, Fallback: l.Fallback, DryRun: l.DryRun,
+		Calendar: l.Calendar, Timezone: l.Timezone, BillingDay: l.BillingDay, Queue: l.Queue, MaxWait: l.MaxWait,
+		BurstRate: l.BurstRate, BurstThreshold: l.BurstThreshold, BurstTime: l.BurstTime,
+		MaxLog: l.MaxLog, Parent: l.Parent, Costs: l.Costs, Max: l.Max, TTL: l.TTL,
+		Plans:     convertValues(l.Plans, func(p Plan) spec.Plan { return spec.Plan(p) }),
+		Overrides: convertAll(l.Overrides, Override.spec),
+	}
+}
+
+func limitOf(l spec.Spec) Limit {
+	return Limit{
+		Name: l.Name, Rate: l.Rate, Rates: l.Rates, Burst: l.Burst, Algorithm: l.Algorithm,
+		Mode: l.Mode, Overshoot: l.Overshoot, Fallback: l.Fallback, DryRun: l.DryRun,
+		Calendar: l.Calendar, Timezone: l.Timezone, BillingDay: l.BillingDay, Queue: l.Queue, MaxWait: l.MaxWait,
+		BurstRate: l.BurstRate, BurstThreshold: l.BurstThreshold, BurstTime: l.BurstTime,
+		MaxLog: l.MaxLog, Parent: l.Parent, Costs: l.Costs, Max: l.Max, TTL: l.TTL,
+		Plans:     convertValues(l.Plans, func(p spec.Plan) Plan { return Plan(p) }),
+		Overrides: convertAll(l.Overrides, func(o spec.Override) Override { return Override(o) }),
+	}
+}
+
+func (o Override) spec() spec.Override { return spec.Override(o) }
+
+// convertAll converts the elements of a slice. The result is nil if there are none.
+func convertAll[From, To any](list []From, convert func(From) To) []To {
+	converted := slices.Grow([]To(nil), len(list))
+	for _, v := range list {
+		converted = append(converted, convert(v))
+	}
+	return converted
+}
+
+// convertValues converts the values of a map. The result is nil if there are none.
+func convertValues[From, To any](m map[string]From, convert func(From) To) map[string]To {
+	if len(m) == 0 {
+		return nil
+	}
+	converted := make(map[string]To, len(m))
+	for name, v := range m {
+		converted[name] = convert(v)
+	}
+	return converted
+}

@@ -2,49 +2,23 @@ package jatah
 
 import (
 	"context"
-	"time"
-	"weak"
 
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/lazymap"
+	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/keys"
-	"github.com/jatah-io/jatah/internal/node/waiting"
 )
 
-// Limiter decides the requests of one limit. Get it from [Node.Limit] or [Node.Lookup], and keep it: it follows all
-// changes of the definition until the limit is removed. It is safe for concurrent use, and must not be copied.
+// A Limiter decides the requests of one limit. Get it from [Node.Lookup], and keep it: it follows changes of the
+// definition until the limit is removed. It is safe for concurrent use, and must not be copied.
 //
-// Most programs need one of these methods:
-//
-//   - [Limiter.Take] allows or denies a request at once.
-//   - [Limiter.Wait] blocks until the request is allowed.
-//   - [Limiter.Reserve] holds an estimate, and settles the real cost later.
-//   - [Limiter.Acquire] bounds how many requests run at the same time.
-type Limiter struct {
-	node    *Node
-	limit   *hybrid.Limit
-	root    *Limiter // for a plan, the Limiter of its limit; otherwise nil
-	plans   lazymap.Map[string, *Limiter]
-	removed lazymap.Map[string, weak.Pointer[Limiter]] // the Limiters of removed plans, while callers have them
-	inWait  limiterSet                                 // the Limiters of With, during their calls of Wait
-	now     func() int64                               // the engine's clock
-	waiters *waiting.Queues
-	cache   keyLimitCache
-}
+// A key has 1 to [MaxKey] bytes. Costs are in tokens, and must not be negative.
+type Limiter node.Limiter
 
-func (n *Node) newLimiter(limit *hybrid.Limit) *Limiter {
-	now := n.parts.Engine.Now
-	l := &Limiter{node: n, limit: limit, now: now, waiters: waiting.New(limit, now, n.cfg.slack())}
-	limit.OnTokensBack(l.wake)
-	limit.OnOverridesChanged(l.followOverrides)
-	if n.parts.Leaving.Load() {
-		l.endWaits()
-	}
-	return l
-}
+func (l *Limiter) internal() *node.Limiter { return (*node.Limiter)(l) }
 
-// MaxKey is the length of the longest key, in bytes.
-const MaxKey = hybrid.MaxKey
+// MaxKey is the maximum length of a key, in bytes.
+const MaxKey = spec.MaxKey
 
 // Key joins parts, such as a tenant and a user, into one key. Different lists of parts never give the same key.
 // A single part stays as it is, unless it begins with a zero byte. [inspect.SplitKey] returns the parts again.
@@ -54,148 +28,92 @@ func Key(parts ...string) string { return keys.Join(parts...) }
 // KeyPrefix("acme") matches Key("acme", "bob"). It matches neither Key("acme2", "bob") nor Key("acme").
 func KeyPrefix(parts ...string) string { return keys.Prefix(parts...) }
 
-// DecideBy returns a context for a caller who needs an answer by a certain time. A call with this context waits for
-// owners until that time at most. Then it ends as after Config.AskTimeout: the limit's Fallback decides a take, and the
-// owner receives a charge later. A deadline of the context would end the call with an error instead.
-//
-// Under either kind of deadline, a take with FallbackShare gives the owner half of the time, and the backup the rest.
-//
-// DecideBy never makes a call wait longer, and does not bound how long [Limiter.Wait] waits for tokens.
-func DecideBy(ctx context.Context, at time.Time) context.Context { return hybrid.DecideBy(ctx, at) }
-
 // Limit returns the current definition, with its defaults.
-func (l *Limiter) Limit() Limit { return l.limit.Spec() }
+func (l *Limiter) Limit() Limit { return limitOf(l.internal().Limit()) }
 
-// Take takes cost tokens from a key, or denies the request and takes nothing. A cost of 0 only checks the key, and
-// sets its plan like any take. The key has 1 to 1024 bytes. If the limit has a Parent, Take charges both.
+// Plan returns the Limiter for one of Limit.Plans, or for the limit's default quota if the name is "". It is cheap
+// enough for each request. All plans share their keys, so a user who upgrades keeps the usage so far.
 //
-// Under a limit with standing credit, a key that is far from its limit is decided in local memory. For a token bucket
-// without a Parent, such a take of a key in recent use takes no lock and allocates nothing.
+// The error is [ErrInvalid] for an unknown name. If the plan is removed later, its Limiter uses the default quota.
+func (l *Limiter) Plan(name string) (*Limiter, error) {
+	plan, err := l.internal().Plan(name)
+	return (*Limiter)(plan), err
+}
+
+// With returns a Limiter for the same keys under a quota that the limit does not list, such as one from a customer's
+// row in your database. No node needs to know the quota beforehand. A key keeps its usage, as in a change of plan:
+// after 9000 of 10,000, a quota of 20,000 leaves 11,000.
 //
-// Take does not wait for tokens. It may wait for the key's owner, normally up to Config.AskTimeout, and never beyond
-// the end of ctx. [DecideBy] shortens the wait.
+// Fields that are zero keep the values of l, and rates are matched as described at [Plan]. An override takes precedence
+// over the quota, but keeps its BillingDay unless it has one.
 //
-// Decision.Err is ErrInvalid for a bad key or a negative cost. It may also be ErrUndecided, ErrClosed, ErrOverflow,
-// the context's error, or ErrLimit if the Parent was removed.
+// With is cheap enough for each request, and the Limiter may be kept. If a later definition of the limit does not fit
+// the quota, a kept Limiter uses that of its plan or limit.
+//
+// The error is [ErrInvalid] if the quota does not fit the limit. It is [ErrOverflow] if this node has seen 10,000 other
+// quotas in the last minute, or as many as an eighth of Config.MaxMemory holds.
+func (l *Limiter) With(quota Plan) (*Limiter, error) {
+	with, err := l.internal().With(spec.Plan(quota))
+	return (*Limiter)(with), err
+}
+
+// Take takes cost tokens from a key and the limit's parents, or denies the request and takes nothing. A cost of 0 only
+// checks the key, and sets its plan like any take.
+//
+// Take does not wait for tokens. It may wait for the key's owner, normally up to Config.ForwardTimeout, and never
+// beyond the end of ctx. A local take from a token bucket without a Parent takes no lock and allocates nothing, if the
+// key was used recently.
+//
+// Decision.Err is [ErrInvalid] for an invalid key or cost. It may also be [ErrUnavailable], [ErrClosed], [ErrOverflow],
+// the context's error, or [ErrLimit] if the Parent was removed.
 func (l *Limiter) Take(ctx context.Context, key string, cost int64) (d Decision) {
-	// Begin tells the way of a take. It writes to d, because to return a Decision would cost a tenth of the time.
-	if pending := l.limit.Begin(ctx, &d, key, cost, hybrid.Plain); pending != nil {
-		return l.limit.Finish(ctx, pending)
+	// This repeats node.Limiter.Take, because one more copy of the Decision would cost a tenth of the time.
+	limit := l.internal().Handle()
+	if pending := limit.Begin(ctx, (*hybrid.Decision)(&d), key, cost, hybrid.Plain); pending != nil {
+		return Decision(limit.Finish(ctx, pending))
 	}
 	return d
 }
 
-// Wait is like [Limiter.Take], but blocks until the request is allowed. The error is nil exactly if the request may
-// pass. Decision.Err has the same error.
+// Wait is like [Limiter.Take], but blocks until the request is allowed. The Decision is either OK or has an Err.
 //
 // The waiters of one key pass in the order of their arrival at this node, whatever they cost. They do not hold back
 // calls of Take, or the requests of other nodes. A limit in dry run makes nobody wait.
 //
-// Wait returns ErrDeadline as soon as it knows that ctx ends too early, often at once. Decision.RetryAfter is then
-// the least time that the request needs. A failed Wait takes no tokens. The one exception is a place in the middle
-// of a LeakyBucket's queue, which stays taken.
+// Wait fails with [ErrDeadline] as soon as it knows that ctx ends too early, often at once. Decision.RetryAfter is then
+// the least time that the request needs. A failed Wait takes no tokens, except that a place in the middle of a
+// [LeakyBucket]'s queue stays taken.
 //
-// The other errors are ErrImpossible and those of Take. Wait never returns ErrUndecided: it tries again until an
-// owner answers or ctx ends. Each try counts as a decision in the node's counters.
-func (l *Limiter) Wait(ctx context.Context, key string, cost int64) (d Decision, err error) {
-	if l.hasAmounts() {
-		l.root.inWait.add(l)
-		defer l.root.inWait.remove(l)
-	}
-	var chain []hybrid.Receipt
-	d, err = l.waiters.Admit(ctx, key, cost, &chain)
-	if err == nil && d.Delay > 0 {
-		admittedAt := l.now()
-		err = l.waiters.Sleep(ctx, d.Delay)
-		if err != nil {
-			refund := hybrid.Correction{Refund: true, N: cost, Ago: time.Duration(l.now() - admittedAt)}
-			l.correct(context.WithoutCancel(ctx), key, d, chain, refund)
-			d.RetryAfter = d.Delay
-		}
-	}
-	if err != nil {
-		d.OK = false
-		d.Err = err
-		if d.RetryAfter == Never {
-			d.RetryAfter = 0
-		}
-	}
-	return d, err
+// The other errors are [ErrImpossible] and those of Take. Instead of failing with ErrUnavailable, Wait retries until an
+// owner responds or ctx ends. Each attempt counts as a decision in the node's counters.
+func (l *Limiter) Wait(ctx context.Context, key string, cost int64) Decision {
+	return Decision(l.internal().Wait(ctx, key, cost))
 }
 
-// WaitedKeys returns the number of keys for which calls of [Limiter.Wait] are blocked now. The Limiter of each plan
-// counts its own.
-func (l *Limiter) WaitedKeys() int { return l.waiters.Len() }
-
-// wake tells the waiters of a key, under each plan, that tokens have come back.
-func (l *Limiter) wake(key string) {
-	l.each(func(limiter *Limiter) { limiter.waiters.Wake(key) })
-}
-
-// endWaits ends all present and future calls of Wait with ErrClosed. The caller holds Node.defining.
-func (l *Limiter) endWaits() { l.each(func(limiter *Limiter) { limiter.waiters.Close() }) }
-
-// bad returns the Decision of a wrong call.
-func (l *Limiter) bad(err error) Decision { return badDecision(l.limit, err) }
-
-func badDecision(l *hybrid.Limit, err error) Decision {
-	return Decision{Mode: l.Current().Mode, Err: err}
-}
-
-// Peek asks the owner for the state of a key, and changes nothing. The State may lack what other nodes have let in
-// during the last 0.1 s. If the owner does not answer in time, the error is ErrUnreachable. The State then has the last
-// numbers that this node knew, and their Age.
-func (l *Limiter) Peek(ctx context.Context, key string) (State, error) {
-	if err := hybrid.CheckKey(key); err != nil {
-		return State{Limit: l.limit.Current().Name, Key: key}, err
-	}
-	state, _, err := l.limit.Peek(ctx, key)
-	return state, err
-}
-
-// Refund gives n tokens back to a key and its parents, never above the burst, and leaves the key's plan as it is. An
-// owner that is known to be unavailable is told later. The Decision describes the key afterwards.
+// Refund returns n tokens to a key and the limit's parents, never above the burst, and does not change the key's plan.
+// The Decision describes the key afterwards. An owner that is known to be unavailable receives the refund later.
 //
-// A refund is applied at most once. If the owner does not answer it in time, Decision.Err is ErrUnreachable: the refund
-// will probably count, but may be lost. To retry safely, make the refund through [Node.Idempotent].
-//
-// Refund does not know when the tokens were taken, and frees no place in a queue while others wait. Use
-// [Limiter.Settle] to undo one particular take.
+// A refund is applied at most once. If the owner does not respond in time, Decision.Err is [ErrUnreachable]: the refund
+// will probably count, but may be lost. Refund does not know when the tokens were taken, so it credits the current
+// window, and frees no place in a queue while others wait. Where that matters, use [Limiter.Reserve].
 func (l *Limiter) Refund(ctx context.Context, key string, n int64) Decision {
-	return l.correct(ctx, key, Decision{}, l.limit.Chain(key), hybrid.Correction{Refund: true, N: n})
+	return Decision(l.internal().Refund(ctx, key, n))
 }
 
-// Charge takes n tokens from a key and its parents for work that is already done. The key may go into debt. A silent
-// owner is told later. The Decision describes the key afterwards, and OK means that the charge counts.
+// Charge takes n tokens from a key and the limit's parents for work that is already done, so the key may go into debt.
+// The Decision describes the key afterwards, and OK means that the charge counts. An unresponsive owner receives the
+// charge later.
 func (l *Limiter) Charge(ctx context.Context, key string, n int64) Decision {
-	return l.correct(ctx, key, Decision{}, l.limit.Chain(key), hybrid.Correction{N: n})
+	return Decision(l.internal().Charge(ctx, key, n))
 }
 
-// ChargeNow is like [Limiter.Charge], but a slow owner drops the tokens if they would no longer count when they arrive.
-// So a charge at the end of a fixed window does not close the next window. ChargeNow does not charge the parents.
-func (l *Limiter) ChargeNow(ctx context.Context, key string, n int64) Decision {
-	if err := hybrid.CheckKey(key); err != nil {
-		return l.bad(err)
-	}
-	return l.limit.ChargeNow(ctx, key, n)
+// Peek returns the state of a key at its owner, and changes nothing. If the owner does not respond in time, the error
+// is [ErrUnreachable], and the State has the last numbers that this node knew, with their Age.
+func (l *Limiter) Peek(ctx context.Context, key string) (State, error) {
+	state, err := l.internal().Peek(ctx, key)
+	return State(state), err
 }
 
-// Reset makes a key full again, but not its parents. The owner first collects the uses that other nodes know.
-// The error is ErrUnreachable if the owner does not answer in time.
-//
-// When Reset or Refund returns, no node that has answered in time repeats an earlier denial of the key.
-func (l *Limiter) Reset(ctx context.Context, key string) error {
-	if err := hybrid.CheckKey(key); err != nil {
-		return err
-	}
-	return l.limit.Reset(ctx, key)
-}
-
-// Cost returns the cost of a route by Limit.Costs, or 1 if no entry matches. An exact entry wins, then the longest
-// prefix. So "/search/*" matches "/search/" and "/search/a", but not "/search". Routes are compared byte for byte,
-// without cleaning or unescaping.
-func (l *Limiter) Cost(route string) int64 { return l.limit.Costs().Of(route) }
-
-// HighestCost is [Limiter.Cost] for a URL path that a client has written. Unless the path itself is listed, it costs at
-// least as much as the routes that differ from it in case, in a trailing slash or in a suffix such as ".json".
-func (l *Limiter) HighestCost(path string) int64 { return l.limit.Costs().Highest(path) }
+// Reset refills a key, but not the limit's parents. The error is [ErrUnreachable] if the owner does not respond in
+// time. When Reset or Refund returns, every responsive node has dropped its cached denial of the key.
+func (l *Limiter) Reset(ctx context.Context, key string) error { return l.internal().Reset(ctx, key) }

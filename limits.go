@@ -1,231 +1,82 @@
 package jatah
 
-import (
-	"cmp"
-	"errors"
-	"fmt"
-	"maps"
-	"slices"
-	"strings"
-
-	"github.com/jatah-io/jatah/hybrid/spec"
-	"github.com/jatah-io/jatah/internal/lazymap"
-	"github.com/jatah-io/jatah/internal/node/errs"
-)
-
-// Limit defines a limit on this node, and returns its Limiter. Define the same limit on all nodes, or use
-// [Node.Publish]. A Parent must be defined first. The error is ErrLimit or ErrClosed.
-//
-// If the name exists, Limit changes that limit while it is in use, and returns the same Limiter. A key of a bucket
-// keeps the tokens that it has left, up to the new Burst. A key of a window keeps its count. Only a change to or from
-// mode Split resets the keys, so one more burst may pass. On this node, the definition wins over a published one.
-func (n *Node) Limit(l Limit) (*Limiter, error) {
-	if err := l.Validate(); err != nil {
-		return nil, err
-	}
-	n.defining.Lock()
-	defer n.defining.Unlock()
-	if n.parts.Leaving.Load() {
-		return nil, ErrClosed
-	}
-	if n.mustDropPublished(&l) {
-		if problems := n.parts.Engine.CheckAll([]Limit{l}, []string{l.Name}); problems != nil {
-			return nil, problems[0]
-		}
-		n.dropPublished(l.Name)
-	}
-	limiter, err := n.defineOwn(l)
-	n.syncPublished(l.Name)
-	return limiter, err
-}
-
-// defineOwn defines a limit of this program. The caller holds n.defining.
-func (n *Node) defineOwn(l Limit) (*Limiter, error) {
-	limiter, err := n.define(l)
-	if err == nil {
-		n.own[l.Name] = true
-	}
-	return limiter, err
-}
-
-// define gives a valid definition to the engine, and tells its Limiter. The caller holds n.defining.
-func (n *Node) define(l Limit) (*Limiter, error) {
-	handle, err := n.parts.Engine.Define(l)
-	if err != nil {
-		return nil, err
-	}
-	limiter, ok := lazymap.Load(&n.limiters, l.Name)
-	if !ok {
-		handle.SetOverrides(n.overridesOf(l.Name), nil)
-		limiter = n.newLimiter(handle)
-		lazymap.Store(&n.limiters, l.Name, limiter)
-	}
-	limiter.forgetRemoved()
-	limiter.each(func(plan *Limiter) { plan.waiters.Redefined() })
-	return limiter, nil
-}
+import "context"
 
 // Lookup returns the Limiter of a limit, or false if the node has no limit of this name.
-// The name may also be a definition, as in [Node.Resolve]. Use Resolve if you need the reason for a failure.
 func (n *Node) Lookup(name string) (*Limiter, bool) {
-	l, err := n.Resolve(name)
-	return l, err == nil
+	l, ok := n.internal().Lookup(name)
+	return (*Limiter)(l), ok
 }
 
-// Limits returns the definitions of all limits with their defaults, sorted by name.
-func (n *Node) Limits() []Limit {
-	limits := n.parts.Engine.Specs()
-	slices.SortFunc(limits, func(a, b Limit) int { return strings.Compare(a.Name, b.Name) })
-	return limits
-}
+// Limits returns the definitions of all limits, configured or published, with their defaults and sorted by name.
+func (n *Node) Limits() []Limit { return convertAll(n.internal().Limits(), limitOf) }
 
-// RemoveLimit removes a limit that this program has defined, and reports whether there was one.
+// SetLimits replaces Config.Limits on this node, for example after reloading a file. Requests continue meanwhile, and
+// each sees the old or the new definition of its limit.
 //
-// If a limit of this name is published, that limit takes over the keys. Otherwise the keys are dropped, and
-// all calls on the Limiter end with ErrClosed. Children of the limit fail with ErrLimit until it is defined again.
+// A limit that stays keeps its Limiter and its keys. A key of a bucket keeps the tokens that it has left, up to the new
+// Burst, and a key of a window keeps its count. Only a change to or from mode Split resets the keys.
 //
-// If other members still have the limit, this node goes on deciding its keys for them. These keys are reset once.
-func (n *Node) RemoveLimit(name string) bool {
-	n.defining.Lock()
-	defer n.defining.Unlock()
-	return n.removeOwn(name)
-}
-
-// removeOwn does the work of RemoveLimit. The caller holds n.defining.
-func (n *Node) removeOwn(name string) bool {
-	if !n.own[name] {
-		return false
-	}
-	delete(n.own, name)
-	n.syncPublished(name)
-	if n.catalog.inUse[name] == nil {
-		n.remove(name)
-	}
-	return true
-}
-
-// remove drops a limit, published or not. The caller holds n.defining.
-func (n *Node) remove(name string) {
-	n.parts.Engine.Remove(name)
-	delete(n.own, name)
-	if limiter, ok := lazymap.Delete(&n.limiters, name); ok {
-		limiter.endWaits()
-	}
-}
-
-// SetLimits replaces all limits that this program has defined, for example after reloading a file. It works like
-// [Node.Limit] for the given limits, in any order, and like [Node.RemoveLimit] for the others. Requests go on
-// meanwhile. Each sees the old or the new definition of its limit.
+// A limit that is left out is replaced by the published limit of its name, if there is one. Otherwise its keys are
+// dropped, and calls on its Limiter fail with [ErrClosed]. If other members still have the limit, this node continues
+// to own keys for them, which are reset once.
 //
-// If any limit is wrong, nothing changes. The error then joins one ErrLimit for each wrong limit. A closed node
-// returns ErrClosed.
+// If any limit is invalid, nothing changes, and the error joins one [ErrLimit] for each. A closed node returns
+// ErrClosed.
 func (n *Node) SetLimits(limits ...Limit) error {
-	if err := validateAll(limits); err != nil {
-		return err
-	}
-	n.defining.Lock()
-	defer n.defining.Unlock()
-	if n.parts.Leaving.Load() {
-		return ErrClosed
-	}
-	omitted := n.ownLimitsNotIn(limits)
-	// A limit does not vanish if a published one takes its place.
-	isPublished := func(name string) bool { return n.catalog.entries[name] != nil }
-	vanishing := slices.DeleteFunc(slices.Clone(omitted), isPublished)
-	var displaced []string // published limits
-	for i := range limits {
-		if n.mustDropPublished(&limits[i]) {
-			displaced = append(displaced, limits[i].Name)
-		}
-	}
-	if problems := n.parts.Engine.CheckAll(limits, slices.Concat(vanishing, displaced)); problems != nil {
-		return joinProblems(limits, problems)
-	}
-	for _, name := range displaced {
-		n.dropPublished(name)
-	}
-	for _, l := range parentsFirst(limits) {
-		if _, err := n.defineOwn(l); err != nil {
-			return &errs.LimitError{Limit: l.Name, Err: err}
-		}
-	}
-	// Remove limits last, because one of them may have been a parent until now.
-	for _, name := range omitted {
-		n.removeOwn(name)
-	}
-	n.syncPublished(slices.Collect(maps.Keys(n.own))...)
-	return nil
+	return n.internal().SetLimits(convertAll(limits, Limit.spec)...)
 }
 
-// CheckLimits returns the error that [Start] would return for these limits, without starting a node. In addition to
-// Limit.Validate, it finds repeated names and bad parents.
-func CheckLimits(limits ...Limit) error {
-	if err := validateAll(limits); err != nil {
-		return err
-	}
-	find := finderOf(limits)
-	problems := make([]error, len(limits))
-	for i := range limits {
-		_, problems[i] = spec.CheckParents(&limits[i], find)
-	}
-	return joinProblems(limits, problems)
+// Publish defines or changes a limit on all nodes. Keys keep their usage as with [Node.SetLimits]. With
+// Config.StateDir, the limit survives a restart of the whole cluster.
+//
+// When Publish returns, all reachable members use the limit. It waits for unresponsive members for one second, or until
+// ctx ends, which is not an error. They receive the limit later, and so do new members.
+//
+// A node that has the same name in Config.Limits keeps its own definition. A node that lacks the Parent uses the limit
+// once the Parent exists. If two nodes publish a name concurrently, the same definition wins everywhere. Limits that
+// conflict, such as two that are each other's parent, are logged and not used.
+//
+// After an error, nothing has changed. The error is [ErrClosed], [ErrLimit], or that of writing to Config.StateDir.
+// ErrLimit also means that the name is in this node's Config.Limits, or that the published limits are too many or too
+// large.
+func (n *Node) Publish(ctx context.Context, l Limit) (*Limiter, error) {
+	limiter, err := n.internal().Publish(ctx, l.spec())
+	return (*Limiter)(limiter), err
 }
 
-// finderOf returns a function that finds one of the limits by its name, or returns nil.
-func finderOf(limits []Limit) func(name string) *Limit {
-	byName := make(map[string]*Limit, len(limits))
-	for i := range limits {
-		byName[limits[i].Name] = &limits[i]
-	}
-	return func(name string) *Limit { return byName[name] }
+// Unpublish removes a published limit and its keys on all nodes, except those that have the name in Config.Limits. It
+// waits like [Node.Publish]. The cluster remembers the last 10,000 removals, so a returning node does not bring the
+// limit back.
+//
+// The error is [ErrUnknownLimit], [ErrClosed], or that of writing to Config.StateDir. It is [ErrLimit] if the name is
+// in this node's Config.Limits, or if the limit is the Parent of a published limit.
+func (n *Node) Unpublish(ctx context.Context, name string) error {
+	return n.internal().Unpublish(ctx, name)
 }
 
-// validateAll checks each limit by itself, and that no name is repeated.
-func validateAll(limits []Limit) error {
-	problems := make([]error, len(limits))
-	seen := make(map[string]bool, len(limits))
-	for i, l := range limits {
-		problems[i] = l.Validate()
-		if problems[i] == nil && seen[l.Name] {
-			problems[i] = fmt.Errorf("%w %q: the name is given twice; rename or remove one of the limits",
-				ErrLimit, l.Name)
-		}
-		seen[l.Name] = true
-	}
-	return joinProblems(limits, problems)
+// SetOverride gives keys of a limit another plan or quota, or blocks them, on all nodes. The keys keep their usage.
+//
+// An override replaces the one with the same Key or Prefix, and takes precedence over Limit.Overrides. If it has no
+// BillingDay and is not a block, it inherits that of the override which it replaces. It lasts until its Until or
+// [Node.RemoveOverride], even if the limit changes. With Config.StateDir, it survives a restart of the whole cluster.
+// [inspect.Node.Overrides] lists the overrides.
+//
+// SetOverride waits for the other members like [Node.Publish]. If two nodes set the same key concurrently, the same
+// override wins everywhere. Pass many overrides in one call, which takes only one write to the disk.
+//
+// After an error, nothing has changed. The error is [ErrUnknownLimit], [ErrInvalid], [ErrClosed], or that of writing to
+// Config.StateDir. It is [ErrLimit] beyond 100,000 overrides in the cluster, or a quarter of Config.MaxMemory.
+func (n *Node) SetOverride(ctx context.Context, limit string, overrides ...Override) error {
+	return n.internal().SetOverride(ctx, limit, convertAll(overrides, Override.spec)...)
 }
 
-// joinProblems joins the errors of several limits, each with the limit's name. It returns nil if all are nil.
-func joinProblems(limits []Limit, problems []error) error {
-	var all []error
-	for i, err := range problems {
-		if err != nil {
-			all = append(all, &errs.LimitError{Limit: limits[i].Name, Err: err})
-		}
-	}
-	return errors.Join(all...)
-}
-
-// ownLimitsNotIn returns the sorted names of this program's limits that the list lacks.
-func (n *Node) ownLimitsNotIn(limits []Limit) []string {
-	omitted := maps.Clone(n.own)
-	for i := range limits {
-		delete(omitted, limits[i].Name)
-	}
-	return slices.Sorted(maps.Keys(omitted))
-}
-
-// parentsFirst returns the limits with each parent before its children. Defining limits in this order never creates a
-// cycle of parents on the way from the old set to the new one. The limits must not form a cycle themselves.
-func parentsFirst(limits []Limit) []Limit {
-	find := finderOf(limits)
-	depth := make(map[string]int, len(limits))
-	for _, l := range limits {
-		for parent := find(l.Parent); parent != nil; parent = find(parent.Parent) {
-			depth[l.Name]++
-		}
-	}
-	sorted := slices.Clone(limits)
-	slices.SortStableFunc(sorted, func(a, b Limit) int { return cmp.Compare(depth[a.Name], depth[b.Name]) })
-	return sorted
+// RemoveOverride removes the override for exactly o.Key or o.Prefix on all nodes, and ignores the other fields of o.
+// The limit need not exist. It waits like [Node.Publish]. The cluster remembers the last 100,000 removals, so a
+// returning node does not bring the override back.
+//
+// After an error, nothing has changed. The error is [ErrUnknownOverride], [ErrClosed], or that of writing to
+// Config.StateDir.
+func (n *Node) RemoveOverride(ctx context.Context, limit string, o Override) error {
+	return n.internal().RemoveOverride(ctx, limit, o.spec())
 }

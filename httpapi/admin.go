@@ -10,8 +10,10 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/errtext"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
@@ -26,7 +28,7 @@ func keyBody(parts []string) any {
 
 // limiterAndKey reads ?limit=&key=&plan=; more than one key makes an array, as in a body.
 // amounts are the fields of amounts that the call accepts.
-func (h *Handler) limiterAndKey(r *http.Request, amounts ...string) (l *jatah.Limiter, parts []string, p *problem) {
+func (h *Handler) limiterAndKey(r *http.Request, amounts ...string) (l *node.Limiter, parts []string, p *problem) {
 	query, p := readQuery(r, append([]string{"limit", "key", "plan"}, amounts...)...)
 	if p != nil {
 		return nil, nil, p
@@ -88,14 +90,14 @@ func (h *Handler) peek(w http.ResponseWriter, r *http.Request) {
 		Spent: spent, Held: held,
 		Limit: l.Limit().Name, Key: parts, Plan: st.Plan, Owner: st.Owner, Mode: l.Limit().Mode.String(),
 		Burst: st.Burst, Remaining: st.Remaining, Balance: finite(st.Balance), Outstanding: st.Outstanding,
-		Granted:    st.Credit,
+		Granted:    st.Granted,
 		RetryAfter: client.Duration{Duration: st.RetryAfter}, ResetAfter: client.Duration{Duration: st.ResetAfter},
 		Age: client.Duration{Duration: st.Age},
 	})
 }
 
 // ownerSilent is the problem for a peek that the key's owner did not answer.
-func ownerSilent(st jatah.State) *problem {
+func ownerSilent(st hybrid.State) *problem {
 	p := undecided("The owner of the key did not answer; try again.")
 	if st.Age > 0 {
 		p.detail += fmt.Sprintf(" What this node knew %v ago: %d tokens left.", st.Age.Round(time.Millisecond),

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/errtext"
 )
 
@@ -18,7 +19,7 @@ var amountFields = []string{"rate", "rates", "burst", "max", "billing_day"}
 const maxRates = 8
 
 // amount reads the value of one of amountFields.
-func (s *scanner) amount(to *jatah.Plan, field string) {
+func (s *scanner) amount(to *spec.Plan, field string) {
 	const mustRates = `rates must be an array of 1 to 8 strings, such as ["10/s","1000/h"].`
 	switch field {
 	case "rate":
@@ -42,7 +43,7 @@ func (s *scanner) amount(to *jatah.Plan, field string) {
 }
 
 // setAmount parses the value of one of amountFields. For "rates" it adds one rate.
-func setAmount(to *jatah.Plan, field, text string) *problem {
+func setAmount(to *spec.Plan, field, text string) *problem {
 	if field == "rate" || field == "rates" {
 		rate, err := jatah.ParseRate(text)
 		switch {
@@ -73,7 +74,7 @@ func setAmount(to *jatah.Plan, field, text string) *problem {
 }
 
 // amountsOfQuery reads the amounts of a query. Only "rates" may be repeated.
-func amountsOfQuery(query url.Values) (amounts jatah.Plan, p *problem) {
+func amountsOfQuery(query url.Values) (amounts spec.Plan, p *problem) {
 	for _, field := range amountFields {
 		if field != "rates" && len(query[field]) > 1 {
 			return amounts, badQuery(field, "%s appears twice; send it once.", field)
@@ -88,7 +89,7 @@ func amountsOfQuery(query url.Values) (amounts jatah.Plan, p *problem) {
 }
 
 // amountsProblem turns an error of Limiter.With into a problem. It names the first field that was sent.
-func amountsProblem(err error, amounts *jatah.Plan, bad func(field, format string, args ...any) *problem) *problem {
+func amountsProblem(err error, amounts *spec.Plan, bad func(field, format string, args ...any) *problem) *problem {
 	if errors.Is(err, jatah.ErrOverflow) {
 		return undecided("There is no room for these amounts: %s.", errtext.Plain(err))
 	}

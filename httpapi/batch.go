@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node"
 )
 
 // batch decides many takes, each on its own.
@@ -43,7 +43,7 @@ func (h *Handler) answerBatch(r *http.Request, s *scratch) (p *problem) {
 	defer s.clearItems()
 	for i := range s.items {
 		if it := &s.items[i]; it.bad == nil {
-			s.asks = append(s.asks, jatah.Request{Limiter: it.limiter, Key: it.key, Cost: it.cost})
+			s.asks = append(s.asks, node.Request{Limiter: it.limiter, Key: it.key, Cost: it.cost})
 		}
 	}
 	began := h.now()
@@ -84,7 +84,7 @@ func (h *Handler) appendResults(s *scratch) {
 // item is one take of several. bad says why it cannot be decided; limiter and text are nil then.
 type item struct {
 	take
-	limiter *jatah.Limiter
+	limiter *node.Limiter
 	text    *limitText
 	bad     *problem
 }

@@ -7,8 +7,8 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
@@ -29,7 +29,7 @@ func isConditional(r *http.Request) bool {
 }
 
 // publishIf changes or removes a limit if the conditions of the request hold. old is the limit at this node, or nil.
-func (h *Handler) publishIf(r *http.Request, name string, old, next *jatah.Limit) error {
+func (h *Handler) publishIf(r *http.Request, name string, old, next *spec.Spec) error {
 	tag := ""
 	if old != nil {
 		current := h.bodyOf(*old)
@@ -39,10 +39,10 @@ func (h *Handler) publishIf(r *http.Request, name string, old, next *jatah.Limit
 		tag = tagOf(current)
 	}
 	if wanted := r.Header["If-Match"]; wanted != nil && !hasTag(wanted, tag) {
-		return jatah.ErrChanged
+		return errs.ErrChanged
 	}
 	if hasTag(r.Header["If-None-Match"], tag) {
-		return jatah.ErrChanged
+		return errs.ErrChanged
 	}
 	return h.node.CompareAndPublish(r.Context(), name, old, next)
 }
@@ -61,7 +61,7 @@ func hasTag(lists []string, tag string) bool {
 }
 
 // definitionOf returns this node's definition of a limit, or nil.
-func (h *Handler) definitionOf(name string) *jatah.Limit {
+func (h *Handler) definitionOf(name string) *spec.Spec {
 	l, err := h.node.Preview(name)
 	if err != nil {
 		return nil

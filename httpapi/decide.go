@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/web/fields"
 )
 
@@ -81,7 +83,7 @@ func (h *Handler) decide(ctx context.Context, call string, s *scratch, deny int)
 	if p != nil {
 		return a, p
 	}
-	var d jatah.Decision
+	var d hybrid.Decision
 	began := h.now()
 	switch call {
 	case "take":
@@ -89,8 +91,8 @@ func (h *Handler) decide(ctx context.Context, call string, s *scratch, deny int)
 	case "charge":
 		d = s.once.Charge(ctx, limiter, t.key, t.cost)
 	case "refund":
-		taken := jatah.Decision{ResetAfter: t.resetAfter, Delay: t.delay}
-		d = s.once.Settle(ctx, limiter, jatah.Receipt{Key: t.key, Cost: t.cost, Decision: taken}, 0, t.ago)
+		taken := hybrid.Decision{ResetAfter: t.resetAfter, Delay: t.delay}
+		d = s.once.Settle(ctx, limiter, node.Receipt{Key: t.key, Cost: t.cost, Decision: taken}, 0, t.ago)
 	}
 	if h.cfg.Decided != nil {
 		h.reportDecided(ctx, call, began, DecidedTake{limiter.LimitFor(t.key).Name, t.key, t.cost, d})
@@ -110,7 +112,7 @@ func (h *Handler) decide(ctx context.Context, call string, s *scratch, deny int)
 }
 
 // logRefusedKey logs a denial if Config.LogRefusals is set.
-func (h *Handler) logRefusedKey(limit *limitText, key string, d *jatah.Decision) {
+func (h *Handler) logRefusedKey(limit *limitText, key string, d *hybrid.Decision) {
 	if limit.inline {
 		h.refused.NoteInline(limit.Name, key, d.RetryAfter)
 		return
@@ -120,7 +122,7 @@ func (h *Handler) logRefusedKey(limit *limitText, key string, d *jatah.Decision)
 
 // denialStatus returns the status of a denial. If all denials come from fallback deny, 429 becomes 503, because nobody
 // has used too much. Another deny_status stays as it is.
-func denialStatus(deny int, ds ...*jatah.Decision) int {
+func denialStatus(deny int, ds ...*hybrid.Decision) int {
 	byFallback := false
 	for _, d := range ds {
 		if d.OK {
@@ -183,7 +185,7 @@ func refuse(w http.ResponseWriter, r *http.Request, p *problem) {
 }
 
 // limiterOf finds the limit of a take under its plan and amounts, and the cost of its route.
-func (h *Handler) limiterOf(ctx context.Context, t *take) (*jatah.Limiter, *problem) {
+func (h *Handler) limiterOf(ctx context.Context, t *take) (*node.Limiter, *problem) {
 	if p := h.outOfScope(ctx, t.limit); p != nil {
 		return nil, p
 	}

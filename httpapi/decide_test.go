@@ -15,6 +15,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
@@ -420,7 +421,7 @@ func TestClosedNodeSaysSoEverywhere(t *testing.T) {
 
 func TestDryRunIsAllowedAndSaysSo(t *testing.T) {
 	l, d := perMinute("api", 10, 10), jatah.Decision{OK: true, DryRun: true, ResetAfter: time.Minute}
-	got := string(appendDecision(nil, newLimitText(&jatah.KeyLimit{Limit: l}), &d, []byte(`"u"`), 1))
+	got := string(appendDecision(nil, newLimitText(&hybrid.KeyLimit{Limit: l}), &d, []byte(`"u"`), 1))
 	want := `{"allowed":true,"limit":"api","key":"u","cost":1,"remaining":0,"retry_after_ms":0,` +
 		`"reset_after_ms":60000,"mode":"hybrid","source":"local","dry_run":true}`
 	if got != want {

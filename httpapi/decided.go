@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
 )
 
 // Decided describes a decided call, for a trace or an audit. It is valid only until [Config.Decided] returns.
@@ -19,7 +19,7 @@ type DecidedTake struct {
 	Limit    string
 	Key      string // valid until Config.Decided returns
 	Cost     int64  // in tokens, or 1 for a permit
-	Decision jatah.Decision
+	Decision hybrid.Decision
 }
 
 func (h *Handler) reportDecided(ctx context.Context, call string, began time.Time, takes ...DecidedTake) {
@@ -35,7 +35,7 @@ func (h *Handler) now() (t time.Time) {
 }
 
 // reportItems reports a batch or take-all to Config.Decided. ds are the decisions of the valid items.
-func (h *Handler) reportItems(ctx context.Context, call string, began time.Time, items []item, ds []jatah.Decision) {
+func (h *Handler) reportItems(ctx context.Context, call string, began time.Time, items []item, ds []hybrid.Decision) {
 	if h.cfg.Decided == nil {
 		return
 	}

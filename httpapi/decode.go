@@ -15,6 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // take is the decoded body of a call about one key. Its byte slices live as long as the body does.
@@ -28,7 +29,7 @@ type take struct {
 	permit string
 	ttl    time.Duration
 
-	amounts jatah.Plan // instead of those of the limit or plan; zero: none
+	amounts spec.Plan // instead of those of the limit or plan; zero: none
 
 	ago, resetAfter, delay time.Duration // of the take that a refund undoes
 }

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/web/fields"
 	"github.com/jatah-io/jatah/internal/web/refusals"
 	"github.com/jatah-io/jatah/middleware"
@@ -59,7 +60,7 @@ type Config struct {
 
 // Handler is the HTTP API of one node. Use [New]. It is safe for concurrent use.
 type Handler struct {
-	node    *jatah.Node
+	node    *node.Node
 	cfg     Config
 	mux     *http.ServeMux
 	singles scratchPool
@@ -78,7 +79,7 @@ type Handler struct {
 }
 
 // New makes the handler for a node. The node must outlive it.
-func New(node *jatah.Node, cfg Config) *Handler {
+func New(n *jatah.Node, cfg Config) *Handler {
 	if cfg.MaxBatch <= 0 {
 		cfg.MaxBatch = 1000
 	}
@@ -86,7 +87,7 @@ func New(node *jatah.Node, cfg Config) *Handler {
 		cfg.Logger = slog.Default()
 	}
 	h := &Handler{
-		node: node, cfg: cfg, mux: http.NewServeMux(),
+		node: (*node.Node)(n), cfg: cfg, mux: http.NewServeMux(),
 		json: []string{"application/json"},
 	}
 	if cfg.LogRefusals {
@@ -100,7 +101,7 @@ func New(node *jatah.Node, cfg Config) *Handler {
 	h.batches.most = maxPooledBatch
 	h.take = h.decision("take")
 	h.register()
-	node.Topics().Handle(penaltiesTopic, h.answerPenalties)
+	(*node.Node)(n).Topics().Handle(penaltiesTopic, h.answerPenalties)
 	return h
 }
 

@@ -6,10 +6,11 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // bodyOf writes a definition as in the configuration file. It leaves Origin empty.
-func bodyOf(l jatah.Limit) client.Limit {
+func bodyOf(l spec.Spec) client.Limit {
 	b := client.Limit{
 		Name: l.Name, Algorithm: cmp.Or(l.Algorithm, jatah.TokenBucket), Burst: burstOf(l),
 		Mode: l.Mode.String(), Overshoot: l.Overshoot, Fallback: l.Fallback.String(), DryRun: l.DryRun,
@@ -35,7 +36,7 @@ func bodyOf(l jatah.Limit) client.Limit {
 	return b
 }
 
-func plansOf(l jatah.Limit) map[string]client.Plan {
+func plansOf(l spec.Spec) map[string]client.Plan {
 	plans := make(map[string]client.Plan, len(l.Plans))
 	for name, p := range l.Plans {
 		plans[name] = amountsOf(l, p)
@@ -43,7 +44,7 @@ func plansOf(l jatah.Limit) map[string]client.Plan {
 	return plans
 }
 
-func overridesOf(l jatah.Limit) (all []client.Override) {
+func overridesOf(l spec.Spec) (all []client.Override) {
 	for _, o := range l.Overrides {
 		override := client.Override{Key: o.Key, PlanName: o.Plan}
 		if o.Key == "" {
@@ -51,7 +52,7 @@ func overridesOf(l jatah.Limit) (all []client.Override) {
 		}
 		hasAmounts := o.Rate != (jatah.Rate{}) || len(o.Rates) > 0 || o.Burst > 0 || o.Max > 0
 		if hasAmounts {
-			override.Plan = amountsOf(l, jatah.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max})
+			override.Plan = amountsOf(l, spec.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max})
 		}
 		override.BillingDay = o.BillingDay
 		all = append(all, override)
@@ -60,7 +61,7 @@ func overridesOf(l jatah.Limit) (all []client.Override) {
 }
 
 // amountsOf returns what a plan of the limit l sets. With the limit's only rate, it also sets the burst.
-func amountsOf(l jatah.Limit, p jatah.Plan) client.Plan {
+func amountsOf(l spec.Spec, p spec.Plan) client.Plan {
 	b := client.Plan{Rate: rateOf(p.Rate), Max: p.Max, BillingDay: p.BillingDay}
 	for _, r := range p.Rates {
 		b.Rates = append(b.Rates, r.String())
@@ -74,7 +75,7 @@ func amountsOf(l jatah.Limit, p jatah.Plan) client.Plan {
 }
 
 // hasBurst reports whether the limit's algorithm has a burst. Windows, queues and permits have none.
-func hasBurst(l jatah.Limit) bool {
+func hasBurst(l spec.Spec) bool {
 	switch l.Algorithm {
 	case jatah.Concurrency, jatah.FixedWindow, jatah.AnchoredWindow, jatah.SlidingWindow, jatah.SlidingLog:
 		return false
@@ -83,7 +84,7 @@ func hasBurst(l jatah.Limit) bool {
 }
 
 // burstOf returns the given or default burst, or nil if the algorithm has none.
-func burstOf(l jatah.Limit) *int64 {
+func burstOf(l spec.Spec) *int64 {
 	burst := l.Burst
 	switch {
 	case !hasBurst(l):

@@ -94,7 +94,7 @@ func (h *Handler) deleteOverride(w http.ResponseWriter, r *http.Request) {
 }
 
 // readTarget reads the query that names one override.
-func readTarget(r *http.Request) (limit string, o jatah.Override, p *problem) {
+func readTarget(r *http.Request) (limit string, o spec.Override, p *problem) {
 	query, p := readQuery(r, "limit", "key", "prefix", "first")
 	if p != nil {
 		return "", o, p
@@ -117,7 +117,7 @@ func readTarget(r *http.Request) (limit string, o jatah.Override, p *problem) {
 }
 
 // overrideProblem says why an override was not set or removed.
-func (h *Handler) overrideProblem(err error, limit string, o jatah.Override) *problem {
+func (h *Handler) overrideProblem(err error, limit string, o spec.Override) *problem {
 	invalid, isInvalid := errors.AsType[*spec.OverrideError](err)
 	switch {
 	case errors.Is(err, jatah.ErrUnknownOverride):
@@ -211,5 +211,5 @@ func readCursor(query url.Values) (after inspect.Override, p *problem) {
 	if err != nil || len(parts) != 3 {
 		return after, badQuery("cursor", "cursor must be the field next of the page before, or empty for the first page.")
 	}
-	return inspect.Override{Limit: parts[0], Override: jatah.Override{Key: parts[1], Prefix: parts[2]}}, nil
+	return inspect.Override{Limit: parts[0], Override: spec.Override{Key: parts[1], Prefix: parts[2]}}, nil
 }

@@ -6,11 +6,11 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node"
 )
 
 // readPermit reads a request about permits, and finds its limit under its plan.
-func (h *Handler) readPermit(r *http.Request, s *scratch, of *shape) (b take, l *jatah.Limiter, p *problem) {
+func (h *Handler) readPermit(r *http.Request, s *scratch, of *shape) (b take, l *node.Limiter, p *problem) {
 	if p = checkType(r.Header); p != nil {
 		return b, nil, p
 	}
@@ -62,7 +62,7 @@ func (h *Handler) acquire(w http.ResponseWriter, r *http.Request) {
 	if d.OK {
 		a.status = http.StatusOK
 		unclosed := s.out[:len(s.out)-1] // without the brace that ends the decision
-		s.out = appendPermit(unclosed, permit.ID, cmp.Or(b.ttl, limit.TTL))
+		s.out = appendPermit(unclosed, permit.ID(), cmp.Or(b.ttl, limit.TTL))
 	} else {
 		h.logRefusedKey(limit, b.key, &d)
 	}
@@ -82,7 +82,7 @@ func appendPermit(b []byte, id string, left time.Duration) []byte {
 	return append(b, '}')
 }
 
-func (h *Handler) renew(w http.ResponseWriter, r *http.Request, l *jatah.Limiter, b *take) {
+func (h *Handler) renew(w http.ResponseWriter, r *http.Request, l *node.Limiter, b *take) {
 	left, err := l.Renew(r.Context(), b.key, b.permit, b.ttl)
 	if err != nil {
 		writeProblem(w, h.permitProblem(err, string(b.limit)))

@@ -8,12 +8,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
 // underPlan returns the limiter of a plan.
-func underPlan(l *jatah.Limiter, name string) (*jatah.Limiter, *problem) {
+func underPlan(l *node.Limiter, name string) (*node.Limiter, *problem) {
 	under, err := l.Plan(name)
 	if err == nil {
 		return under, nil

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/web/fields"
@@ -88,11 +89,11 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 			return h.unknownLimit(limit) // removed since it was looked up
 		}
 		return undecided("This node is shutting down; ask another one.")
-	case errors.Is(err, jatah.ErrUndecided):
+	case errors.Is(err, jatah.ErrUnavailable):
 		p := undecided("The request is undecided: this node reaches no owner of the key. Refuse it, or try again.")
 		p.reason = "no-owner"
 		return p
-	case errors.Is(err, jatah.ErrKeyReused):
+	case errors.Is(err, hybrid.ErrKeyReused):
 		return &problem{slug: "idempotency-key-reused", status: http.StatusUnprocessableEntity,
 			field: "Idempotency-Key",
 			detail: "This Idempotency-Key was used within the last minute for another request " +

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/limitspec"
@@ -21,7 +22,7 @@ const (
 	originAPI   = "api"   // PUT, here or at another node
 )
 
-func (h *Handler) bodyOf(l jatah.Limit) client.Limit {
+func (h *Handler) bodyOf(l spec.Spec) client.Limit {
 	b := bodyOf(l)
 	b.Origin = originLocal
 	if h.node.Inspect().Published(l.Name) {
@@ -60,7 +61,7 @@ func (h *Handler) putLimit(w http.ResponseWriter, r *http.Request) {
 }
 
 // readLimit reads the body of a PUT, in which the name may be left out.
-func (h *Handler) readLimit(r *http.Request, name string) (limit jatah.Limit, p *problem) {
+func (h *Handler) readLimit(r *http.Request, name string) (limit spec.Spec, p *problem) {
 	b, p := readObject(r, `the limit, for example {"rate":"100/min","burst":20}`)
 	if p != nil {
 		return limit, p
@@ -221,7 +222,7 @@ func publishProblem(err error, name string) *problem {
 			"The limit %s is defined by the file or the program of this node; change it there. "+
 				"To block one key or to give it other amounts, set an override: PUT /v1/overrides, jatah block or "+
 				"jatah override.", quote(name))
-	case errors.Is(err, jatah.ErrChanged):
+	case errors.Is(err, errs.ErrChanged):
 		return &problem{slug: "precondition-failed", status: http.StatusPreconditionFailed,
 			detail: "Nothing was changed, because the limit " + quote(name) + " is not as If-Match or If-None-Match " +
 				"expects. Somebody may have changed it. Read it again, and send its ETag with the quotes."}

@@ -8,6 +8,9 @@ import (
 	"unicode/utf8"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/web/fields"
 	"github.com/jatah-io/jatah/internal/web/problems"
 	"github.com/jatah-io/jatah/internal/words"
@@ -15,17 +18,17 @@ import (
 
 // limitText holds the parts of an answer that depend only on the limit. It never changes.
 type limitText struct {
-	*jatah.KeyLimit
+	*hybrid.KeyLimit
 	heads      fields.Fixed
 	beforeKey  string // the JSON between "allowed" and the key
 	beforeCost string // the JSON between the key and the cost
 	inline     bool   // a request has defined the limit
 }
 
-func newLimitText(l *jatah.KeyLimit) *limitText {
+func newLimitText(l *hybrid.KeyLimit) *limitText {
 	f := &limitText{
 		KeyLimit:   l,
-		heads:      fields.FixedOf(&l.Limit),
+		heads:      fields.FixedOf(&l.Spec),
 		beforeKey:  `,"limit":` + string(appendJSON(nil, l.Name)) + `,"key":`,
 		beforeCost: `,"cost":`,
 		inline:     words.MeantAsDefinition(l.Name),
@@ -37,13 +40,13 @@ func newLimitText(l *jatah.KeyLimit) *limitText {
 }
 
 // textOf returns the limitText for a key's plan.
-func (h *Handler) textOf(l *jatah.Limiter, key string) *limitText {
+func (h *Handler) textOf(l *node.Limiter, key string) *limitText {
 	return h.texts.Of(l.LimitFor(key), newLimitText)
 }
 
 // appendDecision appends a decision as JSON. echo is the key as JSON. An allowed request has no wait, even after a
 // charge into debt.
-func appendDecision(b []byte, f *limitText, d *jatah.Decision, echo []byte, cost int64) []byte {
+func appendDecision(b []byte, f *limitText, d *hybrid.Decision, echo []byte, cost int64) []byte {
 	retry := d.RetryAfter
 	if d.OK {
 		retry = 0
@@ -82,13 +85,13 @@ func appendDecision(b []byte, f *limitText, d *jatah.Decision, echo []byte, cost
 		b = append(b, `,"reason":"the key is blocked, and the block has no end"`...)
 	default:
 		b = append(b, `,"reason":`...)
-		b = appendJSON(b, neverReason(&f.Limit, cost))
+		b = appendJSON(b, neverReason(&f.Spec, cost))
 	}
 	return append(b, '}')
 }
 
 // neverReason says why no wait helps.
-func neverReason(l *jatah.Limit, cost int64) string {
+func neverReason(l *spec.Spec, cost int64) string {
 	switch most := l.Capacity(); {
 	case most == 0:
 		return "the rate of the limit is 0, which denies everything"
@@ -130,7 +133,7 @@ func appendEcho(b, echo []byte) []byte {
 func appendJSON(b []byte, s string) []byte { return problems.AppendString(b, s) }
 
 // decisionHeads writes the header values of a decision. wall is when it was made.
-func (c *Config) decisionHeads(v *fields.Set, f *limitText, d *jatah.Decision, length int, wall func() time.Time) {
+func (c *Config) decisionHeads(v *fields.Set, f *limitText, d *hybrid.Decision, length int, wall func() time.Time) {
 	var retry time.Duration
 	if !d.OK {
 		retry = max(1, d.RetryAfter)

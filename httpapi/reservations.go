@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
@@ -22,11 +23,11 @@ func (h *Handler) reserve(ctx context.Context, s *scratch, deny int) (a answer, 
 	if p != nil {
 		return a, p
 	}
-	if ttl > jatah.MaxReservationTTL {
+	if ttl > hybrid.MaxReservationTTL {
 		return a, badField("ttl_ms", "ttl_ms must be at most %d, which is 24 hours.",
-			jatah.MaxReservationTTL.Milliseconds())
+			hybrid.MaxReservationTTL.Milliseconds())
 	}
-	ttl = cmp.Or(ttl, jatah.DefaultReservationTTL)
+	ttl = cmp.Or(ttl, node.DefaultReservationTTL)
 	if len(s.items) > hybrid.MaxReservedTakes {
 		return a, badField("takes", "A reservation has at most %d takes; split it.", hybrid.MaxReservedTakes)
 	}
@@ -35,7 +36,7 @@ func (h *Handler) reserve(ctx context.Context, s *scratch, deny int) (a answer, 
 		return a, p
 	}
 	began := h.now()
-	reservation, r := s.once.Reserve(ctx, ttl, asks)
+	reservation, r := s.once.ReserveAll(ctx, ttl, asks)
 	h.reportItems(ctx, "reserve", began, s.items, r.Decisions)
 	lacksRoom := errors.Is(r.Err, jatah.ErrOverflow) && !errors.Is(r.Err, errs.ErrIdempotencyFull)
 	switch {
@@ -72,7 +73,7 @@ func (h *Handler) readReserve(ctx context.Context, s *scratch) (ttl time.Duratio
 }
 
 // appendUnclosed appends the answer of a take-all, or else of a take. It leaves the object open for more fields.
-func appendUnclosed(b []byte, r *jatah.Result, items []item, asList bool) []byte {
+func appendUnclosed(b []byte, r *node.Result, items []item, asList bool) []byte {
 	if asList {
 		return appendAll(b, r, items)
 	}
@@ -139,7 +140,7 @@ func (h *Handler) settle(ctx context.Context, call string, s *scratch, b settleB
 	if settled.Err != nil {
 		return a, h.settleProblem(settled.Err, requests[0].Limit)
 	}
-	r := jatah.Result{OK: true, Decisions: settled.Decisions}
+	r := node.Result{OK: true, Decisions: settled.Decisions}
 	s.out = appendUnclosed(s.out[:0], &r, s.items, b.asList || len(requests) > 1)
 	if settled.Repeated {
 		s.out = append(s.out, `,"repeated":true`...)
@@ -149,25 +150,18 @@ func (h *Handler) settle(ctx context.Context, call string, s *scratch, b settleB
 }
 
 // readReserved makes s.items of the requests of a reservation. The caller's token must be for all their limits.
-func (h *Handler) readReserved(ctx context.Context, s *scratch, requests []jatah.Request) *problem {
+func (h *Handler) readReserved(ctx context.Context, s *scratch, requests []node.Reserved) *problem {
 	for _, r := range requests {
 		if p := h.outOfScope(ctx, []byte(r.Limit)); p != nil {
 			p.field = "reservation"
 			return p
 		}
-		l, err := h.node.Preview(r.Limit)
-		if err != nil {
+		if r.Limiter == nil {
 			return unknownReservation("This node does not have the limit " + quote(r.Limit) + " of the reservation.")
 		}
-		// A plan that is gone, or amounts that no longer fit, must not lose a commit. They only describe the answer.
-		if under, err := l.Plan(r.Plan); err == nil {
-			l = under
-		}
-		if with, err := l.PreviewWith(r.Amounts); err == nil {
-			l = with
-		}
 		echo, _ := json.Marshal(keyBody(inspect.SplitKey(r.Key))) // strings cannot fail
-		s.items = append(s.items, item{take: take{key: r.Key, echo: echo}, text: newLimitText(l.LimitFor(r.Key))})
+		text := newLimitText(r.Limiter.LimitFor(r.Key))
+		s.items = append(s.items, item{take: take{key: r.Key, echo: echo}, text: text})
 	}
 	return nil
 }
@@ -182,7 +176,7 @@ func (h *Handler) settleProblem(err error, limit string) *problem {
 		return &problem{slug: "reservation-expired", status: http.StatusGone, field: "reservation",
 			detail: "The ttl of the reservation ended more than an hour ago. " +
 				"If its cost was never committed, send the cost to /v1/charge."}
-	case errors.Is(err, jatah.ErrUnreachable), errors.Is(err, jatah.ErrUndecided):
+	case errors.Is(err, jatah.ErrUnreachable), errors.Is(err, jatah.ErrUnavailable):
 		return undecided("The owner of the key did not answer; repeat the call at any node. It counts only once.")
 	}
 	return h.problemOf(err, limit)

@@ -4,7 +4,8 @@ import (
 	"context"
 	"sync"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/web/fields"
 )
 
@@ -12,12 +13,12 @@ import (
 type scratch struct {
 	in, out []byte
 	heads   fields.Set
-	once    jatah.Idempotent // the calls under the request's Idempotency-Key, if it has one
+	once    node.Idempotent // the calls under the request's Idempotency-Key, if it has one
 
 	// For a batch or take-all.
 	items     []item
-	asks      []jatah.Request
-	decisions []jatah.Decision
+	asks      []node.Request
+	decisions []hybrid.Decision
 }
 
 // clearItems clears the entries of the last request. The rest of each slice is already clear.

@@ -7,7 +7,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/web/fields"
 )
 
@@ -32,30 +33,30 @@ func (h *Handler) decideAll(ctx context.Context, s *scratch, deny int) (a answer
 }
 
 // requestsOf converts takes that are decided together. One bad take fails all.
-func requestsOf(items []item) ([]jatah.Request, *problem) {
+func requestsOf(items []item) ([]node.Request, *problem) {
 	if len(items) == 0 {
 		return nil, badField("takes", "takes is empty; name at least one limit and key.")
 	}
-	asks := make([]jatah.Request, len(items))
+	asks := make([]node.Request, len(items))
 	for i := range items {
 		it := &items[i]
 		if it.bad != nil {
 			return nil, inItem(i, it.bad)
 		}
-		asks[i] = jatah.Request{Limiter: it.limiter, Key: it.key, Cost: it.cost}
+		asks[i] = node.Request{Limiter: it.limiter, Key: it.key, Cost: it.cost}
 	}
 	return asks, nil
 }
 
 // answerAll gives the body in s.out the status and the headers of r, which is the result of s.items.
-func (h *Handler) answerAll(ctx context.Context, s *scratch, r *jatah.Result, deny int) answer {
+func (h *Handler) answerAll(ctx context.Context, s *scratch, r *node.Result, deny int) answer {
 	items := s.items
 	s.countAnswer(ctx)
 	i := tightest(r, items)
 	h.cfg.decisionHeads(&s.heads, items[i].text, &r.Decisions[i], len(s.out), time.Now)
 	a := answer{status: http.StatusOK, head: s.heads.Values(), body: s.out}
 	if !r.OK {
-		all := make([]*jatah.Decision, len(r.Decisions))
+		all := make([]*hybrid.Decision, len(r.Decisions))
 		for i := range r.Decisions {
 			d := &r.Decisions[i]
 			all[i] = d
@@ -69,7 +70,7 @@ func (h *Handler) answerAll(ctx context.Context, s *scratch, r *jatah.Result, de
 }
 
 // appendAll appends the answer of a take-all, and leaves the object open.
-func appendAll(b []byte, r *jatah.Result, items []item) []byte {
+func appendAll(b []byte, r *node.Result, items []item) []byte {
 	b = append(b, `{"allowed":`...)
 	b = strconv.AppendBool(b, r.OK)
 	b = append(b, `,"violated":[`...)
@@ -90,8 +91,8 @@ func appendAll(b []byte, r *jatah.Result, items []item) []byte {
 }
 
 // tightest picks the decision for the headers: the longest refusal, or else the fewest tokens left.
-func tightest(r *jatah.Result, items []item) (at int) {
-	of := func(i int) fields.Item { return fields.Item{Limit: &items[i].text.Limit, Decision: &r.Decisions[i]} }
+func tightest(r *node.Result, items []item) (at int) {
+	of := func(i int) fields.Item { return fields.Item{Limit: &items[i].text.Spec, Decision: &r.Decisions[i]} }
 	for i := range r.Decisions {
 		if of(i).Tighter(of(at)) {
 			at = i
@@ -101,7 +102,7 @@ func tightest(r *jatah.Result, items []item) (at int) {
 }
 
 // problemOfAll returns the problem of the take that made the whole call fail.
-func (h *Handler) problemOfAll(r jatah.Result, items []item) *problem {
+func (h *Handler) problemOfAll(r node.Result, items []item) *problem {
 	for i, d := range r.Decisions {
 		if d.Err != nil {
 			return inItem(i, h.problemOf(d.Err, items[i].text.Name))

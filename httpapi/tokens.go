@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/words"
 )
@@ -207,7 +207,7 @@ func patternCovers(pattern, limit string) bool {
 // canonical returns the spelling of a definition that answers show. Any other text stays as it is.
 func canonical(limit string) string {
 	if words.MeantAsDefinition(limit) {
-		if l, err := jatah.ParseLimit(limit); err == nil {
+		if l, err := spec.Parse(limit); err == nil {
 			return l.Name
 		}
 	}

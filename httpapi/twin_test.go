@@ -10,12 +10,13 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/web/fields"
 )
 
 // twinDecision is appendDecision without anything prepared: each decision is written from its definition.
-func twinDecision(b []byte, t *jatah.KeyLimit, d *jatah.Decision, echo []byte, cost int64) []byte {
+func twinDecision(b []byte, t *hybrid.KeyLimit, d *jatah.Decision, echo []byte, cost int64) []byte {
 	retry := d.RetryAfter
 	if d.OK {
 		retry = 0
@@ -58,7 +59,7 @@ func twinDecision(b []byte, t *jatah.KeyLimit, d *jatah.Decision, echo []byte, c
 }
 
 // twinHeads are the headers of a decision, each rendered from the definition.
-func twinHeads(c *Config, t *jatah.KeyLimit, d *jatah.Decision, length int, wall func() time.Time) *fields.Values {
+func twinHeads(c *Config, t *hybrid.KeyLimit, d *jatah.Decision, length int, wall func() time.Time) *fields.Values {
 	retry := max(1, d.RetryAfter)
 	if d.OK {
 		retry = 0
@@ -77,7 +78,7 @@ func anyOf[T ~int64](rng *rand.Rand, some ...T) T {
 	return T(rng.Int64() >> rng.IntN(63))
 }
 
-func anyTerms(rng *rand.Rand) *jatah.KeyLimit {
+func anyTerms(rng *rand.Rand) *hybrid.KeyLimit {
 	pick := func(s ...string) string { return s[rng.IntN(len(s))] }
 	rate := func() jatah.Rate {
 		return jatah.Rate{
@@ -85,7 +86,7 @@ func anyTerms(rng *rand.Rand) *jatah.KeyLimit {
 			Per:   max(1, anyOf(rng, time.Nanosecond, time.Second, time.Minute, 24*time.Hour)),
 		}
 	}
-	t := &jatah.KeyLimit{Plan: pick("", "", "pro", `a"b\`, "é")}
+	t := &hybrid.KeyLimit{Plan: pick("", "", "pro", `a"b\`, "é")}
 	t.Limit = jatah.Limit{Name: pick("api", "a/b:c.d-e_1", `od"d\`, "é\x01"), Rate: rate(),
 		Burst: anyOf[int64](rng, 0, 1, 20),
 		Algorithm: pick("", jatah.TokenBucket, jatah.FixedWindow, jatah.SlidingLog, jatah.LeakyBucket,

@@ -92,7 +92,7 @@ func undecidedUntil(t *testing.T, node *jatah.Node, mend func()) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	api, _ := node.Lookup("api")
-	if r, d := api.Reserve(ctx, "k", 1, 0); r.ID() != "" || !errors.Is(d.Err, jatah.ErrUndecided) {
+	if r, d := api.Reserve(ctx, "k", 1, 0); r.ID() != "" || !errors.Is(d.Err, jatah.ErrUnavailable) {
 		t.Errorf("reserve: %+v", d)
 	}
 	waited := make(chan error, 1)

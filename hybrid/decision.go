@@ -10,43 +10,20 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
-// Decision is the answer to one request. Let the request pass only if OK is true.
-// A denial by the limit has no Err. A request that could not be decided has one.
+// Decision is the answer to one request. It must stay convertible to jatah.Decision, which documents it.
 type Decision struct {
-	// OK reports whether the request may pass.
-	OK bool
-	// DryRun reports that OK is true only because the limit is in dry run. A parent in dry run does not set it.
-	DryRun bool
-	// Blocked reports that the key is blocked. RetryAfter is then the time until its last block ends.
-	// In dry run, a blocked request passes with Blocked set.
-	Blocked bool
-	// Source is how the decision was made.
-	Source Source
-	// Mode is the mode of the limit. It is also Split if the cost never fits a parent in that mode.
-	Mode spec.Mode
-	// Remaining is the number of whole tokens that the key has left, as far as this node knows. It is an estimate if
-	// the request was served from escrow. On an allowance, the node subtracts its own usage from the last balance that
-	// it received, or from the burst, so the estimate may be too high. Once the node learns that less than half of the
-	// burst is left, Remaining is the owner's number. It is always exact in mode Strict and on a single node.
-	Remaining int64
-	// RetryAfter is the shortest wait after which a denied request can pass. It is bucket.Never if the cost is
-	// above the burst, or the rate is 0. In mode Split, this node's share of the burst counts.
-	// If the quota comes from an override that expires sooner, it is the time until then.
-	// It is 0 with an Err that waiting does not cure, so check Err before you retry.
+	OK         bool
+	DryRun     bool
+	Blocked    bool
+	Source     Source
+	Mode       spec.Mode
+	Remaining  int64
 	RetryAfter time.Duration
-	// ResetAfter is the time until the key is full again, if no more requests come.
 	ResetAfter time.Duration
-	// MaxExcess is the number of tokens that Limit.Overshoot may add to the limit, at all nodes together. Overshoot
-	// adds none to a limit without allowances. If FallbackShare has decided, the number is one burst higher.
-	// That is an estimate, and docs/reference/guarantees.md has the bound. FallbackAllow makes it math.MaxInt64.
-	MaxExcess int64
-	// Delay is how long an allowed request must wait for its turn. Only a LeakyBucket with a queue sets it.
-	Delay time.Duration
-	// Err is the reason why the request could not be decided.
-	Err error
-	// AsOf is the time of the balance that Remaining counts from, in Unix nanoseconds. It is 0 if the balance is
-	// current. It is never 0 if Remaining is an estimate from an allowance.
-	AsOf int64
+	MaxExcess  int64
+	Delay      time.Duration
+	Err        error
+	AsOf       int64
 }
 
 // String describes the decision for people, such as "allowed, 19 left" or "denied, retry after 600ms".
@@ -93,25 +70,24 @@ func waitWithError(wait time.Duration) time.Duration {
 	return wait
 }
 
-// State describes one key. [Limit.Peek] returns it. Quantities are in tokens.
-// They may not include what other nodes have spent from their allowances in the last 0.1 s (Config.Tick).
+// State describes one key. It must stay convertible to jatah.State, which documents it.
 type State struct {
 	Limit, Key  string
-	Plan        string        // the key's plan; "": the quota of the limit, or of an override
-	Owner       string        // the node that owns the key
-	Mode        spec.Mode     // the mode of the limit
-	Source      Source        // where these numbers come from
-	Balance     float64       // tokens at the owner; a negative balance is a debt
-	Burst       int64         // tokens of a full key
-	Outstanding int64         // tokens in the grants of all nodes
-	Spent       int64         // tokens that are used, without Reserved; above Burst in a debt
-	Reserved    int64         // tokens that open reservations hold; not included in Remaining
-	Held        int64         // permits in use, for a Concurrency limit
-	Credit      int64         // tokens in this node's grant
-	Remaining   int64         // whole tokens at the owner plus all grants; at least 0
-	RetryAfter  time.Duration // the wait for one token
-	ResetAfter  time.Duration // the time until the key is full again
-	Age         time.Duration // the time since this node last received the balance
+	Plan        string
+	Owner       string
+	Mode        spec.Mode
+	Source      Source
+	Balance     float64
+	Burst       int64
+	Outstanding int64
+	Spent       int64
+	Reserved    int64
+	Held        int64
+	Granted     int64
+	Remaining   int64
+	RetryAfter  time.Duration
+	ResetAfter  time.Duration
+	Age         time.Duration
 }
 
 // Errors that a [Decision] may carry, or a function of this package may return.

@@ -2,6 +2,7 @@ package hybrid
 
 import (
 	"cmp"
+	"context"
 	"log/slog"
 	"math/rand/v2"
 	"sync"
@@ -122,6 +123,9 @@ type Engine struct {
 	stats     stats.Node
 	idle      idleState
 
+	waits    context.Context // ends with EndWaits
+	endWaits context.CancelFunc
+
 	lastTick int64 // only the tick uses it
 	followed int64 // membership.Routes.Since at the last followMembers; only the poller uses it
 
@@ -145,6 +149,7 @@ func newEngine(cfg Config, loops driver) *Engine {
 		started: loops.now(),
 		budget:  budget.New(int64(cfg.MaxKeys), cfg.MaxMemory),
 	}
+	e.waits, e.endWaits = context.WithCancel(context.Background())
 	e.stats.Init(e.budget)
 	e.permits = permit.NewTable[*Limit](e.budget)
 	e.inline = catalog.Inline{Budget: e.budget, Logger: cfg.Logger, ErrFull: ErrTooManyInline}

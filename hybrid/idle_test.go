@@ -120,7 +120,7 @@ func TestASleepingNodeForgetsInlineLimitsOnTime(t *testing.T) {
 		time.Sleep(90 * time.Minute)
 		s := testSpec(7, 7)
 		s.Name = "7/s"
-		if _, err := e.DefineInline(s.Name, s, func(l *Limit) any { return l }); err != nil {
+		if _, err := e.DefineInline(s.Name, s); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(2*time.Duration(catalog.SweepInterval) + time.Second)

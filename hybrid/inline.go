@@ -21,9 +21,6 @@ var ErrTooManyInline = errtext.In("jatah", fmt.Errorf(
 		"or as many as an 8th of max_memory holds; use fewer different quotas, or define limits under names%.0w",
 	catalog.MaxInline, ErrOverflow)) // the precision 0 leaves the text of ErrOverflow out
 
-// Wrapper returns the result of the wrap function of DefineInline or With. It is nil for any other handle.
-func (l *Limit) Wrapper() any { return l.wrapper }
-
 // FindInline returns the limit that DefineInline has recently returned for a text.
 func (e *Engine) FindInline(text string) (*Limit, bool) {
 	if recent := e.inline.Recent(catalog.Key{Text: text}); recent != nil {
@@ -34,28 +31,26 @@ func (e *Engine) FindInline(text string) (*Limit, bool) {
 
 // DefineInline returns a limit whose name is its definition. s is the result of spec.Parse for the text.
 // The error wraps spec.ErrLimit, or is ErrTooManyInline.
-//
-// If the limit is new, wrap creates the caller's own object for it, which the limit keeps alive: see Wrapper.
-func (e *Engine) DefineInline(text string, s spec.Spec, wrap func(*Limit) any) (*Limit, error) {
+func (e *Engine) DefineInline(text string, s spec.Spec) (*Limit, error) {
 	written, canonical := catalog.Key{Text: text}, catalog.Key{Text: s.Name}
 	v, err := e.inline.Keep(s.Name, written, canonical, func() (*catalog.Variant, error) {
 		// All inline limits share their counters. Otherwise each would add time series to the metrics.
 		all, _ := e.Define(spec.Spec{Name: InlineLimits, Rate: bucket.Per(0, time.Second)}) // always valid
-		return e.newInline(s, all.stats, wrap)
+		return e.newInline(s, all.stats)
 	})
 	return handleOf(v), err
 }
 
 // PreviewInline is like DefineInline, but the engine does not keep a new limit.
-func (e *Engine) PreviewInline(s spec.Spec, wrap func(*Limit) any) (*Limit, error) {
+func (e *Engine) PreviewInline(s spec.Spec) (*Limit, error) {
 	if v := e.inline.Find(catalog.Key{Text: s.Name}); v != nil {
 		return handleOf(v), nil
 	}
-	v, err := e.newInline(s, stats.NewLimit("", e.Now()), wrap)
+	v, err := e.newInline(s, stats.NewLimit("", e.Now()))
 	return handleOf(v), err
 }
 
-func (e *Engine) newInline(s spec.Spec, counts *stats.Limit, wrap func(*Limit) any) (*catalog.Variant, error) {
+func (e *Engine) newInline(s spec.Spec, counts *stats.Limit) (*catalog.Variant, error) {
 	e.defining.Lock()
 	defer e.defining.Unlock()
 	if err := spec.Check(&s, nil, e.specOf); err != nil {
@@ -65,7 +60,7 @@ func (e *Engine) newInline(s spec.Spec, counts *stats.Limit, wrap func(*Limit) a
 	l.costs.Store(costs.New(s.Costs))
 	s.Costs = nil
 	l.catalog.Define(s)
-	l.wrapper = wrap(l)
+	l.inline = true
 	return &l.variant, nil
 }
 

@@ -9,18 +9,11 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
-// A node caches a denial briefly, and its waiting requests rely on it for up to LongestPause. A reset or a refund makes
+// A node caches a denial briefly, and its waiting requests rely on it until they retry. A reset or a refund makes
 // that denial wrong, so these calls return only after the nodes have invalidated it.
 
-// LongestPause is the longest time that a waiting request may rely on a denial before it tries again.
-const LongestPause = owner.MaxDenialTTL
-
-// OnTokensBack sets the function that is called when a key regains tokens through a reset or refund on any node. f must
-// not block or retain the key.
-func (l *Limit) OnTokensBack(f func(key string)) { l.onTokensBack.Store(&f) }
-
-// ParentEasedSince reports whether an ancestor has regained tokens or been redefined at or after the given time.
-func (l *Limit) ParentEasedSince(at int64) bool {
+// parentEasedSince reports whether an ancestor has regained tokens or been redefined at or after the given time.
+func (l *Limit) parentEasedSince(at int64) bool {
 	for range spec.MaxParents {
 		l = l.Parent()
 		if l == nil {
@@ -41,9 +34,7 @@ func (l *Limit) invalidate(key string, now int64) {
 	if key == l.Current().Name { // the key that children share
 		l.easedAt.Store(now)
 	}
-	if f := l.onTokensBack.Load(); f != nil {
-		(*f)(key)
-	}
+	l.waiters.Wake(key)
 }
 
 // serveForget invalidates the denials of a key on behalf of another node.

@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"context"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/grant"
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/stats"
+	"github.com/jatah-io/jatah/hybrid/internal/waiting"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/costs"
 	"github.com/jatah-io/jatah/internal/lazymap"
@@ -20,7 +22,6 @@ type Limit struct {
 	*family
 	def     atomic.Pointer[definition]
 	variant catalog.Variant
-	wrapper any // see Wrapper
 }
 
 // handleOf returns the handle that contains v, or nil if v is nil.
@@ -41,14 +42,16 @@ type family struct {
 	stats   *stats.Limit
 	costs   atomic.Pointer[costs.Table]
 	serial  uint64 // from 1; changes if the limit is removed and defined again
+	inline  bool   // the name of the limit is its definition
 
 	gone        atomic.Bool // the limit was removed
 	hadVariants atomic.Bool // some node has used a quota that the definition does not list
 	scan        prefixScan
 
-	onOverrides  atomic.Pointer[func()]
-	onTokensBack atomic.Pointer[func(key string)]
-	easedAt      atomic.Int64 // see ParentEasedSince
+	waiters  waiting.Set
+	waits    context.Context    // ends when blocked calls of Wait must fail
+	endWaits context.CancelFunc // nil for an inline limit, which is never removed
+	easedAt  atomic.Int64       // see parentEasedSince
 }
 
 // definition is the compiled Spec of one handle. Replacing it invalidates all escrow that was issued under it.
@@ -62,6 +65,7 @@ type definition struct {
 	ownSource   Source                         // of a decision that this node makes as the key's owner
 	givesGrants bool                           // owners may issue grants for hot keys
 	shares      atomic.Pointer[[]owner.Policy] // see Engine.share
+	keyLimit    atomic.Pointer[KeyLimit]       // see Limit.LimitFor
 }
 
 // catalogHost implements [catalog.Host] without adding methods to Limit.
@@ -91,6 +95,7 @@ func (e *Engine) Define(s spec.Spec) (*Limit, error) {
 	l, exists := e.Lookup(s.Name)
 	if !exists {
 		l = e.newLimit(stats.NewLimit(s.Name, e.Now()))
+		l.waits, l.endWaits = context.WithCancel(e.waits)
 	}
 	// Costs are stored separately, so that changing only them does not invalidate escrow.
 	l.costs.Store(costs.New(s.Costs))
@@ -108,6 +113,7 @@ func (e *Engine) Define(s spec.Spec) (*Limit, error) {
 	l.catalog.Define(s)
 	l.easedAt.Store(e.Now())
 	lazymap.Store(&e.limits, s.Name, l)
+	l.waiters.Redefined()
 	return l, nil
 }
 
@@ -119,7 +125,7 @@ func (e *Engine) affectsAllowances(s *spec.Spec) bool {
 	if old, ok := e.Lookup(s.Name); ok {
 		return old.mayHaveAllowances() || supportsAllowances(s)
 	}
-	if isImplicit(s.Name) || s.Name == InlineLimits {
+	if IsReserved(s.Name) {
 		return false
 	}
 	return e.acceptedUnknown.Load() || e.owner.Store.Has(s.Name)
@@ -132,7 +138,7 @@ func (l *Limit) mayHaveAllowances() bool {
 
 func (e *Engine) newLimit(counts *stats.Limit) *Limit {
 	e.serials++
-	f := &family{e: e, serial: e.serials, stats: counts}
+	f := &family{e: e, serial: e.serials, stats: counts, waits: e.waits}
 	l := handleOf(f.catalog.Init(catalogHost{f}))
 	l.root = l
 	l.grants.Count = l.countLocal
@@ -179,6 +185,9 @@ func (e *Engine) Lookup(name string) (*Limit, bool) {
 	return l, l != nil
 }
 
+// IsReserved reports whether a name belongs to a limit that the engine defines for its own use.
+func IsReserved(name string) bool { return isImplicit(name) || name == InlineLimits }
+
 // Names returns the names under which statistics are kept, in no particular order.
 func (e *Engine) Names() (names []string) {
 	for name := range lazymap.All(&e.limits) {
@@ -190,7 +199,7 @@ func (e *Engine) Names() (names []string) {
 // Specs returns the definitions of all named limits, in no particular order.
 func (e *Engine) Specs() (specs []spec.Spec) {
 	for name, l := range lazymap.All(&e.limits) {
-		if !isImplicit(name) && name != InlineLimits {
+		if !IsReserved(name) {
 			specs = append(specs, l.Spec())
 		}
 	}
@@ -206,6 +215,28 @@ func (l *Limit) Spec() spec.Spec {
 
 // Current is like Spec, but shares its result and omits Costs. The pointer changes whenever the definition does.
 func (l *Limit) Current() *spec.Spec { return &l.def.Load().spec.Spec }
+
+// KeyLimit is a limit as it applies to one key. Callers share it, and must not modify it.
+type KeyLimit struct {
+	spec.Spec        // with the key's quota, and without Plans, Overrides and Costs
+	Plan      string // the plan of this quota; "": the quota is the limit's default, or an override's
+}
+
+// LimitFor returns the definition that applies to a key: that of its override, or else that of l. Blocks are ignored.
+// All keys under one quota get the same pointer until the definition changes, so it can be the key of a cache.
+func (l *Limit) LimitFor(key string) *KeyLimit {
+	l = l.For(key)
+	d := l.def.Load()
+	if d.keyLimit.Load() == nil {
+		limit := &KeyLimit{Spec: d.spec.Spec, Plan: l.Quota().Plan}
+		limit.Plans, limit.Overrides = nil, nil // a cache must not keep them in memory
+		d.keyLimit.CompareAndSwap(nil, limit)
+	}
+	return d.keyLimit.Load()
+}
+
+// Engine returns the engine that the limit belongs to.
+func (l *Limit) Engine() *Engine { return l.e }
 
 // Costs returns the current costs of routes. The pointer changes whenever they do.
 func (l *Limit) Costs() *costs.Table { return l.costs.Load() }
@@ -261,6 +292,7 @@ func (e *Engine) Remove(name string) bool {
 		return false
 	}
 	l.gone.Store(true)
+	l.endWaits()
 	e.grants.Close(&l.grants)
 	if l.mayHaveAllowances() { // other nodes may keep spending them, which matters to the next definition
 		e.acceptedUnknown.Store(true)

@@ -124,7 +124,7 @@ func (r *request) state(key string) State {
 		st.ResetAfter = bucket.Never
 	}
 	if r.entry != nil {
-		st.Credit = r.entry.Left()
+		st.Granted = r.entry.Left()
 	}
 	if r.result.AsOf != 0 {
 		st.Age = time.Duration(r.limit.e.Now() - r.result.AsOf)

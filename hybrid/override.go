@@ -54,9 +54,6 @@ func (l *Limit) QuotaOverrideFor(key string) (spec.Override, spec.Origin) {
 // plan is gone or its quota does not fit.
 func (l *Limit) CheckEffect(o spec.Override) error { return spec.CheckEffect(l.root.Current(), &o) }
 
-// OnOverridesChanged registers a function to call after overrides are set, are removed or expire. f must not block.
-func (l *Limit) OnOverridesChanged(f func()) { l.onOverrides.Store(&f) }
-
 // SetOverrides changes this node's run-time overrides, which take precedence over those of the definition. It removes
 // those with the Key or Prefix of an entry in remove, and then adds or replaces those in set.
 //
@@ -95,9 +92,7 @@ func (l *Limit) overridesChanged(keys []string, startScan bool) {
 		e.loops.spawn(l.scanPrefixes)
 	}
 	l.easedAt.Store(e.Now())
-	if f := l.onOverrides.Load(); f != nil {
-		(*f)()
-	}
+	l.waiters.Redefined()
 	e.markActive() // a sleeping tick must learn of a new expiry
 }
 

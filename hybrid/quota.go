@@ -48,8 +48,7 @@ func (l *Limit) ForQuota(q Quota, key string) *Limit {
 
 // With returns the handle for a per-request quota. Fields that are zero come from l. The handle is cached with the
 // inline limits, and counts toward their bound. The error wraps ErrInvalid, or is ErrTooManyInline.
-// For wrap, see DefineInline.
-func (l *Limit) With(fields spec.Plan, wrap func(*Limit) any) (*Limit, error) {
+func (l *Limit) With(fields spec.Plan) (*Limit, error) {
 	q, err := l.requested(fields)
 	if err != nil {
 		return nil, err
@@ -63,15 +62,13 @@ func (l *Limit) With(fields spec.Plan, wrap func(*Limit) any) (*Limit, error) {
 	}
 	v, err := l.e.inline.Keep(l.Current().Name, key, key, func() (*catalog.Variant, error) {
 		l.hadVariants.Store(true)
-		created := handleOf(l.catalog.Variant(q))
-		created.wrapper = wrap(created)
-		return &created.variant, nil
+		return l.catalog.Variant(q), nil
 	})
 	return handleOf(v), err
 }
 
 // PreviewWith is like With, but the engine keeps nothing, and the result does not follow later definitions.
-func (l *Limit) PreviewWith(fields spec.Plan, wrap func(*Limit) any) (*Limit, error) {
+func (l *Limit) PreviewWith(fields spec.Plan) (*Limit, error) {
 	q, err := l.requested(fields)
 	if err != nil {
 		return nil, err
@@ -80,16 +77,14 @@ func (l *Limit) PreviewWith(fields spec.Plan, wrap func(*Limit) any) (*Limit, er
 	if err != nil {
 		return nil, l.doesNotFit(err)
 	}
-	preview := handleOf(l.catalog.Detached(q, s))
-	preview.wrapper = wrap(preview)
-	return preview, nil
+	return handleOf(l.catalog.Detached(q, s)), nil
 }
 
 // requested returns the quota that results from applying the fields of a request to the quota of l.
 func (l *Limit) requested(fields spec.Plan) (Quota, error) {
 	own := l.Quota()
 	switch {
-	case l.root.wrapper != nil:
+	case l.inline:
 		return Quota{}, quotaError("the limit %q is a definition and has its own quota; "+
 			"name a limit, or write the quota into the definition", l.Current().Name)
 	case len(fields.Rates) > 0 && fields.Rate != (bucket.Rate{}):

@@ -115,6 +115,8 @@ func (r *request) cancellation(d *owner.Decision) *request {
 
 // Settlement is the answer to a commit or a cancel.
 type Settlement struct {
+	// OK reports that the reservation is settled at every key. Otherwise Err is set.
+	OK bool
 	// Decisions has one entry for each request of the reservation. It describes the key afterwards, and is OK also if
 	// the key is in debt. Decisions is nil if Err occurred before any owner was contacted.
 	Decisions []Decision
@@ -154,7 +156,8 @@ func (e *Engine) Settle(ctx context.Context, id *ReservationID, limits []*Limit,
 		settledNow := k.result.OK && !k.result.DryRun && !k.duplicate
 		changed = changed || settledNow
 	}
-	s.Repeated = s.Repeated && !changed && s.Err == nil
+	s.OK = s.Err == nil
+	s.Repeated = s.Repeated && !changed && s.OK
 	for _, chain := range chains {
 		d := chain[0].result
 		for _, parent := range chain[1:] {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/fanout"
-	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/node/parts"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -48,22 +48,22 @@ func (n *Node) NoteChange(ctx context.Context, c Change) {
 	attributes := []any{"action", c.Action, "by", who}
 	var what []string
 	if c.Limit != "" {
-		attributes = append(attributes, "limit", node.Printable(c.Limit))
+		attributes = append(attributes, "limit", parts.Printable(c.Limit))
 		what = append(what, "limit "+strconv.Quote(c.Limit))
 	}
 	if c.Key != "" {
 		key := quoteKey(c.Key)
-		attributes = append(attributes, "key", node.Printable(strings.Join(SplitKey(c.Key), " ")))
+		attributes = append(attributes, "key", parts.Printable(strings.Join(SplitKey(c.Key), " ")))
 		what = append(what, "key "+cutText(key, maxKeyText))
 	}
 	if c.Text != "" {
-		attributes = append(attributes, "what", node.Printable(c.Text))
+		attributes = append(attributes, "what", parts.Printable(c.Text))
 		what = append(what, c.Text)
 	}
 	n.parts.Logger.InfoContext(ctx, "admin change", attributes...)
 
 	text := fmt.Sprintf("%s by %s: %s", c.Action, who, strings.Join(what, ", "))
-	e := changeEvent{Kind: cutText(c.Action, maxEventWord), Text: cutText(node.Printable(text), MaxEventText)}
+	e := changeEvent{Kind: cutText(c.Action, maxEventWord), Text: cutText(parts.Printable(text), MaxEventText)}
 	n.events.noteChange(n.parts.Name, e)
 	if n.parts.Cluster != nil {
 		n.changes.send(n.parts.Topics, e)

@@ -135,7 +135,7 @@ func (n *Node) sharedSettings() map[string]string {
 	}
 	return map[string]string{
 		"cluster.grace": g, "cluster.expect": strconv.Itoa(n.parts.Expect),
-		"settle":    cmp.Or(n.parts.Settle, 2*time.Second).String(),
+		"settle":    cmp.Or(n.parts.HandoffTimeout, 2*time.Second).String(),
 		"state_dir": yes(n.parts.State != nil),
 	}
 }

@@ -158,7 +158,7 @@ func (k *look) choosePlan(l *hybrid.Limit, q hybrid.Quota) *hybrid.Limit {
 	if amounts.IsZero() {
 		return l
 	}
-	brought, err := l.PreviewWith(amounts, func(*hybrid.Limit) any { return nil })
+	brought, err := l.PreviewWith(amounts)
 	if err != nil { // the limit has changed since
 		return l
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/node/parts"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -133,7 +134,7 @@ func TestExplainNamesOverridesAndTheLaterWait(t *testing.T) {
 		limit.Overrides = []jatah.Override{{Prefix: "vip-", Plan: "pro"}}
 		n := testnode.Start(t, jatah.Config{}, limit)
 		set := func(o jatah.Override) {
-			if err := n.SetOverride(jatah.WithActor(t.Context(), "ops"), "api", o); err != nil {
+			if err := n.SetOverride(parts.WithActor(t.Context(), "ops"), "api", o); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -11,8 +11,8 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/spec"
-	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/keys"
+	"github.com/jatah-io/jatah/internal/node/parts"
 )
 
 // This file has the sentences of Explain. The command line and the dashboard show them as they are.
@@ -21,7 +21,7 @@ import (
 type text []string
 
 func (t *text) addf(format string, args ...any) {
-	*t = append(*t, node.Printable(fmt.Sprintf(format, args...)))
+	*t = append(*t, parts.Printable(fmt.Sprintf(format, args...)))
 }
 
 // sentences begins with what happens to the next request, and then says why.

@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster"
-	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/node/parts"
 )
 
 // Node shows one node and its cluster. Get it from jatah.Node.Inspect. It is safe for concurrent use.
 type Node struct {
-	parts   *node.Parts
+	parts   *parts.Node
 	began   time.Time
 	scans   chan struct{} // has an element for each scan that runs
 	exams   exams
@@ -21,7 +21,7 @@ type Node struct {
 }
 
 // New is for package jatah only. Programs call jatah.Node.Inspect.
-func New(parts *node.Parts) (*Node, node.Watcher) {
+func New(parts *parts.Node) (*Node, parts.Watcher) {
 	n := &Node{parts: parts, began: time.Now(), scans: make(chan struct{}, maxScans)}
 	parts.Topics.Handle(scanTopic, n.answerScan)
 	parts.Topics.Handle(topTopic, n.answerTop)
@@ -35,7 +35,7 @@ func New(parts *node.Parts) (*Node, node.Watcher) {
 	return n, nodeWatcher{watcher: w, node: n}
 }
 
-// nodeWatcher implements node.Watcher.
+// nodeWatcher implements parts.Watcher.
 type nodeWatcher struct {
 	watcher *watcher
 	node    *Node

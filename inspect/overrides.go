@@ -15,7 +15,7 @@ import (
 type Override struct {
 	Limit string
 	spec.Override
-	By     string    // who set it: see jatah.WithActor
+	By     string    // who set it: see parts.WithActor
 	At     time.Time // when it was set
 	Unused string    // why it has no effect on this node; empty if it has
 }

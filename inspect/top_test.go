@@ -17,7 +17,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/spec"
-	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/node/parts"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/topk"
 	"github.com/jatah-io/jatah/internal/wire"
@@ -25,7 +25,7 @@ import (
 
 // alone returns the Node of a running engine without a cluster.
 func alone(t *testing.T) *Node {
-	parts := &node.Parts{Name: "n1", Logger: slog.New(slog.DiscardHandler)}
+	parts := &parts.Node{Name: "n1", Logger: slog.New(slog.DiscardHandler)}
 	parts.Topics = fanout.New("n1", parts.Leaving.Load)
 	parts.Engine = hybrid.New(hybrid.Config{Node: "n1"})
 	parts.Engine.Run()

@@ -4,7 +4,7 @@ import (
 	"math"
 	"strings"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/normalize"
 )
 
@@ -27,8 +27,8 @@ func saturatingAdd(a, b int64) int64 {
 }
 
 // listedCost returns the highest cost that the limit's Costs have for any variant of the path.
-func (q *Request) listedCost(l *jatah.Limiter) (int64, error) {
-	if len(l.LimitFor("").Costs) == 0 { // as for most limits, so the path need not be read
+func (q *Request) listedCost(l *node.Limiter) (int64, error) {
+	if len(l.Handle().Costs().Map()) == 0 { // as for most limits, so the path need not be read
 		return 1, nil
 	}
 	return q.highest(func(p string) int64 { return l.HighestCost(p) })

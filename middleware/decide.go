@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/web/refusals"
 )
 
@@ -93,7 +95,7 @@ func (v *Verdict) failsOpen() bool {
 	if v.Err == nil || !v.set.cfg.FailOpen {
 		return false
 	}
-	return !errors.Is(v.Err, ErrRequest) && !errors.Is(v.Err, jatah.ErrUndecided)
+	return !errors.Is(v.Err, ErrRequest) && !errors.Is(v.Err, jatah.ErrUnavailable)
 }
 
 // price looks up the limits and computes the request's costs.
@@ -112,7 +114,7 @@ func (v *Verdict) price() bool {
 			t.selectPlan(u.Plan(v.request))
 		}
 		if u.Quota != nil {
-			l, v.Err = t.limiter.With(u.Quota(v.request))
+			l, v.Err = t.limiter.With(spec.Plan(u.Quota(v.request)))
 			if v.Err != nil {
 				return false
 			}
@@ -150,7 +152,7 @@ func (t *Taken) selectPlan(plan string) {
 }
 
 // price returns the result of cost. Without one, it returns the cost that the limit lists for the path.
-func (q *Request) price(cost Cost, l *jatah.Limiter) (int64, error) {
+func (q *Request) price(cost Cost, l *node.Limiter) (int64, error) {
 	if cost == nil {
 		return q.listedCost(l)
 	}
@@ -169,17 +171,17 @@ func (v *Verdict) take(ctx context.Context) bool {
 	}
 	t := &v.Takes[tokens[0]]
 	if len(tokens) == 1 && !t.hasParent() { // under a parent, only a take-all gives receipts
-		t.Decision = t.limiter.Take(ctx, t.Key, t.Cost)
+		t.Decision = jatah.Decision(t.limiter.Take(ctx, t.Key, t.Cost))
 		return v.record(t)
 	}
-	reqs := make([]jatah.Request, len(tokens))
+	reqs := make([]node.Request, len(tokens))
 	for n, i := range tokens {
 		t := &v.Takes[i]
-		reqs[n] = jatah.Request{Limiter: t.limiter, Key: t.Key, Cost: t.Cost}
+		reqs[n] = node.Request{Limiter: t.limiter, Key: t.Key, Cost: t.Cost}
 	}
 	res := v.set.node.TakeAll(ctx, reqs)
 	for n, i := range tokens {
-		v.Takes[i].Decision = res.Decisions[n]
+		v.Takes[i].Decision = jatah.Decision(res.Decisions[n])
 		v.record(&v.Takes[i])
 		if res.OK && v.Takes[i].hasParent() {
 			v.Takes[i].receipt = new(res.Receipt(n))
@@ -226,7 +228,7 @@ func (v *Verdict) awaitTurn(ctx context.Context) bool {
 func (v *Verdict) record(t *Taken) bool {
 	switch d := &t.Decision; {
 	case d.Err != nil:
-		if !errors.Is(v.Err, jatah.ErrUndecided) { // FailOpen would let a later error pass
+		if !errors.Is(v.Err, jatah.ErrUnavailable) { // FailOpen would let a later error pass
 			v.Err = d.Err
 		}
 		return false

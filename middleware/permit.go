@@ -7,19 +7,21 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/node"
 )
 
 // heldPermit is a permit that is renewed as long as the handler runs, however long that is.
 type heldPermit struct {
-	limiter *jatah.Limiter
+	limiter *node.Limiter
 
 	mu     sync.Mutex
-	permit *jatah.Permit // nil: given back
+	permit *hybrid.Permit // nil: given back
 	timer  *time.Timer
 }
 
 // hold keeps a permit of a limit.
-func hold(p *jatah.Permit, l *jatah.Limiter) *heldPermit {
+func hold(p *hybrid.Permit, l *node.Limiter) *heldPermit {
 	h := &heldPermit{limiter: l, permit: p}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -67,7 +69,7 @@ func (h *heldPermit) release(ctx context.Context) {
 func (v *Verdict) acquire(ctx context.Context, i int) bool {
 	t := &v.Takes[i]
 	p, d := t.limiter.Acquire(ctx, t.Key, 0)
-	t.Decision = d
+	t.Decision = jatah.Decision(d)
 	if p != nil {
 		t.permit = hold(p, t.limiter)
 	}

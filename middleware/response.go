@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/web/fields"
 	"github.com/jatah-io/jatah/internal/web/problems"
 )
@@ -80,19 +81,19 @@ func (v *Verdict) render(s *scratch, length int, wait time.Duration) *fields.Val
 	for i := range v.Takes {
 		if t := &v.Takes[i]; decided(&t.Decision) {
 			one = t
-			items = append(items, fields.Item{Limit: &t.keyLimit().Limit, Decision: &t.Decision})
+			items = append(items, fields.Item{Limit: &t.keyLimit().Spec, Decision: (*hybrid.Decision)(&t.Decision)})
 		}
 	}
 	if len(items) == 1 && one.limiter != nil {
-		s.set.One(o, time.Now, v.set.headerCache.Of(one.keyLimit(), fixedOf), &one.Decision)
+		s.set.One(o, time.Now, v.set.headerCache.Of(one.keyLimit(), fixedOf), (*hybrid.Decision)(&one.Decision))
 	} else {
 		s.set.Add(o, time.Now, items...)
 	}
 	return s.set.Values()
 }
 
-func fixedOf(t *jatah.KeyLimit) *fields.Fixed {
-	f := fields.FixedOf(&t.Limit)
+func fixedOf(t *hybrid.KeyLimit) *fields.Fixed {
+	f := fields.FixedOf(&t.Spec)
 	return &f
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node"
 )
 
 // A Rule selects requests and lists the limits that they are charged to.
@@ -67,7 +68,7 @@ type rule struct {
 // compiledLimits is what a rule derives from Rule.Limits.
 type compiledLimits struct {
 	// limiters parallels Rule.Limits. While a rule references them, a flood of other definitions cannot evict them.
-	limiters      []*jatah.Limiter
+	limiters      []*node.Limiter
 	tokens        []int // indexes of the rate limits
 	permits       []int // indexes of the concurrency limits
 	needsResponse bool  // a cost depends on the response
@@ -131,7 +132,7 @@ func (rs *RuleSet) compile(i int, r Rule) (*rule, error) {
 }
 
 // add appends a RuleLimit, whose limiter is l.
-func (r *rule) add(u RuleLimit, l *jatah.Limiter) {
+func (r *rule) add(u RuleLimit, l *node.Limiter) {
 	if l.Limit().Algorithm == jatah.Concurrency {
 		r.permits = append(r.permits, len(r.Limits))
 	} else {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/web/fields"
 	"github.com/jatah-io/jatah/internal/web/problems"
 	"github.com/jatah-io/jatah/internal/web/refusals"
@@ -51,7 +52,7 @@ type Config struct {
 
 // A RuleSet decides HTTP requests by an ordered list of rules. Create one with [New]. It is safe for concurrent use.
 type RuleSet struct {
-	node    *jatah.Node
+	node    *node.Node
 	cfg     Config
 	client  *clientip.Resolver
 	rules   []*rule
@@ -70,9 +71,9 @@ type RuleSet struct {
 }
 
 // New validates the rules. The node must define their limits and must outlive the result. Errors wrap ErrConfig.
-func New(node *jatah.Node, cfg Config) (*RuleSet, error) {
+func New(n *jatah.Node, cfg Config) (*RuleSet, error) {
 	rs := &RuleSet{
-		node:    node,
+		node:    (*node.Node)(n),
 		cfg:     cfg,
 		client:  cfg.Client,
 		log:     cmp.Or(cfg.Logger, slog.Default()),

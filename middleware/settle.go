@@ -5,7 +5,8 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/node"
 )
 
 // settleCosts corrects the takes to the request's final cost. gone means that the client has left. The client still
@@ -53,7 +54,7 @@ func (t *Taken) commit(ctx context.Context, actual int64, ago time.Duration) {
 	if actual == t.Cost {
 		return
 	}
-	receipt := jatah.Receipt{Key: t.Key, Cost: t.Cost, Decision: t.Decision}
+	receipt := node.Receipt{Key: t.Key, Cost: t.Cost, Decision: hybrid.Decision(t.Decision)}
 	if t.receipt != nil {
 		receipt = *t.receipt
 	}

@@ -3,7 +3,7 @@ package middleware
 import (
 	"sync"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node"
 )
 
 // union returns a match whose rule is a copy of the first match's, with the limits and keys of all matches. A limit
@@ -47,7 +47,7 @@ func (q *Request) union(all []match) match {
 }
 
 // costOnce memoizes the cost of this request, because computing it may itself iterate over all variants.
-func (q *Request) costOnce(cost Cost, l *jatah.Limiter) Cost {
+func (q *Request) costOnce(cost Cost, l *node.Limiter) Cost {
 	once := sync.OnceValues(func() (int64, error) { return q.price(cost, l) })
 	return func(*Request) (int64, error) { return once() }
 }

@@ -3,10 +3,11 @@ package middleware
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/node"
 )
 
 // Verdict is the decision on one request. It belongs to the goroutine that serves the request.
@@ -52,23 +53,26 @@ type Taken struct {
 	Cost      int64 // in tokens; 1 for a permit
 	Decision  jatah.Decision
 
-	limiter *jatah.Limiter
-	receipt *jatah.Receipt // nil without a parent
+	limiter *node.Limiter
+	receipt *node.Receipt // nil without a parent
 	permit  *heldPermit
 	denied  bool // by this limit, or because the key is banned
 }
 
 // Limit returns the definition that applies to the key. It is the zero value if the limit was not found.
 func (t *Taken) Limit() jatah.Limit {
-	l := t.keyLimit().Limit
-	l.Rates = slices.Clone(l.Rates)
+	if t.limiter == nil {
+		return jatah.Limit{}
+	}
+	l := (*jatah.Limiter)(t.limiter.Handle().For(t.Key)).Limit()
+	l.Plans, l.Overrides = nil, nil
 	return l
 }
 
 // keyLimit is Limit without a copy. The caller must not change the result.
-func (t *Taken) keyLimit() *jatah.KeyLimit {
+func (t *Taken) keyLimit() *hybrid.KeyLimit {
 	if t.limiter == nil {
-		return new(jatah.KeyLimit)
+		return new(hybrid.KeyLimit)
 	}
 	return t.limiter.LimitFor(t.Key)
 }

@@ -7,14 +7,14 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // limitDiff has the sorted names of the limits that a reload touches.
 type limitDiff struct{ added, removed, changed []string }
 
-func diffLimits(before, after []jatah.Limit) limitDiff {
-	old := make(map[string]jatah.Limit, len(before))
+func diffLimits(before, after []spec.Spec) limitDiff {
+	old := make(map[string]spec.Spec, len(before))
 	for _, l := range before {
 		old[l.Name] = l
 	}

@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/server/config"
 )
 
@@ -221,7 +223,7 @@ func (r *reloader) apply(s *config.Sources) (needRestart []string, err error) {
 
 // setLimits adds the new limits, changes the parts, and then removes the old limits. So a part always finds the limits
 // that it uses. After an error, nothing has changed.
-func (r *reloader) setLimits(next []jatah.Limit, changes []func()) error {
+func (r *reloader) setLimits(next []spec.Spec, changes []func()) error {
 	gone := diffLimits(r.current.Limits, next).removed
 	both := slices.Clone(next)
 	for _, l := range r.current.Limits {
@@ -229,10 +231,10 @@ func (r *reloader) setLimits(next []jatah.Limit, changes []func()) error {
 			both = append(both, l)
 		}
 	}
-	err := r.node.SetLimits(both...)
+	err := (*node.Node)(r.node).SetLimits(both...)
 	if err != nil && len(gone) > 0 {
 		// A removed limit may not fit under its changed parent. That is no reason to reject the new limits.
-		err = r.node.SetLimits(next...)
+		err = (*node.Node)(r.node).SetLimits(next...)
 	}
 	if err != nil {
 		return err
@@ -243,5 +245,5 @@ func (r *reloader) setLimits(next []jatah.Limit, changes []func()) error {
 	if len(gone) == 0 {
 		return nil
 	}
-	return r.node.SetLimits(next...)
+	return (*node.Node)(r.node).SetLimits(next...)
 }

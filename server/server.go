@@ -22,6 +22,7 @@ import (
 	jatahprom "github.com/jatah-io/jatah/contrib/prometheus"
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/middleware"
 	"github.com/jatah-io/jatah/server/config"
 	"github.com/jatah-io/jatah/server/dashboard"
@@ -198,11 +199,11 @@ func (s *server) nodeConfig() config.Config {
 // startNode joins the cluster with the limits defined. It does not wait until the node is ready.
 func startNode(ctx context.Context, cfg config.Config) (*jatah.Node, error) {
 	cfg.Node.Limits = cfg.Limits
-	node, err := jatah.Open(ctx, cfg.Node)
+	n, err := node.Open(ctx, cfg.Node)
 	if err != nil {
 		return nil, explainListen(err, "cluster.bind", "--bind")
 	}
-	return node, nil
+	return (*jatah.Node)(n), nil
 }
 
 // explainListen adds the setting to change if err comes from a failed listen. It returns other errors unchanged.

@@ -1,8 +1,6 @@
 // Package spec defines limits, plans and overrides, and parses, validates and compiles them.
 //
-// The package is pure: it has no state, no clock and no locks, and imports nothing of the engine. Package jatah exports
-// its main types as aliases, so their methods are public API. Helpers that only the engine needs are therefore
-// functions, and may change in any release.
+// The package is pure: it has no state, no clock and no locks, and imports nothing of the engine.
 package spec
 
 import (
@@ -47,80 +45,41 @@ const (
 	BurstAverage   = "burst_average"   // BurstRate while the average is below BurstThreshold, then Rate
 )
 
-// Spec defines a limit. Programs know it as jatah.Limit, and the methods named below are those of package jatah. Most
-// limits need only Name, Rate and Burst. Fields of other algorithms must be zero.
-//
-// Do not modify the slices and maps of a Spec that you passed to a node or received from one.
+// Spec defines a limit. It has the fields of jatah.Limit, which are documented there.
 type Spec struct {
-	// Name has 1 to 64 characters: letters, digits and _ . - / :
-	Name string
-	// Rate is how fast a key gains tokens. PerSecond(0) denies everything, and allows no Burst.
-	Rate bucket.Rate
-	// Rates replaces Rate if there are several, such as 10/s and 1000/h. A request must pass all of them.
-	Rates []bucket.Rate
-	// Burst is the number of tokens in a full key, for the first rate. Default: the count of that rate.
-	Burst int64
-	// Algorithm determines how tokens are replenished. Default TokenBucket.
+	Name      string
+	Rate      bucket.Rate
+	Rates     []bucket.Rate
+	Burst     int64
 	Algorithm string
-	// Mode determines which node decides. Default Hybrid. With a queue, Hybrid works like Strict.
-	Mode Mode
-	// Overshoot adds this fraction of Burst, 0 to 1, to the combined allowances of all nodes. It reduces latency if Burst
-	// is small for the number of nodes. A key may exceed the limit by that many tokens, and then owes them. Overshoot has
-	// no effect on a limit that is not eligible for allowances: see the documentation of package jatah.
+	Mode      Mode
 	Overshoot float64
-	// Fallback determines how to decide while the key's owner is unresponsive. Default FallbackShare.
-	Fallback Fallback
-	// DryRun allows every request without delay, and counts those that the limit would deny. A parent in dry run does not
-	// affect the decisions of its children.
-	DryRun bool
+	Fallback  Fallback
+	DryRun    bool
 
-	// Calendar aligns a FixedWindow to the "hour", "day", "week", "month" or "year". Rate.Per is the nominal length.
-	Calendar string
-	// Timezone is the zone of the Calendar, such as "Europe/Berlin". Default UTC.
-	Timezone string
-	// BillingDay is the day on which each window of the Calendar "month" begins, 1 to 31. In a month that has no such
-	// day, the window begins on the last day. Default 1.
+	Calendar   string
+	Timezone   string
 	BillingDay int
 
-	// Queue makes a LeakyBucket a queue in which this many tokens may wait. Decision.Delay says for how long.
-	Queue int64
-	// MaxWait makes a LeakyBucket a queue with this maximum wait. Set Queue, MaxWait or both.
+	Queue   int64
 	MaxWait time.Duration
 
-	// BurstRate is the rate of a BurstAverage limit during a burst.
-	BurstRate bucket.Rate
-	// BurstThreshold is the average rate at which that burst ends.
+	BurstRate      bucket.Rate
 	BurstThreshold bucket.Rate
-	// BurstTime is the time over which the average is taken.
-	BurstTime time.Duration
+	BurstTime      time.Duration
 
-	// Plans are named quotas for groups of users, such as "free" and "pro". Choose one with Limiter.Plan. A key is on the
-	// plan of its last take, and keeps its usage when the plan changes.
-	Plans map[string]Plan
-	// Overrides give some keys another quota, whichever plan the caller chooses.
+	Plans     map[string]Plan
 	Overrides []Override
 
-	// MaxLog is how many requests a SlidingLog stores per key before it merges adjacent ones. Default 1024.
 	MaxLog int
-	// Parent names a limit that caps all keys together. Each take then charges both limits, or neither. All children
-	// share one key of the parent, which is the parent's name. A chain has at most eight parents.
 	Parent string
-	// Costs maps routes to tokens, for Limiter.Cost. A route has at most 1024 bytes, and a last "*" makes it a prefix.
-	// A cost is 0 to the largest burst of the limit and its plans.
-	Costs map[string]int64
+	Costs  map[string]int64
 
-	// Max is how many permits of a Concurrency limit a key may hold at once, in the whole cluster.
 	Max int64
-	// TTL is the maximum lifetime of a permit that is not renewed. Default one minute.
 	TTL time.Duration
 }
 
-// Plan is the quota of one group of users. The fields have the same meaning as in [Spec], and those that are
-// zero come from the limit. A plan cannot change the shape of its limit:
-//
-//   - A rate replaces the limit's rate with the same period, and the other rates stay. Any other period is an error.
-//   - A bucket with one rate accepts any one rate. Every limit accepts a rate of 0, which denies everything.
-//   - Burst belongs to the limit's first rate. If a plan replaces that rate, the default is the new count.
+// Plan is the quota of one group of users. It must stay convertible to jatah.Plan, which documents it.
 type Plan struct {
 	Rate  bucket.Rate
 	Rates []bucket.Rate
@@ -148,8 +107,7 @@ func RatesOf(p Plan) []bucket.Rate {
 	return []bucket.Rate{p.Rate}
 }
 
-// Override gives one key, or all keys with a prefix, a fixed plan or a quota as in [Plan]. Fields that are zero come
-// from the limit. A Key takes precedence over a Prefix, and a longer prefix over a shorter one.
+// Override gives some keys another quota. It must stay convertible to jatah.Override, which documents it.
 type Override struct {
 	Key    string // exactly this key
 	Prefix string // instead of Key: all keys that begin with this text
@@ -159,11 +117,7 @@ type Override struct {
 	Burst  int64
 	Max    int64
 
-	// BillingDay is the day on which the months of the keys begin: see [Spec]. If it is 0, the override does not affect
-	// their billing day. If it is the only setting, the override does not affect their quota.
 	BillingDay int
-
-	// The fields below are for an override that is set at run time. They must be zero in Spec.Overrides.
 
 	Block bool      // instead of a plan or a quota: deny every request for the keys
 	Until time.Time // when the override expires; zero means never

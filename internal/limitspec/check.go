@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/words"
@@ -18,7 +18,7 @@ func (s *Spec) Check(n decode.Node) {
 	if !n.Valid() || !overridesValid {
 		return
 	}
-	if !hasRate(n) && s.Algorithm != jatah.Concurrency {
+	if !hasRate(n) && s.Algorithm != spec.Concurrency {
 		n.Report(noRate)
 		return
 	}
@@ -157,8 +157,8 @@ func (s *Spec) fieldTooMany(n decode.Node) decode.Node {
 }
 
 // blameAmounts reports each plan or override that does not suit the bare limit, which has no plans and overrides.
-func (s *Spec) blameAmounts(n decode.Node, bare jatah.Limit) (found bool) {
-	try := func(at decode.Node, candidate jatah.Limit) {
+func (s *Spec) blameAmounts(n decode.Node, bare spec.Spec) (found bool) {
+	try := func(at decode.Node, candidate spec.Spec) {
 		if err := candidate.Validate(); err != nil {
 			at.ReportName("%s", errtext.Plain(err))
 			found = true
@@ -169,14 +169,14 @@ func (s *Spec) blameAmounts(n decode.Node, bare jatah.Limit) (found bool) {
 	for i := range plans.Members {
 		plan := plans.Member(i)
 		candidate := bare
-		candidate.Plans = map[string]jatah.Plan{plan.Name(): whole.Plans[plan.Name()]}
+		candidate.Plans = map[string]spec.Plan{plan.Name(): whole.Plans[plan.Name()]}
 		try(plan, candidate)
 	}
 	overrides := n.Field("overrides")
 	for i, o := range whole.Overrides {
 		if o.Plan == "" {
 			candidate := bare
-			candidate.Overrides = []jatah.Override{o}
+			candidate.Overrides = []spec.Override{o}
 			try(overrides.Item(i), candidate)
 		}
 	}

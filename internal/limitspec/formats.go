@@ -5,26 +5,27 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
-	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/words"
 )
 
-func checkName(name string) error { return validateAlone(jatah.Limit{Name: name}) }
+func checkName(name string) error { return validateAlone(spec.Spec{Name: name}) }
 
 func checkCalendar(unit string) error {
-	return validateAlone(jatah.Limit{Algorithm: jatah.FixedWindow, Calendar: unit})
+	return validateAlone(spec.Spec{Algorithm: spec.FixedWindow, Calendar: unit})
 }
 
 func checkTimezone(zone string) error {
-	return validateAlone(jatah.Limit{Algorithm: jatah.FixedWindow, Calendar: "day", Timezone: zone})
+	return validateAlone(spec.Spec{Algorithm: spec.FixedWindow, Calendar: "day", Timezone: zone})
 }
 
 // validateAlone validates a limit that has only the field in question, so that an error belongs to that field.
-func validateAlone(limit jatah.Limit) error {
+func validateAlone(limit spec.Spec) error {
 	limit.Name = cmp.Or(limit.Name, "placeholder")
-	limit.Rate = jatah.PerDay(0) // a rate of 0 suits every calendar
+	limit.Rate = bucket.Per(0, 24*time.Hour) // a rate of 0 suits every calendar
 	return limit.Validate()
 }
 

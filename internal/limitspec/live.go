@@ -4,8 +4,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/node/keys"
 )
 
 // liveOverride is an override that is set while the nodes run, as it is written.
@@ -64,12 +65,12 @@ var liveFields = decode.Compile[liveOverride]("an override", nil)
 
 // Override reads an override for jatah.Node.SetOverride, and the name of its limit. The field for counts from now.
 // The results are of no use if it has reported a mistake.
-func (r Reader) Override(v decode.Value, now time.Time) (limit string, o jatah.Override) {
+func (r Reader) Override(v decode.Value, now time.Time) (limit string, o spec.Override) {
 	var s liveOverride
 	doc := decode.Document{Problem: r.Problem, Place: r.Place}
 	root := doc.Root(v, "")
 	root.Decode(liveFields, &s)
-	o = jatah.Override{
+	o = spec.Override{
 		Plan: s.Plan, Rate: s.Rate, Rates: s.Rates, Burst: s.Burst, Max: s.Max, BillingDay: s.BillingDay,
 		Block: s.Block, Until: time.Time(s.Until), Note: s.Note,
 	}
@@ -78,9 +79,9 @@ func (r Reader) Override(v decode.Value, now time.Time) (limit string, o jatah.O
 	}
 	switch {
 	case len(s.Key) > 0:
-		o.Key = jatah.Key(s.Key...)
+		o.Key = keys.Join(s.Key...)
 	case root.Field("prefix").Shape == decode.Sequence:
-		o.Prefix = jatah.KeyPrefix(s.Prefix...)
+		o.Prefix = keys.Prefix(s.Prefix...)
 	case len(s.Prefix) > 0:
 		o.Prefix = s.Prefix[0]
 	}

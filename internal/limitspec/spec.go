@@ -3,7 +3,8 @@ package limitspec
 import (
 	"time"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/decode"
 )
 
@@ -19,11 +20,11 @@ type Spec struct {
 	// For concurrency: the longest life of a permit between renewals. The default is 60s.
 	TTL time.Duration `yaml:"ttl" min:"1ms" want:"a duration, such as 30s (for algorithm concurrency)"`
 	// Who decides a request. The default is hybrid.
-	Mode jatah.Mode `yaml:"mode" enum:"hybrid,strict,split"`
+	Mode spec.Mode `yaml:"mode" enum:"hybrid,strict,split"`
 	// The part of the burst by which a key may exceed the limit, in return for more standing credit.
 	Overshoot float64 `yaml:"overshoot" min:"0" max:"1" want:"a fraction of the burst, such as 0.1"`
 	// What decides while the key's owner is silent. The default is share.
-	Fallback jatah.Fallback `yaml:"fallback" enum:"share,wait,deny,allow"`
+	Fallback spec.Fallback `yaml:"fallback" enum:"share,wait,deny,allow"`
 	// Counts denials, but lets the requests pass.
 	DryRun bool `yaml:"dry_run"`
 	// For fixed_window: the unit of the calendar that windows follow. Without it, windows count from 1970.
@@ -35,9 +36,9 @@ type Spec struct {
 	// For leaky_bucket: the longest wait.
 	MaxWait time.Duration `yaml:"max_wait" min:"1us" want:"a duration such as 2s"`
 	// For burst_average: the rate while the average is below burst_threshold.
-	BurstRate jatah.Rate `yaml:"burst_rate" want:"a rate such as 8/s"`
+	BurstRate bucket.Rate `yaml:"burst_rate" want:"a rate such as 8/s"`
 	// For burst_average: the average at which rate takes over.
-	BurstThreshold jatah.Rate `yaml:"burst_threshold" want:"a rate such as 1/s"`
+	BurstThreshold bucket.Rate `yaml:"burst_threshold" want:"a rate such as 1/s"`
 	// For burst_average: the span of the average.
 	BurstTime time.Duration `yaml:"burst_time" min:"16ms" want:"a duration such as 16s"`
 	// For sliding_log: the entries of a key. Beyond that, entries merge. The default is 1024.
@@ -55,9 +56,9 @@ type Spec struct {
 // Amounts are the fields that a limit shares with its plans and overrides.
 type Amounts struct {
 	// The long-run rate, such as 100/min or 5/10s.
-	Rate jatah.Rate `yaml:"rate" want:"a rate such as 100/min"`
+	Rate bucket.Rate `yaml:"rate" want:"a rate such as 100/min"`
 	// Several rates instead of rate. All of them must allow a request.
-	Rates []jatah.Rate `yaml:"rates,nonempty" want:"rates such as 10/s"`
+	Rates []bucket.Rate `yaml:"rates,nonempty" want:"rates such as 10/s"`
 	// The tokens of a full key, for the first rate. The default is the rate's count.
 	Burst int64 `yaml:"burst" min:"1" want:"a whole number of at least 1, such as 20"`
 	// For concurrency: the most permits of a key.
@@ -101,8 +102,8 @@ var specFields = decode.Compile[Spec]("a limit", Formats())
 func FieldNames() []string { return specFields.Names() }
 
 // Limit converts the spec. The limit shares the spec's rates and costs.
-func (s *Spec) Limit() jatah.Limit {
-	limit := jatah.Limit{
+func (s *Spec) Limit() spec.Spec {
+	limit := spec.Spec{
 		Name: s.Name, Algorithm: s.Algorithm, Parent: s.Parent,
 		Rate: s.Rate, Rates: s.Rates, Burst: s.Burst, Costs: s.Costs,
 		Mode: s.Mode, Overshoot: s.Overshoot, Fallback: s.Fallback, DryRun: s.DryRun,
@@ -113,13 +114,13 @@ func (s *Spec) Limit() jatah.Limit {
 		MaxLog: s.MaxLog,
 	}
 	if len(s.Plans) > 0 {
-		limit.Plans = make(map[string]jatah.Plan, len(s.Plans))
+		limit.Plans = make(map[string]spec.Plan, len(s.Plans))
 	}
 	for name, p := range s.Plans {
-		limit.Plans[name] = jatah.Plan{Rate: p.Rate, Rates: p.Rates, Burst: p.Burst, Max: p.Max, BillingDay: p.BillingDay}
+		limit.Plans[name] = spec.Plan{Rate: p.Rate, Rates: p.Rates, Burst: p.Burst, Max: p.Max, BillingDay: p.BillingDay}
 	}
 	for _, o := range s.Overrides {
-		limit.Overrides = append(limit.Overrides, jatah.Override{
+		limit.Overrides = append(limit.Overrides, spec.Override{
 			Key: o.Key, Prefix: o.Prefix, Plan: o.Plan,
 			Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max, BillingDay: o.BillingDay,
 		})
@@ -134,9 +135,9 @@ type Reader struct {
 }
 
 // Limit reads the limit. ok is false if it has reported a mistake.
-func (r Reader) Limit(v decode.Value, path string) (limit jatah.Limit, ok bool) {
-	var spec Spec
+func (r Reader) Limit(v decode.Value, path string) (limit spec.Spec, ok bool) {
+	var s Spec
 	doc := decode.Document{Problem: r.Problem, Place: r.Place}
-	ok = doc.Root(v, path).Decode(specFields, &spec)
-	return spec.Limit(), ok
+	ok = doc.Root(v, path).Decode(specFields, &s)
+	return s.Limit(), ok
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/server/config"
 	"github.com/jatah-io/jatah/server/demo"
 )
@@ -77,22 +78,22 @@ func (f *demoFlags) run(ctx context.Context, w io.Writer) error {
 }
 
 // demoLimit parses --limit, and rejects what the demo cannot verify.
-func demoLimit(text string) (jatah.Limit, error) {
+func demoLimit(text string) (spec.Spec, error) {
 	cfg, err := config.Merge(nil, nil, []config.Setting{{Flag: "--limit", Field: "limits", Value: text}})
 	if err != nil {
-		return jatah.Limit{}, err
+		return spec.Spec{}, err
 	}
 	if len(cfg.Limits) != 1 {
-		return jatah.Limit{}, fmt.Errorf("--limit has %d limits: the demo shows one", len(cfg.Limits))
+		return spec.Spec{}, fmt.Errorf("--limit has %d limits: the demo shows one", len(cfg.Limits))
 	}
 	l := cfg.Limits[0]
 	isTokenBucket := l.Algorithm == "" || l.Algorithm == jatah.TokenBucket
 	if !isTokenBucket || len(l.Rates) > 0 {
-		return jatah.Limit{}, errors.New("--limit is not a plain token_bucket: " +
+		return spec.Spec{}, errors.New("--limit is not a plain token_bucket: " +
 			"the demo checks only one rate and a burst; try other limits with `jatah serve --limit ...`")
 	}
 	if l.Rate.Count == 0 {
-		return jatah.Limit{}, errors.New("--limit has the rate 0, which admits nothing: there would be nothing to see")
+		return spec.Spec{}, errors.New("--limit has the rate 0, which admits nothing: there would be nothing to see")
 	}
 	return l, nil
 }

@@ -9,10 +9,11 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // describeLimit describes a limit in one line, including its defaults.
-func describeLimit(l jatah.Limit) string {
+func describeLimit(l spec.Spec) string {
 	parts := []string{describeRates(l)}
 	if l.Algorithm == jatah.Concurrency {
 		parts[0] = fmt.Sprintf("at most %d at once", l.Max)
@@ -62,7 +63,7 @@ func describeLimit(l jatah.Limit) string {
 }
 
 // burstOf returns the given or default burst, if the algorithm has one.
-func burstOf(l jatah.Limit) (burst int64, ok bool) {
+func burstOf(l spec.Spec) (burst int64, ok bool) {
 	switch l.Algorithm {
 	case "", jatah.TokenBucket, jatah.LeakyBucket:
 		return cmp.Or(l.Burst, rates(l)[0].Count), !l.Queued()
@@ -73,8 +74,8 @@ func burstOf(l jatah.Limit) (burst int64, ok bool) {
 }
 
 // describeParts returns one line for each plan, override and cost.
-func describeParts(l jatah.Limit) (lines []string) {
-	quota := func(p jatah.Plan) string {
+func describeParts(l spec.Spec) (lines []string) {
+	quota := func(p spec.Plan) string {
 		if l.Algorithm == jatah.Concurrency {
 			return fmt.Sprintf("at most %d at once", p.Max)
 		}
@@ -100,7 +101,7 @@ func describeParts(l jatah.Limit) (lines []string) {
 		case o.Plan != "":
 			what = "plan " + o.Plan
 		case o.Rate != (jatah.Rate{}) || len(o.Rates) > 0 || o.Burst > 0 || o.Max > 0:
-			what = quota(jatah.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max})
+			what = quota(spec.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max})
 		case o.BillingDay > 0:
 			what = "the same quota"
 		}
@@ -120,14 +121,14 @@ func andBillingDay(day int) string {
 	return fmt.Sprintf(", billing day %d", day)
 }
 
-func rates(l jatah.Limit) []jatah.Rate {
+func rates(l spec.Spec) []jatah.Rate {
 	if len(l.Rates) == 0 {
 		return []jatah.Rate{l.Rate}
 	}
 	return l.Rates
 }
 
-func describeRates(l jatah.Limit) string {
+func describeRates(l spec.Spec) string {
 	var all []string
 	for _, r := range rates(l) {
 		all = append(all, r.String())

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/middleware"
 	"github.com/jatah-io/jatah/server"
 	"github.com/jatah-io/jatah/server/config"
@@ -68,14 +68,14 @@ func describeMatch(m *config.EdgeMatch, not string) (parts []string) {
 	return parts
 }
 
-func describeRuleLimits(r *config.EdgeRule, limits []jatah.Limit) string {
+func describeRuleLimits(r *config.EdgeRule, limits []spec.Spec) string {
 	if len(r.Limits) == 0 {
 		return "nothing is counted"
 	}
 	var charges []string
 	for _, u := range r.Limits {
 		cost := "1"
-		hasCosts := func(l jatah.Limit) bool { return l.Name == u.Limit && len(l.Costs) > 0 }
+		hasCosts := func(l spec.Spec) bool { return l.Name == u.Limit && len(l.Costs) > 0 }
 		switch {
 		case u.Cost != nil:
 			cost = describeCost(u.Cost)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 func TestThePlansOfAConcurrencyLimitHaveAMax(t *testing.T) {
@@ -13,8 +14,8 @@ func TestThePlansOfAConcurrencyLimitHaveAMax(t *testing.T) {
 		return Merge(&Document{"f.yaml", []byte("limits: [{name: jobs, " + fields + "}]")}, nil, nil)
 	}
 	const jobs = "algorithm: concurrency, max: 2, "
-	want := jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 2,
-		Plans: map[string]jatah.Plan{"pro": {Max: 10}}, Overrides: []jatah.Override{{Key: "acme", Max: 25}}}
+	want := spec.Spec{Name: "jobs", Algorithm: jatah.Concurrency, Max: 2,
+		Plans: map[string]spec.Plan{"pro": {Max: 10}}, Overrides: []spec.Override{{Key: "acme", Max: 25}}}
 	cfg, err := read(jobs + "plans: {pro: {max: 10}}, overrides: [{key: acme, max: 25}]")
 	if err != nil || !cfg.Limits[0].Equal(want) {
 		t.Errorf("%+v, %v", cfg, err)
@@ -34,7 +35,7 @@ func TestThePlansOfAConcurrencyLimitHaveAMax(t *testing.T) {
 }
 
 func TestAConcurrencyLimitHasAMaxAndNoRate(t *testing.T) {
-	want := jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 2, TTL: 30 * time.Second}
+	want := spec.Spec{Name: "jobs", Algorithm: jatah.Concurrency, Max: 2, TTL: 30 * time.Second}
 	file := &Document{
 		"f.yaml", []byte("limits:\n  - name: jobs\n    algorithm: concurrency\n    max: 2\n    ttl: 30s\n"),
 	}

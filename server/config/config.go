@@ -1,8 +1,9 @@
 package config
 
 import (
-	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/node"
 )
 
 const (
@@ -22,7 +23,7 @@ type Config struct {
 	Envoy Envoy
 	// Node configures the embedded node. If no field of the section cluster is set, Bind is empty and the node runs
 	// alone.
-	Node jatah.Config
+	Node node.Config
 	// SecretFile is the file that holds the secrets, "" when they are given
 	// directly or not at all. [Read] has read it into Node.Secrets.
 	SecretFile string
@@ -42,7 +43,7 @@ type Config struct {
 	// Warnings describe settings that are valid but risky.
 	Warnings []string
 	// Limits are in the order of their first definition. The limits of Envoy.Rules come last.
-	Limits []jatah.Limit
+	Limits []spec.Spec
 	// Edge is nil if no field of it is set.
 	Edge *Edge
 }

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/node"
 )
 
 const wholeFile = `
@@ -51,14 +53,14 @@ func TestEveryFieldOfTheFileIsRead(t *testing.T) {
 	}
 	want := Config{
 		HTTP: "127.0.0.1:9090", LogDenials: true,
-		Node: jatah.Config{
+		Node: node.Config{
 			Node: "n1", StateDir: "/var/lib/jatah", MaxKeys: 5_000_000, MaxMemory: 512 << 20, Overflow: "allow",
 			Cluster: "blue", Bind: "10.0.0.1:7946", Advertise: "192.0.2.1:7946",
 			Join:    []string{"10.0.0.2:7946", "dns+srv://_jatah._tcp.example"},
 			Secrets: [][]byte{[]byte("0123456789abcdef")}, SyncInterval: 200 * time.Millisecond,
-			AskTimeout: 20 * time.Millisecond, Expect: 3, Grace: jatah.Never,
+			ForwardTimeout: 20 * time.Millisecond, Expect: 3, Grace: jatah.Never,
 		},
-		Limits: []jatah.Limit{
+		Limits: []spec.Spec{
 			{Name: "api", Rate: mustRate(t, "100/min"), Burst: 20, Algorithm: "token_bucket",
 				Mode: mustMode(t, "strict"), Fallback: mustFallback(t, "wait"), DryRun: true},
 			{Name: "login", Rate: mustRate(t, "5/min")},
@@ -84,14 +86,14 @@ func TestNothingGivenIsALoneNodeOnLoopback(t *testing.T) {
 }
 
 func TestABurstIsJudgedByTheRateOfItsLimit(t *testing.T) {
-	want := jatah.Limit{Name: "api", Rate: mustRate(t, "1000000/s"), Burst: 5_000_000_000}
+	want := spec.Spec{Name: "api", Rate: mustRate(t, "1000000/s"), Burst: 5_000_000_000}
 	file := "limits: [{name: api, rate: 1000000/s, burst: 5000000000}]\n"
 	fromFile, err := Merge(&Document{"f.yaml", []byte(file)}, nil, nil)
-	if err != nil || !slices.EqualFunc(fromFile.Limits, []jatah.Limit{want}, jatah.Limit.Equal) {
+	if err != nil || !slices.EqualFunc(fromFile.Limits, []spec.Spec{want}, spec.Spec.Equal) {
 		t.Errorf("from a file: %+v, %v; want %+v", fromFile.Limits, err, want)
 	}
 	fromFlag, err := Merge(nil, nil, []Setting{{"--limit", "limits", "api=1000000/s,burst=5000000000"}})
-	if err != nil || !slices.EqualFunc(fromFlag.Limits, []jatah.Limit{want}, jatah.Limit.Equal) {
+	if err != nil || !slices.EqualFunc(fromFlag.Limits, []spec.Spec{want}, spec.Spec.Equal) {
 		t.Errorf("from a flag: %+v, %v; want %+v", fromFlag.Limits, err, want)
 	}
 	if _, err := Merge(nil, nil, []Setting{{"--limit", "limits", "api=1/s,burst=5000000000"}}); err == nil ||
@@ -146,8 +148,8 @@ func TestFlagsBeatEnvironmentBeatFile(t *testing.T) {
 	}
 	want := Config{
 		HTTP: "127.0.0.1:1",
-		Node: jatah.Config{Node: "environment", Cluster: "flag", Join: []string{"a", "b"}, Bind: DefaultBind},
-		Limits: []jatah.Limit{
+		Node: node.Config{Node: "environment", Cluster: "flag", Join: []string{"a", "b"}, Bind: DefaultBind},
+		Limits: []spec.Spec{
 			{Name: "api", Rate: mustRate(t, "5/s"), Fallback: mustFallback(t, "deny")},
 			{Name: "login", Rate: mustRate(t, "3/s"), Burst: 7},
 			{Name: "extra", Rate: mustRate(t, "4/s"), Mode: mustMode(t, "split")},

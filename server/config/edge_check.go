@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/words"
@@ -181,16 +182,16 @@ func (l *loader) checkRuleLimit(rl EdgeLimit, n decode.Node) {
 }
 
 // findLimit finds a limit by its name, or parses its definition. Otherwise it reports a validation error at n.
-func (l *loader) findLimit(name string, n decode.Node) (jatah.Limit, bool) {
+func (l *loader) findLimit(name string, n decode.Node) (spec.Spec, bool) {
 	if i := l.limitIndex(name); i >= 0 {
 		return l.limits[i], true
 	}
 	missing := name
 	if words.MeantAsDefinition(name) {
-		limit, err := jatah.ParseLimit(name)
+		limit, err := spec.Parse(name)
 		if err != nil {
 			n.Report("%s", errtext.Plain(err))
-			return jatah.Limit{}, false
+			return spec.Spec{}, false
 		}
 		if limit.Parent == "" || l.limitIndex(limit.Parent) >= 0 {
 			return limit, true
@@ -202,7 +203,7 @@ func (l *loader) findLimit(name string, n decode.Node) (jatah.Limit, bool) {
 		names = append(names, limit.Name)
 	}
 	n.Report("no limit is named %q: %s", words.Shorten(missing), suggest(missing, names, "define it under limits"))
-	return jatah.Limit{}, false
+	return spec.Spec{}, false
 }
 
 // highest returns the highest configured cost, or 0 if only the request decides.
@@ -220,11 +221,11 @@ func (c *EdgeCost) highest() (highest int64) {
 }
 
 // largestCapacity returns the largest cost that can pass under any plan or override.
-func largestCapacity(limit jatah.Limit) int64 {
+func largestCapacity(limit spec.Spec) int64 {
 	plans := slices.Collect(maps.Values(limit.Plans))
 	for _, o := range limit.Overrides {
 		if o.Rate != (jatah.Rate{}) || len(o.Rates) > 0 {
-			plans = append(plans, jatah.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst})
+			plans = append(plans, spec.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst})
 		}
 	}
 	largest := limit.Capacity()

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/words"
 	"github.com/jatah-io/jatah/server/envoy/rules"
 )
@@ -101,8 +102,9 @@ func (l *loader) checkNamedLimit(rule rules.Rule) {
 	}
 }
 
-func (l *loader) addEnvoyLimits(limits []jatah.Limit) {
-	for _, limit := range limits {
+func (l *loader) addEnvoyLimits(windows []jatah.Limit) {
+	for _, w := range windows {
+		limit := spec.Spec{Name: w.Name, Rate: w.Rate, Algorithm: w.Algorithm, DryRun: w.DryRun}
 		if at, taken := l.limitAt[limit.Name]; taken {
 			l.problem(at, limitPath(limit.Name), "the rules of envoy.config need this name: rename the limit")
 			continue

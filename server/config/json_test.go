@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/limitspec"
 )
@@ -80,7 +80,7 @@ func TestJSONMeansWhatTheFileMeans(t *testing.T) {
 		}
 		if ok {
 			good++
-			i := slices.IndexFunc(cfg.Limits, func(l jatah.Limit) bool { return l.Name == "api" })
+			i := slices.IndexFunc(cfg.Limits, func(l spec.Spec) bool { return l.Name == "api" })
 			if i < 0 || !cfg.Limits[i].Equal(fromJSON) {
 				t.Errorf("%s\n as JSON %+v\n in file %+v", body, fromJSON, cfg.Limits)
 			}

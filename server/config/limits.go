@@ -7,10 +7,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/limitspec"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/words"
 )
@@ -59,7 +60,7 @@ func (l *loader) addLimits(specs []limitspec.Spec, list decode.Node) {
 
 // addLimit adds a valid limit. It replaces a limit of the same name from a lower layer, and rejects a second one in the
 // same layer.
-func (l *loader) addLimit(at place, limit jatah.Limit) {
+func (l *loader) addLimit(at place, limit spec.Spec) {
 	first, known := l.limitAt[limit.Name]
 	if known && first.layer == at.layer {
 		l.problem(at, limitPath(limit.Name), "the limit %q is defined twice, here and at %s: rename one or remove it",
@@ -76,7 +77,7 @@ func (l *loader) addLimit(at place, limit jatah.Limit) {
 
 // limitIndex returns the index in l.limits, or -1.
 func (l *loader) limitIndex(name string) int {
-	return slices.IndexFunc(l.limits, func(limit jatah.Limit) bool { return limit.Name == name })
+	return slices.IndexFunc(l.limits, func(limit spec.Spec) bool { return limit.Name == name })
 }
 
 func limitPath(name string) string { return limitsPath + "." + name }
@@ -117,7 +118,7 @@ func (l *loader) addCompactLimit(at place, text string) {
 
 // checkParents reports each parent that a node would reject, at the place of its child.
 func (l *loader) checkParents() {
-	for _, err := range splitErrors(jatah.CheckLimits(l.limits...)) {
+	for _, err := range splitErrors(node.CheckLimits(l.limits...)) {
 		invalid, ok := errors.AsType[*errs.LimitError](err)
 		if !ok {
 			continue

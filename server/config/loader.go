@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/words"
@@ -18,7 +18,7 @@ type loader struct {
 
 	at      map[string]place // where each field was last set
 	limitAt map[string]place // where each limit was last defined
-	limits  []jatah.Limit    // in the order of their first definition
+	limits  []spec.Spec      // in the order of their first definition
 	rules   decode.Node      // edge.rules in the file
 
 	problems Problems

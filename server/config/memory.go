@@ -5,7 +5,7 @@ import (
 	"regexp"
 	"strconv"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node"
 )
 
 // memory is a bound for memory, in bytes.
@@ -17,8 +17,8 @@ func (m *memory) UnmarshalText(text []byte) error {
 	if !ok {
 		return fmt.Errorf("%.40q is not an amount of memory: write one such as 512MiB or 2GiB", text)
 	}
-	if bytes < jatah.MinMemory {
-		return fmt.Errorf("%s is too little: write at least %dMiB", text, jatah.MinMemory>>20)
+	if bytes < node.MinMemory {
+		return fmt.Errorf("%s is too little: write at least %dMiB", text, node.MinMemory>>20)
 	}
 	*m = memory(bytes)
 	return nil

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -75,7 +75,7 @@ func TestLongestChainOfParents(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		node := testnode.Open(t, jatah.Config{})
+		node := testnode.Open(t, node.Config{})
 		for _, l := range cfg.Limits {
 			if _, err := node.Limit(l); err != nil {
 				t.Errorf("%d parents: %v", n, err)

@@ -4,15 +4,16 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 func TestPlansAndOverrides(t *testing.T) {
-	want := jatah.Limit{Name: "api", Rate: jatah.PerMinute(10), Burst: 10, Costs: map[string]int64{"/export": 60},
-		Plans: map[string]jatah.Plan{
+	want := spec.Spec{Name: "api", Rate: jatah.PerMinute(10), Burst: 10, Costs: map[string]int64{"/export": 60},
+		Plans: map[string]spec.Plan{
 			"free": {Rate: jatah.PerDay(100), Burst: 20},
 			"pro":  {Rates: []jatah.Rate{jatah.PerSecond(100)}},
 		},
-		Overrides: []jatah.Override{{Key: "vip", Plan: "pro"}, {Prefix: "in:", Rate: jatah.PerSecond(100), Burst: 50},
+		Overrides: []spec.Override{{Key: "vip", Plan: "pro"}, {Prefix: "in:", Rate: jatah.PerSecond(100), Burst: 50},
 			{Key: "in:x"}, {Key: "y", Rates: []jatah.Rate{jatah.PerSecond(5)}}}}
 	const inline = "limits: [{name: api, rate: 10/min, burst: 10, costs: {/export: 60}, " +
 		"plans: {free: {rate: 100/d, burst: 20}, pro: {rates: [100/s]}}, " +

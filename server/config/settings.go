@@ -8,6 +8,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/limitspec"
+	"github.com/jatah-io/jatah/internal/node"
 )
 
 // Package decode explains the tags. The tag flag names a field's flag. The comments of the fields are the descriptions
@@ -145,23 +146,23 @@ func (s *settings) config() Config {
 			AllOrNone: s.Envoy.AllOrNone,
 			Headers:   s.Envoy.Headers,
 		},
-		Node: jatah.Config{
-			Node:         s.Node,
-			StateDir:     s.StateDir,
-			MaxKeys:      s.MaxKeys,
-			MaxMemory:    int64(s.MaxMemory),
-			Overflow:     s.Overflow,
-			RedisCluster: s.Redis.Cluster,
-			Cluster:      s.Cluster.Name,
-			Bind:         s.Cluster.Bind,
-			Advertise:    s.Cluster.Advertise,
-			Join:         s.Cluster.Join,
-			Zone:         s.Cluster.Zone,
-			Insecure:     s.Cluster.Insecure,
-			SyncInterval: s.Cluster.Sync,
-			AskTimeout:   s.Cluster.ForwardTimeout,
-			Expect:       s.Cluster.Expect,
-			Grace:        time.Duration(s.Cluster.Grace),
+		Node: node.Config{
+			Node:           s.Node,
+			StateDir:       s.StateDir,
+			MaxKeys:        s.MaxKeys,
+			MaxMemory:      int64(s.MaxMemory),
+			Overflow:       s.Overflow,
+			RedisCluster:   s.Redis.Cluster,
+			Cluster:        s.Cluster.Name,
+			Bind:           s.Cluster.Bind,
+			Advertise:      s.Cluster.Advertise,
+			Join:           s.Cluster.Join,
+			Zone:           s.Cluster.Zone,
+			Insecure:       s.Cluster.Insecure,
+			SyncInterval:   s.Cluster.Sync,
+			ForwardTimeout: s.Cluster.ForwardTimeout,
+			Expect:         s.Cluster.Expect,
+			Grace:          time.Duration(s.Cluster.Grace),
 		},
 		LimitsDir:      s.LimitsDir,
 		LogDenials:     s.LogDenials,

@@ -9,7 +9,9 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/decode"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -149,8 +151,8 @@ func TestVariablesAndFlagsBeatTheDirectory(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []jatah.Limit{{Name: "api", Rate: jatah.PerSecond(7)}, {Name: "login", Rate: jatah.PerSecond(8)}}
-	if !slices.EqualFunc(cfg.Limits, want, jatah.Limit.Equal) {
+	want := []spec.Spec{{Name: "api", Rate: jatah.PerSecond(7)}, {Name: "login", Rate: jatah.PerSecond(8)}}
+	if !slices.EqualFunc(cfg.Limits, want, spec.Spec.Equal) {
 		t.Errorf("the limits are %+v, want %+v", cfg.Limits, want)
 	}
 	cfg, err = Read("", nil, []Setting{{"--limits-dir", "limits_dir", filepath.Join(dir, "e")}}).Config()
@@ -219,8 +221,8 @@ func TestEmptiedFile(t *testing.T) {
 func TestWhatANodeRejectsIsToldWithItsPlace(t *testing.T) {
 	dir := tree(t, t.TempDir(), "d/a.yaml", loginFile, "d/b.yaml",
 		"limits:\n  - name: api\n    algorithm: concurrency\n    max: 2\n")
-	node := testnode.Start(t, jatah.Config{Node: "n"})
-	if err := node.SetLimits(jatah.Limit{Name: "api", Rate: jatah.PerSecond(1)}); err != nil {
+	node := testnode.Start(t, node.Config{Node: "n"})
+	if err := node.SetLimits(spec.Spec{Name: "api", Rate: jatah.PerSecond(1)}); err != nil {
 		t.Fatal(err)
 	}
 	s := Read("", []string{"JATAH_LIMITS_DIR=" + filepath.Join(dir, "d")}, nil)
@@ -288,7 +290,7 @@ func TestFieldsThatNeedARestartAreNamed(t *testing.T) {
 		t.Errorf("another certificate needs a restart by %q", got)
 	}
 	changed = base
-	changed.Limits, changed.LimitsDir = []jatah.Limit{{Name: "x"}}, "d"
+	changed.Limits, changed.LimitsDir = []spec.Spec{{Name: "x"}}, "d"
 	if got := NeedRestart(base, changed); got != nil {
 		t.Errorf("limits need a restart by %q", got)
 	}

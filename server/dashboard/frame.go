@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/node"
 )
 
 // maxLimits is how many limits a frame has; the page finds the others by name.
@@ -244,7 +245,7 @@ func (h *Handler) limit(name string, u *traffic) limit {
 	l := limit{Name: name, Mode: u.mode.String(), Now: u.now.body(), Smooth: u.smooth.body(), Dry: roundRate(u.dry),
 		Allowed: u.allowed, Denied: u.denied, Keys: u.keys, Permits: u.permits, Sources: []source{},
 		Waited: u.partWaited()}
-	if x, err := h.node.Preview(name); err == nil {
+	if x, err := (*node.Node)(h.node).Preview(name); err == nil {
 		d := x.Limit()
 		l.Known = true
 		l.DryRun = d.DryRun

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/testkit/proc"
 )
 
@@ -19,7 +20,7 @@ const nodes = 3
 
 // Options says what to show. Every field is needed.
 type Options struct {
-	Limit      jatah.Limit
+	Limit      spec.Spec
 	Duration   time.Duration // the least time of the load; it lasts until the killed node is back
 	Executable string        // is run with `serve` and its flags
 	Environ    []string      // of the nodes
@@ -85,7 +86,7 @@ func offeredPerSecond(rate float64) float64 { return min(max(5*rate, 200), 2000)
 func perSecond(r jatah.Rate) float64 { return float64(r.Count) / r.Per.Seconds() }
 
 // burst returns the given or default burst.
-func burst(l jatah.Limit) int64 {
+func burst(l spec.Spec) int64 {
 	if l.Burst == 0 {
 		return l.Rate.Count
 	}
@@ -161,7 +162,7 @@ func (s *scenario) startAll(ctx context.Context) error {
 }
 
 // compact is a limit in the form of the flag --limit.
-func compact(l jatah.Limit) string {
+func compact(l spec.Spec) string {
 	return fmt.Sprintf("%s=%s,burst=%d,mode=%s,fallback=%s,overshoot=%g", l.Name, l.Rate, burst(l), l.Mode, l.Fallback,
 		l.Overshoot)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/server/config"
 )
 
@@ -82,7 +83,7 @@ func stateFindings(cfg *config.Config) []Finding {
 }
 
 // longestPeriod returns the longest period among the limit's rates.
-func longestPeriod(l jatah.Limit) (per time.Duration) {
+func longestPeriod(l spec.Spec) (per time.Duration) {
 	if l.Algorithm == jatah.Concurrency {
 		return 0
 	}
@@ -102,10 +103,10 @@ func clusterFindings(cfg *config.Config) (all []Finding) {
 				"grace is %v: after a network partition of that length, each side may admit the whole limit by itself.",
 				n.Grace))
 	}
-	if n.AskTimeout > longForwardTimeout {
+	if n.ForwardTimeout > longForwardTimeout {
 		all = append(all, Problemf("forward_timeout",
 			"Leave forward_timeout at 50ms: the wait follows the round trip.",
-			"forward_timeout is %v: requests wait that long when an owner does not answer.", n.AskTimeout))
+			"forward_timeout is %v: requests wait that long when an owner does not answer.", n.ForwardTimeout))
 	}
 	if n.Expect > 0 && len(n.Join) > n.Expect {
 		all = append(all,
@@ -128,7 +129,7 @@ func clusterFindings(cfg *config.Config) (all []Finding) {
 	return all
 }
 
-func limitFindings(cfg *config.Config, l jatah.Limit) (all []Finding) {
+func limitFindings(cfg *config.Config, l spec.Spec) (all []Finding) {
 	if l.Fallback == jatah.FallbackAllow {
 		all = append(all, Problemf("limits", "Use fallback: share, or wait, unless you want all requests to pass.",
 			"The limit %s has fallback: allow, so all requests pass while the owner of a key does not answer.", l.Name))

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/server/envoy/rules"
 )
 
@@ -51,7 +52,7 @@ func (c call) charge(ctx context.Context, d *descriptor) {
 }
 
 // untilWindowEnds returns the rest of a fixed window, counted from the Unix epoch. With several rates the first counts.
-func untilWindowEnds(limit *jatah.KeyLimit, now time.Time) time.Duration {
+func untilWindowEnds(limit *hybrid.KeyLimit, now time.Time) time.Duration {
 	length := limit.Rate.Per
 	if len(limit.Rates) > 0 {
 		length = limit.Rates[0].Per

@@ -13,6 +13,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/node"
 )
 
 // call is one call of ShouldRateLimit.
@@ -34,8 +37,8 @@ func (d *descriptor) over() bool { return d.takes() && (!d.decision.OK || d.deci
 // refuses says that the call must not pass because of this descriptor.
 func (d *descriptor) refuses() bool { return d.takes() && !d.decision.OK && !d.advisory() }
 
-func (d *descriptor) request() jatah.Request {
-	return jatah.Request{Limiter: d.limiter, Key: d.Key, Cost: d.hits}
+func (d *descriptor) request() node.Request {
+	return node.Request{Limiter: d.limiter, Key: d.Key, Cost: d.hits}
 }
 
 // decide gives each descriptor with a limit its decision.
@@ -101,7 +104,7 @@ func (d *descriptor) sharesKey(other *descriptor) bool {
 // takeEach decides the chosen descriptors independently. They wait for their owners at the same time.
 func (c call) takeEach(ctx context.Context, all []descriptor, chosen func(*descriptor) bool) {
 	batch := make([]*descriptor, 0, 8)
-	requests := make([]jatah.Request, 0, 8)
+	requests := make([]node.Request, 0, 8)
 	var others []func()
 	for i := range all {
 		d := &all[i]
@@ -115,7 +118,7 @@ func (c call) takeEach(ctx context.Context, all []descriptor, chosen func(*descr
 		}
 	}
 	wait := start(others)
-	for i, decision := range c.server.node.AppendBatch(ctx, make([]jatah.Decision, 0, 8), requests) {
+	for i, decision := range c.server.node.AppendBatch(ctx, make([]hybrid.Decision, 0, 8), requests) {
 		batch[i].decision = decision
 	}
 	wait()
@@ -153,7 +156,7 @@ func (c call) takeAllOrNone(ctx context.Context, all []descriptor) {
 
 // takeAll charges all descriptors or none, and says which.
 func (c call) takeAll(ctx context.Context, group []*descriptor) (passed bool) {
-	requests := make([]jatah.Request, len(group))
+	requests := make([]node.Request, len(group))
 	for i, d := range group {
 		requests[i] = d.request()
 	}
@@ -173,9 +176,9 @@ func (c call) takeAll(ctx context.Context, group []*descriptor) (passed bool) {
 }
 
 // violated returns the first of a limit and its parents that is among the names.
-func (c call) violated(own *jatah.KeyLimit, names []string) *jatah.KeyLimit {
+func (c call) violated(own *hybrid.KeyLimit, names []string) *hybrid.KeyLimit {
 	limit := own
-	for range jatah.MaxParents + 1 {
+	for range spec.MaxParents + 1 {
 		if slices.Contains(names, limit.Name) {
 			return limit
 		}

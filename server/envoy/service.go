@@ -26,6 +26,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/server/envoy/rules"
 )
 
@@ -56,7 +59,7 @@ type Config struct {
 
 // Server answers the calls of Envoy. Make it with [New]. It is safe for concurrent use, and must not be copied.
 type Server struct {
-	node    *jatah.Node
+	node    *node.Node
 	cfg     Config
 	rules   atomic.Pointer[ruleSet]
 	charged chargedKeys
@@ -67,19 +70,19 @@ type Server struct {
 // descriptors cannot use up the node's room for them.
 type ruleSet struct {
 	set      *rules.Set
-	limiters map[amounts]*jatah.Limiter
+	limiters map[amounts]*node.Limiter
 }
 
 // amounts are the arguments of Limiter.With.
 type amounts struct {
-	limit *jatah.Limiter
+	limit *node.Limiter
 	rate  jatah.Rate
 }
 
 // New returns a server that decides with the node. It does not listen yet.
-func New(node *jatah.Node, cfg Config) *Server {
+func New(n *jatah.Node, cfg Config) *Server {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.Default())
-	s := &Server{node: node, cfg: cfg}
+	s := &Server{node: (*node.Node)(n), cfg: cfg}
 	s.SetRules(cfg.Rules)
 	s.SetAuth(cfg.Auth)
 	return s
@@ -88,7 +91,7 @@ func New(node *jatah.Node, cfg Config) *Server {
 // SetRules replaces Config.Rules for the next call. Keys keep their use.
 // Define the limits of the new rules before, and remove those of the old rules afterwards. Then no call fails.
 func (s *Server) SetRules(set *rules.Set) {
-	next := &ruleSet{set: set, limiters: map[amounts]*jatah.Limiter{}}
+	next := &ruleSet{set: set, limiters: map[amounts]*node.Limiter{}}
 	for _, rule := range set.Rules() {
 		limit, ok := s.node.Lookup(rule.Limit)
 		if !ok || rule.Kind != rules.Window {
@@ -99,7 +102,7 @@ func (s *Server) SetRules(set *rules.Set) {
 			next.limiters[key] = limit
 			continue
 		}
-		with, err := limit.With(jatah.Plan{Rate: key.rate})
+		with, err := limit.With(spec.Plan{Rate: key.rate})
 		if err == nil { // otherwise each call tries again
 			next.limiters[key] = with
 		}
@@ -134,7 +137,7 @@ func (s *Server) ShouldRateLimit(ctx context.Context, req *rlsv3.RateLimitReques
 		callTime = min(callTime, deadline.Sub(c.began))
 	}
 	c.answerBy = c.began.Add(callTime - callTime/4) // the rest is for the way back
-	ctx = jatah.DecideBy(ctx, c.answerBy)
+	ctx = hybrid.DecideBy(ctx, c.answerBy)
 
 	descriptors, used, err := s.read(ctx, req)
 	if err != nil {
@@ -155,13 +158,13 @@ func (s *Server) ShouldRateLimit(ctx context.Context, req *rlsv3.RateLimitReques
 // descriptor is one descriptor of a call, from its rule to its decision.
 type descriptor struct {
 	rules.Match
-	hits    int64           // 0 only checks
-	refund  bool            // the hits go back to the key
-	limiter *jatah.Limiter  // nil: nothing limits the descriptor
-	limit   *jatah.KeyLimit // as it applies to the key; that of a parent, if only the parent has refused
+	hits    int64            // 0 only checks
+	refund  bool             // the hits go back to the key
+	limiter *node.Limiter    // nil: nothing limits the descriptor
+	limit   *hybrid.KeyLimit // as it applies to the key; that of a parent, if only the parent has refused
 
-	decision jatah.Decision
-	receipt  *jatah.Receipt // of a take that has to wait in a queue
+	decision hybrid.Decision
+	receipt  *node.Receipt // of a take that has to wait in a queue
 }
 
 // read finds the limit of each descriptor, and returns the rules that it has used. It charges nothing, so a wrong call
@@ -242,7 +245,7 @@ func replacedNames(all []descriptor) (names map[string]bool) {
 	return names
 }
 
-func (s *Server) limiterOf(current *ruleSet, d *descriptor) (*jatah.Limiter, error) {
+func (s *Server) limiterOf(current *ruleSet, d *descriptor) (*node.Limiter, error) {
 	limiter, ok := s.node.Lookup(d.Limit)
 	if !ok {
 		return nil, status.Errorf(codes.FailedPrecondition, "the rules need the limit %q: define it on this node", d.Limit)
@@ -255,6 +258,6 @@ func (s *Server) limiterOf(current *ruleSet, d *descriptor) (*jatah.Limiter, err
 	if kept, ok := current.limiters[key]; ok {
 		return kept, nil
 	}
-	limiter, err := limiter.With(jatah.Plan{Rate: key.rate})
+	limiter, err := limiter.With(spec.Plan{Rate: key.rate})
 	return limiter, statusOf(err)
 }

@@ -8,10 +8,11 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
-const smallMemory = jatah.MinMemory
+const smallMemory = node.MinMemory
 
 // inBoundedCluster is inCluster with bounds on each node.
 func inBoundedCluster(t *testing.T, spread bool, nodes, maxKeys int, maxMemory int64, test func(*rig)) {

@@ -17,6 +17,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid/kv"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/server/redis/internal/command"
 	"github.com/jatah-io/jatah/server/redis/internal/script"
 )
@@ -41,7 +42,7 @@ type Auth func(password string) error
 
 // Server is the Redis port of one node. It is safe for concurrent use.
 type Server struct {
-	node    *jatah.Node
+	node    *node.Node
 	values  *kv.Values
 	spread  bool  // the slots are spread over the nodes, as in Redis Cluster
 	groups  []int // see kv.Values.Groups
@@ -80,18 +81,18 @@ type semaphore chan struct{}
 // New makes the server of a node. From then on the node runs commands for the keys that it owns.
 // So call New once on every node of a cluster, also on nodes that do not call Serve.
 // The port acts as one Redis, or with jatah.Config.RedisCluster as a Redis Cluster.
-func New(node *jatah.Node, cfg Config) *Server {
+func New(n *jatah.Node, cfg Config) *Server {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.Default())
-	engine := node.Engine()
+	engine := (*node.Node)(n).Engine()
 	s := &Server{
-		node:        node,
+		node:        (*node.Node)(n),
 		values:      engine.Values(),
 		spread:      engine.Values().Spread,
 		groups:      engine.Values().Groups(),
 		cfg:         cfg,
 		started:     time.Now(),
 		scripts:     script.New(cfg.Logger, engine.Budget()),
-		topics:      node.Topics(),
+		topics:      (*node.Node)(n).Topics(),
 		asking:      make(semaphore, maxAsking),
 		longCalls:   make(semaphore, 1),
 		longReplies: make(semaphore, maxLongReplies),
@@ -109,7 +110,7 @@ func New(node *jatah.Node, cfg Config) *Server {
 	s.scripts.OnPanic(func(cause any) { engine.Recovered("a script", cause) })
 	s.shareScripts()
 	s.values.Serve(s.handler())
-	node.Inspect().SetRedisStats(s.snapshot)
+	n.Inspect().SetRedisStats(s.snapshot)
 	return s
 }
 

@@ -94,7 +94,7 @@ func TestAQueueTellsEachWhenToStart(t *testing.T) {
 			}
 		}
 		// The last one does not wait after all, and gives the place back.
-		if d := api.Settle(t.Context(), jatah.Receipt{Key: "u", Cost: 1, Decision: d}, 0, 0); !d.OK || d.Delay != 0 {
+		if d := api.Settle(t.Context(), node.Receipt{Key: "u", Cost: 1, Decision: d}, 0, 0); !d.OK || d.Delay != 0 {
 			t.Errorf("a place given back: %+v", d)
 		}
 		if d := api.Take(t.Context(), "u", 1); !d.OK || d.Delay != time.Minute {

@@ -28,7 +28,7 @@ const ownerSeed = "JATAH_BENCH_OWNER_JOINS"
 
 func askConfig(name string, secret []byte, join ...string) jatah.Config {
 	return jatah.Config{Node: name, Bind: "127.0.0.1:0", Join: join, Secret: secret, Settle: 100 * time.Millisecond,
-		Logger: slog.New(slog.DiscardHandler), AskTimeout: time.Second}
+		Logger: slog.New(slog.DiscardHandler), ForwardTimeout: time.Second}
 }
 
 var strictLimit = jatah.Limit{Name: "api", Rate: jatah.PerSecond(3e9), Burst: 1 << 40, Mode: jatah.Strict}

@@ -15,7 +15,7 @@ import (
 // A request without an answer is counted once, under its reason.
 func TestQuestionsThatFailAreCountedByReason(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := testnode.StartCluster(t, 2, jatah.Config{AskTimeout: 50 * time.Millisecond,
+		c := testnode.StartCluster(t, 2, jatah.Config{ForwardTimeout: 50 * time.Millisecond,
 			Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerHour(1000), Mode: jatah.Strict}}})
 		nodes := c.Nodes()
 		if nodes[0].Inspect().Info().Leader == "n1" { // the coordinator would take the keys of the silent one

@@ -70,7 +70,7 @@ func TestWrongReservations(t *testing.T) {
 		for i, row := range []struct {
 			l   *jatah.Limiter
 			ttl time.Duration
-		}{{l, -1}, {l, jatah.MaxReservationTTL + 1}, {split, 0}, {permits, 0}} {
+		}{{l, -1}, {l, hybrid.MaxReservationTTL + 1}, {split, 0}, {permits, 0}} {
 			if _, d := row.l.Reserve(ctx, "k", 1, row.ttl); d.OK || !errors.Is(d.Err, jatah.ErrInvalid) {
 				t.Errorf("row %d: %v", i, d)
 			}

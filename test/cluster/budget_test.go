@@ -253,7 +253,7 @@ func TestReservationsOfAPairOutliveOneNode(t *testing.T) {
 			survivor := 3 - dead
 			began := time.Now()
 			_, d := limiterAt(c.Node(survivor), "budget").Reserve(context.Background(), "k", 100, time.Second)
-			if !d.OK && !errors.Is(d.Err, jatah.ErrUndecided) || time.Since(began) > 3*time.Second {
+			if !d.OK && !errors.Is(d.Err, jatah.ErrUnavailable) || time.Since(began) > 3*time.Second {
 				t.Errorf("%v after %v", d, time.Since(began))
 			}
 			time.Sleep(20 * time.Second)
@@ -271,7 +271,7 @@ func TestANodeThatIsCutOffNeitherReservesNorSettles(t *testing.T) {
 			id := c.reserve(node, "budget", "k", 400, 0)
 			c.Net.Isolate(testnode.Addr(node))
 			_, d := limiterAt(c.Node(node), "budget").Reserve(context.Background(), "k", 100, time.Second)
-			if d.OK || !errors.Is(d.Err, jatah.ErrUndecided) {
+			if d.OK || !errors.Is(d.Err, jatah.ErrUnavailable) {
 				t.Errorf("reserve: %v", d)
 			}
 			if s := c.commit(node, id, 150); !errors.Is(s.Err, jatah.ErrUnreachable) {

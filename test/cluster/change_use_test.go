@@ -161,7 +161,7 @@ func TestNobodyGivesMoreWhileAnOwnerDoesNotKnowTheLimit(t *testing.T) {
 	for i := range scale.Pick(1, 3) {
 		seed := scale.FirstSeed() + uint64(i)
 		inBubble(t, seed, hourlyLimit("node", 10), 0, func(b *bubble) {
-			b.tune = func(c *jatah.Config) { c.AskTimeout = 200 * time.Millisecond } // two round trips of this weather
+			b.tune = func(c *jatah.Config) { c.ForwardTimeout = 200 * time.Millisecond } // two round trips of this weather
 			b.start(3)
 			b.together(time.Minute, 3)
 			b.weather(simnet.Conditions{Loss: 0.3, DelayMin: time.Millisecond, DelayMax: 50 * time.Millisecond})
@@ -174,7 +174,7 @@ func TestNobodyGivesMoreWhileAnOwnerDoesNotKnowTheLimit(t *testing.T) {
 				if i == 0 {
 					all.Go(func() {
 						limit := hourlyLimit("new", burst)
-						limit.Fallback = jatah.FallbackWait // many answers take longer than AskTimeout here
+						limit.Fallback = jatah.FallbackWait // many answers take longer than ForwardTimeout here
 						_, _ = n.Publish(b.t.Context(), limit)
 					})
 				}

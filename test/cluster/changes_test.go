@@ -194,7 +194,7 @@ func TestPeekLeavesNoCreditBehind(t *testing.T) {
 		for range 2 {
 			for _, h := range b.hosts {
 				st, err := h.life.Load().lim.Peek(context.Background(), "key-0")
-				if err != nil || st.Outstanding != 0 || st.Credit != 0 || st.Remaining != 50 {
+				if err != nil || st.Outstanding != 0 || st.Granted != 0 || st.Remaining != 50 {
 					t.Errorf("%s: %+v, %v", h.name, st, err)
 				}
 			}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -42,7 +44,7 @@ func TestARetriedReserveNeverReportsAnEndedHold(t *testing.T) {
 		r, _ = reserve(3)
 		wantLeft(t, api, "k", 600)
 		r.Commit(t.Context(), 150)
-		if _, result := reserve(1); !errors.Is(result.Err, jatah.ErrKeyReused) {
+		if _, result := reserve(1); !errors.Is(result.Err, hybrid.ErrKeyReused) {
 			t.Errorf("retried after the commit: %+v", result)
 		}
 		wantLeft(t, api, "k", 850)
@@ -61,7 +63,7 @@ func TestALateCorrectionDoesNotUndoAnUpgrade(t *testing.T) {
 			d := free.Take(t.Context(), "k", 10)
 			time.Sleep(time.Second)
 			pro.Take(t.Context(), "k", 900)
-			free.Settle(t.Context(), jatah.Receipt{Key: "k", Cost: 10, Decision: d}, actual, time.Second)
+			free.Settle(t.Context(), node.Receipt{Key: "k", Cost: 10, Decision: d}, actual, time.Second)
 			time.Sleep(2 * time.Minute)
 			if d := pro.Take(t.Context(), "k", 1000); !d.OK {
 				t.Errorf("after a correction to %d and two idle minutes: %v", actual, d)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -150,7 +151,7 @@ func TestAnIdleKeyRefillsAtTheRateOfItsNewOwner(t *testing.T) {
 // admits more than a share of a fresh key, and nothing of an exhausted one.
 func TestTheBackupDecidesWithinAShortDeadline(t *testing.T) {
 	const keys, quota, patience = 10, 1000, 15 * time.Millisecond
-	decideBy := func(ctx context.Context) context.Context { return jatah.DecideBy(ctx, time.Now().Add(patience)) }
+	decideBy := func(ctx context.Context) context.Context { return hybrid.DecideBy(ctx, time.Now().Add(patience)) }
 	for name, allowed := range map[string]func(context.Context, *jatah.Node, []jatah.Request) int{
 		"take with a deadline": func(ctx context.Context, n *jatah.Node, reqs []jatah.Request) int {
 			ctx, cancel := context.WithTimeout(ctx, patience)
@@ -194,7 +195,7 @@ func TestADistantOwnerKeepsItsTurnUnderAShortDeadline(t *testing.T) {
 		c.Net.Set(simnet.Conditions{DelayMin: 6 * time.Millisecond, DelayMax: 6 * time.Millisecond})
 		time.Sleep(3 * time.Second)
 		api, _ := c.Node(1).Lookup("api")
-		ctx := jatah.DecideBy(t.Context(), time.Now().Add(20*time.Millisecond))
+		ctx := hybrid.DecideBy(t.Context(), time.Now().Add(20*time.Millisecond))
 		if d := api.Take(ctx, key, 1); d.Source != jatah.SourceOwner {
 			t.Errorf("decided by %v", d.Source)
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -112,7 +113,7 @@ func TestDifferentThrottlesKeepToTheirShare(t *testing.T) {
 }
 
 func TestPublishedLimitsAndTheirTopKeysKeepToTheirShares(t *testing.T) {
-	cfg := jatah.Config{MaxMemory: jatah.MinMemory}
+	cfg := jatah.Config{MaxMemory: node.MinMemory}
 	withLoneNode(t, cfg, func(t *testing.T, node *jatah.Node, grown func() int64) {
 		publish := func(i int, rate int64) (*jatah.Limiter, error) {
 			return node.Publish(t.Context(), jatah.Limit{Name: fmt.Sprint("l", i), Rate: jatah.PerSecond(rate)})

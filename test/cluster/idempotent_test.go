@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -18,26 +20,26 @@ import (
 type keyedCall struct {
 	name            string
 	spent, reserved int64
-	do              func(n *jatah.Node, once jatah.Idempotent) (jatah.Decision, string) // also a reservation's id
+	do              func(n *jatah.Node, once node.Idempotent) (jatah.Decision, string) // also a reservation's id
 }
 
 var keyedCalls = []keyedCall{
-	{"take", 7, 0, func(n *jatah.Node, once jatah.Idempotent) (jatah.Decision, string) {
+	{"take", 7, 0, func(n *jatah.Node, once node.Idempotent) (jatah.Decision, string) {
 		return once.Take(context.Background(), limiterAt(n, "budget"), "k", 7), ""
 	}},
-	{"charge", 5, 0, func(n *jatah.Node, once jatah.Idempotent) (jatah.Decision, string) {
+	{"charge", 5, 0, func(n *jatah.Node, once node.Idempotent) (jatah.Decision, string) {
 		return once.Charge(context.Background(), limiterAt(n, "budget"), "k", 5), ""
 	}},
-	{"refund", -3, 0, func(n *jatah.Node, once jatah.Idempotent) (jatah.Decision, string) {
+	{"refund", -3, 0, func(n *jatah.Node, once node.Idempotent) (jatah.Decision, string) {
 		return once.Refund(context.Background(), limiterAt(n, "budget"), "k", 3), ""
 	}},
-	{"take-all", 2, 0, func(n *jatah.Node, once jatah.Idempotent) (jatah.Decision, string) {
+	{"take-all", 2, 0, func(n *jatah.Node, once node.Idempotent) (jatah.Decision, string) {
 		r := once.TakeAll(context.Background(),
 			[]jatah.Request{{Limit: "budget", Key: "k", Cost: 2}, {Limit: "team", Key: "t", Cost: 1}})
 		r.Decisions[0].Err = r.Err
 		return r.Decisions[0], ""
 	}},
-	{"reserve", 0, 4, func(n *jatah.Node, once jatah.Idempotent) (jatah.Decision, string) {
+	{"reserve", 0, 4, func(n *jatah.Node, once node.Idempotent) (jatah.Decision, string) {
 		held, r := once.Reserve(context.Background(), time.Hour, []jatah.Request{{Limit: "budget", Key: "k", Cost: 4}})
 		return r.Decisions[0], held.ID()
 	}},
@@ -105,7 +107,7 @@ func TestAnUnansweredCallOfAFormerOwnerCountsOnce(t *testing.T) {
 				old := c.owner()
 				other := old%3 + 1
 				c.Net.Isolate(testnode.Addr(old))
-				if d, _ := call.at(c.Node(old), "a"); !errors.Is(d.Err, jatah.ErrUndecided) {
+				if d, _ := call.at(c.Node(old), "a"); !errors.Is(d.Err, jatah.ErrUnavailable) {
 					c.t.Fatalf("without a backup: %+v", d)
 				}
 				time.Sleep(5 * time.Second)
@@ -191,7 +193,7 @@ func TestAnIdempotencyKeyOfOtherArgumentsCountsNothing(t *testing.T) {
 				[]jatah.Request{{Limit: "budget", Key: "k", Cost: 30}, {Limit: "budget", Key: second, Cost: 1}})
 		}
 		takeAll(1, "x")
-		if r := takeAll(2, "y"); !errors.Is(r.Err, jatah.ErrKeyReused) {
+		if r := takeAll(2, "y"); !errors.Is(r.Err, hybrid.ErrKeyReused) {
 			t.Errorf("%+v", r)
 		}
 		c.want("budget", "k", 30, 0)

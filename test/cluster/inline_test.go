@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/limitspec"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
@@ -34,7 +35,7 @@ var spellings = map[string][]string{
 func TestSpellingsOfADefinitionAreOneLimit(t *testing.T) {
 	for want, texts := range spellings {
 		for _, text := range texts {
-			if l, err := jatah.ParseLimit(text); err != nil || l.Name != want {
+			if l, err := spec.Parse(text); err != nil || l.Name != want {
 				t.Errorf("%q is %q, %v; want %q", text, l.Name, err, want)
 			}
 		}
@@ -47,11 +48,11 @@ func FuzzDefinition(f *testing.F) {
 		f.Add(texts[0])
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		l, err := jatah.ParseLimit(text)
+		l, err := spec.Parse(text)
 		if err != nil {
 			return
 		}
-		if again, err := jatah.ParseLimit(l.Name); err != nil || again.Name != l.Name {
+		if again, err := spec.Parse(l.Name); err != nil || again.Name != l.Name {
 			t.Errorf("%q is %q, and that is %q, %v", text, l.Name, again.Name, err)
 		}
 	})
@@ -71,7 +72,7 @@ func TestWrongDefinitionsSayWhatToDo(t *testing.T) {
 		}
 	}
 	for text, want := range wrong {
-		if _, err := jatah.ParseLimit(text); !errors.Is(err, jatah.ErrLimit) ||
+		if _, err := spec.Parse(text); !errors.Is(err, jatah.ErrLimit) ||
 			!facts.In(err.Error(), want) {
 			t.Errorf("%q: %v; want %q in the error", text, err, want)
 		}

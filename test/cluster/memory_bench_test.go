@@ -54,7 +54,7 @@ func keyMemory(b *testing.B, nodes int, limit jatah.Limit, n int) {
 	var limiters []*jatah.Limiter
 	net := simnet.New(1)
 	for i := range max(nodes, 1) {
-		cfg := jatah.Config{Node: fmt.Sprint("n", i), MaxKeys: 2 * n, AskTimeout: time.Second, Insecure: true}
+		cfg := jatah.Config{Node: fmt.Sprint("n", i), MaxKeys: 2 * n, ForwardTimeout: time.Second, Insecure: true}
 		if nodes > 0 {
 			cfg.SyncInterval, cfg.Settle = memoryTick, 2*memoryTick
 			cfg.Transport = testnode.Transport(b, net, testnode.Addr(i+1))

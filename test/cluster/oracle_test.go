@@ -45,7 +45,7 @@ func (h *host) take(key string, cost int64) (d jatah.Decision) {
 	}
 	begin, ready := b.now(), testnode.Decides(l.node)
 	d = l.lim.Take(context.Background(), key, cost)
-	if errors.Is(d.Err, jatah.ErrUndecided) && ready && b.limit.Fallback != jatah.FallbackWait {
+	if errors.Is(d.Err, jatah.ErrUnavailable) && ready && b.limit.Fallback != jatah.FallbackWait {
 		b.problem("%s is ready and leaves a request undecided", h.name)
 	}
 	b.decided(h, l, key, cost, d, b.now()-begin)
@@ -59,7 +59,7 @@ func (b *bubble) decided(h *host, l *life, key string, cost int64, d jatah.Decis
 	switch {
 	case errors.Is(d.Err, jatah.ErrClosed): // it left in this very moment
 		return
-	case d.Err != nil && (d.OK || !errors.Is(d.Err, jatah.ErrUndecided)):
+	case d.Err != nil && (d.OK || !errors.Is(d.Err, jatah.ErrUnavailable)):
 		b.problem("%s: decision: %v", h.name, d.Err)
 	case d.RetryAfter < 0 || d.ResetAfter < 0 || d.Remaining < 0 || d.Remaining > b.most(),
 		d.OK != (d.RetryAfter == 0):

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
@@ -313,8 +314,8 @@ func TestAPlanChangeDoesNotRefillAWindow(t *testing.T) {
 		alone(t, limit, func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
 			_, inRequest := l.With(hourly)
 			for way, err := range map[string]error{
-				"plan":             jatah.CheckLimits(withPlan),
-				"defined override": jatah.CheckLimits(withOverride),
+				"plan":             node.CheckLimits(withPlan),
+				"defined override": node.CheckLimits(withOverride),
 				"override":         n.SetOverride(t.Context(), "q", override),
 				"request":          inRequest,
 			} {

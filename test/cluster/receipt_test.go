@@ -22,13 +22,13 @@ func TestSettleRefusesBadInputAndChangesNothing(t *testing.T) {
 		child := mustLimit(t, node, slowBucket("child", "parent"))
 		d := child.Take(t.Context(), "k", 20)
 		for name, c := range map[string]struct {
-			receipt jatah.Receipt
+			receipt node.Receipt
 			actual  int64
 		}{
-			"zero receipt":    {jatah.Receipt{}, 5},
-			"long key":        {jatah.Receipt{Key: strings.Repeat("k", jatah.MaxKey+1), Cost: 20, Decision: d}, 0},
-			"negative cost":   {jatah.Receipt{Key: "k", Cost: -1, Decision: d}, 0},
-			"negative actual": {jatah.Receipt{Key: "k", Cost: 20, Decision: d}, math.MinInt64},
+			"zero receipt":    {node.Receipt{}, 5},
+			"long key":        {node.Receipt{Key: strings.Repeat("k", jatah.MaxKey+1), Cost: 20, Decision: d}, 0},
+			"negative cost":   {node.Receipt{Key: "k", Cost: -1, Decision: d}, 0},
+			"negative actual": {node.Receipt{Key: "k", Cost: 20, Decision: d}, math.MinInt64},
 		} {
 			if got := child.Settle(t.Context(), c.receipt, c.actual, 0); got.OK || !errors.Is(got.Err, jatah.ErrInvalid) {
 				t.Errorf("%s: %+v", name, got)
@@ -44,7 +44,7 @@ func TestSettleTakesAnyAge(t *testing.T) {
 		inAlone(t, func(node *jatah.Node) {
 			api := mustLimit(t, node, slowBucket("api", ""))
 			d := api.Take(t.Context(), "k", 20)
-			api.Settle(t.Context(), jatah.Receipt{Key: "k", Cost: 20, Decision: d}, 0, ago)
+			api.Settle(t.Context(), node.Receipt{Key: "k", Cost: 20, Decision: d}, 0, ago)
 			wantLeft(t, api, "k", want)
 		})
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
@@ -114,7 +115,7 @@ func TestReservationsThatAreDeniedOrForgotten(t *testing.T) {
 			if r, d := l.Reserve(t.Context(), "k", -1, 0); r.ID() != "" || !errors.Is(d.Err, errs.ErrNegativeCost) {
 				t.Errorf("a negative estimate: %v, %+v", r, d)
 			}
-			time.Sleep(jatah.DefaultReservationTTL + time.Second)
+			time.Sleep(node.DefaultReservationTTL + time.Second)
 			if got := left(t, l); got != 100 {
 				t.Errorf("%v tokens are left after the ttl, want all", got)
 			}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node"
 )
 
 // In each round, the goroutines of the bubble run in parallel and replace all keys of the last round.
@@ -52,7 +53,7 @@ func TestAKeyMakesRoomAsSoonAsItIsFull(t *testing.T) {
 }
 
 func TestFullKeysMakeRoomForPermits(t *testing.T) {
-	inAloneWith(t, jatah.Config{MaxMemory: jatah.MinMemory}, func(node *jatah.Node) {
+	inAloneWith(t, jatah.Config{MaxMemory: node.MinMemory}, func(node *jatah.Node) {
 		l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerSecond(1)})
 		permits := mustLimit(t, node, jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1000})
 		long := strings.Repeat("x", 1000)

@@ -36,7 +36,7 @@ func (nameServer) LookupSRV(context.Context, string, string, string) (string, []
 
 // undecided checks that a node neither admits nor refuses.
 func (h *host) undecided() {
-	if d := h.take("early", 1); d.OK || !errors.Is(d.Err, jatah.ErrUndecided) {
+	if d := h.take("early", 1); d.OK || !errors.Is(d.Err, jatah.ErrUnavailable) {
 		h.b.problem("%s answers %+v, want undecided", h.name, d)
 	}
 }

@@ -28,7 +28,7 @@ func (h *host) takeAll(reqs []jatah.Request) (r jatah.Result) {
 	if h.life.Load() != l || errors.Is(r.Err, jatah.ErrClosed) {
 		return r
 	}
-	undecided := !r.OK && errors.Is(r.Err, jatah.ErrUndecided) && b.limit.Fallback == jatah.FallbackWait
+	undecided := !r.OK && errors.Is(r.Err, jatah.ErrUnavailable) && b.limit.Fallback == jatah.FallbackWait
 	if !undecided && (r.Err != nil || r.OK != (len(r.Violated) == 0)) || r.OK != (r.RetryAfter == 0) {
 		b.problem("%s: impossible result %+v", h.name, r)
 	}

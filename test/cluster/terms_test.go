@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -16,7 +17,7 @@ func TestTermsAreTheSameUntilSomethingIsDefinedAnew(t *testing.T) {
 			key string
 		}
 		asks := []ask{{api, "u"}, {api, "vip"}, {api, "in:a"}, {api, "in:x"}, {pro, "u"}, {pro, "vip"}, {pro, "in:a"}}
-		all := func() (ts []*jatah.KeyLimit) {
+		all := func() (ts []*hybrid.KeyLimit) {
 			for _, a := range asks {
 				ts = append(ts, a.l.LimitFor(a.key))
 			}

@@ -92,7 +92,7 @@ func (u *users) share(at *life, l *judged, x *user) (*ownShare, float64) {
 func (u *users) excused(at *life, l *judged, key string, cost int64, d jatah.Decision) bool {
 	switch x := l.users[key]; {
 	case l.def.Fallback == jatah.FallbackWait:
-		return errors.Is(d.Err, jatah.ErrUndecided) && u.b.outOfReach(at.node, l.def.Name, key)
+		return errors.Is(d.Err, jatah.ErrUnavailable) && u.b.outOfReach(at.node, l.def.Name, key)
 	case d.Source != jatah.SourceShare || !u.b.outOfReach(at.node, l.def.Name, key):
 		return false
 	default: // a share begins with one K-th of the balance that the node heard last
@@ -131,7 +131,7 @@ func (u *users) take(h *host, l *judged, key string, cost int64) (d jatah.Decisi
 			share, _ := u.share(at, l, x)
 			share.charge(cost)
 		}
-	case errors.Is(d.Err, jatah.ErrClosed), !ready && errors.Is(d.Err, jatah.ErrUndecided),
+	case errors.Is(d.Err, jatah.ErrClosed), !ready && errors.Is(d.Err, jatah.ErrUnavailable),
 		u.excused(at, l, key, cost, d):
 		x.key.Excuse(cost)
 	default:

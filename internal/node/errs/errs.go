@@ -19,10 +19,6 @@ var (
 	ErrUnknownLimit    = errors.New("jatah: unknown limit")
 	ErrUnknownOverride = errors.New("jatah: unknown override")
 	ErrChanged         = errors.New("jatah: the limit was changed meanwhile")
-	ErrDeadline        = errors.New("jatah: the context ends before the request can pass")
-	ErrImpossible      = errors.New("jatah: the request can never pass")
-	ErrAboveShare      = fmt.Errorf("%w: in mode split, the cost must fit this node's share of the burst",
-		ErrImpossible)
 )
 
 // These causes wrap jatah.ErrInvalid.

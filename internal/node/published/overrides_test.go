@@ -13,7 +13,9 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/budget"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/parts"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -181,7 +183,7 @@ func TestAnEndedOverrideDoesNotUncoverAnOlderOne(t *testing.T) {
 func TestAnOverrideOutlivesItsLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := alone(t, withAPI(""))
-		ctx := jatah.WithActor(t.Context(), "ann")
+		ctx := parts.WithActor(t.Context(), "ann")
 		if err := n.SetOverride(ctx, "api", jatah.Override{Key: "a", Plan: "pro"}, block("b")); err != nil {
 			t.Fatal(err)
 		}
@@ -213,7 +215,7 @@ func TestAnErrorChangesNoOverride(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		cfg := withAPI(dir)
-		cfg.MaxMemory = jatah.MinMemory
+		cfg.MaxMemory = node.MinMemory
 		n, ctx := alone(t, cfg), t.Context()
 		set(t, n, block("a"))
 		want := func(want, err error) {
@@ -238,7 +240,7 @@ func TestAnErrorChangesNoOverride(t *testing.T) {
 func TestEndedOverridesGiveTheirMemoryBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := withAPI("")
-		cfg.MaxMemory = jatah.MinMemory
+		cfg.MaxMemory = node.MinMemory
 		n := alone(t, cfg)
 		list := blocks(2400)
 		for i := range list {
@@ -260,7 +262,7 @@ func TestEndedOverridesGiveTheirMemoryBack(t *testing.T) {
 
 func TestEqualAmountsAreChargedOnce(t *testing.T) {
 	cfg := withAPI("")
-	cfg.MaxMemory = jatah.MinMemory
+	cfg.MaxMemory = node.MinMemory
 	n := alone(t, cfg)
 	equal, different := make([]jatah.Override, 1200), make([]jatah.Override, 1200)
 	for i := range equal {

@@ -91,7 +91,7 @@ func (c *Cluster) TryOpen(i int, cfg jatah.Config) (*jatah.Node, error) {
 		cfg.Transport = transport
 	}
 	cfg.Node = cmp.Or(cfg.Node, fmt.Sprint("n", i))
-	node, err := jatah.Open(c.tb.Context(), quiet(cfg))
+	node, err := TryOpen(c.tb.Context(), cfg)
 	if err != nil {
 		c.Net.Crash(Addr(i)) // frees the address
 		return nil, err

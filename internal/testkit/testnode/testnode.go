@@ -15,44 +15,113 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"reflect"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
-// Start returns a node that is ready and has the limits. A parent must stand before its children.
+// Start returns a node that is ready, and has the limits in addition to those of cfg.
 func Start(tb testing.TB, cfg jatah.Config, limits ...jatah.Limit) *jatah.Node {
 	tb.Helper()
-	node := Open(tb, cfg, limits...)
-	WaitReady(tb, node)
-	return node
+	n := Open(tb, cfg, limits...)
+	WaitReady(tb, n)
+	return n
 }
 
 // Open is like [Start], but does not wait until the node is ready.
 func Open(tb testing.TB, cfg jatah.Config, limits ...jatah.Limit) *jatah.Node {
 	tb.Helper()
-	node, err := jatah.Open(tb.Context(), quiet(cfg))
+	cfg.Limits = slices.Concat(cfg.Limits, limits)
+	n, err := TryOpen(tb.Context(), cfg)
 	if err != nil {
 		tb.Fatal(err)
 	}
-	tb.Cleanup(func() { _ = node.Close() }) // a node that is cut off cannot hand over its keys
-	for _, l := range limits {
-		Limit(tb, node, l)
-	}
-	return node
+	tb.Cleanup(func() { _ = n.Close() }) // an isolated node cannot hand off its keys
+	return n
 }
 
-// Limit defines a limit on the node.
-func Limit(tb testing.TB, node *jatah.Node, limit jatah.Limit) *jatah.Limiter {
+// TryOpen is like jatah.Start, but does not wait until the node can decide. The caller closes the node.
+func TryOpen(ctx context.Context, cfg jatah.Config) (*jatah.Node, error) {
+	converted := Convert[node.Config](cfg)
+	if len(cfg.Secret) > 0 {
+		converted.Secrets = append([][]byte{cfg.Secret}, cfg.ExtraSecrets...)
+	}
+	if cfg.Logger == nil {
+		converted.Logger = slog.New(slog.DiscardHandler)
+	}
+	n, err := node.Open(ctx, converted)
+	return (*jatah.Node)(n), err
+}
+
+// Internal returns the implementation of a node.
+func Internal(n *jatah.Node) *node.Node { return (*node.Node)(n) }
+
+// InternalLimiter returns the implementation of a Limiter.
+func InternalLimiter(l *jatah.Limiter) *node.Limiter { return (*node.Limiter)(l) }
+
+// Lookup returns the Limiter of a limit that the node has.
+func Lookup(tb testing.TB, n *jatah.Node, name string) *jatah.Limiter {
 	tb.Helper()
-	limiter, err := node.Limit(limit)
+	limiter, ok := n.Lookup(name)
+	if !ok {
+		tb.Fatalf("%s has no limit %q", n.Name(), name)
+	}
+	return limiter
+}
+
+// Limit adds a limit to the node's own limits, or replaces the one of its name.
+func Limit(tb testing.TB, n *jatah.Node, limit jatah.Limit) *jatah.Limiter {
+	tb.Helper()
+	limiter, err := Define(n, limit)
 	if err != nil {
 		tb.Fatal(err)
 	}
 	return limiter
+}
+
+// Define is like [Limit], but returns the error. Any goroutine may call it.
+func Define(n *jatah.Node, limit jatah.Limit) (*jatah.Limiter, error) {
+	limiter, err := Internal(n).Define(Convert[spec.Spec](limit))
+	return (*jatah.Limiter)(limiter), err
+}
+
+// Remove removes one of the node's own limits, and reports whether there was one.
+func Remove(n *jatah.Node, name string) bool { return Internal(n).RemoveLimit(name) }
+
+// Convert converts between a public type and its internal counterpart, such as jatah.Limit and spec.Spec. It copies
+// the fields that both have.
+func Convert[To any](from any) (to To) {
+	convert(reflect.ValueOf(&to).Elem(), reflect.ValueOf(from))
+	return to
+}
+
+func convert(to, from reflect.Value) {
+	switch {
+	case !from.IsValid() || from.IsZero():
+	case from.CanConvert(to.Type()):
+		to.Set(from.Convert(to.Type()))
+	case to.Kind() == reflect.Slice:
+		to.Set(reflect.MakeSlice(to.Type(), from.Len(), from.Len()))
+		for i := range from.Len() {
+			convert(to.Index(i), from.Index(i))
+		}
+	case to.Kind() == reflect.Map:
+		to.Set(reflect.MakeMap(to.Type()))
+		for key, value := range from.Seq2() {
+			to.SetMapIndex(key, value.Convert(to.Type().Elem()))
+		}
+	default:
+		for field, value := range to.Fields() {
+			convert(value, from.FieldByName(field.Name))
+		}
+	}
 }
 
 // Addr returns the address of host i on a network in memory. The first host is 1.
@@ -80,15 +149,15 @@ func WaitReady(tb testing.TB, nodes ...*jatah.Node) {
 }
 
 // WaitDecides is like [WaitReady] for one node, but returns the error. Any goroutine may call it.
-func WaitDecides(ctx context.Context, node *jatah.Node) error {
+func WaitDecides(ctx context.Context, n *jatah.Node) error {
 	select {
-	case <-node.Engine().Ready():
-	case <-node.Done():
+	case <-Internal(n).Engine().Ready():
+	case <-n.Done():
 	case <-ctx.Done():
 	}
-	for !Decides(node) { // it may still read state files
-		if err := cmp.Or(node.Err(), ctx.Err()); err != nil {
-			return fmt.Errorf("%w: %w", node.Ready(), err)
+	for !Decides(n) { // it may still read state files
+		if err := cmp.Or(n.Err(), ctx.Err()); err != nil {
+			return fmt.Errorf("%w: %w", n.Ready(), err)
 		}
 		time.Sleep(time.Millisecond)
 	}
@@ -96,11 +165,4 @@ func WaitDecides(ctx context.Context, node *jatah.Node) error {
 }
 
 // Decides reports whether a node is ready, or waits only for backups.
-func Decides(node *jatah.Node) bool { return errs.Decides(node.Ready()) }
-
-func quiet(cfg jatah.Config) jatah.Config {
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
-	return cfg
-}
+func Decides(n *jatah.Node) bool { return errs.Decides(n.Ready()) }

@@ -6,7 +6,9 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // CeilSeconds rounds a wait up to whole seconds.
@@ -22,20 +24,20 @@ func CeilDiv(d, unit time.Duration) int64 {
 
 // AppendMillis writes a wait as JSON, in milliseconds rounded up. jatah.Never becomes null.
 func AppendMillis(b []byte, d time.Duration) []byte {
-	if d == jatah.Never {
+	if d == bucket.Never {
 		return append(b, "null"...)
 	}
 	return strconv.AppendInt(b, CeilDiv(d, time.Millisecond), 10)
 }
 
 // appendLimitItem writes the member of the RateLimit list for one policy.
-func appendLimitItem(b []byte, name string, d *jatah.Decision) []byte {
+func appendLimitItem(b []byte, name string, d *hybrid.Decision) []byte {
 	return appendAmounts(appendItemName(b, name), d)
 }
 
 func appendItemName(b []byte, name string) []byte { return append(appendSFString(b, name), ";r="...) }
 
-func appendAmounts(b []byte, d *jatah.Decision) []byte {
+func appendAmounts(b []byte, d *hybrid.Decision) []byte {
 	b = appendSFInt(b, d.Remaining)
 	if resets(d) {
 		b = append(b, ";t="...)
@@ -46,19 +48,19 @@ func appendAmounts(b []byte, d *jatah.Decision) []byte {
 
 // resets reports whether the client is told a reset time. A reset of 0 means "try again now", so it is left out
 // if the request can never pass or the limit has nothing to give.
-func resets(d *jatah.Decision) bool {
-	if d.ResetAfter == jatah.Never {
+func resets(d *hybrid.Decision) bool {
+	if d.ResetAfter == bucket.Never {
 		return false
 	}
-	usableNow := d.OK && d.Remaining > 0 && d.RetryAfter != jatah.Never
+	usableNow := d.OK && d.Remaining > 0 && d.RetryAfter != bucket.Never
 	return d.ResetAfter > 0 || usableNow
 }
 
 // AppendPolicy writes a limit's RateLimit-Policy list, with one member for each rate. The first member has the limit's
 // name. The others add -2, -3 and so on.
-func AppendPolicy(b []byte, l *jatah.Limit) []byte {
-	if l.Algorithm == jatah.Concurrency {
-		return append(appendPolicyItem(b, l.Name, jatah.Rate{}, l.Max), `;qu="concurrent-requests"`...)
+func AppendPolicy(b []byte, l *spec.Spec) []byte {
+	if l.Algorithm == spec.Concurrency {
+		return append(appendPolicyItem(b, l.Name, bucket.Rate{}, l.Max), `;qu="concurrent-requests"`...)
 	}
 	if len(l.Rates) == 0 {
 		return appendPolicyItem(b, l.Name, l.Rate, l.Capacity())
@@ -79,7 +81,7 @@ func AppendPolicy(b []byte, l *jatah.Limit) []byte {
 
 // appendPolicyItem writes one rate of RateLimit-Policy. q is the burst, and w is its refill time in seconds, rounded
 // up. w is left out if the limit never refills, or refills in less than a second: w=1 would understate that rate.
-func appendPolicyItem(b []byte, name string, r jatah.Rate, burst int64) []byte {
+func appendPolicyItem(b []byte, name string, r bucket.Rate, burst int64) []byte {
 	b = append(appendSFString(b, name), ";q="...)
 	b = appendSFInt(b, burst)
 	takesASecond := float64(burst)*float64(r.Per) >= float64(r.Count)*float64(time.Second)
@@ -91,7 +93,7 @@ func appendPolicyItem(b []byte, name string, r jatah.Rate, burst int64) []byte {
 }
 
 // fillSeconds is burst*per/count in seconds, rounded up; it saturates.
-func fillSeconds(r jatah.Rate, burst int64) int64 {
+func fillSeconds(r bucket.Rate, burst int64) int64 {
 	hi, lo := bits.Mul64(uint64(burst), uint64(r.Per))
 	count, second := uint64(r.Count), uint64(time.Second)
 	high, part := hi/count, hi%count

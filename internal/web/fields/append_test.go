@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 )
 
@@ -16,7 +16,7 @@ func TestFillSecondsAreExact(t *testing.T) {
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 20000 {
-		r := jatah.Rate{Count: 1 + rng.Int64()>>rng.IntN(63), Per: time.Duration(1 + rng.Int64()>>rng.IntN(63))}
+		r := bucket.Rate{Count: 1 + rng.Int64()>>rng.IntN(63), Per: time.Duration(1 + rng.Int64()>>rng.IntN(63))}
 		burst := rng.Int64() >> rng.IntN(63)
 		if r.Count < 1 || r.Per < 1 {
 			continue

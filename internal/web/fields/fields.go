@@ -10,7 +10,9 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // Options selects the fields. The zero value selects all but the legacy fields.
@@ -23,8 +25,8 @@ type Options struct {
 
 // Item is one limit's definition for a key, with its decision.
 type Item struct {
-	Limit    *jatah.Limit
-	Decision *jatah.Decision
+	Limit    *spec.Spec
+	Decision *hybrid.Decision
 }
 
 // These are the indexes of Values.
@@ -105,7 +107,7 @@ func (s *Set) Begin(length int, retry time.Duration) {
 		s.b = strconv.AppendInt(s.b, int64(length), 10)
 		s.done(Length)
 	}
-	if retry > 0 && retry != jatah.Never {
+	if retry > 0 && retry != bucket.Never {
 		s.b = strconv.AppendInt(s.b, max(1, CeilSeconds(retry)), 10)
 		s.done(RetryAfter)
 	}
@@ -135,7 +137,7 @@ func (s *Set) Add(o Options, wall func() time.Time, items ...Item) {
 }
 
 // left renders the Remaining and Reset fields.
-func (s *Set) left(o Options, wall func() time.Time, d *jatah.Decision) {
+func (s *Set) left(o Options, wall func() time.Time, d *hybrid.Decision) {
 	s.b = strconv.AppendInt(s.b, d.Remaining, 10)
 	s.done(Remaining)
 	if !resets(d) {
@@ -199,7 +201,7 @@ func (i Item) advisory() bool { return i.Limit.DryRun && i.Decision.OK }
 
 // tighter reports whether d restricts the client more than the other decision. A refusal beats an admission. Among
 // refusals the longer wait wins. Among admissions the smaller Remaining wins.
-func tighter(d, than *jatah.Decision) bool {
+func tighter(d, than *hybrid.Decision) bool {
 	switch {
 	case d.OK != than.OK:
 		return than.OK

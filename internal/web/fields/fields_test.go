@@ -6,19 +6,21 @@ import (
 	"testing"
 	"time"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
-func window(name string, n int64, per time.Duration) *jatah.Limit {
-	return &jatah.Limit{Name: name, Algorithm: jatah.FixedWindow, Rate: jatah.Per(n, per)}
+func window(name string, n int64, per time.Duration) *spec.Spec {
+	return &spec.Spec{Name: name, Algorithm: spec.FixedWindow, Rate: bucket.Per(n, per)}
 }
 
-func left(n int64, reset time.Duration) *jatah.Decision {
-	return &jatah.Decision{OK: true, Remaining: n, ResetAfter: reset}
+func left(n int64, reset time.Duration) *hybrid.Decision {
+	return &hybrid.Decision{OK: true, Remaining: n, ResetAfter: reset}
 }
 
-func refused(wait time.Duration) *jatah.Decision {
-	return &jatah.Decision{RetryAfter: wait, ResetAfter: wait}
+func refused(wait time.Duration) *hybrid.Decision {
+	return &hybrid.Decision{RetryAfter: wait, ResetAfter: wait}
 }
 
 // rendered returns the header values for the items, ordered by name.
@@ -53,8 +55,8 @@ func TestSeveralLimitsShareTheFields(t *testing.T) {
 				`"daily";q=1000;w=86400 | 100 0 50 | 100 0 50 | 50`},
 		{Options{OmitRateLimit: true, OmitXRateLimit: true}, time.Nanosecond, []Item{{burst, refused(1)}},
 			` |  |  |  | 1`},
-		{Options{OmitRateLimit: true, ResetEpoch: true}, jatah.Never,
-			[]Item{{burst, refused(jatah.Never)}, {daily, refused(time.Second)}}, ` |  | 100 0 |  | `},
+		{Options{OmitRateLimit: true, ResetEpoch: true}, bucket.Never,
+			[]Item{{burst, refused(bucket.Never)}, {daily, refused(time.Second)}}, ` |  | 100 0 |  | `},
 		{Options{OmitRateLimit: true, ResetEpoch: true}, time.Second, []Item{{daily, refused(time.Second)}},
 			` |  | 1000 0 1002 |  | 1`},
 		{Options{}, 0,

@@ -6,7 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 // Fixed holds the header values that depend only on a limit's definition. Use FixedOf. It is immutable.
@@ -17,7 +18,7 @@ type Fixed struct {
 }
 
 // FixedOf renders a definition as it holds for a key.
-func FixedOf(l *jatah.Limit) Fixed {
+func FixedOf(l *spec.Spec) Fixed {
 	return Fixed{
 		item:   string(appendItemName(nil, l.Name)),
 		policy: string(AppendPolicy(nil, l)),
@@ -26,7 +27,7 @@ func FixedOf(l *jatah.Limit) Fixed {
 }
 
 // One is Add for one item.
-func (s *Set) One(o Options, wall func() time.Time, f *Fixed, d *jatah.Decision) {
+func (s *Set) One(o Options, wall func() time.Time, f *Fixed, d *hybrid.Decision) {
 	if !o.OmitRateLimit {
 		s.b = appendAmounts(append(s.b, f.item...), d)
 		s.done(RateLimit)
@@ -44,12 +45,12 @@ const maxCached = 1024
 
 // Cache holds a value for each definition. The zero value is ready and safe for concurrent use.
 type Cache[T any] struct {
-	all sync.Map // of *jatah.KeyLimit to *T
+	all sync.Map // of *hybrid.KeyLimit to *T
 	n   atomic.Int64
 }
 
 // Of returns the cached value for a definition. It calls build on a miss.
-func (c *Cache[T]) Of(l *jatah.KeyLimit, build func(*jatah.KeyLimit) *T) *T {
+func (c *Cache[T]) Of(l *hybrid.KeyLimit, build func(*hybrid.KeyLimit) *T) *T {
 	if x, ok := c.all.Load(l); ok {
 		return x.(*T)
 	}

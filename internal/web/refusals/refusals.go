@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/inspect"
 )
 
@@ -99,7 +99,7 @@ func (l *Log) later(limit string) {
 }
 
 func wait(d time.Duration) string {
-	if d == jatah.Never {
+	if d == bucket.Never {
 		return "never"
 	}
 	return d.Round(time.Millisecond).String()

@@ -11,7 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/internal/node/keys"
 )
 
 // page is a log in a buffer, each line with the second in which it came.
@@ -60,7 +61,7 @@ func TestOneLineASecond(t *testing.T) {
 		l := New(logger, 0)
 		for i := range 100 {
 			l.Note("api", fmt.Sprint("user ", i), 1500*time.Microsecond)
-			l.Note("sms", "b", jatah.Never)
+			l.Note("sms", "b", bucket.Never)
 			time.Sleep(24 * time.Millisecond) // never at the moment of a line
 		}
 		time.Sleep(time.Hour)
@@ -123,9 +124,9 @@ func TestKeysAreHarmless(t *testing.T) {
 		{"\u202eevil\u0000", `\u202eevil\x00`},
 		{"<b>ü</b>", "<b>ü</b>"},
 		{"\xff", `\xff`},
-		{jatah.Key("a", "b\n", ""), `[a, b\n, ]`},
+		{keys.Join("a", "b\n", ""), `[a, b\n, ]`},
 		{strings.Repeat("x", 1000), strings.Repeat("x", 80) + "..."},
-		{jatah.Key(strings.Repeat("x", 500), "y"), "[" + strings.Repeat("x", 79) + "..., ...]"},
+		{keys.Join(strings.Repeat("x", 500), "y"), "[" + strings.Repeat("x", 79) + "..., ...]"},
 	} {
 		if got := show(c.key); got != c.want {
 			t.Errorf("%q is shown as %q, want %q", c.key, got, c.want)

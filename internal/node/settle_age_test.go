@@ -1,4 +1,4 @@
-package jatah_test
+package node_test
 
 import (
 	"testing"
@@ -15,7 +15,7 @@ func TestSettleReturnsNothingOfAVeryOldTake(t *testing.T) {
 		limiter := testnode.Limit(t, node, jatah.Limit{Name: algorithm, Algorithm: algorithm, Rate: jatah.PerHour(10)})
 		limiter.Take(t.Context(), "k", 10)
 		ago := time.Since(time.Time{}) // the longest Duration
-		d := limiter.Settle(t.Context(), jatah.Receipt{Key: "k", Cost: 5}, 0, ago)
+		d := limiter.Settle(t.Context(), node.Receipt{Key: "k", Cost: 5}, 0, ago)
 		if d.Err != nil || d.Remaining != 0 {
 			t.Errorf("%s: %v; want no token back", algorithm, d)
 		}

@@ -1,6 +1,6 @@
 // Package node has the parts of a node that the root package shares with package inspect. The packages below it
 // implement features of the root package, such as waiting and state files.
-package node
+package parts
 
 import (
 	"context"
@@ -18,12 +18,12 @@ import (
 )
 
 // Parts are the parts of one node. jatah.Open sets the fields, and they do not change after it returns.
-type Parts struct {
+type Node struct {
 	// These fields are copied from jatah.Config. Zero still means the default.
-	Name, HTTP, Redis, Version  string
-	SyncInterval, Settle, Grace time.Duration
-	Expect                      int
-	Logger                      *slog.Logger
+	Name, HTTP, Redis, Version          string
+	SyncInterval, HandoffTimeout, Grace time.Duration
+	Expect                              int
+	Logger                              *slog.Logger
 
 	Engine  *hybrid.Engine
 	Cluster *cluster.Cluster // nil: the node runs alone
@@ -58,10 +58,10 @@ type Watcher interface {
 }
 
 // End records why the node has ended. Only the first call counts, and it returns true.
-func (p *Parts) End(cause error) (first bool) { return p.cause.CompareAndSwap(nil, &cause) }
+func (p *Node) End(cause error) (first bool) { return p.cause.CompareAndSwap(nil, &cause) }
 
 // Err returns why the node has ended, or nil while it runs.
-func (p *Parts) Err() error {
+func (p *Node) Err() error {
 	if cause := p.cause.Load(); cause != nil {
 		return *cause
 	}
@@ -69,10 +69,10 @@ func (p *Parts) Err() error {
 }
 
 // Settled reports whether the node has joined its cluster and got its keys. It stays true.
-func (p *Parts) Settled() bool { return isClosed(p.Engine.Ready()) }
+func (p *Node) Settled() bool { return isClosed(p.Engine.Ready()) }
 
 // Restored returns a channel that is closed when the state files that the node starts with are in use.
-func (p *Parts) Restored() <-chan struct{} {
+func (p *Node) Restored() <-chan struct{} {
 	if p.State == nil {
 		return p.Engine.Ready()
 	}
@@ -81,7 +81,7 @@ func (p *Parts) Restored() <-chan struct{} {
 
 // Ready returns nil if the node can decide, and no longer waits for backups. Otherwise the error wraps
 // errs.ErrNotReady, and says why not.
-func (p *Parts) Ready() error {
+func (p *Node) Ready() error {
 	if err := p.CanDecide(); err != nil || isClosed(p.Replicated) {
 		return err
 	}
@@ -89,7 +89,7 @@ func (p *Parts) Ready() error {
 }
 
 // CanDecide is like Ready, but ignores the backups.
-func (p *Parts) CanDecide() error {
+func (p *Node) CanDecide() error {
 	cause := p.Err()
 	switch {
 	case cause != nil && !errors.Is(cause, hybrid.ErrClosed):
@@ -105,7 +105,7 @@ func (p *Parts) CanDecide() error {
 }
 
 // whyNotSettled says what a new member is waiting for.
-func (p *Parts) whyNotSettled() error {
+func (p *Node) whyNotSettled() error {
 	v := p.Cluster.View()
 	switch {
 	case p.Expect >= 2*len(v.Members):

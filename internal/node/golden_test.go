@@ -1,4 +1,4 @@
-package jatah
+package node
 
 import (
 	"slices"
@@ -13,7 +13,7 @@ func TestGoldenOfSwaps(t *testing.T) {
 	golden.Value(t, "swap-question", swapQuestion{Name: "api", Actor: "ann", Old: []byte("sum"), Next: []byte("next")})
 	golden.Value(t, "swap-answer", swapAnswer{Class: 1, Text: "why"})
 	var classes []int
-	for _, class := range []error{ErrChanged, errs.ErrFull, errs.ErrNotSaved} {
+	for _, class := range []error{errs.ErrChanged, errs.ErrFull, errs.ErrNotSaved} {
 		classes = append(classes, slices.Index(swapErrors, class))
 	}
 	golden.Value(t, "swap-classes", classes)

@@ -1,10 +1,11 @@
-package jatah
+package node
 
 import (
 	"context"
 	"fmt"
 	"time"
 
+	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
@@ -14,16 +15,16 @@ import (
 // A caller may also fill one in from the Decision of a take. Such a receipt stands for the limit and all its present
 // parents. It may give fewer tokens back to them, because it lacks the state of each limit.
 type Receipt struct {
-	Key      string   // the key that was charged
-	Cost     int64    // the tokens that were taken
-	Decision Decision // the answer to the take
+	Key      string          // the key that was charged
+	Cost     int64           // the tokens that were taken
+	Decision hybrid.Decision // the answer to the take
 
 	chain      []hybrid.Receipt // nil if the take has charged no parent
 	knowsChain bool             // false if a caller has filled the receipt in
 }
 
 // oldestTake bounds the age of a take. A larger age could overflow at the owner, and the take would seem new.
-const oldestTake = Never / 2
+const oldestTake = bucket.Never / 2
 
 // Settle corrects a plain take to its actual cost, in tokens. l must be the Limiter of that take.
 // ago is the time since the receipt was made. A negative time counts as 0.
@@ -38,17 +39,17 @@ const oldestTake = Never / 2
 // ended, so a handler passes [context.WithoutCancel] of the request's context.
 //
 // The Decision describes the key afterwards. Decision.Err is ErrInvalid for a bad key or a negative cost.
-func (l *Limiter) Settle(ctx context.Context, r Receipt, actual int64, ago time.Duration) Decision {
+func (l *Limiter) Settle(ctx context.Context, r Receipt, actual int64, ago time.Duration) hybrid.Decision {
 	return l.settle(ctx, r, actual, ago, nil)
 }
 
 func (l *Limiter) settle(ctx context.Context, r Receipt, actual int64, ago time.Duration,
-	once *hybrid.Idempotency) Decision {
+	once *hybrid.Idempotency) hybrid.Decision {
 	if least := min(r.Cost, actual); least < 0 {
-		return l.bad(fmt.Errorf("%w: %d", errs.ErrNegativeCost, least))
+		return l.reject(fmt.Errorf("%w: %d", errs.ErrNegativeCost, least))
 	}
 	if !r.knowsChain {
-		r.chain = l.limit.Chain(r.Key)
+		r.chain = l.Handle().Chain(r.Key)
 		hybrid.Attribute(r.chain, r.Decision)
 	}
 	c := hybrid.Correct(r.Cost, actual, min(max(0, ago), oldestTake))
@@ -57,13 +58,13 @@ func (l *Limiter) settle(ctx context.Context, r Receipt, actual int64, ago time.
 }
 
 // correct changes the cost of a take. chain describes a take under a parent. Without a chain, take describes it.
-func (l *Limiter) correct(ctx context.Context, key string, take Decision, chain []hybrid.Receipt,
-	c hybrid.Correction) Decision {
+func (l *Limiter) correct(ctx context.Context, key string, take hybrid.Decision, chain []hybrid.Receipt,
+	c hybrid.Correction) hybrid.Decision {
 	if err := hybrid.CheckKey(key); err != nil {
-		return l.bad(err)
+		return l.reject(err)
 	}
 	if chain == nil {
-		return c.Apply(ctx, hybrid.Receipt{Limit: l.limit, Key: key, Decision: take})
+		return c.Apply(ctx, hybrid.Receipt{Limit: l.Handle(), Key: key, Decision: take})
 	}
 	return c.ApplyAll(ctx, chain)
 }

@@ -1,4 +1,4 @@
-package node
+package parts
 
 import (
 	"context"
@@ -22,7 +22,7 @@ func WithActor(ctx context.Context, who string) context.Context {
 }
 
 // Actor returns the name that WithActor gave. Without one, it names the program of this node.
-func (p *Parts) Actor(ctx context.Context) string {
+func (p *Node) Actor(ctx context.Context) string {
 	if who, _ := ctx.Value(actorKey{}).(string); who != "" {
 		return who
 	}

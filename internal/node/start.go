@@ -1,4 +1,4 @@
-package jatah
+package node
 
 import (
 	"cmp"
@@ -9,7 +9,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
-	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/node/parts"
 	"github.com/jatah-io/jatah/internal/node/statefile"
 	"github.com/jatah-io/jatah/ring"
 )
@@ -37,7 +37,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 }
 
 // Open is like [Start], but does not wait until the node can decide. Use it to answer health checks meanwhile. Requests
-// may end with ErrUndecided until [Node.Ready] returns nil.
+// may end with ErrUnavailable until [Node.Ready] returns nil.
 func Open(ctx context.Context, cfg Config) (*Node, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -68,9 +68,9 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 func newNode(cfg Config) *Node {
 	n := &Node{cfg: cfg, done: make(chan struct{}), own: map[string]bool{}}
 	n.catalog = newCatalog(n)
-	n.parts = &node.Parts{
+	n.parts = &parts.Node{
 		Name: cfg.Node, HTTP: cfg.HTTP, Redis: cfg.Redis, Version: cfg.Version, Logger: cfg.Logger,
-		SyncInterval: cfg.SyncInterval, Settle: cfg.Settle, Grace: cfg.Grace, Expect: cfg.Expect,
+		SyncInterval: cfg.SyncInterval, HandoffTimeout: cfg.HandoffTimeout, Grace: cfg.Grace, Expect: cfg.Expect,
 		Catalog: n.catalog, Replicated: make(chan struct{}),
 	}
 	n.parts.Topics = fanout.New(cfg.Node, n.parts.Leaving.Load)

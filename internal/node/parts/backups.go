@@ -1,4 +1,4 @@
-package node
+package parts
 
 import (
 	"context"
@@ -29,7 +29,7 @@ type backupStatus struct {
 }
 
 // AnswerBackups lets other members ask for the state of this node's backups. Call it before the node joins.
-func (p *Parts) AnswerBackups() {
+func (p *Node) AnswerBackups() {
 	p.Topics.Handle(backupsTopic, func(context.Context, string, []byte) ([]byte, error) {
 		table := p.Engine.Info().Epoch // read first, so that the count is never of an older table
 		return wire.Marshal(&backupStatus{Table: table, UnderReplicated: p.Engine.UnderReplicated()}), nil
@@ -38,7 +38,7 @@ func (p *Parts) AnswerBackups() {
 
 // AwaitBackups closes p.Replicated when the node has joined and no partition of the cluster is under-replicated, or
 // maxBackupWait after the join. It returns then, or when done is closed.
-func (p *Parts) AwaitBackups(done <-chan struct{}) {
+func (p *Node) AwaitBackups(done <-chan struct{}) {
 	for _, joined := range []<-chan struct{}{p.Engine.Ready(), p.Restored()} {
 		select {
 		case <-joined:
@@ -70,7 +70,7 @@ func (p *Parts) AwaitBackups(done <-chan struct{}) {
 }
 
 // whyNotReplicated says what AwaitBackups is waiting for.
-func (p *Parts) whyNotReplicated() error {
+func (p *Node) whyNotReplicated() error {
 	if why := p.backupWait.Load(); why != nil {
 		return errs.Explain(errs.ErrAwaitsBackups, "waiting for backups: %w", *why)
 	}
@@ -80,7 +80,7 @@ func (p *Parts) whyNotReplicated() error {
 // checkBackups returns nil if all members have complete backups under this node's member table. It stops at the first
 // member that has not. confirmed holds, by member, the table under which it need not be asked again. So a large
 // cluster that starts at once sends about one question for each pair of members.
-func (p *Parts) checkBackups(ctx context.Context, confirmed map[string]uint64) error {
+func (p *Node) checkBackups(ctx context.Context, confirmed map[string]uint64) error {
 	own := p.Engine.Health()
 	for _, member := range own.Members {
 		if confirmed[member] == own.Epoch {
@@ -100,7 +100,7 @@ func (p *Parts) checkBackups(ctx context.Context, confirmed map[string]uint64) e
 	return nil
 }
 
-func (p *Parts) askBackups(ctx context.Context, member string) (status backupStatus, err error) {
+func (p *Node) askBackups(ctx context.Context, member string) (status backupStatus, err error) {
 	ctx, cancel := context.WithTimeout(ctx, backupTimeout)
 	defer cancel()
 	answer, err := p.Topics.Call(ctx, member, backupsTopic, nil)

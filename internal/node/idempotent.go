@@ -1,4 +1,4 @@
-package jatah
+package node
 
 import (
 	"context"
@@ -17,12 +17,12 @@ import (
 //
 // Each method has the errors of the method that it is named after, and these:
 //
-//   - ErrUndecided: no owner has answered. The call may have counted. Repeat it.
+//   - ErrUnavailable: no owner has answered. The call may have counted. Repeat it.
 //   - ErrOverflow: the owner has no room to remember the call. It has not counted. But a charge or a refund under a
 //     parent may have counted in a part of the chain. A repeat completes it.
 //   - ErrKeyReused: the same method had this idempotency key for the same limit and key, with other arguments.
 type Idempotent struct {
-	node       *Node
+	engine     *hybrid.Engine
 	scope, key string
 }
 
@@ -31,7 +31,9 @@ type Idempotent struct {
 //
 // scope names the caller, and may be empty. Equal keys of different scopes are different keys. A scope that floods a
 // node with keys gets at most half of the room for them.
-func (n *Node) Idempotent(scope, key string) Idempotent { return Idempotent{n, scope, key} }
+func (n *Node) Idempotent(scope, key string) Idempotent {
+	return Idempotent{n.parts.Engine, scope, key}
+}
 
 // attempt begins an attempt of a call. It returns nil without a key.
 func (once Idempotent) attempt(call string, takes ...hybrid.Take) *hybrid.Idempotency {
@@ -46,7 +48,7 @@ func (once Idempotent) callOn(call string, l *Limiter, key string) string {
 	if once.key == "" {
 		return call // an ordinary call must not allocate
 	}
-	return fmt.Sprintf("%s %q %s", call, l.limit.Current().Name, key)
+	return fmt.Sprintf("%s %q %s", call, l.Handle().Current().Name, key)
 }
 
 // mark begins an attempt of a call, and writes it to the takes.
@@ -58,7 +60,7 @@ func (once Idempotent) mark(call string, takes []hybrid.Take) {
 }
 
 // Take is [Limiter.Take]. l must belong to the same node, here and in the other methods.
-func (once Idempotent) Take(ctx context.Context, l *Limiter, key string, cost int64) Decision {
+func (once Idempotent) Take(ctx context.Context, l *Limiter, key string, cost int64) hybrid.Decision {
 	if once.key == "" {
 		return l.Take(ctx, key, cost)
 	}
@@ -72,20 +74,20 @@ func (once Idempotent) TakeAll(ctx context.Context, reqs []Request) Result {
 }
 
 // Charge is [Limiter.Charge].
-func (once Idempotent) Charge(ctx context.Context, l *Limiter, key string, n int64) Decision {
-	attempt := once.attempt(once.callOn("charge", l, key), hybrid.Take{Limit: l.limit, Key: key, Cost: n})
-	return l.correct(ctx, key, Decision{}, l.limit.Chain(key), hybrid.Correction{N: n, Idempotency: attempt})
+func (once Idempotent) Charge(ctx context.Context, l *Limiter, key string, n int64) hybrid.Decision {
+	attempt := once.attempt(once.callOn("charge", l, key), hybrid.Take{Limit: l.Handle(), Key: key, Cost: n})
+	return l.correct(ctx, key, hybrid.Decision{}, l.Handle().Chain(key), hybrid.Correction{N: n, Idempotency: attempt})
 }
 
 // Refund is [Limiter.Refund].
-func (once Idempotent) Refund(ctx context.Context, l *Limiter, key string, n int64) Decision {
-	attempt := once.attempt(once.callOn("refund", l, key), hybrid.Take{Limit: l.limit, Key: key, Cost: n})
-	return l.correct(ctx, key, Decision{}, l.limit.Chain(key), hybrid.Correction{Refund: true, N: n, Idempotency: attempt})
+func (once Idempotent) Refund(ctx context.Context, l *Limiter, key string, n int64) hybrid.Decision {
+	attempt := once.attempt(once.callOn("refund", l, key), hybrid.Take{Limit: l.Handle(), Key: key, Cost: n})
+	return l.correct(ctx, key, hybrid.Decision{}, l.Handle().Chain(key), hybrid.Correction{Refund: true, N: n, Idempotency: attempt})
 }
 
 // Settle is [Limiter.Settle]. A repeat may have another ago.
-func (once Idempotent) Settle(ctx context.Context, l *Limiter, r Receipt, actual int64, ago time.Duration) Decision {
+func (once Idempotent) Settle(ctx context.Context, l *Limiter, r Receipt, actual int64, ago time.Duration) hybrid.Decision {
 	call := once.callOn("settle", l, r.Key)
-	attempt := once.attempt(call, hybrid.Take{Limit: l.limit, Key: r.Key, Cost: r.Cost - actual})
+	attempt := once.attempt(call, hybrid.Take{Limit: l.Handle(), Key: r.Key, Cost: r.Cost - actual})
 	return l.settle(ctx, r, actual, ago, attempt)
 }

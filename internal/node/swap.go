@@ -1,4 +1,4 @@
-package jatah
+package node
 
 import (
 	"bytes"
@@ -10,8 +10,11 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/fanout"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/node/parts"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
@@ -34,7 +37,7 @@ type swapAnswer struct {
 }
 
 // swapErrors are the errors that keep their class on the way from the coordinator. The order is part of the protocol.
-var swapErrors = []error{ErrChanged, errs.ErrFull, errs.ErrNotSaved}
+var swapErrors = []error{errs.ErrChanged, errs.ErrFull, errs.ErrNotSaved}
 
 // CompareAndPublish is [Node.Publish] of next, but only if the published definition of the name still equals old.
 // A nil old means that this node has no such limit. A nil next removes the limit, as [Node.Unpublish] does.
@@ -45,7 +48,7 @@ var swapErrors = []error{ErrChanged, errs.ErrFull, errs.ErrNotSaved}
 //
 // The errors are those of Publish and Unpublish, and ErrChanged. ErrUnreachable means that there is no coordinator, or
 // that it has not answered. Only after that error may the change have been made.
-func (n *Node) CompareAndPublish(ctx context.Context, name string, old, next *Limit) error {
+func (n *Node) CompareAndPublish(ctx context.Context, name string, old, next *spec.Spec) error {
 	q, err := n.prepareSwap(name, old, next)
 	if err != nil {
 		return err
@@ -57,7 +60,7 @@ func (n *Node) CompareAndPublish(ctx context.Context, name string, old, next *Li
 	}
 	coordinator := n.inspect.Info().Leader
 	if coordinator == "" {
-		return errs.Explain(ErrUnreachable, "this node knows of no coordinator, which must compare the limit")
+		return errs.Explain(hybrid.ErrUnreachable, "this node knows of no coordinator, which must compare the limit")
 	}
 	ctx, cancel := context.WithTimeout(ctx, swapWait)
 	defer cancel()
@@ -68,17 +71,17 @@ func (n *Node) CompareAndPublish(ctx context.Context, name string, old, next *Li
 	}
 	switch {
 	case err != nil:
-		return errs.Explain(ErrUnreachable, "the coordinator %s has not confirmed the change: %w", coordinator, err)
+		return errs.Explain(hybrid.ErrUnreachable, "the coordinator %s has not confirmed the change: %w", coordinator, err)
 	case a.Class == 0:
 		return nil
 	case a.Class < 0 || a.Class > len(swapErrors):
-		return errs.Explain(ErrUnreachable, "the coordinator %s has refused the change: %s", coordinator, a.Text)
+		return errs.Explain(hybrid.ErrUnreachable, "the coordinator %s has refused the change: %s", coordinator, a.Text)
 	}
 	return errs.Explain(swapErrors[a.Class-1], "at the coordinator %s: %s", coordinator, a.Text)
 }
 
 // prepareSwap checks a change as Publish and Unpublish do, and compares old with the definition in use.
-func (n *Node) prepareSwap(name string, old, next *Limit) (q swapQuestion, err error) {
+func (n *Node) prepareSwap(name string, old, next *spec.Spec) (q swapQuestion, err error) {
 	n.defining.Lock()
 	defer n.defining.Unlock()
 	if next == nil {
@@ -90,7 +93,7 @@ func (n *Node) prepareSwap(name string, old, next *Limit) (q swapQuestion, err e
 		return q, err
 	}
 	if next != nil && next.Name != name {
-		return q, fmt.Errorf("%w %q: it cannot replace %q; give both the same name", ErrLimit, next.Name, name)
+		return q, fmt.Errorf("%w %q: it cannot replace %q; give both the same name", spec.ErrLimit, next.Name, name)
 	}
 	// The register may be ahead of the limits in use. Read it first, so that the sum is never of a later definition.
 	encoded, _ := n.catalog.register.Get(name)
@@ -101,7 +104,7 @@ func (n *Node) prepareSwap(name string, old, next *Limit) (q swapQuestion, err e
 		unchanged = current != nil && current.limit.WithDefaults().Equal(old.WithDefaults())
 	}
 	if !unchanged {
-		return q, fmt.Errorf("%w: %q", ErrChanged, name)
+		return q, fmt.Errorf("%w: %q", errs.ErrChanged, name)
 	}
 	sum := sha256.Sum256(encoded)
 	q.Name = name
@@ -118,7 +121,7 @@ func (n *Node) answerSwap(ctx context.Context, _ string, question []byte) ([]byt
 	if !n.parts.Settled() || n.inspect.Info().Leader != n.cfg.Node {
 		return nil, errors.New("it is not the coordinator now")
 	}
-	err := n.swap(WithActor(ctx, q.Actor), q)
+	err := n.swap(parts.WithActor(ctx, q.Actor), q)
 	if err == nil {
 		n.announce(ctx, q.Name, []string{q.Name})
 		return wire.Marshal(&swapAnswer{}), nil
@@ -137,9 +140,9 @@ func (n *Node) swap(ctx context.Context, q swapQuestion) error {
 	sum := sha256.Sum256(encoded)
 	switch {
 	case n.parts.Leaving.Load():
-		return ErrClosed
+		return hybrid.ErrClosed
 	case !bytes.Equal(sum[:], q.Old):
-		return errs.Explain(ErrChanged, "%q has another definition", q.Name)
+		return errs.Explain(errs.ErrChanged, "%q has another definition", q.Name)
 	case len(q.Next) == 0:
 		return n.changeLimit(ctx, q.Name, nil)
 	}

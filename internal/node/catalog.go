@@ -1,4 +1,4 @@
-package jatah
+package node
 
 import (
 	"cmp"
@@ -32,12 +32,12 @@ type catalog struct {
 
 // catalogEntry is a decoded published limit. It never changes.
 type catalogEntry struct {
-	limit Limit
+	limit spec.Spec
 	err   error // why this version cannot use the limit
 }
 
 // defines reports whether the entry is valid, and equal to l. The entry may be nil.
-func (e *catalogEntry) defines(l Limit) bool { return e != nil && e.err == nil && e.limit.Equal(l) }
+func (e *catalogEntry) defines(l spec.Spec) bool { return e != nil && e.err == nil && e.limit.Equal(l) }
 
 func newCatalog(n *Node) *catalog {
 	return &catalog{
@@ -78,7 +78,7 @@ func (c *catalog) load(name string) {
 }
 
 // decodePublished reads and checks an entry of the register.
-func decodePublished(name string, encoded []byte) (Limit, error) {
+func decodePublished(name string, encoded []byte) (spec.Spec, error) {
 	limit, err := published.Decode(encoded)
 	if err != nil {
 		return limit, err
@@ -210,9 +210,9 @@ func (n *Node) reviewPublished(name string) (depth int, usable bool) {
 }
 
 // findParent returns the definition that a published limit gets as its parent, or nil. The program's own one wins.
-func (n *Node) findParent(name string) *Limit {
+func (n *Node) findParent(name string) *spec.Spec {
 	if limiter, ok := lazymap.Load(&n.limiters, name); ok && n.own[name] {
-		return limiter.limit.Current()
+		return limiter.Current()
 	}
 	if entry := n.catalog.entries[name]; entry != nil && entry.err == nil {
 		return &entry.limit
@@ -235,19 +235,19 @@ func (n *Node) usePublished(entry *catalogEntry) error {
 }
 
 // changesUnit reports whether l would change a limit between tokens and permits. The engine cannot do that.
-func (n *Node) changesUnit(l *Limit) bool {
+func (n *Node) changesUnit(l *spec.Spec) bool {
 	limiter, ok := lazymap.Load(&n.limiters, l.Name)
 	if !ok {
 		return false
 	}
-	hasPermits := limiter.limit.Current().Algorithm == Concurrency
-	wantsPermits := l.Algorithm == Concurrency
+	hasPermits := limiter.Current().Algorithm == spec.Concurrency
+	wantsPermits := l.Algorithm == spec.Concurrency
 	return hasPermits != wantsPermits
 }
 
 // mustDropPublished reports whether a published limit must be dropped before l can replace it. Drop it only when l can
 // no longer fail. The caller holds n.defining.
-func (n *Node) mustDropPublished(l *Limit) bool {
+func (n *Node) mustDropPublished(l *spec.Spec) bool {
 	return n.catalog.inUse[l.Name] != nil && n.changesUnit(l)
 }
 

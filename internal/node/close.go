@@ -1,11 +1,11 @@
-package jatah
+package node
 
 import (
 	"context"
 	"errors"
 	"time"
 
-	"github.com/jatah-io/jatah/internal/lazymap"
+	"github.com/jatah-io/jatah/hybrid"
 )
 
 // leaveTimeout bounds Close: the hand-off and the announcement.
@@ -34,7 +34,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 		if n.parts.State != nil {
 			n.closeErr = errors.Join(n.closeErr, n.parts.State.Close())
 		}
-		n.end(ErrClosed)
+		n.end(hybrid.ErrClosed)
 	})
 	return n.closeErr
 }
@@ -44,12 +44,7 @@ func (n *Node) endWaits() {
 	n.defining.Lock()
 	defer n.defining.Unlock()
 	n.parts.Leaving.Store(true)
-	for _, limiter := range lazymap.All(&n.limiters) {
-		limiter.endWaits()
-	}
-	for _, inline := range n.parts.Engine.InlineHandles() {
-		limiterOf(inline).endWaits()
-	}
+	n.parts.Engine.EndWaits()
 }
 
 // leave hands the keys over, and tells the other members.

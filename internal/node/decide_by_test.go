@@ -1,4 +1,4 @@
-package jatah_test
+package node_test
 
 import (
 	"testing"
@@ -7,6 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -31,7 +32,7 @@ func TestDecideByLetsTheFallbackDecideAndCountsOnce(t *testing.T) {
 		}
 
 		began := time.Now()
-		ctx := jatah.DecideBy(t.Context(), began.Add(patience))
+		ctx := hybrid.DecideBy(t.Context(), began.Add(patience))
 		take := api.Take(ctx, "alice", 1)
 		all := node.TakeAll(ctx, []jatah.Request{{Limiter: api, Key: "alice", Cost: 10}})
 		charge := api.Charge(ctx, "alice", 100)

@@ -1,4 +1,4 @@
-package jatah
+package node
 
 import (
 	"context"
@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/errtext"
-	"github.com/jatah-io/jatah/internal/lazymap"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/published"
 )
@@ -35,7 +35,7 @@ const (
 //
 // After an error, nothing has changed. The error is ErrClosed, ErrLimit, or that of writing to Config.StateDir.
 // ErrLimit also means that this node defines the name itself, or that the published limits are too many or too large.
-func (n *Node) Publish(ctx context.Context, l Limit) (*Limiter, error) {
+func (n *Node) Publish(ctx context.Context, l spec.Spec) (*Limiter, error) {
 	limiter, err := n.publish(ctx, l)
 	if err != nil {
 		return nil, err
@@ -44,7 +44,7 @@ func (n *Node) Publish(ctx context.Context, l Limit) (*Limiter, error) {
 	return limiter, nil
 }
 
-func (n *Node) publish(ctx context.Context, l Limit) (*Limiter, error) {
+func (n *Node) publish(ctx context.Context, l spec.Spec) (*Limiter, error) {
 	n.defining.Lock()
 	defer n.defining.Unlock()
 	encoded, err := n.checkPublish(&l)
@@ -56,24 +56,24 @@ func (n *Node) publish(ctx context.Context, l Limit) (*Limiter, error) {
 			return nil, err
 		}
 	}
-	limiter, ok := lazymap.Load(&n.limiters, l.Name)
+	limiter, ok := n.Lookup(l.Name)
 	if !ok { // another node has removed it, or its parent, at this moment
-		return nil, fmt.Errorf("%w: %q was removed meanwhile", ErrUnknownLimit, l.Name)
+		return nil, fmt.Errorf("%w: %q was removed meanwhile", errs.ErrUnknownLimit, l.Name)
 	}
 	return limiter, nil
 }
 
 // checkPublish checks that this node may publish a limit, and encodes the limit. The caller holds n.defining.
-func (n *Node) checkPublish(l *Limit) (encoded []byte, err error) {
+func (n *Node) checkPublish(l *spec.Spec) (encoded []byte, err error) {
 	if err := l.Validate(); err != nil {
 		return nil, err
 	}
 	encoded, err = published.Encode(*l)
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("%w %q: %w", ErrLimit, l.Name, err)
+		return nil, fmt.Errorf("%w %q: %w", spec.ErrLimit, l.Name, err)
 	case n.parts.Leaving.Load():
-		return nil, ErrClosed
+		return nil, hybrid.ErrClosed
 	case n.own[l.Name]:
 		return nil, fmt.Errorf("%w: %q; change it there, or remove it there first", errs.ErrDefined, l.Name)
 	}
@@ -84,7 +84,7 @@ func (n *Node) checkPublish(l *Limit) (encoded []byte, err error) {
 }
 
 // checkMemory checks that the published limits stay within their share of Config.MaxMemory, or do not grow.
-func (n *Node) checkMemory(l *Limit) error {
+func (n *Node) checkMemory(l *spec.Spec) error {
 	growth := memoryOf(l)
 	if old := n.catalog.entries[l.Name]; old != nil {
 		growth -= memoryOf(&old.limit)
@@ -104,14 +104,14 @@ func (n *Node) checkMemory(l *Limit) error {
 }
 
 // memoryOf estimates the bytes that a limit takes on each node, with its metrics.
-func memoryOf(l *Limit) int64 {
+func memoryOf(l *spec.Spec) int64 {
 	const perLimit, perPlan, perRoute = 17 << 10, 2 << 10, 256
 	return int64(perLimit + perPlan*(len(l.Plans)+len(l.Overrides)) + perRoute*len(l.Costs))
 }
 
 // checkChains checks that a new definition fits its parents, and that it breaks the chain of no other published limit.
-func (n *Node) checkChains(next *Limit) error {
-	findNext := func(name string) *Limit {
+func (n *Node) checkChains(next *spec.Spec) error {
+	findNext := func(name string) *spec.Spec {
 		if name == next.Name {
 			return next
 		}
@@ -130,7 +130,7 @@ func (n *Node) checkChains(next *Limit) error {
 		}
 		if _, err := spec.CheckParents(child, findNext); err != nil {
 			problem := errtext.Errorf("%q: the published limit %q could then not be used: %w", next.Name, name, err)
-			return errtext.With(fmt.Errorf("%w %w", ErrLimit, problem), errtext.Plain(problem))
+			return errtext.With(fmt.Errorf("%w %w", spec.ErrLimit, problem), errtext.Plain(problem))
 		}
 	}
 	return nil
@@ -163,7 +163,7 @@ func (n *Node) unpublish(ctx context.Context, name string) error {
 func (n *Node) checkUnpublish(name string) error {
 	switch {
 	case n.parts.Leaving.Load():
-		return ErrClosed
+		return hybrid.ErrClosed
 	case n.own[name]:
 		return fmt.Errorf("%w: %q; remove it there", errs.ErrDefined, name)
 	}
@@ -173,7 +173,7 @@ func (n *Node) checkUnpublish(name string) error {
 		}
 	}
 	if _, ok := n.catalog.register.Get(name); !ok || published.IsOverride(name) {
-		return fmt.Errorf("%w: %q", ErrUnknownLimit, name)
+		return fmt.Errorf("%w: %q", errs.ErrUnknownLimit, name)
 	}
 	return nil
 }
@@ -219,10 +219,10 @@ func (n *Node) changeLimit(ctx context.Context, name string, encoded []byte) err
 }
 
 // summaryOf tells the main numbers of a limit, for an event.
-func summaryOf(l *Limit) string {
+func summaryOf(l *spec.Spec) string {
 	text := fmt.Sprintf("rate %v", l.Rate)
 	switch {
-	case l.Algorithm == Concurrency:
+	case l.Algorithm == spec.Concurrency:
 		text = fmt.Sprintf("max %d", l.Max)
 	case len(l.Rates) > 0:
 		text = fmt.Sprintf("rates %v", l.Rates)

@@ -1,4 +1,4 @@
-package jatah
+package node
 
 import (
 	"bytes"
@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/cluster"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/published"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
@@ -29,7 +31,7 @@ func begin(t *testing.T, dir, name string) (*Node, *testlog.Log) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { n.Close() })
-	if _, err := n.Limit(Limit{Name: "day", Rate: PerDay(100)}); err != nil {
+	if _, err := n.Limit(spec.Spec{Name: "day", Rate: PerDay(100)}); err != nil {
 		t.Fatal(err)
 	}
 	return n, log
@@ -44,7 +46,7 @@ func remaining(t *testing.T, l *Limiter, key string) int64 {
 	return st.Remaining
 }
 
-func mustPublish(t *testing.T, n *Node, l Limit) *Limiter {
+func mustPublish(t *testing.T, n *Node, l spec.Spec) *Limiter {
 	t.Helper()
 	x, err := n.Publish(t.Context(), l)
 	if err != nil {
@@ -53,8 +55,8 @@ func mustPublish(t *testing.T, n *Node, l Limit) *Limiter {
 	return x
 }
 
-func hourly(name string, burst int64) Limit {
-	return Limit{Name: name, Rate: PerHour(burst), Burst: burst}
+func hourly(name string, burst int64) spec.Spec {
+	return spec.Spec{Name: name, Rate: PerHour(burst), Burst: burst}
 }
 
 // A node alone can publish too. Used tokens stay used through every change of the definition.
@@ -111,17 +113,17 @@ func TestPublishAlone(t *testing.T) {
 		if _, ok := n.Lookup("api"); ok || n.Inspect().Published("api") {
 			t.Error("still there")
 		}
-		if err := n.Unpublish(t.Context(), "api"); !errors.Is(err, ErrUnknownLimit) {
+		if err := n.Unpublish(t.Context(), "api"); !errors.Is(err, errs.ErrUnknownLimit) {
 			t.Errorf("%v", err)
 		}
 		if err := n.Unpublish(t.Context(), "day"); !errors.Is(err, errs.ErrDefined) {
 			t.Errorf("%v", err)
 		}
 		n.Close()
-		if _, err := n.Publish(t.Context(), hourly("late", 1)); !errors.Is(err, ErrClosed) {
+		if _, err := n.Publish(t.Context(), hourly("late", 1)); !errors.Is(err, hybrid.ErrClosed) {
 			t.Errorf("%v", err)
 		}
-		if err := n.Unpublish(t.Context(), "late"); !errors.Is(err, ErrClosed) {
+		if err := n.Unpublish(t.Context(), "late"); !errors.Is(err, hybrid.ErrClosed) {
 			t.Errorf("%v", err)
 		}
 	})
@@ -133,14 +135,14 @@ func TestPublishChecksFirst(t *testing.T) {
 		n, _ := begin(t, "", "n1")
 		x := mustPublish(t, n, hourly("api", 10))
 		x.Take(t.Context(), "k", 4)
-		for _, bad := range []Limit{
+		for _, bad := range []spec.Spec{
 			{Name: "a b", Rate: PerSecond(1)},
 			{Name: "api", Rate: PerHour(20), Parent: "none"},
 			{Name: "api", Rate: PerHour(20), Parent: "api"},
 			{Name: "api", Rate: PerHour(20), Algorithm: "none"},
 			{Name: "new", Rate: PerHour(20), Parent: "none"},
 		} {
-			if _, err := n.Publish(t.Context(), bad); !errors.Is(err, ErrLimit) {
+			if _, err := n.Publish(t.Context(), bad); !errors.Is(err, spec.ErrLimit) {
 				t.Errorf("%+v: %v", bad, err)
 			}
 		}
@@ -166,9 +168,9 @@ func TestPublishChecksFirst(t *testing.T) {
 func TestPublishAnotherKind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := begin(t, "", "n1")
-		kinds := []Limit{hourly("x", 5), {Name: "x", Algorithm: Concurrency, Max: 3}, hourly("x", 6)}
+		kinds := []spec.Spec{hourly("x", 5), {Name: "x", Algorithm: spec.Concurrency, Max: 3}, hourly("x", 6)}
 		for _, l := range kinds {
-			if x := mustPublish(t, n, l); x.Limit().Algorithm != map[bool]string{true: Concurrency,
+			if x := mustPublish(t, n, l); x.Limit().Algorithm != map[bool]string{true: spec.Concurrency,
 				false: TokenBucket}[l.Max > 0] {
 				t.Errorf("%+v", x.Limit())
 			}
@@ -182,11 +184,11 @@ func TestPublishAnotherKind(t *testing.T) {
 		if x, ok := n.Lookup("x"); !ok || x.Limit().Burst != 6 {
 			t.Error("the published one has not taken over")
 		}
-		if err := n.SetLimits(kinds[1], hourly("bad", -1)); !errors.Is(err, ErrLimit) || !n.Inspect().Published("x") {
+		if err := n.SetLimits(kinds[1], hourly("bad", -1)); !errors.Is(err, spec.ErrLimit) || !n.Inspect().Published("x") {
 			t.Errorf("%v, published %v", err, n.Inspect().Published("x"))
 		}
-		if err := n.SetLimits(kinds[1], Limit{Name: "child", Rate: PerHour(1), Parent: "none"}); !errors.Is(err,
-			ErrLimit) || !n.Inspect().Published("x") {
+		if err := n.SetLimits(kinds[1], spec.Spec{Name: "child", Rate: PerHour(1), Parent: "none"}); !errors.Is(err,
+			spec.ErrLimit) || !n.Inspect().Published("x") {
 			t.Errorf("%v, published %v", err, n.Inspect().Published("x"))
 		}
 		if err := n.SetLimits(kinds[1]); err != nil || n.Inspect().Published("x") {
@@ -199,18 +201,18 @@ func TestPublishAnotherKind(t *testing.T) {
 func TestARefusedDefinitionLeavesThePublishedOneAsItWas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := begin(t, "", "n1")
-		x := mustPublish(t, n, Limit{Name: "x", Algorithm: Concurrency, Max: 1})
+		x := mustPublish(t, n, spec.Spec{Name: "x", Algorithm: spec.Concurrency, Max: 1})
 		p, d := x.Acquire(t.Context(), "k", 0)
 		if !d.OK {
 			t.Fatalf("%+v", d)
 		}
-		orphan := Limit{Name: "x", Rate: PerHour(5), Parent: "none"}
+		orphan := spec.Spec{Name: "x", Rate: PerHour(5), Parent: "none"}
 		_, alone := n.Limit(orphan)
 		for what, err := range map[string]error{
 			"itself": alone, "of a set": n.SetLimits(orphan), "for another of the set": n.SetLimits(hourly("x", 5),
-				Limit{Name: "y", Rate: PerHour(5), Parent: "none"}),
+				spec.Spec{Name: "y", Rate: PerHour(5), Parent: "none"}),
 		} {
-			if !errors.Is(err, ErrLimit) {
+			if !errors.Is(err, spec.ErrLimit) {
 				t.Errorf("refused for %s: %v", what, err)
 			}
 		}
@@ -245,7 +247,7 @@ func arrive(t *testing.T, n *Node, change func(r *cluster.Register)) {
 	n.syncPublished(r.Names()...)
 }
 
-func put(t *testing.T, r *cluster.Register, ls ...Limit) {
+func put(t *testing.T, r *cluster.Register, ls ...spec.Spec) {
 	t.Helper()
 	for _, l := range ls {
 		b, err := published.Encode(l)
@@ -262,7 +264,7 @@ func put(t *testing.T, r *cluster.Register, ls ...Limit) {
 func TestPublishedChildrenWaitForTheirParents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, log := begin(t, "", "n1")
-		chain := []Limit{hourly("a", 5), hourly("b", 6), hourly("c", 7)}
+		chain := []spec.Spec{hourly("a", 5), hourly("b", 6), hourly("c", 7)}
 		chain[0].Parent, chain[1].Parent, chain[2].Parent = "b", "c", "d"
 		arrive(t, n, func(r *cluster.Register) { put(t, r, chain...) })
 		for _, l := range chain {
@@ -283,7 +285,7 @@ func TestPublishedChildrenWaitForTheirParents(t *testing.T) {
 			}
 		}
 		warnings := log.Count(slog.LevelWarn)
-		more := []Limit{hourly("e", 5), hourly("f", 6)}
+		more := []spec.Spec{hourly("e", 5), hourly("f", 6)}
 		more[0].Parent = "f"
 		arrive(t, n, func(r *cluster.Register) { put(t, r, more...) })
 		if _, ok := n.Lookup("e"); !ok || log.Count(slog.LevelWarn) != warnings {
@@ -295,7 +297,7 @@ func TestPublishedChildrenWaitForTheirParents(t *testing.T) {
 // Conflicting limits are not used, in whatever order they arrive. Publish refuses a conflict that it can see.
 func TestPublishedLimitsThatGoWithNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		under := func(l Limit, parent string) Limit {
+		under := func(l spec.Spec, parent string) spec.Spec {
 			l.Parent = parent
 			return l
 		}
@@ -329,9 +331,9 @@ func TestPublishedLimitsThatGoWithNothing(t *testing.T) {
 			}
 		}
 		n := start()
-		for name, l := range map[string]Limit{"itself": under(hourly("a", 5), "c"),
-			"permits": {Name: "a", Algorithm: Concurrency, Max: 1}} {
-			if _, err := n.Publish(t.Context(), l); !errors.Is(err, ErrLimit) {
+		for name, l := range map[string]spec.Spec{"itself": under(hourly("a", 5), "c"),
+			"permits": {Name: "a", Algorithm: spec.Concurrency, Max: 1}} {
+			if _, err := n.Publish(t.Context(), l); !errors.Is(err, spec.ErrLimit) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
@@ -345,7 +347,7 @@ func TestPublishedLimitsThatGoWithNothing(t *testing.T) {
 			mustPublish(t, n, under(hourly(name, 5), last))
 			last = name
 		}
-		if _, err := n.Publish(t.Context(), under(hourly("a", 5), "b")); !errors.Is(err, ErrLimit) ||
+		if _, err := n.Publish(t.Context(), under(hourly("a", 5), "b")); !errors.Is(err, spec.ErrLimit) ||
 			!strings.Contains(err.Error(), `"deep6"`) {
 			t.Errorf("one parent too many, for others: %v", err)
 		}

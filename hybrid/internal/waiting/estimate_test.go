@@ -1,16 +1,12 @@
 package waiting
 
 import (
-	"errors"
 	"math/rand/v2"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/spec"
-	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
 // The estimate is a lower bound with every algorithm and any earlier use: no waiter passes before it.
@@ -32,7 +28,7 @@ func TestNobodyPassesSoonerThanToldUnderAnyAlgorithm(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			p := estimator{uint64(rate.Count), uint64(rate.Per), uint64(max(spec.Burst, rate.Count)), spec.Algorithm}
+			p := Estimator{uint64(rate.Count), uint64(rate.Per), uint64(max(spec.Burst, rate.Count)), spec.Algorithm}
 			if spec.Burst > 0 {
 				p.burst = uint64(spec.Burst)
 			}
@@ -92,10 +88,10 @@ func TestNobodyPassesSoonerThanToldUnderAnyAlgorithm(t *testing.T) {
 // Estimates near the end of int64 do not wrap around.
 func TestEarliestSaturates(t *testing.T) {
 	const far = 1<<63 - 1
-	slow := estimator{1, uint64(1 << 62), 1 << 50, spec.TokenBucket}
-	fast := estimator{uint64(bucket.MaxPerSecond), uint64(time.Second), 1 << 50, spec.TokenBucket}
+	slow := Estimator{1, uint64(1 << 62), 1 << 50, spec.TokenBucket}
+	fast := Estimator{uint64(bucket.MaxPerSecond), uint64(time.Second), 1 << 50, spec.TokenBucket}
 	for _, c := range []struct {
-		p            estimator
+		p            Estimator
 		since        int64
 		head, behind uint64
 		want         int64
@@ -106,19 +102,10 @@ func TestEarliestSaturates(t *testing.T) {
 		{slow, 5, 1, 1 << 62, far},
 		{fast, 1 << 40, 1, 0, 1 << 40},
 		{fast, far, 1, 1, far},
-		{estimator{0, 1, 0, spec.TokenBucket}, 5, 0, 1, far},
+		{Estimator{0, 1, 0, spec.TokenBucket}, 5, 0, 1, far},
 	} {
 		if got := c.p.earliest(c.since, c.head, c.behind); got != c.want {
 			t.Errorf("%+v: %d, want %d", c, got, c.want)
 		}
-	}
-}
-
-// The error matches ErrDeadline, and says how much time was needed.
-func TestTooLateIsErrDeadline(t *testing.T) {
-	err := missedDeadline(hybrid.Decision{RetryAfter: time.Second}, int64(time.Millisecond))
-	hasTimes := strings.Contains(err.Error(), " 1s") && strings.Contains(err.Error(), " 1ms")
-	if !errors.Is(err, errs.ErrDeadline) || !hasTimes {
-		t.Error(err)
 	}
 }

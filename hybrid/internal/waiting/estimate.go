@@ -7,27 +7,22 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
-// estimator has the settings of a limit that are needed to estimate a wait. With the zero value, only the order of the
+// Estimator has the settings of a limit that are needed to estimate a wait. With the zero value, only the order of the
 // waiters is known.
-type estimator struct {
+type Estimator struct {
 	count, per uint64 // the rate, in tokens and ns
 	burst      uint64
 	algorithm  string
 }
 
-func (qs *Queues) newEstimator(key string) estimator {
-	_, origin := qs.limit.OverrideFor(key)
-	s := qs.limit.Current()
-	amountsVary := qs.plan || len(s.Plans) > 0 || origin != spec.NoOverride
-	if amountsVary || len(s.Rates) > 1 || s.Parent != "" {
-		return estimator{}
-	}
-	return estimator{uint64(s.Rate.Count), uint64(s.Rate.Per), uint64(s.Capacity()), s.Algorithm}
+// NewEstimator returns the Estimator for a limit with one rate and no parent.
+func NewEstimator(s *spec.Spec) Estimator {
+	return Estimator{uint64(s.Rate.Count), uint64(s.Rate.Per), uint64(s.Capacity()), s.Algorithm}
 }
 
 // earliest returns a lower bound for the time at which a waiter can pass. The head costs head tokens, and passes at
 // headAt or later. behind is the cost of all waiters after the head, up to and including this one.
-func (e estimator) earliest(headAt int64, head, behind uint64) int64 {
+func (e Estimator) earliest(headAt int64, head, behind uint64) int64 {
 	var missing uint64 // tokens that the key must gain after headAt
 	switch e.algorithm {
 	case spec.TokenBucket: // the bucket is empty when the head has passed, and refills at its rate
@@ -47,11 +42,11 @@ func (e estimator) earliest(headAt int64, head, behind uint64) int64 {
 	if e.algorithm == spec.FixedWindow {
 		refill -= refill / 10 // some months are shorter than thirty days, and some days have 23 hours
 	}
-	return max(headAt, saturatingAdd(headAt, refill)-1) // headAt is rounded up to a whole nanosecond
+	return max(headAt, Add(headAt, refill)-1) // headAt is rounded up to a whole nanosecond
 }
 
 // refillTime returns the ns in which a key gains so many tokens, but at most math.MaxInt64.
-func (e estimator) refillTime(tokens uint64) int64 {
+func (e Estimator) refillTime(tokens uint64) int64 {
 	hi, lo := bits.Mul64(tokens, e.per)
 	if hi >= e.count { // the rate is 0, or the quotient has more than 64 bits
 		return math.MaxInt64
@@ -60,7 +55,8 @@ func (e estimator) refillTime(tokens uint64) int64 {
 	return int64(min(ns, math.MaxInt64))
 }
 
-func saturatingAdd(a, b int64) int64 {
+// Add returns the sum of two times that are not negative, or math.MaxInt64 if it overflows.
+func Add(a, b int64) int64 {
 	if b > math.MaxInt64-a {
 		return math.MaxInt64
 	}

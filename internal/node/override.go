@@ -1,4 +1,4 @@
-package jatah
+package node
 
 import (
 	"context"
@@ -8,7 +8,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/cluster"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/lazymap"
@@ -31,7 +34,7 @@ import (
 // After an error, nothing has changed. The error is ErrUnknownLimit, ErrInvalid, ErrClosed, or that of writing to
 // Config.StateDir. ErrLimit means that there is no room: a cluster holds 100 000 overrides, and they may take a quarter
 // of Config.MaxMemory.
-func (n *Node) SetOverride(ctx context.Context, limit string, overrides ...Override) error {
+func (n *Node) SetOverride(ctx context.Context, limit string, overrides ...spec.Override) error {
 	names, err := n.setOverrides(limit, overrides, n.parts.Actor(ctx))
 	if err != nil || len(names) == 0 {
 		return err
@@ -46,15 +49,15 @@ func (n *Node) SetOverride(ctx context.Context, limit string, overrides ...Overr
 }
 
 // setOverrides makes the change on this node, and returns the changed names of the register.
-func (n *Node) setOverrides(limit string, overrides []Override, by string) ([]string, error) {
+func (n *Node) setOverrides(limit string, overrides []spec.Override, by string) ([]string, error) {
 	n.defining.Lock()
 	defer n.defining.Unlock()
 	if n.parts.Leaving.Load() {
-		return nil, ErrClosed
+		return nil, hybrid.ErrClosed
 	}
 	limiter, ok := lazymap.Load(&n.limiters, limit)
 	if !ok {
-		return nil, fmt.Errorf("%w: %q", ErrUnknownLimit, limit)
+		return nil, fmt.Errorf("%w: %q", errs.ErrUnknownLimit, limit)
 	}
 	if len(overrides) == 0 {
 		return nil, nil
@@ -62,11 +65,11 @@ func (n *Node) setOverrides(limit string, overrides []Override, by string) ([]st
 	now := time.Now()
 	byName := make(map[string]*published.Override, len(overrides)) // the last one of a key wins
 	for _, o := range overrides {
-		if err := limiter.limit.Current().CheckOverride(o, now); err != nil {
+		if err := limiter.Current().CheckOverride(o, now); err != nil {
 			return nil, err
 		}
 		name := published.OverrideName(limit, o)
-		keepsDay := o.BillingDay == 0 && !o.Block && limiter.limit.Current().Calendar == "month"
+		keepsDay := o.BillingDay == 0 && !o.Block && limiter.Current().Calendar == "month"
 		old := n.parts.Overrides.Get(name)
 		replaces := old != nil && !old.Ended(now)
 		if keepsDay && replaces {
@@ -81,7 +84,7 @@ func (n *Node) setOverrides(limit string, overrides []Override, by string) ([]st
 	for name, o := range byName {
 		value, err := published.EncodeOverride(o)
 		if err != nil {
-			return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
+			return nil, fmt.Errorf("%w: %w", hybrid.ErrInvalid, err)
 		}
 		writes = append(writes, cluster.Write{Name: name, Value: value, Until: o.Until})
 	}
@@ -108,14 +111,14 @@ func (n *Node) checkOverrideMemory(byName map[string]*published.Override) error 
 //
 // After an error, nothing has changed. The error is ErrUnknownOverride, ErrClosed, or that of writing to
 // Config.StateDir.
-func (n *Node) RemoveOverride(ctx context.Context, limit string, o Override) error {
+func (n *Node) RemoveOverride(ctx context.Context, limit string, o spec.Override) error {
 	name := published.OverrideName(limit, o)
 	removed, err := n.removeOverride(name)
 	if err != nil {
 		return err
 	}
 	if removed == nil {
-		return fmt.Errorf("%w: the limit %q has none for %s", ErrUnknownOverride, limit, keysText(o))
+		return fmt.Errorf("%w: the limit %q has none for %s", errs.ErrUnknownOverride, limit, keysText(o))
 	}
 	n.inspect.NoteChange(ctx, overrideChange(inspect.OverrideRemoved, limit, removed.Override))
 	n.announce(ctx, limit, []string{name})
@@ -127,7 +130,7 @@ func (n *Node) removeOverride(name string) (*published.Override, error) {
 	n.defining.Lock()
 	defer n.defining.Unlock()
 	if n.parts.Leaving.Load() {
-		return nil, ErrClosed
+		return nil, hybrid.ErrClosed
 	}
 	o := n.parts.Overrides.Get(name)
 	if o == nil || o.Ended(time.Now()) {
@@ -138,7 +141,7 @@ func (n *Node) removeOverride(name string) (*published.Override, error) {
 
 // syncOverrides puts changed overrides of the register into use. The caller holds n.defining.
 func (n *Node) syncOverrides(names []string) {
-	set, removed := map[string][]Override{}, map[string][]Override{} // by limit
+	set, removed := map[string][]spec.Override{}, map[string][]spec.Override{} // by limit
 	var unreadable error
 	before := n.parts.Overrides.Memory()
 	for _, name := range names {
@@ -168,13 +171,13 @@ func (n *Node) syncOverrides(names []string) {
 	slices.Sort(limits)
 	for _, limit := range slices.Compact(limits) {
 		if limiter, ok := lazymap.Load(&n.limiters, limit); ok {
-			limiter.limit.SetOverrides(set[limit], removed[limit])
+			limiter.SetOverrides(set[limit], removed[limit])
 		}
 	}
 }
 
 // overridesOf returns the overrides that a new limit begins with.
-func (n *Node) overridesOf(limit string) (list []Override) {
+func (n *Node) overridesOf(limit string) (list []spec.Override) {
 	for _, o := range n.parts.Overrides.Of(limit) {
 		list = append(list, o.Override)
 	}
@@ -197,7 +200,7 @@ func (n *Node) expireOverrides() {
 }
 
 // overrideChange describes an override for the log and the events.
-func overrideChange(action, limit string, o Override) inspect.Change {
+func overrideChange(action, limit string, o spec.Override) inspect.Change {
 	var what []string
 	add := func(isSet bool, format string, value any) {
 		if isSet {
@@ -207,7 +210,7 @@ func overrideChange(action, limit string, o Override) inspect.Change {
 	add(o.Prefix != "", "%s", keysText(o))
 	add(o.Block, "%s", "block")
 	add(o.Plan != "", "plan %s", o.Plan)
-	add(o.Rate != Rate{}, "%s", o.Rate)
+	add(o.Rate != bucket.Rate{}, "%s", o.Rate)
 	for _, rate := range o.Rates {
 		what = append(what, rate.String())
 	}
@@ -220,7 +223,7 @@ func overrideChange(action, limit string, o Override) inspect.Change {
 }
 
 // keysText names the keys of an override.
-func keysText(o Override) string {
+func keysText(o spec.Override) string {
 	if parts, ok := keys.SplitPrefix(o.Prefix); ok {
 		return fmt.Sprintf("the first parts %.80q", parts)
 	}

@@ -1,0 +1,122 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jatah-io/jatah/hybrid"
+)
+
+// Request is one take of [Node.AppendBatch], [Node.TakeAll] or [Node.ReserveAll].
+type Request struct {
+	Limiter *Limiter // must belong to the same node
+	Key     string
+	Cost    int64
+
+	// SkipParents leaves out the parents of the limit, for a caller that lists them as requests of their own.
+	// The request's Receipt then settles no parent either. AppendBatch ignores this field.
+	SkipParents bool
+}
+
+var errNoLimiter = fmt.Errorf("%w: the request has no Limiter", hybrid.ErrInvalid)
+
+// check returns a Decision with an error if the request is invalid.
+func (r *Request) check() hybrid.Decision {
+	if r.Limiter == nil {
+		return hybrid.Decision{Err: errNoLimiter}
+	}
+	if err := hybrid.CheckKey(r.Key); err != nil {
+		return r.Limiter.reject(err)
+	}
+	if r.Cost < 0 {
+		return r.Limiter.reject(fmt.Errorf("%w: %d", hybrid.ErrNegativeCost, r.Cost))
+	}
+	return hybrid.Decision{}
+}
+
+// AppendBatch decides independent requests in order, and appends one Decision for each to ds. It allocates nothing if
+// ds has the capacity, the keys are in use, no request is forwarded, and no limit has a parent.
+func (n *Node) AppendBatch(ctx context.Context, ds []hybrid.Decision, reqs []Request) []hybrid.Decision {
+	var forwarded []pendingTake
+	for _, r := range reqs {
+		index := len(ds)
+		ds = append(ds, hybrid.Decision{})
+		l := r.Limiter.Handle()
+		if l == nil {
+			ds[index].Err = errNoLimiter
+		} else if pending := l.Begin(ctx, &ds[index], r.Key, r.Cost, hybrid.InOrder); pending != nil {
+			forwarded = append(forwarded, pendingTake{index: index, limit: l, pending: pending})
+		}
+	}
+	for _, take := range forwarded {
+		ds[take.index] = take.limit.Finish(ctx, take.pending)
+	}
+	return ds
+}
+
+// pendingTake is a take of a batch that waits for an owner.
+type pendingTake struct {
+	index   int // of its decision
+	limit   *hybrid.Limit
+	pending *hybrid.Pending
+}
+
+// Result is jatah.Result, with receipts.
+type Result struct {
+	OK         bool
+	Violated   []string
+	RetryAfter time.Duration
+	Decisions  []hybrid.Decision
+	Err        error
+
+	takes []hybrid.Take
+	all   *hybrid.All
+}
+
+func resultOf(d hybrid.AllDecision) Result {
+	return Result{OK: d.OK, Violated: d.Violated, RetryAfter: d.RetryAfter, Decisions: d.Decisions, Err: d.Err}
+}
+
+// Receipt returns the receipt of the i-th request, for [Limiter.Settle]. For a Result that is not OK, or that belongs
+// to a reservation, it returns the zero value, which Settle rejects.
+func (r *Result) Receipt(i int) Receipt {
+	if !r.OK || r.all == nil {
+		return Receipt{}
+	}
+	take := &r.takes[i]
+	return Receipt{Key: take.Key, Cost: take.Cost, Decision: r.Decisions[i], chain: r.all.Receipts(i), knowsChain: true}
+}
+
+// TakeAll charges all requests or none.
+func (n *Node) TakeAll(ctx context.Context, reqs []Request) Result {
+	return n.Idempotent("", "").TakeAll(ctx, reqs)
+}
+
+// takeAll is TakeAll under the name of a call.
+func (once Idempotent) takeAll(ctx context.Context, call string, reqs []Request) Result {
+	takes, rejected := takesOf(reqs)
+	if rejected.Err != nil {
+		return rejected
+	}
+	once.mark(call, takes)
+	all := once.engine.BeginAll(ctx, takes)
+	result := resultOf(all.Finish(ctx))
+	result.takes, result.all = takes, all
+	return result
+}
+
+// takesOf converts requests that are decided together. If any is invalid, rejected has the error of the first.
+func takesOf(reqs []Request) (takes []hybrid.Take, rejected Result) {
+	takes = make([]hybrid.Take, len(reqs))
+	for i, r := range reqs {
+		takes[i] = hybrid.Take{Limit: r.Limiter.Handle(), Key: r.Key, Cost: r.Cost, Alone: r.SkipParents}
+		if d := r.check(); d.Err != nil {
+			if rejected.Err == nil {
+				rejected = Result{Err: d.Err, Decisions: make([]hybrid.Decision, len(reqs))}
+			}
+			rejected.Decisions[i] = d
+		}
+	}
+	return takes, rejected
+}

@@ -1,0 +1,159 @@
+package node
+
+import (
+	"cmp"
+	"fmt"
+	"log/slog"
+	"os"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/hashicorp/memberlist"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/cluster"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/ring"
+)
+
+// MinMemory is the smallest Config.MaxMemory, in bytes. Tables grow in blocks that are too large for less.
+const MinMemory = 8 << 20
+
+// Config is jatah.Config with the engine's types. The fields are documented there.
+type Config struct {
+	Node, Zone string
+	Limits     []spec.Spec
+
+	Bind, Advertise string
+	Join            []string
+	Cluster         string
+	Secrets         [][]byte // Secret, followed by ExtraSecrets
+	Insecure        bool
+	Profile         string
+	PacketSize      int
+
+	SyncInterval, ForwardTimeout, HandoffTimeout, Grace time.Duration
+	Expect                                              int
+
+	MaxKeys   int
+	MaxMemory int64
+	Overflow  string
+
+	StateDir      string
+	StateInterval time.Duration
+
+	HTTP, Redis  string
+	RedisCluster bool
+	Version      string
+
+	Logger    *slog.Logger
+	Transport memberlist.Transport
+	Resolver  cluster.Resolver
+}
+
+// alone says that the configuration is for one node without a network.
+func (c Config) alone() bool { return c.Bind == "" && c.Transport == nil }
+
+// withDefaults returns a checked copy. The packages that use the other fields know their defaults.
+func (c Config) withDefaults() (Config, error) {
+	if c.Node == "" {
+		host, err := os.Hostname()
+		if err != nil {
+			return c, fmt.Errorf("%w: Node is empty and the host has no name: %w", cluster.ErrConfig, err)
+		}
+		c.Node = host
+	}
+	if c.Logger == nil {
+		c.Logger = slog.Default()
+	}
+	c.Overflow = cmp.Or(c.Overflow, "deny")
+	return c, c.validate()
+}
+
+// validate checks the fields that package cluster does not check.
+func (c Config) validate() error {
+	if c.alone() && len(c.Join) > 0 {
+		return fmt.Errorf("%w: Join is set but Bind is not; set Bind to the address for the cluster's traffic, "+
+			"such as 127.0.0.1:7946", cluster.ErrConfig)
+	}
+	if err := cmp.Or(
+		checkDuration("SyncInterval", c.SyncInterval, 10*time.Millisecond),
+		checkDuration("ForwardTimeout", c.ForwardTimeout, time.Millisecond),
+		checkDuration("HandoffTimeout", c.HandoffTimeout, 100*time.Millisecond),
+		checkDuration("Grace", c.Grace, time.Second),
+		checkDuration("StateInterval", c.StateInterval, 100*time.Millisecond),
+	); err != nil {
+		return err
+	}
+	if err := checkZone(c.Zone); err != nil {
+		return err
+	}
+	if c.Expect < 0 || c.MaxKeys < 0 {
+		return fmt.Errorf("%w: Expect and MaxKeys must not be negative", cluster.ErrConfig)
+	}
+	if c.MaxMemory != 0 && c.MaxMemory < MinMemory {
+		return fmt.Errorf("%w: MaxMemory is %d bytes; it must be at least %d (8 MiB), or 0 for no bound",
+			cluster.ErrConfig, c.MaxMemory, MinMemory)
+	}
+	if _, err := hybrid.ParseOverflow(c.Overflow); err != nil {
+		return fmt.Errorf("%w: Overflow %q does not exist; use deny or allow", cluster.ErrConfig, c.Overflow)
+	}
+	return nil
+}
+
+// maxZone is the longest Config.Zone, in bytes. A label of Kubernetes has at most 63.
+const maxZone = 64
+
+func checkZone(zone string) error {
+	invisible := func(r rune) bool { return unicode.IsSpace(r) || !unicode.IsGraphic(r) }
+	printable := utf8.ValidString(zone) && !strings.ContainsFunc(zone, invisible)
+	if len(zone) > maxZone || !printable {
+		return fmt.Errorf("%w: Zone is %.40q; write at most %d bytes without spaces, such as eu-west-1a",
+			cluster.ErrConfig, zone, maxZone)
+	}
+	return nil
+}
+
+func checkDuration(field string, value, least time.Duration) error {
+	if value != 0 && value < least {
+		return fmt.Errorf("%w: %s is %v; it must be at least %v, or 0 for the default", cluster.ErrConfig, field, value, least)
+	}
+	return nil
+}
+
+func (c Config) cluster() cluster.Config {
+	return cluster.Config{
+		Name: c.Node, ClusterName: c.Cluster,
+		Bind: c.Bind, Advertise: c.Advertise, Join: c.Join,
+		Secrets: c.Secrets, SecretSeed: true, Insecure: c.Insecure,
+		Profile: c.Profile, PacketSize: c.PacketSize,
+		HTTP: c.HTTP, Redis: c.Redis, Version: c.Version, RedisCluster: c.RedisCluster,
+		SyncInterval: c.SyncInterval, Settle: c.HandoffTimeout, Grace: c.Grace,
+		Resolver: c.Resolver, Transport: c.Transport, Logger: c.Logger,
+	}
+}
+
+func (c Config) hybrid(net hybrid.Network, r ring.Config, maxMessage int) hybrid.Config {
+	overflow, _ := hybrid.ParseOverflow(c.Overflow) // validate has checked it
+	return hybrid.Config{
+		Node: c.Node, Zone: c.Zone, Network: net, Ring: r, SpreadValues: c.RedisCluster, MaxMessage: maxMessage,
+		Tick: c.SyncInterval, ForwardTimeout: c.ForwardTimeout,
+		HandoffTimeout: c.HandoffTimeout, Grace: engineGrace(c.Grace), Expect: c.Expect,
+		MaxKeys: c.MaxKeys, MaxMemory: c.MaxMemory, Overflow: overflow,
+		Saves: c.StateDir != "", Logger: c.Logger,
+	}
+}
+
+// engineGrace turns Never into the engine's value for "no end".
+func engineGrace(d time.Duration) time.Duration {
+	if d == bucket.Never {
+		return -1
+	}
+	return d
+}
+
+// defaultSync is the default of Config.SyncInterval.
+const defaultSync = 100 * time.Millisecond

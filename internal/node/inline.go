@@ -1,0 +1,56 @@
+package node
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/words"
+)
+
+// Resolve returns the Limiter for the name of a limit, or for an inline definition such as "100/min,burst=20". It is
+// cheap enough for each request. Equivalent definitions share their keys on all nodes, and others share nothing.
+//
+// The error is ErrUnknownLimit for a name, and ErrLimit for an invalid definition. It is ErrOverflow if the cache of
+// inline definitions is full.
+func (n *Node) Resolve(limit string) (*Limiter, error) {
+	if l, ok := n.Lookup(limit); ok {
+		return l, nil
+	}
+	if inline, ok := n.parts.Engine.FindInline(limit); ok {
+		return (*Limiter)(inline), nil
+	}
+	text := strings.Clone(limit) // the caller may reuse the memory of its text
+	s, err := parseInline(text)
+	if err != nil {
+		return nil, err
+	}
+	return limiterOf(n.parts.Engine.DefineInline(text, s))
+}
+
+// Preview is like [Node.Resolve], but does not cache a new definition, so a read-only caller cannot fill the cache.
+// Use the Limiter for Limit, Peek and Reset, and not to take.
+func (n *Node) Preview(limit string) (*Limiter, error) {
+	if l, ok := n.Lookup(limit); ok {
+		return l, nil
+	}
+	return previewInline(n.parts.Engine, limit)
+}
+
+func previewInline(e *hybrid.Engine, text string) (*Limiter, error) {
+	s, err := parseInline(strings.Clone(text)) // the caller may reuse the memory of its text
+	if err != nil {
+		return nil, err
+	}
+	return limiterOf(e.PreviewInline(s))
+}
+
+// parseInline parses a text that is not the name of any limit on the node.
+func parseInline(text string) (spec.Spec, error) {
+	if !words.MeantAsDefinition(text) {
+		return spec.Spec{}, fmt.Errorf("%w: %.80q", errs.ErrUnknownLimit, text)
+	}
+	return spec.Parse(text)
+}

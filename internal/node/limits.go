@@ -1,0 +1,225 @@
+package node
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/lazymap"
+	"github.com/jatah-io/jatah/internal/node/errs"
+)
+
+// Define defines a limit on this node, and returns its Limiter. Define the same limit on all nodes, or use
+// [Node.Publish]. A Parent must be defined first. The error is ErrLimit or ErrClosed.
+//
+// If the name exists, Limit changes that limit while it is in use, and returns the same Limiter. A key of a bucket
+// keeps the tokens that it has left, up to the new Burst. A key of a window keeps its count. Only a change to or from
+// mode Split resets the keys, so one more burst may pass. On this node, the definition wins over a published one.
+func (n *Node) Define(l spec.Spec) (*Limiter, error) {
+	if err := l.Validate(); err != nil {
+		return nil, err
+	}
+	n.defining.Lock()
+	defer n.defining.Unlock()
+	if n.parts.Leaving.Load() {
+		return nil, hybrid.ErrClosed
+	}
+	if n.mustDropPublished(&l) {
+		if problems := n.parts.Engine.CheckAll([]spec.Spec{l}, []string{l.Name}); problems != nil {
+			return nil, problems[0]
+		}
+		n.dropPublished(l.Name)
+	}
+	limiter, err := n.defineOwn(l)
+	n.syncPublished(l.Name)
+	return limiter, err
+}
+
+// defineOwn defines a limit of this program. The caller holds n.defining.
+func (n *Node) defineOwn(l spec.Spec) (*Limiter, error) {
+	limiter, err := n.define(l)
+	if err == nil {
+		n.own[l.Name] = true
+	}
+	return limiter, err
+}
+
+// define gives a valid definition to the engine, and tells its Limiter. The caller holds n.defining.
+func (n *Node) define(l spec.Spec) (*Limiter, error) {
+	handle, err := n.parts.Engine.Define(l)
+	if err != nil {
+		return nil, err
+	}
+	if _, exists := lazymap.Load(&n.limiters, l.Name); !exists {
+		handle.SetOverrides(n.overridesOf(l.Name), nil)
+		lazymap.Store(&n.limiters, l.Name, handle)
+	}
+	return (*Limiter)(handle), nil
+}
+
+// Lookup returns the Limiter of a named limit.
+func (n *Node) Lookup(name string) (*Limiter, bool) {
+	l, ok := lazymap.Load(&n.limiters, name)
+	return (*Limiter)(l), ok
+}
+
+// Limits returns the definitions of all limits with their defaults, sorted by name.
+func (n *Node) Limits() []spec.Spec {
+	limits := n.parts.Engine.Specs()
+	slices.SortFunc(limits, func(a, b spec.Spec) int { return strings.Compare(a.Name, b.Name) })
+	return limits
+}
+
+// RemoveLimit removes a limit that this program has defined, and reports whether there was one.
+//
+// If a limit of this name is published, that limit takes over the keys. Otherwise the keys are dropped, and
+// all calls on the Limiter end with ErrClosed. Children of the limit fail with ErrLimit until it is defined again.
+//
+// If other members still have the limit, this node goes on deciding its keys for them. These keys are reset once.
+func (n *Node) RemoveLimit(name string) bool {
+	n.defining.Lock()
+	defer n.defining.Unlock()
+	return n.removeOwn(name)
+}
+
+// removeOwn does the work of RemoveLimit. The caller holds n.defining.
+func (n *Node) removeOwn(name string) bool {
+	if !n.own[name] {
+		return false
+	}
+	delete(n.own, name)
+	n.syncPublished(name)
+	if n.catalog.inUse[name] == nil {
+		n.remove(name)
+	}
+	return true
+}
+
+// remove drops a limit, published or not. The caller holds n.defining.
+func (n *Node) remove(name string) {
+	n.parts.Engine.Remove(name)
+	delete(n.own, name)
+	lazymap.Delete(&n.limiters, name)
+}
+
+// SetLimits replaces all limits that this program has defined, for example after reloading a file. It works like
+// [Node.Limit] for the given limits, in any order, and like [Node.RemoveLimit] for the others. Requests go on
+// meanwhile. Each sees the old or the new definition of its limit.
+//
+// If any limit is wrong, nothing changes. The error then joins one ErrLimit for each wrong limit. A closed node
+// returns ErrClosed.
+func (n *Node) SetLimits(limits ...spec.Spec) error {
+	if err := validateAll(limits); err != nil {
+		return err
+	}
+	n.defining.Lock()
+	defer n.defining.Unlock()
+	if n.parts.Leaving.Load() {
+		return hybrid.ErrClosed
+	}
+	omitted := n.ownLimitsNotIn(limits)
+	// A limit does not vanish if a published one takes its place.
+	isPublished := func(name string) bool { return n.catalog.entries[name] != nil }
+	vanishing := slices.DeleteFunc(slices.Clone(omitted), isPublished)
+	var displaced []string // published limits
+	for i := range limits {
+		if n.mustDropPublished(&limits[i]) {
+			displaced = append(displaced, limits[i].Name)
+		}
+	}
+	if problems := n.parts.Engine.CheckAll(limits, slices.Concat(vanishing, displaced)); problems != nil {
+		return joinProblems(limits, problems)
+	}
+	for _, name := range displaced {
+		n.dropPublished(name)
+	}
+	for _, l := range parentsFirst(limits) {
+		if _, err := n.defineOwn(l); err != nil {
+			return &errs.LimitError{Limit: l.Name, Err: err}
+		}
+	}
+	// Remove limits last, because one of them may have been a parent until now.
+	for _, name := range omitted {
+		n.removeOwn(name)
+	}
+	n.syncPublished(slices.Collect(maps.Keys(n.own))...)
+	return nil
+}
+
+// CheckLimits returns the error that [Start] would return for these limits, without starting a node. In addition to
+// Limit.Validate, it finds repeated names and bad parents.
+func CheckLimits(limits ...spec.Spec) error {
+	if err := validateAll(limits); err != nil {
+		return err
+	}
+	find := finderOf(limits)
+	problems := make([]error, len(limits))
+	for i := range limits {
+		_, problems[i] = spec.CheckParents(&limits[i], find)
+	}
+	return joinProblems(limits, problems)
+}
+
+// finderOf returns a function that finds one of the limits by its name, or returns nil.
+func finderOf(limits []spec.Spec) func(name string) *spec.Spec {
+	byName := make(map[string]*spec.Spec, len(limits))
+	for i := range limits {
+		byName[limits[i].Name] = &limits[i]
+	}
+	return func(name string) *spec.Spec { return byName[name] }
+}
+
+// validateAll checks each limit by itself, and that no name is repeated.
+func validateAll(limits []spec.Spec) error {
+	problems := make([]error, len(limits))
+	seen := make(map[string]bool, len(limits))
+	for i, l := range limits {
+		problems[i] = l.Validate()
+		if problems[i] == nil && seen[l.Name] {
+			problems[i] = fmt.Errorf("%w %q: the name is given twice; rename or remove one of the limits",
+				spec.ErrLimit, l.Name)
+		}
+		seen[l.Name] = true
+	}
+	return joinProblems(limits, problems)
+}
+
+// joinProblems joins the errors of several limits, each with the limit's name. It returns nil if all are nil.
+func joinProblems(limits []spec.Spec, problems []error) error {
+	var all []error
+	for i, err := range problems {
+		if err != nil {
+			all = append(all, &errs.LimitError{Limit: limits[i].Name, Err: err})
+		}
+	}
+	return errors.Join(all...)
+}
+
+// ownLimitsNotIn returns the sorted names of this program's limits that the list lacks.
+func (n *Node) ownLimitsNotIn(limits []spec.Spec) []string {
+	omitted := maps.Clone(n.own)
+	for i := range limits {
+		delete(omitted, limits[i].Name)
+	}
+	return slices.Sorted(maps.Keys(omitted))
+}
+
+// parentsFirst returns the limits with each parent before its children. Defining limits in this order never creates a
+// cycle of parents on the way from the old set to the new one. The limits must not form a cycle themselves.
+func parentsFirst(limits []spec.Spec) []spec.Spec {
+	find := finderOf(limits)
+	depth := make(map[string]int, len(limits))
+	for _, l := range limits {
+		for parent := find(l.Parent); parent != nil; parent = find(parent.Parent) {
+			depth[l.Name]++
+		}
+	}
+	sorted := slices.Clone(limits)
+	slices.SortStableFunc(sorted, func(a, b spec.Spec) int { return cmp.Compare(depth[a.Name], depth[b.Name]) })
+	return sorted
+}
