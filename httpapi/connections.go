@@ -16,10 +16,9 @@ const DefaultConnections = connections.DefaultMax
 
 // ConnectionStats counts the connections of a [Listener].
 type ConnectionStats struct {
-	Open             int    // now
-	Accepted         uint64 // since the start
-	RefusedTotal     uint64 // closed to make room for others
-	RefusedByAddress uint64 // closed at once because of the bound for one address
+	Open     int    // now
+	Accepted uint64 // since the start
+	Evicted  uint64 // closed to admit others
 }
 
 // Listener bounds the number and the memory of connections. Beyond a bound, the caller that holds most loses a
@@ -32,12 +31,11 @@ type Listener struct {
 // NewListener bounds the connections of ln. A nil log means slog.Default.
 //
 // max bounds all connections; 0 means DefaultConnections. It is lowered, with a warning, to three quarters of the
-// process's limit of open files. perAddress bounds the connections of one IPv4 address or one IPv6 /64 network.
-// 0 means no bound, which is needed behind a proxy.
+// process's limit of open files.
 //
 // All connections together, with their requests and answers, may hold 32 KiB times max, and at least 312 MiB.
-func NewListener(ln net.Listener, max, perAddress int, log *slog.Logger) *Listener {
-	pool := connections.New(connections.Config{Max: max, PerAddress: perAddress, Logger: log})
+func NewListener(ln net.Listener, max int, log *slog.Logger) *Listener {
+	pool := connections.New(connections.Config{Max: max, Logger: log})
 	return &Listener{pool.Listen(ln, connections.HTTP), pool}
 }
 
@@ -50,8 +48,7 @@ func (l *Listener) Share(other net.Listener) *Listener {
 // Stats returns the current counts.
 func (l *Listener) Stats() ConnectionStats {
 	s := l.pool.Stats()
-	return ConnectionStats{Open: s.Open, Accepted: s.Accepted, RefusedTotal: s.EvictedForCount + s.EvictedForMemory,
-		RefusedByAddress: s.RejectedByAddress}
+	return ConnectionStats{Open: s.Open, Accepted: s.Accepted, Evicted: s.EvictedForCount + s.EvictedForMemory}
 }
 
 // Accept returns the next connection that is within the bounds.

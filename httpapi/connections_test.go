@@ -159,60 +159,6 @@ func TestHeadersBeyondTheBoundAreRefused(t *testing.T) {
 	})
 }
 
-func TestConnectionsOfOneAddressAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var log bytes.Buffer
-		p := newPipes()
-		ln := NewListener(p, 6, 2, slog.New(slog.NewTextHandler(&log, nil)))
-		srv := NewServer(http.NotFoundHandler(), slog.New(slog.DiscardHandler))
-		go srv.Serve(ln)
-		defer srv.Close()
-		open := func(c net.Conn) bool {
-			c.SetReadDeadline(time.Now().Add(time.Millisecond))
-			_, err := c.Read(make([]byte, 1))
-			return !errors.Is(err, io.EOF)
-		}
-		// The second is of the same 64 bits as the first, the third of others.
-		var all []net.Conn
-		for _, d := range []struct {
-			peer string
-			want bool
-		}{
-			{"[2001:db8::1]:1", true}, {"[2001:db8::2]:1", true}, {"[2001:db8::3]:1", false},
-			{"[2001:db8:0:1::1]:1", true},
-			{"[::ffff:192.0.2.1]:5", true}, {"192.0.2.1:6", true}, {"192.0.2.1:7", false},
-		} {
-			c := p.dial(d.peer)
-			defer c.Close()
-			all = append(all, c)
-			if got := open(c); got != d.want {
-				t.Errorf("%s: open %v, want %v", d.peer, got, d.want)
-			}
-		}
-		if s := ln.Stats(); s.Open != 5 || s.Accepted != 5 || s.RefusedByAddress != 2 || s.RefusedTotal != 0 {
-			t.Errorf("%+v", s)
-		}
-		if strings.Count(log.String(), "\n") != 1 {
-			t.Errorf("log: %s", log.String())
-		}
-		all[0].Close()
-		synctest.Wait()
-		if s := ln.Stats(); s.Open != 4 {
-			t.Errorf("after a close: %+v", s)
-		}
-		c := p.dial("[2001:db8::9]:1")
-		defer c.Close()
-		if !open(c) {
-			t.Error("the place was not given back")
-		}
-		srv.Close()
-		synctest.Wait()
-		if s := ln.Stats(); s.Open != 0 {
-			t.Errorf("after the end: %+v", s)
-		}
-	})
-}
-
 func TestWhatNetHTTPReportsIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer

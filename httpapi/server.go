@@ -77,5 +77,5 @@ func ListenAndServe(
 	if err != nil {
 		return fmt.Errorf("httpapi: %w", err)
 	}
-	return Serve(ctx, NewServer(handler, log), NewListener(ln, 0, 0, log), drain)
+	return Serve(ctx, NewServer(handler, log), NewListener(ln, 0, log), drain)
 }

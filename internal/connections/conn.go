@@ -283,12 +283,6 @@ func (c *Conn) release() {
 	if c.caller != nil {
 		p.count(c, p.leave(c))
 	}
-	if c.port != Cluster {
-		p.byAddress[c.address]--
-		if p.byAddress[c.address] == 0 {
-			delete(p.byAddress, c.address)
-		}
-	}
 	p.count(c, usage{-c.fixed, -c.held.conns})
 	if c.waiters > 0 {
 		p.freed.Broadcast()

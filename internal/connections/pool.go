@@ -54,8 +54,6 @@ func (p Port) String() string { return [ports]string{"http", "redis", "envoy", "
 type Config struct {
 	// Max bounds the connections of clients; 0 means DefaultMax. It is lowered to fit the limit of open files.
 	Max int
-	// PerAddress bounds the connections of one IPv4 address or one IPv6 /64 network. 0 means no bound.
-	PerAddress int
 	// MaxMemory is the node's max_memory in bytes, or 0 if it has none. The bound on bytes follows from it.
 	MaxMemory int64
 	// Logger gets warnings. nil means slog.Default.
@@ -73,12 +71,11 @@ func (c Config) MaxBytes() int64 {
 
 // Stats is a snapshot of a Pool's counters.
 type Stats struct {
-	Open              int    // connections of clients, now
-	Bytes, MaxBytes   int64  // of all connections
-	Accepted          uint64 // connections of clients, since the start
-	EvictedForCount   uint64
-	EvictedForMemory  uint64
-	RejectedByAddress uint64 // closed at once
+	Open             int    // connections of clients, now
+	Bytes, MaxBytes  int64  // of all connections
+	Accepted         uint64 // connections of clients, since the start
+	EvictedForCount  uint64
+	EvictedForMemory uint64
 }
 
 // usage is the total that a set of connections holds.
@@ -99,27 +96,25 @@ type caller struct {
 // Pool tracks the connections of a process. It is safe for concurrent use.
 type Pool struct {
 	maxConns, maxBytes int64
-	perAddress         int
 	log                *slog.Logger
 	clock              atomic.Uint64 // counts admissions; it orders the connections by their last use
 	warned             atomic.Int64  // when the last warning was logged, in Unix seconds
 
 	turns [ports]turns
 
-	queues    [ports]sync.Mutex // see lockFor
-	mu        sync.Mutex
-	total     usage // without evicted connections, as are byPort and callers
-	byPort    [ports]usage
-	callers   [ports]map[string]*caller
-	closing   [ports]usage // what evicted connections still hold
-	freed     sync.Cond    // signals that a port need no longer wait for closing, or that a waiter was evicted
-	byAddress map[netip.Addr]int
-	stats     Stats
+	queues  [ports]sync.Mutex // see lockFor
+	mu      sync.Mutex
+	total   usage // without evicted connections, as are byPort and callers
+	byPort  [ports]usage
+	callers [ports]map[string]*caller
+	closing [ports]usage // what evicted connections still hold
+	freed   sync.Cond    // signals that a port need no longer wait for closing, or that a waiter was evicted
+	stats   Stats
 }
 
 // New returns an empty pool.
 func New(cfg Config) *Pool {
-	p := &Pool{maxBytes: cfg.MaxBytes(), perAddress: cfg.PerAddress, log: cmp.Or(cfg.Logger, slog.Default())}
+	p := &Pool{maxBytes: cfg.MaxBytes(), log: cmp.Or(cfg.Logger, slog.Default())}
 	p.maxConns = int64(cmp.Or(cfg.Max, DefaultMax))
 	if files := int64(FilesForClients()); p.maxConns > files {
 		p.log.Warn("max_connections is lowered to fit the limit of open files; raise ulimit -n or LimitNOFILE for more",
@@ -127,7 +122,6 @@ func New(cfg Config) *Pool {
 		p.maxConns = files
 	}
 	p.freed.L = &p.mu
-	p.byAddress = map[netip.Addr]int{}
 	for port := range p.callers {
 		p.callers[port] = map[string]*caller{}
 		p.turns[port].free = turnsOfPort()
@@ -183,38 +177,19 @@ type listener struct {
 }
 
 func (l *listener) Accept() (net.Conn, error) {
-	for {
-		nc, err := l.Listener.Accept()
-		if err != nil {
-			return nil, err
-		}
-		if c := l.pool.Admit(nc, l.port); c != nil {
-			return c, nil
-		}
+	nc, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
 	}
+	return l.pool.Admit(nc, l.port), nil
 }
 
-// Admit tracks a connection until it is closed, evicting others if the pool is full. If the connection's address is at
-// its bound, Admit closes the connection and returns nil.
+// Admit tracks a connection until it is closed, evicting others if the pool is full.
 func (p *Pool) Admit(nc net.Conn, port Port) *Conn {
 	c := newConn(p, nc, port)
-	if !p.admit(c) {
-		p.warn("a connection was rejected, because its address has too many", c, "most", p.perAddress)
-		_ = nc.Close()
-		return nil
-	}
-	return c
-}
-
-func (p *Pool) admit(c *Conn) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if c.port != Cluster {
-		if p.perAddress > 0 && p.byAddress[c.address] >= p.perAddress {
-			p.stats.RejectedByAddress++
-			return false
-		}
-		p.byAddress[c.address]++
 		p.stats.Accepted++
 	}
 	for p.mustNotAdmit(c.port) {
@@ -227,7 +202,7 @@ func (p *Pool) admit(c *Conn) bool {
 	p.evictFor(Base)
 	p.join(c)
 	p.count(c, usage{bytes: Base, conns: 1})
-	return true
+	return c
 }
 
 // clients returns how many connections count against Config.Max. This method and those below are called with mu held.

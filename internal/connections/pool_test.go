@@ -174,7 +174,7 @@ func TestNothingIsLeftAfterAnyHistory(t *testing.T) {
 		if s.Bytes != 0 || s.Open != 0 || s.EvictedForMemory == 0 || p.closing != [ports]usage{} {
 			t.Errorf("%+v, closing %+v", s, p.closing)
 		}
-		if n := len(p.byAddress) + len(p.callers[HTTP]) + len(p.callers[Redis]) + len(p.callers[Cluster]); n > 0 {
+		if n := len(p.callers[HTTP]) + len(p.callers[Redis]) + len(p.callers[Cluster]); n > 0 {
 			t.Errorf("%d entries are left", n)
 		}
 	})
@@ -239,20 +239,19 @@ func TestAWaitForCapacityEndsWithItsConnection(t *testing.T) {
 	}
 }
 
-func TestAddressesAreBoundedByNetworkAndThenForgotten(t *testing.T) {
+func TestAddressesAreCountedByNetworkAndThenForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
-		p := New(Config{Max: 10, PerAddress: 1, Logger: slog.New(slog.NewTextHandler(&log, nil))})
-		dial(p, HTTP, "2001:db8::1", "")
-		for range 3 {
-			if _, far := net.Pipe(); p.Admit(from{far, "2001:db8::2"}, HTTP) != nil {
-				t.Error("a network has got a second connection")
-			}
+		p := New(Config{Max: 3, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		for i := range 5 {
+			dial(p, HTTP, fmt.Sprint("2001:db8::", i+1), "")
 		}
 		dial(p, HTTP, "2001:db8:1::1", "").Close()
 		if n := len(p.callers[HTTP][""].addresses); n != 1 {
 			t.Errorf("%d addresses are kept, want 1", n)
 		}
+		time.Sleep(grace)
+		synctest.Wait()
 		if n := strings.Count(log.String(), "\n"); n != 1 {
 			t.Errorf("%d warnings in one second", n)
 		}

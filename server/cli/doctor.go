@@ -26,10 +26,9 @@ With --config it also checks a file and this machine.
 The exit code is 0 without problems, 1 with problems, and 2 if nothing could be checked.`
 
 type doctorFlags struct {
-	node      api
-	addrGiven bool
-	config    string
-	asJSON    bool
+	node   api
+	config string
+	asJSON bool
 }
 
 func doctorCommand() *cobra.Command {
@@ -41,7 +40,6 @@ func doctorCommand() *cobra.Command {
 		Args:              noArguments,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			f.addrGiven = cmd.Flags().Changed("addr") || f.node.base != defaultAddr
 			return f.run(cmd.Context(), cmd.OutOrStdout())
 		},
 	}
@@ -81,7 +79,7 @@ func (f *doctorFlags) examine(ctx context.Context) (*diagnosis, error) {
 			return nil, err
 		}
 	}
-	if cfg != nil && !f.addrGiven {
+	if cfg != nil && !f.node.given {
 		f.node.base = cmp.Or(localURL(cfg), f.node.base)
 	}
 	d.Addr = f.node.base
@@ -89,7 +87,7 @@ func (f *doctorFlags) examine(ctx context.Context) (*diagnosis, error) {
 	var running runningError
 	switch {
 	case err == nil:
-	case f.config == "" || f.addrGiven:
+	case f.config == "" || f.node.given:
 		return nil, err
 	case errors.As(err, &running):
 		d.add(doctor.Problemf("members", "Check --token-file, --ca, --cert, --key and --addr, and try again.",
