@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/jatah-io/jatah/bench/report"
@@ -72,10 +71,10 @@ func rows(t *targets) (all []*row) {
 		}
 	}
 	const throttle = ", CL.THROTTLE"
-	busy := []target{t.alone, t.oneOfThree, t.allThree}
+	hot := []target{t.alone, t.oneOfThree, t.allThree}
 	many := []target{t.alone, t.owner, t.oneOfThree, t.spread, t.cluster}
-	add("hot key", "", "INCREX i UBOUND 1000000 EX 1 ENX", slices.Insert(busy, 0, t.redis)...)
-	add("hot key", throttle, "CL.THROTTLE t 999999 1000000 1", busy...)
+	add("hot key", "", "INCREX i UBOUND 1000000 EX 1 ENX", slices.Insert(hot, 0, t.redis)...)
+	add("hot key", throttle, "CL.THROTTLE t 999999 1000000 1", hot...)
 	add("100 000 keys", "", "INCREX {tag}i:__rand_int__ UBOUND 100 EX 60 ENX",
 		slices.Insert(many, 0, t.redis, t.redisCluster)...)
 	add("100 000 keys", throttle, "CL.THROTTLE {tag}t:__rand_int__ 99 100 60", many...)
@@ -84,18 +83,7 @@ func rows(t *targets) (all []*row) {
 	return all
 }
 
-func run(ctx context.Context, o report.Options, emit func(report.Sample)) error {
-	return runRows(ctx, o, emit, func(*row) bool { return false })
-}
-
-// Rates measures only INCREX on 100 000 keys with 50 connections, in both modes and beside Redis.
-func Rates(ctx context.Context, o report.Options, emit func(report.Sample)) error {
-	return runRows(ctx, o, emit, func(r *row) bool {
-		return r.connections == 1 || !strings.HasPrefix(r.command, "INCREX {tag}")
-	})
-}
-
-func runRows(ctx context.Context, o report.Options, emit func(report.Sample), skip func(*row) bool) (err error) {
+func run(ctx context.Context, o report.Options, emit func(report.Sample)) (err error) {
 	var t targets
 	defer func() { err = errors.Join(err, t.stop()) }()
 	if err := t.startRedis(ctx, o.Dir); err != nil {
@@ -108,7 +96,7 @@ func runRows(ctx context.Context, o report.Options, emit func(report.Sample), sk
 	if err := t.startNodes(ctx, o.Dir); err != nil {
 		return err
 	}
-	all := slices.DeleteFunc(rows(&t), skip)
+	all := rows(&t)
 	turn := 500 * time.Millisecond
 	first := -1
 	if o.Short {

@@ -1,8 +1,8 @@
 // Package golden tests messages and files against golden files that the previous version wrote.
 //
-// The files are in testdata/golden of each package, as quoted lines. The names of the tests begin with TestGolden.
-// With UPDATE_GOLDEN=new in the environment, they write the files that are missing. With UPDATE_GOLDEN=all, they
-// replace all. CONTRIBUTING.md says when that is right.
+// The files are in testdata/golden of each package, as quoted lines, and the names of the tests begin with TestGolden.
+// With UPDATE_GOLDEN=new in the environment the tests write missing files, and with UPDATE_GOLDEN=all they replace
+// every file. CONTRIBUTING.md explains when to do that.
 package golden
 
 import (

@@ -106,7 +106,7 @@ func writeLater(w *wire.Writer, tokens []token) {
 // laterFields are a group with a text, and a number.
 var laterFields = append(wire.Marshal(struct{ Text string }{"new"}), 99)
 
-// extends says that now has the fields of old, and perhaps more at the ends of its groups.
+// extends reports whether now has the fields of old, and possibly more at the ends of its groups.
 func extends(now, old []byte) bool {
 	nowTokens, _ := parse(now)
 	oldTokens, ok := parse(old)

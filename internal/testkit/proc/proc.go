@@ -20,7 +20,7 @@ const (
 	stopTime  = 15 * time.Second // how long it may take to end; a node hands off first, which takes up to 10 s
 )
 
-// Spec says what to start. Program and Dir are needed.
+// Spec describes a process to start. Program and Dir are required.
 type Spec struct {
 	Name    string // for messages; "": the base of Program
 	Program string
@@ -119,10 +119,10 @@ func (p *Process) Kill() error {
 	return nil
 }
 
-// Ended is closed when the process is gone; then Err tells how it ended.
+// Ended returns a channel that is closed when the process has exited.
 func (p *Process) Ended() <-chan struct{} { return p.ended }
 
-// Err is nil if the process ended with code 0. Call it when Ended is closed.
+// Err returns nil if the process exited with code 0. Call it after Ended is closed.
 func (p *Process) Err() error { return p.err }
 
 // Stop ends the process. It fails if the process had already ended, because that spoils a measurement.
