@@ -26,23 +26,23 @@ const (
 
 const (
 	changesTopic = "jatah.changes"
-	changesTime  = time.Second            // the wait for members that get a list of changes
+	changesTime  = time.Second            // timeout for broadcasting changes
 	flushTime    = 200 * time.Millisecond // how long a closing node waits until its last changes are sent
 	maxKeyText   = 120                    // bytes of a key in the text of an event
 )
 
-// Change is something that an operator or a program has changed.
+// Change describes an administrative change, for the audit log.
 type Change struct {
 	Action string // such as OverrideSet
 	Limit  string // may be empty
 	Key    string // as given to Take; may be empty
-	Text   string // what else a reader must know; may be empty
+	Text   string // further details; may be empty
 }
 
-// NoteChange writes a change to this node's log, and adds it to the events of all members. It names the actor of ctx:
-// see jatah.WithActor. It does not wait for the network. A member that is out of reach misses the event.
+// NoteChange logs a change and adds it to the events of all members, attributed to the actor of ctx (see
+// jatah.WithActor). The broadcast is asynchronous and best effort: an unreachable member misses the event.
 //
-// The node notes its own changes, such as those of jatah.Node.Publish. Call NoteChange for changes of your own.
+// The node records its own changes, such as those of jatah.Node.Publish. Call NoteChange for changes of your own.
 func (n *Node) NoteChange(ctx context.Context, c Change) {
 	who := n.parts.Actor(ctx)
 	attributes := []any{"action", c.Action, "by", who}
@@ -54,7 +54,7 @@ func (n *Node) NoteChange(ctx context.Context, c Change) {
 	if c.Key != "" {
 		key := quoteKey(c.Key)
 		attributes = append(attributes, "key", parts.Printable(strings.Join(SplitKey(c.Key), " ")))
-		what = append(what, "key "+cutText(key, maxKeyText))
+		what = append(what, "key "+truncate(key, maxKeyText))
 	}
 	if c.Text != "" {
 		attributes = append(attributes, "what", parts.Printable(c.Text))
@@ -63,7 +63,7 @@ func (n *Node) NoteChange(ctx context.Context, c Change) {
 	n.parts.Logger.InfoContext(ctx, "admin change", attributes...)
 
 	text := fmt.Sprintf("%s by %s: %s", c.Action, who, strings.Join(what, ", "))
-	e := changeEvent{Kind: cutText(c.Action, maxEventWord), Text: cutText(parts.Printable(text), MaxEventText)}
+	e := changeEvent{Kind: truncate(c.Action, maxEventWord), Text: truncate(parts.Printable(text), MaxEventText)}
 	n.events.noteChange(n.parts.Name, e)
 	if n.parts.Cluster != nil {
 		n.changes.send(n.parts.Topics, e)
@@ -82,15 +82,15 @@ func quoteKey(key string) string {
 // changeEvent is the event of a change, as it travels to the other members.
 type changeEvent struct{ Kind, Text string }
 
-type changesQuestion struct{ Changes []changeEvent }
+type changesRequest struct{ Changes []changeEvent }
 
-// answerChanges takes the changes of another member into the events.
-func (n *Node) answerChanges(_ context.Context, from string, question []byte) ([]byte, error) {
+// handleChanges adds the changes of another member to the event log.
+func (n *Node) handleChanges(_ context.Context, from string, request []byte) ([]byte, error) {
 	if from == n.parts.Name {
 		return nil, nil // NoteChange has noted them
 	}
-	var q changesQuestion
-	if err := wire.Unmarshal(question, &q); err != nil {
+	var q changesRequest
+	if err := wire.Unmarshal(request, &q); err != nil {
 		return nil, err
 	}
 	for _, e := range q.Changes {
@@ -99,11 +99,11 @@ func (n *Node) answerChanges(_ context.Context, from string, question []byte) ([
 	return nil, nil
 }
 
-// changeSender tells the other members of changes. One list is under way at a time, which keeps the order.
+// changeSender broadcasts changes. Only one batch is in flight at a time, which preserves their order.
 type changeSender struct {
 	mu      sync.Mutex
-	pending []changeEvent // at most MaxChanges, which is all that a member remembers. They fit into one question.
-	sending chan struct{} // closed when all is sent; nil: nothing is under way
+	pending []changeEvent // at most MaxChanges, which is all that a member retains and fits into one request
+	sending chan struct{} // closed when all is sent; nil while idle
 }
 
 func (s *changeSender) send(topics *fanout.Topics, e changeEvent) {
@@ -119,7 +119,7 @@ func (s *changeSender) send(topics *fanout.Topics, e changeEvent) {
 func (s *changeSender) run(topics *fanout.Topics) {
 	for changes := s.next(); changes != nil; changes = s.next() {
 		ctx, cancel := context.WithTimeout(context.Background(), changesTime)
-		topics.CallAll(ctx, changesTopic, wire.Marshal(changesQuestion{changes}))
+		topics.CallAll(ctx, changesTopic, wire.Marshal(changesRequest{changes}))
 		cancel()
 	}
 }
@@ -137,7 +137,7 @@ func (s *changeSender) next() []changeEvent {
 	return changes
 }
 
-// flush waits a moment for the changes under way, because a program may close its node right after a change.
+// flush waits briefly for pending changes, because an application may close its node right after a change.
 func (s *changeSender) flush() {
 	s.mu.Lock()
 	sending := s.sending

@@ -70,8 +70,8 @@ func (n *Node) NodeStats() NodeStats {
 	return NodeStats{Node: n.parts.Name, Ready: n.parts.Ready() == nil, K: h.K, Stats: n.Stats()}
 }
 
-// answerStats sends this node's statistics. It ignores the request, which later versions may use.
-func (n *Node) answerStats(context.Context, string, []byte) ([]byte, error) {
+// handleStats sends this node's statistics. It ignores the request, which later versions may use.
+func (n *Node) handleStats(context.Context, string, []byte) ([]byte, error) {
 	s := n.NodeStats()
 	s.Stats.Forward.Latency.Fine = nil // it would rarely fit into a packet
 	if limits := s.Stats.Limits; fitting(limits) < len(limits) {
@@ -104,7 +104,7 @@ func decisions(l *LimitStats) (n uint64) {
 
 func compareNames(a, b LimitStats) int { return cmp.Compare(a.Name, b.Name) }
 
-// readStats decodes and validates a response of answerStats.
+// readStats decodes and validates a response of handleStats.
 func readStats(node string, b []byte) (NodeStats, error) {
 	s := NodeStats{Node: node}
 	if err := wire.Unmarshal(b, &s); err != nil {

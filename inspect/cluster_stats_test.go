@@ -84,7 +84,7 @@ func TestStatsOfAMemberThatCannotTell(t *testing.T) {
 	}
 }
 
-func FuzzStatsAnswer(f *testing.F) {
+func FuzzStatsResponse(f *testing.F) {
 	s := someStats()
 	f.Add(wire.Marshal(&s))
 	f.Add(wire.Marshal(&NodeStats{}))
@@ -139,7 +139,7 @@ func TestStatsAreBounded(t *testing.T) {
 			l.Take(t.Context(), "k", 1)
 		}
 	}
-	b, err := n.answerStats(context.Background(), "n2", bytes.Repeat([]byte{0xc1}, 100))
+	b, err := n.handleStats(context.Background(), "n2", bytes.Repeat([]byte{0xc1}, 100))
 	if err != nil || len(b) > fanout.MaxResponse {
 		t.Fatalf("%d bytes, %v", len(b), err)
 	}

@@ -1,10 +1,11 @@
-// Package inspect shows the members, counters, busiest keys and problems of a running cluster.
+// Package inspect reports the members, statistics, top keys and health of a running cluster. It never changes a limit
+// or a key.
 //
 //	for _, m := range node.Inspect().Info().Members {
 //		fmt.Println(m.Name, m.State)
 //	}
 //
-// [Node.Info], [Node.Stats] and [Node.Events] read this node's memory. [Node.ClusterStats], [Node.Top] and
-// [Node.Doctor] ask all members, and name the members that did not answer. [Node.Explain] says why
-// a key is refused. No call changes a limit or a key.
+// [Node.Info], [Node.Stats] and [Node.Events] read local state only. [Node.ClusterStats], [Node.Top], [Node.Keys]
+// and [Node.Doctor] query all members, and report which of them did not respond. [Node.Explain] tells why a key is
+// denied.
 package inspect

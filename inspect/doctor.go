@@ -29,17 +29,16 @@ type Finding struct {
 
 // Diagnosis is the result of [Node.Doctor].
 type Diagnosis struct {
-	Node     string    // the node that asked
-	Answered []string  // members that answered, sorted
+	Node     string    // the node that ran the diagnosis
+	Answered []string  // members that responded, sorted
 	Missing  []string  // members that did not, sorted
 	Findings []Finding // problems first, then notes; empty: all is well
 }
 
-// Doctor looks for problems in the whole cluster, such as closed ports or clocks that differ, and gives advice. Each
-// member probes each other member with small packets, full packets and a stream. A member does so at most once a
-// second.
+// Doctor diagnoses problems in the whole cluster, such as blocked ports or clock skew, and gives advice. Each member
+// probes every other member with small packets, full-size packets and a stream, at most once a second.
 //
-// Doctor waits until all have answered or ctx ends. Without a deadline it waits at most 5 s. The only error is
+// Doctor waits until all have responded or ctx ends, and for at most 5 s if ctx has no deadline. The only error is
 // jatah.ErrClosed.
 func (n *Node) Doctor(ctx context.Context) (Diagnosis, error) {
 	if n.parts.Leaving.Load() {
@@ -55,11 +54,11 @@ func (n *Node) Doctor(ctx context.Context) (Diagnosis, error) {
 	var wg sync.WaitGroup
 	for i := range replies {
 		if r := &replies[i]; r.Err == nil {
-			wg.Go(func() { checkups[i], r.Err = n.askCheckup(ctx, r.Node) })
+			wg.Go(func() { checkups[i], r.Err = n.fetchCheckup(ctx, r.Node) })
 		}
 	}
 	wg.Wait()
-	w := review{asker: n.parts.Name, info: n.Info(), expect: n.parts.Expect,
+	w := review{self: n.parts.Name, info: n.Info(), expect: n.parts.Expect,
 		specs: n.parts.Engine.Specs(), waited: map[string]uint64{},
 		reports: map[string]*checkup{}, missing: map[string]error{}}
 	for _, l := range n.parts.Engine.InlineHandles() {
@@ -82,28 +81,27 @@ func (n *Node) Doctor(ctx context.Context) (Diagnosis, error) {
 	return d, nil
 }
 
-// The question says whether the answer must come by packets or over a stream. Doctor asks in both ways, because one of
-// them may be blocked.
+// The request selects whether the response comes by UDP or TCP. Doctor tries both, because either may be blocked.
 const (
 	doctorTopic = "jatah.doctor"
 	byPacket    = 'p'
 	byStream    = 's'
 )
 
-// askCheckup asks one member, by packets and over a stream. The first answer counts.
-func (n *Node) askCheckup(ctx context.Context, node string) (*checkup, error) {
+// fetchCheckup queries one member by UDP and TCP, and returns the first response.
+func (n *Node) fetchCheckup(ctx context.Context, node string) (*checkup, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type result struct {
 		c   *checkup
 		err error
 	}
-	questions := [][]byte{{byPacket}, n.padForStream([]byte{byStream})}
+	requests := [][]byte{{byPacket}, n.padForStream([]byte{byStream})}
 	if node == n.parts.Name {
-		questions = questions[:1]
+		requests = requests[:1]
 	}
-	got := make(chan result, len(questions))
-	for _, q := range questions {
+	got := make(chan result, len(requests))
+	for _, q := range requests {
 		go func() {
 			sent := time.Now()
 			b, err := n.parts.Topics.Call(ctx, node, doctorTopic, q)
@@ -119,7 +117,7 @@ func (n *Node) askCheckup(ctx context.Context, node string) (*checkup, error) {
 		}()
 	}
 	var first error
-	for range questions {
+	for range requests {
 		r := <-got
 		if r.err == nil {
 			return r.c, nil
@@ -137,8 +135,8 @@ func (n *Node) padForStream(b []byte) []byte {
 	return append(b, bytes.Repeat([]byte{' '}, max(0, n.parts.Cluster.MaxMessage()+1-len(b)))...)
 }
 
-// answerDoctor sends this node's checkup.
-func (n *Node) answerDoctor(ctx context.Context, _ string, question []byte) ([]byte, error) {
+// handleDoctor sends this node's checkup.
+func (n *Node) handleDoctor(ctx context.Context, _ string, request []byte) ([]byte, error) {
 	begin := time.Now()
 	c, err := n.exams.recent(ctx, n.examine)
 	if err != nil {
@@ -151,13 +149,13 @@ func (n *Node) answerDoctor(ctx context.Context, _ string, question []byte) ([]b
 	if err != nil {
 		return nil, fmt.Errorf("jatah: doctor: %w", err)
 	}
-	if len(question) > 0 && question[0] == byStream {
+	if len(request) > 0 && request[0] == byStream {
 		b = n.padForStream(b)
 	}
 	return b, nil
 }
 
-// readCheckup decodes an answer of answerDoctor. It ignores the fields of later versions.
+// readCheckup decodes a response of handleDoctor. It ignores the fields of later versions.
 func readCheckup(b []byte) (*checkup, error) {
 	var c checkup
 	if err := json.Unmarshal(b, &c); err != nil {
@@ -166,7 +164,7 @@ func readCheckup(b []byte) (*checkup, error) {
 	return &c, nil
 }
 
-// examEvery is the least time between two examinations of a node by itself.
+// examEvery is the minimum time between two examinations of a node by itself.
 const examEvery = time.Second
 
 // exams lets callers at about the same time share one examination. The zero value is ready.
@@ -204,19 +202,13 @@ func (e *exams) recent(ctx context.Context, examine func(context.Context) checku
 	}
 }
 
-// mostFindings is how many findings of one check are listed.
-const mostFindings = 10
+// maxFindings is how many findings of one check are listed.
+const maxFindings = 10
 
-// ordered sorts problems before notes, and both by check. Findings beyond mostFindings are only counted.
+// ordered sorts problems before notes, and both by check. Findings beyond maxFindings are only counted.
 func ordered(all []Finding) []Finding {
 	slices.SortStableFunc(all, func(a, b Finding) int {
-		if a.Note != b.Note {
-			if b.Note {
-				return -1
-			}
-			return 1
-		}
-		return cmp.Compare(a.Check, b.Check)
+		return cmp.Or(trueFirst(!a.Note, !b.Note), cmp.Compare(a.Check, b.Check))
 	})
 	var out []Finding
 	for len(all) > 0 {
@@ -225,11 +217,11 @@ func ordered(all []Finding) []Finding {
 		if end < 0 {
 			end = len(all)
 		}
-		out = append(out, all[:min(end, mostFindings)]...)
-		if more := end - mostFindings; more > 0 {
+		out = append(out, all[:min(end, maxFindings)]...)
+		if more := end - maxFindings; more > 0 {
 			out = append(out, Finding{Check: first.Check, Note: first.Note,
 				Problem: fmt.Sprintf("There are %d more findings of this kind.", more),
-				Advice:  "Fix these first, then ask again."})
+				Advice:  "Fix these first, then run the doctor again."})
 		}
 		all = all[end:]
 	}
@@ -249,4 +241,12 @@ func list(names []string) string {
 	default:
 		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]
 	}
+}
+
+// plural returns, for example, "1 voter" or "2 voters".
+func plural[N int | int64 | uint64](n N, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
 }

@@ -11,13 +11,13 @@ import (
 	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
-// smallBurst is a limit, or one of its plans, whose burst is too small to give each node standing credit.
+// smallBurst is a limit, or one of its plans, whose burst is too small to give each node an allowance.
 type smallBurst struct {
-	spec    spec.Spec // with the amounts of the plan
+	spec    spec.Spec // with the quota of the plan
 	subject string    // such as "The plan pro of the limit"
 }
 
-// checkBursts looks for bursts that are too small for the number of nodes. It reads the asker's definitions.
+// checkBursts looks for bursts that are too small for the number of nodes. It reads this node's definitions.
 // The findings are notes, because such a limit still holds, and a limit for logins is small on purpose.
 func (w *review) checkBursts() {
 	nodes := w.info.K
@@ -33,8 +33,8 @@ func (w *review) checkBursts() {
 		return cmp.Or(mostWaits, cmp.Compare(a.spec.Name, b.spec.Name))
 	})
 	listed := all
-	if len(all) > mostFindings {
-		listed = all[:mostFindings-1] // The last finding counts the others.
+	if len(all) > maxFindings {
+		listed = all[:maxFindings-1] // The last finding counts the others.
 	}
 	for _, b := range listed {
 		w.note("burst", nil, b.problem(nodes), b.advice(nodes))
@@ -68,17 +68,17 @@ func smallBursts(limit spec.Spec, nodes int) (found []smallBurst) {
 func (b *smallBurst) problem(nodes int) string {
 	subject := b.subject + " " + b.spec.Name
 	return fmt.Sprintf("%s has a burst of %d, which is too small for %d nodes. "+
-		"The nodes get no standing credit, so most decisions wait for the key's owner.",
+		"The nodes get no allowance, so most decisions wait for the key's owner.",
 		subject, b.spec.Capacity(), nodes)
 }
 
-// advice names the least settings that give each node one token of standing credit.
+// advice names the smallest settings that give each node an allowance of one token.
 func (b *smallBurst) advice(nodes int) string {
 	burst, burstHelps := leastBurst(b.spec, nodes)
 	overshoot, overshootHelps := leastOvershoot(b.spec, nodes)
 	raise := fmt.Sprintf("Raise %s to %d.", burstSetting(&b.spec), burst)
 	exceed := fmt.Sprintf("overshoot to %g: a key may then exceed the limit by %s, which the refill pays back.",
-		overshoot, tokensText(int64(overshoot*float64(b.spec.Capacity()))))
+		overshoot, plural(int64(overshoot*float64(b.spec.Capacity())), "token"))
 	const ignore = " Change nothing if the limit is small on purpose, as for logins."
 	switch {
 	case burstHelps && overshootHelps:
@@ -92,28 +92,28 @@ func (b *smallBurst) advice(nodes int) string {
 		"and a rate that refills this burst within ten minutes.", burst) + ignore
 }
 
-func hasStandingCredit(s spec.Spec, nodes int) bool {
+func hasAllowance(s spec.Spec, nodes int) bool {
 	tokens, _ := hybrid.Allowance(s, nodes)
 	return tokens > 0
 }
 
-// leastOvershoot returns the least overshoot, in hundredths, that gives standing credit.
+// leastOvershoot returns the least overshoot, in hundredths, that gives each node an allowance.
 func leastOvershoot(s spec.Spec, nodes int) (overshoot float64, helps bool) {
 	for hundredths := 1; hundredths <= 100; hundredths++ {
 		s.Overshoot = float64(hundredths) / 100
-		if hasStandingCredit(s, nodes) {
+		if hasAllowance(s, nodes) {
 			return s.Overshoot, true
 		}
 	}
 	return 0, false
 }
 
-// leastBurst returns the least burst that gives standing credit. If a larger burst refills too slowly, helps is false,
-// and the burst is one that is enough at a higher rate.
+// leastBurst returns the smallest burst that gives each node an allowance. If a larger burst would refill too slowly,
+// helps is false, and the result is a burst that suffices at a higher rate.
 func leastBurst(s spec.Spec, nodes int) (burst int64, helps bool) {
 	enough := 2 * int64(nodes-1) // Half of this burst has a token for each node but the owner.
 	for burst = s.Capacity() + 1; burst <= enough; burst++ {
-		if hasStandingCredit(withBurst(s, burst), nodes) {
+		if hasAllowance(withBurst(s, burst), nodes) {
 			return burst, true
 		}
 	}
@@ -154,11 +154,4 @@ func burstSetting(s *spec.Spec) string {
 
 func isBucket(s *spec.Spec) bool {
 	return s.Algorithm == "" || s.Algorithm == spec.TokenBucket || s.Algorithm == spec.LeakyBucket
-}
-
-func tokensText(n int64) string {
-	if n == 1 {
-		return "1 token"
-	}
-	return fmt.Sprintf("%d tokens", n)
 }

@@ -107,10 +107,10 @@ func TestOfManySmallBurstsThoseThatWaitMostAreListed(t *testing.T) {
 		specs[i].Name = fmt.Sprint("l", i)
 	}
 	got := burstFindings(10, map[string]uint64{"l4321": 7}, specs...)
-	if len(got) != mostFindings {
+	if len(got) != maxFindings {
 		t.Fatalf("%d findings", len(got))
 	}
-	first, last := got[0].Problem, got[mostFindings-1].Problem
+	first, last := got[0].Problem, got[maxFindings-1].Problem
 	if !strings.Contains(first, "l4321") || !strings.HasPrefix(last, "4991 more") {
 		t.Errorf("the first is %q, and the last is %q", first, last)
 	}

@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"strconv"
 	"sync"
 	"time"
@@ -25,10 +26,10 @@ type checkup struct {
 	Settings map[string]string // settings that should be the same on all nodes
 	Links    []link            // to each other member; sorted
 
-	TableStatus *tableStatus `json:"Seat"` // nil: it runs alone. Older members know only the tag
+	Membership *membershipStatus // nil for a standalone node
 
-	Wall int64         // Unix time of the answer, ns
-	Took time.Duration // from the question to the answer
+	Wall int64         // Unix time of the response, in nanoseconds
+	Took time.Duration // from the request to the response
 	Step time.Duration // how far the wall clock has jumped since the start
 
 	PacketSize         int // bytes
@@ -36,16 +37,16 @@ type checkup struct {
 	StateFailures      uint64
 	Redis              RedisStats
 
-	ahead, uncertainty time.Duration // how far its clock is ahead of the asker's, and the uncertainty
+	ahead, uncertainty time.Duration // how far its clock is ahead of this node's, and the uncertainty
 }
 
 // link is one member as another member sees it.
 type link struct {
-	To     string
-	Addr   string
-	Reach  cluster.LinkStatus
-	Heard  uint64        // packets that came from it during the examination
-	Silent time.Duration // how long it has not answered reports; 0: it answers
+	To           string
+	Addr         string
+	Reach        cluster.LinkStatus
+	Received     uint64        // packets that came from it during the examination
+	Unresponsive time.Duration // how long it has been unresponsive; 0 if it responds
 }
 
 // compareClock estimates the offset of the member's clock. It assumes that both directions take equally long.
@@ -73,7 +74,7 @@ func (n *Node) examine(ctx context.Context) checkup {
 		return c
 	}
 	c.Settings = n.sharedSettings()
-	c.TableStatus = n.tableStatus()
+	c.Membership = n.membershipStatus()
 	c.Addr = n.parts.Cluster.Addr().String()
 	c.PacketSize = n.parts.Cluster.PacketSize()
 	v := n.parts.Cluster.View()
@@ -92,7 +93,7 @@ func (n *Node) examineLinks(ctx context.Context, v *cluster.View) []link {
 	var links []link
 	for _, m := range v.Members {
 		if m.Name != n.parts.Name {
-			links = append(links, link{To: m.Name, Addr: m.Addr, Heard: n.parts.Cluster.PacketsFrom(m.Name)})
+			links = append(links, link{To: m.Name, Addr: m.Addr, Received: n.parts.Cluster.PacketsFrom(m.Name)})
 		}
 	}
 	var wg sync.WaitGroup
@@ -106,17 +107,17 @@ func (n *Node) examineLinks(ctx context.Context, v *cluster.View) []link {
 		})
 	}
 	wg.Wait()
-	silent := map[string]time.Duration{}
+	unresponsive := map[string]time.Duration{}
 	for _, m := range n.parts.Engine.Info().Members {
 		if m.Unresponsive {
-			silent[m.Name] = m.SinceContact
+			unresponsive[m.Name] = m.SinceContact
 		}
 	}
 	for i := range links {
 		l := &links[i]
-		heardBefore := l.Heard
-		l.Heard = n.parts.Cluster.PacketsFrom(l.To) - heardBefore
-		l.Silent = silent[l.To]
+		receivedBefore := l.Received
+		l.Received = n.parts.Cluster.PacketsFrom(l.To) - receivedBefore
+		l.Unresponsive = unresponsive[l.To]
 	}
 	return links
 }
@@ -157,40 +158,20 @@ func digestLimit(l any) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// dropZero removes zero fields, so that versions with different fields get the same digest.
-func dropZero(fields map[string]any) {
-	for name, v := range fields {
-		switch v := v.(type) {
-		case map[string]any:
-			dropZero(v)
-			if len(v) == 0 {
-				delete(fields, name)
-			}
-		case []any:
-			for _, one := range v {
-				if m, ok := one.(map[string]any); ok {
-					dropZero(m)
-				}
-			}
-			if len(v) == 0 {
-				delete(fields, name)
-			}
-		case nil:
-			delete(fields, name)
-		case bool:
-			if !v {
-				delete(fields, name)
-			}
-		case float64:
-			if v == 0 {
-				delete(fields, name)
-			}
-		case string:
-			if v == "" {
-				delete(fields, name)
-			}
+// dropZero removes the zero fields from decoded JSON, so that versions with different fields get the same digest.
+// It reports whether v itself is zero afterwards.
+func dropZero(v any) bool {
+	switch v := v.(type) {
+	case map[string]any:
+		maps.DeleteFunc(v, func(_ string, field any) bool { return dropZero(field) })
+		return len(v) == 0
+	case []any:
+		for _, item := range v {
+			dropZero(item)
 		}
+		return len(v) == 0
 	}
+	return v == nil || v == false || v == 0.0 || v == ""
 }
 
 // clockStep returns how much more the wall clock has moved than the monotonic clock.

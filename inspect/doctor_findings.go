@@ -14,11 +14,11 @@ import (
 
 // review turns the checkups of all members into findings.
 type review struct {
-	asker   string
+	self    string
 	info    Info
-	expect  int               // the asker's Config.Expect
-	specs   []spec.Spec       // the asker's limits
-	waited  map[string]uint64 // by limit, the asker's decisions that waited
+	expect  int               // this node's Config.Expect
+	specs   []spec.Spec       // this node's limits
+	waited  map[string]uint64 // by limit, this node's decisions that waited
 	reports map[string]*checkup
 	missing map[string]error
 
@@ -33,7 +33,7 @@ func (w *review) note(check string, nodes []string, problem, advice string) {
 	w.out = append(w.out, Finding{Check: check, Note: true, Nodes: nodes, Problem: problem, Advice: advice})
 }
 
-// names returns the members that have answered, sorted.
+// names returns the members that have responded, sorted.
 func (w *review) names() []string { return slices.Sorted(maps.Keys(w.reports)) }
 
 func (w *review) findings() []Finding {
@@ -42,7 +42,7 @@ func (w *review) findings() []Finding {
 	w.checkLargeCluster()
 	w.checkZones()
 	w.checkAddresses()
-	w.checkTables()
+	w.checkEpochs()
 	w.checkBackups()
 	w.checkLeases()
 	w.checkDistance()
@@ -66,16 +66,16 @@ func (w *review) findings() []Finding {
 	return ordered(w.out)
 }
 
-// gone says whether the asker knows that a member has failed or left.
+// gone says whether this node knows that a member has failed or left.
 func (w *review) gone(name string) bool {
 	return slices.ContainsFunc(w.info.Members, func(m MemberInfo) bool { return m.Name == name && m.State != Alive })
 }
 
-// checkMembers looks for members that have failed or did not answer.
+// checkMembers looks for members that have failed or did not respond.
 func (w *review) checkMembers() {
 	if !w.info.Ready {
-		w.problem("members", []string{w.asker}, fmt.Sprintf("%s is not ready: %s.", w.asker, w.info.Reason),
-			"Wait, and ask again; /readyz says 200 when the node is ready.")
+		w.problem("members", []string{w.self}, fmt.Sprintf("%s is not ready: %s.", w.self, w.info.Reason),
+			"Wait and retry; /readyz returns 200 when the node is ready.")
 	}
 	for _, m := range w.info.Members {
 		if m.State != Failed {
@@ -87,7 +87,7 @@ func (w *review) checkMembers() {
 		}
 		advice := fmt.Sprintf("Start it again; if it is gone for good, run: jatah forget %s.", m.Name)
 		if m.InView {
-			w.problem("members", []string{m.Name}, failed+" and is still in the member table.", advice)
+			w.problem("members", []string{m.Name}, failed+" and is still in the membership view.", advice)
 		} else if m.Since.IsZero() || time.Since(m.Since) < w.info.Grace {
 			w.note("members", []string{m.Name}, failed+"; the others have taken over its keys.", advice)
 		}
@@ -100,8 +100,8 @@ func (w *review) checkMembers() {
 				"Update it.")
 		default:
 			w.problem("members", []string{name},
-				fmt.Sprintf("%s is a member but has not answered %s over UDP or TCP.",
-					name, w.asker),
+				fmt.Sprintf("%s is a member but has not responded to %s over UDP or TCP.",
+					name, w.self),
 				fmt.Sprintf("If the node is down, it will be marked as failed in a few seconds. If it runs, "+
 					"read the findings about UDP and TCP, and run jatah doctor --addr with the address of %s.", name))
 		}
@@ -168,7 +168,7 @@ func (w *review) checkLimits() {
 		if len(groups) > 1 {
 			w.problem("limits", who, fmt.Sprintf("The limit %s is not defined the same on all nodes: one way on %s.",
 				limit, strings.Join(groups, ", another on ")),
-				"The owner of a key decides by its own definition, so answers depend on the key. "+
+				"The owner of a key decides by its own definition, so decisions depend on the key. "+
 					"Give all nodes the same file, or define it over the API; "+
 					"`jatah limits --addr` of each node shows what it has.")
 		}

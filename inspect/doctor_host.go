@@ -19,7 +19,7 @@ func (w *review) checkClock(name string, r *checkup) {
 			word = "behind"
 		}
 		w.problem("clock", []string{name}, fmt.Sprintf("The clock of %s is %v %s that of %s.",
-			name, r.ahead.Abs().Round(10*time.Millisecond), word, w.asker),
+			name, r.ahead.Abs().Round(10*time.Millisecond), word, w.self),
 			"Synchronize both clocks with NTP. Only clock and calendar windows are affected: "+
 				"their starts differ by that much.")
 	}

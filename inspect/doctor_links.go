@@ -19,12 +19,12 @@ func (w *review) link(from, to string) *link {
 // checkLink checks one direction between two members. A firewall may block only one direction.
 func (w *review) checkLink(from string, l *link) {
 	back := w.link(l.To, from)
-	heardThere := back != nil && back.Heard > 0
-	packets := l.Reach.Packet || heardThere
+	receivedThere := back != nil && back.Received > 0
+	packets := l.Reach.Packet || receivedThere
 	nothingArrives := !packets && !l.Reach.Stream
 	packetsBack := back != nil && back.Reach.Packet
-	heardHere := back != nil && l.Heard > 0
-	backWorks := packetsBack || heardHere
+	receivedHere := back != nil && l.Received > 0
+	backWorks := packetsBack || receivedHere
 	backMayWork := packetsBack || back == nil
 	both := []string{from, l.To}
 	slices.Sort(both)
@@ -38,7 +38,7 @@ func (w *review) checkLink(from string, l *link) {
 			fmt.Sprintf("Open UDP and TCP from %s to %s in firewalls and network policies.", w.addressOf(from), addr))
 	case nothingArrives && back == nil:
 		w.problem("packets", both,
-			fmt.Sprintf("%s gets no answer from %s over UDP or TCP. It is unknown which direction fails.", from, l.To),
+			fmt.Sprintf("%s gets no response from %s over UDP or TCP. It is unknown which direction fails.", from, l.To),
 			fmt.Sprintf("Open UDP and TCP from %s to %s and back, if %s runs.", w.addressOf(from), addr, l.To))
 	case nothingArrives:
 		w.problem("packets", both, fmt.Sprintf("Nothing from %s arrives at %s.", from, l.To),
@@ -57,9 +57,9 @@ func (w *review) checkLink(from string, l *link) {
 	case l.Reach.Packet && !l.Reach.Stream:
 		w.problem("streams", both, fmt.Sprintf("TCP from %s to %s is closed; UDP packets arrive.", from, l.To),
 			fmt.Sprintf("Open TCP from %s to %s: joins and long messages need it.", w.addressOf(from), addr))
-	case l.Reach.Packet && l.Silent > 0 && backMayWork:
-		w.problem("unresponsive", both, fmt.Sprintf("%s has answered no report of %s for %v, though packets pass both ways.",
-			l.To, from, l.Silent.Round(100*time.Millisecond)),
+	case l.Reach.Packet && l.Unresponsive > 0 && backMayWork:
+		w.problem("unresponsive", both, fmt.Sprintf("%s has not responded to %s for %v, though packets pass both ways.",
+			l.To, from, l.Unresponsive.Round(100*time.Millisecond)),
 			fmt.Sprintf("If it lasts, %s is overloaded or was paused: check its CPU usage, "+
 				"its CPU limit and jatah_pauses_total.", l.To))
 	}
@@ -68,7 +68,7 @@ func (w *review) checkLink(from string, l *link) {
 // ipUDP is the size of the IPv6 and UDP headers, in bytes.
 const ipUDP = 48
 
-// addressOf returns the address of a member, or its name if it did not answer.
+// addressOf returns the address of a member, or its name if it did not respond.
 func (w *review) addressOf(name string) string {
 	if r := w.reports[name]; r != nil && r.Addr != "" {
 		return r.Addr

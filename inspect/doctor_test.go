@@ -18,7 +18,7 @@ import (
 // well is a node with nothing wrong.
 func well() *checkup {
 	return &checkup{Version: "v1", Addr: "10.0.0.1:7946", Protocol: 2, Members: []string{"n1", "n2"}, PacketSize: 1400,
-		TableStatus: &tableStatus{Coordinator: "n1", Table: 4, Members: []string{"n1", "n2"}, Leased: true,
+		Membership: &membershipStatus{Leader: "n1", Epoch: 4, Members: []string{"n1", "n2"}, Leased: true,
 			Uptime: time.Minute}}
 }
 
@@ -41,15 +41,15 @@ func TestFindingsOfANode(t *testing.T) {
 		}, "", false, ""},
 		{"step", func(_ *review, c *checkup) { c.Step = -2 * time.Second }, "clock", true, "set back by 2s"},
 		{"asks", func(_ *review, c *checkup) { c.Asks, c.AsksTimedOut = 2000, 300 }, "asks", true, "300 of 2000"},
-		{"next zone", func(_ *review, c *checkup) { c.TableStatus.Farthest = 3 * time.Millisecond }, "", false, ""},
+		{"next zone", func(_ *review, c *checkup) { c.Membership.Farthest = 3 * time.Millisecond }, "", false, ""},
 		{"another region", func(_ *review, c *checkup) {
-			c.TableStatus.Farthest = 140 * time.Millisecond
+			c.Membership.Farthest = 140 * time.Millisecond
 		}, "distance", true, "n2 ... 140ms"},
 		{"too far for leases", func(_ *review, c *checkup) {
-			c.TableStatus.Farthest = 300 * time.Millisecond
+			c.Membership.Farthest = 300 * time.Millisecond
 		}, "distance", false, "n2 ... 300ms ... Leases"},
 		{"far, with longer leases", func(_ *review, c *checkup) {
-			c.TableStatus.Farthest, c.TableStatus.Tick = 300*time.Millisecond, 200*time.Millisecond
+			c.Membership.Farthest, c.Membership.Tick = 300*time.Millisecond, 200*time.Millisecond
 		}, "distance", true, "n2 ... 300ms"},
 		{"few asks", func(_ *review, c *checkup) { c.Asks, c.AsksTimedOut = 20, 15 }, "", false, ""},
 		{"state", func(_ *review, c *checkup) {
@@ -64,26 +64,26 @@ func TestFindingsOfANode(t *testing.T) {
 		{"TCP", func(_ *review, c *checkup) {
 			c.Links[0].Reach.Stream = false
 		}, "streams", false, "TCP ... n2 to n1"},
-		{"silent", func(_ *review, c *checkup) {
-			c.Links[0].Silent = 4 * time.Second
+		{"unresponsive", func(_ *review, c *checkup) {
+			c.Links[0].Unresponsive = 4 * time.Second
 		}, "unresponsive", false, "n1 ... n2 ... 4s"},
 		{"not ready", func(w *review, _ *checkup) { w.info.Ready, w.info.Reason = false, "leaving" }, "members", false,
 			"not ready ... leaving"},
-		{"no coordinator", func(_ *review, c *checkup) { c.TableStatus.Coordinator, c.TableStatus.Leased = "", false },
+		{"no leader", func(_ *review, c *checkup) { c.Membership.Leader, c.Membership.Leased = "", false },
 			"leader", false, "n2"},
-		{"no lease", func(_ *review, c *checkup) { c.TableStatus.Leased = false },
+		{"no lease", func(_ *review, c *checkup) { c.Membership.Leased = false },
 			"lease", false, "n2 ... no lease ... n1"},
-		{"backups", func(_ *review, c *checkup) { c.TableStatus.UnderReplicated = 7 },
+		{"backups", func(_ *review, c *checkup) { c.Membership.UnderReplicated = 7 },
 			"backups", false, "n2 ... 7 partitions ... backup"},
-		{"lapses", func(_ *review, c *checkup) { c.TableStatus.Lapses = 5 }, "lease", true, "5 times ... 1m0s"},
-		{"few lapses", func(_ *review, c *checkup) { c.TableStatus.Lapses = 4 }, "", false, ""},
+		{"lapses", func(_ *review, c *checkup) { c.Membership.Lapses = 5 }, "lease", true, "5 times ... 1m0s"},
+		{"few lapses", func(_ *review, c *checkup) { c.Membership.Lapses = 4 }, "", false, ""},
 		{"rare lapses", func(_ *review, c *checkup) {
-			c.TableStatus.Lapses, c.TableStatus.Uptime = 9, 24*time.Hour
+			c.Membership.Lapses, c.Membership.Uptime = 9, 24*time.Hour
 		}, "", false, ""},
 		{"outside", func(w *review, c *checkup) {
-			w.reports["n1"].TableStatus.Members, c.TableStatus = []string{"n1"}, &tableStatus{}
+			w.reports["n1"].Membership.Members, c.Membership = []string{"n1"}, &membershipStatus{}
 		}, "membership", false, "n2 ... not in"},
-		{"tables", func(_ *review, c *checkup) { c.TableStatus.Table, c.TableStatus.Members = 1, []string{"n2"} },
+		{"tables", func(_ *review, c *checkup) { c.Membership.Epoch, c.Membership.Members = 1, []string{"n2"} },
 			"membership", false, "n1: version 4 (n1 and n2); n2: version 1 (n2)"},
 		{"two nodes", func(w *review, _ *checkup) { w.info.Epoch = 4 }, "two_nodes", true, "third node"},
 		{"100 nodes", func(w *review, _ *checkup) { w.info.K = 100 }, "", false, ""},
@@ -99,7 +99,7 @@ func TestFindingsOfANode(t *testing.T) {
 			w.missing["n3"] = fanout.ErrUnknownTopic
 		}, "versions", true, "n3 ... cannot report"},
 	} {
-		w := review{asker: "n1", info: Info{Ready: true, K: 2,
+		w := review{self: "n1", info: Info{Ready: true, K: 2,
 			Members: []MemberInfo{{Name: "n1", State: Alive, InView: true},
 				{Name: "n2", State: Alive, InView: true}}},
 			reports: map[string]*checkup{"n1": well(), "n2": well()}, missing: map[string]error{}}
@@ -126,13 +126,13 @@ func TestFindingsOfANode(t *testing.T) {
 // Problems come before notes, and findings beyond the bound are only counted.
 func TestManyFindingsOfAKindAreCounted(t *testing.T) {
 	all := []Finding{{Check: "clock", Note: true}}
-	for range mostFindings + 5 {
+	for range maxFindings + 5 {
 		all = append(all, Finding{Check: "packets"})
 	}
 	all = append(all, Finding{Check: "limits"})
 	got := ordered(all)
-	if len(got) != 1+mostFindings+1+1 || got[0].Check != "limits" ||
-		!strings.Contains(got[1+mostFindings].Problem, "5 more") || !got[len(got)-1].Note {
+	if len(got) != 1+maxFindings+1+1 || got[0].Check != "limits" ||
+		!strings.Contains(got[1+maxFindings].Problem, "5 more") || !got[len(got)-1].Note {
 		t.Errorf("%+v", got)
 	}
 }

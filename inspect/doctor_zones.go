@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// checkZones looks at the zones of the members in the asker's table. It says nothing if no member names a zone.
+// checkZones checks how the members of this node's view are spread over zones, unless none of them has a zone.
 func (w *review) checkZones() {
 	members, voters := map[string][]string{}, map[string]int{}
 	allVoters := 0
@@ -42,15 +42,8 @@ func (w *review) checkZones() {
 		case hasHalfOfVotes:
 			w.note("zones", members[zone],
 				fmt.Sprintf("The zone %s has %d of %s. Without it, the other nodes have no majority, "+
-					"and fallback decides until grace is over.", zone, voters[zone], countVoters(allVoters)),
+					"and fallback decides until grace is over.", zone, voters[zone], plural(allVoters, "voter")),
 				"Keep nodes running in at least three zones, and bring back those that have failed.")
 		}
 	}
-}
-
-func countVoters(n int) string {
-	if n == 1 {
-		return "1 voter"
-	}
-	return fmt.Sprintf("%d voters", n)
 }

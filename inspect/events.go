@@ -2,7 +2,6 @@ package inspect
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -12,11 +11,11 @@ import (
 
 // Bounds of the event log.
 const (
-	// MaxEvents is how many events a node remembers. It forgets the oldest first.
+	// MaxEvents is how many events a node retains. The oldest are evicted first.
 	MaxEvents = 256
-	// MaxChanges is how many events of [Node.NoteChange] a node remembers besides.
+	// MaxChanges is how many events of [Node.NoteChange] a node retains in addition.
 	MaxChanges = 100
-	// MaxEventText is the longest text of an event in bytes; more is cut off.
+	// MaxEventText is the length in bytes at which the text of an event is truncated.
 	MaxEventText = 500
 	// maxEventWord bounds Kind and Node.
 	maxEventWord = 128
@@ -27,19 +26,19 @@ const (
 	EventStarted      = "started"
 	EventReady        = "ready"        // this node can decide
 	EventJoined       = "joined"       // a member is new, or is back
-	EventLeft         = "left"         // a member has left in good order
+	EventLeft         = "left"         // a member has left gracefully
 	EventFailed       = "failed"       // a member has gone without leaving
 	EventForgotten    = "forgotten"    // a failed member was dropped by jatah.Node.Forget
-	EventUnresponsive = "unresponsive" // a member does not answer this node
-	EventResponsive   = "responsive"   // a silent member answers again
-	EventPartition    = "partition"    // several members fell silent or failed at once: the network may be cut
+	EventUnresponsive = "unresponsive" // a member does not respond to this node
+	EventResponsive   = "responsive"   // an unresponsive member responds again
+	EventPartition    = "partition"    // several members were lost at once, which suggests a network partition
 	EventHealed       = "healed"       // all of them are back, have left or were forgotten
-	EventHandoff      = "handoff"      // records went to new owners
-	EventPaused       = "paused"       // this process or its machine stood still
+	EventHandoff      = "handoff"      // partitions moved to new owners
+	EventPaused       = "paused"       // this process or its machine was suspended
 
-	EventLeader     = "leader"     // another member gives the leases, or none does
-	EventMembership = "membership" // the member table has changed
-	EventLease      = "lease"      // this node's lease has run out, or is back
+	EventLeader     = "leader"     // the leader has changed, or there is none
+	EventMembership = "membership" // the membership view has changed
+	EventLease      = "lease"      // this node's lease has expired, or was regained
 )
 
 // Event is one change of a node or its cluster.
@@ -52,13 +51,13 @@ type Event struct {
 	Warn bool      // an operator should look at it
 }
 
-// Note adds your program's own event to the log. It sets Seq and Time, cuts long texts, and does not block.
+// Note adds an application's own event to the log. It sets Seq and Time, truncates long texts, and does not block.
 func (n *Node) Note(e Event) { n.events.note(e) }
 
-// Events returns the remembered events whose Seq is above since, oldest first. Pass 0 to get all.
+// Events returns the retained events whose Seq is above since, oldest first. Pass 0 to get all.
 func (n *Node) Events(since uint64) []Event { return n.events.after(since) }
 
-// eventLog has the newest events. Changes have a list of their own, so that many of them push no other event out.
+// eventLog holds the newest events. Changes are kept separately, so that a burst of them evicts no other event.
 type eventLog struct {
 	mu              sync.Mutex
 	events, changes []Event // oldest first
@@ -72,21 +71,21 @@ func (l *eventLog) noteChange(member string, e changeEvent) {
 	l.add(&l.changes, Event{Kind: e.Kind, Node: member, Text: e.Text}, MaxChanges)
 }
 
-func (l *eventLog) add(list *[]Event, e Event, most int) {
-	e.Kind = cutText(e.Kind, maxEventWord)
-	e.Node = cutText(e.Node, maxEventWord)
-	e.Text = cutText(e.Text, MaxEventText)
+func (l *eventLog) add(list *[]Event, e Event, limit int) {
+	e.Kind = truncate(e.Kind, maxEventWord)
+	e.Node = truncate(e.Node, maxEventWord)
+	e.Text = truncate(e.Text, MaxEventText)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.last++
 	e.Seq = l.last
 	e.Time = time.Now()
-	*list = appendNewest(*list, e, most)
+	*list = appendNewest(*list, e, limit)
 }
 
-// appendNewest appends to a list, and drops the oldest item if the list would have more than most.
-func appendNewest[T any](list []T, item T, most int) []T {
-	if len(list) == most {
+// appendNewest appends to a list, and drops the oldest item if the list would have more than limit.
+func appendNewest[T any](list []T, item T, limit int) []T {
+	if len(list) == limit {
 		list = list[1:]
 	}
 	return append(list, item)
@@ -103,23 +102,13 @@ func (l *eventLog) after(since uint64) []Event {
 	return all
 }
 
-// cutText shortens s to whole characters within most bytes. It copies a shortened text, so the long one is freed.
-func cutText(s string, most int) string {
-	if len(s) <= most {
+// truncate shortens s to whole characters within limit bytes. It copies the result, so that the original can be freed.
+func truncate(s string, limit int) string {
+	if len(s) <= limit {
 		return s
 	}
-	for most > 0 && !utf8.RuneStart(s[most]) {
-		most--
+	for limit > 0 && !utf8.RuneStart(s[limit]) {
+		limit--
 	}
-	return strings.Clone(s[:most])
-}
-
-// someNames sorts and joins names. It shortens a long list.
-func someNames(names []string) string {
-	const most = 5
-	slices.Sort(names)
-	if len(names) <= most {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	return strings.Clone(s[:limit])
 }

@@ -100,9 +100,9 @@ func (x *watched) view(names ...string) {
 	x.w.view(v, x.now)
 }
 
-func (x *watched) look(pauses uint64, silent ...string) {
-	x.now = x.now.Add(watchTime)
-	x.w.look(hybrid.Health{Counters: hybrid.Counters{Pauses: pauses}, Unresponsive: silent}, true, x.now)
+func (x *watched) probe(pauses uint64, unresponsive ...string) {
+	x.now = x.now.Add(pollInterval)
+	x.w.poll(hybrid.Health{Counters: hybrid.Counters{Pauses: pauses}, Unresponsive: unresponsive}, true, x.now)
 }
 
 func TestMembersComeAndGo(t *testing.T) {
@@ -140,16 +140,16 @@ func TestMembersComeAndGo(t *testing.T) {
 func TestAPartitionIsSuspected(t *testing.T) {
 	x := newWatched(t)
 	x.view("n1", "n2", "n3", "n4")
-	x.look(0)
+	x.probe(0)
 	x.expect("the first look", "joined n2", "joined n3", "joined n4", "ready")
-	x.look(0, "n2", "n3")
+	x.probe(0, "n2", "n3")
 	x.expect("a packet may have been lost")
-	x.look(0, "n2", "n3")
-	x.expect("two fall silent", "unresponsive n2!", "unresponsive n3!", "partition!")
+	x.probe(0, "n2", "n3")
+	x.expect("two become unresponsive", "unresponsive n2!", "unresponsive n3!", "partition!")
 	x.view("n1", "-n2", "n3", "n4")
-	x.look(0, "n3")
+	x.probe(0, "n3")
 	x.expect("the detector notices", "failed n2!")
-	x.look(0)
+	x.probe(0)
 	x.expect("one answers", "responsive n3")
 	x.now = x.now.Add(time.Minute)
 	x.view("n1", "-n2", "-n3", "n4")
@@ -162,37 +162,37 @@ func TestAPartitionIsSuspected(t *testing.T) {
 	x.expect("two fail apart from each other", "failed n2!", "failed n3!")
 	x.view("n1", "n2", "n3", "n4")
 	x.expect("back again", "joined n2", "joined n3")
-	x.look(1, "n2", "n3", "n4")
+	x.probe(1, "n2", "n3", "n4")
 	x.expect("who was paused heard nobody", "paused!")
-	x.look(1, "n2", "n3", "n4")
+	x.probe(1, "n2", "n3", "n4")
 	x.expect("but then somebody should answer", "unresponsive n2!", "unresponsive n3!", "unresponsive n4!", "partition!")
 }
 
-func TestHandOffsAreNoted(t *testing.T) {
+func TestHandoffsAreNoted(t *testing.T) {
 	x := newWatched(t)
-	x.w.look(hybrid.Health{}, false, x.now)
-	x.w.look(hybrid.Health{Counters: hybrid.Counters{HandoffsIn: 2, HandoffsOut: 1, HandoffsLost: 1}}, false, x.now)
-	x.w.look(hybrid.Health{Counters: hybrid.Counters{HandoffsIn: 2, HandoffsOut: 1, HandoffsLost: 1}}, false, x.now)
+	x.w.poll(hybrid.Health{}, false, x.now)
+	x.w.poll(hybrid.Health{Counters: hybrid.Counters{HandoffsIn: 2, HandoffsOut: 1, HandoffsLost: 1}}, false, x.now)
+	x.w.poll(hybrid.Health{Counters: hybrid.Counters{HandoffsIn: 2, HandoffsOut: 1, HandoffsLost: 1}}, false, x.now)
 	x.expect("handoffs", "handoff", "handoff", "handoff!")
 }
 
-func TestCoordinatorTableAndLeaseAreNoted(t *testing.T) {
+func TestLeaderTableAndLeaseAreNoted(t *testing.T) {
 	x := newWatched(t)
-	look := func(coordinator string, table uint64, leased bool, lapses uint64) {
-		x.w.look(hybrid.Health{Leader: coordinator, Epoch: table, Leased: leased,
+	probe := func(leader string, table uint64, leased bool, lapses uint64) {
+		x.w.poll(hybrid.Health{Leader: leader, Epoch: table, Leased: leased,
 			Counters: hybrid.Counters{LeaseLapses: lapses}}, false,
 			x.now)
 	}
-	look("", 0, false, 0)
+	probe("", 0, false, 0)
 	x.expect("before a cluster is founded")
-	look("n2", 1, true, 0)
-	look("n2", 1, true, 0)
+	probe("n2", 1, true, 0)
+	probe("n2", 1, true, 0)
 	x.expect("it is founded", "leader n2", "membership")
-	look("", 1, false, 1)
-	look("", 1, false, 1)
-	x.expect("the coordinator is lost", "leader!", "lease!")
-	look("n3", 2, true, 1)
+	probe("", 1, false, 1)
+	probe("", 1, false, 1)
+	x.expect("the leader is lost", "leader!", "lease!")
+	probe("n3", 2, true, 1)
 	x.expect("another takes over", "leader n3", "membership", "lease")
-	look("n3", 2, true, 2)
+	probe("n3", 2, true, 2)
 	x.expect("a lapse between two looks", "lease!")
 }

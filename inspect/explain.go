@@ -16,17 +16,17 @@ import (
 	"github.com/jatah-io/jatah/internal/node/keys"
 )
 
-// MaxExplanations is the most entries in the result of [Node.Explain].
+// MaxExplanations is the maximum number of entries in the result of [Node.Explain].
 const MaxExplanations = 50
 
 const (
-	// explainStep bounds each of the two steps of Explain: finding keys, and looking at them.
+	// explainStep bounds each of the two steps of Explain: finding keys, and probing them.
 	explainStep = 1500 * time.Millisecond
-	// maxLooks is how many keys Explain looks at at once.
-	maxLooks = 64
+	// maxProbes is how many keys Explain probes concurrently.
+	maxProbes = 64
 )
 
-// ExplainQuery asks [Node.Explain] for a key.
+// ExplainQuery selects the key for [Node.Explain].
 type ExplainQuery struct {
 	Key   string // as given to Take, or one part of such a key
 	Limit string // "": all limits
@@ -45,12 +45,12 @@ func (q ExplainQuery) names() []string {
 	return []string{q.Key, netip.PrefixFrom(addr, 64).Masked().String()}
 }
 
-// Matcher returns a function that says whether Explain covers a key.
+// Matcher returns a function that reports whether the query covers a key.
 func (q ExplainQuery) Matcher() func(key string) bool {
 	names := q.names()
 	return func(key string) bool {
 		return slices.ContainsFunc(names, func(name string) bool {
-			whole := scanQuestion{Text: name, Whole: true}
+			whole := scanRequest{Text: name, Whole: true}
 			return whole.matches(key)
 		})
 	}
@@ -58,11 +58,11 @@ func (q ExplainQuery) Matcher() func(key string) bool {
 
 // Explanations is the result of [Node.Explain].
 type Explanations struct {
-	Explanations []Explanation // blocked keys first, then those that must wait, were refused, and are in use
+	Explanations []Explanation // blocked keys first, then those that must wait, were denied, and are in use
 	More         bool          // some keys are left out
-	Missing      []string      // members that did not answer, sorted
-	DenialsSince time.Time     // earlier refusals may be forgotten
-	Text         []string      // sentences on the whole answer, such as the limits that know nothing of the key
+	Missing      []string      // members that did not respond, sorted
+	DenialsSince time.Time     // earlier denials may have been evicted
+	Text         []string      // remarks on the whole result, such as the limits that know nothing of the key
 }
 
 // The values of Explanation.Source.
@@ -74,18 +74,18 @@ const (
 	FromOverride           = "override"
 )
 
-// Explanation says how one limit treats one key. Amounts are tokens, or permits of a concurrency limit.
+// Explanation describes how one limit treats one key. The numbers are tokens, or permits of a concurrency limit.
 type Explanation struct {
 	Limit, Key   string
 	Algorithm    string
 	Quota        string    // such as "500/min, burst 100"
-	Source       string    // where the amounts come from
+	Source       string    // where the quota comes from: one of the From constants
 	Plan         string    // "": none, or not known
-	Override     *Override // the block, or else the override of SetOverride that gives the amounts; may be nil
+	Override     *Override // the block, or else the override of SetOverride that sets the quota; may be nil
 	Blocked      bool
 	DryRun       bool // the limit lets every request pass
 	InUse        bool // the key is not full
-	Unresponsive bool // the owner did not answer, so Remaining and the waits are not known
+	Unresponsive bool // the owner did not respond, so Remaining and the waits are unknown
 	Remaining    int64
 	Burst        int64
 	Spent        int64 // tokens that are used, without Held
@@ -93,8 +93,8 @@ type Explanation struct {
 	// RetryAfter is the wait for one token, with regard to blocks and parents. It may be jatah.Never.
 	RetryAfter time.Duration
 	ResetAfter time.Duration // until the key is full; may be jatah.Never
-	LastDenied time.Time     // zero: no member remembers a refusal
-	Denials    int64         // that the members remember, without those of a dry run
+	LastDenied time.Time     // zero if the history has no denial
+	Denials    int64         // in the history, excluding those of a dry run
 	Text       []string      // all of this in sentences, without control characters
 }
 
@@ -115,13 +115,13 @@ func (e *Explanation) rank() int {
 	return 5
 }
 
-// Explain says how the limits treat a key, and the keys that have it as one of their parts. An IPv6 address also stands
-// for its /64. Explain lists the keys that are in use, were refused or have an override. With q.Limit it always lists
-// the key itself. It changes no key, and looks at each key under the plan that the key has.
+// Explain describes how the limits treat a key, and the composite keys that have it as a part. An IPv6 address also
+// matches its /64. Explain lists the keys that are in use, were denied or have an override, each under its current
+// plan. If q.Limit is set, it always lists the key itself.
 //
-// Each member remembers its refusals for a day, in a 64th of Config.MaxMemory. A member that closes passes them on.
+// Each member keeps its denials for a day, in a 64th of Config.MaxMemory, and hands them off when it leaves.
 //
-// Explain takes at most about 3 s. Silent members are no error: the result names them. The errors are
+// Explain takes at most about 3 s. Unresponsive members are not an error; the result names them. The errors are
 // jatah.ErrUnknownLimit, jatah.ErrInvalid for a bad key, and jatah.ErrClosed.
 func (n *Node) Explain(ctx context.Context, q ExplainQuery) (Explanations, error) {
 	if err := hybrid.CheckKey(q.Key); err != nil {
@@ -130,18 +130,18 @@ func (n *Node) Explain(ctx context.Context, q ExplainQuery) (Explanations, error
 	if n.parts.Leaving.Load() {
 		return Explanations{}, hybrid.ErrClosed
 	}
-	s := &search{node: n, query: q, names: q.names(), found: map[hybrid.KeyName]*look{}}
+	s := &search{node: n, query: q, names: q.names(), found: map[hybrid.KeyName]*probe{}}
 	if !s.chooseLimits() {
 		return Explanations{}, fmt.Errorf("%w: %q", errs.ErrUnknownLimit, q.Limit)
 	}
-	s.askMembers(ctx)
+	s.queryMembers(ctx)
 	s.addOverrides()
 	s.addOwnKey()
-	looks := s.lookAtAll(ctx)
+	probes := s.probeAll(ctx)
 
 	now := time.Now()
-	all := Explanations{More: s.more, Missing: s.missing, DenialsSince: s.memory.completeSince(q.Limit)}
-	for _, k := range looks {
+	all := Explanations{More: s.more, Missing: s.missing, DenialsSince: s.history.completeSince(q.Limit)}
+	for _, k := range probes {
 		k.Text = k.sentences(now)
 		all.Explanations = append(all.Explanations, k.Explanation)
 	}
@@ -156,9 +156,9 @@ type search struct {
 	names  []string // see ExplainQuery.names
 	limits []string // that it looks through, sorted
 
-	found   map[hybrid.KeyName]*look
+	found   map[hybrid.KeyName]*probe
 	groups  []Override // for keys whose first parts have the key among them
-	memory  refusalMemory
+	history denialHistory
 	missing []string
 	more    bool
 	unsure  bool // the members' lists of keys in use may lack the key itself
@@ -178,46 +178,46 @@ func (s *search) chooseLimits() bool {
 	return true
 }
 
-// add returns the look at a key, which may be new.
-func (s *search) add(limit, key string) *look {
+// add returns the probe of a key, and creates it if necessary.
+func (s *search) add(limit, key string) *probe {
 	name := hybrid.KeyName{Limit: limit, Key: key}
 	k := s.found[name]
 	if k == nil {
-		k = &look{own: slices.Contains(s.names, key)}
+		k = &probe{own: slices.Contains(s.names, key)}
 		k.Limit, k.Key = limit, key
 		s.found[name] = k
 	}
 	return k
 }
 
-// askMembers adds the keys that are in use, and those that were refused.
-func (s *search) askMembers(ctx context.Context) {
+// queryMembers adds the keys that are in use or were denied.
+func (s *search) queryMembers(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, explainStep)
 	defer cancel()
 	scans := make([]clusterScan, len(s.names))
 	var wg sync.WaitGroup
 	for i, name := range s.names {
-		q := scanQuestion{Limit: s.query.Limit, Text: name, Whole: true, Count: MaxExplanations}
+		q := scanRequest{Limit: s.query.Limit, Text: name, Whole: true, Count: MaxExplanations}
 		wg.Go(func() { scans[i] = s.node.scanAll(ctx, q) })
 	}
-	s.memory = s.node.askRefusals(ctx, s.query)
+	s.history = s.node.collectDenials(ctx, s.query)
 	wg.Wait()
 
-	s.missing = s.memory.missing
-	s.more = s.memory.more
+	s.missing = s.history.missing
+	s.more = s.history.more
 	for _, scan := range scans {
 		for _, k := range scan.keys {
 			s.add(k.Name.Limit, k.Name.Key).InUse = true
 		}
 		s.missing = append(s.missing, scan.missing...)
-		cut := scan.last.Key != ""
-		s.more = s.more || cut
-		s.unsure = s.unsure || cut || !scan.whole
+		truncated := scan.last.Key != ""
+		s.more = s.more || truncated
+		s.unsure = s.unsure || truncated || !scan.whole
 	}
 	slices.Sort(s.missing)
 	s.missing = slices.Compact(s.missing)
-	for _, r := range s.memory.refusals {
-		s.add(r.Limit, r.Key).addRefusals(&r)
+	for _, r := range s.history.denials {
+		s.add(r.Limit, r.Key).addDenials(&r)
 	}
 }
 
@@ -268,11 +268,11 @@ func (s *search) addOwnKey() {
 		}
 		for _, key := range s.names {
 			_, origin := l.OverrideFor(key)
-			askedFor := s.query.Limit != "" && key == s.query.Key
+			requested := s.query.Limit != "" && key == s.query.Key
 			known := s.found[hybrid.KeyName{Limit: limit, Key: key}] != nil
 			switch {
 			case known:
-			case askedFor || origin != spec.NoOverride:
+			case requested || origin != spec.NoOverride:
 				s.add(limit, key)
 			case s.unsure:
 				s.add(limit, key).guess = true
@@ -281,36 +281,36 @@ func (s *search) addOwnKey() {
 	}
 }
 
-// lookAtAll looks at the keys, and returns those to show, in their order.
-func (s *search) lookAtAll(ctx context.Context) []*look {
+// probeAll probes the keys, and returns those to show, in order.
+func (s *search) probeAll(ctx context.Context) []*probe {
 	ctx, cancel := context.WithTimeout(ctx, explainStep)
 	defer cancel()
-	looks := slices.Collect(maps.Values(s.found))
-	// The guesses come last, so that the others have their answers if the time runs out.
-	slices.SortFunc(looks, func(a, b *look) int { return trueFirst(!a.guess, !b.guess) })
-	running := make(chan struct{}, maxLooks)
+	probes := slices.Collect(maps.Values(s.found))
+	// Guesses go last, so that the other probes finish if time runs out.
+	slices.SortFunc(probes, func(a, b *probe) int { return trueFirst(!a.guess, !b.guess) })
+	running := make(chan struct{}, maxProbes)
 	var wg sync.WaitGroup
-	for _, k := range looks {
+	for _, k := range probes {
 		running <- struct{}{}
 		wg.Go(func() {
-			k.lookAt(ctx, s.node)
+			k.run(ctx, s.node)
 			<-running
 		})
 	}
 	wg.Wait()
 
-	looks = slices.DeleteFunc(looks, (*look).foundNothing)
-	slices.SortFunc(looks, compareLooks)
-	if len(looks) > MaxExplanations { // the key itself is the last to be left out
+	probes = slices.DeleteFunc(probes, (*probe).foundNothing)
+	slices.SortFunc(probes, compareProbes)
+	if len(probes) > MaxExplanations { // the key itself is the last to be left out
 		s.more = true
-		slices.SortStableFunc(looks, func(a, b *look) int { return trueFirst(a.own, b.own) })
-		looks = looks[:MaxExplanations]
-		slices.SortFunc(looks, compareLooks)
+		slices.SortStableFunc(probes, func(a, b *probe) int { return trueFirst(a.own, b.own) })
+		probes = probes[:MaxExplanations]
+		slices.SortFunc(probes, compareProbes)
 	}
-	return looks
+	return probes
 }
 
-func compareLooks(a, b *look) int {
+func compareProbes(a, b *probe) int {
 	return cmp.Or(a.rank()-b.rank(), trueFirst(a.own, b.own), b.LastDenied.Compare(a.LastDenied),
 		cmp.Compare(a.Limit, b.Limit), cmp.Compare(a.Key, b.Key))
 }

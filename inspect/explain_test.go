@@ -43,8 +43,8 @@ func explainOne(t *testing.T, n *jatah.Node, key string) inspect.Explanation {
 	return all.Explanations[0]
 }
 
-// refusalsOf takes so many times, and counts the refusals.
-func refusalsOf(t *testing.T, n *jatah.Node, r jatah.Request, times int) (refused int64) {
+// denialsOf takes so many times, and counts the denials.
+func denialsOf(t *testing.T, n *jatah.Node, r jatah.Request, times int) (denied int64) {
 	t.Helper()
 	l, _ := n.Lookup(r.Limit)
 	l, err := l.Plan(r.Plan)
@@ -55,10 +55,10 @@ func refusalsOf(t *testing.T, n *jatah.Node, r jatah.Request, times int) (refuse
 		if d := l.Take(t.Context(), r.Key, 1); d.Err != nil {
 			t.Fatal(d.Err)
 		} else if !d.OK {
-			refused++
+			denied++
 		}
 	}
-	return refused
+	return denied
 }
 
 func mentions(text []string, words string) bool {
@@ -77,19 +77,19 @@ func TestExplainLeavesOutACostOfZero(t *testing.T) {
 			Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerSecond(5)}},
 		}
 		n := threeNodes(t, quick).Node(1)
-		refused := refusalsOf(t, n, jatah.Request{Limit: "api", Plan: "pro", Key: "ada"}, 6)
+		denied := denialsOf(t, n, jatah.Request{Limit: "api", Plan: "pro", Key: "ada"}, 6)
 		withoutPlan, _ := n.Lookup("api")
 		if withoutPlan.Take(t.Context(), "ada", 0).OK {
 			t.Fatal("5 tokens are no debt under a burst of 2")
 		}
-		time.Sleep(3 * time.Second) // the key is full, so only its refusal knows the plan
-		if e := explainOne(t, n, "ada"); e.Denials != refused || e.Plan != "pro" {
-			t.Errorf("%d refusals under the plan %q, want %d under pro", e.Denials, e.Plan, refused)
+		time.Sleep(3 * time.Second) // the key is full, so only its denial knows the plan
+		if e := explainOne(t, n, "ada"); e.Denials != denied || e.Plan != "pro" {
+			t.Errorf("%d denials under the plan %q, want %d under pro", e.Denials, e.Plan, denied)
 		}
 	})
 }
 
-func TestExplainCountsTheRefusalsOfAllNodes(t *testing.T) {
+func TestExplainCountsTheDenialsOfAllNodes(t *testing.T) {
 	for _, mode := range []jatah.Mode{jatah.Hybrid, jatah.Strict} {
 		synctest.Test(t, func(t *testing.T) {
 			limit := api
@@ -97,27 +97,27 @@ func TestExplainCountsTheRefusalsOfAllNodes(t *testing.T) {
 			c := threeNodes(t, limit)
 			var want int64
 			for _, n := range c.Nodes() {
-				want += refusalsOf(t, n, jatah.Request{Limit: "api", Key: "ann", Plan: "pro"}, 3000)
+				want += denialsOf(t, n, jatah.Request{Limit: "api", Key: "ann", Plan: "pro"}, 3000)
 			}
 			for _, n := range c.Nodes() { // no look changes what the next one sees
 				e := explainOne(t, n, "ann")
 				if e.Denials != want || e.Plan != "pro" || e.Source != inspect.FromPlan || e.Burst != 5 ||
 					e.Remaining != 0 || e.RetryAfter.Round(time.Minute) != 12*time.Minute {
-					t.Errorf("want %d refusals: %+v", want, e)
+					t.Errorf("want %d denials: %+v", want, e)
 				}
 			}
 		})
 	}
 }
 
-func TestExplainKnowsThePlanOfAFullKeyFromItsRefusal(t *testing.T) {
+func TestExplainKnowsThePlanOfAFullKeyFromItsDenial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := testnode.Start(t, jatah.Config{}, api)
-		refusalsOf(t, n, jatah.Request{Limit: "api", Key: "ann", Plan: "pro"}, 6)
-		refusedAt := time.Now()
+		denialsOf(t, n, jatah.Request{Limit: "api", Key: "ann", Plan: "pro"}, 6)
+		deniedAt := time.Now()
 		time.Sleep(5 * time.Hour)
 		e := explainOne(t, n, "ann")
-		lag := e.LastDenied.Sub(refusedAt).Abs() // the tick notes the refusal
+		lag := e.LastDenied.Sub(deniedAt).Abs() // the tick notes the denial
 		if e.InUse || e.Plan != "pro" || e.Remaining != 5 || e.RetryAfter != 0 || lag > 100*time.Millisecond {
 			t.Errorf("%+v", e)
 		}
@@ -143,7 +143,7 @@ func TestExplainNamesOverridesAndTheLaterWait(t *testing.T) {
 		}
 
 		set(jatah.Override{Key: "bob", Rate: jatah.Per(9, time.Hour), Until: time.Now().Add(time.Hour), Note: "\x1b"})
-		refusalsOf(t, n, jatah.Request{Limit: "api", Key: "bob"}, 1)
+		denialsOf(t, n, jatah.Request{Limit: "api", Key: "bob"}, 1)
 		e := explainOne(t, n, "bob")
 		if e.Source != inspect.FromOverride || e.Override.By != "ops" || e.Remaining != 8 || mentions(e.Text, "\x1b") {
 			t.Errorf("%+v", e)
@@ -155,10 +155,10 @@ func TestExplainNamesOverridesAndTheLaterWait(t *testing.T) {
 		}
 
 		ann := jatah.Key("acme", "ann")
-		refusalsOf(t, n, jatah.Request{Limit: "api", Key: ann}, 2) // the next token comes in 30 minutes
+		denialsOf(t, n, jatah.Request{Limit: "api", Key: ann}, 2) // the next token comes in 30 minutes
 		for _, block := range []time.Duration{time.Minute, time.Hour} {
 			set(jatah.Override{Prefix: jatah.KeyPrefix("acme"), Block: true, Until: time.Now().Add(block)})
-			refusalsOf(t, n, jatah.Request{Limit: "api", Key: ann}, 1)
+			denialsOf(t, n, jatah.Request{Limit: "api", Key: ann}, 1)
 			e = explainOne(t, n, "acme")
 			if !e.Blocked || !e.Override.Block || e.Denials == 0 || e.RetryAfter != max(block, 30*time.Minute) {
 				t.Errorf("%+v", e)
@@ -175,13 +175,13 @@ func TestExplainCoversParentsPermitsAndDryRun(t *testing.T) {
 			jatah.Limit{Name: "trial", Rate: jatah.Per(1, time.Hour), DryRun: true},
 			jatah.Limit{Name: "export", Algorithm: jatah.Concurrency, Max: 1,
 				Plans: map[string]jatah.Plan{"pro": {Max: 2}}})
-		refusalsOf(t, n, jatah.Request{Limit: "child", Key: "greedy"}, 1)
-		refusalsOf(t, n, jatah.Request{Limit: "child", Key: "ann"}, 2)
+		denialsOf(t, n, jatah.Request{Limit: "child", Key: "greedy"}, 1)
+		denialsOf(t, n, jatah.Request{Limit: "child", Key: "ann"}, 2)
 		if e := explainOne(t, n, "ann"); e.Denials != 2 || e.Remaining != 9 || e.RetryAfter != time.Hour {
 			t.Errorf("%+v", e)
 		}
 
-		refusalsOf(t, n, jatah.Request{Limit: "trial", Key: "bob"}, 8)
+		denialsOf(t, n, jatah.Request{Limit: "trial", Key: "bob"}, 8)
 		if e := explainOne(t, n, "bob"); e.Denials != 0 || e.RetryAfter != 0 || !mentions(e.Text, "7 times") {
 			t.Errorf("%+v", e)
 		}
@@ -198,7 +198,7 @@ func TestExplainCoversParentsPermitsAndDryRun(t *testing.T) {
 	})
 }
 
-func TestExplainFindsPartsAndPutsRefusedKeysFirst(t *testing.T) {
+func TestExplainFindsPartsAndPutsDeniedKeysFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limits := []jatah.Limit{api}
 		for i := range 2000 {
@@ -206,11 +206,11 @@ func TestExplainFindsPartsAndPutsRefusedKeysFirst(t *testing.T) {
 		}
 		n := testnode.Start(t, jatah.Config{}, limits...)
 		for i := range 200 {
-			refusalsOf(t, n, jatah.Request{Limit: "api", Key: jatah.Key("acme", fmt.Sprint(i))}, 1)
+			denialsOf(t, n, jatah.Request{Limit: "api", Key: jatah.Key("acme", fmt.Sprint(i))}, 1)
 		}
-		refusalsOf(t, n, jatah.Request{Limit: "api", Key: "acme"}, 1)
-		refusalsOf(t, n, jatah.Request{Limit: "api", Key: jatah.Key("acme2", "ann")}, 3)
-		refusalsOf(t, n, jatah.Request{Limit: "api", Key: jatah.Key("acme", "zoe")}, 3)
+		denialsOf(t, n, jatah.Request{Limit: "api", Key: "acme"}, 1)
+		denialsOf(t, n, jatah.Request{Limit: "api", Key: jatah.Key("acme2", "ann")}, 3)
+		denialsOf(t, n, jatah.Request{Limit: "api", Key: jatah.Key("acme", "zoe")}, 3)
 		all := explain(t, n, "acme")
 		if !all.More || len(all.Explanations) != inspect.MaxExplanations || len(strings.Join(all.Text, "")) > 400 {
 			t.Fatalf("%d explanations, more %v, %q", len(all.Explanations), all.More, all.Text)
@@ -219,7 +219,7 @@ func TestExplainFindsPartsAndPutsRefusedKeysFirst(t *testing.T) {
 			t.Errorf("first come %q and %q", got[0].Key, got[1].Key)
 		}
 
-		refusalsOf(t, n, jatah.Request{Limit: "api", Key: "2001:db8:1:2::/64"}, 3)
+		denialsOf(t, n, jatah.Request{Limit: "api", Key: "2001:db8:1:2::/64"}, 3)
 		if e := explainOne(t, n, "2001:DB8:1:2::7"); e.Denials != 1 {
 			t.Errorf("%+v", e)
 		}
@@ -231,10 +231,10 @@ func TestExplainSaysHowFarAFloodHasCutTheMemory(t *testing.T) {
 		closed := jatah.Limit{Name: "closed", Rate: jatah.PerSecond(0)}
 		n := testnode.Start(t, jatah.Config{MaxMemory: 64 << 20}, api, closed)
 		started := time.Now()
-		refusalsOf(t, n, jatah.Request{Limit: "closed", Key: "ann"}, 1)
+		denialsOf(t, n, jatah.Request{Limit: "closed", Key: "ann"}, 1)
 		time.Sleep(2 * time.Hour)
 		for i := range 10_000 {
-			refusalsOf(t, n, jatah.Request{Limit: "closed", Key: fmt.Sprint(i)}, 1)
+			denialsOf(t, n, jatah.Request{Limit: "closed", Key: fmt.Sprint(i)}, 1)
 		}
 		if all := explain(t, n, "ann"); len(all.Explanations) != 1 || !all.DenialsSince.Equal(time.Now()) {
 			t.Errorf("%+v", all)
@@ -246,15 +246,15 @@ func TestExplainSaysHowFarAFloodHasCutTheMemory(t *testing.T) {
 	})
 }
 
-func TestRefusalsOutliveARollingRestart(t *testing.T) {
+func TestDenialsOutliveARollingRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := threeNodes(t, api)
 		var want int64
 		for _, n := range c.Nodes() {
-			want += refusalsOf(t, n, jatah.Request{Limit: "api", Key: "ann"}, 10)
+			want += denialsOf(t, n, jatah.Request{Limit: "api", Key: "ann"}, 10)
 		}
 		for i := range 400 { // more than one message holds
-			refusalsOf(t, c.Node(1), jatah.Request{Limit: "api", Key: fmt.Sprintf("%0500d", i)}, 3)
+			denialsOf(t, c.Node(1), jatah.Request{Limit: "api", Key: fmt.Sprintf("%0500d", i)}, 3)
 		}
 		for i := 1; i <= 3; i++ {
 			if err := c.Node(i).Close(); err != nil {
@@ -264,15 +264,15 @@ func TestRefusalsOutliveARollingRestart(t *testing.T) {
 			time.Sleep(2 * time.Second)
 		}
 		if e := explainOne(t, c.Node(2), "ann"); e.Denials != want {
-			t.Errorf("%d refusals, want %d", e.Denials, want)
+			t.Errorf("%d denials, want %d", e.Denials, want)
 		}
 		if e := explainOne(t, c.Node(2), fmt.Sprintf("%0500d", 399)); e.Denials != 1 {
-			t.Errorf("%d refusals, want 1", e.Denials)
+			t.Errorf("%d denials, want 1", e.Denials)
 		}
 	})
 }
 
-func TestExplainTellsOfASilentOwner(t *testing.T) {
+func TestExplainTellsOfAnUnresponsiveOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limit := api
 		limit.Fallback = jatah.FallbackDeny
@@ -286,18 +286,18 @@ func TestExplainTellsOfASilentOwner(t *testing.T) {
 		}
 		c.Net.Partition([]string{testnode.Addr(1)}, []string{testnode.Addr(2)}, []string{testnode.Addr(3)})
 		time.Sleep(time.Second)
-		refused := refusalsOf(t, c.Node(1), jatah.Request{Limit: "api", Key: ofN3[0]}, 3)
-		if e := explainOne(t, c.Node(1), ofN3[0]); !e.Unresponsive || e.Denials != refused || refused == 0 {
+		denied := denialsOf(t, c.Node(1), jatah.Request{Limit: "api", Key: ofN3[0]}, 3)
+		if e := explainOne(t, c.Node(1), ofN3[0]); !e.Unresponsive || e.Denials != denied || denied == 0 {
 			t.Errorf("%+v", e)
 		}
 		all := explain(t, c.Node(1), ofN3[1])
-		if !slices.Contains(all.Missing, "n3") || !mentions(all.Text, "did not answer for api") {
+		if !slices.Contains(all.Missing, "n3") || !mentions(all.Text, "did not respond for api") {
 			t.Errorf("%+v", all)
 		}
 	})
 }
 
-func TestExplainRefusesBadQueries(t *testing.T) {
+func TestExplainRejectsBadQueries(t *testing.T) {
 	n := testnode.Start(t, jatah.Config{}, api)
 	for q, want := range map[inspect.ExplainQuery]error{
 		{}:                               jatah.ErrInvalid,
@@ -312,7 +312,7 @@ func TestExplainRefusesBadQueries(t *testing.T) {
 }
 
 // A limit with a parent and a limit without any tokens refuse on the way that takes locks.
-func BenchmarkRefusal(b *testing.B) {
+func BenchmarkDenial(b *testing.B) {
 	n := testnode.Start(b, jatah.Config{}, api,
 		jatah.Limit{Name: "closed", Rate: jatah.PerSecond(0)},
 		jatah.Limit{Name: "child", Rate: api.Rate, Parent: "api"})

@@ -15,7 +15,7 @@ import (
 	"github.com/jatah-io/jatah/internal/node/parts"
 )
 
-// This file has the sentences of Explain. The command line and the dashboard show them as they are.
+// The CLI and the dashboard show the text of Explain verbatim.
 
 // text collects sentences.
 type text []string
@@ -25,7 +25,7 @@ func (t *text) addf(format string, args ...any) {
 }
 
 // sentences begins with what happens to the next request, and then says why.
-func (k *look) sentences(now time.Time) []string {
+func (k *probe) sentences(now time.Time) []string {
 	var t text
 	if k.limit == nil {
 		t.addf("This node does not have the limit now. It was removed, or only other nodes or requests define it.")
@@ -35,21 +35,21 @@ func (k *look) sentences(now time.Time) []string {
 			t.addf("%s", overrideText(k.Override, now))
 		}
 		k.tellLeft(&t)
-		k.tellAmounts(&t, now)
+		k.tellQuota(&t, now)
 	}
-	if r := &k.refused; r.Count > 0 {
-		t.addf("Last refused %s%s. %s", agoText(r.Last, now), causeText(r), countText(r, now))
+	if r := &k.denied; r.Count > 0 {
+		t.addf("Last denied %s%s. %s", agoText(r.Last, now), causeText(r), countText(r, now))
 	}
-	if r := &k.dryRefused; r.Count > 0 {
+	if r := &k.dryDenied; r.Count > 0 {
 		t.addf("A request last passed only by dry run %s. %s", agoText(r.Last, now), countText(r, now))
 	}
-	if k.lastRefusals().Count == 0 {
-		t.addf("No refusal is remembered.")
+	if k.lastDenials().Count == 0 {
+		t.addf("No denial is on record.")
 	}
 	return t
 }
 
-func (k *look) tellNext(t *text) {
+func (k *probe) tellNext(t *text) {
 	next := "The next request passes in " + spanText(k.RetryAfter) + "."
 	if k.RetryAfter == bucket.Never {
 		next = "Waiting will not help."
@@ -60,32 +60,32 @@ func (k *look) tellNext(t *text) {
 	case k.Blocked && !k.DryRun:
 		t.addf("Blocked. %s", next)
 	case k.parentWait > 0 && k.parentWait == k.RetryAfter:
-		t.addf("Refused now by the parent limit %s, which all keys share. %s", k.parent, next)
+		t.addf("Denied now by the parent limit %s, which all keys share. %s", k.parent, next)
 	case k.DryRun && max(k.ownWait, k.blockWait) > 0:
 		t.addf("The next request passes, but only because the limit is in dry run.")
 	case k.DryRun:
-		t.addf("The next request passes. The limit is in dry run, and refuses nobody.")
-	case k.Unresponsive || len(k.silentParents) > 0:
+		t.addf("The next request passes. The limit is in dry run, and denies nobody.")
+	case k.Unresponsive || len(k.unresponsiveParents) > 0:
 		t.addf("It is not known whether the next request passes.")
 	case k.lacksPermit():
-		t.addf("Refused now. The next request passes when a permit comes back.")
+		t.addf("Denied now. The next request passes when a permit comes back.")
 	case k.RetryAfter > 0:
-		t.addf("Refused now. %s", next)
+		t.addf("Denied now. %s", next)
 	default:
 		t.addf("The next request passes.")
 	}
 	if k.parentWait > 0 && k.parentWait < k.RetryAfter {
-		t.addf("The parent limit %s refuses too, for %s.", k.parent, spanText(k.parentWait))
+		t.addf("The parent limit %s denies it too, for %s.", k.parent, spanText(k.parentWait))
 	}
-	if len(k.silentParents) > 0 {
-		t.addf("The owner of the parent limit %s did not answer.", list(k.silentParents))
+	if len(k.unresponsiveParents) > 0 {
+		t.addf("The owner of the parent limit %s did not respond.", list(k.unresponsiveParents))
 	}
 }
 
-func (k *look) tellLeft(t *text) {
+func (k *probe) tellLeft(t *text) {
 	switch s := &k.state; {
 	case k.Unresponsive:
-		t.addf("The key's owner (%s) did not answer, so what is left is not known. Meanwhile the fallback %q decides.",
+		t.addf("The key's owner (%s) did not respond, so what is left is not known. Meanwhile the fallback %q decides.",
 			cmp.Or(s.Owner, "none at present"), k.limit.Fallback)
 	case k.Algorithm == spec.Concurrency:
 		t.addf("%d of %d permits are held.", s.Held, k.Burst)
@@ -101,57 +101,57 @@ func (k *look) tellLeft(t *text) {
 		t.addf("The key is in debt by %d.", debt)
 	}
 	if k.limit.Mode == spec.Split {
-		t.addf("In mode split each node counts its own share. This is the share of %s only.", k.state.Owner)
+		t.addf("In split mode each node counts its own share. This is the share of %s only.", k.state.Owner)
 	}
 }
 
-func (k *look) tellAmounts(t *text, now time.Time) {
-	amounts := "Allowed: " + k.Quota
+func (k *probe) tellQuota(t *text, now time.Time) {
+	quota := "Allowed: " + k.Quota
 	switch {
 	case k.Source == FromOverride:
-		t.addf("%s, from an override. The limit itself has %s.", amounts, amountsText(k.limit))
-		t.addf("%s", overrideText(k.amountsBy, now))
+		t.addf("%s, from an override. The limit itself has %s.", quota, quotaText(k.limit))
+		t.addf("%s", overrideText(k.quotaBy, now))
 	case k.Source == FromDefinitionOverride:
-		t.addf("%s, from an override in the limit's definition%s%s.", amounts, scopeText(k.amountsBy),
+		t.addf("%s, from an override in the limit's definition%s%s.", quota, scopeText(k.quotaBy),
 			planText(k.Plan))
 	case k.Source == FromRequest && k.planIsOld:
-		t.addf("%s, from the last request that was refused%s.", amounts, planText(k.Plan))
+		t.addf("%s, from the last request that was denied%s.", quota, planText(k.Plan))
 	case k.Source == FromRequest:
-		t.addf("%s, from the last request%s. The limit itself has %s.", amounts, planText(k.Plan), amountsText(k.limit))
+		t.addf("%s, from the last request%s. The limit itself has %s.", quota, planText(k.Plan), quotaText(k.limit))
 	case k.planIsOld:
-		t.addf("%s, from the plan %s, which the key had at its last refusal.", amounts, k.Plan)
+		t.addf("%s, from the plan %s, which the key had at its last denial.", quota, k.Plan)
 	case k.Source == FromPlan:
-		t.addf("%s, from the plan %s.", amounts, k.Plan)
+		t.addf("%s, from the plan %s.", quota, k.Plan)
 	case len(k.limit.Plans) > 0 && (!k.InUse || k.Unresponsive):
-		t.addf("%s, from the limit, unless the next request names a plan (%s).", amounts,
+		t.addf("%s, from the limit, unless the next request names a plan (%s).", quota,
 			list(slices.Sorted(maps.Keys(k.limit.Plans))))
 	case len(k.limit.Plans) > 0:
-		t.addf("%s, from the limit. The last request named no plan.", amounts)
+		t.addf("%s, from the limit. The last request named no plan.", quota)
 	default:
-		t.addf("%s, from the limit.", amounts)
+		t.addf("%s, from the limit.", quota)
 	}
 }
 
-// amountsText returns, for example, "500/min, burst 100".
-func amountsText(s *spec.Spec) string {
+// quotaText returns, for example, "500/min, burst 100".
+func quotaText(s *spec.Spec) string {
 	if s.Algorithm == spec.Concurrency {
 		return fmt.Sprintf("%d at once", s.Max)
 	}
-	amounts := s.Rate.String()
+	quota := s.Rate.String()
 	if len(s.Rates) > 0 {
 		var rates []string
 		for _, rate := range s.Rates {
 			rates = append(rates, rate.String())
 		}
-		amounts = strings.Join(rates, " and ")
+		quota = strings.Join(rates, " and ")
 	}
 	if s.Burst > 0 {
-		amounts += fmt.Sprintf(", burst %d", s.Burst)
+		quota += fmt.Sprintf(", burst %d", s.Burst)
 	}
 	if s.BillingDay > 0 {
-		amounts += fmt.Sprintf(", billing day %d", s.BillingDay)
+		quota += fmt.Sprintf(", billing day %d", s.BillingDay)
 	}
-	return amounts
+	return quota
 }
 
 // overrideText says who has set an override, until when, and why.
@@ -167,7 +167,7 @@ func overrideText(o *Override, now time.Time) string {
 		s += fmt.Sprintf(" ends in %s (%s).", spanText(o.Until.Sub(now)), clockText(o.Until, now))
 	}
 	if !o.At.IsZero() {
-		s += fmt.Sprintf(" Set by %s %s.", cmp.Or(o.By, "a program"), agoText(o.At.UnixNano(), now))
+		s += fmt.Sprintf(" Set by %s %s.", cmp.Or(o.By, "an application"), agoText(o.At.UnixNano(), now))
 	}
 	if o.Note != "" {
 		s += fmt.Sprintf(" Note: %q", o.Note)
@@ -200,7 +200,7 @@ func causeText(r *hybrid.Denials) string {
 	case hybrid.DeniedByParent:
 		return ", by a parent limit"
 	case hybrid.DeniedByFallback:
-		return ", by the fallback, while the key's owner was silent"
+		return ", by the fallback, while the key's owner was unresponsive"
 	case hybrid.DeniedByCost:
 		return ", because the request cost more than the key can ever have"
 	default:
@@ -227,12 +227,12 @@ func (s *search) sentences(shown []Explanation, now time.Time) []string {
 	}
 	s.tellOtherLimits(&t)
 	if len(s.missing) > 0 {
-		t.addf("No answer from %s. Keys and refusals that only they know are missing.", list(s.missing))
+		t.addf("No response from %s. Keys and denials that only they know are missing.", list(s.missing))
 	}
-	t.addf("All refusals since %s are remembered. Earlier ones may be missing.",
-		clockText(time.Unix(0, s.memory.since), now))
-	if crowded, until := s.memory.crowded(s.query.Limit); len(crowded) > 0 {
-		t.addf("But too many keys were refused under %s. There, refusals up to %s may be missing.",
+	t.addf("All denials since %s are on record. Earlier ones may be missing.",
+		clockText(time.Unix(0, s.history.since), now))
+	if crowded, until := s.history.truncated(s.query.Limit); len(crowded) > 0 {
+		t.addf("But too many keys were denied under %s. There, denials up to %s may be missing.",
 			list(crowded), clockText(time.Unix(0, until), now))
 	}
 	return t
@@ -278,10 +278,10 @@ func (s *search) tellOtherLimits(t *text) {
 		}
 	}
 	if len(unknown) > 0 {
-		t.addf("The key's owner did not answer for %s. The key may be in use there.", list(unknown))
+		t.addf("The key's owner did not respond for %s. The key may be in use there.", list(unknown))
 	}
 	if len(unseen) > 0 {
-		t.addf("Under %s, the key is not in use now, and has no override or known refusal.", list(unseen))
+		t.addf("Under %s, the key is not in use now, and has no override or known denial.", list(unseen))
 	}
 	if len(explained)+len(unknown) == 0 {
 		t.addf("If that is a surprise, check the spelling: the search finds whole keys and whole parts only.")

@@ -19,25 +19,25 @@ const (
 	Left   = "left"
 )
 
-// Info is a node's view of its cluster. The members agree on a table of members, and the table gives each key one
-// owner. One member, the coordinator, gives the others short leases. An owner decides only while it has a lease.
-// A node that runs alone is its own coordinator. It has no table, and its lease never ends.
+// Info is a node's view of its cluster. The members agree on a membership view, which assigns each key to one owner.
+// The leader grants short leases to the other members, and an owner decides only while it holds a lease. A standalone
+// node is its own leader, has no membership view, and its lease never expires.
 type Info struct {
 	Node           string
 	Ready          bool
 	Reason         string // why it is not ready
 	Members        []MemberInfo
 	Partitions     int
-	K              int           // members in the table
-	Leader         string        // the member that gives the leases; "": this node knows of none
-	Epoch          uint64        // version of the member table; 0: this node has none
-	Lease          time.Duration // the rest of this node's lease; 0: none; jatah.Never: the node runs alone
-	HandoffTimeout time.Duration // how long a new owner waits for a stalled hand-off
+	K              int           // the size of the membership view
+	Leader         string        // empty if unknown
+	Epoch          uint64        // of the membership view; 0 if this node has none
+	Lease          time.Duration // the time left on this node's lease; 0 without one; jatah.Never if standalone
+	HandoffTimeout time.Duration // how long a new owner waits for a stalled handoff
 	Grace          time.Duration // see jatah.Config.Grace
-	Handoffs       int           // partitions that the node is handing over
+	Handoffs       int           // partitions that the node is handing off
 
-	// UnderReplicated counts the partitions that this node owns and whose backup has not got all records yet, or has
-	// stopped answering. It includes the partitions of the Redis port. It is 0 if no other member could be a backup.
+	// UnderReplicated counts the partitions that this node owns and whose backup is incomplete or unresponsive, including
+	// those of the Redis port. It is 0 if no other member could be a backup.
 	UnderReplicated int
 }
 
@@ -45,18 +45,18 @@ type Info struct {
 type MemberInfo struct {
 	Name, Addr           string
 	HTTP, Redis, Version string // as in the member's jatah.Config
-	Zone                 string // by the member table; "": it names none, or is not in the table
+	Zone                 string // empty if it has none, or is not in the membership view
 	State                string // Alive, Failed or Left
 	Incarnation          string // hexadecimal; a new one for each start of the process
 	Self                 bool
 	Since                time.Time     // when it failed or left; zero until gossip has noticed that
 	Partitions           int           // the number of partitions that it owns
-	InView               bool          // it is in this node's member table
-	Voter                bool          // it votes on the table and the coordinator
-	Leaving              bool          // it hands over its keys before it leaves the table
+	InView               bool          // it is in this node's membership view
+	Voter                bool          // it votes in elections and on membership changes
+	Leaving              bool          // it is handing off its keys in order to leave
 	Leased               bool          // it has a lease, as far as this node knows
-	Unresponsive         bool          // it has not answered for three sync intervals, and at least 0.3 s
-	SinceContact         time.Duration // the time since its last answer
+	Unresponsive         bool          // it has not responded for three sync intervals, and at least 0.3 s
+	SinceContact         time.Duration // the time since its last response
 	Protocol             int           // the newest common version; 0: it is gone, or this node is alone
 	Secrets              []string      // fingerprints of its secrets; it sends with the first
 }

@@ -23,56 +23,57 @@ const (
 const (
 	// keysTime bounds Keys where its context has no deadline.
 	keysTime = 10 * time.Second
-	// roundTime bounds the wait for one round of answers. The next round may not need a member that is silent.
+	// roundTime bounds one round of requests. The next round may no longer need a member that is unresponsive.
 	roundTime = 3 * time.Second
-	// keysPause is the wait before Keys asks again for partitions that are moving.
-	keysPause = 200 * time.Millisecond
+	// keysRetryDelay is the delay before Keys retries while partitions are moving.
+	keysRetryDelay = 200 * time.Millisecond
 )
 
-// KeysQuery asks for one page of [Node.Keys].
+// KeysQuery selects one page of [Node.Keys].
 type KeysQuery struct {
 	Limit    string // a name, or a definition such as 100/min
 	Contains string // only keys with this text in one of their parts; "": all
 	Cursor   string // KeyPage.Next of the page before, from any node; "": the first page
-	Count    int    // the most keys in the page, up to MaxKeys; 0 means DefaultKeys
+	Count    int    // the page size, up to MaxKeys; 0 means DefaultKeys
 }
 
 // KeyPage is the result of [Node.Keys]. A page may be short or empty before the end.
 type KeyPage struct {
 	Keys    []KeyUsage // sorted by the bytes of the key
 	Next    string     // the cursor of the next page; "": this is the last
-	Missing []string   // in mode split, the silent members, whose shares the page lacks; sorted
+	Missing []string   // in split mode, the unresponsive members whose shares are missing; sorted
 }
 
-// KeyUse is one key that is not full. Amounts are tokens, or permits of a concurrency limit.
+// KeyUsage describes a key that is in use. The numbers are tokens, or permits of a concurrency limit.
 type KeyUsage struct {
 	Key        string // see [SplitKey]
-	Plan       string // "": the amounts of the limit or of an override
-	Used       int64  // above Burst in a debt
+	Plan       string // empty if the quota of the limit or of an override applies
+	Used       int64  // exceeds Burst if the key is in debt
 	Remaining  int64
 	Burst      int64
 	ResetAfter time.Duration // until the key is full; jatah.Never while it holds permits
 }
 
-// Keys lists the keys of a limit that are not full, in the whole cluster. It changes no key. A key that is in use
-// during a whole listing appears exactly once, even if members come and go. Takes on credit appear after the next
-// sync. In mode split, Used is the sum over the shares of all members.
+// Keys lists the keys of a limit that are in use anywhere in the cluster. A key that stays in use throughout a listing
+// appears exactly once, even if the membership changes. Usage from allowances and grants appears after the next sync.
+// In split mode, Used is the sum over all members.
 //
-// For each page, each member reads the names of all its keys. So list many keys in large pages.
+// Each page costs every member a scan of all its keys, so prefer large pages.
 //
-// Keys waits for silent owners until ctx ends, and without a deadline for 10 s. The error is jatah.ErrUnreachable then:
-// ask again with the same cursor. Other errors are jatah.ErrUnknownLimit, jatah.ErrInvalid and jatah.ErrClosed.
+// Keys waits for unresponsive owners until ctx ends, or for 10 s if it has no deadline. It then returns
+// jatah.ErrUnreachable, and you can retry with the same cursor. Other errors are jatah.ErrUnknownLimit,
+// jatah.ErrInvalid and jatah.ErrClosed.
 func (n *Node) Keys(ctx context.Context, q KeysQuery) (KeyPage, error) {
 	def, known := n.specOf(q.Limit)
 	if !known {
 		return KeyPage{}, fmt.Errorf("%w: %q", errs.ErrUnknownLimit, q.Limit)
 	}
 	q.Limit = def.Name
-	question, err := q.question()
+	request, err := q.request()
 	if err != nil {
 		return KeyPage{}, err
 	}
-	s, err := n.scanWhole(ctx, question)
+	s, err := n.scanWhole(ctx, request)
 	if err != nil {
 		return KeyPage{}, err
 	}
@@ -99,8 +100,8 @@ func (n *Node) specOf(limit string) (def *spec.Spec, known bool) {
 	return &inline, err == nil
 }
 
-// scanWhole repeats scanAll until each partition has an owner that answers.
-func (n *Node) scanWhole(ctx context.Context, q scanQuestion) (clusterScan, error) {
+// scanWhole retries scanAll until the owners of all partitions have responded.
+func (n *Node) scanWhole(ctx context.Context, q scanRequest) (clusterScan, error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, keysTime)
@@ -114,33 +115,33 @@ func (n *Node) scanWhole(ctx context.Context, q scanQuestion) (clusterScan, erro
 			return s, nil
 		}
 		select {
-		case <-time.After(keysPause):
+		case <-time.After(keysRetryDelay):
 		case <-ctx.Done():
-			return s, errs.Explain(hybrid.ErrUnreachable, "some keys have no owner that answers (silent: %s); "+
-				"ask for the same page again", cmp.Or(list(s.missing), "nobody, but keys are moving"))
+			return s, errs.Explain(hybrid.ErrUnreachable, "the owners of some keys are unreachable (%s); "+
+				"retry the same page", cmp.Or(list(s.missing), "keys are moving"))
 		}
 	}
 	return clusterScan{}, hybrid.ErrClosed
 }
 
-// question checks the query.
-func (q *KeysQuery) question() (scanQuestion, error) {
+// request validates the query and converts it.
+func (q *KeysQuery) request() (scanRequest, error) {
 	if q.Count < 0 || q.Count > MaxKeys {
-		return scanQuestion{}, errs.Explain(hybrid.ErrInvalid, "a page of %d keys; ask for 1 to %d", q.Count, MaxKeys)
+		return scanRequest{}, errs.Explain(hybrid.ErrInvalid, "a page of %d keys; ask for 1 to %d", q.Count, MaxKeys)
 	}
 	if len(q.Contains) > hybrid.MaxKey {
-		return scanQuestion{}, errs.Explain(errs.ErrKeyTooLong, "no key can contain more than %d bytes", hybrid.MaxKey)
+		return scanRequest{}, errs.Explain(errs.ErrKeyTooLong, "no key can contain more than %d bytes", hybrid.MaxKey)
 	}
 	after, ok := readCursor(q.Limit, q.Cursor)
 	if !ok {
-		return scanQuestion{}, errs.Explain(errs.ErrCursor, "the cursor is not from a page of this limit; "+
+		return scanRequest{}, errs.Explain(errs.ErrCursor, "the cursor is not from a page of this limit; "+
 			"pass it on unchanged, or leave it out to begin anew")
 	}
-	return scanQuestion{Limit: q.Limit, Text: q.Contains, After: after, Count: cmp.Or(q.Count, DefaultKeys)}, nil
+	return scanRequest{Limit: q.Limit, Text: q.Contains, After: after, Count: cmp.Or(q.Count, DefaultKeys)}, nil
 }
 
-// cursorAfter returns the cursor of the page that begins after a key. It has a checksum of the name, and the key.
-// The checksum finds mistakes. It needs no secret, because a made-up cursor shows nothing that a listing would not.
+// cursorAfter returns the cursor of the page that begins after a key: a checksum of the name, followed by the key. The
+// checksum detects corruption. It needs no secret, because a forged cursor reveals nothing that a listing would not.
 func cursorAfter(name hybrid.KeyName) string {
 	sum := crc32.ChecksumIEEE([]byte(name.Limit + "\n" + name.Key))
 	b := binary.BigEndian.AppendUint32(nil, sum)

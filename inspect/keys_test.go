@@ -106,7 +106,7 @@ func TestEachKeyIsListedOnceThroughTrafficAndRestarts(t *testing.T) {
 	})
 }
 
-func TestASilentOwnerLeavesNoGap(t *testing.T) {
+func TestAnUnresponsiveOwnerLeavesNoGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startThree(t, slowLimit)
 		for i := range 100 {

@@ -158,6 +158,6 @@ func TestAFlappingNetworkDoesNotFloodTheLog(t *testing.T) {
 			t.Fatalf("the log counts %d decisions by fallback, and there were %d", logged, byFallback)
 		}
 		c.expect(fallbacks[:1], "deciding by fallback")
-		c.expect(others, "cannot reach the owner of some keys n3", "owner answers again n3")
+		c.expect(others, "cannot reach the owner of some keys n3", "owner is responsive again n3")
 	})
 }

@@ -23,13 +23,13 @@ type Node struct {
 // New is for package jatah only. Programs call jatah.Node.Inspect.
 func New(parts *parts.Node) (*Node, parts.Watcher) {
 	n := &Node{parts: parts, began: time.Now(), scans: make(chan struct{}, maxScans)}
-	parts.Topics.Handle(scanTopic, n.answerScan)
-	parts.Topics.Handle(topTopic, n.answerTop)
-	parts.Topics.Handle(doctorTopic, n.answerDoctor)
-	parts.Topics.Handle(statsTopic, n.answerStats)
-	parts.Topics.Handle(refusalsTopic, n.answerRefusals)
-	parts.Topics.Handle(adoptTopic, n.adoptRefusals)
-	parts.Topics.Handle(changesTopic, n.answerChanges)
+	parts.Topics.Handle(scanTopic, n.handleScan)
+	parts.Topics.Handle(topTopic, n.handleTop)
+	parts.Topics.Handle(doctorTopic, n.handleDoctor)
+	parts.Topics.Handle(statsTopic, n.handleStats)
+	parts.Topics.Handle(denialsTopic, n.handleDenials)
+	parts.Topics.Handle(adoptTopic, n.adoptDenials)
+	parts.Topics.Handle(changesTopic, n.handleChanges)
 	n.Note(Event{Kind: EventStarted, Node: parts.Name, Text: parts.Name + " started"})
 	w := newWatcher(&n.events, parts.Logger)
 	return n, nodeWatcher{watcher: w, node: n}
@@ -49,7 +49,7 @@ func (w nodeWatcher) Stop() {
 	w.node.changes.flush()
 }
 
-func (w nodeWatcher) HandOver(ctx context.Context) { w.node.handOverRefusals(ctx) }
+func (w nodeWatcher) HandOver(ctx context.Context) { w.node.handoffDenials(ctx) }
 
 // Published reports whether this node uses a published definition of the limit, and not one of its own program.
 func (n *Node) Published(limit string) bool { return n.parts.Published(limit) }

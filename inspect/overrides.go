@@ -21,7 +21,7 @@ type Override struct {
 }
 
 // Overrides lists the overrides of a limit that have not ended. "" stands for all limits. The list is sorted by limit,
-// and then by key or prefix. A prefix comes before a key of the same text. It asks no other node.
+// and then by key or prefix. A prefix comes before a key of the same text. It reads local state.
 func (n *Node) Overrides(limit string) []Override {
 	return n.OverridesAfter(limit, Override{}, math.MaxInt).Overrides
 }
@@ -66,7 +66,7 @@ func (n *Node) liveOverrides(limit string) iter.Seq[*published.Override] {
 	}
 }
 
-// Override finds the override of a limit for exactly o.Key or o.Prefix, unless it has ended. It asks no other node.
+// Override finds the override of a limit for exactly o.Key or o.Prefix, unless it has ended. It reads local state.
 func (n *Node) Override(limit string, o spec.Override) (Override, bool) {
 	found := n.parts.Overrides.Get(published.OverrideName(limit, o))
 	if found == nil || found.Ended(time.Now()) {

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// RedisStats are the counters of a node's Redis port. ClusterStats has only Connections, Commands and Failed.
+// RedisStats holds the statistics of a node's Redis port. ClusterStats omits the maps.
 type RedisStats struct {
 	Serving     bool              // the node runs Redis commands for the keys that it owns, even if its port is off
 	Connections uint64            // gauge
@@ -22,7 +22,7 @@ type RedisStats struct {
 	Unsupported map[string]uint64 `msgpack:"-"`
 }
 
-// SetRedisStats names the source of Stats.Redis. redis.New calls it. stats must be safe for concurrent use.
+// SetRedisStats sets the source of Stats.Redis, and is called by redis.New. stats must be safe for concurrent use.
 func (n *Node) SetRedisStats(stats func() RedisStats) { n.redis.Store(&stats) }
 
 func (n *Node) redisStats() RedisStats {
@@ -37,7 +37,7 @@ var redisAdvice = map[string]string{
 	"OOM":         "Raise max_memory or max_keys, or give the keys shorter expiries.",
 	"NOAUTH":      "Put a token with the role take into the client's URL, as the password.",
 	"WRONGPASS":   "Give the client a token with the role take and without limits.",
-	"TRYAGAIN":    "This is expected during a fail-over. If the number keeps growing, check the members.",
+	"TRYAGAIN":    "This is expected during a failover. If the number keeps growing, check the members.",
 	"CLUSTERDOWN": "This is expected when a node crashes. If the number keeps growing, check the members.",
 }
 
@@ -53,7 +53,7 @@ func (w *review) checkRedis() {
 		switch s := &w.reports[name].Redis; {
 		case len(ports) > 0 && !s.Serving:
 			w.problem("redis", []string{name}, name+" owns keys of the Redis port, but runs no Redis commands.",
-				"Update the node. If it is embedded in a program, call redis.New there.")
+				"Update the node. If it is embedded in an application, call redis.New there.")
 		case ports[name] != "":
 			w.describePort(name, ports[name], s)
 		}
@@ -85,7 +85,7 @@ func (w *review) checkUnsupported() {
 			continue
 		}
 		if name == "CROSSSLOT" {
-			text = fmt.Sprintf("The Redis port refuses keys of several slots (CROSSSLOT). Failed calls: %d.",
+			text = fmt.Sprintf("The Redis port rejects keys of several slots (CROSSSLOT). Failed calls: %d.",
 				counts[name])
 		}
 		w.problem("redis", nodes[name], text, adviceOnUnsupported(name))

@@ -12,18 +12,18 @@ import (
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
-// This file finds keys in the whole cluster. Each member sends its first keys after a given one, and the asker merges
-// them. The order of keys does not depend on who owns them, so a listing can go on after any change of members.
+// A cluster-wide scan merges the first keys after a cursor from each member. The order does not depend on ownership, so
+// a listing can continue across membership changes.
 
 const (
 	scanTopic = "jatah.keys"
-	// maxScans is how many scans a node runs at once. Further questions wait.
+	// maxScans is how many scans a node runs at once. Further requests wait.
 	maxScans = 2
 	// maxPageBytes bounds the keys of one page together.
 	maxPageBytes = fanout.MaxResponse
 )
 
-type scanQuestion struct {
+type scanRequest struct {
 	Limit string // "": all
 	Text  string // a part of the key contains it
 	Whole bool   // the key, or a part of it, is Text
@@ -31,7 +31,7 @@ type scanQuestion struct {
 	Count int
 }
 
-func (q *scanQuestion) matches(key string) bool {
+func (q *scanRequest) matches(key string) bool {
 	if !strings.Contains(key, q.Text) {
 		return false
 	}
@@ -42,16 +42,16 @@ func (q *scanQuestion) matches(key string) bool {
 	return q.Text == "" || slices.ContainsFunc(SplitKey(key), hasText)
 }
 
-// clusterScan is the merged answer of all members.
+// clusterScan is the merged response of all members.
 type clusterScan struct {
 	keys    []hybrid.ScannedKey // sorted by name; none is full
 	last    hybrid.KeyName      // more keys may follow this name; zero: none do
-	missing []string            // members that did not answer, sorted
-	whole   bool                // an owner has answered for each partition
+	missing []string            // members that did not respond, sorted
+	whole   bool                // an owner has responded for each partition
 }
 
-// scanAll asks each member once. It waits until all have answered or ctx ends, and without a deadline at most 2 s.
-func (n *Node) scanAll(ctx context.Context, q scanQuestion) (s clusterScan) {
+// scanAll queries each member once. It waits until all have responded or ctx ends, at most 2 s without a deadline.
+func (n *Node) scanAll(ctx context.Context, q scanRequest) (s clusterScan) {
 	count := q.Count
 	members := max(1, n.parts.Engine.Info().K)
 	q.Count = min(count, count/members*5/4+100) // a member's part of the page, and some more for an uneven spread
@@ -73,7 +73,7 @@ func (n *Node) scanAll(ctx context.Context, q scanQuestion) (s clusterScan) {
 	}
 	s.whole = len(owned) == n.parts.Engine.Ring().Partitions
 	s.merge()
-	s.cut(count)
+	s.truncate(count)
 	return s
 }
 
@@ -103,8 +103,8 @@ func (s *clusterScan) merge() {
 	s.keys = merged
 }
 
-// cut keeps the first count keys, or fewer if they are long.
-func (s *clusterScan) cut(count int) {
+// truncate keeps the first count keys, or fewer if they are long.
+func (s *clusterScan) truncate(count int) {
 	bytes := 0
 	for i, k := range s.keys {
 		bytes += len(k.Name.Key)
@@ -116,11 +116,11 @@ func (s *clusterScan) cut(count int) {
 	}
 }
 
-// answerScan sends this node's first keys for a question.
-func (n *Node) answerScan(ctx context.Context, _ string, question []byte) ([]byte, error) {
-	var q scanQuestion
-	if err := wire.Unmarshal(question, &q); err != nil {
-		return nil, fmt.Errorf("the question cannot be read: %w", err)
+// handleScan sends this node's first keys that match a request.
+func (n *Node) handleScan(ctx context.Context, _ string, request []byte) ([]byte, error) {
+	var q scanRequest
+	if err := wire.Unmarshal(request, &q); err != nil {
+		return nil, fmt.Errorf("malformed request: %w", err)
 	}
 	if q.Count < 1 || q.Count > MaxKeys {
 		return nil, errors.New("the number of keys is out of range")
@@ -136,11 +136,11 @@ func (n *Node) answerScan(ctx context.Context, _ string, question []byte) ([]byt
 	if err != nil {
 		return nil, err
 	}
-	answer := wire.Marshal(&a)
-	for len(answer) > fanout.MaxResponse && len(a.Keys) > 1 {
+	response := wire.Marshal(&a)
+	for len(response) > fanout.MaxResponse && len(a.Keys) > 1 {
 		a.Keys = a.Keys[:len(a.Keys)/2]
 		a.Last = a.Keys[len(a.Keys)-1].Name
-		answer = wire.Marshal(&a)
+		response = wire.Marshal(&a)
 	}
-	return answer, nil
+	return response, nil
 }

@@ -26,7 +26,7 @@ func TestASearchFindsWholePartsInAllLimits(t *testing.T) {
 			hybrid.KeyName{Limit: limit, Key: "bob"})
 	}
 	for _, count := range []int{3, 4} {
-		s := n.scanAll(t.Context(), scanQuestion{Text: "bob", Whole: true, Count: count})
+		s := n.scanAll(t.Context(), scanRequest{Text: "bob", Whole: true, Count: count})
 		var got []hybrid.KeyName
 		for _, k := range s.keys {
 			got = append(got, k.Name)

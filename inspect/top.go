@@ -3,11 +3,13 @@ package inspect
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"time"
 
+	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/node/keys"
@@ -16,14 +18,14 @@ import (
 	"github.com/jatah-io/jatah/internal/words"
 )
 
-// MaxTop is the most keys that Node.Top lists.
+// MaxTop is the maximum number of keys in each list of [Node.Top].
 const MaxTop = 100
 
-// Top lists the keys that use most tokens and the keys that are refused most, in the whole cluster.
+// Top lists the keys with the highest usage and the most denials in the whole cluster.
 type Top struct {
 	Limits   []LimitTop // sorted by name
 	Answered []string   // the members whose counts are included, sorted
-	Missing  []string   // members that were silent, or failed within Config.Grace; sorted
+	Missing  []string   // members that did not respond, or failed within Config.Grace; sorted
 }
 
 // LimitTop has the top keys of one limit. The counts cover Span: the last minute, or less after a start. They add the
@@ -37,7 +39,7 @@ type LimitTop struct {
 	Span   time.Duration
 	Sample int64    // 1: everything was counted
 	Used   []TopKey // sorted by used tokens, highest first
-	Denied []TopKey // sorted by refusals, highest first
+	Denied []TopKey // sorted by denials, highest first
 }
 
 // TopKey is one key of LimitTop. Rates are per second.
@@ -46,19 +48,19 @@ type TopKey struct {
 	Used        int64  // tokens or permits; refunds are not subtracted
 	UsedRate    float64
 	UsedError   int64
-	Denied      int64 // requests, also those that a dry run let pass
+	Denied      int64 // requests, including those that a dry run allowed
 	DeniedRate  float64
 	DeniedError int64
 }
 
-// Top asks every member for the top keys of a limit in the last minute. Each list has up to count keys, 1 to MaxTop.
-// The limit "" means all limits, or about the first 2000 by name.
+// Top collects the top keys of a limit in the last minute from all members. Each list has up to count keys, 1 to
+// MaxTop. The limit "" means all limits, or about the first 2000 by name.
 //
-// Top waits until all have answered or ctx ends. Without a deadline it waits at most 2 s. The error is
+// Top waits until all have responded or ctx ends, and for at most 2 s if ctx has no deadline. The error is
 // jatah.ErrUnknownLimit, jatah.ErrInvalid for a bad count, or jatah.ErrClosed.
 //
-// For each limit and list, a node tracks 512 keys. They include every key with more than 1/256 of the node's tokens or
-// refusals in a minute. Takes on credit appear after the next sync.
+// For each limit and list, a node tracks 512 keys, including every key with more than 1/256 of the node's usage or
+// denials in a minute. Usage from allowances and grants appears after the next sync.
 func (n *Node) Top(ctx context.Context, limit string, count int) (Top, error) {
 	if count < 1 || count > MaxTop {
 		return Top{}, fmt.Errorf("%w: %d keys of each limit; ask for 1 to %d", hybrid.ErrInvalid, count, MaxTop)
@@ -74,11 +76,11 @@ func (n *Node) Top(ctx context.Context, limit string, count int) (Top, error) {
 	default:
 		return Top{}, fmt.Errorf("%w: %q", errs.ErrUnknownLimit, limit)
 	}
-	q := wire.Marshal(&topQuestion{Limit: limit})
+	q := wire.Marshal(&topRequest{Limit: limit})
 	var t Top
-	used, refused := map[string][]topk.Summary{}, map[string][]topk.Summary{}
+	used, denied := map[string][]topk.Summary{}, map[string][]topk.Summary{}
 	for _, r := range n.parts.Topics.CallAll(ctx, topTopic, q) {
-		var a topAnswer
+		var a topResponse
 		if r.Err == nil {
 			a, r.Err = readTop(r.Body, limit)
 		}
@@ -89,29 +91,29 @@ func (n *Node) Top(ctx context.Context, limit string, count int) (Top, error) {
 		t.Answered = append(t.Answered, r.Node)
 		for _, l := range a.Limits {
 			used[l.Name] = append(used[l.Name], l.Used)
-			refused[l.Name] = append(refused[l.Name], l.Refused)
+			denied[l.Name] = append(denied[l.Name], l.Denied)
 		}
 	}
 	for name := range used {
-		t.Limits = append(t.Limits, mergeTop(name, used[name], refused[name], count))
+		t.Limits = append(t.Limits, mergeTop(name, used[name], denied[name], count))
 	}
 	slices.SortFunc(t.Limits, func(a, b LimitTop) int { return cmp.Compare(a.Limit, b.Limit) })
 	return t, nil
 }
 
-func mergeTop(name string, used, refused []topk.Summary, count int) LimitTop {
-	u, r := topk.Merge(used), topk.Merge(refused)
+func mergeTop(name string, used, denied []topk.Summary, count int) LimitTop {
+	u, r := topk.Merge(used), topk.Merge(denied)
 	t := LimitTop{Limit: name, Span: max(u.Span, r.Span), Sample: max(u.Sample, r.Sample)}
 	list := func(s *topk.Summary) (ks []TopKey) {
 		for _, x := range s.Items {
 			if x.Count == 0 || len(ks) == count {
 				break
 			}
-			use, refusals := u.Find(x.Key), r.Find(x.Key)
+			use, denials := u.Find(x.Key), r.Find(x.Key)
 			ks = append(ks, TopKey{
 				Key:  x.Key,
 				Used: use.Count, UsedRate: use.Rate, UsedError: use.Error,
-				Denied: refusals.Count, DeniedRate: refusals.Rate, DeniedError: refusals.Error,
+				Denied: denials.Count, DeniedRate: denials.Rate, DeniedError: denials.Error,
 			})
 		}
 		return ks
@@ -120,11 +122,11 @@ func mergeTop(name string, used, refused []topk.Summary, count int) LimitTop {
 	return t
 }
 
-// answerTop sends this node's top keys.
-func (n *Node) answerTop(_ context.Context, _ string, question []byte) ([]byte, error) {
-	var q topQuestion
-	if err := wire.Unmarshal(question, &q); err != nil {
-		return nil, fmt.Errorf("the question cannot be read: %w", err)
+// handleTop sends this node's top keys.
+func (n *Node) handleTop(_ context.Context, _ string, request []byte) ([]byte, error) {
+	var q topRequest
+	if err := wire.Unmarshal(request, &q); err != nil {
+		return nil, fmt.Errorf("malformed request: %w", err)
 	}
 	var names []string
 	for _, name := range n.parts.Engine.Names() {
@@ -134,7 +136,7 @@ func (n *Node) answerTop(_ context.Context, _ string, question []byte) ([]byte, 
 	}
 	slices.Sort(names)
 	n.parts.Engine.CountAll()
-	var a topAnswer
+	var a topResponse
 	const limitOverhead = 50 // bytes of a topLimit, without its name and its keys
 	bytesPerList := topBytes / max(1, 2*len(names))
 	nameBytes := 0
@@ -144,13 +146,74 @@ func (n *Node) answerTop(_ context.Context, _ string, question []byte) ([]byte, 
 		if !ok || nameBytes > topNames {
 			continue
 		}
-		used, refused := l.Top()
+		used, denied := l.Top()
 		used.Truncate(math.MaxInt, bytesPerList)
-		refused.Truncate(math.MaxInt, bytesPerList)
-		a.Limits = append(a.Limits, topLimit{Name: name, Used: used, Refused: refused})
+		denied.Truncate(math.MaxInt, bytesPerList)
+		a.Limits = append(a.Limits, topLimit{Name: name, Used: used, Denied: denied})
 	}
 	return wire.Marshal(&a), nil
 }
 
 // SplitKey returns the parts that jatah.Key has joined. Any other key is one part.
 func SplitKey(key string) []string { return keys.Split(key) }
+
+const (
+	topTopic = "jatah.top"
+	// topBytes and topNames are the parts of a response that keys and names of limits may fill.
+	topBytes = fanout.MaxResponse / 2
+	topNames = fanout.MaxResponse / 4
+)
+
+type topRequest struct {
+	Limit string // "": all
+}
+
+type topResponse struct {
+	Limits []topLimit
+}
+
+type topLimit struct {
+	Name         string
+	Used, Denied topk.Summary
+}
+
+var errTop = errors.New("malformed list of top keys")
+
+// readTop decodes and validates a response of handleTop.
+func readTop(b []byte, limit string) (a topResponse, err error) {
+	if err := wire.Unmarshal(b, &a); err != nil {
+		return topResponse{}, fmt.Errorf("%w: %w: %w", fanout.ErrBadResponse, errTop, err)
+	}
+	seen := map[string]bool{}
+	for i := range a.Limits {
+		l := &a.Limits[i]
+		requested := limit == "" || l.Name == limit
+		validName := requested && l.Name != "" && !seen[l.Name]
+		if !validName || !validSummary(&l.Used) || !validSummary(&l.Denied) {
+			return a, fmt.Errorf("%w: %w", fanout.ErrBadResponse, errTop)
+		}
+		seen[l.Name] = true
+		l.Used.SetRates()
+		l.Denied.SetRates()
+	}
+	return a, nil
+}
+
+// validSummary reports whether a correct member could have sent s.
+func validSummary(s *topk.Summary) bool {
+	if s.Span <= 0 || s.Span > topk.Window {
+		return false
+	}
+	if s.Sample < 1 || s.Floor < 0 || len(s.Items) > 2*topk.Keys {
+		return false
+	}
+	seen := map[string]bool{}
+	for _, x := range s.Items {
+		validKey := x.Key != "" && len(x.Key) <= hybrid.MaxKey && !seen[x.Key]
+		if !validKey || x.Count < 0 || x.Error < 0 {
+			return false
+		}
+		seen[x.Key] = true
+	}
+	return true
+}

@@ -34,12 +34,12 @@ func alone(t *testing.T) *Node {
 	return n
 }
 
-// Any answer is refused or merged, and never makes a count negative.
-func FuzzTopAnswer(f *testing.F) {
-	for _, a := range []topAnswer{{},
+// Any answer is denied or merged, and never makes a count negative.
+func FuzzTopResponse(f *testing.F) {
+	for _, a := range []topResponse{{},
 		{Limits: []topLimit{{Name: "api",
-			Used:    topk.Summary{Span: 1e9, Sample: 1, Items: []topk.Item{{Key: "a", Count: 1, Error: 2}}},
-			Refused: topk.Summary{Span: 1e9, Sample: 1}}}}} {
+			Used:   topk.Summary{Span: 1e9, Sample: 1, Items: []topk.Item{{Key: "a", Count: 1, Error: 2}}},
+			Denied: topk.Summary{Span: 1e9, Sample: 1}}}}} {
 		b := wire.Marshal(&a)
 		f.Add(b)
 	}
@@ -53,7 +53,7 @@ func FuzzTopAnswer(f *testing.F) {
 		}
 		for _, l := range a.Limits {
 			s := l.Used
-			top := mergeTop(l.Name, []topk.Summary{s, s}, []topk.Summary{l.Refused}, MaxTop)
+			top := mergeTop(l.Name, []topk.Summary{s, s}, []topk.Summary{l.Denied}, MaxTop)
 			for _, x := range append(top.Used, top.Denied...) {
 				if x.Used < 0 || x.UsedError < 0 || x.Denied < 0 || x.DeniedError < 0 || !(x.UsedRate >= 0) {
 					t.Errorf("%+v", x)
@@ -64,24 +64,24 @@ func FuzzTopAnswer(f *testing.F) {
 }
 
 func TestTopAnswersThatCannotBe(t *testing.T) {
-	good := func() topAnswer {
+	good := func() topResponse {
 		c := topk.Summary{Span: 1e9, Sample: 1, Items: []topk.Item{{Key: "a", Count: 1, Error: 2}}}
-		return topAnswer{Limits: []topLimit{{Name: "api", Used: c, Refused: topk.Summary{Span: 1e9, Sample: 1}}}}
+		return topResponse{Limits: []topLimit{{Name: "api", Used: c, Denied: topk.Summary{Span: 1e9, Sample: 1}}}}
 	}
-	for name, spoil := range map[string]func(a *topAnswer){
-		"twice":        func(a *topAnswer) { a.Limits = append(a.Limits, a.Limits[0]) },
-		"other":        func(a *topAnswer) { a.Limits[0].Name = "other" },
-		"no name":      func(a *topAnswer) { a.Limits[0].Name = "" },
-		"span":         func(a *topAnswer) { a.Limits[0].Used.Span = 0 },
-		"long span":    func(a *topAnswer) { a.Limits[0].Refused.Span = topk.Window + 1 },
-		"sample":       func(a *topAnswer) { a.Limits[0].Used.Sample = 0 },
-		"floor":        func(a *topAnswer) { a.Limits[0].Used.Floor = -1 },
-		"count":        func(a *topAnswer) { a.Limits[0].Used.Items[0].Count = -1 },
-		"error":        func(a *topAnswer) { a.Limits[0].Used.Items[0].Error = -1 },
-		"empty key":    func(a *topAnswer) { a.Limits[0].Used.Items[0].Key = "" },
-		"long key":     func(a *topAnswer) { a.Limits[0].Used.Items[0].Key = strings.Repeat("x", hybrid.MaxKey+1) },
-		"key twice":    func(a *topAnswer) { a.Limits[0].Used.Items = slices.Repeat(a.Limits[0].Used.Items, 2) },
-		"many keys":    func(a *topAnswer) { a.Limits[0].Used.Items = make([]topk.Item, 2*topk.Keys+1) },
+	for name, spoil := range map[string]func(a *topResponse){
+		"twice":        func(a *topResponse) { a.Limits = append(a.Limits, a.Limits[0]) },
+		"other":        func(a *topResponse) { a.Limits[0].Name = "other" },
+		"no name":      func(a *topResponse) { a.Limits[0].Name = "" },
+		"span":         func(a *topResponse) { a.Limits[0].Used.Span = 0 },
+		"long span":    func(a *topResponse) { a.Limits[0].Denied.Span = topk.Window + 1 },
+		"sample":       func(a *topResponse) { a.Limits[0].Used.Sample = 0 },
+		"floor":        func(a *topResponse) { a.Limits[0].Used.Floor = -1 },
+		"count":        func(a *topResponse) { a.Limits[0].Used.Items[0].Count = -1 },
+		"error":        func(a *topResponse) { a.Limits[0].Used.Items[0].Error = -1 },
+		"empty key":    func(a *topResponse) { a.Limits[0].Used.Items[0].Key = "" },
+		"long key":     func(a *topResponse) { a.Limits[0].Used.Items[0].Key = strings.Repeat("x", hybrid.MaxKey+1) },
+		"key twice":    func(a *topResponse) { a.Limits[0].Used.Items = slices.Repeat(a.Limits[0].Used.Items, 2) },
+		"many keys":    func(a *topResponse) { a.Limits[0].Used.Items = make([]topk.Item, 2*topk.Keys+1) },
 		"nothing done": nil,
 	} {
 		a := good()
@@ -99,10 +99,10 @@ func TestTopAnswersThatCannotBe(t *testing.T) {
 func TestTopAnswersAreBounded(t *testing.T) {
 	scale.SkipUnderRace(t)
 	n := alone(t)
-	ask := func(limit string) topAnswer {
+	ask := func(limit string) topResponse {
 		t.Helper()
-		q := wire.Marshal(&topQuestion{limit})
-		b, err := n.answerTop(context.Background(), "n2", q)
+		q := wire.Marshal(&topRequest{limit})
+		b, err := n.handleTop(context.Background(), "n2", q)
 		if err != nil || len(b) > fanout.MaxResponse {
 			t.Fatalf("%d bytes, %v", len(b), err)
 		}
@@ -123,8 +123,8 @@ func TestTopAnswersAreBounded(t *testing.T) {
 		}
 	}
 	fill("api")
-	if a := ask("api"); len(a.Limits[0].Used.Items) < 200 || len(a.Limits[0].Refused.Items) < 200 {
-		t.Errorf("%d and %d keys of one limit", len(a.Limits[0].Used.Items), len(a.Limits[0].Refused.Items))
+	if a := ask("api"); len(a.Limits[0].Used.Items) < 200 || len(a.Limits[0].Denied.Items) < 200 {
+		t.Errorf("%d and %d keys of one limit", len(a.Limits[0].Used.Items), len(a.Limits[0].Denied.Items))
 	}
 	for i := range 5000 {
 		if _, err := n.parts.Engine.Define(spec.Spec{Name: fmt.Sprint(strings.Repeat("x", 50), i),
@@ -136,7 +136,7 @@ func TestTopAnswersAreBounded(t *testing.T) {
 	if a := ask(""); len(a.Limits) < 2000 {
 		t.Errorf("only %d limits", len(a.Limits))
 	}
-	if _, err := n.answerTop(context.Background(), "n2", []byte{0xc1}); err == nil {
+	if _, err := n.handleTop(context.Background(), "n2", []byte{0xc1}); err == nil {
 		t.Error("a question that cannot be read was answered")
 	}
 }
@@ -156,7 +156,7 @@ func TestTopMessagesTakeNoMoreRoomThanTheyHave(t *testing.T) {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		_, err := readTop(b, "")
-		_, asked := n.answerTop(t.Context(), "n2", b)
+		_, asked := n.handleTop(t.Context(), "n2", b)
 		runtime.ReadMemStats(&after)
 		if !errors.Is(err, fanout.ErrBadResponse) || asked == nil {
 			t.Errorf("%s: %v, and as a question %v", name, err, asked)
@@ -182,21 +182,21 @@ func TestTopMessagesOfALaterVersion(t *testing.T) {
 		More                []string
 	}
 	type limit struct {
-		Name          string
-		Used, Refused counts
-		More          []byte
+		Name         string
+		Used, Denied counts
+		More         []byte
 	}
-	type answer struct {
+	type response struct {
 		Limits []limit
 		More   []limit
 	}
 	c := counts{Span: 1e9, Sample: 1, Keys: []count{{"a", 3, 2, 1}, {"b", 2, 0, 1}},
 		More: []string{"x", "y"}}
-	l := limit{Name: "api", Used: c, Refused: c, More: []byte("more")}
-	b := wire.Marshal(&answer{Limits: []limit{l}, More: []limit{l}})
+	l := limit{Name: "api", Used: c, Denied: c, More: []byte("more")}
+	b := wire.Marshal(&response{Limits: []limit{l}, More: []limit{l}})
 	known := topk.Summary{Span: 1e9, Sample: 1,
 		Items: []topk.Item{{Key: "a", Count: 3, Error: 2, Rate: 3}, {Key: "b", Count: 2, Rate: 2}}}
-	want := topAnswer{Limits: []topLimit{{"api", known, known}}}
+	want := topResponse{Limits: []topLimit{{"api", known, known}}}
 	if a, err := readTop(b, "api"); err != nil || !reflect.DeepEqual(a, want) {
 		t.Errorf("%+v, %v", a, err)
 	}

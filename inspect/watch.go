@@ -14,11 +14,11 @@ import (
 )
 
 const (
-	// watchTime is the time between two looks at the engine, unless the sync interval is longer.
-	watchTime = time.Second
-	// togetherTime is the time within which several lost members count as one incident. The failure detector notices
+	// pollInterval is how often the engine is polled, unless the sync interval is longer.
+	pollInterval = time.Second
+	// incidentWindow is the time within which several lost members count as one incident. The failure detector notices
 	// them one by one.
-	togetherTime = 10 * time.Second
+	incidentWindow = 10 * time.Second
 )
 
 // watcher turns changes into events and log lines. It compares each view with the previous one. It polls the engine,
@@ -32,35 +32,35 @@ type watcher struct {
 	mu          sync.Mutex
 	seq         uint64 // of the view seen last
 	alive       map[string]cluster.Incarnation
-	lost        map[string]bool      // by name; true: the member has left in good order
-	unreachable map[string]time.Time // since when each member has been failed or silent
+	lost        map[string]bool      // by name; true: the member has left gracefully
+	unreachable map[string]time.Time // since when each member has been failed or unresponsive
 	partitioned bool                 // a partition was suspected, and is not over
 	outages     *outageLog
 
 	// Only the loop uses these.
-	health    hybrid.Health
-	ready     bool
-	suspected map[string]bool // silent at the last look, perhaps only because of a lost packet
-	silent    map[string]bool
+	health       hybrid.Health
+	ready        bool
+	suspected    map[string]bool // unresponsive at the last poll, perhaps only because of a lost packet
+	unresponsive map[string]bool
 }
 
 func newWatcher(events *eventLog, logger *slog.Logger) *watcher {
 	return &watcher{events: events, logger: logger, outages: newOutageLog(logger), done: make(chan struct{}),
-		unreachable: map[string]time.Time{}, suspected: map[string]bool{}, silent: map[string]bool{}}
+		unreachable: map[string]time.Time{}, suspected: map[string]bool{}, unresponsive: map[string]bool{}}
 }
 
 func (w *watcher) stop() { w.end.Do(func() { close(w.done) }) }
 
-// run looks every watchTime until stop. A node alone gets one look, because its health never changes.
+// run polls until stop. A standalone node is polled once, because its health never changes.
 func (w *watcher) run(n *Node) {
 	if n.parts.Cluster == nil {
-		w.look(n.parts.Engine.Health(), n.parts.Settled(), time.Now())
+		w.poll(n.parts.Engine.Health(), n.parts.Settled(), time.Now())
 		return
 	}
-	t := time.NewTicker(max(watchTime, n.parts.SyncInterval))
+	t := time.NewTicker(max(pollInterval, n.parts.SyncInterval))
 	defer t.Stop()
 	for {
-		w.look(n.parts.Engine.Health(), n.parts.Settled(), time.Now())
+		w.poll(n.parts.Engine.Health(), n.parts.Settled(), time.Now())
 		select {
 		case <-w.done:
 			return
@@ -102,7 +102,7 @@ var (
 	joined    = change{EventJoined, "joined the cluster", "member joined", slog.LevelInfo}
 	cameBack  = change{EventJoined, "is back", "member is back", slog.LevelInfo}
 	left      = change{EventLeft, "left gracefully", "member left", slog.LevelInfo}
-	failed    = change{EventFailed, "does not answer any more", "member failed", slog.LevelWarn}
+	failed    = change{EventFailed, "has failed", "member failed", slog.LevelWarn}
 	forgotten = change{EventForgotten, "was forgotten", "member forgotten", slog.LevelInfo}
 )
 
@@ -159,7 +159,7 @@ func (w *watcher) noteMembers(kind string, names []string, what string, warn boo
 	slices.Sort(names)
 	if len(names) > 3 {
 		w.events.note(Event{Kind: kind,
-			Text: fmt.Sprintf("%d members: %s; each %s", len(names), someNames(names), what),
+			Text: fmt.Sprintf("%d members: %s; each %s", len(names), list(names), what),
 			Warn: warn})
 		return
 	}
@@ -177,80 +177,81 @@ func (w *watcher) notePartition(now time.Time) {
 		if _, alive := w.alive[name]; !alive {
 			members++
 		}
-		if now.Sub(since) < togetherTime {
+		if now.Sub(since) < incidentWindow {
 			fresh = append(fresh, name)
 		}
 	}
 	switch {
 	case !w.partitioned && len(fresh) >= 2:
 		w.partitioned = true
+		slices.Sort(fresh)
 		w.events.note(Event{Kind: EventPartition, Warn: true,
-			Text: fmt.Sprintf("%d of %d members are out of reach since about the same time (%s): "+
-				"the network may be cut", len(fresh), members, someNames(fresh))})
+			Text: fmt.Sprintf("%d of %d members became unreachable at about the same time (%s): "+
+				"the network may be partitioned", len(fresh), members, list(fresh))})
 	case w.partitioned && len(w.unreachable) == 0:
 		w.partitioned = false
-		w.events.note(Event{Kind: EventHealed, Text: "no member is out of reach any more"})
+		w.events.note(Event{Kind: EventHealed, Text: "all members are reachable again"})
 	}
 }
 
-// look compares the engine's health with that of the previous look.
-func (w *watcher) look(s hybrid.Health, ready bool, now time.Time) {
+// poll compares the engine's health with that of the previous poll.
+func (w *watcher) poll(s hybrid.Health, ready bool, now time.Time) {
 	before := w.health
 	w.health = s
 	paused := s.Pauses > before.Pauses
 	if paused {
-		w.events.note(Event{Kind: EventPaused, Text: "this process was paused, so its credit expired",
+		w.events.note(Event{Kind: EventPaused, Text: "this process was paused, so its allowances and grants expired",
 			Warn: true})
 	}
-	w.noteTable(&before, &s)
+	w.noteMembership(&before, &s)
 	w.noteLease(&before, &s)
 	if ready && !w.ready {
 		w.ready = true
 		w.events.note(Event{Kind: EventReady, Text: "this node is ready to decide"})
 	}
 	if in := s.HandoffsIn - before.HandoffsIn; in > 0 {
-		w.events.note(Event{Kind: EventHandoff, Text: "took over the records of " + partitionsText(in)})
+		w.events.note(Event{Kind: EventHandoff, Text: "received " + plural(in, "partition")})
 	}
 	if out := s.HandoffsOut - before.HandoffsOut; out > 0 {
-		w.events.note(Event{Kind: EventHandoff, Text: "handed over the records of " + partitionsText(out)})
+		w.events.note(Event{Kind: EventHandoff, Text: "handed off " + plural(out, "partition")})
 	}
 	if lost := s.HandoffsLost - before.HandoffsLost; lost > 0 {
-		w.events.note(Event{Kind: EventHandoff, Text: "the hand-off of " + partitionsText(lost) + " is a minute late",
+		w.events.note(Event{Kind: EventHandoff, Text: "the handoff of " + plural(lost, "partition") + " is a minute late",
 			Warn: true})
 	}
-	w.noteSilence(s.Unresponsive, paused, now)
+	w.noteUnresponsive(s.Unresponsive, paused, now)
 	w.logOutages(&s, paused, now)
 }
 
-// logOutages logs silent owners and the use of the fallback.
+// logOutages logs unresponsive owners and the use of the fallback.
 func (w *watcher) logOutages(s *hybrid.Health, paused bool, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !paused { // A paused node could not hear anybody.
+	if !paused { // a paused node could not receive anything
 		gone := func(name string) bool { return w.alive[name] == 0 }
 		w.outages.owners(slices.DeleteFunc(slices.Clone(s.Unresponsive), gone), now)
 	}
 	w.outages.fallback(s.Fallbacks, now)
 }
 
-// noteTable notes a new coordinator and a new member table.
-func (w *watcher) noteTable(before, s *hybrid.Health) {
+// noteMembership records a new leader and a new membership view.
+func (w *watcher) noteMembership(before, s *hybrid.Health) {
 	switch s.Leader {
 	case before.Leader:
 	case "":
-		w.events.note(Event{Kind: EventLeader, Text: "this node knows of no coordinator", Warn: true})
+		w.events.note(Event{Kind: EventLeader, Text: "this node knows of no leader", Warn: true})
 	default:
-		w.events.note(Event{Kind: EventLeader, Node: s.Leader, Text: s.Leader +
-			" is the coordinator now"})
+		w.events.note(Event{Kind: EventLeader, Node: s.Leader, Text: s.Leader + " is the leader now"})
 	}
 	changed := s.Epoch != before.Epoch || !slices.Equal(s.Members, before.Members)
 	if s.Epoch != 0 && changed {
-		names := someNames(slices.Clone(s.Members))
+		names := list(slices.Sorted(slices.Values(s.Members)))
 		w.events.note(Event{Kind: EventMembership, Text: "the keys are spread over " + names})
 	}
 }
 
-// noteLease notes that this node's lease has run out or is back. The first lease is no event: EventReady follows it.
+// noteLease records that this node's lease has expired or was regained. The first lease is not an event, because
+// EventReady follows it.
 func (w *watcher) noteLease(before, s *hybrid.Health) {
 	switch {
 	case before.Leased && !s.Leased:
@@ -262,41 +263,34 @@ func (w *watcher) noteLease(before, s *hybrid.Health) {
 	}
 }
 
-func partitionsText(n uint64) string {
-	if n == 1 {
-		return "1 partition"
-	}
-	return fmt.Sprintf("%d partitions", n)
-}
-
-// noteSilence notes the members that have fallen silent, or answer again.
-func (w *watcher) noteSilence(silent []string, paused bool, now time.Time) {
-	suspected := make(map[string]bool, len(silent))
+// noteUnresponsive notes the members that have become unresponsive, or have recovered.
+func (w *watcher) noteUnresponsive(unresponsive []string, paused bool, now time.Time) {
+	suspected := make(map[string]bool, len(unresponsive))
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	var fell, answer []string
-	for _, name := range silent {
+	var fell, response []string
+	for _, name := range unresponsive {
 		suspected[name] = true
-		if w.suspected[name] && !w.silent[name] && !paused { // a paused node could not hear anybody
-			w.silent[name] = true
+		if w.suspected[name] && !w.unresponsive[name] && !paused { // a paused node could not receive anything
+			w.unresponsive[name] = true
 			fell = append(fell, name)
 			if _, already := w.unreachable[name]; !already {
 				w.unreachable[name] = now
 			}
 		}
 	}
-	for name := range maps.Clone(w.silent) {
+	for name := range maps.Clone(w.unresponsive) {
 		if suspected[name] {
 			continue
 		}
-		delete(w.silent, name)
+		delete(w.unresponsive, name)
 		if _, alive := w.alive[name]; alive {
 			delete(w.unreachable, name)
-			answer = append(answer, name)
+			response = append(response, name)
 		}
 	}
 	w.suspected = suspected
-	w.noteMembers(EventUnresponsive, fell, "does not answer this node", true)
-	w.noteMembers(EventResponsive, answer, "answers again", false)
+	w.noteMembers(EventUnresponsive, fell, "is unresponsive", true)
+	w.noteMembers(EventResponsive, response, "is responsive again", false)
 	w.notePartition(now)
 }

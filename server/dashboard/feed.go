@@ -17,27 +17,27 @@ const sampleWeight = 0.4
 // feed turns counters into rates, for one scope. Its lock is held for moments only.
 type feed struct {
 	mu       sync.Mutex
-	past     *history
+	history  *history
 	last     map[string]*nodeCounts // by node
 	rates    map[string]*traffic    // by limit, smoothed
 	nodes    []inspect.NodeStats    // of the last sample
 	state    totals
 	forwards []float64       // a histogram of the latencies of about the last ten seconds
-	bounds   []time.Duration // the bounds of asks
+	bounds   []time.Duration // the bounds of forwards
 	at       time.Time       // of the last sample; zero: none yet
 	next     chan struct{}   // closed by the next sample
 	n        int             // samples so far
 }
 
-// nodeCounts holds the counters from a node's last answer.
+// nodeCounts holds the counters from a node's last response.
 type nodeCounts struct {
 	at     time.Time
 	limits map[string]inspect.LimitStats
 	stats  inspect.Stats
 	rate   rate // smoothed, for the table of members
 
-	hasRate bool // the node has answered twice, so it has a rate
-	partial bool // the answer left out some limits
+	hasRate bool // the node has responded twice, so it has a rate
+	partial bool // the response omitted some limits
 }
 
 // traffic holds the rates and counts of one limit.
@@ -57,7 +57,7 @@ type traffic struct {
 // totals are sums over the nodes of a scope.
 type totals struct {
 	now      rate
-	timedOut float64 // asks per second, smoothed
+	timedOut float64 // forwarded requests per second, smoothed
 	keys     int
 	overflow uint64
 	redis    redisBody
@@ -65,10 +65,10 @@ type totals struct {
 
 func newFeed() *feed {
 	return &feed{
-		past:  newHistory(),
-		last:  map[string]*nodeCounts{},
-		rates: map[string]*traffic{},
-		next:  make(chan struct{}),
+		history: newHistory(),
+		last:    map[string]*nodeCounts{},
+		rates:   map[string]*traffic{},
+		next:    make(chan struct{}),
 	}
 }
 
@@ -79,14 +79,14 @@ func (f *feed) wait() <-chan struct{} {
 	return f.next
 }
 
-// pastOf is the history of one limit, or of all.
-func (f *feed) pastOf(limit string) past {
+// historyOf returns the history of one limit, or of all.
+func (f *feed) historyOf(limit string) historyBody {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.past.of(limit)
+	return f.history.of(limit)
 }
 
-// take adds a sample: the counters of each node that answered.
+// take adds a sample: the counters of each node that responded.
 func (f *feed) take(now time.Time, nodes []inspect.NodeStats) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -122,7 +122,7 @@ func (f *feed) take(now time.Time, nodes []inspect.NodeStats) {
 		f.state.timedOut = smooth(before.timedOut, f.state.timedOut)
 	}
 	if !first {
-		f.past.add(now, total, active)
+		f.history.add(now, total, active)
 	}
 	f.rates = fresh
 	f.nodes = nodes
@@ -131,7 +131,7 @@ func (f *feed) take(now time.Time, nodes []inspect.NodeStats) {
 	f.next = make(chan struct{})
 }
 
-// forgetAbsent drops the counters of nodes that have not answered for a minute. An average over so long a gap would
+// forgetAbsent drops the counters of nodes that have not responded for a minute. An average over so long a gap would
 // say little.
 func (f *feed) forgetAbsent(now time.Time, nodes []inspect.NodeStats) {
 	for name, last := range f.last {
@@ -142,7 +142,7 @@ func (f *feed) forgetAbsent(now time.Time, nodes []inspect.NodeStats) {
 	}
 }
 
-// node adds a node's counts since its last answer.
+// node adds a node's counts since its last response.
 func (f *feed) node(now time.Time, n *inspect.NodeStats, fresh map[string]*traffic) {
 	s := &n.Stats
 	t := &f.state
@@ -184,7 +184,7 @@ func (f *feed) node(now time.Time, n *inspect.NodeStats, fresh map[string]*traff
 		if was != nil {
 			before, known = was.limits[l.Name]
 		}
-		// A new limit began at 0, unless the node's last answer may have left it out.
+		// A new limit began at 0, unless the node's last response may have left it out.
 		wasComplete := was != nil && !was.partial
 		u.add(&l, &before, known || wasComplete, perSecond, &sum)
 	}
@@ -221,7 +221,7 @@ func (u *traffic) add(
 	if known {
 		u.waited += perSecond(l.Waited, before.Waited)
 	}
-	// The counters list a dry run's denials as refused, but these requests passed.
+	// The counters include a dry run's denials, but those requests passed.
 	passed := min(l.DryRun, u.denied)
 	u.allowed += passed
 	u.denied -= passed
@@ -264,8 +264,8 @@ func (u *traffic) blend(before *traffic) {
 	}
 }
 
-// partWaited returns the part of the recent decisions that waited for another node, from 0 to 1.
-func (u *traffic) partWaited() float64 {
+// fractionWaited returns the fraction of the recent decisions that waited for another node, from 0 to 1.
+func (u *traffic) fractionWaited() float64 {
 	all := u.smooth.allowed + u.smooth.denied
 	if all == 0 {
 		return 0
@@ -273,7 +273,7 @@ func (u *traffic) partWaited() float64 {
 	return min(1, u.waited/all) // A node does not read its counters at one instant.
 }
 
-// latencies adds the asks that a node made since before. Nodes with other bounds than the first are left out.
+// latencies adds the requests that a node forwarded since before. It skips nodes whose buckets differ from the first.
 func (f *feed) latencies(now, before *inspect.Histogram) {
 	if f.bounds == nil {
 		f.bounds = now.Bounds
@@ -289,8 +289,8 @@ func (f *feed) latencies(now, before *inspect.Histogram) {
 	}
 }
 
-// quantile estimates the q-quantile of the recent latencies by linear interpolation. It returns false if there were no
-// asks.
+// quantile estimates the q-quantile of the recent latencies by linear interpolation. It returns false if no request was
+// forwarded recently.
 func (f *feed) quantile(q float64) (time.Duration, bool) {
 	var all float64
 	for _, n := range f.forwards {
@@ -326,7 +326,7 @@ func (f *feed) byFallback() (sum float64) {
 	return sum
 }
 
-// busiest lists the limits by refusals per second, then by decisions per second, then by name.
+// busiest lists the limits by denials per second, then by decisions per second, then by name.
 func (f *feed) busiest() []string {
 	names := make([]string, 0, len(f.rates))
 	for name := range f.rates {

@@ -53,7 +53,7 @@ func TestRatesAreOfEachNode(t *testing.T) {
 			t.Errorf("step %d: %+v, want %+v", i, got, step.want)
 		}
 	}
-	p := f.pastOf("api")
+	p := f.historyOf("api")
 	if len(p.Times) != 6 || p.Allowed[0] != 110 || p.Denied[5] != 0 || !p.Recorded {
 		t.Errorf("the history is %+v", p)
 	}
@@ -99,7 +99,7 @@ func TestThePartThatWaited(t *testing.T) {
 	} {
 		now = now.Add(time.Second)
 		f.take(now, []inspect.NodeStats{step.n1, step.n2})
-		if got := f.rates["api"].partWaited(); !near(got, step.want) {
+		if got := f.rates["api"].fractionWaited(); !near(got, step.want) {
 			t.Errorf("%s: the part is %v, want %v", step.name, got, step.want)
 		}
 	}
@@ -214,7 +214,7 @@ func TestQuantilesOfAsks(t *testing.T) {
 	}
 }
 
-func TestFallbacksAreSummedAndRefusalsComeFirst(t *testing.T) {
+func TestFallbacksAreSummedAndDenialsComeFirst(t *testing.T) {
 	f, now := newFeed(), time.Unix(1e9, 0)
 	for i := range uint64(2) {
 		cutOff := nodeStats("n1", "login", 0, 3*i)

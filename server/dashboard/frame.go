@@ -29,7 +29,7 @@ type frame struct {
 	LeaseMS    *int64   `json:"lease_ms"` // time left; 0: no lease; null: the node runs alone
 	Partitions int      `json:"partitions"`
 	Members    []member `json:"members"`
-	Missing    []string `json:"missing"` // cluster: members that did not answer
+	Missing    []string `json:"missing"` // cluster: members that did not respond
 	Unknown    []string `json:"unknown"` // cluster: members whose version is too old
 
 	Now         rateBody    `json:"now"`
@@ -61,7 +61,7 @@ type redisBody struct {
 
 type forwardBody struct {
 	TimedOut float64  `json:"timed_out"`
-	P50MS    *float64 `json:"p50_ms"` // null: nothing was asked lately
+	P50MS    *float64 `json:"p50_ms"` // null: nothing was forwarded recently
 	P99MS    *float64 `json:"p99_ms"`
 }
 
@@ -99,7 +99,7 @@ type limit struct {
 	Now        rateBody `json:"now"`   // of the last second
 	Smooth     rateBody `json:"smooth"`
 	Dry        float64  `json:"dry"`
-	Waited     float64  `json:"waited"`  // the part of Smooth that waited for another node, 0 to 1
+	Waited     float64  `json:"waited"`  // the fraction of Smooth that waited for another node, 0 to 1
 	Allowed    uint64   `json:"allowed"` // since the start
 	Denied     uint64   `json:"denied"`
 	Keys       int      `json:"keys"`
@@ -244,7 +244,7 @@ func (h *Handler) addLimits(fr *frame, f *feed, v view) {
 func (h *Handler) limit(name string, u *traffic) limit {
 	l := limit{Name: name, Mode: u.mode.String(), Now: u.now.body(), Smooth: u.smooth.body(), Dry: roundRate(u.dry),
 		Allowed: u.allowed, Denied: u.denied, Keys: u.keys, Permits: u.permits, Sources: []source{},
-		Waited: u.partWaited()}
+		Waited: u.fractionWaited()}
 	if x, err := (*node.Node)(h.node).Preview(name); err == nil {
 		d := x.Limit()
 		l.Known = true

@@ -1,14 +1,15 @@
 package dashboard
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"embed"
 	"encoding/base64"
 	"io/fs"
 	"net/http"
 	"path"
-	"strings"
 	"sync"
+	"time"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/web/problems"
@@ -114,13 +115,7 @@ func (h *Handler) asset(w http.ResponseWriter, r *http.Request, name string) {
 	head.Set("Cross-Origin-Opener-Policy", "same-origin")
 	head.Set("Cache-Control", "no-cache")
 	head.Set("ETag", a.tag)
-	for _, tag := range strings.Split(r.Header.Get("If-None-Match"), ",") {
-		if strings.TrimPrefix(strings.TrimSpace(tag), "W/") == a.tag {
-			w.WriteHeader(http.StatusNotModified)
-			return
-		}
-	}
-	_, _ = w.Write(a.body) // An error means that the client is gone.
+	http.ServeContent(w, r, name, time.Time{}, bytes.NewReader(a.body))
 }
 
 func setSecurityHeaders(head http.Header) {
@@ -129,7 +124,7 @@ func setSecurityHeaders(head http.Header) {
 	head.Set("Cross-Origin-Resource-Policy", "same-origin")
 }
 
-// uncached wraps a handler whose answers must not be cached.
+// uncached wraps a handler whose responses must not be cached.
 func uncached(serve http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		setSecurityHeaders(w.Header())

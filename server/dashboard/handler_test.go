@@ -173,7 +173,7 @@ func TestStreamOfANode(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		r, end := watch(t, h, "?find=API")
 		defer end()
-		var p past
+		var p historyBody
 		r.next("history", &p)
 		if len(p.Times) != 4 || p.Allowed[1] != 10 || p.Denied[1] != 5 {
 			t.Errorf("the history is %+v", p)
@@ -203,7 +203,7 @@ func TestStreamOfANode(t *testing.T) {
 		if took := time.Since(begun); took != 40*time.Second {
 			t.Errorf("40 frames took %v", took)
 		}
-		var of past
+		var of historyBody
 		w := call(h, "GET", History+"?limit=api")
 		if err := json.Unmarshal(w.Body.Bytes(), &of); err != nil || of.Limit != "api" || of.Allowed[1] != 10 ||
 			w.Header().Get("Cache-Control") != "no-store" {
@@ -221,7 +221,7 @@ func TestStreamsAreBounded(t *testing.T) {
 		var ends []context.CancelFunc
 		for range maxStreams {
 			r, end := watch(t, h, "")
-			r.next("history", &past{})
+			r.next("history", &historyBody{})
 			ends = append(ends, end)
 		}
 		if w := call(h, "GET", Stream); w.Code != 503 || w.Header().Get("Retry-After") == "" ||
@@ -231,7 +231,7 @@ func TestStreamsAreBounded(t *testing.T) {
 		ends[0]()
 		synctest.Wait()
 		r, end := watch(t, h, "")
-		r.next("history", &past{})
+		r.next("history", &historyBody{})
 		end()
 		for _, end := range ends[1:] {
 			end()

@@ -9,7 +9,7 @@ const (
 	maxSeries = 1000
 )
 
-// series is the rate of admissions and refusals, per second, in a ring.
+// series is the rate of allowed and denied requests, per second, in a ring buffer.
 type series struct {
 	allowed, denied [samples]float32
 	used            int // the last sample with traffic
@@ -26,7 +26,7 @@ type history struct {
 	times  [samples]time.Time
 	total  series
 	limits map[string]*series
-	full   bool // a limit in use has found no room
+	full   bool // an active limit exceeded maxSeries
 }
 
 func newHistory() *history { return &history{limits: map[string]*series{}} }
@@ -73,8 +73,8 @@ func (h *history) add(now time.Time, total rate, limits map[string]rate) {
 	h.n++
 }
 
-// past is the history of one limit, or of all, as the page gets it.
-type past struct {
+// historyBody is the history of one limit, or of all, as the page gets it.
+type historyBody struct {
 	Limit    string    `json:"limit"` // "": all
 	Times    []int64   `json:"times"` // Unix, ms; each is later than the one before
 	Allowed  []float32 `json:"allowed"`
@@ -82,8 +82,8 @@ type past struct {
 	Recorded bool      `json:"recorded"` // false: there are more limits in use than are recorded
 }
 
-func (h *history) of(limit string) past {
-	p := past{Limit: limit, Times: []int64{}, Allowed: []float32{}, Denied: []float32{}, Recorded: true}
+func (h *history) of(limit string) historyBody {
+	p := historyBody{Limit: limit, Times: []int64{}, Allowed: []float32{}, Denied: []float32{}, Recorded: true}
 	s := &h.total
 	if limit != "" {
 		s = h.limits[limit]

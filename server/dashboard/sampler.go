@@ -13,9 +13,9 @@ const (
 	scopeNode    = "node"
 	scopeCluster = "cluster"
 
-	// sampleTime is the time between two samples. answerTime is the longest wait for a member.
-	sampleTime = time.Second
-	answerTime = 800 * time.Millisecond
+	// sampleInterval is the time between two samples. responseTimeout bounds the wait for a member.
+	sampleInterval  = time.Second
+	responseTimeout = 800 * time.Millisecond
 	// samplingShare bounds the cost of sampling: reading counters takes at most 1/samplingShare of the time.
 	samplingShare = 20
 	// lingerTime is how long sampling goes on after the last page is closed, so a reloaded page keeps its history.
@@ -55,10 +55,10 @@ func (s *sampler) stop() {
 	s.running.Wait()
 }
 
-// pause waits for the next sample, and waits longer after a slow one. It returns false after stop.
-func (s *sampler) pause(begun time.Time) bool {
+// sleep waits for the next sample, and waits longer after a slow one. It returns false after stop.
+func (s *sampler) sleep(begun time.Time) bool {
 	took := time.Since(begun)
-	t := time.NewTimer(max(sampleTime-took, samplingShare*took-took))
+	t := time.NewTimer(max(sampleInterval-took, samplingShare*took-took))
 	defer t.Stop()
 	select {
 	case <-s.ctx.Done():
@@ -73,26 +73,26 @@ func (s *sampler) runOwn() {
 		begun := time.Now()
 		n := s.node.Inspect().NodeStats()
 		s.own.take(begun, []inspect.NodeStats{n})
-		if !s.pause(begun) {
+		if !s.sleep(begun) {
 			return
 		}
 	}
 }
 
-// runCluster asks the members until nobody has watched for a while.
+// runCluster polls the members until nobody has watched for a while.
 func (s *sampler) runCluster(f *feed) {
 	for s.wanted(f) {
 		begun := time.Now()
-		ctx, cancel := context.WithTimeout(s.ctx, answerTime)
+		ctx, cancel := context.WithTimeout(s.ctx, responseTimeout)
 		c, err := s.node.Inspect().ClusterStats(ctx)
 		cancel()
 		if err == nil {
 			s.mu.Lock()
 			s.who = answers{c.Missing, c.Unknown}
 			s.mu.Unlock()
-			f.take(begun, c.Nodes) // Members answer at once, so the wait for a silent one must not count.
+			f.take(begun, c.Nodes) // the wait for an unresponsive member must not skew the others' rates
 		}
-		t := time.NewTimer(max(sampleTime-time.Since(begun), sampleTime/10))
+		t := time.NewTimer(max(sampleInterval-time.Since(begun), sampleInterval/10))
 		select {
 		case <-s.ctx.Done():
 			t.Stop()

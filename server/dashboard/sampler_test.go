@@ -24,7 +24,7 @@ func TestWaitingForAMemberIsNotTime(t *testing.T) {
 			api.Take(t.Context(), "u", 1)
 			time.Sleep(10 * time.Millisecond)
 		}
-		p := f.pastOf("")
+		p := f.historyOf("")
 		if len(p.Times) < 15 {
 			t.Fatalf("%d samples", len(p.Times))
 		}

@@ -14,8 +14,8 @@ import (
 const (
 	// maxStreams is how many pages can watch at once.
 	maxStreams = 32
-	// writeTime bounds the write of one event. A page that stops reading loses its stream.
-	writeTime = 10 * time.Second
+	// writeTimeout bounds the write of one event. A page that stops reading loses its stream.
+	writeTimeout = 10 * time.Second
 	// heartbeat keeps proxies from closing a quiet stream.
 	heartbeat = 5 * time.Second
 	// maxName bounds the length of a query value, in bytes.
@@ -24,9 +24,9 @@ const (
 
 // stream sends server-sent events: "history" first, then a "frame" each second, and "end" when the node stops.
 func (h *Handler) stream(w http.ResponseWriter, r *http.Request) {
-	v, wrong := readView(r, "scope", "find", "limit")
-	if wrong != "" {
-		writeProblem(w, "bad-query", http.StatusBadRequest, wrong)
+	v, invalid := readView(r, "scope", "find", "limit")
+	if invalid != "" {
+		writeProblem(w, "bad-query", http.StatusBadRequest, invalid)
 		return
 	}
 	select {
@@ -52,7 +52,7 @@ func (h *Handler) stream(w http.ResponseWriter, r *http.Request) {
 	}
 	f, done := h.sampler.watch(v.scope)
 	defer done()
-	if err := send(out, w, "history", f.pastOf("")); err != nil {
+	if err := send(out, w, "history", f.historyOf("")); err != nil {
 		return
 	}
 	h.follow(out, w, r, f, v)
@@ -103,7 +103,7 @@ func send(out *http.ResponseController, w http.ResponseWriter, name string, v an
 }
 
 func write(out *http.ResponseController, w http.ResponseWriter, b []byte) error {
-	if err := out.SetWriteDeadline(time.Now().Add(writeTime)); err != nil && !errors.Is(err, http.ErrNotSupported) {
+	if err := out.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil && !errors.Is(err, http.ErrNotSupported) {
 		return err
 	}
 	if _, err := w.Write(b); err != nil {
@@ -114,19 +114,19 @@ func write(out *http.ResponseController, w http.ResponseWriter, b []byte) error 
 
 // history answers with the last minutes of one limit, or of all.
 func (h *Handler) history(w http.ResponseWriter, r *http.Request) {
-	v, wrong := readView(r, "scope", "limit")
-	if wrong != "" {
-		writeProblem(w, "bad-query", http.StatusBadRequest, wrong)
+	v, invalid := readView(r, "scope", "limit")
+	if invalid != "" {
+		writeProblem(w, "bad-query", http.StatusBadRequest, invalid)
 		return
 	}
 	f, done := h.sampler.watch(v.scope)
 	defer done()
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(f.pastOf(v.limit)) // An error means that the client is gone.
+	_ = json.NewEncoder(w).Encode(f.historyOf(v.limit)) // An error means that the client is gone.
 }
 
-// readView parses the query. wrong describes a mistake, or is empty.
-func readView(r *http.Request, may ...string) (v view, wrong string) {
+// readView parses the query. invalid describes a validation error, or is empty.
+func readView(r *http.Request, may ...string) (v view, invalid string) {
 	v.scope = scopeNode
 	query := r.URL.Query()
 	for name, values := range query {

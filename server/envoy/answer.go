@@ -31,7 +31,7 @@ func (c call) answer(all []descriptor) *rlsv3.RateLimitResponse {
 		Statuses:    make([]*rlsv3.RateLimitResponse_DescriptorStatus, len(all)),
 	}
 	parts := make([]statusParts, len(all))
-	var tightest *statusParts // the last that refuses, or else the first with the smallest remainder
+	var tightest *statusParts // the last that denies, or else the first with the smallest remainder
 	for i := range all {
 		d, p := &all[i], &parts[i]
 		response.Statuses[i] = &p.status
@@ -43,12 +43,12 @@ func (c call) answer(all []descriptor) *rlsv3.RateLimitResponse {
 			continue
 		}
 		p.describe(d, c.began)
-		if d.refuses() {
+		if d.denies() {
 			p.status.Code = rlsv3.RateLimitResponse_OVER_LIMIT
 			response.OverallCode = rlsv3.RateLimitResponse_OVER_LIMIT
 		}
 		hasLeast := tightest == nil || p.status.LimitRemaining < tightest.status.LimitRemaining
-		if d.refuses() || hasLeast {
+		if d.denies() || hasLeast {
 			tightest = p
 		}
 	}
@@ -87,8 +87,8 @@ func (p *statusParts) describe(d *descriptor, now time.Time) {
 	}
 }
 
-// untilReset returns the rest of a window of the rules. Otherwise it returns the wait of a refused request, or the time
-// until the key is full. It is Never for a block without an end.
+// untilReset returns the time left in a window of the rules. For other limits it returns the retry delay of a denied
+// request, or the time until the key is full. It is Never for a permanent block.
 func (d *descriptor) untilReset(now time.Time) time.Duration {
 	switch {
 	case d.decision.Blocked:
@@ -101,28 +101,28 @@ func (d *descriptor) untilReset(now time.Time) time.Duration {
 	return d.decision.ResetAfter
 }
 
-// shownRate returns the one rate that a status has room for. A decision does not say which of several rates has
-// refused. So it is the rate with the shortest period that can cause the wait, or else the one with the smallest count.
+// shownRate picks the single rate that a status can report. A decision does not say which of several rates denied it,
+// so this is the rate with the shortest period that explains the wait, or else the one with the smallest count.
 func (d *descriptor) shownRate() jatah.Rate {
 	if len(d.limit.Rates) == 0 {
 		return d.limit.Rate
 	}
 	smallest := d.limit.Rates[0]
-	var refusing jatah.Rate
+	var denying jatah.Rate
 	for _, rate := range d.limit.Rates {
 		if rate.Count < smallest.Count {
 			smallest = rate
 		}
 		explainsWait := d.over() && d.longestWait(rate) >= d.decision.RetryAfter
-		shortestSoFar := refusing.Per == 0 || rate.Per < refusing.Per
+		shortestSoFar := denying.Per == 0 || rate.Per < denying.Per
 		if explainsWait && shortestSoFar {
-			refusing = rate
+			denying = rate
 		}
 	}
-	if refusing.Per == 0 {
+	if denying.Per == 0 {
 		return smallest
 	}
-	return refusing
+	return denying
 }
 
 // longestWait returns how long a rate can make the hits wait, unless the key is in debt.

@@ -14,7 +14,7 @@ import (
 // Auth checks the token of a call. The method Taker of httpapi.Tokens is an Auth.
 //
 // name identifies the caller, and is empty for an unknown token. covers says whether the caller may use a limit; nil
-// allows all. An error refuses the call, and the client sees its text. An Auth must be safe for concurrent use, and
+// allows all. An error rejects the call, and the client sees its text. An Auth must be safe for concurrent use, and
 // must not wait.
 type Auth func(token string) (name string, covers func(limit string) bool, err error)
 
@@ -24,7 +24,7 @@ func (s *Server) SetAuth(auth Auth) { s.port.auth.Store(&auth) }
 // scopeKey finds the function covers of an Auth in the context of a call.
 type scopeKey struct{}
 
-// admit judges a call by its headers, before gRPC gives it a goroutine or keeps its message.
+// admit authenticates a call by its headers, before gRPC starts a goroutine for it or buffers its message.
 func (s *Server) admit(ctx context.Context, call *tap.Info) (context.Context, error) {
 	if call.FullMethodName == healthv1.Health_Check_FullMethodName { // probes have no token
 		return ctx, nil
@@ -33,7 +33,7 @@ func (s *Server) admit(ctx context.Context, call *tap.Info) (context.Context, er
 	c := from.AuthInfo.(*conn) // handshaker returns no others
 	covers, err := s.identify(c, call.Header["authorization"])
 	if err != nil {
-		s.warn("a call at the Envoy port was refused", "peer", from.Addr.String(), "error", err)
+		s.warn("a call at the Envoy port was rejected", "peer", from.Addr.String(), "error", err)
 		return ctx, err
 	}
 	c.pooled.Used()

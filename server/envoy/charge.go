@@ -14,11 +14,11 @@ import (
 // chargeTime is the time that a charge gets to reach another node before its window ends.
 const chargeTime = 50 * time.Millisecond
 
-// countsRefusal says that the hits of a descriptor are charged although they were refused.
+// countsDenial reports whether the hits of a descriptor are charged even though they were denied.
 //
 // More than one hit may report work that is done, such as the tokens of a model. Such hits count, so that the budget
 // closes. A single hit counts only under a window of the rules, as in envoyproxy/ratelimit.
-func (c call) countsRefusal(d *descriptor) bool {
+func (c call) countsDenial(d *descriptor) bool {
 	decision := &d.decision
 	if !d.over() || d.hits == 0 || decision.Err != nil || decision.Blocked {
 		return false
@@ -27,7 +27,7 @@ func (c call) countsRefusal(d *descriptor) bool {
 		return d.hits > 1
 	}
 	byFallback := decision.Source == jatah.SourceShare || decision.Source == jatah.SourceDeny
-	if byFallback && d.hits == 1 { // the key may well have room
+	if byFallback && d.hits == 1 { // the key may well be within its limit
 		return false
 	}
 	neverFits := decision.RetryAfter == jatah.Never
@@ -63,10 +63,10 @@ func untilWindowEnds(limit *hybrid.KeyLimit, now time.Time) time.Duration {
 	return length - time.Duration(now.UnixNano())%length
 }
 
-// chargedKeys remembers the keys of other nodes that this node has charged beyond their limit in the present second.
-// More charges would change no answer, and would take a flood of refusals to the owner.
+// chargedKeys caches the remote keys that this node has charged beyond their limit in the current second. Further
+// charges would change no decision, and would forward a flood of denials to the owner.
 //
-// It is a table of hashes. A key that loses its place to another one is only charged once more.
+// It is a direct-mapped cache of hashes. A key that is evicted by a collision is merely charged once more.
 type chargedKeys [1 << 14]atomic.Uint64
 
 var chargedSeed = maphash.MakeSeed()

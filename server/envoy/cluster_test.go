@@ -51,7 +51,7 @@ func startShop(t *testing.T, cfg envoy.Config) (*testnode.Cluster, *envoy.Server
 	return c, envoy.New(c.Node(1), cfg)
 }
 
-func TestAFloodOfRefusalsHardlyAsksTheOwner(t *testing.T) {
+func TestAFloodOfDenialsHardlyForwards(t *testing.T) {
 	t.Parallel()
 	for _, hits := range scale.Rows(1, "+3", "+1", "+50") {
 		for _, allOrNone := range []bool{false, true} {
@@ -147,7 +147,7 @@ type fleet struct {
 	servers []atomic.Pointer[envoy.Server] // by host; nil while the balancer sends no calls there
 
 	mu                 sync.Mutex
-	allowed, refused   map[string]int
+	allowed, denied    map[string]int
 	late               map[string]int // calls that the fallback has decided at the deadline
 	quiet, quietWaited int            // calls for quiet keys in a calm time
 
@@ -194,7 +194,7 @@ func (f *fleet) traffic(t *testing.T, end time.Time) {
 			case strings.HasPrefix(got, "OK"):
 				f.allowed[key]++
 			case strings.HasPrefix(got, "OVER_LIMIT"):
-				f.refused[key]++
+				f.denied[key]++
 			default:
 				t.Errorf("%s: %s", key, got)
 			}
@@ -212,7 +212,7 @@ func TestAFleetKeepsThePromisesThroughACrashAndARollingRestart(t *testing.T) {
 		f := &fleet{
 			Cluster: startAtMinute(t, size, cfg),
 			servers: make([]atomic.Pointer[envoy.Server], 1+size),
-			allowed: map[string]int{}, refused: map[string]int{}, late: map[string]int{},
+			allowed: map[string]int{}, denied: map[string]int{}, late: map[string]int{},
 		}
 		serve := func(host int) { f.servers[host].Store(envoy.New(f.Node(host), envoy.Config{Rules: set})) }
 		drain := func(host int) {
@@ -265,15 +265,15 @@ func (f *fleet) ownerOf(t *testing.T, key string) (host int) {
 }
 
 func (f *fleet) judge(t *testing.T) {
-	for key, refused := range f.refused {
-		if f.allowed[key]+refused <= 100 {
-			t.Errorf("%s was within its limit, but %d of its calls were refused", key, refused)
+	for key, denied := range f.denied {
+		if f.allowed[key]+denied <= 100 {
+			t.Errorf("%s was within its limit, but %d of its calls were denied", key, denied)
 		}
 	}
 	for key, allowed := range f.allowed {
 		starved := strings.HasPrefix(key, "hot") && allowed < 100
 		if starved || allowed > 100 {
-			t.Errorf("%s got %d calls through, and %d were refused", key, allowed, f.refused[key])
+			t.Errorf("%s got %d calls through, and %d were denied", key, allowed, f.denied[key])
 		}
 	}
 	t.Logf("%d of %d calm calls for quiet keys waited; late calls: %v", f.quietWaited, f.quiet, f.late)

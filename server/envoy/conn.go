@@ -124,7 +124,7 @@ func (c *conn) closeIfSlow() {
 	}
 	c.mu.Unlock()
 	if slow {
-		c.cut()
+		c.abort()
 	}
 }
 
@@ -133,12 +133,12 @@ func (c *conn) closeUnlessGreeted() {
 	greeted := c.calls.greeted()
 	c.mu.Unlock()
 	if !greeted {
-		c.cut()
+		c.abort()
 	}
 }
 
-// cut ends the connection at once. gRPC notices that, drops the calls, and calls Close.
-func (c *conn) cut() { _ = c.pooled.Close() }
+// abort ends the connection at once. gRPC notices that, drops the calls, and calls Close.
+func (c *conn) abort() { _ = c.pooled.Close() }
 
 // Close sends no alert of TLS, which could wait for the client. HTTP/2 has its own end.
 func (c *conn) Close() error {

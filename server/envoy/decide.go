@@ -25,17 +25,17 @@ type call struct {
 	answerBy time.Time // all waiting ends then
 }
 
-// advisory says that the descriptor never refuses the call.
+// advisory reports whether the descriptor can never deny the call.
 func (d *descriptor) advisory() bool { return d.Shadow || d.Quota }
 
-// takes says that the descriptor needs a decision.
+// takes reports whether the descriptor needs a decision.
 func (d *descriptor) takes() bool { return d.limiter != nil && !d.refund }
 
-// over says that the key had no room for the hits, even if the call may pass.
+// over reports whether the hits exceeded the key's limit, even if the call may pass.
 func (d *descriptor) over() bool { return d.takes() && (!d.decision.OK || d.decision.DryRun) }
 
-// refuses says that the call must not pass because of this descriptor.
-func (d *descriptor) refuses() bool { return d.takes() && !d.decision.OK && !d.advisory() }
+// denies reports whether the call must not pass because of this descriptor.
+func (d *descriptor) denies() bool { return d.takes() && !d.decision.OK && !d.advisory() }
 
 func (d *descriptor) request() node.Request {
 	return node.Request{Limiter: d.limiter, Key: d.Key, Cost: d.hits}
@@ -84,8 +84,8 @@ func (c call) decideRemoved(ctx context.Context, req *rlsv3.RateLimitRequest, al
 	return nil
 }
 
-// distinct returns how many descriptors come before the first one that repeats a key. A repeat must find the key as the
-// earlier descriptor has left it, with the charge for a refusal.
+// distinct returns how many descriptors precede the first duplicate key. A duplicate must see the key as the earlier
+// descriptor left it, including the charge for a denial.
 func distinct(all []descriptor) int {
 	for i := range all {
 		for j := range i {
@@ -110,7 +110,7 @@ func (c call) takeEach(ctx context.Context, all []descriptor, chosen func(*descr
 		d := &all[i]
 		switch {
 		case !chosen(d):
-		case d.limit.Parent != "" || d.limit.Queued(): // only TakeAll names the parent that refuses, and has receipts
+		case d.limit.Parent != "" || d.limit.Queued(): // only TakeAll names the parent that denies, and has receipts
 			others = append(others, func() { c.takeAll(ctx, []*descriptor{d}) })
 		default:
 			batch = append(batch, d)
@@ -136,7 +136,7 @@ func start(jobs []func()) (wait func()) {
 	return running.Wait
 }
 
-// takeAllOrNone charges the descriptors only if none refuses. Those that cannot refuse follow the others.
+// takeAllOrNone charges the descriptors only if none is denied. Advisory descriptors follow the outcome of the others.
 func (c call) takeAllOrNone(ctx context.Context, all []descriptor) {
 	var binding []*descriptor
 	for i := range all {
@@ -191,7 +191,7 @@ func (c call) violated(own *hybrid.KeyLimit, names []string) *hybrid.KeyLimit {
 	return own
 }
 
-// correct charges the refused hits that count, and gives negative hits back. They wait for their owners together.
+// correct charges the denied hits that count and refunds negative hits, concurrently.
 func (c call) correct(ctx context.Context, all []descriptor) {
 	var jobs []func()
 	for i := range all {
@@ -199,7 +199,7 @@ func (c call) correct(ctx context.Context, all []descriptor) {
 		switch {
 		case d.limiter != nil && d.refund:
 			jobs = append(jobs, func() { d.decision = d.limiter.Refund(ctx, d.Key, d.hits) })
-		case c.countsRefusal(d):
+		case c.countsDenial(d):
 			jobs = append(jobs, func() { c.charge(ctx, d) })
 		}
 	}
@@ -210,11 +210,11 @@ func (c call) correct(ctx context.Context, all []descriptor) {
 	}
 }
 
-// waitInQueues holds the answer back until the call has its turn in all queues. If that is too late for the deadline,
-// the queue refuses. A call that does not pass gives its places back.
+// waitInQueues delays the response until the call has its turn in all queues. A queue denies the call if its turn would
+// come after the deadline. A call that does not pass releases its places.
 func (c call) waitInQueues(ctx context.Context, all []descriptor) {
 	var longest time.Duration
-	refused := false
+	denied := false
 	for i := range all {
 		d := &all[i]
 		if d.receipt != nil && !d.advisory() {
@@ -225,12 +225,12 @@ func (c call) waitInQueues(ctx context.Context, all []descriptor) {
 			}
 			longest = max(longest, delay)
 		}
-		refused = refused || d.refuses()
+		denied = denied || d.denies()
 	}
 	if longest == 0 {
 		return
 	}
-	if !refused {
+	if !denied {
 		select {
 		case <-time.After(longest):
 			return
@@ -245,13 +245,13 @@ func (c call) waitInQueues(ctx context.Context, all []descriptor) {
 	}
 }
 
-// failure returns the error of a call that could not be decided. One refusal is enough for a decision.
-// A key that finds no room is refused, because Config.Overflow says so.
+// failure returns the error of a call that could not be decided. A single denial is enough for a decision, and a key
+// that overflows the node's memory counts as denied, as Config.Overflow specifies.
 func failure(all []descriptor) error {
 	var first error
 	for i := range all {
 		d := &all[i]
-		if !d.refuses() {
+		if !d.denies() {
 			continue
 		}
 		if d.decision.Err == nil || errors.Is(d.decision.Err, jatah.ErrOverflow) {

@@ -21,7 +21,7 @@ func (h health) Check(_ context.Context, req *healthv1.HealthCheckRequest) (*hea
 	case "", rlsv3.RateLimitService_ServiceDesc.ServiceName:
 	case "ratelimit": // the name that envoyproxy/ratelimit has, so its probes keep working
 	default:
-		return nil, status.Error(codes.NotFound, "this port has no such service: ask with an empty name")
+		return nil, status.Error(codes.NotFound, "this port has no such service: use an empty name")
 	}
 	ready := h.server.node.Ready() == nil
 	if !ready || h.server.port.leaving.Load() {

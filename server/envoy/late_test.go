@@ -120,7 +120,7 @@ func TestACrashGivesAnExhaustedKeyNothing(t *testing.T) {
 				servers = append(servers, envoy.New(node, envoy.Config{Rules: set}))
 			}
 			passes := func(s *envoy.Server, key string, hits int) bool {
-				answer, _ := askAsEnvoy(t, s, callOf(fmt.Sprintf("user=%s+%d", key, hits)))
+				answer, _ := callAsEnvoy(t, s, callOf(fmt.Sprintf("user=%s+%d", key, hits)))
 				return answer.GetOverallCode() == rlsv3.RateLimitResponse_OK
 			}
 			key := ownedBy(t, cluster.Node(c.nodes), "envoy:shop:user:"+c.unit)

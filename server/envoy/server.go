@@ -26,18 +26,18 @@ const (
 	maxHeaders = 8 << 10
 	maxMessage = 64 << 10
 
-	// greetingTime is for the handshakes of TLS and HTTP/2.
-	greetingTime = 5 * time.Second
-	// lastGreetingTime replaces greetingTime in a shutdown. gRPC sends no GOAWAY before all handshakes have ended.
-	lastGreetingTime = 250 * time.Millisecond
+	// handshakeTimeout bounds the TLS and HTTP/2 handshakes.
+	handshakeTimeout = 5 * time.Second
+	// shutdownHandshakeTimeout applies during shutdown, because gRPC sends no GOAWAY until all handshakes have ended.
+	shutdownHandshakeTimeout = 250 * time.Millisecond
 	// slowCall is how long a client may take to send a call and to read the answer. It may get up to twice as long.
 	slowCall = 15 * time.Second
 	// idleTime is how long a connection without calls stays. It ends with GOAWAY, so no call fails.
 	idleTime = 10 * time.Minute
-	// A client that is silent for pingAfter gets a ping, and must answer within pingTime.
+	// A client that is idle for pingAfter gets a ping, and must respond within pingTime.
 	pingAfter, pingTime = time.Minute, 20 * time.Second
 	// minPingInterval is the shortest time between the pings of an idle client. The default of gRPC is five minutes,
-	// which would cut off an Envoy with connection_keepalive.
+	// which would disconnect an Envoy with connection_keepalive.
 	minPingInterval = 100 * time.Millisecond
 )
 
@@ -61,7 +61,7 @@ type port struct {
 	stopped bool
 }
 
-// Serve answers the rate limit service and gRPC health on ln, and closes ln at the end. It returns nil after Shutdown.
+// Serve serves the rate limit service and gRPC health on ln, and closes ln at the end. It returns nil after Shutdown.
 // The connections count against the bounds of an httpapi.Listener. Any other listener gets its default bounds.
 func (s *Server) Serve(ln net.Listener) error {
 	server := s.grpcServer()
@@ -97,12 +97,12 @@ func (s *Server) options() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.Creds(handshaker{server: s}),
 		grpc.InTapHandle(s.admit),
-		grpc.UnaryInterceptor(s.survive),
+		grpc.UnaryInterceptor(s.recoverPanic),
 
 		grpc.MaxConcurrentStreams(maxStreams),
 		grpc.MaxHeaderListSize(maxHeaders),
 		grpc.MaxRecvMsgSize(maxMessage),
-		grpc.ConnectionTimeout(greetingTime),
+		grpc.ConnectionTimeout(handshakeTimeout),
 		grpc.KeepaliveParams(keepalive.ServerParameters{
 			MaxConnectionIdle: idleTime, Time: pingAfter, Timeout: pingTime,
 		}),
@@ -119,8 +119,8 @@ func (s *Server) options() []grpc.ServerOption {
 	}
 }
 
-// survive turns a panic into the error of one call, as net/http does. gRPC would let it end the process.
-func (s *Server) survive(
+// recoverPanic fails only the call that panicked, as net/http does. gRPC would let the panic crash the process.
+func (s *Server) recoverPanic(
 	ctx context.Context, req any, _ *grpc.UnaryServerInfo, h grpc.UnaryHandler,
 ) (_ any, err error) {
 	defer func() {
@@ -136,8 +136,8 @@ func (s *Server) survive(
 // Call it a moment before Shutdown, so that balancers can move their traffic.
 func (s *Server) Leave() { s.port.leaving.Store(true) }
 
-// Shutdown stops accepting, tells the clients to go elsewhere, and answers the calls that they have sent until then.
-// If ctx ends first, Shutdown cuts the connections and returns the error of ctx. Call it before the node's Shutdown.
+// Shutdown stops accepting connections, sends GOAWAY, and finishes the calls in flight. If ctx ends first, it aborts
+// the connections and returns the error of ctx. Call it before the node's Shutdown.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.Leave()
 	p := &s.port
@@ -148,11 +148,11 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	if server == nil {
 		return nil
 	}
-	hurry := time.AfterFunc(lastGreetingTime, func() { p.eachConn((*conn).closeUnlessGreeted) })
+	hurry := time.AfterFunc(shutdownHandshakeTimeout, func() { p.eachConn((*conn).closeUnlessGreeted) })
 	defer hurry.Stop()
-	cancelCut := context.AfterFunc(ctx, func() { p.eachConn((*conn).cut) })
+	cancelAbort := context.AfterFunc(ctx, func() { p.eachConn((*conn).abort) })
 	server.GracefulStop()
-	if inTime := cancelCut(); !inTime {
+	if inTime := cancelAbort(); !inTime {
 		return ctx.Err()
 	}
 	return nil

@@ -289,7 +289,7 @@ func (l farListener) Accept() (net.Conn, error) {
 
 func (farConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 1} }
 
-func TestWithoutTokensOtherMachinesAreRefused(t *testing.T) {
+func TestWithoutTokensOtherMachinesAreRejected(t *testing.T) {
 	ln := bufconn.Listen(1 << 20)
 	servePort(t, farListener{ln})
 	_, err := rlsv3.NewRateLimitServiceClient(dialPort(t, ln.DialContext)).ShouldRateLimit(t.Context(), portCall)

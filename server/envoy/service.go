@@ -1,13 +1,8 @@
-// Package envoy answers the rate limit service of Envoy, envoy.service.ratelimit.v3, with a node. Package rules
-// reads the files of envoyproxy/ratelimit, which say what limit a descriptor has. See docs/reference/envoy.md.
+// Package envoy implements Envoy's rate limit service, envoy.service.ratelimit.v3, on a node. Package rules reads the
+// configuration files of envoyproxy/ratelimit, which map descriptors to limits. See docs/reference/envoy.md.
 //
-// A call goes through three steps:
-//
-//  1. service.go finds the limit and the key of each descriptor.
-//  2. decide.go takes the hits. charge.go charges those that count although they were refused.
-//  3. answer.go writes the statuses and the headers.
-//
-// server.go has the port. Its parts are conn.go, frames.go, auth.go and health.go.
+// A call first resolves the limit and key of every descriptor, so an invalid call charges nothing. It then takes the
+// hits, charges those that count even though they were denied, and builds the statuses and headers.
 package envoy
 
 import (
@@ -40,13 +35,13 @@ const maxCallTime = 10 * time.Second
 
 // Config has the settings of a [Server].
 type Config struct {
-	// Rules say what limit a descriptor has. The node must define [rules.Set.Limits]. With nil, nothing is limited.
+	// Rules map descriptors to limits. The node must define [rules.Set.Limits]. If nil, nothing is limited.
 	Rules *rules.Set
-	// AllOrNone says that a descriptor with room is not charged if another descriptor of the call refuses.
-	// By default each descriptor is charged by itself.
+	// AllOrNone makes a call atomic: if one descriptor is denied, none is charged. By default each descriptor is charged
+	// independently.
 	AllOrNone bool
 	// Headers makes Envoy add RateLimit-Limit, RateLimit-Remaining and RateLimit-Reset to its response. They describe
-	// the limit that has refused, or else the one with the smallest remainder.
+	// the limit that denied the call, or else the one with the smallest remainder.
 	Headers bool
 	// Auth checks the tokens of calls to [Server.Serve]. With nil, a client needs no token. It must then be on this
 	// machine, or show a certificate that TLS has verified.
@@ -57,7 +52,7 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Server answers the calls of Envoy. Make it with [New]. It is safe for concurrent use, and must not be copied.
+// Server serves Envoy's calls. Create it with [New]. It is safe for concurrent use, and must not be copied.
 type Server struct {
 	node    *node.Node
 	cfg     Config
@@ -66,15 +61,15 @@ type Server struct {
 	port    port
 }
 
-// ruleSet has the rules, and the Limiters for their counts. It keeps these Limiters, so that the own limits of
-// descriptors cannot use up the node's room for them.
+// ruleSet holds the rules and pins the Limiters for their rates, so that descriptors with inline limits cannot exhaust
+// the node's capacity for them.
 type ruleSet struct {
 	set      *rules.Set
-	limiters map[amounts]*node.Limiter
+	limiters map[quotaKey]*node.Limiter
 }
 
-// amounts are the arguments of Limiter.With.
-type amounts struct {
+// quotaKey holds the arguments of Limiter.With.
+type quotaKey struct {
 	limit *node.Limiter
 	rate  jatah.Rate
 }
@@ -88,16 +83,16 @@ func New(n *jatah.Node, cfg Config) *Server {
 	return s
 }
 
-// SetRules replaces Config.Rules for the next call. Keys keep their use.
+// SetRules replaces Config.Rules for the next call. Keys keep their usage.
 // Define the limits of the new rules before, and remove those of the old rules afterwards. Then no call fails.
 func (s *Server) SetRules(set *rules.Set) {
-	next := &ruleSet{set: set, limiters: map[amounts]*node.Limiter{}}
+	next := &ruleSet{set: set, limiters: map[quotaKey]*node.Limiter{}}
 	for _, rule := range set.Rules() {
 		limit, ok := s.node.Lookup(rule.Limit)
 		if !ok || rule.Kind != rules.Window {
 			continue
 		}
-		key := amounts{limit, rule.Rate()}
+		key := quotaKey{limit, rule.Rate()}
 		if limit.Limit().Rate == key.rate {
 			next.limiters[key] = limit
 			continue
@@ -110,17 +105,17 @@ func (s *Server) SetRules(set *rules.Set) {
 	s.rules.Store(next)
 }
 
-// Register adds the rate limit service to a gRPC server of your own. That server must see to TLS and tokens.
+// Register adds the rate limit service to your own gRPC server, which is responsible for TLS and authentication.
 func (s *Server) Register(server grpc.ServiceRegistrar) {
 	rlsv3.RegisterRateLimitServiceServer(server, s)
 }
 
-// ShouldRateLimit decides one call. It waits for owners and in queues during three quarters of the time that ctx has,
-// and for at most 7.5 s. Then the fallback of each limit decides, and a queue refuses.
+// ShouldRateLimit decides one call. It waits for owners and in queues for three quarters of the time that ctx has left,
+// and at most 7.5 s. After that the fallback of each limit decides, and queues deny.
 //
-// The error is a gRPC status. Its code is InvalidArgument for a wrong call, and FailedPrecondition if the node lacks a
-// limit of the rules. It is ResourceExhausted if there is no room for the own limit of a descriptor. It is Unavailable
-// if the node is not ready or closed, or if the owner is silent under FallbackWait.
+// The error is a gRPC status: InvalidArgument for an invalid call, FailedPrecondition if the node lacks a limit that
+// the rules need, ResourceExhausted if there is no capacity for an inline limit, and Unavailable if the node is not
+// ready or closed, or if the owner is unresponsive under FallbackWait.
 func (s *Server) ShouldRateLimit(ctx context.Context, req *rlsv3.RateLimitRequest) (*rlsv3.RateLimitResponse, error) {
 	switch {
 	case req.GetDomain() == "":
@@ -136,7 +131,7 @@ func (s *Server) ShouldRateLimit(ctx context.Context, req *rlsv3.RateLimitReques
 	if deadline, ok := ctx.Deadline(); ok {
 		callTime = min(callTime, deadline.Sub(c.began))
 	}
-	c.answerBy = c.began.Add(callTime - callTime/4) // the rest is for the way back
+	c.answerBy = c.began.Add(callTime - callTime/4) // leave time for the response
 	ctx = hybrid.DecideBy(ctx, c.answerBy)
 
 	descriptors, used, err := s.read(ctx, req)
@@ -161,14 +156,14 @@ type descriptor struct {
 	hits    int64            // 0 only checks
 	refund  bool             // the hits go back to the key
 	limiter *node.Limiter    // nil: nothing limits the descriptor
-	limit   *hybrid.KeyLimit // as it applies to the key; that of a parent, if only the parent has refused
+	limit   *hybrid.KeyLimit // as it applies to the key; that of a parent, if only the parent denied
 
 	decision hybrid.Decision
 	receipt  *node.Receipt // of a take that has to wait in a queue
 }
 
-// read finds the limit of each descriptor, and returns the rules that it has used. It charges nothing, so a wrong call
-// has no effect. A reload may remove a limit meanwhile. Then read begins again with the new rules.
+// read resolves the limit of each descriptor, and returns the rules that it used. It charges nothing, so an invalid
+// call has no effect. If a concurrent reload removes a limit, read retries with the new rules.
 func (s *Server) read(ctx context.Context, req *rlsv3.RateLimitRequest) ([]descriptor, *ruleSet, error) {
 	for {
 		current := s.rules.Load()
@@ -254,7 +249,7 @@ func (s *Server) limiterOf(current *ruleSet, d *descriptor) (*node.Limiter, erro
 		plan, err := limiter.Plan(d.Plan)
 		return plan, statusOf(err)
 	}
-	key := amounts{limiter, d.Rate()}
+	key := quotaKey{limiter, d.Rate()}
 	if kept, ok := current.limiters[key]; ok {
 		return kept, nil
 	}

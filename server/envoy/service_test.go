@@ -98,7 +98,7 @@ func callOf(words string) *rlsv3.RateLimitRequest {
 // envoyWaits is the default timeout of Envoy.
 const envoyWaits = 20 * time.Millisecond
 
-func askAsEnvoy(t *testing.T, s *envoy.Server, req *rlsv3.RateLimitRequest) (*rlsv3.RateLimitResponse, error) {
+func callAsEnvoy(t *testing.T, s *envoy.Server, req *rlsv3.RateLimitRequest) (*rlsv3.RateLimitResponse, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), envoyWaits)
 	defer cancel()
@@ -113,7 +113,7 @@ func askAsEnvoy(t *testing.T, s *envoy.Server, req *rlsv3.RateLimitRequest) (*rl
 // answerTo describes each status, as in "OK 9 of 10/MINUTE 60s". It checks the overall code.
 func answerTo(t *testing.T, s *envoy.Server, words string) string {
 	t.Helper()
-	response, err := askAsEnvoy(t, s, callOf(words))
+	response, err := callAsEnvoy(t, s, callOf(words))
 	if err != nil {
 		return status.Code(err).String()
 	}
@@ -168,7 +168,7 @@ var scripts = []struct {
 		user=a => OVER_LIMIT 0 of 10/MINUTE 60s
 		1m
 		user=a+10 => OK 0 of 10/MINUTE 60s`},
-	{name: "a check passes at the limit until a hit is refused", script: `
+	{name: "a check passes at the limit until a hit is denied", script: `
 		user=a+10 => OK 0 of 10/MINUTE 60s
 		user=a+0 => OK 0 of 10/MINUTE 60s
 		user=a => OVER_LIMIT 0 of 10/MINUTE 60s
@@ -268,24 +268,24 @@ func TestFieldsOfTheCall(t *testing.T) {
 
 		req := callOf("user=a user=b+1")
 		req.HitsAddend = 4
-		response, err := askAsEnvoy(t, s, req)
+		response, err := callAsEnvoy(t, s, req)
 		if err != nil || response.GetStatuses()[0].GetCurrentLimit().GetName() != "users" {
 			t.Errorf("the status lacks the rule's name: %v, %v", response, err)
 		}
 		wantAnswer(t, s, "user=a+0 user=b+0", "OK 6 of 10/MINUTE 60s, OK 9 of 10/MINUTE 60s")
 
 		req.Domain = "other"
-		response, err = askAsEnvoy(t, s, req)
+		response, err = callAsEnvoy(t, s, req)
 		if response.GetOverallCode() != rlsv3.RateLimitResponse_OK || response.GetStatuses()[0].GetCurrentLimit() != nil {
 			t.Errorf("an unknown domain: %v, %v", response, err)
 		}
 		req.Domain = ""
-		if _, err := askAsEnvoy(t, s, req); status.Code(err) != codes.InvalidArgument {
+		if _, err := callAsEnvoy(t, s, req); status.Code(err) != codes.InvalidArgument {
 			t.Errorf("an empty domain: %v", err)
 		}
 		req = callOf("user=a@5")
 		req.Descriptors[0].Limit.Unit = typev3.RateLimitUnit_UNKNOWN
-		if _, err := askAsEnvoy(t, s, req); status.Code(err) != codes.InvalidArgument {
+		if _, err := callAsEnvoy(t, s, req); status.Code(err) != codes.InvalidArgument {
 			t.Errorf("an own limit without a unit: %v", err)
 		}
 	})
@@ -367,7 +367,7 @@ func TestDescriptorsAreKeysLikeOthers(t *testing.T) {
 		jatahprom.Handler(c.Node(1), "test").ServeHTTP(metrics, httptest.NewRequestWithContext(ctx, "GET", "/", nil))
 		text := metrics.Body.String()
 		if !strings.Contains(text, `{limit="envoy:shop:shadow:minute:shadow"} 1`) {
-			t.Errorf("no metric counts the refusal in shadow mode:\n%s", text)
+			t.Errorf("no metric counts the denial in shadow mode:\n%s", text)
 		}
 		for _, value := range []string{"alice", "vip", `"eve`} {
 			if strings.Contains(text, value) {

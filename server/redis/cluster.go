@@ -23,7 +23,7 @@ var clusterCommands = subcommands{
 	"keyslot": {3, func(c *conn, args [][]byte) { c.reply(ring.Slot(view(args[2]))) }},
 }
 
-// ifSpread wraps a command of Redis Cluster. A single Redis refuses it, and clients choose their mode by that error.
+// ifSpread wraps a command of Redis Cluster. A single Redis rejects it, and clients choose their mode by that error.
 func ifSpread(run func(*conn, [][]byte)) func(*conn, [][]byte) {
 	return func(c *conn, args [][]byte) {
 		if !c.server.spread {
@@ -52,8 +52,8 @@ func nodeID(name string) string {
 	return hex.EncodeToString(sum[:20])
 }
 
-// shards tells this client where to send each slot. Every node answers for every key, so this node stands in for
-// an owner that the client cannot reach. All slots are always covered. The first shard is this node.
+// shards tells this client where to send each slot. Every node serves every key, so this node substitutes for an owner
+// that the client cannot reach. All slots are always covered. The first shard is this node.
 func (c *conn) shards() (all []*shard, ranges []slotRange) {
 	node := c.server.node
 	all = reachable(node.Name(), c.socket.LocalAddr().String(), node.Inspect().Info().Members)
@@ -71,7 +71,7 @@ func (c *conn) shards() (all []*shard, ranges []slotRange) {
 	return all, ranges
 }
 
-// ownersOfSlots returns an index of shards for each slot. The first shard stands in for an owner that is no shard.
+// ownersOfSlots returns an index of shards for each slot. The first shard substitutes for an owner that is no shard.
 func ownersOfSlots(shards []*shard, ownersOfPartitions []string) []uint16 {
 	owners := make([]uint16, ring.Slots)
 	if len(ownersOfPartitions) == 0 {

@@ -134,7 +134,7 @@ func (r *rig) play(transcript string) {
 	}
 }
 
-func TestCreditDecidesABusyThrottle(t *testing.T) {
+func TestGrantsDecideAHotThrottle(t *testing.T) {
 	inBothModes(t, 3, Config{}, func(r *rig) {
 		for i := range 3 {
 			c := r.dial(i)
@@ -241,18 +241,18 @@ func TestLargeRepliesToRequestsThatShareAPacket(t *testing.T) {
 
 func TestDeletedAndExpiredKeysMakeRoom(t *testing.T) {
 	inBothModes(t, 3, Config{}, func(r *rig) {
-		const room = 50
-		r.maxKeys = 2 * room
+		const capacity = 50
+		r.maxKeys = 2 * capacity
 		for i := range 3 {
 			r.restart(i)
 		}
 		c := r.dial(0)
 		for round, remove := range []string{"DEL {k}%d:%d -> 1", "PEXPIRE {k}%d:%d 1 -> 1", "GETDEL {k}%d:%d -> 7"} {
-			for i := range room {
+			for i := range capacity {
 				c.expect(fmt.Sprintf("SET {k}%d:%d 7 EX 86400 -> OK", round, i))
 			}
 			c.expect("INCR {k}more -> OOM...")
-			for i := range room {
+			for i := range capacity {
 				c.expect(fmt.Sprintf(remove, round, i))
 			}
 			time.Sleep(2 * time.Second)
@@ -260,7 +260,7 @@ func TestDeletedAndExpiredKeysMakeRoom(t *testing.T) {
 	})
 }
 
-func TestDeleteEndsTheRefusalsOfAllNodes(t *testing.T) {
+func TestDeleteEndsTheDenialsOfAllNodes(t *testing.T) {
 	inBothModes(t, 3, Config{}, func(r *rig) {
 		for _, remove := range []string{"DEL k", "UNLINK k", "EVAL return(redis.call('del',KEYS[1])) 1 k"} {
 			for i := range 30 {

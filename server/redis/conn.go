@@ -44,13 +44,13 @@ type conn struct {
 	commands atomic.Uint64
 
 	in      []byte   // input that has not been run yet
-	args    [][]byte // of the present command; they point into in
+	args    [][]byte // of the current command; they point into in
 	out     resp.Writer
 	hold    connections.Hold
 	growing int  // bytes that in is about to grow by
 	closing bool // run no more commands
 
-	auth       *Auth // has judged password
+	auth       *Auth // that verified password
 	password   string
 	authorized bool
 	db         int    // from SELECT; see setDatabase
@@ -86,7 +86,7 @@ func (c *conn) serve() {
 	c.checkAccess()
 	c.flush()
 	for reads := 1; !c.closing; reads++ {
-		n, err := c.stream.Read(c.room())
+		n, err := c.stream.Read(c.inputSpace())
 		goesOn := c.received(n)
 		if !goesOn || err != nil {
 			return
@@ -115,7 +115,7 @@ func (c *conn) handshake() (*tls.Conn, error) {
 // pump serves a busy connection for a while with fewer system calls.
 func (c *conn) pump() {
 	c.readUntil(time.Now().Add(pumpTime))
-	err := c.socket.Pump(c.room, c.received)
+	err := c.socket.Pump(c.inputSpace, c.received)
 	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 		c.closing = true
 	}
@@ -131,8 +131,8 @@ func (c *conn) readUntil(deadline time.Time) {
 	}
 }
 
-// room is where the next input goes.
-func (c *conn) room() []byte { return c.in[len(c.in):cap(c.in)] }
+// inputSpace returns the free part of the input buffer.
+func (c *conn) inputSpace() []byte { return c.in[len(c.in):cap(c.in)] }
 
 // received runs the commands that n more bytes of input complete, and sends their replies in one write.
 // It reports whether the connection goes on.
@@ -247,7 +247,7 @@ func (c *conn) flushIfLong() {
 	}
 }
 
-// fail answers the present command with an error.
+// fail answers the current command with an error.
 func (c *conn) fail(text string) {
 	c.server.countError(text)
 	c.out.Error(text)
@@ -263,7 +263,7 @@ func (c *conn) warn(message string, args ...any) {
 	c.server.warn(message, slices.Concat(args, []any{"peer", c.socket.RemoteAddr().String()})...)
 }
 
-// reuse empties a buffer. It lets go of a buffer that has room for more than most elements.
+// reuse empties a buffer, or releases it if its capacity exceeds most elements.
 func reuse[T any](buffer []T, most int) []T {
 	if cap(buffer) > most {
 		return nil
@@ -271,5 +271,5 @@ func reuse[T any](buffer []T, most int) []T {
 	return buffer[:0]
 }
 
-// view returns the bytes as a string without a copy. The string is good until the bytes change.
+// view returns the bytes as a string without a copy. The string is valid until the bytes change.
 func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

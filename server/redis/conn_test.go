@@ -250,7 +250,7 @@ func feeder(s *Server) func(input []byte, piece int) []byte {
 	return func(input []byte, piece int) []byte {
 		out.written = out.written[:0]
 		for len(input) > 0 && !c.closing {
-			n := copy(c.room(), input[:min(piece, len(input))])
+			n := copy(c.inputSpace(), input[:min(piece, len(input))])
 			input = input[n:]
 			c.received(n)
 		}

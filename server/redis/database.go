@@ -12,12 +12,12 @@ import (
 )
 
 // The commands here concern all keys of a database. An owner runs them on one group of keys: see kv.Values.Groups.
-// The client's node asks each group, and joins the replies.
+// The client's node queries each group, and merges the replies.
 
 func (cmd *spec) flushes() bool { return cmd.flags&onAllKeys != 0 && cmd.flags&writes != 0 }
 
-// refusalOnAllKeys returns the text of an error if such a command may not run here and now.
-func (c *conn) refusalOnAllKeys(cmd *spec) string {
+// allKeysError returns the text of an error if such a command may not run here and now.
+func (c *conn) allKeysError(cmd *spec) string {
 	switch {
 	case cmd.flags&onAllKeys == 0:
 		return ""
@@ -29,8 +29,8 @@ func (c *conn) refusalOnAllKeys(cmd *spec) string {
 	return ""
 }
 
-// askGroups sends a command to all groups, and adds up the replies.
-func (c *conn) askGroups(args [][]byte) (all joined) {
+// sendToGroups sends a command to all groups, and adds up the replies.
+func (c *conn) sendToGroups(args [][]byte) (all joined) {
 	forwardEach := func() {
 		for _, slot := range c.server.groups {
 			if all.failure != nil {
@@ -44,7 +44,7 @@ func (c *conn) askGroups(args [][]byte) (all joined) {
 }
 
 func (c *conn) dbsize(args [][]byte) {
-	if all := c.askGroups(args); all.failure != nil {
+	if all := c.sendToGroups(args); all.failure != nil {
 		c.relay(all.failure)
 	} else {
 		c.out.Int(all.sum)
@@ -53,7 +53,7 @@ func (c *conn) dbsize(args [][]byte) {
 
 // flushCommand runs FLUSHDB and FLUSHALL.
 func (c *conn) flushCommand(args [][]byte) {
-	all := c.askGroups(args)
+	all := c.sendToGroups(args)
 	switch {
 	case all.failure == nil:
 		c.forgetThrottles(is(args[0], "flushall"))

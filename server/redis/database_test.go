@@ -219,7 +219,7 @@ func TestFlushKeepsToItsDatabase(t *testing.T) {
 	})
 }
 
-func TestWhereWholeDatabasesAreRefused(t *testing.T) {
+func TestWhereWholeDatabasesAreRejected(t *testing.T) {
 	inCluster(t, 1, Config{NoFlush: true}, func(r *rig) {
 		r.dial(0).expect(`
 			SET k 1 -> OK

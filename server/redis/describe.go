@@ -53,7 +53,7 @@ func (p pairs) lines() string {
 	return text.String()
 }
 
-// info must please two kinds of clients. Plain clients read redis_mode, and refuse a cluster or change their ways.
+// info must satisfy two kinds of clients. Plain clients read redis_mode, and reject a cluster or behave differently.
 // Cluster clients read cluster_enabled. The section Keyspace is missing, because only the owners know their keys.
 func (c *conn) info(args [][]byte) {
 	stats := c.server.snapshot()

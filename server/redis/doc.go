@@ -3,16 +3,13 @@
 // By default the nodes act as one Redis: one of them owns all keys of all databases, and the keys count as one slot.
 // With jatah.Config.RedisCluster, the keys are spread over the nodes by the slots of Redis Cluster.
 //
-// Every node answers for every key. A command takes one of three ways:
+// Every node answers for every key. A command takes one of three paths:
 //
 //  1. The connection answers a command without keys, such as HELLO or SELECT.
-//  2. The node decides CL.THROTTLE in its own memory, if it has credit for the key.
-//  3. Every other command runs at the owner of its slot. pipeline.go sends it there, and program.go runs it.
-//
-// The packages in internal are the parts: resp reads and writes the protocol, command has the data commands, script
-// runs Lua, store runs transactions on the records of the engine, and keyspace is what the last three share.
+//  2. The node decides CL.THROTTLE locally, if it has an allowance or a grant for the key.
+//  3. Every other command runs at the owner of its slot.
 //
 // Replies come in the order of the commands. The commands of one connection take effect in their order within a
-// slot, except for CL.THROTTLEs of different keys. The port is no general database: docs/reference/redis.md lists its
-// commands, its bounds, and what a crash may lose.
+// slot, except for CL.THROTTLEs of different keys. The port is not a general-purpose database.
+// docs/reference/redis.md lists its commands, its bounds, and what a crash may lose.
 package redis

@@ -31,7 +31,7 @@ func errUnknown(name []byte) string {
 	return fmt.Sprintf("ERR unknown command '%.64s'. %s", name, purpose)
 }
 
-// errEngine words an error of the engine. TRYAGAIN promises that the command has had no effect.
+// errEngine formats an error of the engine. TRYAGAIN promises that the command has had no effect.
 func errEngine(err error) string {
 	switch {
 	case errors.Is(err, hybrid.ErrUnavailable):

@@ -12,9 +12,9 @@ import (
 //
 // First the owner gets the script's name, in a packet with the commands of other clients, and allows shortRun steps.
 // If the owner lacks the script or the steps are too few, the owner undoes the run and gives no reply.
-// The client's node then asks for a long run: with the script's body, and with all steps.
-// A node asks for one long run at a time, and an owner does one at a time.
-// So endless loops wait for each other, and leave the processors and the memory to others.
+// The client's node then requests a long run: with the script's body, and with all steps.
+// A node requests one long run at a time, and an owner does one at a time.
+// So endless loops wait for each other, and cannot exhaust CPU or memory.
 const (
 	shortRun = script.MaxSteps / 20
 	// stepsToCompile is the price of one byte of a script that the owner must compile.
@@ -77,7 +77,7 @@ func (s *Server) scriptOf(args [][]byte) (sc *script.Script, errorText string) {
 		return nil, err.Error()
 	}
 	if isNew {
-		s.askAll(topicAdd, args[1])
+		s.broadcast(topicAdd, args[1])
 	}
 	return sc, ""
 }
@@ -116,9 +116,9 @@ func encodeWithBody(s *Server, request []byte, args [][]byte) []byte {
 	return resp.AppendCommand(request, args...) // the owner gives the error
 }
 
-// runLong asks for a long run of the script or the transaction of a gap, and waits for the reply.
+// runLong requests a long run of the script or the transaction of a gap, and waits for the reply.
 func (c *conn) runLong(g *gap) {
-	c.askAgain(g.call, c.withBody(g), optionLongReply|optionLongRun, c.server.longCalls)
+	c.resend(g.call, c.withBody(g), optionLongReply|optionLongRun, c.server.longCalls)
 }
 
 // withBody returns the units from a gap on. If the gap is for a script, it returns one EVAL with the script's body.

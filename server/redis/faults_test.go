@@ -46,10 +46,10 @@ var limiters = map[string]limiter{
 
 // user asks the nodes in turn for one key.
 type user struct {
-	key              string
-	limit            int
-	allowed, refused int
-	longestWait      time.Duration // between two decisions
+	key             string
+	limit           int
+	allowed, denied int
+	longestWait     time.Duration // between two decisions
 }
 
 func (u *user) run(r *rig, ask limiter, done *atomic.Bool) {
@@ -64,7 +64,7 @@ func (u *user) run(r *rig, ask limiter, done *atomic.Bool) {
 			u.allowed++
 			last = time.Now()
 		case decided:
-			u.refused++
+			u.denied++
 			last = time.Now()
 		}
 		time.Sleep(pace)
@@ -98,9 +98,9 @@ func underLoad(r *rig, slack int, fault func()) {
 		switch {
 		case u.allowed > u.limit+slack:
 			r.t.Errorf("more than the limit: %+v", *u)
-		case u.refused > 0 && u.allowed < u.limit-slack, u.longestWait > failOver:
+		case u.denied > 0 && u.allowed < u.limit-slack, u.longestWait > failOver:
 			r.t.Errorf("refused within the limit: %+v", *u)
-		case u.limit == greedy && u.refused == 0:
+		case u.limit == greedy && u.denied == 0:
 			r.t.Errorf("the limit was never reached: %+v", *u)
 		}
 	}

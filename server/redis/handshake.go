@@ -18,7 +18,7 @@ const (
 	maxName = 1024
 )
 
-// checkAccess judges a new connection, and judges it again after Server.SetAuth.
+// checkAccess authorizes a new connection, and does so again after Server.SetAuth.
 func (c *conn) checkAccess() {
 	auth := c.server.auth.Load()
 	if auth == c.auth {
@@ -58,7 +58,7 @@ func (c *conn) authorize() {
 func (c *conn) login(password []byte) bool {
 	if auth := *c.auth; auth != nil {
 		if err := auth(string(password)); err != nil {
-			c.warn("the Redis port refused a password", "reason", err)
+			c.warn("the Redis port rejected a password", "reason", err)
 			c.fail("WRONGPASS invalid username-password pair or user is disabled. Reason: " + err.Error())
 			return false
 		}

@@ -66,7 +66,7 @@ func (c *conn) throttle(args [][]byte) {
 		c.fail(errEngine(err))
 		return
 	}
-	// Two takes that are under way could overtake each other when a packet is lost. And the first may bring credit.
+	// Two takes in flight could be reordered by packet loss. The first may also return a grant that serves the second.
 	key := kv.ThrottleKey(c.db, view(args[1]))
 	slot := c.server.slotOf(args[1])
 	p := &c.pipeline
@@ -111,7 +111,7 @@ func (c *conn) throttleReply(burst int64, d *hybrid.Decision) {
 // wholeSeconds rounds as redis-cell does: up, but a rest below one millisecond does not count.
 func wholeSeconds(d time.Duration) int64 { return (d.Milliseconds() + 999) / 1000 }
 
-// noteDeleted makes this node forget the refusals of CL.THROTTLE for the keys that a request has deleted.
+// noteDeleted invalidates this node's cached CL.THROTTLE denials for the keys that a request has deleted.
 func (s *Server) noteDeleted(db int, units []byte) {
 	for len(units) > 0 {
 		if units[0] == transactionMark {

@@ -49,7 +49,7 @@ func fillLog(c *client, n int) {
 	}
 }
 
-func TestALongLogRefusesExactlyAtItsLimit(t *testing.T) {
+func TestALongLogDeniesExactlyAtItsLimit(t *testing.T) {
 	scale.SkipUnderRace(t)
 	t.Parallel()
 	for _, limit := range scale.Rows(1, 30_000, 100_000) {

@@ -137,7 +137,7 @@ func TestFullLimitsLeaveRoomForThePort(t *testing.T) {
 	}
 }
 
-func TestAFullPortEndsOnlyItsOwnStandingCredit(t *testing.T) {
+func TestAFullPortEndsOnlyItsOwnAllowances(t *testing.T) {
 	inBoundedCluster(t, false, 3, 800, 0, func(r *rig) {
 		c := r.dial(0)
 		l, _ := r.server(0).node.Resolve("1000/s")

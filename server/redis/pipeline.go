@@ -15,7 +15,7 @@ import (
 const (
 	// maxGaps is how many replies one connection waits for at once.
 	maxGaps = 128
-	// maxLongReplies is how many long replies a node asks for at once. A reply counts only when it has arrived.
+	// maxLongReplies is how many long replies a node requests at once. A reply counts only when it has arrived.
 	maxLongReplies = 4
 	// keptForCall is the largest buffer that an idle call keeps, in bytes.
 	keptForCall = 2 << 10
@@ -28,7 +28,7 @@ const (
 //
 // Other replies go straight to conn.out. A command that needs an owner leaves a gap there, and drain fills the gaps.
 // The order within a slot rests on one rule: the gaps of a slot belong to one call, or to CL.THROTTLEs of different
-// keys. A command that would break the rule drains the pipeline first, so credit is not used out of turn either.
+// keys. A command that would break the rule drains the pipeline first, so local decisions stay in order too.
 // Unless the slots are spread, all keys count as slot 0, and a pipeline needs only one call.
 type pipeline struct {
 	gaps  []gap
@@ -37,7 +37,7 @@ type pipeline struct {
 	requestBytes int // in the requests of calls
 	replyBytes   int // in the replies of calls
 	scriptBytes  int // in the scripts of gaps
-	joinedBytes  int // that collect has got for the present command
+	joinedBytes  int // that collect has got for the current command
 
 	deletes bool               // the calls may have a DEL or UNLINK
 	scratch []byte             // for encoding one command
@@ -233,8 +233,8 @@ func (c *conn) arrived(call *slotCall) {
 	c.countMemory()
 }
 
-// askAgain sends units of a call when turns has room, and waits for the reply.
-func (c *conn) askAgain(call *slotCall, units []byte, options byte, turns semaphore) {
+// resend sends units of a call once it has acquired turns, and waits for the reply.
+func (c *conn) resend(call *slotCall, units []byte, options byte, turns semaphore) {
 	var stopping <-chan struct{}
 	if options&optionLongRun != 0 { // a stop does not wait for a queue of long runs
 		stopping = c.server.stopping.Done()
@@ -312,7 +312,7 @@ func (c *conn) fill(g *gap) {
 func (c *conn) await(g *gap) []byte {
 	call := g.call
 	if call.lacksReply() {
-		c.askAgain(call, call.units[g.from:], optionLongReply, c.server.longReplies)
+		c.resend(call, call.units[g.from:], optionLongReply, c.server.longReplies)
 	}
 	if call.lacksReply() {
 		c.runLong(g)

@@ -69,9 +69,9 @@ func (s *Server) program(tx keyspace.Tx, request, reply []byte) []byte {
 		return reply
 	}
 	options := request[0]
-	room := shortReply
+	capacity := shortReply
 	if options&optionLongReply != 0 {
-		room = keyspace.MaxMessage
+		capacity = keyspace.MaxMessage
 	}
 	isLongRun := options&optionLongRun != 0
 	if !isLongRun {
@@ -85,9 +85,9 @@ func (s *Server) program(tx keyspace.Tx, request, reply []byte) []byte {
 	r.rest = request[requestHeader:]
 	r.out = resp.Writer{Buf: reply, RESP3: options&optionRESP3 != 0}
 	if isLongRun {
-		r.oneUnit(room)
+		r.oneUnit(capacity)
 	} else {
-		r.shortUnits(room)
+		r.shortUnits(capacity)
 	}
 	reply = r.out.Buf
 	*r = runner{args: reuse(r.args, keptArgs)}
@@ -95,14 +95,14 @@ func (s *Server) program(tx keyspace.Tx, request, reply []byte) []byte {
 	return reply
 }
 
-// shortUnits runs units until one needs more room, work or steps, or the body of a script. That unit is undone.
-func (r *runner) shortUnits(room int) {
+// shortUnits runs units until one needs more space, work or steps, or the body of a script. That unit is undone.
+func (r *runner) shortUnits(capacity int) {
 	r.steps = shortRun
 	start := len(r.out.Buf)
-	for len(r.rest) > 0 && len(r.out.Buf)-start < room/2 {
+	for len(r.rest) > 0 && len(r.out.Buf)-start < capacity/2 {
 		savepoint := r.tx.Savepoint()
 		before := len(r.out.Buf)
-		errorText := r.unit(start+room, shortWork)
+		errorText := r.unit(start+capacity, shortWork)
 		needsMore := errorText != "" || r.steps < 0 || r.lacksScript
 		if needsMore {
 			r.undo(savepoint, before)
@@ -112,11 +112,11 @@ func (r *runner) shortUnits(room int) {
 }
 
 // oneUnit runs the first unit, and always answers it.
-func (r *runner) oneUnit(room int) {
+func (r *runner) oneUnit(capacity int) {
 	r.steps = script.MaxSteps
 	savepoint := r.tx.Savepoint()
 	start := len(r.out.Buf)
-	if text := r.unit(start+room, longWork); text != "" {
+	if text := r.unit(start+capacity, longWork); text != "" {
 		r.undo(savepoint, start)
 		r.out.Error(text)
 	}
@@ -172,7 +172,7 @@ func (r *runner) command() {
 	cmd.atOwner(r, args)
 }
 
-// undoPanic undoes a command that has panicked. Otherwise its repeats would end one owner after another.
+// undoPanic rolls back a command that panicked. Otherwise its retries would crash one owner after another.
 func (r *runner) undoPanic(cmd *spec, savepoint, replyStart int) {
 	if cause := recover(); cause != nil {
 		r.server.node.Engine().Recovered("the Redis command "+cmd.name, cause)

@@ -11,25 +11,25 @@ import (
 
 // Every node keeps the source of all scripts, and compiles those that it runs.
 // A node sends a new script to the others, and a node that starts fetches theirs.
-// A node that has missed a script all the same asks the others before it answers NOSCRIPT.
+// A node that still lacks a script queries the others before it replies NOSCRIPT.
 const (
-	topicAdd   = "redis.script.add"   // the question is a body from EVAL
-	topicKeep  = "redis.script.keep"  // the question is a body from SCRIPT LOAD
-	topicBody  = "redis.script.body"  // the question is a name; the answer is the body, or empty
-	topicNames = "redis.script.names" // the answer is script.Cache.Names
+	topicAdd   = "redis.script.add"   // the request is a body from EVAL
+	topicKeep  = "redis.script.keep"  // the request is a body from SCRIPT LOAD
+	topicBody  = "redis.script.body"  // the request is a name; the response is the body, or empty
+	topicNames = "redis.script.names" // the response is script.Cache.Names
 	topicFlush = "redis.script.flush"
 
-	// askTime is the longest wait for the other nodes. Only a node that has just failed takes so long.
-	askTime = 500 * time.Millisecond
-	// maxAsking bounds the questions that a node asks at once, because the others refuse too many.
-	maxAsking = 4
+	// broadcastTimeout bounds the wait for the other nodes. Only a node that has just failed takes that long.
+	broadcastTimeout = 500 * time.Millisecond
+	// maxBroadcasts bounds the concurrent broadcasts of a node, because its peers reject too many.
+	maxBroadcasts = 4
 )
 
-// shareScripts answers the questions of other nodes, and starts to fetch their scripts.
+// shareScripts serves the requests of other nodes, and starts to fetch their scripts.
 func (s *Server) shareScripts() {
 	for _, topic := range []string{topicAdd, topicKeep, topicBody, topicNames, topicFlush} {
-		s.topics.Handle(topic, func(_ context.Context, _ string, question []byte) ([]byte, error) {
-			return s.answer(topic, question), nil
+		s.topics.Handle(topic, func(_ context.Context, _ string, request []byte) ([]byte, error) {
+			return s.answer(topic, request), nil
 		})
 	}
 	s.running.Go(func() {
@@ -38,7 +38,7 @@ func (s *Server) shareScripts() {
 		case <-s.stopping.Done():
 			return
 		}
-		for _, reply := range s.askAll(topicNames, nil) {
+		for _, reply := range s.broadcast(topicNames, nil) {
 			for name := range slices.Chunk(reply.Body, script.SHALen) {
 				s.findScript(name)
 			}
@@ -46,16 +46,16 @@ func (s *Server) shareScripts() {
 	})
 }
 
-// answer carries out a question of another node.
-func (s *Server) answer(topic string, question []byte) []byte {
+// answer handles a request from another node.
+func (s *Server) answer(topic string, request []byte) []byte {
 	switch topic {
 	case topicAdd, topicKeep:
-		sc, err := s.scripts.Add(question)
+		sc, err := s.scripts.Add(request)
 		if err == nil && topic == topicKeep {
 			sc.Keep()
 		}
 	case topicBody:
-		if sc := s.scripts.Find(question); sc != nil {
+		if sc := s.scripts.Find(request); sc != nil {
 			return []byte(sc.Body)
 		}
 	case topicNames:
@@ -66,14 +66,14 @@ func (s *Server) answer(topic string, question []byte) []byte {
 	return nil
 }
 
-// askAll returns the replies of all nodes. A node that did not answer in time has an empty answer.
-func (s *Server) askAll(topic string, question []byte) []fanout.Reply {
-	ctx, cancel := context.WithTimeout(s.stopping, askTime)
+// broadcast returns the replies of all nodes. The reply of a node that timed out is empty.
+func (s *Server) broadcast(topic string, request []byte) []fanout.Reply {
+	ctx, cancel := context.WithTimeout(s.stopping, broadcastTimeout)
 	defer cancel()
 	select {
-	case s.asking <- struct{}{}:
-		defer func() { <-s.asking }()
-		return s.topics.CallAll(ctx, topic, slices.Clone(question))
+	case s.broadcasts <- struct{}{}:
+		defer func() { <-s.broadcasts }()
+		return s.topics.CallAll(ctx, topic, slices.Clone(request))
 	case <-ctx.Done():
 		return nil
 	}
@@ -87,7 +87,7 @@ func (s *Server) findScript(name []byte) *script.Script {
 	if sc := s.scripts.Find(name); sc != nil {
 		return sc
 	}
-	for _, reply := range s.askAll(topicBody, name) {
+	for _, reply := range s.broadcast(topicBody, name) {
 		if len(reply.Body) > 0 {
 			s.answer(topicAdd, reply.Body)
 		}
@@ -110,7 +110,7 @@ func (c *conn) scriptLoad(args [][]byte) {
 	}
 	sc.Keep()
 	if isNew {
-		c.server.askAll(topicKeep, args[2])
+		c.server.broadcast(topicKeep, args[2])
 	}
 	c.out.String(sc.SHA)
 }
@@ -137,6 +137,6 @@ func (c *conn) scriptFlush(args [][]byte) {
 	}
 	c.drain() // an earlier EVAL would bring its script back
 	c.server.scripts.Flush()
-	c.server.askAll(topicFlush, nil)
+	c.server.broadcast(topicFlush, nil)
 	c.ok(nil)
 }

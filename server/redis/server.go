@@ -54,9 +54,9 @@ type Server struct {
 	topics  *fanout.Topics
 	ownPool func() *connections.Pool // for connections whose listener has no pool
 
-	// These bound what this node asks of others.
-	asking      semaphore // questions to all nodes
-	longCalls   semaphore // calls that ask for a long run
+	// These bound this node's outgoing requests.
+	broadcasts  semaphore // requests to all nodes
+	longCalls   semaphore // calls that request a long run
 	longReplies semaphore // other calls that may get a long reply
 
 	// These bound the requests that run here, at the owner, and so their memory.
@@ -93,7 +93,7 @@ func New(n *jatah.Node, cfg Config) *Server {
 		started:     time.Now(),
 		scripts:     script.New(cfg.Logger, engine.Budget()),
 		topics:      (*node.Node)(n).Topics(),
-		asking:      make(semaphore, maxAsking),
+		broadcasts:  make(semaphore, maxBroadcasts),
 		longCalls:   make(semaphore, 1),
 		longReplies: make(semaphore, maxLongReplies),
 		shortRuns:   make(semaphore, engine.Budget().ShortRuns()),
@@ -114,7 +114,7 @@ func New(n *jatah.Node, cfg Config) *Server {
 	return s
 }
 
-// SetAuth replaces Config.Auth. An open connection whose password is no longer good gets NOAUTH and is closed.
+// SetAuth replaces Config.Auth. An open connection whose password is no longer valid gets NOAUTH and is closed.
 func (s *Server) SetAuth(auth Auth) { s.auth.Store(&auth) }
 
 // acceptPause is the wait after a failed Accept. The usual cause is a lack of file descriptors, which passes.
@@ -166,13 +166,13 @@ func (s *Server) open(nc net.Conn) {
 }
 
 // Shutdown stops accepting, answers the commands that it has read, and closes all connections.
-// If ctx ends first, Shutdown cuts the connections and returns the error of ctx.
+// If ctx ends first, Shutdown aborts the connections and returns the error of ctx.
 // Call it before the node's Shutdown. The node goes on running the commands that other nodes send.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.stop()
 	s.eachConn(func(c *conn) { c.readUntil(time.Now()) })
 	cancelCut := context.AfterFunc(ctx, func() {
-		s.eachConn(func(c *conn) { c.socket.Cut() })
+		s.eachConn(func(c *conn) { c.socket.Abort() })
 	})
 	s.running.Wait()
 	if inTime := cancelCut(); !inTime {

@@ -157,7 +157,7 @@ func (c *conn) dispatch(args [][]byte) {
 	}
 	keys, text := cmd.check(args)
 	if text == "" {
-		text = c.refusalOnAllKeys(cmd)
+		text = c.allKeysError(cmd)
 	}
 	switch {
 	case text != "":

@@ -1,4 +1,4 @@
-// The page follows one stream of frames. It asks separately for keys, and for the history of the limit on show.
+// The page follows one stream of frames. It fetches keys and the history of the selected limit separately.
 import { put, count, rate } from "/dashboard/format.js";
 import { Stream, get, getLimit, setToken, hasToken, ApiError } from "/dashboard/stream.js";
 import { Chart } from "/dashboard/chart.js";
@@ -12,7 +12,7 @@ import { ChangeForm } from "/dashboard/change.js";
 
 const $ = (id) => document.getElementById(id);
 
-// view is what the user chose. page.limit is the limit on show: the chosen one, or else the one that denies most.
+// view is what the user chose. page.limit is the limit in the detail: the chosen one, or else the one that denies most.
 let view = {};
 const page = { limit: "", frame: null, top: null, quiet: 0, dryRuns: new Set() };
 
@@ -24,7 +24,7 @@ const form = new ChangeForm(changed);
 const explanation = new Explanation(go, form);
 const overrides = new Overrides(form);
 const search = new KeySearch();
-const stream = new Stream(hear, link);
+const stream = new Stream(receive, link);
 
 // go changes parts of the view. Each change but typing is a step for the Back button.
 function go(change) {
@@ -59,12 +59,12 @@ function open() {
 	if (view.find) q.set("find", view.find);
 	page.pinned = view.limit;
 	if (view.limit) q.set("limit", view.limit);
-	page.heard = Date.now();
+	page.lastEvent = Date.now();
 	stream.open("/v1/dashboard/stream?" + q);
 }
 
-function hear(name, data) {
-	page.heard = Date.now();
+function receive(name, data) {
+	page.lastEvent = Date.now();
 	if (name === "history") begin(data);
 	else if (name === "frame") show(data);
 }
@@ -74,11 +74,11 @@ function begin(past) {
 	traffic.fill(past);
 	events.clear();
 	if (page.limit) recall();
-	askAccess();
+	fetchAccess();
 }
 
-// askAccess shows the buttons for changes only to a caller who may use them.
-async function askAccess() {
+// fetchAccess shows the buttons for changes only to a caller who may use them.
+async function fetchAccess() {
 	const access = await get("/v1/dashboard/access").catch(() => null);
 	if (access) document.body.dataset.role = access.admin ? "admin" : access.tokens ? "reader" : "remote";
 }
@@ -89,8 +89,8 @@ function changed() {
 	overrides.load();
 }
 
-// askPlans shows the plans of the limit on show.
-async function askPlans() {
+// fetchPlans shows the plans of the selected limit.
+async function fetchPlans() {
 	const { name, known } = page.frame.limits.find((l) => l.name === page.limit) || {};
 	if (!known) return;
 	const limit = await getLimit(name).catch(() => null);
@@ -143,12 +143,12 @@ function show(f) {
 		if (l.dry_run) page.dryRuns.add(l.name);
 		else page.dryRuns.delete(l.name);
 	}
-	askDenials();
+	fetchDenials();
 	const l = showLimits(f);
 	if (f.events.length) {
 		// An event may tell of a new override or a new definition.
 		overrides.load();
-		askPlans();
+		fetchPlans();
 	}
 	if (l && detail.ready && !f.first) detail.add(f.time, l.now.allowed, l.now.denied);
 }
@@ -184,14 +184,14 @@ function select(name) {
 	if (!name) return;
 	keys(null, view.keys);
 	plans();
-	askPlans();
+	fetchPlans();
 	search.begin(name);
-	put($("keys-empty"), "Asking the members …");
+	put($("keys-empty"), "Querying the members …");
 	top();
 	recall();
 }
 
-// recall fills the chart of the limit on show with its history.
+// recall fills the chart of the selected limit with its history.
 let recalls = 0;
 async function recall() {
 	const mine = ++recalls;
@@ -217,14 +217,14 @@ function reveal() {
 		});
 }
 
-let asking = null;
+let pending = null;
 async function top() {
 	const name = page.limit;
 	if (!name || document.hidden || $("link").dataset.state === "token") return;
-	if (asking) asking.abort();
-	asking = new AbortController();
+	if (pending) pending.abort();
+	pending = new AbortController();
 	try {
-		const t = await get("/v1/top?" + new URLSearchParams({ limit: name, n: "10" }), asking.signal);
+		const t = await get("/v1/top?" + new URLSearchParams({ limit: name, n: "10" }), pending.signal);
 		if (page.limit !== name) return;
 		page.top = t.limits[0] || null;
 		keys(page.top, view.keys);
@@ -243,9 +243,9 @@ function coverage(t) {
 	return t.missing.length ? `${text}, without ${t.missing.join(", ")}` : text;
 }
 
-// askDenials fills "Who is denied". The answer covers all limits, so the pause grows with their number.
+// fetchDenials fills "Who is denied". The answer covers all limits, so the polling interval grows with their number.
 let denialsDue = 0;
-async function askDenials() {
+async function fetchDenials() {
 	if (document.hidden || performance.now() < denialsDue) return;
 	denialsDue = performance.now() + 2500 + 10 * page.frame.limits_total;
 	try {
@@ -274,7 +274,7 @@ document.addEventListener("visibilitychange", () => {
 
 // A connection can die without an error. The page opens a new stream when even the heartbeats stop.
 setInterval(() => {
-	if ($("link").dataset.state === "live" && !page.asleep && Date.now() - page.heard > 12000) open();
+	if ($("link").dataset.state === "live" && !page.asleep && Date.now() - page.lastEvent > 12000) open();
 }, 1000);
 
 $("scope").addEventListener("change", (e) => go({ scope: e.target.value }));

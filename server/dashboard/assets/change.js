@@ -120,7 +120,7 @@ export class ChangeForm {
 			verb: "Reset",
 			done: "Reset",
 			what: `${keyText(e.key)} in ${e.limit}`,
-			about: "The limit forgets what this key has used. A block or another override stays.",
+			about: "The limit forgets this key's usage. A block or another override stays.",
 			run: () => send("DELETE", "/v1/keys?" + query({ limit: e.limit, key: e.key })),
 		});
 	}

@@ -45,7 +45,7 @@ export class Explanation {
 		this.key = [];
 		this.limit = "";
 		this.names = [];
-		this.asking = null;
+		this.pending = null;
 		$("key-search").addEventListener("submit", (e) => {
 			e.preventDefault();
 			const text = $("key-query").value.trim();
@@ -69,7 +69,7 @@ export class Explanation {
 			if (focusIsLost()) $("key-query").focus({ preventScroll: true });
 		});
 		setInterval(() => {
-			if (!document.hidden && !this.asking) this.load();
+			if (!document.hidden && !this.pending) this.load();
 		}, 3000);
 	}
 
@@ -91,24 +91,24 @@ export class Explanation {
 		$("explanations").replaceChildren();
 		put($("explain-h"), keyText(this.key));
 		put($("explain-status"), "");
-		tell("Asking the members …", "");
+		tell("Querying the members …", "");
 		if (!$("explain").open) $("explain").showModal();
 		this.load();
 	}
 
 	async load() {
 		if (!$("explain").open) return;
-		this.asking?.abort();
-		const asking = new AbortController();
-		this.asking = asking;
+		this.pending?.abort();
+		const pending = new AbortController();
+		this.pending = pending;
 		try {
-			const answer = await get("/v1/explain?" + query({ key: this.key, limit: this.limit }), asking.signal);
+			const answer = await get("/v1/explain?" + query({ key: this.key, limit: this.limit }), pending.signal);
 			this.draw(answer.explanations);
 			tell(visible(answer.text.join(" ")), summary(answer.explanations));
 		} catch (err) {
-			if (!asking.signal.aborted) tell("The key cannot be explained. " + reason(err));
+			if (!pending.signal.aborted) tell("The key cannot be explained. " + reason(err));
 		}
-		if (this.asking === asking) this.asking = null;
+		if (this.pending === pending) this.pending = null;
 	}
 
 	// draw leaves each card in its place, so that no button moves away from the pointer. New cards come last.

@@ -6,11 +6,11 @@ import { cell } from "/dashboard/views.js";
 const $ = (id) => document.getElementById(id);
 
 const meanings = {
-	local: "in the node's own memory",
-	owner: "by asking the node that has the key",
+	local: "locally, without a round trip",
+	owner: "forwarded to the key's owner",
 	share: "by fallback, and counted later",
 	deny: "denied by fallback",
-	allow: "let through by fallback",
+	allow: "allowed by fallback",
 };
 
 // definition describes a limit. The short form leaves out the usual algorithm and the fallback.

@@ -59,7 +59,7 @@ export function query(parameters) {
 }
 
 // reason says why a request failed.
-export const reason = (err) => (err instanceof ApiError ? err.message : "The node does not answer.");
+export const reason = (err) => (err instanceof ApiError ? err.message : "The node does not respond.");
 
 // getLimit returns the definition of a limit.
 export const getLimit = (name) => get("/v1/limits/" + encodeURIComponent(name));
@@ -85,7 +85,7 @@ async function follow(path, signal, on) {
 	}
 }
 
-// Stream is opened again when it breaks, after a pause that grows.
+// Stream is opened again when it breaks, with backoff.
 export class Stream {
 	// state is called with "wait", "live", "lost" or "token", and why.
 	constructor(on, state) {
@@ -124,7 +124,7 @@ export class Stream {
 					return;
 				}
 				if (err instanceof ApiError) why = err.message;
-				else why = "the node does not answer";
+				else why = "the node does not respond";
 			}
 			if (signal.aborted) return;
 			this.state("lost", why);

@@ -6,8 +6,8 @@ const $ = (id) => document.getElementById(id);
 const alone = (f) => f.lease_ms === null;
 
 function role(f, m) {
-	if (alone(f)) return "decides alone";
-	if (!m.in_view) return m.state === "alive" ? "joining" : "takes no part";
+	if (alone(f)) return "standalone";
+	if (!m.in_view) return m.state === "alive" ? "joining" : "removed";
 	if (m.leaving) return "leaving";
 	return m.name === f.leader ? "leader" : m.voter ? "voter" : "member";
 }
@@ -18,8 +18,8 @@ function nodesTile(f) {
 	return {
 		name: "Nodes up",
 		value: `${all.length - down} of ${all.length}`,
-		more: all.length === 1 ? "this node is alone" : "all answer",
-		warn: down > 0 && `${down} ${down === 1 ? "does" : "do"} not answer`,
+		more: all.length === 1 ? "standalone node" : "all respond",
+		warn: down > 0 && `${down} ${down === 1 ? "does" : "do"} not respond`,
 	};
 }
 
@@ -57,13 +57,13 @@ export function tiles(f) {
 			name: "Keys in use",
 			value: count(f.keys),
 			more: "such as users or addresses",
-			warn: f.overflows > 0 && `no room for a key ${count(f.overflows)} times`,
+			warn: f.overflows > 0 && `memory full for ${count(f.overflows)} requests`,
 		},
 		{
-			name: "Wait for another node",
+			name: "Forwarding latency",
 			value: millis(f.forward.p50_ms),
-			more: f.forward.p50_ms === null ? "no request had to wait" : `99\u202f% within ${millis(f.forward.p99_ms)}`,
-			warn: f.forward.timed_out > 0 && `${rate(f.forward.timed_out)}/s got no answer`,
+			more: f.forward.p50_ms === null ? "nothing was forwarded" : `99\u202f% within ${millis(f.forward.p99_ms)}`,
+			warn: f.forward.timed_out > 0 && `${rate(f.forward.timed_out)}/s timed out`,
 		},
 		{
 			name: "Decided by fallback",
@@ -115,7 +115,7 @@ export function members(f) {
 	put(
 		$("members-note"),
 		f.members.length === 1
-			? "this node is alone"
+			? "standalone node"
 			: present.length + " of " + f.members.filter((m) => m.state !== "left").length + " alive",
 	);
 	rows(
@@ -155,7 +155,7 @@ export function members(f) {
 			else if (m.answered === "no") sub = "numbers missing";
 			else if (m.answered === "unknown") sub = "numbers unknown";
 			else if (m.k && m.k !== f.k) sub = `sees ${m.k} members`;
-			else if (m.state === "alive" && !m.self) sub = "heard " + millis(m.since_contact_ms) + " ago";
+			else if (m.state === "alive" && !m.self) sub = "last seen " + millis(m.since_contact_ms) + " ago";
 			put(at("td .sub"), sub);
 			at("th .name").title = m.name;
 			const part = f.partitions ? m.partitions / f.partitions : 0;
@@ -163,7 +163,7 @@ export function members(f) {
 			put(at(".owns .val"), percent(part));
 			const gone = m.state !== "alive";
 			put(at(".role"), role(f, m));
-			put(at(".lease"), alone(f) || !m.in_view || m.leased ? "" : "cannot decide now");
+			put(at(".lease"), alone(f) || !m.in_view || m.leased ? "" : "no lease");
 			put(at(".allowed"), m.rates ? rate(m.rates.allowed) : "–");
 			put(at(".denied"), m.rates ? rate(m.rates.denied) : "–");
 			toggle(tr, "gone", gone);
@@ -214,7 +214,7 @@ export class Events {
 // notices draws the warnings above the tiles.
 export function notices(f) {
 	const list = [];
-	const fallback = " Each limit's fallback decides for keys whose node does not answer.";
+	const fallback = " Each limit's fallback decides for keys whose owner is unreachable.";
 	if (!f.ready) list.push(["wait", "This node is not ready: " + f.reason + "."]);
 	else if (!f.leader) list.push(["bad", "This node cannot reach a majority of the cluster." + fallback]);
 	else if (f.lease_ms === 0)
@@ -226,14 +226,14 @@ export function notices(f) {
 			"bad",
 			unresponsive.length +
 				failed.length +
-				" members are out of reach: " +
+				" members are unreachable: " +
 				short([...failed, ...unresponsive]) +
-				". The network may be cut.",
+				". The network may be partitioned.",
 		]);
 	else if (failed.length) list.push(failure(f.members.find((m) => m.name === failed[0])));
-	else if (unresponsive.length) list.push(["warn", unresponsive[0] + " does not answer this node."]);
+	else if (unresponsive.length) list.push(["warn", unresponsive[0] + " is unresponsive."]);
 	if (f.missing.length)
-		list.push(["warn", "Not in these numbers, because they did not answer: " + short(f.missing) + "."]);
+		list.push(["warn", "Not in these numbers, because they did not respond: " + short(f.missing) + "."]);
 	if (f.unknown.length)
 		list.push(["warn", "Not in these numbers, because they run an older version: " + short(f.unknown) + "."]);
 	rows(

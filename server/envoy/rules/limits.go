@@ -79,7 +79,7 @@ func (s *Set) defineLimits() {
 		r := general[name]
 		rate := r.Rate()
 		if r.Unit == Year {
-			rate.Count = max(rate.Count, 1) // Limiter.With refuses so long a window on a limit that counts nothing
+			rate.Count = max(rate.Count, 1) // Limiter.With rejects so long a window on a limit that counts nothing
 		}
 		s.limits = append(s.limits, window(name, rate, r.Shadow))
 	}

@@ -12,16 +12,16 @@ import (
 // Place is a position in a file. It has the fields File, Line and Column, and prints as file:line:column.
 type Place = yamltree.Place
 
-// Problem is a mistake in a file. Text says what to do.
+// Problem is a validation error in a file. Text says what to do.
 type Problem struct {
 	Place Place
 	Text  string
 }
 
-// Problems is the error of Parse. It has all mistakes of all files.
+// Problems is the error of Parse. It lists the validation errors of all files.
 type Problems []Problem
 
-// Error returns one line for each mistake, with its place.
+// Error returns one line for each problem, with its position.
 func (ps Problems) Error() string {
 	lines := make([]string, len(ps))
 	for i, p := range ps {
@@ -48,7 +48,7 @@ func Parse(files ...File) (*Set, error) {
 // maxDepth bounds the nesting of descriptors. Each rule keeps its whole path.
 const maxDepth = 100
 
-// parser adds files to a set. It goes on after a mistake, to find the others.
+// parser adds files to a set. It continues after an error, so that all are reported.
 type parser struct {
 	set      *Set
 	domain   string // of the current file
@@ -65,10 +65,10 @@ func (p *parser) warn(at Place, format string, args ...any) {
 
 func (p *parser) readFile(file File) {
 	const noDomain = "the file has no domain: add the one that Envoy sends, as in domain: shop"
-	tree, mistake := yamltree.Parse(file.Name, file.Data)
+	tree, invalid := yamltree.Parse(file.Name, file.Data)
 	switch {
-	case mistake != nil:
-		p.problems = append(p.problems, Problem{mistake.Place, mistake.Text})
+	case invalid != nil:
+		p.problems = append(p.problems, Problem{invalid.Place, invalid.Text})
 		return
 	case tree.Root == nil:
 		p.problems = append(p.problems, Problem{Place{File: file.Name, Line: 1, Column: 1}, noDomain})
@@ -156,9 +156,9 @@ func (p *parser) readRateLimit(v decode.Value, m *Match) {
 	unit := parseUnit(g.text("unit"))
 	count := g.count("requests_per_unit")
 	unlimited := g.flag("unlimited")
-	hasAmounts := unlimited || !g.lacks("unit") || !g.lacks("requests_per_unit")
+	hasQuota := unlimited || !g.lacks("unit") || !g.lacks("requests_per_unit")
 	switch {
-	case m.Limit != "" && hasAmounts:
+	case m.Limit != "" && hasQuota:
 		p.fail(v, "limit names a limit that has its own rate: remove unit, requests_per_unit and unlimited")
 	case m.Limit != "":
 		m.Kind = Named

@@ -94,7 +94,7 @@ type Kind int
 const (
 	None      Kind = iota // no rule applies
 	Unlimited             // the rule says unlimited: true
-	Window                // Count for each Unit, as amounts of Limit
+	Window                // Count for each Unit, as a quota of Limit
 	Named                 // the rule names a Limit of the node, and perhaps a Plan
 	BadUnit               // the descriptor's own rate has no valid unit
 )
@@ -103,7 +103,7 @@ const (
 type Match struct {
 	Kind     Kind
 	Limit    string   // the name of the Jatah limit
-	Plan     string   // only for Named; "": the limit's own amounts
+	Plan     string   // only for Named; "": the limit's default quota
 	Key      string   // the key in that limit; always valid for Window and Named
 	Count    uint32   // only for Window; it may differ from the rate that the limit is defined with
 	Unit     Unit     // only for Window

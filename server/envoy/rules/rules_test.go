@@ -192,7 +192,7 @@ func TestDifferentPathsHaveDifferentNames(t *testing.T) {
 	}
 }
 
-func TestSpellingsOfYAML(t *testing.T) {
+func TestVariantsOfYAML(t *testing.T) {
 	set := parse(t, `%YAML 1.1
 ---
 domain: 5
@@ -240,7 +240,7 @@ domain: e
 	}
 }
 
-func TestMistakes(t *testing.T) {
+func TestValidationErrors(t *testing.T) {
 	for descriptor, want := range map[string]string{
 		"{value: v}":                                                        "has no key",
 		"{key: k, value: 1.5}":                                              "in quotes",

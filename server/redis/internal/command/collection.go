@@ -48,7 +48,7 @@ func (c *call) load() *collection {
 // keptEntries bounds the entries for which a call keeps memory.
 const keptEntries = 1 << 15
 
-// newEntries returns an empty slice with room for n entries. It is good until the command ends.
+// newEntries returns an empty slice with capacity for n entries. It is valid until the command ends.
 func (c *call) newEntries(n int) []entry {
 	if n > keptEntries {
 		return make([]entry, 0, n)
@@ -61,10 +61,10 @@ func (c *call) newEntries(n int) []entry {
 	return c.entries[start : start : start+n]
 }
 
-// decode reads what appendEntries has written. The result has room for one more entry.
+// decode reads what appendEntries has written. The result has capacity for one more entry.
 func (c *call) decode(kind byte, data []byte) (entries []entry, ok bool) {
 	entries = c.entries[len(c.entries):]
-	room := cap(entries)
+	capacity := cap(entries)
 	for len(data) > 0 {
 		var name, value []byte
 		name, data = cutSized(data)
@@ -76,7 +76,7 @@ func (c *call) decode(kind byte, data []byte) (entries []entry, ok bool) {
 		entries = append(entries, entry{name, value})
 	}
 	claimed := c.newEntries(len(entries) + 1)
-	if inPlace := len(entries) < room; inPlace {
+	if inPlace := len(entries) < capacity; inPlace {
 		return claimed[:len(entries)], true
 	}
 	return append(claimed, entries...), true

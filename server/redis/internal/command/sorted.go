@@ -96,7 +96,7 @@ func zadd(c *call) {
 		}
 		m := &o.members[i]
 		known, found := s.member(m.name)
-		if refuses(o.nx, o.xx, found) {
+		if rejects(o.nx, o.xx, found) {
 			continue
 		}
 		if found {

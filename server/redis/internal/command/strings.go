@@ -77,8 +77,8 @@ func (o *setOptions) read(a *arguments) {
 	a.failIf(o.keepTTL && o.expiry.unit != nil, errSyntax)
 }
 
-// refuses applies the options NX, which wants something new, and XX, which wants something that exists.
-func refuses(nx, xx, found bool) bool {
+// rejects applies the options NX, which wants something new, and XX, which wants something that exists.
+func rejects(nx, xx, found bool) bool {
 	if found {
 		return nx
 	}
@@ -93,11 +93,11 @@ func set(c *call) {
 	expires := c.deadline(o.expiry)
 
 	old, found := c.getAny()
-	refused := refuses(o.nx, o.xx, found)
+	rejected := rejects(o.nx, o.xx, found)
 	switch {
 	case o.getOld:
 		get(c)
-	case refused:
+	case rejected:
 		c.w.Null()
 	default:
 		c.w.Status("OK")
@@ -106,7 +106,7 @@ func set(c *call) {
 		v.Expires = old.Expires
 	}
 	switch {
-	case refused:
+	case rejected:
 	case expires != 0:
 		c.setUntil(v, expires)
 	default:

@@ -14,7 +14,7 @@ const (
 	maxUnsupported = 256
 	// keepUnsupported is how long a name stays after its last use. So a typing error does not stay a problem for ever.
 	keepUnsupported = 24 * time.Hour
-	// otherNames stands for the names that have no room, or that do not look like those of commands.
+	// otherNames stands for the names that exceed the capacity, or that do not look like those of commands.
 	otherNames = "(other names)"
 )
 

@@ -63,8 +63,8 @@ func Parse(buf []byte, args [][]byte) (cmd [][]byte, n int, err error) {
 		if !ok {
 			size, used, ok = header(buf[n:])
 		}
-		room := MaxCommand - n - used - len("\r\n")
-		if !ok || size < 0 || size > int64(room) {
+		remaining := MaxCommand - n - used - len("\r\n")
+		if !ok || size < 0 || size > int64(remaining) {
 			return cmd[:0], 0, errLength
 		}
 		end := n + used + int(size)

@@ -7,13 +7,13 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// compact frees the spare room of compiled code, and returns about the bytes that the code still takes.
+// compact frees the spare capacity of compiled code, and returns about the bytes that the code still takes.
 // gopher-lua reserves 17 KiB for each function, however short it is.
 func compact(code *lua.FunctionProto) (size int64) {
 	const (
 		constantBytes = 16 + 32 // its value, and its place in a list that only gopher-lua can reach
 		localBytes    = int64(unsafe.Sizeof(lua.DbgLocalInfo{}))
-		functionBytes = int64(unsafe.Sizeof(*code)) + 32*16 // that list begins with room for 32 strings
+		functionBytes = int64(unsafe.Sizeof(*code)) + 32*16 // that list begins with capacity for 32 strings
 	)
 	size = functionBytes + constantBytes*int64(len(code.Constants)) + localBytes*int64(len(code.DbgLocals))
 	size += shrink(&code.Code)
@@ -39,7 +39,7 @@ func compact(code *lua.FunctionProto) (size int64) {
 	return size
 }
 
-// shrink replaces a slice by a copy without spare room, and returns the bytes of that copy.
+// shrink replaces a slice by a copy without spare capacity, and returns the bytes of that copy.
 func shrink[T any](s *[]T) int64 {
 	var item T
 	*s = slices.Concat(*s)

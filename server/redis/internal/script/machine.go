@@ -96,7 +96,7 @@ func newMachine() *machine {
 	ofStrings.RawSetString("__index", open("string", stringLibrary))
 	m.SetMetatable(lua.LString(""), ofStrings)
 
-	guard := m.library(map[string]builtin{"__newindex": refuseChange})
+	guard := m.library(map[string]builtin{"__newindex": rejectChange})
 	guard.RawSetString("__index", m.globals)
 	m.guardedEnv = m.library(operators)
 	m.guardedEnv.Metatable = guard
@@ -130,7 +130,7 @@ func unknownGlobal(m *machine) int {
 // changing must be called before any change that a script makes to a table.
 func (m *machine) changing(t *lua.LTable) *lua.LTable {
 	if m.frozen[t] {
-		refuseChange(m)
+		rejectChange(m)
 	}
 	if t == m.keys || t == m.argv {
 		m.keys, m.argv = nil, nil
@@ -138,7 +138,7 @@ func (m *machine) changing(t *lua.LTable) *lua.LTable {
 	return t
 }
 
-func refuseChange(m *machine) int { panic(m.errorf("Attempt to modify a readonly table")) }
+func rejectChange(m *machine) int { panic(m.errorf("Attempt to modify a readonly table")) }
 
 // failure is a Lua error. It travels as a panic, up to protect.
 type failure struct {

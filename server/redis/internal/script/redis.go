@@ -53,16 +53,16 @@ func redisCall(m *machine) int {
 	return m.results(m.fromReply(reply))
 }
 
-func refusal(text string) resp.Reply { return resp.Reply{Type: '-', Text: []byte(text)} }
+func rejection(text string) resp.Reply { return resp.Reply{Type: '-', Text: []byte(text)} }
 
 // command runs the command that the arguments of a builtin spell. The reply is good until the next command.
 func (m *machine) command() resp.Reply {
 	args, ok := m.commandArgs()
 	if !ok {
-		return refusal("ERR Lua redis lib command arguments must be strings or integers")
+		return rejection("ERR Lua redis lib command arguments must be strings or integers")
 	}
 	if len(args) == 0 {
-		return refusal("ERR Please specify at least one argument for this redis lib call")
+		return rejection("ERR Please specify at least one argument for this redis lib call")
 	}
 	cmd := command.Lookup(args[0])
 	if cmd == nil {
@@ -70,7 +70,7 @@ func (m *machine) command() resp.Reply {
 	}
 	m.unsupported.AddOption(args, m.tx.Slot() != keyspace.AnySlot)
 	if problem := m.checkCommand(cmd, args); problem != "" {
-		return refusal(problem)
+		return rejection(problem)
 	}
 	w := resp.Writer{Buf: m.reply[:0], RESP3: m.resp3}
 	cmd.Run(&m.tx, args, &w)
@@ -142,7 +142,7 @@ func (m *machine) withoutData(args [][]byte) resp.Reply {
 		return resp.Reply{Type: '$', Text: args[1]}
 	}
 	m.unsupported.Add(args[0])
-	return refusal("ERR Unknown Redis command called from script: '" + name +
+	return rejection("ERR Unknown Redis command called from script: '" + name +
 		"'. Scripts on this port have the commands for counters, hashes, lists and sorted sets")
 }
 

@@ -57,7 +57,7 @@ func setsGlobal(code *lua.FunctionProto) bool {
 		slices.ContainsFunc(code.Code, func(word uint32) bool { return int(word>>opcodeShift) == lua.OP_SETGLOBAL })
 }
 
-// rewriter changes a syntax tree so that it calls the operators. It panics if it refuses the tree.
+// rewriter changes a syntax tree so that it calls the operators. It panics if it rejects the tree.
 // The names that it adds are in parentheses, so a script can neither use nor hide them.
 type rewriter struct {
 	nodes, depth, functions int

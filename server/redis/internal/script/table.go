@@ -53,7 +53,7 @@ func (m *machine) rawSet(t *lua.LTable, key, value lua.LValue) {
 	m.changing(t)
 	key = m.storedKey(key)
 	switch i := listIndex(key); {
-	case t.RawGet(key) != lua.LNil: // the key has its room
+	case t.RawGet(key) != lua.LNil: // the key is already accounted for
 	case value == lua.LNil && key != lua.LNil: // nothing to remove
 		return
 	case i == 1 || t.RawGetInt(i-1) != lua.LNil: // the list grows by one

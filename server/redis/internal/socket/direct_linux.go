@@ -8,7 +8,7 @@ import (
 	"unsafe"
 )
 
-// direct makes system calls on a socket that never blocks. The calls are raw: the scheduler does not hear of them,
+// direct makes system calls on a socket that never blocks. The calls are raw: the scheduler is not notified,
 // so it does not wake its monitor thread for each request.
 type direct struct {
 	raw     syscall.RawConn // nil: the connection is no TCP socket
@@ -45,18 +45,18 @@ func transfer(call, fd uintptr, b []byte, flags uintptr) (int, syscall.Errno) {
 	return int(n), 0
 }
 
-// Pump reads into room and calls received, again and again. It returns nil when received says false,
+// Pump reads into buffer and calls received, again and again. It returns nil when received says false,
 // or when the caller should go on with Read.
 //
 // Read asks the kernel before it waits, and that call nearly always finds nothing. Pump saves the call: a read that
-// does not fill the room has emptied the socket. But Pump misses an end of input that came together with data.
+// does not fill the buffer has emptied the socket. But Pump misses an end of input that came together with data.
 // So the caller must set a read deadline, and call Read after it.
-func (c *Conn) Pump(room func() []byte, received func(n int) bool) error {
+func (c *Conn) Pump(buffer func() []byte, received func(n int) bool) error {
 	if c.direct.raw == nil {
 		return nil
 	}
 	return c.direct.raw.Read(func(fd uintptr) (done bool) {
-		b := room()
+		b := buffer()
 		n, errno := transfer(syscall.SYS_RECVFROM, fd, b, 0)
 		if n == 0 {
 			return errno != syscall.EAGAIN

@@ -11,4 +11,4 @@ func (direct) init(net.Conn)       {}
 func (direct) tryWrite([]byte) int { return 0 }
 
 // Pump returns at once on this system. The caller goes on with Read.
-func (c *Conn) Pump(room func() []byte, received func(n int) bool) error { return nil }
+func (c *Conn) Pump(buffer func() []byte, received func(n int) bool) error { return nil }

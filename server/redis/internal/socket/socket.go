@@ -80,7 +80,7 @@ func (c *Conn) isFull() bool {
 	return c.backlog > maxBacklog || c.Tight()
 }
 
-// count notes a change of the backlog. Joined writes leave spare room in their chunks.
+// count notes a change of the backlog. Joined writes leave spare capacity in their chunks.
 func (c *Conn) count(more int) {
 	c.backlog += more
 	c.hold.SetAtOnce(c.backlog + c.backlog/4) // an eviction ends the sending by itself
@@ -123,12 +123,12 @@ func (c *Conn) writeInTime(b []byte) error {
 	_, err := c.Conn.Write(b)
 	_ = c.Conn.SetWriteDeadline(time.Time{})
 	if err != nil {
-		c.Cut() // Pump may be waiting in Write for this goroutine
+		c.Abort() // Pump may be waiting in Write for this goroutine
 	}
 	return err
 }
 
-// SetWriteDeadline does nothing. Package tls sets a deadline when it closes, and that would cut off the backlog.
+// SetWriteDeadline does nothing. Package tls sets a deadline when it closes, and that would truncate the backlog.
 func (c *Conn) SetWriteDeadline(time.Time) error { return nil }
 
 // Backlog returns the number of bytes that wait to be sent.
@@ -138,8 +138,8 @@ func (c *Conn) Backlog() int {
 	return c.backlog
 }
 
-// Cut closes the connection in the background. Close itself waits for Pump, and so for a command that is running.
-func (c *Conn) Cut() {
+// Abort closes the connection in the background. Close itself waits for Pump, and so for a command that is running.
+func (c *Conn) Abort() {
 	go func() { _ = c.Close() }()
 }
 

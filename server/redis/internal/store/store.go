@@ -16,7 +16,7 @@ import (
 )
 
 // Program carries out a request, and appends the answer to reply.
-// The engine may discard a run and repeat it later, so a Program must have no effect but through tx.
+// The engine may discard a run and retry it later, so a Program must have no effect but through tx.
 type Program func(tx keyspace.Tx, request, reply []byte) []byte
 
 // Store runs a program on the keys that this node owns. It is safe for concurrent use.

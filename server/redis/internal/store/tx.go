@@ -33,7 +33,7 @@ type tx struct {
 	noFlush bool
 	flushes [kv.PartSpace + 1]int // how often each database was flushed; parts go with their heads
 
-	newKeys, newBytes int // that the transaction has reserved room for
+	newKeys, newBytes int // that the transaction has reserved
 
 	arena   []byte      // see keep
 	changes []kv.Change // for commit
@@ -51,7 +51,7 @@ type key struct {
 	kv.Change
 	position    int  // in tx.keys
 	saved       int  // the length of tx.undo after the key was last added to it; 0: the key is unchanged
-	room        int  // bytes that the key has room for; 0: it has no record
+	capacity    int  // bytes reserved for the key; 0 if it has no record
 	flushes     int  // of its database, when the key got its state
 	existed     bool // the stored value exists
 	hadNoExpiry bool // the stored value exists, and has no expiry
@@ -122,7 +122,7 @@ func (t *tx) read(space int, name string) *key {
 	if t.index != nil {
 		t.index[keyName{space, k.Key}] = k.position
 	}
-	k.Record, k.room = t.records.Read(k.Space, k.Key, t.spare())
+	k.Record, k.capacity = t.records.Read(k.Space, k.Key, t.spare())
 	k.Data = t.claim(k.Data)
 	k.existed = k.Exists
 	k.hadNoExpiry = k.Exists && k.Expires == 0
@@ -162,21 +162,21 @@ func (t *tx) Set(name string, v keyspace.Value) bool {
 	}
 	t.saveForUndo(k)
 	k.Set(v.Kind, t.keep(v.Data), v.Expires, t.Now())
-	// Many limiters give a counter its expiry only once. If a crash lost that, the user would stay refused.
+	// Many limiters give a counter its expiry only once. If a crash lost that, the user would stay denied.
 	if k.hadNoExpiry && v.Expires != 0 {
 		k.Urgent = true
 	}
 	return true
 }
 
-// reserve finds room for data of a size. A known counter always has room, so a flood of new keys does not stop it.
+// reserve reserves memory for data of a size. An existing counter always fits, so a flood of new keys cannot stop it.
 func (t *tx) reserve(k *key, size int) bool {
-	isNew := k.room == 0
-	if !isNew && size <= max(k.room, longestCounter) {
+	isNew := k.capacity == 0
+	if !isNew && size <= max(k.capacity, longestCounter) {
 		return true
 	}
 	newKeys := t.newKeys
-	newBytes := t.newBytes + size - k.room
+	newBytes := t.newBytes + size - k.capacity
 	if isNew {
 		newKeys++
 		newBytes += len(k.Key)
@@ -186,7 +186,7 @@ func (t *tx) reserve(k *key, size int) bool {
 	}
 	t.newKeys = newKeys
 	t.newBytes = newBytes
-	k.room = max(1, size)
+	k.capacity = max(1, size)
 	return true
 }
 

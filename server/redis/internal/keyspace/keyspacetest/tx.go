@@ -18,7 +18,7 @@ import (
 type Tx struct {
 	Time   int64 // Unix time in ns
 	InSlot int   // the result of Slot
-	Full   bool  // Set refuses a key that is new or grows
+	Full   bool  // Set rejects a key that is new or grows
 	// Values has all databases. Outside database 0, a key begins with a zero byte and a byte with the database.
 	Values map[string]keyspace.Value
 

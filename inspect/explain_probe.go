@@ -13,29 +13,29 @@ import (
 // permitRetry is the RetryAfter of a key without a free permit. A permit may come back at any time.
 const permitRetry = 100 * time.Millisecond
 
-// look is an Explanation with the facts that only its sentences need.
-type look struct {
+// probe builds the Explanation of one key. It also holds the facts that only the text needs.
+type probe struct {
 	Explanation
-	own   bool // the key is the one that was asked for, and does not only contain it
+	own   bool // the key is the one that was requested, and does not only contain it
 	guess bool // nothing says that the limit knows the key
 
-	refused, dryRefused hybrid.Denials
+	denied, dryDenied hybrid.Denials
 
-	limit         *spec.Spec // nil: this node does not have the limit
-	state         hybrid.State
-	planIsOld     bool      // the key is full, and its amounts are those of its last refusal
-	amountsBy     *Override // of the definition or of SetOverride; nil: none
-	ownWait       time.Duration
-	blockWait     time.Duration
-	parent        string // the parent with the longest wait; "": none must be waited for
-	parentWait    time.Duration
-	silentParents []string
+	limit               *spec.Spec // nil: this node does not have the limit
+	state               hybrid.State
+	planIsOld           bool      // the key is full, and its quota is that of its last denial
+	quotaBy             *Override // of the definition or of SetOverride; nil: none
+	ownWait             time.Duration
+	blockWait           time.Duration
+	parent              string // the parent with the longest wait; "": none must be waited for
+	parentWait          time.Duration
+	unresponsiveParents []string
 }
 
-func (k *look) addRefusals(r *hybrid.Denials) {
-	sum := &k.refused
+func (k *probe) addDenials(r *hybrid.Denials) {
+	sum := &k.denied
 	if r.DryRun {
-		sum = &k.dryRefused
+		sum = &k.dryDenied
 	}
 	if sum.Count == 0 {
 		*sum = *r
@@ -48,10 +48,10 @@ func (k *look) addRefusals(r *hybrid.Denials) {
 	}
 }
 
-func (k *look) foundNothing() bool { return k.guess && !k.InUse }
+func (k *probe) foundNothing() bool { return k.guess && !k.InUse }
 
-// lookAt fills in the facts.
-func (k *look) lookAt(ctx context.Context, n *Node) {
+// run gathers the facts.
+func (k *probe) run(ctx context.Context, n *Node) {
 	k.Source = FromLimit
 	l, ok := n.parts.Engine.Lookup(k.Limit)
 	if !ok {
@@ -72,8 +72,8 @@ func (k *look) lookAt(ctx context.Context, n *Node) {
 	}
 }
 
-// findOverrides finds the block of the key, and the override that gives it amounts.
-func (k *look) findOverrides(n *Node, l *hybrid.Limit) {
+// findOverrides finds the block of the key, and the override that sets its quota.
+func (k *probe) findOverrides(n *Node, l *hybrid.Limit) {
 	withAuthor := func(o spec.Override) *Override {
 		if stored, ok := n.Override(k.Limit, o); ok {
 			return &stored
@@ -83,11 +83,11 @@ func (k *look) findOverrides(n *Node, l *hybrid.Limit) {
 	switch o, origin := l.QuotaOverrideFor(k.Key); origin {
 	case spec.InDefinition:
 		k.Source = FromDefinitionOverride
-		k.amountsBy = &Override{Limit: k.Limit, Override: o}
+		k.quotaBy = &Override{Limit: k.Limit, Override: o}
 	case spec.AtRunTime:
 		k.Source = FromOverride
-		k.amountsBy = withAuthor(o)
-		k.Override = k.amountsBy
+		k.quotaBy = withAuthor(o)
+		k.Override = k.quotaBy
 	case spec.NoOverride:
 	}
 	if o, _ := l.OverrideFor(k.Key); o.Block {
@@ -97,32 +97,32 @@ func (k *look) findOverrides(n *Node, l *hybrid.Limit) {
 	}
 }
 
-// peek asks the owner of the key. A key in use has its plan in its record. A full key has no record, so the plan of
-// its last refusal is the best that is known.
-func (k *look) peek(ctx context.Context, l *hybrid.Limit) {
+// peek queries the owner of the key. A key in use has its plan in its record. A full key has no record, so the plan of
+// its last denial is the best guess.
+func (k *probe) peek(ctx context.Context, l *hybrid.Limit) {
 	state, quota, err := l.Peek(ctx, k.Key)
 	k.Unresponsive = err != nil
 	hasRecord := !k.Unresponsive && state.ResetAfter > 0
 	k.InUse = k.InUse || hasRecord
 	switch {
-	case k.amountsBy != nil:
-		k.Plan = k.amountsBy.Plan
+	case k.quotaBy != nil:
+		k.Plan = k.quotaBy.Plan
 	case hasRecord:
 		l = k.choosePlan(l, quota)
 	default:
-		l = k.choosePlan(l, k.lastRefusals().Quota)
+		l = k.choosePlan(l, k.lastDenials().Quota)
 		k.planIsOld = k.Source != FromLimit
 	}
 	if k.planIsOld && !k.Unresponsive {
 		state, _, err = l.Peek(ctx, k.Key)
 		k.Unresponsive = err != nil
 	}
-	amounts := l.For(k.Key).Current()
+	applied := l.For(k.Key).Current()
 	if used := l.ForQuota(quota, k.Key); hasRecord && used != nil { // it has the billing day of the last request
-		amounts = used.Current()
+		applied = used.Current()
 	}
-	k.Quota = amountsText(amounts)
-	k.Burst = amounts.Capacity()
+	k.Quota = quotaText(applied)
+	k.Burst = applied.Capacity()
 	k.state = state
 	if k.Unresponsive {
 		return
@@ -137,28 +137,28 @@ func (k *look) peek(ctx context.Context, l *hybrid.Limit) {
 	}
 }
 
-func (k *look) lacksPermit() bool { return k.state.Held > 0 && k.state.Remaining == 0 }
+func (k *probe) lacksPermit() bool { return k.state.Held > 0 && k.state.Remaining == 0 }
 
-func (k *look) lastRefusals() *hybrid.Denials {
-	if k.dryRefused.Last > k.refused.Last {
-		return &k.dryRefused
+func (k *probe) lastDenials() *hybrid.Denials {
+	if k.dryDenied.Last > k.denied.Last {
+		return &k.dryDenied
 	}
-	return &k.refused
+	return &k.denied
 }
 
-// choosePlan returns the handle for the plan of a record or a refusal, as far as a caller can still choose it.
-// It sets Plan and Source.
-func (k *look) choosePlan(l *hybrid.Limit, q hybrid.Quota) *hybrid.Limit {
-	amounts := hybrid.RequestedQuota(q)
+// choosePlan returns the handle for the plan of a record or a denial, if a caller could still choose that plan. It sets
+// Plan and Source.
+func (k *probe) choosePlan(l *hybrid.Limit, q hybrid.Quota) *hybrid.Limit {
+	requested := hybrid.RequestedQuota(q)
 	if plan, ok := l.Plan(q.Plan); ok && q.Plan != "" {
 		l = plan
 		k.Plan = q.Plan
 		k.Source = FromPlan
 	}
-	if amounts.IsZero() {
+	if requested.IsZero() {
 		return l
 	}
-	brought, err := l.PreviewWith(amounts)
+	brought, err := l.PreviewWith(requested)
 	if err != nil { // the limit has changed since
 		return l
 	}
@@ -167,7 +167,7 @@ func (k *look) choosePlan(l *hybrid.Limit, q hybrid.Quota) *hybrid.Limit {
 }
 
 // peekAtParents finds the parent that holds the key back longest.
-func (k *look) peekAtParents(ctx context.Context, l *hybrid.Limit) {
+func (k *probe) peekAtParents(ctx context.Context, l *hybrid.Limit) {
 	for range spec.MaxParents {
 		l = l.Parent()
 		if l == nil {
@@ -183,7 +183,7 @@ func (k *look) peekAtParents(ctx context.Context, l *hybrid.Limit) {
 		case errors.Is(err, hybrid.ErrClosed): // the parent was removed
 			wait = bucket.Never
 		case err != nil:
-			k.silentParents = append(k.silentParents, name)
+			k.unresponsiveParents = append(k.unresponsiveParents, name)
 		default:
 			wait = max(wait, state.RetryAfter)
 		}

@@ -7,49 +7,49 @@ import (
 	"time"
 )
 
-// tableStatus is a node's view of the member table, the coordinator and its own lease.
-type tableStatus struct {
-	Coordinator string   // "": unknown
-	Table       uint64   // version; 0: none
-	Members     []string // of the table, sorted
-	Leased      bool
-	Lapses      uint64 // of its lease, during Uptime
-	Uptime      time.Duration
-	Farthest    time.Duration // the longest round trip to another member
-	Tick        time.Duration // the sync interval; 0: the default
+// membershipStatus is what a node knows of the membership view, the leader and its own lease.
+type membershipStatus struct {
+	Leader   string   // "": unknown
+	Epoch    uint64   // 0 if it has no view
+	Members  []string // sorted
+	Leased   bool
+	Lapses   uint64 // of its lease, during Uptime
+	Uptime   time.Duration
+	Farthest time.Duration // the longest round trip to another member
+	Tick     time.Duration // the sync interval; 0: the default
 
 	UnderReplicated int // see Info
 }
 
-func (n *Node) tableStatus() *tableStatus {
+func (n *Node) membershipStatus() *membershipStatus {
 	s := n.parts.Engine.Health()
-	return &tableStatus{Coordinator: s.Leader, Table: s.Epoch, Members: slices.Sorted(slices.Values(s.Members)),
+	return &membershipStatus{Leader: s.Leader, Epoch: s.Epoch, Members: slices.Sorted(slices.Values(s.Members)),
 		Leased: s.Leased, Lapses: s.LeaseLapses, Uptime: time.Since(n.began),
 		Farthest: n.parts.Engine.Info().Farthest, Tick: n.parts.SyncInterval,
 		UnderReplicated: n.parts.Engine.UnderReplicated()}
 }
 
-// checkSize looks at the number of members in the asker's table.
+// checkSize checks the size of this node's membership view.
 func (w *review) checkSize() {
 	if w.info.Epoch == 0 {
 		return
 	}
 	if w.info.K < w.expect {
 		w.problem("members", nil,
-			fmt.Sprintf("The member table has %d of the %d nodes that are expected.", w.info.K, w.expect),
+			fmt.Sprintf("The membership view has %d of the %d nodes that are expected.", w.info.K, w.expect),
 			"Start the others, or correct cluster.expect. If they run, their logs say why they do not join.")
 	}
 	outside := func(m MemberInfo) bool { return m.State == Alive && !m.InView }
 	if w.info.K == 2 && !slices.ContainsFunc(w.info.Members, outside) {
 		w.note("two_nodes", nil,
-			"Two nodes cannot tell a dead host from a network partition. If the coordinator stops answering, "+
-				"the other node has no lease. On that node, fallback wait leaves requests undecided, "+
+			"Two nodes cannot tell a dead host from a network partition. If the leader stops responding, "+
+				"the other node has no lease. On that node, fallback wait fails requests as unavailable, "+
 				"and fallback share uses the whole limit after 3 s.",
 			"Start a third node, on a third host, if limits must hold and stay usable in that case.")
 	}
 }
 
-// manyNodes is the size above which partitions spread unevenly, and few limits have standing credit.
+// manyNodes is the size above which partitions spread unevenly, and few limits have allowances.
 const manyNodes = 100
 
 // checkLargeCluster says what to expect of a cluster with many nodes.
@@ -65,11 +65,11 @@ func (w *review) checkLargeCluster() {
 	}
 	w.note("many_nodes", nil,
 		fmt.Sprintf("The cluster has %d nodes, and %d of them own no keys. These still decide requests. "+
-			"Without overshoot, standing credit needs a burst of %d or more.", w.info.K, withoutKeys, 2*(w.info.K-1)),
+			"Without overshoot, an allowance needs a burst of %d or more.", w.info.K, withoutKeys, 2*(w.info.K-1)),
 		"If many decisions wait, give each service a cluster of its own, or call a few nodes that run as servers.")
 }
 
-// checkAddresses looks for living members that announce the same address.
+// checkAddresses looks for live members that advertise the same address.
 func (w *review) checkAddresses() {
 	at := map[string][]string{}
 	for _, m := range w.info.Members {
@@ -85,39 +85,39 @@ func (w *review) checkAddresses() {
 	}
 }
 
-// checkTables looks for nodes that live outside the member table, and compares the tables of the others.
-func (w *review) checkTables() {
+// checkEpochs looks for live nodes outside the membership view, and compares the views of the others.
+func (w *review) checkEpochs() {
 	const advice = "This is normal for a few seconds after a node joins or leaves. If it lasts, " +
 		"open UDP and TCP between all nodes, and see their logs."
-	var newest tableStatus // the one with the highest version of the table
+	var newest membershipStatus // the one with the highest epoch
 	for _, name := range w.names() {
-		if s := w.reports[name].TableStatus; s != nil && s.Table > newest.Table {
+		if s := w.reports[name].Membership; s != nil && s.Epoch > newest.Epoch {
 			newest = *s
 		}
 	}
-	tables := map[string]string{}
+	views := map[string]string{}
 	for _, name := range w.names() {
-		switch s := w.reports[name].TableStatus; {
+		switch s := w.reports[name].Membership; {
 		case s == nil:
 		case !s.Leased && !slices.Contains(newest.Members, name):
-			w.problem("membership", []string{name}, name+" is alive but not in the member table, so it owns no keys.",
+			w.problem("membership", []string{name}, name+" is alive but not in the membership view, so it owns no keys.",
 				advice)
 		default:
-			tables[name] = fmt.Sprintf("version %d (%s)", s.Table, list(s.Members))
+			views[name] = fmt.Sprintf("epoch %d (%s)", s.Epoch, list(s.Members))
 		}
 	}
-	if groups, text := grouped(tables); groups > 1 {
-		w.problem("membership", slices.Sorted(maps.Keys(tables)), "The member tables differ: "+text+".", advice)
+	if groups, text := grouped(views); groups > 1 {
+		w.problem("membership", slices.Sorted(maps.Keys(views)), "The membership views differ: "+text+".", advice)
 	}
 }
 
 // checkBackups looks for members with under-replicated partitions.
 func (w *review) checkBackups() {
 	for _, name := range w.names() {
-		if s := w.reports[name].TableStatus; s != nil && s.UnderReplicated > 0 {
+		if s := w.reports[name].Membership; s != nil && s.UnderReplicated > 0 {
 			w.problem("backups", []string{name},
 				fmt.Sprintf("%s owns %s without a complete backup. If it crashes now, keys are lost.",
-					name, partitionsText(uint64(s.UnderReplicated))),
+					name, plural(s.UnderReplicated, "partition")),
 				"This is normal for some seconds after a node joins or leaves; stop no other node meanwhile. "+
 					"If it lasts, look for a broken link, or for a node whose memory is full.")
 		}
@@ -125,34 +125,34 @@ func (w *review) checkBackups() {
 }
 
 // A lease lapses often if it has lapsed manyLapses times, and more than once in lapseEvery on average.
-// Single lapses are normal: the death of a coordinator can cost every member one.
+// Single lapses are normal: the death of a leader can cost every member one.
 const (
 	manyLapses = 5
 	lapseEvery = time.Hour
 )
 
-// checkLeases looks for members without a coordinator, without a lease, or with a lease that lapses often.
+// checkLeases looks for members without a leader, without a lease, or with a lease that lapses often.
 func (w *review) checkLeases() {
 	var leaderless []string
 	for _, name := range w.names() {
-		switch s := w.reports[name].TableStatus; {
-		case s == nil || s.Table == 0:
-		case s.Coordinator == "":
+		switch s := w.reports[name].Membership; {
+		case s == nil || s.Epoch == 0:
+		case s.Leader == "":
 			leaderless = append(leaderless, name)
 		case !s.Leased:
 			w.problem("lease", []string{name},
-				fmt.Sprintf("%s has no lease from the coordinator %s, so it decides for no key.", name, s.Coordinator),
-				"Check that the coordinator runs, and that UDP passes both ways between it and all nodes.")
+				fmt.Sprintf("%s has no lease from the leader %s, so it decides for no key.", name, s.Leader),
+				"Check that the leader runs, and that UDP passes both ways between it and all nodes.")
 		case s.Lapses >= manyLapses && s.Lapses > uint64(s.Uptime/lapseEvery):
 			w.note("lease", []string{name},
 				fmt.Sprintf("The lease of %s has lapsed %d times in %v.", name, s.Lapses, s.Uptime.Round(time.Second)),
-				"Fallback decides for its keys each time. Look for lost packets, and for a throttled processor "+
-					"on this node and on the coordinator.")
+				"Fallback decides for its keys each time. Look for lost packets, and for CPU throttling "+
+					"on this node and on the leader.")
 		}
 	}
 	if len(leaderless) > 0 {
-		w.problem("leader", leaderless, fmt.Sprintf("No coordinator is known to %s.", list(leaderless)),
-			"A coordinator needs a majority of the voters. Start the missing nodes, or repair the network. "+
+		w.problem("leader", leaderless, fmt.Sprintf("No leader is known to %s.", list(leaderless)),
+			"A leader needs a majority of the voters. Start the missing nodes, or repair the network. "+
 				"If a node is gone for good, run: jatah forget NODE.")
 	}
 }
@@ -163,9 +163,9 @@ const farApart = 20 * time.Millisecond
 // checkDistance looks at the longest round trip in the cluster.
 func (w *review) checkDistance() {
 	var name string
-	var worst tableStatus
+	var worst membershipStatus
 	for _, member := range w.names() {
-		if s := w.reports[member].TableStatus; s != nil && s.Farthest > worst.Farthest {
+		if s := w.reports[member].Membership; s != nil && s.Farthest > worst.Farthest {
 			name, worst = member, *s
 		}
 	}
