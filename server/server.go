@@ -26,6 +26,8 @@ import (
 	"github.com/jatah-io/jatah/middleware"
 	"github.com/jatah-io/jatah/server/config"
 	"github.com/jatah-io/jatah/server/dashboard"
+	"github.com/jatah-io/jatah/server/envoy"
+	"github.com/jatah-io/jatah/server/redis"
 )
 
 // A stop may take 10 seconds. These steps leave one second to spare.
@@ -94,8 +96,8 @@ type server struct {
 	http       *http.Server
 	httpAddr   string
 	httpFailed chan error
-	redis      *redisPort
-	envoy      *envoyPort
+	redis      *redis.Server
+	envoy      *envoy.Server
 	node       *jatah.Node
 	api        *httpapi.Handler
 }
@@ -112,16 +114,21 @@ func (s *server) run(ctx context.Context) error {
 	s.logWarnings(s.Config)
 
 	var err error
-	if s.redis, err = listenRedis(s.Config.Redis, s.pool); err != nil {
-		return err
+	var redisPort, envoyPort net.Listener // nil if the port is off
+	if address := s.Config.Redis.Bind; address != "" {
+		if redisPort, err = s.listen(address, connections.Redis, "redis.bind", "--redis"); err != nil {
+			return err
+		}
+		defer redisPort.Close()
 	}
-	defer s.redis.close()
-	if s.envoy, err = listenEnvoy(s.Config.Envoy, s.pool); err != nil {
-		return err
+	if address := s.Config.Envoy.Bind; address != "" {
+		if envoyPort, err = s.listen(address, connections.Envoy, "envoy.bind", "--envoy"); err != nil {
+			return err
+		}
+		defer envoyPort.Close()
 	}
-	defer s.envoy.close()
 
-	s.node, err = startNode(connections.NewContext(ctx, s.pool), s.nodeConfig())
+	s.node, err = startNode(connections.NewContext(ctx, s.pool), s.nodeConfig(redisPort))
 	switch {
 	case err != nil && ctx.Err() != nil:
 		s.Logger.Info("stopped before the node had joined")
@@ -129,8 +136,9 @@ func (s *server) run(ctx context.Context) error {
 	case err != nil:
 		return err
 	}
-	s.redis.start(s.node, s.Config, s.certs, s.Logger)
-	s.envoy.start(s.node, s.Config, s.certs, s.Logger)
+	s.serveRedis(redisPort)
+	s.serveEnvoy(envoyPort)
+	defer s.closeConnections()
 	limitMemory(s.Config.Node.MaxMemory, s.Logger)
 
 	background, cancel := context.WithCancel(ctx)
@@ -160,11 +168,10 @@ func (s *server) run(ctx context.Context) error {
 
 // serveHTTP opens the HTTP port. The gate answers there until the API exists.
 func (s *server) serveHTTP() error {
-	ln, err := net.Listen("tcp", s.Config.HTTP)
+	ln, err := s.listen(s.Config.HTTP, connections.HTTP, "http", "--http")
 	if err != nil {
-		return explainListen(err, "http", "--http")
+		return err
 	}
-	bounded := s.pool.Listen(ln, connections.HTTP)
 	s.httpAddr = ln.Addr().String()
 	s.http = httpapi.NewServer(&s.gate, s.Logger)
 	if s.Config.TLS != nil {
@@ -172,7 +179,7 @@ func (s *server) serveHTTP() error {
 		s.http.TLSConfig = s.certs.config()
 	}
 	s.httpFailed = make(chan error, 1)
-	go func() { s.httpFailed <- serveOn(s.http, bounded) }()
+	go func() { s.httpFailed <- serveOn(s.http, ln) }()
 	s.Logger.Info("answering HTTP", "http", s.httpAddr, "tls", s.Config.TLS != nil)
 	return nil
 }
@@ -186,11 +193,13 @@ func serveOn(srv *http.Server, ln net.Listener) error {
 }
 
 // nodeConfig adds to the configuration what is known only once the ports are open.
-func (s *server) nodeConfig() config.Config {
+func (s *server) nodeConfig(redisPort net.Listener) config.Config {
 	cfg := s.Config
 	cfg.Node.Join = slices.Concat(cfg.Node.Join, s.extraSeeds)
 	cfg.Node.HTTP = s.httpAddr
-	cfg.Node.Redis = s.redis.advertised
+	if redisPort != nil {
+		cfg.Node.Redis = cmp.Or(cfg.Redis.Advertise, redisPort.Addr().String())
+	}
 	cfg.Node.Version = s.Version
 	cfg.Node.Logger = s.Logger
 	return cfg
@@ -250,9 +259,9 @@ func (s *server) prepareReload(next config.Config) (change func(), err error) {
 			s.certs.reload(next.TLS)
 		}
 		s.api.SetAccess(next.Access())
-		s.redis.server.SetAuth(redisAuth(next.Tokens))
-		s.envoy.server.SetAuth(envoyAuth(next.Tokens))
-		s.envoy.server.SetRules(next.Envoy.Rules)
+		s.redis.SetAuth(redisAuth(next.Tokens))
+		s.envoy.SetAuth(envoyAuth(next.Tokens))
+		s.envoy.SetRules(next.Envoy.Rules)
 		s.reloadSecrets(next)
 		s.logWarnings(next)
 	}, nil
@@ -299,7 +308,7 @@ func (s *server) wait(ctx context.Context) error {
 // stop tells the balancers, lets running requests finish, and leaves.
 func (s *server) stop() {
 	s.Logger.Info("stopping: /readyz says 503")
-	s.envoy.server.Leave()
+	s.envoy.Leave()
 	s.gate.leave()
 	s.http.SetKeepAlivesEnabled(false)
 	time.Sleep(noticeTime)
@@ -308,8 +317,8 @@ func (s *server) stop() {
 	defer cancel()
 	var redisErr, envoyErr error
 	var draining sync.WaitGroup
-	draining.Go(func() { redisErr = s.redis.server.Shutdown(drain) })
-	draining.Go(func() { envoyErr = s.envoy.server.Shutdown(drain) })
+	draining.Go(func() { redisErr = s.redis.Shutdown(drain) })
+	draining.Go(func() { envoyErr = s.envoy.Shutdown(drain) })
 	httpErr := s.http.Shutdown(drain)
 	draining.Wait()
 	if err := errors.Join(httpErr, redisErr, envoyErr); err != nil {
