@@ -301,7 +301,7 @@ func TestTheRulesOfTheEdgeAreReloaded(t *testing.T) {
 	write("edge: {trusted_proxies: [127.0.0.1], rules: [{name: r, limits: [{limit: b, key: address}]}]}\n")
 	s.waitLog("configuration rejected")
 	text := fmt.Sprint(s.findLog("configuration rejected")["error"])
-	if !facts.In(text, file+`:2:70: edge.rules[0].limits[0].limit: ... "b"`) {
+	if !facts.In(text, file+`:2:73: edge.rules[0].limits[0].limit: ... "b"`) {
 		t.Errorf("the log says %q", text)
 	}
 	if got := ask(); got != http.StatusTooManyRequests {
