@@ -32,10 +32,10 @@ type checkup struct {
 	Took time.Duration // from the request to the response
 	Step time.Duration // how far the wall clock has jumped since the start
 
-	PacketSize         int // bytes
-	Asks, AsksTimedOut uint64
-	StateFailures      uint64
-	Redis              RedisStats
+	PacketSize                 int // bytes
+	Forwards, ForwardsTimedOut uint64
+	StateFailures              uint64
+	Redis                      RedisStats
 
 	ahead, uncertainty time.Duration // how far its clock is ahead of this node's, and the uncertainty
 }
@@ -66,8 +66,8 @@ func (n *Node) examine(ctx context.Context) checkup {
 		c.Limits[l.Name] = digestLimit(l)
 	}
 	s := n.Stats()
-	c.Asks = s.Forward.Sent
-	c.AsksTimedOut = s.Forward.TimedOut
+	c.Forwards = s.Forward.Sent
+	c.ForwardsTimedOut = s.Forward.TimedOut
 	c.StateFailures = s.StateFailures
 	c.Redis = s.Redis
 	if n.parts.Cluster == nil {

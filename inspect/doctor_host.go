@@ -38,9 +38,9 @@ func (w *review) checkClock(name string, r *checkup) {
 // checkFailures reports forwarded requests that time out, and failed writes of the state file.
 func (w *review) checkFailures(name string, r *checkup) {
 	who := []string{name}
-	if r.Asks > 1000 && r.AsksTimedOut > r.Asks/20 {
-		w.note("asks", who, fmt.Sprintf("Owners answered %s too late for %d of %d requests since it started.",
-			name, r.AsksTimedOut, r.Asks),
+	if r.Forwards > 1000 && r.ForwardsTimedOut > r.Forwards/20 {
+		w.note("forwards", who, fmt.Sprintf("%s has timed out on %d of %d forwarded requests since it started.",
+			name, r.ForwardsTimedOut, r.Forwards),
 			"Packets are lost or owners are slow: look for findings about packets, and at the CPU usage of all nodes.")
 	}
 	if r.StateFailures > 0 {

@@ -40,7 +40,8 @@ func TestFindingsOfANode(t *testing.T) {
 			c.ahead, c.uncertainty = 900*time.Millisecond, 450*time.Millisecond
 		}, "", false, ""},
 		{"step", func(_ *review, c *checkup) { c.Step = -2 * time.Second }, "clock", true, "set back by 2s"},
-		{"asks", func(_ *review, c *checkup) { c.Asks, c.AsksTimedOut = 2000, 300 }, "asks", true, "300 of 2000"},
+		{"forwards", func(_ *review, c *checkup) { c.Forwards, c.ForwardsTimedOut = 2000, 300 },
+			"forwards", true, "300 of 2000"},
 		{"next zone", func(_ *review, c *checkup) { c.Membership.Farthest = 3 * time.Millisecond }, "", false, ""},
 		{"another region", func(_ *review, c *checkup) {
 			c.Membership.Farthest = 140 * time.Millisecond
@@ -51,7 +52,7 @@ func TestFindingsOfANode(t *testing.T) {
 		{"far, with longer leases", func(_ *review, c *checkup) {
 			c.Membership.Farthest, c.Membership.Tick = 300*time.Millisecond, 200*time.Millisecond
 		}, "distance", true, "n2 ... 300ms"},
-		{"few asks", func(_ *review, c *checkup) { c.Asks, c.AsksTimedOut = 20, 15 }, "", false, ""},
+		{"few forwards", func(_ *review, c *checkup) { c.Forwards, c.ForwardsTimedOut = 20, 15 }, "", false, ""},
 		{"state", func(_ *review, c *checkup) {
 			c.StateFailures = 3
 		}, "state", false, "3 times"},
@@ -144,11 +145,11 @@ func TestAnExaminationIsShared(t *testing.T) {
 		var made atomic.Int64
 		examine := func(context.Context) checkup {
 			time.Sleep(100 * time.Millisecond)
-			return checkup{Asks: uint64(made.Add(1))}
+			return checkup{Forwards: uint64(made.Add(1))}
 		}
 		ask := func(want uint64) {
-			if c, err := e.recent(t.Context(), examine); err != nil || c.Asks != want {
-				t.Errorf("examination %d, want %d (%v)", c.Asks, want, err)
+			if c, err := e.recent(t.Context(), examine); err != nil || c.Forwards != want {
+				t.Errorf("examination %d, want %d (%v)", c.Forwards, want, err)
 			}
 		}
 		for range 3 {
@@ -163,7 +164,7 @@ func TestAnExaminationIsShared(t *testing.T) {
 		defer cancel()
 		time.Sleep(time.Second)
 		if _, err := e.recent(ctx, examine); err == nil {
-			t.Error("an asker whose time is over waits on")
+			t.Error("a caller whose time is over waits on")
 		}
 		synctest.Wait()
 		time.Sleep(time.Second)

@@ -311,7 +311,7 @@ func TestExplainRejectsBadQueries(t *testing.T) {
 	}
 }
 
-// A limit with a parent and a limit without any tokens refuse on the way that takes locks.
+// A limit with a parent and a limit without any tokens deny on the path that takes locks.
 func BenchmarkDenial(b *testing.B) {
 	n := testnode.Start(b, jatah.Config{}, api,
 		jatah.Limit{Name: "closed", Rate: jatah.PerSecond(0)},

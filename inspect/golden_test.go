@@ -50,8 +50,8 @@ func TestGoldenOfACheckup(t *testing.T) {
 			Received: 2, Unresponsive: 3}},
 		Membership: &membershipStatus{Leader: "n1", Epoch: 1, Members: []string{"n1"}, Leased: true, Lapses: 2,
 			Uptime: 3},
-		Wall: 4, Took: 5, Step: 6, PacketSize: 7, Asks: 16,
-		AsksTimedOut: 17, StateFailures: 18}
+		Wall: 4, Took: 5, Step: 6, PacketSize: 7, Forwards: 16,
+		ForwardsTimedOut: 17, StateFailures: 18}
 	now, err := json.Marshal(want)
 	if err != nil {
 		t.Fatal(err)

@@ -52,21 +52,21 @@ func spend(tb testing.TB, node *jatah.Node, key string, cost int64) {
 	}
 }
 
-// The twin is a map. Between the pages, tables grow, a node leaves and comes back, and another one crashes.
+// The model is a map. Between the pages, tables grow, a node leaves and comes back, and another one crashes.
 func TestEachKeyIsListedOnceThroughTrafficAndRestarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startThree(t, slowLimit)
-		twin := map[string]int64{}
+		model := map[string]int64{}
 		traffic := func(round, keys int) {
 			for i := range keys {
 				key := jatah.Key(fmt.Sprint(i*7919%1000), fmt.Sprint("r", round%5))
 				spend(t, c.Node(1+i%3), key, 1)
-				twin[key]++
+				model[key]++
 			}
 			time.Sleep(time.Second)
 		}
 		traffic(0, 900)
-		fromTheStart := maps.Clone(twin)
+		fromTheStart := maps.Clone(model)
 		listed := map[string]bool{}
 		q := inspect.KeysQuery{Limit: "api", Count: 400} // more than one member sends
 		round := 0
@@ -77,8 +77,8 @@ func TestEachKeyIsListedOnceThroughTrafficAndRestarts(t *testing.T) {
 				t.Fatal(err, len(page.Keys))
 			}
 			for _, k := range page.Keys {
-				if listed[k.Key] || k.Used != twin[k.Key] || k.Remaining != 100-k.Used {
-					t.Fatalf("%+v: used %d, listed before: %v", k, twin[k.Key], listed[k.Key])
+				if listed[k.Key] || k.Used != model[k.Key] || k.Remaining != 100-k.Used {
+					t.Fatalf("%+v: used %d, listed before: %v", k, model[k.Key], listed[k.Key])
 				}
 				listed[k.Key] = true
 			}
@@ -100,8 +100,8 @@ func TestEachKeyIsListedOnceThroughTrafficAndRestarts(t *testing.T) {
 		if round < 3 {
 			t.Fatalf("the listing ended after %d pages, before the crash", round)
 		}
-		if all := listKeys(t, c.Node(1), inspect.KeysQuery{Limit: "api", Count: 700}); len(all) != len(twin) {
-			t.Errorf("%d keys of %d", len(all), len(twin))
+		if all := listKeys(t, c.Node(1), inspect.KeysQuery{Limit: "api", Count: 700}); len(all) != len(model) {
+			t.Errorf("%d keys of %d", len(all), len(model))
 		}
 	})
 }

@@ -262,7 +262,7 @@ func TestVerdictsAreSpans(t *testing.T) {
 	}
 }
 
-// A span has an event for an ask, whether the owner answers or not.
+// A span has an event for a forwarded request, whether the owner responds or not.
 func TestQuestionsToOwnersAreEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testnode.StartCluster(t, 2, jatah.Config{Limits: []jatah.Limit{
@@ -281,13 +281,13 @@ func TestQuestionsToOwnersAreEvents(t *testing.T) {
 		}
 		tracer.Take(t.Context(), l, remote, 1)
 		if _, got := only(t, spans); got != "jatah take limit=api allowed=true source=owner mode=strict cost=1; "+
-			"jatah.forward ask.outcome=answered" {
-			t.Errorf("asked, it is %s", got)
+			"jatah.forward forward.outcome=answered" {
+			t.Errorf("forwarded, it is %s", got)
 		}
 		c.Net.Isolate("10.0.0.2:7946")
 		tracer.Take(t.Context(), l, remote, 1)
 		if _, got := only(t, spans); got != "jatah take limit=api allowed=false source=deny mode=strict cost=1; "+
-			"jatah.forward ask.outcome=unanswered" {
+			"jatah.forward forward.outcome=unanswered" {
 			t.Errorf("without an owner it is %s", got)
 		}
 		got := collect(t, nodes[0])

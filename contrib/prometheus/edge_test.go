@@ -76,7 +76,7 @@ func TestWhatTheRulesOfTheEdgeDid(t *testing.T) {
 
 	current = open(current) // as a reload does
 	if n := ofEdge()["jatah_edge_requests_total{result=denied,rule=first}"]; n != 2 {
-		t.Errorf("after a reload the counter of refusals is %v, want 2 still", n)
+		t.Errorf("after a reload the counter of denials is %v, want 2 still", n)
 	}
 }
 

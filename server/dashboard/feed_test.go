@@ -64,7 +64,7 @@ func TestRatesAreOfEachNode(t *testing.T) {
 }
 
 // A dry run's denials are shown as allowed.
-func TestADryRunRefusesNobody(t *testing.T) {
+func TestADryRunDeniesNobody(t *testing.T) {
 	f, now := newFeed(), time.Unix(1e9, 0)
 	for i := range uint64(2) {
 		s := nodeStats("n1", "api", 100+10*i, 50+7*i)
@@ -140,7 +140,7 @@ func TestHistoryIsBounded(t *testing.T) {
 		t.Errorf("%d limits are recorded", len(h.limits))
 	}
 	if p := h.of("another"); p.Recorded || len(p.Times) != 1 || p.Allowed[0] != 0 {
-		t.Errorf("one there was no room for: %+v", p)
+		t.Errorf("one beyond the capacity: %+v", p)
 	}
 	var used string // a limit that has a history
 	for used = range h.limits {
@@ -161,7 +161,7 @@ func TestHistoryIsBounded(t *testing.T) {
 		t.Errorf("of one limit: %v to %v", p.Allowed[0], p.Allowed[samples-1])
 	}
 	if p := h.of("another"); !p.Recorded {
-		t.Error("there is room again, but not for what was not used")
+		t.Error("there is capacity again, but not for what was not used")
 	}
 	h.add(now.Add(time.Hour), rate{}, map[string]rate{"back": {3, 0}})
 	if p := h.of("back"); p.Allowed[samples-1] != 3 || p.Allowed[samples-2] != 0 {
@@ -184,21 +184,22 @@ func TestHistoryIsInTheOrderOfTime(t *testing.T) {
 
 func TestQuantilesOfAsks(t *testing.T) {
 	f, now := newFeed(), time.Unix(1e9, 0)
-	asks := func(node string, bounds []time.Duration, counts ...uint64) inspect.NodeStats {
+	forwards := func(node string, bounds []time.Duration, counts ...uint64) inspect.NodeStats {
 		s := nodeStats(node, "api", 0, 0)
 		s.Stats.Forward.Latency = inspect.Histogram{Bounds: bounds, Counts: counts}
 		return s
 	}
 	ms := []time.Duration{time.Millisecond, 10 * time.Millisecond}
-	f.take(now, []inspect.NodeStats{asks("n1", ms, 50, 50, 50), asks("n2", ms, 0, 0, 0)})
-	f.take(now.Add(time.Second), []inspect.NodeStats{asks("n1", ms, 50, 50, 50), asks("n2", ms, 0, 0, 0)})
+	f.take(now, []inspect.NodeStats{forwards("n1", ms, 50, 50, 50), forwards("n2", ms, 0, 0, 0)})
+	f.take(now.Add(time.Second), []inspect.NodeStats{forwards("n1", ms, 50, 50, 50), forwards("n2", ms, 0, 0, 0)})
 	if d, ok := f.quantile(0.5); ok {
-		t.Errorf("nothing was asked, but it took %v", d)
+		t.Errorf("nothing was forwarded, but it took %v", d)
 	}
 	f.take(now.Add(2*time.Second),
-		[]inspect.NodeStats{asks("n1", ms, 90, 60, 50), asks("n2", ms, 40, 10, 0), asks("n3", ms[:1], 1, 1)})
+		[]inspect.NodeStats{forwards("n1", ms, 90, 60, 50), forwards("n2", ms, 40, 10, 0), forwards("n3", ms[:1], 1, 1)})
 	f.take(now.Add(3*time.Second),
-		[]inspect.NodeStats{asks("n1", ms, 90, 60, 50), asks("n2", ms, 40, 10, 0), asks("n3", ms[:1], 1000, 1000)})
+		[]inspect.NodeStats{forwards("n1", ms, 90, 60, 50), forwards("n2", ms, 40, 10, 0),
+			forwards("n3", ms[:1], 1000, 1000)})
 	for _, c := range []struct {
 		q    float64
 		want time.Duration
@@ -208,7 +209,7 @@ func TestQuantilesOfAsks(t *testing.T) {
 			t.Errorf("the part %v took at most %v, want %v", c.q, d, c.want)
 		}
 	}
-	f.take(now.Add(4*time.Second), []inspect.NodeStats{asks("n1", ms, 90, 60, 5000)})
+	f.take(now.Add(4*time.Second), []inspect.NodeStats{forwards("n1", ms, 90, 60, 5000)})
 	if d, _ := f.quantile(0.9); d != 10*time.Millisecond {
 		t.Errorf("beyond all bounds: %v, want the last", d)
 	}

@@ -67,8 +67,8 @@ func TestAFloodOfDenialsHardlyForwards(t *testing.T) {
 					}
 					time.Sleep(time.Millisecond)
 				}
-				if asks := c.Node(1).Inspect().Stats().Forward.Sent - before; asks > calls/50 {
-					t.Errorf("hits %s, all or none %t: %d calls made %d asks", hits, allOrNone, calls, asks)
+				if forwards := c.Node(1).Inspect().Stats().Forward.Sent - before; forwards > calls/50 {
+					t.Errorf("hits %s, all or none %t: %d calls made %d forwards", hits, allOrNone, calls, forwards)
 				}
 				wantAnswer(t, s, user+"+0", "OVER_LIMIT 0 of 10/MINUTE 57s")
 			})
@@ -181,7 +181,7 @@ func (f *fleet) traffic(t *testing.T, end time.Time) {
 			if time.Since(began) >= envoyWaits*3/4 {
 				f.late[key]++
 			}
-			calm := i >= 500 && i < 1200 // all nodes have their credit, and none has crashed yet
+			calm := i >= 500 && i < 1200 // all nodes have their grants, and none has crashed yet
 			if calm && strings.HasPrefix(key, "quiet") {
 				f.quiet++
 				f.quietWaited += time.Now().Compare(began)
@@ -244,7 +244,7 @@ func TestAFleetKeepsThePromisesThroughACrashAndARollingRestart(t *testing.T) {
 		}
 		f.rolling.Store(false)
 		traffic.Wait()
-		f.judge(t)
+		f.check(t)
 	})
 }
 
@@ -264,7 +264,7 @@ func (f *fleet) ownerOf(t *testing.T, key string) (host int) {
 	return host
 }
 
-func (f *fleet) judge(t *testing.T) {
+func (f *fleet) check(t *testing.T) {
 	for key, denied := range f.denied {
 		if f.allowed[key]+denied <= 100 {
 			t.Errorf("%s was within its limit, but %d of its calls were denied", key, denied)

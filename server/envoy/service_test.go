@@ -161,7 +161,7 @@ var scripts = []struct {
 		user=a => OK 9 of 10/MINUTE 60s
 		1500ms
 		user=a+0 => OK 9 of 10/MINUTE 59s`},
-	{name: "a refused report closes the window but not the next", script: `
+	{name: "a denied report closes the window but not the next", script: `
 		user=a+8 => OK 2 of 10/MINUTE 60s
 		user=a+5 => OVER_LIMIT 0 of 10/MINUTE 60s
 		user=a+0 => OVER_LIMIT 0 of 10/MINUTE 60s
@@ -212,7 +212,7 @@ var scripts = []struct {
 		other=a => OK 0
 		user=vip1 user=a => OK 29 of 30/MINUTE 60s, OK 9 of 10/MINUTE 60s, Limit=10, Remaining=9, Reset=60
 		user=a+9 bucket=a+7 => OK 0 of 10/MINUTE 60s, OVER_LIMIT 0 of 6/MINUTE 0s, Limit=6, Remaining=0, Reset=0`},
-	{name: "a named limit counts a refused amount but no refused hit", script: `
+	{name: "a named limit counts a denied amount but no denied hit", script: `
 		bucket=a+6 => OK 0 of 6/MINUTE 60s
 		bucket=a bucket=a => OVER_LIMIT 0 of 6/MINUTE 10s, OVER_LIMIT 0 of 6/MINUTE 10s
 		bucket=a+2 => OVER_LIMIT 0 of 6/MINUTE 20s
@@ -224,7 +224,7 @@ var scripts = []struct {
 		1500ms
 		rates=a => OK 0 of 2/SECOND 3599s
 		rates=a => OVER_LIMIT 0 of 3/HOUR 1199s`},
-	{name: "a parent refuses", script: `
+	{name: "a parent denies", script: `
 		child=a+2 => OK 0 of 2/MINUTE 2400s
 		child=a => OVER_LIMIT 0 of 2/MINUTE 30s
 		child=b => OK 0 of 2/MINUTE 3600s
@@ -380,7 +380,7 @@ func TestDescriptorsAreKeysLikeOthers(t *testing.T) {
 func BenchmarkShouldRateLimit(b *testing.B) {
 	for name, words := range map[string]string{
 		"allowed": "wide=a",
-		"refused": "user=a",
+		"denied":  "user=a",
 	} {
 		b.Run(name, func(b *testing.B) {
 			set, cfg := shop(b)

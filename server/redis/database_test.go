@@ -173,7 +173,7 @@ func TestFlushResetsThrottlesButNoLimit(t *testing.T) {
 			}
 			return allowed
 		}
-		for _, before := range []int{300, 1200} { // the nodes hold credit, and then refusals
+		for _, before := range []int{300, 1200} { // the nodes hold grants, and then cached denials
 			take(before)
 			clients[1].expect("FLUSHALL -> OK")
 			time.Sleep(time.Millisecond)

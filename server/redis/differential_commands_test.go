@@ -44,7 +44,7 @@ var grammar = map[string]string{
 		LINDEX key integer | LRANGE key ranks | LLEN key | LSET key index name | LREM key integer name |
 		LTRIM key ranks`,
 	"ranks": `integer integer | 0 integer | integer -1`,
-	"index": `small | small | malformed`, // Redis cuts the position of LSET to 32 bits. Jatah refuses a large one.
+	"index": `small | small | malformed`, // Redis cuts the position of LSET to 32 bits. Jatah rejects a large one.
 
 	"zset": `ZADD key member member* member* | ZADD key member* | ZADD key zaddOption* member member? |
 		ZADD key zaddOption? INCR member | ZINCRBY key member | ZCARD key | ZCOUNT key end end | ZSCORE key name |

@@ -18,7 +18,7 @@ var databaseForms = strings.Split(`SET K 1 | SET K 1 | SET K 1 | INCR K | HSET K
 	SCAN 0 COUNT 999 | SCAN 0 MATCH P COUNT 999 | SCAN 0 COUNT 999 TYPE Hash | scan 0 type string match P count 999 |
 	SCAN 0 COUNT 999 TYPE what`, "|")
 
-// rareForms are the flushes, and commands with mistakes.
+// rareForms are the flushes, and invalid commands.
 var rareForms = strings.Split(`FLUSHDB | FLUSHDB async | FLUSHALL SYNC | FLUSHALL | FLUSHDB now | FLUSHALL SYNC SYNC |
 	DBSIZE 1 | KEYS | SCAN | SCAN x | SCAN 0 COUNT 0 | SCAN 0 COUNT x | SCAN 0 MATCH | SCAN 0 WHAT 1`, "|")
 

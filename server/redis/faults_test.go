@@ -71,10 +71,10 @@ func (u *user) run(r *rig, ask limiter, done *atomic.Bool) {
 	}
 }
 
-// underLoad runs a fault while greedy users go beyond their limits and innocent users stay far below theirs.
+// underLoad runs a fault while greedy users go beyond their limits and compliant users stay far below theirs.
 // A greedy user must get its limit, give or take slack.
 func underLoad(r *rig, slack int, fault func()) {
-	const greedy, innocent = 100, 10000
+	const greedy, compliant = 100, 10000
 	var users []*user
 	var done atomic.Bool
 	var running sync.WaitGroup
@@ -85,7 +85,7 @@ func underLoad(r *rig, slack int, fault func()) {
 	}
 	for name, ask := range limiters {
 		for i := range keys {
-			u := &user{key: fmt.Sprint(name, ":", i), limit: []int{greedy, innocent}[i%2]}
+			u := &user{key: fmt.Sprint(name, ":", i), limit: []int{greedy, compliant}[i%2]}
 			users = append(users, u)
 			running.Go(func() { u.run(r, ask, &done) })
 		}
@@ -99,7 +99,7 @@ func underLoad(r *rig, slack int, fault func()) {
 		case u.allowed > u.limit+slack:
 			r.t.Errorf("more than the limit: %+v", *u)
 		case u.denied > 0 && u.allowed < u.limit-slack, u.longestWait > failOver:
-			r.t.Errorf("refused within the limit: %+v", *u)
+			r.t.Errorf("denied within the limit: %+v", *u)
 		case u.limit == greedy && u.denied == 0:
 			r.t.Errorf("the limit was never reached: %+v", *u)
 		}

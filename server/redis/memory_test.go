@@ -27,7 +27,7 @@ func inBoundedCluster(t *testing.T, spread bool, nodes, maxKeys int, maxMemory i
 
 func (r *rig) memory(i int) hybrid.Memory { return r.server(i).node.Engine().Memory() }
 
-// fill sends a command for new keys, until 30 in a row have found no room.
+// fill sends a command for new keys, until 30 in a row have found memory full.
 func (r *rig) fill(format string) {
 	c := r.dial(0)
 	for i, full := 0, 0; full < 30; i++ {
@@ -35,7 +35,7 @@ func (r *rig) fill(format string) {
 			full = 0
 		}
 		if i == 100_000 {
-			r.t.Fatalf("%.60s always finds room", format)
+			r.t.Fatalf("%.60s never finds memory full", format)
 		}
 	}
 }
@@ -153,12 +153,12 @@ func TestAFullPortEndsOnlyItsOwnAllowances(t *testing.T) {
 			}
 			return throttled, asked
 		}
-		play("room")
+		play("free")
 		time.Sleep(6 * time.Second) // those keys refill
 		r.fill("SET k%d 1")
 		play("filled")
 		if throttled, asked := play("full"); throttled+asked > 0 {
-			t.Errorf("%d throttles pass without room, and %d takes of a limit ask their owners", throttled, asked)
+			t.Errorf("%d throttles pass with full memory, and %d takes of a limit ask their owners", throttled, asked)
 		}
 	})
 }

@@ -120,7 +120,7 @@ func TestSpreadKeysKeepTheRulesOfRedisCluster(t *testing.T) {
 			MGET a# b# -> [1 nil]`))
 		r.dial(0).mentions("INFO", "cluster_enabled:1")
 		if counts := r.server(0).snapshot().Unsupported; counts["SELECT"] == 0 {
-			r.t.Errorf("the doctor does not learn of the refused SELECT: %v", counts)
+			r.t.Errorf("the doctor does not learn of the rejected SELECT: %v", counts)
 		}
 	})
 }

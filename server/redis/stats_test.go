@@ -29,7 +29,7 @@ func TestDoctorListsWhatClusterModeLacks(t *testing.T) {
 	inSpreadCluster(t, 3, Config{}, func(r *rig) {
 		r.dial(0).send("SELECT 0", "SELECT 1", "MSET a 1 b 2", "MULTI", "INCR a", "INCR b", "EXEC",
 			"EVAL redis.pcall('incr','b') 1 a")
-		expectProblems(r, "The Redis port refuses keys of several slots (CROSSSLOT). Failed calls: 3.",
+		expectProblems(r, "The Redis port rejects keys of several slots (CROSSSLOT). Failed calls: 3.",
 			`"SELECT". Failed calls: 1.`)
 	})
 }

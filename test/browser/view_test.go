@@ -9,8 +9,8 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// refusingSite has a busy limit that denies nobody, a dry run, and a limit that has denied mallory at another node.
-func refusingSite(t *testing.T) *site {
+// denyingSite has a busy limit that denies nobody, a dry run, and a limit that has denied mallory at another node.
+func denyingSite(t *testing.T) *site {
 	s := newSite(t, nil, "n1", "n2")
 	s.define(
 		jatah.Limit{Name: "api", Rate: jatah.PerSecond(100000), Fallback: jatah.FallbackAllow},
@@ -29,7 +29,7 @@ func refusingSite(t *testing.T) *site {
 }
 
 func TestTheFirstScreenShowsWhoIsDeniedInTheCluster(t *testing.T) {
-	x := open(t, refusingSite(t), 1280, "light")
+	x := open(t, denyingSite(t), 1280, "light")
 	x.says(".tile.allowed", "whole cluster")
 	x.says("#denials tr:first-child", "mallorylogin")
 	x.says("#limits-rows tr:first-child", "login")
@@ -45,25 +45,25 @@ func TestALimitShowsThePartThatWaited(t *testing.T) {
 	s := newSite(t, nil, "n1", "n2")
 	s.define(
 		jatah.Limit{Name: "alone", Rate: jatah.PerSecond(1000), Mode: jatah.Split},
-		jatah.Limit{Name: "asks", Rate: jatah.PerSecond(1000), Mode: jatah.Strict},
+		jatah.Limit{Name: "strict", Rate: jatah.PerSecond(1000), Mode: jatah.Strict},
 		jatah.Limit{Name: "idle", Rate: jatah.PerSecond(1000)},
 	)
 	for i := range s.nodes {
 		s.use(i, "alone", "ada", 50)
-		s.use(i, "asks", "ada", 50) // One of the two nodes owns the key, so half of the decisions wait.
+		s.use(i, "strict", "ada", 50) // One of the two nodes owns the key, so half of the decisions wait.
 	}
 	x := open(t, s, 1280, "light")
 	x.run(chromedp.Navigate(s.url + "?sort=-waited"))
 	x.says(`[aria-sort="descending"]`, "Waited")
-	x.says("#limits-rows tr:first-child", "asks")
-	x.until(`Math.abs(parseFloat(document.querySelector('[data-key="asks"] .waited').textContent) - 50) < 10`)
+	x.says("#limits-rows tr:first-child", "strict")
+	x.until(`Math.abs(parseFloat(document.querySelector('[data-key="strict"] .waited').textContent) - 50) < 10`)
 	x.until(`parseFloat(document.querySelector('[data-key="alone"] .waited').textContent) === 0`)
 	x.says(`[data-key="idle"] .waited`, "–")
 	x.clean()
 }
 
 func TestTheViewIsInTheAddress(t *testing.T) {
-	s := refusingSite(t)
+	s := denyingSite(t)
 	x := open(t, s, 1280, "light")
 	x.says("#limits-rows", "api")
 	x.click(`input[value="node"]`)

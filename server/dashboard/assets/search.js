@@ -42,8 +42,8 @@ export class KeySearch {
 	}
 
 	clear(note) {
-		this.asking?.abort();
-		this.asking = new AbortController();
+		this.pending?.abort();
+		this.pending = new AbortController();
 		$("found-table").hidden = true;
 		$("found-more").hidden = true;
 		put($("found-note"), note);
@@ -53,7 +53,7 @@ export class KeySearch {
 	async find(cursor) {
 		this.clear("Searching …");
 		const { limit, contains } = this;
-		const { signal } = this.asking;
+		const { signal } = this.pending;
 		let page;
 		try {
 			page = await get("/v1/keys?" + query({ limit, contains, cursor, count: pageSize }), signal);

@@ -140,7 +140,7 @@ func TestALimitHasTheRateOfItsMostGeneralRule(t *testing.T) {
 	}
 }
 
-// A node must accept every limit, and every count as amounts of that limit.
+// A node must accept every limit, and every count as a quota of that limit.
 func TestEveryCountFitsEveryLimit(t *testing.T) {
 	text := "domain: d\ndescriptors:\n"
 	counts := []uint32{0, 1, 4294967295}
@@ -285,7 +285,7 @@ func TestSeveralFiles(t *testing.T) {
 	}
 	_, err = rules.Parse(b, rules.File{Name: "empty"}, b, rules.File{Name: "c", Data: []byte("descriptors: []")})
 	if problems, _ := errors.AsType[rules.Problems](err); len(problems) != 3 {
-		t.Errorf("want a mistake in each of three files: %v", err)
+		t.Errorf("want a validation error in each of three files: %v", err)
 	}
 }
 

@@ -38,8 +38,8 @@ func do(t testing.TB, tx keyspace.Tx, args ...any) (texts []string) {
 	return texts
 }
 
-// twin is a list or a sorted set in a plain slice. It changes the key k of a transaction in the same way.
-type twin struct {
+// model is a list or a sorted set in a plain slice. It changes the key k of a transaction in the same way.
+type model struct {
 	*rand.Rand
 	t       *testing.T
 	tx      *keyspacetest.Tx
@@ -53,22 +53,22 @@ type scored struct {
 	score int
 }
 
-func newTwin(t *testing.T, seed uint64) *twin {
-	return &twin{Rand: rand.New(rand.NewPCG(seed, 0)), t: t, tx: new(keyspacetest.Tx), sorted: seed%2 == 0}
+func newModel(t *testing.T, seed uint64) *model {
+	return &model{Rand: rand.New(rand.NewPCG(seed, 0)), t: t, tx: new(keyspacetest.Tx), sorted: seed%2 == 0}
 }
 
-func (w *twin) do(args ...any) []string { return do(w.t, w.tx, args...) }
+func (w *model) do(args ...any) []string { return do(w.t, w.tx, args...) }
 
-func (w *twin) newName() string {
+func (w *model) newName() string {
 	w.names++
 	return fmt.Sprint(w.names, strings.Repeat("x", w.IntN(300)))
 }
 
-func (w *twin) removeName(name string) {
+func (w *model) removeName(name string) {
 	w.entries = slices.DeleteFunc(w.entries, func(e scored) bool { return e.name == name })
 }
 
-func (w *twin) add(e scored) {
+func (w *model) add(e scored) {
 	switch {
 	case w.sorted:
 		w.do("ZADD k", e.score, e.name)
@@ -86,14 +86,14 @@ func (w *twin) add(e scored) {
 	}
 }
 
-func (w *twin) grow(n int) {
+func (w *model) grow(n int) {
 	for range n {
 		w.add(scored{w.newName(), w.IntN(50)})
 	}
 }
 
 // change makes one change, which removes at most so many entries.
-func (w *twin) change(most int) {
+func (w *model) change(most int) {
 	if len(w.entries) == 0 || w.IntN(2) == 0 {
 		w.grow(1)
 		return
@@ -122,7 +122,7 @@ func (w *twin) change(most int) {
 	}
 }
 
-func (w *twin) want() (names []string) {
+func (w *model) want() (names []string) {
 	for _, e := range w.entries {
 		names = append(names, e.name)
 	}
@@ -130,7 +130,7 @@ func (w *twin) want() (names []string) {
 }
 
 // stored returns the names in the transaction. It checks that the other commands agree with them.
-func (w *twin) stored() []string {
+func (w *model) stored() []string {
 	read, count := "LRANGE", "LLEN"
 	if w.sorted {
 		read, count = "ZRANGE", "ZCARD"
@@ -166,7 +166,7 @@ func pages(tx *keyspacetest.Tx, kind byte) (listed, stored int) {
 
 func TestPagesAgreeWithASlice(t *testing.T) {
 	for seed := range uint64(6) {
-		w := newTwin(t, seed)
+		w := newModel(t, seed)
 		for round := range 6 {
 			w.grow(w.IntN(400))
 			for range 100 {
@@ -192,7 +192,7 @@ func TestPagesAgreeWithASlice(t *testing.T) {
 // A backup has all new parts of the last tick, and any of its other changes.
 func TestATornValueLosesOnlyTheLastTick(t *testing.T) {
 	for seed := range uint64(60) {
-		w := newTwin(t, seed)
+		w := newModel(t, seed)
 		w.grow([]int{20, 150, 300}[seed%3])
 		old, before := maps.Clone(w.tx.Values), w.want()
 		mayExist := slices.Clone(before)
@@ -228,7 +228,7 @@ func TestATornValueLosesOnlyTheLastTick(t *testing.T) {
 
 func TestAValueWithLostPartsStaysUsable(t *testing.T) {
 	for seed := range uint64(8) {
-		w := newTwin(t, seed)
+		w := newModel(t, seed)
 		w.grow(200)
 		for _, key := range slices.Sorted(maps.Keys(w.tx.Values)) {
 			if key != "k" && w.IntN(4) <= int(seed/2) {

@@ -24,7 +24,7 @@ var (
 	quiet    = slog.New(slog.DiscardHandler)
 )
 
-// newCache has room for 5 MiB.
+// newCache has capacity for 5 MiB.
 func newCache() *Cache { return New(quiet, memory.New(0, 80<<20)) }
 
 func newTx() *keyspacetest.Tx { return &keyspacetest.Tx{Time: 1e18, InSlot: ring.Slot("k")} }
@@ -223,10 +223,10 @@ func TestScriptsCannotFloodTheLog(t *testing.T) {
 }
 
 func TestTheCacheDropsTheOldestThatIsNotKept(t *testing.T) {
-	for size, room := range map[int]int{20: maxScripts, maxBody: 63} {
+	for size, capacity := range map[int]int{20: maxScripts, maxBody: 63} {
 		cache := newCache()
 		var names [][]byte
-		for i := range room + 1 {
+		for i := range capacity + 1 {
 			s, _, err := cache.Load(fmt.Appendf(nil, "--%*d", size-2, i))
 			if err != nil {
 				t.Fatal(err)
@@ -237,7 +237,7 @@ func TestTheCacheDropsTheOldestThatIsNotKept(t *testing.T) {
 			names = append(names, []byte(strings.ToUpper(s.SHA)))
 		}
 		if cache.Find(names[0]) == nil || cache.Find(names[1]) != nil || cache.Find(names[2]) == nil {
-			t.Errorf("scripts of %d bytes: the cache does not hold the right %d", size, room)
+			t.Errorf("scripts of %d bytes: the cache does not hold the right %d", size, capacity)
 		}
 	}
 }

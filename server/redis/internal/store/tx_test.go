@@ -25,13 +25,13 @@ func TestTransactionsAgreeWithAMap(t *testing.T) { synctest.Test(t, compareWithA
 func compareWithAMap(t *testing.T) {
 	const ms = int64(time.Millisecond)
 	rng := rand.New(rand.NewPCG(1, 2))
-	twin := map[string]keyspace.Value{}
+	model := map[string]keyspace.Value{}
 	s := New(hybrid.New(hybrid.Config{}).Values(), func(tx keyspace.Tx, _, _ []byte) []byte {
 		now := tx.Now()
-		points, twins := []int{tx.Savepoint()}, []map[string]keyspace.Value{maps.Clone(twin)}
+		points, models := []int{tx.Savepoint()}, []map[string]keyspace.Value{maps.Clone(model)}
 		for range rng.IntN(60) {
 			key := fmt.Sprint(rng.IntN(20))
-			want, found := twin[key]
+			want, found := model[key]
 			found = found && (want.Expires == 0 || want.Expires >= now/ms)
 			got, ok := tx.Get(key)
 			if same := got.Kind == want.Kind && got.Expires == want.Expires; ok != found ||
@@ -40,24 +40,24 @@ func compareWithAMap(t *testing.T) {
 			}
 			switch i := rng.IntN(len(points)); rng.IntN(9) {
 			case 0:
-				points, twins = append(points, tx.Savepoint()), append(twins, maps.Clone(twin))
+				points, models = append(points, tx.Savepoint()), append(models, maps.Clone(model))
 			case 1:
 				tx.Rollback(points[i])
-				points, twins, twin = points[:i+1], twins[:i+1], maps.Clone(twins[i])
+				points, models, model = points[:i+1], models[:i+1], maps.Clone(models[i])
 			case 2:
-				if delete(twin, key); tx.Delete(key) != found {
+				if delete(model, key); tx.Delete(key) != found {
 					t.Fatalf("deleting key %s does not say %v", key, found)
 				}
 			case 3:
 				if rng.IntN(8) == 0 {
 					tx.Flush(0)
-					clear(twin)
+					clear(model)
 				}
-				compareKeys(t, tx, twin)
+				compareKeys(t, tx, model)
 			default:
-				twin[key] = keyspace.Value{Kind: byte(rng.IntN(64)), Data: []byte(strings.Repeat(key, rng.IntN(300))),
+				model[key] = keyspace.Value{Kind: byte(rng.IntN(64)), Data: []byte(strings.Repeat(key, rng.IntN(300))),
 					Expires: []int64{0, now/ms - 2 + rng.Int64N(20), 1<<63 - 1}[rng.IntN(3)]}
-				tx.Set(key, twin[key])
+				tx.Set(key, model[key])
 			}
 		}
 		return nil
@@ -70,9 +70,9 @@ func compareWithAMap(t *testing.T) {
 	}
 }
 
-func compareKeys(t *testing.T, tx keyspace.Tx, twin map[string]keyspace.Value) {
+func compareKeys(t *testing.T, tx keyspace.Tx, model map[string]keyspace.Value) {
 	want, got := map[string]byte{}, map[string]byte{}
-	for key, v := range twin {
+	for key, v := range model {
 		if v.Expires == 0 || v.Expires >= tx.Now()/int64(time.Millisecond) {
 			want[key] = v.Kind
 		}
