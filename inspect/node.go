@@ -13,14 +13,14 @@ import (
 type Node struct {
 	parts   *parts.Node
 	began   time.Time
-	scans   chan struct{} // has an element for each scan that runs
+	scans   chan struct{} // a semaphore for scans
 	exams   exams
 	events  eventLog
 	changes changeSender
 	redis   atomic.Pointer[func() RedisStats]
 }
 
-// New is for package jatah only. Programs call jatah.Node.Inspect.
+// New is for internal use. Applications call jatah.Node.Inspect.
 func New(parts *parts.Node) (*Node, parts.Watcher) {
 	n := &Node{parts: parts, began: time.Now(), scans: make(chan struct{}, maxScans)}
 	parts.Topics.Handle(scanTopic, n.handleScan)
@@ -51,5 +51,5 @@ func (w nodeWatcher) Stop() {
 
 func (w nodeWatcher) HandOver(ctx context.Context) { w.node.handoffDenials(ctx) }
 
-// Published reports whether this node uses a published definition of the limit, and not one of its own program.
+// Published reports whether this node uses a published definition of the limit rather than a local one.
 func (n *Node) Published(limit string) bool { return n.parts.Published(limit) }

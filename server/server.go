@@ -229,7 +229,7 @@ func (s *server) newAPI(page http.Handler, reloads reloadMetrics) *httpapi.Handl
 	// The collectors read s.api when the API scrapes them, and so only after it is set.
 	collectors := []prometheus.Collector{
 		reloads.applied, reloads.rejected, reloads.successful, reloads.successTime,
-		jatahprom.NewEdgeCollector(func() *middleware.RuleSet { return s.api.Edge() }),
+		jatahprom.NewRuleSetCollector(func() *middleware.RuleSet { return s.api.Edge() }),
 		accessMetrics(s.pool, s.accessStats),
 	}
 	if s.certs != nil {

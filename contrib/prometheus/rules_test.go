@@ -18,7 +18,7 @@ import (
 func TestWhatTheRulesOfTheEdgeDid(t *testing.T) {
 	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerHour(3)})
 	var current *middleware.RuleSet
-	h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "v", NewEdgeCollector(func() *middleware.RuleSet {
+	h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "v", NewRuleSetCollector(func() *middleware.RuleSet {
 		return current
 	}))})
 	ofEdge := func() map[string]float64 {
@@ -95,7 +95,7 @@ func TestRequestsMakeNoSeries(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "v", NewEdgeCollector(func() *middleware.RuleSet {
+	h := httpapi.New(node, httpapi.Config{Metrics: Handler(node, "v", NewRuleSetCollector(func() *middleware.RuleSet {
 		return e
 	}))})
 	site := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))

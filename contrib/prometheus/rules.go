@@ -6,35 +6,35 @@ import (
 	"github.com/jatah-io/jatah/middleware"
 )
 
-// EdgeCollector exports the counters of a [middleware.RuleSet]. Make it with [NewEdgeCollector].
+// RuleSetCollector exports the counters of a [middleware.RuleSet]. Create it with [NewRuleSetCollector].
 // It is safe for concurrent use.
-type EdgeCollector struct {
+type RuleSetCollector struct {
 	current          func() *middleware.RuleSet
 	requests, events *prometheus.Desc
 }
 
-// NewEdgeCollector makes a collector that calls current at each scrape. If current returns nil, there are no series.
+// NewRuleSetCollector returns a collector that calls current at each scrape. A nil result has no series.
 // The labels are the names of rules. A rule's counters continue after a reload.
-func NewEdgeCollector(current func() *middleware.RuleSet) *EdgeCollector {
+func NewRuleSetCollector(current func() *middleware.RuleSet) *RuleSetCollector {
 	def := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("jatah_edge_"+name, help, labels, nil)
 	}
-	return &EdgeCollector{
+	return &RuleSetCollector{
 		current:  current,
-		requests: def("requests_total", "Requests that a rule of the edge decided.", "rule", "result"),
+		requests: def("requests_total", "Requests that a rule decided.", "rule", "result"),
 		events: def("events_total",
 			"Special outcomes of these requests, such as would_deny in a dry run.", "rule", "event"),
 	}
 }
 
 // Describe implements prometheus.Collector.
-func (c *EdgeCollector) Describe(ch chan<- *prometheus.Desc) {
+func (c *RuleSetCollector) Describe(ch chan<- *prometheus.Desc) {
 	ch <- c.requests
 	ch <- c.events
 }
 
 // Collect implements prometheus.Collector.
-func (c *EdgeCollector) Collect(ch chan<- prometheus.Metric) {
+func (c *RuleSetCollector) Collect(ch chan<- prometheus.Metric) {
 	e := c.current()
 	if e == nil {
 		return
