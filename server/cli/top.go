@@ -85,7 +85,8 @@ func printTopKeys(w io.Writer, title string, keys []bodies.TopKey) {
 	}
 	fmt.Fprintf(w, "%s\tUSED\tPER SECOND\tDENIED\tPER SECOND\n", title)
 	for _, k := range keys {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", showKey(k.Key), counted(k.Used, k.UsedError), perSecond(k.UsedRate),
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", showKey(partsOf(k.Key)),
+			counted(k.Used, k.UsedError), perSecond(k.UsedRate),
 			counted(k.Denied, k.DeniedError), perSecond(k.DeniedRate))
 	}
 }
@@ -104,14 +105,13 @@ func perSecond(rate float64) string { return strconv.FormatFloat(rate, 'f', 1, 6
 const longestKey = 60
 
 // showKey quotes a key. Clients choose keys, so a key may contain terminal commands.
-func showKey(key any) string {
-	parts, isList := key.([]any)
-	if !isList {
-		return quoteKey(fmt.Sprint(key))
+func showKey(parts []string) string {
+	if len(parts) == 1 {
+		return quoteKey(parts[0])
 	}
 	quoted := make([]string, len(parts))
 	for i, part := range parts {
-		quoted[i] = quoteKey(fmt.Sprint(part))
+		quoted[i] = quoteKey(part)
 	}
 	return "[" + strings.Join(quoted, " ") + "]"
 }
