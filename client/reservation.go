@@ -41,12 +41,12 @@ type Settlement struct {
 //
 // Err is ErrUnavailable while the key's owner is unresponsive. After an error, the tokens may stay held for ttl.
 func (l *Limiter) Reserve(ctx context.Context, key Key, estimate int64, ttl time.Duration) (Reservation, Decision) {
-	r, result := l.c.ReserveAll(ctx, []Request{{l, key, estimate}}, ttl)
+	r, result := l.c.ReserveAll(ctx, ttl, []Request{{l, key, estimate}})
 	return r, result.Decisions[0]
 }
 
 // ReserveAll is like [Limiter.Reserve] for several requests: one Reservation holds all of them, or none is held.
-func (c *Client) ReserveAll(ctx context.Context, reqs []Request, ttl time.Duration) (Reservation, Result) {
+func (c *Client) ReserveAll(ctx context.Context, ttl time.Duration, reqs []Request) (Reservation, Result) {
 	resp, err := c.do(ctx, c.chargingCall(ctx, "/v1/reserve", takesBody{encodeTakes(reqs), ceilMillis(ttl)}))
 	if err != nil {
 		return Reservation{}, failedResult(reqs, err)

@@ -69,10 +69,10 @@ func TestACommitOutlivesItsContextAndALostAnswer(t *testing.T) {
 		l.serve("n2", h)
 		c := l.client(client.Config{}, "n1", "n2")
 		ctx, cancel := testContext(t)
-		r, all := c.ReserveAll(ctx, []client.Request{
+		r, all := c.ReserveAll(ctx, 0, []client.Request{
 			{Limiter: c.Limiter("api"), Key: client.Key{"u1"}, Cost: 1},
 			{Limiter: c.Limiter("budget"), Key: client.Key{"u1"}, Cost: 400},
-		}, 0)
+		})
 		cancel()
 		if !all.OK {
 			t.Fatal(all)

@@ -43,7 +43,7 @@ func get(ctx context.Context, t *testing.T, c *http.Client, url string) (int, er
 type waiter = func(*http.Request, string) error
 
 func waitFor(l *jatah.Limiter) waiter {
-	return func(r *http.Request, key string) error { _, err := l.Wait(r.Context(), key, 1); return err }
+	return func(r *http.Request, key string) error { return l.Wait(r.Context(), key, 1).Err }
 }
 
 func TestRequestsArePacedByALimit(t *testing.T) {

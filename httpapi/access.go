@@ -28,12 +28,12 @@ type Access struct {
 	Tokens *Tokens
 	// InsecureAdmin allows all calls if Tokens is nil. Use it behind your own authentication.
 	InsecureAdmin bool
-	// RequireCertificate refuses calls on connections without a verified client certificate. The TLS handshake refuses
+	// RequireCertificate rejects calls on connections without a verified client certificate. The TLS handshake rejects
 	// such connections too, but not those that are older than the rule.
 	RequireCertificate bool
 }
 
-// AccessStats counts calls that were refused, since the start.
+// AccessStats counts calls that were rejected, since the start.
 type AccessStats struct {
 	Missing   uint64 // no token, or no client certificate
 	Unknown   uint64 // an unknown token
@@ -54,14 +54,14 @@ type gatekeeper struct {
 
 	missing, unknown, forbidden, notLocal, crossSite atomic.Uint64
 
-	refusalLog rate.Sometimes
-	unlogged   atomic.Int64 // refusals since the last line of the log
+	rejectionLog rate.Sometimes
+	unlogged     atomic.Int64 // rejections since the last line of the log
 }
 
 // SetAccess replaces the access rules. It ends the dashboard streams of callers that have lost their access.
 func (h *Handler) SetAccess(a Access) { h.gate.set(a) }
 
-// AccessStats returns the counts of refused calls.
+// AccessStats returns the counts of rejected calls.
 func (h *Handler) AccessStats() AccessStats {
 	g := &h.gate
 	return AccessStats{
@@ -82,16 +82,16 @@ func (h *Handler) guard(need Role, serve http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-// admit checks a request, and answers it if it is refused. Serve the returned request, whose context may carry the
+// admit checks a request, and responds to it if it is rejected. Serve the returned request, whose context may carry the
 // token.
 func (h *Handler) admit(w http.ResponseWriter, r *http.Request, need Role) (*http.Request, bool) {
 	token, p := h.gate.check(r, need)
 	if p != nil {
-		h.gate.logRefusal(r, p)
+		h.gate.logRejection(r, p)
 		if h.gate.access.Load().RequireCertificate && !hasCertificate(r) {
 			w.Header().Set("Connection", "close") // a client shows its certificate only in a new handshake
 		}
-		refuse(w, r, p)
+		reject(w, r, p)
 		return nil, false
 	}
 	if token != nil {
@@ -185,7 +185,7 @@ func (g *gatekeeper) checkToken(r *http.Request, tokens *Tokens, need Role, from
 	return nil, p.forProxy(fromProxy)
 }
 
-// describeAccess tells the dashboard whether its user may make changes. A "no" is not counted as a refused call.
+// describeAccess tells the dashboard whether its user may make changes. A "no" is not counted as a rejected call.
 func (h *Handler) describeAccess(w http.ResponseWriter, r *http.Request) {
 	a := h.gate.access.Load()
 	var admin bool
@@ -201,7 +201,7 @@ func hasCertificate(r *http.Request) bool { return r.TLS != nil && len(r.TLS.Ver
 
 const challenge = `Bearer realm="jatah"`
 
-// sentToken returns the token of a request. It refuses a repeated header, because a proxy may have checked the other
+// sentToken returns the token of a request. It rejects a repeated header, because a proxy may have checked the other
 // value.
 func sentToken(r *http.Request, fromProxy bool) (string, *problem) {
 	own := r.Header[TokenHeader]
@@ -243,7 +243,7 @@ var proxyHeaders = []string{
 	"True-Client-Ip", "Cf-Connecting-Ip",
 }
 
-// notLocal refuses an admin call that may come from elsewhere. The check of Host stops DNS rebinding, where an
+// notLocal rejects an admin call that may come from elsewhere. The check of Host stops DNS rebinding, where an
 // attacker's name resolves to 127.0.0.1.
 func notLocal(r *http.Request) *problem {
 	name, _, _ := strings.Cut(strings.ToLower(hostOf(r.Host)), "%") // without the zone of an IPv6 address
@@ -253,7 +253,7 @@ func notLocal(r *http.Request) *problem {
 	case !isLoopback(hostOf(r.RemoteAddr)):
 		why = "it comes from another machine"
 	case !isLocalhost && !isAddress(name):
-		why = "it asks for the name " + quote(name) + " and not for an address or localhost"
+		why = "it uses the host name " + quote(name) + " and not an address or localhost"
 	case !r.ProtoAtLeast(1, 1):
 		why = "it uses HTTP/1.0, as the proxy_pass of nginx does"
 	case fromAnotherUser(r):
@@ -268,7 +268,7 @@ func notLocal(r *http.Request) *problem {
 		return nil
 	}
 	return &problem{slug: "admin-is-local", status: http.StatusForbidden,
-		detail: "Without tokens, a node accepts admin calls only from its own machine. This call was refused because " +
+		detail: "Without tokens, a node accepts admin calls only from its own machine. This call was rejected because " +
 			why +
 			". Call http://127.0.0.1 on that machine, or give the node a tokens_file and send a token with the role " +
 			"admin. To open admin calls to everybody, set insecure_admin."}
@@ -310,7 +310,7 @@ func scopeOf(ctx context.Context) *Token {
 	return nil
 }
 
-// outOfScope refuses a limit that the caller's token is not for.
+// outOfScope rejects a limit that the caller's token is not for.
 func (h *Handler) outOfScope(ctx context.Context, limit []byte) *problem {
 	if !h.gate.scoped.Load() {
 		return nil // the usual case, without a look at the context
@@ -325,13 +325,13 @@ func (h *Handler) outOfScope(ctx context.Context, limit []byte) *problem {
 			strings.Join(token.Limits, ", ") + "."}
 }
 
-// logRefusal logs a refused call. It writes at most one line a second, so that an attacker cannot fill the disk.
-func (g *gatekeeper) logRefusal(r *http.Request, p *problem) {
+// logRejection logs a rejected call. It writes at most one line a second, so that an attacker cannot fill the disk.
+func (g *gatekeeper) logRejection(r *http.Request, p *problem) {
 	logged := false
-	g.refusalLog.Do(func() {
+	g.rejectionLog.Do(func() {
 		logged = true
 		others := g.unlogged.Swap(0)
-		g.log.Warn("call refused", "reason", p.slug, "call", r.Method+" "+quote(r.URL.Path), "peer", r.RemoteAddr,
+		g.log.Warn("call rejected", "reason", p.slug, "call", r.Method+" "+quote(r.URL.Path), "peer", r.RemoteAddr,
 			"others", others)
 	})
 	if !logged {

@@ -115,7 +115,7 @@ func TestHEADNeedsWhatGETNeeds(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoTokenIsRefused(t *testing.T) {
+func TestWhatIsNoTokenIsRejected(t *testing.T) {
 	a := newAPI(t, Config{Access: Access{Tokens: tokensFor(t)}}, perMinute("api", 10, 10))
 	const body = `{"limit":"api","key":"u"}`
 	for _, c := range []struct {
@@ -152,7 +152,7 @@ func TestWhatIsNoTokenIsRefused(t *testing.T) {
 	}
 }
 
-func TestATokenForSomeLimitsAsksAboutNoOther(t *testing.T) {
+func TestATokenForSomeLimitsReachesNoOther(t *testing.T) {
 	a := newAPI(t, Config{Access: Access{Tokens: tokensFor(t)}}, perMinute("api", 100, 100),
 		perMinute("login/web", 9, 9), perMinute("other", 9, 9),
 		jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 2})
@@ -174,14 +174,14 @@ func TestATokenForSomeLimitsAsksAboutNoOther(t *testing.T) {
 		!strings.Contains(w.Body.String(), `urn:jatah:problem:forbidden`) {
 		t.Errorf("batch: %d %s", w.Code, w.Body)
 	}
-	// Nor does it get the answer that somebody else's request got.
+	// Nor does it get the response that somebody else's request got.
 	full := []string{"Authorization", "Bearer " + takeToken, "Idempotency-Key", `"k"`}
 	some := []string{"Authorization", "Bearer " + someToken, "Idempotency-Key", `"k"`}
 	if w := a.take(`{"limit":"other","key":"r"}`, full...); w.Code != 200 {
 		t.Fatal(w.Code, w.Body)
 	}
 	if w := a.take(`{"limit":"other","key":"r"}`, some...); w.Code != 403 {
-		t.Errorf("a repeat under another token: %d %s", w.Code, w.Body)
+		t.Errorf("a retry under another token: %d %s", w.Code, w.Body)
 	}
 	got := a.call("GET", "/v1/peek?limit=other&key=u", "", "Authorization", "Bearer "+readToken)
 	if !strings.Contains(got.Body.String(), `"remaining":9,`) {
@@ -216,9 +216,9 @@ func TestWithoutTokensAdminIsForThisMachine(t *testing.T) {
 		{"[2001:db8::1]:9", "localhost", "comes from another machine"},
 		{"", "localhost", "comes from another machine"},
 		{"@", "localhost", "comes from another machine"},
-		{"127.0.0.1:9", "evil.example:8080", `asks for the name "evil.example"`}, // DNS rebinding
-		{"127.0.0.1:9", "notlocalhost", "asks for the name"},
-		{"127.0.0.1:9", "127.0.0.1.evil.example", "asks for the name"},
+		{"127.0.0.1:9", "evil.example:8080", `uses the host name "evil.example"`}, // DNS rebinding
+		{"127.0.0.1:9", "notlocalhost", "uses the host name"},
+		{"127.0.0.1:9", "127.0.0.1.evil.example", "uses the host name"},
 	} {
 		wantProblem(t, send(c.peer, c.host), 403, "admin-is-local", "", c.why)
 	}
@@ -252,7 +252,7 @@ func TestAPageOfAnotherSiteChangesNothing(t *testing.T) {
 		wantProblem(t, a.take(body, head...), 403, "cross-site", "", "another site")
 		wantProblem(t, a.call("DELETE", "/v1/keys?limit=api&key=u", "", head...), 403, "cross-site", "", "another site")
 		wantProblem(t, a.call("POST", "/v1/batch", "{}", head...), 403, "cross-site", "", "another site")
-		// A GET changes nothing, and the browser hides the answer from the page.
+		// A GET changes nothing, and the browser hides the response from the page.
 		if w := a.call("GET", "/v1/limits", "", head...); w.Code != 200 {
 			t.Errorf("GET: %d", w.Code)
 		}
@@ -285,7 +285,7 @@ func TestForwardAuthTakesItsTokenFromTheProxyOnly(t *testing.T) {
 	}
 }
 
-func TestTokensThatAreRefused(t *testing.T) {
+func TestTokensThatAreRejected(t *testing.T) {
 	good, err := DigestToken(takeToken)
 	if err != nil {
 		t.Fatal(err)
@@ -321,7 +321,7 @@ func TestTokensThatAreRefused(t *testing.T) {
 	}
 }
 
-func TestRefusalsAreLoggedOncePerSecondAndProfilesByName(t *testing.T) {
+func TestRejectionsAreLoggedOncePerSecondAndProfilesByName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		a := newAPI(t, Config{Logger: slog.New(slog.NewTextHandler(&log, nil)), Access: Access{Tokens: tokensFor(t)}},
@@ -338,7 +338,7 @@ func TestRefusalsAreLoggedOncePerSecondAndProfilesByName(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		if n := a.h.AccessStats().Unknown; n != 2002 {
-			t.Errorf("%d refusals are counted, want 2002", n)
+			t.Errorf("%d denials are counted, want 2002", n)
 		}
 		log.Reset()
 		a.call("GET", "/debug/pprof/", "", "Authorization", "Bearer "+adminToken)
@@ -506,7 +506,7 @@ func TestAScopedTokenHearsOfItsLimitsOnly(t *testing.T) {
 // A look at a definition that the node does not know must not take one of the places for definitions.
 func TestALookLeavesNothingBehind(t *testing.T) {
 	a := newAPI(t, Config{Access: Access{Tokens: tokensFor(t)}})
-	before := a.node.Engine().Stats()
+	before := a.h.node.Engine().Stats()
 	for _, r := range a.h.routes() {
 		if r.needs != RoleRead {
 			continue
@@ -515,7 +515,7 @@ func TestALookLeavesNothingBehind(t *testing.T) {
 			a.call(r.method, strings.Replace(r.path, "{name...}", "9/h", 1)+query, "", TokenHeader, readToken)
 		}
 	}
-	after := a.node.Engine().Stats()
+	after := a.h.node.Engine().Stats()
 	if len(after.Limits) != len(before.Limits) || after.Memory.Used != before.Memory.Used {
 		t.Errorf("looks have left %+v, and %d bytes", after.Limits, after.Memory.Used-before.Memory.Used)
 	}

@@ -18,87 +18,68 @@ import (
 	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
-// keyBody is the key of a query as JSON: one string, or the parts of an array.
-func keyBody(parts []string) any {
-	if len(parts) == 1 {
-		return parts[0]
-	}
-	return parts
-}
-
 // limiterAndKey reads ?limit=&key=&plan=; more than one key makes an array, as in a body.
-// amounts are the fields of amounts that the call accepts.
-func (h *Handler) limiterAndKey(r *http.Request, amounts ...string) (l *node.Limiter, parts []string, p *problem) {
-	query, p := readQuery(r, append([]string{"limit", "key", "plan"}, amounts...)...)
-	if p != nil {
-		return nil, nil, p
-	}
-	name, p := oneOf(query, "limit")
-	if p != nil {
-		return nil, nil, p
-	}
-	parts = query["key"]
-	if len(parts) == 0 {
-		return nil, nil,
-			badQuery("key", "key is missing; add &key=... to the URL, and repeat it for each part of an array.")
+// quota names the quota fields that the call accepts.
+func (h *Handler) limiterAndKey(r *http.Request, quota ...string) (l *node.Limiter, parts []string, p *problem) {
+	q := readQuery(r, append([]string{"limit", "key", "plan"}, quota...)...)
+	name, parts := q.required("limit"), q.key()
+	if q.bad != nil {
+		return nil, nil, q.bad
 	}
 	l, err := h.node.Preview(name)
 	if err != nil {
 		return nil, nil, h.unknownLimit(name)
 	}
-	if query.Has("plan") {
-		plan, p := oneOf(query, "plan")
-		if p != nil {
-			return nil, nil, p
+	if q.Has("plan") {
+		plan := q.required("plan")
+		if q.bad != nil {
+			return nil, nil, q.bad
 		}
 		if l, p = underPlan(l, plan); p != nil {
 			return nil, nil, p
 		}
 	}
-	brought, p := amountsOfQuery(query)
+	requested, p := quotaOfQuery(q.Values)
 	if p != nil {
 		return nil, nil, p
 	}
-	l, err = l.PreviewWith(brought)
+	l, err = l.PreviewWith(requested)
 	if err != nil {
-		return nil, nil, amountsProblem(err, &brought, badQuery)
+		return nil, nil, quotaProblem(err, &requested, badQuery)
 	}
 	return l, parts, nil
 }
 
 // peek shows one key as its owner sees it, and changes nothing.
-func (h *Handler) peek(w http.ResponseWriter, r *http.Request) {
-	l, parts, p := h.limiterAndKey(r, amountFields...)
+func (h *Handler) peek(r *http.Request) (any, *problem) {
+	l, parts, p := h.limiterAndKey(r, quotaFields...)
 	if p != nil {
-		writeProblem(w, p)
-		return
+		return nil, p
 	}
 	st, err := l.Peek(r.Context(), jatah.Key(parts...))
 	if errors.Is(err, jatah.ErrUnreachable) {
-		writeProblem(w, ownerSilent(st))
-		return
+		return nil, ownerUnresponsive(st)
 	}
 	if err != nil {
-		writeProblem(w, h.problemOf(err, l.Limit().Name))
-		return
+		return nil, h.problemOf(err, l.Limit().Name)
 	}
 	spent, held := &st.Spent, st.Reserved
 	if l.Limit().Algorithm == jatah.Concurrency {
 		spent, held = nil, st.Held
 	}
-	writeJSON(w, bodies.Peek{
+	return bodies.Peek{
 		Spent: spent, Held: held,
 		Limit: l.Limit().Name, Key: parts, Plan: st.Plan, Owner: st.Owner, Mode: l.Limit().Mode.String(),
 		Burst: st.Burst, Remaining: st.Remaining, Balance: finite(st.Balance), Outstanding: st.Outstanding,
 		Granted:    st.Granted,
 		RetryAfter: client.Duration{Duration: st.RetryAfter}, ResetAfter: client.Duration{Duration: st.ResetAfter},
 		Age: client.Duration{Duration: st.Age},
-	})
+	}, nil
 }
 
-// ownerSilent is the problem for a peek that the key's owner did not answer.
-func ownerSilent(st hybrid.State) *problem {
-	p := undecided("The owner of the key did not answer; try again.")
+// ownerUnresponsive is the problem for a peek that the key's owner did not answer.
+func ownerUnresponsive(st hybrid.State) *problem {
+	p := unavailable("The owner of the key did not answer; try again.")
 	if st.Age > 0 {
 		p.detail += fmt.Sprintf(" What this node knew %v ago: %d tokens left.", st.Age.Round(time.Millisecond),
 			st.Remaining)
@@ -107,71 +88,62 @@ func ownerSilent(st hybrid.State) *problem {
 }
 
 // resetKey makes one key full again.
-func (h *Handler) resetKey(w http.ResponseWriter, r *http.Request) {
+func (h *Handler) resetKey(w http.ResponseWriter, r *http.Request) *problem {
 	l, parts, p := h.limiterAndKey(r)
 	if p != nil {
-		writeProblem(w, p)
-		return
+		return p
 	}
 	key := jatah.Key(parts...)
 	err := l.Reset(r.Context(), key)
 	if errors.Is(err, errs.ErrConcurrency) {
-		writeProblem(w, badField("limit", "The limit %s counts permits, which cannot be reset. A permit comes back when "+
-			"its holder releases it or stops renewing it. An override can give the key more.", quote(l.Limit().Name)))
-		return
+		return badField("limit", "The limit %s counts permits, which cannot be reset. A permit comes back when "+
+			"its holder releases it or stops renewing it. An override can give the key more.", quote(l.Limit().Name))
 	}
 	if err != nil {
-		writeProblem(w, h.problemOf(err, l.Limit().Name))
-		return
+		return h.problemOf(err, l.Limit().Name)
 	}
 	h.node.Inspect().NoteChange(r.Context(), inspect.Change{Action: inspect.KeyReset, Limit: l.Limit().Name, Key: key})
 	w.WriteHeader(http.StatusNoContent)
+	return nil
 }
 
-func (h *Handler) listLimits(w http.ResponseWriter, r *http.Request) {
-	if _, p := readQuery(r); p != nil {
-		writeProblem(w, p)
-		return
+func (h *Handler) listLimits(r *http.Request) (any, *problem) {
+	if p := noQuery(r); p != nil {
+		return nil, p
 	}
 	limits := h.node.Limits()
 	all := make([]client.Limit, len(limits)) // not nil: an empty list is [], not null
 	for i, l := range limits {
 		all[i] = h.bodyOf(l)
 	}
-	writeJSON(w, bodies.Limits{Limits: all})
+	return bodies.Limits{Limits: all}, nil
 }
 
-func (h *Handler) getLimit(w http.ResponseWriter, r *http.Request) {
-	if _, p := readQuery(r); p != nil {
-		writeProblem(w, p)
-		return
+func (h *Handler) getLimit(w http.ResponseWriter, r *http.Request) *problem {
+	if p := noQuery(r); p != nil {
+		return p
 	}
 	name := r.PathValue("name")
 	l, err := h.node.Preview(name)
 	if err != nil {
-		writeProblem(w, h.unknownLimit(name))
-		return
+		return h.unknownLimit(name)
 	}
 	writeLimit(w, http.StatusOK, h.bodyOf(l.Limit()))
+	return nil
 }
 
 // forget makes the cluster stop waiting for a member that will not come back.
-func (h *Handler) forget(w http.ResponseWriter, r *http.Request) {
-	query, p := readQuery(r, "node")
-	if p != nil {
-		writeProblem(w, p)
-		return
-	}
-	name, p := oneOf(query, "node")
-	if p != nil {
-		writeProblem(w, p)
-		return
+func (h *Handler) forget(w http.ResponseWriter, r *http.Request) *problem {
+	q := readQuery(r, "node")
+	name := q.required("node")
+	if q.bad != nil {
+		return q.bad
 	}
 	if err := h.node.Forget(r.Context(), name); err != nil {
-		writeProblem(w, forgetProblem(err, name))
-		return
+		return forgetProblem(err, name)
 	}
 	w.WriteHeader(http.StatusNoContent)
+	return nil
 }
 
 func (h *Handler) healthy(w http.ResponseWriter, _ *http.Request) {
@@ -179,15 +151,14 @@ func (h *Handler) healthy(w http.ResponseWriter, _ *http.Request) {
 }
 
 // ready says whether this node may get requests.
-func (h *Handler) ready(w http.ResponseWriter, _ *http.Request) {
+func (h *Handler) ready(_ *http.Request) (any, *problem) {
 	if err := h.node.Ready(); err != nil {
-		writeProblem(w, &problem{
+		return nil, &problem{
 			slug: "not-ready", status: http.StatusServiceUnavailable, retry: time.Second,
 			detail: "This node is not ready: " + errtext.Plain(err) + ".",
-		})
-		return
+		}
 	}
-	writeJSON(w, map[string]string{"status": "ready"})
+	return map[string]string{"status": "ready"}, nil
 }
 
 // writeJSON answers 200 and forbids caching.
@@ -224,5 +195,5 @@ func forgetProblem(err error, name string) *problem {
 			detail: "Member " + quote(name) + " is alive; stop it first.",
 		}
 	}
-	return undecided("Member %s was not forgotten: %v.", quote(name), err)
+	return unavailable("Member %s was not forgotten: %v.", quote(name), err)
 }

@@ -134,7 +134,7 @@ func TestAQueueSaysHowLongToWait(t *testing.T) {
 	})
 }
 
-// Five requests pass, one each second. A request that would wait for 5 s is refused and takes no place.
+// Five requests pass, one each second. A request that would wait for 5 s is rejected and takes no place.
 func TestAQueueWithALongestWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI(t, Config{}, jatah.Limit{
@@ -169,8 +169,8 @@ func TestAQueueWithALongestWait(t *testing.T) {
 	})
 }
 
-// A repeat of a queued request waits for the place of the first request. It takes no new place.
-func TestARepeatHasThePlaceOfTheFirst(t *testing.T) {
+// A retry of a queued request waits for the place of the first request. It takes no new place.
+func TestARetryHasThePlaceOfTheFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI(t, Config{}, jatah.Limit{
 			Name: "x", Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(1), Queue: 10,

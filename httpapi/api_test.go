@@ -67,7 +67,7 @@ func (a *api) remaining(limit, key string) int64 {
 	return got.Remaining
 }
 
-// wantProblem checks that an answer is a problem, in full and of a kind. states lists the facts of its detail.
+// wantProblem checks that a response is a problem, in full and of a kind. states lists the facts of its detail.
 func wantProblem(t testing.TB, w *httptest.ResponseRecorder, status int, slug, field, states string) {
 	t.Helper()
 	if w.Code != status {
@@ -109,7 +109,7 @@ func perMinute(name string, n, burst int64) jatah.Limit {
 	return jatah.Limit{Name: name, Rate: jatah.Per(n, time.Minute), Burst: burst}
 }
 
-// prose matches the fields of an answer that are sentences for people.
+// prose matches the fields of a response that are sentences for people.
 var prose = regexp.MustCompile(`"(reason|detail)":"((?:[^"\\]|\\.)*)"`)
 
 // bodyMatches compares two JSON bodies byte for byte, except for their sentences. In place of a sentence, want has the

@@ -10,7 +10,7 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// badTakes are the bodies that take, refund and charge refuse, each with what
+// badTakes are the bodies that take, refund and charge reject, each with what
 // the detail has to say.
 func badTakes() []badTake {
 	long := strings.Repeat("k", jatah.MaxKey+1)
@@ -84,7 +84,7 @@ type badTake struct {
 	states      string
 }
 
-func TestBadInputIsRefusedWithASentenceAndChargesNothing(t *testing.T) {
+func TestBadInputIsRejectedWithASentenceAndChargesNothing(t *testing.T) {
 	for _, call := range []string{"take", "refund", "charge"} {
 		for _, row := range badTakes() {
 			t.Run(call+"/"+row.name, func(t *testing.T) {
@@ -255,7 +255,7 @@ func batchKeepsGoodItems(t *testing.T) {
 	}
 }
 
-func TestBadBatchesAreRefusedAsAWhole(t *testing.T) {
+func TestBadBatchesAreRejectedAsAWhole(t *testing.T) {
 	const good = `{"limit":"api","key":"u"}`
 	for _, row := range []badTake{
 		{"empty", ``, 400, "bad-body", "", "The body is empty"},

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"net/http"
-	"strconv"
 	"time"
 
 	"github.com/jatah-io/jatah/internal/node"
@@ -14,24 +13,16 @@ import (
 func (h *Handler) batch(w http.ResponseWriter, r *http.Request) {
 	s := h.batches.borrow()
 	defer h.batches.giveBack(s)
-	if p := h.answerBatch(r, s); p != nil {
-		refuse(w, r, p)
+	if p := h.decideBatch(r, s); p != nil {
+		reject(w, r, p)
 		return
 	}
-	head := w.Header()
-	head["Content-Type"] = h.json
-	head.Set("Content-Length", strconv.Itoa(len(s.out)))
-	w.Write(s.out)
+	h.writeBody(w, s.out)
 }
 
-// answerBatch leaves the body of the answer in s.out.
-func (h *Handler) answerBatch(r *http.Request, s *scratch) (p *problem) {
-	if r.URL.RawQuery != "" {
-		if _, p = readQuery(r); p != nil {
-			return p
-		}
-	}
-	if p = checkType(r.Header); p != nil {
+// decideBatch leaves the body of the response in s.out.
+func (h *Handler) decideBatch(r *http.Request, s *scratch) (p *problem) {
+	if p = noQuery(r); p != nil {
 		return p
 	}
 	if p = readBody(r, s); p != nil {
@@ -43,14 +34,14 @@ func (h *Handler) answerBatch(r *http.Request, s *scratch) (p *problem) {
 	defer s.clearItems()
 	for i := range s.items {
 		if it := &s.items[i]; it.bad == nil {
-			s.asks = append(s.asks, node.Request{Limiter: it.limiter, Key: it.key, Cost: it.cost})
+			s.reqs = append(s.reqs, node.Request{Limiter: it.limiter, Key: it.key, Cost: it.cost})
 		}
 	}
 	began := h.now()
-	s.decisions = h.node.AppendBatch(r.Context(), s.decisions, s.asks)
+	s.decisions = h.node.AppendBatch(r.Context(), s.decisions, s.reqs)
 	h.reportItems(r.Context(), "batch", began, s.items, s.decisions)
 	h.appendResults(s)
-	s.countAnswer(r.Context())
+	s.countResponse(r.Context())
 	return nil
 }
 
@@ -68,7 +59,7 @@ func (h *Handler) appendResults(s *scratch) {
 			decisions = decisions[1:]
 			if d.Err == nil {
 				if !d.OK {
-					h.logRefusedKey(it.text, it.key, d)
+					h.logDenial(it.text, it.key, d)
 				}
 				s.out = appendDecision(s.out, it.text, d, it.echo, it.cost)
 				continue
@@ -138,6 +129,6 @@ func (h *Handler) resolve(ctx context.Context, it, last *item) *problem {
 // sameLimitAs reports whether a take can reuse the limiter of the take before it. Most takes of a batch can.
 func (it *item) sameLimitAs(last *item) bool {
 	withoutPlans := len(it.plan) == 0 && len(last.plan) == 0
-	withoutAmounts := it.amounts.IsZero() && last.amounts.IsZero()
-	return withoutPlans && withoutAmounts && it.route == nil && bytes.Equal(it.limit, last.limit)
+	withoutQuota := it.quota.IsZero() && last.quota.IsZero()
+	return withoutPlans && withoutQuota && it.route == nil && bytes.Equal(it.limit, last.limit)
 }

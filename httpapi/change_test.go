@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // Keys keep their usage when their limit changes. Every answer describes the current limit.
@@ -25,7 +26,7 @@ func TestAnswersSpeakOfTheChangedLimit(t *testing.T) {
 			} {
 				l := perMinute("api", step.burst, step.burst)
 				l.Mode = mode
-				if _, err := a.node.Limit(l); err != nil {
+				if _, err := testnode.Define(a.node, l); err != nil {
 					t.Fatal(err)
 				}
 				h := a.take(`{"limit":"api","key":"u"}`).Header()

@@ -127,7 +127,7 @@ func TestOfConditionalChangesAtAllNodesOneWins(t *testing.T) {
 		c, apis := threeAPIs(t, jatah.Config{})
 		condition := []string{"If-None-Match", "*"}
 		for round := range 6 {
-			if round == 3 { // the coordinator's own call is the fastest, so let the others race alone too
+			if round == 3 { // the leader's own call is the fastest, so let the others race alone too
 				apis = slices.DeleteFunc(apis, func(a *api) bool {
 					return a.node.Name() == c.Node(1).Inspect().Info().Leader
 				})
@@ -165,7 +165,7 @@ func TestOfConditionalChangesAtAllNodesOneWins(t *testing.T) {
 		for _, wait := range []time.Duration{0, 10 * time.Second} {
 			time.Sleep(wait)
 			w := apis[0].call("PUT", "/v1/limits/api", `{"rate":"1/h"}`, condition...)
-			wantProblem(t, w, 503, "unavailable", "", "coordinator")
+			wantProblem(t, w, 503, "unavailable", "", "leader")
 		}
 		if w := apis[1].call("DELETE", "/v1/limits/api", "", condition...); w.Code != 204 {
 			t.Errorf("at the majority: %d %s", w.Code, w.Body)

@@ -9,12 +9,11 @@ import (
 )
 
 // cluster shows the leader, the membership view and the leases as this node sees them.
-func (h *Handler) cluster(w http.ResponseWriter, r *http.Request) {
-	if _, p := readQuery(r); p != nil {
-		writeProblem(w, p)
-		return
+func (h *Handler) cluster(r *http.Request) (any, *problem) {
+	if p := noQuery(r); p != nil {
+		return nil, p
 	}
-	writeJSON(w, clusterOf(h.node.Inspect().Info()))
+	return clusterOf(h.node.Inspect().Info()), nil
 }
 
 func clusterOf(in inspect.Info) client.Cluster {

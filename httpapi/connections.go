@@ -33,7 +33,7 @@ type Listener struct {
 // max bounds all connections; 0 means DefaultConnections. It is lowered, with a warning, to three quarters of the
 // process's limit of open files.
 //
-// All connections together, with their requests and answers, may hold 32 KiB times max, and at least 312 MiB.
+// All connections together, with their requests and responses, may hold 32 KiB times max, and at least 312 MiB.
 func NewListener(ln net.Listener, max int, log *slog.Logger) *Listener {
 	pool := connections.New(connections.Config{Max: max, Logger: log})
 	return &Listener{pool.Listen(ln, connections.HTTP), pool}
@@ -50,9 +50,6 @@ func (l *Listener) Stats() ConnectionStats {
 	s := l.pool.Stats()
 	return ConnectionStats{Open: s.Open, Accepted: s.Accepted, Evicted: s.EvictedForCount + s.EvictedForMemory}
 }
-
-// Accept returns the next connection that is within the bounds.
-func (l *Listener) Accept() (net.Conn, error) { return l.Listener.Accept() }
 
 // maxErrorLines is how many lines a second net/http may log: anybody who can connect can cause them.
 const maxErrorLines = 10

@@ -133,7 +133,7 @@ func TestAHandshakeThatDoesNotComeEnds(t *testing.T) {
 	})
 }
 
-func TestHeadersBeyondTheBoundAreRefused(t *testing.T) {
+func TestHeadersBeyondTheBoundAreRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		srv := NewServer(http.NotFoundHandler(), slog.New(slog.DiscardHandler))
 		p := newPipes()

@@ -25,7 +25,7 @@ func TestDashboardIsMounted(t *testing.T) {
 	}
 }
 
-// The dashboard learns whether its user may make changes. The question is no refused call.
+// The dashboard learns whether its user may make changes. The question is no rejected call.
 func TestDashboardLearnsItsAccess(t *testing.T) {
 	tokens := Access{Tokens: tokensFor(t)}
 	for _, c := range []struct {
@@ -43,8 +43,8 @@ func TestDashboardLearnsItsAccess(t *testing.T) {
 		if w := a.call("GET", "/v1/dashboard/access", "", c.head...); w.Body.String() != c.want+"\n" {
 			t.Errorf("%v: %d %s, want %s", c.head, w.Code, w.Body, c.want)
 		}
-		if refused := a.h.AccessStats(); refused != (AccessStats{}) {
-			t.Errorf("%v: %+v", c.head, refused)
+		if rejected := a.h.AccessStats(); rejected != (AccessStats{}) {
+			t.Errorf("%v: %+v", c.head, rejected)
 		}
 	}
 }

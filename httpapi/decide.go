@@ -11,47 +11,44 @@ import (
 	"github.com/jatah-io/jatah/internal/web/fields"
 )
 
-// answer is a whole response to a decision. body may belong to a pool.
-type answer struct {
+// response is a whole response to a decision. body may belong to a pool.
+type response struct {
 	status int
 	head   *fields.Values
 	body   []byte
 }
 
-// decider decides the request in s.in, and writes the answer's body to s.out. A denial has the status deny.
-type decider func(ctx context.Context, s *scratch, deny int) (answer, *problem)
+// decider decides the request in s.in, and writes the response's body to s.out. A denial has the status deny.
+type decider func(ctx context.Context, s *scratch, deny int) (response, *problem)
 
 // decision serves take, refund and charge, which differ in the operation only.
 func (h *Handler) decision(call string) http.HandlerFunc {
-	return h.answering(func(ctx context.Context, s *scratch, deny int) (answer, *problem) {
+	return h.charging(func(ctx context.Context, s *scratch, deny int) (response, *problem) {
 		return h.decide(ctx, call, s, deny)
 	})
 }
 
-// answering serves a call that charges, and so may be repeated with an Idempotency-Key.
-func (h *Handler) answering(decide decider) http.HandlerFunc {
+// charging serves a call that charges, and so may be retried with an Idempotency-Key.
+func (h *Handler) charging(decide decider) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		s := h.singles.borrow()
 		defer h.singles.giveBack(s)
-		a, p := h.answerTo(r, decide, s)
+		a, p := h.readAndDecide(r, decide, s)
 		if p != nil {
-			refuse(w, r, p)
+			reject(w, r, p)
 			return
 		}
 		h.write(w, a)
 	}
 }
 
-// answerTo checks all of a request before it decides, so that a problem has charged nothing.
-func (h *Handler) answerTo(r *http.Request, decide decider, s *scratch) (a answer, p *problem) {
+// readAndDecide checks all of a request before it decides, so that a problem has charged nothing.
+func (h *Handler) readAndDecide(r *http.Request, decide decider, s *scratch) (a response, p *problem) {
 	deny, p := denyStatus(r)
 	if p != nil {
 		return a, p
 	}
-	if p = checkType(r.Header); p != nil {
-		return a, p
-	}
-	key, p := repeatKey(r.Header)
+	key, p := idempotencyKey(r.Header)
 	if p != nil {
 		return a, p
 	}
@@ -60,7 +57,7 @@ func (h *Handler) answerTo(r *http.Request, decide decider, s *scratch) (a answe
 	}
 	ctx, scope := r.Context(), ""
 	if key != "" {
-		ctx = context.WithoutCancel(ctx) // a client that hangs up is likely to repeat. The limiter bounds the time.
+		ctx = context.WithoutCancel(ctx) // a client that hangs up is likely to retry. The limiter bounds the time.
 		if token := tokenOf(ctx); token != nil {
 			scope = token.Name
 		}
@@ -69,8 +66,8 @@ func (h *Handler) answerTo(r *http.Request, decide decider, s *scratch) (a answe
 	return decide(ctx, s, deny)
 }
 
-// decide makes the decision that s.in asks for. The answer's body is s.out.
-func (h *Handler) decide(ctx context.Context, call string, s *scratch, deny int) (a answer, p *problem) {
+// decide makes the decision that s.in requests. The response's body is s.out.
+func (h *Handler) decide(ctx context.Context, call string, s *scratch, deny int) (a response, p *problem) {
 	of := takeShape
 	if call == "refund" {
 		of = refundShape
@@ -103,21 +100,21 @@ func (h *Handler) decide(ctx context.Context, call string, s *scratch, deny int)
 	f := h.textOf(limiter, t.key)
 	s.out = append(appendDecision(s.out[:0], f, &d, t.echo, t.cost), '\n')
 	h.cfg.decisionHeads(&s.heads, f, &d, len(s.out), time.Now)
-	a = answer{status: http.StatusOK, head: s.heads.Values(), body: s.out}
+	a = response{status: http.StatusOK, head: s.heads.Values(), body: s.out}
 	if !d.OK {
 		a.status = denialStatus(deny, &d)
-		h.logRefusedKey(f, t.key, &d)
+		h.logDenial(f, t.key, &d)
 	}
 	return a, nil
 }
 
-// logRefusedKey logs a denial if Config.LogRefusals is set.
-func (h *Handler) logRefusedKey(limit *limitText, key string, d *hybrid.Decision) {
+// logDenial logs a denial if Config.LogDenials is set.
+func (h *Handler) logDenial(limit *limitText, key string, d *hybrid.Decision) {
 	if limit.inline {
-		h.refused.NoteInline(limit.Name, key, d.RetryAfter)
+		h.denialLog.NoteInline(limit.Name, key, d.RetryAfter)
 		return
 	}
-	h.refused.Note(limit.Name, key, d.RetryAfter)
+	h.denialLog.Note(limit.Name, key, d.RetryAfter)
 }
 
 // denialStatus returns the status of a denial. If all denials come from fallback deny, 429 becomes 503, because nobody
@@ -139,28 +136,28 @@ func denialStatus(deny int, ds ...*hybrid.Decision) int {
 	return deny
 }
 
-// maxRepeatKey bounds an Idempotency-Key, in bytes.
-const maxRepeatKey = 255
+// maxIdempotencyKey bounds an Idempotency-Key, in bytes.
+const maxIdempotencyKey = 255
 
-// repeatKey returns the Idempotency-Key of a request, or "" if it has none.
-func repeatKey(head http.Header) (string, *problem) {
+// idempotencyKey returns the Idempotency-Key of a request, or "" if it has none.
+func idempotencyKey(head http.Header) (string, *problem) {
 	keys := head["Idempotency-Key"]
 	if len(keys) == 0 {
 		return "", nil
 	}
-	if len(keys) > 1 || keys[0] == "" || len(keys[0]) > maxRepeatKey {
+	if len(keys) > 1 || keys[0] == "" || len(keys[0]) > maxIdempotencyKey {
 		p := badField("Idempotency-Key",
 			"Idempotency-Key must appear once and have 1 to %d bytes; use a random UUID for each request.",
-			maxRepeatKey)
+			maxIdempotencyKey)
 		p.slug = "bad-idempotency-key"
 		return "", p
 	}
 	return keys[0], nil
 }
 
-// write sends an answer. Its header values are shared with the header map,
+// write sends a response. Its header values are shared with the header map,
 // which no handler changes in place.
-func (h *Handler) write(w http.ResponseWriter, a answer) {
+func (h *Handler) write(w http.ResponseWriter, a response) {
 	head := w.Header()
 	head["Content-Type"] = h.json
 	a.head.Put(head, h.cfg.fields())
@@ -175,23 +172,23 @@ func (h *Handler) write(w http.ResponseWriter, a answer) {
 	w.Write(a.body)
 }
 
-// refuse writes a problem. If there is no room for the body, it closes the connection instead of reading the rest.
-func refuse(w http.ResponseWriter, r *http.Request, p *problem) {
-	noRoom := p.status == http.StatusRequestEntityTooLarge || p.slug == "overloaded"
-	if noRoom && r.ProtoMajor == 1 {
+// reject writes a problem. If the body is too large to hold, it closes the connection instead of reading the rest.
+func reject(w http.ResponseWriter, r *http.Request, p *problem) {
+	cannotHold := p.status == http.StatusRequestEntityTooLarge || p.slug == "overloaded"
+	if cannotHold && r.ProtoMajor == 1 {
 		w.Header().Set("Connection", "close")
 	}
 	writeProblem(w, p)
 }
 
-// limiterOf finds the limit of a take under its plan and amounts, and the cost of its route.
+// limiterOf finds the limit of a take under its plan and quota, and the cost of its route.
 func (h *Handler) limiterOf(ctx context.Context, t *take) (*node.Limiter, *problem) {
 	if p := h.outOfScope(ctx, t.limit); p != nil {
 		return nil, p
 	}
-	l, ok := h.node.Lookup(string(t.limit))
-	if !ok {
-		return nil, h.unknownLimitForCaller(ctx, string(t.limit))
+	l, err := h.node.Resolve(string(t.limit))
+	if err != nil {
+		return nil, h.unknownLimitForCaller(ctx, string(t.limit), err)
 	}
 	if t.route != nil {
 		t.cost = l.Cost(string(t.route))
@@ -203,9 +200,9 @@ func (h *Handler) limiterOf(ctx context.Context, t *take) (*node.Limiter, *probl
 		}
 		l = plan
 	}
-	l, err := l.With(t.amounts)
+	l, err = l.With(t.quota)
 	if err != nil {
-		return nil, amountsProblem(err, &t.amounts, badField)
+		return nil, quotaProblem(err, &t.quota, badField)
 	}
 	return l, nil
 }

@@ -16,10 +16,13 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/internal/web/fields"
+	"github.com/jatah-io/jatah/internal/web/problems"
 )
 
 func TestDecisionsByteForByte(t *testing.T) {
@@ -132,7 +135,7 @@ func TestRetryAfterIsWholeSecondsRoundedUpAndTrue(t *testing.T) {
 		rate   jatah.Rate
 		burst  int64
 		passes int
-		pause  time.Duration
+		ban    time.Duration
 		header string
 		exact  string // in milliseconds, rounded up
 	}{
@@ -149,7 +152,7 @@ func TestRetryAfterIsWholeSecondsRoundedUpAndTrue(t *testing.T) {
 					t.Fatalf("%d, Retry-After %q", w.Code, w.Header()["Retry-After"])
 				}
 			}
-			time.Sleep(row.pause)
+			time.Sleep(row.ban)
 			w := a.take(body)
 			got := w.Header().Get("Retry-After")
 			if w.Code != 429 || got != row.header || !digits.MatchString(got) {
@@ -235,7 +238,7 @@ func TestWaitsAreRoundedUp(t *testing.T) {
 		{time.Second, 1, "1000"}, {time.Second + 1, 2, "1001"}, {math.MaxInt64 - 1, 9223372037, "9223372036855"},
 		{jatah.Never, 9223372037, "null"},
 	} {
-		if s, ms := fields.CeilSeconds(row.d), string(appendMillis(nil, row.d)); s != row.seconds || ms != row.millis {
+		if s, ms := fields.CeilSeconds(row.d), string(fields.AppendMillis(nil, row.d)); s != row.seconds || ms != row.millis {
 			t.Errorf("%d ns: %d s, %s ms, want %d, %s", row.d, s, ms, row.seconds, row.millis)
 		}
 	}
@@ -261,7 +264,7 @@ func TestDifferentKeysAreCountedApart(t *testing.T) {
 	}
 	// A string that imitates a joined array is not that array.
 	for i, parts := range [][]string{{"aa", "b"}, {"r", ""}, {"", ""}} {
-		w := a.take(fmt.Sprintf(`{"limit":"x","key":%s}`, appendJSON(nil, jatah.Key(parts...))))
+		w := a.take(fmt.Sprintf(`{"limit":"x","key":%s}`, problems.AppendString(nil, jatah.Key(parts...))))
 		if w.Code != 200 {
 			t.Errorf("imitation %d of %q was counted with it", i, parts)
 		}
@@ -392,8 +395,8 @@ func TestErrorsOfTheNodeHaveAProblemEach(t *testing.T) {
 		{a.h.problemOf(context.DeadlineExceeded, "api"), 503, "unavailable", "before it was decided"},
 		{a.h.problemOf(errors.New("odd"), "api"), 503, "unavailable", "odd"},
 		{a.h.problemOf(errs.ErrNegativeCost, "api"), 400, "bad-field", "negative"},
-		{ownerSilent(jatah.State{}), 503, "unavailable", "did not answer; try again."},
-		{ownerSilent(jatah.State{Age: 1234567 * time.Microsecond, Remaining: 7}), 503, "unavailable",
+		{ownerUnresponsive(hybrid.State{}), 503, "unavailable", "did not answer; try again."},
+		{ownerUnresponsive(hybrid.State{Age: 1234567 * time.Microsecond, Remaining: 7}), 503, "unavailable",
 			"1.235s ... 7 tokens"},
 		{forgetProblem(fmt.Errorf("%w: alive", errs.ErrAlive), "n2"), 409, "cannot-forget", "stop it first"},
 		{forgetProblem(context.Canceled, "n2"), 503, "unavailable", "was not forgotten"},
@@ -420,8 +423,9 @@ func TestClosedNodeSaysSoEverywhere(t *testing.T) {
 }
 
 func TestDryRunIsAllowedAndSaysSo(t *testing.T) {
-	l, d := perMinute("api", 10, 10), jatah.Decision{OK: true, DryRun: true, ResetAfter: time.Minute}
-	got := string(appendDecision(nil, newLimitText(&hybrid.KeyLimit{Limit: l}), &d, []byte(`"u"`), 1))
+	l := testnode.Convert[spec.Spec](perMinute("api", 10, 10))
+	d := hybrid.Decision{OK: true, DryRun: true, ResetAfter: time.Minute}
+	got := string(appendDecision(nil, newLimitText(&hybrid.KeyLimit{Spec: l}), &d, []byte(`"u"`), 1))
 	want := `{"allowed":true,"limit":"api","key":"u","cost":1,"remaining":0,"retry_after_ms":0,` +
 		`"reset_after_ms":60000,"mode":"hybrid","source":"local","dry_run":true}`
 	if got != want {

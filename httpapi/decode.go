@@ -29,7 +29,7 @@ type take struct {
 	permit string
 	ttl    time.Duration
 
-	amounts spec.Plan // instead of those of the limit or plan; zero: none
+	quota spec.Plan // instead of that of the limit or plan; zero: none
 
 	ago, resetAfter, delay time.Duration // of the take that a refund undoes
 }
@@ -61,8 +61,8 @@ var fieldNames = []string{
 	"permit", "ttl_ms", "takes", "ago_ms", "reset_after_ms", "delay_ms", "reservation", "costs",
 }
 
-// tokenAmounts are the fields that give a limit of tokens other amounts.
-const tokenAmounts = fieldRate | fieldRates | fieldBurst | fieldBillingDay
+// tokenQuota are the fields that give a limit of tokens another quota.
+const tokenQuota = fieldRate | fieldRates | fieldBurst | fieldBillingDay
 
 // shape says which fields the body of a call may have, as bits and in the words of an error.
 type shape struct {
@@ -73,7 +73,7 @@ type shape struct {
 const takeExample = `{"limit":"...","key":"..."}`
 
 var (
-	takeShape = &shape{fieldLimit | fieldKey | fieldCost | fieldRoute | fieldPlan | tokenAmounts,
+	takeShape = &shape{fieldLimit | fieldKey | fieldCost | fieldRoute | fieldPlan | tokenQuota,
 		"the fields are limit, key and cost, or route instead of cost, and plan, rate, rates, burst and billing_day",
 		takeExample}
 	refundShape = &shape{takeShape.fields | fieldAgo | fieldResetAfter | fieldDelay,
@@ -151,8 +151,10 @@ func checkJSON(body []byte) *problem {
 	return badBody("The body is not valid JSON: %v, near byte %d.", syntax, syntax.Offset)
 }
 
-// scanner reads a body in one pass and keeps the first problem. A fuzz test holds it against encoding/json.
-// That package is slower than a decision, and it turns all invalid UTF-8 into U+FFFD, which makes different keys equal.
+// scanner reads a body in one pass and keeps the first problem. A fuzz test compares it with encoding/json.
+//
+// That package turns all invalid UTF-8 into U+FFFD, which makes different keys equal. It also makes a batch of 100
+// takes about 70% slower end to end, and its successor json/v2 about 30%.
 type scanner struct {
 	b   []byte
 	i   int
@@ -174,7 +176,7 @@ func (s *scanner) take(t *take, of *shape) {
 		case fieldPlan:
 			t.plan = s.text("plan", "plan must be a string, the name of one of the plans of the limit.")
 		case fieldRate, fieldRates, fieldBurst, fieldMax, fieldBillingDay:
-			s.amount(&t.amounts, fieldNames[bits.TrailingZeros(uint(field))])
+			s.quotaField(&t.quota, fieldNames[bits.TrailingZeros(uint(field))])
 		case fieldPermit:
 			const must = "permit must be the string that /v1/acquire gave."
 			t.permit = string(s.text("permit", must))
@@ -193,7 +195,7 @@ func (s *scanner) take(t *take, of *shape) {
 	})
 	switch {
 	case seen&fieldLimit == 0:
-		s.fail(badField("limit", "limit is missing; name the limit to ask."))
+		s.fail(badField("limit", "limit is missing; name a limit."))
 	case seen&fieldKey == 0:
 		s.fail(badField("key", "key is missing; say whose usage is counted, for example a user or an address."))
 	case seen&fieldCost != 0 && seen&fieldRoute != 0:

@@ -15,6 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/web/problems"
 )
 
 // newChunked makes a request whose length is not known beforehand.
@@ -24,7 +25,7 @@ func newChunked(t *testing.T, target string, body io.Reader) (*httptest.Response
 	return httptest.NewRecorder(), r
 }
 
-// slowTake is decodeTake on top of encoding/json: slow and obvious. ok false: refused.
+// slowTake is decodeTake on top of encoding/json: slow and obvious. ok false: rejected.
 func slowTake(body []byte) (limit string, parts []string, cost int64, ok bool) {
 	dec := json.NewDecoder(bytes.NewReader(body))
 	dec.UseNumber()
@@ -234,7 +235,7 @@ func FuzzJSONStringsAreReadBack(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
-		b := appendJSON(nil, s)
+		b := problems.AppendString(nil, s)
 		var got string
 		if err := json.Unmarshal(b, &got); err != nil || !utf8.Valid(b) {
 			t.Fatalf("%q: %s: %v", s, b, err)

@@ -13,24 +13,22 @@ import (
 // doctorTime bounds the wait for the members. They probe each other for a second, and a stream may take another.
 const doctorTime = 4 * time.Second
 
-// doctor asks all members how they are and whom they reach.
-func (h *Handler) doctor(w http.ResponseWriter, r *http.Request) {
-	if _, p := readQuery(r); p != nil {
-		writeProblem(w, p)
-		return
+// doctor checks the health and the connectivity of all members.
+func (h *Handler) doctor(r *http.Request) (any, *problem) {
+	if p := noQuery(r); p != nil {
+		return nil, p
 	}
 	e := h.doctors.join(r.Context(), h.node.Inspect().Doctor)
 	if e == nil {
-		return // nobody waits for the answer
+		return nil, h.problemOf(r.Context().Err(), "")
 	}
 	if e.err != nil {
-		writeProblem(w, h.problemOf(e.err, ""))
-		return
+		return nil, h.problemOf(e.err, "")
 	}
-	writeJSON(w, doctorOf(&e.found))
+	return doctorOf(&e.found), nil
 }
 
-// doctorRounds lets concurrent callers share one round of doctor. Members would refuse many rounds at once.
+// doctorRounds lets concurrent callers share one round of doctor. Members would reject many rounds at once.
 // The zero value is ready.
 type doctorRounds struct {
 	mu      sync.Mutex

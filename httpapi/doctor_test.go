@@ -50,7 +50,7 @@ func TestFindingsOverHTTP(t *testing.T) {
 	}
 }
 
-func TestThoseWhoAskAtOnceShareARound(t *testing.T) {
+func TestConcurrentCallersShareARound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var v doctorRounds
 		var rounds atomic.Int32

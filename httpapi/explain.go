@@ -13,75 +13,59 @@ import (
 	"github.com/jatah-io/jatah/inspect"
 )
 
-// maxPauses is how many pauses of one node an explanation names.
-const maxPauses = 5
+// maxExplainedBans is how many bans of one node an explanation names.
+const maxExplainedBans = 5
 
 // explain says how the limits treat a key, and changes nothing.
-func (h *Handler) explain(w http.ResponseWriter, r *http.Request) {
-	q, p := readExplain(r)
-	if p != nil {
-		writeProblem(w, p)
-		return
+func (h *Handler) explain(r *http.Request) (any, *problem) {
+	params := readQuery(r, "key", "limit")
+	q := inspect.ExplainQuery{Key: jatah.Key(params.key()...), Limit: params.optional("limit")}
+	if params.bad != nil {
+		return nil, params.bad
 	}
-	pauses := make(chan []pause, 1)
-	go func() { pauses <- h.pausesOf(r.Context(), q) }()
+	bans := make(chan []activeBan, 1)
+	go func() { bans <- h.bansOf(r.Context(), q) }()
 	all, err := h.node.Inspect().Explain(r.Context(), q)
-	addPauses(&all, <-pauses)
+	addBans(&all, <-bans)
 	switch {
 	case errors.Is(err, jatah.ErrUnknownLimit):
-		writeProblem(w, h.unknownLimit(q.Limit))
+		return nil, h.unknownLimit(q.Limit)
 	case err != nil:
-		writeProblem(w, h.problemOf(err, q.Limit))
-	default:
-		writeJSON(w, explanationsOf(q.Key, &all))
+		return nil, h.problemOf(err, q.Limit)
 	}
+	return explanationsOf(q.Key, &all), nil
 }
 
-// readExplain reads ?key=&limit=; more than one key makes an array, as in a body.
-func readExplain(r *http.Request) (q inspect.ExplainQuery, p *problem) {
-	query, p := readQuery(r, "key", "limit")
-	if p != nil {
-		return q, p
-	}
-	if len(query["key"]) == 0 {
-		return q, badQuery("key", "key is missing; add ?key=... to the URL, and repeat it for each part of an array.")
-	}
-	q.Key = jatah.Key(query["key"]...)
-	q.Limit, p = atMostOne(query, "limit")
-	return q, p
-}
-
-// pause is a penalty that holds a key back at one node. No limit knows of it.
-type pause struct {
-	penaltyItem
+// activeBan is a ban in force at one node. Limits do not know about bans.
+type activeBan struct {
+	banItem
 	node string
 }
 
-func (h *Handler) pausesOf(ctx context.Context, q inspect.ExplainQuery) (pauses []pause) {
-	matches := q.Matcher() // a node of an older version answers for all keys
-	h.askPenalties(ctx, penaltyQuestion{Key: []byte(q.Key), N: maxPauses}, func(node string, a penaltyAnswer) {
-		for _, p := range a.Penalties {
-			if p.Left > 0 && matches(string(p.Key)) {
-				pauses = append(pauses, pause{p, node})
+func (h *Handler) bansOf(ctx context.Context, q inspect.ExplainQuery) (bans []activeBan) {
+	h.broadcastBans(ctx, banRequest{Key: []byte(q.Key), N: maxExplainedBans}, func(node string, a banResponse) {
+		for _, p := range a.Bans {
+			if p.Left > 0 {
+				bans = append(bans, activeBan{p, node})
 			}
 		}
 	})
-	return pauses
+	return bans
 }
 
-// addPauses puts the pauses before all other sentences.
-func addPauses(all *inspect.Explanations, pauses []pause) {
-	paused := map[string]bool{}
-	for _, p := range slices.Backward(pauses) {
+// addBans puts the bans before all other sentences.
+func addBans(all *inspect.Explanations, bans []activeBan) {
+	banned := map[string]bool{}
+	for _, p := range slices.Backward(bans) {
 		key := string(p.Key)
-		paused[key] = true
+		banned[key] = true
 		all.Text = slices.Insert(all.Text, 0, fmt.Sprintf(
-			"At %s, the rule %q pauses the key %q for another %v. DELETE /v1/penalties lifts the pause.",
-			p.node, p.Rule, keyBody(inspect.SplitKey(key)), max(time.Second, p.Left.Round(time.Second))))
+			"At %s, the rule %q bans the key %v for another %v. DELETE /v1/penalties lifts the ban.",
+			p.node, p.Rule, client.Key(inspect.SplitKey(key)), max(time.Second, p.Left.Round(time.Second))))
 	}
 	for i := range all.Explanations {
-		if e := &all.Explanations[i]; paused[e.Key] {
-			e.Text = slices.Insert(e.Text, 0, "Paused by a penalty, whatever this limit says. See below.")
+		if e := &all.Explanations[i]; banned[e.Key] {
+			e.Text = slices.Insert(e.Text, 0, "Banned by a rule, whatever this limit says. See below.")
 		}
 	}
 }

@@ -47,13 +47,13 @@ func TestExplain(t *testing.T) {
 	})
 }
 
-func TestExplainNamesAPause(t *testing.T) {
+func TestExplainNamesABan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI(t, Config{}, perHour("api", 2))
-		a.setEdge(pausing)
-		a.refuse("bob")
-		for key, paused := range map[string]bool{"bob": true, "bo": false} {
-			if text := a.explain("?key=" + key).Text; strings.Contains(text[0], `rule "login"`) != paused {
+		a.setRuleSet(banning)
+		a.exhaust("bob")
+		for key, banned := range map[string]bool{"bob": true, "bo": false} {
+			if text := a.explain("?key=" + key).Text; strings.Contains(text[0], `rule "login"`) != banned {
 				t.Errorf("%s: %q", key, text)
 			}
 		}

@@ -31,23 +31,23 @@ func forwardAuthPrefix(r *http.Request) string {
 	return ""
 }
 
-// SetEdge makes e decide forward auth from now on. nil turns forward auth off.
+// SetRuleSet makes e decide forward auth from now on. nil turns forward auth off.
 // The error wraps middleware.ErrConfig if a rule needs to see the end of a request.
 //
-// SetEdge is safe to call while requests are served. The usage of limits belongs to the node and stays. Set
-// middleware.Config.Before to keep pauses and counters too.
-func (h *Handler) SetEdge(e *middleware.RuleSet) error {
+// SetRuleSet is safe to call while requests are served. The usage of limits belongs to the node and stays. Set
+// middleware.Config.Before to keep bans and counters too.
+func (h *Handler) SetRuleSet(e *middleware.RuleSet) error {
 	if e != nil {
 		if err := e.CheckForwardAuth(); err != nil {
 			return err
 		}
 	}
-	h.edge.Store(e)
+	h.ruleSet.Store(e)
 	return nil
 }
 
-// Edge returns the current rules of forward auth, or nil.
-func (h *Handler) Edge() *middleware.RuleSet { return h.edge.Load() }
+// RuleSet returns the current rules of forward auth, or nil.
+func (h *Handler) RuleSet() *middleware.RuleSet { return h.ruleSet.Load() }
 
 // Proxies describe the client's request in these headers. Caddy and Traefik use X-Forwarded-*. nginx setups often use
 // X-Original-*.
@@ -57,10 +57,10 @@ var (
 	hostHeaders   = []string{"X-Forwarded-Host"}
 )
 
-// forwardAuth tells a proxy whether a request may pass. It answers 200, or the refusal for the client.
+// forwardAuth tells a proxy whether a request may pass. It answers 200, or the denial for the client.
 func (h *Handler) forwardAuth(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
-	e := h.edge.Load()
+	e := h.ruleSet.Load()
 	if e == nil {
 		writeProblem(w, &problem{
 			slug: "unknown-path", status: http.StatusNotFound,
@@ -72,18 +72,18 @@ func (h *Handler) forwardAuth(w http.ResponseWriter, r *http.Request) {
 		h.untrusted(w, r)
 		return
 	}
-	asked, p := readQuestion(e, r)
+	original, p := readProxiedRequest(e, r)
 	if p != nil {
 		writeProblem(w, p)
 		return
 	}
-	q, err := e.Describe(r.Context(), asked.method, asked.host, asked.target, r.RemoteAddr, r.Header)
+	q, err := e.Describe(r.Context(), original.method, original.host, original.target, r.RemoteAddr, r.Header)
 	if err != nil {
 		name := targetHeaders[0]
-		writeProblem(w, asked.denial(name, "%s is %s, which is not a path with a query.", name, quote(asked.target)))
+		writeProblem(w, original.denial(name, "%s is %s, which is not a path with a query.", name, quote(original.target)))
 		return
 	}
-	q.Only(asked.rules...)
+	q.Only(original.rules...)
 	v := e.Decide(r.Context(), q)
 	defer v.Settle(r.Context(), middleware.Outcome{})
 	if v.OK {
@@ -95,7 +95,7 @@ func (h *Handler) forwardAuth(w http.ResponseWriter, r *http.Request) {
 		v.Deny(w, r) // 503, whatever deny_status says
 		return
 	}
-	v.Deny(&statusRewriter{ResponseWriter: w, status: asked.deny, envoy: asked.envoy}, r)
+	v.Deny(&statusRewriter{ResponseWriter: w, status: original.deny, envoy: original.envoy}, r)
 }
 
 // untrusted answers an untrusted peer with an error that the operator will notice. Treating the peer as the client
@@ -113,8 +113,8 @@ func (h *Handler) untrusted(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// question describes the request that a proxy asks about.
-type question struct {
+// proxiedRequest describes the request that a proxy wants decided.
+type proxiedRequest struct {
 	method, host string
 	target       string   // path and query
 	rules        []string // the rules that may decide; nil means all
@@ -122,25 +122,25 @@ type question struct {
 	envoy        bool     // the call itself is the client's request
 }
 
-// readQuestion reads the client's request from the headers, or from the request line if the proxy is Envoy.
-func readQuestion(e *middleware.RuleSet, r *http.Request) (q question, p *problem) {
+// readProxiedRequest reads the client's request from the headers, or from the request line if the proxy is Envoy.
+func readProxiedRequest(e *middleware.RuleSet, r *http.Request) (q proxiedRequest, p *problem) {
 	prefix := forwardAuthPrefix(r)
 	rest := r.URL.Path[len(prefix):]
 	pathIsAppended := rest != "" && !hasAny(r, methodHeaders) && !hasAny(r, targetHeaders)
 	if prefix == extAuthzPath || pathIsAppended {
 		// The client wrote the path and the query, so they name neither rules nor a status.
 		_, target, _ := strings.Cut(cmp.Or(r.RequestURI, r.URL.RequestURI()), prefix)
-		return question{method: r.Method, host: r.Host, target: target, envoy: true}, nil
+		return proxiedRequest{method: r.Method, host: r.Host, target: target, envoy: true}, nil
 	}
-	if q.rules, p = askedRules(e, strings.Trim(rest, "/")); p != nil {
+	if q.rules, p = rulesInPath(e, strings.Trim(rest, "/")); p != nil {
 		return q, p
 	}
-	if q.deny, p = askedDeny(r); p != nil {
+	if q.deny, p = proxyDenyStatus(r); p != nil {
 		return q, p
 	}
 	for _, names := range [...][]string{methodHeaders, targetHeaders} {
 		if !hasAny(r, names) {
-			return q, badQuestion(names[0], "%s is missing: let the proxy describe the original request in %s.",
+			return q, badProxyRequest(names[0], "%s is missing: let the proxy describe the original request in %s.",
 				names[0], strings.Join(names, " or "))
 		}
 	}
@@ -162,22 +162,22 @@ func hasAny(r *http.Request, names []string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return strings.Join(r.Header[name], "") != "" })
 }
 
-func badQuestion(field, format string, args ...any) *problem {
+func badProxyRequest(field, format string, args ...any) *problem {
 	detail := fmt.Sprintf(format, args...)
-	return &problem{slug: "bad-question", status: http.StatusBadRequest, field: field, detail: detail}
+	return &problem{slug: "bad-proxy-request", status: http.StatusBadRequest, field: field, detail: detail}
 }
 
-// denial is a bad question that the client may have caused. It has the status of a denial, because a proxy may be
+// denial is a bad proxy request that the client may have caused. It has the status of a denial, because a proxy may be
 // configured to let a request pass on any other error.
-func (q *question) denial(field, format string, args ...any) *problem {
-	p := badQuestion(field, format, args...)
+func (q *proxiedRequest) denial(field, format string, args ...any) *problem {
+	p := badProxyRequest(field, format, args...)
 	p.status = cmp.Or(q.deny, p.status)
 	return p
 }
 
 // consistent reads a value that has several header names. The proxy sets some of them and a client can send the others,
 // so all must mean the same.
-func (q *question) consistent(r *http.Request, names []string, same func(a, b string) bool) (string, *problem) {
+func (q *proxiedRequest) consistent(r *http.Request, names []string, same func(a, b string) bool) (string, *problem) {
 	var value, from string
 	for _, name := range names {
 		for _, v := range r.Header[name] {
@@ -229,9 +229,9 @@ func normalTarget(s string) string {
 	return strings.Join(elements, "/") + "?" + query
 }
 
-// askedDeny returns deny_status, or 0. It ignores other parameters, because some proxies pass on the client's query. A
-// client gains nothing by changing the status of its own denial.
-func askedDeny(r *http.Request) (int, *problem) {
+// proxyDenyStatus returns deny_status, or 0. It ignores other parameters, because some proxies pass on the client's
+// query. A client gains nothing by changing the status of its own denial.
+func proxyDenyStatus(r *http.Request) (int, *problem) {
 	if r.URL.RawQuery == "" {
 		return 0, nil
 	}
@@ -246,8 +246,8 @@ func askedDeny(r *http.Request) (int, *problem) {
 	return code, nil
 }
 
-// askedRules parses the rule names in the path. nil means all rules. Unlike the query, this path comes from the proxy.
-func askedRules(e *middleware.RuleSet, given string) ([]string, *problem) {
+// rulesInPath parses the rule names in the path. nil means all rules. Unlike the query, this path comes from the proxy.
+func rulesInPath(e *middleware.RuleSet, given string) ([]string, *problem) {
 	if given == "" {
 		return nil, nil
 	}
@@ -262,8 +262,8 @@ func askedRules(e *middleware.RuleSet, given string) ([]string, *problem) {
 	return rules, nil
 }
 
-// statusRewriter gives a refusal a status that the proxy takes for a denial. A proxy that fails open would admit a
-// request that a rule refuses with 503, or with the 400 that a client can provoke. Jatah-Status keeps the replaced
+// statusRewriter gives a denial a status that the proxy recognizes as one. A proxy that fails open would admit a
+// request that a rule denies with 503, or with the 400 that a client can provoke. Jatah-Status keeps the replaced
 // status.
 type statusRewriter struct {
 	http.ResponseWriter

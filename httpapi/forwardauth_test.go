@@ -34,7 +34,7 @@ func gateAPI(t *testing.T, cfg Config, rules ...middleware.Rule) *api {
 	a := newAPI(t, cfg, perHour("api", 2), perHour("address", 3),
 		jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1},
 		jatah.Limit{Name: "mail", Rate: jatah.PerSecond(1), Algorithm: jatah.LeakyBucket, Queue: 3})
-	a.setEdge(rules...)
+	a.setRuleSet(rules...)
 	return a
 }
 
@@ -60,9 +60,9 @@ func (a *api) newEdge(rules ...middleware.Rule) *middleware.RuleSet {
 	return e
 }
 
-func (a *api) setEdge(rules ...middleware.Rule) {
+func (a *api) setRuleSet(rules ...middleware.Rule) {
 	a.t.Helper()
-	if err := a.h.SetEdge(a.newEdge(rules...)); err != nil {
+	if err := a.h.SetRuleSet(a.newEdge(rules...)); err != nil {
 		a.t.Fatal(err)
 	}
 }
@@ -89,7 +89,7 @@ var (
 	}
 )
 
-func TestForwardAuthRefusesABlockedClient(t *testing.T) {
+func TestForwardAuthDeniesABlockedClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := gateAPI(t, Config{}, byAddress)
 		block := jatah.Override{Key: "203.0.113.1", Block: true, Until: time.Now().Add(time.Minute)}
@@ -184,7 +184,7 @@ func TestForwardAuthIsAboutTheRequestOfTheClient(t *testing.T) {
 		a := gateAPI(t, Config{}, test.rule)
 		for _, method := range []string{"GET", "HEAD", "POST"} {
 			if w := a.call(method, "/v1/forward-auth", "", test.head...); w.Code != test.want {
-				t.Errorf("%s, asked by %s: %d, want %d: %s", test.name, method, w.Code, test.want, w.Body)
+				t.Errorf("%s, original by %s: %d, want %d: %s", test.name, method, w.Code, test.want, w.Body)
 			}
 		}
 	}
@@ -207,7 +207,7 @@ func TestAQuestionThatIsNotClearIsNotAnswered(t *testing.T) {
 			[]string{"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "%zz"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			wantProblem(t, a.call("GET", "/v1/forward-auth", "", test.head...), 400, "bad-question",
+			wantProblem(t, a.call("GET", "/v1/forward-auth", "", test.head...), 400, "bad-proxy-request",
 				test.field, test.states)
 		})
 	}
@@ -256,7 +256,7 @@ func TestADenialHasTheStatusThatTheProxyUnderstands(t *testing.T) {
 }
 
 // A proxy that fails open admits a request if the node answers 5xx.
-func TestARefusalNeverLooksLikeAFailure(t *testing.T) {
+func TestADenialNeverLooksLikeAFailure(t *testing.T) {
 	for _, c := range []struct {
 		target     string
 		rule, want int
@@ -314,7 +314,7 @@ func TestAPathNamesTheRulesToChooseFrom(t *testing.T) {
 	wantProblem(t, ask("addr", ""), 404, "unknown-rule", "", `"addr" ... health, known, address.`)
 }
 
-func TestRulesThatNeedTheEndOfARequestAreRefused(t *testing.T) {
+func TestRulesThatNeedTheEndOfARequestAreRejected(t *testing.T) {
 	a := gateAPI(t, Config{}, byAddress)
 	key := []middleware.KeyPart{middleware.ByIP}
 	for name, test := range map[string]struct {
@@ -329,7 +329,7 @@ func TestRulesThatNeedTheEndOfARequestAreRefused(t *testing.T) {
 			`charges ... "api"`},
 		"queue": {middleware.RuleLimit{Limit: "mail", Key: key}, "queue"},
 	} {
-		err := a.h.SetEdge(a.newEdge(middleware.Rule{Name: "r", Limits: []middleware.RuleLimit{test.use}}))
+		err := a.h.SetRuleSet(a.newEdge(middleware.Rule{Name: "r", Limits: []middleware.RuleLimit{test.use}}))
 		if !errors.Is(err, middleware.ErrConfig) || !facts.In(err.Error(), test.want) ||
 			!strings.Contains(err.Error(), `rule "r"`) {
 			t.Errorf("%s: %v", name, err)
@@ -343,20 +343,20 @@ func TestRulesThatNeedTheEndOfARequestAreRefused(t *testing.T) {
 func TestAnotherEdgeDecidesAtOnceAndWhatWasUsedStays(t *testing.T) {
 	a := newAPI(t, Config{}, perHour("address", 3))
 	wantProblem(t, a.ask("/", "203.0.113.1"), 404, "unknown-path", "", "in the section edge")
-	a.setEdge(byAddress)
+	a.setRuleSet(byAddress)
 	for range 3 {
 		a.ask("/", "203.0.113.1")
 	}
 	again := byAddress
 	again.Name = "again"
-	a.setEdge(health, again)
+	a.setRuleSet(health, again)
 	if w := a.ask("/", "203.0.113.1"); w.Code != 429 {
 		t.Errorf("what was used is forgotten: %d", w.Code)
 	}
 	if w := a.ask("/health", "203.0.113.1"); w.Code != 200 {
 		t.Errorf("the new rule does not hold: %d", w.Code)
 	}
-	if err := a.h.SetEdge(nil); err != nil {
+	if err := a.h.SetRuleSet(nil); err != nil {
 		t.Fatal(err)
 	}
 	wantProblem(t, a.ask("/", "203.0.113.1"), 404, "unknown-path", "", "in the section edge")
@@ -382,7 +382,7 @@ func TestRulesAreCounted(t *testing.T) {
 		if got, want := body(), `{"rules":[]}`+"\n"; got != want {
 			t.Errorf("without an edge: got %s, want %s", got, want)
 		}
-		a.setEdge(
+		a.setRuleSet(
 			middleware.Rule{
 				Name: "trial", When: []middleware.Condition{middleware.Path("/trial")}, DryRun: true,
 				Limits: []middleware.RuleLimit{{Limit: "trial", Key: []middleware.KeyPart{middleware.ByIP}}},
@@ -401,9 +401,9 @@ func TestRulesAreCounted(t *testing.T) {
 			a.ask("/trial", "203.0.113.1")
 		}
 		const want = `{"rules":[` +
-			`{"rule":"trial","admitted":3,"refused":0,"would_refuse":2,"undecided":0,"bad_requests":0,"soft":0,` +
+			`{"rule":"trial","admitted":3,"denied":0,"would_deny":2,"unavailable":0,"bad_requests":0,"soft":0,` +
 			`"banned":0},` +
-			`{"rule":"address","admitted":3,"refused":5,"would_refuse":0,"undecided":0,"bad_requests":0,"soft":0,` +
+			`{"rule":"address","admitted":3,"denied":5,"would_deny":0,"unavailable":0,"bad_requests":0,"soft":0,` +
 			`"banned":0}]}` + "\n"
 		if got := body(); got != want {
 			t.Errorf("got  %s\nwant %s", got, want)

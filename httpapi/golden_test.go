@@ -20,9 +20,9 @@ func keepJSON[T any](t *testing.T, name string, sample T) {
 	})
 }
 
-func TestGoldenOfPenalties(t *testing.T) {
-	golden.Value(t, "penalties-topic", penaltiesTopic)
-	keepJSON(t, "penalties-question", penaltyQuestion{Lift: true, Rule: "login", Key: []byte("k"), N: 1})
-	item := penaltyItem{Rule: "login", Key: []byte("k"), Left: 1, Level: 2, Refusals: 3}
-	keepJSON(t, "penalties-answer", penaltyAnswer{Lifted: true, Penalties: []penaltyItem{item}})
+func TestGoldenOfBans(t *testing.T) {
+	golden.Value(t, "bans-topic", bansTopic)
+	keepJSON(t, "bans-request", banRequest{Lift: true, Rule: "login", Key: []byte("k"), N: 1})
+	item := banItem{Rule: "login", Key: []byte("k"), Left: 1, Level: 2, Denials: 3}
+	keepJSON(t, "bans-response", banResponse{Lifted: true, Bans: []banItem{item}})
 }

@@ -40,39 +40,39 @@ type Config struct {
 	// MaxBatch bounds the items of a batch or take-all. The default is 1000.
 	MaxBatch int
 
-	// Edges returns the current rules of the program's middleware, for /v1/edge and /v1/penalties. Forward auth uses
-	// [Handler.SetEdge] instead. The function must be safe for concurrent use. It may be nil.
-	Edges func() []*middleware.RuleSet
+	// RuleSets returns the current rules of the program's middleware, for /v1/edge and /v1/penalties. Forward auth uses
+	// [Handler.SetRuleSet] instead. The function must be safe for concurrent use. It may be nil.
+	RuleSets func() []*middleware.RuleSet
 
 	// Access holds the first access rules. [Handler.SetAccess] changes them.
 	Access Access
 
-	// Decided is a hook for traces. It gets each decision, denial and undecided call before the answer is sent, so it
-	// delays the answer. It must be safe for concurrent use, and may be nil.
+	// Decided is a hook for traces. It gets each decision, including denials and errors, before the response is sent,
+	// which it delays. It must be safe for concurrent use, and may be nil.
 	// Forward auth uses the hook of middleware.Config instead.
 	Decided func(ctx context.Context, d *Decided)
 
 	// Logger gets warnings and calls for profiles. Changes go to the node's log. Nil means slog.Default.
 	Logger *slog.Logger
-	// LogRefusals logs refused keys, at most one line a second for each limit.
-	LogRefusals bool
+	// LogDenials logs denied keys, at most one line a second for each limit.
+	LogDenials bool
 }
 
 // Handler is the HTTP API of one node. Use [New]. It is safe for concurrent use.
 type Handler struct {
-	node    *node.Node
-	cfg     Config
-	mux     *http.ServeMux
-	singles scratchPool
-	batches scratchPool
-	refused *refusals.Log // nil: refusals are not logged
-	json    []string      // Content-Type, shared by all responses
-	edge    atomic.Pointer[middleware.RuleSet]
-	texts   fields.Cache[limitText]
-	take    http.HandlerFunc
-	gate    gatekeeper
-	doctors doctorRounds
-	names   atomic.Pointer[nameCache]
+	node      *node.Node
+	cfg       Config
+	mux       *http.ServeMux
+	singles   scratchPool
+	batches   scratchPool
+	denialLog *refusals.Log // nil: denials are not logged
+	json      []string      // Content-Type, shared by all responses
+	ruleSet   atomic.Pointer[middleware.RuleSet]
+	texts     fields.Cache[limitText]
+	take      http.HandlerFunc
+	gate      gatekeeper
+	doctors   doctorRounds
+	names     atomic.Pointer[nameCache]
 
 	profiling    sync.Mutex     // held while a profile is taken and sent
 	untrustedLog rate.Sometimes // for the warning about untrusted proxies
@@ -90,18 +90,18 @@ func New(n *jatah.Node, cfg Config) *Handler {
 		node: (*node.Node)(n), cfg: cfg, mux: http.NewServeMux(),
 		json: []string{"application/json"},
 	}
-	if cfg.LogRefusals {
-		h.refused = refusals.New(cfg.Logger, 0)
+	if cfg.LogDenials {
+		h.denialLog = refusals.New(cfg.Logger, 0)
 	}
 	h.untrustedLog.Interval = time.Minute
-	h.gate.refusalLog.Interval = time.Second
+	h.gate.rejectionLog.Interval = time.Second
 	h.gate.log = cfg.Logger
 	h.SetAccess(cfg.Access)
 	h.singles.most = maxPooledSingle
 	h.batches.most = maxPooledBatch
 	h.take = h.decision("take")
 	h.register()
-	(*node.Node)(n).Topics().Handle(penaltiesTopic, h.answerPenalties)
+	(*node.Node)(n).Topics().Handle(bansTopic, h.handleBans)
 	return h
 }
 
@@ -140,6 +140,26 @@ type route struct {
 	serve        http.HandlerFunc
 }
 
+// handle adapts a handler that returns its problem instead of writing it.
+func handle(serve func(http.ResponseWriter, *http.Request) *problem) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if p := serve(w, r); p != nil {
+			reject(w, r, p)
+		}
+	}
+}
+
+// serveJSON adapts a function that returns the body of a 200 response.
+func serveJSON(body func(*http.Request) (any, *problem)) http.HandlerFunc {
+	return handle(func(w http.ResponseWriter, r *http.Request) *problem {
+		v, p := body(r)
+		if p == nil {
+			writeJSON(w, v)
+		}
+		return p
+	})
+}
+
 // open marks a route that needs no token, because it shows no data.
 const open Role = 0
 
@@ -149,36 +169,36 @@ func (h *Handler) routes() []route {
 		{"POST", "/v1/take", RoleTake, h.take},
 		{"POST", "/v1/refund", RoleTake, h.decision("refund")},
 		{"POST", "/v1/charge", RoleTake, h.decision("charge")},
-		{"POST", "/v1/take-all", RoleTake, h.answering(h.decideAll)},
-		{"POST", "/v1/reserve", RoleTake, h.answering(h.reserve)},
+		{"POST", "/v1/take-all", RoleTake, h.charging(h.decideAll)},
+		{"POST", "/v1/reserve", RoleTake, h.charging(h.reserve)},
 		{"POST", "/v1/commit", RoleTake, h.settling("commit", commitShape)},
 		{"POST", "/v1/cancel", RoleTake, h.settling("cancel", cancelShape)},
-		{"POST", "/v1/acquire", RoleTake, h.acquire},
-		{"POST", "/v1/release", RoleTake, h.release},
+		{"POST", "/v1/acquire", RoleTake, handle(h.acquire)},
+		{"POST", "/v1/release", RoleTake, handle(h.release)},
 		{"POST", "/v1/batch", RoleTake, h.batch},
-		{"GET", "/v1/peek", RoleRead, h.peek},
-		{"GET", "/v1/explain", RoleRead, fewAtOnce(h.explain)},
-		{"GET", "/v1/keys", RoleRead, fewAtOnce(h.listKeys)},
-		{"DELETE", "/v1/keys", RoleAdmin, h.resetKey},
-		{"GET", "/v1/limits", RoleRead, fewAtOnce(h.listLimits)},
-		{"GET", "/v1/limits/{name...}", RoleRead, fewAtOnce(h.getLimit)}, // a name may have slashes
-		{"PUT", "/v1/limits/{name...}", RoleAdmin, h.putLimit},
-		{"DELETE", "/v1/limits/{name...}", RoleAdmin, h.deleteLimit},
-		{"GET", "/v1/overrides", RoleRead, fewAtOnce(h.listOverrides)},
-		{"PUT", "/v1/overrides", RoleAdmin, h.putOverride},
-		{"DELETE", "/v1/overrides", RoleAdmin, h.deleteOverride},
-		{"GET", "/v1/cluster", RoleRead, fewAtOnce(h.cluster)},
-		{"GET", "/v1/top", RoleRead, fewAtOnce(h.top)},
-		{"GET", "/v1/doctor", RoleRead, fewAtOnce(h.doctor)},
-		{"POST", "/v1/forget", RoleAdmin, h.forget},
-		{"GET", "/v1/edge", RoleRead, fewAtOnce(h.edgeStats)},
-		{"GET", "/v1/penalties", RoleRead, fewAtOnce(h.listPenalties)},
-		{"DELETE", "/v1/penalties", RoleAdmin, h.liftPenalty},
+		{"GET", "/v1/peek", RoleRead, serveJSON(h.peek)},
+		{"GET", "/v1/explain", RoleRead, fewAtOnce(serveJSON(h.explain))},
+		{"GET", "/v1/keys", RoleRead, fewAtOnce(serveJSON(h.listKeys))},
+		{"DELETE", "/v1/keys", RoleAdmin, handle(h.resetKey)},
+		{"GET", "/v1/limits", RoleRead, fewAtOnce(serveJSON(h.listLimits))},
+		{"GET", "/v1/limits/{name...}", RoleRead, fewAtOnce(handle(h.getLimit))}, // a name may have slashes
+		{"PUT", "/v1/limits/{name...}", RoleAdmin, handle(h.putLimit)},
+		{"DELETE", "/v1/limits/{name...}", RoleAdmin, handle(h.deleteLimit)},
+		{"GET", "/v1/overrides", RoleRead, fewAtOnce(serveJSON(h.listOverrides))},
+		{"PUT", "/v1/overrides", RoleAdmin, handle(h.putOverride)},
+		{"DELETE", "/v1/overrides", RoleAdmin, serveJSON(h.deleteOverride)},
+		{"GET", "/v1/cluster", RoleRead, fewAtOnce(serveJSON(h.cluster))},
+		{"GET", "/v1/top", RoleRead, fewAtOnce(serveJSON(h.top))},
+		{"GET", "/v1/doctor", RoleRead, fewAtOnce(serveJSON(h.doctor))},
+		{"POST", "/v1/forget", RoleAdmin, handle(h.forget)},
+		{"GET", "/v1/edge", RoleRead, fewAtOnce(serveJSON(h.ruleStats))},
+		{"GET", "/v1/penalties", RoleRead, fewAtOnce(serveJSON(h.listBans))},
+		{"DELETE", "/v1/penalties", RoleAdmin, serveJSON(h.liftBan)},
 		{"GET", "/healthz", open, h.healthy},
-		{"GET", "/readyz", open, h.ready},
+		{"GET", "/readyz", open, serveJSON(h.ready)},
 		{"GET", "/openapi.yaml", open, serveOpenAPI},
-		{"GET", "/debug/pprof/{$}", RoleAdmin, listProfiles},
-		{"GET", "/debug/pprof/{profile}", RoleAdmin, h.revocable(RoleAdmin, h.profile)},
+		{"GET", "/debug/pprof/{$}", RoleAdmin, handle(listProfiles)},
+		{"GET", "/debug/pprof/{profile}", RoleAdmin, h.revocable(RoleAdmin, handle(h.profile))},
 	}
 	if h.cfg.Metrics != nil {
 		all = append(all, route{"GET", "/metrics", RoleRead, fewAtOnce(h.cfg.Metrics.ServeHTTP)})

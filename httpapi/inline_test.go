@@ -37,7 +37,7 @@ func TestADefinitionStandsForAName(t *testing.T) {
 	}
 }
 
-func TestATokenCoversAllSpellingsOfItsDefinition(t *testing.T) {
+func TestATokenCoversAllVariantsOfItsDefinition(t *testing.T) {
 	digest, _ := DigestToken(someToken)
 	tokens, err := NewTokens(Token{Name: "some", Roles: RoleTake, Limits: []string{"5/m"}, Digest: digest})
 	if err != nil {

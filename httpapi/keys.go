@@ -16,57 +16,39 @@ import (
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
-// keysTime bounds the wait for the owners. It ends before a try of the Go client does.
+// keysTime bounds the wait for the owners. It ends before an attempt of the Go client does.
 const keysTime = 4 * time.Second
 
 // listKeys shows one page of the keys of a limit.
-func (h *Handler) listKeys(w http.ResponseWriter, r *http.Request) {
-	q, p := h.readKeysQuery(r)
-	if p != nil {
-		writeProblem(w, p)
-		return
+func (h *Handler) listKeys(r *http.Request) (any, *problem) {
+	params := readQuery(r, "limit", "contains", "cursor", "count")
+	q := inspect.KeysQuery{
+		Limit: params.required("limit"), Contains: params.optional("contains"), Cursor: params.optional("cursor"),
+		Count: params.number("count", 1, inspect.MaxKeys, inspect.DefaultKeys),
 	}
+	if params.bad != nil {
+		return nil, params.bad
+	}
+	l, err := h.node.Preview(q.Limit)
+	if err != nil {
+		return nil, h.unknownLimit(q.Limit)
+	}
+	q.Limit = l.Limit().Name
 	ctx, cancel := context.WithTimeout(r.Context(), keysTime)
 	defer cancel()
 	page, err := h.node.Inspect().Keys(ctx, q)
 	switch {
 	case errors.Is(err, errs.ErrCursor):
-		writeProblem(w, badQuery("cursor", "cursor is not from a page of this limit; "+
-			"send next of the last page unchanged, or leave it out to begin anew."))
+		return nil, badQuery("cursor", "cursor is not from a page of this limit; "+
+			"send next of the last page unchanged, or leave it out to begin anew.")
 	case errors.Is(err, errs.ErrKeyTooLong):
-		writeProblem(w, badQuery("contains", "contains is longer than %d bytes, so no key has it.", jatah.MaxKey))
+		return nil, badQuery("contains", "contains is longer than %d bytes, so no key has it.", jatah.MaxKey)
 	case errors.Is(err, jatah.ErrUnreachable):
-		writeProblem(w, undecided("The page is not complete: %s.", errtext.Plain(err)))
+		return nil, unavailable("The page is not complete: %s.", errtext.Plain(err))
 	case err != nil:
-		writeProblem(w, h.problemOf(err, q.Limit))
-	default:
-		writeJSON(w, keysOf(q.Limit, &page))
+		return nil, h.problemOf(err, q.Limit)
 	}
-}
-
-// readKeysQuery reads the query ?limit=&contains=&cursor=&count=.
-func (h *Handler) readKeysQuery(r *http.Request) (q inspect.KeysQuery, p *problem) {
-	query, p := readQuery(r, "limit", "contains", "cursor", "count")
-	if p != nil {
-		return q, p
-	}
-	name, p := oneOf(query, "limit")
-	if p != nil {
-		return q, p
-	}
-	l, err := h.node.Preview(name)
-	if err != nil {
-		return q, h.unknownLimit(name)
-	}
-	q.Limit = l.Limit().Name
-	if q.Contains, p = atMostOne(query, "contains"); p != nil {
-		return q, p
-	}
-	if q.Cursor, p = atMostOne(query, "cursor"); p != nil {
-		return q, p
-	}
-	q.Count, p = numberIn(query, "count", 1, inspect.MaxKeys, inspect.DefaultKeys)
-	return q, p
+	return keysOf(q.Limit, &page), nil
 }
 
 func keysOf(limit string, page *inspect.KeyPage) client.KeyPage {

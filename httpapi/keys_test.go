@@ -46,7 +46,7 @@ func TestKeysOfAnInlineLimit(t *testing.T) {
 	}
 }
 
-func TestKeysRefusesBadQueries(t *testing.T) {
+func TestKeysRejectsBadQueries(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("api", 1, 10))
 	long := "limit=api&contains=" + strings.Repeat("x", 1025)
 	for query, field := range map[string]string{

@@ -39,7 +39,7 @@ func bodyOf(l spec.Spec) client.Limit {
 func plansOf(l spec.Spec) map[string]client.Plan {
 	plans := make(map[string]client.Plan, len(l.Plans))
 	for name, p := range l.Plans {
-		plans[name] = amountsOf(l, p)
+		plans[name] = quotaOf(l, p)
 	}
 	return plans
 }
@@ -50,9 +50,9 @@ func overridesOf(l spec.Spec) (all []client.Override) {
 		if o.Key == "" {
 			override.Key, override.Prefix = nil, o.Prefix
 		}
-		hasAmounts := o.Rate != (jatah.Rate{}) || len(o.Rates) > 0 || o.Burst > 0 || o.Max > 0
-		if hasAmounts {
-			override.Plan = amountsOf(l, spec.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max})
+		hasQuota := o.Rate != (jatah.Rate{}) || len(o.Rates) > 0 || o.Burst > 0 || o.Max > 0
+		if hasQuota {
+			override.Plan = quotaOf(l, spec.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max})
 		}
 		override.BillingDay = o.BillingDay
 		all = append(all, override)
@@ -60,8 +60,8 @@ func overridesOf(l spec.Spec) (all []client.Override) {
 	return all
 }
 
-// amountsOf returns what a plan of the limit l sets. With the limit's only rate, it also sets the burst.
-func amountsOf(l spec.Spec, p spec.Plan) client.Plan {
+// quotaOf returns what a plan of the limit l sets. With the limit's only rate, it also sets the burst.
+func quotaOf(l spec.Spec, p spec.Plan) client.Plan {
 	b := client.Plan{Rate: rateOf(p.Rate), Max: p.Max, BillingDay: p.BillingDay}
 	for _, r := range p.Rates {
 		b.Rates = append(b.Rates, r.String())

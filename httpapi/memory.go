@@ -27,7 +27,7 @@ const (
 	streamBytes = 24 << 10
 	// bodyWeight is for one byte of the body's buffer: the byte, its copy in a key, and the buffer before it grew.
 	bodyWeight = 3
-	// valueBytes is for a value in the tree of a limit's definition, with the spare room and the stack that it needs.
+	// valueBytes is for a value in the tree of a limit's definition, with the spare capacity and the stack that it needs.
 	valueBytes = 384
 	// itemBytes is for a take of a batch, with its decision or its problem.
 	itemBytes = 640
@@ -43,7 +43,7 @@ type meter struct {
 type exchange struct {
 	conn  *connections.Conn
 	hold  connections.Hold
-	head  int  // bytes for the request without its body and its answer
+	head  int  // bytes for the request without its body and its response
 	http2 bool // the connection counts http2Bytes
 
 	unread    int64 // bytes of the Content-Length that the handler has not read
@@ -153,7 +153,7 @@ func metered(next http.Handler) http.Handler {
 		e.conn.Consume(text)
 		defer e.release()
 		if p := e.reserve(0); p != nil {
-			refuse(w, r, p)
+			reject(w, r, p)
 			return
 		}
 		next.ServeHTTP(w, r)
@@ -190,7 +190,7 @@ func headerSize(r *http.Request) (text, fields int) {
 	return text, fields
 }
 
-// reserve says how many bytes the request holds for its body and its answer. They count until the handler returns.
+// reserve says how many bytes the request holds for its body and its response. They count until the handler returns.
 func (e *exchange) reserve(bytes int) *problem {
 	if e == nil {
 		return nil
@@ -241,8 +241,8 @@ func overloaded() *problem {
 // reportsAtOnce is how many answers of one kind a node builds at once.
 const reportsAtOnce = 2
 
-// fewAtOnce wraps a call whose answer grows with the node's limits or keys, and not with the request. The size is known
-// only afterwards. So few such calls run at once, and a client that reads slowly holds only the finished answer.
+// fewAtOnce wraps a call whose response grows with the node's limits or keys, not with the request. The size is known
+// only afterwards. So few such calls run at once, and a client that reads slowly holds only the finished response.
 func fewAtOnce(serve http.HandlerFunc) http.HandlerFunc {
 	building := make(chan struct{}, reportsAtOnce)
 	build := func(w *bufferedWriter, r *http.Request) *problem {
@@ -259,7 +259,7 @@ func fewAtOnce(serve http.HandlerFunc) http.HandlerFunc {
 		answer := bufferedWriter{header: w.Header(), status: http.StatusOK}
 		if p := build(&answer, r); p != nil {
 			clear(w.Header())
-			refuse(w, r, p)
+			reject(w, r, p)
 			return
 		}
 		w.WriteHeader(answer.status)
@@ -282,7 +282,7 @@ func (h *Handler) dashboardData(page http.Handler) http.HandlerFunc {
 	}
 }
 
-// bufferedWriter keeps an answer in memory.
+// bufferedWriter keeps a response in memory.
 type bufferedWriter struct {
 	header http.Header
 	status int

@@ -19,9 +19,9 @@ const quietTake = "POST /v1/take HTTP/1.1\r\nHost: x\r\nContent-Length: 25\r\n\r
 
 // servePooled serves an API whose connections have the bound of the least max_memory, about 34 MiB.
 func servePooled(t *testing.T, cfg Config) (*pipes, *connections.Pool) {
-	silent := slog.New(slog.DiscardHandler)
-	p, pool := newPipes(), connections.New(connections.Config{MaxMemory: 8 << 20, Logger: silent})
-	srv := NewServer(newAPI(t, cfg, perMinute("api", 10, 10)).h, silent)
+	unresponsive := slog.New(slog.DiscardHandler)
+	p, pool := newPipes(), connections.New(connections.Config{MaxMemory: 8 << 20, Logger: unresponsive})
+	srv := NewServer(newAPI(t, cfg, perMinute("api", 10, 10)).h, unresponsive)
 	go srv.Serve(pool.Listen(p, connections.HTTP))
 	t.Cleanup(func() {
 		srv.Close()
@@ -33,7 +33,7 @@ func servePooled(t *testing.T, cfg Config) (*pipes, *connections.Pool) {
 	return p, pool
 }
 
-// exchangeOn sends a request, and returns the status and the body of the answer, or an error's text.
+// exchangeOn sends a request, and returns the status and the body of the response, or an error's text.
 func exchangeOn(c net.Conn, request string) string {
 	go io.WriteString(c, request)
 	answer, err := http.ReadResponse(bufio.NewReader(c), nil)

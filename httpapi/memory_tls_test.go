@@ -20,9 +20,9 @@ import (
 // serveSecure serves handler with TLS. Each handshake calls onHello.
 func serveSecure(t *testing.T, handler http.Handler, onHello func()) (*pipes, *connections.Pool) {
 	cert := selfSigned(t)
-	silent := slog.New(slog.DiscardHandler)
-	p, pool := newPipes(), connections.New(connections.Config{Logger: silent})
-	srv := NewServer(handler, silent)
+	unresponsive := slog.New(slog.DiscardHandler)
+	p, pool := newPipes(), connections.New(connections.Config{Logger: unresponsive})
+	srv := NewServer(handler, unresponsive)
 	srv.TLSConfig = &tls.Config{GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 		onHello()
 		return &cert, nil

@@ -5,7 +5,7 @@ import (
 	"net/http"
 )
 
-// openAPI describes all calls. The tests check their requests and answers against it.
+// openAPI describes all calls. The tests check their requests and responses against it.
 //
 //go:embed openapi.yaml
 var openAPI []byte

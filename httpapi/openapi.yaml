@@ -7,7 +7,7 @@ info:
 
     A denial is a decision and not an error. Errors are problems in the format of RFC 9457.
     Waits are rounded up: to milliseconds in bodies, and to seconds in headers.
-    Answers may get more fields in later versions. Requests with unknown fields are refused.
+    Answers may get more fields in later versions. Requests with unknown fields are rejected.
 
     `x-role` names the role that a call needs. The role `admin` includes the others.
     A node without tokens lets everybody take and read, and accepts admin calls only from its own machine.
@@ -149,7 +149,7 @@ paths:
     post:
       operationId: commit
       summary: Settle a reservation at its actual cost
-      description: The call works at any node, and counts once however often it is repeated. Repeat it after a 503.
+      description: The call works at any node, and counts once however often it is retried. Retry it after a 503.
       tags: [decisions]
       x-role: take
       requestBody:
@@ -228,7 +228,7 @@ paths:
       operationId: forwardAuth
       summary: Answer a proxy
       description: |
-        The call may have any method. Only trusted proxies may ask, and only `Jatah-Token` carries their token.
+        The call may have any method. Only trusted proxies may call it, and only `Jatah-Token` carries their token.
         `X-Original-Method`, `X-Original-URI` and `X-Original-URL` may replace the `X-Forwarded` headers.
       tags: [proxies]
       x-role: take
@@ -240,7 +240,7 @@ paths:
         - $ref: "#/components/parameters/ForwardedHost"
       responses:
         "200": {$ref: "#/components/responses/Admission"}
-        default: {$ref: "#/components/responses/Refusal"}
+        default: {$ref: "#/components/responses/ProxyDenial"}
   /v1/forward-auth/{rules}:
     get:
       operationId: forwardAuthByRules
@@ -261,7 +261,7 @@ paths:
         - $ref: "#/components/parameters/ForwardedHost"
       responses:
         "200": {$ref: "#/components/responses/Admission"}
-        default: {$ref: "#/components/responses/Refusal"}
+        default: {$ref: "#/components/responses/ProxyDenial"}
   /v1/ext-authz/{path}:
     get:
       operationId: extAuthz
@@ -278,7 +278,7 @@ paths:
           schema: {type: string}
       responses:
         "200": {$ref: "#/components/responses/Admission"}
-        default: {$ref: "#/components/responses/Refusal"}
+        default: {$ref: "#/components/responses/ProxyDenial"}
   /v1/edge:
     get:
       operationId: getRuleCounters
@@ -294,8 +294,8 @@ paths:
         default: {$ref: "#/components/responses/Problem"}
   /v1/penalties:
     get:
-      operationId: listPenalties
-      summary: List the paused and refused keys of all nodes
+      operationId: listBans
+      summary: List the banned and denied keys of all nodes
       tags: [proxies]
       x-role: read
       parameters:
@@ -309,14 +309,14 @@ paths:
           schema: {type: integer, minimum: 1, maximum: 500, default: 100}
       responses:
         "200":
-          description: The keys, the longest pause first.
+          description: The keys, the longest ban first.
           content:
             application/json:
-              schema: {$ref: "#/components/schemas/Penalties"}
+              schema: {$ref: "#/components/schemas/Bans"}
         default: {$ref: "#/components/responses/Problem"}
     delete:
-      operationId: liftPenalty
-      summary: End the pause of a key on all nodes
+      operationId: liftBan
+      summary: End the ban of a key on all nodes
       tags: [proxies]
       x-role: admin
       parameters:
@@ -324,7 +324,7 @@ paths:
         - $ref: "#/components/parameters/Key"
       responses:
         "200":
-          description: At least one node has ended the pause.
+          description: At least one node has ended the ban.
           content:
             application/json:
               schema:
@@ -363,7 +363,7 @@ paths:
       summary: List the keys of a limit that are not full
       description: >-
         A key that is in use during the whole listing appears exactly once. The status is 503 while an owner is down.
-        Ask again with the same cursor then.
+        Retry with the same cursor then.
       tags: [limits]
       x-role: read
       parameters:
@@ -497,7 +497,7 @@ paths:
         default: {$ref: "#/components/responses/Problem"}
     put:
       operationId: setOverride
-      summary: Block some keys, or give them a plan or other amounts, on all nodes
+      summary: Block some keys, or give them a plan or another quota, on all nodes
       description: The status is 201 if the override is new, and 200 if it replaces one of the same key or prefix.
       tags: [limits]
       x-role: admin
@@ -769,8 +769,8 @@ components:
       name: Idempotency-Key
       in: header
       description: >-
-        A repeat within a minute, at any node, gets the first decision and changes nothing. The request waits for the
-        key's owner and its backup. It gets 503 if they are silent, or have no room to remember it.
+        A retry within a minute, at any node, gets the first decision and changes nothing. The request waits for the
+        key's owner and its backup. It gets 503 if they are unresponsive, or cannot store the key.
       schema: {type: string, minLength: 1, maxLength: 255}
     Limit:
       name: limit
@@ -794,7 +794,7 @@ components:
     ProxyDenyStatus:
       name: deny_status
       in: query
-      description: The status of every refusal.
+      description: The status of every denial.
       schema: {type: integer, minimum: 400, maximum: 499}
     ForwardedMethod:
       name: X-Forwarded-Method
@@ -895,8 +895,8 @@ components:
     Admission:
       description: The client's request may pass.
       headers: *rateLimitHeaders
-    Refusal:
-      description: A refusal for the client, by default 429, or a problem. A rule may have its own status and page.
+    ProxyDenial:
+      description: A denial for the client, by default 429, or a problem. A rule may have its own status and page.
       headers: *rateLimitHeaders
       content:
         application/problem+json:
@@ -982,7 +982,7 @@ components:
     Take:
       type: object
       description: |
-        `rate` or `rates`, `burst` and `billing_day` replace the amounts of the named limit or of its plan.
+        `rate` or `rates`, `burst` and `billing_day` replace the quota of the named limit or of its plan.
         They follow the rules of a `Plan`. The key keeps what it has used.
       additionalProperties: false
       required: [limit, key]
@@ -1100,7 +1100,7 @@ components:
           type: integer
           format: int64
           minimum: 0
-          description: The whole tokens that are left. On standing credit this is an estimate, which may be too high.
+          description: The whole tokens that are left. On an allowance this is an estimate, which may be too high.
         retry_after_ms: {$ref: "#/components/schemas/Wait"}
         reset_after_ms: {$ref: "#/components/schemas/Wait"}
         delay_ms:
@@ -1170,7 +1170,7 @@ components:
         burst: {$ref: "#/components/schemas/Count"}
         remaining: {$ref: "#/components/schemas/Count"}
         balance: {type: number, description: The tokens at the owner. A debt is negative.}
-        outstanding: {type: integer, format: int64, description: The tokens that nodes hold as granted credit.}
+        outstanding: {type: integer, format: int64, description: The tokens that nodes hold in grants.}
         granted: {type: integer, format: int64, description: This node's part of `outstanding`.}
         spent: {$ref: "#/components/schemas/Spent"}
         held: {$ref: "#/components/schemas/Held"}
@@ -1239,7 +1239,7 @@ components:
       description: The day on which each calendar month begins. A shorter month has it on its last day.
     Override:
       type: object
-      description: An override has a key or a prefix. It has a plan, or amounts, or neither.
+      description: An override has a key or a prefix. It has a plan, or a quota, or neither.
       properties:
         key: {type: string}
         prefix: {type: string}
@@ -1252,8 +1252,8 @@ components:
     LiveOverride:
       type: object
       description: >-
-        An override beside the definition. It has a key or a prefix, and a plan, amounts or a block.
-        A billing day goes with a plan or amounts, or stands alone.
+        An override beside the definition. It has a key or a prefix, and a plan, a quota or a block.
+        A billing day goes with a plan or a quota, or stands alone.
       required: [limit]
       properties:
         limit: {type: string}
@@ -1272,7 +1272,7 @@ components:
         block: {type: boolean}
         until: {type: string, format: date-time, description: The end. Without it the override stays.}
         for: {type: string, writeOnly: true, example: 24h, description: "Instead of `until`: the time from now."}
-        note: {type: string, description: At most 256 bytes. A refused caller never sees it.}
+        note: {type: string, description: At most 256 bytes. A denied caller never sees it.}
         by: {type: string, readOnly: true, description: Who has set the override.}
         at: {type: string, format: date-time, readOnly: true}
         unused: {type: string, readOnly: true, description: Why the override has no effect at this node.}
@@ -1448,35 +1448,35 @@ components:
           items: {$ref: "#/components/schemas/RuleCounts"}
     RuleCounts:
       type: object
-      required: [rule, admitted, refused, would_refuse, undecided, bad_requests, soft, banned]
+      required: [rule, admitted, denied, would_deny, unavailable, bad_requests, soft, banned]
       properties:
         rule: {type: string}
         admitted: {$ref: "#/components/schemas/Count"}
-        refused: {$ref: "#/components/schemas/Count"}
-        would_refuse: {$ref: "#/components/schemas/Count"}
-        undecided: {$ref: "#/components/schemas/Count"}
+        denied: {$ref: "#/components/schemas/Count"}
+        would_deny: {$ref: "#/components/schemas/Count"}
+        unavailable: {$ref: "#/components/schemas/Count"}
         bad_requests: {$ref: "#/components/schemas/Count"}
         soft: {$ref: "#/components/schemas/Count"}
         banned: {$ref: "#/components/schemas/Count"}
-    Penalties:
+    Bans:
       type: object
-      required: [penalties, answered, missing]
+      required: [bans, answered, missing]
       properties:
-        penalties:
+        bans:
           type: array
-          items: {$ref: "#/components/schemas/Penalty"}
+          items: {$ref: "#/components/schemas/Ban"}
         answered: {$ref: "#/components/schemas/Names"}
         missing: {$ref: "#/components/schemas/Names"}
-    Penalty:
+    Ban:
       type: object
-      required: [rule, key, node, left_ms, level, refusals]
+      required: [rule, key, node, left_ms, level, denials]
       properties:
         rule: {type: string}
         key: {$ref: "#/components/schemas/Key"}
         node: {type: string}
         left_ms: {$ref: "#/components/schemas/Millis"}
-        level: {type: integer, description: The steps that the pause has grown.}
-        refusals: {type: integer, description: The refusals since the last pause.}
+        level: {type: integer, description: The steps that the ban has grown.}
+        denials: {type: integer, description: The denials since the last ban.}
 
     Problem:
       type: object
@@ -1494,8 +1494,8 @@ components:
         reason:
           type: string
           description: >-
-            `no-owner` means that the request must not pass. `no-room-for-repeats` means that its Idempotency-Key
+            `no-owner` means that the request must not pass. `idempotency-full` means that its Idempotency-Key
             could not be remembered, and that nothing was counted.
-        blocked: {type: boolean, description: Forward auth has refused a blocked key.}
+        blocked: {type: boolean, description: Forward auth has denied a blocked key.}
         violated: {$ref: "#/components/schemas/Names"}
         retry_after_ms: {$ref: "#/components/schemas/Wait"}

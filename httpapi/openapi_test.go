@@ -35,7 +35,7 @@ var strictSpec = sync.OnceValue(func() *openapi3.T {
 // specPath spells a pattern of http.ServeMux as OpenAPI does.
 var specPath = strings.NewReplacer("...", "", "{$}", "").Replace
 
-// checkAgainstSpec checks an answer against openapi.yaml. It checks the request too, if the node has accepted it.
+// checkAgainstSpec checks a response against openapi.yaml. It checks the request too, if the node has accepted it.
 // api.call sends every exchange through it.
 func checkAgainstSpec(t testing.TB, r *http.Request, body string, w *httptest.ResponseRecorder) {
 	t.Helper()
@@ -54,7 +54,7 @@ func checkAgainstSpec(t testing.TB, r *http.Request, body string, w *httptest.Re
 		},
 	})
 	if err != nil {
-		t.Errorf("openapi.yaml does not allow the answer to %s %.200s: %.1000v", r.Method, r.URL, err)
+		t.Errorf("openapi.yaml does not allow the response to %s %.200s: %.1000v", r.Method, r.URL, err)
 	}
 	if bytes.Contains(w.Body.Bytes(), []byte(problems.Type)) {
 		return

@@ -4,7 +4,6 @@ import (
 	"encoding/base64"
 	"errors"
 	"net/http"
-	"net/url"
 	"time"
 
 	"github.com/jatah-io/jatah"
@@ -36,7 +35,7 @@ func overrideBody(o inspect.Override) client.Override {
 	firstParts, isParts := keys.SplitPrefix(o.Prefix)
 	switch {
 	case o.Key != "":
-		b.Key = keyBody(inspect.SplitKey(o.Key))
+		b.Key = client.Key(inspect.SplitKey(o.Key))
 	case isParts:
 		b.Prefix = firstParts
 	default:
@@ -46,21 +45,18 @@ func overrideBody(o inspect.Override) client.Override {
 }
 
 // putOverride sets an override on all nodes.
-func (h *Handler) putOverride(w http.ResponseWriter, r *http.Request) {
+func (h *Handler) putOverride(w http.ResponseWriter, r *http.Request) *problem {
 	b, p := readObject(r, `the override, for example {"limit":"api","key":"u1","block":true,"for":"1h"}`)
 	if p != nil {
-		writeProblem(w, p)
-		return
+		return p
 	}
 	limit, o := limitspec.Reader{Place: b.place, Problem: b.report}.Override(b.value, time.Now())
 	if p := b.problem(); p != nil {
-		writeProblem(w, p)
-		return
+		return p
 	}
 	old, replaces := h.node.Inspect().Override(limit, o)
 	if err := h.node.SetOverride(r.Context(), limit, o); err != nil {
-		writeProblem(w, h.overrideProblem(err, limit, o))
-		return
+		return h.overrideProblem(err, limit, o)
 	}
 	stored, ok := h.node.Inspect().Override(limit, o)
 	if !ok { // it has ended or was removed at once
@@ -73,47 +69,41 @@ func (h *Handler) putOverride(w http.ResponseWriter, r *http.Request) {
 		status = http.StatusOK
 	}
 	writeJSONAs(w, status, answer)
+	return nil
 }
 
 // deleteOverride removes an override on all nodes.
-func (h *Handler) deleteOverride(w http.ResponseWriter, r *http.Request) {
+func (h *Handler) deleteOverride(r *http.Request) (any, *problem) {
 	limit, o, p := readTarget(r)
 	if p != nil {
-		writeProblem(w, p)
-		return
+		return nil, p
 	}
 	old, ok := h.node.Inspect().Override(limit, o)
 	if err := h.node.RemoveOverride(r.Context(), limit, o); err != nil {
-		writeProblem(w, h.overrideProblem(err, limit, o))
-		return
+		return nil, h.overrideProblem(err, limit, o)
 	}
 	if !ok { // it was set at this moment
 		old = inspect.Override{Limit: limit, Override: o}
 	}
-	writeJSON(w, bodies.OverrideRemoved{Removed: overrideBody(old)})
+	return bodies.OverrideRemoved{Removed: overrideBody(old)}, nil
 }
 
 // readTarget reads the query that names one override.
 func readTarget(r *http.Request) (limit string, o spec.Override, p *problem) {
-	query, p := readQuery(r, "limit", "key", "prefix", "first")
-	if p != nil {
-		return "", o, p
-	}
-	if limit, p = oneOf(query, "limit"); p != nil {
-		return "", o, p
-	}
+	q := readQuery(r, "limit", "key", "prefix", "first")
+	limit = q.required("limit")
 	switch {
-	case len(query) != 2:
-		p = badQuery("key", "Name the override in exactly one way: by key, by prefix for the beginning of a text, or by "+
+	case len(q.Values) != 2:
+		q.fail("key", "Name the override in exactly one way: by key, by prefix for the beginning of a text, or by "+
 			"first for the first parts. Repeat key or first for each part.")
-	case query.Has("key"):
-		o.Key = jatah.Key(query["key"]...)
-	case query.Has("first"):
-		o.Prefix = jatah.KeyPrefix(query["first"]...)
+	case q.Has("key"):
+		o.Key = jatah.Key(q.Values["key"]...)
+	case q.Has("first"):
+		o.Prefix = jatah.KeyPrefix(q.Values["first"]...)
 	default:
-		o.Prefix, p = oneOf(query, "prefix")
+		o.Prefix = q.required("prefix")
 	}
-	return limit, o, p
+	return limit, o, q.bad
 }
 
 // overrideProblem says why an override was not set or removed.
@@ -136,7 +126,7 @@ func (h *Handler) overrideProblem(err error, limit string, o spec.Override) *pro
 		return publishProblem(err, limit)
 	case errors.Is(err, errs.ErrFull):
 		return &problem{slug: "overrides-full", status: http.StatusInsufficientStorage,
-			detail: "There is no room for the override: " + errtext.Plain(err) + "."}
+			detail: "There is no capacity for the override: " + errtext.Plain(err) + "."}
 	}
 	return h.problemOf(err, limit)
 }
@@ -153,16 +143,16 @@ func (h *Handler) unknownPlanOf(limit, plan string) *problem {
 
 // listOverrides answers with one page of the overrides. The cursor names the last one of the page before, so changes
 // between two pages neither repeat nor hide another override.
-func (h *Handler) listOverrides(w http.ResponseWriter, r *http.Request) {
-	q, p := readOverridesQuery(r)
-	if p != nil {
-		writeProblem(w, p)
-		return
+func (h *Handler) listOverrides(r *http.Request) (any, *problem) {
+	params := readQuery(r, "limit", "cursor", "count")
+	limit, after := params.optional("limit"), readCursor(params)
+	count := params.number("count", 1, overridesPerPage, overridesPerPage)
+	if params.bad != nil {
+		return nil, params.bad
 	}
-	page := h.node.Inspect().OverridesAfter(q.limit, q.after, q.count)
-	if q.limit != "" && page.Total == 0 && h.definitionOf(q.limit) == nil {
-		writeProblem(w, unknownAmong(q.limit, h.limitNames()))
-		return
+	page := h.node.Inspect().OverridesAfter(limit, after, count)
+	if limit != "" && page.Total == 0 && h.definitionOf(limit) == nil {
+		return nil, unknownAmong(limit, h.limitNames())
 	}
 	answer := client.OverridePage{Overrides: []client.Override{}, Total: page.Total}
 	for _, o := range page.Overrides {
@@ -171,45 +161,23 @@ func (h *Handler) listOverrides(w http.ResponseWriter, r *http.Request) {
 	if page.More {
 		answer.Next = cursorOf(page.Overrides[len(page.Overrides)-1])
 	}
-	writeJSON(w, answer)
-}
-
-type overridesQuery struct {
-	limit string
-	after inspect.Override // zero: from the beginning
-	count int
-}
-
-func readOverridesQuery(r *http.Request) (q overridesQuery, p *problem) {
-	query, p := readQuery(r, "limit", "cursor", "count")
-	if p != nil {
-		return q, p
-	}
-	for name, values := range query {
-		if len(values) > 1 {
-			return q, badQuery(name, "%s appears %d times; send it once.", name, len(values))
-		}
-	}
-	q.limit = query.Get("limit")
-	if q.after, p = readCursor(query); p != nil {
-		return q, p
-	}
-	q.count, p = numberIn(query, "count", 1, overridesPerPage, overridesPerPage)
-	return q, p
+	return answer, nil
 }
 
 func cursorOf(o inspect.Override) string {
 	return base64.RawURLEncoding.EncodeToString([]byte(jatah.Key(o.Limit, o.Key, o.Prefix)))
 }
 
-func readCursor(query url.Values) (after inspect.Override, p *problem) {
-	if query.Get("cursor") == "" {
-		return after, nil
+func readCursor(q *query) (after inspect.Override) {
+	cursor := q.optional("cursor")
+	if cursor == "" {
+		return after
 	}
-	joined, err := base64.RawURLEncoding.DecodeString(query.Get("cursor"))
+	joined, err := base64.RawURLEncoding.DecodeString(cursor)
 	parts := inspect.SplitKey(string(joined))
 	if err != nil || len(parts) != 3 {
-		return after, badQuery("cursor", "cursor must be the field next of the page before, or empty for the first page.")
+		q.fail("cursor", "cursor must be the field next of the page before, or empty for the first page.")
+		return after
 	}
-	return inspect.Override{Limit: parts[0], Override: spec.Override{Key: parts[1], Prefix: parts[2]}}, nil
+	return inspect.Override{Limit: parts[0], Override: spec.Override{Key: parts[1], Prefix: parts[2]}}
 }

@@ -19,7 +19,7 @@ func apiWithPlans(t *testing.T) *api {
 	return newAPI(t, Config{}, limit, jatah.Limit{Name: "exports", Algorithm: jatah.Concurrency, Max: 2})
 }
 
-// want sends a call, and checks its status and some pieces of its answer.
+// want sends a call, and checks its status and some pieces of its response.
 func (a *api) want(status int, call, body string, pieces ...string) {
 	a.t.Helper()
 	method, target, _ := strings.Cut(call, " ")
@@ -30,7 +30,7 @@ func (a *api) want(status int, call, body string, pieces ...string) {
 	}
 }
 
-func TestABlockRefusesEveryCallUntilItEnds(t *testing.T) {
+func TestABlockDeniesEveryCallUntilItEnds(t *testing.T) {
 	for end, wait := range map[string]string{`,"for":"1h"`: "3600000", "": "null"} {
 		synctest.Test(t, func(t *testing.T) {
 			a := apiWithPlans(t)
@@ -121,7 +121,7 @@ func TestABadOverrideNamesItsFieldAndChangesNothing(t *testing.T) {
 	wantProblem(t, a.call("DELETE", "/v1/overrides?limit=api", ""), 400, "bad-query", "key", "prefix")
 	a.want(200, "GET /v1/overrides", "", `"total":0`)
 	if events := changesAt(a.node); len(events) > 0 {
-		t.Errorf("refused calls have made the events %q", events)
+		t.Errorf("rejected calls have made the events %q", events)
 	}
 }
 

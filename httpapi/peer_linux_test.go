@@ -48,7 +48,7 @@ func TestAProxyWithoutHeadersGetsNoAdminCalls(t *testing.T) {
 		t.Run(address, func(t *testing.T) {
 			own, _, r := connectAs(t, os.Geteuid(), address)
 			if p := notLocal(r); p != nil {
-				t.Errorf("the node's own user is refused: %s", p.detail)
+				t.Errorf("the node's own user is rejected: %s", p.detail)
 			}
 			if r.ProtoMinor = 0; notLocal(r) == nil {
 				t.Error("HTTP/1.0 passes")

@@ -7,13 +7,11 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/web/problems"
 )
 
 // readPermit reads a request about permits, and finds its limit under its plan.
 func (h *Handler) readPermit(r *http.Request, s *scratch, of *shape) (b take, l *node.Limiter, p *problem) {
-	if p = checkType(r.Header); p != nil {
-		return b, nil, p
-	}
 	if p = readBody(r, s); p != nil {
 		return b, nil, p
 	}
@@ -25,22 +23,19 @@ func (h *Handler) readPermit(r *http.Request, s *scratch, of *shape) (b take, l 
 }
 
 // acquire takes a permit, or renews the one that is named.
-func (h *Handler) acquire(w http.ResponseWriter, r *http.Request) {
+func (h *Handler) acquire(w http.ResponseWriter, r *http.Request) *problem {
 	s := h.singles.borrow()
 	defer h.singles.giveBack(s)
 	deny, p := denyStatus(r)
 	if p != nil {
-		refuse(w, r, p)
-		return
+		return p
 	}
 	b, l, p := h.readPermit(r, s, acquireShape)
 	if p != nil {
-		refuse(w, r, p)
-		return
+		return p
 	}
 	if b.permit != "" {
-		h.renew(w, r, l, &b)
-		return
+		return h.renew(w, r, l, &b)
 	}
 	began := h.now()
 	permit, d := l.AcquireDetached(r.Context(), b.key, b.ttl)
@@ -48,72 +43,69 @@ func (h *Handler) acquire(w http.ResponseWriter, r *http.Request) {
 		h.reportDecided(r.Context(), "acquire", began, DecidedTake{l.LimitFor(b.key).Name, b.key, 1, d})
 	}
 	if d.Err != nil {
-		writeProblem(w, h.problemOf(d.Err, string(b.limit)))
-		return
+		return h.problemOf(d.Err, string(b.limit))
 	}
 	if r.Context().Err() != nil { // the client is gone
 		_ = permit.Release(r.Context())
-		writeProblem(w, undecided("The request ended before it was answered."))
-		return
+		return unavailable("The request ended before it was answered.")
 	}
 	limit := h.textOf(l, b.key)
 	s.out = appendDecision(s.out[:0], limit, &d, b.echo, 1)
-	a := answer{status: denialStatus(deny, &d)}
+	a := response{status: denialStatus(deny, &d)}
 	if d.OK {
 		a.status = http.StatusOK
 		unclosed := s.out[:len(s.out)-1] // without the brace that ends the decision
 		s.out = appendPermit(unclosed, permit.ID(), cmp.Or(b.ttl, limit.TTL))
 	} else {
-		h.logRefusedKey(limit, b.key, &d)
+		h.logDenial(limit, b.key, &d)
 	}
 	s.out = append(s.out, '\n')
 	h.cfg.decisionHeads(&s.heads, limit, &d, len(s.out), time.Now)
 	a.head = s.heads.Values()
 	a.body = s.out
 	h.write(w, a)
+	return nil
 }
 
 // appendPermit appends a permit and closes the object. It rounds the time down, so the permit lives at least that long.
 func appendPermit(b []byte, id string, left time.Duration) []byte {
 	b = append(b, `,"permit":`...)
-	b = appendJSON(b, id)
+	b = problems.AppendString(b, id)
 	b = append(b, `,"expires_in_ms":`...)
 	b = strconv.AppendInt(b, left.Milliseconds(), 10)
 	return append(b, '}')
 }
 
-func (h *Handler) renew(w http.ResponseWriter, r *http.Request, l *node.Limiter, b *take) {
+func (h *Handler) renew(w http.ResponseWriter, r *http.Request, l *node.Limiter, b *take) *problem {
 	left, err := l.Renew(r.Context(), b.key, b.permit, b.ttl)
 	if err != nil {
-		writeProblem(w, h.permitProblem(err, string(b.limit)))
-		return
+		return h.permitProblem(err, string(b.limit))
 	}
-	body := append([]byte(`{"limit":`), appendJSON(nil, string(b.limit))...)
+	body := append([]byte(`{"limit":`), problems.AppendString(nil, string(b.limit))...)
 	body = appendEcho(append(body, `,"key":`...), b.echo)
 	h.writeBody(w, append(appendPermit(body, b.permit, left), '\n'))
+	return nil
 }
 
 // release gives a permit back.
-func (h *Handler) release(w http.ResponseWriter, r *http.Request) {
+func (h *Handler) release(w http.ResponseWriter, r *http.Request) *problem {
 	s := h.singles.borrow()
 	defer h.singles.giveBack(s)
-	if _, p := readQuery(r); p != nil {
-		refuse(w, r, p)
-		return
+	if p := noQuery(r); p != nil {
+		return p
 	}
 	b, l, p := h.readPermit(r, s, releaseShape)
 	if p == nil && b.permit == "" {
 		p = badField("permit", "permit is missing; send the one that /v1/acquire gave.")
 	}
 	if p != nil {
-		refuse(w, r, p)
-		return
+		return p
 	}
 	if err := l.Release(r.Context(), b.key, b.permit); err != nil {
-		writeProblem(w, h.permitProblem(err, string(b.limit)))
-		return
+		return h.permitProblem(err, string(b.limit))
 	}
 	h.writeBody(w, []byte("{\"released\":true}\n"))
+	return nil
 }
 
 // permitProblem is problemOf for a renewal or a release.

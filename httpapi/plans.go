@@ -20,7 +20,7 @@ func underPlan(l *node.Limiter, name string) (*node.Limiter, *problem) {
 	}
 	d := l.Limit()
 	if !errors.Is(err, errs.ErrUnknownPlan) {
-		return nil, undecided("The plan could not be found: %v.", err)
+		return nil, unavailable("The plan could not be found: %v.", err)
 	}
 	names := slices.Sorted(maps.Keys(d.Plans))
 	switch {

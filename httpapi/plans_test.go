@@ -8,6 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // planned allows 4 a minute. The plan big allows 8, and slow allows 40 an hour with a burst of 2. The key vip has the
@@ -70,7 +71,7 @@ func TestAnswersSpeakOfThePlanThatHolds(t *testing.T) {
 			{"take", `{"limit":"api","key":"vip","cost":7,"plan":"slow"}`, 200,
 				`{"allowed":true,"limit":"api","key":"vip","plan":"big","cost":7,"remaining":1,"retry_after_ms":0,` +
 					`"reset_after_ms":52500,` + local + `}`, `"api";q=8;w=60`, `"api";r=1;t=53`, "8"},
-			{"take", `{"limit":"api","key":"in:7","cost":15}`, 200, // amounts of its own have no name
+			{"take", `{"limit":"api","key":"in:7","cost":15}`, 200, // quota of its own have no name
 				`{"allowed":true,"limit":"api","key":"in:7","cost":15,"remaining":1,"retry_after_ms":0,` +
 					`"reset_after_ms":56250,` + local + `}`, `"api";q=16;w=60`, `"api";r=1;t=57`, "16"},
 			{"take", `{"limit":"api","key":"x","plan":"big"}`, 429,
@@ -107,7 +108,7 @@ func TestAnswersSpeakOfThePlanThatHolds(t *testing.T) {
 	})
 }
 
-func TestUnknownPlansAreRefusedAndTakeNothing(t *testing.T) {
+func TestUnknownPlansAreRejectedAndTakeNothing(t *testing.T) {
 	plain := perMinute("plain", 4, 4)
 	a := newAPI(t, Config{}, planned(), plain)
 	const says = `"api" ... "gold" ... big, slow.`
@@ -136,7 +137,7 @@ func TestUnknownPlansAreRefusedAndTakeNothing(t *testing.T) {
 	}
 	l := planned()
 	l.Plans = map[string]jatah.Plan{"big": l.Plans["big"]}
-	if _, err := a.node.Limit(l); err != nil {
+	if _, err := testnode.Define(a.node, l); err != nil {
 		t.Fatal(err)
 	}
 	wantProblem(t, a.take(`{"limit":"api","key":"u","plan":"slow"}`), 400, "unknown-plan", "plan",

@@ -49,8 +49,8 @@ func badQuery(field, format string, args ...any) *problem {
 		detail: fmt.Sprintf(format, args...)}
 }
 
-// undecided is the problem of a request that the node could not decide.
-func undecided(format string, args ...any) *problem {
+// unavailable is the problem of a request that the node could not decide.
+func unavailable(format string, args ...any) *problem {
 	return &problem{slug: "unavailable", status: http.StatusServiceUnavailable, detail: fmt.Sprintf(format, args...),
 		retry: time.Second}
 }
@@ -88,9 +88,9 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 		if _, err := h.node.Preview(limit); err != nil && errs.Decides(h.node.Ready()) {
 			return h.unknownLimit(limit) // removed since it was looked up
 		}
-		return undecided("This node is shutting down; ask another one.")
+		return unavailable("This node is shutting down; try another one.")
 	case errors.Is(err, jatah.ErrUnavailable):
-		p := undecided("The request is undecided: this node reaches no owner of the key. Refuse it, or try again.")
+		p := unavailable("This node reaches no owner of the key. Deny the request, or try again.")
 		p.reason = "no-owner"
 		return p
 	case errors.Is(err, hybrid.ErrKeyReused):
@@ -99,28 +99,27 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 			detail: "This Idempotency-Key was used within the last minute for another request " +
 				"with this limit and key, or for a reservation that is committed; use a new key for a new request."}
 	case errors.Is(err, jatah.ErrUnreachable):
-		return undecided("The owner of the key did not answer, so the call may or may not have been applied. " +
+		return unavailable("The owner of the key did not answer, so the call may or may not have been applied. " +
 			"Only a call with an Idempotency-Key is safe to retry.")
 	case errors.Is(err, errs.ErrIdempotencyFull):
-		p := undecided("There is no room to remember another Idempotency-Key, so nothing was counted. " +
+		p := unavailable("The store of idempotency keys is full, so nothing was counted. " +
 			"Only a charge or a refund under a parent may have counted in part. " +
 			"Try again later with the same key, or raise max_memory.")
-		p.reason = "no-room-for-repeats"
+		p.reason = "idempotency-full"
 		return p
 	case errors.Is(err, jatah.ErrOverflow):
-		return undecided("The memory for keys is full and no key can be forgotten yet; raise max_keys or max_memory, " +
+		return unavailable("The memory for keys is full and no key can be forgotten yet; raise max_keys or max_memory, " +
 			"or raise the rate so that keys refill sooner.")
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
-		return undecided("The request ended before it was decided.")
+		return unavailable("The request ended before it was decided.")
 	}
-	return undecided("The request could not be decided: %v.", err)
+	return unavailable("The request could not be decided: %v.", err)
 }
 
 // unknownLimitForCaller is unknownLimit for a call that takes. It lists only the limits of the caller's token.
-func (h *Handler) unknownLimitForCaller(ctx context.Context, name string) *problem {
-	_, err := h.node.Resolve(name)
+func (h *Handler) unknownLimitForCaller(ctx context.Context, name string, err error) *problem {
 	if errors.Is(err, errs.ErrTooManyInline) {
-		return undecided("There is no room for the limit %s: %s.", quote(name), errtext.Plain(err))
+		return unavailable("There is no capacity for the limit %s: %s.", quote(name), errtext.Plain(err))
 	}
 	token := scopeOf(ctx)
 	if token == nil || errors.Is(err, jatah.ErrLimit) {
@@ -171,7 +170,7 @@ type nameCache struct {
 }
 
 // limitNames returns the sorted names of the limits, for a hint. Do not change them.
-// Any caller can ask for a thousand unknown limits in one batch, so a long list is reused for a second.
+// Any caller can name a thousand unknown limits in one batch, so a long list is reused for a second.
 func (h *Handler) limitNames() (names []string) {
 	if c := h.names.Load(); c != nil && time.Now().Before(c.until) {
 		return c.names
@@ -198,10 +197,10 @@ func appendProblem(b []byte, p *problem) []byte {
 	b = problems.Append(b, p.slug, p.status, p.detail)
 	if p.field != "" {
 		b = append(b, `,"field":`...)
-		b = appendJSON(b, p.field)
+		b = problems.AppendString(b, p.field)
 	}
 	if p.reason != "" {
-		b = appendJSON(append(b, `,"reason":`...), p.reason)
+		b = problems.AppendString(append(b, `,"reason":`...), p.reason)
 	}
 	return append(b, '}')
 }

@@ -15,49 +15,42 @@ import (
 const (
 	cpuProfile        = "profile" // the name that go tool pprof expects
 	defaultCPUSeconds = 10
-	maxCPUSeconds     = 25 // leaves 5 s of the WriteTimeout of NewServer for the answer
+	maxCPUSeconds     = 25 // leaves 5 s of the WriteTimeout of NewServer for the response
 )
 
-func listProfiles(w http.ResponseWriter, r *http.Request) {
-	if _, p := readQuery(r); p != nil {
-		writeProblem(w, p)
-		return
+func listProfiles(w http.ResponseWriter, r *http.Request) *problem {
+	if p := noQuery(r); p != nil {
+		return p
 	}
 	setProfileHeaders(w, true)
 	fmt.Fprintln(w, cpuProfile)
 	for _, profile := range pprof.Profiles() {
 		fmt.Fprintln(w, profile.Name())
 	}
+	return nil
 }
 
-// profile serves one profile at a time. The next one can begin only when the answer is written, so slow readers cannot
-// pile up profiles.
-func (h *Handler) profile(w http.ResponseWriter, r *http.Request) {
+// profile serves one profile at a time. The next one can begin only after the response is sent, so slow readers
+// cannot pile up profiles.
+func (h *Handler) profile(w http.ResponseWriter, r *http.Request) *problem {
 	if !h.profiling.TryLock() {
-		writeProblem(w, profileRunning())
-		return
+		return profileRunning()
 	}
 	defer h.profiling.Unlock()
 
-	serve := serveSnapshot
 	if r.PathValue("profile") == cpuProfile {
-		serve = serveCPUProfile
+		return serveCPUProfile(w, r)
 	}
-	if p := serve(w, r); p != nil {
-		writeProblem(w, p)
-	}
+	return serveSnapshot(w, r)
 }
 
 // serveCPUProfile measures for ?seconds=, or until the request's context ends.
 func serveCPUProfile(w http.ResponseWriter, r *http.Request) *problem {
-	query, p := readQuery(r, "seconds")
-	if p != nil {
-		return p
-	}
+	q := readQuery(r, "seconds")
 	longest := longestCPUProfile(r)
-	seconds, p := numberIn(query, "seconds", 1, longest, min(defaultCPUSeconds, longest))
-	if p != nil {
-		return p
+	seconds := q.number("seconds", 1, longest, min(defaultCPUSeconds, longest))
+	if q.bad != nil {
+		return q.bad
 	}
 	var profile bytes.Buffer
 	if err := pprof.StartCPUProfile(&profile); err != nil {
@@ -69,14 +62,14 @@ func serveCPUProfile(w http.ResponseWriter, r *http.Request) *problem {
 	}
 	pprof.StopCPUProfile()
 	if r.Context().Err() != nil {
-		return undecided("The request ended before the profile was complete.")
+		return unavailable("The request ended before the profile was complete.")
 	}
 	setProfileHeaders(w, false)
 	w.Write(profile.Bytes())
 	return nil
 }
 
-// longestCPUProfile returns the most seconds that leave a sixth of the server's WriteTimeout for the answer.
+// longestCPUProfile returns the most seconds that leave a sixth of the server's WriteTimeout for the response.
 func longestCPUProfile(r *http.Request) int {
 	server, ok := r.Context().Value(http.ServerContextKey).(*http.Server)
 	if !ok || server.WriteTimeout <= 0 {
@@ -94,17 +87,10 @@ func serveSnapshot(w http.ResponseWriter, r *http.Request) *problem {
 		return &problem{slug: "unknown-path", status: http.StatusNotFound,
 			detail: "There is no profile " + quote(name) + "; GET /debug/pprof/ lists them."}
 	}
-	query, p := readQuery(r, "debug", "gc")
-	if p != nil {
-		return p
-	}
-	debug, p := numberIn(query, "debug", 0, 2, 0)
-	if p != nil {
-		return p
-	}
-	gc, p := numberIn(query, "gc", 0, 1, 0)
-	if p != nil {
-		return p
+	q := readQuery(r, "debug", "gc")
+	debug, gc := q.number("debug", 0, 2, 0), q.number("gc", 0, 1, 0)
+	if q.bad != nil {
+		return q.bad
 	}
 	if gc == 1 {
 		runtime.GC()

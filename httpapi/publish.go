@@ -32,12 +32,11 @@ func (h *Handler) bodyOf(l spec.Spec) client.Limit {
 }
 
 // putLimit defines or changes a limit on all nodes.
-func (h *Handler) putLimit(w http.ResponseWriter, r *http.Request) {
+func (h *Handler) putLimit(w http.ResponseWriter, r *http.Request) *problem {
 	name := r.PathValue("name")
 	limit, p := h.readLimit(r, name)
 	if p != nil {
-		writeProblem(w, p)
-		return
+		return p
 	}
 	old := h.definitionOf(name)
 	answer := bodyOf(limit.WithDefaults()) // not read back, so that the tag is never that of a later change
@@ -52,12 +51,13 @@ func (h *Handler) putLimit(w http.ResponseWriter, r *http.Request) {
 	}
 	switch {
 	case err != nil:
-		writeProblem(w, publishProblem(err, name))
+		return publishProblem(err, name)
 	case old == nil:
 		writeLimit(w, http.StatusCreated, answer)
 	default:
 		writeLimit(w, http.StatusOK, answer)
 	}
+	return nil
 }
 
 // readLimit reads the body of a PUT, in which the name may be left out.
@@ -74,20 +74,17 @@ func (h *Handler) readLimit(r *http.Request, name string) (limit spec.Spec, p *p
 	return limit, b.problem()
 }
 
-// object is the body of an admin call, with the mistakes that were found in it.
+// object is the body of an admin call, with the validation errors that were found in it.
 type object struct {
-	value    decode.Value
-	place    func(decode.Value) string
-	mistakes []*problem // at most maxMistakes
-	found    int        // the number of all mistakes
+	value decode.Value
+	place func(decode.Value) string
+	errs  []*problem // at most maxErrors
+	found int        // the number of all validation errors
 }
 
 // readObject reads the body of a call that has no query. what names the content, with an example.
 func readObject(r *http.Request, what string) (*object, *problem) {
-	if _, p := readQuery(r); p != nil {
-		return nil, p
-	}
-	if p := checkType(r.Header); p != nil {
+	if p := noQuery(r); p != nil {
 		return nil, p
 	}
 	var s scratch
@@ -107,10 +104,10 @@ func readObject(r *http.Request, what string) (*object, *problem) {
 	return &object{value: v, place: decode.PlaceIn(s.in)}, nil
 }
 
-// report notes a mistake.
+// report records a validation error.
 func (b *object) report(_ decode.Value, path, text string) {
 	b.found++
-	if b.found > maxMistakes {
+	if b.found > maxErrors {
 		return
 	}
 	path = cut(path, longestPath)
@@ -118,7 +115,7 @@ func (b *object) report(_ decode.Value, path, text string) {
 	if path != "" {
 		text = path + ": " + text
 	}
-	b.mistakes = append(b.mistakes, badField(path, "%s.", text))
+	b.errs = append(b.errs, badField(path, "%s.", text))
 }
 
 // withNameFromPath sets the name from the path, and removes the field origin that GET adds.
@@ -158,7 +155,7 @@ func isString(v decode.Value, text string) bool {
 }
 
 const (
-	maxMistakes = 5   // in one problem
+	maxErrors   = 5   // in one problem
 	longestPath = 200 // bytes of a field's path, which the client chooses
 	longestText = 600 // bytes of a message, which may quote a value
 )
@@ -170,14 +167,14 @@ func cut(s string, most int) string {
 	return strings.ToValidUTF8(s[:most], "") + "..."
 }
 
-// problem merges the reported mistakes into one problem. It returns nil if there are none.
+// problem merges the reported validation errors into one problem. It returns nil if there are none.
 func (b *object) problem() *problem {
 	if b.found == 0 {
 		return nil
 	}
-	p := *b.mistakes[0]
-	texts := make([]string, 0, maxMistakes+1)
-	for _, one := range b.mistakes {
+	p := *b.errs[0]
+	texts := make([]string, 0, maxErrors+1)
+	for _, one := range b.errs {
 		texts = append(texts, one.detail)
 	}
 	if more := b.found - len(texts); more > 0 {
@@ -188,10 +185,9 @@ func (b *object) problem() *problem {
 }
 
 // deleteLimit removes a limit on all nodes.
-func (h *Handler) deleteLimit(w http.ResponseWriter, r *http.Request) {
-	if _, p := readQuery(r); p != nil {
-		writeProblem(w, p)
-		return
+func (h *Handler) deleteLimit(w http.ResponseWriter, r *http.Request) *problem {
+	if p := noQuery(r); p != nil {
+		return p
 	}
 	name := r.PathValue("name")
 	var err error
@@ -202,12 +198,12 @@ func (h *Handler) deleteLimit(w http.ResponseWriter, r *http.Request) {
 	}
 	switch {
 	case errors.Is(err, jatah.ErrUnknownLimit):
-		writeProblem(w, h.unknownLimit(name))
+		return h.unknownLimit(name)
 	case err != nil:
-		writeProblem(w, publishProblem(err, name))
-	default:
-		w.WriteHeader(http.StatusNoContent)
+		return publishProblem(err, name)
 	}
+	w.WriteHeader(http.StatusNoContent)
+	return nil
 }
 
 // publishProblem says why a limit was not changed or removed.
@@ -220,15 +216,15 @@ func publishProblem(err error, name string) *problem {
 	case errors.Is(err, errs.ErrDefined):
 		return conflict("defined-here",
 			"The limit %s is defined by the file or the program of this node; change it there. "+
-				"To block one key or to give it other amounts, set an override: PUT /v1/overrides, jatah block or "+
+				"To block one key or to give it another quota, set an override: PUT /v1/overrides, jatah block or "+
 				"jatah override.", quote(name))
 	case errors.Is(err, errs.ErrChanged):
 		return &problem{slug: "precondition-failed", status: http.StatusPreconditionFailed,
 			detail: "Nothing was changed, because the limit " + quote(name) + " is not as If-Match or If-None-Match " +
 				"expects. Somebody may have changed it. Read it again, and send its ETag with the quotes."}
 	case errors.Is(err, jatah.ErrUnreachable):
-		return undecided("The conditional change is not confirmed: %s. Read the limit, and try again. "+
-			"A change without If-Match and If-None-Match needs no coordinator.", text)
+		return unavailable("The conditional change is not confirmed: %s. Read the limit, and try again. "+
+			"A change without If-Match and If-None-Match needs no leader.", text)
 	case errors.Is(err, errs.ErrParent):
 		return conflict("has-children", "Other limits have %s as their parent; remove or change those first: %s.",
 			quote(name), text)
@@ -239,14 +235,14 @@ func publishProblem(err error, name string) *problem {
 	case errors.Is(err, errs.ErrNotSaved):
 		return &problem{slug: "not-saved", status: http.StatusInsufficientStorage,
 			detail: "Nothing was changed, because this node could not save the change (" + text +
-				"). Make room in its state_dir, or ask another node."}
+				"). Free space in its state_dir, or try another node."}
 	case errors.Is(err, errs.ErrFull):
 		return &problem{slug: "limits-full", status: http.StatusInsufficientStorage,
-			detail: "There is no room for the limit: " + text + "."}
+			detail: "There is no capacity for the limit: " + text + "."}
 	case errors.Is(err, jatah.ErrLimit): // the limit alone is valid
 		return badField("parent", "The limit conflicts with other limits: %s.", text)
 	case errors.Is(err, jatah.ErrClosed):
-		return undecided("This node is shutting down; ask another one.")
+		return unavailable("This node is shutting down; try another one.")
 	}
-	return undecided("The limit was not changed: %v.", err)
+	return unavailable("The limit was not changed: %v.", err)
 }

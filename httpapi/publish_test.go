@@ -3,6 +3,7 @@ package httpapi
 import (
 	"encoding/json"
 	"fmt"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -47,8 +48,8 @@ func TestPutAndDeleteALimit(t *testing.T) {
 	wantProblem(t, a.call("POST", "/v1/limits/api", ""), 405, "method-not-allowed", "", "DELETE, GET, HEAD, PUT")
 }
 
-// The answer to a bad body names the wrong field, and nothing changes.
-func TestPutRefusesBadLimits(t *testing.T) {
+// The response to a bad body names the wrong field, and nothing changes.
+func TestPutRejectsBadLimits(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("own", 10, 10))
 	if w := a.call("PUT", "/v1/limits/api", `{"rate":"100/min","burst":20}`); w.Code != 201 {
 		t.Fatal(w.Body)
@@ -107,7 +108,7 @@ func TestPutRefusesBadLimits(t *testing.T) {
 	}
 }
 
-// A problem is short, whatever the names and the number of the mistakes.
+// A problem is short, whatever the names and the number of the validation errors.
 func TestProblemsOfLimitsAreShort(t *testing.T) {
 	scale.SkipUnderRace(t)
 	a := newAPI(t, Config{})
@@ -121,8 +122,8 @@ func TestProblemsOfLimitsAreShort(t *testing.T) {
 			"not a field ... name,"},
 		"a long plan": {`{"rate":"1/s","plans":{"` + long + `":{}}}`,
 			"plans." + strings.Repeat("é", 97) + "...", "has no rate"},
-		"many mistakes": {`{"rate":"1/s",` + strings.Join(many, ",") + `}`, "field0", "And 19995 more."},
-		"a long value":  {`{"rate":"` + long + `"}`, "rate", "malformed rate"},
+		"many validation errors": {`{"rate":"1/s",` + strings.Join(many, ",") + `}`, "field0", "And 19995 more."},
+		"a long value":           {`{"rate":"` + long + `"}`, "rate", "malformed rate"},
 		"a long cost": {`{"rate":"1/s","costs":{"/` + long + `":"x"}}`, "costs./" + strings.Repeat("é", 96) + "...",
 			"needs a whole number"},
 		"a long parent": {`{"rate":"1/s","parent":"` + long + `"}`, "parent", "parent"},
@@ -139,7 +140,7 @@ func TestProblemsOfLimitsAreShort(t *testing.T) {
 	}
 }
 
-// For limits of every kind, the answer of GET can be sent back and changes nothing.
+// For limits of every kind, the response of GET can be sent back and changes nothing.
 func TestPutOfWhatGetReturned(t *testing.T) {
 	for i, l := range []jatah.Limit{
 		perMinute("x", 100, 20),
@@ -174,7 +175,7 @@ func TestPutOfWhatGetReturned(t *testing.T) {
 		if w := a.call("PUT", "/v1/limits/x", body); w.Code != 200 || w.Body.String() != body {
 			t.Errorf("%d: %d %s, want %s", i, w.Code, w.Body, body)
 		}
-		if after := x.Limit(); !after.Equal(before) {
+		if after := x.Limit(); !reflect.DeepEqual(after, before) {
 			t.Errorf("%d: it changed from %+v to %+v", i, before, after)
 		}
 		// And on a node that does not have it, it makes the same.

@@ -16,7 +16,7 @@ import (
 	"github.com/jatah-io/jatah/internal/words"
 )
 
-// limitText holds the parts of an answer that depend only on the limit. It never changes.
+// limitText holds the parts of a response that depend only on the limit. It never changes.
 type limitText struct {
 	*hybrid.KeyLimit
 	heads      fields.Fixed
@@ -29,12 +29,12 @@ func newLimitText(l *hybrid.KeyLimit) *limitText {
 	f := &limitText{
 		KeyLimit:   l,
 		heads:      fields.FixedOf(&l.Spec),
-		beforeKey:  `,"limit":` + string(appendJSON(nil, l.Name)) + `,"key":`,
+		beforeKey:  `,"limit":` + string(problems.AppendString(nil, l.Name)) + `,"key":`,
 		beforeCost: `,"cost":`,
 		inline:     words.MeantAsDefinition(l.Name),
 	}
 	if l.Plan != "" {
-		f.beforeCost = `,"plan":` + string(appendJSON(nil, l.Plan)) + f.beforeCost
+		f.beforeCost = `,"plan":` + string(problems.AppendString(nil, l.Plan)) + f.beforeCost
 	}
 	return f
 }
@@ -61,12 +61,12 @@ func appendDecision(b []byte, f *limitText, d *hybrid.Decision, echo []byte, cos
 	b = append(b, `,"remaining":`...)
 	b = strconv.AppendInt(b, d.Remaining, 10)
 	b = append(b, `,"retry_after_ms":`...)
-	b = appendMillis(b, retry)
+	b = fields.AppendMillis(b, retry)
 	b = append(b, `,"reset_after_ms":`...)
-	b = appendMillis(b, d.ResetAfter)
+	b = fields.AppendMillis(b, d.ResetAfter)
 	if d.Delay > 0 {
 		b = append(b, `,"delay_ms":`...)
-		b = appendMillis(b, d.Delay)
+		b = fields.AppendMillis(b, d.Delay)
 	}
 	b = append(b, `,"mode":"`...)
 	b = append(b, d.Mode.String()...)
@@ -85,7 +85,7 @@ func appendDecision(b []byte, f *limitText, d *hybrid.Decision, echo []byte, cos
 		b = append(b, `,"reason":"the key is blocked, and the block has no end"`...)
 	default:
 		b = append(b, `,"reason":`...)
-		b = appendJSON(b, neverReason(&f.Spec, cost))
+		b = problems.AppendString(b, neverReason(&f.Spec, cost))
 	}
 	return append(b, '}')
 }
@@ -112,10 +112,6 @@ func neverReason(l *spec.Spec, cost int64) string {
 	return "waiting will not help"
 }
 
-func appendMillis(b []byte, d time.Duration) []byte { return fields.AppendMillis(b, d) }
-
-func ceilDiv(d, unit time.Duration) int64 { return fields.CeilDiv(d, unit) }
-
 // appendEcho writes the key as it was sent, but always as valid UTF-8 and
 // without white space between the parts of an array.
 func appendEcho(b, echo []byte) []byte {
@@ -129,8 +125,6 @@ func appendEcho(b, echo []byte) []byte {
 	_ = json.Compact(buf, echo) // the scanner has found it valid
 	return buf.Bytes()
 }
-
-func appendJSON(b []byte, s string) []byte { return problems.AppendString(b, s) }
 
 // decisionHeads writes the header values of a decision. wall is when it was made.
 func (c *Config) decisionHeads(v *fields.Set, f *limitText, d *hybrid.Decision, length int, wall func() time.Time) {

@@ -18,8 +18,11 @@ const MaxBody = 1 << 20
 // takes no memory.
 const firstRead = 1 << 10
 
-// readBody reads the body into s.in. It does not rely on Content-Length.
+// readBody reads a JSON body into s.in. It does not rely on Content-Length.
 func readBody(r *http.Request, s *scratch) *problem {
+	if p := checkType(r.Header); p != nil {
+		return p
+	}
 	s.in = s.in[:0]
 	if r.ContentLength > MaxBody {
 		return tooLarge()
@@ -55,7 +58,7 @@ func tooLarge() *problem {
 		detail: "The body is larger than 1 MiB (1048576 bytes); send smaller batches."}
 }
 
-// checkType refuses a body that is declared to be something else than JSON.
+// checkType rejects a body that is declared to be something else than JSON.
 func checkType(head http.Header) *problem {
 	types := head["Content-Type"]
 	if len(types) == 0 || types[0] == "" || types[0] == "application/json" {
@@ -95,11 +98,11 @@ func denyStatus(r *http.Request) (int, *problem) {
 	if r.URL.RawQuery == "" {
 		return http.StatusTooManyRequests, nil
 	}
-	query, p := readQuery(r, name)
-	if p != nil {
-		return 0, p
+	q := readQuery(r, name)
+	if q.bad != nil {
+		return 0, q.bad
 	}
-	given, ok := query[name]
+	given, ok := q.Values[name]
 	if !ok {
 		return http.StatusTooManyRequests, nil
 	}
@@ -111,48 +114,80 @@ func denyStatus(r *http.Request) (int, *problem) {
 	return code, nil
 }
 
-// readQuery parses the query and refuses unknown parameters.
-func readQuery(r *http.Request, known ...string) (url.Values, *problem) {
-	query, err := url.ParseQuery(r.URL.RawQuery)
+// query reads the parameters of a URL, and keeps the first problem that it finds.
+type query struct {
+	url.Values
+	bad *problem
+}
+
+// readQuery parses the query, and rejects parameters that are not known.
+func readQuery(r *http.Request, known ...string) *query {
+	values, err := url.ParseQuery(r.URL.RawQuery)
+	q := &query{Values: values}
 	if err != nil {
-		return nil, badQuery("", "The query cannot be read: %v; escape special characters with %%.", err)
+		q.fail("", "The query cannot be read: %v; escape special characters with %%.", err)
 	}
-	for name := range query {
-		if !slices.Contains(known, name) {
-			if len(known) == 0 {
-				return nil, badQuery(name, "There is no parameter %s; this call takes none.", quote(name))
-			}
-			return nil, badQuery(name, "There is no parameter %s; this call knows %s.", quote(name),
-				strings.Join(known, ", "))
+	for name := range values {
+		switch {
+		case len(known) == 0:
+			q.fail(name, "There is no parameter %s; this call takes none.", quote(name))
+		case !slices.Contains(known, name):
+			q.fail(name, "There is no parameter %s; this call knows %s.", quote(name), strings.Join(known, ", "))
+		}
+		if q.bad != nil {
+			break
 		}
 	}
-	return query, nil
+	return q
 }
 
-// oneOf returns the single value of a parameter that must be there.
-func oneOf(query url.Values, name string) (string, *problem) {
-	switch v := query[name]; {
-	case len(v) == 0 || v[0] == "":
-		return "", badQuery(name, "%s is missing; add ?%s=... to the URL.", name, name)
-	case len(v) > 1:
-		return "", badQuery(name, "%s appears %d times; send it once.", name, len(v))
-	default:
-		return v[0], nil
+// noQuery rejects any parameter.
+func noQuery(r *http.Request) *problem {
+	if r.URL.RawQuery == "" {
+		return nil
+	}
+	return readQuery(r).bad
+}
+
+func (q *query) fail(name, format string, args ...any) {
+	if q.bad == nil {
+		q.bad = badQuery(name, format, args...)
 	}
 }
 
-// numberIn returns the value of an optional parameter, which must be a whole number from least to most.
-func numberIn(query url.Values, name string, least, most, fallback int) (int, *problem) {
-	if !query.Has(name) {
-		return fallback, nil
+// optional returns the single value of a parameter, or "".
+func (q *query) optional(name string) string {
+	if n := len(q.Values[name]); n > 1 {
+		q.fail(name, "%s appears %d times; send it once.", name, n)
 	}
-	given, p := oneOf(query, name)
-	if p != nil {
-		return 0, p
+	return q.Get(name)
+}
+
+// required returns the single value of a parameter, which must not be empty.
+func (q *query) required(name string) string {
+	if q.Get(name) == "" {
+		q.fail(name, "%s is missing; add ?%s=... to the URL.", name, name)
+	}
+	return q.optional(name)
+}
+
+// number returns an optional parameter, which must be an integer from least to most.
+func (q *query) number(name string, least, most, fallback int) int {
+	given := q.optional(name)
+	if given == "" {
+		return fallback
 	}
 	n, err := strconv.Atoi(given)
 	if err != nil || n < least || n > most {
-		return 0, badQuery(name, "%s must be a whole number from %d to %d.", name, least, most)
+		q.fail(name, "%s must be a whole number from %d to %d.", name, least, most)
 	}
-	return n, nil
+	return n
+}
+
+// key returns the parts of the required parameter key.
+func (q *query) key() []string {
+	if !q.Has("key") {
+		q.fail("key", "key is missing; add &key=... to the URL, and repeat it for each part of an array.")
+	}
+	return q.Values["key"]
 }

@@ -10,14 +10,16 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/web/problems"
 )
 
-// reserve holds the costs of the take or the takes in s.in. The answer's body is s.out.
-func (h *Handler) reserve(ctx context.Context, s *scratch, deny int) (a answer, p *problem) {
+// reserve holds the costs of the take or the takes in s.in. The response's body is s.out.
+func (h *Handler) reserve(ctx context.Context, s *scratch, deny int) (a response, p *problem) {
 	defer s.clearItems()
 	ttl, asList, p := h.readReserve(ctx, s)
 	if p != nil {
@@ -31,17 +33,17 @@ func (h *Handler) reserve(ctx context.Context, s *scratch, deny int) (a answer, 
 	if len(s.items) > hybrid.MaxReservedTakes {
 		return a, badField("takes", "A reservation has at most %d takes; split it.", hybrid.MaxReservedTakes)
 	}
-	asks, p := requestsOf(s.items)
+	reqs, p := requestsOf(s.items)
 	if p != nil {
 		return a, p
 	}
 	began := h.now()
-	reservation, r := s.once.ReserveAll(ctx, ttl, asks)
+	reservation, r := s.once.ReserveAll(ctx, ttl, reqs)
 	h.reportItems(ctx, "reserve", began, s.items, r.Decisions)
-	lacksRoom := errors.Is(r.Err, jatah.ErrOverflow) && !errors.Is(r.Err, errs.ErrIdempotencyFull)
+	isFull := errors.Is(r.Err, jatah.ErrOverflow) && !errors.Is(r.Err, errs.ErrIdempotencyFull)
 	switch {
-	case lacksRoom:
-		return a, undecided("There is no room for the reservation: the key has too many, or the memory for keys is " +
+	case isFull:
+		return a, unavailable("There is no capacity for the reservation: the key has too many, or the memory for keys is " +
 			"full. Settle reservations before their ttl ends, or raise max_keys or max_memory.")
 	case r.Err != nil && asList:
 		return a, h.problemOfAll(r, s.items)
@@ -51,11 +53,11 @@ func (h *Handler) reserve(ctx context.Context, s *scratch, deny int) (a answer, 
 	s.out = appendUnclosed(s.out[:0], &r, s.items, asList)
 	if r.OK {
 		left := min(max(0, time.Until(reservation.Expires())), ttl)
-		s.out = appendJSON(append(s.out, `,"reservation":`...), reservation.ID())
+		s.out = problems.AppendString(append(s.out, `,"reservation":`...), reservation.ID())
 		s.out = strconv.AppendInt(append(s.out, `,"expires_in_ms":`...), left.Milliseconds(), 10)
 	}
 	s.out = append(s.out, "}\n"...)
-	return h.answerAll(ctx, s, &r, deny), nil
+	return h.respondAll(ctx, s, &r, deny), nil
 }
 
 // readReserve reads the body of a reserve into s.items. asList says that the body has the form of a take-all.
@@ -72,7 +74,7 @@ func (h *Handler) readReserve(ctx context.Context, s *scratch) (ttl time.Duratio
 	return t.ttl, false, h.resolve(ctx, &s.items[0], nil)
 }
 
-// appendUnclosed appends the answer of a take-all, or else of a take. It leaves the object open for more fields.
+// appendUnclosed appends the response of a take-all, or else of a take. It leaves the object open for more fields.
 func appendUnclosed(b []byte, r *node.Result, items []item, asList bool) []byte {
 	if asList {
 		return appendAll(b, r, items)
@@ -83,39 +85,30 @@ func appendUnclosed(b []byte, r *node.Result, items []item, asList bool) []byte 
 
 // settling serves commit and cancel. They need no Idempotency-Key, because a reservation is settled only once.
 func (h *Handler) settling(call string, of *shape) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
+	return handle(func(w http.ResponseWriter, r *http.Request) *problem {
 		s := h.singles.borrow()
 		defer h.singles.giveBack(s)
 		defer s.clearItems()
-		b, p := h.readSettle(r, s, of)
-		if p != nil {
-			refuse(w, r, p)
-			return
+		if p := noQuery(r); p != nil {
+			return p
 		}
-		a, p := h.settle(r.Context(), call, s, b)
-		if p != nil {
-			writeProblem(w, p)
-			return
+		if p := readBody(r, s); p != nil {
+			return p
 		}
-		h.write(w, a)
-	}
+		a, p := h.settle(r.Context(), call, s, of)
+		if p == nil {
+			h.write(w, a)
+		}
+		return p
+	})
 }
 
-func (h *Handler) readSettle(r *http.Request, s *scratch, of *shape) (b settleBody, p *problem) {
-	if _, p = readQuery(r); p != nil {
-		return b, p
+// settle commits the reservation in s.in. A body without costs cancels it. The response's body is s.out.
+func (h *Handler) settle(ctx context.Context, call string, s *scratch, of *shape) (a response, p *problem) {
+	b, p := decodeSettle(s.in, of, h.cfg.MaxBatch)
+	if p != nil {
+		return a, p
 	}
-	if p = checkType(r.Header); p != nil {
-		return b, p
-	}
-	if p = readBody(r, s); p != nil {
-		return b, p
-	}
-	return decodeSettle(s.in, of, h.cfg.MaxBatch)
-}
-
-// settle commits a reservation. A body without costs cancels it. The answer's body is s.out.
-func (h *Handler) settle(ctx context.Context, call string, s *scratch, b settleBody) (a answer, p *problem) {
 	reservation, err := h.node.Reservation(b.reservation)
 	if err != nil {
 		return a, h.settleProblem(err, "")
@@ -146,7 +139,7 @@ func (h *Handler) settle(ctx context.Context, call string, s *scratch, b settleB
 		s.out = append(s.out, `,"repeated":true`...)
 	}
 	s.out = append(s.out, "}\n"...)
-	return h.answerAll(ctx, s, &r, http.StatusOK), nil
+	return h.respondAll(ctx, s, &r, http.StatusOK), nil
 }
 
 // readReserved makes s.items of the requests of a reservation. The caller's token must be for all their limits.
@@ -159,7 +152,7 @@ func (h *Handler) readReserved(ctx context.Context, s *scratch, requests []node.
 		if r.Limiter == nil {
 			return unknownReservation("This node does not have the limit " + quote(r.Limit) + " of the reservation.")
 		}
-		echo, _ := json.Marshal(keyBody(inspect.SplitKey(r.Key))) // strings cannot fail
+		echo, _ := json.Marshal(client.Key(inspect.SplitKey(r.Key))) // strings cannot fail
 		text := newLimitText(r.Limiter.LimitFor(r.Key))
 		s.items = append(s.items, item{take: take{key: r.Key, echo: echo}, text: text})
 	}
@@ -177,7 +170,7 @@ func (h *Handler) settleProblem(err error, limit string) *problem {
 			detail: "The ttl of the reservation ended more than an hour ago. " +
 				"If its cost was never committed, send the cost to /v1/charge."}
 	case errors.Is(err, jatah.ErrUnreachable), errors.Is(err, jatah.ErrUnavailable):
-		return undecided("The owner of the key did not answer; repeat the call at any node. It counts only once.")
+		return unavailable("The owner of the key did not answer; retry the call at any node. It counts only once.")
 	}
 	return h.problemOf(err, limit)
 }

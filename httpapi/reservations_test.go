@@ -39,7 +39,7 @@ func onThreeNodes(t *testing.T, test func(t *testing.T, c *testnode.Cluster, at 
 	})
 }
 
-// reserved is the answer of a reserve, a commit or a cancel.
+// reserved is the response of a reserve, a commit or a cancel.
 type reserved struct {
 	Allowed, Repeated bool
 	Key               any
@@ -150,7 +150,7 @@ func TestExplainNamesADebt(t *testing.T) {
 	})
 }
 
-func TestARepeatedReserveGetsTheSameReservation(t *testing.T) {
+func TestARetriedReserveGetsTheSameReservation(t *testing.T) {
 	onThreeNodes(t, func(t *testing.T, _ *testnode.Cluster, at []*api) {
 		var ids []string
 		for _, a := range at {
@@ -303,7 +303,7 @@ func TestATokenSettlesOnlyReservationsOfItsLimits(t *testing.T) {
 	}
 }
 
-func TestACommitCountsWhateverHasBecomeOfTheKeysAmounts(t *testing.T) {
+func TestACommitCountsWhateverHasBecomeOfTheKeysQuota(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI(t, Config{})
 		const limit = `{"algorithm":"fixed_window","rate":"1000/h"`
@@ -316,7 +316,7 @@ func TestACommitCountsWhateverHasBecomeOfTheKeysAmounts(t *testing.T) {
 		own := a.post(200, "/v1/reserve", `{"limit":"budget","key":"own","cost":1500,"rate":"2000/h"}`)
 		w := a.call("POST", "/v1/commit", commitBody(own.Reservation, 1200))
 		if w.Header().Get("X-RateLimit-Limit") != "2000" || w.Header().Get("X-RateLimit-Remaining") != "800" {
-			t.Errorf("with amounts in the request: %v %s", w.Header(), w.Body)
+			t.Errorf("with quota in the request: %v %s", w.Header(), w.Body)
 		}
 		inline := a.post(200, "/v1/reserve", `{"limit":"1000/d","key":"k","cost":400}`)
 		if r := a.commit(inline.Reservation, 150); r.Remaining != 850 {

@@ -18,7 +18,7 @@ func TestARouteStandsForItsCost(t *testing.T) {
 		for _, c := range []struct {
 			path, body string
 			status     int
-			want       string // part of the answer
+			want       string // part of the response
 		}{
 			{"/v1/take", `{"limit":"api","key":"u","route":"/export"}`, 200, `"cost":100,"remaining":100,`},
 			{"/v1/take", `{"route":"/search/shoes","limit":"api","key":"u"}`, 200, `"cost":5,"remaining":95,`},

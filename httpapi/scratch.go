@@ -17,25 +17,25 @@ type scratch struct {
 
 	// For a batch or take-all.
 	items     []item
-	asks      []node.Request
+	reqs      []node.Request
 	decisions []hybrid.Decision
 }
 
 // clearItems clears the entries of the last request. The rest of each slice is already clear.
 func (s *scratch) clearItems() {
 	clear(s.items)
-	clear(s.asks)
+	clear(s.reqs)
 	clear(s.decisions)
 	s.items = s.items[:0]
-	s.asks = s.asks[:0]
+	s.reqs = s.reqs[:0]
 	s.decisions = s.decisions[:0]
 }
 
 // size estimates the bytes that a request with this scratch holds.
 func (s *scratch) size() int { return bodyWeight*cap(s.in) + cap(s.out) + itemBytes*cap(s.items) }
 
-// countAnswer counts s.out until it is sent. The decision is made, so even an evicted connection tries to send it.
-func (s *scratch) countAnswer(ctx context.Context) { _ = exchangeOf(ctx).reserve(s.size()) }
+// countResponse counts s.out until it is sent. The decision is made, so even an evicted connection tries to send it.
+func (s *scratch) countResponse(ctx context.Context) { _ = exchangeOf(ctx).reserve(s.size()) }
 
 // These are the largest sizes that return to a pool. A batch of 1000 takes fits. Single calls have their own pool,
 // or the buffers of somebody's batch would count against a quiet caller.

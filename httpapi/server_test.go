@@ -106,7 +106,7 @@ func TestAddressInUseIsAnError(t *testing.T) {
 	}
 }
 
-func TestLargeBodyOverTheWireIsRefusedBeforeItIsSent(t *testing.T) {
+func TestLargeBodyOverTheWireIsRejectedBeforeItIsSent(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("api", 10, 10))
 	addr, stop := serve(t, a.h, nil, time.Minute)
 	defer stop()
@@ -122,7 +122,7 @@ func TestLargeBodyOverTheWireIsRefusedBeforeItIsSent(t *testing.T) {
 	}
 }
 
-func TestRefusalsAndBadRequestsWriteNoLog(t *testing.T) {
+func TestDenialsAndBadRequestsWriteNoLog(t *testing.T) {
 	var log bytes.Buffer
 	logger := slog.New(slog.NewTextHandler(&log, nil))
 	a := newAPI(t, Config{Logger: logger}, perMinute("api", 1, 1))

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/internal/web/fields"
 )
 
@@ -90,7 +92,7 @@ func FuzzNamesSurviveAsStructuredFieldStrings(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, name string, count, burst int64) {
 		l := jatah.Limit{Name: name, Rate: jatah.Rate{Count: max(0, count), Per: 3600e9}, Burst: max(0, burst)}
-		policy := string(fields.AppendPolicy(nil, &l))
+		policy := string(fields.AppendPolicy(nil, new(testnode.Convert[spec.Spec](l))))
 		items, err := parseSF(policy)
 		if err != nil || len(items) != 1 {
 			t.Fatalf("%q: %v", policy, err)

@@ -13,9 +13,10 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
-// told has the fields of the answer to one take.
+// told has the fields of the response to one take.
 type told struct {
 	Allowed   bool
 	Limit     string
@@ -85,7 +86,7 @@ func (c *testClient) take() {
 	}
 }
 
-// several sends a batch or a take-all. Bad items of a batch get errors in their places. A truncated body is refused,
+// several sends a batch or a take-all. Bad items of a batch get errors in their places. A truncated body is rejected,
 // and must not leak into another request.
 func (c *testClient) several(path string, bad bool) {
 	var bodies []string
@@ -155,7 +156,7 @@ func TestNoAnswerHasAnythingOfAnother(t *testing.T) {
 	for i := range 200 {
 		l := other
 		l.Burst += int64(i % 2)
-		if _, err := a.node.Limit(l); err != nil {
+		if _, err := testnode.Define(a.node, l); err != nil {
 			t.Fatal(err)
 		}
 	}

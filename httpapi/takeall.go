@@ -10,26 +10,27 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/web/fields"
+	"github.com/jatah-io/jatah/internal/web/problems"
 )
 
-// decideAll makes the decision about all takes in s.in together. The answer's body is s.out.
-func (h *Handler) decideAll(ctx context.Context, s *scratch, deny int) (a answer, p *problem) {
+// decideAll makes the decision about all takes in s.in together. The response's body is s.out.
+func (h *Handler) decideAll(ctx context.Context, s *scratch, deny int) (a response, p *problem) {
 	if _, p = h.readTakes(ctx, s, batchShape); p != nil {
 		return a, p
 	}
 	defer s.clearItems()
-	asks, p := requestsOf(s.items)
+	reqs, p := requestsOf(s.items)
 	if p != nil {
 		return a, p
 	}
 	began := h.now()
-	r := s.once.TakeAll(ctx, asks)
+	r := s.once.TakeAll(ctx, reqs)
 	h.reportItems(ctx, "take-all", began, s.items, r.Decisions)
 	if r.Err != nil {
 		return a, h.problemOfAll(r, s.items)
 	}
 	s.out = append(appendAll(s.out[:0], &r, s.items), "}\n"...)
-	return h.answerAll(ctx, s, &r, deny), nil
+	return h.respondAll(ctx, s, &r, deny), nil
 }
 
 // requestsOf converts takes that are decided together. One bad take fails all.
@@ -37,31 +38,31 @@ func requestsOf(items []item) ([]node.Request, *problem) {
 	if len(items) == 0 {
 		return nil, badField("takes", "takes is empty; name at least one limit and key.")
 	}
-	asks := make([]node.Request, len(items))
+	reqs := make([]node.Request, len(items))
 	for i := range items {
 		it := &items[i]
 		if it.bad != nil {
 			return nil, inItem(i, it.bad)
 		}
-		asks[i] = node.Request{Limiter: it.limiter, Key: it.key, Cost: it.cost}
+		reqs[i] = node.Request{Limiter: it.limiter, Key: it.key, Cost: it.cost}
 	}
-	return asks, nil
+	return reqs, nil
 }
 
-// answerAll gives the body in s.out the status and the headers of r, which is the result of s.items.
-func (h *Handler) answerAll(ctx context.Context, s *scratch, r *node.Result, deny int) answer {
+// respondAll gives the body in s.out the status and the headers of r, which is the result of s.items.
+func (h *Handler) respondAll(ctx context.Context, s *scratch, r *node.Result, deny int) response {
 	items := s.items
-	s.countAnswer(ctx)
+	s.countResponse(ctx)
 	i := tightest(r, items)
 	h.cfg.decisionHeads(&s.heads, items[i].text, &r.Decisions[i], len(s.out), time.Now)
-	a := answer{status: http.StatusOK, head: s.heads.Values(), body: s.out}
+	a := response{status: http.StatusOK, head: s.heads.Values(), body: s.out}
 	if !r.OK {
 		all := make([]*hybrid.Decision, len(r.Decisions))
 		for i := range r.Decisions {
 			d := &r.Decisions[i]
 			all[i] = d
 			if !d.OK {
-				h.logRefusedKey(items[i].text, items[i].key, d)
+				h.logDenial(items[i].text, items[i].key, d)
 			}
 		}
 		a.status = denialStatus(deny, all...)
@@ -69,7 +70,7 @@ func (h *Handler) answerAll(ctx context.Context, s *scratch, r *node.Result, den
 	return a
 }
 
-// appendAll appends the answer of a take-all, and leaves the object open.
+// appendAll appends the response of a take-all, and leaves the object open.
 func appendAll(b []byte, r *node.Result, items []item) []byte {
 	b = append(b, `{"allowed":`...)
 	b = strconv.AppendBool(b, r.OK)
@@ -78,7 +79,7 @@ func appendAll(b []byte, r *node.Result, items []item) []byte {
 		if i > 0 {
 			b = append(b, ',')
 		}
-		b = appendJSON(b, name)
+		b = problems.AppendString(b, name)
 	}
 	b = append(b, `],"results":[`...)
 	for i := range items {
@@ -90,7 +91,7 @@ func appendAll(b []byte, r *node.Result, items []item) []byte {
 	return append(b, ']')
 }
 
-// tightest picks the decision for the headers: the longest refusal, or else the fewest tokens left.
+// tightest picks the decision for the headers: the longest denial, or else the fewest tokens left.
 func tightest(r *node.Result, items []item) (at int) {
 	of := func(i int) fields.Item { return fields.Item{Limit: &items[i].text.Spec, Decision: &r.Decisions[i]} }
 	for i := range r.Decisions {

@@ -145,7 +145,7 @@ func TestBadTakeAllsTakeNothing(t *testing.T) {
 	}
 }
 
-func TestTakeAllIsRepeated(t *testing.T) {
+func TestTakeAllIsRetried(t *testing.T) {
 	a := newAPI(t, Config{}, jatah.Limit{Name: "api", Rate: jatah.PerDay(1), Burst: 10})
 	const body = `{"takes":[{"limit":"api","key":"u","cost":2},{"limit":"api","key":"v","cost":3}]}`
 	first := a.call("POST", "/v1/take-all", body, "Idempotency-Key", "k").Body.String()

@@ -127,7 +127,7 @@ func NewTokens(all ...Token) (*Tokens, error) {
 		}
 		one.Limits = slices.Clone(one.Limits)
 		for _, limit := range one.Limits {
-			// The written spelling stays too, so that requests with it need no parsing.
+			// The original form stays too, so that requests with it need no parsing.
 			if name := canonical(limit); name != limit {
 				one.Limits = append(one.Limits, name)
 			}
@@ -204,7 +204,7 @@ func patternCovers(pattern, limit string) bool {
 	return strings.HasPrefix(limit, prefix) && !strings.Contains(limit, "=")
 }
 
-// canonical returns the spelling of a definition that answers show. Any other text stays as it is.
+// canonical returns the normalized form of a definition, as responses show it. Any other text stays as it is.
 func canonical(limit string) string {
 	if words.MeantAsDefinition(limit) {
 		if l, err := spec.Parse(limit); err == nil {

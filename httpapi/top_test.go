@@ -71,7 +71,7 @@ func TestTopOfOddKeys(t *testing.T) {
 	}
 }
 
-func TestTopIsRefused(t *testing.T) {
+func TestTopIsRejected(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("api", 1, 10))
 	for _, c := range []struct {
 		query, slug, field, states string
@@ -95,8 +95,8 @@ func TestTopIsRefused(t *testing.T) {
 	}
 }
 
-// With the option set, every call logs its refusals, in one line for each limit.
-func TestRefusalsAreLogged(t *testing.T) {
+// With the option set, every call logs its denials, in one line for each limit.
+func TestDenialsAreLogged(t *testing.T) {
 	for _, on := range []bool{true, false} {
 		for _, call := range []struct{ path, body, limit, key string }{
 			{"/v1/take", `{"limit":"api","key":["a","b"],"cost":11}`, "api", `"[a, b]"`},
@@ -106,7 +106,7 @@ func TestRefusalsAreLogged(t *testing.T) {
 		} {
 			t.Run(fmt.Sprint(call.path, on), func(t *testing.T) {
 				var out bytes.Buffer
-				a := newAPI(t, Config{LogRefusals: on, Logger: slog.New(slog.NewTextHandler(&out, nil))},
+				a := newAPI(t, Config{LogDenials: on, Logger: slog.New(slog.NewTextHandler(&out, nil))},
 					perMinute("api", 1, 10), perMinute("other", 1, 10),
 					jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1})
 				if _, d := mustLookup(t, a.node, "jobs").Acquire(t.Context(), "x", 0); !d.OK {

@@ -25,13 +25,13 @@ type edgePart struct {
 func (p *edgePart) set(e *config.Edge) error {
 	if e == nil {
 		p.current = nil
-		return p.api.SetEdge(nil)
+		return p.api.SetRuleSet(nil)
 	}
-	made, err := e.Open(p.node, p.api.Edge(), p.log, p.logDenials)
+	made, err := e.Open(p.node, p.api.RuleSet(), p.log, p.logDenials)
 	if err != nil {
 		return err
 	}
-	if err := p.api.SetEdge(made); err != nil {
+	if err := p.api.SetRuleSet(made); err != nil {
 		return err
 	}
 	p.current = e

@@ -229,18 +229,18 @@ func (s *server) newAPI(page http.Handler, reloads reloadMetrics) *httpapi.Handl
 	// The collectors read s.api when the API scrapes them, and so only after it is set.
 	collectors := []prometheus.Collector{
 		reloads.applied, reloads.rejected, reloads.successful, reloads.successTime,
-		jatahprom.NewRuleSetCollector(func() *middleware.RuleSet { return s.api.Edge() }),
+		jatahprom.NewRuleSetCollector(func() *middleware.RuleSet { return s.api.RuleSet() }),
 		accessMetrics(s.pool, s.accessStats),
 	}
 	if s.certs != nil {
 		collectors = append(collectors, s.certs.expiry)
 	}
 	return httpapi.New(s.node, httpapi.Config{
-		Dashboard:   page,
-		Metrics:     jatahprom.Handler(s.node, s.Version, collectors...),
-		Logger:      s.Logger,
-		LogRefusals: s.Config.LogDenials,
-		Access:      s.Config.Access(),
+		Dashboard:  page,
+		Metrics:    jatahprom.Handler(s.node, s.Version, collectors...),
+		Logger:     s.Logger,
+		LogDenials: s.Config.LogDenials,
+		Access:     s.Config.Access(),
 	})
 }
 

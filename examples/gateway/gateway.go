@@ -92,11 +92,11 @@ func (g *gateway) reserve(ctx context.Context, who customer, estimate int64) (cl
 	key := client.Key{who.Name}
 	own := client.Plan{Rate: fmt.Sprintf("%d/month", who.MonthlyTokens), BillingDay: who.BillingDay}
 	ttl := reserveTime + g.answerTime + writeTime + settleTime
-	return g.jatah.ReserveAll(ctx, []client.Request{
+	return g.jatah.ReserveAll(ctx, ttl, []client.Request{
 		{Limiter: g.jatah.Limiter("requests"), Key: key, Cost: 1},
 		{Limiter: g.jatah.Limiter("tokens"), Key: key, Cost: estimate},
 		{Limiter: g.jatah.Limiter("budget").With(own), Key: key, Cost: estimate},
-	}, ttl)
+	})
 }
 
 // settle replaces the estimate by the cost. A call without any output is free.

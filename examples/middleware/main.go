@@ -76,8 +76,8 @@ func run(cfg jatah.Config, addr, adminAddr string) (err error) {
 
 	// Operators see here who is limited or paused, what the rules did, and the metrics.
 	admin := httpapi.New(node, httpapi.Config{
-		Edges:   func() []*middleware.RuleSet { return []*middleware.RuleSet{e} },
-		Metrics: jatahprom.Handler(node, "1.0", jatahprom.NewRuleSetCollector(func() *middleware.RuleSet { return e })),
+		RuleSets: func() []*middleware.RuleSet { return []*middleware.RuleSet{e} },
+		Metrics:  jatahprom.Handler(node, "1.0", jatahprom.NewRuleSetCollector(func() *middleware.RuleSet { return e })),
 	})
 	public := http.NewServeMux()
 	public.Handle("/", shop(e))

@@ -14,7 +14,7 @@ import (
 )
 
 // Open builds the rule set. The node must define the limits, and must outlive it. before is the rule set that it
-// replaces, or nil. A nil logger means slog.Default. logRefusals is [Config.LogRefusals].
+// replaces, or nil. A nil logger means slog.Default. logRefusals is [Config.LogDenials].
 func (e *Edge) Open(
 	node *jatah.Node,
 	before *middleware.RuleSet,

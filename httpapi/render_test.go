@@ -11,12 +11,14 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/web/fields"
+	"github.com/jatah-io/jatah/internal/web/problems"
 )
 
-// twinDecision is appendDecision without anything prepared: each decision is written from its definition.
-func twinDecision(b []byte, t *hybrid.KeyLimit, d *jatah.Decision, echo []byte, cost int64) []byte {
+// referenceDecision is appendDecision without anything prepared: each decision is written from its definition.
+func referenceDecision(b []byte, t *hybrid.KeyLimit, d *hybrid.Decision, echo []byte, cost int64) []byte {
 	retry := d.RetryAfter
 	if d.OK {
 		retry = 0
@@ -24,24 +26,24 @@ func twinDecision(b []byte, t *hybrid.KeyLimit, d *jatah.Decision, echo []byte, 
 	b = append(b, `{"allowed":`...)
 	b = strconv.AppendBool(b, d.OK)
 	b = append(b, `,"limit":`...)
-	b = appendJSON(b, t.Name)
+	b = problems.AppendString(b, t.Name)
 	b = append(b, `,"key":`...)
 	b = appendEcho(b, echo)
 	if t.Plan != "" {
 		b = append(b, `,"plan":`...)
-		b = appendJSON(b, t.Plan)
+		b = problems.AppendString(b, t.Plan)
 	}
 	b = append(b, `,"cost":`...)
 	b = strconv.AppendInt(b, cost, 10)
 	b = append(b, `,"remaining":`...)
 	b = strconv.AppendInt(b, d.Remaining, 10)
 	b = append(b, `,"retry_after_ms":`...)
-	b = appendMillis(b, retry)
+	b = fields.AppendMillis(b, retry)
 	b = append(b, `,"reset_after_ms":`...)
-	b = appendMillis(b, d.ResetAfter)
+	b = fields.AppendMillis(b, d.ResetAfter)
 	if d.Delay > 0 {
 		b = append(b, `,"delay_ms":`...)
-		b = appendMillis(b, d.Delay)
+		b = fields.AppendMillis(b, d.Delay)
 	}
 	b = append(b, `,"mode":"`...)
 	b = append(b, d.Mode.String()...)
@@ -53,20 +55,20 @@ func twinDecision(b []byte, t *hybrid.KeyLimit, d *jatah.Decision, echo []byte, 
 	}
 	if retry == jatah.Never {
 		b = append(b, `,"reason":`...)
-		b = appendJSON(b, neverReason(&t.Limit, cost))
+		b = problems.AppendString(b, neverReason(&t.Spec, cost))
 	}
 	return append(b, '}')
 }
 
-// twinHeads are the headers of a decision, each rendered from the definition.
-func twinHeads(c *Config, t *hybrid.KeyLimit, d *jatah.Decision, length int, wall func() time.Time) *fields.Values {
+// referenceHeads are the headers of a decision, each rendered from the definition.
+func referenceHeads(c *Config, t *hybrid.KeyLimit, d *hybrid.Decision, length int, wall func() time.Time) *fields.Values {
 	retry := max(1, d.RetryAfter)
 	if d.OK {
 		retry = 0
 	}
 	var s fields.Set
 	s.Begin(length, retry)
-	s.Add(c.fields(), wall, fields.Item{Limit: &t.Limit, Decision: d})
+	s.Add(c.fields(), wall, fields.Item{Limit: &t.Spec, Decision: d})
 	return s.Values()
 }
 
@@ -78,7 +80,7 @@ func anyOf[T ~int64](rng *rand.Rand, some ...T) T {
 	return T(rng.Int64() >> rng.IntN(63))
 }
 
-func anyTerms(rng *rand.Rand) *hybrid.KeyLimit {
+func anyKeyLimit(rng *rand.Rand) *hybrid.KeyLimit {
 	pick := func(s ...string) string { return s[rng.IntN(len(s))] }
 	rate := func() jatah.Rate {
 		return jatah.Rate{
@@ -87,7 +89,7 @@ func anyTerms(rng *rand.Rand) *hybrid.KeyLimit {
 		}
 	}
 	t := &hybrid.KeyLimit{Plan: pick("", "", "pro", `a"b\`, "é")}
-	t.Limit = jatah.Limit{Name: pick("api", "a/b:c.d-e_1", `od"d\`, "é\x01"), Rate: rate(),
+	t.Spec = spec.Spec{Name: pick("api", "a/b:c.d-e_1", `od"d\`, "é\x01"), Rate: rate(),
 		Burst: anyOf[int64](rng, 0, 1, 20),
 		Algorithm: pick("", jatah.TokenBucket, jatah.FixedWindow, jatah.SlidingLog, jatah.LeakyBucket,
 			jatah.Concurrency, jatah.BurstAverage),
@@ -98,18 +100,18 @@ func anyTerms(rng *rand.Rand) *hybrid.KeyLimit {
 	return t
 }
 
-func anyDecision(rng *rand.Rand) *jatah.Decision {
+func anyDecision(rng *rand.Rand) *hybrid.Decision {
 	wait := func() time.Duration {
 		return anyOf(rng, 0, 0, 1, time.Millisecond, time.Millisecond+1, time.Second, time.Hour, jatah.Never)
 	}
-	return &jatah.Decision{OK: rng.IntN(2) == 0,
+	return &hybrid.Decision{OK: rng.IntN(2) == 0,
 		Remaining: anyOf[int64](rng, 0, 1, 9, 10, 12345, -7, 999_999_999_999_999,
 			1_000_000_000_000_000, math.MaxInt64),
-		RetryAfter: wait(), ResetAfter: wait(), Delay: wait(), DryRun: rng.IntN(3) == 0, Mode: jatah.Mode(rng.IntN(3)),
-		Source: jatah.Source(rng.IntN(6))}
+		RetryAfter: wait(), ResetAfter: wait(), Delay: wait(), DryRun: rng.IntN(3) == 0, Mode: spec.Mode(rng.IntN(3)),
+		Source: hybrid.Source(rng.IntN(6))}
 }
 
-func TestPreparedAnswersAreThoseOfTheTwin(t *testing.T) {
+func TestPreparedAnswersAreThoseOfTheReference(t *testing.T) {
 	seed := scale.FirstSeed()
 	t.Logf("seed %d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
@@ -117,21 +119,22 @@ func TestPreparedAnswersAreThoseOfTheTwin(t *testing.T) {
 	wall := func() time.Time { return time.Unix(1_000_000, 1) }
 	var s fields.Set // used again, as in a handler
 	for range scale.Times(3000) {
-		keyLimit, d := anyTerms(rng), anyDecision(rng)
+		keyLimit, d := anyKeyLimit(rng), anyDecision(rng)
 		f, echo, cost := newLimitText(keyLimit), []byte(echoes[rng.IntN(len(echoes))]),
 			anyOf[int64](rng, 0, 1, 2, math.MaxInt64)
-		got, want := appendDecision([]byte("x"), f, d, echo, cost), twinDecision([]byte("x"), keyLimit, d, echo, cost)
+		got := appendDecision([]byte("x"), f, d, echo, cost)
+		want := referenceDecision([]byte("x"), keyLimit, d, echo, cost)
 		if string(got) != string(want) {
 			t.Fatalf("%+v\ngot  %s\nwant %s", keyLimit, got, want)
 		}
 		flip := func() bool { return rng.IntN(3) == 0 }
 		c := Config{OmitRateLimit: flip(), OmitXRateLimit: flip(), Legacy: flip(), ResetEpoch: flip()}
 		c.decisionHeads(&s, f, d, len(got), wall)
-		head, twin := http.Header{}, http.Header{}
+		head, reference := http.Header{}, http.Header{}
 		s.Values().Put(head, c.fields())
-		twinHeads(&c, keyLimit, d, len(got), wall).Put(twin, c.fields())
-		if !reflect.DeepEqual(head, twin) {
-			t.Fatalf("%+v\n%+v %+v\ngot  %v\nwant %v", c, keyLimit, d, head, twin)
+		referenceHeads(&c, keyLimit, d, len(got), wall).Put(reference, c.fields())
+		if !reflect.DeepEqual(head, reference) {
+			t.Fatalf("%+v\n%+v %+v\ngot  %v\nwant %v", c, keyLimit, d, head, reference)
 		}
 	}
 }

@@ -18,16 +18,16 @@ import (
 	"github.com/jatah-io/jatah/middleware"
 )
 
-// asked is how a request that takes of several limits was answered.
-type asked struct {
+// original is how a request that takes of several limits was answered.
+type original struct {
 	ok       bool
 	status   int
 	violated string
-	left     map[string]int64 // by limit; not there where the answer does not tell
+	left     map[string]int64 // by limit; not there where the response does not tell
 }
 
 // takeAll asks the API for one token of each limit, or as costs say.
-func (a *api) takeAll(costs map[string]int64, limits ...string) (got asked) {
+func (a *api) takeAll(costs map[string]int64, limits ...string) (got original) {
 	a.t.Helper()
 	var takes []string
 	for _, l := range limits {
@@ -45,7 +45,7 @@ func (a *api) takeAll(costs map[string]int64, limits ...string) (got asked) {
 	if err := json.Unmarshal(w.Body.Bytes(), &body); err != nil {
 		a.t.Fatal(err)
 	}
-	got = asked{body.Allowed, w.Code, strings.Join(body.Violated, " "), map[string]int64{}}
+	got = original{body.Allowed, w.Code, strings.Join(body.Violated, " "), map[string]int64{}}
 	for _, r := range body.Results {
 		got.left[r.Limit] = r.Remaining
 	}
@@ -53,7 +53,7 @@ func (a *api) takeAll(costs map[string]int64, limits ...string) (got asked) {
 }
 
 // throughEdge asks the same of a middleware with one rule.
-func throughEdge(t *testing.T, node *jatah.Node, costs map[string]int64, limits ...string) func() asked {
+func throughEdge(t *testing.T, node *jatah.Node, costs map[string]int64, limits ...string) func() original {
 	t.Helper()
 	var rule middleware.Rule
 	for _, l := range limits {
@@ -66,10 +66,10 @@ func throughEdge(t *testing.T, node *jatah.Node, costs map[string]int64, limits 
 		t.Fatal(err)
 	}
 	h := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
-	return func() (got asked) {
+	return func() (got original) {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest("GET", "/", nil))
-		got = asked{w.Code == 200, w.Code, "", map[string]int64{}}
+		got = original{w.Code == 200, w.Code, "", map[string]int64{}}
 		if !got.ok {
 			var body struct{ Violated []string }
 			if err := json.Unmarshal(w.Body.Bytes(), &body); err != nil {
@@ -88,15 +88,15 @@ func throughEdge(t *testing.T, node *jatah.Node, costs map[string]int64, limits 
 	}
 }
 
-// If one of two limits refuses, the other is not charged. This holds over HTTP and at the edge, in either order, and
+// If one of two limits rejects, the other is not charged. This holds over HTTP and at the edge, in either order, and
 // for 64 goroutines.
 func TestLimitsTogetherAreChargedWholeOrNotAtAll(t *testing.T) {
 	minute := jatah.Limit{Name: "minute", Algorithm: jatah.FixedWindow, Rate: jatah.PerMinute(10)}
 	half := jatah.Limit{Name: "half-hour", Algorithm: jatah.FixedWindow, Rate: jatah.Per(30, 30*time.Minute)}
-	together := func(t *testing.T, atEdge bool, limits []string, f func(a *api, ask func() asked)) {
+	together := func(t *testing.T, atEdge bool, limits []string, f func(a *api, ask func() original)) {
 		synctest.Test(t, func(t *testing.T) {
 			a := newAPI(t, Config{}, minute, half)
-			ask := func() asked { return a.takeAll(nil, limits...) }
+			ask := func() original { return a.takeAll(nil, limits...) }
 			if atEdge {
 				ask = throughEdge(t, a.node, nil, limits...)
 			}
@@ -106,14 +106,14 @@ func TestLimitsTogetherAreChargedWholeOrNotAtAll(t *testing.T) {
 	for _, atEdge := range []bool{false, true} {
 		for _, limits := range [][]string{{"minute", "half-hour"}, {"half-hour", "minute"}} {
 			t.Run(fmt.Sprintf("edge %v, %s first", atEdge, limits[0]), func(t *testing.T) {
-				together(t, atEdge, limits, func(a *api, ask func() asked) {
+				together(t, atEdge, limits, func(a *api, ask func() original) {
 					passed := 0
 					for i := range 31 {
 						got := ask()
 						if got.ok {
 							passed++
 						} else if got.status != 429 || got.violated != "minute" {
-							t.Errorf("after %d s: %+v, want it refused by minute alone", i, got)
+							t.Errorf("after %d s: %+v, want it rejected by minute alone", i, got)
 						}
 						if got.ok != (i < 10) || got.left["half-hour"] != max(20, 29-int64(i)) {
 							t.Errorf("after %d s: %+v", i, got)
@@ -128,7 +128,7 @@ func TestLimitsTogetherAreChargedWholeOrNotAtAll(t *testing.T) {
 						t.Errorf("in the next minute: %+v, want 9 and 19 left", got)
 					}
 				})
-				together(t, atEdge, limits, func(a *api, ask func() asked) {
+				together(t, atEdge, limits, func(a *api, ask func() original) {
 					var passed atomic.Int64
 					var all sync.WaitGroup
 					for range 64 {
@@ -153,7 +153,7 @@ func TestLimitsTogetherAreChargedWholeOrNotAtAll(t *testing.T) {
 	}
 }
 
-// A cost that one limit never allows is refused without a wait. The other limit keeps all its tokens.
+// A cost that one limit never allows is rejected without a wait. The other limit keeps all its tokens.
 func TestACostThatIsNeverPossibleTakesNothingElsewhere(t *testing.T) {
 	requests, bytes := jatah.Limit{Name: "requests", Rate: jatah.PerSecond(100)},
 		jatah.Limit{Name: "bytes", Rate: jatah.PerSecond(4000)}
@@ -161,10 +161,10 @@ func TestACostThatIsNeverPossibleTakesNothingElsewhere(t *testing.T) {
 	for _, limits := range [][]string{{"requests", "bytes"}, {"bytes", "requests"}} {
 		synctest.Test(t, func(t *testing.T) {
 			a := newAPI(t, Config{}, requests, bytes)
-			for i, got := range []asked{a.takeAll(costs, limits...), throughEdge(t, a.node, costs, limits...)()} {
+			for i, got := range []original{a.takeAll(costs, limits...), throughEdge(t, a.node, costs, limits...)()} {
 				if got.ok || got.status != 429 || got.violated != "bytes" || got.left["requests"] != 100 ||
 					got.left["bytes"] != 4000 {
-					t.Errorf("%d: %+v, want it refused by bytes, and all left", i, got)
+					t.Errorf("%d: %+v, want it rejected by bytes, and all left", i, got)
 				}
 			}
 		})
@@ -180,7 +180,7 @@ func TestShortWaitsAreASecondAndEndlessOnesAreNotTold(t *testing.T) {
 		for _, c := range []struct {
 			limit string
 			first int64 // what it costs to use the limit up
-			pause time.Duration
+			ban   time.Duration
 			cost  int64
 			retry string
 			ms    string
@@ -196,7 +196,7 @@ func TestShortWaitsAreASecondAndEndlessOnesAreNotTold(t *testing.T) {
 					t.Fatalf("%+v: %d", c, w.Code)
 				}
 			}
-			time.Sleep(c.pause)
+			time.Sleep(c.ban)
 			rule := middleware.Rule{
 				Limits: []middleware.RuleLimit{
 					{Limit: c.limit, Key: []middleware.KeyPart{middleware.Constant("u")}, Cost: middleware.Fixed(c.cost)},

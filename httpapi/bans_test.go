@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -17,18 +18,18 @@ import (
 	"github.com/jatah-io/jatah/middleware"
 )
 
-// pausing pauses at the first refusal.
-var pausing = middleware.Rule{
+// banning bans at the first denial.
+var banning = middleware.Rule{
 	Name: "login", Ban: &middleware.Ban{After: 1, Base: time.Minute},
 	Limits: []middleware.RuleLimit{
 		{Limit: "api", Key: []middleware.KeyPart{middleware.ByHeader("X-User"), middleware.Constant("x")}},
 	},
 }
 
-// refuse has a user refused by a node's edge.
-func (a *api) refuse(user string) {
+// reject has a user rejected by a node's edge.
+func (a *api) exhaust(user string) {
 	a.t.Helper()
-	e := a.h.Edge()
+	e := a.h.RuleSet()
 	r := httptest.NewRequestWithContext(a.t.Context(), "GET", "/", nil)
 	r.Header.Set("X-User", user)
 	for range 50 {
@@ -36,48 +37,48 @@ func (a *api) refuse(user string) {
 			return
 		}
 	}
-	a.t.Fatalf("%s is not paused", user)
+	a.t.Fatalf("%s is not banned", user)
 }
 
 type listed struct {
-	Penalties         []penaltyBody
+	Bans              []banBody
 	Answered, Missing []string
 }
 
-func (a *api) penalties(query string) (b listed) {
+func (a *api) bans(query string) (b listed) {
 	a.t.Helper()
 	w := a.call("GET", "/v1/penalties"+query, "")
 	dec := json.NewDecoder(w.Body)
 	dec.DisallowUnknownFields()
-	if err := dec.Decode(&b); w.Code != 200 || err != nil || b.Penalties == nil || b.Answered == nil ||
+	if err := dec.Decode(&b); w.Code != 200 || err != nil || b.Bans == nil || b.Answered == nil ||
 		b.Missing == nil {
 		a.t.Fatalf("%d %v %+v", w.Code, err, b)
 	}
 	return b
 }
 
-func TestPenaltiesAreListedAndLifted(t *testing.T) {
+func TestBansAreListedAndLifted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI(t, Config{}, perHour("api", 2))
-		if b := a.penalties(""); len(b.Penalties) != 0 || len(b.Answered) != 1 {
+		if b := a.bans(""); len(b.Bans) != 0 || len(b.Answered) != 1 {
 			t.Errorf("without an edge: %+v", b)
 		}
-		a.setEdge(pausing)
-		a.refuse("bob")
+		a.setRuleSet(banning)
+		a.exhaust("bob")
 		time.Sleep(20 * time.Second)
-		a.refuse("\xff\x00eve")
-		b := a.penalties("?rule=login&n=1")
-		if len(b.Penalties) != 1 || len(b.Missing) != 0 {
+		a.exhaust("\xff\x00eve")
+		b := a.bans("?rule=login&n=1")
+		if len(b.Bans) != 1 || len(b.Missing) != 0 {
 			t.Fatalf("%+v", b)
 		}
-		if p := b.Penalties[0]; fmt.Sprint(p.Key) != "[\ufffd\x00eve x]" || p.Rule != "login" ||
-			p.Node != b.Answered[0] || p.LeftMS != 60_000 || p.Level != 1 {
+		if p := b.Bans[0]; !slices.Equal(p.Key, []string{"\ufffd\x00eve", "x"}) || p.Rule != "login" ||
+			p.Node != b.Answered[0] || p.Left.Milliseconds() != 60_000 || p.Level != 1 {
 			t.Errorf("%+v", p)
 		}
-		if b := a.penalties(""); len(b.Penalties) != 2 || b.Penalties[1].LeftMS != 40_000 {
+		if b := a.bans(""); len(b.Bans) != 2 || b.Bans[1].Left.Milliseconds() != 40_000 {
 			t.Errorf("%+v", b)
 		}
-		if b := a.penalties("?rule=other"); len(b.Penalties) != 0 {
+		if b := a.bans("?rule=other"); len(b.Bans) != 0 {
 			t.Errorf("%+v", b)
 		}
 		lift := func(user string) *httptest.ResponseRecorder {
@@ -87,15 +88,15 @@ func TestPenaltiesAreListedAndLifted(t *testing.T) {
 			if w := lift(user); w.Code != 200 || !strings.HasPrefix(w.Body.String(), `{"lifted":["`) {
 				t.Errorf("%q: %d %s", user, w.Code, w.Body)
 			}
-			wantProblem(t, lift(user), 404, "unknown-penalty", "key", `"login"`)
+			wantProblem(t, lift(user), 404, "unknown-ban", "key", `"login"`)
 		}
-		if b := a.penalties(""); len(b.Penalties) != 0 {
+		if b := a.bans(""); len(b.Bans) != 0 {
 			t.Errorf("%+v", b)
 		}
 	})
 }
 
-func TestQuestionsAboutPenaltiesAreChecked(t *testing.T) {
+func TestQuestionsAboutBansAreChecked(t *testing.T) {
 	a := newAPI(t, Config{}, perHour("api", 2))
 	for _, c := range []struct{ method, query, field, states string }{
 		{"GET", "?n=0", "n", "1 to 500"},
@@ -111,8 +112,8 @@ func TestQuestionsAboutPenaltiesAreChecked(t *testing.T) {
 	}
 }
 
-// A key is paused at the node that refused it. Any node can list and lift the pauses of all nodes.
-func TestPenaltiesOfAllNodes(t *testing.T) {
+// A key is banned at the node that rejected it. Any node can list and lift the bans of all nodes.
+func TestBansOfAllNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{perHour("api", 2)}})
 		var nodes []*api
@@ -122,13 +123,13 @@ func TestPenaltiesOfAllNodes(t *testing.T) {
 				h: New(node, Config{Logger: slog.New(slog.DiscardHandler), Access: Access{InsecureAdmin: true}}),
 			})
 		}
-		nodes[0].setEdge(pausing)
-		nodes[1].setEdge(pausing)
-		nodes[0].refuse("bob")
-		nodes[1].refuse("bob")
-		nodes[1].refuse("eve")
-		b := nodes[2].penalties("")
-		if len(b.Penalties) != 3 || fmt.Sprint(b.Answered, b.Missing) != "[n1 n2 n3] []" {
+		nodes[0].setRuleSet(banning)
+		nodes[1].setRuleSet(banning)
+		nodes[0].exhaust("bob")
+		nodes[1].exhaust("bob")
+		nodes[1].exhaust("eve")
+		b := nodes[2].bans("")
+		if len(b.Bans) != 3 || fmt.Sprint(b.Answered, b.Missing) != "[n1 n2 n3] []" {
 			t.Fatalf("%+v", b)
 		}
 		if w := nodes[2].call("DELETE", "/v1/penalties?rule=login&key=bob&key=x", ""); w.Code != 200 ||
@@ -138,12 +139,12 @@ func TestPenaltiesOfAllNodes(t *testing.T) {
 		if texts := changesAt(nodes[2].node); len(texts) != 1 || !strings.Contains(texts[0], `"bob" "x", rule "login"`) {
 			t.Errorf("the events are %q", texts)
 		}
-		if b := nodes[0].penalties(""); len(b.Penalties) != 1 || fmt.Sprint(b.Penalties[0].Key) != "[eve x]" ||
-			b.Penalties[0].Node != "n2" {
+		if b := nodes[0].bans(""); len(b.Bans) != 1 || b.Bans[0].Key.String() != `["eve" "x"]` ||
+			b.Bans[0].Node != "n2" {
 			t.Errorf("%+v", b)
 		}
 		c.Crash(2)
-		if b := nodes[0].penalties(""); fmt.Sprint(b.Answered, b.Missing) != "[n1 n3] [n2]" {
+		if b := nodes[0].bans(""); fmt.Sprint(b.Answered, b.Missing) != "[n1 n3] [n2]" {
 			t.Errorf("%+v", b)
 		}
 		wantProblem(t, nodes[0].call("DELETE", "/v1/penalties?rule=login&key=eve&key=x", ""), 503, "unavailable", "",
@@ -151,18 +152,18 @@ func TestPenaltiesOfAllNodes(t *testing.T) {
 	})
 }
 
-// Login rules count failures, so they run in the program's middleware. The API must show their penalties too.
+// Login rules count failures, so they run in the program's middleware. The API must show their bans too.
 func TestEdgesOfMiddlewareAreToldOf(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var own *middleware.RuleSet
 		a := newAPI(
 			t,
-			Config{Edges: func() []*middleware.RuleSet { return []*middleware.RuleSet{nil, own, own} }},
+			Config{RuleSets: func() []*middleware.RuleSet { return []*middleware.RuleSet{nil, own, own} }},
 			perHour("api", 2),
 			perHour("wrong", 2),
 		)
 		defer a.node.Close()
-		if b := a.penalties(""); len(b.Penalties) != 0 {
+		if b := a.bans(""); len(b.Bans) != 0 {
 			t.Errorf("without an edge: %+v", b)
 		}
 		login := middleware.Rule{
@@ -173,27 +174,27 @@ func TestEdgesOfMiddlewareAreToldOf(t *testing.T) {
 			},
 		}
 		own = a.newEdge(login)
-		if err := a.h.SetEdge(own); err == nil {
+		if err := a.h.SetRuleSet(own); err == nil {
 			t.Error("forward auth takes a rule that counts failures")
 		}
-		a.setEdge(pausing)
-		a.refuse("bob")
+		a.setRuleSet(banning)
+		a.exhaust("bob")
 		served := own.Middleware(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(http.StatusForbidden)
 		}))
 		for range 4 {
 			served.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), "POST", "/login", nil))
 		}
-		b := a.penalties("")
-		if len(b.Penalties) != 2 || b.Penalties[0].Rule != "passwords" || b.Penalties[0].LeftMS != 3_600_000 ||
-			b.Penalties[1].Rule != "login" {
+		b := a.bans("")
+		if len(b.Bans) != 2 || b.Bans[0].Rule != "passwords" || b.Bans[0].Left.Milliseconds() != 3_600_000 ||
+			b.Bans[1].Rule != "login" {
 			t.Errorf("%+v", b)
 		}
-		if b := a.penalties("?n=1"); len(b.Penalties) != 1 || b.Penalties[0].Rule != "passwords" {
+		if b := a.bans("?n=1"); len(b.Bans) != 1 || b.Bans[0].Rule != "passwords" {
 			t.Errorf("%+v", b)
 		}
 		told := a.call("GET", "/v1/edge", "").Body.String()
-		if strings.Count(told, `{"rule":"passwords","admitted":2,"refused":2,`) != 1 ||
+		if strings.Count(told, `{"rule":"passwords","admitted":2,"denied":2,`) != 1 ||
 			strings.Count(told, `{"rule":"login",`) != 1 {
 			t.Error(told)
 		}
@@ -202,7 +203,7 @@ func TestEdgesOfMiddlewareAreToldOf(t *testing.T) {
 				t.Errorf("%v: %d %s", lift, w.Code, w.Body)
 			}
 		}
-		if b := a.penalties(""); len(b.Penalties) != 0 {
+		if b := a.bans(""); len(b.Bans) != 0 {
 			t.Errorf("%+v", b)
 		}
 	})

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func sameAnswer(t *testing.T, a, b *httptest.ResponseRecorder) {
@@ -19,7 +20,7 @@ func sameAnswer(t *testing.T, a, b *httptest.ResponseRecorder) {
 	}
 }
 
-func TestRepeatWithinAMinuteHasTheSameAnswer(t *testing.T) {
+func TestRetryWithinAMinuteHasTheSameAnswer(t *testing.T) {
 	for _, call := range []string{"take", "refund", "charge"} {
 		synctest.Test(t, func(t *testing.T) {
 			a := newAPI(t, Config{}, perMinute("api", 10, 10))
@@ -34,7 +35,7 @@ func TestRepeatWithinAMinuteHasTheSameAnswer(t *testing.T) {
 			if got := a.remaining("api", "u"); got != after {
 				t.Errorf("%s: the repeat changed remaining from %d to %d", call, after, got)
 			}
-			time.Sleep(59 * time.Second) // 9.8 tokens come back; the answer stays
+			time.Sleep(59 * time.Second) // 9.8 tokens come back; the response stays
 			sameAnswer(t, first, send())
 			time.Sleep(7 * time.Second) // the end is rounded up
 			if w := send(); w.Body.String() == first.Body.String() {
@@ -44,7 +45,7 @@ func TestRepeatWithinAMinuteHasTheSameAnswer(t *testing.T) {
 	}
 }
 
-func TestRepeatOfADenialIsTheDenial(t *testing.T) {
+func TestRetryOfADenialIsTheDenial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAPI(t, Config{}, perSecond("api", 1, 1))
 		a.take(`{"limit":"api","key":"u"}`)
@@ -59,7 +60,7 @@ func TestRepeatOfADenialIsTheDenial(t *testing.T) {
 	})
 }
 
-func TestIdempotencyKeyOfAnotherRequestIsRefused(t *testing.T) {
+func TestIdempotencyKeyOfAnotherRequestIsRejected(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("api", 10, 10))
 	a.take(`{"limit":"api","key":"u"}`, "Idempotency-Key", "k")
 	for _, row := range [][2]string{
@@ -82,7 +83,7 @@ func TestProblemsAreNotRemembered(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("api", 10, 10))
 	const body = `{"limit":"late","key":"u"}`
 	wantProblem(t, a.take(body, "Idempotency-Key", "k"), 404, "unknown-limit", "limit", "late")
-	if _, err := a.node.Limit(perMinute("late", 1, 1)); err != nil {
+	if _, err := testnode.Define(a.node, perMinute("late", 1, 1)); err != nil {
 		t.Fatal(err)
 	}
 	if w := a.take(body, "Idempotency-Key", "k"); w.Code != 200 {
@@ -90,7 +91,7 @@ func TestProblemsAreNotRemembered(t *testing.T) {
 	}
 }
 
-func TestRepeatsAtOnceAreChargedOnce(t *testing.T) {
+func TestRetriesAtOnceAreChargedOnce(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("api", 1, 100000))
 	const ids, each = 50, 20
 	answers := make([][each]*httptest.ResponseRecorder, ids)

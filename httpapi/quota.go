@@ -10,40 +10,40 @@ import (
 	"github.com/jatah-io/jatah/internal/errtext"
 )
 
-// This file reads the amounts that a request brings for a named limit: see jatah.Limiter.With.
+// This file reads the quota that a request sets for a named limit; see jatah.Limiter.With.
 
-// amountFields are the fields of the amounts, in a body and in a query.
-var amountFields = []string{"rate", "rates", "burst", "max", "billing_day"}
+// quotaFields are the fields of the quota, in a body and in a query.
+var quotaFields = []string{"rate", "rates", "burst", "max", "billing_day"}
 
 // maxRates is the most rates that the node accepts in a request. The scanner reads no more.
 const maxRates = 8
 
-// amount reads the value of one of amountFields.
-func (s *scanner) amount(to *spec.Plan, field string) {
+// quotaField reads the value of one of quotaFields.
+func (s *scanner) quotaField(to *spec.Plan, field string) {
 	const mustRates = `rates must be an array of 1 to 8 strings, such as ["10/s","1000/h"].`
 	switch field {
 	case "rate":
 		text := s.text(field, `rate must be a string, such as "100/min".`)
-		s.fail(setAmount(to, field, string(text)))
+		s.fail(setQuotaField(to, field, string(text)))
 	case "rates":
 		if !s.accept('[') || s.peek() == ']' {
 			s.fail(badField(field, mustRates))
 		}
 		for more := s.bad == nil; more; more = s.more(']') {
 			text := s.text(field, mustRates)
-			s.fail(setAmount(to, field, string(text)))
+			s.fail(setQuotaField(to, field, string(text)))
 			if len(to.Rates) > maxRates {
 				s.fail(badField(field, mustRates))
 			}
 		}
 	default:
 		text := s.number(field, "burst, max and billing_day must be whole numbers, written without quotes.")
-		s.fail(setAmount(to, field, string(text)))
+		s.fail(setQuotaField(to, field, string(text)))
 	}
 }
 
-// setAmount parses the value of one of amountFields. For "rates" it adds one rate.
-func setAmount(to *spec.Plan, field, text string) *problem {
+// setQuotaField parses the value of one of quotaFields. For "rates" it adds one rate.
+func setQuotaField(to *spec.Plan, field, text string) *problem {
 	if field == "rate" || field == "rates" {
 		rate, err := jatah.ParseRate(text)
 		switch {
@@ -73,36 +73,36 @@ func setAmount(to *spec.Plan, field, text string) *problem {
 	return nil
 }
 
-// amountsOfQuery reads the amounts of a query. Only "rates" may be repeated.
-func amountsOfQuery(query url.Values) (amounts spec.Plan, p *problem) {
-	for _, field := range amountFields {
+// quotaOfQuery reads the quota of a query. Only "rates" may be repeated.
+func quotaOfQuery(query url.Values) (quota spec.Plan, p *problem) {
+	for _, field := range quotaFields {
 		if field != "rates" && len(query[field]) > 1 {
-			return amounts, badQuery(field, "%s appears twice; send it once.", field)
+			return quota, badQuery(field, "%s appears twice; send it once.", field)
 		}
 		for _, text := range query[field] {
-			if p := setAmount(&amounts, field, text); p != nil {
-				return amounts, badQuery(field, "%s", p.detail)
+			if p := setQuotaField(&quota, field, text); p != nil {
+				return quota, badQuery(field, "%s", p.detail)
 			}
 		}
 	}
-	return amounts, nil
+	return quota, nil
 }
 
-// amountsProblem turns an error of Limiter.With into a problem. It names the first field that was sent.
-func amountsProblem(err error, amounts *spec.Plan, bad func(field, format string, args ...any) *problem) *problem {
+// quotaProblem turns an error of Limiter.With into a problem. It names the first field that was sent.
+func quotaProblem(err error, quota *spec.Plan, bad func(field, format string, args ...any) *problem) *problem {
 	if errors.Is(err, jatah.ErrOverflow) {
-		return undecided("There is no room for these amounts: %s.", errtext.Plain(err))
+		return unavailable("There is no capacity for this quota: %s.", errtext.Plain(err))
 	}
 	field := "billing_day"
 	switch {
-	case amounts.Rate != jatah.Rate{}:
+	case quota.Rate != jatah.Rate{}:
 		field = "rate"
-	case amounts.Rates != nil:
+	case quota.Rates != nil:
 		field = "rates"
-	case amounts.Burst != 0:
+	case quota.Burst != 0:
 		field = "burst"
-	case amounts.Max != 0:
+	case quota.Max != 0:
 		field = "max"
 	}
-	return bad(field, "The request cannot bring these amounts: %s.", errtext.Plain(err))
+	return bad(field, "The request cannot set this quota: %s.", errtext.Plain(err))
 }

@@ -10,11 +10,11 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
-// With fallback deny, nothing passes while the owner is silent. No limit was reached, so the status is 503.
+// With fallback deny, nothing passes while the owner is unresponsive. No limit was reached, so the status is 503.
 func TestADenialByFallbackIsNot429(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := cutOff(t, testnode.NewCluster(t, 5), jatah.FallbackDeny)
-		if _, err := node.Limit(jatah.Limit{Name: "none", Rate: jatah.PerMinute(0)}); err != nil {
+		if _, err := testnode.Define(node, jatah.Limit{Name: "none", Rate: jatah.PerMinute(0)}); err != nil {
 			t.Fatal(err)
 		}
 		h := New(node, Config{})

@@ -8,7 +8,7 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-func TestCallsAcceptAmounts(t *testing.T) {
+func TestCallsAcceptAQuota(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		month := jatah.Limit{Name: "month", Algorithm: jatah.FixedWindow, Calendar: "month", Rate: jatah.PerDay(9)}
 		month.Rate.Per *= 30
@@ -52,7 +52,7 @@ func TestCallsAcceptAmounts(t *testing.T) {
 	})
 }
 
-func TestWrongAmountsAreRefusedAndTakeNothing(t *testing.T) {
+func TestWrongQuotasAreRejectedAndTakeNothing(t *testing.T) {
 	a := newAPI(t, Config{}, planned())
 	for _, c := range []struct{ fields, field, says string }{
 		{`"rate":5`, "rate", "must be a string"},

@@ -29,10 +29,10 @@ func openMember(c *testnode.Cluster, i int, fallback jatah.Fallback) *jatah.Node
 	})
 }
 
-func TestANodeThatIsNotReadyIsUndecided(t *testing.T) {
+func TestANodeThatIsNotReadyIsUnavailable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testnode.NewCluster(t, 1)
-		undecidedUntil(t, openMember(c, 1, jatah.FallbackShare), func() {
+		unavailableUntil(t, openMember(c, 1, jatah.FallbackShare), func() {
 			openMember(c, 2, jatah.FallbackShare)
 		})
 	})
@@ -53,15 +53,15 @@ func cutOff(t *testing.T, c *testnode.Cluster, fallback jatah.Fallback) (node *j
 	return node
 }
 
-func TestFallbackWaitIsUndecidedInACut(t *testing.T) {
+func TestFallbackWaitIsUnavailableInANetworkPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testnode.NewCluster(t, 1)
-		undecidedUntil(t, cutOff(t, c, jatah.FallbackWait), c.Net.Heal)
+		unavailableUntil(t, cutOff(t, c, jatah.FallbackWait), c.Net.Heal)
 	})
 }
 
-// undecidedUntil checks that every way to ask the node is undecided, and that the same requests pass after mend.
-func undecidedUntil(t *testing.T, node *jatah.Node, mend func()) {
+// unavailableUntil checks that every way to ask the node is unavailable, and that the same requests pass after mend.
+func unavailableUntil(t *testing.T, node *jatah.Node, mend func()) {
 	h := failingOpen(t, node)
 	calls := []struct {
 		path, body string
@@ -76,18 +76,18 @@ func undecidedUntil(t *testing.T, node *jatah.Node, mend func()) {
 		{"/v1/forward-auth?deny_status=403", "", 503},
 	}
 	for _, c := range calls {
-		w := askOnce(h, c.path, c.body)
+		w := postOnce(h, c.path, c.body)
 		if w.Code != c.status || !strings.Contains(w.Body.String(), "problem:unavailable") ||
 			c.status == 503 && w.Header().Get("Retry-After") != "1" ||
 			c.body != "" && !strings.Contains(w.Body.String(), `"reason":"no-owner"`) {
 			t.Errorf("%s %s: %d %v %s", c.path, c.body, w.Code, w.Header(), w.Body)
 		}
 	}
-	if w := askOnce(h, "/v1/take", `{"limit":"trial","key":"k"}`); w.Code != 200 {
-		t.Errorf("a dry run refuses: %d %s", w.Code, w.Body)
+	if w := postOnce(h, "/v1/take", `{"limit":"trial","key":"k"}`); w.Code != 200 {
+		t.Errorf("a dry run rejects: %d %s", w.Code, w.Body)
 	}
-	if p := h.Edge().Bans("", 0); len(p) > 0 || node.Inspect().Stats().Unavailable < uint64(len(calls)) {
-		t.Errorf("penalties %+v, %d counted as undecided", p, node.Inspect().Stats().Unavailable)
+	if p := h.RuleSet().Bans("", 0); len(p) > 0 || node.Inspect().Stats().Unavailable < uint64(len(calls)) {
+		t.Errorf("bans %+v, %d counted as unavailable", p, node.Inspect().Stats().Unavailable)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
@@ -97,8 +97,7 @@ func undecidedUntil(t *testing.T, node *jatah.Node, mend func()) {
 	}
 	waited := make(chan error, 1)
 	go func() {
-		_, err := api.Wait(ctx, "k", 1)
-		waited <- err
+		waited <- api.Wait(ctx, "k", 1).Err
 	}()
 	if time.Sleep(time.Second); len(waited) > 0 {
 		t.Fatalf("Wait returned without an owner: %v", <-waited)
@@ -109,13 +108,13 @@ func undecidedUntil(t *testing.T, node *jatah.Node, mend func()) {
 	}
 	time.Sleep(5 * time.Second)
 	for _, c := range calls {
-		if w := askOnce(h, c.path, c.body); w.Code != 200 || strings.Contains(w.Body.String(), "unavailable") {
+		if w := postOnce(h, c.path, c.body); w.Code != 200 || strings.Contains(w.Body.String(), "unavailable") {
 			t.Errorf("afterwards, %s %s: %d %s", c.path, c.body, w.Code, w.Body)
 		}
 	}
 }
 
-// failingOpen is a handler whose forward auth fails open, and pauses a key at its first refusal.
+// failingOpen is a handler whose forward auth fails open, and bans a key at its first denial.
 func failingOpen(t *testing.T, node *jatah.Node) *Handler {
 	t.Helper()
 	trusted, err := clientip.ParseProxies([]string{"192.0.2.1"})
@@ -138,14 +137,14 @@ func failingOpen(t *testing.T, node *jatah.Node) *Handler {
 		t.Fatal(err)
 	}
 	h := New(node, Config{})
-	if err := h.SetEdge(e); err != nil {
+	if err := h.SetRuleSet(e); err != nil {
 		t.Fatal(err)
 	}
 	return h
 }
 
-// askOnce sends a request with an Idempotency-Key that is the same for its repeats. Without a body it asks as a proxy.
-func askOnce(h http.Handler, path, body string) *httptest.ResponseRecorder {
+// postOnce sends a request with an Idempotency-Key that is the same for its repeats. Without a body it asks as a proxy.
+func postOnce(h http.Handler, path, body string) *httptest.ResponseRecorder {
 	w, r := httptest.NewRecorder(), httptest.NewRequest("POST", path, strings.NewReader(body))
 	r.Header = http.Header{"Content-Type": {"application/json"}, "Idempotency-Key": {path + body}}
 	if body == "" {

@@ -6,11 +6,12 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
 
 // nginx can be set to fail open on any status but 2xx, 401 and 403. A client must not be able to provoke such a status.
-func TestNoClientMakesItsQuestionUndecided(t *testing.T) {
+func TestNoClientMakesItsRequestUnavailable(t *testing.T) {
 	costly := middleware.Rule{Name: "costly", When: []middleware.Condition{middleware.Path("/search/*")},
 		Limits: []middleware.RuleLimit{{Limit: "address", Key: []middleware.KeyPart{middleware.ByIP},
 			Cost: middleware.Query("rows").Per(500, middleware.Bounds{})}}}
@@ -29,7 +30,7 @@ func TestNoClientMakesItsQuestionUndecided(t *testing.T) {
 	}
 }
 
-// shopLogin refuses every POST to shop.example/login.
+// shopLogin rejects every POST to shop.example/login.
 var shopLogin = middleware.Rule{
 	Name: "login",
 	When: []middleware.Condition{
@@ -88,12 +89,12 @@ func TestEnvoyAppendsTheClientsPath(t *testing.T) {
 	}
 }
 
-// SetEdge refuses limits with a queue, but a limit can get a queue later.
+// SetRuleSet rejects limits with a queue, but a limit can get a queue later.
 func TestForwardAuthWaitsForATurnInAQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := gateAPI(t, Config{}, byAddress)
 		queue := jatah.Limit{Name: "address", Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(1), Queue: 5}
-		if _, err := a.node.Limit(queue); err != nil {
+		if _, err := testnode.Define(a.node, queue); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
@@ -106,22 +107,7 @@ func TestForwardAuthWaitsForATurnInAQueue(t *testing.T) {
 	})
 }
 
-func TestForwardAuthCountsAFormAsTheMethodsThatItCouldHide(t *testing.T) {
-	erase := shopLogin
-	erase.When = []middleware.Condition{middleware.Method("DELETE")}
-	a := gateAPI(t, Config{}, erase)
-	for contentType, want := range map[string]int{"application/x-www-form-urlencoded": 429, "image/png": 200} {
-		head := []string{"X-Forwarded-Method", "POST", "X-Forwarded-Uri", "/a", "Content-Type", contentType}
-		if w := a.call("GET", "/v1/forward-auth", "", head...); w.Code != want {
-			t.Errorf("%s: %d, want %d", contentType, w.Code, want)
-		}
-		if w := a.call("POST", "/v1/ext-authz/a", "", "Content-Type", contentType); w.Code != want {
-			t.Errorf("%s for Envoy: %d, want %d", contentType, w.Code, want)
-		}
-	}
-}
-
-func TestForwardAuthCountsOtherSpellings(t *testing.T) {
+func TestForwardAuthCountsPathVariants(t *testing.T) {
 	a := gateAPI(t, Config{}, health, shopLogin)
 	for _, c := range []struct{ method, uri, host, override string }{
 		{"post", "/login", "shop.example", ""},

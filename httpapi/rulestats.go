@@ -1,0 +1,54 @@
+package httpapi
+
+import (
+	"net/http"
+	"slices"
+
+	"github.com/jatah-io/jatah/middleware"
+)
+
+// ruleSets returns the rules of forward auth and those of the program's middleware.
+func (h *Handler) ruleSets() []*middleware.RuleSet {
+	all := []*middleware.RuleSet{h.ruleSet.Load()}
+	if h.cfg.RuleSets != nil {
+		for _, e := range h.cfg.RuleSets() {
+			if !slices.Contains(all, e) {
+				all = append(all, e)
+			}
+		}
+	}
+	return slices.DeleteFunc(all, func(e *middleware.RuleSet) bool { return e == nil })
+}
+
+type ruleStatsBody struct {
+	Rules []ruleBody `json:"rules"`
+}
+
+type ruleBody struct {
+	Rule        string `json:"rule"`
+	Admitted    uint64 `json:"admitted"`
+	Denied      uint64 `json:"denied"`
+	WouldDeny   uint64 `json:"would_deny"` // admitted in dry run only
+	Unavailable uint64 `json:"unavailable"`
+	BadRequests uint64 `json:"bad_requests"`
+	Soft        uint64 `json:"soft"`
+	Banned      uint64 `json:"banned"`
+}
+
+// ruleStats serves the counters of this node's rules.
+func (h *Handler) ruleStats(r *http.Request) (any, *problem) {
+	if p := noQuery(r); p != nil {
+		return nil, p
+	}
+	b := ruleStatsBody{Rules: []ruleBody{}} // not nil: an empty list is [], not null
+	for _, e := range h.ruleSets() {
+		for _, s := range e.Stats() {
+			b.Rules = append(b.Rules, ruleBody{
+				Rule: s.Rule, Admitted: s.Admitted, Denied: s.Denied, WouldDeny: s.WouldDeny,
+				Unavailable: s.Unavailable,
+				BadRequests: s.BadRequests, Soft: s.Soft, Banned: s.Banned,
+			})
+		}
+	}
+	return b, nil
+}
