@@ -11,26 +11,96 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-func Example() {
+// Each user may send two requests at once, and one per minute after that.
+func Example_perUserRate() {
 	ctx := context.Background()
-	node, err := jatah.Start(ctx, jatah.Config{}) // one node, no network
+	node, err := jatah.Start(ctx, jatah.Config{Limits: []jatah.Limit{
+		{Name: "api", Rate: jatah.PerMinute(1), Burst: 2},
+	}})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer node.Close()
+	api, _ := node.Lookup("api")
 
-	api, err := node.Limit(jatah.Limit{Name: "api", Rate: jatah.PerHour(1), Burst: 2})
+	for _, user := range []string{"ada", "ada", "ada", "bob"} {
+		d := api.Take(ctx, user, 1)
+		fmt.Println(user, d.OK, d.Remaining)
+	}
+	// Output:
+	// ada true 1
+	// ada true 0
+	// ada false 0
+	// bob true 1
+}
+
+// The quota resets at midnight UTC. A user who upgrades keeps the day's usage.
+func Example_dailyQuota() {
+	ctx := context.Background()
+	node, err := jatah.Start(ctx, jatah.Config{Limits: []jatah.Limit{{
+		Name: "daily", Algorithm: jatah.FixedWindow, Calendar: "day",
+		Rate:  jatah.PerDay(1000), // the free plan
+		Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerDay(50_000)}},
+	}}})
 	if err != nil {
 		log.Fatal(err)
 	}
-	for range 3 {
-		d := api.Take(ctx, "user:42", 1)
-		fmt.Println(d.OK, d.Remaining)
+	defer node.Close()
+	free, _ := node.Lookup("daily")
+	pro, err := free.Plan("pro")
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	fmt.Println(free.Take(ctx, "ada", 1000))
+	fmt.Println(free.Take(ctx, "ada", 1).OK)
+	fmt.Println(pro.Take(ctx, "ada", 1))
+	// Output:
+	// allowed, 0 left
+	// false
+	// allowed, 48999 left
+}
+
+// Failed logins are limited by account and by address. The attempt is charged before the password is checked, so
+// parallel guesses cannot exceed the limits.
+func Example_loginProtection() {
+	ctx := context.Background()
+	node, err := jatah.Start(ctx, jatah.Config{Limits: []jatah.Limit{
+		{Name: "account", Rate: jatah.PerHour(2)},
+		{Name: "address", Rate: jatah.PerHour(100)},
+	}})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer node.Close()
+	accounts, _ := node.Lookup("account")
+	addresses, _ := node.Lookup("address")
+
+	login := func(user, password, ip string) string {
+		r := node.TakeAll(ctx, []jatah.Request{
+			{Limiter: accounts, Key: user, Cost: 1},
+			{Limiter: addresses, Key: ip, Cost: 1},
+		})
+		switch {
+		case r.Err != nil:
+			return "try again later"
+		case !r.OK:
+			return fmt.Sprint("too many attempts: ", r.Violated)
+		case password != "correct horse":
+			return "wrong password"
+		}
+		accounts.Refund(ctx, user, 1)
+		addresses.Refund(ctx, ip, 1)
+		return "welcome"
+	}
+	for _, password := range []string{"correct horse", "123456", "qwerty", "letmein"} {
+		fmt.Println(login("ada", password, "203.0.113.7"))
 	}
 	// Output:
-	// true 1
-	// true 0
-	// false 0
+	// welcome
+	// wrong password
+	// wrong password
+	// too many attempts: [account]
 }
 
 // Each process of a cluster runs this code, on its own host.
@@ -84,8 +154,8 @@ func ExampleLimiter_Wait() {
 	mail, _ := node.Lookup("mail")
 
 	for i := range 3 {
-		if _, err := mail.Wait(ctx, "smtp", 1); err != nil {
-			log.Fatal(err)
+		if d := mail.Wait(ctx, "smtp", 1); !d.OK {
+			log.Fatal(d.Err)
 		}
 		fmt.Println("sent", i)
 	}
@@ -140,70 +210,26 @@ func ExampleLimiter_Acquire() {
 	// true false
 }
 
-func ExampleLimiter_Plan() {
+func ExampleNode_SetOverride() {
 	ctx := context.Background()
-	node, err := jatah.Start(ctx, jatah.Config{Limits: []jatah.Limit{
-		{Name: "api", Rate: jatah.PerDay(10), Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerDay(100)}}},
-	}})
+	node, err := jatah.Start(ctx, jatah.Config{Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerHour(100)}}})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer node.Close()
 	api, _ := node.Lookup("api")
 
-	pro, err := api.Plan("pro")
+	err = node.SetOverride(ctx, "api",
+		jatah.Override{Key: "ada", Rate: jatah.PerHour(500), Until: time.Now().Add(24 * time.Hour)},
+		jatah.Override{Key: "eve", Block: true, Note: "scrapes the catalog"})
 	if err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println(api.Take(ctx, "ada", 1))
-	fmt.Println(pro.Take(ctx, "bob", 1))
+	fmt.Println(api.Take(ctx, "ada", 300))
+	fmt.Println(api.Take(ctx, "eve", 1))
 	// Output:
-	// allowed, 9 left
-	// allowed, 99 left
-}
-
-func ExampleLimiter_Cost() {
-	ctx := context.Background()
-	node, err := jatah.Start(ctx, jatah.Config{Limits: []jatah.Limit{
-		{Name: "api", Rate: jatah.PerDay(200), Costs: map[string]int64{"/export": 100, "/search/*": 5}},
-	}})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer node.Close()
-	api, _ := node.Lookup("api")
-
-	for _, route := range []string{"/export", "/search/shoes", "/profile"} {
-		fmt.Println(route, api.Take(ctx, "user:42", api.Cost(route)).Remaining)
-	}
-	// Output:
-	// /export 100
-	// /search/shoes 95
-	// /profile 94
-}
-
-// A login must pass two limits. A denied attempt is charged to neither.
-func ExampleNode_TakeAll() {
-	ctx := context.Background()
-	node, err := jatah.Start(ctx, jatah.Config{Limits: []jatah.Limit{
-		{Name: "account", Rate: jatah.PerHour(1)},
-		{Name: "address", Rate: jatah.PerHour(10)},
-	}})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer node.Close()
-
-	for range 2 {
-		r := node.TakeAll(ctx, []jatah.Request{
-			{Limit: "account", Key: "ada", Cost: 1},
-			{Limit: "address", Key: "203.0.113.7", Cost: 1},
-		})
-		fmt.Println(r.OK, r.Violated)
-	}
-	// Output:
-	// true []
-	// false [account]
+	// allowed, 200 left
+	// denied, the key is blocked
 }
 
 func ExampleNode_Inspect() {

@@ -92,7 +92,7 @@ func (h *Handler) decide(ctx context.Context, call string, s *scratch, deny int)
 		d = s.once.Settle(ctx, limiter, node.Receipt{Key: t.key, Cost: t.cost, Decision: taken}, 0, t.ago)
 	}
 	if h.cfg.Decided != nil {
-		h.reportDecided(ctx, call, began, DecidedTake{limiter.LimitFor(t.key).Name, t.key, t.cost, d})
+		h.reportDecided(ctx, call, began, DecidedTake{limiter.LimitFor(t.key).Name, t.key, t.cost, jatah.Decision(d)})
 	}
 	if d.Err != nil {
 		return a, h.problemOf(d.Err, string(t.limit))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
 )
 
@@ -19,7 +20,7 @@ type DecidedTake struct {
 	Limit    string
 	Key      string // valid until Config.Decided returns
 	Cost     int64  // in tokens, or 1 for a permit
-	Decision hybrid.Decision
+	Decision jatah.Decision
 }
 
 func (h *Handler) reportDecided(ctx context.Context, call string, began time.Time, takes ...DecidedTake) {
@@ -42,7 +43,7 @@ func (h *Handler) reportItems(ctx context.Context, call string, began time.Time,
 	takes := make([]DecidedTake, 0, len(ds))
 	for i := range items {
 		if it := &items[i]; it.bad == nil && len(takes) < len(ds) {
-			takes = append(takes, DecidedTake{it.text.Name, it.key, it.cost, ds[len(takes)]})
+			takes = append(takes, DecidedTake{it.text.Name, it.key, it.cost, jatah.Decision(ds[len(takes)])})
 		}
 	}
 	h.reportDecided(ctx, call, began, takes...)

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/web/problems"
 )
@@ -40,7 +41,7 @@ func (h *Handler) acquire(w http.ResponseWriter, r *http.Request) *problem {
 	began := h.now()
 	permit, d := l.AcquireDetached(r.Context(), b.key, b.ttl)
 	if h.cfg.Decided != nil {
-		h.reportDecided(r.Context(), "acquire", began, DecidedTake{l.LimitFor(b.key).Name, b.key, 1, d})
+		h.reportDecided(r.Context(), "acquire", began, DecidedTake{l.LimitFor(b.key).Name, b.key, 1, jatah.Decision(d)})
 	}
 	if d.Err != nil {
 		return h.problemOf(d.Err, string(b.limit))

@@ -17,7 +17,6 @@ type Take struct {
 	Limit       *Limit
 	Key         string
 	Cost        int64
-	Alone       bool         // do not charge the parents of Limit; the caller lists them as separate takes
 	Idempotency *Idempotency // nil, or the same for all takes of a call
 }
 

@@ -73,7 +73,7 @@ func (x *All) addChain(op owner.Op, take int, t Take, index map[limitKey]int) {
 			parent = l.Parent() // the limit may just have been given another parent
 		}
 		switch {
-		case parent == nil || t.Alone:
+		case parent == nil:
 			return
 		case parent.gone.Load():
 			p.reject(fmt.Errorf("%w: %q under %q", ErrParent, p.def.Limit, parent.Current().Name))

@@ -43,8 +43,11 @@ func explainOne(t *testing.T, n *jatah.Node, key string) inspect.Explanation {
 	return all.Explanations[0]
 }
 
+// take names the key that a test takes from.
+type take struct{ Limit, Plan, Key string }
+
 // denialsOf takes so many times, and counts the denials.
-func denialsOf(t *testing.T, n *jatah.Node, r jatah.Request, times int) (denied int64) {
+func denialsOf(t *testing.T, n *jatah.Node, r take, times int) (denied int64) {
 	t.Helper()
 	l, _ := n.Lookup(r.Limit)
 	l, err := l.Plan(r.Plan)
@@ -77,7 +80,7 @@ func TestExplainLeavesOutACostOfZero(t *testing.T) {
 			Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerSecond(5)}},
 		}
 		n := threeNodes(t, quick).Node(1)
-		denied := denialsOf(t, n, jatah.Request{Limit: "api", Plan: "pro", Key: "ada"}, 6)
+		denied := denialsOf(t, n, take{Limit: "api", Plan: "pro", Key: "ada"}, 6)
 		withoutPlan, _ := n.Lookup("api")
 		if withoutPlan.Take(t.Context(), "ada", 0).OK {
 			t.Fatal("5 tokens are no debt under a burst of 2")
@@ -97,7 +100,7 @@ func TestExplainCountsTheDenialsOfAllNodes(t *testing.T) {
 			c := threeNodes(t, limit)
 			var want int64
 			for _, n := range c.Nodes() {
-				want += denialsOf(t, n, jatah.Request{Limit: "api", Key: "ann", Plan: "pro"}, 3000)
+				want += denialsOf(t, n, take{Limit: "api", Key: "ann", Plan: "pro"}, 3000)
 			}
 			for _, n := range c.Nodes() { // no look changes what the next one sees
 				e := explainOne(t, n, "ann")
@@ -113,7 +116,7 @@ func TestExplainCountsTheDenialsOfAllNodes(t *testing.T) {
 func TestExplainKnowsThePlanOfAFullKeyFromItsDenial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := testnode.Start(t, jatah.Config{}, api)
-		denialsOf(t, n, jatah.Request{Limit: "api", Key: "ann", Plan: "pro"}, 6)
+		denialsOf(t, n, take{Limit: "api", Key: "ann", Plan: "pro"}, 6)
 		deniedAt := time.Now()
 		time.Sleep(5 * time.Hour)
 		e := explainOne(t, n, "ann")
@@ -143,7 +146,7 @@ func TestExplainNamesOverridesAndTheLaterWait(t *testing.T) {
 		}
 
 		set(jatah.Override{Key: "bob", Rate: jatah.Per(9, time.Hour), Until: time.Now().Add(time.Hour), Note: "\x1b"})
-		denialsOf(t, n, jatah.Request{Limit: "api", Key: "bob"}, 1)
+		denialsOf(t, n, take{Limit: "api", Key: "bob"}, 1)
 		e := explainOne(t, n, "bob")
 		if e.Source != inspect.FromOverride || e.Override.By != "ops" || e.Remaining != 8 || mentions(e.Text, "\x1b") {
 			t.Errorf("%+v", e)
@@ -155,10 +158,10 @@ func TestExplainNamesOverridesAndTheLaterWait(t *testing.T) {
 		}
 
 		ann := jatah.Key("acme", "ann")
-		denialsOf(t, n, jatah.Request{Limit: "api", Key: ann}, 2) // the next token comes in 30 minutes
+		denialsOf(t, n, take{Limit: "api", Key: ann}, 2) // the next token comes in 30 minutes
 		for _, block := range []time.Duration{time.Minute, time.Hour} {
 			set(jatah.Override{Prefix: jatah.KeyPrefix("acme"), Block: true, Until: time.Now().Add(block)})
-			denialsOf(t, n, jatah.Request{Limit: "api", Key: ann}, 1)
+			denialsOf(t, n, take{Limit: "api", Key: ann}, 1)
 			e = explainOne(t, n, "acme")
 			if !e.Blocked || !e.Override.Block || e.Denials == 0 || e.RetryAfter != max(block, 30*time.Minute) {
 				t.Errorf("%+v", e)
@@ -175,13 +178,13 @@ func TestExplainCoversParentsPermitsAndDryRun(t *testing.T) {
 			jatah.Limit{Name: "trial", Rate: jatah.Per(1, time.Hour), DryRun: true},
 			jatah.Limit{Name: "export", Algorithm: jatah.Concurrency, Max: 1,
 				Plans: map[string]jatah.Plan{"pro": {Max: 2}}})
-		denialsOf(t, n, jatah.Request{Limit: "child", Key: "greedy"}, 1)
-		denialsOf(t, n, jatah.Request{Limit: "child", Key: "ann"}, 2)
+		denialsOf(t, n, take{Limit: "child", Key: "greedy"}, 1)
+		denialsOf(t, n, take{Limit: "child", Key: "ann"}, 2)
 		if e := explainOne(t, n, "ann"); e.Denials != 2 || e.Remaining != 9 || e.RetryAfter != time.Hour {
 			t.Errorf("%+v", e)
 		}
 
-		denialsOf(t, n, jatah.Request{Limit: "trial", Key: "bob"}, 8)
+		denialsOf(t, n, take{Limit: "trial", Key: "bob"}, 8)
 		if e := explainOne(t, n, "bob"); e.Denials != 0 || e.RetryAfter != 0 || !mentions(e.Text, "7 times") {
 			t.Errorf("%+v", e)
 		}
@@ -189,7 +192,7 @@ func TestExplainCoversParentsPermitsAndDryRun(t *testing.T) {
 		export, _ := n.Lookup("export")
 		pro, _ := export.Plan("pro")
 		for range 3 {
-			pro.AcquireDetached(t.Context(), "cy", time.Minute)
+			testnode.InternalLimiter(pro).AcquireDetached(t.Context(), "cy", time.Minute)
 		}
 		e := explainOne(t, n, "cy")
 		if e.Denials != 1 || e.Plan != "pro" || e.Burst != 2 || e.Remaining != 0 || e.RetryAfter == jatah.Never {
@@ -206,11 +209,11 @@ func TestExplainFindsPartsAndPutsDeniedKeysFirst(t *testing.T) {
 		}
 		n := testnode.Start(t, jatah.Config{}, limits...)
 		for i := range 200 {
-			denialsOf(t, n, jatah.Request{Limit: "api", Key: jatah.Key("acme", fmt.Sprint(i))}, 1)
+			denialsOf(t, n, take{Limit: "api", Key: jatah.Key("acme", fmt.Sprint(i))}, 1)
 		}
-		denialsOf(t, n, jatah.Request{Limit: "api", Key: "acme"}, 1)
-		denialsOf(t, n, jatah.Request{Limit: "api", Key: jatah.Key("acme2", "ann")}, 3)
-		denialsOf(t, n, jatah.Request{Limit: "api", Key: jatah.Key("acme", "zoe")}, 3)
+		denialsOf(t, n, take{Limit: "api", Key: "acme"}, 1)
+		denialsOf(t, n, take{Limit: "api", Key: jatah.Key("acme2", "ann")}, 3)
+		denialsOf(t, n, take{Limit: "api", Key: jatah.Key("acme", "zoe")}, 3)
 		all := explain(t, n, "acme")
 		if !all.More || len(all.Explanations) != inspect.MaxExplanations || len(strings.Join(all.Text, "")) > 400 {
 			t.Fatalf("%d explanations, more %v, %q", len(all.Explanations), all.More, all.Text)
@@ -219,7 +222,7 @@ func TestExplainFindsPartsAndPutsDeniedKeysFirst(t *testing.T) {
 			t.Errorf("first come %q and %q", got[0].Key, got[1].Key)
 		}
 
-		denialsOf(t, n, jatah.Request{Limit: "api", Key: "2001:db8:1:2::/64"}, 3)
+		denialsOf(t, n, take{Limit: "api", Key: "2001:db8:1:2::/64"}, 3)
 		if e := explainOne(t, n, "2001:DB8:1:2::7"); e.Denials != 1 {
 			t.Errorf("%+v", e)
 		}
@@ -231,10 +234,10 @@ func TestExplainSaysHowFarAFloodHasCutTheMemory(t *testing.T) {
 		closed := jatah.Limit{Name: "closed", Rate: jatah.PerSecond(0)}
 		n := testnode.Start(t, jatah.Config{MaxMemory: 64 << 20}, api, closed)
 		started := time.Now()
-		denialsOf(t, n, jatah.Request{Limit: "closed", Key: "ann"}, 1)
+		denialsOf(t, n, take{Limit: "closed", Key: "ann"}, 1)
 		time.Sleep(2 * time.Hour)
 		for i := range 10_000 {
-			denialsOf(t, n, jatah.Request{Limit: "closed", Key: fmt.Sprint(i)}, 1)
+			denialsOf(t, n, take{Limit: "closed", Key: fmt.Sprint(i)}, 1)
 		}
 		if all := explain(t, n, "ann"); len(all.Explanations) != 1 || !all.DenialsSince.Equal(time.Now()) {
 			t.Errorf("%+v", all)
@@ -251,10 +254,10 @@ func TestDenialsOutliveARollingRestart(t *testing.T) {
 		c := threeNodes(t, api)
 		var want int64
 		for _, n := range c.Nodes() {
-			want += denialsOf(t, n, jatah.Request{Limit: "api", Key: "ann"}, 10)
+			want += denialsOf(t, n, take{Limit: "api", Key: "ann"}, 10)
 		}
 		for i := range 400 { // more than one message holds
-			denialsOf(t, c.Node(1), jatah.Request{Limit: "api", Key: fmt.Sprintf("%0500d", i)}, 3)
+			denialsOf(t, c.Node(1), take{Limit: "api", Key: fmt.Sprintf("%0500d", i)}, 3)
 		}
 		for i := 1; i <= 3; i++ {
 			if err := c.Node(i).Close(); err != nil {
@@ -286,7 +289,7 @@ func TestExplainTellsOfAnUnresponsiveOwner(t *testing.T) {
 		}
 		c.Net.Partition([]string{testnode.Addr(1)}, []string{testnode.Addr(2)}, []string{testnode.Addr(3)})
 		time.Sleep(time.Second)
-		denied := denialsOf(t, c.Node(1), jatah.Request{Limit: "api", Key: ofN3[0]}, 3)
+		denied := denialsOf(t, c.Node(1), take{Limit: "api", Key: ofN3[0]}, 3)
 		if e := explainOne(t, c.Node(1), ofN3[0]); !e.Unresponsive || e.Denials != denied || denied == 0 {
 			t.Errorf("%+v", e)
 		}

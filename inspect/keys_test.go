@@ -220,8 +220,8 @@ func TestAListingFollowsOverridesAndModes(t *testing.T) {
 func TestAListingCountsPermits(t *testing.T) {
 	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Algorithm: jatah.Concurrency, Max: 5})
 	l, _ := node.Lookup("api")
-	l.AcquireDetached(t.Context(), "busy", 0)
-	l.AcquireDetached(t.Context(), "busy", 0)
+	testnode.InternalLimiter(l).AcquireDetached(t.Context(), "busy", 0)
+	testnode.InternalLimiter(l).AcquireDetached(t.Context(), "busy", 0)
 	done, _ := l.Acquire(t.Context(), "done", 0)
 	_ = done.Release(t.Context())
 	want := []inspect.KeyUsage{{Key: "busy", Used: 2, Remaining: 3, Burst: 5, ResetAfter: jatah.Never}}

@@ -116,7 +116,7 @@ func TestAFlappingNetworkDoesNotFloodTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newLoggedCluster(t)
 		// With the profile wan, gossip needs longer than this test to declare a member failed.
-		limiter, err := c.start(1, "wan").Limit(jatah.Limit{Name: "api", Rate: jatah.PerSecond(10)})
+		limiter, err := testnode.Define(c.start(1, "wan"), jatah.Limit{Name: "api", Rate: jatah.PerSecond(10)})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -31,7 +31,7 @@ func measured(tb testing.TB) (all []struct {
 		{Name: "coarse", Rate: jatah.PerSecond(1e9)}, {Name: "fine", Rate: jatah.PerSecond(1e9)},
 		{Name: "none", Rate: jatah.Per(1, 365*24*60*60e9)}, {Name: "flight", Algorithm: jatah.Concurrency, Max: 100},
 	} {
-		if _, err := node.Limit(l); err != nil {
+		if _, err := testnode.Define(node, l); err != nil {
 			tb.Fatal(err)
 		}
 	}

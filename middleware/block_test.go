@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -73,8 +74,8 @@ func TestFailOpenDoesNotAdmitABlockedKey(t *testing.T) {
 		key := []middleware.KeyPart{middleware.Constant("k")}
 		e := mustNew(t, node, middleware.Config{FailOpen: true, Rules: []middleware.Rule{
 			{Limits: []middleware.RuleLimit{{Limit: "other", Key: key}, {Limit: "api", Key: key}}}}})
-		node.RemoveLimit("other") // it comes back with permits, so each take of it fails
-		if _, err := node.Limit(jatah.Limit{Name: "other", Algorithm: jatah.Concurrency, Max: 1}); err != nil {
+		testnode.Remove(node, "other") // it comes back with permits, so each take of it fails
+		if _, err := testnode.Define(node, jatah.Limit{Name: "other", Algorithm: jatah.Concurrency, Max: 1}); err != nil {
 			t.Fatal(err)
 		}
 		if err := node.SetOverride(t.Context(), "api", jatah.Override{Key: "k", Block: true}); err != nil {

@@ -223,14 +223,14 @@ func TestWhatCannotBeDecided(t *testing.T) {
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		closed := mustNew(t, node, middleware.Config{Rules: rules})
 		open := mustNew(t, node, middleware.Config{Rules: rules, FailOpen: true})
-		node.RemoveLimit("api")
+		testnode.Remove(node, "api")
 		if v := decide(t, closed, request("GET", "/", someone)); v.OK || !errors.Is(v.Err, jatah.ErrUnknownLimit) {
 			t.Errorf("OK %v, %v", v.OK, v.Err)
 		}
 		if v := decide(t, open, request("GET", "/", someone)); !v.OK || !errors.Is(v.Err, jatah.ErrUnknownLimit) {
 			t.Errorf("fail open: OK %v, %v", v.OK, v.Err)
 		}
-		if _, err := node.Limit(limits[0]); err != nil {
+		if _, err := testnode.Define(node, limits[0]); err != nil {
 			t.Fatal(err)
 		}
 		if v := decide(t, closed, request("GET", "/", someone)); !v.OK || v.Err != nil {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -26,7 +27,7 @@ func TestAPermitOutlivesAChangeOfItsLimit(t *testing.T) {
 				}))
 				go serve(h, request("GET", "/", someone))
 				time.Sleep(time.Second)
-				_, err := node.Limit(jatah.Limit{Name: "flight", Algorithm: jatah.Concurrency, Max: 1, TTL: ttl})
+				_, err := testnode.Define(node, jatah.Limit{Name: "flight", Algorithm: jatah.Concurrency, Max: 1, TTL: ttl})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -59,14 +60,12 @@ func TestAPermitWhoseLimitIsGone(t *testing.T) {
 			status := make(chan int, 1)
 			go func() { status <- serve(h, request("GET", "/", someone)) }()
 			time.Sleep(time.Second)
-			if !node.RemoveLimit("flight") {
-				t.Fatal("there is no limit to remove")
-			}
+			testnode.Remove(node, "flight")
 			time.Sleep(10 * time.Second)
 			if got := serve(h, request("GET", "/", someone)); got != http.StatusServiceUnavailable {
 				t.Errorf("without the limit: status %d, want 503", got)
 			}
-			if _, err := node.Limit(jatah.Limit{Name: "flight", Rate: jatah.PerSecond(1)}); err != nil {
+			if _, err := testnode.Define(node, jatah.Limit{Name: "flight", Rate: jatah.PerSecond(1)}); err != nil {
 				t.Fatal(err)
 			}
 			if got := serve(h, request("GET", "/", someone)); got != http.StatusServiceUnavailable {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -66,11 +67,11 @@ func TestEverythingChangesWhileRequestsRun(t *testing.T) {
 			for changing := true; changing; {
 				switch rng.IntN(6) {
 				case 0:
-					node.RemoveLimit("a")
+					testnode.Remove(node, "a")
 				case 1, 2:
-					_, _ = node.Limit(permits)
+					_, _ = testnode.Define(node, permits)
 				case 3:
-					_, _ = node.Limit(tokens)
+					_, _ = testnode.Define(node, tokens)
 				default:
 					build()
 				}
@@ -80,8 +81,8 @@ func TestEverythingChangesWhileRequestsRun(t *testing.T) {
 				case <-time.After(time.Duration(rng.IntN(300)) * time.Millisecond):
 				}
 			}
-			node.RemoveLimit("a")
-			if _, err := node.Limit(permits); err != nil {
+			testnode.Remove(node, "a")
+			if _, err := testnode.Define(node, permits); err != nil {
 				t.Fatal(err)
 			}
 			build()

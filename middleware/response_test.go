@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -197,7 +198,7 @@ func TestDenialsAsProblems(t *testing.T) {
 				rule("/broken", broken), rule("/odd", odd), rule("/gone", forAll("gone")),
 			}},
 		)
-		node.RemoveLimit("gone")
+		testnode.Remove(node, "gone")
 		api, _ := node.Lookup("api")
 		api.Take(t.Context(), "all", 1)
 		other, _ := node.Lookup("other")
@@ -315,7 +316,7 @@ func TestAHandlerWritesTheDenial(t *testing.T) {
 				Status: 418, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { own(w, r) }),
 			}
 			unavailable := limiting(t, node, handler, "gone")(hello)
-			node.RemoveLimit("gone")
+			testnode.Remove(node, "gone")
 			for _, c := range []struct {
 				name, method string
 				h            http.Handler

@@ -37,7 +37,7 @@ func TestTheEdgeIsReplacedWhileTheNodeRuns(t *testing.T) {
 			return err
 		}
 		for _, l := range cfg.Limits {
-			if _, err := node.Limit(l); err != nil {
+			if _, err := testnode.Define(node, testnode.Convert[jatah.Limit](l)); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -18,10 +18,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 
-	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/testca"
 	"github.com/jatah-io/jatah/internal/testkit/testlog"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/server/config"
 )
 
@@ -272,7 +272,7 @@ func TestARejectedConfigurationChangesNothing(t *testing.T) {
 				defined := g.node.Limits()
 				g.save("jatah.yaml", c.content)
 				g.reload("a test", g.last.Again())
-				if got := g.node.Limits(); !slices.EqualFunc(got, defined, jatah.Limit.Equal) {
+				if got := g.node.Limits(); !slices.EqualFunc(got, defined, testnode.Equal) {
 					t.Errorf("the limits are now %+v", got)
 				}
 				if applied, rejected := g.outcomes(); applied != 0 || rejected != 1 || g.successful() {

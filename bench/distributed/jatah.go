@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/client"
-
 	"github.com/jatah-io/jatah/bench/internal/servers"
+	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/testkit/proc"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // modes are the limits that every node has, named after their mode.
@@ -64,7 +64,7 @@ func embed(ctx context.Context, n int, join []string, others int, r rule) (*embe
 
 func (e *embedded) start(ctx context.Context, n int, join []string, others int, r rule) error {
 	for i := range n {
-		node, err := jatah.Open(ctx, jatah.Config{
+		node, err := testnode.TryOpen(ctx, jatah.Config{
 			Node: fmt.Sprintf("e%d", i+1), Bind: "127.0.0.1:0", Join: join, Logger: slog.New(slog.DiscardHandler),
 		})
 		if err != nil {

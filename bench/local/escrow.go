@@ -8,6 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bench/report"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func escrowSuite() report.Suite {
@@ -90,7 +91,7 @@ func openCluster(ctx context.Context, n int) (limits []*jatah.Limiter, stop func
 	}
 	var join []string
 	for i := range n {
-		node, err := jatah.Open(ctx, jatah.Config{
+		node, err := testnode.TryOpen(ctx, jatah.Config{
 			Node: fmt.Sprint("n", i), Bind: "127.0.0.1:0", Join: join, Logger: slog.New(slog.DiscardHandler),
 		})
 		if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bench/report"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func latencySuite() report.Suite {
@@ -147,10 +148,10 @@ func joinLatency(
 		return nil, nil, err
 	}
 	cfg := jatah.Config{
-		Node: name, Transport: transport, Insecure: true, Join: join, Settle: settle, MaxKeys: 2 * newKeys,
+		Node: name, Transport: transport, Insecure: true, Join: join, HandoffTimeout: settle, MaxKeys: 2 * newKeys,
 		Logger: slog.New(slog.DiscardHandler),
 	}
-	node, err := jatah.Open(ctx, cfg)
+	node, err := testnode.TryOpen(ctx, cfg)
 	if err != nil {
 		return nil, nil, err
 	}

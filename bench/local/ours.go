@@ -34,7 +34,7 @@ const settle = 100 * time.Millisecond
 
 // member is the configuration of a node in a cluster on a network of its own.
 func member() jatah.Config {
-	return jatah.Config{Node: "n0", Bind: "10.0.0.1:7946", Insecure: true, Settle: settle}
+	return jatah.Config{Node: "n0", Bind: "10.0.0.1:7946", Insecure: true, HandoffTimeout: settle}
 }
 
 // openJatah starts a node, on a network in memory if it is to have one.

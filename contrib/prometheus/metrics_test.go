@@ -194,7 +194,7 @@ func TestHistogramIsCumulative(t *testing.T) {
 func TestLimitNamesAreAlwaysGoodLabels(t *testing.T) {
 	node := testnode.Start(t, jatah.Config{})
 	for _, name := range []string{"\xff", "a\xc0", "é", "a b", "", "a\nb"} {
-		if _, err := node.Limit(jatah.Limit{Name: name, Rate: jatah.PerSecond(1)}); err == nil {
+		if _, err := testnode.Define(node, jatah.Limit{Name: name, Rate: jatah.PerSecond(1)}); err == nil {
 			t.Errorf("the node takes a limit named %q", name)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // limit is the limit under test. Put your own here.
@@ -79,7 +80,7 @@ func startCluster(t *testing.T, network *simnet.Network) (limiters []*jatah.Limi
 				t.Error(err)
 			}
 		})
-		limiter, err := node.Limit(limit)
+		limiter, err := testnode.Define(node, limit)
 		if err != nil {
 			t.Fatal(err)
 		}

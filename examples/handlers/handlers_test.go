@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 const day = 24 * time.Hour
@@ -33,7 +34,7 @@ func TestTheQuotaComesBackEachMonth(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer node.Close()
-		limiter, err := node.Limit(exports)
+		limiter, err := testnode.Define(node, exports)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -13,10 +13,6 @@ type Request struct {
 	Limiter *Limiter // must belong to the same node
 	Key     string
 	Cost    int64
-
-	// SkipParents leaves out the parents of the limit, for a caller that lists them as requests of their own.
-	// The request's Receipt then settles no parent either. AppendBatch ignores this field.
-	SkipParents bool
 }
 
 var errNoLimiter = fmt.Errorf("%w: the request has no Limiter", hybrid.ErrInvalid)
@@ -110,7 +106,7 @@ func (once Idempotent) takeAll(ctx context.Context, call string, reqs []Request)
 func takesOf(reqs []Request) (takes []hybrid.Take, rejected Result) {
 	takes = make([]hybrid.Take, len(reqs))
 	for i, r := range reqs {
-		takes[i] = hybrid.Take{Limit: r.Limiter.Handle(), Key: r.Key, Cost: r.Cost, Alone: r.SkipParents}
+		takes[i] = hybrid.Take{Limit: r.Limiter.Handle(), Key: r.Key, Cost: r.Cost}
 		if d := r.check(); d.Err != nil {
 			if rejected.Err == nil {
 				rejected = Result{Err: d.Err, Decisions: make([]hybrid.Decision, len(reqs))}

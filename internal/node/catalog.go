@@ -226,7 +226,7 @@ func (n *Node) usePublished(entry *catalogEntry) error {
 	if n.changesUnit(&entry.limit) {
 		n.remove(name)
 	}
-	if _, err := n.define(entry.limit); err != nil {
+	if err := n.define(entry.limit); err != nil {
 		n.dropPublished(name)
 		return err
 	}

@@ -14,52 +14,17 @@ import (
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
-// Define defines a limit on this node, and returns its Limiter. Define the same limit on all nodes, or use
-// [Node.Publish]. A Parent must be defined first. The error is ErrLimit or ErrClosed.
-//
-// If the name exists, Limit changes that limit while it is in use, and returns the same Limiter. A key of a bucket
-// keeps the tokens that it has left, up to the new Burst. A key of a window keeps its count. Only a change to or from
-// mode Split resets the keys, so one more burst may pass. On this node, the definition wins over a published one.
-func (n *Node) Define(l spec.Spec) (*Limiter, error) {
-	if err := l.Validate(); err != nil {
-		return nil, err
-	}
-	n.defining.Lock()
-	defer n.defining.Unlock()
-	if n.parts.Leaving.Load() {
-		return nil, hybrid.ErrClosed
-	}
-	if n.mustDropPublished(&l) {
-		if problems := n.parts.Engine.CheckAll([]spec.Spec{l}, []string{l.Name}); problems != nil {
-			return nil, problems[0]
-		}
-		n.dropPublished(l.Name)
-	}
-	limiter, err := n.defineOwn(l)
-	n.syncPublished(l.Name)
-	return limiter, err
-}
-
-// defineOwn defines a limit of this program. The caller holds n.defining.
-func (n *Node) defineOwn(l spec.Spec) (*Limiter, error) {
-	limiter, err := n.define(l)
-	if err == nil {
-		n.own[l.Name] = true
-	}
-	return limiter, err
-}
-
 // define gives a valid definition to the engine, and tells its Limiter. The caller holds n.defining.
-func (n *Node) define(l spec.Spec) (*Limiter, error) {
+func (n *Node) define(l spec.Spec) error {
 	handle, err := n.parts.Engine.Define(l)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if _, exists := lazymap.Load(&n.limiters, l.Name); !exists {
 		handle.SetOverrides(n.overridesOf(l.Name), nil)
 		lazymap.Store(&n.limiters, l.Name, handle)
 	}
-	return (*Limiter)(handle), nil
+	return nil
 }
 
 // Lookup returns the Limiter of a named limit.
@@ -73,31 +38,6 @@ func (n *Node) Limits() []spec.Spec {
 	limits := n.parts.Engine.Specs()
 	slices.SortFunc(limits, func(a, b spec.Spec) int { return strings.Compare(a.Name, b.Name) })
 	return limits
-}
-
-// RemoveLimit removes a limit that this program has defined, and reports whether there was one.
-//
-// If a limit of this name is published, that limit takes over the keys. Otherwise the keys are dropped, and
-// all calls on the Limiter end with ErrClosed. Children of the limit fail with ErrLimit until it is defined again.
-//
-// If other members still have the limit, this node goes on deciding its keys for them. These keys are reset once.
-func (n *Node) RemoveLimit(name string) bool {
-	n.defining.Lock()
-	defer n.defining.Unlock()
-	return n.removeOwn(name)
-}
-
-// removeOwn does the work of RemoveLimit. The caller holds n.defining.
-func (n *Node) removeOwn(name string) bool {
-	if !n.own[name] {
-		return false
-	}
-	delete(n.own, name)
-	n.syncPublished(name)
-	if n.catalog.inUse[name] == nil {
-		n.remove(name)
-	}
-	return true
 }
 
 // remove drops a limit, published or not. The caller holds n.defining.
@@ -139,13 +79,18 @@ func (n *Node) SetLimits(limits ...spec.Spec) error {
 		n.dropPublished(name)
 	}
 	for _, l := range parentsFirst(limits) {
-		if _, err := n.defineOwn(l); err != nil {
+		if err := n.define(l); err != nil {
 			return &errs.LimitError{Limit: l.Name, Err: err}
 		}
+		n.own[l.Name] = true
 	}
 	// Remove limits last, because one of them may have been a parent until now.
 	for _, name := range omitted {
-		n.removeOwn(name)
+		delete(n.own, name)
+		n.syncPublished(name)
+		if n.catalog.inUse[name] == nil {
+			n.remove(name)
+		}
 	}
 	n.syncPublished(slices.Collect(maps.Keys(n.own))...)
 	return nil

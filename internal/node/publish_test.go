@@ -9,11 +9,13 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/cluster"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/spec"
@@ -31,7 +33,7 @@ func begin(t *testing.T, dir, name string) (*Node, *testlog.Log) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { n.Close() })
-	if _, err := n.Limit(spec.Spec{Name: "day", Rate: PerDay(100)}); err != nil {
+	if _, err := define(n, spec.Spec{Name: "day", Rate: bucket.Per(100, 24*time.Hour)}); err != nil {
 		t.Fatal(err)
 	}
 	return n, log
@@ -46,6 +48,17 @@ func remaining(t *testing.T, l *Limiter, key string) int64 {
 	return st.Remaining
 }
 
+// define adds a limit to the node's own limits.
+func define(n *Node, l spec.Spec) (*Limiter, error) {
+	err := n.SetLimits(append(ownLimitsExcept(n, l.Name), l)...)
+	limiter, _ := n.Lookup(l.Name)
+	return limiter, err
+}
+
+func ownLimitsExcept(n *Node, name string) []spec.Spec {
+	return slices.DeleteFunc(n.Limits(), func(l spec.Spec) bool { return l.Name == name || !n.own[l.Name] })
+}
+
 func mustPublish(t *testing.T, n *Node, l spec.Spec) *Limiter {
 	t.Helper()
 	x, err := n.Publish(t.Context(), l)
@@ -56,7 +69,7 @@ func mustPublish(t *testing.T, n *Node, l spec.Spec) *Limiter {
 }
 
 func hourly(name string, burst int64) spec.Spec {
-	return spec.Spec{Name: name, Rate: PerHour(burst), Burst: burst}
+	return spec.Spec{Name: name, Rate: bucket.Per(burst, time.Hour), Burst: burst}
 }
 
 // A node alone can publish too. Used tokens stay used through every change of the definition.
@@ -80,11 +93,8 @@ func TestPublishAlone(t *testing.T) {
 			t.Error("another handle")
 		}
 		used(4, true)
-		if n.RemoveLimit("api") {
-			t.Error("RemoveLimit removed what was published")
-		}
 		// The program's own definition takes over, and later gives way again.
-		if _, err := n.Limit(hourly("api", 7)); err != nil {
+		if _, err := define(n, hourly("api", 7)); err != nil {
 			t.Fatal(err)
 		}
 		used(3, false)
@@ -100,7 +110,7 @@ func TestPublishAlone(t *testing.T) {
 			}
 		}
 		used(3, false)
-		if !n.RemoveLimit("api") {
+		if n.SetLimits(ownLimitsExcept(n, "api")...) != nil {
 			t.Error("there was one")
 		}
 		used(4, true)
@@ -136,11 +146,11 @@ func TestPublishChecksFirst(t *testing.T) {
 		x := mustPublish(t, n, hourly("api", 10))
 		x.Take(t.Context(), "k", 4)
 		for _, bad := range []spec.Spec{
-			{Name: "a b", Rate: PerSecond(1)},
-			{Name: "api", Rate: PerHour(20), Parent: "none"},
-			{Name: "api", Rate: PerHour(20), Parent: "api"},
-			{Name: "api", Rate: PerHour(20), Algorithm: "none"},
-			{Name: "new", Rate: PerHour(20), Parent: "none"},
+			{Name: "a b", Rate: bucket.Per(1, time.Second)},
+			{Name: "api", Rate: bucket.Per(20, time.Hour), Parent: "none"},
+			{Name: "api", Rate: bucket.Per(20, time.Hour), Parent: "api"},
+			{Name: "api", Rate: bucket.Per(20, time.Hour), Algorithm: "none"},
+			{Name: "new", Rate: bucket.Per(20, time.Hour), Parent: "none"},
 		} {
 			if _, err := n.Publish(t.Context(), bad); !errors.Is(err, spec.ErrLimit) {
 				t.Errorf("%+v: %v", bad, err)
@@ -171,11 +181,11 @@ func TestPublishAnotherKind(t *testing.T) {
 		kinds := []spec.Spec{hourly("x", 5), {Name: "x", Algorithm: spec.Concurrency, Max: 3}, hourly("x", 6)}
 		for _, l := range kinds {
 			if x := mustPublish(t, n, l); x.Limit().Algorithm != map[bool]string{true: spec.Concurrency,
-				false: TokenBucket}[l.Max > 0] {
+				false: spec.TokenBucket}[l.Max > 0] {
 				t.Errorf("%+v", x.Limit())
 			}
 		}
-		if _, err := n.Limit(kinds[1]); err != nil || n.Inspect().Published("x") {
+		if _, err := define(n, kinds[1]); err != nil || n.Inspect().Published("x") {
 			t.Fatalf("%v", err)
 		}
 		if err := n.SetLimits(); err != nil || !n.Inspect().Published("x") {
@@ -187,7 +197,7 @@ func TestPublishAnotherKind(t *testing.T) {
 		if err := n.SetLimits(kinds[1], hourly("bad", -1)); !errors.Is(err, spec.ErrLimit) || !n.Inspect().Published("x") {
 			t.Errorf("%v, published %v", err, n.Inspect().Published("x"))
 		}
-		if err := n.SetLimits(kinds[1], spec.Spec{Name: "child", Rate: PerHour(1), Parent: "none"}); !errors.Is(err,
+		if err := n.SetLimits(kinds[1], spec.Spec{Name: "child", Rate: bucket.Per(1, time.Hour), Parent: "none"}); !errors.Is(err,
 			spec.ErrLimit) || !n.Inspect().Published("x") {
 			t.Errorf("%v, published %v", err, n.Inspect().Published("x"))
 		}
@@ -206,11 +216,10 @@ func TestARefusedDefinitionLeavesThePublishedOneAsItWas(t *testing.T) {
 		if !d.OK {
 			t.Fatalf("%+v", d)
 		}
-		orphan := spec.Spec{Name: "x", Rate: PerHour(5), Parent: "none"}
-		_, alone := n.Limit(orphan)
+		orphan := spec.Spec{Name: "x", Rate: bucket.Per(5, time.Hour), Parent: "none"}
 		for what, err := range map[string]error{
-			"itself": alone, "of a set": n.SetLimits(orphan), "for another of the set": n.SetLimits(hourly("x", 5),
-				spec.Spec{Name: "y", Rate: PerHour(5), Parent: "none"}),
+			"itself": n.SetLimits(orphan), "for another of the set": n.SetLimits(hourly("x", 5),
+				spec.Spec{Name: "y", Rate: bucket.Per(5, time.Hour), Parent: "none"}),
 		} {
 			if !errors.Is(err, spec.ErrLimit) {
 				t.Errorf("refused for %s: %v", what, err)
@@ -225,7 +234,7 @@ func TestARefusedDefinitionLeavesThePublishedOneAsItWas(t *testing.T) {
 		if err := p.Release(t.Context()); err != nil {
 			t.Errorf("its permits are not known any more: %v", err)
 		}
-		if y, err := n.Limit(hourly("x", 5)); err != nil || y.Limit().Algorithm != TokenBucket {
+		if y, err := define(n, hourly("x", 5)); err != nil || y.Limit().Algorithm != spec.TokenBucket {
 			t.Errorf("a good definition: %v", err)
 		}
 	})
@@ -276,7 +285,7 @@ func TestPublishedChildrenWaitForTheirParents(t *testing.T) {
 		if got := log.Count(slog.LevelWarn, "limit", "err"); got != 3 {
 			t.Errorf("said %d times: %s", got, log)
 		}
-		if _, err := n.Limit(hourly("d", 8)); err != nil {
+		if _, err := define(n, hourly("d", 8)); err != nil {
 			t.Fatal(err)
 		}
 		for _, l := range chain {

@@ -5,17 +5,18 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // The test needs real time: in a bubble, the clock stands still between the caller and the owner.
 func TestSettleReturnsNothingOfAVeryOldTake(t *testing.T) {
-	node := testnode.Start(t, jatah.Config{})
+	n := testnode.Start(t, jatah.Config{})
 	for _, algorithm := range []string{jatah.TokenBucket, jatah.AnchoredWindow, jatah.SlidingLog} {
-		limiter := testnode.Limit(t, node, jatah.Limit{Name: algorithm, Algorithm: algorithm, Rate: jatah.PerHour(10)})
+		limiter := testnode.Limit(t, n, jatah.Limit{Name: algorithm, Algorithm: algorithm, Rate: jatah.PerHour(10)})
 		limiter.Take(t.Context(), "k", 10)
 		ago := time.Since(time.Time{}) // the longest Duration
-		d := limiter.Settle(t.Context(), node.Receipt{Key: "k", Cost: 5}, 0, ago)
+		d := testnode.InternalLimiter(limiter).Settle(t.Context(), node.Receipt{Key: "k", Cost: 5}, 0, ago)
 		if d.Err != nil || d.Remaining != 0 {
 			t.Errorf("%s: %v; want no token back", algorithm, d)
 		}

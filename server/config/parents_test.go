@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -75,9 +75,9 @@ func TestLongestChainOfParents(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		node := testnode.Open(t, node.Config{})
+		node := testnode.Open(t, jatah.Config{})
 		for _, l := range cfg.Limits {
-			if _, err := node.Limit(l); err != nil {
+			if _, err := testnode.Define(node, testnode.Convert[jatah.Limit](l)); err != nil {
 				t.Errorf("%d parents: %v", n, err)
 			}
 		}

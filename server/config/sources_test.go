@@ -11,7 +11,6 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/decode"
-	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -221,8 +220,8 @@ func TestEmptiedFile(t *testing.T) {
 func TestWhatANodeRejectsIsToldWithItsPlace(t *testing.T) {
 	dir := tree(t, t.TempDir(), "d/a.yaml", loginFile, "d/b.yaml",
 		"limits:\n  - name: api\n    algorithm: concurrency\n    max: 2\n")
-	node := testnode.Start(t, node.Config{Node: "n"})
-	if err := node.SetLimits(spec.Spec{Name: "api", Rate: jatah.PerSecond(1)}); err != nil {
+	node := testnode.Start(t, jatah.Config{Node: "n"})
+	if err := node.SetLimits(jatah.Limit{Name: "api", Rate: jatah.PerSecond(1)}); err != nil {
 		t.Fatal(err)
 	}
 	s := Read("", []string{"JATAH_LIMITS_DIR=" + filepath.Join(dir, "d")}, nil)
@@ -230,7 +229,7 @@ func TestWhatANodeRejectsIsToldWithItsPlace(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	err = s.Blame(node.SetLimits(cfg.Limits...))
+	err = s.Blame(testnode.Internal(node).SetLimits(cfg.Limits...))
 	if want := filepath.Join(dir, "d", "b.yaml") +
 		`:2:5: limits.api:`; err == nil ||
 		!strings.HasPrefix(err.Error(), want) {

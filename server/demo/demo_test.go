@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 const second = time.Second
@@ -19,7 +20,7 @@ const second = time.Second
 // which the hot key was admitted perSecond tokens a second after the burst.
 func played(fallback jatah.Fallback, admittedPerSecond int, extra ...record) *scenario {
 	s := &scenario{Options: Options{
-		Limit: jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 10, Mode: jatah.Strict,
+		Limit: spec.Spec{Name: "api", Rate: jatah.PerSecond(10), Burst: 10, Mode: jatah.Strict,
 			Fallback: fallback},
 		Duration: 10 * second,
 	}, length: 10 * second}

@@ -67,12 +67,12 @@ descriptors:
 			synctest.Wait() // the call waits for the owner
 
 			for _, limit := range next.Limits() {
-				if _, err := c.Node(1).Limit(limit); err != nil {
+				if _, err := testnode.Define(c.Node(1), limit); err != nil {
 					t.Error(err)
 				}
 			}
 			s.SetRules(next)
-			c.Node(1).RemoveLimit(userLimit)
+			testnode.Remove(c.Node(1), userLimit)
 			if got := <-answer; strings.Count(got, "OK") != 2 || !strings.Contains(got, "900/HOUR") {
 				t.Errorf("all or none %t: %s", allOrNone, got)
 			}

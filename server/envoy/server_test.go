@@ -26,6 +26,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/server/envoy/rules"
 )
 
@@ -323,7 +324,7 @@ func TestAReloadBetweenTheRuleAndItsLimitFailsNoCall(t *testing.T) {
 	onPort(t, func(t *testing.T, r portRig) {
 		reloadAndAllow := func(limit string) bool { // a call checks its scope just before it looks the limit up
 			r.SetRules(nil)
-			r.node.RemoveLimit(limit)
+			testnode.Remove((*jatah.Node)(r.node), limit)
 			return true
 		}
 		answer, err := r.ShouldRateLimit(context.WithValue(t.Context(), scopeKey{}, reloadAndAllow), portCall)

@@ -160,7 +160,7 @@ func TestFlushWithoutABackupIsNotOK(t *testing.T) {
 func TestFlushResetsThrottlesButNoLimit(t *testing.T) {
 	t.Parallel()
 	inModesByScale(t, 3, Config{}, func(r *rig) {
-		native, err := r.server(0).node.Limit(jatah.Limit{Name: "native", Rate: jatah.PerDay(1)})
+		native, err := testnode.Define((*jatah.Node)(r.server(0).node), jatah.Limit{Name: "native", Rate: jatah.PerDay(1)})
 		if err != nil || !native.Take(r.t.Context(), "k", 1).OK {
 			r.t.Fatal("the first take fails:", err)
 		}

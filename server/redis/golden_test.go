@@ -13,6 +13,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/golden"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // keptLimits has each algorithm. One key has used 3 of the 10 tokens of each.
@@ -39,7 +40,7 @@ const logEntries = 400
 
 // fillState gives a node one of each thing that its files can have. It returns the id of a reservation.
 func fillState(r *rig) (reservation string) {
-	ctx, node := r.t.Context(), r.server(0).node
+	ctx, node := r.t.Context(), (*jatah.Node)(r.server(0).node)
 	for _, limit := range keptLimits() {
 		l, err := node.Publish(ctx, limit)
 		if err != nil {
@@ -47,7 +48,7 @@ func fillState(r *rig) (reservation string) {
 		}
 		for range 3 {
 			if limit.Max > 0 {
-				l.AcquireDetached(ctx, "k", time.Hour)
+				testnode.InternalLimiter(l).AcquireDetached(ctx, "k", time.Hour)
 			} else {
 				l.Take(ctx, "k", 1)
 			}
@@ -57,7 +58,7 @@ func fillState(r *rig) (reservation string) {
 		r.t.Fatal(err)
 	}
 	l, _ := node.Lookup("token_bucket")
-	node.Idempotent("scope", "once").Take(ctx, l, "repeats", 4)
+	testnode.Internal(node).Idempotent("scope", "once").Take(ctx, l, "repeats", 4)
 	held, _ := l.Reserve(ctx, "reserves", 8, time.Hour)
 
 	c := r.dial(0)
@@ -74,7 +75,7 @@ func fillState(r *rig) (reservation string) {
 
 // checkState looks for all that fillState has left.
 func checkState(r *rig, reservation string) {
-	ctx, node := r.t.Context(), r.server(0).node
+	ctx, node := r.t.Context(), (*jatah.Node)(r.server(0).node)
 	has := func(limit, key string, want int64) {
 		l, ok := node.Lookup(limit)
 		if !ok {
@@ -89,7 +90,7 @@ func checkState(r *rig, reservation string) {
 	}
 	has("token_bucket", "vip", 50)
 	l, _ := node.Lookup("token_bucket")
-	node.Idempotent("scope", "once").Take(ctx, l, "repeats", 4)
+	testnode.Internal(node).Idempotent("scope", "once").Take(ctx, l, "repeats", 4)
 	has("token_bucket", "repeats", 6)
 	has("token_bucket", "reserves", 2)
 	held, err := node.Reservation(reservation)

@@ -36,7 +36,7 @@ func newSite(t testing.TB, guard func(http.Handler) http.Handler, names ...strin
 	s := &site{t: t, net: simnet.New(1)}
 	for i, name := range names {
 		cfg := jatah.Config{Node: name, Version: "v0.9.0", HTTP: fmt.Sprintf("10.0.0.%d:8080", i+1),
-			Settle: time.Second, Profile: "local"}
+			HandoffTimeout: time.Second, Profile: "local"}
 		if len(names) > 1 {
 			cfg.Transport = testnode.Transport(t, s.net, testnode.Addr(i+1))
 			cfg.Expect = len(names)

@@ -8,6 +8,8 @@ import (
 	_ "time/tzdata" // calendars are tested in real zones
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -94,7 +96,7 @@ func TestAQueueTellsEachWhenToStart(t *testing.T) {
 			}
 		}
 		// The last one does not wait after all, and gives the place back.
-		if d := api.Settle(t.Context(), node.Receipt{Key: "u", Cost: 1, Decision: d}, 0, 0); !d.OK || d.Delay != 0 {
+		if d := internal(api).Settle(t.Context(), receiptOf("u", 1, d), 0, 0); !d.OK || d.Delay != 0 {
 			t.Errorf("a place given back: %+v", d)
 		}
 		if d := api.Take(t.Context(), "u", 1); !d.OK || d.Delay != time.Minute {
@@ -144,4 +146,28 @@ func TestABurstLastsUntilItsAverageIsReached(t *testing.T) {
 			t.Errorf("%v pass in each second, want about %s", got, want)
 		}
 	})
+}
+
+// The implementations, for the features that only the front ends use.
+var internalNode, internal = testnode.Internal, testnode.InternalLimiter
+
+// limiterAt returns the Limiter for a name or an inline definition, or nil.
+func limiterAt(n *jatah.Node, limit string) *jatah.Limiter {
+	l, _ := internalNode(n).Resolve(limit)
+	return (*jatah.Limiter)(l)
+}
+
+// with returns l under a per-request quota.
+func with(t *testing.T, l *jatah.Limiter, quota jatah.Plan) *jatah.Limiter {
+	t.Helper()
+	l, err := l.With(quota)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return l
+}
+
+// receiptOf describes a take for Settle.
+func receiptOf(key string, cost int64, d jatah.Decision) node.Receipt {
+	return node.Receipt{Key: key, Cost: cost, Decision: hybrid.Decision(d)}
 }

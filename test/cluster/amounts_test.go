@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
@@ -192,13 +193,14 @@ func TestLooksShowTheAmountsAndChangeNothing(t *testing.T) {
 		limit := jatah.Limit{Name: "tokens", Rate: jatah.PerDay(1), Plans: map[string]jatah.Plan{"pro": aMonth(5)}}
 		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}})
 		time.Sleep(5 * time.Second)
-		r := jatah.Request{Limit: "tokens", Key: "ann", Cost: 6, Plan: "pro", Amounts: jatah.Plan{Burst: 9}}
+		pro := plan(t, limiterAt(c.Node(1), "tokens"), "pro")
+		r := jatah.Request{Limiter: with(t, pro, jatah.Plan{Burst: 9}), Key: "ann", Cost: 6}
 		if all := c.Node(1).TakeAll(t.Context(), []jatah.Request{r}); !all.OK {
 			t.Fatalf("%+v", all)
 		}
 		for _, n := range c.Nodes() {
 			l, _ := n.Lookup("tokens")
-			fast, _ := l.PreviewWith(jatah.Plan{Rate: jatah.PerSecond(100)})
+			fast, _ := internal(l).PreviewWith(spec.Plan{Rate: jatah.PerSecond(100)})
 			if s, _ := fast.Peek(t.Context(), "ann"); s.Remaining != 94 || s.Plan != "" {
 				t.Errorf("under other amounts: %+v", s)
 			}
@@ -259,7 +261,7 @@ func TestARefundWakesAWaiterUnderAmounts(t *testing.T) {
 		l.Take(t.Context(), "k", 3)
 		var passed atomic.Bool
 		go func() {
-			d, _ := l.Wait(t.Context(), "k", 1)
+			d := l.Wait(t.Context(), "k", 1)
 			passed.Store(d.OK)
 		}()
 		time.Sleep(time.Millisecond)
@@ -289,9 +291,9 @@ func TestWrongAmountsSayWhatToDo(t *testing.T) {
 		{"tokens", jatah.Plan{Burst: 3}, "burst"},
 		{"5/s", jatah.Plan{Burst: 3}, "name a limit"},
 	} {
-		d := node.Batch(t.Context(), []jatah.Request{{Limit: c.limit, Key: "k", Amounts: c.amounts}})[0]
-		if !errors.Is(d.Err, jatah.ErrInvalid) || !strings.Contains(d.Err.Error(), c.says) {
-			t.Errorf("%+v: %v", c, d.Err)
+		_, err := limiterAt(node, c.limit).With(c.amounts)
+		if !errors.Is(err, jatah.ErrInvalid) || !strings.Contains(err.Error(), c.says) {
+			t.Errorf("%+v: %v", c, err)
 		}
 	}
 }
@@ -313,7 +315,7 @@ func TestAmountsAreBoundedAndIdleOnesMakeRoom(t *testing.T) {
 				t.Fatalf("amounts %d: %v", i, err)
 			}
 		}
-		if _, err := node.Resolve("1/s"); !errors.Is(err, jatah.ErrOverflow) {
+		if _, err := internalNode(node).Resolve("1/s"); !errors.Is(err, jatah.ErrOverflow) {
 			t.Errorf("definitions must share the bound: %v", err)
 		}
 		time.Sleep(61 * time.Second)
@@ -338,9 +340,10 @@ func TestTakesUnderAmountsAreAsLocalAsUnderAPlan(t *testing.T) {
 		var local [2]int
 		for round := range rounds {
 			for user := range users {
-				ds := nodes[(user+round)%len(nodes)].Batch(t.Context(), []jatah.Request{
-					{Limit: "tokens", Key: fmt.Sprint("p", user), Cost: 1, Plan: "pro"},
-					{Limit: "tokens", Key: fmt.Sprint("a", user), Cost: 1, Amounts: amounts},
+				n := nodes[(user+round)%len(nodes)]
+				ds := n.Batch(t.Context(), []jatah.Request{
+					{Limiter: plan(t, limiterAt(n, "tokens"), "pro"), Key: fmt.Sprint("p", user), Cost: 1},
+					{Limiter: with(t, limiterAt(n, "tokens"), amounts), Key: fmt.Sprint("a", user), Cost: 1},
 				})
 				for i, d := range ds {
 					if round >= warmUp && d.OK && d.Source == jatah.SourceLocal {

@@ -27,7 +27,7 @@ import (
 const ownerSeed = "JATAH_BENCH_OWNER_JOINS"
 
 func askConfig(name string, secret []byte, join ...string) jatah.Config {
-	return jatah.Config{Node: name, Bind: "127.0.0.1:0", Join: join, Secret: secret, Settle: 100 * time.Millisecond,
+	return jatah.Config{Node: name, Bind: "127.0.0.1:0", Join: join, Secret: secret, HandoffTimeout: 100 * time.Millisecond,
 		Logger: slog.New(slog.DiscardHandler), ForwardTimeout: time.Second}
 }
 

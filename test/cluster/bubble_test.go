@@ -205,7 +205,7 @@ func (h *host) try() (*life, error) {
 		return nil, err
 	}
 	l := &life{node: node}
-	if l.lim, err = l.node.Limit(b.limit); err != nil {
+	if l.lim, err = testnode.Define(l.node, b.limit); err != nil {
 		return nil, err
 	}
 	h.paused.Store(false)

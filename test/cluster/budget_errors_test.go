@@ -75,7 +75,7 @@ func TestWrongReservations(t *testing.T) {
 				t.Errorf("row %d: %v", i, d)
 			}
 		}
-		if _, result := node.Reserve(ctx, 0, nil); !errors.Is(result.Err, jatah.ErrInvalid) {
+		if _, result := node.ReserveAll(ctx, 0, nil); !errors.Is(result.Err, jatah.ErrInvalid) {
 			t.Errorf("no request: %+v", result)
 		}
 		none, d := l.Reserve(ctx, "k", 11, 0)

@@ -195,15 +195,20 @@ func TestAReservationStaysInItsWindow(t *testing.T) {
 
 func TestAReservationHoldsAllItsLimitsOrNone(t *testing.T) {
 	withBudgets(t, 3, func(c budgets) {
-		reqs := []jatah.Request{{Limit: "calls", Key: "k", Cost: 2}, {Limit: "team", Key: "a", Cost: 100},
-			{Limit: "team", Key: "b", Cost: 200, Amounts: jatah.Plan{Rate: jatah.PerDay(300)}},
-			{Limit: "500/day", Key: "k", Cost: 50}}
-		r, result := c.Node(1).Reserve(context.Background(), 0, reqs)
+		reqs := func(n *jatah.Node) []jatah.Request {
+			return []jatah.Request{
+				{Limiter: limiterAt(n, "calls"), Key: "k", Cost: 2},
+				{Limiter: limiterAt(n, "team"), Key: "a", Cost: 100},
+				{Limiter: with(c.t, limiterAt(n, "team"), jatah.Plan{Rate: jatah.PerDay(300)}), Key: "b", Cost: 200},
+				{Limiter: limiterAt(n, "500/day"), Key: "k", Cost: 50},
+			}
+		}
+		r, result := c.Node(1).ReserveAll(context.Background(), 0, reqs(c.Node(1)))
 		if !result.OK {
 			t.Fatalf("%+v", result)
 		}
 		for node := 1; node <= 3; node++ {
-			if none, result := c.Node(node).Reserve(context.Background(), 0, reqs[:2]); none.ID() != "" ||
+			if none, result := c.Node(node).ReserveAll(context.Background(), 0, reqs(c.Node(node))[:2]); none.ID() != "" ||
 				fmt.Sprint(result.Violated) != "[calls]" {
 				t.Errorf("%+v", result)
 			}

@@ -7,6 +7,8 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // onePerAlgorithm are definitions of every kind, with the largest cost that passes.
@@ -54,7 +56,7 @@ func TestCapacityIsWhatCanPassAtOnce(t *testing.T) {
 	inAlone(t, func(node *jatah.Node) {
 		for name, row := range onePerAlgorithm() {
 			row.limit.Name = "x"
-			api, err := node.Limit(row.limit)
+			api, err := testnode.Define(node, row.limit)
 			if err != nil {
 				t.Fatalf("%s: %v", name, err)
 			}
@@ -67,13 +69,13 @@ func TestCapacityIsWhatCanPassAtOnce(t *testing.T) {
 				t.Errorf("%s: one more than its capacity: %+v", name, d)
 			}
 			if d := api.Take(t.Context(), name, row.capacity); row.capacity > 0 &&
-				(!d.OK || (d.Delay > 0) != (row.limit.Queued())) {
+				(!d.OK || (d.Delay > 0) != testnode.Convert[spec.Spec](row.limit).Queued()) {
 				t.Errorf("%s: its capacity: %+v", name, d)
 			}
-			if again := api.Limit(); !again.Equal(now) || again.Validate() != nil {
+			if again := api.Limit(); !testnode.Equal(again, now) || again.Validate() != nil {
 				t.Errorf("%s: the definition in use, %+v, is not valid: %v", name, again, again.Validate())
 			}
-			node.RemoveLimit("x")
+			testnode.Remove(node, "x")
 		}
 	})
 	endless := jatah.Limit{Name: "x", Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(bucket.MaxPerSecond),

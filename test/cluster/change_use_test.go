@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // All nodes publish, remove and define limits at once, under load, loss, partitions and restarts. Nothing panics or
@@ -110,9 +111,9 @@ func (b *bubble) changeAny(ctx context.Context, rng *rand.Rand, n *jatah.Node) {
 	case 0, 1:
 		err = n.Unpublish(ctx, anyName(rng))
 	case 2:
-		_, err = n.Limit(anyLimit(rng))
+		_, err = testnode.Define(n, anyLimit(rng))
 	case 3:
-		n.RemoveLimit(anyName(rng))
+		testnode.Remove(n, anyName(rng))
 	case 4:
 		err = n.SetLimits(b.limit, anyLimit(rng), anyLimit(rng))
 	case 5:
@@ -146,7 +147,7 @@ func (b *bubble) useAny(ctx context.Context, rng *rand.Rand, n *jatah.Node) {
 			_ = p.Release(ctx)
 		}
 	case 1:
-		_, _ = x.Wait(ctx, key, 1)
+		_ = x.Wait(ctx, key, 1).Err
 	case 2:
 		_, _ = x.Peek(ctx, key)
 	case 3:

@@ -67,7 +67,7 @@ func TestLimitChangesLiveOnAllNodes(t *testing.T) {
 			change := func(rate jatah.Rate, burst int64) {
 				b.limit.Rate, b.limit.Burst = rate, burst
 				for _, h := range b.hosts {
-					if _, err := h.node().Limit(b.limit); err != nil {
+					if _, err := testnode.Define(h.node(), b.limit); err != nil {
 						b.t.Fatal(err)
 					}
 					time.Sleep(50 * time.Millisecond)

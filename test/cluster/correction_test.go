@@ -32,9 +32,9 @@ func TestARetriedReserveNeverReportsAnEndedHold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := lanCluster(t, 3, 0, dailyBudget)
 		api, _ := c.Node(1).Lookup("api")
-		reserve := func(node int) (jatah.Reservation, jatah.Result) {
-			reqs := []jatah.Request{{Limit: "api", Key: "k", Cost: 400}}
-			return c.Node(node).Idempotent("", "job-1").Reserve(t.Context(), 5*time.Second, reqs)
+		reserve := func(at int) (node.Reservation, node.Result) {
+			reqs := []node.Request{{Limiter: internal(limiterAt(c.Node(at), "api")), Key: "k", Cost: 400}}
+			return internalNode(c.Node(at)).Idempotent("", "job-1").ReserveAll(t.Context(), 5*time.Second, reqs)
 		}
 		r, _ := reserve(1)
 		r.Cancel(t.Context())
@@ -63,7 +63,7 @@ func TestALateCorrectionDoesNotUndoAnUpgrade(t *testing.T) {
 			d := free.Take(t.Context(), "k", 10)
 			time.Sleep(time.Second)
 			pro.Take(t.Context(), "k", 900)
-			free.Settle(t.Context(), node.Receipt{Key: "k", Cost: 10, Decision: d}, actual, time.Second)
+			internal(free).Settle(t.Context(), receiptOf("k", 10, d), actual, time.Second)
 			time.Sleep(2 * time.Minute)
 			if d := pro.Take(t.Context(), "k", 1000); !d.OK {
 				t.Errorf("after a correction to %d and two idle minutes: %v", actual, d)

@@ -6,7 +6,9 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func TestCostOfARoute(t *testing.T) {
@@ -40,7 +42,7 @@ func TestCostOfARoute(t *testing.T) {
 	} {
 		alone(t, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1), Burst: 100, Costs: c.costs},
 			func(t *testing.T, _ *jatah.Node, l *jatah.Limiter) {
-				if got := l.Cost(c.route); got != c.want {
+				if got := internal(l).Cost(c.route); got != c.want {
 					t.Errorf("%v: %q costs %d, want %d", c.costs, c.route, got, c.want)
 				}
 			})
@@ -82,39 +84,39 @@ func TestCostsBelongToTheDefinition(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Costs: costs}
 	alone(t, limit, func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
 		costs["/a"] = 6
-		if got := l.Cost("/a"); got != 5 {
+		if got := internal(l).Cost("/a"); got != 5 {
 			t.Errorf("the cost is %d after the caller's map changed, want 5", got)
 		}
 		if got := l.Limit().Costs["/a"]; got != 5 {
 			t.Errorf("the definition shows %d, want 5", got)
 		}
 		limit.Costs = map[string]int64{"/a": 11}
-		if _, err := n.Limit(limit); !errors.Is(err, jatah.ErrLimit) {
+		if _, err := testnode.Define(n, limit); !errors.Is(err, jatah.ErrLimit) {
 			t.Errorf("%v; want ErrLimit", err)
 		}
 		limit.Costs = map[string]int64{"/a": 7}
-		if _, err := n.Limit(limit); err != nil {
+		if _, err := testnode.Define(n, limit); err != nil {
 			t.Fatal(err)
 		}
-		if got, shown := l.Cost("/a"), n.Limits()[0].Costs["/a"]; got != 7 || shown != 7 {
+		if got, shown := internal(l).Cost("/a"), n.Limits()[0].Costs["/a"]; got != 7 || shown != 7 {
 			t.Errorf("after the new definition the cost is %d and shown as %d, want 7", got, shown)
 		}
 	})
 }
 
 func TestLimitsAreEqual(t *testing.T) {
-	a := jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 20, Costs: map[string]int64{"/a": 5}}
+	a := spec.Spec{Name: "api", Rate: jatah.PerSecond(10), Burst: 20, Costs: map[string]int64{"/a": 5}}
 	for _, c := range []struct {
 		name   string
-		change func(l *jatah.Limit)
+		change func(l *spec.Spec)
 		want   bool
 	}{
-		{"itself", func(*jatah.Limit) {}, true},
-		{"another map of the same costs", func(l *jatah.Limit) { l.Costs = map[string]int64{"/a": 5} }, true},
-		{"another cost", func(l *jatah.Limit) { l.Costs = map[string]int64{"/a": 6} }, false},
-		{"no costs", func(l *jatah.Limit) { l.Costs = nil }, false},
-		{"another burst", func(l *jatah.Limit) { l.Burst = 21 }, false},
-		{"another fallback", func(l *jatah.Limit) { l.Fallback = jatah.FallbackDeny }, false},
+		{"itself", func(*spec.Spec) {}, true},
+		{"another map of the same costs", func(l *spec.Spec) { l.Costs = map[string]int64{"/a": 5} }, true},
+		{"another cost", func(l *spec.Spec) { l.Costs = map[string]int64{"/a": 6} }, false},
+		{"no costs", func(l *spec.Spec) { l.Costs = nil }, false},
+		{"another burst", func(l *spec.Spec) { l.Burst = 21 }, false},
+		{"another fallback", func(l *spec.Spec) { l.Fallback = jatah.FallbackDeny }, false},
 	} {
 		b := a
 		c.change(&b)
@@ -122,7 +124,7 @@ func TestLimitsAreEqual(t *testing.T) {
 			t.Errorf("%s: %v, want %v", c.name, a.Equal(b), c.want)
 		}
 	}
-	none, empty := jatah.Limit{Name: "api"}, jatah.Limit{Name: "api", Costs: map[string]int64{}}
+	none, empty := spec.Spec{Name: "api"}, spec.Spec{Name: "api", Costs: map[string]int64{}}
 	if !none.Equal(empty) || !empty.Equal(none) {
 		t.Error("no costs and an empty map are different")
 	}

@@ -172,7 +172,7 @@ func TestTheBackupDecidesWithinAShortDeadline(t *testing.T) {
 				c := lanCluster(t, 5, 0, jatah.Limit{Name: "api", Rate: jatah.PerDay(quota)})
 				var reqs []jatah.Request
 				for _, key := range keysOwnedBy(t, c.Node(5), keys) {
-					reqs = append(reqs, jatah.Request{Limit: "api", Key: key, Cost: quota / 4})
+					reqs = append(reqs, jatah.Request{Limiter: limiterAt(c.Node(5), "api"), Key: key, Cost: quota / 4})
 				}
 				c.Node(5).Batch(t.Context(), reqs)
 				time.Sleep(time.Second)

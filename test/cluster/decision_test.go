@@ -39,9 +39,9 @@ func TestErrorsComeWithoutAWait(t *testing.T) {
 		ctx := t.Context()
 		check := func(key string, cost int64, want error) {
 			t.Helper()
-			reqs := []jatah.Request{{Limit: "api", Key: key, Cost: cost}}
+			reqs := []jatah.Request{{Limiter: api, Key: key, Cost: cost}}
 			all := n.TakeAll(ctx, reqs)
-			waited, _ := api.Wait(ctx, key, cost)
+			waited := api.Wait(ctx, key, cost)
 			_, reserved := api.Reserve(ctx, key, cost, 0)
 			for call, d := range map[string]jatah.Decision{
 				"Take": api.Take(ctx, key, cost), "Wait": waited, "Reserve": reserved,

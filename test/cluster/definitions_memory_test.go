@@ -33,13 +33,13 @@ func withLoneNode(t *testing.T, cfg jatah.Config, test func(t *testing.T, node *
 func TestRemovedPlansAndOverridesLeaveNothingBehind(t *testing.T) {
 	withLoneNode(t, jatah.Config{}, func(t *testing.T, node *jatah.Node, grown func() int64) {
 		define := func(name string, rate int64) (limit, plan *jatah.Limiter) {
-			limit, err := node.Limit(jatah.Limit{Name: "api", Rate: jatah.PerHour(rate),
+			limit, err := testnode.Define(node, jatah.Limit{Name: "api", Rate: jatah.PerHour(rate),
 				Plans:     map[string]jatah.Plan{name: {Rate: jatah.PerHour(50)}},
 				Overrides: []jatah.Override{{Key: name, Rate: jatah.PerHour(99)}}})
 			if err != nil {
 				t.Fatal(err)
 			}
-			limit.LimitFor(name)
+			internal(limit).LimitFor(name)
 			plan, _ = limit.Plan(name)
 			return limit, plan
 		}
@@ -74,17 +74,17 @@ func TestDefinitionsInRequestsKeepToTheirShare(t *testing.T) {
 		withLoneNode(t, jatah.Config{MaxMemory: maxMemory}, func(t *testing.T, node *jatah.Node, grown func() int64) {
 			var err error
 			for i := 1; err == nil; i++ {
-				var l *jatah.Limiter
-				if l, err = node.Resolve(fmt.Sprintf(format, i)); err == nil {
-					l.LimitFor("k")
+				_, err = internalNode(node).Resolve(fmt.Sprintf(format, i))
+				if err == nil {
+					internal(limiterAt(node, fmt.Sprintf(format, i))).LimitFor("k")
 				}
 			}
-			n, counted := grown(), node.Engine().Memory().Used
+			n, counted := grown(), internalNode(node).Engine().Memory().Used
 			if !errors.Is(err, jatah.ErrOverflow) || counted > maxMemory/8 || counted < n*8/10 {
 				t.Errorf("%.20s: %d bytes, of which %d are counted; %v", format, n, counted, err)
 			}
 			time.Sleep(61 * time.Second)
-			if _, err := node.Resolve("7/d"); err != nil {
+			if _, err := internalNode(node).Resolve("7/d"); err != nil {
 				t.Errorf("after an idle minute: %v", err)
 			}
 		})
@@ -94,7 +94,7 @@ func TestDefinitionsInRequestsKeepToTheirShare(t *testing.T) {
 func TestDifferentThrottlesKeepToTheirShare(t *testing.T) {
 	const maxMemory = 16 << 20
 	withLoneNode(t, jatah.Config{MaxMemory: maxMemory}, func(t *testing.T, node *jatah.Node, grown func() int64) {
-		engine := node.Engine()
+		engine := internalNode(node).Engine()
 		for burst := range int64(4000) {
 			l, _ := engine.Throttle(burst+2, 1, time.Minute, false)
 			l.Take(t.Context(), fmt.Sprint(burst), 1)

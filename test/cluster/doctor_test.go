@@ -99,7 +99,7 @@ func TestDoctorNotesBurstsThatAreTooSmall(t *testing.T) {
 		Plans: map[string]jatah.Plan{"staff": {Rate: jatah.PerMinute(6)}, "guest": {Rate: jatah.PerMinute(1)}}}
 	inBubble(t, 1, login, 1, func(b *bubble) {
 		b.start(4)
-		inline, err := b.hosts[0].node().Resolve("100/min,burst=4")
+		inline, err := internalNode(b.hosts[0].node()).Resolve("100/min,burst=4")
 		if err != nil {
 			b.t.Fatal(err)
 		}
@@ -216,7 +216,7 @@ func TestDoctorNamesWhoIsGoneOrDiffers(t *testing.T) {
 		other := doctorLimit
 		other.Burst++
 		for i, l := range []jatah.Limit{other, {Name: "login", Rate: jatah.PerMinute(5)}} {
-			if _, err := b.hosts[i].node().Limit(l); err != nil {
+			if _, err := testnode.Define(b.hosts[i].node(), l); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -23,7 +24,7 @@ type door func(key string) (ok bool)
 func openDoors(t *testing.T, node *jatah.Node) map[string]door {
 	ctx, rate := t.Context(), jatah.Per(100, 5*time.Minute)
 	define := func(l jatah.Limit) *jatah.Limiter {
-		limiter, err := node.Limit(l)
+		limiter, err := testnode.Define(node, l)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -32,13 +33,13 @@ func openDoors(t *testing.T, node *jatah.Node) map[string]door {
 	api := define(jatah.Limit{Name: "api", Rate: rate})
 	define(jatah.Limit{Name: "site", Rate: jatah.PerMinute(100_000)})
 	child := define(jatah.Limit{Name: "child", Rate: rate, Parent: "site"})
-	throttle, err := node.Engine().Throttle(100, 100, 5*time.Minute, false)
+	throttle, err := internalNode(node).Engine().Throttle(100, 100, 5*time.Minute, false)
 	if err != nil {
 		t.Fatal(err)
 	}
 	byHeader := []middleware.KeyPart{middleware.ByHeader("User")}
 	rules, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{
-		{Limit: "api", Key: byHeader}, {Limit: "site", Key: byHeader}}}}})
+		{Limiter: limiterAt(node, "api"), Key: byHeader}, {Limiter: limiterAt(node, "site"), Key: byHeader}}}}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,7 +55,7 @@ func openDoors(t *testing.T, node *jatah.Node) map[string]door {
 	}
 	batch := func(limit string) door {
 		return func(key string) bool {
-			return node.Batch(ctx, []jatah.Request{{Limit: limit, Key: key, Cost: 1}})[0].OK
+			return node.Batch(ctx, []jatah.Request{{Limiter: limiterAt(node, limit), Key: key, Cost: 1}})[0].OK
 		}
 	}
 	return map[string]door{
@@ -68,7 +69,7 @@ func openDoors(t *testing.T, node *jatah.Node) map[string]door {
 		"Wait": func(key string) bool {
 			soon, cancel := context.WithTimeout(ctx, time.Second)
 			defer cancel()
-			_, err := api.Wait(soon, key, 1)
+			err := api.Wait(soon, key, 1).Err
 			return err == nil
 		},
 	}

@@ -31,13 +31,13 @@ func answersOf(node *jatah.Node, l *jatah.Limiter) (seen []string) {
 	}
 	see(l.Charge(ctx, "k", 10))
 	see(l.Refund(ctx, "k", 5))
-	one := []jatah.Request{{Limit: "api", Key: "k", Cost: 20}}
+	one := []jatah.Request{{Limiter: l, Key: "k", Cost: 20}}
 	for range 2 {
 		see(node.Batch(ctx, one)[0])
 		see(node.TakeAll(ctx, one).Decisions[0])
 	}
 	see(l.Take(ctx, "k", 20))
-	d, _ := l.Wait(ctx, "k", 20)
+	d := l.Wait(ctx, "k", 20)
 	see(d)
 	return seen
 }
@@ -76,7 +76,7 @@ func TestAChildInDryRunLeavesAllToItsParent(t *testing.T) {
 					t.Errorf("%v, want the parent's wait of a minute", d)
 				}
 				began := time.Now()
-				if _, err := l.Wait(context.Background(), "k", 70); err != nil || time.Since(began) != time.Minute {
+				if err := l.Wait(context.Background(), "k", 70).Err; err != nil || time.Since(began) != time.Minute {
 					t.Errorf("Wait took %v, want a minute; error %v", time.Since(began), err)
 				}
 			})
@@ -89,8 +89,8 @@ func TestADryRunNeitherRefusesNorDelays(t *testing.T) {
 		inAloneWith(t, jatah.Config{MaxKeys: 1}, func(node *jatah.Node) {
 			l, ctx, began := mustLimit(t, node, limit), context.Background(), time.Now()
 			for _, key := range []string{"k", "k", "without room"} {
-				waited, _ := l.Wait(ctx, key, 1)
-				all := node.TakeAll(ctx, []jatah.Request{{Limit: "api", Key: key, Cost: 1}})
+				waited := l.Wait(ctx, key, 1)
+				all := node.TakeAll(ctx, []jatah.Request{{Limiter: l, Key: key, Cost: 1}})
 				for i, d := range []jatah.Decision{waited, all.Decisions[0], l.Take(ctx, key, 1), l.Charge(ctx, key, 1)} {
 					if !d.OK || d.Err != nil || d.Delay != 0 || time.Since(began) != 0 {
 						t.Errorf("%s, key %q, call %d: %v after %v", name, key, i, d, time.Since(began))

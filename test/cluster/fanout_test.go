@@ -56,29 +56,29 @@ func greet(n *jatah.Node) fanout.Handler {
 
 func TestCallAllAlone(t *testing.T) {
 	n := testnode.Start(t, jatah.Config{Node: "n1"})
-	n.Topics().Handle("hello", greet(n))
-	expectReplies(t, n.Topics().CallAll(t.Context(), "hello", []byte("x")), "n1: n1 hears x of n1")
-	expectReplies(t, n.Topics().CallAll(t.Context(), "other", nil), "n1: unknown topic")
-	expectReplies(t, n.Topics().CallAll(t.Context(), "", nil), "n1: unknown topic")
-	expectReplies(t, n.Topics().CallAll(t.Context(), "hello"+strings.Repeat("o", 1000), nil), "n1: unknown topic")
-	expectReplies(t, n.Topics().CallAll(t.Context(), "hello", make([]byte, fanout.MaxRequest+1)),
+	internalNode(n).Topics().Handle("hello", greet(n))
+	expectReplies(t, internalNode(n).Topics().CallAll(t.Context(), "hello", []byte("x")), "n1: n1 hears x of n1")
+	expectReplies(t, internalNode(n).Topics().CallAll(t.Context(), "other", nil), "n1: unknown topic")
+	expectReplies(t, internalNode(n).Topics().CallAll(t.Context(), "", nil), "n1: unknown topic")
+	expectReplies(t, internalNode(n).Topics().CallAll(t.Context(), "hello"+strings.Repeat("o", 1000), nil), "n1: unknown topic")
+	expectReplies(t, internalNode(n).Topics().CallAll(t.Context(), "hello", make([]byte, fanout.MaxRequest+1)),
 		"n1: bad response")
-	n.Topics().Handle("hello", nil)
-	expectReplies(t, n.Topics().CallAll(t.Context(), "hello", nil), "n1: unknown topic")
-	n.Topics().Handle("fails", func(context.Context, string, []byte) ([]byte, error) {
+	internalNode(n).Topics().Handle("hello", nil)
+	expectReplies(t, internalNode(n).Topics().CallAll(t.Context(), "hello", nil), "n1: unknown topic")
+	internalNode(n).Topics().Handle("fails", func(context.Context, string, []byte) ([]byte, error) {
 		return nil, errors.New("no such file" + strings.Repeat("!", 5000))
 	})
-	rs := n.Topics().CallAll(t.Context(), "fails", nil)
+	rs := internalNode(n).Topics().CallAll(t.Context(), "fails", nil)
 	expectReplies(t, rs, "n1: bad response")
 	if text := rs[0].Err.Error(); !strings.Contains(text, "no such file") || len(text) > 1200 {
 		t.Errorf("the error has %d bytes: %.100s", len(text), text)
 	}
-	n.Topics().Handle("long", func(context.Context, string, []byte) ([]byte, error) {
+	internalNode(n).Topics().Handle("long", func(context.Context, string, []byte) ([]byte, error) {
 		return make([]byte, fanout.MaxResponse+1), nil
 	})
-	expectReplies(t, n.Topics().CallAll(t.Context(), "long", nil), "n1: bad response")
+	expectReplies(t, internalNode(n).Topics().CallAll(t.Context(), "long", nil), "n1: bad response")
 	n.Close()
-	expectReplies(t, n.Topics().CallAll(t.Context(), "long", nil), "n1: no response")
+	expectReplies(t, internalNode(n).Topics().CallAll(t.Context(), "long", nil), "n1: no response")
 }
 
 // All members answer small and large questions. Then one lacks the topic, one is slow and one is dead. CallAll still
@@ -89,28 +89,28 @@ func TestCallAllMembers(t *testing.T) {
 		asker := b.hosts[1].node()
 		for _, h := range b.hosts {
 			n := h.node()
-			n.Topics().Handle("hello", greet(n))
-			n.Topics().Handle("double", func(_ context.Context, _ string, q []byte) ([]byte, error) {
+			internalNode(n).Topics().Handle("hello", greet(n))
+			internalNode(n).Topics().Handle("double", func(_ context.Context, _ string, q []byte) ([]byte, error) {
 				return slices.Concat(q, q), nil
 			})
 		}
-		expectReplies(b.t, asker.Topics().CallAll(b.t.Context(), "hello", []byte("x")),
+		expectReplies(b.t, internalNode(asker).Topics().CallAll(b.t.Context(), "hello", []byte("x")),
 			"n1: n1 hears x of n2, n2: n2 hears x of n2, n3: n3 hears x of n2, n4: n4 hears x of n2")
 		large := bytes.Repeat([]byte("x"), fanout.MaxRequest)
-		for _, r := range asker.Topics().CallAll(b.t.Context(), "double", large) {
+		for _, r := range internalNode(asker).Topics().CallAll(b.t.Context(), "double", large) {
 			if r.Err != nil || len(r.Body) != 2*len(large) {
 				b.t.Errorf("%s: %d bytes, %v", r.Node, len(r.Body), r.Err)
 			}
 		}
 
-		b.hosts[0].node().Topics().Handle("hello", nil)
-		b.hosts[2].node().Topics().Handle("hello", func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
+		internalNode(b.hosts[0].node()).Topics().Handle("hello", nil)
+		internalNode(b.hosts[2].node()).Topics().Handle("hello", func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		})
 		b.hosts[3].crash()
 		begin := b.now()
-		expectReplies(b.t, asker.Topics().CallAll(b.t.Context(), "hello", []byte("x")),
+		expectReplies(b.t, internalNode(asker).Topics().CallAll(b.t.Context(), "hello", []byte("x")),
 			"n1: unknown topic, n2: n2 hears x of n2, n3: no response, n4: no response")
 		if took := b.now() - begin; took > 2100*time.Millisecond {
 			b.t.Errorf("it took %v without a deadline", took)
@@ -118,7 +118,7 @@ func TestCallAllMembers(t *testing.T) {
 		ctx, cancel := context.WithTimeout(b.t.Context(), 100*time.Millisecond)
 		defer cancel()
 		begin = b.now()
-		asker.Topics().CallAll(ctx, "hello", nil)
+		internalNode(asker).Topics().CallAll(ctx, "hello", nil)
 		if took := b.now() - begin; took > 110*time.Millisecond {
 			b.t.Errorf("it took %v with a deadline of 100ms", took)
 		}
@@ -128,14 +128,14 @@ func TestCallAllMembers(t *testing.T) {
 		})
 		// The dead member still has a Reply.
 		begin = b.now()
-		expectReplies(b.t, b.hosts[0].node().Topics().CallAll(b.t.Context(), "double", []byte("x")),
+		expectReplies(b.t, internalNode(b.hosts[0].node()).Topics().CallAll(b.t.Context(), "double", []byte("x")),
 			"n1: xx, n2: xx, n3: xx, n4: no response")
 		if took := b.now() - begin; took > time.Second {
 			b.t.Errorf("%v were waited for a member known to have failed", took)
 		}
-		b.within(gossipTime, "its grace is over", func() bool { return len(asker.Topics().Members()) == 3 })
+		b.within(gossipTime, "its grace is over", func() bool { return len(internalNode(asker).Topics().Members()) == 3 })
 		b.hosts[2].leave()
-		expectReplies(b.t, asker.Topics().CallAll(b.t.Context(), "double", []byte("x")), "n1: xx, n2: xx")
+		expectReplies(b.t, internalNode(asker).Topics().CallAll(b.t.Context(), "double", []byte("x")), "n1: xx, n2: xx")
 	})
 }
 
@@ -147,7 +147,7 @@ func TestCallAllIsBounded(t *testing.T) {
 		var running, most, runs atomic.Int64
 		for _, h := range b.hosts {
 			self := h.name
-			h.node().Topics().Handle("slow", func(context.Context, string, []byte) ([]byte, error) {
+			internalNode(h.node()).Topics().Handle("slow", func(context.Context, string, []byte) ([]byte, error) {
 				if self == "n2" {
 					most.Store(max(most.Load(), running.Add(1)))
 					defer running.Add(-1)
@@ -155,7 +155,7 @@ func TestCallAllIsBounded(t *testing.T) {
 				}
 				return []byte("ok"), nil
 			})
-			h.node().Topics().Handle("count", func(context.Context, string, []byte) ([]byte, error) {
+			internalNode(h.node()).Topics().Handle("count", func(context.Context, string, []byte) ([]byte, error) {
 				runs.Add(1)
 				return []byte("ok"), nil
 			})
@@ -164,7 +164,7 @@ func TestCallAllIsBounded(t *testing.T) {
 		var wg sync.WaitGroup
 		for range 40 {
 			wg.Go(func() {
-				switch r := asker.Topics().CallAll(b.t.Context(), "slow", nil)[1]; {
+				switch r := internalNode(asker).Topics().CallAll(b.t.Context(), "slow", nil)[1]; {
 				case r.Err == nil:
 					ok.Add(1)
 				case errors.Is(r.Err, fanout.ErrNoResponse) && strings.Contains(r.Err.Error(), "busy"):
@@ -181,7 +181,7 @@ func TestCallAllIsBounded(t *testing.T) {
 		b.weather(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 20 * time.Millisecond, Loss: 0.2,
 			Duplicate: 0.2})
 		for range 50 {
-			expectReplies(b.t, asker.Topics().CallAll(b.t.Context(), "count", nil), "n1: ok, n2: ok")
+			expectReplies(b.t, internalNode(asker).Topics().CallAll(b.t.Context(), "count", nil), "n1: ok, n2: ok")
 		}
 		if runs.Load() != 100 {
 			b.t.Errorf("50 questions ran %d times on two nodes", runs.Load())
@@ -199,9 +199,9 @@ func TestCallAllOlderVersions(t *testing.T) {
 			t.Fatal(err)
 		}
 		n := c.Start(2, jatah.Config{Node: "new", Join: []string{testnode.Addr(1)}})
-		n.Topics().Handle("hello", greet(n))
+		internalNode(n).Topics().Handle("hello", greet(n))
 		begin := time.Now()
-		expectReplies(t, n.Topics().CallAll(t.Context(), "hello", []byte("x")),
+		expectReplies(t, internalNode(n).Topics().CallAll(t.Context(), "hello", []byte("x")),
 			"new: new hears x of new, old: unknown topic")
 		if took := time.Since(begin); took > 500*time.Millisecond {
 			t.Errorf("it took %v", took)

@@ -51,7 +51,7 @@ func TestWaitersAtAllNodesHearThatTokensCameBack(t *testing.T) {
 	forEachPair(t, func(b *bubble, l *jatah.Limiter, key string, giveBack func()) {
 		passed := make(chan error, 1)
 		go func() {
-			_, err := l.Wait(b.t.Context(), key, 1)
+			err := l.Wait(b.t.Context(), key, 1).Err
 			passed <- err
 		}()
 		time.Sleep(500 * time.Millisecond)
@@ -83,7 +83,7 @@ func TestAQueueNamesNoOldWaitAfterAReset(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 			defer cancel()
-			if _, err := l.Wait(ctx, "api", 1); err != nil {
+			if err := l.Wait(ctx, "api", 1).Err; err != nil {
 				t.Errorf("after a reset of %s: %v", emptied, err)
 			}
 		})

@@ -25,28 +25,32 @@ type keyedCall struct {
 
 var keyedCalls = []keyedCall{
 	{"take", 7, 0, func(n *jatah.Node, once node.Idempotent) (jatah.Decision, string) {
-		return once.Take(context.Background(), limiterAt(n, "budget"), "k", 7), ""
+		return jatah.Decision(once.Take(context.Background(), internal(limiterAt(n, "budget")), "k", 7)), ""
 	}},
 	{"charge", 5, 0, func(n *jatah.Node, once node.Idempotent) (jatah.Decision, string) {
-		return once.Charge(context.Background(), limiterAt(n, "budget"), "k", 5), ""
+		return jatah.Decision(once.Charge(context.Background(), internal(limiterAt(n, "budget")), "k", 5)), ""
 	}},
 	{"refund", -3, 0, func(n *jatah.Node, once node.Idempotent) (jatah.Decision, string) {
-		return once.Refund(context.Background(), limiterAt(n, "budget"), "k", 3), ""
+		return jatah.Decision(once.Refund(context.Background(), internal(limiterAt(n, "budget")), "k", 3)), ""
 	}},
 	{"take-all", 2, 0, func(n *jatah.Node, once node.Idempotent) (jatah.Decision, string) {
 		r := once.TakeAll(context.Background(),
-			[]jatah.Request{{Limit: "budget", Key: "k", Cost: 2}, {Limit: "team", Key: "t", Cost: 1}})
+			[]node.Request{requestAt(n, "budget", "k", 2), requestAt(n, "team", "t", 1)})
 		r.Decisions[0].Err = r.Err
-		return r.Decisions[0], ""
+		return jatah.Decision(r.Decisions[0]), ""
 	}},
 	{"reserve", 0, 4, func(n *jatah.Node, once node.Idempotent) (jatah.Decision, string) {
-		held, r := once.Reserve(context.Background(), time.Hour, []jatah.Request{{Limit: "budget", Key: "k", Cost: 4}})
-		return r.Decisions[0], held.ID()
+		held, r := once.ReserveAll(context.Background(), time.Hour, []node.Request{requestAt(n, "budget", "k", 4)})
+		return jatah.Decision(r.Decisions[0]), held.ID()
 	}},
 }
 
+func requestAt(n *jatah.Node, limit, key string, cost int64) node.Request {
+	return node.Request{Limiter: internal(limiterAt(n, limit)), Key: key, Cost: cost}
+}
+
 func (k keyedCall) at(n *jatah.Node, key string) (jatah.Decision, string) {
-	return k.do(n, n.Idempotent("", key))
+	return k.do(n, internalNode(n).Idempotent("", key))
 }
 
 // use charges the key "k", and waits until the backup has that.
@@ -166,11 +170,13 @@ func TestARefusedTakeAllIsGivenBackByItsRepeat(t *testing.T) {
 		}
 		limiterAt(c.Node(1), "calls").Charge(ctx, key, 2)
 		time.Sleep(time.Second)
-		reqs := []jatah.Request{{Limit: "budget", Key: "k", Cost: 30}, {Limit: "calls", Key: key, Cost: 1}}
+		reqs := func(n *jatah.Node) []node.Request {
+			return []node.Request{requestAt(n, "budget", "k", 30), requestAt(n, "calls", key, 1)}
+		}
 		for _, to := range []int{holder, refuser} {
 			c.Net.Cut(testnode.Addr(to), testnode.Addr(first))
 		}
-		go c.Node(first).Idempotent("", "a").TakeAll(ctx, reqs)
+		go internalNode(c.Node(first)).Idempotent("", "a").TakeAll(ctx, reqs(c.Node(first)))
 		time.Sleep(20 * time.Millisecond)
 		c.Crash(first)
 		time.Sleep(5 * time.Second)
@@ -178,7 +184,7 @@ func TestARefusedTakeAllIsGivenBackByItsRepeat(t *testing.T) {
 
 		limiterAt(c.Node(holder), "calls").Reset(ctx, key) // the first refusal holds nevertheless
 		for _, n := range append(c.Nodes(), c.Nodes()...) {
-			if r := n.Idempotent("", "a").TakeAll(ctx, reqs); r.OK || r.Err != nil || len(r.Violated) != 1 {
+			if r := internalNode(n).Idempotent("", "a").TakeAll(ctx, reqs(n)); r.OK || r.Err != nil || len(r.Violated) != 1 {
 				t.Errorf("%+v", r)
 			}
 			c.want("budget", "k", 0, 0)
@@ -188,9 +194,10 @@ func TestARefusedTakeAllIsGivenBackByItsRepeat(t *testing.T) {
 
 func TestAnIdempotencyKeyOfOtherArgumentsCountsNothing(t *testing.T) {
 	withBudgets(t, 3, func(c budgets) {
-		takeAll := func(node int, second string) jatah.Result {
-			return c.Node(node).Idempotent("", "a").TakeAll(context.Background(),
-				[]jatah.Request{{Limit: "budget", Key: "k", Cost: 30}, {Limit: "budget", Key: second, Cost: 1}})
+		takeAll := func(at int, second string) node.Result {
+			n := c.Node(at)
+			return internalNode(n).Idempotent("", "a").TakeAll(context.Background(),
+				[]node.Request{requestAt(n, "budget", "k", 30), requestAt(n, "budget", second, 1)})
 		}
 		takeAll(1, "x")
 		if r := takeAll(2, "y"); !errors.Is(r.Err, hybrid.ErrKeyReused) {
@@ -210,7 +217,7 @@ func TestAFloodOfIdempotencyKeysLeavesRoomForOthers(t *testing.T) {
 		time.Sleep(time.Second)
 		take := func(node int, scope string, id int) jatah.Decision {
 			n := c.Node(node)
-			return n.Idempotent(scope, fmt.Sprint(id)).Take(context.Background(), limiterAt(n, "budget"), "k", 1)
+			return jatah.Decision(internalNode(n).Idempotent(scope, fmt.Sprint(id)).Take(context.Background(), internal(limiterAt(n, "budget")), "k", 1))
 		}
 		owner := c.owner()
 		memory := func() int64 { return c.Node(owner).Inspect().Stats().Memory.Used }
@@ -261,7 +268,7 @@ func TestKeyedTakesBesideCreditKeepTheLimit(t *testing.T) {
 			if i%2 == 0 {
 				key = fmt.Sprint(i)
 			}
-			d := n.Idempotent("", key).Take(context.Background(), limiterAt(n, "api"), "k", 1)
+			d := internalNode(n).Idempotent("", key).Take(context.Background(), internal(limiterAt(n, "api")), "k", 1)
 			if d.Err != nil {
 				t.Fatalf("take %d: %v", i, d)
 			}

@@ -92,7 +92,7 @@ func TestADefinitionHoldsOnAllNodesThroughIdleTimeAndACrash(t *testing.T) {
 		round := func(want bool) {
 			for key := range 30 {
 				for i, h := range b.up() {
-					r := []jatah.Request{{Limit: texts[i], Key: fmt.Sprint(key), Cost: 1}}
+					r := []jatah.Request{{Limiter: limiterAt(h.node(), texts[i]), Key: fmt.Sprint(key), Cost: 1}}
 					if d := h.node().Batch(b.t.Context(), r)[0]; d.OK != want || d.Err != nil {
 						b.t.Fatalf("key %d at %s: %v", key, h.name, d)
 					}
@@ -115,10 +115,10 @@ func TestDefinitionsAreBoundedAndIdleOnesMakeRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log testlog.Log
 		node := testnode.Start(t, jatah.Config{Logger: log.Logger()})
-		kept, _ := node.Resolve("2/d")
+		kept, _ := internalNode(node).Resolve("2/d")
 		kept.Take(t.Context(), "k", 2)
 		for i := 1; i <= 10_001; i++ {
-			if _, err := node.Resolve(fmt.Sprint(i, "/s")); errors.Is(err, jatah.ErrOverflow) != (i >= 10_000) {
+			if _, err := internalNode(node).Resolve(fmt.Sprint(i, "/s")); errors.Is(err, jatah.ErrOverflow) != (i >= 10_000) {
 				t.Fatalf("definition %d: %v", i+1, err)
 			}
 		}
@@ -128,13 +128,13 @@ func TestDefinitionsAreBoundedAndIdleOnesMakeRoom(t *testing.T) {
 		}
 		time.Sleep(61 * time.Second)
 		runtime.GC()
-		if n := len(node.Engine().InlineHandles()); n > 10 {
+		if n := len(internalNode(node).Engine().InlineHandles()); n > 10 {
 			t.Errorf("%d idle definitions are still in memory", n)
 		}
-		if _, err := node.Resolve("10000/s"); err != nil {
+		if _, err := internalNode(node).Resolve("10000/s"); err != nil {
 			t.Error(err)
 		}
-		if again, _ := node.Resolve("2/24h"); again != kept || kept.Take(t.Context(), "k", 1).OK {
+		if again, _ := internalNode(node).Resolve("2/24h"); again != kept || kept.Take(t.Context(), "k", 1).OK {
 			t.Error("a Limiter that was kept has lost its place or its keys")
 		}
 		if top, err := node.Inspect().Top(t.Context(), "2/d", 1); err != nil || len(top.Limits[0].Denied) != 1 {
@@ -145,7 +145,7 @@ func TestDefinitionsAreBoundedAndIdleOnesMakeRoom(t *testing.T) {
 		}
 		time.AfterFunc(time.Second, func() { _ = node.Close() })
 		began := time.Now()
-		if _, err := kept.Wait(t.Context(), "k", 1); !errors.Is(err, jatah.ErrClosed) ||
+		if err := kept.Wait(t.Context(), "k", 1).Err; !errors.Is(err, jatah.ErrClosed) ||
 			time.Since(began) > time.Second {
 			t.Errorf("a wait ends after %v with %v", time.Since(began), err)
 		}

@@ -18,7 +18,7 @@ func nodesForKeys(t *testing.T) map[string]*jatah.Limiter {
 	tr := testnode.Transport(t, simnet.New(1), testnode.Addr(1))
 	limiters := map[string]*jatah.Limiter{}
 	for name, cfg := range map[string]jatah.Config{"alone": {},
-		"cluster": {Node: "n1", Transport: tr, Settle: 100 * time.Millisecond}} {
+		"cluster": {Node: "n1", Transport: tr, HandoffTimeout: 100 * time.Millisecond}} {
 		node := testnode.Start(t, cfg)
 		for _, l := range []jatah.Limit{
 			{Name: "bucket", Rate: jatah.PerHour(1), Burst: 1000},
@@ -26,7 +26,7 @@ func nodesForKeys(t *testing.T) map[string]*jatah.Limiter {
 			{Name: "split", Rate: jatah.PerHour(1), Burst: 1000, Mode: jatah.Split},
 			{Name: "strict", Rate: jatah.PerHour(1), Burst: 1000, Mode: jatah.Strict},
 		} {
-			x, err := node.Limit(l)
+			x, err := testnode.Define(node, l)
 			if err != nil {
 				t.Fatal(err)
 			}

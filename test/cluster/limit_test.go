@@ -30,12 +30,12 @@ func TestLimitsComeBackAsTheyWereDefined(t *testing.T) {
 				{Prefix: "in:", Rate: jatah.PerSecond(100), Burst: 100}}},
 	} {
 		node := testnode.Start(t, jatah.Config{})
-		h, err := node.Limit(l)
+		h, err := testnode.Define(node, l)
 		if err != nil {
 			t.Errorf("%s: %v", l.Name, err)
 			continue
 		}
-		if got := h.Limit(); !got.Equal(l) {
+		if got := h.Limit(); !testnode.Equal(got, l) {
 			t.Errorf("%s came back as\n%+v, was\n%+v", l.Name, got, l)
 		}
 		if d := h.Take(t.Context(), "k", 1); !d.OK || d.Err != nil {
@@ -82,9 +82,9 @@ func TestAPlanIsNamedByTheCaller(t *testing.T) {
 	if d := pro.Take(ctx, "u", 90); !d.OK || d.Remaining != 0 {
 		t.Errorf("as pro 90 more: %+v", d)
 	}
-	ds := node.Batch(ctx, []jatah.Request{{Limit: "api", Key: "w", Cost: 50, Plan: "pro"},
-		{Limit: "api", Key: "w", Cost: 1, Plan: "gold"}, {Limit: "api", Key: "w", Cost: 1}})
-	if !ds[0].OK || !errors.Is(ds[1].Err, errs.ErrUnknownPlan) || ds[2].OK {
+	ds := node.Batch(ctx, []jatah.Request{{Limiter: pro, Key: "w", Cost: 50},
+		{Key: "w", Cost: 1}, {Limiter: limiterAt(node, "api"), Key: "w", Cost: 1}})
+	if !ds[0].OK || !errors.Is(ds[1].Err, jatah.ErrInvalid) || ds[2].OK {
 		t.Errorf("a batch with plans: %+v", ds)
 	}
 }

@@ -56,7 +56,7 @@ func keyMemory(b *testing.B, nodes int, limit jatah.Limit, n int) {
 	for i := range max(nodes, 1) {
 		cfg := jatah.Config{Node: fmt.Sprint("n", i), MaxKeys: 2 * n, ForwardTimeout: time.Second, Insecure: true}
 		if nodes > 0 {
-			cfg.SyncInterval, cfg.Settle = memoryTick, 2*memoryTick
+			cfg.SyncInterval, cfg.HandoffTimeout = memoryTick, 2*memoryTick
 			cfg.Transport = testnode.Transport(b, net, testnode.Addr(i+1))
 			cfg.Join = []string{testnode.Addr(1)}
 		}
@@ -93,7 +93,7 @@ func BenchmarkFlood(b *testing.B) {
 	for _, clustered := range []bool{false, true} {
 		for _, policy := range []string{"deny", "allow"} {
 			name := "alone"
-			cfg := jatah.Config{Node: "n1", MaxKeys: 1000, Overflow: policy, Settle: 100 * time.Millisecond}
+			cfg := jatah.Config{Node: "n1", MaxKeys: 1000, Overflow: policy, HandoffTimeout: 100 * time.Millisecond}
 			if clustered {
 				name = "only-member"
 				cfg.Transport = testnode.Transport(b, simnet.New(1), testnode.Addr(1))
@@ -135,7 +135,7 @@ func TestADefinitionIsSmall(t *testing.T) {
 	node := testnode.Start(t, jatah.Config{})
 	before, _ := memoryNow()
 	for i := range limits {
-		l, err := node.Limit(jatah.Limit{Name: fmt.Sprint("tenant/", i), Rate: jatah.PerDay(100)})
+		l, err := testnode.Define(node, jatah.Limit{Name: fmt.Sprint("tenant/", i), Rate: jatah.PerDay(100)})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -52,7 +52,7 @@ func TestCompanyComesAndGoesWhileTakesGoOn(t *testing.T) {
 				b.start(1)
 				b.add(1)
 				n := b.hosts[0].node()
-				slow, err := n.Limit(jatah.Limit{Name: "slow", Rate: jatah.PerHour(1), Burst: 100, Fallback: fb})
+				slow, err := testnode.Define(n, jatah.Limit{Name: "slow", Rate: jatah.PerHour(1), Burst: 100, Fallback: fb})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -68,7 +68,7 @@ func TestCompanyComesAndGoesWhileTakesGoOn(t *testing.T) {
 				time.Sleep(2 * time.Second)
 				second := b.hosts[1]
 				second.open()
-				far, err := second.node().Limit(jatah.Limit{Name: "slow", Rate: jatah.PerHour(1), Burst: 100,
+				far, err := testnode.Define(second.node(), jatah.Limit{Name: "slow", Rate: jatah.PerHour(1), Burst: 100,
 					Fallback: fb})
 				if err != nil {
 					t.Fatal(err)
@@ -158,7 +158,7 @@ func TestDryRunOfTheOnlyMember(t *testing.T) {
 			t.Errorf("%d allowed, %d denied, %d of them let pass", allowed, denied, dry)
 		}
 		limit.DryRun = false
-		if _, err := l.node.Limit(limit); err != nil {
+		if _, err := testnode.Define(l.node, limit); err != nil {
 			t.Fatal(err)
 		}
 		if d := l.lim.Take(context.Background(), "k", 1); d.OK || d.DryRun || d.Remaining != 0 {

@@ -71,11 +71,6 @@ func (c *onCall) anyNode() *jatah.Node {
 	}
 }
 
-func limiterAt(node *jatah.Node, name string) *jatah.Limiter {
-	l, _ := node.Lookup(name)
-	return l
-}
-
 // repeat calls f so many times a second, each time at any node and without waiting for it, until ctx ends.
 func (c *onCall) repeat(ctx context.Context, perSecond float64, f func(*jatah.Node)) {
 	c.running.Go(func() {

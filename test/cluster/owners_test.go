@@ -8,12 +8,12 @@ import (
 // ownersOf returns the owner and the backup of a key by the node's table. Nobody is asked.
 func ownersOf(n *jatah.Node, limit, key string) (owner, backup string) {
 	var names []string
-	for _, m := range n.Engine().Info().Members {
+	for _, m := range internalNode(n).Engine().Info().Members {
 		if m.Partitions > 0 {
 			names = append(names, m.Name)
 		}
 	}
-	r, _ := ring.New(n.Engine().Ring(), names)
+	r, _ := ring.New(internalNode(n).Engine().Ring(), names)
 	p := r.Partition(r.Hash(limit, key))
 	owner, _ = r.Owner(p)
 	backup, _ = r.Backup(p)

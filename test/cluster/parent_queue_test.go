@@ -13,7 +13,7 @@ func TestAQueueAboveTellsEachWhenToStart(t *testing.T) {
 	inAlone(t, func(node *jatah.Node) {
 		mustLimit(t, node, jatah.Limit{Name: "out", Algorithm: jatah.LeakyBucket, Rate: jatah.PerMinute(1), Queue: 9})
 		tenant := mustLimit(t, node, jatah.Limit{Name: "tenant", Rate: jatah.PerSecond(100), Parent: "out"})
-		ask := []jatah.Request{{Limit: "tenant", Key: "a", Cost: 1}}
+		ask := []jatah.Request{{Limiter: tenant, Key: "a", Cost: 1}}
 		for i, take := range []func() jatah.Decision{
 			func() jatah.Decision { return tenant.Take(t.Context(), "a", 1) },
 			func() jatah.Decision { return tenant.Take(t.Context(), "b", 1) },
@@ -25,8 +25,8 @@ func TestAQueueAboveTellsEachWhenToStart(t *testing.T) {
 			}
 		}
 		begun := time.Now()
-		if d, err := tenant.Wait(context.Background(), "a", 1); err != nil || time.Since(begun) != 4*time.Minute {
-			t.Errorf("it waited for %v: %+v, %v", time.Since(begun), d, err)
+		if d := tenant.Wait(context.Background(), "a", 1); d.Err != nil || time.Since(begun) != 4*time.Minute {
+			t.Errorf("it waited for %v: %+v, %v", time.Since(begun), d, d.Err)
 		}
 	})
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/node"
 )
 
 // drain takes single tokens until the limit refuses, and returns how many passed.
@@ -29,7 +28,7 @@ func wantLeft(t *testing.T, l *jatah.Limiter, key string, want int64) {
 func takeToCancel(ctx context.Context, l *jatah.Limiter, key string, cost int64) func() jatah.Decision {
 	d, at := l.Take(ctx, key, cost), time.Now()
 	return func() jatah.Decision {
-		return l.Settle(ctx, node.Receipt{Key: key, Cost: cost, Decision: d}, 0, time.Since(at))
+		return jatah.Decision(internal(l).Settle(ctx, receiptOf(key, cost, d), 0, time.Since(at)))
 	}
 }
 

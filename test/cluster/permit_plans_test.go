@@ -54,8 +54,8 @@ func (c exporters) at(i int, plan string) *jatah.Limiter {
 func (c exporters) fill(plan, key string, want int) (ids []string) {
 	c.t.Helper()
 	for i := range 36 {
-		if p, d := c.at(i, plan).AcquireDetached(c.t.Context(), key, 0); d.OK {
-			ids = append(ids, p.ID)
+		if p, d := internal(c.at(i, plan)).AcquireDetached(c.t.Context(), key, 0); d.OK {
+			ids = append(ids, p.ID())
 		}
 	}
 	if len(ids) != want {
@@ -68,8 +68,8 @@ func (c exporters) fill(plan, key string, want int) (ids []string) {
 func (c exporters) release(key string, ids []string) {
 	c.t.Helper()
 	for i, id := range ids {
-		_, err := c.at(i, "").Renew(c.t.Context(), key, id, 0)
-		if err = cmp.Or(err, c.at(i+1, "").Release(c.t.Context(), key, id)); err != nil {
+		_, err := internal(c.at(i, "")).Renew(c.t.Context(), key, id, 0)
+		if err = cmp.Or(err, internal(c.at(i+1, "")).Release(c.t.Context(), key, id)); err != nil {
 			c.t.Fatalf("permit %d of key %s: %v", i, key, err)
 		}
 	}
@@ -105,17 +105,17 @@ func TestPermitsUnderChangingPlansMatchAPlainTwin(t *testing.T) {
 				switch op := random.IntN(10); {
 				case op < 6 || len(ids) == 0:
 					planOf[key] = cmp.Or(fixed[key], plan)
-					p, d := limiter.AcquireDetached(t.Context(), key, 0)
+					p, d := internal(limiter).AcquireDetached(t.Context(), key, 0)
 					if fits := int64(len(ids)) < maxOf[planOf[key]]; d.OK != fits {
 						t.Fatalf("seed %d, step %d: %s holds %d as %q: %+v", seed, step, key, len(ids), plan, d)
 					}
 					if d.OK {
-						held[key] = append(ids, p.ID)
+						held[key] = append(ids, p.ID())
 					}
 				case op < 7:
-					_, err = limiter.Renew(t.Context(), key, ids[0], 0)
+					_, err = internal(limiter).Renew(t.Context(), key, ids[0], 0)
 				default:
-					err = limiter.Release(t.Context(), key, ids[0])
+					err = internal(limiter).Release(t.Context(), key, ids[0])
 					held[key] = ids[1:]
 				}
 				if err != nil {
@@ -166,8 +166,8 @@ func TestTheFallbackSharesTheMaxOfThePlan(t *testing.T) {
 			want int // a third of the max, rounded up
 		}{{"free", 1}, {"pro", 4}, {"free", 4}} {
 			for range 4 {
-				if p, d := c.at(0, step.plan).AcquireDetached(t.Context(), "k", 0); d.OK {
-					ids = append(ids, p.ID)
+				if p, d := internal(c.at(0, step.plan)).AcquireDetached(t.Context(), "k", 0); d.OK {
+					ids = append(ids, p.ID())
 				}
 			}
 			if len(ids) != step.want {
@@ -275,7 +275,7 @@ func TestALateReleaseOutlivesItsOverride(t *testing.T) {
 		st, _ := c.at(0, "").Peek(t.Context(), "k")
 		c.Crash(1 + slices.IndexFunc(c.Nodes(), func(n *jatah.Node) bool { return n.Name() == st.Owner }))
 		for _, id := range ids {
-			if err := c.at(0, "").Release(t.Context(), "k", id); err != nil && !errors.Is(err, jatah.ErrUnreachable) {
+			if err := internal(c.at(0, "")).Release(t.Context(), "k", id); err != nil && !errors.Is(err, jatah.ErrUnreachable) {
 				t.Fatal(err)
 			}
 		}

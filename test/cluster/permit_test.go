@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
@@ -79,6 +80,8 @@ func TestAPermitLivesAsLongAsItsHandler(t *testing.T) {
 	})
 }
 
+func idOf(p *jatah.Permit) string { return (*hybrid.Permit)(p).ID() }
+
 func TestPermitsExpireAndAreRenewed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, jobs := lone(t, permits(2, 10*time.Second))
@@ -88,8 +91,8 @@ func TestPermitsExpireAndAreRenewed(t *testing.T) {
 			t.Fatalf("%+v", d)
 		}
 		b, d := jobs.Acquire(ctx, "k", time.Second)
-		if !d.OK || d.Remaining != 0 || a.ID == b.ID || !strings.HasSuffix(b.ID, "@"+n.Name()) {
-			t.Fatalf("%s %s %+v", a.ID, b.ID, d)
+		if !d.OK || d.Remaining != 0 || idOf(a) == idOf(b) || !strings.HasSuffix(idOf(b), "@"+n.Name()) {
+			t.Fatalf("%s %s %+v", idOf(a), idOf(b), d)
 		}
 		if c, d := jobs.Acquire(ctx, "k", 0); c != nil || d.OK || d.Err != nil || d.RetryAfter == jatah.Never ||
 			d.RetryAfter <= 0 {
@@ -111,11 +114,11 @@ func TestPermitsExpireAndAreRenewed(t *testing.T) {
 			t.Errorf("a shorter life took away time: %v left, %v", left, err)
 		}
 		time.Sleep(9 * time.Second)
-		if err := jobs.Release(ctx, "k", a.ID); err != nil {
+		if err := internal(jobs).Release(ctx, "k", idOf(a)); err != nil {
 			t.Errorf("it was renewed: %v", err)
 		}
-		for _, id := range []string{a.ID, c.ID, "", "x", "x@nobody", strings.ToLower(a.ID)} {
-			if err := jobs.Release(ctx, "k", id); !errors.Is(err, jatah.ErrPermit) {
+		for _, id := range []string{idOf(a), idOf(c), "", "x", "x@nobody", strings.ToLower(idOf(a))} {
+			if err := internal(jobs).Release(ctx, "k", id); !errors.Is(err, jatah.ErrPermit) {
 				t.Errorf("%q: %v", id, err)
 			}
 		}
@@ -131,7 +134,7 @@ func TestPermitsAreNotTokens(t *testing.T) {
 	for what, err := range map[string]error{"take": jobs.Take(ctx, "k", 1).Err, "look": jobs.Take(ctx, "k", 0).Err,
 		"refund": jobs.Refund(ctx, "k", 1).Err,
 		"charge": jobs.Charge(ctx, "k", 1).Err, "reset": jobs.Reset(ctx, "k"),
-		"batch": n.Batch(ctx, []jatah.Request{{Limit: "jobs", Key: "k", Cost: 1}})[0].Err} {
+		"batch": n.Batch(ctx, []jatah.Request{{Limiter: jobs, Key: "k", Cost: 1}})[0].Err} {
 		if !errors.Is(err, errs.ErrConcurrency) {
 			t.Errorf("%s: %v", what, err)
 		}
@@ -141,14 +144,14 @@ func TestPermitsAreNotTokens(t *testing.T) {
 			t.Errorf("a life of %v: %+v", ttl, d)
 		}
 	}
-	api, err := n.Limit(jatah.Limit{Name: "api", Rate: jatah.PerSecond(1)})
+	api, err := testnode.Define(n, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if _, d := api.Acquire(ctx, "k", 0); !errors.Is(d.Err, errs.ErrNotConcurrency) {
 		t.Errorf("%+v", d)
 	}
-	if err := api.Release(ctx, "k", "x"); !errors.Is(err, errs.ErrNotConcurrency) {
+	if err := internal(api).Release(ctx, "k", "x"); !errors.Is(err, errs.ErrNotConcurrency) {
 		t.Error(err)
 	}
 	var none *jatah.Permit
@@ -164,15 +167,15 @@ func TestPermitsAreNotTokens(t *testing.T) {
 		"max has":                {Name: "x", Rate: jatah.PerSecond(1), Max: 1},
 		"concurrency ... remove": {Name: "api", Algorithm: jatah.Concurrency, Max: 1},
 	} {
-		if _, err := n.Limit(l); !errors.Is(err, jatah.ErrLimit) || !facts.In(err.Error(), says) {
+		if _, err := testnode.Define(n, l); !errors.Is(err, jatah.ErrLimit) || !facts.In(err.Error(), says) {
 			t.Errorf("%+v: %v, which does not say %q", l, err, says)
 		}
 	}
-	if l := jobs.Limit(); !l.Equal(permits(2, time.Minute)) {
+	if l := jobs.Limit(); !testnode.Equal(l, permits(2, time.Minute)) {
 		t.Errorf("the definition came back as %+v", l)
 	}
 	p, _ := jobs.Acquire(ctx, "k", 0)
-	n.RemoveLimit("jobs")
+	testnode.Remove(n, "jobs")
 	if err := p.Release(ctx); !errors.Is(err, jatah.ErrPermit) {
 		t.Errorf("the limit has gone: %v", err)
 	}
@@ -313,7 +316,7 @@ func TestPermitsReleasedElsewhere(t *testing.T) {
 // unanswered counts the requests of all nodes that got no answer from an owner.
 func (b *bubble) unanswered() (n uint64) {
 	for _, h := range b.hosts {
-		stats := h.life.Load().node.Engine().Stats()
+		stats := internalNode(h.life.Load().node).Engine().Stats()
 		n += stats.TimedOut + stats.Unresponsive
 	}
 	return n
@@ -322,7 +325,7 @@ func (b *bubble) unanswered() (n uint64) {
 // owesNothing says that no node has anything left to tell an owner.
 func (b *bubble) owesNothing() bool {
 	time.Sleep(50 * time.Millisecond)
-	return !slices.ContainsFunc(b.hosts, func(h *host) bool { return h.life.Load().node.Engine().Stats().Debts > 0 })
+	return !slices.ContainsFunc(b.hosts, func(h *host) bool { return internalNode(h.life.Load().node).Engine().Stats().Debts > 0 })
 }
 
 // releaseElsewhere acquires a permit at one host, renews it at another, and releases it at all hosts at once.
@@ -338,17 +341,17 @@ func (b *bubble) releaseElsewhere(giver, other *host) error {
 		return p != nil
 	})
 	var faults []error
-	left, err := other.life.Load().lim.Renew(ctx, "k", p.ID, 20*time.Second)
+	left, err := internal(other.life.Load().lim).Renew(ctx, "k", idOf(p), 20*time.Second)
 	if err != nil || left < 19*time.Second {
 		faults = append(faults, fmt.Errorf("renewed elsewhere for %v: %w", left, err))
 	}
-	if err := other.life.Load().lim.Release(ctx, "other", p.ID); !errors.Is(err, jatah.ErrPermit) {
+	if err := internal(other.life.Load().lim).Release(ctx, "other", idOf(p)); !errors.Is(err, jatah.ErrPermit) {
 		faults = append(faults, fmt.Errorf("under another key: %w", err))
 	}
 	var wg sync.WaitGroup
 	results := make([]error, len(b.hosts))
 	for i, at := range b.hosts {
-		wg.Go(func() { results[i] = at.life.Load().lim.Release(ctx, "k", p.ID) })
+		wg.Go(func() { results[i] = internal(at.life.Load().lim).Release(ctx, "k", idOf(p)) })
 	}
 	wg.Wait()
 	done := 0

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
@@ -45,7 +46,7 @@ func TestForIsWhatHoldsForAKey(t *testing.T) {
 			{"", "vip", "pro", 20}, {"free", "vip", "pro", 20}, {"pro", "in:a", "", 50}, {"pro", "in:x", "", 10},
 		} {
 			l := plan(t, api, c.named)
-			got := l.LimitFor(c.key)
+			got := internal(l).LimitFor(c.key)
 			if got.Plan != c.plan || got.Burst != c.burst || got.Plans != nil || got.Overrides != nil ||
 				got.Name != "api" || got.Costs["/export"] != 15 {
 				t.Errorf("%+v: %q, %+v", c, got.Plan, got)
@@ -67,16 +68,11 @@ func TestForIsWhatHoldsForAKey(t *testing.T) {
 		less := planned()
 		delete(less.Plans, "free")
 		pro, free := plan(t, api, "pro"), plan(t, api, "free")
-		if _, err := n.Limit(less); err != nil {
+		if _, err := testnode.Define(n, less); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := api.Plan("free"); !errors.Is(err, errs.ErrUnknownPlan) {
 			t.Errorf("a plan that was removed: %v", err)
-		}
-		if ds := n.Batch(t.Context(),
-			[]jatah.Request{{Limit: "api", Key: "z", Cost: 1, Plan: "free"}}); !errors.Is(ds[0].Err,
-			errs.ErrUnknownPlan) {
-			t.Errorf("a batch under a plan that was removed: %+v", ds)
 		}
 		if d := free.Take(t.Context(), "z", 10); !d.OK {
 			t.Errorf("a handle on a plan that was removed has the limit's amounts: %+v", d)
@@ -90,22 +86,22 @@ func TestForIsWhatHoldsForAKey(t *testing.T) {
 func TestCostsHoldForPlans(t *testing.T) {
 	alone(t, planned(), func(t *testing.T, n *jatah.Node, api *jatah.Limiter) {
 		pro := plan(t, api, "pro")
-		if c := pro.Cost("/export"); c != 15 || api.Cost("/export") != 15 {
+		if c := internal(pro).Cost("/export"); c != 15 || internal(api).Cost("/export") != 15 {
 			t.Fatalf("costs %d", c)
 		}
-		if d := api.Take(t.Context(), "u", api.Cost("/export")); d.OK || d.RetryAfter != jatah.Never {
+		if d := api.Take(t.Context(), "u", internal(api).Cost("/export")); d.OK || d.RetryAfter != jatah.Never {
 			t.Errorf("15 of 10: %+v", d)
 		}
-		if d := pro.Take(t.Context(), "u", pro.Cost("/export")); !d.OK || d.Remaining != 5 {
+		if d := pro.Take(t.Context(), "u", internal(pro).Cost("/export")); !d.OK || d.Remaining != 5 {
 			t.Errorf("15 of 20: %+v", d)
 		}
 		more := planned()
 		more.Costs = map[string]int64{"/export": 18}
-		if _, err := n.Limit(more); err != nil || pro.Cost("/export") != 18 {
-			t.Errorf("a cost that changed: %d, %v", pro.Cost("/export"), err)
+		if _, err := testnode.Define(n, more); err != nil || internal(pro).Cost("/export") != 18 {
+			t.Errorf("a cost that changed: %d, %v", internal(pro).Cost("/export"), err)
 		}
 		more.Costs = map[string]int64{"/export": 51} // above the override's 50 too
-		if _, err := n.Limit(more); !errors.Is(err, jatah.ErrLimit) {
+		if _, err := testnode.Define(n, more); !errors.Is(err, jatah.ErrLimit) {
 			t.Errorf("a cost that no plan lets pass: %v", err)
 		}
 	})
@@ -122,7 +118,7 @@ func TestWaitsUnderAPlan(t *testing.T) {
 		pro, free := plan(t, api, "pro"), plan(t, api, "free")
 		begin := time.Now()
 		for range 60 {
-			if _, err := pro.Wait(t.Context(), "u", 1); err != nil {
+			if err := pro.Wait(t.Context(), "u", 1).Err; err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -132,17 +128,17 @@ func TestWaitsUnderAPlan(t *testing.T) {
 		// The plan of the last request applies, and the key has used more than the 4 tokens of plan free.
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if _, err := free.Wait(ctx, "u", 1); !errors.Is(err, jatah.ErrDeadline) {
+		if err := free.Wait(ctx, "u", 1).Err; !errors.Is(err, jatah.ErrDeadline) {
 			t.Errorf("after a downgrade: %v, want the deadline", err)
 		}
-		if _, err := free.Wait(t.Context(), "u", 5); !errors.Is(err, jatah.ErrImpossible) {
+		if err := free.Wait(t.Context(), "u", 5).Err; !errors.Is(err, jatah.ErrImpossible) {
 			t.Errorf("5 of 4: %v", err)
 		}
-		if _, err := free.Wait(t.Context(), "vip", 20); err != nil {
+		if err := free.Wait(t.Context(), "vip", 20).Err; err != nil {
 			t.Errorf("20 of 20, by override: %v", err)
 		}
 		begin = time.Now()
-		if _, err := free.Wait(t.Context(), "vip", 5); err != nil || time.Since(begin).Round(ms(1)) != ms(250) {
+		if err := free.Wait(t.Context(), "vip", 5).Err; err != nil || time.Since(begin).Round(ms(1)) != ms(250) {
 			t.Errorf("5 more: after %v, %v", time.Since(begin), err)
 		}
 	})
@@ -160,7 +156,7 @@ func TestWaitersUnderAPlanAreWoken(t *testing.T) {
 		var all sync.WaitGroup
 		begin := time.Now()
 		all.Go(func() {
-			if _, err := pro.Wait(t.Context(), "u", 2); err != nil || time.Since(begin) > ms(301) {
+			if err := pro.Wait(t.Context(), "u", 2).Err; err != nil || time.Since(begin) > ms(301) {
 				t.Errorf("%v after %v", err, time.Since(begin))
 			}
 		})
@@ -168,14 +164,14 @@ func TestWaitersUnderAPlanAreWoken(t *testing.T) {
 		api.Refund(t.Context(), "u", 2)
 		all.Wait()
 		all.Go(func() {
-			if _, err := pro.Wait(t.Context(), "u", 2); !errors.Is(err, jatah.ErrClosed) {
+			if err := pro.Wait(t.Context(), "u", 2).Err; !errors.Is(err, jatah.ErrClosed) {
 				t.Errorf("%v, want ErrClosed", err)
 			}
 		})
 		time.Sleep(ms(300))
-		n.RemoveLimit("api")
+		testnode.Remove(n, "api")
 		all.Wait()
-		if q := pro.WaitedKeys(); q != 0 {
+		if q := internal(pro).Handle().WaitedKeys(); q != 0 {
 			t.Errorf("%d queues are left", q)
 		}
 	})
@@ -206,7 +202,7 @@ func TestPlansUnderAParent(t *testing.T) {
 		func(t *testing.T, n *jatah.Node, total *jatah.Limiter) {
 			l := planned()
 			l.Parent = "total"
-			api, err := n.Limit(l)
+			api, err := testnode.Define(n, l)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -220,13 +216,13 @@ func TestPlansUnderAParent(t *testing.T) {
 			if d := pro.Take(ctx, "v", 11); d.OK || d.Remaining != 10 {
 				t.Errorf("11 of 20 under 10 of 30: %+v", d)
 			}
-			if r := n.TakeAll(ctx, []jatah.Request{{Limit: "api", Key: "w", Cost: 5, Plan: "free"},
-				{Limit: "api", Key: "v", Cost: 1, Plan: "pro"}}); r.OK || len(r.Violated) != 1 ||
+			if r := n.TakeAll(ctx, []jatah.Request{{Limiter: plan(t, limiterAt(n, "api"), "free"), Key: "w", Cost: 5},
+				{Limiter: pro, Key: "v", Cost: 1}}); r.OK || len(r.Violated) != 1 ||
 				r.Violated[0] != "api" {
 				t.Errorf("5 of 4 in a take-all: %+v", r)
 			}
-			if r := n.TakeAll(ctx, []jatah.Request{{Limit: "api", Key: "w", Cost: 4, Plan: "free"},
-				{Limit: "api", Key: "v", Cost: 6, Plan: "pro"}}); !r.OK {
+			if r := n.TakeAll(ctx, []jatah.Request{{Limiter: plan(t, limiterAt(n, "api"), "free"), Key: "w", Cost: 4},
+				{Limiter: pro, Key: "v", Cost: 6}}); !r.OK {
 				t.Errorf("4 of 4 and 6 of 20 under 10: %+v", r)
 			}
 			if d := pro.Refund(ctx, "v", 6); !d.OK || d.Remaining != 6 {
@@ -234,11 +230,11 @@ func TestPlansUnderAParent(t *testing.T) {
 			}
 			short, cancel := context.WithTimeout(ctx, time.Minute)
 			defer cancel()
-			if _, err := pro.Wait(short, "v", 7); err == nil {
+			if err := pro.Wait(short, "v", 7).Err; err == nil {
 				t.Error("waited for 7 of the 6 that the parent has left today")
 			}
-			if d, err := pro.Wait(short, "v", 6); err != nil || d.Remaining != 0 {
-				t.Errorf("6 of 6: %+v, %v", d, err)
+			if d := pro.Wait(short, "v", 6); d.Err != nil || d.Remaining != 0 {
+				t.Errorf("6 of 6: %+v, %v", d, d.Err)
 			}
 			if st, err := total.Peek(ctx, "total"); err != nil || st.Remaining != 0 {
 				t.Errorf("%+v, %v", st, err)
@@ -314,8 +310,8 @@ func TestAPlanChangeDoesNotRefillAWindow(t *testing.T) {
 		alone(t, limit, func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
 			_, inRequest := l.With(hourly)
 			for way, err := range map[string]error{
-				"plan":             node.CheckLimits(withPlan),
-				"defined override": node.CheckLimits(withOverride),
+				"plan":             node.CheckLimits(testnode.Convert[spec.Spec](withPlan)),
+				"defined override": node.CheckLimits(testnode.Convert[spec.Spec](withOverride)),
 				"override":         n.SetOverride(t.Context(), "q", override),
 				"request":          inRequest,
 			} {
@@ -435,7 +431,7 @@ func exhaust(ctx context.Context, l *jatah.Limiter, key string) (passed int) {
 		return drain(l, key)
 	}
 	for {
-		if _, d := l.AcquireDetached(ctx, key, 0); !d.OK {
+		if _, d := internal(l).AcquireDetached(ctx, key, 0); !d.OK {
 			return passed
 		}
 		passed++

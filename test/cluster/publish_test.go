@@ -114,7 +114,7 @@ func TestPublishParentsAndOwnDefinitions(t *testing.T) {
 	publishing(t, 1, 3, func(b *bubble) {
 		t := b.t
 		own := hourlyLimit("own", 3)
-		if _, err := b.hosts[2].node().Limit(own); err != nil {
+		if _, err := testnode.Define(b.hosts[2].node(), own); err != nil {
 			t.Fatal(err)
 		}
 		b.hosts[0].publish(hourlyLimit("total", 100))
@@ -130,7 +130,7 @@ func TestPublishParentsAndOwnDefinitions(t *testing.T) {
 		if _, err := b.hosts[2].node().Publish(t.Context(), hourlyLimit("own", 8)); !errors.Is(err, errs.ErrDefined) {
 			t.Errorf("%v", err)
 		}
-		b.hosts[2].node().RemoveLimit("own")
+		testnode.Remove(b.hosts[2].node(), "own")
 		b.mustAgree(time.Second, "child=10/h/10/total own=7/h/7/ total=100/h/100/")
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func oneEachSecond() jatah.Limit {
@@ -16,7 +17,7 @@ func oneEachSecond() jatah.Limit {
 func TestAWaitForAPlaceEndsWithItsLimit(t *testing.T) {
 	for name, end := range map[string]func(*jatah.Node){
 		"closed":  func(n *jatah.Node) { n.Close() },
-		"removed": func(n *jatah.Node) { n.RemoveLimit("out") },
+		"removed": func(n *jatah.Node) { testnode.Remove(n, "out") },
 	} {
 		limit := oneEachSecond()
 		limit.Plans = map[string]jatah.Plan{"pro": {Rate: jatah.PerSecond(2)}}
@@ -24,9 +25,9 @@ func TestAWaitForAPlaceEndsWithItsLimit(t *testing.T) {
 			alone(t, limit, func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
 				began := time.Now()
 				time.AfterFunc(ms(300), func() { end(n) })
-				d, err := plan(t, l, planName).Wait(t.Context(), "k", 5)
-				if d.OK || !errors.Is(err, jatah.ErrClosed) || time.Since(began) != ms(300) {
-					t.Errorf("%s, plan %q: %v after %v", name, planName, err, time.Since(began))
+				d := plan(t, l, planName).Wait(t.Context(), "k", 5)
+				if d.OK || !errors.Is(d.Err, jatah.ErrClosed) || time.Since(began) != ms(300) {
+					t.Errorf("%s, plan %q: %v after %v", name, planName, d.Err, time.Since(began))
 				}
 			})
 		}
@@ -36,7 +37,7 @@ func TestAWaitForAPlaceEndsWithItsLimit(t *testing.T) {
 func TestAClosedNodeDefinesNothing(t *testing.T) {
 	inAlone(t, func(n *jatah.Node) {
 		n.Close()
-		if _, err := n.Limit(oneEachSecond()); !errors.Is(err, jatah.ErrClosed) || len(n.Limits()) > 0 {
+		if _, err := testnode.Define(n, oneEachSecond()); !errors.Is(err, jatah.ErrClosed) || len(n.Limits()) > 0 {
 			t.Errorf("%v; the limits are %v", err, n.Limits())
 		}
 	})
@@ -56,7 +57,7 @@ func TestNoTwoRequestsDepartTogether(t *testing.T) {
 					l.Take(t.Context(), "k", behind)
 					giveUp()
 				})
-				if _, err := l.Wait(ctx, "k", 1); !errors.Is(err, context.Canceled) {
+				if err := l.Wait(ctx, "k", 1).Err; !errors.Is(err, context.Canceled) {
 					t.Fatal(err)
 				}
 				if d := l.Take(t.Context(), "k", 1); d.Delay != want {

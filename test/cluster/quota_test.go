@@ -110,7 +110,7 @@ func TestRetryAfterIsTrue(t *testing.T) {
 		defer cancel()
 		for key, take := range map[string]func(string) jatah.Decision{
 			"Take": func(key string) jatah.Decision { return second.Take(ctx, key, 1) },
-			"Wait": func(key string) jatah.Decision { d, _ := second.Wait(ctx, key, 1); return d },
+			"Wait": func(key string) jatah.Decision { d := second.Wait(ctx, key, 1); return d },
 		} {
 			passed := 0
 			for passed < 500 && first.Take(ctx, key, 1).OK {

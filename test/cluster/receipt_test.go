@@ -2,6 +2,7 @@ package clustertest
 
 import (
 	"errors"
+	"github.com/jatah-io/jatah/internal/node"
 	"math"
 	"reflect"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // slowBucket has 100 tokens, and gains none during a test.
@@ -17,20 +19,20 @@ func slowBucket(name, parent string) jatah.Limit {
 }
 
 func TestSettleRefusesBadInputAndChangesNothing(t *testing.T) {
-	inAlone(t, func(node *jatah.Node) {
-		parent := mustLimit(t, node, slowBucket("parent", ""))
-		child := mustLimit(t, node, slowBucket("child", "parent"))
+	inAlone(t, func(n *jatah.Node) {
+		parent := mustLimit(t, n, slowBucket("parent", ""))
+		child := mustLimit(t, n, slowBucket("child", "parent"))
 		d := child.Take(t.Context(), "k", 20)
 		for name, c := range map[string]struct {
 			receipt node.Receipt
 			actual  int64
 		}{
 			"zero receipt":    {node.Receipt{}, 5},
-			"long key":        {node.Receipt{Key: strings.Repeat("k", jatah.MaxKey+1), Cost: 20, Decision: d}, 0},
-			"negative cost":   {node.Receipt{Key: "k", Cost: -1, Decision: d}, 0},
-			"negative actual": {node.Receipt{Key: "k", Cost: 20, Decision: d}, math.MinInt64},
+			"long key":        {receiptOf(strings.Repeat("k", jatah.MaxKey+1), 20, d), 0},
+			"negative cost":   {receiptOf("k", -1, d), 0},
+			"negative actual": {receiptOf("k", 20, d), math.MinInt64},
 		} {
-			if got := child.Settle(t.Context(), c.receipt, c.actual, 0); got.OK || !errors.Is(got.Err, jatah.ErrInvalid) {
+			if got := internal(child).Settle(t.Context(), c.receipt, c.actual, 0); got.OK || !errors.Is(got.Err, jatah.ErrInvalid) {
 				t.Errorf("%s: %+v", name, got)
 			}
 		}
@@ -41,25 +43,25 @@ func TestSettleRefusesBadInputAndChangesNothing(t *testing.T) {
 
 func TestSettleTakesAnyAge(t *testing.T) {
 	for ago, want := range map[time.Duration]int64{math.MinInt64: 100, -time.Hour: 100, 0: 100, jatah.Never: 80} {
-		inAlone(t, func(node *jatah.Node) {
-			api := mustLimit(t, node, slowBucket("api", ""))
+		inAlone(t, func(n *jatah.Node) {
+			api := mustLimit(t, n, slowBucket("api", ""))
 			d := api.Take(t.Context(), "k", 20)
-			api.Settle(t.Context(), node.Receipt{Key: "k", Cost: 20, Decision: d}, 0, ago)
+			internal(api).Settle(t.Context(), receiptOf("k", 20, d), 0, ago)
 			wantLeft(t, api, "k", want)
 		})
 	}
 }
 
 func TestAResultThatIsNotOKHasNothingToSettle(t *testing.T) {
-	inAlone(t, func(node *jatah.Node) {
-		api := mustLimit(t, node, slowBucket("api", ""))
+	inAlone(t, func(n *jatah.Node) {
+		api := mustLimit(t, n, slowBucket("api", ""))
 		api.Take(t.Context(), "k", 50)
-		for name, second := range map[string]jatah.Request{
-			"denied": {Limiter: api, Key: "other", Cost: 101},
-			"wrong":  {Limit: "unknown", Key: "k", Cost: 1},
+		for name, second := range map[string]node.Request{
+			"denied": {Limiter: internal(api), Key: "other", Cost: 101},
+			"wrong":  {Key: "k", Cost: 1},
 		} {
-			result := node.TakeAll(t.Context(), []jatah.Request{{Limiter: api, Key: "k", Cost: 20}, second})
-			if d := api.Settle(t.Context(), result.Receipt(0), 0, 0); !errors.Is(d.Err, jatah.ErrInvalid) {
+			result := internalNode(n).TakeAll(t.Context(), []node.Request{{Limiter: internal(api), Key: "k", Cost: 20}, second})
+			if d := internal(api).Settle(t.Context(), result.Receipt(0), 0, 0); !errors.Is(d.Err, jatah.ErrInvalid) {
 				t.Errorf("%s: %+v", name, d)
 			}
 		}
@@ -67,48 +69,32 @@ func TestAResultThatIsNotOKHasNothingToSettle(t *testing.T) {
 	})
 }
 
-func TestAReceiptSettlesOnlyTheLimitsThatWereCharged(t *testing.T) {
-	for skipParents, parentLeft := range map[bool]int64{false: 45, true: 50} {
-		inAlone(t, func(node *jatah.Node) {
-			parent := mustLimit(t, node, slowBucket("parent", ""))
-			child := mustLimit(t, node, slowBucket("child", "parent"))
-			parent.Take(t.Context(), "parent", 50)
-			result := node.TakeAll(t.Context(), []jatah.Request{
-				{Limiter: child, Key: "k", Cost: 20, SkipParents: skipParents},
-			})
-			child.Settle(t.Context(), result.Receipt(0), 5, 0)
-			wantLeft(t, child, "k", 95)
-			wantLeft(t, parent, "parent", parentLeft)
-		})
-	}
-}
-
 func TestADetachedPermitIsKnownByItsID(t *testing.T) {
-	inAlone(t, func(node *jatah.Node) {
+	inAlone(t, func(n *jatah.Node) {
 		ctx := t.Context()
-		jobs := mustLimit(t, node, jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1})
-		tokens := mustLimit(t, node, slowBucket("tokens", ""))
+		jobs := mustLimit(t, n, jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1})
+		tokens := mustLimit(t, n, slowBucket("tokens", ""))
 		want := func(call string, got, want error) {
 			t.Helper()
 			if !errors.Is(got, want) {
 				t.Errorf("%s: %v, want %v", call, got, want)
 			}
 		}
-		_, d := jobs.AcquireDetached(ctx, "", 0)
+		_, d := internal(jobs).AcquireDetached(ctx, "", 0)
 		want("acquire without a key", d.Err, jatah.ErrInvalid)
-		permit, _ := jobs.AcquireDetached(ctx, "k", 0)
+		permit, _ := internal(jobs).AcquireDetached(ctx, "k", 0)
 
-		_, err := jobs.Renew(ctx, "k", permit.ID, time.Hour)
+		_, err := internal(jobs).Renew(ctx, "k", permit.ID(), time.Hour)
 		want("renew beyond the TTL", err, jatah.ErrInvalid)
-		_, err = jobs.Renew(ctx, "k", permit.ID, 0)
+		_, err = internal(jobs).Renew(ctx, "k", permit.ID(), 0)
 		want("renew", err, nil)
 
-		want("release under another key", jobs.Release(ctx, "other", permit.ID), jatah.ErrPermit)
-		want("release without an ID", jobs.Release(ctx, "k", ""), jatah.ErrPermit)
-		want("release without a key", jobs.Release(ctx, "", permit.ID), jatah.ErrInvalid)
-		want("release of tokens", tokens.Release(ctx, "k", permit.ID), jatah.ErrInvalid)
-		want("release", jobs.Release(ctx, "k", permit.ID), nil)
-		want("second release", jobs.Release(ctx, "k", permit.ID), jatah.ErrPermit)
+		want("release under another key", internal(jobs).Release(ctx, "other", permit.ID()), jatah.ErrPermit)
+		want("release without an ID", internal(jobs).Release(ctx, "k", ""), jatah.ErrPermit)
+		want("release without a key", internal(jobs).Release(ctx, "", permit.ID()), jatah.ErrInvalid)
+		want("release of tokens", internal(tokens).Release(ctx, "k", permit.ID()), jatah.ErrInvalid)
+		want("release", internal(jobs).Release(ctx, "k", permit.ID()), nil)
+		want("second release", internal(jobs).Release(ctx, "k", permit.ID()), jatah.ErrPermit)
 	})
 }
 
@@ -132,7 +118,7 @@ func TestANodeKeepsItsOwnCopyOfADefinition(t *testing.T) {
 			clear(l.Plans)
 			clear(l.Overrides)
 		}
-		if got := api.Limit(); !got.Equal(want) {
+		if got := api.Limit(); !testnode.Equal(got, want) {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
 	})

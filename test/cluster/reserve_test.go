@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // left returns the balance of a key, in tokens. A debt is negative.
@@ -160,7 +161,7 @@ func TestAReservationEndsWithItsLimit(t *testing.T) {
 	alone(t, jatah.Limit{Name: "llm", Rate: jatah.PerDay(1), Burst: 100},
 		func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
 			r, _ := l.Reserve(t.Context(), "k", 10, 0)
-			n.RemoveLimit("llm")
+			testnode.Remove(n, "llm")
 			for range 2 {
 				if s := r.Commit(t.Context(), 5); !errors.Is(s.Err, jatah.ErrUnknownReservation) {
 					t.Errorf("%+v; want ErrUnknownReservation", s)

@@ -100,7 +100,7 @@ func TestBatchThroughQueueDepartsInOrder(t *testing.T) {
 		for _, h := range b.hosts {
 			var reqs []jatah.Request
 			for range 40 {
-				reqs = append(reqs, jatah.Request{Limit: "api", Key: "batch" + h.name, Cost: 1})
+				reqs = append(reqs, jatah.Request{Limiter: limiterAt(h.node(), "api"), Key: "batch" + h.name, Cost: 1})
 			}
 			begin := time.Now()
 			for i, d := range h.node().Batch(b.t.Context(), reqs) {

@@ -89,9 +89,9 @@ func TestSetSecretsRefusesWhatItCannotBecome(t *testing.T) {
 		if err := alone.SetSecrets(secretOf('a')); !errors.Is(err, jatah.ErrConfig) {
 			t.Errorf("of a node alone: %v", err)
 		}
-		if _, err := jatah.Open(context.Background(), jatah.Config{Node: "x", Secret: secretOf('a'),
-			Secrets: [][]byte{secretOf('a')}}); !errors.Is(err, jatah.ErrConfig) {
-			t.Errorf("both fields: %v", err)
+		if _, err := jatah.Start(context.Background(), jatah.Config{Node: "x", Bind: "127.0.0.1:0",
+			ExtraSecrets: [][]byte{secretOf('a')}}); !errors.Is(err, jatah.ErrConfig) {
+			t.Errorf("ExtraSecrets without Secret: %v", err)
 		}
 	})
 }

@@ -68,7 +68,7 @@ func (s *service) deploy(h *host) {
 }
 
 func (s *service) define(h *host, l jatah.Limit) {
-	if _, err := h.node().Limit(l); err != nil {
+	if _, err := testnode.Define(h.node(), l); err != nil {
 		s.t.Error(err)
 	}
 }

@@ -34,7 +34,7 @@ func perHour(name string, n int64) jatah.Limit {
 func TestSetLimitsReplacesWhatThisProgramDefined(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node, ctx := testnode.Start(t, jatah.Config{Node: "alone"}), t.Context()
-		a, err := node.Limit(perHour("a", 10))
+		a, err := testnode.Define(node, perHour("a", 10))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -68,7 +68,7 @@ func TestSetLimitsReplacesWhatThisProgramDefined(t *testing.T) {
 				t.Errorf("what was used of a limit that stays: %+v, want %d left", d, step.left)
 			}
 		}
-		if got := a.Cost("/x"); got != 3 {
+		if got := internal(a).Cost("/x"); got != 3 {
 			t.Errorf("the cost of a route is %d, want the new one, 3", got)
 		}
 		if d := c.Take(ctx, "u", 1); !errors.Is(d.Err, jatah.ErrClosed) {
@@ -148,7 +148,7 @@ func TestSetLimitsChangesNothingIfOneIsRefused(t *testing.T) {
 			if len(said) != len(c.want) {
 				t.Errorf("%s: %q, want only %q", c.name, said, c.want)
 			}
-			if got := node.Limits(); !slices.EqualFunc(got, defined, jatah.Limit.Equal) {
+			if got := node.Limits(); !slices.EqualFunc(got, defined, testnode.Equal) {
 				t.Errorf("%s: the limits are now %+v, want %+v", c.name, got, defined)
 			}
 		}
@@ -274,11 +274,15 @@ func TestNoRequestFindsItsLimitMissingWhileTheSetChanges(t *testing.T) {
 			return l.Take(ctx, "u", 1).Err
 		},
 		func(name string) error {
-			return node.Batch(ctx, []jatah.Request{{Limit: name, Key: "u", Cost: 1}})[0].Err
+			return node.Batch(ctx, []jatah.Request{{Limiter: handles[name], Key: "u", Cost: 1}})[0].Err
 		},
 		func(name string) error {
-			return node.TakeAll(ctx, []jatah.Request{{Limit: name, Key: "u", Cost: 1},
-				{Limit: "child", Key: "v", Cost: 1, Plan: "pro"}}).Err
+			pro, err := handles["child"].Plan("pro")
+			if err != nil {
+				return err
+			}
+			return node.TakeAll(ctx, []jatah.Request{{Limiter: handles[name], Key: "u", Cost: 1},
+				{Limiter: pro, Key: "v", Cost: 1}}).Err
 		},
 	} {
 		all.Go(func() {
@@ -294,12 +298,12 @@ func TestNoRequestFindsItsLimitMissingWhileTheSetChanges(t *testing.T) {
 		})
 	}
 	steps := make(chan bool)
-	all.Go(func() { // other callers define and remove limits during each change
+	all.Go(func() { // other callers publish and remove limits during each change
 		for range steps {
-			if _, err := node.Limit(perHour("mine", 1)); err != nil {
+			if _, err := node.Publish(ctx, perHour("mine", 1)); err != nil {
 				t.Error(err)
 			}
-			node.RemoveLimit("mine")
+			_ = node.Unpublish(ctx, "mine")
 			_ = node.Limits()
 		}
 	})
@@ -343,8 +347,8 @@ func TestSetLimitsOnAllNodesUnderLoad(t *testing.T) {
 				all.Go(func() {
 					for i := 0; !done.Load(); i++ {
 						for _, d := range h.node().Batch(context.Background(),
-							[]jatah.Request{{Limit: b.limit.Name, Key: b.keys[0], Cost: 2},
-								{Limit: "child", Key: fmt.Sprint(i), Cost: 1}}) {
+							[]jatah.Request{{Limiter: limiterAt(h.node(), b.limit.Name), Key: b.keys[0], Cost: 2},
+								{Limiter: limiterAt(h.node(), "child"), Key: fmt.Sprint(i), Cost: 1}}) {
 							if d.Err != nil {
 								t.Errorf("%s after %v: %v", h.name, b.now(), d.Err)
 							}
@@ -355,7 +359,7 @@ func TestSetLimitsOnAllNodesUnderLoad(t *testing.T) {
 				all.Go(func() {
 					for !done.Load() {
 						d := h.node().Batch(context.Background(),
-							[]jatah.Request{{Limit: b.limit.Name, Key: b.keys[1], Cost: 2}})[0]
+							[]jatah.Request{{Limiter: limiterAt(h.node(), b.limit.Name), Key: b.keys[1], Cost: 2}})[0]
 						if d.OK {
 							admitted.Add(2)
 						}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // A limit leaves mode split and changes its algorithm at once, while keys are in use: the node goes on.
@@ -20,7 +21,7 @@ func TestLimitLeavesSplitWithAnotherAlgorithm(t *testing.T) {
 		}
 		for _, next := range []jatah.Limit{slow(30, jatah.Hybrid, jatah.FallbackShare), first,
 			slow(30, jatah.Strict, jatah.FallbackShare)} {
-			if _, err := l.node.Limit(next); err != nil {
+			if _, err := testnode.Define(l.node, next); err != nil {
 				b.t.Fatal(err)
 			}
 			if d := l.lim.Take(b.t.Context(), b.keys[0], 1); !d.OK {

@@ -69,7 +69,7 @@ func TestSplitSaysWhyACostWithinTheBurstNeverPasses(t *testing.T) {
 		if d := l.Take(context.Background(), "k", 5); d.RetryAfter != jatah.Never || !strings.Contains(d.String(), "share") {
 			t.Error(d)
 		}
-		_, err := l.Wait(context.Background(), "k", 5)
+		err := l.Wait(context.Background(), "k", 5).Err
 		if !errors.Is(err, jatah.ErrImpossible) || !strings.Contains(err.Error(), "share") {
 			t.Error(err)
 		}

@@ -52,7 +52,7 @@ func playStalls(t *testing.T, size int, coordinator bool, stalls []time.Duration
 	for _, n := range c.Nodes() {
 		names = append(names, n.Name())
 	}
-	placed, err := ring.New(c.Node(1).Engine().Ring(), names)
+	placed, err := ring.New(internalNode(c.Node(1)).Engine().Ring(), names)
 	if err != nil {
 		t.Fatal(err)
 	}

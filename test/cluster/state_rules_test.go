@@ -64,7 +64,7 @@ func half(t *testing.T, b *bubble, mode jatah.Mode, first bool) {
 		var nodes []*jatah.Limiter
 		limit.Fallback = b.limit.Fallback
 		for _, h := range b.up() {
-			l, err := h.node().Limit(*limit)
+			l, err := testnode.Define(h.node(), *limit)
 			if err == nil && limit.Plans != nil {
 				l, err = l.Plan("pro")
 			}

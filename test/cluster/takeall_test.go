@@ -54,7 +54,7 @@ func (b *bubble) contend(n int, every time.Duration) {
 				for range n {
 					var reqs []jatah.Request
 					for _, k := range rng.Perm(len(b.keys))[:2+rng.IntN(2)] {
-						reqs = append(reqs, jatah.Request{Limit: b.limit.Name, Key: b.keys[k], Cost: 1 + rng.Int64N(3)})
+						reqs = append(reqs, jatah.Request{Limiter: h.life.Load().lim, Key: b.keys[k], Cost: 1 + rng.Int64N(3)})
 					}
 					h.takeAll(reqs)
 					time.Sleep(time.Duration(rng.ExpFloat64() * float64(every)))
@@ -118,17 +118,17 @@ func TestTenantsShareTheirParent(t *testing.T) {
 			total, child := slow(100, mode, jatah.FallbackShare), b.limit
 			total.Name, child.Parent = "total", "total"
 			for _, h := range b.hosts {
-				if _, err := h.node().Limit(child); !errors.Is(err, jatah.ErrLimit) {
+				if _, err := testnode.Define(h.node(), child); !errors.Is(err, jatah.ErrLimit) {
 					t.Errorf("the parent is unknown: %v", err)
 				}
-				if _, err := h.node().Limit(total); err != nil {
+				if _, err := testnode.Define(h.node(), total); err != nil {
 					t.Fatal(err)
 				}
-				if _, err := h.node().Limit(child); err != nil {
+				if _, err := testnode.Define(h.node(), child); err != nil {
 					t.Fatal(err)
 				}
 				total.Parent = "api"
-				if _, err := h.node().Limit(total); !errors.Is(err, jatah.ErrLimit) {
+				if _, err := testnode.Define(h.node(), total); !errors.Is(err, jatah.ErrLimit) {
 					t.Errorf("a circle: %v", err)
 				}
 				total.Parent = ""
@@ -173,13 +173,13 @@ func TestTenantsShareTheirParent(t *testing.T) {
 				t.Errorf("%+v", d)
 			}
 			ds := b.hosts[1].node().Batch(b.t.Context(),
-				[]jatah.Request{{Limit: "api", Key: "tenant-new", Cost: rest + 1},
-					{Limit: "api", Key: "tenant-new", Cost: rest}})
+				[]jatah.Request{{Limiter: b.hosts[1].life.Load().lim, Key: "tenant-new", Cost: rest + 1},
+					{Limiter: b.hosts[1].life.Load().lim, Key: "tenant-new", Cost: rest}})
 			if ds[0].OK || !ds[1].OK {
 				t.Errorf("%+v", ds)
 			}
 			if r := b.hosts[2].node().TakeAll(b.t.Context(),
-				[]jatah.Request{{Limit: "api", Key: "tenant-new", Cost: 40}}); r.OK ||
+				[]jatah.Request{{Limiter: limiterAt(b.hosts[2].node(), "api"), Key: "tenant-new", Cost: 40}}); r.OK ||
 				!slices.Contains(r.Violated, "total") {
 				t.Errorf("%+v", r)
 			}
@@ -193,19 +193,20 @@ func TestTenantsShareTheirParent(t *testing.T) {
 
 func TestTakeAllTellsBadInput(t *testing.T) {
 	n := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "api", Rate: jatah.PerDay(1), Burst: 5})
-	good := jatah.Request{Limit: "api", Key: "u", Cost: 1}
+	api := limiterAt(n, "api")
+	good := jatah.Request{Limiter: api, Key: "u", Cost: 1}
 	for want, bad := range map[error]jatah.Request{
-		jatah.ErrUnknownLimit: {Limit: "none", Key: "u", Cost: 1},
-		errs.ErrKeyEmpty:      {Limit: "api", Cost: 1},
-		errs.ErrKeyTooLong:    {Limit: "api", Key: string(make([]byte, jatah.MaxKey+1)), Cost: 1},
-		errs.ErrNegativeCost:  {Limit: "api", Key: "u", Cost: -1},
+		jatah.ErrInvalid:     {Key: "u", Cost: 1},
+		errs.ErrKeyEmpty:     {Limiter: api, Cost: 1},
+		errs.ErrKeyTooLong:   {Limiter: api, Key: string(make([]byte, jatah.MaxKey+1)), Cost: 1},
+		errs.ErrNegativeCost: {Limiter: api, Key: "u", Cost: -1},
 	} {
 		r := n.TakeAll(t.Context(), []jatah.Request{good, bad})
 		if r.OK || !errors.Is(r.Err, want) || !errors.Is(r.Decisions[1].Err, want) || r.Decisions[0].Err != nil {
 			t.Errorf("%v: %+v", want, r)
 		}
 	}
-	if d := n.Batch(t.Context(), []jatah.Request{{Limit: "api", Key: "u"}})[0]; d.Remaining != 5 {
+	if d := n.Batch(t.Context(), []jatah.Request{{Limiter: api, Key: "u"}})[0]; d.Remaining != 5 {
 		t.Errorf("%+v", d)
 	}
 	if err := (jatah.Limit{Name: "a", Rate: jatah.PerDay(1), Parent: "a"}).Validate(); !errors.Is(err, jatah.ErrLimit) {

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -17,14 +19,14 @@ import (
 func BenchmarkTick(b *testing.B) {
 	for _, c := range []struct{ nodes, busy int }{{3, 0}, {10, 0}, {3, 3000}} {
 		b.Run(fmt.Sprintf("nodes=%d/busy=%d", c.nodes, c.busy), func(b *testing.B) {
-			node, l := loopbackCluster(b, c.nodes)
-			var asks []jatah.Request
+			n, l := loopbackCluster(b, c.nodes)
+			var asks []node.Request
 			for _, key := range benchKeys(c.busy) {
-				asks = append(asks, jatah.Request{Limiter: l, Key: key, Cost: 1})
+				asks = append(asks, node.Request{Limiter: internal(l), Key: key, Cost: 1})
 			}
-			decisions, ticks := make([]jatah.Decision, 0, c.busy), time.Tick(100*time.Millisecond)
+			decisions, ticks := make([]hybrid.Decision, 0, c.busy), time.Tick(100*time.Millisecond)
 			tick := func() {
-				node.AppendBatch(b.Context(), decisions, asks)
+				internalNode(n).AppendBatch(b.Context(), decisions, asks)
 				<-ticks
 			}
 			for range 20 {

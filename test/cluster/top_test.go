@@ -12,6 +12,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func topOf(t *testing.T, n *jatah.Node, limit string, keys int) inspect.Top {
@@ -27,7 +28,7 @@ func topOf(t *testing.T, n *jatah.Node, limit string, keys int) inspect.Top {
 func TestTopAlone(t *testing.T) {
 	n, api := lone(t, jatah.Limit{Name: "api", Rate: jatah.PerHour(10), Burst: 10})
 	for _, name := range []string{"zero", "idle"} {
-		if _, err := n.Limit(jatah.Limit{Name: name, Rate: jatah.PerHour(0)}); err != nil {
+		if _, err := testnode.Define(n, jatah.Limit{Name: name, Rate: jatah.PerHour(0)}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -151,7 +152,7 @@ func TestTopOfACluster(t *testing.T) {
 			}
 		}
 		time.Sleep(70 * time.Second)
-		asker := b.hosts[0].node().Topics()
+		asker := internalNode(b.hosts[0].node()).Topics()
 		b.within(gossipTime, "the grace of n3 is over", func() bool { return len(asker.Members()) == 2 })
 		if top := topOf(b.t, b.hosts[0].node(), "api", 10); top.Missing != nil ||
 			top.Limits[0].Used != nil && top.Limits[0].Used[0].Used >= most(used) {

@@ -28,7 +28,7 @@ type counterCall struct{ First, Last, Add, Padding int32 }
 
 // serveCounters lets a node carry out counterCalls. A counter is a number, followed by padding.
 func serveCounters(n *jatah.Node) *jatah.Node {
-	values := n.Engine().Values()
+	values := internalNode(n).Engine().Values()
 	var mu sync.Mutex
 	values.Serve(func(slot int, request, reply []byte) ([]byte, bool) {
 		mu.Lock()
@@ -58,10 +58,10 @@ func serveCounters(n *jatah.Node) *jatah.Node {
 func (c counterCall) on(n *jatah.Node) (least, most int64, err error) {
 	call := kv.Call{}
 	call.Request, _ = binary.Append(nil, binary.BigEndian, c)
-	if n.Engine().Values().Spread {
+	if internalNode(n).Engine().Values().Spread {
 		call.Slot = ring.Slot(strconv.Itoa(int(c.First)))
 	}
-	n.Engine().Values().Start(&call)
+	internalNode(n).Engine().Values().Start(&call)
 	call.Wait()
 	if call.Err != nil {
 		return 0, 0, call.Err
@@ -159,7 +159,7 @@ func (c *valueCluster) check(lost int64) {
 
 func (c *valueCluster) wantOwner(want string) {
 	c.t.Helper()
-	if got := slices.Compact(c.via.Load().Engine().Values().Owners()); !slices.Equal(got, []string{want}) {
+	if got := slices.Compact(internalNode(c.via.Load()).Engine().Values().Owners()); !slices.Equal(got, []string{want}) {
 		c.t.Errorf("the values are at %v, want %s", got, want)
 	}
 }
@@ -185,7 +185,7 @@ func TestValuesMoveOnlyWhenTheirOwnerStops(t *testing.T) {
 		if c.failed > 0 || c.refusedTakes > 0 || c.longestCall > 100*time.Millisecond {
 			t.Error("the clients have noticed the restarts")
 		}
-		if info := c.Node(1).Engine().Info(); info.Partitions != ring.DefaultPartitions || info.Owned > 120 {
+		if info := internalNode(c.Node(1)).Engine().Info(); info.Partitions != ring.DefaultPartitions || info.Owned > 120 {
 			t.Errorf("the owner of the values reports %d of %d partitions", info.Owned, info.Partitions)
 		}
 	})

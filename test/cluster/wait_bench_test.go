@@ -29,7 +29,7 @@ func BenchmarkWait(b *testing.B) {
 			return func(b *testing.B) {
 				b.ReportAllocs()
 				for b.Loop() {
-					if _, err := x.l.Wait(ctx, keys[0], 1); err != nil {
+					if err := x.l.Wait(ctx, keys[0], 1).Err; err != nil {
 						b.Fatal(err)
 					}
 				}
@@ -40,7 +40,7 @@ func BenchmarkWait(b *testing.B) {
 		b.Run("parallel/"+x.name, func(b *testing.B) {
 			b.RunParallel(func(pb *testing.PB) {
 				for pb.Next() {
-					_, _ = x.l.Wait(end, keys[0], 1)
+					_ = x.l.Wait(end, keys[0], 1).Err
 				}
 			})
 		})
@@ -54,16 +54,16 @@ func BenchmarkWaitRefused(b *testing.B) {
 	l.Take(context.Background(), "k", 1)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
-	go func() { _, _ = l.Wait(ctx, "k", 1); close(done) }()
+	go func() { _ = l.Wait(ctx, "k", 1).Err; close(done) }()
 	defer func() { cancel(); <-done }()
-	for l.WaitedKeys() == 0 {
+	for internal(l).Handle().WaitedKeys() == 0 {
 		runtime.Gosched()
 	}
 	end, stop := context.WithTimeout(context.Background(), time.Hour)
 	defer stop()
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, err := l.Wait(end, "k", 1); err == nil {
+		if err := l.Wait(end, "k", 1).Err; err == nil {
 			b.Fatal("passed")
 		}
 	}

@@ -34,9 +34,9 @@ func TestWaitersOfAClusterShareTheLimit(t *testing.T) {
 							// Asks of other nodes take up to a millisecond; arrivals are further apart than that, so
 							// their order is known.
 							time.Sleep(ms(2 * i))
-							d, err := h.life.Load().lim.Wait(context.Background(), b.keys[0], 1)
-							if err != nil {
-								b.problem("%s: number %d: %v", h.name, i, err)
+							d := h.life.Load().lim.Wait(context.Background(), b.keys[0], 1)
+							if d.Err != nil {
+								b.problem("%s: number %d: %v", h.name, i, d.Err)
 								return
 							}
 							mu.Lock()
@@ -49,7 +49,7 @@ func TestWaitersOfAClusterShareTheLimit(t *testing.T) {
 						if order[0] < 0 || !slices.IsSorted(order) {
 							b.problem("%s: passed at %v", h.name, order)
 						}
-						if q := h.life.Load().lim.WaitedKeys(); q != 0 {
+						if q := internal(h.life.Load().lim).Handle().WaitedKeys(); q != 0 {
 							b.problem("%s: %d queues are left", h.name, q)
 						}
 					}()
@@ -84,13 +84,13 @@ func TestDeadlinesInACluster(t *testing.T) {
 				ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 				defer cancel()
 				came := b.now()
-				d, err := h.life.Load().lim.Wait(ctx, b.keys[0], 1)
+				d := h.life.Load().lim.Wait(ctx, b.keys[0], 1)
 				mu.Lock()
 				defer mu.Unlock()
 				switch {
-				case err == nil:
+				case d.Err == nil:
 					passed++
-				case errors.Is(err, jatah.ErrDeadline):
+				case errors.Is(d.Err, jatah.ErrDeadline):
 					late++
 					took := b.now() - came
 					if took > ms(50) {
@@ -100,8 +100,8 @@ func TestDeadlinesInACluster(t *testing.T) {
 						b.problem("number %d was refused and told to come back in %v, with %v to wait",
 							i, d.RetryAfter, left)
 					}
-				case !errors.Is(err, context.DeadlineExceeded):
-					b.problem("number %d: %v", i, err)
+				case !errors.Is(d.Err, context.DeadlineExceeded):
+					b.problem("number %d: %v", i, d.Err)
 				}
 			})
 		}
@@ -131,13 +131,13 @@ func TestASilentOwnerRefusesNoDeadline(t *testing.T) {
 				time.Sleep(ms(100 + i))
 				ctx, cancel := context.WithTimeout(context.Background(), 2500*time.Millisecond)
 				defer cancel()
-				if d, err := other.life.Load().lim.Wait(ctx, b.keys[0], 1); err != nil {
-					b.problem("number %d: %+v, %v", i, d, err)
+				if d := other.life.Load().lim.Wait(ctx, b.keys[0], 1); d.Err != nil {
+					b.problem("number %d: %+v, %v", i, d, d.Err)
 				}
 			})
 		}
 		time.Sleep(300 * time.Millisecond)
-		if q := other.life.Load().lim.WaitedKeys(); q != 1 {
+		if q := internal(other.life.Load().lim).Handle().WaitedKeys(); q != 1 {
 			b.problem("%d queues while the owner is silent, want one", q)
 		}
 		b.heal()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // Ten thousand waiters take as much as the limit allows. Some give up, and none leaks.
@@ -40,7 +41,7 @@ func TestTenThousandWaitersLeaveNothingBehind(t *testing.T) {
 						time.AfterFunc(stay, cancel)
 					}
 					defer cancel()
-					_, err := l.Wait(ctx, key, 1)
+					err := l.Wait(ctx, key, 1).Err
 					mu.Lock()
 					defer mu.Unlock()
 					switch {
@@ -93,7 +94,7 @@ func TestWaitersInAStorm(t *testing.T) {
 					case 3:
 						other := limit
 						other.Rate, other.Burst = jatah.PerSecond(50+rng.Int64N(300)), 10+rng.Int64N(20)
-						if _, err := n.Limit(other); err != nil {
+						if _, err := testnode.Define(n, other); err != nil {
 							t.Error(err)
 						}
 					case 4:
@@ -104,7 +105,7 @@ func TestWaitersInAStorm(t *testing.T) {
 							time.AfterFunc(ms(rng.IntN(50)), cancel)
 						}
 						begin := time.Now()
-						_, err := l.Wait(ctx, key, 1+rng.Int64N(12))
+						err := l.Wait(ctx, key, 1+rng.Int64N(12)).Err
 						switch {
 						case err == nil:
 							passed.Add(1)

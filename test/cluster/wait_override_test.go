@@ -9,37 +9,38 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 )
 
 func TestWaitFollowsOverrides(t *testing.T) {
 	const later = 30 * time.Millisecond
-	block, raise := jatah.Override{Key: "k", Block: true}, jatah.Override{Prefix: "k", Rate: jatah.PerHour(5)}
-	blockFor := func(d time.Duration) []jatah.Override {
-		return []jatah.Override{{Key: "k", Block: true, Until: time.Now().Add(d)}}
+	block, raise := spec.Override{Key: "k", Block: true}, spec.Override{Prefix: "k", Rate: jatah.PerHour(5)}
+	blockFor := func(d time.Duration) []spec.Override {
+		return []spec.Override{{Key: "k", Block: true, Until: time.Now().Add(d)}}
 	}
 	alone(t, perHour("api", 2), func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
-		limit, _ := n.Engine().Lookup("api")
+		limit, _ := internalNode(n).Engine().Lookup("api")
 		waits := func(what string, want time.Duration, wantErr error) {
 			t.Helper()
 			begin := time.Now()
-			_, err := l.Wait(t.Context(), "k", 1)
+			err := l.Wait(t.Context(), "k", 1).Err
 			if took := time.Since(begin); !errors.Is(err, wantErr) || took < want || took > want+time.Millisecond {
 				t.Errorf("%s: %v after %v, want %v after %v", what, err, took, wantErr, want)
 			}
 		}
-		limit.SetOverrides([]jatah.Override{block}, nil)
+		limit.SetOverrides([]spec.Override{block}, nil)
 		waits("a block without an end", 0, jatah.ErrImpossible)
 
 		limit.SetOverrides(blockFor(time.Minute), nil)
 		waits("a block that ends", time.Minute, nil)
 
 		limit.SetOverrides(blockFor(time.Hour), nil)
-		time.AfterFunc(later, func() { limit.SetOverrides(nil, []jatah.Override{block}) })
+		time.AfterFunc(later, func() { limit.SetOverrides(nil, []spec.Override{block}) })
 		waits("a block that is removed", later, nil)
 
-		time.AfterFunc(later, func() { limit.SetOverrides([]jatah.Override{raise}, nil) })
+		time.AfterFunc(later, func() { limit.SetOverrides([]spec.Override{raise}, nil) })
 		waits("a raise", later, nil)
-		if got := l.LimitFor("k"); got.Burst != 5 || got.Plan != "" {
+		if got := internal(l).LimitFor("k"); got.Burst != 5 || got.Plan != "" {
 			t.Errorf("LimitFor lacks the raise: %+v", got)
 		}
 	})
@@ -57,7 +58,7 @@ func TestWaitOutlastsAnOverrideThatAdmitsNothing(t *testing.T) {
 		var waiters sync.WaitGroup
 		for range 2 { // the second one joins a queue
 			waiters.Go(func() {
-				_, err := l.Wait(ctx, "k", 1)
+				err := l.Wait(ctx, "k", 1).Err
 				if late := time.Since(end); err != nil || late < 0 || late > time.Millisecond {
 					t.Errorf("%v, %v after the end", err, late)
 				}

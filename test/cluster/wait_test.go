@@ -25,7 +25,7 @@ func alone(t *testing.T, limit jatah.Limit, f func(t *testing.T, n *jatah.Node, 
 		l := testnode.Limit(t, n, limit)
 		f(t, n, l)
 		synctest.Wait()
-		if q := l.WaitedKeys(); q != 0 {
+		if q := internal(l).Handle().WaitedKeys(); q != 0 {
 			t.Errorf("%d keys have a queue though nobody waits", q)
 		}
 		if err := n.Close(); err != nil {
@@ -66,13 +66,13 @@ func play(t *testing.T, l *jatah.Limiter, key string, visits []visit) {
 		}
 		all.Go(func() {
 			defer cancel()
-			d, err := l.Wait(ctx, key, v.cost)
-			v.ended, v.passed, v.err = time.Since(begin), -1, err
-			if err == nil {
+			d := l.Wait(ctx, key, v.cost)
+			v.ended, v.passed, v.err = time.Since(begin), -1, d.Err
+			if d.Err == nil {
 				v.passed = v.ended
 			}
-			if d.OK != (err == nil) || !errors.Is(d.Err, err) {
-				t.Errorf("visit %d: decision %+v with error %v", i, d, err)
+			if d.OK != (d.Err == nil) || !errors.Is(d.Err, d.Err) {
+				t.Errorf("visit %d: decision %+v with error %v", i, d, d.Err)
 			}
 		})
 		synctest.Wait() // it has its place before the next comes
@@ -257,15 +257,15 @@ func TestWaitRefusesAtOnce(t *testing.T) {
 					}
 					if c.rate != (jatah.Rate{}) {
 						limit.Rate, limit.Burst = c.rate, 0
-						if _, err := n.Limit(limit); err != nil {
+						if _, err := testnode.Define(n, limit); err != nil {
 							t.Fatal(err)
 						}
 					}
 					before, _ := l.Peek(hold, "k")
 					begin := time.Now()
-					d, err := l.Wait(ctx, key, c.cost)
-					if !errors.Is(err, c.want) || d.OK || !errors.Is(d.Err, err) || time.Since(begin) != 0 {
-						t.Errorf("after %v: %+v, %v; want %v at once", time.Since(begin), d, err, c.want)
+					d := l.Wait(ctx, key, c.cost)
+					if !errors.Is(d.Err, c.want) || d.OK || !errors.Is(d.Err, d.Err) || time.Since(begin) != 0 {
+						t.Errorf("after %v: %+v, %v; want %v at once", time.Since(begin), d, d.Err, c.want)
 					}
 					if after, _ := l.Peek(hold, "k"); after != before {
 						t.Errorf("the key changed from %+v to %+v", before, after)
@@ -280,7 +280,7 @@ func TestWaitRefusesAtOnce(t *testing.T) {
 // Removing the limit or closing the node wakes all waiters. Later waits fail.
 func TestWaitersEndWithTheLimit(t *testing.T) {
 	for name, end := range map[string]func(n *jatah.Node){
-		"removed": func(n *jatah.Node) { n.RemoveLimit("api") },
+		"removed": func(n *jatah.Node) { testnode.Remove(n, "api") },
 		"closed":  func(n *jatah.Node) { _ = n.Close() },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -293,9 +293,9 @@ func TestWaitersEndWithTheLimit(t *testing.T) {
 						key := fmt.Sprint(i % 3)
 						l.Take(t.Context(), key, 1)
 						all.Go(func() {
-							if d, err := []*jatah.Limiter{l, other}[i%2].Wait(t.Context(), key, 1); !errors.Is(err,
+							if d := []*jatah.Limiter{l, other}[i%2].Wait(t.Context(), key, 1); !errors.Is(d.Err,
 								jatah.ErrClosed) {
-								t.Errorf("%+v, %v; want ErrClosed", d, err)
+								t.Errorf("%+v, %v; want ErrClosed", d, d.Err)
 							}
 						})
 					}
@@ -305,7 +305,7 @@ func TestWaitersEndWithTheLimit(t *testing.T) {
 					if took := time.Since(begin); took != time.Minute {
 						t.Errorf("they were told after %v, want at the end", took)
 					}
-					if _, err := l.Wait(t.Context(), "0", 1); !errors.Is(err, jatah.ErrClosed) {
+					if err := l.Wait(t.Context(), "0", 1).Err; !errors.Is(err, jatah.ErrClosed) {
 						t.Errorf("a wait after the end: %v; want ErrClosed", err)
 					}
 				})
@@ -317,13 +317,13 @@ func TestWaitersEndWithTheLimit(t *testing.T) {
 func TestALimitDefinedAnewHasItsOwnQueues(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerDay(1), Burst: 1}
 	alone(t, limit, func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
-		n.RemoveLimit("api")
-		again, err := n.Limit(limit)
+		testnode.Remove(n, "api")
+		again, err := testnode.Define(n, limit)
 		if err != nil || again == l {
 			t.Fatalf("the removed limit's handle is given out again, %v", err)
 		}
-		if d, err := again.Wait(t.Context(), "k", 1); err != nil {
-			t.Errorf("%+v, %v", d, err)
+		if d := again.Wait(t.Context(), "k", 1); d.Err != nil {
+			t.Errorf("%+v, %v", d, d.Err)
 		}
 		if same, ok := n.Lookup("api"); !ok || same != again {
 			t.Error("Lookup gives another handle than Limit")
@@ -343,12 +343,12 @@ func TestWaitersUseTokensThatComeEarly(t *testing.T) {
 		"a higher rate": {func(n *jatah.Node, _ *jatah.Limiter) {
 			higher := limit
 			higher.Rate = jatah.PerSecond(1)
-			_, _ = n.Limit(higher)
+			_, _ = testnode.Define(n, higher)
 		}, 10 * time.Second},
 		"dry run": {func(n *jatah.Node, _ *jatah.Limiter) {
 			dry := limit
 			dry.DryRun = true
-			_, _ = n.Limit(dry)
+			_, _ = testnode.Define(n, dry)
 		}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -358,8 +358,8 @@ func TestWaitersUseTokensThatComeEarly(t *testing.T) {
 				var all sync.WaitGroup
 				for range 10 {
 					all.Go(func() {
-						if d, err := l.Wait(t.Context(), "k", 1); err != nil {
-							t.Errorf("%+v, %v", d, err)
+						if d := l.Wait(t.Context(), "k", 1); d.Err != nil {
+							t.Errorf("%+v, %v", d, d.Err)
 						}
 					})
 				}

@@ -126,7 +126,7 @@ func TestTheEstimateOfMemoryHolds(t *testing.T) {
 		}
 		set(t, n, list...)
 		each := (heap() - before) / many
-		estimate := int(n.Engine().Budget().Part(budget.Overrides)) / many
+		estimate := int(testnode.Internal(n).Engine().Budget().Part(budget.Overrides)) / many
 		t.Logf("%s: an override takes %d bytes; the estimate is %d", kind, each, estimate)
 		if estimate < each || estimate > each*3/2 {
 			t.Error("the estimate is too far off")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/budget"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/node/errs"
@@ -96,9 +97,9 @@ func TestChangesAtTwoNodesDoNotUndoEachOther(t *testing.T) {
 		wg.Go(func() { set(t, c.Node(2), block("b"), jatah.Override{Key: "both", Block: true, Note: "two"}) })
 		wg.Wait()
 		wantBlocked(t, "a b both", c.Nodes()...)
-		winner, _ := c.Node(3).Inspect().Override("api", block("both"))
+		winner, _ := c.Node(3).Inspect().Override("api", spec.Override(block("both")))
 		for _, n := range c.Nodes() {
-			if o, _ := n.Inspect().Override("api", block("both")); o.Note != winner.Note || o.By != winner.By {
+			if o, _ := n.Inspect().Override("api", spec.Override(block("both"))); o.Note != winner.Note || o.By != winner.By {
 				t.Errorf("%s has %+v, n3 has %+v", n.Name(), o, winner)
 			}
 		}
@@ -188,16 +189,16 @@ func TestAnOverrideOutlivesItsLimit(t *testing.T) {
 			t.Fatal(err)
 		}
 		unused := func() string {
-			o, ok := n.Inspect().Override("api", block("a"))
+			o, ok := n.Inspect().Override("api", spec.Override(block("a")))
 			if !ok || o.By != "ann" || !o.At.Equal(time.Now()) {
 				t.Errorf("%+v", o)
 			}
 			return o.Unused
 		}
-		if _, err := n.Limit(jatah.Limit{Name: "api", Rate: api.Rate}); err != nil || unused() == "" {
+		if _, err := testnode.Define(n, jatah.Limit{Name: "api", Rate: api.Rate}); err != nil || unused() == "" {
 			t.Errorf("without its plan it is still in use: %v", err)
 		}
-		n.RemoveLimit("api")
+		testnode.Remove(n, "api")
 		if unused() == "" {
 			t.Error("without its limit it is still in use")
 		}
@@ -250,7 +251,7 @@ func TestEndedOverridesGiveTheirMemoryBack(t *testing.T) {
 		if err := n.SetOverride(t.Context(), "api", list[1200:]...); !errors.Is(err, errs.ErrFull) {
 			t.Fatalf("the test shows nothing: %v", err)
 		}
-		counted := func() int64 { return n.Engine().Budget().Part(budget.Overrides) }
+		counted := func() int64 { return testnode.Internal(n).Engine().Budget().Part(budget.Overrides) }
 		before := counted()
 		time.Sleep(121 * time.Second)
 		if before < 1<<20 || counted() != 0 {
@@ -277,7 +278,7 @@ func TestEqualAmountsAreChargedOnce(t *testing.T) {
 	for _, o := range equal {
 		remove(t, n, o.Key)
 	}
-	if left := n.Engine().Budget().Part(budget.Overrides); left != 0 {
+	if left := testnode.Internal(n).Engine().Budget().Part(budget.Overrides); left != 0 {
 		t.Errorf("%d bytes are still counted", left)
 	}
 }

@@ -15,8 +15,10 @@ import (
 	"github.com/vmihailenco/msgpack/v5"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node/published"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
+	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // filled sets v to a random value that is not zero. It fails for a new kind of field, so that somebody checks it.
@@ -79,12 +81,12 @@ func sameLimit(a, b []byte) bool {
 
 func roundTrip(t *testing.T, seed uint64, l jatah.Limit) {
 	t.Helper()
-	b, err := published.Encode(l)
+	b, err := published.Encode(testnode.Convert[spec.Spec](l))
 	if err != nil {
 		t.Fatal(err)
 	}
 	got, err := published.Decode(b)
-	if err != nil || !got.Equal(l) || !sameLimit(b, b) {
+	if err != nil || !got.Equal(testnode.Convert[spec.Spec](l)) || !sameLimit(b, b) {
 		t.Errorf("seed %d: %v\n%+v\n%+v", seed, err, got, l)
 	}
 }
@@ -129,7 +131,7 @@ func TestPublishedLimitsKeepTheirNames(t *testing.T) {
 			t.Errorf("%T: %s", c.of, got)
 		}
 	}
-	b, err := published.Encode(jatah.Limit{Name: "api", Rate: jatah.PerMinute(5), Mode: jatah.Strict})
+	b, err := published.Encode(spec.Spec{Name: "api", Rate: jatah.PerMinute(5), Mode: jatah.Strict})
 	if want := "\xc1\x24\x01\x83\xa4Name\xa3api\xa4Rate\xc4\x055/min\xa4Mode\xc4\x06strict"; err != nil ||
 		string(b) != want {
 		t.Errorf("%v: %q, want %q", err, b, want)
@@ -163,9 +165,9 @@ func TestPublishedLimitsOfOtherVersions(t *testing.T) {
 }
 
 func FuzzDecodePublishedLimit(f *testing.F) {
-	b, _ := published.Encode(jatah.Limit{Name: "api", Rates: []jatah.Rate{jatah.PerSecond(1)},
-		Plans: map[string]jatah.Plan{"p": {Burst: 1}}, Costs: map[string]int64{"/": 2},
-		Overrides: []jatah.Override{{Key: "k"}}})
+	b, _ := published.Encode(spec.Spec{Name: "api", Rates: []jatah.Rate{jatah.PerSecond(1)},
+		Plans: map[string]spec.Plan{"p": {Burst: 1}}, Costs: map[string]int64{"/": 2},
+		Overrides: []spec.Override{{Key: "k"}}})
 	f.Add(b)
 	f.Add(append([]byte{0xc1, 0xe1, 0xd4, 3, 1}, slices.Repeat([]byte{0x91}, 60000)...))
 	f.Fuzz(func(t *testing.T, b []byte) {

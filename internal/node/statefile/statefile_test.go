@@ -30,7 +30,7 @@ func begin(t *testing.T, dir, name string) (*jatah.Node, *jatah.Limiter, *testlo
 	t.Helper()
 	log := &testlog.Log{}
 	n := testnode.Open(t, jatah.Config{Node: name, StateDir: dir, Logger: log.Logger()})
-	l, err := n.Limit(perDay)
+	l, err := testnode.Define(n, perDay)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -138,7 +138,7 @@ func TestStateIsWrittenWhileTheNodeRuns(t *testing.T) {
 func TestStateInUseIsRefused(t *testing.T) {
 	dir := t.TempDir()
 	n, _, _ := begin(t, dir, "n1")
-	_, err := jatah.Open(t.Context(), jatah.Config{Node: "n1", StateDir: dir, Logger: slog.New(slog.DiscardHandler)})
+	_, err := testnode.TryOpen(t.Context(), jatah.Config{Node: "n1", StateDir: dir, Logger: slog.New(slog.DiscardHandler)})
 	if !errors.Is(err, errs.ErrStateLocked) || !strings.Contains(err.Error(), "n1.lock") {
 		t.Errorf("a second node on the same file: %v", err)
 	}
@@ -153,11 +153,11 @@ func TestStateDirThatCannotBe(t *testing.T) {
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := jatah.Open(t.Context(), jatah.Config{Node: "n1", StateDir: file}); !errors.Is(err, jatah.ErrConfig) ||
+	if _, err := testnode.TryOpen(t.Context(), jatah.Config{Node: "n1", StateDir: file}); !errors.Is(err, jatah.ErrConfig) ||
 		!strings.Contains(err.Error(), "StateDir") {
 		t.Errorf("%v", err)
 	}
-	if _, err := jatah.Open(t.Context(), jatah.Config{Node: "n1", StateDir: t.TempDir(),
+	if _, err := testnode.TryOpen(t.Context(), jatah.Config{Node: "n1", StateDir: t.TempDir(),
 		StateInterval: time.Millisecond}); !errors.Is(err, jatah.ErrConfig) {
 		t.Errorf("%v", err)
 	}
@@ -302,7 +302,7 @@ func TestAClockThatWentBackCostsOneWindow(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				time.Sleep(start)
 				n, _, _ := begin(t, dir, "n1")
-				l, err := n.Limit(jatah.Limit{Name: "short", Algorithm: algorithm, Rate: jatah.Per(5, 5*time.Second)})
+				l, err := testnode.Define(n, jatah.Limit{Name: "short", Algorithm: algorithm, Rate: jatah.Per(5, 5*time.Second)})
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -66,16 +66,6 @@ func Internal(n *jatah.Node) *node.Node { return (*node.Node)(n) }
 // InternalLimiter returns the implementation of a Limiter.
 func InternalLimiter(l *jatah.Limiter) *node.Limiter { return (*node.Limiter)(l) }
 
-// Lookup returns the Limiter of a limit that the node has.
-func Lookup(tb testing.TB, n *jatah.Node, name string) *jatah.Limiter {
-	tb.Helper()
-	limiter, ok := n.Lookup(name)
-	if !ok {
-		tb.Fatalf("%s has no limit %q", n.Name(), name)
-	}
-	return limiter
-}
-
 // Limit adds a limit to the node's own limits, or replaces the one of its name.
 func Limit(tb testing.TB, n *jatah.Node, limit jatah.Limit) *jatah.Limiter {
 	tb.Helper()
@@ -86,14 +76,30 @@ func Limit(tb testing.TB, n *jatah.Node, limit jatah.Limit) *jatah.Limiter {
 	return limiter
 }
 
-// Define is like [Limit], but returns the error. Any goroutine may call it.
+// Define is like [Limit], but returns the error. Calls for one node must not overlap.
 func Define(n *jatah.Node, limit jatah.Limit) (*jatah.Limiter, error) {
-	limiter, err := Internal(n).Define(Convert[spec.Spec](limit))
-	return (*jatah.Limiter)(limiter), err
+	if err := n.SetLimits(append(ownLimitsExcept(n, limit.Name), limit)...); err != nil {
+		return nil, err
+	}
+	limiter, _ := n.Lookup(limit.Name)
+	return limiter, nil
 }
 
-// Remove removes one of the node's own limits, and reports whether there was one.
-func Remove(n *jatah.Node, name string) bool { return Internal(n).RemoveLimit(name) }
+// Remove removes one of the node's own limits. It panics if the node rejects that, as it does for a parent.
+func Remove(n *jatah.Node, name string) {
+	if err := n.SetLimits(ownLimitsExcept(n, name)...); err != nil {
+		panic(err)
+	}
+}
+
+func ownLimitsExcept(n *jatah.Node, name string) []jatah.Limit {
+	return slices.DeleteFunc(n.Limits(), func(l jatah.Limit) bool {
+		return l.Name == name || n.Inspect().Published(l.Name)
+	})
+}
+
+// Equal reports whether two definitions are the same.
+func Equal(a, b jatah.Limit) bool { return Convert[spec.Spec](a).Equal(Convert[spec.Spec](b)) }
 
 // Convert converts between a public type and its internal counterpart, such as jatah.Limit and spec.Spec. It copies
 // the fields that both have.

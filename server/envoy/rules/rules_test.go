@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/server/envoy/rules"
@@ -180,7 +181,7 @@ func TestDifferentPathsHaveDifferentNames(t *testing.T) {
 		text += fmt.Sprintf("- {key: %q, value: secret, %s}\n", key, rate)
 	}
 	set := parse(t, text)
-	if err := node.CheckLimits(set.Limits()...); err != nil {
+	if err := node.CheckLimits(testnode.Convert[[]spec.Spec](set.Limits())...); err != nil {
 		t.Error(err)
 	}
 	seen := map[string]bool{}
@@ -350,7 +351,7 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if err := node.CheckLimits(set.Limits()...); err != nil {
+		if err := node.CheckLimits(testnode.Convert[[]spec.Spec](set.Limits())...); err != nil {
 			t.Error(err)
 		}
 		for _, r := range set.Rules() {
