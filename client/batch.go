@@ -49,7 +49,7 @@ func (c *Client) Batch(ctx context.Context, reqs []Request) []Decision {
 }
 
 // batchLen returns how many of the takes fit into one request, but at least 1.
-func batchLen(takes []json.RawMessage) int {
+func batchLen(takes [][]byte) int {
 	size := len(emptyBatch)
 	for i, take := range takes {
 		size += len(take) + 1
@@ -60,8 +60,8 @@ func batchLen(takes []json.RawMessage) int {
 	return len(takes)
 }
 
-func batchCall(takes []json.RawMessage) *call {
-	return &call{method: http.MethodPost, path: "/v1/batch", body: encode(takesBody{Takes: takes})}
+func batchCall(takes [][]byte) *call {
+	return &call{method: http.MethodPost, path: "/v1/batch", body: joinTakes(takes).end()}
 }
 
 // splitBatch turns the response to a batch of n takes into an attempt for each.
@@ -217,7 +217,7 @@ func (b *batcher) sendAlone(take *queuedTake) {
 func (b *batcher) sendGroup(ctx context.Context, request *sharedRequest, group []*queuedTake) {
 	defer b.sendNext()
 	defer request.cancel()
-	takes := make([]json.RawMessage, len(group))
+	takes := make([][]byte, len(group))
 	for i, take := range group {
 		takes[i] = take.k.body
 	}

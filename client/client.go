@@ -150,7 +150,7 @@ func newPool(secure *tls.Config) http.RoundTripper {
 
 // TakeAll charges all requests or none, even if their keys have different owners.
 func (c *Client) TakeAll(ctx context.Context, reqs []Request) Result {
-	resp, err := c.do(ctx, c.chargingCall(ctx, "/v1/take-all", takesBody{Takes: encodeTakes(reqs)}))
+	resp, err := c.do(ctx, c.chargingCall(ctx, "/v1/take-all", joinTakes(encodeTakes(reqs))))
 	if err != nil {
 		return failedResult(reqs, err)
 	}
@@ -170,8 +170,8 @@ func WithIdempotencyKey(ctx context.Context, key string) context.Context {
 
 // chargingCall returns a call that changes a key's tokens, with the idempotency key of ctx. Without one it gets a
 // random key, unless retries are off. A take gets none, so that the node can decide it locally.
-func (c *Client) chargingCall(ctx context.Context, path string, body any) *call {
-	k := &call{method: http.MethodPost, path: path, body: encode(body), denies: true}
+func (c *Client) chargingCall(ctx context.Context, path string, body object) *call {
+	k := &call{method: http.MethodPost, path: path, body: body.end(), denies: true}
 	k.idempotencyKey, _ = ctx.Value(idempotencyKeyName{}).(string)
 	if k.idempotencyKey != "" {
 		return k

@@ -2,6 +2,7 @@ package client
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 	"strconv"
@@ -61,7 +62,7 @@ func (d *Decision) UnmarshalJSON(data []byte) error {
 		return err
 	}
 	if body.Allowed == nil {
-		return fmt.Errorf("%w: the field allowed is missing", ErrResponse)
+		return errors.New("the field allowed is missing")
 	}
 	*d = Decision(body.fields)
 	d.OK, d.DryRun = *body.Allowed, body.DryRun
@@ -71,8 +72,8 @@ func (d *Decision) UnmarshalJSON(data []byte) error {
 
 // decision decodes a response that must be a decision. It keeps the caller's key, whose bytes JSON may have changed.
 func (r *Response) decision(key Key) (d Decision) {
-	if err := r.decode("a decision", &d); err != nil {
-		return Decision{Err: err}
+	if err := d.UnmarshalJSON(r.Body); err != nil { // json.Unmarshal would scan the body twice more
+		return Decision{Err: fmt.Errorf("%w: %w", r.unexpected("a decision"), err)}
 	}
 	d.Key = key
 	return d

@@ -6,7 +6,7 @@ func Current(c *Client) int { return int(c.at.Load()) }
 var RetryAfter = retryAfter
 
 // Encode returns the body of a take.
-func Encode(r Request) []byte { return encode(r.body()) }
+func Encode(r Request) []byte { return r.object().end() }
 
 // SetMaxPaused bounds the keys that a transport remembers.
 func SetMaxPaused(t *Transport, n int) { t.pauses.max = n }

@@ -47,26 +47,26 @@ func (l *Limiter) Route(route string) *Limiter {
 // Take charges cost tokens to the key if it has them, and denies the request otherwise. A cost of 0 only checks
 // the key.
 func (l *Limiter) Take(ctx context.Context, key Key, cost int64) Decision {
-	return l.decide(ctx, "/v1/take", Request{l, key, cost}.body())
+	return l.decide(ctx, "/v1/take", key, Request{l, key, cost}.object())
 }
 
 // Refund returns n tokens to the key, up to its burst. The Decision is OK unless it has an Err.
 func (l *Limiter) Refund(ctx context.Context, key Key, n int64) Decision {
-	return l.decide(ctx, "/v1/refund", Request{l, key, n}.body())
+	return l.decide(ctx, "/v1/refund", key, Request{l, key, n}.object())
 }
 
 // Charge takes n tokens for work that is already done, even if that puts the key into debt. The Decision is OK unless
 // it has an Err.
 func (l *Limiter) Charge(ctx context.Context, key Key, n int64) Decision {
-	return l.decide(ctx, "/v1/charge", Request{l, key, n}.body())
+	return l.decide(ctx, "/v1/charge", key, Request{l, key, n}.object())
 }
 
-func (l *Limiter) decide(ctx context.Context, path string, body *requestBody) Decision {
+func (l *Limiter) decide(ctx context.Context, path string, key Key, body object) Decision {
 	resp, err := l.c.do(ctx, l.c.chargingCall(ctx, path, body))
 	if err != nil {
 		return Decision{Err: err}
 	}
-	return resp.decision(Key(body.Key))
+	return resp.decision(key)
 }
 
 // Wait is like Take, but blocks until the request passes, including its Delay. It retries after RetryAfter plus a
@@ -129,11 +129,9 @@ func (l *Limiter) waitInQueue(ctx context.Context, d Decision) Decision {
 	d.OK = false
 	d.RetryAfter = d.Delay
 
-	body := Request{l.Route(""), d.Key, d.Cost}.body()
-	body.Ago = new(time.Since(began).Milliseconds())
-	body.ResetAfter = new(d.ResetAfter.Milliseconds())
-	body.Delay = new(d.Delay.Milliseconds())
-	if refund := l.decide(context.WithoutCancel(ctx), "/v1/refund", body); refund.Err != nil {
+	body := l.object(d.Key).number("cost", d.Cost).number("ago_ms", time.Since(began).Milliseconds())
+	body = body.number("reset_after_ms", d.ResetAfter.Milliseconds()).number("delay_ms", d.Delay.Milliseconds())
+	if refund := l.decide(context.WithoutCancel(ctx), "/v1/refund", d.Key, body); refund.Err != nil {
 		d.Err = fmt.Errorf("%w; its place in the queue could not be refunded: %w", d.Err, refund.Err)
 	}
 	return d

@@ -29,8 +29,8 @@ type permitResponse struct {
 // After ErrUncertain, a permit may stay held until it expires.
 func (l *Limiter) Acquire(ctx context.Context, key Key, ttl time.Duration) (*Permit, Decision) {
 	sent := time.Now() // before the request, so that Expires is never too late
-	body := requestBody{Limit: l.name, Key: exactKey(key), PlanName: l.plan, Plan: l.quota, TTL: ceilMillis(ttl)}
-	resp, err := l.c.do(ctx, &call{method: http.MethodPost, path: "/v1/acquire", body: encode(body), denies: true})
+	body := l.object(key).ttl(ttl).end()
+	resp, err := l.c.do(ctx, &call{method: http.MethodPost, path: "/v1/acquire", body: body, denies: true})
 	if err != nil {
 		return nil, Decision{Err: err}
 	}
@@ -92,5 +92,5 @@ func (p *Permit) Release(ctx context.Context) error {
 }
 
 func (p *Permit) body(ttl time.Duration) []byte {
-	return encode(requestBody{Limit: p.limiter.name, Key: exactKey(p.key), Permit: p.id, TTL: ceilMillis(ttl)})
+	return newObject(p.limiter.name, p.key).text("permit", p.id).ttl(ttl).end()
 }

@@ -1,9 +1,12 @@
 package client
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
+	"time"
 )
 
 // A Key identifies whose usage is counted. It has one or more parts, such as Key{"tenant-7", "alice"}, and is the same
@@ -35,22 +38,54 @@ func (k *Key) UnmarshalJSON(data []byte) error {
 	return json.Unmarshal(data, (*[]string)(k))
 }
 
-// exactKey is a Key in a request. Its JSON keeps invalid UTF-8, so that different bytes stay different keys.
-type exactKey Key
-
-func (k exactKey) MarshalJSON() ([]byte, error) {
-	if len(k) == 1 {
-		return appendString(make([]byte, 0, len(k[0])+2), k[0]), nil
-	}
-	b := []byte{'['}
-	for i, part := range k {
-		if i > 0 {
-			b = append(b, ',')
-		}
-		b = appendString(b, part)
-	}
-	return append(b, ']'), nil
+// A Request is one take of [Client.TakeAll], [Client.Batch] or [Client.ReserveAll].
+type Request struct {
+	Limiter *Limiter // must not be nil
+	Key     Key
+	Cost    int64 // in tokens; 0 only checks the key
 }
+
+// object is a JSON object that still lacks its closing brace. Requests about a key are written by hand, because
+// encoding/json replaces invalid UTF-8, which would make different keys equal.
+type object []byte
+
+func newObject(limit string, key Key) object {
+	o := append(make(object, 0, 128), `{"limit":`...)
+	o = append(appendString(o, limit), `,"key":`...)
+	if len(key) == 1 {
+		return appendString(o, key[0])
+	}
+	o = append(o, '[')
+	for i, part := range key {
+		if i > 0 {
+			o = append(o, ',')
+		}
+		o = appendString(o, part)
+	}
+	return append(o, ']')
+}
+
+func (o object) name(name string) object { return append(appendString(append(o, ','), name), ':') }
+
+func (o object) number(name string, n int64) object { return strconv.AppendInt(o.name(name), n, 10) }
+
+// text adds a string, unless it is empty.
+func (o object) text(name, s string) object {
+	if s == "" {
+		return o
+	}
+	return appendString(o.name(name), s)
+}
+
+// ttl adds ttl_ms, unless it is 0.
+func (o object) ttl(ttl time.Duration) object {
+	if ttl == 0 {
+		return o
+	}
+	return o.number("ttl_ms", ceilMillis(ttl))
+}
+
+func (o object) end() []byte { return append(o, '}') }
 
 func appendString(b []byte, s string) []byte {
 	b = append(b, '"')
@@ -64,51 +99,34 @@ func appendString(b []byte, s string) []byte {
 	return append(b, '"')
 }
 
-// A Request is one take of [Client.TakeAll], [Client.Batch] or [Client.ReserveAll].
-type Request struct {
-	Limiter *Limiter // must not be nil
-	Key     Key
-	Cost    int64 // in tokens; 0 only checks the key
-}
-
-// requestBody is the body of a call about one key.
-type requestBody struct {
-	Limit    string   `json:"limit"`
-	Key      exactKey `json:"key"`
-	Cost     *int64   `json:"cost,omitempty"`
-	Route    string   `json:"route,omitempty"`
-	PlanName string   `json:"plan,omitempty"`
-	Plan
-
-	Permit string `json:"permit,omitempty"`
-	TTL    int64  `json:"ttl_ms,omitempty"`
-
-	// A refund of a place in a queue describes the take that it undoes.
-	Ago        *int64 `json:"ago_ms,omitempty"`
-	ResetAfter *int64 `json:"reset_after_ms,omitempty"`
-	Delay      *int64 `json:"delay_ms,omitempty"`
-}
-
-// body returns the body of a take. The node rejects one that has both a route and a cost.
-func (r Request) body() *requestBody {
-	l := r.Limiter
-	body := &requestBody{Limit: l.name, Key: exactKey(r.Key), Route: l.route, PlanName: l.plan, Plan: l.quota}
-	if l.route == "" || r.Cost != 0 {
-		body.Cost = &r.Cost
+// object begins the body of a call with the limit, key, plan and quota.
+func (l *Limiter) object(key Key) object {
+	o := newObject(l.name, key).text("plan", l.plan)
+	if q := l.quota; q.Rate == "" && len(q.Rates) == 0 && q.Burst == nil && q.Max == 0 && q.BillingDay == 0 {
+		return o
 	}
-	return body
+	quota := encode(l.quota)
+	return append(append(o, ','), quota[1:len(quota)-1]...)
 }
 
-// takesBody is the body of a call about several keys.
-type takesBody struct {
-	Takes []json.RawMessage `json:"takes"`
-	TTL   int64             `json:"ttl_ms,omitempty"`
+// object begins the body of a take. The node rejects one that has both a route and a cost.
+func (r Request) object() object {
+	o := r.Limiter.object(r.Key).text("route", r.Limiter.route)
+	if r.Limiter.route != "" && r.Cost == 0 {
+		return o
+	}
+	return o.number("cost", r.Cost)
 }
 
-func encodeTakes(reqs []Request) []json.RawMessage {
-	takes := make([]json.RawMessage, len(reqs))
+// joinTakes begins the body of a call about several keys.
+func joinTakes(takes [][]byte) object {
+	return slices.Concat([]byte(`{"takes":[`), bytes.Join(takes, []byte(",")), []byte("]"))
+}
+
+func encodeTakes(reqs []Request) [][]byte {
+	takes := make([][]byte, len(reqs))
 	for i, r := range reqs {
-		takes[i] = encode(r.body())
+		takes[i] = r.object().end()
 	}
 	return takes
 }

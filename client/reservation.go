@@ -47,7 +47,7 @@ func (l *Limiter) Reserve(ctx context.Context, key Key, estimate int64, ttl time
 
 // ReserveAll is like [Limiter.Reserve] for several requests: one Reservation holds all of them, or none is held.
 func (c *Client) ReserveAll(ctx context.Context, ttl time.Duration, reqs []Request) (Reservation, Result) {
-	resp, err := c.do(ctx, c.chargingCall(ctx, "/v1/reserve", takesBody{encodeTakes(reqs), ceilMillis(ttl)}))
+	resp, err := c.do(ctx, c.chargingCall(ctx, "/v1/reserve", joinTakes(encodeTakes(reqs)).ttl(ttl)))
 	if err != nil {
 		return Reservation{}, failedResult(reqs, err)
 	}
