@@ -14,8 +14,8 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/web/denials"
 	"github.com/jatah-io/jatah/internal/web/fields"
-	"github.com/jatah-io/jatah/internal/web/refusals"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -65,8 +65,8 @@ type Handler struct {
 	mux       *http.ServeMux
 	singles   scratchPool
 	batches   scratchPool
-	denialLog *refusals.Log // nil: denials are not logged
-	json      []string      // Content-Type, shared by all responses
+	denialLog *denials.Log // nil: denials are not logged
+	json      []string     // Content-Type, shared by all responses
 	ruleSet   atomic.Pointer[middleware.RuleSet]
 	texts     fields.Cache[limitText]
 	take      http.HandlerFunc
@@ -91,7 +91,7 @@ func New(n *jatah.Node, cfg Config) *Handler {
 		json: []string{"application/json"},
 	}
 	if cfg.LogDenials {
-		h.denialLog = refusals.New(cfg.Logger, 0)
+		h.denialLog = denials.New(cfg.Logger, 0)
 	}
 	h.untrustedLog.Interval = time.Minute
 	h.gate.rejectionLog.Interval = time.Second

@@ -61,7 +61,9 @@ func referenceDecision(b []byte, t *hybrid.KeyLimit, d *hybrid.Decision, echo []
 }
 
 // referenceHeads are the headers of a decision, each rendered from the definition.
-func referenceHeads(c *Config, t *hybrid.KeyLimit, d *hybrid.Decision, length int, wall func() time.Time) *fields.Values {
+func referenceHeads(
+	c *Config, t *hybrid.KeyLimit, d *hybrid.Decision, length int, wall func() time.Time,
+) *fields.Values {
 	retry := max(1, d.RetryAfter)
 	if d.OK {
 		retry = 0

@@ -121,8 +121,8 @@ func TestDenialsAreLogged(t *testing.T) {
 					want = 1
 				}
 				log := out.String()
-				if n := strings.Count(log, "msg=refused"); n != want ||
-					on && !strings.Contains(log, "msg=refused limit="+call.limit+" key="+call.key+" retry_after=") {
+				if n := strings.Count(log, "msg=denied"); n != want ||
+					on && !strings.Contains(log, "msg=denied limit="+call.limit+" key="+call.key+" retry_after=") {
 					t.Errorf("the log has %q", log)
 				}
 			})

@@ -10,7 +10,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/web/refusals"
+	"github.com/jatah-io/jatah/internal/web/denials"
 )
 
 // Decide finds the request's rule and takes its cost. It may wait like [jatah.Limiter.Take], once for all tokens and
@@ -132,7 +132,7 @@ func (v *Verdict) price() bool {
 }
 
 // log records a denial.
-func (v *Verdict) log(to *refusals.Log) {
+func (v *Verdict) log(to *denials.Log) {
 	for i := range v.Takes {
 		if t := &v.Takes[i]; t.denied {
 			to.Note(t.Name, t.Key, v.RetryAfter)

@@ -427,7 +427,7 @@ func TestDenialsAreLoggedAtMostOnceASecond(t *testing.T) {
 		}
 		time.Sleep(3 * time.Second)
 		synctest.Wait()
-		if got := log.String(); strings.Count(got, "\n") != 2 || strings.Count(got, "msg=refused") != 2 ||
+		if got := log.String(); strings.Count(got, "\n") != 2 || strings.Count(got, "msg=denied") != 2 ||
 			strings.Contains(got, "\x1b") {
 			t.Errorf("the log is %q, want a line for the first and one for the others, with the key quoted", got)
 		}

@@ -11,9 +11,9 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node"
+	"github.com/jatah-io/jatah/internal/web/denials"
 	"github.com/jatah-io/jatah/internal/web/fields"
 	"github.com/jatah-io/jatah/internal/web/problems"
-	"github.com/jatah-io/jatah/internal/web/refusals"
 	"github.com/jatah-io/jatah/middleware/clientip"
 )
 
@@ -57,8 +57,8 @@ type RuleSet struct {
 	client  *clientip.Resolver
 	rules   []*rule
 	log     *slog.Logger
-	denials *refusals.Log // nil: denials are not logged
-	start   time.Time     // the epoch for times of bans
+	denials *denials.Log // nil: denials are not logged
+	start   time.Time    // the epoch for times of bans
 
 	bans *banTable
 
@@ -92,7 +92,7 @@ func New(n *jatah.Node, cfg Config) (*RuleSet, error) {
 		rs.cfg.Before = nil // or a chain of reloads would never be freed
 	}
 	if cfg.LogDenials {
-		rs.denials = refusals.New(rs.log, 0)
+		rs.denials = denials.New(rs.log, 0)
 	}
 	rs.statePool.New = func() any { return new(requestState) }
 	rs.scratch.New = func() any { return new(scratch) }

@@ -1,8 +1,8 @@
-// Package refusals logs refused keys, with at most one line for each limit and interval.
+// Package denials logs denied keys, with at most one line for each limit and interval.
 //
-// The first refusal is logged at once. Further refusals are summed up in one line at the end of the interval, with one
+// The first denial is logged at once. Further denials are summed up in one line at the end of the interval, with one
 // key as an example. Keys are escaped and shortened, because clients choose them.
-package refusals
+package denials
 
 import (
 	"log/slog"
@@ -34,10 +34,10 @@ type Log struct {
 	recent map[string]*recent // the limits that logged within the interval
 }
 
-// recent counts the refusals since a limit's last line.
+// recent counts the denials since a limit's last line.
 type recent struct {
 	n     int
-	key   string // the first refused key
+	key   string // the first denied key
 	retry time.Duration
 }
 
@@ -49,7 +49,7 @@ func New(logger *slog.Logger, every time.Duration) *Log {
 	return &Log{logger: logger, every: every, recent: map[string]*recent{}}
 }
 
-// Note records a refusal. Each limit name takes memory for an interval, so limit must name an existing limit. retry is
+// Note records a denial. Each limit name takes memory for an interval, so limit must name an existing limit. retry is
 // Decision.RetryAfter.
 func (l *Log) Note(limit, key string, retry time.Duration) { l.note(limit, key, retry, false) }
 
@@ -77,7 +77,7 @@ func (l *Log) note(limit, key string, retry time.Duration, inline bool) {
 	l.recent[strings.Clone(limit)] = &recent{}
 	l.mu.Unlock()
 	l.later(limit)
-	l.logger.Info("refused", "limit", limit, "key", show(key), "retry_after", wait(retry))
+	l.logger.Info("denied", "limit", limit, "key", show(key), "retry_after", wait(retry))
 }
 
 // later schedules the summary for the end of the interval.
@@ -93,7 +93,7 @@ func (l *Log) later(limit string) {
 		l.mu.Unlock()
 		if r.n > 0 {
 			l.later(limit)
-			l.logger.Info("refused", "limit", limit, "key", r.key, "retry_after", wait(r.retry), "requests", r.n)
+			l.logger.Info("denied", "limit", limit, "key", r.key, "retry_after", wait(r.retry), "requests", r.n)
 		}
 	})
 }

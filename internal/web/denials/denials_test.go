@@ -1,4 +1,4 @@
-package refusals
+package denials
 
 import (
 	"bytes"
@@ -54,7 +54,7 @@ func expect(t *testing.T, lines []string, want ...string) {
 	}
 }
 
-// The first refusal is logged at once and the others as a sum. No count is lost.
+// The first denial is logged at once and the others as a sum. No count is lost.
 func TestOneLineASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, logger := newPage()
@@ -79,19 +79,19 @@ func TestOneLineASecond(t *testing.T) {
 			}
 		}
 		expect(t, lines,
-			`0s msg=refused limit=api key="user 0" retry_after=2ms`,
-			`0s msg=refused limit=sms key=b retry_after=never`,
-			`1s msg=refused limit=api key="user 1" retry_after=2ms requests=41`,
-			`1s msg=refused limit=sms key=b retry_after=never requests=41`,
-			`2s msg=refused limit=api key="user 42" retry_after=2ms requests=42`,
-			`2s msg=refused limit=sms key=b retry_after=never requests=42`,
-			`3s msg=refused limit=api key="user 84" retry_after=2ms requests=16`,
-			`3s msg=refused limit=sms key=b retry_after=never requests=16`,
-			`1h0m2.4s msg=refused limit=api key=late retry_after=0s`)
+			`0s msg=denied limit=api key="user 0" retry_after=2ms`,
+			`0s msg=denied limit=sms key=b retry_after=never`,
+			`1s msg=denied limit=api key="user 1" retry_after=2ms requests=41`,
+			`1s msg=denied limit=sms key=b retry_after=never requests=41`,
+			`2s msg=denied limit=api key="user 42" retry_after=2ms requests=42`,
+			`2s msg=denied limit=sms key=b retry_after=never requests=42`,
+			`3s msg=denied limit=api key="user 84" retry_after=2ms requests=16`,
+			`3s msg=denied limit=sms key=b retry_after=never requests=16`,
+			`1h0m2.4s msg=denied limit=api key=late retry_after=0s`)
 	})
 }
 
-func TestFloodsOfRefusals(t *testing.T) {
+func TestFloodsOfDenials(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, logger := newPage()
 		l := New(logger, 10*time.Second)
@@ -110,7 +110,7 @@ func TestFloodsOfRefusals(t *testing.T) {
 			t.Errorf("%q", lines)
 		}
 		if n := testing.AllocsPerRun(1000, func() { l.Note("api", "a", 0) }); n != 0 {
-			t.Errorf("a refusal allocates %v times", n)
+			t.Errorf("a denial allocates %v times", n)
 		}
 		time.Sleep(time.Minute)
 	})
@@ -158,8 +158,8 @@ func TestAFloodOfDefinitionsSharesOneLine(t *testing.T) {
 		log.Note("api", "k", time.Second)
 		time.Sleep(3 * Interval)
 		expect(t, p.read()[manyLimits:],
-			"0s msg=refused limit=(inline) key=k retry_after=1s",
-			"0s msg=refused limit=api key=k retry_after=1s",
-			"1s msg=refused limit=(inline) key=k retry_after=1s requests=89")
+			"0s msg=denied limit=(inline) key=k retry_after=1s",
+			"0s msg=denied limit=api key=k retry_after=1s",
+			"1s msg=denied limit=(inline) key=k retry_after=1s requests=89")
 	})
 }
