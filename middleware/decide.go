@@ -103,7 +103,7 @@ func (v *Verdict) price() bool {
 	for i := range v.Takes {
 		u := &v.rule.Limits[i]
 		t := &v.Takes[i]
-		l, ok := v.set.node.Lookup(u.Limit)
+		l, ok := v.set.lookup(u)
 		if !ok {
 			v.Err = fmt.Errorf("%w: %q", jatah.ErrUnknownLimit, u.Limit)
 			return false
@@ -166,13 +166,10 @@ func (q *Request) price(cost Cost, l *node.Limiter) (int64, error) {
 // take takes the tokens of all rate limits, or none.
 func (v *Verdict) take(ctx context.Context) bool {
 	tokens := v.rule.tokens
-	if len(tokens) == 0 {
-		return true
-	}
-	t := &v.Takes[tokens[0]]
-	if len(tokens) == 1 && !t.hasParent() { // under a parent, only a take-all gives receipts
-		t.Decision = jatah.Decision(t.limiter.Take(ctx, t.Key, t.Cost))
-		return v.record(t)
+	// Under a parent, only a take-all gives receipts.
+	needsTakeAll := len(tokens) > 1 || len(tokens) == 1 && v.Takes[tokens[0]].hasParent()
+	if !needsTakeAll || v.set.node == nil {
+		return v.takeEach(ctx)
 	}
 	reqs := make([]node.Request, len(tokens))
 	for n, i := range tokens {
@@ -191,6 +188,19 @@ func (v *Verdict) take(ctx context.Context) bool {
 		v.Err = res.Err
 	}
 	return res.OK
+}
+
+// takeEach takes from one key after the other, and stops at a denial. There are several only if the function Limit,
+// which has no node for a take-all, gets an ambiguous request. A denial then leaves the earlier keys charged.
+func (v *Verdict) takeEach(ctx context.Context) bool {
+	for _, i := range v.rule.tokens {
+		t := &v.Takes[i]
+		t.Decision = jatah.Decision(t.limiter.Take(ctx, t.Key, t.Cost))
+		if !v.record(t) {
+			return false
+		}
+	}
+	return true
 }
 
 func (t *Taken) hasParent() bool { return t.keyLimit().Parent != "" }

@@ -9,10 +9,11 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/middleware"
+	"github.com/jatah-io/jatah/middleware/clientip"
 )
 
-// Anonymous visitors get three requests a day for each address.
-func ExampleRuleSet_Middleware() {
+// Each client gets three requests a day.
+func ExampleLimit() {
 	node, err := jatah.Start(context.Background(), jatah.Config{
 		Limits: []jatah.Limit{{Name: "visitors", Rate: jatah.PerDay(3)}},
 	})
@@ -20,14 +21,8 @@ func ExampleRuleSet_Middleware() {
 		panic(err)
 	}
 	defer node.Close()
-	e, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{
-		When:   []middleware.Condition{middleware.Anonymous()},
-		Limits: []middleware.RuleLimit{{Limit: "visitors", Key: []middleware.KeyPart{middleware.ByIP}}},
-	}}})
-	if err != nil {
-		panic(err)
-	}
-	site := e.Middleware(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	visitors, _ := node.Lookup("visitors")
+	site := middleware.Limit(visitors, middleware.ByIP)(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, "hello\n")
 	}))
 
@@ -42,4 +37,35 @@ func ExampleRuleSet_Middleware() {
 	// 200: 1 left, Retry-After ""
 	// 200: 0 left, Retry-After ""
 	// 429: 0 left, Retry-After "28800"
+}
+
+// Behind a proxy, a rule set reads the client's address from X-Forwarded-For, but only if the proxy is trusted.
+func ExampleNew() {
+	node := start(jatah.Limit{Name: "api", Rate: jatah.PerDay(1)})
+	defer node.Close()
+	proxies, err := clientip.ParseProxies([]string{"10.0.0.0/8"})
+	if err != nil {
+		panic(err)
+	}
+	client, err := clientip.New(clientip.Config{TrustedProxies: proxies})
+	if err != nil {
+		panic(err)
+	}
+	rules, err := middleware.New(node, middleware.Config{Client: client, Rules: []middleware.Rule{{
+		Limits: []middleware.RuleLimit{{Limit: "api", Key: []middleware.KeyPart{middleware.ByIP}}},
+	}}})
+	if err != nil {
+		panic(err)
+	}
+	site := rules.Middleware(http.NotFoundHandler())
+
+	for _, address := range []string{"203.0.113.1", "203.0.113.2", "203.0.113.1"} {
+		r := httptest.NewRequest("GET", "/", nil)
+		r.RemoteAddr = "10.0.0.7:4711"
+		r.Header.Set("X-Forwarded-For", address)
+		w := httptest.NewRecorder()
+		site.ServeHTTP(w, r)
+		fmt.Print(w.Code, " ")
+	}
+	// Output: 404 404 429
 }

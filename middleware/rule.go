@@ -49,10 +49,20 @@ type RuleLimit struct {
 	Counts func(status int) bool
 	// After lists extra costs that are charged as debt when the request is over.
 	After []After
+
+	limiter *node.Limiter // set by the function Limit, to be used instead of looking up the name
 }
 
 // settlesLate reports whether the final cost is known only when the request has ended.
 func (rl *RuleLimit) settlesLate() bool { return rl.Counts != nil || len(rl.After) > 0 }
+
+// lookup returns the current limiter of rl, or false if its limit has been removed.
+func (rs *RuleSet) lookup(rl *RuleLimit) (*node.Limiter, bool) {
+	if rl.limiter != nil {
+		return rl.limiter, true
+	}
+	return rs.node.Lookup(rl.Limit)
+}
 
 // rule is a validated Rule.
 type rule struct {
@@ -94,7 +104,11 @@ func (rs *RuleSet) compile(i int, r Rule) (*rule, error) {
 		c.response = &rs.cfg.Response
 	}
 	for _, u := range r.Limits {
-		l, err := rs.node.Resolve(u.Limit)
+		l := u.limiter
+		var err error
+		if l == nil {
+			l, err = rs.node.Resolve(u.Limit)
+		}
 		if errors.Is(err, jatah.ErrUnknownLimit) {
 			return nil, fmt.Errorf("%w: rule %q uses the limit %q, which is not defined: define it on the node first",
 				ErrConfig, c.Name, u.Limit)

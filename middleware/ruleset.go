@@ -52,7 +52,7 @@ type Config struct {
 
 // A RuleSet decides HTTP requests by an ordered list of rules. Create one with [New]. It is safe for concurrent use.
 type RuleSet struct {
-	node    *node.Node
+	node    *node.Node // nil for the function Limit
 	cfg     Config
 	client  *clientip.Resolver
 	rules   []*rule

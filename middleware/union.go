@@ -21,7 +21,7 @@ func (q *Request) union(all []match) match {
 		seen := map[limitKey]int{}
 		for i, t := range m.takes {
 			original := &m.rule.Limits[i]
-			l, ok := q.set.node.Lookup(original.Limit)
+			l, ok := q.set.lookup(original)
 			if !ok {
 				l = m.rule.limiters[i] // price will report that the limit is gone
 			}

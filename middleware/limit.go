@@ -1,0 +1,40 @@
+package middleware
+
+import (
+	"net/http"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node"
+)
+
+// Limit returns middleware that applies one limit to all requests:
+//
+//	handler := middleware.Limit(api, middleware.ByIP)(mux)
+//
+// key selects whose usage counts: [ByIP], [ByHeader]("X-Api-Key"), or your own [KeyPart], such as a function that reads
+// the user from the request's context. Further parts make a compound key. A request that lacks a part is counted by
+// its IP address instead, so a client cannot evade the limit by omitting a header.
+//
+// Responses carry the RateLimit and X-RateLimit-* headers. A denied request gets 429 with Retry-After, and one that the
+// node cannot decide gets 503. A request costs one token, or its path's entry in the limit's Costs. A concurrency limit
+// holds a permit until the handler returns, and a limit with a queue delays the request until its turn.
+//
+// # Behind a proxy
+//
+// Limit ignores X-Forwarded-For, because any client can forge it. Behind a proxy or load balancer, ByIP would therefore
+// give all clients the proxy's key, and the middleware logs a warning if it suspects that. Instead, create a [RuleSet]
+// whose Config.Client trusts your proxies (see the package clientip), with one rule that is keyed ByIP.
+func Limit(l *jatah.Limiter, key KeyPart, more ...KeyPart) func(http.Handler) http.Handler {
+	ruleFor := func(name string, parts ...KeyPart) Rule {
+		return Rule{Name: name, Limits: []RuleLimit{{Limit: l.Limit().Name, Key: parts, limiter: (*node.Limiter)(l)}}}
+	}
+	// The rules refer to the limiter itself, which preserves its plan and needs no node.
+	rs, err := New(nil, Config{Rules: []Rule{
+		ruleFor("key", append([]KeyPart{key}, more...)...),
+		ruleFor("no-key", Constant("no-key"), ByIP), // the prefix keeps a header from naming somebody's address
+	}})
+	if err != nil {
+		panic(err) // these rules are valid for any limiter
+	}
+	return rs.Middleware
+}

@@ -1,0 +1,59 @@
+package middleware_test
+
+import (
+	"net/http"
+	"testing"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/middleware"
+)
+
+func TestLimit(t *testing.T) {
+	limits := []jatah.Limit{
+		{Name: "site", Rate: jatah.PerDay(100)},
+		{Name: "api", Rate: jatah.PerDay(1), Parent: "site", Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerDay(2)}}},
+	}
+	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
+		api, _ := node.Lookup("api")
+		pro, err := api.Plan("pro")
+		if err != nil {
+			t.Fatal(err)
+		}
+		h := middleware.Limit(pro, middleware.ByHeader("Key"))(hello)
+		for i, step := range []struct {
+			request string
+			status  int
+		}{
+			{"GET /|Key: a", 200}, {"GET /|Key: b|Key: a", 200}, {"GET /|Key: a", 429}, {"GET /|Key: b|Key: a", 429},
+			{"GET /", 200}, {"GET /", 200}, {"GET /|X-Forwarded-For: 192.0.2.9", 429},
+		} {
+			if got := serve(h, parseRequest(step.request)); got != step.status {
+				t.Errorf("step %d, %q: status %d, want %d", i, step.request, got, step.status)
+			}
+		}
+		if got := serve(h, request("GET", "/", "192.0.2.9:1")); got != 200 {
+			t.Errorf("another client without a key: status %d", got)
+		}
+		if n := left(t, node, "site", "site"); n != 93 {
+			t.Errorf("the parent has %v tokens, want 93", n)
+		}
+	})
+}
+
+func TestLimitHoldsAPermitWhileTheHandlerRuns(t *testing.T) {
+	limits := []jatah.Limit{{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1}}
+	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
+		jobs, _ := node.Lookup("jobs")
+		limit := middleware.Limit(jobs, middleware.ByIP)
+		h := limit(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			if got := serve(limit(hello), r); got != 429 {
+				t.Errorf("a concurrent request: status %d", got)
+			}
+		}))
+		for range 2 {
+			if got := serve(h, request("GET", "/", someone)); got != 200 {
+				t.Errorf("status %d", got)
+			}
+		}
+	})
+}
