@@ -96,6 +96,6 @@ func (l *library) checkAnswers(t *testing.T, user string, start time.Time) {
 
 func (l *library) checkWindowEnds(t *testing.T) {
 	allowed := func() bool { return l.mustSend(t, http.MethodGet, "hasty", time.Second).allowed }
-	eventually(t, "the user is refused", func() bool { return !allowed() })
+	eventually(t, "the user is denied", func() bool { return !allowed() })
 	eventually(t, "the user is allowed again", allowed)
 }

@@ -93,7 +93,7 @@ func (c *cluster) start(i int) {
 	c.processes[i] = run(c.t, proc.Spec{Program: c.program, Args: args})
 }
 
-// waitForAll returns when every node is ready and has a table of all nodes and no hand-off.
+// waitForAll returns when every node is ready and has a view of all nodes and no handoff.
 func (c *cluster) waitForAll(t *testing.T) {
 	for i, p := range c.processes {
 		check(t, p.WaitReady(t.Context(), proc.HTTPReady("http://"+c.http[i]+"/readyz")))

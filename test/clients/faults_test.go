@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// The first two bounds leave much room for a busy machine.
+// The first two bounds leave a wide margin for a busy machine.
 const (
 	// A killed node may lose the changes of its last tick.
 	mayLose = 2 * time.Second
@@ -80,7 +80,7 @@ func checkFaults(t *testing.T, c *cluster, libraries []*library) {
 	stop()
 	running.Wait()
 	for _, users := range crowds {
-		users.judge(t, kill, stops)
+		users.verify(t, kill, stops)
 	}
 }
 
@@ -96,26 +96,26 @@ func waitForSteps(t *testing.T, crowds []*crowd) {
 }
 
 // run adds a user in each step, and lets two earlier users come back. So each fault meets users who have used
-// nothing, a part, and all of their limit. At the end every user asks until the first refusal.
+// nothing, a part, and all of their limit. At the end every user asks until the first denial.
 func (c *crowd) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		newest := len(c.users)
 		c.users = append(c.users, nil)
 		for _, user := range []int{newest, newest / 2, newest / 3} {
-			c.ask(user)
+			c.request(user)
 		}
 		c.turn++ // otherwise every new user would begin at the same node
 		c.steps.Add(1)
 		time.Sleep(100 * time.Millisecond)
 	}
 	for user := range c.users {
-		for i := 0; i <= 2*limit && c.ask(user); i++ {
+		for i := 0; i <= 2*limit && c.request(user); i++ {
 		}
 	}
 }
 
-// ask repeats a request until the library allows or refuses it.
-func (c *crowd) ask(user int) (allowed bool) {
+// request repeats a request until the library allows or denies it.
+func (c *crowd) request(user int) (allowed bool) {
 	for first := time.Now(); c.longestWait <= failOver; time.Sleep(50 * time.Millisecond) {
 		start := time.Now()
 		a, err := c.send(http.MethodGet, fmt.Sprint(user), time.Hour)
@@ -130,8 +130,8 @@ func (c *crowd) ask(user int) (allowed bool) {
 	return false
 }
 
-// judge checks both promises for each user: never more than the limit, and no refusal within the limit.
-func (c *crowd) judge(t *testing.T, kill span, stops []span) {
+// verify checks both promises for each user: never more than the limit, and no denial within the limit.
+func (c *crowd) verify(t *testing.T, kill span, stops []span) {
 	var above, below int
 	for user, attempts := range c.users {
 		allowed, lost, inDoubt := 0, 0, false
@@ -140,7 +140,7 @@ func (c *crowd) judge(t *testing.T, kill span, stops []span) {
 			inDoubt = inDoubt || a.err != nil || a.end.Sub(a.start) > slowCall || a.overlaps(kill) ||
 				c.piecemeal && slices.ContainsFunc(stops, a.overlaps)
 			if !a.allowed && allowed < limit && !inDoubt {
-				t.Errorf("%s: user %d was refused after %d requests, %v after the kill",
+				t.Errorf("%s: user %d was denied after %d requests, %v after the kill",
 					c.name, user, allowed, a.end.Sub(kill.to))
 			}
 			if !a.allowed {

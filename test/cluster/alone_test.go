@@ -50,7 +50,7 @@ func sleepUntil(after time.Duration) {
 	time.Sleep(time.Until(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC).Add(after)))
 }
 
-// passes asks n times for one token and returns how many passed, and the last answer.
+// passes takes one token n times and returns how many passed, and the last answer.
 func passes(t *testing.T, api *jatah.Limiter, n int) (ok int, last jatah.Decision) {
 	t.Helper()
 	for range n {

@@ -17,7 +17,7 @@ func benchKeys(n int) []string {
 	return keys
 }
 
-// BenchmarkTake is an allowed take of a node alone. With the large burst, busy keys get credit. With the small one,
+// BenchmarkTake is an allowed take of a node alone. With the large burst, hot keys get grants. With the small one,
 // each take reads and writes the key's record. bench/local has more cases, and the peers.
 func BenchmarkTake(b *testing.B) {
 	for _, burst := range []int64{1e12, 100} {
@@ -37,8 +37,8 @@ func benchLimit(b *testing.B, burst int64, keys []string) *jatah.Limiter {
 	return l
 }
 
-// onCredit is a limit whose busy keys get credit.
-func onCredit(b *testing.B, keys []string) *jatah.Limiter { return benchLimit(b, 1<<40, keys) }
+// withGrants is a limit whose hot keys get grants.
+func withGrants(b *testing.B, keys []string) *jatah.Limiter { return benchLimit(b, 1<<40, keys) }
 
 func benchTake(b *testing.B, burst int64, keys []string) {
 	ctx, l := b.Context(), benchLimit(b, burst, keys)

@@ -64,11 +64,11 @@ func TestBillingDay31HasFebruarysLastDayAndThen31March(t *testing.T) {
 	})
 }
 
-func TestAKeyGetsItsAmountsAndItsBillingDayApart(t *testing.T) {
+func TestAKeyGetsItsQuotaAndItsBillingDayApart(t *testing.T) {
 	raise := jatah.Override{Rate: monthly(2000)}
 	cases := []struct {
 		plan     string
-		amounts  jatah.Plan // of the request
+		quota    jatah.Plan // of the request
 		override jatah.Override
 		limit    int64
 		day      int
@@ -97,7 +97,7 @@ func TestAKeyGetsItsAmountsAndItsBillingDayApart(t *testing.T) {
 			at := func(node *jatah.Node) *jatah.Limiter {
 				l, _ := node.Lookup("tokens")
 				l, _ = l.Plan(c.plan)
-				l, err := l.With(c.amounts)
+				l, err := l.With(c.quota)
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -24,7 +24,7 @@ import (
 // An idle node costs about 3 ms of CPU for each virtual second, which is most of the time that these tests take. So
 // keep sleeps short, and leave rows that vary little to a larger scale.
 
-// tolerance is for the oracle's own arithmetic, in tokens.
+// tolerance is for the checker's own arithmetic, in tokens.
 const tolerance = 1e-6
 
 // bubble is a cluster, its load and its oracle.
@@ -44,19 +44,19 @@ type bubble struct {
 	on   atomic.Uint64 // offered requests per second, as float bits
 	done atomic.Bool
 
-	mu       sync.Mutex // guards what follows; never held while time passes
-	meters   map[string]*meter
-	offered  int
-	slowest  time.Duration
-	bySource map[jatah.Source]int
-	problems []string
-	spells   map[spell]shared
-	calmAt   time.Duration                               // the last fail-over has ended by then
-	lossy    bool                                        // the weather loses packets
-	cuts     map[[2]string]bool                          // pairs of hosts with a cut in either direction
-	cutAt    time.Duration                               // of the last cut
-	paused   map[string]bool                             // names
-	notable  func(h *host, key string, d jatah.Decision) // sees decisions; may be nil
+	mu           sync.Mutex // guards what follows; never held while time passes
+	meters       map[string]*meter
+	offered      int
+	slowest      time.Duration
+	bySource     map[jatah.Source]int
+	problems     []string
+	spells       map[spell]shared
+	calmAt       time.Duration                               // the last fail-over has ended by then
+	lossy        bool                                        // the weather loses packets
+	droppedLinks map[[2]string]bool                          // pairs of hosts with a dropped link in either direction
+	droppedAt    time.Duration                               // of the last partition
+	paused       map[string]bool                             // names
+	notable      func(h *host, key string, d jatah.Decision) // sees decisions; may be nil
 }
 
 // host is a place for one node at a time.
@@ -82,7 +82,7 @@ func inBubble(t *testing.T, seed uint64, limit jatah.Limit, keys int, f func(b *
 	synctest.Test(t, func(t *testing.T) {
 		b := &bubble{t: t, rng: rand.New(rand.NewPCG(seed, 1)), seed: seed, begin: time.Now(), limit: limit,
 			meters: map[string]*meter{}, bySource: map[jatah.Source]int{},
-			spells: map[spell]shared{}, cuts: map[[2]string]bool{}, paused: map[string]bool{}}
+			spells: map[spell]shared{}, droppedLinks: map[[2]string]bool{}, paused: map[string]bool{}}
 		if limit.Algorithm != jatah.Concurrency { // permits have their own oracle
 			b.alg = ruleOf(t, limit)
 		}
@@ -235,7 +235,7 @@ func (h *host) leave() {
 	h.life.CompareAndSwap(l, nil)
 }
 
-// die ends the host with its process: nothing answers at its address, not even with a refusal.
+// die ends the host with its process: nothing answers at its address, not even with a reset.
 func (h *host) die() {
 	h.b.partition([]*host{h}, h.b.hosts)
 	h.crash()
@@ -254,22 +254,22 @@ func (h *host) setPaused(paused bool) {
 	}
 }
 
-// cut drops what one host sends to another, until heal.
-func (b *bubble) cut(from, to *host) {
+// dropLink drops what one host sends to another, until heal.
+func (b *bubble) dropLink(from, to *host) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.cuts[[2]string{from.name, to.name}], b.cuts[[2]string{to.name, from.name}] = true, true
-	b.cutAt = b.now()
+	b.droppedLinks[[2]string{from.name, to.name}], b.droppedLinks[[2]string{to.name, from.name}] = true, true
+	b.droppedAt = b.now()
 	b.net.Cut(from.addr, to.addr)
 	b.disturb()
 }
 
-// partition cuts all links between two groups, until heal.
+// partition drops all links between two groups, until heal.
 func (b *bubble) partition(one, other []*host) {
 	for _, h := range one {
 		for _, o := range other {
-			b.cut(h, o)
-			b.cut(o, h)
+			b.dropLink(h, o)
+			b.dropLink(o, h)
 		}
 	}
 }
@@ -278,7 +278,7 @@ func (b *bubble) heal() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.net.Heal()
-	clear(b.cuts)
+	clear(b.droppedLinks)
 	b.disturb()
 }
 
@@ -359,13 +359,13 @@ func (b *bubble) find(key string) *host {
 	return nil
 }
 
-// coordinator is the host whose node gives the leases, as the first host that is up knows.
-func (b *bubble) coordinator() *host {
+// leader is the host whose node gives the leases, as the first host that is up knows.
+func (b *bubble) leader() *host {
 	b.t.Helper()
 	name := b.up()[0].node().Inspect().Info().Leader
 	i := slices.IndexFunc(b.hosts, func(h *host) bool { return h.name == name })
 	if i < 0 {
-		b.t.Fatalf("seed %d: the coordinator is %q", b.seed, name)
+		b.t.Fatalf("seed %d: the leader is %q", b.seed, name)
 	}
 	return b.hosts[i]
 }

@@ -39,7 +39,7 @@ func TestTakesAndReservationsShareAKeyAtTenNodes(t *testing.T) {
 		limit := jatah.Limit{Name: "api", Algorithm: algorithm, Rate: jatah.PerMinute(100)}
 		withLimitAtNodes(t, 10, limit, func(c budgets) {
 			rng, start := rand.New(rand.NewPCG(1, 2)), time.Now()
-			passed, hadCredit := 0, map[int]bool{} // the owner is among those nodes
+			passed, hadEscrow := 0, map[int]bool{} // the owner is among those nodes
 			for i := range 300 {
 				node := 1 + rng.IntN(10)
 				d := c.spendOne(rng, node)
@@ -49,38 +49,38 @@ func TestTakesAndReservationsShareAKeyAtTenNodes(t *testing.T) {
 					c.t.Errorf("%s, request %d: %v", algorithm, i, d)
 				}
 				if d.OK && d.Source == jatah.SourceLocal {
-					hadCredit[node] = true
+					hadEscrow[node] = true
 				}
 				time.Sleep(10 * time.Millisecond)
 			}
 			most := 100 + int(time.Since(start)*100/time.Minute)
-			if passed < 100 || passed > most || len(hadCredit) < 2 {
-				c.t.Errorf("%s: %d have passed, want 100 to %d; credit was at %v", algorithm, passed, most, hadCredit)
+			if passed < 100 || passed > most || len(hadEscrow) < 2 {
+				c.t.Errorf("%s: %d have passed, want 100 to %d; escrow was at %v", algorithm, passed, most, hadEscrow)
 			}
 		})
 	}
 }
 
-func TestAReservationUnderTheAmountsAndTheDayOfItsRequest(t *testing.T) {
+func TestAReservationUnderTheQuotaAndTheDayOfItsRequest(t *testing.T) {
 	withLimitAtNodes(t, 3, billedOn(15), func(c budgets) {
 		ctx := context.Background()
 		small := jatah.Plan{Rate: monthly(7000), BillingDay: 7}
 		big := jatah.Plan{Rate: monthly(20000), BillingDay: 7}
-		want := func(amounts jatah.Plan, left, reserved int64) {
+		want := func(quota jatah.Plan, left, reserved int64) {
 			c.t.Helper()
-			st, err := withAmounts(c.t, c.Node(1), amounts).Peek(ctx, "k")
+			st, err := withQuota(c.t, c.Node(1), quota).Peek(ctx, "k")
 			if err != nil || st.Reserved != reserved {
 				c.t.Errorf("%+v, %v; want %d reserved", st, err, reserved)
 			}
 			wantMonth(c.t, "the key", st.Remaining, st.ResetAfter, left, midnightOf(time.January, 7))
 		}
-		first, _ := withAmounts(c.t, c.Node(1), small).Reserve(ctx, "k", 4000, 0)
-		second, _ := withAmounts(c.t, c.Node(1), small).Reserve(ctx, "k", 3000, 0)
+		first, _ := withQuota(c.t, c.Node(1), small).Reserve(ctx, "k", 4000, 0)
+		second, _ := withQuota(c.t, c.Node(1), small).Reserve(ctx, "k", 3000, 0)
 		want(small, 0, 7000)
 		c.mustCommit(2, first.ID(), false, 1500)
 		want(small, 2500, 3000)
-		withAmounts(c.t, c.Node(1), big).Take(ctx, "k", 10000)
-		c.mustCommit(3, second.ID(), false, 500) // it must not bring the small amounts back
+		withQuota(c.t, c.Node(1), big).Take(ctx, "k", 10000)
+		c.mustCommit(3, second.ID(), false, 500) // it must not bring the small quota back
 		want(big, 8000, 0)
 	})
 }

@@ -164,7 +164,7 @@ func TestAReservationThatNobodyWaitsForIsCancelled(t *testing.T) {
 	})
 }
 
-func TestAReservationGetsTheCreditOfPlainTakes(t *testing.T) {
+func TestAReservationGetsTheEscrowOfPlainTakes(t *testing.T) {
 	withBudgets(t, 3, func(c budgets) {
 		for i := range 300 {
 			limiterAt(c.Node(1+i%3), "budget").Take(context.Background(), "k", 1)
@@ -231,7 +231,7 @@ func TestAReservationHoldsAllItsLimitsOrNone(t *testing.T) {
 	})
 }
 
-func TestNoNodeRepeatsARefusalAfterACancel(t *testing.T) {
+func TestNoNodeRepeatsADenialAfterACancel(t *testing.T) {
 	withBudgets(t, 3, func(c budgets) {
 		id := c.reserve(1, "budget", "k", 1000, 0)
 		for node := 1; node <= 3; node++ {
@@ -239,7 +239,7 @@ func TestNoNodeRepeatsARefusalAfterACancel(t *testing.T) {
 				limiterAt(c.Node(node), "budget").Reserve(context.Background(), "k", 300, 0)
 			}
 			if _, d := limiterAt(c.Node(node), "budget").Reserve(context.Background(), "k", 300, 0); d.OK || d.AsOf == 0 {
-				t.Errorf("node %d: %+v; want a refusal from its memory", node, d)
+				t.Errorf("node %d: %+v; want a denial from its memory", node, d)
 			}
 		}
 		c.mustCommit(2, id, false, 0)
@@ -285,7 +285,7 @@ func TestANodeThatIsCutOffNeitherReservesNorSettles(t *testing.T) {
 			c.Net.Heal()
 			time.Sleep(15 * time.Second)
 			if s := c.commit(node, id, 150); s.Err != nil {
-				t.Errorf("commit after the cut: %+v", s)
+				t.Errorf("commit after the partition: %+v", s)
 			}
 			c.want("budget", "k", 150, 0)
 		})

@@ -23,7 +23,7 @@ func slow(n int64, mode jatah.Mode, fb jatah.Fallback) jatah.Limit {
 	return jatah.Limit{Name: "api", Rate: jatah.PerDay(1), Burst: n, Mode: mode, Fallback: fb}
 }
 
-// takes asks n times, and counts what was admitted.
+// takes sends n takes, and counts what was admitted.
 func (h *host) takes(key string, n int) (ok int64) {
 	for range n {
 		if h.take(key, 1).OK {
@@ -33,7 +33,7 @@ func (h *host) takes(key string, n int) (ok int64) {
 	return ok
 }
 
-// fallbacks are the two fallbacks with a bounded excess.
+// fallbacks are the two fallbacks with a bounded over-admission.
 var fallbacks = []jatah.Fallback{jatah.FallbackShare, jatah.FallbackWait}
 
 // modes runs a test in hybrid mode, and at a larger scale also in strict mode.
@@ -44,7 +44,7 @@ func modes(t *testing.T, f func(t *testing.T, mode jatah.Mode)) {
 }
 
 // Two nodes take turns at one token per 30 s. The node that is not the owner must not answer from old knowledge.
-func TestOneTokenIsSpentOnceWhicheverNodeIsAsked(t *testing.T) {
+func TestOneTokenIsSpentOnceWhicheverNodeGetsTheRequest(t *testing.T) {
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		limit := jatah.Limit{Name: "api", Rate: jatah.Per(1, 30*time.Second), Burst: 1, Mode: mode}
 		inBubble(t, 1, limit, 1, func(b *bubble) {
@@ -83,7 +83,7 @@ func TestCrashedOwnerLeavesWhatIsLeft(t *testing.T) {
 						}
 						time.Sleep(500 * time.Millisecond)
 					}
-					time.Sleep(9 * time.Second) // credit has come back
+					time.Sleep(9 * time.Second) // escrow has come back
 					o := b.owner(key)
 					o.crash()
 					time.Sleep(time.Second)
@@ -115,7 +115,7 @@ func TestSilentOwnerIsReplacedByShares(t *testing.T) {
 					key := b.keys[0]
 					o := b.owner(key)
 					others := b.others(o)
-					for _, h := range others { // the nodes know the key, and hold credit in mode hybrid
+					for _, h := range others { // the nodes know the key, and hold escrow in mode hybrid
 						h.take(key, 1)
 					}
 					time.Sleep(4 * time.Second)
@@ -173,12 +173,12 @@ func TestNodeAloneKeepsNothingToReport(t *testing.T) {
 			}
 		}
 		b.offer(0)
-		time.Sleep(9 * time.Second) // idle credit goes back after 8 s
+		time.Sleep(9 * time.Second) // idle escrow goes back after 8 s
 		if s := b.hosts[0].node().Inspect().Stats(); s.HotKeys != 0 {
 			t.Errorf("%d keys have something to report", s.HotKeys)
 		}
-		if n := b.admitted("key-0"); n < 20*1000*98/100 || b.excess() > tolerance {
-			t.Errorf("%d admitted in 20 s, excess %v", n, b.excess())
+		if n := b.admitted("key-0"); n < 20*1000*98/100 || b.overAdmission() > tolerance {
+			t.Errorf("%d admitted in 20 s, over-admission %v", n, b.overAdmission())
 		}
 	})
 }
@@ -231,7 +231,7 @@ func TestNameComesBackAtAnotherAddress(t *testing.T) {
 }
 
 // A second live process with a name that is taken must not start, and must not disturb.
-func TestSecondProcessOfANameIsRefused(t *testing.T) {
+func TestSecondProcessOfANameIsRejected(t *testing.T) {
 	inBubble(t, 1, slow(50, jatah.Hybrid, jatah.FallbackShare), 1, func(b *bubble) {
 		b.start(2)
 		owners := func() (s string) {
@@ -284,8 +284,8 @@ func TestLongPartitionHealsAndCountsBothSides(t *testing.T) {
 			took := b.together(time.Minute, 3)
 			t.Logf("together again after %v", took)
 			time.Sleep(time.Second)
-			if b.excess() > 10 {
-				t.Errorf("excess %v, at most the burst", b.excess())
+			if b.overAdmission() > 10 {
+				t.Errorf("over-admission %v, at most the burst", b.overAdmission())
 			}
 			for _, h := range b.hosts {
 				d := h.take(key, 1)

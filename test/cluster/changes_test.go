@@ -40,7 +40,7 @@ func TestRefundChargeAndResetThroughAnyNode(t *testing.T) {
 				}
 				expect("in debt", -50)
 				for _, o := range b.hosts {
-					// Credit belongs to the key's tokens, and is spent first.
+					// Escrow belongs to the key's tokens, and is spent first.
 					time.Sleep(6 * time.Second)
 					if d := o.take(key, 1); d.OK || d.RetryAfter < 50*24*time.Hour-time.Minute {
 						t.Errorf("%s admits a key in debt: %+v", o.name, d)
@@ -75,7 +75,7 @@ func TestLimitChangesLiveOnAllNodes(t *testing.T) {
 			}
 			spend := func(want int64) {
 				t.Helper()
-				time.Sleep(6 * time.Second) // credit comes back
+				time.Sleep(6 * time.Second) // escrow comes back
 				for i, key := range b.keys {
 					var got int64
 					for j := range b.hosts {
@@ -88,7 +88,7 @@ func TestLimitChangesLiveOnAllNodes(t *testing.T) {
 			}
 			for i, key := range b.keys {
 				if got := b.hosts[i].takes(key, 1); got != 1 {
-					t.Errorf("%s: refused", key)
+					t.Errorf("%s: denied", key)
 				}
 			}
 			time.Sleep(time.Second) // the owner knows all use
@@ -136,8 +136,8 @@ func TestRollingRestartForgetsNothing(t *testing.T) {
 					}
 					b.together(10*time.Second, 3)
 					time.Sleep(5 * time.Second)
-					if x := b.excess(); x > tolerance {
-						t.Errorf("excess %v", x)
+					if x := b.overAdmission(); x > tolerance {
+						t.Errorf("over-admission %v", x)
 					}
 					b.offer(0)
 					var debt uint64
@@ -151,8 +151,8 @@ func TestRollingRestartForgetsNothing(t *testing.T) {
 	}
 }
 
-// An owner counts its own credit for as long as that credit can be spent.
-func TestOwnersOwnIdleCreditIsCounted(t *testing.T) {
+// An owner counts its own escrow for as long as that escrow can be spent.
+func TestOwnersOwnIdleEscrowIsCounted(t *testing.T) {
 	for _, idle := range []time.Duration{100 * time.Millisecond, time.Second, 4 * time.Second, 20 * time.Second} {
 		limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(1000), Burst: 1000, Fallback: jatah.FallbackWait}
 		inBubble(t, 1, limit, 1, func(b *bubble) {
@@ -163,14 +163,14 @@ func TestOwnersOwnIdleCreditIsCounted(t *testing.T) {
 			time.Sleep(idle)
 			all := b.others(o)[0].take(key, 1000)
 			more := o.take(key, 50)
-			if x := b.excess(); x > tolerance {
-				t.Errorf("excess %v: after %v of quiet %+v elsewhere, and then %+v at the owner", x, idle, all, more)
+			if x := b.overAdmission(); x > tolerance {
+				t.Errorf("over-admission %v: after %v of quiet %+v elsewhere, and then %+v at the owner", x, idle, all, more)
 			}
 		})
 	}
 }
 
-// Unused credit returns to the owner, so an idle cluster holds none.
+// Unused escrow returns to the owner, so an idle cluster holds none.
 func TestQuietClusterHoldsNothing(t *testing.T) {
 	inBubble(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 50}, 20, func(b *bubble) {
 		b.start(5)
@@ -187,8 +187,8 @@ func TestQuietClusterHoldsNothing(t *testing.T) {
 	})
 }
 
-// A cost of 0 takes nothing, not even credit.
-func TestPeekLeavesNoCreditBehind(t *testing.T) {
+// A cost of 0 takes nothing, not even escrow.
+func TestPeekLeavesNoEscrowBehind(t *testing.T) {
 	inBubble(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerSecond(10), Burst: 50}, 1, func(b *bubble) {
 		b.start(3)
 		for range 2 {
@@ -210,7 +210,7 @@ func TestDenialEndsWhenTheRateIsWholeAgain(t *testing.T) {
 	modes(t, func(t *testing.T, mode jatah.Mode) {
 		inBubble(t, 1, jatah.Limit{Name: "api", Rate: jatah.PerMinute(1), Burst: 10, Mode: mode}, 1, func(b *bubble) {
 			b.start(2)
-			owner := b.coordinator()
+			owner := b.leader()
 			left, key := b.others(owner)[0], b.keyOf(owner)
 			owner.crash()
 			if n := left.takes(key, 8); n != 5 {

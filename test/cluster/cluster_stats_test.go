@@ -71,18 +71,18 @@ func TestClusterStatsCountTheDecisionsThatWaited(t *testing.T) {
 	}
 }
 
-// Every node gets the counters of all members, names the silent ones, and has events for joins and departures.
+// Every node gets the counters of all members, names the unresponsive ones, and has events for joins and departures.
 func TestClusterStatsOfACluster(t *testing.T) {
 	inBubble(t, 71, jatah.Limit{Name: "api", Rate: jatah.PerSecond(20), Burst: 20}, 0, func(b *bubble) {
 		b.start(4)
 		ctx := context.Background()
-		allowed, refused := uint64(0), uint64(0)
+		allowed, denied := uint64(0), uint64(0)
 		for i := range 30 {
 			for _, h := range b.hosts {
 				if h.life.Load().lim.Take(ctx, fmt.Sprint("k", i%3), 1).OK {
 					allowed++
 				} else {
-					refused++
+					denied++
 				}
 			}
 			time.Sleep(20 * time.Millisecond)
@@ -93,9 +93,9 @@ func TestClusterStatsOfACluster(t *testing.T) {
 			if err != nil || len(c.Nodes) != 4 || c.Missing != nil || c.Unknown != nil {
 				b.t.Fatalf("%s: %+v, %v", h.name, c, err)
 			}
-			var yes, no, asks uint64
+			var yes, no, forwards uint64
 			for _, n := range c.Nodes {
-				asks += n.Stats.Forward.Latency.Count
+				forwards += n.Stats.Forward.Latency.Count
 				for source, allowed := range n.Stats.Limits[0].Allowed {
 					yes += allowed
 					no += n.Stats.Limits[0].Denied[source]
@@ -104,9 +104,9 @@ func TestClusterStatsOfACluster(t *testing.T) {
 					b.t.Errorf("%s of %s: %+v", h.name, n.Node, n)
 				}
 			}
-			if yes != allowed || no != refused || asks == 0 {
-				b.t.Errorf("%s: %d allowed, %d refused, %d asks; %d and %d were",
-					h.name, yes, no, asks, allowed, refused)
+			if yes != allowed || no != denied || forwards == 0 {
+				b.t.Errorf("%s: %d allowed, %d denied, %d forwards; %d and %d were",
+					h.name, yes, no, forwards, allowed, denied)
 			}
 		}
 		b.hosts[2].crash()

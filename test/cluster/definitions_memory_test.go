@@ -132,7 +132,7 @@ func TestPublishedLimitsAndTheirTopKeysKeepToTheirShares(t *testing.T) {
 			t.Errorf("a limit beyond the share: %v", err)
 		}
 		if _, err := publish(0, 5); err != nil {
-			t.Errorf("a change that needs no more room: %v", err)
+			t.Errorf("a change that needs no more capacity: %v", err)
 		}
 		time.Sleep(10 * time.Second)
 		if n := grown(); n > 5<<20 {

@@ -159,12 +159,12 @@ func TestDoctorNamesTheWayThatIsClosed(t *testing.T) {
 				for _, h := range []*host{b.hosts[2], b.hosts[1], b.hosts[0]} {
 					time.Sleep(1100 * time.Millisecond) // each call gets a new examination
 					d := h.doctor()
-					// A closed way to or from the coordinator also costs a lease; see the next test.
+					// A closed way to or from the leader also costs a lease; see the next test.
 					d.Findings = slices.DeleteFunc(d.Findings, func(f inspect.Finding) bool {
 						return c.want[0] == "packets" &&
 							slices.Contains([]string{"leader", "lease", "membership"}, f.Check)
 					})
-					if len(d.Missing) > 0 { // the member that this node cannot ask
+					if len(d.Missing) > 0 { // the member that this node cannot reach
 						d.Findings = slices.DeleteFunc(d.Findings, func(f inspect.Finding) bool {
 							return f.Check == "members"
 						})
@@ -185,14 +185,14 @@ func TestDoctorNamesWhoGetsNoLease(t *testing.T) {
 	inBubble(t, 2, doctorLimit, 1, func(b *bubble) {
 		sieves := b.sieves()
 		b.start(3)
-		coordinator := b.hosts[0].node().Inspect().Info().Leader
-		others := slices.DeleteFunc(slices.Clone(b.hosts), func(h *host) bool { return h.name == coordinator })
+		leader := b.hosts[0].node().Inspect().Info().Leader
+		others := slices.DeleteFunc(slices.Clone(b.hosts), func(h *host) bool { return h.name == leader })
 		deaf := others[0]
 		drop := func(to string, packet []byte) bool { return to == deaf.addr || isForARelay(packet) }
-		sieves[coordinator].drop.Store(&drop)
+		sieves[leader].drop.Store(&drop)
 		time.Sleep(2 * time.Second)
 		b.found(others[1].doctor(),
-			[2]string{"lease", deaf.name + " ... no lease ... " + coordinator},
+			[2]string{"lease", deaf.name + " ... no lease ... " + leader},
 			[2]string{"packets", "at " + deaf.name},
 			[2]string{"membership", deaf.name + " ... not in"})
 	})

@@ -9,7 +9,7 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// dryLimits would refuse or delay, each in its own way.
+// dryLimits would deny or delay, each in its own way.
 var dryLimits = map[string]jatah.Limit{
 	"used up": {Rate: jatah.PerDay(1), DryRun: true},
 	"tighter": {Rate: jatah.PerDay(1), Burst: 60, DryRun: true},
@@ -84,11 +84,11 @@ func TestAChildInDryRunLeavesAllToItsParent(t *testing.T) {
 	}
 }
 
-func TestADryRunNeitherRefusesNorDelays(t *testing.T) {
+func TestADryRunNeitherDeniesNorDelays(t *testing.T) {
 	for name, limit := range dryLimits {
 		inAloneWith(t, jatah.Config{MaxKeys: 1}, func(node *jatah.Node) {
 			l, ctx, began := mustLimit(t, node, limit), context.Background(), time.Now()
-			for _, key := range []string{"k", "k", "without room"} {
+			for _, key := range []string{"k", "k", "without capacity"} {
 				waited := l.Wait(ctx, key, 1)
 				all := node.TakeAll(ctx, []jatah.Request{{Limiter: l, Key: key, Cost: 1}})
 				for i, d := range []jatah.Decision{waited, all.Decisions[0], l.Take(ctx, key, 1), l.Charge(ctx, key, 1)} {
@@ -101,7 +101,7 @@ func TestADryRunNeitherRefusesNorDelays(t *testing.T) {
 	}
 }
 
-func TestADryRunGivesPermitsWithoutRoom(t *testing.T) {
+func TestADryRunGivesPermitsWithoutCapacity(t *testing.T) {
 	inAloneWith(t, jatah.Config{MaxKeys: 1}, func(node *jatah.Node) {
 		l := mustLimit(t, node, jatah.Limit{Algorithm: jatah.Concurrency, Max: 1, DryRun: true})
 		for i := range 3 {
@@ -112,13 +112,13 @@ func TestADryRunGivesPermitsWithoutRoom(t *testing.T) {
 	})
 }
 
-func TestADryRunLeavesItsRoomToEnforcedLimits(t *testing.T) {
-	const room = 20
-	withRoomFor(t, room, func(node *jatah.Node) {
+func TestADryRunLeavesItsCapacityToEnforcedLimits(t *testing.T) {
+	const capacity = 20
+	withCapacity(t, capacity, func(node *jatah.Node) {
 		dry := mustLimit(t, node, jatah.Limit{Name: "dry", Rate: jatah.PerDay(10), DryRun: true})
 		l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(1)})
-		for i := range room {
-			for j := range 2 * room {
+		for i := range capacity {
+			for j := range 2 * capacity {
 				dry.Take(t.Context(), fmt.Sprint(j), 1)
 			}
 			if d := l.Take(t.Context(), fmt.Sprint(i), 1); !d.OK {
@@ -126,7 +126,7 @@ func TestADryRunLeavesItsRoomToEnforcedLimits(t *testing.T) {
 			}
 		}
 		dry.Take(t.Context(), "new", 1)
-		for i := range room {
+		for i := range capacity {
 			if d := l.Take(t.Context(), fmt.Sprint(i), 1); d.OK || d.Err != nil {
 				t.Errorf("key %d was forgotten: %v", i, d)
 			}

@@ -12,7 +12,7 @@ import (
 
 // underLoad plays faults on n nodes and three spare hosts, and checks both promises. Steady users stay within limits
 // with fallback share and wait. Three greedy users ask for three times the limit. A quota starts half used. lost is
-// how often an owner loses its keys without a hand-off.
+// how often an owner loses its keys without a handoff.
 func underLoad(t *testing.T, n, lost int, story func(b *bubble)) {
 	t.Helper()
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(20)}
@@ -45,7 +45,7 @@ func underLoad(t *testing.T, n, lost int, story func(b *bubble)) {
 		takeHalf()
 		quotas.check(true)
 		u.check(true)
-		b.checkExcess(float64(lost) * 0.7 * perSecond(limit)) // for a lease and two ticks after the last copy
+		b.checkOverAdmission(float64(lost) * 0.7 * perSecond(limit)) // for a lease and two ticks after the last copy
 	})
 }
 
@@ -62,13 +62,13 @@ func (b *bubble) leased(limit time.Duration, hosts ...*host) {
 	})
 }
 
-// eitherRole runs a story with the coordinator as its victim, and with another member.
+// eitherRole runs a story with the leader as its victim, and with another member.
 func eitherRole(t *testing.T, n int, story func(b *bubble, victim *host)) {
-	t.Run("coordinator", func(t *testing.T) {
-		underLoad(t, n, 1, func(b *bubble) { story(b, b.coordinator()) })
+	t.Run("leader", func(t *testing.T) {
+		underLoad(t, n, 1, func(b *bubble) { story(b, b.leader()) })
 	})
 	t.Run("member", func(t *testing.T) {
-		underLoad(t, n, 1, func(b *bubble) { story(b, b.others(b.coordinator())[0]) })
+		underLoad(t, n, 1, func(b *bubble) { story(b, b.others(b.leader())[0]) })
 	})
 }
 
@@ -99,13 +99,13 @@ func TestOneOfTwoIsKilledAndComesBack(t *testing.T) {
 	})
 }
 
-// The survivor cannot tell a dead host from a cut. It serves half the limit, and all of it after three seconds. Forget
-// makes it the owner.
+// The survivor cannot tell a dead host from a partition. It serves half the limit, and all of it after three seconds.
+// Forget makes it the owner.
 func TestTheHostOfOneOfTwoDies(t *testing.T) {
 	eitherRole(t, 2, func(b *bubble, victim *host) {
-		left, coordinates := b.others(victim)[0], victim == b.coordinator()
+		left, isLeader := b.others(victim)[0], victim == b.leader()
 		victim.die()
-		if !coordinates {
+		if !isLeader {
 			b.leased(time.Second, left)
 			return
 		}
@@ -144,16 +144,16 @@ func TestJoinsDuringACut(t *testing.T) {
 
 func TestOneWayAndNonTransitiveCuts(t *testing.T) {
 	t.Parallel()
-	cuts := map[string]func(b *bubble, victim, second, third *host){
-		"deaf":             func(b *bubble, v, x, y *host) { b.cut(x, v); b.cut(y, v) },
-		"mute":             func(b *bubble, v, x, y *host) { b.cut(v, x); b.cut(v, y) },
-		"one way to one":   func(b *bubble, v, x, _ *host) { b.cut(v, x) },
-		"both ways to one": func(b *bubble, v, _, y *host) { b.cut(v, y); b.cut(y, v) },
+	droppedLinks := map[string]func(b *bubble, victim, second, third *host){
+		"deaf":             func(b *bubble, v, x, y *host) { b.dropLink(x, v); b.dropLink(y, v) },
+		"mute":             func(b *bubble, v, x, y *host) { b.dropLink(v, x); b.dropLink(v, y) },
+		"one way to one":   func(b *bubble, v, x, _ *host) { b.dropLink(v, x) },
+		"both ways to one": func(b *bubble, v, _, y *host) { b.dropLink(v, y); b.dropLink(y, v) },
 	}
 	for _, name := range scale.Rows(1, "deaf", "mute", "one way to one", "both ways to one") {
 		t.Run(name, func(t *testing.T) {
 			eitherRole(t, 3, func(b *bubble, victim *host) {
-				cuts[name](b, victim, b.others(victim)[0], b.others(victim)[1])
+				droppedLinks[name](b, victim, b.others(victim)[0], b.others(victim)[1])
 				time.Sleep(4 * time.Second)
 				leases := 0
 				for _, h := range b.up() {

@@ -47,7 +47,7 @@ func expectReplies(t *testing.T, rs []fanout.Reply, want string) {
 	}
 }
 
-// greet answers with the node's name, the asker and the question.
+// greet answers with the node's name, the caller and the request.
 func greet(n *jatah.Node) fanout.Handler {
 	return func(_ context.Context, from string, question []byte) ([]byte, error) {
 		return fmt.Appendf(nil, "%s hears %s of %s", n.Name(), question, from), nil
@@ -86,7 +86,7 @@ func TestCallAllAlone(t *testing.T) {
 func TestCallAllMembers(t *testing.T) {
 	inBubble(t, 31, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100)}, 1, func(b *bubble) {
 		b.start(4)
-		asker := b.hosts[1].node()
+		caller := b.hosts[1].node()
 		for _, h := range b.hosts {
 			n := h.node()
 			internalNode(n).Topics().Handle("hello", greet(n))
@@ -94,10 +94,10 @@ func TestCallAllMembers(t *testing.T) {
 				return slices.Concat(q, q), nil
 			})
 		}
-		expectReplies(b.t, internalNode(asker).Topics().CallAll(b.t.Context(), "hello", []byte("x")),
+		expectReplies(b.t, internalNode(caller).Topics().CallAll(b.t.Context(), "hello", []byte("x")),
 			"n1: n1 hears x of n2, n2: n2 hears x of n2, n3: n3 hears x of n2, n4: n4 hears x of n2")
 		large := bytes.Repeat([]byte("x"), fanout.MaxRequest)
-		for _, r := range internalNode(asker).Topics().CallAll(b.t.Context(), "double", large) {
+		for _, r := range internalNode(caller).Topics().CallAll(b.t.Context(), "double", large) {
 			if r.Err != nil || len(r.Body) != 2*len(large) {
 				b.t.Errorf("%s: %d bytes, %v", r.Node, len(r.Body), r.Err)
 			}
@@ -110,7 +110,7 @@ func TestCallAllMembers(t *testing.T) {
 		})
 		b.hosts[3].crash()
 		begin := b.now()
-		expectReplies(b.t, internalNode(asker).Topics().CallAll(b.t.Context(), "hello", []byte("x")),
+		expectReplies(b.t, internalNode(caller).Topics().CallAll(b.t.Context(), "hello", []byte("x")),
 			"n1: unknown topic, n2: n2 hears x of n2, n3: no response, n4: no response")
 		if took := b.now() - begin; took > 2100*time.Millisecond {
 			b.t.Errorf("it took %v without a deadline", took)
@@ -118,7 +118,7 @@ func TestCallAllMembers(t *testing.T) {
 		ctx, cancel := context.WithTimeout(b.t.Context(), 100*time.Millisecond)
 		defer cancel()
 		begin = b.now()
-		internalNode(asker).Topics().CallAll(ctx, "hello", nil)
+		internalNode(caller).Topics().CallAll(ctx, "hello", nil)
 		if took := b.now() - begin; took > 110*time.Millisecond {
 			b.t.Errorf("it took %v with a deadline of 100ms", took)
 		}
@@ -133,9 +133,9 @@ func TestCallAllMembers(t *testing.T) {
 		if took := b.now() - begin; took > time.Second {
 			b.t.Errorf("%v were waited for a member known to have failed", took)
 		}
-		b.within(gossipTime, "its grace is over", func() bool { return len(internalNode(asker).Topics().Members()) == 3 })
+		b.within(gossipTime, "its grace is over", func() bool { return len(internalNode(caller).Topics().Members()) == 3 })
 		b.hosts[2].leave()
-		expectReplies(b.t, internalNode(asker).Topics().CallAll(b.t.Context(), "double", []byte("x")), "n1: xx, n2: xx")
+		expectReplies(b.t, internalNode(caller).Topics().CallAll(b.t.Context(), "double", []byte("x")), "n1: xx, n2: xx")
 	})
 }
 
@@ -143,7 +143,7 @@ func TestCallAllMembers(t *testing.T) {
 func TestCallAllIsBounded(t *testing.T) {
 	inBubble(t, 32, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100)}, 1, func(b *bubble) {
 		b.start(2)
-		asker := b.hosts[0].node()
+		caller := b.hosts[0].node()
 		var running, most, runs atomic.Int64
 		for _, h := range b.hosts {
 			self := h.name
@@ -164,7 +164,7 @@ func TestCallAllIsBounded(t *testing.T) {
 		var wg sync.WaitGroup
 		for range 40 {
 			wg.Go(func() {
-				switch r := internalNode(asker).Topics().CallAll(b.t.Context(), "slow", nil)[1]; {
+				switch r := internalNode(caller).Topics().CallAll(b.t.Context(), "slow", nil)[1]; {
 				case r.Err == nil:
 					ok.Add(1)
 				case errors.Is(r.Err, fanout.ErrNoResponse) && strings.Contains(r.Err.Error(), "busy"):
@@ -181,7 +181,7 @@ func TestCallAllIsBounded(t *testing.T) {
 		b.weather(simnet.Conditions{DelayMin: 200 * time.Microsecond, DelayMax: 20 * time.Millisecond, Loss: 0.2,
 			Duplicate: 0.2})
 		for range 50 {
-			expectReplies(b.t, internalNode(asker).Topics().CallAll(b.t.Context(), "count", nil), "n1: ok, n2: ok")
+			expectReplies(b.t, internalNode(caller).Topics().CallAll(b.t.Context(), "count", nil), "n1: ok, n2: ok")
 		}
 		if runs.Load() != 100 {
 			b.t.Errorf("50 questions ran %d times on two nodes", runs.Load())

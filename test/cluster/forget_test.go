@@ -15,18 +15,18 @@ var waysBack = map[string]func(*jatah.Limiter, string){
 	"refund": func(l *jatah.Limiter, key string) { l.Refund(context.Background(), key, 1) },
 }
 
-// forEachPair plays a story for each node that gives a token back, and each node that is refused before.
-func forEachPair(t *testing.T, story func(b *bubble, refused *jatah.Limiter, key string, giveBack func())) {
+// forEachPair plays a story for each node that gives a token back, and each node that is denied before.
+func forEachPair(t *testing.T, story func(b *bubble, denied *jatah.Limiter, key string, giveBack func())) {
 	for name, back := range waysBack {
 		for _, mode := range scale.Rows(1, jatah.Hybrid, jatah.Strict) {
 			t.Run(name+"/"+mode.String(), func(t *testing.T) {
 				inBubble(t, 1, slow(1, mode, jatah.FallbackShare), 0, func(b *bubble) {
 					b.start(3)
 					for _, giver := range b.hosts {
-						for _, refused := range b.hosts {
-							key := giver.name + refused.name
+						for _, denied := range b.hosts {
+							key := giver.name + denied.name
 							giver.life.Load().lim.Take(context.Background(), key, 1)
-							story(b, refused.life.Load().lim, key, func() { back(giver.life.Load().lim, key) })
+							story(b, denied.life.Load().lim, key, func() { back(giver.life.Load().lim, key) })
 						}
 					}
 				})
@@ -35,7 +35,7 @@ func forEachPair(t *testing.T, story func(b *bubble, refused *jatah.Limiter, key
 	}
 }
 
-func TestNoNodeRepeatsARefusalAfterTokensCameBack(t *testing.T) {
+func TestNoNodeRepeatsADenialAfterTokensCameBack(t *testing.T) {
 	forEachPair(t, func(b *bubble, l *jatah.Limiter, key string, giveBack func()) {
 		for range 40 {
 			l.Take(b.t.Context(), key, 1)
@@ -67,7 +67,7 @@ func TestWaitersAtAllNodesHearThatTokensCameBack(t *testing.T) {
 	})
 }
 
-// The queue of a key refuses a new waiter by the last denial of its head.
+// The queue of a key denies a new waiter by the last denial of its head.
 func TestAQueueNamesNoOldWaitAfterAReset(t *testing.T) {
 	for _, emptied := range []string{"api", "all"} {
 		inAlone(t, func(node *jatah.Node) {

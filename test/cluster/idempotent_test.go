@@ -101,7 +101,7 @@ func TestRepeatsAtAllNodesCountOnceAlsoAfterACrash(t *testing.T) {
 	})
 }
 
-// The owner carries a call out, and is cut off before anybody hears of it. It comes back with its records.
+// The owner carries a call out, and is partitioned before anybody hears of it. It comes back with its records.
 func TestAnUnansweredCallOfAFormerOwnerCountsOnce(t *testing.T) {
 	t.Parallel()
 	for _, repeated := range []string{"before its return", "after its return"} {
@@ -132,15 +132,16 @@ func TestAnUnansweredCallOfAFormerOwnerCountsOnce(t *testing.T) {
 	}
 }
 
-// The owner is cut off while a commit waits for the backup. The cut ends around the time when another node takes over.
+// The owner is partitioned while a commit waits for the backup. The partition ends around the time when another node
+// takes over.
 func TestAnAnsweredCommitOutlivesTheReturnOfItsOwner(t *testing.T) {
 	t.Parallel()
-	for cut := 400 * time.Millisecond; cut <= 1600*time.Millisecond; cut += 400 * time.Millisecond {
+	for outage := 400 * time.Millisecond; outage <= 1600*time.Millisecond; outage += 400 * time.Millisecond {
 		withBudgets(t, 3, func(c budgets) {
 			ctx, old := context.Background(), c.owner()
 			held, _ := limiterAt(c.Node(old), "budget").Reserve(ctx, "k", 400, time.Hour)
 			c.Net.Isolate(testnode.Addr(old))
-			time.AfterFunc(cut, c.Net.Heal)
+			time.AfterFunc(outage, c.Net.Heal)
 			var other sync.WaitGroup
 			other.Go(func() { limiterAt(c.Node(old%3+1), "budget").Reserve(ctx, "k", 10, time.Hour) })
 			for tries := 0; held.Commit(ctx, 150).Err != nil && tries < 20; tries++ {
@@ -149,23 +150,23 @@ func TestAnAnsweredCommitOutlivesTheReturnOfItsOwner(t *testing.T) {
 			other.Wait()
 			time.Sleep(8 * time.Second)
 			if st, err := limiterAt(c.Node(old), "budget").Peek(ctx, "k"); err != nil || st.Spent != 150 {
-				t.Errorf("after a cut of %v: %+v, %v; want 150 spent", cut, st, err)
+				t.Errorf("after a partition of %v: %+v, %v; want 150 spent", outage, st, err)
 			}
 		})
 	}
 }
 
-func TestARefusedTakeAllIsGivenBackByItsRepeat(t *testing.T) {
+func TestADeniedTakeAllIsGivenBackByItsRetry(t *testing.T) {
 	withBudgets(t, 3, func(c budgets) {
 		ctx, holder := context.Background(), c.owner()
 		ownerOf := func(key string) string {
 			st, _ := limiterAt(c.Node(1), "calls").Peek(ctx, key)
 			return st.Owner
 		}
-		// The first attempt runs at the node that neither owns "k", nor the key that refuses.
-		first, refuser := holder%3+1, (holder+1)%3+1
+		// The first attempt runs at the node that neither owns "k", nor the key that denies.
+		first, denier := holder%3+1, (holder+1)%3+1
 		key := "full"
-		for ownerOf(key) != fmt.Sprint("n", refuser) {
+		for ownerOf(key) != fmt.Sprint("n", denier) {
 			key += "+"
 		}
 		limiterAt(c.Node(1), "calls").Charge(ctx, key, 2)
@@ -173,7 +174,7 @@ func TestARefusedTakeAllIsGivenBackByItsRepeat(t *testing.T) {
 		reqs := func(n *jatah.Node) []node.Request {
 			return []node.Request{requestAt(n, "budget", "k", 30), requestAt(n, "calls", key, 1)}
 		}
-		for _, to := range []int{holder, refuser} {
+		for _, to := range []int{holder, denier} {
 			c.Net.Cut(testnode.Addr(to), testnode.Addr(first))
 		}
 		go internalNode(c.Node(first)).Idempotent("", "a").TakeAll(ctx, reqs(c.Node(first)))
@@ -182,7 +183,7 @@ func TestARefusedTakeAllIsGivenBackByItsRepeat(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		c.want("budget", "k", 30, 0)
 
-		limiterAt(c.Node(holder), "calls").Reset(ctx, key) // the first refusal holds nevertheless
+		limiterAt(c.Node(holder), "calls").Reset(ctx, key) // the first denial holds nevertheless
 		for _, n := range append(c.Nodes(), c.Nodes()...) {
 			if r := internalNode(n).Idempotent("", "a").TakeAll(ctx, reqs(n)); r.OK || r.Err != nil || len(r.Violated) != 1 {
 				t.Errorf("%+v", r)
@@ -208,7 +209,7 @@ func TestAnIdempotencyKeyOfOtherArgumentsCountsNothing(t *testing.T) {
 	})
 }
 
-func TestAFloodOfIdempotencyKeysLeavesRoomForOthers(t *testing.T) {
+func TestAFloodOfIdempotencyKeysLeavesCapacityForOthers(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		limit := jatah.Limit{Name: "budget", Algorithm: jatah.FixedWindow, Rate: jatah.PerDay(1e6)}
@@ -256,8 +257,8 @@ func TestAFloodOfIdempotencyKeysLeavesRoomForOthers(t *testing.T) {
 	})
 }
 
-// Standing credit is out when a take with an idempotency key asks for the last tokens.
-func TestKeyedTakesBesideCreditKeepTheLimit(t *testing.T) {
+// Allowances are outstanding when a take with an idempotency key asks for the last tokens.
+func TestKeyedTakesBesideEscrowKeepTheLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limit := jatah.Limit{Name: "api", Algorithm: jatah.FixedWindow, Rate: jatah.PerMinute(200)}
 		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}})

@@ -33,13 +33,13 @@ func TestAnIdleClusterIsQuiet(t *testing.T) {
 		time.Sleep(seconds * time.Second)
 		after := packetsByNode(c, size)
 
-		var all, coordinator, busiest uint64
+		var all, leader, busiest uint64
 		for i, node := range c.Nodes() {
 			rate := (after[i] - before[i]) / seconds
 			all += rate
 			info := node.Inspect().Info()
 			if info.Leader == info.Node {
-				coordinator = rate
+				leader = rate
 			} else {
 				busiest = max(busiest, rate)
 			}
@@ -50,9 +50,9 @@ func TestAnIdleClusterIsQuiet(t *testing.T) {
 			}
 		}
 		mean := all / uint64(size)
-		t.Logf("%d nodes, packets a second: mean %d, coordinator %d, busiest other %d", size, mean, coordinator, busiest)
+		t.Logf("%d nodes, packets a second: mean %d, leader %d, busiest other %d", size, mean, leader, busiest)
 		if mean > 100 || busiest > 100 {
-			t.Error("want at most 100 for the mean, and for each node but the coordinator")
+			t.Error("want at most 100 for the mean, and for each node but the leader")
 		}
 	})
 }

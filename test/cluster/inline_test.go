@@ -18,7 +18,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
-var spellings = map[string][]string{
+var variants = map[string][]string{
 	"100/min":                         {"100/60s", " 1e2/1m ", "rate=100/min", "100/min,burst=100,mode=hybrid"},
 	"1/2s,burst=5,mode=strict":        {"0.5/s, mode=strict, burst=5, algorithm=token_bucket, dry_run=false"},
 	"10/s+500/h":                      {"500/h+10/s", "rates=10/s + 5e+2/hour"},
@@ -32,8 +32,8 @@ var spellings = map[string][]string{
 	"9/month,algorithm=sliding_window":        {"9/month, algorithm=sliding_window"},
 }
 
-func TestSpellingsOfADefinitionAreOneLimit(t *testing.T) {
-	for want, texts := range spellings {
+func TestVariantsOfADefinitionAreOneLimit(t *testing.T) {
+	for want, texts := range variants {
 		for _, text := range texts {
 			if l, err := spec.Parse(text); err != nil || l.Name != want {
 				t.Errorf("%q is %q, %v; want %q", text, l.Name, err, want)
@@ -42,9 +42,9 @@ func TestSpellingsOfADefinitionAreOneLimit(t *testing.T) {
 	}
 }
 
-// Answers name a limit by its canonical spelling, so that spelling must lead to the same limit.
+// Answers name a limit by its normalized form, so that form must lead to the same limit.
 func FuzzDefinition(f *testing.F) {
-	for _, texts := range spellings {
+	for _, texts := range variants {
 		f.Add(texts[0])
 	}
 	f.Fuzz(func(t *testing.T, text string) {
@@ -110,7 +110,7 @@ func TestADefinitionHoldsOnAllNodesThroughIdleTimeAndACrash(t *testing.T) {
 	})
 }
 
-func TestDefinitionsAreBoundedAndIdleOnesMakeRoom(t *testing.T) {
+func TestDefinitionsAreBoundedAndIdleOnesFreeCapacity(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var log testlog.Log

@@ -75,14 +75,14 @@ func TestTakeAllocatesNothing(t *testing.T) {
 		}
 		for l.Take(ctx, jatah.Key("tenant", "7"), 1).OK {
 		}
-		refuse := func() {
+		deny := func() {
 			if d := l.Take(ctx, key, 1); d.OK || d.Err != nil {
 				t.Fatalf("%s: %+v", name, d)
 			}
 		}
-		refuse()
-		if n := testing.AllocsPerRun(100, refuse); n != 0 {
-			t.Errorf("%s: %v allocations when it refuses", name, n)
+		deny()
+		if n := testing.AllocsPerRun(100, deny); n != 0 {
+			t.Errorf("%s: %v allocations when it denies", name, n)
 		}
 	}
 }

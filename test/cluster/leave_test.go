@@ -17,7 +17,7 @@ func (h *host) leaveWithin(limit time.Duration) {
 	}
 }
 
-// goodbye is the time that Close may take: the hand-off, and four rounds of gossip.
+// goodbye is the time that Close may take: the handoff, and four rounds of gossip.
 const goodbye = 1500 * time.Millisecond
 
 // No owner answers a node that is saying goodbye. That node must not decide by fallback.
@@ -39,10 +39,10 @@ func TestLeavingNodeHasNoShareWhileItSaysGoodbye(t *testing.T) {
 	})
 }
 
-// Several nodes close at once while they hold credit. The remaining nodes, or the state files, have every token.
+// Several nodes close at once while they hold escrow. The remaining nodes, or the state files, have every token.
 func TestCloseIsQuickAndLosesNothing(t *testing.T) {
 	t.Parallel()
-	// The coordinator can end before the others have its last change. Those that leave too then wait for a new one.
+	// The leader can end before the others have its last change. Those that leave too then wait for a new one.
 	const election = time.Second
 	cases := []struct{ leave, of int }{{1, 2}, {2, 3}, {3, 3}, {2, 2}, {4, 5}, {5, 5}}
 	for _, c := range scale.Rows(3, cases...) {
@@ -90,9 +90,9 @@ func TestCloseWithoutATable(t *testing.T) {
 		before func(b *bubble)
 		within time.Duration
 	}{
-		"not ready yet":      {func(b *bubble) { b.add(2); b.hosts[0].open(); b.hosts[1].open() }, goodbye},
-		"the other is dead":  {func(b *bubble) { b.start(2); b.hosts[0].crash() }, goodbye + time.Second},
-		"its host is silent": {func(b *bubble) { b.start(2); b.hosts[0].die() }, goodbye + 3*time.Second},
+		"not ready yet":            {func(b *bubble) { b.add(2); b.hosts[0].open(); b.hosts[1].open() }, goodbye},
+		"the other is dead":        {func(b *bubble) { b.start(2); b.hosts[0].crash() }, goodbye + time.Second},
+		"its host is unresponsive": {func(b *bubble) { b.start(2); b.hosts[0].die() }, goodbye + 3*time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, 1, daily, 0, func(b *bubble) {

@@ -68,15 +68,15 @@ func (f linkFault) run(b *bubble, lasts time.Duration) {
 		b.offer(100)
 	}
 	time.Sleep(2 * time.Second)
-	f.cut(b, from, to)
+	f.dropLink(b, from, to)
 	time.Sleep(10 * time.Second)
 	b.offer(0)
 	epoch := epochAt(from)
 	useEverywhere(b, "early")
 	if f.from == "leader" || f.to == "leader" { // a member loses its lease before the relay is in place
-		b.checkExcess(float64(b.limit.Burst))
+		b.checkOverAdmission(float64(b.limit.Burst))
 	} else {
-		b.checkExcess(float64(b.limit.Burst/2) / float64(len(f.zones)-1)) // one allowance
+		b.checkOverAdmission(float64(b.limit.Burst/2) / float64(len(f.zones)-1)) // one allowance
 	}
 
 	time.Sleep(lasts)
@@ -91,7 +91,7 @@ func (f linkFault) run(b *bubble, lasts time.Duration) {
 	}
 
 	// The usage during a second failure must reach the backups, or it is lost with its owner.
-	f.cut(b, from, to)
+	f.dropLink(b, from, to)
 	time.Sleep(10 * time.Second)
 	used := useEverywhere(b, "replicated")
 	time.Sleep(300 * time.Millisecond)
@@ -125,7 +125,7 @@ func (f linkFault) start(b *bubble) (from, to *host) {
 		}
 	}
 	b.start(len(f.zones))
-	leader := b.coordinator()
+	leader := b.leader()
 	followers := b.others(leader)
 	from, to = followers[0], followers[len(followers)-1] // in different zones, so that backups cross the link
 	if f.from == "leader" {
@@ -137,10 +137,10 @@ func (f linkFault) start(b *bubble) (from, to *host) {
 	return from, to
 }
 
-func (f linkFault) cut(b *bubble, from, to *host) {
-	b.cut(from, to)
+func (f linkFault) dropLink(b *bubble, from, to *host) {
+	b.dropLink(from, to)
 	if f.both {
-		b.cut(to, from)
+		b.dropLink(to, from)
 	}
 }
 

@@ -31,7 +31,7 @@ func TestLongestNamesAndKeys(t *testing.T) {
 					}
 					time.Sleep(150 * time.Millisecond)
 				}
-				time.Sleep(10 * time.Second) // unused credit goes back
+				time.Sleep(10 * time.Second) // unused escrow goes back
 				left := func(least, most int64) {
 					t.Helper()
 					for _, h := range b.up() {

@@ -112,8 +112,8 @@ func TestCompanyComesAndGoesWhileTakesGoOn(t *testing.T) {
 						t.Errorf("alone again, used up: %+v", d)
 					}
 				}
-				if x := b.excess(); x > tolerance {
-					t.Errorf("excess %v", x)
+				if x := b.overAdmission(); x > tolerance {
+					t.Errorf("over-admission %v", x)
 				}
 				b.offer(0)
 				time.Sleep(time.Second)

@@ -17,7 +17,7 @@ func TestOutageIsReportedByKeyAndInFull(t *testing.T) {
 		inBubble(t, 1, slow(1000, mode, jatah.FallbackShare), 3*keys, func(b *bubble) {
 			b.tune = func(c *jatah.Config) { c.Grace = 5 * time.Minute } // the node founds no cluster meanwhile
 			b.start(2)
-			owner := b.coordinator()
+			owner := b.leader()
 			node := b.others(owner)[0]
 			var theirs []string
 			for _, key := range b.keys {

@@ -27,7 +27,7 @@ type onCall struct {
 	running sync.WaitGroup
 	rng     *rand.Rand // safe for concurrent use
 
-	quiet, waited, refused atomic.Int64 // requests of keys that are far within their limit
+	quiet, waited, denied atomic.Int64 // requests of keys that are far within their limit
 }
 
 type lockedSource struct {
@@ -96,7 +96,7 @@ func (c *onCall) traffic(ctx context.Context) {
 			c.waited.Add(1)
 		}
 		if !d.OK {
-			c.refused.Add(1)
+			c.denied.Add(1)
 			c.t.Logf("quiet-%d: %#v", user, d)
 		}
 	})
@@ -108,7 +108,7 @@ func (c *onCall) traffic(ctx context.Context) {
 	})
 }
 
-// churn sets overrides that last a few seconds: blocks, raises, cuts and plans.
+// churn sets overrides that last a few seconds: blocks, raises, reductions and plans.
 func (c *onCall) churn(ctx context.Context, perSecond float64, target func() jatah.Override) {
 	c.repeat(ctx, perSecond, func(node *jatah.Node) {
 		o := target()
@@ -138,15 +138,15 @@ func (c *onCall) anyPrefixOverride() jatah.Override {
 	return jatah.Override{Prefix: fmt.Sprint("vip-", c.rng.IntN(10))}
 }
 
-// measure returns the share of the quiet requests that wait while story runs. None of them may be refused.
+// measure returns the share of the quiet requests that wait while story runs. None of them may be denied.
 func (c *onCall) measure(what string, story func()) float64 {
 	c.quiet.Store(0)
 	c.waited.Store(0)
 	story()
 	share := float64(c.waited.Load()) / float64(c.quiet.Load())
 	c.t.Logf("%s: %.2f %% of %d quiet requests have waited", what, 100*share, c.quiet.Load())
-	if refused := c.refused.Swap(0); refused > 0 {
-		c.t.Errorf("%s: %d quiet requests were refused", what, refused)
+	if denied := c.denied.Swap(0); denied > 0 {
+		c.t.Errorf("%s: %d quiet requests were denied", what, denied)
 	}
 	return share
 }

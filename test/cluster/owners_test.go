@@ -5,7 +5,7 @@ import (
 	"github.com/jatah-io/jatah/ring"
 )
 
-// ownersOf returns the owner and the backup of a key by the node's table. Nobody is asked.
+// ownersOf returns the owner and the backup of a key by the node's membership view. It sends no message.
 func ownersOf(n *jatah.Node, limit, key string) (owner, backup string) {
 	var names []string
 	for _, m := range internalNode(n).Engine().Info().Members {

@@ -13,12 +13,12 @@ func TestAQueueAboveTellsEachWhenToStart(t *testing.T) {
 	inAlone(t, func(node *jatah.Node) {
 		mustLimit(t, node, jatah.Limit{Name: "out", Algorithm: jatah.LeakyBucket, Rate: jatah.PerMinute(1), Queue: 9})
 		tenant := mustLimit(t, node, jatah.Limit{Name: "tenant", Rate: jatah.PerSecond(100), Parent: "out"})
-		ask := []jatah.Request{{Limiter: tenant, Key: "a", Cost: 1}}
+		requests := []jatah.Request{{Limiter: tenant, Key: "a", Cost: 1}}
 		for i, take := range []func() jatah.Decision{
 			func() jatah.Decision { return tenant.Take(t.Context(), "a", 1) },
 			func() jatah.Decision { return tenant.Take(t.Context(), "b", 1) },
-			func() jatah.Decision { return node.Batch(t.Context(), ask)[0] },
-			func() jatah.Decision { return node.TakeAll(t.Context(), ask).Decisions[0] },
+			func() jatah.Decision { return node.Batch(t.Context(), requests)[0] },
+			func() jatah.Decision { return node.TakeAll(t.Context(), requests).Decisions[0] },
 		} {
 			if d := take(); !d.OK || d.Delay != time.Duration(i)*time.Minute {
 				t.Errorf("request %d: %+v, want it to start after %d minutes", i, d, i)

@@ -9,7 +9,7 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// drain takes single tokens until the limit refuses, and returns how many passed.
+// drain takes single tokens until the limit denies, and returns how many passed.
 func drain(l *jatah.Limiter, key string) (passed int) {
 	for l.Take(context.Background(), key, 1).OK {
 		passed++
@@ -85,14 +85,14 @@ func TestAReservationSettlesWithTheParentThatItHasCharged(t *testing.T) {
 	})
 }
 
-func TestAReservationKeepsTheRoomOfItsKeys(t *testing.T) {
+func TestAReservationKeepsTheCapacityOfItsKeys(t *testing.T) {
 	inAloneWith(t, jatah.Config{MaxKeys: 2}, func(node *jatah.Node) {
 		parent := mustLimit(t, node, jatah.Limit{Name: "all", Rate: jatah.PerDay(100)})
 		child := mustLimit(t, node, jatah.Limit{Rate: jatah.PerSecond(100), Parent: "all"})
 		r, _ := child.Reserve(t.Context(), "k", 1, 0)
 		time.Sleep(time.Second)
 		if _, d := child.Reserve(t.Context(), "another", 1, 0); !errors.Is(d.Err, jatah.ErrOverflow) {
-			t.Fatalf("%v, want no room", d)
+			t.Fatalf("%v, want no capacity", d)
 		}
 		if s := r.Commit(t.Context(), 11); s.Err != nil {
 			t.Fatal(s.Err)

@@ -83,8 +83,8 @@ func (c exporters) wantState(key, plan string, most, held int64) {
 	}
 }
 
-// The twin is a list of permits for each key, and the plan of the key's last acquire.
-func TestPermitsUnderChangingPlansMatchAPlainTwin(t *testing.T) {
+// The reference model is a list of permits for each key, and the plan of the key's last acquire.
+func TestPermitsUnderChangingPlansMatchAReferenceModel(t *testing.T) {
 	for seed := range uint64(4) {
 		synctest.Test(t, func(t *testing.T) {
 			l := exports([]jatah.Mode{jatah.Hybrid, jatah.Split}[seed/2], 2) // two permits are too few to split

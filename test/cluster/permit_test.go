@@ -71,11 +71,11 @@ func TestAPermitLivesAsLongAsItsHandler(t *testing.T) {
 			t.Error("the permit did not come back with the end of the handler")
 		}
 		denied := 0
-		for range 5 { // a check that comes after the permit refuses
+		for range 5 { // a check that comes after the permit denies
 			handle(t.Context(), func(context.Context) { denied++ })
 		}
 		if n := inFlight(); n != 0 || denied != 5 {
-			t.Errorf("%d were refused afterwards, want 5; %d are in flight", denied, n)
+			t.Errorf("%d were denied afterwards, want 5; %d are in flight", denied, n)
 		}
 	})
 }
@@ -287,9 +287,9 @@ func TestPermitsReleasedElsewhere(t *testing.T) {
 	inBubble(t, 7, permits(3, 30*time.Second), 1, func(b *bubble) {
 		b.start(3)
 		b.weather(rough(0.05))
-		// Lost packets can make an owner silent. A node then answers as well as it can, and tells the owner later.
+		// Lost packets can make an owner unresponsive. A node then answers as well as it can, and tells the owner later.
 		const rounds = 12
-		judged := 0
+		checked := 0
 		for round := range rounds {
 			b.within(10*time.Second, "the owner to hear of earlier rounds", b.owesNothing)
 			before := b.unanswered()
@@ -297,13 +297,13 @@ func TestPermitsReleasedElsewhere(t *testing.T) {
 			if b.unanswered() > before {
 				continue
 			}
-			judged++
+			checked++
 			if faults != nil {
 				b.t.Error(faults)
 			}
 		}
-		if judged < rounds/2 {
-			b.t.Errorf("the owner has answered in only %d of %d rounds", judged, rounds)
+		if checked < rounds/2 {
+			b.t.Errorf("the owner has answered in only %d of %d rounds", checked, rounds)
 		}
 		b.weather(rough(0))
 		time.Sleep(5 * time.Second)

@@ -75,7 +75,7 @@ func TestForIsWhatHoldsForAKey(t *testing.T) {
 			t.Errorf("a plan that was removed: %v", err)
 		}
 		if d := free.Take(t.Context(), "z", 10); !d.OK {
-			t.Errorf("a handle on a plan that was removed has the limit's amounts: %+v", d)
+			t.Errorf("a handle on a plan that was removed has the limit's quota: %+v", d)
 		}
 		if plan(t, api, "pro") != pro {
 			t.Error("a new definition gives a new handle")
@@ -196,7 +196,7 @@ func TestReservationsUnderAPlan(t *testing.T) {
 	})
 }
 
-// A take under a plan of a limit with a parent is charged to both, and refused by either.
+// A take under a plan of a limit with a parent is charged to both, and denied by either.
 func TestPlansUnderAParent(t *testing.T) {
 	alone(t, jatah.Limit{Name: "total", Rate: jatah.PerDay(1), Burst: 30},
 		func(t *testing.T, n *jatah.Node, total *jatah.Limiter) {

@@ -8,8 +8,8 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 )
 
-// A large request is refused while other nodes hold credit. Small requests still get all that is left of the window.
-func TestARefusalLeavesNoCreditOfAWindowUnused(t *testing.T) {
+// A large request is denied while other nodes hold escrow. Small requests still get all that is left of the window.
+func TestADenialLeavesNoEscrowOfAWindowUnused(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Algorithm: jatah.FixedWindow, Rate: jatah.Per(100, 250*time.Millisecond)}
 	inBubble(t, 1, limit, 0, func(b *bubble) {
 		b.start(3)
@@ -23,20 +23,20 @@ func TestARefusalLeavesNoCreditOfAWindowUnused(t *testing.T) {
 			take(holder, 1)
 		}
 		if st, _ := owner.life.Load().lim.Peek(b.t.Context(), key); st.Outstanding == 0 || take(owner, 50) {
-			b.t.Fatalf("%+v: want credit at another node, and no room for 50 tokens", st)
+			b.t.Fatalf("%+v: want escrow at another node, and no capacity for 50 tokens", st)
 		}
 		time.Sleep(40 * time.Millisecond)
 		for range 10 {
 			take(holder, 1)
 		}
 		if !take(owner, 25) {
-			b.t.Error("the last 25 tokens of the window are refused")
+			b.t.Error("the last 25 tokens of the window are denied")
 		}
 	})
 }
 
-// The owner refuses a large request. Then a small one needs the credit that another node holds.
-func TestALargeRefusalHoldsBackNoSmallRequest(t *testing.T) {
+// The owner denies a large request. Then a small one needs the escrow that another node holds.
+func TestALargeDenialHoldsBackNoSmallRequest(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(200), Burst: 10, Fallback: jatah.FallbackWait}
 	inBubble(t, 1, limit, 0, func(b *bubble) {
 		b.start(2)
@@ -52,7 +52,7 @@ func TestALargeRefusalHoldsBackNoSmallRequest(t *testing.T) {
 		}
 		take(holder, 1)
 		if !take(owner, 3) {
-			b.t.Error("the last 3 tokens are refused")
+			b.t.Error("the last 3 tokens are denied")
 		}
 	})
 }

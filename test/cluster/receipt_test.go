@@ -18,7 +18,7 @@ func slowBucket(name, parent string) jatah.Limit {
 	return jatah.Limit{Name: name, Rate: jatah.PerDay(1), Burst: 100, Parent: parent}
 }
 
-func TestSettleRefusesBadInputAndChangesNothing(t *testing.T) {
+func TestSettleRejectsBadInputAndChangesNothing(t *testing.T) {
 	inAlone(t, func(n *jatah.Node) {
 		parent := mustLimit(t, n, slowBucket("parent", ""))
 		child := mustLimit(t, n, slowBucket("child", "parent"))

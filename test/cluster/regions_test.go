@@ -87,7 +87,7 @@ func (r regions) play() {
 			want("a page load that takes the whole burst", r.admitted("pages", key, 20, 0, home), 20, 20)
 		})
 		users.Go(func() {
-			// All nodes hold standing credit when the owner comes to the second half.
+			// All nodes hold allowances when the owner comes to the second half.
 			want("a quota", r.admitted("daily", key, 60, 25*time.Millisecond, 1, 2, 3), 40, 40)
 			if err := r.limiter(home, "daily").Reset(r.t.Context(), key); err != nil {
 				r.t.Error(err)
@@ -96,7 +96,7 @@ func (r regions) play() {
 		})
 		users.Go(func() { want("a quota that waits for its backup", r.admitted("exact", key, 50, 0, 1, 2, 3), 40, 40) })
 	}
-	users.Go(func() { want("a busy key", r.admitted("busy", "within", 360, 11*time.Millisecond, 1, 2, 3), 360, 360) })
+	users.Go(func() { want("a hot key", r.admitted("busy", "within", 360, 11*time.Millisecond, 1, 2, 3), 360, 360) })
 	users.Go(func() {
 		began := time.Now()
 		got := r.admitted("busy", "flood", 2000, 2*time.Millisecond, 1, 2, 3)

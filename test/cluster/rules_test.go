@@ -10,10 +10,10 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 )
 
-// For rules other than a token bucket, the oracle is one bucket.State that is charged with all allowed requests.
+// For rules other than a token bucket, the checker is one bucket.State that is charged with all allowed requests.
 // Package bucket tests the arithmetic of that state.
 
-// ruleOf is a limit's rule for the oracle; nil: one token bucket.
+// ruleOf is a limit's rule for the checker; nil: one token bucket.
 func ruleOf(t *testing.T, l jatah.Limit) *bucket.Rule {
 	t.Helper()
 	if (l.Algorithm == "" || l.Algorithm == jatah.TokenBucket) && len(l.Rates) == 0 {

@@ -17,10 +17,10 @@ import (
 
 func secretOf(c byte) []byte { return bytes.Repeat([]byte{c}, 32) }
 
-// calm says that all decisions were made on credit or by the owner, and that none went beyond the limit.
+// calm says that all decisions were made from escrow or by the owner, and that none went beyond the limit.
 func (b *bubble) calm(what string) {
 	b.t.Helper()
-	if x := b.excess(); x > tolerance {
+	if x := b.overAdmission(); x > tolerance {
 		b.t.Errorf("seed %d: %s: %.3f tokens beyond the limit", b.seed, what, x)
 	}
 	b.mu.Lock()
@@ -78,7 +78,7 @@ func TestSecretsChangeUnderLoad(t *testing.T) {
 	})
 }
 
-func TestSetSecretsRefusesWhatItCannotBecome(t *testing.T) {
+func TestSetSecretsRejectsWhatItCannotBecome(t *testing.T) {
 	inBubble(t, 1, slow(10, jatah.Hybrid, jatah.FallbackShare), 1, func(b *bubble) {
 		b.add(1)
 		n := b.hosts[0].open().node
@@ -143,7 +143,7 @@ func TestStateIsReadUnderAnotherSeed(t *testing.T) {
 					}
 				}
 			}
-			time.Sleep(9 * time.Second) // credit that is not used has been given back
+			time.Sleep(9 * time.Second) // escrow that is not used has been given back
 			b.stopAll(true)
 			time.Sleep(30 * time.Second)
 		}

@@ -55,7 +55,7 @@ func (s *service) deploy(h *host) {
 	n := h.open().node
 	switch s.way {
 	case afterOpen:
-		time.Sleep(20 * time.Millisecond) // the hand-offs come first
+		time.Sleep(20 * time.Millisecond) // the handoffs come first
 	case afterStart:
 		_ = testnode.WaitDecides(s.t.Context(), n)
 	}

@@ -84,7 +84,7 @@ func TestSetLimitsReplacesWhatThisProgramDefined(t *testing.T) {
 	})
 }
 
-func TestSetLimitsChangesNothingIfOneIsRefused(t *testing.T) {
+func TestSetLimitsChangesNothingIfOneIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := testnode.Start(t, jatah.Config{Node: "alone"})
 		jobs := jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 2}
@@ -193,7 +193,7 @@ func TestSetLimitsTakesParentsInAnyOrder(t *testing.T) {
 }
 
 // Used tokens count against a new definition from the next request on. They are capped at its capacity.
-func TestUsedAmountsSurviveSetLimits(t *testing.T) {
+func TestUsageSurvivesSetLimits(t *testing.T) {
 	type step struct {
 		at        time.Duration
 		limit     int64
@@ -264,7 +264,7 @@ func TestNoRequestFindsItsLimitMissingWhileTheSetChanges(t *testing.T) {
 	var all sync.WaitGroup
 	handle := func(name string) *jatah.Limiter { l, _ := node.Lookup(name); return l }
 	handles := map[string]*jatah.Limiter{"same": handle("same"), "changed": handle("changed"), "child": handle("child")}
-	for _, ask := range []func(name string) error{
+	for _, call := range []func(name string) error{
 		func(name string) error { return handles[name].Take(ctx, "u", 1).Err },
 		func(name string) error {
 			l, ok := node.Lookup(name)
@@ -288,7 +288,7 @@ func TestNoRequestFindsItsLimitMissingWhileTheSetChanges(t *testing.T) {
 		all.Go(func() {
 			for !done.Load() {
 				for name := range handles {
-					if err := ask(name); err != nil {
+					if err := call(name); err != nil {
 						t.Errorf("a request on %q: %v", name, err)
 						return
 					}

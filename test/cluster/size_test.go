@@ -24,7 +24,7 @@ func (b *bubble) checkTraffic(d time.Duration, load float64) {
 	pairs := float64(n - 1)
 	packets, bytes := b.traffic(d)
 	b.t.Logf("%d nodes at rest: each sends %.1f packets and %.0f bytes per second", n, packets, bytes)
-	// Ten ticks per second, and the gossip and probes of memberlist. The coordinator answers each other member ten
+	// Ten ticks per second, and the gossip and probes of memberlist. The leader answers each other member ten
 	// times a second and asks each voter twenty times.
 	if most := 10*pairs + 20 + 2*30*pairs/float64(n); packets > most {
 		b.t.Errorf("%d nodes at rest: each sends %.1f packets per second, want at most %v", n, packets, most)
@@ -53,8 +53,8 @@ func TestALargeClusterSplitsAndHeals(t *testing.T) {
 		b.offer(load)
 		time.Sleep(3 * time.Second)
 		clock("load")
-		if x := b.excess(); x > tolerance {
-			t.Errorf("excess %v under load", x)
+		if x := b.overAdmission(); x > tolerance {
+			t.Errorf("over-admission %v under load", x)
 		}
 		var left, right []string
 		for i, h := range b.hosts {
@@ -83,7 +83,8 @@ func TestALargeClusterSplitsAndHeals(t *testing.T) {
 		t.Logf("together again after %v", b.together(time.Minute, n))
 		clock("healed")
 		b.offer(0)
-		time.Sleep(6*time.Second + time.Duration(b.excess()/perSecond(limit)*float64(time.Second))) // an excess is owed
+		// Wait until any over-admission is repaid.
+		time.Sleep(6*time.Second + time.Duration(b.overAdmission()/perSecond(limit)*float64(time.Second)))
 		for _, key := range b.keys {
 			for _, h := range b.hosts {
 				if st, err := h.life.Load().lim.Peek(b.t.Context(), key); err != nil || st.Remaining < b.most() {
@@ -91,7 +92,7 @@ func TestALargeClusterSplitsAndHeals(t *testing.T) {
 				}
 			}
 		}
-		b.checkExcess(0.7 * perSecond(limit)) // an owner that is cut off decides for a lease after its last copy
+		b.checkOverAdmission(0.7 * perSecond(limit)) // an owner that is partitioned decides for a lease after its last copy
 		t.Logf("offered %d by source %v, slowest %v", b.offered, b.bySource, b.slowest)
 	})
 }

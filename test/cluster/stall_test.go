@@ -29,21 +29,21 @@ const (
 	pageGap    = 2 * time.Second
 )
 
-// One host stalls again and again, for up to a second. The other nodes refuse no page load, and decide within 100 ms.
-// A greedy user of a quota gets no more than the stand-ins may add, and is charged all of it.
-func TestAStallingHostRefusesNobody(t *testing.T) {
+// One host stalls again and again, for up to a second. The other nodes deny no page load, and decide within 100 ms.
+// A greedy user of a quota gets no more than the acting owners may add, and is charged all of it.
+func TestAStallingHostDeniesNobody(t *testing.T) {
 	stalls := scale.Pick([]time.Duration{200, 1000}, []time.Duration{100, 450, 700, 1000})
 	for _, size := range scale.Rows(1, 5, 2, 3, 9, 30) {
-		for _, coordinator := range []bool{false, true} {
-			t.Run(fmt.Sprintf("%d nodes, coordinator %v", size, coordinator), func(t *testing.T) {
+		for _, isLeader := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%d nodes, leader %v", size, isLeader), func(t *testing.T) {
 				t.Parallel()
-				synctest.Test(t, func(t *testing.T) { playStalls(t, size, coordinator, stalls) })
+				synctest.Test(t, func(t *testing.T) { playStalls(t, size, isLeader, stalls) })
 			})
 		}
 	}
 }
 
-func playStalls(t *testing.T, size int, coordinator bool, stalls []time.Duration) {
+func playStalls(t *testing.T, size int, isLeader bool, stalls []time.Duration) {
 	c := testnode.StartCluster(t, size, jatah.Config{Limits: append(slices.Clone(pageLimits),
 		jatah.Limit{Name: "parent", Rate: jatah.PerSecond(1000)},
 		jatah.Limit{Name: "quota", Rate: jatah.Per(stallQuota, 365*24*time.Hour)})})
@@ -60,7 +60,7 @@ func playStalls(t *testing.T, size int, coordinator bool, stalls []time.Duration
 		time.Sleep(pageGap)
 		nodes := c.Nodes()
 		leader := nodes[0].Inspect().Info().Leader
-		i := slices.IndexFunc(nodes, func(n *jatah.Node) bool { return (n.Name() == leader) == coordinator })
+		i := slices.IndexFunc(nodes, func(n *jatah.Node) bool { return (n.Name() == leader) == isLeader })
 		slow := nodes[i].Name()
 		others := slices.Delete(nodes, i, i+1)
 		stall *= time.Millisecond

@@ -34,22 +34,22 @@ func (nameServer) LookupSRV(context.Context, string, string, string) (string, []
 	return "", nil, errors.ErrUnsupported
 }
 
-// undecided checks that a node neither admits nor refuses.
-func (h *host) undecided() {
+// wantUnavailable checks that a node neither admits nor denies.
+func (h *host) wantUnavailable() {
 	if d := h.take("early", 1); d.OK || !errors.Is(d.Err, jatah.ErrUnavailable) {
-		h.b.problem("%s answers %+v, want undecided", h.name, d)
+		h.b.problem("%s answers %+v, want unavailable", h.name, d)
 	}
 }
 
-// A new cluster is ready in two seconds. Until then requests are undecided. Then every key is full, once.
+// A new cluster is ready in two seconds. Until then requests are unavailable. Then every key is full, once.
 func TestANewClusterIsReadyAndFull(t *testing.T) {
 	for _, c := range []struct {
-		name     string
-		silent   int
-		resolves time.Duration
+		name         string
+		unresponsive int
+		resolves     time.Duration
 	}{
 		{name: "three nodes"},
-		{name: "one silent host", silent: 1},
+		{name: "one unresponsive host", unresponsive: 1},
 		{name: "late name server", resolves: 7 * time.Second},
 	} {
 		for _, fb := range fallbacks {
@@ -59,10 +59,10 @@ func TestANewClusterIsReadyAndFull(t *testing.T) {
 						cfg.Join, cfg.Resolver = []string{"jatah.test:7946"}, nameServer{b, c.resolves}
 					}
 					b.add(3)
-					atOnce(b.hosts[:c.silent], (*host).die)
-					atOnce(b.hosts[c.silent:], b.boot)
+					atOnce(b.hosts[:c.unresponsive], (*host).die)
+					atOnce(b.hosts[c.unresponsive:], b.boot)
 					time.Sleep(c.resolves - b.now())
-					atOnce(b.up(), (*host).undecided)
+					atOnce(b.up(), (*host).wantUnavailable)
 					b.leased(c.resolves+2*time.Second-b.now(), b.up()...)
 					b.use(10)
 					b.drain(10, 10)
@@ -72,7 +72,7 @@ func TestANewClusterIsReadyAndFull(t *testing.T) {
 	}
 }
 
-// With Expect a minority founds no cluster, however long it waits: neither at the start nor behind a cut.
+// With Expect a minority founds no cluster, however long it waits: neither at the start nor behind a partition.
 func TestOnlyMostOfTheExpectedFoundACluster(t *testing.T) {
 	inBubble(t, 1, slow(10, jatah.Strict, jatah.FallbackWait), 12, func(b *bubble) {
 		b.tune = func(c *jatah.Config) { c.Expect, c.Grace = 3, 2*time.Second }
@@ -80,7 +80,7 @@ func TestOnlyMostOfTheExpectedFoundACluster(t *testing.T) {
 		first := b.hosts[0]
 		first.open()
 		time.Sleep(6 * time.Second)
-		first.undecided()
+		first.wantUnavailable()
 		if err := first.node().Ready(); !errors.Is(err, errs.ErrNotReady) || !facts.In(err.Error(), "1 of ... 3") {
 			t.Errorf("one of three says %v", err)
 		}
@@ -92,7 +92,7 @@ func TestOnlyMostOfTheExpectedFoundACluster(t *testing.T) {
 		time.Sleep(time.Second)
 		b.partition(b.hosts[:1], b.hosts[1:])
 		time.Sleep(8 * time.Second)
-		first.undecided()
+		first.wantUnavailable()
 		b.drain(10, 10)
 		b.heal()
 		b.leased(5*time.Second, b.hosts...)

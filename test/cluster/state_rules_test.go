@@ -47,7 +47,7 @@ func TestEveryRuleOutlivesTheCluster(t *testing.T) {
 				stateful(t, limit, 1, func(b *bubble, dir string) {
 					b.start(3)
 					half(b.t, b, mode, true)
-					time.Sleep(9 * time.Second) // credit is back
+					time.Sleep(9 * time.Second) // escrow is back
 					b.stopAll(together)
 					b.startAll(0)
 					half(b.t, b, mode, false)

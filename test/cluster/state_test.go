@@ -22,7 +22,7 @@ func stateful(t *testing.T, limit jatah.Limit, keys int, f func(b *bubble, dir s
 
 func (h *host) stateFile(dir string) string { return filepath.Join(dir, h.name, h.name+".state") }
 
-// crashAll ends all processes at once, like a power cut. The files stay as they are.
+// crashAll ends all processes at once, like a power failure. The files stay as they are.
 func (b *bubble) crashAll(dir string) {
 	b.t.Helper()
 	files := map[string][]byte{}
@@ -93,7 +93,7 @@ func (b *bubble) drain(least, most int64) {
 				}
 			}
 		}
-		time.Sleep(200 * time.Millisecond) // credit that another node holds comes back
+		time.Sleep(200 * time.Millisecond) // escrow that another node holds comes back
 	}
 	for _, key := range b.keys {
 		if n := b.admitted(key); n < least || n > most {
@@ -126,10 +126,10 @@ func TestQuotaOutlivesTheCluster(t *testing.T) {
 	}{
 		{name: "one after the other"},
 		{name: "all together, started apart", together: true, apart: 3 * time.Second},
-		{name: "power cut", crash: true},
+		{name: "power failure", crash: true},
 		{name: "one after the other, started apart", apart: 3 * time.Second},
 		{name: "all together", together: true},
-		{name: "power cut, started apart", crash: true, apart: 3 * time.Second},
+		{name: "power failure, started apart", crash: true, apart: 3 * time.Second},
 	}
 	for _, how := range scale.Rows(3, ways...) {
 		t.Run(how.name, func(t *testing.T) {
@@ -141,7 +141,7 @@ func TestQuotaOutlivesTheCluster(t *testing.T) {
 				stateful(t, limit, 12, func(b *bubble, dir string) {
 					b.start(3)
 					b.use(50)
-					time.Sleep(14 * time.Second) // credit is back, and all is on disk
+					time.Sleep(14 * time.Second) // escrow is back, and all is on disk
 					if how.crash {
 						b.crashAll(dir)
 					} else {
@@ -154,8 +154,8 @@ func TestQuotaOutlivesTheCluster(t *testing.T) {
 						least = 94 // each share loses its fraction
 					}
 					b.drain(least, 100)
-					if x := b.excess(); x > tolerance {
-						t.Errorf("excess %v", x)
+					if x := b.overAdmission(); x > tolerance {
+						t.Errorf("over-admission %v", x)
 					}
 					b.keys = []string{"never used", "nor this"}
 					b.drain(least, 100)
@@ -172,7 +172,7 @@ func TestLateStateFilesAreChargedOnce(t *testing.T) {
 	for name, stop := range map[string]func(*bubble, string){
 		"one after the other": func(b *bubble, _ string) { b.stopAll(false) },
 		"all together":        func(b *bubble, _ string) { b.stopAll(true) },
-		"power cut":           (*bubble).crashAll,
+		"power failure":       (*bubble).crashAll,
 		"one is killed first": func(b *bubble, _ string) {
 			b.hosts[1].crash()
 			time.Sleep(time.Second)
@@ -202,7 +202,7 @@ func TestLateStateFilesAreChargedOnce(t *testing.T) {
 	}
 }
 
-// A power cut forgets only the use since the last write.
+// A power failure forgets only the use since the last write.
 func TestPowerCutForgetsOneInterval(t *testing.T) {
 	allModes(t, func(t *testing.T, limit jatah.Limit) {
 		if limit.Mode == jatah.Strict {

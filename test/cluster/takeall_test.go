@@ -16,7 +16,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
-// takeAll asks for several keys of the bubble's limit at one host, and tells the oracle.
+// takeAll asks for several keys of the bubble's limit at one host, and tells the checker.
 func (h *host) takeAll(reqs []jatah.Request) (r jatah.Result) {
 	b, l := h.b, h.life.Load()
 	if l == nil || h.paused.Load() {
@@ -28,8 +28,8 @@ func (h *host) takeAll(reqs []jatah.Request) (r jatah.Result) {
 	if h.life.Load() != l || errors.Is(r.Err, jatah.ErrClosed) {
 		return r
 	}
-	undecided := !r.OK && errors.Is(r.Err, jatah.ErrUnavailable) && b.limit.Fallback == jatah.FallbackWait
-	if !undecided && (r.Err != nil || r.OK != (len(r.Violated) == 0)) || r.OK != (r.RetryAfter == 0) {
+	unavailable := !r.OK && errors.Is(r.Err, jatah.ErrUnavailable) && b.limit.Fallback == jatah.FallbackWait
+	if !unavailable && (r.Err != nil || r.OK != (len(r.Violated) == 0)) || r.OK != (r.RetryAfter == 0) {
 		b.problem("%s: impossible result %+v", h.name, r)
 	}
 	b.mu.Lock()
@@ -65,7 +65,7 @@ func (b *bubble) contend(n int, every time.Duration) {
 	all.Wait()
 }
 
-// left returns a key's tokens at its owner, plus all credit.
+// left returns a key's tokens at its owner, plus all escrow.
 func (b *bubble) left(key string) int64 {
 	b.t.Helper()
 	st, err := b.up()[0].life.Load().lim.Peek(b.t.Context(), key)
@@ -88,13 +88,13 @@ func TestTakeAllsThatContendAreChargedWholeOrNotAtAll(t *testing.T) {
 					owners[b.owner(k)] = true
 				}
 				b.contend(60, 5*time.Millisecond)
-				time.Sleep(9 * time.Second) // idle credit has gone back
+				time.Sleep(9 * time.Second) // idle escrow has gone back
 				for _, k := range b.keys {
 					used := b.admitted(k)
 					if got := b.left(k); got != 300-used || used > 300 {
 						t.Errorf("seed %d: %s has %d left of 300, %d were admitted", seed, k, got, used)
 					}
-					time.Sleep(time.Second) // a cost of 0 may have fetched a token of credit, which goes back meanwhile
+					time.Sleep(time.Second) // a cost of 0 may have fetched a token of escrow, which goes back meanwhile
 					if got := b.left(k); got > 0 {
 						time.Sleep(time.Second)
 						if d := b.hosts[i%3].take(k, got); !d.OK {

@@ -12,13 +12,13 @@ import (
 func TestTermsAreTheSameUntilSomethingIsDefinedAnew(t *testing.T) {
 	alone(t, planned(), func(t *testing.T, n *jatah.Node, api *jatah.Limiter) {
 		pro := plan(t, api, "pro")
-		type ask struct {
+		type lookup struct {
 			l   *jatah.Limiter
 			key string
 		}
-		asks := []ask{{api, "u"}, {api, "vip"}, {api, "in:a"}, {api, "in:x"}, {pro, "u"}, {pro, "vip"}, {pro, "in:a"}}
+		requests := []lookup{{api, "u"}, {api, "vip"}, {api, "in:a"}, {api, "in:x"}, {pro, "u"}, {pro, "vip"}, {pro, "in:a"}}
 		all := func() (ts []*hybrid.KeyLimit) {
-			for _, a := range asks {
+			for _, a := range requests {
 				ts = append(ts, internal(a.l).LimitFor(a.key))
 			}
 			return ts
@@ -26,12 +26,12 @@ func TestTermsAreTheSameUntilSomethingIsDefinedAnew(t *testing.T) {
 		first := all()
 		for i, x := range all() {
 			if x != first[i] {
-				t.Errorf("%s: other terms at the second time", asks[i].key)
+				t.Errorf("%s: other terms at the second time", requests[i].key)
 			}
 		}
 		if first[0] != internal(api).LimitFor("w") || first[1] != internal(api).LimitFor("vip") || first[0] == first[1] ||
 			first[2] == first[3] {
-			t.Error("keys with the same amounts have the same terms, and others have others")
+			t.Error("keys with the same quota have the same terms, and others have others")
 		}
 		changed := func(what string, l jatah.Limit) {
 			t.Helper()
@@ -41,7 +41,7 @@ func TestTermsAreTheSameUntilSomethingIsDefinedAnew(t *testing.T) {
 			now := all()
 			for i := range now {
 				if now[i] == first[i] {
-					t.Errorf("%s: the terms of %q stayed", what, asks[i].key)
+					t.Errorf("%s: the terms of %q stayed", what, requests[i].key)
 				}
 			}
 			first = now
@@ -58,10 +58,10 @@ func TestTermsAreTheSameUntilSomethingIsDefinedAnew(t *testing.T) {
 func TestAppendBatchAllocatesNothing(t *testing.T) {
 	n := testnode.Start(t, jatah.Config{})
 	l := testnode.Limit(t, n, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1_000_000_000)})
-	asks := []node.Request{{Limiter: internal(l), Key: "a", Cost: 1}, {Limiter: internal(l), Key: "b", Cost: 1}}
+	requests := []node.Request{{Limiter: internal(l), Key: "a", Cost: 1}, {Limiter: internal(l), Key: "b", Cost: 1}}
 	var ds []hybrid.Decision
 	if allocs := testing.AllocsPerRun(1000, func() {
-		ds = internalNode(n).AppendBatch(t.Context(), ds[:0], asks)
+		ds = internalNode(n).AppendBatch(t.Context(), ds[:0], requests)
 	}); allocs != 0 {
 		t.Errorf("%v allocations", allocs)
 	}

@@ -15,18 +15,18 @@ import (
 )
 
 // BenchmarkTick is the processor time of a whole cluster on loopback for one sync interval. Its first node uses each
-// busy key once in that time. So it measures reports, grants and backups, and without keys what members cost at rest.
+// hot key once in that time. So it measures reports, grants and backups, and without keys what members cost at rest.
 func BenchmarkTick(b *testing.B) {
 	for _, c := range []struct{ nodes, busy int }{{3, 0}, {10, 0}, {3, 3000}} {
 		b.Run(fmt.Sprintf("nodes=%d/busy=%d", c.nodes, c.busy), func(b *testing.B) {
 			n, l := loopbackCluster(b, c.nodes)
-			var asks []node.Request
+			var requests []node.Request
 			for _, key := range benchKeys(c.busy) {
-				asks = append(asks, node.Request{Limiter: internal(l), Key: key, Cost: 1})
+				requests = append(requests, node.Request{Limiter: internal(l), Key: key, Cost: 1})
 			}
 			decisions, ticks := make([]hybrid.Decision, 0, c.busy), time.Tick(100*time.Millisecond)
 			tick := func() {
-				internalNode(n).AppendBatch(b.Context(), decisions, asks)
+				internalNode(n).AppendBatch(b.Context(), decisions, requests)
 				<-ticks
 			}
 			for range 20 {

@@ -24,7 +24,7 @@ func topOf(t *testing.T, n *jatah.Node, limit string, keys int) inspect.Top {
 	return top
 }
 
-// A node alone lists its top keys for one limit and for all, and refuses bad arguments.
+// A node alone lists its top keys for one limit and for all, and rejects bad arguments.
 func TestTopAlone(t *testing.T) {
 	n, api := lone(t, jatah.Limit{Name: "api", Rate: jatah.PerHour(10), Burst: 10})
 	for _, name := range []string{"zero", "idle"} {
@@ -85,7 +85,7 @@ func TestTopOfACluster(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seed, 3))
 	inBubble(t, 34, jatah.Limit{Name: "api", Rate: jatah.PerSecond(40), Burst: 40}, 0, func(b *bubble) {
 		b.start(3)
-		used, refused := map[string]int64{}, map[string]int64{}
+		used, denied := map[string]int64{}, map[string]int64{}
 		const keys = 40
 		weights := make([][3]float64, keys)
 		for i := range weights {
@@ -104,7 +104,7 @@ func TestTopOfACluster(t *testing.T) {
 					if d := h.life.Load().lim.Take(context.Background(), key, cost); d.OK {
 						used[key] += cost
 					} else {
-						refused[key]++
+						denied[key]++
 					}
 				}
 			}
@@ -125,14 +125,14 @@ func TestTopOfACluster(t *testing.T) {
 			}
 			l := top.Limits[0]
 			if len(l.Used) != 30 || len(l.Denied) == 0 || l.Used[0].Used != most(used) ||
-				l.Denied[0].Denied != most(refused) {
+				l.Denied[0].Denied != most(denied) {
 				b.t.Errorf("%d and %d keys, the first with %d of %d and %d of %d",
-					len(l.Used), len(l.Denied), l.Used[0].Used, most(used), l.Denied[0].Denied, most(refused))
+					len(l.Used), len(l.Denied), l.Used[0].Used, most(used), l.Denied[0].Denied, most(denied))
 			}
 			for i, x := range l.Used {
-				if x.Used != used[x.Key] || x.Denied != refused[x.Key] || x.UsedError != 0 || x.DeniedError != 0 ||
+				if x.Used != used[x.Key] || x.Denied != denied[x.Key] || x.UsedError != 0 || x.DeniedError != 0 ||
 					i > 0 && x.Used > l.Used[i-1].Used {
-					b.t.Errorf("%s: %+v; %d were used, %d refused", h.name, x, used[x.Key], refused[x.Key])
+					b.t.Errorf("%s: %+v; %d were used, %d denied", h.name, x, used[x.Key], denied[x.Key])
 				}
 			}
 		}
@@ -152,8 +152,8 @@ func TestTopOfACluster(t *testing.T) {
 			}
 		}
 		time.Sleep(70 * time.Second)
-		asker := internalNode(b.hosts[0].node()).Topics()
-		b.within(gossipTime, "the grace of n3 is over", func() bool { return len(asker.Members()) == 2 })
+		caller := internalNode(b.hosts[0].node()).Topics()
+		b.within(gossipTime, "the grace of n3 is over", func() bool { return len(caller.Members()) == 2 })
 		if top := topOf(b.t, b.hosts[0].node(), "api", 10); top.Missing != nil ||
 			top.Limits[0].Used != nil && top.Limits[0].Used[0].Used >= most(used) {
 			b.t.Errorf("a minute later: %+v", top)

@@ -15,20 +15,20 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
-// users send requests to a bubble's nodes, and a judge for each limit checks the answers.
-// bubble.mu guards the judges, the definitions and each user.
+// users send requests to a bubble's nodes, and a checker for each limit checks the answers.
+// bubble.mu guards the checkers, the definitions and each user.
 type users struct {
 	b      *bubble
-	limits []*judged
+	limits []*checkedLimit
 	// paused is the sum of all pauses. Tokens that are spent in a pause begin to refill when the owner hears of them.
 	paused time.Duration
 }
 
-// judged is a limit with its judge.
-type judged struct {
-	def   jatah.Limit
-	judge checker.Checker
-	users map[string]*user
+// checkedLimit is a limit with its checker.
+type checkedLimit struct {
+	def     jatah.Limit
+	checker checker.Checker
+	users   map[string]*user
 }
 
 type user struct {
@@ -48,7 +48,7 @@ func (b *bubble) users(limits ...jatah.Limit) *users {
 
 func (u *users) add(l jatah.Limit) {
 	j := checker.Checker{Lag: 300 * time.Millisecond} // a report comes with the next tick, and again to a new owner
-	u.limits = append(u.limits, &judged{def: l, judge: j, users: map[string]*user{}})
+	u.limits = append(u.limits, &checkedLimit{def: l, checker: j, users: map[string]*user{}})
 }
 
 // configure gives the limits to a node that starts.
@@ -76,8 +76,8 @@ type ownShare struct {
 func (s *ownShare) tokens() float64 { return s.rule.Tokens(s.state, time.Now().UnixNano()) }
 func (s *ownShare) charge(n int64)  { s.state = s.rule.Charge(s.state, time.Now().UnixNano(), n) }
 
-// share returns the twin of a node's own bucket for a user, and K. Called with bubble.mu held.
-func (u *users) share(at *life, l *judged, x *user) (*ownShare, float64) {
+// share returns the reference model of a node's own bucket for a user, and K. Called with bubble.mu held.
+func (u *users) share(at *life, l *checkedLimit, x *user) (*ownShare, float64) {
 	k := sharers(at.node.Inspect().Info())
 	share := &ownShare{rule: u.rule(l.def).Share(int(k), 0)}
 	if old := x.shares[at]; old != nil {
@@ -87,9 +87,9 @@ func (u *users) share(at *life, l *judged, x *user) (*ownShare, float64) {
 	return share, k
 }
 
-// excused says whether a refusal by a ready node does not count. Only a node that cannot reach the owner is excused,
+// excused says whether a denial by a ready node does not count. Only a node that cannot reach the owner is excused,
 // and with fallback share only after it has served its share. Called with bubble.mu held.
-func (u *users) excused(at *life, l *judged, key string, cost int64, d jatah.Decision) bool {
+func (u *users) excused(at *life, l *checkedLimit, key string, cost int64, d jatah.Decision) bool {
 	switch x := l.users[key]; {
 	case l.def.Fallback == jatah.FallbackWait:
 		return errors.Is(d.Err, jatah.ErrUnavailable) && u.b.outOfReach(at.node, l.def.Name, key)
@@ -97,12 +97,12 @@ func (u *users) excused(at *life, l *judged, key string, cost int64, d jatah.Dec
 		return false
 	default: // a share begins with one K-th of the balance that the node heard last
 		share, k := u.share(at, l, x)
-		return share.tokens()-(x.mostUsed+perSecond(l.def)*l.judge.Lag.Seconds())/k < float64(cost)
+		return share.tokens()-(x.mostUsed+perSecond(l.def)*l.checker.Lag.Seconds())/k < float64(cost)
 	}
 }
 
-// take sends one request and tells the judge. It sends nothing to a host that is down or lacks the limit.
-func (u *users) take(h *host, l *judged, key string, cost int64) (d jatah.Decision) {
+// take sends one request and tells the checker. It sends nothing to a host that is down or lacks the limit.
+func (u *users) take(h *host, l *checkedLimit, key string, cost int64) (d jatah.Decision) {
 	b, at := u.b, h.life.Load()
 	if at == nil || h.paused.Load() {
 		return d
@@ -115,7 +115,7 @@ func (u *users) take(h *host, l *judged, key string, cost int64) (d jatah.Decisi
 	}
 	x, sent := l.users[key], time.Now()
 	if x == nil {
-		x = &user{key: l.judge.Key(key, u.rule(l.def)), paused: u.paused, shares: map[*life]*ownShare{}}
+		x = &user{key: l.checker.Key(key, u.rule(l.def)), paused: u.paused, shares: map[*life]*ownShare{}}
 		l.users[key] = x
 	}
 	ready := testnode.Decides(at.node)
@@ -181,15 +181,15 @@ func (u *users) steady() {
 	}
 }
 
-// check fails the test if an innocent user was refused or a wait was too long. If all changes were planned, any excess
-// fails it too.
+// check fails the test if a user within the limit was denied or a wait was too long. If all changes were planned, any
+// over-admission fails it too.
 func (u *users) check(planned bool) {
 	b := u.b
 	b.t.Helper()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, l := range u.limits {
-		if j := &l.judge; j.FalseDenials > 0 || j.LongWaits > 0 || planned && j.OverAdmission > tolerance {
+		if j := &l.checker; j.FalseDenials > 0 || j.LongWaits > 0 || planned && j.OverAdmission > tolerance {
 			b.t.Errorf("seed %d: %s breaks a promise: %v", b.seed, l.def.Name, j)
 		} else {
 			b.t.Logf("%s: %v", l.def.Name, j)

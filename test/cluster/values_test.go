@@ -83,7 +83,7 @@ type valueCluster struct {
 
 	added, unknown, failed int64 // calls; a call with an unknown outcome has also failed
 	longestCall            time.Duration
-	refusedTakes           int
+	deniedTakes            int
 	longestTake            time.Duration
 }
 
@@ -121,7 +121,7 @@ func (c *valueCluster) startClients() {
 	c.repeat(&c.longestTake, func(n *jatah.Node, i int) {
 		limit, _ := n.Lookup("native")
 		if d := limit.Take(c.t.Context(), strconv.Itoa(i), 1); !d.OK {
-			c.refusedTakes++
+			c.deniedTakes++
 		}
 	})
 }
@@ -144,8 +144,8 @@ func (c *valueCluster) check(lost int64) {
 	time.Sleep(time.Second)
 	c.stop.Store(true)
 	c.clients.Wait()
-	c.t.Logf("%d calls passed, %d failed, the longest took %v; %d takes were refused, the longest took %v",
-		c.added, c.failed, c.longestCall, c.refusedTakes, c.longestTake)
+	c.t.Logf("%d calls passed, %d failed, the longest took %v; %d takes were denied, the longest took %v",
+		c.added, c.failed, c.longestCall, c.deniedTakes, c.longestTake)
 	least, most, err := counterCall{First: busyCounters.First, Last: busyCounters.Last}.on(c.via.Load())
 	if err != nil || least < c.added-lost || most > c.added+c.unknown {
 		c.t.Errorf("the busy counters are %d to %d after %d additions and %d unknown ones; %v",
@@ -182,7 +182,7 @@ func TestValuesMoveOnlyWhenTheirOwnerStops(t *testing.T) {
 			c.wantOwner(step.owner)
 		}
 		c.check(0)
-		if c.failed > 0 || c.refusedTakes > 0 || c.longestCall > 100*time.Millisecond {
+		if c.failed > 0 || c.deniedTakes > 0 || c.longestCall > 100*time.Millisecond {
 			t.Error("the clients have noticed the restarts")
 		}
 		if info := internalNode(c.Node(1)).Engine().Info(); info.Partitions != ring.DefaultPartitions || info.Owned > 120 {

@@ -18,7 +18,7 @@ func BenchmarkWait(b *testing.B) {
 	limits := []struct {
 		name string
 		l    *jatah.Limiter
-	}{{"record", benchLimit(b, 100, keys)}, {"credit", onCredit(b, keys)}}
+	}{{"record", benchLimit(b, 100, keys)}, {"escrow", withGrants(b, keys)}}
 	for _, x := range limits {
 		b.Run("take/"+x.name, func(b *testing.B) {
 			for b.Loop() {
@@ -47,8 +47,8 @@ func BenchmarkWait(b *testing.B) {
 	}
 }
 
-// BenchmarkWaitRefused measures requests behind a waiter that fail at once with ErrDeadline.
-func BenchmarkWaitRefused(b *testing.B) {
+// BenchmarkWaitDenied measures requests behind a waiter that fail at once with ErrDeadline.
+func BenchmarkWaitDenied(b *testing.B) {
 	node := testnode.Start(b, jatah.Config{})
 	l := testnode.Limit(b, node, jatah.Limit{Name: "api", Rate: jatah.PerDay(1), Burst: 1})
 	l.Take(context.Background(), "k", 1)

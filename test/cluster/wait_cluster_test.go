@@ -31,7 +31,7 @@ func TestWaitersOfAClusterShareTheLimit(t *testing.T) {
 					}
 					for i := range each {
 						all.Go(func() {
-							// Asks of other nodes take up to a millisecond; arrivals are further apart than that, so
+							// Forwarded requests take up to a millisecond; arrivals are further apart than that, so
 							// their order is known.
 							time.Sleep(ms(2 * i))
 							d := h.life.Load().lim.Wait(context.Background(), b.keys[0], 1)
@@ -59,7 +59,7 @@ func TestWaitersOfAClusterShareTheLimit(t *testing.T) {
 				if took < least-ms(1) || took > least*5/4+time.Second {
 					b.problem("300 waiters took %v; the limit allows it in %v", took, least)
 				}
-				if x := b.excess(); x > tolerance {
+				if x := b.overAdmission(); x > tolerance {
 					b.problem("%v tokens more than the limit were let through", x)
 				}
 			})
@@ -97,7 +97,7 @@ func TestDeadlinesInACluster(t *testing.T) {
 						lost++
 					}
 					if left := 2*time.Second - took; d.RetryAfter <= left-ms(1) {
-						b.problem("number %d was refused and told to come back in %v, with %v to wait",
+						b.problem("number %d was denied and told to come back in %v, with %v to wait",
 							i, d.RetryAfter, left)
 					}
 				case !errors.Is(d.Err, context.DeadlineExceeded):
@@ -117,7 +117,7 @@ func TestDeadlinesInACluster(t *testing.T) {
 }
 
 // A denial by fallback ends no wait. The waiters pass when the owner answers again.
-func TestASilentOwnerRefusesNoDeadline(t *testing.T) {
+func TestAnUnresponsiveOwnerDeniesNoDeadline(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(1), Burst: 10, Fallback: jatah.FallbackDeny}
 	inBubble(t, scale.FirstSeed(), limit, 1, func(b *bubble) {
 		b.start(3)
@@ -138,7 +138,7 @@ func TestASilentOwnerRefusesNoDeadline(t *testing.T) {
 		}
 		time.Sleep(300 * time.Millisecond)
 		if q := internal(other.life.Load().lim).Handle().WaitedKeys(); q != 1 {
-			b.problem("%d queues while the owner is silent, want one", q)
+			b.problem("%d queues while the owner is unresponsive, want one", q)
 		}
 		b.heal()
 		all.Wait()

@@ -78,7 +78,7 @@ func TestWaitersInAStorm(t *testing.T) {
 	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(200), Burst: 20}
 	alone(t, limit, func(t *testing.T, n *jatah.Node, l *jatah.Limiter) {
 		var all sync.WaitGroup
-		var passed, refused atomic.Int64
+		var passed, denied atomic.Int64
 		for w := range 40 {
 			rng := rand.New(rand.NewPCG(seed, uint64(w)))
 			all.Go(func() {
@@ -111,7 +111,7 @@ func TestWaitersInAStorm(t *testing.T) {
 							passed.Add(1)
 						case errors.Is(err, jatah.ErrDeadline), errors.Is(err, jatah.ErrImpossible),
 							errors.Is(err, ctx.Err()):
-							refused.Add(1)
+							denied.Add(1)
 						default:
 							t.Errorf("seed %d: %v", seed, err)
 						}
@@ -125,8 +125,8 @@ func TestWaitersInAStorm(t *testing.T) {
 			})
 		}
 		all.Wait()
-		if passed.Load() < 100 || refused.Load() < 100 {
-			t.Errorf("seed %d: %d passed, %d were refused: the test shows nothing", seed, passed.Load(), refused.Load())
+		if passed.Load() < 100 || denied.Load() < 100 {
+			t.Errorf("seed %d: %d passed, %d were denied: the test shows nothing", seed, passed.Load(), denied.Load())
 		}
 	})
 }

@@ -80,9 +80,9 @@ func play(t *testing.T, l *jatah.Limiter, key string, visits []visit) {
 	all.Wait()
 }
 
-// twin computes in a simple way when each visit passes, or -1 if it does not. A full bucket gains one token each step.
-// Visits are served in order. A visit that ends before its turn takes nothing.
-func twin(visits []visit, step time.Duration, burst int64) []time.Duration {
+// referenceModel computes in a simple way when each visit passes, or -1 if it does not. A full bucket gains one token
+// each step. Visits are served in order. A visit that ends before its turn takes nothing.
+func referenceModel(visits []visit, step time.Duration, burst int64) []time.Duration {
 	out := make([]time.Duration, len(visits))
 	full := time.Duration(0) // when the bucket would be full
 	first := time.Duration(0)
@@ -105,7 +105,7 @@ func twin(visits []visit, step time.Duration, burst int64) []time.Duration {
 
 // A hundred waiters with mixed costs pass in order, at the same nanosecond as in an exact bucket. An impossible
 // deadline fails at once.
-func TestWaitersPassAsAnExactTwinSays(t *testing.T) {
+func TestWaitersPassAsInAReferenceModel(t *testing.T) {
 	for seed := scale.FirstSeed(); seed < scale.FirstSeed()+6; seed++ {
 		for _, kind := range []string{"patient", "deadlines", "cancels"} {
 			t.Run(fmt.Sprintf("%s/seed%d", kind, seed), func(t *testing.T) {
@@ -126,7 +126,7 @@ func TestWaitersPassAsAnExactTwinSays(t *testing.T) {
 					visits[i] = v
 				}
 				const step, burst = 10 * time.Millisecond, 20
-				want := twin(visits, step, burst)
+				want := referenceModel(visits, step, burst)
 				alone(t, jatah.Limit{Name: "api", Rate: jatah.PerSecond(100), Burst: burst},
 					func(t *testing.T, _ *jatah.Node, l *jatah.Limiter) {
 						play(t, l, "k", visits)
@@ -217,7 +217,7 @@ func TestTheFirstIsToldWhenItsDeadlineIsLost(t *testing.T) {
 }
 
 // A request that cannot pass in time fails at once. It takes no tokens and no place.
-func TestWaitRefusesAtOnce(t *testing.T) {
+func TestWaitDeniesAtOnce(t *testing.T) {
 	cancelled, cancel := context.WithCancel(context.Background())
 	cancel()
 	for _, c := range []struct {

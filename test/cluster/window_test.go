@@ -39,7 +39,7 @@ func TestBothSidesOfAPartitionCountInTheWindow(t *testing.T) {
 		}
 		at(61)
 		n := int64(0)
-		for range 20 { // unused credit is called back within a few ticks
+		for range 20 { // unused escrow is called back within a few ticks
 			n += left[0].takes(key, 1) + right.takes(key, 1)
 			time.Sleep(100 * time.Millisecond)
 		}

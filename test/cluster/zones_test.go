@@ -146,7 +146,7 @@ var zoneFaults = []struct {
 	name string
 	do   func(z *zoned, hosts []int)
 }{
-	{"power cut", func(z *zoned, hosts []int) { z.powerOff(hosts...) }},
+	{"power failure", func(z *zoned, hosts []int) { z.powerOff(hosts...) }},
 	{"one node is killed", func(z *zoned, hosts []int) { z.Crash(hosts[0]) }},
 	{"killed one after another", func(z *zoned, hosts []int) {
 		for _, i := range hosts {
@@ -158,7 +158,7 @@ var zoneFaults = []struct {
 		z.Crash(hosts[len(hosts)-1])
 		z.powerOff(hosts[:len(hosts)-1]...)
 	}},
-	{"power cut during a leave", func(z *zoned, hosts []int) {
+	{"power failure during a leave", func(z *zoned, hosts []int) {
 		z.add("b")
 		leaver := len(z.zones)
 		testnode.WaitReady(z.t, z.Node(leaver))
@@ -167,12 +167,12 @@ var zoneFaults = []struct {
 		_ = z.Node(leaver).Close()
 		z.Crash(leaver)
 	}},
-	{"power cut during a join", func(z *zoned, hosts []int) {
+	{"power failure during a join", func(z *zoned, hosts []int) {
 		joiner := z.add("c")
 		z.powerOff(hosts...)
 		testnode.WaitReady(z.t, joiner)
 	}},
-	{"cut off and back", func(z *zoned, hosts []int) {
+	{"partitioned and back", func(z *zoned, hosts []int) {
 		for _, i := range hosts {
 			for j, zone := range z.zones {
 				if zone != "a" {
@@ -184,7 +184,7 @@ var zoneFaults = []struct {
 		z.Net.Heal()
 		time.Sleep(3 * time.Second)
 	}},
-	{"power cut after a rolling restart", func(z *zoned, _ []int) {
+	{"power failure after a rolling restart", func(z *zoned, _ []int) {
 		for i, zone := range z.zones {
 			testnode.WaitReady(z.t, z.add(zone))
 			_ = z.Node(i + 1).Close()
@@ -281,7 +281,7 @@ func TestMembersShowTheirZones(t *testing.T) {
 	})
 }
 
-func TestABadZoneIsRefused(t *testing.T) {
+func TestABadZoneIsRejected(t *testing.T) {
 	for _, zone := range []string{"eu west", "a\n", "a\xff", strings.Repeat("a", 65)} {
 		if _, err := jatah.Start(t.Context(), jatah.Config{Zone: zone}); !errors.Is(err, jatah.ErrConfig) {
 			t.Errorf("%q: %v", zone, err)

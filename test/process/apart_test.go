@@ -33,7 +33,7 @@ func TestANodeThatBeganApartJoinsTheOthers(t *testing.T) {
 	terminate(t, old)
 }
 
-// A node that restarts within its process uses the reloaded secrets. The others would refuse its original ones.
+// A node that restarts within its process uses the reloaded secrets. The others would reject its original ones.
 func TestANodeThatStartsAgainHasWhatItWasGivenSince(t *testing.T) {
 	besideOthers(t)
 	dir := t.TempDir()

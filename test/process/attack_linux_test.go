@@ -43,7 +43,7 @@ func TestAttack(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s.start(t)
 			quiet := s.quietUser(t)
-			quiet.visit() // a full node has no room for a new key
+			quiet.visit() // a full node has no capacity for a new key
 			ctx, cancel := context.WithCancel(t.Context())
 			var running sync.WaitGroup
 			defer running.Wait()
@@ -59,7 +59,7 @@ func TestAttack(t *testing.T) {
 			cancel()
 			running.Wait()
 			t.Logf("the quiet user and the probes made %d calls; the slowest took %v", quiet.calls, quiet.slowest)
-			s.judge(t)
+			s.verify(t)
 		})
 	}
 }
@@ -213,7 +213,7 @@ func rest(ctx context.Context, d time.Duration) bool {
 	return ctx.Err() == nil
 }
 
-// fillKeys sends long keys until the nodes have no room for most of a batch.
+// fillKeys sends long keys until the nodes have no capacity for most of a batch.
 func (s *siege) fillKeys(t *testing.T) {
 	const size = 500
 	c, padding := s.client(t, "127.0.0.1", true), strings.Repeat("k", 1000)
@@ -239,8 +239,8 @@ func peakOf(t *testing.T, node *server) int {
 	return numberIn(t, fmt.Sprintf("/proc/%d/status", node.cmd.Process.Pid), `VmHWM:\s*(\d+) kB`) >> 10
 }
 
-// judge checks the highest memory of each node, and that the attack has reached the bound.
-func (s *siege) judge(t *testing.T) {
+// verify checks the highest memory of each node, and that the attack has reached the bound.
+func (s *siege) verify(t *testing.T) {
 	most := chartValue(t, `limits: {memory: (\d+)Mi}`)
 	for i, node := range s.nodes {
 		peak := peakOf(t, node)

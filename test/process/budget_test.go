@@ -20,10 +20,10 @@ const (
 
 // spending adds up the answered commits. It is safe for concurrent use.
 type spending struct {
-	commits, refusals atomic.Int64
-	spent             atomic.Int64
-	short             atomic.Int64 // tokens above the estimates
-	late              atomic.Int64 // estimates that may have come back before their commit
+	commits, denials atomic.Int64
+	spent            atomic.Int64
+	short            atomic.Int64 // tokens above the estimates
+	late             atomic.Int64 // estimates that may have come back before their commit
 }
 
 // call reserves the estimate, and commits the cost. It calls work between the two.
@@ -38,7 +38,7 @@ func (s *spending) call(ctx context.Context, l *client.Limiter, key client.Key, 
 		case d.Err != nil:
 			return d.Err
 		case !d.OK:
-			s.refusals.Add(1)
+			s.denials.Add(1)
 			return nil
 		}
 		work()
@@ -124,8 +124,8 @@ func TestABudgetHoldsThoughItsOwnerIsKilled(t *testing.T) {
 func (s *spending) check(t *testing.T, state client.State) {
 	t.Helper()
 	spent, short, late := s.spent.Load(), s.short.Load(), s.late.Load()
-	t.Logf("%d commits of %d tokens, %d refusals; the estimates fell short by %d, and %d came late",
-		s.commits.Load(), spent, s.refusals.Load(), short, late)
+	t.Logf("%d commits of %d tokens, %d denials; the estimates fell short by %d, and %d came late",
+		s.commits.Load(), spent, s.denials.Load(), short, late)
 	if spent > budget+short+late {
 		t.Errorf("%d tokens were spent of a budget of %d", spent, budget)
 	}

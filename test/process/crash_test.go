@@ -88,7 +88,7 @@ func TestWithWaitAKilledOwnerLetsNothingThroughTwice(t *testing.T) {
 	for _, s := range slices.Repeat(nodes, 2) {
 		clients.Go(func() {
 			for ctx.Err() == nil {
-				switch d, err := s.ask(s.web, "quota", key); {
+				switch d, err := s.request(s.web, "quota", key); {
 				case err != nil:
 					unanswered.Add(1)
 					s = nodes[1]
@@ -116,7 +116,7 @@ func TestNoRequestWaitsOutALongTimeoutForAKilledOwner(t *testing.T) {
 	key := nodes[0].keyOf("api", "n3")
 	nodes[2].kill()
 	// The network itself gives up after 30 s.
-	if d, err := nodes[0].ask(&http.Client{Timeout: 20 * time.Second}, "api", key); err != nil || !d.OK {
+	if d, err := nodes[0].request(&http.Client{Timeout: 20 * time.Second}, "api", key); err != nil || !d.OK {
 		t.Errorf("%+v, %v", d, err)
 	}
 }

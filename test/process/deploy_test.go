@@ -160,7 +160,7 @@ func TestNodesStartInCompose(t *testing.T) {
 }
 
 // Each container's memory must follow the formula of docs/how-to/bound-memory.md.
-func TestABoundOnMemoryLeavesRoomForAllThatIsNotKeys(t *testing.T) {
+func TestABoundOnMemoryLeavesCapacityForAllThatIsNotKeys(t *testing.T) {
 	number := func(text, form string) (mib int) {
 		t.Helper()
 		if m := regexp.MustCompile(form).FindStringSubmatch(text); m != nil {
@@ -190,8 +190,8 @@ func TestABoundOnMemoryLeavesRoomForAllThatIsNotKeys(t *testing.T) {
 	}
 }
 
-// TestTheImageIsAskedForItsHealthByACommandThatExists.
-func TestTheImageIsAskedForItsHealthByACommandThatExists(t *testing.T) {
+// TestTheImageIsHealthCheckedByACommandThatExists.
+func TestTheImageIsHealthCheckedByACommandThatExists(t *testing.T) {
 	needProcesses(t)
 	b, err := os.ReadFile("../../deploy/Dockerfile")
 	if err != nil {

@@ -207,7 +207,7 @@ func TestEnvoyCallsWhileANodeIsKilled(t *testing.T) {
 	}
 
 	const before, during, after = 120, 20, 450 // calls of each caller
-	var admitted, refused, unanswered atomic.Int64
+	var admitted, denied, unanswered atomic.Int64
 	load := func(calls int) {
 		var running sync.WaitGroup
 		for i := range callers {
@@ -221,7 +221,7 @@ func TestEnvoyCallsWhileANodeIsKilled(t *testing.T) {
 					case err != nil:
 						t.Errorf("n%d: %v", node+1, err)
 					case answer.GetOverallCode() != rlsv3.RateLimitResponse_OK:
-						refused.Add(1)
+						denied.Add(1)
 					case admitted.Add(1) == callers*(before+during/2):
 						nodes[0].kill()
 					}
@@ -234,8 +234,8 @@ func TestEnvoyCallsWhileANodeIsKilled(t *testing.T) {
 	nodes[0].backUp("envoy:shop:user:year", user, admitted.Load())
 	admitted.Add(1)
 	load(during)
-	if n := refused.Load(); n > 0 {
-		t.Errorf("%d calls within the limit were refused", n)
+	if n := denied.Load(); n > 0 {
+		t.Errorf("%d calls within the limit were denied", n)
 	}
 	for _, s := range nodes[1:] {
 		s.waitTable(2)
@@ -243,7 +243,7 @@ func TestEnvoyCallsWhileANodeIsKilled(t *testing.T) {
 	load(after)
 	// Only the calls around the kill can be lost with the owner. A call without an answer may have been charged.
 	got, lost := admitted.Load(), unanswered.Load()
-	t.Logf("%d admitted, %d refused, %d unanswered", got, refused.Load(), lost)
+	t.Logf("%d admitted, %d denied, %d unanswered", got, denied.Load(), lost)
 	if got > limit+callers*during || got+lost < limit {
 		t.Errorf("that does not fit a limit of %d", limit)
 	}

@@ -33,7 +33,7 @@ type slow struct {
 // take asks a node for some tokens of the key, and says whether it got them.
 func (k *slow) take(r *rig, m *member, cost int) (bool, error) {
 	down, sent := m.isDown(), time.Since(r.begin)
-	d, err := m.server().askFor(r.web, hourly, k.key, cost)
+	d, err := m.server().requestCost(r.web, hourly, k.key, cost)
 	if err != nil && (down || m.isDown()) {
 		return false, nil
 	}
@@ -45,8 +45,8 @@ func (k *slow) take(r *rig, m *member, cost int) (bool, error) {
 	return d.OK, err
 }
 
-// askFor takes tokens over HTTP.
-func (s *server) askFor(client *http.Client, limit, key string, cost int) (d decision, err error) {
+// requestCost takes tokens over HTTP.
+func (s *server) requestCost(client *http.Client, limit, key string, cost int) (d decision, err error) {
 	body := fmt.Sprintf(`{"limit":%q,"key":%q,"cost":%d}`, limit, key, cost)
 	resp, err := client.Post("http://"+s.http+"/v1/take", "application/json", strings.NewReader(body))
 	if err != nil {
@@ -60,13 +60,13 @@ func (s *server) askFor(client *http.Client, limit, key string, cost int) (d dec
 	return d, json.NewDecoder(resp.Body).Decode(&d)
 }
 
-// exhaust takes tokens at all nodes in turn, until each node passes on the owner's refusal. It ignores decisions by
+// exhaust takes tokens at all nodes in turn, until each node passes on the owner's denial. It ignores decisions by
 // fallback, which a slow machine can cause.
 func (k *slow) exhaust(t *testing.T, r *rig) {
 	t.Helper()
 	for cost := 10; cost >= 1; cost -= 9 {
 		late := func() int { return k.count("share") }
-		for refused, i := 0, 0; refused < len(r.nodes); i++ {
+		for denied, i := 0, 0; denied < len(r.nodes); i++ {
 			if i == 10*perHour {
 				t.Fatalf("%s: not exhausted after %d requests, of which %d were not answered by the owner",
 					k.key, i, late())
@@ -77,17 +77,17 @@ func (k *slow) exhaust(t *testing.T, r *rig) {
 			case err != nil:
 				t.Fatal(err)
 			case allowed:
-				refused = 0
+				denied = 0
 			case late() == before:
-				refused++
+				denied++
 			}
 		}
 	}
 }
 
 // Three nodes restart one after the other, under load. Used tokens stay used, and a used-up key gets nothing. No user
-// within the limit is refused.
-func TestARollingRestartForgetsNothingAndRefusesNobody(t *testing.T) {
+// within the limit is denied.
+func TestARollingRestartForgetsNothingAndDeniesNobody(t *testing.T) {
 	besideOthers(t)
 	r := newRig(t, 3, kinds(), "--limit", hourlyFlag, "--limit", perUser.flag())
 	var keys []*slow
@@ -95,14 +95,14 @@ func TestARollingRestartForgetsNothingAndRefusesNobody(t *testing.T) {
 		k := &slow{key: fmt.Sprintf("key-%d-%x", i, r.rng.Uint32())}
 		k.sources = map[string]int{}
 		k.exhaust(t, r)
-		if n := len(k.admitted); n < perHour*97/100 && r.unmeant() == 0 { // who is paused burns the credit it has
-			t.Errorf("%s: refused after %d of %d", k.key, n, perHour)
+		if n := len(k.admitted); n < perHour*97/100 && r.unmeant() == 0 { // who is paused burns the escrow it has
+			t.Errorf("%s: denied after %d of %d", k.key, n, perHour)
 		}
 		keys = append(keys, k)
 	}
 
 	busy := r.everyKind(r.rng.IntN(3))
-	innocents := r.crowd()
+	crowd := r.crowd()
 	var ended atomic.Bool
 	var workers sync.WaitGroup
 	t.Cleanup(func() { ended.Store(true) })
@@ -118,9 +118,9 @@ func TestARollingRestartForgetsNothingAndRefusesNobody(t *testing.T) {
 	}
 	for i, m := range r.nodes {
 		m.setDown(true)
-		asked := time.Now()
+		sent := time.Now()
 		terminate(t, m.server())
-		took := time.Since(asked)
+		took := time.Since(sent)
 		t.Logf("%s ended %v after SIGTERM", m.name, took.Round(time.Millisecond))
 		if took > 10*time.Second {
 			t.Errorf("%s took %v to end, longer than 10 s", m.name, took)
@@ -132,7 +132,7 @@ func TestARollingRestartForgetsNothingAndRefusesNobody(t *testing.T) {
 		r.waitWhole()
 	}
 	sleep(time.Second)
-	innocents.judge("rolling restart")
+	crowd.verify("rolling restart")
 	ended.Store(true)
 	workers.Wait()
 	for _, k := range keys {
@@ -142,23 +142,23 @@ func TestARollingRestartForgetsNothingAndRefusesNobody(t *testing.T) {
 			}
 		}
 	}
-	judgeSlow(t, r, keys)
+	verifySlow(t, r, keys)
 	for _, s := range busy {
 		s.waitUsed()
-		s.judge("rolling restart, saturated")
+		s.verify("rolling restart, saturated")
 	}
 }
 
-// judgeSlow compares each key with burst and refill, and logs the sums and the worst.
-func judgeSlow(t *testing.T, r *rig, keys []*slow) {
+// verifySlow compares each key with burst and refill, and logs the sums and the worst.
+func verifySlow(t *testing.T, r *rig, keys []*slow) {
 	t.Helper()
-	admitted, allowed, worst, asked := 0, 0.0, 0.0, 0
+	admitted, allowed, worst, sent := 0, 0.0, 0.0, 0
 	bound := 1 + float64(r.unmeant()*perHour)
 	for _, k := range keys {
 		for _, err := range k.errors {
 			t.Errorf("%s: no decision: %v", k.key, err)
 		}
-		admitted, asked = admitted+len(k.admitted), asked+len(k.admitted)+k.refused
+		admitted, sent = admitted+len(k.admitted), sent+len(k.admitted)+k.denied
 		allowed += perHour + perHour*(k.last-k.first).Hours()
 		over := envelope.Worst(k.admitted, perHour/3600.0, perHour).Tokens
 		worst = max(worst, over)
@@ -167,8 +167,8 @@ func judgeSlow(t *testing.T, r *rig, keys []*slow) {
 		}
 	}
 	t.Logf("| rolling restart, %d exhausted keys | hybrid | share | admitted %d | allowed %.1f | used %.1f %% | "+
-		"worst excess of a key %.2f | of %d requests, %d pauses",
-		len(keys), admitted, allowed, 100*float64(admitted)/allowed, worst, asked, r.unmeant())
+		"worst over-admission of a key %.2f | of %d requests, %d pauses",
+		len(keys), admitted, allowed, 100*float64(admitted)/allowed, worst, sent, r.unmeant())
 }
 
 func TestSecretsBeyondLoopback(t *testing.T) {
@@ -179,7 +179,7 @@ func TestSecretsBeyondLoopback(t *testing.T) {
 		var d decision
 		wait(t, "a decision that both nodes agree to", func() (ok bool) {
 			var err error
-			d, err = r.nodes[i%2].server().ask(client, "api", "user")
+			d, err = r.nodes[i%2].server().request(client, "api", "user")
 			return err == nil
 		})
 		if d.OK != want {

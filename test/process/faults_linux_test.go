@@ -28,7 +28,7 @@ func TestALossOfThirtyPercentKeepsTheLimit(t *testing.T) {
 		}
 	}
 	for _, s := range streams {
-		s.judge("loss of 30 %")
+		s.verify("loss of 30 %")
 	}
 	dropped := r.lab.apply()
 	t.Logf("%d packets dropped", dropped)
@@ -37,18 +37,18 @@ func TestALossOfThirtyPercentKeepsTheLimit(t *testing.T) {
 	}
 }
 
-// A cut in one direction between owner and asker, then in the other; then the
+// A partition in one direction between owner and forwarder, then in the other; then the
 // owner apart from the others until they count it as failed.
 func TestCutsShorterThanGrace(t *testing.T) {
 	besideOthers(t)
 	r := newRig(t, 3, kinds())
 	owner := r.rng.IntN(3)
-	asker := r.except(owner)[r.rng.IntN(2)]
+	forwarder := r.except(owner)[r.rng.IntN(2)]
 	busy := r.everyKind(owner)
 	for _, s := range busy {
 		s.waitUsed()
 	}
-	cut := func(name string, faults []fault, lasts func()) {
+	partition := func(name string, faults []fault, lasts func()) {
 		idle := r.idleKeys(owner)
 		r.strike(func() { r.lab.apply(faults...) })
 		flashes := r.flash(idle, sudden, r.every()...)
@@ -57,7 +57,7 @@ func TestCutsShorterThanGrace(t *testing.T) {
 			t.Errorf("%s: no packet was dropped", name)
 		}
 		for _, s := range flashes {
-			s.judge(name + ", full bucket")
+			s.verify(name + ", full bucket")
 		}
 		r.waitWhole()
 		for _, s := range busy {
@@ -65,16 +65,16 @@ func TestCutsShorterThanGrace(t *testing.T) {
 		}
 	}
 	short := func() { sleep(1500 * time.Millisecond) }
-	cut("asker does not reach owner", []fault{{asker + 1, owner + 1, 1}}, short)
-	cut("owner does not reach asker", []fault{{owner + 1, asker + 1, 1}}, short)
-	cut("owner apart from two askers", between(labNumbers(owner), labNumbers(r.except(owner)...), 1), func() {
+	partition("forwarder does not reach owner", []fault{{forwarder + 1, owner + 1, 1}}, short)
+	partition("owner does not reach forwarder", []fault{{owner + 1, forwarder + 1, 1}}, short)
+	partition("owner apart from two forwarders", between(labNumbers(owner), labNumbers(r.except(owner)...), 1), func() {
 		for _, i := range r.except(owner) {
 			r.waitAlive(r.nodes[i], 2)
 		}
 		r.waitAlive(r.nodes[owner], 1)
 	})
 	for _, s := range busy {
-		s.judge("three cuts, saturated")
+		s.verify("three partitions, saturated")
 	}
 }
 
@@ -82,7 +82,7 @@ func TestPausesOfOwnerAndAsker(t *testing.T) {
 	besideOthers(t)
 	r := newRig(t, 3, kinds())
 	owner := r.rng.IntN(3)
-	asker := r.except(owner)[r.rng.IntN(2)]
+	forwarder := r.except(owner)[r.rng.IntN(2)]
 	busy := r.everyKind(owner)
 	for _, s := range busy {
 		s.waitUsed()
@@ -92,7 +92,7 @@ func TestPausesOfOwnerAndAsker(t *testing.T) {
 	stop := func(name string, victim int, lasts func()) {
 		atFault, atEnd := r.idleKeys(owner), r.idleKeys(owner)
 		for _, k := range atEnd {
-			// So that the victim holds credit when it halts.
+			// So that the victim holds escrow when it halts.
 			for range 15 {
 				r.nodes[victim].server().decided(k.rule.name, k.key)
 			}
@@ -117,10 +117,10 @@ func TestPausesOfOwnerAndAsker(t *testing.T) {
 		r.meant++
 		sleep(700 * time.Millisecond)
 		for _, s := range flashes {
-			s.judge(name + ", full bucket")
+			s.verify(name + ", full bucket")
 		}
 		for _, s := range last {
-			s.judge(name + ", full bucket on waking")
+			s.verify(name + ", full bucket on waking")
 		}
 		r.waitWhole()
 		for _, s := range busy {
@@ -129,14 +129,14 @@ func TestPausesOfOwnerAndAsker(t *testing.T) {
 	}
 	short := func() { sleep(1500 * time.Millisecond) }
 	stop("owner pauses", owner, short)
-	stop("asker pauses", asker, short)
+	stop("forwarder pauses", forwarder, short)
 	stop("owner pauses beyond being declared dead", owner, func() {
 		for _, i := range r.except(owner) {
 			r.waitAlive(r.nodes[i], 2)
 		}
 	})
 	for _, s := range busy {
-		s.judge("three pauses, saturated")
+		s.verify("three pauses, saturated")
 	}
 }
 
@@ -159,7 +159,7 @@ func TestAKilledOwnerComesBackUnderItsName(t *testing.T) {
 		r.bringBack(owner, which)
 		sleep(time.Second)
 		for _, s := range flashes {
-			s.judge(name + ", full bucket")
+			s.verify(name + ", full bucket")
 		}
 		r.waitWhole()
 		for _, s := range busy {
@@ -173,7 +173,7 @@ func TestAKilledOwnerComesBackUnderItsName(t *testing.T) {
 	})
 	crash("owner is killed and back at once", 2, func() {})
 	for _, s := range busy {
-		s.judge("two crashes, saturated")
+		s.verify("two crashes, saturated")
 		// No request waits for a dead owner. The allowance is for a machine that is busy with other tests.
 		if most := time.Second + 2*stall.worst(); s.slowest > most && r.unmeant() == 0 {
 			t.Errorf("%s: a request waited %v, want at most %v", s.rule.name, s.slowest, most)
@@ -181,7 +181,7 @@ func TestAKilledOwnerComesBackUnderItsName(t *testing.T) {
 	}
 }
 
-// After grace, each side has the whole limit. When the cut heals, all nodes share one limit again.
+// After grace, each side has the whole limit. When the partition heals, all nodes share one limit again.
 func TestASplitLongerThanGrace(t *testing.T) {
 	besideOthers(t)
 	const grace = 5 * time.Second
@@ -221,13 +221,13 @@ func TestASplitLongerThanGrace(t *testing.T) {
 	}
 	for k, both := range streams {
 		for side, s := range both {
-			s.judge(fmt.Sprintf("split beyond grace, side of %d", len(sides[side])))
+			s.verify(fmt.Sprintf("split beyond grace, side of %d", len(sides[side])))
 		}
 		after := admittedFrom(both, healed)
 		seconds := (max(both[0].last, both[1].last) - healed).Seconds()
-		worst := excess(t, "after a split beyond grace, both sides", rules[k], after, seconds, "")
+		worst := overAdmission(t, "after a split beyond grace, both sides", rules[k], after, seconds, "")
 		if bound := 1 + float64(r.unmeant()*rules[k].burst); worst.Tokens > bound {
-			t.Errorf("%s: excess of %.2f tokens after all see each other again", rules[k].name, worst.Tokens)
+			t.Errorf("%s: over-admission of %.2f tokens after all see each other again", rules[k].name, worst.Tokens)
 		}
 	}
 }

@@ -53,7 +53,7 @@ func (s *stream) press(p pressure, nodes ...int) {
 	s.nodes = append(s.nodes, nodes...)
 	for _, i := range nodes {
 		for range p.workers {
-			s.workers.Go(func() { s.ask(s.rig.nodes[i], p.pace) })
+			s.workers.Go(func() { s.request(s.rig.nodes[i], p.pace) })
 		}
 	}
 }
@@ -69,13 +69,13 @@ func (r *rig) everyKind(owner int) (all []*stream) {
 
 func (r *rig) every() []int { return r.except(-1) }
 
-func (s *stream) ask(m *member, pace time.Duration) {
+func (s *stream) request(m *member, pace time.Duration) {
 	tick := time.NewTicker(pace)
 	defer tick.Stop()
 	for ; !s.ended.Load(); <-tick.C {
 		down, sent := m.isDown(), time.Since(s.rig.begin)
 		at := m.server()
-		d, err := at.ask(s.rig.web, s.rule.name, s.key)
+		d, err := at.request(s.rig.web, s.rule.name, s.key)
 		if err != nil && (down || m.isDown()) {
 			continue
 		}
@@ -98,17 +98,17 @@ func (s *stream) waitUsed() {
 	})
 }
 
-// judge stops the stream and checks the first promise. A load that stays below the limit shows nothing. So on a slow
-// machine the stream first goes on with more workers, until a request is refused.
-func (s *stream) judge(fault string) {
+// verify stops the stream and checks the first promise. A load that stays below the limit shows nothing. So on a slow
+// machine the stream first goes on with more workers, until a request is denied.
+func (s *stream) verify(fault string) {
 	r := s.rig
 	r.t.Helper()
-	if !s.wasRefused() {
+	if !s.wasDenied() {
 		s.press(salvo, s.nodes...)
-		wait(r.t, fault+": a refusal by "+s.rule.name, s.wasRefused)
+		wait(r.t, fault+": a denial by "+s.rule.name, s.wasDenied)
 	}
 	s.stop()
-	s.judgeExcess(r.t, fault, s.rule, len(r.nodes), r.unmeant(), r.losses)
+	s.verifyBounds(r.t, fault, s.rule, len(r.nodes), r.unmeant(), r.losses)
 }
 
 // admittedFrom are the admissions of owners that were sent after a moment.
@@ -122,7 +122,7 @@ func admittedFrom(streams []*stream, from time.Duration) (all []envelope.Admissi
 }
 
 // flash is a load that begins with a full bucket, at the moment of a fault: the
-// worst there is for nodes that cannot ask. Begin it with an idle key.
+// worst there is for nodes that cannot reach the owner. Begin it with an idle key.
 func (r *rig) flash(keys []flashKey, p pressure, nodes ...int) (all []*stream) {
 	for _, k := range keys {
 		all = append(all, r.load(k.rule, k.key, p, nodes...))

@@ -183,10 +183,10 @@ func (r *rig) waitAlive(m *member, n int) {
 	})
 }
 
-// coordinator returns the index of the node that coordinates.
-func (r *rig) coordinator() (i int) {
+// leader returns the index of the leader.
+func (r *rig) leader() (i int) {
 	r.t.Helper()
-	wait(r.t, "a coordinator", func() bool {
+	wait(r.t, "a leader", func() bool {
 		var view struct{ Leader string }
 		err := r.nodes[0].server().read("/v1/cluster", &view)
 		i = slices.IndexFunc(r.nodes, func(m *member) bool { return m.name == view.Leader })

@@ -26,16 +26,16 @@ func (r rule) flag() string {
 
 // flood is the result of many requests for one key.
 type flood struct {
-	mu        sync.Mutex
-	admitted  []envelope.Admission
-	refused   int
-	errors    []error
-	first     time.Duration // when the first was sent
-	last      time.Duration // when the last was answered
-	slowest   time.Duration
-	sources   map[string]int
-	undecided int
-	parts     envelope.Key
+	mu          sync.Mutex
+	admitted    []envelope.Admission
+	denied      int
+	errors      []error
+	first       time.Duration // when the first was sent
+	last        time.Duration // when the last was answered
+	slowest     time.Duration
+	sources     map[string]int
+	unavailable int
+	parts       envelope.Key
 }
 
 // run sends requests for a key to all servers, from several workers each with
@@ -54,7 +54,7 @@ func (f *flood) run(servers []*server, limit, key string, start time.Time, done 
 				// node: several times each limit here, and little for the machine.
 				for pace := time.NewTicker(10 * time.Millisecond); !done(); <-pace.C {
 					sent := time.Since(start)
-					d, err := s.ask(client, limit, key)
+					d, err := s.request(client, limit, key)
 					f.add(s, envelope.Admission{Sent: sent, Done: time.Since(start)}, d, err)
 				}
 			})
@@ -68,7 +68,7 @@ func (f *flood) add(at *server, a envelope.Admission, d decision, err error) {
 	defer f.mu.Unlock()
 	f.last = max(f.last, a.Done)
 	if errors.Is(err, errUnavailable) {
-		f.undecided++
+		f.unavailable++
 		return
 	}
 	if err != nil {
@@ -81,7 +81,7 @@ func (f *flood) add(at *server, a envelope.Admission, d decision, err error) {
 	if d.OK {
 		f.admitted = append(f.admitted, a)
 	} else {
-		f.refused++
+		f.denied++
 	}
 }
 
@@ -90,16 +90,16 @@ func lasting(d time.Duration) func() bool {
 	return func() bool { return time.Now().After(end) }
 }
 
-// untilRefused ends a flood after d, or later if a slow machine has not emptied the bucket by then.
-func (f *flood) untilRefused(d time.Duration) func() bool {
+// untilDenied ends a flood after d, or later if a slow machine has not emptied the bucket by then.
+func (f *flood) untilDenied(d time.Duration) func() bool {
 	over, hopeless := lasting(d), lasting(d+patience)
-	return func() bool { return over() && f.wasRefused() || hopeless() }
+	return func() bool { return over() && f.wasDenied() || hopeless() }
 }
 
-func (f *flood) wasRefused() bool {
+func (f *flood) wasDenied() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.refused > 0
+	return f.denied > 0
 }
 
 // paused counts the stalls of the machine that the servers have noticed. Each stall is a fault that the test cannot
@@ -115,7 +115,7 @@ func paused(servers []*server) int {
 // byShare reports whether the fallback share decided. On a busy machine that happens without a fault.
 func byShare(d decision) bool { return d.Source == "share" }
 
-// spentAhead returns the excess that a decision may cause: one token if the owner did not answer in time.
+// spentAhead returns the over-admission that a decision may cause: one token if the owner did not answer in time.
 func spentAhead(d decision) int {
 	if d.OK && byShare(d) {
 		return 1
@@ -123,20 +123,20 @@ func spentAhead(d decision) int {
 	return 0
 }
 
-// loss says between which moments a node was killed, stopped or cut off.
+// loss says between which moments a node was killed, stopped or partitioned.
 type loss struct{ from, to time.Duration }
 
-// judgeExcess checks all bounds of an [envelope.Key]. Nobody knows when the machine paused a node, so each of
+// verifyBounds checks all bounds of an [envelope.Key]. Nobody knows when the machine paused a node, so each of
 // these pauses allows the burst.
-func (f *flood) judgeExcess(t *testing.T, fault string, l rule, nodes, pauses int, losses []loss) {
+func (f *flood) verifyBounds(t *testing.T, fault string, l rule, nodes, pauses int, losses []loss) {
 	t.Helper()
 	for _, err := range f.errors[:min(len(f.errors), 3)] {
 		t.Errorf("%s: no decision: %v (%d such)", l.name, err, len(f.errors))
 	}
-	excess(t, fault, l, f.admitted, (f.last - f.first).Seconds(), fmt.Sprintf(
-		"refused %d, undecided %d, slowest %v, decided by %v, %d pauses of the machine",
-		f.refused, f.undecided, f.slowest.Round(time.Millisecond), f.sources, pauses))
-	if l.fallback == "share" && f.undecided > 0 || l.fallback == "wait" && f.sources["share"]+f.sources["deny"] > 0 {
+	overAdmission(t, fault, l, f.admitted, (f.last - f.first).Seconds(), fmt.Sprintf(
+		"denied %d, unavailable %d, slowest %v, decided by %v, %d pauses of the machine",
+		f.denied, f.unavailable, f.slowest.Round(time.Millisecond), f.sources, pauses))
+	if l.fallback == "share" && f.unavailable > 0 || l.fallback == "wait" && f.sources["share"]+f.sources["deny"] > 0 {
 		t.Errorf("%s, %s: without an owner, share must decide and wait must answer 503", fault, l.name)
 	}
 	rate, burst := float64(l.rate), float64(l.burst)
@@ -161,24 +161,24 @@ func (f *flood) judgeExcess(t *testing.T, fault string, l rule, nodes, pauses in
 	}
 }
 
-// excess logs one line of a table, and returns the worst excess.
-func excess(t *testing.T, fault string, l rule, admitted []envelope.Admission, seconds float64,
+// overAdmission logs one line of a table, and returns the worst over-admission.
+func overAdmission(t *testing.T, fault string, l rule, admitted []envelope.Admission, seconds float64,
 	more string) envelope.OverAdmission {
 	t.Helper()
 	worst := envelope.Worst(admitted, float64(l.rate), float64(l.burst))
 	allowed := float64(l.burst) + float64(l.rate)*seconds
-	t.Logf("| %s | %s | %s | admitted %d | allowed %.1f | used %.1f %% | worst excess %.2f | %s",
+	t.Logf("| %s | %s | %s | admitted %d | allowed %.1f | used %.1f %% | worst over-admission %.2f | %s",
 		fault, l.mode, l.fallback,
 		len(admitted), allowed, 100*float64(len(admitted))/allowed, worst.Tokens, more)
 	return worst
 }
 
-// judge checks a flood without faults. The limit must be used, unless the machine made a node late.
-func (f *flood) judge(t *testing.T, servers []*server, l rule) {
+// verify checks a flood without faults. The limit must be used, unless the machine made a node late.
+func (f *flood) verify(t *testing.T, servers []*server, l rule) {
 	t.Helper()
-	f.judgeExcess(t, "no fault", l, len(servers), paused(servers), nil)
-	if f.refused == 0 {
-		t.Error("nothing was refused: the load was too small to show anything")
+	f.verifyBounds(t, "no fault", l, len(servers), paused(servers), nil)
+	if f.denied == 0 {
+		t.Error("nothing was denied: the load was too small to show anything")
 	}
 	allowed := float64(l.burst) + float64(l.rate)*(f.last-f.first).Seconds()
 	if paused(servers) > 0 || f.sources["share"] > 0 {

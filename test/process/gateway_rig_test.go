@@ -132,7 +132,7 @@ func (g *gatewayRig) setFaults(on bool) {
 	g.tries = map[string][]string{}
 }
 
-func (g *gatewayRig) asked(path string) []string {
+func (g *gatewayRig) triedNodes(path string) []string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return slices.Clone(g.tries[path])

@@ -77,7 +77,7 @@ func testGateway(t *testing.T, nodes []*server, command ...string) {
 			rig.wantSpent(t, c.cost)
 		})
 	}
-	rig.run(t, "upstream refuses", rig.upstreamRefuses)
+	rig.run(t, "upstream rejects", rig.upstreamRejects)
 	rig.run(t, "upstream drops the call", rig.upstreamDrops)
 	rig.run(t, "budget used up", rig.budgetUsedUp)
 	rig.run(t, "answers of nodes get lost", rig.answersGetLost)
@@ -87,7 +87,7 @@ func testGateway(t *testing.T, nodes []*server, command ...string) {
 	rig.run(t, "endless answer after a hang-up", rig.endlessAnswer)
 }
 
-func (g *gatewayRig) upstreamRefuses(t *testing.T) {
+func (g *gatewayRig) upstreamRejects(t *testing.T) {
 	g.upstream(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusInternalServerError) })
 	g.wantAnswer(t, http.StatusBadGateway, "the upstream failed\n")
 	g.wantSpent(t, 0)
@@ -99,14 +99,14 @@ func (g *gatewayRig) upstreamDrops(t *testing.T) {
 	g.wantSpent(t, 0)
 }
 
-// The refusal comes from the customer's own amount, and the wait from the customer's billing day.
+// The denial comes from the customer's own amount, and the wait from the customer's billing day.
 func (g *gatewayRig) budgetUsedUp(t *testing.T) {
 	const cost = chatBudget - chatEstimate + 1
 	g.upstream(func(w http.ResponseWriter, _ *http.Request) { sendEvents(w, usageEvent(cost)) })
 	g.wantAnswer(t, http.StatusOK, usageEvent(cost))
 	g.wantSpent(t, cost)
 
-	g.upstream(func(http.ResponseWriter, *http.Request) { t.Error("a refused call has reached the upstream") })
+	g.upstream(func(http.ResponseWriter, *http.Request) { t.Error("a denied call has reached the upstream") })
 	header := g.wantAnswer(t, http.StatusTooManyRequests, "over the limit: budget\n")
 	seconds, _ := strconv.Atoi(header.Get("Retry-After"))
 	end := time.Now().Add(time.Duration(seconds) * time.Second)
@@ -123,8 +123,8 @@ func (g *gatewayRig) answersGetLost(t *testing.T) {
 	defer g.setFaults(false)
 	g.wantAnswer(t, http.StatusOK, usageEvent(1500))
 	g.wantSpent(t, 1500)
-	if asked := g.asked("/v1/commit"); len(asked) < 3 || asked[1] == asked[2] {
-		t.Errorf("the commit went to the nodes %v, want another node after the lost answer", asked)
+	if triedNodes := g.triedNodes("/v1/commit"); len(triedNodes) < 3 || triedNodes[1] == triedNodes[2] {
+		t.Errorf("the commit went to the nodes %v, want another node after the lost answer", triedNodes)
 	}
 }
 

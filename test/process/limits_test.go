@@ -43,7 +43,7 @@ func TestLimitsOverTheAPI(t *testing.T) {
 	}
 	for _, s := range nodes {
 		wait(t, "a token of the new limit", func() bool {
-			d, err := s.ask(http.DefaultClient, "api", "u")
+			d, err := s.request(http.DefaultClient, "api", "u")
 			return err == nil && d.OK
 		})
 	}

@@ -15,7 +15,7 @@ import (
 // perUser is the limit of a crowd. It has the default mode and the default fallback.
 var perUser = rule{"api", 20, 20, "hybrid", "share"}
 
-// slowLimits hardly refill during a test, so a key that starts empty is refused. Each allows five requests or more.
+// slowLimits hardly refill during a test, so a key that starts empty is denied. Each allows five requests or more.
 var slowLimits = []string{
 	"--limit", "daily=1000/d",
 	"--limit", "login=5/10min,algorithm=sliding_log,fallback=wait",
@@ -23,7 +23,7 @@ var slowLimits = []string{
 }
 
 // answers counts how requests ended. Safe for concurrent use.
-type answers struct{ allowed, refused, unavailable, failed atomic.Int64 }
+type answers struct{ allowed, denied, unavailable, failed atomic.Int64 }
 
 func (a *answers) add(d decision, err error) {
 	switch {
@@ -34,25 +34,25 @@ func (a *answers) add(d decision, err error) {
 	case d.OK:
 		a.allowed.Add(1)
 	default:
-		a.refused.Add(1)
+		a.denied.Add(1)
 	}
 }
 
 func (a *answers) String() string {
-	return fmt.Sprintf("%d allowed, %d refused, %d times 503, %d without an answer",
-		a.allowed.Load(), a.refused.Load(), a.unavailable.Load(), a.failed.Load())
+	return fmt.Sprintf("%d allowed, %d denied, %d times 503, %d without an answer",
+		a.allowed.Load(), a.denied.Load(), a.unavailable.Load(), a.failed.Load())
 }
 
 func (a *answers) wantAllAllowed(t *testing.T, who string) {
 	t.Helper()
 	t.Logf("%s: %v", who, a)
-	if a.allowed.Load() == 0 || a.refused.Load()+a.unavailable.Load()+a.failed.Load() > 0 {
+	if a.allowed.Load() == 0 || a.denied.Load()+a.unavailable.Load()+a.failed.Load() > 0 {
 		t.Errorf("%s: not all were allowed", who)
 	}
 }
 
-// keepAsking asks each server 50 times a second, until stop is called. key names the key of the nth request.
-func keepAsking(t *testing.T, servers []*server, limit string, key func(n int64) string) (a *answers, stop func()) {
+// keepRequesting asks each server 50 times a second, until stop is called. key names the key of the nth request.
+func keepRequesting(t *testing.T, servers []*server, limit string, key func(n int64) string) (a *answers, stop func()) {
 	a = new(answers)
 	web := &http.Client{Transport: &http.Transport{IdleConnTimeout: spareTime}}
 	var ended atomic.Bool
@@ -61,7 +61,7 @@ func keepAsking(t *testing.T, servers []*server, limit string, key func(n int64)
 	for _, s := range servers {
 		workers.Go(func() {
 			for pace := time.Tick(20 * time.Millisecond); !ended.Load(); <-pace {
-				a.add(s.ask(web, limit, key(sent.Add(1))))
+				a.add(s.request(web, limit, key(sent.Add(1))))
 			}
 		})
 	}
@@ -82,15 +82,15 @@ func newcomers(t *testing.T, servers []*server, fault func()) *answers {
 	t.Helper()
 	all := map[string]*answers{}
 	for _, limit := range []string{"daily", "login", "day"} {
-		a, stop := keepAsking(t, servers, limit, newUser)
+		a, stop := keepRequesting(t, servers, limit, newUser)
 		defer stop()
 		all[limit] = a
 	}
 	fault()
 	for limit, a := range all {
 		enough := a.allowed.Load() + 100
-		wait(t, "new users of "+limit, func() bool { return a.allowed.Load() >= enough || a.refused.Load() > 0 })
-		if t.Logf("%s: %v", limit, a); a.refused.Load() > 0 {
+		wait(t, "new users of "+limit, func() bool { return a.allowed.Load() >= enough || a.denied.Load() > 0 })
+		if t.Logf("%s: %v", limit, a); a.denied.Load() > 0 {
 			t.Errorf("%s: new users got 429", limit)
 		}
 	}
@@ -102,7 +102,7 @@ func (s *server) decided(limit, key string) (d decision) {
 	s.t.Helper()
 	var err error
 	wait(s.t, "a decision about "+key, func() bool {
-		d, err = s.ask(s.web, limit, key)
+		d, err = s.request(s.web, limit, key)
 		return !errors.Is(err, errUnavailable)
 	})
 	if err != nil {
@@ -124,7 +124,7 @@ func logins(t *testing.T, servers []*server, tries int, want bool) {
 }
 
 // Requests come from the first moment. They get 503 until the node is ready, and then the whole limit.
-func TestInnocentsAtAColdStart(t *testing.T) {
+func TestNoFalseDenialsAtAColdStart(t *testing.T) {
 	besideOthers(t)
 	ports, begin := lastingPorts(t, 6), time.Now()
 	var servers []*server
@@ -134,7 +134,7 @@ func TestInnocentsAtAColdStart(t *testing.T) {
 		s.http = ports[3+i]
 		servers = append(servers, s)
 	}
-	regulars, stop := keepAsking(t, servers, perUser.name, func(n int64) string { return fmt.Sprint("user-", n%18) })
+	regulars, stop := keepRequesting(t, servers, perUser.name, func(n int64) string { return fmt.Sprint("user-", n%18) })
 	newcomers(t, servers, func() {
 		for _, s := range servers {
 			s.waitReady()
@@ -142,14 +142,14 @@ func TestInnocentsAtAColdStart(t *testing.T) {
 		t.Logf("all are ready after %v", time.Since(begin).Round(time.Millisecond))
 	})
 	stop()
-	if t.Logf("18 users: %v", regulars); regulars.refused.Load() > 0 || regulars.allowed.Load() == 0 {
-		t.Error("users within their limit were refused")
+	if t.Logf("18 users: %v", regulars); regulars.denied.Load() > 0 || regulars.allowed.Load() == 0 {
+		t.Error("users within their limit were denied")
 	}
 	logins(t, servers, 5, true)
 	logins(t, servers, 1, false)
 }
 
-func TestInnocentsWhenANodeStallsRepeatedly(t *testing.T) {
+func TestNoFalseDenialsWhenANodeStallsRepeatedly(t *testing.T) {
 	besideOthers(t)
 	servers := startCluster(t, 3, slowLimits...)
 	logins(t, servers, 5, true)
@@ -163,7 +163,7 @@ func TestInnocentsWhenANodeStallsRepeatedly(t *testing.T) {
 	}).wantAllAllowed(t, "new users with the default fallback")
 	logins(t, servers, 1, false)
 
-	// The death of a node leaves no partition undecided, and gives nobody new logins.
+	// The death of a node leaves no partition unavailable, and gives nobody new logins.
 	for _, s := range servers {
 		s.waitTable(3)
 	}

@@ -317,11 +317,11 @@ func (s *server) members(state string) []string {
 	return names
 }
 
-// errUnavailable is the status 503: the node is not ready, or the request is undecided.
+// errUnavailable is the status 503: the node is not ready, or it cannot decide the request.
 var errUnavailable = errors.New("status 503")
 
-// ask takes one token over HTTP.
-func (s *server) ask(client *http.Client, limit, key string) (decision, error) {
+// request takes one token over HTTP.
+func (s *server) request(client *http.Client, limit, key string) (decision, error) {
 	body := fmt.Sprintf(`{"limit":%q,"key":%q}`, limit, key)
 	resp, err := client.Post("http://"+s.http+"/v1/take", "application/json", strings.NewReader(body))
 	if err != nil {

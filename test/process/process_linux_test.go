@@ -25,7 +25,7 @@ func TestIdleClientsDoNotUseUpTheOpenFiles(t *testing.T) {
 		answer := make([]byte, 4096)
 		n, err := conn.Read(answer)
 		if os.IsTimeout(err) {
-			t.Fatal("a client is neither served nor refused")
+			t.Fatal("a client is neither served nor rejected")
 		}
 		return string(answer[:n])
 	}

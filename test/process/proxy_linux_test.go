@@ -28,10 +28,10 @@ type proxy struct {
 	name  string
 	files []string // of deploy/; the first is what it is started with
 	// local lists pairs of text to replace in the files. The test fills in PORT, DIR and QUESTIONS.
-	local  []string
-	args   []string
-	gone   []int // what a client gets when no node is left
-	silent bool  // it cannot add RateLimit to the response of an allowed request
+	local     []string
+	args      []string
+	gone      []int // what a client gets when no node is left
+	noHeaders bool  // it cannot add RateLimit to the response of an allowed request
 }
 
 var proxies = []proxy{
@@ -57,7 +57,7 @@ var proxies = []proxy{
 		},
 	},
 	{
-		name: "traefik", files: []string{"traefik-dynamic.yaml"}, gone: []int{500}, silent: true,
+		name: "traefik", files: []string{"traefik-dynamic.yaml"}, gone: []int{500}, noHeaders: true,
 		args: []string{
 			"--entrypoints.web.address=127.0.0.1:PORT", "--providers.file.filename=FILE",
 			"--global.checknewversion=false", "--entrypoints.web.transport.lifecycle.gracetimeout=10ms",
@@ -175,7 +175,7 @@ func startNodesBehindProxy(t *testing.T) []*server {
 	return startCluster(t, 3, "--config", file)
 }
 
-func TestProxiesRefuseAtTheEdge(t *testing.T) {
+func TestProxiesDenyAtTheEdge(t *testing.T) {
 	besideOthers(t)
 	for _, p := range proxies {
 		t.Run(p.name, func(t *testing.T) {
@@ -184,7 +184,7 @@ func TestProxiesRefuseAtTheEdge(t *testing.T) {
 			}
 			nodes := startNodesBehindProxy(t)
 			f := p.start(t, nodes, startApp(t))
-			refusesExactly(t, p, f)
+			deniesExactly(t, p, f)
 			servesAPage(t, f, "127.0.0.6", "*")
 			leavesTheRestAlone(t, f)
 			survivesNodes(t, p, f, nodes)
@@ -192,8 +192,8 @@ func TestProxiesRefuseAtTheEdge(t *testing.T) {
 	}
 }
 
-// refusesExactly checks that two clients get six requests each, whatever headers they forge.
-func refusesExactly(t *testing.T, p proxy, f *front) {
+// deniesExactly checks that two clients get six requests each, whatever headers they forge.
+func deniesExactly(t *testing.T, p proxy, f *front) {
 	t.Helper()
 	for _, from := range []string{"127.0.0.2", "127.0.0.3"} {
 		for i := range 9 {
@@ -209,7 +209,7 @@ func refusesExactly(t *testing.T, p proxy, f *front) {
 				}
 				told := strings.HasPrefix(a.head.Get("RateLimit"), fmt.Sprintf(`"address";r=%d`, 5-i)) &&
 					a.head.Get("RateLimit-Policy") != ""
-				if a.status != 200 || a.body != want || told == p.silent {
+				if a.status != 200 || a.body != want || told == p.noHeaders {
 					t.Errorf("%s, request %d: %+v", from, i, a)
 				}
 				continue

@@ -55,7 +55,7 @@ func startRecipeNode(t *testing.T, config string) []*server {
 }
 
 // servesAPage acts as a page of another origin. All preflights and exactly six requests must pass, whatever the client
-// claims to be. The page must be able to read the refusal, which is returned.
+// claims to be. The page must be able to read the denial, which is returned.
 func servesAPage(t *testing.T, f *front, from, allowedOrigin string) (a reply) {
 	t.Helper()
 	for i := range 8 {
@@ -73,12 +73,12 @@ func servesAPage(t *testing.T, f *front, from, allowedOrigin string) (a reply) {
 	if a.status != 429 || a.head.Get("Retry-After") == "" ||
 		!slices.Equal(a.head["Access-Control-Allow-Origin"], []string{allowedOrigin}) ||
 		!strings.Contains(a.head.Get("Access-Control-Expose-Headers"), "Retry-After") {
-		t.Errorf("the page cannot read the refusal: %+v", a)
+		t.Errorf("the page cannot read the denial: %+v", a)
 	}
 	return a
 }
 
-// Debian and conda-forge have no Envoy. A stand-in asks as ext_authz does, with the recipe's prefix and headers.
+// Debian and conda-forge have no Envoy. A fake calls as ext_authz does, with the recipe's prefix and headers.
 func TestEnvoyRecipe(t *testing.T) {
 	besideOthers(t)
 	recipe := repoText(t, "deploy/envoy.yaml")

@@ -31,10 +31,10 @@ func (s *server) get(path string) string {
 }
 
 const (
-	appliedSeries = `jatah_config_reloads_total{result="applied"}`
-	refusedSeries = `jatah_config_reloads_total{result="rejected"}`
-	successSeries = `jatah_config_last_reload_successful`
-	whenSeries    = `jatah_config_last_reload_success_timestamp_seconds`
+	appliedSeries  = `jatah_config_reloads_total{result="applied"}`
+	rejectedSeries = `jatah_config_reloads_total{result="rejected"}`
+	successSeries  = `jatah_config_last_reload_successful`
+	whenSeries     = `jatah_config_last_reload_success_timestamp_seconds`
 )
 
 // Windows of a year, so that none ends while the test runs.
@@ -102,7 +102,7 @@ func TestNewConfigurationsCountWithoutARestart(t *testing.T) {
 			s.waitReady()
 			take := func(remaining int64) {
 				t.Helper()
-				if d, err := s.ask(http.DefaultClient, "api", "u"); err != nil || !d.OK ||
+				if d, err := s.request(http.DefaultClient, "api", "u"); err != nil || !d.OK ||
 					d.Remaining != remaining {
 					t.Errorf("%+v, %v, want %d left", d, err, remaining)
 				}
@@ -110,21 +110,21 @@ func TestNewConfigurationsCountWithoutARestart(t *testing.T) {
 			for left := range int64(3) {
 				take(4 - left)
 			}
-			if a, r, ok := s.metric(t, appliedSeries), s.metric(t, refusedSeries), s.metric(t, successSeries); a != 0 ||
+			if a, r, ok := s.metric(t, appliedSeries), s.metric(t, rejectedSeries), s.metric(t, successSeries); a != 0 ||
 				r != 0 || ok != 1 {
-				t.Errorf("at the start %v are applied, %v refused, success is %v", a, r, ok)
+				t.Errorf("at the start %v are applied, %v rejected, success is %v", a, r, ok)
 			}
 			when := s.metric(t, whenSeries)
 
 			way.place(t, dir, badVersion)
-			wait(t, "the refusal", func() bool { return s.metric(t, refusedSeries) == 1 })
-			refusal, _ := s.waitLog("configuration rejected")["error"].(string)
-			if !strings.Contains(refusal, "jatah.yaml:3:50: limits[1].rate: ") {
-				t.Errorf("the log says %q", refusal)
+			wait(t, "the rejection", func() bool { return s.metric(t, rejectedSeries) == 1 })
+			message, _ := s.waitLog("configuration rejected")["error"].(string)
+			if !strings.Contains(message, "jatah.yaml:3:50: limits[1].rate: ") {
+				t.Errorf("the log says %q", message)
 			}
 			if a, ok, at := s.metric(t, appliedSeries), s.metric(t, successSeries), s.metric(t, whenSeries); a != 0 ||
 				ok != 0 || at != when {
-				t.Errorf("after the refusal %v are applied, success is %v at %v, want none since %v", a, ok, at, when)
+				t.Errorf("after the rejection %v are applied, success is %v at %v, want none since %v", a, ok, at, when)
 			}
 			take(1)
 			if list := s.get("/v1/limits"); strings.Contains(list, "other") || !strings.Contains(list, `"rate":"5/`) {
@@ -140,9 +140,9 @@ func TestNewConfigurationsCountWithoutARestart(t *testing.T) {
 			if state := s.get("/v1/peek?limit=api&key=u"); !strings.Contains(state, `"remaining":45`) {
 				t.Errorf("a look says %s", state)
 			}
-			if r, ok := s.metric(t, refusedSeries), s.metric(t, successSeries); r != 1 || ok != 1 ||
+			if r, ok := s.metric(t, rejectedSeries), s.metric(t, successSeries); r != 1 || ok != 1 ||
 				s.metric(t, whenSeries) <= when {
-				t.Errorf("after the reload %v are refused, success is %v, at %v", r, ok, s.metric(t, whenSeries))
+				t.Errorf("after the reload %v are rejected, success is %v, at %v", r, ok, s.metric(t, whenSeries))
 			}
 			terminate(t, s)
 
@@ -210,7 +210,7 @@ func TestSIGHUPWhileRequestsRun(t *testing.T) {
 	var all sync.WaitGroup
 	all.Go(func() {
 		for !done.Load() {
-			if _, err := s.ask(http.DefaultClient, "api", "u"); err != nil {
+			if _, err := s.request(http.DefaultClient, "api", "u"); err != nil {
 				t.Error(err)
 				return
 			}
@@ -230,8 +230,8 @@ func TestSIGHUPWhileRequestsRun(t *testing.T) {
 	}
 	done.Store(true)
 	all.Wait()
-	if refused := s.metric(t, refusedSeries); refused != 0 {
-		t.Errorf("%v refused", refused)
+	if rejected := s.metric(t, rejectedSeries); rejected != 0 {
+		t.Errorf("%v rejected", rejected)
 	}
 	write("b.yaml", "limits: [{name: api, rate: 1/h}]\n")
 	s.signal(syscall.SIGHUP)
@@ -275,7 +275,7 @@ func TestTheRulesOfTheEdgeAreReloaded(t *testing.T) {
 	write("")
 	s := startServer(t, "--bind", "127.0.0.1:0", "--config", file)
 	s.waitReady()
-	ask := func() int {
+	request := func() int {
 		r, err := http.NewRequestWithContext(t.Context(), "GET", "http://"+s.http+"/v1/forward-auth", nil)
 		if err != nil {
 			t.Fatal(err)
@@ -291,7 +291,7 @@ func TestTheRulesOfTheEdgeAreReloaded(t *testing.T) {
 	}
 	answers := func(status int) {
 		t.Helper()
-		wait(t, fmt.Sprintf("the answer %d", status), func() bool { return ask() == status })
+		wait(t, fmt.Sprintf("the answer %d", status), func() bool { return request() == status })
 	}
 	answers(http.StatusNotFound)
 	write("edge: {rules: []}\n")
@@ -304,7 +304,7 @@ func TestTheRulesOfTheEdgeAreReloaded(t *testing.T) {
 	if !facts.In(text, file+`:2:73: edge.rules[0].limits[0].limit: ... "b"`) {
 		t.Errorf("the log says %q", text)
 	}
-	if got := ask(); got != http.StatusTooManyRequests {
+	if got := request(); got != http.StatusTooManyRequests {
 		t.Errorf("after a bad file: %d", got)
 	}
 	write("edge: {trusted_proxies: [127.0.0.1], rules: [{name: r, exempt: true}]}\n")

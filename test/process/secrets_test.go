@@ -53,7 +53,7 @@ func TestRunningNodesChangeTheirSecret(t *testing.T) {
 	go func() {
 		defer close(finished)
 		for i := 0; !ended.Load(); i++ {
-			if d, err := servers[i%3].ask(servers[i%3].web, "api", fmt.Sprint(i%50)); err != nil || !d.OK {
+			if d, err := servers[i%3].request(servers[i%3].web, "api", fmt.Sprint(i%50)); err != nil || !d.OK {
 				t.Errorf("n%d: %+v %v", i%3+1, d, err)
 			}
 			time.Sleep(5 * time.Millisecond)
@@ -82,7 +82,7 @@ func TestRunningNodesChangeTheirSecret(t *testing.T) {
 		}
 		if step == 1 {
 			write(files[2], "nonsense") // stays as it was
-			wait(t, "a bad file being refused", func() bool {
+			wait(t, "a bad file being rejected", func() bool {
 				return servers[2].findLog("configuration rejected") != nil
 			})
 		}

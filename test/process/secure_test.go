@@ -37,8 +37,8 @@ func TestCertificatesAndTokensOfARunningNode(t *testing.T) {
 
 	kept := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: a.Pool()}, ForceAttemptHTTP2: true}
 	defer kept.CloseIdleConnections()
-	// ask sends a token. It returns the answer, and the number of the certificate that the node showed.
-	ask := func(tr *http.Transport, token string) (status int, serial int64) {
+	// request sends a token. It returns the answer, and the number of the certificate that the node showed.
+	request := func(tr *http.Transport, token string) (status int, serial int64) {
 		t.Helper()
 		r, err := http.NewRequestWithContext(t.Context(), "GET", "https://"+s.http+"/v1/limits", nil)
 		if err != nil {
@@ -54,12 +54,12 @@ func TestCertificatesAndTokensOfARunningNode(t *testing.T) {
 	}
 	anew := func(token string) (int, int64) {
 		tr := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: a.Pool()}, DisableKeepAlives: true}
-		return ask(tr, token)
+		return request(tr, token)
 	}
-	if status, serial := ask(kept, first); status != 200 || serial != 2 {
+	if status, serial := request(kept, first); status != 200 || serial != 2 {
 		t.Fatalf("%d, certificate %d", status, serial)
 	}
-	if status, _ := ask(kept, second); status != 401 {
+	if status, _ := request(kept, second); status != 401 {
 		t.Errorf("a token that is none: %d", status)
 	}
 
@@ -89,10 +89,10 @@ func TestCertificatesAndTokensOfARunningNode(t *testing.T) {
 	if status, serial := anew(second); status != 200 || serial != 3 {
 		t.Errorf("a new connection: %d, certificate %d", status, serial)
 	}
-	if status, serial := ask(kept, second); status != 200 || serial != 2 {
+	if status, serial := request(kept, second); status != 200 || serial != 2 {
 		t.Errorf("the connection that was open: %d, certificate %d", status, serial)
 	}
-	if status, _ := ask(kept, first); status != 401 {
+	if status, _ := request(kept, first); status != 401 {
 		t.Errorf("the old token: %d", status)
 	}
 	if text := s.text(); strings.Contains(text, "0123456789abcdef") {

@@ -74,7 +74,7 @@ func TestReadyzSaysSoWhileTheNodeStops(t *testing.T) {
 	}
 }
 
-func TestASecondNodeOfTheSameNameIsRefused(t *testing.T) {
+func TestASecondNodeOfTheSameNameIsRejected(t *testing.T) {
 	besideOthers(t)
 	first := startServer(t, "--node", "twin", "--bind", "127.0.0.1:0")
 	first.waitReady()
@@ -90,8 +90,8 @@ func TestThreeNodesTogetherAdmitOneLimit(t *testing.T) {
 	besideOthers(t)
 	servers := startCluster(t, 3, "--limit", "api=50/s,burst=200,mode=strict")
 	var f flood
-	f.run(servers, "api", "user", time.Now(), f.untilRefused(4*time.Second))
-	f.judge(t, servers, rule{"api", 50, 200, "strict", "share"})
+	f.run(servers, "api", "user", time.Now(), f.untilDenied(4*time.Second))
+	f.verify(t, servers, rule{"api", 50, 200, "strict", "share"})
 	for _, s := range servers {
 		terminate(t, s)
 	}

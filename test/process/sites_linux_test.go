@@ -19,7 +19,7 @@ import (
 
 // These tests put the recipes of deploy/ in front of what sites really have.
 
-// siteRules allows six requests for an address. The rule for /busy refuses the second request with its own status.
+// siteRules allows six requests for an address. The rule for /busy denies the second request with its own status.
 const siteRules = `
 limits:
   - {name: address, rate: 1/d, burst: 6}
@@ -184,7 +184,7 @@ func passesWebSockets(t *testing.T, f *front) {
 }
 
 // The proxies fail open here if they can. A client must not pass by making the question fail.
-func TestNoRefusedClientPassesAProxy(t *testing.T) {
+func TestNoDeniedClientPassesAProxy(t *testing.T) {
 	besideOthers(t)
 	changes := map[string][]string{
 		"nginx":   {"return 503 ", "proxy_pass http://app; #"},
@@ -209,7 +209,7 @@ func TestNoRefusedClientPassesAProxy(t *testing.T) {
 				want = http.StatusTooManyRequests
 			}
 			if a := f.send("127.0.0.2", "GET", "/busy", ""); a.status != want || a.head.Get("Retry-After") == "" {
-				t.Errorf("a refusal with the rule's status: %+v", a)
+				t.Errorf("a denial with the rule's status: %+v", a)
 			}
 			for _, head := range heads {
 				if status, _ := f.raw("127.0.0.2", getRequest("/busy", head)); status == 200 {

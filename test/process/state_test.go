@@ -29,7 +29,7 @@ func TestQuotaOutlivesAFullStop(t *testing.T) {
 	limits := []string{"hybrid", "strict", "split"}
 	admitted, ahead := map[string]int{}, map[string]int{}
 	take := func(s *server, limit string) bool {
-		d, err := s.ask(http.DefaultClient, limit, "user")
+		d, err := s.request(http.DefaultClient, limit, "user")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -66,7 +66,7 @@ func TestQuotaOutlivesAFullStop(t *testing.T) {
 		if limit == "split" {
 			half = 45
 		}
-		// Credit that was out when a node left counts as spent. A machine that is busy with
+		// Escrow that was out when a node left counts as spent. A machine that is busy with
 		// something else may pause a node, which costs or gives a burst, or let an owner be late.
 		if rest > half+1+ahead[limit]+100*paused(second) || rest < half-20 && paused(second) == 0 {
 			t.Errorf("%s: %d tokens after the stop, %d were left", limit, rest, half)

@@ -141,8 +141,8 @@ func (u *upgradeRig) use(n *upgradeNode, user int) error {
 	n.serving.RLock()
 	defer n.serving.RUnlock()
 	for _, limit := range []string{"quota", "api"} {
-		if d, err := n.ask(http.DefaultClient, limit, fmt.Sprint("user-", user)); err != nil || !d.OK {
-			return errors.Join(err, fmt.Errorf("%s refuses user %d: %+v", limit, user, d))
+		if d, err := n.request(http.DefaultClient, limit, fmt.Sprint("user-", user)); err != nil || !d.OK {
+			return errors.Join(err, fmt.Errorf("%s denies user %d: %+v", limit, user, d))
 		}
 	}
 	u.used[user].Add(1)

@@ -13,18 +13,18 @@ import (
 )
 
 // In each round, the goroutines of the bubble run in parallel and replace all keys of the last round.
-func TestFullKeysMakeRoomForConcurrentCallers(t *testing.T) {
+func TestFullKeysFreeCapacityForConcurrentCallers(t *testing.T) {
 	const callers, keys = 8, 500
 	inAloneWith(t, jatah.Config{MaxKeys: callers * keys}, func(node *jatah.Node) {
 		l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerSecond(1000)})
-		var refused atomic.Int64
+		var denied atomic.Int64
 		for round := range 20 {
 			var all sync.WaitGroup
 			for caller := range callers {
 				all.Go(func() {
 					for i := range keys {
 						if !l.Take(t.Context(), fmt.Sprint(round, caller, i), 1).OK {
-							refused.Add(1)
+							denied.Add(1)
 						}
 					}
 				})
@@ -32,18 +32,18 @@ func TestFullKeysMakeRoomForConcurrentCallers(t *testing.T) {
 			all.Wait()
 			time.Sleep(2 * time.Millisecond)
 		}
-		if n := refused.Load(); n > 0 {
-			t.Errorf("%d new keys found no room", n)
+		if n := denied.Load(); n > 0 {
+			t.Errorf("%d new keys found no capacity", n)
 		}
 	})
 }
 
-func TestAKeyMakesRoomAsSoonAsItIsFull(t *testing.T) {
+func TestAKeyFreesCapacityAsSoonAsItIsFull(t *testing.T) {
 	inAloneWith(t, jatah.Config{MaxKeys: 1}, func(node *jatah.Node) {
 		l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerSecond(10_000)})
 		l.Take(t.Context(), "first", 1)
 		if d := l.Take(t.Context(), "second", 1); d.OK {
-			t.Fatal("a second key has found room")
+			t.Fatal("a second key has found capacity")
 		}
 		time.Sleep(100 * time.Microsecond)
 		if d := l.Take(t.Context(), "second", 1); !d.OK {
@@ -52,7 +52,7 @@ func TestAKeyMakesRoomAsSoonAsItIsFull(t *testing.T) {
 	})
 }
 
-func TestFullKeysMakeRoomForPermits(t *testing.T) {
+func TestFullKeysFreeCapacityForPermits(t *testing.T) {
 	inAloneWith(t, jatah.Config{MaxMemory: node.MinMemory}, func(node *jatah.Node) {
 		l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerSecond(1)})
 		permits := mustLimit(t, node, jatah.Limit{Name: "jobs", Algorithm: jatah.Concurrency, Max: 1000})

@@ -18,10 +18,10 @@ import (
 	"github.com/jatah-io/jatah/middleware"
 )
 
-// A door takes one token of a key at one node, under a limit of 100 in five minutes.
-type door func(key string) (ok bool)
+// A front end takes one token of a key at one node, under a limit of 100 in five minutes.
+type frontEnd func(key string) (ok bool)
 
-func openDoors(t *testing.T, node *jatah.Node) map[string]door {
+func openFrontEnds(t *testing.T, node *jatah.Node) map[string]frontEnd {
 	ctx, rate := t.Context(), jatah.Per(100, 5*time.Minute)
 	define := func(l jatah.Limit) *jatah.Limiter {
 		limiter, err := testnode.Define(node, l)
@@ -43,7 +43,7 @@ func openDoors(t *testing.T, node *jatah.Node) map[string]door {
 	if err != nil {
 		t.Fatal(err)
 	}
-	overHTTP := func(h http.Handler) door {
+	overHTTP := func(h http.Handler) frontEnd {
 		return func(key string) bool {
 			r := httptest.NewRequest("POST", "/v1/take", strings.NewReader(`{"limit":"api","key":"`+key+`"}`))
 			r.Header.Set("Content-Type", "application/json")
@@ -53,12 +53,12 @@ func openDoors(t *testing.T, node *jatah.Node) map[string]door {
 			return w.Code == http.StatusOK
 		}
 	}
-	batch := func(limit string) door {
+	batch := func(limit string) frontEnd {
 		return func(key string) bool {
 			return node.Batch(ctx, []jatah.Request{{Limiter: limiterAt(node, limit), Key: key, Cost: 1}})[0].OK
 		}
 	}
-	return map[string]door{
+	return map[string]frontEnd{
 		"Take":           func(key string) bool { return api.Take(ctx, key, 1).OK },
 		"a parent":       func(key string) bool { return child.Take(ctx, key, 1).OK },
 		"Batch":          batch("api"),
@@ -75,20 +75,20 @@ func openDoors(t *testing.T, node *jatah.Node) map[string]door {
 	}
 }
 
-// At each door, the first request of a key waits for nobody, and a rush at all nodes gets exactly the limit.
-func TestEveryDoorHasStandingCredit(t *testing.T) {
+// At each front end, the first request of a key waits for nobody, and a rush at all nodes gets exactly the limit.
+func TestEveryFrontEndUsesAllowances(t *testing.T) {
 	inBubble(t, scale.FirstSeed(), jatah.Limit{Name: "unused", Rate: jatah.PerSecond(1)}, 0, func(b *bubble) {
 		b.start(5)
-		var all []map[string]door
+		var all []map[string]frontEnd
 		for _, h := range b.hosts {
-			all = append(all, openDoors(b.t, h.node()))
+			all = append(all, openFrontEnds(b.t, h.node()))
 		}
 		for name := range all[0] {
 			visit := func(prefix string) time.Duration {
 				begin := time.Now()
 				for i := range 200 {
 					if !all[i%len(all)][name](fmt.Sprint(name, prefix, i)) {
-						b.problem("%s: a new key was refused", name)
+						b.problem("%s: a new key was denied", name)
 					}
 				}
 				return time.Since(begin)
@@ -103,10 +103,10 @@ func TestEveryDoorHasStandingCredit(t *testing.T) {
 
 			var passed atomic.Int64
 			var rush sync.WaitGroup
-			for _, doors := range all {
+			for _, frontEnds := range all {
 				rush.Go(func() {
 					for range 40 {
-						if doors[name]("rush of " + name) {
+						if frontEnds[name]("rush of " + name) {
 							passed.Add(1)
 						}
 					}

@@ -14,10 +14,10 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/checker"
 )
 
-// A crowd may get up to mostRefused refusals within afterKill of a kill, and none at other times.
+// A crowd may get up to maxDenied denials within afterKill of a kill, and none at other times.
 const (
-	afterKill   = 3 * time.Second
-	mostRefused = 0.02
+	afterKill = 3 * time.Second
+	maxDenied = 0.02
 )
 
 // crowd is 18 users at 50, 80 and 95 % of perUser. Each asks the nodes in turn and skips those that are down.
@@ -36,8 +36,8 @@ type crowd struct {
 
 // aftermath counts the requests that were under way at a kill, or were sent within afterKill.
 type aftermath struct {
-	at            time.Time
-	sent, refused int
+	at           time.Time
+	sent, denied int
 }
 
 func (r *rig) crowd() *crowd {
@@ -63,7 +63,7 @@ func (r *rig) crowd() *crowd {
 }
 
 // play sends one user's requests at a steady pace. At most four are under way at once. So a machine that stalls
-// cannot press them into a burst, and the user stays innocent.
+// cannot press them into a burst, and the user stays within the limit.
 func (c *crowd) play(name string, key *checker.Key, first int, pace time.Duration) {
 	tick := time.NewTicker(pace)
 	defer tick.Stop()
@@ -91,7 +91,7 @@ func (c *crowd) request(name string, key *checker.Key, turn int) {
 	for i := range c.rig.nodes {
 		if m := c.rig.nodes[(turn+i)%len(c.rig.nodes)]; !m.isDown() {
 			at = m.server()
-			if d, err = at.ask(c.rig.web, perUser.name, name); err == nil || !m.isDown() {
+			if d, err = at.request(c.rig.web, perUser.name, name); err == nil || !m.isDown() {
 				break
 			}
 		}
@@ -109,7 +109,7 @@ func (c *crowd) request(name string, key *checker.Key, turn int) {
 		key.Admit(now, 1)
 	case kill != nil:
 		key.Excuse(1)
-		kill.refused++
+		kill.denied++
 	default:
 		where := fmt.Sprintf("%s at %s, source %q, error %v", sent.Format(time.StampMilli), at.http, d.Source, err)
 		key.Deny(now, 1, d.RetryAfter, where)
@@ -130,18 +130,18 @@ func (c *crowd) stop() {
 	c.workers.Wait()
 }
 
-// judge stops the crowd and checks both promises.
-func (c *crowd) judge(fault string) {
+// verify stops the crowd and checks both promises.
+func (c *crowd) verify(fault string) {
 	t := c.rig.t
 	t.Helper()
 	c.stop()
 	for _, s := range c.greedy {
-		s.judge(fault)
+		s.verify(fault)
 	}
 	for i, k := range c.kills {
-		t.Logf("kill %d: %d of %d requests refused in the first %v", i+1, k.refused, k.sent, afterKill)
-		if float64(k.refused) > mostRefused*float64(k.sent) {
-			t.Errorf("kill %d: more than %v %% were refused", i+1, 100*mostRefused)
+		t.Logf("kill %d: %d of %d requests denied in the first %v", i+1, k.denied, k.sent, afterKill)
+		if float64(k.denied) > maxDenied*float64(k.sent) {
+			t.Errorf("kill %d: more than %v %% were denied", i+1, 100*maxDenied)
 		}
 	}
 	t.Logf("%s: %v", fault, &c.verdict)
@@ -150,16 +150,16 @@ func (c *crowd) judge(fault string) {
 	}
 }
 
-// The victim is the coordinator, because its death costs most.
-func TestInnocentsWhenANodeIsKilledForGood(t *testing.T) {
+// The victim is the leader, because its death costs most.
+func TestNoFalseDenialsWhenANodeIsKilledForGood(t *testing.T) {
 	besideOthers(t)
 	r := startRig(t, 3, 3, []rule{perUser})
 	c := r.crowd()
-	<-c.kill(r.coordinator())
-	c.judge("one of three killed for good")
+	<-c.kill(r.leader())
+	c.verify("one of three killed for good")
 }
 
-func TestInnocentsWhenEachNodeIsReplacedUnderANewName(t *testing.T) {
+func TestNoFalseDenialsWhenEachNodeIsReplacedUnderANewName(t *testing.T) {
 	besideOthers(t)
 	r := startRig(t, 3, 3, []rule{perUser})
 	c := r.crowd()
@@ -169,28 +169,28 @@ func TestInnocentsWhenEachNodeIsReplacedUnderANewName(t *testing.T) {
 		r.bringBack(i, 2)
 		<-next
 	}
-	c.judge("each of three killed and replaced")
+	c.verify("each of three killed and replaced")
 }
 
-func TestInnocentsWhenEachOfTwoNodesIsKilled(t *testing.T) {
+func TestNoFalseDenialsWhenEachOfTwoNodesIsKilled(t *testing.T) {
 	besideOthers(t)
 	r := startRig(t, 2, 2, []rule{perUser})
 	c := r.crowd()
-	first := r.coordinator()
-	for _, i := range []int{1 - first, first} { // so one dies as a member, and one as the coordinator
+	first := r.leader()
+	for _, i := range []int{1 - first, first} { // so one dies as a member, and one as the leader
 		next := c.kill(i)
 		sleep(time.Second)
 		r.bringBack(i, 1)
 		<-next
 	}
-	c.judge("each of two killed and back")
+	c.verify("each of two killed and back")
 }
 
 // Three clients ask for 60 000 new keys. Meanwhile 20 known users ask another limit, and a greedy user a third.
-func TestInnocentsInAFloodOfNewKeys(t *testing.T) {
+func TestNoFalseDenialsInAFloodOfNewKeys(t *testing.T) {
 	needProcesses(t) // alone: the flood takes all that the machine has
 	servers := startCluster(t, 3, "--limit", "daily=1000/d", "--limit", "wide=1000000/s", "--limit", perUser.flag())
-	known, stop := keepAsking(t, servers, "wide", func(n int64) string { return fmt.Sprint("known-", n%20) })
+	known, stop := keepRequesting(t, servers, "wide", func(n int64) string { return fmt.Sprint("known-", n%20) })
 	wait(t, "the known users being known", func() bool { return known.allowed.Load() >= 120 })
 	var fresh answers
 	var clients sync.WaitGroup
@@ -222,5 +222,5 @@ func TestInnocentsInAFloodOfNewKeys(t *testing.T) {
 	fresh.wantAllAllowed(t, "new keys")
 	known.wantAllAllowed(t, "known users")
 	// The flood itself is a stall: an overloaded node may answer a recall too late, long before it would log a pause.
-	greedy.judgeExcess(t, "flood of new keys", perUser, 3, 1+paused(servers), nil)
+	greedy.verifyBounds(t, "flood of new keys", perUser, 3, 1+paused(servers), nil)
 }

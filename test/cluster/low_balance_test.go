@@ -90,7 +90,7 @@ func TestNearIsNeverMoreThanAdmitted(t *testing.T) {
 
 // BenchmarkTakeNear is BenchmarkTake for a key that is near its limit, so that each decision is counted twice.
 func BenchmarkTakeNear(b *testing.B) {
-	l := onCredit(b, []string{"u"})
+	l := withGrants(b, []string{"u"})
 	ctx := context.Background()
 	if d := l.Take(ctx, "u", 9<<40/10); !d.OK || d.Remaining*5 >= 1<<40 {
 		b.Fatalf("%+v", d)

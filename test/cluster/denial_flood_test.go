@@ -11,14 +11,14 @@ import (
 )
 
 // steady is a network whose packets all take the same time. Random delays are drawn in the order in which goroutines
-// run, so the number of asks would depend on the scheduler.
+// run, so the number of forwards would depend on the scheduler.
 var steady = simnet.Conditions{DelayMin: 450 * time.Microsecond, DelayMax: 450 * time.Microsecond}
 
-// A flood for a refused key does not reach the owner. A node repeats a denial for one sync interval, or for a quarter
+// A flood for a denied key does not reach the owner. A node repeats a denial for one sync interval, or for a quarter
 // of the refill time if that is shorter.
 //
-// This needs virtual time. If a real process stands still for 25 ms, its denial is too old, and all clients ask.
-func TestAFloodOfRefusalsHardlyAsksTheOwner(t *testing.T) {
+// This needs virtual time. If a real process stands still for 25 ms, its denial is too old, and all clients forward.
+func TestAFloodOfDenialsRarelyReachesTheOwner(t *testing.T) {
 	t.Parallel()
 	const flooders, seconds, rate = 16, 3, 20
 	for _, limit := range []jatah.Limit{
@@ -34,14 +34,14 @@ func TestAFloodOfRefusalsHardlyAsksTheOwner(t *testing.T) {
 					flooded = b.hosts[1]
 				}
 				allowed, denied := flood(b.t, flooded.life.Load().lim, flooders, seconds*time.Second)
-				asks := int64(flooded.node().Inspect().Stats().Forward.Sent)
-				b.t.Logf("%d allowed, %d denied, %d asks", allowed, denied, asks)
+				forwards := int64(flooded.node().Inspect().Stats().Forward.Sent)
+				b.t.Logf("%d allowed, %d denied, %d forwards", allowed, denied, forwards)
 
-				// Each admission and each expired denial may cause an ask. All clients ask until the first denial
+				// Each admission and each expired denial may cause a forwarded request. All clients forward until the first denial
 				// arrives, and once more until the node knows that this is a flood.
 				const ticks = 10 * seconds
-				if most := allowed + ticks + 3*flooders; asks > most {
-					b.t.Errorf("%d asks for %d allowed, want at most %d", asks, allowed, most)
+				if most := allowed + ticks + 3*flooders; forwards > most {
+					b.t.Errorf("%d forwards for %d allowed, want at most %d", forwards, allowed, most)
 				}
 				if least, most := int64(rate*seconds), int64(rate+rate*seconds); allowed < least || allowed > most {
 					b.t.Errorf("%d allowed, want %d to %d", allowed, least, most)
@@ -53,7 +53,7 @@ func TestAFloodOfRefusalsHardlyAsksTheOwner(t *testing.T) {
 
 // flood lets each client take from the key "key" about every millisecond.
 func flood(t *testing.T, l *jatah.Limiter, clients int, length time.Duration) (allowed, denied int64) {
-	var passed, refused atomic.Int64
+	var passed, failed atomic.Int64
 	var running sync.WaitGroup
 	end := time.Now().Add(length)
 	for i := range clients {
@@ -62,12 +62,12 @@ func flood(t *testing.T, l *jatah.Limiter, clients int, length time.Duration) (a
 				if l.Take(t.Context(), "key", 1).OK {
 					passed.Add(1)
 				} else {
-					refused.Add(1)
+					failed.Add(1)
 				}
 				time.Sleep(time.Millisecond + time.Duration(i)*time.Microsecond)
 			}
 		})
 	}
 	running.Wait()
-	return passed.Load(), refused.Load()
+	return passed.Load(), failed.Load()
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
-// withRoomFor runs f with a node alone that has room for so many keys.
-func withRoomFor(t *testing.T, keys int, f func(node *jatah.Node)) {
+// withCapacity runs f with a node alone that has capacity for so many keys.
+func withCapacity(t *testing.T, keys int, f func(node *jatah.Node)) {
 	synctest.Test(t, func(t *testing.T) {
 		node := testnode.Start(t, jatah.Config{MaxKeys: keys})
 		f(node)
@@ -27,13 +27,13 @@ var waysToFill = map[string]func(*testing.T, *jatah.Limiter){
 	"refund": func(t *testing.T, l *jatah.Limiter) { l.Refund(t.Context(), "k", 10) },
 }
 
-func TestAKeyThatIsMadeFullLeavesItsRoomAtOnce(t *testing.T) {
+func TestAKeyThatIsMadeFullLeavesItsCapacityAtOnce(t *testing.T) {
 	for way, fill := range waysToFill {
-		withRoomFor(t, 1, func(node *jatah.Node) {
+		withCapacity(t, 1, func(node *jatah.Node) {
 			l := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(10)})
 			l.Take(t.Context(), "k", 10)
 			if d := l.Take(t.Context(), "new", 1); !errors.Is(d.Err, jatah.ErrOverflow) {
-				t.Fatalf("without room: %v", d)
+				t.Fatalf("without capacity: %v", d)
 			}
 			fill(t, l)
 			if d := l.Take(t.Context(), "new", 1); !d.OK {
@@ -43,15 +43,15 @@ func TestAKeyThatIsMadeFullLeavesItsRoomAtOnce(t *testing.T) {
 	}
 }
 
-func TestRefusedTakesOfOneInstantKeepNoPlaceInTheQueueOfTheParent(t *testing.T) {
-	withRoomFor(t, 2, func(node *jatah.Node) {
+func TestDeniedTakesOfOneInstantKeepNoPlaceInTheQueueOfTheParent(t *testing.T) {
+	withCapacity(t, 2, func(node *jatah.Node) {
 		parent := mustLimit(t, node,
 			jatah.Limit{Name: "all", Rate: jatah.PerHour(1), Algorithm: jatah.LeakyBucket, Queue: 50})
 		child := mustLimit(t, node, jatah.Limit{Rate: jatah.PerDay(10), Parent: "all"})
 		child.Take(t.Context(), "k", 1)
 		for _, key := range []string{"a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "l", "m"} {
 			if d := child.Take(t.Context(), key, 1); !errors.Is(d.Err, jatah.ErrOverflow) {
-				t.Fatalf("without room: %v", d)
+				t.Fatalf("without capacity: %v", d)
 			}
 		}
 		if d := parent.Take(t.Context(), "all", 1); d.Delay != time.Hour {
@@ -60,7 +60,7 @@ func TestRefusedTakesOfOneInstantKeepNoPlaceInTheQueueOfTheParent(t *testing.T) 
 	})
 }
 
-func TestARepeatedRefusalNamesTheWaitOfItsOwnPlan(t *testing.T) {
+func TestARepeatedDenialNamesTheWaitOfItsOwnPlan(t *testing.T) {
 	inAlone(t, func(node *jatah.Node) {
 		slow := mustLimit(t, node, jatah.Limit{Rate: jatah.PerHour(1), Algorithm: jatah.LeakyBucket, Queue: 1,
 			Plans: map[string]jatah.Plan{"fast": {Rate: jatah.PerMinute(1)}}})
@@ -100,9 +100,9 @@ func TestCancelOfARequestThatHasDepartedFreesNoOtherPlace(t *testing.T) {
 	})
 }
 
-func TestGrantedCreditDoesNotCountAfterTheKeyWasMadeFull(t *testing.T) {
+func TestAGrantDoesNotCountAfterTheKeyWasMadeFull(t *testing.T) {
 	ctx := context.Background()
-	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(100), Burst: 100_000} // too slow for standing credit
+	limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(100), Burst: 100_000} // too slow for allowances
 	for way, fill := range map[string]func(*jatah.Limiter){
 		"reset":  func(l *jatah.Limiter) { l.Reset(ctx, "k") },
 		"refund": func(l *jatah.Limiter) { l.Refund(ctx, "k", 1000) },
@@ -115,7 +115,7 @@ func TestGrantedCreditDoesNotCountAfterTheKeyWasMadeFull(t *testing.T) {
 				}
 			}
 			fill(b.hosts[0].life.Load().lim)
-			for _, h := range b.hosts { // a look reports the credit of its node
+			for _, h := range b.hosts { // a look reports the escrow of its node
 				if st, err := h.life.Load().lim.Peek(ctx, "k"); err != nil || st.Remaining != limit.Burst {
 					t.Errorf("after a %s, %s sees %d tokens; error %v", way, h.name, st.Remaining, err)
 				}

@@ -17,23 +17,23 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
-// monthlyBudget is far smaller than the amounts of the tests, so a node that falls back to it is noticed.
+// monthlyBudget is far smaller than the quota of the tests, so a node that falls back to it is noticed.
 var monthlyBudget = jatah.Limit{Name: "tokens", Algorithm: jatah.FixedWindow, Calendar: "month", Rate: aMonth(10).Rate}
 
 func aMonth(tokens int64) jatah.Plan { return jatah.Plan{Rate: jatah.Per(tokens, 30*24*time.Hour)} }
 
-// withAmounts returns the Limiter of the limit "tokens" under some amounts.
-func withAmounts(t *testing.T, n *jatah.Node, amounts jatah.Plan) *jatah.Limiter {
+// withQuota returns the Limiter of the limit "tokens" under a quota.
+func withQuota(t *testing.T, n *jatah.Node, quota jatah.Plan) *jatah.Limiter {
 	t.Helper()
 	l, _ := n.Lookup("tokens")
-	l, err := l.With(amounts)
+	l, err := l.With(quota)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return l
 }
 
-// Only the first node ever sees the old amounts. So owners, backups and new processes know them from records alone.
+// Only the first node ever sees the old quota. So owners, backups and new processes know it from records alone.
 func TestAnUpgradeKeepsTheUse(t *testing.T) {
 	t.Parallel()
 	events := map[string]func(*testing.T, *testnode.Cluster){
@@ -73,7 +73,7 @@ const customers = 20 // so that each of three nodes owns some
 func use9000(t *testing.T, n *jatah.Node) {
 	t.Helper()
 	for i := range customers {
-		if d := withAmounts(t, n, aMonth(10_000)).Take(t.Context(), fmt.Sprint(i), 9000); !d.OK || d.Remaining != 1000 {
+		if d := withQuota(t, n, aMonth(10_000)).Take(t.Context(), fmt.Sprint(i), 9000); !d.OK || d.Remaining != 1000 {
 			t.Fatalf("customer %d: %+v", i, d)
 		}
 	}
@@ -81,7 +81,7 @@ func use9000(t *testing.T, n *jatah.Node) {
 
 func want11000(t *testing.T, n *jatah.Node) {
 	t.Helper()
-	upgraded := withAmounts(t, n, aMonth(20_000))
+	upgraded := withQuota(t, n, aMonth(20_000))
 	for i := range customers {
 		key := fmt.Sprint(i)
 		if s, err := upgraded.Peek(t.Context(), key); err != nil || s.Remaining != 11_000 || s.Burst != 20_000 {
@@ -96,7 +96,7 @@ func want11000(t *testing.T, n *jatah.Node) {
 	}
 }
 
-func TestAmountsOutliveAStateFile(t *testing.T) {
+func TestQuotasOutliveAStateFile(t *testing.T) {
 	for _, limit := range []jatah.Limit{monthlyBudget, {Name: "tokens", Rate: jatah.PerSecond(1000)}} {
 		cfg := jatah.Config{StateDir: t.TempDir(), Limits: []jatah.Limit{limit}}
 		synctest.Test(t, func(t *testing.T) {
@@ -112,14 +112,14 @@ func TestAmountsOutliveAStateFile(t *testing.T) {
 	}
 }
 
-func TestChangingAmountsGainsNothing(t *testing.T) {
+func TestChangingQuotasGainsNothing(t *testing.T) {
 	for _, algorithm := range []string{jatah.TokenBucket, jatah.FixedWindow, jatah.SlidingWindow, jatah.SlidingLog} {
 		synctest.Test(t, func(t *testing.T) {
 			limit := jatah.Limit{Name: "tokens", Algorithm: algorithm, Rate: jatah.PerDay(1)}
 			c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}})
 			time.Sleep(5 * time.Second)
-			small := withAmounts(t, c.Node(1), jatah.Plan{Rate: jatah.PerDay(5)})
-			large := withAmounts(t, c.Node(2), jatah.Plan{Rate: jatah.PerDay(8)})
+			small := withQuota(t, c.Node(1), jatah.Plan{Rate: jatah.PerDay(5)})
+			large := withQuota(t, c.Node(2), jatah.Plan{Rate: jatah.PerDay(8)})
 			small.Take(t.Context(), "up", 5)
 			if d := large.Take(t.Context(), "up", 1); !d.OK || d.Remaining != 2 {
 				t.Errorf("%s: 5 were used, and the limit rose to 8: %+v", algorithm, d)
@@ -140,8 +140,8 @@ func TestChangingAmountsGainsNothing(t *testing.T) {
 	}
 }
 
-// The fallback lets some pass while the node is cut off. The owner has never seen their amounts, and must count them.
-func TestTakesUnderAmountsCountAfterACut(t *testing.T) {
+// The fallback lets some pass while the node is partitioned. The owner has never seen their quota, and must count them.
+func TestTakesUnderQuotasCountAfterAPartition(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{monthlyBudget}})
@@ -149,35 +149,35 @@ func TestTakesUnderAmountsCountAfterACut(t *testing.T) {
 		c.Net.Partition([]string{testnode.Addr(3)}, []string{testnode.Addr(1), testnode.Addr(2)})
 		time.Sleep(10 * time.Second)
 		for i := range customers {
-			d := withAmounts(t, c.Node(3), aMonth(9000)).Take(t.Context(), fmt.Sprint(i), 100)
+			d := withQuota(t, c.Node(3), aMonth(9000)).Take(t.Context(), fmt.Sprint(i), 100)
 			if !d.OK || d.Source != jatah.SourceShare {
 				t.Fatalf("customer %d: %+v", i, d)
 			}
 		}
-		time.Sleep(65 * time.Second) // only the debts keep the amounts now
+		time.Sleep(65 * time.Second) // only the debts keep the quota now
 		runtime.GC()
 		c.Net.Heal()
 		time.Sleep(20 * time.Second)
 		for i := range customers {
-			if s, err := withAmounts(t, c.Node(1), aMonth(500)).Peek(t.Context(), fmt.Sprint(i)); s.Remaining != 400 {
+			if s, err := withQuota(t, c.Node(1), aMonth(500)).Peek(t.Context(), fmt.Sprint(i)); s.Remaining != 400 {
 				t.Errorf("customer %d: %+v, %v", i, s, err)
 			}
 		}
 	})
 }
 
-// A key that is too busy for standing credit gets granted credit, which nodes report and give back by its plan.
-func TestABusyKeyUnderAmountsStaysWithinThem(t *testing.T) {
+// A key that is too busy for an allowance gets grants, which nodes report and give back by its plan.
+func TestAHotKeyUnderQuotasStaysWithinThem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{monthlyBudget}})
 		time.Sleep(5 * time.Second)
 		passed := 0
 		for i := range 3000 {
-			amounts := aMonth(1000)
+			quota := aMonth(1000)
 			if i >= 600 {
-				amounts = aMonth(2000)
+				quota = aMonth(2000)
 			}
-			if d := withAmounts(t, c.Node(1+i%3), amounts).Take(t.Context(), "k", 1); d.OK {
+			if d := withQuota(t, c.Node(1+i%3), quota).Take(t.Context(), "k", 1); d.OK {
 				passed++
 			}
 			time.Sleep(time.Millisecond)
@@ -188,7 +188,7 @@ func TestABusyKeyUnderAmountsStaysWithinThem(t *testing.T) {
 	})
 }
 
-func TestLooksShowTheAmountsAndChangeNothing(t *testing.T) {
+func TestLooksShowTheQuotaAndChangeNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limit := jatah.Limit{Name: "tokens", Rate: jatah.PerDay(1), Plans: map[string]jatah.Plan{"pro": aMonth(5)}}
 		c := testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}})
@@ -202,7 +202,7 @@ func TestLooksShowTheAmountsAndChangeNothing(t *testing.T) {
 			l, _ := n.Lookup("tokens")
 			fast, _ := internal(l).PreviewWith(spec.Plan{Rate: jatah.PerSecond(100)})
 			if s, _ := fast.Peek(t.Context(), "ann"); s.Remaining != 94 || s.Plan != "" {
-				t.Errorf("under other amounts: %+v", s)
+				t.Errorf("under another quota: %+v", s)
 			}
 			time.Sleep(time.Second)
 			if s, _ := l.Peek(t.Context(), "ann"); s.Remaining != 3 || s.Burst != 9 || s.Plan != "pro" {
@@ -224,20 +224,20 @@ func TestLooksShowTheAmountsAndChangeNothing(t *testing.T) {
 	})
 }
 
-func TestAmountsFollowTheDefinitionAndYieldToOverrides(t *testing.T) {
+func TestQuotasFollowTheDefinitionAndYieldToOverrides(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limit := monthlyBudget
 		limit.Overrides = []jatah.Override{{Key: "vip", Rate: aMonth(70).Rate}, {Key: "late", BillingDay: 20}}
 		node := testnode.Start(t, jatah.Config{}, limit)
-		on15th := withAmounts(t, node, jatah.Plan{BillingDay: 15})
+		on15th := withQuota(t, node, jatah.Plan{BillingDay: 15})
 		if d := on15th.Take(t.Context(), "k", 4); d.Remaining != 6 || d.ResetAfter != 14*24*time.Hour {
 			t.Errorf("on 1 January: %+v", d)
 		}
-		if d := withAmounts(t, node, aMonth(500)).Take(t.Context(), "vip", 1); d.Remaining != 69 {
+		if d := withQuota(t, node, aMonth(500)).Take(t.Context(), "vip", 1); d.Remaining != 69 {
 			t.Errorf("under an override: %+v", d)
 		}
-		withAmounts(t, node, aMonth(500)).Take(t.Context(), "late", 1)
-		if s, _ := withAmounts(t, node, aMonth(600)).Peek(t.Context(), "late"); s.Remaining != 599 {
+		withQuota(t, node, aMonth(500)).Take(t.Context(), "late", 1)
+		if s, _ := withQuota(t, node, aMonth(600)).Peek(t.Context(), "late"); s.Remaining != 599 {
 			t.Errorf("under an override of the day: %+v", s)
 		}
 		limit.Rate = aMonth(30).Rate
@@ -250,14 +250,14 @@ func TestAmountsFollowTheDefinitionAndYieldToOverrides(t *testing.T) {
 			t.Errorf("a billing day without a calendar: %v", err)
 		}
 		if d := on15th.Take(t.Context(), "new", 1); d.Remaining != 2 {
-			t.Errorf("amounts that fit no more: %+v", d)
+			t.Errorf("a quota that no longer fits: %+v", d)
 		}
 	})
 }
 
-func TestARefundWakesAWaiterUnderAmounts(t *testing.T) {
+func TestARefundWakesAWaiterUnderQuotas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := withAmounts(t, testnode.Start(t, jatah.Config{}, monthlyBudget), aMonth(3))
+		l := withQuota(t, testnode.Start(t, jatah.Config{}, monthlyBudget), aMonth(3))
 		l.Take(t.Context(), "k", 3)
 		var passed atomic.Bool
 		go func() {
@@ -274,12 +274,12 @@ func TestARefundWakesAWaiterUnderAmounts(t *testing.T) {
 	})
 }
 
-func TestWrongAmountsSayWhatToDo(t *testing.T) {
+func TestWrongQuotasSayWhatToDo(t *testing.T) {
 	node := testnode.Start(t, jatah.Config{}, monthlyBudget, jatah.Limit{Name: "api", Rate: jatah.PerSecond(1)})
 	for _, c := range []struct {
-		limit   string
-		amounts jatah.Plan
-		says    string
+		limit string
+		quota jatah.Plan
+		says  string
 	}{
 		{"api", jatah.Plan{Max: 3}, "max"},
 		{"api", jatah.Plan{Burst: -1}, "at least 1"},
@@ -291,28 +291,28 @@ func TestWrongAmountsSayWhatToDo(t *testing.T) {
 		{"tokens", jatah.Plan{Burst: 3}, "burst"},
 		{"5/s", jatah.Plan{Burst: 3}, "name a limit"},
 	} {
-		_, err := limiterAt(node, c.limit).With(c.amounts)
+		_, err := limiterAt(node, c.limit).With(c.quota)
 		if !errors.Is(err, jatah.ErrInvalid) || !strings.Contains(err.Error(), c.says) {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}
 }
 
-func TestAmountsAreBoundedAndIdleOnesMakeRoom(t *testing.T) {
+func TestQuotasAreBoundedAndIdleOnesFreeCapacity(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		node := testnode.Start(t, jatah.Config{}, monthlyBudget)
 		l, _ := node.Lookup("tokens")
 		for i := range 11_000 { // more customers than the bound
-			amounts := aMonth(int64(1000 + i%20))
-			amounts.BillingDay = 1 + i%31
-			if d := withAmounts(t, node, amounts).Take(t.Context(), fmt.Sprint(i), 1000); d.Remaining != int64(i%20) {
+			quota := aMonth(int64(1000 + i%20))
+			quota.BillingDay = 1 + i%31
+			if d := withQuota(t, node, quota).Take(t.Context(), fmt.Sprint(i), 1000); d.Remaining != int64(i%20) {
 				t.Fatalf("customer %d: %+v", i, d)
 			}
 		}
 		for i := 20*31 + 1; i <= 10_001; i++ {
 			if _, err := l.With(aMonth(int64(i))); errors.Is(err, jatah.ErrOverflow) != (i > 10_000) {
-				t.Fatalf("amounts %d: %v", i, err)
+				t.Fatalf("quota %d: %v", i, err)
 			}
 		}
 		if _, err := internalNode(node).Resolve("1/s"); !errors.Is(err, jatah.ErrOverflow) {
@@ -322,18 +322,18 @@ func TestAmountsAreBoundedAndIdleOnesMakeRoom(t *testing.T) {
 		runtime.GC()
 		upgraded := aMonth(20_000)
 		upgraded.BillingDay = 2
-		if d := withAmounts(t, node, upgraded).Take(t.Context(), "1", 1); d.Remaining != 18_999 {
-			t.Errorf("after the node has forgotten the old amounts: %+v", d)
+		if d := withQuota(t, node, upgraded).Take(t.Context(), "1", 1); d.Remaining != 18_999 {
+			t.Errorf("after the node has forgotten the old quota: %+v", d)
 		}
 	})
 }
 
 // Each of 40 users makes a request every 2 s, at one node after the other.
-func TestTakesUnderAmountsAreAsLocalAsUnderAPlan(t *testing.T) {
+func TestTakesUnderQuotasAreAsLocalAsUnderAPlan(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		amounts := jatah.Plan{Rate: jatah.PerMinute(100)}
-		limit := jatah.Limit{Name: "tokens", Rate: jatah.PerDay(1), Plans: map[string]jatah.Plan{"pro": amounts}}
+		quota := jatah.Plan{Rate: jatah.PerMinute(100)}
+		limit := jatah.Limit{Name: "tokens", Rate: jatah.PerDay(1), Plans: map[string]jatah.Plan{"pro": quota}}
 		nodes := testnode.StartCluster(t, scale.Pick(4, 10), jatah.Config{Limits: []jatah.Limit{limit}}).Nodes()
 		time.Sleep(5 * time.Second)
 		const users, rounds, warmUp = 40, 12, 2
@@ -343,7 +343,7 @@ func TestTakesUnderAmountsAreAsLocalAsUnderAPlan(t *testing.T) {
 				n := nodes[(user+round)%len(nodes)]
 				ds := n.Batch(t.Context(), []jatah.Request{
 					{Limiter: plan(t, limiterAt(n, "tokens"), "pro"), Key: fmt.Sprint("p", user), Cost: 1},
-					{Limiter: with(t, limiterAt(n, "tokens"), amounts), Key: fmt.Sprint("a", user), Cost: 1},
+					{Limiter: with(t, limiterAt(n, "tokens"), quota), Key: fmt.Sprint("a", user), Cost: 1},
 				})
 				for i, d := range ds {
 					if round >= warmUp && d.OK && d.Source == jatah.SourceLocal {
@@ -354,17 +354,17 @@ func TestTakesUnderAmountsAreAsLocalAsUnderAPlan(t *testing.T) {
 			}
 		}
 		const counted = users * (rounds - warmUp)
-		t.Logf("of %d takes, %d are local under a plan, and %d under amounts", counted, local[0], local[1])
+		t.Logf("of %d takes, %d are local under a plan, and %d under a quota", counted, local[0], local[1])
 		if local[1] < local[0]-counted/10 || local[1] < counted/2 {
-			t.Error("too few are local under amounts")
+			t.Error("too few are local under a quota")
 		}
 	})
 }
 
 func BenchmarkWith(b *testing.B) {
 	l, _ := testnode.Start(b, jatah.Config{}, monthlyBudget).Lookup("tokens")
-	amounts := aMonth(20_000)
+	quota := aMonth(20_000)
 	for b.Loop() {
-		l.With(amounts)
+		l.With(quota)
 	}
 }

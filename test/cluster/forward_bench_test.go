@@ -26,37 +26,38 @@ import (
 // ownerSeed names the variable that tells the benchmark's second process which address to join.
 const ownerSeed = "JATAH_BENCH_OWNER_JOINS"
 
-func askConfig(name string, secret []byte, join ...string) jatah.Config {
+func forwardConfig(name string, secret []byte, join ...string) jatah.Config {
 	return jatah.Config{Node: name, Bind: "127.0.0.1:0", Join: join, Secret: secret, HandoffTimeout: 100 * time.Millisecond,
 		Logger: slog.New(slog.DiscardHandler), ForwardTimeout: time.Second}
 }
 
 var strictLimit = jatah.Limit{Name: "api", Rate: jatah.PerSecond(3e9), Burst: 1 << 40, Mode: jatah.Strict}
 
-func askNode(tb testing.TB, cfg jatah.Config) (*jatah.Node, *jatah.Limiter) {
+func forwardNode(tb testing.TB, cfg jatah.Config) (*jatah.Node, *jatah.Limiter) {
 	tb.Helper()
 	n := testnode.Start(tb, cfg)
 	l := testnode.Limit(tb, n, strictLimit)
 	return n, l
 }
 
-// TestAskOwner is not a test but the other node of BenchmarkAsk, in a process of its own; it runs until its input ends.
-func TestAskOwner(t *testing.T) {
+// TestForwardOwner is not a test but the other node of BenchmarkForward, in a process of its own; it runs until its
+// input ends.
+func TestForwardOwner(t *testing.T) {
 	seed, ok := os.LookupEnv(ownerSeed)
 	if !ok {
-		t.Skip("only as a process of BenchmarkAsk")
+		t.Skip("only as a process of BenchmarkForward")
 	}
 	addr, secret, _ := strings.Cut(seed, " ")
-	askNode(t, askConfig("owner", []byte(secret), addr))
+	forwardNode(t, forwardConfig("owner", []byte(secret), addr))
 	_, _ = io.Copy(io.Discard, os.Stdin)
 }
 
-// asker starts a node, and a second node that owns the keys.
-func asker(b *testing.B, apart bool, secret []byte) (l *jatah.Limiter, keys []string) {
+// forwarder starts a node, and a second node that owns the keys.
+func forwarder(b *testing.B, apart bool, secret []byte) (l *jatah.Limiter, keys []string) {
 	b.Helper()
-	node, l := askNode(b, askConfig("asker", secret))
+	node, l := forwardNode(b, forwardConfig("forwarder", secret))
 	if apart {
-		cmd := exec.Command(os.Args[0], "-test.run=^TestAskOwner$", "-test.v")
+		cmd := exec.Command(os.Args[0], "-test.run=^TestForwardOwner$", "-test.v")
 		cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%s %s", ownerSeed, node.Addr(), secret))
 		in, err := cmd.StdinPipe()
 		if err != nil {
@@ -78,7 +79,7 @@ func asker(b *testing.B, apart bool, secret []byte) (l *jatah.Limiter, keys []st
 			_ = cmd.Wait()
 		})
 	} else {
-		askNode(b, askConfig("owner", secret, node.Addr()))
+		forwardNode(b, forwardConfig("owner", secret, node.Addr()))
 	}
 	ctx := context.Background()
 	deadline := time.Now().Add(30 * time.Second)
@@ -99,9 +100,9 @@ func asker(b *testing.B, apart bool, secret []byte) (l *jatah.Limiter, keys []st
 	return l, keys
 }
 
-// BenchmarkAsk measures a strict decision with a round trip to the owner over loopback. "same" has both nodes in one
-// process, and "apart" in two. callers=1 shows the latency, and callers=64 the throughput.
-func BenchmarkAsk(b *testing.B) {
+// BenchmarkForward measures a strict decision with a round trip to the owner over loopback. "same" has both nodes in
+// one process, and "apart" in two. callers=1 shows the latency, and callers=64 the throughput.
+func BenchmarkForward(b *testing.B) {
 	for _, where := range []string{"same", "apart"} {
 		for _, secret := range []string{"", "0123456789abcdef"} {
 			name := where + "/plain"
@@ -109,9 +110,9 @@ func BenchmarkAsk(b *testing.B) {
 				name = where + "/encrypted"
 			}
 			b.Run(name, func(b *testing.B) {
-				l, keys := asker(b, where == "apart", []byte(secret))
+				l, keys := forwarder(b, where == "apart", []byte(secret))
 				for _, callers := range []int{1, 2, 8, 64} {
-					b.Run(fmt.Sprintf("callers=%d", callers), func(b *testing.B) { ask(b, l, keys, callers) })
+					b.Run(fmt.Sprintf("callers=%d", callers), func(b *testing.B) { forward(b, l, keys, callers) })
 				}
 			})
 		}
@@ -124,7 +125,7 @@ func processorTime() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-func ask(b *testing.B, l *jatah.Limiter, keys []string, callers int) {
+func forward(b *testing.B, l *jatah.Limiter, keys []string, callers int) {
 	b.ReportAllocs()
 	ctx := context.Background()
 	var left, failed atomic.Int64

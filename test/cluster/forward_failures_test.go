@@ -18,7 +18,7 @@ func TestQuestionsThatFailAreCountedByReason(t *testing.T) {
 		c := testnode.StartCluster(t, 2, jatah.Config{ForwardTimeout: 50 * time.Millisecond,
 			Limits: []jatah.Limit{{Name: "api", Rate: jatah.PerHour(1000), Mode: jatah.Strict}}})
 		nodes := c.Nodes()
-		if nodes[0].Inspect().Info().Leader == "n1" { // the coordinator would take the keys of the silent one
+		if nodes[0].Inspect().Info().Leader == "n1" { // the leader would take the keys of the unresponsive one
 			slices.Reverse(nodes)
 		}
 		l, _ := nodes[0].Lookup("api")
@@ -28,12 +28,12 @@ func TestQuestionsThatFailAreCountedByReason(t *testing.T) {
 				key = st.Key
 			}
 		}
-		expect := func(when string, timedOut, silent, canceled uint64) {
+		expect := func(when string, timedOut, unresponsive, canceled uint64) {
 			t.Helper()
 			a := nodes[0].Inspect().Stats().Forward
-			if a.TimedOut != timedOut || a.Unresponsive != silent || a.Canceled != canceled {
-				t.Errorf("%s: %d timed out, %d of silent owners, %d canceled; want %d, %d, %d",
-					when, a.TimedOut, a.Unresponsive, a.Canceled, timedOut, silent, canceled)
+			if a.TimedOut != timedOut || a.Unresponsive != unresponsive || a.Canceled != canceled {
+				t.Errorf("%s: %d timed out, %d of unresponsive owners, %d canceled; want %d, %d, %d",
+					when, a.TimedOut, a.Unresponsive, a.Canceled, timedOut, unresponsive, canceled)
 			}
 		}
 		if d := l.Take(t.Context(), key, 1); d.Source != jatah.SourceOwner {
@@ -46,13 +46,13 @@ func TestQuestionsThatFailAreCountedByReason(t *testing.T) {
 		time.AfterFunc(time.Millisecond, cancel)
 		l.Take(ctx, key, 1)
 		expect("when the context has ended", 0, 0, 1)
-		time.Sleep(100 * time.Millisecond) // the previous ask goes on without its caller
-		asked := nodes[0].Inspect().Stats().Forward.TimedOut
+		time.Sleep(100 * time.Millisecond) // the previous forwarded request goes on without its caller
+		before := nodes[0].Inspect().Stats().Forward.TimedOut
 		time.Sleep(time.Second)
 		for range 3 {
 			l.Take(t.Context(), key, 1)
 		}
-		expect("when the owner is known to be silent", asked, 3, 1)
+		expect("when the owner is known to be unresponsive", before, 3, 1)
 		if n := nodes[0].Inspect().Stats().Ticks; n.Count == 0 {
 			t.Error("no tick was timed")
 		}

@@ -15,7 +15,7 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
-// The oracle of a bubble judges the first promise: never more than the limit. For the second one see users.
+// The checker of a bubble verifies the first promise: never more than the limit. For the second one see users.
 
 // meter records the tokens that the whole cluster has allowed for one key.
 type meter struct {
@@ -24,8 +24,8 @@ type meter struct {
 	admitted   int64
 
 	owners   *meter        // the same without the tokens of fallback share
-	shares   float64       // the excess that fallback share may add: see allowShare
-	pooledAt time.Duration // the last admission that a stand-in may have decided; 0: none
+	shares   float64       // the over-admission that fallback share may add: see allowShare
+	pooledAt time.Duration // the last admission that an acting owner may have decided; 0: none
 	outages  float64       // in which an acting owner may have decided
 }
 
@@ -37,7 +37,7 @@ func (m *meter) admit(took time.Duration, cost int64) {
 
 func (m *meter) worst() float64 { return checker.OverAdmission(m.rule, m.admissions) }
 
-// take asks for cost tokens at one host, waits for the decision and tells the oracle.
+// take asks for cost tokens at one host, waits for the decision and tells the checker.
 func (h *host) take(key string, cost int64) (d jatah.Decision) {
 	b, l := h.b, h.life.Load()
 	if l == nil || h.paused.Load() {
@@ -46,7 +46,7 @@ func (h *host) take(key string, cost int64) (d jatah.Decision) {
 	begin, ready := b.now(), testnode.Decides(l.node)
 	d = l.lim.Take(context.Background(), key, cost)
 	if errors.Is(d.Err, jatah.ErrUnavailable) && ready && b.limit.Fallback != jatah.FallbackWait {
-		b.problem("%s is ready and leaves a request undecided", h.name)
+		b.problem("%s is ready and cannot decide a request", h.name)
 	}
 	b.decided(h, l, key, cost, d, b.now()-begin)
 	return d
@@ -81,7 +81,7 @@ func (b *bubble) decided(h *host, l *life, key string, cost int64, d jatah.Decis
 	}
 }
 
-// admit tells the oracle of tokens that passed. Called with bubble.mu held.
+// admit tells the checker of tokens that passed. Called with bubble.mu held.
 func (b *bubble) admit(l *life, key string, cost int64, source jatah.Source, took time.Duration) {
 	m := b.meter(key)
 	if m.admit(took, cost); source == jatah.SourceShare {
@@ -120,8 +120,8 @@ func (b *bubble) admitted(key string) int64 {
 	return b.meter(key).admitted
 }
 
-// excess is the worst that the oracle saw, over all keys.
-func (b *bubble) excess() (x float64) {
+// overAdmission is the worst that the checker saw, over all keys.
+func (b *bubble) overAdmission() (x float64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, m := range b.meters {
@@ -190,10 +190,10 @@ type shared struct {
 	k         float64
 }
 
-// checkExcess checks the first promise for all keys. forgotten is the number of tokens that lost owners may have
+// checkOverAdmission checks the first promise for all keys. forgotten is the number of tokens that lost owners may have
 // allowed after their last backup. Owners may add no more than that. Owners and acting owners together may add
 // one burst for each failure, and the shares of the fallback come on top.
-func (b *bubble) checkExcess(forgotten float64) {
+func (b *bubble) checkOverAdmission(forgotten float64) {
 	b.t.Helper()
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -202,7 +202,7 @@ func (b *bubble) checkExcess(forgotten float64) {
 	for key, m := range b.meters {
 		byOwners, total := forgotten+slack, max(forgotten, m.outages*burst)+m.shares+slack
 		if m.owners.worst() > byOwners || m.worst() > total {
-			b.t.Errorf("seed %d: %s: excess %.2f by owners and %.2f in all; promised are %.2f and %.2f",
+			b.t.Errorf("seed %d: %s: over-admission %.2f by owners and %.2f in all; promised are %.2f and %.2f",
 				b.seed, key, m.owners.worst(), m.worst(), byOwners, total)
 		}
 	}
@@ -222,20 +222,21 @@ func (b *bubble) outOfReach(n *jatah.Node, limit, key string) bool {
 	if b.lossy || b.now() < b.calmAt {
 		return true
 	}
-	relayed := len(b.cuts) == 2 && len(b.up()) > 2 && b.now() >= b.cutAt+relayedAfter // a link has two entries
-	if (len(b.cuts) == 0 || relayed) && len(b.paused) == 0 {
+	// A link has two entries.
+	relayed := len(b.droppedLinks) == 2 && len(b.up()) > 2 && b.now() >= b.droppedAt+relayedAfter
+	if (len(b.droppedLinks) == 0 || relayed) && len(b.paused) == 0 {
 		return false
 	}
 	if n.Inspect().Info().Lease == 0 { // its table may be old
 		return true
 	}
 	owner, backup := ownersOf(n, limit, key)
-	if l, _ := n.Lookup(limit); l.Limit().Fallback == jatah.FallbackWait && b.cuts[[2]string{owner, backup}] {
+	if l, _ := n.Lookup(limit); l.Limit().Fallback == jatah.FallbackWait && b.droppedLinks[[2]string{owner, backup}] {
 		return true // no answer is confirmed
 	}
 	for _, h := range b.hosts {
 		if l := h.life.Load(); l != nil && h.name == owner && !b.paused[owner] {
-			return b.cuts[[2]string{n.Name(), owner}] || l.node.Inspect().Info().Lease == 0
+			return b.droppedLinks[[2]string{n.Name(), owner}] || l.node.Inspect().Info().Lease == 0
 		}
 	}
 	return false
