@@ -39,7 +39,7 @@ func openFrontEnds(t *testing.T, node *jatah.Node) map[string]frontEnd {
 	}
 	byHeader := []middleware.KeyPart{middleware.ByHeader("User")}
 	rules, err := middleware.New(node, middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{
-		{Limiter: limiterAt(node, "api"), Key: byHeader}, {Limiter: limiterAt(node, "site"), Key: byHeader}}}}})
+		{Limit: "api", Key: byHeader}, {Limit: "site", Key: byHeader}}}}})
 	if err != nil {
 		t.Fatal(err)
 	}
