@@ -85,7 +85,7 @@ func TestFindingsOfANode(t *testing.T) {
 			w.reports["n1"].Membership.Members, c.Membership = []string{"n1"}, &membershipStatus{}
 		}, "membership", false, "n2 ... not in"},
 		{"tables", func(_ *review, c *checkup) { c.Membership.Epoch, c.Membership.Members = 1, []string{"n2"} },
-			"membership", false, "n1: version 4 (n1 and n2); n2: version 1 (n2)"},
+			"membership", false, "n1: epoch 4 (n1 and n2); n2: epoch 1 (n2)"},
 		{"two nodes", func(w *review, _ *checkup) { w.info.Epoch = 4 }, "two_nodes", true, "third node"},
 		{"100 nodes", func(w *review, _ *checkup) { w.info.K = 100 }, "", false, ""},
 		{"many nodes", func(w *review, _ *checkup) { w.info.K, w.info.Members[0].Partitions = 101, 3 },
@@ -95,7 +95,7 @@ func TestFindingsOfANode(t *testing.T) {
 		{"failed", func(w *review, _ *checkup) { w.info.Members[1].State = Failed }, "members", false, "still in"},
 		{"missing", func(w *review, _ *checkup) {
 			w.missing["n3"] = fanout.ErrNoResponse
-		}, "members", false, "n3 ... not answered ... n1"},
+		}, "members", false, "n3 ... not responded ... n1"},
 		{"old", func(w *review, _ *checkup) {
 			w.missing["n3"] = fanout.ErrUnknownTopic
 		}, "versions", true, "n3 ... cannot report"},
