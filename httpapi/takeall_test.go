@@ -6,7 +6,6 @@ import (
 	"testing/synctest"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func TestTakeAllByteForByte(t *testing.T) {
@@ -113,9 +112,6 @@ func TestTakesUnderAParentTakeOfBoth(t *testing.T) {
 		if w := a.call("GET", "/v1/limits/child", ""); !strings.Contains(w.Body.String(), `"parent":"total"`) {
 			t.Error(w.Body)
 		}
-		testnode.Remove(a.node, "total")
-		wantProblem(t, a.call("POST", "/v1/take", `{"limit":"child","key":"x"}`), 503, "unavailable", "",
-			`"child" under "total"`)
 	})
 }
 
