@@ -131,8 +131,8 @@ func TestMembersComeAndGo(t *testing.T) {
 	x.seq--
 	x.view("n1", "n9")
 	x.expect("a view that was overtaken")
-	x.view("n1", "a", "b", "c", "d", "e", "f", "g")
-	if e := x.log.after(x.seen); len(e) != 1 || !facts.In(e[0].Text, "7 ... a, b, c, d, e ... 2 more") {
+	x.view("n1", "a", "b", "c", "d", "e", "f", "g", "h", "i", "j")
+	if e := x.log.after(x.seen); len(e) != 1 || !facts.In(e[0].Text, "10 ... a, b, c, d, e, f, g, h and 2 more") {
 		t.Errorf("many at once: %+v", e)
 	}
 }
