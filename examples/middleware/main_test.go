@@ -15,7 +15,7 @@ func TestWhoIsCountedByWhat(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { node.Close() })
-	e, err := newEdge(node)
+	e, err := newRules(node)
 	if err != nil {
 		t.Fatal(err)
 	}
