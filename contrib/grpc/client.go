@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node"
 )
 
 // UnaryClient delays outgoing calls until the limit admits them, in order for each key. key maps the full method name
@@ -50,9 +51,9 @@ func pace(
 	if key != nil {
 		k = key(method, target)
 	}
-	d, err := limit.Wait(ctx, k, limit.Cost(method))
-	switch {
-	case err == nil:
+	d := limit.Wait(ctx, k, (*node.Limiter)(limit).Cost(method))
+	switch err := d.Err; {
+	case d.OK:
 		return nil
 	case errors.Is(err, context.Canceled):
 		return status.FromContextError(context.Canceled).Err()
@@ -62,5 +63,5 @@ func pace(
 		errors.Is(err, context.DeadlineExceeded):
 		return status.Error(codes.ResourceExhausted, "not sent: "+err.Error())
 	}
-	return status.Error(codes.Unavailable, "not sent: "+err.Error())
+	return status.Error(codes.Unavailable, "not sent: "+d.Err.Error())
 }
