@@ -103,7 +103,7 @@ func TestADecisionIsASpan(t *testing.T) {
 		return func(ctx context.Context) {
 			var reqs []jatah.Request
 			for _, n := range names {
-				reqs = append(reqs, jatah.Request{Limit: n, Key: "secret-all", Cost: 1})
+				reqs = append(reqs, jatah.Request{Limiter: limiter(n), Key: "secret-all", Cost: 1})
 			}
 			tracer.TakeAll(ctx, node, reqs)
 		}
@@ -119,7 +119,7 @@ func TestADecisionIsASpan(t *testing.T) {
 		{take("api", "secret", -1),
 			"jatah take limit=api allowed=false source=local mode=hybrid cost=-1; exception; error"},
 		{func(ctx context.Context) {
-			_, _ = tracer.Wait(ctx, limiter("api"), "secret-w", 1)
+			tracer.Wait(ctx, limiter("api"), "secret-w", 1)
 		}, "jatah wait limit=api allowed=true source=local mode=hybrid cost=1"},
 		{func(ctx context.Context) {
 			tracer.Acquire(ctx, limiter("jobs"), "secret", 0)
@@ -154,7 +154,7 @@ func TestKeysAreInSpansOnlyIfAskedFor(t *testing.T) {
 			func() { tracer.Take(t.Context(), l, strings.Repeat("secret", 1000), 1) },
 			func() {
 				tracer.TakeAll(t.Context(), node,
-					[]jatah.Request{{Limit: "api", Key: "secret"}, {Limit: "api", Key: "secret"}})
+					[]jatah.Request{{Limiter: l, Key: "secret"}, {Limiter: l, Key: "secret"}})
 			},
 			func() { post(t, h, "/v1/take", `{"limit":"api","key":"secret"}`) },
 		} {
@@ -179,8 +179,8 @@ func TestSpansAreTextWhateverTheKeyIs(t *testing.T) {
 		for _, do := range []func(){
 			func() { tracer.Take(t.Context(), l, key, 1) },
 			func() { tracer.Take(t.Context(), l, key, -1) }, // an error
-			func() { tracer.TakeAll(t.Context(), node, []jatah.Request{{Limit: "api", Key: key, Cost: 1}}) },
-			func() { tracer.TakeAll(t.Context(), node, []jatah.Request{{Limit: "\xff", Key: key, Cost: 1}}) },
+			func() { tracer.TakeAll(t.Context(), node, []jatah.Request{{Limiter: l, Key: key, Cost: 1}}) },
+			func() { tracer.TakeAll(t.Context(), node, []jatah.Request{{Key: key, Cost: 1}}) },
 		} {
 			do()
 			s, _ := only(t, spans)
@@ -263,7 +263,7 @@ func TestVerdictsAreSpans(t *testing.T) {
 }
 
 // A span has an event for a forwarded request, whether the owner responds or not.
-func TestQuestionsToOwnersAreEvents(t *testing.T) {
+func TestForwardedRequestsAreEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := testnode.StartCluster(t, 2, jatah.Config{Limits: []jatah.Limit{
 			{Name: "api", Rate: jatah.PerHour(100), Mode: jatah.Strict, Fallback: jatah.FallbackDeny},

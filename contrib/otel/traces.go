@@ -14,6 +14,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/contrib/internal/metrics"
 	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/middleware"
 )
 
@@ -50,15 +51,15 @@ func (t *Tracer) Take(ctx context.Context, l *jatah.Limiter, key string, cost in
 
 // Wait is l.Wait with a span "jatah wait", which lasts until the request is allowed or denied. The span has no event
 // jatah.forward, because a wait may forward many requests.
-func (t *Tracer) Wait(ctx context.Context, l *jatah.Limiter, key string, cost int64) (jatah.Decision, error) {
+func (t *Tracer) Wait(ctx context.Context, l *jatah.Limiter, key string, cost int64) jatah.Decision {
 	ctx, span := t.tracer.Start(ctx, "jatah wait")
 	defer span.End()
-	d, err := l.Wait(ctx, key, cost)
+	d := l.Wait(ctx, key, cost)
 	if span.IsRecording() {
-		span.SetAttributes(t.attributes(l.LimitFor(key).Name, key, cost, &d)...)
-		fail(span, err)
+		span.SetAttributes(t.attributes(nameOf(l, key), key, cost, &d)...)
+		fail(span, d.Err)
 	}
-	return d, err
+	return d
 }
 
 // Acquire is l.Acquire with a span "jatah acquire".
@@ -71,15 +72,16 @@ func (t *Tracer) Acquire(ctx context.Context, l *jatah.Limiter, key string,
 	return p, d
 }
 
-// TakeAll is node.TakeAll with a span "jatah take-all", which has an event for each of the takes.
-func (t *Tracer) TakeAll(ctx context.Context, node *jatah.Node, reqs []jatah.Request) jatah.Result {
+// TakeAll is n.TakeAll with a span "jatah take-all", which has an event for each of the takes.
+func (t *Tracer) TakeAll(ctx context.Context, n *jatah.Node, reqs []jatah.Request) jatah.Result {
 	ctx, span := t.tracer.Start(ctx, "jatah take-all")
 	defer span.End()
-	r := node.TakeAll(ctx, reqs)
+	r := n.TakeAll(ctx, reqs)
 	if span.IsRecording() {
 		takes := make([]httpapi.DecidedTake, len(r.Decisions))
 		for i, d := range r.Decisions {
-			takes[i] = httpapi.DecidedTake{Limit: reqs[i].Limit, Key: reqs[i].Key, Cost: reqs[i].Cost, Decision: d}
+			req := reqs[i]
+			takes[i] = httpapi.DecidedTake{Limit: nameOf(req.Limiter, req.Key), Key: req.Key, Cost: req.Cost, Decision: d}
 		}
 		t.describeAll(span, takes)
 		span.SetAttributes(attribute.Bool("jatah.allowed", r.OK))
@@ -121,9 +123,16 @@ func (t *Tracer) Verdict(ctx context.Context, began time.Time, v *middleware.Ver
 
 func (t *Tracer) describe(span trace.Span, l *jatah.Limiter, key string, cost int64, d *jatah.Decision) {
 	if span.IsRecording() {
-		t.describeAll(span, []httpapi.DecidedTake{{Limit: l.LimitFor(key).Name, Key: key, Cost: cost,
-			Decision: *d}})
+		t.describeAll(span, []httpapi.DecidedTake{{Limit: nameOf(l, key), Key: key, Cost: cost, Decision: *d}})
 	}
+}
+
+// nameOf returns the name of the limit without copying its definition. A request may lack its Limiter.
+func nameOf(l *jatah.Limiter, key string) string {
+	if l == nil {
+		return ""
+	}
+	return (*node.Limiter)(l).LimitFor(key).Name
 }
 
 // maxEvents bounds the events of a span: a batch may have a thousand takes.

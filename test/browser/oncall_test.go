@@ -254,7 +254,7 @@ func TestRaiseToAPlanAndToMorePermits(t *testing.T) {
 	s.spreads()
 	exports, _ := s.nodes[1].Lookup("exports")
 	for i := range 4 {
-		if _, d := exports.AcquireDetached(t.Context(), "ada", 0); d.OK != (i < 3) {
+		if _, d := exports.Acquire(t.Context(), "ada", 0); d.OK != (i < 3) {
 			t.Errorf("permit %d: %+v", i+1, d)
 		}
 	}
