@@ -349,7 +349,7 @@ func TestOneNodeDead(t *testing.T) {
 	x.says("#members .role", "leader")
 	x.until(`[...document.querySelectorAll("#members .lease")].every(e => !e.textContent)`)
 	x.says("#tiles", "2 of 3")
-	x.says("#events", "n3 does not respond any more")
+	x.says("#events", "n3 has failed")
 	pose(15 * time.Second)
 	x.fits()
 	x.picture("dead-light")
