@@ -37,7 +37,7 @@ func TestClusterStatsAlone(t *testing.T) {
 	if err != nil || len(c.Nodes) != 1 || c.Missing != nil || c.Unknown != nil {
 		t.Fatalf("%+v, %v", c, err)
 	}
-	want := []inspect.LimitStats{{Name: "api", Keys: 1}}
+	want := []inspect.LimitStats{{Name: "api", NearLimit: 1, Keys: 1}}
 	want[0].Allowed[jatah.SourceLocal], want[0].Denied[jatah.SourceLocal] = 2, 1
 	if x := c.Nodes[0]; x.Node != n.Name() || !x.Ready || x.K != 1 || x.Omitted != 0 ||
 		!reflect.DeepEqual(x.Stats.Limits, want) || x.Stats.Members != 1 {

@@ -193,8 +193,8 @@ func TestDoctorNamesWhoGetsNoLease(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		b.found(others[1].doctor(),
 			[2]string{"lease", deaf.name + " ... no lease ... " + leader},
-			[2]string{"packets", "at " + deaf.name},
-			[2]string{"membership", deaf.name + " ... not in"})
+			[2]string{"membership", deaf.name + " ... not in"},
+			[2]string{"packets", "at " + deaf.name})
 	})
 }
 
