@@ -34,10 +34,10 @@ type Decision struct {
 	RetryAfter time.Duration
 	// ResetAfter is the time until the key is full again, if no more requests come.
 	ResetAfter time.Duration
-	// MaxExcess is the number of tokens that Limit.Overshoot may add to the limit, at all nodes together. Overshoot
-	// adds none to a limit without allowances. If FallbackShare has decided, the number is one burst higher.
+	// MaxOverAdmission is the number of tokens that Limit.Overshoot may add to the limit, at all nodes together.
+	// It adds none to a limit without allowances. If FallbackShare has decided, the number is one burst higher.
 	// That is an estimate, and docs/reference/guarantees.md has the bound. FallbackAllow makes it math.MaxInt64.
-	MaxExcess int64
+	MaxOverAdmission int64
 	// Delay is how long an allowed request must wait for its turn. Only a LeakyBucket with a queue sets it.
 	Delay time.Duration
 	// Err is the reason why the request could not be decided.

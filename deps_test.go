@@ -24,14 +24,12 @@ const blocks = "internal/budget internal/invariant internal/keytable internal/la
 // engine is what a node is made of.
 const engine = "bucket ring cluster cluster/fanout hybrid hybrid/spec internal/errtext"
 
-// node is the public API with the exact causes of its errors, for our own servers and the program.
-const node = ". inspect cluster/fanout internal/errtext internal/node/errs internal/words"
+// frontEnd is the node as our front ends and the server use it: the facade, its implementation, and their types.
+const frontEnd = ". inspect bucket cluster/fanout hybrid hybrid/spec internal/node internal/node/errs " +
+	"internal/node/keys internal/node/parts internal/errtext internal/words"
 
 // public is the API of a node that any program has.
 const public = ". inspect"
-
-// middlewareHelpers are the packages that the middleware may use beside the public API.
-const middlewareHelpers = "middleware/clientip internal/web/... internal/normalize"
 
 // testNode starts nodes for tests.
 const testNode = "internal/testkit/testnode"
@@ -74,6 +72,7 @@ var layers = []struct{ pkg, may string }{
 	{"hybrid/internal/permit", "internal/budget"},
 	{"hybrid/internal/reservation", "internal/wire hybrid/internal/quota"},
 	{"hybrid/internal/lease", "internal/wire"},
+	{"hybrid/internal/waiting", "hybrid/spec internal/lazymap"},
 	{"hybrid/internal/replica", blocks},
 	{"hybrid/internal/lowbalance", blocks + " hybrid/internal/replica"},
 	{"hybrid/internal/owner", blocks +
@@ -88,28 +87,28 @@ var layers = []struct{ pkg, may string }{
 		"hybrid/internal/quota hybrid/internal/replica hybrid/internal/stats"},
 
 	// Layer 3: the node.
+	{"internal/node", engine + " inspect internal/node/... internal/budget internal/lazymap internal/wire internal/words"},
 	{"internal/node/...", engine + " internal/lazymap internal/wire"},
 	{"inspect", engine + " internal/node/... internal/topk internal/wire internal/words"},
-	{".", engine + " inspect internal/node/... internal/budget internal/costs internal/lazymap " +
-		"internal/wire internal/words"},
+	{".", engine + " inspect internal/node internal/node/errs internal/node/keys"},
 
-	// Layer 4: the ways to a node. The middleware and its helpers use only the public API.
+	// Layer 4: the front ends.
 	{"client", "internal/errtext internal/web/problems"},
 	{"internal/web/bodies", "client"},
 	{"internal/web/problems", ""},
 	{"server/internal/uplot", ""},
-	{"internal/web/...", public},
+	{"internal/web/...", "bucket hybrid hybrid/spec inspect"},
 	{"middleware/clientip", ""},
-	{"middleware", public + " " + middlewareHelpers},
+	{"middleware", frontEnd + " middleware/clientip internal/web/... internal/normalize"},
 	{"contrib/internal/metrics", "inspect hybrid"},
 	{"contrib/prometheus", public + " middleware contrib/internal/metrics"},
-	{"server/dashboard", public + " internal/web/problems server/internal/uplot"},
-	{"internal/limitspec", node + " bucket internal/decode"},
-	{"httpapi", node + " middleware internal/web/... internal/connections internal/decode internal/limitspec " +
-		"client hybrid hybrid/spec internal/node/keys"},
+	{"server/dashboard", frontEnd + " internal/web/problems server/internal/uplot"},
+	{"internal/limitspec", "bucket hybrid/spec internal/decode internal/errtext internal/node/keys internal/words"},
+	{"httpapi", frontEnd + " middleware internal/web/... internal/connections internal/decode internal/limitspec " +
+		"client"},
 	{"server/envoy/rules", ". bucket internal/decode server/internal/yamltree"},
-	{"server/envoy", public + " server/envoy/rules internal/connections"},
-	{"server/redis", node + " bucket hybrid hybrid/kv ring internal/connections server/redis/internal/..."},
+	{"server/envoy", frontEnd + " server/envoy/rules internal/connections"},
+	{"server/redis", frontEnd + " hybrid/kv ring internal/connections server/redis/internal/..."},
 	{"server/redis/internal/keyspace/...", ""},
 	{"server/redis/internal/socket", "internal/connections"},
 	{"server/redis/internal/resp", "server/redis/internal/keyspace"},
@@ -118,23 +117,23 @@ var layers = []struct{ pkg, may string }{
 		"server/redis/internal/keyspace server/redis/internal/command server/redis/internal/resp"},
 	{"server/redis/internal/store", "hybrid/kv ring server/redis/internal/keyspace server/redis/internal/resp"},
 
-	// Layer 5: the program.
+	// Layer 5: the server and the CLI.
 	{"server/advise/accesslog", ""},
 	{"server/internal/licenses", ""},
 	{"server/advise", "bucket middleware/clientip server/advise/accesslog server/internal/uplot"},
-	{"server/config", node + " cluster httpapi middleware/... internal/decode internal/limitspec " +
+	{"server/config", frontEnd + " cluster httpapi middleware/... internal/decode internal/limitspec " +
 		"server/envoy/rules server/internal/yamltree"},
-	{"server", node + " cluster contrib/prometheus server/dashboard server/envoy httpapi middleware server/redis " +
+	{"server", frontEnd + " cluster contrib/prometheus server/dashboard server/envoy httpapi middleware server/redis " +
 		"server/config internal/connections"},
-	{"server/doctor", ". cluster server/config internal/connections server internal/web/bodies"},
-	{"server/demo", ". bucket internal/testkit/..."},
-	{"server/cli", node + " bucket client cluster middleware server/config internal/decode server/demo " +
+	{"server/doctor", frontEnd + " cluster server/config internal/connections server internal/web/bodies"},
+	{"server/demo", frontEnd + " internal/testkit/..."},
+	{"server/cli", frontEnd + " client cluster middleware server/config internal/decode server/demo " +
 		"server/envoy/rules server/doctor server/internal/licenses server internal/web/bodies " +
 		"server/advise/accesslog server/advise"},
 	{"cmd/...", "server/cli"},
 
 	// Apart: tools for tests, tests, and examples. Examples use only what any program can use.
-	{testNode, ". cluster/simnet internal/node/errs"},
+	{testNode, ". cluster/simnet hybrid/spec internal/node internal/node/errs"},
 	{"internal/testkit/golden", "internal/wire"},
 	{"internal/testkit/...", "bucket"},
 	{"test/...", ""},
@@ -148,7 +147,7 @@ var importers = map[string]string{
 	"google.golang.org/grpc/...":       "server/envoy",
 	"github.com/getkin/...":            "", // for tests only
 	"github.com/goccy/go-yaml/...":     "server/cli server/internal/yamltree",
-	"github.com/hashicorp/memberlist":  ". cluster/...",
+	"github.com/hashicorp/memberlist":  ". internal/node cluster/...",
 	"github.com/prometheus/...":        "contrib/prometheus server examples/...",
 	"github.com/spf13/...":             "server/cli",
 	"github.com/tidwall/gjson":         "middleware",
@@ -160,7 +159,7 @@ var importers = map[string]string{
 // withoutIO are the packages that must not need package net, so that tests can give them time and messages.
 const withoutIO = "bucket ring hybrid/... internal/testkit/envelope internal/testkit/checker"
 
-// withGRPC are the packages that may link gRPC: Envoy's service and the program. A program that embeds a node does not.
+// withGRPC are the packages that may link gRPC: Envoy's service and the server. A program that embeds a node does not.
 const withGRPC = "server/envoy server server/doctor server/cli cmd/..."
 
 // withTesting are the packages that may need package testing.
@@ -261,6 +260,9 @@ func TestImportsGoOneWay(t *testing.T) {
 				}
 			}
 		}
+		if matches("internal/...", name) && !matches("internal/testkit/...", name) && slices.Contains(p.Deps, module) {
+			t.Errorf("%q needs the root package, which is a facade over the internal packages", name)
+		}
 		if matches(withoutIO, name) && slices.Contains(p.Deps, "net") {
 			t.Errorf("%q needs package net, but must do no I/O", name)
 		}
@@ -271,27 +273,6 @@ func TestImportsGoOneWay(t *testing.T) {
 			t.Errorf("%q needs package testing, which does not belong in a program", name)
 		}
 	}
-}
-
-// Anybody must be able to write another middleware. So ours reaches a node only through the public API, even by way of
-// its helpers.
-func TestTheMiddlewareUsesOnlyThePublicAPI(t *testing.T) {
-	_, all := listPackages(t)
-	var visit func(pkg string)
-	visit = func(pkg string) {
-		for _, path := range all[pkg].Imports {
-			name, ours := short(path)
-			if !ours || matches(public, name) {
-				continue
-			}
-			if !matches(middlewareHelpers, name) {
-				t.Errorf("%s imports %q, which is neither public nor a helper of the middleware", pkg, name)
-				continue
-			}
-			visit(path)
-		}
-	}
-	visit(module + "/middleware")
 }
 
 // modules finds the modules that our code imports itself, tests included, with their versions. It does not

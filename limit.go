@@ -53,8 +53,8 @@ const (
 // Fallback says how a node decides when it must forward a request and the owner does not respond in time. It prints and
 // marshals as share, wait, deny or allow.
 //
-// FallbackShare and FallbackAllow keep serving, and may exceed the limit meanwhile: see Decision.MaxExcess. With any
-// fallback, a network partition that outlasts Config.Grace gives each side the whole limit.
+// FallbackShare and FallbackAllow keep serving, and may exceed the limit meanwhile: see Decision.MaxOverAdmission.
+// With any fallback, a network partition that outlasts Config.Grace gives each side the whole limit.
 type Fallback = spec.Fallback
 
 // The fallbacks of a limit.

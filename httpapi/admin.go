@@ -95,7 +95,7 @@ func (h *Handler) resetKey(w http.ResponseWriter, r *http.Request) *problem {
 	}
 	key := jatah.Key(parts...)
 	err := l.Reset(r.Context(), key)
-	if errors.Is(err, errs.ErrConcurrency) {
+	if errors.Is(err, hybrid.ErrConcurrency) {
 		return badField("limit", "The limit %s counts permits, which cannot be reset. A permit comes back when "+
 			"its holder releases it or stops renewing it. An override can give the key more.", quote(l.Limit().Name))
 	}

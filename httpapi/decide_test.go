@@ -394,7 +394,7 @@ func TestErrorsOfTheNodeHaveAProblemEach(t *testing.T) {
 			"max_keys ... max_memory"},
 		{a.h.problemOf(context.DeadlineExceeded, "api"), 503, "unavailable", "before it was decided"},
 		{a.h.problemOf(errors.New("odd"), "api"), 503, "unavailable", "odd"},
-		{a.h.problemOf(errs.ErrNegativeCost, "api"), 400, "bad-field", "negative"},
+		{a.h.problemOf(hybrid.ErrNegativeCost, "api"), 400, "bad-field", "negative"},
 		{ownerUnresponsive(hybrid.State{}), 503, "unavailable", "did not answer; try again."},
 		{ownerUnresponsive(hybrid.State{Age: 1234567 * time.Microsecond, Remaining: 7}), 503, "unavailable",
 			"1.235s ... 7 tokens"},

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/node/errs"
@@ -41,7 +42,7 @@ func (h *Handler) listKeys(r *http.Request) (any, *problem) {
 	case errors.Is(err, errs.ErrCursor):
 		return nil, badQuery("cursor", "cursor is not from a page of this limit; "+
 			"send next of the last page unchanged, or leave it out to begin anew.")
-	case errors.Is(err, errs.ErrKeyTooLong):
+	case errors.Is(err, hybrid.ErrKeyTooLong):
 		return nil, badQuery("contains", "contains is longer than %d bytes, so no key has it.", jatah.MaxKey)
 	case errors.Is(err, jatah.ErrUnreachable):
 		return nil, unavailable("The page is not complete: %s.", errtext.Plain(err))

@@ -116,7 +116,7 @@ func (h *Handler) overrideProblem(err error, limit string, o spec.Override) *pro
 				"them. An override in the limit's definition must be removed there."}
 	case errors.Is(err, jatah.ErrUnknownLimit):
 		return unknownAmong(limit, h.limitNames())
-	case errors.Is(err, errs.ErrUnknownPlan):
+	case errors.Is(err, spec.ErrUnknownPlan):
 		return h.unknownPlanOf(limit, o.Plan)
 	case isInvalid:
 		return badField(invalid.Field, "%s: %s.", invalid.Field, invalid.Reason)

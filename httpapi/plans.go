@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
 // underPlan returns the limiter of a plan.
@@ -19,7 +19,7 @@ func underPlan(l *node.Limiter, name string) (*node.Limiter, *problem) {
 		return under, nil
 	}
 	d := l.Limit()
-	if !errors.Is(err, errs.ErrUnknownPlan) {
+	if !errors.Is(err, spec.ErrUnknownPlan) {
 		return nil, unavailable("The plan could not be found: %v.", err)
 	}
 	names := slices.Sorted(maps.Keys(d.Plans))

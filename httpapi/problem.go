@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/web/fields"
@@ -60,23 +61,23 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 	switch {
 	case errors.Is(err, jatah.ErrUnknownLimit):
 		return h.unknownLimit(limit)
-	case errors.Is(err, errs.ErrUnknownPlan): // removed since it was looked up
+	case errors.Is(err, spec.ErrUnknownPlan): // removed since it was looked up
 		return unknownPlan("The limit %s has no such plan any more.", quote(limit))
-	case errors.Is(err, errs.ErrNegativeCost):
+	case errors.Is(err, hybrid.ErrNegativeCost):
 		return badField("cost", "cost must not be negative; use /v1/refund to give tokens back.")
-	case errors.Is(err, errs.ErrKeyEmpty):
+	case errors.Is(err, hybrid.ErrKeyEmpty):
 		return badField("key", "key must not be empty; say whose usage is counted, for example a user or an address.")
-	case errors.Is(err, errs.ErrKeyTooLong):
+	case errors.Is(err, hybrid.ErrKeyTooLong):
 		return badField("key", "key is longer than %d bytes; send a hash of it instead.", jatah.MaxKey)
-	case errors.Is(err, errs.ErrConcurrency):
+	case errors.Is(err, hybrid.ErrConcurrency):
 		return badField("limit", "The limit %s counts permits; use /v1/acquire and /v1/release.", quote(limit))
-	case errors.Is(err, errs.ErrNotConcurrency):
+	case errors.Is(err, hybrid.ErrNotConcurrency):
 		return badField("limit", "The limit %s gives no permits, since its algorithm is not concurrency; use /v1/take.",
 			quote(limit))
-	case errors.Is(err, errs.ErrSplit):
+	case errors.Is(err, hybrid.ErrSplit):
 		return badField("limit", "The limit %s or its parent has the mode split, which has no reservations; "+
 			"use the mode hybrid or strict.", quote(limit))
-	case errors.Is(err, errs.ErrTTL):
+	case errors.Is(err, hybrid.ErrTTL):
 		return badField("ttl_ms",
 			"ttl_ms must be more than 0 and at most the ttl of the limit. Leave it out to use that ttl, "+
 				"and renew the permit to hold it longer.")
@@ -101,7 +102,7 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 	case errors.Is(err, jatah.ErrUnreachable):
 		return unavailable("The owner of the key did not answer, so the call may or may not have been applied. " +
 			"Only a call with an Idempotency-Key is safe to retry.")
-	case errors.Is(err, errs.ErrIdempotencyFull):
+	case errors.Is(err, hybrid.ErrIdempotencyFull):
 		p := unavailable("The store of idempotency keys is full, so nothing was counted. " +
 			"Only a charge or a refund under a parent may have counted in part. " +
 			"Try again later with the same key, or raise max_memory.")
@@ -118,7 +119,7 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 
 // unknownLimitForCaller is unknownLimit for a call that takes. It lists only the limits of the caller's token.
 func (h *Handler) unknownLimitForCaller(ctx context.Context, name string, err error) *problem {
-	if errors.Is(err, errs.ErrTooManyInline) {
+	if errors.Is(err, hybrid.ErrTooManyInline) {
 		return unavailable("There is no capacity for the limit %s: %s.", quote(name), errtext.Plain(err))
 	}
 	token := scopeOf(ctx)

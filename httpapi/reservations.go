@@ -14,7 +14,6 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/web/problems"
 )
 
@@ -40,7 +39,7 @@ func (h *Handler) reserve(ctx context.Context, s *scratch, deny int) (a response
 	began := h.now()
 	reservation, r := s.once.ReserveAll(ctx, ttl, reqs)
 	h.reportItems(ctx, "reserve", began, s.items, r.Decisions)
-	isFull := errors.Is(r.Err, jatah.ErrOverflow) && !errors.Is(r.Err, errs.ErrIdempotencyFull)
+	isFull := errors.Is(r.Err, jatah.ErrOverflow) && !errors.Is(r.Err, hybrid.ErrIdempotencyFull)
 	switch {
 	case isFull:
 		return a, unavailable("There is no capacity for the reservation: the key has too many, or the memory for keys is " +

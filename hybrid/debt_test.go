@@ -81,7 +81,7 @@ func TestOvershootAddsToTheAllowance(t *testing.T) {
 	home.passes(6)
 	for _, u := range []user{a, b} {
 		for range 6 {
-			u.check(u.passesAtOnce(1).MaxExcess == 6, "the decision does not name the overshoot")
+			u.check(u.passesAtOnce(1).MaxOverAdmission == 6, "the decision does not name the overshoot")
 		}
 	}
 	a.denied(1)

@@ -12,18 +12,18 @@ import (
 
 // Decision is the answer to one request. It must stay convertible to jatah.Decision, which documents it.
 type Decision struct {
-	OK         bool
-	DryRun     bool
-	Blocked    bool
-	Source     Source
-	Mode       spec.Mode
-	Remaining  int64
-	RetryAfter time.Duration
-	ResetAfter time.Duration
-	MaxExcess  int64
-	Delay      time.Duration
-	Err        error
-	AsOf       int64
+	OK               bool
+	DryRun           bool
+	Blocked          bool
+	Source           Source
+	Mode             spec.Mode
+	Remaining        int64
+	RetryAfter       time.Duration
+	ResetAfter       time.Duration
+	MaxOverAdmission int64
+	Delay            time.Duration
+	Err              error
+	AsOf             int64
 }
 
 // String describes the decision for people, such as "allowed, 19 left" or "denied, retry after 600ms".

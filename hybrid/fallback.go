@@ -98,7 +98,7 @@ func (r *request) takeWithoutOwner(known failover.Balance, now int64) {
 	case choice == spec.FallbackAllow:
 		d.OK = true
 		d.Source = SourceAllow
-		d.MaxExcess = math.MaxInt64
+		d.MaxOverAdmission = math.MaxInt64
 	case choice == spec.FallbackWait || !started:
 		d.Source = SourceDeny
 		d.RetryAfter = e.cfg.Tick
@@ -131,7 +131,7 @@ func (r *request) takeFromShare(known failover.Balance, now int64) {
 	}
 	d.OK = r.answer.Status == owner.OK
 	d.Source = SourceShare
-	d.MaxExcess += r.def.spec.Capacity
+	d.MaxOverAdmission += r.def.spec.Capacity
 	d.Remaining = max(0, r.answer.Free)
 	d.ResetAfter = r.answer.ResetAfter
 	if d.OK {

@@ -411,7 +411,7 @@ func (r *request) overflow(now int64) {
 	r.answer.Status = owner.Retry // no longer Full, so that the overflow is handled only once
 	switch {
 	case choice == OverflowAllow:
-		r.result = Decision{OK: true, Mode: r.def.spec.Mode, Source: SourceAllow, MaxExcess: r.def.Overshoot}
+		r.result = Decision{OK: true, Mode: r.def.spec.Mode, Source: SourceAllow, MaxOverAdmission: r.def.Overshoot}
 	case r.Op == owner.Reserve:
 		r.fail(errReservationsFull)
 	default:

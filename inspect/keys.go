@@ -130,7 +130,7 @@ func (q *KeysQuery) request() (scanRequest, error) {
 		return scanRequest{}, errs.Explain(hybrid.ErrInvalid, "a page of %d keys; ask for 1 to %d", q.Count, MaxKeys)
 	}
 	if len(q.Contains) > hybrid.MaxKey {
-		return scanRequest{}, errs.Explain(errs.ErrKeyTooLong, "no key can contain more than %d bytes", hybrid.MaxKey)
+		return scanRequest{}, errs.Explain(hybrid.ErrKeyTooLong, "no key can contain more than %d bytes", hybrid.MaxKey)
 	}
 	after, ok := readCursor(q.Limit, q.Cursor)
 	if !ok {

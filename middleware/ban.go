@@ -159,7 +159,7 @@ func (v *Verdict) denyIfBanned() bool {
 	v.Violated = append(v.Violated, t.Name)
 	t.denied = true
 	t.Decision = jatah.Decision{RetryAfter: wait, ResetAfter: wait}
-	if l, ok := rs.node.Lookup(t.Name); ok {
+	if l, err := rs.node.Resolve(t.Name); err == nil {
 		t.limiter = l
 		t.Decision.Mode = l.Limit().Mode
 	}

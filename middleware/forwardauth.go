@@ -11,7 +11,7 @@ import (
 func (rs *RuleSet) CheckForwardAuth() error {
 	for _, r := range rs.rules {
 		for _, u := range r.Limits {
-			l, ok := rs.node.Lookup(u.Limit)
+			l, ok := rs.lookup(&u)
 			switch {
 			case ok && l.Limit().Queued():
 				return fmt.Errorf("%w: rule %q uses the limit %q, which has a queue, and a proxy does not wait: "+

@@ -61,7 +61,8 @@ func (rs *RuleSet) lookup(rl *RuleLimit) (*node.Limiter, bool) {
 	if rl.limiter != nil {
 		return rl.limiter, true
 	}
-	return rs.node.Lookup(rl.Limit)
+	l, err := rs.node.Resolve(rl.Limit)
+	return l, err == nil
 }
 
 // rule is a validated Rule.

@@ -171,7 +171,7 @@ func named(ts []*target, name string) *target {
 // owner itself.
 func (e *embedded) waited() (sum uint64) {
 	for _, node := range e.nodes {
-		for _, l := range node.Engine().Stats().Limits {
+		for _, l := range node.Inspect().Stats().Limits {
 			sum += l.Waited
 		}
 	}

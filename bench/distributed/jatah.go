@@ -11,7 +11,6 @@ import (
 	"github.com/jatah-io/jatah/bench/internal/servers"
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/testkit/proc"
-	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // modes are the limits that every node has, named after their mode.
@@ -63,22 +62,23 @@ func embed(ctx context.Context, n int, join []string, others int, r rule) (*embe
 }
 
 func (e *embedded) start(ctx context.Context, n int, join []string, others int, r rule) error {
+	var limits []jatah.Limit
+	for _, m := range modes {
+		name := fmt.Sprintf("%s-%s", r.name, m)
+		limits = append(limits, jatah.Limit{Name: name, Rate: jatah.Per(r.rate, r.per), Burst: r.burst, Mode: m})
+	}
 	for i := range n {
-		node, err := testnode.TryOpen(ctx, jatah.Config{
-			Node: fmt.Sprintf("e%d", i+1), Bind: "127.0.0.1:0", Join: join, Logger: slog.New(slog.DiscardHandler),
+		node, err := jatah.Start(ctx, jatah.Config{
+			Limits: limits,
+			Node:   fmt.Sprintf("e%d", i+1), Bind: "127.0.0.1:0", Join: join, Logger: slog.New(slog.DiscardHandler),
 		})
 		if err != nil {
 			return err
 		}
 		e.nodes = append(e.nodes, node)
 		join = append(join, node.Addr())
-		for at, m := range modes {
-			l, err := node.Limit(jatah.Limit{
-				Name: fmt.Sprintf("%s-%s", r.name, m), Rate: jatah.Per(r.rate, r.per), Burst: r.burst, Mode: m,
-			})
-			if err != nil {
-				return err
-			}
+		for at, limit := range limits {
+			l, _ := node.Lookup(limit.Name)
 			e.limiters[at] = append(e.limiters[at], l)
 		}
 	}

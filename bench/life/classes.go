@@ -65,7 +65,13 @@ func classes() []class {
 type request struct {
 	at    time.Duration // since the traffic began
 	node  int
-	parts []jatah.Request // all pass, or none
+	parts []charge // all pass, or none
+}
+
+// charge is the cost of a request at one limit.
+type charge struct {
+	Limit, Key string
+	Cost       int64
 }
 
 // script returns the requests of the class in the order of their times. It returns the same ones each time.
@@ -91,10 +97,10 @@ func (c class) request(rng *rand.Rand, at time.Duration, user, nodes int) reques
 		q.node = user % nodes
 	}
 	cost := 1 + rng.Int64N(max(1, c.mostCost))
-	q.parts = []jatah.Request{{Limit: c.name, Key: strconv.Itoa(user), Cost: cost}}
+	q.parts = []charge{{Limit: c.name, Key: strconv.Itoa(user), Cost: cost}}
 	if c.grouped {
 		group := user % (3 * nodes)
-		q.parts = append(q.parts, jatah.Request{Limit: groupLimit.Name, Key: strconv.Itoa(group), Cost: cost})
+		q.parts = append(q.parts, charge{Limit: groupLimit.Name, Key: strconv.Itoa(group), Cost: cost})
 	}
 	return q
 }

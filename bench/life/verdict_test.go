@@ -39,7 +39,7 @@ func newVerdict(t *testing.T, limits []jatah.Limit) *verdict {
 	return v
 }
 
-func (v *verdict) key(part jatah.Request) *key {
+func (v *verdict) key(part charge) *key {
 	name := [2]string{part.Limit, part.Key}
 	if v.keys[name] == nil {
 		rule := v.rules[part.Limit]
@@ -49,7 +49,7 @@ func (v *verdict) key(part jatah.Request) *key {
 }
 
 // send notes that a request begins, and returns the time.
-func (v *verdict) send(parts []jatah.Request) (sent int64) {
+func (v *verdict) send(parts []charge) (sent int64) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	sent = time.Now().UnixNano()
@@ -60,7 +60,7 @@ func (v *verdict) send(parts []jatah.Request) (sent int64) {
 }
 
 // answer notes the decision of a request.
-func (v *verdict) answer(parts []jatah.Request, sent int64, passed bool) {
+func (v *verdict) answer(parts []charge, sent int64, passed bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	now := time.Now().UnixNano()
@@ -93,9 +93,9 @@ func (v *verdict) overAdmission() (worst float64) {
 func TestTheVerdictFindsBrokenPromises(t *testing.T) {
 	v := newVerdict(t, []jatah.Limit{{Name: "daily", Rate: jatah.PerDay(10)}})
 	decide := func(passed bool, cost int64, keys ...string) {
-		var parts []jatah.Request
+		var parts []charge
 		for _, k := range keys {
-			parts = append(parts, jatah.Request{Limit: "daily", Key: k, Cost: cost})
+			parts = append(parts, charge{Limit: "daily", Key: k, Cost: cost})
 		}
 		v.answer(parts, v.send(parts), passed)
 	}

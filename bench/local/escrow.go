@@ -8,7 +8,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bench/report"
-	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func escrowSuite() report.Suite {
@@ -91,8 +90,9 @@ func openCluster(ctx context.Context, n int) (limits []*jatah.Limiter, stop func
 	}
 	var join []string
 	for i := range n {
-		node, err := testnode.TryOpen(ctx, jatah.Config{
-			Node: fmt.Sprint("n", i), Bind: "127.0.0.1:0", Join: join, Logger: slog.New(slog.DiscardHandler),
+		node, err := jatah.Start(ctx, jatah.Config{
+			Limits: []jatah.Limit{{Name: "bench", Rate: jatah.Per(ample.tokens, ample.per)}},
+			Node:   fmt.Sprint("n", i), Bind: "127.0.0.1:0", Join: join, Logger: slog.New(slog.DiscardHandler),
 		})
 		if err != nil {
 			stop()
@@ -100,11 +100,7 @@ func openCluster(ctx context.Context, n int) (limits []*jatah.Limiter, stop func
 		}
 		open = append(open, node)
 		join = append(join, node.Addr())
-		l, err := node.Limit(jatah.Limit{Name: "bench", Rate: jatah.Per(ample.tokens, ample.per)})
-		if err != nil {
-			stop()
-			return nil, nil, err
-		}
+		l, _ := node.Lookup("bench")
 		limits = append(limits, l)
 	}
 	for _, node := range open {

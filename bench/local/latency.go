@@ -11,7 +11,6 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/bench/report"
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 func latencySuite() report.Suite {
@@ -149,21 +148,18 @@ func joinLatency(
 	}
 	cfg := jatah.Config{
 		Node: name, Transport: transport, Insecure: true, Join: join, HandoffTimeout: settle, MaxKeys: 2 * newKeys,
+		Limits: []jatah.Limit{{Name: "bench", Rate: jatah.Per(ample.tokens, ample.per)}},
 		Logger: slog.New(slog.DiscardHandler),
 	}
-	node, err := testnode.TryOpen(ctx, cfg)
+	node, err := jatah.Start(ctx, cfg)
 	if err != nil {
 		return nil, nil, err
 	}
-	// The limit comes before the lease: once others see the node as an owner they forward to it.
-	l, err := node.Limit(jatah.Limit{Name: "bench", Rate: jatah.Per(ample.tokens, ample.per)})
-	if err == nil {
-		err = node.WaitReady(ctx)
-	}
-	if err != nil {
+	if err := node.WaitReady(ctx); err != nil {
 		_ = node.Close()
 		return nil, nil, err
 	}
+	l, _ := node.Lookup("bench")
 	return node, l, nil
 }
 

@@ -48,16 +48,13 @@ func openJatah(ctx context.Context, cfg jatah.Config, limit jatah.Limit, keys in
 		}
 		cfg.Transport = transport
 	}
+	limit.Name = "bench"
+	cfg.Limits = []jatah.Limit{limit}
 	node, err := jatah.Start(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}
-	limit.Name = "bench"
-	l, err := node.Limit(limit)
-	if err != nil {
-		_ = node.Close()
-		return nil, err
-	}
+	l, _ := node.Lookup(limit.Name)
 	return &subject{
 		take:  func(key string) bool { return l.Take(ctx, key, 1).OK },
 		close: func() { _ = node.Close() },

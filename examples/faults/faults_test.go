@@ -9,7 +9,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
-	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 // limit is the limit under test. Put your own here.
@@ -68,6 +67,7 @@ func startCluster(t *testing.T, network *simnet.Network) (limiters []*jatah.Limi
 		}
 		node, err := jatah.Start(t.Context(), jatah.Config{
 			Node:      fmt.Sprint("n", i+1),
+			Limits:    []jatah.Limit{limit},
 			Transport: transport,
 			Join:      addrs[:i],
 			Logger:    slog.New(slog.NewTextHandler(t.Output(), nil)).With("at", addr),
@@ -80,10 +80,7 @@ func startCluster(t *testing.T, network *simnet.Network) (limiters []*jatah.Limi
 				t.Error(err)
 			}
 		})
-		limiter, err := testnode.Define(node, limit)
-		if err != nil {
-			t.Fatal(err)
-		}
+		limiter, _ := node.Lookup(limit.Name)
 		limiters = append(limiters, limiter)
 	}
 	return limiters

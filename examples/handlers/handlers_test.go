@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
 const day = 24 * time.Hour
@@ -29,15 +28,12 @@ func export(limiter *jatah.Limiter) http.Handler {
 
 func TestTheQuotaComesBackEachMonth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // The clock starts on 1 January 2000, at midnight UTC.
-		node, err := jatah.Start(t.Context(), jatah.Config{})
+		node, err := jatah.Start(t.Context(), jatah.Config{Limits: []jatah.Limit{exports}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer node.Close()
-		limiter, err := testnode.Define(node, exports)
-		if err != nil {
-			t.Fatal(err)
-		}
+		limiter, _ := node.Lookup(exports.Name)
 		handler := export(limiter)
 
 		served := 0

@@ -40,15 +40,15 @@ func (*Plan) Check(n decode.Node) {
 
 // Check implements [decode.Checker].
 func (*Override) Check(n decode.Node) {
-	hasAmounts := hasRate(n) || n.Has("burst") || n.Has("max")
+	hasQuota := hasRate(n) || n.Has("burst") || n.Has("max")
 	switch {
 	case !n.Valid():
 	case !n.Has("key") && !n.Has("prefix"):
 		n.Report("has neither key nor prefix: add one of them, as in {key: vip, plan: pro}")
 	case n.Has("key") && n.Has("prefix"):
 		n.Field("prefix").ReportName("the override also has a key: keep one of the two, or write two overrides")
-	case n.Has("plan") && hasAmounts:
-		n.Field("plan").ReportName("the override also has its own amounts: keep the plan, or the amounts")
+	case n.Has("plan") && hasQuota:
+		n.Field("plan").ReportName("the override also has its own quota: keep the plan, or the quota")
 	}
 }
 
@@ -81,13 +81,13 @@ func (s *Spec) checkOverrides(n decode.Node) (ok bool) {
 		if !keys.Given() {
 			keys = item.Field("prefix")
 		}
-		earlier, repeated := first[target{o.Key, o.Prefix}]
+		earlier, duplicate := first[target{o.Key, o.Prefix}]
 		_, planExists := slices.BinarySearch(plans, o.Plan)
 		switch {
 		case o.Plan != "" && !planExists:
 			item.Field("plan").Report("%s", noPlan(o.Plan, plans))
 			ok = false
-		case repeated:
+		case duplicate:
 			keys.ReportName("%q is overridden twice, here and at %s: keep one",
 				words.Shorten(keys.Text), earlier.Place())
 			ok = false
@@ -110,7 +110,7 @@ func planNames(limit decode.Node) (names []string) {
 func noPlan(name string, known []string) string {
 	text := fmt.Sprintf("there is no plan %q", words.Shorten(name))
 	if len(known) == 0 {
-		return text + ": define it under plans, or write the amounts here"
+		return text + ": define it under plans, or write the quota here"
 	}
 	if near := words.Nearest(name, known); near != "" {
 		return fmt.Sprintf("%s: did you mean %q?", text, near)
@@ -131,7 +131,7 @@ func (s *Spec) blame(n decode.Node, err error) {
 			field.ReportName("%s", errtext.Plain(err))
 			return
 		}
-	} else if s.blameAmounts(n, bare.Limit()) || s.blameCosts(n) {
+	} else if s.blameQuotas(n, bare.Limit()) || s.blameCosts(n) {
 		return
 	}
 	if list, _, inList := strings.Cut(n.Path, "["); inList { // the name says more than the index
@@ -156,8 +156,8 @@ func (s *Spec) fieldTooMany(n decode.Node) decode.Node {
 	return decode.Node{}
 }
 
-// blameAmounts reports each plan or override that does not suit the bare limit, which has no plans and overrides.
-func (s *Spec) blameAmounts(n decode.Node, bare spec.Spec) (found bool) {
+// blameQuotas reports each plan or override that does not suit the bare limit, which has no plans and overrides.
+func (s *Spec) blameQuotas(n decode.Node, bare spec.Spec) (found bool) {
 	try := func(at decode.Node, candidate spec.Spec) {
 		if err := candidate.Validate(); err != nil {
 			at.ReportName("%s", errtext.Plain(err))

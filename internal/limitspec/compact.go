@@ -10,7 +10,7 @@ import (
 	"github.com/jatah-io/jatah/internal/words"
 )
 
-// ReadCompact reads the form of variables and flags, such as "100/min,burst=20". problem gets each mistake, with the
+// ReadCompact reads the form of variables and flags, such as "100/min,burst=20". problem gets each error, with the
 // name of its field or "". The caller must still validate the limit as a whole.
 func ReadCompact(name, text string, problem func(field, text string)) spec.Spec {
 	var s Spec

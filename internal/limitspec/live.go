@@ -16,7 +16,7 @@ type liveOverride struct {
 	Prefix []string `yaml:"prefix,single,nonempty" want:"texts"`
 	Plan   string   `yaml:"plan,nonempty" want:"the name of one of the limit's plans"`
 
-	Amounts `yaml:",inline"`
+	Quota `yaml:",inline"`
 
 	Block bool          `yaml:"block"`
 	Until end           `yaml:"until" want:"a time such as 2030-01-31T18:00:00Z"`
@@ -64,7 +64,7 @@ func (*liveOverride) Advice(unknown string) string {
 var liveFields = decode.Compile[liveOverride]("an override", nil)
 
 // Override reads an override for jatah.Node.SetOverride, and the name of its limit. The field for counts from now.
-// The results are of no use if it has reported a mistake.
+// The results are of no use if it has reported a validation error.
 func (r Reader) Override(v decode.Value, now time.Time) (limit string, o spec.Override) {
 	var s liveOverride
 	doc := decode.Document{Problem: r.Problem, Place: r.Place}

@@ -13,7 +13,7 @@ type Spec struct {
 	// The limit's name: 1 to 64 letters, digits and _.-/: that do not look like a rate.
 	Name string `yaml:"name,required" format:"name" want:"a name such as api"`
 
-	Amounts `yaml:",inline"`
+	Quota `yaml:",inline"`
 
 	// How requests are counted. The default is token_bucket.
 	Algorithm string `yaml:"algorithm" format:"algorithm"`
@@ -21,9 +21,9 @@ type Spec struct {
 	TTL time.Duration `yaml:"ttl" min:"1ms" want:"a duration, such as 30s (for algorithm concurrency)"`
 	// Who decides a request. The default is hybrid.
 	Mode spec.Mode `yaml:"mode" enum:"hybrid,strict,split"`
-	// The part of the burst by which a key may exceed the limit, in return for more standing credit.
+	// The part of the burst by which a key may exceed the limit, in return for larger allowances.
 	Overshoot float64 `yaml:"overshoot" min:"0" max:"1" want:"a fraction of the burst, such as 0.1"`
-	// What decides while the key's owner is silent. The default is share.
+	// What decides while the key's owner is unresponsive. The default is share.
 	Fallback spec.Fallback `yaml:"fallback" enum:"share,wait,deny,allow"`
 	// Counts denials, but lets the requests pass.
 	DryRun bool `yaml:"dry_run"`
@@ -47,14 +47,14 @@ type Spec struct {
 	Parent string `yaml:"parent" format:"name" want:"the name of another limit, such as total"`
 	// The tokens that a request costs, by route. Other routes cost 1.
 	Costs map[string]int64 `yaml:"costs" min:"0" format:"costs"`
-	// Other amounts by name, for requests that name a plan.
+	// Quotas by name, for requests that name a plan.
 	Plans map[string]Plan `yaml:"plans" noun:"a plan" want:"plans by name, such as {pro: {rate: 10/s, burst: 50}}"`
-	// Other amounts for some keys. An override wins over the plan that a request names.
+	// Other quotas for some keys. An override wins over the plan that a request names.
 	Overrides []Override `yaml:"overrides" noun:"an override" format:"overrides"`
 }
 
-// Amounts are the fields that a limit shares with its plans and overrides.
-type Amounts struct {
+// Quota has the fields that a limit shares with its plans and overrides.
+type Quota struct {
 	// The long-run rate, such as 100/min or 5/10s.
 	Rate bucket.Rate `yaml:"rate" want:"a rate such as 100/min"`
 	// Several rates instead of rate. All of them must allow a request.
@@ -67,21 +67,21 @@ type Amounts struct {
 	BillingDay int `yaml:"billing_day" min:"1" max:"31" want:"a day of the month from 1 to 31, such as 15"`
 }
 
-// Plan is a named set of amounts.
+// Plan is a named quota.
 type Plan struct {
-	Amounts `yaml:",inline"`
+	Quota `yaml:",inline"`
 }
 
-// Override gives some keys a plan or amounts of their own.
+// Override gives some keys a plan or a quota of their own.
 type Override struct {
 	// The one key that the override is for.
 	Key string `yaml:"key,nonempty" want:"a key such as vip"`
 	// The beginning of the keys that the override is for. The longest prefix wins.
 	Prefix string `yaml:"prefix,nonempty" want:"the beginning of keys, such as internal:"`
-	// The name of one of the limit's plans, instead of amounts.
+	// The name of one of the limit's plans, instead of a quota.
 	Plan string `yaml:"plan,nonempty" want:"the name of one of the plans"`
 
-	Amounts `yaml:",inline"`
+	Quota `yaml:",inline"`
 }
 
 // Formats returns the formats that the tags of Spec name.
@@ -134,7 +134,7 @@ type Reader struct {
 	Place   func(decode.Value) string
 }
 
-// Limit reads the limit. ok is false if it has reported a mistake.
+// Limit reads the limit. ok is false if it has reported a validation error.
 func (r Reader) Limit(v decode.Value, path string) (limit spec.Spec, ok bool) {
 	var s Spec
 	doc := decode.Document{Problem: r.Problem, Place: r.Place}

@@ -106,7 +106,7 @@ func (c *catalog) warn(name, text string, err error) {
 	}
 }
 
-// requestSave asks for the register to be saved soon.
+// requestSave schedules a save of the register.
 func (c *catalog) requestSave() {
 	select {
 	case c.changes <- struct{}{}:
@@ -114,7 +114,7 @@ func (c *catalog) requestSave() {
 	}
 }
 
-// registerChanged puts the changes of other members into use, and asks for the register to be saved.
+// registerChanged puts the changes of other members into use, and schedules a save of the register.
 func (n *Node) registerChanged(names []string) {
 	n.defining.Lock()
 	if n.parts.Engine != nil { // otherwise openState reads all names later
@@ -149,7 +149,7 @@ func (n *Node) syncRegister(names []string) {
 	}
 }
 
-// syncPublished updates the limits in use after these names have changed, in the register or in this program.
+// syncPublished updates the limits in use after these names have changed, in the register or on this node.
 // The caller holds n.defining.
 func (n *Node) syncPublished(names ...string) {
 	affected := make(map[string]bool, len(names)+len(n.catalog.children))
@@ -185,7 +185,7 @@ func (n *Node) reviewPublished(name string) (depth int, usable bool) {
 	c := n.catalog
 	entry := c.entries[name]
 	if n.own[name] {
-		delete(c.inUse, name) // the program's definition has taken over the keys
+		delete(c.inUse, name) // the node's own definition has taken over the keys
 	}
 	switch {
 	case entry == nil:
@@ -209,7 +209,7 @@ func (n *Node) reviewPublished(name string) (depth int, usable bool) {
 	return depth, true
 }
 
-// findParent returns the definition that a published limit gets as its parent, or nil. The program's own one wins.
+// findParent returns the definition that a published limit gets as its parent, or nil. The node's own one wins.
 func (n *Node) findParent(name string) *spec.Spec {
 	if limiter, ok := lazymap.Load(&n.limiters, name); ok && n.own[name] {
 		return limiter.Current()
@@ -257,7 +257,7 @@ func (n *Node) dropPublished(name string) {
 	delete(n.catalog.inUse, name)
 }
 
-// dropIfPublished is dropPublished, unless the name is unknown or belongs to the program.
+// dropIfPublished is dropPublished, unless the name is unknown or is one of the node's own limits.
 func (n *Node) dropIfPublished(name string) {
 	if n.catalog.inUse[name] != nil {
 		n.dropPublished(name)

@@ -8,21 +8,17 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 )
 
-// leaveTimeout bounds Close: the hand-off and the announcement.
+// leaveTimeout bounds Close: the handoff and the announcement.
 const leaveTimeout = 5 * time.Second
 
-// Close hands the node's keys to the other members, and leaves the cluster. It takes at most about five seconds.
-// Calling it again does no harm.
-//
-// Stop sending requests first. Calls of [Limiter.Wait] end with ErrClosed at once, and takes do so after the hand-off.
+// Close is Shutdown with a timeout of five seconds.
 func (n *Node) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
 	return n.Shutdown(ctx)
 }
 
-// Shutdown is like [Node.Close], but ctx sets the deadline. If the hand-off is not complete by then, the other members
-// use their backups of the keys.
+// Shutdown hands off the node's keys until ctx ends, and leaves the cluster.
 func (n *Node) Shutdown(ctx context.Context) error {
 	n.closeOnce.Do(func() {
 		n.watcher.Stop()
@@ -47,7 +43,7 @@ func (n *Node) endWaits() {
 	n.parts.Engine.EndWaits()
 }
 
-// leave hands the keys over, and tells the other members.
+// leave hands off the keys, and notifies the other members.
 func (n *Node) leave(ctx context.Context) error {
 	n.watcher.HandOver(ctx)
 	n.parts.Engine.Leave()
@@ -57,9 +53,9 @@ func (n *Node) leave(ctx context.Context) error {
 		<-poll.C
 	}
 	if ctx.Err() != nil {
-		n.cfg.Logger.Warn("left before the hand-off was complete; the new owners use the backups of the keys")
+		n.cfg.Logger.Warn("left before the handoff was complete; the new owners use the backups of the keys")
 	}
-	// Close the engine first. No owner answers a node that has left, so nobody would pay for its fallback's takes.
+	// Close the engine first. No owner responds to a node that has left, so nobody would pay for its fallback's takes.
 	n.cancelProbes()
 	n.parts.Engine.Close()
 	return errors.Join(n.parts.Cluster.Leave(ctx), n.parts.Cluster.Close())

@@ -54,7 +54,7 @@ type Config struct {
 	Resolver  cluster.Resolver
 }
 
-// alone says that the configuration is for one node without a network.
+// alone reports whether the configuration is for one node without a network.
 func (c Config) alone() bool { return c.Bind == "" && c.Transport == nil }
 
 // withDefaults returns a checked copy. The packages that use the other fields know their defaults.
@@ -119,7 +119,8 @@ func checkZone(zone string) error {
 
 func checkDuration(field string, value, least time.Duration) error {
 	if value != 0 && value < least {
-		return fmt.Errorf("%w: %s is %v; it must be at least %v, or 0 for the default", cluster.ErrConfig, field, value, least)
+		return fmt.Errorf("%w: %s is %v; it must be at least %v, or 0 for the default",
+			cluster.ErrConfig, field, value, least)
 	}
 	return nil
 }

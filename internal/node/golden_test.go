@@ -10,8 +10,8 @@ import (
 
 func TestGoldenOfSwaps(t *testing.T) {
 	golden.Value(t, "swap-topic", swapTopic)
-	golden.Value(t, "swap-question", swapQuestion{Name: "api", Actor: "ann", Old: []byte("sum"), Next: []byte("next")})
-	golden.Value(t, "swap-answer", swapAnswer{Class: 1, Text: "why"})
+	golden.Value(t, "swap-request", swapRequest{Name: "api", Actor: "ann", Old: []byte("sum"), Next: []byte("next")})
+	golden.Value(t, "swap-response", swapResponse{Class: 1, Text: "why"})
 	var classes []int
 	for _, class := range []error{errs.ErrChanged, errs.ErrFull, errs.ErrNotSaved} {
 		classes = append(classes, slices.Index(swapErrors, class))

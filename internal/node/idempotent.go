@@ -8,18 +8,18 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 )
 
-// Idempotent makes calls that count only once, however often they are repeated, and at whichever nodes. Get it from
-// [Node.Idempotent]. It is a value, and is safe for concurrent use.
+// Idempotent makes calls that count once, however often and at whichever nodes they are retried. It is a value, and is
+// safe for concurrent use.
 //
-// The owner of each key remembers the decision for at least a minute, also a denial. A repeat within that time gets
-// the same decision, and changes nothing. Each call waits for the owner and its backup. It uses neither credit nor
-// the limit's Fallback. In mode Split, only the node that got the first call recognizes a repeat.
+// The owner of each key keeps an idempotency record of the decision for at least a minute, even of a denial. A retry
+// within that time gets the same decision, and changes nothing. Each call waits for the owner and its backup, and uses
+// neither escrow nor the limit's Fallback. In mode Split, only the node that got the first call recognizes a retry.
 //
 // Each method has the errors of the method that it is named after, and these:
 //
-//   - ErrUnavailable: no owner has answered. The call may have counted. Repeat it.
-//   - ErrOverflow: the owner has no room to remember the call. It has not counted. But a charge or a refund under a
-//     parent may have counted in a part of the chain. A repeat completes it.
+//   - ErrUnavailable: no owner has responded. The call may have counted, so retry it.
+//   - ErrOverflow: the owner cannot store the record. The call has not counted, except that a charge or a refund may
+//     have counted at some of its parents. A retry completes it.
 //   - ErrKeyReused: the same method had this idempotency key for the same limit and key, with other arguments.
 type Idempotent struct {
 	engine     *hybrid.Engine
@@ -30,7 +30,7 @@ type Idempotent struct {
 // take and its refund may share one. With an empty key, the methods are the ordinary calls.
 //
 // scope names the caller, and may be empty. Equal keys of different scopes are different keys. A scope that floods a
-// node with keys gets at most half of the room for them.
+// node with keys gets at most half of the memory for them.
 func (n *Node) Idempotent(scope, key string) Idempotent {
 	return Idempotent{n.parts.Engine, scope, key}
 }
@@ -67,7 +67,7 @@ func (once Idempotent) Take(ctx context.Context, l *Limiter, key string, cost in
 	return once.takeAll(ctx, once.callOn("take", l, key), []Request{{Limiter: l, Key: key, Cost: cost}}).Decisions[0]
 }
 
-// TakeAll is [Node.TakeAll]. If a node fails in the middle of the call, some keys stay charged. A repeat then
+// TakeAll is [Node.TakeAll]. If a node fails in the middle of the call, some keys stay charged. A retry then
 // completes the call, or gives their tokens back.
 func (once Idempotent) TakeAll(ctx context.Context, reqs []Request) Result {
 	return once.takeAll(ctx, "take-all", reqs)
@@ -82,11 +82,13 @@ func (once Idempotent) Charge(ctx context.Context, l *Limiter, key string, n int
 // Refund is [Limiter.Refund].
 func (once Idempotent) Refund(ctx context.Context, l *Limiter, key string, n int64) hybrid.Decision {
 	attempt := once.attempt(once.callOn("refund", l, key), hybrid.Take{Limit: l.Handle(), Key: key, Cost: n})
-	return l.correct(ctx, key, hybrid.Decision{}, l.Handle().Chain(key), hybrid.Correction{Refund: true, N: n, Idempotency: attempt})
+	refund := hybrid.Correction{Refund: true, N: n, Idempotency: attempt}
+	return l.correct(ctx, key, hybrid.Decision{}, l.Handle().Chain(key), refund)
 }
 
-// Settle is [Limiter.Settle]. A repeat may have another ago.
-func (once Idempotent) Settle(ctx context.Context, l *Limiter, r Receipt, actual int64, ago time.Duration) hybrid.Decision {
+// Settle is [Limiter.Settle]. A retry may pass another age.
+func (once Idempotent) Settle(ctx context.Context, l *Limiter, r Receipt, actual int64,
+	ago time.Duration) hybrid.Decision {
 	call := once.callOn("settle", l, r.Key)
 	attempt := once.attempt(call, hybrid.Take{Limit: l.Handle(), Key: r.Key, Cost: r.Cost - actual})
 	return l.settle(ctx, r, actual, ago, attempt)

@@ -14,7 +14,8 @@ import (
 	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
-// define gives a valid definition to the engine, and tells its Limiter. The caller holds n.defining.
+// define passes a valid definition to the engine. Lookup finds a new limit only once it has its overrides.
+// The caller holds n.defining.
 func (n *Node) define(l spec.Spec) error {
 	handle, err := n.parts.Engine.Define(l)
 	if err != nil {
@@ -47,12 +48,8 @@ func (n *Node) remove(name string) {
 	lazymap.Delete(&n.limiters, name)
 }
 
-// SetLimits replaces all limits that this program has defined, for example after reloading a file. It works like
-// [Node.Limit] for the given limits, in any order, and like [Node.RemoveLimit] for the others. Requests go on
-// meanwhile. Each sees the old or the new definition of its limit.
-//
-// If any limit is wrong, nothing changes. The error then joins one ErrLimit for each wrong limit. A closed node
-// returns ErrClosed.
+// SetLimits replaces the node's own limits, or changes nothing. The error joins one [errs.LimitError] for each invalid
+// limit.
 func (n *Node) SetLimits(limits ...spec.Spec) error {
 	if err := validateAll(limits); err != nil {
 		return err
@@ -97,7 +94,7 @@ func (n *Node) SetLimits(limits ...spec.Spec) error {
 }
 
 // CheckLimits returns the error that [Start] would return for these limits, without starting a node. In addition to
-// Limit.Validate, it finds repeated names and bad parents.
+// Spec.Validate, it finds duplicate names and invalid parents.
 func CheckLimits(limits ...spec.Spec) error {
 	if err := validateAll(limits); err != nil {
 		return err
@@ -119,7 +116,7 @@ func finderOf(limits []spec.Spec) func(name string) *spec.Spec {
 	return func(name string) *spec.Spec { return byName[name] }
 }
 
-// validateAll checks each limit by itself, and that no name is repeated.
+// validateAll checks each limit by itself, and that no name occurs twice.
 func validateAll(limits []spec.Spec) error {
 	problems := make([]error, len(limits))
 	seen := make(map[string]bool, len(limits))
@@ -145,7 +142,7 @@ func joinProblems(limits []spec.Spec, problems []error) error {
 	return errors.Join(all...)
 }
 
-// ownLimitsNotIn returns the sorted names of this program's limits that the list lacks.
+// ownLimitsNotIn returns the sorted names of the node's own limits that the list lacks.
 func (n *Node) ownLimitsNotIn(limits []spec.Spec) []string {
 	omitted := maps.Clone(n.own)
 	for i := range limits {

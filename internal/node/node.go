@@ -1,3 +1,10 @@
+// Package node implements a node: it connects the engine to the cluster, and manages limits, overrides and state files.
+//
+// Package jatah is a facade over this package, and documents the methods that both have. The front ends convert a
+// *jatah.Node to a *Node to use the others, such as inline limits, idempotency keys and receipts.
+//
+// The limits in use depend only on the node's own limits and on the cluster's register, never on the order of changes.
+// Node.defining serializes those changes, and is taken before any lock of the engine. Requests never take it.
 package node
 
 import (
@@ -15,8 +22,8 @@ import (
 	"github.com/jatah-io/jatah/internal/node/parts"
 )
 
-// Node is one member of a cluster, or a limiter for one process. Make it with [Start], and end it with [Node.Close].
-// It is safe for concurrent use.
+// Node implements jatah.Node, and has the methods that only the front ends use. It is safe for concurrent use.
+// It must have no exported or embedded fields, because jatah.Node would expose them.
 type Node struct {
 	cfg     Config
 	parts   *parts.Node
@@ -26,18 +33,18 @@ type Node struct {
 	done         chan struct{} // closed when the node has ended
 	closeOnce    sync.Once
 	closeErr     error
-	cancelProbes context.CancelFunc // ends the engine's probes of silent members
+	cancelProbes context.CancelFunc // ends the engine's probes of unresponsive members
 
 	defining sync.Mutex // allows one change of limits at a time, and guards own and catalog
 	limiters lazymap.Map[string, *hybrid.Limit]
-	own      map[string]bool // the limits that Config.Limits, Limit and SetLimits have defined
+	own      map[string]bool // the limits that Config.Limits and SetLimits have defined
 	catalog  *catalog
 }
 
 // Name returns the node's name: Config.Node, or its default.
 func (n *Node) Name() string { return n.cfg.Node }
 
-// Addr returns the address that other nodes can put into Config.Join. It is empty if the node runs alone.
+// Addr returns the address for the Config.Join of other nodes, or "" for a standalone node.
 func (n *Node) Addr() string {
 	if n.parts.Cluster == nil {
 		return ""
@@ -45,15 +52,10 @@ func (n *Node) Addr() string {
 	return n.parts.Cluster.Addr().String()
 }
 
-// Ready returns nil if the node is ready. Otherwise the error says why not. Use it for a readiness probe.
-//
-// A node is ready when it can decide, and every partition of the cluster that can have a backup has a complete one.
-// So a rolling restart may then stop the next node. The node waits at most 60 s for the backups, and logs a warning if
-// they are still incomplete. It decides requests meanwhile. A ready node stays ready until it leaves or ends.
+// Ready returns nil if the node can decide, and no longer waits for backups.
 func (n *Node) Ready() error { return n.parts.Ready() }
 
-// WaitReady blocks until [Node.Ready] returns nil. It fails if the node or ctx ends first. The error says why the node
-// is not ready, and wraps the context's error if there is one.
+// WaitReady blocks until [Node.Ready] returns nil, the node stops, or ctx ends.
 func (n *Node) WaitReady(ctx context.Context) error {
 	return n.await(ctx, n.Ready, n.parts.Engine.Ready(), n.parts.Restored(), n.parts.Replicated)
 }
@@ -73,16 +75,10 @@ func (n *Node) await(ctx context.Context, check func() error, signals ...<-chan 
 	return check()
 }
 
-// Done returns a channel that is closed when the node has ended. [Node.Err] then says why.
+// Done returns a channel that is closed when the node has stopped.
 func (n *Node) Done() <-chan struct{} { return n.done }
 
-// Err returns nil while the node runs, and ErrClosed after Close.
-//
-// In two rare cases a node drops out of its cluster by itself, and the error wraps ErrConfig. Close such a node,
-// and start a new one. The cases are:
-//
-//   - Another process holds the node's name after a network partition.
-//   - The node has met an older cluster that began with another first secret: see [cluster.HashSeedError].
+// Err returns why the node has stopped, or nil while it runs.
 func (n *Node) Err() error { return n.parts.Err() }
 
 // end records the first reason why the node has ended.
@@ -95,27 +91,19 @@ func (n *Node) end(cause error) {
 // Inspect gives access to the members, counters, top keys, events and health checks of the node and its cluster.
 func (n *Node) Inspect() *inspect.Node { return n.inspect }
 
-// Engine returns the engine that makes the node's decisions. A server for another protocol may need it, as package
-// server/redis does. The node runs and closes the engine. Define limits through the node.
+// Engine returns the node's engine, which the node runs and closes. Define limits through the node.
 func (n *Node) Engine() *hybrid.Engine { return n.parts.Engine }
 
-// Topics lets a program put its own questions to all members of the cluster, and answer them. It also works on a node
-// alone.
+// Topics carries the requests of the front ends to other members. It also works on a standalone node.
 func (n *Node) Topics() *fanout.Topics { return n.parts.Topics }
 
 // SetSecrets replaces Config.Secrets while the node runs.
-//
-// Change a secret in three steps, so that no packet is lost. Finish each step on all nodes before the next. First add
-// the new secret after the old one. Then put the new one first. Then remove the old one. [inspect.MemberInfo] shows
-// how far each member is.
-//
-// The error is ErrClosed, or ErrConfig for a bad list. To turn encryption on or off, you must stop all nodes.
 func (n *Node) SetSecrets(secrets ...[]byte) error {
 	if n.parts.Cluster == nil {
 		if len(secrets) == 0 {
 			return nil
 		}
-		return fmt.Errorf("%w: this node is alone, and has nothing to encrypt", cluster.ErrConfig)
+		return fmt.Errorf("%w: this node is standalone, and has nothing to encrypt", cluster.ErrConfig)
 	}
 	before := n.fingerprints()
 	if err := n.parts.Cluster.SetSecrets(secrets); err != nil {
@@ -135,17 +123,13 @@ func (n *Node) fingerprints() (list []string) {
 	return list
 }
 
-// Forget tells all nodes that a failed member is dead. Nodes that have lost their majority then need not wait for
-// Config.Grace. The error is ErrInvalid if the member is alive or unknown.
-//
-// Call it only if the member is gone for good. If it still runs behind a network partition, both sides allow the whole
-// limit.
+// Forget tells all nodes that a failed member is dead.
 func (n *Node) Forget(ctx context.Context, name string) error {
 	if name == n.cfg.Node {
 		return fmt.Errorf("%w: %q is this node", errs.ErrAlive, name)
 	}
 	if n.parts.Cluster == nil {
-		return fmt.Errorf("%w: %q; this node is alone", errs.ErrUnknownNode, name)
+		return fmt.Errorf("%w: %q; this node is standalone", errs.ErrUnknownNode, name)
 	}
 	v := n.parts.Cluster.View()
 	if _, alive := v.Member(name); alive {

@@ -20,20 +20,7 @@ import (
 	"github.com/jatah-io/jatah/internal/node/published"
 )
 
-// SetOverride gives keys of a limit another plan or other amounts, or blocks them, on all nodes. The limit may come
-// from the program, from a file or from [Node.Publish]. The keys keep their use.
-//
-// An override replaces the one with the same Key or Prefix, and leaves all others alone. It wins over Limit.Overrides.
-// If it has no BillingDay and is no block, it takes over that of the override which it replaces.
-// It lasts until its Until or [Node.RemoveOverride], also through changes of the limit. With Config.StateDir, it
-// survives a stop of the whole cluster. [inspect.Node.Overrides] lists the overrides.
-//
-// SetOverride waits for the other members like [Node.Publish]. If two nodes set the same key at the same time, the
-// same override wins everywhere. Give many overrides in one call: that takes one write to the disk.
-//
-// After an error, nothing has changed. The error is ErrUnknownLimit, ErrInvalid, ErrClosed, or that of writing to
-// Config.StateDir. ErrLimit means that there is no room: a cluster holds 100 000 overrides, and they may take a quarter
-// of Config.MaxMemory.
+// SetOverride sets overrides on all nodes.
 func (n *Node) SetOverride(ctx context.Context, limit string, overrides ...spec.Override) error {
 	names, err := n.setOverrides(limit, overrides, n.parts.Actor(ctx))
 	if err != nil || len(names) == 0 {
@@ -105,12 +92,7 @@ func (n *Node) checkOverrideMemory(byName map[string]*published.Override) error 
 	return nil
 }
 
-// RemoveOverride removes the override for exactly o.Key or o.Prefix on all nodes. It ignores the other fields of o.
-// The limit need not exist. It waits like [Node.Publish]. The cluster remembers the last 100 000 removals, so a
-// returning node does not bring the override back.
-//
-// After an error, nothing has changed. The error is ErrUnknownOverride, ErrClosed, or that of writing to
-// Config.StateDir.
+// RemoveOverride removes the override for exactly o.Key or o.Prefix on all nodes.
 func (n *Node) RemoveOverride(ctx context.Context, limit string, o spec.Override) error {
 	name := published.OverrideName(limit, o)
 	removed, err := n.removeOverride(name)

@@ -23,18 +23,7 @@ const (
 	namesPerWait = 5000
 )
 
-// Publish defines or changes a limit on all nodes, as [Node.Limit] does on one. With Config.StateDir, the limit
-// survives a stop of the whole cluster.
-//
-// When Publish returns, all reachable members use the limit. It waits for silent members for one second, or until ctx
-// ends, and that is no error. They get the limit later, and so do new members.
-//
-// A node that defines the same name itself keeps its own definition. A node that lacks the Parent uses the limit once
-// the Parent is there. If two nodes publish a name at the same time, the same definition wins everywhere. Limits that
-// conflict, such as two that are each other's parent, are logged and not used.
-//
-// After an error, nothing has changed. The error is ErrClosed, ErrLimit, or that of writing to Config.StateDir.
-// ErrLimit also means that this node defines the name itself, or that the published limits are too many or too large.
+// Publish defines or changes a limit on all nodes.
 func (n *Node) Publish(ctx context.Context, l spec.Spec) (*Limiter, error) {
 	limiter, err := n.publish(ctx, l)
 	if err != nil {
@@ -136,12 +125,7 @@ func (n *Node) checkChains(next *spec.Spec) error {
 	return nil
 }
 
-// Unpublish removes a published limit and its keys on all nodes. It waits like [Node.Publish]. Nodes that define the
-// name themselves keep their limit. The cluster remembers the last 10000 removals, so a returning node does not bring
-// the limit back.
-//
-// The error is ErrUnknownLimit or ErrClosed. It is ErrLimit if this node defines the name itself, or if the limit is
-// the Parent of a published limit. If writing to Config.StateDir fails, that is the error, and the limit stays.
+// Unpublish removes a published limit and its keys on all nodes.
 func (n *Node) Unpublish(ctx context.Context, name string) error {
 	if err := n.unpublish(ctx, name); err != nil {
 		return err
@@ -169,7 +153,7 @@ func (n *Node) checkUnpublish(name string) error {
 	}
 	for _, child := range slices.Sorted(maps.Keys(n.catalog.children)) {
 		if n.catalog.inUse[child] != nil && n.catalog.entries[child].limit.Parent == name {
-			return errs.Explain(errs.ErrParent, "%q is the parent of %q; remove or change the child first", name, child)
+			return errs.Explain(hybrid.ErrParent, "%q is the parent of %q; remove or change the child first", name, child)
 		}
 	}
 	if _, ok := n.catalog.register.Get(name); !ok || published.IsOverride(name) {

@@ -197,8 +197,8 @@ func TestPublishAnotherKind(t *testing.T) {
 		if err := n.SetLimits(kinds[1], hourly("bad", -1)); !errors.Is(err, spec.ErrLimit) || !n.Inspect().Published("x") {
 			t.Errorf("%v, published %v", err, n.Inspect().Published("x"))
 		}
-		if err := n.SetLimits(kinds[1], spec.Spec{Name: "child", Rate: bucket.Per(1, time.Hour), Parent: "none"}); !errors.Is(err,
-			spec.ErrLimit) || !n.Inspect().Published("x") {
+		orphan := spec.Spec{Name: "child", Rate: bucket.Per(1, time.Hour), Parent: "none"}
+		if err := n.SetLimits(kinds[1], orphan); !errors.Is(err, spec.ErrLimit) || !n.Inspect().Published("x") {
 			t.Errorf("%v, published %v", err, n.Inspect().Published("x"))
 		}
 		if err := n.SetLimits(kinds[1]); err != nil || n.Inspect().Published("x") {
@@ -207,8 +207,8 @@ func TestPublishAnotherKind(t *testing.T) {
 	})
 }
 
-// A refused definition leaves the published limit of that name alone. Its permits stay held, and can be released.
-func TestARefusedDefinitionLeavesThePublishedOneAsItWas(t *testing.T) {
+// A rejected definition leaves the published limit of that name alone. Its permits stay held, and can be released.
+func TestARejectedDefinitionLeavesThePublishedOneAsItWas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, _ := begin(t, "", "n1")
 		x := mustPublish(t, n, spec.Spec{Name: "x", Algorithm: spec.Concurrency, Max: 1})
@@ -222,7 +222,7 @@ func TestARefusedDefinitionLeavesThePublishedOneAsItWas(t *testing.T) {
 				spec.Spec{Name: "y", Rate: bucket.Per(5, time.Hour), Parent: "none"}),
 		} {
 			if !errors.Is(err, spec.ErrLimit) {
-				t.Errorf("refused for %s: %v", what, err)
+				t.Errorf("rejected for %s: %v", what, err)
 			}
 		}
 		if now, ok := n.Lookup("x"); !ok || now != x || !n.Inspect().Published("x") {
@@ -303,7 +303,7 @@ func TestPublishedChildrenWaitForTheirParents(t *testing.T) {
 	})
 }
 
-// Conflicting limits are not used, in whatever order they arrive. Publish refuses a conflict that it can see.
+// Conflicting limits are not used, in whatever order they arrive. Publish rejects a conflict that it can see.
 func TestPublishedLimitsThatGoWithNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		under := func(l spec.Spec, parent string) spec.Spec {
@@ -346,7 +346,7 @@ func TestPublishedLimitsThatGoWithNothing(t *testing.T) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
-		if err := n.Unpublish(t.Context(), "a"); !errors.Is(err, errs.ErrParent) ||
+		if err := n.Unpublish(t.Context(), "a"); !errors.Is(err, hybrid.ErrParent) ||
 			!strings.Contains(err.Error(), `"c"`) {
 			t.Errorf("a parent: %v", err)
 		}
@@ -447,7 +447,7 @@ func TestPublishedLimitsOnDisk(t *testing.T) {
 }
 
 // A failed write is repeated without another change, at the latest when the node closes.
-func TestPublishedLimitsAreWrittenOnceTheDiskHasRoom(t *testing.T) {
+func TestPublishedLimitsAreWrittenOnceTheDiskHasSpace(t *testing.T) {
 	const stateInterval = 5 * time.Second // the default
 	for _, ended := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/node/errs"
 )
 
 // Receipt describes a take that has passed. [Result.Receipt] returns one.
@@ -17,7 +16,7 @@ import (
 type Receipt struct {
 	Key      string          // the key that was charged
 	Cost     int64           // the tokens that were taken
-	Decision hybrid.Decision // the answer to the take
+	Decision hybrid.Decision // of the take
 
 	chain      []hybrid.Receipt // nil if the take has charged no parent
 	knowsChain bool             // false if a caller has filled the receipt in
@@ -46,7 +45,7 @@ func (l *Limiter) Settle(ctx context.Context, r Receipt, actual int64, ago time.
 func (l *Limiter) settle(ctx context.Context, r Receipt, actual int64, ago time.Duration,
 	once *hybrid.Idempotency) hybrid.Decision {
 	if least := min(r.Cost, actual); least < 0 {
-		return l.reject(fmt.Errorf("%w: %d", errs.ErrNegativeCost, least))
+		return l.reject(fmt.Errorf("%w: %d", hybrid.ErrNegativeCost, least))
 	}
 	if !r.knowsChain {
 		r.chain = l.Handle().Chain(r.Key)

@@ -17,13 +17,7 @@ import (
 // smallMessage is a size in bytes that fits into any packet. It is the bound until the cluster reports the real one.
 const smallMessage = 600
 
-// Start makes a node, joins its cluster, and returns when the node can decide. ctx bounds only the start.
-//
-// A node alone decides at once. Joining a running cluster takes a moment. A new cluster needs about two seconds.
-// If most hosts of Config.Join are silent, Start waits for up to Config.Grace. Unlike [Node.Ready], it does not wait
-// for backups.
-//
-// The error is ErrConfig, ErrLimit, an error of the network, or the context's error.
+// Start opens a node, and waits until it can decide.
 func Start(ctx context.Context, cfg Config) (*Node, error) {
 	n, err := Open(ctx, cfg)
 	if err != nil {
@@ -36,8 +30,8 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// Open is like [Start], but does not wait until the node can decide. Use it to answer health checks meanwhile. Requests
-// may end with ErrUnavailable until [Node.Ready] returns nil.
+// Open creates a node and joins its cluster, but does not wait until it can decide, so that the server can serve health
+// checks meanwhile. Until then, requests may fail with ErrUnavailable.
 func Open(ctx context.Context, cfg Config) (*Node, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -74,8 +68,8 @@ func newNode(cfg Config) *Node {
 		Catalog: n.catalog, Replicated: make(chan struct{}),
 	}
 	n.parts.Topics = fanout.New(cfg.Node, n.parts.Leaving.Load)
-	n.parts.Topics.Handle(swapTopic, n.answerSwap)
-	n.parts.AnswerBackups()
+	n.parts.Topics.Handle(swapTopic, n.serveSwap)
+	n.parts.ServeBackups()
 	n.inspect, n.watcher = inspect.New(n.parts)
 	return n
 }

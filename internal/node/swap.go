@@ -20,68 +20,67 @@ import (
 
 const (
 	swapTopic = "jatah.swap"
-	swapWait  = announceWait + 2*time.Second // for the answer of the coordinator
+	swapWait  = announceWait + 2*time.Second // for the leader's response
 )
 
-// swapQuestion asks the coordinator to change a limit in the register.
-type swapQuestion struct {
+// swapRequest asks the leader to change a limit in the register.
+type swapRequest struct {
 	Name, Actor string
 	Old         []byte // the SHA-256 of the encoded definition that must be there, or of nothing
 	Next        []byte // encoded; empty: remove the limit
 }
 
-// swapAnswer says why the coordinator has changed nothing. It is zero after a change.
-type swapAnswer struct {
+// swapResponse says why the leader has changed nothing. It is zero after a change.
+type swapResponse struct {
 	Class int // 1 + an index of swapErrors
 	Text  string
 }
 
-// swapErrors are the errors that keep their class on the way from the coordinator. The order is part of the protocol.
+// swapErrors are the errors that keep their class on the way from the leader. The order is part of the protocol.
 var swapErrors = []error{errs.ErrChanged, errs.ErrFull, errs.ErrNotSaved}
 
 // CompareAndPublish is [Node.Publish] of next, but only if the published definition of the name still equals old.
 // A nil old means that this node has no such limit. A nil next removes the limit, as [Node.Unpublish] does.
 //
-// The coordinator compares and writes in one step. So of two such changes of one definition, only one succeeds, also
-// at different nodes. That needs a coordinator that has received the earlier change: a new one may lack it for a
-// second or two. Publish and Unpublish do not go through the coordinator, and may overwrite any change.
+// The leader compares and writes atomically, so only one of two concurrent changes succeeds. A newly elected leader may
+// lack the earlier change for a second or two. Publish and Unpublish bypass the leader, and may overwrite any change.
 //
-// The errors are those of Publish and Unpublish, and ErrChanged. ErrUnreachable means that there is no coordinator, or
-// that it has not answered. Only after that error may the change have been made.
+// The errors are those of Publish and Unpublish, and ErrChanged. ErrUnreachable means that there is no leader, or that
+// it has not responded. Only after that error may the change have been made.
 func (n *Node) CompareAndPublish(ctx context.Context, name string, old, next *spec.Spec) error {
 	q, err := n.prepareSwap(name, old, next)
 	if err != nil {
 		return err
 	}
 	q.Actor = n.parts.Actor(ctx)
-	question := wire.Marshal(&q)
-	if len(question) > fanout.MaxRequest {
+	request := wire.Marshal(&q)
+	if len(request) > fanout.MaxRequest {
 		return errs.Explain(errs.ErrFull, "the definition has %d bytes; make it smaller", len(q.Next))
 	}
-	coordinator := n.inspect.Info().Leader
-	if coordinator == "" {
-		return errs.Explain(hybrid.ErrUnreachable, "this node knows of no coordinator, which must compare the limit")
+	leader := n.inspect.Info().Leader
+	if leader == "" {
+		return errs.Explain(hybrid.ErrUnreachable, "this node knows of no leader, which must compare the limit")
 	}
 	ctx, cancel := context.WithTimeout(ctx, swapWait)
 	defer cancel()
-	var a swapAnswer
-	answer, err := n.parts.Topics.Call(ctx, coordinator, swapTopic, question)
+	var a swapResponse
+	response, err := n.parts.Topics.Call(ctx, leader, swapTopic, request)
 	if err == nil {
-		err = wire.Unmarshal(answer, &a)
+		err = wire.Unmarshal(response, &a)
 	}
 	switch {
 	case err != nil:
-		return errs.Explain(hybrid.ErrUnreachable, "the coordinator %s has not confirmed the change: %w", coordinator, err)
+		return errs.Explain(hybrid.ErrUnreachable, "the leader %s has not confirmed the change: %w", leader, err)
 	case a.Class == 0:
 		return nil
 	case a.Class < 0 || a.Class > len(swapErrors):
-		return errs.Explain(hybrid.ErrUnreachable, "the coordinator %s has refused the change: %s", coordinator, a.Text)
+		return errs.Explain(hybrid.ErrUnreachable, "the leader %s has rejected the change: %s", leader, a.Text)
 	}
-	return errs.Explain(swapErrors[a.Class-1], "at the coordinator %s: %s", coordinator, a.Text)
+	return errs.Explain(swapErrors[a.Class-1], "at the leader %s: %s", leader, a.Text)
 }
 
 // prepareSwap checks a change as Publish and Unpublish do, and compares old with the definition in use.
-func (n *Node) prepareSwap(name string, old, next *spec.Spec) (q swapQuestion, err error) {
+func (n *Node) prepareSwap(name string, old, next *spec.Spec) (q swapRequest, err error) {
 	n.defining.Lock()
 	defer n.defining.Unlock()
 	if next == nil {
@@ -112,28 +111,28 @@ func (n *Node) prepareSwap(name string, old, next *spec.Spec) (q swapQuestion, e
 	return q, nil
 }
 
-// answerSwap makes a change for CompareAndPublish, and tells the members before it answers.
-func (n *Node) answerSwap(ctx context.Context, _ string, question []byte) ([]byte, error) {
-	var q swapQuestion
-	if err := wire.Unmarshal(question, &q); err != nil {
+// serveSwap makes a change for CompareAndPublish, and tells the members before it responds.
+func (n *Node) serveSwap(ctx context.Context, _ string, request []byte) ([]byte, error) {
+	var q swapRequest
+	if err := wire.Unmarshal(request, &q); err != nil {
 		return nil, err
 	}
 	if !n.parts.Settled() || n.inspect.Info().Leader != n.cfg.Node {
-		return nil, errors.New("it is not the coordinator now")
+		return nil, errors.New("it is not the leader now")
 	}
 	err := n.swap(parts.WithActor(ctx, q.Actor), q)
 	if err == nil {
 		n.announce(ctx, q.Name, []string{q.Name})
-		return wire.Marshal(&swapAnswer{}), nil
+		return wire.Marshal(&swapResponse{}), nil
 	}
 	class := slices.IndexFunc(swapErrors, func(class error) bool { return errors.Is(err, class) })
 	if class < 0 {
 		return nil, err
 	}
-	return wire.Marshal(&swapAnswer{Class: class + 1, Text: errtext.Plain(err)}), nil
+	return wire.Marshal(&swapResponse{Class: class + 1, Text: errtext.Plain(err)}), nil
 }
 
-func (n *Node) swap(ctx context.Context, q swapQuestion) error {
+func (n *Node) swap(ctx context.Context, q swapRequest) error {
 	n.defining.Lock()
 	defer n.defining.Unlock()
 	encoded, _ := n.catalog.register.Get(q.Name)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/jatah-io/jatah/httpapi"
 	"github.com/jatah-io/jatah/internal/decode"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/internal/errtext"
 )
 
 const tokenForm = `{name: web, role: take, token: "..."}`
@@ -55,7 +55,7 @@ type clearToken [sha256.Size]byte
 func (t *clearToken) UnmarshalText(text []byte) error {
 	digest, err := httpapi.DigestToken(string(text))
 	if err != nil {
-		return errors.New(errs.Detail(err))
+		return errors.New(errtext.Plain(err))
 	}
 	*t = digest
 	return nil
@@ -122,9 +122,9 @@ func (l *loader) readTokens(file credentialFile) {
 	switch {
 	case err == nil:
 	case list.Given():
-		list.ReportName("%s", errs.Detail(err))
+		list.ReportName("%s", errtext.Plain(err))
 	default:
-		l.problem(startOf(name), "tokens", "%s", errs.Detail(err))
+		l.problem(startOf(name), "tokens", "%s", errtext.Plain(err))
 	}
 }
 

@@ -241,8 +241,8 @@ func replacedNames(all []descriptor) (names map[string]bool) {
 }
 
 func (s *Server) limiterOf(current *ruleSet, d *descriptor) (*node.Limiter, error) {
-	limiter, ok := s.node.Lookup(d.Limit)
-	if !ok {
+	limiter, err := s.node.Resolve(d.Limit)
+	if err != nil {
 		return nil, status.Errorf(codes.FailedPrecondition, "the rules need the limit %q: define it on this node", d.Limit)
 	}
 	if d.Kind == rules.Named {
@@ -253,6 +253,6 @@ func (s *Server) limiterOf(current *ruleSet, d *descriptor) (*node.Limiter, erro
 	if kept, ok := current.limiters[key]; ok {
 		return kept, nil
 	}
-	limiter, err := limiter.With(spec.Plan{Rate: key.rate})
+	limiter, err = limiter.With(spec.Plan{Rate: key.rate})
 	return limiter, statusOf(err)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
@@ -121,7 +122,7 @@ func (b *bubble) changeAny(ctx context.Context, rng *rand.Rand, n *jatah.Node) {
 	default:
 		_, err = n.Publish(ctx, anyLimit(rng))
 	}
-	for _, known := range []error{jatah.ErrLimit, jatah.ErrUnknownLimit, errs.ErrParent, errs.ErrDefined,
+	for _, known := range []error{jatah.ErrLimit, jatah.ErrUnknownLimit, hybrid.ErrParent, errs.ErrDefined,
 		jatah.ErrClosed} {
 		if errors.Is(err, known) {
 			return

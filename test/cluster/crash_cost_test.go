@@ -170,15 +170,18 @@ func TestTheBackupDecidesWithinAShortDeadline(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := lanCluster(t, 5, 0, jatah.Limit{Name: "api", Rate: jatah.PerDay(quota)})
-				var reqs []jatah.Request
-				for _, key := range keysOwnedBy(t, c.Node(5), keys) {
-					reqs = append(reqs, jatah.Request{Limiter: limiterAt(c.Node(5), "api"), Key: key, Cost: quota / 4})
+				owned := keysOwnedBy(t, c.Node(5), keys)
+				requestsAt := func(n *jatah.Node) (reqs []jatah.Request) {
+					for _, key := range owned {
+						reqs = append(reqs, jatah.Request{Limiter: limiterAt(n, "api"), Key: key, Cost: quota / 4})
+					}
+					return reqs
 				}
-				c.Node(5).Batch(t.Context(), reqs)
+				c.Node(5).Batch(t.Context(), requestsAt(c.Node(5)))
 				time.Sleep(time.Second)
 				c.Crash(5)
 				for i, want := range []int{keys, keys, keys, 0} {
-					if got := allowed(t.Context(), c.Node(1+i/3), reqs); got != want {
+					if got := allowed(t.Context(), c.Node(1+i/3), requestsAt(c.Node(1+i/3))); got != want {
 						t.Errorf("call %d: %d keys passed, want %d", i, got, want)
 					}
 				}

@@ -60,7 +60,8 @@ func TestCallAllAlone(t *testing.T) {
 	expectReplies(t, internalNode(n).Topics().CallAll(t.Context(), "hello", []byte("x")), "n1: n1 hears x of n1")
 	expectReplies(t, internalNode(n).Topics().CallAll(t.Context(), "other", nil), "n1: unknown topic")
 	expectReplies(t, internalNode(n).Topics().CallAll(t.Context(), "", nil), "n1: unknown topic")
-	expectReplies(t, internalNode(n).Topics().CallAll(t.Context(), "hello"+strings.Repeat("o", 1000), nil), "n1: unknown topic")
+	expectReplies(t, internalNode(n).Topics().CallAll(t.Context(), "hello"+strings.Repeat("o", 1000), nil),
+		"n1: unknown topic")
 	expectReplies(t, internalNode(n).Topics().CallAll(t.Context(), "hello", make([]byte, fanout.MaxRequest+1)),
 		"n1: bad response")
 	internalNode(n).Topics().Handle("hello", nil)
@@ -104,7 +105,8 @@ func TestCallAllMembers(t *testing.T) {
 		}
 
 		internalNode(b.hosts[0].node()).Topics().Handle("hello", nil)
-		internalNode(b.hosts[2].node()).Topics().Handle("hello", func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
+		late := internalNode(b.hosts[2].node()).Topics()
+		late.Handle("hello", func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		})

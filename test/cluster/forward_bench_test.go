@@ -27,8 +27,9 @@ import (
 const ownerSeed = "JATAH_BENCH_OWNER_JOINS"
 
 func forwardConfig(name string, secret []byte, join ...string) jatah.Config {
-	return jatah.Config{Node: name, Bind: "127.0.0.1:0", Join: join, Secret: secret, HandoffTimeout: 100 * time.Millisecond,
-		Logger: slog.New(slog.DiscardHandler), ForwardTimeout: time.Second}
+	return jatah.Config{Node: name, Bind: "127.0.0.1:0", Join: join, Secret: secret,
+		HandoffTimeout: 100 * time.Millisecond,
+		Logger:         slog.New(slog.DiscardHandler), ForwardTimeout: time.Second}
 }
 
 var strictLimit = jatah.Limit{Name: "api", Rate: jatah.PerSecond(3e9), Burst: 1 << 40, Mode: jatah.Strict}

@@ -12,7 +12,6 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
 
@@ -218,7 +217,8 @@ func TestAFloodOfIdempotencyKeysLeavesCapacityForOthers(t *testing.T) {
 		time.Sleep(time.Second)
 		take := func(node int, scope string, id int) jatah.Decision {
 			n := c.Node(node)
-			return jatah.Decision(internalNode(n).Idempotent(scope, fmt.Sprint(id)).Take(context.Background(), internal(limiterAt(n, "budget")), "k", 1))
+			once := internalNode(n).Idempotent(scope, fmt.Sprint(id))
+			return jatah.Decision(once.Take(context.Background(), internal(limiterAt(n, "budget")), "k", 1))
 		}
 		owner := c.owner()
 		memory := func() int64 { return c.Node(owner).Inspect().Stats().Memory.Used }
@@ -227,7 +227,7 @@ func TestAFloodOfIdempotencyKeysLeavesCapacityForOthers(t *testing.T) {
 		for passed < 20_000 && take(owner, "flood", passed).OK {
 			passed++
 		}
-		if d := take(1, "flood", passed); !errors.Is(d.Err, errs.ErrIdempotencyFull) || passed < 1000 {
+		if d := take(1, "flood", passed); !errors.Is(d.Err, hybrid.ErrIdempotencyFull) || passed < 1000 {
 			t.Fatalf("after %d takes: %+v", passed, d)
 		}
 		if grown := memory() - before; grown < cfg.MaxMemory/32 || grown > cfg.MaxMemory/8 {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -68,7 +68,7 @@ func TestAPlanIsNamedByTheCaller(t *testing.T) {
 	node := testnode.Start(t, jatah.Config{})
 	api := testnode.Limit(t, node, jatah.Limit{Name: "api", Rate: jatah.PerDay(10), Burst: 10,
 		Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerDay(100), Burst: 100}}})
-	if _, err := api.Plan("gold"); !errors.Is(err, errs.ErrUnknownPlan) {
+	if _, err := api.Plan("gold"); !errors.Is(err, spec.ErrUnknownPlan) {
 		t.Errorf("a plan that does not exist: %v", err)
 	}
 	pro, err := api.Plan("pro")

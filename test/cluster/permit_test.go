@@ -13,7 +13,6 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid"
-	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/testkit/facts"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -135,12 +134,12 @@ func TestPermitsAreNotTokens(t *testing.T) {
 		"refund": jobs.Refund(ctx, "k", 1).Err,
 		"charge": jobs.Charge(ctx, "k", 1).Err, "reset": jobs.Reset(ctx, "k"),
 		"batch": n.Batch(ctx, []jatah.Request{{Limiter: jobs, Key: "k", Cost: 1}})[0].Err} {
-		if !errors.Is(err, errs.ErrConcurrency) {
+		if !errors.Is(err, hybrid.ErrConcurrency) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
 	for _, ttl := range []time.Duration{-1, time.Minute + 1} {
-		if _, d := jobs.Acquire(ctx, "k", ttl); !errors.Is(d.Err, errs.ErrTTL) {
+		if _, d := jobs.Acquire(ctx, "k", ttl); !errors.Is(d.Err, hybrid.ErrTTL) {
 			t.Errorf("a life of %v: %+v", ttl, d)
 		}
 	}
@@ -148,10 +147,10 @@ func TestPermitsAreNotTokens(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, d := api.Acquire(ctx, "k", 0); !errors.Is(d.Err, errs.ErrNotConcurrency) {
+	if _, d := api.Acquire(ctx, "k", 0); !errors.Is(d.Err, hybrid.ErrNotConcurrency) {
 		t.Errorf("%+v", d)
 	}
-	if err := internal(api).Release(ctx, "k", "x"); !errors.Is(err, errs.ErrNotConcurrency) {
+	if err := internal(api).Release(ctx, "k", "x"); !errors.Is(err, hybrid.ErrNotConcurrency) {
 		t.Error(err)
 	}
 	var none *jatah.Permit
@@ -325,7 +324,8 @@ func (b *bubble) unanswered() (n uint64) {
 // owesNothing says that no node has anything left to tell an owner.
 func (b *bubble) owesNothing() bool {
 	time.Sleep(50 * time.Millisecond)
-	return !slices.ContainsFunc(b.hosts, func(h *host) bool { return internalNode(h.life.Load().node).Engine().Stats().Debts > 0 })
+	inDebt := func(h *host) bool { return internalNode(h.node()).Engine().Stats().Debts > 0 }
+	return !slices.ContainsFunc(b.hosts, inDebt)
 }
 
 // releaseElsewhere acquires a permit at one host, renews it at another, and releases it at all hosts at once.

@@ -12,7 +12,6 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -48,7 +47,7 @@ func TestForIsWhatHoldsForAKey(t *testing.T) {
 			l := plan(t, api, c.named)
 			got := internal(l).LimitFor(c.key)
 			if got.Plan != c.plan || got.Burst != c.burst || got.Plans != nil || got.Overrides != nil ||
-				got.Name != "api" || got.Costs["/export"] != 15 {
+				got.Name != "api" || internal(l).Cost("/export") != 15 {
 				t.Errorf("%+v: %q, %+v", c, got.Plan, got)
 			}
 			if d := l.Take(t.Context(), c.key, c.burst+1); d.OK || d.RetryAfter != jatah.Never ||
@@ -71,7 +70,7 @@ func TestForIsWhatHoldsForAKey(t *testing.T) {
 		if _, err := testnode.Define(n, less); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := api.Plan("free"); !errors.Is(err, errs.ErrUnknownPlan) {
+		if _, err := api.Plan("free"); !errors.Is(err, spec.ErrUnknownPlan) {
 			t.Errorf("a plan that was removed: %v", err)
 		}
 		if d := free.Take(t.Context(), "z", 10); !d.OK {

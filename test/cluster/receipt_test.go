@@ -32,7 +32,8 @@ func TestSettleRejectsBadInputAndChangesNothing(t *testing.T) {
 			"negative cost":   {receiptOf("k", -1, d), 0},
 			"negative actual": {receiptOf("k", 20, d), math.MinInt64},
 		} {
-			if got := internal(child).Settle(t.Context(), c.receipt, c.actual, 0); got.OK || !errors.Is(got.Err, jatah.ErrInvalid) {
+			got := internal(child).Settle(t.Context(), c.receipt, c.actual, 0)
+			if got.OK || !errors.Is(got.Err, jatah.ErrInvalid) {
 				t.Errorf("%s: %+v", name, got)
 			}
 		}

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
-	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -60,7 +60,7 @@ func TestReservationsAreSettledAtTheTrueCost(t *testing.T) {
 					if got := left(t, l); got != 60 {
 						t.Errorf("%v tokens are left while it is open, want 60", got)
 					}
-					if s := r.Commit(t.Context(), -1); !errors.Is(s.Err, errs.ErrNegativeCost) {
+					if s := r.Commit(t.Context(), -1); !errors.Is(s.Err, hybrid.ErrNegativeCost) {
 						t.Errorf("a negative cost: %+v", s)
 					}
 					if d := c.settle(r); !d.OK || d.Err != nil {
@@ -113,7 +113,7 @@ func TestReservationsThatAreDeniedOrForgotten(t *testing.T) {
 			if r, d := l.Reserve(t.Context(), "k", 60, 0); r.ID() != "" || d.OK || d.RetryAfter == 0 || d.Err != nil {
 				t.Errorf("a second that does not fit: %v, %+v", r, d)
 			}
-			if r, d := l.Reserve(t.Context(), "k", -1, 0); r.ID() != "" || !errors.Is(d.Err, errs.ErrNegativeCost) {
+			if r, d := l.Reserve(t.Context(), "k", -1, 0); r.ID() != "" || !errors.Is(d.Err, hybrid.ErrNegativeCost) {
 				t.Errorf("a negative estimate: %v, %+v", r, d)
 			}
 			time.Sleep(node.DefaultReservationTTL + time.Second)

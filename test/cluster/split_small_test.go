@@ -18,8 +18,7 @@ func TestSplitServesItsRateWithFewerTokensThanNodes(t *testing.T) {
 		b.start(3)
 		for _, name := range []string{"api", "30/s,burst=1,mode=split"} {
 			take := func(turn int) jatah.Decision {
-				l, _ := b.hosts[turn%3].node().Lookup(name)
-				return l.Take(context.Background(), "small", 1)
+				return limiterAt(b.hosts[turn%3].node(), name).Take(context.Background(), "small", 1)
 			}
 			for turn := range 60 {
 				if d := take(turn); !d.OK {

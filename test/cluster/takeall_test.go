@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -196,10 +196,10 @@ func TestTakeAllTellsBadInput(t *testing.T) {
 	api := limiterAt(n, "api")
 	good := jatah.Request{Limiter: api, Key: "u", Cost: 1}
 	for want, bad := range map[error]jatah.Request{
-		jatah.ErrInvalid:     {Key: "u", Cost: 1},
-		errs.ErrKeyEmpty:     {Limiter: api, Cost: 1},
-		errs.ErrKeyTooLong:   {Limiter: api, Key: string(make([]byte, jatah.MaxKey+1)), Cost: 1},
-		errs.ErrNegativeCost: {Limiter: api, Key: "u", Cost: -1},
+		jatah.ErrInvalid:       {Key: "u", Cost: 1},
+		hybrid.ErrKeyEmpty:     {Limiter: api, Cost: 1},
+		hybrid.ErrKeyTooLong:   {Limiter: api, Key: string(make([]byte, jatah.MaxKey+1)), Cost: 1},
+		hybrid.ErrNegativeCost: {Limiter: api, Key: "u", Cost: -1},
 	} {
 		r := n.TakeAll(t.Context(), []jatah.Request{good, bad})
 		if r.OK || !errors.Is(r.Err, want) || !errors.Is(r.Decisions[1].Err, want) || r.Decisions[0].Err != nil {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/internal/node/errs"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 )
@@ -230,9 +230,9 @@ func TestWaitDeniesAtOnce(t *testing.T) {
 	}{
 		{name: "above the burst", cost: 6, want: jatah.ErrImpossible},
 		{name: "rate 0", rate: jatah.PerSecond(0), cost: 1, want: jatah.ErrImpossible},
-		{name: "negative", cost: -1, want: errs.ErrNegativeCost},
-		{name: "no key", key: "-", cost: 1, want: errs.ErrKeyEmpty},
-		{name: "long key", key: string(make([]byte, jatah.MaxKey+1)), cost: 1, want: errs.ErrKeyTooLong},
+		{name: "negative", cost: -1, want: hybrid.ErrNegativeCost},
+		{name: "no key", key: "-", cost: 1, want: hybrid.ErrKeyEmpty},
+		{name: "long key", key: string(make([]byte, jatah.MaxKey+1)), cost: 1, want: hybrid.ErrKeyTooLong},
 		{name: "an ended context", ctx: cancelled, cost: 1, want: context.Canceled},
 	} {
 		for _, busy := range []bool{false, true} {

@@ -23,25 +23,16 @@ var (
 
 // These causes wrap jatah.ErrInvalid.
 var (
-	ErrKeyEmpty       = hybrid.ErrKeyEmpty
-	ErrKeyTooLong     = hybrid.ErrKeyTooLong
-	ErrUnknownPlan    = spec.ErrUnknownPlan
-	ErrCosts          = fmt.Errorf("%w: a commit needs one cost for each request", hybrid.ErrInvalid)
-	ErrSplit          = hybrid.ErrSplit
-	ErrUnknownNode    = fmt.Errorf("%w: unknown node", hybrid.ErrInvalid)
-	ErrCursor         = fmt.Errorf("%w: bad cursor", hybrid.ErrInvalid)
-	ErrAlive          = fmt.Errorf("%w: the member is alive", hybrid.ErrInvalid)
-	ErrNegativeCost   = hybrid.ErrNegativeCost
-	ErrConcurrency    = hybrid.ErrConcurrency
-	ErrNotConcurrency = hybrid.ErrNotConcurrency
-	ErrTTL            = hybrid.ErrTTL
+	ErrCosts       = fmt.Errorf("%w: a commit needs one cost for each request", hybrid.ErrInvalid)
+	ErrUnknownNode = fmt.Errorf("%w: unknown node", hybrid.ErrInvalid)
+	ErrCursor      = fmt.Errorf("%w: bad cursor", hybrid.ErrInvalid)
+	ErrAlive       = fmt.Errorf("%w: the member is alive", hybrid.ErrInvalid)
 )
 
 // These causes wrap jatah.ErrLimit.
 var (
 	ErrDefined = fmt.Errorf("%w: this node's own program or file defines the limit", spec.ErrLimit)
-	ErrFull    = fmt.Errorf("%w: no room", spec.ErrLimit)
-	ErrParent  = hybrid.ErrParent
+	ErrFull    = fmt.Errorf("%w: capacity exceeded", spec.ErrLimit)
 )
 
 // ErrStateLocked means that another process uses this node's state file. It wraps jatah.ErrConfig.
@@ -49,12 +40,6 @@ var ErrStateLocked = fmt.Errorf("%w: the state is in use", cluster.ErrConfig)
 
 // ErrNotSaved means that the file of published limits and overrides could not be written.
 var ErrNotSaved = errtext.New("jatah", "published limits and overrides not written")
-
-// ErrTooManyInline means that a definition in a request has found no room. It wraps jatah.ErrOverflow.
-var ErrTooManyInline = hybrid.ErrTooManyInline
-
-// ErrIdempotencyFull means that an idempotency key has found no room. It wraps jatah.ErrOverflow.
-var ErrIdempotencyFull = hybrid.ErrIdempotencyFull
 
 // ErrNotReady is wrapped by every error of jatah.Node.Ready.
 var ErrNotReady = errors.New("jatah: not ready")
@@ -65,7 +50,7 @@ var ErrAwaitsBackups = fmt.Errorf("%w", ErrNotReady)
 // Decides reports whether a node decides requests, given the result of its Ready.
 func Decides(ready error) bool { return ready == nil || errors.Is(ready, ErrAwaitsBackups) }
 
-// LimitError says which limit of a set was refused.
+// LimitError says which limit of a set was rejected.
 type LimitError struct {
 	Limit string // the name as it was given, even if it is not valid
 	Err   error  // wraps jatah.ErrLimit
@@ -82,6 +67,3 @@ func Explain(class error, format string, args ...any) error {
 	detail := fmt.Errorf(format, args...)
 	return errtext.With(fmt.Errorf("%w: %w", class, detail), detail.Error())
 }
-
-// Detail returns the detail of an error of [Explain], without the class. It is [errtext.Plain].
-func Detail(err error) string { return errtext.Plain(err) }

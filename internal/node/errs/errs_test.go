@@ -4,6 +4,8 @@ import (
 	"errors"
 	"io"
 	"testing"
+
+	"github.com/jatah-io/jatah/internal/errtext"
 )
 
 func TestAnExplainedErrorKeepsItsClassAndCause(t *testing.T) {
@@ -11,10 +13,10 @@ func TestAnExplainedErrorKeepsItsClassAndCause(t *testing.T) {
 	if !errors.Is(err, ErrNotReady) || !errors.Is(err, io.EOF) {
 		t.Errorf("%v does not match its class and its cause", err)
 	}
-	if got := Detail(err); got != "seed 2: EOF" || err.Error() != ErrNotReady.Error()+": "+got {
+	if got := errtext.Plain(err); got != "seed 2: EOF" || err.Error() != ErrNotReady.Error()+": "+got {
 		t.Errorf("the detail of %q is %q", err, got)
 	}
-	if got := Detail(io.EOF); got != io.EOF.Error() {
+	if got := errtext.Plain(io.EOF); got != io.EOF.Error() {
 		t.Errorf("the detail of another error is %q", got)
 	}
 }

@@ -5,34 +5,35 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/node/errs"
 	"github.com/jatah-io/jatah/internal/wire"
 )
 
 // A rolling restart stops the next node as soon as this one is ready. Any partition may have a new backup by then, also
-// between two other members, and it would lose the records that are not copied yet. So a node that has joined asks
+// between two other members, and it would lose the records that are not copied yet. So a node that has joined polls
 // all members for their under-replicated partitions, and becomes ready when there are none.
 
 const (
 	backupsTopic = "jatah.backups"
 	// maxBackupWait bounds the wait, because a backup that is full or unreachable must not block a deployment.
 	maxBackupWait = time.Minute
-	// backupPoll is the pause before a member is asked again, and backupTimeout the wait for its answer.
+	// backupPoll is the interval between two requests to a member, and backupTimeout the timeout of each.
 	backupPoll    = 100 * time.Millisecond
 	backupTimeout = time.Second
 )
 
-// backupStatus is one member's answer on backupsTopic.
+// backupStatus is one member's response on backupsTopic.
 type backupStatus struct {
-	Table           uint64 // the version of its member table
+	Epoch           uint64 // of its membership view
 	UnderReplicated int
 }
 
-// AnswerBackups lets other members ask for the state of this node's backups. Call it before the node joins.
-func (p *Node) AnswerBackups() {
+// ServeBackups lets other members query the state of this node's backups. Call it before the node joins.
+func (p *Node) ServeBackups() {
 	p.Topics.Handle(backupsTopic, func(context.Context, string, []byte) ([]byte, error) {
-		table := p.Engine.Info().Epoch // read first, so that the count is never of an older table
-		return wire.Marshal(&backupStatus{Table: table, UnderReplicated: p.Engine.UnderReplicated()}), nil
+		epoch := p.Engine.Info().Epoch // read first, so that the count is never of an older view
+		return wire.Marshal(&backupStatus{Epoch: epoch, UnderReplicated: p.Engine.UnderReplicated()}), nil
 	})
 }
 
@@ -55,7 +56,7 @@ func (p *Node) AwaitBackups(done <-chan struct{}) {
 			close(p.Replicated)
 			return
 		}
-		if ctx.Err() == nil { // a question that the deadline has cut short says nothing about the member
+		if ctx.Err() == nil { // a request that the deadline has interrupted says nothing about the member
 			p.backupWait.Store(&err)
 		}
 		select {
@@ -65,7 +66,7 @@ func (p *Node) AwaitBackups(done <-chan struct{}) {
 			return
 		}
 	}
-	p.Logger.Warn("ready without complete backups", "after", maxBackupWait, "reason", errs.Detail(p.whyNotReplicated()))
+	p.Logger.Warn("ready without complete backups", "after", maxBackupWait, "reason", errtext.Plain(p.whyNotReplicated()))
 	close(p.Replicated)
 }
 
@@ -77,21 +78,21 @@ func (p *Node) whyNotReplicated() error {
 	return errs.Explain(errs.ErrAwaitsBackups, "waiting for backups")
 }
 
-// checkBackups returns nil if all members have complete backups under this node's member table. It stops at the first
-// member that has not. confirmed holds, by member, the table under which it need not be asked again. So a large
-// cluster that starts at once sends about one question for each pair of members.
+// checkBackups returns nil if all members have complete backups in this node's membership view. It stops at the first
+// member that has not. confirmed holds, by member, the epoch in which it need not be polled again. So a large
+// cluster that starts at once sends about one request for each pair of members.
 func (p *Node) checkBackups(ctx context.Context, confirmed map[string]uint64) error {
 	own := p.Engine.Health()
 	for _, member := range own.Members {
 		if confirmed[member] == own.Epoch {
 			continue
 		}
-		status, err := p.askBackups(ctx, member)
+		status, err := p.fetchBackups(ctx, member)
 		switch {
 		case err != nil:
-			return fmt.Errorf("%s does not answer", member)
-		case status.Table != own.Epoch:
-			return fmt.Errorf("%s has another member table", member)
+			return fmt.Errorf("%s does not respond", member)
+		case status.Epoch != own.Epoch:
+			return fmt.Errorf("%s has another membership view", member)
 		case status.UnderReplicated > 0:
 			return fmt.Errorf("%s has %d under-replicated partitions", member, status.UnderReplicated)
 		}
@@ -100,7 +101,7 @@ func (p *Node) checkBackups(ctx context.Context, confirmed map[string]uint64) er
 	return nil
 }
 
-func (p *Node) askBackups(ctx context.Context, member string) (status backupStatus, err error) {
+func (p *Node) fetchBackups(ctx context.Context, member string) (status backupStatus, err error) {
 	ctx, cancel := context.WithTimeout(ctx, backupTimeout)
 	defer cancel()
 	answer, err := p.Topics.Call(ctx, member, backupsTopic, nil)

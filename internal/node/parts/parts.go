@@ -1,5 +1,4 @@
-// Package node has the parts of a node that the root package shares with package inspect. The packages below it
-// implement features of the root package, such as waiting and state files.
+// Package parts holds the state of a node that package node shares with package inspect, which it imports.
 package parts
 
 import (
@@ -17,16 +16,16 @@ import (
 	"github.com/jatah-io/jatah/internal/node/statefile"
 )
 
-// Parts are the parts of one node. jatah.Open sets the fields, and they do not change after it returns.
+// Node has the parts of one node. node.Open sets the fields, and they do not change after it returns.
 type Node struct {
-	// These fields are copied from jatah.Config. Zero still means the default.
+	// These fields are copied from node.Config. Zero still means the default.
 	Name, HTTP, Redis, Version          string
 	SyncInterval, HandoffTimeout, Grace time.Duration
 	Expect                              int
 	Logger                              *slog.Logger
 
 	Engine  *hybrid.Engine
-	Cluster *cluster.Cluster // nil: the node runs alone
+	Cluster *cluster.Cluster // nil for a standalone node
 	State   *statefile.Dir   // nil: nothing is kept on disk
 	Topics  *fanout.Topics
 	Catalog
@@ -46,7 +45,7 @@ type Catalog interface {
 	Published(limit string) bool
 }
 
-// Watcher turns the changes of a node into events. Package inspect implements it, and the root package drives it.
+// Watcher turns the changes of a node into events. Package inspect implements it, and package node drives it.
 type Watcher interface {
 	// View takes in a new list of members.
 	View(v *cluster.View, now time.Time)
@@ -117,7 +116,7 @@ func (p *Node) whyNotSettled() error {
 			"most seeds do not answer yet; start the other nodes, or correct Config.Join "+
 				"(cluster.join). Without an answer this node starts its own cluster after Config.Grace")
 	}
-	return errs.Explain(errs.ErrNotReady, "waiting for a place in the member table")
+	return errs.Explain(errs.ErrNotReady, "waiting for a place in the membership view")
 }
 
 func isClosed(signal <-chan struct{}) bool {

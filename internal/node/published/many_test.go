@@ -111,12 +111,12 @@ func TestTheEstimateOfMemoryHolds(t *testing.T) {
 		return int(m.HeapAlloc)
 	}
 	changes := map[string]func(o *jatah.Override, i int64){
-		"block":         func(o *jatah.Override, _ int64) { o.Block = true },
-		"plan":          func(o *jatah.Override, _ int64) { o.Plan = "pro" },
-		"equal amounts": func(o *jatah.Override, _ int64) { o.Rate = jatah.PerMinute(500) },
-		"own amounts":   func(o *jatah.Override, i int64) { o.Rate = jatah.PerMinute(1 + i) },
+		"block":       func(o *jatah.Override, _ int64) { o.Block = true },
+		"plan":        func(o *jatah.Override, _ int64) { o.Plan = "pro" },
+		"equal quota": func(o *jatah.Override, _ int64) { o.Rate = jatah.PerMinute(500) },
+		"own quota":   func(o *jatah.Override, i int64) { o.Rate = jatah.PerMinute(1 + i) },
 	}
-	for _, kind := range scale.Rows(2, "block", "own amounts", "plan", "equal amounts") {
+	for _, kind := range scale.Rows(2, "block", "own quota", "plan", "equal quota") {
 		n := alone(t, withAPI(""))
 		before := heap()
 		list := make([]jatah.Override, many)

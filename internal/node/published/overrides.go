@@ -52,7 +52,7 @@ func (o *Override) ownMemory() int64 {
 }
 
 // variant returns an id for the handle that the engine makes for the override, and an estimate of its bytes.
-// Overrides of one limit share the handle if they have the same amounts, or the same Plan. A block has none.
+// Overrides of one limit share the handle if they have the same quota, or the same Plan. A block has none.
 func (o *Override) variant() (id string, memory int64) {
 	const fixed, perRate = 1408, 256
 	if o.Block {

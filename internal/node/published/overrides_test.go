@@ -61,7 +61,7 @@ func take(t *testing.T, n *jatah.Node, key string, cost int64) jatah.Decision {
 	return limiter.Take(t.Context(), key, cost)
 }
 
-// wantBlocked checks that the nodes list exactly these keys, and refuse them.
+// wantBlocked checks that the nodes list exactly these keys, and deny them.
 func wantBlocked(t *testing.T, want string, nodes ...*jatah.Node) {
 	t.Helper()
 	for _, n := range nodes {
@@ -261,7 +261,7 @@ func TestEndedOverridesGiveTheirMemoryBack(t *testing.T) {
 	})
 }
 
-func TestEqualAmountsAreChargedOnce(t *testing.T) {
+func TestEqualQuotaAreChargedOnce(t *testing.T) {
 	cfg := withAPI("")
 	cfg.MaxMemory = node.MinMemory
 	n := alone(t, cfg)

@@ -212,7 +212,7 @@ func TestFewerNodesWithTheirOldNamesFindAllFiles(t *testing.T) {
 	})
 }
 
-// The former owner writes a file without the keys that it has handed over. Then the power fails.
+// The former owner writes a file without the keys that it has handed off. Then the power fails.
 func TestNewNodesSaveTheirKeysBeforeTheFormerOwnerForgetsThem(t *testing.T) {
 	inFleet(t, 300, func(f *fleet) {
 		secondWrite := time.Now().Add(2 * statefile.Interval)

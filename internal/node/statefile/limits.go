@@ -121,7 +121,7 @@ func (d *Dir) writeLimits() error {
 // saveLimits appends a frame, or else writes a snapshot with the pending changes. The caller holds d.limits.
 func (d *Dir) saveLimits(frame []byte, pending ...cluster.Change) error {
 	size := frameHeader + len(frame)
-	if size > d.limits.room {
+	if size > d.limits.appendable {
 		return d.replaceLimits(pending)
 	}
 	if len(frame) == 0 {
@@ -130,7 +130,7 @@ func (d *Dir) saveLimits(frame []byte, pending ...cluster.Change) error {
 	if err := appendFrame(d.limitsPath(), frame); err != nil {
 		return d.replaceLimits(pending)
 	}
-	d.limits.room -= size
+	d.limits.appendable -= size
 	return nil
 }
 
@@ -147,10 +147,10 @@ func (d *Dir) replaceLimits(pending []cluster.Change) error {
 		return err
 	})
 	d.limits.dirty = err != nil
-	d.limits.room = 0
+	d.limits.appendable = 0
 	if err == nil {
 		if len(data) >= smallSnapshot {
-			d.limits.room = len(data)
+			d.limits.appendable = len(data)
 		}
 		return nil
 	}
@@ -170,7 +170,7 @@ func (d *Dir) limitsDirty() bool {
 	return d.limits.dirty
 }
 
-// runLimits writes after each change, and repeats a failed write at every interval.
+// runLimits writes after each change, and retries a failed write at every interval.
 func (d *Dir) runLimits(every time.Duration) {
 	t := time.NewTicker(every)
 	defer t.Stop()

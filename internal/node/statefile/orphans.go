@@ -85,7 +85,7 @@ func (d *Dir) runOrphans() {
 	}
 }
 
-// eachOrphan reads one orphan after the other. It returns false if it must stop early, as when owners have no room.
+// eachOrphan reads one orphan after the other. It returns false if it must stop early, as when owners are full.
 func (d *Dir) eachOrphan(read func(stateFile) bool) (done bool) {
 	taken := false
 	for _, f := range d.otherFiles() {

@@ -36,7 +36,7 @@ import (
 // Config says what a Dir keeps, and where.
 type Config struct {
 	Dir           string
-	Node, Cluster string        // the files of other clusters are refused
+	Node, Cluster string        // the files of other clusters are rejected
 	Interval      time.Duration // between two writes; 0: 5 s
 	SyncInterval  time.Duration // of the engine
 	Engine        *hybrid.Engine
@@ -70,7 +70,7 @@ type Dir struct {
 		sync.Mutex           // guards these fields and the file of published limits
 		warnedAt   time.Time // when a failure was last logged
 		dirty      bool      // the file may differ from the register, because a write has failed
-		room       int       // bytes that may be appended before the next snapshot
+		appendable int       // bytes that may be appended before the next snapshot
 		closed     bool
 	}
 }
@@ -143,7 +143,7 @@ func (d *Dir) load() error {
 	if err := d.loadLimits(d.limitsPath(), d.limitsHeader()); err != nil {
 		return err
 	}
-	d.cfg.Restored() // a key must find the amounts of its override
+	d.cfg.Restored() // a key must find the quota of its override
 	return d.loadKeys(d.path, d.header())
 }
 
@@ -204,7 +204,7 @@ func readState(data []byte, want stateHeader) ([]byte, error) {
 	var h stateHeader
 	err := json.Unmarshal(line, &h)
 	if !ok || err != nil || h.Format != want.Format {
-		return nil, fmt.Errorf("%w: its header is wrong", errForeign)
+		return nil, fmt.Errorf("%w: its header is invalid", errForeign)
 	}
 	if h.Version != want.Version {
 		return nil, fmt.Errorf("%w: its format is version %d, this program reads version %d; "+
@@ -250,7 +250,7 @@ func (d *Dir) runKeys(every time.Duration) {
 	}
 }
 
-// runArrivals saves the keys that other nodes have handed over. Those nodes may forget them before the next interval.
+// runArrivals saves the keys that other nodes have handed off. Those nodes may forget them before the next interval.
 func (d *Dir) runArrivals() {
 	for d.sleep(arrivalTicks * d.cfg.SyncInterval) {
 		if d.cfg.Engine.Arrivals() != d.arrivals.Load() {
@@ -372,7 +372,7 @@ func stateName(node string) string {
 			fmt.Fprintf(&b, "%%%02X", c)
 		}
 	}
-	const most = 160 // leaves room for suffixes within 255 bytes
+	const most = 160 // leaves space for suffixes within 255 bytes
 	if b.Len() <= most {
 		return b.String()
 	}

@@ -135,7 +135,7 @@ func TestStateIsWrittenWhileTheNodeRuns(t *testing.T) {
 	})
 }
 
-func TestStateInUseIsRefused(t *testing.T) {
+func TestStateInUseIsRejected(t *testing.T) {
 	dir := t.TempDir()
 	n, _, _ := begin(t, dir, "n1")
 	_, err := testnode.TryOpen(t.Context(), jatah.Config{Node: "n1", StateDir: dir, Logger: slog.New(slog.DiscardHandler)})
@@ -153,7 +153,7 @@ func TestStateDirThatCannotBe(t *testing.T) {
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := testnode.TryOpen(t.Context(), jatah.Config{Node: "n1", StateDir: file}); !errors.Is(err, jatah.ErrConfig) ||
+	if _, err := jatah.Start(t.Context(), jatah.Config{Node: "n1", StateDir: file}); !errors.Is(err, jatah.ErrConfig) ||
 		!strings.Contains(err.Error(), "StateDir") {
 		t.Errorf("%v", err)
 	}
@@ -316,7 +316,7 @@ func TestAClockThatWentBackCostsOneWindow(t *testing.T) {
 				t.Fatalf("%s: %+v", algorithm, d)
 			}
 			if time.Sleep(d.RetryAfter); !l.Take(t.Context(), "k", 1).OK {
-				t.Errorf("%s: refused after the wait of %v", algorithm, d.RetryAfter)
+				t.Errorf("%s: rejected after the wait of %v", algorithm, d.RetryAfter)
 			}
 		})
 	}

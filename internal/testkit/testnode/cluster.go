@@ -16,7 +16,7 @@ import (
 // linger is the time for which probes and dials of the failure detector may outlast their node.
 const linger = 2 * time.Minute
 
-// Cluster is a set of hosts on a network in memory. Use it only in a synctest bubble. It is safe for concurrent use.
+// Cluster is a set of hosts on an in-memory network. Use it only in a synctest bubble. It is safe for concurrent use.
 //
 // Host i has the address Addr(i), and runs one node at a time. The first host is 1. All nodes crash when the test ends.
 type Cluster struct {
@@ -103,7 +103,7 @@ func (c *Cluster) TryOpen(i int, cfg jatah.Config) (*jatah.Node, error) {
 	return node, nil
 }
 
-// Crash ends the node of host i as kill -9 does: the other nodes get no hand-off and no goodbye. It does not wait.
+// Crash ends the node of host i as kill -9 does: the other nodes get no handoff and no leave message. It does not wait.
 // The channel closes when the node has shut down. Unlike a killed process, the node still writes its state file.
 func (c *Cluster) Crash(i int) (ended <-chan struct{}) {
 	c.mu.Lock()

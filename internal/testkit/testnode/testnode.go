@@ -1,4 +1,4 @@
-// Package testnode starts nodes for tests, alone or on a network in memory.
+// Package testnode starts nodes for tests, standalone or on an in-memory network.
 //
 // A node logs nothing unless its Config has a Logger, and it is closed when the test ends. In a synctest bubble, pass
 // the bubble's own T. Each function fails the test on an error, so call it from the test's goroutine.
@@ -130,7 +130,7 @@ func convert(to, from reflect.Value) {
 	}
 }
 
-// Addr returns the address of host i on a network in memory. The first host is 1.
+// Addr returns the address of host i on an in-memory network. The first host is 1.
 func Addr(i int) string { return fmt.Sprintf("10.0.%d.%d:7946", i/256, i%256) }
 
 // Transport returns the value for Config.Transport of the host at addr. A test in a bubble uses a [Cluster] instead.

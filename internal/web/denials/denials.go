@@ -61,8 +61,8 @@ func (l *Log) note(limit, key string, retry time.Duration, inline bool) {
 		return
 	}
 	l.mu.Lock()
-	noRoom := len(l.recent) >= manyLimits && l.recent[limit] == nil
-	if inline && noRoom {
+	full := len(l.recent) >= manyLimits && l.recent[limit] == nil
+	if inline && full {
 		limit = "(inline)"
 	}
 	if r := l.recent[limit]; r != nil {

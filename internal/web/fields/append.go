@@ -32,12 +32,12 @@ func AppendMillis(b []byte, d time.Duration) []byte {
 
 // appendLimitItem writes the member of the RateLimit list for one policy.
 func appendLimitItem(b []byte, name string, d *hybrid.Decision) []byte {
-	return appendAmounts(appendItemName(b, name), d)
+	return appendRemaining(appendItemName(b, name), d)
 }
 
 func appendItemName(b []byte, name string) []byte { return append(appendSFString(b, name), ";r="...) }
 
-func appendAmounts(b []byte, d *hybrid.Decision) []byte {
+func appendRemaining(b []byte, d *hybrid.Decision) []byte {
 	b = appendSFInt(b, d.Remaining)
 	if resets(d) {
 		b = append(b, ";t="...)

@@ -189,7 +189,7 @@ func hidden(items []Item, i int) bool {
 }
 
 // Tighter reports whether an item restricts the client more than the other one. A limit in dry run restricts nobody,
-// so it gives way to an enforced limit, unless its parent has refused.
+// so it gives way to an enforced limit, unless its parent has denied.
 func (i Item) Tighter(than Item) bool {
 	if i.advisory() != than.advisory() {
 		return than.advisory()
@@ -199,8 +199,8 @@ func (i Item) Tighter(than Item) bool {
 
 func (i Item) advisory() bool { return i.Limit.DryRun && i.Decision.OK }
 
-// tighter reports whether d restricts the client more than the other decision. A refusal beats an admission. Among
-// refusals the longer wait wins. Among admissions the smaller Remaining wins.
+// tighter reports whether d restricts the client more than the other decision. A denial beats an admission. Among
+// denials the longer wait wins. Among admissions the smaller Remaining wins.
 func tighter(d, than *hybrid.Decision) bool {
 	switch {
 	case d.OK != than.OK:

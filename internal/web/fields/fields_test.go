@@ -19,7 +19,7 @@ func left(n int64, reset time.Duration) *hybrid.Decision {
 	return &hybrid.Decision{OK: true, Remaining: n, ResetAfter: reset}
 }
 
-func refused(wait time.Duration) *hybrid.Decision {
+func denied(wait time.Duration) *hybrid.Decision {
 	return &hybrid.Decision{RetryAfter: wait, ResetAfter: wait}
 }
 
@@ -50,14 +50,14 @@ func TestSeveralLimitsShareTheFields(t *testing.T) {
 		{Options{}, 0, []Item{{burst, left(99, 50*time.Second)}, {daily, left(999, 86390*time.Second)}},
 			`"burst";r=99;t=50, "daily";r=999;t=86390 | "burst";q=100;w=60, "daily";q=1000;w=86400 | 100 99 50 |  | `},
 		{Options{Legacy: true}, 50 * time.Second,
-			[]Item{{burst, refused(50 * time.Second)}, {daily, left(0, time.Hour)}},
+			[]Item{{burst, denied(50 * time.Second)}, {daily, left(0, time.Hour)}},
 			`"burst";r=0;t=50, "daily";r=0;t=3600 | "burst";q=100;w=60, ` +
 				`"daily";q=1000;w=86400 | 100 0 50 | 100 0 50 | 50`},
-		{Options{OmitRateLimit: true, OmitXRateLimit: true}, time.Nanosecond, []Item{{burst, refused(1)}},
+		{Options{OmitRateLimit: true, OmitXRateLimit: true}, time.Nanosecond, []Item{{burst, denied(1)}},
 			` |  |  |  | 1`},
 		{Options{OmitRateLimit: true, ResetEpoch: true}, bucket.Never,
-			[]Item{{burst, refused(bucket.Never)}, {daily, refused(time.Second)}}, ` |  | 100 0 |  | `},
-		{Options{OmitRateLimit: true, ResetEpoch: true}, time.Second, []Item{{daily, refused(time.Second)}},
+			[]Item{{burst, denied(bucket.Never)}, {daily, denied(time.Second)}}, ` |  | 100 0 |  | `},
+		{Options{OmitRateLimit: true, ResetEpoch: true}, time.Second, []Item{{daily, denied(time.Second)}},
 			` |  | 1000 0 1002 |  | 1`},
 		{Options{}, 0,
 			[]Item{{burst, left(7, time.Second)}, {burst, left(3, 2*time.Second)}, {burst, left(3, 3*time.Second)}},
@@ -130,11 +130,11 @@ func TestMergeKeepsWhatIsThere(t *testing.T) {
 	}
 }
 
-// A refusal wins over another limit that also has nothing left.
-func TestMergeTellsOfTheRefusal(t *testing.T) {
+// A denial wins over another limit that also has nothing left.
+func TestMergeTellsOfTheDenial(t *testing.T) {
 	head := http.Header{"X-Ratelimit-Limit": {"7"}, "X-Ratelimit-Remaining": {"0"}, "X-Ratelimit-Reset": {"9"}}
 	o := Options{Legacy: true}
-	rendered(o, time.Minute, Item{window("burst", 100, time.Minute), refused(time.Minute)}).Merge(head, o)
+	rendered(o, time.Minute, Item{window("burst", 100, time.Minute), denied(time.Minute)}).Merge(head, o)
 	got := show(head, "X-RateLimit-Limit", "X-RateLimit-Reset", "RateLimit-Limit", "Retry-After")
 	if got != "100 | 60 | 100 | 60" {
 		t.Error(got)

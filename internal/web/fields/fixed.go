@@ -29,7 +29,7 @@ func FixedOf(l *spec.Spec) Fixed {
 // One is Add for one item.
 func (s *Set) One(o Options, wall func() time.Time, f *Fixed, d *hybrid.Decision) {
 	if !o.OmitRateLimit {
-		s.b = appendAmounts(append(s.b, f.item...), d)
+		s.b = appendRemaining(append(s.b, f.item...), d)
 		s.done(RateLimit)
 		s.policy = f.policy
 	}

@@ -10,7 +10,7 @@ import (
 
 // Merge adds the fields to a response that an outer limiter may have filled. It appends to the lists RateLimit and
 // RateLimit-Policy. For equal names, and in the single-value fields, the limit with less left wins. It replaces
-// Retry-After, because only the last limiter refuses.
+// Retry-After, because only the last limiter denies.
 func (v *Values) Merge(head http.Header, o Options) {
 	hasLists := head[Names[RateLimit]] != nil || head[Names[Policy]] != nil
 	hasRemaining := head[XNames[Remaining-Limit]] != nil || head[LegacyNames[Remaining-Limit]] != nil
@@ -37,7 +37,7 @@ func (v *Values) Merge(head http.Header, o Options) {
 	mergeList(head, Names[Policy], v[Policy], func(name, _, _ string) bool { return replaced[name] })
 }
 
-// clearIfTighter deletes the named fields if v has less left than they say, or the same and refuses. It reports
+// clearIfTighter deletes the named fields if v has less left than they say, or the same and denies. It reports
 // whether it has done so.
 func (v *Values) clearIfTighter(head http.Header, names *[Num - Limit]string) bool {
 	if there := head[names[Remaining-Limit]]; len(there) > 0 {
