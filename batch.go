@@ -2,7 +2,6 @@ package jatah
 
 import (
 	"context"
-	"slices"
 
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/internal/node"
@@ -15,15 +14,8 @@ type Request struct {
 	Cost    int64    // in tokens; 0 only checks the key
 }
 
-// smallBatch is the number of requests that are converted on the stack.
-const smallBatch = 16
-
-func appendRequests(to []node.Request, reqs []Request) []node.Request {
-	to = slices.Grow(to, len(reqs))
-	for _, r := range reqs {
-		to = append(to, node.Request{Limiter: r.Limiter.internal(), Key: r.Key, Cost: r.Cost})
-	}
-	return to
+func (r Request) internal() node.Request {
+	return node.Request{Limiter: r.Limiter.internal(), Key: r.Key, Cost: r.Cost}
 }
 
 // TakeAll charges all requests or none, even if their keys have different owners. It waits like [Limiter.Take], for
@@ -36,13 +28,24 @@ func appendRequests(to []node.Request, reqs []Request) []node.Request {
 // Otherwise TakeAll takes from all keys, and rolls back if one is denied. Two calls that compete for the last tokens
 // may therefore both be denied.
 func (n *Node) TakeAll(ctx context.Context, reqs []Request) Result {
-	return resultOf(n.internal().TakeAll(ctx, appendRequests(make([]node.Request, 0, smallBatch), reqs)))
+	requests := make([]node.Request, 0, 8) // on the stack
+	for _, r := range reqs {
+		requests = append(requests, r.internal())
+	}
+	return resultOf(n.internal().TakeAll(ctx, requests))
 }
 
 // Batch decides independent requests in order, and returns one Decision for each. It is like a loop over
 // [Limiter.Take], but waits for all owners concurrently.
 func (n *Node) Batch(ctx context.Context, reqs []Request) []Decision {
-	requests := appendRequests(make([]node.Request, 0, smallBatch), reqs)
-	decisions := slices.Grow(make([]hybrid.Decision, 0, smallBatch), len(reqs))
-	return decisionsOf(n.internal().AppendBatch(ctx, decisions, requests))
+	return decideBatch(ctx, reqs, make([]Decision, len(reqs))) // inlined, so a small result can stay on the stack
+}
+
+func decideBatch(ctx context.Context, reqs []Request, decisions []Decision) []Decision {
+	var batch node.Batch
+	for i, r := range reqs {
+		batch.Begin(ctx, r.internal(), i, (*hybrid.Decision)(&decisions[i]))
+	}
+	batch.Finish(ctx, func(i int, d hybrid.Decision) { decisions[i] = Decision(d) })
+	return decisions
 }

@@ -67,7 +67,7 @@ func (l *Limiter) With(quota Plan) (*Limiter, error) {
 // Decision.Err is [ErrInvalid] for an invalid key or cost. It may also be [ErrUnavailable], [ErrClosed], [ErrOverflow],
 // the context's error, or [ErrLimit] if the Parent was removed.
 func (l *Limiter) Take(ctx context.Context, key string, cost int64) (d Decision) {
-	// This repeats node.Limiter.Take, because one more copy of the Decision would cost a tenth of the time.
+	// This duplicates node.Limiter.Take, because one more copy of the Decision would cost a tenth of the time.
 	limit := l.internal().Handle()
 	if pending := limit.Begin(ctx, (*hybrid.Decision)(&d), key, cost, hybrid.Plain); pending != nil {
 		return Decision(limit.Finish(ctx, pending))

@@ -50,7 +50,7 @@ func (l *Limiter) Reserve(ctx context.Context, key string, estimate int64, ttl t
 
 // ReserveAll is [Limiter.Reserve] for 1 to 1000 requests. Like [Node.TakeAll], it holds all costs or none.
 func (n *Node) ReserveAll(ctx context.Context, ttl time.Duration, reqs []Request) (Reservation, Result) {
-	r, result := n.internal().Idempotent("", "").ReserveAll(ctx, ttl, appendRequests(nil, reqs))
+	r, result := n.internal().Idempotent("", "").ReserveAll(ctx, ttl, convertAll(reqs, Request.internal))
 	return Reservation(r), resultOf(result)
 }
 

@@ -194,8 +194,10 @@ func (c *waitCall) queue(ctx context.Context, first waitAttempt) Decision {
 		}
 	}
 	if !isHead {
-		select { // after EndWaits, each head fails and wakes the next
+		select {
 		case <-w.Wake:
+		case <-l.waits.Done():
+			return c.failed(ErrClosed)
 		case <-ctx.Done():
 			return c.failed(ctx.Err())
 		}

@@ -34,21 +34,33 @@ func (r *Request) check() hybrid.Decision {
 // AppendBatch decides independent requests in order, and appends one Decision for each to ds. It allocates nothing if
 // ds has the capacity, the keys are in use, no request is forwarded, and no limit has a parent.
 func (n *Node) AppendBatch(ctx context.Context, ds []hybrid.Decision, reqs []Request) []hybrid.Decision {
-	var forwarded []pendingTake
+	var batch Batch
 	for _, r := range reqs {
-		index := len(ds)
 		ds = append(ds, hybrid.Decision{})
-		l := r.Limiter.Handle()
-		if l == nil {
-			ds[index].Err = errNoLimiter
-		} else if pending := l.Begin(ctx, &ds[index], r.Key, r.Cost, hybrid.InOrder); pending != nil {
-			forwarded = append(forwarded, pendingTake{index: index, limit: l, pending: pending})
-		}
+		batch.Begin(ctx, r, len(ds)-1, &ds[len(ds)-1])
 	}
-	for _, take := range forwarded {
-		ds[take.index] = take.limit.Finish(ctx, take.pending)
-	}
+	batch.Finish(ctx, func(index int, d hybrid.Decision) { ds[index] = d })
 	return ds
+}
+
+// Batch holds the takes that wait for an owner, so that they wait concurrently. The zero value is empty.
+type Batch struct{ forwarded []pendingTake }
+
+// Begin writes the decision of a request to d, unless the request is forwarded. Finish then reports it with the index.
+func (b *Batch) Begin(ctx context.Context, r Request, index int, d *hybrid.Decision) {
+	l := r.Limiter.Handle()
+	if l == nil {
+		d.Err = errNoLimiter
+	} else if pending := l.Begin(ctx, d, r.Key, r.Cost, hybrid.InOrder); pending != nil {
+		b.forwarded = append(b.forwarded, pendingTake{index: index, limit: l, pending: pending})
+	}
+}
+
+// Finish waits for the forwarded requests.
+func (b *Batch) Finish(ctx context.Context, decided func(index int, d hybrid.Decision)) {
+	for _, take := range b.forwarded {
+		decided(take.index, take.limit.Finish(ctx, take.pending))
+	}
 }
 
 // pendingTake is a take of a batch that waits for an owner.

@@ -148,7 +148,7 @@ func (b *bubble) useAny(ctx context.Context, rng *rand.Rand, n *jatah.Node) {
 			_ = p.Release(ctx)
 		}
 	case 1:
-		_ = x.Wait(ctx, key, 1).Err
+		x.Wait(ctx, key, 1)
 	case 2:
 		_, _ = x.Peek(ctx, key)
 	case 3:

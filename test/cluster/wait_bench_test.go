@@ -40,7 +40,7 @@ func BenchmarkWait(b *testing.B) {
 		b.Run("parallel/"+x.name, func(b *testing.B) {
 			b.RunParallel(func(pb *testing.PB) {
 				for pb.Next() {
-					_ = x.l.Wait(end, keys[0], 1).Err
+					x.l.Wait(end, keys[0], 1)
 				}
 			})
 		})

@@ -85,12 +85,8 @@ func Define(n *jatah.Node, limit jatah.Limit) (*jatah.Limiter, error) {
 	return limiter, nil
 }
 
-// Remove removes one of the node's own limits. It panics if the node rejects that, as it does for a parent.
-func Remove(n *jatah.Node, name string) {
-	if err := n.SetLimits(ownLimitsExcept(n, name)...); err != nil {
-		panic(err)
-	}
-}
+// Remove removes one of the node's own limits. It returns false if the node rejects that, as it does for a parent.
+func Remove(n *jatah.Node, name string) bool { return n.SetLimits(ownLimitsExcept(n, name)...) == nil }
 
 func ownLimitsExcept(n *jatah.Node, name string) []jatah.Limit {
 	return slices.DeleteFunc(n.Limits(), func(l jatah.Limit) bool {
