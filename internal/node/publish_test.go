@@ -73,7 +73,7 @@ func hourly(name string, burst int64) spec.Spec {
 }
 
 // A node alone can publish too. Used tokens stay used through every change of the definition.
-func TestPublishAlone(t *testing.T) {
+func TestPublishOnAStandaloneNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, log := begin(t, "", "n1")
 		x := mustPublish(t, n, hourly("api", 10))

@@ -24,7 +24,7 @@ func TestThePlansOfAConcurrencyLimitHaveAMax(t *testing.T) {
 		jobs + "plans: {pro: {}}":                                             "`max: `",
 		jobs + "plans: {pro: {max: 0}}":                                       "too small",
 		jobs + "plans: {pro: {rate: 1/s}}":                                    "rate has no meaning",
-		jobs + "plans: {a: {max: 3}}, overrides: [{key: k, plan: a, max: 3}]": "keep the plan, or the amounts",
+		jobs + "plans: {a: {max: 3}}, overrides: [{key: k, plan: a, max: 3}]": "keep the plan, or the quota",
 		"rate: 1/s, plans: {pro: {max: 3}}":                                   "max has no meaning",
 		"rate: 1/s, overrides: [{key: k, rate: 2/s, max: 3}]":                 "max has no meaning",
 	} {
