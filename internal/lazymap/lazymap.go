@@ -52,20 +52,6 @@ func LoadOrStore[K comparable, V any](m *Map[K, V], key K, v V) (actual V, loade
 	return actual, loaded
 }
 
-// LoadOrCompute is like LoadOrStore, but calls compute for the value. Other writes of the key wait meanwhile.
-func LoadOrCompute[K comparable, V any](m *Map[K, V], key K, compute func() V) (actual V, loaded bool) {
-	found, loaded := writable(m).LoadOrCompute(key, func() (any, bool) { return compute(), false })
-	actual, _ = found.(V)
-	return actual, loaded
-}
-
-// Clear removes all keys.
-func Clear[K comparable, V any](m *Map[K, V]) {
-	if table := readable(m); table != nil {
-		table.Clear()
-	}
-}
-
 // Delete removes a key. It returns the value that the key had.
 func Delete[K comparable, V any](m *Map[K, V], key K) (v V, ok bool) {
 	if table := readable(m); table != nil {

@@ -7,7 +7,6 @@ import (
 
 func TestAMapIsMadeByItsFirstWrite(t *testing.T) {
 	var m Map[string, *int]
-	Clear(&m)
 	_, loaded := Load(&m, "a")
 	_, deleted := Delete(&m, "a")
 	if loaded || deleted || Len(&m) != 0 || len(maps.Collect(All(&m))) != 0 || m.table.Load() != nil {
@@ -20,8 +19,8 @@ func TestAMapIsMadeByItsFirstWrite(t *testing.T) {
 	if v, loaded := LoadOrStore(&m, "a", two); v != one || !loaded {
 		t.Errorf("LoadOrStore of a known key gives %v, %v", v, loaded)
 	}
-	if v, loaded := LoadOrCompute(&m, "b", func() *int { return two }); v != two || loaded {
-		t.Errorf("LoadOrCompute of a new key gives %v, %v", v, loaded)
+	if v, loaded := LoadOrStore(&m, "b", two); v != two || loaded {
+		t.Errorf("LoadOrStore of a new key gives %v, %v", v, loaded)
 	}
 	if v, ok := Load(&m, "nil"); v != nil || !ok {
 		t.Errorf("Load of a nil value gives %v, %v", v, ok)
@@ -31,9 +30,5 @@ func TestAMapIsMadeByItsFirstWrite(t *testing.T) {
 	}
 	if got := maps.Collect(All(&m)); !maps.Equal(got, map[string]*int{"b": two, "nil": nil}) || Len(&m) != 2 {
 		t.Errorf("the map has %d entries: %v", Len(&m), got)
-	}
-	Clear(&m)
-	if _, ok := Load(&m, "b"); ok {
-		t.Error("Clear has left a key")
 	}
 }
