@@ -267,9 +267,12 @@ func (r *request) usedByOthers(d *owner.Decision) int64 {
 }
 
 // tickPermits expires permits, and announces them to their owners again after a membership change.
+//
+// A leaving node announces nothing, because its permits are about to end. In a full stop, the last owner rejects
+// handoffs and may have a stale record. A change would make that the newer one, which wins the merge of state files.
 func (e *Engine) tickPermits(now int64) {
 	for _, p := range e.permits.Tick(now, e.members.Routes().Since) {
-		if !p.Plan.def.Load().Split {
+		if !p.Plan.def.Load().Split && !e.leaving.Load() {
 			e.announcePermit(p)
 		}
 	}

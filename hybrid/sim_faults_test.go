@@ -325,9 +325,6 @@ func (c *client) fullStop() {
 	}
 	nodes, running := c.alive(), 0
 	f := c.open("full stop", planned)
-	if c.has("full memory") && c.has("permits") { // "a full stop can then lose recent permits"
-		f.row = bothLost
-	}
 	c.holding++
 	c.sleep(2 * tick)
 	for _, x := range nodes {
