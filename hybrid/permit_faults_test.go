@@ -104,3 +104,16 @@ func TestAReleaseThatTheBackupMissedOutlastsItsOwner(t *testing.T) {
 	w.sleep(3 * sec)
 	expect(t, "free", []int{n.acquires("k")}, 3)
 }
+
+// In a full stop, an announcement could reach an owner with a stale record: see Engine.tickPermits.
+func TestALeavingNodeAnnouncesNoPermits(t *testing.T) {
+	w := quiet(t, 3, 0, permitSpec(4, time.Hour))
+	_, _, holder := w.roles("k")
+	holder.acquires("k")
+	holder.enter(holder.process, holder.e.Leave)
+	for end := w.now + sec; w.now < end; w.step() {
+		if holder.e.failover.Debts() > 0 {
+			t.Fatal("the node has queued an announcement")
+		}
+	}
+}
