@@ -9,17 +9,25 @@ import (
 // Explanations is the result of [Client.Explain].
 type Explanations struct {
 	Key          Key           `json:"key"`
-	Explanations []Explanation `json:"explanations"`  // the most relevant first
-	More         bool          `json:"more"`          // some keys were omitted
-	Missing      []string      `json:"missing"`       // members that did not respond
-	DenialsSince time.Time     `json:"denials_since"` // earlier denials may have been evicted
-	Text         []string      `json:"text"`          // a summary for people
+	Explanations []Explanation `json:"explanations"`          // the most relevant first
+	More         bool          `json:"more"`                  // some keys were omitted
+	Missing      []string      `json:"missing"`               // members that did not respond
+	DenialsSince time.Time     `json:"denials_since"`         // earlier denials may have been evicted
+	Text         []string      `json:"text"`                  // a summary for people
+	Suggestions  []Suggestion  `json:"suggestions,omitempty"` // only if no node has seen the key
+}
+
+// A Suggestion is a top or recently denied key that contains the text of a key that no node has seen.
+type Suggestion struct {
+	Limit string `json:"limit"`
+	Key   Key    `json:"key"`
 }
 
 // An Explanation describes how one limit treats one key.
 type Explanation struct {
 	Limit        string    `json:"limit"`
 	Key          Key       `json:"key"`
+	Verdict      string    `json:"verdict"` // allowed, denied, blocked or unknown: for a request of LastCost, or 1
 	Algorithm    string    `json:"algorithm"`
 	Quota        string    `json:"quota"`
 	Source       string    `json:"source"` // of the quota: limit, plan, request, definition_override or override
@@ -33,9 +41,10 @@ type Explanation struct {
 	Burst        int64     `json:"burst"`
 	Spent        int64     `json:"spent"`
 	Held         int64     `json:"held"`           // tokens of open reservations, or permits
-	RetryAfter   Duration  `json:"retry_after_ms"` // takes blocks and parents into account
+	RetryAfter   Duration  `json:"retry_after_ms"` // for that request, with blocks and parents
 	ResetAfter   Duration  `json:"reset_after_ms"`
 	LastDenied   time.Time `json:"last_denied,omitzero"`
+	LastCost     int64     `json:"last_cost"` // of the last denied request; 0 if unknown
 	Denials      int64     `json:"denials"`
 	Text         []string  `json:"text"` // the same for people
 }

@@ -63,7 +63,19 @@ type Explanations struct {
 	Missing      []string      // members that did not respond, sorted
 	DenialsSince time.Time     // earlier denials may have been evicted
 	Text         []string      // remarks on the whole result, such as the limits that know nothing of the key
+	Suggestions  []Suggestion  // only if no node has seen the key
 }
+
+// Suggestion is a top or recently denied key that contains the text of a key that no node has seen.
+type Suggestion struct{ Limit, Key string }
+
+// The values of Explanation.Verdict.
+const (
+	VerdictAllowed = "allowed"
+	VerdictDenied  = "denied"
+	VerdictBlocked = "blocked"
+	VerdictUnknown = "unknown" // an owner did not respond, or this node does not have the limit
+)
 
 // The values of Explanation.Source.
 const (
@@ -77,6 +89,7 @@ const (
 // Explanation describes how one limit treats one key. The numbers are tokens, or permits of a concurrency limit.
 type Explanation struct {
 	Limit, Key   string
+	Verdict      string // what a request of LastCost, or else of one token, would get now: a Verdict constant
 	Algorithm    string
 	Quota        string    // such as "500/min, burst 100"
 	Source       string    // where the quota comes from: one of the From constants
@@ -90,7 +103,7 @@ type Explanation struct {
 	Burst        int64
 	Spent        int64 // tokens that are used, without Held
 	Held         int64 // tokens of open reservations, or permits
-	// RetryAfter is the wait for one token, with regard to blocks and parents. It may be jatah.Never.
+	// RetryAfter is the wait for that request, with regard to blocks and parents. It may be jatah.Never.
 	RetryAfter time.Duration
 	ResetAfter time.Duration // until the key is full; may be jatah.Never
 	LastDenied time.Time     // zero if the history has no denial
