@@ -107,6 +107,7 @@ type Explanation struct {
 	RetryAfter time.Duration
 	ResetAfter time.Duration // until the key is full; may be jatah.Never
 	LastDenied time.Time     // zero if the history has no denial
+	LastCost   int64         // of the last denied request; 0 if unknown
 	Denials    int64         // in the history, excluding those of a dry run
 	Text       []string      // all of this in sentences, without control characters
 }

@@ -51,6 +51,7 @@ type TopKey struct {
 	Denied      int64 // requests, including those that a dry run allowed
 	DeniedRate  float64
 	DeniedError int64
+	Blocked     bool // a block covers the key
 }
 
 // Top collects the top keys of a limit in the last minute from all members. Each list has up to count keys, 1 to
@@ -95,10 +96,21 @@ func (n *Node) Top(ctx context.Context, limit string, count int) (Top, error) {
 		}
 	}
 	for name := range used {
-		t.Limits = append(t.Limits, mergeTop(name, used[name], denied[name], count))
+		top := mergeTop(name, used[name], denied[name], count)
+		if l, ok := n.parts.Engine.Lookup(name); ok {
+			markBlocked(l, top.Used)
+			markBlocked(l, top.Denied)
+		}
+		t.Limits = append(t.Limits, top)
 	}
 	slices.SortFunc(t.Limits, func(a, b LimitTop) int { return cmp.Compare(a.Limit, b.Limit) })
 	return t, nil
+}
+
+func markBlocked(l *hybrid.Limit, ks []TopKey) {
+	for i := range ks {
+		ks[i].Blocked = l.BlockedFor(ks[i].Key) > 0
+	}
 }
 
 func mergeTop(name string, used, denied []topk.Summary, count int) LimitTop {

@@ -16,6 +16,21 @@ type Limits struct {
 type OverrideSet struct {
 	Override client.Override  `json:"override"`
 	Replaced *client.Override `json:"replaced,omitempty"`
+	Before   string           `json:"before,omitempty"` // the quota of the key; "" for a block or a prefix
+	After    string           `json:"after,omitempty"`
+	Caveats
+}
+
+// KeyReset is the response of DELETE /v1/keys.
+type KeyReset struct {
+	Key client.Key `json:"key"`
+	Caveats
+}
+
+// Caveats say why a change may not do what its author meant.
+type Caveats struct {
+	Warnings    []string            `json:"warnings,omitempty"`
+	Suggestions []client.Suggestion `json:"suggestions,omitempty"`
 }
 
 // OverrideRemoved is the response of DELETE /v1/overrides.
@@ -67,6 +82,7 @@ type TopKey struct {
 	Denied      int64   `json:"denied"`
 	DeniedRate  float64 `json:"denied_per_second"`
 	DeniedError int64   `json:"denied_error"`
+	Blocked     bool    `json:"blocked,omitempty"`
 }
 
 // Diagnosis is the response of GET /v1/doctor.
