@@ -118,7 +118,7 @@ var layers = []struct{ pkg, may string }{
 	{"server/redis/internal/store", "hybrid/kv ring server/redis/internal/keyspace server/redis/internal/resp"},
 
 	// Layer 5: the server and the CLI.
-	{"server/advise/accesslog", ""},
+	{"server/advise/accesslog", "middleware/clientip"},
 	{"server/internal/licenses", ""},
 	{"server/advise", "bucket middleware/clientip server/advise/accesslog server/internal/uplot"},
 	{"server/config", frontEnd + " cluster httpapi middleware/... internal/decode internal/limitspec " +

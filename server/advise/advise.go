@@ -11,13 +11,13 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
-	"github.com/jatah-io/jatah/middleware/clientip"
 	"github.com/jatah-io/jatah/server/advise/accesslog"
 )
 
 // Errors of Run; match them with errors.Is.
 var (
 	ErrNoRequests = errors.New("the log has no requests")
+	ErrNoClients  = errors.New("the log does not name the clients")
 	ErrNoRate     = errors.New("only a limit with a rate can be replayed")
 )
 
@@ -40,25 +40,30 @@ func run(sources []accesslog.Source, o Options, maxLive int) (*Report, error) {
 		return nil, err
 	}
 	defer s.close()
-	resolver, err := clientip.New(clientip.Config{})
+	o.Key = cmp.Or(o.Key, ByAddress)
+	in, err := newIntake(o, s)
 	if err != nil {
 		return nil, err
 	}
 
-	o.Key = cmp.Or(o.Key, ByAddress)
-	var reading accesslog.Options
+	reading := accesslog.Options{Format: o.Format, ClientHeader: o.ClientHeader}
 	if o.Key != ByAddress && o.Key != ByAccount {
 		reading.Field = o.Key
 	}
-	in := &intake{Options: o, spool: s, resolver: resolver}
 	summary, err := accesslog.Read(sources, reading, in.add)
 	switch {
 	case err != nil:
 		return nil, err
+	case o.Path != "" && o.Format != "" && !in.sawPath:
+		return nil, fmt.Errorf("%w with a path: --path needs the field path in --format", ErrNoRequests)
 	case in.requests == 0 && o.Path != "":
 		return nil, fmt.Errorf("%w whose path begins with %q", ErrNoRequests, o.Path)
 	case in.requests == 0:
 		return nil, ErrNoRequests
+	case in.resolved == 0 && in.trusted.most(in.byAddress):
+		return nil, fmt.Errorf("%w: most requests come from trusted proxies, but their %s is %.80q. Log that header, "+
+			"and name it as forwarded in --format, or choose another with --client-header",
+			ErrNoClients, in.header, in.trusted.example)
 	}
 
 	a := &analysis{spool: s, Report: &Report{Summary: summary, Key: o.Key, Path: o.Path, From: in.from, To: in.to,

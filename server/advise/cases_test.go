@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -60,6 +61,7 @@ func TestEachWarningComesOnlyWhereItFits(t *testing.T) {
 	programs := logOf(6000, func(i int) logLine {
 		return logLine{address: fmt.Sprint("198.51.100.", i%20), second: i / 20 * 6}
 	})
+	trusted := Options{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}
 	for _, c := range []struct {
 		name    string
 		log     []byte
@@ -71,6 +73,13 @@ func TestEachWarningComesOnlyWhereItFits(t *testing.T) {
 		{"private proxies", from("10.0.0.", 2, ""), Options{}, "a few private addresses"},
 		{"CDN", from("162.158.1.", 200, ""), Options{}, "networks of a CDN"},
 		{"forwarded", from("192.0.2.", 200, "198.51.100.1"), Options{}, "X-Forwarded-For names another client"},
+		{"second proxy", from("10.0.0.", 2, "192.0.2.1, 198.51.100.1"), trusted,
+			"If 198.51.100.1 is such a proxy, add its network to --trusted-proxies"},
+		{"header is rare", append(from("10.0.0.", 2, ""), from("10.0.0.", 2, "::2")[:1000]...), trusted,
+			"without an address in X-Forwarded-For"},
+		{"unused proxies", from("192.0.2.", 200, ""), trusted, "--trusted-proxies has no effect"},
+		{"addresses as a key", from("192.0.2.", 200, "::1, ::2"), Options{Key: "forwarded"}, "use --trusted-proxies"},
+		{"constant key", from("192.0.2.", 200, ""), Options{Key: "user_agent"}, `is "curl" in every request`},
 		{"few users", from("192.0.2.", 50, ""), Options{}, "little data: 50 users"},
 		{"one robot", from("192.0.2.", 1, ""), Options{}, "Every user stands out"},
 		{"no accounts", from("192.0.2.", 200, ""), Options{Key: ByAccount}, "all count by address"},

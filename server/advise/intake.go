@@ -1,9 +1,11 @@
 package advise
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"hash/fnv"
+	"log/slog"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -30,24 +32,70 @@ var cdnNetworks = []netip.Prefix{
 	netip.MustParsePrefix("167.82.0.0/17"), netip.MustParsePrefix("140.248.64.0/18"),
 }
 
+// sign counts the requests that have some property.
+type sign struct {
+	count   int64
+	example string // the first value that is not empty
+}
+
+func (s *sign) add(example string) {
+	s.count++
+	s.example = cmp.Or(s.example, example)
+}
+
+func (s *sign) most(of int64) bool { return 2*s.count > of }
+
 // intake turns the entries of a log into events, and counts what the warnings need.
 type intake struct {
 	Options
 	spool    *spool
 	resolver *clientip.Resolver
-	event    event // reused
+	trustAll *clientip.Resolver // finds the address that a header claims for the origin
+	header   string             // the canonical name of the client header
+	headers  http.Header        // reused; has one value, for that header
+	event    event              // reused
 
-	from, to time.Time
-	requests int64
-	keyless  int64
-	coarse   int64 // requests with a time in whole seconds
+	from, to    time.Time
+	sawPath     bool
+	requests    int64
+	keyless     int64
+	coarse      int64 // requests with a time in whole seconds
+	keyed       sign  // requests with the chosen account or field
+	addressKeys int64 // those of them whose field holds addresses
 
 	// Of the requests that count by address:
-	byAddress, forwarded, private, cdn int64
-	privateAddresses                   []netip.Addr // up to fewProxies+1
+	byAddress               int64
+	trusted                 sign         // the peer is a trusted proxy. The example is its header.
+	resolved                int64        // a trusted proxy named the client
+	forwarded, private, cdn sign         // the client looks like a proxy. The example is its key.
+	privateAddresses        []netip.Addr // up to fewProxies+1
+}
+
+func newIntake(o Options, s *spool) (*intake, error) {
+	quiet := slog.New(slog.DiscardHandler) // the report has its own warnings, which name flags
+	resolver, err := clientip.New(clientip.Config{
+		TrustedProxies: o.TrustedProxies, Header: o.ClientHeader, IPv6Prefix: o.IPv6Prefix, Logger: quiet,
+	})
+	if err != nil {
+		return nil, err
+	}
+	everybody := []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0"), netip.MustParsePrefix("::/0")}
+	trustAll, err := clientip.New(clientip.Config{
+		TrustedProxies: everybody, TrustUnix: true, Header: o.ClientHeader, Logger: quiet,
+	})
+	header := http.CanonicalHeaderKey(cmp.Or(o.ClientHeader, "X-Forwarded-For"))
+	return &intake{Options: o, spool: s, resolver: resolver, trustAll: trustAll, header: header,
+		headers: http.Header{header: {""}}}, err
+}
+
+// resolve returns the client of a request from peer, whose client header has the given value.
+func (in *intake) resolve(r *clientip.Resolver, peer, value string) netip.Addr {
+	in.headers[in.header][0] = value
+	return r.AddrOf(peer, in.headers)
 }
 
 func (in *intake) add(entry *accesslog.Entry) error {
+	in.sawPath = in.sawPath || entry.Path != ""
 	if !strings.HasPrefix(entry.Path, in.Path) {
 		return nil
 	}
@@ -90,6 +138,10 @@ func (in *intake) keyOf(entry *accesslog.Entry, account string) string {
 		key = account
 	}
 	if key != "" {
+		in.keyed.add(key)
+		if in.Key != ByAccount && in.resolve(in.trustAll, "", key).IsValid() {
+			in.addressKeys++
+		}
 		return key
 	}
 	in.keyless++
@@ -99,24 +151,28 @@ func (in *intake) keyOf(entry *accesslog.Entry, account string) string {
 // addressKey returns the key that the middleware gives the address. It also counts the signs of a proxy.
 func (in *intake) addressKey(entry *accesslog.Entry) string {
 	in.byAddress++
-	if entry.Forwarded != "" && !strings.Contains(entry.Forwarded, entry.Address) {
-		in.forwarded++
+	address := in.resolve(in.resolver, entry.Address, entry.Forwarded)
+	key := in.resolver.Key(address)
+	origin := in.resolve(in.trustAll, "", entry.Forwarded)
+	if in.resolver.TrustedPeer(entry.Address) {
+		in.trusted.add(entry.Forwarded)
+		if origin.IsValid() {
+			in.resolved++
+		}
 	}
-	address, err := netip.ParseAddr(entry.Address)
-	if err != nil {
-		return entry.Address // Apache may log host names
+	if origin.IsValid() && origin != address {
+		in.forwarded.add(key)
 	}
-	address = address.Unmap()
 	switch {
 	case address.IsPrivate() || address.IsLoopback():
-		in.private++
+		in.private.add(key)
 		if len(in.privateAddresses) <= fewProxies && !slices.Contains(in.privateAddresses, address) {
 			in.privateAddresses = append(in.privateAddresses, address)
 		}
 	case slices.ContainsFunc(cdnNetworks, func(p netip.Prefix) bool { return p.Contains(address) }):
-		in.cdn++
+		in.cdn.add(key)
 	}
-	return in.resolver.Key(address)
+	return key
 }
 
 // shorten truncates a text to maxText bytes, ending it with a hash that keeps different texts distinct.

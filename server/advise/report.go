@@ -1,6 +1,7 @@
 package advise
 
 import (
+	"net/netip"
 	"time"
 
 	"github.com/jatah-io/jatah/bucket"
@@ -18,6 +19,12 @@ type Options struct {
 	Key    string         // ByAddress (also ""), ByAccount, or the name of a field of the log
 	Path   string         // only requests whose path begins with this count
 	Limits []*bucket.Rule // rate limits to try beside the proposal
+	Format string         // see accesslog.Options
+
+	// These identify clients, like the settings of the same names in the section edge. See clientip.Config.
+	TrustedProxies []netip.Prefix
+	ClientHeader   string
+	IPv6Prefix     int
 }
 
 // Report is the advice. Its keys, reasons and warnings hold text of the log, with control characters escaped.

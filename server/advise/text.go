@@ -39,8 +39,9 @@ func (r *Report) writeLog(w io.Writer) {
 	}
 	if r.Summary.Unreadable > 0 {
 		first := r.Summary.FirstUnreadable
-		fmt.Fprintf(w, "%s could not be read. The first is %s:%d: %s\n", count(r.Summary.Unreadable, "line"),
-			printable(first.Name), first.Line, printable(first.Text))
+		fmt.Fprintf(w, "%s could not be read. The first is %s:%d: %s\n  Reason: %s.\n",
+			count(r.Summary.Unreadable, "line"), printable(first.Name), first.Line, printable(first.Text),
+			printable(first.Reason))
 	}
 	if r.Summary.TooLate > 0 {
 		fmt.Fprintf(w, "Left out as far out of order: %s. Give rotated logs as arguments, not in one pipe.\n",

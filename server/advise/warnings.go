@@ -13,33 +13,45 @@ const (
 )
 
 func (a *analysis) warnings(in *intake) []string {
-	all := []string{in.proxyWarning(), in.keylessWarning(), a.sharedWarning(), a.sizeWarning(), a.idleWarning(),
+	all := []string{in.proxyWarning(), a.keyWarning(in), a.sharedWarning(), a.sizeWarning(), a.idleWarning(),
 		a.coarseWarning(in), a.outlierWarning()}
 	return slices.DeleteFunc(all, func(warning string) bool { return warning == "" })
 }
 
 func (in *intake) proxyWarning() string {
-	var sign string
+	const advice = "The log seems to come from behind a load balancer or CDN: %s. " +
+		"If %s is such a proxy, add its network to --trusted-proxies%s."
+	logHeader := ", and log the header " + in.header
 	switch {
-	case 2*in.forwarded > in.byAddress:
-		sign = "X-Forwarded-For names another client in most requests"
-	case 2*in.cdn > in.byAddress:
-		sign = "most requests come from the networks of a CDN"
-	case 2*in.private > in.byAddress && len(in.privateAddresses) <= fewProxies:
-		sign = fmt.Sprintf("most requests come from a few private addresses, such as %s",
-			in.privateAddresses[0].WithZone(""))
-	default:
-		return ""
+	case in.forwarded.most(in.byAddress):
+		return fmt.Sprintf(advice, in.header+" names another client in most requests", in.forwarded.example, "")
+	case 2*(in.trusted.count-in.resolved) > in.byAddress:
+		return "Most requests come from trusted proxies without an address in " + in.header +
+			", so they count by the proxy's address. Check --client-header and the log's format."
+	case in.cdn.most(in.byAddress):
+		return fmt.Sprintf(advice, "most requests come from the networks of a CDN", in.cdn.example, logHeader)
+	case in.private.most(in.byAddress) && len(in.privateAddresses) <= fewProxies:
+		return fmt.Sprintf(advice, "most requests come from a few private addresses", in.private.example, logHeader)
+	case len(in.TrustedProxies) > 0 && in.byAddress > 0 && in.resolved == 0:
+		return "--trusted-proxies has no effect: no request comes from these proxies with " + in.header + "."
 	}
-	return "The addresses seem to be a proxy's: " + sign + ". Log the client's address, and set trusted_proxies."
+	return ""
 }
 
-func (in *intake) keylessWarning() string {
-	if in.keyless < in.requests {
-		return ""
+func (a *analysis) keyWarning(in *intake) string {
+	key := printable(in.Key)
+	switch {
+	case in.keyless == in.requests:
+		return fmt.Sprintf("No request has a value for --key %s, so all count by address. Check the log's format.", key)
+	case 2*in.addressKeys > in.keyed.count:
+		return fmt.Sprintf("--key %s holds addresses such as %.80q, and counts them as plain text. "+
+			"To identify clients as the limiter does, use --trusted-proxies and --client-header instead.",
+			key, in.keyed.example)
+	case a.Users == 1 && in.keyed.count > 1:
+		return fmt.Sprintf("--key %s is %.80q in every request. Check that it is the right field.",
+			key, in.keyed.example)
 	}
-	return fmt.Sprintf("No request has a value for --key %s, so all count by address. Check the log's format.",
-		printable(in.Key))
+	return ""
 }
 
 func (a *analysis) sharedWarning() string {

@@ -22,6 +22,8 @@ import (
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/server/advise"
+	"github.com/jatah-io/jatah/server/advise/accesslog"
+	"github.com/jatah-io/jatah/server/config"
 )
 
 const adviseHelp = `Reads access logs, shows what users really do, and proposes a limit. Then it replays the logs
@@ -34,6 +36,15 @@ compressed with gzip. It reads standard input if LOG is -, or if you pipe a log 
   jatah advise access.log --key account --limit 100/min,burst=20 --html report.html
   docker logs caddy | jatah advise --path /login
 
+Behind a load balancer, give the same --trusted-proxies as in the section edge of the configuration.
+
+For any other log, --format names JSON fields, or is a regular expression with named groups. The fields
+are time and address, and optionally path, status, account and forwarded (the client header).
+The command reference has recipes for nginx, Envoy, HAProxy and ALB.
+
+  jatah advise app.json --format time=ts,address=client.ip,path=url
+  jatah advise app.log --format '^(?P<time>\S+) (?P<address>\S+) "(?P<path>[^"]*)"'
+
 Without a log, it computes how long a burst lasts, what it serves, and the time to recover:
 
   jatah advise --limit 10/s,burst=100 --arrivals 50/s`
@@ -41,10 +52,12 @@ Without a log, it computes how long a burst lasts, what it serves, and the time 
 var errInterrupted = errors.New("interrupted")
 
 type adviseFlags struct {
-	key, path, html string
-	limits          []string
-	arrivals        jatah.Rate
-	asJSON          bool
+	options  advise.Options
+	proxies  []string
+	html     string
+	limits   []string
+	arrivals jatah.Rate
+	asJSON   bool
 }
 
 func adviseCommand() *cobra.Command {
@@ -56,8 +69,13 @@ func adviseCommand() *cobra.Command {
 		RunE:  f.run,
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&f.key, "key", advise.ByAddress, "`what` a user is: address, account, or a field of the log")
-	flags.StringVar(&f.path, "path", "", "count only requests whose path has this `prefix`, such as /api/")
+	flags.StringVar(&f.options.Key, "key", advise.ByAddress, "`what` a user is: address, account, or a field of the log")
+	flags.StringVar(&f.options.Path, "path", "", "count only requests whose path has this `prefix`, such as /api/")
+	flags.StringVar(&f.options.Format, "format", "", "where the `fields` are: JSON names or a regular expression")
+	flags.StringSliceVar(&f.proxies, "trusted-proxies", nil, "your proxies: `networks`, addresses, loopback, private")
+	flags.StringVar(&f.options.ClientHeader, "client-header", "",
+		"the `header` in which they name the client (default X-Forwarded-For)")
+	flags.IntVar(&f.options.IPv6Prefix, "ipv6-prefix", 64, "the `bits` of an IPv6 address that identify a client")
 	flags.StringArrayVar(&f.limits, "limit", nil, "a `definition` to try, such as 100/min,burst=20; repeatable")
 	flags.StringVar(&f.html, "html", "", "also write a report with charts to this `file`")
 	flags.Var((*rateFlag)(&f.arrivals), "arrivals", "without a log: how fast requests come, such as 50/s")
@@ -79,13 +97,15 @@ func (f *adviseFlags) run(cmd *cobra.Command, logs []string) error {
 			return err
 		}
 	}
+	logFlags := []string{"key", "path", "html", "format", "trusted-proxies", "client-header", "ipv6-prefix"}
+	logFlag := slices.IndexFunc(logFlags, given)
 	switch {
 	case len(logs) > 0 && given("arrivals"):
 		return usagef("--arrivals stands in for a log: give one or the other")
 	case len(logs) > 0:
 		return f.adviseFromLogs(cmd, logs, stdin, rules)
-	case slices.ContainsFunc([]string{"key", "path", "html"}, given):
-		return usagef("--key, --path and --html need a log: name a file, or - for standard input")
+	case logFlag >= 0:
+		return usagef("--%s needs a log: name a file, or - for standard input", logFlags[logFlag])
 	case len(rules) == 0:
 		return usagef("needs a log, such as access.log, or a limit, such as --limit 10/s,burst=100")
 	}
@@ -111,9 +131,20 @@ func parseRules(definitions []string) ([]*bucket.Rule, error) {
 }
 
 func (f *adviseFlags) adviseFromLogs(cmd *cobra.Command, names []string, stdin io.Reader, rules []*bucket.Rule) error {
-	if f.path != "" && !strings.HasPrefix(f.path, "/") {
-		return usagef("--path %q: a path begins with /", f.path)
+	options := f.options
+	var proxies config.Networks
+	switch err := proxies.UnmarshalList(f.proxies); {
+	case err != nil:
+		return usagef("--trusted-proxies: %s", errtext.Plain(err))
+	case options.ClientHeader != "" && len(proxies) == 0:
+		return usagef("--client-header has no effect while no proxy is trusted: name yours with --trusted-proxies")
+	case options.IPv6Prefix < 1 || options.IPv6Prefix > 128:
+		return usagef("--ipv6-prefix %d: want 1 to 128 bits, such as 64", options.IPv6Prefix)
+	case options.Path != "" && !strings.HasPrefix(options.Path, "/"):
+		return usagef("--path %q: a path begins with /", options.Path)
 	}
+	options.TrustedProxies = proxies
+	options.Limits = rules
 	if f.html != "" {
 		if err := checkReportFile(f.html); err != nil {
 			return fmt.Errorf("--html: %w", err)
@@ -126,8 +157,10 @@ func (f *adviseFlags) adviseFromLogs(cmd *cobra.Command, names []string, stdin i
 			return err
 		}
 	}
-	options := advise.Options{Key: f.key, Path: f.path, Limits: rules}
 	advice, err := runWithProgress(cmd.Context(), cmd.ErrOrStderr(), &logs, options)
+	if errors.Is(err, accesslog.ErrBadFormat) {
+		return usageError{err}
+	}
 	if err != nil {
 		return err
 	}

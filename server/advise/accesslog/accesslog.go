@@ -1,13 +1,13 @@
 // Package accesslog parses the access logs of web servers and yields their requests in time order.
 //
-// It reads the combined and common formats of nginx and Apache, and the JSON lines of Caddy and Traefik, in constant
-// memory. Logs are untrusted: a string from this package may contain any bytes, so escape it before displaying it.
+// A format is a list of JSON fields or a regular expression. The combined format of nginx and Apache, and the JSON of
+// Caddy and Traefik, are built in. Memory use is constant. Logs are untrusted: a string from this package may contain
+// any bytes, so escape it before displaying it.
 package accesslog
 
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"io"
 	"math"
 	"slices"
@@ -15,21 +15,23 @@ import (
 )
 
 var (
-	// ErrUnknownFormat means that none of the first 1000 lines of a source is a request.
+	// ErrBadFormat means that Options.Format is invalid.
+	ErrBadFormat = errors.New("--format")
+	// ErrUnknownFormat means that none of the first 1000 lines of a source is a request, or that most of its requests
+	// have an invalid value.
 	ErrUnknownFormat = errors.New("unknown log format")
-	// ErrNoField means that no request has a value for Options.Field.
+	// ErrNoField means that no request has a value for Options.Field, or for a field of Options.Format.
 	ErrNoField = errors.New("no line has the field")
 )
 
 // Entry is one request. Strings are empty if the log has no value for them, and are truncated to 2048 bytes.
 type Entry struct {
-	Time      time.Time // in UTC. It is the start of the request, except for nginx, which logs the end.
-	Address   string    // without a port
+	Time      time.Time // in UTC. nginx and Caddy log the end of the request, and most others its start.
+	Address   string    // the IP address of the peer, possibly with a port
 	Account   string
-	Method    string // empty if the client sent no HTTP request
 	Path      string // without the query. Percent signs are not decoded.
 	Status    int
-	Forwarded string // the header X-Forwarded-For
+	Forwarded string // the value of Options.ClientHeader
 	Field     string // the value of Options.Field
 	Coarse    bool   // the log has whole seconds only
 }
@@ -40,11 +42,17 @@ type Source struct {
 	Reader io.Reader
 }
 
-// Options selects what to read in addition to the usual fields.
+// Options says how to read a log. The zero value recognizes the built-in formats.
 type Options struct {
+	// Format locates the fields time, address, path, status, account and forwarded, of which the first two are
+	// required. It is a list such as "time=ts,address=client.ip" for JSON, or a regular expression with named groups.
+	// The address may be a list as in X-Forwarded-For, whose last entry is the peer.
+	Format string
 	// Field fills Entry.Field. For JSON it is a path with dots, in any case, such as request.headers.X-Api-Key.
-	// For the combined format it is user_agent, referer, forwarded or host.
+	// Otherwise it names a group. The combined format has user_agent, referer and host.
 	Field string
+	// ClientHeader names the header in the field forwarded. The default is X-Forwarded-For.
+	ClientHeader string
 }
 
 // Summary counts what Read has seen. Lines minus Unreadable minus TooLate is the number of entries.
@@ -54,32 +62,30 @@ type Summary struct {
 	// TooLate counts requests that were left out because their time is far from that of the lines around them.
 	TooLate         int64    `json:"too_late"`
 	FirstUnreadable Line     `json:"first_unreadable,omitzero"`
-	Formats         []string `json:"formats"` // of "combined", "common", "Caddy" and "Traefik"
+	Formats         []string `json:"formats"` // of "combined", "Caddy", "Traefik" and "custom"
 }
 
 // Line is a line of a source, numbered from 1. Text is truncated to 300 bytes.
 type Line struct {
-	Name string `json:"name"`
-	Line int64  `json:"line"`
-	Text string `json:"text"`
+	Name   string `json:"name"`
+	Line   int64  `json:"line"`
+	Text   string `json:"text"`
+	Reason string `json:"reason"` // why it is unreadable
 }
 
 // Read calls each for every request of the sources, in the order of time. The sources may come in any order, and may
 // overlap. A line may be up to about 65,000 lines late. The function each may keep the entry.
 //
-// Read stops at the first error of a source or of each. It also returns ErrUnknownFormat and ErrNoField.
+// Read stops at the first error of a source or of each. It also returns the errors of this package.
 func Read(sources []Source, o Options, each func(*Entry) error) (Summary, error) {
-	p := &parser{field: o.Field}
-	err := merge(sources, p, each)
+	p, err := newParser(o)
 	if err != nil {
+		return Summary{}, err
+	}
+	if err := merge(sources, p, each); err != nil {
 		return p.summary, err
 	}
-	if o.Field != "" && p.summary.Lines > 0 && !p.sawField {
-		return p.summary, fmt.Errorf("%w %q. The combined format has user_agent, referer, forwarded and host. "+
-			"For JSON give a path, such as request.headers.X-Api-Key (Caddy) or request_X-Api-Key (Traefik)",
-			ErrNoField, o.Field)
-	}
-	return p.summary, nil
+	return p.summary, p.checkFields()
 }
 
 // merge always reads from the source that is furthest behind, and leaves the exact order to the window.
@@ -161,5 +167,5 @@ func (w *window) release(n int) error {
 }
 
 func (e *Entry) size() int {
-	return len(e.Address) + len(e.Account) + len(e.Method) + len(e.Path) + len(e.Forwarded) + len(e.Field)
+	return len(e.Address) + len(e.Account) + len(e.Path) + len(e.Forwarded) + len(e.Field)
 }

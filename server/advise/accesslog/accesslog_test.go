@@ -92,10 +92,11 @@ func TestLinesOfEveryShape(t *testing.T) {
 	first := "\xef\xbb\xbf" + caddyAccess + "\r\n\r\nnonsense\r\n"
 	second := long(3*bufferSize) + long(2*maxLine) + traefikAccess
 	entries, s, err := readAll(t, Options{}, zipped(t, first)+zipped(t, second))
-	if err != nil || s.Lines != 5 || s.Unreadable != 2 || s.FirstUnreadable != (Line{"0", 3, "nonsense"}) {
+	if err != nil || s.Lines != 5 || s.Unreadable != 2 ||
+		s.FirstUnreadable != (Line{"0", 3, "nonsense", errNoFormat.Error()}) {
 		t.Fatalf("got %+v and error %v", s, err)
 	}
-	if !slices.Equal(s.Formats, []string{"Caddy", "common", "Traefik"}) {
+	if !slices.Equal(s.Formats, []string{"Caddy", "combined", "Traefik"}) {
 		t.Errorf("the formats are %v", s.Formats)
 	}
 	if n := len(entries[0].Path); n != maxValue {
@@ -159,7 +160,7 @@ func TestEachFormatTellsTheSameDay(t *testing.T) {
 		counts := map[Entry]int{}
 		office := map[string]bool{}
 		for _, e := range entries {
-			e.Time = e.Time.Truncate(time.Second)
+			e.Time = time.Time{} // Caddy logs the end of a request
 			e.Coarse = true
 			counts[*e]++
 			if e.Address == sitelog.OfficeAddress {

@@ -27,9 +27,10 @@ type file struct {
 	in     *bufio.Reader
 	parser *parser
 	line   int64 // the number of the last line
-	known  bool  // a line was readable
-	first  Line  // the first unreadable line
 	ended  bool
+
+	readable, invalid int64 // lines
+	first             Line  // the first line with an invalid value, or else the first unreadable line
 
 	queue []*Entry
 	clock int64     // the earliest time in the queue. One time in the future must not hold the source back.
@@ -111,12 +112,9 @@ func (f *file) fill() error {
 			return fmt.Errorf("read %s after line %d: %w", f.name, f.line, err)
 		}
 		f.take(line)
-		onlyUnreadable := !f.known && f.first.Line > 0
-		seenEnough := f.ended || f.line-f.first.Line >= patience
-		if onlyUnreadable && seenEnough {
-			return fmt.Errorf("%s: %w. Line %d is %q. The known formats are the combined and common formats "+
-				"of nginx and Apache, and the JSON lines of Caddy and Traefik, each plain or with gzip",
-				f.name, ErrUnknownFormat, f.first.Line, f.first.Text)
+		if f.misread() {
+			return fmt.Errorf("%s:%d: %w: %s. The line is %q. Say where the fields are with --format; "+
+				"see jatah advise --help", f.name, f.first.Line, ErrUnknownFormat, f.first.Reason, f.first.Text)
 		}
 	}
 	f.clock = math.MaxInt64
@@ -124,6 +122,13 @@ func (f *file) fill() error {
 		f.clock = min(f.clock, e.Time.UnixNano())
 	}
 	return nil
+}
+
+// misread reports whether the format does not fit the source. Lines that are not requests, such as a server's own
+// messages, may be the majority.
+func (f *file) misread() bool {
+	seenEnough := f.ended || f.line-f.first.Line >= patience
+	return f.first.Line > 0 && seenEnough && (f.readable == 0 || f.invalid > f.readable)
 }
 
 // readLine returns the next line. It drops the end of a line that is longer than maxLine.
@@ -155,17 +160,21 @@ func (f *file) take(line []byte) {
 	}
 	summary := &f.parser.summary
 	summary.Lines++
-	var e *Entry
+	e, err := (*Entry)(nil), errTooLong
 	if !tooLong {
-		e = f.parser.parse(line)
+		e, err = f.parser.parse(line)
 	}
-	if e != nil {
-		f.known = true
+	if err == nil {
+		f.readable++
 		f.queue = append(f.queue, e)
 		return
 	}
-	if f.first.Line == 0 {
-		f.first = Line{Name: f.name, Line: f.line, Text: string(line[:min(len(line), maxShown)])}
+	isInvalid := errors.Is(err, errInvalid)
+	if f.first.Line == 0 || isInvalid && f.invalid == 0 {
+		f.first = Line{Name: f.name, Line: f.line, Text: string(line[:min(len(line), maxShown)]), Reason: err.Error()}
+	}
+	if isInvalid {
+		f.invalid++
 	}
 	if summary.Unreadable == 0 {
 		summary.FirstUnreadable = f.first

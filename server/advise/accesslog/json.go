@@ -3,114 +3,8 @@ package accesslog
 import (
 	"bytes"
 	"encoding/json"
-	"math"
-	"strconv"
-	"time"
+	"strings"
 )
-
-// parseJSON reads a line of Caddy or of Traefik. The two have no name in common that matters here.
-func (p *parser) parseJSON(line []byte, r *record) bool {
-	var took time.Duration
-	var ts []byte
-	var hasSize bool
-	o := object{rest: line}
-	for o.next() {
-		switch string(o.name) {
-		case "request":
-			readCaddyRequest(o.value, r)
-		case "ts":
-			ts = o.value
-		case "size":
-			hasSize = true
-		case "duration":
-			took = seconds(o.value)
-		case "user_id", "ClientUsername":
-			r.account = text(o.value)
-		case "status", "DownstreamStatus":
-			r.status = max(number(o.value), 0)
-		case "ClientHost":
-			r.address = text(o.value)
-		case "RequestMethod":
-			r.method = text(o.value)
-		case "RequestPath":
-			r.target = text(o.value)
-		case "request_X-Forwarded-For":
-			r.forwarded = text(o.value)
-		case "StartUTC", "StartLocal":
-			if r.time.IsZero() {
-				readTime(text(o.value), r)
-			}
-		}
-		if p.field != "" && r.field == nil {
-			r.field = o.find(p.field)
-		}
-	}
-	if !o.closed || len(r.address) == 0 {
-		return false
-	}
-	if !r.time.IsZero() {
-		r.format = "Traefik"
-		// Behind a proxy that it trusts, Traefik logs the whole of X-Forwarded-For as the client.
-		r.address, _, _ = cut(r.address, ',')
-		return true
-	}
-	r.format = "Caddy"
-	readCaddyTime(ts, r)
-	if !r.coarse {
-		r.time = r.time.Add(-took)
-	}
-	// Caddy logs a failed request twice. The line of its error log has no "size".
-	return hasSize
-}
-
-func readCaddyRequest(request []byte, r *record) {
-	o := object{rest: request}
-	for o.next() {
-		switch string(o.name) {
-		case "client_ip": // differs from remote_ip behind a proxy that Caddy trusts
-			r.address = text(o.value)
-		case "remote_ip", "remote_addr":
-			if r.address == nil {
-				r.address = text(o.value)
-			}
-		case "method":
-			r.method = text(o.value)
-		case "uri":
-			r.target = text(o.value)
-		case "headers":
-			r.forwarded = lookup(o.value, "X-Forwarded-For")
-		}
-	}
-}
-
-// readCaddyTime reads seconds since 1970, or a string.
-func readCaddyTime(ts []byte, r *record) {
-	if len(ts) > 0 && ts[0] == '"' {
-		readTime(text(ts), r)
-		return
-	}
-	s, err := strconv.ParseFloat(string(ts), 64)
-	if err == nil && s > 0 && s < float64(latest.Unix()) {
-		r.time = time.UnixMicro(int64(math.Round(s * 1e6)))
-	}
-}
-
-// readTime reads RFC 3339, also without the colon in the zone. It leaves the zero time for anything else.
-func readTime(stamp []byte, r *record) {
-	if err := r.time.UnmarshalText(stamp); err != nil {
-		r.time, _ = time.Parse("2006-01-02T15:04:05Z0700", string(stamp))
-	}
-	r.coarse = bytes.IndexByte(stamp, '.') < 0
-}
-
-// seconds reads the duration of a request. It returns 0 unless that is a number of seconds below an hour.
-func seconds(value []byte) time.Duration {
-	s, err := strconv.ParseFloat(string(value), 64)
-	if err == nil && s > 0 && s < 3600 {
-		return time.Duration(math.Round(s*1e6)) * time.Microsecond
-	}
-	return 0
-}
 
 // object walks over the members of a JSON object. It does not check the values that it skips.
 // Package encoding/json would take several times as long as all the rest of a run.
@@ -148,7 +42,7 @@ func (o *object) next() bool {
 	return n > 0
 }
 
-// find returns the text at a path that begins with the name of the current member, or nil.
+// find returns the value at a path that begins with the name of the current member, or nil.
 func (o *object) find(path string) []byte {
 	n := len(o.name)
 	beforeDot := n < len(path) && path[n] == '.'
@@ -157,12 +51,12 @@ func (o *object) find(path string) []byte {
 		return nil
 	}
 	if n == len(path) {
-		return text(o.value)
+		return o.value
 	}
 	return lookup(o.value, path[n+1:])
 }
 
-// lookup returns the text at a path in an object, or nil.
+// lookup returns the value at a path in an object, or nil.
 func lookup(value []byte, path string) []byte {
 	o := object{rest: value}
 	for o.next() {
@@ -200,15 +94,22 @@ func valueLength(b []byte) int {
 	return 0
 }
 
-// text returns a string without its escapes, or a number as it is written. Of a list it takes the first element.
-// It returns nil for null and for an object.
-func text(value []byte) []byte {
+// text returns a string without its escapes, or a number as it is written. Of a list it takes the first element, or
+// with join all of them, as HTTP joins a repeated header. It returns nil for an object.
+func text(value []byte, join bool) []byte {
 	if len(value) > 0 && value[0] == '[' {
+		var all []string
+		if join && bytes.Contains(value, []byte(`",`)) && json.Unmarshal(value, &all) == nil {
+			return []byte(strings.Join(all, ", "))
+		}
 		value = skipSpace(value[1:])
 		value = value[:valueLength(value)]
 	}
-	if len(value) == 0 || value[0] == '{' || string(value) == "null" {
+	if len(value) == 0 || value[0] == '{' {
 		return nil
+	}
+	if string(value) == "null" {
+		return value[:0]
 	}
 	s, _, ok := quoted(value)
 	if !ok {
@@ -222,4 +123,27 @@ func text(value []byte) []byte {
 		return s
 	}
 	return []byte(plain)
+}
+
+// quoted splits b after the string in double quotes that begins it. The text keeps its backslashes.
+func quoted(b []byte) (text, rest []byte, ok bool) {
+	if len(b) == 0 || b[0] != '"' {
+		return nil, nil, false
+	}
+	for i := 1; i < len(b); i++ {
+		switch b[i] {
+		case '"':
+			return b[1:i], b[i+1:], true
+		case '\\':
+			i++
+		}
+	}
+	return nil, nil, false
+}
+
+func skipSpace(b []byte) []byte {
+	for len(b) > 0 && b[0] <= ' ' {
+		b = b[1:]
+	}
+	return b
 }

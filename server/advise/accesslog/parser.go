@@ -2,11 +2,33 @@ package accesslog
 
 import (
 	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"net/http"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
+
+	"github.com/jatah-io/jatah/middleware/clientip"
 )
 
-const maxValue = 2048 // bytes of a string in an Entry
+const (
+	maxValue     = 2048 // bytes of a string in an Entry
+	forwardedFor = "X-Forwarded-For"
+)
+
+// Why a line is unreadable.
+var (
+	errNoFormat = errors.New("it is not in the combined format, or the JSON of Caddy or Traefik")
+	errNoMatch  = errors.New("the regular expression does not match")
+	errNoObject = errors.New("it is not a JSON object")
+	errTooLong  = errors.New("it is too long")
+	errInvalid  = errors.New("invalid") // the line has the format, but a value does not fit its field
+)
 
 // Times outside these years are errors of a clock. They could also overflow a count of nanoseconds.
 var (
@@ -14,149 +36,184 @@ var (
 	latest   = time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)
 )
 
+// timeLayouts also match with a fraction of a second. A time without a zone is read as UTC.
+var timeLayouts = []string{
+	"02/Jan/2006:15:04:05 -0700", time.RFC3339, "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05", time.DateTime,
+	"02/Jan/2006:15:04:05", // HAProxy
+	"2006/01/02 15:04:05",  // Caddy's wall
+}
+
 // parser turns lines into entries. It finds the format of each line anew, so a log may change its format.
 type parser struct {
-	field    string
-	sawField bool
-	summary  Summary
+	Options
+	formats []format // the last one that matched is first
+	layouts []string // likewise
+	peers   *clientip.Resolver
+	summary Summary
 
-	stamp     []byte // the last time of the combined format, which the next line often repeats
-	stampTime time.Time
-	packed    []byte
+	found  [fieldCount]bool   // a request had a usable value
+	sample [fieldCount]string // otherwise, a value that it had
+	packed []byte
 }
 
-// record is a request whose values still point into its line.
-type record struct {
-	format  string
-	time    time.Time
-	coarse  bool
-	status  int
-	address []byte
-	account []byte
-	method  []byte
-	target  []byte
-
-	forwarded []byte
-	field     []byte
+func newParser(o Options) (*parser, error) {
+	o.ClientHeader = http.CanonicalHeaderKey(cmp.Or(o.ClientHeader, forwardedFor))
+	formats, err := formatsFor(o)
+	if err != nil {
+		return nil, err
+	}
+	peers, err := clientip.New(clientip.Config{Logger: slog.New(slog.DiscardHandler)})
+	return &parser{Options: o, formats: formats, layouts: slices.Clone(timeLayouts), peers: peers}, err
 }
 
-// parse returns the request of a line that is not empty, or nil.
-func (p *parser) parse(line []byte) *Entry {
-	var r record
-	var ok bool
-	if line[0] == '{' {
-		ok = p.parseJSON(line, &r)
-	} else {
-		ok = p.parseCombined(line, &r)
+// parse returns the request of a line, or the reason why it has none.
+func (p *parser) parse(line []byte) (*Entry, error) {
+	var v values
+	for i := range p.formats {
+		err := p.formats[i].split(line, &v)
+		if err == nil {
+			p.formats[0], p.formats[i] = p.formats[i], p.formats[0]
+			return p.entry(&v)
+		}
+		if p.Format != "" {
+			return nil, err
+		}
 	}
-	if !ok || r.time.Before(earliest) || r.time.After(latest) {
-		return nil
-	}
-	if !slices.Contains(p.summary.Formats, r.format) {
-		p.summary.Formats = append(p.summary.Formats, r.format)
-	}
-	e := p.entry(&r)
-	p.sawField = p.sawField || e.Field != ""
-	return e
+	return nil, errNoFormat
 }
 
-// entry copies the values of r out of the line. They share one allocation.
-func (p *parser) entry(r *record) *Entry {
-	values := [...][]byte{withoutPort(r.address), r.account, r.method, pathOf(r.target), r.forwarded, r.field}
-	var ends [len(values)]int
+// entry validates the values and copies them out of the line. They share one allocation.
+func (p *parser) entry(v *values) (*Entry, error) {
+	at, coarse := p.readTime(string(v[timeField]))
+	if at.Before(earliest) || at.After(latest) {
+		return nil, invalid(v, timeField, "a time such as 2026-03-02T12:00:00Z, or a Unix time")
+	}
+	status, ok := readStatus(string(v[statusField]))
+	if !ok {
+		return nil, invalid(v, statusField, "an HTTP status such as 200")
+	}
+	address, forwarded := v[addressField], v[forwardedField]
+	if comma := bytes.LastIndexByte(address, ','); comma >= 0 {
+		if p.ClientHeader == forwardedFor {
+			forwarded = address[:comma]
+		}
+		address = bytes.TrimSpace(address[comma+1:])
+	}
+	if string(address) == "@" || string(address) == "unix:" { // a Unix socket, in the logs of Caddy and nginx
+		address = []byte("127.0.0.1")
+	}
+	forwarded = forwarded[max(0, len(forwarded)-maxValue):] // proxies write the end, and clients the start
+
+	texts := [...][]byte{address, v[accountField], pathOf(v[pathField]), forwarded, v[keyField]}
+	var ends [len(texts)]int
 	p.packed = p.packed[:0]
-	for i, v := range &values {
-		if string(v) != "-" {
-			p.packed = append(p.packed, v[:min(len(v), maxValue)]...)
+	for i, t := range &texts {
+		if string(t) != "-" && string(t) != `""` { // how logs write an empty value
+			p.packed = append(p.packed, t[:min(len(t), maxValue)]...)
 		}
 		ends[i] = len(p.packed)
 	}
 	s := string(p.packed)
-	return &Entry{
-		Time:      r.time.UTC(),
-		Address:   s[:ends[0]],
-		Account:   s[ends[0]:ends[1]],
-		Method:    s[ends[1]:ends[2]],
-		Path:      s[ends[2]:ends[3]],
-		Forwarded: s[ends[3]:ends[4]],
-		Field:     s[ends[4]:],
-		Status:    r.status,
-		Coarse:    r.coarse,
+	e := &Entry{Time: at.UTC(), Coarse: coarse, Status: status, Address: s[:ends[0]], Account: s[ends[0]:ends[1]],
+		Path: s[ends[1]:ends[2]], Forwarded: s[ends[2]:ends[3]], Field: s[ends[3]:]}
+	if !p.peers.AddrOf(e.Address, nil).IsValid() {
+		return nil, invalid(v, addressField, "an IP address")
+	}
+	p.note(v, e)
+	return e, nil
+}
+
+func invalid(v *values, field int, want string) error {
+	return fmt.Errorf("%w %s %.80q: want %s", errInvalid, fieldNames[field], v[field], want)
+}
+
+// note records what the summary and checkFields need to know about a request.
+func (p *parser) note(v *values, e *Entry) {
+	if name := p.formats[0].name; !slices.Contains(p.summary.Formats, name) {
+		p.summary.Formats = append(p.summary.Formats, name)
+	}
+	usable := [...]bool{timeField: true, addressField: true, pathField: e.Path != "", statusField: e.Status != 0,
+		accountField: v[accountField] != nil, forwardedField: v[forwardedField] != nil, keyField: e.Field != ""}
+	for field, ok := range usable {
+		p.found[field] = p.found[field] || ok
+		if !p.found[field] && p.sample[field] == "" {
+			p.sample[field] = string(v[field])
+		}
 	}
 }
 
-// withoutPort returns the host of 192.0.2.1:80 or [2001:db8::1]:80, and any other address as it is.
-func withoutPort(address []byte) []byte {
-	if len(address) > 0 && address[0] == '[' {
-		host, _, _ := cut(address[1:], ']')
-		return host
+// checkFields rejects a field that the options name and that no request had. A single line proves nothing, because
+// clients write paths and headers.
+func (p *parser) checkFields() error {
+	if !p.found[timeField] {
+		return nil
 	}
-	host, port, _ := cut(address, ':')
-	if len(host) > 0 && number(port) >= 0 {
-		return host
+	for field, name := range fieldNames {
+		place := p.formats[0].places[field]
+		switch {
+		case p.Format == "" || place == "" || p.found[field]:
+		case p.sample[field] != "":
+			return fmt.Errorf("%w %s: %q holds values such as %.80q. Correct --format",
+				ErrNoField, name, place, p.sample[field])
+		default:
+			return fmt.Errorf("%w %q. Correct %s in --format, or leave it out", ErrNoField, place, name)
+		}
 	}
-	return address
+	if p.Field != "" && !p.found[keyField] {
+		return fmt.Errorf("%w %q. --key takes a JSON field such as request.headers.X-Api-Key, a group of --format, "+
+			"or user_agent, referer or host of the combined format", ErrNoField, p.Field)
+	}
+	return nil
 }
 
-// pathOf returns the path of a request target, which may be a whole URL.
+// readTime returns the zero time for a text that is not a time. coarse means whole seconds.
+func (p *parser) readTime(stamp string) (at time.Time, coarse bool) {
+	coarse = !strings.Contains(stamp, ".")
+	if !strings.Contains(stamp, ":") {
+		// The range of valid times is so narrow that the size of a Unix time tells its unit.
+		n, _ := strconv.ParseFloat(stamp, 64)
+		for _, perSecond := range [...]float64{1, 1e3, 1e6, 1e9} {
+			if n > 0 && n/perSecond < float64(latest.Unix()) {
+				return time.UnixMicro(int64(math.Round(n * (1e6 / perSecond)))), coarse && perSecond == 1
+			}
+		}
+		return time.Time{}, false
+	}
+	for i, layout := range p.layouts {
+		if at, err := time.ParseInLocation(layout, stamp, time.UTC); err == nil {
+			p.layouts[0], p.layouts[i] = layout, p.layouts[0]
+			return at, coarse
+		}
+	}
+	return time.Time{}, false
+}
+
+// readStatus returns 0 for the values that servers log if they sent no response.
+func readStatus(text string) (status int, ok bool) {
+	switch text {
+	case "", "-", "-1", "0", "000":
+		return 0, true
+	}
+	status, _ = strconv.Atoi(text)
+	return status, 100 <= status && status <= 999
+}
+
+// pathOf returns the path of a request target, a URL or a request line. It returns nil for anything else, such as a
+// TLS handshake on a plain port.
 func pathOf(target []byte) []byte {
-	path, _, _ := cut(target, '?')
-	if len(path) == 0 || path[0] == '/' {
+	if method, rest, ok := bytes.Cut(target, []byte(" ")); ok && !bytes.Contains(method, []byte("/")) {
+		target, _, _ = bytes.Cut(rest, []byte(" "))
+	}
+	path, _, _ := bytes.Cut(target, []byte("?"))
+	if bytes.HasPrefix(path, []byte("/")) {
 		return path
 	}
 	_, rest, isURL := bytes.Cut(path, []byte("://"))
 	if !isURL {
-		return path
+		return nil
 	}
 	if slash := bytes.IndexByte(rest, '/'); slash >= 0 {
 		return rest[slash:]
 	}
 	return []byte("/")
-}
-
-// number returns the value of one to five digits, or -1.
-func number(digits []byte) int {
-	if len(digits) == 0 || len(digits) > 5 {
-		return -1
-	}
-	n := 0
-	for _, c := range digits {
-		if c < '0' || c > '9' {
-			return -1
-		}
-		n = n*10 + int(c-'0')
-	}
-	return n
-}
-
-// cut is bytes.Cut for one byte.
-func cut(b []byte, separator byte) (before, after []byte, found bool) {
-	i := bytes.IndexByte(b, separator)
-	if i < 0 {
-		return b, nil, false
-	}
-	return b[:i], b[i+1:], true
-}
-
-// quoted splits b after the string in double quotes that begins it. The text keeps its backslashes.
-func quoted(b []byte) (text, rest []byte, ok bool) {
-	if len(b) == 0 || b[0] != '"' {
-		return nil, nil, false
-	}
-	for i := 1; i < len(b); i++ {
-		switch b[i] {
-		case '"':
-			return b[1:i], b[i+1:], true
-		case '\\':
-			i++
-		}
-	}
-	return nil, nil, false
-}
-
-func skipSpace(b []byte) []byte {
-	for len(b) > 0 && b[0] <= ' ' {
-		b = b[1:]
-	}
-	return b
 }
