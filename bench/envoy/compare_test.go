@@ -137,6 +137,7 @@ func TestRandomCallsGetThePeersAnswers(t *testing.T) {
 			t.Run(fmt.Sprintf("%s, all_or_none %t", rival.name, allOrNone), func(t *testing.T) {
 				s := newSetup(t, allOrNone, files...)
 				c := comparison{peer: peerOnRedis(t, s), rival: rival.start(t, s), view: rival.view}
+				c.rivalIsPeer = strings.HasPrefix(rival.name, "the peer")
 				c.leftOut = map[string]int{}
 				for i := range min(episodes, rival.most) {
 					withinOneHour(t, func() error { return c.play(t.Context(), newEpisode(firstSeed+i)) })
@@ -149,6 +150,7 @@ func TestRandomCallsGetThePeersAnswers(t *testing.T) {
 
 type comparison struct {
 	peer, rival    *service
+	rivalIsPeer    bool // on Jatah's Redis port
 	view           view
 	agreed, denied int
 	leftOut        map[string]int // calls, by the difference that they would meet
@@ -169,6 +171,10 @@ func (c *comparison) play(ctx context.Context, e *episode) error {
 		fmt.Fprintf(&history, "%s\n    %s\n", describe(request), summary(want, wantErr))
 		same := (gotErr == nil) == (wantErr == nil)
 		if same && gotErr == nil {
+			enforceQuotas(want, got)
+			if c.rivalIsPeer {
+				enforceQuotas(got, want)
+			}
 			alignResets(got, want, time.Since(start))
 			same = proto.Equal(c.view(got), c.view(want))
 		}
@@ -182,6 +188,26 @@ func (c *comparison) play(ctx context.Context, e *episode) error {
 		}
 	}
 	return nil
+}
+
+// enforceQuotas updates an answer of the pinned peer, which predates denials in quota_mode. It reports an exceeded
+// quota as OK without a reset, so that reset is not compared.
+func enforceQuotas(want, got *rls.RateLimitResponse) {
+	quotas, exceeded := 0, 0
+	for i, s := range want.Statuses {
+		if s.GetCurrentLimit().GetName() != quota {
+			continue
+		}
+		quotas++
+		if s.DurationUntilReset == nil && i < len(got.Statuses) {
+			exceeded++
+			s.Code = rls.RateLimitResponse_OVER_LIMIT
+			s.DurationUntilReset = got.Statuses[i].DurationUntilReset
+		}
+	}
+	if quotas > 0 && exceeded == quotas {
+		want.OverallCode = rls.RateLimitResponse_OVER_LIMIT
+	}
 }
 
 // A view is the part of an answer that is compared.

@@ -35,7 +35,7 @@ func (c *comparison) onPurpose(ctx context.Context, e *episode, r *rls.RateLimit
 		count := status.CurrentLimit.RequestsPerUnit
 		counter := e.counterOf(d)
 		hits := hitsOf(r, d)
-		isAdvisory := status.CurrentLimit.Name == advisory
+		isAdvisory := status.CurrentLimit.Name == shadow || status.CurrentLimit.Name == quota
 		mayBeOver := isAdvisory && status.LimitRemaining == 0 // its code is always OK
 		lacksTokens := hits > uint64(status.LimitRemaining) || status.Code == rls.RateLimitResponse_OVER_LIMIT || mayBeOver
 		if lacksTokens {

@@ -13,7 +13,7 @@ import (
 )
 
 // There are few words, so that rules overlap and calls meet. No word has a "_": the peer joins keys and values with it,
-// and so takes different entries for the same.
+// and so takes different entries for the same. A * comes only last, because the pinned peer knows no other wildcard.
 var (
 	keys       = []string{"user", "path", "plan"}
 	ruleValues = []string{"", "", "a", "ab", "b", "a*", "ab*", "*"}
@@ -22,8 +22,8 @@ var (
 	units = []string{"hour", "DAY", "month", "year", "week"}
 )
 
-// advisory is the name of each rule with shadow_mode or quota_mode, so that an answer shows such a rule.
-const advisory = "advisory"
+// The names of the rules with shadow_mode and quota_mode, so that an answer shows such a rule.
+const shadow, quota = "shadow", "quota"
 
 // An episode is a random file of rules, and the random calls to its domain.
 type episode struct {
@@ -91,11 +91,11 @@ func (e *episode) fields(key, value string, depth int) (fields []string) {
 	name := e.pick([]string{"", "", "first", "second"})
 	if !e.ownLimits && e.oneIn(5) {
 		fields = append(fields, "shadow_mode: true")
-		name = advisory
+		name = shadow
 	}
-	if e.oneIn(8) {
+	if e.oneIn(4) {
 		fields = append(fields, "quota_mode: true")
-		name = advisory
+		name = quota
 	}
 	if !e.oneIn(6) {
 		fields = append(fields, "rate_limit: {"+e.rateLimit(name, depth)+"}")
@@ -115,7 +115,7 @@ func (e *episode) rateLimit(name string, depth int) string {
 	if name != "" {
 		text += ", name: " + name
 	}
-	replaced := e.pick([]string{"first", "second", advisory})
+	replaced := e.pick([]string{"first", "second", shadow, quota})
 	if replaced != name && e.oneIn(3) {
 		text += ", replaces: [{name: " + replaced + "}]"
 	}

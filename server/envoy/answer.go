@@ -31,7 +31,7 @@ func (c call) answer(all []descriptor) *rlsv3.RateLimitResponse {
 		Statuses:    make([]*rlsv3.RateLimitResponse_DescriptorStatus, len(all)),
 	}
 	parts := make([]statusParts, len(all))
-	var tightest *statusParts // the last that denies, or else the first with the smallest remainder
+	var tightest *statusParts // the last that denies by itself, or else the first with the smallest remainder
 	for i := range all {
 		d, p := &all[i], &parts[i]
 		response.Statuses[i] = &p.status
@@ -43,12 +43,14 @@ func (c call) answer(all []descriptor) *rlsv3.RateLimitResponse {
 			continue
 		}
 		p.describe(d, c.began)
-		if d.denies() {
+		if d.exceeded() {
 			p.status.Code = rlsv3.RateLimitResponse_OVER_LIMIT
+		}
+		if d.denies() {
 			response.OverallCode = rlsv3.RateLimitResponse_OVER_LIMIT
 		}
 		hasLeast := tightest == nil || p.status.LimitRemaining < tightest.status.LimitRemaining
-		if d.denies() || hasLeast {
+		if d.denies() && !d.Quota || hasLeast {
 			tightest = p
 		}
 	}
@@ -81,10 +83,7 @@ func (p *statusParts) describe(d *descriptor, now time.Time) {
 	if reset%time.Second > 0 {
 		p.reset.Seconds++
 	}
-	beyondQuota := d.Quota && !d.Shadow && d.over() // envoyproxy/ratelimit gives no reset then
-	if !beyondQuota {
-		p.status.DurationUntilReset = &p.reset
-	}
+	p.status.DurationUntilReset = &p.reset
 }
 
 // untilReset returns the time left in a window of the rules. For other limits it returns the retry delay of a denied
@@ -161,7 +160,7 @@ func (p *statusParts) headers() []*corev3.HeaderValue {
 		{Key: "RateLimit-Remaining", Value: strconv.FormatInt(int64(p.status.LimitRemaining), 10)},
 		{Key: "RateLimit-Reset", Value: strconv.FormatInt(p.reset.Seconds, 10)},
 	}
-	blockedForever := p.reset.Seconds == 0 && p.status.DurationUntilReset == nil
+	blockedForever := p.status.DurationUntilReset == nil
 	if blockedForever {
 		return headers[:2]
 	}

@@ -25,7 +25,7 @@ type call struct {
 	answerBy time.Time // all waiting ends then
 }
 
-// advisory reports whether the descriptor can never deny the call.
+// advisory reports whether the descriptor cannot deny the call by itself.
 func (d *descriptor) advisory() bool { return d.Shadow || d.Quota }
 
 // takes reports whether the descriptor needs a decision.
@@ -34,8 +34,27 @@ func (d *descriptor) takes() bool { return d.limiter != nil && !d.refund }
 // over reports whether the hits exceeded the key's limit, even if the call may pass.
 func (d *descriptor) over() bool { return d.takes() && (!d.decision.OK || d.decision.DryRun) }
 
+// exceeded reports whether the status of the descriptor is OVER_LIMIT.
+func (d *descriptor) exceeded() bool { return d.takes() && !d.decision.OK && !d.Shadow }
+
 // denies reports whether the call must not pass because of this descriptor.
-func (d *descriptor) denies() bool { return d.takes() && !d.decision.OK && !d.advisory() }
+func (d *descriptor) denies() bool { return d.exceeded() && (!d.Quota || d.spent) }
+
+// markSpent reports whether the call has descriptors in quota_mode and all have exceeded their limit. It also records
+// that in each descriptor.
+func markSpent(all []descriptor) (spent bool) {
+	for i := range all {
+		if d := &all[i]; d.Quota && d.limiter != nil {
+			if spent = d.exceeded(); !spent {
+				break
+			}
+		}
+	}
+	for i := range all {
+		all[i].spent = spent
+	}
+	return spent
+}
 
 func (d *descriptor) request() node.Request {
 	return node.Request{Limiter: d.limiter, Key: d.Key, Cost: d.hits}
@@ -53,6 +72,7 @@ func (c call) decide(ctx context.Context, all []descriptor) {
 			c.correct(ctx, rest[:n])
 			rest = rest[n:]
 		}
+		markSpent(all)
 	}
 	c.waitInQueues(ctx, all)
 }
@@ -81,6 +101,7 @@ func (c call) decideRemoved(ctx context.Context, req *rlsv3.RateLimitRequest, al
 	for n, i := range removed {
 		all[i] = again[n]
 	}
+	markSpent(all)
 	return nil
 }
 
@@ -137,6 +158,7 @@ func start(jobs []func()) (wait func()) {
 }
 
 // takeAllOrNone charges the descriptors only if none is denied. Advisory descriptors follow the outcome of the others.
+// If they then deny the call because all quotas are spent, the hits that were taken become refunds.
 func (c call) takeAllOrNone(ctx context.Context, all []descriptor) {
 	var binding []*descriptor
 	for i := range all {
@@ -152,6 +174,15 @@ func (c call) takeAllOrNone(ctx context.Context, all []descriptor) {
 		}
 	}
 	c.takeEach(ctx, all, follows)
+	if spent := markSpent(all); !spent || !passed {
+		return
+	}
+	for i := range all {
+		d := &all[i]
+		if taken := d.takes() && !d.over() && d.hits > 0; taken && d.receipt == nil { // waitInQueues settles receipts
+			d.refund = true
+		}
+	}
 }
 
 // takeAll charges all descriptors or none, and says which.
@@ -254,10 +285,12 @@ func failure(all []descriptor) error {
 		if !d.denies() {
 			continue
 		}
-		if d.decision.Err == nil || errors.Is(d.decision.Err, jatah.ErrOverflow) {
+		switch {
+		case d.decision.Err != nil && !errors.Is(d.decision.Err, jatah.ErrOverflow):
+			first = cmp.Or(first, d.decision.Err)
+		case !d.Quota: // a quota denies only together with all others
 			return nil
 		}
-		first = cmp.Or(first, d.decision.Err)
 	}
 	return statusOf(first)
 }

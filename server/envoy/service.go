@@ -28,7 +28,7 @@ import (
 )
 
 // The bounds of a call: its descriptors, and the entries of each.
-const maxDescriptors, maxEntries = 64, 32
+const maxDescriptors, maxEntries = 64, rules.MaxEntries
 
 // maxCallTime replaces a later deadline, or none. It is below slowCall, so a long queue cannot end a connection.
 const maxCallTime = 10 * time.Second
@@ -159,6 +159,7 @@ type descriptor struct {
 	limit   *hybrid.KeyLimit // as it applies to the key; that of a parent, if only the parent denied
 
 	decision hybrid.Decision
+	spent    bool          // all descriptors of the call that are in quota_mode have exceeded their limit
 	receipt  *node.Receipt // of a take that has to wait in a queue
 }
 

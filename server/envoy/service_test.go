@@ -110,7 +110,8 @@ func callAsEnvoy(t *testing.T, s *envoy.Server, req *rlsv3.RateLimitRequest) (*r
 	return response, err
 }
 
-// answerTo describes each status, as in "OK 9 of 10/MINUTE 60s". It checks the overall code.
+// answerTo describes each status, as in "OK 9 of 10/MINUTE 60s". It adds the overall code if that is not the
+// worst of the statuses.
 func answerTo(t *testing.T, s *envoy.Server, words string) string {
 	t.Helper()
 	response, err := callAsEnvoy(t, s, callOf(words))
@@ -134,7 +135,7 @@ func answerTo(t *testing.T, s *envoy.Server, words string) string {
 		all = append(all, text)
 	}
 	if response.GetOverallCode() != overall {
-		t.Errorf("%s: the overall code is %v with the statuses %q", words, response.GetOverallCode(), all)
+		all = append(all, fmt.Sprint("overall ", response.GetOverallCode()))
 	}
 	for _, header := range response.GetResponseHeadersToAdd() {
 		all = append(all, strings.TrimPrefix(header.GetKey(), "RateLimit-")+"="+header.GetValue())
@@ -206,8 +207,17 @@ var scripts = []struct {
 		user=a+0 => OK 10 of 10/MINUTE 60s`},
 	{name: "shadow mode and quota mode", script: `
 		shadow=a+2 quota=a+2 => OK 0 of 2/MINUTE 60s, OK 0 of 2/MINUTE 60s
-		shadow=a quota=a => OK 0 of 2/MINUTE 60s, OK 0 of 2/MINUTE
+		shadow=a quota=a => OK 0 of 2/MINUTE 60s, OVER_LIMIT 0 of 2/MINUTE 60s
 		trial=a+6 trial=a => OK 0 of 6/MINUTE 60s, OK 0 of 6/MINUTE 10s`},
+	{name: "quotas deny only together", script: `
+		quota=a+3 quota=b => OVER_LIMIT 0 of 2/MINUTE 60s, OK 1 of 2/MINUTE 60s, overall OK
+		quota=b quota=a => OK 0 of 2/MINUTE 60s, OVER_LIMIT 0 of 2/MINUTE 60s, overall OK
+		quota=a quota=b user=a => OVER_LIMIT 0 of 2/MINUTE 60s, OVER_LIMIT 0 of 2/MINUTE 60s, OK 9 of 10/MINUTE 60s
+		quota=c user=a+10 => OK 1 of 2/MINUTE 60s, OVER_LIMIT 0 of 10/MINUTE 60s`},
+	{name: "spent quotas charge nothing else with all or none", cfg: envoy.Config{AllOrNone: true}, script: `
+		user=a quota=a+2 => OK 9 of 10/MINUTE 60s, OK 0 of 2/MINUTE 60s
+		user=a quota=a => OK 9 of 10/MINUTE 60s, OVER_LIMIT 0 of 2/MINUTE 60s
+		user=a+0 => OK 9 of 10/MINUTE 60s`},
 	{name: "headers", cfg: envoy.Config{Headers: true}, script: `
 		other=a => OK 0
 		user=vip1 user=a => OK 29 of 30/MINUTE 60s, OK 9 of 10/MINUTE 60s, Limit=10, Remaining=9, Reset=60

@@ -15,7 +15,7 @@ var (
 	fileFields       = []string{"domain", "descriptors"}
 	descriptorFields = []string{
 		"key", "value", "rate_limit", "descriptors", "shadow_mode", "quota_mode", "share_threshold",
-		"detailed_metric", "value_to_metric",
+		"metadata", "detailed_metric", "value_to_metric",
 	}
 	rateLimitFields = []string{"unit", "requests_per_unit", "unlimited", "name", "replaces", "limit", "plan"}
 	replacesFields  = []string{"name"}

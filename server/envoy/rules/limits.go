@@ -104,7 +104,7 @@ func window(name string, rate jatah.Rate, dryRun bool) jatah.Limit {
 func narrowness(r *Rule) (n int) {
 	for _, entry := range r.Entries {
 		switch {
-		case strings.HasSuffix(entry.Value, "*"):
+		case strings.Contains(entry.Value, "*"):
 			n++
 		case entry.Value != "":
 			n += 2

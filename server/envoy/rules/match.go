@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
 	"slices"
@@ -18,11 +19,13 @@ type domain struct {
 // descriptor is a node of a domain's tree.
 type descriptor struct {
 	place     Place
-	id        string // "key" or "key_value"; envoyproxy/ratelimit compares this text, not the key and the value
-	shared    bool   // share_threshold
-	rule      *Rule  // nil without a rate_limit
+	key       string
+	id        string   // "key" or "key_value"; envoyproxy/ratelimit compares this text, not the key and the value
+	literals  [][]byte // of a wildcard: the parts of id around each *
+	shared    bool     // share_threshold
+	rule      *Rule    // nil without a rate_limit
 	children  map[string]*descriptor
-	wildcards []*descriptor // the children whose id ends in *, in the order of the files
+	wildcards []*descriptor // the children whose id contains *, in the order of the files
 }
 
 // path is a node in the tree of a domain's keys, without values. The root has the domain's limits for any entries.
@@ -96,13 +99,30 @@ func (d *descriptor) child(entry Entry) *descriptor {
 	if exact := d.children[string(id)]; exact != nil {
 		return exact
 	}
+	if wildcard := d.wildcardFor(id); wildcard != nil {
+		return wildcard
+	}
+	return d.children[entry.Key]
+}
+
+// wildcardFor returns the first wildcard among the children that matches id, or nil.
+func (d *descriptor) wildcardFor(id []byte) *descriptor {
 	for _, wildcard := range d.wildcards {
-		prefix := wildcard.id[:len(wildcard.id)-1]
-		if len(id) >= len(prefix) && string(id[:len(prefix)]) == prefix {
+		if wildcard.matches(id) {
 			return wildcard
 		}
 	}
-	return d.children[entry.Key]
+	return nil
+}
+
+// matches reports whether id fits a wildcard, in which each * stands for any text, even an empty one.
+func (d *descriptor) matches(id []byte) bool {
+	last := len(d.literals) - 1
+	rest, ok := bytes.CutPrefix(id, d.literals[0])
+	for i := 1; ok && i < last; i++ {
+		_, rest, ok = bytes.Cut(rest, d.literals[i])
+	}
+	return ok && bytes.HasSuffix(rest, d.literals[last])
 }
 
 // matchOwn prefers the limit of the rules with the same keys. So the entries have one count, with or without own.

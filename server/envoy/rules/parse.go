@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"strings"
@@ -40,18 +41,17 @@ func Parse(files ...File) (*Set, error) {
 	if len(p.problems) > 0 {
 		return nil, p.problems
 	}
+	p.lint()
 	p.set.defineLimits()
 	p.set.defineDomainLimits()
 	return p.set, nil
 }
 
-// maxDepth bounds the nesting of descriptors. Each rule keeps its whole path.
-const maxDepth = 100
-
 // parser adds files to a set. It continues after an error, so that all are reported.
 type parser struct {
 	set      *Set
-	domain   string // of the current file
+	domain   string          // of the current file
+	ignored  map[string]bool // the ignoredFields that the current file has a warning for
 	problems Problems
 }
 
@@ -84,6 +84,7 @@ func (p *parser) readFile(file File) {
 		p.fail(*tree.Root, noDomain)
 	}
 	p.domain = top.text("domain")
+	p.ignored = map[string]bool{}
 	if p.set.domains[p.domain] == nil {
 		p.set.domains[p.domain] = &domain{}
 	}
@@ -93,8 +94,8 @@ func (p *parser) readFile(file File) {
 }
 
 func (p *parser) readDescriptor(v decode.Value, parent *descriptor, above []Entry) {
-	if len(above) == maxDepth {
-		p.fail(v, "more than %d descriptors are nested: check that this is the right file", maxDepth)
+	if len(above) == MaxEntries {
+		p.fail(v, "more than %d descriptors are nested, and no call has so many entries: use fewer", MaxEntries)
 		return
 	}
 	g, ok := p.group(v, "a descriptor", descriptorFields)
@@ -106,32 +107,45 @@ func (p *parser) readDescriptor(v decode.Value, parent *descriptor, above []Entr
 	}
 	entry := Entry{g.text("key"), g.text("value")}
 	entries := slices.Concat(above, []Entry{entry})
-	d := &descriptor{place: yamltree.PlaceOf(v), id: entry.Key, shared: g.flag("share_threshold")}
+	d := &descriptor{place: yamltree.PlaceOf(v), key: entry.Key, id: entry.Key, shared: g.flag("share_threshold")}
 	if entry.Value != "" {
 		d.id += "_" + entry.Value
 	}
 	if d.shared && !d.isWildcard() {
-		p.fail(g.fields["share_threshold"], "share_threshold needs a value that ends in *: add the *, or remove this")
+		p.fail(g.fields["share_threshold"], "share_threshold needs a value with a *: add one, or remove this")
 	}
 	if earlier := parent.children[d.id]; earlier != nil && entry.Key != "" {
 		p.fail(v, "the descriptor %q is already at %s: keep one", d.id, earlier.place)
 	}
 	parent.add(d)
 
-	g.flag("detailed_metric") // checked, but values never become labels
-	g.flag("value_to_metric")
+	for _, name := range []string{"detailed_metric", "value_to_metric"} {
+		if g.flag(name) {
+			p.warnIgnored(yamltree.PlaceOf(g.fields[name]), name)
+		}
+	}
+	if metadata, given := g.fields["metadata"]; given {
+		if metadata.Shape != decode.Group {
+			p.fail(metadata, "metadata is %s: write a group of fields", metadata.Describe())
+		}
+		p.warnIgnored(yamltree.PlaceOf(metadata), "metadata")
+	}
 	match := Match{Shadow: g.flag("shadow_mode"), Quota: g.flag("quota_mode")}
 	if limit, given := g.fields["rate_limit"]; given {
 		p.readRateLimit(limit, &match)
 		d.rule = &Rule{Match: match, Place: yamltree.PlaceOf(limit), Domain: p.domain, Entries: entries}
 		p.set.rules = append(p.set.rules, d.rule)
 	}
+	if counts := match.Kind == Window || match.Kind == Named; !counts && (match.Shadow || match.Quota) {
+		p.warn(d.place, "shadow_mode and quota_mode have no effect on a descriptor without a limit, "+
+			"and nested descriptors do not inherit them: set them beside a rate_limit")
+	}
 	for _, item := range g.list("descriptors") {
 		p.readDescriptor(item, d, entries)
 	}
 }
 
-func (d *descriptor) isWildcard() bool { return strings.HasSuffix(d.id, "*") }
+func (d *descriptor) isWildcard() bool { return strings.Contains(d.id, "*") }
 
 func (d *descriptor) add(child *descriptor) {
 	if d.children == nil {
@@ -139,6 +153,7 @@ func (d *descriptor) add(child *descriptor) {
 	}
 	d.children[child.id] = child
 	if child.isWildcard() {
+		child.literals = bytes.Split([]byte(child.id), []byte("*"))
 		d.wildcards = append(d.wildcards, child)
 	}
 }
@@ -168,6 +183,9 @@ func (p *parser) readRateLimit(v decode.Value, m *Match) {
 		p.fail(g.fields["unit"], "an unlimited rule has no unit: remove unit or unlimited")
 	case unlimited:
 		m.Kind = Unlimited
+		if count > 0 {
+			p.warn(yamltree.PlaceOf(v), "requests_per_unit has no effect in an unlimited rule: remove one of them")
+		}
 	case g.lacks("unit"):
 		p.fail(v, "rate_limit has no unit: add one of %s, or name a limit", units)
 	case !unit.Valid():

@@ -24,6 +24,9 @@ type File struct {
 	Data []byte
 }
 
+// MaxEntries is how many entries a descriptor may have, and so how deep the descriptors of a file may be nested.
+const MaxEntries = 32
+
 // Entry is one key and value of a descriptor.
 type Entry struct{ Key, Value string }
 
@@ -110,7 +113,7 @@ type Match struct {
 	Name     string   // the rule's name, for Replaces
 	Replaces []string // the names of rules that do not apply to a call if this one does
 	Shadow   bool     // shadow_mode: the answer is OK even over the limit, whether or not Limit is in dry run
-	Quota    bool     // quota_mode
+	Quota    bool     // quota_mode: the call is denied only if all such descriptors are over their limit
 }
 
 // Rate returns the rate of a Window, for [jatah.Limiter.With].
@@ -121,7 +124,7 @@ type Rule struct {
 	Match           // without a Key
 	Place   Place   // of the rate_limit
 	Domain  string  // of the file
-	Entries []Entry // from the top of the tree; a Value may be empty, or end in *
+	Entries []Entry // from the top of the tree; a Value may be empty, or contain *
 }
 
 // Set has the rules of some files. It never changes, and is safe for concurrent use. A nil Set has no rules.

@@ -93,6 +93,46 @@ func TestMatch(t *testing.T) {
 	}
 }
 
+func TestWildcards(t *testing.T) {
+	for _, c := range []struct{ pattern, matches, misses string }{
+		{"*.shop.example", "eu.shop.example .shop.example", "shop.example eu.shop.example.org"},
+		{"/orders/*/refund", "/orders/7/refund /orders/7/8/refund /orders//refund", "/orders/refund /orders/7"},
+		{"/v*/files/*", "/v2/files/a /v/files/", "/v2/file/a x/v2/files/a"},
+		{"a*b**b*a", "abba a-b-b-a", "aba a"},
+	} {
+		set := parse(t, "domain: d\ndescriptors:\n- {key: k, value: '"+c.pattern+
+			"', share_threshold: true, rate_limit: {unit: day}}")
+		for values, want := range map[string]string{c.matches: c.pattern, c.misses: ""} {
+			for value := range strings.FieldsSeq(values) {
+				if got := set.Match("d", entries("k="+value), nil).Key; got != want {
+					t.Errorf("%s under %s has the key %q, want %q", value, c.pattern, got, want)
+				}
+			}
+		}
+	}
+}
+
+func TestRulesWithoutEffectGetAWarning(t *testing.T) {
+	for descriptors, want := range map[string]string{
+		"{key: k, metadata: {a: {b: [1.5]}}, RATE}, {key: j, metadata: {}, RATE}":                  "no dynamic metadata",
+		"{key: k, detailed_metric: true, value_to_metric: false, RATE}":                            "jatah top",
+		"{key: k, shadow_mode: true, descriptors: [{key: j, RATE}]}":                               "do not inherit",
+		"{key: k, quota_mode: true, rate_limit: {unlimited: true}}":                                "without a limit",
+		"{key: k, rate_limit: {unlimited: true, requests_per_unit: 5}}":                            "unlimited rule",
+		"{key: k, rate_limit: {unit: day, replaces: [{name: typo}]}}":                              `named "typo"`,
+		"{key: k, value: 'a*', RATE}, {key: k, value: 'ab*c', RATE}":                               "takes precedence",
+		"{key: k, RATE}, {key: k, value: '*', RATE}":                                               "takes precedence",
+		"{key: k, value: v}, {key: j, RATE}":                                                       "no rate_limit",
+		"{key: k, value: v}, {key: k, value: 'ab*c'}, {key: k, value: 'a*', RATE}, {key: k, RATE}": "",
+	} {
+		list := strings.ReplaceAll(descriptors, "RATE", "rate_limit: {unit: day}")
+		got := parse(t, "domain: d\ndescriptors: ["+list+"]").Warnings()
+		if len(got) != min(1, len(want)) || !strings.Contains(fmt.Sprint(got), want) {
+			t.Errorf("%s: %v, want %q", descriptors, got, want)
+		}
+	}
+}
+
 func TestADescriptorWithItsOwnRate(t *testing.T) {
 	set := parse(t, shop)
 	for _, c := range []struct {
@@ -247,7 +287,8 @@ func TestValidationErrors(t *testing.T) {
 		"{key: k, value: 1.5}":                                              "in quotes",
 		"{key: k, limit: api}":                                              `no field "limit"`,
 		"{key: k, shadow_mode: 1}":                                          "true or false",
-		"{key: k, share_threshold: true}":                                   "ends in *",
+		"{key: k, share_threshold: true}":                                   "with a *",
+		"{key: k, metadata: blue}":                                          "write a group",
 		"{key: k, descriptors: {key: j}}":                                   "write a list",
 		"{key: k, descriptors: [{key: a}, {key: a}]}":                       "already at f.yaml:3:",
 		"{key: k, rate_limit: {}}":                                          "has no unit",
