@@ -102,7 +102,7 @@ var layers = []struct{ pkg, may string }{
 	{"middleware", frontEnd + " middleware/clientip internal/web/... internal/normalize"},
 	{"contrib/internal/metrics", "inspect hybrid"},
 	{"contrib/prometheus", public + " middleware contrib/internal/metrics"},
-	{"server/dashboard", frontEnd + " internal/web/problems server/internal/uplot"},
+	{"server/dashboard", frontEnd + " internal/web/problems internal/wire server/internal/uplot"},
 	{"internal/limitspec", "bucket hybrid/spec internal/decode internal/errtext internal/node/keys internal/words"},
 	{"httpapi", frontEnd + " middleware internal/web/... internal/connections internal/decode internal/limitspec " +
 		"client"},

@@ -6,6 +6,7 @@
 // those paths like the rest of the API. After a 401, the page prompts for a bearer token.
 //
 // Statistics are sampled once a second for all open pages together, and less often if a sample takes more than 50 ms.
-// The node's five-minute history begins with [New]. Other members are queried only while a page shows the cluster, and
-// for a minute afterwards. Memory is bounded by at most 1000 histories and 32 streams.
+// The node's five-minute history begins with [New]. The cluster's history is the sum of those of its members, so call
+// New on each. Other members are queried only while a page shows the cluster, and for a minute afterwards.
+// Memory is bounded by at most 1000 histories and 32 streams.
 package dashboard

@@ -19,7 +19,6 @@ const maxLimits = 200
 type frame struct {
 	Time       int64    `json:"time"`
 	Scope      string   `json:"scope"`
-	First      bool     `json:"first"` // the first sample, which has no rates yet
 	Node       string   `json:"node"`
 	Version    string   `json:"version"`
 	Ready      bool     `json:"ready"`
@@ -147,7 +146,8 @@ type view struct {
 	limit string // a limit that every frame must include; "": none
 }
 
-// frame returns a feed's newest sample for one view, without events. ok is false before the first sample.
+// frame returns a feed's newest sample for one view, without events. ok is false until the feed has rates, which
+// takes two samples.
 func (h *Handler) frame(f *feed, v view, who answers) (fr frame, ok bool) {
 	in := h.node.Inspect().Info()
 	fr = frame{
@@ -158,11 +158,10 @@ func (h *Handler) frame(f *feed, v view, who answers) (fr frame, ok bool) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.at.IsZero() {
+	if f.n < 2 {
 		return fr, false
 	}
 	fr.Time = f.at.UnixMilli()
-	fr.First = f.n < 2
 	for _, m := range in.Members {
 		if m.Self {
 			fr.Version = m.Version
@@ -201,14 +200,16 @@ func (h *Handler) member(f *feed, m *inspect.MemberInfo, v view, who *answers) m
 	if v.scope == scopeNode && !m.Self {
 		return x
 	}
-	if i := slices.IndexFunc(f.nodes, func(n inspect.NodeStats) bool { return n.Node == m.Name }); i >= 0 {
-		r := f.last[m.Name].rate.body()
-		x.Rates = &r
+	i := slices.IndexFunc(f.nodes, func(n inspect.NodeStats) bool { return n.Node == m.Name })
+	if i >= 0 {
+		if last := f.last[m.Name]; last.hasRate {
+			x.Rates = new(last.rate.body())
+		}
 		x.K = f.nodes[i].K
 	}
 	if v.scope == scopeCluster {
 		switch {
-		case x.Rates != nil:
+		case i >= 0:
 			x.Answered = "yes"
 		case slices.Contains(who.unknown, m.Name):
 			x.Answered = "unknown"

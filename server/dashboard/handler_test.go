@@ -8,7 +8,9 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -181,7 +183,7 @@ func TestStreamOfANode(t *testing.T) {
 		var f frame
 		r.next("frame", &f)
 		if f.Node != "n1" || f.Scope != "node" || !f.Ready || f.K != 1 || f.LeaseMS != nil || f.Version != "v1" ||
-			f.First || len(f.Members) != 1 || f.Members[0].Rates == nil {
+			len(f.Members) != 1 || f.Members[0].Rates == nil {
 			t.Errorf("%+v", f)
 		}
 		if len(f.Limits) != 1 || f.Limits[0].Name != "api" || f.Limits[0].Allowed != 10 || f.Limits[0].Denied != 5 ||
@@ -250,10 +252,9 @@ func TestStreamOfACluster(t *testing.T) {
 		r, end := watch(t, h, "?scope=cluster")
 		defer end()
 		var f frame
-		r.next("frame", &f)
-		if !f.First {
-			t.Errorf("the first frame: %+v", f)
-		}
+		r.next("history", &historyBody{})
+		synctest.Wait()
+		time.Sleep(sampleInterval / 2)
 		for _, n := range nodes {
 			api, _ := n.Lookup("api")
 			for range 5 {
@@ -261,7 +262,7 @@ func TestStreamOfACluster(t *testing.T) {
 			}
 		}
 		r.next("frame", &f)
-		if f.First || f.Now.Allowed < 10 || len(f.Missing)+len(f.Unknown) != 0 || len(f.Limits) != 1 ||
+		if f.Now.Allowed < 10 || len(f.Missing)+len(f.Unknown) != 0 || len(f.Limits) != 1 ||
 			f.Limits[0].Allowed != 15 {
 			t.Errorf("%+v", f)
 		}
@@ -284,6 +285,50 @@ func TestStreamOfACluster(t *testing.T) {
 			t.Errorf("%d watch, and the members are asked still", h.sampler.watchers)
 		}
 		h.sampler.mu.Unlock()
+	})
+}
+
+// The first page gets the cluster's past, although the members were never polled, and its first frame has rates.
+func TestTheFirstPageOfAClusterIsComplete(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(1000), Mode: jatah.Split}
+		var pages []*Handler
+		var load sync.WaitGroup
+		defer load.Wait()
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		for _, n := range testnode.StartCluster(t, 3, jatah.Config{Limits: []jatah.Limit{limit}}).Nodes() {
+			h := New(n)
+			defer h.Close()
+			pages = append(pages, h)
+			api, _ := n.Lookup("api")
+			load.Go(func() {
+				for time.Sleep(time.Millisecond); ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+					api.Take(ctx, "u", 1)
+				}
+			})
+		}
+		time.Sleep(20*time.Second + sampleInterval/2)
+		r, end := watch(t, pages[0], "?scope=cluster")
+		defer end()
+		var p historyBody
+		var f frame
+		r.next("history", &p)
+		r.next("frame", &f)
+		if len(p.Times) < 20 || slices.Min(p.Allowed) != 30 || slices.Max(p.Allowed) != 30 || f.Now.Allowed != 30 {
+			t.Errorf("want 30 a second: the history has %v, and the first frame %v", p.Allowed, f.Now.Allowed)
+		}
+		ofAPI := func() (p historyBody) {
+			_ = json.Unmarshal(call(pages[0], "GET", History+"?scope=cluster&limit=api").Body.Bytes(), &p)
+			return p
+		}
+		if p := ofAPI(); len(p.Times) < 20 || !slices.IsSorted(p.Times) || p.Allowed[0] != 30 {
+			t.Errorf("of one limit: %+v", p)
+		}
+		pages[2].Close()
+		if p := ofAPI(); len(p.Times) > 2 {
+			t.Errorf("a member has no history, but the chart has %v", p.Allowed)
+		}
 	})
 }
 

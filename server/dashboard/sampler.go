@@ -6,7 +6,9 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/cluster/fanout"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/node"
 )
 
 const (
@@ -28,6 +30,7 @@ type answers struct{ missing, unknown []string }
 // sampler reads the node's counters once a second. It also reads the cluster's while a page shows them.
 type sampler struct {
 	node    *jatah.Node
+	topics  *fanout.Topics
 	own     *feed
 	ctx     context.Context
 	cancel  context.CancelFunc
@@ -40,8 +43,9 @@ type sampler struct {
 	who      answers
 }
 
-func newSampler(node *jatah.Node) *sampler {
-	s := &sampler{node: node, own: newFeed()}
+func newSampler(n *jatah.Node) *sampler {
+	s := &sampler{node: n, topics: (*node.Node)(n).Topics(), own: newFeed()}
+	s.topics.Handle(historyTopic, s.serveHistory)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.running.Go(s.runOwn)
 	return s
@@ -49,6 +53,7 @@ func newSampler(node *jatah.Node) *sampler {
 
 // stop ends the sampling and waits for its goroutines.
 func (s *sampler) stop() {
+	s.topics.Handle(historyTopic, nil)
 	s.mu.Lock()
 	s.cancel() // The lock keeps watch from starting a goroutine now.
 	s.mu.Unlock()

@@ -52,7 +52,7 @@ func (h *Handler) stream(w http.ResponseWriter, r *http.Request) {
 	}
 	f, done := h.sampler.watch(v.scope)
 	defer done()
-	if err := send(out, w, "history", f.historyOf("")); err != nil {
+	if err := send(out, w, "history", h.sampler.historyOf(r.Context(), f, "")); err != nil {
 		return
 	}
 	h.follow(out, w, r, f, v)
@@ -122,7 +122,8 @@ func (h *Handler) history(w http.ResponseWriter, r *http.Request) {
 	f, done := h.sampler.watch(v.scope)
 	defer done()
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(f.historyOf(v.limit)) // An error means that the client is gone.
+	past := h.sampler.historyOf(r.Context(), f, v.limit)
+	_ = json.NewEncoder(w).Encode(past) // An error means that the client is gone.
 }
 
 // readView parses the query. invalid describes a validation error, or is empty.

@@ -260,7 +260,39 @@ func TestEmpty(t *testing.T) {
 	x.says("#events", "n1 started")
 	x.says("#traffic .overlay", "No decisions")
 	x.fits()
-	x.until(`!document.querySelector("#denials-empty").hidden`)
+	x.says("#denials-empty", "Nobody")
+	x.clean()
+}
+
+// While the node has not responded, the page claims nothing about the traffic.
+func TestLoading(t *testing.T) {
+	streaming := make(chan struct{})
+	s := newSite(t, func(next http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			var released chan struct{}
+			switch r.URL.Path {
+			case "/v1/dashboard/stream":
+				released = streaming
+			case "/v1/top":
+			default:
+				next.ServeHTTP(w, r)
+				return
+			}
+			select {
+			case <-released:
+				next.ServeHTTP(w, r)
+			case <-r.Context().Done():
+			}
+		})
+	}, "n1")
+	s.busy()
+	x := open(t, s, 1280, "light")
+	x.until(shown("#loading") + " === 1")
+	close(streaming)
+	x.until(shown("#loading") + " === 0")
+	x.click("#tab-used")
+	x.says("#keys-empty", "Loading")
+	x.says("#denials-empty", "Loading")
 	x.clean()
 }
 
@@ -268,9 +300,14 @@ func TestUnderLoad(t *testing.T) {
 	s := newSite(t, nil, "n1", "n2", "n3")
 	s.busy()
 	s.nodes[0].Inspect().Note(inspect.Event{Kind: "reload", Text: "configuration reloaded: 6 limits"})
-	pose(6 * time.Second)
+	block := jatah.Override{Key: jatah.Key("acme", "user-45"), Block: true}
+	if err := s.nodes[0].SetOverride(t.Context(), "api", block); err != nil {
+		t.Fatal(err)
+	}
+	pose(60 * time.Second)
 	x := open(t, s, 1280, "dark")
 	x.says("#limits-rows .who", "api")
+	x.until(shown("#denials .blocked") + " === 1")
 	x.until(`document.querySelectorAll("#limits-rows tr").length === 6 &&
 			document.querySelectorAll("#members tr").length === 3`)
 	x.says("#events", "configuration reloaded")
@@ -281,7 +318,6 @@ func TestUnderLoad(t *testing.T) {
 	x.says("#keys .name", "acme / user-48")
 	x.says(".tile.allowed .more", "whole cluster")
 	x.until(`[...document.querySelectorAll("#members td.allowed")].every(e => parseFloat(e.textContent) > 0)`)
-	pose(30 * time.Second)
 	x.fits()
 	x.picture("load-dark")
 	x.click("#theme")
@@ -340,8 +376,9 @@ func (x *tab) keyboard() {
 func TestOneNodeDead(t *testing.T) {
 	s := newSite(t, nil, "n1", "n2", "n3")
 	s.busy()
-	s.net.Crash(testnode.Addr(3))
 	x := open(t, s, 1280, "light")
+	pose(20 * time.Second)
+	s.net.Crash(testnode.Addr(3))
 	x.says("#notices", "n3 has failed")
 	x.says("#notices", "did not respond: n3")
 	x.says("#members .chip", "failed")

@@ -52,6 +52,9 @@ func newSite(t testing.TB, guard func(http.Handler) http.Handler, names ...strin
 		})
 		s.nodes = append(s.nodes, n)
 	}
+	for _, n := range s.nodes[1:] {
+		t.Cleanup(dashboard.New(n).Close) // for their part of the cluster's history
+	}
 	page := dashboard.New(s.nodes[0])
 	t.Cleanup(page.Close)
 	s.api = httpapi.New(s.nodes[0], httpapi.Config{Dashboard: page, Logger: quiet})

@@ -164,10 +164,8 @@ func (h hand) explain() {
 	h.focused("#explain-h")
 	h.says(".explanation h3", "acme / bob in apidenied now")
 	h.says(".explanation li", "5/d")
+	h.says(".explanation .gauge", "5 of 5 used")
 	h.until(`location.search === "?key=bob"`)
-	if h.mouse {
-		h.pictureOfSize("explain-light", 760, 460)
-	}
 }
 
 func (h hand) block(s *site) {
@@ -206,7 +204,7 @@ func (h hand) raise(s *site) {
 	h.until(`document.activeElement.value === "12/d"`)
 
 	h.activate("#change-submit")
-	h.says("#explain-status", "Raised")
+	h.says("#explain-status", "Now: 12/d")
 	h.says(".explanation .chip", "allowed now")
 	s.spreads()
 	s.admits(bob, 12-5) // The key keeps its use.
@@ -259,6 +257,34 @@ func TestRaiseToAPlanAndToMorePermits(t *testing.T) {
 		}
 	}
 	x.clean()
+}
+
+func TestSuggestionsVerdictsAndWarnings(t *testing.T) {
+	s := newSite(t, nil, "n1", "n2", "n3")
+	s.define(jatah.Limit{Name: "tokens", Rate: jatah.PerDay(50_000), Algorithm: jatah.FixedWindow, Mode: jatah.Strict})
+	tokens, _ := s.nodes[1].Lookup("tokens")
+	for range 6 {
+		tokens.Take(t.Context(), "user:initech", 9000)
+	}
+	h := hand{tab: open(t, s, 1280, "light")}
+	h.fill("#key-query", "initech"+kb.Enter)
+	h.activate("#suggestions a")
+	h.focused("#explain-h")
+	h.says(".explanation h3", "user:initech in tokensdenied now")
+	h.until(`/9,?000/.test(document.querySelector(".explanation .verdict").textContent)`)
+	h.says(".explanation .gauge", "45,000 of 50,000 used")
+	h.pictureOfSize("explain-light", 760, 500)
+
+	h.activate(".explanation .raise")
+	h.fill("#change-rate", "100/d"+kb.Enter)
+	h.says("#explain-status .warning", "lower")
+
+	h.run(chromedp.Navigate(s.url + "?key=initech&in=tokens"))
+	h.activate(".explanation .reset")
+	h.activate("#change-submit")
+	h.says("#explain-status .warning", "seen")
+	h.says("#explain-status .suggestions", "user:initech")
+	h.clean()
 }
 
 func TestAReaderFollowsTheLinkOfATicket(t *testing.T) {

@@ -14,7 +14,7 @@ const $ = (id) => document.getElementById(id);
 
 // view is what the user chose. page.limit is the limit in the detail: the chosen one, or else the one that denies most.
 let view = {};
-const page = { limit: "", frame: null, top: null, quiet: 0, dryRuns: new Set() };
+const page = { limit: "", frame: null, top: undefined, quiet: 0, dryRuns: new Set() };
 
 const traffic = new Chart($("traffic"), $("traffic-legend"), 250);
 const detail = new Chart($("detail-chart"), $("detail-legend"), 130);
@@ -87,6 +87,8 @@ async function fetchAccess() {
 function changed() {
 	explanation.load();
 	overrides.load();
+	denialsDue = 0;
+	top();
 }
 
 // fetchPlans shows the plans of the selected limit.
@@ -102,6 +104,8 @@ function link(state, why) {
 	put($("link"), { wait: "connecting", live: "live", lost: "reconnecting", token: "token needed" }[state]);
 	$("link").title = why;
 	$("login").hidden = state !== "token";
+	$("loading").hidden = state === "token" || state === "live" || !$("main").hidden;
+	put($("loading"), state === "lost" ? `Cannot load the dashboard: ${why}.` : "Loading …");
 	if (state === "token") {
 		$("main").hidden = true;
 		$("key-search").hidden = true;
@@ -138,7 +142,7 @@ function show(f) {
 	tiles(f);
 	members(f);
 	events.add(f.events);
-	if (!f.first) traffic.add(f.time, f.now.allowed, f.now.denied);
+	traffic.add(f.time, f.now.allowed, f.now.denied);
 	for (const l of f.limits) {
 		if (l.dry_run) page.dryRuns.add(l.name);
 		else page.dryRuns.delete(l.name);
@@ -150,7 +154,7 @@ function show(f) {
 		overrides.load();
 		fetchPlans();
 	}
-	if (l && detail.ready && !f.first) detail.add(f.time, l.now.allowed, l.now.denied);
+	if (l && detail.ready) detail.add(f.time, l.now.allowed, l.now.denied);
 }
 
 const byDenials = (a, b) => b.smooth.denied - a.smooth.denied || b.denied - a.denied || b.allowed - a.allowed;
@@ -179,14 +183,13 @@ function showLimits(f) {
 // select empties the detail, and asks for the history and the keys of another limit.
 function select(name) {
 	page.limit = name;
-	page.top = null;
+	page.top = undefined;
 	detail.clear();
 	if (!name) return;
-	keys(null, view.keys);
+	keys(page.top, view.keys);
 	plans();
 	fetchPlans();
 	search.begin(name);
-	put($("keys-empty"), "Querying the members …");
 	top();
 	recall();
 }

@@ -1,7 +1,7 @@
 // The form that blocks, raises or resets a key, or removes an override. No update of the page touches it.
-import { put, focusIsLost, keyText, quota, moment, visible } from "/dashboard/format.js";
+import { el, put, toggle, focusIsLost, keyText, quota, moment, visible } from "/dashboard/format.js";
 import { getLimit, send, query, reason, ApiError } from "/dashboard/stream.js";
-import { hasOwnOverride } from "/dashboard/explain.js";
+import { hasOwnOverride, suggest } from "/dashboard/explain.js";
 import { subject, effect } from "/dashboard/overrides.js";
 
 const $ = (id) => document.getElementById(id);
@@ -67,6 +67,22 @@ function describe(o) {
 // replaces warns that a key has an override of its own, which a new one ends.
 const replaces = (e) => (hasOwnOverride(e) ? ` This replaces: ${describe(e.override)}.` : "");
 
+// report shows what a change did, with the node's warnings. It names the key that the node changed, which may be a
+// normalized address.
+function report(task, { key, override, before, after, warnings = [], suggestions }) {
+	const changed = key ?? override?.key;
+	const what = changed === undefined || !task.limit ? task.what : `${keyText(changed)} in ${task.limit}`;
+	const quotas = after ? ` Before: ${before}. Now: ${after}.` : "";
+	const similar = el("ul", "suggestions");
+	suggest(similar, suggestions);
+	toggle(task.status, "warned", warnings.length);
+	task.status.replaceChildren(
+		el("p", "", `${task.done} ${what}.${quotas}`),
+		...warnings.map((text) => el("p", "warning", "Warning: " + visible(text))),
+		similar,
+	);
+}
+
 // Each action takes an explanation of /v1/explain, and the way back: the element for the result (status), and the one
 // that gets the focus if the pressed button is gone (heading).
 export class ChangeForm {
@@ -87,6 +103,7 @@ export class ChangeForm {
 		this.open(back, {
 			verb: "Block",
 			done: "Blocked",
+			limit: e.limit,
 			what: `${keyText(e.key)} in ${e.limit}`,
 			about: "All nodes deny every request of this key." + replaces(e),
 			fields: ["for", "note"],
@@ -106,7 +123,8 @@ export class ChangeForm {
 		if (plans.length) names.push("plan");
 		this.open(back, {
 			verb: "Raise",
-			done: "Raised",
+			done: "Changed the quota of",
+			limit: e.limit,
 			what: `${keyText(e.key)} in ${e.limit}`,
 			about: (e.blocked ? "The key is blocked now." : `The key gets ${e.quota} now.`) + replaces(e),
 			fields: names,
@@ -119,6 +137,7 @@ export class ChangeForm {
 		this.open(back, {
 			verb: "Reset",
 			done: "Reset",
+			limit: e.limit,
 			what: `${keyText(e.key)} in ${e.limit}`,
 			about: "The limit forgets this key's usage. A block or another override stays.",
 			run: () => send("DELETE", "/v1/keys?" + query({ limit: e.limit, key: e.key })),
@@ -159,8 +178,9 @@ export class ChangeForm {
 		task.sending = true;
 		clearErrors();
 		$("change-submit").setAttribute("aria-disabled", "true");
+		let response;
 		try {
-			await task.run();
+			response = await task.run();
 		} catch (err) {
 			if (task !== this.task) return;
 			task.sending = false;
@@ -170,7 +190,7 @@ export class ChangeForm {
 			return;
 		}
 		if (task === this.task) $("change").close();
-		put(task.status, `${task.done} ${task.what}.`);
+		report(task, response);
 		if (task.removesButton || focusIsLost()) task.heading.focus();
 		this.changed();
 	}

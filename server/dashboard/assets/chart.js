@@ -16,8 +16,8 @@ export class Chart {
 		this.clear();
 		legend.replaceChildren();
 		this.at = el("span", "at");
-		this.allowed = el("b", "", "0");
-		this.denied = el("b", "", "0");
+		this.allowed = el("b", "", "–");
+		this.denied = el("b", "", "–");
 		const item = (kind, name, value) => {
 			const e = el("span", "key " + kind);
 			e.append(el("i"), el("span", "", name), value);
@@ -170,11 +170,11 @@ export class Chart {
 				? this.hover
 				: last;
 		put(this.at, i >= 0 && i !== last ? time(t[i] * 1000) : "");
-		put(this.allowed, i >= 0 ? rate(a[i] || 0) : "0");
-		put(this.denied, i >= 0 ? rate(r[i] || 0) : "0");
+		put(this.allowed, i >= 0 ? rate(a[i] || 0) : "–");
+		put(this.denied, i >= 0 ? rate(r[i] || 0) : "–");
 		const most = Math.max(0, ...a.map(Number), ...r.map(Number));
 		this.none.hidden = most > 0;
-		put(this.none, t.length ? "No decisions in this time" : "Waiting for the first second");
+		put(this.none, t.length ? "No decisions in this time" : "Loading …");
 		this.box.setAttribute(
 			"aria-label",
 			last < 0

@@ -1,5 +1,5 @@
 // The dialog that explains a key. The node writes the sentences, so the command line shows the same ones.
-import { el, put, focusIsLost, keyText, partsOf, visible, options, rows } from "/dashboard/format.js";
+import { el, put, toggle, focusIsLost, keyText, partsOf, visible, options, rows } from "/dashboard/format.js";
 import { get, query, reason } from "/dashboard/stream.js";
 import { addressOf } from "/dashboard/address.js";
 
@@ -19,16 +19,37 @@ export function hasOwnOverride(e) {
 	return e.override?.key !== undefined && (e.blocked || e.source === "override");
 }
 
-// verdict returns the words and the colour for the next request of a key.
+// suggest fills a list with links to the keys that the node suggests.
+export function suggest(list, suggestions = []) {
+	const item = ({ key, limit }) => {
+		const li = el("li");
+		li.append("Did you mean ", keyLink(key, limit), ` in ${limit}?`);
+		return li;
+	};
+	rows(list, suggestions, JSON.stringify, item, () => {});
+}
+
+const chips = { allowed: ["allowed now", "ok"], denied: ["denied now", "warn"], blocked: ["blocked", "bad"] };
+
+// verdict returns the words and the colour for the node's verdict.
 function verdict(e) {
-	if (e.blocked) return ["blocked", "bad"];
-	if (e.dry_run) return ["dry run", "off"];
-	if (e.unresponsive) return ["unknown", "off"];
-	return e.retry_after_ms === 0 ? ["allowed now", "ok"] : ["denied now", "warn"];
+	return e.dry_run && !e.blocked ? ["dry run", "off"] : chips[e.verdict] || ["unknown", "off"];
+}
+
+// gauge shows how much of its burst a key has used. A key in debt has used more than all of it.
+function gauge(box, e) {
+	box.hidden = e.unresponsive || e.burst <= 0;
+	if (box.hidden) return;
+	const used = Math.max(0, e.burst - e.remaining);
+	const [track, label] = box.children;
+	track.firstChild.style.width = Math.min(100, (100 * used) / e.burst) + "%";
+	toggle(track, "denied", e.verdict !== "allowed");
+	put(label, `${used.toLocaleString("en")} of ${e.burst.toLocaleString("en")} used`);
 }
 
 // summary says in few words what was found. It has no times, so a screen reader does not repeat it at each update.
-function summary(list) {
+function summary({ explanations: list, suggestions }) {
+	if (suggestions) return `${suggestions.length} similar ${suggestions.length === 1 ? "key" : "keys"}`;
 	return list.length === 1 ? `${list[0].limit}: ${verdict(list[0])[0]}` : `${list.length} matches`;
 }
 
@@ -51,7 +72,7 @@ export class Explanation {
 			const text = $("key-query").value.trim();
 			if (text) go({ key: text.split(" / "), in: "" });
 		});
-		$("main").addEventListener("click", (e) => {
+		document.body.addEventListener("click", (e) => {
 			const link = e.target.closest("a.name");
 			const wantsNewTab = e.ctrlKey || e.metaKey || e.shiftKey;
 			if (!link || wantsNewTab) return;
@@ -89,10 +110,12 @@ export class Explanation {
 		$("explain-limit").value = this.limit;
 		$("explain-link").value = location.origin + addressOf({ key: this.key, in: this.limit });
 		$("explanations").replaceChildren();
+		suggest($("suggestions"));
 		put($("explain-h"), keyText(this.key));
 		put($("explain-status"), "");
 		tell("Querying the members …", "");
 		if (!$("explain").open) $("explain").showModal();
+		else if (focusIsLost()) $("explain-h").focus(); // The user has followed a suggestion.
 		this.load();
 	}
 
@@ -104,7 +127,8 @@ export class Explanation {
 		try {
 			const answer = await get("/v1/explain?" + query({ key: this.key, limit: this.limit }), pending.signal);
 			this.draw(answer.explanations);
-			tell(visible(answer.text.join(" ")), summary(answer.explanations));
+			tell(visible(answer.text.join(" ")), summary(answer));
+			suggest($("suggestions"), answer.suggestions);
 		} catch (err) {
 			if (!pending.signal.aborted) tell("The key cannot be explained. " + reason(err));
 		}
@@ -127,9 +151,11 @@ export class Explanation {
 				const [word, kind] = verdict(e);
 				put(card.querySelector(".chip"), word);
 				card.querySelector(".chip").className = "chip " + kind;
+				put(card.querySelector(".verdict"), visible(e.text[0]));
+				gauge(card.querySelector(".gauge"), e);
 				rows(
 					card.querySelector("ul"),
-					[...e.text.keys()],
+					[...e.text.keys()].slice(1),
 					String,
 					() => el("li"),
 					(li, i) => put(li, visible(e.text[i])),
@@ -158,7 +184,12 @@ export class Explanation {
 			button.addEventListener("click", () => this.form[action](card.explanation, back));
 			buttons.append(button);
 		}
-		card.append(title, el("ul"), buttons);
+		const track = el("span", "track");
+		track.setAttribute("aria-hidden", "true");
+		track.append(el("i"));
+		const usage = el("div", "gauge");
+		usage.append(track, el("span", "note"));
+		card.append(title, el("p", "verdict"), usage, el("ul"), buttons);
 		return card;
 	}
 }

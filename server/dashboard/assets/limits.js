@@ -201,7 +201,9 @@ function keyCell(key, limit) {
 	const track = el("span", "track denied");
 	track.setAttribute("aria-hidden", "true");
 	track.append(el("i"));
-	th.append(keyLink(key, limit), track);
+	const line = el("span", "line");
+	line.append(keyLink(key, limit), el("span", "chip bad blocked", "blocked"));
+	th.append(line, track);
 	return th;
 }
 
@@ -209,6 +211,7 @@ function keyCell(key, limit) {
 export function denials(limits, go) {
 	const all = limits.flatMap((l) => l.denied.map((k) => ({ ...k, limit: l.limit })));
 	const list = all.sort((a, b) => b.denied - a.denied).slice(0, 6);
+	put($("denials-empty"), "Nobody was denied in the last minute.");
 	$("denials-empty").hidden = list.length > 0;
 	rows(
 		$("denials"),
@@ -225,20 +228,19 @@ export function denials(limits, go) {
 		},
 		(tr, k) => {
 			tr.querySelector("i").style.width = (100 * k.denied) / list[0].denied + "%";
+			tr.querySelector(".blocked").hidden = !k.blocked;
 			put(tr.cells[2], count(k.denied));
 		},
 	);
 }
 
-// keys draws the keys of one limit of /v1/top. which is "denied" or "used".
+// keys draws the keys of one limit of /v1/top. l is undefined while it loads. which is "denied" or "used".
 export function keys(l, which) {
 	const list = l ? l[which] : [];
 	put($("keys-count"), which === "used" ? "Tokens" : "Denials");
 	$("keys-empty").hidden = list.length > 0;
-	put(
-		$("keys-empty"),
-		which === "used" ? "Nobody used this limit in the last minute." : "Nobody was denied in the last minute.",
-	);
+	const nobody = which === "used" ? "Nobody used this limit" : "Nobody was denied";
+	put($("keys-empty"), l === undefined ? "Loading …" : nobody + " in the last minute.");
 	const most = Math.max(1, ...list.map((k) => k[which]));
 	rows(
 		$("keys"),
@@ -252,6 +254,7 @@ export function keys(l, which) {
 		(tr, k) => {
 			tr.querySelector(".track").className = "track " + which;
 			tr.querySelector("i").style.width = (100 * k[which]) / most + "%";
+			tr.querySelector(".blocked").hidden = !k.blocked;
 			const error = k[which + "_error"];
 			put(tr.querySelector(".sum"), count(k[which]) + (error ? " +" + count(error) + " at most" : ""));
 			put(tr.querySelector(".per"), rate(k[which + "_per_second"]));

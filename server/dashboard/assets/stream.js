@@ -47,9 +47,10 @@ export async function get(path, signal) {
 	return (await call(path, { signal })).json();
 }
 
-// send makes a change. It gives up after 30 seconds, because the form waits for it.
-export function send(method, path, body) {
-	return call(path, { method, body: JSON.stringify(body), signal: AbortSignal.timeout(30000) });
+// send makes a change, and returns the node's response. It gives up after 30 seconds, because the form waits for it.
+export async function send(method, path, body) {
+	const r = await call(path, { method, body: JSON.stringify(body), signal: AbortSignal.timeout(30000) });
+	return r.status === 204 ? {} : r.json();
 }
 
 // query makes a query string. An array repeats its parameter, and an empty string leaves it out.
