@@ -30,7 +30,7 @@ func (p *parser) lint() {
 	for _, r := range p.set.rules {
 		for _, name := range r.Replaces {
 			if !named[ruleName{r.Domain, name}] {
-				p.warn(r.Place, "replaces has no effect, because no rule of this domain is named %q: check the name", name)
+				p.warn(r.Place, "replaces has no effect: no rule of this domain is named %q", name)
 			}
 		}
 	}
