@@ -56,6 +56,7 @@ func (f Field) Per(units int64, b Bounds) Cost {
 	if b.Missing <= 0 {
 		b.Missing = b.Min
 	}
+	f.missing = b.Missing
 	bounded := func(c int64) int64 {
 		c = max(c, b.Min)
 		if b.Max > 0 {
@@ -99,6 +100,7 @@ func (f Field) Table(costs map[string]int64) Cost {
 	if _, ok := table[""]; !ok {
 		table[""] = 1
 	}
+	f.missing = table[""]
 	leaf := func(text string) (int64, error) {
 		if cost, ok := table[folded(text)]; ok {
 			return cost, nil

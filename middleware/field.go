@@ -24,6 +24,7 @@ type Field struct {
 	body     bool
 	path     []string // of a body field in JSON
 	maxBytes int64    // of the body
+	missing  int64    // the cost of an array element that lacks the field
 }
 
 // Query returns a query parameter. The body is never read for it. If the handler also accepts the parameter in the
@@ -34,8 +35,8 @@ func Query(name string) Field { return Field{name: name} }
 const BodyBytes = 64 << 10
 
 // Body returns the field of a JSON body at a dotted path such as "options.rows", or the form field of that name. Array
-// elements are added up, so "queries.rows" is the sum over all queries. Many handlers merge the query with the body,
-// so the field is looked up in the query too.
+// elements are added up, so "queries.rows" is the sum over all queries, and each query without rows costs as much as a
+// request without the field. Many handlers merge the query with the body, so the field is looked up in the query too.
 //
 // The middleware buffers the body before it decides, so the server should have a ReadTimeout. The handler receives the
 // body unchanged. An unreadable body would let a client evade the rule, so the request is rejected with 400 if its
@@ -190,14 +191,14 @@ func (f Field) ofBody(q *Request, l leaf) (r finding) {
 	case "application/x-www-form-urlencoded":
 		r = f.ofPairs(string(data), l)
 	default:
-		return findInJSON(data, f.path, l).certainIf(strings.HasSuffix(mediaType, "json"))
+		return f.findInJSON(data, l).certainIf(strings.HasSuffix(mediaType, "json"))
 	}
 	// Many handlers decode the first JSON value, whatever the Content-Type says. So look for JSON in a form too.
 	data = bytes.TrimLeft(bytes.TrimPrefix(data, bom), " \t\r\n")
 	if bytes.HasPrefix(data, []byte("{")) || bytes.HasPrefix(data, []byte("[")) {
 		var first json.RawMessage
 		_ = json.NewDecoder(bytes.NewReader(data)).Decode(&first) // an error leaves first empty, which is invalid
-		r.keepLarger(findInJSON(first, f.path, l).certainIf(false))
+		r.keepLarger(f.findInJSON(first, l).certainIf(false))
 	}
 	return r
 }

@@ -12,29 +12,33 @@ import (
 // take quadratic time.
 const maxJSONDepth = 16
 
-// findInJSON looks for a path in a JSON document. It iterates over members instead of using gjson's paths, which would
-// see only the first of duplicate keys.
-func findInJSON(data []byte, path []string, l leaf) finding {
+// findInJSON looks for the field in a JSON document. It iterates over members instead of using gjson's paths, which
+// would see only the first of duplicate keys.
+func (f Field) findInJSON(data []byte, l leaf) finding {
 	if !json.Valid(data) { // unlike gjson's validator, this one bounds the depth
 		return finding{err: errMalformedBody}
 	}
-	return findInValue(gjson.ParseBytes(data), path, l, 0)
+	return f.findInValue(gjson.ParseBytes(data), f.path, l, 0)
 }
 
-func findInValue(v gjson.Result, path []string, l leaf, depth int) (r finding) {
+func (f Field) findInValue(v gjson.Result, path []string, l leaf, depth int) (r finding) {
 	switch {
 	case depth > maxJSONDepth:
 		r.err = errDeepBody
 	case v.IsArray():
 		for _, element := range v.ForEach {
-			r.add(findInValue(element, path, l, depth+1))
+			found := f.findInValue(element, path, l, depth+1)
+			if !found.certain {
+				found.cost = max(found.cost, f.missing)
+			}
+			r.add(found)
 		}
 	case v.IsObject() && len(path) == 0:
 		r.err = errBadValue
 	case v.IsObject():
 		for key, member := range v.ForEach {
 			if normalize.Same(path[0], key.Str) {
-				r.keepLarger(findInValue(member, path[1:], l, depth+1).certainIf(key.Str == path[0]))
+				r.keepLarger(f.findInValue(member, path[1:], l, depth+1).certainIf(key.Str == path[0]))
 			}
 		}
 	case len(path) > 0: // a scalar has no members
