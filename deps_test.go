@@ -96,6 +96,7 @@ var layers = []struct{ pkg, may string }{
 	{"client", "internal/errtext internal/web/problems"},
 	{"internal/web/bodies", "client"},
 	{"internal/web/problems", ""},
+	{"internal/web/syntax", "internal/words"},
 	{"server/internal/uplot", ""},
 	{"internal/web/...", "bucket hybrid hybrid/spec inspect"},
 	{"middleware/clientip", ""},
@@ -121,7 +122,7 @@ var layers = []struct{ pkg, may string }{
 	{"server/advise/accesslog", "middleware/clientip"},
 	{"server/internal/licenses", ""},
 	{"server/advise", "bucket middleware/clientip server/advise/accesslog server/internal/uplot"},
-	{"server/config", frontEnd + " cluster httpapi middleware/... internal/decode internal/limitspec " +
+	{"server/config", frontEnd + " cluster httpapi middleware/... internal/decode internal/limitspec internal/web/syntax " +
 		"server/envoy/rules server/internal/yamltree"},
 	{"server", frontEnd + " cluster contrib/prometheus server/dashboard server/envoy httpapi middleware server/redis " +
 		"server/config internal/connections"},

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/jatah-io/jatah/internal/normalize"
+	"github.com/jatah-io/jatah/internal/web/syntax"
 )
 
 // Condition reports whether a rule matches a request. It is called concurrently, and once for each variant of
@@ -13,18 +14,28 @@ import (
 type Condition func(*Request) bool
 
 // Anonymous matches requests without an account.
-func Anonymous() Condition { return func(q *Request) bool { return q.Account == "" } }
+func Anonymous() Condition {
+	t := &term{kind: isNot, terms: []*term{{kind: hasAccount}}}
+	t.holds = func(q *Request) bool { return q.Account == "" }
+	return t.condition
+}
 
-// Authenticated matches requests with an account.
-func Authenticated() Condition { return func(q *Request) bool { return q.Account != "" } }
+// Authenticated matches requests with an account. It needs Config.Account.
+func Authenticated() Condition {
+	t := &term{kind: hasAccount}
+	t.holds = func(q *Request) bool { return q.Account != "" }
+	return t.condition
+}
 
 // HasHeader matches if the header is present and not empty.
 func HasHeader(name string) Condition {
 	name = http.CanonicalHeaderKey(name)
-	return func(q *Request) bool {
+	t := newTerm(hasHeader, syntax.CheckHeader, name)
+	t.holds = func(q *Request) bool {
 		q.freePreflight = q.freePreflight && name != preflightHeader
 		return q.someLine(name, func(line string) bool { return line != "" })
 	}
+	return t.condition
 }
 
 // HeaderIs matches if a line of the header equals value. Unless the match exempts the request, it also ignores case,
@@ -32,7 +43,9 @@ func HasHeader(name string) Condition {
 func HeaderIs(name, value string) Condition {
 	name = http.CanonicalHeaderKey(name)
 	plain := plainValue(name, value)
-	return func(q *Request) bool {
+	t := newTerm(hasHeader, syntax.CheckHeader, name)
+	t.equals = &value
+	t.holds = func(q *Request) bool {
 		holds := q.someLine(name, func(line string) bool {
 			if line == value {
 				return true
@@ -45,11 +58,14 @@ func HeaderIs(name, value string) Condition {
 		}
 		return holds
 	}
+	return t.condition
 }
 
 // HasCookie matches if the cookie is present and not empty.
 func HasCookie(name string) Condition {
-	return func(q *Request) bool { return q.hasCookie(name) }
+	t := newTerm(hasCookie, syntax.CheckCookie, name)
+	t.holds = func(q *Request) bool { return q.hasCookie(name) }
+	return t.condition
 }
 
 // Method matches the given methods. GET includes HEAD. With OPTIONS, the rule also counts CORS preflights.
@@ -65,10 +81,12 @@ func Method(methods ...string) Condition {
 	if slices.Contains(methods, http.MethodGet) {
 		methods = append(methods, http.MethodHead)
 	}
-	return func(q *Request) bool {
+	t := newTerm(hasMethod, syntax.CheckMethod, methods...)
+	t.holds = func(q *Request) bool {
 		q.freePreflight = q.freePreflight && !slices.Contains(methods, http.MethodOptions)
 		return slices.Contains(methods, q.method())
 	}
+	return t.condition
 }
 
 // Path matches the given patterns. /api/* matches /api and everything below it. Any other * matches one element.
@@ -79,7 +97,8 @@ func Method(methods ...string) Condition {
 // Servers disagree about ".." and the encoded slash %2F. If the choice of rule depends on how these are read, the
 // request gets 400. To allow encoded slashes, list both forms: Path("/projects/*/export", "/projects/*/*/export").
 func Path(patterns ...string) Condition {
-	return func(q *Request) bool {
+	t := newTerm(hasPath, syntax.CheckPath, patterns...)
+	t.holds = func(q *Request) bool {
 		p := q.path()
 		for _, pattern := range patterns {
 			if q.under(pattern, p) {
@@ -88,21 +107,30 @@ func Path(patterns ...string) Condition {
 		}
 		return false
 	}
+	return t.condition
 }
 
 // Not matches if the condition does not.
 func Not(c Condition) Condition {
-	return func(q *Request) bool {
+	inner := termOfCondition(c)
+	t := &term{kind: isNot, terms: []*term{inner}}
+	t.holds = func(q *Request) bool {
 		q.exempting = !q.exempting
-		holds := c(q)
+		holds := inner.holds(q)
 		q.exempting = !q.exempting
 		return !holds
 	}
+	return t.condition
 }
 
 // Any matches if at least one condition does.
 func Any(cs ...Condition) Condition {
-	return func(q *Request) bool {
-		return slices.ContainsFunc(cs, func(c Condition) bool { return c(q) })
+	t := &term{kind: isAny}
+	for _, c := range cs {
+		t.terms = append(t.terms, termOfCondition(c))
 	}
+	t.holds = func(q *Request) bool {
+		return slices.ContainsFunc(t.terms, func(inner *term) bool { return inner.holds(q) })
+	}
+	return t.condition
 }

@@ -1,6 +1,8 @@
 package middleware
 
 import (
+	"cmp"
+	"errors"
 	"math"
 	"strings"
 
@@ -15,7 +17,9 @@ type Cost func(*Request) (int64, error)
 // Fixed returns a constant cost. A negative cost counts as 0.
 func Fixed(tokens int64) Cost {
 	tokens = max(0, tokens)
-	return func(*Request) (int64, error) { return tokens, nil }
+	t := &term{free: tokens == 0}
+	t.cost = func(*Request) (int64, error) { return tokens, nil }
+	return t.price
 }
 
 // saturatingAdd adds two non-negative numbers without overflow.
@@ -42,6 +46,13 @@ type Bounds struct {
 	Max int64 `yaml:"max" min:"1"`
 	// Missing is the cost if the number is absent or 0, where many applications use a default. The default is Min.
 	Missing int64 `yaml:"missing" min:"1"`
+}
+
+func (b Bounds) check() error {
+	if b.Max > 0 && b.Max < max(b.Min, b.Missing) {
+		return errors.New("a cost has a Max below its Min or Missing: raise Max")
+	}
+	return nil
 }
 
 // Per charges one token for each group of units, rounded up: Query("rows").Per(500, Bounds{Max: 100}) costs 3 for
@@ -74,7 +85,8 @@ func (f Field) Per(units int64, b Bounds) Cost {
 		}
 		return (n-1)/units + 1, nil
 	}
-	return func(q *Request) (int64, error) {
+	t := &term{err: cmp.Or(f.check(), b.check())}
+	t.cost = func(q *Request) (int64, error) {
 		v := f.read(q, leaf)
 		switch {
 		case v.err != nil:
@@ -84,6 +96,7 @@ func (f Field) Per(units int64, b Bounds) Cost {
 		}
 		return bounded(v.cost), nil
 	}
+	return t.price
 }
 
 // Table looks up the cost by value, as in Query("deep_scan").Table(map[string]int64{"true": 5}). It ignores case and
@@ -107,7 +120,8 @@ func (f Field) Table(costs map[string]int64) Cost {
 		}
 		return most, nil
 	}
-	return func(q *Request) (int64, error) {
+	t := &term{err: f.check()}
+	t.cost = func(q *Request) (int64, error) {
 		v := f.read(q, leaf)
 		switch {
 		case v.err != nil:
@@ -117,6 +131,7 @@ func (f Field) Table(costs map[string]int64) Cost {
 		}
 		return v.cost, nil
 	}
+	return t.price
 }
 
 func folded(value string) string { return normalize.Fold(strings.TrimSpace(value)) }

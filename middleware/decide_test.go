@@ -324,34 +324,6 @@ func TestKeysAreBounded(t *testing.T) {
 	})
 }
 
-func TestInvalidRulesAreRejected(t *testing.T) {
-	limits := []jatah.Limit{
-		{Name: "api", Rate: jatah.PerMinute(1)}, {Name: "flight", Algorithm: jatah.Concurrency, Max: 1},
-	}
-	key := []middleware.KeyPart{middleware.ByIP}
-	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		for _, c := range []struct {
-			want  string
-			rules []middleware.Rule
-		}{
-			{`the limit "nope", which is not defined`,
-				[]middleware.Rule{{Limits: []middleware.RuleLimit{{Limit: "nope", Key: key}}}}},
-			{`no key for the limit "api"`, []middleware.Rule{{Limits: []middleware.RuleLimit{{Limit: "api"}}}}},
-			{`two rules are named "a"`, []middleware.Rule{{Name: "a"}, {Name: "a"}}},
-			{`in flight: remove it`,
-				[]middleware.Rule{{Limits: []middleware.RuleLimit{{Limit: "flight", Key: key, Cost: middleware.Fixed(1)}}}}},
-			{`"flight" twice`,
-				[]middleware.Rule{{Limits: []middleware.RuleLimit{{Limit: "flight", Key: key}, {Limit: "flight", Key: key}}}}},
-		} {
-			_, err := middleware.New(node, middleware.Config{Rules: c.rules})
-			if !errors.Is(err, middleware.ErrConfig) || !strings.Contains(err.Error(), c.want) {
-				t.Errorf("%v, want ... %s", err, c.want)
-			}
-		}
-	})
-}
-
-// The account header is ignored while no proxy is trusted.
 func TestAnAccountInAHeaderIsBelievedOfATrustedProxyOnly(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(1)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {

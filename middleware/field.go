@@ -10,6 +10,7 @@ import (
 	"mime"
 	"mime/multipart"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/jatah-io/jatah/internal/normalize"
@@ -56,6 +57,13 @@ func (f Field) Within(n int64) Field {
 		f.maxBytes = n
 	}
 	return f
+}
+
+func (f Field) check() error {
+	if f.name == "" && !f.body || slices.Contains(f.path, "") {
+		return fmt.Errorf("no request has the field %q: write a name such as rows, or options.rows in a body", f.name)
+	}
+	return nil
 }
 
 // The reasons why a field cannot be read. Clients see them.

@@ -7,13 +7,14 @@ import (
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/normalize"
+	"github.com/jatah-io/jatah/internal/web/syntax"
 )
 
 // A KeyPart returns one part of a key. If ok is false, the rule does not match the request. An empty part with ok true
 // is an ordinary value. It is called concurrently, and once for each variant of the request.
 type KeyPart func(*Request) (part string, ok bool)
 
-// ByAccount is the authenticated account. Anonymous requests do not have this part.
+// ByAccount is the authenticated account. It needs Config.Account. Anonymous requests do not have this part.
 func ByAccount(q *Request) (string, bool) {
 	q.keyHasAccount = true
 	return q.Account, q.Account != ""
@@ -34,20 +35,24 @@ func ByIP(q *Request) (string, bool) {
 // with two different values counts for both. With more it gets 400.
 func ByHeader(name string) KeyPart {
 	name = http.CanonicalHeaderKey(name)
-	return func(q *Request) (string, bool) {
+	t := newTerm(hasHeader, syntax.CheckHeader, name)
+	t.part = func(q *Request) (string, bool) {
 		v := q.headerValue(name)
 		q.freePreflight = q.freePreflight && !mayBeCredential(name, v)
 		return v, v != ""
 	}
+	return t.keyPart
 }
 
 // ByCookie is the value of a cookie, such as a session ID, without quotes and escapes. The notes on invented and
 // repeated values in [ByHeader] apply here too.
 func ByCookie(name string) KeyPart {
-	return func(q *Request) (string, bool) {
+	t := newTerm(hasCookie, syntax.CheckCookie, name)
+	t.part = func(q *Request) (string, bool) {
 		v := q.cookie(name)
 		return v, v != ""
 	}
+	return t.keyPart
 }
 
 // ByRoute is the matched pattern if the middleware runs inside an http.ServeMux. Otherwise it is [ByMethod] and the
@@ -65,7 +70,11 @@ func ByRoute(q *Request) (string, bool) {
 func ByMethod(q *Request) (string, bool) { return q.methodKey(), true }
 
 // Constant is a constant part. It separates keys, or lets all requests share one key.
-func Constant(s string) KeyPart { return func(*Request) (string, bool) { return s, true } }
+func Constant(s string) KeyPart {
+	t := &term{kind: always}
+	t.part = func(*Request) (string, bool) { return s, true }
+	return t.keyPart
+}
 
 // keyOf joins the parts. It hashes a key that is too long for the node, so a long key cannot evade the limit.
 func keyOf(q *Request, parts []KeyPart) (key string, ok bool) {

@@ -2,6 +2,7 @@ package middleware
 
 import (
 	"net/http"
+	"slices"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/node"
@@ -13,7 +14,8 @@ import (
 //
 // key selects whose usage counts: [ByIP], [ByHeader]("X-Api-Key"), or your own [KeyPart], such as a function that reads
 // the user from the request's context. Further parts make a compound key. A request that lacks a part is counted by
-// its IP address instead, so a client cannot evade the limit by omitting a header.
+// its IP address instead, so a client cannot evade the limit by omitting a header. Limit panics if no request can
+// have a part. That includes [ByAccount], which needs the Config.Account of a [RuleSet].
 //
 // Responses carry the RateLimit and X-RateLimit-* headers. A denied request gets 429 with Retry-After, and one that the
 // node cannot decide gets 503. A request costs one token, or its path's entry in the limit's Costs. A concurrency limit
@@ -28,13 +30,16 @@ func Limit(l *jatah.Limiter, key KeyPart, more ...KeyPart) func(http.Handler) ht
 	ruleFor := func(name string, parts ...KeyPart) Rule {
 		return Rule{Name: name, Limits: []RuleLimit{{Limit: l.Limit().Name, Key: parts, limiter: (*node.Limiter)(l)}}}
 	}
+	parts := append([]KeyPart{key}, more...)
+	rules := []Rule{ruleFor("key", parts...)}
+	if slices.ContainsFunc(parts, func(p KeyPart) bool { return termOfPart(p).kind != always }) {
+		// The prefix keeps a header from naming somebody's address.
+		rules = append(rules, ruleFor("no-key", Constant("no-key"), ByIP))
+	}
 	// The rules refer to the limiter itself, which preserves its plan and needs no node.
-	rs, err := New(nil, Config{Rules: []Rule{
-		ruleFor("key", append([]KeyPart{key}, more...)...),
-		ruleFor("no-key", Constant("no-key"), ByIP), // the prefix keeps a header from naming somebody's address
-	}})
+	rs, err := New(nil, Config{Rules: rules})
 	if err != nil {
-		panic(err) // these rules are valid for any limiter
+		panic(err)
 	}
 	return rs.Middleware
 }

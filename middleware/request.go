@@ -36,6 +36,7 @@ type Request struct {
 	freePreflight bool // the request is a preflight, and the rule being tried does not count it
 	skippedRule   bool // a rule was skipped for that reason
 	body          *bodyPeek
+	asked         **term // not nil: this is no request, and a term stores itself here
 
 	variants  variants
 	unclear   error // why the condition, key or cost being tried cannot be read

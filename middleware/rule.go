@@ -74,6 +74,7 @@ type rule struct {
 	ban      *banPolicy
 	warned   *atomic.Bool // warnAddress has logged
 	position int          // in Config.Rules
+	needs    []*term      // what the conditions and the keys require of a request
 }
 
 // compiledLimits is what a rule derives from Rule.Limits.
@@ -104,6 +105,12 @@ func (rs *RuleSet) compile(i int, r Rule) (*rule, error) {
 	if c.response == nil {
 		c.response = &rs.cfg.Response
 	}
+	c.When = nil
+	for _, condition := range r.When {
+		t := termOfCondition(condition)
+		c.needs = append(c.needs, t)
+		c.When = append(c.When, t.holds)
+	}
 	for _, u := range r.Limits {
 		l := u.limiter
 		var err error
@@ -131,6 +138,9 @@ func (rs *RuleSet) compile(i int, r Rule) (*rule, error) {
 			return nil, fmt.Errorf("%w: rule %q has a cost for the limit %q, "+
 				"which counts requests in flight: remove it", ErrConfig, c.Name, u.Limit)
 		}
+		if err := rs.inspectLimit(c, &u, l); err != nil {
+			return nil, fmt.Errorf("%w: rule %q: %w", ErrConfig, c.Name, err)
+		}
 		c.add(u, l)
 	}
 	if err := c.response.check(c.Name); err != nil {
@@ -142,6 +152,9 @@ func (rs *RuleSet) compile(i int, r Rule) (*rule, error) {
 	}
 	if err := c.addBan(); err != nil {
 		return nil, err
+	}
+	if err := rs.checkEffect(c); err != nil {
+		return nil, fmt.Errorf("%w: rule %q: %w", ErrConfig, c.Name, err)
 	}
 	return c, nil
 }

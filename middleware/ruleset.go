@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -71,6 +72,9 @@ type RuleSet struct {
 }
 
 // New validates the rules. The node must define their limits and must outlive the result. Errors wrap ErrConfig.
+//
+// A rule that can never match is an error. New logs a warning for a rule that an earlier one shadows, and for other
+// settings without effect. It does not call your own conditions and key parts, so it cannot check them.
 func New(n *jatah.Node, cfg Config) (*RuleSet, error) {
 	rs := &RuleSet{
 		node:    (*node.Node)(n),
@@ -102,6 +106,10 @@ func New(n *jatah.Node, cfg Config) (*RuleSet, error) {
 			return nil, err
 		}
 	}
+	var err error
+	if rs.cfg.Account, err = rs.checkHeaderSource(cfg.Account); err != nil {
+		return nil, fmt.Errorf("%w: Account: %w", ErrConfig, err)
+	}
 	names := map[string]bool{}
 	for i, r := range cfg.Rules {
 		c, err := rs.compile(i, r)
@@ -117,7 +125,11 @@ func New(n *jatah.Node, cfg Config) (*RuleSet, error) {
 			c.counts = new(counters)
 		}
 		rs.hasSoftLimit = rs.hasSoftLimit || c.SoftLimit > 0
+		rs.warnIfShadowed(c)
 		rs.rules = append(rs.rules, c)
+	}
+	if !slices.ContainsFunc(rs.rules, func(r *rule) bool { return len(r.Limits) > 0 }) {
+		rs.log.Warn("no rule has a limit, so every request passes")
 	}
 	return rs, nil
 }

@@ -24,6 +24,7 @@ import (
 
 // UnaryServer limits the unary calls of a server.
 func UnaryServer(e *middleware.RuleSet) grpc.UnaryServerInterceptor {
+	e.WarnForGRPC()
 	return func(
 		ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler,
 	) (resp any, err error) {
@@ -51,6 +52,7 @@ func UnaryServer(e *middleware.RuleSet) grpc.UnaryServerInterceptor {
 
 // StreamServer limits the streams of a server: a stream counts once, when it begins.
 func StreamServer(e *middleware.RuleSet) grpc.StreamServerInterceptor {
+	e.WarnForGRPC()
 	return func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
 		ctx := ss.Context()
 		v, fields, err := begin(ctx, e, info.FullMethod)

@@ -70,7 +70,7 @@ func New(c Config) (*Resolver, error) {
 				"want one such as X-Forwarded-For or CF-Connecting-IP",
 				ErrConfig, c.Header)
 		}
-		if !r.trustsAny() {
+		if !r.TrustsAny() {
 			return nil, fmt.Errorf("%w: Header %q has no effect while no proxy is trusted: "+
 				"name your proxies in TrustedProxies (trusted_proxies), or leave it out", ErrConfig, c.Header)
 		}
@@ -97,7 +97,7 @@ func (r *Resolver) Addr(req *http.Request) netip.Addr { return r.AddrOf(req.Remo
 func (r *Resolver) AddrOf(peer string, h http.Header) netip.Addr {
 	addr, _ := readAddr(peer)
 	if !r.trusts(peer, addr) {
-		r.warn.untrusted(addr, h, r.trustsAny())
+		r.warn.untrusted(addr, h, r.TrustsAny())
 		if !r.warn.untrustedOnce.Load() && r.warn.samples() {
 			r.warn.hiddenProxy(addr, r.lastOf(h[r.header]))
 		}
@@ -162,7 +162,8 @@ func (r *Resolver) TrustedPeer(peer string) bool {
 	return r.trusts(peer, addr)
 }
 
-func (r *Resolver) trustsAny() bool { return r.unix || len(r.proxies) > 0 }
+// TrustsAny reports whether any proxy is trusted.
+func (r *Resolver) TrustsAny() bool { return r.unix || len(r.proxies) > 0 }
 
 func (r *Resolver) trusts(peer string, addr netip.Addr) bool {
 	if addr.IsValid() && r.proxies.has(addr) {

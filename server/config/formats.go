@@ -4,14 +4,13 @@ import (
 	"fmt"
 	"maps"
 	"mime"
-	"net/url"
-	"path"
 	"slices"
 	"strings"
 	"unicode"
 
 	"github.com/jatah-io/jatah/internal/decode"
 	"github.com/jatah-io/jatah/internal/limitspec"
+	"github.com/jatah-io/jatah/internal/web/syntax"
 	"github.com/jatah-io/jatah/internal/words"
 )
 
@@ -52,11 +51,11 @@ func formats() map[string]decode.Format {
 
 		"proxies":      {Want: "addresses of your proxies, such as 10.0.0.0/8, 192.0.2.1, loopback or private"},
 		"rules":        {Want: "a list, each rule beginning with `- name: `"},
-		"header":       {Check: checkHeader, Want: "the name of a header, such as X-Api-Key"},
-		"path":         {Check: checkPath, Want: "paths such as /api/*"},
-		"method":       {Check: checkMethod, Want: "methods such as POST"},
+		"header":       {Check: syntax.CheckHeader, Want: "the name of a header, such as X-Api-Key"},
+		"path":         {Check: syntax.CheckPath, Want: "paths such as /api/*"},
+		"method":       {Check: syntax.CheckMethod, Want: "methods such as POST"},
 		"header_match": {Check: checkHeaderMatch, Want: "headers such as X-Api-Key, or X-Env=test for one value"},
-		"cookie":       {Check: checkCookie, Want: "names of cookies such as sid"},
+		"cookie":       {Check: syntax.CheckCookie, Want: "names of cookies such as sid"},
 		"key":          {Check: checkKeyPart, Want: "parts of a key such as account, address or header:X-Api-Key"},
 		"plan":         {Check: checkPlan, Want: "the name of a plan, or header:X-Plan"},
 		"content_type": {Check: checkContentType, Want: "the type of the page, such as text/plain; charset=utf-8"},
@@ -76,52 +75,10 @@ func checkName(maxBytes int) func(string) error {
 	}
 }
 
-// checkPath rejects a pattern that middleware.Path would misread.
-func checkPath(s string) error {
-	shown := words.Shorten(s)
-	if !strings.HasPrefix(s, "/") || strings.ContainsAny(s, "?#") {
-		return fmt.Errorf("%q is not a path: it must begin with / and have no query", shown)
-	}
-	if unescaped, err := url.PathUnescape(s); err == nil && unescaped != s {
-		return fmt.Errorf("%q has an escape, but rules see unescaped paths: write %q", shown, words.Shorten(unescaped))
-	}
-	if clean := path.Clean(s); s != clean && s != clean+"/" {
-		return fmt.Errorf("%q is not clean, but rules see cleaned paths: write %q", shown, words.Shorten(clean))
-	}
-	for element := range strings.SplitSeq(s[1:], "/") {
-		if element != "*" && strings.Contains(element, "*") {
-			return fmt.Errorf("%q has a * within an element: a * matches one whole element, "+
-				"and a final * matches the rest of the path", shown)
-		}
-	}
-	return nil
-}
-
-func checkMethod(s string) error {
-	if !isHTTPToken(s) || s != strings.ToUpper(s) {
-		return fmt.Errorf("%q is not a method: write it in capitals, such as POST", words.Shorten(s))
-	}
-	return nil
-}
-
-func checkHeader(s string) error {
-	if !isHTTPToken(s) {
-		return fmt.Errorf("%q is not a header name: write one such as X-Api-Key", words.Shorten(s))
-	}
-	return nil
-}
-
 // checkHeaderMatch accepts NAME and NAME=VALUE.
 func checkHeaderMatch(s string) error {
 	name, _, _ := strings.Cut(s, "=")
-	return checkHeader(name)
-}
-
-func checkCookie(s string) error {
-	if !isHTTPToken(s) {
-		return fmt.Errorf("%q is not a cookie name: write one such as sid", words.Shorten(s))
-	}
-	return nil
+	return syntax.CheckHeader(name)
 }
 
 var (
@@ -135,9 +92,9 @@ func checkKeyPart(s string) error {
 	case slices.Contains(plainKeyParts, s):
 		return nil
 	case named && kind == "header":
-		return checkHeader(name)
+		return syntax.CheckHeader(name)
 	case named && kind == "cookie":
-		return checkCookie(name)
+		return syntax.CheckCookie(name)
 	case kind == "text" && name != "":
 		return nil
 	}
@@ -148,7 +105,7 @@ func checkKeyPart(s string) error {
 // checkPlan checks the form header:NAME. A plan's name is checked once the limits are known.
 func checkPlan(s string) error {
 	if header, ok := strings.CutPrefix(s, planHeaderPrefix); ok {
-		return checkHeader(header)
+		return syntax.CheckHeader(header)
 	}
 	return nil
 }
@@ -158,12 +115,6 @@ func checkContentType(s string) error {
 		return fmt.Errorf("%q is not a content type: write one such as text/plain; charset=utf-8", words.Shorten(s))
 	}
 	return nil
-}
-
-// isHTTPToken reports whether a word can be the name of a header, a cookie or a method.
-func isHTTPToken(s string) bool {
-	forbidden := func(r rune) bool { return r <= ' ' || r >= 0x7f || strings.ContainsRune(`"(),/:;<=>?@[\]{}`, r) }
-	return s != "" && !strings.ContainsFunc(s, forbidden)
 }
 
 // suggest offers known names for an unknown one. It returns ifNone if no name is known.

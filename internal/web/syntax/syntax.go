@@ -1,0 +1,65 @@
+// Package syntax checks the paths and names in rules, for the middleware and the configuration file alike.
+package syntax
+
+import (
+	"fmt"
+	"net/url"
+	"path"
+	"strings"
+
+	"github.com/jatah-io/jatah/internal/words"
+)
+
+// CheckPath rejects a pattern that middleware.Path would misread.
+func CheckPath(s string) error {
+	shown := words.Shorten(s)
+	if !strings.HasPrefix(s, "/") || strings.ContainsAny(s, "?#") {
+		return fmt.Errorf("%q is not a path: it must begin with / and have no query", shown)
+	}
+	if unescaped, err := url.PathUnescape(s); err == nil && unescaped != s {
+		return fmt.Errorf("%q has an escape, but rules see unescaped paths: write %q", shown, words.Shorten(unescaped))
+	}
+	if clean := path.Clean(s); s != clean && s != clean+"/" {
+		return fmt.Errorf("%q is not clean, but rules see cleaned paths: write %q", shown, words.Shorten(clean))
+	}
+	for element := range strings.SplitSeq(s[1:], "/") {
+		if element != "*" && strings.Contains(element, "*") {
+			return fmt.Errorf("%q has a * within an element: a * matches one whole element, "+
+				"and a final * matches the rest of the path", shown)
+		}
+		if strings.HasPrefix(element, "{") || strings.HasPrefix(element, ":") {
+			return fmt.Errorf("%q has a parameter, which would only match itself: write * for that element", shown)
+		}
+	}
+	return nil
+}
+
+// CheckMethod rejects a method that is invalid or not in upper case.
+func CheckMethod(s string) error {
+	if !isHTTPToken(s) || s != strings.ToUpper(s) {
+		return fmt.Errorf("%q is not a method: write it in capitals, such as POST", words.Shorten(s))
+	}
+	return nil
+}
+
+// CheckHeader rejects a name that no header can have.
+func CheckHeader(s string) error {
+	if !isHTTPToken(s) {
+		return fmt.Errorf("%q is not a header name: write one such as X-Api-Key", words.Shorten(s))
+	}
+	return nil
+}
+
+// CheckCookie rejects a name that no cookie can have.
+func CheckCookie(s string) error {
+	if !isHTTPToken(s) {
+		return fmt.Errorf("%q is not a cookie name: write one such as sid", words.Shorten(s))
+	}
+	return nil
+}
+
+// isHTTPToken reports whether a word can be the name of a header, a cookie or a method.
+func isHTTPToken(s string) bool {
+	forbidden := func(r rune) bool { return r <= ' ' || r >= 0x7f || strings.ContainsRune(`"(),/:;<=>?@[\]{}`, r) }
+	return s != "" && !strings.ContainsFunc(s, forbidden)
+}

@@ -1,0 +1,92 @@
+package middleware_test
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/jatah-io/jatah"
+	m "github.com/jatah-io/jatah/middleware"
+)
+
+func TestMisconfigurationsAreReported(t *testing.T) {
+	limits := append(perDay(9, "api"), jatah.Limit{Name: "flight", Algorithm: jatah.Concurrency, Max: 1})
+	ip := []m.KeyPart{m.ByIP}
+	rules := func(r ...m.Rule) m.Config { return m.Config{Rules: r} }
+	charge := func(l ...m.RuleLimit) m.Rule { return m.Rule{Limits: l} }
+	by := func(p m.KeyPart, c ...m.Condition) m.Rule {
+		return m.Rule{When: c, Limits: []m.RuleLimit{{Limit: "api", Key: []m.KeyPart{p}}}}
+	}
+	when := func(c ...m.Condition) m.Rule { return by(m.ByIP, c...) }
+	costs := func(c m.Cost) m.Config { return rules(charge(m.RuleLimit{Limit: "api", Key: ip, Cost: c})) }
+	accounts := func(r ...m.Rule) m.Config { return m.Config{Account: byHeader, Rules: r} }
+	own := func(*m.Request) bool { panic("New called a function of the application") }
+	const shadowed = "WARN.*earlier rule"
+	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
+		for i, c := range []struct {
+			want string // a regular expression for the error or the log; "": both must be empty
+			cfg  m.Config
+		}{
+			{`"nope", which is not defined`, rules(charge(m.RuleLimit{Limit: "nope", Key: ip}))},
+			{`no key for the limit "api"`, rules(charge(m.RuleLimit{Limit: "api"}))},
+			{`two rules are named "a"`, rules(m.Rule{Name: "a"}, m.Rule{Name: "a"})},
+			{`in flight: remove it`, rules(charge(m.RuleLimit{Limit: "flight", Key: ip, Cost: m.Fixed(1)}))},
+			{`"flight" twice`, rules(charge(m.RuleLimit{Limit: "flight", Key: ip}, m.RuleLimit{Limit: "flight", Key: ip}))},
+			{"ERR.*none is trusted", m.Config{Account: m.AccountFromHeader("X-User"), Rules: []m.Rule{by(m.ByAccount)}}},
+			{"ERR.*none is trusted", rules(charge(m.RuleLimit{Limit: "api", Key: ip, Plan: m.AccountFromHeader("Plan")}))},
+			{"ERR.*not a header", m.Config{Account: m.AccountFromHeader("X-User:"), Client: trusting(t, "private")}},
+			{"ERR.*needs an account", rules(by(m.ByAccount))},
+			{"ERR.*needs an account", rules(when(m.Authenticated()))},
+			{"ERR.*contradict", accounts(by(m.ByAccount, m.Anonymous()))},
+			{"ERR.*contradict", rules(when(m.Path("/a/*"), m.Path("/b")))},
+			{"ERR.*contradict", rules(when(m.Method("GET"), m.Method("POST")))},
+			{"ERR.*contradict", rules(when(m.Path("/a/b"), m.Not(m.Path("/a/*"))))},
+			{"ERR.*contradict", rules(when(m.Not(m.Path("/*"))))},
+			{"ERR.*not a path", rules(when(m.Path("POST /login")))},
+			{"ERR.*within an element", rules(when(m.Not(m.Path("/api*"))))},
+			{"ERR.*has a parameter", rules(when(m.Path("/users/{id}")))},
+			{"ERR.*no arguments", rules(when(m.Path()))},
+			{"ERR.*not a method", rules(when(m.Method("GET,POST")))},
+			{"ERR.*not a header", rules(by(m.ByHeader("")))},
+			{"ERR.*not a cookie", rules(when(m.Any(m.HasCookie("sid=1"))))},
+			{"ERR.*is nil", rules(when(nil))},
+			{"ERR.*no request has the field", rules(by(m.Body("user.").Key()))},
+			{"ERR.*raise Max", costs(m.Query("n").Per(1, m.Bounds{Missing: 5, Max: 2}))},
+			{"ERR.*exempts", rules(m.Rule{DryRun: true})},
+			{"WARN.*no rule has a limit", rules()},
+			{"WARN.*cost 0", costs(m.Fixed(0))},
+			{"WARN.*no plans", rules(charge(m.RuleLimit{Limit: "api", Key: ip, Plan: byHeader}))},
+			{"WARN.*anonymous", rules(when(m.Anonymous()))},
+			{shadowed, rules(when(), when(own))},
+			{shadowed, rules(m.Rule{When: []m.Condition{m.Path("/api/*")}}, when(m.Path("/api/login"), m.Method("POST")))},
+			{shadowed, accounts(when(m.Authenticated()), by(m.ByAccount))},
+			{shadowed, rules(by(m.ByHeader("Key")), when(m.HeaderIs("key", "x")))},
+			{"WARN.*gRPC", rules(when(m.Method("GET")))},
+			{"WARN.*gRPC", rules(when(m.Path("/shop.Orders")))},
+			{"", rules(when(m.Path("/a/b")), when(m.Path("/a/*"), m.Not(m.Path("/a/c"))), when(own), when())},
+			{"", rules(when(m.HeaderIs("Key", "x")), when(m.HeaderIs("Key", "y")), by(m.ByHeader("Key")), when())},
+			{"", accounts(by(m.ByAccount), when(m.Anonymous(), m.Path("/*/b"), m.Path("/a/*")), when())},
+			{"", rules(when(), when(m.Method("OPTIONS", "POST")))}, // the first does not count preflights
+		} {
+			var got strings.Builder
+			c.cfg.Logger = slog.New(slog.NewTextHandler(&got, nil))
+			rs, err := m.New(node, c.cfg)
+			if errors.Is(err, m.ErrConfig) {
+				fmt.Fprint(&got, "ERR ", err)
+			} else {
+				rs.WarnForGRPC()
+			}
+			if !regexp.MustCompile(cmp.Or(c.want, "^$")).MatchString(got.String()) {
+				t.Errorf("row %d: %q, want %q", i, &got, c.want)
+			}
+		}
+		api, _ := node.Lookup("api")
+		if panicOf(func() { m.Limit(api, m.ByAccount) }) == nil {
+			t.Error("Limit accepts ByAccount, although it has no source of accounts")
+		}
+	})
+}
