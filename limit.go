@@ -95,8 +95,8 @@ type Limit struct {
 	// Mode determines which node decides. Default Hybrid. With a queue, Hybrid works like Strict.
 	Mode Mode
 	// Overshoot adds this fraction of Burst, 0 to 1, to the combined allowances of all nodes. It reduces latency if Burst
-	// is small for the number of nodes. A key may exceed the limit by that many tokens, and then owes them. Overshoot has
-	// no effect on a limit that is not eligible for allowances: see the package documentation.
+	// is small for the number of nodes. A key may exceed the limit by that many tokens, and then owes them. The node
+	// logs a warning if the limit is not eligible for allowances: see the package documentation.
 	Overshoot float64
 	// Fallback determines how to decide while the key's owner is unresponsive. Default FallbackShare.
 	Fallback Fallback

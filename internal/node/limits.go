@@ -21,6 +21,9 @@ func (n *Node) define(l spec.Spec) error {
 	if err != nil {
 		return err
 	}
+	for _, text := range LimitWarnings(l) {
+		n.cfg.Logger.Warn(text)
+	}
 	if _, exists := lazymap.Load(&n.limiters, l.Name); !exists {
 		handle.SetOverrides(n.overridesOf(l.Name), nil)
 		lazymap.Store(&n.limiters, l.Name, handle)

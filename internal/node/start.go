@@ -41,6 +41,9 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n := newNode(cfg)
+	for _, text := range cfg.Warnings() {
+		cfg.Logger.Warn(text)
+	}
 	if cfg.alone() {
 		err = n.runAlone()
 	} else {

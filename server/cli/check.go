@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/server/config"
 	"github.com/jatah-io/jatah/server/doctor"
 )
@@ -60,7 +61,10 @@ func check(ctx context.Context, w io.Writer, path string, flags settings) error 
 	if err != nil {
 		return err
 	}
-	cfg.Warnings = append(cfg.Warnings, warnings...)
+	cfg.Warnings = slices.Concat(cfg.Warnings, cfg.Node.Warnings(), warnings)
+	for _, l := range cfg.Limits {
+		cfg.Warnings = append(cfg.Warnings, node.LimitWarnings(l)...)
+	}
 	var description strings.Builder
 	if err := describeConfig(&description, sources, cfg); err != nil {
 		return err

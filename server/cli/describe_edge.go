@@ -23,9 +23,6 @@ func describeEdge(cfg config.Config) []string {
 	if e.FailOpen {
 		lines = append(lines, "  requests pass while the node is unavailable")
 	}
-	if len(e.Rules) == 0 {
-		lines = append(lines, "  no rules: every request passes")
-	}
 	for i := range e.Rules {
 		r := &e.Rules[i]
 		lines = append(lines, fmt.Sprintf("  rule %s: %s: %s", r.Name, describeWhen(r), describeRuleLimits(r, cfg.Limits)))
@@ -35,7 +32,7 @@ func describeEdge(cfg config.Config) []string {
 
 func describeTrust(e *config.Edge) string {
 	if len(e.TrustedProxies) == 0 {
-		return "no proxy is trusted, so forward auth rejects every caller: name your proxies in trusted_proxies"
+		return "trusts no proxy"
 	}
 	var proxies []string
 	for _, p := range e.TrustedProxies {

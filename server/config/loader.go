@@ -128,6 +128,7 @@ func (l *loader) finish() (Config, error) {
 	l.checkTokenVariables()
 	l.checkParents()
 	l.checkEdge()
+	l.checkUnused()
 	if len(l.problems) > 0 {
 		return Config{}, l.problems
 	}

@@ -20,11 +20,6 @@ func checkRedisAdvertise(s string) error {
 
 func (l *loader) checkRedis() {
 	address := l.cfg.Redis.Bind
-	for _, path := range []string{redisModePath, redisAdvertisePath} {
-		if at, given := l.at[path]; given && address == "" {
-			l.problem(at, path, "needs the address of the port: set redis.bind, --redis or JATAH_REDIS_BIND")
-		}
-	}
 	switch {
 	case address == "" || isLoopback(address):
 	case l.cfg.TokensFile == "":

@@ -1,0 +1,56 @@
+package node
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
+)
+
+// Warnings describes the settings that are valid but have no effect. A node logs them when it starts.
+func (c Config) Warnings() (all []string) {
+	var unused []string
+	for _, field := range []struct {
+		name string
+		set  bool
+	}{{"Advertise", c.Advertise != ""}, {"Secret", len(c.Secrets) > 0}, {"Expect", c.Expect > 1}} {
+		if field.set && c.alone() {
+			unused = append(unused, field.name)
+		}
+	}
+	if unused != nil {
+		all = append(all, "without Bind, this node runs alone and admits the whole limit by itself: "+
+			"set Bind and Join, or remove "+strings.Join(unused, " and "))
+	}
+	if c.StateInterval != 0 && c.StateDir == "" {
+		all = append(all, "StateInterval has no effect, because nothing is saved: set StateDir")
+	}
+	if c.Insecure && len(c.Secrets) > 0 {
+		all = append(all, "insecure has no effect, because the cluster has a secret: remove it")
+	}
+	return all
+}
+
+// LimitWarnings describes the fields of a valid limit that have no effect. A node logs them when it defines the limit.
+// They are not errors, because a later override or a change of the mode can give them one.
+func LimitWarnings(l spec.Spec) (all []string) {
+	if l.Overshoot > 0 && !hasAllowances(&l) {
+		all = append(all, fmt.Sprintf("overshoot has no effect on the limit %q, which gets no allowances: "+
+			"remove it, or see Allowance in the configuration reference", l.Name))
+	}
+	if len(l.Costs) > 0 && l.Algorithm == spec.Concurrency {
+		all = append(all, fmt.Sprintf("costs have no effect on the limit %q, "+
+			"where each request holds one permit: remove them", l.Name))
+	}
+	return all
+}
+
+func hasAllowances(l *spec.Spec) bool {
+	for variant := range spec.Variants(l) {
+		if _, eligible := hybrid.Allowance(variant, 0); eligible {
+			return true
+		}
+	}
+	return false
+}

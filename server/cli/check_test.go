@@ -1,0 +1,52 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+func TestCheckReportsSettingsWithoutEffect(t *testing.T) {
+	const api = "limits: [{limit: 5/s, key: address}]"
+	edge := func(rules string) string { return "edge: {trusted_proxies: [loopback], rules: [" + rules + "]}" }
+	dir := t.TempDir()
+	write := func(name, text string) string {
+		path := filepath.Join(dir, name)
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return path
+	}
+	write("tokens.yaml", "tokens: [{name: a, role: admin, sha256: "+strings.Repeat("ab", 32)+"}]")
+	for _, c := range []struct{ file, want string }{
+		{edge("{name: a, limits: [{limit: 5/s, key: account}]}"), "error.*account_header"},
+		{edge("{name: a, for: authenticated, " + api + "}"), "error.*account_header"},
+		{edge("{name: a, for: anonymous, " + api + "}"), "warning.*account_header"},
+		{edge("{name: a, path: /a/b, not: {path: /a/*}, " + api + "}"), "error.*never matches"},
+		{edge(`{name: a, path: "/users/:id", ` + api + "}"), "error.*has a parameter"},
+		{edge("{name: a, " + api + "}, {name: b, path: /login, " + api + "}"), `warning.*rule="b" earlier="a"`},
+		{edge("{name: a, exempt: true}"), "warning.*no rule has a limit"},
+		{edge("{name: a, limits: [{limit: 5/s, key: address, plan: header:Plan}]}"), "warning.*no plans"},
+		{"edge: {rules: [{name: a, " + api + "}]}", "warning.*no proxy is trusted"},
+		{"edge: {client_header: Forwarded}", "error.*no proxy is trusted"},
+		{"limits: [{name: a, rate: 5/s, mode: strict, overshoot: 0.1}]", "warning: overshoot"},
+		{"limits: [{name: a, rate: 500/d, overshoot: 0.1}]", "warning: overshoot"},
+		{"limits: [{name: a, algorithm: concurrency, max: 5, costs: {/a: 2}}]", "warning: costs"},
+		{"redis: {flush: false}", "error.*set redis.bind, --redis or JATAH_REDIS_BIND"},
+		{"envoy: {headers: true}", "error.*set envoy.bind"},
+		{"envoy: {all_or_none: true}", "error.*set envoy.bind"},
+		{"{insecure_admin: true, tokens_file: tokens.yaml}", "warning: insecure_admin has no effect"},
+		{"cluster: {insecure: true, secret: AAAAAAAAAAAAAAAAAAAAAA==}", "warning: insecure has no effect"},
+	} {
+		var got strings.Builder
+		if err := check(t.Context(), &got, write("jatah.yaml", c.file), settings{}); err != nil {
+			fmt.Fprint(&got, "error: ", err)
+		}
+		if !regexp.MustCompile(c.want).MatchString(got.String()) {
+			t.Errorf("%s: want %q in\n%s", c.file, c.want, &got)
+		}
+	}
+}

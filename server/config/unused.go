@@ -1,0 +1,30 @@
+package config
+
+import "strings"
+
+// checkUnused reports settings that can have no effect with the others. The node and the rule set add their own.
+func (l *loader) checkUnused() {
+	c := &l.cfg
+	for _, f := range []struct {
+		path   string
+		unused bool
+	}{
+		{redisModePath, c.Redis.Bind == ""},
+		{redisAdvertisePath, c.Redis.Bind == ""},
+		{"redis.flush", c.Redis.Bind == ""},
+		{"envoy.all_or_none", c.Envoy.Bind == "" && c.Envoy.AllOrNone},
+		{"envoy.headers", c.Envoy.Bind == "" && c.Envoy.Headers},
+	} {
+		if at, given := l.at[f.path]; given && f.unused {
+			port, _, _ := strings.Cut(f.path, ".")
+			l.problem(at, f.path, "needs the address of the port: set %s.bind, --%[1]s or JATAH_%s_BIND",
+				port, strings.ToUpper(port))
+		}
+	}
+	if c.InsecureAdmin && c.TokensFile != "" {
+		l.warn("insecure_admin has no effect, because tokens_file decides who may call: remove it")
+	}
+	if c.Edge != nil && len(c.Edge.TrustedProxies) == 0 {
+		l.warn("no proxy is trusted, so forward auth rejects every caller: name your proxies in edge.trusted_proxies")
+	}
+}
