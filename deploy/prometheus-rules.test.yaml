@@ -1,5 +1,5 @@
 # Unit tests of prometheus-rules.yaml: promtool test rules prometheus-rules.test.yaml
-rule_files: [prometheus-rules.yaml]
+rule_files: [helm/jatah/prometheus-rules.yaml]
 evaluation_interval: 1m
 
 tests:

@@ -3,7 +3,7 @@ global:
   scrape_interval: 15s
   evaluation_interval: 15s
 
-rule_files: [prometheus-rules.yaml]
+rule_files: [helm/jatah/prometheus-rules.yaml]
 
 scrape_configs:
   - job_name: jatah # the alert JatahNodeDown looks for this word

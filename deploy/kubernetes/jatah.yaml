@@ -151,10 +151,10 @@ spec:
         # All settings except limits and edge need a restart.
         checksum/config: "a6b62e5e70fb8eff187f4586b62c63a1de4790c17432171be2a0d192a763ea2e"
     spec:
-      enableServiceLinks: false # The node needs none of a service's variables, such as JATAH_PORT.
       serviceAccountName: "jatah"
-      automountServiceAccountToken: false
       terminationGracePeriodSeconds: 25
+      enableServiceLinks: false # The node needs none of a service's variables, such as JATAH_PORT.
+      automountServiceAccountToken: false
       securityContext:
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
@@ -184,6 +184,16 @@ spec:
         - name: jatah
           image: "jatah:0.1.0"
           imagePullPolicy: IfNotPresent
+          resources:
+            limits:
+              memory: 256Mi
+            requests:
+              cpu: 250m
+              memory: 256Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
           args: [serve, --config, /etc/jatah/jatah.yaml, --log-format, json, --log-level, info]
           env:
             - {name: JATAH_HTTP, value: "0.0.0.0:8080"}
@@ -215,16 +225,6 @@ spec:
             failureThreshold: 2
           lifecycle:
             preStop: {sleep: {seconds: 5}}
-          resources:
-            limits:
-              memory: 256Mi
-            requests:
-              cpu: 250m
-              memory: 256Mi
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: config, mountPath: /etc/jatah, readOnly: true}
             - {name: secret, mountPath: /etc/jatah-secret, readOnly: true}

@@ -5,6 +5,7 @@ package process
 import (
 	"cmp"
 	"flag"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -24,6 +25,15 @@ const renderedHeader = `# Rendered from deploy/helm/jatah. After a change of the
 // helmTemplate returns the output of "helm template". It skips the test if helm is missing.
 func helmTemplate(t *testing.T, args ...string) string {
 	t.Helper()
+	out, err := tryHelmTemplate(t, args...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return out
+}
+
+func tryHelmTemplate(t *testing.T, args ...string) (string, error) {
+	t.Helper()
 	if _, err := exec.LookPath("helm"); err != nil {
 		t.Skip("helm is not installed; .ci/run tools installs it")
 	}
@@ -32,14 +42,14 @@ func helmTemplate(t *testing.T, args ...string) string {
 	helm.Stderr = &complaints
 	out, err := helm.Output()
 	if err != nil {
-		t.Fatalf("%v: %s", err, &complaints)
+		return "", fmt.Errorf("%w: %s", err, &complaints)
 	}
-	return string(out)
+	return string(out), nil
 }
 
 func TestManifestsFollowTheChart(t *testing.T) {
 	besideOthers(t)
-	rendered := helmTemplate(t, "jatah", chartDir, "--set", "existingSecret=jatah")
+	rendered := helmTemplate(t, "jatah", chartDir, "--no-hooks", "--set", "existingSecret=jatah")
 	// Helm does not manage these objects. Its versions also differ in the empty lines that they print.
 	unwanted := regexp.MustCompile(`(?m)^ *(app\.kubernetes\.io/managed-by: .*|helm\.sh/chart: .*)?\n`)
 	want := renderedHeader + strings.TrimPrefix(unwanted.ReplaceAllString(rendered, ""), "---\n")
@@ -99,8 +109,8 @@ func TestTheChartIsADependency(t *testing.T) {
 	for _, o := range renderShop(t, "shop", ourChart+`, {name: jatah, version: "*", alias: Log_Ins}`, values) {
 		seen[[2]any{o["kind"], nameOf(o)}] = true
 	}
-	if len(seen) != 14 || !seen[[2]any{"Service", "shop-jatah"}] || !seen[[2]any{"Service", "log-ins-shop-jatah"}] {
-		t.Errorf("want seven objects for each of two clusters: %v", seen)
+	if len(seen) != 18 || !seen[[2]any{"Service", "shop-jatah"}] || !seen[[2]any{"Service", "log-ins-shop-jatah"}] {
+		t.Errorf("want nine objects for each of two clusters: %v", seen)
 	}
 }
 
@@ -143,7 +153,7 @@ func TestTheChartTakesOddNames(t *testing.T) {
 func TestTheChartOpensTheEnvoyPort(t *testing.T) {
 	besideOthers(t)
 	render := func(setting string) string {
-		return helmTemplate(t, "jatah", chartDir,
+		return helmTemplate(t, "jatah", chartDir, "--no-hooks",
 			"--values", "../../deploy/envoy/istio-jatah-values.yaml", "--set", "config.envoy.all_or_none=true",
 			"--set-file", `envoy.files.shop\.yaml=../../deploy/envoy/ratelimit.yaml`, "--set", setting)
 	}

@@ -91,6 +91,13 @@ var chartCases = []struct {
 		"ServiceAccount.metadata.annotations.example.com/team":                                       "shop",
 		// The alerts look for "jatah" in the job.
 		"ServiceMonitor.spec.endpoints.0.relabelings.0.replacement": "prod/limits/jatah",
+
+		"NetworkPolicy.spec.ingress.2.from.0.podSelector.matchExpressions.0.values.0": "prometheus",
+		"NetworkPolicy.spec.ingress.2.ports.0.port":                                   "8080",
+		"PrometheusRule.spec.groups.jatah-records.rules.0.record":                     "job_limit:jatah_decisions:rate5m",
+		"Job.metadata.annotations.helm.sh/hook":                                       "pre-install,pre-upgrade",
+		"Job.spec.template.spec.volumes.limits.configMap.optional":                    "true",
+		podSpec + "volumes.limits.configMap.optional":                                 "",
 	}},
 	{"own choices", "--set existingSecret=s,nameOverride=limiter,serviceAccount.create=false,zoneFieldPath= " +
 		"--set-json affinity.podAntiAffinity={}", map[string]string{

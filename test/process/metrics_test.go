@@ -219,7 +219,8 @@ func ruleExpressions(t *testing.T) (all expressions, records map[string]bool) {
 	var rules struct {
 		Groups []struct{ Rules []rule }
 	}
-	decodeFile(t, "prometheus-rules.yaml", func(b []byte, v any) error { return yaml.Unmarshal(b, v) }, &rules)
+	decodeFile(t, "helm/jatah/prometheus-rules.yaml",
+		func(b []byte, v any) error { return yaml.Unmarshal(b, v) }, &rules)
 	var cases struct {
 		Tests []struct {
 			AlertRuleTest []struct {

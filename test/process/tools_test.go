@@ -61,6 +61,6 @@ func TestPrometheusAcceptsTheMetricsAndRules(t *testing.T) {
 	}
 	promtool(page, "check", "metrics")
 	promtool(nil, "check", "config", "prometheus.yml")
-	promtool(nil, "check", "rules", "prometheus-rules.yaml")
+	promtool(nil, "check", "rules", "helm/jatah/prometheus-rules.yaml")
 	promtool(nil, "test", "rules", "prometheus-rules.test.yaml")
 }

@@ -13,7 +13,7 @@ image:
 
 # The content of jatah.yaml: see docs/reference/configuration.md. The chart sets http, node, state_dir, max_memory, tls
 # and tokens_file. Under cluster it sets bind, join, advertise, expect, zone and secret_file.
-# Helm checks the names and types of the fields. "jatah check" checks more.
+# Helm checks the names and types of the fields. Before an install or upgrade, a hook runs "jatah check".
 # Changed limits apply a minute or two after the upgrade. Other changes restart the pods one by one.
 config:
   cluster:
@@ -88,16 +88,21 @@ podDisruptionBudget:
 networkPolicy:
   enabled: true
   from: [{podSelector: {}}] # All pods of the namespace may call the API.
+  # With serviceMonitor.enabled, these pods may call port 8080 too, which has the metrics and the API. The default is the
+  # operator's Prometheus in any namespace. Name its namespace if you do not trust all of them.
+  prometheus:
+    - namespaceSelector: {}
+      podSelector:
+        matchExpressions: [{key: app.kubernetes.io/name, operator: In, values: [prometheus, prometheus-agent]}]
 
 serviceMonitor: # needs the Prometheus operator
   enabled: false
   interval: 15s
   labels: {}
   tokenSecret: {} # If you use tokens: name and key of a Secret whose token has the role read.
-prometheusRule: # the groups of deploy/prometheus-rules.yaml
+prometheusRule: # The alerts of prometheus-rules.yaml. They cover all releases, so turn them on in one.
   enabled: false
   labels: {}
-  groups: [] # Copy the groups here, or pass them in another values file.
 
 logFormat: json
 logLevel: info

@@ -18,7 +18,6 @@ serviceMonitor:
   tokenSecret: {name: limits-reader, key: token}
 prometheusRule:
   enabled: true
-  groups: [{name: jatah, rules: [{alert: Down, expr: up == 0}]}]
 serviceAccount:
   annotations: {example.com/team: shop}
 podSecurityContext: {runAsUser: 4000, fsGroup: 5000}

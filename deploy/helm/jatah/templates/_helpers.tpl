@@ -87,3 +87,54 @@ exec:
 httpGet: {path: {{ .path }}, port: http{{ if $v.tls.secretName }}, scheme: HTTPS{{ end }}}
 {{- end -}}
 {{- end }}
+
+{{/* What the pods of the nodes and of the hook have in common. */}}
+{{- define "jatah.pod" -}}
+enableServiceLinks: false # The node needs none of a service's variables, such as JATAH_PORT.
+automountServiceAccountToken: false
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ . | quote }}
+  {{- end }}
+{{- end }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ . | quote }}
+{{- end }}
+securityContext:
+  {{- include "jatah.podSecurityContext" . | nindent 2 }}
+{{- with .Values.nodeSelector }}
+nodeSelector:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.tolerations }}
+tolerations:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
+
+{{- define "jatah.container" -}}
+image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+resources:
+  {{- toYaml .Values.resources | nindent 2 }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+{{- end }}
+
+{{/* The metadata of a hook's object. A failed Job stays until the next attempt, so that its log can be read. */}}
+{{- define "jatah.hook" -}}
+labels:
+  {{- include "jatah.labels" .root | nindent 2 }}
+annotations:
+  helm.sh/hook: pre-install,pre-upgrade
+  helm.sh/hook-weight: {{ .weight | quote }}
+  helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+{{- end }}
+
+{{/* Marks the source of a volume or a variable as optional, because a parent chart may create it after the hook. */}}
+{{- define "jatah.optional" -}}
+{{- range pick (default dict .) "configMap" "secret" "configMapKeyRef" "secretKeyRef" }}{{ $_ := set . "optional" true }}{{ end -}}
+{{- end }}

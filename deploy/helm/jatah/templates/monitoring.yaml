@@ -46,7 +46,5 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
-  groups:
-    {{- if not .Values.prometheusRule.groups }}{{ fail "prometheusRule.groups is empty: give it the groups of deploy/prometheus-rules.yaml" }}{{ end }}
-    {{- toYaml .Values.prometheusRule.groups | nindent 4 }}
+  {{- .Files.Get "prometheus-rules.yaml" | fromYaml | toYaml | nindent 2 }}
 {{- end }}

@@ -26,21 +26,9 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
-      enableServiceLinks: false # The node needs none of a service's variables, such as JATAH_PORT.
       serviceAccountName: {{ include "jatah.serviceAccountName" . | quote }}
-      automountServiceAccountToken: false
       terminationGracePeriodSeconds: {{ add .Values.preStopSeconds 20 }}
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ . | quote }}
-        {{- end }}
-      {{- end }}
-      {{- with .Values.priorityClassName }}
-      priorityClassName: {{ . | quote }}
-      {{- end }}
-      securityContext:
-        {{- include "jatah.podSecurityContext" . | nindent 8 }}
+      {{- include "jatah.pod" . | nindent 6 }}
       {{- with .Values.topologySpreadConstraints }}
       topologySpreadConstraints:
         {{- range . }}
@@ -51,14 +39,6 @@ spec:
               {{- include "jatah.selector" $ | nindent 14 }}
           {{- end }}
         {{- end }}
-      {{- end }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations:
-        {{- toYaml . | nindent 8 }}
       {{- end }}
       affinity:
         {{- with .Values.affinity }}
@@ -77,8 +57,7 @@ spec:
         {{- end }}
       containers:
         - name: jatah
-          image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- include "jatah.container" . | nindent 10 }}
           args: [serve, --config, /etc/jatah/jatah.yaml, --log-format, {{ .Values.logFormat }}, --log-level, {{ .Values.logLevel }}]
           env:
             - {name: JATAH_HTTP, value: "0.0.0.0:8080"}
@@ -147,12 +126,6 @@ spec:
           lifecycle:
             preStop: {sleep: {seconds: {{ .Values.preStopSeconds }}}}
           {{- end }}
-          resources:
-            {{- toYaml .Values.resources | nindent 12 }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: config, mountPath: /etc/jatah, readOnly: true}
             - {name: secret, mountPath: /etc/jatah-secret, readOnly: true}

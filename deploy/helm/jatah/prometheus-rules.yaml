@@ -1,5 +1,5 @@
 # Recording rules and alerts for Jatah. docs/reference/metrics.md says what each means and what to do. Checked with:
-#   promtool check rules prometheus-rules.yaml && promtool test rules prometheus-rules.test.yaml
+#   promtool test rules deploy/prometheus-rules.test.yaml
 groups:
   - name: jatah-records
     rules:

@@ -1,0 +1,33 @@
+{{- /* Rejects values that the chart would ignore, or with which it cannot work. This file renders no object. */}}
+{{- $v := .Values }}
+{{- if eq (toString $v.enabled) "false" }}
+{{- fail "enabled is false, but only a parent chart reads it: give the dependency a condition, such as jatah.enabled" }}
+{{- end }}
+{{- if and $v.secret $v.existingSecret }}
+{{- fail "secret has no effect beside existingSecret: keep one of them" }}
+{{- end }}
+{{- if dig "cluster" "insecure" false $v.config }}
+{{- fail "config.cluster.insecure has no effect, because the chart always sets a secret: remove it" }}
+{{- end }}
+{{- if ge (int $v.expect) (mul 2 $v.replicas) }}
+{{- fail "a new cluster needs more than half of expect, so these replicas would never be ready: lower expect" }}
+{{- end }}
+{{- if and $v.tls.clientCA (not $v.tls.secretName) }}
+{{- fail "tls.clientCA has no effect without TLS: set tls.secretName" }}
+{{- end }}
+{{- if and (eq $v.tls.clientAuth "require") (not $v.tls.clientCA) }}
+{{- fail "tls.clientAuth has no effect without a CA for clients: set tls.clientCA" }}
+{{- end }}
+{{- if and $v.config.insecure_admin $v.tokens.secretName }}
+{{- fail "config.insecure_admin has no effect with tokens: remove it" }}
+{{- end }}
+{{- if and (or $v.envoy.files $v.envoy.existingConfigMap) (not $v.envoy.enabled) }}
+{{- fail "the Envoy rules have no effect while the port is off: set envoy.enabled" }}
+{{- end }}
+{{- $token := $v.serviceMonitor.tokenSecret }}
+{{- if and $v.serviceMonitor.enabled $v.tokens.secretName (not (and $token.name $token.key)) }}
+{{- fail "Prometheus needs a token with the role read: set name and key in serviceMonitor.tokenSecret" }}
+{{- end }}
+{{- if and $v.serviceAccount.annotations (not $v.serviceAccount.create) }}
+{{- fail "serviceAccount.annotations have no effect without serviceAccount.create: annotate your own account" }}
+{{- end }}

@@ -1,0 +1,107 @@
+//go:build system
+
+package process
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/goccy/go-yaml"
+)
+
+// install renders the chart, and runs the hook's command as a kubelet would: with its variables, and its ConfigMaps
+// mounted below a temporary directory. It returns the output of the hook.
+func install(t *testing.T, values string) (string, error) {
+	t.Helper()
+	root := t.TempDir()
+	write := func(path, text string) {
+		_ = os.MkdirAll(filepath.Dir(path), 0o755) // WriteFile reports a failure
+		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write(root+"/values.yaml", values)
+	rendered, err := tryHelmTemplate(t, "shop", chartDir, "--set", "existingSecret=s", "--values", root+"/values.yaml",
+		"--show-only", "templates/check.yaml")
+	if err != nil {
+		return "", err
+	}
+	files := map[string]map[string]string{}
+	job := map[string]string{}
+	for doc := range strings.SplitSeq(strings.ReplaceAll(rendered, "/etc/", root+"/"), "\n---\n") {
+		var o object
+		var fields map[string]any
+		if err := errors.Join(yaml.Unmarshal([]byte(doc), &o), yaml.Unmarshal([]byte(doc), &fields)); err != nil {
+			t.Fatal(err)
+		}
+		if o.Kind == "ConfigMap" {
+			files[o.Metadata.Name] = o.Data
+		}
+		flatten(job, o.Kind, fields)
+	}
+	const pod = "Job.spec.template.spec."
+	const check = pod + "containers.check."
+	cmd := exec.Command(binary, job[check+"args.0"], job[check+"args.1"])
+	for path, value := range job {
+		if name, ok := strings.CutSuffix(strings.TrimPrefix(path, check+"env."), ".value"); ok {
+			cmd.Env = append(cmd.Env, name+"="+value)
+		}
+		if volume, ok := strings.CutSuffix(strings.TrimPrefix(path, check+"volumeMounts."), ".mountPath"); ok {
+			_ = os.MkdirAll(value, 0o755) // an optional ConfigMap that is missing leaves it empty
+			for name, text := range files[job[pod+"volumes."+volume+".configMap.name"]] {
+				write(filepath.Join(value, name), text)
+			}
+		}
+	}
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		return "", fmt.Errorf("%w: %s", err, out)
+	}
+	return string(out), nil
+}
+
+func TestTheChartRejectsMisconfigurations(t *testing.T) {
+	besideOthers(t)
+	all, err := os.ReadFile(chartDir + "/ci/all-values.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, values := range []string{
+		"{}", "{extraEnv: null, extraVolumes: null, podLabels: null}", strings.Replace(string(all), "\nsecret:", "\n#", 1),
+	} {
+		if out, err := install(t, values); err != nil || !strings.Contains(out, "limit api: 100/min") {
+			t.Errorf("%s: %s%v", values, out, err)
+		}
+	}
+	const tokens = "tokens: {secretName: t}\n"
+	for _, c := range []struct{ values, want string }{
+		{"config: {limits: [{name: a, rate: 100/mni}]}", "mni"},
+		{"config: {limits: [{name: a, rate: 5/s, parent: al}, {name: all, rate: 9/s}]}", `did you mean "all"`},
+		{"config: {limits: [{name: a, rate: 5/s}, {name: a, rate: 9/s}]}", "defined twice"},
+		{"config: {edge: {rules: [{name: a, limits: [{limit: apo, key: address}]}]}}", `did you mean "api"`},
+		{"config: {edge: {rules: [{name: a, limits: [{limit: api, key: account}]}]}}", "account_header"},
+		{"config: {redis: {mode: strict}}", "needs the address of the port"},
+		{"maxMemory: 1MiB", "too little"},
+		{tokens + `envoy: {enabled: true, files: {a.yaml: "domian: a"}}`, "domian"},
+		{`envoy: {files: {a.yaml: "domain: a"}}`, "set envoy.enabled"},
+		{"enabled: false", "condition"},
+		{"secret: AAAAAAAAAAAAAAAAAAAAAA==", "keep one"},
+		{"config: {cluster: {insecure: true}}", "always sets a secret"},
+		{"expect: 6", "lower expect"},
+		{"tls: {clientCA: true}", "set tls.secretName"},
+		{"tls: {secretName: t, clientAuth: require}", "set tls.clientCA"},
+		{tokens + "config: {insecure_admin: true}", "no effect with tokens"},
+		{tokens + "serviceMonitor: {enabled: true}", "Prometheus needs a token"},
+		{"{serviceMonitor: {enabled: true}, networkPolicy: {prometheus: []}}", "select the pods"},
+		{"serviceAccount: {create: false, annotations: {a: b}}", "annotate your own"},
+	} {
+		if _, err := install(t, c.values); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: %v, want an error with %q", c.values, err, c.want)
+		}
+	}
+}
