@@ -122,8 +122,8 @@ var layers = []struct{ pkg, may string }{
 	{"server/advise/accesslog", "middleware/clientip"},
 	{"server/internal/licenses", ""},
 	{"server/advise", "bucket middleware/clientip server/advise/accesslog server/internal/uplot"},
-	{"server/config", frontEnd + " cluster httpapi middleware/... internal/decode internal/limitspec internal/web/syntax " +
-		"server/envoy/rules server/internal/yamltree"},
+	{"server/config", frontEnd + " cluster httpapi middleware/... internal/decode internal/limitspec " +
+		"internal/web/syntax server/envoy/rules server/internal/yamltree"},
 	{"server", frontEnd + " cluster contrib/prometheus server/dashboard server/envoy httpapi middleware server/redis " +
 		"server/config internal/connections"},
 	{"server/doctor", frontEnd + " cluster server/config internal/connections server internal/web/bodies"},

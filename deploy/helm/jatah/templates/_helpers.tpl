@@ -136,5 +136,7 @@ annotations:
 
 {{/* Marks the source of a volume or a variable as optional, because a parent chart may create it after the hook. */}}
 {{- define "jatah.optional" -}}
-{{- range pick (default dict .) "configMap" "secret" "configMapKeyRef" "secretKeyRef" }}{{ $_ := set . "optional" true }}{{ end -}}
+{{- range pick (default dict .) "configMap" "secret" "configMapKeyRef" "secretKeyRef" -}}
+{{- $_ := set . "optional" true -}}
+{{- end -}}
 {{- end }}

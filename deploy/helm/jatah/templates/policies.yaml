@@ -45,7 +45,9 @@ spec:
     {{- end }}
     {{- if .Values.serviceMonitor.enabled }}
     - from:
-        {{- if not .Values.networkPolicy.prometheus }}{{ fail "networkPolicy.prometheus is empty: select the pods of Prometheus" }}{{ end }}
+        {{- if not .Values.networkPolicy.prometheus }}
+        {{- fail "networkPolicy.prometheus is empty: select the pods of Prometheus" }}
+        {{- end }}
         {{- toYaml .Values.networkPolicy.prometheus | nindent 8 }}
       ports: [{port: 8080, protocol: TCP}]
     {{- end }}
