@@ -28,7 +28,7 @@ var grammar = map[string]string{
 	"intBound":     `LBOUND integer | UBOUND integer`,
 	"floatBound":   `LBOUND float | UBOUND float`,
 
-	"any": `DEL key key? | UNLINK key | EXISTS key key* | TYPE key | RENAME key key | PERSIST key |
+	"any": `DEL key key? | UNLINK key | EXISTS key key* | TYPE key | RENAME key key | RENAMENX key key | PERSIST key |
 		EXPIRE key s when? | PEXPIRE key ms when* | EXPIREAT key unixS when* | PEXPIREAT key unixMs when? |
 		TTL key | PTTL key | EXPIRETIME key | PEXPIRETIME key`,
 	"select":   `SELECT database | SELECT database | SELECT database | SELECT integer`,

@@ -24,6 +24,18 @@ var singleTranscripts = map[string]string{
 		MSET a# 1 b# 2 -> OK
 		RENAME a# c# -> OK
 		MGET a# b# c# -> [nil 2 1]`,
+	"a window that RENAMENX starts": `
+		MULTI -> OK
+		SETEX new# 60 0 -> QUEUED
+		RENAMENX new# w# -> QUEUED
+		INCR w# -> QUEUED
+		TTL w# -> QUEUED
+		EXEC -> [OK 1 1 60]
+		RENAMENX new# w# -> ERR no such key
+		SETEX new# 60 0 -> OK
+		EVAL return(redis.call('renamenx',KEYS[1],KEYS[2])) 2 new# w# -> 0
+		RENAMENX w# w# -> 0
+		MGET new# w# -> [0 1]`,
 	"a script builds a key": `
 		EVAL return(redis.call('incr',KEYS[1]..':w1')) 1 k# -> 1
 		EVAL return(redis.call('incr','k#:w1')) 0 -> 2

@@ -51,6 +51,7 @@ var all = []*Command{
 	writes("del", -2, del).keysUpTo(-1, 1),
 	writes("unlink", -2, del).keysUpTo(-1, 1),
 	writes("rename", 3, rename).keysUpTo(2, 1),
+	writes("renamenx", 3, renamenx).keysUpTo(2, 1),
 	reads("exists", -2, exists).keysUpTo(-1, 1),
 	reads("type", 2, typeOf),
 	writes("expire", -3, expire(seconds)),

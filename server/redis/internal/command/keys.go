@@ -183,14 +183,31 @@ func exists(c *call) {
 func rename(c *call) {
 	v, found := c.getAny()
 	c.failIf(!found, errNoKey)
-	if v.Kind&keyspace.HasParts != 0 {
-		c.open(kindOf(v)).rename(view(c.next()))
-	} else {
-		c.delete()
-		c.key = view(c.next())
-		c.set(v)
-	}
+	c.move(v, view(c.next()))
 	c.w.Status("OK")
+}
+
+// RENAMENX key newkey
+func renamenx(c *call) {
+	target := view(c.next())
+	_, taken := c.tx.Get(target)
+	v, found := c.getAny()
+	c.failIf(!found, errNoKey)
+	if !taken {
+		c.move(v, target)
+	}
+	c.replyFlag(!taken)
+}
+
+// move stores the key's value v under another key.
+func (c *call) move(v keyspace.Value, target string) {
+	if v.Kind&keyspace.HasParts != 0 {
+		c.open(kindOf(v)).rename(target)
+		return
+	}
+	c.delete()
+	c.key = target
+	c.set(v)
 }
 
 var kindNames = map[byte]string{keyspace.String: "string", hash: "hash", list: "list", sortedSet: "zset"}

@@ -175,7 +175,7 @@ func TestPagesAgreeWithASlice(t *testing.T) {
 			w.do("RPUSH other x")
 			w.grow(1)
 			w.do("RENAME k other")
-			w.do("RENAME other k")
+			w.do("RENAMENX other k")
 			for range 50 {
 				w.change(3)
 			}
