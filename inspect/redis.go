@@ -34,7 +34,7 @@ func (n *Node) redisStats() RedisStats {
 
 // redisAdvice says what to do about an error code. NOSCRIPT has no advice: clients expect it, and send the script.
 var redisAdvice = map[string]string{
-	"OOM":         "Raise max_memory or max_keys, or give the keys shorter expiries.",
+	"OOM":         "Raise max_memory, or give the keys shorter expiries.",
 	"NOAUTH":      "Put a token with the role take into the client's URL, as the password.",
 	"WRONGPASS":   "Give the client a token with the role take and without limits.",
 	"TRYAGAIN":    "This is expected during a failover. If the number keeps growing, check the members.",

@@ -63,8 +63,7 @@ func Million(ctx context.Context, dir string, keys int, out io.Writer) (err erro
 	if err != nil {
 		return err
 	}
-	maxKeys := fmt.Sprint("JATAH_MAX_KEYS=", max(4*keys, 1_000_000))
-	g, err := servers.Nodes(ctx, dir, program, nodes, []string{maxKeys}, "api=1000/s")
+	g, err := servers.Nodes(ctx, dir, program, nodes, nil, "api=1000/s")
 	if err != nil {
 		return err
 	}

@@ -65,7 +65,7 @@ func (v *Values) part() budget.Part {
 func (v *Values) fits(partition, keys, bytes int) bool {
 	size := keytable.Size(keys, bytes)
 	free, _ := v.freeAtBackup(partition)
-	return size <= free && v.cfg.Budget.FitsValues(v.part(), int64(keys), size)
+	return size <= free && v.cfg.Budget.FitsValues(v.part(), size)
 }
 
 // halfFull reports whether capacity is so scarce that deleted and expired values must not hold it for long.

@@ -88,7 +88,7 @@ func (b *Budget) TakeKey(p Part) bool {
 	if b == nil || !p.hasKeys() {
 		return true
 	}
-	return take(&b.keys, 1, b.keyBound())
+	return take(&b.keys, 1, b.maxKeys)
 }
 
 // AddKeys counts n keys, even beyond the bound. A negative n releases keys.
@@ -124,5 +124,5 @@ func (b *Budget) Part(p Part) int64 { return b.parts[p].Load() }
 
 // Tight reports whether the key bound is reached or less than 1/32 of the bytes remain.
 func (b *Budget) Tight() bool {
-	return b.Keys() >= b.keyBound() || b.Bytes() > b.byteBound()-b.maxBytes/32
+	return b.Keys() >= b.maxKeys || b.Bytes() > b.byteBound()-b.maxBytes/32
 }

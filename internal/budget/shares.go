@@ -9,9 +9,9 @@ import (
 
 // The Redis port and the limits of a node share one budget, but neither can starve the other.
 //
-// The port's records take at most half of the keys and bytes: a quarter on their owners and a quarter on their backups.
-// When a member fails, the others may inherit more than that, but the overage is not charged to the limits. Even when
-// the limits have exhausted the budget, the port may own 1/16 of it.
+// The port's records do not count as keys. They take at most half of the bytes: a quarter on their owners and a quarter
+// on their backups. When a member fails, the others may inherit more than that, but the overage is not charged to the
+// limits. Even when the limits have exhausted the budget, the port may own 1/16 of it.
 
 // The tables with the records of the Redis port. No limit can have these names.
 const (
@@ -19,7 +19,7 @@ const (
 	ThrottleTable = "(CL.THROTTLE)"
 )
 
-// IdempotencyTable holds the idempotency records, which do not count as keys. Its name is part of the wire format.
+// IdempotencyTable holds the idempotency records. Its name is part of the wire format.
 const IdempotencyTable = "\x00memos"
 
 // Spaces is the number of spaces of values and throttles.
@@ -54,26 +54,25 @@ func IsValueTable(table string) bool { return strings.HasPrefix(table, ValueTabl
 // OfValues reports whether the records of a table belong to the Redis port.
 func OfValues(table string) bool { return IsValueTable(table) || table == ThrottleTable }
 
-// redisUse is the part of the keys and bytes that belongs to the Redis port.
+// CountsKeys reports whether the records of a table count against the bound on keys. Only bytes bound the others.
+func CountsKeys(table string) bool { return table != IdempotencyTable && !OfValues(table) }
+
+// redisUse is the part of the bytes that belongs to the Redis port.
 type redisUse struct {
-	keys, bytes atomic.Int64
-	parts       [Parts]atomic.Int64
+	bytes atomic.Int64
+	parts [Parts]atomic.Int64
 }
 
-// AddRedis attributes keys and bytes that are already counted to the Redis port. Both may be negative.
-func (b *Budget) AddRedis(p Part, keys, bytes int64) {
+// AddRedis attributes bytes that are already counted to the Redis port. They may be negative.
+func (b *Budget) AddRedis(p Part, bytes int64) {
 	if b == nil {
 		return
 	}
 	b.redis.bytes.Add(bytes)
 	b.redis.parts[p].Add(bytes)
-	if p.hasKeys() {
-		b.redis.keys.Add(keys)
-	}
 }
 
-// keyBound and byteBound return the bounds, raised by the overage of the Redis port.
-func (b *Budget) keyBound() int64  { return b.maxKeys + max(0, b.redis.keys.Load()-b.maxKeys/2) }
+// byteBound returns the bound on bytes, raised by the overage of the Redis port.
 func (b *Budget) byteBound() int64 { return b.maxBytes + max(0, b.redis.bytes.Load()-b.maxBytes/2) }
 
 // share returns 1/n of the byte bound, or of 2 GiB if there is none.
@@ -95,15 +94,8 @@ func (b *Budget) ForValues(p Part) int64 {
 	return b.share(32)
 }
 
-// FitsValues reports whether the Redis port may store the additional keys and bytes in a part. It reserves nothing.
-func (b *Budget) FitsValues(p Part, keys, bytes int64) bool {
-	if keys > 0 && p.hasKeys() {
-		own := b.redis.keys.Load() + keys
-		free := b.Keys()+keys <= b.maxKeys || own <= b.maxKeys/16
-		if !free || own > max(1, b.maxKeys/2) {
-			return false
-		}
-	}
+// FitsValues reports whether the Redis port may store the additional bytes in a part. It reserves nothing.
+func (b *Budget) FitsValues(p Part, bytes int64) bool {
 	own := b.redis.parts[p].Load() + bytes
 	free := b.Bytes()+bytes <= b.maxBytes || own <= b.maxBytes/16
 	return free && own <= b.ForValues(p)
@@ -111,7 +103,7 @@ func (b *Budget) FitsValues(p Part, keys, bytes int64) bool {
 
 // CrowdedForValues reports whether the Redis port has used half of its share of a part, or half of the budget is used.
 func (b *Budget) CrowdedForValues(p Part) bool {
-	return !b.FitsValues(p, b.maxKeys/4, b.ForValues(p)/2) || b.Keys() > b.maxKeys/2 || b.Bytes() > b.maxBytes/2
+	return !b.FitsValues(p, b.ForValues(p)/2) || b.Bytes() > b.maxBytes/2
 }
 
 // ForScripts returns the bytes that the part Scripts may take.
@@ -157,6 +149,6 @@ func (b *Budget) ShortRuns() int { return int(max(2, b.share(5)>>22)) }
 // Overdrawn reports whether records that must always be stored have exceeded the bounds by 1/16.
 func (b *Budget) Overdrawn() bool {
 	const leastKeys = 1024
-	tooManyKeys := b.Keys()-b.keyBound() > max(leastKeys, b.maxKeys/16)
+	tooManyKeys := b.Keys()-b.maxKeys > max(leastKeys, b.maxKeys/16)
 	return tooManyKeys || b.Bytes()-b.byteBound() > b.maxBytes/16
 }

@@ -115,7 +115,7 @@ func (c *contents) count(kind uint32, records, bytes int) {
 		kindBytes -= int(k.size)
 	}
 	c.liveKinds += kindBytes
-	if k.isIdempotency {
+	if !k.countsKeys {
 		c.unkeyed += records
 	}
 	if k.ofRedis {

@@ -6,7 +6,7 @@ import "github.com/jatah-io/jatah/internal/budget"
 func (t *Table) Recount(recount *budget.Recount, part budget.Part) {
 	recount.Add(part, t.allocated())
 	for _, e := range t.entries {
-		if !t.kinds.all[e.kind()].isIdempotency {
+		if t.kinds.all[e.kind()].countsKeys {
 			recount.AddKey(part)
 		}
 	}

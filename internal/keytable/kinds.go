@@ -11,15 +11,15 @@ import (
 // A kind is a pair of table and rule. Entries have its number in place of the two strings.
 type kind struct {
 	name
-	shared        unique.Handle[name] // lets all partitions share the strings
-	tableHash     Hash
-	bytes         int
-	records       int32
-	older         uint32 // the number of the table's kind before this one, plus 1; 0 if there is none
-	rank          int32  // among the kinds of its table, from 1
-	size          int32  // see sizeOfKind
-	ofRedis       bool
-	isIdempotency bool // see budget.IdempotencyTable
+	shared     unique.Handle[name] // lets all partitions share the strings
+	tableHash  Hash
+	bytes      int
+	records    int32
+	older      uint32 // the number of the table's kind before this one, plus 1; 0 if there is none
+	rank       int32  // among the kinds of its table, from 1
+	size       int32  // see sizeOfKind
+	ofRedis    bool
+	countsKeys bool // see budget.CountsKeys
 }
 
 type name struct{ table, rule string }
@@ -96,7 +96,7 @@ func (d *dictionary) push(n unique.Handle[name]) uint32 {
 	}
 	size := sizeOfKind(table, n.Value().rule)
 	d.all = append(d.all, kind{name: n.Value(), shared: n, tableHash: HashOf(table), older: older,
-		rank: rank, size: int32(size), ofRedis: budget.OfValues(table), isIdempotency: table == budget.IdempotencyTable})
+		rank: rank, size: int32(size), ofRedis: budget.OfValues(table), countsKeys: budget.CountsKeys(table)})
 	d.bytes += size
 	d.newest[table] = uint32(len(d.all))
 	return uint32(len(d.all) - 1)

@@ -50,7 +50,7 @@ type contents struct {
 	freeSlots int      // how many more slots may be used
 	kinds     dictionary
 	records   int
-	unkeyed   int   // idempotency records; the budget does not count them as keys
+	unkeyed   int   // records that the budget does not count as keys
 	liveBytes int   // of the arena, without holes
 	liveKinds int   // bytes of the kinds that have records
 	redis     usage // of the records of the Redis port
@@ -135,7 +135,7 @@ func (t *Table) admit(r *Record, rule storedRule, known, force bool) bool {
 		return false
 	}
 	force = force || known // A record that only moves is never rejected.
-	if r.Table == budget.IdempotencyTable {
+	if !budget.CountsKeys(r.Table) {
 		return t.ensureCapacity(r, rule, force)
 	}
 	if force {

@@ -29,7 +29,7 @@ func (t *Table) countRedis(u usage) {
 	if u == was {
 		return
 	}
-	t.budget.AddRedis(t.part, int64(u.records-was.records), u.size()-was.size())
+	t.budget.AddRedis(t.part, u.size()-was.size())
 	t.countedRedis = u
 	t.redisBytes.Store(u.size())
 }

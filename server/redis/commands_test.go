@@ -241,18 +241,21 @@ func TestLargeRepliesToRequestsThatShareAPacket(t *testing.T) {
 
 func TestDeletedAndExpiredKeysMakeRoom(t *testing.T) {
 	inBothModes(t, 3, Config{}, func(r *rig) {
-		const capacity = 50
-		r.maxKeys = 2 * capacity
+		r.maxMemory = smallMemory
 		for i := range 3 {
 			r.restart(i)
 		}
-		c := r.dial(0)
-		for round, remove := range []string{"DEL {k}%d:%d -> 1", "PEXPIRE {k}%d:%d 1 -> 1", "GETDEL {k}%d:%d -> 7"} {
-			for i := range capacity {
-				c.expect(fmt.Sprintf("SET {k}%d:%d 7 EX 86400 -> OK", round, i))
+		c, capacity := r.dial(0), 0
+		const set = "EVAL return(redis.call('set',KEYS[1],('x'):rep(30000),'ex',86400)) 1 {k}%d:%d"
+		for round, remove := range []string{"DEL {k}%d:%d -> 1", "PEXPIRE {k}%d:%d 1 -> 1", "GETDEL {k}%d:%d -> x..."} {
+			stored := 0
+			for c.do(fmt.Sprintf(set, round, stored)) == "OK" {
+				stored++
 			}
-			c.expect("INCR {k}more -> OOM...")
-			for i := range capacity {
+			if capacity = max(capacity, stored, 1); stored < capacity {
+				t.Fatalf("round %d: %d of %d values fit", round, stored, capacity)
+			}
+			for i := range stored {
 				c.expect(fmt.Sprintf(remove, round, i))
 			}
 			time.Sleep(2 * time.Second)

@@ -7,6 +7,7 @@ import (
 	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/kv"
 	"github.com/jatah-io/jatah/internal/connections"
+	"github.com/jatah-io/jatah/server/redis/internal/command"
 )
 
 // The texts of error replies. Clients match the words of Redis, so those come first.
@@ -43,7 +44,7 @@ func errEngine(err error) string {
 	case errors.Is(err, connections.ErrEvicted):
 		return errEvicted
 	case errors.Is(err, hybrid.ErrOverflow):
-		return "OOM command not allowed when used memory > 'maxmemory'."
+		return command.ErrMemory
 	}
 	return "ERR " + err.Error()
 }

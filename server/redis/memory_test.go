@@ -45,6 +45,8 @@ func setLarge(size int) string {
 	return fmt.Sprintf("EVAL return(redis.call('set',KEYS[1],('x'):rep(%d))) 1 %d:%%d", size, size)
 }
 
+var largeValues = []string{setLarge(200_000), setLarge(10_000), setLarge(500)}
+
 // newUsers returns how many of n new keys pass a limit at one node.
 func (r *rig) newUsers(node int, prefix string, n int) (passed int) {
 	l, err := r.server(node).node.Resolve("1/h")
@@ -62,25 +64,19 @@ func (r *rig) newUsers(node int, prefix string, n int) (passed int) {
 func TestAFullPortLeavesRoomForLimits(t *testing.T) {
 	t.Parallel()
 	longKey := strings.Repeat("k", 1000)
-	largeValues := []string{setLarge(200_000), setLarge(10_000), setLarge(500)}
 	cases := map[string]struct {
-		spread    bool
-		maxKeys   int
-		maxMemory int64
-		formats   []string
+		spread  bool
+		formats []string
 	}{
-		"large values":   {false, 0, smallMemory, largeValues},
-		"spread values":  {true, 0, smallMemory, largeValues},
-		"many values":    {false, 800, 0, []string{"SET k%d 1"}},
-		"long keys":      {false, 0, smallMemory, []string{"INCR " + strings.Repeat("k", 30_000) + "%d"}},
-		"long throttles": {true, 0, smallMemory, []string{"CL.THROTTLE " + longKey + "%d 5 1 3600"}},
-		"many throttles": {false, 800, 0, []string{"CL.THROTTLE k%d 5 1 3600"}},
+		"large values":   {false, largeValues},
+		"spread values":  {true, largeValues},
+		"long keys":      {false, []string{"INCR " + strings.Repeat("k", 30_000) + "%d"}},
+		"long throttles": {true, []string{"CL.THROTTLE " + longKey + "%d 5 1 3600"}},
 	}
-	for _, name := range scale.Rows(2, "large values", "many throttles", "spread values", "many values", "long keys",
-		"long throttles") {
+	for _, name := range scale.Rows(2, "large values", "long throttles", "spread values", "long keys") {
 		c := cases[name]
 		t.Run(name, func(t *testing.T) {
-			inBoundedCluster(t, c.spread, 3, c.maxKeys, c.maxMemory, func(r *rig) {
+			inBoundedCluster(t, c.spread, 3, 0, smallMemory, func(r *rig) {
 				check := func(when string) {
 					time.Sleep(time.Second)
 					if n := r.newUsers(1, when+longKey, 100); n != 100 {
@@ -99,6 +95,28 @@ func TestAFullPortLeavesRoomForLimits(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestOnlyMemoryBoundsTheKeysOfThePort(t *testing.T) {
+	const maxKeys = 10
+	inBoundedCluster(t, false, 1, maxKeys, smallMemory, func(r *rig) {
+		c := r.dial(0)
+		for i := range 10 * maxKeys {
+			c.expect(fmt.Sprintf("INCR k%d -> 1\nCL.THROTTLE t%[1]d 5 1 3600 -> [0 ...", i))
+		}
+		if n := r.newUsers(0, "user", 2*maxKeys); n != maxKeys {
+			t.Errorf("%d keys of a limit fit, want %d", n, maxKeys)
+		}
+		for _, format := range largeValues {
+			r.fill(format)
+		}
+		for _, format := range []string{"INCR %s", "CL.THROTTLE %s 5 1 3600"} {
+			reply := c.do(fmt.Sprintf(format, strings.Repeat("k", 1000)))
+			if !strings.Contains(reply, "max_memory") {
+				t.Errorf("%s at a full port: %s", format, reply)
+			}
+		}
+	})
 }
 
 func TestOwnersCannotOverfillOneBackup(t *testing.T) {
@@ -138,7 +156,7 @@ func TestFullLimitsLeaveRoomForThePort(t *testing.T) {
 }
 
 func TestAFullPortEndsOnlyItsOwnAllowances(t *testing.T) {
-	inBoundedCluster(t, false, 3, 800, 0, func(r *rig) {
+	inBoundedCluster(t, false, 3, 0, smallMemory, func(r *rig) {
 		c := r.dial(0)
 		l, _ := r.server(0).node.Resolve("1000/s")
 		play := func(phase string) (throttled, asked int) {
@@ -155,6 +173,9 @@ func TestAFullPortEndsOnlyItsOwnAllowances(t *testing.T) {
 		}
 		play("free")
 		time.Sleep(6 * time.Second) // those keys refill
+		for _, format := range largeValues {
+			r.fill(format)
+		}
 		r.fill("SET k%d 1")
 		play("filled")
 		if throttled, asked := play("full"); throttled+asked > 0 {

@@ -172,7 +172,7 @@ func ofNetwork(s *inspect.Stats) []Metric {
 func ofProcess(s *inspect.Stats) []Metric {
 	m := &s.Memory
 	return []Metric{
-		{UpDownCounter, "keys", "", "", "Keys that this node owns, excluding backups.", one(m.Keys)},
+		{UpDownCounter, "keys", "", "", "Keys that this node owns, excluding backups and the Redis port.", one(m.Keys)},
 		{Gauge, "keys_limit", "", "", "The setting max_keys; 0 if unlimited.", one(m.MaxKeys)},
 		{UpDownCounter, "table_entries", "table.entries", "{key}", "Keys in memory: account (hot or in debt), " +
 			"active (hot), ledger (owned for the cluster), bucket (local to this node).", by("kind",

@@ -69,7 +69,7 @@ func (t *Table) Observe(r *owner.Request, d *owner.Decision, hot bool, now int64
 
 // canStoreHint reports whether there is memory for a balance or an acting owner's bucket. A share needs neither.
 func (t *Table) canStoreHint(r *owner.Request) bool {
-	if budget.OfValues(r.Policy.Limit) && !t.budget.FitsValues(budget.Escrow, 0, 0) {
+	if budget.OfValues(r.Policy.Limit) && !t.budget.FitsValues(budget.Escrow, 0) {
 		return false
 	}
 	return t.budget.FitsBalance()

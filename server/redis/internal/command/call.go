@@ -25,9 +25,11 @@ const (
 	errFloat     = "ERR value is not a valid float"
 	errNoKey     = "ERR no such key"
 	errWrongType = "WRONGTYPE Operation against a key holding the wrong kind of value"
-	errMemory    = "OOM command not allowed when used memory > 'max_memory': " +
-		"the Redis port has used its share of it or of max_keys; raise them, or let keys expire sooner"
 )
+
+// ErrMemory is the reply when the port is full.
+const ErrMemory = "OOM command not allowed when used memory > 'max_memory': " +
+	"the Redis port has used its share of max_memory, or of 2GiB if that is not set; raise it, or let keys expire sooner"
 
 var (
 	errValueSize = fmt.Sprintf("ERR the value would be larger than %d bytes: trim it, or spread it over several keys",
@@ -89,7 +91,7 @@ func (c *call) set(v keyspace.Value) {
 		return
 	}
 	stored := c.tx.Set(c.key, v)
-	c.failIf(!stored, errMemory)
+	c.failIf(!stored, ErrMemory)
 }
 
 // setPart stores a part of the key's value. Without data the part is deleted.
@@ -98,7 +100,7 @@ func (c *call) setPart(part keyspace.Part, data []byte) {
 		return
 	}
 	stored := c.tx.SetPart(c.key, part, data)
-	c.failIf(!stored, errMemory)
+	c.failIf(!stored, ErrMemory)
 }
 
 // setUntil stores v with a new expiry in Unix ms. If that time has come, the key is deleted.

@@ -263,7 +263,7 @@ func (s *paged) compact() {
 	}
 	savepoint := c.tx.Savepoint()
 	s.storeAnew(s.ranks.slice(0, s.ranks.count))
-	if c.err == errMemory {
+	if c.err == ErrMemory {
 		c.tx.Rollback(savepoint)
 		c.err = ""
 	}
