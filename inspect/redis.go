@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// RedisStats holds the statistics of a node's Redis port. ClusterStats omits the maps.
+// RedisStats holds the statistics of a node's Redis port. ClusterStats omits the maps and UnsupportedCalls.
 type RedisStats struct {
 	Serving     bool              // the node runs Redis commands for the keys that it owns, even if its port is off
 	Connections uint64            // gauge
@@ -18,8 +18,10 @@ type RedisStats struct {
 	Failed      uint64            // error replies
 	Errors      map[string]uint64 `msgpack:"-"` // error replies by their code, such as "ERR"
 	// Unsupported counts the commands that failed because the port lacks them, by names such as "CLIENT PAUSE".
-	// The name "CROSSSLOT" stands for keys of several slots. The owner of the keys counts the commands of scripts.
-	Unsupported map[string]uint64 `msgpack:"-"`
+	// "CROSSSLOT" stands for keys of several slots, and "SCRIPT_BOUNDS" for scripts that exceeded a bound. The owner
+	// of the keys counts the commands of scripts. A name is dropped 24 hours after its last call.
+	Unsupported      map[string]uint64 `msgpack:"-"`
+	UnsupportedCalls uint64            `msgpack:"-"` // all such failures since the start
 }
 
 // SetRedisStats sets the source of Stats.Redis, and is called by redis.New. stats must be safe for concurrent use.
@@ -61,11 +63,6 @@ func (w *review) checkRedis() {
 	w.checkUnsupported()
 }
 
-// redisProbes are commands that clients send when they connect, and can do without.
-var redisProbes = []string{
-	"CLIENT CAPA", "MODULE LIST", "SENTINEL MASTERS", "SUBSCRIBE __BOOKSLEEVE_MASTERCHANGED",
-}
-
 // checkUnsupported adds up the commands that the ports lack. Each gets a finding, the most frequent first.
 func (w *review) checkUnsupported() {
 	counts := map[string]uint64{}
@@ -80,11 +77,10 @@ func (w *review) checkUnsupported() {
 	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(counts[b], counts[a]) })
 	for _, name := range names {
 		text := fmt.Sprintf("The Redis port does not support %.64q. Failed calls: %d.", name, counts[name])
-		if slices.Contains(redisProbes, name) {
-			w.note("redis", nodes[name], text, "Some clients try this command when they connect, and work without it.")
-			continue
-		}
-		if name == "CROSSSLOT" {
+		switch name {
+		case "SCRIPT_BOUNDS":
+			text = fmt.Sprintf("The Redis port stopped scripts that exceeded its bounds. Failed calls: %d.", counts[name])
+		case "CROSSSLOT":
 			text = fmt.Sprintf("The Redis port rejects keys of several slots (CROSSSLOT). Failed calls: %d.",
 				counts[name])
 		}
@@ -97,6 +93,8 @@ func adviceOnUnsupported(name string) string {
 	switch command {
 	case "CROSSSLOT":
 		return "Give the keys of one command, transaction or script the same {tag}, or turn redis.cluster off."
+	case "SCRIPT_BOUNDS":
+		return "If the limiter stores an entry for each unit of cost, use smaller costs or a fixed window."
 	case "SELECT":
 		return "Use database 0, or turn redis.cluster off."
 	case "SENTINEL":

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/jatah-io/jatah/hybrid/kv"
+	"github.com/jatah-io/jatah/server/redis/internal/command"
 	"github.com/jatah-io/jatah/server/redis/internal/keyspace"
 	"github.com/jatah-io/jatah/server/redis/internal/resp"
 	"github.com/jatah-io/jatah/server/redis/internal/script"
@@ -119,6 +120,9 @@ func (r *runner) oneUnit(capacity int) {
 	if text := r.unit(start+capacity, longWork); text != "" {
 		r.undo(savepoint, start)
 		r.out.Error(text)
+	}
+	if r.steps < 0 {
+		r.server.unsupported.Add([]byte(command.ScriptBounds))
 	}
 }
 

@@ -98,6 +98,7 @@ func New(n *jatah.Node, cfg Config) *Server {
 		longReplies: make(semaphore, maxLongReplies),
 		shortRuns:   make(semaphore, engine.Budget().ShortRuns()),
 		longRuns:    make(semaphore, 1),
+		unsupported: command.Unsupported{Logger: cfg.Logger},
 		conns:       map[*conn]struct{}{},
 		stats:       inspect.RedisStats{Serving: true, Errors: noErrors()},
 	}

@@ -28,13 +28,13 @@ func (s *Server) countError(text string) {
 			code = known
 		}
 	}
+	if code == "CROSSSLOT" {
+		s.unsupported.Add([]byte(code))
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stats.Errors[code]++
 	s.stats.Failed++
-	if code == "CROSSSLOT" {
-		s.unsupported.Add([]byte(code))
-	}
 }
 
 // countUnknown counts a command that the port lacks. The second word is kept where it tells the probe of a client from
@@ -59,6 +59,7 @@ func (s *Server) snapshot() inspect.RedisStats {
 	stats.Connections = uint64(len(s.conns))
 	stats.Keys = keys
 	stats.Unsupported = s.unsupported.Counts()
+	stats.UnsupportedCalls = s.unsupported.Total.Load()
 	stats.Errors = maps.Clone(stats.Errors)
 	for c := range s.conns {
 		stats.Commands += c.commands.Load()

@@ -20,8 +20,18 @@ func TestDoctorListsEachUnsupportedCommand(t *testing.T) {
 		r.dial(0).send("CLIENT PAUSE 1", "CLIENT TRACKING ON", "SUBSCRIBE news", "SET k v IFEQ w",
 			"EVAL return(redis.call('sadd',KEYS[1],1)) 1 k",
 			"MULTI", "EVAL redis.pcall('sadd',KEYS[1],1);redis.pcall('set',KEYS[1],1,'ifeq',2) 1 k", "EXEC")
-		expectProblems(r, `"WATCH". Failed calls: 6.`, `"SADD". Failed calls: 2.`, `"SET IFEQ". Failed calls: 2.`,
+		r.dial(0).send("EVAL for--[[]]i=1,(1e5)do--[[]]end 0", // needs a second run with more steps, and succeeds
+			"EVAL repeat--[[]]until(false) 0", "EVAL return(('x'):rep(2e6)) 0")
+		expectProblems(r, `"WATCH". Failed calls: 6.`, `"SADD". Failed calls: 2.`,
+			"The Redis port stopped scripts that exceeded its bounds. Failed calls: 2.", `"SET IFEQ". Failed calls: 2.`,
 			`"CLIENT PAUSE". Failed calls: 1.`, `"CLIENT TRACKING". Failed calls: 1.`, `"SUBSCRIBE". Failed calls: 1.`)
+		var total uint64
+		for node := range 3 {
+			total += r.server(node).snapshot().UnsupportedCalls
+		}
+		if total != 15 {
+			t.Errorf("the metric counts %d calls, want 15", total)
+		}
 	})
 }
 

@@ -2,10 +2,12 @@ package command
 
 import (
 	"bytes"
+	"log/slog"
 	"regexp"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -16,21 +18,32 @@ const (
 	keepUnsupported = 24 * time.Hour
 	// otherNames stands for the names that exceed the capacity, or that do not look like those of commands.
 	otherNames = "(other names)"
+	// logEvery is the shortest time between two warnings about one name.
+	logEvery = time.Minute
 )
+
+// ScriptBounds is the name that stands for scripts that were stopped at a bound. Redis would have run them.
+const ScriptBounds = "SCRIPT_BOUNDS"
+
+// probes are commands that clients send when they connect, and can do without. They are not counted.
+var probes = []string{"CLIENT CAPA", "MODULE LIST", "SENTINEL MASTERS", "SUBSCRIBE __BOOKSLEEVE_MASTERCHANGED"}
 
 // commandWord keeps control characters out of reports, and also a token that a client sends by mistake.
 var commandWord = regexp.MustCompile(`^[A-Za-z_][\w.-]{0,27}$`)
 
-// Unsupported counts what clients have asked for and the port lacks. The zero value is ready, and nil counts nothing.
-// It is safe for concurrent use.
+// Unsupported counts and logs what clients have asked for and the port lacks, because a limiter that hides the error
+// may admit everything. A nil *Unsupported counts nothing. It is safe for concurrent use.
 type Unsupported struct {
+	Logger *slog.Logger
+	Total  atomic.Uint64 // failures since the start
+
 	mu    sync.Mutex
 	names map[string]use
 }
 
 type use struct {
-	count uint64
-	last  time.Time
+	count        uint64
+	last, logged time.Time
 }
 
 // Add counts one failure. The words are a command, and maybe its subcommand or option.
@@ -39,6 +52,18 @@ func (u *Unsupported) Add(words ...[]byte) {
 		return
 	}
 	name := printable(words)
+	if slices.Contains(probes, name) {
+		return
+	}
+	u.Total.Add(1)
+	if name, due := u.count(name); due {
+		u.Logger.Warn("the Redis port rejected an unsupported command; a limiter that hides the error may admit "+
+			"everything, so run jatah doctor", "command", name)
+	}
+}
+
+// count returns the name that it has counted the failure under, and whether a warning about it is due.
+func (u *Unsupported) count(name string) (_ string, due bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.names == nil {
@@ -47,7 +72,15 @@ func (u *Unsupported) Add(words ...[]byte) {
 	if _, known := u.names[name]; !known && len(u.names) >= maxUnsupported {
 		name = otherNames
 	}
-	u.names[name] = use{count: u.names[name].count + 1, last: time.Now()}
+	use := u.names[name]
+	use.count++
+	use.last = time.Now()
+	due = use.last.Sub(use.logged) >= logEvery
+	if due {
+		use.logged = use.last
+	}
+	u.names[name] = use
+	return name, due
 }
 
 func printable(words [][]byte) string {

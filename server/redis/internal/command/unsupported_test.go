@@ -2,6 +2,7 @@ package command
 
 import (
 	"fmt"
+	"log/slog"
 	"maps"
 	"strings"
 	"testing"
@@ -11,7 +12,8 @@ import (
 
 func TestUnsupportedNamesAreBoundedAndForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var u Unsupported
+		var log strings.Builder
+		u := Unsupported{Logger: slog.New(slog.NewTextHandler(&log, nil))}
 		for _, name := range []string{"sadd", "\x1b[2J", "a\n", "", strings.Repeat("f", 32)} {
 			u.Add([]byte(name))
 		}
@@ -29,6 +31,10 @@ func TestUnsupportedNamesAreBoundedAndForgotten(t *testing.T) {
 		time.Sleep(time.Second)
 		if got := u.Counts(); !maps.Equal(got, map[string]uint64{"SADD": 2}) {
 			t.Errorf("after a day: %v", got)
+		}
+		sadd, all := strings.Count(log.String(), "command=SADD"), strings.Count(log.String(), "WARN")
+		if sadd != 2 || all != maxUnsupported+1 || u.Total.Load() != 1006 {
+			t.Errorf("%d warnings, %d of them about SADD, and a total of %d", all, sadd, u.Total.Load())
 		}
 	})
 }

@@ -148,6 +148,9 @@ func (s *Script) Run(tx keyspace.Tx, c Call, w *resp.Writer) (stepsLeft int) {
 		w.Error(failed.reply(s.SHA))
 	}
 	stepsLeft = m.left()
+	if failed != nil && failed.fatal && stepsLeft >= 0 { // only the caller knows whether it can offer more steps
+		c.Unsupported.Add([]byte(command.ScriptBounds))
+	}
 	if m.steps <= keptSteps {
 		m.run = run{}
 		m.main.Proto = nil
