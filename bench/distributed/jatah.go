@@ -30,14 +30,12 @@ func (r rule) flags() []string {
 }
 
 // startNodes builds the program and runs n nodes of it. It adds their cleanup to all.
-func startNodes(
-	ctx context.Context, dir string, n int, limits []string, all *cleanup, env ...string,
-) (*servers.Group, error) {
+func startNodes(ctx context.Context, dir string, n int, limits []string, all *cleanup) (*servers.Group, error) {
 	program, err := servers.BuildNode(ctx, dir)
 	if err != nil {
 		return nil, err
 	}
-	g, err := servers.Nodes(ctx, dir, program, n, env, limits...)
+	g, err := servers.Nodes(ctx, dir, program, n, nil, limits...)
 	if err != nil {
 		return nil, err
 	}

@@ -22,7 +22,6 @@ const onceDoc = `A million users, each once, under a limit of 5 a day.
 Three nodes are called in turn, over HTTP or at their
 Redis ports. They keep each key twice, and one Redis keeps it once. The servers are new for each measurement, and 12
 callers call them at once. Single requests are measured with a tenth of the users.
-The nodes have max_keys: 4000000, because one node owns all keys of the Redis port.
 
 Processor time and memory are those of all servers together, without the callers, until a second after the last answer.
 The 13 bytes of the key are subtracted once. Counted memory is what the servers report (jatah_memory_bytes,
@@ -166,8 +165,7 @@ func (s *store) usage() (u usage, err error) {
 }
 
 func startThreeNodes(ctx context.Context, dir string, all *cleanup) (*servers.Group, error) {
-	const maxKeys = "JATAH_MAX_KEYS=4000000" // one node owns all keys of the Redis port, which gets half of max_keys
-	return startNodes(ctx, dir, 3, []string{"daily=5/24h"}, all, maxKeys)
+	return startNodes(ctx, dir, 3, []string{"daily=5/24h"}, all)
 }
 
 func threeNodes(ctx context.Context, dir string, batch int, all *cleanup) (*store, error) {
