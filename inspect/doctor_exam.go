@@ -35,6 +35,7 @@ type checkup struct {
 	PacketSize                 int // bytes
 	Forwards, ForwardsTimedOut uint64
 	StateFailures              uint64
+	MemoryFull                 bool
 	Redis                      RedisStats
 
 	ahead, uncertainty time.Duration // how far its clock is ahead of this node's, and the uncertainty
@@ -69,6 +70,7 @@ func (n *Node) examine(ctx context.Context) checkup {
 	c.Forwards = s.Forward.Sent
 	c.ForwardsTimedOut = s.Forward.TimedOut
 	c.StateFailures = s.StateFailures
+	c.MemoryFull = s.Memory.Full
 	c.Redis = s.Redis
 	if n.parts.Cluster == nil {
 		return c

@@ -43,6 +43,10 @@ func (w *review) checkFailures(name string, r *checkup) {
 			name, r.ForwardsTimedOut, r.Forwards),
 			"Packets are lost or owners are slow: look for findings about packets, and at the CPU usage of all nodes.")
 	}
+	if r.MemoryFull {
+		w.problem("memory", who, name+" has no capacity for new keys.",
+			"Raise max_memory. For the keys of limits, but not those of the Redis port, max_keys may be the bound.")
+	}
 	if r.StateFailures > 0 {
 		w.problem("state", who, fmt.Sprintf("%s could not write its state %d times since it started.",
 			name, r.StateFailures),

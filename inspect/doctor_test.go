@@ -53,6 +53,7 @@ func TestFindingsOfANode(t *testing.T) {
 			c.Membership.Farthest, c.Membership.Tick = 300*time.Millisecond, 200*time.Millisecond
 		}, "distance", true, "n2 ... 300ms"},
 		{"few forwards", func(_ *review, c *checkup) { c.Forwards, c.ForwardsTimedOut = 20, 15 }, "", false, ""},
+		{"memory", func(_ *review, c *checkup) { c.MemoryFull = true }, "memory", false, "no capacity"},
 		{"state", func(_ *review, c *checkup) {
 			c.StateFailures = 3
 		}, "state", false, "3 times"},
