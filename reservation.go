@@ -21,15 +21,15 @@ type Settlement struct {
 	// Decisions has one entry for each request of the reservation. It describes the key afterwards, and is OK also if
 	// the key is in debt. Decisions is nil if Err occurred before any owner was contacted.
 	Decisions []Decision
-	// Repeated reports that this call changed nothing: the reservation was already committed, or the call cancels a
+	// Duplicate reports that this call changed nothing: the reservation was already committed, or the call cancels a
 	// reservation that had ended. A call that was retried at a second owner may also see its own first attempt.
-	Repeated bool
+	Duplicate bool
 	// Err is the reason why the reservation is not settled at every key.
 	Err error
 }
 
 func settlementOf(s hybrid.Settlement) Settlement {
-	return Settlement{OK: s.OK, Decisions: decisionsOf(s.Decisions), Repeated: s.Repeated, Err: s.Err}
+	return Settlement{OK: s.OK, Decisions: decisionsOf(s.Decisions), Duplicate: s.Duplicate, Err: s.Err}
 }
 
 // Reserve holds an estimated cost at a key and the limit's parents, or denies like [Limiter.Take]. The Reservation

@@ -23,8 +23,8 @@ type Settlement struct {
 	OK bool
 	// Err is the reason why it is not.
 	Err error
-	// Repeated reports that the call changed nothing, perhaps because an earlier attempt had succeeded.
-	Repeated bool
+	// Duplicate reports that the call changed nothing, perhaps because an earlier attempt had succeeded.
+	Duplicate bool
 	// Decisions has one entry for each request of the reservation, which describes the key afterwards.
 	Decisions []Decision
 }
@@ -97,8 +97,8 @@ func (r Reservation) settle(ctx context.Context, path string, body any) Settleme
 		return Settlement{Err: err}
 	}
 	var settled struct {
-		Results  []Decision
-		Repeated bool
+		Results   []Decision
+		Duplicate bool
 	}
 	err = resp.decode("a settlement", &settled)
 	if err == nil && len(settled.Results) == 0 { // the response for a single request is its decision
@@ -108,5 +108,5 @@ func (r Reservation) settle(ctx context.Context, path string, body any) Settleme
 	if err != nil {
 		return Settlement{Err: err}
 	}
-	return Settlement{OK: true, Repeated: settled.Repeated, Decisions: settled.Results}
+	return Settlement{OK: true, Duplicate: settled.Duplicate, Decisions: settled.Results}
 }

@@ -38,10 +38,10 @@ func TestAReservationIsSettledOnceAlsoByItsID(t *testing.T) {
 			t.Errorf("cancelling the zero value: %v", err)
 		}
 		s := c.Reservation(r.ID()).Commit(ctx, 150)
-		if s.Err != nil || s.Repeated || s.Decisions[0].Remaining != 850 {
+		if s.Err != nil || s.Duplicate || s.Decisions[0].Remaining != 850 {
 			t.Error(s)
 		}
-		if s := r.Cancel(ctx); s.Err != nil || !s.Repeated || s.Decisions[0].Remaining != 850 {
+		if s := r.Cancel(ctx); s.Err != nil || !s.Duplicate || s.Decisions[0].Remaining != 850 {
 			t.Error(s)
 		}
 		wantUse(t, c, 150, 0)
@@ -77,7 +77,7 @@ func TestACommitOutlivesItsContextAndALostAnswer(t *testing.T) {
 		if !all.OK {
 			t.Fatal(all)
 		}
-		if s := r.Commit(ctx, 1, 500); s.Err != nil || !s.Repeated || len(s.Decisions) != 2 {
+		if s := r.Commit(ctx, 1, 500); s.Err != nil || !s.Duplicate || len(s.Decisions) != 2 {
 			t.Error(s)
 		}
 		wantUse(t, c, 500, 0)

@@ -1116,7 +1116,7 @@ components:
         permit: {type: string, description: Only from acquire.}
         reservation: {$ref: "#/components/schemas/Reservation"}
         expires_in_ms: {$ref: "#/components/schemas/Millis"}
-        repeated: {type: boolean, description: Only from commit and cancel. The call has changed nothing.}
+        duplicate: {type: boolean, description: Only from commit and cancel. The call has changed nothing.}
     Renewal:
       type: object
       required: [limit, key, permit, expires_in_ms]
@@ -1136,7 +1136,7 @@ components:
           items: {$ref: "#/components/schemas/Decision"}
         reservation: {$ref: "#/components/schemas/Reservation"}
         expires_in_ms: {$ref: "#/components/schemas/Millis"}
-        repeated: {type: boolean, description: Only from commit and cancel. The call has changed nothing.}
+        duplicate: {type: boolean, description: Only from commit and cancel. The call has changed nothing.}
     OneOrAll:
       oneOf:
         - $ref: "#/components/schemas/Decision"

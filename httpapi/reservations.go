@@ -134,8 +134,8 @@ func (h *Handler) settle(ctx context.Context, call string, s *scratch, of *shape
 	}
 	r := node.Result{OK: true, Decisions: settled.Decisions}
 	s.out = appendUnclosed(s.out[:0], &r, s.items, b.asList || len(requests) > 1)
-	if settled.Repeated {
-		s.out = append(s.out, `,"repeated":true`...)
+	if settled.Duplicate {
+		s.out = append(s.out, `,"duplicate":true`...)
 	}
 	s.out = append(s.out, "}\n"...)
 	return h.respondAll(ctx, s, &r, http.StatusOK), nil

@@ -41,14 +41,14 @@ func onThreeNodes(t *testing.T, test func(t *testing.T, c *testnode.Cluster, at 
 
 // reserved is the response of a reserve, a commit or a cancel.
 type reserved struct {
-	Allowed, Repeated bool
-	Key               any
-	Cost, Remaining   int64
-	Reservation       string
-	ExpiresInMS       int64 `json:"expires_in_ms"`
-	ResetAfterMS      int64 `json:"reset_after_ms"`
-	Violated          []string
-	Results           []reserved
+	Allowed, Duplicate bool
+	Key                any
+	Cost, Remaining    int64
+	Reservation        string
+	ExpiresInMS        int64 `json:"expires_in_ms"`
+	ResetAfterMS       int64 `json:"reset_after_ms"`
+	Violated           []string
+	Results            []reserved
 }
 
 func (a *api) post(status int, path, body string, head ...string) (r reserved) {
@@ -182,7 +182,7 @@ func TestAnUnsettledReservationEndsAndALateCommitCountsOnce(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		at[1].wantUse("budget", 0, 0)
 		for i, a := range at {
-			if r := a.commit(id, 150); r.Remaining != 850 || r.Repeated != (i > 0) {
+			if r := a.commit(id, 150); r.Remaining != 850 || r.Duplicate != (i > 0) {
 				t.Errorf("commit %d: %+v", i, r)
 			}
 		}
@@ -293,7 +293,7 @@ func TestATokenSettlesOnlyReservationsOfItsLimits(t *testing.T) {
 	cancel := `{"reservation":"` + a.post(200, "/v1/reserve", both, TokenHeader, takeToken).Reservation + `"}`
 	w = a.call("POST", "/v1/cancel", cancel, TokenHeader, someToken)
 	wantProblem(t, w, 403, "forbidden", "reservation", "budget")
-	if a.post(200, "/v1/cancel", cancel, TokenHeader, takeToken).Repeated {
+	if a.post(200, "/v1/cancel", cancel, TokenHeader, takeToken).Duplicate {
 		t.Error("the forbidden call has settled the reservation")
 	}
 	own := a.post(200, "/v1/reserve", `{"limit":"api","key":["acme","al"]}`, TokenHeader, someToken)

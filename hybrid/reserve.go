@@ -120,9 +120,9 @@ type Settlement struct {
 	// Decisions has one entry for each request of the reservation. It describes the key afterwards, and is OK also if
 	// the key is in debt. Decisions is nil if Err occurred before any owner was contacted.
 	Decisions []Decision
-	// Repeated reports that this call changed nothing: the reservation was already committed, or the call cancels a
+	// Duplicate reports that this call changed nothing: the reservation was already committed, or the call cancels a
 	// reservation that had ended. A call that was retried at a second owner may also see its own first attempt.
-	Repeated bool
+	Duplicate bool
 	// Err is the reason why the reservation is not settled at every key.
 	Err error
 }
@@ -152,12 +152,12 @@ func (e *Engine) Settle(ctx context.Context, id *ReservationID, limits []*Limit,
 	changed := false
 	for _, k := range keys {
 		s.Err = cmp.Or(s.Err, k.result.Err)
-		s.Repeated = s.Repeated || k.duplicate
+		s.Duplicate = s.Duplicate || k.duplicate
 		settledNow := k.result.OK && !k.result.DryRun && !k.duplicate
 		changed = changed || settledNow
 	}
 	s.OK = s.Err == nil
-	s.Repeated = s.Repeated && !changed && s.OK
+	s.Duplicate = s.Duplicate && !changed && s.OK
 	for _, chain := range chains {
 		d := chain[0].result
 		for _, parent := range chain[1:] {

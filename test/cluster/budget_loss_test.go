@@ -102,9 +102,9 @@ func (l *ledger) reserve(key string, estimate int64) string {
 type commitOutcome string
 
 const (
-	counted    commitOutcome = "counted"
-	repeatedOK commitOutcome = "repeated"
-	forgotten  commitOutcome = "unknown"
+	counted     commitOutcome = "counted"
+	duplicateOK commitOutcome = "duplicate"
+	forgotten   commitOutcome = "unknown"
 )
 
 func (l *ledger) wantCommit(id string, cost int64, want commitOutcome) {
@@ -120,8 +120,8 @@ func (l *ledger) wantCommit(id string, cost int64, want commitOutcome) {
 		got = forgotten
 	case s.Err != nil:
 		l.b.t.Fatalf("the commit of %d: %v", cost, s.Err)
-	case s.Repeated:
-		got = repeatedOK
+	case s.Duplicate:
+		got = duplicateOK
 	}
 	if got != want {
 		l.b.t.Errorf("the commit of %d is %s, want %s", cost, got, want)
@@ -146,8 +146,8 @@ func (l *ledger) wantNothingLost() {
 	l.b.t.Helper()
 	l.calm()
 	l.want(allSpent, allHeld)
-	l.wantCommit(l.oldCommitted, 100, repeatedOK)
-	l.wantCommit(l.newlyCommitted, 30, repeatedOK)
+	l.wantCommit(l.oldCommitted, 100, duplicateOK)
+	l.wantCommit(l.newlyCommitted, 30, duplicateOK)
 	l.wantCommit(l.oldOpen, 5, counted)
 	l.wantCommit(l.newOpen, 7, counted)
 	l.wantCommit(l.ofNewKey, 1, counted)
@@ -168,7 +168,7 @@ func (l *ledger) wantNewerPartLost() {
 	l.b.t.Helper()
 	l.calm()
 	l.want(savedSpent, savedHeld)
-	l.wantCommit(l.oldCommitted, 100, repeatedOK)
+	l.wantCommit(l.oldCommitted, 100, duplicateOK)
 	l.wantCommit(l.newlyCommitted, 30, counted) // It is open again.
 	l.wantCommit(l.oldOpen, 5, counted)
 	l.wantCommit(l.newOpen, 7, forgotten)

@@ -53,10 +53,10 @@ func (c budgets) commit(node int, id string, costs ...int64) jatah.Settlement {
 	return r.Commit(context.Background(), costs...)
 }
 
-func (c budgets) mustCommit(node int, id string, repeated bool, costs ...int64) {
+func (c budgets) mustCommit(node int, id string, duplicate bool, costs ...int64) {
 	c.t.Helper()
-	if s := c.commit(node, id, costs...); s.Err != nil || s.Repeated != repeated {
-		c.t.Errorf("commit at node %d: %+v; want repeated: %v", node, s, repeated)
+	if s := c.commit(node, id, costs...); s.Err != nil || s.Duplicate != duplicate {
+		c.t.Errorf("commit at node %d: %+v; want duplicate: %v", node, s, duplicate)
 	}
 }
 
@@ -102,7 +102,7 @@ func TestACommitIsTooLateAnHourAfterTheTTL(t *testing.T) {
 		first, _ := l.Reserve(context.Background(), "k", 400, time.Minute)
 		second, _ := l.Reserve(context.Background(), "k", 400, time.Minute)
 		time.Sleep(time.Until(first.Expires()) + time.Hour - time.Millisecond)
-		if s := first.Commit(context.Background(), 10); s.Err != nil || s.Repeated {
+		if s := first.Commit(context.Background(), 10); s.Err != nil || s.Duplicate {
 			t.Errorf("just in time: %+v", s)
 		}
 		time.Sleep(time.Millisecond)

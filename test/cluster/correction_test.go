@@ -21,7 +21,7 @@ func TestACommitAfterACancelCharges(t *testing.T) {
 		r, _ := api.Reserve(t.Context(), "k", 400, time.Minute)
 		r.Cancel(t.Context())
 		first, retry := r.Commit(t.Context(), 150), r.Commit(t.Context(), 150)
-		if first.Err != nil || first.Repeated || !retry.Repeated {
+		if first.Err != nil || first.Duplicate || !retry.Duplicate {
 			t.Errorf("the commit gave %+v, and its retry %+v", first, retry)
 		}
 		wantLeft(t, api, "k", 850)

@@ -67,10 +67,10 @@ func TestReservationsAreSettledAtTheTrueCost(t *testing.T) {
 						t.Errorf("%+v", d)
 					}
 					for range 2 {
-						if s := r.Commit(t.Context(), 1000); s.Err != nil || !s.Repeated {
+						if s := r.Commit(t.Context(), 1000); s.Err != nil || !s.Duplicate {
 							t.Errorf("settled again: %+v", s)
 						}
-						if s := r.Cancel(t.Context()); s.Err != nil || !s.Repeated {
+						if s := r.Cancel(t.Context()); s.Err != nil || !s.Duplicate {
 							t.Errorf("cancelled after that: %+v", s)
 						}
 					}
@@ -91,7 +91,7 @@ func TestOnlyOneSettlesAReservation(t *testing.T) {
 			var all sync.WaitGroup
 			for range 50 {
 				all.Go(func() {
-					if s := r.Commit(t.Context(), 10); s.Err == nil && !s.Repeated {
+					if s := r.Commit(t.Context(), 10); s.Err == nil && !s.Duplicate {
 						settled.Add(1)
 					}
 				})
