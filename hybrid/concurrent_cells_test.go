@@ -73,7 +73,7 @@ func TestACrowdOfQuietKeysLeavesTheCellsToHotOnes(t *testing.T) {
 			useTwice(strconv.Itoa(i), 0)
 		}
 		time.Sleep(time.Second)
-		if bytes := l.e.Memory().Parts["accounts"]; bytes > 100_000 {
+		if bytes := l.e.Memory().Parts["escrow"]; bytes > 100_000 {
 			t.Errorf("quiet cells take %d bytes", bytes)
 		}
 		if useTwice("quiet", time.Second) || !useTwice("hot", time.Millisecond) {

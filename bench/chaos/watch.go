@@ -31,8 +31,8 @@ const (
 	mRejected = `jatah_config_reloads_total{result="rejected"}`
 	mWrites   = `jatah_state_writes_total{result="ok"}`
 	mFailures = `jatah_state_writes_total{result="failed"}`
-	mBusy     = `jatah_table_entries{kind="account"}`
-	mRecords  = `jatah_table_entries{kind="ledger"}`
+	mBusy     = `jatah_table_entries{kind="tracked"}`
+	mRecords  = `jatah_table_entries{kind="owned"}`
 )
 
 // watch reads the metrics of all nodes from time to time. Safe for concurrent use.

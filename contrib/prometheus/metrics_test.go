@@ -98,7 +98,7 @@ func TestDecisionsAreCountedByLimitResultAndSource(t *testing.T) {
 		"jatah_debt_tokens_total{}":                     0,
 		"jatah_packets_total{direction=in}":             0,
 		"jatah_packets_dropped_total{reason=malformed}": 0,
-		"jatah_table_entries{kind=bucket}":              2,
+		"jatah_table_entries{kind=local}":               2,
 	} {
 		if v, ok := got[series]; !ok || v != want {
 			t.Errorf("%s is %v (there: %v), want %v", series, v, ok, want)

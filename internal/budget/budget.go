@@ -32,7 +32,7 @@ const (
 // String returns the name of the part.
 func (p Part) String() string {
 	return [Parts]string{
-		"records", "accounts", "ledgers", "standby", "permits", "scripts", "definitions", "denials", "overrides",
+		"records", "escrow", "owned", "backups", "permits", "scripts", "definitions", "denials", "overrides",
 	}[p]
 }
 

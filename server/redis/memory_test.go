@@ -123,7 +123,7 @@ func TestOwnersCannotOverfillOneBackup(t *testing.T) {
 	scale.SkipUnderRace(t)
 	t.Parallel()
 	inBoundedCluster(t, true, 5, 0, smallMemory, func(r *rig) {
-		backups := func() int64 { return r.memory(4).Parts["standby"] }
+		backups := func() int64 { return r.memory(4).Parts["backups"] }
 		c, tags := r.dial(0), []int{}
 		for tag := range 60 { // find slots whose backup is the last node
 			before := backups()
