@@ -41,6 +41,14 @@ func commandNames(parent *cobra.Command) (names []string) {
 	return names
 }
 
+// needsSubcommand is the RunE of a command that only groups others.
+func needsSubcommand(cmd *cobra.Command, args []string) error {
+	if len(args) > 0 {
+		return unknownCommand(cmd, args[0])
+	}
+	return usagef("needs one of: %s", strings.Join(commandNames(cmd), " | "))
+}
+
 func unknownCommand(parent *cobra.Command, name string) error {
 	if name == "unblock" { // the nearest word would suggest the opposite
 		return usagef("there is no command %q: `jatah override remove LIMIT KEY` ends a block", name)

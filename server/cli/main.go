@@ -114,6 +114,10 @@ func newRoot() *cobra.Command {
 		forgetCommand(), secretCommand(),
 		adviseCommand(), demoCommand(), versionCommand(),
 	)
+	root.InitDefaultCompletionCmd()
+	completion, _, _ := root.Find([]string{"completion"})
+	completion.Args = cobra.ArbitraryArgs
+	completion.RunE = needsSubcommand // cobra would print its help for an unknown shell, and exit with 0
 	return root
 }
 

@@ -35,12 +35,7 @@ func secretCommand() *cobra.Command {
 		Short:      "make and change the secrets that nodes encrypt with",
 		Long:       secretHelp,
 		Args:       cobra.ArbitraryArgs,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(args) > 0 {
-				return unknownCommand(cmd, args[0])
-			}
-			return usagef("needs one of: %s", strings.Join(commandNames(cmd), " | "))
-		},
+		RunE:       needsSubcommand,
 	}
 	f.node.register(cmd)
 	cmd.PersistentFlags().StringVar(&f.file, "file", "", "`name` of a file of secrets, as for secret_file")
