@@ -148,8 +148,11 @@ func newPool(secure *tls.Config) http.RoundTripper {
 	return t
 }
 
-// TakeAll charges all requests or none, even if their keys have different owners.
+// TakeAll charges all requests or none, even if their keys have different owners. An empty list is OK.
 func (c *Client) TakeAll(ctx context.Context, reqs []Request) Result {
+	if len(reqs) == 0 {
+		return Result{OK: true}
+	}
 	resp, err := c.do(ctx, c.chargingCall(ctx, "/v1/take-all", joinTakes(encodeTakes(reqs))))
 	if err != nil {
 		return failedResult(reqs, err)

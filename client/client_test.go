@@ -152,8 +152,8 @@ func TestTakeAllAndBatch(t *testing.T) {
 	if r := results[3]; r.Err != nil || !r.OK || r.Remaining != 0 {
 		t.Errorf("3: %+v", r)
 	}
-	if got := c.Batch(t.Context(), nil); len(got) != 0 {
-		t.Errorf("nothing: %v", got)
+	if got, all := c.Batch(t.Context(), nil), c.TakeAll(t.Context(), nil); len(got) != 0 || !all.OK {
+		t.Errorf("nothing: %v, %+v", got, all)
 	}
 }
 
