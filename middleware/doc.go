@@ -21,7 +21,8 @@
 // Applications normalize requests differently. To some, /LOGIN is /login, and a POST with ?_method=DELETE is a DELETE.
 // So that a client cannot evade a rule in this way, the middleware matches each such variant of a request, and
 // charges all resulting limits and keys atomically. The earliest matching rule provides the verdict's name, response
-// and ban. A request is exempt only if all its variants are.
+// and ban. A request is exempt only if all its variants are. If the variants reach two limits with the same parent, the
+// parent is charged for both.
 //
 // The body is read only for a rule that takes its key or cost from it; see [Body].
 //
