@@ -77,8 +77,8 @@ func (l *Limiter) Take(ctx context.Context, key string, cost int64) (d Decision)
 
 // Wait is like [Limiter.Take], but blocks until the request is allowed. The Decision is either OK or has an Err.
 //
-// The waiters of one key pass in the order of their arrival at this node, whatever they cost. They do not hold back
-// calls of Take, or the requests of other nodes. A limit in dry run makes nobody wait.
+// The waiters of one key and plan pass in the order of their arrival at this node, whatever they cost. They do not hold
+// back calls of Take, or the requests of other nodes. A limit in dry run makes nobody wait.
 //
 // Wait fails with [ErrDeadline] as soon as it knows that ctx ends too early, often at once. Decision.RetryAfter is then
 // the least time that the request needs. A failed Wait takes no tokens, except that a place in the middle of a

@@ -264,7 +264,7 @@ tests:
       - alertname: JatahStateWritesFail
         eval_time: 20m
         exp_alerts: []
-  # A file with a mistake is saved at 3m and corrected at 10m.
+  # An invalid file is saved at 3m and corrected at 10m.
   - interval: 1m
     input_series:
       - {series: 'jatah_config_last_reload_successful{job="jatah", instance="a"}', values: '1x2 0x6 1x20'}
@@ -318,7 +318,7 @@ tests:
               summary: 'One sync in a hundred takes 75ms or longer on a; the sync interval is 100 ms by default.'
               description: "The processor is throttled, or the node has too many active keys: give it more processor, or
                 more nodes. A node that is late by more than 250 ms counts as paused."
-  # One pause, a few requests without room, a handoff that was lost.
+  # One pause, a few requests at a full node, a handoff that was lost.
   - interval: 1m
     input_series:
       - {series: 'jatah_pauses_total{job="jatah", instance="a"}', values: '0x5 1x30'}
@@ -408,7 +408,7 @@ tests:
             exp_annotations:
               summary: 'The lease of a has lapsed more than five times in ten minutes.'
               description: 'Packets are lost, or the processor of this node or of the leader is throttled.'
-  # a is undecided for minutes, b for one moment.
+  # a is unavailable for minutes, b for one moment.
   - interval: 30s
     input_series:
       - {series: 'jatah_unavailable_total{job="jatah", instance="a"}', values: '0+5x20'}

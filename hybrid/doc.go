@@ -37,7 +37,7 @@
 //  4. replica.Store.mu
 //  5. replica.Partition.mu (one at a time, except in a commit of package kv, which locks in ascending order)
 //  6. allowance.Table.mu, grant.Entry.mu
-//  7. all other locks, which are leaves
+//  7. all other locks, which are leaves, except that waiting.Queue.mu precedes waiting.Set.mu
 //
 // An ordinary take acquires none of them.
 package hybrid

@@ -26,10 +26,10 @@ UPSTREAM_URL = os.environ["UPSTREAM_URL"]
 UPSTREAM_TOKEN = os.environ.get("UPSTREAM_TOKEN")
 ANSWER_SECONDS = int(os.environ.get("ANSWER_SECONDS", "180"))  # the longest answer, also after a hang-up
 
-SILENCE_SECONDS = 30  # for one read or write
+IO_SECONDS = 30  # for one read or write
 RESERVE_SECONDS = 10
 SETTLE_SECONDS = 30  # much longer than the cluster needs to replace a node
-TTL_SECONDS = RESERVE_SECONDS + ANSWER_SECONDS + 2 * SILENCE_SECONDS + SETTLE_SECONDS
+TTL_SECONDS = RESERVE_SECONDS + ANSWER_SECONDS + 2 * IO_SECONDS + SETTLE_SECONDS
 MAX_BODY = 64 * 1024  # bytes
 MAX_OUTPUT = 4096  # tokens
 NETWORK_ERRORS = (OSError, http.client.HTTPException)
@@ -92,7 +92,7 @@ def settle(reservation, cost):
 
 def ask(chat):
     """Calls the upstream, and returns its answer."""
-    response = post(UPSTREAM_URL, UPSTREAM_TOKEN, chat, SILENCE_SECONDS)
+    response = post(UPSTREAM_URL, UPSTREAM_TOKEN, chat, IO_SECONDS)
     if response.status != 200:
         response.close()
         raise OSError(f"status {response.status}")
@@ -113,28 +113,28 @@ def cost_after(line, cost, estimate):
 
 
 class Gateway(http.server.BaseHTTPRequestHandler):
-    timeout = SILENCE_SECONDS
+    timeout = IO_SECONDS
     cost = 0  # tokens
     hung_up = False
 
     def do_POST(self):
         customer = CUSTOMERS.get(self.headers.get("Authorization", "").removeprefix("Bearer "))
         if customer is None:
-            return self.refuse(401, "unknown API key")
+            return self.reject(401, "unknown API key")
         try:
             chat = self.read_chat()
         except (ValueError, KeyError, TypeError):
-            return self.refuse(400, f"send JSON of up to {MAX_BODY} bytes, with max_tokens of up to {MAX_OUTPUT}")
+            return self.reject(400, f"send JSON of up to {MAX_BODY} bytes, with max_tokens of up to {MAX_OUTPUT}")
         estimate = int(self.headers["Content-Length"]) // 4 + chat["max_tokens"]  # about 4 bytes are a token
         try:
             held = reserve(customer, estimate)
         except OSError as error:
             logging.error("no decision: %s", error)
-            return self.refuse(503, "cannot check the budget; try again")
+            return self.reject(503, "cannot check the budget; try again")
         if not held["allowed"]:
             waits = [result["retry_after_ms"] for result in held["results"]]  # None: waiting does not help
             headers = {} if None in waits else {"Retry-After": math.ceil(max(waits) / 1000)}
-            return self.refuse(429, "over the limit: " + ", ".join(held["violated"]), headers)
+            return self.reject(429, "over the limit: " + ", ".join(held["violated"]), headers)
         try:
             self.relay(chat, estimate)
         except NETWORK_ERRORS as error:
@@ -159,7 +159,7 @@ class Gateway(http.server.BaseHTTPRequestHandler):
         try:
             answer = ask(chat)
         except NETWORK_ERRORS:
-            self.refuse(502, "the upstream failed")
+            self.reject(502, "the upstream failed")
             raise
         with answer:
             self.begin(200, {"Content-Type": "text/event-stream"})
@@ -169,7 +169,7 @@ class Gateway(http.server.BaseHTTPRequestHandler):
                 if time.monotonic() > deadline:
                     raise TimeoutError("the answer takes too long")
 
-    def refuse(self, status, text, headers=()):
+    def reject(self, status, text, headers=()):
         self.begin(status, {"Content-Type": "text/plain", **dict(headers)})
         self.send(text.encode() + b"\n")
 

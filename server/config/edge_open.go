@@ -14,12 +14,12 @@ import (
 )
 
 // Open builds the rule set. The node must define the limits, and must outlive it. before is the rule set that it
-// replaces, or nil. A nil logger means slog.Default. logRefusals is [Config.LogDenials].
+// replaces, or nil. A nil logger means slog.Default. logDenials is [Config.LogDenials].
 func (e *Edge) Open(
 	node *jatah.Node,
 	before *middleware.RuleSet,
 	log *slog.Logger,
-	logRefusals bool,
+	logDenials bool,
 ) (*middleware.RuleSet, error) {
 	client, err := clientip.New(clientip.Config{
 		TrustedProxies: e.TrustedProxies, Header: e.ClientHeader, IPv6Prefix: e.IPv6Prefix, Logger: log,
@@ -28,7 +28,7 @@ func (e *Edge) Open(
 		return nil, err
 	}
 	cfg := middleware.Config{
-		Client: client, FailOpen: e.FailOpen, Before: before, Logger: log, LogDenials: logRefusals,
+		Client: client, FailOpen: e.FailOpen, Before: before, Logger: log, LogDenials: logDenials,
 	}
 	if e.AccountHeader != "" {
 		cfg.Account = middleware.AccountFromHeader(e.AccountHeader)
