@@ -105,7 +105,8 @@ var layers = []struct{ pkg, may string }{
 	{"contrib/prometheus", public + " middleware contrib/internal/metrics"},
 	{"server/dashboard", frontEnd + " internal/web/problems internal/wire server/internal/uplot"},
 	{"internal/limitspec", "bucket hybrid/spec internal/decode internal/errtext internal/node/keys internal/words"},
-	{"httpapi", frontEnd + " middleware internal/web/... internal/connections internal/decode internal/limitspec " +
+	{"httpapi", frontEnd + " middleware middleware/clientip internal/web/... internal/connections internal/decode " +
+		"internal/limitspec " +
 		"client"},
 	{"server/envoy/rules", ". bucket internal/decode server/internal/yamltree"},
 	{"server/envoy", frontEnd + " server/envoy/rules internal/connections"},

@@ -207,7 +207,7 @@ func TestWithoutTokensAdminIsForThisMachine(t *testing.T) {
 		{"[::1]:9", "[::1]"},
 		{"[::ffff:127.0.0.1]:9", "LOCALHOST"}, {"127.0.0.1:9", "jatah.localhost:80"}, {"127.0.0.1:9", "10.0.0.1:8080"},
 	} {
-		if w := send(c[0], c[1]); w.Code != 204 {
+		if w := send(c[0], c[1]); w.Code != 200 {
 			t.Errorf("%q: %d %s", c, w.Code, w.Body)
 		}
 	}
@@ -233,7 +233,7 @@ func TestWithoutTokensAdminIsForThisMachine(t *testing.T) {
 		t.Errorf("a take: %d %s", w.Code, w.Body)
 	}
 	a.h.SetAccess(Access{InsecureAdmin: true})
-	if w := send("192.0.2.1:9", "x"); w.Code != 204 {
+	if w := send("192.0.2.1:9", "x"); w.Code != 200 {
 		t.Errorf("with InsecureAdmin: %d %s", w.Code, w.Body)
 	}
 	a.h.SetAccess(Access{InsecureAdmin: true, Tokens: tokensFor(t)})

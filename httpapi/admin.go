@@ -11,6 +11,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/errtext"
 	"github.com/jatah-io/jatah/internal/node"
@@ -93,7 +94,8 @@ func (h *Handler) resetKey(w http.ResponseWriter, r *http.Request) *problem {
 	if p != nil {
 		return p
 	}
-	key := jatah.Key(parts...)
+	c := h.prepareChange(r.Context(), l.Limit().Name, spec.Override{Key: jatah.Key(parts...)})
+	key := c.target.Key
 	err := l.Reset(r.Context(), key)
 	if errors.Is(err, hybrid.ErrConcurrency) {
 		return badField("limit", "The limit %s counts permits, which cannot be reset. A permit comes back when "+
@@ -103,7 +105,8 @@ func (h *Handler) resetKey(w http.ResponseWriter, r *http.Request) *problem {
 		return h.problemOf(err, l.Limit().Name)
 	}
 	h.node.Inspect().NoteChange(r.Context(), inspect.Change{Action: inspect.KeyReset, Limit: l.Limit().Name, Key: key})
-	w.WriteHeader(http.StatusNoContent)
+	effect := c.baseline.AfterReset()
+	writeJSON(w, bodies.KeyReset{Key: inspect.SplitKey(key), Caveats: h.caveats(r.Context(), c, &effect)})
 	return nil
 }
 

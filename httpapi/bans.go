@@ -54,10 +54,11 @@ func (h *Handler) handleBans(_ context.Context, _ string, request []byte) ([]byt
 	var a banResponse
 	n := min(max(1, q.N), maxBans)
 	now := time.Now()
-	matches := inspect.ExplainQuery{Key: string(q.Key)}.Matcher()
+	normal := h.normalKey("", string(q.Key))
+	matches := inspect.ExplainQuery{Key: string(q.Key), Normalized: normal}.Matcher()
 	for _, e := range h.ruleSets() {
 		if q.Lift {
-			if e.Unban(q.Rule, string(q.Key)) {
+			if e.Unban(q.Rule, string(q.Key)) || e.Unban(q.Rule, normal) {
 				a.Lifted = true
 			}
 			continue

@@ -311,7 +311,7 @@ func TestPeekAndResetOfOneKey(t *testing.T) {
 		if w.Code != 200 || w.Body.String() != want {
 			t.Errorf("got  %d %s\nwant %s", w.Code, w.Body, want)
 		}
-		if w := a.call("DELETE", "/v1/keys?"+key, ""); w.Code != 204 || w.Body.Len() != 0 {
+		if w := a.call("DELETE", "/v1/keys?"+key, ""); w.Code != 200 || w.Body.String() != `{"key":["a","b c"]}`+"\n" {
 			t.Errorf("reset: %d %s", w.Code, w.Body)
 		}
 		if got := a.remaining("api", "a&key=b+c"); got != 10 {

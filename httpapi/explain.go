@@ -23,8 +23,9 @@ func (h *Handler) explain(r *http.Request) (any, *problem) {
 	if params.bad != nil {
 		return nil, params.bad
 	}
+	q.Normalized = h.normalKey(q.Limit, q.Key)
 	bans := make(chan []activeBan, 1)
-	go func() { bans <- h.bansOf(r.Context(), q) }()
+	go func() { bans <- h.bansOf(r.Context(), q.Key) }()
 	all, err := h.node.Inspect().Explain(r.Context(), q)
 	addBans(&all, <-bans)
 	switch {
@@ -42,8 +43,13 @@ type activeBan struct {
 	node string
 }
 
-func (h *Handler) bansOf(ctx context.Context, q inspect.ExplainQuery) (bans []activeBan) {
-	h.broadcastBans(ctx, banRequest{Key: []byte(q.Key), N: maxExplainedBans}, func(node string, a banResponse) {
+func (b *activeBan) sentence() string {
+	return fmt.Sprintf("At %s, the rule %q bans the key %v for another %v. DELETE /v1/penalties lifts the ban.",
+		b.node, b.Rule, client.Key(inspect.SplitKey(string(b.Key))), max(time.Second, b.Left.Round(time.Second)))
+}
+
+func (h *Handler) bansOf(ctx context.Context, key string) (bans []activeBan) {
+	h.broadcastBans(ctx, banRequest{Key: []byte(key), N: maxExplainedBans}, func(node string, a banResponse) {
 		for _, p := range a.Bans {
 			if p.Left > 0 {
 				bans = append(bans, activeBan{p, node})
@@ -57,14 +63,12 @@ func (h *Handler) bansOf(ctx context.Context, q inspect.ExplainQuery) (bans []ac
 func addBans(all *inspect.Explanations, bans []activeBan) {
 	banned := map[string]bool{}
 	for _, p := range slices.Backward(bans) {
-		key := string(p.Key)
-		banned[key] = true
-		all.Text = slices.Insert(all.Text, 0, fmt.Sprintf(
-			"At %s, the rule %q bans the key %v for another %v. DELETE /v1/penalties lifts the ban.",
-			p.node, p.Rule, client.Key(inspect.SplitKey(key)), max(time.Second, p.Left.Round(time.Second))))
+		banned[string(p.Key)] = true
+		all.Text = slices.Insert(all.Text, 0, p.sentence())
 	}
 	for i := range all.Explanations {
 		if e := &all.Explanations[i]; banned[e.Key] {
+			e.Verdict = inspect.VerdictDenied
 			e.Text = slices.Insert(e.Text, 0, "Banned by a rule, whatever this limit says. See below.")
 		}
 	}
@@ -74,16 +78,16 @@ func explanationsOf(key string, all *inspect.Explanations) client.Explanations {
 	b := client.Explanations{
 		Key: inspect.SplitKey(key), Explanations: make([]client.Explanation, len(all.Explanations)),
 		More: all.More, Missing: append([]string{}, all.Missing...), DenialsSince: all.DenialsSince.UTC(),
-		Text: all.Text,
+		Text: all.Text, Suggestions: suggestionsOf(all.Suggestions),
 	}
 	for i, e := range all.Explanations {
 		b.Explanations[i] = client.Explanation{
-			Limit: e.Limit, Key: inspect.SplitKey(e.Key), Algorithm: e.Algorithm,
+			Limit: e.Limit, Key: inspect.SplitKey(e.Key), Verdict: e.Verdict, Algorithm: e.Algorithm,
 			Quota: e.Quota, Source: e.Source, Plan: e.Plan,
 			Blocked: e.Blocked, DryRun: e.DryRun, InUse: e.InUse, Unresponsive: e.Unresponsive,
 			Remaining: e.Remaining, Burst: e.Burst, Spent: e.Spent, Held: e.Held,
 			RetryAfter: client.Duration{Duration: e.RetryAfter}, ResetAfter: client.Duration{Duration: e.ResetAfter},
-			LastDenied: e.LastDenied.UTC(), Denials: e.Denials, Text: e.Text,
+			LastDenied: e.LastDenied.UTC(), LastCost: e.LastCost, Denials: e.Denials, Text: e.Text,
 		}
 		if e.Override != nil {
 			b.Explanations[i].Override = new(overrideBody(*e.Override))

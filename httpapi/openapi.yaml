@@ -399,7 +399,17 @@ paths:
         - $ref: "#/components/parameters/Key"
         - $ref: "#/components/parameters/Plan"
       responses:
-        "204": {description: The key is full.}
+        "200":
+          description: The key is full.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [key]
+                properties:
+                  key: {$ref: "#/components/schemas/Key"}
+                  warnings: {$ref: "#/components/schemas/Sentences"}
+                  suggestions: {$ref: "#/components/schemas/Suggestions"}
         default: {$ref: "#/components/responses/Problem"}
   /v1/limits:
     get:
@@ -922,6 +932,10 @@ components:
             properties:
               override: {$ref: "#/components/schemas/LiveOverride"}
               replaced: {$ref: "#/components/schemas/LiveOverride"}
+              before: {type: string, description: "The key's quota, for people. Absent for a block or a prefix."}
+              after: {type: string}
+              warnings: {$ref: "#/components/schemas/Sentences"}
+              suggestions: {$ref: "#/components/schemas/Suggestions"}
     Status:
       description: The node is well.
       content:
@@ -1333,10 +1347,20 @@ components:
         missing: {$ref: "#/components/schemas/Names"}
         denials_since: {type: string, format: date-time, description: Earlier denials may be forgotten.}
         text: {$ref: "#/components/schemas/Sentences"}
+        suggestions: {$ref: "#/components/schemas/Suggestions"}
+    Suggestions:
+      type: array
+      description: Top or recently denied keys that contain the text of a key that no node has seen.
+      items:
+        type: object
+        required: [limit, key]
+        properties:
+          limit: {type: string}
+          key: {$ref: "#/components/schemas/Key"}
     Explanation:
       type: object
       required: [limit, key, algorithm, quota, source, blocked, dry_run, in_use, unresponsive, remaining, burst,
-        spent, held, retry_after_ms, reset_after_ms, denials, text]
+        spent, held, retry_after_ms, reset_after_ms, verdict, last_cost, denials, text]
       properties:
         limit: {$ref: "#/components/schemas/LimitName"}
         key: {$ref: "#/components/schemas/Key"}
@@ -1355,7 +1379,12 @@ components:
         held: {$ref: "#/components/schemas/Held"}
         retry_after_ms: {$ref: "#/components/schemas/Wait"}
         reset_after_ms: {$ref: "#/components/schemas/Wait"}
+        verdict:
+          type: string
+          enum: [allowed, denied, blocked, unknown]
+          description: What a request of `last_cost`, or else of one token, would get now.
         last_denied: {type: string, format: date-time}
+        last_cost: {$ref: "#/components/schemas/Count"}
         denials: {$ref: "#/components/schemas/Count"}
         text: {$ref: "#/components/schemas/Sentences"}
     Sentences:
@@ -1420,6 +1449,7 @@ components:
         denied: {$ref: "#/components/schemas/Count"}
         denied_per_second: {type: number}
         denied_error: {$ref: "#/components/schemas/Count"}
+        blocked: {type: boolean}
     Diagnosis:
       type: object
       required: [node, answered, missing, findings]

@@ -54,6 +54,8 @@ func (h *Handler) putOverride(w http.ResponseWriter, r *http.Request) *problem {
 	if p := b.problem(); p != nil {
 		return p
 	}
+	c := h.prepareChange(r.Context(), limit, o)
+	o = c.target
 	old, replaces := h.node.Inspect().Override(limit, o)
 	if err := h.node.SetOverride(r.Context(), limit, o); err != nil {
 		return h.overrideProblem(err, limit, o)
@@ -62,7 +64,11 @@ func (h *Handler) putOverride(w http.ResponseWriter, r *http.Request) *problem {
 	if !ok { // it has ended or was removed at once
 		stored = inspect.Override{Limit: limit, Override: o}
 	}
-	answer := bodies.OverrideSet{Override: overrideBody(stored)}
+	effect := c.baseline.AfterOverride(r.Context(), o)
+	answer := bodies.OverrideSet{
+		Override: overrideBody(stored), Before: effect.Before, After: effect.After,
+		Caveats: h.caveats(r.Context(), c, &effect),
+	}
 	status := http.StatusCreated
 	if replaces {
 		answer.Replaced = new(overrideBody(old))
@@ -79,6 +85,11 @@ func (h *Handler) deleteOverride(r *http.Request) (any, *problem) {
 		return nil, p
 	}
 	old, ok := h.node.Inspect().Override(limit, o)
+	if !ok { // putOverride may have normalized an address
+		use := h.useOf(limit)
+		o = use.normalize(o)
+		old, ok = h.node.Inspect().Override(limit, o)
+	}
 	if err := h.node.RemoveOverride(r.Context(), limit, o); err != nil {
 		return nil, h.overrideProblem(err, limit, o)
 	}

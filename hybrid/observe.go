@@ -57,7 +57,7 @@ func (r *request) count() {
 		s.Denied[d.Source].Add(1)
 		if tokens > 0 { // a cost of 0 only checks the key, perhaps for an operator who does not know its plan
 			s.TopDenied.Note(r.Key, 1)
-			r.def.recordDenials(r.Key, 1, causeOf(d))
+			r.def.recordDenials(r.Key, 1, tokens, causeOf(d))
 		}
 	}
 	r.def.observe(d)
@@ -95,9 +95,9 @@ func (r *request) countIn(counter *atomic.Uint64) {
 }
 
 // Count adds the decisions that a cell or an allowance has made for one key.
-func (def *definition) Count(key string, allowed, tokens, denied int64) {
+func (def *definition) Count(key string, allowed, tokens, denied, deniedCost int64) {
 	def.limit.stats.Add(int(def.ownSource), key, allowed, tokens, denied)
-	def.recordDenials(key, denied, stats.ByQuota)
+	def.recordDenials(key, denied, deniedCost, stats.ByQuota)
 }
 
 // countLocal adds the decisions that a grant, a cached denial or a block has made for one key.
@@ -105,19 +105,20 @@ func (l *Limit) countLocal(policy *owner.Policy, key string, allowed, tokens, de
 	l.stats.Add(int(SourceLocal), key, allowed, tokens, denied+blocked)
 	if denied+blocked > 0 {
 		def := cmp.Or(handleOf(l.catalog.Find(policy.Quota)), l).def.Load()
-		def.recordDenials(key, denied, stats.ByQuota)
-		def.recordDenials(key, blocked, stats.ByBlock)
+		def.recordDenials(key, denied, 0, stats.ByQuota) // the denial that was cached has recorded its cost
+		def.recordDenials(key, blocked, 0, stats.ByBlock)
 	}
 }
 
-// recordDenials adds n denials of a key to the history.
-func (def *definition) recordDenials(key string, n int64, cause stats.Cause) {
+// recordDenials adds n denials of a key to the history. cost is that of the last one, or 0 if it is unknown.
+func (def *definition) recordDenials(key string, n, cost int64, cause stats.Cause) {
 	if n == 0 || isImplicit(def.Limit) {
 		return
 	}
 	l := def.limit
 	now := l.e.Now()
-	d := Denials{Limit: def.Limit, Key: key, Quota: def.Quota, Cause: cause, Count: n, First: now, Last: now}
+	d := Denials{Limit: def.Limit, Key: key, Quota: def.Quota, Cause: cause, Count: n, First: now, Last: now,
+		Cost: cost}
 	d.DryRun = def.spec.DryRun && cause != stats.ByParent
 	l.e.stats.Denials.Add(l.stats.Name, &d)
 }
@@ -146,7 +147,7 @@ func (x *All) recordParentDenials() {
 			done = onlyChecks || x.parts[k.part].denied()
 		} else if !done && x.parts[k.part].denied() {
 			p := &x.parts[own.part]
-			p.def.recordDenials(p.Key, 1, stats.ByParent)
+			p.def.recordDenials(p.Key, 1, p.N, stats.ByParent)
 			done = true
 		}
 	}
@@ -169,7 +170,7 @@ func (e *Engine) tickStats(now int64) {
 // tops yields the rankings of keys of all limits.
 func (e *Engine) tops(yield func(*topk.Recent) bool) {
 	for _, l := range lazymap.All(&e.limits) {
-		if !yield(l.stats.TopUsed) || !yield(l.stats.TopDenied) {
+		if !yield(l.stats.TopUsed) || !yield(l.stats.TopDenied) || !yield(l.stats.TopReturned) {
 			return
 		}
 	}

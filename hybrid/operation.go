@@ -69,6 +69,14 @@ func (r *request) countCharge(n int64) {
 	}
 }
 
+// countReturn takes n tokens off the statistics of the key, if the request has given them back.
+func (r *request) countReturn(n int64) {
+	if r.result.OK && !r.answer.Duplicate {
+		r.limit.catchUp()
+		r.limit.stats.TopReturned.Note(r.Key, min(n, spec.MaxBurst))
+	}
+}
+
 // corrected returns the result of a refund or a charge. A limit in dry run denies neither.
 func (r *request) corrected() Decision {
 	d := r.result
@@ -89,7 +97,12 @@ func (l *Limit) Reset(ctx context.Context, key string) error {
 // Peek returns the state of a key at its owner, and the quota of the key's last take. With ErrUnreachable, it returns
 // the last state that this node knows.
 func (l *Limit) Peek(ctx context.Context, key string) (State, Quota, error) {
-	r := l.do(ctx, owner.Request{Op: owner.Peek, Key: key})
+	return l.PeekCost(ctx, key, 0)
+}
+
+// PeekCost is like Peek, but State.RetryAfter is the wait for a take of this cost, or of one token if it is 0.
+func (l *Limit) PeekCost(ctx context.Context, key string, cost int64) (State, Quota, error) {
+	r := l.do(ctx, owner.Request{Op: owner.Peek, Key: key, N: cost})
 	return r.state(key), r.answer.Quota, r.result.Err
 }
 
@@ -113,7 +126,9 @@ func (r *request) state(key string) State {
 	st.Outstanding = unused - d.Free
 	st.ResetAfter = d.ResetAfter
 	st.Balance = d.Balance - float64(st.Outstanding)
-	if st.Remaining == 0 {
+	if r.N > max(1, st.Remaining) {
+		st.RetryAfter = r.resolved.CapWait(cmp.Or(d.Wait, bucket.Never), r.limit.e.Now())
+	} else if st.Remaining == 0 {
 		st.RetryAfter = r.resolved.CapWait(cmp.Or(d.Next, bucket.Never), r.limit.e.Now())
 	}
 	if !r.def.Permits {

@@ -118,6 +118,7 @@ func (c Correction) Apply(ctx context.Context, take Receipt) Decision {
 		op.At = l.e.Now() - int64(ago)
 	}
 	r := l.do(ctx, op)
+	r.countReturn(c.N)
 	r.invalidateDenials(ctx)
 	return r.corrected()
 }

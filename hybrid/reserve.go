@@ -218,6 +218,7 @@ func (k *reservedKey) settle(ctx context.Context, number uint64) {
 		return
 	}
 	if k.actual < k.estimate {
+		r.countReturn(k.estimate - k.actual)
 		r.invalidateDenials(ctx)
 	}
 	if k.actual > k.estimate {

@@ -180,11 +180,14 @@ func (e *Engine) Health() Health {
 }
 
 // Top returns the keys that used the most tokens or permits on this node in the last minute, and those that were
-// denied most often. It includes lock-free decisions after Engine.CountAll. Refunds are not subtracted.
+// denied most often. It includes lock-free decisions after Engine.CountAll. See also TopReturned.
 func (l *Limit) Top() (used, denied topk.Summary) {
 	now := l.e.Now()
 	return l.stats.TopUsed.Summary(now), l.stats.TopDenied.Summary(now)
 }
+
+// TopReturned returns the tokens that refunds and settled reservations gave back on this node in the last minute.
+func (l *Limit) TopReturned() topk.Summary { return l.stats.TopReturned.Summary(l.e.Now()) }
 
 // Denials returns the matching entries of this node's history of denials. match runs under a lock.
 // Except for the gaps, the history is complete from since on, in Unix nanoseconds.

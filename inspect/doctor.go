@@ -81,6 +81,10 @@ func (n *Node) Doctor(ctx context.Context) (Diagnosis, error) {
 	return d, nil
 }
 
+// SetChecks makes [Node.Doctor], on any member, include the findings of the program around this node, such as a failed
+// reload. Doctor sets their Nodes. checks must be safe for concurrent use.
+func (n *Node) SetChecks(checks func() []Finding) { n.checks.Store(&checks) }
+
 // The request selects whether the response comes by UDP or TCP. Doctor tries both, because either may be blocked.
 const (
 	doctorTopic = "jatah.doctor"

@@ -38,6 +38,10 @@ type checkup struct {
 	MemoryFull                 bool
 	Redis                      RedisStats
 
+	Panics, HandoffsLost uint64
+	UnusedOverrides      uint64    // that do not fit their limit
+	Findings             []Finding // see Node.SetChecks
+
 	ahead, uncertainty time.Duration // how far its clock is ahead of this node's, and the uncertainty
 }
 
@@ -72,6 +76,15 @@ func (n *Node) examine(ctx context.Context) checkup {
 	c.StateFailures = s.StateFailures
 	c.MemoryFull = s.Memory.Full
 	c.Redis = s.Redis
+	c.Panics, c.HandoffsLost = s.Panics, s.HandoffsLost
+	for o := range n.liveOverrides("") {
+		if n.describeOverride(o).Unused != "" {
+			c.UnusedOverrides++
+		}
+	}
+	if checks := n.checks.Load(); checks != nil {
+		c.Findings = (*checks)()
+	}
 	if n.parts.Cluster == nil {
 		return c
 	}

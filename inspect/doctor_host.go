@@ -35,7 +35,7 @@ func (w *review) checkClock(name string, r *checkup) {
 	}
 }
 
-// checkFailures reports forwarded requests that time out, and failed writes of the state file.
+// checkFailures reports what a node knows to have gone wrong.
 func (w *review) checkFailures(name string, r *checkup) {
 	who := []string{name}
 	if r.Forwards > 1000 && r.ForwardsTimedOut > r.Forwards/20 {
@@ -51,5 +51,23 @@ func (w *review) checkFailures(name string, r *checkup) {
 		w.problem("state", who, fmt.Sprintf("%s could not write its state %d times since it started.",
 			name, r.StateFailures),
 			"The node's log says why. Check the free space and the permissions of state_dir, then restart the node.")
+	}
+	if r.Panics > 0 {
+		w.problem("panics", who, fmt.Sprintf("%s has recovered from %s since it started.",
+			name, plural(r.Panics, "panic")),
+			"This is a bug. Report it with the stack from the node's log, then restart the node.")
+	}
+	if r.HandoffsLost > 0 {
+		w.note("handoffs", who, fmt.Sprintf("%s has missed the handoff of %s since it started.",
+			name, plural(r.HandoffsLost, "partition")),
+			"Their keys may have lost usage. Look for findings about members and packets.")
+	}
+	if r.UnusedOverrides > 0 {
+		w.note("overrides", who, fmt.Sprintf("%s has %s without effect.", name, plural(r.UnusedOverrides, "override")),
+			"`jatah override list` says why. Set them again, or remove them.")
+	}
+	for _, f := range r.Findings {
+		f.Nodes = who
+		w.out = append(w.out, f)
 	}
 }

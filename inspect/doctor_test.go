@@ -42,6 +42,9 @@ func TestFindingsOfANode(t *testing.T) {
 		{"step", func(_ *review, c *checkup) { c.Step = -2 * time.Second }, "clock", true, "set back by 2s"},
 		{"forwards", func(_ *review, c *checkup) { c.Forwards, c.ForwardsTimedOut = 2000, 300 },
 			"forwards", true, "300 of 2000"},
+		{"panics", func(_ *review, c *checkup) { c.Panics = 2 }, "panics", false, "2 panics"},
+		{"handoffs", func(_ *review, c *checkup) { c.HandoffsLost = 1 }, "handoffs", true, "1 partition"},
+		{"overrides", func(_ *review, c *checkup) { c.UnusedOverrides = 1 }, "overrides", true, "1 override"},
 		{"next zone", func(_ *review, c *checkup) { c.Membership.Farthest = 3 * time.Millisecond }, "", false, ""},
 		{"another region", func(_ *review, c *checkup) {
 			c.Membership.Farthest = 140 * time.Millisecond

@@ -30,10 +30,15 @@ const (
 type ExplainQuery struct {
 	Key   string // as given to Take, or one part of such a key
 	Limit string // "": all limits
+	// Normalized is Key with its addresses written as the rules write them. The default assumes an IPv6 prefix of 64.
+	Normalized string
 }
 
-// names returns the key, and for an IP address also the key that the middleware makes of it by default.
+// names returns the key, and its normalized form if that differs.
 func (q ExplainQuery) names() []string {
+	if q.Normalized != "" {
+		return slices.Compact([]string{q.Key, q.Normalized})
+	}
 	addr, err := netip.ParseAddr(q.Key)
 	if err != nil {
 		return []string{q.Key}
@@ -129,13 +134,13 @@ func (e *Explanation) rank() int {
 	return 5
 }
 
-// Explain describes how the limits treat a key, and the composite keys that have it as a part. An IPv6 address also
-// matches its /64. Explain lists the keys that are in use, were denied or have an override, each under its current
+// Explain describes how the limits treat a key, and the composite keys that have it as a part. An address also matches
+// its normalized form. Explain lists the keys that are in use, were denied or have an override, each under its current
 // plan. If q.Limit is set, it always lists the key itself.
 //
 // Each member keeps its denials for a day, in a 64th of Config.MaxMemory, and hands them off when it leaves.
 //
-// Explain takes at most about 3 s. Unresponsive members are not an error; the result names them. The errors are
+// Explain takes at most about 3.5 s. Unresponsive members are not an error; the result names them. The errors are
 // jatah.ErrUnknownLimit, jatah.ErrInvalid for a bad key, and jatah.ErrClosed.
 func (n *Node) Explain(ctx context.Context, q ExplainQuery) (Explanations, error) {
 	if err := hybrid.CheckKey(q.Key); err != nil {
@@ -159,6 +164,12 @@ func (n *Node) Explain(ctx context.Context, q ExplainQuery) (Explanations, error
 		k.Text = k.sentences(now)
 		all.Explanations = append(all.Explanations, k.Explanation)
 	}
+	if !slices.ContainsFunc(probes, (*probe).maySeeRequests) {
+		if recent := n.collectSightings(ctx, sightingsRequest{Limit: q.Limit, Keys: s.names}); !recent.Seen {
+			s.unseen = &recent
+			all.Suggestions = recent.Similar
+		}
+	}
 	all.Text = s.sentences(all.Explanations, now)
 	return all, nil
 }
@@ -175,7 +186,8 @@ type search struct {
 	history denialHistory
 	missing []string
 	more    bool
-	unsure  bool // the members' lists of keys in use may lack the key itself
+	unsure  bool       // the members' lists of keys in use may lack the key itself
+	unseen  *sightings // nil unless no member has seen the key
 }
 
 // chooseLimits returns false for an unknown limit.

@@ -22,6 +22,7 @@ type probe struct {
 	denied, dryDenied hybrid.Denials
 
 	limit               *spec.Spec // nil: this node does not have the limit
+	applied             *spec.Spec // the limit under the quota of the key
 	state               hybrid.State
 	planIsOld           bool      // the key is full, and its quota is that of its last denial
 	quotaBy             *Override // of the definition or of SetOverride; nil: none
@@ -50,9 +51,13 @@ func (k *probe) addDenials(r *hybrid.Denials) {
 
 func (k *probe) foundNothing() bool { return k.guess && !k.InUse }
 
+func (k *probe) maySeeRequests() bool { return k.InUse || k.Unresponsive || k.lastDenials().Count > 0 }
+
 // run gathers the facts.
 func (k *probe) run(ctx context.Context, n *Node) {
 	k.Source = FromLimit
+	k.Verdict = VerdictUnknown
+	k.LastCost = k.lastDenials().Cost
 	l, ok := n.parts.Engine.Lookup(k.Limit)
 	if !ok {
 		return
@@ -69,6 +74,15 @@ func (k *probe) run(ctx context.Context, n *Node) {
 	k.RetryAfter = k.parentWait
 	if !k.DryRun {
 		k.RetryAfter = max(k.RetryAfter, k.ownWait, k.blockWait)
+	}
+	ownIsUnknown := k.Unresponsive && !k.DryRun
+	switch {
+	case k.Blocked && !k.DryRun:
+		k.Verdict = VerdictBlocked
+	case k.RetryAfter > 0:
+		k.Verdict = VerdictDenied
+	case !ownIsUnknown && len(k.unresponsiveParents) == 0:
+		k.Verdict = VerdictAllowed
 	}
 }
 
@@ -100,7 +114,7 @@ func (k *probe) findOverrides(n *Node, l *hybrid.Limit) {
 // peek queries the owner of the key. A key in use has its plan in its record. A full key has no record, so the plan of
 // its last denial is the best guess.
 func (k *probe) peek(ctx context.Context, l *hybrid.Limit) {
-	state, quota, err := l.Peek(ctx, k.Key)
+	state, quota, err := l.PeekCost(ctx, k.Key, k.LastCost)
 	k.Unresponsive = err != nil
 	hasRecord := !k.Unresponsive && state.ResetAfter > 0
 	k.InUse = k.InUse || hasRecord
@@ -114,13 +128,14 @@ func (k *probe) peek(ctx context.Context, l *hybrid.Limit) {
 		k.planIsOld = k.Source != FromLimit
 	}
 	if k.planIsOld && !k.Unresponsive {
-		state, _, err = l.Peek(ctx, k.Key)
+		state, _, err = l.PeekCost(ctx, k.Key, k.LastCost)
 		k.Unresponsive = err != nil
 	}
 	applied := l.For(k.Key).Current()
 	if used := l.ForQuota(quota, k.Key); hasRecord && used != nil { // it has the billing day of the last request
 		applied = used.Current()
 	}
+	k.applied = applied
 	k.Quota = quotaText(applied)
 	k.Burst = applied.Capacity()
 	k.state = state
@@ -177,7 +192,7 @@ func (k *probe) peekAtParents(ctx context.Context, l *hybrid.Limit) {
 		if l.Current().DryRun {
 			continue
 		}
-		state, _, err := l.Peek(ctx, name)
+		state, _, err := l.PeekCost(ctx, name, k.LastCost)
 		wait := l.BlockedFor(name)
 		switch {
 		case errors.Is(err, hybrid.ErrClosed): // the parent was removed

@@ -92,6 +92,49 @@ func TestExplainLeavesOutACostOfZero(t *testing.T) {
 	})
 }
 
+func TestExplainJudgesTheCostOfTheLastDenial(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := threeNodes(t, jatah.Limit{Name: "api", Rate: jatah.PerHour(10_000)})
+		for i, n := range c.Nodes() {
+			l, _ := n.Lookup("api")
+			for k := range 6 { // at the owner, which decides without a lock, and at other nodes
+				key := fmt.Sprint(i, "-", k)
+				for _, cost := range []int64{2500, 2500, 9000} {
+					l.Take(t.Context(), key, cost)
+				}
+				e := explainOne(t, c.Node(1), key)
+				if e.Verdict != inspect.VerdictDenied || e.LastCost != 9000 || !mentions(e.Text[:1], "cost 9000") ||
+					e.RetryAfter.Round(time.Minute) != 24*time.Minute {
+					t.Errorf("%+v", e)
+				}
+			}
+		}
+		l, _ := c.Node(1).Lookup("api")
+		l.Refund(t.Context(), "0-0", 4000)
+		if e := explainOne(t, c.Node(2), "0-0"); e.Verdict != inspect.VerdictAllowed {
+			t.Errorf("%+v", e)
+		}
+	})
+}
+
+func TestTopSubtractsWhatAnyNodeReturns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := threeNodes(t, jatah.Limit{Name: "api", Rate: jatah.PerHour(10_000)})
+		l, _ := c.Node(1).Lookup("api")
+		other, _ := c.Node(2).Lookup("api")
+		committed, _ := l.Reserve(t.Context(), "committed", 9000, time.Minute)
+		committed.Commit(t.Context(), 100)
+		canceled, _ := l.Reserve(t.Context(), "canceled", 9000, time.Minute)
+		canceled.Cancel(t.Context())
+		l.Take(t.Context(), "refunded", 500)
+		other.Refund(t.Context(), "refunded", 200)
+		top, _ := c.Node(3).Inspect().Top(t.Context(), "api", 10)
+		if used := top.Limits[0].Used; len(used) != 2 || used[0].Used != 300 || used[1].Used != 100 {
+			t.Errorf("%+v", used)
+		}
+	})
+}
+
 func TestExplainCountsTheDenialsOfAllNodes(t *testing.T) {
 	for _, mode := range []jatah.Mode{jatah.Hybrid, jatah.Strict} {
 		synctest.Test(t, func(t *testing.T) {

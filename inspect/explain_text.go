@@ -24,19 +24,25 @@ func (t *text) addf(format string, args ...any) {
 	*t = append(*t, parts.Printable(fmt.Sprintf(format, args...)))
 }
 
-// sentences begins with what happens to the next request, and then says why.
+// sentences begins with the verdict and the last denial, and then says why.
 func (k *probe) sentences(now time.Time) []string {
 	var t text
 	if k.limit == nil {
 		t.addf("This node does not have the limit now. It was removed, or only other nodes or requests define it.")
-	} else {
-		k.tellNext(&t)
-		if k.Blocked {
-			t.addf("%s", overrideText(k.Override, now))
-		}
-		k.tellLeft(&t)
-		k.tellQuota(&t, now)
+		k.tellDenials(&t, now)
+		return t
 	}
+	k.tellNext(&t)
+	if k.Blocked {
+		t.addf("%s", overrideText(k.Override, now))
+	}
+	k.tellDenials(&t, now)
+	k.tellLeft(&t)
+	k.tellQuota(&t, now)
+	return t
+}
+
+func (k *probe) tellDenials(t *text, now time.Time) {
 	if r := &k.denied; r.Count > 0 {
 		t.addf("Last denied %s%s. %s", agoText(r.Last, now), causeText(r), countText(r, now))
 	}
@@ -46,13 +52,19 @@ func (k *probe) sentences(now time.Time) []string {
 	if k.lastDenials().Count == 0 {
 		t.addf("No denial is on record.")
 	}
-	return t
 }
 
 func (k *probe) tellNext(t *text) {
-	next := "The next request passes in " + spanText(k.RetryAfter) + "."
+	request := "The next request"
+	if k.LastCost > 1 {
+		request = fmt.Sprintf("A request of cost %d, like the last denied one,", k.LastCost)
+	}
+	next := request + " passes in " + spanText(k.RetryAfter) + "."
 	if k.RetryAfter == bucket.Never {
 		next = "Waiting will not help."
+		if k.LastCost > k.Burst && k.Burst > 0 {
+			next = request + " exceeds the burst. " + next
+		}
 	} else if k.Unresponsive {
 		next = "No request passes for at least " + spanText(k.RetryAfter) + "."
 	}
@@ -62,17 +74,17 @@ func (k *probe) tellNext(t *text) {
 	case k.parentWait > 0 && k.parentWait == k.RetryAfter:
 		t.addf("Denied now by the parent limit %s, which all keys share. %s", k.parent, next)
 	case k.DryRun && max(k.ownWait, k.blockWait) > 0:
-		t.addf("The next request passes, but only because the limit is in dry run.")
-	case k.DryRun:
-		t.addf("The next request passes. The limit is in dry run, and denies nobody.")
-	case k.Unresponsive || len(k.unresponsiveParents) > 0:
+		t.addf("%s passes, but only because the limit is in dry run.", request)
+	case k.Verdict == VerdictUnknown:
 		t.addf("It is not known whether the next request passes.")
+	case k.DryRun:
+		t.addf("%s passes. The limit is in dry run, and denies nobody.", request)
 	case k.lacksPermit():
 		t.addf("Denied now. The next request passes when a permit comes back.")
 	case k.RetryAfter > 0:
 		t.addf("Denied now. %s", next)
 	default:
-		t.addf("The next request passes.")
+		t.addf("%s passes.", request)
 	}
 	if k.parentWait > 0 && k.parentWait < k.RetryAfter {
 		t.addf("The parent limit %s denies it too, for %s.", k.parent, spanText(k.parentWait))
@@ -186,6 +198,19 @@ func scopeText(o *Override) string {
 	return ""
 }
 
+// targetText names the key or the prefix of an override.
+func targetText(o *spec.Override) string {
+	parts, joined := keys.SplitPrefix(o.Key + o.Prefix)
+	name := fmt.Sprintf("%q", o.Key+o.Prefix)
+	if joined {
+		name = fmt.Sprintf("%q", parts)
+	}
+	if o.Prefix != "" {
+		return "the prefix " + name
+	}
+	return name
+}
+
 func planText(plan string) string {
 	if plan == "" {
 		return ""
@@ -218,8 +243,12 @@ func countText(r *hybrid.Denials, now time.Time) string {
 // sentences says what concerns the whole search.
 func (s *search) sentences(shown []Explanation, now time.Time) []string {
 	var t text
+	if s.unseen != nil {
+		s.unseen.tellUnseen(&t, "this key")
+	}
 	if len(s.names) > 1 {
-		t.addf("The middleware and edge rules count this address as %s, so that key is included.", s.names[1])
+		t.addf("The middleware and edge rules count this address as %s, so that key is included.",
+			strings.Join(SplitKey(s.names[1]), " "))
 	}
 	s.tellGroups(&t, shown, now)
 	if s.more {
@@ -282,9 +311,6 @@ func (s *search) tellOtherLimits(t *text) {
 	}
 	if len(unseen) > 0 {
 		t.addf("Under %s, the key is not in use now, and has no override or known denial.", list(unseen))
-	}
-	if len(explained)+len(unknown) == 0 {
-		t.addf("If that is a surprise, check the spelling: the search finds whole keys and whole parts only.")
 	}
 }
 

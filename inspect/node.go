@@ -18,6 +18,7 @@ type Node struct {
 	events  eventLog
 	changes changeSender
 	redis   atomic.Pointer[func() RedisStats]
+	checks  atomic.Pointer[func() []Finding]
 }
 
 // New is for internal use. Applications call jatah.Node.Inspect.
@@ -28,6 +29,7 @@ func New(parts *parts.Node) (*Node, parts.Watcher) {
 	parts.Topics.Handle(doctorTopic, n.handleDoctor)
 	parts.Topics.Handle(statsTopic, n.handleStats)
 	parts.Topics.Handle(denialsTopic, n.handleDenials)
+	parts.Topics.Handle(sightingsTopic, n.handleSightings)
 	parts.Topics.Handle(adoptTopic, n.adoptDenials)
 	parts.Topics.Handle(changesTopic, n.handleChanges)
 	n.Note(Event{Kind: EventStarted, Node: parts.Name, Text: parts.Name + " started"})

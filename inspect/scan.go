@@ -24,15 +24,16 @@ const (
 )
 
 type scanRequest struct {
-	Limit string // "": all
-	Text  string // a part of the key contains it
-	Whole bool   // the key, or a part of it, is Text
-	After hybrid.KeyName
-	Count int
+	Limit  string // "": all
+	Text   string // a part of the key contains it
+	Whole  bool   // the key, or a part of it, is Text
+	After  hybrid.KeyName
+	Count  int
+	Prefix string // the key begins with it
 }
 
 func (q *scanRequest) matches(key string) bool {
-	if !strings.Contains(key, q.Text) {
+	if !strings.Contains(key, q.Text) || !strings.HasPrefix(key, q.Prefix) {
 		return false
 	}
 	if q.Whole {

@@ -45,7 +45,7 @@ type LimitTop struct {
 // TopKey is one key of LimitTop. Rates are per second.
 type TopKey struct {
 	Key         string // as given to Take; see SplitKey
-	Used        int64  // tokens or permits; refunds are not subtracted
+	Used        int64  // tokens or permits, less what refunds, commits and cancels returned in the same time
 	UsedRate    float64
 	UsedError   int64
 	Denied      int64 // requests, including those that a dry run allowed
@@ -80,6 +80,7 @@ func (n *Node) Top(ctx context.Context, limit string, count int) (Top, error) {
 	q := wire.Marshal(&topRequest{Limit: limit})
 	var t Top
 	used, denied := map[string][]topk.Summary{}, map[string][]topk.Summary{}
+	returned := map[string][]topk.Summary{}
 	for _, r := range n.parts.Topics.CallAll(ctx, topTopic, q) {
 		var a topResponse
 		if r.Err == nil {
@@ -93,10 +94,11 @@ func (n *Node) Top(ctx context.Context, limit string, count int) (Top, error) {
 		for _, l := range a.Limits {
 			used[l.Name] = append(used[l.Name], l.Used)
 			denied[l.Name] = append(denied[l.Name], l.Denied)
+			returned[l.Name] = append(returned[l.Name], l.Returned...)
 		}
 	}
 	for name := range used {
-		top := mergeTop(name, used[name], denied[name], count)
+		top := mergeTop(name, used[name], returned[name], denied[name], count)
 		if l, ok := n.parts.Engine.Lookup(name); ok {
 			markBlocked(l, top.Used)
 			markBlocked(l, top.Denied)
@@ -113,8 +115,11 @@ func markBlocked(l *hybrid.Limit, ks []TopKey) {
 	}
 }
 
-func mergeTop(name string, used, denied []topk.Summary, count int) LimitTop {
+func mergeTop(name string, used, returned, denied []topk.Summary, count int) LimitTop {
 	u, r := topk.Merge(used), topk.Merge(denied)
+	if len(returned) > 0 { // only after the merge, because any node can settle what another one reserved
+		u.Subtract(topk.Merge(returned))
+	}
 	t := LimitTop{Limit: name, Span: max(u.Span, r.Span), Sample: max(u.Sample, r.Sample)}
 	list := func(s *topk.Summary) (ks []TopKey) {
 		for _, x := range s.Items {
@@ -150,7 +155,7 @@ func (n *Node) handleTop(_ context.Context, _ string, request []byte) ([]byte, e
 	n.parts.Engine.CountAll()
 	var a topResponse
 	const limitOverhead = 50 // bytes of a topLimit, without its name and its keys
-	bytesPerList := topBytes / max(1, 2*len(names))
+	bytesPerLimit := topBytes / max(1, len(names))
 	nameBytes := 0
 	for _, name := range names {
 		l, ok := n.parts.Engine.Lookup(name)
@@ -158,10 +163,17 @@ func (n *Node) handleTop(_ context.Context, _ string, request []byte) ([]byte, e
 		if !ok || nameBytes > topNames {
 			continue
 		}
-		used, denied := l.Top()
-		used.Truncate(math.MaxInt, bytesPerList)
-		denied.Truncate(math.MaxInt, bytesPerList)
-		a.Limits = append(a.Limits, topLimit{Name: name, Used: used, Denied: denied})
+		top := topLimit{Name: name}
+		top.Used, top.Denied = l.Top()
+		lists := []*topk.Summary{&top.Used, &top.Denied}
+		if returned := l.TopReturned(); len(returned.Items) > 0 {
+			top.Returned = []topk.Summary{returned}
+			lists = append(lists, &top.Returned[0])
+		}
+		for _, s := range lists {
+			s.Truncate(math.MaxInt, bytesPerLimit/len(lists))
+		}
+		a.Limits = append(a.Limits, top)
 	}
 	return wire.Marshal(&a), nil
 }
@@ -187,6 +199,7 @@ type topResponse struct {
 type topLimit struct {
 	Name         string
 	Used, Denied topk.Summary
+	Returned     []topk.Summary // at most one; most limits have none
 }
 
 var errTop = errors.New("malformed list of top keys")
@@ -201,7 +214,8 @@ func readTop(b []byte, limit string) (a topResponse, err error) {
 		l := &a.Limits[i]
 		requested := limit == "" || l.Name == limit
 		validName := requested && l.Name != "" && !seen[l.Name]
-		if !validName || !validSummary(&l.Used) || !validSummary(&l.Denied) {
+		validReturned := len(l.Returned) == 0 || len(l.Returned) == 1 && validSummary(&l.Returned[0])
+		if !validName || !validReturned || !validSummary(&l.Used) || !validSummary(&l.Denied) {
 			return a, fmt.Errorf("%w: %w", fanout.ErrBadResponse, errTop)
 		}
 		seen[l.Name] = true

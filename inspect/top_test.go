@@ -53,7 +53,7 @@ func FuzzTopResponse(f *testing.F) {
 		}
 		for _, l := range a.Limits {
 			s := l.Used
-			top := mergeTop(l.Name, []topk.Summary{s, s}, []topk.Summary{l.Denied}, MaxTop)
+			top := mergeTop(l.Name, []topk.Summary{s, s}, l.Returned, []topk.Summary{l.Denied}, MaxTop)
 			for _, x := range append(top.Used, top.Denied...) {
 				if x.Used < 0 || x.UsedError < 0 || x.Denied < 0 || x.DeniedError < 0 || !(x.UsedRate >= 0) {
 					t.Errorf("%+v", x)
@@ -184,6 +184,7 @@ func TestTopMessagesOfALaterVersion(t *testing.T) {
 	type limit struct {
 		Name         string
 		Used, Denied counts
+		Returned     []counts
 		More         []byte
 	}
 	type response struct {
@@ -196,7 +197,7 @@ func TestTopMessagesOfALaterVersion(t *testing.T) {
 	b := wire.Marshal(&response{Limits: []limit{l}, More: []limit{l}})
 	known := topk.Summary{Span: 1e9, Sample: 1,
 		Items: []topk.Item{{Key: "a", Count: 3, Error: 2, Rate: 3}, {Key: "b", Count: 2, Rate: 2}}}
-	want := topResponse{Limits: []topLimit{{"api", known, known}}}
+	want := topResponse{Limits: []topLimit{{"api", known, known, nil}}}
 	if a, err := readTop(b, "api"); err != nil || !reflect.DeepEqual(a, want) {
 		t.Errorf("%+v, %v", a, err)
 	}

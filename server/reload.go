@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/jatah-io/jatah"
@@ -33,7 +34,7 @@ const (
 type part func(next config.Config) (change func(), err error)
 
 // reloader applies changed files to a running node. It checks everything first, so an error changes nothing. Apart
-// from the metrics, only the goroutine of run uses it.
+// from the metrics and the atomic fields, only the goroutine of run uses it.
 type reloader struct {
 	node      *jatah.Node
 	log       *slog.Logger
@@ -47,8 +48,11 @@ type reloader struct {
 
 	candidate     *config.Sources // a changed snapshot that the next poll must confirm, or nil
 	unstableReads int             // polls in a row that have found a new change
-	starved       bool            // the last read failed for lack of resources
 	hangupPending bool            // a SIGHUP waits until the files can be read
+
+	rejected    atomic.Bool              // the last reload failed
+	starved     atomic.Bool              // the last read failed for lack of resources
+	needRestart atomic.Pointer[[]string] // the changed settings that a reload cannot apply
 }
 
 func newReloader(node *jatah.Node, sources *config.Sources, cfg config.Config, log *slog.Logger) *reloader {
@@ -139,13 +143,13 @@ func (r *reloader) reloadForHangup() {
 func (r *reloader) checkReadable(s *config.Sources) bool {
 	err := s.Starved()
 	switch {
-	case err != nil && !r.starved:
+	case err != nil && !r.starved.Load():
 		r.log.Warn("the configuration cannot be read now: the node keeps its settings and will try again",
 			"every", pollTime, "error", err)
-	case err == nil && r.starved:
+	case err == nil && r.starved.Load():
 		r.log.Info("the configuration can be read again")
 	}
-	r.starved = err != nil
+	r.starved.Store(err != nil)
 	return err == nil
 }
 
@@ -158,6 +162,7 @@ func (r *reloader) reload(why string, s *config.Sources) {
 	before := r.current
 	needRestart, err := r.apply(s)
 	r.metrics.record(err)
+	r.rejected.Store(err != nil)
 	if err != nil {
 		r.logRejection(why, err)
 		// The role read sees events, and the error may quote a file that has secrets.
@@ -165,6 +170,7 @@ func (r *reloader) reload(why string, s *config.Sources) {
 			Text: "the configuration was rejected and nothing changed; the node's log says why"})
 		return
 	}
+	r.needRestart.Store(&needRestart)
 	diff := diffLimits(before.Limits, r.current.Limits)
 	attrs := slices.Concat([]any{"why", why}, diff.logAttrs(), []any{"limits", len(r.current.Limits)})
 	r.log.Info("configuration reloaded", attrs...)

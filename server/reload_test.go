@@ -122,6 +122,23 @@ func inReloadRig(t *testing.T, content string, f func(t *testing.T, g *reloadRig
 	synctest.Test(t, func(t *testing.T) { f(t, newReloadRig(t, dir)) })
 }
 
+func TestTheDoctorKnowsWhatAReloadLeftUndone(t *testing.T) {
+	inReloadRig(t, oneLimit, func(t *testing.T, g *reloadRig) {
+		g.node.Inspect().SetChecks(g.findings)
+		g.running()
+		for _, step := range []struct{ file, want string }{
+			{"limits: 5", "rejected"}, {oneLimit + "http: 127.0.0.1:1\n", "changes of http"}, {oneLimit, "[]"},
+		} {
+			g.save("jatah.yaml", step.file)
+			time.Sleep(4 * pollTime)
+			d, err := g.node.Inspect().Doctor(t.Context())
+			if got := fmt.Sprint(d.Findings); err != nil || !strings.Contains(got, step.want) {
+				t.Errorf("%q: %s, %v", step.file, got, err)
+			}
+		}
+	})
+}
+
 // A reload that hangs, as on files over a network that does not answer, does not keep the process from ending.
 func TestAReloadThatHangsDoesNotKeepTheProcess(t *testing.T) {
 	dir := t.TempDir()

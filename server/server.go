@@ -21,6 +21,7 @@ import (
 	"github.com/jatah-io/jatah/cluster"
 	jatahprom "github.com/jatah-io/jatah/contrib/prometheus"
 	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/connections"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/middleware"
@@ -153,6 +154,9 @@ func (s *server) run(ctx context.Context) error {
 	s.http.RegisterOnShutdown(page.Close) // open streams would delay the shutdown
 	reload := newReloader(s.node, s.Sources, s.Config, s.Logger)
 	reload.onApplied = func(next config.Config) { s.reloaded.Store(&next) }
+	s.node.Inspect().SetChecks(func() []inspect.Finding {
+		return append(reload.findings(), s.certs.findings(s.node.Name(), time.Now())...)
+	})
 	s.api = s.newAPI(page, reload.metrics)
 	edge := &edgePart{api: s.api, node: s.node, log: s.Logger, logDenials: s.Config.LogDenials}
 	if err := edge.set(s.Config.Edge); err != nil {

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"io"
 	"log/slog"
 	"net"
@@ -200,4 +201,14 @@ func TestCertificatesThatExpireAreToldEachDay(t *testing.T) {
 			t.Errorf("%v %v", err, families)
 		}
 	})
+}
+
+func TestTheDoctorKnowsOfExpiringCertificates(t *testing.T) {
+	end := time.Now()
+	var c certificates
+	c.now.Store(&served{of: &config.TLS{Certificate: tls.Certificate{Leaf: &x509.Certificate{NotAfter: end}}}})
+	early, late, over := c.findings("n", end.Add(-2*soon)), c.findings("n", end.Add(-soon/2)), c.findings("n", end)
+	if len(early) != 0 || len(late) != 1 || !late[0].Note || len(over) != 1 || over[0].Note {
+		t.Error(early, late, over)
+	}
 }

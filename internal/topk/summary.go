@@ -98,3 +98,23 @@ func Merge(all []Summary) Summary {
 	m.sort()
 	return m
 }
+
+// Subtract takes the counts of other off those of s, down to 0. Their errors add up.
+func (s *Summary) Subtract(other Summary) {
+	byKey := make(map[string]Item, len(other.Items))
+	for _, x := range other.Items {
+		byKey[x.Key] = x
+	}
+	for i := range s.Items {
+		x := &s.Items[i]
+		less, kept := byKey[x.Key]
+		if !kept {
+			less.Error = other.Floor
+		}
+		least := max(0, x.Count-add(less.Count, less.Error))
+		most := max(0, add(x.Count, x.Error)-less.Count)
+		x.Rate *= float64(least) / float64(max(1, x.Count))
+		x.Count, x.Error = least, most-least
+	}
+	s.sort()
+}

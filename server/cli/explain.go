@@ -4,15 +4,17 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
 	"net/url"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/jatah-io/jatah/client"
 )
 
-const explainHelp = `Says why a key is denied: its quota and where that comes from, what is left,
-when the next request passes, and when it was last denied. It changes nothing.
+const explainHelp = `Says why a key is denied: whether a request like the last denied one passes now,
+how much the key has used, and its quota and where that comes from. It changes nothing.
 
 It looks through all limits, also for keys that have KEY as one of their parts.
 Several arguments are the parts of one key.`
@@ -54,12 +56,26 @@ func (f *explainFlags) show(ctx context.Context, w io.Writer, key []string) erro
 func printExplanations(w io.Writer, all client.Explanations) {
 	for _, e := range all.Explanations {
 		fmt.Fprintf(w, "limit %s, key %s\n", e.Limit, showKey(e.Key))
-		for _, sentence := range e.Text {
+		for i, sentence := range e.Text {
 			fmt.Fprintf(w, "  %s\n", sentence)
+			if i == 0 && e.Burst > 0 && !e.Unresponsive {
+				fmt.Fprintf(w, "  %s\n", gauge(max(0, e.Burst-e.Remaining), e.Burst))
+			}
 		}
 		fmt.Fprintln(w)
 	}
 	for _, sentence := range all.Text {
 		fmt.Fprintln(w, sentence)
 	}
+	printSuggestions(w, all.Suggestions)
+}
+
+// gauge draws usage as a bar, which is empty or full only if the key is.
+func gauge(used, of int64) string {
+	const width = 20
+	filled := width
+	if used < of {
+		filled = min(width-1, int(math.Ceil(width*float64(used)/float64(of))))
+	}
+	return fmt.Sprintf("[%s%s] %d of %d used", strings.Repeat("#", filled), strings.Repeat(".", width-filled), used, of)
 }

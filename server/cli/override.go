@@ -2,12 +2,10 @@ package cli
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"net/netip"
 	"regexp"
 	"strconv"
 	"strings"
@@ -201,9 +199,9 @@ func (f *overrideFlags) put(cmd *cobra.Command, args []string, o client.Override
 	if f.asJSON {
 		printAnswer(cmd.OutOrStdout(), answer)
 	} else {
-		printOverrideChange(cmd, t, &change)
+		printOverrideChange(cmd, t.as(&change.Override), &change)
 	}
-	f.node.warnOfDryRun(cmd.Context(), cmd.ErrOrStderr(), t.limit)
+	printCaveats(cmd.ErrOrStderr(), &change.Caveats)
 	return nil
 }
 
@@ -214,13 +212,11 @@ func printOverrideChange(cmd *cobra.Command, t target, change *bodies.OverrideSe
 		verb = "is now blocked"
 	}
 	fmt.Fprintf(w, "Under %s, %s %s, %s.\n", t.limit, t, verb, endOf(o))
+	if change.After != "" {
+		fmt.Fprintf(w, "  before: %s\n  after:  %s\n", change.Before, change.After)
+	}
 	if t.firstParts && len(t.parts) == 1 {
 		fmt.Fprintln(w, "Keys of one part are not affected. For those, use --text-prefix instead of --prefix.")
-	}
-	for _, part := range t.parts {
-		if doubt := doubtAbout(part); doubt != "" {
-			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", doubt)
-		}
 	}
 	if change.Replaced != nil {
 		fmt.Fprintf(w, "This replaces %s.\n", describeOverride(change.Replaced))
@@ -231,24 +227,20 @@ func printOverrideChange(cmd *cobra.Command, t target, change *bodies.OverrideSe
 	fmt.Fprintf(w, "To undo: %s\n", t.commandToRestore(cmd, change.Replaced))
 }
 
-// doubtAbout says why a part of a key may match fewer requests than it seems to, or returns "".
-func doubtAbout(part string) string {
-	if strings.HasSuffix(part, "*") {
-		return "* is no wildcard. For many keys, use --text-prefix or --prefix."
+func printCaveats(w io.Writer, c *bodies.Caveats) {
+	for _, warning := range c.Warnings {
+		fmt.Fprintln(w, "warning:", printable(warning))
 	}
-	if addr, err := netip.ParseAddr(part); err == nil && addr.Unmap().Is6() {
-		network := netip.PrefixFrom(addr, 64).Masked()
-		return fmt.Sprintf("by default, edge rules and the middleware count this address as the key %s. "+
-			"For them, name that key.", network)
+	printSuggestions(w, c.Suggestions)
+}
+
+func printSuggestions(w io.Writer, all []client.Suggestion) {
+	if len(all) > 0 {
+		fmt.Fprintln(w, "Did you mean:")
 	}
-	if network, err := netip.ParsePrefix(part); err == nil {
-		isDefaultKey := network.Addr().Is6() && network.Bits() == 64 && network.Masked().String() == part
-		if !isDefaultKey {
-			return "a key is compared as text, so this does not cover the addresses in the network. " +
-				"`jatah keys` shows the keys in use, and --text-prefix covers many."
-		}
+	for _, s := range all {
+		fmt.Fprintf(w, "  limit %s, key %s\n", printable(s.Limit), showKey(s.Key))
 	}
-	return ""
 }
 
 // outlasts reports whether a ends after b.
@@ -257,13 +249,6 @@ func outlasts(a, b *client.Override) bool {
 		return false
 	}
 	return a.Until.IsZero() || a.Until.After(b.Until)
-}
-
-// warnOfDryRun warns if the limit denies nobody. The change is made already, so a failed lookup is ignored.
-func (a *api) warnOfDryRun(ctx context.Context, w io.Writer, limit string) {
-	if l, err := fetch[client.Limit](ctx, a, limitPath(limit)); err == nil && l.DryRun {
-		fmt.Fprintf(w, "warning: %s is in dry run, so it denies nobody. Turn off dry_run to enforce this.\n", limit)
-	}
 }
 
 // describeOverride says what an override does, how long, who has set it, and why.

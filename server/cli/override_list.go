@@ -130,6 +130,7 @@ func removeCommand(node *api) *cobra.Command {
 			if err := node.decode(answer, &v); err != nil {
 				return err
 			}
+			t = t.as(&v.Removed)
 			w := cmd.OutOrStdout()
 			fmt.Fprintf(w, "Under %s, the override for %s is removed.\n", t.limit, t)
 			fmt.Fprintf(w, "It was %s.\n", describeOverride(&v.Removed))

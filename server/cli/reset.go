@@ -5,6 +5,8 @@ import (
 	"net/http"
 
 	"github.com/spf13/cobra"
+
+	"github.com/jatah-io/jatah/internal/web/bodies"
 )
 
 const resetHelp = `Makes KEY full again under LIMIT, as if it was never used.
@@ -22,13 +24,17 @@ func resetCommand() *cobra.Command {
 		ValidArgsFunction: node.completeLimit,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			t := target{limit: args[0], parts: args[1:]}
-			_, _, err := node.call(cmd.Context(), http.MethodDelete, "/v1/keys"+t.query(), nil, http.StatusNoContent)
+			_, answer, err := node.call(cmd.Context(), http.MethodDelete, "/v1/keys"+t.query(), nil, http.StatusOK)
 			if err != nil {
 				return err
 			}
-			w := cmd.OutOrStdout()
-			fmt.Fprintf(w, "Under %s, %s is full again. This cannot be undone.\n", t.limit, t)
-			fmt.Fprintln(w, "A block or an override of the key still holds, if it has one: see `jatah override list`.")
+			var reset bodies.KeyReset
+			if err := node.decode(answer, &reset); err != nil {
+				return err
+			}
+			t.parts = reset.Key
+			fmt.Fprintf(cmd.OutOrStdout(), "Under %s, %s is full again. This cannot be undone.\n", t.limit, t)
+			printCaveats(cmd.ErrOrStderr(), &reset.Caveats)
 			return nil
 		},
 	}

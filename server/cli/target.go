@@ -43,6 +43,17 @@ func (f *targetFlags) read(args []string) (target, error) {
 	return t, nil
 }
 
+// as returns the target as the node has stored it in o. The node may have normalized an address.
+func (t target) as(o *client.Override) target {
+	switch {
+	case o.Key != nil:
+		t.parts = partsOf(o.Key)
+	case o.Prefix != nil:
+		t.parts = partsOf(o.Prefix)
+	}
+	return t
+}
+
 // setIn names the target in the body of a request.
 func (t target) setIn(o *client.Override) {
 	o.Limit = t.limit

@@ -193,7 +193,7 @@ func (a *Account) flushStats() {
 	takes := a.takes.Swap(0)
 	total := a.total()
 	if takes > 0 || total > a.counted {
-		a.counter.Count(a.key, takes, total-a.counted, 0)
+		a.counter.Count(a.key, takes, total-a.counted, 0, 0)
 		a.counted = total
 	}
 }

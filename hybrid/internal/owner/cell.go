@@ -36,7 +36,7 @@ const (
 
 // A Counter receives the statistics of lock-free decisions, some time after they were made.
 type Counter interface {
-	Count(key string, allowed, tokens, denied int64)
+	Count(key string, allowed, tokens, denied, deniedCost int64)
 }
 
 // A Cell is the state of one key in recent use. It is safe for concurrent use.
@@ -58,12 +58,13 @@ type Cell struct {
 
 // cellDetails is the part of a cell that most takes do not need.
 type cellDetails struct {
-	key       string
-	extra     atomic.Int64 // tokens beyond one for each take
-	denied    atomic.Int64
-	deniedTAT atomic.Uint64 // the last TAT at which a single token was denied
-	counter   Counter
-	hash      uint64
+	key        string
+	extra      atomic.Int64 // tokens beyond one for each take
+	denied     atomic.Int64
+	deniedTAT  atomic.Uint64 // the last TAT at which a single token was denied
+	deniedCost atomic.Int64  // of the last denied take
+	counter    Counter
+	hash       uint64
 
 	// Guarded by the lock of the partition.
 	folded uint64 // the TAT that the record has
@@ -135,12 +136,12 @@ func (o *Owner) Take(c *Cell, n, now int64) (out bucket.Outcome, decided bool) {
 			timeIsFresh = false
 			continue
 		case c.deniedTAT.Load() == tat: // denied, as before
-			c.denied.Add(1)
+			c.countDenied(n)
 		case timeIsFresh: // denied
 			if n == 1 {
 				c.deniedTAT.Store(tat)
 			}
-			c.denied.Add(1)
+			c.countDenied(n)
 		default: // try again with a fresh time
 			now = o.now()
 			timeIsFresh = true
@@ -160,6 +161,13 @@ func backOff() {
 	}
 }
 
+func (c *Cell) countDenied(cost int64) {
+	c.denied.Add(1)
+	if c.deniedCost.Load() != cost { // a flood rarely changes its cost
+		c.deniedCost.Store(cost)
+	}
+}
+
 func (c *Cell) uncounted() bool { return c.takes.Load() != 0 || c.denied.Load() != 0 }
 
 // count passes the cell's statistics to its Counter. It returns the decisions and tokens since the last count.
@@ -170,7 +178,7 @@ func (c *Cell) count() (decisions, tokens int64) {
 	takes := int64(c.takes.Swap(0))
 	denied := c.denied.Swap(0)
 	tokens = takes + c.extra.Swap(0)
-	c.counter.Count(c.key, takes, tokens, denied)
+	c.counter.Count(c.key, takes, tokens, denied, c.deniedCost.Load())
 	return takes + denied, tokens
 }
 

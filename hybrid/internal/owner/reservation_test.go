@@ -381,7 +381,7 @@ func TestAKeyWithOpenReservationsHasNoCell(t *testing.T) {
 
 type noCounter struct{}
 
-func (noCounter) Count(string, int64, int64, int64) {}
+func (noCounter) Count(string, int64, int64, int64, int64) {}
 
 func TestReservationsSurviveTheirBytes(t *testing.T) {
 	l := newFixture(t, budgets[0])

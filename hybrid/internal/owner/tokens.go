@@ -179,5 +179,8 @@ func (k *key) describeAs(r *Request, d *Decision, remaining int64, reset time.Du
 		d.Reserved = k.reserved()
 		d.Burst = rule.Limit()
 		d.Balance = rule.Tokens(k.state, k.now)
+		if r.N > max(1, remaining) && r.N <= rule.Limit() {
+			d.Wait = k.waitWithExpiries(rule.Wait(k.state, k.now, r.N), r.N)
+		}
 	}
 }

@@ -1,6 +1,7 @@
 package stats
 
 import (
+	"cmp"
 	"hash/maphash"
 	"slices"
 	"strings"
@@ -43,6 +44,7 @@ type Denials struct {
 	Cause       Cause       // of the last denial
 	Count       int64
 	First, Last int64
+	Cost        int64 // of the last denial whose cost is known, or 0
 }
 
 // Add merges more denials of the same key into d.
@@ -53,7 +55,9 @@ func (d *Denials) Add(more *Denials) {
 		d.Last = more.Last
 		d.Quota = more.Quota
 		d.Cause = more.Cause
+		d.Cost = cmp.Or(more.Cost, d.Cost)
 	}
+	d.Cost = cmp.Or(d.Cost, more.Cost)
 }
 
 // A Gap says that denials up to a time may have been evicted.

@@ -49,13 +49,16 @@ type Limit struct {
 
 	// TopUsed ranks keys by the tokens that they used in the last minute, and TopDenied by their denials.
 	TopUsed, TopDenied *topk.Recent
+	// TopReturned has the tokens that were given back. A sketch cannot subtract, and another node may have the take.
+	TopReturned *topk.Recent
 
 	WarnedLogFull bool // only the tick uses it
 }
 
 // NewLimit returns empty statistics.
 func NewLimit(name string, now int64) *Limit {
-	return &Limit{Name: name, TopUsed: topk.NewRecent(now), TopDenied: topk.NewRecent(now)}
+	return &Limit{Name: name, TopUsed: topk.NewRecent(now), TopDenied: topk.NewRecent(now),
+		TopReturned: topk.NewRecent(now)}
 }
 
 // Add counts a batch of decisions for one key. tokens is the total cost of the allowed ones.
@@ -70,6 +73,7 @@ func (l *Limit) Add(source int, key string, allowed, tokens, denied int64) {
 func (l *Limit) Tick(now int64) {
 	l.TopUsed.Tick(now)
 	l.TopDenied.Tick(now)
+	l.TopReturned.Tick(now)
 }
 
 // BoundTops restarts the rankings of at least average size if all of them together take more than maxBytes.

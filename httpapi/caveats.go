@@ -1,0 +1,165 @@
+package httpapi
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/client"
+	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/node/keys"
+	"github.com/jatah-io/jatah/internal/node/parts"
+	"github.com/jatah-io/jatah/internal/web/bodies"
+	"github.com/jatah-io/jatah/middleware"
+	"github.com/jatah-io/jatah/middleware/clientip"
+)
+
+// limitUse is how this node's rules use a limit.
+type limitUse struct {
+	client           *clientip.Resolver // of the rules that count by address, or else of any rules, or the default
+	byAddress        bool
+	enforced, dryRun bool // by some rule
+}
+
+func (h *Handler) useOf(limit string) (u limitUse) {
+	isByIP := func(part middleware.KeyPart) bool {
+		return reflect.ValueOf(part).Pointer() == reflect.ValueOf(middleware.ByIP).Pointer()
+	}
+	u.client, _ = clientip.New(clientip.Config{}) // the zero Config is valid
+	for _, set := range h.ruleSets() {
+		cfg := set.Config()
+		if !u.byAddress {
+			u.client = cfg.Client
+		}
+		for _, rule := range cfg.Rules {
+			for _, l := range rule.Limits {
+				if l.Limit == limit {
+					u.byAddress = u.byAddress || slices.ContainsFunc(l.Key, isByIP)
+					u.enforced = u.enforced || !rule.DryRun
+					u.dryRun = u.dryRun || rule.DryRun
+				}
+			}
+		}
+	}
+	return u
+}
+
+// addressKey returns the key that the rules make of an address, or of another notation of such a key. ok is false for
+// any other text.
+func (u *limitUse) addressKey(text string) (key string, ok bool) {
+	if addr, err := netip.ParseAddr(text); err == nil {
+		return u.client.Key(addr), true
+	}
+	if withPort, err := netip.ParseAddrPort(text); err == nil {
+		return u.client.Key(withPort.Addr()), true
+	}
+	network, err := netip.ParsePrefix(text)
+	key = u.client.Key(network.Addr())
+	return key, err == nil && (network.IsSingleIP() || network.Masked().String() == key)
+}
+
+// normalize returns o with the addresses in its key or first parts written as the rules write them.
+func (u *limitUse) normalize(o spec.Override) spec.Override {
+	written := partsOfTarget(&o)
+	normal := slices.Clone(written)
+	for i, part := range written {
+		if key, ok := u.addressKey(part); ok {
+			normal[i] = key
+		}
+	}
+	switch {
+	case slices.Equal(normal, written):
+	case o.Key != "":
+		o.Key = jatah.Key(normal...)
+	default:
+		o.Prefix = jatah.KeyPrefix(normal...)
+	}
+	return o
+}
+
+// partsOfTarget returns the parts of the key, or the first parts. A text prefix has none.
+func partsOfTarget(o *spec.Override) []string {
+	if o.Key != "" {
+		return inspect.SplitKey(o.Key)
+	}
+	parts, _ := keys.SplitPrefix(o.Prefix)
+	return parts
+}
+
+// normalKey returns a key as the rules of a limit write it. The limit may be "".
+func (h *Handler) normalKey(limit, key string) string {
+	use := h.useOf(limit)
+	return use.normalize(spec.Override{Key: key}).Key
+}
+
+// A change is an override or a reset that is about to be made.
+type change struct {
+	target   spec.Override // with the key or prefix to change
+	baseline *inspect.Baseline
+	warnings []string
+}
+
+// prepareChange chooses the key or prefix that a change is meant for. Callers may use any text as a key, so an address
+// is normalized only if no node has seen it as written, and the limit is known to count normalized addresses.
+func (h *Handler) prepareChange(ctx context.Context, limit string, o spec.Override) *change {
+	use := h.useOf(limit)
+	c := &change{target: o, baseline: h.node.Inspect().Baseline(ctx, limit, o)}
+	if use.dryRun && !use.enforced {
+		c.warnf("All rules that use %s are in dry run, so they deny nobody.", limit)
+	}
+	seen := c.baseline.Seen()
+	if seen && !use.byAddress {
+		return c
+	}
+	if normal := use.normalize(o); normal.Key != o.Key || normal.Prefix != o.Prefix {
+		written, counted := client.Key(partsOfTarget(&o)), client.Key(partsOfTarget(&normal))
+		if b := h.node.Inspect().Baseline(ctx, limit, normal); !seen && (use.byAddress || b.Seen()) {
+			c.target, c.baseline = normal, b
+			c.warnf("Rules count %v as the key %v, so the change applies to that key.", written, counted)
+		} else {
+			c.warnf("Edge rules and the middleware count %v as the key %v. For them, name that key.", written, counted)
+		}
+	}
+	for _, part := range partsOfTarget(&c.target) {
+		_, isKey := use.addressKey(part)
+		network, _ := netip.ParsePrefix(part)
+		isKeyOfRules := isKey && use.byAddress
+		switch {
+		case c.baseline.Seen():
+		case strings.HasSuffix(part, "*"):
+			c.warnf("* is no wildcard. For many keys, use a prefix.")
+		case network.IsValid() && !isKeyOfRules:
+			c.warnf("A key is compared as text, so %s does not cover the addresses in that network.", part)
+		}
+	}
+	return c
+}
+
+func (c *change) warnf(format string, args ...any) {
+	c.warnings = append(c.warnings, parts.Printable(fmt.Sprintf(format, args...)))
+}
+
+// caveats joins the warnings about a change that was made.
+func (h *Handler) caveats(ctx context.Context, c *change, e *inspect.Effect) bodies.Caveats {
+	all := bodies.Caveats{Warnings: append(c.warnings, e.Warnings...), Suggestions: suggestionsOf(e.Suggestions)}
+	if key := c.target.Key; key != "" && !c.target.Block && len(h.ruleSets()) > 0 {
+		for _, ban := range h.bansOf(ctx, key) {
+			if string(ban.Key) == key {
+				all.Warnings = append(all.Warnings, ban.sentence())
+			}
+		}
+	}
+	return all
+}
+
+func suggestionsOf(all []inspect.Suggestion) (out []client.Suggestion) {
+	for _, s := range all {
+		out = append(out, client.Suggestion{Limit: s.Limit, Key: inspect.SplitKey(s.Key)})
+	}
+	return out
+}

@@ -1,0 +1,115 @@
+package httpapi
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/middleware"
+	"github.com/jatah-io/jatah/middleware/clientip"
+)
+
+// Each case makes its changes on a new node, and looks at the last response. A change is an override or a call.
+func TestChangesSayWhatTheyDid(t *testing.T) {
+	const quiet = "" // no warning
+	for _, c := range []struct{ changes, want string }{
+		{`"api","key":"user:initech","block":true`, quiet},
+		{`"api","key":"Initech","block":true`, `the spelling."],"suggestions":[{"limit":"api","key":"user:initech"}]`},
+		{`DELETE /v1/keys?limit=api&key=initech`, `"suggestions":[{"limit":"api","key":"user:initech"}]`},
+		{`GET /v1/explain?key=initech`, `"suggestions":[{"limit":"api","key":"user:initech"}]`},
+		{`"idle","key":"user:initech","block":true`, "No node has seen a request under idle"},
+		{`"all","key":"ann","block":true`, `under the one key \"all\"`},
+		{`"trial","key":"ann","block":true`, "trial is in dry run"},
+		{`"watched","key":"ann","block":true`, "All rules that use watched are in dry run"},
+		{`"api","key":"user:*","block":true`, "no wildcard"},
+
+		{`"edge","key":"::ffff:203.0.113.9","block":true`, `"key":"203.0.113.9"`},
+		{`"edge","key":["2001:DB8:0:1::7","x"],"block":true`, `"key":["2001:db8::/56","x"]`},
+		{`"edge","key":"2001:db8::7","block":true; DELETE /v1/overrides?limit=edge&key=2001:db8::8`, `"removed"`},
+		{`"edge","key":"2001:db8::7","block":true; GET /v1/explain?key=2001:db8::8`, `"verdict":"blocked"`},
+		{`DELETE /v1/keys?limit=edge&key=2001:db8::7`, `{"key":"2001:db8::/56"`},
+		{`"edge","key":"2001:db8::/64","block":true`, "does not cover the addresses"},
+		{`"api","key":"2001:db8::1","block":true`, quiet},                      // a caller uses this very key
+		{`"edge","key":"2001:db8::9","block":true`, "For them, name that key"}, // a caller and a rule differ
+		{`"api","key":"2001:db8::2","block":true`, "For them, name that key"},
+		{`"api","key":"2001:db8::/56","block":true`, "does not cover the addresses"},
+
+		{`"api","prefix":"user:","block":true`, quiet},
+		{`"api","prefix":"usr:","block":true`, "a key with this prefix"},
+		{`"api","key":"user:a","rate":"9/h"; "api","prefix":"user:","block":true`, `does not apply to \"user:a\"`},
+		{`"api","prefix":"user:","block":true; "api","key":"user:initech","rate":"9/h"`, "exempts the key"},
+
+		{`"api","key":"user:initech","rate":"90/h"`, `"before":"5/h, burst 5","after":"90/h, burst 90"}`},
+		{`"api","key":"user:initech","rate":"5/h"`, "had this quota already"},
+		{`"api","key":"pro","rate":"20/h"`, "lowers the key's quota, from 50/h"},
+		{`"api","key":"new","rate":"20/h"`, "name one of: pro"},
+		{`"api","key":"user:initech","rate":"90/h","for":"1h"`, "in debt by 85, and be denied for up to 17h"},
+		{`"api","key":"user:initech","rate":"6/h","for":"1h"`, quiet},
+		{`"daily","key":"ann","rate":"90/d","for":"1h"`, "in debt by 85, and be denied for up to 1d"},
+		{`"child","key":"ann","rate":"90/h"`, "The parent limit all"},
+
+		{`DELETE /v1/keys?limit=api&key=pro`, quiet},
+		{`DELETE /v1/keys?limit=api&key=pro; DELETE /v1/keys?limit=api&key=pro`, "full already"},
+		{`"api","key":"pro","block":true; DELETE /v1/keys?limit=api&key=pro`, "still blocked"},
+		{`"api","key":"pro","block":true; GET /v1/top?limit=api`, `"blocked":true`},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			a := newOnCallAPI(t)
+			var got string
+			for change := range strings.SplitSeq(c.changes, "; ") {
+				method, target, body := "PUT", "/v1/overrides", `{"limit":`+change+"}"
+				if change[0] != '"' {
+					method, target, _ = strings.Cut(change, " ")
+					body = ""
+				}
+				w := a.call(method, target, body)
+				if got = w.Body.String(); w.Code >= 300 {
+					t.Fatalf("%s: %s", change, got)
+				}
+			}
+			if !strings.Contains(got, c.want) || c.want == quiet && strings.Contains(got, "warnings") {
+				t.Errorf("%s:\ngot  %swant %s", c.changes, got, c.want)
+			}
+		})
+	}
+}
+
+func newOnCallAPI(t *testing.T) *api {
+	five := jatah.PerHour(5)
+	a := newAPI(t, Config{},
+		jatah.Limit{Name: "api", Rate: five, Plans: map[string]jatah.Plan{"pro": {Rate: jatah.PerHour(50)}}},
+		jatah.Limit{Name: "trial", Rate: five, DryRun: true}, jatah.Limit{Name: "child", Rate: five, Parent: "all"},
+		jatah.Limit{Name: "daily", Rate: jatah.PerDay(5), Algorithm: jatah.FixedWindow},
+		perHour("all", 1), perHour("idle", 5), perHour("edge", 5), perHour("watched", 5))
+	for _, take := range []string{
+		`"api","key":"user:initech"`, `"api","key":"pro","plan":"pro"`, `"api","key":"2001:db8::1"`,
+		`"child","key":"ann"`, `"edge","key":"2001:db8::9"`,
+	} {
+		a.take(fmt.Sprintf(`{"limit":%s}`, take))
+	}
+	byIP := []middleware.KeyPart{middleware.ByIP}
+	resolver, _ := clientip.New(clientip.Config{IPv6Prefix: 56})
+	rules, err := middleware.New((*jatah.Node)(a.h.node), middleware.Config{Client: resolver, Rules: []middleware.Rule{
+		{When: []middleware.Condition{middleware.Authenticated()}, DryRun: true,
+			Limits: []middleware.RuleLimit{{Limit: "watched", Key: byIP}}},
+		{Limits: []middleware.RuleLimit{{Limit: "edge", Key: byIP}}},
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	a.h.cfg.RuleSets = func() []*middleware.RuleSet { return []*middleware.RuleSet{rules} }
+	return a
+}
+
+func TestAResetNamesABanThatRemains(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newAPI(t, Config{}, perHour("api", 2))
+		a.setRuleSet(banning)
+		a.exhaust("bob")
+		if w := a.call("DELETE", "/v1/keys?limit=api&key=bob&key=x", ""); !strings.Contains(w.Body.String(), "bans") {
+			t.Error(w.Body)
+		}
+	})
+}

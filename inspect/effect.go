@@ -1,0 +1,234 @@
+package inspect
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jatah-io/jatah/bucket"
+	"github.com/jatah-io/jatah/hybrid"
+	"github.com/jatah-io/jatah/hybrid/spec"
+)
+
+// longDebt is how long a debt must last to deserve a warning.
+const longDebt = time.Hour
+
+// Effect says what an override or a reset really did.
+type Effect struct {
+	Before, After string   // the quota of the key; "" for a reset, a block or a prefix
+	Warnings      []string // sentences without control characters
+	Suggestions   []Suggestion
+}
+
+// Baseline is the state of a key or a prefix before a change. Get it from [Node.Baseline], make the change, and then
+// call the method for that change.
+type Baseline struct {
+	node   *Node
+	limit  *hybrid.Limit // nil: the limit has no name or the key is invalid, so there is nothing to say
+	key    *probe        // nil for a prefix
+	recent sightings
+}
+
+// Baseline looks up the Key or Prefix of target under a limit, in the whole cluster. It takes at most a second.
+func (n *Node) Baseline(ctx context.Context, limit string, target spec.Override) *Baseline {
+	b := &Baseline{node: n}
+	l, ok := n.parts.Engine.Lookup(limit)
+	name := target.Key + target.Prefix
+	if !ok || hybrid.CheckKey(name) != nil {
+		return b
+	}
+	b.limit = l
+	if target.Prefix == "" {
+		b.key = b.probe(ctx, name)
+		b.recent.Seen = b.key.InUse
+	} else {
+		ctx, cancel := context.WithTimeout(ctx, lookupTime)
+		defer cancel()
+		b.recent.Seen = len(n.scanAll(ctx, scanRequest{Limit: limit, Prefix: name, Count: 1}).keys) > 0
+	}
+	if !b.recent.Seen {
+		b.recent = n.collectSightings(ctx, sightingsRequest{Limit: limit, Keys: []string{name}, Prefix: b.key == nil})
+	}
+	return b
+}
+
+// Seen reports whether the key is in use, among the top keys, or in the denial history.
+func (b *Baseline) Seen() bool { return b.recent.Seen }
+
+func (b *Baseline) probe(ctx context.Context, key string) *probe {
+	ctx, cancel := context.WithTimeout(ctx, lookupTime)
+	defer cancel()
+	k := new(probe)
+	k.Limit, k.Key = b.limit.Current().Name, key
+	k.run(ctx, b.node)
+	return k
+}
+
+// AfterReset describes the effect of resetting the key.
+func (b *Baseline) AfterReset() (e Effect) {
+	if b.key == nil {
+		return e
+	}
+	var t text
+	e.Suggestions = b.tellUnseen(&t)
+	knownFull := !b.key.InUse && !b.key.Unresponsive && b.limit.Current().Mode != spec.Split // a peek sees one share
+	if b.Seen() && knownFull {
+		t.addf("The key was full already, so the reset changed nothing.")
+	}
+	b.key.tellStillDenied(&t)
+	e.Warnings = t
+	return e
+}
+
+// AfterOverride describes the effect of o, which was set for the key or prefix.
+func (b *Baseline) AfterOverride(ctx context.Context, o spec.Override) (e Effect) {
+	if b.limit == nil {
+		return e
+	}
+	var t text
+	if l := b.limit.Current(); l.DryRun {
+		t.addf("%s is in dry run, so it denies nobody. Turn off dry_run to enforce this.", l.Name)
+	}
+	e.Suggestions = b.tellUnseen(&t)
+	switch {
+	case b.key == nil:
+		b.tellShadows(&t, &o)
+	case !o.Block:
+		after := b.probe(ctx, o.Key)
+		if b.key.applied != nil && after.applied != nil { // otherwise the limit was removed meanwhile
+			e.Before, e.After = b.key.Quota, after.Quota
+			b.tellQuotaChange(&t, &o, after)
+			after.tellStillDenied(&t)
+		}
+	}
+	e.Warnings = t
+	return e
+}
+
+// tellUnseen warns if no member knows the target, and then returns the keys that may have been meant.
+func (b *Baseline) tellUnseen(t *text) []Suggestion {
+	if b.Seen() {
+		return nil
+	}
+	name := b.limit.Current().Name
+	switch {
+	case !b.recent.LimitUsed && len(b.recent.missing) == 0:
+		t.addf("No node has seen a request under %s since its start. Check that a rule or a caller uses this limit.",
+			name)
+	case b.key == nil:
+		b.recent.tellUnseen(t, "a key with this prefix under "+name)
+	default:
+		b.recent.tellUnseen(t, "this key under "+name)
+	}
+	isChild := func(s spec.Spec) bool { return s.Parent == name }
+	if b.key != nil && b.key.Key != name && slices.ContainsFunc(b.node.parts.Engine.Specs(), isChild) {
+		t.addf("As a parent, %s counts all requests of its children under the one key %q.", name, name)
+	}
+	return b.recent.Similar
+}
+
+// tellShadows warns of the overrides that win over o, which has a prefix.
+func (b *Baseline) tellShadows(t *text, o *spec.Override) {
+	var winners []string
+	for other := range b.node.liveOverrides(b.limit.Current().Name) {
+		narrower := other.Prefix != o.Prefix && strings.HasPrefix(other.Key+other.Prefix, o.Prefix)
+		agrees := o.Block && other.Block
+		competes := other.Block || spec.OnlySetsDay(o) == spec.OnlySetsDay(&other.Override)
+		if narrower && competes && !agrees && b.limit.CheckEffect(other.Override) == nil {
+			winners = append(winners, targetText(&other.Override))
+		}
+	}
+	if len(winners) > 0 {
+		t.addf("An override for a key or a longer prefix wins, so this does not apply to %s.", list(winners))
+	}
+}
+
+// tellStillDenied names what denies a key whatever its own balance is.
+func (k *probe) tellStillDenied(t *text) {
+	if k.Blocked && !k.DryRun {
+		t.addf("The key is still blocked. %s", overrideText(k.Override, time.Now()))
+	}
+	if k.parentWait > 0 {
+		t.addf("The parent limit %s, which all keys share, still denies the key.", k.parent)
+	}
+}
+
+// tellQuotaChange warns of an override of one key that does not help the key, or not for long.
+func (b *Baseline) tellQuotaChange(t *text, o *spec.Override, after *probe) {
+	before, limit := b.key, b.limit.Current()
+	if before.Blocked && before.Override.Prefix != "" && !after.Blocked {
+		t.addf("This exempts the key from the block%s.", scopeText(before.Override))
+	}
+	movesEnd := before.Source == FromOverride && !before.quotaBy.Until.Equal(o.Until)
+	planIsUnknown := before.Source == FromLimit && (!before.InUse || before.Unresponsive)
+	switch {
+	case allowsLess(after.applied, before.applied):
+		t.addf("This lowers the key's quota, from %s to %s.", before.Quota, after.Quota)
+	case before.Quota == after.Quota && !before.Blocked && !movesEnd:
+		t.addf("The key had this quota already.")
+	case planIsUnknown && !spec.OnlySetsDay(o) && o.Plan == "":
+		higher := slices.DeleteFunc(slices.Sorted(maps.Keys(limit.Plans)), func(name string) bool {
+			plan, err := limit.Under(limit.Plans[name])
+			return err != nil || !allowsLess(after.applied, &plan)
+		})
+		if len(higher) > 0 {
+			t.addf("The key's plan is not known now. This lowers its quota if its requests name one of: %s.",
+				strings.Join(higher, ", "))
+		}
+	}
+	later := before.applied
+	if before.Source == FromOverride && before.quotaBy.Key != "" { // it was replaced, and does not come back
+		later = limit
+	}
+	if debt, lasts := debtAfter(after.applied, later); !o.Until.IsZero() && lasts > longDebt {
+		t.addf("The key keeps its usage when the override ends. Under %s, it can then be in debt by %d, and be "+
+			"denied for up to %s. To avoid that, reset the key then.", quotaText(later), debt, spanText(lasts))
+	}
+}
+
+// ratePairs calls each with the rates of two quotas of one limit that correspond to each other.
+func ratePairs(a, b *spec.Spec, each func(ofA, ofB bucket.Rate, only bool)) {
+	as, bs := spec.RatesOf(spec.DefaultPlan(*a)), spec.RatesOf(spec.DefaultPlan(*b))
+	only := len(as) == 1 && len(bs) == 1
+	for _, ofA := range as {
+		for _, ofB := range bs {
+			if only || ofA.Per == ofB.Per {
+				each(ofA, ofB, only)
+			}
+		}
+	}
+}
+
+// allowsLess reports whether a has a lower burst or any lower rate than b.
+func allowsLess(a, b *spec.Spec) bool {
+	less := a.Capacity() < b.Capacity()
+	ratePairs(a, b, func(ofA, ofB bucket.Rate, _ bool) {
+		less = less || float64(ofA.Count)*float64(ofB.Per) < float64(ofB.Count)*float64(ofA.Per)
+	})
+	return less
+}
+
+// debtAfter returns the longest debt of a key that has used all of one quota and then gets another. A window forgets
+// the debt when it ends, but a bucket must refill it.
+func debtAfter(first, then *spec.Spec) (debt int64, lasts time.Duration) {
+	const century = 100 * 365 * 24 * time.Hour // avoids an overflow
+	ratePairs(first, then, func(high, low bucket.Rate, only bool) {
+		excess := high.Count - low.Count
+		if only {
+			excess = first.Capacity() - then.Capacity()
+		}
+		if excess <= 0 || low.Count == 0 {
+			return
+		}
+		wait := low.Per
+		if then.Algorithm == spec.TokenBucket || then.Algorithm == spec.LeakyBucket {
+			wait = time.Duration(min(float64(excess)*float64(low.Per)/float64(low.Count), float64(century)))
+		}
+		if wait > lasts {
+			debt, lasts = excess, wait
+		}
+	})
+	return debt, lasts
+}
