@@ -92,7 +92,7 @@ func newOnCallAPI(t *testing.T) *api {
 	byIP := []middleware.KeyPart{middleware.ByIP}
 	resolver, _ := clientip.New(clientip.Config{IPv6Prefix: 56})
 	rules, err := middleware.New((*jatah.Node)(a.h.node), middleware.Config{Client: resolver, Rules: []middleware.Rule{
-		{When: []middleware.Condition{middleware.Authenticated()}, DryRun: true,
+		{When: []middleware.Condition{middleware.Method("POST")}, DryRun: true,
 			Limits: []middleware.RuleLimit{{Limit: "watched", Key: byIP}}},
 		{Limits: []middleware.RuleLimit{{Limit: "edge", Key: byIP}}},
 	}})
