@@ -61,7 +61,7 @@ func TestTheHandlerGetsTheBodyAgain(t *testing.T) {
 		length := r.ContentLength
 		q := e.RequestOf(r)
 		for range rng.IntN(3) { // several costs of one request
-			_, _ = middleware.Body("rows").Within(int64(1+rng.IntN(250))).Per(1, middleware.Bounds{Max: 5})(q)
+			_, _ = middleware.Body("rows").Within(int64(1+rng.IntN(250))).Per(1, middleware.Bounds{Max: 5}).Of(q)
 		}
 		again, err := io.ReadAll(r.Body)
 		if !bytes.Equal(again, data) || broken != errors.Is(err, errBroken) || r.ContentLength != length {
@@ -84,7 +84,7 @@ func TestNoMoreOfABodyIsReadThanSaid(t *testing.T) {
 	r.Body = counted
 	if c, err := middleware.Body("rows").
 		Within(1000).
-		Per(1, middleware.Bounds{Max: 9})(
+		Per(1, middleware.Bounds{Max: 9}).Of(
 		e.RequestOf(r),
 	); !errors.Is(err, middleware.ErrRequest) {
 		t.Errorf("costs %d, %v", c, err)
@@ -94,7 +94,7 @@ func TestNoMoreOfABodyIsReadThanSaid(t *testing.T) {
 	}
 	r.ContentLength, counted.n = 1001, 0
 	r.Body = counted
-	_, _ = middleware.Body("rows").Within(1000).Per(1, middleware.Bounds{Max: 9})(e.RequestOf(r))
+	_, _ = middleware.Body("rows").Within(1000).Per(1, middleware.Bounds{Max: 9}).Of(e.RequestOf(r))
 	if counted.n > 0 {
 		t.Errorf("%d bytes were read of a body that says it is too long", counted.n)
 	}
@@ -114,7 +114,7 @@ func (c *counting) Close() error               { return nil }
 func TestAClosedBodyIsNotRead(t *testing.T) {
 	e := emptyRuleSet(t)
 	r := httptest.NewRequest("POST", "/", strings.NewReader(`{"rows":1}`))
-	_, _ = middleware.Body("rows").Per(1, middleware.Bounds{})(e.RequestOf(r))
+	_, _ = middleware.Body("rows").Per(1, middleware.Bounds{}).Of(e.RequestOf(r))
 	r.Body.Close()
 	if n, err := r.Body.Read(make([]byte, 8)); n != 0 || !errors.Is(err, http.ErrBodyReadAfterClose) {
 		t.Errorf("%d bytes, %v", n, err)
@@ -126,7 +126,7 @@ func TestABodyIsClosedWhileItIsRead(t *testing.T) {
 	e := emptyRuleSet(t)
 	for range 200 {
 		r := httptest.NewRequest("POST", "/", strings.NewReader(`{"rows":1}`))
-		_, _ = middleware.Body("rows").Per(1, middleware.Bounds{})(e.RequestOf(r))
+		_, _ = middleware.Body("rows").Per(1, middleware.Bounds{}).Of(e.RequestOf(r))
 		var wait sync.WaitGroup
 		wait.Go(func() { _, _ = io.ReadAll(r.Body) })
 		wait.Go(func() { r.Body.Close() })
@@ -140,7 +140,7 @@ func overHTTP(t *testing.T) *httptest.Server {
 	cost := middleware.Body("rows").Per(500, middleware.Bounds{Max: 100})
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		length := r.ContentLength
-		c, err := cost(e.RequestOf(r))
+		c, err := cost.Of(e.RequestOf(r))
 		body, bad := io.ReadAll(r.Body)
 		fmt.Fprintf(w, "cost %d, rejected %v, length %d, %d bytes, %v, trailer %s\n",
 			c, err != nil, length, len(body), bad, r.Trailer.Get("Sum"))

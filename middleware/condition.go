@@ -9,33 +9,42 @@ import (
 	"github.com/jatah-io/jatah/internal/web/syntax"
 )
 
-// Condition reports whether a rule matches a request. It is called concurrently, and once for each variant of
-// the request.
-type Condition func(*Request) bool
+// A Condition selects the requests that a rule matches. To write your own, use [ConditionFunc].
+type Condition struct {
+	holds func(*Request) bool
+	term  term
+}
+
+// ConditionFunc returns a Condition that calls f. f is called concurrently, and once for each variant of the request.
+func ConditionFunc(f func(*Request) bool) Condition {
+	if f == nil {
+		return Condition{}
+	}
+	return Condition{term: term{kind: unknown}, holds: f}
+}
+
+// Matches reports whether q meets the condition. It lets your own function build on another condition.
+func (c Condition) Matches(q *Request) bool { return c.holds(q) }
 
 // Anonymous matches requests without an account.
 func Anonymous() Condition {
-	t := &term{kind: isNot, terms: []*term{{kind: hasAccount}}}
-	t.holds = func(q *Request) bool { return q.Account == "" }
-	return t.condition
+	t := term{kind: isNot, terms: []term{{kind: hasAccount}}}
+	return Condition{term: t, holds: func(q *Request) bool { return q.Account == "" }}
 }
 
 // Authenticated matches requests with an account. It needs Config.Account.
 func Authenticated() Condition {
-	t := &term{kind: hasAccount}
-	t.holds = func(q *Request) bool { return q.Account != "" }
-	return t.condition
+	return Condition{term: term{kind: hasAccount}, holds: func(q *Request) bool { return q.Account != "" }}
 }
 
 // HasHeader matches if the header is present and not empty.
 func HasHeader(name string) Condition {
 	name = http.CanonicalHeaderKey(name)
 	t := newTerm(hasHeader, syntax.CheckHeader, name)
-	t.holds = func(q *Request) bool {
+	return Condition{term: t, holds: func(q *Request) bool {
 		q.freePreflight = q.freePreflight && name != preflightHeader
 		return q.someLine(name, func(line string) bool { return line != "" })
-	}
-	return t.condition
+	}}
 }
 
 // HeaderIs matches if a line of the header equals value. Unless the match exempts the request, it also ignores case,
@@ -45,7 +54,7 @@ func HeaderIs(name, value string) Condition {
 	plain := plainValue(name, value)
 	t := newTerm(hasHeader, syntax.CheckHeader, name)
 	t.equals = &value
-	t.holds = func(q *Request) bool {
+	return Condition{term: t, holds: func(q *Request) bool {
 		holds := q.someLine(name, func(line string) bool {
 			if line == value {
 				return true
@@ -57,15 +66,13 @@ func HeaderIs(name, value string) Condition {
 			q.freePreflight = false
 		}
 		return holds
-	}
-	return t.condition
+	}}
 }
 
 // HasCookie matches if the cookie is present and not empty.
 func HasCookie(name string) Condition {
 	t := newTerm(hasCookie, syntax.CheckCookie, name)
-	t.holds = func(q *Request) bool { return q.hasCookie(name) }
-	return t.condition
+	return Condition{term: t, holds: func(q *Request) bool { return q.hasCookie(name) }}
 }
 
 // Method matches the given methods. GET includes HEAD. With OPTIONS, the rule also counts CORS preflights.
@@ -82,11 +89,10 @@ func Method(methods ...string) Condition {
 		methods = append(methods, http.MethodHead)
 	}
 	t := newTerm(hasMethod, syntax.CheckMethod, methods...)
-	t.holds = func(q *Request) bool {
+	return Condition{term: t, holds: func(q *Request) bool {
 		q.freePreflight = q.freePreflight && !slices.Contains(methods, http.MethodOptions)
 		return slices.Contains(methods, q.method())
-	}
-	return t.condition
+	}}
 }
 
 // Path matches the given patterns. /api/* matches /api and everything below it. Any other * matches one element.
@@ -98,7 +104,7 @@ func Method(methods ...string) Condition {
 // request gets 400. To allow encoded slashes, list both forms: Path("/projects/*/export", "/projects/*/*/export").
 func Path(patterns ...string) Condition {
 	t := newTerm(hasPath, syntax.CheckPath, patterns...)
-	t.holds = func(q *Request) bool {
+	return Condition{term: t, holds: func(q *Request) bool {
 		p := q.path()
 		for _, pattern := range patterns {
 			if q.under(pattern, p) {
@@ -106,31 +112,29 @@ func Path(patterns ...string) Condition {
 			}
 		}
 		return false
-	}
-	return t.condition
+	}}
 }
 
 // Not matches if the condition does not.
 func Not(c Condition) Condition {
-	inner := termOfCondition(c)
-	t := &term{kind: isNot, terms: []*term{inner}}
-	t.holds = func(q *Request) bool {
+	t := term{kind: isNot, terms: []term{c.term}}
+	return Condition{term: t, holds: func(q *Request) bool {
 		q.exempting = !q.exempting
-		holds := inner.holds(q)
+		holds := c.holds(q)
 		q.exempting = !q.exempting
 		return !holds
-	}
-	return t.condition
+	}}
 }
 
 // Any matches if at least one condition does.
 func Any(cs ...Condition) Condition {
-	t := &term{kind: isAny}
+	t := term{kind: isAny}
+	var tests []func(*Request) bool
 	for _, c := range cs {
-		t.terms = append(t.terms, termOfCondition(c))
+		t.terms = append(t.terms, c.term)
+		tests = append(tests, c.holds)
 	}
-	t.holds = func(q *Request) bool {
-		return slices.ContainsFunc(t.terms, func(inner *term) bool { return inner.holds(q) })
-	}
-	return t.condition
+	return Condition{term: t, holds: func(q *Request) bool {
+		return slices.ContainsFunc(tests, func(holds func(*Request) bool) bool { return holds(q) })
+	}}
 }

@@ -38,7 +38,7 @@ func TestPaths(t *testing.T) {
 		} {
 			r := request("GET", "/", someone)
 			r.URL.Path = c.path
-			if got := middleware.Path(c.pattern)(e.RequestOf(r)); got != c.want {
+			if got := middleware.Path(c.pattern).Matches(e.RequestOf(r)); got != c.want {
 				t.Errorf("%s for %s: %v, want %v", c.pattern, c.path, got, c.want)
 			}
 		}
@@ -46,7 +46,8 @@ func TestPaths(t *testing.T) {
 }
 
 func TestConditions(t *testing.T) {
-	yes, no := func(*middleware.Request) bool { return true }, func(*middleware.Request) bool { return false }
+	yes := middleware.ConditionFunc(func(*middleware.Request) bool { return true })
+	no := middleware.ConditionFunc(func(*middleware.Request) bool { return false })
 	inBubble(t, nil, func(t *testing.T, node *jatah.Node) {
 		e := mustNew(t, node, middleware.Config{Account: byHeader})
 		q := e.RequestOf(request("HEAD", "/", someone, "Tier", "free", "Tier", "gold", "Cookie", "sid=7; empty=",
@@ -54,21 +55,21 @@ func TestConditions(t *testing.T) {
 		for name, c := range map[string]struct {
 			got, want bool
 		}{
-			"HEAD is GET":      {middleware.Method("GET", "POST")(q), true},
-			"HEAD is no POST":  {middleware.Method("POST")(q), false},
-			"a header":         {middleware.HasHeader("tier")(q), true},
-			"no header":        {middleware.HasHeader("X-None")(q), false},
-			"second line":      {middleware.HeaderIs("Tier", "gold")(q), true},
-			"another value":    {middleware.HeaderIs("Tier", "go")(q), false},
-			"a cookie":         {middleware.HasCookie("sid")(q), true},
-			"an empty cookie":  {middleware.HasCookie("empty")(q), false},
-			"known":            {middleware.Authenticated()(q), true},
-			"not unknown":      {middleware.Anonymous()(q), false},
-			"not":              {middleware.Not(yes)(q), false},
-			"any":              {middleware.Any(no, yes)(q), true},
-			"any of none":      {middleware.Any()(q), false},
-			"none of several":  {middleware.Any(no, no)(q), false},
-			"not of something": {middleware.Not(no)(q), true},
+			"HEAD is GET":      {middleware.Method("GET", "POST").Matches(q), true},
+			"HEAD is no POST":  {middleware.Method("POST").Matches(q), false},
+			"a header":         {middleware.HasHeader("tier").Matches(q), true},
+			"no header":        {middleware.HasHeader("X-None").Matches(q), false},
+			"second line":      {middleware.HeaderIs("Tier", "gold").Matches(q), true},
+			"another value":    {middleware.HeaderIs("Tier", "go").Matches(q), false},
+			"a cookie":         {middleware.HasCookie("sid").Matches(q), true},
+			"an empty cookie":  {middleware.HasCookie("empty").Matches(q), false},
+			"known":            {middleware.Authenticated().Matches(q), true},
+			"not unknown":      {middleware.Anonymous().Matches(q), false},
+			"not":              {middleware.Not(yes).Matches(q), false},
+			"any":              {middleware.Any(no, yes).Matches(q), true},
+			"any of none":      {middleware.Any().Matches(q), false},
+			"none of several":  {middleware.Any(no, no).Matches(q), false},
+			"not of something": {middleware.Not(no).Matches(q), true},
 		} {
 			if c.got != c.want {
 				t.Errorf("%s: %v, want %v", name, c.got, c.want)

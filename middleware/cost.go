@@ -10,16 +10,25 @@ import (
 	"github.com/jatah-io/jatah/internal/normalize"
 )
 
-// Cost returns a request's cost in tokens, before the request is served. An error that wraps ErrRequest rejects the
-// request with 400. It is called concurrently.
-type Cost func(*Request) (int64, error)
+// A Cost computes a request's cost in tokens, before the request is served. Use [Fixed], [Field.Per], [Field.Table], or
+// [CostFunc] to write your own.
+type Cost struct {
+	tokens func(*Request) (int64, error) // nil: unset
+	free   bool                          // it is always 0
+	err    error                         // why the constructor's arguments are invalid
+}
+
+// CostFunc returns a Cost that calls f. An error that wraps ErrRequest rejects the request with 400. f is called
+// concurrently.
+func CostFunc(f func(*Request) (int64, error)) Cost { return Cost{tokens: f} }
+
+// Of returns the cost of q. It lets your own function build on another cost.
+func (c Cost) Of(q *Request) (int64, error) { return c.tokens(q) }
 
 // Fixed returns a constant cost. A negative cost counts as 0.
 func Fixed(tokens int64) Cost {
 	tokens = max(0, tokens)
-	t := &term{free: tokens == 0}
-	t.cost = func(*Request) (int64, error) { return tokens, nil }
-	return t.price
+	return Cost{free: tokens == 0, tokens: func(*Request) (int64, error) { return tokens, nil }}
 }
 
 // saturatingAdd adds two non-negative numbers without overflow.
@@ -85,8 +94,7 @@ func (f Field) Per(units int64, b Bounds) Cost {
 		}
 		return (n-1)/units + 1, nil
 	}
-	t := &term{err: cmp.Or(f.check(), b.check())}
-	t.cost = func(q *Request) (int64, error) {
+	return Cost{err: cmp.Or(f.check(), b.check()), tokens: func(q *Request) (int64, error) {
 		v := f.read(q, leaf)
 		switch {
 		case v.err != nil:
@@ -95,8 +103,7 @@ func (f Field) Per(units int64, b Bounds) Cost {
 			return bounded(max(v.cost, b.Missing)), nil
 		}
 		return bounded(v.cost), nil
-	}
-	return t.price
+	}}
 }
 
 // Table looks up the cost by value, as in Query("deep_scan").Table(map[string]int64{"true": 5}). It ignores case and
@@ -120,8 +127,7 @@ func (f Field) Table(costs map[string]int64) Cost {
 		}
 		return most, nil
 	}
-	t := &term{err: f.check()}
-	t.cost = func(q *Request) (int64, error) {
+	return Cost{err: f.check(), tokens: func(q *Request) (int64, error) {
 		v := f.read(q, leaf)
 		switch {
 		case v.err != nil:
@@ -130,8 +136,7 @@ func (f Field) Table(costs map[string]int64) Cost {
 			return max(v.cost, table[""]), nil
 		}
 		return v.cost, nil
-	}
-	return t.price
+	}}
 }
 
 func folded(value string) string { return normalize.Fold(strings.TrimSpace(value)) }

@@ -20,7 +20,7 @@ import (
 // priced returns a request's cost, or the constant rejected for a 400.
 func priced(t *testing.T, e *middleware.RuleSet, cost middleware.Cost, r *http.Request) int64 {
 	t.Helper()
-	c, err := cost(e.RequestOf(r))
+	c, err := cost.Of(e.RequestOf(r))
 	if err == nil && c < 0 {
 		t.Errorf("%s %s costs %d", r.Method, r.URL, c)
 	}
@@ -252,7 +252,7 @@ func TestAPartOfAKeyFromTheBodyIsNoWayAroundTheRule(t *testing.T) {
 	} {
 		r := httptest.NewRequest("POST", "/login", strings.NewReader(body))
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-		got, ok := part(e.RequestOf(r))
+		got, ok := part.Of(e.RequestOf(r))
 		if got != want || !ok {
 			t.Errorf("%s: %q %v, want %q", body, got, ok, want)
 		}
@@ -302,7 +302,7 @@ func FuzzFieldsOfQueries(f *testing.F) {
 				want = max(want, n)
 			}
 		}
-		c, err := middleware.Query("rows").Per(1, middleware.Bounds{})(e.RequestOf(r))
+		c, err := middleware.Query("rows").Per(1, middleware.Bounds{}).Of(e.RequestOf(r))
 		if err == nil && c < want {
 			t.Fatalf("%q costs %d, and a program may read %d", raw, c, want)
 		}
@@ -321,7 +321,7 @@ func FuzzFieldsOfBodies(f *testing.F) {
 	f.Fuzz(func(t *testing.T, body string) {
 		e := &middleware.RuleSet{}
 		r := httptest.NewRequest("POST", "/", strings.NewReader(body))
-		c, err := middleware.Body("options.rows").Per(1, middleware.Bounds{})(e.RequestOf(r))
+		c, err := middleware.Body("options.rows").Per(1, middleware.Bounds{}).Of(e.RequestOf(r))
 		var v struct {
 			Options struct{ Rows int64 }
 		}

@@ -110,8 +110,8 @@ func (v *Verdict) price() bool {
 		}
 		t.limiter = l
 		t.Cost = 1
-		if u.Plan != nil {
-			t.selectPlan(u.Plan(v.request))
+		if u.Plan.read != nil {
+			t.selectPlan(u.Plan.read(v.request))
 		}
 		if u.Quota != nil {
 			l, v.Err = t.limiter.With(spec.Plan(u.Quota(v.request)))
@@ -153,10 +153,10 @@ func (t *Taken) selectPlan(plan string) {
 
 // price returns the result of cost. Without one, it returns the cost that the limit lists for the path.
 func (q *Request) price(cost Cost, l *node.Limiter) (int64, error) {
-	if cost == nil {
+	if cost.tokens == nil {
 		return q.listedCost(l)
 	}
-	tokens, err := cost(q)
+	tokens, err := cost.tokens(q)
 	if err == nil && tokens < 0 {
 		err = fmt.Errorf("%w: a cost of %d", ErrRequest, tokens)
 	}

@@ -64,7 +64,7 @@ func decide(t *testing.T, e *middleware.RuleSet, r *http.Request) *middleware.Ve
 const someone = "203.0.113.7:4711"
 
 // byHeader trusts a header, as a test may.
-func byHeader(q *middleware.Request) string { return q.Header.Get("Test-Account") }
+var byHeader = middleware.SourceFunc(func(q *middleware.Request) string { return q.Header.Get("Test-Account") })
 
 func TestTheFirstRuleThatIsForARequestDecides(t *testing.T) {
 	limits := []jatah.Limit{
@@ -246,8 +246,8 @@ func TestACostThatCannotBeReadIsABadRequest(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(3)}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		for _, cost := range []middleware.Cost{
-			func(*middleware.Request) (int64, error) { return 0, middleware.ErrRequest },
-			func(*middleware.Request) (int64, error) { return -1, nil },
+			middleware.CostFunc(func(*middleware.Request) (int64, error) { return 0, middleware.ErrRequest }),
+			middleware.CostFunc(func(*middleware.Request) (int64, error) { return -1, nil }),
 		} {
 			e := mustNew(t, node, middleware.Config{
 				FailOpen: true,
@@ -267,7 +267,7 @@ func TestPlansAndCostsOfPaths(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerMinute(10), Costs: map[string]int64{"/export": 10},
 		Plans: map[string]jatah.Plan{"gold": {Rate: jatah.PerMinute(1000)}}}}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
-		plan := func(q *middleware.Request) string { return q.Header.Get("Plan") }
+		plan := middleware.SourceFunc(func(q *middleware.Request) string { return q.Header.Get("Plan") })
 		e := mustNew(t, node, middleware.Config{
 			Account: byHeader,
 			Rules: []middleware.Rule{
@@ -409,7 +409,7 @@ func TestDenialsAreLoggedAtMostOnceASecond(t *testing.T) {
 // An empty key part must not bypass its rule.
 func TestAnEmptyPartIsAKey(t *testing.T) {
 	limits := []jatah.Limit{{Name: "api", Rate: jatah.PerHour(1)}}
-	empty := func(*middleware.Request) (string, bool) { return "", true }
+	empty := middleware.KeyPartFunc(func(*middleware.Request) (string, bool) { return "", true })
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		for name, key := range map[string][]middleware.KeyPart{"one": {empty}, "two": {empty, empty}} {
 			e := mustNew(t, node,

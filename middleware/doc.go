@@ -13,6 +13,8 @@
 // The first rule whose conditions hold and whose key parts are all present decides. A rule without limits exempts the
 // request, and requests that match no rule are allowed.
 //
+// To use your own function in a rule, wrap it in [ConditionFunc], [KeyPartFunc], [CostFunc] or [SourceFunc].
+//
 // [RuleSet.Middleware] wraps a net/http handler. Other protocols, such as forward auth and gRPC, call [RuleSet.Decide]
 // and settle the [Verdict] when the request has ended.
 //

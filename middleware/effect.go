@@ -11,36 +11,18 @@ import (
 
 // This file finds settings that can have no effect. They are errors, or warnings if they can be legitimate.
 
-// checkHeaderSource checks a source of accounts or plans, which may be nil. It returns the function to call.
-func (rs *RuleSet) checkHeaderSource(f func(*Request) string) (func(*Request) string, error) {
-	t := termOfText(f)
-	if t.kind == hasHeader && !rs.client.TrustsAny() {
-		return nil, errors.New("the header " + t.values[0] + " is read only from a trusted proxy, and none is trusted: " +
-			"name your proxies in Config.Client (trusted_proxies)")
-	}
-	return t.text, t.err
-}
-
-// inspectLimit checks the functions of u, replaces them with those of their terms, and adds its key to r.needs.
-func (rs *RuleSet) inspectLimit(r *rule, u *RuleLimit, l *node.Limiter) (err error) {
-	u.Key = slices.Clone(u.Key)
-	for i, part := range u.Key {
-		t := termOfPart(part)
-		r.needs = append(r.needs, t)
-		u.Key[i] = t.part
-	}
-	if u.Plan, err = rs.checkHeaderSource(u.Plan); err != nil {
+// checkLimit checks the plan and the cost of u, whose limiter is l.
+func (rs *RuleSet) checkLimit(r *rule, u *RuleLimit, l *node.Limiter) error {
+	if err := u.Plan.check(rs.client); err != nil {
 		return err
 	}
-	if u.Plan != nil && len(l.Limit().Plans) == 0 { // it may get some later
+	if u.Plan.read != nil && len(l.Limit().Plans) == 0 { // it may get some later
 		rs.log.Warn("a rule selects a plan, but its limit has no plans", "rule", r.Name, "limit", u.Limit)
 	}
-	cost := termOfCost(u.Cost)
-	u.Cost = cost.cost
-	if cost.free && len(u.After) == 0 { // it still denies keys that are blocked
+	if u.Cost.free && len(u.After) == 0 { // it still denies keys that are blocked
 		rs.log.Warn("a rule has the cost 0, so it never uses up its limit", "rule", r.Name, "limit", u.Limit)
 	}
-	return cost.err
+	return u.Cost.err
 }
 
 // checkEffect rejects a rule that can never match, and settings of a rule that denies nothing.
@@ -53,15 +35,15 @@ func (rs *RuleSet) checkEffect(r *rule) error {
 			return err
 		}
 	}
-	if rs.cfg.Account == nil && slices.ContainsFunc(r.needs, (*term).usesAccount) {
-		if r.requires(&term{kind: hasAccount}) {
+	if rs.cfg.Account.read == nil && slices.ContainsFunc(r.needs, term.usesAccount) {
+		if r.requires(term{kind: hasAccount}) {
 			return errors.New("it never matches, because it needs an account and all requests are anonymous: " +
 				"set Config.Account (account_header)")
 		}
 		rs.log.Warn("a rule tests for an account, but all requests are anonymous: set Config.Account (account_header)",
 			"rule", r.Name)
 	}
-	if slices.ContainsFunc(r.needs, r.excludes) || r.excludes(&term{kind: always}) {
+	if slices.ContainsFunc(r.needs, r.excludes) || r.excludes(term{kind: always}) {
 		return errors.New("it never matches, because its conditions and keys contradict each other: " +
 			"all of them must hold, so list alternatives in one condition")
 	}
@@ -69,16 +51,16 @@ func (rs *RuleSet) checkEffect(r *rule) error {
 }
 
 // requires reports whether every request that the rule matches meets u.
-func (r *rule) requires(u *term) bool {
-	return (&term{kind: always}).implies(u) || slices.ContainsFunc(r.needs, func(t *term) bool { return t.implies(u) })
+func (r *rule) requires(u term) bool {
+	return term{kind: always}.implies(u) || slices.ContainsFunc(r.needs, func(t term) bool { return t.implies(u) })
 }
 
 // excludes reports whether the rule matches no request that meets t.
-func (r *rule) excludes(t *term) bool { return slices.ContainsFunc(r.needs, t.excludes) }
+func (r *rule) excludes(t term) bool { return slices.ContainsFunc(r.needs, t.excludes) }
 
 // warnIfShadowed warns if one of the rules so far matches all requests of r. Request.Only can still select r.
 func (rs *RuleSet) warnIfShadowed(r *rule) {
-	forPreflights := slices.ContainsFunc(r.needs, func(t *term) bool {
+	forPreflights := slices.ContainsFunc(r.needs, func(t term) bool {
 		return slices.Contains(t.values, http.MethodOptions) || slices.Contains(t.values, preflightHeader)
 	})
 	for _, earlier := range rs.rules {
@@ -94,12 +76,12 @@ func (rs *RuleSet) warnIfShadowed(r *rule) {
 // WarnForGRPC logs a warning for each rule that cannot match a gRPC call, which is POST /package.Service/Method. The
 // interceptors of contrib/grpc call it.
 func (rs *RuleSet) WarnForGRPC() {
-	post := &term{kind: hasMethod, values: []string{http.MethodPost}}
+	post := term{kind: hasMethod, values: []string{http.MethodPost}}
 	fitsNoCall := func(pattern string) bool { // "/shop.Orders" lacks the final "/*"
 		elements := strings.Count(strings.TrimSuffix(pattern, "/*"), "/")
 		return elements > 2 || elements < 2 && !strings.HasSuffix(pattern, "/*")
 	}
-	wrongPath := func(t *term) bool { return t.kind == hasPath && every(t.values, fitsNoCall) }
+	wrongPath := func(t term) bool { return t.kind == hasPath && every(t.values, fitsNoCall) }
 	for _, r := range rs.rules {
 		if r.excludes(post) || slices.ContainsFunc(r.needs, wrongPath) {
 			rs.log.Warn("a rule matches no gRPC call, which is always POST /package.Service/Method", "rule", r.Name)

@@ -24,7 +24,7 @@ func TestMisconfigurationsAreReported(t *testing.T) {
 	when := func(c ...m.Condition) m.Rule { return by(m.ByIP, c...) }
 	costs := func(c m.Cost) m.Config { return rules(charge(m.RuleLimit{Limit: "api", Key: ip, Cost: c})) }
 	accounts := func(r ...m.Rule) m.Config { return m.Config{Account: byHeader, Rules: r} }
-	own := func(*m.Request) bool { panic("New called a function of the application") }
+	own := m.ConditionFunc(func(*m.Request) bool { panic("New called a function of the application") })
 	const shadowed = "WARN.*earlier rule"
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		for i, c := range []struct {
@@ -53,7 +53,8 @@ func TestMisconfigurationsAreReported(t *testing.T) {
 			{"ERR.*not a method", rules(when(m.Method("GET,POST")))},
 			{"ERR.*not a header", rules(by(m.ByHeader("")))},
 			{"ERR.*not a cookie", rules(when(m.Any(m.HasCookie("sid=1"))))},
-			{"ERR.*is nil", rules(when(nil))},
+			{"ERR.*is nil", rules(when(m.Not(m.ConditionFunc(nil))))},
+			{"ERR.*is nil", rules(by(m.KeyPartFunc(nil)))},
 			{"ERR.*no request has the field", rules(by(m.Body("user.").Key()))},
 			{"ERR.*raise Max", costs(m.Query("n").Per(1, m.Bounds{Missing: 5, Max: 2}))},
 			{"ERR.*exempts", rules(m.Rule{DryRun: true})},

@@ -21,8 +21,8 @@ type keyField struct {
 // If a [Body] field has different values in the query and the body, the request is charged to both keys. A field that
 // is repeated within either is rejected with 400. Requests without the field share one key.
 func (f Field) Key() KeyPart {
-	t := &term{kind: always, err: f.check()}
-	t.part = func(q *Request) (string, bool) {
+	t := term{kind: always, err: f.check()}
+	return KeyPart{term: t, read: func(q *Request) (string, bool) {
 		k := q.keyField(f)
 		if k == nil {
 			k = f.readKey(q)
@@ -33,8 +33,7 @@ func (f Field) Key() KeyPart {
 			return "?", true
 		}
 		return cmp.Or(q.oneOf("field", f.name, k.values), "?"), true
-	}
-	return t.keyPart
+	}}
 }
 
 // Value returns the value that [Field.Key] has counted, in lower case and without surrounding spaces. ctx is the

@@ -10,12 +10,33 @@ import (
 	"github.com/jatah-io/jatah/internal/web/syntax"
 )
 
-// A KeyPart returns one part of a key. If ok is false, the rule does not match the request. An empty part with ok true
-// is an ordinary value. It is called concurrently, and once for each variant of the request.
-type KeyPart func(*Request) (part string, ok bool)
+// A KeyPart is one part of a key. A rule does not match a request that lacks one of its parts. To write your own, use
+// [KeyPartFunc].
+type KeyPart struct {
+	read func(*Request) (string, bool)
+	term term
+}
+
+// KeyPartFunc returns a KeyPart that calls f. If ok is false, the request lacks the part. An empty part with ok true is
+// an ordinary value. f is called concurrently, and once for each variant of the request.
+func KeyPartFunc(f func(*Request) (part string, ok bool)) KeyPart {
+	if f == nil {
+		return KeyPart{}
+	}
+	return newPart(unknown, f)
+}
+
+func newPart(kind termKind, read func(*Request) (string, bool)) KeyPart {
+	return KeyPart{term: term{kind: kind}, read: read}
+}
+
+// Of returns the part of q, or false if q lacks it. It lets your own function build on another part.
+func (p KeyPart) Of(q *Request) (part string, ok bool) { return p.read(q) }
 
 // ByAccount is the authenticated account. It needs Config.Account. Anonymous requests do not have this part.
-func ByAccount(q *Request) (string, bool) {
+var ByAccount KeyPart = newPart(hasAccount, byAccount)
+
+func byAccount(q *Request) (string, bool) {
 	q.keyHasAccount = true
 	return q.Account, q.Account != ""
 }
@@ -23,7 +44,9 @@ func ByAccount(q *Request) (string, bool) {
 // ByIP is the client's IP address, or its /64 network for IPv6. By default that is the address of the connection, so
 // behind a proxy, all clients share one key until Config.Client trusts the proxy. Clients without an address share one
 // key too.
-func ByIP(q *Request) (string, bool) {
+var ByIP KeyPart = newPart(always, byIP)
+
+func byIP(q *Request) (string, bool) {
 	q.keyHasAddress = true
 	return q.set.client.Key(q.Client()), true
 }
@@ -36,29 +59,29 @@ func ByIP(q *Request) (string, bool) {
 func ByHeader(name string) KeyPart {
 	name = http.CanonicalHeaderKey(name)
 	t := newTerm(hasHeader, syntax.CheckHeader, name)
-	t.part = func(q *Request) (string, bool) {
+	return KeyPart{term: t, read: func(q *Request) (string, bool) {
 		v := q.headerValue(name)
 		q.freePreflight = q.freePreflight && !mayBeCredential(name, v)
 		return v, v != ""
-	}
-	return t.keyPart
+	}}
 }
 
 // ByCookie is the value of a cookie, such as a session ID, without quotes and escapes. The notes on invented and
 // repeated values in [ByHeader] apply here too.
 func ByCookie(name string) KeyPart {
 	t := newTerm(hasCookie, syntax.CheckCookie, name)
-	t.part = func(q *Request) (string, bool) {
+	return KeyPart{term: t, read: func(q *Request) (string, bool) {
 		v := q.cookie(name)
 		return v, v != ""
-	}
-	return t.keyPart
+	}}
 }
 
 // ByRoute is the matched pattern if the middleware runs inside an http.ServeMux. Otherwise it is [ByMethod] and the
 // path in lower case, without a trailing slash and without a suffix such as .json. If paths contain ids, group them
 // with conditions and [Constant] instead.
-func ByRoute(q *Request) (string, bool) {
+var ByRoute KeyPart = newPart(always, byRoute)
+
+func byRoute(q *Request) (string, bool) {
 	if q.HTTP != nil && q.HTTP.Pattern != "" {
 		return q.HTTP.Pattern, true
 	}
@@ -67,19 +90,19 @@ func ByRoute(q *Request) (string, bool) {
 
 // ByMethod is the method in upper case. HEAD counts as GET. Methods beyond those of net/http share the part OTHER,
 // because a client can invent them.
-func ByMethod(q *Request) (string, bool) { return q.methodKey(), true }
+var ByMethod KeyPart = newPart(always, byMethod)
+
+func byMethod(q *Request) (string, bool) { return q.methodKey(), true }
 
 // Constant is a constant part. It separates keys, or lets all requests share one key.
 func Constant(s string) KeyPart {
-	t := &term{kind: always}
-	t.part = func(*Request) (string, bool) { return s, true }
-	return t.keyPart
+	return newPart(always, func(*Request) (string, bool) { return s, true })
 }
 
 // keyOf joins the parts. It hashes a key that is too long for the node, so a long key cannot evade the limit.
 func keyOf(q *Request, parts []KeyPart) (key string, ok bool) {
 	if len(parts) == 1 {
-		key, ok = parts[0](q)
+		key, ok = parts[0].read(q)
 		if !ok {
 			return "", false
 		}
@@ -89,8 +112,8 @@ func keyOf(q *Request, parts []KeyPart) (key string, ok bool) {
 		key = jatah.Key(key)
 	} else {
 		all := make([]string, len(parts))
-		for i, part := range parts {
-			all[i], ok = part(q)
+		for i := range parts {
+			all[i], ok = parts[i].read(q)
 			if !ok {
 				return "", false
 			}

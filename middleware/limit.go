@@ -12,7 +12,7 @@ import (
 //
 //	handler := middleware.Limit(api, middleware.ByIP)(mux)
 //
-// key selects whose usage counts: [ByIP], [ByHeader]("X-Api-Key"), or your own [KeyPart], such as a function that reads
+// key selects whose usage counts: [ByIP], [ByHeader]("X-Api-Key"), or a [KeyPartFunc] that, for example, reads
 // the user from the request's context. Further parts make a compound key. A request that lacks a part is counted by
 // its IP address instead, so a client cannot evade the limit by omitting a header. Limit panics if no request can
 // have a part. That includes [ByAccount], which needs the Config.Account of a [RuleSet].
@@ -36,7 +36,7 @@ func Limit(l *jatah.Limiter, key KeyPart, more ...KeyPart) func(http.Handler) ht
 	}
 	parts := append([]KeyPart{key}, more...)
 	rules := []Rule{ruleFor("key", parts...)}
-	if slices.ContainsFunc(parts, func(p KeyPart) bool { return termOfPart(p).kind != always }) {
+	if slices.ContainsFunc(parts, func(p KeyPart) bool { return p.term.kind != always }) {
 		// The prefix keeps a header from naming somebody's address.
 		rules = append(rules, ruleFor("no-key", Constant("no-key"), ByIP))
 	}

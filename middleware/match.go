@@ -63,9 +63,9 @@ func (q *Request) find(rules []*rule, buf []Taken) match {
 func (q *Request) conditionsHold(r *rule) (ok bool, err error) {
 	q.exempting = len(r.Limits) == 0
 	defer func() { q.exempting = false }()
-	for _, condition := range r.When {
+	for i := range r.When {
 		q.unclear = nil
-		holds := condition(q)
+		holds := r.When[i].holds(q)
 		if q.unclear != nil {
 			holds = r.strictness() == enforces
 			err = q.unclear

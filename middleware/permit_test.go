@@ -31,7 +31,7 @@ func TestARuleHoldsPermitsUnderThePlanOfTheClient(t *testing.T) {
 		plan := ""
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{{Limit: "flight",
 			Key:  []middleware.KeyPart{middleware.Constant("all")},
-			Plan: func(*middleware.Request) string { return plan }}}}}})
+			Plan: middleware.SourceFunc(func(*middleware.Request) string { return plan })}}}}})
 		h := e.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(time.Second) }))
 		for name, most := range map[string]int64{"pro": 10, "unknown": 2} {
 			plan = name

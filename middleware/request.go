@@ -36,7 +36,6 @@ type Request struct {
 	freePreflight bool // the request is a preflight, and the rule being tried does not count it
 	skippedRule   bool // a rule was skipped for that reason
 	body          *bodyPeek
-	asked         **term // not nil: this is no request, and a term stores itself here
 
 	variants  variants
 	unclear   error // why the condition, key or cost being tried cannot be read
@@ -101,8 +100,8 @@ func rawPath(u *url.URL) string {
 }
 
 func (q *Request) identify() {
-	if q.set.cfg.Account != nil {
-		q.Account = q.set.cfg.Account(q)
+	if q.set.cfg.Account.read != nil {
+		q.Account = q.set.cfg.Account.read(q)
 	}
 }
 

@@ -181,11 +181,13 @@ func TestDenialsAsProblems(t *testing.T) {
 	}
 	inBubble(t, limits, func(t *testing.T, node *jatah.Node) {
 		broken := forAll("api")
-		broken.Cost = func(*middleware.Request) (int64, error) {
+		broken.Cost = middleware.CostFunc(func(*middleware.Request) (int64, error) {
 			return 0, fmt.Errorf("%w: rows is not a number", middleware.ErrRequest)
-		}
+		})
 		odd := forAll("api")
-		odd.Cost = func(*middleware.Request) (int64, error) { return 0, errors.New("secret of the application") }
+		odd.Cost = middleware.CostFunc(func(*middleware.Request) (int64, error) {
+			return 0, errors.New("secret of the application")
+		})
 		rule := func(path string, ruleLimits ...middleware.RuleLimit) middleware.Rule {
 			return middleware.Rule{When: []middleware.Condition{middleware.Path(path)}, Limits: ruleLimits}
 		}

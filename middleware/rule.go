@@ -34,8 +34,8 @@ type Rule struct {
 type RuleLimit struct {
 	// Limit is the limit's name. It must be defined on the node before [New] is called.
 	Limit string
-	// Plan optionally returns the client's plan. For "" or an unknown plan, the limit's default quota applies.
-	Plan func(*Request) string
+	// Plan optionally reads the client's plan. For "" or an unknown plan, the limit's default quota applies.
+	Plan Source
 	// Quota optionally returns the client's own quota, as for [jatah.Limiter.With]. The zero value changes nothing.
 	// An error of With becomes the error of the request's Verdict.
 	Quota func(*Request) jatah.Plan
@@ -74,7 +74,7 @@ type rule struct {
 	ban      *banPolicy
 	warned   *atomic.Bool // warnAddress has logged
 	position int          // in Config.Rules
-	needs    []*term      // what the conditions and the keys require of a request
+	needs    []term       // what the conditions and the keys require of a request
 }
 
 // compiledLimits is what a rule derives from Rule.Limits.
@@ -105,11 +105,9 @@ func (rs *RuleSet) compile(i int, r Rule) (*rule, error) {
 	if c.response == nil {
 		c.response = &rs.cfg.Response
 	}
-	c.When = nil
+	c.When = slices.Clone(r.When)
 	for _, condition := range r.When {
-		t := termOfCondition(condition)
-		c.needs = append(c.needs, t)
-		c.When = append(c.When, t.holds)
+		c.needs = append(c.needs, condition.term)
 	}
 	for _, u := range r.Limits {
 		l := u.limiter
@@ -133,13 +131,17 @@ func (rs *RuleSet) compile(i int, r Rule) (*rule, error) {
 			return nil, fmt.Errorf("%w: rule %q uses the limit %q twice: a request holds one permit; remove one of them",
 				ErrConfig, c.Name, u.Limit)
 		}
-		hasCost := u.Cost != nil || u.Counts != nil || u.After != nil
+		hasCost := u.Cost.tokens != nil || u.Counts != nil || u.After != nil
 		if holdsPermit && hasCost {
 			return nil, fmt.Errorf("%w: rule %q has a cost for the limit %q, "+
 				"which counts requests in flight: remove it", ErrConfig, c.Name, u.Limit)
 		}
-		if err := rs.inspectLimit(c, &u, l); err != nil {
+		if err := rs.checkLimit(c, &u, l); err != nil {
 			return nil, fmt.Errorf("%w: rule %q: %w", ErrConfig, c.Name, err)
+		}
+		u.Key = slices.Clone(u.Key)
+		for _, part := range u.Key {
+			c.needs = append(c.needs, part.term)
 		}
 		c.add(u, l)
 	}

@@ -25,9 +25,9 @@ var ErrConfig = errors.New("middleware: invalid configuration")
 type Config struct {
 	// Rules are tried in order, and the first match decides. Requests that match no rule are allowed.
 	Rules []Rule
-	// Account returns the authenticated account, or "" for an anonymous request. It is called concurrently, once for
-	// each request. If it is nil, everybody is anonymous. See [AccountFromContext] and [AccountFromHeader].
-	Account func(*Request) string
+	// Account reads the authenticated account, once for each request. If it is unset, everybody is anonymous. See
+	// [AccountFromContext] and [AccountFromHeader].
+	Account Source
 	// Client finds the client's address. The default trusts no proxy and uses the connection's address.
 	Client *clientip.Resolver
 	// Response is the default for rules without their own Response.
@@ -106,8 +106,7 @@ func New(n *jatah.Node, cfg Config) (*RuleSet, error) {
 			return nil, err
 		}
 	}
-	var err error
-	if rs.cfg.Account, err = rs.checkHeaderSource(cfg.Account); err != nil {
+	if err := cfg.Account.check(rs.client); err != nil {
 		return nil, fmt.Errorf("%w: Account: %w", ErrConfig, err)
 	}
 	names := map[string]bool{}

@@ -169,7 +169,7 @@ func TestAllLimitsOfARuleAreSettled(t *testing.T) {
 		key := []middleware.KeyPart{middleware.Constant("k")}
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{{Limits: []middleware.RuleLimit{
 			{Limit: "a", Key: key, Counts: middleware.Failures},
-			{Limit: "b", Key: key, Plan: func(*middleware.Request) string { return "pro" },
+			{Limit: "b", Key: key, Plan: middleware.SourceFunc(func(*middleware.Request) string { return "pro" }),
 				After: []middleware.After{middleware.ResponseBytes(1)}},
 			{Limit: "c", Key: key},
 		}}}})

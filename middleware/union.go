@@ -25,8 +25,8 @@ func (q *Request) union(all []match) match {
 			if !ok {
 				l = m.rule.limiters[i] // price will report that the limit is gone
 			}
-			if costs[original] == nil {
-				costs[original] = q.costOnce(original.Cost, l)
+			if costs[original].tokens == nil {
+				costs[original] = q.costOnce(&original.Cost, l)
 			}
 			rl := *original
 			rl.Cost = costs[original]
@@ -47,28 +47,29 @@ func (q *Request) union(all []match) match {
 }
 
 // costOnce memoizes the cost of this request, because computing it may itself iterate over all variants.
-func (q *Request) costOnce(cost Cost, l *node.Limiter) Cost {
-	once := sync.OnceValues(func() (int64, error) { return q.price(cost, l) })
-	return func(*Request) (int64, error) { return once() }
+func (q *Request) costOnce(cost *Cost, l *node.Limiter) Cost {
+	once := sync.OnceValues(func() (int64, error) { return q.price(*cost, l) })
+	return CostFunc(func(*Request) (int64, error) { return once() })
 }
 
 // tighten merges another charge to the same limit and key into rl. The request pays the higher cost, and counts if it
 // counts for either. The plan remains that of rl.
 func (rl *RuleLimit) tighten(other RuleLimit) {
-	cost, counts := rl.Cost, rl.Counts
-	rl.Cost = func(q *Request) (int64, error) {
+	cost, otherCost := rl.Cost.tokens, other.Cost.tokens
+	counts, otherCounts := rl.Counts, other.Counts
+	rl.Cost.tokens = func(q *Request) (int64, error) {
 		a, err := cost(q)
 		if err != nil {
 			return 0, err
 		}
-		b, err := other.Cost(q)
+		b, err := otherCost(q)
 		return max(a, b), err
 	}
 	if len(rl.After) == 0 {
 		rl.After = other.After
 	}
 	rl.Counts = nil
-	if counts != nil && other.Counts != nil {
-		rl.Counts = func(status int) bool { return counts(status) || other.Counts(status) }
+	if counts != nil && otherCounts != nil {
+		rl.Counts = func(status int) bool { return counts(status) || otherCounts(status) }
 	}
 }

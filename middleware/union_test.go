@@ -42,7 +42,7 @@ func TestARuleLimitIsPricedOnceForAllVariants(t *testing.T) {
 		calls := 0
 		e := mustNew(t, node, oneLimit(func(u *middleware.RuleLimit) {
 			u.Key = []middleware.KeyPart{middleware.ByRoute}
-			u.Cost = func(*middleware.Request) (int64, error) { calls++; return 1, nil }
+			u.Cost = middleware.CostFunc(func(*middleware.Request) (int64, error) { calls++; return 1, nil })
 		}))
 		if v := decide(t, e, parseRequest("GET //h/a%5Cb;c/d")); len(v.Takes) != 8 || calls != 1 {
 			t.Errorf("%d keys, priced %d times, want 8 and 1", len(v.Takes), calls)

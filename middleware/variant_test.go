@@ -318,7 +318,7 @@ func TestNoVariantMakesARequestCheap(t *testing.T) {
 		costing := func(c middleware.Cost) *middleware.RuleSet {
 			return mustNew(t, node, oneLimit(func(u *middleware.RuleLimit) { u.Cost = c }))
 		}
-		charges(t, costing(nil), costText, map[string]string{
+		charges(t, costing(middleware.Cost{}), costText, map[string]string{
 			"GET /EXPORT": "50", "GET /export;x": "50", "GET /Export.csv/": "50", "GET /reportall": "40",
 			"GET /Search/a": "5", "GET /search": "5", "GET /exports": "1",
 			"GET /all.csv%20": "30", "GET /all.csv.json": "30", "GET /all": "1",
@@ -370,7 +370,7 @@ func TestTheRulesOfAllVariantsAreChargedOnceOrNotAtAll(t *testing.T) {
 func TestTheVariantsOfARequestAreBounded(t *testing.T) {
 	inBubble(t, perDay(1000, "tried", "login"), func(t *testing.T, node *jatah.Node) {
 		calls := 0
-		count := func(*middleware.Request) bool { calls++; return true }
+		count := middleware.ConditionFunc(func(*middleware.Request) bool { calls++; return true })
 		tried := ruleFor("tried", middleware.Method("PUT"))
 		tried.DryRun = true
 		e := mustNew(t, node,
@@ -387,7 +387,7 @@ func TestTheVariantsOfARequestAreBounded(t *testing.T) {
 func TestALongRequestHasFewerVariants(t *testing.T) {
 	inBubble(t, perDay(1000, "login", "rest"), func(t *testing.T, node *jatah.Node) {
 		calls := 0
-		count := func(*middleware.Request) bool { calls++; return true }
+		count := middleware.ConditionFunc(func(*middleware.Request) bool { calls++; return true })
 		e := mustNew(t, node, middleware.Config{Rules: []middleware.Rule{
 			ruleFor("login", count, middleware.Path("/login")), ruleFor("rest"),
 		}})

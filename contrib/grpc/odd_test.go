@@ -17,10 +17,10 @@ import (
 func TestTheNameOfAMethodIsNotUnescaped(t *testing.T) {
 	node := testnode.Start(t, jatah.Config{}, jatah.Limit{Name: "calls", Rate: jatah.PerDay(100)})
 	var path string
-	notePath := func(q *middleware.Request) bool {
+	notePath := middleware.ConditionFunc(func(q *middleware.Request) bool {
 		path = q.Path
 		return false
-	}
+	})
 	e, err := middleware.New(node,
 		middleware.Config{Rules: []middleware.Rule{{When: []middleware.Condition{notePath}}}})
 	if err != nil {

@@ -51,9 +51,10 @@ func serve(
 	t *testing.T, node *jatah.Node, s *service, rules []middleware.Rule, opts ...grpc.DialOption,
 ) healthpb.HealthClient {
 	t.Helper()
-	e, err := middleware.New(node, middleware.Config{Rules: rules, Account: func(q *middleware.Request) string {
+	account := middleware.SourceFunc(func(q *middleware.Request) string {
 		return q.Header.Get("Test-Account")
-	}})
+	})
+	e, err := middleware.New(node, middleware.Config{Rules: rules, Account: account})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -99,20 +99,20 @@ func headerCondition(text string) middleware.Condition {
 	return middleware.HasHeader(text)
 }
 
-func (u *EdgeLimit) plan() func(*middleware.Request) string {
+func (u *EdgeLimit) plan() middleware.Source {
 	if u.Plan == "" {
-		return nil
+		return middleware.Source{}
 	}
 	if name, ok := strings.CutPrefix(u.Plan, planHeaderPrefix); ok {
 		return middleware.AccountFromHeader(name) // only a trusted proxy may name a plan
 	}
-	return func(*middleware.Request) string { return u.Plan }
+	return middleware.SourceFunc(func(*middleware.Request) string { return u.Plan })
 }
 
 func (c *EdgeCost) cost() middleware.Cost {
 	switch {
 	case c == nil:
-		return nil
+		return middleware.Cost{}
 	case c.Query == "":
 		return middleware.Fixed(c.Tokens)
 	}
