@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
-	"reflect"
 	"slices"
 	"strings"
 
@@ -27,9 +26,6 @@ type limitUse struct {
 }
 
 func (h *Handler) useOf(limit string) (u limitUse) {
-	isByIP := func(part middleware.KeyPart) bool {
-		return reflect.ValueOf(part).Pointer() == reflect.ValueOf(middleware.ByIP).Pointer()
-	}
 	u.client, _ = clientip.New(clientip.Config{}) // the zero Config is valid
 	for _, set := range h.ruleSets() {
 		cfg := set.Config()
@@ -39,7 +35,7 @@ func (h *Handler) useOf(limit string) (u limitUse) {
 		for _, rule := range cfg.Rules {
 			for _, l := range rule.Limits {
 				if l.Limit == limit {
-					u.byAddress = u.byAddress || slices.ContainsFunc(l.Key, isByIP)
+					u.byAddress = u.byAddress || slices.Contains(l.Key, middleware.ByIP)
 					u.enforced = u.enforced || !rule.DryRun
 					u.dryRun = u.dryRun || rule.DryRun
 				}

@@ -22,7 +22,7 @@ type keyField struct {
 // is repeated within either is rejected with 400. Requests without the field share one key.
 func (f Field) Key() KeyPart {
 	t := term{kind: always, err: f.check()}
-	return KeyPart{term: t, read: func(q *Request) (string, bool) {
+	return newPart(t, func(q *Request) (string, bool) {
 		k := q.keyField(f)
 		if k == nil {
 			k = f.readKey(q)
@@ -33,7 +33,7 @@ func (f Field) Key() KeyPart {
 			return "?", true
 		}
 		return cmp.Or(q.oneOf("field", f.name, k.values), "?"), true
-	}}
+	})
 }
 
 // Value returns the value that [Field.Key] has counted, in lower case and without surrounding spaces. ctx is the

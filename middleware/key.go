@@ -11,8 +11,10 @@ import (
 )
 
 // A KeyPart is one part of a key. A rule does not match a request that lacks one of its parts. To write your own, use
-// [KeyPartFunc].
-type KeyPart struct {
+// [KeyPartFunc]. Copies of a KeyPart are equal, so part == ByIP identifies that part.
+type KeyPart struct{ *keyPart }
+
+type keyPart struct {
 	read func(*Request) (string, bool)
 	term term
 }
@@ -23,18 +25,24 @@ func KeyPartFunc(f func(*Request) (part string, ok bool)) KeyPart {
 	if f == nil {
 		return KeyPart{}
 	}
-	return newPart(unknown, f)
+	return newPart(term{kind: unknown}, f)
 }
 
-func newPart(kind termKind, read func(*Request) (string, bool)) KeyPart {
-	return KeyPart{term: term{kind: kind}, read: read}
+func newPart(t term, read func(*Request) (string, bool)) KeyPart { return KeyPart{&keyPart{read, t}} }
+
+// needs returns what the part requires of a request. The part may be unset.
+func (p KeyPart) needs() term {
+	if p.keyPart == nil {
+		return term{kind: unset}
+	}
+	return p.term
 }
 
 // Of returns the part of q, or false if q lacks it. It lets your own function build on another part.
 func (p KeyPart) Of(q *Request) (part string, ok bool) { return p.read(q) }
 
 // ByAccount is the authenticated account. It needs Config.Account. Anonymous requests do not have this part.
-var ByAccount KeyPart = newPart(hasAccount, byAccount)
+var ByAccount KeyPart = newPart(term{kind: hasAccount}, byAccount)
 
 func byAccount(q *Request) (string, bool) {
 	q.keyHasAccount = true
@@ -44,7 +52,7 @@ func byAccount(q *Request) (string, bool) {
 // ByIP is the client's IP address, or its /64 network for IPv6. By default that is the address of the connection, so
 // behind a proxy, all clients share one key until Config.Client trusts the proxy. Clients without an address share one
 // key too.
-var ByIP KeyPart = newPart(always, byIP)
+var ByIP KeyPart = newPart(term{kind: always}, byIP)
 
 func byIP(q *Request) (string, bool) {
 	q.keyHasAddress = true
@@ -59,27 +67,27 @@ func byIP(q *Request) (string, bool) {
 func ByHeader(name string) KeyPart {
 	name = http.CanonicalHeaderKey(name)
 	t := newTerm(hasHeader, syntax.CheckHeader, name)
-	return KeyPart{term: t, read: func(q *Request) (string, bool) {
+	return newPart(t, func(q *Request) (string, bool) {
 		v := q.headerValue(name)
 		q.freePreflight = q.freePreflight && !mayBeCredential(name, v)
 		return v, v != ""
-	}}
+	})
 }
 
 // ByCookie is the value of a cookie, such as a session ID, without quotes and escapes. The notes on invented and
 // repeated values in [ByHeader] apply here too.
 func ByCookie(name string) KeyPart {
 	t := newTerm(hasCookie, syntax.CheckCookie, name)
-	return KeyPart{term: t, read: func(q *Request) (string, bool) {
+	return newPart(t, func(q *Request) (string, bool) {
 		v := q.cookie(name)
 		return v, v != ""
-	}}
+	})
 }
 
 // ByRoute is the matched pattern if the middleware runs inside an http.ServeMux. Otherwise it is [ByMethod] and the
 // path in lower case, without a trailing slash and without a suffix such as .json. If paths contain ids, group them
 // with conditions and [Constant] instead.
-var ByRoute KeyPart = newPart(always, byRoute)
+var ByRoute KeyPart = newPart(term{kind: always}, byRoute)
 
 func byRoute(q *Request) (string, bool) {
 	if q.HTTP != nil && q.HTTP.Pattern != "" {
@@ -90,13 +98,13 @@ func byRoute(q *Request) (string, bool) {
 
 // ByMethod is the method in upper case. HEAD counts as GET. Methods beyond those of net/http share the part OTHER,
 // because a client can invent them.
-var ByMethod KeyPart = newPart(always, byMethod)
+var ByMethod KeyPart = newPart(term{kind: always}, byMethod)
 
 func byMethod(q *Request) (string, bool) { return q.methodKey(), true }
 
 // Constant is a constant part. It separates keys, or lets all requests share one key.
 func Constant(s string) KeyPart {
-	return newPart(always, func(*Request) (string, bool) { return s, true })
+	return newPart(term{kind: always}, func(*Request) (string, bool) { return s, true })
 }
 
 // keyOf joins the parts. It hashes a key that is too long for the node, so a long key cannot evade the limit.

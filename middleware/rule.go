@@ -141,7 +141,7 @@ func (rs *RuleSet) compile(i int, r Rule) (*rule, error) {
 		}
 		u.Key = slices.Clone(u.Key)
 		for _, part := range u.Key {
-			c.needs = append(c.needs, part.term)
+			c.needs = append(c.needs, part.needs())
 		}
 		c.add(u, l)
 	}
