@@ -116,10 +116,9 @@ func (s *siege) start(t *testing.T) {
 		s.secure.RootCAs, s.secure.ServerName = a.Pool(), "127.0.0.1"
 		settings += "tls: {cert_file: n.pem, key_file: n-key.pem}\n"
 	}
-	soft := fmt.Sprintf("GOMEMLIMIT=%dMiB", chartValue(t, `(?m)^goMemLimit: (\d+)MiB`))
 	path, binds := file("jatah.yaml", settings), lastingPorts(t, s.size)
 	for i, bind := range binds {
-		node := launchCommand(t, exec.Command("env", soft, binary, "serve", "--log-format", "json", "--config", path,
+		node := launchCommand(t, exec.Command(binary, "serve", "--log-format", "json", "--config", path,
 			"--expect", fmt.Sprint(s.size),
 			"--node", fmt.Sprint("n", i+1), "--bind", bind, "--join", binds[0], "--state-dir", t.TempDir()))
 		node.http, node.bind = node.waitLog("answering HTTP")["http"].(string), bind
