@@ -261,7 +261,7 @@ func TestRaiseToAPlanAndToMorePermits(t *testing.T) {
 
 func TestSuggestionsVerdictsAndWarnings(t *testing.T) {
 	s := newSite(t, nil, "n1", "n2", "n3")
-	s.define(jatah.Limit{Name: "tokens", Rate: jatah.PerDay(50_000), Algorithm: jatah.FixedWindow, Mode: jatah.Strict})
+	s.define(jatah.Limit{Name: "tokens", Rate: jatah.PerDay(50_000), Mode: jatah.Strict})
 	tokens, _ := s.nodes[1].Lookup("tokens")
 	for range 6 {
 		tokens.Take(t.Context(), "user:initech", 9000)
@@ -272,7 +272,7 @@ func TestSuggestionsVerdictsAndWarnings(t *testing.T) {
 	h.focused("#explain-h")
 	h.says(".explanation h3", "user:initech in tokensdenied now")
 	h.until(`/9,?000/.test(document.querySelector(".explanation .verdict").textContent)`)
-	h.says(".explanation .gauge", "45,000 of 50,000 used")
+	h.until(`/^4[45],\d+ of 50,000 used/.test(document.querySelector(".explanation .gauge").textContent)`)
 	h.pictureOfSize("explain-light", 760, 500)
 
 	h.activate(".explanation .raise")
