@@ -202,7 +202,7 @@ function keyCell(key, limit) {
 	track.setAttribute("aria-hidden", "true");
 	track.append(el("i"));
 	const line = el("span", "line");
-	line.append(keyLink(key, limit), el("span", "chip bad blocked", "blocked"));
+	line.append(keyLink(key, limit), el("span", "chip bad blocked"));
 	th.append(line, track);
 	return th;
 }
@@ -228,7 +228,7 @@ export function denials(limits, go) {
 		},
 		(tr, k) => {
 			tr.querySelector("i").style.width = (100 * k.denied) / list[0].denied + "%";
-			tr.querySelector(".blocked").hidden = !k.blocked;
+			put(tr.querySelector(".blocked"), k.blocked ? "blocked" : "");
 			put(tr.cells[2], count(k.denied));
 		},
 	);
@@ -254,7 +254,7 @@ export function keys(l, which) {
 		(tr, k) => {
 			tr.querySelector(".track").className = "track " + which;
 			tr.querySelector("i").style.width = (100 * k[which]) / most + "%";
-			tr.querySelector(".blocked").hidden = !k.blocked;
+			put(tr.querySelector(".blocked"), k.blocked ? "blocked" : "");
 			const error = k[which + "_error"];
 			put(tr.querySelector(".sum"), count(k[which]) + (error ? " +" + count(error) + " at most" : ""));
 			put(tr.querySelector(".per"), rate(k[which + "_per_second"]));
