@@ -3,6 +3,7 @@ package client_test
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"reflect"
 	"strings"
@@ -22,20 +23,21 @@ func TestADecisionIsWhatTheNodeSays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := cluster(t, client.Config{}, perMinute("api", 100, 20))
 		l := c.Limiter("api")
+		fields := func(d client.Decision) string { return fmt.Sprintf("%#v", d) }
 		want := client.Decision{
 			OK: true, Limit: "api", Key: key("u1"), Cost: 5, Remaining: 15, ResetAfter: 3 * time.Second,
 			Mode: "hybrid", Source: "local",
 		}
-		if d := l.Take(t.Context(), key("u1"), 5); d.Err != nil || !reflect.DeepEqual(d, want) {
+		if d := l.Take(t.Context(), key("u1"), 5); fields(d) != fields(want) {
 			t.Errorf("take: %+v", d)
 		}
 		want.OK, want.Cost, want.RetryAfter = false, 16, 600*time.Millisecond
-		if d := l.Take(t.Context(), key("u1"), 16); d.Err != nil || !reflect.DeepEqual(d, want) {
+		if d := l.Take(t.Context(), key("u1"), 16); fields(d) != fields(want) {
 			t.Errorf("a denial: %+v", d)
 		}
 		want.Cost, want.RetryAfter, want.Reason = 21, client.Never,
 			"the cost 21 exceeds the burst 20; the request can never pass"
-		if d := l.Take(t.Context(), key("u1"), 21); d.Err != nil || !reflect.DeepEqual(d, want) {
+		if d := l.Take(t.Context(), key("u1"), 21); fields(d) != fields(want) {
 			t.Errorf("never: %+v", d)
 		}
 		if d := l.Refund(t.Context(), key("u1"), 2); !d.OK || d.Remaining != 17 {

@@ -48,7 +48,7 @@ func (q *Request) methodOverrides() []string {
 			note(line)
 		}
 	}
-	overrideField.read(q, note)
+	_ = overrideField.read(q, note) // only a body can be unreadable
 	return q.overrides
 }
 

@@ -21,7 +21,7 @@ func lockFile(path string) (*flock.Flock, error) {
 	case !locked:
 		return nil, errLocked
 	case isUnlinked(lock):
-		lock.Close()
+		_ = lock.Close()
 		return nil, errLocked
 	}
 	return lock, nil

@@ -228,7 +228,7 @@ func (d *Dir) lockHolder(f stateFile) (unlock func(), err error) {
 	}
 	return func() {
 		_ = os.Remove(lock.Path()) // an old lock file does no harm
-		lock.Close()
+		_ = lock.Close()
 	}, nil
 }
 

@@ -130,7 +130,7 @@ func notWritable(cause error) error {
 func (d *Dir) Abandon() {
 	close(d.stop)
 	d.done.Wait()
-	d.lock.Close()
+	_ = d.lock.Close()
 }
 
 // Counts returns how often the state was written, and how often a write has failed.
