@@ -29,22 +29,16 @@ type values [fieldCount][]byte
 // format says where the fields are in a line.
 type format struct {
 	name    string
-	pattern *regexp.Regexp     // nil for JSON
-	places  [fieldCount]string // JSON paths, or names of the pattern's groups; "" for a field that the format lacks
+	pattern *regexp.Regexp     // nil for JSON and the combined format
+	places  [fieldCount]string // JSON paths, or names of groups; "" for a field that the format lacks
 }
 
-const inQuotes = `[^"\\]*(?:\\.[^"\\]*)*`
-
-// combined also matches the common format, Apache's vhost_combined, and nginx's main, which adds X-Forwarded-For. The
-// client chooses the account, which may hold spaces and brackets but no bare quote.
-var combined = regexp.MustCompile(`^(?:(?P<host>[\w.-]+):\d+ )?(?P<address>[^ ,]+(?:, ?[^ ,]+)*) - (?P<account>.*?) ` +
-	`\[(?P<time>[^\[\]]+)\] "(?P<path>` + inQuotes + `)" (?P<status>\S+) \S+` +
-	`(?: "(?P<referer>` + inQuotes + `)" "(?P<user_agent>` + inQuotes + `)"(?: "(?P<forwarded>[^"]*)")?)?`)
+const combined = "combined"
 
 // formatsFor returns the format of the options, or the built-in formats.
 func formatsFor(o Options) ([]format, error) {
 	formats := []format{
-		{"combined", combined, [fieldCount]string{"time", "address", "path", "status", "account", "forwarded"}},
+		{combined, nil, [fieldCount]string{"time", "address", "path", "status", "account", "forwarded"}},
 		// Caddy logs a failed request twice. The line of its error log has no "size".
 		{"Caddy", nil, [fieldCount]string{"ts", "request.remote_ip", "request.uri", "status", "user_id",
 			"request.headers." + o.ClientHeader, markerField: "size"}},
@@ -111,6 +105,9 @@ const formatAdvice = `give JSON fields, such as time=ts,address=client.ip, or a 
 // split finds the fields of a line. It fails if the line is not a request in this format.
 func (f *format) split(line []byte, v *values) error {
 	*v = values{}
+	if f.name == combined {
+		return f.splitCombined(line, v)
+	}
 	if f.pattern == nil {
 		return f.splitJSON(line, v)
 	}

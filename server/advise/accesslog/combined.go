@@ -1,0 +1,64 @@
+package accesslog
+
+import (
+	"bytes"
+	"slices"
+)
+
+// combinedNames are the places of the combined format, in the order of a line.
+var combinedNames = [...]string{
+	"host", "address", "account", "time", "path", "status", "referer", "user_agent", "forwarded",
+}
+
+// splitCombined reads this line, and ignores what follows it. A regular expression would be ten times slower.
+//
+//	host:port address - account [time] "request" status size "referer" "user agent" "forwarded"
+//
+// Only Apache's vhost_combined has host:port, and only nginx's main has forwarded. The common format ends after size.
+func (f *format) splitCombined(line []byte, v *values) error {
+	// The client chooses the account, which may hold spaces and brackets but no bare quote.
+	end := bytes.Index(line, []byte(`] "`))
+	start := bytes.LastIndex(line[:max(0, end)], []byte(" ["))
+	if start < 0 {
+		return errNoMatch
+	}
+	address, account, hasAccount := bytes.Cut(line[:start], []byte(" - "))
+	var host []byte
+	if first, second, ok := bytes.Cut(address, []byte(" ")); ok && !bytes.Contains(first, []byte(",")) {
+		if host, _, ok = bytes.Cut(first, []byte(":")); !ok {
+			return errNoMatch // a prefix, as from syslog, or another column
+		}
+		address = second
+	}
+	request, rest := cutQuoted(line[end+1:])
+	status, rest, hasSize := bytes.Cut(bytes.TrimPrefix(rest, []byte(" ")), []byte(" "))
+	if !hasAccount || !hasSize {
+		return errNoMatch
+	}
+	referer, rest := cutQuoted(rest[max(0, bytes.IndexByte(rest, ' ')):])
+	agent, rest := cutQuoted(rest)
+	forwarded, _ := cutQuoted(rest)
+
+	found := [...][]byte{host, address, account, line[start+2 : end], request, status, referer, agent, forwarded}
+	for field, place := range &f.places {
+		if i := slices.Index(combinedNames[:], place); i >= 0 {
+			v[field] = found[i]
+		}
+	}
+	return nil
+}
+
+// cutQuoted returns the quoted text that follows a leading space, with its escapes, and the rest. Without such a
+// text, both are nil.
+func cutQuoted(b []byte) (text, rest []byte) {
+	b, ok := bytes.CutPrefix(b, []byte(` "`))
+	for i := 0; ok && i < len(b); i++ {
+		switch b[i] {
+		case '\\':
+			i++
+		case '"':
+			return b[:i], b[i+1:]
+		}
+	}
+	return nil, nil
+}
