@@ -91,6 +91,7 @@ func (b *Baseline) AfterOverride(ctx context.Context, o spec.Override) (e Effect
 	if l := b.limit.Current(); l.DryRun {
 		t.addf("%s is in dry run, so it denies nobody. Turn off dry_run to enforce this.", l.Name)
 	}
+	b.node.tellUnreached(&t)
 	e.Suggestions = b.tellUnseen(&t)
 	switch {
 	case b.key == nil:
@@ -105,6 +106,24 @@ func (b *Baseline) AfterOverride(ctx context.Context, o spec.Override) (e Effect
 	}
 	e.Warnings = t
 	return e
+}
+
+// tellUnreached names the members that may still decide requests without a new override.
+func (n *Node) tellUnreached(t *text) {
+	var names []string
+	for _, r := range n.parts.Topics.Members() {
+		if r.Err != nil {
+			names = append(names, r.Node)
+		}
+	}
+	for _, m := range n.Info().Members {
+		if m.State == Alive && m.Unresponsive && !slices.Contains(names, m.Name) {
+			names = append(names, m.Name)
+		}
+	}
+	if len(names) > 0 {
+		t.addf("No response from %s. A node applies the change only once it is reachable again.", list(names))
+	}
 }
 
 // tellUnseen warns if no member knows the target, and then returns the keys that may have been meant.

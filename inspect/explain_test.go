@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/node/parts"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
@@ -131,6 +132,13 @@ func TestTopSubtractsWhatAnyNodeReturns(t *testing.T) {
 		top, _ := c.Node(3).Inspect().Top(t.Context(), "api", 10)
 		if used := top.Limits[0].Used; len(used) != 2 || used[0].Used != 300 || used[1].Used != 100 {
 			t.Errorf("%+v", used)
+		}
+		for i := range 1000 { // more keys than a node tracks
+			r, _ := l.Reserve(t.Context(), fmt.Sprint(i), 9000, time.Minute)
+			r.Commit(t.Context(), 10)
+		}
+		if top, _ := c.Node(3).Inspect().Top(t.Context(), "api", 10); len(top.Limits[0].Used) != 10 {
+			t.Errorf("%+v", top)
 		}
 	})
 }
@@ -339,6 +347,27 @@ func TestExplainTellsOfAnUnresponsiveOwner(t *testing.T) {
 		all := explain(t, c.Node(1), ofN3[1])
 		if !slices.Contains(all.Missing, "n3") || !mentions(all.Text, "did not respond for api") {
 			t.Errorf("%+v", all)
+		}
+	})
+}
+
+func TestABlockNamesTheNodesThatItDidNotReach(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := threeNodes(t, api)
+		warnings := func(key string) []string {
+			o := spec.Override{Key: key, Block: true}
+			return c.Node(1).Inspect().Baseline(t.Context(), "api", o).AfterOverride(t.Context(), o).Warnings
+		}
+		denialsOf(t, c.Node(3), take{Limit: "api", Key: "ann"}, 3)
+		if w := warnings("ann"); len(w) > 0 {
+			t.Errorf("a key that only n3 has seen: %q", w)
+		}
+		c.Net.Partition([]string{testnode.Addr(1), testnode.Addr(2)}, []string{testnode.Addr(3)})
+		for _, wait := range []time.Duration{time.Second, 20 * time.Second} { // unresponsive, then failed
+			time.Sleep(wait)
+			if w := warnings("bob"); !mentions(w, "No response from n3.") || !mentions(w, "Could not check n3.") {
+				t.Errorf("after %v: %q", wait, w)
+			}
 		}
 	})
 }

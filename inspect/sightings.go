@@ -128,9 +128,9 @@ func containsAny(key string, texts [][]string) bool {
 
 // tellUnseen says that no member knows the subject, such as "this key".
 func (s *sightings) tellUnseen(t *text, subject string) {
-	who := "No node"
 	if len(s.missing) > 0 {
-		who = "No node that responded"
+		t.addf("No node that responded has seen %s recently. Could not check %s.", subject, list(s.missing))
+		return
 	}
-	t.addf("%s has seen %s recently. Check the spelling.", who, subject)
+	t.addf("No node has seen %s recently. Check the spelling.", subject)
 }

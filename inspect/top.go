@@ -117,14 +117,18 @@ func markBlocked(l *hybrid.Limit, ks []TopKey) {
 
 func mergeTop(name string, used, returned, denied []topk.Summary, count int) LimitTop {
 	u, r := topk.Merge(used), topk.Merge(denied)
+	uncertain := false     // more keys returned tokens than a node can track, so a count of 0 is only a lower bound
 	if len(returned) > 0 { // only after the merge, because any node can settle what another one reserved
-		u.Subtract(topk.Merge(returned))
+		back := topk.Merge(returned)
+		u.Subtract(back)
+		uncertain = back.Floor > 0
 	}
 	t := LimitTop{Limit: name, Span: max(u.Span, r.Span), Sample: max(u.Sample, r.Sample)}
 	list := func(s *topk.Summary) (ks []TopKey) {
 		for _, x := range s.Items {
-			if x.Count == 0 || len(ks) == count {
-				break
+			mayCount := x.Count > 0 || uncertain && x.Error > 0
+			if !mayCount || len(ks) == count {
+				continue
 			}
 			use, denials := u.Find(x.Key), r.Find(x.Key)
 			ks = append(ks, TopKey{
