@@ -45,7 +45,7 @@ func (q *Request) methodOverrides() []string {
 	}
 	for _, name := range overrideHeaders {
 		for _, line := range slices.Concat(q.Header[name], q.aliasLines(name)) {
-			note(line)
+			_, _ = note(line) // it never fails
 		}
 	}
 	_ = overrideField.read(q, note) // only a body can be unreadable
