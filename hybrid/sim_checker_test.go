@@ -273,7 +273,8 @@ func (s *simulation) overAdmission(k *simKey, rule *bucket.Rule) (*operation, fl
 	for _, op := range admitted {
 		now := op.done + s.skew
 		burst := float64(rule.Limit()) * (1 + k.limit.Overshoot)
-		owedByOneShare := k.limit.Mode == Split && len(k.quotaChanges) > 0
+		// A share admits "also" while the key still owes what it used under a higher quota.
+		owedByOneShare := len(k.quotaChanges) > 0 && s.onlyShare(k, op)
 		if k.varies() && !op.raised && !s.nearQuotaChange(k, op) && !owedByOneShare {
 			burst /= raise
 		}
