@@ -27,6 +27,7 @@ const (
 	wronged     cause = "wronged"          // an owner, or a node that had not served its share: nothing excuses that
 	beyondShare cause = "beyond the share" // a node that could not reach the owner, and had served its share
 	unavailable cause = "unavailable"      // a node that could not reach the owner, with the 503 of wait
+	heldTokens  cause = "held tokens"      // an owner that may have counted a request whose answer a fault lost
 )
 
 const (
@@ -79,6 +80,8 @@ func (r *run) ruling(f denial) string {
 	switch {
 	case f.cause == wronged:
 		return counted
+	case f.cause == heldTokens:
+		return inFault
 	case slices.ContainsFunc(r.steps, separates):
 		return inFault
 	case r.stalledAround(f.span):

@@ -65,7 +65,9 @@ type user struct {
 	answers      []answer
 	denials      []denial
 	// held are the tokens of requests whose answer from the owner may have been lost. The owner may have counted them.
-	held   float64
+	held float64
+	// twice are the tokens that a share admitted after a timeout. They count twice if the owner's answer was lost.
+	twice  float64
 	beyond bool // the user requested more than the limit
 }
 
@@ -102,7 +104,13 @@ func (u *user) answered(now int64, a answer, owner int) {
 		if !s.decided(a.span, float64(a.Cost), u.held, a.OK) {
 			why = beyondShare
 		}
+		if a.OK && a.to-a.from >= forwardTimeout {
+			u.twice += float64(a.Cost)
+		}
 	default:
+		if daily := u.shares[0].burst >= quota; daily && u.key.Balance(now)-u.twice < float64(a.Cost) {
+			why = heldTokens // other limits refill them within a second
+		}
 		s.known = float64(a.Remaining)
 		s.outage = false
 	}

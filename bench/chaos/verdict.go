@@ -184,10 +184,11 @@ func (r *run) noFalseDenials() string {
 	}
 	return fmt.Sprintf("No false denials: %s. Of %d requests %d were denied, and %d were unavailable "+
 		"outside faults. Not counted, while a fault kept a node from the owner: %d denials beyond the node's share, "+
-		"and %d times 503 with `wait`. The same while a node stalled on this machine (%s of the time): %d and %d.",
+		"and %d times 503 with `wait`. The same while a node stalled on this machine (%s of the time): %d and %d. "+
+		"Denied because a lost answer may have held tokens: %d.",
 		keptOrBroken(len(r.broken) == before), all, sums[counted][wronged]+sums[counted][beyondShare],
 		sums[counted][unavailable], sums[inFault][beyondShare], sums[inFault][unavailable],
-		percent(r.stalled()), stalled[beyondShare], stalled[unavailable])
+		percent(r.stalled()), stalled[beyondShare], stalled[unavailable], sums[inFault][heldTokens])
 }
 
 func (r *run) describe(f denial) string {

@@ -17,11 +17,9 @@ import (
 	"github.com/jatah-io/jatah/internal/testkit/proc"
 )
 
-//nolint:lll // the text goes into the report with these line breaks
-const onceDoc = `A million users, each once, under a limit of 5 a day.
-Three nodes are called in turn, over HTTP or at their
-Redis ports. They keep each key twice, and one Redis keeps it once. The servers are new for each measurement, and 12
-callers call them at once. Single requests are measured with a tenth of the users.
+const onceDoc = `A million users, each once, under a limit of 5 a day. Three nodes are called in turn, over HTTP or
+at their Redis ports. They keep each key twice, and one Redis keeps it once. The servers are new for each measurement,
+and 12 callers call them at once. Single requests are measured with a tenth of the users.
 
 Processor time and memory are those of all servers together, without the callers, until a second after the last answer.
 The 13 bytes of the key are subtracted once. Counted memory is what the servers report (jatah_memory_bytes,
