@@ -523,6 +523,8 @@ func (s *simulation) worstCase(k *simKey) (entries []entry) {
 			}
 		case op.kind == opCharge && lost: // it "may count up to 30 s late"
 			entries = append(entries, e, change(e.from, e.until+requestTimeout, e.tokens))
+		case op.result.OK && lost && !s.countsOnce(op) && len(k.upper) > 1: // it "may stay held for 3 s"
+			entries = append(entries, e, change(e.from, e.until+3*sec, e.tokens))
 		case op.result.OK && lost && !s.countsOnce(op):
 			entries = append(entries, e, e)
 		case op.result.OK || op.kind == opCharge:
