@@ -365,7 +365,7 @@ func TestInstrumentsShowTheNode(t *testing.T) {
 		"jatah.decisions.near_limit{limit=api}":                  1,
 		"jatah.decisions.dry_run_denied{limit=dry}":              2,
 		"jatah.limit.keys{limit=api}":                            1,
-		"jatah.table.entries{kind=bucket}":                       2,
+		"jatah.table.entries{kind=local}":                        2,
 		"jatah.members{state=alive}":                             1,
 		"jatah.ready{}":                                          1,
 		"jatah.partitions.under_replicated{}":                    0,
