@@ -242,13 +242,14 @@ func (s *simulation) overAdmission(k *simKey, rule *bucket.Rule) (*operation, fl
 	for _, op := range k.history {
 		e := change(op.sent, op.done+s.skew, op.tokens)
 		certain := op.result.OK && op.result.Source <= SourceOwner
+		// Refunds cover "denied take-alls and takes whose answer came too late".
+		mayBeRefunded := op.kind == opTake && (op.unanswered || len(op.keys) > 1)
 		switch {
 		case op.kind == opTake && op.result.OK && op.source(k) != SourceAllow:
 			entries, admitted = append(entries, e), append(admitted, op)
-		case op.kind == opTake && (op.unanswered || len(op.keys) > 1) && rule.Linear():
-			// It may have been refunded: "denied take-alls and takes whose answer came too late". A bucket refills meanwhile.
+		case mayBeRefunded && rule.Linear(): // a bucket refills meanwhile
 			entries = append(entries, change(e.from, e.from, e.tokens), change(e.from, s.effectiveBy(op), -e.tokens))
-		case op.kind == opTake && op.unanswered && k.limit.Algorithm == FixedWindow:
+		case mayBeRefunded && rule.WindowEnd(worldEpoch+e.from) <= worldEpoch+e.until+tick/2:
 			// "Within a round trip of a window's end, a refund may count in the next window."
 			entries = append(entries, change(e.from, e.from, e.tokens), change(e.from, e.until+tick/2, -e.tokens))
 		case op.kind == opRefund: // "Refunds return in full, capped at the burst"
