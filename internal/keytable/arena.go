@@ -86,14 +86,15 @@ func (c *contents) freeSlot(hash uint64) int {
 	return slot
 }
 
-// allocate appends an entry of a kind to the arena, which must have capacity, and points a slot at it.
-func (c *contents) allocate(slot int, hash uint64, size int, kind uint32) entry {
-	if c.index[slot] == 0 {
-		c.freeSlots--
-	}
+// point makes a slot refer to the entry at a place.
+func (c *contents) point(slot int, hash uint64, place uint32) {
+	c.index[slot] = uint32(hash)&^c.placeMask | place
+}
+
+// allocate appends an entry of a kind to the arena, which must have capacity.
+func (c *contents) allocate(size int, kind uint32) entry {
 	offset := len(c.arena)
 	c.last = placeOf(offset)
-	c.index[slot] = uint32(hash)&^c.placeMask | c.last
 	c.arena = c.arena[:offset+size]
 	c.count(kind, 1, size)
 	e := entry(c.arena[offset:])
@@ -133,18 +134,14 @@ func (c *contents) hasManyDeadKinds() bool {
 // ensureCapacity prepares the table for a new entry. It returns false if the budget is exhausted.
 func (t *Table) ensureCapacity(r *Record, rule storedRule, force bool) bool {
 	need := entrySize(r, rule.inEntry)
-	forKind := 0
-	if _, known := t.kinds.find(r.Table, rule.inKind); !known {
-		forKind = sizeOfKind(r.Table, rule.inKind)
-	}
 	fits := t.freeSlots > 0 && len(t.arena)+need <= cap(t.arena)
 	if fits && !t.hasManyDeadKinds() {
-		return force || t.reserve(forKind)
+		return force || t.reserve(rule.kindBytes)
 	}
 	for _, spare := range [...]int{generous, tight} {
 		bytes, slots := t.sizeFor(need, spare)
 		growth := bytes - cap(t.arena) + 4*(slots-len(t.index))
-		if force || t.reserve(forKind+growth) {
+		if force || t.reserve(rule.kindBytes+growth) {
 			t.rebuild(bytes, slots)
 			return true
 		}
@@ -175,28 +172,39 @@ func (t *Table) shrink() {
 	}
 }
 
-// rebuild copies the records to a new arena, with a new index and a new dictionary.
+// rebuild moves the records to a new arena, with a new index.
 func (t *Table) rebuild(bytes, slots int) {
+	t.view = Record{} // it would keep the old arena alive
+	arena := make([]byte, 0, bytes)
+	if hasGarbage := t.liveBytes < len(t.arena) || t.liveKinds < t.kinds.bytes; hasGarbage {
+		t.compact(arena)
+	} else {
+		t.arena = append(arena, t.arena...)
+	}
+	t.index = make([]uint32, slots)
+	t.placeMask = 1<<bits.Len32(placeOf(bytes)) - 1
+	t.freeSlots = slots*3/4 - t.records
+	t.earliest = math.MaxInt64
+	for place, e := range t.entries {
+		hash := HashOf(e.key()).In(t.kinds.all[e.kind()].tableHash)
+		t.point(t.freeSlot(hash), hash, place)
+		t.earliest = min(t.earliest, e.expires())
+	}
+}
+
+// compact copies the records to an empty arena and a new dictionary, which changes their places and kinds.
+func (t *Table) compact(arena []byte) {
 	old := t.contents
 	t.arenas++
-	t.view = Record{} // it would keep the old arena alive
-	t.contents = contents{
-		arena:     make([]byte, 0, bytes),
-		index:     make([]uint32, slots),
-		placeMask: 1<<bits.Len32(placeOf(bytes)) - 1,
-		freeSlots: slots * 3 / 4,
-		earliest:  math.MaxInt64,
-	}
+	t.contents = contents{arena: arena}
 	kinds := t.kinds.copyFrom(&old.kinds)
 	for _, e := range old.entries {
 		kind := kinds[e.kind()]
-		hash := HashOf(e.key()).In(t.kinds.all[kind].tableHash)
-		moved := t.allocate(t.freeSlot(hash), hash, e.size(), kind)
+		moved := t.allocate(e.size(), kind)
 		copy(moved, e)
 		moved.setKind(kind)
 		moved.mark(unsent, e.is(unsent))
 		moved.mark(ownRule, e.is(ownRule))
-		t.earliest = min(t.earliest, e.expires())
 		e.forward(t.last)
 	}
 	t.changes = old.forwardChanges()

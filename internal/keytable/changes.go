@@ -74,7 +74,7 @@ func (t *Table) enqueue(place uint32) {
 	t.settle()
 }
 
-// forwardChanges returns the changes of discarded contents, with the places that rebuild has given to the records.
+// forwardChanges returns the changes of discarded contents, with the places that compact has given to the records.
 func (c *contents) forwardChanges() changes {
 	moved := changes{all: c.changes.all, queue: c.changes.queue[:0]}
 	for i, place := range c.changes.queue {

@@ -11,14 +11,15 @@ import (
 // The slice may go on beyond the end of the entry.
 type entry []byte
 
-// The offsets of the header's fields.
+// The offsets of the header's fields. A lookup reads the kind first, and the key next. They are at opposite ends, so
+// the processor fetches both cache lines of an entry at once.
 const (
-	atUpdated  = 0
-	atExpires  = 8
-	atKind     = 16 // the flags are its lowest bits
-	atDataLen  = 20
-	atKeyLen   = 24
-	atSlack    = 26
+	atKind     = 0 // the flags are its lowest bits
+	atDataLen  = 4
+	atKeyLen   = 8
+	atSlack    = 10
+	atUpdated  = 12
+	atExpires  = 20
 	headerSize = 28
 )
 
@@ -115,8 +116,10 @@ func (e entry) fits(data []byte) bool {
 
 // write stores the times and the data, which must fit.
 func (e entry) write(updated, expires int64, data []byte) {
-	le.PutUint16(e[atSlack:], uint16(e.capacity()-len(data)))
-	le.PutUint32(e[atDataLen:], uint32(len(data)))
+	if len(data) != e.dataLen() {
+		le.PutUint16(e[atSlack:], uint16(e.capacity()-len(data)))
+		le.PutUint32(e[atDataLen:], uint32(len(data)))
+	}
 	le.PutUint64(e[atUpdated:], uint64(updated))
 	e.setExpires(expires)
 	copy(e[headerSize+e.keyLen():], data)

@@ -58,21 +58,27 @@ func (d *dictionary) find(table, rule string) (kind uint32, ok bool) {
 // maxRules bounds the kinds per table, because callers can supply a different rule for each key.
 const maxRules = 16
 
-// storedRule is the rule of a new entry. One of the fields is empty.
-type storedRule struct{ inKind, inEntry string }
+// storedRule is the rule of a new entry.
+type storedRule struct {
+	inKind, inEntry string // one of them is empty
+	kindBytes       int    // the size of the entry's kind if that is new, or 0
+}
 
 // place decides where the rule of a record is stored.
 func (d *dictionary) place(r *Record) storedRule {
+	if _, known := d.find(r.Table, r.Rule); known {
+		return storedRule{inKind: r.Rule}
+	}
 	n := d.newest[r.Table]
 	fewRules := n == 0 || d.all[n-1].rank < maxRules
 	tooLongForEntry := len(r.Key)+ruleSize(r.Rule) > MaxKey
 	if fewRules || tooLongForEntry {
-		return storedRule{inKind: r.Rule}
+		return storedRule{inKind: r.Rule, kindBytes: sizeOfKind(r.Table, r.Rule)}
 	}
-	if _, known := d.find(r.Table, r.Rule); known {
-		return storedRule{inKind: r.Rule}
+	if _, known := d.find(r.Table, ""); known {
+		return storedRule{inEntry: r.Rule}
 	}
-	return storedRule{inEntry: r.Rule}
+	return storedRule{inEntry: r.Rule, kindBytes: sizeOfKind(r.Table, "")}
 }
 
 // add returns the number of a kind, which may be new.

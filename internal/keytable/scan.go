@@ -9,7 +9,7 @@ type Position struct {
 // Scan passes the names of the next records to f and advances at. It visits at most most entries.
 //
 // The table may change between calls. A record that exists throughout the scan is visited at least once, because a
-// record that moves goes to the end of the arena, and the scan restarts after a rebuild.
+// record that moves goes to the end of the arena, and the scan restarts after a compaction.
 func (t *Table) Scan(at *Position, most int, f func(table, key string)) (done bool) {
 	if at.arena != t.arenas {
 		*at = Position{arena: t.arenas}

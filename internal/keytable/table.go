@@ -33,7 +33,7 @@ type Table struct {
 	tracking bool
 	budget   *budget.Budget
 	part     budget.Part
-	arenas   uint64 // counts how often the arena was replaced, for Scan
+	arenas   uint64 // counts how often the entries have changed their places, for Scan
 	counted  int64  // bytes taken from the budget
 	view     Record // what callbacks get, so that they cost no allocation
 
@@ -101,8 +101,10 @@ func (t *Table) GetHashed(hash uint64, table, key string, r *Record) bool {
 
 // Put stores a copy of r. It returns false if the key is new and the budget is full, unless force is set. It never
 // stores a key that is longer than MaxKey.
-func (t *Table) Put(r *Record, force bool) bool {
-	hash := hashOf(r.Table, r.Key)
+func (t *Table) Put(r *Record, force bool) bool { return t.PutHashed(hashOf(r.Table, r.Key), r, force) }
+
+// PutHashed is Put for a caller that has the record's hash from Hash.In.
+func (t *Table) PutHashed(hash uint64, r *Record, force bool) bool {
 	_, e := t.find(hash, r.Table, r.Key)
 	if e == nil || !e.fits(r.Data) || t.ruleOf(e) != r.Rule {
 		rule := t.kinds.place(r)
@@ -156,7 +158,11 @@ func (t *Table) insert(hash uint64, r *Record, rule storedRule) {
 	if old != nil {
 		t.remove(old)
 	}
-	e := t.allocate(slot, hash, entrySize(r, rule.inEntry), t.kinds.add(r.Table, rule.inKind))
+	if t.index[slot] == 0 {
+		t.freeSlots--
+	}
+	e := t.allocate(entrySize(r, rule.inEntry), t.kinds.add(r.Table, rule.inKind))
+	t.point(slot, hash, t.last)
 	e.init(r.Key, rule.inEntry)
 	t.settle()
 }
