@@ -61,8 +61,8 @@ func (l *Limiter) With(quota Plan) (*Limiter, error) {
 // checks the key, and sets its plan like any take.
 //
 // Take does not wait for tokens. It may wait for the key's owner, normally up to Config.ForwardTimeout, and never
-// beyond the end of ctx. A local take from a token bucket without a Parent takes no lock and allocates nothing, if the
-// key was used recently.
+// beyond the end of ctx. A local take of a recently used key takes no lock and allocates nothing, if the limit is a
+// token bucket, a fixed window or a sliding window, with one rate and without a Parent or a Calendar.
 //
 // Decision.Err is [ErrInvalid] for an invalid key or cost. It may also be [ErrUnavailable], [ErrClosed], [ErrOverflow],
 // the context's error, or [ErrLimit] if the Parent was removed.

@@ -67,7 +67,7 @@ func compileAverage(s Spec, r Rate) (algorithm, error) {
 	a := &burstAverage{
 		slow:      newTokenBucket(r, burst),
 		fast:      newTokenBucket(s.BurstRate, burst),
-		slices:    windows{length: slice},
+		slices:    newWindows(time.Duration(slice), nil),
 		threshold: mul(uint64(slice*sliceCount), uint64(s.BurstThreshold.Count)).ceil(uint64(s.BurstThreshold.Per)),
 	}
 	// With a common unit, switching speeds needs no rounding. The bound leaves headroom for Share.

@@ -26,7 +26,7 @@ func compileFixed(s Spec, r Rate) (algorithm, error) {
 		if s.Timezone != "" {
 			return nil, specError("timezone %q needs a calendar; set calendar to day, for example", s.Timezone)
 		}
-		return &fixedWindow{q, windows{length: int64(r.Per)}}, nil
+		return &fixedWindow{q, newWindows(r.Per, nil)}, nil
 	}
 	per, ok := nominal(s.Calendar)
 	if !ok {
@@ -39,7 +39,7 @@ func compileFixed(s Spec, r Rate) (algorithm, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &fixedWindow{q, windows{int64(per), &calendar{s.Calendar, zone, max(s.BillingDay, 1)}}}, nil
+	return &fixedWindow{q, newWindows(per, &calendar{s.Calendar, zone, max(s.BillingDay, 1)})}, nil
 }
 
 func (f *fixedWindow) share(k, rank int64) algorithm {
@@ -58,74 +58,82 @@ func (f *fixedWindow) retention() time.Duration {
 }
 
 // read returns the usage and the end of its window. Both are 0 if the usage has expired.
-func (f *fixedWindow) read(s State, now int64) (used, end int64) {
+func (f *fixedWindow) read(s State, now int64) counters {
 	in := varints(s.Data)
-	end = f.windows.read(in.next(), s.Updated)
-	used = in.count()
-	if used == 0 || end <= now {
-		return 0, 0
+	c := counters{end: f.windows.read(in.next(), s.Updated), current: in.count()}
+	if c.current == 0 || c.end <= now {
+		return counters{}
 	}
-	return used, end
+	return c
 }
 
-// write returns the Data. An end of 0 means the current window.
-func (f *fixedWindow) write(data []byte, now, used, end int64) []byte {
-	if end == 0 {
-		end = f.windows.end(now)
+// advance starts the window of now, unless c is still in use.
+func (f *fixedWindow) advance(c counters, now int64) counters {
+	if c.end <= now {
+		return counters{end: f.windows.end(now)}
 	}
-	return appendCount(f.windows.write(data[:0], end), used)
+	return c
+}
+
+func (f *fixedWindow) write(data []byte, c counters) []byte {
+	return appendCount(f.windows.write(data[:0], c.end), c.current)
 }
 
 func (f *fixedWindow) level(s State, now int64) level {
-	used, _ := f.read(s, now)
-	return level{whole: f.tokens - used}
+	return level{whole: f.tokens - f.read(s, now).current}
 }
 
 func (f *fixedWindow) wait(s State, now, n int64) time.Duration {
-	if used, end := f.read(s, now); used+n > f.tokens {
-		return until(end, now)
+	if c := f.read(s, now); c.current+n > f.tokens {
+		return until(c.end, now)
 	}
 	return 0
 }
 
 func (f *fixedWindow) reset(s State, now int64) time.Duration { return f.wait(s, now, f.tokens) }
 
-func (f *fixedWindow) charge(s State, now, n int64) []byte {
-	used, end := f.read(s, now)
-	return f.write(s.Data, now, addCapped(used, n, f.maxUsed), end)
+func (f *fixedWindow) fullAt(c counters) int64 {
+	if c.current == 0 {
+		return 0
+	}
+	return c.end
 }
 
-func (f *fixedWindow) take(s *State, now, n int64) (o Outcome, wasNew bool) {
-	used, end := f.read(*s, now)
-	if used+n > f.tokens {
-		return Outcome{Remaining: f.tokens - used, Wait: until(end, now), Reset: until(end, now)}, false
+func (f *fixedWindow) charge(s State, now, n int64) []byte {
+	c := f.advance(f.read(s, now), now)
+	c.current = addCapped(c.current, n, f.maxUsed)
+	return f.write(s.Data, c)
+}
+
+func (f *fixedWindow) take(c counters, now, n int64) (counters, Outcome) {
+	c = f.advance(c, now)
+	left, reset := f.tokens-c.current, until(c.end, now)
+	if left < n {
+		return c, Outcome{Remaining: left, Wait: reset, Reset: reset}
 	}
-	if used == 0 {
-		end = f.windows.end(now)
-	}
-	*s = State{now, f.write(s.Data, now, used+n, end)}
-	return Outcome{OK: true, Remaining: f.tokens - used - n, Reset: until(end, now)}, used == 0
+	c.current += n
+	return c, Outcome{OK: true, Remaining: left - n, Reset: reset}
 }
 
 func (f *fixedWindow) refund(s State, now, n int64, t Taken) []byte {
-	used, end := f.read(s, now)
+	c := f.advance(f.read(s, now), now)
 	// An expired take is not refunded, even if Ago is slightly short and points into the current window.
 	unknown := t.Ago == 0
 	// A month may have started under a different billing day, in which case only the take knows when it ends.
 	knowsEnd := f.windows.calendar != nil && t.Reset > 0
-	inThisWindow := !t.expired() && (knowsEnd || f.windows.end(now-int64(t.Ago)) == end)
+	inThisWindow := !t.expired() && (knowsEnd || f.windows.end(now-int64(t.Ago)) == c.end)
 	if unknown || inThisWindow {
-		used = max(used-n, 0)
+		c.current = max(c.current-n, 0)
 	}
-	return f.write(s.Data, now, used, end)
+	return f.write(s.Data, c)
 }
 
 func (f *fixedWindow) add(s, other State, now, limit int64) []byte {
-	used, end := f.read(s, now)
-	more, otherEnd := f.read(other, now)
+	c, o := f.read(s, now), f.read(other, now)
 	// One state's clock is ahead and has already ended the window. That window's usage must not carry into the next.
-	if first := min(end, otherEnd); end != otherEnd && first > now && first-now <= maxSkew {
+	if first := min(c.end, o.end); c.end != o.end && first > now && first-now <= maxSkew {
 		return f.add(s, other, first, limit)
 	}
-	return f.write(s.Data, now, addCapped(used, min(more, limit), f.maxUsed), max(end, otherEnd))
+	sum := counters{end: max(c.end, o.end), current: addCapped(c.current, min(o.current, limit), f.maxUsed)}
+	return f.write(s.Data, f.advance(sum, now))
 }

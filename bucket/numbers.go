@@ -77,6 +77,30 @@ func (x uint128) scale(num, den uint64) uint128 {
 	return mul(uint64(q), num).add(uint128{lo: uint64(mul(rest, num).ceil(den))})
 }
 
+// divisor divides by a fixed number through its reciprocal. On many processors that is several times faster.
+type divisor struct{ n, reciprocal uint64 }
+
+func newDivisor(n uint64) divisor { return divisor{n, math.MaxUint64 / max(n, 1)} }
+
+// divide returns x/n and the remainder.
+func (d divisor) divide(x uint64) (quotient, rest uint64) {
+	quotient, _ = bits.Mul64(x, d.reciprocal) // exact, or too small by 1
+	rest = x - quotient*d.n
+	if rest >= d.n {
+		return quotient + 1, rest - d.n
+	}
+	return quotient, rest
+}
+
+// divideWide is x.div(n).
+func (d divisor) divideWide(x uint128) (quotient int64, rest uint64) {
+	if x.hi != 0 {
+		return x.div(d.n)
+	}
+	q, rest := d.divide(x.lo)
+	return int64(min(q, math.MaxInt64)), rest
+}
+
 func gcd(a, b uint64) uint64 {
 	for b != 0 {
 		a, b = b, a%b

@@ -231,9 +231,9 @@ func (r *Rule) Take(s *State, now, n int64) (o Outcome, wasNew bool) {
 				return a.take(s, now, n)
 			}
 		case *fixedWindow:
-			return a.take(s, now, n)
+			return takeFromWindow(a, s, now, n)
 		case *slidingWindow:
-			return a.take(s, now, n)
+			return takeFromWindow(a, s, now, n)
 		}
 	}
 	left := r.Remaining(*s, now)

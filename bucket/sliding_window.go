@@ -16,11 +16,9 @@ type slidingWindow struct {
 	windows windows
 }
 
-type counters struct{ end, current, previous int64 }
-
 func compileSliding(_ Spec, r Rate) (algorithm, error) {
 	q, err := newQuota(r)
-	return &slidingWindow{q, windows{length: int64(r.Per)}}, err
+	return &slidingWindow{q, newWindows(r.Per, nil)}, err
 }
 
 func (w *slidingWindow) share(k, rank int64) algorithm {
@@ -34,10 +32,18 @@ func (w *slidingWindow) retention() time.Duration {
 func (w *slidingWindow) read(s State, now int64) counters {
 	in := varints(s.Data)
 	c := counters{w.windows.read(in.next(), s.Updated), in.count(), in.count()}
+	if c.current+c.previous == 0 {
+		return counters{end: w.windows.end(now)}
+	}
+	return w.advance(c, now)
+}
+
+// advance moves the counters on to the window of now, if theirs has ended.
+func (w *slidingWindow) advance(c counters, now int64) counters {
 	if c.end <= now {
 		c = counters{end: addSat(c.end, w.windows.length), previous: c.current}
 	}
-	if c.end <= now || c.current+c.previous == 0 {
+	if c.end <= now {
 		c = counters{end: w.windows.end(now)}
 	}
 	return c
@@ -54,7 +60,7 @@ func (w *slidingWindow) level(s State, now int64) level { return w.levelOf(w.rea
 func (w *slidingWindow) levelOf(c counters, now int64) level {
 	period := w.windows.length
 	elapsed := max(period-(c.end-now), 0)
-	decayed, part := mul(uint64(c.previous), uint64(elapsed)).div(uint64(period))
+	decayed, part := w.windows.divisor.divideWide(mul(uint64(c.previous), uint64(elapsed)))
 	return level{w.tokens - c.current - c.previous + decayed, part, uint64(period)}
 }
 
@@ -85,16 +91,24 @@ func (w *slidingWindow) charge(s State, now, n int64) []byte {
 	return w.write(s.Data, c)
 }
 
-func (w *slidingWindow) take(s *State, now, n int64) (o Outcome, wasNew bool) {
-	c := w.read(*s, now)
+func (w *slidingWindow) fullAt(c counters) int64 {
+	switch {
+	case c.current > 0:
+		return addSat(c.end, w.windows.length)
+	case c.previous > 0:
+		return c.end
+	}
+	return 0
+}
+
+func (w *slidingWindow) take(c counters, now, n int64) (counters, Outcome) {
+	c = w.advance(c, now)
 	left := w.levelOf(c, now).whole
 	if left < n {
-		return Outcome{Remaining: left, Wait: w.waitFor(c, now, n), Reset: w.waitFor(c, now, w.tokens)}, false
+		return c, Outcome{Remaining: left, Wait: w.waitFor(c, now, n), Reset: until(w.fullAt(c), now)}
 	}
-	wasNew = c.current+c.previous == 0
 	c.current += n
-	*s = State{now, w.write(s.Data, c)}
-	return Outcome{OK: true, Remaining: left - n, Reset: w.waitFor(c, now, w.tokens)}, wasNew
+	return c, Outcome{OK: true, Remaining: left - n, Reset: until(w.fullAt(c), now)}
 }
 
 func (w *slidingWindow) refund(s State, now, n int64, t Taken) []byte {

@@ -185,7 +185,7 @@ func TestCalendarWindowsCoverAllTime(t *testing.T) {
 		}
 		for _, unit := range []string{"hour", "day", "week", "month", "year"} {
 			length, _ := nominal(unit)
-			ws := windows{int64(length), &calendar{unit, zone, 1}}
+			ws := newWindows(length, &calendar{unit, zone, 1})
 			for range 8 {
 				now := rnd.Int64N(100 * int64(year))
 				for range 10 {

@@ -13,9 +13,17 @@ import (
 
 // Takes without a lock race with ticks, and with the calls that freeze the key's cell. Exactly the burst passes.
 func TestConcurrentCellsAddUp(t *testing.T) {
+	for _, rule := range []string{
+		"1/h,burst=40000", "40000/h,algorithm=fixed_window", "40000/h,algorithm=sliding_window",
+	} {
+		t.Run(rule, func(t *testing.T) { raceOnOneCell(t, ruledBy(rule)) })
+	}
+}
+
+func raceOnOneCell(t *testing.T, spec Spec) {
 	const burst, takers, takes = 40000, 4, 15000
 	synctest.Test(t, func(t *testing.T) {
-		l := racing(t, 1, Config{}, Spec{Name: "api", Rate: bucket.Per(1, time.Hour), Burst: burst})[0]
+		l := racing(t, 1, Config{}, spec)[0]
 		ctx := t.Context()
 		l.Take(ctx, "k", 1)
 		l.Take(ctx, "k", 1)
@@ -61,26 +69,27 @@ func TestConcurrentCellsAddUp(t *testing.T) {
 // Very many quiet keys give their cells up. A hot key keeps its cell, and quiet keys get cells again later.
 func TestACrowdOfQuietKeysLeavesTheCellsToHotOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := racing(t, 1, Config{}, Spec{Name: "api", Rate: bucket.Per(100, time.Hour), Burst: 100})[0]
-		useTwice := func(key string, apart time.Duration) (hasCell bool) {
-			l.Take(t.Context(), key, 1)
-			time.Sleep(apart)
-			l.Take(t.Context(), key, 1)
+		l := racing(t, 1, Config{}, Spec{Name: "api", Rate: bucket.Per(100, time.Hour), Burst: 1000})[0]
+		use := func(key string, times int, apart time.Duration) (hasCell bool) {
+			for range times {
+				time.Sleep(apart)
+				l.Take(t.Context(), key, 1)
+			}
 			hash, partition := l.e.place("api", key)
 			return l.e.owner.Cell(&l.def.Load().Policy, partition, hash, key) != nil
 		}
 		for i := range 17_000 {
-			useTwice(strconv.Itoa(i), 0)
+			use(strconv.Itoa(i), 2, 0)
 		}
 		time.Sleep(time.Second)
 		if bytes := l.e.Memory().Parts["escrow"]; bytes > 100_000 {
 			t.Errorf("quiet cells take %d bytes", bytes)
 		}
-		if useTwice("quiet", time.Second) || !useTwice("hot", time.Millisecond) {
+		if use("quiet", 200, 6*time.Millisecond) || !use("hot", 1000, time.Millisecond) {
 			t.Error("in a crowd, the hot key must get a cell, and the quiet key none")
 		}
 		time.Sleep(4 * time.Second)
-		if !useTwice("quiet again", time.Second) {
+		if !use("quiet again", 2, time.Second) {
 			t.Error("after the crowd, a quiet key gets no cell")
 		}
 	})

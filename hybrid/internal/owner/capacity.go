@@ -20,7 +20,7 @@ func (k *key) put(p *replica.Partition, limit, name string, expires int64, force
 		k.state = k.policy.Rule.Shrink(k.state)
 		k.buffer = k.encode(k.buffer[:0])
 	}
-	return p.Put(&replica.Record{Table: limit, Key: name, Rule: k.policy.Text,
+	return p.PutHashed(k.hash, &replica.Record{Table: limit, Key: name, Rule: k.policy.Text,
 		Updated: k.now, Expires: expires, Data: k.buffer}, force)
 }
 

@@ -2,6 +2,7 @@ package owner
 
 import (
 	"math"
+	"math/rand/v2"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -13,23 +14,25 @@ import (
 	"github.com/jatah-io/jatah/internal/budget"
 )
 
-// A token bucket in recent use has a cell in addition to its record. The cell holds the bucket as one number, the
-// theoretical arrival time (TAT) of bucket.GCRA, so this node decides a take with one compare-and-swap.
+// A key in recent use has a cell in addition to its record, if its rule has a bucket.Packed form. The cell holds the
+// key's state as one word, so this node decides a take with one compare-and-swap.
 //
 // The cell is ahead of the record, and each tick folds it into the record for the backup. Every other operation locks
 // the partition, freezes the cell, folds it, changes the record, and thaws the cell. A take that finds a frozen cell
 // takes that path too. A closed cell stays frozen forever.
 
 const (
-	// frozen is not a valid TAT.
+	// frozen is not a valid word.
 	frozen = math.MaxUint64
 	// A key gets a cell when it is used twice within recentUse, and loses it after being idle for as long.
 	recentUse = int64(4 * time.Second)
 	// Each tick must fold a cell, so it pays off only if it decides several takes per tick. An owner that reaches
 	// manyCells is therefore saturated for the next recentUse. During that time only a key that is used twice within
-	// hotUse gets a cell, and quiet keys lose theirs.
+	// hotUse can get a cell, and quiet keys lose theirs. Among very many keys, some are used twice by chance, so only
+	// one in hotOdds such takes opens a cell. A key that really is hot soon gets its turn.
 	manyCells = 1 << 14
 	hotUse    = int64(5 * time.Millisecond)
+	hotOdds   = 32
 	// maxCells bounds the work of a tick.
 	maxCells = 1 << 16
 )
@@ -46,9 +49,9 @@ type Counter interface {
 type Cell struct {
 	*cellDetails
 
-	tat       atomic.Uint64 // see bucket.GCRA
+	word      atomic.Uint64 // see bucket.Packed
 	policy    *Policy
-	origin    int64         // of tat
+	origin    int64         // of word
 	until     int64         // when the cell stops deciding
 	takes     atomic.Uint32 // since the last count
 	withholds bool          // a take must leave the reserve: see key.withholdReserve
@@ -61,13 +64,13 @@ type cellDetails struct {
 	key        string
 	extra      atomic.Int64 // tokens beyond one for each take
 	denied     atomic.Int64
-	deniedTAT  atomic.Uint64 // the last TAT at which a single token was denied
+	deniedWord atomic.Uint64 // the last word at which a single token was denied
 	deniedCost atomic.Int64  // of the last denied take
 	counter    Counter
 	hash       uint64
 
 	// Guarded by the lock of the partition.
-	folded uint64 // the TAT that the record has
+	folded uint64 // the word that the record has
 	usedAt int64
 }
 
@@ -111,35 +114,34 @@ func (o *Owner) Cell(policy *Policy, partition int, hash uint64, key string) *Ce
 // Take decides and counts a take of n tokens, from 1 to the burst. It takes no lock and does not allocate.
 // If decided is false, nothing has changed and the caller must use Decide.
 func (o *Owner) Take(c *Cell, n, now int64) (out bucket.Outcome, decided bool) {
-	// Another take may have read the clock after now but changed the TAT first, which makes the bucket look emptier than
-	// it is. A denial therefore needs a time read after the TAT, unless this TAT has already denied a single token.
-	tat, timeIsFresh := c.tat.Load(), false
+	// Another take may have read the clock after now but changed the word first, which makes the key look emptier than
+	// it is. A denial therefore needs a time read after the word, unless this word has already denied a single token.
+	word, timeIsFresh := c.word.Load(), false
 	for {
-		if tat == frozen || now >= c.until || !o.Store.Leased(now) {
+		if word == frozen || now >= c.until || !o.Store.Leased(now) {
 			return out, false
 		}
 		var next uint64
-		next, out = c.policy.gcra.Take(tat, max(0, now-c.origin), n)
-		leavesReserve := out.OK && out.Remaining >= c.policy.allowanceReserve()
+		next, out = c.policy.packed.Take(word, max(0, now-c.origin), n)
 		switch {
-		case c.withholds && !leavesReserve: // only Decide can recall allowances
+		case c.withholds && !c.leavesReserve(out): // only Decide can recall allowances
 			return out, false
-		case out.OK && c.tat.CompareAndSwap(tat, next):
+		case out.OK && c.word.CompareAndSwap(word, next):
 			if n > 1 {
 				c.extra.Add(n - 1)
 			}
 			c.takes.Add(1)
-		case out.OK: // another take has changed the TAT first
+		case out.OK: // another take has changed the word first
 			backOff()
 			now = o.now()
-			tat = c.tat.Load()
+			word = c.word.Load()
 			timeIsFresh = false
 			continue
-		case c.deniedTAT.Load() == tat: // denied, as before
+		case c.deniedWord.Load() == word: // denied, as before
 			c.countDenied(n)
 		case timeIsFresh: // denied
 			if n == 1 {
-				c.deniedTAT.Store(tat)
+				c.deniedWord.Store(word)
 			}
 			c.countDenied(n)
 		default: // try again with a fresh time
@@ -147,11 +149,15 @@ func (o *Owner) Take(c *Cell, n, now int64) (out bucket.Outcome, decided bool) {
 			timeIsFresh = true
 			continue
 		}
-		if c.tat.Load() == frozen { // the cell may have been counted for the last time
+		if c.word.Load() == frozen { // the cell may have been counted for the last time
 			c.count()
 		}
 		return out, true
 	}
+}
+
+func (c *Cell) leavesReserve(out bucket.Outcome) bool {
+	return out.OK && out.Remaining >= c.policy.allowanceReserve()
 }
 
 // backOff spins for about a microsecond after a lost race, during which the winner keeps the cell in its cache.
@@ -184,19 +190,19 @@ func (c *Cell) count() (decisions, tokens int64) {
 
 // freeze stops a cell and folds it. It returns a time that is not before the cell's last take.
 func (o *Owner) freeze(p *replica.Partition, c *Cell) (now int64) {
-	tat := c.tat.Swap(frozen)
+	word := c.word.Swap(frozen)
 	now = o.now()
-	o.fold(p, c, tat, now)
+	o.fold(p, c, word, now)
 	return now
 }
 
-// fold writes a cell's TAT to the record. It returns the number of decisions since the last fold.
-func (o *Owner) fold(p *replica.Partition, c *Cell, tat uint64, now int64) (decisions int64) {
+// fold writes a cell's word to the record. It returns the number of decisions since the last fold.
+func (o *Owner) fold(p *replica.Partition, c *Cell, word uint64, now int64) (decisions int64) {
 	decisions, tokens := c.count()
 	if decisions > 0 {
 		c.usedAt = now
 	}
-	if tat == c.folded {
+	if word == c.folded {
 		return decisions
 	}
 	policy := c.policy
@@ -210,18 +216,18 @@ func (o *Owner) fold(p *replica.Partition, c *Cell, tat uint64, now int64) (deci
 		// The limit has changed. The next request converts the record as of that moment.
 		k.now = min(k.now, max(current.Since, k.record.Updated, c.origin))
 	}
-	// If the TAT has grown by more than the tokens explain, the bucket was full in between.
-	before := policy.gcra.FullAt(c.folded, 0)
-	after := policy.gcra.FullAt(tat, tokens)
+	// If the usage lasts longer than the new tokens explain, the key was full in between.
+	before := policy.packed.FullAt(c.folded, 0)
+	after := policy.packed.FullAt(word, tokens)
 	if after > before {
 		k.noteFull(c.origin+int64(before), min(k.now, c.origin+int64(after)))
 	}
-	k.state = policy.gcra.State(k.state.Data, tat, c.origin, k.now)
+	k.state = policy.packed.Unpack(k.state.Data, word, c.origin, k.now)
 	k.spent = tokens
 	k.markIfLow(policy.Limit, c.hash)
 	reset := max(1, policy.Rule.Reset(k.state, k.now)) // a key with a cell keeps its record
 	k.store(p, policy.Limit, c.key, reset, true)
-	c.folded = tat
+	c.folded = word
 	return decisions
 }
 
@@ -252,14 +258,14 @@ func (o *Owner) updateCell(c *Cell, k *key, r *Request, d *Decision) {
 func (o *Owner) worthCell(k *key, d *Decision) bool {
 	sinceUse := k.now - k.record.Updated
 	if k.now < o.cells.saturatedUntil.Load() {
-		return sinceUse < hotUse
+		return sinceUse < hotUse && rand.N(hotOdds) == 0
 	}
 	return sinceUse < recentUse || d.Status == Denied // a denial does not update the record
 }
 
-// fitsCell reports whether a TAT is all that a take needs to know about the key. d is the key's last decision.
+// fitsCell reports whether a word is all that a take needs to know about the key. d is the key's last decision.
 func (k *key) fitsCell(d *Decision) bool {
-	if !k.policy.hasGCRA || k.policy.AwaitsBackup() {
+	if k.policy.packed == nil || k.policy.AwaitsBackup() {
 		return false
 	}
 	if len(k.open) > 0 { // a cell would miss the end of a reservation
@@ -279,12 +285,12 @@ func (k *key) fitsCell(d *Decision) bool {
 	return d.ResetAfter > 0 || untouched // otherwise the key may have no record
 }
 
-// thaw restarts a frozen cell with the state of k. It returns false if the state cannot be expressed as a TAT.
+// thaw restarts a frozen cell with the state of k. It returns false if the state cannot be expressed as a word.
 func (c *Cell) thaw(k *key) bool {
-	tat, ok := c.policy.gcra.TAT(k.state, c.origin, k.now)
+	word, ok := c.policy.packed.Pack(k.state, c.origin, k.now)
 	if ok {
-		c.folded = tat
-		c.tat.Store(tat)
+		c.folded = word
+		c.word.Store(word)
 	}
 	return ok
 }
@@ -295,9 +301,9 @@ func (o *Owner) openCell(k *key, r *Request) {
 	if o.cells.open.Load() >= maxCells || all.Get(r.Hash) != nil || o.budget.Tight() {
 		return
 	}
-	c := &Cell{policy: r.Policy, origin: k.now, withholds: k.withheld > 0}
+	c := &Cell{policy: r.Policy, withholds: k.withheld > 0}
 	c.cellDetails = &cellDetails{hash: r.Hash, counter: r.Counter, usedAt: k.now}
-	c.until = k.after(r.Policy.gcra.Horizon())
+	c.origin, c.until = r.Policy.packed.Span(k.now)
 	if k.withheld == 0 && k.lowBalanceUntil != 0 { // other nodes regain their allowances then
 		c.until = min(c.until, k.lowBalanceUntil)
 	}
@@ -342,8 +348,8 @@ func (o *Owner) Fold(now int64) {
 		p, _ := o.Store.Lock(i, now)
 		for c := range all.All {
 			var decisions int64
-			if tat := c.tat.Load(); tat != c.folded || c.uncounted() {
-				decisions = o.fold(p, c, tat, o.now())
+			if word := c.word.Load(); word != c.folded || c.uncounted() {
+				decisions = o.fold(p, c, word, o.now())
 			}
 			tooQuiet := saturated && decisions < 2
 			idle := now >= c.usedAt+recentUse
@@ -367,12 +373,12 @@ func (o *Owner) cellExpires(now int64, r *replica.Record) int64 {
 	if c == nil {
 		return 0
 	}
-	tat := c.tat.Load()
-	fullAt := c.origin + int64(c.policy.gcra.FullAt(tat, 0))
+	word := c.word.Load()
+	fullAt := c.origin + int64(c.policy.packed.FullAt(word, 0))
 	if fullAt > now {
 		return fullAt
 	}
-	if !c.tat.CompareAndSwap(tat, frozen) { // lost a race with a take
+	if !c.word.CompareAndSwap(word, frozen) { // lost a race with a take
 		return now + 1
 	}
 	c.count()

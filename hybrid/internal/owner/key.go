@@ -8,6 +8,7 @@ import (
 
 	"github.com/jatah-io/jatah/bucket"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/internal/keytable"
 )
 
 // A key is the record of one key, decoded for the duration of one request. Keys are pooled.
@@ -15,6 +16,7 @@ type key struct {
 	owner   *Owner
 	now     int64          // never before the record's last change
 	record  replica.Record // as it was read
+	hash    uint64         // of the record, for its table
 	changed bool           // the record must be written back
 	spent   int64          // tokens that this request adds to the version vector
 	recalls []Recall       // for the caller of Decide
@@ -81,13 +83,15 @@ func (k *key) free() { keys.Put(k) }
 
 // read decodes the record of a key, and reports whether there is a valid one. likely is as for decode.
 func (k *key) read(p *replica.Partition, limit, name string, likely *Policy) bool {
-	return p.Get(limit, name, &k.record) && k.decode(likely)
+	k.hash = keytable.HashOf(name).In(keytable.HashOf(limit))
+	return p.GetHashed(k.hash, limit, name, &k.record) && k.decode(likely)
 }
 
 // after returns k.now plus d, without overflow.
 func (k *key) after(d time.Duration) int64 { return k.now + int64(min(d, math.MaxInt64/2)) }
 
-// store writes the key back, given that it is full again after reset. It returns false if a new key does not fit.
+// store writes back a key from read or Owner.load, given that it is full again after reset. It returns false if a new
+// key does not fit.
 func (k *key) store(p *replica.Partition, limit, name string, reset time.Duration, force bool) bool {
 	expires := max(k.after(reset), k.retainUntil)
 	for i := range k.grants {

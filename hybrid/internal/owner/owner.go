@@ -177,11 +177,11 @@ func (o *Owner) apply(p *replica.Partition, now int64, r *Request, d *Decision, 
 // load decodes the key of a request, and brings it up to date.
 func (o *Owner) load(p *replica.Partition, now int64, r *Request) *key {
 	k := o.newKey(now)
-	hash := r.TableHash
-	if hash == 0 {
-		hash = keytable.HashOf(r.Key).In(r.Policy.NameHash)
+	k.hash = r.TableHash
+	if k.hash == 0 {
+		k.hash = keytable.HashOf(r.Key).In(r.Policy.NameHash)
 	}
-	found := p.GetHashed(hash, r.Policy.Limit, r.Key, &k.record)
+	found := p.GetHashed(k.hash, r.Policy.Limit, r.Key, &k.record)
 	if !found || !k.decode(r.Policy) {
 		k.policy = cmp.Or(r.Usage.Former, r.Policy)
 		return k

@@ -31,8 +31,7 @@ type Policy struct {
 
 	Interval time.Duration // see bucket.Rule.Interval
 	NameHash keytable.Hash // of Limit
-	gcra     bucket.GCRA
-	hasGCRA  bool
+	packed   bucket.Packed // nil: its keys get no cells
 
 	hadAllowance bool // an earlier policy had allowances
 	parsed       bool // it comes from a message or a record, not from a definition of this node
@@ -42,7 +41,7 @@ type Policy struct {
 func NewPolicy(limit string, q quota.Quota, rule *bucket.Rule) Policy {
 	p := Policy{Limit: limit, Quota: q, Rule: rule, Text: rule.String() + "\n" + q.Encode(),
 		Permits: rule.Spec().Algorithm == "concurrency", Interval: rule.Interval(), NameHash: keytable.HashOf(limit)}
-	p.gcra, p.hasGCRA = rule.GCRA()
+	p.packed = rule.Packed()
 	return p
 }
 

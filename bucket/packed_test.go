@@ -15,40 +15,76 @@ func mustParse(t testing.TB, text string) *Rule {
 	return r
 }
 
-func TestGCRAAgreesWithItsRule(t *testing.T) {
-	const origin = int64(1000 * time.Hour)
-	for _, text := range []string{"100/m", "7/s,burst=3", "1/s", "1000003/7s,burst=50", "13/24h"} {
+func TestPackedAgreesWithItsRule(t *testing.T) {
+	for _, text := range []string{
+		"100/m", "7/s,burst=3", "1/s", "1000003/7s,burst=50", "13/24h",
+		"1/s,algorithm=fixed_window", "100/7s,algorithm=fixed_window", "1000000000000/h,algorithm=fixed_window",
+		"1/s,algorithm=sliding_window", "100/7s,algorithm=sliding_window", "50000000/d,algorithm=sliding_window",
+	} {
 		r, rng := mustParse(t, text), source()
-		g, ok := r.GCRA()
-		if !ok {
-			t.Fatalf("%s has no GCRA", text)
+		p := r.Packed()
+		if p == nil {
+			t.Fatalf("%s has no packed form", text)
 		}
-		s, tat, now := State{}, uint64(0), origin
+		var s State
+		var word uint64
+		var origin, end int64
+		now := int64(1000 * time.Hour)
 		for range 3000 {
-			now += rng.Int64N(int64(r.Retention())) >> rng.IntN(12)
-			if time.Duration(now-origin) >= g.Horizon() {
-				break
-			}
-			n := 1 + rng.Int64N(r.Limit())>>rng.IntN(5)
-			if rng.IntN(20) == 0 { // create a debt through the Rule
+			now += rng.Int64N(2*int64(r.Retention())) >> rng.IntN(12)
+			n, fits := 1+rng.Int64N(r.Limit())>>rng.IntN(5), true
+			if now >= end {
+				origin, end = p.Span(now)
+				word, fits = p.Pack(s, origin, now)
+			} else if rng.IntN(20) == 0 { // create a debt through the Rule
 				s = r.Charge(s, now, n)
-				tat, _ = g.TAT(r.Charge(g.State(nil, tat, origin, now), now, n), origin, now)
+				word, fits = p.Pack(r.Charge(p.Unpack(nil, word, origin, now), now, n), origin, now)
 			}
 			var got Outcome
-			tat, got = g.Take(tat, now-origin, n)
+			word, got = p.Take(word, now-origin, n)
 			want, _ := r.Take(&s, now, n)
 			want.Remaining = max(0, want.Remaining)
-			if got != want || r.Tokens(g.State(nil, tat, origin, now), now) != r.Tokens(s, now) {
+			sameState := r.Tokens(p.Unpack(nil, word, origin, now), now) == r.Tokens(s, now)
+			if !fits || got != want || !sameState || p.FullAt(word, 0) != time.Duration(now-origin)+want.Reset {
 				t.Fatalf("%s, a cost of %d after %v: got %+v, want %+v", text, n, time.Duration(now-origin), got, want)
 			}
 		}
 	}
 }
 
-func TestOnlyPlainBucketsHaveAGCRA(t *testing.T) {
-	for _, text := range []string{"10/s+100/m", "10/s,algorithm=fixed_window", "10/s,algorithm=leaky_bucket,queue=5"} {
-		if _, ok := mustParse(t, text).GCRA(); ok {
-			t.Errorf("%s has a GCRA", text)
+// A take may read the clock in one window, and the word in the next.
+func TestALateTakeCountsInThePackedWindow(t *testing.T) {
+	for _, text := range []string{"1/s,algorithm=fixed_window", "1/s,algorithm=sliding_window"} {
+		p := mustParse(t, text).Packed()
+		word, _ := p.Pack(State{}, 0, 5*second)
+		word, late := p.Take(word, 0, 1)
+		if _, next := p.Take(word, 5*second, 1); !late.OK || next.OK {
+			t.Errorf("%s: the late take got %+v, and the next %+v", text, late, next)
+		}
+	}
+}
+
+func TestWhatDoesNotFitIsNotPacked(t *testing.T) {
+	for _, text := range []string{"10/s+100/m", "10/s,algorithm=leaky_bucket,queue=5", "10/s,algorithm=sliding_log",
+		"10/d,algorithm=fixed_window,calendar=day", "1000000000/h,algorithm=sliding_window"} {
+		if mustParse(t, text).Packed() != nil {
+			t.Errorf("%s has a packed form", text)
+		}
+	}
+	debt := mustParse(t, "1000/s,algorithm=sliding_window").Charge(State{}, 0, 1000)
+	if _, ok := mustParse(t, "1/s,algorithm=sliding_window").Packed().Pack(debt, 0, 0); ok {
+		t.Error("the usage of a much higher quota was packed")
+	}
+}
+
+func TestDivisor(t *testing.T) {
+	rng := source()
+	for range 100_000 {
+		n := max(1, rng.Uint64()>>rng.IntN(64))
+		for _, x := range []uint64{0, n - 1, n, rng.Uint64() / n * n, rng.Uint64(), 1<<64 - 1} {
+			if q, rest := newDivisor(n).divide(x); q != x/n || rest != x%n {
+				t.Fatalf("%d/%d = %d, remainder %d", x, n, q, rest)
+			}
 		}
 	}
 }
