@@ -22,9 +22,11 @@ const (
 func checkTake(set report.Set) []error {
 	var bad []error
 	for _, c := range []string{"hot1/seq", "denied/seq"} {
-		if allocs, ok := set.Median("local", c, "allocs/op", baseline); !ok || allocs > mostAllocs {
-			bad = append(bad, fmt.Errorf("local: %s: %s allocates %.3f times per decision, want 0 (measured: %v)",
-				c, baseline, allocs, ok))
+		for _, p := range []string{baseline, fixedWindow, slidingWindow} {
+			if allocs, ok := set.Median("local", c, "allocs/op", p); !ok || allocs > mostAllocs {
+				bad = append(bad, fmt.Errorf("local: %s: %s allocates %.3f times per decision, want 0 (measured: %v)",
+					c, p, allocs, ok))
+			}
 		}
 	}
 	// With many keys, the ticks and the caches make runs differ by a factor of two.

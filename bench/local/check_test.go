@@ -18,7 +18,9 @@ func results(changed map[[3]string]float64) report.Set {
 		for _, p := range rivals() {
 			good[[3]string{c, "cpu ns/op", p}] = 90
 		}
-		good[[3]string{c, "allocs/op", baseline}] = 0
+		for _, p := range []string{baseline, fixedWindow, slidingWindow} {
+			good[[3]string{c, "allocs/op", p}] = 0
+		}
 	}
 	for k, v := range changed {
 		good[k] = v
@@ -72,8 +74,8 @@ func TestCheckFindsOnlyWhatIsFarOff(t *testing.T) {
 }
 
 func TestRivalsAreNeitherOursNorTheFloor(t *testing.T) {
-	got := strings.Join(rivals(), " ") // all but four of peers, and gubernator
-	if strings.Contains(got, "jatah") || strings.Contains(got, "floor") || len(rivals()) != len(peers())-4+1 {
+	got := strings.Join(rivals(), " ") // all but five of peers, and gubernator
+	if strings.Contains(got, "jatah") || strings.Contains(got, "floor") || len(rivals()) != len(peers())-5+1 {
 		t.Errorf("rivals: %s", got)
 	}
 }

@@ -110,7 +110,7 @@ func (s *subject) turn(d *draws, goroutines int, length time.Duration) (cost, er
 }
 
 // mostWarm bounds the time for going through the draws before a turn.
-const mostWarm = 3 * time.Second
+const mostWarm = time.Second
 
 // warm goes through the draws before a turn, so that the processor's caches are filled.
 func (s *subject) warm(ctx context.Context, d *draws) error {

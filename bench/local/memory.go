@@ -17,9 +17,7 @@ func memorySuite() report.Suite {
 			"growth of the objects in the heap after a collection (`/memory/classes/heap/objects:bytes`), " +
 			"less the bytes of the keys themselves, which are strings that nobody else " +
 			"holds. GC: the median of five full collections (`runtime.GC`) with all those keys, " +
-			"and nothing else in the heap; the row nothing is a process without any limiter. new: " +
-			"the time on the clock that the first request of " +
-			"each key takes.",
+			"and nothing else in the heap; the row nothing is a process without any limiter.",
 	}
 }
 
@@ -53,14 +51,12 @@ func runMemory(ctx context.Context, o report.Options, emit func(report.Sample)) 
 func weigh(ctx context.Context, p peer, keys int, emit func(report.Sample)) error {
 	quietHeap()
 	before := heapObjects()
-	start := time.Now()
 	s, err := p.known(ctx, lasting, keys)
 	if err != nil {
 		return err
 	}
 	defer runtime.KeepAlive(s) // most peers have nothing to close, and would be collected too early
 	defer s.close()
-	took := time.Since(start)
 	quietHeap()
 	beside := float64(heapObjects()-before) - float64(keyBytes(keys))
 	params := map[string]float64{"keys": float64(keys)}
@@ -69,9 +65,6 @@ func weigh(ctx context.Context, p peer, keys int, emit func(report.Sample)) erro
 		Values: []float64{beside / float64(keys)}, Note: p.note,
 	})
 	emitGC(keys, p.name, emit)
-	emit(report.Sample{
-		Case: "new", Peer: p.name, Unit: "ns/key", Params: params, Values: []float64{float64(took) / float64(keys)},
-	})
 	return nil
 }
 

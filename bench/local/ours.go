@@ -10,15 +10,19 @@ import (
 	"github.com/jatah-io/jatah/cluster/simnet"
 )
 
-// baseline is the peer that the ratios refer to.
-const baseline = "jatah"
+// The names of our peers.
+const (
+	baseline      = "jatah" // a token bucket, to which the ratios refer
+	fixedWindow   = "jatah fixed_window"
+	slidingWindow = "jatah sliding_window"
+)
 
 // ours is a node with one limit. The quota sets the limit's rate and burst.
 func ours(name string, cfg jatah.Config, limit jatah.Limit, note string) peer {
 	return peer{name: name, note: note, big: name == baseline,
 		open: func(ctx context.Context, q quota, keys int) (*subject, error) {
 			l := limit
-			if l.Algorithm == jatah.FixedWindow {
+			if l.Algorithm == jatah.FixedWindow || l.Algorithm == jatah.SlidingWindow {
 				refillTime := q.per / time.Duration(q.tokens/q.burst())
 				l.Rate = jatah.Per(q.burst(), refillTime)
 			} else {

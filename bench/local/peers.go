@@ -63,7 +63,9 @@ type subject struct {
 func peers() []peer {
 	return []peer{
 		ours(baseline, jatah.Config{}, jatah.Limit{}, "`jatah.Start` with a zero Config: a node alone"),
-		ours("jatah fixed_window", jatah.Config{}, jatah.Limit{Algorithm: jatah.FixedWindow},
+		ours(fixedWindow, jatah.Config{}, jatah.Limit{Algorithm: jatah.FixedWindow},
+			"a node alone, with 100 tokens in each window"),
+		ours(slidingWindow, jatah.Config{}, jatah.Limit{Algorithm: jatah.SlidingWindow},
 			"a node alone, with 100 tokens in each window"),
 		ours("jatah split", member(), jatah.Limit{Mode: jatah.Split}, "mode split, on a network in memory"),
 		{name: "floor", big: true, open: openFloor,

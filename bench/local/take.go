@@ -24,7 +24,8 @@ const takeDoc = `Each peer decides about one token of one key, in one process. A
 A bucket has a burst of 100, and refills a token each nanosecond. The other libraries' windows last an hour,
 and have the tokens of that hour. So no peer denies. A single denial fails the run, except in the case denied.
 
-- hot1 is one key. keys10k and uniform1M are 10 000 and a million keys that are used evenly.
+- hot1 is one key. keys1k, keys10k, keys100k and uniform1M are that many keys, used evenly.
+- new is the first request of each of a million keys. It includes building the key.
 - zipf1M is a million keys that are used by Zipf's law with exponent 1.1. denied is one key without tokens.
 - seq is one goroutine. par is two at once, and the time is for both together.
 - ns/op is time on the clock. cpu ns/op and allocs/op include the peer's work in the background.
@@ -40,13 +41,16 @@ func takeSuite() report.Suite {
 			Conditions: "Nanoseconds for a decision with `jatah.Config{}` and a burst of 100, " +
 				"beside other libraries.\n" +
 				"One goroutine takes, unless the table says otherwise.",
-			Ours: []string{baseline}, Others: rivals(),
+			Ours: []string{baseline, fixedWindow, slidingWindow}, Others: rivals(),
 			Columns: []report.Column{
 				{Label: "1 key", Case: "hot1/seq", Unit: "ns/op"},
 				{Label: "1 key, 2 goroutines", Case: "hot1/par", Unit: "ns/op"},
+				{Label: "1000 keys", Case: "keys1k/seq", Unit: "ns/op"},
 				{Label: "10 000 keys", Case: "keys10k/seq", Unit: "ns/op"},
 				{Label: "10 000 keys, 2 goroutines", Case: "keys10k/par", Unit: "ns/op"},
+				{Label: "100 000 keys", Case: "keys100k/seq", Unit: "ns/op"},
 				{Label: "a million keys", Case: "uniform1M/seq", Unit: "ns/op"},
+				{Label: "a new key", Case: "new/seq", Unit: "ns/op"},
 				{Label: "a denial", Case: "denied/seq", Unit: "ns/op"},
 			},
 		},
@@ -65,15 +69,19 @@ type takeCase struct {
 	spread spread
 }
 
+const mostKeys = 1_000_000
+
 func groups(short bool) []group {
 	hot := group{1, ample, []takeCase{{"hot1", uniform}}}
+	few := group{1000, ample, []takeCase{{"keys1k", uniform}}}
 	some := group{10_000, ample, []takeCase{{"keys10k", uniform}}}
-	many := group{1_000_000, ample, []takeCase{{"zipf1M", zipf}, {"uniform1M", uniform}}}
+	more := group{100_000, ample, []takeCase{{"keys100k", uniform}}}
+	many := group{mostKeys, ample, []takeCase{{"zipf1M", zipf}, {"uniform1M", uniform}}}
 	denied := group{1, spent, []takeCase{{"denied", uniform}}}
 	if short {
 		return []group{hot, some, denied}
 	}
-	return []group{hot, some, many, denied}
+	return []group{hot, few, some, more, many, denied}
 }
 
 // turnLength is how long a peer has its turn in a case.
@@ -109,11 +117,17 @@ func runTake(ctx context.Context, o report.Options, emit func(report.Sample)) er
 func (g group) measure(
 	ctx context.Context, p peer, drawn map[spread]*draws, length time.Duration, emit func(report.Sample),
 ) error {
+	quietHeap()
+	start := time.Now()
 	s, err := p.known(ctx, g.limit, g.keys)
 	if err != nil {
 		return err
 	}
 	defer s.close()
+	if g.keys == mostKeys {
+		perKey := float64(time.Since(start)) / mostKeys
+		emit(report.Sample{Case: "new/seq", Peer: p.name, Unit: "ns/op", Values: []float64{perKey}})
+	}
 	for _, c := range g.cases {
 		if err := s.warm(ctx, drawn[c.spread]); err != nil {
 			return err
