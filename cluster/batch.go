@@ -19,6 +19,36 @@ const (
 	maxFlushed = 4
 )
 
+// QueueSend is like Send, but the message waits to share a packet with the next one to that member, or until Flush.
+// It never delays other messages.
+func (c *Cluster) QueueSend(to string, msg []byte) error {
+	p, err := c.peer(to)
+	if err != nil || !p.fits(msg) {
+		return c.Send(to, msg)
+	}
+	return p.out.enqueue(frame{kind: kindMsg, body: msg})
+}
+
+// QueueRequest is like Request, but a request that fits into a packet waits as in QueueSend.
+func (c *Cluster) QueueRequest(to string, msg []byte, done func(reply []byte, err error)) error {
+	p, err := c.peer(to)
+	if err != nil || !p.fits(msg) {
+		return c.Request(to, msg, done)
+	}
+	r, err := c.newCall(p, kindRequest, msg, done)
+	if err == nil {
+		_ = p.out.enqueue(r.frame) // a full queue counts as packet loss
+	}
+	return err
+}
+
+// Flush sends what QueueSend and QueueRequest have left waiting.
+func (c *Cluster) Flush() {
+	for _, p := range c.snap.Load().byName {
+		p.out.send()
+	}
+}
+
 // batcher packs the frames for one member into packets. A caller that finds it idle sends immediately, and frames that
 // arrive during that write share the next packet. Batching therefore adds no latency when idle and saves packets under
 // load. It is safe for concurrent use.
@@ -34,32 +64,43 @@ type batcher struct {
 	queue   []*packet
 }
 
-// add queues one frame, and sends it unless another caller is sending. It copies the body.
+// add queues one frame and sends the queue. It copies the body.
 func (b *batcher) add(k kind, id uint64, body []byte) error {
-	f := frame{kind: k, id: id, body: body}
+	err := b.enqueue(frame{kind: k, id: id, body: body})
+	b.send()
+	return err
+}
+
+// enqueue queues one frame for the next send. It copies the body.
+func (b *batcher) enqueue(f frame) error {
 	b.mu.Lock()
+	defer b.mu.Unlock()
 	n := len(b.queue)
-	fitsLastPacket := n > 0 && b.queue[n-1].Len()+frameOverhead+len(body) <= headerOverhead+b.space
+	fitsLastPacket := n > 0 && b.queue[n-1].Len()+frameOverhead+len(f.body) <= headerOverhead+b.space
 	switch {
 	case fitsLastPacket:
 		f.write(&b.queue[n-1].Writer)
 	case n*b.space < maxQueued:
 		b.queue = append(b.queue, newPacket(b.from, b.to, f))
 	default:
-		b.mu.Unlock()
 		b.drop()
 		return ErrBusy
 	}
+	return nil
+}
+
+// send writes the queued packets, unless another caller is doing so.
+func (b *batcher) send() {
+	b.mu.Lock()
 	idle := !b.sending
 	b.sending = true
 	b.mu.Unlock()
 	if !idle {
-		return nil
+		return
 	}
 	if emptied := b.flush(maxFlushed); !emptied {
 		b.spawn(func() { b.flush(math.MaxInt) })
 	}
-	return nil
 }
 
 // flush sends up to maxPackets packets and reports whether the queue is empty. Only the goroutine that set sending may

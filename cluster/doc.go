@@ -53,8 +53,9 @@
 // # Messages
 //
 // The goroutine that sends a message writes it to the UDP socket, and the goroutine that reads it runs the handler.
-// Messages sent during a write are batched into the next packet. A Request or its response is fragmented if it has up
-// to 64 KiB. Anything else that exceeds a packet uses one of memberlist's TCP streams.
+// Messages sent during a write are batched into the next packet, and so are those of [Cluster.QueueSend] and
+// [Cluster.QueueRequest]. A Request or its response is fragmented if it has up to 64 KiB. Anything else that exceeds a
+// packet uses one of memberlist's TCP streams.
 //
 // Gossip carries each process's metadata: its protocol versions, the settings that must match, the hash seed and the
 // fingerprints of its secrets. SECURITY.md describes what an attacker on the network can do.

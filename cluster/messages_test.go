@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/jatah-io/jatah/cluster/simnet"
@@ -156,6 +157,36 @@ func TestRequestRunsOnce(t *testing.T) {
 		defer n2.mu.Unlock()
 		if n2.executed["slow x"] != 1 {
 			t.Errorf("executed %d times after the sender was off the list", n2.executed["slow x"])
+		}
+	})
+}
+
+func TestQueuedMessagesShareAPacket(t *testing.T) {
+	inBubble(t, func(t *testing.T, w *world) {
+		n1, _, _ := w.three()
+		for name, release := range map[string]func(){
+			"Flush": n1.Flush,
+			"Send":  func() { _ = n1.Send("n2", []byte("now")) },
+		} {
+			time.Sleep(time.Second)
+			synctest.Wait()
+			before := n1.Stats()
+			answered := make(chan struct{})
+			err := errors.Join(
+				n1.QueueSend("n2", []byte("message")),
+				n1.QueueRequest("n2", []byte("request"), func([]byte, error) { close(answered) }),
+			)
+			if err != nil || n1.Stats().PacketsOut != before.PacketsOut {
+				t.Fatalf("the messages did not wait for %s: %v", name, err)
+			}
+			release()
+			if got := n1.Stats().PacketsOut - before.PacketsOut; got != 1 {
+				t.Errorf("%s sent %d packets, want 1", name, got)
+			}
+			<-answered
+			if n1.Stats().Resends != before.Resends {
+				t.Errorf("%s left the request to its retransmission", name)
+			}
 		}
 	})
 }

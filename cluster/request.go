@@ -112,8 +112,18 @@ func (c *Cluster) roundTrip(ctx context.Context, p *peer, k kind, body []byte) (
 
 // startRequest assigns a slot to a request and sends it.
 func (c *Cluster) startRequest(p *peer, k kind, body []byte, done func([]byte, error)) (id uint64, err error) {
+	r, err := c.newCall(p, k, body, done)
+	if err != nil {
+		return 0, err
+	}
+	c.transmit(p, &r.message)
+	return r.id, nil
+}
+
+// newCall returns a request that has a slot, but has not been sent.
+func (c *Cluster) newCall(p *peer, k kind, body []byte, done func([]byte, error)) (*call, error) {
 	if len(body) > MaxTransfer {
-		return 0, fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(body), MaxTransfer)
+		return nil, fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(body), MaxTransfer)
 	}
 	r := &call{done: done, began: time.Now()}
 	r.kind = k
@@ -121,11 +131,10 @@ func (c *Cluster) startRequest(p *peer, k kind, body []byte, done func([]byte, e
 	r.fragmentable = k == kindRequest
 	r.direct = k == kindEcho
 	if err := c.acquireSlot(p, r); err != nil {
-		return 0, err
+		return nil, err
 	}
 	c.counters.calls.Add(1)
-	c.transmit(p, &r.message)
-	return r.id, nil
+	return r, nil
 }
 
 // acquireSlot assigns r a slot and an ID, and schedules its retransmission.

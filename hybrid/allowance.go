@@ -26,6 +26,14 @@ func (e *Engine) callMember(to replica.Member, msg []byte, done func([]byte, err
 	return e.cfg.Network.Request(to.Name, msg, done)
 }
 
+// queueForMember is like Network.QueueRequest, but can also address this node.
+func (e *Engine) queueForMember(to replica.Member, msg []byte, done func([]byte, error)) error {
+	if to.Process == e.members.Process() {
+		return e.callMember(to, msg, done)
+	}
+	return e.cfg.Network.QueueRequest(to.Name, msg, done)
+}
+
 // chargeUsage applies the usage that another node has reported, under this node's own policy for the key.
 func (e *Engine) chargeUsage(now int64, r *owner.Request, d *owner.Decision) {
 	r.Hash, r.Partition = e.place(r.Policy.Limit, r.Key)

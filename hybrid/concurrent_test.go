@@ -27,6 +27,14 @@ func (threads) Dead(string, uint64) bool { return false }
 
 func (n threads) Send(to string, msg []byte) error { return n.Request(to, msg, func([]byte, error) {}) }
 
+func (n threads) QueueSend(to string, msg []byte) error { return n.Send(to, msg) }
+
+func (n threads) QueueRequest(to string, msg []byte, done func([]byte, error)) error {
+	return n.Request(to, msg, done)
+}
+
+func (threads) Flush() {}
+
 func (n threads) SendUrgent(to string, msg []byte) error {
 	go n.engines[to].ReceiveUrgent(n.from, msg)
 	return nil

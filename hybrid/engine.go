@@ -243,6 +243,8 @@ func (e *Engine) initForwarding() {
 		Now:        e.loops.now,
 		MaxMessage: e.messageSize,
 		Send:       e.callMember,
+		Queue:      e.queueForMember,
+		Watch:      e.members.Use,
 		Wake:       e.loops.wake,
 	}
 	e.allowances = allowance.NewTable(allowances)

@@ -49,6 +49,14 @@ func (n *simNode) Dead(name string, process uint64) bool {
 	return o != nil && n.reaches(o) && (!o.alive || o.process != process)
 }
 
+func (n *simNode) QueueSend(to string, msg []byte) error { return n.Send(to, msg) }
+
+func (n *simNode) QueueRequest(to string, msg []byte, done func([]byte, error)) error {
+	return n.Request(to, msg, done)
+}
+
+func (*simNode) Flush() {}
+
 func (n *simNode) SendUrgent(to string, msg []byte) error {
 	if o, from := n.w.named(to), n.name; o != nil {
 		n.deliver(o, o.process, kindLease, msg, func(b []byte) { o.e.ReceiveUrgent(from, b) })

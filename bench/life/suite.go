@@ -108,10 +108,7 @@ func boundsOf(c class, nodes int) []bound {
 	case nodes == 10:
 		return append(promises, bound{waitUnit, 1}, bound{packetUnit, 1.5})
 	case c.limit.Burst >= 100:
-		// An idle node sends heartbeats to few others. A busy one sends them to all, which is 0.9 packets more for each
-		// request at 30 nodes.
-		const heartbeats = 0.9
-		return append(promises, bound{waitUnit, 5}, bound{packetUnit, 2.5 + heartbeats})
+		return append(promises, bound{waitUnit, 5}, bound{packetUnit, 2}) // Redis needs 2
 	}
 	return promises // the burst is too small for so many nodes
 }

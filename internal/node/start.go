@@ -169,6 +169,14 @@ func (w network) Request(to string, msg []byte, done func([]byte, error)) error 
 	return w.n.parts.Cluster.Request(to, msg, done)
 }
 
+func (w network) QueueSend(to string, msg []byte) error { return w.n.parts.Cluster.QueueSend(to, msg) }
+
+func (w network) QueueRequest(to string, msg []byte, done func([]byte, error)) error {
+	return w.n.parts.Cluster.QueueRequest(to, msg, done)
+}
+
+func (w network) Flush() { w.n.parts.Cluster.Flush() }
+
 // setView tells the engine and the watcher about the members. The first view starts the engine.
 func (n *Node) setView(v *cluster.View) {
 	gossip := hybrid.Gossip{Alive: map[string]uint64{}, Reached: v.SeedQuorum,

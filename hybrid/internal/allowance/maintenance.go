@@ -125,7 +125,7 @@ func (t *Table) Stop(now int64) {
 		l.closeAll()
 	}
 	t.mu.Unlock()
-	t.sync(now, false)
+	t.sync(now, false, t.cfg.Send)
 }
 
 // Settled reports whether the owners have confirmed all usage.

@@ -29,7 +29,7 @@ func (t *Table) expedite(l *link) {
 
 // Tick reports usage to the owners and drops idle accounts. An idle link sends nothing.
 func (t *Table) Tick(now int64) {
-	t.sync(now, false)
+	t.sync(now, false, t.cfg.Queue)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, l := range t.routes.Load().links {
@@ -44,12 +44,12 @@ func (t *Table) Tick(now int64) {
 // Poll sends the syncs that should not wait for the tick.
 func (t *Table) Poll(now int64) {
 	if t.urgent.Swap(false) {
-		t.sync(now, true)
+		t.sync(now, true, t.cfg.Send)
 	}
 }
 
 // sync sends the pending usage and lease requests of all links, or only of the urgent ones.
-func (t *Table) sync(now int64, urgentOnly bool) {
+func (t *Table) sync(now int64, urgentOnly bool, send SendFunc) {
 	var flights []*flight
 	t.mu.Lock()
 	t.collect(now)
@@ -73,8 +73,9 @@ func (t *Table) sync(now int64, urgentOnly bool) {
 	}
 	t.mu.Unlock()
 	for _, f := range flights {
+		t.cfg.Watch(f.link.owner.Name)
 		done := func(reply []byte, _ error) { t.finish(f, reply) }
-		if err := t.cfg.Send(f.link.owner, f.msg.Bytes(), done); err != nil {
+		if err := send(f.link.owner, f.msg.Bytes(), done); err != nil {
 			t.finish(f, nil)
 		}
 		f.msg.Release()

@@ -47,6 +47,9 @@ const (
 	sweepTicks = 10
 )
 
+// SendFunc sends a request. It must not retain msg.
+type SendFunc func(to replica.Member, msg []byte, done func(reply []byte, err error)) error
+
 // Config configures a Table or a Server.
 type Config struct {
 	Partitions int
@@ -55,9 +58,11 @@ type Config struct {
 	Budget     *budget.Budget
 	Farthest   *roundtrip.Farthest
 	Now        func() int64
-	MaxMessage func() int                                                                    // in bytes
-	Send       func(to replica.Member, msg []byte, done func(reply []byte, err error)) error // must not keep msg
-	Wake       func()                                                                        // schedules a call of Poll
+	MaxMessage func() int // in bytes
+	Send       SendFunc
+	Queue      SendFunc          // may hold the request back until the end of the tick
+	Watch      func(name string) // has the failure detector watch a member for a while
+	Wake       func()            // schedules a call of Poll
 }
 
 // Table holds the allowances of one node. It is safe for concurrent use.

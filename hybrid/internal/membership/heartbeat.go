@@ -32,7 +32,8 @@ type heartbeat struct {
 
 func (h heartbeat) encode() []byte { return append([]byte{Kind}, wire.Marshal(h)...) }
 
-// Network wraps Config.Network to track which peers are in use. The engine must send through it.
+// Network wraps Config.Network to track which peers are in use. The engine must send through it. Queued messages
+// are not tracked, because they may be mere upkeep: their sender calls Use.
 func (m *Members) Network() Network { return watchedNetwork{Network: m.cfg.Network, m: m} }
 
 type watchedNetwork struct {
@@ -41,12 +42,12 @@ type watchedNetwork struct {
 }
 
 func (n watchedNetwork) Send(to string, msg []byte) error {
-	n.m.use(to)
+	n.m.Use(to)
 	return n.Network.Send(to, msg)
 }
 
 func (n watchedNetwork) Request(to string, msg []byte, done func([]byte, error)) error {
-	n.m.use(to)
+	n.m.Use(to)
 	return n.Network.Request(to, msg, done)
 }
 
@@ -75,8 +76,8 @@ func (m *Members) request(to string, p *Peer, msg []byte, done func(reply []byte
 	}
 }
 
-// use marks a peer as in use. It is on the request path, so it reads no clock and writes at most once a tick.
-func (m *Members) use(name string) {
+// Use marks a peer as in use. It is on the request path, so it reads no clock and writes at most once a tick.
+func (m *Members) Use(name string) {
 	if p := m.Peer(name); p != nil && !p.used.Load() {
 		p.used.Store(true)
 	}
@@ -112,8 +113,8 @@ func (m *Members) IdleInterval() int64 {
 	return int64(peers) * int64(m.cfg.Tick)
 }
 
-// Tick sends the heartbeats that are due. leaving suppresses the warning about an expired lease. Call it from one
-// goroutine at a time.
+// Tick queues the heartbeats that are due. leaving suppresses the warning about an expired lease. Call it from one
+// goroutine at a time, and flush the network afterwards.
 func (m *Members) Tick(now int64, leaving bool) {
 	m.tickSelf(now, leaving)
 	others := m.Routes().others
@@ -137,7 +138,7 @@ func (m *Members) Tick(now int64, leaving bool) {
 		if overdue && p.probing.CompareAndSwap(false, true) {
 			m.request(p.Name, p, msg, func([]byte) { p.probing.Store(false) })
 		} else {
-			_ = m.cfg.Network.Send(p.Name, msg) // another follows unless the peer responds
+			_ = m.cfg.Network.QueueSend(p.Name, msg) // another follows unless the peer responds
 		}
 	}
 }

@@ -53,6 +53,11 @@ type Network interface {
 	// Request retries until it gets a reply, and the receiver executes it at most once. It neither blocks nor retains msg.
 	// Unless Request returns an error, done runs exactly once, later.
 	Request(to string, msg []byte, done func(reply []byte, err error)) error
+	// QueueSend and QueueRequest are like Send and Request, but msg may wait to share a packet with the next message to
+	// that member, at most until Flush.
+	QueueSend(to string, msg []byte) error
+	QueueRequest(to string, msg []byte, done func(reply []byte, err error)) error
+	Flush()
 	// Dead looks for proof that a process has exited. A timeout is not proof. It may block.
 	Dead(name string, process uint64) bool
 }
