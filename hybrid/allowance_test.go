@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"testing"
 	"time"
 
@@ -434,4 +435,28 @@ func TestATakeFromAnAllowanceAllocatesNothing(t *testing.T) {
 		}
 	})
 	a.check(allocs == 0, "%v allocations", allocs)
+}
+
+func TestUseOfOneAllowanceRenewsAllWithoutHeartbeats(t *testing.T) {
+	w := newWorld(t, scenarioSeed, 11, perMinute(1000), 20).start(11)
+	w.sleep(2 * sec)
+	n := w.others(w.keys[0])[0]
+	rare, home := n.user(w.keys[0]), w.owner(w.keys[0])
+	elsewhere := func(key string) bool { return w.owner(key) != home && w.owner(key) != n }
+	steady := n.user(w.keys[slices.IndexFunc(w.keys, elsewhere)])
+
+	rare.passes(1)
+	w.sleep(3 * sec)
+	var heartbeats int64
+	for range 5 {
+		steady.passes(1)
+		heartbeats += w.heartbeatsIn(30, n, home)
+	}
+	rare.check(heartbeats <= 15*4+2, "%d heartbeats and responses in 15 idle turns, want 4 in each", heartbeats)
+	rare.passesAtOnce(1)
+
+	w.sleep(7 * sec)
+	syncs := w.countSent(allowance.KindSync)
+	w.sleep(3 * sec)
+	rare.check(*syncs == 0, "%d syncs of an idle node", *syncs)
 }

@@ -160,8 +160,8 @@ var mutants = []mutant{
 	// Allowances.
 	{"unconfirmed usage is bounded", "internal/owner/allowance.go",
 		"/int64(nodes-1)", "/int64(max(1, nodes-2))", simulator("floods")},
-	{"a quiet link stops renewing", "internal/allowance/link.go",
-		" && l.inUse(now)", "", simulator()},
+	{"a quiet node stops renewing", "internal/allowance/link.go",
+		" && l.table.inUse(now)", "", simulator()},
 	{"a key enters the low-balance set", "internal/owner/allowance.go",
 		"!k.hasAllowance() || k.available() >= k.policy.allowanceReserve()", "true", simulator("floods")},
 	{"an answer does not confirm a low-balance key", "internal/allowance/report.go",

@@ -29,7 +29,6 @@ type link struct {
 	resumeBy  int64               // see resume
 	wantedAt  int64               // when want last expedited a sync
 	revokedAt int64               // when the owner last withheld a lease
-	usedAt    int64               // when a take last used or tried to use an allowance
 	queue     []*Account          // accounts that may have unsent usage
 	closed    []*Account          // accounts that were closed with unconfirmed usage
 	inFlight  int                 // syncs
@@ -67,13 +66,9 @@ func (l *link) addWanted(policy *owner.Policy) {
 	}
 }
 
-// inUse reports whether a take has used or tried to use an allowance recently.
-func (l *link) inUse(now int64) bool { return now < l.usedAt+keepLeases*l.table.cfg.Lease }
-
 // inherit carries over the recent policies from the link to the same owner under the previous view.
 func (l *link) inherit(old *link, now int64) {
-	if old.inUse(now) {
-		l.usedAt = old.usedAt
+	if l.table.inUse(now) {
 		l.recent = old.recent
 		l.resumeBy = now + l.table.cfg.Lease
 	}
@@ -93,11 +88,11 @@ func (l *link) resume(now int64) {
 	}
 }
 
-// renewalDue reports whether the lease of a link that is in use is about to expire.
+// renewalDue reports whether the lease is about to expire while the table is in use.
 func (l *link) renewalDue(now int64) bool {
 	cfg, until := &l.table.cfg, l.until.Load()
 	ending := now < until && until <= now+cfg.Tick+cfg.Farthest.Wait(cfg.Tick)
-	return ending && l.inFlight == 0 && l.inUse(now)
+	return ending && l.inFlight == 0 && l.table.inUse(now)
 }
 
 func (l *link) closeAll() {

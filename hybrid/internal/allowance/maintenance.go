@@ -16,7 +16,7 @@ func (t *Table) collect(now int64) {
 		a.next = nil
 		a.onStack.Store(false) // before reading the counters, so that a later spend pushes the account again
 		a.reused = a.reused || a.sent > 0
-		a.usedAt, a.link.usedAt = now, now
+		a.usedAt, t.usedAt = now, now
 		a.flushStats()
 		a.enqueue()
 		a = next

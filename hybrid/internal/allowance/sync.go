@@ -14,10 +14,14 @@ const (
 	// maxAccepted bounds the accepted policies that a link remembers, and maxWanted those that one sync requests.
 	maxAccepted = 2048
 	maxWanted   = 8
-	// keepLeases is how many lease periods a link keeps renewing after its last use, so that a key that arrives only every
-	// few seconds is still decided locally.
+	// keepLeases is how many lease periods a table keeps renewing after its last use, so that a key that arrives only
+	// every few seconds is still decided locally.
 	keepLeases = 3
 )
+
+// inUse reports whether a take has used or tried to use an allowance recently. Any owner's key counts for all leases,
+// because the more owners there are, the more rarely steady traffic meets each of them.
+func (t *Table) inUse(now int64) bool { return now < t.usedAt+keepLeases*t.cfg.Lease }
 
 // expedite sends the next sync of a link without waiting for the tick.
 func (t *Table) expedite(l *link) {
@@ -27,7 +31,7 @@ func (t *Table) expedite(l *link) {
 	}
 }
 
-// Tick reports usage to the owners and drops idle accounts. An idle link sends nothing.
+// Tick reports usage to the owners and drops idle accounts. An idle table sends nothing.
 func (t *Table) Tick(now int64) {
 	t.sync(now, false, t.cfg.Queue)
 	t.mu.Lock()
@@ -73,7 +77,10 @@ func (t *Table) sync(now int64, urgentOnly bool, send SendFunc) {
 	}
 	t.mu.Unlock()
 	for _, f := range flights {
-		t.cfg.Watch(f.link.owner.Name)
+		onlyRenews := len(f.policies) == 0 // no take is behind it, and heartbeats would cost more than it does
+		if !onlyRenews {
+			t.cfg.Watch(f.link.owner.Name)
+		}
 		done := func(reply []byte, _ error) { t.finish(f, reply) }
 		if err := send(f.link.owner, f.msg.Bytes(), done); err != nil {
 			t.finish(f, nil)

@@ -74,6 +74,7 @@ type Table struct {
 
 	mu      sync.Mutex // guards the rest, all links and all accounts
 	stopped bool       // the node is leaving
+	usedAt  int64      // when a take last used or tried to use an allowance
 	lastID  uint64     // of an account
 	bytes   int64      // of all accounts
 	ticks   int        // see sweepTicks
@@ -205,7 +206,7 @@ func (t *Table) open(k *Key, n, now int64) *Account {
 	if now >= a.openedAt+t.cfg.Tick {
 		a.reused = true
 	}
-	a.usedAt, l.usedAt = now, now
+	a.usedAt, t.usedAt = now, now
 	accepted := l.accepted[idOf(k.Policy)]
 	leaseHalfOver := now >= l.until.Load()-t.cfg.Lease/2
 	if !accepted || leaseHalfOver {
