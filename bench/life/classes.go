@@ -10,15 +10,19 @@ import (
 	"github.com/jatah-io/jatah"
 )
 
-// length is how long each class has traffic.
+// length is how long the traffic of each class is measured.
 const length = 8 * time.Second
 
-// class is one kind of traffic. It brings each node about 300 requests a second.
+// sparseWarmUp is how long a sparse class runs before that. A node's first request for each owner is always forwarded.
+const sparseWarmUp = 3 * length
+
+// class is one kind of traffic. Unless it is sparse, it brings each node about 300 requests a second.
 type class struct {
 	name     string
 	limit    jatah.Limit // of each user; it gets the name of the class
 	crowds   []crowd
 	local    bool  // the waits and packets have bounds: see boundsOf
+	sparse   bool  // a node meets each owner so rarely that the class needs sparseWarmUp
 	sticky   bool  // a user always uses the same node
 	mostCost int64 // a request costs 1 to mostCost tokens; 0: always 1
 	grouped  bool  // a request also counts for the user's group, under groupLimit
@@ -58,6 +62,8 @@ func classes() []class {
 		{name: "mixed-costs", limit: perMinute, crowds: mixed, mostCost: 5},
 		{name: "two-limits", limit: perMinute, crowds: mixed, grouped: true},
 		{name: "sliding-window", limit: sliding, crowds: mixed},
+		{name: "sparse", limit: perMinute, local: true, sparse: true,
+			crowds: []crowd{{users: 75, gap: 15 * time.Second, requests: 1}}},
 	}
 }
 
@@ -74,14 +80,14 @@ type charge struct {
 	Cost       int64
 }
 
-// script returns the requests of the class in the order of their times. It returns the same ones each time.
-func (c class) script(nodes int) []request {
+// script returns the requests of the class during span, in the order of their times. It is deterministic.
+func (c class) script(nodes int, span time.Duration) []request {
 	rng := rand.New(rand.NewPCG(1, 2))
 	var all []request
 	user := 0
 	for _, crowd := range c.crowds {
 		for range crowd.users * nodes {
-			for _, at := range crowd.moments(rng) {
+			for _, at := range crowd.moments(rng, span) {
 				all = append(all, c.request(rng, at, user, nodes))
 			}
 			user++
@@ -106,9 +112,9 @@ func (c class) request(rng *rand.Rand, at time.Duration, user, nodes int) reques
 }
 
 // moments draws the times of one user's requests.
-func (c crowd) moments(rng *rand.Rand) (all []time.Duration) {
+func (c crowd) moments(rng *rand.Rand, span time.Duration) (all []time.Duration) {
 	gap := func() time.Duration { return time.Duration(rng.ExpFloat64() * float64(c.gap)) }
-	for visit := gap(); visit < length; visit += gap() {
+	for visit := gap(); visit < span; visit += gap() {
 		all = append(all, visit)
 		for range rng.IntN(c.requests) {
 			all = append(all, visit+time.Duration(rng.Int64N(int64(pageTime))))

@@ -17,6 +17,7 @@ Each class brings each node about 300 requests a second, for 8 s. A request goes
 - browsers have 100/min. They load a page of 1 to 10 requests about every 15 s.
 - api-keys have 10/s with a burst of 50, and use 2/s. tenants have 1000/s, and use 100/s.
 - quota is 5000 a day. abusers have 100/min, and send 100 requests a second.
+- sparse has 100/min, but brings each node only 5 requests a second. It is measured after 24 s of such traffic.
 
 The other classes are browsers too. For each node they have one more user, who sends 33 requests a second.
 
@@ -52,7 +53,8 @@ func Suite() report.Suite {
 		Title: "Embedded nodes: who waits for the network",
 		Conditions: "Default settings and 300 requests a second for each node, in virtual time. " +
 			"With Redis, each request waits and costs 2 packets.\n" +
-			"Browsers have 100/min, API keys 10/s with a burst of 50, and tenants 1000/s.",
+			"Browsers have 100/min, API keys 10/s with a burst of 50, and tenants 1000/s.\n" +
+			"Sparse traffic has 100/min and only 5 requests a second for each node.",
 	}
 	for _, c := range classes() {
 		if c.local {
@@ -103,6 +105,8 @@ func boundsOf(c class, nodes int) []bound {
 	switch {
 	case !c.local:
 		return promises
+	case c.sparse:
+		return append(promises, bound{waitUnit, 5})
 	case nodes == 3:
 		return append(promises, bound{waitUnit, 1}, bound{packetUnit, 0.5})
 	case nodes == 10:
