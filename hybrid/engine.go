@@ -259,6 +259,7 @@ func (e *Engine) initForwarding() {
 		Now:        e.loops.now,
 		MaxMessage: e.messageSize,
 		Send:       e.call,
+		Queue:      e.queueCall,
 		Wake:       e.loops.wake,
 	})
 	e.failover = failover.New(cfg.partitions(), e.budget)

@@ -103,6 +103,15 @@ func (e *Engine) call(to *membership.Peer, msg []byte, done func([]byte, error))
 	return nil
 }
 
+// queueCall is like call, but the message may wait for the end of the tick.
+func (e *Engine) queueCall(to *membership.Peer, msg []byte, done func([]byte, error)) error {
+	if to == e.members.Self {
+		return e.call(to, msg, done)
+	}
+	e.members.Use(to.Name)
+	return e.cfg.Network.QueueRequest(to.Name, msg, done)
+}
+
 // serveForwarded decides the requests of one message. The reply waits for any confirmations from backups.
 func (e *Engine) serveForwarded(now int64, in *wire.Reader, reply func([]byte)) {
 	store := e.owner.Store

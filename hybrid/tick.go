@@ -19,11 +19,10 @@ func (e *Engine) tick(now int64) {
 	e.tickPermits(now)
 	if !e.alone() {
 		e.members.FindFarthest(now)
-		// Syncs and heartbeats are only queued, so that they share a packet with each other and with the records.
 		e.tickAllowances(now)
 		e.members.Tick(now, e.leaving.Load())
 		e.owner.Store.Tick(now)
-		e.cfg.Network.Flush()
+		e.cfg.Network.Flush() // reports, syncs and heartbeats were only queued, to share packets with the records
 		e.noteOutages(now)
 		e.payDebts(now)
 	}

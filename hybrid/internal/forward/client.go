@@ -24,8 +24,13 @@ type Config struct {
 	Wake       func()     // schedules a call of Poll
 
 	// Send sends a message that the receiver passes to Read.
-	Send func(to *membership.Peer, msg []byte, done func(reply []byte, err error)) error
+	Send SendFunc
+	// Queue is like Send, but may hold the message back until the end of the tick.
+	Queue SendFunc
 }
+
+// SendFunc sends a request. It must not retain msg.
+type SendFunc func(to *membership.Peer, msg []byte, done func(reply []byte, err error)) error
 
 // Client forwards the requests of one node. It is safe for concurrent use.
 type Client struct {
@@ -53,6 +58,10 @@ func (c *Client) Waiting() int {
 
 // Start sends a request. It returns false, and never calls the handler, if no owner is available.
 func (c *Client) Start(r *Request, now int64) bool {
+	send := c.cfg.Send
+	if r.Class == Background && r.Body.Op == owner.Report { // only the tick starts these
+		send = c.cfg.Queue
+	}
 	c.startTimer(r, now)
 	c.mu.Lock()
 	if waits := c.enqueue(r, now); !waits {
@@ -66,7 +75,7 @@ func (c *Client) Start(r *Request, now int64) bool {
 	}
 	c.pollBy(min(now+min(pollEvery, c.cfg.Timeout), r.Deadline))
 	c.mu.Unlock()
-	c.send(batches)
+	c.send(batches, send)
 	return true
 }
 
@@ -158,7 +167,7 @@ func (c *Client) Poll(now int64) (next int64) {
 	c.pollAt = next
 	c.mu.Unlock()
 
-	c.send(batches)
+	c.send(batches, c.cfg.Send)
 	for _, r := range unanswered {
 		r.Handler.TimedOut(now)
 	}

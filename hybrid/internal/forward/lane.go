@@ -204,11 +204,11 @@ func Read(in *wire.Reader, reply *wire.Writer, m *membership.Members, now int64,
 	}
 }
 
-func (c *Client) send(batches []*batch) {
+func (c *Client) send(batches []*batch, send SendFunc) {
 	for _, b := range batches {
 		// A batch that was sent and has no reply may have been counted. One that was never sent is safe to retry.
 		done := func(reply []byte, _ error) { c.finish(b, reply, owner.Unknown) }
-		if err := c.cfg.Send(b.lane.to, b.msg.Bytes(), done); err != nil {
+		if err := send(b.lane.to, b.msg.Bytes(), done); err != nil {
 			c.finish(b, nil, owner.Retry)
 		}
 		b.msg.Release()
@@ -240,7 +240,7 @@ func (c *Client) finish(b *batch, reply []byte, failure owner.Status) {
 	}
 	batches := c.pack(nil, l, now)
 	c.mu.Unlock()
-	c.send(batches)
+	c.send(batches, c.cfg.Send)
 
 	c.deliver(b, reply, failure, now)
 	if overdue > 0 { // the lane counts late requests until their handlers have the outcome
