@@ -37,7 +37,7 @@
 // # Several limits on one request
 //
 //   - One key has several rates, such as 10 per second and 1000 per hour: Limit.Rates.
-//   - All keys share a total, such as the capacity of a backend: Limit.Parent.
+//   - All keys share a total, such as the capacity of a backend: Limit.Parent, and Limit.Guaranteed for fair shares.
 //   - The limits have different keys or algorithms: [Node.TakeAll].
 //
 // In each case a denied request is charged to none of them. Login protection, for example, limits both the account

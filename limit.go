@@ -135,6 +135,13 @@ type Limit struct {
 	// Parent names a limit that caps all keys together. Each take then charges both limits, or neither. All children
 	// share one key of the parent, which is the parent's name. A chain has at most eight parents.
 	Parent string
+	// Guaranteed is the rate that each key gets whatever other keys take from the Parent. Its burst is its count.
+	// A take within it is charged to the parent, into debt if need be. Any other take, and every reservation, borrows:
+	// it needs free tokens of the parent, first come, first served. Rate remains the key's ceiling.
+	//
+	// Both limits must be token buckets, in a chain of two. To guarantee something only to some plans or overrides, set
+	// a rate of 0 here. The rule is that of Linux's hierarchical token bucket.
+	Guaranteed Rate
 	// Costs maps routes to tokens, for the middleware and the HTTP API. A route has at most 1024 bytes, and a final "*"
 	// makes it a prefix. A cost is 0 to the largest burst of the limit and its plans. Other routes cost 1.
 	Costs map[string]int64
@@ -157,6 +164,7 @@ type Plan struct {
 	Burst      int64  // the tokens of a full key
 	Max        int64  // the permits of a key, for a Concurrency limit
 	BillingDay int    // the day on which each window of the Calendar "month" begins
+	Guaranteed Rate   // only if the limit sets it too; not for Limiter.With
 }
 
 // Override gives one key, or all keys with a prefix, a fixed plan or a quota as in [Plan]. Fields that are zero come
@@ -173,6 +181,8 @@ type Override struct {
 	// BillingDay is the day on which the months of the keys begin: see [Limit]. If it is 0, the override does not affect
 	// their billing day. If it is the only setting, the override does not affect their quota.
 	BillingDay int
+	// Guaranteed is part of the quota, as in a Plan.
+	Guaranteed Rate
 
 	// The fields below are for [Node.SetOverride]. They must be zero in Limit.Overrides.
 
@@ -195,7 +205,7 @@ func (l Limit) spec() spec.Spec {
 		Mode: l.Mode, Overshoot: l.Overshoot, Fallback: l.Fallback, DryRun: l.DryRun,
 		Calendar: l.Calendar, Timezone: l.Timezone, BillingDay: l.BillingDay, Queue: l.Queue, MaxWait: l.MaxWait,
 		BurstRate: l.BurstRate, BurstThreshold: l.BurstThreshold, BurstTime: l.BurstTime,
-		MaxLog: l.MaxLog, Parent: l.Parent, Costs: l.Costs, Max: l.Max, TTL: l.TTL,
+		MaxLog: l.MaxLog, Parent: l.Parent, Guaranteed: l.Guaranteed, Costs: l.Costs, Max: l.Max, TTL: l.TTL,
 		Plans:     convertValues(l.Plans, func(p Plan) spec.Plan { return spec.Plan(p) }),
 		Overrides: convertAll(l.Overrides, Override.spec),
 	}
@@ -207,7 +217,7 @@ func limitOf(l spec.Spec) Limit {
 		Mode: l.Mode, Overshoot: l.Overshoot, Fallback: l.Fallback, DryRun: l.DryRun,
 		Calendar: l.Calendar, Timezone: l.Timezone, BillingDay: l.BillingDay, Queue: l.Queue, MaxWait: l.MaxWait,
 		BurstRate: l.BurstRate, BurstThreshold: l.BurstThreshold, BurstTime: l.BurstTime,
-		MaxLog: l.MaxLog, Parent: l.Parent, Costs: l.Costs, Max: l.Max, TTL: l.TTL,
+		MaxLog: l.MaxLog, Parent: l.Parent, Guaranteed: l.Guaranteed, Costs: l.Costs, Max: l.Max, TTL: l.TTL,
 		Plans:     convertValues(l.Plans, func(p spec.Plan) Plan { return Plan(p) }),
 		Overrides: convertAll(l.Overrides, func(o spec.Override) Override { return Override(o) }),
 	}

@@ -24,6 +24,7 @@ type Limit struct {
 	Parent    string   `json:"parent,omitempty"`   // a limit that each take charges too
 
 	// These fields apply only to some algorithms.
+	Guaranteed     string `json:"guaranteed,omitempty"`
 	Calendar       string `json:"calendar,omitempty"`
 	Timezone       string `json:"timezone,omitempty"`
 	BillingDay     int    `json:"billing_day,omitempty"`
@@ -52,7 +53,8 @@ type Plan struct {
 	Burst *int64   `json:"burst,omitempty"`
 	Max   int64    `json:"max,omitempty"` // permits of a concurrency limit, instead of rates
 
-	BillingDay int `json:"billing_day,omitempty"` // the day on which a calendar month begins, 1 to 31
+	BillingDay int    `json:"billing_day,omitempty"` // the day on which a calendar month begins, 1 to 31
+	Guaranteed string `json:"guaranteed,omitempty"`  // the key's share of the parent; not for Limiter.With
 }
 
 // Limits returns the definitions of all limits, without their ETags.

@@ -102,7 +102,8 @@ func appendString(b []byte, s string) []byte {
 // object begins the body of a call with the limit, key, plan and quota.
 func (l *Limiter) object(key Key) object {
 	o := newObject(l.name, key).text("plan", l.plan)
-	if q := l.quota; q.Rate == "" && len(q.Rates) == 0 && q.Burst == nil && q.Max == 0 && q.BillingDay == 0 {
+	q := &l.quota
+	if q.Rate == "" && len(q.Rates) == 0 && q.Burst == nil && q.Max == 0 && q.BillingDay == 0 && q.Guaranteed == "" {
 		return o
 	}
 	quota := encode(l.quota)

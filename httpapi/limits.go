@@ -14,7 +14,7 @@ func bodyOf(l spec.Spec) client.Limit {
 	b := client.Limit{
 		Name: l.Name, Algorithm: cmp.Or(l.Algorithm, jatah.TokenBucket), Burst: burstOf(l),
 		Mode: l.Mode.String(), Overshoot: l.Overshoot, Fallback: l.Fallback.String(), DryRun: l.DryRun,
-		Parent:   l.Parent,
+		Parent: l.Parent, Guaranteed: rateOf(l.Guaranteed),
 		Calendar: l.Calendar, Timezone: l.Timezone, BillingDay: l.BillingDay,
 		Queue: l.Queue, MaxWait: spanOf(l.MaxWait),
 		BurstRate: rateOf(l.BurstRate), BurstThreshold: rateOf(l.BurstThreshold), BurstTime: spanOf(l.BurstTime),
@@ -50,10 +50,7 @@ func overridesOf(l spec.Spec) (all []client.Override) {
 		if o.Key == "" {
 			override.Key, override.Prefix = nil, o.Prefix
 		}
-		hasQuota := o.Rate != (jatah.Rate{}) || len(o.Rates) > 0 || o.Burst > 0 || o.Max > 0
-		if hasQuota {
-			override.Plan = quotaOf(l, spec.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max})
-		}
+		override.Plan = quotaOf(l, spec.QuotaOf(&o))
 		override.BillingDay = o.BillingDay
 		all = append(all, override)
 	}
@@ -62,7 +59,7 @@ func overridesOf(l spec.Spec) (all []client.Override) {
 
 // quotaOf returns what a plan of the limit l sets. With the limit's only rate, it also sets the burst.
 func quotaOf(l spec.Spec, p spec.Plan) client.Plan {
-	b := client.Plan{Rate: rateOf(p.Rate), Max: p.Max, BillingDay: p.BillingDay}
+	b := client.Plan{Rate: rateOf(p.Rate), Max: p.Max, BillingDay: p.BillingDay, Guaranteed: rateOf(p.Guaranteed)}
 	for _, r := range p.Rates {
 		b.Rates = append(b.Rates, r.String())
 	}

@@ -1217,6 +1217,7 @@ components:
         calendar: {type: string, enum: [hour, day, week, month, year]}
         timezone: {type: string, example: Europe/Berlin}
         billing_day: {$ref: "#/components/schemas/BillingDay"}
+        guaranteed: {$ref: "#/components/schemas/Rate"}
         queue: {$ref: "#/components/schemas/Count"}
         max_wait: {$ref: "#/components/schemas/Duration"}
         burst_rate: {$ref: "#/components/schemas/Rate"}
@@ -1246,6 +1247,7 @@ components:
         burst: {$ref: "#/components/schemas/Count"}
         max: {type: integer, format: int64, minimum: 1, description: The permits of a concurrency limit.}
         billing_day: {$ref: "#/components/schemas/BillingDay"}
+        guaranteed: {$ref: "#/components/schemas/Rate"}
     BillingDay:
       type: integer
       minimum: 1
@@ -1263,6 +1265,7 @@ components:
         burst: {$ref: "#/components/schemas/Count"}
         max: {type: integer, format: int64, minimum: 1, description: The permits of a concurrency limit.}
         billing_day: {$ref: "#/components/schemas/BillingDay"}
+        guaranteed: {$ref: "#/components/schemas/Rate"}
     LiveOverride:
       type: object
       description: >-
@@ -1283,6 +1286,7 @@ components:
         burst: {$ref: "#/components/schemas/Count"}
         max: {$ref: "#/components/schemas/Count"}
         billing_day: {$ref: "#/components/schemas/BillingDay"}
+        guaranteed: {$ref: "#/components/schemas/Rate"}
         block: {type: boolean}
         until: {type: string, format: date-time, description: The end. Without it the override stays.}
         for: {type: string, writeOnly: true, example: 24h, description: "Instead of `until`: the time from now."}

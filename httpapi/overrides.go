@@ -26,6 +26,7 @@ func overrideBody(o inspect.Override) client.Override {
 		Limit: o.Limit, PlanName: o.Plan, Plan: client.Plan{Rate: rateOf(o.Rate), Max: o.Max, BillingDay: o.BillingDay},
 		Block: o.Block, Until: o.Until.UTC(), Note: o.Note, By: o.By, At: o.At.UTC(), Unused: o.Unused,
 	}
+	b.Guaranteed = rateOf(o.Guaranteed)
 	for _, rate := range o.Rates {
 		b.Rates = append(b.Rates, rate.String())
 	}

@@ -60,6 +60,7 @@ type definition struct {
 	spec        spec.Compiled
 	limit       *Limit // keeps an inline limit alive while a debt refers to this policy
 	parent      *Limit
+	guarantee   *Limit                         // see guarantee.go; nil: none
 	private     bool                           // see Engine.placesPrivately
 	unshared    bool                           // only this node decides: it is standalone, or splits the limit
 	ownSource   Source                         // of a decision that this node makes as the key's owner
@@ -91,6 +92,16 @@ func (e *Engine) Define(s spec.Spec) (*Limit, error) {
 	if err := spec.Check(&s, e.specOf(s.Name), e.specOf); err != nil {
 		return nil, err
 	}
+	if s.HasGuarantee() {
+		e.install(guaranteeOf(&s))
+	} else {
+		e.remove(s.Name + guaranteeSuffix)
+	}
+	return e.install(s), nil
+}
+
+// install defines one valid limit. The caller holds e.defining.
+func (e *Engine) install(s spec.Spec) *Limit {
 	s = s.WithDefaults()
 	l, exists := e.Lookup(s.Name)
 	if !exists {
@@ -101,7 +112,7 @@ func (e *Engine) Define(s spec.Spec) (*Limit, error) {
 	l.costs.Store(costs.New(s.Costs))
 	s.Costs = nil
 	if d := l.def.Load(); exists && d.spec.Equal(s) && d.parent == l.Parent() {
-		return l, nil
+		return l
 	}
 	if e.affectsAllowances(&s) {
 		// Restart before, so that no node gets an allowance under the new definition too early, and again after, so
@@ -114,7 +125,7 @@ func (e *Engine) Define(s spec.Spec) (*Limit, error) {
 	l.easedAt.Store(e.Now())
 	lazymap.Store(&e.limits, s.Name, l)
 	l.waiters.Redefined()
-	return l, nil
+	return l
 }
 
 // affectsAllowances reports whether a new definition may invalidate allowances that other nodes hold.
@@ -125,7 +136,7 @@ func (e *Engine) affectsAllowances(s *spec.Spec) bool {
 	if old, ok := e.Lookup(s.Name); ok {
 		return old.mayHaveAllowances() || supportsAllowances(s)
 	}
-	if IsReserved(s.Name) {
+	if IsReserved(s.Name) && !isGuarantee(s.Name) {
 		return false
 	}
 	return e.acceptedUnknown.Load() || e.owner.Store.Has(s.Name)
@@ -168,6 +179,7 @@ func (l *Limit) define(valid spec.Spec) *definition {
 		d.ownSource = SourceOwner
 	}
 	d.parent, _ = l.e.Lookup(s.Parent)
+	d.guarantee = l.e.findGuarantee(&s.Spec)
 	if old := l.def.Load(); old != nil {
 		d.Replace(&old.Policy, l.e.Now())
 	}
@@ -186,12 +198,16 @@ func (e *Engine) Lookup(name string) (*Limit, bool) {
 }
 
 // IsReserved reports whether a name belongs to a limit that the engine defines for its own use.
-func IsReserved(name string) bool { return isImplicit(name) || name == InlineLimits }
+func IsReserved(name string) bool {
+	return isImplicit(name) || name == InlineLimits || isGuarantee(name)
+}
 
 // Names returns the names under which statistics are kept, in no particular order.
 func (e *Engine) Names() (names []string) {
 	for name := range lazymap.All(&e.limits) {
-		names = append(names, name)
+		if !isGuarantee(name) {
+			names = append(names, name)
+		}
 	}
 	return names
 }
@@ -287,6 +303,12 @@ const removalDelay = int64(5 * time.Second)
 func (e *Engine) Remove(name string) bool {
 	e.defining.Lock()
 	defer e.defining.Unlock()
+	e.remove(name + guaranteeSuffix)
+	return e.remove(name)
+}
+
+// remove deletes one limit, if it exists. The caller holds e.defining.
+func (e *Engine) remove(name string) bool {
 	l, ok := lazymap.Delete(&e.limits, name)
 	if !ok {
 		return false

@@ -207,6 +207,12 @@ var mutants = []mutant{
 		"!s.Members.KnowsClockOf(r.From)", "false",
 		scenario(".", "TestUsageDelayedByANetworkPartitionKeepsItsTime")},
 
+	// Guarantees.
+	{"a guarantee overrules the parent", "guarantee.go",
+		"!slices.ContainsFunc(x.order, fallsShort)", "fallsShort == nil", simulator("parents", "limit with a guarantee")},
+	{"guaranteed tokens are charged", "guarantee.go",
+		"p.N == 0", "true", simulator("parents", "rushes", "limit with a guarantee")},
+
 	// Overrides.
 	{"the owner recalls a key whose raise has ended", "override.go",
 		"l.e.lowBalance.RecallAll(l.e.Now())", "", scenario(".", "TestAKeyHasALowBalanceWhenItsRaiseExpires")},

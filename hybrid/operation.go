@@ -87,10 +87,14 @@ func (r *request) corrected() Decision {
 	return d
 }
 
-// Reset makes a key full again. The owner first recalls all escrow. The error may be ErrUnreachable.
+// Reset makes a key and its guarantee full again.
+// The owner first recalls all escrow. The error may be ErrUnreachable.
 func (l *Limit) Reset(ctx context.Context, key string) error {
 	r := l.do(ctx, owner.Request{Op: owner.Reset, Key: key})
 	r.invalidateDenials(ctx)
+	if g, ok := l.e.Lookup(r.def.Limit + guaranteeSuffix); ok && r.result.Err == nil {
+		return g.Reset(ctx, key)
+	}
 	return r.result.Err
 }
 

@@ -89,6 +89,8 @@ func (l *Limit) requested(fields spec.Plan) (Quota, error) {
 			"name a limit, or write the quota into the definition", l.Current().Name)
 	case len(fields.Rates) > 0 && fields.Rate != (bucket.Rate{}):
 		return Quota{}, quotaError(spec.RateAndRates)
+	case fields.Guaranteed != (bucket.Rate{}):
+		return Quota{}, quotaError("a request cannot set its own guarantee; use a plan or an override")
 	case own.Source == quota.Requested:
 		merged, err := l.Current().Under(fields)
 		if err != nil {

@@ -2,6 +2,7 @@ package hybrid
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
@@ -123,11 +124,15 @@ func (c Correction) Apply(ctx context.Context, take Receipt) Decision {
 	return r.corrected()
 }
 
-// ApplyAll corrects a take at all limits of its chain concurrently.
+// ApplyAll corrects a take at all limits of its chain concurrently, and at its guarantee.
 // The result ignores parents that were removed or are in dry run.
 func (c Correction) ApplyAll(ctx context.Context, chain []Receipt) Decision {
-	results := make([]Decision, len(chain))
-	chain[0].Limit.e.loops.concurrently(len(chain), func(i int) { results[i] = c.Apply(ctx, chain[i]) })
+	own, all := chain[0], slices.Clip(chain)
+	if g := own.Limit.Guarantee(own.Key); g != nil {
+		all = append(all, Receipt{Limit: g, Key: own.Key, Age: own.Age})
+	}
+	results := make([]Decision, len(all))
+	own.Limit.e.loops.concurrently(len(all), func(i int) { results[i] = c.Apply(ctx, all[i]) })
 	d, above := results[0], results[1:]
 	for i, r := range chain[1:] {
 		if !r.Limit.gone.Load() && !r.Limit.Current().DryRun && !r.Decision.DryRun {

@@ -96,6 +96,7 @@ type operation struct {
 	sources    map[*simKey]Source // of a take with several keys
 	hurried    bool               // a handoff may take longer than it waits
 	unanswered bool               // an attempt got no answer from an owner
+	background bool               // a charge that nobody waits for
 	raised     bool               // by a plan, an override or a new definition
 	began      int64              // for the end of a reservation or a permit: when that was requested
 }
@@ -256,6 +257,7 @@ func (s *simulation) overAdmission(k *simKey, rule *bucket.Rule) (*operation, fl
 			entries = append(entries, change(e.from, s.effectiveBy(op), -e.tokens))
 		case op.kind == opCharge && (k.limit.Mode == Split || k.limit.Algorithm == AnchoredWindow):
 			// It weighs only on one share, or only until a window ends that the model does not know.
+		case op.background && s.during(planned, op.sent, op.done) != nil: // "a fault can delay or lose that charge"
 		case op.kind == opCharge && certain:
 			entries = append(entries, change(e.from, e.until+lag, e.tokens))
 		}

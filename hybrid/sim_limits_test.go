@@ -32,7 +32,8 @@ type simLimit struct {
 	upper     []*bucket.Rule // one for each rate; each admits at least what the limit does
 	lower     *bucket.Rule   // admits at most that
 	parent    *simKey
-	redefined []int64 // when it was raised, lowered, raised again and so on
+	guarantee *simLimit // may be nil
+	redefined []int64   // when it was raised, lowered, raised again and so on
 }
 
 // drawLimit adds a limit with a random rule, mode and fallback.

@@ -12,14 +12,15 @@ import (
 
 // simKey is one key of a limit, and how its user behaves.
 type simKey struct {
-	limit   *simLimit
-	name    string
-	upper   []*bucket.Rule // those of the limit, or of its raised quota if that may apply
-	style   string         // one of styles, or "" for plain takes
-	costs   []int64
-	hurried bool
-	home    *simNode // gets all requests while it serves; nil: any node does
-	with    *simKey  // the other key of a take-all
+	limit     *simLimit
+	name      string
+	upper     []*bucket.Rule // those of the limit, or of its raised quota if that may apply
+	style     string         // one of styles, or "" for plain takes
+	costs     []int64
+	hurried   bool
+	home      *simNode // gets all requests while it serves; nil: any node does
+	with      *simKey  // the other key of a take-all
+	guarantee *simKey  // see simulation.guaranteeOf
 
 	raised       bool
 	quotaChanges []int64
@@ -112,6 +113,9 @@ func (s *simulation) drawKey() *simKey {
 
 // supports says whether the keys of a limit can have a style.
 func (l *simLimit) supports(style string) bool {
+	if l.guarantee != nil && slices.Contains([]string{"take-all", "retries", "resets"}, style) {
+		return false
+	}
 	switch style {
 	case "plans", "overrides", "definitions":
 		return !l.permits() && !l.Queued() && l.Algorithm != BurstAverage && l.parent == nil
@@ -344,6 +348,9 @@ func (n *simNode) ready() bool {
 
 // take takes from a key, its parents and the other key of a take-all. It returns a receipt for each limit of the chain.
 func (c *client) take(k *simKey, cost int64) (op *operation, chain []Receipt) {
+	if k.limit.guarantee != nil {
+		return c.takeGuaranteed(k, cost)
+	}
 	op = c.begin(opTake, "take", cost, k, k.with)
 	c.attempt(op, func(ctx context.Context, n *simNode) Decision {
 		if len(op.keys) == 1 {
@@ -400,6 +407,9 @@ func (c *client) takeAndCorrect(k *simKey, cost int64) {
 	}
 	op := c.begin(kind, what, correction.N, k)
 	op.began = take.sent
+	if k.limit.guarantee != nil {
+		defer c.endUnseen(c.begin(kind, what, correction.N, c.guaranteeOf(k)), op)
+	}
 	c.attempt(op, func(ctx context.Context, n *simNode) Decision {
 		for i, key := range op.keys {
 			chain[i].Limit, chain[i].Key = n.handle(key), key.name

@@ -167,6 +167,9 @@ func (s *simulation) drawLimits() {
 		parent := s.drawLimit(simRules)
 		child.Parent, child.parent = parent.Name, s.addKey(parent, parent.Name, "")
 	}
+	if s.has("parents") && s.oneIn(2) {
+		s.offered = append(s.offered, s.drawGuarantee())
+	}
 	if l := pick(s, s.offered); s.has("definitions") && l.supports("definitions") {
 		s.redefined = l
 	}

@@ -71,6 +71,7 @@ type LimitStats struct {
 	Keys            int    // gauge: records that this node owns
 	Merged          uint64 // times that a full sliding log merged two entries
 	Permits         int    // gauge: held permits that this node has issued
+	Borrowed        uint64 // of Allowed, those that went beyond their guaranteed rate
 }
 
 // CountAll adds the lock-free decisions to the statistics. Each tick does so too.
@@ -122,7 +123,9 @@ func (e *Engine) Stats() Stats {
 		}
 	}
 	for name, l := range lazymap.All(&e.limits) {
-		s.Limits = append(s.Limits, l.limitStats(name, keys[name]))
+		if !isGuarantee(name) {
+			s.Limits = append(s.Limits, l.limitStats(name, keys[name]))
+		}
 	}
 	return s
 }
@@ -130,7 +133,7 @@ func (e *Engine) Stats() Stats {
 func (l *Limit) limitStats(name string, keys int) LimitStats {
 	def, c := l.def.Load(), l.stats
 	s := LimitStats{Name: name, Mode: def.spec.Mode, DryRun: c.DryRun.Load(), Keys: keys,
-		Merged: def.Rule.Coalesced(), Permits: int(c.Permits.Load())}
+		Merged: def.Rule.Coalesced(), Permits: int(c.Permits.Load()), Borrowed: c.Borrowed.Load()}
 	var allowed uint64
 	for i := range Sources {
 		s.Allowed[i] = c.Allowed[i].Load()
@@ -201,7 +204,7 @@ func (e *Engine) Denials(match func(*Denials) bool) (found []Denials, gaps []Den
 func (e *Engine) AdoptDenials(list []Denials) {
 	now := e.Now()
 	for _, d := range list {
-		quotaBytes := len(d.Quota.Plan) + len(d.Quota.Rates)
+		quotaBytes := len(d.Quota.Plan) + len(d.Quota.Rates) + len(d.Quota.Guaranteed)
 		validTexts := CheckKey(d.Key) == nil && len(d.Limit) <= spec.MaxText && quotaBytes <= spec.MaxText
 		validTimes := d.First <= d.Last && d.Last > now-int64(stats.Retention)
 		if !validTexts || !validTimes || d.Count < 1 {

@@ -35,9 +35,10 @@ type AllDecision struct {
 // ordered to make such a rollback rare:
 //
 //  1. precheck: if this node already knows that a key denies, nothing is taken.
-//  2. remote takes: those that need another node are forwarded, all at once.
-//  3. takeLocal: the rest is taken from escrow, or from this node's own keys.
-//  4. rollBack: if a key has denied, the others are refunded.
+//  2. guarantees: their takes decide whether the request needs the tokens of a parent. See guarantee.go.
+//  3. takeRemote: the takes that need another node are forwarded, all at once.
+//  4. takeLocal: the rest is taken from escrow, or from this node's own keys.
+//  5. rollBack: if a key has denied, the others are refunded.
 //
 // It has no goroutine. Each step is started by whoever delivers the last result of the step before.
 type All struct {
@@ -81,11 +82,22 @@ func (x *All) begin() {
 	keys := x.localKeys()
 	e.takingAll.each(keys, (*sync.Mutex).Lock)
 	defer e.takingAll.each(keys, (*sync.Mutex).Unlock)
-	x.precheck(e.Now())
+	now := e.Now()
+	for i := range x.parts {
+		if p := &x.parts[i]; p.role != lender {
+			p.precheck(now)
+		}
+	}
+	x.take(func(p *part) bool { return p.role == guarantee }, x.takeRemote)
+}
+
+func (x *All) takeRemote() {
+	x.applyGuarantees()
+	x.skipUnresponsiveOwners()
 	x.take((*part).remote, x.takeLocal)
 }
 
-// remote reports whether step 2 takes the part. With an idempotency key it takes all parts: see All.take.
+// remote reports whether step 3 takes the part. With an idempotency key it takes all parts: see All.take.
 func (p *part) remote() bool {
 	needsOtherNode := !p.covered && !p.here()
 	return needsOtherNode || p.Idempotency != nil
@@ -117,7 +129,9 @@ func (x *All) rollBack() {
 	if !x.failed() {
 		x.state.CompareAndSwap(running, passed) // fails if the caller has just canceled
 	}
-	if x.state.Load() != passed {
+	if x.state.Load() == passed {
+		x.chargeParents()
+	} else {
 		for i := range x.parts {
 			if p := &x.parts[i]; p.taken {
 				x.refund(p, end)
@@ -168,7 +182,9 @@ func (x *All) undoKey(take *Idempotency) *Idempotency {
 	}
 	undo := *take
 	undo.Undo = owner.UndoFailed
-	deniedByOwner := func(p *part) bool { return p.answer.Status == owner.Denied && !p.def.spec.DryRun }
+	deniedByOwner := func(p *part) bool {
+		return p.answer.Status == owner.Denied && !p.def.spec.DryRun && p.role != guarantee
+	}
 	if slices.ContainsFunc(x.order, deniedByOwner) {
 		undo.Undo = owner.UndoDenied
 	}

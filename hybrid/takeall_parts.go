@@ -19,6 +19,8 @@ type part struct {
 	request
 	decided, taken bool
 	covered        bool // escrow covered the take at the start, so it probably needs no other node
+	role           role
+	child, parent  int // of a guarantee: their positions in All.parts
 }
 
 type limitKey struct {
@@ -31,11 +33,16 @@ type link struct {
 	take, part int
 }
 
+// isOwnKey reports whether the i-th link is the first of its take.
+func (x *All) isOwnKey(i int) bool { return i == 0 || x.links[i-1].take != x.links[i].take }
+
 // advisory reports whether the part has no effect on other parts, because its limit is in dry run.
 func (p *part) advisory() bool { return p.def.dryRunAdmits(p.result.Err) }
 
 // denied reports whether the part keeps the take-all from passing.
-func (p *part) denied() bool { return p.decided && !p.result.OK && !p.advisory() }
+func (p *part) denied() bool {
+	return p.decided && !p.result.OK && !p.advisory() && p.role != guarantee
+}
 
 // newAll finds the keys of a take-all, and takes nothing yet. op is owner.Take or owner.Reserve.
 func (e *Engine) newAll(op owner.Op, takes []Take) *All {
@@ -46,6 +53,9 @@ func (e *Engine) newAll(op owner.Op, takes []Take) *All {
 	}
 	if x.lostParent(takes) { // the child may have another parent by now, so start over
 		return e.newAll(op, takes)
+	}
+	if op == owner.Take { // a reservation always borrows
+		x.addGuarantees()
 	}
 	for i := range x.parts {
 		x.order = append(x.order, &x.parts[i])
@@ -144,21 +154,18 @@ func (p *part) hasGrant() bool {
 	return p.Op == owner.Take && p.hasCurrentEntry() && p.entry.Left() >= p.N
 }
 
-// precheck describes each part from what this node knows, and decides those that would be denied. It takes nothing.
-func (x *All) precheck(now int64) {
-	for i := range x.parts {
-		p := &x.parts[i]
-		switch {
-		case p.decided || p.covered:
-		case p.Idempotency != nil: // only the owner knows whether this is a retry
-		case p.here():
-			p.checkHere(now)
-		case p.neverFits():
-			p.denyForever(now)
-			p.decided = true
-		default:
-			p.checkCachedDenial(now)
-		}
+// precheck describes the part from what this node knows, and decides it if it would be denied. It takes nothing.
+func (p *part) precheck(now int64) {
+	switch {
+	case p.decided || p.covered:
+	case p.Idempotency != nil: // only the owner knows whether this is a retry
+	case p.here():
+		p.checkHere(now)
+	case p.neverFits():
+		p.denyForever(now)
+		p.decided = true
+	default:
+		p.checkCachedDenial(now)
 	}
 }
 

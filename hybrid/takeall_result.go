@@ -26,6 +26,7 @@ func (x *All) Finish(ctx context.Context) AllDecision {
 			failed := []Decision{{Source: SourceDeny, Err: ctx.Err()}}
 			return AllDecision{Err: ctx.Err(), Decisions: slices.Repeat(failed, x.takes)}
 		}
+		<-x.done // it has just passed, and waits for nothing more
 	}
 	return x.result()
 }
@@ -36,6 +37,7 @@ func (x *All) result() AllDecision {
 	for i := range x.parts {
 		x.parts[i].capWait()
 	}
+	x.describeGuarantees()
 	x.describeDenials(&all)
 	if all.Err != nil {
 		x.failAll(&all)
@@ -81,9 +83,13 @@ func (x *All) failAll(all *AllDecision) {
 // count counts the decisions of the parts. After a denial, the parts that would have passed are not counted.
 func (x *All) count(allPassed bool) {
 	for i := range x.parts {
-		if p := &x.parts[i]; allPassed || !p.result.OK {
+		p := &x.parts[i]
+		if counts := allPassed || !p.result.OK; counts && p.role != guarantee {
 			p.count()
 		}
+	}
+	if allPassed {
+		x.countBorrowed()
 	}
 }
 
@@ -92,8 +98,7 @@ func (x *All) decisions() []Decision {
 	all := make([]Decision, x.takes)
 	for i, k := range x.links {
 		p := &x.parts[k.part]
-		ownKey := i == 0 || x.links[i-1].take != k.take
-		if ownKey {
+		if x.isOwnKey(i) {
 			all[k.take] = p.result
 		} else if !p.advisory() {
 			all[k.take].under(p.result)

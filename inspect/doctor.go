@@ -57,9 +57,10 @@ func (n *Node) Doctor(ctx context.Context) (Diagnosis, error) {
 			wg.Go(func() { checkups[i], r.Err = n.fetchCheckup(ctx, r.Node) })
 		}
 	}
+	debts := n.peekDebts(ctx)
 	wg.Wait()
 	w := review{self: n.parts.Name, info: n.Info(), expect: n.parts.Expect,
-		specs: n.parts.Engine.Specs(), waited: map[string]uint64{},
+		specs: n.parts.Engine.Specs(), waited: map[string]uint64{}, debts: debts,
 		reports: map[string]*checkup{}, missing: map[string]error{}}
 	for _, l := range n.parts.Engine.InlineHandles() {
 		w.specs = append(w.specs, l.Spec())

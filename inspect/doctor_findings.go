@@ -19,6 +19,7 @@ type review struct {
 	expect  int               // this node's Config.Expect
 	specs   []spec.Spec       // this node's limits
 	waited  map[string]uint64 // by limit, this node's decisions that waited
+	debts   map[string]int64  // see peekDebts
 	reports map[string]*checkup
 	missing map[string]error
 
@@ -56,6 +57,7 @@ func (w *review) findings() []Finding {
 	}
 	w.checkLimits()
 	w.checkBursts()
+	w.checkDebts()
 	w.checkSettings()
 	w.checkVersions()
 	w.checkRedis()

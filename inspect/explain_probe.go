@@ -24,8 +24,9 @@ type probe struct {
 	limit               *spec.Spec // nil: this node does not have the limit
 	applied             *spec.Spec // the limit under the quota of the key
 	state               hybrid.State
-	planIsOld           bool      // the key is full, and its quota is that of its last denial
-	quotaBy             *Override // of the definition or of SetOverride; nil: none
+	guarantee           *hybrid.State // nil: the key has none, or its owner did not respond
+	planIsOld           bool          // the key is full, and its quota is that of its last denial
+	quotaBy             *Override     // of the definition or of SetOverride; nil: none
 	ownWait             time.Duration
 	blockWait           time.Duration
 	parent              string // the parent with the longest wait; "": none must be waited for
@@ -135,6 +136,11 @@ func (k *probe) peek(ctx context.Context, l *hybrid.Limit) {
 	if used := l.ForQuota(quota, k.Key); hasRecord && used != nil { // it has the billing day of the last request
 		applied = used.Current()
 	}
+	if g := l.Guarantee(k.Key); g != nil && !k.foundNothing() {
+		if left, _, err := g.PeekCost(ctx, k.Key, k.LastCost); err == nil {
+			k.guarantee = &left
+		}
+	}
 	k.applied = applied
 	k.Quota = quotaText(applied)
 	k.Burst = applied.Capacity()
@@ -199,6 +205,8 @@ func (k *probe) peekAtParents(ctx context.Context, l *hybrid.Limit) {
 			wait = bucket.Never
 		case err != nil:
 			k.unresponsiveParents = append(k.unresponsiveParents, name)
+		case k.guarantee != nil && state.RetryAfter != bucket.Never:
+			wait = max(wait, min(state.RetryAfter, k.guarantee.RetryAfter))
 		default:
 			wait = max(wait, state.RetryAfter)
 		}

@@ -106,6 +106,10 @@ func (k *probe) tellLeft(t *text) {
 	default:
 		t.addf("%d of %d are left. All are back in %s.", s.Remaining, s.Burst, spanText(s.ResetAfter))
 	}
+	if g := k.guarantee; g != nil {
+		t.addf("%d of %d guaranteed tokens are left. Beyond them, the key borrows from %s.", g.Remaining, g.Burst,
+			k.limit.Parent)
+	}
 	if !k.Unresponsive && k.state.Reserved > 0 {
 		t.addf("%d are spent, and open reservations hold %d.", k.Spent, k.Held)
 	}
@@ -159,6 +163,9 @@ func quotaText(s *spec.Spec) string {
 	}
 	if s.Burst > 0 {
 		quota += fmt.Sprintf(", burst %d", s.Burst)
+	}
+	if s.HasGuarantee() {
+		quota += fmt.Sprintf(", guaranteed %v", s.Guaranteed)
 	}
 	if s.BillingDay > 0 {
 		quota += fmt.Sprintf(", billing day %d", s.BillingDay)

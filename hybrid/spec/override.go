@@ -27,7 +27,7 @@ const (
 
 // OverrideError describes an invalid override. It wraps ErrInvalid, or ErrUnknownPlan for an unknown plan.
 type OverrideError struct {
-	Field  string // "key", "prefix", "plan", "rate", "rates", "burst", "max", "billing_day", "block", "until" or "note"
+	Field  string // as in the configuration, such as "key" or "billing_day"
 	Reason string // human-readable
 	class  error
 }
@@ -133,7 +133,10 @@ func (s *Spec) quotaField(o *Override) string {
 	withoutBurst.Burst = 0
 	_, errWithoutBurst := s.Under(withoutBurst)
 	hasTokens := o.Rate != (bucket.Rate{}) || o.Rates != nil || o.Burst != 0
+	_, errOfGuarantee := s.Under(Plan{Guaranteed: o.Guaranteed})
 	switch {
+	case errOfGuarantee != nil:
+		return "guaranteed"
 	case !hasTokens, o.Max != 0 && !s.countsPermits():
 		return "max"
 	case errWithoutBurst == nil:

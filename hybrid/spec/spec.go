@@ -71,9 +71,10 @@ type Spec struct {
 	Plans     map[string]Plan
 	Overrides []Override
 
-	MaxLog int
-	Parent string
-	Costs  map[string]int64
+	MaxLog     int
+	Parent     string
+	Guaranteed bucket.Rate
+	Costs      map[string]int64
 
 	Max int64
 	TTL time.Duration
@@ -87,6 +88,7 @@ type Plan struct {
 	Max   int64
 
 	BillingDay int // 0: that of the limit
+	Guaranteed bucket.Rate
 }
 
 // IsZero reports whether no field is set.
@@ -96,7 +98,7 @@ func (p *Plan) hasSingleRate() bool { return p.Rate != (bucket.Rate{}) }
 
 // hasQuota reports whether a field other than BillingDay is set.
 func (p *Plan) hasQuota() bool {
-	return p.hasSingleRate() || len(p.Rates) > 0 || p.Burst != 0 || p.Max != 0
+	return p.hasSingleRate() || len(p.Rates) > 0 || p.Burst != 0 || p.Max != 0 || p.Guaranteed != bucket.Rate{}
 }
 
 // RatesOf returns Rate or Rates as a list. The list is empty if neither is set.
@@ -118,6 +120,7 @@ type Override struct {
 	Max    int64
 
 	BillingDay int
+	Guaranteed bucket.Rate
 
 	Block bool      // instead of a plan or a quota: deny every request for the keys
 	Until time.Time // when the override expires; zero means never
@@ -176,6 +179,9 @@ func (s *Spec) queueLength(rate bucket.Rate) int64 {
 // Queued reports whether the limit is a queue, whose decisions can have a Delay.
 func (s Spec) Queued() bool { return s.Algorithm == LeakyBucket && (s.Queue > 0 || s.MaxWait > 0) }
 
+// HasGuarantee reports whether Guaranteed is set, even to a rate of 0.
+func (s *Spec) HasGuarantee() bool { return s.Guaranteed != bucket.Rate{} }
+
 // countsPermits reports whether the limit counts permits rather than tokens.
 func (s *Spec) countsPermits() bool { return s.Algorithm == Concurrency }
 
@@ -220,6 +226,15 @@ func (s Spec) Under(plan Plan) (Spec, error) {
 	s.Burst = cmp.Or(plan.Burst, s.Burst)
 	s.Max = cmp.Or(plan.Max, s.Max)
 	s.BillingDay = cmp.Or(plan.BillingDay, s.BillingDay)
+	if plan.Guaranteed != (bucket.Rate{}) {
+		if !s.HasGuarantee() {
+			return Spec{}, Errorf(s.Name, "the limit has no guarantee to change; set guaranteed on it, even to 0/s")
+		}
+		s.Guaranteed = plan.Guaranteed
+		if err := s.validateGuarantee(); err != nil {
+			return Spec{}, err
+		}
+	}
 	return s.withTopDefaults(), s.validateTop()
 }
 
@@ -243,14 +258,14 @@ func Variants(s *Spec) iter.Seq[Spec] {
 	}
 }
 
-// DefaultPlan returns the limit's default quota as a plan.
+// DefaultPlan returns the limit's default quota as a plan, without its guarantee.
 func DefaultPlan(s Spec) Plan {
 	return Plan{Rate: s.Rate, Rates: s.Rates, Burst: s.Burst, Max: s.Max, BillingDay: s.BillingDay}
 }
 
 // QuotaOf returns the explicit quota of an override, without its billing day.
 func QuotaOf(o *Override) Plan {
-	return Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max}
+	return Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max, Guaranteed: o.Guaranteed}
 }
 
 func (o *Override) hasQuota() bool { return new(QuotaOf(o)).hasQuota() }

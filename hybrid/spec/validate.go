@@ -58,7 +58,7 @@ func Errorf(limit, format string, args ...any) error {
 
 // validateSettings is Validate without the name. Inline limits and throttles have names that users cannot choose.
 func (s Spec) validateSettings() error {
-	if err := s.validateTop(); err != nil {
+	if err := cmp.Or(s.validateTop(), s.validateGuarantee()); err != nil {
 		return err
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.Plans)) {
@@ -87,7 +87,7 @@ func (s Spec) validateSettings() error {
 	return nil
 }
 
-// validateTop checks all fields but Name, Plans, Overrides and Costs.
+// validateTop checks all fields but Name, Guaranteed, Plans, Overrides and Costs.
 func (s Spec) validateTop() error {
 	s = s.withTopDefaults()
 	if err := cmp.Or(s.validateQuota(), s.validateParent()); err != nil {
@@ -157,6 +157,33 @@ func (s *Spec) validateParent() error {
 	return nil
 }
 
+// validateGuarantee checks a guarantee that was set explicitly. One that a plan inherits may exceed the plan's rate.
+func (s *Spec) validateGuarantee() error {
+	if !s.HasGuarantee() {
+		return nil
+	}
+	g := s.Guaranteed
+	_, err := Compile(Spec{Rate: g})
+	reachesGuarantee := func(r bucket.Rate) bool {
+		return float64(r.Count)*float64(g.Per) >= float64(g.Count)*float64(r.Per)
+	}
+	switch {
+	case err != nil:
+		return Errorf(s.Name, "guaranteed: %w", err)
+	case s.Parent == "":
+		return Errorf(s.Name, "guaranteed is a share of a parent; set parent, or leave guaranteed out")
+	case !s.isTokenBucket():
+		return Errorf(s.Name, "guaranteed needs the algorithm token_bucket, not %s", s.Algorithm)
+	case g.Per > maxRetention:
+		return Errorf(s.Name, "guaranteed is %v; write it with a period of at most 70 days", g)
+	case !slices.ContainsFunc(s.rates(), reachesGuarantee):
+		return Errorf(s.Name, "guaranteed is %v, more than the rate allows; raise the rate or lower guaranteed", g)
+	}
+	return nil
+}
+
+func (s *Spec) isTokenBucket() bool { return cmp.Or(s.Algorithm, TokenBucket) == TokenBucket }
+
 // validateOverrides checks the overrides of a definition. One without a plan or a quota selects the default quota.
 func (s *Spec) validateOverrides() error {
 	type target struct{ key, prefix string }
@@ -222,6 +249,11 @@ func CheckParents(s *Spec, find func(name string) *Spec) (depth int, err error) 
 			return 0, Errorf(s.Name, "the parent %q of %q is not defined on this node; define it first", name, child.Name)
 		case parent.countsPermits():
 			return 0, Errorf(s.Name, "the parent %q counts permits, not tokens", name)
+		case child.HasGuarantee() && !parent.isTokenBucket():
+			return 0, Errorf(s.Name, "guaranteed needs a parent that can go into debt; make %q a token_bucket", name)
+		case child.HasGuarantee() && len(chain) > 2, child.HasGuarantee() && parent.Parent != "":
+			return 0, Errorf(s.Name, "guaranteed is for two levels, but %q under %q is part of a longer chain; "+
+				"remove a parent, or leave guaranteed out", child.Name, name)
 		}
 		child = parent
 	}

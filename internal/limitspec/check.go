@@ -40,7 +40,7 @@ func (*Plan) Check(n decode.Node) {
 
 // Check implements [decode.Checker].
 func (*Override) Check(n decode.Node) {
-	hasQuota := hasRate(n) || n.Has("burst") || n.Has("max")
+	hasQuota := hasRate(n) || n.Has("burst") || n.Has("max") || n.Has("guaranteed")
 	switch {
 	case !n.Valid():
 	case !n.Has("key") && !n.Has("prefix"):

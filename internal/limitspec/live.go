@@ -72,7 +72,7 @@ func (r Reader) Override(v decode.Value, now time.Time) (limit string, o spec.Ov
 	root.Decode(liveFields, &s)
 	o = spec.Override{
 		Plan: s.Plan, Rate: s.Rate, Rates: s.Rates, Burst: s.Burst, Max: s.Max, BillingDay: s.BillingDay,
-		Block: s.Block, Until: time.Time(s.Until), Note: s.Note,
+		Guaranteed: s.Guaranteed, Block: s.Block, Until: time.Time(s.Until), Note: s.Note,
 	}
 	if s.For > 0 {
 		o.Until = now.Add(s.For)

@@ -65,6 +65,8 @@ type Quota struct {
 	Max int64 `yaml:"max" min:"1" want:"a whole number of at least 1, such as 10 (for algorithm concurrency)"`
 	// For the calendar month: the day on which each window begins. A shorter month has it on its last day.
 	BillingDay int `yaml:"billing_day" min:"1" max:"31" want:"a day of the month from 1 to 31, such as 15"`
+	// With a parent: the rate that each key gets whatever other keys take from the parent.
+	Guaranteed bucket.Rate `yaml:"guaranteed" want:"a rate such as 100/s"`
 }
 
 // Plan is a named quota.
@@ -104,7 +106,7 @@ func FieldNames() []string { return specFields.Names() }
 // Limit converts the spec. The limit shares the spec's rates and costs.
 func (s *Spec) Limit() spec.Spec {
 	limit := spec.Spec{
-		Name: s.Name, Algorithm: s.Algorithm, Parent: s.Parent,
+		Name: s.Name, Algorithm: s.Algorithm, Parent: s.Parent, Guaranteed: s.Guaranteed,
 		Rate: s.Rate, Rates: s.Rates, Burst: s.Burst, Costs: s.Costs,
 		Mode: s.Mode, Overshoot: s.Overshoot, Fallback: s.Fallback, DryRun: s.DryRun,
 		Max: s.Max, TTL: s.TTL,
@@ -117,12 +119,12 @@ func (s *Spec) Limit() spec.Spec {
 		limit.Plans = make(map[string]spec.Plan, len(s.Plans))
 	}
 	for name, p := range s.Plans {
-		limit.Plans[name] = spec.Plan{Rate: p.Rate, Rates: p.Rates, Burst: p.Burst, Max: p.Max, BillingDay: p.BillingDay}
+		limit.Plans[name] = spec.Plan(p.Quota)
 	}
 	for _, o := range s.Overrides {
 		limit.Overrides = append(limit.Overrides, spec.Override{
 			Key: o.Key, Prefix: o.Prefix, Plan: o.Plan,
-			Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max, BillingDay: o.BillingDay,
+			Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max, BillingDay: o.BillingDay, Guaranteed: o.Guaranteed,
 		})
 	}
 	return limit

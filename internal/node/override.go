@@ -197,6 +197,7 @@ func overrideChange(action, limit string, o spec.Override) inspect.Change {
 		what = append(what, rate.String())
 	}
 	add(o.Burst != 0, "burst %d", o.Burst)
+	add(o.Guaranteed != bucket.Rate{}, "guaranteed %s", o.Guaranteed)
 	add(o.Max != 0, "max %d", o.Max)
 	add(o.BillingDay != 0, "billing day %d", o.BillingDay)
 	add(!o.Until.IsZero(), "until %s", o.Until.UTC().Format(time.RFC3339))

@@ -214,6 +214,9 @@ func summaryOf(l *spec.Spec) string {
 	if l.Burst > 0 {
 		text += fmt.Sprintf(", burst %d", l.Burst)
 	}
+	if l.HasGuarantee() {
+		text += fmt.Sprintf(", guaranteed %v", l.Guaranteed)
+	}
 	if l.BillingDay > 0 {
 		text += fmt.Sprintf(", billing day %d", l.BillingDay)
 	}

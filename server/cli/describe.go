@@ -56,6 +56,9 @@ func describeLimit(l spec.Spec) string {
 	if l.DryRun {
 		add("dry run")
 	}
+	if l.HasGuarantee() {
+		add("guaranteed %v", l.Guaranteed)
+	}
 	if l.Parent != "" {
 		add("under %s", l.Parent)
 	}
@@ -89,7 +92,8 @@ func describeParts(l spec.Spec) (lines []string) {
 		return describeRates(one)
 	}
 	for _, name := range slices.Sorted(maps.Keys(l.Plans)) {
-		lines = append(lines, "plan "+name+": "+quota(l.Plans[name])+andBillingDay(l.Plans[name].BillingDay))
+		p := l.Plans[name]
+		lines = append(lines, "plan "+name+": "+quota(p)+andGuaranteed(p.Guaranteed)+andBillingDay(p.BillingDay))
 	}
 	for _, o := range l.Overrides {
 		whom := fmt.Sprintf("key %q", o.Key)
@@ -105,12 +109,19 @@ func describeParts(l spec.Spec) (lines []string) {
 		case o.BillingDay > 0:
 			what = "the same quota"
 		}
-		lines = append(lines, whom+": "+what+andBillingDay(o.BillingDay))
+		lines = append(lines, whom+": "+what+andGuaranteed(o.Guaranteed)+andBillingDay(o.BillingDay))
 	}
 	for _, route := range slices.Sorted(maps.Keys(l.Costs)) {
 		lines = append(lines, fmt.Sprintf("route %q: cost %d", route, l.Costs[route]))
 	}
 	return lines
+}
+
+func andGuaranteed(rate jatah.Rate) string {
+	if rate == (jatah.Rate{}) {
+		return ""
+	}
+	return fmt.Sprintf(", guaranteed %v", rate)
 }
 
 // andBillingDay returns the words that follow a quota with a billing day, or "" for the day 0.

@@ -32,7 +32,7 @@ const blockExamples = `  jatah block api user:42 --for 1h --note "ticket 1234"
   jatah block api trial: --text-prefix  # all keys of one part that begin with trial:`
 
 const overrideHelp = `Gives KEY another quota under LIMIT, on all nodes. Several arguments are the parts of one key.
-QUOTA is one or more rates, a burst, or both. Leave it out if you give --plan or --max.
+QUOTA has one or more of rates, burst and guaranteed. Leave it out if you give --plan or --max.
 A rate replaces the limit's rate with the same period. Only a bucket with one rate accepts another period.
 With --billing-day alone, the key keeps its quota. Without --billing-day, it keeps its billing day.
 
@@ -46,7 +46,7 @@ const overrideExamples = `  jatah override api user:42 500/min --for 1d --note "
   jatah override tokens acme --billing-day 15`
 
 // looksLikeQuota matches a quota, even a malformed one. An address such as 10.0.0.0/8 does not match.
-var looksLikeQuota = regexp.MustCompile(`^\d[^/.:]*/|^\d*\.\d+/|^(rates?|burst)=`)
+var looksLikeQuota = regexp.MustCompile(`^\d[^/.:]*/|^\d*\.\d+/|^(rates?|burst|guaranteed)=`)
 
 // overrideFlags are the flags of block and override.
 type overrideFlags struct {
@@ -139,7 +139,7 @@ func (f *overrideFlags) runOverride(cmd *cobra.Command, args []string) error {
 
 // parseQuota reads rates and a burst, such as 10/s+5000/h,burst=50.
 func parseQuota(text string) (o client.Override, err error) {
-	options := words.Options(text, []string{"burst"}, func(field, problem string) {
+	options := words.Options(text, []string{"burst", "guaranteed"}, func(field, problem string) {
 		err = errors.New(strings.TrimSpace(field + " " + problem))
 	})
 	if err != nil {
@@ -157,10 +157,14 @@ func parseQuota(text string) (o client.Override, err error) {
 		if _, err := bucket.ParseRate(option.Value); err != nil {
 			return o, err
 		}
+		if option.Name == "guaranteed" {
+			o.Guaranteed = option.Value
+			continue
+		}
 		o.Rates = append(o.Rates, option.Value)
 	}
 	switch {
-	case len(o.Rates) == 0 && o.Burst == nil:
+	case len(o.Rates) == 0 && o.Burst == nil && o.Guaranteed == "":
 		return o, fmt.Errorf("%q has neither a rate nor a burst", text)
 	case len(o.Rates) == 1:
 		o.Rate = o.Rates[0]
@@ -282,6 +286,9 @@ func quotaOf(o *client.Override) string {
 	text := cmp.Or(o.Rate, strings.Join(o.Rates, "+"))
 	if o.Burst != nil && *o.Burst > 0 {
 		text += fmt.Sprintf(",burst=%d", *o.Burst)
+	}
+	if o.Guaranteed != "" {
+		text += ",guaranteed=" + o.Guaranteed
 	}
 	return strings.TrimPrefix(text, ",")
 }

@@ -17,14 +17,15 @@ const chargeTime = 50 * time.Millisecond
 // countsDenial reports whether the hits of a descriptor are charged even though they were denied.
 //
 // More than one hit may report work that is done, such as the tokens of a model. Such hits count, so that the budget
-// closes. A single hit counts only under a window of the rules, as in envoyproxy/ratelimit.
+// closes. A single hit counts only under a window of the rules, as in envoyproxy/ratelimit. Under a guarantee
+// nothing counts, because the denied hits of one tenant would keep all others from borrowing.
 func (c call) countsDenial(d *descriptor) bool {
 	decision := &d.decision
 	if !d.over() || d.hits == 0 || decision.Err != nil || decision.Blocked {
 		return false
 	}
 	if d.Kind == rules.Named {
-		return d.hits > 1
+		return d.hits > 1 && !d.limiter.Handle().Current().HasGuarantee()
 	}
 	byFallback := decision.Source == jatah.SourceShare || decision.Source == jatah.SourceDeny
 	if byFallback && d.hits == 1 { // the key may well be within its limit

@@ -44,6 +44,7 @@ descriptors:
   - {key: rates, rate_limit: {limit: rates}}
   - {key: queue, rate_limit: {limit: queue}}
   - {key: child, rate_limit: {limit: child}}
+  - {key: fair, rate_limit: {limit: fair}}
   - {key: share, rate_limit: {limit: share}}
   - {key: deny, rate_limit: {limit: deny}}
   - {key: wait, rate_limit: {limit: wait}}
@@ -64,6 +65,7 @@ func shop(tb testing.TB) (*rules.Set, jatah.Config) {
 		jatah.Limit{Name: "queue", Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(100), Queue: 5},
 		jatah.Limit{Name: "all", Rate: jatah.PerHour(3)},
 		jatah.Limit{Name: "child", Rate: jatah.PerMinute(2), Parent: "all"},
+		jatah.Limit{Name: "fair", Rate: jatah.PerHour(6), Guaranteed: jatah.PerHour(2), Parent: "all"},
 		jatah.Limit{Name: "share", Rate: jatah.PerHour(900), Mode: jatah.Strict},
 		jatah.Limit{Name: "deny", Rate: jatah.PerHour(900), Mode: jatah.Strict, Fallback: jatah.FallbackDeny},
 		jatah.Limit{Name: "wait", Rate: jatah.PerHour(900), Mode: jatah.Strict, Fallback: jatah.FallbackWait},
@@ -239,6 +241,10 @@ var scripts = []struct {
 		child=a => OVER_LIMIT 0 of 2/MINUTE 30s
 		child=b => OK 0 of 2/MINUTE 3600s
 		child=b => OVER_LIMIT 0 of 3/HOUR 1200s`},
+	{name: "a guarantee overrules the parent, and a denial spends nothing", script: `
+		fair=a+3 => OK 2 of 6/HOUR 3600s
+		fair=b+3 => OVER_LIMIT 0 of 3/HOUR 3600s
+		fair=b+2 => OK 0 of 6/HOUR 3600s`},
 	{name: "a wrong call charges nothing", script: `
 		 => InvalidArgument
 		user=a lost=a => FailedPrecondition

@@ -59,6 +59,7 @@ func ofLimits(limits []inspect.LimitStats) []Metric {
 	decisions := labeled("limit", "result", "source")
 	perLimit := labeled("limit")
 	waited, dryRun, near, keys, merged, permits := perLimit, perLimit, perLimit, perLimit, perLimit, perLimit
+	borrowed := perLimit
 	for _, l := range limits {
 		for source := range l.Allowed {
 			decisions.add(float64(l.Allowed[source]), l.Name, "allowed", hybrid.Source(source).String())
@@ -67,6 +68,7 @@ func ofLimits(limits []inspect.LimitStats) []Metric {
 		waited.add(float64(l.Waited), l.Name)
 		dryRun.add(float64(l.DryRun), l.Name)
 		near.add(float64(l.NearLimit), l.Name)
+		borrowed.add(float64(l.Borrowed), l.Name)
 		keys.add(float64(l.Keys), l.Name)
 		merged.add(float64(l.Merged), l.Name)
 		permits.add(float64(l.Permits), l.Name)
@@ -79,6 +81,8 @@ func ofLimits(limits []inspect.LimitStats) []Metric {
 			"Requests that were allowed only because the limit is in dry run.", dryRun},
 		{Counter, "near_limit_total", "decisions.near_limit", "{decision}",
 			"Allowed requests that left less than 20 % of the burst.", near},
+		{Counter, "borrowed_total", "decisions.borrowed", "{decision}",
+			"Allowed requests that went beyond their guaranteed rate.", borrowed},
 		{UpDownCounter, "limit_keys", "limit.keys", "{key}", "Keys that this node owns.", keys},
 		{Counter, "logs_merged_total", "", "", "Merges of adjacent entries in sliding logs that were full.", merged},
 		{UpDownCounter, "permits", "limit.permits", "{permit}", "Outstanding permits issued by this node.", permits},

@@ -31,25 +31,47 @@ type Quota struct {
 	Rates      Rates
 	Burst, Max int64
 	BillingDay int
+	Guaranteed Rates // at most one
 }
 
 // New returns the quota that applies fields on top of a plan.
 func New(source Source, plan string, fields spec.Plan) Quota {
-	return Quota{Source: source, Plan: plan, Rates: Pack(spec.RatesOf(fields)...), Burst: fields.Burst, Max: fields.Max,
+	q := Quota{Source: source, Plan: plan, Rates: Pack(spec.RatesOf(fields)...), Burst: fields.Burst, Max: fields.Max,
 		BillingDay: fields.BillingDay}
+	if fields.Guaranteed != (bucket.Rate{}) {
+		q.Guaranteed = Pack(fields.Guaranteed)
+	}
+	return q
 }
 
 // Fields returns what q applies on top of its plan.
 func (q Quota) Fields() spec.Plan {
-	return spec.Plan{Rates: q.Rates.List(), Burst: q.Burst, Max: q.Max, BillingDay: q.BillingDay}
+	fields := spec.Plan{Rates: q.Rates.List(), Burst: q.Burst, Max: q.Max, BillingDay: q.BillingDay}
+	if rates := q.Guaranteed.List(); len(rates) > 0 {
+		fields.Guaranteed = rates[0]
+	}
+	return fields
 }
 
 // Encode returns the quota as bytes. They are empty for the zero value, which most records and requests have.
+// Nodes compare and hash these bytes, so a new field is written only if it is set.
 func (q Quota) Encode() string {
 	if q == (Quota{}) {
 		return ""
 	}
-	return string(wire.Marshal(q))
+	var w wire.Writer
+	group := w.Begin()
+	w.Uint(uint64(q.Source))
+	w.String(q.Plan)
+	w.String(string(q.Rates))
+	w.Int(q.Burst)
+	w.Int(q.Max)
+	w.Int(int64(q.BillingDay))
+	if q.Guaranteed != "" {
+		w.String(string(q.Guaranteed))
+	}
+	w.End(group)
+	return string(w.Bytes())
 }
 
 // Decode is the inverse of Encode.

@@ -123,9 +123,10 @@ func TestPublishedLimitsKeepTheirNames(t *testing.T) {
 		want string
 	}{
 		{jatah.Limit{}, "Name Rate Rates Burst Algorithm Mode Overshoot Fallback DryRun Calendar Timezone " +
-			"BillingDay Queue MaxWait BurstRate BurstThreshold BurstTime Plans Overrides MaxLog Parent Costs Max TTL"},
-		{jatah.Plan{}, "Rate Rates Burst Max BillingDay"},
-		{jatah.Override{}, "Key Prefix Plan Rate Rates Burst Max BillingDay Block Until Note"},
+			"BillingDay Queue MaxWait BurstRate BurstThreshold BurstTime Plans Overrides MaxLog Parent " +
+			"Guaranteed Costs Max TTL"},
+		{jatah.Plan{}, "Rate Rates Burst Max BillingDay Guaranteed"},
+		{jatah.Override{}, "Key Prefix Plan Rate Rates Burst Max BillingDay Guaranteed Block Until Note"},
 	} {
 		if got := strings.Join(names(c.of), " "); got != c.want {
 			t.Errorf("%T: %s", c.of, got)

@@ -1,0 +1,155 @@
+package hybrid
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/jatah-io/jatah/hybrid/internal/owner"
+	"github.com/jatah-io/jatah/hybrid/internal/quota"
+	"github.com/jatah-io/jatah/hybrid/spec"
+)
+
+// A guaranteed rate is a second token bucket for each key, as in Linux's hierarchical token bucket. These buckets are
+// the keys of a hidden limit, so owners, escrow and backups treat them like any others.
+//
+// A take-all tries the guarantee first. If that has the tokens, the parent cannot deny, and is charged once the
+// take-all has passed. Otherwise the request borrows, which is an ordinary take from the parent.
+
+// guaranteeSuffix turns the name of a limit into that of its hidden limit. No name of a user has a space.
+const guaranteeSuffix = " (guaranteed)"
+
+func isGuarantee(limit string) bool { return strings.HasSuffix(limit, guaranteeSuffix) }
+
+// guaranteeOf returns the definition of the hidden limit.
+func guaranteeOf(s *spec.Spec) spec.Spec {
+	return spec.Spec{Name: s.Name + guaranteeSuffix, Rate: s.Guaranteed, Mode: s.Mode, Overshoot: s.Overshoot,
+		Fallback: s.Fallback}
+}
+
+// findGuarantee returns the hidden limit under the guaranteed rate of s, or nil if s guarantees nothing.
+func (e *Engine) findGuarantee(s *spec.Spec) *Limit {
+	if s.Guaranteed.Count == 0 {
+		return nil
+	}
+	l, ok := e.Lookup(s.Name + guaranteeSuffix)
+	if !ok || l.Current().Rate == s.Guaranteed {
+		return l
+	}
+	return handleOf(l.catalog.Variant(quota.New(quota.Requested, "", spec.Plan{Rate: s.Guaranteed})))
+}
+
+// Guarantee returns the limit that counts the guaranteed tokens of a key, or nil if the key has no guarantee.
+func (l *Limit) Guarantee(key string) *Limit { return l.For(key).def.Load().guarantee }
+
+// role is the function of a part in its take-all.
+type role uint8
+
+const (
+	limiting  role = iota // it can deny the request
+	guarantee             // it only decides whether the request borrows
+	lender                // a parent that limits the request unless its guarantees cover it
+	charged               // a parent whose guarantees do cover it
+)
+
+// addGuarantees adds a part for each guarantee. A parent's cost is one sum, so it is a lender only if all takes that
+// need it have a guarantee.
+func (x *All) addGuarantees() {
+	for i := range len(x.parts) {
+		children := x.guaranteedChildren(i)
+		if len(children) == 0 || x.parts[i].decided || x.parts[i].neverFits() {
+			continue
+		}
+		x.parts[i].role = lender
+		for _, child := range children {
+			own := &x.parts[child]
+			g := part{role: guarantee, child: child, parent: i}
+			g.addCost(own.def.guarantee, own.Key, owner.Take, &Take{Cost: own.N, Idempotency: own.Idempotency})
+			x.parts = append(x.parts, g)
+		}
+	}
+}
+
+// guaranteedChildren returns the parts that have the given part as their parent, or nil unless all have a guarantee.
+func (x *All) guaranteedChildren(parent int) (children []int) {
+	for i, k := range x.links {
+		if k.part != parent {
+			continue
+		}
+		if x.isOwnKey(i) {
+			return nil
+		}
+		child := x.links[i-1].part
+		if x.parts[child].def.guarantee == nil {
+			return nil
+		}
+		if !slices.Contains(children, child) {
+			children = append(children, child)
+		}
+	}
+	return children
+}
+
+// applyGuarantees decides whether the request needs the tokens of each lender, once the guarantees have answered.
+// A guarantee that could not be checked covers nothing.
+func (x *All) applyGuarantees() {
+	for i := range x.parts {
+		p := &x.parts[i]
+		if p.role != lender {
+			continue
+		}
+		p.precheck(x.e.Now())
+		fallsShort := func(g *part) bool {
+			covers := g.result.OK && g.result.Source != SourceAllow
+			return g.role == guarantee && g.parent == i && !covers
+		}
+		if !slices.ContainsFunc(x.order, fallsShort) {
+			p.role, p.decided = charged, true
+			p.result.OK, p.result.RetryAfter = true, 0
+		}
+	}
+}
+
+// chargeParents charges the guaranteed tokens of a take-all that has passed. Nothing depends on the answer, so the
+// caller does not wait for it.
+func (x *All) chargeParents() {
+	for _, p := range x.order {
+		if p.role != charged || p.N == 0 {
+			continue
+		}
+		r, now := p.request, x.e.Now()
+		if fromEscrow := r.takeAllowance(now) || r.takeGranted(now); !fromEscrow {
+			r.Op, r.Force = owner.Charge, true
+			r.start(now, func(*request) {})
+		}
+		p.result.Remaining = max(0, p.result.Remaining-p.N)
+	}
+}
+
+// describeGuarantees lets the result of each parent show what is possible without borrowing.
+func (x *All) describeGuarantees() {
+	for _, g := range x.order {
+		if g.role != guarantee || g.result.Err != nil {
+			continue
+		}
+		if g.route != local { // the caller has waited, but a guarantee has no statistics of its own
+			x.parts[g.child].route = g.route
+		}
+		parent := &x.parts[g.parent].result
+		parent.Remaining = max(parent.Remaining, g.result.Remaining)
+		if !g.result.OK {
+			parent.RetryAfter = min(parent.RetryAfter, g.result.RetryAfter)
+		}
+	}
+}
+
+// countBorrowed counts the takes of a passed take-all that went beyond their guarantees.
+func (x *All) countBorrowed() {
+	for i, k := range x.links {
+		if x.isOwnKey(i) || x.parts[k.part].role == charged {
+			continue
+		}
+		if child := &x.parts[x.links[i-1].part]; child.def.spec.HasGuarantee() && !child.answer.Duplicate {
+			child.limit.stats.Borrowed.Add(1)
+		}
+	}
+}

@@ -1,0 +1,72 @@
+package hybrid
+
+import (
+	"context"
+	"slices"
+
+	"github.com/jatah-io/jatah/bucket"
+)
+
+// drawGuarantee adds a limit with a guaranteed rate, and its parent.
+func (s *simulation) drawGuarantee() *simLimit {
+	rules := []string{"100/m", "20/s", "200/s,burst=10", "1000/d", "100/h"}
+	l, parent := s.drawLimit(rules), s.drawLimit(rules)
+	l.Parent, l.parent = parent.Name, s.addKey(parent, parent.Name, "")
+	rate := ratesOf(l.Spec)[0]
+	l.Guaranteed = bucket.Per(rate.Count/pick(s, []int64{1, 4, 20}), rate.Per)
+	l.guarantee = &simLimit{Spec: guaranteeOf(&l.Spec)}
+	l.guarantee.upper, l.guarantee.lower = s.bounds(l.guarantee.Spec)
+	s.drawn = append(s.drawn, "limit with a guarantee")
+	return l
+}
+
+// guaranteeOf returns the second bucket of a key, which the checker follows like any other key.
+func (s *simulation) guaranteeOf(k *simKey) *simKey {
+	if k.guarantee == nil {
+		k.guarantee = s.addKey(k.limit.guarantee, k.name, "guarantee")
+	}
+	return k.guarantee
+}
+
+// endUnseen ends an operation that was a part of a call, and whose outcome the client has not seen.
+func (c *client) endUnseen(op, call *operation) {
+	op.node, op.done, op.hurried = call.node, c.now, call.hurried
+	op.result, op.unanswered = Decision{Err: errGaveUp}, true
+}
+
+// takeGuaranteed is take for a key with a guarantee. It records the take of the guarantee as an operation of its own.
+// If that is allowed, the parent must not deny, and its part of the take is a charge.
+func (c *client) takeGuaranteed(k *simKey, cost int64) (op *operation, chain []Receipt) {
+	op = c.begin(opTake, "take", cost, k)
+	g := c.begin(opTake, "take", cost, c.guaranteeOf(k))
+	undo := c.begin(opRefund, "rollback", 0, k.guarantee)
+	var x *All
+	c.attempt(op, func(ctx context.Context, n *simNode) Decision {
+		x = n.e.BeginAll(ctx, []Take{n.takeOf(k, cost)})
+		return op.finish(ctx, x)
+	})
+	c.endUnseen(g, op)
+	c.endUnseen(undo, op)
+	if op.result.Err != nil || cost > k.limit.parent.limit.Capacity() {
+		return op, nil
+	}
+	own, second := &x.parts[0], &x.parts[2]
+	if second.decided {
+		g.result = second.result
+		g.unanswered = g.result.Err != nil || g.result.Source > SourceOwner && g.done > g.sent
+	}
+	if second.taken && !op.result.OK {
+		undo.tokens = cost
+	}
+	borrows := second.decided && !second.taken
+	switch history := k.limit.parent.history; {
+	case borrows:
+	case op.result.OK:
+		history[slices.Index(history, op)] = &operation{kind: opCharge, what: "guaranteed", keys: op.keys[1:],
+			node: op.node, sent: op.sent, done: op.done, tokens: cost, result: Decision{OK: true}, hurried: op.hurried,
+			unanswered: true, background: true}
+	case !own.denied():
+		c.fail(&violation{op, k, "a request within its guarantee is denied"})
+	}
+	return op, x.Receipts(0)
+}
