@@ -71,7 +71,7 @@
 // left, nodes forward their requests to the owner, which may issue grants for a hot key. If the owner does not respond,
 // the limit's [Fallback] decides.
 //
-// Buckets and windows in mode [Hybrid] get allowances if they refill completely within ten minutes. Queues,
+// Buckets and windows in mode [Auto] get allowances if they refill completely within ten minutes. Queues,
 // [AnchoredWindow], [BurstAverage], [Concurrency] and limits with [FallbackWait] get none.
 //
 // Package [github.com/jatah-io/jatah/cluster/simnet] lets you test your limits under network faults.

@@ -26,7 +26,7 @@ func TestADecisionIsWhatTheNodeSays(t *testing.T) {
 		fields := func(d client.Decision) string { return fmt.Sprintf("%#v", d) }
 		want := client.Decision{
 			OK: true, Limit: "api", Key: key("u1"), Cost: 5, Remaining: 15, ResetAfter: 3 * time.Second,
-			Mode: "hybrid", Source: "local",
+			Mode: "auto", Source: "local",
 		}
 		if d := l.Take(t.Context(), key("u1"), 5); fields(d) != fields(want) {
 			t.Errorf("take: %+v", d)
@@ -48,7 +48,7 @@ func TestADecisionIsWhatTheNodeSays(t *testing.T) {
 		}
 		st, err := l.Peek(t.Context(), key("u1"))
 		if err != nil || st.Balance != -1 || st.Burst != 20 || st.Owner != "n1" ||
-			st.RetryAfter != 1200*time.Millisecond || st.Mode != "hybrid" {
+			st.RetryAfter != 1200*time.Millisecond || st.Mode != "auto" {
 			t.Errorf("peek: %+v, %v", st, err)
 		}
 		if err := l.Reset(t.Context(), key("u1")); err != nil {
@@ -302,7 +302,7 @@ func TestDefinitionsAndMembers(t *testing.T) {
 	c := cluster(t, client.Config{}, limit)
 	burst, fifty, nine := int64(20), int64(50), int64(9)
 	want := client.Limit{
-		Name: "team/api", Rate: "100/min", Burst: &burst, Algorithm: "token_bucket", Mode: "hybrid", Fallback: "share",
+		Name: "team/api", Rate: "100/min", Burst: &burst, Algorithm: "token_bucket", Mode: "auto", Fallback: "share",
 		Origin: "local", Plans: map[string]client.Plan{"pro": {Rate: "10/s", Burst: &fifty}},
 		Overrides: []client.Override{
 			{Key: "vip", PlanName: "pro"}, {Prefix: "in:", Plan: client.Plan{Rate: "9/s", Burst: &nine}},

@@ -178,13 +178,13 @@ func says(status int, body string, head ...string) http.HandlerFunc {
 }
 
 const allowed = `{"allowed":true,"limit":"api","key":"u1","cost":1,"remaining":19,"retry_after_ms":0,` +
-	`"reset_after_ms":600,"mode":"hybrid","source":"local"}`
+	`"reset_after_ms":600,"mode":"auto","source":"local"}`
 
 var yes = says(200, allowed)
 
 func denied(retry string) http.HandlerFunc {
 	return says(429, `{"allowed":false,"limit":"api","key":"u1","cost":1,"remaining":0,"retry_after_ms":`+retry+
-		`,"reset_after_ms":600,"mode":"hybrid","source":"owner"}`, "Retry-After", "1")
+		`,"reset_after_ms":600,"mode":"auto","source":"owner"}`, "Retry-After", "1")
 }
 
 func problem(status int, slug string, head ...string) http.HandlerFunc {

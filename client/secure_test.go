@@ -42,7 +42,7 @@ func (d *door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	fmt.Fprint(w, `{"allowed":true,"limit":"api","key":"u","cost":1,"remaining":1,"retry_after_ms":0,`+
-		`"reset_after_ms":0,"mode":"hybrid","source":"local"}`)
+		`"reset_after_ms":0,"mode":"auto","source":"local"}`)
 }
 
 func (d *door) change(good ...string) {

@@ -60,7 +60,7 @@ func TestWaitOutlastsAFallback(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
 		const body = `{"allowed":false,"limit":"api","key":"u1","cost":1,"remaining":0,"retry_after_ms":null,` +
-			`"reset_after_ms":null,"mode":"hybrid","source":"deny"}`
+			`"reset_after_ms":null,"mode":"auto","source":"deny"}`
 		s := &script{steps: []http.HandlerFunc{says(429, body), says(429, body), denied("700"), yes}}
 		l.serve("n1", s)
 		if d := l.client(client.Config{}, "n1").Limiter("api").Wait(keyed(t.Context()), key("u1"), 1); d.Err != nil ||

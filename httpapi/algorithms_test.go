@@ -48,29 +48,29 @@ func TestAFixedWindowSaysWhenItEnds(t *testing.T) {
 		a := newAPI(t, Config{}, jatah.Limit{Name: "x", Algorithm: jatah.FixedWindow, Rate: jatah.PerMinute(100)})
 		time.Sleep(59*time.Second + 900*time.Millisecond)
 		want(t, a.take(takeX), 200, `{"allowed":true,"limit":"x","key":"u","cost":1,"remaining":99,`+
-			`"retry_after_ms":0,"reset_after_ms":100,"mode":"hybrid","source":"local"}`,
+			`"retry_after_ms":0,"reset_after_ms":100,"mode":"auto","source":"local"}`,
 			`"x";r=99;t=1 | "x";q=100;w=60 | 100 99 1 | `)
 		ok, w := a.takes(100)
 		if ok != 99 {
 			t.Errorf("%d more are allowed", ok)
 		}
 		want(t, w, 429, `{"allowed":false,"limit":"x","key":"u","cost":1,"remaining":0,"retry_after_ms":100,`+
-			`"reset_after_ms":100,"mode":"hybrid","source":"local"}`,
+			`"reset_after_ms":100,"mode":"auto","source":"local"}`,
 			`"x";r=0;t=1 | "x";q=100;w=60 | 100 0 1 | 1`)
 		time.Sleep(100 * time.Millisecond)
 		if ok, w = a.takes(100); ok != 100 {
 			t.Errorf("in the next window %d are allowed", ok)
 		}
 		want(t, w, 200, `{"allowed":true,"limit":"x","key":"u","cost":1,"remaining":0,"retry_after_ms":0,`+
-			`"reset_after_ms":60000,"mode":"hybrid","source":"local"}`,
+			`"reset_after_ms":60000,"mode":"auto","source":"local"}`,
 			`"x";r=0;t=60 | "x";q=100;w=60 | 100 0 60 | `)
 		time.Sleep(10 * time.Second)
 		want(t, a.take(takeX), 429, `{"allowed":false,"limit":"x","key":"u","cost":1,"remaining":0,`+
-			`"retry_after_ms":50000,"reset_after_ms":50000,"mode":"hybrid","source":"local"}`,
+			`"retry_after_ms":50000,"reset_after_ms":50000,"mode":"auto","source":"local"}`,
 			`"x";r=0;t=50 | "x";q=100;w=60 | 100 0 50 | 50`)
 		want(t, a.take(`{"limit":"x","key":"u","cost":101}`), 429,
 			`{"allowed":false,"limit":"x","key":"u","cost":101,"remaining":0,"retry_after_ms":null,`+
-				`"reset_after_ms":50000,"mode":"hybrid","source":"local","reason":"101 ... capacity 100"}`,
+				`"reset_after_ms":50000,"mode":"auto","source":"local","reason":"101 ... capacity 100"}`,
 			`"x";r=0;t=50 | "x";q=100;w=60 | 100 0 50 | `)
 	})
 }
@@ -228,7 +228,7 @@ func TestOtherPolicies(t *testing.T) {
 }
 
 func TestDefinitionsHaveTheFieldsOfTheirAlgorithm(t *testing.T) {
-	const end = `,"mode":"hybrid","overshoot":0,"fallback":"share","dry_run":false,"origin":"local"`
+	const end = `,"mode":"auto","overshoot":0,"fallback":"share","dry_run":false,"origin":"local"`
 	for want, l := range map[string]jatah.Limit{
 		`"rates":["10/s","500/h"],"burst":10,"algorithm":"token_bucket"` +
 			end: {Rates: []jatah.Rate{jatah.PerSecond(10), jatah.PerHour(500)}},
@@ -240,7 +240,7 @@ func TestDefinitionsHaveTheFieldsOfTheirAlgorithm(t *testing.T) {
 			Rate: jatah.PerHour(9), MaxLog: 50},
 		`"rate":"9/h","burst":9,"algorithm":"leaky_bucket"` + end: {Algorithm: jatah.LeakyBucket,
 			Rate: jatah.PerHour(9)},
-		`"rate":"9/h","algorithm":"leaky_bucket"` + strings.Replace(end, "hybrid", "strict",
+		`"rate":"9/h","algorithm":"leaky_bucket"` + strings.Replace(end, "auto", "strict",
 			1) + `,"queue":7,"max_wait":"1h0m0s"`: {Algorithm: jatah.LeakyBucket, Rate: jatah.PerHour(9), Queue: 7,
 			MaxWait: time.Hour},
 		`"rate":"2/s","burst":1,"algorithm":"burst_average"` +

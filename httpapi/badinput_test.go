@@ -224,13 +224,13 @@ func batchKeepsGoodItems(t *testing.T) {
 	}
 	for i, want := range map[int]string{
 		0: `{"allowed":true,"limit":"api","key":"u","cost":1,"remaining":9,"retry_after_ms":0,"reset_after_ms":6000,` +
-			`"mode":"hybrid","source":"local"}`,
+			`"mode":"auto","source":"local"}`,
 		4: `{"allowed":true,"limit":"api","key":["a","b"],"cost":2,"remaining":8,"retry_after_ms":0,` +
-			`"reset_after_ms":12000,"mode":"hybrid","source":"local"}`,
+			`"reset_after_ms":12000,"mode":"auto","source":"local"}`,
 		8: `{"allowed":false,"limit":"api","key":"u","cost":12,"remaining":9,"retry_after_ms":null,` +
-			`"reset_after_ms":6000,"mode":"hybrid","source":"local","reason":"12 ... burst 10"}`,
+			`"reset_after_ms":6000,"mode":"auto","source":"local","reason":"12 ... burst 10"}`,
 		9: `{"allowed":true,"limit":"api","key":"u","cost":0,"remaining":9,"retry_after_ms":0,"reset_after_ms":6000,` +
-			`"mode":"hybrid","source":"local"}`,
+			`"mode":"auto","source":"local"}`,
 	} {
 		if !bodyMatches(string(got.Results[i]), want) {
 			t.Errorf("result %d\n got %s\nwant %s", i, got.Results[i], want)

@@ -11,7 +11,7 @@ import (
 
 // Keys keep their usage when their limit changes. Every answer describes the current limit.
 func TestAnswersSpeakOfTheChangedLimit(t *testing.T) {
-	for _, mode := range []jatah.Mode{jatah.Hybrid, jatah.Strict, jatah.Split} {
+	for _, mode := range []jatah.Mode{jatah.Auto, jatah.Strict, jatah.Split} {
 		synctest.Test(t, func(t *testing.T) {
 			a := newAPI(t, Config{})
 			for _, step := range []struct {

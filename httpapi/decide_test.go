@@ -37,43 +37,43 @@ func TestDecisionsByteForByte(t *testing.T) {
 		}{
 			{"/v1/take", `{"limit":"api","key":"u1","cost":1}`, 200,
 				`{"allowed":true,"limit":"api","key":"u1","cost":1,"remaining":19,"retry_after_ms":0,` +
-					`"reset_after_ms":600,"mode":"hybrid","source":"local"}`,
+					`"reset_after_ms":600,"mode":"auto","source":"local"}`,
 				[6]string{"", `"api";r=19;t=1`, `"api";q=20;w=12`, "20", "19", "1"}},
 			{"/v1/take", `{"key":"u1","limit":"api"}`, 200,
 				`{"allowed":true,"limit":"api","key":"u1","cost":1,"remaining":18,"retry_after_ms":0,` +
-					`"reset_after_ms":1200,"mode":"hybrid","source":"local"}`,
+					`"reset_after_ms":1200,"mode":"auto","source":"local"}`,
 				[6]string{"", `"api";r=18;t=2`, `"api";q=20;w=12`, "20", "18", "2"}},
 			{"/v1/take", `{"limit":"api","key":"u1","cost":0}`, 200,
 				`{"allowed":true,"limit":"api","key":"u1","cost":0,"remaining":18,"retry_after_ms":0,` +
-					`"reset_after_ms":1200,"mode":"hybrid","source":"local"}`,
+					`"reset_after_ms":1200,"mode":"auto","source":"local"}`,
 				[6]string{"", `"api";r=18;t=2`, `"api";q=20;w=12`, "20", "18", "2"}},
 			{"/v1/take", `{"limit":"api","key":"u1","cost":20}`, 429,
 				`{"allowed":false,"limit":"api","key":"u1","cost":20,"remaining":18,"retry_after_ms":1200,` +
-					`"reset_after_ms":1200,"mode":"hybrid","source":"local"}`,
+					`"reset_after_ms":1200,"mode":"auto","source":"local"}`,
 				[6]string{"2", `"api";r=18;t=2`, `"api";q=20;w=12`, "20", "18", "2"}},
 			{"/v1/take?deny_status=200", `{"limit":"api","key":"u1","cost":20}`, 200,
 				`{"allowed":false,"limit":"api","key":"u1","cost":20,"remaining":18,"retry_after_ms":1200,` +
-					`"reset_after_ms":1200,"mode":"hybrid","source":"local"}`,
+					`"reset_after_ms":1200,"mode":"auto","source":"local"}`,
 				[6]string{"2", `"api";r=18;t=2`, `"api";q=20;w=12`, "20", "18", "2"}},
 			{"/v1/take?deny_status=403", `{"limit":"api","key":"u1","cost":21}`, 403,
 				`{"allowed":false,"limit":"api","key":"u1","cost":21,"remaining":18,"retry_after_ms":null,` +
-					`"reset_after_ms":1200,"mode":"hybrid","source":"local","reason":"21 ... burst 20"}`,
+					`"reset_after_ms":1200,"mode":"auto","source":"local","reason":"21 ... burst 20"}`,
 				[6]string{"", `"api";r=18;t=2`, `"api";q=20;w=12`, "20", "18", "2"}},
 			{"/v1/refund", `{"limit":"api","key":"u1","cost":1}`, 200,
 				`{"allowed":true,"limit":"api","key":"u1","cost":1,"remaining":19,"retry_after_ms":0,` +
-					`"reset_after_ms":600,"mode":"hybrid","source":"local"}`,
+					`"reset_after_ms":600,"mode":"auto","source":"local"}`,
 				[6]string{"", `"api";r=19;t=1`, `"api";q=20;w=12`, "20", "19", "1"}},
 			{"/v1/refund", `{"limit":"api","key":"u1","cost":1000}`, 200,
 				`{"allowed":true,"limit":"api","key":"u1","cost":1000,"remaining":20,"retry_after_ms":0,` +
-					`"reset_after_ms":0,"mode":"hybrid","source":"local"}`,
+					`"reset_after_ms":0,"mode":"auto","source":"local"}`,
 				[6]string{"", `"api";r=20;t=0`, `"api";q=20;w=12`, "20", "20", "0"}},
 			{"/v1/take", `{"limit":"slow","key":["a", "b"]}`, 200,
 				`{"allowed":true,"limit":"slow","key":["a","b"],"cost":1,"remaining":0,"retry_after_ms":0,` +
-					`"reset_after_ms":60000,"mode":"hybrid","source":"local"}`,
+					`"reset_after_ms":60000,"mode":"auto","source":"local"}`,
 				[6]string{"", `"slow";r=0;t=60`, `"slow";q=1;w=60`, "1", "0", "60"}},
 			{"/v1/take", `{"limit":"none","key":"\u00e9\n<&>"}`, 429,
 				`{"allowed":false,"limit":"none","key":"\u00e9\n<&>","cost":1,"remaining":0,"retry_after_ms":null,` +
-					`"reset_after_ms":0,"mode":"hybrid","source":"local","reason":"rate ... 0"}`,
+					`"reset_after_ms":0,"mode":"auto","source":"local","reason":"rate ... 0"}`,
 				[6]string{"", `"none";r=0`, `"none";q=0`, "0", "0", ""}},
 		} {
 			w := a.call("POST", step.target, step.body)
@@ -104,7 +104,7 @@ func TestChargeMayGoBelowZeroAndIsRepaid(t *testing.T) {
 		a := newAPI(t, Config{}, perSecond("api", 1, 10))
 		w := a.call("POST", "/v1/charge", `{"limit":"api","key":"u","cost":15}`)
 		want := `{"allowed":true,"limit":"api","key":"u","cost":15,"remaining":0,"retry_after_ms":0,` +
-			`"reset_after_ms":15000,"mode":"hybrid","source":"local"}` + "\n"
+			`"reset_after_ms":15000,"mode":"auto","source":"local"}` + "\n"
 		if w.Code != 200 || w.Body.String() != want {
 			t.Fatalf("%d %s", w.Code, w.Body)
 		}
@@ -305,7 +305,7 @@ func TestPeekAndResetOfOneKey(t *testing.T) {
 		const key = "limit=api&key=a&key=b+c"
 		w := a.call("GET", "/v1/peek?"+key, "")
 		want := `{"limit":"api","key":["a","b c"],"owner":"` + a.node.Name() +
-			`","mode":"hybrid","burst":10,"remaining":6,"balance":6,"outstanding":0,"granted":0,` +
+			`","mode":"auto","burst":10,"remaining":6,"balance":6,"outstanding":0,"granted":0,` +
 			`"spent":4,"held":0,"retry_after_ms":0,` +
 			`"reset_after_ms":4000,"age_ms":0}` + "\n"
 		if w.Code != 200 || w.Body.String() != want {
@@ -323,15 +323,15 @@ func TestPeekAndResetOfOneKey(t *testing.T) {
 func TestDefinitionsClusterAndHealth(t *testing.T) {
 	a := newAPI(t, Config{}, perMinute("api", 100, 20), jatah.Limit{Name: "team/x:y", Rate: jatah.PerSecond(5)})
 	for target, want := range map[string]string{
-		"/v1/limits/api": `{"name":"api","rate":"100/min","burst":20,"algorithm":"token_bucket","mode":"hybrid",` +
+		"/v1/limits/api": `{"name":"api","rate":"100/min","burst":20,"algorithm":"token_bucket","mode":"auto",` +
 			`"overshoot":0,"fallback":"share","dry_run":false,"origin":"local"}`,
-		"/v1/limits/team/x:y": `{"name":"team/x:y","rate":"5/s","burst":5,"algorithm":"token_bucket","mode":"hybrid",` +
+		"/v1/limits/team/x:y": `{"name":"team/x:y","rate":"5/s","burst":5,"algorithm":"token_bucket","mode":"auto",` +
 			`"overshoot":0,"fallback":"share","dry_run":false,"origin":"local"}`,
 		"/v1/limits/team%2Fx%3Ay": `{"name":"team/x:y","rate":"5/s","burst":5,"algorithm":"token_bucket",` +
-			`"mode":"hybrid","overshoot":0,"fallback":"share","dry_run":false,"origin":"local"}`,
+			`"mode":"auto","overshoot":0,"fallback":"share","dry_run":false,"origin":"local"}`,
 		"/v1/limits": `{"limits":[{"name":"api","rate":"100/min","burst":20,"algorithm":"token_bucket",` +
-			`"mode":"hybrid","overshoot":0,"fallback":"share","dry_run":false,"origin":"local"},` +
-			`{"name":"team/x:y","rate":"5/s","burst":5,"algorithm":"token_bucket","mode":"hybrid","overshoot":0,` +
+			`"mode":"auto","overshoot":0,"fallback":"share","dry_run":false,"origin":"local"},` +
+			`{"name":"team/x:y","rate":"5/s","burst":5,"algorithm":"token_bucket","mode":"auto","overshoot":0,` +
 			`"fallback":"share","dry_run":false,"origin":"local"}]}`,
 		"/healthz": `{"status":"ok"}`,
 		"/readyz":  `{"status":"ready"}`,
@@ -427,7 +427,7 @@ func TestDryRunIsAllowedAndSaysSo(t *testing.T) {
 	d := hybrid.Decision{OK: true, DryRun: true, ResetAfter: time.Minute}
 	got := string(appendDecision(nil, newLimitText(&hybrid.KeyLimit{Spec: l}), &d, []byte(`"u"`), 1))
 	want := `{"allowed":true,"limit":"api","key":"u","cost":1,"remaining":0,"retry_after_ms":0,` +
-		`"reset_after_ms":60000,"mode":"hybrid","source":"local","dry_run":true}`
+		`"reset_after_ms":60000,"mode":"auto","source":"local","dry_run":true}`
 	if got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}

@@ -24,7 +24,7 @@ func planned() jatah.Limit {
 
 func TestAnswersSpeakOfThePlanThatHolds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const local = `"mode":"hybrid","source":"local"`
+		const local = `"mode":"auto","source":"local"`
 		a := newAPI(t, Config{}, planned())
 		for i, step := range []struct {
 			path, body     string
@@ -148,13 +148,13 @@ func TestPeekAndLimitsShowPlans(t *testing.T) {
 	a := newAPI(t, Config{}, planned())
 	for query, want := range map[string]string{
 		"key=u": `{"limit":"api","key":"u","owner":"` + a.node.Inspect().Info().Node +
-			`","mode":"hybrid","burst":4,"remaining":4,`,
+			`","mode":"auto","burst":4,"remaining":4,`,
 		"key=u&plan=big": `{"limit":"api","key":"u","plan":"big","owner":"` + a.node.Inspect().Info().Node +
-			`","mode":"hybrid","burst":8,"remaining":8,`,
+			`","mode":"auto","burst":8,"remaining":8,`,
 		"key=vip": `{"limit":"api","key":"vip","plan":"big","owner":"` + a.node.Inspect().Info().Node +
-			`","mode":"hybrid","burst":8,`,
+			`","mode":"auto","burst":8,`,
 		"key=in:&plan=big": `{"limit":"api","key":"in:","owner":"` + a.node.Inspect().Info().Node +
-			`","mode":"hybrid","burst":16,`,
+			`","mode":"auto","burst":16,`,
 	} {
 		if w := a.call("GET", "/v1/peek?limit=api&"+query, ""); !strings.HasPrefix(w.Body.String(), want) {
 			t.Errorf("%s: %s, want %s", query, w.Body, want)

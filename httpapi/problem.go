@@ -76,7 +76,7 @@ func (h *Handler) problemOf(err error, limit string) *problem {
 			quote(limit))
 	case errors.Is(err, hybrid.ErrSplit):
 		return badField("limit", "The limit %s or its parent has the mode split, which has no reservations; "+
-			"use the mode hybrid or strict.", quote(limit))
+			"use the mode auto or strict.", quote(limit))
 	case errors.Is(err, hybrid.ErrTTL):
 		return badField("ttl_ms",
 			"ttl_ms must be more than 0 and at most the ttl of the limit. Leave it out to use that ttl, "+

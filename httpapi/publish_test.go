@@ -25,7 +25,7 @@ func TestPutAndDeleteALimit(t *testing.T) {
 		}
 		return w.Body.String()
 	}
-	want := `{"name":"api","rate":"100/min","burst":20,"algorithm":"token_bucket","mode":"hybrid","overshoot":0,` +
+	want := `{"name":"api","rate":"100/min","burst":20,"algorithm":"token_bucket","mode":"auto","overshoot":0,` +
 		`"fallback":"share","dry_run":false,"origin":"api"}` + "\n"
 	if got := put(201, "api", `{"rate":"100/min","burst":20}`); got != want {
 		t.Errorf("%s, want %s", got, want)

@@ -25,36 +25,36 @@ func TestTakeAllByteForByte(t *testing.T) {
 		}{
 			{"", `{"takes":[{"limit":"five","key":"u","cost":4},{"limit":"three","key":["a", "b"],"cost":4}]}`, 429,
 				`{"allowed":false,"violated":["three"],"results":[{"allowed":true,"limit":"five","key":"u","cost":4,` +
-					`"remaining":5,"retry_after_ms":0,"reset_after_ms":0,"mode":"hybrid","source":"local"},` +
+					`"remaining":5,"retry_after_ms":0,"reset_after_ms":0,"mode":"auto","source":"local"},` +
 					`{"allowed":false,"limit":"three","key":["a","b"],"cost":4,"remaining":3,"retry_after_ms":null,` +
-					`"reset_after_ms":0,"mode":"hybrid","source":"local","reason":"4 ... burst 3"}]}`,
+					`"reset_after_ms":0,"mode":"auto","source":"local","reason":"4 ... burst 3"}]}`,
 				"", `"three";r=3`},
 			{"", `{"takes":[{"limit":"five","key":"u","cost":2},{"limit":"three","key":"u","cost":2}]}`, 200,
 				`{"allowed":true,"violated":[],"results":[` +
 					`{"allowed":true,"limit":"five","key":"u","cost":2,"remaining":3,"retry_after_ms":0,` +
-					`"reset_after_ms":24000,"mode":"hybrid","source":"local"},` +
+					`"reset_after_ms":24000,"mode":"auto","source":"local"},` +
 					`{"allowed":true,"limit":"three","key":"u","cost":2,"remaining":1,"retry_after_ms":0,` +
-					`"reset_after_ms":40000,"mode":"hybrid","source":"local"}]}`,
+					`"reset_after_ms":40000,"mode":"auto","source":"local"}]}`,
 				"", `"three";r=1;t=40`},
 			{"?deny_status=200",
 				`{"takes":[{"limit":"five","key":"u","cost":4},{"limit":"three","key":"u","cost":2}]}`, 200,
 				`{"allowed":false,"violated":["five","three"],"results":[` +
 					`{"allowed":false,"limit":"five","key":"u","cost":4,"remaining":3,"retry_after_ms":12000,` +
-					`"reset_after_ms":24000,"mode":"hybrid","source":"local"},` +
+					`"reset_after_ms":24000,"mode":"auto","source":"local"},` +
 					`{"allowed":false,"limit":"three","key":"u","cost":2,"remaining":1,"retry_after_ms":20000,` +
-					`"reset_after_ms":40000,"mode":"hybrid","source":"local"}]}`,
+					`"reset_after_ms":40000,"mode":"auto","source":"local"}]}`,
 				"20", `"three";r=1;t=40`},
 			{"", `{"takes":[{"limit":"dry","key":"u","cost":2},{"limit":"five","key":"u","cost":0}]}`, 200,
 				`{"allowed":true,"violated":[],"results":[` +
 					`{"allowed":true,"limit":"dry","key":"u","cost":2,"remaining":1,"retry_after_ms":0,` +
-					`"reset_after_ms":0,"mode":"hybrid","source":"local","dry_run":true},` +
+					`"reset_after_ms":0,"mode":"auto","source":"local","dry_run":true},` +
 					`{"allowed":true,"limit":"five","key":"u","cost":0,"remaining":3,"retry_after_ms":0,` +
-					`"reset_after_ms":24000,"mode":"hybrid","source":"local"}]}`,
+					`"reset_after_ms":24000,"mode":"auto","source":"local"}]}`,
 				"", `"five";r=3;t=24`},
 			{"", `{"takes":[{"limit":"child","key":"u","cost":7}]}`, 429,
 				`{"allowed":false,"violated":["total"],"results":[` +
 					`{"allowed":false,"limit":"child","key":"u","cost":7,"remaining":6,"retry_after_ms":null,` +
-					`"reset_after_ms":0,"mode":"hybrid","source":"local","reason":"7 ... parent"}]}`,
+					`"reset_after_ms":0,"mode":"auto","source":"local","reason":"7 ... parent"}]}`,
 				"", `"child";r=6`},
 		} {
 			w := a.call("POST", "/v1/take-all"+step.query, step.body)
@@ -84,19 +84,19 @@ func TestTakesUnderAParentTakeOfBoth(t *testing.T) {
 			want      string
 		}{
 			{"take", "u", 200, `{"allowed":true,"limit":"child","key":"u","cost":3,"remaining":1,"retry_after_ms":0,` +
-				`"reset_after_ms":45000,"mode":"hybrid","source":"local"}`},
+				`"reset_after_ms":45000,"mode":"auto","source":"local"}`},
 			{"take", "u", 429, `{"allowed":false,"limit":"child","key":"u","cost":3,"remaining":1,` +
-				`"retry_after_ms":30000,"reset_after_ms":45000,"mode":"hybrid","source":"local"}`},
+				`"retry_after_ms":30000,"reset_after_ms":45000,"mode":"auto","source":"local"}`},
 			{"take", "v", 200, `{"allowed":true,"limit":"child","key":"v","cost":3,"remaining":0,"retry_after_ms":0,` +
-				`"reset_after_ms":60000,"mode":"hybrid","source":"local"}`},
+				`"reset_after_ms":60000,"mode":"auto","source":"local"}`},
 			{"take", "w", 429, `{"allowed":false,"limit":"child","key":"w","cost":3,"remaining":0,` +
-				`"retry_after_ms":30000,"reset_after_ms":60000,"mode":"hybrid","source":"local"}`},
+				`"retry_after_ms":30000,"reset_after_ms":60000,"mode":"auto","source":"local"}`},
 			{"refund", "v", 200, `{"allowed":true,"limit":"child","key":"v","cost":3,"remaining":3,` +
-				`"retry_after_ms":0,"reset_after_ms":30000,"mode":"hybrid","source":"local"}`},
+				`"retry_after_ms":0,"reset_after_ms":30000,"mode":"auto","source":"local"}`},
 			{"take", "w", 200, `{"allowed":true,"limit":"child","key":"w","cost":3,"remaining":0,"retry_after_ms":0,` +
-				`"reset_after_ms":60000,"mode":"hybrid","source":"local"}`},
+				`"reset_after_ms":60000,"mode":"auto","source":"local"}`},
 			{"charge", "w", 200, `{"allowed":true,"limit":"child","key":"w","cost":3,"remaining":0,` +
-				`"retry_after_ms":0,"reset_after_ms":90000,"mode":"hybrid","source":"local"}`},
+				`"retry_after_ms":0,"reset_after_ms":90000,"mode":"auto","source":"local"}`},
 		} {
 			w := a.call("POST", "/v1/"+step.path, `{"limit":"child","key":"`+step.key+`","cost":3}`)
 			got := strings.TrimSuffix(w.Body.String(), "\n")

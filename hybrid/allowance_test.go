@@ -406,7 +406,7 @@ func TestWhichLimitsHaveAllowances(t *testing.T) {
 	} {
 		check(ruledBy(text), want)
 	}
-	check(inMode(perMinute(100), Hybrid, FallbackWait), 0)
+	check(inMode(perMinute(100), Auto, FallbackWait), 0)
 	check(inMode(perMinute(100), Strict, FallbackShare), 0)
 	check(inMode(perMinute(100), Split, FallbackShare), 0)
 }

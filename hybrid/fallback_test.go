@@ -33,7 +33,7 @@ func TestUnresponsiveOwner(t *testing.T) {
 		FallbackDeny:  {Source: SourceDeny, RetryAfter: time.Duration(tick)},
 		FallbackWait:  {Source: SourceDeny, RetryAfter: time.Duration(tick), Err: ErrUnavailable},
 	} {
-		w, n := outage(t, inMode(slow(5), Hybrid, f), 0)
+		w, n := outage(t, inMode(slow(5), Auto, f), 0)
 		for range 20 {
 			var d Decision
 			p := n.limit.Begin(context.Background(), &d, "k", 1, Plain)

@@ -88,7 +88,7 @@ func TestWaitIsShortWhileAGrantIsUnreachable(t *testing.T) {
 
 func TestLostAndDuplicatedPacketsChangeNoBalance(t *testing.T) {
 	s := limitOf("fixed_window", 36_000, time.Hour)
-	for _, s.Mode = range []Mode{Hybrid, Strict} {
+	for _, s.Mode = range []Mode{Auto, Strict} {
 		w, left := quiet(t, 3, 1, s), int64(36_000)
 		w.loss = 0.1
 		w.after(3*sec, func() { w.revive(w.nodes[3]) })

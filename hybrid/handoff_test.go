@@ -93,7 +93,7 @@ func TestChangesOfOwnerKeepEveryBalance(t *testing.T) {
 	for name, change := range changes {
 		t.Run(name, func(t *testing.T) {
 			eachQuota(t, func(t *testing.T, s Spec) { keepsBalances(t, s, change) })
-			t.Run("wait", func(t *testing.T) { keepsBalances(t, inMode(slow(90), Hybrid, FallbackWait), change) })
+			t.Run("wait", func(t *testing.T) { keepsBalances(t, inMode(slow(90), Auto, FallbackWait), change) })
 		})
 	}
 }

@@ -84,9 +84,10 @@ type throttle struct {
 // The error wraps spec.ErrLimit.
 func (e *Engine) Throttle(burst, count int64, period time.Duration, strict bool) (*Limit, error) {
 	all := &e.throttles
-	t := throttle{burst: burst, count: count, period: period, mode: spec.Hybrid}
+	t := throttle{burst: burst, count: count, period: period, mode: spec.Auto}
+	plan := "hybrid" // records and state files have this name, so it does not follow that of the mode
 	if strict {
-		t.mode = spec.Strict
+		t.mode, plan = spec.Strict, "strict"
 	}
 	if recent, ok := lazymap.Load(&all.handles, t); ok {
 		return handleOf(recent.Use()), nil
@@ -99,7 +100,7 @@ func (e *Engine) Throttle(burst, count int64, period time.Duration, strict bool)
 		return nil, err
 	}
 	all.once.Do(func() { all.root, _ = e.Define(s) }) // s is valid
-	q := Quota{Plan: t.mode.String(), Rates: quota.Pack(s.Rate), Burst: burst}
+	q := Quota{Plan: plan, Rates: quota.Pack(s.Rate), Burst: burst}
 	l := handleOf(all.root.catalog.Detached(q, s))
 	cacheFull := int64(lazymap.Len(&all.handles))*throttleBytes >= e.budget.ForThrottles()
 	if cacheFull {

@@ -221,7 +221,7 @@ func TestNewLimitsAndPlansStartFull(t *testing.T) {
 		w := usedWorld(t, 3, slow(90))
 		w.revive(w.nodes[3])
 		w.sleep(5 * sec)
-		n, s := w.nodes[0], inMode(slow(90), Hybrid, fallback)
+		n, s := w.nodes[0], inMode(slow(90), Auto, fallback)
 		check := func(what, plan string, burst int64) {
 			w.define(s)
 			n.limit, _ = n.define(s).Plan(plan)

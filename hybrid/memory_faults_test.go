@@ -27,7 +27,7 @@ func (w *world) verifyEmpty() {
 // TestSimulation cannot check this, because its daily quotas never refill.
 func TestAllMemoryComesBack(t *testing.T) {
 	scale.Seeds(t, 3, func(t *testing.T, seed uint64) {
-		specs := []Spec{testSpec(1, 8), inMode(testSpec(1, 5), Hybrid, FallbackWait),
+		specs := []Spec{testSpec(1, 8), inMode(testSpec(1, 5), Auto, FallbackWait),
 			inMode(testSpec(1, 9), Split, FallbackShare), ruledBy("20/5s,algorithm=sliding_log"),
 			inMode(ruledBy("6/5s,algorithm=sliding_window"), Split, FallbackShare)}
 		s := newSimulation(t, seed)
@@ -81,7 +81,7 @@ func (n *simNode) doAnything(s Spec) {
 // Backups and handoffs may exceed the memory bound, so no usage is lost.
 func TestAMemberJoinsAFullNode(t *testing.T) {
 	for _, f := range []Fallback{FallbackShare, FallbackWait} {
-		w := newWorld(t, scenarioSeed, 2, inMode(slow(5), Hybrid, f), 5000)
+		w := newWorld(t, scenarioSeed, 2, inMode(slow(5), Auto, f), 5000)
 		w.cfg.MaxMemory = 64 << 10
 		first := w.start(1).nodes[0]
 		first.takeEach(3)

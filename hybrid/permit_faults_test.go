@@ -29,7 +29,7 @@ func (n *simNode) acquires(key string) (got int) {
 
 func TestChangesOfOwnerKeepPermits(t *testing.T) {
 	for _, name := range []string{"join and leave", "crash", "restart", "crash and join at once", "pause of all"} {
-		w := newWorld(t, scenarioSeed, 4, inMode(permitSpec(4, time.Hour), Hybrid, FallbackWait), 10).start(3)
+		w := newWorld(t, scenarioSeed, 4, inMode(permitSpec(4, time.Hour), Auto, FallbackWait), 10).start(3)
 		o, other, holder := w.roles(w.keys[0])
 		for _, key := range w.keys {
 			expect(t, "acquired", []int{holder.acquires(key)}, 4)
@@ -69,7 +69,7 @@ func TestACrashFreesThePermitsOfItsProcessOnly(t *testing.T) {
 }
 
 func TestALostAnswerLeaksNoPermit(t *testing.T) {
-	w := quiet(t, 3, 0, inMode(permitSpec(4, time.Hour), Hybrid, FallbackWait))
+	w := quiet(t, 3, 0, inMode(permitSpec(4, time.Hour), Auto, FallbackWait))
 	o, other, n := w.roles("k")
 	w.linkDown[[2]int{o.id, n.id}] = true
 	unanswered := n.acquires("k")

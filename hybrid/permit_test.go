@@ -12,7 +12,7 @@ func atOnce(permits int64) Spec {
 
 func TestAPermitIsRenewedAndReleasedAtAnyNode(t *testing.T) {
 	s := atOnce(3)
-	for _, s.Mode = range []Mode{Hybrid, Split} {
+	for _, s.Mode = range []Mode{Auto, Split} {
 		w := quiet(t, 3, 0, s)
 		for i := range 9 {
 			issuer, u := w.nodes[i/3].user("k"), w.nodes[i%3].user("k")

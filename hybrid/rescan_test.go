@@ -18,7 +18,7 @@ func TestALargePartitionIsRescannedInSteps(t *testing.T) {
 			home.on(fmt.Sprint(i)).try(19)
 		}
 	}
-	s.Mode = Hybrid
+	s.Mode = Auto
 	home.w.define(s)
 	home.w.giveAllowances()
 	for _, key := range keys { // a key that the rescan has missed would pass on its allowance

@@ -9,7 +9,7 @@ import (
 
 // A newcomer is asked for keys whose records are still on their way.
 func TestANewOwnerWaitsForTheRecords(t *testing.T) {
-	w := usedWorld(t, 3, inMode(slow(90), Hybrid, FallbackWait))
+	w := usedWorld(t, 3, inMode(slow(90), Auto, FallbackWait))
 	w.holdRecords()
 	w.revive(w.nodes[3])
 	w.until(2*sec, "the join", func() bool { return w.nodes[3].e.Info().Lease > 0 })
@@ -29,7 +29,7 @@ func TestANewOwnerWaitsForTheRecords(t *testing.T) {
 
 // An owner is asked at the moment at which the others have replaced it.
 func TestAnOwnerWithoutALeaseDecidesNothing(t *testing.T) {
-	w := quiet(t, 3, 0, inMode(slow(90), Hybrid, FallbackDeny))
+	w := quiet(t, 3, 0, inMode(slow(90), Auto, FallbackDeny))
 	o, backup, _ := w.roles("k")
 	w.isolate(o)
 	w.sleep(2 * sec)
@@ -47,7 +47,7 @@ func TestAnOwnerWithoutALeaseAdmitsNoCostAboveTheBurst(t *testing.T) {
 }
 
 func TestAConfirmedTakeOutlivesItsOwner(t *testing.T) {
-	w := quiet(t, 3, 0, inMode(slow(90), Hybrid, FallbackWait))
+	w := quiet(t, 3, 0, inMode(slow(90), Auto, FallbackWait))
 	w.owner("k").spend("k", 60)
 	w.owner("k").kill()
 	w.sleep(sec)
@@ -83,7 +83,7 @@ func TestTheCreditOfADeadNodeCountsAsUsed(t *testing.T) {
 
 // The holder is asked when the tokens behind its credit have refilled and gone to others.
 func TestCreditEndsUnlessItIsRenewed(t *testing.T) {
-	w, n := borrowed(t, inMode(testSpec(100, 100), Hybrid, FallbackDeny))
+	w, n := borrowed(t, inMode(testSpec(100, 100), Auto, FallbackDeny))
 	w.mute(n)
 	w.sleep(sec + 3*tick)
 	expect(t, "passed at the owner and the holder", []int{w.owner("k").takes("k", 100), n.takes("k", 100)}, 100, 0)
@@ -134,7 +134,7 @@ func TestAModestKeyPaysNothing(t *testing.T) {
 
 // The owner has counted the take, but its answer comes seconds late.
 func TestAnUndecidedTakeCostsNothing(t *testing.T) {
-	w := quiet(t, 3, 0, inMode(slow(100), Hybrid, FallbackWait))
+	w := quiet(t, 3, 0, inMode(slow(100), Auto, FallbackWait))
 	o, _, n := w.roles("k")
 	w.linkDown[[2]int{o.id, n.id}] = true
 	if d := n.takeSync("k", 40); !errors.Is(d.Err, ErrUnavailable) {

@@ -160,7 +160,7 @@ func (s *simulation) drawLimits() {
 	}
 	if s.has("permits") {
 		fallback := pick(s, []Fallback{FallbackShare, FallbackWait})
-		s.addLimit(inMode(permitSpec(pick(s, []int64{1, 5, 20}), time.Hour), pick(s, []Mode{Hybrid, Strict}), fallback))
+		s.addLimit(inMode(permitSpec(pick(s, []int64{1, 5, 20}), time.Hour), pick(s, []Mode{Auto, Strict}), fallback))
 	}
 	s.offered = slices.Clone(s.limits)
 	if child := s.limits[0]; s.has("parents") {

@@ -15,7 +15,7 @@ type (
 )
 
 const (
-	Hybrid         = spec.Hybrid
+	Auto           = spec.Auto
 	Strict         = spec.Strict
 	Split          = spec.Split
 	FallbackShare  = spec.FallbackShare

@@ -164,7 +164,7 @@ func TestSmallBurstsUseTheirRate(t *testing.T) {
 		least       float64
 	}{{10, 1, 0.95}, {50, 1, 0.9}, {50, 2, 0.95}, {50, 5, 0.98}, {200, 5, 0.97}} {
 		s := testSpec(c.rate, c.burst)
-		for _, s.Mode = range []Mode{Hybrid, Strict} {
+		for _, s.Mode = range []Mode{Auto, Strict} {
 			quiet(t, 5, 0, s).saturate(3*float64(c.rate), 10*sec, (*world).anyNode, c.least)
 		}
 	}

@@ -23,7 +23,7 @@ func (u user) together(violated string, takes ...Take) AllDecision {
 
 func TestTakeAllChargesAllOrNothing(t *testing.T) {
 	small := slow(3)
-	for _, small.Mode = range []Mode{Hybrid, Strict, Split} {
+	for _, small.Mode = range []Mode{Auto, Strict, Split} {
 		everywhere(t, slow(5), func(t *testing.T, a user) {
 			s := small
 			if s.Mode == Split {
@@ -68,7 +68,7 @@ func TestTakeAllOfOddRequests(t *testing.T) {
 func TestTakeAllIsNeverChargedInPart(t *testing.T) {
 	for i := range scale.Pick[uint64](3, 6) {
 		s := granting()
-		s.Mode = []Mode{Hybrid, Strict}[i%2]
+		s.Mode = []Mode{Auto, Strict}[i%2]
 		w := newWorld(t, scenarioSeed+i, 3, s, 5).start(3)
 		w.loss = []float64{0, 0.05, 0.2}[i%3]
 		begun, used := map[*All][]Take{}, map[string]int64{}

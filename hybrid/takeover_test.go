@@ -8,7 +8,7 @@ import (
 
 func TestTheBackupDecidesASecondAfterACrash(t *testing.T) {
 	for i := range 6 {
-		w := usedWorld(t, 3, inMode(slow(90), Hybrid, Fallback(i/3)))
+		w := usedWorld(t, 3, inMode(slow(90), Auto, Fallback(i/3)))
 		w.nodes[i%3].kill()
 		w.sleep(sec)
 		w.verifyQuotas()
@@ -97,7 +97,7 @@ func TestTwoFormerOwnersComeBack(t *testing.T) {
 }
 
 func TestALimitDefinedLateAfterARestartIsNotNew(t *testing.T) {
-	s := inMode(slow(90), Hybrid, FallbackWait)
+	s := inMode(slow(90), Auto, FallbackWait)
 	w := usedWorld(t, 3, s)
 	o := w.owner(w.keys[0])
 	o.kill()
@@ -110,7 +110,7 @@ func TestALimitDefinedLateAfterARestartIsNotNew(t *testing.T) {
 
 // With fallback wait, a key that has lost owner and backup is unavailable until grace is over, and gets no grant.
 func TestLostKeysAreUnavailable(t *testing.T) {
-	w := quiet(t, 5, 0, inMode(grantQuota(), Hybrid, FallbackWait))
+	w := quiet(t, 5, 0, inMode(grantQuota(), Auto, FallbackWait))
 	o, backup, n := w.roles("k")
 	n.spend("k", w.spec.Capacity()-50)
 	n.obtainGrant("k")
@@ -144,7 +144,7 @@ func TestPauseOfAHolder(t *testing.T) {
 // One of three is dead when another stalls for a moment. The two go on long before grace is over.
 func TestAPausedNodeDoesNotWaitForADeadOne(t *testing.T) {
 	for _, f := range []Fallback{FallbackWait, FallbackShare} {
-		w := quiet(t, 3, 0, inMode(testSpec(30, 30), Hybrid, f))
+		w := quiet(t, 3, 0, inMode(testSpec(30, 30), Auto, f))
 		w.nodes[0].kill()
 		w.detect()
 		w.sleep(7 * sec)
@@ -158,7 +158,7 @@ func TestAPausedNodeDoesNotWaitForADeadOne(t *testing.T) {
 // only afterwards. By then another owner has given the same tokens away, so nobody may spend their grants.
 func TestLateResponsesOfAFormerOwnerBringNoGrant(t *testing.T) {
 	for _, seed := range []uint64{21, 150, 382} { // few seeds have such responses
-		w := newWorld(t, seed, 5, inMode(testSpec(40, 80), Hybrid, FallbackWait), 4).start(5)
+		w := newWorld(t, seed, 5, inMode(testSpec(40, 80), Auto, FallbackWait), 4).start(5)
 		for _, key := range w.keys {
 			withinLimit := func(Decision) { w.verifyUsed(key, 0, 80+(40*w.now+sec/2)/sec) }
 			for _, n := range w.nodes {

@@ -7,7 +7,7 @@ import (
 
 // The asker's clock is 5 s ahead.
 func TestWindowsFollowTheClockOfTheOwner(t *testing.T) {
-	for _, m := range []Mode{Hybrid, Strict} {
+	for _, m := range []Mode{Auto, Strict} {
 		w := quiet(t, 3, 0, inMode(ruledBy("10/20s,algorithm=fixed_window"), m, FallbackShare))
 		_, _, asker := w.roles("k")
 		asker.skew += 5 * sec

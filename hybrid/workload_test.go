@@ -86,7 +86,7 @@ func TestTrafficWithinTheLimitIsDecidedLocally(t *testing.T) {
 // An overload is refused in memory for some milliseconds at a time. Averages and weighted windows lose by that.
 func TestRulesAreUsedUp(t *testing.T) {
 	least := map[string]float64{"sliding_window": 0.95, "burst_average": 0.9}
-	for _, mode := range scale.Rows(1, Hybrid, Strict) {
+	for _, mode := range scale.Rows(1, Auto, Strict) {
 		for _, rule := range []string{
 			"200/4s,algorithm=fixed_window",
 			"60/s,algorithm=sliding_window",

@@ -144,7 +144,7 @@ func TestTopSubtractsWhatAnyNodeReturns(t *testing.T) {
 }
 
 func TestExplainCountsTheDenialsOfAllNodes(t *testing.T) {
-	for _, mode := range []jatah.Mode{jatah.Hybrid, jatah.Strict} {
+	for _, mode := range []jatah.Mode{jatah.Auto, jatah.Strict} {
 		synctest.Test(t, func(t *testing.T) {
 			limit := api
 			limit.Mode = mode

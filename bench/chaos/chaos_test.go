@@ -124,7 +124,7 @@ func TestUnreportedAllowance(t *testing.T) {
 // The checker finds a single extra token outside of events. It accepts the over-admission of an event only once.
 func TestTheCheckerFindsOverAdmission(t *testing.T) {
 	r := &run{o: Options{Log: func(string, ...any) {}, Nodes: 5}, load: newLoad(nil, nil), watch: newWatch(nil, nil)}
-	share := rule{name: "s", mode: "hybrid", fallback: "share", rate: 10, burst: 20}
+	share := rule{name: "s", mode: "auto", fallback: "share", rate: 10, burst: 20}
 	at := func(n int, when time.Duration) (all []envelope.Admission) {
 		for range n {
 			all = append(all, envelope.Admission{Sent: when, Done: when + time.Millisecond})
@@ -180,7 +180,7 @@ func TestTheTotalOfAKey(t *testing.T) {
 		if c.stall {
 			r.load.stalls = []span{{at, at}}
 		}
-		tr := newTrack(rule{name: "s", mode: "hybrid", fallback: "share", rate: 1, burst: 100}, "k")
+		tr := newTrack(rule{name: "s", mode: "auto", fallback: "share", rate: 1, burst: 100}, "k")
 		for source, tokens := range map[string]int{"owner": c.owners, "share": c.fallback} {
 			for range tokens {
 				tr.add(&node{name: source}, at, at, client.Decision{OK: true, Cost: 1, Source: source})

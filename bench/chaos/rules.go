@@ -25,17 +25,17 @@ type rule struct {
 func ruleSet(rate int64) []rule {
 	b := 2 * rate
 	return []rule{
-		{name: "hybrid-wait", mode: "hybrid", fallback: "wait", rate: rate, burst: b, offered: 2.5, checked: true},
-		{name: "hybrid-share", mode: "hybrid", fallback: "share", rate: rate, burst: b, offered: 2.5},
+		{name: "hybrid-wait", mode: "auto", fallback: "wait", rate: rate, burst: b, offered: 2.5, checked: true},
+		{name: "hybrid-share", mode: "auto", fallback: "share", rate: rate, burst: b, offered: 2.5},
 		{name: "strict-wait", mode: "strict", fallback: "wait", rate: rate, burst: b, offered: 2.5, checked: true},
 		{name: "strict-share", mode: "strict", fallback: "share", rate: rate, burst: b, offered: 2.5},
 		{name: "split", mode: "split", fallback: "wait", rate: rate, burst: b, offered: 2.5, even: true},
-		{name: "window", algorithm: "sliding_window", mode: "hybrid", fallback: "wait", rate: rate,
+		{name: "window", algorithm: "sliding_window", mode: "auto", fallback: "wait", rate: rate,
 			burst: 4 * rate, offered: 2.5},
-		{name: "all-a", mode: "hybrid", fallback: "wait", rate: rate, burst: b, offered: 2, with: "all-b",
+		{name: "all-a", mode: "auto", fallback: "wait", rate: rate, burst: b, offered: 2, with: "all-b",
 			refunded: true},
-		{name: "all-b", mode: "hybrid", fallback: "wait", rate: 2 * rate, burst: 2 * b, refunded: true},
-		{name: "light", mode: "hybrid", fallback: "wait", rate: rate, burst: b, offered: 0.2},
+		{name: "all-b", mode: "auto", fallback: "wait", rate: 2 * rate, burst: 2 * b, refunded: true},
+		{name: "light", mode: "auto", fallback: "wait", rate: rate, burst: b, offered: 0.2},
 	}
 }
 
@@ -121,7 +121,7 @@ func (r rule) promise(e event, unreplicated float64, nodes int) float64 {
 }
 
 // hasAllowance reports whether nodes spend tokens of the limit without forwarding. Each rule refills within seconds.
-func (r rule) hasAllowance() bool { return r.mode == "hybrid" && r.fallback != "wait" }
+func (r rule) hasAllowance() bool { return r.mode == "auto" && r.fallback != "wait" }
 
 // unreported returns the allowance whose usage may not reach the owners in time because of an event. It is m·a for m
 // dead, paused or partitioned nodes, where each of K nodes has a = floor(b/2 / (K-1)) tokens of a key with burst b.

@@ -34,8 +34,8 @@ func runShort(t *testing.T, s report.Suite) report.Set {
 }
 
 var expectedPeers = []string{
-	"jatah strict", "jatah hybrid", "jatah split", "jatah HTTP strict", "jatah HTTP strict, batches of 100",
-	"jatah HTTP hybrid", "jatah HTTP hybrid, batches of 100",
+	"jatah strict", "jatah auto", "jatah split", "jatah HTTP strict", "jatah HTTP strict, batches of 100",
+	"jatah HTTP auto", "jatah HTTP auto, batches of 100",
 	"redis_rate", "redis INCR+EXPIRE", "redis token bucket",
 }
 

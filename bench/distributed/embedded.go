@@ -156,7 +156,7 @@ func openNodes(nodes int) openContender {
 		if err != nil {
 			return contender{}, err
 		}
-		t := named(ts, "jatah hybrid")
+		t := named(ts, "jatah auto")
 		t.name = embeddedName(nodes)
 		t.note = "default settings"
 		return contender{t, e.waited}, nil

@@ -171,7 +171,7 @@ func floodTargets(ctx context.Context, o report.Options, clients int, all *clean
 	if err != nil {
 		return nil, err
 	}
-	web, err := overHTTP(ctx, g, tight, []jatah.Mode{jatah.Hybrid}, []int{1})
+	web, err := overHTTP(ctx, g, tight, []jatah.Mode{jatah.Auto}, []int{1})
 	if err != nil {
 		return nil, err
 	}

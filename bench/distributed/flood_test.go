@@ -155,7 +155,7 @@ func TestFloodEndsWithItsContext(t *testing.T) {
 func TestFloodRunsInShortForm(t *testing.T) {
 	set := runShort(t, Flood())
 	for _, peer := range []string{
-		"jatah strict", "jatah hybrid", "jatah split", "jatah HTTP hybrid", "redis_rate", "redis INCR+EXPIRE",
+		"jatah strict", "jatah auto", "jatah split", "jatah HTTP auto", "redis_rate", "redis INCR+EXPIRE",
 		"redis token bucket",
 	} {
 		got, ok := set.Median("flood", "admitted", "admitted/limit", peer)
@@ -167,7 +167,7 @@ func TestFloodRunsInShortForm(t *testing.T) {
 		t.Logf("%-24s admitted/limit %.3f, over-admission/burst %.3f, offered/s %.0f", peer, got, overAdmission, offered)
 	}
 	// These checks hold on any machine, for Jatah and for peers that count exactly in one process.
-	for _, peer := range []string{"redis_rate", "redis token bucket", "jatah strict", "jatah hybrid", "jatah split"} {
+	for _, peer := range []string{"redis_rate", "redis token bucket", "jatah strict", "jatah auto", "jatah split"} {
 		if got, _ := set.Median("flood", "admitted", "admitted/limit", peer); got > 1.01 {
 			t.Errorf("%s admitted %v of its limit", peer, got)
 		}

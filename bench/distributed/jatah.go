@@ -14,7 +14,7 @@ import (
 )
 
 // modes are the limits that every node has, named after their mode.
-var modes = []jatah.Mode{jatah.Strict, jatah.Hybrid, jatah.Split}
+var modes = []jatah.Mode{jatah.Strict, jatah.Auto, jatah.Split}
 
 // flag is the limit as the flag --limit has it.
 func (r rule) flag(m jatah.Mode) string {

@@ -31,8 +31,8 @@ func Speed() report.Suite {
 			Title: "Three nodes beside Redis: hot keys",
 			Conditions: "1000 keys, a limit that denies nothing, on loopback. Jatah is embedded, " +
 				"or called over HTTP.\n" +
-				"Mode `hybrid` spends grants here. Quotas, which refill slowly, cost as much as `strict`.",
-			Ours:   []string{"jatah hybrid", "jatah strict", "jatah HTTP hybrid"},
+				"Mode `auto` spends grants here. Quotas, which refill slowly, cost as much as `strict`.",
+			Ours:   []string{"jatah auto", "jatah strict", "jatah HTTP auto"},
 			Others: []string{"redis INCR+EXPIRE", "redis_rate"},
 			Columns: []report.Column{
 				{Label: "median µs, 1 caller", Case: "latency p50", Unit: "µs"},
@@ -225,7 +225,7 @@ func speedTargets(ctx context.Context, o report.Options, all *cleanup) ([]*targe
 	if err != nil {
 		return nil, err
 	}
-	web, err := overHTTP(ctx, g, ample, []jatah.Mode{jatah.Strict, jatah.Hybrid}, []int{1, 100})
+	web, err := overHTTP(ctx, g, ample, []jatah.Mode{jatah.Strict, jatah.Auto}, []int{1, 100})
 	if err != nil {
 		return nil, err
 	}

@@ -16,7 +16,7 @@ import (
 func latencySuite() report.Suite {
 	return report.Suite{
 		Name: "latency", Run: runLatency,
-		Doc: "The distribution of our own decisions in mode hybrid, on a thousand hot keys of one node, each timed " +
+		Doc: "The distribution of our own decisions in mode auto, on a thousand hot keys of one node, each timed " +
 			"by itself, one after the other on one goroutine. quiet: only the ticks go on, which always do. " +
 			"gc: a full collection every 100 ms. growth: another goroutine brings new keys, a million or as many as " +
 			"come in. join: a second node joins, to which half of the keys move, and leaves again. all: all of it at " +

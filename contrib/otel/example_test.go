@@ -38,7 +38,7 @@ func Example() {
 	// jatah.limit api
 	// jatah.allowed true
 	// jatah.source local
-	// jatah.mode hybrid
+	// jatah.mode auto
 	// jatah.cost 1
 	// jatah.remaining 19
 }

@@ -112,24 +112,24 @@ func TestADecisionIsASpan(t *testing.T) {
 		do   func(context.Context)
 		want string
 	}{
-		{take("api", "secret", 2), "jatah take limit=api allowed=true source=local mode=hybrid cost=2"},
-		{take("api", "secret", 1), "jatah take limit=api allowed=false source=local mode=hybrid cost=1"},
-		{take("dry", "secret", 1), "jatah take limit=dry allowed=true source=local mode=hybrid cost=1"},
-		{take("dry", "secret", 1), "jatah take limit=dry allowed=true source=local mode=hybrid cost=1 dry_run=true"},
+		{take("api", "secret", 2), "jatah take limit=api allowed=true source=local mode=auto cost=2"},
+		{take("api", "secret", 1), "jatah take limit=api allowed=false source=local mode=auto cost=1"},
+		{take("dry", "secret", 1), "jatah take limit=dry allowed=true source=local mode=auto cost=1"},
+		{take("dry", "secret", 1), "jatah take limit=dry allowed=true source=local mode=auto cost=1 dry_run=true"},
 		{take("api", "secret", -1),
-			"jatah take limit=api allowed=false source=local mode=hybrid cost=-1; exception; error"},
+			"jatah take limit=api allowed=false source=local mode=auto cost=-1; exception; error"},
 		{func(ctx context.Context) {
 			tracer.Wait(ctx, limiter("api"), "secret-w", 1)
-		}, "jatah wait limit=api allowed=true source=local mode=hybrid cost=1"},
+		}, "jatah wait limit=api allowed=true source=local mode=auto cost=1"},
 		{func(ctx context.Context) {
 			tracer.Acquire(ctx, limiter("jobs"), "secret", 0)
-		}, "jatah acquire limit=jobs allowed=true source=local mode=hybrid cost=1"},
+		}, "jatah acquire limit=jobs allowed=true source=local mode=auto cost=1"},
 		{func(ctx context.Context) {
 			tracer.Acquire(ctx, limiter("jobs"), "secret", 0)
-		}, "jatah acquire limit=jobs allowed=false source=local mode=hybrid cost=1"},
+		}, "jatah acquire limit=jobs allowed=false source=local mode=auto cost=1"},
 		{all("api", "dry"), "jatah take-all takes=2 takes.allowed=2 allowed=true; " +
-			"jatah.take limit=api allowed=true source=local mode=hybrid cost=1; " +
-			"jatah.take limit=dry allowed=true source=local mode=hybrid cost=1"},
+			"jatah.take limit=api allowed=true source=local mode=auto cost=1; " +
+			"jatah.take limit=dry allowed=true source=local mode=auto cost=1"},
 	} {
 		ctx, parent := provider.Tracer("test").Start(t.Context(), "parent")
 		c.do(ctx)
@@ -228,8 +228,8 @@ func TestCallsOverHTTPAreSpans(t *testing.T) {
 	post(t, h, "/v1/batch",
 		`{"takes":[{"limit":"api","key":"u","cost":2},{"limit":"nope","key":"u"},{"limit":"dry","key":"u"}]}`)
 	if _, got := only(t, spans); got != "jatah batch takes=2 takes.allowed=1; "+
-		"jatah.take limit=api allowed=false source=local mode=hybrid cost=2; "+
-		"jatah.take limit=dry allowed=true source=local mode=hybrid cost=1" {
+		"jatah.take limit=api allowed=false source=local mode=auto cost=2; "+
+		"jatah.take limit=dry allowed=true source=local mode=auto cost=1" {
 		t.Errorf("a batch is %s", got)
 	}
 }
@@ -253,7 +253,7 @@ func TestVerdictsAreSpans(t *testing.T) {
 	for _, want := range []string{"true", "true", "false"} {
 		get("/")
 		s, got := only(t, spans)
-		if got != "jatah edge limit=api allowed="+want+" source=local mode=hybrid cost=1 rule=all" {
+		if got != "jatah edge limit=api allowed="+want+" source=local mode=auto cost=1 rule=all" {
 			t.Errorf("got %s", got)
 		}
 		if strings.Contains(fmt.Sprintf("%+v", s), "secret") {

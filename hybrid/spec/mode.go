@@ -5,12 +5,12 @@ import (
 	"slices"
 )
 
-// Mode determines which node decides a request. The zero value is Hybrid.
+// Mode determines which node decides a request. The zero value is Auto.
 type Mode uint8
 
 // The modes of a limit.
 const (
-	Hybrid Mode = iota // each node spends escrow locally, and forwards the request if it has none
+	Auto   Mode = iota // each node spends escrow locally, and forwards the request if it has none
 	Strict             // the owner decides each request
 	Split              // each node decides on its own share, without coordination
 )
@@ -28,7 +28,7 @@ const (
 )
 
 var (
-	modes     = Enum[Mode]{Kind: "mode", Names: []string{Hybrid: "hybrid", Strict: "strict", Split: "split"}}
+	modes     = Enum[Mode]{Kind: "mode", Names: []string{Auto: "auto", Strict: "strict", Split: "split"}}
 	fallbacks = Enum[Fallback]{Kind: "fallback", Names: []string{
 		FallbackShare: "share", FallbackWait: "wait", FallbackDeny: "deny", FallbackAllow: "allow",
 	}}
@@ -40,7 +40,7 @@ func (m Mode) String() string { return modes.Name(m) }
 // MarshalText returns the name of the mode.
 func (m Mode) MarshalText() ([]byte, error) { return []byte(m.String()), nil }
 
-// UnmarshalText parses "hybrid", "strict" or "split".
+// UnmarshalText parses "auto", "strict" or "split".
 func (m *Mode) UnmarshalText(b []byte) error { return modes.Parse(string(b), m) }
 
 // String returns the name of the fallback.

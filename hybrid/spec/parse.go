@@ -164,7 +164,7 @@ func (s *Spec) canonical(rule *bucket.Rule) string {
 		routes = append(routes, fmt.Sprintf("%s:%d", route, s.Costs[route]))
 	}
 	add(s.TTL != 0 && s.TTL != DefaultTTL, "ttl", s.TTL)
-	add(s.Mode != Hybrid, "mode", s.Mode)
+	add(s.Mode != Auto, "mode", s.Mode)
 	add(s.Overshoot != 0, "overshoot", s.Overshoot)
 	add(s.Fallback != FallbackShare, "fallback", s.Fallback)
 	add(s.DryRun, "dry_run", true)
@@ -182,7 +182,7 @@ func (s *Spec) normalize() {
 		s.MaxLog = 0
 	}
 	if s.Mode == Strict && s.Queued() { // a queue is strict anyway
-		s.Mode = Hybrid
+		s.Mode = Auto
 	}
 	sortable := s.Rates
 	hasOwnBurst := len(s.Rates) > 0 && s.Burst != 0 && s.Burst != s.Rates[0].Count

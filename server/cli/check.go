@@ -141,7 +141,7 @@ func describeRedis(w io.Writer, port config.Redis) {
 	if port.Bind == "" {
 		return
 	}
-	mode := jatah.Hybrid
+	mode := jatah.Auto
 	if port.Strict {
 		mode = jatah.Strict
 	}

@@ -45,7 +45,7 @@ func describeLimit(l spec.Spec) string {
 		add("log %d", l.MaxLog)
 	}
 	mode := l.Mode
-	if l.Queued() && mode == jatah.Hybrid {
+	if l.Queued() && mode == jatah.Auto {
 		mode = jatah.Strict // the node does the same
 	}
 	add("%s", mode)

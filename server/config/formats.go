@@ -27,7 +27,7 @@ func formats() map[string]decode.Format {
 		"overflow":   {Want: "the decision for a new key when memory is full: deny or allow"},
 
 		"redis":      {Check: checkListen, Want: "an address for clients of Redis, such as 127.0.0.1:6379"},
-		"redis_mode": {Want: "hybrid, or strict for exact numbers from CL.THROTTLE"},
+		"redis_mode": {Want: "auto, or strict for exact numbers from CL.THROTTLE"},
 		"redis_advertise": {Check: checkRedisAdvertise,
 			Want: "the address that Redis cluster clients dial, such as n1.example:6379"},
 

@@ -22,7 +22,7 @@ func TestRedisPort(t *testing.T) {
 		"redis: {bind: localhost:1, mode: strict, advertise: n1:2}": "{localhost:1 n1:2 true false} <nil>",
 		"redis: {bind: localhost:1, flush: false}":                  "{localhost:1  false true} <nil>",
 		"redis: {bind: localhost:1, flush: true}":                   "{localhost:1  false false} <nil>",
-		"redis: {bind: localhost:1, mode: split}":                   "write hybrid or strict",
+		"redis: {bind: localhost:1, mode: split}":                   "write auto or strict",
 		"redis: {bind: localhost:1, advertise: 0.0.0.0:1}":          "clients cannot dial",
 	} {
 		cfg, err := Merge(&Document{Name: "f.yaml", Data: []byte(file)}, nil, nil)

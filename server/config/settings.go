@@ -55,8 +55,8 @@ type settings struct {
 type redisSettings struct {
 	// The address of the Redis port. Beyond loopback, it needs tokens_file.
 	Bind string `yaml:"bind" flag:"redis" format:"redis"`
-	// strict makes the replies of CL.THROTTLE exact. The default is hybrid.
-	Mode string `yaml:"mode" flag:"redis-mode" enum:"hybrid,strict" format:"redis_mode"`
+	// strict makes the replies of CL.THROTTLE exact. The default is auto.
+	Mode string `yaml:"mode" flag:"redis-mode" enum:"auto,strict" format:"redis_mode"`
 	// The address that cluster clients dial. The default is the address of the port.
 	Advertise string `yaml:"advertise" flag:"redis-advertise" format:"redis_advertise"`
 	// false forbids FLUSHDB and FLUSHALL. The default is true.

@@ -138,7 +138,7 @@ func limitFindings(cfg *config.Config, l spec.Spec) (all []Finding) {
 	nodes := int64(max(cfg.Node.Expect, len(cfg.Node.Join)))
 	splitAmongNodes := l.Mode == jatah.Split && cfg.Node.Bind != ""
 	if splitAmongNodes && capacity > 0 && capacity < nodes {
-		all = append(all, Problemf("limits", "Use mode: hybrid, or a burst of at least the number of nodes.",
+		all = append(all, Problemf("limits", "Use mode: auto, or a burst of at least the number of nodes.",
 			"The limit %s is split and lets %d through at once, so some of the %d nodes get no tokens.",
 			l.Name, capacity, nodes))
 	}

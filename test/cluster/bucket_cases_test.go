@@ -59,7 +59,7 @@ func TestBucketsOnEveryKindOfNode(t *testing.T) {
 				inAlone(t, func(node *jatah.Node) { walk(t, mustLimit(t, node, c.limit), c.steps, 0) })
 			})
 			for _, nodes := range scale.Rows(1, 3, 1) {
-				for _, mode := range scale.Rows(1, jatah.Hybrid, jatah.Strict) {
+				for _, mode := range scale.Rows(1, jatah.Auto, jatah.Strict) {
 					t.Run(fmt.Sprint(nodes, " ", mode), func(t *testing.T) {
 						c.limit.Mode = mode
 						inBubble(t, 1, c.limit, 1, func(b *bubble) {

@@ -36,9 +36,9 @@ func (h *host) takes(key string, n int) (ok int64) {
 // fallbacks are the two fallbacks with a bounded over-admission.
 var fallbacks = []jatah.Fallback{jatah.FallbackShare, jatah.FallbackWait}
 
-// modes runs a test in hybrid mode, and at a larger scale also in strict mode.
+// modes runs a test in auto mode, and at a larger scale also in strict mode.
 func modes(t *testing.T, f func(t *testing.T, mode jatah.Mode)) {
-	for _, mode := range scale.Rows(1, jatah.Hybrid, jatah.Strict) {
+	for _, mode := range scale.Rows(1, jatah.Auto, jatah.Strict) {
 		t.Run(mode.String(), func(t *testing.T) { f(t, mode) })
 	}
 }
@@ -115,7 +115,7 @@ func TestSilentOwnerIsReplacedByShares(t *testing.T) {
 					key := b.keys[0]
 					o := b.owner(key)
 					others := b.others(o)
-					for _, h := range others { // the nodes know the key, and hold escrow in mode hybrid
+					for _, h := range others { // the nodes know the key, and hold escrow in mode auto
 						h.take(key, 1)
 					}
 					time.Sleep(4 * time.Second)
@@ -185,7 +185,7 @@ func TestNodeAloneKeepsNothingToReport(t *testing.T) {
 
 // A node that left in good order comes back elsewhere under its name.
 func TestNameComesBackAtAnotherAddress(t *testing.T) {
-	inBubble(t, 1, slow(50, jatah.Hybrid, jatah.FallbackShare), 8, func(b *bubble) {
+	inBubble(t, 1, slow(50, jatah.Auto, jatah.FallbackShare), 8, func(b *bubble) {
 		var lines lines
 		b.tune = func(c *jatah.Config) { c.Logger = slog.New(slog.NewTextHandler(&lines, nil)) }
 		b.start(3)
@@ -232,7 +232,7 @@ func TestNameComesBackAtAnotherAddress(t *testing.T) {
 
 // A second live process with a name that is taken must not start, and must not disturb.
 func TestSecondProcessOfANameIsRejected(t *testing.T) {
-	inBubble(t, 1, slow(50, jatah.Hybrid, jatah.FallbackShare), 1, func(b *bubble) {
+	inBubble(t, 1, slow(50, jatah.Auto, jatah.FallbackShare), 1, func(b *bubble) {
 		b.start(2)
 		owners := func() (s string) {
 			for _, h := range b.up() {

@@ -97,9 +97,9 @@ func anyLimit(rng *rand.Rand) jatah.Limit {
 	if rng.IntN(3) == 0 && l.Algorithm != jatah.Concurrency && l.Queue == 0 {
 		l.Parent = anyName(rng)
 	}
-	l.Mode = []jatah.Mode{jatah.Hybrid, jatah.Hybrid, jatah.Strict, jatah.Split}[rng.IntN(4)]
+	l.Mode = []jatah.Mode{jatah.Auto, jatah.Auto, jatah.Strict, jatah.Split}[rng.IntN(4)]
 	if l.Algorithm == jatah.Concurrency {
-		l.Mode = jatah.Hybrid
+		l.Mode = jatah.Auto
 	}
 	return l
 }

@@ -18,7 +18,7 @@ var waysBack = map[string]func(*jatah.Limiter, string){
 // forEachPair plays a story for each node that gives a token back, and each node that is denied before.
 func forEachPair(t *testing.T, story func(b *bubble, denied *jatah.Limiter, key string, giveBack func())) {
 	for name, back := range waysBack {
-		for _, mode := range scale.Rows(1, jatah.Hybrid, jatah.Strict) {
+		for _, mode := range scale.Rows(1, jatah.Auto, jatah.Strict) {
 			t.Run(name+"/"+mode.String(), func(t *testing.T) {
 				inBubble(t, 1, slow(1, mode, jatah.FallbackShare), 0, func(b *bubble) {
 					b.start(3)

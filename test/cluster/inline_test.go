@@ -19,7 +19,7 @@ import (
 )
 
 var variants = map[string][]string{
-	"100/min":                         {"100/60s", " 1e2/1m ", "rate=100/min", "100/min,burst=100,mode=hybrid"},
+	"100/min":                         {"100/60s", " 1e2/1m ", "rate=100/min", "100/min,burst=100,mode=auto"},
 	"1/2s,burst=5,mode=strict":        {"0.5/s, mode=strict, burst=5, algorithm=token_bucket, dry_run=false"},
 	"10/s+500/h":                      {"500/h+10/s", "rates=10/s + 5e+2/hour"},
 	"500/h+10/s,burst=7":              {"500/60m+10/s,burst=7"},

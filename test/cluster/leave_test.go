@@ -66,7 +66,7 @@ func TestCloseIsQuickAndLosesNothing(t *testing.T) {
 
 // Requests are on their way to owners when a node closes. Each is charged if and only if it passed.
 func TestCloseUnderLoadChargesWhatPassed(t *testing.T) {
-	inBubble(t, scale.FirstSeed(), slow(10000, jatah.Hybrid, jatah.FallbackShare), 20, func(b *bubble) {
+	inBubble(t, scale.FirstSeed(), slow(10000, jatah.Auto, jatah.FallbackShare), 20, func(b *bubble) {
 		b.start(4)
 		b.generate()
 		for _, h := range b.hosts[:3] {

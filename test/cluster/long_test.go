@@ -11,7 +11,7 @@ import (
 
 // The longest names and keys fit into messages. They are decided, reported, backed up and handed over like all others.
 func TestLongestNamesAndKeys(t *testing.T) {
-	for _, mode := range scale.Rows(1, jatah.Hybrid, jatah.Strict) {
+	for _, mode := range scale.Rows(1, jatah.Auto, jatah.Strict) {
 		t.Run(mode.String(), func(t *testing.T) {
 			limit := jatah.Limit{Name: strings.Repeat("n", 64), Rate: jatah.PerHour(1), Burst: 100, Mode: mode}
 			inBubble(t, 1, limit, 0, func(b *bubble) {

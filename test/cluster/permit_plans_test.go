@@ -87,7 +87,7 @@ func (c exporters) wantState(key, plan string, most, held int64) {
 func TestPermitsUnderChangingPlansMatchAReferenceModel(t *testing.T) {
 	for seed := range uint64(4) {
 		synctest.Test(t, func(t *testing.T) {
-			l := exports([]jatah.Mode{jatah.Hybrid, jatah.Split}[seed/2], 2) // two permits are too few to split
+			l := exports([]jatah.Mode{jatah.Auto, jatah.Split}[seed/2], 2) // two permits are too few to split
 			size := 3
 			if seed == 0 {
 				size = 1
@@ -131,7 +131,7 @@ func TestPermitsUnderChangingPlansMatchAReferenceModel(t *testing.T) {
 
 func TestPermitsAndTheirPlanSurviveACrashAndAHandOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startExporters(t, 3, exports(jatah.Hybrid, 2))
+		c := startExporters(t, 3, exports(jatah.Auto, 2))
 		held := map[string][]string{}
 		for i := range 12 { // so many keys that each node owns some
 			key := fmt.Sprint("k", i)
@@ -157,7 +157,7 @@ func TestPermitsAndTheirPlanSurviveACrashAndAHandOff(t *testing.T) {
 
 func TestTheFallbackSharesTheMaxOfThePlan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startExporters(t, 3, exports(jatah.Hybrid, 2))
+		c := startExporters(t, 3, exports(jatah.Auto, 2))
 		st, _ := c.at(0, "").Peek(t.Context(), "k")
 		c.Crash(1 + slices.IndexFunc(c.Nodes(), func(n *jatah.Node) bool { return n.Name() == st.Owner }))
 		var ids []string
@@ -204,17 +204,17 @@ func (c exporters) override(o jatah.Override) {
 func TestARaiseOfPermitsEndsAndLeavesThemHeld(t *testing.T) {
 	t.Parallel()
 	for plan, o := range map[string]jatah.Override{"": {Key: "k", Max: 10}, "pro": {Prefix: "k", Plan: "pro"}} {
-		for _, mode := range scale.Rows(1, jatah.Hybrid, jatah.Split) {
+		for _, mode := range scale.Rows(1, jatah.Auto, jatah.Split) {
 			synctest.Test(t, func(t *testing.T) {
 				c := startExporters(t, 3, exports(mode, 3))
 				ids := c.fill("free", "k", 3)
 				c.override(o)
 				raised := c.fill("free", "k", 7)
-				if mode == jatah.Hybrid { // in mode Split, a peek sees only the share of its node
+				if mode == jatah.Auto { // in mode Split, a peek sees only the share of its node
 					c.wantState("k", plan, 10, 10)
 				}
 				time.Sleep(time.Minute)
-				if mode == jatah.Hybrid && plan == "" {
+				if mode == jatah.Auto && plan == "" {
 					c.wantState("k", "", 3, 10)
 				}
 				c.fill("free", "k", 0)
@@ -240,7 +240,7 @@ func TestASmallOverrideKeepsTheSplitPermitsOfItsKey(t *testing.T) {
 
 func TestABlockDeniesOnlyNewPermits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startExporters(t, 3, exports(jatah.Hybrid, 2))
+		c := startExporters(t, 3, exports(jatah.Auto, 2))
 		ids := c.fill("pro", "k", 10)
 		bound, _ := c.at(0, "pro").Acquire(t.Context(), "bound", 0)
 		c.override(jatah.Override{Key: "bound", Block: true})
@@ -268,7 +268,7 @@ func TestABlockDeniesOnlyNewPermits(t *testing.T) {
 func TestALateReleaseOutlivesItsOverride(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := startExporters(t, 3, exports(jatah.Hybrid, 2))
+		c := startExporters(t, 3, exports(jatah.Auto, 2))
 		c.override(jatah.Override{Key: "k", Max: 10})
 		ids := c.fill("", "k", 10)
 		time.Sleep(58500 * time.Millisecond)

@@ -241,7 +241,7 @@ func (b *bubble) acquireAll(key string, hosts ...*host) (got []*jatah.Permit) {
 }
 
 func TestPermitsOfACrashedNode(t *testing.T) {
-	for _, mode := range []jatah.Mode{jatah.Hybrid, jatah.Strict} {
+	for _, mode := range []jatah.Mode{jatah.Auto, jatah.Strict} {
 		for _, ttl := range []time.Duration{time.Second, 30 * time.Second} {
 			l := permits(6, ttl)
 			l.Mode = mode

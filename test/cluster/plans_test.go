@@ -244,7 +244,7 @@ func TestPlansUnderAParent(t *testing.T) {
 // Peek at any node shows the plan of the key's last request. Reset fills the key by that plan.
 func TestALookTellsThePlanOfAKeyOnEveryNode(t *testing.T) {
 	for _, rule := range []string{jatah.TokenBucket, jatah.FixedWindow} {
-		for _, mode := range scale.Rows(1, jatah.Hybrid, jatah.Strict) {
+		for _, mode := range scale.Rows(1, jatah.Auto, jatah.Strict) {
 			t.Run(rule+"/"+mode.String(), func(t *testing.T) {
 				limit := jatah.Limit{Name: "api", Rate: jatah.Per(20, 365*24*time.Hour), Algorithm: rule, Mode: mode,
 					Plans:     map[string]jatah.Plan{"pro": {Rate: jatah.Per(100, 365*24*time.Hour)}},

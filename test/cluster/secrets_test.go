@@ -79,7 +79,7 @@ func TestSecretsChangeUnderLoad(t *testing.T) {
 }
 
 func TestSetSecretsRejectsWhatItCannotBecome(t *testing.T) {
-	inBubble(t, 1, slow(10, jatah.Hybrid, jatah.FallbackShare), 1, func(b *bubble) {
+	inBubble(t, 1, slow(10, jatah.Auto, jatah.FallbackShare), 1, func(b *bubble) {
 		b.add(1)
 		n := b.hosts[0].open().node
 		if err := n.SetSecrets(secretOf('a')); !errors.Is(err, jatah.ErrConfig) {
@@ -126,7 +126,7 @@ func TestStateIsReadUnderAnotherSeed(t *testing.T) {
 		dirs[fmt.Sprint("n", i+1)] = t.TempDir()
 	}
 	const keys, each = 12, 7
-	inBubble(t, 4, slow(50, jatah.Hybrid, jatah.FallbackShare), 1, func(b *bubble) {
+	inBubble(t, 4, slow(50, jatah.Auto, jatah.FallbackShare), 1, func(b *bubble) {
 		b.add(3)
 		for round, secret := range [][]byte{secretOf('a'), secretOf('b'), nil} {
 			b.tune = func(c *jatah.Config) { c.Secret, c.StateDir = secret, dirs[c.Node] }

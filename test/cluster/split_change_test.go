@@ -19,7 +19,7 @@ func TestLimitLeavesSplitWithAnotherAlgorithm(t *testing.T) {
 		if n := b.hosts[0].takes(b.keys[0], 5); n != 5 {
 			b.t.Fatalf("%d of 5 pass", n)
 		}
-		for _, next := range []jatah.Limit{slow(30, jatah.Hybrid, jatah.FallbackShare), first,
+		for _, next := range []jatah.Limit{slow(30, jatah.Auto, jatah.FallbackShare), first,
 			slow(30, jatah.Strict, jatah.FallbackShare)} {
 			if _, err := testnode.Define(l.node, next); err != nil {
 				b.t.Fatal(err)

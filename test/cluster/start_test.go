@@ -54,7 +54,7 @@ func TestANewClusterIsReadyAndFull(t *testing.T) {
 	} {
 		for _, fb := range fallbacks {
 			t.Run(fmt.Sprint(c.name, ", ", fb), func(t *testing.T) {
-				inBubble(t, 1, slow(10, jatah.Hybrid, fb), 12, func(b *bubble) {
+				inBubble(t, 1, slow(10, jatah.Auto, fb), 12, func(b *bubble) {
 					b.tune = func(cfg *jatah.Config) {
 						cfg.Join, cfg.Resolver = []string{"jatah.test:7946"}, nameServer{b, c.resolves}
 					}

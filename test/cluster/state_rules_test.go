@@ -30,7 +30,7 @@ func dailyRules(mode jatah.Mode) map[*jatah.Limit]int64 {
 // to save time.
 func TestEveryRuleOutlivesTheCluster(t *testing.T) {
 	t.Parallel()
-	for _, mode := range scale.Rows(2, jatah.Hybrid, jatah.Split, jatah.Strict) {
+	for _, mode := range scale.Rows(2, jatah.Auto, jatah.Split, jatah.Strict) {
 		for _, together := range []bool{false, true} {
 			if together && mode == jatah.Split {
 				continue // nobody hands anything over
@@ -107,7 +107,7 @@ func TestEveryRuleOutlivesOneNode(t *testing.T) {
 	for _, first := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			node := testnode.Start(t, jatah.Config{Node: "n", StateDir: dir})
-			for limit, burst := range dailyRules(jatah.Hybrid) {
+			for limit, burst := range dailyRules(jatah.Auto) {
 				l := mustLimit(t, node, *limit)
 				if limit.Plans != nil {
 					var err error

@@ -106,7 +106,7 @@ var daily = jatah.Limit{Name: "api", Rate: jatah.Per(100, 24*time.Hour), Burst: 
 
 // allModes is like modes, and adds split mode at a larger scale.
 func allModes(t *testing.T, f func(t *testing.T, limit jatah.Limit)) {
-	for _, mode := range scale.Rows(1, jatah.Hybrid, jatah.Strict, jatah.Split) {
+	for _, mode := range scale.Rows(1, jatah.Auto, jatah.Strict, jatah.Split) {
 		t.Run(mode.String(), func(t *testing.T) {
 			limit := daily
 			limit.Mode = mode

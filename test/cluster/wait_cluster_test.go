@@ -14,7 +14,7 @@ import (
 
 // Waiters pass in the order of their arrival at each node. Together they reach the rate and never exceed it.
 func TestWaitersOfAClusterShareTheLimit(t *testing.T) {
-	for _, mode := range []jatah.Mode{jatah.Hybrid, jatah.Strict, jatah.Split} {
+	for _, mode := range []jatah.Mode{jatah.Auto, jatah.Strict, jatah.Split} {
 		t.Run(mode.String(), func(t *testing.T) {
 			t.Parallel()
 			limit := jatah.Limit{Name: "api", Rate: jatah.PerSecond(50), Burst: 15, Mode: mode}

@@ -11,7 +11,7 @@ import (
 
 func TestALossOfThirtyPercentKeepsTheLimit(t *testing.T) {
 	besideOthers(t)
-	r := newRig(t, 3, []rule{{"strict", 50, 100, "strict", "wait"}, {"hybrid", 50, 100, "hybrid", "wait"}})
+	r := newRig(t, 3, []rule{{"strict", 50, 100, "strict", "wait"}, {"auto", 50, 100, "auto", "wait"}})
 	var keys []string
 	for _, l := range r.rules {
 		keys = append(keys, r.keyOf(l, r.rng.IntN(3)))
@@ -186,8 +186,8 @@ func TestASplitLongerThanGrace(t *testing.T) {
 	besideOthers(t)
 	const grace = 5 * time.Second
 	// The burst is small, so a doubled limit shows within seconds.
-	rules := []rule{{"strict-wait", 30, 15, "strict", "wait"}, {"hybrid-wait", 30, 15, "hybrid", "wait"},
-		{"hybrid-share", 30, 15, "hybrid", "share"}}
+	rules := []rule{{"strict-wait", 30, 15, "strict", "wait"}, {"hybrid-wait", 30, 15, "auto", "wait"},
+		{"hybrid-share", 30, 15, "auto", "share"}}
 	r := startRig(t, 3, 3, rules, "--grace", grace.String()) // with expect, one of three would found no cluster
 	loner := r.rng.IntN(3)
 	sides := [][]int{{loner}, r.except(loner)}

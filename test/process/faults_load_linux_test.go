@@ -139,7 +139,7 @@ type flashKey struct {
 func (r *rig) idleKeys(owner int) (keys []flashKey) {
 	r.t.Helper()
 	for _, l := range r.rules {
-		if l.mode == "hybrid" {
+		if l.mode == "auto" {
 			keys = append(keys, flashKey{l, r.keyOf(l, owner)})
 		}
 	}

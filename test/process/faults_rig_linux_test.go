@@ -23,8 +23,8 @@ import (
 func kinds() []rule {
 	return []rule{
 		{"strict-wait", 30, 60, "strict", "wait"},
-		{"hybrid-wait", 30, 60, "hybrid", "wait"},
-		{"hybrid-share", 30, 60, "hybrid", "share"},
+		{"hybrid-wait", 30, 60, "auto", "wait"},
+		{"hybrid-share", 30, 60, "auto", "share"},
 	}
 }
 
