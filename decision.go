@@ -63,7 +63,7 @@ type Source = hybrid.Source
 
 // The sources of a decision.
 const (
-	SourceLocal = hybrid.SourceLocal // this node decided in its memory; in mode Auto also as the key's owner
+	SourceLocal = hybrid.SourceLocal // this node decided in its memory; in Auto and Hybrid also as the owner
 	SourceOwner = hybrid.SourceOwner // the key's owner decided this request
 	SourceShare = hybrid.SourceShare // the owner is unresponsive, and FallbackShare decided
 	SourceDeny  = hybrid.SourceDeny  // the owner is unresponsive, and FallbackDeny or FallbackWait denied

@@ -71,8 +71,9 @@
 // left, nodes forward their requests to the owner, which may issue grants for a hot key. If the owner does not respond,
 // the limit's [Fallback] decides.
 //
-// Buckets and windows in mode [Auto] get allowances if they refill completely within ten minutes. Queues,
-// [AnchoredWindow], [BurstAverage], [Concurrency] and limits with [FallbackWait] get none.
+// Buckets and windows in mode [Auto] get allowances if they refill completely within ten minutes. In mode
+// [Hybrid], slower ones such as daily quotas get them too. Queues, [AnchoredWindow], [BurstAverage], [Concurrency] and
+// limits with [FallbackWait] get none.
 //
 // Package [github.com/jatah-io/jatah/cluster/simnet] lets you test your limits under network faults.
 //

@@ -40,12 +40,13 @@ func ParseRate(s string) (Rate, error) {
 	return r, nil
 }
 
-// Mode says which node decides a request. It prints and marshals as auto, strict or split.
+// Mode says which node decides a request. It prints and marshals as auto, hybrid, strict or split.
 type Mode = spec.Mode
 
 // The modes of a limit.
 const (
-	Auto   = spec.Auto   // a node decides locally if it can, and otherwise forwards to the owner; the default
+	Auto   = spec.Auto   // like Hybrid, but no allowances if a key takes over ten minutes to refill; the default
+	Hybrid = spec.Hybrid // a node decides locally if it can, and otherwise forwards to the owner
 	Strict = spec.Strict // the key's owner decides each request, so Decision.Remaining is exact
 	Split  = spec.Split  // each of N nodes has 1/N of the limit, and never forwards; like Strict if Burst is below N
 )
@@ -92,7 +93,7 @@ type Limit struct {
 	Burst int64
 	// Algorithm determines how tokens are replenished. Default TokenBucket.
 	Algorithm string
-	// Mode determines which node decides. Default Auto. With a queue, Auto works like Strict.
+	// Mode determines which node decides. Default Auto. With a queue, Auto and Hybrid work like Strict.
 	Mode Mode
 	// Overshoot adds this fraction of Burst, 0 to 1, to the combined allowances of all nodes. It reduces latency if Burst
 	// is small for the number of nodes. A key may exceed the limit by that many tokens, and then owes them. The node

@@ -15,6 +15,8 @@ func TestSettingsWithoutEffectAreLogged(t *testing.T) {
 		"remove Advertise": {Advertise: "10.0.0.1:7946"},
 		"set StateDir":     {StateInterval: time.Second},
 		"no allowances":    {Limits: []jatah.Limit{{Name: "a", Rate: jatah.PerDay(9), Overshoot: 0.5}}},
+		"mode hybrid": {Limits: []jatah.Limit{
+			{Name: "a", Rate: jatah.PerDay(9), Mode: jatah.Hybrid, Algorithm: jatah.LeakyBucket, Queue: 1}}},
 	} {
 		var log strings.Builder
 		cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))

@@ -19,7 +19,7 @@ type Decision struct {
 	// Err is the reason why no decision was made. It is nil for a denial.
 	Err error
 
-	// Remaining is the number of whole tokens left. In auto mode it is an estimate, which may be too high until the
+	// Remaining is the number of whole tokens left. On an allowance it is an estimate, and may be too high until the
 	// node learns that less than half of the burst is left.
 	Remaining int64
 	// RetryAfter is the shortest wait after which a denied request can pass, or Never.
@@ -34,7 +34,7 @@ type Decision struct {
 	Plan  string // the plan that applied, if any
 	Cost  int64  // in tokens, even if the request named a route
 
-	Mode    string // the limit's mode: auto, strict or split
+	Mode    string // the limit's mode: auto, hybrid, strict or split
 	Source  string // who decided: local, owner, or one of the fallbacks share, deny and allow
 	DryRun  bool   // the request passed only because the limit is in dry run
 	Blocked bool   // an override blocks the key; RetryAfter is the time until the block ends

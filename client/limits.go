@@ -16,8 +16,8 @@ type Limit struct {
 	Rates     []string `json:"rates,omitempty"` // several rates that all apply, instead of Rate
 	Burst     *int64   `json:"burst,omitempty"` // tokens of a full key
 	Algorithm string   `json:"algorithm,omitempty"`
-	Mode      string   `json:"mode,omitempty"`     // auto, strict or split
-	Overshoot float64  `json:"overshoot"`          // tolerated over-admission in auto mode
+	Mode      string   `json:"mode,omitempty"`     // auto, hybrid, strict or split
+	Overshoot float64  `json:"overshoot"`          // tolerated over-admission in the modes auto and hybrid
 	Fallback  string   `json:"fallback,omitempty"` // what decides while the owner is unresponsive
 	DryRun    bool     `json:"dry_run"`            // count requests, but deny none
 	Origin    string   `json:"origin,omitempty"`   // read-only: "api" if published, otherwise "local"

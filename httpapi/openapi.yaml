@@ -982,7 +982,7 @@ components:
       minimum: 0
       nullable: true
       description: A time in milliseconds. `null` means never or unknown.
-    Mode: {type: string, enum: [auto, strict, split]}
+    Mode: {type: string, enum: [auto, hybrid, strict, split]}
     Rate: {type: string, example: 100/min}
     Rates:
       type: array

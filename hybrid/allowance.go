@@ -6,6 +6,8 @@ import (
 	"github.com/jatah-io/jatah/hybrid/internal/owner"
 	"github.com/jatah-io/jatah/hybrid/internal/quota"
 	"github.com/jatah-io/jatah/hybrid/internal/replica"
+	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/internal/lazymap"
 )
 
 // rescanStep is roughly how many records one poll rescans, which takes about a millisecond.
@@ -47,6 +49,9 @@ func (e *Engine) chargeUsage(now int64, r *owner.Request, d *owner.Decision) {
 
 // accepts reports whether this node reserves enough tokens for another node's allowance under that node's policy.
 func (e *Engine) accepts(theirs *owner.Policy) bool {
+	if owner.RefillsSlowly(theirs.Rule) && !e.isHybrid(theirs.Limit) { // its keys are missing from the low-balance set
+		return false
+	}
 	if isImplicit(theirs.Limit) {
 		return !e.values.ThrottlesFull(e.Now())
 	}
@@ -63,6 +68,15 @@ func (e *Engine) accepts(theirs *owner.Policy) bool {
 		l.hadVariants.Store(true)
 	}
 	return variant == nil || variant.def.Load().covers(theirs)
+}
+
+// isHybrid reports whether this node knows that a limit is in mode Hybrid. The name of an inline limit shows that even
+// if this node has never seen the limit.
+func (e *Engine) isHybrid(limit string) bool {
+	if l, ok := lazymap.Load(&e.limits, limit); ok {
+		return l.Current().Mode == spec.Hybrid
+	}
+	return spec.IsHybridText(limit)
 }
 
 // covers reports whether this definition reserves at least as much as another node's policy lets that node spend.

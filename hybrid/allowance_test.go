@@ -406,6 +406,12 @@ func TestWhichLimitsHaveAllowances(t *testing.T) {
 	} {
 		check(ruledBy(text), want)
 	}
+	for text, want := range map[string]int{
+		"100/m": 25, "100/year": 25, "100/s+10000/d": 25, "100/d,algorithm=fixed_window,calendar=day": 25,
+		"1/year,burst=100": 0, "100/d,algorithm=anchored_window": 0,
+	} {
+		check(inMode(ruledBy(text), Hybrid, FallbackShare), want)
+	}
 	check(inMode(perMinute(100), Auto, FallbackWait), 0)
 	check(inMode(perMinute(100), Strict, FallbackShare), 0)
 	check(inMode(perMinute(100), Split, FallbackShare), 0)

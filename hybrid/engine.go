@@ -202,6 +202,7 @@ func (e *Engine) initOwners() {
 		GrantTTL:     cfg.ttl(),
 		RecallWait:   e.recallTimeout,
 		Farthest:     farthest,
+		IsHybrid:     e.isHybrid,
 		ThrottleFits: e.values.ThrottleFits,
 		MergeValues:  kv.Merge,
 		ValueExpires: kv.Expires,

@@ -134,7 +134,7 @@ func (e *Engine) affectsAllowances(s *spec.Spec) bool {
 		return false
 	}
 	if old, ok := e.Lookup(s.Name); ok {
-		return old.mayHaveAllowances() || supportsAllowances(s)
+		return old.mayHaveAllowances() || supportsAllowances(s) || s.Mode == spec.Hybrid // see isHybrid
 	}
 	if IsReserved(s.Name) && !isGuarantee(s.Name) {
 		return false
@@ -171,11 +171,11 @@ func (l *Limit) define(valid spec.Spec) *definition {
 	averages := s.BurstTime > 0
 	// A grant costs one report per tick. On top of an allowance, that pays only if each tick refills a token.
 	tooSlow := d.HasAllowance && s.Rule.PerSecond()*l.e.cfg.Tick.Seconds() < 1
-	d.givesGrants = s.Mode == spec.Auto && !averages && !tooSlow
+	d.givesGrants = spec.UsesEscrow(s.Mode) && !averages && !tooSlow
 	d.NeedsBackup = s.Fallback == spec.FallbackWait && !l.e.alone()
 	d.Split = l.splits(&s)
 	d.unshared = d.Split || l.e.alone()
-	if s.Mode != spec.Auto && !d.unshared {
+	if !spec.UsesEscrow(s.Mode) && !d.unshared {
 		d.ownSource = SourceOwner
 	}
 	d.parent, _ = l.e.Lookup(s.Parent)
@@ -423,7 +423,8 @@ func supportsAllowances(s *spec.Spec) bool {
 
 // setAllowance records in a policy whether nodes get allowances, and by how much these may exceed the limit.
 func setAllowance(c *spec.Compiled, policy *owner.Policy) {
-	policy.HasAllowance = c.Mode == spec.Auto && c.Fallback != spec.FallbackWait && owner.SupportsAllowance(c.Rule)
+	wanted := c.Mode == spec.Hybrid || c.Mode == spec.Auto && !owner.RefillsSlowly(c.Rule)
+	policy.HasAllowance = wanted && c.Fallback != spec.FallbackWait && owner.SupportsAllowance(c.Rule)
 	if policy.HasAllowance {
 		policy.Overshoot = int64(c.Overshoot * float64(c.Capacity))
 	}

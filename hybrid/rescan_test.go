@@ -34,6 +34,29 @@ func TestALargePartitionIsRescannedInSteps(t *testing.T) {
 	home.check(steps >= len(keys)/80, "%d records were rescanned in %d steps", len(keys), steps)
 }
 
+// A record does not name its mode, so an owner without the definition can go only by the name of the limit.
+func TestARescanOfSlowQuotasThatTheOwnerDoesNotDefine(t *testing.T) {
+	for name, local := range map[string]bool{"named": false, "100/d,mode=hybrid": true} {
+		_, a, _ := allowanceUsers(t, perMinute(100))
+		s := inMode(ruledBy("100/d"), Hybrid, FallbackShare)
+		s.Name = name
+		a.l, _ = a.e.Define(s)
+		for i := range 20 {
+			a.on(fmt.Sprint("spent-", i)).passes(100)
+		}
+		for _, n := range a.w.nodes {
+			n.e.lowBalance.Restart()
+		}
+		anyLocal := false
+		for i := range 40 {
+			a.w.sleep(tick)
+			anyLocal = a.on(fmt.Sprint("fresh-", i)).hasAllowance() || anyLocal
+			a.check(!a.on(fmt.Sprint("spent-", i%20)).try(1).OK, "%s: a key has passed its limit", name)
+		}
+		a.check(anyLocal == local, "%s: allowances: %v", name, anyLocal)
+	}
+}
+
 // manyRules is more than the cachedRules that a process keeps parsed.
 const manyRules, cachedRules = 6000, 4096
 

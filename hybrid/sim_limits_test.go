@@ -41,7 +41,7 @@ func (s *simulation) drawLimit(rules []string) *simLimit {
 	rule := pick(s, rules)
 	spec := ruledBy(rule)
 	if s.has("modes") {
-		spec.Mode = pick(s, []Mode{Auto, Strict, Split})
+		spec.Mode = pick(s, []Mode{Auto, Hybrid, Hybrid, Strict, Split}) // Hybrid matters only to the slow rules
 	}
 	if s.has("fallbacks") {
 		spec.Fallback = pick(s, []Fallback{FallbackShare, FallbackWait, FallbackDeny, FallbackAllow})

@@ -54,7 +54,7 @@ func (k *simKey) allowance(nodes int) int64 {
 
 // largestGrant returns the most tokens that one node may hold as a grant: what refills in a second.
 func (k *simKey) largestGrant() int64 {
-	if k.limit.Mode != Auto || k.limit.permits() {
+	if k.limit.Mode == Strict || k.limit.Mode == Split || k.limit.permits() {
 		return 0
 	}
 	rule := k.upper[len(k.upper)-1]

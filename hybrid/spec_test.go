@@ -16,6 +16,7 @@ type (
 
 const (
 	Auto           = spec.Auto
+	Hybrid         = spec.Hybrid
 	Strict         = spec.Strict
 	Split          = spec.Split
 	FallbackShare  = spec.FallbackShare

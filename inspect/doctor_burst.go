@@ -89,7 +89,7 @@ func (b *smallBurst) advice(nodes int) string {
 		return "Set " + exceed + ignore
 	}
 	return fmt.Sprintf("No overshoot is enough. The limit needs a burst of %d, "+
-		"and a rate that refills this burst within ten minutes.", burst) + ignore
+		"and a rate that refills this burst within ten minutes, or mode hybrid.", burst) + ignore
 }
 
 func hasAllowance(s spec.Spec, nodes int) bool {

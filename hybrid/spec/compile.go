@@ -85,7 +85,7 @@ func (s Spec) withTopDefaults() Spec {
 	if s.countsPermits() {
 		s.TTL = cmp.Or(s.TTL, DefaultTTL)
 	}
-	if s.Queued() && s.Mode == Auto {
+	if s.Queued() && UsesEscrow(s.Mode) {
 		s.Mode = Strict // a queue departs in the order of arrival, which only the owner knows
 	}
 	return s

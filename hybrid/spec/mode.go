@@ -8,12 +8,16 @@ import (
 // Mode determines which node decides a request. The zero value is Auto.
 type Mode uint8
 
-// The modes of a limit.
+// The modes of a limit. Their numbers are part of messages and state files.
 const (
-	Auto   Mode = iota // each node spends escrow locally, and forwards the request if it has none
+	Auto   Mode = iota // like Hybrid, but a limit that refills slowly gets no allowances
 	Strict             // the owner decides each request
 	Split              // each node decides on its own share, without coordination
+	Hybrid             // each node spends escrow locally, and forwards the request if it has none
 )
+
+// UsesEscrow reports whether nodes may get allowances or grants in a mode.
+func UsesEscrow(m Mode) bool { return m == Auto || m == Hybrid }
 
 // Fallback determines how a node decides when it has no escrow for a key and the key's owner is unresponsive. The zero
 // value is FallbackShare.
@@ -28,7 +32,9 @@ const (
 )
 
 var (
-	modes     = Enum[Mode]{Kind: "mode", Names: []string{Auto: "auto", Strict: "strict", Split: "split"}}
+	modes = Enum[Mode]{Kind: "mode", Names: []string{
+		Auto: "auto", Strict: "strict", Split: "split", Hybrid: "hybrid",
+	}}
 	fallbacks = Enum[Fallback]{Kind: "fallback", Names: []string{
 		FallbackShare: "share", FallbackWait: "wait", FallbackDeny: "deny", FallbackAllow: "allow",
 	}}
@@ -40,7 +46,7 @@ func (m Mode) String() string { return modes.Name(m) }
 // MarshalText returns the name of the mode.
 func (m Mode) MarshalText() ([]byte, error) { return []byte(m.String()), nil }
 
-// UnmarshalText parses "auto", "strict" or "split".
+// UnmarshalText parses "auto", "hybrid", "strict" or "split".
 func (m *Mode) UnmarshalText(b []byte) error { return modes.Parse(string(b), m) }
 
 // String returns the name of the fallback.

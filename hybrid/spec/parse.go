@@ -173,6 +173,9 @@ func (s *Spec) canonical(rule *bucket.Rule) string {
 	return strings.ReplaceAll(text, "µ", "u")
 }
 
+// IsHybridText reports whether a name is the canonical text of a definition in mode Hybrid.
+func IsHybridText(name string) bool { return strings.Contains(name, ",mode=hybrid") }
+
 // normalize removes the differences between equivalent definitions: the order of rates, and explicit defaults.
 func (s *Spec) normalize() {
 	if s.Timezone == "UTC" && s.Calendar != "" {
@@ -181,7 +184,7 @@ func (s *Spec) normalize() {
 	if s.MaxLog == bucket.DefaultMaxLog && s.Algorithm == SlidingLog {
 		s.MaxLog = 0
 	}
-	if s.Mode == Strict && s.Queued() { // a queue is strict anyway
+	if s.Mode != Split && s.Queued() { // a queue is strict anyway
 		s.Mode = Auto
 	}
 	sortable := s.Rates

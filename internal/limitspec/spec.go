@@ -19,8 +19,8 @@ type Spec struct {
 	Algorithm string `yaml:"algorithm" format:"algorithm"`
 	// For concurrency: the longest life of a permit between renewals. The default is 60s.
 	TTL time.Duration `yaml:"ttl" min:"1ms" want:"a duration, such as 30s (for algorithm concurrency)"`
-	// Who decides a request. The default is auto.
-	Mode spec.Mode `yaml:"mode" enum:"auto,strict,split"`
+	// Who decides a request. The default is auto. With hybrid, nodes also decide slow quotas locally.
+	Mode spec.Mode `yaml:"mode" enum:"auto,hybrid,strict,split"`
 	// The part of the burst by which a key may exceed the limit, in return for larger allowances.
 	Overshoot float64 `yaml:"overshoot" min:"0" max:"1" want:"a fraction of the burst, such as 0.1"`
 	// What decides while the key's owner is unresponsive. The default is share.

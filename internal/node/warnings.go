@@ -39,6 +39,10 @@ func LimitWarnings(l spec.Spec) (all []string) {
 		all = append(all, fmt.Sprintf("overshoot has no effect on the limit %q, which gets no allowances: "+
 			"remove it, or see Allowance in the configuration reference", l.Name))
 	}
+	if l.Mode == spec.Hybrid && !hasAllowances(&l) {
+		all = append(all, fmt.Sprintf("mode hybrid has no effect on the limit %q, which gets no allowances: "+
+			"remove the mode, or see Allowance in the configuration reference", l.Name))
+	}
 	if len(l.Costs) > 0 && l.Algorithm == spec.Concurrency {
 		all = append(all, fmt.Sprintf("costs have no effect on the limit %q, "+
 			"where each request holds one permit: remove them", l.Name))

@@ -45,7 +45,7 @@ func describeLimit(l spec.Spec) string {
 		add("log %d", l.MaxLog)
 	}
 	mode := l.Mode
-	if l.Queued() && mode == jatah.Auto {
+	if l.Queued() && spec.UsesEscrow(mode) {
 		mode = jatah.Strict // the node does the same
 	}
 	add("%s", mode)

@@ -201,7 +201,7 @@ func TestMessagesSayWhatExists(t *testing.T) {
 		"algorithm: magic": bucket.Algorithms(),
 		"calendar: magic":  {"hour", "day", "week", "month", "year"},
 		"timezone: magic":  {"Europe/Berlin"},
-		"mode: magic":      {"auto", "strict", "split"},
+		"mode: magic":      {"auto", "hybrid", "strict", "split"},
 		"fallback: magic":  {"share", "wait", "deny", "allow"},
 		"rate: magic":      {"100/min"},
 	} {

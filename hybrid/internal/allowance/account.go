@@ -91,7 +91,9 @@ func (a *Account) spend(n, now int64) (used int64, ok bool) {
 	// Advance the time first, so that no report has the tokens without it. A late time only delays the refill.
 	for {
 		old := a.refilledAt.Load()
-		if a.refilledAt.CompareAndSwap(old, max(old, now)+n*int64(a.policy.Interval)) {
+		next := max(old, now) + n*int64(a.policy.Interval)
+		// Refunds and resets at the owner do not move the time back, so it needs a bound.
+		if a.refilledAt.CompareAndSwap(old, min(next, now+int64(owner.MaxRefill))) {
 			break
 		}
 	}

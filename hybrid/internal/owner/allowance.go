@@ -13,9 +13,12 @@ import (
 // counts that usage, and withholds a reserve for the usage that is still unreported. Before it spends the reserve, it
 // adds the key to the low-balance set, which revokes the allowances.
 
-// longestRefill is the longest refill time of a limit with allowances. People read the exact balance of a slower limit,
-// so its owner decides.
-const longestRefill = 10 * time.Minute
+// MaxRefill is the longest refill time of a limit with allowances. It keeps Usage.RefilledAt far from overflow.
+const MaxRefill = 50 * 365 * 24 * time.Hour
+
+// RefillsSlowly reports whether a rule gets allowances only in mode hybrid. People read the exact balance of such a
+// limit, and a crash takes long to even out, so by default its owner decides.
+func RefillsSlowly(rule *bucket.Rule) bool { return rule.Retention() > 10*time.Minute }
 
 // SupportsAllowance reports whether a rule can count tokens some time after nodes have spent them.
 func SupportsAllowance(rule *bucket.Rule) bool {
@@ -25,7 +28,7 @@ func SupportsAllowance(rule *bucket.Rule) bool {
 		return false
 	}
 	queues := s.Queue > 0 || s.MaxWait > 0
-	return !queues && !rule.DenyAll() && rule.Retention() <= longestRefill
+	return !queues && !rule.DenyAll() && rule.Retention() <= MaxRefill
 }
 
 // allowanceReserve is the part of each key that the owner withholds for the allowances of other nodes.
@@ -71,7 +74,7 @@ func (k *key) uncounted(r *Request) int64 {
 // spentAt returns the time as of which the last n tokens of a request's usage count. The node reports when its usage
 // will have refilled, so that is one refill time earlier.
 func (k *key) spentAt(r *Request, n int64) int64 {
-	refill := min(float64(n)*float64(r.Policy.Interval), float64(longestRefill))
+	refill := min(float64(n)*float64(r.Policy.Interval), float64(MaxRefill))
 	return min(k.now, r.Usage.Sent, r.Usage.RefilledAt-int64(refill))
 }
 
@@ -186,6 +189,10 @@ func (k *key) markIfLow(limit string, hash uint64) (low bool) {
 		return false
 	}
 	cfg, rule := &k.owner.cfg, k.policy.Rule
+	// A record does not name its mode. The keys of other slow limits would fill the set for hours, to no purpose.
+	if k.policy.parsed && RefillsSlowly(rule) && !cfg.IsHybrid(limit) {
+		return false
+	}
 	threeQuarters := rule.Limit() - rule.Limit()/4
 	until := k.after(rule.Wait(k.withGrantsSpent(), k.now, threeQuarters))
 	if k.outstanding() > 0 {

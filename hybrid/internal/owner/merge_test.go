@@ -252,7 +252,7 @@ func TestMergeKeepsReceipts(t *testing.T) {
 
 // A node retries a report at the next owner if the first has not confirmed it, so both records have that usage.
 func TestMergeCountsARetriedReportOnce(t *testing.T) {
-	l := newFixture(t, bucket.Spec{Rates: []bucket.Rate{bucket.Per(100, longestRefill)}})
+	l := newFixture(t, bucket.Spec{Rates: []bucket.Rate{bucket.Per(100, 10*time.Minute)}})
 	refilledAt := l.now + 10*int64(l.policy.Interval)
 	report := Request{Op: Report, From: 7, Usage: Usage{Account: 1, Total: 10, Sent: l.now, RefilledAt: refilledAt}}
 	l.mergeTo("both have counted it", 15, l.after(nil, Request{N: 3}, report), l.after(nil, report, Request{N: 2}))

@@ -40,6 +40,8 @@ type Config struct {
 	RecallWait  func(now int64) int64 // how long a request waits for a recalled grant
 	Farthest    *roundtrip.Farthest
 
+	// IsHybrid reports whether this node gives allowances for the quotas of a limit that refill slowly.
+	IsHybrid func(limit string) bool
 	// ThrottleFits reports whether the Redis port has capacity for a new throttle key.
 	ThrottleFits func(partition, bytes int, now int64) bool
 	// MergeValues and ValueExpires are Owner.Merge and Owner.Expires for the opaque records of package kv.

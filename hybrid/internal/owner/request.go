@@ -101,7 +101,7 @@ func (u *Usage) Write(w *wire.Writer, now int64) {
 func (u *Usage) Read(in *wire.Reader, sent int64) {
 	defer in.End(in.Begin())
 	*u = Usage{Account: in.Uint(), Total: natural(in), Confirmed: natural(in), Sent: sent}
-	u.RefilledAt = max(0, sent+min(in.Int(), int64(longestRefill)))
+	u.RefilledAt = max(0, sent+min(in.Int(), int64(MaxRefill)))
 }
 
 // Status is the outcome of a request.
