@@ -64,6 +64,8 @@ func classes() []class {
 		{name: "sliding-window", limit: sliding, crowds: mixed},
 		{name: "sparse", limit: perMinute, local: true, sparse: true,
 			crowds: []crowd{{users: 75, gap: 15 * time.Second, requests: 1}}},
+		{name: "rate-and-quota", local: true, crowds: []crowd{{users: 150, gap: 500 * time.Millisecond, requests: 1}},
+			limit: jatah.Limit{Rates: []jatah.Rate{jatah.PerSecond(10), jatah.PerDay(5000)}, Burst: 50, Mode: jatah.Hybrid}},
 	}
 }
 

@@ -30,7 +30,11 @@ type key struct {
 func newVerdict(t *testing.T, limits []jatah.Limit) *verdict {
 	v := &verdict{rules: make(map[string]*bucket.Rule), keys: make(map[[2]string]*key)}
 	for _, l := range limits {
-		rule, err := bucket.Compile(bucket.Spec{Algorithm: l.Algorithm, Rates: []bucket.Rate{l.Rate}, Burst: l.Burst})
+		rates := l.Rates
+		if rates == nil {
+			rates = []bucket.Rate{l.Rate}
+		}
+		rule, err := bucket.Compile(bucket.Spec{Algorithm: l.Algorithm, Rates: rates, Burst: l.Burst})
 		if err != nil {
 			t.Fatal(err)
 		}
