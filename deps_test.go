@@ -93,6 +93,7 @@ var layers = []struct{ pkg, may string }{
 	{".", engine + " inspect internal/node internal/node/errs internal/node/keys"},
 
 	// Layer 4: the front ends.
+	{"bandwidth", ". internal/node"},
 	{"client", "internal/errtext internal/web/problems"},
 	{"internal/web/bodies", "client"},
 	{"internal/web/problems", ""},
@@ -139,7 +140,7 @@ var layers = []struct{ pkg, may string }{
 	{"internal/testkit/golden", "internal/wire"},
 	{"internal/testkit/...", "bucket"},
 	{"test/...", ""},
-	{"examples/...", public + " client cluster/simnet contrib/... httpapi middleware"},
+	{"examples/...", public + " bandwidth client cluster/simnet contrib/... httpapi middleware"},
 }
 
 // importers says which of our packages may import a library.

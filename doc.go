@@ -59,6 +59,7 @@
 // costs a round trip to the key's owner.
 //
 // To block instead of being denied, use [Limiter.Wait]. To bound concurrent requests, use [Limiter.Acquire].
+// Package [github.com/jatah-io/jatah/bandwidth] paces readers and writers.
 //
 // # Clusters
 //

@@ -2,6 +2,7 @@
 //
 //   - embed: a service that limits its callers, alone or as several instances.
 //   - middleware: a shop with rules for visitors, customers, logins and exports.
+//   - fileserver: downloads that share one bandwidth limit for each customer.
 //   - frameworks: the middleware in gin, echo and chi.
 //   - clients: Python and Node programs that call the HTTP API.
 //   - gateway: budgets for a chat API with streamed answers, in Go and in Python.

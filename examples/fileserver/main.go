@@ -1,0 +1,81 @@
+// Command fileserver serves a directory at 1 MB/s for each customer, across all downloads and instances.
+//
+//	go run ./examples/fileserver -dir docs
+//	curl 'http://127.0.0.1:8090/README.md?customer=ada'
+//
+// docs/how-to/limit-bandwidth.md runs two instances. examples/embed adds a secret, readiness and draining.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"io"
+	"log"
+	"net/http"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/bandwidth"
+)
+
+func main() {
+	limit := jatah.Limit{Name: "downloads", Rate: jatah.PerSecond(1_000_000),
+		Algorithm: jatah.LeakyBucket, MaxWait: 10 * time.Second} // a queue, so that downloads take turns
+	cfg := jatah.Config{Limits: []jatah.Limit{limit}}
+	dir := flag.String("dir", "docs", "`directory` to serve")
+	addr := flag.String("http", "127.0.0.1:8090", "`address` of the service")
+	flag.StringVar(&cfg.Node, "node", "", "`name` of this instance, unique in the cluster (default: the host name)")
+	flag.StringVar(&cfg.Bind, "bind", "", "`address` for traffic between instances (default: run alone)")
+	join := flag.String("join", "", "the -bind `addresses` of all instances, separated by commas")
+	flag.Parse()
+	if *join != "" {
+		cfg.Join = strings.Split(*join, ",")
+	}
+	if err := run(cfg, *addr, *dir); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func run(cfg jatah.Config, addr, dir string) error {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	node, err := jatah.Start(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	downloads, _ := node.Lookup("downloads") // cfg defines it
+	srv := &http.Server{Addr: addr, Handler: paced(downloads, http.FileServer(http.Dir(dir))),
+		ReadHeaderTimeout: 15 * time.Second, IdleTimeout: 2 * time.Minute}
+	failed := make(chan error, 1)
+	go func() { failed <- srv.ListenAndServe() }()
+	select {
+	case <-ctx.Done():
+	case err = <-failed:
+	}
+	return errors.Join(err, srv.Close(), node.Close())
+}
+
+func paced(downloads *jatah.Limiter, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		customer := r.URL.Query().Get("customer") // A real service takes the customer from its authentication.
+		if customer == "" || len(customer) > jatah.MaxKey {
+			http.Error(w, "add ?customer=NAME", http.StatusBadRequest)
+			return
+		}
+		body := bandwidth.NewWriter(r.Context(), w, downloads, customer)
+		next.ServeHTTP(pacedResponse{w, body}, r)
+	})
+}
+
+// pacedResponse sends the body of a response through another writer.
+type pacedResponse struct {
+	http.ResponseWriter
+	body io.Writer
+}
+
+func (p pacedResponse) Write(b []byte) (int, error) { return p.body.Write(b) }
