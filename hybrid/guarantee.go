@@ -1,6 +1,7 @@
 package hybrid
 
 import (
+	"math"
 	"slices"
 	"strings"
 
@@ -117,27 +118,47 @@ func (x *All) chargeParents() {
 			continue
 		}
 		r, now := p.request, x.e.Now()
-		if fromEscrow := r.takeAllowance(now) || r.takeGranted(now); !fromEscrow {
-			r.Op, r.Force = owner.Charge, true
-			r.start(now, func(*request) {})
+		if r.Idempotency != nil { // the precheck has skipped it
+			p.result.Remaining = p.known(owner.Unanswered{}, now).Remaining(now)
 		}
 		p.result.Remaining = max(0, p.result.Remaining-p.N)
+		if fromEscrow := r.takeAllowance(now) || r.takeGranted(now); !fromEscrow {
+			r.Op, r.Force = owner.Charge, true
+			r.startThen(now, chargeAnyway)
+		}
+	}
+}
+
+// chargeAnyway repeats a charge without its idempotency key, if the owner has rejected that key. It is too late to
+// reject the request.
+func chargeAnyway(rejected *request) {
+	if status := rejected.answer.Status; status == owner.Conflict || status == owner.IdempotencyFull {
+		r := *rejected
+		r.Idempotency = nil
+		r.start(r.limit.e.Now(), func(*request) {})
 	}
 }
 
 // describeGuarantees lets the result of each parent show what is possible without borrowing.
 func (x *All) describeGuarantees() {
-	for _, g := range x.order {
-		if g.role != guarantee || g.result.Err != nil {
+	for i := range x.parts {
+		p := &x.parts[i]
+		if p.role != lender && p.role != charged {
 			continue
 		}
-		if g.route != local { // the caller has waited, but a guarantee has no statistics of its own
-			x.parts[g.child].route = g.route
+		all := Decision{OK: true, Remaining: math.MaxInt64}
+		for _, g := range x.order {
+			if g.role != guarantee || g.parent != i {
+				continue
+			}
+			all.under(g.result)
+			if g.route != local { // the caller has waited, but a guarantee has no statistics of its own
+				x.parts[g.child].route = g.route
+			}
 		}
-		parent := &x.parts[g.parent].result
-		parent.Remaining = max(parent.Remaining, g.result.Remaining)
-		if !g.result.OK {
-			parent.RetryAfter = min(parent.RetryAfter, g.result.RetryAfter)
+		p.result.Remaining = max(p.result.Remaining, all.Remaining)
+		if all.RetryAfter > 0 {
+			p.result.RetryAfter = min(p.result.RetryAfter, all.RetryAfter)
 		}
 	}
 }

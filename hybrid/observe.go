@@ -141,7 +141,7 @@ func (x *All) recordParentDenials() {
 	var own link // the first link of the current take
 	done := false
 	for i, k := range x.links {
-		if i == 0 || k.take != own.take {
+		if x.isOwnKey(i) {
 			own = k
 			onlyChecks := x.parts[k.part].N == 0
 			done = onlyChecks || x.parts[k.part].denied()

@@ -16,6 +16,8 @@ type Receipt struct {
 	Key      string
 	Decision Decision      // of this limit alone; zero if the take is unknown
 	Age      time.Duration // of the Decision, when the take returned
+
+	lent bool // this parent is known to have decided the take, because no guarantee covered it
 }
 
 // Receipts returns the receipts of one take, after Finish has returned OK. It is nil for a limit without a parent.
@@ -26,7 +28,7 @@ func (x *All) Receipts(take int) (chain []Receipt) {
 			continue
 		}
 		p := &x.parts[k.part]
-		r := Receipt{Limit: p.limit, Key: p.Key, Decision: p.result}
+		r := Receipt{Limit: p.limit, Key: p.Key, Decision: p.result, lent: p.role == lender}
 		if p.taken {
 			r.Age = time.Duration(max(0, now-p.at))
 		}
@@ -124,16 +126,19 @@ func (c Correction) Apply(ctx context.Context, take Receipt) Decision {
 	return r.corrected()
 }
 
-// ApplyAll corrects a take at all limits of its chain concurrently, and at its guarantee.
+// ApplyAll corrects a take at all limits of its chain concurrently, and at its guarantee unless it has borrowed.
 // The result ignores parents that were removed or are in dry run.
 func (c Correction) ApplyAll(ctx context.Context, chain []Receipt) Decision {
 	own, all := chain[0], slices.Clip(chain)
-	if g := own.Limit.Guarantee(own.Key); g != nil {
+	if g := own.Limit.Guarantee(own.Key); g != nil && !chain[len(chain)-1].lent {
 		all = append(all, Receipt{Limit: g, Key: own.Key, Age: own.Age})
 	}
 	results := make([]Decision, len(all))
 	own.Limit.e.loops.concurrently(len(all), func(i int) { results[i] = c.Apply(ctx, all[i]) })
 	d, above := results[0], results[1:]
+	if hasGuarantee := len(all) > len(chain); hasGuarantee {
+		above[0].Remaining = max(above[0].Remaining, results[len(chain)].Remaining)
+	}
 	for i, r := range chain[1:] {
 		if !r.Limit.gone.Load() && !r.Limit.Current().DryRun && !r.Decision.DryRun {
 			d.under(above[i])

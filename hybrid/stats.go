@@ -124,7 +124,7 @@ func (e *Engine) Stats() Stats {
 	}
 	for name, l := range lazymap.All(&e.limits) {
 		if !isGuarantee(name) {
-			s.Limits = append(s.Limits, l.limitStats(name, keys[name]))
+			s.Limits = append(s.Limits, l.limitStats(name, keys[name]+keys[name+guaranteeSuffix]))
 		}
 	}
 	return s

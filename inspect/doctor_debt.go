@@ -10,8 +10,8 @@ import (
 
 // peekDebts returns the debts, in tokens, of the parents that guarantees keep in debt.
 //
-// A busy parent is slightly in debt much of the time. If the guarantees fit into it, they cannot take it deeper than
-// one burst or one period's refill, so a deeper debt has built up over time.
+// A busy parent is slightly in debt much of the time, so only a debt of more than one burst or one period's refill
+// counts.
 func (n *Node) peekDebts(ctx context.Context) map[string]int64 {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -34,6 +34,6 @@ func (w *review) checkDebts() {
 	for _, name := range slices.Sorted(maps.Keys(w.debts)) {
 		w.problem("debt", nil,
 			fmt.Sprintf("The limit %s is %d tokens in debt, so no key can borrow from it.", name, w.debts[name]),
-			"The guarantees in use add up to more than its rate. Raise the rate, or lower guaranteed.")
+			"The guarantees in use, or their bursts, add up to more than it allows. Raise it, or lower guaranteed.")
 	}
 }

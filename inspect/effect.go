@@ -220,12 +220,11 @@ func ratePairs(a, b *spec.Spec, each func(ofA, ofB bucket.Rate, only bool)) {
 	}
 }
 
-// allowsLess reports whether a has a lower burst or any lower rate than b.
+// allowsLess reports whether a has a lower burst, a lower guarantee or any lower rate than b.
 func allowsLess(a, b *spec.Spec) bool {
-	less := a.Capacity() < b.Capacity()
-	ratePairs(a, b, func(ofA, ofB bucket.Rate, _ bool) {
-		less = less || float64(ofA.Count)*float64(ofB.Per) < float64(ofB.Count)*float64(ofA.Per)
-	})
+	slower := func(x, y bucket.Rate) bool { return float64(x.Count)*float64(y.Per) < float64(y.Count)*float64(x.Per) }
+	less := a.Capacity() < b.Capacity() || slower(a.Guaranteed, b.Guaranteed)
+	ratePairs(a, b, func(ofA, ofB bucket.Rate, _ bool) { less = less || slower(ofA, ofB) })
 	return less
 }
 

@@ -192,14 +192,13 @@ type search struct {
 
 // chooseLimits returns false for an unknown limit.
 func (s *search) chooseLimits() bool {
-	countsOnly := func(name string) bool { return name == hybrid.InlineLimits || name == hybrid.ThrottleLimit }
 	engine := s.node.parts.Engine
 	if name := s.query.Limit; name != "" {
 		s.limits = []string{name}
 		_, known := engine.Lookup(name)
-		return known && !countsOnly(name)
+		return known && !hybrid.IsReserved(name)
 	}
-	s.limits = slices.DeleteFunc(engine.Names(), countsOnly)
+	s.limits = slices.DeleteFunc(engine.Names(), hybrid.IsReserved)
 	slices.Sort(s.limits)
 	return true
 }

@@ -105,7 +105,7 @@ func describeParts(l spec.Spec) (lines []string) {
 		case o.Plan != "":
 			what = "plan " + o.Plan
 		case o.Rate != (jatah.Rate{}) || len(o.Rates) > 0 || o.Burst > 0 || o.Max > 0:
-			what = quota(spec.Plan{Rate: o.Rate, Rates: o.Rates, Burst: o.Burst, Max: o.Max})
+			what = quota(spec.QuotaOf(&o))
 		case o.BillingDay > 0:
 			what = "the same quota"
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/cluster/simnet"
 	"github.com/jatah-io/jatah/httpapi"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/inspect"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
@@ -96,7 +97,7 @@ func TestGuaranteesUnderAnEmptyTotal(t *testing.T) {
 		want("a take-all with a spent key", node.TakeAll(ctx, []jatah.Request{
 			{Limiter: tenant, Key: "a", Cost: 1}, {Limiter: tenant, Key: "greedy", Cost: 1}}).OK, false)
 		tenant.Charge(ctx, "a", 15)
-		tenant.Refund(ctx, "a", 5)
+		want("what a refund leaves", tenant.Refund(ctx, "a", 5).Remaining, int64(30))
 		found, _ := node.Inspect().Explain(ctx, inspect.ExplainQuery{Key: "a", Limit: "tenant"})
 		want("explained", strings.Contains(fmt.Sprint(found), "30 of 100 guaranteed"), true)
 		want("the rest after denials and corrections", drain(tenant, "a"), 30)
@@ -134,6 +135,27 @@ func TestGuaranteesUnderAnEmptyTotal(t *testing.T) {
 		total, _ := limiterAt(node, "total").Peek(ctx, "total")
 		want("charged to the total", total.Spent, int64(1000+400+100+100+500+7))
 		want("the doctor at a deep debt", reportsDebt(t, node), true)
+	})
+}
+
+// Tenants share the idempotency keys of their total.
+func TestATotalCountsEveryGuaranteedTake(t *testing.T) {
+	inAloneWith(t, jatah.Config{Limits: fairLimits(time.Hour)}, func(n *jatah.Node) {
+		l := internal(limiterAt(n, "tenant")).Handle()
+		for i, key := range []string{"a", "b"} {
+			takes := []hybrid.Take{{Limit: l, Key: key, Cost: 10}}
+			takes[0].Idempotency = hybrid.NewIdempotency("", "take", "1", takes)
+			if d := l.Engine().BeginAll(t.Context(), takes).Finish(t.Context()); d.Decisions[0].Remaining != int64(990-10*i) {
+				t.Errorf("%s: %v", key, d)
+			}
+		}
+		borrowed := l.Engine().BeginAll(t.Context(), []hybrid.Take{{Limit: l, Key: "c", Cost: 200}})
+		borrowed.Finish(t.Context())
+		hybrid.Correct(200, 300, 0).ApplyAll(t.Context(), borrowed.Receipts(0))
+		wantLeft(t, limiterAt(n, "total"), "total", 680)
+		if !l.Guarantee("c").Take(t.Context(), "c", 100).OK {
+			t.Error("the correction of a borrowed take has spent the guarantee")
+		}
 	})
 }
 
