@@ -466,3 +466,17 @@ func TestUseOfOneAllowanceRenewsAllWithoutHeartbeats(t *testing.T) {
 	w.sleep(3 * sec)
 	rare.check(*syncs == 0, "%d syncs of an idle node", *syncs)
 }
+
+// An owner that stops waiting for a recall spends its reserve, while the holder may still spend its allowance.
+func TestANewOwnerWaitsForDistantHolders(t *testing.T) {
+	w := newWorld(t, scenarioSeed, 4, testSpec(1, 100), 1)
+	w.nodes[0].distance, w.gossipDelay = 20*ms, ms
+	n := w.start(3).nodes[3]
+	w.revive(n)
+	w.until(recovery, "the round trips", func() bool {
+		if wait := n.e.recallTimeout(n.e.Now()); n.e.lowBalance.Nodes() > 0 && wait < 40*ms {
+			t.Fatalf("the new member waits %d ms for a node whose answer takes 40 ms", wait/ms)
+		}
+		return n.ready() && n.e.members.Farthest.Load() >= 40*ms
+	})
+}

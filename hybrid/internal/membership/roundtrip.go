@@ -1,5 +1,7 @@
 package membership
 
+import "slices"
+
 // RoundTrip returns the round-trip time to the peer, capped at roundtrip.Max. It is 0 for this node, for nil, and until
 // a few heartbeats have been echoed.
 func (p *Peer) RoundTrip() int64 {
@@ -14,12 +16,24 @@ func (p *Peer) RoundTrip() int64 {
 func (m *Members) FindFarthest(now int64) {
 	var longest int64
 	for _, p := range m.Routes().peers {
-		mayBeWaitedFor := p.admitted.Load() && !m.unresponsive(p, now)
-		if mayBeWaitedFor {
+		if m.mayBeWaitedFor(p, now) {
 			longest = max(longest, p.RoundTrip())
 		}
 	}
 	m.Farthest.Store(longest)
+}
+
+func (m *Members) mayBeWaitedFor(p *Peer, now int64) bool {
+	return p.admitted.Load() && !m.unresponsive(p, now)
+}
+
+// MayTakeLonger reports whether a healthy member may need more than wait to answer, although wait follows
+// Members.Farthest. That happens just after a join, until the round trip is measured and the next tick has seen it.
+func (m *Members) MayTakeLonger(wait, now int64) bool {
+	return slices.ContainsFunc(m.Routes().others, func(p *Peer) bool {
+		knownNear := p.RoundTrip() > 0 && 2*p.RoundTrip() < wait
+		return !knownNear && m.mayBeWaitedFor(p, now)
+	})
 }
 
 // ForwardTimeout returns how long a request forwarded to p may take, but no less than least. p may be nil or this node.
