@@ -39,6 +39,15 @@ const pageTime = 300 * time.Millisecond
 
 var groupLimit = jatah.Limit{Name: "groups", Rate: jatah.PerSecond(1000), Burst: 1000}
 
+// The class fair-shares has fairUsers for each node, whose guarantees nearly fill their total.
+const fairUsers = 3
+
+var guaranteed = jatah.PerSecond(30)
+
+func totalLimit(nodes int) jatah.Limit {
+	return jatah.Limit{Name: "total", Rate: jatah.PerSecond(100 * int64(nodes))}
+}
+
 func classes() []class {
 	perMinute := jatah.Limit{Rate: jatah.PerMinute(100), Burst: 100}
 	fixed := jatah.Limit{Rate: jatah.PerMinute(100), Algorithm: jatah.FixedWindow}
@@ -62,6 +71,11 @@ func classes() []class {
 		{name: "mixed-costs", limit: perMinute, crowds: mixed, mostCost: 5},
 		{name: "two-limits", limit: perMinute, crowds: mixed, grouped: true},
 		{name: "sliding-window", limit: sliding, crowds: mixed},
+		{name: "fair-shares", limit: jatah.Limit{Rate: jatah.PerSecond(1000), Guaranteed: guaranteed, Parent: "total"},
+			crowds: []crowd{
+				{users: fairUsers - 1, gap: 60 * time.Millisecond, requests: 1},
+				{users: 1, gap: 4 * time.Millisecond, requests: 1},
+			}},
 		{name: "sparse", limit: perMinute, local: true, sparse: true,
 			crowds: []crowd{{users: 75, gap: 15 * time.Second, requests: 1}}},
 		{name: "rate-and-quota", local: true, crowds: []crowd{{users: 150, gap: 500 * time.Millisecond, requests: 1}},

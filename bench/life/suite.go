@@ -18,6 +18,8 @@ Each class brings each node about 300 requests a second, for 8 s. A request goes
 - api-keys have 10/s with a burst of 50, and use 2/s. tenants have 1000/s, and use 100/s.
 - quota is 5000 a day. abusers have 100/min, and send 100 requests a second.
 - sparse has 100/min, but brings each node only 5 requests a second. It is measured after 24 s of such traffic.
+- fair-shares has a total of 100/s for each node. Each tenant is guaranteed 30/s. Two of three send 17/s, and the third
+  250/s. A denial within the guarantee is false, and the total may be exceeded by the bursts of the guarantees.
 - rate-and-quota is api-keys with 5000 a day as a second rate, in mode hybrid.
 
 The other classes are browsers too. For each node they have one more user, who sends 33 requests a second.

@@ -12,7 +12,8 @@ import (
 
 // verdict follows the decisions of one class. send and answer are safe for concurrent use.
 type verdict struct {
-	rules map[string]*bucket.Rule // by limit
+	rules  map[string]*bucket.Rule // by limit
+	limits map[string]jatah.Limit
 
 	mu           sync.Mutex
 	checker      checker.Checker
@@ -29,7 +30,9 @@ type key struct {
 
 func newVerdict(t *testing.T, limits []jatah.Limit) *verdict {
 	v := &verdict{rules: make(map[string]*bucket.Rule), keys: make(map[[2]string]*key)}
+	v.limits = make(map[string]jatah.Limit)
 	for _, l := range limits {
+		v.limits[l.Name] = l
 		rates := l.Rates
 		if rates == nil {
 			rates = []bucket.Rate{l.Rate}
@@ -47,7 +50,11 @@ func (v *verdict) key(part charge) *key {
 	name := [2]string{part.Limit, part.Key}
 	if v.keys[name] == nil {
 		rule := v.rules[part.Limit]
-		v.keys[name] = &key{Key: v.checker.Key(part.Key, rule), rule: rule}
+		promised := rule
+		if l := v.limits[part.Limit]; l.Parent != "" {
+			promised, _ = bucket.Parse(l.Guaranteed.String())
+		}
+		v.keys[name] = &key{Key: v.checker.Key(part.Key, promised), rule: rule}
 	}
 	return v.keys[name]
 }
@@ -88,8 +95,16 @@ func (v *verdict) answer(parts []charge, sent int64, passed bool) {
 
 // overAdmission is the deepest debt of any key, in tokens.
 func (v *verdict) overAdmission() (worst float64) {
-	for _, k := range v.keys {
+	underTotal, guarantees := map[string][]checker.Admission{}, map[string]int64{}
+	for name, k := range v.keys {
 		worst = max(worst, checker.OverAdmission(k.rule, k.admitted))
+		if l := v.limits[name[0]]; l.Parent != "" {
+			underTotal[l.Parent] = append(underTotal[l.Parent], k.admitted...)
+			guarantees[l.Parent] += l.Guaranteed.Count
+		}
+	}
+	for total, admitted := range underTotal {
+		worst = max(worst, checker.OverAdmission(v.rules[total], admitted)-float64(guarantees[total]))
 	}
 	return worst
 }
