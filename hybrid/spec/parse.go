@@ -82,6 +82,8 @@ func readOptions(text string) (s Spec, err error) {
 		return s, err
 	case len(s.rates()) == 0 && !s.countsPermits():
 		return s, textError(text, "", "the rate is missing: begin with it, as in 100/min,burst=20")
+	case s.HasGuarantee():
+		return s, textError(text, "guaranteed", "a request cannot set its own guarantee: define the limit under a name")
 	case len(s.Rates) > maxRates:
 		return s, tooManyError(text, "rates", maxRates)
 	}
@@ -111,7 +113,8 @@ func (s *Spec) fields() map[string]any {
 		"calendar": &s.Calendar, "timezone": &s.Timezone, "billing_day": &s.BillingDay,
 		"queue": &s.Queue, "max_wait": &s.MaxWait,
 		"burst_rate": &s.BurstRate, "burst_threshold": &s.BurstThreshold, "burst_time": &s.BurstTime,
-		"max_log": &s.MaxLog, "max": &s.Max, "ttl": &s.TTL, "parent": &s.Parent, "costs": &s.Costs,
+		"max_log": &s.MaxLog, "max": &s.Max, "ttl": &s.TTL, "costs": &s.Costs,
+		"parent": &s.Parent, "guaranteed": &s.Guaranteed,
 	}
 }
 
