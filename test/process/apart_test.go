@@ -7,23 +7,35 @@ import (
 	"testing"
 )
 
+// secretFiles returns a function that creates or replaces a file of secrets, and returns its path.
+func secretFiles(t *testing.T) func(name string, secrets ...string) string {
+	dir := t.TempDir()
+	return func(name string, secrets ...string) string {
+		file := filepath.Join(dir, name)
+		if err := os.WriteFile(file+".new", []byte(strings.Join(secrets, "\n")+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.Rename(file+".new", file); err != nil {
+			t.Fatal(err)
+		}
+		return file
+	}
+}
+
 // A node without seeds and with another first secret starts its own cluster. When the older cluster finds it, the node
 // restarts within its process and joins.
 func TestANodeThatBeganApartJoinsTheOthers(t *testing.T) {
 	besideOthers(t)
-	dir := t.TempDir()
 	a, b := newSecret(), newSecret()
-	for name, content := range map[string]string{"ab": a + "\n" + b + "\n", "ba": b + "\n" + a + "\n"} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
+	write := secretFiles(t)
 	place := lastingPorts(t, 1)[0]
 	old := startServer(t, "--node", "n1", "--bind", "127.0.0.1:0", "--join", place, "--secret-file",
-		filepath.Join(dir, "ab"), "--limit", "api=10/s")
+		write("old", a, b), "--limit", "api=10/s")
 	old.waitReady()
-	apart := startServer(t, "--node", "n2", "--bind", place, "--secret-file", filepath.Join(dir, "ba"),
+	apart := startServer(t, "--node", "n2", "--bind", place, "--secret-file", write("apart", b),
 		"--limit", "api=10/s")
+	apart.waitReady() // if n1 reached it any sooner, it would simply join
+	write("apart", b, a)
 	entry := apart.waitLog("starting again, to join the older cluster")
 	if entry["member"] != "n1" || entry["address"] != old.bind {
 		t.Errorf("%v", entry)
@@ -36,18 +48,8 @@ func TestANodeThatBeganApartJoinsTheOthers(t *testing.T) {
 // A node that restarts within its process uses the reloaded secrets. The others would reject its original ones.
 func TestANodeThatStartsAgainHasWhatItWasGivenSince(t *testing.T) {
 	besideOthers(t)
-	dir := t.TempDir()
 	a, b, c := newSecret(), newSecret(), newSecret()
-	write := func(name string, secrets ...string) string {
-		file := filepath.Join(dir, name)
-		if err := os.WriteFile(file+".new", []byte(strings.Join(secrets, "\n")+"\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.Rename(file+".new", file); err != nil {
-			t.Fatal(err)
-		}
-		return file
-	}
+	write := secretFiles(t)
 	old := startServer(t, "--node", "n1", "--bind", "127.0.0.1:0", "--secret-file", write("old", a),
 		"--limit", "api=10/s")
 	old.waitReady()
