@@ -134,11 +134,15 @@ func TestADefinitionIsSmall(t *testing.T) {
 	const limits = 1000
 	node := testnode.Start(t, jatah.Config{})
 	before, _ := memoryNow()
-	for i := range limits {
-		l, err := testnode.Define(node, jatah.Limit{Name: fmt.Sprint("tenant/", i), Rate: jatah.PerDay(100)})
-		if err != nil {
-			t.Fatal(err)
-		}
+	tenants := make([]jatah.Limit, limits)
+	for i := range tenants {
+		tenants[i] = jatah.Limit{Name: fmt.Sprint("tenant/", i), Rate: jatah.PerDay(100)}
+	}
+	if err := node.SetLimits(tenants...); err != nil {
+		t.Fatal(err)
+	}
+	for _, tenant := range tenants {
+		l, _ := node.Lookup(tenant.Name)
 		l.Take(t.Context(), "user", 1)
 	}
 	after, _ := memoryNow()
