@@ -517,24 +517,28 @@ func (s *simulation) worstCase(k *simKey) (entries []entry) {
 		faulty := s.during(s.leastHarmful(op), op.sent, op.done) != nil
 		// "Tokens stay held if their answer or their refund is lost". A node also retries a take by itself.
 		lost := faulty && (op.unanswered || op.done > op.sent+50*ms)
+		// A key that restarts "from the last snapshot" may have a take without the refund that followed it.
+		afterSnapshot := s.during(bothLost, 0, op.done+snapshotEvery) != nil
+		held := e // what an acting owner has allowed in vain
+		if lost && len(k.upper) > 1 {
+			held.until += 3 * sec // it "may stay held for 3 s"
+		}
 		switch {
 		case op.kind == opRefund:
 			answeredByBackup := op.keys[0].style == "reservations" // "the failure of one node or zone loses none"
-			mayBeLost := faulty && !answeredByBackup || s.during(bothLost, 0, op.done+snapshotEvery) != nil
+			mayBeLost := faulty && !answeredByBackup || afterSnapshot
 			if op.result.OK && !mayBeLost && k.limit.refundsAreExact() {
 				entries = append(entries, change(e.from, e.until, -e.tokens))
 			}
 		case op.kind == opCharge && lost: // it "may count up to 30 s late"
 			entries = append(entries, e, change(e.from, e.until+requestTimeout, e.tokens))
-		case op.result.OK && lost && !s.countsOnce(op) && len(k.upper) > 1: // it "may stay held for 3 s"
-			entries = append(entries, e, change(e.from, e.until+3*sec, e.tokens))
 		case op.result.OK && lost && !s.countsOnce(op):
-			entries = append(entries, e, e)
+			entries = append(entries, e, held)
 		case op.result.OK || op.kind == opCharge:
 			entries = append(entries, e)
 		case lost || op.unanswered || len(op.keys) > 1: // an owner may have allowed it, and then got a refund
-			e.undone = !faulty && !k.limit.Queued()
-			entries = append(entries, e)
+			held.undone = !faulty && !k.limit.Queued() && !(afterSnapshot && s.cfg.Saves)
+			entries = append(entries, held)
 		}
 	}
 	for _, at := range k.limit.redefined { // capped usage counts as taken at that time
