@@ -517,16 +517,14 @@ func (s *simulation) worstCase(k *simKey) (entries []entry) {
 		faulty := s.during(s.leastHarmful(op), op.sent, op.done) != nil
 		// "Tokens stay held if their answer or their refund is lost". A node also retries a take by itself.
 		lost := faulty && (op.unanswered || op.done > op.sent+50*ms)
-		// A key that restarts "from the last snapshot" may have a take without the refund that followed it.
-		afterSnapshot := s.during(bothLost, 0, op.done+snapshotEvery) != nil
 		held := e // what an acting owner has allowed in vain
-		if lost && len(k.upper) > 1 {
+		if lost && len(k.upper) > 1 && k.limit.Fallback == FallbackShare && !k.confirmed() {
 			held.until += 3 * sec // it "may stay held for 3 s"
 		}
 		switch {
 		case op.kind == opRefund:
 			answeredByBackup := op.keys[0].style == "reservations" // "the failure of one node or zone loses none"
-			mayBeLost := faulty && !answeredByBackup || afterSnapshot
+			mayBeLost := faulty && !answeredByBackup || s.during(bothLost, 0, op.done+snapshotEvery) != nil
 			if op.result.OK && !mayBeLost && k.limit.refundsAreExact() {
 				entries = append(entries, change(e.from, e.until, -e.tokens))
 			}
@@ -537,7 +535,9 @@ func (s *simulation) worstCase(k *simKey) (entries []entry) {
 		case op.result.OK || op.kind == opCharge:
 			entries = append(entries, e)
 		case lost || op.unanswered || len(op.keys) > 1: // an owner may have allowed it, and then got a refund
-			held.undone = !faulty && !k.limit.Queued() && !(afterSnapshot && s.cfg.Saves)
+			// A key that restarts "from the last snapshot" may have the take without its refund.
+			mayBeSaved := s.cfg.Saves && s.during(bothLost, op.sent, op.done+snapshotEvery+lag) != nil
+			held.undone = !faulty && !k.limit.Queued() && !mayBeSaved
 			entries = append(entries, held)
 		}
 	}
