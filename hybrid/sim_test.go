@@ -367,7 +367,8 @@ func (s *simulation) fail(v *violation) {
 	for _, k := range v.op.keys {
 		fmt.Fprintf(&trace, "\n%s of %v\nstyle %q, quota changed at %v\n", k.name, k.limit, k.style, k.quotaChanges)
 		var lines []string
-		for _, op := range k.history {
+		byEnd := func(a, b *operation) int { return cmp.Compare(a.done, b.done) }
+		for _, op := range slices.SortedStableFunc(slices.Values(k.history), byEnd) {
 			plainDenial := !op.result.OK && !op.unanswered // a flood would fill the trace with them
 			if op == v.op || op.sent <= v.op.done && !plainDenial {
 				lines = append(lines, op.describe(op == v.op))
