@@ -75,6 +75,8 @@ var mutants = []mutant{
 			"limit 1000/d, fallback share")},
 	{"an answer waits for the backup", "serve.go",
 		"confirm := awaitsBackup(r)", "confirm := false", simulator("crash", "floods", "fallbacks", "reservations")},
+	{"a long pause ends the wait for the backup", "internal/forward/request.go",
+		"now-c.pollAt >= c.cfg.Lease/2", "false", scenario(".", "TestATakeDoesNotOutlastAStallOfItsOwner")},
 	{"a late record is merged", "internal/owner/merge.go",
 		"default:\n\t\tm.addOlderUsage()", "case false:\n\t\tm.addOlderUsage()",
 		simulator("isolation", "floods", "fallbacks", "no modes", "no full memory", "no overlapping faults")},

@@ -198,3 +198,28 @@ func TestOneCrashCostsOneBurst(t *testing.T) {
 		w.verifyUsed(w.keys[0], 100, 201)
 	}
 }
+
+// The owner allows a take and stalls before the backup has it. The backup takes over and admits the whole burst.
+// When the stalled node returns, its handoff confirms the take, but that must no longer allow it.
+func TestATakeDoesNotOutlastAStallOfItsOwner(t *testing.T) {
+	w := quiet(t, 5, 0, inMode(slow(90), Strict, FallbackWait))
+	o, _, third := w.roles("k")
+	w.holdRecords()
+	admitted := 0
+	o.take("k", 1, func(d Decision) {
+		if d.OK {
+			admitted++
+		}
+	})
+	w.sleep(ms)
+	o.paused = true
+	w.restoreLinks()
+	w.after(850*ms, func() { o.paused = false })
+	w.sleep(750 * ms)
+	if third.takeSync("k", 90).OK {
+		admitted += 90
+	}
+	if w.sleep(2 * sec); admitted != 90 {
+		t.Errorf("%d tokens were admitted, want 90", admitted)
+	}
+}

@@ -136,8 +136,8 @@ func (c *Client) Poll(now int64) (next int64) {
 	var unsent, unanswered []*Request
 
 	c.mu.Lock()
-	if paused := c.pollAt != 0 && now-c.pollAt > c.cfg.Timeout/2; paused { // answers may be waiting in the socket
-		c.resumedAt = now
+	if paused := c.pollAt != 0 && now-c.pollAt > c.cfg.Timeout/2; paused {
+		c.resume(now)
 	}
 	next = now + min(pollEvery, c.cfg.Timeout)
 	for i := 0; i < len(c.waiting); {

@@ -220,6 +220,11 @@ func (c *Client) finish(b *batch, reply []byte, failure owner.Status) {
 	now := c.cfg.Now()
 	l := b.lane
 	c.mu.Lock()
+	if c.mayHaveLostLease(now) { // the reply must not overtake the Poll that ends the pause
+		c.mu.Unlock()
+		c.Poll(now)
+		c.mu.Lock()
+	}
 	i := slices.Index(l.batches, b)
 	if i < 0 { // Poll has ended the batch, because its owner is dead
 		c.mu.Unlock()

@@ -136,6 +136,27 @@ func (c *Client) startTimer(r *Request, now int64) {
 	}
 }
 
+// resume ends a pause of this node. That counts as progress, because answers may be waiting in the socket.
+//
+// A long pause may have cost the node its lease, and the next owner may have admitted tokens that a waiting request
+// already holds here. The handoff would confirm that request all the same, so under fallback wait it ends now.
+func (c *Client) resume(now int64) {
+	c.resumedAt = now
+	if !c.mayHaveLostLease(now) {
+		return
+	}
+	for _, r := range c.waiting {
+		if r.Body.Policy.NeedsBackup && r.Patience == Normal && r.progressAt <= c.pollAt {
+			r.Deadline = now
+		}
+	}
+}
+
+// mayHaveLostLease reports whether this node is returning from a pause in which its lease may have expired.
+func (c *Client) mayHaveLostLease(now int64) bool {
+	return c.pollAt != 0 && now-c.pollAt >= c.cfg.Lease/2
+}
+
 // expiry notes the progress of a request, and returns when it times out if there is no more.
 func (c *Client) expiry(r *Request, now int64) int64 {
 	m := c.cfg.Members
