@@ -358,3 +358,21 @@ func TestATimeoutThatOvertakesTheAnswerDeniesNobody(t *testing.T) {
 		expect(t, name+": tokens left", []int{third.takes("k", 90)}, 30)
 	}
 }
+
+// The node that resets a key tells all others to drop their acting owner's bucket, and must drop its own too.
+func TestAResetAtTheBackupDropsItsBucket(t *testing.T) {
+	w := quiet(t, 3, 0, inMode(slow(90), Strict, FallbackShare))
+	o, backup, _ := w.roles("k")
+	for outage := range 2 {
+		w.mute(o)
+		if d := backup.takeSync("k", 90); !d.OK {
+			t.Fatalf("outage %d: a full key is denied: %v", outage, d)
+		}
+		w.restoreLinks()
+		w.sleep(sec)
+		if err := backup.limit.Reset(backup.ctx(), "k"); err != nil {
+			t.Fatal(err)
+		}
+		w.sleep(2 * tick)
+	}
+}

@@ -70,6 +70,9 @@ func (r *request) invalidateDenials(ctx context.Context) {
 	}
 	notice := &owner.Request{Op: owner.Forget, N: max(0, r.answer.Used), Policy: r.Policy, Key: strings.Clone(r.Key),
 		Partition: r.Partition}
+	if !r.def.Split { // the request itself has reset this node's share
+		e.serveForget(notice)
+	}
 	e.broadcast(ctx, notice, now)
 }
 
