@@ -59,14 +59,14 @@ func (f *incident) isolates(k *simKey, op *operation) bool {
 	return f.overlaps(op.sent, op.done) && (isolated || changed || k.limit.permits() || missedHandoff)
 }
 
-// at returns the incident as it affects a key. An owner that has lost permits gives no answer until their holders have
-// had the time to report them.
+// at returns the incident as it affects a key. An owner that has lost permits gives no answer while their holders may
+// still report them, "for `grace` at most".
 func (f *incident) at(k *simKey) *incident {
 	if f.row < bothLost || !k.limit.permits() {
 		return f
 	}
 	longer := *f
-	longer.until += 2 * sec
+	longer.until += simGrace
 	return &longer
 }
 

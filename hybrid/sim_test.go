@@ -54,7 +54,10 @@ var options = []string{
 // pressures are options too. Faults show little without them, so they are chosen more often.
 var pressures = []string{"floods", "rushes", "exhausted keys"}
 
-const snapshotEvery = 3 * sec
+const (
+	snapshotEvery = 3 * sec
+	simGrace      = 12 * sec
+)
 
 // simulation is one run. Everything in it follows from its seed.
 type simulation struct {
@@ -198,7 +201,7 @@ func (s *simulation) startCluster() {
 		s.skew = pick(s, []int64{5 * ms, 200 * ms})
 	}
 	s.cfg.Ring.Partitions, s.cfg.Ring.Seed = max(7, s.size), 1+s.rng.Uint64N(1000)
-	s.cfg.Grace, s.cfg.Saves = 12*time.Second, s.has("state files")
+	s.cfg.Grace, s.cfg.Saves = time.Duration(simGrace), s.has("state files")
 	if s.has("full memory") {
 		s.cfg.MaxKeys, s.cfg.Overflow = 10+s.rng.IntN(50), Overflow(s.rng.IntN(Overflows))
 	}
