@@ -95,7 +95,11 @@ type pacer struct {
 // chunk returns the first chunk of buf, under the current quotas of the key and of the limit's parents.
 func (p *pacer) chunk(buf []byte) []byte {
 	size := int64(min(len(buf), maxChunk))
-	for l := (*node.Limiter)(p.limiter).Handle().For(p.key); l != nil; l = l.Parent() {
+	own := (*node.Limiter)(p.limiter).Handle()
+	if guarantee := own.Guarantee(p.key); guarantee != nil { // a larger chunk would always have to borrow
+		size = min(size, max(1, guarantee.Capacity()/chunksPerBurst))
+	}
+	for l := own.For(p.key); l != nil; l = l.Parent() {
 		if burst := l.Capacity(); burst > 0 {
 			size = min(size, max(1, burst/chunksPerBurst))
 		}

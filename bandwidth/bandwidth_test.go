@@ -95,3 +95,30 @@ func TestAFailedWaitEndsTheStream(t *testing.T) {
 		}
 	})
 }
+
+// A chunk that exceeds the guarantee would always have to borrow, and lose to the small chunks of a greedy tenant.
+func TestAStreamGetsItsGuaranteedRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := testnode.Start(t, jatah.Config{Limits: []jatah.Limit{
+			{Name: "total", Rate: jatah.PerSecond(1e6)},
+			{Name: "tenant", Rate: jatah.PerSecond(1e6), Guaranteed: jatah.PerSecond(50_000), Parent: "total"},
+		}})
+		tenants, _ := node.Lookup("tenant")
+		ctx, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(12*time.Second, cancel)
+		var greedy sync.WaitGroup
+		defer greedy.Wait()
+		for _, key := range []string{"greedy", "greedier"} {
+			greedy.Go(func() {
+				w, buf := bandwidth.NewWriter(ctx, io.Discard, tenants, key), make([]byte, 4096)
+				for ctx.Err() == nil {
+					w.Write(buf)
+				}
+			})
+		}
+		time.Sleep(2 * time.Second)
+		if n, _ := bandwidth.NewWriter(ctx, io.Discard, tenants, "quiet").Write(make([]byte, 1e7)); n < 500_000 {
+			t.Errorf("%d bytes in 10 s, want at least 500,000", n)
+		}
+	})
+}
