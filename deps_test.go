@@ -129,7 +129,7 @@ var layers = []struct{ pkg, may string }{
 	{"server", frontEnd + " cluster contrib/prometheus server/dashboard server/envoy httpapi middleware server/redis " +
 		"server/config internal/connections"},
 	{"server/doctor", frontEnd + " cluster server/config internal/connections server internal/web/bodies"},
-	{"server/demo", frontEnd + " internal/testkit/..."},
+	{"server/demo", "client internal/testkit/envelope internal/testkit/proc"},
 	{"server/cli", frontEnd + " client cluster middleware server/config internal/decode server/demo " +
 		"server/envoy/rules server/doctor server/internal/licenses server internal/web/bodies " +
 		"server/advise/accesslog server/advise"},

@@ -1,3 +1,5 @@
+// Package demo implements "jatah demo". It runs three server processes through normal load, a rolling restart, a crash
+// and an operator's intervention, and checks what it measures against the documented guarantees.
 package demo
 
 import (
@@ -5,292 +7,322 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"os"
-	"sync"
+	"os/exec"
+	"slices"
+	"strings"
 	"time"
 
-	"github.com/jatah-io/jatah"
-	"github.com/jatah-io/jatah/hybrid/spec"
+	"github.com/jatah-io/jatah/client"
 	"github.com/jatah-io/jatah/internal/testkit/proc"
 )
 
-// nodes is the size of the smallest cluster that keeps a majority after one crash.
-const nodes = 3
+// ErrBroken is returned by Run if a measurement violates a guarantee.
+var ErrBroken = errors.New("a promise was broken")
 
-// Options says what to show. Every field is needed.
+// Options configures Run.
 type Options struct {
-	Limit      spec.Spec
-	Duration   time.Duration // the least time of the load; it lasts until the killed node is back
-	Executable string        // is run with `serve` and its flags
-	Environ    []string      // of the nodes
-	Out        io.Writer
-	Terminal   bool // Out can move its cursor
+	Executable string    // the jatah binary
+	Environ    []string  // the environment of its processes
+	Out        io.Writer // receives plain lines of at most 80 columns
+	Keep       bool      // keep the cluster running after the story, until the context ends
 }
 
-// The node is killed and restarted after these fractions of the duration.
 const (
-	killAfter    = 0.40
-	restartAfter = 0.60
-	afterReturn  = 0.10 // the least fraction that remains after the node's return
+	users  = 100
+	abuser = "mallory"
+
+	apiBurst     = 100
+	apiRate      = apiBurst / 60.0 // per second
+	apiAllowance = apiBurst / 2 / (size - 1)
+	dailyQuota   = 500
 )
 
-// scenario is one run of the demo.
-type scenario struct {
-	Options
-	logs      string // a directory for the logs of the nodes
-	processes []*process
-	services  []*service
-	journal   *journal
-	load      *load
-	screen    screen
-	busy      int // gets most of the requests
-	victim    int // owner of the hot key, which is killed
-
-	length time.Duration // the measured time of the load
-
-	mu     sync.Mutex
-	states [nodes]string
-	fault  fault
+var limits = []string{
+	fmt.Sprintf("api=%d/min", apiBurst),
+	fmt.Sprintf("daily=%d/d", dailyQuota),
+	"total=100/s",
+	"tenant=100/s,guaranteed=10/s,parent=total",
 }
 
-// fault records the times of the victim's events, and how often a busy machine paused a node.
-type fault struct {
-	killed, back time.Duration
-	pausesBefore int // until the kill
-	pauses       int // in the whole run
-}
-
-// countPauses adds up the pauses of all nodes.
-func (s *scenario) countPauses() int {
-	n := 0
-	for _, p := range s.processes {
-		n += p.pauses()
-	}
-	return n
-}
-
-// The first user sends more than the limit allows. The other users stay below the limit.
-var users = []string{"ada", "ben", "cleo", "dan", "eva", "finn"}
-
-// These parts of all requests go to the hot key and to the busy node.
-const (
-	hotShare  = 0.7
-	busyShare = 0.9
-)
-
-// offeredPerSecond returns five times the limit, so the hot key gets 3.5 times. A lower bound keeps slow limits
-// interesting. An upper bound fits two cores.
-func offeredPerSecond(rate float64) float64 { return min(max(5*rate, 200), 2000) }
-
-func perSecond(r jatah.Rate) float64 { return float64(r.Count) / r.Per.Seconds() }
-
-// burst returns the given or default burst.
-func burst(l spec.Spec) int64 {
-	if l.Burst == 0 {
-		return l.Rate.Count
-	}
-	return l.Burst
-}
-
-// Run shows the demo and reports whether both promises were kept. It returns an error if ctx ends early or a node does
-// not start. All processes are gone when it returns.
-func Run(ctx context.Context, o Options) (kept bool, err error) {
-	s := &scenario{Options: o, screen: newScreen(o.Out, o.Terminal)}
-	defer s.screen.close()
-	if s.logs, err = os.MkdirTemp("", "jatah-demo-"); err != nil {
-		return false, fmt.Errorf("demo: %w", err)
-	}
-	defer func() { _ = os.RemoveAll(s.logs) }() // a leftover temporary directory does not spoil the demo
-	defer s.cleanUp()
-	s.screen.note(fmt.Sprintf("three nodes on this machine, limit %s: %s per user, burst %d, %s",
-		o.Limit.Name, o.Limit.Rate, burst(o.Limit), o.Limit.Mode))
-	s.screen.note("starting them; they are ready when they have agreed on the members, in about 2 s")
-	if err := s.startAll(ctx); err != nil {
-		return false, err
-	}
-	if err := s.runLoad(ctx); err != nil {
-		return false, err
-	}
-	s.fault.pauses += s.countPauses()
-	v := conclude(s)
-	for _, line := range v.lines {
-		s.screen.note(line)
-	}
-	return v.kept, nil
-}
-
-// startAll starts a service for each node, and the nodes.
-func (s *scenario) startAll(ctx context.Context) error {
-	s.journal = newJournal(users)
-	// The services take their ports first, so that they cannot take a port that was chosen for a node.
-	for i := range nodes {
-		service, err := startService(i, s.Limit.Name, s.journal)
-		if err != nil {
-			return fmt.Errorf("demo: %w", err)
-		}
-		s.services = append(s.services, service)
-	}
-	addresses, err := proc.Addresses(2 * nodes)
-	if err != nil {
-		return fmt.Errorf("demo: %w", err)
-	}
-	for i := range nodes {
-		s.states[i] = "starting"
-		p := &process{name: fmt.Sprintf("n%d", i+1), http: addresses[i]}
-		p.spec = proc.Spec{Name: "node " + p.name, Program: s.Executable, Env: s.Environ, Dir: s.logs}
-		p.spec.Args = []string{"serve", "--node", p.name, "--http", p.http, "--bind", addresses[nodes+i],
-			"--expect", fmt.Sprint(nodes), "--limit", compact(s.Limit)}
-		for j := range nodes {
-			if j != i {
-				p.spec.Args = append(p.spec.Args, "--join", addresses[nodes+j])
-			}
-		}
-		s.processes = append(s.processes, p)
-		s.services[i].api = "http://" + p.http
-		if err := p.start(ctx); err != nil {
-			return fmt.Errorf("demo: %w", err)
-		}
-	}
-	for i, p := range s.processes {
-		if err := p.ready(ctx); err != nil {
-			return fmt.Errorf("demo: %w", err)
-		}
-		s.setState(i, "up")
-	}
-	return s.choose(ctx)
-}
-
-// compact is a limit in the form of the flag --limit.
-func compact(l spec.Spec) string {
-	return fmt.Sprintf("%s=%s,burst=%d,mode=%s,fallback=%s,overshoot=%g", l.Name, l.Rate, burst(l), l.Mode, l.Fallback,
-		l.Overshoot)
-}
-
-// choose picks the victim and the busy node. The victim owns the hot key, because that crash hurts most.
-func (s *scenario) choose(ctx context.Context) error {
-	owner, err := s.services[0].owner(ctx, users[0])
-	if err != nil {
-		return fmt.Errorf("demo: %w", err)
-	}
-	for i, p := range s.processes {
-		if p.name == owner {
-			s.victim = i
-		}
-	}
-	s.busy = (s.victim + 1) % nodes
-	return nil
-}
-
-// runLoad offers the load, and causes the fault meanwhile.
-func (s *scenario) runLoad(ctx context.Context) error {
-	s.load = &load{services: s.services, perSec: offeredPerSecond(perSecond(s.Limit.Rate)), names: users}
-	for i := range nodes {
-		p := (1 - busyShare) / (nodes - 1)
-		if i == s.busy {
-			p = busyShare
-		}
-		s.load.nodes = append(s.load.nodes, p)
-	}
+// traffic returns the ordinary users, the abuser and the given callers.
+func traffic(more ...caller) []caller {
 	for i := range users {
-		p := (1 - hotShare) / float64(len(users)-1)
-		if i == 0 {
-			p = hotShare
-		}
-		s.load.keys = append(s.load.keys, p)
+		more = append(more, caller{"users", "api", fmt.Sprint("user", i+1), 1})
 	}
-	s.screen.note(fmt.Sprintf("%.0f requests/s, 90 %% of them to %s; %s alone sends %.0f/s; %s owns %s's tokens",
-		s.load.perSec, s.name(s.busy), users[0], hotShare*s.load.perSec, s.name(s.victim), users[0]))
-	s.screen.note(fmt.Sprintf("try a service yourself: curl 'http://%s/hello?user=you'", s.services[s.busy].addr))
+	return append(more, caller{abuser, "api", abuser, 50})
+}
 
-	s.journal.start = time.Now() // no request is under way yet
-	run, end := context.WithCancel(ctx)
-	defer end()
-	var parts sync.WaitGroup
-	parts.Go(func() { s.load.run(run, rand.New(rand.NewPCG(1, 2))) })
-	parts.Go(func() { s.draw(run) })
-	err := s.killAndRestart(run)
-	s.length = s.journal.now()
-	end()
-	parts.Wait()
+// A story is one run of the demo.
+type story struct {
+	Options
+	cluster
+	verdict
+	abuse []record // the abuser's requests in all acts so far
+}
+
+// Run tells the story. It fails if a promise is broken, a node does not start, or ctx ends before the story does.
+// All processes are gone when it returns.
+func Run(ctx context.Context, o Options) error {
+	dir, err := os.MkdirTemp("", "jatah-demo-")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = os.RemoveAll(dir) }() // leftover logs do not spoil the demo
+	s := &story{Options: o, verdict: verdict{out: o.Out}}
+	s.say("Starting three \"jatah serve\" processes. There is no database.")
+	defer s.close()
+	err = s.start(ctx, o, dir)
+	for _, act := range []func(context.Context) error{s.open, s.normal, s.rollingRestart, s.kill, s.intervene} {
+		if err == nil {
+			err = act(ctx)
+		}
+	}
 	if ctx.Err() != nil {
-		return errors.New("demo: stopped early")
+		return errors.New("interrupted")
+	}
+	if err != nil {
+		return err
+	}
+	err = s.conclude()
+	if o.Keep {
+		s.keep(ctx)
+	} else {
+		s.say("To explore the cluster and its dashboard: jatah demo --keep")
 	}
 	return err
 }
 
-func (s *scenario) name(i int) string { return s.processes[i].name }
-
-// killAndRestart kills the victim and brings it back. It returns at the end of the run, or when ctx ends.
-func (s *scenario) killAndRestart(ctx context.Context) error {
-	if !sleep(ctx, time.Duration(killAfter*float64(s.Duration))) {
-		return nil
+func (s *story) open(ctx context.Context) error {
+	dashboard := s.nodes[0].url() + "/"
+	if err := proc.HTTPReady(dashboard)(ctx); err != nil {
+		return err
 	}
-	p := s.processes[s.victim]
-	pausesOfAll := s.countPauses()
-	pausesOfVictim := p.pauses() // its counters die with it
-	killed := s.journal.now()
-	if err := p.Kill(); err != nil {
-		return fmt.Errorf("demo: %w", err)
-	}
-	s.mu.Lock()
-	s.fault = fault{killed: killed, pausesBefore: pausesOfAll, pauses: pausesOfVictim}
-	s.mu.Unlock()
-	s.setState(s.victim, "killed")
-	s.load.down[s.victim].Store(true)
-	s.screen.note(fmt.Sprintf("%5.1f s  kill -9 %s; its requests go to the others", killed.Seconds(), p.name))
-
-	if !sleep(ctx, time.Duration(restartAfter*float64(s.Duration))-s.journal.now()) {
-		return nil
-	}
-	restarted := s.journal.now()
-	if err := p.start(ctx); err != nil {
-		return fmt.Errorf("demo: %w", err)
-	}
-	s.setState(s.victim, "starting")
-	s.screen.note(fmt.Sprintf("%5.1f s  %s is started again", restarted.Seconds(), p.name))
-	if err := p.ready(ctx); err != nil {
-		return fmt.Errorf("demo: %w", err)
-	}
-	back := s.journal.now()
-	s.mu.Lock()
-	s.fault.back = back
-	s.mu.Unlock()
-	s.load.down[s.victim].Store(false)
-	s.setState(s.victim, "up")
-	s.screen.note(fmt.Sprintf("%5.1f s  %s is ready and gets requests again", back.Seconds(), p.name))
-	sleep(ctx, max(s.Duration-back, time.Duration(afterReturn*float64(s.Duration))))
+	s.say("Dashboard: %s", dashboard)
 	return nil
 }
 
-// sleep returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
+// play runs the load of one act, and notes its stalls. If the act crashes a node, timeouts are expected.
+func (s *story) play(
+	ctx context.Context, callers []caller, crashes bool, during func() error,
+) (map[string][]record, error) {
+	before, err := s.counters(ctx, timeoutsTotal, pausesTotal)
+	if err != nil {
+		return nil, err
 	}
+	records, err := s.load(ctx, callers, during)
+	if err != nil {
+		return nil, err
+	}
+	after, err := s.counters(ctx, timeoutsTotal, pausesTotal)
+	if err != nil {
+		return nil, err
+	}
+	seen := stalls{pauses: after[pausesTotal] - before[pausesTotal]}
+	if !crashes {
+		// Each count misses some: an unresponsive owner gets no forwards, and a timeout need not decide a request.
+		for _, group := range records {
+			seen.timeouts += count(group).fallbacks
+		}
+		seen.timeouts = max(seen.timeouts, after[timeoutsTotal]-before[timeoutsTotal])
+	}
+	s.stalls = stalls{}
+	s.noteStalls(seen)
+	s.abuse = append(s.abuse, records[abuser]...)
+	return records, nil
 }
 
-func (s *scenario) setState(node int, state string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.states[node] = state
+func (s *story) normal(ctx context.Context) error {
+	s.say("\n1. A normal day")
+	s.say("  The limit is %d/min per user. %d users send 60/min each, to all nodes in", apiBurst, users)
+	s.say("  turn. After 3 s an abuser, %s, joins in with up to 3,000/min.", abuser)
+	var calm map[string]int
+	var abuse map[string][]record
+	records, err := s.play(ctx, traffic()[:users], false, func() (err error) {
+		if err := sleep(ctx, 3*time.Second); err != nil {
+			return err
+		}
+		if calm, err = s.counters(ctx, waitedTotal, decisionsTotal); err != nil {
+			return err
+		}
+		abuse, err = s.load(ctx, traffic()[users:], func() error { return sleep(ctx, 5*time.Second) })
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	s.abuse = abuse[abuser]
+	s.noteStalls(stalls{timeouts: count(s.abuse).fallbacks})
+	all, err := s.counters(ctx, waitedTotal, decisionsTotal)
+	if err != nil {
+		return err
+	}
+	var latencies []float64
+	for _, r := range slices.Concat(records["users"], s.abuse) {
+		latencies = append(latencies, 1000*(r.Done-r.Sent).Seconds())
+	}
+	if len(latencies) == 0 {
+		return errors.New("this machine was too busy to send a request")
+	}
+	slices.Sort(latencies)
+	local := func(n map[string]int) string {
+		return fmt.Sprintf("%.1f%% of %d", 100-100*float64(n[waitedTotal])/float64(n[decisionsTotal]), n[decisionsTotal])
+	}
+	s.show("local decisions", "%s did not wait for another node", local(calm))
+	s.show("with the abuser", "%s (a key near its limit must wait)", local(all))
+	s.show("latency", "median %.2f ms, p99 %.2f ms", latencies[len(latencies)/2], latencies[len(latencies)*99/100])
+	s.show("", "(all requests, including an HTTP round trip)")
+	s.served("users", count(records["users"]))
+	s.limited(s.abuse, 0)
+	return nil
 }
 
-// cleanUp stops all services and processes.
-func (s *scenario) cleanUp() {
-	for _, service := range s.services {
-		service.close()
+func (s *story) rollingRestart(ctx context.Context) error {
+	s.say("\n2. A rolling restart under load")
+	s.say("  Meanwhile a customer spends a quota of %d a day. Nothing is saved to disk.", dailyQuota)
+	records, err := s.play(ctx, traffic(caller{"daily", "daily", "acme", 20}), false, func() error {
+		for _, n := range s.nodes {
+			if err := sleep(ctx, time.Second); err != nil {
+				return err
+			}
+			began := time.Now()
+			if err := s.restart(ctx, n); err != nil {
+				return err
+			}
+			s.say("  %s handed off its keys, restarted and was ready in %.1f s.", n.name, time.Since(began).Seconds())
+		}
+		return nil
+	})
+	if err != nil {
+		return err
 	}
-	var ended sync.WaitGroup
-	for _, p := range s.processes {
-		if p.Process != nil {
-			ended.Go(func() { _ = p.Stop() }) // the victim may be gone already
+	during := count(records["daily"])
+	// Use up the quota. A denial by a fallback does not show that it has run out.
+	var rest []record
+	for i := range 20 * dailyQuota {
+		r := s.take(ctx, "daily", "acme", i)
+		if r.Err != nil {
+			return r.Err
+		}
+		rest = append(rest, r)
+		if !r.OK && !r.byFallback() {
+			break
 		}
 	}
-	ended.Wait()
+	after := count(rest)
+	s.noteStalls(stalls{timeouts: after.fallbacks})
+	s.served("users", count(records["users"]))
+	if after.admitted > 0 && during.denied+during.failed > 0 { // the customer was turned away with quota left
+		s.served("customer", during)
+	}
+	s.exact(during.admitted, after.admitted)
+	s.limited(s.abuse, 0)
+	return nil
+}
+
+func (s *story) kill(ctx context.Context) error {
+	s.say("\n3. A crash")
+	var state client.State
+	peek := func(ctx context.Context, n *node) (err error) {
+		state, err = n.client.Limiter("api").Peek(ctx, client.Key{abuser})
+		return err
+	}
+	first := s.nodes[0]
+	if err := first.process.WaitReady(ctx, func(ctx context.Context) error { return peek(ctx, first) }); err != nil {
+		return err
+	}
+	i := slices.IndexFunc(s.nodes, func(n *node) bool { return n.name == state.Owner })
+	if i < 0 {
+		return fmt.Errorf("the owner of %s is the unknown node %q", abuser, state.Owner)
+	}
+	victim, survivor := s.nodes[i], s.nodes[(i+1)%size]
+	var failover time.Duration
+	whileDown := func() error {
+		began := time.Now()
+		s.say("  $ kill -9 %d    # %s, which owns %s's counter", victim.process.PID(), victim.name, abuser)
+		err := survivor.process.WaitReady(ctx, func(ctx context.Context) error {
+			if err := peek(ctx, survivor); err != nil || state.Owner != victim.name {
+				return err
+			}
+			return errors.New("the key has no new owner")
+		})
+		if err != nil {
+			return err
+		}
+		failover = time.Since(began)
+		s.say("  %s took over after %.1f s. Two nodes carry the load.", state.Owner, failover.Seconds())
+		return sleep(ctx, 3*time.Second)
+	}
+	records, err := s.play(ctx, traffic(), true, func() error {
+		if err := sleep(ctx, time.Second); err != nil {
+			return err
+		}
+		if err := s.crash(ctx, victim, whileDown); err != nil {
+			return err
+		}
+		s.say("  %s was started again and has rejoined.", victim.name)
+		return sleep(ctx, time.Second)
+	})
+	if err != nil {
+		return err
+	}
+	refill := int(apiRate * failover.Seconds())
+	s.served("users", count(records["users"]))
+	s.limited(s.abuse, apiBurst+apiAllowance+refill)
+	s.show("", "bound = burst %d + allowance %d + refill %d", apiBurst, apiAllowance, refill)
+	return nil
+}
+
+func (s *story) intervene(ctx context.Context) error {
+	s.say("\n4. Blocking the abuser, and protecting a quiet tenant")
+	args := []string{"block", "api", abuser, "--for", "1h", "--addr", s.nodes[0].url()}
+	s.say("  $ jatah %s", strings.Join(args, " "))
+	began := time.Now()
+	cmd := exec.CommandContext(ctx, s.Executable, args...)
+	cmd.Env = s.Environ
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("jatah block: %w: %s", err, out)
+	}
+	for _, n := range s.nodes {
+		err := n.process.WaitReady(ctx, func(ctx context.Context) error {
+			if d := n.client.Limiter("api").Take(ctx, client.Key{abuser}, 1); !d.Blocked {
+				return errors.Join(errors.New("the block has not arrived"), d.Err)
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	s.say("  All three nodes enforce the block after %d ms.", time.Since(began).Milliseconds())
+	s.say("  Two tenants share a total of 100/s, and each is guaranteed 10/s. A greedy")
+	s.say("  one floods the total while a quiet one sends 10/s.")
+	greedy := caller{"greedy", "tenant", "greedy", 100}
+	callers := traffic(greedy, greedy, greedy, greedy, caller{"quiet", "tenant", "quiet", 10})
+	records, err := s.play(ctx, callers, false, func() error { return sleep(ctx, 5*time.Second) })
+	if err != nil {
+		return err
+	}
+	flood := count(records["greedy"])
+	s.blocked(count(records[abuser]))
+	s.served("users", count(records["users"]))
+	s.show("greedy tenant", "%d of %d allowed", flood.admitted, flood.sent)
+	s.guaranteed(count(records["quiet"]))
+	return nil
+}
+
+// keep sends light traffic for the dashboard until ctx ends.
+func (s *story) keep(ctx context.Context) {
+	url := s.nodes[0].url()
+	s.say("\nThe cluster runs until you press Ctrl-C. Open %s/ or try:", url)
+	s.say("  export JATAH_ADDR=%s", url)
+	s.say("  jatah top")
+	s.say("  jatah explain %s", abuser)
+	s.say("  jatah override remove api %s", abuser)
+	s.say("  jatah take api you")
+	s.say("  jatah cluster")
+	callers := append(traffic()[:users/5], caller{abuser, "api", abuser, 10})
+	for ctx.Err() == nil { // in rounds, so that the records do not pile up
+		_, _ = s.load(ctx, callers, func() error { return sleep(ctx, time.Minute) })
+	}
 }

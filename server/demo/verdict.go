@@ -2,106 +2,145 @@ package demo
 
 import (
 	"fmt"
-	"math"
-	"time"
+	"io"
+
+	"github.com/jatah-io/jatah/internal/testkit/envelope"
 )
 
-// verdict is the result of the run.
+// A tally counts requests by outcome.
+type tally struct {
+	sent, admitted, denied, failed int
+	fallbacks                      int // decided by a fallback
+	fallbackDenials                int // the part of denied that a fallback decided
+}
+
+func count(records []record) tally {
+	t := tally{sent: len(records)}
+	for _, r := range records {
+		switch {
+		case r.Err != nil:
+			t.failed++
+		case r.OK:
+			t.admitted++
+		default:
+			t.denied++
+		}
+		if r.byFallback() {
+			t.fallbacks++
+			if !r.OK {
+				t.fallbackDenials++
+			}
+		}
+	}
+	return t
+}
+
+// stalls are the faults that a busy machine adds to those of the story.
+type stalls struct{ timeouts, pauses int }
+
+// faults returns how many faults widen the bounds. One stall times out many requests, so together they count once.
+func (s stalls) faults() int { return s.pauses + min(s.timeouts, 1) }
+
+// A verdict prints measurements, and checks them against docs/reference/guarantees.md.
 type verdict struct {
-	kept  bool
-	lines []string
+	out    io.Writer
+	broken bool
+	stalls stalls // of the current act
+	faults int    // caused by stalls, in all acts so far
 }
 
-func (v *verdict) say(format string, args ...any) {
-	v.lines = append(v.lines, fmt.Sprintf(format, args...))
+func (v *verdict) say(format string, args ...any) { fmt.Fprintf(v.out, format+"\n", args...) }
+
+// show prints a measurement about which nothing is promised.
+func (v *verdict) show(label, format string, args ...any) {
+	v.say("         %-20s %s", label, fmt.Sprintf(format, args...))
 }
 
-// conclude computes the verdict from the journal. The two promises come last.
-func conclude(s *scenario) verdict {
-	records := s.journal.all()
-	v := verdict{kept: true}
-	v.say("")
-	v.say("verdict")
-	v.checkHotKey(s, records, s.fault, s.length)
-	v.describeFault(s, records, s.fault, s.length)
-	v.checkPromises(s, records)
-	return v
-}
-
-func hotIn(from, to time.Duration) func(record) bool {
-	return func(r record) bool { return r.key == 0 && r.done >= from && r.done < to }
-}
-
-// checkHotKey compares the hot key's admissions with b + r*t.
-func (v *verdict) checkHotKey(s *scenario, records []record, f fault, end time.Duration) {
-	r := perSecond(s.Limit.Rate)
-	b := float64(burst(s.Limit))
-	last := end
-	for _, rec := range records {
-		last = max(last, rec.done)
+// check prints a measurement, and whether its promise held.
+func (v *verdict) check(held bool, label, format string, args ...any) {
+	mark := "ok"
+	if !held {
+		mark = "BROKEN"
+		v.broken = true
 	}
-	all := summarize(records, hotIn(0, last+1))
-	v.say("  %s sent %d requests in %.1f s; %d were admitted", users[0], all.offered(), end.Seconds(), all.admitted)
-	v.say("  the limit allows b + r·t = %.0f + %.4g·%.1f = %.0f", b, r, last.Seconds(), math.Floor(b+r*last.Seconds()))
-
-	used := func(from, to time.Duration, extra float64) string {
-		part, ok := s.usedOf(records, from, to, extra)
-		if !ok {
-			return "-"
-		}
-		return fmt.Sprintf("%.1f %%", 100*part)
-	}
-	v.say("  used of the limit: %s before, %s while %s was gone, %s after",
-		used(0, f.killed, b), used(f.killed, min(f.back, end), 0), s.name(s.victim), used(f.back, end, 0))
+	v.say("  %-6s %-20s %s", mark, label, fmt.Sprintf(format, args...))
 }
 
-// usedOf divides the hot key's admissions in a part of the run by r*t plus an allowance. ok is false if there were no
-// requests.
-func (s *scenario) usedOf(records []record, from, to time.Duration, extra float64) (part float64, ok bool) {
-	hot := summarize(records, hotIn(from, to))
-	allowed := extra + perSecond(s.Limit.Rate)*(to-from).Seconds()
-	if to <= from || hot.offered() == 0 {
-		return 0, false
+// noteStalls reports stalls, and adds them to those of the act. Call it before the act's checks.
+func (v *verdict) noteStalls(s stalls) {
+	v.faults -= v.stalls.faults()
+	v.stalls.timeouts += s.timeouts
+	v.stalls.pauses += s.pauses
+	v.faults += v.stalls.faults()
+	if s.faults() > 0 {
+		v.say("  note   Nodes stalled (timeouts: %d, pauses: %d). Is this machine busy?", s.timeouts, s.pauses)
+		v.say("         A stall is a fault, so it widens the bounds below.")
 	}
-	return float64(hot.admitted) / allowed, true
 }
 
-// count formats a number with a noun in singular or plural.
-func count(n int, thing string) string {
-	if n != 1 {
-		thing += "s"
+// served checks callers that stayed within their limit. Only a fallback may deny them.
+func (v *verdict) served(label string, t tally) {
+	answered := t.failed == 0 || v.stalls.faults() > 0
+	held := t.admitted > 0 && t.denied == t.fallbackDenials && answered
+	v.check(held, label, "%d of %d allowed, %d denied, %d failed", t.admitted, t.sent, t.denied, t.failed)
+	if t.fallbackDenials > 0 {
+		v.show("", "%d denied by a node that could not reach the owner", t.fallbackDenials)
 	}
-	return fmt.Sprintf("%d %s", n, thing)
 }
 
-// describeFault describes the effect of the crash on the callers.
-func (v *verdict) describeFault(s *scenario, records []record, f fault, end time.Duration) {
-	steady := summarize(records, func(r record) bool { return r.done < f.killed })
-	v.say("  decision time without faults: p50 %s, p99 %s", short(steady.p50), short(steady.p99))
-	lost := 0
+// limited checks all requests of one key of the limit api. The key may exceed its limit by bound, and by a burst and an
+// allowance for each stall.
+func (v *verdict) limited(records []record, bound int) {
+	var admissions []envelope.Admission
 	for _, r := range records {
-		if r.outcome == failed {
-			lost++
+		if r.OK {
+			admissions = append(admissions, r.Admission)
 		}
 	}
-	down := summarize(records, func(r record) bool { return r.sent >= f.killed-time.Second/10 && r.sent < f.back })
-	v.say("  while %s was gone: p50 %s, p99 %s, slowest decision %s", s.name(s.victim), short(down.p50),
-		short(down.p99), short(down.slowest))
-	v.say("  requests without a decision: %d, at %s when it died", lost, s.name(s.victim))
-	v.say("  decided by fallback: %d before, %d while %s was gone, %d after",
-		fallbacks(records, 0, f.killed), fallbacks(records, f.killed, f.back), s.name(s.victim),
-		fallbacks(records, f.back, end+time.Hour))
-	if n := s.load.lost.Load(); n > 0 {
-		v.say("  %d more requests were planned, but this machine was too busy", n)
+	over := int(max(envelope.Worst(admissions, apiRate, apiBurst).Tokens, 0) + 1e-6)
+	widened := v.faults * (apiBurst + apiAllowance)
+	text := fmt.Sprintf("%d (bound: %d)", over, bound)
+	if widened > 0 {
+		text = fmt.Sprintf("%d (bound: %d, plus %d for stalls)", over, bound, widened)
+	}
+	v.show("abuser so far", "%d of %d allowed", len(admissions), len(records))
+	v.check(over <= bound+widened, "over-admission", "%s", text)
+}
+
+// exact checks a daily quota that was used up, partly during the restart and partly after it. A stall may admit one
+// more burst, which is the whole quota, or strand the tokens of answers that came too late.
+func (v *verdict) exact(during, after int) {
+	total := during + after
+	tolerance := v.stalls.faults() * dailyQuota
+	held := total >= dailyQuota-v.stalls.timeouts-v.stalls.pauses && total <= dailyQuota+tolerance
+	v.check(held, "daily quota", "%d during + %d after = %d of %d", during, after, total, dailyQuota)
+	if held && total != dailyQuota {
+		v.show("", "not exact, but within the bound for a stall")
 	}
 }
 
-func fallbacks(records []record, from, to time.Duration) int {
-	n := 0
-	for _, r := range records {
-		if r.byFallback && r.done >= from && r.done < to {
-			n++
-		}
+// guaranteed checks the quiet tenant. After a stall it may have had to borrow from the total, whose denial does not
+// name a fallback.
+func (v *verdict) guaranteed(t tally) {
+	held := t.admitted > 0 && (t.admitted == t.sent || v.stalls.faults() > 0)
+	v.check(held, "quiet tenant", "%d of %d allowed", t.admitted, t.sent)
+}
+
+// blocked checks the requests of a blocked key.
+func (v *verdict) blocked(t tally) {
+	v.check(t.denied > 0 && t.admitted == 0, "blocked abuser", "%d of %d allowed", t.admitted, t.sent)
+}
+
+// conclude prints the result, and returns ErrBroken if any check failed.
+func (v *verdict) conclude() error {
+	switch {
+	case v.broken:
+		v.say("\nA promise was BROKEN.")
+		return ErrBroken
+	case v.faults > 0:
+		v.say("\nEvery promise held, with bounds widened for stalls.")
+	default:
+		v.say("\nEvery promise held.")
 	}
-	return n
+	return nil
 }

@@ -1,6 +1,7 @@
 package process
 
 import (
+	"bufio"
 	"fmt"
 	"io"
 	"net"
@@ -97,27 +98,42 @@ func TestThreeNodesTogetherAdmitOneLimit(t *testing.T) {
 	}
 }
 
-func TestDemoKeepsThePromiseAndLeavesNothingBehind(t *testing.T) {
+func TestDemoKeepsItsPromisesAndLeavesNothingBehind(t *testing.T) {
 	besideOthers(t)
-	cmd := exec.Command(binary, "demo", "--duration", "8s", "--limit", "api=100/s,burst=100")
+	cmd := exec.Command(binary, "demo", "--keep")
 	// The nodes of this demo are known by a mark in their environment.
 	mark := fmt.Sprintf("DEMO_TEST_MARK=%d-%d", os.Getpid(), time.Now().UnixNano())
 	cmd.Env = append(withoutSettings(os.Environ()), mark)
-	out, err := cmd.CombinedOutput()
-	text := string(out)
-	// On a busy machine a node may time out and fall back to its share. The guarantees allow those denials.
-	kept := strings.Contains(text, "Both promises were kept.") || strings.Contains(text, "The limit was kept.")
-	if err != nil || !kept ||
-		!strings.Contains(text, "kill -9 n") || !strings.Contains(text, "ready and gets requests again") {
-		t.Errorf("demo: %v\n%s", err, text)
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
 	}
-	if strings.Contains(text, "\x1b") {
-		t.Error("escape codes in a pipe")
+	cmd.Stderr = cmd.Stdout
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer cmd.Process.Kill()
+	var text strings.Builder
+	for lines := bufio.NewScanner(out); lines.Scan(); {
+		line := lines.Text()
+		fmt.Fprintln(&text, line)
+		if len(line) > 80 || strings.Contains(line, "\x1b") {
+			t.Errorf("not a plain line of at most 80 columns: %q", line)
+		}
+		if addr, ok := strings.CutPrefix(line, "  export JATAH_ADDR="); ok {
+			if out, err := exec.Command(binary, "health", "--addr", addr).CombinedOutput(); err != nil {
+				t.Errorf("the cluster was not kept: %v\n%s", err, out)
+			}
+			cmd.Process.Signal(os.Interrupt)
+		}
+	}
+	t.Log(&text)
+	if err := cmd.Wait(); err != nil || !strings.Contains(text.String(), "Every promise held") {
+		t.Errorf("demo did not keep its promises: %v", err)
 	}
 	if left := processesWith(mark); len(left) > 0 {
 		t.Errorf("processes left behind: %v", left)
 	}
-	t.Log(text[strings.Index(text, "verdict")+len("verdict"):])
 }
 
 func TestDemoTakesItsNodesWithItWhenInterrupted(t *testing.T) {
