@@ -1,3 +1,3 @@
 // Package handlers tests an HTTP handler under a monthly quota, in virtual time.
-// docs/how-to/test-your-handlers.md explains the test.
+// docs/how-to/test-your-limits.md explains the test.
 package handlers

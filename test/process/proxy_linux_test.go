@@ -321,7 +321,7 @@ func TestAnOfficeBehindOneAddressIsNotThrownOut(t *testing.T) {
 
 func TestCORSRecipesForPagesWithCookies(t *testing.T) {
 	besideOthers(t)
-	lines := func(language string) string { return recipeBlocks(t, "cors.md", language)[0] }
+	lines := func(language string) string { return recipeBlocks(t, "middleware.md", language)[0] }
 	changes := map[string][]string{
 		"nginx":   {"add_header Access-Control-Allow-Origin * always;", lines("nginx")},
 		"caddy":   {"method GET\n", "method GET\n" + lines("caddyfile")},

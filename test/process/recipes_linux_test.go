@@ -104,22 +104,22 @@ func TestEnvoyRecipe(t *testing.T) {
 	servesAPage(t, f, "127.0.0.3", "*")
 }
 
-// Each page's configuration gets the headers that its balancer sends, through a proxy on the node's host.
+// Each provider's recipe gets the headers that its balancer sends, through a proxy on the node's host.
 func TestCloudBalancerRecipes(t *testing.T) {
 	besideOthers(t)
 	const rest = "  rules: [{name: all, limits: [{limit: api, key: address}]}]\nlimits: [{name: api, rate: 2/d}]\n"
 	for _, c := range []struct {
-		page          string
+		provider      string
 		block         int
 		header, value string
 	}{
-		{"google", 0, "X-Forwarded-For", "FORGED,CLIENT,203.0.113.80, 35.191.3.4"},
+		{"google", 2, "X-Forwarded-For", "FORGED,CLIENT,203.0.113.80, 35.191.3.4"},
 		{"amazon", 0, "X-Forwarded-For", "FORGED, CLIENT, 10.0.1.17"},
 		{"amazon", 0, "X-Forwarded-For", "FORGED, SOCKET, 10.0.2.9"},
 		{"amazon", 1, "CloudFront-Viewer-Address", "CLIENT:46532"},
-		{"cloudflare", 0, "CF-Connecting-IP", "CLIENT"},
+		{"cloudflare", 3, "CF-Connecting-IP", "CLIENT"},
 	} {
-		config := recipeBlocks(t, "proxies/"+c.page+".md", "yaml")[c.block] + rest
+		config := recipeBlocks(t, "proxies/cloud.md", "yaml")[c.block] + rest
 		node := &front{t: t, addr: startRecipeNode(t, config)[0].http}
 		for _, client := range []string{"198.51.100.1", "198.51.100.2", "2001:db8:1:2:3:4:5:6", "2001:db8:2::6"} {
 			for i, want := range []int{200, 200, 429} {
@@ -129,7 +129,7 @@ func TestCloudBalancerRecipes(t *testing.T) {
 				a := node.send("127.0.0.1", "GET", "/v1/forward-auth", "",
 					"X-Forwarded-Method", "GET", "X-Forwarded-Uri", "/", "X-Forwarded-For", forged, c.header, value)
 				if a.status != want {
-					t.Errorf("%s, %s: %d, want %d", c.page, value, a.status, want)
+					t.Errorf("%s, %s: %d, want %d", c.provider, value, a.status, want)
 				}
 			}
 		}

@@ -3,7 +3,7 @@
 // This is the escrow method of databases (O'Neil, 1986), with a single lease for all keys of an owner. A [Table] keeps
 // an [Account] for each key in use, and a link to each owner. It reports usage in syncs, and the reply confirms the
 // usage and renews the lease. An owner that needs the escrowed tokens sends a recall, which closes accounts and is
-// answered with their usage. [Server] is the owner's end of both exchanges. docs/why/protocol.md has the proofs.
+// answered with their usage. [Server] is the owner's end of both exchanges. docs/why/protocol.md has the rules.
 //
 // # Invariants
 //
