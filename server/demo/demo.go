@@ -321,7 +321,7 @@ func (s *story) keep(ctx context.Context) {
 	s.say("  jatah override remove api %s", abuser)
 	s.say("  jatah take api you")
 	s.say("  jatah cluster")
-	callers := append(traffic()[:users/5], caller{abuser, "api", abuser, 10})
+	callers := slices.Concat(traffic()[:users/5], []caller{{abuser, "api", abuser, 10}})
 	for ctx.Err() == nil { // in rounds, so that the records do not pile up
 		_, _ = s.load(ctx, callers, func() error { return sleep(ctx, time.Minute) })
 	}
