@@ -236,3 +236,16 @@ func checkReportFile(name string) error {
 	}
 	return err
 }
+
+// isTerminal says whether escape codes are welcome; see https://no-color.org.
+func isTerminal(out io.Writer) bool {
+	if os.Getenv("NO_COLOR") != "" || os.Getenv("TERM") == "dumb" {
+		return false
+	}
+	f, ok := out.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := f.Stat()
+	return err == nil && info.Mode()&os.ModeCharDevice != 0
+}

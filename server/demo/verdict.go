@@ -122,8 +122,8 @@ func (v *verdict) exact(during, after int) {
 // guaranteed checks the quiet tenant. After a stall it may have had to borrow from the total, whose denial does not
 // name a fallback.
 func (v *verdict) guaranteed(t tally) {
-	held := t.admitted > 0 && (t.admitted == t.sent || v.stalls.faults() > 0)
-	v.check(held, "quiet tenant", "%d of %d allowed", t.admitted, t.sent)
+	deniedWithoutFault := t.admitted < t.sent && v.stalls.faults() == 0
+	v.check(t.admitted > 0 && !deniedWithoutFault, "quiet tenant", "%d of %d allowed", t.admitted, t.sent)
 }
 
 // blocked checks the requests of a blocked key.

@@ -9,7 +9,7 @@
 // in the lane, or the end of a pause of this node. During a handoff the timeout is at least the heartbeat timeout, and
 // a request that no fallback can allow also counts the transfer of records as progress. No request waits for longer
 // than 20 timeouts or beyond its deadline. Client.expiry is that rule. Only a [Persistent] request waits for an owner
-// that is known to be unresponsive.
+// that is known to be unresponsive. Under fallback wait, a pause of half a lease ends a request: see Client.resume.
 //
 // # Locking
 //
