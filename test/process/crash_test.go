@@ -77,7 +77,7 @@ func TestAPermitOverHTTPOutlivesItsNode(t *testing.T) {
 // With fallback wait, an owner answers only when its backup has the record.
 func TestWithWaitAKilledOwnerLetsNothingThroughTwice(t *testing.T) {
 	besideOthers(t)
-	const quota = 1000
+	const quota, clientsPerNode = 1000, 2
 	nodes := startCluster(t, 3, "--limit", fmt.Sprintf("quota=1/d,burst=%d,fallback=wait", quota))
 	key := nodes[0].keyOf("quota", "n1")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
@@ -85,7 +85,7 @@ func TestWithWaitAKilledOwnerLetsNothingThroughTwice(t *testing.T) {
 
 	var admitted, unanswered atomic.Int64
 	var clients sync.WaitGroup
-	for _, s := range slices.Repeat(nodes, 2) {
+	for _, s := range slices.Repeat(nodes, clientsPerNode) {
 		clients.Go(func() {
 			for ctx.Err() == nil {
 				switch d, err := s.request(s.web, "quota", key); {
@@ -103,8 +103,10 @@ func TestWithWaitAKilledOwnerLetsNothingThroughTwice(t *testing.T) {
 		})
 	}
 	clients.Wait()
-	// A request without an answer may have been charged.
-	if got, lost := admitted.Load(), unanswered.Load(); got > quota || got+lost < quota {
+	// A request without an answer may have been charged. So may the first attempt of a request that a survivor sent
+	// again to the next owner, and each client of a survivor has one request in flight at the crash.
+	const resent = 2 * clientsPerNode
+	if got, lost := admitted.Load(), unanswered.Load(); got > quota || got+lost+resent < quota {
 		t.Errorf("%d requests passed and %d got no decision, of a quota of %d", got, lost, quota)
 	}
 }
