@@ -50,6 +50,10 @@ func TestChangesSayWhatTheyDid(t *testing.T) {
 		{`"daily","key":"ann","rate":"90/d","for":"1h"`, "in debt by 85, and be denied for up to 1d"},
 		{`"child","key":"ann","rate":"90/h"`, "The parent limit all"},
 
+		{`"api","key":"pro","rate":"90/h"; DELETE /v1/overrides?limit=api&key=pro`, quiet},
+		{`"api","prefix":"p","block":true; "api","key":"pro","rate":"90/h"; DELETE /v1/overrides?limit=api&key=pro`,
+			"still blocked"},
+
 		{`DELETE /v1/keys?limit=api&key=pro`, quiet},
 		{`DELETE /v1/keys?limit=api&key=pro; DELETE /v1/keys?limit=api&key=pro`, "full already"},
 		{`"api","key":"pro","block":true; DELETE /v1/keys?limit=api&key=pro`, "still blocked"},

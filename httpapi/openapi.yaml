@@ -542,6 +542,7 @@ paths:
                 required: [removed]
                 properties:
                   removed: {$ref: "#/components/schemas/LiveOverride"}
+                  warnings: {$ref: "#/components/schemas/Sentences"}
         default: {$ref: "#/components/responses/Problem"}
 
   /v1/cluster:

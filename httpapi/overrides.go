@@ -97,7 +97,8 @@ func (h *Handler) deleteOverride(r *http.Request) (any, *problem) {
 	if !ok { // it was set at this moment
 		old = inspect.Override{Limit: limit, Override: o}
 	}
-	return bodies.OverrideRemoved{Removed: overrideBody(old)}, nil
+	effect := h.node.Inspect().AfterRemoval(r.Context(), limit, o)
+	return bodies.OverrideRemoved{Removed: overrideBody(old), Caveats: bodies.Caveats{Warnings: effect.Warnings}}, nil
 }
 
 // readTarget reads the query that names one override.

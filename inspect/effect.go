@@ -15,9 +15,9 @@ import (
 // longDebt is how long a debt must last to deserve a warning.
 const longDebt = time.Hour
 
-// Effect says what an override or a reset really did.
+// Effect says what an override, its removal or a reset really did.
 type Effect struct {
-	Before, After string   // the quota of the key; "" for a reset, a block or a prefix
+	Before, After string   // the quota of the key; "" for a reset, a removal, a block or a prefix
 	Warnings      []string // sentences without control characters
 	Suggestions   []Suggestion
 }
@@ -41,7 +41,7 @@ func (n *Node) Baseline(ctx context.Context, limit string, target spec.Override)
 	}
 	b.limit = l
 	if target.Prefix == "" {
-		b.key = b.probe(ctx, name)
+		b.key = n.probe(ctx, limit, name)
 		b.recent.Seen = b.key.InUse
 	} else {
 		ctx, cancel := context.WithTimeout(ctx, lookupTime)
@@ -57,12 +57,12 @@ func (n *Node) Baseline(ctx context.Context, limit string, target spec.Override)
 // Seen reports whether the key is in use, among the top keys, or in the denial history.
 func (b *Baseline) Seen() bool { return b.recent.Seen }
 
-func (b *Baseline) probe(ctx context.Context, key string) *probe {
+func (n *Node) probe(ctx context.Context, limit, key string) *probe {
 	ctx, cancel := context.WithTimeout(ctx, lookupTime)
 	defer cancel()
 	k := new(probe)
-	k.Limit, k.Key = b.limit.Current().Name, key
-	k.run(ctx, b.node)
+	k.Limit, k.Key = limit, key
+	k.run(ctx, n)
 	return k
 }
 
@@ -97,7 +97,7 @@ func (b *Baseline) AfterOverride(ctx context.Context, o spec.Override) (e Effect
 	case b.key == nil:
 		b.tellShadows(&t, &o)
 	case !o.Block:
-		after := b.probe(ctx, o.Key)
+		after := b.node.probe(ctx, b.key.Limit, o.Key)
 		if b.key.applied != nil && after.applied != nil { // otherwise the limit was removed meanwhile
 			e.Before, e.After = b.key.Quota, after.Quota
 			b.tellQuotaChange(&t, &o, after)
@@ -106,6 +106,20 @@ func (b *Baseline) AfterOverride(ctx context.Context, o spec.Override) (e Effect
 	}
 	e.Warnings = t
 	return e
+}
+
+// AfterRemoval describes the key or prefix of an override that was removed from a limit. It takes at most a second.
+func (n *Node) AfterRemoval(ctx context.Context, limit string, removed spec.Override) Effect {
+	var t text
+	n.tellUnreached(&t)
+	if removed.Key != "" {
+		k := n.probe(ctx, limit, removed.Key)
+		if debt := k.debt(); debt > 0 {
+			t.addf("The key keeps its usage. Under %s, it is in debt by %d. Reset the key to clear that.", k.Quota, debt)
+		}
+		k.tellStillDenied(&t)
+	}
+	return Effect{Warnings: t}
 }
 
 // tellUnreached names the members that may still decide requests without a new override.

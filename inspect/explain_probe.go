@@ -158,6 +158,14 @@ func (k *probe) peek(ctx context.Context, l *hybrid.Limit) {
 	}
 }
 
+// debt returns the key's usage beyond its burst, or 0 if that is unknown.
+func (k *probe) debt() int64 {
+	if k.Unresponsive {
+		return 0
+	}
+	return max(0, k.state.Spent+k.state.Reserved-k.state.Burst)
+}
+
 func (k *probe) lacksPermit() bool { return k.state.Held > 0 && k.state.Remaining == 0 }
 
 func (k *probe) lastDenials() *hybrid.Denials {

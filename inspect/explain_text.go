@@ -113,7 +113,7 @@ func (k *probe) tellLeft(t *text) {
 	if !k.Unresponsive && k.state.Reserved > 0 {
 		t.addf("%d are spent, and open reservations hold %d.", k.Spent, k.Held)
 	}
-	if debt := k.state.Spent + k.state.Reserved - k.state.Burst; !k.Unresponsive && debt > 0 {
+	if debt := k.debt(); debt > 0 {
 		t.addf("The key is in debt by %d.", debt)
 	}
 	if k.limit.Mode == spec.Split {
@@ -138,11 +138,9 @@ func (k *probe) tellQuota(t *text, now time.Time) {
 		t.addf("%s, from the plan %s, which the key had at its last denial.", quota, k.Plan)
 	case k.Source == FromPlan:
 		t.addf("%s, from the plan %s.", quota, k.Plan)
-	case len(k.limit.Plans) > 0 && (!k.InUse || k.Unresponsive):
+	case len(k.limit.Plans) > 0:
 		t.addf("%s, from the limit, unless the next request names a plan (%s).", quota,
 			list(slices.Sorted(maps.Keys(k.limit.Plans))))
-	case len(k.limit.Plans) > 0:
-		t.addf("%s, from the limit. The last request named no plan.", quota)
 	default:
 		t.addf("%s, from the limit.", quota)
 	}

@@ -135,6 +135,7 @@ func removeCommand(node *api) *cobra.Command {
 			fmt.Fprintf(w, "Under %s, the override for %s is removed.\n", t.limit, t)
 			fmt.Fprintf(w, "It was %s.\n", describeOverride(&v.Removed))
 			fmt.Fprintf(w, "To undo: %s\n", t.commandToRestore(cmd, &v.Removed))
+			printCaveats(cmd.ErrOrStderr(), &v.Caveats)
 			return nil
 		},
 	}

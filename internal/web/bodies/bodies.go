@@ -36,6 +36,7 @@ type Caveats struct {
 // OverrideRemoved is the response of DELETE /v1/overrides.
 type OverrideRemoved struct {
 	Removed client.Override `json:"removed"`
+	Caveats
 }
 
 // Peek is the response of GET /v1/peek. See client.State for the meaning of the fields.
