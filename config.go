@@ -78,8 +78,8 @@ type Config struct {
 	// 8 MiB, or 0 for no bound. The whole process needs more memory than this.
 	// See docs/how-to/bound-memory.md.
 	MaxMemory int64
-	// Overflow says what happens to a new key when MaxKeys or MaxMemory is reached. A key in use is never evicted
-	// for a new one. Set the same value on all nodes:
+	// Overflow says what happens to a new key when MaxKeys or MaxMemory is reached. A key of an enforced limit is
+	// never evicted while it is in use. Set the same value on all nodes:
 	//
 	//   - "deny", the default: the request fails with ErrOverflow.
 	//   - "allow": the request passes with SourceAllow, and is not counted.

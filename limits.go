@@ -14,8 +14,8 @@ func (n *Node) Limits() []Limit { return convertAll(n.internal().Limits(), limit
 // SetLimits replaces Config.Limits on this node, for example after reloading a file. Requests continue meanwhile, and
 // each sees the old or the new definition of its limit.
 //
-// A limit that stays keeps its Limiter and its keys. A key of a bucket keeps the tokens that it has left, up to the new
-// Burst, and a key of a window keeps its count. Only a change to or from mode Split resets the keys.
+// A limit that stays keeps its Limiter and its keys. Each key keeps its usage, capped at the new capacity.
+// Only a change to or from mode Split resets the keys.
 //
 // A limit that is left out is replaced by the published limit of its name, if there is one. Otherwise its keys are
 // dropped, and calls on its Limiter fail with [ErrClosed]. If other members still have the limit, this node continues

@@ -420,7 +420,7 @@ func (s *simulation) owed(k *simKey) (owed []*operation) {
 }
 
 // tokensWhenShareBegan returns the balance of a window at a node's first fallback within one period before a take.
-// "A share begins with 1/K of the last known balance, and counts the rest as used just then."
+// "In a window, the rest counts as used at that moment."
 func (s *simulation) tokensWhenShareBegan(k *simKey, op *operation, burst float64) float64 {
 	rule := k.limit.lower
 	i := slices.IndexFunc(k.history, func(o *operation) bool {

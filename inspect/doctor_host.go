@@ -58,7 +58,7 @@ func (w *review) checkFailures(name string, r *checkup) {
 			"This is a bug. Report it with the stack from the node's log, then restart the node.")
 	}
 	if r.HandoffsLost > 0 {
-		w.note("handoffs", who, fmt.Sprintf("%s has missed the handoff of %s since it started.",
+		w.note("handoffs", who, fmt.Sprintf("%s has needed over a minute to hand off %s since it started.",
 			name, plural(r.HandoffsLost, "partition")),
 			"Their keys may have lost usage. Look for findings about members and packets.")
 	}

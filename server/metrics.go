@@ -12,7 +12,7 @@ func accessMetrics(pool *connections.Pool, stats func() httpapi.AccessStats) pro
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("jatah_http_"+name, help, labels, nil)
 	}
-	open := desc("connections", "Connections of the HTTP API that are open now.")
+	open := desc("connections", "Connections of all ports that are open now.")
 	bytes := desc("connections_bytes", "Memory that the connections of all ports hold now.")
 	maxBytes := desc("connections_max_bytes", "The bound on that memory.")
 	accepted := desc("connections_accepted_total", "Connections that were accepted.")

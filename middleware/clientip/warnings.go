@@ -56,7 +56,8 @@ func (w *warnings) untrusted(peer netip.Addr, h http.Header, others bool) {
 			"peer", peer.String(), "header", header)
 	default:
 		w.log("requests come from a loopback or private address and no proxy is trusted: "+
-			"if a proxy or tunnel is in front, all visitors share one key; name it in trusted_proxies",
+			"if a proxy or tunnel is in front, all visitors share one key; name it in trusted_proxies, "+
+			"or in Go in clientip.Config.TrustedProxies",
 			"peer", peer.String(), "header", header)
 	}
 }
