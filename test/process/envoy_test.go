@@ -241,10 +241,12 @@ func TestEnvoyCallsWhileANodeIsKilled(t *testing.T) {
 		s.waitTable(2)
 	}
 	load(after)
-	// Only the calls around the kill can be lost with the owner. A call without an answer may have been charged.
+	// Only the calls around the kill can be lost with the owner. A call without an answer may have been charged,
+	// and so may the first attempt of a call that a survivor sent again to the next owner.
+	const resent = callers * 2 / 3
 	got, lost := admitted.Load(), unanswered.Load()
 	t.Logf("%d admitted, %d denied, %d unanswered", got, denied.Load(), lost)
-	if got > limit+callers*during || got+lost < limit {
+	if got > limit+callers*during || got+lost+resent < limit {
 		t.Errorf("that does not fit a limit of %d", limit)
 	}
 }
