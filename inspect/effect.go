@@ -114,12 +114,23 @@ func (n *Node) AfterRemoval(ctx context.Context, limit string, removed spec.Over
 	n.tellUnreached(&t)
 	if removed.Key != "" {
 		k := n.probe(ctx, limit, removed.Key)
-		if debt := k.debt(); debt > 0 {
-			t.addf("The key keeps its usage. Under %s, it is in debt by %d. Reset the key to clear that.", k.Quota, debt)
-		}
+		k.tellDebt(&t)
 		k.tellStillDenied(&t)
 	}
 	return Effect{Warnings: t}
+}
+
+// tellDebt warns of the usage that a key has carried over from a higher quota. Only its next request shows its plan.
+func (k *probe) tellDebt(t *text) {
+	if k.debt() == 0 || k.DryRun {
+		return
+	}
+	unless := ""
+	if k.Source == FromLimit && len(k.limit.Plans) > 0 {
+		unless = ", unless its requests name a higher plan"
+	}
+	t.addf("The key keeps its usage. Under %s, it is in debt by %d and denied for %s%s. A reset clears the usage.",
+		k.Quota, k.debt(), spanText(k.ownWait), unless)
 }
 
 // tellUnreached names the members that may still decide requests without a new override.
