@@ -114,7 +114,7 @@ func (c *Cluster) awaitSeeds(ctx context.Context) error {
 				return nil
 			}
 			if s.err == nil && s.missed > 0 {
-				c.log.Warn("cluster: no seed could be reached, starting alone and retrying", "seeds", s.missed)
+				c.log.Warn("cluster: no seed could be reached, retrying", "seeds", s.missed)
 			}
 			return s.err
 		}
