@@ -97,13 +97,24 @@ func TestPromises(t *testing.T) {
 	}{
 		{"hybrid-wait", Kill, 0}, {"hybrid-wait", Isolate, 0}, {"hybrid-wait", Rolling, 0}, {"strict-wait", Halves, 0},
 		{"hybrid-wait", Pause, 0}, {"strict-wait", Pause, 0}, {"hybrid-share", Pause, 200},
-		{"strict-wait", Blackout, 200},
+		{"strict-wait", Blackout, 200}, {"strict-wait", Loss, 200},
 		{"hybrid-share", Kill, 7}, {"hybrid-share", Halves, 200}, {"hybrid-share", Join, 0},
 		{"split", Join, 200}, {"split", Isolate, 220},
 		{"hybrid-share", Clock, 0}, {"hybrid-share", Disk, 0}, {"split", Reload, 0}, {"hybrid-share", Keys, 0},
 	} {
 		if got := ruleOf(c.limit).promise(event{kind: c.kind, times: 1, to: time.Second}, 7, 5); got != c.want {
 			t.Errorf("%s allows %s %.0f tokens, want %.0f", c.kind, c.limit, got, c.want)
+		}
+	}
+}
+
+// Of four nodes, three vote. So one of two equal halves keeps the quorum.
+func TestTheIsolatedHalfHasFewerVoters(t *testing.T) {
+	nodes := []*node{{member: "a"}, {member: "b"}, {member: "c"}, {member: "d"}}
+	members := []client.Member{{Name: "a", Voter: true}, {Name: "b", Voter: true}, {Name: "c", Voter: true}, {Name: "d"}}
+	for _, half := range [][]int{{0, 1}, {2, 3}} {
+		if got := withoutQuorum(nodes, half, members); !slices.Equal(got, []int{2, 3}) {
+			t.Errorf("partitioning %v isolates %v, want [2 3]", half, got)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -204,6 +205,27 @@ func (c *cluster) healthy(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// withoutQuorum returns the side of a network partition that has fewer voters: either half, or the other nodes.
+// If both sides have the same size, it can be either.
+func withoutQuorum(nodes []*node, half []int, members []client.Member) []int {
+	var others []int
+	lead := 0 // of half, in voters
+	for i, n := range nodes {
+		side := 1
+		if !slices.Contains(half, i) {
+			others = append(others, i)
+			side = -1
+		}
+		if slices.ContainsFunc(members, func(m client.Member) bool { return m.Name == n.member && m.Voter }) {
+			lead += side
+		}
+	}
+	if lead > 0 {
+		return others
+	}
+	return half
 }
 
 // settled returns nil if a node sees the expected number of members, and the cluster has recovered.

@@ -248,6 +248,12 @@ func (r *run) step(ctx context.Context, s Step) error {
 		d.event.times = stutters
 	case Join, Gone:
 		d.event.times = 2
+	case Halves:
+		v, err := r.c.nodes[0].client.Cluster(ctx)
+		if err != nil {
+			return fmt.Errorf("finding the voters before step %d: %w", s.Number, err)
+		}
+		d.event.nodes = withoutQuorum(r.c.nodes[:r.o.Nodes], s.Nodes, v.Members)
 	}
 	r.o.Log("%7.1f s  %v", d.event.from.Seconds(), s)
 	b := &injector{c: r.c, load: r.load, watch: r.watch, note: func(format string, a ...any) {
