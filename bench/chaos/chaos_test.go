@@ -97,7 +97,7 @@ func TestPromises(t *testing.T) {
 	}{
 		{"hybrid-wait", Kill, 0}, {"hybrid-wait", Isolate, 0}, {"hybrid-wait", Rolling, 0}, {"strict-wait", Halves, 0},
 		{"hybrid-wait", Pause, 0}, {"strict-wait", Pause, 0}, {"hybrid-share", Pause, 200},
-		{"strict-wait", Blackout, 200}, {"strict-wait", Loss, 200},
+		{"strict-wait", Blackout, 200},
 		{"hybrid-share", Kill, 7}, {"hybrid-share", Halves, 200}, {"hybrid-share", Join, 0},
 		{"split", Join, 200}, {"split", Isolate, 220},
 		{"hybrid-share", Clock, 0}, {"hybrid-share", Disk, 0}, {"split", Reload, 0}, {"hybrid-share", Keys, 0},

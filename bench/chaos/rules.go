@@ -97,15 +97,13 @@ func (e event) lost() span {
 //     each response.
 //   - An owner and its backup lost together: b. With wait nothing, because such a key is unavailable until it has
 //     refilled. Only a stop of all nodes may lose that knowledge too.
-//   - Packet loss: b, also with wait. A take whose answer comes too late is refunded in full, although the bucket has
-//     refilled meanwhile.
 //   - A pause: b, which also covers the node's escrow. With wait nothing.
 //   - With split: b when K changes. The m nodes that are partitioned for t seconds keep their shares: m·r·t/K more.
 func (r rule) promise(e event, unreplicated float64, nodes int) float64 {
 	b := float64(r.burst)
 	t := traitOf(e.kind)
 	pauseWithoutWait := e.kind == Pause && r.fallback != "wait"
-	staysExact := r.fallback == "wait" && e.kind != Blackout && e.kind != Loss
+	backupKnowsAll := r.fallback == "wait" && e.kind != Blackout
 	switch {
 	case slices.Contains([]Kind{Disk, Files, Clock, Reload, Limits, Keys}, e.kind):
 		return 0
@@ -114,7 +112,7 @@ func (r rule) promise(e event, unreplicated float64, nodes int) float64 {
 		return b + isolated*float64(r.rate)*(e.to-e.from).Seconds()/float64(nodes)
 	case r.mode == "split", pauseWithoutWait:
 		return float64(e.times) * b
-	case !t.loses, staysExact:
+	case !t.loses, backupKnowsAll:
 		return 0
 	case e.losesBackups():
 		return b
