@@ -122,7 +122,8 @@ func (n *Node) AfterRemoval(ctx context.Context, limit string, removed spec.Over
 
 // tellDebt warns of the usage that a key has carried over from a higher quota. Only its next request shows its plan.
 func (k *probe) tellDebt(t *text) {
-	if k.debt() == 0 || k.DryRun {
+	resetHelps := k.debt() > 0 && !k.DryRun && k.ownWait != bucket.Never
+	if !resetHelps {
 		return
 	}
 	unless := ""
