@@ -106,7 +106,8 @@ func Correct(taken, actual int64, ago time.Duration) Correction {
 // Apply corrects the take of one receipt. A take that passed only by dry run cost nothing, and is not corrected.
 // A take that passed without a check is not refunded, nor is one that is too old: see bucket.Rule.Refund.
 func (c Correction) Apply(ctx context.Context, take Receipt) Decision {
-	if take.Decision.DryRun || c.Refund && take.Decision.Source == SourceAllow {
+	unchecked := take.Decision.Source == SourceAllow || take.Decision.Err != nil
+	if take.Decision.DryRun || c.Refund && unchecked {
 		return take.Decision
 	}
 	l := take.Limit

@@ -2,6 +2,7 @@ package hybrid
 
 import (
 	"context"
+	"errors"
 	"math/bits"
 	"slices"
 	"sync"
@@ -26,7 +27,7 @@ type AllDecision struct {
 	Violated   []string      // the limits known to deny, including parents, without duplicates
 	RetryAfter time.Duration // the longest wait among the violated limits; bucket.Never if waiting cannot help; 0 if OK
 	Decisions  []Decision    // one per request. After a denial, those that would have passed are OK, but not charged.
-	Err        error         // the requests could not be decided, and nothing was taken; also set in its Decision
+	Err        error         // why a request could not be decided; also set in its Decision
 }
 
 // All is a take-all that BeginAll has started. Call Finish once.
@@ -66,10 +67,25 @@ const (
 // different owners. The parents of each limit are included, and the costs of takes with the same limit and key are
 // added up. [All.Finish] waits like [Limit.Take], for all owners concurrently.
 func (e *Engine) BeginAll(ctx context.Context, takes []Take) *All {
+	return e.beginAll(ctx, takes, false)
+}
+
+// BeginAllFailOpen is like BeginAll, but skips the keys whose error satisfies [MayFailOpen]. The other keys still
+// decide, including the parents of a skipped key. If they pass, the result is OK and has a skipped key's error.
+func (e *Engine) BeginAllFailOpen(ctx context.Context, takes []Take) *All {
+	return e.beginAll(ctx, takes, true)
+}
+
+// MayFailOpen reports whether err is one of the node's own failures: it is closing, its memory is full, or the limit
+// was removed. An unresponsive owner is not among them, because the limit's fallback decides that case.
+func MayFailOpen(err error) bool { return errors.Is(err, ErrClosed) || errors.Is(err, ErrOverflow) }
+
+func (e *Engine) beginAll(ctx context.Context, takes []Take, failOpen bool) *All {
 	x := e.newAll(owner.Take, takes)
 	deadline := e.deadlineOf(ctx)
 	for _, p := range x.order {
 		p.deadline = deadline
+		p.failOpen = failOpen
 	}
 	x.begin()
 	return x

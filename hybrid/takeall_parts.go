@@ -19,6 +19,7 @@ type part struct {
 	request
 	decided, taken bool
 	covered        bool // escrow covered the take at the start, so it probably needs no other node
+	failOpen       bool // see BeginAllFailOpen
 	role           role
 	child, parent  int // of a guarantee: their positions in All.parts
 }
@@ -36,8 +37,11 @@ type link struct {
 // isOwnKey reports whether the i-th link is the first of its take.
 func (x *All) isOwnKey(i int) bool { return i == 0 || x.links[i-1].take != x.links[i].take }
 
-// advisory reports whether the part has no effect on other parts, because its limit is in dry run.
-func (p *part) advisory() bool { return p.def.dryRunAdmits(p.result.Err) }
+// skipped reports whether the part could not be decided, and fails open.
+func (p *part) skipped() bool { return p.failOpen && MayFailOpen(p.result.Err) }
+
+// advisory reports whether the part has no effect on other parts, because it is skipped or its limit is in dry run.
+func (p *part) advisory() bool { return p.skipped() || p.def.dryRunAdmits(p.result.Err) }
 
 // denied reports whether the part keeps the take-all from passing.
 func (p *part) denied() bool {

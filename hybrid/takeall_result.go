@@ -45,6 +45,9 @@ func (x *All) result() AllDecision {
 		x.recordParentDenials()
 		x.count(all.OK)
 	}
+	if i := slices.IndexFunc(x.order, (*part).skipped); all.OK && i >= 0 {
+		all.Err = x.order[i].result.Err
+	}
 	all.Decisions = x.decisions()
 	return all
 }
@@ -96,9 +99,11 @@ func (x *All) count(allPassed bool) {
 // decisions returns one decision for each take: that of its own key, merged with those of its parents.
 func (x *All) decisions() []Decision {
 	all := make([]Decision, x.takes)
+	var lowest *part // of the current chain; the parent of a skipped part takes its place
 	for i, k := range x.links {
 		p := &x.parts[k.part]
-		if x.isOwnKey(i) {
+		if x.isOwnKey(i) || lowest.skipped() {
+			lowest = p
 			all[k.take] = p.result
 		} else if !p.advisory() {
 			all[k.take].under(p.result)

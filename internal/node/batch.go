@@ -108,7 +108,19 @@ func (once Idempotent) takeAll(ctx context.Context, call string, reqs []Request)
 		return rejected
 	}
 	once.mark(call, takes)
-	all := once.engine.BeginAll(ctx, takes)
+	return finishAll(ctx, once.engine.BeginAll(ctx, takes), takes)
+}
+
+// TakeAllFailOpen is like [Node.TakeAll], but skips keys as [hybrid.Engine.BeginAllFailOpen] does.
+func (n *Node) TakeAllFailOpen(ctx context.Context, reqs []Request) Result {
+	takes, rejected := takesOf(reqs)
+	if rejected.Err != nil {
+		return rejected
+	}
+	return finishAll(ctx, n.parts.Engine.BeginAllFailOpen(ctx, takes), takes)
+}
+
+func finishAll(ctx context.Context, all *hybrid.All, takes []hybrid.Take) Result {
 	result := resultOf(all.Finish(ctx))
 	result.takes, result.all = takes, all
 	return result
