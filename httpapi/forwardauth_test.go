@@ -89,6 +89,21 @@ var (
 	}
 )
 
+func TestForwardAuthLimitsPreflights(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, statuses := gateAPI(t, Config{}, byAddress), map[int]int{}
+		for range 150 {
+			w := a.call("GET", "/v1/forward-auth?deny_status=403", "", "X-Forwarded-Method", "OPTIONS",
+				"X-Forwarded-Uri", "/", "X-Forwarded-For", "203.0.113.1",
+				"Origin", "https://shop.example", "Access-Control-Request-Method", "GET")
+			statuses[w.Code]++
+		}
+		if statuses[200] != 100 || statuses[403] != 50 {
+			t.Errorf("got the statuses %v, want 200 for 100 preflights and 403 for the rest", statuses)
+		}
+	})
+}
+
 func TestForwardAuthDeniesABlockedClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := gateAPI(t, Config{}, byAddress)

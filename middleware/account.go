@@ -36,7 +36,7 @@ func AccountFromHeader(name string) Source {
 // before the middleware runs.
 func AccountFromContext(key any) Source {
 	return SourceFunc(func(q *Request) string {
-		account, _ := q.Context().Value(key).(string)
+		account, _ := q.ctx.Value(key).(string)
 		return account
 	})
 }

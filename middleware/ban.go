@@ -33,10 +33,16 @@ type Ban struct {
 
 // banPolicy is a validated Ban.
 type banPolicy struct {
-	limit   int // index into Rule.Limits
 	after   int32
 	lengths []int64 // ns for each step; the last one repeats
 	forget  int64   // ns
+}
+
+// ruleBan applies the ban of a rule to the key of one of its limits.
+type ruleBan struct {
+	rule   string
+	limit  int // index into Rule.Limits and Verdict.Takes
+	policy *banPolicy
 }
 
 // addBan validates the ban of a rule, if it has one.
@@ -59,9 +65,8 @@ func (r *rule) addBan() error {
 	case p.Base > p.Max:
 		return bad("begins with %v, which is longer than its Max of %v", p.Base, p.Max)
 	}
-	r.ban = &banPolicy{
-		limit: limit, after: int32(min(p.After, math.MaxInt32)), lengths: p.lengths(), forget: int64(p.Forget),
-	}
+	policy := &banPolicy{after: int32(min(p.After, math.MaxInt32)), lengths: p.lengths(), forget: int64(p.Forget)}
+	r.bans = []ruleBan{{rule: r.Name, limit: limit, policy: policy}}
 	return nil
 }
 
@@ -141,51 +146,50 @@ func (entry *banEntry) less(o *banEntry, now int64) bool {
 	return entry.quiet < o.quiet
 }
 
-// denyIfBanned denies the request if its key is banned, and reports whether it has done so.
+// denyIfBanned denies the request if one of its keys is banned, and reports whether it has done so.
 func (v *Verdict) denyIfBanned() bool {
-	p := v.rule.ban
-	if p == nil {
-		return false
-	}
-	t := &v.Takes[p.limit]
 	rs := v.set
-	rest, opens := rs.bans.rest(rs.since(), v.Rule, t.Key)
-	if rest == 0 {
-		return false
+	for _, ban := range v.rule.bans {
+		t := &v.Takes[ban.limit]
+		rest, opens := rs.bans.rest(rs.since(), ban.rule, t.Key)
+		if rest == 0 {
+			continue
+		}
+		v.Banned = true
+		v.RetryAfter = max(v.RetryAfter, time.Duration(max(rest, opens))) // not before the limit admits the client
+		if !t.denied {
+			v.Violated = append(v.Violated, t.Name)
+		}
+		t.denied = true
+		t.Decision = jatah.Decision{RetryAfter: v.RetryAfter, ResetAfter: v.RetryAfter}
+		if l, err := rs.node.Resolve(t.Name); err == nil {
+			t.limiter = l
+			t.Decision.Mode = l.Limit().Mode
+		}
 	}
-	wait := time.Duration(max(rest, opens)) // the client must not return before the limit admits it
-	v.Banned = true
-	v.RetryAfter = wait
-	v.Violated = append(v.Violated, t.Name)
-	t.denied = true
-	t.Decision = jatah.Decision{RetryAfter: wait, ResetAfter: wait}
-	if l, err := rs.node.Resolve(t.Name); err == nil {
-		t.limiter = l
-		t.Decision.Mode = l.Limit().Mode
-	}
-	return true
+	return v.Banned
 }
 
-// countDenial counts a denial by the limit whose key can be banned. A block does not count, because the ban
+// countDenial counts a denial by the limits whose keys can be banned. A block does not count, because the ban
 // would go on after the block is removed.
 func (v *Verdict) countDenial() {
-	p := v.rule.ban
-	if p == nil || v.Err != nil || v.Banned || v.Blocked {
+	if v.Err != nil || v.Banned || v.Blocked {
 		return
 	}
-	t := &v.Takes[p.limit]
 	rs := v.set
-	if !t.denied || t.ownerUnresponsive() {
-		return // another limit denied, or the request is unavailable
-	}
-	wait := t.Decision.RetryAfter
-	if wait == jatah.Never {
-		wait = 0 // a cheaper request may pass
-	}
-	rest := rs.bans.deny(rs.since(), v.Rule, t.Key, int64(wait), p)
-	if rest > 0 {
-		v.Banned = true
-		v.RetryAfter = max(v.RetryAfter, time.Duration(rest))
+	for _, ban := range v.rule.bans {
+		t := &v.Takes[ban.limit]
+		if !t.denied || t.ownerUnresponsive() {
+			continue // another limit denied, or the request is unavailable
+		}
+		wait := t.Decision.RetryAfter
+		if wait == jatah.Never {
+			wait = 0 // a cheaper request may pass
+		}
+		if rest := rs.bans.deny(rs.since(), ban.rule, t.Key, int64(wait), ban.policy); rest > 0 {
+			v.Banned = true
+			v.RetryAfter = max(v.RetryAfter, time.Duration(rest))
+		}
 	}
 }
 

@@ -17,7 +17,7 @@ func compiled(t *testing.T, p Ban) *banPolicy {
 	if err := r.addBan(); err != nil {
 		t.Fatal(err)
 	}
-	return r.ban
+	return r.bans[0].policy
 }
 
 func TestBansGrowAndEndByThemselves(t *testing.T) {

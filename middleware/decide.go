@@ -1,6 +1,7 @@
 package middleware
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/jatah-io/jatah"
+	"github.com/jatah-io/jatah/hybrid"
 	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/web/denials"
@@ -16,6 +18,8 @@ import (
 // Decide finds the request's rule and takes its cost. It may wait like [jatah.Limiter.Take], once for all tokens and
 // once for each permit. If a limit has a queue, Decide also waits for the request's turn. If the verdict is OK, call
 // its Settle when the request is over. [RuleSet.Middleware] does all of this.
+//
+// The client controls when ctx ends, so that only ends a wait in a queue. It never changes what a limit decides.
 func (rs *RuleSet) Decide(ctx context.Context, q *Request) *Verdict {
 	v := new(Verdict)
 	rs.decide(ctx, v, q)
@@ -27,6 +31,9 @@ func (rs *RuleSet) decide(ctx context.Context, v *Verdict, q *Request) {
 	*v = Verdict{OK: true, set: rs, request: q}
 	v.Violated = v.names[:0]
 	v.match(rs.rules)
+	if q.skippedRule != nil {
+		v.limitPreflight(q.skippedRule)
+	}
 	if v.rule == nil {
 		return
 	}
@@ -34,7 +41,9 @@ func (rs *RuleSet) decide(ctx context.Context, v *Verdict, q *Request) {
 	if rs.cfg.Decided != nil {
 		began = time.Now()
 	}
-	v.decide(ctx)
+	if v.OK {
+		v.decide(ctx)
+	}
 	if v.rule.needsResponse {
 		v.began = time.Now()
 	}
@@ -52,19 +61,20 @@ func (rs *RuleSet) decide(ctx context.Context, v *Verdict, q *Request) {
 
 // decide applies the rule that has matched.
 func (v *Verdict) decide(ctx context.Context) {
-	if v.admit(ctx) {
+	if v.admitted = v.admit(ctx); v.admitted {
+		v.Err = v.skipped
 		return
 	}
-	if v.Blocked { // the denial is certain, so FailOpen must not admit it for the error of another limit
+	if v.Blocked { // the denial is certain, whatever error another limit has
 		v.Err = nil
 	}
-	v.releasePermits(ctx)
+	v.releasePermits()
 	v.countDenial()
 	if v.rule.DryRun {
 		v.WouldDeny = v.Err == nil && !v.Unavailable()
 		return
 	}
-	v.OK = v.failsOpen()
+	v.OK = false
 }
 
 // admit goes through the steps of a decision, and stops at the first that fails.
@@ -80,51 +90,41 @@ func (v *Verdict) admit(ctx context.Context) bool {
 		return false
 	}
 	for _, i := range v.rule.permits {
-		if !v.acquire(ctx, i) {
+		if !v.acquire(i) {
 			return false
 		}
 	}
-	if !v.take(ctx) {
+	if !v.take() {
 		return false
 	}
 	return v.awaitTurn(ctx)
 }
 
-// failsOpen reports whether Config.FailOpen admits the request in spite of its error.
-func (v *Verdict) failsOpen() bool {
-	if v.Err == nil || !v.set.cfg.FailOpen {
-		return false
+// fail records that the node cannot decide a limit. It reports whether Config.FailOpen skips that limit.
+func (v *Verdict) fail(err error) (skip bool) {
+	ownFailure := hybrid.MayFailOpen(err) || errors.Is(err, jatah.ErrUnknownLimit)
+	if v.set.cfg.FailOpen && ownFailure {
+		v.skipped = err
+		return true
 	}
-	return !errors.Is(v.Err, ErrRequest) && !errors.Is(v.Err, jatah.ErrUnavailable)
+	v.Err = cmp.Or(v.Err, err)
+	return false
 }
 
-// price looks up the limits and computes the request's costs.
+// price looks up the limits and computes the request's costs. A limit that is skipped gets no limiter.
 func (v *Verdict) price() bool {
 	for i := range v.Takes {
 		u := &v.rule.Limits[i]
 		t := &v.Takes[i]
-		l, ok := v.set.lookup(u)
-		if !ok {
-			v.Err = fmt.Errorf("%w: %q", jatah.ErrUnknownLimit, u.Limit)
+		t.Cost = 1
+		t.limiter, t.Plan, t.Decision.Err = v.request.smallestPlan(u, t.Key)
+		if t.Decision.Err != nil && !v.fail(t.Decision.Err) {
 			return false
 		}
-		t.limiter = l
-		t.Cost = 1
-		if u.Plan.read != nil {
-			t.selectPlan(u.Plan.read(v.request))
-		}
-		if u.Quota != nil {
-			l, v.Err = t.limiter.With(spec.Plan(u.Quota(v.request)))
-			if v.Err != nil {
-				return false
-			}
-			t.limiter = l
-		}
-		if slices.Contains(v.rule.permits, i) {
+		if t.limiter == nil || slices.Contains(v.rule.permits, i) {
 			continue
 		}
-		t.Cost, v.Err = v.request.price(u.Cost, t.limiter)
-		if v.Err != nil {
+		if t.Cost, v.Err = v.request.highestCost(u, t.limiter); v.Err != nil {
 			return false
 		}
 	}
@@ -140,15 +140,22 @@ func (v *Verdict) log(to *denials.Log) {
 	}
 }
 
-// selectPlan selects a plan, if the limit has it.
-func (t *Taken) selectPlan(plan string) {
-	if plan == "" {
-		return
+// plan returns the limiter of u under the request's plan and quota. name is "" unless the limit has that plan.
+func (q *Request) plan(u *RuleLimit) (l *node.Limiter, name string, err error) {
+	l, ok := q.set.lookup(u)
+	if !ok {
+		return nil, "", fmt.Errorf("%w: %q", jatah.ErrUnknownLimit, u.Limit)
 	}
-	if l, err := t.limiter.Plan(plan); err == nil {
-		t.limiter = l
-		t.Plan = plan
+	if u.Plan.read != nil {
+		requested := u.Plan.read(q)
+		if planned, err := l.Plan(requested); err == nil {
+			l, name = planned, requested
+		}
 	}
+	if u.Quota != nil {
+		l, err = l.With(spec.Plan(u.Quota(q)))
+	}
+	return l, name, err
 }
 
 // price returns the result of cost. Without one, it returns the cost that the limit lists for the path.
@@ -164,19 +171,30 @@ func (q *Request) price(cost Cost, l *node.Limiter) (int64, error) {
 }
 
 // take takes the tokens of all rate limits, or none.
-func (v *Verdict) take(ctx context.Context) bool {
-	tokens := v.rule.tokens
+//
+// It does not use the request's context. With a short deadline, a client could make the fallback decide instead of
+// the owner, and by hanging up it could turn a denial into an error. The node's own timeouts bound the wait.
+func (v *Verdict) take() bool {
+	ctx, tokens := context.Background(), v.rule.tokens
+	if v.skipped != nil {
+		tokens = slices.DeleteFunc(slices.Clone(tokens), func(i int) bool { return v.Takes[i].limiter == nil })
+	}
 	// Under a parent, only a take-all gives receipts.
 	needsTakeAll := len(tokens) > 1 || len(tokens) == 1 && v.Takes[tokens[0]].hasParent()
 	if !needsTakeAll || v.set.node == nil {
-		return v.takeEach(ctx)
+		return v.takeEach(ctx, tokens)
 	}
 	reqs := make([]node.Request, len(tokens))
 	for n, i := range tokens {
 		t := &v.Takes[i]
 		reqs[n] = node.Request{Limiter: t.limiter, Key: t.Key, Cost: t.Cost}
 	}
-	res := v.set.node.TakeAll(ctx, reqs)
+	var res node.Result
+	if v.set.cfg.FailOpen {
+		res = v.set.node.TakeAllFailOpen(ctx, reqs)
+	} else {
+		res = v.set.node.TakeAll(ctx, reqs)
+	}
 	for n, i := range tokens {
 		v.Takes[i].Decision = jatah.Decision(res.Decisions[n])
 		v.record(&v.Takes[i])
@@ -184,16 +202,16 @@ func (v *Verdict) take(ctx context.Context) bool {
 			v.Takes[i].receipt = new(res.Receipt(n))
 		}
 	}
-	if v.Err == nil {
-		v.Err = res.Err
+	if res.Err != nil {
+		v.fail(res.Err)
 	}
 	return res.OK
 }
 
 // takeEach takes from one key after the other, and stops at a denial. There are several only if the function Limit,
 // which has no node for a take-all, gets an ambiguous request. A denial then leaves the earlier keys charged.
-func (v *Verdict) takeEach(ctx context.Context) bool {
-	for _, i := range v.rule.tokens {
+func (v *Verdict) takeEach(ctx context.Context, tokens []int) bool {
+	for _, i := range tokens {
 		t := &v.Takes[i]
 		t.Decision = jatah.Decision(t.limiter.Take(ctx, t.Key, t.Cost))
 		if !v.record(t) {
@@ -226,22 +244,21 @@ func (v *Verdict) awaitTurn(ctx context.Context) bool {
 		return true
 	case <-ctx.Done():
 	}
-	for _, i := range v.rule.tokens {
-		v.Takes[i].commit(context.WithoutCancel(ctx), 0, time.Since(began))
+	// A queue takes back only its last place, so a request that leaves may have used up a shared limit for good. If the
+	// client's own limit were refunded, it could repeat that for free. So only a queue that stands alone is refunded.
+	if len(v.Takes) == 1 && !slowest.hasParent() {
+		slowest.commit(0, time.Since(began))
 	}
 	slowest.Decision.OK = false
 	slowest.Decision.RetryAfter = v.waited
 	return v.record(slowest)
 }
 
-// record notes a take's denial or error in the verdict. It reports whether the take was allowed.
+// record notes a take's denial or error in the verdict. It reports whether the take was allowed or skipped.
 func (v *Verdict) record(t *Taken) bool {
 	switch d := &t.Decision; {
 	case d.Err != nil:
-		if !errors.Is(v.Err, jatah.ErrUnavailable) { // FailOpen would let a later error pass
-			v.Err = d.Err
-		}
-		return false
+		return v.fail(d.Err)
 	case !d.OK:
 		t.denied = true
 		v.Blocked = v.Blocked || d.Blocked

@@ -93,7 +93,7 @@ func TestTheFirstRuleThatIsForARequestDecides(t *testing.T) {
 			{request("GET", "/healthz", someone), "health", ""},
 			{request("POST", "/login", someone, "Test-Account", "bob"), "login", "203.0.113.7"},
 			{request("GET", "/login", someone, "Test-Account", "bob"), "rule-4", "bob"},
-			{request("GET", "/", someone, "Test-Account", "bob", "X-Api-Key", "k1"), "key", "k1"},
+			{request("GET", "/", someone, "Test-Account", "bob", "X-Api-Key", "k1"), "key", "claimed:k1"},
 			{request("GET", "/", someone), "rule-5", "203.0.113.7"},
 			{request("GET", "/", "[2001:db8:1:2:3::4]:80"), "rule-5", "2001:db8:1:2::/64"},
 			{request("GET", "/open/x", someone), "", ""},

@@ -12,11 +12,17 @@ import (
 
 // A KeyPart is one part of a key. A rule does not match a request that lacks one of its parts. To write your own, use
 // [KeyPartFunc]. Copies of a KeyPart are equal, so part == ByIP identifies that part.
+//
+// A client cannot name a key of another kind. A header, cookie, field or account that spells another client's address
+// gets the prefix "claimed:". So does every value of a header, cookie or field, if the rule set could give its limit
+// the same key from another source, such as the account. The result of a KeyPartFunc is used as it is.
 type KeyPart struct{ *keyPart }
 
 type keyPart struct {
-	read func(*Request) (string, bool)
-	term term
+	read     func(*Request) (string, bool)
+	term     term
+	claimed  bool    // the client chooses the value
+	constant *string // the value of a Constant
 }
 
 // KeyPartFunc returns a KeyPart that calls f. If ok is false, the request lacks the part. An empty part with ok true is
@@ -28,7 +34,9 @@ func KeyPartFunc(f func(*Request) (part string, ok bool)) KeyPart {
 	return newPart(term{kind: unknown}, f)
 }
 
-func newPart(t term, read func(*Request) (string, bool)) KeyPart { return KeyPart{&keyPart{read, t}} }
+func newPart(t term, read func(*Request) (string, bool)) KeyPart {
+	return KeyPart{&keyPart{read: read, term: t}}
+}
 
 // needs returns what the part requires of a request. The part may be unset.
 func (p KeyPart) needs() term {
@@ -46,7 +54,7 @@ var ByAccount KeyPart = newPart(term{kind: hasAccount}, byAccount)
 
 func byAccount(q *Request) (string, bool) {
 	q.keyHasAccount = true
-	return q.Account, q.Account != ""
+	return q.notAnAddress(q.Account), q.Account != ""
 }
 
 // ByIP is the client's IP address, or its /64 network for IPv6. By default that is the address of the connection, so
@@ -67,7 +75,7 @@ func byIP(q *Request) (string, bool) {
 func ByHeader(name string) KeyPart {
 	name = http.CanonicalHeaderKey(name)
 	t := newTerm(hasHeader, syntax.CheckHeader, name)
-	return newPart(t, func(q *Request) (string, bool) {
+	return claimedPart(t, func(q *Request) (string, bool) {
 		v := q.headerValue(name)
 		q.freePreflight = q.freePreflight && !mayBeCredential(name, v)
 		return v, v != ""
@@ -78,7 +86,7 @@ func ByHeader(name string) KeyPart {
 // repeated values in [ByHeader] apply here too.
 func ByCookie(name string) KeyPart {
 	t := newTerm(hasCookie, syntax.CheckCookie, name)
-	return newPart(t, func(q *Request) (string, bool) {
+	return claimedPart(t, func(q *Request) (string, bool) {
 		v := q.cookie(name)
 		return v, v != ""
 	})
@@ -104,7 +112,9 @@ func byMethod(q *Request) (string, bool) { return q.methodKey(), true }
 
 // Constant is a constant part. It separates keys, or lets all requests share one key.
 func Constant(s string) KeyPart {
-	return newPart(term{kind: always}, func(*Request) (string, bool) { return s, true })
+	part := newPart(term{kind: always}, func(*Request) (string, bool) { return s, true })
+	part.constant = &s
+	return part
 }
 
 // keyOf joins the parts. It hashes a key that is too long for the node, so a long key cannot evade the limit.

@@ -37,7 +37,7 @@ func Limit(l *jatah.Limiter, key KeyPart, more ...KeyPart) func(http.Handler) ht
 	parts := append([]KeyPart{key}, more...)
 	rules := []Rule{ruleFor("key", parts...)}
 	if slices.ContainsFunc(parts, func(p KeyPart) bool { return p.needs().kind != always }) {
-		// The prefix keeps a header from naming somebody's address.
+		// The prefix keeps a KeyPartFunc from naming somebody's address.
 		rules = append(rules, ruleFor("no-key", Constant("no-key"), ByIP))
 	}
 	// The rules refer to the limiter itself, which preserves its plan and needs no node.

@@ -47,7 +47,9 @@ func (q *Request) find(rules []*rule, buf []Taken) match {
 			continue
 		}
 		if q.freePreflight {
-			q.skippedRule = true
+			if r.strictness() > q.skippedRule.strictness() {
+				q.skippedRule = r
+			}
 			continue
 		}
 		if q.Account != "" && q.keyHasAddress && !q.keyHasAccount {

@@ -2,7 +2,6 @@ package middleware
 
 import (
 	"context"
-	"maps"
 	"net/http"
 )
 
@@ -48,7 +47,7 @@ func (rs *RuleSet) Middleware(next http.Handler) http.Handler {
 		rs.describe(&f.request, r)
 		v := &f.verdict
 		rs.decide(r.Context(), v, &f.request)
-		if f.request.skippedRule && len(v.Takes) == 0 {
+		if f.request.skippedRule != nil && len(v.Takes) == 0 {
 			w = &bodyless{ResponseWriter: w}
 		}
 		switch {
@@ -73,8 +72,7 @@ func (f *requestState) serve(next http.Handler, w http.ResponseWriter, r *http.R
 	f.ctx = verdictContext{r.Context(), v}
 	served := r.WithContext(&f.ctx)
 	if v.softLimits != "" {
-		served.Header = maps.Clone(r.Header)
-		served.Header[SoftHeader] = []string{v.softLimits}
+		served.Header = withSoft(r.Header, v.softLimits)
 	}
 	if v.rule.needsResponse {
 		f.writer.ResponseWriter = w

@@ -56,19 +56,22 @@ func (h *heldPermit) renew() {
 	}
 }
 
-func (h *heldPermit) release(ctx context.Context) {
+func (h *heldPermit) release() {
 	h.mu.Lock()
 	p := h.permit
 	h.permit = nil
 	h.timer.Stop()
 	h.mu.Unlock()
-	_ = p.Release(ctx) // an error means that it has expired; a nil permit holds nothing
+	_ = p.Release(context.Background()) // an error means that it has expired; a nil permit holds nothing
 }
 
 // acquire takes the permit of a concurrency limit. A limit in dry run may admit without a permit.
-func (v *Verdict) acquire(ctx context.Context, i int) bool {
+func (v *Verdict) acquire(i int) bool {
 	t := &v.Takes[i]
-	p, d := t.limiter.Acquire(ctx, t.Key, 0)
+	if t.limiter == nil { // price has skipped it
+		return true
+	}
+	p, d := t.limiter.Acquire(context.Background(), t.Key, 0) // not the request's context: see Verdict.take
 	t.Decision = jatah.Decision(d)
 	if p != nil {
 		t.permit = hold(p, t.limiter)
@@ -78,10 +81,10 @@ func (v *Verdict) acquire(ctx context.Context, i int) bool {
 
 // releasePermits does not change Takes, which a handler abandoned by http.TimeoutHandler may still
 // read.
-func (v *Verdict) releasePermits(ctx context.Context) {
+func (v *Verdict) releasePermits() {
 	for _, i := range v.rule.permits {
 		if t := &v.Takes[i]; t.permit != nil {
-			t.permit.release(ctx)
+			t.permit.release()
 		}
 	}
 }

@@ -31,10 +31,10 @@ type Request struct {
 	peer          string
 	client        netip.Addr
 	resolved      bool
-	keyHasAccount bool // the current rule's keys contain the account
-	keyHasAddress bool // they contain the address
-	freePreflight bool // the request is a preflight, and the rule being tried does not count it
-	skippedRule   bool // a rule was skipped for that reason
+	keyHasAccount bool  // the current rule's keys contain the account
+	keyHasAddress bool  // they contain the address
+	freePreflight bool  // the request is a preflight, and the rule being tried does not count it
+	skippedRule   *rule // the strictest rule that was skipped for that reason, or nil
 	body          *bodyPeek
 
 	variants  variants
@@ -105,8 +105,9 @@ func (q *Request) identify() {
 	}
 }
 
-// Context is the request's context.
-func (q *Request) Context() context.Context { return q.ctx }
+// Context returns the request's context without its cancellation and deadline. Otherwise a client that hangs up could
+// make the lookup of its account or plan fail, and so choose another rule. Give such a lookup its own timeout.
+func (q *Request) Context() context.Context { return context.WithoutCancel(q.ctx) }
 
 // Client returns the client's address as Config.Client resolves it. The result is invalid if the address is unknown.
 func (q *Request) Client() netip.Addr {

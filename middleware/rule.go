@@ -50,7 +50,9 @@ type RuleLimit struct {
 	// After lists extra costs that are charged as debt when the request is over.
 	After []After
 
-	limiter *node.Limiter // set by the function Limit, to be used instead of looking up the name
+	limiter   *node.Limiter // set by the function Limit, to be used instead of looking up the name
+	softLimit float64       // that of its rule, or the lowest of a union
+	merged    []*RuleLimit  // in a union: those of other rules that have the same limit and key
 }
 
 // settlesLate reports whether the final cost is known only when the request has ended.
@@ -71,7 +73,6 @@ type rule struct {
 	compiledLimits
 	response *Response
 	counts   *counters
-	ban      *banPolicy
 	warned   *atomic.Bool // warnAddress has logged
 	position int          // in Config.Rules
 	needs    []term       // what the conditions and the keys require of a request
@@ -81,9 +82,10 @@ type rule struct {
 type compiledLimits struct {
 	// limiters parallels Rule.Limits. While a rule references them, a flood of other definitions cannot evict them.
 	limiters      []*node.Limiter
-	tokens        []int // indexes of the rate limits
-	permits       []int // indexes of the concurrency limits
-	needsResponse bool  // a cost depends on the response
+	tokens        []int     // indexes of the rate limits
+	permits       []int     // indexes of the concurrency limits
+	bans          []ruleBan // several only in a union
+	needsResponse bool      // a cost depends on the response
 }
 
 // warnAddress warns once that a rule counts accounts by address. A whole office would then share one visitor's limit.
@@ -140,6 +142,7 @@ func (rs *RuleSet) compile(i int, r Rule) (*rule, error) {
 			return nil, fmt.Errorf("%w: rule %q: %w", ErrConfig, c.Name, err)
 		}
 		u.Key = slices.Clone(u.Key)
+		u.softLimit = r.SoftLimit
 		for _, part := range u.Key {
 			c.needs = append(c.needs, part.needs())
 		}

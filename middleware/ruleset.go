@@ -32,8 +32,9 @@ type Config struct {
 	Client *clientip.Resolver
 	// Response is the default for rules without their own Response.
 	Response Response
-	// FailOpen admits a request that the node cannot decide, instead of responding with 503. That happens if the node is
-	// closing, its memory for keys is full, or a limit was removed.
+	// FailOpen skips a limit that the node cannot decide because it is closing, its memory for keys is full, or the
+	// limit was removed. The rule's other limits still apply. Without FailOpen, and after any other error, the response
+	// is 503.
 	//
 	// While no owner of a key answers, only the limit's Fallback decides. jatah.FallbackWait, jatah.FallbackDeny and a
 	// node that is not ready always cause a 503.
@@ -59,9 +60,10 @@ type RuleSet struct {
 	rules   []*rule
 	log     *slog.Logger
 	denials *denials.Log // nil: denials are not logged
-	start   time.Time    // the epoch for times of bans
+	start   time.Time    // the epoch for times of bans and preflights
 
-	bans *banTable
+	bans       *banTable
+	preflights *preflightBuckets
 
 	hasSoftLimit bool // some rule has one
 	statePool    sync.Pool
@@ -77,14 +79,15 @@ type RuleSet struct {
 // settings without effect. It does not call your own conditions and key parts, so it cannot check them.
 func New(n *jatah.Node, cfg Config) (*RuleSet, error) {
 	rs := &RuleSet{
-		node:    (*node.Node)(n),
-		cfg:     cfg,
-		client:  cfg.Client,
-		log:     cmp.Or(cfg.Logger, slog.Default()),
-		start:   time.Now(),
-		bans:    newBanTable(maxBans),
-		noStore: []string{"no-store"},
-		problem: []string{problems.ContentType},
+		node:       (*node.Node)(n),
+		cfg:        cfg,
+		client:     cfg.Client,
+		log:        cmp.Or(cfg.Logger, slog.Default()),
+		start:      time.Now(),
+		bans:       newBanTable(maxBans),
+		preflights: new(preflightBuckets),
+		noStore:    []string{"no-store"},
+		problem:    []string{problems.ContentType},
 	}
 	before := map[string]*counters{}
 	if b := cfg.Before; b != nil {
@@ -92,6 +95,7 @@ func New(n *jatah.Node, cfg Config) (*RuleSet, error) {
 			before[r.Name] = r.counts
 		}
 		rs.bans = b.bans
+		rs.preflights = b.preflights
 		rs.start = b.start
 		rs.cfg.Before = nil // or a chain of reloads would never be freed
 	}
@@ -127,6 +131,7 @@ func New(n *jatah.Node, cfg Config) (*RuleSet, error) {
 		rs.warnIfShadowed(c)
 		rs.rules = append(rs.rules, c)
 	}
+	separateKeys(rs.rules)
 	if !slices.ContainsFunc(rs.rules, func(r *rule) bool { return len(r.Limits) > 0 }) {
 		rs.log.Warn("no rule has a limit, so every request passes")
 	}

@@ -9,11 +9,10 @@ import (
 	"github.com/jatah-io/jatah/internal/node"
 )
 
-// settleCosts corrects the takes to the request's final cost. gone means that the client has left. The client still
-// pays, so ctx must outlive the request.
-func (v *Verdict) settleCosts(ctx context.Context, o Outcome, gone bool) {
-	if !v.OK || v.WouldDeny || v.Err != nil {
-		return // nothing was taken
+// settleCosts corrects the takes to the request's final cost. gone means that the client has left.
+func (v *Verdict) settleCosts(o Outcome, gone bool) {
+	if !v.admitted || !v.rule.needsResponse {
+		return
 	}
 	unsure := resultUnknown(o, gone)
 	if o.Status == 0 {
@@ -25,18 +24,28 @@ func (v *Verdict) settleCosts(ctx context.Context, o Outcome, gone bool) {
 	for _, i := range v.rule.tokens {
 		u := &v.rule.Limits[i]
 		t := &v.Takes[i]
-		if !u.settlesLate() {
+		if t.Decision.Err != nil { // it was skipped
 			continue
 		}
-		actual := t.Cost
-		if u.Counts != nil && !unsure && !u.Counts(o.Status) {
-			actual = 0
+		actual := v.finalCost(u, t.Cost, o, unsure)
+		for _, other := range u.merged {
+			actual = max(actual, v.finalCost(other, t.Cost, o, unsure))
 		}
-		for _, after := range u.After {
-			actual = saturatingAdd(actual, max(0, after(v.request, o)))
+		if actual != t.Cost {
+			t.commit(actual, time.Since(v.began)+v.waited)
 		}
-		t.commit(ctx, actual, time.Since(v.began)+v.waited)
 	}
+}
+
+// finalCost returns what u charges for a request that has ended. If unsure is set, the status does not matter.
+func (v *Verdict) finalCost(u *RuleLimit, cost int64, o Outcome, unsure bool) int64 {
+	if u.Counts != nil && !unsure && !u.Counts(o.Status) {
+		cost = 0
+	}
+	for _, after := range u.After {
+		cost = saturatingAdd(cost, max(0, after(v.request, o)))
+	}
+	return cost
 }
 
 // resultUnknown reports whether the status hides the real result. That is so after a panic, or if the client left and
@@ -49,14 +58,11 @@ func resultUnknown(o Outcome, gone bool) bool {
 	return gone && aborted
 }
 
-// commit settles a take at the actual cost.
-func (t *Taken) commit(ctx context.Context, actual int64, ago time.Duration) {
-	if actual == t.Cost {
-		return
-	}
+// commit settles a take at the actual cost, even if the request was canceled.
+func (t *Taken) commit(actual int64, ago time.Duration) {
 	receipt := node.Receipt{Key: t.Key, Cost: t.Cost, Decision: hybrid.Decision(t.Decision)}
 	if t.receipt != nil {
 		receipt = *t.receipt
 	}
-	t.limiter.Settle(ctx, receipt, actual, ago)
+	t.limiter.Settle(context.Background(), receipt, actual, ago)
 }

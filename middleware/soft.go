@@ -22,15 +22,27 @@ func (rs *RuleSet) withoutSoft(r *http.Request) *http.Request {
 	return &clean
 }
 
+// withSoft returns a copy of a request's header that has the SoftHeader.
+func withSoft(header http.Header, limits string) http.Header {
+	header = maps.Clone(header)
+	header[SoftHeader] = []string{limits}
+	// If the handler is a reverse proxy, it drops the headers that the client lists in Connection.
+	listsSoft := func(line string) bool { return strings.Contains(strings.ToLower(line), strings.ToLower(SoftHeader)) }
+	if slices.ContainsFunc(header["Connection"], listsSoft) {
+		delete(header, "Connection")
+	}
+	return header
+}
+
 // checkSoftLimit records the limits that have reached the soft limit. A rule in dry run sets no header.
 func (v *Verdict) checkSoftLimit() {
-	if v.rule.SoftLimit == 0 {
+	if !v.set.hasSoftLimit {
 		return
 	}
 	var reached []string
 	for i := range v.Takes {
-		t := &v.Takes[i]
-		if t.hasUsed(v.rule.SoftLimit) && !slices.Contains(reached, t.Name) {
+		t, fraction := &v.Takes[i], v.rule.Limits[i].softLimit
+		if fraction > 0 && t.hasUsed(fraction) && !slices.Contains(reached, t.Name) {
 			reached = append(reached, t.Name)
 		}
 	}

@@ -1,24 +1,32 @@
 package middleware
 
 import (
+	"cmp"
+	"math"
+	"slices"
 	"sync"
 
+	"github.com/jatah-io/jatah/hybrid/spec"
 	"github.com/jatah-io/jatah/internal/node"
 )
 
-// union returns a match whose rule is a copy of the first match's, with the limits and keys of all matches. A limit
-// and key that several variants share is charged once, unless a single rule lists it twice.
+// union returns a match whose rule is a copy of the first match's, with the limits, keys and bans of all matches.
+// A limit and key that several variants share is charged once, unless a single rule lists it twice.
 func (q *Request) union(all []match) match {
-	merged := *all[0].rule
-	merged.compiledLimits = compiledLimits{}
-	merged.Limits = nil
+	union := *all[0].rule
+	union.compiledLimits = compiledLimits{}
+	union.Limits = nil
 	var takes []Taken
 
 	type limitKey struct{ limit, key string }
 	indexes := map[limitKey][]int{} // into takes
 	costs := map[*RuleLimit]Cost{}
-	for _, m := range all {
+	for n, m := range all {
+		if slices.ContainsFunc(all[:n], m.equal) {
+			continue
+		}
 		seen := map[limitKey]int{}
+		positions := make([]int, len(m.takes)) // in takes
 		for i, t := range m.takes {
 			original := &m.rule.Limits[i]
 			l, ok := q.set.lookup(original)
@@ -33,17 +41,28 @@ func (q *Request) union(all []match) match {
 
 			k := limitKey{t.Name, t.Key}
 			if seen[k] < len(indexes[k]) {
-				merged.Limits[indexes[k][seen[k]]].tighten(rl)
-				merged.needsResponse = merged.needsResponse || rl.settlesLate()
+				union.merge(indexes[k][seen[k]], &rl)
 			} else {
 				indexes[k] = append(indexes[k], len(takes))
-				merged.add(rl, l)
+				union.add(rl, l)
 				takes = append(takes, t)
 			}
+			positions[i] = indexes[k][seen[k]]
 			seen[k]++
 		}
+		for _, ban := range m.rule.bans {
+			ban.limit = positions[ban.limit]
+			if !slices.Contains(union.bans, ban) {
+				union.bans = append(union.bans, ban)
+			}
+		}
 	}
-	return match{rule: &merged, takes: takes}
+	return match{rule: &union, takes: takes}
+}
+
+// equal reports whether two variants have the same rule and keys.
+func (m match) equal(other match) bool {
+	return m.rule == other.rule && slices.EqualFunc(m.takes, other.takes, func(a, b Taken) bool { return a.Key == b.Key })
 }
 
 // costOnce memoizes the cost of this request, because computing it may itself iterate over all variants.
@@ -52,24 +71,55 @@ func (q *Request) costOnce(cost *Cost, l *node.Limiter) Cost {
 	return CostFunc(func(*Request) (int64, error) { return once() })
 }
 
-// tighten merges another charge to the same limit and key into rl. The request pays the higher cost, and counts if it
-// counts for either. The plan remains that of rl.
-func (rl *RuleLimit) tighten(other RuleLimit) {
-	cost, otherCost := rl.Cost.tokens, other.Cost.tokens
-	counts, otherCounts := rl.Counts, other.Counts
-	rl.Cost.tokens = func(q *Request) (int64, error) {
-		a, err := cost(q)
+// merge adds another charge to the limit and key of r.Limits[i].
+func (r *rule) merge(i int, other *RuleLimit) {
+	rl := &r.Limits[i]
+	rl.merged = append(rl.merged, other)
+	if other.softLimit > 0 {
+		rl.softLimit = min(cmp.Or(rl.softLimit, 1), other.softLimit)
+	}
+	r.needsResponse = r.needsResponse || other.settlesLate()
+}
+
+// highestCost returns the highest cost among u and the charges that were merged into it.
+func (q *Request) highestCost(u *RuleLimit, l *node.Limiter) (int64, error) {
+	highest, err := q.price(u.Cost, l)
+	for _, other := range u.merged {
+		cost, otherErr := q.price(other.Cost, l)
+		highest, err = max(highest, cost), cmp.Or(err, otherErr)
+	}
+	return highest, err
+}
+
+// smallestPlan is like plan, but chooses among u and the charges that were merged into it.
+func (q *Request) smallestPlan(u *RuleLimit, key string) (*node.Limiter, string, error) {
+	smallest, name, err := q.plan(u)
+	if err != nil {
+		return nil, "", err
+	}
+	for _, other := range u.merged {
+		l, otherName, err := q.plan(other)
 		if err != nil {
-			return 0, err
+			return nil, "", err
 		}
-		b, err := otherCost(q)
-		return max(a, b), err
+		if compareQuotas(&l.LimitFor(key).Spec, &smallest.LimitFor(key).Spec) < 0 {
+			smallest, name = l, otherName
+		}
 	}
-	if len(rl.After) == 0 {
-		rl.After = other.After
+	return smallest, name, nil
+}
+
+// compareQuotas orders two quotas of a limit by their sustained rate, and then by their capacity. The rate comes
+// first, because a larger capacity gains a client one burst, while a higher rate gains it tokens forever.
+func compareQuotas(a, b *spec.Spec) int {
+	return cmp.Or(cmp.Compare(sustainedRate(a), sustainedRate(b)), cmp.Compare(a.Capacity(), b.Capacity()))
+}
+
+// sustainedRate returns the lowest rate of a quota, in tokens per nanosecond.
+func sustainedRate(s *spec.Spec) float64 {
+	lowest := math.Inf(1)
+	for _, rate := range spec.RatesOf(spec.DefaultPlan(*s)) {
+		lowest = min(lowest, float64(rate.Count)/float64(max(1, rate.Per)))
 	}
-	rl.Counts = nil
-	if counts != nil && otherCounts != nil {
-		rl.Counts = func(status int) bool { return counts(status) || otherCounts(status) }
-	}
+	return lowest
 }

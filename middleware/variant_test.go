@@ -245,8 +245,8 @@ func TestAllVariantsOfAValueShareItsKey(t *testing.T) {
 			"GET /|Authorization: Bearer aB": "Bearer aB", "GET /|Authorization: bEARER \t aB": "Bearer aB",
 		})
 		charges(t, keyedBy(t, node, middleware.ByHeader("Host")), keyText, map[string]string{
-			"GET /|Host: Shop.Example.:080": "shop.example", "GET /|Host: [::1]:80": "::1", "GET /|Host: [::1]": "::1",
-			"GET /|Host: shop.example:1:2": "shop.example", "GET /|Host: [::1]:1:2": "::1",
+			"GET /|Host: Shop.Example.:080": "shop.example", "GET /|Host: shop.example:1:2": "shop.example",
+			"GET /|Host: [::1]:80": "claimed:::1", "GET /|Host: [::1]": "claimed:::1", "GET /|Host: [::1]:1:2": "claimed:::1",
 		})
 		charges(t, keyedBy(t, node, middleware.ByCookie("sid")), keyText, map[string]string{
 			"GET /|Cookie: a=b; sid=ab":          "ab",

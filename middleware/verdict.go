@@ -32,6 +32,7 @@ type Verdict struct {
 	// Blocked is true if a block has denied a key. RetryAfter then covers the block, which may be removed earlier.
 	Blocked bool
 	// Err is the reason why the node could not decide. It wraps ErrRequest if the request is invalid.
+	// With Config.FailOpen, a verdict that is OK has the error of a limit that was skipped.
 	Err error
 
 	set        *RuleSet
@@ -39,6 +40,8 @@ type Verdict struct {
 	request    *Request
 	waited     time.Duration // time spent in a queue
 	began      time.Time     // set if the rule needs the response
+	skipped    error         // why Config.FailOpen has skipped a limit
+	admitted   bool          // the limits were charged
 	settled    bool
 	reported   Outcome   // set by ReportResponse
 	softLimits string    // the value of SoftHeader, or ""
@@ -119,10 +122,8 @@ func (v *Verdict) Settle(ctx context.Context, o Outcome) {
 		return
 	}
 	v.settled = true
-	gone := ctx.Err() != nil
-	ctx = context.Background() // a cancelled request still pays
-	v.releasePermits(ctx)
-	v.settleCosts(ctx, o, gone)
+	v.releasePermits()
+	v.settleCosts(o, ctx.Err() != nil)
 }
 
 type contextKey struct{}

@@ -21,7 +21,7 @@ type Edge struct {
 	IPv6Prefix int `yaml:"ipv6_prefix" min:"1" max:"128" want:"how many bits of an IPv6 address count, such as 64"`
 	// The header with the user's name. The proxy must always set or remove it. Without it, everybody is anonymous.
 	AccountHeader string `yaml:"account_header" format:"header" want:"a header such as X-User"`
-	// Admits requests that the node cannot decide.
+	// Skips a limit that cannot be decided because the node is closing, its memory is full, or the limit was removed.
 	FailOpen bool `yaml:"fail_open"`
 	// How the rules deny requests, and which headers they set.
 	Response *EdgeResponse `yaml:"response"`

@@ -1,0 +1,87 @@
+package middleware
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/jatah-io/jatah/middleware/clientip"
+)
+
+// claimedPrefix marks a value that the client has chosen, where it could otherwise be the key of another client.
+// All other values keep their spelling, because operators type them into overrides and commands.
+const claimedPrefix = "claimed:"
+
+// claimedPart returns a part whose value the client chooses.
+func claimedPart(t term, read func(*Request) (string, bool)) KeyPart {
+	part := newPart(t, func(q *Request) (string, bool) {
+		value, ok := read(q)
+		return q.notAnAddress(value), ok
+	})
+	part.claimed = true
+	return part
+}
+
+// notAnAddress marks a value that ByIP could return for another client. It does not depend on the rules, because
+// another rule set may count the same limit by address.
+func (q *Request) notAnAddress(value string) string {
+	if isAddressKey(value) && value != q.set.client.Key(q.Client()) {
+		return claimedPrefix + value
+	}
+	return value
+}
+
+// isAddressKey reports whether s has the form of a result of [clientip.Resolver.Key].
+func isAddressKey(s string) bool {
+	plausible := strings.IndexByte(s, '.') >= 0 || strings.IndexByte(s, ':') >= 0
+	if !plausible || strings.TrimLeft(s, "0123456789abcdef.:/") != "" { // ParseAddr would allocate an error
+		return s == clientip.Unknown
+	}
+	address, _, _ := strings.Cut(s, "/")
+	_, err := netip.ParseAddr(address)
+	return err == nil
+}
+
+// separateKeys marks all values of a claimed part, if the same limit has another key with a trusted part in its place.
+// Given one rule ByHeader and one ByAccount, anybody could otherwise send an account's name and spend its tokens.
+func separateKeys(rules []*rule) {
+	keys := map[string][][]KeyPart{} // by limit
+	for _, r := range rules {
+		for i, u := range r.Limits {
+			name := r.limiters[i].Limit().Name
+			keys[name] = append(keys[name], u.Key)
+		}
+	}
+	for _, all := range keys {
+		for _, key := range all {
+			for i, part := range key {
+				trusted := func(other []KeyPart) bool { return slices.EqualFunc(key, other, mayEqual) && !other[i].claimed }
+				if part.claimed && slices.ContainsFunc(all, trusted) {
+					key[i] = part.marked()
+				}
+			}
+		}
+	}
+}
+
+// mayEqual reports whether two parts can have the same value for different clients.
+func mayEqual(a, b KeyPart) bool {
+	switch {
+	case a.constant != nil && b.constant != nil:
+		return *a.constant == *b.constant
+	case a == ByIP || b == ByIP:
+		return a.term.kind == unknown || b.term.kind == unknown // only a KeyPartFunc can return another address
+	}
+	return true
+}
+
+// marked returns a part whose values all have the claimedPrefix.
+func (p KeyPart) marked() KeyPart {
+	return claimedPart(p.term, func(q *Request) (string, bool) {
+		value, ok := p.read(q)
+		if !ok {
+			return "", false
+		}
+		return claimedPrefix + value, true
+	})
+}

@@ -1,0 +1,57 @@
+package middleware
+
+import (
+	"hash/maphash"
+	"sync"
+	"time"
+)
+
+// The limit for the preflights of one address that rules skip.
+const (
+	preflightBurst    = 100
+	preflightInterval = int64(time.Second / 50)
+)
+
+// preflightCells is the size of the table. It takes 128 KiB, and admits 400,000 preflights per second in all.
+const preflightCells = 1 << 14
+
+// preflightBuckets holds a token bucket for each address, in fixed memory that is separate from the node's keys.
+// The zero value is ready to use.
+//
+// It is a count-min sketch with conservative update. A secret hash maps an address to two cells, and the cell with more
+// tokens counts. So a flood of addresses refills nobody, and affects another address only if it empties both its cells.
+type preflightBuckets struct {
+	mu     sync.Mutex
+	seed   maphash.Seed
+	fullAt []int64 // when each cell has refilled; nil until the first preflight
+}
+
+// take spends a token of the address and returns 0, or returns the time until there is one. now is in nanoseconds.
+func (b *preflightBuckets) take(address string, now int64) time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.fullAt == nil {
+		b.seed, b.fullAt = maphash.MakeSeed(), make([]int64, preflightCells)
+	}
+	hash := maphash.String(b.seed, address)
+	first, second := &b.fullAt[hash%preflightCells], &b.fullAt[(hash>>32)%preflightCells]
+	fullAt := max(now, min(*first, *second)) + preflightInterval
+	if wait := fullAt - now - preflightBurst*preflightInterval; wait > 0 {
+		return time.Duration(wait)
+	}
+	*first, *second = max(*first, fullAt), max(*second, fullAt)
+	return 0
+}
+
+// limitPreflight denies a preflight that a rule has skipped, if its address sends too many. The denial counts in the
+// statistics of that rule, but involves none of its limits, so it gets the default response.
+func (v *Verdict) limitPreflight(skipped *rule) {
+	if skipped.DryRun {
+		return
+	}
+	rs := v.set
+	if wait := rs.preflights.take(rs.client.Key(v.request.Client()), rs.since()); wait > 0 {
+		limitless := &rule{response: new(Response), counts: skipped.counts}
+		*v = Verdict{Rule: skipped.Name, RetryAfter: wait, set: rs, rule: limitless, request: v.request}
+	}
+}
