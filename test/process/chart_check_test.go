@@ -95,6 +95,7 @@ func TestTheChartRejectsMisconfigurations(t *testing.T) {
 		{"expect: 6", "lower expect"},
 		{"tls: {clientCA: true}", "set tls.secretName"},
 		{"tls: {secretName: t, clientAuth: require}", "set tls.clientCA"},
+		{"service: {type: LoadBalancer}", "set tokens.secretName"},
 		{tokens + "config: {insecure_admin: true}", "no effect with tokens"},
 		{tokens + "serviceMonitor: {enabled: true}", "Prometheus needs a token"},
 		{"{serviceMonitor: {enabled: true}, networkPolicy: {prometheus: []}}", "select the pods"},

@@ -72,7 +72,7 @@ persistence:
   storageClass: "" # default: that of the cluster
 
 service:
-  type: ClusterIP
+  type: ClusterIP # LoadBalancer needs tokens
   port: 8080
   annotations: {}
 

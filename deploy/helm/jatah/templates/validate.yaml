@@ -21,6 +21,9 @@
 {{- if and $v.config.insecure_admin $v.tokens.secretName }}
 {{- fail "config.insecure_admin has no effect with tokens: remove it" }}
 {{- end }}
+{{- if and (eq $v.service.type "LoadBalancer") (not $v.tokens.secretName) }}
+{{- fail "a LoadBalancer without tokens lets anyone spend, refund and read any key: set tokens.secretName" }}
+{{- end }}
 {{- if and (or $v.envoy.files $v.envoy.existingConfigMap) (not $v.envoy.enabled) }}
 {{- fail "the Envoy rules have no effect while the port is off: set envoy.enabled" }}
 {{- end }}
