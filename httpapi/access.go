@@ -128,10 +128,10 @@ func (g *gatekeeper) check(r *http.Request, need Role) (*Token, *problem) {
 	// Another site can make a local browser send requests. Forward auth is exempt, because its headers belong to the
 	// proxy's client.
 	fromProxy := forwardAuthPrefix(r) != ""
-	if !fromProxy && g.sites.Check(r) != nil {
+	if !fromProxy && g.isCrossSite(r, need) {
 		g.crossSite.Add(1)
 		return nil, &problem{slug: "cross-site", status: http.StatusForbidden,
-			detail: "A browser sent this call from a page of another site. Send changes from a program, " +
+			detail: "A browser sent this call from a page of another site. Send it from a program, " +
 				"or from a page of this node."}
 	}
 	a := g.access.Load()
@@ -152,6 +152,17 @@ func (g *gatekeeper) check(r *http.Request, need Role) (*Token, *problem) {
 		g.notLocal.Add(1)
 	}
 	return nil, p
+}
+
+// isCrossSite reports whether a page of another site has sent a call that has an effect.
+func (g *gatekeeper) isCrossSite(r *http.Request, need Role) bool {
+	if need == RoleAdmin {
+		// CrossOriginProtection passes every GET and HEAD, but those of an admin start a profile.
+		post := *r
+		post.Method = http.MethodPost
+		return g.sites.Check(&post) != nil
+	}
+	return g.sites.Check(r) != nil
 }
 
 // checkToken finds the request's token, and checks its role.

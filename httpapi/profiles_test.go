@@ -26,6 +26,20 @@ func TestOnlyAdminsGetProfiles(t *testing.T) {
 	wantProblem(t, a.call("GET", "/debug/pprof/heap", ""), 403, "admin-is-local", "", "")
 }
 
+func TestAnotherSiteCannotStartAProfile(t *testing.T) {
+	a := newAPI(t, Config{})
+	for _, method := range []string{"GET", "HEAD"} {
+		for _, target := range []string{"profile?seconds=1", "heap?gc=1"} {
+			if w := a.call(method, "/debug/pprof/"+target, "", "Sec-Fetch-Site", "cross-site"); w.Code != 403 {
+				t.Errorf("%s %s from another site: got %d, want 403", method, target, w.Code)
+			}
+		}
+	}
+	if w := a.call("GET", "/debug/pprof/heap", "", "Sec-Fetch-Site", "none"); w.Code != 200 {
+		t.Errorf("from the address bar: got %d, want 200", w.Code)
+	}
+}
+
 func TestProfilesHaveTheFormatOfPprof(t *testing.T) {
 	a := newAPI(t, Config{})
 	for target, prefix := range map[string]string{
