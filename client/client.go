@@ -164,7 +164,7 @@ type idempotencyKeyName struct{}
 
 // WithIdempotencyKey returns a context that gives a Take, TakeAll, Refund, Charge or Reserve an idempotency key of 1 to
 // 255 bytes. The call then counts once, even if any process retries it within a minute. Use the context for one call of
-// each kind. Wait ignores the key.
+// each kind. Wait, Batch and Acquire do not send the key, and count each time.
 //
 // A take with a key is retried after a lost response. It waits for the key's owner and its backup, and has no fallback.
 func WithIdempotencyKey(ctx context.Context, key string) context.Context {

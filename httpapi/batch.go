@@ -25,6 +25,9 @@ func (h *Handler) decideBatch(r *http.Request, s *scratch) (p *problem) {
 	if p = noQuery(r); p != nil {
 		return p
 	}
+	if p = noIdempotencyKey(r); p != nil {
+		return p
+	}
 	if p = readBody(r, s); p != nil {
 		return p
 	}

@@ -155,6 +155,15 @@ func idempotencyKey(head http.Header) (string, *problem) {
 	return keys[0], nil
 }
 
+// noIdempotencyKey rejects an Idempotency-Key on a call that counts again when it is retried.
+func noIdempotencyKey(r *http.Request) *problem {
+	if r.Header["Idempotency-Key"] == nil {
+		return nil
+	}
+	return &problem{slug: "bad-idempotency-key", status: http.StatusBadRequest, field: "Idempotency-Key",
+		detail: "This call does not support Idempotency-Key, so a retry would count again. Remove the header."}
+}
+
 // write sends a response. Its header values are shared with the header map,
 // which no handler changes in place.
 func (h *Handler) write(w http.ResponseWriter, a response) {

@@ -70,7 +70,9 @@ paths:
     post:
       operationId: batch
       summary: Decide many independent requests
-      description: The takes are decided in order. A bad take gets an error, and the others are decided.
+      description: >-
+        The takes are decided in order. A bad take gets an error, and the others are decided.
+        A call with an `Idempotency-Key` gets 400.
       tags: [decisions]
       x-role: take
       requestBody: {$ref: "#/components/requestBodies/Takes"}
@@ -179,6 +181,7 @@ paths:
     post:
       operationId: acquire
       summary: Take or renew a permit
+      description: A call with an `Idempotency-Key` gets 400.
       tags: [decisions]
       x-role: take
       parameters:

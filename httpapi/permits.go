@@ -31,6 +31,9 @@ func (h *Handler) acquire(w http.ResponseWriter, r *http.Request) *problem {
 	if p != nil {
 		return p
 	}
+	if p = noIdempotencyKey(r); p != nil {
+		return p
+	}
 	b, l, p := h.readPermit(r, s, acquireShape)
 	if p != nil {
 		return p

@@ -147,6 +147,9 @@ func failingOpen(t *testing.T, node *jatah.Node) *Handler {
 func postOnce(h http.Handler, path, body string) *httptest.ResponseRecorder {
 	w, r := httptest.NewRecorder(), httptest.NewRequest("POST", path, strings.NewReader(body))
 	r.Header = http.Header{"Content-Type": {"application/json"}, "Idempotency-Key": {path + body}}
+	if path == "/v1/batch" || path == "/v1/acquire" {
+		r.Header.Del("Idempotency-Key") // they reject it
+	}
 	if body == "" {
 		r.Method, r.Header = "GET", http.Header{"X-Forwarded-Method": {"GET"}, "X-Forwarded-Uri": {"/"}}
 	}
