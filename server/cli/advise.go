@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -165,7 +164,7 @@ func (f *adviseFlags) adviseFromLogs(cmd *cobra.Command, names []string, stdin i
 		return err
 	}
 	if f.asJSON {
-		err = json.NewEncoder(cmd.OutOrStdout()).Encode(advice)
+		err = printJSON(cmd.OutOrStdout(), advice)
 	} else {
 		err = advice.WriteText(cmd.OutOrStdout())
 	}

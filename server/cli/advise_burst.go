@@ -25,7 +25,7 @@ func printBursts(w io.Writer, rules []*bucket.Rule, arrivals bucket.Rate, asJSON
 		bursts = append(bursts, newBurst(rule, arrivals))
 	}
 	if asJSON {
-		return json.NewEncoder(w).Encode(bursts)
+		return printJSON(w, bursts)
 	}
 	tab := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	for _, b := range bursts {

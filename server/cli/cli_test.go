@@ -3,6 +3,8 @@ package cli
 import (
 	"bytes"
 	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -34,6 +36,27 @@ func TestWhatOthersSayIsPrintable(t *testing.T) {
 	} {
 		if got := printable(text); got != want {
 			t.Errorf("%q is printed as %q, want %q", text, got, want)
+		}
+	}
+}
+
+func TestJSONOutputHasNoTerminalControls(t *testing.T) {
+	const raw, escaped = "\"\u009b31m\u202e\x7f\U000e0001ü\"", `"\u009b31m\u202e\u007f\udb40\udc01ü"`
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		const answer = `{"allowed":true,"node":$,"findings":[],"keys":[{"key":$}],"overrides":[{"key":$}]}`
+		io.WriteString(w, strings.ReplaceAll(answer, "$", raw))
+	}))
+	defer node.Close()
+	for _, command := range []string{
+		"keys api", "top", "explain k", "take api k", "limits", "cluster", "doctor",
+		"override list", "override api k 1/s --for 1h",
+	} {
+		var out bytes.Buffer
+		root := newRoot()
+		root.SetArgs(append(strings.Fields(command), "--json", "--addr", node.URL))
+		root.SetOut(&out)
+		if err := root.Execute(); !strings.Contains(out.String(), escaped) {
+			t.Errorf("%s --json: got %q, %v, want output with %s", command, &out, err, escaped)
 		}
 	}
 }

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -190,7 +189,7 @@ func fetch[T any](ctx context.Context, node *api, path string) (v T, err error) 
 	return v, err
 }
 
-// show gets path and prints the response, either unchanged or with format.
+// show gets path and prints the response, either as JSON or with format.
 func show[T any](
 	ctx context.Context, w io.Writer, node *api, path string, asJSON bool, format func(io.Writer, T),
 ) error {
@@ -207,9 +206,6 @@ func show[T any](
 	}
 	return err
 }
-
-// printAnswer prints an answer as it is, for --json.
-func printAnswer(w io.Writer, answer []byte) { fmt.Fprintf(w, "%s\n", bytes.TrimSpace(answer)) }
 
 // explainProblem names the flag that helps if the node has rejected the caller.
 func (a *api) explainProblem(p *client.Problem) error {

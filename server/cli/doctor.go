@@ -56,7 +56,7 @@ func (f *doctorFlags) run(ctx context.Context, w io.Writer) error {
 		return exitError{code: exitUnchecked, err: err}
 	}
 	if f.asJSON {
-		if err := json.NewEncoder(w).Encode(d); err != nil {
+		if err := printJSON(w, d); err != nil {
 			return exitError{code: exitUnchecked, err: err}
 		}
 	} else {

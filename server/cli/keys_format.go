@@ -11,8 +11,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode"
-	"unicode/utf16"
 
 	"github.com/jatah-io/jatah/client"
 )
@@ -44,19 +42,9 @@ func printKeyRow(w *bufio.Writer, k *client.KeyUsage) {
 	fmt.Fprintf(w, keysTableRow, k.Used, k.Remaining, k.Burst, fullIn, cmp.Or(k.Plan, "-"), harmlessKey(k.Key))
 }
 
-// printKeyJSON also escapes the characters that JSON allows and a terminal obeys, such as U+009B.
 func printKeyJSON(w *bufio.Writer, k *client.KeyUsage) {
 	line, _ := json.Marshal(k) // k came from JSON
-	fmt.Fprintln(w)
-	for _, r := range string(line) {
-		if unicode.IsPrint(r) {
-			_, _ = w.WriteRune(r) // Flush returns the error
-			continue
-		}
-		for _, unit := range utf16.AppendRune(nil, r) {
-			fmt.Fprintf(w, `\u%04x`, unit)
-		}
-	}
+	fmt.Fprintf(w, "\n%s", printableJSON(line))
 }
 
 func printKeyCSV(w *bufio.Writer, k *client.KeyUsage) {

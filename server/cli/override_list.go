@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -40,7 +39,7 @@ func listCommand(node *api) *cobra.Command {
 			case err != nil:
 				return err
 			case asJSON:
-				return json.NewEncoder(cmd.OutOrStdout()).Encode(client.OverridePage{Overrides: all, Total: len(all)})
+				return printJSON(cmd.OutOrStdout(), client.OverridePage{Overrides: all, Total: len(all)})
 			}
 			return printOverrides(cmd.OutOrStdout(), all)
 		},
