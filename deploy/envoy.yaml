@@ -9,11 +9,17 @@ static_resources:
           "@type": type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
           stat_prefix: web
           use_remote_address: true # appends the client to X-Forwarded-For; without it, clients choose their address
+          # Add no other type: Envoy does not see the requests after an upgrade. It removes an offer of h2c itself.
           upgrade_configs: [{upgrade_type: websocket}] # the handshake counts as one request
           route_config:
             virtual_hosts:
             - {name: app, domains: ["*"], routes: [{match: {prefix: /}, route: {cluster: app}}]}
           http_filters:
+          # Only the nodes set these headers. Some applications read Jatah_Soft as Jatah-Soft.
+          - name: envoy.filters.http.header_mutation
+            typed_config:
+              "@type": type.googleapis.com/envoy.extensions.filters.http.header_mutation.v3.HeaderMutation
+              mutations: {request_mutations: [{remove_on_match: {key_matcher: {prefix: jatah}}}]}
           - name: envoy.filters.http.ext_authz
             typed_config:
               "@type": type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthz
@@ -35,6 +41,7 @@ static_resources:
                 server_uri: {uri: "http://jatah", cluster: jatah, timeout: 1s}
                 path_prefix: /v1/ext-authz
                 authorization_response:
+                  allowed_upstream_headers: {patterns: [{exact: jatah-soft}]}
                   allowed_client_headers_on_success: {patterns: [{prefix: ratelimit}]}
           - name: envoy.filters.http.router
             typed_config:

@@ -8,6 +8,7 @@ local url = "http://127.0.0.1:8079/v1/forward-auth?deny_status=400"
 local max_fields = 90
 
 -- true: requests pass while no node can decide, also under fallback wait or deny; false: they are denied with 503.
+-- With true, part of a flood that overloads the nodes passes too.
 local open = false
 
 -- true: keep the X-Forwarded-For of a load balancer in front. Add that balancer to trusted_proxies on the nodes.
@@ -36,8 +37,8 @@ core.register_action("jatah", { "http-req" }, function(txn)
 	for name, values in pairs(txn.http:req_get_headers()) do
 		if not ours[name] then
 			check_headers[name] = {}
-			for _, value in pairs(values) do
-				table.insert(check_headers[name], value)
+			for i = 0, #values do -- HAProxy counts from 0, so pairs would put the first value last
+				table.insert(check_headers[name], values[i])
 				fields = fields + 1
 			end
 		end
@@ -48,13 +49,11 @@ core.register_action("jatah", { "http-req" }, function(txn)
 	end
 	check_headers["x-forwarded-method"] = { txn.f:method() }
 	check_headers["x-forwarded-uri"] = { txn.f:pathq() }
-	check_headers["x-forwarded-host"] = { txn.f:req_hdr("host") or "" }
+	check_headers["x-forwarded-host"] = { txn.f:req_fhdr("host") or "" } -- req_hdr would split at commas
 	check_headers["x-forwarded-for"] = { txn.f:src() }
 	if behind_balancer then
 		check_headers["x-forwarded-for"] = { (txn.f:req_fhdr("x-forwarded-for", -1) or "") .. ", " .. txn.f:src() }
 	end
-
-	txn.http:req_del_header("jatah-soft")
 
 	local answer = core.httpclient():get({ url = url, headers = check_headers, timeout = 2000 })
 	local headers = answer.headers or {}

@@ -6,13 +6,19 @@ metadata:
   annotations:
     nginx.ingress.kubernetes.io/auth-url: http://jatah.default.svc.cluster.local:8080/v1/forward-auth?deny_status=403
     nginx.ingress.kubernetes.io/auth-proxy-set-headers: default/jatah-headers
+    # The application gets these headers from the node or not at all, whatever the client sends.
+    nginx.ingress.kubernetes.io/auth-response-headers: Jatah-Soft,Jatah-Blocked,Jatah-Status,Jatah-Token,Jatah-User
     # The two snippets turn the node's 403 into a 429 with Retry-After. Any other 403 stays, such as for an allow list.
-    # Remove the snippets if your controller forbids them.
+    # If your controller forbids snippets, remove them and turn off h2c in the application.
     nginx.ingress.kubernetes.io/configuration-snippet: |
       auth_request_set $jatah_status $upstream_status;
       auth_request_set $jatah_retry $upstream_http_retry_after;
       auth_request_set $jatah_ratelimit $upstream_http_ratelimit;
       error_page 403 = @denied;
+      # Only WebSocket may upgrade a connection. After an upgrade to h2c, nginx would not see the requests.
+      if ($http_upgrade !~* "^(websocket)?$") {
+        set $http_upgrade "";
+      }
     nginx.ingress.kubernetes.io/server-snippet: |
       location @denied {
         if ($jatah_status ~ "403$") {

@@ -3,6 +3,7 @@
 package process
 
 import (
+	"bufio"
 	"fmt"
 	"io"
 	"net"
@@ -11,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -152,10 +154,15 @@ func runProxy(t *testing.T, dir, path string, args []string) {
 	})
 }
 
-// startApp runs an application that echoes the request. It answers /status/N with the status N.
+// startApp runs an application that echoes the request. It answers /status/N with the status N, and /headers with
+// the headers of the request.
 func startApp(t *testing.T) string {
 	t.Helper()
 	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/headers" {
+			r.Header.Write(w)
+			return
+		}
 		body, _ := io.ReadAll(r.Body)
 		if n, err := strconv.Atoi(strings.TrimPrefix(r.URL.Path, "/status/")); err == nil {
 			w.WriteHeader(n)
@@ -187,6 +194,7 @@ func TestProxiesDenyAtTheEdge(t *testing.T) {
 			deniesExactly(t, p, f)
 			servesAPage(t, f, "127.0.0.6", "*")
 			leavesTheRestAlone(t, f)
+			guardsHeaders(t, f, "127.0.1.")
 			survivesNodes(t, p, f, nodes)
 		})
 	}
@@ -250,6 +258,45 @@ func leavesTheRestAlone(t *testing.T, f *front) {
 		}
 	}
 }
+
+// guardsHeaders checks that the application gets the node's Jatah-Soft, no header of Jatah from the client, and no
+// upgrade but to WebSocket. After an upgrade to h2c, the proxy would see none of the later requests.
+func guardsHeaders(t *testing.T, f *front, network string) {
+	t.Helper()
+	for i, head := range []string{
+		upgrade,
+		"Connection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: AAMAAABk\r\n",
+		"Connection: Upgrade\r\nUpgrade: websocket, H2C\r\n",
+		"Connection: Upgrade\r\nUpgrade: h2c, websocket\r\n",
+		upgrade + "Upgrade: h2c\r\n",
+		"Upgrade: h2c\r\n" + upgrade,
+		"Connection: Jatah-Soft, X-Forwarded-For, X-Forwarded-Uri\r\n",
+		"Connection: Upgrade, jatah-soft\r\nUpgrade: websocket\r\n",
+		"Jatah-Soft: a\r\njatah-soft: b\r\nJatah_Soft: c\r\nJatah.Soft: d\r\n",
+		"Jatah-Blocked: a\r\nJatah-Status: b\r\nJatah-Token: c\r\nJatah-User: d\r\n",
+	} {
+		for _, want := range []string{"", "", "jatah-soft: address"} { // the third of six is half of them
+			conn := f.dial(network + strconv.Itoa(i+1))
+			io.WriteString(conn, getRequest("/headers", head+webSocketKey))
+			resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			body, _ := io.ReadAll(resp.Body)
+			resp.Body.Close()
+			seen := strings.ToLower(string(body))
+			got := strings.Join(guardedHeader.FindAllString(seen, -1), "; ")
+			if resp.StatusCode != 200 || got != want {
+				t.Errorf("%q: got %d and %q at the application, want 200 and %q", head, resp.StatusCode, got, want)
+			}
+			if head == upgrade && !strings.Contains(seen, "upgrade: websocket") {
+				t.Errorf("got %q at the application, want an upgrade to WebSocket", seen)
+			}
+		}
+	}
+}
+
+var guardedHeader = regexp.MustCompile(`.*(jatah|h2c)[^\r]*`)
 
 // survivesNodes checks that requests are decided while one node is left, and what clients get after that.
 func survivesNodes(t *testing.T, p proxy, f *front, nodes []*server) {
@@ -327,7 +374,8 @@ func TestCORSRecipesForPagesWithCookies(t *testing.T) {
 		"caddy":   {"method GET\n", "method GET\n" + lines("caddyfile")},
 		"haproxy": {"\nbackend jatah\n", "\nbackend jatah\n" + lines("haproxy")},
 		"traefik": {
-			"customRequestHeaders:", strings.ReplaceAll(lines("yaml"), "\n", "\n        ") + "customRequestHeaders:",
+			"customRequestHeaders:\n",
+			strings.ReplaceAll(lines("yaml"), "\n", "\n        ") + "customRequestHeaders:\n",
 		},
 	}
 	for _, p := range proxies {
@@ -357,6 +405,13 @@ func TestIngressNginxRecipe(t *testing.T) {
 		value := ingress.Metadata.Annotations["nginx.ingress.kubernetes.io/"+name]
 		fill = append(fill, "#"+name, strings.ReplaceAll(value, "jatah.default.svc.cluster.local", "10.0.0.1"))
 	}
+	var copied strings.Builder
+	names := ingress.Metadata.Annotations["nginx.ingress.kubernetes.io/auth-response-headers"]
+	for i, name := range strings.Fields(strings.ReplaceAll(names, ",", " ")) {
+		fmt.Fprintf(&copied, "auth_request_set $copy%d $upstream_http_%s; proxy_set_header %s $copy%[1]d;",
+			i, strings.ReplaceAll(name, "-", "_"), name)
+	}
+	fill = append(fill, "#auth-response-headers", copied.String())
 	nginx := proxies[0]
 	nginx.files = []string{"../test/process/testdata/ingress-nginx.conf"}
 	nodes := startRecipeNode(t, behindProxies)
@@ -364,6 +419,7 @@ func TestIngressNginxRecipe(t *testing.T) {
 		f := nginx.start(t, nodes, startApp(t), append(fill, "#auth-method", method,
 			"auth_request /ask;", "auth_request /ask; deny 127.0.0.9;")...)
 		servesAPage(t, f, fmt.Sprintf("127.0.0.%d", 2+i), "*")
+		guardsHeaders(t, f, fmt.Sprintf("127.0.%d.", 1+i))
 		if a := f.send("127.0.0.9", "GET", "/", ""); a.status != 403 {
 			t.Errorf("an address that the controller denies: %+v", a)
 		}

@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -32,7 +33,10 @@ edge:
     - {name: rest, limits: [{limit: address, key: address}]}
 `
 
-const upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\n"
+const (
+	upgrade      = "Connection: Upgrade\r\nUpgrade: websocket\r\n"
+	webSocketKey = "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n"
+)
 
 // startSite runs an application that takes uploads, redirects, and echoes after an upgrade. It has its own limiter.
 func startSite(t *testing.T) string {
@@ -82,8 +86,8 @@ func flakyNodes(t *testing.T, node *server) (nodes []*server) {
 	return nodes
 }
 
-// raw sends text as it is from a loopback address. It returns the status, or 0, and the rest of the connection.
-func (f *front) raw(from, text string) (int, io.ReadWriter) {
+// dial connects from a loopback address until the test ends.
+func (f *front) dial(from string) *net.TCPConn {
 	f.t.Helper()
 	conn, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}).Dial("tcp", f.addr)
 	if err != nil {
@@ -91,6 +95,13 @@ func (f *front) raw(from, text string) (int, io.ReadWriter) {
 	}
 	f.t.Cleanup(func() { conn.Close() })
 	conn.SetDeadline(time.Now().Add(patience))
+	return conn.(*net.TCPConn)
+}
+
+// raw sends text as it is from a loopback address. It returns the status, or 0, and the rest of the connection.
+func (f *front) raw(from, text string) (int, io.ReadWriter) {
+	f.t.Helper()
+	conn := f.dial(from)
 	go io.WriteString(conn, text) // a proxy may answer before it has read all
 	in := bufio.NewReader(conn)
 	resp, err := http.ReadResponse(in, nil)
@@ -173,7 +184,7 @@ func passesUploads(t *testing.T, f *front) {
 
 func passesWebSockets(t *testing.T, f *front) {
 	t.Helper()
-	handshake := getRequest("/chat", upgrade+"Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n")
+	handshake := getRequest("/chat", upgrade+webSocketKey)
 	f.countsOnce("127.0.2.1", "a WebSocket", handshake, 101)
 	_, conn := f.raw("127.0.2.2", handshake)
 	io.WriteString(conn, "ping")
@@ -198,12 +209,34 @@ func TestNoDeniedClientPassesAProxy(t *testing.T) {
 	for size := 14_000; size <= 16_400; size += 50 { // and about 16 kB
 		heads = append(heads, strings.Repeat("Cookie: a="+strings.Repeat("x", size/2)+"\r\n", 2))
 	}
-	heads = append(heads, "Cookie: a="+strings.Repeat("x", 200_000)+"\r\n")
+	heads = append(heads, "Cookie: a="+strings.Repeat("x", 200_000)+"\r\n",
+		"Connection: X-Forwarded-For, X-Forwarded-Uri, close\r\n", "Jatah-Token: a\r\n", "X-Odd: \xff\x7f\r\n",
+		"Proxy-Connection: a\r\n", "Trailer: Content-Length\r\n", "Range: bytes=9-1\r\n", "User-Agent:\r\nAccept:\r\n",
+		"Origin: https://"+strings.Repeat("x", 7000)+"\r\n", strings.Repeat("X", 255)+": a\r\n",
+		strings.Repeat("a:\r\n", 900), upgrade+webSocketKey)
+	var requests []string
+	for _, head := range heads {
+		requests = append(requests, getRequest("/busy", head))
+	}
+	for _, target := range []string{"/busy?%zz", "/busy?\x01", "/busy?\x7f", "/busy?\xff", "http://shop.example/busy"} {
+		requests = append(requests, getRequest(target, ""))
+	}
+	for _, from := range []int{7000, 14_500} { // around the buffers of nginx and HAProxy
+		for size := from; size < from+2000; size += 50 {
+			long := strings.Repeat("x", size)
+			requests = append(requests, getRequest("/busy?"+long, ""), "GET /busy HTTP/1.1\r\nHost: "+long+"\r\n\r\n")
+		}
+	}
+	requests = append(requests, "GET /busy HTTP/1.0\r\n\r\n")
 	for _, p := range proxies {
 		t.Run(p.name, func(t *testing.T) {
 			t.Parallel()
-			f := p.start(t, startRecipeNode(t, siteRules), startSite(t), changes[p.name]...)
+			var served atomic.Int32 // a client that has hung up sees no status
+			app := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { served.Add(1) }))
+			defer app.Close()
+			f := p.start(t, startRecipeNode(t, siteRules), app.Listener.Addr().String(), changes[p.name]...)
 			f.send("127.0.0.2", "GET", "/busy", "")
+			served.Store(0)
 			want := http.StatusServiceUnavailable
 			if p.name == "nginx" {
 				want = http.StatusTooManyRequests
@@ -211,13 +244,53 @@ func TestNoDeniedClientPassesAProxy(t *testing.T) {
 			if a := f.send("127.0.0.2", "GET", "/busy", ""); a.status != want || a.head.Get("Retry-After") == "" {
 				t.Errorf("a denial with the rule's status: %+v", a)
 			}
-			for _, head := range heads {
-				if status, _ := f.raw("127.0.0.2", getRequest("/busy", head)); status == 200 {
-					t.Errorf("a request passes with %d bytes of %.20q", len(head), head)
+			for _, request := range requests {
+				if status, _ := f.raw("127.0.0.2", request); status == 200 {
+					t.Errorf("%d bytes of %.70q: got 200, want a denial", len(request), request)
+				}
+			}
+			for range 50 {
+				conn := f.dial("127.0.0.2")
+				io.WriteString(conn, getRequest("/busy", "Connection: close\r\n"))
+				conn.CloseWrite()
+				io.Copy(io.Discard, conn)
+			}
+			if got := served.Load(); got != 0 {
+				t.Errorf("got %d requests of the denied client at the application, want 0", got)
+			}
+			// An application that ignores the method answers CONNECT with 200, which a proxy may take for a tunnel.
+			for _, target := range []string{"/health", "shop.example:80", "http://shop.example:80/health"} {
+				_, conn := f.raw("127.0.0.2", "CONNECT "+target+" HTTP/1.1\r\nHost: shop.example:80\r\n\r\n")
+				served.Store(0)
+				io.WriteString(conn, getRequest("/busy", "Connection: close\r\n"))
+				io.Copy(io.Discard, conn)
+				if got := served.Load(); got != 0 {
+					t.Errorf("after CONNECT %s: got %d requests at the application, want 0", target, got)
 				}
 			}
 			if a := f.send("127.0.0.3", "GET", "/", ""); a.status != 200 {
 				t.Errorf("another visitor: %+v", a)
+			}
+		})
+	}
+}
+
+// Otherwise a client could show one key or host to the node, and another to the application.
+func TestProxiesDescribeTheRequestUnchanged(t *testing.T) {
+	besideOthers(t)
+	for _, p := range proxies {
+		t.Run(p.name, func(t *testing.T) {
+			var seen atomic.Value
+			node := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+				if keys := r.Header["Key"]; keys != nil {
+					seen.Store(fmt.Sprint(r.Header["X-Forwarded-Host"], keys))
+				}
+			}))
+			defer node.Close()
+			f := p.start(t, []*server{{http: node.Listener.Addr().String()}}, startApp(t))
+			f.raw("127.0.0.2", "GET / HTTP/1.1\r\nHost: a,b\r\nKey: 1\r\nKey: 2\r\nKey: 3\r\n\r\n")
+			if got, want := seen.Load(), "[a,b] [1 2 3]"; got != want {
+				t.Errorf("host and keys at the node: got %v, want %s", got, want)
 			}
 		})
 	}
