@@ -85,6 +85,21 @@ func (s *Set) defineLimits() {
 	}
 }
 
+// markSharedLimits finds the limits that are named by rules for different keys. Values alone are not enough there: a
+// client could send api_key=192.0.2.1 to spend the tokens of remote_address=192.0.2.1.
+func (s *Set) markSharedLimits() {
+	last, shared := map[string]*Rule{}, map[string]bool{}
+	for _, r := range s.rules {
+		if other := last[r.Limit]; other != nil && !slices.EqualFunc(r.Entries, other.Entries, sameKey) {
+			shared[r.Limit] = true
+		}
+		last[r.Limit] = r
+	}
+	for _, r := range s.rules {
+		r.sharesLimit = r.Kind == Named && shared[r.Limit]
+	}
+}
+
 // defineDomainLimits gives each domain a limit for each unit, for descriptors that fit the limit of no rule.
 func (s *Set) defineDomainLimits() {
 	for _, domain := range slices.Sorted(maps.Keys(s.domains)) {

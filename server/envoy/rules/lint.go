@@ -65,7 +65,7 @@ func (d *descriptor) hider(child *descriptor) *descriptor {
 	default:
 		return nil // an exact value always wins
 	}
-	if first := d.wildcardFor([]byte(pattern)); first != child {
+	if first := d.wildcardFor(child.key, []byte(pattern)); first != child {
 		return first
 	}
 	return nil

@@ -20,7 +20,7 @@ type domain struct {
 type descriptor struct {
 	place     Place
 	key       string
-	id        string   // "key" or "key_value"; envoyproxy/ratelimit compares this text, not the key and the value
+	id        string   // "key" or "key_value", as in envoyproxy/ratelimit
 	literals  [][]byte // of a wildcard: the parts of id around each *
 	shared    bool     // share_threshold
 	rule      *Rule    // nil without a rate_limit
@@ -76,10 +76,10 @@ func (d *domain) matchRule(entries []Entry) Match {
 	m := at.rule.Match
 	switch {
 	case m.Kind == Unlimited:
-	case slices.EqualFunc(entries, at.rule.Entries, sameKey):
+	case slices.EqualFunc(entries, at.rule.Entries, sameKey) && !at.rule.sharesLimit:
 		m.Key = keyOf(values)
 	default:
-		// The entry user=id fits a rule for the key user_id. It must not use up the count of user_id=id.
+		// Entries with other keys reach this limit too, through other rules or a wildcard in a key.
 		m.Key = keyWithNames(entries, values)
 		if m.Kind == Window {
 			m.Limit = d.paths.limits[m.Unit]
@@ -96,19 +96,28 @@ func (d *descriptor) child(entry Entry) *descriptor {
 	id = append(id, entry.Key...)
 	id = append(id, '_')
 	id = append(id, entry.Value...)
-	if exact := d.children[string(id)]; exact != nil {
+	if exact := d.children[string(id)]; exact.isFor(entry.Key) {
 		return exact
 	}
-	if wildcard := d.wildcardFor(id); wildcard != nil {
+	if wildcard := d.wildcardFor(entry.Key, id); wildcard != nil {
 		return wildcard
 	}
-	return d.children[entry.Key]
+	if general := d.children[entry.Key]; general.isFor(entry.Key) {
+		return general
+	}
+	return nil
+}
+
+// isFor reports whether d exists and may match an entry with the key. The id alone is ambiguous: a client could send
+// user=id to get the rule for the key user_id instead of its own.
+func (d *descriptor) isFor(key string) bool {
+	return d != nil && (d.key == key || strings.Contains(d.key, "*"))
 }
 
 // wildcardFor returns the first wildcard among the children that matches id, or nil.
-func (d *descriptor) wildcardFor(id []byte) *descriptor {
+func (d *descriptor) wildcardFor(key string, id []byte) *descriptor {
 	for _, wildcard := range d.wildcards {
-		if wildcard.matches(id) {
+		if wildcard.isFor(key) && wildcard.matches(id) {
 			return wildcard
 		}
 	}

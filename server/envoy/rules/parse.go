@@ -43,6 +43,7 @@ func Parse(files ...File) (*Set, error) {
 	}
 	p.lint()
 	p.set.defineLimits()
+	p.set.markSharedLimits()
 	p.set.defineDomainLimits()
 	return p.set, nil
 }

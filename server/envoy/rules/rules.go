@@ -125,6 +125,8 @@ type Rule struct {
 	Place   Place   // of the rate_limit
 	Domain  string  // of the file
 	Entries []Entry // from the top of the tree; a Value may be empty, or contain *
+
+	sharesLimit bool // a rule for other keys names the same limit
 }
 
 // Set has the rules of some files. It never changes, and is safe for concurrent use. A nil Set has no rules.

@@ -85,7 +85,8 @@ func TestMatch(t *testing.T) {
 		"file=img/a":          {},
 		"file=img/a,user=bob": window("envoy:shop:file.user:hour", 7, rules.Hour, "img/*", "bob"),
 		"api_key=k":           {Kind: rules.Named, Limit: "api", Plan: "pro", Key: "k"},
-		"team=id":             window("envoy:shop:second", 4294967295, rules.Second, "team", "id"),
+		"team=id":             {}, // a value cannot select the rule of another key
+		"user_root=x":         {},
 	} {
 		if got := set.Match("shop", entries(text), nil); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s:\n got %+v\nwant %+v", text, got, want)
