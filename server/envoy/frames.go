@@ -5,14 +5,15 @@ import "encoding/binary"
 const (
 	// callBytes is what an open call counts: its stream, its goroutine, its headers and its answer.
 	callBytes = 32 << 10
-	// decodedBytes is what each byte of a message counts. Two bytes on the wire can become a whole descriptor.
-	decodedBytes = 64
+	// frameBytes is what gRPC needs to queue a DATA frame, however small it is.
+	frameBytes = 128
 )
 
-// These are from RFC 9113, sections 3.4, 4.1 and 6.
+// These are from RFC 9113, sections 3.4, 4 and 6.
 const (
 	prefaceSize     = 24
 	frameHeaderSize = 9
+	maxFrameSize    = 16 << 10
 
 	dataFrame, headersFrame, resetFrame = 0, 1, 3
 	endStreamFlag                       = 1
@@ -40,7 +41,7 @@ func (c *calls) received(b []byte) {
 			c.newest = f.stream
 			c.add(f.stream, callBytes)
 		case f.kind == dataFrame && c.open[f.stream] > 0:
-			c.add(f.stream, min(f.size, maxMessage)*decodedBytes)
+			c.add(f.stream, frameBytes+min(4*f.size, maxFrameSize)) // the buffers of gRPC have 1, 4 or 16 KiB
 		case f.kind == resetFrame:
 			c.end(f.stream)
 		}

@@ -11,10 +11,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	rlsv3 "github.com/envoyproxy/go-control-plane/envoy/service/ratelimit/v3"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/encoding"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"github.com/jatah-io/jatah/internal/connections"
@@ -24,7 +27,7 @@ import (
 const (
 	maxStreams = 256 // concurrent calls of a connection; Envoy opens another connection for more
 	maxHeaders = 8 << 10
-	maxMessage = 64 << 10
+	maxMessage = 1 << 20 // Envoy accepts 60 KiB of headers, and several descriptors may repeat them
 
 	// handshakeTimeout bounds the TLS and HTTP/2 handshakes.
 	handshakeTimeout = 5 * time.Second
@@ -97,7 +100,8 @@ func (s *Server) options() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.Creds(handshaker{server: s}),
 		grpc.InTapHandle(s.admit),
-		grpc.UnaryInterceptor(s.recoverPanic),
+		grpc.ForceServerCodecV2(codec{encoding.GetCodecV2("proto")}),
+		grpc.ChainUnaryInterceptor(s.recoverPanic, countDecoded),
 
 		grpc.MaxConcurrentStreams(maxStreams),
 		grpc.MaxHeaderListSize(maxHeaders),
@@ -111,7 +115,7 @@ func (s *Server) options() []grpc.ServerOption {
 		}),
 
 		// With fixed windows, gRPC sends no pings to measure the bandwidth.
-		grpc.StaticStreamWindowSize(maxMessage),
+		grpc.StaticStreamWindowSize(64 << 10),
 		grpc.StaticConnWindowSize(1 << 20),
 		grpc.ReadBufferSize(bufferSize),
 		grpc.WriteBufferSize(bufferSize),
@@ -129,6 +133,17 @@ func (s *Server) recoverPanic(
 			err = status.Error(codes.Internal, "the call has met a bug; the node's log has the details")
 		}
 	}()
+	return h(ctx, req)
+}
+
+// countDecoded counts a request against the pool until it is decided, which may be after its stream was reset.
+func countDecoded(ctx context.Context, req any, _ *grpc.UnaryServerInfo, h grpc.UnaryHandler) (any, error) {
+	if decoded, ok := req.(*rlsv3.RateLimitRequest); ok {
+		from, _ := peer.FromContext(ctx)
+		hold := from.AuthInfo.(*conn).pooled.Hold()
+		hold.SetAtOnce(decodedSize(decoded))
+		defer hold.SetAtOnce(0)
+	}
 	return h(ctx, req)
 }
 

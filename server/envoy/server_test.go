@@ -20,9 +20,11 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/jatah-io/jatah"
 	"github.com/jatah-io/jatah/internal/connections"
@@ -36,7 +38,12 @@ var portCall = &rlsv3.RateLimitRequest{Domain: "shop", Descriptors: []*commonv3.
 
 // servePort serves one node on ln until the test ends.
 func servePort(t testing.TB, ln net.Listener) *Server {
-	const file = "domain: shop\ndescriptors: [{key: user, rate_limit: {unit: second, requests_per_unit: 1000000000}}]"
+	const file = `
+domain: shop
+descriptors:
+  - {key: user, rate_limit: {unit: second, requests_per_unit: 1000000000}}
+  - {key: once, rate_limit: {unit: year, requests_per_unit: 1}}
+`
 	set, err := rules.Parse(rules.File{Name: "shop.yaml", Data: []byte(file)})
 	if err != nil {
 		t.Fatal(err)
@@ -140,7 +147,7 @@ func TestFramesAreFoundHoweverTheyAreSplit(t *testing.T) {
 		for part := range slices.Chunk(out, size) {
 			c.sent(part)
 		}
-		if want := callBytes + 3*decodedBytes; c.bytes != want || len(c.open) != 1 {
+		if want := callBytes + frameBytes + 4*3; c.bytes != want || len(c.open) != 1 {
 			t.Fatalf("in parts of %d: %d bytes for %v, want %d", size, c.bytes, c.open, want)
 		}
 	}
@@ -276,6 +283,69 @@ func TestACallIsBounded(t *testing.T) {
 			}
 		}
 	})
+}
+
+// callWith encodes a call with one descriptor. Its value need not be UTF-8.
+func callWith(key, value string) []byte {
+	standIn := strings.Repeat("~", len(value))
+	wire, _ := proto.Marshal(&rlsv3.RateLimitRequest{Domain: "shop", Descriptors: []*commonv3.RateLimitDescriptor{
+		{Entries: []*commonv3.RateLimitDescriptor_Entry{{Key: key, Value: standIn}}},
+	}})
+	copy(wire[len(wire)-len(value):], value)
+	return wire
+}
+
+func TestAnyValueIsDecided(t *testing.T) {
+	onPort(t, func(t *testing.T, r portRig) {
+		client := dialPort(t, r.ln.DialContext)
+		long := strings.Repeat("k", 60<<10)
+		for _, want := range []string{"OK", "OVER_LIMIT"} {
+			for i, value := range []string{"k\xfe", "k\xff", long + "a", long + "b"} {
+				raw, got := new(emptypb.Empty), new(rlsv3.RateLimitResponse)
+				raw.ProtoReflect().SetUnknown(append(callWith("once", value), bytes.Repeat(callWith("user", value), 15)...))
+				err := client.Invoke(t.Context(), rlsv3.RateLimitService_ShouldRateLimit_FullMethodName, raw, got)
+				if got.GetOverallCode().String() != want {
+					t.Errorf("value %d: got %v and the error %v, want %s", i, got.GetOverallCode(), err, want)
+				}
+			}
+		}
+	})
+}
+
+// Envoy sends the calls of many clients over one connection.
+func TestLongHeadersDoNotCloseEnvoysConnection(t *testing.T) {
+	onPort(t, func(t *testing.T, r portRig) {
+		message := callWith("user", strings.Repeat("k", 60<<10))
+		body := append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(message))), message...)
+		c, closed := r.raw(rawGreeting(""))
+		for i := range uint32(maxStreams) { // the calls stay open, because each lacks its last byte
+			c.Write(rawHeaders(2*i + 1))
+			for part := range slices.Chunk(body[:len(body)-1], 16<<10) {
+				c.Write(rawFrame(dataFrame, 0, 2*i+1, string(part)))
+			}
+		}
+		time.Sleep(time.Second)
+		if got, want := r.pool.Stats().Bytes, int64(maxStreams*len(body)); got < want {
+			t.Errorf("the open calls count %d bytes, want at least %d", got, want)
+		}
+		for i := range uint32(maxStreams) {
+			c.Write(rawFrame(dataFrame, endStreamFlag, 2*i+1, "k"))
+			synctest.Wait()
+		}
+		if got := r.pool.Stats().Bytes; got > 1<<20 || len(closed) > 0 {
+			t.Errorf("got %d bytes and %d closed connections, want less than 1 MiB and 0", got, len(closed))
+		}
+	})
+}
+
+func TestDecodingIsBounded(t *testing.T) {
+	d := &commonv3.RateLimitDescriptor{Entries: slices.Repeat([]*commonv3.RateLimitDescriptor_Entry{{}}, 200)}
+	wire, _ := proto.Marshal(&rlsv3.RateLimitRequest{Descriptors: slices.Repeat([]*commonv3.RateLimitDescriptor{d}, 200)})
+	var req rlsv3.RateLimitRequest
+	err := codec{}.Unmarshal(mem.BufferSlice{mem.SliceBuffer(wire)}, &req)
+	if got := decodedSize(&req); err != nil || got > 512<<10 {
+		t.Errorf("got %d bytes and the error %v, want at most 512 KiB", got, err)
+	}
 }
 
 // farListener makes its clients seem to be on another machine.
