@@ -43,12 +43,28 @@ func (c call) countsDenial(d *descriptor) bool {
 
 func (c call) charge(ctx context.Context, d *descriptor) {
 	if d.Kind == rules.Named {
-		d.limiter.Charge(ctx, d.Key, d.hits)
+		chargeNamed(ctx, d)
 		return
 	}
 	charged := d.limiter.ChargeNow(ctx, d.Key, d.hits)
 	if charged.OK && charged.Source != jatah.SourceLocal {
 		c.server.charged.add(d, c.began)
+	}
+}
+
+// chargeNamed charges the key, and then its parents up to the one that denied. It stops at the first limit that the
+// hits exhaust, because a key must not take more from a parent than its own limit allows. The decision alone does not
+// tell: if a parent is known to deny, the key's owner is not asked.
+func chargeNamed(ctx context.Context, d *descriptor) {
+	chain := d.limiter.Handle().Chain(d.Key)
+	if chain == nil {
+		d.limiter.Charge(ctx, d.Key, d.hits)
+	}
+	for _, level := range chain {
+		after := hybrid.Correction{N: d.hits}.Apply(ctx, level)
+		if after.Remaining <= 0 || level.Limit.Current().Name == d.limit.Name {
+			return
+		}
 	}
 }
 

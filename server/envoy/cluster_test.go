@@ -105,7 +105,7 @@ func TestTheFallbackDecidesBeforeTheDeadline(t *testing.T) {
 				{share + "+100 " + child, "OK"},
 				{share + "-30", "OK"},
 				{deny, "OVER_LIMIT"},
-				{wait, "Unavailable"},
+				{wait, "OVER_LIMIT"},
 				{user + "+11", "OVER_LIMIT"},
 			} {
 				if got := answerTo(t, s, step[0]); !strings.HasPrefix(got, step[1]) {
@@ -123,6 +123,19 @@ func TestTheFallbackDecidesBeforeTheDeadline(t *testing.T) {
 					t.Errorf("all or none %t: afterwards %s: %s, want %s", allOrNone, words, got, want)
 				}
 			}
+		})
+	}
+}
+
+func TestCancelingACallSkipsNoLimit(t *testing.T) {
+	for _, allOrNone := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c, s := startShop(t, envoy.Config{AllOrNone: allOrNone})
+			key := "deny=" + ownedBy(t, c.Node(2), "deny")
+			if _, err := s.ShouldRateLimit(canceled(t), callOf(key+"+900")); err != nil {
+				t.Errorf("all or none %t: got %v, want a decision", allOrNone, err)
+			}
+			wantCode(t, s, key, "OVER_LIMIT")
 		})
 	}
 }

@@ -1,7 +1,6 @@
 package envoy
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -40,6 +39,28 @@ func (d *descriptor) exceeded() bool { return d.takes() && !d.decision.OK && !d.
 // denies reports whether the call must not pass because of this descriptor.
 func (d *descriptor) denies() bool { return d.exceeded() && (!d.Quota || d.spent) }
 
+// undecided reports whether the node is closing or lacks a limit. Only these errors of a take are left to Envoy's
+// failure mode. Any other is a denial, as Config.Overflow and FallbackWait specify.
+func (d *descriptor) undecided() bool {
+	return errors.Is(d.decision.Err, jatah.ErrClosed) || errors.Is(d.decision.Err, jatah.ErrLimit)
+}
+
+// denied reports whether the call is over a limit, whatever its undecided descriptors would have said.
+func denied(all []descriptor) bool {
+	spent, unknown := false, false
+	for i := range all {
+		switch d := &all[i]; {
+		case !d.denies():
+		case d.Quota: // a quota denies only together with all others
+			spent = true
+			unknown = unknown || d.undecided()
+		case !d.undecided():
+			return true
+		}
+	}
+	return spent && !unknown
+}
+
 // markSpent reports whether the call has descriptors in quota_mode and all have exceeded their limit. It also records
 // that in each descriptor.
 func markSpent(all []descriptor) (spent bool) {
@@ -74,12 +95,11 @@ func (c call) decide(ctx context.Context, all []descriptor) {
 		}
 		markSpent(all)
 	}
-	c.waitInQueues(ctx, all)
 }
 
 // decideRemoved follows a reload during the call. A descriptor whose limit was removed has taken nothing, and is
 // decided again under the new rules.
-func (c call) decideRemoved(ctx context.Context, req *rlsv3.RateLimitRequest, all []descriptor) error {
+func (c call) decideRemoved(ctx context.Context, req *rlsv3.RateLimitRequest, all []descriptor) {
 	var removed []int
 	for i := range all {
 		if errors.Is(all[i].decision.Err, jatah.ErrClosed) {
@@ -87,12 +107,9 @@ func (c call) decideRemoved(ctx context.Context, req *rlsv3.RateLimitRequest, al
 		}
 	}
 	if len(removed) == 0 {
-		return nil
+		return
 	}
-	fresh, _, err := c.server.read(ctx, req)
-	if err != nil {
-		return err
-	}
+	fresh, _ := c.server.read(ctx, req)
 	again := make([]descriptor, len(removed))
 	for n, i := range removed {
 		again[n] = fresh[i]
@@ -102,7 +119,6 @@ func (c call) decideRemoved(ctx context.Context, req *rlsv3.RateLimitRequest, al
 		all[i] = again[n]
 	}
 	markSpent(all)
-	return nil
 }
 
 // distinct returns how many descriptors precede the first duplicate key. A duplicate must see the key as the earlier
@@ -179,13 +195,13 @@ func (c call) takeAllOrNone(ctx context.Context, all []descriptor) {
 	}
 	for i := range all {
 		d := &all[i]
-		if taken := d.takes() && !d.over() && d.hits > 0; taken && d.receipt == nil { // waitInQueues settles receipts
+		if taken := d.takes() && !d.over() && d.hits > 0; taken && d.receipt == nil { // queueDelay settles receipts
 			d.refund = true
 		}
 	}
 }
 
-// takeAll charges all descriptors or none, and says which.
+// takeAll charges all descriptors or none, and says which. It leaves out those that turn out to be undecided.
 func (c call) takeAll(ctx context.Context, group []*descriptor) (passed bool) {
 	requests := make([]node.Request, len(group))
 	for i, d := range group {
@@ -194,12 +210,18 @@ func (c call) takeAll(ctx context.Context, group []*descriptor) (passed bool) {
 	result := c.server.node.TakeAll(ctx, requests)
 	for i, d := range group {
 		d.decision = result.Decisions[i]
+	}
+	if slices.ContainsFunc(group, (*descriptor).undecided) {
+		return c.takeAll(ctx, slices.DeleteFunc(group, (*descriptor).undecided))
+	}
+	queued := slices.ContainsFunc(group, func(d *descriptor) bool { return d.decision.Delay > 0 })
+	for i, d := range group {
 		switch {
 		case result.Err != nil: // nothing was taken, and no key is known to be over its limit
 			d.decision.Err = result.Err
 		case !d.decision.OK:
 			d.limit = c.violated(d.limit, result.Violated)
-		case result.OK && d.decision.Delay > 0:
+		case result.OK && queued: // the queue may still deny the whole group
 			d.receipt = new(result.Receipt(i))
 		}
 	}
@@ -241,58 +263,45 @@ func (c call) correct(ctx context.Context, all []descriptor) {
 	}
 }
 
-// waitInQueues delays the response until the call has its turn in all queues. A queue denies the call if its turn would
-// come after the deadline. A call that does not pass releases its places.
-func (c call) waitInQueues(ctx context.Context, all []descriptor) {
-	var longest time.Duration
-	denied := false
+// queueDelay returns the time until the call has its turn in all queues. A queue denies the call if its turn would come
+// after the deadline. A call that is denied releases its places, and does not wait.
+func (c call) queueDelay(ctx context.Context, all []descriptor) (longest time.Duration) {
 	for i := range all {
 		d := &all[i]
 		if d.receipt != nil && !d.advisory() {
 			delay := d.decision.Delay
-			if delay > time.Until(c.answerBy) {
+			if delay > max(0, time.Until(c.answerBy)) {
 				d.decision.OK = false
 				d.decision.RetryAfter = delay
 			}
 			longest = max(longest, delay)
 		}
-		denied = denied || d.denies()
 	}
-	if longest == 0 {
-		return
-	}
-	if !denied {
-		select {
-		case <-time.After(longest):
-			return
-		case <-ctx.Done():
-		}
+	if longest == 0 || !denied(all) {
+		return longest
 	}
 	for i := range all {
 		if d := &all[i]; d.receipt != nil {
-			d.limiter.Settle(context.WithoutCancel(ctx), *d.receipt, 0, time.Since(c.began))
-			d.decision.Err = ctx.Err()
+			d.limiter.Settle(ctx, *d.receipt, 0, time.Since(c.began))
 		}
 	}
+	return 0
 }
 
-// failure returns the error of a call that could not be decided. A single denial is enough for a decision, and a key
-// that overflows the node's memory counts as denied, as Config.Overflow specifies.
+// failure returns the error of a call that could not be decided. A single denial is enough for a decision.
 func failure(all []descriptor) error {
-	var first error
+	if denied(all) {
+		return nil
+	}
 	for i := range all {
-		d := &all[i]
-		if !d.denies() {
-			continue
-		}
-		switch {
-		case d.decision.Err != nil && !errors.Is(d.decision.Err, jatah.ErrOverflow):
-			first = cmp.Or(first, d.decision.Err)
-		case !d.Quota: // a quota denies only together with all others
-			return nil
+		switch d := &all[i]; {
+		case d.err != nil:
+			return d.err
+		case d.denies() && d.undecided():
+			return statusOf(d.decision.Err)
 		}
 	}
-	return statusOf(first)
+	return nil
 }
 
 // statusOf turns an error of the node into one of gRPC.
@@ -300,8 +309,6 @@ func statusOf(err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
-		return status.FromContextError(err).Err()
 	case errors.Is(err, jatah.ErrOverflow):
 		return status.Error(codes.ResourceExhausted, err.Error())
 	case errors.Is(err, jatah.ErrInvalid), errors.Is(err, jatah.ErrLimit): // the rules do not fit the node's limits

@@ -1,8 +1,11 @@
 // Package envoy implements Envoy's rate limit service, envoy.service.ratelimit.v3, on a node. Package rules reads the
 // configuration files of envoyproxy/ratelimit, which map descriptors to limits. See docs/reference/envoy.md.
 //
-// A call first resolves the limit and key of every descriptor, so an invalid call charges nothing. It then takes the
-// hits, charges those that count even though they were denied, and builds the statuses and headers.
+// A call first resolves the limit and key of every descriptor. It then takes the hits, charges those that count even
+// though they were denied, and builds the statuses and headers.
+//
+// Envoy admits a request after an error unless it has failure_mode_deny. So nothing that its client controls may cause
+// an error, and a descriptor that fails does not keep the others from being charged or from denying the call.
 package envoy
 
 import (
@@ -11,6 +14,7 @@ import (
 	"crypto/tls"
 	"log/slog"
 	"math"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -106,16 +110,18 @@ func (s *Server) SetRules(set *rules.Set) {
 }
 
 // Register adds the rate limit service to your own gRPC server, which is responsible for TLS and authentication.
+// Unlike [Server.Serve], the default codec of gRPC fails a call with a value that is not UTF-8.
 func (s *Server) Register(server grpc.ServiceRegistrar) {
 	rlsv3.RegisterRateLimitServiceServer(server, s)
 }
 
 // ShouldRateLimit decides one call. It waits for owners and in queues for three quarters of the time that ctx has left,
-// and at most 7.5 s. After that the fallback of each limit decides, and queues deny.
+// and at most 7.5 s. After that the fallback of each limit decides, and queues deny. Canceling ctx only ends a wait in
+// a queue, and returns no hits.
 //
 // The error is a gRPC status: InvalidArgument for an invalid call, FailedPrecondition if the node lacks a limit that
-// the rules need, ResourceExhausted if there is no capacity for an inline limit, and Unavailable if the node is not
-// ready or closed, or if the owner is unresponsive under FallbackWait.
+// the rules need, ResourceExhausted if there is no capacity for an inline limit, and Unavailable if the node is
+// closed. A denial by one descriptor takes precedence over the error of another.
 func (s *Server) ShouldRateLimit(ctx context.Context, req *rlsv3.RateLimitRequest) (*rlsv3.RateLimitResponse, error) {
 	switch {
 	case req.GetDomain() == "":
@@ -132,16 +138,19 @@ func (s *Server) ShouldRateLimit(ctx context.Context, req *rlsv3.RateLimitReques
 		callTime = min(callTime, deadline.Sub(c.began))
 	}
 	c.answerBy = c.began.Add(callTime - callTime/4) // leave time for the response
-	ctx = hybrid.DecideBy(ctx, c.answerBy)
+	// Envoy cancels the call when its client hangs up.
+	detached := hybrid.DecideBy(context.WithoutCancel(ctx), c.answerBy)
 
-	descriptors, used, err := s.read(ctx, req)
-	if err != nil {
-		return nil, err
-	}
-	c.decide(ctx, descriptors)
+	descriptors, used := s.read(ctx, req)
+	c.decide(detached, descriptors)
 	if reloaded := s.rules.Load() != used; reloaded {
-		if err := c.decideRemoved(ctx, req, descriptors); err != nil {
-			return nil, err
+		c.decideRemoved(detached, req, descriptors)
+	}
+	if delay := c.queueDelay(detached, descriptors); delay > 0 {
+		select {
+		case <-time.After(delay):
+		case <-ctx.Done():
+			return nil, status.FromContextError(ctx.Err()).Err()
 		}
 	}
 	if err := failure(descriptors); err != nil {
@@ -157,31 +166,30 @@ type descriptor struct {
 	refund  bool             // the hits go back to the key
 	limiter *node.Limiter    // nil: nothing limits the descriptor
 	limit   *hybrid.KeyLimit // as it applies to the key; that of a parent, if only the parent denied
+	err     error            // a gRPC status that says why the limiter could not be resolved
 
 	decision hybrid.Decision
 	spent    bool          // all descriptors of the call that are in quota_mode have exceeded their limit
 	receipt  *node.Receipt // of a take that has to wait in a queue
 }
 
-// read resolves the limit of each descriptor, and returns the rules that it used. It charges nothing, so an invalid
-// call has no effect. If a concurrent reload removes a limit, read retries with the new rules.
-func (s *Server) read(ctx context.Context, req *rlsv3.RateLimitRequest) ([]descriptor, *ruleSet, error) {
+// read resolves the limit of each descriptor, and returns the rules that it used. If a concurrent reload
+// removes a limit, read retries with the new rules.
+func (s *Server) read(ctx context.Context, req *rlsv3.RateLimitRequest) ([]descriptor, *ruleSet) {
 	for {
 		current := s.rules.Load()
-		all, err := s.readUnder(ctx, current, req)
-		if err == nil || s.rules.Load() == current {
-			return all, current, err
+		all := s.readUnder(ctx, current, req)
+		if s.rules.Load() == current || !slices.ContainsFunc(all, func(d descriptor) bool { return d.err != nil }) {
+			return all, current
 		}
 	}
 }
 
-func (s *Server) readUnder(ctx context.Context, current *ruleSet, req *rlsv3.RateLimitRequest) ([]descriptor, error) {
+func (s *Server) readUnder(ctx context.Context, current *ruleSet, req *rlsv3.RateLimitRequest) []descriptor {
 	all := make([]descriptor, len(req.GetDescriptors()))
 	for i, sent := range req.GetDescriptors() {
 		d := &all[i]
-		if err := d.match(current.set, req.GetDomain(), sent); err != nil {
-			return nil, err
-		}
+		d.err = d.match(current.set, req.GetDomain(), sent)
 		d.hits = int64(max(1, req.GetHitsAddend()))
 		if hits := sent.GetHitsAddend(); hits != nil {
 			d.hits = int64(min(hits.GetValue(), math.MaxInt64))
@@ -195,17 +203,15 @@ func (s *Server) readUnder(ctx context.Context, current *ruleSet, req *rlsv3.Rat
 		if !counts || replaced[d.Name] {
 			continue
 		}
-		if err := checkScope(ctx, d.Limit); err != nil {
-			return nil, err
-		}
-		limiter, err := s.limiterOf(current, d)
+		limiter, err := s.limiterOf(ctx, current, d)
 		if err != nil {
-			return nil, err
+			d.err = err
+			continue
 		}
 		d.limiter = limiter
 		d.limit = limiter.LimitFor(d.Key)
 	}
-	return all, nil
+	return all
 }
 
 func (d *descriptor) match(set *rules.Set, domain string, sent *commonv3.RateLimitDescriptor) error {
@@ -241,7 +247,10 @@ func replacedNames(all []descriptor) (names map[string]bool) {
 	return names
 }
 
-func (s *Server) limiterOf(current *ruleSet, d *descriptor) (*node.Limiter, error) {
+func (s *Server) limiterOf(ctx context.Context, current *ruleSet, d *descriptor) (*node.Limiter, error) {
+	if err := checkScope(ctx, d.Limit); err != nil {
+		return nil, err
+	}
 	limiter, err := s.node.Resolve(d.Limit)
 	if err != nil {
 		return nil, status.Errorf(codes.FailedPrecondition, "the rules need the limit %q: define it on this node", d.Limit)

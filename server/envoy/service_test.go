@@ -19,6 +19,7 @@ import (
 	"github.com/jatah-io/jatah"
 	jatahprom "github.com/jatah-io/jatah/contrib/prometheus"
 	"github.com/jatah-io/jatah/inspect"
+	"github.com/jatah-io/jatah/internal/node"
 	"github.com/jatah-io/jatah/internal/testkit/scale"
 	"github.com/jatah-io/jatah/internal/testkit/testnode"
 	"github.com/jatah-io/jatah/server/envoy"
@@ -44,6 +45,7 @@ descriptors:
   - {key: rates, rate_limit: {limit: rates}}
   - {key: queue, rate_limit: {limit: queue}}
   - {key: child, rate_limit: {limit: child}}
+  - {key: large, rate_limit: {limit: large}}
   - {key: fair, rate_limit: {limit: fair}}
   - {key: share, rate_limit: {limit: share}}
   - {key: deny, rate_limit: {limit: deny}}
@@ -65,6 +67,7 @@ func shop(tb testing.TB) (*rules.Set, jatah.Config) {
 		jatah.Limit{Name: "queue", Algorithm: jatah.LeakyBucket, Rate: jatah.PerSecond(100), Queue: 5},
 		jatah.Limit{Name: "all", Rate: jatah.PerHour(3)},
 		jatah.Limit{Name: "child", Rate: jatah.PerMinute(2), Parent: "all"},
+		jatah.Limit{Name: "large", Rate: jatah.PerHour(10), Parent: "all"},
 		jatah.Limit{Name: "fair", Rate: jatah.PerHour(6), Guaranteed: jatah.PerHour(2), Parent: "all"},
 		jatah.Limit{Name: "share", Rate: jatah.PerHour(900), Mode: jatah.Strict},
 		jatah.Limit{Name: "deny", Rate: jatah.PerHour(900), Mode: jatah.Strict, Fallback: jatah.FallbackDeny},
@@ -150,6 +153,20 @@ func wantAnswer(t *testing.T, s *envoy.Server, words, want string) {
 	if got := answerTo(t, s, words); got != want {
 		t.Errorf("%s:\n got %s\nwant %s", words, got, want)
 	}
+}
+
+// wantCode checks the code of the first status, or that of the error.
+func wantCode(t *testing.T, s *envoy.Server, words, want string) {
+	t.Helper()
+	if got := answerTo(t, s, words); !strings.HasPrefix(got, want) {
+		t.Errorf("%s: got %s, want %s", words, got, want)
+	}
+}
+
+func canceled(t *testing.T) context.Context {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	return ctx
 }
 
 func sleepToNextMinute() { time.Sleep(time.Until(time.Now().Truncate(time.Minute).Add(time.Minute))) }
@@ -245,10 +262,21 @@ var scripts = []struct {
 		fair=a+3 => OK 2 of 6/HOUR 3600s
 		fair=b+3 => OVER_LIMIT 0 of 3/HOUR 3600s
 		fair=b+2 => OK 0 of 6/HOUR 3600s`},
-	{name: "a wrong call charges nothing", script: `
+	{name: "hits that the child denies do not drain the parent", script: `
+		child=a+2 => OK 0 of 2/MINUTE 2400s
+		child=a+2 => OVER_LIMIT 0 of 2/MINUTE 1200s
+		child=b => OK 0 of 2/MINUTE 3600s`},
+	{name: "a report within the child's limit closes the parent", script: `
+		large=a+2 => OK 1 of 10/HOUR 2400s
+		large=a+2 => OVER_LIMIT 0 of 3/HOUR 1200s
+		large=b+0 => OVER_LIMIT 0 of 3/HOUR 1200s`},
+	{name: "descriptors with different keys do not share a count", script: `
+		trial=a+6 => OK 0 of 6/MINUTE 60s
+		bucket=a => OK 5 of 6/MINUTE 10s`},
+	{name: "a descriptor without its limit lifts no other", script: `
 		 => InvalidArgument
-		user=a lost=a => FailedPrecondition
-		user=a+0 => OK 10 of 10/MINUTE 60s`},
+		user=a+10 lost=a => FailedPrecondition
+		user=a lost=a => OVER_LIMIT 0 of 10/MINUTE 60s, OK 0`},
 }
 
 func TestAnswers(t *testing.T) {
@@ -327,6 +355,37 @@ func TestAQueueHoldsTheAnswerBackButNotBeyondTheDeadline(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestAQueueRefundsADenialButNotAHangUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		set, cfg := shop(t)
+		s := envoy.New(testnode.Start(t, cfg), envoy.Config{Rules: set, AllOrNone: true})
+		wantCode(t, s, "queue=a", "OK")
+		if _, err := s.ShouldRateLimit(canceled(t), callOf("queue=a")); status.Code(err) != codes.Canceled {
+			t.Errorf("got %v, want Canceled", err)
+		}
+		wantCode(t, s, "queue=a user=all", "OVER_LIMIT") // its turn is in 20 ms
+		wantAnswer(t, s, "user=all+0", "OK 10 of 10/MINUTE 60s")
+	})
+}
+
+func TestAnUndecidedDescriptorLiftsNoOther(t *testing.T) {
+	for _, allOrNone := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			set, cfg := shop(t)
+			n := testnode.Start(t, cfg)
+			s := envoy.New(n, envoy.Config{Rules: set, AllOrNone: allOrNone})
+			(*node.Node)(n).Engine().Remove("all") // the parent of child, as in the middle of a reload
+			began := time.Now()
+			for _, want := range []string{"FailedPrecondition", "FailedPrecondition", "OVER_LIMIT"} {
+				wantCode(t, s, "user=a+5 queue=a child=a", want)
+			}
+			if got, want := time.Since(began), 10*time.Millisecond; got != want {
+				t.Errorf("all or none %t: waited %v in the queue, want %v", allOrNone, got, want)
+			}
+		})
+	}
 }
 
 func TestOwnLimitsCannotCrowdOutTheRules(t *testing.T) {
