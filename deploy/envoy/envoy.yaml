@@ -1,4 +1,5 @@
 # Envoy that asks the rate limit service of three nodes. See docs/how-to/proxies/envoy-rate-limit.md.
+# Set envoy.all_or_none on the nodes.
 static_resources:
   listeners:
   - address: {socket_address: {address: 0.0.0.0, port_value: 80}}
@@ -9,6 +10,10 @@ static_resources:
           "@type": type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
           stat_prefix: web
           use_remote_address: true # without it, clients choose their address
+          # Other spellings of a path must not avoid the limits of its route.
+          normalize_path: true
+          merge_slashes: true
+          path_with_escaped_slashes_action: UNESCAPE_AND_REDIRECT
           route_config:
             virtual_hosts:
             - name: app
@@ -16,7 +21,7 @@ static_resources:
               rate_limits: # each item makes one descriptor
               - actions: [{remote_address: {}}]
               routes:
-              - match: {prefix: /v1/chat}
+              - match: {prefix: /v1/chat, case_sensitive: false}
                 route: {cluster: app, timeout: 300s}
                 typed_per_filter_config:
                   envoy.filters.http.ratelimit:

@@ -11,5 +11,8 @@ config:
       kubernetes:
         rateLimitDeployment:
           container:
-            env: # a token with the role take, from a Secret in the namespace of Envoy Gateway
+            env:
+              # Otherwise a denied client still spends shared limits.
+              - {name: STOP_CACHE_KEY_INCREMENT_WHEN_OVERLIMIT, value: "true"}
+              # a token with the role take, from a Secret in the namespace of Envoy Gateway
               - {name: REDIS_AUTH, valueFrom: {secretKeyRef: {name: jatah-token, key: token}}}

@@ -2,6 +2,8 @@
 existingSecret: jatah
 tokens: {secretName: jatah-tokens}
 envoy: {enabled: true}
+config:
+  envoy: {all_or_none: true} # Otherwise a denied client still creates keys and spends shared limits.
 podLabels:
   sidecar.istio.io/inject: "false" # The nodes must reach each other without a proxy.
 networkPolicy:

@@ -154,7 +154,7 @@ func TestTheChartOpensTheEnvoyPort(t *testing.T) {
 	besideOthers(t)
 	render := func(setting string) string {
 		return helmTemplate(t, "jatah", chartDir, "--no-hooks",
-			"--values", "../../deploy/envoy/istio-jatah-values.yaml", "--set", "config.envoy.all_or_none=true",
+			"--values", "../../deploy/envoy/istio-jatah-values.yaml",
 			"--set-file", `envoy.files.shop\.yaml=../../deploy/envoy/ratelimit.yaml`, "--set", setting)
 	}
 	rendered := render("envoy.enabled=true")
